@@ -2,23 +2,29 @@ package datanode
 
 import (
 	"errors"
-	"syscall"
+	"slices"
 	"testing"
+	"time"
 
+	"google.golang.org/protobuf/proto"
+
+	"github.com/metasrv/metasrv/examples/tsdb/internal/fulldisk"
 	"github.com/metasrv/metasrv/examples/tsdb/store"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
 // TestFullDiskIsNotReported checks that a datanode with a full disk reports no replicas. Otherwise
 // metasrv would leave regions on it, or elect it as a region leader.
-func TestFullDiskIsNotReported(t *testing.T) {
+func TestFullDiskIsNotReported(t *testing.T) { fulldisk.Run(t, testFullDiskIsNotReported) }
+
+func testFullDiskIsNotReported(t *testing.T) {
 	g := newLedRegion(t)
 	g.lead()
 	reported := func() int { return len(g.service.report().RegionStats) }
 	if reported() != 1 {
 		t.Fatal("the region is not reported")
 	}
-	free := fillDisk(t)
+	free := fulldisk.Fill(t)
 	err := g.replica.Change(t.Context(), func(*store.State) error { return nil })
 	if n := reported(); n != 0 {
 		t.Errorf("%d regions on a full disk are reported", n)
@@ -35,7 +41,9 @@ func TestFullDiskIsNotReported(t *testing.T) {
 // TestFullDiskRefusesInstructions checks that a datanode with a full disk doesn't accept a learner
 // or a region again that it already has. The replica is not reported, so metasrv would wait for it
 // until a time limit.
-func TestFullDiskRefusesInstructions(t *testing.T) {
+func TestFullDiskRefusesInstructions(t *testing.T) { fulldisk.Run(t, testFullDiskRefusesInstructions) }
+
+func testFullDiskRefusesInstructions(t *testing.T) {
 	s := newTestService(t)
 	s.Open()
 	add := learn(uint64(testRegion), 3, 5)
@@ -46,7 +54,7 @@ func TestFullDiskRefusesInstructions(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	fillDisk(t)
+	fulldisk.Fill(t)
 	if err := r.Change(t.Context(), func(*store.State) error { return nil }); !errors.Is(err, store.ErrNoWrites) {
 		t.Fatalf("a change on a full disk: %v, want ErrNoWrites", err)
 	}
@@ -60,22 +68,79 @@ func TestFullDiskRefusesInstructions(t *testing.T) {
 	}
 }
 
-// fillDisk makes all writes to files fail. The returned function frees the disk, and so does the
-// end of the test.
-func fillDisk(t *testing.T) (free func()) {
+// asking is a Registration that records the requested changes of in-sync sets.
+type asking struct {
+	unregistered
+	changes []*metasrvpb.InSyncChange
+}
+
+func (a *asking) ChangeInSync(c *metasrvpb.InSyncChange) { a.changes = append(a.changes, c) }
+
+// newLeaderOfOne returns a leadership whose replica 10 has one write. Replica 11 is its follower,
+// to which nothing is sent.
+func newLeaderOfOne(t *testing.T) (*leadership, *follower, *asking) {
 	t.Helper()
-	var before syscall.Rlimit
-	if err := syscall.Getrlimit(syscall.RLIMIT_FSIZE, &before); err != nil {
-		t.Fatal(err)
+	g, asked := newLedRegion(t), &asking{}
+	g.service.registration = asked
+	g.lead()
+	l := g.leadership()
+	f := newFollower(l, 11)
+	f.peer = &metasrvpb.Peer{Id: 2}
+	l.last, l.followers[f.id], l.config = 1, f, &metasrvpb.RegionConfig{LeaderEpoch: 3, ConfVersion: 2}
+	return l, f, asked
+}
+
+// TestFullDiskKeepsFollowersInSync checks a region leader with a full disk whose follower is away.
+// The leader can't store writes without the follower either. If the follower left the in-sync set,
+// nobody could take over. No write has failed yet, so the leader must check its disk.
+func TestFullDiskKeepsFollowersInSync(t *testing.T) {
+	fulldisk.Run(t, testFullDiskKeepsFollowersInSync)
+}
+
+func testFullDiskKeepsFollowersInSync(t *testing.T) {
+	l, f, asked := newLeaderOfOne(t)
+	f.inSync = true
+	free := fulldisk.Fill(t)
+	l.review(2 * shrinkAfter)
+	free()
+	if len(asked.changes) > 0 {
+		t.Fatalf("with a full disk, the leader asks for %v", asked.changes)
 	}
-	if err := syscall.Setrlimit(syscall.RLIMIT_FSIZE, &syscall.Rlimit{Cur: 0, Max: before.Max}); err != nil {
-		t.Fatal(err)
+	for deadline := time.Now().Add(time.Minute); len(asked.changes) == 0 && time.Now().Before(deadline); <-time.After(watchInterval) {
+		l.review(watchInterval)
 	}
-	free = func() {
-		if err := syscall.Setrlimit(syscall.RLIMIT_FSIZE, &before); err != nil {
-			t.Error(err)
+	if len(asked.changes) != 1 || !slices.Equal(asked.changes[0].GetInSyncReplicaIds(), []uint64{10}) {
+		t.Errorf("with space on its disk, the leader asks for %v, want replica 10 alone", asked.changes)
+	}
+}
+
+// TestFullDiskBringsFollowersBack checks a region leader with a full disk that is the only replica
+// in sync. It must take a complete follower into the in-sync set, so that the follower can take
+// over. The configuration of the region has changed meanwhile. metasrv sends it only with
+// OpenRegion, because the replica is not reported.
+func TestFullDiskBringsFollowersBack(t *testing.T) { fulldisk.Run(t, testFullDiskBringsFollowersBack) }
+
+func testFullDiskBringsFollowersBack(t *testing.T) {
+	l, f, asked := newLeaderOfOne(t)
+	f.known, f.confirmed = true, 1
+	fulldisk.Fill(t)
+	l.review(2 * growAfter)
+	if err := l.region.replica.Change(t.Context(), func(*store.State) error { return nil }); !errors.Is(err, store.ErrNoWrites) {
+		t.Fatalf("a change on a full disk: %v, want ErrNoWrites", err)
+	}
+	config := &metasrvpb.RegionConfig{
+		RegionId: uint64(testRegion), LeaderEpoch: 3, ConfVersion: 7, LeaderReplicaId: 10,
+		Replicas: []*metasrvpb.ReplicaConfig{{ReplicaId: 10, InSync: true}, {ReplicaId: 11, Peer: f.peer}},
+	}
+	other := proto.CloneOf(config)
+	other.LeaderEpoch, other.ConfVersion, other.LeaderReplicaId = 4, 8, 11
+	for _, c := range []*metasrvpb.RegionConfig{config, other} {
+		if err := l.region.service.openRegion(&metasrvpb.OpenRegion{Config: c, ReplicaId: 10}); !errors.Is(err, store.ErrNoWrites) {
+			t.Fatalf("OpenRegion on a full disk: %v, want ErrNoWrites", err)
 		}
 	}
-	t.Cleanup(free)
-	return free
+	l.review(watchInterval)
+	if last := asked.changes[len(asked.changes)-1]; last.GetConfVersion() != 7 || !slices.Equal(last.GetInSyncReplicaIds(), []uint64{10, 11}) {
+		t.Errorf("the leader last asked for %v, want replicas 10 and 11 at conf_version 7", last)
+	}
 }

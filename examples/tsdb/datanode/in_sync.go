@@ -24,25 +24,24 @@ const (
 // most one change is pending at a time. passed is the time since the last review.
 func (l *leadership) review(passed time.Duration) {
 	l.leased() // records a valid lease, so that reads work when metasrv is away later
-	change := l.plan(passed)
+	s := l.region.service
+	// A leader that can't store writes gains nothing without a follower. The follower stays in the
+	// set, so that it can take over.
+	mayShrink := l.age(passed) && s.store.TryDisk() == nil
+	change := l.plan(mayShrink)
 	if change == nil {
 		return
 	}
-	s := l.region.service
 	s.logger.Info("region asks for another in-sync set", "region_id", l.region.replica.Region(), "replica_id", l.region.replica.ID(),
 		"leader_epoch", l.epoch, "conf_version", change.GetConfVersion(), "in_sync", change.GetInSyncReplicaIds())
 	s.registration.ChangeInSync(change)
 }
 
-// plan returns the change to request, or nil. A replica that is to join is required from now on. It
-// has every acknowledged write. Until the outcome is known, no write is acknowledged that the
-// replica lacks.
-func (l *leadership) plan(passed time.Duration) *metasrvpb.InSyncChange {
+// age adds the time that has passed to the timers of the followers. It reports whether an in-sync
+// follower has stalled, and no change is pending.
+func (l *leadership) age(passed time.Duration) (stalled bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	set := []uint64{uint64(l.region.replica.ID())}
-	shrinks := false
-	var grows []*follower
 	for _, f := range l.followers {
 		f.rested += passed
 		if f.known && f.confirmed >= l.last {
@@ -50,8 +49,28 @@ func (l *leadership) plan(passed time.Duration) *metasrvpb.InSyncChange {
 		} else {
 			f.late += passed
 		}
+		stalled = stalled || l.hasStalled(f)
+	}
+	return stalled && l.asked == nil
+}
+
+// hasStalled reports whether an in-sync follower has lacked a write for too long. l.mu is held.
+func (l *leadership) hasStalled(f *follower) bool {
+	return f.inSync && f.late > shrinkAfter+followTime(l.took)
+}
+
+// plan returns the change to request, or nil. A replica that is to join is required from now on. It
+// has every acknowledged write. Until the outcome is known, no write is acknowledged that the
+// replica lacks.
+func (l *leadership) plan(mayShrink bool) *metasrvpb.InSyncChange {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	set := []uint64{uint64(l.region.replica.ID())}
+	shrinks := false
+	var grows []*follower
+	for _, f := range l.followers {
 		switch {
-		case f.inSync && f.late > shrinkAfter+followTime(l.took):
+		case mayShrink && l.hasStalled(f):
 			shrinks = true
 		case f.inSync:
 			set = append(set, f.id)

@@ -22,7 +22,7 @@ func TestFollowerLeavesSoonAfterASlowWrite(t *testing.T) {
 	l.followers[f.id] = f
 	l.mu.Unlock()
 	for passed := time.Duration(0); passed < 15*time.Second; passed += watchInterval {
-		if l.plan(watchInterval) != nil {
+		if l.plan(l.age(watchInterval)) != nil {
 			return
 		}
 	}

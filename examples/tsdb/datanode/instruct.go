@@ -191,12 +191,20 @@ func (s *Service) catchUp(ctx context.Context, i *metasrvpb.CatchUpRegion) error
 }
 
 // openRegion reports and serves an existing replica again. It never creates a replica.
+//
+// While the disk accepts no writes, the replica is not reported, and gets no other instruction. So
+// a region leader takes its configuration from this one. It needs the configuration to bring a
+// follower into the in-sync set, which can then take over.
 func (s *Service) openRegion(i *metasrvpb.OpenRegion) error {
-	r, err := s.instructed(i.GetConfig().GetRegionId(), i.GetReplicaId())
+	config := i.GetConfig()
+	r, err := s.instructed(config.GetRegionId(), i.GetReplicaId())
 	if err != nil {
 		return err
 	}
 	s.reopen(r)
+	if l := s.region(r).leadership(); l != nil && l.epoch == config.GetLeaderEpoch() {
+		l.configure(config)
+	}
 	return s.store.Disk()
 }
 

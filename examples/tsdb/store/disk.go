@@ -120,6 +120,9 @@ func mayBeDisk(err error) bool {
 // Disk returns ErrNoWrites with the reason while the disk of the data folder accepts no writes.
 func (s *Store) Disk() error { return s.disk.last() }
 
+// TryDisk is like Disk, but it writes to the disk to find out, at most once per second.
+func (s *Store) TryDisk() error { return s.disk.check() }
+
 // CheckDisk is like Disk, but it checks a failed disk again, at most once per second.
 func (s *Store) CheckDisk() error {
 	if s.disk.last() == nil {

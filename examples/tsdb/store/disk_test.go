@@ -3,33 +3,16 @@ package store_test
 import (
 	"errors"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
+	"github.com/metasrv/metasrv/examples/tsdb/internal/fulldisk"
 	"github.com/metasrv/metasrv/examples/tsdb/store"
 )
 
-// fillDisk makes every write to a file fail, for the whole process, until free is called.
-func fillDisk(t *testing.T) (free func()) {
-	t.Helper()
-	var before syscall.Rlimit
-	if err := syscall.Getrlimit(syscall.RLIMIT_FSIZE, &before); err != nil {
-		t.Fatal(err)
-	}
-	if err := syscall.Setrlimit(syscall.RLIMIT_FSIZE, &syscall.Rlimit{Cur: 0, Max: before.Max}); err != nil {
-		t.Fatal(err)
-	}
-	free = func() {
-		if err := syscall.Setrlimit(syscall.RLIMIT_FSIZE, &before); err != nil {
-			t.Fatal(err)
-		}
-	}
-	t.Cleanup(free)
-	return free
-}
+func TestFullDisk(t *testing.T) { fulldisk.Run(t, testFullDisk) }
 
-func TestFullDisk(t *testing.T) {
+func testFullDisk(t *testing.T) {
 	folder := t.TempDir()
 	s := open(t, folder)
 	r, err := s.Create(t.Context(), definition(keyed()))
@@ -38,7 +21,7 @@ func TestFullDisk(t *testing.T) {
 	}
 	row := []store.Write{{ID: []byte("1"), Rows: rowsOf(t, keyed(), []any{"a", int64(1), 1.0})}}
 
-	free := fillDisk(t)
+	free := fulldisk.Fill(t)
 	_, err = r.Append(t.Context(), 2, row, true, 0)
 	if !errors.Is(err, store.ErrNoWrites) || !strings.Contains(err.Error(), "file too large") {
 		t.Errorf("a write to a full disk: %v, want the reason", err)
@@ -65,9 +48,11 @@ func TestFullDisk(t *testing.T) {
 	}
 }
 
-func TestDiskTakesWritesAgain(t *testing.T) {
+func TestDiskTakesWritesAgain(t *testing.T) { fulldisk.Run(t, testDiskTakesWritesAgain) }
+
+func testDiskTakesWritesAgain(t *testing.T) {
 	s := open(t, t.TempDir())
-	free := fillDisk(t)
+	free := fulldisk.Fill(t)
 	if _, err := s.Create(t.Context(), definition(keyed())); !errors.Is(err, store.ErrNoWrites) {
 		t.Errorf("a replica on a full disk: %v, want ErrNoWrites", err)
 	}

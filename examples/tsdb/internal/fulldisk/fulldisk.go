@@ -1,0 +1,52 @@
+//go:build unix
+
+// Package fulldisk lets tests see a disk that takes no writes. It is for tests only.
+package fulldisk
+
+import (
+	"os"
+	"os/exec"
+	"syscall"
+	"testing"
+)
+
+// variable is set in the process that Run starts.
+const variable = "FULLDISK_TEST"
+
+// Run runs a test that calls Fill, in a process of its own. A full disk affects all files of a
+// process, also the log that go test keeps for its cache.
+func Run(t *testing.T, test func(*testing.T)) {
+	t.Helper()
+	if os.Getenv(variable) != "" {
+		test(t)
+		return
+	}
+	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$") //nolint:gosec // this test program
+	cmd.Env = append(os.Environ(), variable+"=1")
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Errorf("%v:\n%s", err, out)
+	}
+}
+
+// Fill makes all writes to files fail. The returned function frees the disk, and so does the end of
+// the test. The test must be called by Run.
+func Fill(t *testing.T) (free func()) {
+	t.Helper()
+	if os.Getenv(variable) == "" {
+		t.Fatal("a test that fills the disk must be called by fulldisk.Run")
+	}
+	var before syscall.Rlimit
+	if err := syscall.Getrlimit(syscall.RLIMIT_FSIZE, &before); err != nil {
+		t.Fatal(err)
+	}
+	if err := syscall.Setrlimit(syscall.RLIMIT_FSIZE, &syscall.Rlimit{Cur: 0, Max: before.Max}); err != nil {
+		t.Fatal(err)
+	}
+	free = func() {
+		if err := syscall.Setrlimit(syscall.RLIMIT_FSIZE, &before); err != nil {
+			t.Error(err)
+		}
+	}
+	t.Cleanup(free)
+	return free
+}
