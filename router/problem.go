@@ -242,13 +242,15 @@ func (p *problem) successor() string {
 
 // standstill describes what must happen before any replica can lead the region.
 func (p *problem) standstill() string {
-	var nodes, opening, disks, unfit []string
+	var nodes, opening, disks, unfit, lacking []string
 	leader := replicaOf(p.region, p.region.LeaderReplicaId)
 	isUnable := leader != nil && p.Condition(leader) == Unable
 	for _, r := range p.region.Replicas {
 		switch c := p.Condition(r); {
 		case r.InSync && c == OtherStorage && p.Storage(r) != "":
 			disks = append(disks, fmt.Sprintf("node %d with storage %s", r.NodeId, p.Storage(r)))
+		case r.InSync && c == Absent:
+			lacking = append(lacking, fmt.Sprint(r.NodeId))
 		case !r.InSync || c.gone():
 		case c == Unable || c == Reachable && isUnable:
 			unfit = append(unfit, fmt.Sprint(r.NodeId))
@@ -260,25 +262,32 @@ func (p *problem) standstill() string {
 	}
 	slices.Sort(nodes)
 	slices.Sort(opening)
-	slices.Sort(unfit)
 	copies := disks
 	if len(nodes) > 0 {
 		copies = append([]string{"node " + strings.Join(nodes, " or ")}, disks...)
 	}
 	start := "no other replica is in sync and can be reached: start " + strings.Join(copies, ", or ") + " again"
 	switch {
-	case len(unfit) == 1:
-		return fmt.Sprintf("no other replica can lead it: look at the disk and the log of node %s", unfit[0])
-	case len(unfit) > 1:
-		return fmt.Sprintf("no other replica can lead it: look at the disks and the logs of nodes %s", strings.Join(unfit, " and "))
+	case len(unfit) > 0:
+		return lookAtDisks(unfit)
 	case len(opening) > 0:
 		return fmt.Sprintf("it gets a leader when node %s has opened its replica: look at the log there", strings.Join(opening, " or "))
 	case len(nodes) > 0 && p.route.GetUncleanFailover():
 		return start + ". If they count as down, a replica that may lack rows is elected"
 	case len(copies) > 0:
 		return start
+	case len(lacking) > 0: // a node with a full disk reports no replicas, although it has them
+		return lookAtDisks(lacking) + ". Only if the rows are gone there, restore the table from a backup"
 	case p.route.GetUncleanFailover():
 		return "no replica that was in sync is left, and none of the others can be reached"
 	}
 	return "no replica that was in sync is left, and the table was not created with unclean_failover: restore the table from a backup"
+}
+
+// lookAtDisks returns the advice for nodes that run, but can't serve their in-sync replicas.
+func lookAtDisks(nodes []string) string {
+	if len(nodes) == 1 {
+		return "no other replica can lead it: look at the disk and the log of node " + nodes[0]
+	}
+	return "no other replica can lead it: look at the disks and the logs of nodes " + strings.Join(slices.Sorted(slices.Values(nodes)), " and ")
 }

@@ -82,7 +82,12 @@ func (u *Unserved) revive(m remedies, region *storagepb.RegionRecord, fallback m
 		if !r.GetInSync() {
 			continue
 		}
-		switch s := u.stepFor(r); s.kind {
+		s := u.stepFor(r)
+		if u.cluster.Condition(r) == router.Absent {
+			// A node with a full disk reports no replicas, although it has them.
+			s = step{kind: metasrvpb.RegionStep_REGION_STEP_MEND_DISK, node: r.GetNodeId()}
+		}
+		switch s.kind {
 		case metasrvpb.RegionStep_REGION_STEP_START_NODE, metasrvpb.RegionStep_REGION_STEP_RETURN_STORAGE, metasrvpb.RegionStep_REGION_STEP_MEND_DISK,
 			metasrvpb.RegionStep_REGION_STEP_AWAIT_NODE:
 			m.add(region, s)

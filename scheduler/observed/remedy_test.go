@@ -58,7 +58,7 @@ func TestStepForCondition(t *testing.T) {
 			c.known[2].failed, c.nodes[2] = true, heartbeat.NodeStatus{Heard: true, Unreported: beats.SuspectAfter}
 		}, disk, disk},
 		{"has just started", absent(heartbeat.NodeAbsence{For: beats.DownAfter - 1}), wait, wait},
-		{"has lacked it for long", absent(heartbeat.NodeAbsence{For: beats.DownAfter}), add, fallback},
+		{"has lacked it for long", absent(heartbeat.NodeAbsence{For: beats.DownAfter}), add, disk},
 		{"with an earlier state of the disk", absent(heartbeat.NodeAbsence{Absence: heartbeat.Absence{SetBack: true}}), storage, storage},
 		{"doesn't begin to lead", func(c *Cluster) { c.Unable[replica] = heartbeat.UnledRegion{} }, disk, disk},
 		{"removed", func(c *Cluster) { delete(c.known, 2) }, add, fallback},
