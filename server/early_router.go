@@ -3,8 +3,10 @@ package server
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 
+	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/metasrv/metasrv"
@@ -57,11 +59,7 @@ func (s earlyRouter) Route(ctx context.Context, req *metasrvpb.RouteRequest) (*m
 	if len(req.GetTableNames())+len(req.GetTableIds()) == 0 {
 		return &metasrvpb.RouteResponse{Header: view.header()}, nil
 	}
-	resp, err := s.routerService.Route(ctx, req)
-	if err == nil {
-		defer s.answers.drop(resp)
-	}
-	return earlyRoutes(resp, err)
+	return earlyRoutes(s.routerService.Route(ctx, req))
 }
 
 // Delete implements metasrvpb.RouterServer.
@@ -69,20 +67,49 @@ func (s earlyRouter) Delete(ctx context.Context, req *metasrvpb.DeleteRequest) (
 	return earlyRoutes(s.routerService.Delete(ctx, req))
 }
 
-// earlyRoutes converts routes to the form of the early public protocol.
+// earlyRoutes converts the routes in a response to the form of the early public protocol.
 func earlyRoutes(resp *metasrvpb.RouteResponse, err error) (*metasrvpb.RouteResponse, error) {
 	if err != nil {
 		return nil, err
 	}
-	encoded, err := proto.Marshal(resp) // resp has its routes in encoded form
+	makeEarly(resp)
+	encoded, err := makeEncodedEarly(resp.ProtoReflect().GetUnknown())
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("convert routes for the early protocol: %w", err)
 	}
-	early := &metasrvpb.RouteResponse{}
-	if err := proto.Unmarshal(encoded, early); err != nil {
-		return nil, err
+	resp.ProtoReflect().SetUnknown(encoded)
+	return resp, nil
+}
+
+// makeEncodedEarly converts the encoded fields of a RouteResponse. It decodes one route at a time,
+// because a route takes ten times its size as a message. A converted route is never longer. So the
+// routes stay in their buffer, which keeps its turn or its room until it is sent.
+func makeEncodedEarly(encoded []byte) ([]byte, error) {
+	converted := encoded[:0]
+	for read := 0; read < len(encoded); {
+		_, _, size := protowire.ConsumeField(encoded[read:])
+		if size < 0 {
+			return nil, protowire.ParseError(size)
+		}
+		var part metasrvpb.RouteResponse // gets one peer or one route
+		err := proto.Unmarshal(encoded[read:read+size], &part)
+		if err != nil {
+			return nil, err
+		}
+		makeEarly(&part)
+		if converted, err = (proto.MarshalOptions{}).MarshalAppend(converted, &part); err != nil {
+			return nil, err
+		}
+		if read += size; len(converted) > read {
+			return nil, errors.New("a route has grown")
+		}
 	}
-	for _, table := range early.GetTableRoutes() {
+	return converted, nil
+}
+
+// makeEarly numbers the regions of the routes within their tables, and removes the followers.
+func makeEarly(resp *metasrvpb.RouteResponse) {
+	for _, table := range resp.GetTableRoutes() {
 		for _, r := range table.GetRegionRoutes() {
 			if r.GetRegion() != nil {
 				r.Region.Id = uint64(metasrv.RegionID(r.GetRegion().GetId()).Number())
@@ -90,5 +117,4 @@ func earlyRoutes(resp *metasrvpb.RouteResponse, err error) (*metasrvpb.RouteResp
 			r.FollowerPeerIndexes = nil
 		}
 	}
-	return early, nil
 }

@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"fmt"
 	"net"
 	"testing"
 
@@ -120,19 +121,39 @@ func TestEarlyRequestWhoseAnswerIsLost(t *testing.T) {
 	}
 }
 
-// A large response is encoded again for early frontends. It must release the turn, so that others
-// can get large responses.
-func TestLargeEarlyRouteGivesTheTurnBack(t *testing.T) {
+// A large response is converted for early frontends. It must keep the turn until it is sent, like
+// any other, and then release it.
+func TestLargeEarlyRouteKeepsItsTurn(t *testing.T) {
+	const tables = 40
 	m := startPrepared(t, func(s *services) { s.answers.large = 1 })
 	m.lead(t)
-	m.createTable(t, "t", m.addDatanode(t, 1))
-	early := earlyRouter{routerService{services: m.services, early: true}}
+	a, b := m.addDatanode(t, 1), m.addDatanode(t, 2)
+	req := &metasrvpb.RouteRequest{}
+	for i := range tables {
+		m.createTable(t, fmt.Sprint("t", i), a, b)
+		req.TableNames = append(req.TableNames, tableName(fmt.Sprint("t", i)))
+	}
+	unsent, err := earlyRouter{routerService{services: m.services, early: true}}.Route(t.Context(), req)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if len(m.services.answers.turn) == 0 {
+		t.Error("the response has given up its turn before it was sent")
+	}
+	m.services.answers.drop(unsent)
 	ctx, cancel := context.WithTimeout(t.Context(), sendingTime/2)
 	defer cancel()
 	for range 2 {
-		resp, err := early.Route(ctx, &metasrvpb.RouteRequest{TableNames: []*metasrvpb.TableName{tableName("t")}})
-		if err != nil || len(resp.GetTableRoutes()) != 1 {
-			t.Fatalf("got %v, %v", resp, err)
+		resp := &metasrvpb.RouteResponse{}
+		if err := m.conn.Invoke(ctx, "/greptime.v1.meta.Router/Route", req, resp); err != nil || len(resp.GetTableRoutes()) != tables {
+			t.Fatalf("got %d routes, %v", len(resp.GetTableRoutes()), err)
+		}
+		for _, table := range resp.GetTableRoutes() {
+			for number, r := range table.GetRegionRoutes() {
+				if r.GetRegion().GetId() != uint64(number) || len(r.GetFollowerPeerIndexes()) > 0 || r.GetLeaderPeerIndex() >= uint64(len(resp.GetPeers())) { //nolint:gosec // small
+					t.Fatalf("region %d of a table is %v", number, r)
+				}
+			}
 		}
 	}
 }
