@@ -24,13 +24,12 @@ const (
 	takingTime = 5 * time.Second
 	// lateBytes limits the size in bytes of the answers whose clients take longer than takingTime.
 	lateBytes = 128 << 20
-	// roomShare is the part of the process's memory limit that answerRoom and lateBytes may have
-	// each. leastRoomForAnswers is how much they have at least.
+	// roomShare is the part of the process's memory limit that each kind of answers may have.
+	// leastRoomForAnswers is how much each kind has at least.
 	roomShare, leastRoomForAnswers = 16, 16 << 20
 )
 
-// within returns a number of bytes that is answerRoom or lateBytes, or less if the process has
-// little memory. memory is Go's memory limit.
+// within returns bytes, or less if the process has little memory. memory is Go's memory limit.
 func within(memory int64, bytes int64) int64 {
 	return min(bytes, max(memory/roomShare, leastRoomForAnswers))
 }

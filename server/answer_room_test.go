@@ -117,3 +117,20 @@ func TestRoomForAnswersFitsIntoTheMemory(t *testing.T) {
 		}
 	}
 }
+
+// A member with little memory makes smaller answers, and lets fewer large ones wait. The largest
+// range of keys still fits.
+func TestLargeAnswersFitIntoTheMemory(t *testing.T) {
+	for _, c := range []struct {
+		limit   int64
+		most    int
+		waiting int32
+	}{
+		{math.MaxInt64, 128 << 20, 32}, {2 << 30, 128 << 20, 16}, {1 << 30, 72 << 20, 8}, {100 << 20, 72 << 20, 2},
+	} {
+		if a := answersWithin(c.limit); a.most != c.most || a.mostWaiting != c.waiting {
+			t.Errorf("with a memory limit of %d MB, an answer may have %d MB and %d may wait, want %d MB and %d",
+				c.limit>>20, a.most>>20, a.mostWaiting, c.most>>20, c.waiting)
+		}
+	}
+}

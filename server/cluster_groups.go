@@ -20,11 +20,12 @@ func (s clusterService) ListGroups(ctx context.Context, req *metasrvpb.ListGroup
 	if err != nil {
 		return nil, err
 	}
-	view, err := s.readHeard(ctx, req.GetHeader())
+	view, leave, err := s.survey(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
 	}
-	e := s.answers.list(ctx, req.GetLimit())
+	defer leave()
+	e := s.answers.list(ctx, req.GetLimit()).leaving(leave)
 	defer e.close()
 	resp := &metasrvpb.ListGroupsResponse{Header: view.header()}
 	for g, err := range heartbeat.Groups(view) {

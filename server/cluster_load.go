@@ -16,10 +16,11 @@ import (
 )
 
 func (s clusterService) GetLoad(ctx context.Context, req *metasrvpb.GetLoadRequest) (*metasrvpb.GetLoadResponse, error) {
-	view, err := s.readHeard(ctx, req.GetHeader())
+	view, leave, err := s.survey(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
 	}
+	defer leave()
 	var (
 		now    = time.Now()
 		report func(*history.Store) history.Report
@@ -90,11 +91,12 @@ func (s clusterService) ListLoads(ctx context.Context, req *metasrvpb.ListLoadsR
 	if err != nil {
 		return nil, err
 	}
-	view, err := s.readHeard(ctx, req.GetHeader())
+	view, leave, err := s.survey(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
 	}
-	e := s.answers.list(ctx, req.GetLimit())
+	defer leave()
+	e := s.answers.list(ctx, req.GetLimit()).leaving(leave)
 	defer e.close()
 	next := uint64(0)
 	for table, regions := range s.past.Past(metasrv.TableID(after), time.Now()) {

@@ -21,10 +21,11 @@ func (s clusterService) ListNodes(ctx context.Context, req *metasrvpb.ListNodesR
 	if err != nil {
 		return nil, err
 	}
-	view, err := s.readHeard(ctx, req.GetHeader())
+	view, leave, err := s.survey(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
 	}
+	defer leave()
 	statuses, err := observed.Nodes(view, s.tracker(), time.Now())
 	if err != nil {
 		return nil, err
@@ -33,7 +34,7 @@ func (s clusterService) ListNodes(ctx context.Context, req *metasrvpb.ListNodesR
 	if err != nil {
 		return nil, err
 	}
-	e := s.answers.list(ctx, req.GetLimit())
+	e := s.answers.list(ctx, req.GetLimit()).leaving(leave)
 	defer e.close()
 	resp := &metasrvpb.ListNodesResponse{Header: view.header()}
 	for _, status := range statuses {
@@ -57,10 +58,11 @@ func (s clusterService) ListNodes(ctx context.Context, req *metasrvpb.ListNodesR
 }
 
 func (s clusterService) GetNode(ctx context.Context, req *metasrvpb.GetNodeRequest) (*metasrvpb.GetNodeResponse, error) {
-	view, err := s.readHeard(ctx, req.GetHeader())
+	view, leave, err := s.survey(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
 	}
+	defer leave()
 	id := metasrv.NodeID(req.GetNodeId())
 	var status heartbeat.NodeStatus
 	if t := s.term.Load(); t != nil {
@@ -126,10 +128,11 @@ func showNodeIn(p observed.Counts, status heartbeat.NodeStatus) *metasrvpb.Node 
 }
 
 func (s clusterService) Stats(ctx context.Context, req *metasrvpb.StatsRequest) (*metasrvpb.StatsResponse, error) {
-	view, err := s.readHeard(ctx, req.GetHeader())
+	view, leave, err := s.survey(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
 	}
+	defer leave()
 	counts := catalog.Count(view)
 	resp := &metasrvpb.StatsResponse{
 		Header: view.header(), Catalogs: counts.Catalogs, Schemas: counts.Schemas, Tables: counts.PublicTables,

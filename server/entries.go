@@ -26,8 +26,9 @@ type answers struct {
 	// one large response at a time.
 	large int
 	turn  chan struct{}
-	// waiting counts the responses that wait for the turn.
-	waiting atomic.Int32
+	// waiting counts the responses that wait for the turn. mostWaiting is their limit.
+	waiting     atomic.Int32
+	mostWaiting int32
 	// memory has the room for responses below large. waitingForRoom counts the responses that wait
 	// for more room.
 	memory         *semaphore.Weighted
@@ -42,10 +43,22 @@ type answers struct {
 	callers callers
 }
 
-func newAnswers() *answers {
-	limit := debug.SetMemoryLimit(-1)
+const (
+	// mostAnswer is the size limit in bytes of a response. leastLimit is the limit in a member with
+	// little memory. It leaves room for the largest range of keys.
+	mostAnswer, leastLimit = 128 << 20, maxRangeBytes + maxRangeBytes/8
+	// largeAnswer is the default of answers.large.
+	largeAnswer = 8 << 20
+)
+
+// newAnswers returns the limits for responses that fit the memory of this process.
+func newAnswers() *answers { return answersWithin(debug.SetMemoryLimit(-1)) }
+
+// answersWithin returns the limits for responses in a process with this memory limit, in bytes.
+func answersWithin(limit int64) *answers {
 	return &answers{
-		most: 128 << 20, page: 2 << 20, large: 8 << 20, turn: make(chan struct{}, 1),
+		most: int(max(within(limit, mostAnswer), leastLimit)), page: 2 << 20,
+		large: largeAnswer, turn: make(chan struct{}, 1), mostWaiting: int32(within(limit, waitingBytes) / largeAnswer), //nolint:gosec // at most 32
 		memory: semaphore.NewWeighted(within(limit, answerRoom)), late: late{most: int(within(limit, lateBytes))}, taking: takingTime,
 	}
 }
@@ -77,6 +90,8 @@ type entries struct {
 	earlierSize int
 	scratch     []byte
 	hasTurn     bool
+	// leave ends the survey that the list belongs to. It may be nil.
+	leave func()
 	// taken is the room in bytes that the response has.
 	taken int64
 }
@@ -94,6 +109,13 @@ const (
 // list starts a response with up to limit entries. 0 means all entries.
 func (a *answers) list(ctx context.Context, limit uint32) *entries {
 	return &entries{answers: a, ctx: ctx, field: entriesField, limit: int(limit), advice: readPages}
+}
+
+// leaving returns e, which calls leave when it becomes a large response. The turn limits it from
+// then on, and may take long: its survey must not keep smaller lists waiting.
+func (e *entries) leaving(leave func()) *entries {
+	e.leave = leave
+	return e
 }
 
 // readPages is the default advice.
@@ -171,6 +193,9 @@ func (e *entries) reserve(size int) error {
 		return e.takeRoom(size)
 	}
 	e.leaveRoom(0)
+	if e.leave != nil {
+		e.leave()
+	}
 	err := e.await(e.ctx)
 	e.hasTurn = err == nil
 	return err

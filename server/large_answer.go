@@ -18,15 +18,15 @@ import (
 // the connection, which releases the turn at once. The time limit is for clients that don't read.
 const sendingTime = 30 * time.Second
 
-// waitingAnswers is the number of large responses that may wait for the turn. Each of them takes
-// memory.
-const waitingAnswers = 32
+// waitingBytes is the size in bytes of the large responses that may wait for the turn. Each of them
+// has its first largeAnswer bytes in memory.
+const waitingBytes = 256 << 20
 
 // await waits for the turn of a large response. It returns ErrOverloaded if too many others wait.
 func (a *answers) await(ctx context.Context) error {
-	if a.waiting.Add(1) > waitingAnswers+1 { // the holder of the next turn counts too
+	if a.waiting.Add(1) > a.mostWaiting+1 { // the holder of the next turn counts too
 		a.waiting.Add(-1)
-		return metasrv.ErrOverloaded.With("%d others wait for a large answer: ask for smaller pages, or later", waitingAnswers)
+		return metasrv.ErrOverloaded.With("%d others wait for a large answer: ask for smaller pages, or later", a.mostWaiting)
 	}
 	defer a.waiting.Add(-1)
 	select {

@@ -134,12 +134,12 @@ func TestWaitingForLargeAnswersIsBounded(t *testing.T) {
 			t.Fatal(err)
 		}
 		ctx, end := context.WithCancel(t.Context())
-		for range waitingAnswers + 1 {
+		for range a.mostWaiting + 1 {
 			go func() { _ = a.await(ctx) }()
 		}
 		synctest.Wait()
 		if err := a.await(ctx); !errors.Is(err, metasrv.ErrOverloaded) {
-			t.Errorf("%d others wait: %v, want ErrOverloaded", waitingAnswers, err)
+			t.Errorf("%d others wait: %v, want ErrOverloaded", a.mostWaiting, err)
 		}
 		end()
 		synctest.Wait()

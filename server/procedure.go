@@ -42,15 +42,16 @@ func (s clusterService) ListProcedures(ctx context.Context, req *metasrvpb.ListP
 	if err != nil {
 		return nil, err
 	}
-	view, err := s.readHeard(ctx, req.GetHeader())
+	view, leave, err := s.survey(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
 	}
+	defer leave()
 	list, err := proceduresBehind(view, req, after)
 	if err != nil {
 		return nil, err
 	}
-	e := s.answers.list(ctx, req.GetLimit())
+	e := s.answers.list(ctx, req.GetLimit()).leaving(leave)
 	defer e.close()
 	t := s.term.Load()
 	show := t.procedureShower(ctx, view.View)
@@ -104,10 +105,11 @@ func wantedProcedure(req *metasrvpb.ListProceduresRequest, r *storagepb.Procedur
 }
 
 func (s clusterService) GetProcedure(ctx context.Context, req *metasrvpb.GetProcedureRequest) (*metasrvpb.GetProcedureResponse, error) {
-	view, err := s.readHeard(ctx, req.GetHeader())
+	view, leave, err := s.survey(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
 	}
+	defer leave()
 	r, err := procedure.Get(view, req.GetProcedureId())
 	if err != nil {
 		return nil, err

@@ -19,15 +19,16 @@ func (s clusterService) ListRegions(ctx context.Context, req *metasrvpb.ListRegi
 	if err != nil {
 		return nil, err
 	}
-	view, err := s.readHeard(ctx, req.GetHeader())
+	view, leave, err := s.survey(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
 	}
+	defer leave()
 	regions, err := s.regionList(view, req)
 	if err != nil {
 		return nil, err
 	}
-	e := s.answers.list(ctx, req.GetLimit())
+	e := s.answers.list(ctx, req.GetLimit()).leaving(leave)
 	defer e.close()
 	resp := &metasrvpb.ListRegionsResponse{Header: view.header()}
 	if req.GetTableName() != nil {
@@ -47,10 +48,11 @@ func (s clusterService) ListRegions(ctx context.Context, req *metasrvpb.ListRegi
 }
 
 func (s clusterService) GetRegion(ctx context.Context, req *metasrvpb.GetRegionRequest) (*metasrvpb.GetRegionResponse, error) {
-	view, err := s.readHeard(ctx, req.GetHeader())
+	view, leave, err := s.survey(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
 	}
+	defer leave()
 	id := metasrv.RegionID(req.GetRegionId())
 	record, err := router.Outline(view, id.Table())
 	if err != nil {

@@ -201,10 +201,11 @@ func (s schedulerService) ReportDecision(ctx context.Context, req *metasrvpb.Rep
 
 // ExplainRegion also works in clusters whose version has no decisions yet.
 func (s schedulerService) ExplainRegion(ctx context.Context, req *metasrvpb.ExplainRegionRequest) (*metasrvpb.ExplainRegionResponse, error) {
-	view, err := s.readHeard(ctx, req.GetHeader())
+	view, leave, err := s.survey(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
 	}
+	defer leave()
 	id := metasrv.RegionID(req.GetRegionId())
 	region, err := explain.Of(view, id, time.Now())
 	if err != nil {

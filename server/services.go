@@ -65,6 +65,8 @@ type services struct {
 	routes *router.Encoder
 	// answers limits the memory for responses with many entries.
 	answers *answers
+	// surveys limits the calls that look at the whole cluster.
+	surveys surveys
 	// gate checks the callers. It is nil without --auth.
 	gate *gate
 	// trail records who has called what. It is nil without --auth and --audit-log.

@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/metasrv/metasrv/client"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -70,6 +71,8 @@ func TestExpensiveRequests(t *testing.T) {
 		"a table named 200,000 times":       e.route,
 		"lists that nobody waits for":       e.abandonLists,
 		"lists without a limit":             e.listAll,
+		"the routes of all tables":          e.routeAll,
+		"questions about the whole cluster": e.survey,
 		"waiters for one lock":              e.lock,
 		"results that nobody acknowledges":  e.keepResults,
 		"registrations with other ids":      e.register,
@@ -228,6 +231,43 @@ func (e expensive) route(ctx context.Context) error {
 	ids := slices.Repeat([]uint64{tables.GetTables()[0].GetId()}, 200_000)
 	return each(10*e.scale, func(int) error {
 		_, err := metasrvpb.NewRouterClient(e.conn).Route(ctx, &metasrvpb.RouteRequest{TableIds: ids})
+		return err
+	})
+}
+
+// routeAll asks for the largest answers that are sent, in both protocols: the routes of all tables,
+// and of half of them.
+func (e expensive) routeAll(ctx context.Context) error {
+	tables, err := metasrvpb.NewCatalogClient(e.conn).ListTables(ctx, &metasrvpb.ListTablesRequest{View: metasrvpb.TableView_TABLE_VIEW_NAME})
+	if err != nil {
+		return err
+	}
+	var ids []uint64
+	for _, table := range tables.GetTables() {
+		ids = append(ids, table.GetId())
+	}
+	methods := []string{metasrvpb.Router_Route_FullMethodName, "/greptime.v1.meta.Router/Route"}
+	return each(4, func(i int) error {
+		// An empty message keeps the answer undecoded, so that this process needs little memory.
+		return e.conn.Invoke(ctx, methods[i%2], &metasrvpb.RouteRequest{TableIds: ids[:len(ids)/(1+i/2)]}, &emptypb.Empty{})
+	})
+}
+
+// survey sends small requests with small answers, for which the member looks at all nodes or
+// regions.
+func (e expensive) survey(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	cluster := metasrvpb.NewClusterClient(e.conn)
+	return each(30*e.scale, func(i int) (err error) {
+		switch i % 3 {
+		case 0:
+			_, err = cluster.Stats(ctx, &metasrvpb.StatsRequest{})
+		case 1:
+			_, err = cluster.ListNodes(ctx, &metasrvpb.ListNodesRequest{Limit: 1})
+		case 2:
+			_, err = cluster.ListRegions(ctx, &metasrvpb.ListRegionsRequest{OnlyProblems: true, Limit: 1})
+		}
 		return err
 	})
 }
