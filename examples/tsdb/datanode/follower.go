@@ -71,6 +71,12 @@ func newFollower(l *leadership, id uint64) *follower {
 // required reports whether a write must be on this replica before it is acknowledged. l.mu is held.
 func (f *follower) required() bool { return f.inSync || f.growing }
 
+// isComplete reports whether the replica has every write that may have been acknowledged, also by
+// an earlier leader. l.mu is held.
+func (f *follower) isComplete() bool {
+	return f.known && f.confirmed >= max(f.l.committed, f.l.inherited)
+}
+
 func (f *follower) start() {
 	if !f.l.region.service.begin(f.run) {
 		f.stop()
@@ -241,7 +247,7 @@ func (f *follower) confirm(answer sent, err error) error {
 		return nil
 	}
 	f.known, f.confirmed, f.position, f.late = true, answer.end.Seq, answer.end, 0
-	if f.holds > 0 && f.confirmed >= f.l.committed {
+	if f.holds > 0 && f.isComplete() {
 		f.holds = 0
 		f.l.hold()
 	}

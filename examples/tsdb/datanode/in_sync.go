@@ -25,7 +25,7 @@ const (
 func (l *leadership) review(passed time.Duration) {
 	l.leased() // records a valid lease, so that reads work when metasrv is away later
 	s := l.region.service
-	// A leader that can't store writes gains nothing without a follower. The follower stays in the
+	// Removing a follower doesn't help a leader that can't store writes. The follower stays in the
 	// set, so that it can take over.
 	mayShrink := l.age(passed) && s.store.TryDisk() == nil
 	change := l.plan(mayShrink)
@@ -74,7 +74,7 @@ func (l *leadership) plan(mayShrink bool) *metasrvpb.InSyncChange {
 			shrinks = true
 		case f.inSync:
 			set = append(set, f.id)
-		case f.known && f.confirmed >= l.committed && f.late < growAfter && f.rested > growAfter:
+		case f.isComplete() && f.late < growAfter && f.rested > growAfter:
 			grows = append(grows, f)
 		}
 	}

@@ -34,16 +34,46 @@ func TestFollowerLeavesSoonAfterASlowWrite(t *testing.T) {
 // answers queries.
 func TestFollowersNeedWhatANewLeaderHas(t *testing.T) {
 	g := newLedRegion(t)
+	storeOneWrite(t, g)
+	l := newLeadership(g, g.replica.State())
+	defer l.stop()
+	if seq := l.acknowledgedSeq(); seq != 1 {
+		t.Errorf("followers need the writes up to %d, want 1", seq)
+	}
+}
+
+// TestFollowerJoinsOnlyWithInheritedWrites checks a new leader whose predecessor is away and still
+// in sync. The predecessor may have acknowledged every write that the leader has. A follower that
+// lacks one must not join the in-sync set, because it could be elected.
+func TestFollowerJoinsOnlyWithInheritedWrites(t *testing.T) {
+	g := newLedRegion(t)
+	storeOneWrite(t, g)
+	l := newLeadership(g, g.replica.State())
+	defer l.stop()
+	away, behind := newFollower(l, 11), newFollower(l, 12)
+	away.inSync = true
+	l.followers[11], l.followers[12] = away, behind
+	l.config = &metasrvpb.RegionConfig{Replicas: []*metasrvpb.ReplicaConfig{{ReplicaId: 12}}}
+	l.age(growAfter)
+	for has := range uint64(2) {
+		if err := behind.confirm(sent{matched: true, end: store.Position{Epoch: 3, Seq: has}}, nil); err != nil {
+			t.Fatal(err)
+		}
+		joins, caughtUp := l.plan(l.age(watchInterval)) != nil, l.states()[0].GetCaughtUp()
+		if want := has == 1; joins != want || caughtUp != want {
+			t.Errorf("a follower with %d of 1 writes joins: %t, and has caught up: %t", has, joins, caughtUp)
+		}
+	}
+}
+
+// storeOneWrite stores a write in epoch 3, which is not known to be acknowledged.
+func storeOneWrite(t *testing.T, g *region) {
+	t.Helper()
 	b := batch.New(testTable.GetSchema().GetColumns())
 	if err := b.Append([]any{"x"}); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := g.replica.Append(t.Context(), 3, []store.Write{{ID: []byte("1"), Rows: b.Take()}}, true, 0); err != nil {
 		t.Fatal(err)
-	}
-	l := newLeadership(g, g.replica.State())
-	defer l.stop()
-	if seq := l.acknowledgedSeq(); seq != 1 {
-		t.Errorf("followers need the writes up to %d, want 1", seq)
 	}
 }

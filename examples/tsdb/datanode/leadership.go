@@ -234,7 +234,7 @@ func (l *leadership) states() []*metasrvpb.ReplicaState {
 		}
 		state := &metasrvpb.ReplicaState{
 			ReplicaId: f.id, LogEpoch: f.position.Epoch, LogSequence: f.position.Seq,
-			CaughtUp: f.known && f.confirmed >= l.committed,
+			CaughtUp: f.isComplete(),
 		}
 		if f.err != nil {
 			state.Error = f.err.Error()
