@@ -2,6 +2,7 @@ package heartbeat
 
 import (
 	"fmt"
+	"iter"
 	"strings"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -51,14 +52,24 @@ func Address(value []byte) string {
 // metasrv leader, Tracker.Nodes is cheaper.
 func Nodes(v state.View) ([]*storagepb.NodeRecord, error) {
 	var records []*storagepb.NodeRecord
-	for key, value := range v.Ascend(NodePrefix, nodeEnd) {
-		record, err := decode(key, value)
+	for record, err := range EachNode(v) {
 		if err != nil {
 			return nil, err
 		}
 		records = append(records, record)
 	}
 	return records, nil
+}
+
+// EachNode is like Nodes, but it decodes one record at a time. It ends after an error.
+func EachNode(v state.View) iter.Seq2[*storagepb.NodeRecord, error] {
+	return func(yield func(*storagepb.NodeRecord, error) bool) {
+		for key, value := range v.Ascend(NodePrefix, nodeEnd) {
+			if record, err := decode(key, value); !yield(record, err) || err != nil {
+				return
+			}
+		}
+	}
 }
 
 // Changed returns the records of a node before and after a change of the state, or nil where there

@@ -94,6 +94,19 @@ func Count(v state.View, r Range) int64 {
 	return n
 }
 
+// HaveMore reports whether the ranges together have more than n keys. It looks at no more keys than
+// that.
+func HaveMore(v state.View, n int, ranges ...Range) bool {
+	for _, r := range ranges {
+		for range v.Ascend(r.Bounds()) {
+			if n--; n < 0 {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 // Options has the options of Read.
 type Options struct {
 	// Limit is the maximum number of pairs. 0 means no limit.

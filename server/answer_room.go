@@ -24,7 +24,7 @@ const (
 	takingTime = 5 * time.Second
 	// lateBytes limits the size in bytes of the answers whose clients take longer than takingTime.
 	lateBytes = 128 << 20
-	// roomShare is the part of the process's memory limit that each kind of answers may have.
+	// roomShare is the part of the process's memory limit that each kind of answer may have.
 	// leastRoomForAnswers is how much each kind has at least.
 	roomShare, leastRoomForAnswers = 16, 16 << 20
 )

@@ -1,15 +1,24 @@
 package server
 
 import (
+	"context"
 	"math"
 	"net"
 	"net/netip"
 	"runtime"
 	"runtime/debug"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/encoding/gzip"
 	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/stats"
+	"google.golang.org/protobuf/proto"
+
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
 // listenForCallers opens a port whose connections c tracks.
@@ -118,8 +127,7 @@ func TestRoomForAnswersFitsIntoTheMemory(t *testing.T) {
 	}
 }
 
-// A member with little memory makes smaller answers, and lets fewer large ones wait. The largest
-// range of keys still fits.
+// A member with little memory makes smaller answers, and lets fewer large ones wait.
 func TestLargeAnswersFitIntoTheMemory(t *testing.T) {
 	for _, c := range []struct {
 		limit   int64
@@ -134,3 +142,85 @@ func TestLargeAnswersFitIntoTheMemory(t *testing.T) {
 		}
 	}
 }
+
+// A single value, a transaction and a table can be large, too. Their answers must wait for room
+// like lists.
+func TestLargeSingleAnswersNeedRoom(t *testing.T) {
+	m := startPrepared(t, func(*services) {})
+	m.lead(t)
+	key := []byte("large")
+	if _, err := m.store().Put(timeout(t), &metasrvpb.PutRequest{Key: key, Value: make([]byte, 2*copied)}); err != nil {
+		t.Fatal(err)
+	}
+	wide := createWide(t, m, "wide")
+	get := &metasrvpb.RangeRequest{Key: key}
+	calls := map[string]func(context.Context) (proto.Message, error){
+		"Range": func(ctx context.Context) (proto.Message, error) { return m.store().Range(ctx, get) },
+		"Txn": func(ctx context.Context) (proto.Message, error) {
+			return m.store().Txn(ctx, &metasrvpb.TxnRequest{Success: []*metasrvpb.TxnOp{{Op: &metasrvpb.TxnOp_Range{Range: get}}}})
+		},
+		"GetTable": func(ctx context.Context) (proto.Message, error) {
+			return metasrvpb.NewCatalogClient(m.conn).GetTable(ctx, &metasrvpb.GetTableRequest{TableName: wide})
+		},
+	}
+	room := within(debug.SetMemoryLimit(-1), answerRoom)
+	for name, call := range calls {
+		if err := m.services.answers.memory.Acquire(timeout(t), room); err != nil {
+			t.Fatal(err)
+		}
+		impatient, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+		if _, err := call(impatient); err == nil {
+			t.Errorf("%s is answered without room", name)
+		}
+		cancel()
+		m.services.answers.memory.Release(room)
+		if resp, err := call(timeout(t)); err != nil || proto.Size(resp) < copied || len(resp.ProtoReflect().GetUnknown()) > 0 {
+			t.Errorf("%s with room: %d bytes, %v", name, proto.Size(resp), err)
+		}
+	}
+}
+
+// createWide creates a table whose definition is larger than copied, and returns its name.
+func createWide(t *testing.T, m *testMemberServer, name string) *metasrvpb.TableName {
+	t.Helper()
+	m.addDatanode(t, 1)
+	req := &metasrvpb.CreateRequest{TableName: tableName(name), TableInfo: make([]byte, 16*copied), Partitions: []*metasrvpb.Partition{{}}}
+	if _, err := (routerService{services: m.services, early: true}).Create(timeout(t), req); err != nil {
+		t.Fatal(err)
+	}
+	return req.GetTableName()
+}
+
+// The answer to a compressed request is sent as it is. gRPC would free the buffer after compressing
+// it, and nothing would count the copy that the client doesn't read.
+func TestCompressedRequestsGetCountedAnswers(t *testing.T) {
+	m := startPrepared(t, func(*services) {})
+	m.lead(t)
+	key := []byte("large")
+	if _, err := m.store().Put(timeout(t), &metasrvpb.PutRequest{Key: key, Value: make([]byte, firstRoom)}); err != nil {
+		t.Fatal(err)
+	}
+	var received receivedBytes
+	conn, err := grpc.NewClient(m.GRPCAddr(), grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithStatsHandler(&received))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = conn.Close() }()
+	_, err = metasrvpb.NewStoreClient(conn).Range(timeout(t), &metasrvpb.RangeRequest{Key: key}, grpc.UseCompressor(gzip.Name))
+	if got := received.Load(); err != nil || got < firstRoom {
+		t.Errorf("%d bytes were sent for a value of %d; %v", got, firstRoom, err)
+	}
+}
+
+// receivedBytes is a stats.Handler that counts the bytes of the messages that arrive.
+type receivedBytes struct{ atomic.Int64 }
+
+func (r *receivedBytes) HandleRPC(_ context.Context, s stats.RPCStats) {
+	if in, is := s.(*stats.InPayload); is {
+		r.Add(int64(in.CompressedLength))
+	}
+}
+
+func (*receivedBytes) TagRPC(ctx context.Context, _ *stats.RPCTagInfo) context.Context   { return ctx }
+func (*receivedBytes) TagConn(ctx context.Context, _ *stats.ConnTagInfo) context.Context { return ctx }
+func (*receivedBytes) HandleConn(context.Context, stats.ConnStats)                       {}

@@ -192,7 +192,12 @@ func (s auditService) ListCalls(ctx context.Context, req *metasrvpb.ListCallsReq
 	if err != nil {
 		return nil, err
 	}
-	e := s.answers.list(ctx, req.GetLimit())
+	leave, err := s.surveyAfter(ctx, &view)
+	if err != nil {
+		return nil, err
+	}
+	defer leave()
+	e := s.answers.list(ctx, req.GetLimit()).leaving(leave)
 	defer e.close()
 	resp := &metasrvpb.ListCallsResponse{Header: view.header()}
 	for c, err := range audit.Latest(view, audit.Filter{

@@ -48,7 +48,12 @@ func (s authService) ListTokens(ctx context.Context, req *metasrvpb.ListTokensRe
 	if err != nil {
 		return nil, err
 	}
-	e := s.answers.list(ctx, req.GetLimit())
+	leave, err := s.surveyAfter(ctx, &view)
+	if err != nil {
+		return nil, err
+	}
+	defer leave()
+	e := s.answers.list(ctx, req.GetLimit()).leaving(leave)
 	defer e.close()
 	resp := &metasrvpb.ListTokensResponse{Header: view.header()}
 	for _, t := range slices.SortedFunc(auth.Tokens(view), func(a, b *metasrvpb.Token) int { return cmp.Compare(a.GetName(), b.GetName()) }) {

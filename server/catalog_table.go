@@ -8,6 +8,7 @@ import (
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	"github.com/metasrv/metasrv/proto/metasrv/storage/wire"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/router"
 )
 
@@ -16,16 +17,48 @@ func (s catalogService) GetTable(ctx context.Context, req *metasrvpb.GetTableReq
 	if err != nil {
 		return nil, err
 	}
-	var table *storagepb.TableRecord
-	if req.GetTableName() != nil {
-		table, err = catalog.FindTable(view, catalog.NameOf(req.GetTableName()))
-	} else {
-		table, err = catalog.GetPublicTable(view, metasrv.TableID(req.GetTableId()))
+	id, err := publicTable(view, req)
+	if err != nil {
+		return nil, err
+	}
+	// A table may be as large as a request, so it is sent like a list, without being decoded.
+	e := s.answers.list(ctx, 0)
+	defer e.close()
+	if err := e.reserve(len(catalog.TableValue(view, id))); err != nil {
+		return nil, err
+	}
+	table, err := catalog.Stored(view, id)
+	if err == nil {
+		err = tableList{entries: e}.add(table)
 	}
 	if err != nil {
 		return nil, err
 	}
-	return &metasrvpb.GetTableResponse{Header: view.header(), Table: catalog.ToTable(table)}, nil
+	resp := &metasrvpb.GetTableResponse{Header: view.header()}
+	e.answer(resp)
+	return resp, nil
+}
+
+// publicTable returns the id of the PUBLIC table that a request names. It decodes a table only to
+// say why it is not PUBLIC.
+func publicTable(view state.View, req *metasrvpb.GetTableRequest) (id metasrv.TableID, err error) {
+	name := catalog.NameOf(req.GetTableName())
+	if id = metasrv.TableID(req.GetTableId()); req.GetTableName() != nil {
+		id, _, _ = catalog.NamedTable(view, name)
+	}
+	switch {
+	case isPublic(view, id):
+	case req.GetTableName() != nil:
+		_, err = catalog.FindTable(view, name)
+	default:
+		_, err = catalog.GetPublicTable(view, id)
+	}
+	return id, err
+}
+
+// isPublic reports whether a table exists and is PUBLIC. It doesn't decode the table.
+func isPublic(view state.View, id metasrv.TableID) bool {
+	return catalog.StateIn(catalog.TableValue(view, id)) == metasrvpb.TableState_TABLE_STATE_PUBLIC
 }
 
 func (s catalogService) AlterTable(ctx context.Context, req *metasrvpb.AlterTableRequest) (*metasrvpb.AlterTableResponse, error) {

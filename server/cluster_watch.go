@@ -43,12 +43,11 @@ func hasRole(record *storagepb.NodeRecord, role metasrvpb.NodeRole) bool {
 
 func presentNodes(view state.View, role metasrvpb.NodeRole) iter.Seq2[*metasrvpb.NodeEvent, error] {
 	return func(yield func(*metasrvpb.NodeEvent, error) bool) {
-		records, err := heartbeat.Nodes(view)
-		if err != nil {
-			yield(nil, err)
-			return
-		}
-		for _, record := range records {
+		for record, err := range heartbeat.EachNode(view) {
+			if err != nil {
+				yield(nil, err)
+				return
+			}
 			if !hasRole(record, role) {
 				continue
 			}

@@ -92,6 +92,11 @@ func (s maintenanceService) Debug(req *metasrvpb.DebugRequest, stream grpc.Serve
 		return metasrv.InvalidArgument("profile_ms", "is %d; a profile takes at most %s", ms, maxProfile)
 	}
 	long := time.Duration(req.GetProfileMs()) * time.Millisecond //nolint:gosec // at most maxProfile
+	leave, err := s.enterSurvey(stream.Context(), streamsAtOnce)
+	if err != nil {
+		return err
+	}
+	defer leave()
 	for _, f := range s.debugged.files() {
 		content, err := makeInTime(stream.Context(), f.make)
 		if err := sendFile(stream, f.name, content, err); err != nil {

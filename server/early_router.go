@@ -12,7 +12,6 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
-	"github.com/metasrv/metasrv/router"
 )
 
 // earlyRouter is the Router service for frontends of the early public protocol. These frontends
@@ -30,7 +29,7 @@ func (s earlyRouter) Create(ctx context.Context, req *metasrvpb.CreateRequest) (
 		}
 		resp, err = s.routerService.Create(ctx, req)
 	}
-	return earlyRoutes(resp, err)
+	return s.earlyRoutes(resp, err)
 }
 
 func (s earlyRouter) createSchema(ctx context.Context, name *metasrvpb.TableName) error {
@@ -52,28 +51,30 @@ func (s earlyRouter) Route(ctx context.Context, req *metasrvpb.RouteRequest) (*m
 		return nil, err
 	}
 	req.TableNames = slices.DeleteFunc(req.GetTableNames(), func(name *metasrvpb.TableName) bool {
-		_, err := router.Find(view, catalog.NameOf(name))
-		e, ok := errors.AsType[*metasrv.Error](err)
-		return ok && e.Kind == metasrv.KindNotFound
+		id, _, exists := catalog.NamedTable(view, catalog.NameOf(name))
+		return !exists || !isPublic(view, id)
 	})
 	if len(req.GetTableNames())+len(req.GetTableIds()) == 0 {
 		return &metasrvpb.RouteResponse{Header: view.header()}, nil
 	}
-	return earlyRoutes(s.routerService.Route(ctx, req))
+	return s.earlyRoutes(s.routerService.Route(ctx, req))
 }
 
 // Delete implements metasrvpb.RouterServer.
 func (s earlyRouter) Delete(ctx context.Context, req *metasrvpb.DeleteRequest) (*metasrvpb.RouteResponse, error) {
-	return earlyRoutes(s.routerService.Delete(ctx, req))
+	return s.earlyRoutes(s.routerService.Delete(ctx, req))
 }
 
 // earlyRoutes converts the routes in a response to the form of the early public protocol.
-func earlyRoutes(resp *metasrvpb.RouteResponse, err error) (*metasrvpb.RouteResponse, error) {
+func (s earlyRouter) earlyRoutes(resp *metasrvpb.RouteResponse, err error) (*metasrvpb.RouteResponse, error) {
 	if err != nil {
 		return nil, err
 	}
 	makeEarly(resp)
 	encoded, err := makeEncodedEarly(resp.ProtoReflect().GetUnknown())
+	if err != nil || len(encoded) <= copied { // gRPC won't get the buffer
+		s.answers.drop(resp)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("convert routes for the early protocol: %w", err)
 	}

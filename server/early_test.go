@@ -4,11 +4,14 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"runtime"
+	"slices"
 	"testing"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -155,5 +158,24 @@ func TestLargeEarlyRouteKeepsItsTurn(t *testing.T) {
 				}
 			}
 		}
+	}
+}
+
+// A table that an early frontend names again and again must not be decoded each time.
+func TestEarlyRouteDecodesNoTables(t *testing.T) {
+	const times = 1000
+	m := startPrepared(t, func(*services) {})
+	m.lead(t)
+	names := append(slices.Repeat([]*metasrvpb.TableName{createWide(t, m, "wide")}, times), tableName("missing"))
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	resp := &metasrvpb.RouteResponse{}
+	err := m.conn.Invoke(timeout(t), "/greptime.v1.meta.Router/Route", &metasrvpb.RouteRequest{TableNames: names}, resp)
+	runtime.ReadMemStats(&after)
+	if err != nil || len(resp.GetTableRoutes()) != 1 {
+		t.Fatalf("got %d routes, %v", len(resp.GetTableRoutes()), err)
+	}
+	if each := (after.TotalAlloc - before.TotalAlloc) / times; each > 8*copied {
+		t.Errorf("each name took %d bytes, and the table has %d", each, proto.Size(resp))
 	}
 }

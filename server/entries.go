@@ -45,7 +45,7 @@ type answers struct {
 
 const (
 	// mostAnswer is the size limit in bytes of a response. leastLimit is the limit in a member with
-	// little memory. It leaves room for the largest range of keys.
+	// little memory. The largest range of keys fits into it, unless its pairs are very small.
 	mostAnswer, leastLimit = 128 << 20, maxRangeBytes + maxRangeBytes/8
 	// largeAnswer is the default of answers.large.
 	largeAnswer = 8 << 20
@@ -111,8 +111,8 @@ func (a *answers) list(ctx context.Context, limit uint32) *entries {
 	return &entries{answers: a, ctx: ctx, field: entriesField, limit: int(limit), advice: readPages}
 }
 
-// leaving returns e, which calls leave when it becomes a large response. The turn limits it from
-// then on, and may take long: its survey must not keep smaller lists waiting.
+// leaving sets the function that gives up the place of a survey, and returns e. The list calls the
+// function before it waits for the turn, so that smaller lists go on meanwhile.
 func (e *entries) leaving(leave func()) *entries {
 	e.leave = leave
 	return e
@@ -120,6 +120,9 @@ func (e *entries) leaving(leave func()) *entries {
 
 // readPages is the default advice.
 const readPages = "read it in pages: set limit, and ask for the next page with page_token while there is a next_page_token"
+
+// size returns the size of the entries so far, in bytes.
+func (e *entries) size() int { return e.earlierSize + len(e.encoded) }
 
 // full reports whether the page is full.
 func (e *entries) full() bool {
@@ -146,7 +149,7 @@ func (e *entries) addBy(appendTo func([]byte) ([]byte, error)) error {
 	if e.scratch, err = appendTo(e.scratch[:0]); err != nil {
 		return err
 	}
-	if err := e.reserve(e.earlierSize + len(e.encoded) + len(e.scratch)); err != nil {
+	if err := e.reserve(e.size() + len(e.scratch)); err != nil {
 		return err
 	}
 	e.count++

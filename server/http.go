@@ -15,6 +15,10 @@ type check struct {
 	err  error
 }
 
+// scrapesAtOnce is the number of requests for metrics that are answered at a time. Each of them
+// takes about a megabyte. Further ones get 503.
+const scrapesAtOnce = 16
+
 // newHTTP returns the server for health checks and metrics. verdict serves healthPath.
 func newHTTP(live, ready func() []check, verdict http.Handler, metrics prometheus.Gatherer, s *services) *http.Server {
 	mux := http.NewServeMux()
@@ -22,7 +26,7 @@ func newHTTP(live, ready func() []check, verdict http.Handler, metrics prometheu
 		"GET /livez":        checkHandler("livez", live),
 		"GET /readyz":       checkHandler("readyz", ready),
 		"GET " + healthPath: verdict,
-		"GET /metrics":      promhttp.HandlerFor(metrics, promhttp.HandlerOpts{}),
+		"GET /metrics":      promhttp.HandlerFor(metrics, promhttp.HandlerOpts{MaxRequestsInFlight: scrapesAtOnce}),
 	} {
 		mux.Handle(method, s.protect(method, handler))
 	}

@@ -18,6 +18,11 @@ func (s maintenanceService) Snapshot(req *metasrvpb.SnapshotRequest, stream grpc
 	if _, err := s.read(stream.Context(), req.GetHeader()); err != nil {
 		return err
 	}
+	leave, err := s.enterSurvey(stream.Context(), streamsAtOnce)
+	if err != nil {
+		return err
+	}
+	defer leave()
 	snap := s.node.Snapshot()
 	first := &metasrvpb.SnapshotResponse{
 		Header:     &metasrvpb.ResponseHeader{Revision: snap.Meta.GetRevision()},

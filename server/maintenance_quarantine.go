@@ -22,10 +22,11 @@ func (s maintenanceService) Quarantine(ctx context.Context, req *metasrvpb.Quara
 	if err != nil {
 		return nil, err
 	}
-	view, err := s.node.Barrier(ctx)
+	view, leave, err := s.survey(ctx, nil)
 	if err != nil {
 		return nil, err
 	}
+	defer leave()
 	t := s.term.Load()
 	if t == nil {
 		return nil, s.notLeader()
@@ -38,7 +39,7 @@ func (s maintenanceService) Quarantine(ctx context.Context, req *metasrvpb.Quara
 	if err != nil {
 		return nil, err
 	}
-	e := s.answers.list(ctx, req.GetLimit())
+	e := s.answers.list(ctx, req.GetLimit()).leaving(leave)
 	defer e.close()
 	e.field = unknownField
 	for _, n := range nodes {

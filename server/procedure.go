@@ -22,8 +22,14 @@ func (s clusterService) StartProcedure(ctx context.Context, req *metasrvpb.Start
 	if t == nil {
 		return nil, s.notLeader()
 	}
-	var result storagepb.ProcedureResult
+	leave, err := s.enterSurvey(ctx, surveysAtOnce())
+	if err != nil {
+		return nil, err
+	}
+	defer leave()
 	command, err := t.moves.Start(ctx, req)
+	leave()
+	var result storagepb.ProcedureResult
 	var h *metasrvpb.ResponseHeader
 	if err != nil {
 		h, err = s.firstResult(ctx, req.GetHeader(), err, &result)

@@ -73,8 +73,14 @@ func (r *receiver) answerBy(handler grpc.MethodHandler) grpc.StreamHandler {
 		if err != nil {
 			return err
 		}
+		m, isMessage := resp.(proto.Message)
+		if isMessage && len(m.ProtoReflect().GetUnknown()) > copied {
+			// gRPC would compress the answer to a compressed request. Nothing would count the
+			// compressed copy while the client doesn't read it. Without a stream, this fails.
+			_ = grpc.SetSendCompressor(stream.Context(), encoding.Identity)
+		}
 		err = stream.SendMsg(resp)
-		if m, is := resp.(proto.Message); is && stream.Context().Err() != nil {
+		if isMessage && stream.Context().Err() != nil {
 			r.answers.drop(m)
 		}
 		return err

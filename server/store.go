@@ -29,6 +29,11 @@ func (s storeService) Range(ctx context.Context, req *metasrvpb.RangeRequest) (*
 		if err := r.Validate(); err != nil {
 			return nil, err
 		}
+		leave, err := s.surveyKeys(ctx, &view, r)
+		if err != nil {
+			return nil, err
+		}
+		defer leave()
 		return &metasrvpb.RangeResponse{Header: view.header(), Count: kv.Count(view, r)}, nil
 	}
 	o := kv.Options{Limit: req.GetLimit(), KeysOnly: req.GetKeysOnly(), PageBytes: req.GetPageBytes(), MaxBytes: maxRangeBytes}
@@ -39,7 +44,21 @@ func (s storeService) Range(ctx context.Context, req *metasrvpb.RangeRequest) (*
 	if err != nil {
 		return nil, err
 	}
+	if len(pairs) > 0 && len(pairs[0].Value) > copied { // needs room until the client has read it
+		return s.rangeOf(ctx, view, r, o)
+	}
 	return &metasrvpb.RangeResponse{Header: view.header(), Kvs: pairsOf(pairs), More: more, Count: int64(len(pairs))}, nil
+}
+
+// fewKeys is the number of keys that a request may look at without being a survey.
+const fewKeys = 1000
+
+// surveyKeys is like surveyAfter, but it waits only if the ranges have many keys.
+func (s storeService) surveyKeys(ctx context.Context, view *reading, ranges ...kv.Range) (leave func(), err error) {
+	if !kv.HaveMore(view, fewKeys, ranges...) {
+		return func() {}, nil
+	}
+	return s.surveyAfter(ctx, view)
 }
 
 // rangeOf returns the response for a range of keys. It encodes each pair at once, because small

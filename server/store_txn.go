@@ -3,6 +3,9 @@ package server
 import (
 	"context"
 	"fmt"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/kv"
@@ -24,26 +27,68 @@ func (s storeService) Txn(ctx context.Context, req *metasrvpb.TxnRequest) (*meta
 	if err := kv.ValidateTxn(command); err != nil {
 		return nil, err
 	}
-	result, h := &storagepb.TxnResult{}, (*metasrvpb.ResponseHeader)(nil)
 	if kv.ReadsOnly(command) {
-		view, err := s.read(ctx, req.GetHeader())
-		if err != nil {
+		return s.readTxn(ctx, req, command)
+	}
+	// The interceptor can't do this check, because it admits Txn as a read.
+	if err := s.requireLeader(); err != nil {
+		return nil, err
+	}
+	result := &storagepb.TxnResult{}
+	h, err := s.execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_TXN, command, result)
+	if err != nil {
+		return nil, err
+	}
+	return txnResponse(h, req, result)
+}
+
+// responsesField is the number of the field with the results in TxnResponse.
+const responsesField = 3
+
+// readTxn answers a transaction that only reads. The results are sent like a list.
+func (s storeService) readTxn(ctx context.Context, req *metasrvpb.TxnRequest, command *storagepb.Txn) (*metasrvpb.TxnResponse, error) {
+	view, err := s.read(ctx, req.GetHeader())
+	if err != nil {
+		return nil, err
+	}
+	leave, err := s.surveyKeys(ctx, &view, rangesOf(command)...)
+	if err != nil {
+		return nil, err
+	}
+	defer leave()
+	result, err := kv.ReadTxn(view, command)
+	if err != nil {
+		return nil, err
+	}
+	resp, err := txnResponse(view.header(), req, result)
+	if err != nil {
+		return nil, err
+	}
+	e := s.answers.list(ctx, 0)
+	defer e.close()
+	e.field = responsesField
+	for _, r := range resp.GetResponses() {
+		if err := e.reserve(e.size() + proto.Size(r)); err != nil { // before a copy is made
 			return nil, err
 		}
-		h = view.header()
-		if result, err = kv.ReadTxn(view, command); err != nil {
-			return nil, err
-		}
-	} else {
-		// The interceptor can't do this check, because it admits Txn as a read.
-		if err := s.requireLeader(); err != nil {
-			return nil, err
-		}
-		if h, err = s.execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_TXN, command, result); err != nil {
+		if err := e.add(r); err != nil {
 			return nil, err
 		}
 	}
-	return txnResponse(h, req, result)
+	resp.Responses = nil
+	e.answer(resp)
+	return resp, nil
+}
+
+// rangesOf returns the ranges that a transaction may read.
+func rangesOf(command *storagepb.Txn) (ranges []kv.Range) {
+	for _, c := range command.GetCompares() {
+		ranges = append(ranges, kv.Range{Key: c.GetKey(), End: c.GetRangeEnd()})
+	}
+	for _, op := range slices.Concat(command.GetSuccess(), command.GetFailure()) {
+		ranges = append(ranges, kv.Range{Key: op.GetRange().GetKey(), End: op.GetRange().GetRangeEnd()})
+	}
+	return ranges
 }
 
 // txnOps converts operations to their form in the log. It returns an error for fields that are not

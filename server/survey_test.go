@@ -2,14 +2,19 @@ package server
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/emptypb"
 
+	"github.com/metasrv/metasrv"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -18,6 +23,14 @@ import (
 func TestSurveysWaitForTheirMethod(t *testing.T) {
 	m := startPrepared(t, func(*services) {})
 	m.lead(t)
+	many := &metasrvpb.BatchPutRequest{}
+	for i := range fewKeys + 1 {
+		many.Kvs = append(many.Kvs, &metasrvpb.KeyValue{Key: fmt.Append(nil, "k", i)})
+	}
+	if _, err := m.store().BatchPut(timeout(t), many); err != nil {
+		t.Fatal(err)
+	}
+	count := &metasrvpb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), CountOnly: true}
 	for method, req := range map[string]any{
 		metasrvpb.Cluster_ListRegions_FullMethodName:     &metasrvpb.ListRegionsRequest{},
 		metasrvpb.Cluster_GetRegion_FullMethodName:       &metasrvpb.GetRegionRequest{RegionId: 1},
@@ -30,26 +43,84 @@ func TestSurveysWaitForTheirMethod(t *testing.T) {
 		metasrvpb.Cluster_ListLoads_FullMethodName:       &metasrvpb.ListLoadsRequest{},
 		metasrvpb.Cluster_GetLoad_FullMethodName:         &metasrvpb.GetLoadRequest{},
 		metasrvpb.Scheduler_ExplainRegion_FullMethodName: &metasrvpb.ExplainRegionRequest{RegionId: 1},
+		metasrvpb.Cluster_StartProcedure_FullMethodName:  &metasrvpb.StartProcedureRequest{},
+		metasrvpb.Maintenance_Quarantine_FullMethodName:  &metasrvpb.QuarantineRequest{},
+		metasrvpb.Auth_ListTokens_FullMethodName:         &metasrvpb.ListTokensRequest{},
+		metasrvpb.Audit_ListCalls_FullMethodName:         &metasrvpb.ListCallsRequest{},
+		metasrvpb.Store_Range_FullMethodName:             count,
+		metasrvpb.Store_Txn_FullMethodName:               &metasrvpb.TxnRequest{Success: []*metasrvpb.TxnOp{{Op: &metasrvpb.TxnOp_Range{Range: count}}}},
 	} {
 		waits := func(ctx context.Context) bool {
 			// Any message can be decoded as an empty one.
 			return status.Code(m.conn.Invoke(ctx, method, req, &metasrvpb.StatusRequest{})) == codes.DeadlineExceeded
 		}
-		for range surveysAtOnce + 1 {
+		for range surveysAtOnce() + 1 {
 			if waits(timeout(t)) {
 				t.Fatalf("%s waits for other methods, or for calls that have ended", method)
 			}
 		}
-		for range surveysAtOnce {
-			if _, err := m.services.surveys.enter(timeout(t), method); err != nil {
+		for range surveysAtOnce() {
+			if _, err := m.services.surveys.enter(timeout(t), method, surveysAtOnce()); err != nil {
 				t.Fatal(err)
 			}
 		}
 		impatient, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 		if !waits(impatient) {
-			t.Errorf("%s doesn't wait for %d others", method, surveysAtOnce)
+			t.Errorf("%s doesn't wait for %d others", method, surveysAtOnce())
 		}
 		cancel()
+	}
+	count.Key = []byte("k9")
+	if _, err := m.store().Range(timeout(t), count); err != nil {
+		t.Errorf("counting a few keys: %v", err)
+	}
+}
+
+// Calls that wait count as requests in flight. Surveys must leave room for other requests.
+func TestWaitingSurveysAreBounded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var s surveys
+		ctx, end := context.WithCancel(t.Context())
+		defer end()
+		for range 1 + waitingSurveys {
+			go func() { _, _ = s.enter(ctx, "list", 1) }()
+			synctest.Wait()
+		}
+		if _, err := s.enter(ctx, "list", 1); !errors.Is(err, metasrv.ErrOverloaded) {
+			t.Errorf("%d others wait: %v, want ErrOverloaded", waitingSurveys, err)
+		}
+	})
+}
+
+// A backup keeps an old state in memory until the client has read it, and a debug bundle keeps
+// profiles.
+func TestBackupsAndBundlesWaitForOthers(t *testing.T) {
+	m := startPrepared(t, func(*services) {})
+	m.lead(t)
+	for _, method := range []string{metasrvpb.Maintenance_Snapshot_FullMethodName, metasrvpb.Maintenance_Debug_FullMethodName} {
+		first := func(ctx context.Context) error {
+			stream, err := m.conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, method)
+			if err != nil {
+				return err
+			}
+			return errors.Join(stream.SendMsg(&emptypb.Empty{}), stream.RecvMsg(&emptypb.Empty{}))
+		}
+		var leave func()
+		for range streamsAtOnce {
+			var err error
+			if leave, err = m.services.surveys.enter(timeout(t), method, streamsAtOnce); err != nil {
+				t.Fatal(err)
+			}
+		}
+		impatient, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+		if err := first(impatient); err == nil {
+			t.Errorf("%s doesn't wait for %d others", method, streamsAtOnce)
+		}
+		cancel()
+		leave()
+		if err := first(timeout(t)); err != nil {
+			t.Errorf("%s after another one has ended: %v", method, err)
+		}
 	}
 }
 
@@ -68,10 +139,10 @@ func TestPagesPassListsThatWaitForTheTurn(t *testing.T) {
 	defer listing.Wait()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	for range surveysAtOnce {
+	for range surveysAtOnce() {
 		listing.Go(func() { _, _ = m.cluster().ListRegions(ctx, &metasrvpb.ListRegionsRequest{}) })
 	}
-	eventually(t, "the whole lists wait", func() bool { return m.services.answers.waiting.Load() == surveysAtOnce })
+	eventually(t, "the whole lists wait", func() bool { return int(m.services.answers.waiting.Load()) == surveysAtOnce() })
 	if _, err := m.cluster().ListRegions(timeout(t), &metasrvpb.ListRegionsRequest{Limit: 1}); err != nil {
 		t.Errorf("a page: %v", err)
 	}

@@ -29,6 +29,9 @@ import (
 // request is wrong, and was no load.
 var refusals = []codes.Code{codes.OK, codes.ResourceExhausted, codes.Unavailable, codes.DeadlineExceeded, codes.Canceled}
 
+// earlyRoute is the method Route of the early public protocol.
+const earlyRoute = "/greptime.v1.meta.Router/Route"
+
 // expensive sends the requests of TestExpensiveRequests to one member.
 type expensive struct {
 	conn  *grpc.ClientConn
@@ -229,7 +232,11 @@ func (e expensive) route(ctx context.Context) error {
 		return err
 	}
 	ids := slices.Repeat([]uint64{tables.GetTables()[0].GetId()}, 200_000)
-	return each(10*e.scale, func(int) error {
+	names := slices.Repeat([]*metasrvpb.TableName{tables.GetTables()[0].GetTableName()}, 20_000)
+	return each(10*e.scale, func(i int) error {
+		if i%10 == 0 {
+			return e.conn.Invoke(ctx, earlyRoute, &metasrvpb.RouteRequest{TableNames: names}, &emptypb.Empty{})
+		}
 		_, err := metasrvpb.NewRouterClient(e.conn).Route(ctx, &metasrvpb.RouteRequest{TableIds: ids})
 		return err
 	})
@@ -246,7 +253,7 @@ func (e expensive) routeAll(ctx context.Context) error {
 	for _, table := range tables.GetTables() {
 		ids = append(ids, table.GetId())
 	}
-	methods := []string{metasrvpb.Router_Route_FullMethodName, "/greptime.v1.meta.Router/Route"}
+	methods := []string{metasrvpb.Router_Route_FullMethodName, earlyRoute}
 	return each(4, func(i int) error {
 		// An empty message keeps the answer undecoded, so that this process needs little memory.
 		return e.conn.Invoke(ctx, methods[i%2], &metasrvpb.RouteRequest{TableIds: ids[:len(ids)/(1+i/2)]}, &emptypb.Empty{})
