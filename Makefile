@@ -144,7 +144,8 @@ soak: ## Disturb real processes for DURATION (such as 1h) from SEED, and check w
 
 # make chaos also runs datanodes that lack these fences (build tag broken), and expects that it
 # finds lost or wrong rows. FENCES="lease epoch" tries both. Without the fence "epoch", that can
-# take several minutes, so store.TestReplay checks it.
+# take several minutes, so store.TestReplay checks it. SEED repeats a run without these datanodes.
+# FIRST is the seed of a run with them.
 #
 # With BALANCE=1, metasrv also moves regions because of their load. SLACK=3m gives the cluster more
 # time to recover, on a machine that other programs keep busy.
@@ -152,7 +153,7 @@ FENCES ?= lease
 
 .PHONY: chaos
 chaos: build ## Disturb a whole database for DURATION (such as 1h) from SEED, and check that nothing acknowledged is lost
-	@$(BIN)/chaos $(BINARIES) -duration $(DURATION) -seed $(or $(SEED),0) $(if $(BALANCE),-balance) $(if $(SLACK),-slack $(SLACK))
+	@$(BIN)/chaos $(BINARIES) -duration $(DURATION) -seed $(or $(SEED),$(FIRST),0) $(if $(BALANCE),-balance) $(if $(SLACK),-slack $(SLACK))
 	[ -z "$(SEED)" ] || exit 0
 	cd examples/tsdb && $(GO) build -tags broken -o $(BIN)/tsdb-broken ./cmd/tsdb
 	for fence in $(FENCES); do
