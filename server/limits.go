@@ -136,9 +136,6 @@ func (l *limiter) begin(ctx context.Context, method string, stream bool) (end fu
 		return func() {}, nil
 	}
 	if isExempt(method) {
-		if method == metasrvpb.Heartbeat_Heartbeat_FullMethodName {
-			l.callers.keep(ctx)
-		}
 		return func() {}, nil
 	}
 	if flag, err := l.callers.admit(ctx); err != nil {
@@ -178,9 +175,13 @@ func (l *limiter) pace(ctx context.Context, method string, who auth.Caller) erro
 	return metasrv.ErrOverloaded.With("%s sends more than %d requests a second, which is the limit (--max-request-rate): try again later", name, most)
 }
 
-// join counts a stream of a caller. The caller must call leave when the stream ends. join returns
-// ErrOverloaded if the caller has too many streams.
+// join counts a stream of a caller that may call the method. The caller must call leave when the
+// stream ends. join returns ErrOverloaded if the caller has too many streams. A heartbeat stream
+// protects its connection from being closed for other connections.
 func (l *limiter) join(ctx context.Context, method string, who auth.Caller) (leave func(), err error) {
+	if l != nil && method == metasrvpb.Heartbeat_Heartbeat_FullMethodName {
+		l.callers.keep(ctx)
+	}
 	if l == nil || isExempt(method) {
 		return func() {}, nil
 	}

@@ -242,6 +242,29 @@ func TestHeartbeatsKeepTheirConnection(t *testing.T) {
 	}
 }
 
+// A caller that may not send heartbeats can't keep a connection beyond the limit by trying it.
+func TestRefusedHeartbeatsKeepNoConnection(t *testing.T) {
+	_, on := withAuth(t)
+	m := startLeader(t, on)
+	m.createToken(t, "reader", auth.Reader, 0)
+	m.createToken(t, "datanode", auth.Datanode, 0)
+	for _, test := range []struct {
+		token string
+		want  bool
+	}{{"unknown", false}, {"reader", false}, {"datanode", true}} {
+		callEmpty(with(t, test.token), m.conn, metasrvpb.Heartbeat_Heartbeat_FullMethodName)
+		c, kept := m.limiter.callers, false
+		c.mu.Lock()
+		for _, conn := range c.open.Range {
+			kept = kept || conn.(*callerConn).beats //nolint:forcetypeassert // the map has only *callerConn values
+		}
+		c.mu.Unlock()
+		if kept != test.want {
+			t.Errorf("%s: the connection is kept: %t", test.token, kept)
+		}
+	}
+}
+
 // A full follower sends clients to other members. They would ask a metasrv leader again.
 func TestFullFollowerIsLeft(t *testing.T) {
 	m := startFollower(t, func(c *Config) { c.Limits = Limits{Streams: 1} })
