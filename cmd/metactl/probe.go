@@ -315,6 +315,7 @@ func whyOf(err error) (contact, string) {
 		{"bad certificate", "does not accept the certificate of --cert", refusing},
 		{"unknown certificate authority", "does not know the CA of --cert", refusing},
 		{"signed by unknown authority", "has a certificate that another CA than --cacert signed", refusing},
+		{"missing selected ALPN property", "answers with TLS, but doesn't speak gRPC: is it the HTTP or the raft port, or a proxy without HTTP/2?", foreign},
 		{"tls: ", "", refusing},
 		{"connection refused", refused, unreached},
 		{"no such host", "no such host", unreached},

@@ -3,7 +3,11 @@ package main
 import (
 	"bytes"
 	"crypto/tls"
+	"io"
+	"log"
 	"net"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
@@ -16,6 +20,7 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/status"
 
+	"github.com/metasrv/metasrv/certs/certstest"
 	"github.com/metasrv/metasrv/certs/issue"
 )
 
@@ -77,6 +82,20 @@ func TestStatusAtAnotherPort(t *testing.T) {
 	out, says, code := runApp(t, "status", "--endpoints", startOtherPort(t))
 	if code != exitFailed || !strings.Contains(says, "no metasrv answered") || strings.Contains(out+says, noLeader) {
 		t.Errorf("exit code %d, prints %q, says %q", code, out, says)
+	}
+}
+
+// With TLS, the HTTP and the raft port complete the handshake, but don't agree on HTTP/2.
+func TestStatusAtAnotherEncryptedPort(t *testing.T) {
+	files := certstest.New(t).Member("m1")
+	other := httptest.NewUnstartedServer(http.NotFoundHandler())
+	other.Listener = tls.NewListener(other.Listener, certstest.Open(t, files).ServerIfGiven())
+	other.Config.ErrorLog = log.New(io.Discard, "", 0)
+	other.Start()
+	defer other.Close()
+	_, says, code := runApp(t, "status", "--cacert", files.TrustedCA, "--endpoints", other.Listener.Addr().String(), "--timeout", "1m")
+	if code != exitFailed || !strings.Contains(says, "is it the HTTP or the raft port") {
+		t.Errorf("exit code %d, says %q", code, says)
 	}
 }
 
