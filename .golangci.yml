@@ -315,6 +315,7 @@ linters:
             - github.com/metasrv/metasrv/proto/metasrv
             - github.com/metasrv/metasrv/router/partition
             - github.com/metasrv/metasrv/heartbeat/digest
+            - github.com/metasrv/metasrv/internal/tokentext
             - github.com/metasrv/metasrv/certs
             - github.com/metasrv/metasrv/client
           deny:
@@ -335,6 +336,7 @@ linters:
             - github.com/metasrv/metasrv/certs
             - github.com/metasrv/metasrv/client
             - github.com/metasrv/metasrv/cmd/internal/cli
+            - github.com/metasrv/metasrv/internal/tokentext
             - github.com/metasrv/metasrv/internal/bench
             - github.com/metasrv/metasrv/internal/health
             - github.com/metasrv/metasrv/internal/tracing

@@ -1,12 +1,15 @@
 package client
 
 import (
+	"errors"
 	"fmt"
 	"log/slog"
 	"os"
 	"strings"
 	"sync"
 	"sync/atomic"
+
+	"github.com/metasrv/metasrv/internal/tokentext"
 )
 
 // token is the token of a client. If it comes from a file, it changes with the file.
@@ -31,7 +34,11 @@ func openToken(value, file string, log *slog.Logger) (*token, error) {
 	if file == "" {
 		return t, nil
 	}
-	return t, t.read()
+	err := t.read()
+	if err != nil && tokentext.Find(file) != "" { // err has the token, and may be logged
+		return t, errors.New("token file: a token was given in place of the name of a file")
+	}
+	return t, err
 }
 
 // current returns the token. It reads the file if the file has changed.

@@ -14,6 +14,7 @@ import (
 	"github.com/metasrv/metasrv/audit"
 	"github.com/metasrv/metasrv/audit/trail"
 	"github.com/metasrv/metasrv/auth"
+	"github.com/metasrv/metasrv/internal/tokentext"
 	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -105,7 +106,7 @@ func (s *services) audit(ctx context.Context, method string, caller auth.Caller,
 	}
 	c := &metasrvpb.AuditedCall{
 		TimeMs: wallTime(), Who: caller.Name, Role: caller.Role, Proof: caller.Proof, Address: addressOf(ctx), Method: auth.ShortName(method),
-		Object: objectOf(req), Reason: reasonOf(req), Outcome: audit.OK,
+		Object: tokentext.Hide(objectOf(req)), Reason: tokentext.Hide(reasonOf(req)), Outcome: audit.OK,
 	}
 	if r, ok := req.(interface {
 		GetHeader() *metasrvpb.RequestHeader
@@ -115,7 +116,7 @@ func (s *services) audit(ctx context.Context, method string, caller auth.Caller,
 		}
 	}
 	if err != nil {
-		c.Outcome, c.Error = outcomeOf(err), err.Error()
+		c.Outcome, c.Error = outcomeOf(err), tokentext.Hide(err.Error())
 	}
 	record := s.trail.Add(c, bulk || err != nil)
 	if !bulk && !refused && (caller.Role == auth.Admin || caller.Role == auth.Operator) {

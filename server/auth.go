@@ -8,6 +8,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/auth"
+	"github.com/metasrv/metasrv/internal/tokentext"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -19,6 +20,9 @@ type authService struct {
 }
 
 func (s authService) CreateToken(ctx context.Context, req *metasrvpb.CreateTokenRequest) (*metasrvpb.CreateTokenResponse, error) {
+	if tokentext.Find(req.GetName()) != "" {
+		return nil, metasrv.InvalidArgument("name", "is a token, but names are not secret; choose a name for the caller, such as ann")
+	}
 	now := wallTime()
 	if req.GetTtlMs() > uint64(math.MaxInt64-now) { //nolint:gosec // positive
 		return nil, metasrv.InvalidArgument("ttl_ms", "is too long; 0 means that the token doesn't expire")
@@ -74,10 +78,27 @@ func (s authService) ListTokens(ctx context.Context, req *metasrvpb.ListTokensRe
 }
 
 func (s authService) RevokeToken(ctx context.Context, req *metasrvpb.RevokeTokenRequest) (*metasrvpb.RevokeTokenResponse, error) {
+	if token := tokentext.Find(req.GetName()); token != "" {
+		return nil, s.tokenInPlaceOfName(ctx, token)
+	}
 	var result storagepb.TokenResult
 	h, err := s.execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_REVOKE_TOKEN, &storagepb.RevokeToken{Name: req.GetName()}, &result)
 	if err != nil {
 		return nil, err
 	}
 	return &metasrvpb.RevokeTokenResponse{Header: h, Token: result.GetToken()}, nil
+}
+
+// tokenInPlaceOfName returns the error for a request that has a token in place of the token's name.
+// A command with that name would store the token in the raft log.
+func (s authService) tokenInPlaceOfName(ctx context.Context, token string) error {
+	view, err := s.read(ctx, nil)
+	if err != nil {
+		return err
+	}
+	owner, err := auth.Lookup(view, token, wallTime())
+	if err != nil {
+		return metasrv.InvalidArgument("name", "is a token, not the name of one; %v", err)
+	}
+	return metasrv.InvalidArgument("name", "is a token, not the name of one; its name is %q, and it was not revoked", owner.Name)
 }

@@ -2,18 +2,15 @@ package main
 
 import (
 	"context"
-	"crypto/rand"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/metasrv/metasrv/auth"
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/internal/tokentext"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
-
-// tokenStart begins each token, so that tools which search files for secrets can find it.
-const tokenStart = "metasrv_"
 
 func (a *app) tokenCommand() *cobra.Command {
 	list := &cobra.Command{
@@ -66,7 +63,7 @@ ROLE is one of these:
 
 // createToken prints only the token to the output, so that it can be written to a file.
 func (a *app) createToken(ctx context.Context, c *client.Client, req *metasrvpb.CreateTokenRequest) error {
-	token := tokenStart + rand.Text()
+	token := tokentext.New()
 	req.Hash = auth.Hash(token)
 	resp, err := metasrvpb.NewAuthClient(c).CreateToken(ctx, req)
 	if err != nil {

@@ -47,6 +47,10 @@ func TestSecretsStaySecret(t *testing.T) {
 	admin := c.metactl(bootstrapToken, true, "token", "create", "--role", "admin", "--name", "ann")
 	reader := c.metactl(admin, true, "token", "create", "--role", "reader", "--name", "bob")
 	c.metactl(admin, false, "token", "create", "--role", "reader", "--name", "bob")
+	// By mistake, a token takes the place of its name, or of the name of its file.
+	c.metactl(admin, false, "token", "revoke", reader)
+	c.metactl(admin, false, "token", "create", "--role", "reader", "--name", reader)
+	c.metactl(admin, false, "node", "list", "--token", "", "--token-file", reader)
 	c.metactl(admin, true, "token", "list", "-o", "json")
 	c.metactl(reader, false, "token", "list")
 	c.metactl(reader, false, "kv", "put", "k", value)
