@@ -69,7 +69,7 @@ func (t *token) read() error {
 	if err != nil {
 		return fmt.Errorf("token file: %w", err)
 	}
-	value := strings.TrimSpace(string(text))
+	value := tokentext.FromFile(text)
 	if value == "" {
 		return fmt.Errorf("the token file %s is empty", t.file)
 	}

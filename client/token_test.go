@@ -122,7 +122,7 @@ func TestTokenFileIsReadAgain(t *testing.T) {
 		}
 	}
 	answered(codes.Unimplemented)
-	write("two")
+	write("\ufefftwo\r\n") // as editors on Windows write it
 	valid.Store("Bearer two")
 	answered(codes.Unimplemented)
 	write("") // the earlier token stays in use

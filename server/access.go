@@ -18,6 +18,7 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/auth"
 	"github.com/metasrv/metasrv/certs"
+	"github.com/metasrv/metasrv/internal/tokentext"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
@@ -171,7 +172,7 @@ func (g *gate) bootstrapToken() (string, error) {
 	if err != nil {
 		return "", err
 	}
-	token := strings.TrimSpace(string(text))
+	token := tokentext.FromFile(text)
 	if len(token) < minBootstrapBytes {
 		return "", metasrv.InvalidArgument("", "the token in %s has %d characters, but needs at least %d random ones, for example from: openssl rand -hex 32",
 			g.bootstrapFile, len(token), minBootstrapBytes)

@@ -198,6 +198,15 @@ func TestHTTPNeedsAToken(t *testing.T) {
 	}
 }
 
+// Editors on Windows write a byte order mark and a carriage return.
+func TestBootstrapFileFromWindows(t *testing.T) {
+	file, on := withAuth(t)
+	if err := os.WriteFile(file, []byte("\ufeff"+testBootstrap+"\r\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	startLeader(t, on).createToken(t, "ann", auth.Admin, 0)
+}
+
 func TestBootstrapOptions(t *testing.T) {
 	short := filepath.Join(t.TempDir(), "short")
 	if err := os.WriteFile(short, []byte("admin"), 0o600); err != nil {

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/internal/tokentext"
 )
 
 // Environment variables with the token, or with the name of its file. A flag counts more.
@@ -73,7 +74,7 @@ func (c *credential) readOnce() error {
 	if err != nil {
 		return usagef("token file: %v", err)
 	}
-	if c.token = strings.TrimSpace(string(text)); c.token == "" {
+	if c.token = tokentext.FromFile(text); c.token == "" {
 		return usagef("the token file %s is empty", c.file)
 	}
 	c.file = ""

@@ -88,7 +88,7 @@ func TestFirstAdminGetsAToken(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer r.Close()
-	if _, err := w.WriteString(created.Secret + "\n"); err != nil {
+	if _, err := w.WriteString("\ufeff" + created.Secret + "\r\n"); err != nil {
 		t.Fatal(err)
 	}
 	if err := w.Close(); err != nil {
