@@ -1,11 +1,13 @@
 package security
 
 import (
+	"context"
 	"crypto/tls"
 	"database/sql/driver"
 	"fmt"
 	"net"
 	"net/http"
+	"sync/atomic"
 
 	"github.com/go-sql-driver/mysql"
 
@@ -54,7 +56,49 @@ func ToMySQL(addr, database string, files client.TLSFiles) (driver.Connector, er
 	if config.TLS, err = ToFrontend(addr, files); err != nil {
 		return nil, err
 	}
-	return mysql.NewConnector(config)
+	connector, err := mysql.NewConnector(config)
+	if err != nil || config.TLS == nil {
+		return connector, err
+	}
+	return encryptedConnector{connector, config}, nil
+}
+
+// encryptedConnector says why a frontend has refused a certificate. The driver only logs the cause,
+// and returns "invalid connection".
+type encryptedConnector struct {
+	driver.Connector
+	config *mysql.Config
+}
+
+// Connect opens a connection.
+func (c encryptedConnector) Connect(ctx context.Context) (driver.Conn, error) {
+	config, logged := c.config.Clone(), &firstError{}
+	config.Logger = logged
+	connector, err := mysql.NewConnector(config)
+	if err != nil {
+		return nil, err
+	}
+	conn, err := connector.Connect(ctx)
+	switch cause := logged.Load(); {
+	case err == nil || cause == nil:
+		return conn, err
+	case certs.IsAlert(*cause):
+		return nil, fmt.Errorf("%w: the frontend needs a valid client certificate (--cert, --key): %w", err, *cause)
+	default: // a reset can overtake the alert
+		return nil, fmt.Errorf("%w: %w; if the frontend asks for a client certificate, it is missing, expired or of another CA", err, *cause)
+	}
+}
+
+// firstError is a logger that keeps the first error, and prints nothing.
+type firstError struct{ atomic.Pointer[error] }
+
+// Print keeps the first error among the values.
+func (f *firstError) Print(values ...any) {
+	for _, v := range values {
+		if err, is := v.(error); is {
+			f.CompareAndSwap(nil, &err)
+		}
+	}
 }
 
 // ServeHTTP answers HTTP clients of a frontend until the server is closed. healthPath needs no

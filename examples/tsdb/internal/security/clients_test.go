@@ -1,6 +1,7 @@
 package security
 
 import (
+	"context"
 	"crypto/tls"
 	"io"
 	"net"
@@ -126,4 +127,67 @@ func TestMySQLCertificate(t *testing.T) {
 		}
 		_ = near.Close()
 	}
+}
+
+// A MySQL client says why the frontend has refused its certificate.
+func TestMySQLClientSaysWhyItIsRefused(t *testing.T) {
+	ca := certstest.New(t)
+	files, foreign := ca.Node("f", Frontend), certstest.New(t).Client("app", "reader")
+	foreign.TrustedCA = files.TrustedCA
+	n, err := Open(Config{Role: Frontend, Files: files, ClientCA: files.TrustedCA})
+	if err != nil {
+		t.Fatal(err)
+	}
+	config, _ := n.MySQL()
+	for want, files := range map[string]client.TLSFiles{
+		"certificate required":          {TrustedCA: files.TrustedCA},
+		"expired certificate":           ca.Expired("app", "reader"),
+		"unknown certificate authority": foreign,
+	} {
+		connector, err := ToMySQL(greetOnce(t, config), "public", files)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := connector.Connect(t.Context()); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%v, want %q", err, want)
+		}
+	}
+}
+
+// greetOnce starts a MySQL server that serves one client up to the TLS handshake. It returns the
+// address.
+func greetOnce(t *testing.T, config *tls.Config) string {
+	t.Helper()
+	const (
+		// The first line has the protocol, the version, the id of the connection, a salt, and the
+		// capabilities 4.1 and TLS. The second has 16 unused bytes, and the rest of the salt.
+		greeting = "\x0a" + "8\x00" + "\x01\x00\x00\x00" + "saltsalt\x00" + "\x00\x0a" +
+			"\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00" + "saltsaltsalt\x00"
+		// sslRequestBytes is the size of the packet with which a client switches to TLS.
+		sslRequestBytes = 36
+	)
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		conn, err := l.Accept()
+		if err != nil {
+			return
+		}
+		defer conn.Close()
+		defer context.AfterFunc(t.Context(), func() { _ = conn.Close() })()
+		_, _ = conn.Write(append([]byte{byte(len(greeting)), 0, 0, 0}, greeting...))
+		_, _ = io.CopyN(io.Discard, conn, sslRequestBytes)
+		if tls.Server(conn, config).Handshake() != nil {
+			_, _ = io.Copy(io.Discard, conn) // a reset could overtake the alert
+		}
+	}()
+	t.Cleanup(func() {
+		_ = l.Close()
+		<-ended
+	})
+	return l.Addr().String()
 }
