@@ -51,6 +51,8 @@ type callerConn struct {
 	// beats says that a node sends heartbeats on the connection. callers.mu guards it, hasPlace and
 	// closed.
 	beats, hasPlace, closed bool
+	// spare is the number of lingering calls that the connection has beyond the limit.
+	spare atomic.Int64
 }
 
 // Close ends the connection.

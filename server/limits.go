@@ -84,6 +84,7 @@ type limiter struct {
 	limits            atomic.Pointer[Limits]
 	callers           *callers
 	inflight, streams atomic.Int64
+	lingering         lingering
 	memory            requestMemory
 	shares            shares
 	rates             rates
@@ -96,6 +97,7 @@ func newLimiter(l Limits, c *callers, r prometheus.Registerer) *limiter {
 		Help: "Requests and connections that were refused because of a limit, by the flag that sets the limit.",
 	}, []string{"limit"})}
 	m.memory.patience = memoryPatience
+	m.lingering.least.Store(int64(DefaultLimits().Streams))
 	m.set(l)
 	c.dropped = func() { m.refused.WithLabelValues("max-connections").Inc() }
 	r.MustRegister(m.refused, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
@@ -136,7 +138,11 @@ func (l *limiter) begin(ctx context.Context, method string, stream bool) (end fu
 		return func() {}, nil
 	}
 	if isExempt(method) {
-		return func() {}, nil
+		if !stream {
+			return func() {}, nil
+		}
+		count, err := l.linger(ctx)
+		return func() { count.Add(-1) }, err
 	}
 	if flag, err := l.callers.admit(ctx); err != nil {
 		l.refused.WithLabelValues(flag).Inc()

@@ -118,6 +118,11 @@ func (r *receiver) receiveFor(fullMethod string, next grpc.MethodHandler) grpc.M
 
 // receive decodes a request into m. memory gets the memory that is reserved for the request.
 func (r *receiver) receive(ctx context.Context, fullMethod string, in incoming, m any, memory *reserved) error {
+	arriving, err := r.limiter.linger(ctx)
+	if err != nil {
+		return r.elsewhere(err)
+	}
+	defer arriving.Add(-1)
 	var header [5]byte // the format of gRPC: a flag for compression, and the size
 	if err := in.ReadMessageHeader(header[:]); err != nil {
 		return incomplete(err)
