@@ -49,7 +49,7 @@ func (n *Node) Shortage() error { return n.majoritySpace.full(disk.Out) }
 
 // shortageOf returns the shortage of a majority, or nil if a majority has space. Silent members
 // alone are no shortage: if no disk is full, the problem is something else.
-func shortageOf(reports []voterReport) *shortage {
+func shortageOf(reports []memberReport) *shortage {
 	var causes, silent []string
 	with := map[disk.Level]int{} // the number of voters that answer, by their level
 	for _, v := range reports {

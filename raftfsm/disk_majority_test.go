@@ -15,22 +15,22 @@ import (
 )
 
 func TestShortageOfAMajority(t *testing.T) {
-	enough, low, out := voterReport{id: "e"}, voterReport{id: "l", level: disk.Low}, voterReport{id: "o", level: disk.Out}
-	silent := voterReport{id: "s", missed: patientLooks}
+	enough, low, out := memberReport{id: "e"}, memberReport{id: "l", level: disk.Low}, memberReport{id: "o", level: disk.Out}
+	silent := memberReport{id: "s", missed: patientLooks}
 	for _, c := range []struct {
-		reports []voterReport
+		reports []memberReport
 		want    disk.Level
 		cause   string
 	}{
-		{[]voterReport{enough}, disk.Enough, ""},
-		{[]voterReport{enough, enough, out}, disk.Enough, ""},
-		{[]voterReport{enough, low, low}, disk.Low, "the disk of member l is full, the disk of member l is full"},
-		{[]voterReport{enough, low, out}, disk.Low, "the disk of member l is full, the disk of member o is full"},
-		{[]voterReport{enough, out, out}, disk.Out, "the disk of member o is full, the disk of member o is full"},
-		{[]voterReport{enough, silent, out}, disk.Out, "the disk of member o is full, member s does not answer"},
-		{[]voterReport{enough, silent, silent}, disk.Enough, ""},
-		{[]voterReport{enough, out}, disk.Out, "the disk of member o is full"},
-		{[]voterReport{enough, enough, out, out}, disk.Out, "the disk of member o is full, the disk of member o is full"},
+		{[]memberReport{enough}, disk.Enough, ""},
+		{[]memberReport{enough, enough, out}, disk.Enough, ""},
+		{[]memberReport{enough, low, low}, disk.Low, "the disk of member l is full, the disk of member l is full"},
+		{[]memberReport{enough, low, out}, disk.Low, "the disk of member l is full, the disk of member o is full"},
+		{[]memberReport{enough, out, out}, disk.Out, "the disk of member o is full, the disk of member o is full"},
+		{[]memberReport{enough, silent, out}, disk.Out, "the disk of member o is full, member s does not answer"},
+		{[]memberReport{enough, silent, silent}, disk.Enough, ""},
+		{[]memberReport{enough, out}, disk.Out, "the disk of member o is full"},
+		{[]memberReport{enough, enough, out, out}, disk.Out, "the disk of member o is full, the disk of member o is full"},
 	} {
 		got := shortage{}
 		if s := shortageOf(c.reports); s != nil {
@@ -120,6 +120,39 @@ func TestLeaderKnowsTheConditionOfVoters(t *testing.T) {
 			if m.DiskFull || m.NotReady != "" {
 				t.Errorf("a follower says %+v", m)
 			}
+		}
+	})
+}
+
+// The metasrv leader also knows the condition of a non-voter. Its full disk doesn't count against
+// the majority.
+func TestLeaderKnowsTheConditionOfNonVoters(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var free atomic.Uint64
+		free.Store(1 << 30)
+		c := newCluster(t, 1, func(c *cluster) {
+			c.configure = func(i int, cfg *Config) {
+				if i > 0 {
+					cfg.MinFreeDisk = 256 << 20
+					cfg.freeSpace = func(string) (uint64, error) { return free.Load(), nil }
+					cfg.NotReady = func() string { return "late" }
+					cfg.Notices = func() []string { return []string{"ends"} }
+				}
+			}
+		})
+		_, leader := c.leader()
+		d := c.join("d")
+		if _, err := leader.AddMember(t.Context(), c.servers[d], Change{}); err != nil {
+			t.Fatal(err)
+		}
+		eventually(t, "its readiness is known", func() bool {
+			m := leader.Members()[1]
+			return m.NotReady == "late" && slices.Equal(m.Notices, []string{"ends"})
+		})
+		free.Store(100 << 20)
+		eventually(t, "its full disk is known", func() bool { return leader.Members()[1].DiskFull })
+		if err := leader.Shortage(); err != nil {
+			t.Errorf("the only voter has space, but: %v", err)
 		}
 	})
 }

@@ -60,7 +60,7 @@ func (n *Node) yieldOnce(ctx context.Context) {
 func (n *Node) majorityHasSpace(ctx context.Context) bool {
 	voters := n.voters()
 	able := 0
-	for _, answer := range n.askVoters(ctx, voters, false) {
+	for _, answer := range n.askMembers(ctx, voters, false) {
 		if answer.GetHasSpace() {
 			able++
 		}

@@ -30,11 +30,12 @@ type Member struct {
 	// Silent is how long the member has not answered the metasrv leader, or 0 if it answers. Only
 	// the metasrv leader knows it.
 	Silent time.Duration
-	// DiskFull says that another voter refuses writes because of its disk space. NotReady is why
-	// clients should not use that voter, or empty. Only the metasrv leader knows them.
+	// DiskFull says that another member refuses writes because of its disk space. NotReady is why
+	// clients should not use that member, or empty. Only the metasrv leader knows them.
 	DiskFull bool
 	NotReady string
-	// Notices are what another voter reports although it works. Only the metasrv leader knows them.
+	// Notices are what another member reports although it works. Only the metasrv leader knows
+	// them.
 	Notices []string
 }
 

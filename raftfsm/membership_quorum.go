@@ -49,7 +49,7 @@ func (n *Node) checkQuorumWithout(ctx context.Context, c *configuration, without
 // writes would stop without the voter.
 func (n *Node) checkSpaceWithout(ctx context.Context, without raft.Server, need int) error {
 	voters := n.voters()
-	answers := n.askVoters(ctx, voters, false)
+	answers := n.askMembers(ctx, voters, false)
 	able, full := 0, []string{}
 	for _, s := range voters {
 		if s.ID == without.ID {

@@ -48,7 +48,7 @@ type Node struct {
 	disk      *disk.Space
 	// majoritySpace and reports are unknown while another member leads.
 	majoritySpace majoritySpace
-	reports       voterReports
+	reports       memberReports
 	silences      silences
 
 	mux   *peernet.Mux
@@ -221,7 +221,7 @@ func (n *Node) open() error {
 	n.asking.Go(func() { n.transfers.run(n.ctx) })
 	n.asking.Go(func() { n.yieldWithoutSpace(n.ctx) })
 	n.asking.Go(func() { n.stepDownWithoutSpace(n.ctx) })
-	n.wg.Go(func() { n.watchVoters(n.ctx) })
+	n.wg.Go(func() { n.watchMembers(n.ctx) })
 	return nil
 }
 

@@ -39,7 +39,7 @@ func (n *Node) transferToAny(ctx context.Context) error {
 		return metasrv.ErrNotTransferred.With("member %s is the only voter, so nobody can take over the metasrv leadership", n.cfg.MemberID)
 	}
 	bounded, cancel := context.WithTimeout(ctx, n.cfg.Timing.PeerTimeout/4)
-	answers := n.askVoters(bounded, voters, false)
+	answers := n.askMembers(bounded, voters, false)
 	cancel()
 	var failures []string
 	for _, s := range n.successors(voters, answers) {
