@@ -92,13 +92,13 @@ func (s *services) clusterHealth(ctx context.Context) health.Cluster {
 	own := s.status(ctx)
 	c := health.Cluster{Leader: own}
 	for _, m := range s.node.Members() {
-		known := health.Member{ID: m.Record.GetId(), Voter: m.Voter}
+		known := health.Member{ID: m.Record.GetId(), Voter: m.Voter, NonVoter: !m.Voter}
 		switch {
 		case known.ID == s.memberID:
 			known.Status = own
 		case m.Silent > 0:
 			c.Faults = append(c.Faults, health.MemberSilent(known.ID, m.Silent))
-		case m.Voter && m.Record.GetGrpcAddr() == "":
+		case m.Record.GetGrpcAddr() == "":
 			c.Faults = append(c.Faults, health.MemberUnknown(known.ID))
 		default:
 			known.Status = &metasrvpb.StatusResponse{Leader: own.GetLeader(), NotReady: m.NotReady}
@@ -124,7 +124,7 @@ func (s *services) unjudged(ctx context.Context, err error) health.Cluster {
 	case own.GetLeader() != nil:
 		c.Faults = append(c.Faults, health.TakingOver(own.GetLeader().GetId()))
 	case own.GetWaitsFor() != "":
-		c.Faults = append(c.Faults, health.Founding(s.memberID, own.GetWaitsFor()))
+		c.Faults = append(c.Faults, health.Waiting(s.memberID, own.GetWaitsFor()))
 	default:
 		c.Faults = append(c.Faults, health.NoLeader())
 	}

@@ -26,6 +26,7 @@ func (a *app) statusCommand() *cobra.Command {
   unavailable  no metasrv leader takes writes (exit code 4)
 
 Then it names each problem, with the command that helps. Notices, such as old backups, leave the verdict as it is.
+A non-voter that is missing or not ready is a problem, too. So is an endpoint whose member waits to be added.
 The exit code is 1 if no member answers.
 
 RCU/s and WCU/s are the load of all nodes, in read and write capacity units per second. One RCU is a read of up to 4 KB, and one
@@ -109,14 +110,15 @@ func clusterOf(answers []answer, members []*metasrvpb.Member) health.Cluster {
 		if slices.ContainsFunc(answers, func(a answer) bool { return a.err == nil && a.id == m.GetId() }) {
 			continue
 		}
-		c.Members = append(c.Members, health.Member{ID: m.GetId(), Voter: m.GetVoter()})
-		if m.GetVoter() && m.GetGrpcAddr() == "" { // so metactl could not ask it
+		c.Members = append(c.Members, health.Member{ID: m.GetId(), Voter: m.GetVoter(), NonVoter: !m.GetVoter()})
+		if m.GetGrpcAddr() == "" { // so metactl could not ask it
 			c.Faults = append(c.Faults, health.MemberUnknown(m.GetId()))
 		}
 	}
 	for _, a := range answers {
 		if a.err == nil {
-			c.Members = append(c.Members, health.Member{ID: a.id, Voter: voters[a.id], Status: a.status})
+			votes, listed := voters[a.id]
+			c.Members = append(c.Members, health.Member{ID: a.id, Voter: votes, NonVoter: listed && !votes, Status: a.status})
 		}
 	}
 	return c
@@ -163,7 +165,7 @@ func unanswered(answers []answer, led bool) (faults []health.Problem) {
 // leaderless says why no metasrv leader has answered.
 func leaderless(answers []answer) health.Problem {
 	if first := waitingMember(answers); first != nil {
-		return health.Founding(first.id, first.status.WaitsFor)
+		return health.Waiting(first.id, first.status.WaitsFor)
 	}
 	if wrong := withoutLeader(answers); wrong != noLeader {
 		return health.LeaderUnreached(wrong)

@@ -23,7 +23,9 @@ func exampleProblems() map[string][]health.Problem {
 		"MemberUnreached":      {health.MemberUnreached("m3", "10.0.0.3:3002 does not answer: connection refused", true)},
 		"EndpointUnknown":      {health.EndpointUnknown("10.0.0.9:3002 does not answer: connection refused")},
 		"MemberUnknown":        {health.MemberUnknown("m3")},
-		"MemberNotReady":       {health.MemberNotReady("m3", "has applied 7 entries of the log, and is still behind what the metasrv leader had at the start")},
+		"MemberNotReady":       {health.MemberNotReady("m3", "has applied 7 entries of the log, and is still behind what the metasrv leader had at the start", true)},
+		"MemberWaits":          {health.MemberWaits("m4", "a cluster to add it as member m4. Run: metactl member add m4 --raft-addr 10.0.0.4:3003")},
+		"NotPromoted":          {health.NotPromoted("m4")},
 		"MemberDeaf":           {health.MemberDeaf("m3", "10.0.0.3:3002", "10.0.0.3:3003", "m1")},
 		"NoLeader":             {health.NoLeader()},
 		"LeaderUnreached":      {health.LeaderUnreached("the metasrv leader m1 does not answer")},
@@ -52,7 +54,7 @@ func exampleProblems() map[string][]health.Problem {
 var byHand = map[string]bool{
 	"MemberClaimed": true, "CallerRefused": true, // the member says it
 	"EndpointSilent": true,
-	"ClustersMixed":  true, "IncarnationsMixed": true, "Founding": true, "TakingOver": true, "DiskFull": true, "LeaseWait": true,
+	"ClustersMixed":  true, "IncarnationsMixed": true, "Waiting": true, "TakingOver": true, "DiskFull": true, "LeaseWait": true,
 }
 
 // Each problem that the verdict on the cluster can name has a command that mends it, and metactl

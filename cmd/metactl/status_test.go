@@ -1,7 +1,9 @@
 package main
 
 import (
+	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -54,5 +56,45 @@ func TestMemberWithAnExpiredCertificateIsNotReplaced(t *testing.T) {
 	}, nil).Faults
 	if says := fmt.Sprint(faults); len(faults) != 1 || !strings.Contains(says, "has expired or is not valid yet") || strings.Contains(says, "member remove") {
 		t.Error(says)
+	}
+}
+
+// A member that doesn't vote has the same problems as a voter. It doesn't change how many voters
+// may fail.
+func TestProblemsOfNonVoters(t *testing.T) {
+	var voters []*metasrvpb.Member
+	var answers []answer
+	for _, id := range []string{"m1", "m2", "m3"} {
+		m := &metasrvpb.Member{Id: id, GrpcAddr: "10.0.0.1:3002", Voter: true}
+		voters = append(voters, m)
+		answers = append(answers, answer{id: id, status: &metasrvpb.StatusResponse{Member: m, Leader: voters[0], LeaderReady: id == "m1"}})
+	}
+	m4 := &metasrvpb.Member{Id: "m4", GrpcAddr: "10.0.0.4:3002"}
+	says := func(s *metasrvpb.StatusResponse) []answer {
+		s.Member = m4
+		return []answer{{id: "m4", endpoint: m4.GrpcAddr, status: s}}
+	}
+	const waits = "a cluster to add it as member m4. Run: metactl member add m4 --raft-addr 10.0.0.4:3003"
+	for want, test := range map[string]struct {
+		listed  []*metasrvpb.Member
+		answers []answer
+	}{
+		"member m4 has not told the cluster its address": {listed: []*metasrvpb.Member{{Id: "m4"}}},
+		"10.0.0.4:3002 does not answer":                  {[]*metasrvpb.Member{m4}, []answer{{id: "m4", endpoint: m4.GrpcAddr, err: errors.New("connection refused")}}},
+		"member m4 is not ready: its state is old":       {[]*metasrvpb.Member{m4}, says(&metasrvpb.StatusResponse{Leader: voters[0], NotReady: "its state is old"})},
+		"m4 at 10.0.0.4:3002 doesn't hear":               {[]*metasrvpb.Member{m4}, says(&metasrvpb.StatusResponse{NotReady: "no leader"})},
+		"the disk of member m4 is full":                  {[]*metasrvpb.Member{m4}, says(&metasrvpb.StatusResponse{Leader: voters[0], DiskFull: "the disk of member m4 is full"})},
+		"member m4 takes no part in the cluster: it waits for " + waits: {
+			answers: says(&metasrvpb.StatusResponse{WaitsFor: waits, NotReady: "it waits"}),
+		},
+	} {
+		v := health.Judge(clusterOf(slices.Concat(answers, test.answers), slices.Concat(voters, test.listed)))
+		if v.State != health.Degraded || v.MemberFailures != 1 || len(v.Notices) != 0 || len(v.Problems) != 1 || !strings.HasPrefix(v.Problems[0], want) {
+			t.Errorf("%+v; want the problem %q", v, want)
+		}
+	}
+	v := health.Judge(clusterOf(slices.Concat(answers, says(&metasrvpb.StatusResponse{Leader: voters[0]})), append(voters, m4)))
+	if v.State != health.Healthy || v.MemberFailures != 1 || len(v.Notices) != 1 || !strings.Contains(v.Notices[0], "metactl member promote m4") {
+		t.Errorf("a non-voter that is ready: %+v", v)
 	}
 }

@@ -52,15 +52,17 @@ type Cluster struct {
 
 // Member is what the caller knows about a member.
 type Member struct {
-	ID    string
-	Voter bool
+	ID string
+	// Voter and NonVoter say how the cluster lists the member. Both are false if it doesn't, or if
+	// the list is unknown.
+	Voter, NonVoter bool
 	// Status is nil if the member has not answered. Cluster.Faults then says why.
 	Status *metasrvpb.StatusResponse
 }
 
 // Judge returns the verdict on a cluster.
 func Judge(c Cluster) Verdict {
-	v := Verdict{State: Healthy, MemberFailures: c.memberFailures(), Problems: []string{}, Notices: c.Leader.GetNotices()}
+	v := Verdict{State: Healthy, MemberFailures: c.memberFailures(), Problems: []string{}, Notices: c.notices()}
 	for _, p := range slices.Concat(c.Faults, c.unready(), c.refusals(), ofLeader(c.Leader), ofRegions(c.Stats)) {
 		v.Problems = append(v.Problems, p.String())
 	}
@@ -91,15 +93,38 @@ func (c *Cluster) memberFailures() int {
 	return max(0, ready-(voters/2+1))
 }
 
-// unready returns the problems of voters that answer, but that clients should not use.
+// unready returns the problems of members that answer, but that clients should not use. Non-voters
+// count too, because somebody has added them in order to rely on them.
 func (c *Cluster) unready() (problems []Problem) {
+	if c.Leader == nil {
+		return nil // no member is ready, and Faults says why
+	}
 	for _, m := range c.Members {
-		// If the member knows no metasrv leader, or its disk is full, another problem says so.
-		if m.Voter && c.Leader != nil && m.Status.GetLeader() != nil && m.Status.GetDiskFull() == "" && m.Status.GetNotReady() != "" {
-			problems = append(problems, MemberNotReady(m.ID, m.Status.GetNotReady()))
+		switch s := m.Status; {
+		case s.GetWaitsFor() != "":
+			problems = append(problems, MemberWaits(m.ID, s.GetWaitsFor()))
+		case s.GetLeader() == nil || s.GetDiskFull() != "": // another problem says so
+		case s.GetNotReady() != "":
+			problems = append(problems, MemberNotReady(m.ID, s.GetNotReady(), m.Voter))
 		}
 	}
 	return problems
+}
+
+// notices returns the notices of the metasrv leader, and one for each non-voter that is ready to
+// vote.
+func (c *Cluster) notices() []string {
+	if !c.Leader.GetLeaderReady() {
+		return c.Leader.GetNotices()
+	}
+	notices := slices.Clone(c.Leader.GetNotices())
+	for _, m := range c.Members {
+		s := m.Status
+		if m.NonVoter && s.GetLeader() != nil && s.GetNotReady() == "" && s.GetDiskFull() == "" {
+			notices = append(notices, NotPromoted(m.ID).String())
+		}
+	}
+	return notices
 }
 
 // refusals returns why members refuse writes: they have different states, or full disks. If no

@@ -22,7 +22,7 @@ func TestJudge(t *testing.T) {
 		return members
 	}
 	for want, c := range map[string]Cluster{
-		"healthy; 1 more member may fail": {Leader: leader, Members: append(members(leader, ready, ready), Member{ID: "m4"})},
+		"healthy; 1 more member may fail": {Leader: leader, Members: append(members(leader, ready, ready), Member{ID: "m4", NonVoter: true, Status: ready})},
 		"healthy; 2 more members may fail, and 1 more datanode may fail": {
 			Leader: leader, Members: members(leader, ready, ready, ready, ready), Stats: &metasrvpb.StatsResponse{DatanodeFailures: proto.Uint32(1)},
 		},

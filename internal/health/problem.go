@@ -69,10 +69,37 @@ func MemberUnknown(id string) Problem {
 
 // MemberNotReady is about a member that answers, but that clients should not use. why says what it
 // lacks.
-func MemberNotReady(id, why string) Problem {
+func MemberNotReady(id, why string, voter bool) Problem {
+	help := "Wait if it has just started"
+	if voter {
+		help = "Stop no other member until it is, and wait if it has just started"
+	}
 	return Problem{
 		fmt.Sprintf("member %s is not ready: %s", id, why),
-		"Stop no other member until it is, and wait if it has just started. If that lasts, look at its log and its metrics: metactl debug bundle",
+		help + ". If that lasts, look at its log and its metrics: metactl debug bundle",
+	}
+}
+
+// MemberWaits is about a member that runs, but has not joined the cluster. why says what it waits
+// for.
+func MemberWaits(id, why string) Problem {
+	wrong := fmt.Sprintf("member %s takes no part in the cluster: it waits for %s", id, why)
+	if namesCommand(why) {
+		return Problem{wrong, "If it is not needed, stop it on its machine: systemctl disable --now metasrv"}
+	}
+	return Problem{wrong, "To add it to this cluster, set its initial-cluster-state to existing, and start it again: systemctl restart metasrv"}
+}
+
+// namesCommand reports whether a member waits for a command of the operator, which it names in why.
+// Otherwise it waits for the other founders.
+func namesCommand(why string) bool { return strings.Contains(why, "Run: metactl ") }
+
+// NotPromoted is about a non-voter that is ready. It is a notice, because a cluster may keep
+// non-voters.
+func NotPromoted(id string) Problem {
+	return Problem{
+		fmt.Sprintf("member %s doesn't vote, so it can't stand in for a voter that fails", id),
+		"Let it vote: metactl member promote " + id,
 	}
 }
 
@@ -120,9 +147,12 @@ func LeaderUnreached(wrong string) Problem {
 	return Problem{wrong, "Look at the network between this machine and the leader. If the leader is slow: metactl status --timeout 30s"}
 }
 
-// Founding is about a member that waits before it can found or join its cluster. why says what it
-// waits for.
-func Founding(id, why string) Problem {
+// Waiting is about a member that waits before it can found or join its cluster, while no metasrv
+// leader is known. why says what it waits for.
+func Waiting(id, why string) Problem {
+	if namesCommand(why) { // the cluster that is to add it may well have a metasrv leader
+		return MemberWaits(id, why)
+	}
 	return Problem{
 		fmt.Sprintf("the cluster has no metasrv leader yet: %s waits for %s", id, why),
 		"Start the members of --initial-cluster that don't run, or correct what the member names",

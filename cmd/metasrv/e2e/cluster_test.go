@@ -194,6 +194,9 @@ func (c *cluster) kill(m *member) {
 
 func (c *cluster) end() {
 	for _, m := range c.members {
+		if m.cmd == nil { // the test has failed before it started the member
+			continue
+		}
 		c.kill(m)
 		_ = m.conn.Close()
 		if c.t.Failed() {
