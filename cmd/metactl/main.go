@@ -1,8 +1,8 @@
 // Command metactl lets an operator inspect and change a metasrv cluster.
 //
 // It exits with 0 if it did its work, with 1 if it failed, and with 2 if the command line was
-// wrong. Ctrl-C ends it with 130. "metactl status" exits with 3 if all members are well, but some
-// regions can't be written.
+// wrong. Ctrl-C ends it with 130. "metactl status" exits with 3 if the cluster is degraded, and
+// with 4 if it is unavailable.
 package main
 
 import (

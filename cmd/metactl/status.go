@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -16,7 +17,8 @@ import (
 )
 
 func (a *app) statusCommand() *cobra.Command {
-	return &cobra.Command{
+	var wait time.Duration
+	cmd := &cobra.Command{
 		Use: "status", Args: noArgs(),
 		Short: "Show the health of all members, and of the regions",
 		Long: `Asks all members for their status, and begins with one verdict on the cluster:
@@ -29,10 +31,19 @@ Then it names each problem, with the command that helps. Notices, such as old ba
 A non-voter that is missing or not ready is a problem, too. So is an endpoint whose member waits to be added.
 The exit code is 1 if no member answers.
 
+With --wait, it asks again until the cluster is healthy or the time is up. Then it shows the last status, with its exit code.
+
 RCU/s and WCU/s are the load of all nodes, in read and write capacity units per second. One RCU is a read of up to 4 KB, and one
 WCU is a write of up to 1 KB.`,
-		RunE: func(cmd *cobra.Command, _ []string) error { return a.status(cmd.Context()) },
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if wait < 0 {
+				return usagef("--wait is %v; it must not be negative", wait)
+			}
+			return a.status(cmd.Context(), wait)
+		},
 	}
+	cmd.Flags().DurationVar(&wait, "wait", 0, "`DURATION` longest wait for a healthy cluster, such as 30s or 5m")
+	return cmd
 }
 
 // unhealthyError lists the faults in a status that was shown.
@@ -44,11 +55,75 @@ type unhealthyError struct {
 
 func (e *unhealthyError) Error() string { return strings.Join(e.faults, "\n         ") }
 
-func (a *app) status(ctx context.Context) error {
+// statusInterval is the pause between two checks of status --wait.
+const statusInterval = time.Second
+
+// checkup is the result of one check of the cluster.
+type checkup struct {
+	verdict health.Verdict
+	answers []answer
+	// stats is nil if the totals are unknown.
+	stats *metasrvpb.StatsResponse
+}
+
+// status shows the status as soon as the cluster is healthy, or after wait.
+func (a *app) status(ctx context.Context, wait time.Duration) error {
+	found, err := a.awaitHealth(ctx, wait)
+	if err != nil {
+		return err
+	}
+	if err := a.showStatus(found.verdict, found.answers, found.stats); err != nil {
+		return err
+	}
+	switch found.verdict.State {
+	case health.Healthy:
+		return nil
+	case health.Degraded:
+		return &unhealthyError{faults: found.verdict.Problems, code: exitDegraded}
+	}
+	return &unhealthyError{faults: found.verdict.Problems, code: exitUnavailable}
+}
+
+// awaitHealth checks the cluster until it is healthy, or until wait has passed. It returns the
+// result of the last check, which may end up to a.timeout later.
+func (a *app) awaitHealth(ctx context.Context, wait time.Duration) (checkup, error) {
+	end, said := time.Now().Add(wait), ""
+	for {
+		found, err := a.checkCluster(ctx)
+		if ctx.Err() != nil {
+			return checkup{}, ctx.Err() // the check was cut short, so its problems are not real
+		}
+		left := time.Until(end)
+		if found.verdict.State == health.Healthy || left <= 0 {
+			return found, err
+		}
+		// Only a new state is reported, because the times in the problems change with each check.
+		state, first := "no member answers", ""
+		if err == nil {
+			state = fmt.Sprintf("%s, %s", found.verdict.State, plural(uint64(len(found.verdict.Problems)), "problem"))
+			if len(found.verdict.Problems) > 0 {
+				first = ": " + found.verdict.Problems[0]
+			}
+		}
+		if state != said {
+			a.err.printf("waiting: %s%s\n", state, first)
+			said = state
+		}
+		select {
+		case <-ctx.Done():
+			return checkup{}, ctx.Err()
+		case <-time.After(min(left, statusInterval)):
+		}
+	}
+}
+
+// checkCluster asks all members once, and judges the cluster. It returns an error if no member
+// answers.
+func (a *app) checkCluster(ctx context.Context) (checkup, error) {
 	ctx, cancel := context.WithTimeout(ctx, a.timeout)
 	defer cancel()
 	if err := reach(ctx, a.endpoints); err != nil {
-		return err
+		return checkup{}, err
 	}
 	// A member that hangs must leave enough time for the answers of the others.
 	probe, cancelProbe := context.WithTimeout(ctx, a.timeout/2)
@@ -56,11 +131,11 @@ func (a *app) status(ctx context.Context) error {
 	answers, members := a.askCluster(probe)
 	if !slices.ContainsFunc(answers, answer.inTime) {
 		// The members may only need more time, so don't report an outage.
-		return fmt.Errorf("no member answered: %w", context.DeadlineExceeded)
+		return checkup{}, fmt.Errorf("no member answered: %w", context.DeadlineExceeded)
 	}
 	if nobody(answers) {
 		// If no cluster was found, nothing is known about it, not even whether it has a leader.
-		return &unreachableError{answers}
+		return checkup{}, &unreachableError{answers}
 	}
 
 	cluster := clusterOf(answers, members)
@@ -73,17 +148,7 @@ func (a *app) status(ctx context.Context) error {
 			cluster.Faults = append(cluster.Faults, health.TotalsUnread(err))
 		}
 	}
-	verdict := health.Judge(cluster)
-	if err := a.showStatus(verdict, answers, cluster.Stats); err != nil {
-		return err
-	}
-	switch verdict.State {
-	case health.Healthy:
-		return nil
-	case health.Degraded:
-		return &unhealthyError{faults: verdict.Problems, code: exitDegraded}
-	}
-	return &unhealthyError{faults: verdict.Problems, code: exitUnavailable}
+	return checkup{health.Judge(cluster), answers, cluster.Stats}, nil
 }
 
 // clusterOf returns what the answers say about the cluster, without the totals. members are the

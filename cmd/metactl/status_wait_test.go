@@ -1,0 +1,67 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"os"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+)
+
+// runWaiting runs status --wait 1h, and calls meanwhile when metactl says that it waits.
+func runWaiting(ctx context.Context, c *fakeCluster, meanwhile func()) (out string, code int) {
+	var stdout bytes.Buffer
+	says := &lineWriter{prefix: "waiting: ", after: meanwhile}
+	code = newApp(streams{in: strings.NewReader(""), out: &stdout, err: says}).run(ctx,
+		[]string{"status", "--wait", "1h", "--endpoints", c.members[0].addr}, os.Getenv)
+	return stdout.String(), code
+}
+
+// The wait outlasts members that don't answer, and shows only the last status.
+func TestStatusWaitsUntilHealthy(t *testing.T) {
+	var up atomic.Bool
+	c := startCluster(t, "healthy", grpc.ChainUnaryInterceptor(
+		func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
+			if !up.Load() {
+				return nil, status.Error(codes.Unavailable, "starting")
+			}
+			return next(ctx, req)
+		}))
+	defer c.stop()
+	out, code := runWaiting(t.Context(), c, func() { up.Store(true) })
+	if code != 0 || !strings.HasPrefix(out, "healthy") || strings.Count(out, "MEMBER") != 1 {
+		t.Errorf("exit code %d, prints\n%s", code, out)
+	}
+}
+
+// When the time is up, the output and the exit code are the same as without --wait.
+func TestStatusGivesUpWaiting(t *testing.T) {
+	for state, want := range map[string]int{"leased": exitDegraded, "takeover": exitUnavailable} {
+		c := startCluster(t, state)
+		defer c.stop()
+		args := []string{"status", "--timeout", "1m", "--endpoints", c.members[0].addr}
+		wantOut, wantSays, _ := runApp(t, args...)
+		out, says, code := runApp(t, append(args, "--wait", "50ms")...)
+		if code != want || out != wantOut || !strings.HasSuffix(says, wantSays) {
+			t.Errorf("%s: exit code %d, prints\n%s\nsays\n%s", state, code, out, says)
+		}
+	}
+	if _, says, code := runApp(t, "status", "--wait", "-1s", "--endpoints", startOtherPort(t)); code != exitUsage || !strings.Contains(says, "must not be negative") {
+		t.Errorf("a negative time: exit code %d, says %q", code, says)
+	}
+}
+
+func TestWaitForHealthIsInterrupted(t *testing.T) {
+	c := startCluster(t, "takeover")
+	defer c.stop()
+	ctx, interrupt := context.WithCancel(t.Context())
+	defer interrupt()
+	if out, code := runWaiting(ctx, c, interrupt); code != exitInterrupted || out != "" {
+		t.Errorf("exit code %d, prints %q", code, out)
+	}
+}
