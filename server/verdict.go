@@ -151,7 +151,7 @@ func (j *judge) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case err == nil:
 		verdict = found.Verdict
 	case errors.Is(err, errNotStarted):
-		verdict = health.Verdict{State: health.Unavailable, Problems: []string{err.Error() + ". Try again in some seconds"}}
+		verdict = health.Verdict{State: health.Unavailable, Problems: []string{health.Starting().String()}}
 	default:
 		verdict = health.Judge(j.services.unjudged(r.Context(), err))
 	}

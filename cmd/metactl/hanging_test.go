@@ -33,7 +33,7 @@ func TestOneMemberHangs(t *testing.T) {
 	c.members[1].addr = hanging.Addr().String()
 	endpoints := hanging.Addr().String() + "," + c.members[0].addr
 	for command, wants := range map[string][]string{
-		"status": {"does not answer: no answer in time. Start member m2, or replace it", "m3 "},
+		"status": {"does not answer: no answer in time. Start member m2 on its machine", "m3 "},
 		"hash":   {"does not answer: no answer in time", "m1 ", "m3 "},
 	} {
 		t.Run(command, func(t *testing.T) {

@@ -25,7 +25,7 @@ func TestMemberIsKnownByItsHostName(t *testing.T) {
 	if code != exitDegraded || strings.Count(out, "no answer") != 1 || strings.Count(says, "\n") != 1 {
 		t.Errorf("exit code %d, prints\n%s\nsays\n%s", code, out, says)
 	}
-	if want := endpoints[1] + " does not answer: " + refused + ". Start member m2, or replace it"; !strings.Contains(says, want) {
+	if want := endpoints[1] + " does not answer: " + refused + ". Start member m2 on its machine"; !strings.Contains(says, want) {
 		t.Errorf("says %q, want %q", says, want)
 	}
 }
@@ -37,7 +37,8 @@ func TestEndpointAtAnotherPort(t *testing.T) {
 	defer c.stop()
 	other := startOtherPort(t)
 	_, says, code := runApp(t, "status", "--endpoints", strings.Join(slices.Concat(c.byName(), []string{other}), ","))
-	want := "metactl: " + other + " " + noGRPC + " No member of the cluster has this address. If the member was removed or has moved, correct --endpoints or METACTL_ENDPOINTS. See: metactl member list\n"
+	want := "metactl: " + other + " " + noGRPC + " No member of the cluster has this address. If the member was removed or has moved, correct --endpoints or METACTL_ENDPOINTS: " +
+		"metactl status --endpoints " + strings.Join(c.byName(), ",") + "\n"
 	if code != exitDegraded || says != want {
 		t.Errorf("exit code %d, says %q, want %q", code, says, want)
 	}

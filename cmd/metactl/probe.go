@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/metasrv/metasrv/internal/health"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -285,55 +286,70 @@ func (a answer) failure() string {
 
 // whyOf returns how far a call came that failed with err, and the result of why.
 func whyOf(err error) (contact, string) {
+	c := causeOf(err)
+	return c.contact, c.says
+}
+
+// cause is why a call has failed.
+type cause struct {
+	contact contact
+	says    string
+	// refusal has a meaning only if the contact speaks.
+	refusal health.Refusal
+}
+
+// causeOf returns why a call has failed with err.
+func causeOf(err error) cause {
 	if err == nil {
-		return unreached, ""
+		return cause{}
 	}
 	msg := err.Error()
 	if st, ok := status.FromError(err); ok {
 		msg = st.Message()
 		switch st.Code() {
 		case codes.DeadlineExceeded:
-			return late, tooLate
+			return cause{contact: late, says: tooLate}
 		case codes.Unimplemented:
-			return foreign, "answers, but is not metasrv"
+			return cause{foreign, "answers, but is not metasrv", health.NotAMember}
 		case codes.Unauthenticated, codes.PermissionDenied:
-			return refusing, "refuses this caller: " + msg
+			return cause{refusing, "refuses this caller: " + msg, health.NeedsToken}
 		}
 	}
 	for _, known := range []struct {
-		part, says string
-		contact    contact
+		part string
+		cause
 	}{
-		{"has no TLS", "has no TLS: leave --cacert, --cert and --key out", foreign},
-		{"certificate required", "asks for a certificate: use --cert and --key", refusing},
-		{"expired certificate", "says that the certificate of --cert has expired or is not valid yet: renew it, or compare the clocks", refusing},
-		{"certificate has expired or is not yet valid", "has a certificate that has expired or is not valid yet: renew it, or compare the clocks", refusing},
-		{"certificate is valid for", otherAddresses, refusing},
-		{"certificate is not valid for any names", otherAddresses, refusing},
-		{"doesn't contain any IP SANs", otherAddresses, refusing},
-		{"certificate relies on legacy Common Name field", otherAddresses, refusing},
-		{"bad certificate", "does not accept the certificate of --cert", refusing},
-		{"unknown certificate authority", "does not know the CA of --cert", refusing},
-		{"signed by unknown authority", "has a certificate that another CA than --cacert signed", refusing},
-		{"missing selected ALPN property", "answers with TLS, but doesn't speak gRPC: is it the HTTP or the raft port, or a proxy without HTTP/2?", foreign},
-		{"tls: ", "", refusing},
-		{"connection refused", refused, unreached},
-		{"no such host", "no such host", unreached},
-		{"i/o timeout", tooLate, late},
-		{"deadline exceeded", tooLate, late},
-		{"no route to host", "no route to host", unreached},
-		{"network is unreachable", "network is unreachable", unreached},
-		{"use of closed network connection", tooLate, late}, // by gRPC, because the endpoint was silent
-		{"error reading server preface", noGRPC, foreign},
-		{"failed to read server preface", noGRPC, foreign},
-		{"broken pipe", noGRPC, foreign}, // a member with TLS has closed the connection at the first byte
-		{"connection reset", "closed the connection: does it need TLS (--cacert)?", foreign},
+		{"has no TLS", cause{foreign, "has no TLS: leave --cacert, --cert and --key out", health.NeedsPlaintext}},
+		{"certificate required", cause{refusing, "asks for a certificate: use --cert and --key", health.NeedsCertificate}},
+		{"expired certificate", cause{refusing, "says that the certificate of --cert has expired or is not valid yet: renew it, or compare the clocks", health.CallerExpired}},
+		{"certificate has expired or is not yet valid", cause{refusing, "has a certificate that has expired or is not valid yet: renew it, or compare the clocks", health.MemberExpired}},
+		{"certificate is valid for", cause{refusing, otherAddresses, health.OtherHosts}},
+		{"certificate is not valid for any names", cause{refusing, otherAddresses, health.OtherHosts}},
+		{"doesn't contain any IP SANs", cause{refusing, otherAddresses, health.OtherHosts}},
+		{"certificate relies on legacy Common Name field", cause{refusing, otherAddresses, health.OtherHosts}},
+		{"bad certificate", cause{refusing, "does not accept the certificate of --cert", health.NeedsCertificate}},
+		{"unknown certificate authority", cause{refusing, "does not know the CA of --cert", health.NeedsCertificate}},
+		{"signed by unknown authority", cause{refusing, "has a certificate that another CA than --cacert signed", health.NeedsCA}},
+		{"missing selected ALPN property", cause{foreign, "answers with TLS, but doesn't speak gRPC: is it the HTTP or the raft port, or a proxy without HTTP/2?", health.NotAMember}},
+		{"tls: ", cause{refusing, "", health.NeedsCertificate}},
+		{"connection refused", cause{contact: unreached, says: refused}},
+		{"no such host", cause{contact: unreached, says: "no such host"}},
+		{"i/o timeout", cause{contact: late, says: tooLate}},
+		{"deadline exceeded", cause{contact: late, says: tooLate}},
+		{"no route to host", cause{contact: unreached, says: "no route to host"}},
+		{"network is unreachable", cause{contact: unreached, says: "network is unreachable"}},
+		{"use of closed network connection", cause{contact: late, says: tooLate}}, // by gRPC, because the endpoint was silent
+		{"error reading server preface", cause{foreign, noGRPC, health.NeedsCA}},
+		{"failed to read server preface", cause{foreign, noGRPC, health.NeedsCA}},
+		{"broken pipe", cause{foreign, noGRPC, health.NeedsCA}}, // a member with TLS has closed the connection at the first byte
+		{"connection reset", cause{foreign, "closed the connection: does it need TLS (--cacert)?", health.NeedsCA}},
 	} {
 		if strings.Contains(msg, known.part) {
-			return known.contact, cmp.Or(known.says, "refuses the connection: "+msg)
+			known.says = cmp.Or(known.says, "refuses the connection: "+msg)
+			return known.cause
 		}
 	}
-	return unreached, msg
+	return cause{contact: unreached, says: msg}
 }
 
 // contact returns how far the call came that has failed.

@@ -209,15 +209,21 @@ func leaderOf(answers []answer) *answer {
 // unanswered returns the problems of endpoints and members that don't answer. led says that there
 // is a metasrv leader.
 func unanswered(answers []answer, led bool) (faults []health.Problem) {
+	var working []string
+	for _, a := range answers {
+		if a.err == nil {
+			working = append(working, a.endpoint)
+		}
+	}
 	for _, a := range answers {
 		if a.err == nil {
 			continue
 		}
 		switch {
 		case a.id == "" && led:
-			faults = append(faults, health.EndpointUnknown(a.failure()))
+			faults = append(faults, health.EndpointUnknown(a.failure(), working))
 		case a.contact().speaks():
-			faults = append(faults, health.CallerRefused(a.failure()))
+			faults = append(faults, health.CallerRefused(a.id, a.failure(), causeOf(a.err).refusal))
 		case a.id == "":
 			faults = append(faults, health.EndpointSilent(a.failure()))
 		default:
@@ -275,11 +281,16 @@ func mixed(answers []answer) []health.Problem {
 		case h.GetClusterId() != first.status.Header.GetClusterId():
 			return []health.Problem{health.ClustersMixed(first.endpoint, first.status.Header.GetClusterId(), a.endpoint, h.GetClusterId())}
 		case h.GetClusterIncarnation() != first.status.Header.GetClusterIncarnation():
-			return []health.Problem{health.IncarnationsMixed(h.GetClusterId(),
-				first.endpoint, first.status.Header.GetClusterIncarnation(), a.endpoint, h.GetClusterIncarnation())}
+			return []health.Problem{health.IncarnationsMixed(h.GetClusterId(), first.incarnation(), a.incarnation())}
 		}
 	}
 	return nil
+}
+
+// incarnation returns the incarnation of the cluster that has given the answer.
+func (a answer) incarnation() health.Incarnation {
+	h := a.status.GetHeader()
+	return health.Incarnation{Endpoint: a.endpoint, ID: h.GetClusterIncarnation(), Generation: h.GetClusterGeneration()}
 }
 
 func (a *app) showStatus(verdict health.Verdict, answers []answer, stats *metasrvpb.StatsResponse) error {

@@ -18,13 +18,18 @@ import (
 
 // exampleProblems has problems of each kind, by the function that makes them.
 func exampleProblems() map[string][]health.Problem {
+	const (
+		silent   = "10.0.0.3:3002 does not answer: connection refused"
+		founders = "all founders of the new cluster: m3 at 10.0.0.3:3003 does not answer"
+		add      = "a cluster to add it as member m4. Run: metactl member add m4 --raft-addr 10.0.0.4:3003"
+	)
 	all := map[string][]health.Problem{
 		"MemberSilent":         {health.MemberSilent("m3", time.Minute)},
-		"MemberUnreached":      {health.MemberUnreached("m3", "10.0.0.3:3002 does not answer: connection refused", true)},
-		"EndpointUnknown":      {health.EndpointUnknown("10.0.0.9:3002 does not answer: connection refused")},
+		"MemberUnreached":      {health.MemberUnreached("m3", silent, true), health.MemberUnreached("m3", silent, false)},
+		"EndpointUnknown":      {health.EndpointUnknown(silent, []string{"10.0.0.1:3002", "10.0.0.2:3002"})},
 		"MemberUnknown":        {health.MemberUnknown("m3")},
-		"MemberNotReady":       {health.MemberNotReady("m3", "has applied 7 entries of the log, and is still behind what the metasrv leader had at the start", true)},
-		"MemberWaits":          {health.MemberWaits("m4", "a cluster to add it as member m4. Run: metactl member add m4 --raft-addr 10.0.0.4:3003")},
+		"MemberNotReady":       {health.MemberNotReady("m3", "its state is old", true), health.MemberNotReady("m4", "its state is old", false)},
+		"MemberWaits":          {health.MemberWaits("m4", add), health.MemberWaits("m4", founders)},
 		"NotPromoted":          {health.NotPromoted("m4")},
 		"MemberDeaf":           {health.MemberDeaf("m3", "10.0.0.3:3002", "10.0.0.3:3003", "m1")},
 		"NoLeader":             {health.NoLeader()},
@@ -37,6 +42,23 @@ func exampleProblems() map[string][]health.Problem {
 		"CAEnds":               {health.CAEnds([]string{"peer"}, time.Time{})},
 		"Quarantined":          {health.Quarantined(77)},
 		"FailoverPaused":       {health.FailoverPaused("maintenance mode is on since 2026-12-21 14:05:10 UTC (new switch); end it with: metactl maintenance off")},
+		"MemberClaimed":        {health.MemberClaimed("member m2 works in cluster 5, but cluster 77 also lists it as a member")},
+		"EndpointSilent":       {health.EndpointSilent(silent)},
+		"ClustersMixed":        {health.ClustersMixed("10.0.0.1:3002", 77, "10.0.0.2:3002", 5)},
+		"IncarnationsMixed": {
+			health.IncarnationsMixed(77, health.Incarnation{Endpoint: "10.0.0.1:3002"}, health.Incarnation{Endpoint: "10.0.0.2:3002", ID: 9, Generation: 1}),
+			health.IncarnationsMixed(77, health.Incarnation{Endpoint: "10.0.0.1:3002", ID: 8}, health.Incarnation{Endpoint: "10.0.0.2:3002", ID: 9}),
+		},
+		"Waiting":    {health.Waiting("m1", founders), health.Waiting("m4", add)},
+		"Starting":   {health.Starting()},
+		"TakingOver": {health.TakingOver("m1")},
+		"DiskFull":   {health.DiskFull("the disk of member m2 is full")},
+		"LeaseWait":  {health.LeaseWait("regions that node 3 leads wait until 14:05:10 UTC for its last lease")},
+	}
+	for refusal := range health.NotAMember + 1 {
+		for _, id := range []string{"m2", ""} {
+			all["CallerRefused"] = append(all["CallerRefused"], health.CallerRefused(id, "10.0.0.2:3002 refuses", refusal))
+		}
 	}
 	for step := range metasrvpb.RegionStep_name {
 		if step == 0 {
@@ -50,42 +72,45 @@ func exampleProblems() map[string][]health.Problem {
 	return all
 }
 
-// byHand has the kinds of problems that no command mends. Their texts say what people must do.
-var byHand = map[string]bool{
-	"MemberClaimed": true, "CallerRefused": true, // the member says it
-	"EndpointSilent": true,
-	"ClustersMixed":  true, "IncarnationsMixed": true, "Waiting": true, "TakingOver": true, "DiskFull": true, "LeaseWait": true,
-}
-
-// Each problem that the verdict on the cluster can name has a command that mends it, and metactl
-// has that command. Only to start a datanode, or to give it its disk back, there is none.
+// Each problem that the verdict on the cluster can name has a command that mends it, or that waits
+// until time has mended it. Each command that a problem names exists.
 func TestEachProblemHasARemedy(t *testing.T) {
-	command := regexp.MustCompile(`: (metactl|metasrv) (.+?)(?:[.,;] |$)`)
-	started := regexp.MustCompile(`(Start|back on) node 7\b`)
+	command := regexp.MustCompile(`: ((?:metactl|metasrv|systemctl) .+?)(?:[.,;] |$)`)
+	// These commands only show something, so they are not enough.
+	looks := regexp.MustCompile(`^metactl (status$|debug |\w+ (list|get|show|status)\b)`)
 	examples := exampleProblems()
 	for _, kind := range kindsOfProblems(t) {
-		if byHand[kind] {
-			continue
-		}
 		if len(examples[kind]) == 0 {
 			t.Errorf("health.%s is missing in exampleProblems", kind)
 		}
 		for _, p := range examples[kind] {
-			found := command.FindAllStringSubmatch(p.String(), -1)
-			isGeneral := strings.Contains(p.String(), "What each needs") // the text for an unknown step
-			if isGeneral || len(found) == 0 && !started.MatchString(p.String()) {
-				t.Errorf("%s: no command mends %q", kind, p)
+			mends := false
+			for _, found := range command.FindAllStringSubmatch(p.String(), -1) {
+				mends = mends || !looks.MatchString(found[1])
+				for line := range strings.SplitSeq(found[1], " && ") {
+					if err := checkRemedy(line); err != nil {
+						t.Errorf("%s: %s: %v", kind, line, err)
+					}
+				}
 			}
-			for _, f := range found {
-				if f[1] == "metasrv" {
-					continue
-				}
-				if err := checkCommand(f[2]); err != nil {
-					t.Errorf("%s: metactl %s: %v", kind, f[2], err)
-				}
+			if !mends {
+				t.Errorf("%s: no command mends %q", kind, p)
 			}
 		}
 	}
+}
+
+// checkRemedy returns an error if a command line can't be run on the machine of a member. Words in
+// capitals stand for arguments.
+func checkRemedy(line string) error {
+	if args, is := strings.CutPrefix(line, "metactl "); is {
+		return checkCommand(args)
+	}
+	others := regexp.MustCompile(`^(metasrv (recover|restore)|systemctl (start|stop|restart|disable --now) metasrv|mv \S+ \S+)$`)
+	if !others.MatchString(line) {
+		return errors.New("the test doesn't know this command")
+	}
+	return nil
 }
 
 // kindsOfProblems returns the functions of package health that make a Problem.

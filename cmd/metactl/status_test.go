@@ -54,8 +54,23 @@ func TestMemberWithAnExpiredCertificateIsNotReplaced(t *testing.T) {
 		{id: "m2", endpoint: "10.0.0.2:3002", err: status.Error(codes.Unavailable, `connection error: desc = "transport: authentication handshake failed: `+
 			`tls: failed to verify certificate: x509: certificate has expired or is not yet valid: current time 2026-01-02T03:04:05Z is after 2026-01-01T03:04:05Z"`)},
 	}, nil).Faults
-	if says := fmt.Sprint(faults); len(faults) != 1 || !strings.Contains(says, "has expired or is not valid yet") || strings.Contains(says, "member remove") {
+	if says := fmt.Sprint(faults); len(faults) != 1 || !strings.Contains(says, "has expired or is not valid yet") ||
+		!strings.Contains(says, "metactl cert create-member m2 --renew") || strings.Contains(says, "member remove") {
 		t.Error(says)
+	}
+}
+
+// Of two incarnations, the command names the later one, whichever has answered first.
+func TestLaterIncarnationIsNamed(t *testing.T) {
+	of := func(endpoint string, generation uint64) answer {
+		h := &metasrvpb.ResponseHeader{ClusterId: 77, ClusterIncarnation: 9 - generation, ClusterGeneration: generation}
+		return answer{endpoint: endpoint, status: &metasrvpb.StatusResponse{Header: h}}
+	}
+	earlier, later := of("10.0.0.1:3002", 1), of("10.0.0.2:3002", 2)
+	for _, answers := range [][]answer{{earlier, later}, {later, earlier}} {
+		if says := fmt.Sprint(mixed(answers)); !strings.Contains(says, "later incarnation: metactl status --endpoints "+later.endpoint) {
+			t.Error(says)
+		}
 	}
 }
 

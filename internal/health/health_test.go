@@ -68,8 +68,9 @@ func TestProblemsOfRegions(t *testing.T) {
 	}})
 	want := []string{
 		"1 region is lost, because no datanode has all rows. What each needs: metactl region list --problem",
-		"2 regions can't be written. Start node 7 again, with its data folder",
-		"4 regions are short of complete replicas. Start node 7 again, with its data folder. That helps 3 of them; the others: metactl region list --problem",
+		"2 regions can't be written. Start node 7 again, with its data folder. Then wait for the regions: metactl status --wait 10m",
+		"4 regions are short of complete replicas. Start node 7 again, with its data folder. Then wait for the regions: metactl status --wait 10m. " +
+			"That helps 3 of them; the others: metactl region list --problem. If node 7 stays down, rebuild its replicas elsewhere: metactl node drain 7",
 	}
 	if !slices.Equal(v.Problems, want) {
 		t.Errorf("got\n%s\nwant\n%s", strings.Join(v.Problems, "\n"), strings.Join(want, "\n"))

@@ -10,9 +10,25 @@ import (
 // a Problem makes another kind.
 type Problem struct {
 	wrong string
-	// help is a sentence with the command that mends the problem, or with what people must do.
+	// help has the command that mends the problem. If only time mends it, or a step outside of
+	// metasrv, help has the command that waits for the result.
 	help string
 }
+
+// These commands are for the machine of a member that was installed from a package.
+const (
+	startMember   = "systemctl start metasrv"
+	stopMember    = "systemctl stop metasrv"
+	restartMember = "systemctl restart metasrv"
+	endMember     = "systemctl disable --now metasrv"
+)
+
+// These commands wait until the cluster is healthy. No lease is longer than awaitLease waits.
+const (
+	awaitElection = "metactl status --wait 1m"
+	awaitCatchUp  = "metactl status --wait 10m"
+	awaitLease    = "metactl status --wait 1h"
+)
 
 func (p Problem) String() string {
 	switch {
@@ -28,55 +44,59 @@ func (p Problem) String() string {
 func MemberSilent(id string, silent time.Duration) Problem {
 	return Problem{
 		fmt.Sprintf("member %s has not answered for %s", id, silent.Round(time.Second)),
-		fmt.Sprintf("Start it, or replace it if it is lost: metactl member remove %s", id),
+		fmt.Sprintf("Start it on its machine: %s. If it is lost, replace it: metactl member remove %s", startMember, id),
 	}
 }
 
 // MemberUnreached is about a member that the caller could not ask. failure says why. led says that
 // there is a metasrv leader. Without one, no member can be removed.
 func MemberUnreached(id, failure string, led bool) Problem {
-	help := "Start member " + id
+	help := fmt.Sprintf("Start member %s on its machine: %s", id, startMember)
 	if led {
-		help += ", or replace it if it is lost: metactl member remove " + id
+		help += ". If it is lost, replace it: metactl member remove " + id
 	}
 	return Problem{failure, help}
 }
 
-// CallerRefused is about a member that answers, but not to this caller. failure says why, and what
-// the caller lacks.
-func CallerRefused(failure string) Problem { return Problem{help: failure} }
-
 // EndpointSilent is about an endpoint that doesn't answer, while no member is known.
 func EndpointSilent(failure string) Problem {
-	return Problem{failure, "Start the member there, or correct --endpoints or METACTL_ENDPOINTS"}
+	return Problem{failure, "Start the member there: " + startMember + ". Or correct --endpoints or METACTL_ENDPOINTS"}
 }
 
 // EndpointUnknown is about an endpoint that doesn't answer, and that no member of the cluster has.
-func EndpointUnknown(failure string) Problem {
+// members are the endpoints at which members have answered.
+func EndpointUnknown(failure string, members []string) Problem {
 	return Problem{
 		failure,
-		"No member of the cluster has this address. If the member was removed or has moved, correct --endpoints or METACTL_ENDPOINTS. See: metactl member list",
+		"No member of the cluster has this address. If the member was removed or has moved, correct --endpoints or METACTL_ENDPOINTS: " +
+			askAt(members...),
 	}
+}
+
+// askAt returns the command that asks other endpoints for the status.
+func askAt(endpoints ...string) string {
+	return "metactl status --endpoints " + strings.Join(endpoints, ",")
 }
 
 // MemberUnknown is about a member that has not told the cluster its address for clients.
 func MemberUnknown(id string) Problem {
 	return Problem{
 		fmt.Sprintf("member %s has not told the cluster its address yet", id),
-		fmt.Sprintf("Start it, or wait some seconds if it has just started. If it is lost: metactl member remove %s", id),
+		fmt.Sprintf("Start it on its machine: %s. If it has just started, wait: %s. If it is lost: metactl member remove %s",
+			startMember, awaitElection, id),
 	}
 }
 
 // MemberNotReady is about a member that answers, but that clients should not use. why says what it
 // lacks.
 func MemberNotReady(id, why string, voter bool) Problem {
-	help := "Wait if it has just started"
+	help := "Wait until it is"
 	if voter {
-		help = "Stop no other member until it is, and wait if it has just started"
+		help = "Stop no other member, and wait until it is"
 	}
 	return Problem{
 		fmt.Sprintf("member %s is not ready: %s", id, why),
-		help + ". If that lasts, look at its log and its metrics: metactl debug bundle",
+		help + ": " + awaitCatchUp + ". If that lasts, look at its log and its metrics: metactl debug bundle",
 	}
 }
 
@@ -85,9 +105,9 @@ func MemberNotReady(id, why string, voter bool) Problem {
 func MemberWaits(id, why string) Problem {
 	wrong := fmt.Sprintf("member %s takes no part in the cluster: it waits for %s", id, why)
 	if namesCommand(why) {
-		return Problem{wrong, "If it is not needed, stop it on its machine: systemctl disable --now metasrv"}
+		return Problem{wrong, "If it is not needed, stop it on its machine: " + endMember}
 	}
-	return Problem{wrong, "To add it to this cluster, set its initial-cluster-state to existing, and start it again: systemctl restart metasrv"}
+	return Problem{wrong, "To add it to this cluster, set its initial-cluster-state to existing, and start it again: " + restartMember}
 }
 
 // namesCommand reports whether a member waits for a command of the operator, which it names in why.
@@ -115,30 +135,46 @@ func MemberDeaf(id, endpoint, raftAddr, leader string) Problem {
 
 // MemberClaimed is about a member that another cluster lists as its own. claim is the member's
 // report, which says what to do.
-func MemberClaimed(claim string) Problem { return Problem{help: claim} }
+func MemberClaimed(claim string) Problem {
+	return Problem{claim, "To stop a member, run on its machine: " + stopMember}
+}
 
 // ClustersMixed is about two endpoints that belong to different clusters.
 func ClustersMixed(one string, cluster uint64, other string, otherCluster uint64) Problem {
 	return Problem{
 		fmt.Sprintf("%s belongs to cluster %d, but %s belongs to cluster %d", one, cluster, other, otherCluster),
-		"Name the endpoints of one cluster with --endpoints",
+		fmt.Sprintf("Name the endpoints of one cluster. For the first: %s. For the second: %s", askAt(one), askAt(other)),
 	}
 }
 
+// Incarnation is the incarnation of a cluster that answers at an endpoint.
+type Incarnation struct {
+	Endpoint string
+	ID       uint64
+	// Generation is the number of restores and recoveries before this incarnation.
+	Generation uint64
+}
+
 // IncarnationsMixed is about two endpoints that belong to different incarnations of a cluster.
-func IncarnationsMixed(cluster uint64, one string, incarnation uint64, other string, otherIncarnation uint64) Problem {
-	return Problem{
-		fmt.Sprintf("%s and %s belong to different incarnations of cluster %d (%016x and %016x), before and after a restore or a recovery",
-			one, other, cluster, incarnation, otherIncarnation),
-		"Name only endpoints of the later incarnation with --endpoints",
+func IncarnationsMixed(cluster uint64, one, other Incarnation) Problem {
+	wrong := fmt.Sprintf("%s and %s belong to different incarnations of cluster %d (%016x and %016x), before and after a restore or a recovery",
+		one.Endpoint, other.Endpoint, cluster, one.ID, other.ID)
+	if one.Generation == other.Generation { // two restores of one backup
+		return Problem{wrong, fmt.Sprintf("Name the endpoints of one incarnation. For the first: %s. For the second: %s",
+			askAt(one.Endpoint), askAt(other.Endpoint))}
 	}
+	later := one
+	if other.Generation > one.Generation {
+		later = other
+	}
+	return Problem{wrong, "Name only endpoints of the later incarnation: " + askAt(later.Endpoint)}
 }
 
 // NoLeader is about a cluster without a metasrv leader.
 func NoLeader() Problem {
 	return Problem{
 		"the cluster has no metasrv leader: writes and heartbeats fail until a majority of the members is up and connected",
-		"Start those that don't answer. If their disks are lost: metasrv recover",
+		"Start those that don't answer, each on its machine: " + startMember + ". If their disks are lost: metasrv recover",
 	}
 }
 
@@ -155,13 +191,19 @@ func Waiting(id, why string) Problem {
 	}
 	return Problem{
 		fmt.Sprintf("the cluster has no metasrv leader yet: %s waits for %s", id, why),
-		"Start the members of --initial-cluster that don't run, or correct what the member names",
+		fmt.Sprintf("Start the members of --initial-cluster that don't run, each on its machine: %s. "+
+			"Or correct what the member names. Then wait: %s", startMember, awaitElection),
 	}
 }
 
 // TakingOver is about a new metasrv leader that doesn't serve yet.
 func TakingOver(id string) Problem {
-	return Problem{id + " is taking over as metasrv leader", "Try again in some seconds"}
+	return Problem{id + " is taking over as metasrv leader", "That takes some seconds. Wait for it: " + awaitElection}
+}
+
+// Starting is about a member that can't judge, because its data is not open.
+func Starting() Problem {
+	return Problem{"the member is starting or stopping", "Ask another member, or wait: " + awaitCatchUp}
 }
 
 // TotalsUnread is about figures that the metasrv leader could not give.
@@ -182,7 +224,8 @@ func StatesDiffer(cause string) Problem {
 // DiskFull is about a member, or a majority, whose disk has no space. full names the members, and
 // the folder if it is known.
 func DiskFull(full string) Problem {
-	return Problem{full, "If no space can be made, stop the member, move its data folder to a larger disk, and start it with the new --data-dir"}
+	return Problem{full, fmt.Sprintf("If no space can be made, move the data folder to a larger disk, on the member's machine: "+
+		"%s && mv DATA-DIR NEW-DIR. Then change data-dir in its configuration, and start it: %s", stopMember, startMember)}
 }
 
 // Quarantined is about a state that was restored or recovered.
@@ -202,7 +245,7 @@ func FailoverPaused(reason string) Problem {
 // LeaseWait is about regions that wait for the last lease of a datanode. wait names the datanode
 // and the time.
 func LeaseWait(wait string) Problem {
-	return Problem{wait, "Start that datanode again, and it serves them at once. Otherwise wait"}
+	return Problem{wait, "Start that datanode again, and it serves them at once. Otherwise wait: " + awaitLease}
 }
 
 // BackupOld is about scheduled backups that fail. last is the time of the last good one, or zero if
@@ -214,7 +257,8 @@ func BackupOld(store string, last time.Time) Problem {
 	}
 	return Problem{
 		wrong,
-		"The log of the metasrv leader says why: look for \"no backup was saved\". What is there: metactl backup list " + store,
+		"The log of the metasrv leader says why: look for \"no backup was saved\". What is there: metactl backup list " + store +
+			". Until that is mended, save a backup yourself: metactl snapshot save FILE",
 	}
 }
 

@@ -23,7 +23,11 @@ func RegionsUnserved(n uint64, r *metasrvpb.RegionRemedy) Problem {
 
 // RegionsShort is about regions with too few replicas that could take over.
 func RegionsShort(n uint64, r *metasrvpb.RegionRemedy) Problem {
-	return Problem{fmt.Sprintf("%s %s short of complete replicas", plural(n, "region"), is(n)), remedy(r, n)}
+	help := remedy(r, n)
+	if r.GetStep() == metasrvpb.RegionStep_REGION_STEP_START_NODE {
+		help += fmt.Sprintf(". If node %d stays down, rebuild its replicas elsewhere: metactl node drain %d", r.GetNodeId(), r.GetNodeId())
+	}
+	return Problem{fmt.Sprintf("%s %s short of complete replicas", plural(n, "region"), is(n)), help}
 }
 
 // ofRegions returns the problems of regions.
@@ -56,15 +60,17 @@ func remedy(r *metasrvpb.RegionRemedy, regions uint64) string {
 
 // stepText returns a step for people, or "" if it is not known.
 func stepText(r *metasrvpb.RegionRemedy) string {
+	// metasrv doesn't run the datanodes, so it knows no command that starts one.
+	const await = "Then wait for the regions: " + awaitCatchUp
 	node, region := r.GetNodeId(), metasrv.RegionID(r.GetRegionId())
 	switch r.GetStep() {
 	case metasrvpb.RegionStep_REGION_STEP_START_NODE:
-		return fmt.Sprintf("Start node %d again, with its data folder", node)
+		return fmt.Sprintf("Start node %d again, with its data folder. %s", node, await)
 	case metasrvpb.RegionStep_REGION_STEP_RETURN_STORAGE:
 		if r.GetStorageUuid() == "" {
-			return fmt.Sprintf("Put the latest state of its disk back on node %d", node)
+			return fmt.Sprintf("Put the latest state of its disk back on node %d. %s", node, await)
 		}
-		return fmt.Sprintf("Start node %d again with the disk that it had before, storage %s", node, r.GetStorageUuid())
+		return fmt.Sprintf("Start node %d again with the disk that it had before, storage %s. %s", node, r.GetStorageUuid(), await)
 	case metasrvpb.RegionStep_REGION_STEP_MEND_DISK:
 		return fmt.Sprintf("Look at the log of node %d, and free or replace its disk. To move its replicas away: metactl node drain %d", node, node)
 	case metasrvpb.RegionStep_REGION_STEP_ADD_REPLICA:
@@ -72,11 +78,13 @@ func stepText(r *metasrvpb.RegionRemedy) string {
 	case metasrvpb.RegionStep_REGION_STEP_MOVE_REPLICA:
 		return fmt.Sprintf("Wait until node %d has caught up. If that lasts, move the replica: metactl region migrate %s --from %d", node, region, node)
 	case metasrvpb.RegionStep_REGION_STEP_RESTORE_TABLE:
-		return fmt.Sprintf("Restore the tables from a backup of the database. One region is %s: metactl region get %s", region, region)
+		return fmt.Sprintf("Restore the tables from a backup of the database. One region is %s: metactl region get %s. "+
+			"To give its table up: metactl table drop NAME", region, region)
 	case metasrvpb.RegionStep_REGION_STEP_RESUME_FAILOVER:
-		return "Another datanode can take over as soon as failover works again: metactl maintenance status"
+		return "Another datanode can take over as soon as failover works again. What stops it: metactl maintenance status. " + await
 	case metasrvpb.RegionStep_REGION_STEP_AWAIT_NODE:
-		return fmt.Sprintf("Wait until node %d has opened its replicas. If that lasts, look at its log, and see: metactl node get %d", node, node)
+		return fmt.Sprintf("Wait until node %d has opened its replicas: %s. If that lasts, look at its log, and see: metactl node get %d",
+			node, awaitCatchUp, node)
 	case metasrvpb.RegionStep_REGION_STEP_UNSPECIFIED:
 	}
 	return ""
