@@ -139,6 +139,9 @@ func (a *app) checkCluster(ctx context.Context) (checkup, error) {
 	}
 
 	cluster := clusterOf(answers, members)
+	if cluster.Leader != nil && len(members) == 0 {
+		cluster.Faults = append(cluster.Faults, health.MembersUnread())
+	}
 	if cluster.Leader.GetLeaderReady() {
 		err := a.connected(ctx, func(ctx context.Context, c *client.Client) (err error) {
 			cluster.Stats, err = c.Cluster().Stats(ctx, &metasrvpb.StatsRequest{Header: a.header()})

@@ -34,6 +34,7 @@ func exampleProblems() map[string][]health.Problem {
 		"MemberDeaf":           {health.MemberDeaf("m3", "10.0.0.3:3002", "10.0.0.3:3003", "m1")},
 		"NoLeader":             {health.NoLeader()},
 		"LeaderUnreached":      {health.LeaderUnreached("the metasrv leader m1 does not answer")},
+		"MembersUnread":        {health.MembersUnread()},
 		"TotalsUnread":         {health.TotalsUnread(errors.New("deadline exceeded"))},
 		"StatesDiffer":         {health.StatesDiffer("m1, m2 and m3 have different states at index 7")},
 		"BackupOld":            {health.BackupOld("/backups", time.Time{}), health.BackupOld("s3://backups/a", time.Unix(1, 0).UTC())},

@@ -1,12 +1,14 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"testing"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -111,5 +113,22 @@ func TestProblemsOfNonVoters(t *testing.T) {
 	v := health.Judge(clusterOf(slices.Concat(answers, says(&metasrvpb.StatusResponse{Leader: voters[0]})), append(voters, m4)))
 	if v.State != health.Healthy || v.MemberFailures != 1 || len(v.Notices) != 1 || !strings.Contains(v.Notices[0], "metactl member promote m4") {
 		t.Errorf("a non-voter that is ready: %+v", v)
+	}
+}
+
+// Without the list of the members, metactl can't know that all of them work.
+func TestStatusWithoutTheListOfMembers(t *testing.T) {
+	c := startCluster(t, "healthy", grpc.ChainUnaryInterceptor(
+		func(ctx context.Context, req any, call *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
+			if call.FullMethod == metasrvpb.Cluster_ListMembers_FullMethodName {
+				return nil, status.Error(codes.DeadlineExceeded, "too slow")
+			}
+			return next(ctx, req)
+		}))
+	defer c.stop()
+	c.members[1].stop()
+	out, says, code := runApp(t, "status", "--timeout", "1m", "--endpoints", c.members[0].addr)
+	if code != exitDegraded || !strings.Contains(says, "the list of the members could not be read") {
+		t.Errorf("exit code %d, prints\n%s\nsays\n%s", code, out, says)
 	}
 }

@@ -206,6 +206,14 @@ func Starting() Problem {
 	return Problem{"the member is starting or stopping", "Ask another member, or wait: " + awaitCatchUp}
 }
 
+// MembersUnread is about a caller that knows the metasrv leader, but not the other members.
+func MembersUnread() Problem {
+	return Problem{
+		"the list of the members could not be read, so only the endpoints were asked",
+		"Give it more time: metactl status --timeout 30s",
+	}
+}
+
 // TotalsUnread is about figures that the metasrv leader could not give.
 func TotalsUnread(err error) Problem {
 	return Problem{"the totals of the cluster could not be read: " + err.Error(), "Give it more time: metactl status --timeout 30s"}
