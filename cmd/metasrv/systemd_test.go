@@ -70,3 +70,17 @@ func TestSystemdUnit(t *testing.T) {
 		}
 	}
 }
+
+// SIGHUP has no result, so systemctl reload must check the member's file first to report a fault.
+func TestReloadChecksTheConfiguration(t *testing.T) {
+	unit, err := os.ReadFile("../../deploy/systemd/metasrv.service")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, rest, _ := strings.Cut(string(unit), " server --config ")
+	file, _, _ := strings.Cut(rest, "\n")
+	_, rest, _ = strings.Cut(string(unit), "\nExecReload=")
+	if first, _, _ := strings.Cut(rest, "\n"); first != "/usr/bin/metasrv config check "+file {
+		t.Errorf("a reload begins with %q, and doesn't check %s", first, file)
+	}
+}
