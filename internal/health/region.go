@@ -7,8 +7,13 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// RegionsLost is about regions of which no datanode has all rows.
+// RegionsLost is about regions of which no datanode reports all rows.
 func RegionsLost(n uint64, r *metasrvpb.RegionRemedy) Problem {
+	if r.GetStep() == metasrvpb.RegionStep_REGION_STEP_MEND_DISK { // a full disk still has the rows
+		p := RegionsUnserved(n, r)
+		p.help += ". Only if the rows are gone there, restore the tables from a backup of the database"
+		return p
+	}
 	help := remedy(r, n)
 	if r.GetStep() == metasrvpb.RegionStep_REGION_STEP_RETURN_STORAGE {
 		help += ". If that disk is lost for good, restore the tables from a backup of the database, or drop them"
@@ -18,7 +23,12 @@ func RegionsLost(n uint64, r *metasrvpb.RegionRemedy) Problem {
 
 // RegionsUnserved is about regions that can't be written until something is done for them.
 func RegionsUnserved(n uint64, r *metasrvpb.RegionRemedy) Problem {
-	return Problem{plural(n, "region") + " can't be written", remedy(r, n)}
+	help := remedy(r, n)
+	if r.GetStep() == metasrvpb.RegionStep_REGION_STEP_MEND_DISK {
+		help = withOthers(fmt.Sprintf("Look at the log of node %d, and free or repair its disk. Keep its data, which may be the only complete copy. %s",
+			r.GetNodeId(), awaitRegions), r, n)
+	}
+	return Problem{plural(n, "region") + " can't be written", help}
 }
 
 // RegionsShort is about regions with too few replicas that could take over.
@@ -47,8 +57,12 @@ func ofRegions(s *metasrvpb.StatsResponse) (problems []Problem) {
 
 // remedy says what helps most of a number of regions.
 func remedy(r *metasrvpb.RegionRemedy, regions uint64) string {
+	return withOthers(stepText(r), r, regions)
+}
+
+// withOthers adds to the text of a step how to find the regions that the step doesn't help.
+func withOthers(text string, r *metasrvpb.RegionRemedy, regions uint64) string {
 	const list = "metactl region list --problem"
-	text := stepText(r)
 	switch {
 	case text == "": // a metasrv leader of another release
 		return "What each needs: " + list
@@ -58,19 +72,20 @@ func remedy(r *metasrvpb.RegionRemedy, regions uint64) string {
 	return text
 }
 
+// awaitRegions follows a step for which there is no command. metasrv doesn't run the datanodes.
+const awaitRegions = "Then wait for the regions: " + awaitCatchUp
+
 // stepText returns a step for people, or "" if it is not known.
 func stepText(r *metasrvpb.RegionRemedy) string {
-	// metasrv doesn't run the datanodes, so it knows no command that starts one.
-	const await = "Then wait for the regions: " + awaitCatchUp
 	node, region := r.GetNodeId(), metasrv.RegionID(r.GetRegionId())
 	switch r.GetStep() {
 	case metasrvpb.RegionStep_REGION_STEP_START_NODE:
-		return fmt.Sprintf("Start node %d again, with its data folder. %s", node, await)
+		return fmt.Sprintf("Start node %d again, with its data folder. %s", node, awaitRegions)
 	case metasrvpb.RegionStep_REGION_STEP_RETURN_STORAGE:
 		if r.GetStorageUuid() == "" {
-			return fmt.Sprintf("Put the latest state of its disk back on node %d. %s", node, await)
+			return fmt.Sprintf("Put the latest state of its disk back on node %d. %s", node, awaitRegions)
 		}
-		return fmt.Sprintf("Start node %d again with the disk that it had before, storage %s. %s", node, r.GetStorageUuid(), await)
+		return fmt.Sprintf("Start node %d again with the disk that it had before, storage %s. %s", node, r.GetStorageUuid(), awaitRegions)
 	case metasrvpb.RegionStep_REGION_STEP_MEND_DISK:
 		return fmt.Sprintf("Look at the log of node %d, and free or replace its disk. To move its replicas away: metactl node drain %d", node, node)
 	case metasrvpb.RegionStep_REGION_STEP_ADD_REPLICA:
@@ -81,7 +96,7 @@ func stepText(r *metasrvpb.RegionRemedy) string {
 		return fmt.Sprintf("Restore the tables from a backup of the database. One region is %s: metactl region get %s. "+
 			"To give its table up: metactl table drop NAME", region, region)
 	case metasrvpb.RegionStep_REGION_STEP_RESUME_FAILOVER:
-		return "Another datanode can take over as soon as failover works again. What stops it: metactl maintenance status. " + await
+		return "Another datanode can take over as soon as failover works again. What stops it: metactl maintenance status. " + awaitRegions
 	case metasrvpb.RegionStep_REGION_STEP_AWAIT_NODE:
 		return fmt.Sprintf("Wait until node %d has opened its replicas: %s. If that lasts, look at its log, and see: metactl node get %d",
 			node, awaitCatchUp, node)

@@ -1,0 +1,19 @@
+package health
+
+import (
+	"strings"
+	"testing"
+
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+// A region can't be written because a disk is full. That disk may have its only complete copy. So
+// the problem must neither call the region lost, nor advise to replace the disk.
+func TestFullDiskIsKept(t *testing.T) {
+	r := &metasrvpb.RegionRemedy{Step: metasrvpb.RegionStep_REGION_STEP_MEND_DISK, NodeId: 4, Regions: 2}
+	for _, p := range []Problem{RegionsLost(2, r), RegionsUnserved(2, r)} {
+		if text := p.String(); strings.Contains(text, "lost") || strings.Contains(text, "replace") || !strings.Contains(text, "Keep its data") {
+			t.Errorf("the problem is %q", text)
+		}
+	}
+}
