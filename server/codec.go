@@ -93,6 +93,13 @@ func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
 			return err
 		}
 		defer c.turns.Give()
+		if data.Len() > lightBytes {
+			data.Ref() // gRPC frees its own reference
+			defer func() { data.Free() }()
+			if _, err := weigh(&data, v); err != nil {
+				return err
+			}
+		}
 	}
 	return c.CodecV2.Unmarshal(data, v)
 }

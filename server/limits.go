@@ -85,10 +85,11 @@ type limiter struct {
 	callers           *callers
 	inflight, streams atomic.Int64
 	lingering         lingering
-	memory            requestMemory
-	shares            shares
-	rates             rates
-	refused           *prometheus.CounterVec
+	// memory is for the encoded requests, and decoded for their weight.
+	memory, decoded requestMemory
+	shares          shares
+	rates           rates
+	refused         *prometheus.CounterVec
 }
 
 func newLimiter(l Limits, c *callers, r prometheus.Registerer) *limiter {
@@ -96,7 +97,7 @@ func newLimiter(l Limits, c *callers, r prometheus.Registerer) *limiter {
 		Name: "metasrv_grpc_refused_total",
 		Help: "Requests and connections that were refused because of a limit, by the flag that sets the limit.",
 	}, []string{"limit"})}
-	m.memory.patience = memoryPatience
+	m.memory.patience, m.decoded.patience = memoryPatience, memoryPatience
 	m.lingering.least.Store(int64(DefaultLimits().Streams))
 	m.set(l)
 	c.dropped = func() { m.refused.WithLabelValues("max-connections").Inc() }
@@ -110,6 +111,7 @@ func newLimiter(l Limits, c *callers, r prometheus.Registerer) *limiter {
 func (l *limiter) set(limits Limits) {
 	l.limits.Store(&limits)
 	l.memory.set(limits.RequestMemory)
+	l.decoded.set(limits.RequestMemory)
 	l.callers.mu.Lock()
 	defer l.callers.mu.Unlock()
 	l.callers.limits = limits

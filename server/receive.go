@@ -96,16 +96,18 @@ func (r *receiver) receiveFor(fullMethod string, next grpc.MethodHandler) grpc.M
 			return next(service, ctx, decode, intercept)
 		}
 		began := time.Now()
-		var memory reserved
+		var memory, weight reserved
 		defer memory.shrink(0)
+		defer weight.shrink(0)
 		var refusal error
 		resp, err := next(service, ctx, func(m any) error {
-			err := r.receive(ctx, fullMethod, in, m, &memory)
+			err := r.receive(ctx, fullMethod, in, m, &memory, &weight)
 			if _, ours := errors.AsType[*metasrv.Error](err); ours {
 				refusal = err
 			}
 			if waits(method) { // for minutes, and the number of claims has its own limit
 				memory.shrink(0)
+				weight.shrink(0)
 			}
 			return err
 		}, intercept)
@@ -116,8 +118,9 @@ func (r *receiver) receiveFor(fullMethod string, next grpc.MethodHandler) grpc.M
 	}
 }
 
-// receive decodes a request into m. memory gets the memory that is reserved for the request.
-func (r *receiver) receive(ctx context.Context, fullMethod string, in incoming, m any, memory *reserved) error {
+// receive decodes a request into m. memory and weight get the memory that is reserved for the
+// encoded request, and for decoding it.
+func (r *receiver) receive(ctx context.Context, fullMethod string, in incoming, m any, memory, weight *reserved) error {
 	arriving, err := r.limiter.linger(ctx)
 	if err != nil {
 		return r.elsewhere(err)
@@ -148,7 +151,28 @@ func (r *receiver) receive(ctx context.Context, fullMethod string, in incoming, 
 		}
 		memory.shrink(data.Len())
 	}
+	if data.Len() > smallRequest {
+		if *weight, err = r.reserveWeight(ctx, &data, m); err != nil {
+			data.Free()
+			return err
+		}
+	}
 	return r.decode(data, m)
+}
+
+// reserveWeight waits for the memory that decoding a request takes. A request that needs more than
+// the limit is decoded alone.
+func (r *receiver) reserveWeight(ctx context.Context, data *mem.BufferSlice, m any) (reserved, error) {
+	weight, err := weigh(data, m)
+	if err != nil || weight <= streamWindow {
+		return reserved{}, err
+	}
+	taken, err := r.limiter.decoded.take(ctx, min(weight, int(r.limiter.decoded.room.Load().bytes)))
+	if errors.Is(err, metasrv.ErrOverloaded) {
+		r.limiter.refused.WithLabelValues("max-request-memory").Inc()
+		err = r.elsewhere(err)
+	}
+	return taken, err
 }
 
 // whole returns the next size bytes of a request, when the client has ended it.

@@ -1,0 +1,83 @@
+package server
+
+import (
+	"google.golang.org/grpc/mem"
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/metasrv/metasrv"
+)
+
+// The weight of a request is the memory that it takes beyond its encoded size when it is decoded.
+// An empty message in a list has two bytes, and takes sixty times as much.
+const (
+	// messageWeight, textWeight and numberWeight are the approximate weights in bytes of a message,
+	// of a string or bytes, and of a number in a list.
+	messageWeight, textWeight, numberWeight = 128, 32, 8
+	// maxWeight is the limit for a request, in bytes. It allows a million messages.
+	maxWeight = 128 << 20
+	// lightBytes is the encoded size up to which no request exceeds maxWeight.
+	lightBytes = maxWeight / (messageWeight / 2)
+	// maxDepth limits how deep messages are followed. The protocol has no message that deep.
+	maxDepth = 32
+)
+
+// weigh returns the weight of an encoded request in bytes, or ErrTooLarge. It replaces data by a
+// single buffer, which decoding needs anyway.
+func weigh(data *mem.BufferSlice, request any) (int, error) {
+	m, ok := request.(proto.Message)
+	if !ok {
+		return 0, nil
+	}
+	whole := data.MaterializeToBuffer(mem.DefaultBufferPool())
+	data.Free()
+	*data = mem.BufferSlice{whole}
+	weight := weightOf(whole.ReadOnlyData(), m.ProtoReflect().Descriptor(), maxDepth)
+	if weight > maxWeight {
+		return 0, metasrv.ErrTooLarge.With("the request has so many entries that it would take %d MiB of memory, and at most %d MiB are allowed: send fewer at a time",
+			weight>>20, maxWeight>>20)
+	}
+	return weight, nil
+}
+
+// weightOf returns the weight of an encoded message. It stops at damaged data, which the decoder
+// will refuse.
+func weightOf(b []byte, message protoreflect.MessageDescriptor, depth int) (weight int) {
+	fields := message.Fields()
+	for len(b) > 0 && depth > 0 {
+		number, kind, tag := protowire.ConsumeTag(b)
+		if tag < 0 {
+			break
+		}
+		size := protowire.ConsumeFieldValue(number, kind, b[tag:])
+		if size < 0 {
+			break
+		}
+		value := b[tag : tag+size]
+		b = b[tag+size:]
+		switch field := fields.ByNumber(number); {
+		case field == nil: // stays encoded
+		case kind != protowire.BytesType:
+			weight += numberWeight
+		case field.Kind() == protoreflect.MessageKind:
+			content, _ := protowire.ConsumeBytes(value)
+			weight += messageWeight + weightOf(content, field.Message(), depth-1)
+		case field.Kind() == protoreflect.StringKind || field.Kind() == protoreflect.BytesKind:
+			weight += textWeight
+		default:
+			weight += numberWeight * packedNumbers(value)
+		}
+	}
+	return weight
+}
+
+// packedNumbers returns how many varints b has. Numbers of a fixed size count more than once.
+func packedNumbers(b []byte) (n int) {
+	for _, c := range b {
+		if c < 0x80 {
+			n++
+		}
+	}
+	return n
+}
