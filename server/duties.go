@@ -6,6 +6,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/internal/heap"
 	"github.com/metasrv/metasrv/raftfsm"
 	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/scheduler/autoadmin"
@@ -94,6 +95,7 @@ func (d *duties) run(ctx context.Context, l raftfsm.Leadership) error {
 	}
 	begun.Expected = t.history.Expected
 	balancing := autoadmin.New(begun, t.moves, t.history, d.load)
+	balancing.MemoryShort = heap.Short
 	t.scheduler = balancing
 	t.capacity = capacity.New(begun, t.history.Node, d.platform)
 	d.term.Store(t)

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/heap"
 )
 
 // answers limits the memory for responses with many entries.
@@ -26,6 +27,8 @@ type answers struct {
 	// one large response at a time.
 	large int
 	turn  chan struct{}
+	// short reports whether the process is short of memory. Then it makes no large responses.
+	short func() bool
 	// waiting counts the responses that wait for the turn. mostWaiting is their limit.
 	waiting     atomic.Int32
 	mostWaiting int32
@@ -58,7 +61,7 @@ func newAnswers() *answers { return answersWithin(debug.SetMemoryLimit(-1)) }
 func answersWithin(limit int64) *answers {
 	return &answers{
 		most: int(max(within(limit, mostAnswer), leastLimit)), page: 2 << 20,
-		large: largeAnswer, turn: make(chan struct{}, 1), mostWaiting: int32(within(limit, waitingBytes) / largeAnswer), //nolint:gosec // at most 32
+		short: heap.Short, large: largeAnswer, turn: make(chan struct{}, 1), mostWaiting: int32(within(limit, waitingBytes) / largeAnswer), //nolint:gosec // at most 32
 		memory: semaphore.NewWeighted(within(limit, answerRoom)), late: late{most: int(within(limit, lateBytes))}, taking: takingTime,
 	}
 }
@@ -90,6 +93,8 @@ type entries struct {
 	earlierSize int
 	scratch     []byte
 	hasTurn     bool
+	// checked is the size in bytes at which a large response looks at the memory again.
+	checked int
 	// leave ends the survey that the list belongs to. It may be nil.
 	leave func()
 	// taken is the room in bytes that the response has.
@@ -189,11 +194,17 @@ func (e *entries) reserve(size int) error {
 	if e.limit == 0 && size > e.most {
 		return metasrv.ErrTooLarge.With("the answer has more than the %d bytes that it can have; %s", e.most, e.advice)
 	}
-	switch {
-	case e.hasTurn:
-		return nil
-	case size < e.large:
+	if size < e.large && !e.hasTurn {
 		return e.takeRoom(size)
+	}
+	if size >= e.checked {
+		e.checked = size + mostRoom
+		if e.short() {
+			return metasrv.ErrOverloaded.With("this member is short of memory, and makes no answer above %d bytes now; %s", e.large, e.advice)
+		}
+	}
+	if e.hasTurn {
+		return nil
 	}
 	e.leaveRoom(0)
 	if e.leave != nil {

@@ -187,3 +187,22 @@ func TestUnreadAnswersTakeLimitedMemory(t *testing.T) {
 	most := 4<<20/size + 1 // and the connection of the client that reads
 	eventually(t, "surplus connections are closed", func() bool { return m.services.answers.callers.count() <= most })
 }
+
+// A member that is short of memory gives up a large answer, and still makes small ones.
+func TestNoLargeAnswerWhileMemoryIsShort(t *testing.T) {
+	a, short := newAnswers(), false
+	a.short = func() bool { return short }
+	large, small := a.list(t.Context(), 0), a.list(t.Context(), 0)
+	defer large.close()
+	defer small.close()
+	if err := large.reserve(a.large); err != nil {
+		t.Fatal(err)
+	}
+	short = true
+	if err := large.reserve(2 * a.large); !errors.Is(err, metasrv.ErrOverloaded) || !strings.Contains(err.Error(), "pages") {
+		t.Errorf("a large answer: %v, want ErrOverloaded with advice", err)
+	}
+	if err := small.reserve(a.page); err != nil {
+		t.Errorf("a page: %v", err)
+	}
+}

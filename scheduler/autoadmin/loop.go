@@ -31,6 +31,10 @@ const (
 // Loop balances the load in one term.
 type Loop struct {
 	*control.Term
+	// MemoryShort reports whether the member is short of memory. Then the loop doesn't plan, because
+	// a plan has all regions in memory. It must be set before the loop starts.
+	MemoryShort func() bool
+
 	moves   *moves.Loop
 	history *history.Loop
 	metrics *Metrics
@@ -57,7 +61,8 @@ type Loop struct {
 // New returns the loop of a term.
 func New(t *control.Term, m *moves.Loop, h *history.Loop, metrics *Metrics) *Loop {
 	return &Loop{
-		Term: t, moves: m, history: h, metrics: metrics, began: time.Now(), usage: usage.NewSamples(t.LoadWindow()), speeds: map[metasrv.NodeID]float64{},
+		MemoryShort: func() bool { return false },
+		Term:        t, moves: m, history: h, metrics: metrics, began: time.Now(), usage: usage.NewSamples(t.LoadWindow()), speeds: map[metasrv.NodeID]float64{},
 		auto: map[metasrvpb.SchedulerPolicy]time.Time{}, unstarted: map[uint64]bool{},
 		changed: lastChanges{}, planner: balance.Planner{Period: int64(t.LoadWindow() / time.Second)},
 	}

@@ -34,6 +34,7 @@ const (
 
 // world is a cluster whose datanodes serve a load, with a metasrv leader.
 type world struct {
+	memoryShort atomic.Bool
 	*clustertest.Cluster
 	t     *testing.T
 	nodes []*clustertest.Datanode
@@ -76,6 +77,7 @@ func (w *world) lead() {
 	term := termtest.Begin(w.t, w, w.term, func(cfg *control.Config) { cfg.Flags.LoadWindow = w.window })
 	m, h := moves.New(term), history.New(term, w.past)
 	w.loop = New(term, m, h, NewMetrics())
+	w.loop.MemoryShort = w.memoryShort.Load
 	w.end = termtest.Run(term, m.Run, h.Run, w.loop.Run)
 	for _, n := range w.nodes {
 		if err := n.ConnectTo(term.Tracker, term.Dispatcher); err != nil {
@@ -303,7 +305,7 @@ func TestAdvice(t *testing.T) {
 	})
 }
 
-// Nothing moves while the cluster reports no load, or is halted.
+// Nothing moves while the cluster reports no load, is halted, or lacks the memory for a plan.
 func TestNothingMoves(t *testing.T) {
 	for name, change := range map[string]func(*world){
 		"no load": func(w *world) { w.idle = true },
@@ -313,6 +315,7 @@ func TestNothingMoves(t *testing.T) {
 			})
 		},
 		"quarantine": func(w *world) { w.Quarantined.Store(true) },
+		"no memory":  func(w *world) { w.memoryShort.Store(true) },
 		"off": func(w *world) {
 			w.set(balancePolicy, metasrvpb.PolicyMode_POLICY_MODE_OFF)
 			w.set(reliefPolicy, metasrvpb.PolicyMode_POLICY_MODE_OFF)

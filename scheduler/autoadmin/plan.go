@@ -17,6 +17,9 @@ import (
 
 // plan plans if it is time to, and executes what the limits allow.
 func (l *Loop) plan(ctx context.Context, m *moment, found *findings) error {
+	if found.blocked == "" && l.MemoryShort() {
+		found.blocked = errMemoryShort.Error()
+	}
 	if found.blocked != "" || !l.planner.Due(m.now.Unix(), m.nodes) {
 		return nil
 	}
@@ -87,6 +90,8 @@ func (l *Loop) drop(p *planning, d *metasrvpb.Decision) {
 
 // decide returns the changes that are worth their price.
 func (l *Loop) decide(ctx context.Context, m *moment, lim *limits) ([]proposal, error) {
+	ctx, end := l.whileMemoryLasts(ctx)
+	defer end()
 	past := l.history.Lend()
 	defer past.Return()
 	c := newCluster(m.view, m.nodes, m.rules())
@@ -94,7 +99,7 @@ func (l *Loop) decide(ctx context.Context, m *moment, lim *limits) ([]proposal, 
 	c.Splits = m.on(metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_SPLIT)
 	c.IgnoreFullDisks = !m.on(metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RELIEF)
 	if err := c.gather(ctx, m.view, l.Tracker, past); err != nil {
-		return nil, err
+		return nil, cmp.Or(context.Cause(ctx), err)
 	}
 	c.WriteWeight = m.WriteWeight
 	c.Limits = balancedLimits(m.Settings)

@@ -1,0 +1,33 @@
+package autoadmin
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/metasrv/metasrv/scheduler/control"
+)
+
+// memoryPeriod is the time between two looks at the memory while a plan is made.
+const memoryPeriod = 200 * time.Millisecond
+
+var errMemoryShort = errors.New("the metasrv leader is too short of memory to plan. If that lasts, give the members more memory")
+
+// whileMemoryLasts returns a context that ends with errMemoryShort when the member becomes short of
+// memory. The caller must call end.
+func (l *Loop) whileMemoryLasts(ctx context.Context) (_ context.Context, end func()) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	var looking sync.WaitGroup
+	looking.Go(func() {
+		for control.Pause(ctx, memoryPeriod) {
+			if l.MemoryShort() {
+				cancel(errMemoryShort)
+			}
+		}
+	})
+	return ctx, func() {
+		cancel(nil)
+		looking.Wait()
+	}
+}

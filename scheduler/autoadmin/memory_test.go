@@ -1,0 +1,23 @@
+package autoadmin
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// A plan is given up when memory becomes short while it is made.
+func TestPlanEndsWhenMemoryBecomesShort(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		began := time.Now()
+		l := &Loop{MemoryShort: func() bool { return time.Since(began) >= time.Second }}
+		ctx, end := l.whileMemoryLasts(t.Context())
+		defer end()
+		<-ctx.Done()
+		if err := context.Cause(ctx); !errors.Is(err, errMemoryShort) || time.Since(began) != time.Second {
+			t.Errorf("the plan ended after %s: %v", time.Since(began), err)
+		}
+	})
+}
