@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -99,7 +100,11 @@ func (a *app) awaitHealth(ctx context.Context, wait time.Duration) (checkup, err
 		}
 		// Only a new state is reported, because the times in the problems change with each check.
 		state, first := "no member answers", ""
-		if err == nil {
+		un, unreachable := errors.AsType[*unreachableError](err)
+		switch {
+		case unreachable && len(un.answers) > 0 && un.answers[0].contact() == refusing:
+			state, first = "a member refuses this caller", ": "+un.answers[0].describe()
+		case err == nil:
 			state = fmt.Sprintf("%s, %s", found.verdict.State, plural(uint64(len(found.verdict.Problems)), "problem"))
 			if len(found.verdict.Problems) > 0 {
 				first = ": " + found.verdict.Problems[0]

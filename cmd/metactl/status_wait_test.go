@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"context"
+	"io"
 	"os"
 	"strings"
 	"sync/atomic"
@@ -64,4 +65,32 @@ func TestWaitForHealthIsInterrupted(t *testing.T) {
 	if out, code := runWaiting(ctx, c, interrupt); code != exitInterrupted || out != "" {
 		t.Errorf("exit code %d, prints %q", code, out)
 	}
+}
+
+// A caller whom the members refuse must learn that at once, and not when the time is up.
+func TestWaitForHealthSaysWhyItHasNoStatus(t *testing.T) {
+	c := startCluster(t, "healthy", grpc.ChainUnaryInterceptor(
+		func(context.Context, any, *grpc.UnaryServerInfo, grpc.UnaryHandler) (any, error) {
+			return nil, status.Error(codes.Unauthenticated, "the token has expired")
+		}))
+	defer c.stop()
+	ctx, interrupt := context.WithCancel(t.Context())
+	defer interrupt()
+	says := &interrupting{interrupt: interrupt}
+	newApp(streams{in: strings.NewReader(""), out: io.Discard, err: says}).run(ctx,
+		[]string{"status", "--wait", "1h", "--timeout", "1m", "--endpoints", c.members[0].addr}, os.Getenv)
+	if !strings.Contains(says.text.String(), "the token has expired") {
+		t.Errorf("while it waits, metactl says %q", says.text.String())
+	}
+}
+
+// interrupting keeps what is written, and calls interrupt at each write.
+type interrupting struct {
+	text      strings.Builder
+	interrupt func()
+}
+
+func (w *interrupting) Write(p []byte) (int, error) {
+	w.interrupt()
+	return w.text.Write(p)
 }
