@@ -200,7 +200,8 @@ func (e *entries) reserve(size int) error {
 	if size >= e.checked {
 		e.checked = size + mostRoom
 		if e.short() {
-			return metasrv.ErrOverloaded.With("this member is short of memory, and makes no answer above %d bytes now; %s", e.large, e.advice)
+			// Not ErrOverloaded: memory may stay short, and clients would repeat the same request.
+			return metasrv.ErrTooLarge.With("this member is short of memory, and makes no answer above %d bytes now; %s", e.large, e.advice)
 		}
 	}
 	if e.hasTurn {

@@ -199,8 +199,8 @@ func TestNoLargeAnswerWhileMemoryIsShort(t *testing.T) {
 		t.Fatal(err)
 	}
 	short = true
-	if err := large.reserve(2 * a.large); !errors.Is(err, metasrv.ErrOverloaded) || !strings.Contains(err.Error(), "pages") {
-		t.Errorf("a large answer: %v, want ErrOverloaded with advice", err)
+	if err := large.reserve(2 * a.large); !errors.Is(err, metasrv.ErrTooLarge) || !strings.Contains(err.Error(), "pages") {
+		t.Errorf("a large answer: %v, want ErrTooLarge with advice", err)
 	}
 	if err := small.reserve(a.page); err != nil {
 		t.Errorf("a page: %v", err)

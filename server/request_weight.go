@@ -35,17 +35,16 @@ func weigh(data *mem.BufferSlice, request any) (int, error) {
 	*data = mem.BufferSlice{whole}
 	weight := weightOf(whole.ReadOnlyData(), m.ProtoReflect().Descriptor(), maxDepth)
 	if weight > maxWeight {
-		return 0, metasrv.ErrTooLarge.With("the request has so many entries that it would take %d MiB of memory, and at most %d MiB are allowed: send fewer at a time",
-			weight>>20, maxWeight>>20)
+		return 0, metasrv.ErrTooLarge.With("the request has so many entries that it would take more than %d MiB of memory: send fewer at a time", maxWeight>>20)
 	}
 	return weight, nil
 }
 
-// weightOf returns the weight of an encoded message. It stops at damaged data, which the decoder
-// will refuse.
+// weightOf returns the weight of an encoded message. It stops above maxWeight, and at damaged
+// data, which the decoder will refuse.
 func weightOf(b []byte, message protoreflect.MessageDescriptor, depth int) (weight int) {
 	fields := message.Fields()
-	for len(b) > 0 && depth > 0 {
+	for len(b) > 0 && depth > 0 && weight <= maxWeight {
 		number, kind, tag := protowire.ConsumeTag(b)
 		if tag < 0 {
 			break

@@ -40,7 +40,7 @@ func TestRequestsOfEmptyEntriesAreRefused(t *testing.T) {
 	} {
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
-		stream, err := m.conn.NewStream(timeout(t), &grpc.StreamDesc{}, method)
+		stream, err := m.conn.NewStream(t.Context(), &grpc.StreamDesc{}, method)
 		if err == nil {
 			_ = stream.SendMsg(req) // RecvMsg has the error
 			err = stream.RecvMsg(&emptypb.Empty{})

@@ -64,9 +64,9 @@ func (s storeService) readTxn(ctx context.Context, req *metasrvpb.TxnRequest, co
 	if err != nil {
 		return nil, err
 	}
-	e := s.answers.list(ctx, 0)
+	e := s.answers.list(ctx, 0).leaving(leave)
 	defer e.close()
-	e.field = responsesField
+	e.field, e.advice = responsesField, "read fewer keys in one transaction"
 	for _, r := range resp.GetResponses() {
 		if err := e.reserve(e.size() + proto.Size(r)); err != nil { // before a copy is made
 			return nil, err

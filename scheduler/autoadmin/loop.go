@@ -54,6 +54,8 @@ type Loop struct {
 	changed lastChanges
 	// measured is the time of the last search for decisions to measure.
 	measured time.Time
+	// memoryRests is the time of the next plan after one that was given up for lack of memory.
+	memoryRests time.Time
 
 	found atomic.Pointer[findings]
 }

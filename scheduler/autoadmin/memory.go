@@ -9,8 +9,13 @@ import (
 	"github.com/metasrv/metasrv/scheduler/control"
 )
 
-// memoryPeriod is the time between two looks at the memory while a plan is made.
-const memoryPeriod = 200 * time.Millisecond
+const (
+	// memoryPeriod is the time between two looks at the memory while the regions of a plan are
+	// gathered.
+	memoryPeriod = 200 * time.Millisecond
+	// memoryRest is the pause after a plan was given up. The plan itself may have made memory short.
+	memoryRest = 5 * time.Minute
+)
 
 var errMemoryShort = errors.New("the metasrv leader is too short of memory to plan. If that lasts, give the members more memory")
 

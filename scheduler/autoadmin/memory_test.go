@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// A plan is given up when memory becomes short while it is made.
+// A plan is given up when memory becomes short while its regions are gathered.
 func TestPlanEndsWhenMemoryBecomesShort(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()

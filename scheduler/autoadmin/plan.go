@@ -3,6 +3,7 @@ package autoadmin
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -17,7 +18,7 @@ import (
 
 // plan plans if it is time to, and executes what the limits allow.
 func (l *Loop) plan(ctx context.Context, m *moment, found *findings) error {
-	if found.blocked == "" && l.MemoryShort() {
+	if found.blocked == "" && (l.MemoryShort() || m.now.Before(l.memoryRests)) {
 		found.blocked = errMemoryShort.Error()
 	}
 	if found.blocked != "" || !l.planner.Due(m.now.Unix(), m.nodes) {
@@ -28,6 +29,9 @@ func (l *Loop) plan(ctx context.Context, m *moment, found *findings) error {
 		return err
 	}
 	wanted, err := l.decide(ctx, m, lim)
+	if errors.Is(err, errMemoryShort) {
+		l.memoryRests = m.now.Add(memoryRest)
+	}
 	if err != nil {
 		return err
 	}
