@@ -44,7 +44,7 @@ func TestLingeringCallsAreBounded(t *testing.T) {
 				if _, err := open(ctx, conn); err != nil {
 					t.Fatal(err)
 				}
-				return status() != nil && status() != nil
+				return status() != nil
 			})
 			wantOverloaded(t, status(), "--max-streams")
 			m.addDatanode(t, 1)

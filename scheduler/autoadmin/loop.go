@@ -31,8 +31,8 @@ const (
 // Loop balances the load in one term.
 type Loop struct {
 	*control.Term
-	// MemoryShort reports whether the member is short of memory. Then the loop doesn't plan, because
-	// a plan has all regions in memory. It must be set before the loop starts.
+	// MemoryShort reports whether the member is short of memory. Then the loop doesn't plan,
+	// because a plan has all regions in memory. It must be set before the loop starts.
 	MemoryShort func() bool
 
 	moves   *moves.Loop
