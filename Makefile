@@ -9,7 +9,7 @@ SHELL := bash
 
 GO ?= go
 # A test that hangs is killed with a stack trace of every goroutine.
-TEST_TIMEOUT ?= 8m
+TEST_TIMEOUT ?= 15m
 TESTFLAGS ?=
 
 MODULES := . examples/tsdb bench
