@@ -142,17 +142,12 @@ func (s clusterService) Stats(ctx context.Context, req *metasrvpb.StatsRequest) 
 	if err != nil {
 		return nil, err
 	}
-	unserved, well, route := cluster.Unserved(s.pausedWhy(view) != ""), cluster.Well(), &storagepb.RouteRecord{}
+	unserved, route := cluster.Unserved(s.pausedWhy(view) != ""), &storagepb.RouteRecord{}
 	for stored, err := range router.StoredBehind(view, 0) {
 		if err = cmp.Or(err, ctx.Err()); err != nil {
 			return nil, err
 		}
 		if catalog.StateIn(catalog.TableValue(view, stored.Table)) != metasrvpb.TableState_TABLE_STATE_PUBLIC {
-			continue
-		}
-		if fewest, is := well.Table(stored); is {
-			resp.Regions += uint64(stored.Regions()) //nolint:gosec // never negative
-			unserved.AddWell(fewest)
 			continue
 		}
 		if err := stored.Decode(route); err != nil {

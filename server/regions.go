@@ -135,10 +135,6 @@ func (s *services) observe(view reading, further bool) (*observed.Cluster, error
 // of the last table that it has checked, or 0 if no tables are left.
 func (l *regionList) addBehind(e *entries, after uint64) (next uint64, err error) {
 	scanned, route := 0, &storagepb.RouteRecord{}
-	var well *observed.Well
-	if l.onlyProblems {
-		well = l.Well()
-	}
 	for stored, err := range router.StoredBehind(l.View, metasrv.TableID(after)) {
 		if err == nil {
 			err = e.checkCaller()
@@ -153,11 +149,6 @@ func (l *regionList) addBehind(e *entries, after uint64) (next uint64, err error
 		after = uint64(stored.Table)
 		if l.node != 0 && !stored.Names(metasrv.NodeID(l.node)) {
 			continue
-		}
-		if well != nil {
-			if _, is := well.Table(stored); is {
-				continue
-			}
 		}
 		table, err := catalog.Stored(l.View, stored.Table)
 		if err == nil {

@@ -63,13 +63,6 @@ func (u *Unserved) Add(route *storagepb.RouteRecord) {
 	}
 }
 
-// AddWell adds a PUBLIC table whose regions are well, and have at least this number of replicas.
-func (u *Unserved) AddWell(fewest int) {
-	if u.Fewest < 0 || fewest < u.Fewest {
-		u.Fewest = fewest
-	}
-}
-
 // complete returns the number of replicas that have all rows and could serve the region now.
 func (u *Unserved) complete(region *storagepb.RegionRecord) int {
 	n := 0
