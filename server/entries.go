@@ -27,7 +27,7 @@ type answers struct {
 	// one large response at a time.
 	large int
 	turn  chan struct{}
-	// short reports whether the process is short of memory. Then it makes no large responses.
+	// short reports whether the process is short of memory. Large responses are refused then.
 	short func() bool
 	// waiting counts the responses that wait for the turn. mostWaiting is their limit.
 	waiting     atomic.Int32

@@ -15,7 +15,7 @@ const spareCalls = 16
 // that have not arrived yet, and streams that are always served. Each of them has a goroutine.
 type lingering struct {
 	calls atomic.Int64
-	// least is the lowest limit. A low --max-streams must not refuse bursts of requests.
+	// least is the floor of the limit. A low --max-streams must not refuse bursts of requests.
 	least atomic.Int64
 }
 

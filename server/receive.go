@@ -76,7 +76,7 @@ func (r *receiver) answerBy(handler grpc.MethodHandler) grpc.StreamHandler {
 		m, isMessage := resp.(proto.Message)
 		if isMessage && len(m.ProtoReflect().GetUnknown()) > copied {
 			// gRPC would compress the answer to a compressed request. Nothing would count the
-			// compressed copy while the client doesn't read it. Without a stream, this fails.
+			// compressed copy while the client doesn't read it. Only test streams fail here.
 			_ = grpc.SetSendCompressor(stream.Context(), encoding.Identity)
 		}
 		err = stream.SendMsg(resp)

@@ -3,7 +3,7 @@ package heap
 import "runtime/metrics"
 
 // Short reports whether the process needs more than three quarters of its memory limit, without
-// its garbage. Work that takes much memory and can wait should wait then. Without a limit, memory
+// its garbage. Callers should then put off work that takes much memory. Without a limit, memory
 // is never short.
 func Short() bool {
 	samples := []metrics.Sample{

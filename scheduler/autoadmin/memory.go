@@ -13,7 +13,7 @@ const (
 	// memoryPeriod is the time between two looks at the memory while the regions of a plan are
 	// gathered.
 	memoryPeriod = 200 * time.Millisecond
-	// memoryRest is the pause after a plan was given up. Its own memory may be the cause.
+	// memoryRest is the backoff after an aborted plan, which may itself have filled the memory.
 	memoryRest = 5 * time.Minute
 )
 
