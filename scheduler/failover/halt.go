@@ -1,7 +1,6 @@
 package failover
 
 import (
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -10,9 +9,7 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
-	"github.com/metasrv/metasrv/router"
 	"github.com/metasrv/metasrv/scheduler/control"
-	"github.com/metasrv/metasrv/scheduler/observed"
 )
 
 // Status is the result of a round.
@@ -75,7 +72,8 @@ func (f *Loop) settle(plan *planner) (control.Halt, error) {
 		return control.Halt{}, err
 	}
 	if p.Kind == "" {
-		gives := func(node metasrv.NodeID) bool { return f.gives(plan, node) }
+		search := &giverSearch{planner: plan}
+		gives := func(node metasrv.NodeID) bool { return f.gives(search, node) }
 		p = storm(f.Tracker, plan.statuses, gives, c.GetMaxFailedPercent(), plan.Now)
 	}
 	if p.Kind != f.halt.Kind {
@@ -90,51 +88,6 @@ func (f *Loop) settle(plan *planner) (control.Halt, error) {
 	}
 	f.halt = p
 	return p, nil
-}
-
-// givesPeriod is how long the result of gives is cached. gives may have to read all regions that a
-// node leads.
-const givesPeriod = 5 * time.Second
-
-// given is a cached result of gives.
-type given struct {
-	until time.Time
-	gives bool
-}
-
-// gives reports whether another node could lead one of the regions that this node leads.
-func (f *Loop) gives(p *planner, node metasrv.NodeID) bool {
-	if !f.led.leads(node) {
-		return false
-	}
-	if known, is := f.given[node]; is && p.Now.Before(known.until) {
-		return known.gives
-	}
-	found, err := f.couldGive(p, node)
-	if err != nil {
-		f.Log.Error("the regions of a silent node could not be looked at", "node_id", uint64(node), "error", err)
-		found = true
-	}
-	f.given[node] = given{time.Now().Add(givesPeriod), found}
-	return found
-}
-
-func (f *Loop) couldGive(p *planner, node metasrv.NodeID) (bool, error) {
-	for _, table := range f.led.tables(node) {
-		record, err := router.Outline(p.View, table)
-		if errors.Is(err, metasrv.ErrTableNotFound) {
-			continue
-		}
-		if err != nil {
-			return false, err
-		}
-		for _, region := range record.Route.GetRegions() {
-			if observed.LeaderNode(region) == node && len(router.Succeed(record.Route, region, p.ElectionCondition(region)).Candidates) > 0 {
-				return true, nil
-			}
-		}
-	}
-	return false, nil
 }
 
 // publish sets the Status, for metrics and the API.

@@ -252,8 +252,10 @@ func (c *Cluster) IsLed(region *storagepb.RegionRecord) bool {
 func (c *Cluster) ElectionCondition(region *storagepb.RegionRecord) func(*storagepb.ReplicaRecord) router.Condition {
 	return func(r *storagepb.ReplicaRecord) router.Condition {
 		found := c.Condition(r)
-		has := c.Tracker.Has(metasrv.NodeID(r.GetNodeId()), metasrv.RegionID(region.GetRegionId()), metasrv.ReplicaID(r.GetReplicaId()))
-		if found == router.Reachable && !has {
+		if found != router.Reachable {
+			return found
+		}
+		if !c.Tracker.Has(metasrv.NodeID(r.GetNodeId()), metasrv.RegionID(region.GetRegionId()), metasrv.ReplicaID(r.GetReplicaId())) {
 			return router.Silent
 		}
 		return found

@@ -4,6 +4,7 @@ package clustertest
 
 import (
 	"context"
+	"slices"
 	"sync/atomic"
 	"testing"
 
@@ -101,8 +102,22 @@ func Name(table string) *metasrvpb.TableName {
 // region. The first node leads all regions.
 func (c *Cluster) CreateTable(name string, regions int, nodes ...metasrv.NodeID) metasrv.TableID {
 	c.t.Helper()
+	return c.create(name, slices.Repeat([][]metasrv.NodeID{nodes}, regions))
+}
+
+// CreateSpread creates a PUBLIC table with one region for each node. The node has the only replica
+// of its region.
+func (c *Cluster) CreateSpread(name string, nodes ...metasrv.NodeID) metasrv.TableID {
+	c.t.Helper()
+	return c.create(name, slices.Collect(slices.Chunk(nodes, 1)))
+}
+
+// create creates a PUBLIC table. placed has the nodes of each region, the leader first.
+func (c *Cluster) create(name string, placed [][]metasrv.NodeID) metasrv.TableID {
+	c.t.Helper()
+	regions := len(placed)
 	command := &storagepb.CreateTable{
-		Name: Name(name), CreationToken: 1, CreationTimeoutMs: 60_000, Commit: true, Replicas: uint32(len(nodes)), //nolint:gosec // few
+		Name: Name(name), CreationToken: 1, CreationTimeoutMs: 60_000, Commit: true, Replicas: uint32(len(placed[0])), //nolint:gosec // few
 		Schema: &metasrvpb.TableSchema{Columns: []*metasrvpb.Column{{Name: "host"}}},
 	}
 	if regions > 1 {
@@ -110,7 +125,7 @@ func (c *Cluster) CreateTable(name string, regions int, nodes ...metasrv.NodeID)
 			Hash: &metasrvpb.HashRule{Columns: []string{"host"}, Partitions: uint32(regions)}, //nolint:gosec // few
 		}}
 	}
-	for range regions {
+	for _, nodes := range placed {
 		region := &storagepb.PlannedRegion{}
 		for _, id := range nodes {
 			present, _ := heartbeat.Registration(c.View(), id)
