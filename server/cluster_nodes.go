@@ -169,6 +169,7 @@ func (s clusterService) Stats(ctx context.Context, req *metasrvpb.StatsRequest) 
 			resp.SuspectNodes++
 		case metasrvpb.NodeState_NODE_STATE_DOWN:
 			resp.DownNodes++
+			continue // its latest report says nothing about the present load
 		case metasrvpb.NodeState_NODE_STATE_UNKNOWN:
 			resp.UnknownNodes++
 		}

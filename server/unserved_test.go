@@ -40,6 +40,17 @@ func TestUnservedRegionsAreCounted(t *testing.T) {
 	}
 }
 
+// The load of the cluster must not include the last report of a node that is down.
+func TestDownNodesHaveNoLoad(t *testing.T) {
+	m := startLeader(t, shortLeases, func(c *Config) { c.SuspectAfter, c.DownAfter = testLease+testInterval, 2*testLease })
+	d := m.addDatanode(t, 1)
+	eventually(t, "the node has a load", func() bool { d.beat(t); return m.stats(t).GetWcusPerSecond() > 0 })
+	eventually(t, "the node is down", func() bool { return m.stats(t).GetDownNodes() == 1 })
+	if s := m.stats(t); s.GetWcusPerSecond() != 0 {
+		t.Errorf("the load is %g WCU/s", s.GetWcusPerSecond())
+	}
+}
+
 // A datanode that has just started, and has not opened its replicas yet, needs time. Its disk is
 // well.
 func TestStartingNodeIsAwaited(t *testing.T) {

@@ -1607,7 +1607,7 @@ type StatsResponse struct {
 	LiveNodes    uint64 `protobuf:"varint,6,opt,name=live_nodes,json=liveNodes,proto3" json:"live_nodes,omitempty"`
 	SuspectNodes uint64 `protobuf:"varint,7,opt,name=suspect_nodes,json=suspectNodes,proto3" json:"suspect_nodes,omitempty"`
 	DownNodes    uint64 `protobuf:"varint,8,opt,name=down_nodes,json=downNodes,proto3" json:"down_nodes,omitempty"`
-	// Capacity units per second of all datanodes, from their latest reports.
+	// Capacity units per second of all datanodes that are not down, from their latest reports.
 	RcusPerSecond float64 `protobuf:"fixed64,9,opt,name=rcus_per_second,json=rcusPerSecond,proto3" json:"rcus_per_second,omitempty"`
 	WcusPerSecond float64 `protobuf:"fixed64,10,opt,name=wcus_per_second,json=wcusPerSecond,proto3" json:"wcus_per_second,omitempty"`
 	// Nodes for whose heartbeats the present metasrv leader has not waited long enough.
