@@ -36,6 +36,17 @@ func (t *Tracker) WaitFor(node metasrv.NodeID, region metasrv.RegionID, now time
 	return w, w.Until.After(now)
 }
 
+// MayWaitFor reports whether WaitFor may return a lease for any region of a node.
+func (t *Tracker) MayWaitFor(node metasrv.NodeID, now time.Time) bool {
+	h := t.get(node)
+	if h == nil {
+		h = t.unheard()
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return len(h.withheld) > 0 || t.isSilent(h, now)
+}
+
 // isSilent reports whether a node has been silent for at least SuspectAfter. h.mu is held.
 func (t *Tracker) isSilent(h *heard, now time.Time) bool {
 	last := t.started

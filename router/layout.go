@@ -16,6 +16,8 @@ type Layout struct {
 	Nodes []metasrv.NodeID
 	// Storages has the number of the storage on which each replica is, in the order of Nodes.
 	Storages []uint64
+	// Led says that the region has a leader.
+	Led bool
 	// Settled says that the region has a leader, that all replicas are in sync, and that the
 	// leadership isn't being handed over.
 	Settled bool
@@ -39,18 +41,18 @@ func (r StoredRoute) Layouts(f func(Layout)) error {
 		if err := region.read(record); err != nil {
 			return err
 		}
-		l = Layout{
-			Region: metasrv.RegionID(region.id), Nodes: l.Nodes[:0], Storages: l.Storages[:0],
-			Settled: region.leader != 0 && !region.demoting,
-		}
+		l.Region, l.Nodes, l.Storages, l.Led = metasrv.RegionID(region.id), l.Nodes[:0], l.Storages[:0], false
+		inSync := true
 		for i, replica := range region.replicas {
 			l.Nodes, l.Storages = append(l.Nodes, metasrv.NodeID(replica.node)), append(l.Storages, replica.generation)
-			l.Settled = l.Settled && replica.inSync != 0
+			inSync = inSync && replica.inSync != 0 && replica.learner == 0
 			if replica.id == region.leader {
+				l.Led = true
 				l.Nodes[0], l.Nodes[i] = l.Nodes[i], l.Nodes[0]
 				l.Storages[0], l.Storages[i] = l.Storages[i], l.Storages[0]
 			}
 		}
+		l.Settled = l.Led && inSync && !region.demoting
 		f(l)
 		return nil
 	})

@@ -33,11 +33,11 @@ func TestLayouts(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := []Layout{
-		{metasrv.NewRegionID(7, 0), []metasrv.NodeID{2, 1, 3}, []uint64{12, 11, 13}, true},
-		{metasrv.NewRegionID(7, 1), []metasrv.NodeID{1, 2}, []uint64{21, 22}, false},
-		{metasrv.NewRegionID(7, 2), []metasrv.NodeID{3}, []uint64{31}, false},
-		{metasrv.NewRegionID(7, 3), []metasrv.NodeID{3}, []uint64{41}, false},
-		{metasrv.NewRegionID(7, 4), nil, nil, false},
+		{metasrv.NewRegionID(7, 0), []metasrv.NodeID{2, 1, 3}, []uint64{12, 11, 13}, true, true},
+		{metasrv.NewRegionID(7, 1), []metasrv.NodeID{1, 2}, []uint64{21, 22}, true, false},
+		{metasrv.NewRegionID(7, 2), []metasrv.NodeID{3}, []uint64{31}, true, false},
+		{metasrv.NewRegionID(7, 3), []metasrv.NodeID{3}, []uint64{41}, false, false},
+		{metasrv.NewRegionID(7, 4), nil, nil, false, false},
 	}
 	if n := route.Wanted(); n != 3 {
 		t.Errorf("%d replicas are wanted, want 3", n)

@@ -32,6 +32,11 @@ func StoredBehind(v state.View, id metasrv.TableID) iter.Seq2[StoredRoute, error
 	}
 }
 
+// Stored returns the route of a table in any state. Its Value is nil if there is no such table.
+func Stored(v state.View, id metasrv.TableID) StoredRoute {
+	return StoredRoute{Table: id, Value: routeValue(v, id)}
+}
+
 var errFound = errors.New("found")
 
 // Names reports whether the route has a replica on a node, even a dropped one.

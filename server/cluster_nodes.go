@@ -12,7 +12,6 @@ import (
 	"github.com/metasrv/metasrv/heartbeat"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
-	"github.com/metasrv/metasrv/router"
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
 
@@ -133,27 +132,33 @@ func (s clusterService) Stats(ctx context.Context, req *metasrvpb.StatsRequest) 
 		return nil, err
 	}
 	defer leave()
-	counts := catalog.Count(view)
-	resp := &metasrvpb.StatsResponse{
-		Header: view.header(), Catalogs: counts.Catalogs, Schemas: counts.Schemas, Tables: counts.PublicTables,
+	cluster, err := s.observe(view, false)
+	if err != nil {
+		return nil, err
 	}
-	cluster := observed.New(view.View, s.tracker(), nil, time.Now())
+	doubtful, err := s.placed.Doubtful(ctx, cluster)
+	if err != nil {
+		return nil, err
+	}
+	view.View, cluster = doubtful.View, cluster.With(doubtful.View)
 	statuses, err := cluster.Nodes()
 	if err != nil {
 		return nil, err
 	}
+	counts := catalog.Count(view)
+	resp := &metasrvpb.StatsResponse{
+		Header: view.header(), Catalogs: counts.Catalogs, Schemas: counts.Schemas, Tables: counts.PublicTables,
+		Regions: doubtful.Regions,
+	}
 	unserved, route := cluster.Unserved(s.pausedWhy(view) != ""), &storagepb.RouteRecord{}
-	for stored, err := range router.StoredBehind(view, 0) {
-		if err = cmp.Or(err, ctx.Err()); err != nil {
+	unserved.AddRest(doubtful)
+	for stored, err := range doubtful.Behind(0) {
+		if err = cmp.Or(err, ctx.Err()); err == nil {
+			err = stored.Decode(route)
+		}
+		if err != nil {
 			return nil, err
 		}
-		if catalog.StateIn(catalog.TableValue(view, stored.Table)) != metasrvpb.TableState_TABLE_STATE_PUBLIC {
-			continue
-		}
-		if err := stored.Decode(route); err != nil {
-			return nil, err
-		}
-		resp.Regions += uint64(len(route.GetRegions()))
 		unserved.Add(route)
 	}
 	resp.UnservedRegions, resp.LostRegions, resp.ShortRegions = unserved.Regions, unserved.Lost, unserved.Short

@@ -9,7 +9,6 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
-	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/router"
 	"github.com/metasrv/metasrv/scheduler/observed"
@@ -49,13 +48,10 @@ func TestNobodyReadsColumnsInPassing(t *testing.T) {
 		t.Fatal("the columns were read")
 	}
 
-	for name, req := range map[string]*metasrvpb.ListRegionsRequest{"all": {}, "on a node": {NodeId: 1}} {
-		regions, err := m.services.regionList(reading{View: view}, req)
-		if err != nil {
-			t.Fatal(err)
-		}
+	for name, node := range map[string]uint64{"all": 0, "on a node": 1} {
+		regions := m.regionsOn(t, view, node)
 		e := m.services.answers.list(t.Context(), 0)
-		if _, err := regions.addBehind(e, 0); err != nil || e.count != 3 {
+		if _, err := regions.addPage(e, router.StoredBehind(view, 0)); err != nil || e.count != 3 {
 			t.Errorf("regions %s: %d, %v", name, e.count, err)
 		}
 	}
@@ -70,13 +66,22 @@ func TestFiltersComeBeforeTheWork(t *testing.T) {
 	a := m.addDatanode(t, 1)
 	m.createTable(t, "on-1", a)
 	m.addDatanode(t, 2)
-	regions, err := m.services.regionList(reading{View: m.node.View()}, &metasrvpb.ListRegionsRequest{NodeId: 2})
+	regions := m.regionsOn(t, m.node.View(), 2)
+	regions.problems = observed.Problems{} // using it would panic
+	e := m.services.answers.list(t.Context(), 0)
+	if _, err := regions.addPage(e, router.StoredBehind(regions.View, 0)); err != nil || e.count != 0 {
+		t.Errorf("%d regions of a node without any, %v", e.count, err)
+	}
+}
+
+// regionsOn returns a list of the regions on a node, or of all regions if node is 0.
+func (m *testMemberServer) regionsOn(t *testing.T, view state.View, node uint64) *regionList {
+	t.Helper()
+	cluster, err := m.services.observe(reading{View: view}, false)
 	if err != nil {
 		t.Fatal(err)
 	}
-	regions.problems = observed.Problems{} // using it would panic
-	e := m.services.answers.list(t.Context(), 0)
-	if _, err := regions.addBehind(e, 0); err != nil || e.count != 0 {
-		t.Errorf("%d regions of a node without any, %v", e.count, err)
-	}
+	regions := m.services.regionList(cluster)
+	regions.node = node
+	return regions
 }

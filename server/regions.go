@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"iter"
 	"slices"
 	"time"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/metasrv/metasrv/procedure"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/router"
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
@@ -24,10 +26,16 @@ func (s clusterService) ListRegions(ctx context.Context, req *metasrvpb.ListRegi
 		return nil, err
 	}
 	defer leave()
-	regions, err := s.regionList(view, req)
+	cluster, err := s.observe(view, req.GetPageToken() != "")
 	if err != nil {
 		return nil, err
 	}
+	var routes iter.Seq2[router.StoredRoute, error]
+	if view.View, routes, err = s.routesFor(ctx, cluster, req, metasrv.TableID(after)); err != nil {
+		return nil, err
+	}
+	regions := s.regionList(cluster.With(view.View))
+	regions.node, regions.onlyProblems = req.GetNodeId(), req.GetOnlyProblems()
 	e := s.answers.list(ctx, req.GetLimit()).leaving(leave)
 	defer e.close()
 	resp := &metasrvpb.ListRegionsResponse{Header: view.header()}
@@ -37,7 +45,7 @@ func (s clusterService) ListRegions(ctx context.Context, req *metasrvpb.ListRegi
 			err = regions.add(e, record)
 		}
 	} else {
-		after, err = regions.addBehind(e, after)
+		after, err = regions.addPage(e, routes)
 		resp.NextPageToken = nextPage(after)
 	}
 	if err != nil {
@@ -45,6 +53,25 @@ func (s clusterService) ListRegions(ctx context.Context, req *metasrvpb.ListRegi
 	}
 	e.answer(resp)
 	return resp, nil
+}
+
+// routesFor returns the routes after an id that may match the filters of a request, and the state
+// that they are from.
+func (s *services) routesFor(
+	ctx context.Context, c *observed.Cluster, req *metasrvpb.ListRegionsRequest, after metasrv.TableID,
+) (view state.View, routes iter.Seq2[router.StoredRoute, error], err error) {
+	var selected observed.Selection
+	switch {
+	case req.GetTableName() != nil:
+		return c.View, nil, nil
+	case req.GetNodeId() != 0:
+		selected, err = s.placed.OnNode(ctx, metasrv.NodeID(req.GetNodeId()))
+	case req.GetOnlyProblems():
+		selected, err = s.placed.Doubtful(ctx, c)
+	default:
+		return c.View, router.StoredBehind(c.View, after), nil
+	}
+	return selected.View, selected.Behind(after), err
 }
 
 func (s clusterService) GetRegion(ctx context.Context, req *metasrvpb.GetRegionRequest) (*metasrvpb.GetRegionResponse, error) {
@@ -59,10 +86,11 @@ func (s clusterService) GetRegion(ctx context.Context, req *metasrvpb.GetRegionR
 		return nil, router.MissingRegion(view, id)
 	}
 	t := s.term.Load()
-	regions, err := s.regionList(view, &metasrvpb.ListRegionsRequest{})
+	cluster, err := s.observe(view, false)
 	if err != nil {
 		return nil, err
 	}
+	regions := s.regionList(cluster)
 	for _, region := range record.Route.GetRegions() {
 		if region.GetRegionId() != uint64(id) {
 			continue
@@ -94,14 +122,8 @@ type regionList struct {
 	replicas []*shownReplica
 }
 
-func (s *services) regionList(view reading, req *metasrvpb.ListRegionsRequest) (*regionList, error) {
-	cluster, err := s.observe(view, req.GetPageToken() != "")
-	if err != nil {
-		return nil, err
-	}
-	return &regionList{
-		Cluster: cluster, problems: cluster.Problems(s.pausedWhy(view)), node: req.GetNodeId(), onlyProblems: req.GetOnlyProblems(),
-	}, nil
+func (s *services) regionList(c *observed.Cluster) *regionList {
+	return &regionList{Cluster: c, problems: c.Problems(s.pausedWhy(c.View))}
 }
 
 // observationLasts is how long further pages of a list reuse the observation of an earlier page.
@@ -131,11 +153,11 @@ func (s *services) observe(view reading, further bool) (*observed.Cluster, error
 	return c.With(view.View), nil
 }
 
-// addBehind adds the regions of the tables after an id, until the page is full. It returns the id
-// of the last table that it has checked, or 0 if no tables are left.
-func (l *regionList) addBehind(e *entries, after uint64) (next uint64, err error) {
+// addPage adds the regions of routes until the page is full. It returns the id of the last table
+// that it has checked, or 0 if no tables are left.
+func (l *regionList) addPage(e *entries, routes iter.Seq2[router.StoredRoute, error]) (last uint64, err error) {
 	scanned, route := 0, &storagepb.RouteRecord{}
-	for stored, err := range router.StoredBehind(l.View, metasrv.TableID(after)) {
+	for stored, err := range routes {
 		if err == nil {
 			err = e.checkCaller()
 		}
@@ -143,10 +165,10 @@ func (l *regionList) addBehind(e *entries, after uint64) (next uint64, err error
 			return 0, err
 		}
 		if e.full() || e.limit > 0 && scanned == catalog.MaxScanned {
-			return after, nil
+			return last, nil
 		}
 		scanned++
-		after = uint64(stored.Table)
+		last = uint64(stored.Table)
 		if l.node != 0 && !stored.Names(metasrv.NodeID(l.node)) {
 			continue
 		}

@@ -28,19 +28,19 @@ type Count struct {
 	Reserved catalog.Throughput
 }
 
-// add adds the replicas in an encoded route if times is 1, and removes them if times is -1. route
-// may be nil.
-func (p Counts) add(route []byte, times int) error {
-	return router.ReplicasIn(route, func(node uint64, leads bool) {
+// add adds the replicas of a region if times is 1, and removes them if times is -1.
+func (p Counts) add(l router.Layout, times int) {
+	for i, id := range l.Nodes {
+		node := uint64(id)
 		n := p[node]
 		n.Replicas += times
-		if leads {
+		if i == 0 && l.Led {
 			n.Leaders += times
 		}
 		if p[node] = n; n == (Count{}) {
 			delete(p, node)
 		}
-	})
+	}
 }
 
 // Add adds other counts.
@@ -69,20 +69,27 @@ type Source interface {
 	View() state.View
 }
 
-// Counter keeps Counts up to date with the changes of the state. Counting all routes would take a
-// second for a million regions.
+// Counter keeps Counts, and an index of the tables, up to date with the changes of the state.
+// Counting all routes would take a second for a million regions.
 type Counter struct {
 	source Source
 
 	mu sync.Mutex
-	// counted is the count at revision. It is nil before the first count.
-	counted  Counts
+	// tally is the count at revision.
+	tally
 	revision uint64
-	// reserved has what each table reserves on its nodes. Most tables reserve nothing.
-	reserved map[metasrv.TableID]Counts
 	arrivals arrivals
 	// nodes is the revision of the latest change of a node record.
 	nodes uint64
+}
+
+// tally is what a Counter knows about the routes of one revision.
+type tally struct {
+	// counted is nil before the first count.
+	counted Counts
+	// reserved has what each table reserves on its nodes. Most tables reserve nothing.
+	reserved map[metasrv.TableID]Counts
+	index    *tableIndex
 }
 
 // NewCounter returns a Counter. The first call of At or Use counts all routes.
@@ -111,22 +118,40 @@ func (p *Counter) Use(ctx context.Context, revision uint64, f func(counted Count
 
 // advance updates the count to a revision or a later one. p.mu is held.
 func (p *Counter) advance(ctx context.Context, revision uint64) error {
+	err := p.follow(ctx, revision)
+	if errors.Is(err, metasrv.ErrCompacted) {
+		return p.count(p.source.View())
+	}
+	return err
+}
+
+// advanceToPresent updates the count to the present state, and returns that state. p.mu is held.
+func (p *Counter) advanceToPresent(ctx context.Context) (state.View, error) {
+	v := p.source.View()
+	err := p.follow(ctx, v.Revision())
+	if errors.Is(err, metasrv.ErrCompacted) {
+		err = p.count(v)
+	}
+	return v, err
+}
+
+// follow counts the changes up to a revision, and no later ones. It returns ErrCompacted if all
+// routes must be counted instead. p.mu is held.
+func (p *Counter) follow(ctx context.Context, revision uint64) error {
 	p.arrivals.begin(time.Now())
 	if p.counted == nil {
-		if err := p.count(); err != nil {
-			return err
-		}
+		return metasrv.ErrCompacted
 	}
 	for p.revision < revision {
 		revisions, err := p.source.Read(ctx, p.revision+1)
-		if errors.Is(err, metasrv.ErrCompacted) {
-			return p.count()
-		}
 		if err != nil {
 			return err
 		}
 		touched := map[metasrv.TableID]bool{}
 		for _, r := range revisions {
+			if r.Number > revision {
+				break
+			}
 			if err := p.change(r, touched); err != nil {
 				p.counted = nil // the revision is counted only in part
 				return err
@@ -153,10 +178,18 @@ func (p *Counter) change(r state.Revision, touched map[metasrv.TableID]bool) err
 		if !strings.HasPrefix(c.Key, router.RoutePrefix) {
 			continue
 		}
-		if id, err := router.TableOfRoute(c.Key); err == nil && p.reserved[id] != nil {
+		id, err := router.TableOfRoute(c.Key)
+		if err != nil {
+			return err
+		}
+		if p.reserved[id] != nil {
 			touched[id] = true
 		}
-		err := errors.Join(p.counted.add(c.Prev, -1), p.counted.add(c.Value, 1), p.arrivals.add(c.Prev, -1), p.arrivals.add(c.Value, 1))
+		err = errors.Join(
+			p.index.remove(router.StoredRoute{Table: id, Value: c.Prev}, p.counted),
+			p.index.add(router.StoredRoute{Table: id, Value: c.Value}, p.counted),
+			p.arrivals.add(c.Prev, -1), p.arrivals.add(c.Value, 1),
+		)
 		if err != nil {
 			return err
 		}
@@ -165,38 +198,41 @@ func (p *Counter) change(r state.Revision, touched map[metasrv.TableID]bool) err
 	return nil
 }
 
-// count counts all routes of the present state. p.mu is held.
-func (p *Counter) count() error {
-	v := p.source.View()
-	counted, reserved, err := countAll(v)
+// count counts all routes of a state. p.mu is held.
+func (p *Counter) count(v state.View) error {
+	all, err := countAll(v)
 	if err != nil {
 		return err
 	}
-	p.counted, p.reserved, p.revision, p.nodes = counted, reserved, v.Revision(), v.Revision()
+	p.tally, p.revision, p.nodes = all, v.Revision(), v.Revision()
 	return nil
 }
 
 // CountAll counts the replicas in all routes of a state.
 func CountAll(v state.View) (Counts, error) {
-	counted, _, err := countAll(v)
-	return counted, err
+	all, err := countAll(v)
+	return all.counted, err
 }
 
-// countAll also returns what each table reserves on its nodes.
-func countAll(v state.View) (counted Counts, reserved map[metasrv.TableID]Counts, err error) {
-	counted, reserved = Counts{}, map[metasrv.TableID]Counts{}
-	for route := range router.Values(v) {
-		if err := counted.add(route, 1); err != nil {
-			return nil, nil, err
+func countAll(v state.View) (tally, error) {
+	all := tally{counted: Counts{}, reserved: map[metasrv.TableID]Counts{}, index: newTableIndex()}
+	for route, err := range router.StoredBehind(v, 0) {
+		if err == nil {
+			err = all.index.add(route, all.counted)
+		}
+		if err != nil {
+			return tally{}, err
 		}
 	}
 	for id := range catalog.Reserving(v) {
-		if reserved[id], err = reservedBy(v, id); err != nil {
-			return nil, nil, err
+		reserved, err := reservedBy(v, id)
+		if err != nil {
+			return tally{}, err
 		}
-		counted.Add(reserved[id])
+		all.reserved[id] = reserved
+		all.counted.Add(reserved)
 	}
-	return counted, reserved, nil
+	return all, nil
 }
 
 // Loads returns the nodes in the form that package scheduler needs.

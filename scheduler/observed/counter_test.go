@@ -64,18 +64,16 @@ func TestFirstCountIsOfThePresentState(t *testing.T) {
 func TestNodeWithoutReplicasIsNotCounted(t *testing.T) {
 	c := clustertest.New(t)
 	c.Register(1)
-	c.CreateTable("one", 2, 1)
-	counted, err := CountAll(c.View())
-	if err != nil || len(counted) != 1 {
-		t.Fatalf("%v, %v; want node 1", counted, err)
+	id := c.CreateTable("one", 2, 1)
+	all, err := countAll(c.View())
+	if err != nil || len(all.counted) != 1 {
+		t.Fatalf("%v, %v; want node 1", all.counted, err)
 	}
-	for route := range router.Values(c.View()) {
-		if err := counted.add(route, -1); err != nil {
-			t.Fatal(err)
-		}
+	if err := all.index.remove(router.Stored(c.View(), id), all.counted); err != nil {
+		t.Fatal(err)
 	}
-	if len(counted) != 0 {
-		t.Errorf("%v; want no node", counted)
+	if len(all.counted)+len(all.index.tables)+len(all.index.places) != 0 {
+		t.Errorf("%v, %v; want no node and no table", all.counted, all.index)
 	}
 }
 

@@ -83,7 +83,7 @@ func (u *Unserved) revive(m remedies, region *storagepb.RegionRecord, fallback m
 			continue
 		}
 		s := u.stepFor(r)
-		if u.cluster.Condition(r) == router.Absent {
+		if u.condition(r) == router.Absent {
 			// A node with a full disk reports no replicas, although it has them.
 			s = step{kind: metasrvpb.RegionStep_REGION_STEP_MEND_DISK, node: r.GetNodeId()}
 		}
@@ -114,7 +114,7 @@ func (u *Unserved) complement(m remedies, region *storagepb.RegionRecord, wanted
 // stepFor returns what to do for a replica that is not complete, or can't serve.
 func (u *Unserved) stepFor(r *storagepb.ReplicaRecord) step {
 	s := step{node: r.GetNodeId()}
-	switch u.cluster.Condition(r) {
+	switch u.condition(r) {
 	case router.Silent, router.Failed, router.Down, router.UnleasedSilent, router.GroupSilent:
 		s.kind = metasrvpb.RegionStep_REGION_STEP_START_NODE
 		if u.cluster.IsUnreporting(r.GetNodeId()) {

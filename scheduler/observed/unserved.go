@@ -1,6 +1,8 @@
 package observed
 
 import (
+	"slices"
+
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/router"
@@ -23,18 +25,15 @@ type Unserved struct {
 	cluster *Cluster
 	// paused is true if failover is paused.
 	paused bool
-	// serving caches which nodes can serve.
-	serving map[nodeStorage]bool
+	// conditions caches the condition of the replicas on each storage.
+	conditions map[nodeStorage]router.Condition
 }
-
-// nodeStorage is a node with one of its storages.
-type nodeStorage struct{ node, generation uint64 }
 
 // Unserved returns a new count without any tables. paused says that failover is paused.
 func (c *Cluster) Unserved(paused bool) *Unserved {
 	return &Unserved{
 		Fewest: -1, ForLost: remedies{}, ForWaiting: remedies{}, ForShort: remedies{},
-		cluster: c, paused: paused, serving: map[nodeStorage]bool{},
+		cluster: c, paused: paused, conditions: map[nodeStorage]router.Condition{},
 	}
 }
 
@@ -42,11 +41,9 @@ func (c *Cluster) Unserved(paused bool) *Unserved {
 func (u *Unserved) Add(route *storagepb.RouteRecord) {
 	for _, region := range route.GetRegions() {
 		complete := u.complete(region)
-		if u.Fewest < 0 || complete < u.Fewest {
-			u.Fewest = complete
-		}
+		u.Fewest = fewer(u.Fewest, complete)
 		leader := Replica(region, region.GetLeaderReplicaId())
-		if leader != nil && u.serves(leader) || !u.paused && len(u.cluster.Succession(route, region).Candidates) > 0 {
+		if leader != nil && u.serves(leader) || u.hasSuccessor(route, region) {
 			if complete < int(route.GetReplicas()) {
 				u.Short++
 				u.complement(u.ForShort, region, int(route.GetReplicas()))
@@ -54,13 +51,24 @@ func (u *Unserved) Add(route *storagepb.RouteRecord) {
 			continue
 		}
 		u.Regions++
-		if router.Standstill(region, u.cluster.Condition) == router.StandstillLost {
+		if router.Standstill(region, u.condition) == router.StandstillLost {
 			u.Lost++
 			u.revive(u.ForLost, region, metasrvpb.RegionStep_REGION_STEP_RESTORE_TABLE)
 			continue
 		}
 		u.revive(u.ForWaiting, region, metasrvpb.RegionStep_REGION_STEP_RESUME_FAILOVER)
 	}
+}
+
+// AddRest adds the tables that Counter.Doubtful has left out.
+func (u *Unserved) AddRest(s Selection) { u.Fewest = fewer(u.Fewest, s.fewest) }
+
+// fewer returns the lower of two numbers of replicas. -1 stands for no number.
+func fewer(a, b int) int {
+	if a < 0 || b < 0 {
+		return max(a, b)
+	}
+	return min(a, b)
 }
 
 // complete returns the number of replicas that have all rows and could serve the region now.
@@ -76,14 +84,32 @@ func (u *Unserved) complete(region *storagepb.RegionRecord) int {
 
 // serves reports whether a replica may serve its region as the leader.
 func (u *Unserved) serves(replica *storagepb.ReplicaRecord) bool {
-	if u.cluster.IsAbsent(replica) || u.cluster.IsUnable(replica) {
-		return false
+	return !u.isSingledOut(replica) && u.condition(replica).MayLead()
+}
+
+// hasSuccessor reports whether failover can give a region to another replica now.
+func (u *Unserved) hasSuccessor(route *storagepb.RouteRecord, region *storagepb.RegionRecord) bool {
+	// Only reachable replicas are elected. This check is much cheaper than the succession, and it
+	// is enough when whole zones are down.
+	reachable := func(r *storagepb.ReplicaRecord) bool { return u.condition(r) == router.Reachable }
+	return !u.paused && slices.ContainsFunc(region.GetReplicas(), reachable) && len(u.cluster.Succession(route, region).Candidates) > 0
+}
+
+// condition returns the same as Cluster.Condition, mostly from the cache.
+func (u *Unserved) condition(replica *storagepb.ReplicaRecord) router.Condition {
+	if u.isSingledOut(replica) {
+		return u.cluster.Condition(replica)
 	}
 	key := nodeStorage{replica.GetNodeId(), replica.GetStorageGeneration()}
-	serves, known := u.serving[key]
+	c, known := u.conditions[key]
 	if !known {
-		serves = u.cluster.Condition(replica).MayLead()
-		u.serving[key] = serves
+		c = u.cluster.Condition(replica)
+		u.conditions[key] = c
 	}
-	return serves
+	return c
+}
+
+// isSingledOut reports whether a replica has a problem that others on its storage may not have.
+func (u *Unserved) isSingledOut(replica *storagepb.ReplicaRecord) bool {
+	return u.cluster.IsAbsent(replica) || u.cluster.IsUnable(replica)
 }

@@ -2,6 +2,7 @@ package clustertest
 
 import (
 	"log/slog"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -59,6 +60,18 @@ func (d *Datanode) ConnectTo(tracker *heartbeat.Tracker, dispatcher *heartbeat.D
 	})
 	_, err := d.TryBeat()
 	return err
+}
+
+// ReplaceDisk starts the datanode again with an empty disk. It is silent for a minute first,
+// because a node id can't be taken from a process that sends heartbeats.
+func (d *Datanode) ReplaceDisk(tracker *heartbeat.Tracker, dispatcher *heartbeat.Dispatcher) {
+	d.c.t.Helper()
+	time.Sleep(time.Minute)
+	d.info.RegistrationNonce++
+	d.info.StorageUuid += ", replaced"
+	if err := d.ConnectTo(tracker, dispatcher); err != nil {
+		d.c.t.Fatalf("heartbeat of node %d: %v", d.id, err)
+	}
 }
 
 // Disconnect ends the heartbeat stream.

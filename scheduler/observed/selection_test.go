@@ -1,0 +1,328 @@
+package observed
+
+import (
+	"errors"
+	"fmt"
+	"reflect"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"pgregory.net/rapid"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/catalog"
+	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/heartbeat/digest"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm/state"
+	"github.com/metasrv/metasrv/router"
+	"github.com/metasrv/metasrv/scheduler/internal/clustertest"
+)
+
+// watched is a cluster whose datanodes send heartbeats, with a Counter that follows its state.
+type watched struct {
+	*clustertest.Cluster
+	t          *testing.T
+	tracker    *heartbeat.Tracker
+	dispatcher *heartbeat.Dispatcher
+	counter    *Counter
+	nodes      map[metasrv.NodeID]*clustertest.Datanode
+	silent     map[metasrv.NodeID]bool
+	created    int
+}
+
+const watchedNodes = 4
+
+// startWatched must be called in a synctest bubble.
+func startWatched(t *testing.T) *watched {
+	t.Helper()
+	tracker, err := heartbeat.NewTracker(heartbeat.DefaultConfig(), 1, time.Now())
+	if err != nil {
+		t.Fatal(err)
+	}
+	w := &watched{
+		Cluster: clustertest.New(t), t: t, tracker: tracker,
+		nodes: map[metasrv.NodeID]*clustertest.Datanode{}, silent: map[metasrv.NodeID]bool{},
+	}
+	w.counter = NewCounter(w)
+	w.dispatcher = heartbeat.NewDispatcher(tracker, router.Rules{}, w, w)
+	for id := metasrv.NodeID(1); id <= watchedNodes; id++ {
+		w.nodes[id] = w.Connect(id, tracker, w.dispatcher)
+	}
+	return w
+}
+
+// pass lets some seconds pass. Nodes that are not silent send a heartbeat in each of them.
+func (w *watched) pass(seconds int) {
+	for range seconds {
+		time.Sleep(time.Second)
+		for id := metasrv.NodeID(1); id <= watchedNodes; id++ {
+			if !w.silent[id] {
+				w.nodes[id].Beat()
+			}
+		}
+	}
+}
+
+func (w *watched) observe(tracker *heartbeat.Tracker) *Cluster {
+	w.t.Helper()
+	c := New(w.View(), tracker, nil, time.Now())
+	if _, err := c.Nodes(); err != nil {
+		w.t.Fatal(err)
+	}
+	c.Remember()
+	return c
+}
+
+// tablesOf returns the ids in a selection.
+func (w *watched) tablesOf(s Selection, err error) (ids []metasrv.TableID) {
+	w.t.Helper()
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	for route := range s.Behind(0) {
+		ids = append(ids, route.Table)
+	}
+	return ids
+}
+
+// Lists are fast only if they decode few tables.
+func TestSelectionsLeaveOtherTablesOut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := startWatched(t)
+		first, second := w.CreateTable("first", 2, 1, 2), w.CreateTable("second", 2, 3, 2)
+		w.CreateTable("third", 2, 4)
+		w.pass(5)
+		if got := w.tablesOf(w.counter.Doubtful(t.Context(), w.observe(w.tracker))); len(got) != 0 {
+			t.Errorf("all is well, but tables %v are doubtful", got)
+		}
+		if got := w.tablesOf(w.counter.OnNode(t.Context(), 2)); !slices.Equal(got, []metasrv.TableID{first, second}) {
+			t.Errorf("tables %v are on node 2", got)
+		}
+		w.silent[3] = true
+		w.pass(20)
+		if got := w.tablesOf(w.counter.Doubtful(t.Context(), w.observe(w.tracker))); !slices.Equal(got, []metasrv.TableID{second}) {
+			t.Errorf("node 3 is down, and tables %v are doubtful", got)
+		}
+	})
+}
+
+// A table that is being dropped is listed for all its nodes, until the last replica is gone.
+func TestDroppedReplicasAreOnTheirNodes(t *testing.T) {
+	c := clustertest.New(t)
+	c.Register(1)
+	c.Register(2)
+	id := c.CreateTable("old", 1, 1, 2)
+	route, err := router.Route(c.View(), id)
+	if err != nil {
+		t.Fatal(err)
+	}
+	region := route.GetRegions()[0]
+	present, _ := heartbeat.Registration(c.View(), 1)
+	c.Must(storagepb.CommandKind_COMMAND_KIND_DROP_TABLE, &storagepb.DropTable{Name: clustertest.Name("old")})
+	c.Must(storagepb.CommandKind_COMMAND_KIND_CONFIRM_DROPPED, &storagepb.ConfirmDropped{
+		NodeId: 1, Incarnation: uint64(present.Incarnation),
+		Replicas: []*storagepb.DroppedReplica{{RegionId: region.GetRegionId(), ReplicaId: region.GetLeaderReplicaId()}},
+	})
+	if s, err := NewCounter(c).OnNode(t.Context(), 1); err != nil || !slices.Equal(s.tables, []metasrv.TableID{id}) {
+		t.Errorf("tables %v, %v; want %d", s.tables, err, id)
+	}
+}
+
+// A selection must be of exactly the state that it names, even if the state goes on changing.
+func TestSelectionIsOfOneState(t *testing.T) {
+	c := clustertest.New(t)
+	c.Register(1)
+	counter := NewCounter(c)
+	if _, err := counter.At(t.Context(), c.View()); err != nil {
+		t.Fatal(err)
+	}
+	early := c.CreateTable("early", 1, 1)
+	counter.source = changing{c, func() { c.CreateTable("late", 1, 1) }}
+	s, err := counter.OnNode(t.Context(), 1)
+	if err != nil || !slices.Equal(s.tables, []metasrv.TableID{early}) || catalog.Count(s.View).PublicTables != 1 {
+		t.Errorf("tables %v, %v; want only %d", s.tables, err, early)
+	}
+}
+
+// changing is a source whose state changes directly after each view.
+type changing struct {
+	Source
+	change func()
+}
+
+func (c changing) View() state.View {
+	defer c.change()
+	return c.Source.View()
+}
+
+// Whatever happens to nodes and regions, the selected tables must give the same answers as all
+// tables.
+func TestSelectionsMissNothing(t *testing.T) {
+	step := rapid.Custom(func(t *rapid.T) mishap {
+		return mishap{
+			Kind: rapid.SampledFrom(mishapKinds).Draw(t, "kind"),
+			Node: metasrv.NodeID(rapid.Uint64Range(1, watchedNodes).Draw(t, "node")), Pick: rapid.IntRange(0, 11).Draw(t, "pick"),
+		}
+	})
+	rapid.Check(t, func(rt *rapid.T) {
+		steps := rapid.SliceOfN(step, 5, 30).Draw(rt, "steps")
+		var wrong error
+		synctest.Test(t, func(t *testing.T) {
+			w := startWatched(t)
+			for i := 0; i < len(steps) && wrong == nil; i++ {
+				w.suffer(steps[i])
+				// Members that are not the metasrv leader have no tracker.
+				wrong = errors.Join(w.compare(w.observe(w.tracker)), w.compare(w.observe(nil)))
+			}
+		})
+		if wrong != nil {
+			rt.Fatal(wrong)
+		}
+	})
+}
+
+// mishap is a random change of a cluster. Pick chooses a region or a number.
+type mishap struct {
+	Kind string
+	Node metasrv.NodeID
+	Pick int
+}
+
+var mishapKinds = []string{
+	"create", "pass", "silence", "new disk", "lose replica", "never lead", "withhold", "drop table",
+	"demote", "shrink", "add replica", "remove replica", "forget changes",
+}
+
+func (w *watched) suffer(m mishap) {
+	switch m.Kind {
+	case "create":
+		w.created++
+		nodes := []metasrv.NodeID{m.Node, m.Node%watchedNodes + 1}
+		w.CreateTable(fmt.Sprint("t", w.created), 1+m.Pick%3, nodes[:1+m.Pick%2]...)
+		w.pass(m.Pick % 4)
+	case "pass":
+		w.pass(1 + m.Pick)
+	case "silence":
+		w.silent[m.Node] = !w.silent[m.Node]
+		w.pass(m.Pick)
+	case "new disk":
+		w.nodes[m.Node].ReplaceDisk(w.tracker, w.dispatcher)
+		w.pass(2)
+	case "never lead":
+		w.nodes[m.Node].OnReport = func(req *metasrvpb.HeartbeatRequest) {
+			for _, s := range req.GetRegionStats() {
+				s.Role = metasrvpb.ReplicaRole_REPLICA_ROLE_FOLLOWER
+			}
+			req.Digest = proto.Uint64(digest.Of(req.GetRegionStats()))
+		}
+		w.pass(3 * m.Pick)
+	case "drop table":
+		w.try(storagepb.CommandKind_COMMAND_KIND_DROP_TABLE, &storagepb.DropTable{Name: clustertest.Name(fmt.Sprint("t", m.Pick))})
+	case "forget changes":
+		w.counter.source = compacted{w}
+	default:
+		if regions := w.regions(); len(regions) > 0 {
+			w.harm(regions[m.Pick%len(regions)], m)
+		}
+	}
+}
+
+// harm applies a mishap to a region.
+func (w *watched) harm(region *storagepb.RegionRecord, m mishap) {
+	last := region.GetReplicas()[len(region.GetReplicas())-1]
+	incarnation := func(node metasrv.NodeID) uint64 {
+		present, _ := heartbeat.Registration(w.View(), node)
+		return uint64(present.Incarnation)
+	}
+	change := &storagepb.RegionChange{RegionId: region.GetRegionId(), LeaderEpoch: region.GetLeaderEpoch(), ConfVersion: region.GetConfVersion()}
+	switch m.Kind {
+	case "lose replica":
+		w.nodes[metasrv.NodeID(last.GetNodeId())].Lacks[metasrv.ReplicaID(last.GetReplicaId())] = true
+		w.pass(m.Pick)
+		return
+	case "withhold":
+		w.tracker.Withhold(LeaderNode(region), metasrv.RegionID(region.GetRegionId()))
+		return
+	case "demote":
+		change.Change = &storagepb.RegionChange_BeginDemotion{BeginDemotion: &storagepb.BeginDemotion{}}
+	case "shrink":
+		change.Change = &storagepb.RegionChange_SetInSync{SetInSync: &storagepb.SetInSync{
+			ReplicaIds: []uint64{region.GetLeaderReplicaId()}, Incarnation: incarnation(LeaderNode(region)),
+		}}
+	case "add replica":
+		change.Change = &storagepb.RegionChange_AddReplica{AddReplica: &storagepb.AddReplica{NodeId: uint64(m.Node), Incarnation: incarnation(m.Node)}}
+	case "remove replica":
+		change.Change = &storagepb.RegionChange_RemoveReplica{RemoveReplica: &storagepb.RemoveReplica{ReplicaId: last.GetReplicaId()}}
+	}
+	w.try(storagepb.CommandKind_COMMAND_KIND_CHANGE_REGIONS, &storagepb.ChangeRegions{Changes: []*storagepb.RegionChange{change}})
+}
+
+// try executes a command that may be refused.
+func (w *watched) try(kind storagepb.CommandKind, command proto.Message) {
+	_, _ = w.Propose(w.t.Context(), state.Proposal{Kind: kind, Payload: command})
+}
+
+func (w *watched) regions() (all []*storagepb.RegionRecord) {
+	for route, err := range router.Routes(w.View()) {
+		if err != nil {
+			w.t.Fatal(err)
+		}
+		all = append(all, route.GetRegions()...)
+	}
+	return all
+}
+
+// compare returns an error if a selection lacks a table that changes an answer.
+func (w *watched) compare(c *Cluster) error {
+	s, err := w.counter.Doubtful(w.t.Context(), c)
+	doubtful := w.tablesOf(s, err)
+	w.counter.source = w
+	all, selected, regions := c.Unserved(false), c.Unserved(false), uint64(0)
+	selected.AddRest(s)
+	for route, err := range router.Routes(c.View) {
+		if err != nil {
+			return err
+		}
+		id := metasrv.TableID(route.GetTableId())
+		if err := w.compareNodes(route); err != nil {
+			return err
+		}
+		record, err := router.Outline(c.View, id)
+		if err != nil {
+			continue // it is not PUBLIC
+		}
+		regions += uint64(len(route.GetRegions()))
+		if all.Add(route); slices.Contains(doubtful, id) {
+			selected.Add(route)
+			continue
+		}
+		for _, region := range route.GetRegions() {
+			if problem := c.Problems("").Of(record, region); problem != "" {
+				return fmt.Errorf("table %d is not doubtful, but %s", id, problem)
+			}
+		}
+	}
+	all.conditions, selected.conditions = nil, nil
+	if !reflect.DeepEqual(all, selected) || regions != s.Regions {
+		return fmt.Errorf("all tables give %d regions and %+v, the selection %d and %+v", regions, all, s.Regions, selected)
+	}
+	return nil
+}
+
+// compareNodes returns an error if a table is not selected for one of its nodes.
+func (w *watched) compareNodes(route *storagepb.RouteRecord) error {
+	for _, region := range route.GetRegions() {
+		for _, r := range region.GetReplicas() {
+			on := w.tablesOf(w.counter.OnNode(w.t.Context(), metasrv.NodeID(r.GetNodeId())))
+			if !slices.Contains(on, metasrv.TableID(route.GetTableId())) {
+				return fmt.Errorf("table %d is not among the tables %v of node %d", route.GetTableId(), on, r.GetNodeId())
+			}
+		}
+	}
+	return nil
+}
