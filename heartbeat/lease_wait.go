@@ -2,6 +2,7 @@ package heartbeat
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"time"
 
@@ -36,15 +37,16 @@ func (t *Tracker) WaitFor(node metasrv.NodeID, region metasrv.RegionID, now time
 	return w, w.Until.After(now)
 }
 
-// MayWaitFor reports whether WaitFor may return a lease for any region of a node.
-func (t *Tracker) MayWaitFor(node metasrv.NodeID, now time.Time) bool {
+// MayWait returns the regions of a node for which WaitFor may return a lease. If silent is true, it
+// may do so for all regions of the node.
+func (t *Tracker) MayWait(node metasrv.NodeID, now time.Time) (withheld []metasrv.RegionID, silent bool) {
 	h := t.get(node)
 	if h == nil {
 		h = t.unheard()
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return len(h.withheld) > 0 || t.isSilent(h, now)
+	return slices.Collect(maps.Keys(h.withheld)), t.isSilent(h, now)
 }
 
 // isSilent reports whether a node has been silent for at least SuspectAfter. h.mu is held.

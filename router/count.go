@@ -27,6 +27,8 @@ const (
 )
 
 // Values returns the stored routes of all tables in any state.
+//
+// Deprecated: use StoredBehind.
 func Values(v state.View) iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
 		for _, value := range v.Ascend(RoutePrefix, RouteStop) {

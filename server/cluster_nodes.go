@@ -132,27 +132,28 @@ func (s clusterService) Stats(ctx context.Context, req *metasrvpb.StatsRequest) 
 		return nil, err
 	}
 	defer leave()
+	index, err := s.placed.Index(ctx)
+	if err != nil {
+		return nil, err
+	}
+	view.View = index.View
 	cluster, err := s.observe(view, false)
 	if err != nil {
 		return nil, err
 	}
-	doubtful, err := s.placed.Doubtful(ctx, cluster)
-	if err != nil {
-		return nil, err
-	}
-	view.View, cluster = doubtful.View, cluster.With(doubtful.View)
 	statuses, err := cluster.Nodes()
 	if err != nil {
 		return nil, err
 	}
 	counts := catalog.Count(view)
+	regions, fewest := index.Totals()
 	resp := &metasrvpb.StatsResponse{
 		Header: view.header(), Catalogs: counts.Catalogs, Schemas: counts.Schemas, Tables: counts.PublicTables,
-		Regions: doubtful.Regions,
+		Regions: regions,
 	}
 	unserved, route := cluster.Unserved(s.pausedWhy(view) != ""), &storagepb.RouteRecord{}
-	unserved.AddRest(doubtful)
-	for stored, err := range doubtful.Behind(0) {
+	unserved.AddRest(fewest)
+	for stored, err := range index.Doubtful(cluster, 0) {
 		if err = cmp.Or(err, ctx.Err()); err == nil {
 			err = stored.Decode(route)
 		}

@@ -11,7 +11,6 @@ import (
 	"github.com/metasrv/metasrv/procedure"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
-	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/router"
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
@@ -26,15 +25,18 @@ func (s clusterService) ListRegions(ctx context.Context, req *metasrvpb.ListRegi
 		return nil, err
 	}
 	defer leave()
+	var index *observed.Index
+	if req.GetTableName() == nil && (req.GetNodeId() != 0 || req.GetOnlyProblems()) {
+		if index, err = s.placed.Index(ctx); err != nil {
+			return nil, err
+		}
+		view.View = index.View
+	}
 	cluster, err := s.observe(view, req.GetPageToken() != "")
 	if err != nil {
 		return nil, err
 	}
-	var routes iter.Seq2[router.StoredRoute, error]
-	if view.View, routes, err = s.routesFor(ctx, cluster, req, metasrv.TableID(after)); err != nil {
-		return nil, err
-	}
-	regions := s.regionList(cluster.With(view.View))
+	regions := s.regionList(cluster)
 	regions.node, regions.onlyProblems = req.GetNodeId(), req.GetOnlyProblems()
 	e := s.answers.list(ctx, req.GetLimit()).leaving(leave)
 	defer e.close()
@@ -45,7 +47,7 @@ func (s clusterService) ListRegions(ctx context.Context, req *metasrvpb.ListRegi
 			err = regions.add(e, record)
 		}
 	} else {
-		after, err = regions.addPage(e, routes)
+		after, err = regions.addPage(e, regions.routes(index, metasrv.TableID(after)))
 		resp.NextPageToken = nextPage(after)
 	}
 	if err != nil {
@@ -53,25 +55,6 @@ func (s clusterService) ListRegions(ctx context.Context, req *metasrvpb.ListRegi
 	}
 	e.answer(resp)
 	return resp, nil
-}
-
-// routesFor returns the routes after an id that may match the filters of a request, and the state
-// that they are from.
-func (s *services) routesFor(
-	ctx context.Context, c *observed.Cluster, req *metasrvpb.ListRegionsRequest, after metasrv.TableID,
-) (view state.View, routes iter.Seq2[router.StoredRoute, error], err error) {
-	var selected observed.Selection
-	switch {
-	case req.GetTableName() != nil:
-		return c.View, nil, nil
-	case req.GetNodeId() != 0:
-		selected, err = s.placed.OnNode(ctx, metasrv.NodeID(req.GetNodeId()))
-	case req.GetOnlyProblems():
-		selected, err = s.placed.Doubtful(ctx, c)
-	default:
-		return c.View, router.StoredBehind(c.View, after), nil
-	}
-	return selected.View, selected.Behind(after), err
 }
 
 func (s clusterService) GetRegion(ctx context.Context, req *metasrvpb.GetRegionRequest) (*metasrvpb.GetRegionResponse, error) {
@@ -151,6 +134,17 @@ func (s *services) observe(view reading, further bool) (*observed.Cluster, error
 		t.observation.Store(c.With(nil)) // a stored view would keep the old value of each later change in memory
 	}
 	return c.With(view.View), nil
+}
+
+// routes returns the routes after an id that may match the filters. index is nil without filters.
+func (l *regionList) routes(index *observed.Index, after metasrv.TableID) iter.Seq2[router.StoredRoute, error] {
+	switch {
+	case l.node != 0:
+		return index.OnNode(metasrv.NodeID(l.node), after)
+	case l.onlyProblems:
+		return index.Doubtful(l.Cluster, after)
+	}
+	return router.StoredBehind(l.View, after)
 }
 
 // addPage adds the regions of routes until the page is full. It returns the id of the last table

@@ -9,55 +9,66 @@ import (
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
 
-// givesPeriod is how long the result of gives is cached. gives may have to read all regions that a
-// node leads.
+// givesPeriod is how long the results of gives are cached. gives may have to read all regions that
+// the silent nodes lead.
 const givesPeriod = 5 * time.Second
 
-// given is a cached result of gives.
+// given caches the results of gives. They all end at the same time, so that one search renews them.
 type given struct {
+	nodes map[metasrv.NodeID]bool
 	until time.Time
-	gives bool
 }
 
 // gives reports whether another node could lead one of the regions that this node leads.
-func (f *Loop) gives(s *giverSearch, node metasrv.NodeID) bool {
+func (f *Loop) gives(s *successorSearch, node metasrv.NodeID) bool {
 	if !f.led.leads(node) {
 		return false
 	}
-	if known, is := f.given[node]; is && s.planner.Now.Before(known.until) {
-		return known.gives
+	if !s.planner.Now.Before(f.given.until) {
+		f.given.nodes, s.renews = map[metasrv.NodeID]bool{}, true
+	}
+	if known, is := f.given.nodes[node]; is {
+		return known
 	}
 	found, err := s.finds(node, f.led.tables(node))
 	if err != nil {
 		f.Log.Error("the regions of a silent node could not be looked at", "node_id", uint64(node), "error", err)
 		found = true
 	}
-	// All results of a search end together, so that one search renews them.
-	f.given[node] = given{s.planner.Now.Add(givesPeriod), found}
+	f.given.nodes[node] = found
+	if s.renews {
+		// The period begins after the search, so a slow search leaves time for elections.
+		f.given.until = time.Now().Add(givesPeriod)
+	}
 	return found
 }
 
-// giverSearch finds the nodes that lead a region that another node could lead. It lasts for one
+// successorSearch finds the nodes that lead a region that another node could lead. It lasts for one
 // round, and reads each table at most once, because many silent nodes may share a table.
-type giverSearch struct {
+type successorSearch struct {
 	planner *planner
-	// cluster caches the nodes of the planner. It is nil before the first table is read.
+	// renews says that the cached results have ended in this round.
+	renews bool
+	// cluster is the planner's observation, with the registrations and failures of the nodes at the
+	// start of the search. It is nil before the first table is read.
 	cluster *observed.Cluster
 	read    map[metasrv.TableID]bool
-	givers  map[metasrv.NodeID]bool
+	// replaceable has the nodes that were found so far.
+	replaceable map[metasrv.NodeID]bool
 	// route is reused for each table.
 	route storagepb.RouteRecord
 }
 
-// finds reports whether a node is a giver. tables has the tables in which the node leads regions.
-func (s *giverSearch) finds(node metasrv.NodeID, tables []metasrv.TableID) (bool, error) {
+// finds reports whether another node could lead a region of a node. tables has the tables in which
+// the node leads regions.
+func (s *successorSearch) finds(node metasrv.NodeID, tables []metasrv.TableID) (bool, error) {
 	if s.cluster == nil {
 		s.cluster = s.planner.With(s.planner.View)
 		s.cluster.Remember()
-		s.read, s.givers = map[metasrv.TableID]bool{}, map[metasrv.NodeID]bool{}
+		s.read, s.replaceable = map[metasrv.TableID]bool{}, map[metasrv.NodeID]bool{}
 	}
 	for _, table := range tables {
-		if s.givers[node] {
+		if s.replaceable[node] {
 			break
 		}
 		if s.read[table] {
@@ -68,11 +79,11 @@ func (s *giverSearch) finds(node metasrv.NodeID, tables []metasrv.TableID) (bool
 		}
 		s.read[table] = true
 	}
-	return s.givers[node], nil
+	return s.replaceable[node], nil
 }
 
-// readTable adds the givers among the region leaders of a table.
-func (s *giverSearch) readTable(table metasrv.TableID) error {
+// readTable adds the nodes that lead a region of a table that another node could lead.
+func (s *successorSearch) readTable(table metasrv.TableID) error {
 	stored := router.StoredRoute{Table: table, Value: router.PublicRoute(s.cluster.View, table)}
 	if stored.Value == nil {
 		return nil
@@ -82,8 +93,8 @@ func (s *giverSearch) readTable(table metasrv.TableID) error {
 	}
 	for _, region := range s.route.GetRegions() {
 		leader := observed.LeaderNode(region)
-		if !s.givers[leader] && len(router.Succeed(&s.route, region, s.cluster.ElectionCondition(region)).Candidates) > 0 {
-			s.givers[leader] = true
+		if !s.replaceable[leader] && len(router.Succeed(&s.route, region, s.cluster.ElectionCondition(region)).Candidates) > 0 {
+			s.replaceable[leader] = true
 		}
 	}
 	return nil

@@ -72,7 +72,7 @@ func (f *Loop) settle(plan *planner) (control.Halt, error) {
 		return control.Halt{}, err
 	}
 	if p.Kind == "" {
-		search := &giverSearch{planner: plan}
+		search := &successorSearch{planner: plan}
 		gives := func(node metasrv.NodeID) bool { return f.gives(search, node) }
 		p = storm(f.Tracker, plan.statuses, gives, c.GetMaxFailedPercent(), plan.Now)
 	}

@@ -37,7 +37,6 @@ func TestStormCheckReadsEachTableOnce(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		clear(c.f.given)
 		if halt, err := c.f.settle(p); err != nil || halt.Kind != "" {
 			t.Errorf("no node could take over, but the halt is %v, %v", halt, err)
 		}

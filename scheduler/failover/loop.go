@@ -45,7 +45,7 @@ type Loop struct {
 	// fresh has the elected leaders that may not lead yet.
 	fresh freshLeaders
 	// given caches whether other nodes could lead the regions of a silent node.
-	given map[metasrv.NodeID]given
+	given given
 	// waiting has the regions that are withheld from a live node until the node's lease ends.
 	waiting map[metasrv.RegionID]waitingRegion
 }
@@ -55,7 +55,7 @@ func New(t *control.Term, m *Metrics) *Loop {
 	return &Loop{
 		Term: t, metrics: m, led: ledTables{source: t.Node}, known: make(map[metasrv.NodeID]*failedNode),
 		budget: planTime, began: time.Now(),
-		fresh: freshLeaders{}, given: make(map[metasrv.NodeID]given), waiting: make(map[metasrv.RegionID]waitingRegion),
+		fresh: freshLeaders{}, waiting: make(map[metasrv.RegionID]waitingRegion),
 	}
 }
 

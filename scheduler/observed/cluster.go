@@ -36,8 +36,8 @@ type Cluster struct {
 	Unable map[metasrv.ReplicaID]heartbeat.UnledRegion
 
 	// known has the nodes as they were at the call of Remember. Lists use it, because they look up
-	// the same nodes up to a million times. It is nil for decisions, because they need the latest
-	// heartbeat.
+	// the same nodes up to a million times. It is nil for elections and moves, because they need
+	// the latest heartbeat.
 	known map[metasrv.NodeID]*knownNode
 	// tables caches the routes of PUBLIC tables.
 	tables map[metasrv.TableID]*storagepb.RouteRecord
@@ -135,7 +135,7 @@ func (c *Cluster) Used(id metasrv.TableID) bool {
 	return is
 }
 
-// With returns an observation with the same nodes and another state. It is for the next page of a
+// With returns an observation with the same nodes and another state, such as for the next page of a
 // list. Nodes must be called first.
 func (c *Cluster) With(view state.View) *Cluster {
 	own := New(view, c.Tracker, nil, c.Now)

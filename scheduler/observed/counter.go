@@ -69,8 +69,8 @@ type Source interface {
 	View() state.View
 }
 
-// Counter keeps Counts, and an index of the tables, up to date with the changes of the state.
-// Counting all routes would take a second for a million regions.
+// Counter keeps Counts, and the summaries of the routes, up to date with the changes of the
+// state. Counting all routes would take a second for a million regions.
 type Counter struct {
 	source Source
 
@@ -88,11 +88,11 @@ type tally struct {
 	// counted is nil before the first count.
 	counted Counts
 	// reserved has what each table reserves on its nodes. Most tables reserve nothing.
-	reserved map[metasrv.TableID]Counts
-	index    *tableIndex
+	reserved  map[metasrv.TableID]Counts
+	summaries *summaries
 }
 
-// NewCounter returns a Counter. The first call of At or Use counts all routes.
+// NewCounter returns a Counter. Its first use counts all routes.
 func NewCounter(source Source) *Counter { return &Counter{source: source} }
 
 // At returns the count at the revision of a view, or at a later revision.
@@ -118,34 +118,35 @@ func (p *Counter) Use(ctx context.Context, revision uint64, f func(counted Count
 
 // advance updates the count to a revision or a later one. p.mu is held.
 func (p *Counter) advance(ctx context.Context, revision uint64) error {
-	err := p.follow(ctx, revision)
-	if errors.Is(err, metasrv.ErrCompacted) {
-		return p.count(p.source.View())
+	if followed, err := p.follow(ctx, revision); followed || err != nil {
+		return err
 	}
-	return err
+	return p.count(p.source.View())
 }
 
 // advanceToPresent updates the count to the present state, and returns that state. p.mu is held.
 func (p *Counter) advanceToPresent(ctx context.Context) (state.View, error) {
 	v := p.source.View()
-	err := p.follow(ctx, v.Revision())
-	if errors.Is(err, metasrv.ErrCompacted) {
-		err = p.count(v)
+	if followed, err := p.follow(ctx, v.Revision()); followed || err != nil {
+		return v, err
 	}
-	return v, err
+	return v, p.count(v)
 }
 
-// follow counts the changes up to a revision, and no later ones. It returns ErrCompacted if all
-// routes must be counted instead. p.mu is held.
-func (p *Counter) follow(ctx context.Context, revision uint64) error {
+// follow counts the changes up to a revision, and no later ones. It returns false if all routes
+// must be counted instead. p.mu is held.
+func (p *Counter) follow(ctx context.Context, revision uint64) (bool, error) {
 	p.arrivals.begin(time.Now())
 	if p.counted == nil {
-		return metasrv.ErrCompacted
+		return false, nil
 	}
 	for p.revision < revision {
 		revisions, err := p.source.Read(ctx, p.revision+1)
+		if errors.Is(err, metasrv.ErrCompacted) {
+			return false, nil
+		}
 		if err != nil {
-			return err
+			return false, err
 		}
 		touched := map[metasrv.TableID]bool{}
 		for _, r := range revisions {
@@ -154,15 +155,15 @@ func (p *Counter) follow(ctx context.Context, revision uint64) error {
 			}
 			if err := p.change(r, touched); err != nil {
 				p.counted = nil // the revision is counted only in part
-				return err
+				return false, err
 			}
 		}
 		if err := p.reserveAgain(touched); err != nil {
 			p.counted = nil
-			return err
+			return false, err
 		}
 	}
-	return nil
+	return true, nil
 }
 
 // change counts the changes of a revision. touched gets the tables whose reservations may have
@@ -186,8 +187,8 @@ func (p *Counter) change(r state.Revision, touched map[metasrv.TableID]bool) err
 			touched[id] = true
 		}
 		err = errors.Join(
-			p.index.remove(router.StoredRoute{Table: id, Value: c.Prev}, p.counted),
-			p.index.add(router.StoredRoute{Table: id, Value: c.Value}, p.counted),
+			p.summaries.remove(router.StoredRoute{Table: id, Value: c.Prev}, p.counted),
+			p.summaries.add(router.StoredRoute{Table: id, Value: c.Value}, p.counted),
 			p.arrivals.add(c.Prev, -1), p.arrivals.add(c.Value, 1),
 		)
 		if err != nil {
@@ -198,7 +199,8 @@ func (p *Counter) change(r state.Revision, touched map[metasrv.TableID]bool) err
 	return nil
 }
 
-// count counts all routes of a state. p.mu is held.
+// count counts all routes of a state. It goes on if its caller has gone, because the next caller
+// needs the result, too. p.mu is held.
 func (p *Counter) count(v state.View) error {
 	all, err := countAll(v)
 	if err != nil {
@@ -215,10 +217,10 @@ func CountAll(v state.View) (Counts, error) {
 }
 
 func countAll(v state.View) (tally, error) {
-	all := tally{counted: Counts{}, reserved: map[metasrv.TableID]Counts{}, index: newTableIndex()}
+	all := tally{counted: Counts{}, reserved: map[metasrv.TableID]Counts{}, summaries: newSummaries()}
 	for route, err := range router.StoredBehind(v, 0) {
 		if err == nil {
-			err = all.index.add(route, all.counted)
+			err = all.summaries.add(route, all.counted)
 		}
 		if err != nil {
 			return tally{}, err

@@ -69,11 +69,11 @@ func TestNodeWithoutReplicasIsNotCounted(t *testing.T) {
 	if err != nil || len(all.counted) != 1 {
 		t.Fatalf("%v, %v; want node 1", all.counted, err)
 	}
-	if err := all.index.remove(router.Stored(c.View(), id), all.counted); err != nil {
+	if err := all.summaries.remove(router.Stored(c.View(), id), all.counted); err != nil {
 		t.Fatal(err)
 	}
-	if len(all.counted)+len(all.index.tables)+len(all.index.places) != 0 {
-		t.Errorf("%v, %v; want no node and no table", all.counted, all.index)
+	if len(all.counted)+all.summaries.tables.Len()+len(all.summaries.replicasByStorage) != 0 {
+		t.Errorf("%v, %v; want no node and no table", all.counted, all.summaries)
 	}
 }
 

@@ -1,96 +1,144 @@
 package observed
 
 import (
-	"math"
+	"context"
+	"iter"
+	"maps"
 	"slices"
 
+	"github.com/tidwall/btree"
+
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/catalog"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/router"
 )
 
-// tableIndex has a summary of each route. A search of the summaries finds the few tables that a
-// list must decode. It takes about 80 bytes for each table, and 2 for each replica.
-type tableIndex struct {
-	tables map[metasrv.TableID]summary
-	// places has the number of replicas on each storage.
-	places map[nodeStorage]int
-	// marks is reused for the nodes of each route.
-	marks []nodeMark
+// Index selects the tables of one state that a list must decode. It may select more tables than
+// the list needs, so the caller must still filter their regions. An Index never changes.
+type Index struct {
+	// View is the state that the index describes.
+	View state.View
+
+	tables *btree.Map[metasrv.TableID, summary]
+	// storages has the storages that have replicas.
+	storages []nodeStorage
+	// pending has the tables that are not PUBLIC.
+	pending map[metasrv.TableID]bool
 }
 
-// nodeStorage is a node with one of its storages.
-type nodeStorage struct{ node, generation uint64 }
-
-// summary describes the route of a table.
-type summary struct {
-	// nodes has the marks of the nodes that have replicas.
-	nodes   []nodeMark
-	regions int32
-	// fewest is the lowest number of replicas that a region has.
-	fewest int16
-	// settled says that each region is settled, and has as many replicas as the table wants. See
-	// router.Layout.
-	settled bool
-}
-
-// nodeMark is a short hash of a node id. If two nodes have the same mark, a search for one of them
-// also finds the tables of the other.
-type nodeMark uint16
-
-// markOf mixes all bits of the id, because ids may be counted up, or random, or differ only in
-// their high bits.
-func markOf(node metasrv.NodeID) nodeMark {
-	const goldenRatio = 0x9e3779b97f4a7c15
-	return nodeMark(uint64(node) * goldenRatio >> 48) //nolint:gosec // 16 bits are left
-}
-
-// markSet is a set of marks.
-type markSet [(math.MaxUint16 + 1) / 64]uint64
-
-func (s *markSet) add(m nodeMark) { s[m/64] |= 1 << (m % 64) }
-
-func (s *markSet) has(m nodeMark) bool { return s[m/64]&(1<<(m%64)) != 0 }
-
-func newTableIndex() *tableIndex {
-	return &tableIndex{tables: map[metasrv.TableID]summary{}, places: map[nodeStorage]int{}}
-}
-
-// add adds a route to the index, and its replicas to counted. So a route is read only once for
-// both. add ignores a route without a value.
-func (x *tableIndex) add(route router.StoredRoute, counted Counts) error {
-	if route.Value == nil {
-		return nil
+// Index returns the index of the present state. Searches of the index don't delay other users of
+// the Counter.
+func (p *Counter) Index(ctx context.Context) (*Index, error) {
+	x, err := p.copyIndex(ctx)
+	if err != nil {
+		return nil, err
 	}
-	s, fewest := summary{settled: true}, math.MaxInt16
-	x.marks = x.marks[:0]
-	err := route.Layouts(func(l router.Layout) {
-		x.count(l, counted, 1)
-		s.regions++
-		s.settled, fewest = s.settled && l.Settled, min(fewest, len(l.Nodes))
-		for _, node := range l.Nodes {
-			x.marks = append(x.marks, markOf(node))
+	for id, err := range catalog.PendingIDs(x.View) {
+		if err != nil {
+			return nil, err
 		}
+		x.pending[id] = true
+	}
+	return x, nil
+}
+
+// copyIndex returns an Index without its pending tables. The tree is copied on write.
+func (p *Counter) copyIndex(ctx context.Context) (*Index, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	v, err := p.advanceToPresent(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return &Index{
+		View: v, tables: p.summaries.tables.Copy(), storages: slices.Collect(maps.Keys(p.summaries.replicasByStorage)),
+		pending: map[metasrv.TableID]bool{},
+	}, nil
+}
+
+// Totals returns the number of regions of the PUBLIC tables, and the lowest number of replicas that
+// one of these regions has. fewest is -1 without regions.
+func (x *Index) Totals() (regions uint64, fewest int) {
+	fewest = -1
+	x.tables.Scan(func(id metasrv.TableID, table summary) bool {
+		if !x.pending[id] && table.regions > 0 {
+			regions += uint64(table.regions)
+			fewest = fewer(fewest, int(table.fewest))
+		}
+		return true
 	})
-	slices.Sort(x.marks)
-	s.nodes, s.fewest = slices.Clone(slices.Compact(x.marks)), int16(fewest) //nolint:gosec // at most MaxInt16
-	s.settled = s.settled && s.regions > 0 && fewest >= route.Wanted()
-	x.tables[route.Table] = s
-	return err
+	return regions, fewest
 }
 
-// remove undoes add.
-func (x *tableIndex) remove(route router.StoredRoute, counted Counts) error {
-	delete(x.tables, route.Table)
-	return route.Layouts(func(l router.Layout) { x.count(l, counted, -1) })
+// OnNode returns the routes of the tables in any state that may have a replica on a node, even a
+// dropped one. Like router.StoredBehind, it begins after an id.
+func (x *Index) OnNode(node metasrv.NodeID, after metasrv.TableID) iter.Seq2[router.StoredRoute, error] {
+	mark := markOf(node)
+	return x.routes(after, func(id metasrv.TableID, table summary) bool {
+		// A summary lacks dropped replicas, which only tables that are not PUBLIC can have.
+		return x.pending[id] || slices.Contains(table.nodes, mark)
+	})
 }
 
-// count adds the replicas of a region if times is 1, and removes them if times is -1.
-func (x *tableIndex) count(l router.Layout, counted Counts, times int) {
-	counted.add(l, times)
-	for i, node := range l.Nodes {
-		place := nodeStorage{uint64(node), l.Storages[i]}
-		if x.places[place] += times; times < 0 && x.places[place] == 0 {
-			delete(x.places, place)
+// Doubtful returns the routes of the PUBLIC tables whose regions may have a problem in an
+// observation. Like router.StoredBehind, it begins after an id. c.Nodes must be called first.
+//
+// In the other PUBLIC tables, each region has a leader and all its replicas. The replicas are in
+// sync, and their nodes serve them.
+func (x *Index) Doubtful(c *Cluster, after metasrv.TableID) iter.Seq2[router.StoredRoute, error] {
+	doubts := c.doubts(x.storages)
+	return x.routes(after, func(id metasrv.TableID, table summary) bool {
+		return !x.pending[id] && (!table.settled || doubts.concern(id, table))
+	})
+}
+
+// routes returns the routes after an id for which selects returns true.
+func (x *Index) routes(after metasrv.TableID, selects func(metasrv.TableID, summary) bool) iter.Seq2[router.StoredRoute, error] {
+	return func(yield func(router.StoredRoute, error) bool) {
+		x.tables.Ascend(after, func(id metasrv.TableID, table summary) bool {
+			return id == after || !selects(id, table) || yield(router.Stored(x.View, id), nil)
+		})
+	}
+}
+
+// doubts has the problems that only heartbeats show.
+type doubts struct {
+	// tables has the tables in which a single replica or region may have a problem.
+	tables map[metasrv.TableID]bool
+	// nodes has the nodes on which all replicas may have a problem. anyNode is false if it is empty.
+	nodes   markSet
+	anyNode bool
+}
+
+// concern reports whether a table may have one of the problems.
+func (d *doubts) concern(id metasrv.TableID, table summary) bool {
+	return d.tables[id] || d.anyNode && slices.ContainsFunc(table.nodes, d.nodes.has)
+}
+
+// doubts returns the problems that the replicas on some storages may have.
+func (c *Cluster) doubts(storages []nodeStorage) *doubts {
+	d := &doubts{tables: map[metasrv.TableID]bool{}}
+	for _, absent := range c.Absent {
+		d.tables[absent.Region.Table()] = true
+	}
+	for _, unable := range c.Unable {
+		d.tables[unable.Region.Table()] = true
+	}
+	for _, storage := range storages {
+		node, silent := metasrv.NodeID(storage.node), false
+		if c.Tracker != nil {
+			var withheld []metasrv.RegionID
+			withheld, silent = c.Tracker.MayWait(node, c.Now)
+			for _, region := range withheld {
+				d.tables[region.Table()] = true
+			}
+		}
+		if silent || !c.Condition(&storagepb.ReplicaRecord{NodeId: storage.node, StorageGeneration: storage.generation}).MayLead() {
+			d.nodes.add(markOf(node))
+			d.anyNode = true
 		}
 	}
+	return d
 }

@@ -60,8 +60,9 @@ func (u *Unserved) Add(route *storagepb.RouteRecord) {
 	}
 }
 
-// AddRest adds the tables that Counter.Doubtful has left out.
-func (u *Unserved) AddRest(s Selection) { u.Fewest = fewer(u.Fewest, s.fewest) }
+// AddRest adds the tables that Index.Doubtful has left out. fewest is the result of Index.Totals.
+// It includes the doubtful tables, but a region never has more complete replicas than replicas.
+func (u *Unserved) AddRest(fewest int) { u.Fewest = fewer(u.Fewest, fewest) }
 
 // fewer returns the lower of two numbers of replicas. -1 stands for no number.
 func fewer(a, b int) int {

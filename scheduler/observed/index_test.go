@@ -3,6 +3,8 @@ package observed
 import (
 	"errors"
 	"fmt"
+	"iter"
+	"math"
 	"reflect"
 	"slices"
 	"testing"
@@ -78,36 +80,48 @@ func (w *watched) observe(tracker *heartbeat.Tracker) *Cluster {
 	return c
 }
 
-// tablesOf returns the ids in a selection.
-func (w *watched) tablesOf(s Selection, err error) (ids []metasrv.TableID) {
-	w.t.Helper()
+// index returns the index of the present state.
+func index(t *testing.T, counter *Counter) *Index {
+	t.Helper()
+	x, err := counter.Index(t.Context())
 	if err != nil {
-		w.t.Fatal(err)
+		t.Fatal(err)
 	}
-	for route := range s.Behind(0) {
+	return x
+}
+
+func tablesOf(routes iter.Seq2[router.StoredRoute, error]) (ids []metasrv.TableID) {
+	for route := range routes {
 		ids = append(ids, route.Table)
 	}
 	return ids
 }
 
 // Lists are fast only if they decode few tables.
-func TestSelectionsLeaveOtherTablesOut(t *testing.T) {
+func TestIndexLeavesOtherTablesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := startWatched(t)
 		first, second := w.CreateTable("first", 2, 1, 2), w.CreateTable("second", 2, 3, 2)
-		w.CreateTable("third", 2, 4)
+		w.CreateTable("third", 2, 4, 1)
 		w.pass(5)
-		if got := w.tablesOf(w.counter.Doubtful(t.Context(), w.observe(w.tracker))); len(got) != 0 {
-			t.Errorf("all is well, but tables %v are doubtful", got)
+		check := func(what string, routes iter.Seq2[router.StoredRoute, error], want ...metasrv.TableID) {
+			t.Helper()
+			if got := tablesOf(routes); !slices.Equal(got, want) {
+				t.Errorf("%s: tables %v, want %v", what, got, want)
+			}
 		}
-		if got := w.tablesOf(w.counter.OnNode(t.Context(), 2)); !slices.Equal(got, []metasrv.TableID{first, second}) {
-			t.Errorf("tables %v are on node 2", got)
+		doubtful := func() iter.Seq2[router.StoredRoute, error] {
+			return index(t, w.counter).Doubtful(w.observe(w.tracker), 0)
 		}
+		check("all is well", doubtful())
+		check("on node 2", index(t, w.counter).OnNode(2, 0), first, second)
+		check("on node 2, after the first", index(t, w.counter).OnNode(2, first), second)
+		check("after the highest id", index(t, w.counter).OnNode(2, math.MaxUint32))
 		w.silent[3] = true
 		w.pass(20)
-		if got := w.tablesOf(w.counter.Doubtful(t.Context(), w.observe(w.tracker))); !slices.Equal(got, []metasrv.TableID{second}) {
-			t.Errorf("node 3 is down, and tables %v are doubtful", got)
-		}
+		check("node 3 is down", doubtful(), second)
+		w.tracker.Withhold(1, metasrv.NewRegionID(first, 0))
+		check("a region of node 1 is handed over, too", doubtful(), first, second)
 	})
 }
 
@@ -128,13 +142,13 @@ func TestDroppedReplicasAreOnTheirNodes(t *testing.T) {
 		NodeId: 1, Incarnation: uint64(present.Incarnation),
 		Replicas: []*storagepb.DroppedReplica{{RegionId: region.GetRegionId(), ReplicaId: region.GetLeaderReplicaId()}},
 	})
-	if s, err := NewCounter(c).OnNode(t.Context(), 1); err != nil || !slices.Equal(s.tables, []metasrv.TableID{id}) {
-		t.Errorf("tables %v, %v; want %d", s.tables, err, id)
+	if got := tablesOf(index(t, NewCounter(c)).OnNode(1, 0)); !slices.Equal(got, []metasrv.TableID{id}) {
+		t.Errorf("tables %v, want %d", got, id)
 	}
 }
 
-// A selection must be of exactly the state that it names, even if the state goes on changing.
-func TestSelectionIsOfOneState(t *testing.T) {
+// An index must describe exactly the state that it names, even if the state goes on changing.
+func TestIndexDescribesOneState(t *testing.T) {
 	c := clustertest.New(t)
 	c.Register(1)
 	counter := NewCounter(c)
@@ -143,9 +157,13 @@ func TestSelectionIsOfOneState(t *testing.T) {
 	}
 	early := c.CreateTable("early", 1, 1)
 	counter.source = changing{c, func() { c.CreateTable("late", 1, 1) }}
-	s, err := counter.OnNode(t.Context(), 1)
-	if err != nil || !slices.Equal(s.tables, []metasrv.TableID{early}) || catalog.Count(s.View).PublicTables != 1 {
-		t.Errorf("tables %v, %v; want only %d", s.tables, err, early)
+	x := index(t, counter)
+	counter.source = c
+	if later := tablesOf(index(t, counter).OnNode(1, 0)); len(later) != 2 {
+		t.Errorf("the next index has tables %v", later)
+	}
+	if got := tablesOf(x.OnNode(1, 0)); !slices.Equal(got, []metasrv.TableID{early}) || catalog.Count(x.View).PublicTables != 1 {
+		t.Errorf("tables %v, want only %d", got, early)
 	}
 }
 
@@ -162,7 +180,7 @@ func (c changing) View() state.View {
 
 // Whatever happens to nodes and regions, the selected tables must give the same answers as all
 // tables.
-func TestSelectionsMissNothing(t *testing.T) {
+func TestIndexMissesNothing(t *testing.T) {
 	step := rapid.Custom(func(t *rapid.T) mishap {
 		return mishap{
 			Kind: rapid.SampledFrom(mishapKinds).Draw(t, "kind"),
@@ -277,19 +295,20 @@ func (w *watched) regions() (all []*storagepb.RegionRecord) {
 	return all
 }
 
-// compare returns an error if a selection lacks a table that changes an answer.
+// compare returns an error if the index misses a table that changes an answer.
 func (w *watched) compare(c *Cluster) error {
-	s, err := w.counter.Doubtful(w.t.Context(), c)
-	doubtful := w.tablesOf(s, err)
+	x := index(w.t, w.counter)
+	doubtful := tablesOf(x.Doubtful(c, 0))
+	total, fewest := x.Totals()
 	w.counter.source = w
 	all, selected, regions := c.Unserved(false), c.Unserved(false), uint64(0)
-	selected.AddRest(s)
+	selected.AddRest(fewest)
 	for route, err := range router.Routes(c.View) {
 		if err != nil {
 			return err
 		}
 		id := metasrv.TableID(route.GetTableId())
-		if err := w.compareNodes(route); err != nil {
+		if err := compareNodes(x, route); err != nil {
 			return err
 		}
 		record, err := router.Outline(c.View, id)
@@ -308,17 +327,17 @@ func (w *watched) compare(c *Cluster) error {
 		}
 	}
 	all.conditions, selected.conditions = nil, nil
-	if !reflect.DeepEqual(all, selected) || regions != s.Regions {
-		return fmt.Errorf("all tables give %d regions and %+v, the selection %d and %+v", regions, all, s.Regions, selected)
+	if !reflect.DeepEqual(all, selected) || regions != total {
+		return fmt.Errorf("all tables give %d regions and %+v, the index %d and %+v", regions, all, total, selected)
 	}
 	return nil
 }
 
 // compareNodes returns an error if a table is not selected for one of its nodes.
-func (w *watched) compareNodes(route *storagepb.RouteRecord) error {
+func compareNodes(x *Index, route *storagepb.RouteRecord) error {
 	for _, region := range route.GetRegions() {
 		for _, r := range region.GetReplicas() {
-			on := w.tablesOf(w.counter.OnNode(w.t.Context(), metasrv.NodeID(r.GetNodeId())))
+			on := tablesOf(x.OnNode(metasrv.NodeID(r.GetNodeId()), 0))
 			if !slices.Contains(on, metasrv.TableID(route.GetTableId())) {
 				return fmt.Errorf("table %d is not among the tables %v of node %d", route.GetTableId(), on, r.GetNodeId())
 			}
