@@ -32,8 +32,9 @@ func (r StoredRoute) Wanted() int {
 // Layouts calls f for each region of the route. f must not keep the lists. Layouts reads only the
 // necessary fields, because the scheduler looks at a million regions.
 func (r StoredRoute) Layouts(f func(Layout)) error {
-	var region placedRegion
-	var l Layout
+	const usual = 3 // replicas of a region
+	region := placedRegion{replicas: make([]placedReplica, 0, usual)}
+	l := Layout{Nodes: make([]metasrv.NodeID, 0, usual), Storages: make([]uint64, 0, usual)}
 	err := state.EachField(r.Value, func(number protowire.Number, _ uint64, record []byte) error {
 		if number != regionsField {
 			return nil

@@ -28,19 +28,19 @@ type Count struct {
 	Reserved catalog.Throughput
 }
 
-// add adds the replicas of a region if times is 1, and removes them if times is -1.
-func (p Counts) add(l router.Layout, times int) {
-	for i, id := range l.Nodes {
-		node := uint64(id)
+// add adds the replicas in an encoded route if times is 1, and removes them if times is -1. route
+// may be nil.
+func (p Counts) add(route []byte, times int) error {
+	return router.ReplicasIn(route, func(node uint64, leads bool) {
 		n := p[node]
 		n.Replicas += times
-		if i == 0 && l.Led {
+		if leads {
 			n.Leaders += times
 		}
 		if p[node] = n; n == (Count{}) {
 			delete(p, node)
 		}
-	}
+	})
 }
 
 // Add adds other counts.
@@ -187,9 +187,9 @@ func (p *Counter) change(r state.Revision, touched map[metasrv.TableID]bool) err
 			touched[id] = true
 		}
 		err = errors.Join(
-			p.summaries.remove(router.StoredRoute{Table: id, Value: c.Prev}, p.counted),
-			p.summaries.add(router.StoredRoute{Table: id, Value: c.Value}, p.counted),
+			p.counted.add(c.Prev, -1), p.counted.add(c.Value, 1),
 			p.arrivals.add(c.Prev, -1), p.arrivals.add(c.Value, 1),
+			p.summaries.remove(router.StoredRoute{Table: id, Value: c.Prev}), p.summaries.add(router.StoredRoute{Table: id, Value: c.Value}),
 		)
 		if err != nil {
 			return err
@@ -217,15 +217,16 @@ func CountAll(v state.View) (Counts, error) {
 }
 
 func countAll(v state.View) (tally, error) {
-	all := tally{counted: Counts{}, reserved: map[metasrv.TableID]Counts{}, summaries: newSummaries()}
+	all := tally{reserved: map[metasrv.TableID]Counts{}, summaries: newSummaries()}
 	for route, err := range router.StoredBehind(v, 0) {
 		if err == nil {
-			err = all.summaries.add(route, all.counted)
+			err = all.summaries.add(route)
 		}
 		if err != nil {
 			return tally{}, err
 		}
 	}
+	all.counted = all.summaries.counts() // so each route is read only once
 	for id := range catalog.Reserving(v) {
 		reserved, err := reservedBy(v, id)
 		if err != nil {

@@ -2,6 +2,7 @@ package observed
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"testing"
 	"testing/synctest"
@@ -69,10 +70,11 @@ func TestNodeWithoutReplicasIsNotCounted(t *testing.T) {
 	if err != nil || len(all.counted) != 1 {
 		t.Fatalf("%v, %v; want node 1", all.counted, err)
 	}
-	if err := all.summaries.remove(router.Stored(c.View(), id), all.counted); err != nil {
+	route := router.Stored(c.View(), id)
+	if err := errors.Join(all.counted.add(route.Value, -1), all.summaries.remove(route)); err != nil {
 		t.Fatal(err)
 	}
-	if len(all.counted)+all.summaries.tables.Len()+len(all.summaries.replicasByStorage) != 0 {
+	if len(all.counted)+all.summaries.tables.Len()+len(all.summaries.nodes) != 0 {
 		t.Errorf("%v, %v; want no node and no table", all.counted, all.summaries)
 	}
 }

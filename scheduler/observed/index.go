@@ -3,7 +3,6 @@ package observed
 import (
 	"context"
 	"iter"
-	"maps"
 	"slices"
 
 	"github.com/tidwall/btree"
@@ -52,10 +51,7 @@ func (p *Counter) copyIndex(ctx context.Context) (*Index, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Index{
-		View: v, tables: p.summaries.tables.Copy(), storages: slices.Collect(maps.Keys(p.summaries.replicasByStorage)),
-		pending: map[metasrv.TableID]bool{},
-	}, nil
+	return &Index{View: v, tables: p.summaries.tables.Copy(), storages: p.summaries.storages(), pending: map[metasrv.TableID]bool{}}, nil
 }
 
 // Totals returns the number of regions of the PUBLIC tables, and the lowest number of replicas that
@@ -107,8 +103,9 @@ func (x *Index) routes(after metasrv.TableID, selects func(metasrv.TableID, summ
 type doubts struct {
 	// tables has the tables in which a single replica or region may have a problem.
 	tables map[metasrv.TableID]bool
-	// nodes has the nodes on which all replicas may have a problem. anyNode is false if it is empty.
-	nodes   markSet
+	// nodes has the nodes on which all replicas may have a problem.
+	nodes markSet
+	// anyNode is false if nodes is empty.
 	anyNode bool
 }
 

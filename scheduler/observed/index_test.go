@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"maps"
 	"math"
 	"reflect"
 	"slices"
@@ -301,6 +302,9 @@ func (w *watched) compare(c *Cluster) error {
 	doubtful := tablesOf(x.Doubtful(c, 0))
 	total, fewest := x.Totals()
 	w.counter.source = w
+	if counted, err := CountAll(x.View); err != nil || !maps.Equal(counted, w.counter.counted) || !maps.Equal(counted, w.counter.summaries.counts()) {
+		return errors.Join(err, fmt.Errorf("a new count is %v, but the counter has %v", counted, w.counter.counted))
+	}
 	all, selected, regions := c.Unserved(false), c.Unserved(false), uint64(0)
 	selected.AddRest(fewest)
 	for route, err := range router.Routes(c.View) {
