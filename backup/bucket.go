@@ -224,7 +224,11 @@ func (b *bucket) explain(err error) error {
 	switch minio.ToErrorResponse(err).Code {
 	case minio.NoSuchBucket:
 		return fmt.Errorf("%s at %s: %w: create the bucket, or correct its name", b, endpoint, err)
-	case minio.AccessDenied, minio.InvalidAccessKeyID, minio.SignatureDoesNotMatch:
+	case minio.InvalidAccessKeyID:
+		return fmt.Errorf("%s at %s: the store does not know the access key: correct AWS_ACCESS_KEY_ID, or the file of credentials: %w", b, endpoint, err)
+	case minio.SignatureDoesNotMatch:
+		return fmt.Errorf("%s at %s: the secret key is wrong: correct AWS_SECRET_ACCESS_KEY, or the file of credentials: %w", b, endpoint, err)
+	case minio.AccessDenied:
 		return fmt.Errorf("%s at %s: %w: give these credentials the right to list, read, write and delete there", b, endpoint, err)
 	}
 	return fmt.Errorf("%s at %s: %w", b, endpoint, err)

@@ -118,3 +118,26 @@ func TestFaultsOfABucket(t *testing.T) {
 		t.Errorf("without credentials: %v", err)
 	}
 }
+
+// Wrong keys and missing rights need different steps.
+func TestRefusalsOfAStore(t *testing.T) {
+	for code, want := range map[string]string{
+		"InvalidAccessKeyId":    "correct AWS_ACCESS_KEY_ID",
+		"SignatureDoesNotMatch": "correct AWS_SECRET_ACCESS_KEY",
+		"AccessDenied":          "the right to list",
+	} {
+		t.Run(code, func(t *testing.T) {
+			startS3(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+				w.WriteHeader(http.StatusForbidden)
+				_, _ = w.Write([]byte("<Error><Code>" + code + "</Code><Message>Refused.</Message></Error>"))
+			}))
+			store, err := Open("s3://backups", Options{})
+			if err == nil {
+				_, err = store.List(t.Context())
+			}
+			if err == nil || !strings.Contains(err.Error(), want) {
+				t.Errorf("%v, want …%s…", err, want)
+			}
+		})
+	}
+}
