@@ -248,6 +248,10 @@ func (m *fakeMember) Stats(_ context.Context, r *metasrvpb.StatsRequest) (*metas
 		Header: m.header(), Catalogs: 1, Schemas: 2, Tables: 3, Regions: 8, LiveNodes: 2, DownNodes: 1,
 		RcusPerSecond: 120.4, WcusPerSecond: 900,
 	}
+	if r.GetHeader().GetReadLevel() == metasrvpb.ReadLevel_READ_LEVEL_STALE { // as on a follower
+		resp.LiveNodes, resp.DownNodes, resp.UnknownNodes = 0, 0, 3
+		return resp, nil
+	}
 	switch m.cluster.state {
 	case "lost":
 		resp.UnservedRegions, resp.LostRegions = 3, 1

@@ -56,8 +56,12 @@ func (a *app) warnOfDeadNode(ctx context.Context, id uint64) {
 	_ = a.connected(ctx, func(ctx context.Context, c *client.Client) error { // the drain itself reports errors
 		resp, err := c.Cluster().GetNode(ctx, &metasrvpb.GetNodeRequest{NodeId: id})
 		if n := resp.GetNode(); n.GetState() == metasrvpb.NodeState_NODE_STATE_DOWN {
-			a.err.printf("Node %d is down. Its last heartbeat was %s. Its replicas are copied from other nodes.\n"+
-				"If it does not come back, remove it after that: metactl node remove %d\n", id, lastBeat(n), id)
+			last := lastBeat(n)
+			if last == none {
+				last = "before the metasrv leader took over"
+			}
+			a.err.printf("Node %d is down. Its last heartbeat was %s. A drain copies its replicas from other nodes.\n"+
+				"If it does not come back, remove it after that: metactl node remove %d\n", id, last, id)
 		}
 		return err
 	})

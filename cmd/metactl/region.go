@@ -71,11 +71,15 @@ func (a *app) listRegions(ctx context.Context, c *client.Client, req *metasrvpb.
 		l.rows = addProblems
 		l.empty = "no region has a problem"
 		if a.stale {
-			l.empty = "no problem is known. Only the metasrv leader knows which datanodes are silent, so try again without --stale"
+			l.empty = "no problem is known"
 		}
 	}
 	err := showList(ctx, a, l)
-	if err == nil && req.OnlyProblems && !a.stale && a.format == formatTable {
+	switch {
+	case err != nil || !req.OnlyProblems:
+	case a.stale:
+		a.err.printf("Only the metasrv leader knows which datanodes are silent. So problems may be missing: try again without --stale\n")
+	case a.format == formatTable:
 		a.warnOfUnheard(ctx, c)
 	}
 	return err
@@ -86,8 +90,8 @@ func (a *app) warnOfUnheard(ctx context.Context, c *client.Client) {
 	stats, err := inTime(ctx, a.timeout, func(ctx context.Context) (*metasrvpb.StatsResponse, error) {
 		return c.Cluster().Stats(ctx, &metasrvpb.StatsRequest{Header: a.header()})
 	})
-	if unheard := stats.GetUnknownNodes(); err == nil && unheard > 0 {
-		a.err.printf("The metasrv leader is new, and has not heard %s yet. So problems may be missing: try again in some seconds\n", plural(unheard, "node"))
+	if nodes := stats.GetUnknownNodes(); err == nil && nodes > 0 {
+		a.err.printf("The metasrv leader is new, and has not heard %s yet. So problems may be missing: try again in some seconds\n", plural(nodes, "node"))
 	}
 }
 

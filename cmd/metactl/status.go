@@ -149,7 +149,8 @@ func (a *app) checkCluster(ctx context.Context) (checkup, error) {
 	}
 	if cluster.Leader.GetLeaderReady() {
 		err := a.connected(ctx, func(ctx context.Context, c *client.Client) (err error) {
-			cluster.Stats, err = c.Cluster().Stats(ctx, &metasrvpb.StatsRequest{Header: a.header()})
+			// This ignores --stale: only the metasrv leader knows which datanodes are silent.
+			cluster.Stats, err = c.Cluster().Stats(ctx, &metasrvpb.StatsRequest{})
 			return err
 		})
 		if err != nil {
@@ -322,12 +323,8 @@ func (a *app) showStatus(verdict health.Verdict, answers []answer, stats *metasr
 	g.end()
 	w.printf("\nleader  %s\n", leaderLine(answers))
 	if stats != nil {
-		unknown := ""
-		if stats.UnknownNodes > 0 { // the metasrv leader has just taken over
-			unknown = fmt.Sprintf(", %d not heard yet", stats.UnknownNodes)
-		}
 		w.printf("nodes   %d live, %d suspect, %d down%s; %.0f RCU/s, %.0f WCU/s\n",
-			stats.LiveNodes, stats.SuspectNodes, stats.DownNodes, unknown, stats.RcusPerSecond, stats.WcusPerSecond)
+			stats.LiveNodes, stats.SuspectNodes, stats.DownNodes, unheard(stats), stats.RcusPerSecond, stats.WcusPerSecond)
 		w.printf("holds   %s, %s, %s, %s\n", plural(stats.Catalogs, "catalog"), plural(stats.Schemas, "schema"),
 			plural(stats.Tables, "table"), plural(stats.Regions, "region"))
 	}
@@ -335,6 +332,14 @@ func (a *app) showStatus(verdict health.Verdict, answers []answer, stats *metasr
 		w.printf("notice  %s\n", notice)
 	}
 	return a.out.write(b.String())
+}
+
+// unheard returns the end of a count of nodes, if the member that answered has not heard some.
+func unheard(stats *metasrvpb.StatsResponse) string {
+	if stats.GetUnknownNodes() == 0 {
+		return ""
+	}
+	return fmt.Sprintf(", %d not heard yet", stats.GetUnknownNodes())
 }
 
 func leaderLine(answers []answer) string {

@@ -135,12 +135,14 @@ type topLoad struct {
 	regions *metasrvpb.ListRegionsResponse
 	// of is the node whose regions are listed, or 0 for all regions.
 	of uint64
+	// stale says that any member may have answered.
+	stale bool
 	// failure says why there is no newer data.
 	failure string
 }
 
 func (a *app) fetchTop(ctx context.Context, c *client.Client, o topOptions) (*topLoad, error) {
-	l := &topLoad{of: o.node}
+	l := &topLoad{of: o.node, stale: a.stale}
 	var err error
 	if l.stats, err = c.Cluster().Stats(ctx, &metasrvpb.StatsRequest{Header: a.header()}); err != nil {
 		return nil, err

@@ -91,6 +91,9 @@ func regionRates(r *metasrvpb.RegionInfo, periods map[uint64]float64) (reads, wr
 // frame returns the lines to show, at most height lines. A height of 0 means no limit.
 func (l *topLoad) frame(o topOptions, height int) []string {
 	lines := []string{l.summary()}
+	if l.stale && l.stats.GetUnknownNodes() > 0 {
+		lines = append(lines, "With --stale, loads and sizes may be missing: only the metasrv leader knows them")
+	}
 	if l.failure != "" {
 		lines = append(lines, "NOT UP TO DATE: "+l.failure)
 	}
@@ -122,8 +125,8 @@ func more(n int, noun string) string {
 func (l *topLoad) summary() string {
 	s := l.stats
 	at := l.nodes.GetHeader().GetMember()
-	return fmt.Sprintf("from %s · nodes: %d live, %d suspect, %d down · %s, %s · %s RCU/s, %s WCU/s",
-		at, s.GetLiveNodes(), s.GetSuspectNodes(), s.GetDownNodes(), plural(s.GetTables(), "table"), plural(s.GetRegions(), "region"),
+	return fmt.Sprintf("from %s · nodes: %d live, %d suspect, %d down%s · %s, %s · %s RCU/s, %s WCU/s",
+		at, s.GetLiveNodes(), s.GetSuspectNodes(), s.GetDownNodes(), unheard(s), plural(s.GetTables(), "table"), plural(s.GetRegions(), "region"),
 		rate(s.GetRcusPerSecond()), rate(s.GetWcusPerSecond()))
 }
 
