@@ -37,8 +37,8 @@ func (t *Tracker) WaitFor(node metasrv.NodeID, region metasrv.RegionID, now time
 	return w, w.Until.After(now)
 }
 
-// MayWait returns the regions of a node for which WaitFor may return a lease. If silent is true, it
-// may do so for all regions of the node.
+// MayWait returns the regions of a node for which WaitFor may return a lease. If silent is true,
+// WaitFor may return a lease for any region of the node.
 func (t *Tracker) MayWait(node metasrv.NodeID, now time.Time) (withheld []metasrv.RegionID, silent bool) {
 	h := t.get(node)
 	if h == nil {

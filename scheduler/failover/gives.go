@@ -13,7 +13,7 @@ import (
 // the silent nodes lead.
 const givesPeriod = 5 * time.Second
 
-// given caches the results of gives. They all end at the same time, so that one search renews them.
+// given caches the results of gives. All results expire together, so one search renews them.
 type given struct {
 	nodes map[metasrv.NodeID]bool
 	until time.Time
@@ -43,17 +43,17 @@ func (f *Loop) gives(s *successorSearch, node metasrv.NodeID) bool {
 	return found
 }
 
-// successorSearch finds the nodes that lead a region that another node could lead. It lasts for one
-// round, and reads each table at most once, because many silent nodes may share a table.
+// successorSearch finds the nodes whose regions could fail over. A search lasts for one round. It
+// reads each table at most once, because many silent nodes may share a table.
 type successorSearch struct {
 	planner *planner
-	// renews says that the cached results have ended in this round.
+	// renews says that the cache has expired in this round.
 	renews bool
 	// cluster is the planner's observation, with the registrations and failures of the nodes at the
 	// start of the search. It is nil before the first table is read.
 	cluster *observed.Cluster
 	read    map[metasrv.TableID]bool
-	// replaceable has the nodes that were found so far.
+	// replaceable has the leaders of the regions that could fail over, in the tables read so far.
 	replaceable map[metasrv.NodeID]bool
 	// route is reused for each table.
 	route storagepb.RouteRecord
@@ -82,7 +82,7 @@ func (s *successorSearch) finds(node metasrv.NodeID, tables []metasrv.TableID) (
 	return s.replaceable[node], nil
 }
 
-// readTable adds the nodes that lead a region of a table that another node could lead.
+// readTable marks a node as replaceable if one of its regions in a table could fail over.
 func (s *successorSearch) readTable(table metasrv.TableID) error {
 	stored := router.StoredRoute{Table: table, Value: router.PublicRoute(s.cluster.View, table)}
 	if stored.Value == nil {

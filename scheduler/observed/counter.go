@@ -199,7 +199,7 @@ func (p *Counter) change(r state.Revision, touched map[metasrv.TableID]bool) err
 	return nil
 }
 
-// count counts all routes of a state. It goes on if its caller has gone, because the next caller
+// count counts all routes of a state. The count can't be cancelled, because the next caller
 // needs the result, too. p.mu is held.
 func (p *Counter) count(v state.View) error {
 	all, err := countAll(v)

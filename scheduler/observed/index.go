@@ -99,7 +99,7 @@ func (x *Index) routes(after metasrv.TableID, selects func(metasrv.TableID, summ
 	}
 }
 
-// doubts has the problems that only heartbeats show.
+// doubts has the tables and nodes that may have a problem although their routes are settled.
 type doubts struct {
 	// tables has the tables in which a single replica or region may have a problem.
 	tables map[metasrv.TableID]bool
@@ -114,7 +114,7 @@ func (d *doubts) concern(id metasrv.TableID, table summary) bool {
 	return d.tables[id] || d.anyNode && slices.ContainsFunc(table.nodes, d.nodes.has)
 }
 
-// doubts returns the problems that the replicas on some storages may have.
+// doubts returns the tables and nodes that may have a problem. It checks the given storages.
 func (c *Cluster) doubts(storages []nodeStorage) *doubts {
 	d := &doubts{tables: map[metasrv.TableID]bool{}}
 	for _, absent := range c.Absent {

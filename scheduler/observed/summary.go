@@ -10,8 +10,7 @@ import (
 	"github.com/metasrv/metasrv/router"
 )
 
-// summaries has a summary of each route, for an Index. It takes about 80 bytes for each table, and
-// 2 for each replica.
+// summaries has a summary of each route, for an Index.
 type summaries struct {
 	tables *btree.Map[metasrv.TableID, summary]
 	// nodes has the nodes that have replicas.
@@ -40,8 +39,8 @@ type summary struct {
 // also finds the tables of the other.
 type nodeMark uint16
 
-// markOf mixes all bits of the id, because ids may be counted up, or random, or differ only in
-// their high bits.
+// markOf returns the mark of a node. The hash mixes all bits, because ids may differ only in their
+// high bits.
 func markOf(node metasrv.NodeID) nodeMark {
 	const goldenRatio = 0x9e3779b97f4a7c15
 	return nodeMark(uint64(node) * goldenRatio >> 48) //nolint:gosec // 16 bits are left

@@ -60,8 +60,9 @@ func (u *Unserved) Add(route *storagepb.RouteRecord) {
 	}
 }
 
-// AddRest adds the tables that Index.Doubtful has left out. fewest is the result of Index.Totals.
-// It includes the doubtful tables, but a region never has more complete replicas than replicas.
+// AddRest lowers Fewest for the tables that Index.Doubtful has left out. The argument comes from
+// Index.Totals, which also counts the doubtful tables. These tables can't make Fewest too low,
+// because Add counts at most the same number of replicas for them.
 func (u *Unserved) AddRest(fewest int) { u.Fewest = fewer(u.Fewest, fewest) }
 
 // fewer returns the lower of two numbers of replicas. -1 stands for no number.
@@ -96,7 +97,7 @@ func (u *Unserved) hasSuccessor(route *storagepb.RouteRecord, region *storagepb.
 	return !u.paused && slices.ContainsFunc(region.GetReplicas(), reachable) && len(u.cluster.Succession(route, region).Candidates) > 0
 }
 
-// condition returns the same as Cluster.Condition, mostly from the cache.
+// condition returns the condition of a replica. It caches the result for each storage.
 func (u *Unserved) condition(replica *storagepb.ReplicaRecord) router.Condition {
 	if u.isSingledOut(replica) {
 		return u.cluster.Condition(replica)
@@ -110,7 +111,7 @@ func (u *Unserved) condition(replica *storagepb.ReplicaRecord) router.Condition 
 	return c
 }
 
-// isSingledOut reports whether a replica has a problem that others on its storage may not have.
+// isSingledOut reports whether a node lacks this replica, or can't lead with it.
 func (u *Unserved) isSingledOut(replica *storagepb.ReplicaRecord) bool {
 	return u.cluster.IsAbsent(replica) || u.cluster.IsUnable(replica)
 }
