@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/go-sql-driver/mysql"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/internal/links"
@@ -304,6 +306,12 @@ func (c *chaos) startDatanode(d *local.Datanode) error {
 	}
 	c.links.Started(datanodeName(d), d.Process.PID())
 	return nil
+}
+
+// dial returns a direct connection to a datanode. The address that metasrv knows belongs to a
+// proxy.
+func dial(d *local.Datanode) (*grpc.ClientConn, error) {
+	return grpc.NewClient(d.Addr, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithNoProxy())
 }
 
 func (c *chaos) startFrontend(f *local.Frontend) error {

@@ -75,7 +75,7 @@ func (f *faults) rebuild(ctx context.Context, r *rand.Rand) error {
 			return nil
 		}
 		if within := rebuiltWithin + f.slack; time.Since(died) > within {
-			return fmt.Errorf("seed %d: not rebuilt within %s%s: %s\n%s", f.seed, within, f.without(), why, f.nodeProblems(ctx))
+			return fmt.Errorf("seed %d: not rebuilt within %s%s: %s%s\n%s", f.seed, within, f.without(), why, f.ended(), f.nodeProblems(ctx))
 		}
 		if !sleep(ctx, 200*time.Millisecond) {
 			return nil

@@ -9,7 +9,10 @@ import (
 	"strings"
 	"time"
 
+	healthpb "google.golang.org/grpc/health/grpc_health_v1"
+
 	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
+	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
 )
 
 // fullDisks has the names of the faults that need FillDisk.
@@ -119,13 +122,34 @@ func (f *faults) fillDisk(d *local.Datanode, full bool) {
 	}
 }
 
-// freeDisk frees the disk of a datanode. If the datanode has ended because of the full disk,
-// freeDisk restarts it, like a supervisor.
+// freeDisk frees the disk of a datanode. A datanode ends if its disk is full during its start, so
+// freeDisk restarts it, like a supervisor. It also restarts a datanode that is still starting. That
+// datanode may have seen the full disk already, and a slow sync may delay its end by seconds.
 func (f *faults) freeDisk(d *local.Datanode) {
 	f.fillDisk(d, false)
+	if hasStarted(d) {
+		return
+	}
 	if err := d.Process.Running(); err != nil {
 		lines := strings.Split(err.Error(), "\n")
 		f.out.Print("  %s ended by itself: %s", datanodeName(d), lines[len(lines)-1])
-		f.restart(d)
+	} else {
+		f.out.Print("  %s has not finished its start, and is restarted", datanodeName(d))
 	}
+	d.Process.Kill()
+	f.restart(d)
+}
+
+// hasStarted reports whether a datanode answers that it serves. A full disk doesn't end such a
+// datanode.
+func hasStarted(d *local.Datanode) bool {
+	conn, err := dial(d)
+	if err != nil {
+		return false
+	}
+	defer func() { _ = conn.Close() }()
+	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
+	defer cancel()
+	answer, err := healthpb.NewHealthClient(conn).Check(ctx, &healthpb.HealthCheckRequest{Service: tsdbpb.Datanode_ServiceDesc.ServiceName})
+	return err == nil && answer.GetStatus() == healthpb.HealthCheckResponse_SERVING
 }

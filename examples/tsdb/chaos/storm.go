@@ -112,7 +112,7 @@ func (f *faults) written(ctx context.Context, since time.Time) error {
 			return nil
 		}
 		if within := writtenWithin + f.slack; time.Since(since) > within {
-			return fmt.Errorf("seed %d: not written again %s after a storm%s: %s", f.seed, within, f.without(), f.describe(ctx, waiting))
+			return fmt.Errorf("seed %d: not written again %s after a storm%s: %s%s", f.seed, within, f.without(), f.describe(ctx, waiting), f.ended())
 		}
 		if !sleep(ctx, 100*time.Millisecond) || f.hasViolations() {
 			return nil
@@ -192,6 +192,21 @@ func describeReplica(p *metasrvpb.Replica) string {
 	} {
 		if c.is {
 			text += c.what
+		}
+	}
+	return text
+}
+
+// ended returns a description of the datanodes that don't run although no lasting fault affects
+// them, or "". It is for calms only, because the faults of a storm kill datanodes.
+func (f *faults) ended() string {
+	f.losing.Lock()
+	defer f.losing.Unlock()
+	text := ""
+	for _, d := range f.cluster.Datanodes {
+		lasts := slices.ContainsFunc(f.lasting, func(l lasting) bool { return l.node == d })
+		if err := d.Process.Running(); err != nil && !lasts {
+			text += "\n" + err.Error()
 		}
 	}
 	return text

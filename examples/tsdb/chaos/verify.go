@@ -9,9 +9,7 @@ import (
 	"sort"
 	"time"
 
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -210,8 +208,7 @@ func (c *chaos) compareReplicasOnce(ctx context.Context) error {
 
 // dump returns the sorted rows of one replica as text.
 func (c *chaos) dump(ctx context.Context, r *metasrvpb.RegionInfo, p *metasrvpb.Replica) ([]string, error) {
-	// Connect directly, because the address that metasrv knows is the address of a proxy.
-	conn, err := grpc.NewClient(c.cluster.Datanodes[p.GetPeer().GetId()-1].Addr, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithNoProxy())
+	conn, err := dial(c.cluster.Datanodes[p.GetPeer().GetId()-1])
 	if err != nil {
 		return nil, err
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc/codes"
+	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
 
 	"github.com/metasrv/metasrv"
@@ -318,13 +319,20 @@ func TestClusterUnknown(t *testing.T) {
 	if s, err := nodes[0].Status(t.Context(), &tsdbpb.StatusRequest{}); err != nil || len(s.GetReplicas()) != 1 {
 		t.Errorf("status: %v, %v", s, err)
 	}
+	serves := func(service string) bool {
+		answer, _ := healthpb.NewHealthClient(nodes[0].conn).Check(t.Context(), &healthpb.HealthCheckRequest{Service: service})
+		return answer.GetStatus() == healthpb.HealthCheckResponse_SERVING
+	}
+	if process, service := serves(""), serves("tsdb.v1.Datanode"); !process || service {
+		t.Errorf("health checks: the process serves: %t, the service serves: %t; want only the process", process, service)
+	}
 	for i, n := range nodes { // start all nodes, because the region leader waits for its follower
 		n.config.Metasrv = []string{m.addr}
 		nodes[i] = n.restart(t)
 	}
 	eventually(t, "rows from the node that has a lease again", func() bool {
 		_, err := nodes[0].query(t, &tsdbpb.QueryRequest{Route: route(0), Columns: []string{"t"}})
-		return err == nil
+		return err == nil && serves("tsdb.v1.Datanode")
 	})
 }
 

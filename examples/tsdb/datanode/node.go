@@ -134,7 +134,11 @@ func Run(ctx context.Context, c Config) (err error) {
 		return listenError(c.Listen, err)
 	}
 	defer func() { _ = listener.Close() }() // the server closes it too
-	n := &node{config: c, security: own, keeper: client.NewRegionKeeper(), units: &client.UnitCounter{}, unbound: make(chan error, 1)}
+	n := &node{
+		config: c, security: own, keeper: client.NewRegionKeeper(), units: &client.UnitCounter{},
+		health: health.NewServer(), unbound: make(chan error, 1),
+	}
+	n.health.SetServingStatus(tsdbpb.Datanode_ServiceDesc.ServiceName, healthpb.HealthCheckResponse_NOT_SERVING)
 	if c.Speed > 0 {
 		n.processor = processor.New(c.Speed)
 	}
@@ -198,6 +202,9 @@ type node struct {
 	units    *client.UnitCounter
 	// processor is nil if the datanode is as fast as the machine.
 	processor *processor.Processor
+	// health answers health checks. The empty service name always serves. The service Datanode
+	// serves once the folder is bound to the cluster.
+	health *health.Server
 	// unbound receives the error if the folder can't be bound to the cluster.
 	unbound chan error
 }
@@ -247,6 +254,7 @@ func (n *node) bind() {
 		return
 	}
 	n.service.Open()
+	n.health.SetServingStatus(tsdbpb.Datanode_ServiceDesc.ServiceName, healthpb.HealthCheckResponse_SERVING)
 }
 
 // serve answers requests and sends heartbeats until ctx ends or the heartbeats fail.
@@ -257,7 +265,7 @@ func (n *node) serve(ctx context.Context, listener net.Listener) error {
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: silenceLimit, Timeout: silenceLimit / 2}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}))...)
 	tsdbpb.RegisterDatanodeServer(server, n.service)
-	healthpb.RegisterHealthServer(server, health.NewServer())
+	healthpb.RegisterHealthServer(server, n.health)
 	reflection.Register(server)
 
 	beats, endBeats := context.WithCancel(context.WithoutCancel(ctx))
