@@ -20,7 +20,8 @@ const (
 	longestSilence = 15 * time.Minute
 	// retryAfter is the time between two attempts while backups fail.
 	retryAfter = 5 * time.Minute
-	// overdueAfter is the time after the start of a schedule from which old backups are reported.
+	// overdueAfter is how long the first attempt of a schedule may run before old backups are
+	// reported.
 	overdueAfter = 15 * time.Minute
 )
 
@@ -47,6 +48,8 @@ type Schedule struct {
 	lastSuccess, failures atomic.Int64
 	// began is when Run was called, in seconds since 1970, or 0 if it has returned.
 	began atomic.Int64
+	// failed is set if an attempt has failed since Run was called.
+	failed atomic.Bool
 }
 
 // NewSchedule returns a schedule for one member. The caller must set the exported fields.
@@ -56,6 +59,7 @@ func NewSchedule() *Schedule {
 
 // Run saves backups until ctx ends. It then returns at once, even if the store hangs.
 func (s *Schedule) Run(ctx context.Context) {
+	s.failed.Store(false)
 	s.began.Store(time.Now().Unix())
 	defer s.began.Store(0)
 	for s.Store != nil {
@@ -66,6 +70,7 @@ func (s *Schedule) Run(ctx context.Context) {
 		if err != nil {
 			wait = min(retryAfter, s.Interval)
 			s.failures.Add(1)
+			s.failed.Store(true)
 			s.Log.Error("no backup was saved; earlier ones are kept", "store", s.Store.String(), "error", err, "next_try_in", wait)
 		}
 		timer := time.NewTimer(wait)
@@ -79,10 +84,11 @@ func (s *Schedule) Run(ctx context.Context) {
 }
 
 // Overdue reports whether the last good backup is older than two intervals. It also returns its
-// time, or zero if none is known. A schedule that has just begun gets some time to save one.
+// time, or zero if none is known. A schedule that has just begun gets some time to save one, unless
+// an attempt fails.
 func (s *Schedule) Overdue(now time.Time) (last time.Time, overdue bool) {
 	began := s.began.Load()
-	if s.Store == nil || began == 0 || now.Sub(time.Unix(began, 0)) < overdueAfter {
+	if s.Store == nil || began == 0 || !s.failed.Load() && now.Sub(time.Unix(began, 0)) < overdueAfter {
 		return last, false
 	}
 	if at := s.lastSuccess.Load(); at != 0 {

@@ -294,3 +294,30 @@ func TestOverdue(t *testing.T) {
 		t.Error("backups that nobody has configured are overdue")
 	}
 }
+
+// A new metasrv leader reports old backups as soon as its own attempt has failed. The failure of an
+// earlier term doesn't count.
+func TestOverdueAfterAFailure(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "not-mounted")
+	synctest.Test(t, func(t *testing.T) {
+		s := newTestSchedule(&folder{dir: dir}, 1, &logged{})
+		overdueInTerm := func() bool {
+			var term sync.WaitGroup
+			defer term.Wait()
+			term.Go(func() { runFor(t, s, time.Minute) })
+			time.Sleep(time.Second)
+			_, overdue := s.Overdue(time.Now())
+			return overdue
+		}
+		if !overdueInTerm() {
+			t.Error("there is no backup and the attempt has failed, but backups are not overdue")
+		}
+		s.State = func(ctx context.Context) (snapshot.Snapshot, error) {
+			<-ctx.Done()
+			return snapshot.Snapshot{}, ctx.Err()
+		}
+		if overdueInTerm() {
+			t.Error("backups are overdue during the first attempt of a term")
+		}
+	})
+}
