@@ -68,7 +68,7 @@ func exampleProblems() map[string][]health.Problem {
 		r := &metasrvpb.RegionRemedy{Step: metasrvpb.RegionStep(step), Regions: 2, RegionId: 1024 << 32, NodeId: 7, StorageUuid: "4f2a"}
 		all["RegionsLost"] = append(all["RegionsLost"], health.RegionsLost(2, r))
 		all["RegionsUnserved"] = append(all["RegionsUnserved"], health.RegionsUnserved(2, r))
-		all["RegionsShort"] = append(all["RegionsShort"], health.RegionsShort(2, r))
+		all["RegionsShort"] = append(all["RegionsShort"], health.RegionsShort(2, r, false), health.RegionsShort(2, r, true))
 	}
 	return all
 }

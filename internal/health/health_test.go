@@ -70,9 +70,31 @@ func TestProblemsOfRegions(t *testing.T) {
 		"1 region is lost, because no datanode has all rows. What each needs: metactl region list --problem",
 		"2 regions can't be written. Start node 7 again, with its data folder. Then wait for the regions: metactl status --wait 10m",
 		"4 regions are short of complete replicas. Start node 7 again, with its data folder. Then wait for the regions: metactl status --wait 10m. " +
-			"That helps 3 of them; the others: metactl region list --problem. If node 7 stays down, rebuild its replicas elsewhere: metactl node drain 7",
+			"That helps 3 of them; the others: metactl region list --problem",
 	}
 	if !slices.Equal(v.Problems, want) {
 		t.Errorf("got\n%s\nwant\n%s", strings.Join(v.Problems, "\n"), strings.Join(want, "\n"))
+	}
+}
+
+// A node can't be drained while it is down and has the only complete replica of a region.
+func TestDrainIsAdvisedOnlyIfItCanEnd(t *testing.T) {
+	start := func(node uint64) *metasrvpb.RegionRemedy {
+		return &metasrvpb.RegionRemedy{Step: metasrvpb.RegionStep_REGION_STEP_START_NODE, NodeId: node, Regions: 1}
+	}
+	for name, c := range map[string]struct {
+		stats *metasrvpb.StatsResponse
+		want  bool
+	}{
+		"all regions can be written":      {&metasrvpb.StatsResponse{}, true},
+		"a region waits for another node": {&metasrvpb.StatsResponse{UnservedRegions: 1, UnservedRemedy: start(8)}, true},
+		"a region waits for the node":     {&metasrvpb.StatsResponse{UnservedRegions: 1, UnservedRemedy: start(7)}, false},
+		"a lost region needs the node":    {&metasrvpb.StatsResponse{UnservedRegions: 1, LostRegions: 1, LostRemedy: start(7)}, false},
+	} {
+		c.stats.ShortRegions, c.stats.ShortRemedy = 1, start(7)
+		text := strings.Join(Judge(Cluster{Stats: c.stats}).Problems, "\n")
+		if got := strings.HasSuffix(text, "If node 7 stays down, rebuild its replicas elsewhere: metactl node drain 7"); got != c.want {
+			t.Errorf("%s:\n%s", name, text)
+		}
 	}
 }

@@ -31,10 +31,11 @@ func RegionsUnserved(n uint64, r *metasrvpb.RegionRemedy) Problem {
 	return Problem{plural(n, "region") + " can't be written", help}
 }
 
-// RegionsShort is about regions with too few replicas that could take over.
-func RegionsShort(n uint64, r *metasrvpb.RegionRemedy) Problem {
+// RegionsShort is about regions with too few replicas that could take over. needed says that the
+// remedy's node has the only complete replica of another region. A drain of such a node is refused.
+func RegionsShort(n uint64, r *metasrvpb.RegionRemedy, needed bool) Problem {
 	help := remedy(r, n)
-	if r.GetStep() == metasrvpb.RegionStep_REGION_STEP_START_NODE {
+	if r.GetStep() == metasrvpb.RegionStep_REGION_STEP_START_NODE && !needed {
 		help += fmt.Sprintf(". If node %d stays down, rebuild its replicas elsewhere: metactl node drain %d", r.GetNodeId(), r.GetNodeId())
 	}
 	return Problem{fmt.Sprintf("%s %s short of complete replicas", plural(n, "region"), is(n)), help}
@@ -50,7 +51,9 @@ func ofRegions(s *metasrvpb.StatsResponse) (problems []Problem) {
 		problems = append(problems, RegionsUnserved(unserved, s.GetUnservedRemedy()))
 	}
 	if short > 0 {
-		problems = append(problems, RegionsShort(short, s.GetShortRemedy()))
+		node := s.GetShortRemedy().GetNodeId()
+		needed := s.GetUnservedRemedy().GetNodeId() == node || s.GetLostRemedy().GetNodeId() == node
+		problems = append(problems, RegionsShort(short, s.GetShortRemedy(), needed))
 	}
 	return problems
 }
