@@ -13,40 +13,74 @@ import (
 type routeReads struct {
 	state.View
 	count map[string]int
+	// takes is the duration of one read of a route.
+	takes time.Duration
 }
 
 func (v routeReads) Get(key string) ([]byte, bool) {
 	if strings.HasPrefix(key, router.RoutePrefix) {
 		v.count[key]++
+		time.Sleep(v.takes)
 	}
 	return v.View.Get(key)
+}
+
+// silence creates a table whose three regions are led by three nodes. Then all nodes fall silent.
+func (c *cluster) silence(t *testing.T) {
+	t.Helper()
+	c.CreateSpread("spread", 1, 2, 3)
+	c.beat(3*time.Second, 1, 2, 3)
+	time.Sleep(time.Minute)
+	if err := c.f.led.advance(t.Context(), c.View()); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// checkStorm checks for a storm after silence, and returns how often each route was read. Each read
+// takes the given time.
+func (c *cluster) checkStorm(t *testing.T, read time.Duration) map[string]int {
+	t.Helper()
+	view := routeReads{c.View(), map[string]int{}, read}
+	p, err := c.f.gather(t.Context(), view, time.Now())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if halt, err := c.f.settle(p); err != nil || halt.Kind != "" {
+		t.Errorf("no node could take over, but the halt is %v, %v", halt, err)
+	}
+	return view.count
 }
 
 // The check for a storm must read a table once, even if many silent nodes lead its regions. With
 // 1,000 silent nodes, no region could otherwise get a new leader for many seconds.
 func TestStormCheckReadsEachTableOnce(t *testing.T) {
 	start(t, 3, func(t *testing.T, c *cluster) {
-		c.CreateSpread("spread", 1, 2, 3)
-		c.beat(3*time.Second, 1, 2, 3)
-		time.Sleep(time.Minute)
-		if err := c.f.led.advance(t.Context(), c.View()); err != nil {
-			t.Fatal(err)
+		c.silence(t)
+		reads := c.checkStorm(t, 0)
+		if len(reads) != 1 {
+			t.Errorf("%d routes were read, want 1", len(reads))
 		}
-		view := routeReads{c.View(), map[string]int{}}
-		p, err := c.f.gather(t.Context(), view, time.Now())
-		if err != nil {
-			t.Fatal(err)
-		}
-		if halt, err := c.f.settle(p); err != nil || halt.Kind != "" {
-			t.Errorf("no node could take over, but the halt is %v, %v", halt, err)
-		}
-		if len(view.count) != 1 {
-			t.Errorf("%d routes were read, want 1", len(view.count))
-		}
-		for key, n := range view.count {
+		for key, n := range reads {
 			if n != 1 {
 				t.Errorf("%s was read %d times", key, n)
 			}
+		}
+	})
+}
+
+// The result of the check lasts for givesPeriod after the end of the search. A search that takes
+// longer than the period would otherwise leave no time for elections.
+func TestSlowStormCheckIsCached(t *testing.T) {
+	start(t, 3, func(t *testing.T, c *cluster) {
+		c.silence(t)
+		c.checkStorm(t, 2*givesPeriod)
+		time.Sleep(givesPeriod - time.Second)
+		if reads := c.checkStorm(t, 0); len(reads) > 0 {
+			t.Errorf("before the end of the period, routes were read: %v", reads)
+		}
+		time.Sleep(time.Second)
+		if reads := c.checkStorm(t, 0); len(reads) == 0 {
+			t.Error("after the period, no route was read")
 		}
 	})
 }
