@@ -1,8 +1,11 @@
 package server
 
 import (
+	"cmp"
 	"context"
+	"crypto/x509"
 	"errors"
+	"fmt"
 	"log/slog"
 	"net"
 	"net/http"
@@ -61,12 +64,25 @@ func (c *Config) authenticates(f certs.Files) bool {
 	return f.Cert != "" && f.TrustedCA != "" && !c.AllowPlaintext
 }
 
+// checkCertificate returns an error if clients and other members would refuse a member with this
+// certificate.
+func (c *Config) checkCertificate(cert *x509.Certificate) error {
+	err := certs.CheckRole(cert, certs.RoleMember)
+	if err == nil && !certs.ForServers(cert) {
+		err = fmt.Errorf("the certificate of %q is for clients only", cert.Subject.CommonName)
+	}
+	if err != nil {
+		return fmt.Errorf("%w; create one for this member: metactl cert create-member %s --host HOSTS", err, cmp.Or(c.NodeID, "ID"))
+	}
+	return nil
+}
+
 // openTLS reads the certificates for clients. It returns nil if there are none.
 func (c *Config) openTLS() (*security, error) {
 	if c.TLS.IsZero() {
 		return nil, nil
 	}
-	store, err := certs.Open(c.TLS, c.Logger)
+	store, err := certs.OpenChecked(c.TLS, c.checkCertificate, c.Logger)
 	if err != nil {
 		return nil, wrong("cert-file", "%v", err)
 	}
@@ -79,7 +95,7 @@ func (c *Config) peerNetwork(plain peernet.Network) (peernet.Network, error) {
 	if c.PeerTLS.IsZero() {
 		return plain, nil
 	}
-	store, err := certs.Open(c.PeerTLS, c.Logger)
+	store, err := certs.OpenChecked(c.PeerTLS, c.checkCertificate, c.Logger)
 	if err != nil {
 		return nil, wrong("peer-cert-file", "%v", err)
 	}

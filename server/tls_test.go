@@ -182,3 +182,29 @@ func TestValidateTLS(t *testing.T) {
 		t.Errorf("missing files: %v", err)
 	}
 }
+
+// Everybody would refuse a member that shows the certificate of a client or a datanode. So the
+// member doesn't start with it, and names the flag.
+func TestMemberNeedsItsOwnCertificate(t *testing.T) {
+	ca := certstest.New(t)
+	for role, files := range map[string]certs.Files{"admin": ca.Client("alice", "admin"), "datanode": ca.Node("d1", "datanode")} {
+		for flag, use := range map[string]func(*Config){
+			"--cert-file":      func(c *Config) { c.TLS = files },
+			"--peer-cert-file": func(c *Config) { c.PeerTLS = files },
+		} {
+			cfg := testConfig(t)
+			use(&cfg)
+			s, err := Start(cfg)
+			if err == nil {
+				t.Errorf("a member starts with the role %s in %s", role, flag)
+				_ = s.Close()
+				continue
+			}
+			for _, want := range []string{flag, "names the role " + role, "metactl cert create-member " + cfg.NodeID} {
+				if !strings.Contains(err.Error(), want) {
+					t.Errorf("%q lacks %q", err, want)
+				}
+			}
+		}
+	}
+}
