@@ -36,6 +36,9 @@ func (s *slowLog) StoreLogs(logs []*raft.Log) error {
 // A member whose disk writes only disk.SlowestRate bytes per second still catches up with large
 // entries. Its disk counts as slow, not as hanging.
 func TestSlowDiskCatchesUpWithLargeEntries(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped with -short: it replicates 116 MiB")
+	}
 	synctest.Test(t, func(t *testing.T) {
 		const slow = 2
 		c := newCluster(t, 3, func(c *cluster) {

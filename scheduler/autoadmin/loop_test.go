@@ -200,8 +200,11 @@ func TestBalanceWithShortWindows(t *testing.T) {
 // Whenever the metasrv leader changes, each decision is executed once at most, and the cluster
 // becomes even.
 func TestLeaderChangesBetweenAnyTwoSteps(t *testing.T) {
-	step := 1
-	for changed := true; changed; step++ {
+	step, stride := 1, 1
+	if testing.Short() {
+		stride = 4
+	}
+	for changed := true; changed; step += stride {
 		synctest.Test(t, func(t *testing.T) { changed = changeAfter(t, step) })
 	}
 	if step < 8 {

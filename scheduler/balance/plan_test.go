@@ -274,6 +274,9 @@ func TestRate(t *testing.T) {
 
 // A plan looks at a part of very many regions, and the next plans look at the others.
 func TestSample(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped with -short: it plans for very many regions")
+	}
 	const regions = 3 * lookedAt
 	h := history(1, 0)
 	c := cluster(2)

@@ -247,6 +247,9 @@ func (f *fake) propose(kind metasrvpb.DecisionKind, node uint64) {
 // A new metasrv leader knows little about the datanodes. So it looks at them first, and only then
 // withdraws advice or gives some.
 func TestNewLeaderWatchesFirst(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped with -short: it simulates a long time")
+	}
 	for _, test := range []struct {
 		kind metasrvpb.DecisionKind
 		node uint64

@@ -12,6 +12,9 @@ const biteSchedules = 100
 // These tests show that the checks work. Each kind of datanode lacks one guard, and a check must
 // detect that.
 func TestChecksBite(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped with -short: it runs many schedules of TestRegions")
+	}
 	for _, test := range []struct{ broken, kinds, seen string }{
 		{"lease", "pause", "acknowledged a write in epoch"},
 		{"in-sync", "crash,severed", "acknowledged writes"},

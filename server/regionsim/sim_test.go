@@ -25,14 +25,19 @@ func TestMain(m *testing.M) {
 // repairAfter is how long a datanode may be silent before its replicas are rebuilt on other nodes.
 const repairAfter = time.Minute
 
-// fewSchedules is the number of schedules in a normal test run, which always uses the same seeds.
-// make regions uses other seeds each time.
-const fewSchedules = 6
+// fewSchedules returns the number of schedules in a normal test run, which always uses the same
+// seeds. make regions uses other seeds each time.
+func fewSchedules() uint64 {
+	if testing.Short() {
+		return 2
+	}
+	return 6
+}
 
 // Regions must stay writable and lose no writes under faults of datanodes, of metasrv and of
 // operators.
 func TestRegions(t *testing.T) {
-	first, count := number(t, "FIRST", 1), number(t, "SCHEDULES", fewSchedules)
+	first, count := number(t, "FIRST", 1), number(t, "SCHEDULES", fewSchedules())
 	if os.Getenv("SEED") != "" {
 		first, count = number(t, "SEED", 0), 1
 	}

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -15,6 +16,10 @@ func TestMain(m *testing.M) {
 	if os.Getenv(filterVar) != "" {
 		fmt.Fprintln(os.Stderr, becomeFiltered())
 		os.Exit(1)
+	}
+	if flag.Parse(); testing.Short() {
+		fmt.Println("skipped with -short: these tests build the programs and run them as processes")
+		return
 	}
 	os.Exit(buildAndRun(m))
 }

@@ -39,8 +39,13 @@ func TestMain(m *testing.M) {
 // verbose prints the faults while they happen.
 var verbose = os.Getenv("SEED") != ""
 
-// fewSchedules is the number of schedules in a normal test run. `make linear` runs thousands.
-const fewSchedules = 12
+// fewSchedules returns the number of schedules in a normal test run. `make linear` runs thousands.
+func fewSchedules() uint64 {
+	if testing.Short() {
+		return 4
+	}
+	return 12
+}
 
 // checkLimit is the longest time for checking one part of a history.
 const checkLimit = 10 * time.Second
@@ -48,7 +53,7 @@ const checkLimit = 10 * time.Second
 // Under faults, everything that clients see of the members is linearizable: the store, tables, ids
 // and revisions.
 func TestSchedules(t *testing.T) {
-	first, count := number(t, "FIRST", uint64(time.Now().UnixNano()%1e9)), number(t, "SCHEDULES", fewSchedules)
+	first, count := number(t, "FIRST", uint64(time.Now().UnixNano()%1e9)), number(t, "SCHEDULES", fewSchedules())
 	if seed := os.Getenv("SEED"); seed != "" {
 		first, count = number(t, "SEED", 0), 1
 	}

@@ -56,7 +56,11 @@ func TestRandomQueries(t *testing.T) {
 		s.exec("INSERT INTO " + table + " VALUES " + values)
 	}
 
-	for range 400 {
+	queries := 400
+	if testing.Short() {
+		queries = 40
+	}
+	for range queries {
 		g := generator{r: r}
 		filter := g.filter(2)
 		var list string
