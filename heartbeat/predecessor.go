@@ -77,14 +77,19 @@ func (h *heard) connectedAt(now time.Time) {
 // replace returns when this session's process may replace the registered process of its node, given
 // the node's record. It returns ErrNodeIDTaken if the registered process sends heartbeats. New
 // processes call it one after the other, so the second one finds the first one registered.
-func (s *Session) replace(ctx context.Context, arrived time.Time, record *storagepb.NodeRecord) error {
+//
+// A process with other storage makes the node's replicas unavailable. So it also waits while the
+// registered process is late but still live.
+func (s *Session) replace(ctx context.Context, arrived time.Time, record *storagepb.NodeRecord, otherStorage bool) error {
 	t, id, incarnation := s.cfg.Tracker, metasrv.NodeID(record.GetPeer().GetId()), metasrv.Incarnation(record.GetIncarnation())
 	var beaten time.Time // when the registered process was first found to be present
 	for {
 		now := time.Now()
 		switch t.presence(id, incarnation, arrived, now) {
 		case gone:
-			return nil
+			if !otherStorage || !t.holds(id, now) {
+				return nil
+			}
 		case present:
 			if beaten.IsZero() {
 				beaten = now
@@ -92,9 +97,7 @@ func (s *Session) replace(ctx context.Context, arrived time.Time, record *storag
 			if now.Sub(beaten) < t.cfg.Interval/lastBeatShare {
 				break
 			}
-			return metasrv.ErrNodeIDTaken.With(
-				"another process runs as node %d, at %s. Start this process with a --node-id of its own, or stop the other process first",
-				id, record.GetPeer().GetAddr())
+			return errTaken(record, otherStorage)
 		}
 		select {
 		case <-time.After(t.cfg.Interval / presenceChecks):
@@ -102,6 +105,17 @@ func (s *Session) replace(ctx context.Context, arrived time.Time, record *storag
 			return context.Cause(ctx)
 		}
 	}
+}
+
+// errTaken returns the error for a new process whose node has a running process.
+func errTaken(record *storagepb.NodeRecord, otherStorage bool) error {
+	storage := ""
+	if otherStorage {
+		storage = ", with other storage"
+	}
+	return metasrv.ErrNodeIDTaken.With(
+		"another process runs as node %d, at %s%s. Start this process with a --node-id of its own, or stop the other process first",
+		record.GetPeer().GetId(), record.GetPeer().GetAddr(), storage)
 }
 
 // queue waits until no other session is replacing the process of a node. leaveQueue lets the next

@@ -264,10 +264,8 @@ func (s *Session) propose(ctx context.Context, arrived time.Time, value []byte, 
 		}
 	}
 	storageChanged := fresh && hasOtherStorage(record, cmd)
-	if storageChanged && s.cfg.Tracker.holds(id, arrived) {
-		return nil, metasrv.ErrNodeIDTaken.With(
-			"another process runs as node %d, at %s, with other storage. Start this process with a --node-id of its own, or stop the other process first",
-			id, record.GetPeer().GetAddr())
+	if storageChanged && s.stream != nil && s.cfg.Tracker.holds(id, arrived) { // an open stream can't wait
+		return nil, errTaken(record, storageChanged)
 	}
 	if fresh && record != nil && s.stream == nil {
 		if s.turn == nil {
@@ -277,7 +275,7 @@ func (s *Session) propose(ctx context.Context, arrived time.Time, value []byte, 
 			value, _ = s.cfg.Viewer.View().Get(nodeKey(id)) // another new process may have been faster
 			return s.propose(ctx, arrived, value, cmd)
 		}
-		if err := s.replace(ctx, arrived, record); err != nil {
+		if err := s.replace(ctx, arrived, record, storageChanged); err != nil {
 			return nil, err
 		}
 	}

@@ -151,8 +151,10 @@ func TestNodeIDTaken(t *testing.T) {
 		present  *metasrvpb.HeartbeatRequest
 		before   func(present *Session)
 		newcomer *metasrvpb.HeartbeatRequest
-		taken    bool
-		warned   bool
+		// If taken is set, the present process sends a heartbeat while the newcomer waits. If closes
+		// is set, its stream ends then.
+		taken, closes bool
+		warned        bool
 	}{
 		{name: "live", present: on(1, "a"), newcomer: on(2, "b"), taken: true},
 		{name: "live, the newcomer names no storage", present: on(1, "a"), newcomer: on(2, ""), taken: true},
@@ -165,6 +167,8 @@ func TestNodeIDTaken(t *testing.T) {
 		{name: "unknown storage", present: on(1, ""), newcomer: on(2, "b")},
 		{name: "same process", present: on(1, "a"), newcomer: on(1, "b")},
 		{name: "gone", present: on(1, "a"), before: func(s *Session) { s.Close() }, newcomer: on(2, "b"), warned: true},
+		{name: "killed, its stream ends late", present: on(1, "a"), newcomer: on(2, "b"), closes: true, warned: true},
+		{name: "killed, its stream stays open", present: on(1, "a"), newcomer: on(2, "b"), warned: true},
 		{name: "silent", present: on(1, "a"), before: func(*Session) { time.Sleep(3 * time.Second) }, newcomer: on(2, "b"), warned: true},
 	} {
 		t.Run(step.name, func(t *testing.T) {
@@ -178,7 +182,19 @@ func TestNodeIDTaken(t *testing.T) {
 				if step.before != nil {
 					step.before(present)
 				}
-				_, err := newcomer.HandleBeat(t.Context(), step.newcomer)
+				answer := make(chan error)
+				go func() {
+					_, err := newcomer.HandleBeat(t.Context(), step.newcomer)
+					answer <- err
+				}()
+				time.Sleep(100 * time.Millisecond)
+				switch {
+				case step.taken:
+					mustBeat(t, present, &metasrvpb.HeartbeatRequest{Sequence: 2, Incarnation: 1})
+				case step.closes:
+					present.Close()
+				}
+				err := <-answer
 				if !step.taken {
 					if err != nil {
 						t.Fatal(err)
@@ -194,7 +210,7 @@ func TestNodeIDTaken(t *testing.T) {
 				if !errors.Is(err, metasrv.ErrNodeIDTaken) || err.Error() != want {
 					t.Errorf("got %v", err)
 				}
-				mustBeat(t, present, &metasrvpb.HeartbeatRequest{Sequence: 2, Incarnation: 1})
+				mustBeat(t, present, &metasrvpb.HeartbeatRequest{Sequence: 3, Incarnation: 1})
 			})
 		})
 	}

@@ -193,8 +193,7 @@ func (t *Tracker) lock(id metasrv.NodeID) *heard {
 // unheard returns the initial value for a node that wasn't heard.
 func (t *Tracker) unheard() *heard { return &heard{grants: grantsUntil(t.predecessorsEnd())} }
 
-// holds reports whether the present process of a node is certainly running: its stream is open, and
-// it is live.
+// holds reports whether the present process of a node has an open stream and is live.
 func (t *Tracker) holds(id metasrv.NodeID, now time.Time) bool {
 	h := t.get(id)
 	if h == nil {
