@@ -48,8 +48,9 @@ type Schedule struct {
 	lastSuccess, failures atomic.Int64
 	// began is when Run was called, in seconds since 1970, or 0 if it has returned.
 	began atomic.Int64
-	// failed is set if an attempt has failed since Run was called.
-	failed atomic.Bool
+	// Since Run was called, failed is set if an attempt has failed, and listed is set if the store
+	// has listed its backups.
+	failed, listed atomic.Bool
 }
 
 // NewSchedule returns a schedule for one member. The caller must set the exported fields.
@@ -60,6 +61,7 @@ func NewSchedule() *Schedule {
 // Run saves backups until ctx ends. It then returns at once, even if the store hangs.
 func (s *Schedule) Run(ctx context.Context) {
 	s.failed.Store(false)
+	s.listed.Store(false)
 	s.began.Store(time.Now().Unix())
 	defer s.began.Store(0)
 	for s.Store != nil {
@@ -94,7 +96,11 @@ func (s *Schedule) Overdue(now time.Time) (last time.Time, overdue bool) {
 	if at := s.lastSuccess.Load(); at != 0 {
 		last = time.Unix(at, 0).UTC()
 	}
-	return last, now.Sub(last) > 2*s.Interval
+	overdue = now.Sub(last) > 2*s.Interval
+	if !s.listed.Load() { // another metasrv leader may have saved a later backup
+		last = time.Time{}
+	}
+	return last, overdue
 }
 
 // Wait waits until the last backup has ended, but not longer than limit. The context of Run must
@@ -157,11 +163,13 @@ func (s *Schedule) saveIfDue(ctx context.Context, moved func()) (wait time.Durat
 	if err != nil {
 		return 0, err
 	}
-	if latest := latestBefore(ofCluster(files, nameOf(now.Meta)), time.Now()); !latest.IsZero() {
+	latest := latestBefore(ofCluster(files, nameOf(now.Meta)), time.Now())
+	if !latest.IsZero() {
 		s.lastSuccess.Store(latest.Unix())
-		if wait := time.Until(latest.Add(s.Interval)); wait > 0 {
-			return wait, nil
-		}
+	}
+	s.listed.Store(true)
+	if wait := time.Until(latest.Add(s.Interval)); wait > 0 {
+		return wait, nil
 	}
 	// Listing may have taken long.
 	if now, err = s.State(ctx); err != nil {

@@ -296,21 +296,26 @@ func TestOverdue(t *testing.T) {
 }
 
 // A new metasrv leader reports old backups as soon as its own attempt has failed. The failure of an
-// earlier term doesn't count.
+// earlier term doesn't count. If the leader can't list the backups, it names no time, because other
+// leaders may have saved later backups.
 func TestOverdueAfterAFailure(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "not-mounted")
 	synctest.Test(t, func(t *testing.T) {
 		s := newTestSchedule(&folder{dir: dir}, 1, &logged{})
+		s.lastSuccess.Store(time.Now().AddDate(0, 0, -3).Unix())
 		overdueInTerm := func() bool {
 			var term sync.WaitGroup
 			defer term.Wait()
 			term.Go(func() { runFor(t, s, time.Minute) })
 			time.Sleep(time.Second)
-			_, overdue := s.Overdue(time.Now())
+			last, overdue := s.Overdue(time.Now())
+			if !last.IsZero() {
+				t.Errorf("the time %s of an earlier term counts as the last backup", last)
+			}
 			return overdue
 		}
 		if !overdueInTerm() {
-			t.Error("there is no backup and the attempt has failed, but backups are not overdue")
+			t.Error("no recent backup is known and the attempt has failed, but backups are not overdue")
 		}
 		s.State = func(ctx context.Context) (snapshot.Snapshot, error) {
 			<-ctx.Done()
