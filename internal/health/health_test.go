@@ -77,7 +77,8 @@ func TestProblemsOfRegions(t *testing.T) {
 	}
 }
 
-// A node can't be drained while it is down and has the only complete replica of a region.
+// A node that may have the only complete replica of a region must keep its disk, and can't be
+// drained.
 func TestDrainIsAdvisedOnlyIfItCanEnd(t *testing.T) {
 	start := func(node uint64) *metasrvpb.RegionRemedy {
 		return &metasrvpb.RegionRemedy{Step: metasrvpb.RegionStep_REGION_STEP_START_NODE, NodeId: node, Regions: 1}
@@ -86,15 +87,21 @@ func TestDrainIsAdvisedOnlyIfItCanEnd(t *testing.T) {
 		stats *metasrvpb.StatsResponse
 		want  bool
 	}{
-		"all regions can be written":      {&metasrvpb.StatsResponse{}, true},
-		"a region waits for another node": {&metasrvpb.StatsResponse{UnservedRegions: 1, UnservedRemedy: start(8)}, true},
-		"a region waits for the node":     {&metasrvpb.StatsResponse{UnservedRegions: 1, UnservedRemedy: start(7)}, false},
-		"a lost region needs the node":    {&metasrvpb.StatsResponse{UnservedRegions: 1, LostRegions: 1, LostRemedy: start(7)}, false},
+		"all regions can be written":         {&metasrvpb.StatsResponse{}, true},
+		"a region waits for another node":    {&metasrvpb.StatsResponse{UnservedRegions: 1, UnservedRemedy: start(8)}, true},
+		"a region waits for the node":        {&metasrvpb.StatsResponse{UnservedRegions: 1, UnservedRemedy: start(7)}, false},
+		"a region waits for an unnamed node": {&metasrvpb.StatsResponse{UnservedRegions: 2, UnservedRemedy: start(8)}, false},
+		"a lost region needs the node":       {&metasrvpb.StatsResponse{UnservedRegions: 1, LostRegions: 1, LostRemedy: start(7)}, false},
 	} {
-		c.stats.ShortRegions, c.stats.ShortRemedy = 1, start(7)
-		text := strings.Join(Judge(Cluster{Stats: c.stats}).Problems, "\n")
-		if got := strings.HasSuffix(text, "If node 7 stays down, rebuild its replicas elsewhere: metactl node drain 7"); got != c.want {
-			t.Errorf("%s:\n%s", name, text)
+		for step, advice := range map[metasrvpb.RegionStep]string{
+			metasrvpb.RegionStep_REGION_STEP_START_NODE: "If node 7 stays down, rebuild its replicas elsewhere: metactl node drain 7",
+			metasrvpb.RegionStep_REGION_STEP_MEND_DISK:  "free or replace its disk. To move its replicas away: metactl node drain 7",
+		} {
+			c.stats.ShortRegions, c.stats.ShortRemedy = 1, &metasrvpb.RegionRemedy{Step: step, NodeId: 7, Regions: 1}
+			text := strings.Join(Judge(Cluster{Stats: c.stats}).Problems, "\n")
+			if got := strings.HasSuffix(text, advice); got != c.want {
+				t.Errorf("%s:\n%s", name, text)
+			}
 		}
 	}
 }

@@ -25,16 +25,25 @@ func RegionsLost(n uint64, r *metasrvpb.RegionRemedy) Problem {
 func RegionsUnserved(n uint64, r *metasrvpb.RegionRemedy) Problem {
 	help := remedy(r, n)
 	if r.GetStep() == metasrvpb.RegionStep_REGION_STEP_MEND_DISK {
-		help = withOthers(fmt.Sprintf("Look at the log of node %d, and free or repair its disk. Keep its data, which may be the only complete copy. %s",
-			r.GetNodeId(), awaitRegions), r, n)
+		help = keepDisk(r, n)
 	}
 	return Problem{plural(n, "region") + " can't be written", help}
 }
 
-// RegionsShort is about regions with too few replicas that could take over. needed says that the
-// remedy's node has the only complete replica of another region. A drain of such a node is refused.
+// keepDisk is the remedy for a disk that may have the only complete replica of a region.
+func keepDisk(r *metasrvpb.RegionRemedy, regions uint64) string {
+	return withOthers(fmt.Sprintf("Look at the log of node %d, and free or repair its disk. Keep its data, which may be the only complete copy. %s",
+		r.GetNodeId(), awaitRegions), r, regions)
+}
+
+// RegionsShort is about regions with too few replicas that could take over. needed says that an
+// unserved or lost region may wait for the remedy's node. That node must keep its disk, and its
+// drain would be refused or never end.
 func RegionsShort(n uint64, r *metasrvpb.RegionRemedy, needed bool) Problem {
 	help := remedy(r, n)
+	if r.GetStep() == metasrvpb.RegionStep_REGION_STEP_MEND_DISK && needed {
+		help = keepDisk(r, n)
+	}
 	if r.GetStep() == metasrvpb.RegionStep_REGION_STEP_START_NODE && !needed {
 		help += fmt.Sprintf(". If node %d stays down, rebuild its replicas elsewhere: metactl node drain %d", r.GetNodeId(), r.GetNodeId())
 	}
@@ -52,10 +61,16 @@ func ofRegions(s *metasrvpb.StatsResponse) (problems []Problem) {
 	}
 	if short > 0 {
 		node := s.GetShortRemedy().GetNodeId()
-		needed := s.GetUnservedRemedy().GetNodeId() == node || s.GetLostRemedy().GetNodeId() == node
+		needed := mayNeed(node, unserved, s.GetUnservedRemedy()) || mayNeed(node, lost, s.GetLostRemedy())
 		problems = append(problems, RegionsShort(short, s.GetShortRemedy(), needed))
 	}
 	return problems
+}
+
+// mayNeed reports whether one of a number of regions may wait for a node. r names only the node
+// that helps most of the regions.
+func mayNeed(node, regions uint64, r *metasrvpb.RegionRemedy) bool {
+	return regions > 0 && (r.GetNodeId() == node || r.GetRegions() < regions)
 }
 
 // remedy says what helps most of a number of regions.
