@@ -127,7 +127,7 @@ func (f *faults) fillDisk(d *local.Datanode, full bool) {
 // datanode may have seen the full disk already, and a slow sync may delay its end by seconds.
 func (f *faults) freeDisk(d *local.Datanode) {
 	f.fillDisk(d, false)
-	if hasStarted(d) {
+	if f.hasStarted(d) {
 		return
 	}
 	if err := d.Process.Running(); err != nil {
@@ -142,13 +142,13 @@ func (f *faults) freeDisk(d *local.Datanode) {
 
 // hasStarted reports whether a datanode answers that it serves. A full disk doesn't end such a
 // datanode.
-func hasStarted(d *local.Datanode) bool {
+func (f *faults) hasStarted(d *local.Datanode) bool {
 	conn, err := dial(d)
 	if err != nil {
 		return false
 	}
 	defer func() { _ = conn.Close() }()
-	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second+f.slack)
 	defer cancel()
 	answer, err := healthpb.NewHealthClient(conn).Check(ctx, &healthpb.HealthCheckRequest{Service: tsdbpb.Datanode_ServiceDesc.ServiceName})
 	return err == nil && answer.GetStatus() == healthpb.HealthCheckResponse_SERVING

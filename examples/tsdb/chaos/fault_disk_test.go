@@ -25,9 +25,10 @@ func TestFreeDisk(t *testing.T) {
 		t.Skip("this system can't limit another process")
 	}
 	for _, c := range []struct {
-		name            string
-		answers, serves bool
+		name                   string
+		ended, answers, serves bool
 	}{
+		{name: "has ended", ended: true},
 		{name: "opens its folder"},
 		{name: "binds its folder to the cluster", answers: true},
 		{name: "serves", answers: true, serves: true},
@@ -39,7 +40,13 @@ func TestFreeDisk(t *testing.T) {
 			}
 			first := d.Process
 			f.fillDisk(d, true)
+			if c.ended {
+				first.Kill()
+			}
 			f.freeDisk(d)
+			if runs := first.Running() == nil; runs != c.serves {
+				t.Errorf("the first process runs: %t, want %t", runs, c.serves)
+			}
 			if restarted := d.Process != first; restarted == c.serves {
 				t.Errorf("the datanode was restarted: %t, want %t", restarted, !c.serves)
 			}

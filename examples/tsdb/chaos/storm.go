@@ -197,15 +197,15 @@ func describeReplica(p *metasrvpb.Replica) string {
 	return text
 }
 
-// ended returns a description of the datanodes that don't run although no lasting fault affects
-// them, or "". It is for calms only, because the faults of a storm kill datanodes.
+// ended returns a description of the processes that don't run although no lasting fault affects
+// them, or "". It is for calms only, because the faults of a storm kill processes.
 func (f *faults) ended() string {
 	f.losing.Lock()
 	defer f.losing.Unlock()
 	text := ""
-	for _, d := range f.cluster.Datanodes {
-		lasts := slices.ContainsFunc(f.lasting, func(l lasting) bool { return l.node == d })
-		if err := d.Process.Running(); err != nil && !lasts {
+	for _, p := range f.cluster.Processes() {
+		lasts := slices.ContainsFunc(f.lasting, func(l lasting) bool { return l.node.Process == p })
+		if err := p.Running(); err != nil && !lasts {
 			text += "\n" + err.Error()
 		}
 	}

@@ -152,8 +152,8 @@ func (c *Cluster) StartFrontend(f *Frontend, args ...string) (err error) {
 	return err
 }
 
-// processes returns all started processes in the order in which Stop stops them.
-func (c *Cluster) processes() []*Process {
+// Processes returns all started processes in the order in which Stop stops them.
+func (c *Cluster) Processes() []*Process {
 	var all []*Process
 	add := func(p *Process) {
 		if p != nil {
@@ -178,7 +178,7 @@ func (c *Cluster) processes() []*Process {
 // Stop asks all processes to end, one after the other, and waits for them.
 func (c *Cluster) Stop() error {
 	var errs []error
-	for _, p := range c.processes() {
+	for _, p := range c.Processes() {
 		errs = append(errs, p.Stop())
 	}
 	return errors.Join(errs...)
@@ -186,14 +186,14 @@ func (c *Cluster) Stop() error {
 
 // Kill kills all processes.
 func (c *Cluster) Kill() {
-	for _, p := range c.processes() {
+	for _, p := range c.Processes() {
 		p.Kill()
 	}
 }
 
 // Healthy returns an error if a process has ended unexpectedly.
 func (c *Cluster) Healthy() error {
-	for _, p := range c.processes() {
+	for _, p := range c.Processes() {
 		if err := p.Running(); err != nil {
 			return err
 		}
