@@ -1,6 +1,7 @@
 package server
 
 import (
+	"crypto/x509"
 	"fmt"
 	"io"
 	"net/http"
@@ -183,8 +184,8 @@ func TestValidateTLS(t *testing.T) {
 	}
 }
 
-// Everybody would refuse a member that shows the certificate of a client or a datanode. So the
-// member doesn't start with it, and names the flag.
+// Clients and other members would refuse a member that shows the certificate of a client or a
+// datanode. So the member doesn't start with such a certificate, and names the flag.
 func TestMemberNeedsItsOwnCertificate(t *testing.T) {
 	ca := certstest.New(t)
 	for role, files := range map[string]certs.Files{"admin": ca.Client("alice", "admin"), "datanode": ca.Node("d1", "datanode")} {
@@ -206,5 +207,27 @@ func TestMemberNeedsItsOwnCertificate(t *testing.T) {
 				}
 			}
 		}
+	}
+}
+
+// A certificate of another CA may name no role, but it must be for servers.
+func TestMemberCertificateIsForServers(t *testing.T) {
+	for usage, fits := range map[x509.ExtKeyUsage]bool{x509.ExtKeyUsageServerAuth: true, x509.ExtKeyUsageClientAuth: false} {
+		err := (&Config{}).checkCertificate(&x509.Certificate{ExtKeyUsage: []x509.ExtKeyUsage{usage}})
+		if (err == nil) != fits || !fits && !strings.Contains(err.Error(), "is for clients only") {
+			t.Errorf("usage %v: %v", usage, err)
+		}
+	}
+}
+
+// A running member keeps its certificate if the files get the certificate of a client.
+func TestMemberKeepsItsCertificate(t *testing.T) {
+	ca := certstest.New(t)
+	files, admin := ca.Member("m1"), ca.Client("alice", "admin")
+	m := startLeader(t, func(c *Config) { c.TLS = files })
+	certstest.Copy(t, files.Cert, admin.Cert)
+	certstest.Copy(t, files.Key, admin.Key)
+	if code, body := getTLS(t, m.HTTPAddr(), "/livez", admin); code != http.StatusOK {
+		t.Errorf("%d: %s", code, body)
 	}
 }
