@@ -200,11 +200,16 @@ func TestBalanceWithShortWindows(t *testing.T) {
 // Whenever the metasrv leader changes, each decision is executed once at most, and the cluster
 // becomes even.
 func TestLeaderChangesBetweenAnyTwoSteps(t *testing.T) {
-	step, stride := 1, 1
 	if testing.Short() {
-		stride = 4
+		synctest.Test(t, func(t *testing.T) {
+			if !changeAfter(t, 3) {
+				t.Error("a move took only 3 steps")
+			}
+		})
+		return
 	}
-	for changed := true; changed; step += stride {
+	step := 1
+	for changed := true; changed; step++ {
 		synctest.Test(t, func(t *testing.T) { changed = changeAfter(t, step) })
 	}
 	if step < 8 {
