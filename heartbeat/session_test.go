@@ -151,8 +151,8 @@ func TestNodeIDTaken(t *testing.T) {
 		present  *metasrvpb.HeartbeatRequest
 		before   func(present *Session)
 		newcomer *metasrvpb.HeartbeatRequest
-		// If taken is set, the present process sends a heartbeat while the newcomer waits. If closes
-		// is set, its stream ends then.
+		// If taken is set, the present process sends a heartbeat while the newcomer waits. If
+		// closes is set, its stream ends then.
 		taken, closes bool
 		warned        bool
 	}{

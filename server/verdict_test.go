@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -117,16 +118,13 @@ func TestVerdictNamesFollowers(t *testing.T) {
 	}
 }
 
-// A leader whose backups fail says so, and stays healthy.
+// A leader whose backups fail says so at once, and stays healthy.
 func TestOldBackupsAreANotice(t *testing.T) {
-	to := t.TempDir()
+	to := filepath.Join(t.TempDir(), "not-mounted")
 	m := startLeader(t, func(c *Config) { c.Backups = Backups{To: to, Interval: time.Minute, Retain: 2} })
-	eventually(t, "backups have begun", func() bool { return len(m.services.notices(time.Now().Add(time.Hour))) == 1 })
-	if got := m.services.notices(time.Now().Add(time.Hour))[0]; !strings.Contains(got, "metactl backup list "+to) {
-		t.Error(got)
-	}
-	if _, v := m.verdict(t); v.State != health.Healthy || len(v.Notices) != 0 {
-		t.Errorf("at the start: %+v", v)
+	eventually(t, "a backup has failed", func() bool { return len(m.services.notices(time.Now())) == 1 })
+	if _, v := m.verdict(t); v.State != health.Healthy || len(v.Notices) != 1 || !strings.Contains(v.Notices[0], "metactl backup list "+to) {
+		t.Errorf("%+v", v)
 	}
 }
 
