@@ -202,7 +202,7 @@ func NewHeartbeatTask(c *Client, cfg HeartbeatConfig) *HeartbeatTask {
 //
 //   - metasrv.ErrInvalidArgument: HeartbeatConfig.Validate or metasrv refused the configuration
 //   - metasrv.ErrStaleIncarnation: another process has taken the node's id
-//   - metasrv.ErrNodeIDTaken: a live process with other storage has the node's id
+//   - metasrv.ErrNodeIDTaken: another process has the node's id and sends heartbeats
 //   - metasrv.ErrNodeRemoved: an operator has removed the node
 //   - metasrv.ErrClusterMismatch: the node belongs to another cluster
 //   - an error with the code Canceled: the client was closed

@@ -84,9 +84,10 @@ func TestHeartbeatIsReplacedByLaterStream(t *testing.T) {
 	second.beat(t)
 }
 
+// A process with other storage is refused while the registered process sends heartbeats.
 func TestHeartbeatRefusesOtherStorageOfLiveNode(t *testing.T) {
 	m := startLeader(t)
-	open := func(nonce uint64, storage string) error {
+	open := func(nonce uint64, storage string) metasrvpb.Heartbeat_HeartbeatClient {
 		stream, err := metasrvpb.NewHeartbeatClient(m.conn).Heartbeat(t.Context())
 		if err != nil {
 			t.Fatal(err)
@@ -98,14 +99,33 @@ func TestHeartbeatRefusesOtherStorageOfLiveNode(t *testing.T) {
 		if err := stream.Send(req); err != nil {
 			t.Fatal(err)
 		}
-		_, err = stream.Recv()
-		return err
+		return stream
 	}
-	if err := open(1, "a"); err != nil {
+	first := open(1, "a")
+	if _, err := first.Recv(); err != nil {
 		t.Fatal(err)
 	}
-	wantRefusal(t, open(2, "b"), refusal{Code: codes.FailedPrecondition, Reason: "NODE_ID_TAKEN"})
-	if err := open(2, "a"); err != nil {
+	second, answer := open(2, "b"), make(chan error, 1)
+	go func() {
+		_, err := second.Recv()
+		answer <- err
+	}()
+	sequence := uint64(1)
+	eventually(t, "the second process has its answer", func() bool {
+		sequence++
+		if err := first.Send(&metasrvpb.HeartbeatRequest{Sequence: sequence}); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := first.Recv(); err != nil {
+			t.Fatalf("the first process was ended: %v", err)
+		}
+		return len(answer) > 0
+	})
+	wantRefusal(t, <-answer, refusal{Code: codes.FailedPrecondition, Reason: "NODE_ID_TAKEN"})
+	if err := first.CloseSend(); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := open(2, "a").Recv(); err != nil {
 		t.Errorf("a restart on the same storage: %v", err)
 	}
 }
