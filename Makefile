@@ -122,10 +122,8 @@ linear: ## Check histories under faults: simulated, with broken builds that must
 	FIRST=$$first "$$tmp/sim" -test.v -test.timeout $(TEST_TIMEOUT) -test.run TestSchedules & one=$$!
 	FIRST=$$(( first + 5000 )) "$$tmp/sim" -test.v -test.timeout $(TEST_TIMEOUT) -test.run TestSchedules & two=$$!
 	failed=0; wait $$one || failed=1; wait $$two || failed=1
-	"$$tmp/broken" -test.v -test.timeout 30m -test.run TestCheckerBites > "$$tmp/bites" 2>&1 & bites=$$!
+	"$$tmp/broken" -test.v -test.timeout 30m -test.run TestCheckerBites || failed=1
 	$(MAKE) regions SEED= SECONDS_LIMIT=$(LINEAR_SECONDS) || failed=1
-	wait $$bites || failed=1
-	cat "$$tmp/bites"
 	DURATION=$(DURATION) $(GO) test -count=1 -v -run TestSoak ./cmd/metasrv/e2e || failed=1
 	exit $$failed
 
