@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
 	"testing"
 	"time"
@@ -184,6 +185,14 @@ func (c *leasedCluster) write(write string, at int, v float64) {
 	})
 }
 
+// writeToAll writes a row and waits until the replicas on all nodes are in sync. A follower leaves
+// the in-sync set for a moment if a slow disk has delayed its creation.
+func (c *leasedCluster) writeToAll(write string, at int, v float64) {
+	c.t.Helper()
+	c.write(write, at, v)
+	c.awaitInSync(slices.Collect(maps.Keys(c.nodes))...)
+}
+
 // rowsOn returns the rows of the replica on a node, ordered by t.
 func (c *leasedCluster) rowsOn(id uint64) ([][]any, error) {
 	return c.nodes[id].query(c.t, &tsdbpb.QueryRequest{Route: c.route(id), Columns: []string{"host", "t", "v"},
@@ -226,10 +235,13 @@ func (c *leasedCluster) change(change *storagepb.RegionChange) {
 		if err := out.Decode(result); err != nil {
 			c.t.Fatal(err)
 		}
-		if refusal := result.GetResults()[0].GetRefusal(); refusal != nil && refusal.GetReason() != metasrv.ErrRegionChanged.Reason {
+		refusal := result.GetResults()[0].GetRefusal()
+		// A follower on a slow disk may have left the in-sync set for a moment.
+		passing := []string{metasrv.ErrRegionChanged.Reason, metasrv.ErrReplicaNotInSync.Reason}
+		if refusal != nil && !slices.Contains(passing, refusal.GetReason()) {
 			c.t.Fatal(refusal)
 		}
-		return result.GetResults()[0].GetRefusal() == nil
+		return refusal == nil
 	})
 }
 
@@ -242,7 +254,7 @@ func (c *leasedCluster) elect(id uint64) {
 // acknowledged rows. The first datanode returns as a follower.
 func TestFailover(t *testing.T) {
 	c := startLeased(t, 3, 3)
-	c.write("1", 1, 1)
+	c.writeToAll("1", 1, 1)
 	first, others := c.leader()
 	c.nodes[first].stop(t)
 	c.write("2", 2, 2)
@@ -261,7 +273,7 @@ func TestFailover(t *testing.T) {
 // The write must not be refused.
 func TestWriteAwaitsLeadership(t *testing.T) {
 	c := startLeased(t, 2, 2)
-	c.write("0", 1, 1)
+	c.writeToAll("0", 1, 1)
 	round := 0
 	eventually(t, "a write that came before the election", func() bool {
 		round++
@@ -291,7 +303,7 @@ func TestWriteAwaitsLeadership(t *testing.T) {
 // follower and undoes the write.
 func TestTailIsTakenBack(t *testing.T) {
 	c := startLeased(t, 2, 2)
-	c.write("1", 1, 1)
+	c.writeToAll("1", 1, 1)
 	old, others := c.leader()
 	next := others[0]
 	before := c.route(next)
@@ -333,7 +345,7 @@ func TestTailIsTakenBack(t *testing.T) {
 // continue. When the follower answers again, it gets the missing writes and returns to the set.
 func TestInSyncSet(t *testing.T) {
 	c := startLeased(t, 3, 3)
-	c.write("1", 1, 1)
+	c.writeToAll("1", 1, 1)
 	leads, others := c.leader()
 	c.gates[others[0]].close()
 	began := time.Now()

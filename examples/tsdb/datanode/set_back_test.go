@@ -9,7 +9,7 @@ import (
 // without writes. The follower must get the missing writes. Before that, it must answer no query.
 func TestSetBackFollowerIsBroughtUp(t *testing.T) {
 	c := startLeased(t, 2, 2)
-	c.write("1", 1, 1)
+	c.writeToAll("1", 1, 1)
 	leads, others := c.leader()
 	f := others[0]
 	c.awaitInSync(leads, f)
