@@ -326,3 +326,18 @@ func TestOverdueAfterAFailure(t *testing.T) {
 		}
 	})
 }
+
+// Overdue returns the time of the last backup once the store has listed its backups.
+func TestOverdueNamesTheLastBackup(t *testing.T) {
+	dir := t.TempDir()
+	synctest.Test(t, func(t *testing.T) {
+		s, saved := newTestSchedule(openFolder(t, dir), 1, &logged{}), time.Now()
+		var term sync.WaitGroup
+		defer term.Wait()
+		term.Go(func() { runFor(t, s, time.Minute) })
+		time.Sleep(time.Second)
+		if last, overdue := s.Overdue(saved.Add(3 * time.Hour)); !overdue || !last.Equal(saved) {
+			t.Errorf("overdue is %t, and the last backup is from %s; want true and %s", overdue, last, saved)
+		}
+	})
+}
