@@ -48,8 +48,8 @@ type Schedule struct {
 	lastSuccess, failures atomic.Int64
 	// began is when Run was called, in seconds since 1970, or 0 if it has returned.
 	began atomic.Int64
-	// Since Run was called, failed is set if an attempt has failed, and listed is set if the store
-	// has listed its backups.
+	// failed is set when an attempt fails. listed is set when the store has listed its backups. Run
+	// clears both at its start.
 	failed, listed atomic.Bool
 }
 
@@ -85,9 +85,9 @@ func (s *Schedule) Run(ctx context.Context) {
 	}
 }
 
-// Overdue reports whether the last good backup is older than two intervals. It also returns its
-// time, or zero if none is known. A schedule that has just begun gets some time to save one, unless
-// an attempt fails.
+// Overdue reports whether the last good backup is older than two intervals. It also returns the
+// time of the backup, or zero if the time is unknown. Overdue reports false for overdueAfter after
+// the start of Run, unless an attempt has failed.
 func (s *Schedule) Overdue(now time.Time) (last time.Time, overdue bool) {
 	began := s.began.Load()
 	if s.Store == nil || began == 0 || !s.failed.Load() && now.Sub(time.Unix(began, 0)) < overdueAfter {

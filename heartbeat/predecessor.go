@@ -78,8 +78,8 @@ func (h *heard) connectedAt(now time.Time) {
 // the node's record. It returns ErrNodeIDTaken if the registered process sends heartbeats. New
 // processes call it one after the other, so the second one finds the first one registered.
 //
-// A process with other storage makes the node's replicas unavailable. So it also waits while the
-// registered process is late but still live.
+// A process with other storage makes the node's replicas unavailable. So such a process waits
+// as long as the registered process counts as live, even after two missed heartbeats.
 func (s *Session) replace(ctx context.Context, arrived time.Time, record *storagepb.NodeRecord, otherStorage bool) error {
 	t, id, incarnation := s.cfg.Tracker, metasrv.NodeID(record.GetPeer().GetId()), metasrv.Incarnation(record.GetIncarnation())
 	var beaten time.Time // when the registered process was first found to be present

@@ -264,7 +264,8 @@ func (s *Session) propose(ctx context.Context, arrived time.Time, value []byte, 
 		}
 	}
 	storageChanged := fresh && hasOtherStorage(record, cmd)
-	if storageChanged && s.stream != nil && s.cfg.Tracker.holds(id, arrived) { // an open stream can't wait
+	// A session that is already connected doesn't wait in replace, so it is refused here.
+	if storageChanged && s.stream != nil && s.cfg.Tracker.holds(id, arrived) {
 		return nil, errTaken(record, storageChanged)
 	}
 	if fresh && record != nil && s.stream == nil {

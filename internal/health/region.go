@@ -30,7 +30,7 @@ func RegionsUnserved(n uint64, r *metasrvpb.RegionRemedy) Problem {
 	return Problem{plural(n, "region") + " can't be written", help}
 }
 
-// keepDisk is the remedy for a disk that may have the only complete replica of a region.
+// keepDisk returns the advice for a disk that may have the only complete replica of a region.
 func keepDisk(r *metasrvpb.RegionRemedy, regions uint64) string {
 	return withOthers(fmt.Sprintf("Look at the log of node %d, and free or repair its disk. Keep its data, which may be the only complete copy. %s",
 		r.GetNodeId(), awaitRegions), r, regions)
@@ -67,8 +67,8 @@ func ofRegions(s *metasrvpb.StatsResponse) (problems []Problem) {
 	return problems
 }
 
-// mayNeed reports whether one of a number of regions may wait for a node. r names only the node
-// that helps most of the regions.
+// mayNeed reports whether any of the regions may be waiting for a node. The remedy r names only one
+// node, so the regions that r doesn't help may be waiting for any node.
 func mayNeed(node, regions uint64, r *metasrvpb.RegionRemedy) bool {
 	return regions > 0 && (r.GetNodeId() == node || r.GetRegions() < regions)
 }

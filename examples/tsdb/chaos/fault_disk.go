@@ -140,8 +140,8 @@ func (f *faults) freeDisk(d *local.Datanode) {
 	f.restart(d)
 }
 
-// hasStarted reports whether a datanode answers that it serves. A full disk doesn't end such a
-// datanode.
+// hasStarted reports whether a datanode passes its health check. A full disk can end a datanode
+// only before the datanode passes this check.
 func (f *faults) hasStarted(d *local.Datanode) bool {
 	conn, err := dial(d)
 	if err != nil {

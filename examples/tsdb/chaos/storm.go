@@ -197,8 +197,8 @@ func describeReplica(p *metasrvpb.Replica) string {
 	return text
 }
 
-// ended returns a description of the processes that don't run although no lasting fault affects
-// them, or "". It is for calms only, because the faults of a storm kill processes.
+// ended describes the processes that have ended unexpectedly, or returns "". Call it only in a
+// calm, because the faults of a storm kill processes on purpose.
 func (f *faults) ended() string {
 	f.losing.Lock()
 	defer f.losing.Unlock()

@@ -202,8 +202,8 @@ type node struct {
 	units    *client.UnitCounter
 	// processor is nil if the datanode is as fast as the machine.
 	processor *processor.Processor
-	// health answers health checks. The empty service name always serves. The service Datanode
-	// serves once the folder is bound to the cluster.
+	// health answers health checks. The status for the empty service name is always SERVING. The
+	// status for Datanode becomes SERVING when the folder is bound to the cluster.
 	health *health.Server
 	// unbound receives the error if the folder can't be bound to the cluster.
 	unbound chan error
