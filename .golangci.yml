@@ -199,6 +199,7 @@ linters:
             - github.com/metasrv/metasrv/raftfsm/disk
             - github.com/metasrv/metasrv/raftfsm/boltfile
             - github.com/metasrv/metasrv/raftfsm/internal
+            - github.com/metasrv/metasrv/internal/seed
           deny: *own
         peernet:
           list-mode: lax
@@ -257,7 +258,7 @@ linters:
         partition:
           list-mode: lax
           files: ["${config-path}/router/partition/**"]
-          allow: [github.com/metasrv/metasrv/proto/metasrv/v1, github.com/metasrv/metasrv/router/partition]
+          allow: [github.com/metasrv/metasrv/proto/metasrv/v1, github.com/metasrv/metasrv/router/partition, github.com/metasrv/metasrv/internal/seed]
           deny: *own
         scheduler:
           list-mode: lax
@@ -412,6 +413,8 @@ linters:
           msg: "apply code is pure: time comes in with the command"
         - pattern: ^(os\.Exit|log\.(Fatal|Panic).*)$
           msg: return an error; only main ends the process
+        - pattern: ^rapid\.(Check|MakeCheck)$
+          msg: "random tests are seeded: use property.Check"
         - pattern: ^(fmt\.Fprint(f|ln)?|io\.WriteString)$
           msg: metactl writes by its printer, which shows text from the cluster as text
 
@@ -432,7 +435,10 @@ linters:
         linters: [forbidigo]
         text: metactl writes by its printer
       - path: _test\.go$
-        linters: [forbidigo, errcheck, funlen, unparam, bodyclose]
+        linters: [errcheck, funlen, unparam, bodyclose]
+      - path: _test\.go$
+        linters: [forbidigo]
+        text: apply code is pure|only main ends the process|metactl writes by its printer
       - path: (^|/)main(_test)?\.go$
         linters: [forbidigo]
         text: only main ends the process

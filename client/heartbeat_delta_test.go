@@ -13,13 +13,14 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/seed/property"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
 // Applying the reported changes of one stream gives the same replicas and the same digest as the
 // node has.
 func TestDeltas(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		var d deltas
 		had := map[replicaKey]*metasrvpb.RegionStat{}
 		for beat := range rapid.IntRange(1, 80).Draw(t, "beats") {

@@ -6,13 +6,14 @@ import (
 	"google.golang.org/protobuf/proto"
 	"pgregory.net/rapid"
 
+	"github.com/metasrv/metasrv/internal/seed/property"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
 // Whatever streams break, the confirmed intervals have no gaps or overlaps, and contain each count
 // once.
 func TestLedger(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		now := rapid.Uint64Range(1, 1<<40).Draw(t, "begin")
 		begin := now
 		var l ledger

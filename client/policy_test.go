@@ -19,6 +19,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/seed/property"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -187,7 +188,7 @@ func TestConfigValidate(t *testing.T) {
 // The watermark is the highest sequence up to which all requests have ended. It never includes a
 // request that may be sent again, and it is never lower than possible.
 func TestWatermark(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		s := newSession(1)
 		open := map[uint64]bool{}
 		last := uint64(0)

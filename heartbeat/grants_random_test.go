@@ -13,6 +13,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/seed/property"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -263,7 +264,7 @@ type modelStep struct {
 // Rule 17: in every sequence of steps, metasrv waits for all leases that the node's processes hold.
 func TestNoLeaseIsForgotten(t *testing.T) {
 	replaced := 0
-	rapid.Check(t, func(r *rapid.T) {
+	property.Check(t, func(r *rapid.T) {
 		steps := drawSteps(r)
 		var wrong error
 		synctest.Test(t, func(t *testing.T) {

@@ -12,6 +12,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/seed/property"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/memory"
@@ -94,7 +95,7 @@ func TestStorageGenerationWhenTheVersionRises(t *testing.T) {
 // For every sequence of storages, no two have the same generation, and each of the last 16 is
 // known.
 func TestEarlierStorages(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		record := &storagepb.NodeRecord{Info: &metasrvpb.NodeInfo{StorageUuid: "0"}}
 		storages := map[uint64]string{0: "0"} // by generation
 		recent := []string{"0"}               // the latest is last

@@ -10,6 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/seed/property"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/memory"
@@ -247,7 +248,7 @@ func TestRegion(t *testing.T) {
 
 // TestReports compares the sorted lists with a map.
 func TestReports(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		type key struct{ region, replica uint64 }
 		model := map[key]uint64{}
 		var list reports

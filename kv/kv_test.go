@@ -14,6 +14,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/seed/property"
 	"github.com/metasrv/metasrv/kv"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	"github.com/metasrv/metasrv/raftfsm/memory"
@@ -199,7 +200,7 @@ func checkField(t *testing.T, err error, field string) {
 
 // After any commands, a range has the same pairs as a map.
 func TestAgainstMap(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		n, model := newStore(t), map[string]string{}
 		key := rapid.Map(rapid.SliceOfN(rapid.SampledFrom([]byte{0, 'a', '/', 0xff}), 1, 3), func(b []byte) string { return string(b) })
 		within := func(from, to string) (keys []string) {

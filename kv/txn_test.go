@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/testing/protocmp"
 	"pgregory.net/rapid"
 
+	"github.com/metasrv/metasrv/internal/seed/property"
 	"github.com/metasrv/metasrv/kv"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -413,7 +414,7 @@ func drawTxn(t *rapid.T) *storagepb.Txn {
 
 // Any sequence of transactions has the same results as in the model, and leaves the same pairs.
 func TestTxnsAgainstAModel(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		n, model := newStore(t), &modelStore{pairs: map[string]kv.Pair{}, revision: 1}
 		for range rapid.IntRange(1, 20).Draw(t, "transactions") {
 			cmd := drawTxn(t)

@@ -6,6 +6,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/metasrv/metasrv/internal/seed/property"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
@@ -21,7 +22,7 @@ func (v oneKey) Get(string) ([]byte, bool) { return v.value, v.value != nil }
 // The encoding of a line must equal the encoding of its message. Otherwise members with different
 // versions would have different states.
 func TestLineIsStoredAsItsMessage(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		record := &storagepb.ClaimsRecord{}
 		for range rapid.IntRange(0, 5).Draw(t, "claims") {
 			record.Claims = append(record.Claims, &storagepb.ClaimRecord{

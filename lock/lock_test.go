@@ -11,6 +11,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/seed/property"
 	"github.com/metasrv/metasrv/lock"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	"github.com/metasrv/metasrv/raftfsm/memory"
@@ -237,7 +238,7 @@ func (adopter) Apply(tx state.Tx, _ storagepb.CommandKind, _ []byte) (proto.Mess
 //   - Only the next claim in line can get the name.
 func TestInvariants(t *testing.T) {
 	names := []string{"x", "y", "x/y"}
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		c := newCluster()
 		var holders []uint64
 		lines, highest := map[string][]uint64{}, map[string]uint64{}

@@ -8,6 +8,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/seed/property"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
@@ -15,7 +16,7 @@ import (
 
 // A response that is assembled from encoded routes has the same bytes as one from a Builder.
 func TestAnswersAreThoseOfABuilder(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		nodes := rapid.SampledFrom([]uint64{3, 6, 40, 300}).Draw(t, "nodes")
 		b := NewBuilder(func(metasrv.NodeID) string { return "" })
 		want, a, w := &metasrvpb.RouteResponse{}, answer{}, routeWriter{public: true}

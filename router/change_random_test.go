@@ -7,6 +7,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/seed/property"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	"github.com/metasrv/metasrv/router"
 )
@@ -29,7 +30,7 @@ type regionLife struct {
 // Rules 19, 21, 22 and 24 of docs/correctness.md hold after any sequence of changes, even if they
 // were planned for an outdated state.
 func TestRegionInvariants(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		l := &regionLife{
 			cluster: clusterFor(t), before: map[uint64]*storagepb.RegionRecord{}, versions: map[uint64]uint64{},
 			removed: map[uint64]bool{}, generation: map[uint64]uint64{},

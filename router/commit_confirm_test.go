@@ -6,6 +6,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/metasrv/metasrv/internal/seed/property"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 )
 
@@ -13,7 +14,7 @@ import (
 // counts. The first entry that was never requested is reported. All members must get the same
 // result.
 func TestConfirmationsAreFoundInAnyOrder(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		ids := rapid.SliceOfN(rapid.Uint64Range(1, 8), 0, 8)
 		listed, asked := ids.Draw(t, "listed"), ids.Draw(t, "asked")
 		if rapid.Bool().Draw(t, "sorted") {

@@ -5,6 +5,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/metasrv/metasrv/internal/seed/property"
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
@@ -13,7 +14,7 @@ func TestReplicasInAreThoseOfTheRoute(t *testing.T) {
 		node  uint64
 		leads bool
 	}
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		route := anyRecord(t, 5).Route
 		want, got := map[replica]int{}, map[replica]int{}
 		for region, r := range replicas(route) {

@@ -7,6 +7,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/seed/property"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/machine"
@@ -64,7 +65,7 @@ func drawRecord(t *rapid.T) router.Record {
 // The response to any creation is the same as the one from a Builder.
 func TestCreationIsEncodedAsBuilt(t *testing.T) {
 	view := machine.NewView(machine.Position{}, func(func(string, []byte) bool) {})
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		r := drawRecord(t)
 		now := state.LeaderTime(rapid.Uint64Max(400).Draw(t, "now"))
 		b := router.NewBuilder(func(metasrv.NodeID) string { return "" })

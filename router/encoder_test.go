@@ -13,6 +13,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
+	"github.com/metasrv/metasrv/internal/seed/property"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/machine"
@@ -74,7 +75,7 @@ func plain(v state.View, names []*metasrvpb.TableName, ids []uint64) ([]byte, er
 // An Encoder always gives the answer that belongs to the requested state, whatever happened to
 // tables and nodes and whatever it has cached.
 func TestEncoderAnswersAsTheStateDoes(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		c := clusterFor(t)
 		e := router.NewEncoder(nodeRecords(), rapid.SampledFrom([]int{0, 4 << 10, 1 << 20}).Draw(t, "bytes"))
 		views := []state.View{c.View()}
@@ -117,7 +118,7 @@ func TestEncoderAnswersAsTheStateDoes(t *testing.T) {
 // The routes of any stored tables are encoded as a Builder makes them. Only PUBLIC tables have one,
 // and a quarantine doesn't matter.
 func TestStoredRoutesAreEncodedAsBuilt(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		stored := map[string][]byte{}
 		if rapid.Bool().Draw(t, "quarantined") {
 			stored[machine.SystemPrefix+"cluster"] = state.Encode(&storagepb.ClusterRecord{Quarantine: &storagepb.Quarantine{Origin: "a test"}})

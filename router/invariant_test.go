@@ -10,6 +10,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
+	"github.com/metasrv/metasrv/internal/seed/property"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
@@ -47,7 +48,7 @@ var steps = map[[2]metasrvpb.TableState]bool{
 var ofRemoved = map[[2]metasrvpb.TableState]bool{{public, gone}: true, {creating, gone}: true}
 
 func TestInvariants(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		l := &randomRun{
 			cluster:  clusterFor(t),
 			states:   make(map[uint64]metasrvpb.TableState),

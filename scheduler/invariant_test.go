@@ -9,6 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/seed/property"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -39,7 +40,7 @@ func drawNodes(t *rapid.T) []NodeLoad {
 
 // Placements must be valid for any cluster.
 func TestAnyCluster(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		nodes, p := drawNodes(t), drawPolicy(t)
 		req := Request{
 			Regions: rapid.IntRange(1, 40).Draw(t, "regions"), Replicas: rapid.IntRange(0, 5).Draw(t, "replicas"),
@@ -89,7 +90,7 @@ func checkRegions(t *rapid.T, nodes []NodeLoad, regions [][]Assignment, req Requ
 // one. With zones, this holds if the zones have the same size and there are enough of them for all
 // replicas.
 func TestEqualNodes(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		p := drawPolicy(t)
 		zones := rapid.IntRange(1, 5).Draw(t, "zones")
 		size := rapid.IntRange(1, 4).Draw(t, "nodes a zone")
@@ -130,7 +131,7 @@ func TestEqualNodes(t *testing.T) {
 // The replicas of a region must use as many zones as possible. They must be spread over the zones
 // as evenly as the number of nodes allows.
 func TestZones(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		nodes, p := drawNodes(t), drawPolicy(t)
 		zones := map[string]int{}
 		for i := range nodes {
@@ -160,7 +161,7 @@ func TestZones(t *testing.T) {
 
 // TestLeadersAreBest compares the result with all possible choices of leaders.
 func TestLeadersAreBest(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		count := rapid.IntRange(2, 5).Draw(t, "nodes")
 		var nodes []*node
 		for i := range count {
@@ -215,7 +216,7 @@ func cheapest(regions [][]*node, leaders []int, i int) int64 {
 // TestEachReplicaGetsTheBestNode compares the result with a search through all nodes for each
 // replica.
 func TestEachReplicaGetsTheBestNode(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		nodes, p := drawNodes(t), drawPolicy(t)
 		req := Request{
 			Regions: rapid.IntRange(1, 40).Draw(t, "regions"), Replicas: rapid.IntRange(1, 4).Draw(t, "replicas"), Rotation: rapid.Uint64().Draw(t, "rotation"),

@@ -12,6 +12,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/seed/property"
 )
 
 func TestReservedThroughput(t *testing.T) {
@@ -64,7 +65,7 @@ func TestReservedThroughput(t *testing.T) {
 
 // Nothing may be reserved twice. A table must be refused only if no set of nodes has the capacity.
 func TestReservationsFit(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		req := Request{Regions: rapid.IntRange(1, 8).Draw(t, "regions"), Replicas: rapid.IntRange(1, 4).Draw(t, "replicas"), ReservedRCUs: 100}
 		nodes := in(live, 1, 2, 3, 4, 5, 6)
 		room := 0
@@ -172,7 +173,7 @@ func byRoomSlowly(t *table) {
 }
 
 func TestPlaceByRoom(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		req := Request{Regions: rapid.IntRange(1, 12).Draw(t, "regions"), ReservedRCUs: 100}
 		nodes := in(live, 1, 2, 3, 4, 5, 6, 7)
 		chosen := make([]*NodeLoad, len(nodes))

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"pgregory.net/rapid"
 
+	"github.com/metasrv/metasrv/internal/seed/property"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -41,7 +42,7 @@ func TestRoutesAreSentAsTheyAre(t *testing.T) {
 func TestPutsAreCodedAsProtobufDoes(t *testing.T) {
 	number := rapid.OneOf(rapid.Just(uint64(0)), rapid.Uint64())
 	short := rapid.SliceOfN(rapid.Byte(), 0, 300)
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		header := &metasrvpb.ResponseHeader{
 			ProtocolVersion: number.Draw(t, "protocol"), ClusterId: number.Draw(t, "cluster"), Revision: number.Draw(t, "revision"),
 			ClusterIncarnation: number.Draw(t, "incarnation"), ClusterGeneration: number.Draw(t, "generation"),
@@ -103,7 +104,7 @@ func TestPutsAreCodedAsProtobufDoes(t *testing.T) {
 // Large values in the messages of a watch are not copied, because each slow client leaves messages
 // in memory. The messages mean the same as those of the protobuf library.
 func TestWatchedValuesAreNotCopied(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		var large []*metasrvpb.KeyValue
 		pair := func(name string) *metasrvpb.KeyValue {
 			if !rapid.Bool().Draw(t, "has "+name) {

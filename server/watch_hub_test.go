@@ -11,6 +11,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/seed/property"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/machine"
 	"github.com/metasrv/metasrv/raftfsm/state"
@@ -40,7 +41,7 @@ func (n *feedNode) Remembered() (uint64, int) { return n.Feed.Remembered() }
 
 // The index must find each watcher of a key once per matching range, and no other watcher.
 func TestRangeIndex(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		key := rapid.StringOfN(rapid.RuneFrom([]rune("abc")), 0, 3, 3)
 		watchers := map[*watcher]struct{}{}
 		for range rapid.IntRange(0, 12).Draw(t, "watchers") {
@@ -73,7 +74,7 @@ func TestRangeIndex(t *testing.T) {
 // must be able to resume after the reported revision. This must hold however the watcher begins,
 // lags and is read.
 func TestHubAgainstTheHistory(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		n := &feedNode{Feed: machine.NewFeed(0, 1<<30)}
 		h := newHub(n)
 		var history []state.Revision

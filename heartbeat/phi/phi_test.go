@@ -7,6 +7,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/metasrv/metasrv/heartbeat/phi"
+	"github.com/metasrv/metasrv/internal/seed/property"
 )
 
 const least = 50 * time.Millisecond
@@ -33,7 +34,7 @@ func drawIntervals(t *rapid.T, least int) []time.Duration {
 
 // Phi is bounded, never falls during a silence, and finally exceeds every threshold.
 func TestSuspicionGrowsWithSilence(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		h, end := heard(drawIntervals(t, 16))
 		before := 0.0
 		for silence := time.Duration(0); silence < time.Hour; silence += silence/4 + 10*time.Millisecond {
@@ -51,7 +52,7 @@ func TestSuspicionGrowsWithSilence(t *testing.T) {
 
 // After an arrival, phi is at most 0.302, which stands for a probability of 1/2.
 func TestArrivalEndsSuspicion(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		intervals := drawIntervals(t, 16)
 		h, end := heard(intervals)
 		end = end.Add(time.Minute)
@@ -64,7 +65,7 @@ func TestArrivalEndsSuspicion(t *testing.T) {
 
 // The less regular the heartbeats are, the longer a silence must be to raise suspicion.
 func TestIrregularityDelaysSuspicion(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		jitter := time.Duration(rapid.IntRange(200, 900).Draw(t, "jitter in ms")) * time.Millisecond
 		var regular, irregular []time.Duration
 		for i := range 64 {

@@ -8,6 +8,8 @@ import (
 
 	"github.com/hashicorp/raft"
 	"pgregory.net/rapid"
+
+	"github.com/metasrv/metasrv/internal/seed/property"
 )
 
 // countingLog counts the entries that are read from it. Writes return err.
@@ -85,7 +87,7 @@ func TestLogCacheForgetsWhatWasNotStored(t *testing.T) {
 
 // Whatever raft does, the cache and the log give the same answers.
 func TestLogCacheAnswersAsTheLog(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		below := raft.NewInmemStore()
 		c := NewCache(below, 2000)
 		term, last := uint64(1), uint64(0)

@@ -6,6 +6,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/metasrv/metasrv/internal/seed/property"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
@@ -16,7 +17,7 @@ func loaded(v *View) *View { return NewView(v.Position(), v.Ascend("", "")) }
 // Rule 13: after any sequence of commands, the hash that the machine keeps is the hash of the whole
 // state.
 func TestHashIsThatOfTheWholeState(t *testing.T) {
-	rapid.Check(t, func(rt *rapid.T) {
+	property.Check(t, func(rt *rapid.T) {
 		f := newFixture(t)
 		session := f.openSession()
 		keys := rapid.SampledFrom([]string{"a", "b", "c", "other"})

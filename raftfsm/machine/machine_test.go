@@ -11,6 +11,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/seed/property"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
@@ -288,7 +289,7 @@ func TestEntriesOfAnotherVersionStopTheMember(t *testing.T) {
 // All members that execute the same entries have the same state, feed and results. Views don't
 // change afterwards. A refused command changes nothing.
 func TestMachineIsDeterministic(t *testing.T) {
-	rapid.Check(t, func(rt *rapid.T) {
+	property.Check(t, func(rt *rapid.T) {
 		a, b := newFixture(t), newFixture(t)
 		model := map[string]string{}
 		keys := rapid.SampledFrom([]string{"a", "b", "c", "other"})

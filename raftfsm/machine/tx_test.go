@@ -6,12 +6,14 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"pgregory.net/rapid"
+
+	"github.com/metasrv/metasrv/internal/seed/property"
 )
 
 // If a command writes a key several times, there is one change: from the value before the first
 // write to the last value.
 func TestWritesOfAKeyAreJoined(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		var writes, want []write
 		n := rapid.IntRange(0, 3*maxRoom).Draw(t, "writes")
 		for i := range n {

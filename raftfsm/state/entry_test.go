@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"pgregory.net/rapid"
 
+	"github.com/metasrv/metasrv/internal/seed/property"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 )
 
@@ -63,7 +64,7 @@ func protobufEncoding(t *rapid.T, m proto.Message) []byte {
 // Entries are encoded to the same bytes as by protobuf. So members with either encoding understand
 // each other.
 func TestEntryIsEncodedAsByProtobuf(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		want := &storagepb.Entry{
 			Version:      uint32(number.Draw(t, "version")),
 			Term:         number.Draw(t, "term"),

@@ -6,11 +6,13 @@ import (
 
 	"google.golang.org/protobuf/encoding/protowire"
 	"pgregory.net/rapid"
+
+	"github.com/metasrv/metasrv/internal/seed/property"
 )
 
 // For any bytes, EachField finds the same fields as protobuf's own functions.
 func TestEachFieldReadsAsProtobufDoes(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		var record []byte
 		for range rapid.IntRange(0, 6).Draw(t, "fields") {
 			field := protowire.Number(rapid.Int32Range(1, 40).Draw(t, "field"))

@@ -6,6 +6,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/metasrv/metasrv/internal/seed/property"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -99,7 +100,7 @@ func drawRow(t *rapid.T, p *Partitioner) []Value {
 
 // Every row belongs to exactly one partition, and Find returns this partition.
 func TestEveryRowHasOnePartition(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		p := drawPartitioner(t)
 		row := drawRow(t, p)
 		found, err := p.Find(row...)
@@ -119,7 +120,7 @@ func TestEveryRowHasOnePartition(t *testing.T) {
 }
 
 func TestSplitEqualsFind(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		p := drawPartitioner(t)
 		columns := rapid.Permutation(append([]string{"other"}, p.columns...)).Draw(t, "order")
 		var rows [][]Value
@@ -198,7 +199,7 @@ func TestPruneKeepsMatchingRows(t *testing.T) {
 	}
 	// Few of the random conditions exclude a partition.
 	for round := 0; round == 0 || round < 50 && (matched == 0 || excluded == 0); round++ {
-		rapid.Check(t, check)
+		property.Check(t, check)
 	}
 	if matched == 0 || excluded == 0 {
 		t.Errorf("nothing was tested: %d conditions held, %d partitions were excluded", matched, excluded)
@@ -208,7 +209,7 @@ func TestPruneKeepsMatchingRows(t *testing.T) {
 // For a range rule with one string column, Prune is exact: it returns only partitions that overlap
 // the interval.
 func TestPruneIsTight(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		var bounds [][]Value
 		for _, s := range []string{"b", "d", "f", "h"} {
 			bounds = append(bounds, bound(String(s)))

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/metasrv/metasrv/internal/seed/property"
 )
 
 func TestCompare(t *testing.T) {
@@ -69,7 +71,7 @@ func TestCompareNumbersIsExact(t *testing.T) {
 		}
 		return f.SetFloat64(v.float())
 	}
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		a, b := drawNumber().Draw(t, "a"), drawNumber().Draw(t, "b")
 		if got, want := order(a, b), exact(a).Cmp(exact(b)); got != want {
 			t.Fatalf("Compare(%s %s, %s %s) = %d, want %d", a.kind, a, b.kind, b, got, want)

@@ -11,6 +11,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/metasrv/metasrv/internal/seed/property"
 	"github.com/metasrv/metasrv/scheduler/load"
 )
 
@@ -139,7 +140,7 @@ func random(t *rapid.T) *Cluster {
 }
 
 func TestDecisionsAreAdmitted(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		c := random(t)
 		decisions, _ := Plan(now, c)
 		busy, copies := map[int]bool{}, make([]int, len(c.Nodes))
@@ -174,7 +175,7 @@ func TestDecisionsAreAdmitted(t *testing.T) {
 }
 
 func TestSameInputSameDecisions(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		c := random(t)
 		first, _ := Plan(now, c)
 		if second, _ := Plan(now, c); !reflect.DeepEqual(first, second) {

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/metasrv/metasrv/internal/seed/property"
 )
 
 // label gives labels to the nodes of a cluster, one text such as "zone=a rack=1" for each.
@@ -239,7 +241,7 @@ func domainsOf(c *Cluster, replicas []int) (zones, racks, hosts int) {
 // No plan may break a rule that held, fill a disk, or lower the number of failure domains because
 // of load. Rules must come to rest.
 func TestPlansBreakNothing(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		c := labelled(t)
 		for round := range 100 {
 			decisions, _ := Plan(now, c)

@@ -7,6 +7,8 @@ import (
 	"unsafe"
 
 	"pgregory.net/rapid"
+
+	"github.com/metasrv/metasrv/internal/seed/property"
 )
 
 const day = 24 * hour
@@ -29,7 +31,7 @@ func TestHistoryIsSmall(t *testing.T) {
 }
 
 func TestHalf(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		x := rapid.Float32Range(1e-5, 1e12).Draw(t, "x")
 		if got := newHalf(x).float(); math.Abs(float64(got/x-1)) > 0.0005 {
 			t.Errorf("%g is stored as %g", x, got)

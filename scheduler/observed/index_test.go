@@ -19,6 +19,7 @@ import (
 	"github.com/metasrv/metasrv/catalog"
 	"github.com/metasrv/metasrv/heartbeat"
 	"github.com/metasrv/metasrv/heartbeat/digest"
+	"github.com/metasrv/metasrv/internal/seed/property"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
@@ -188,7 +189,7 @@ func TestIndexMissesNothing(t *testing.T) {
 			Node: metasrv.NodeID(rapid.Uint64Range(1, watchedNodes).Draw(t, "node")), Pick: rapid.IntRange(0, 11).Draw(t, "pick"),
 		}
 	})
-	rapid.Check(t, func(rt *rapid.T) {
+	property.Check(t, func(rt *rapid.T) {
 		steps := rapid.SliceOfN(step, 5, 30).Draw(rt, "steps")
 		var wrong error
 		synctest.Test(t, func(t *testing.T) {

@@ -10,6 +10,8 @@ import (
 	"unsafe"
 
 	"pgregory.net/rapid"
+
+	"github.com/metasrv/metasrv/internal/seed/property"
 )
 
 // treeModel is a tree, and a map that must have the same pairs.
@@ -90,7 +92,7 @@ func keyIn(t *rapid.T) string {
 }
 
 func TestTreeIsAnOrderedMap(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		m := &treeModel{tree: New(), pairs: make(map[string]string)}
 		var copies []*treeModel
 		set := func(key string) {

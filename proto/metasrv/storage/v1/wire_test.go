@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"pgregory.net/rapid"
 
+	"github.com/metasrv/metasrv/internal/seed/property"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
@@ -27,7 +28,7 @@ func drawAny(t *rapid.T) proto.Message {
 // Encoding by hand gives the same bytes as protobuf. So members with either encoding understand
 // each other. The messages must also be decoded by hand, which is much faster.
 func TestHandWrittenEncodingIsProtobufs(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		m := drawAny(t)
 		want, err := proto.MarshalOptions{Deterministic: true}.Marshal(m)
 		if err != nil {
@@ -48,7 +49,7 @@ func TestHandWrittenEncodingIsProtobufs(t *testing.T) {
 
 // Decoding into a used message leaves nothing of its old content.
 func TestDecodingAgainLeavesNothing(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		draw := rapid.SampledFrom([]func(*rapid.T) proto.Message{
 			func(t *rapid.T) proto.Message { return drawRoute(t) },
 			func(t *rapid.T) proto.Message { return drawCreation(t) },

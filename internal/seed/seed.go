@@ -1,0 +1,55 @@
+// Package seed gives random tests their seeds, so that a commit gives the same result each time.
+//
+// Two environment variables choose the seeds:
+//
+//	FIRST=n  the base seed of every random test; the default is 1
+//	SEED=n   replays the one schedule that a failed test has named
+package seed
+
+import (
+	"os"
+	"strconv"
+	"testing"
+)
+
+// First returns the base seed. A test with many schedules numbers them from there.
+func First(t testing.TB) uint64 {
+	t.Helper()
+	if first, ok := lookup(t, "FIRST"); ok {
+		return first
+	}
+	return 1
+}
+
+// Replay returns the seed of the schedule to replay, and reports whether SEED is set.
+func Replay(t testing.TB) (uint64, bool) {
+	t.Helper()
+	return lookup(t, "SEED")
+}
+
+// One returns the seed for a test with one schedule: SEED if it is set, and the base seed
+// otherwise. It logs how to replay the schedule.
+func One(t testing.TB) uint64 {
+	t.Helper()
+	seed, ok := Replay(t)
+	if !ok {
+		seed = First(t)
+	}
+	t.Logf("replay with SEED=%d", seed)
+	return seed
+}
+
+// lookup returns the value of a variable, and reports whether it is set. It refuses 0, because
+// rapid and the chaos run draw a new seed for 0.
+func lookup(t testing.TB, name string) (uint64, bool) {
+	t.Helper()
+	text := os.Getenv(name)
+	if text == "" {
+		return 0, false
+	}
+	seed, err := strconv.ParseUint(text, 10, 64)
+	if err != nil || seed == 0 {
+		t.Fatalf("%s=%q is not a seed: use a whole number from 1", name, text)
+	}
+	return seed, true
+}
