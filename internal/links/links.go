@@ -114,7 +114,7 @@ func (l *Links) serve(conn net.Conn, to, addr string) {
 	defer conn.Close()
 	from := ""
 	for range 3 { // the kernel's list may miss a socket while others change
-		if from = l.owner(conn.RemoteAddr().String()); from != "" {
+		if from = l.owner(conn); from != "" {
 			break
 		}
 	}

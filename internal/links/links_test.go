@@ -1,9 +1,12 @@
 package links_test
 
 import (
+	"errors"
+	"fmt"
 	"io"
 	"net"
 	"os"
+	"syscall"
 	"testing"
 	"time"
 
@@ -38,23 +41,34 @@ func echo(t *testing.T) string {
 	return port.Addr().String()
 }
 
-// answer sends a byte, and reports whether the same byte comes back in time.
-func answer(t *testing.T, conn net.Conn, within time.Duration) bool {
-	t.Helper()
+// waitLimit is the longest wait for a byte that must arrive.
+const waitLimit = time.Minute
+
+// ask sends a byte, and returns nil if the same byte comes back in time.
+func ask(conn net.Conn, within time.Duration) error {
 	if _, err := conn.Write([]byte{7}); err != nil {
-		return false
+		return err
 	}
-	return comes(t, conn, within)
+	return receive(conn, within)
 }
 
-func comes(t *testing.T, conn net.Conn, within time.Duration) bool {
-	t.Helper()
+func receive(conn net.Conn, within time.Duration) error {
 	if err := conn.SetReadDeadline(time.Now().Add(within)); err != nil {
-		t.Fatal(err)
+		return err
 	}
 	b := make([]byte, 1)
-	_, err := conn.Read(b)
-	return err == nil && b[0] == 7
+	if _, err := conn.Read(b); err != nil {
+		return err
+	}
+	if b[0] != 7 {
+		return fmt.Errorf("received %d, want 7", b[0])
+	}
+	return nil
+}
+
+// broken reports whether err says that the other side has closed the connection.
+func broken(err error) bool {
+	return errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
 }
 
 func TestLinks(t *testing.T) {
@@ -64,32 +78,64 @@ func TestLinks(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	stranger := dial(t, via)
-	if answer(t, stranger, 5*time.Second) {
-		t.Error("a process without a name was served")
+	if err := ask(dial(t, via), waitLimit); !broken(err) {
+		t.Errorf("the connection of a process without a name was not closed: %v", err)
 	}
 
 	l.Started("client", os.Getpid())
 	conn := dial(t, via)
-	if !answer(t, conn, 5*time.Second) {
-		t.Fatal("no answer through the proxy")
+	if err := ask(conn, waitLimit); err != nil {
+		t.Fatalf("no answer through the proxy: %v", err)
 	}
 	for _, way := range [][2]string{{"client", "server"}, {"server", "client"}} {
 		l.Hold(way[0], way[1])
-		if answer(t, conn, 50*time.Millisecond) {
-			t.Errorf("%s to %s is held, and passes", way[0], way[1])
+		if err := ask(conn, 50*time.Millisecond); !errors.Is(err, os.ErrDeadlineExceeded) {
+			t.Errorf("%s to %s is held, and a read ends with %v", way[0], way[1], err)
 		}
 		l.Release(way[0], way[1])
-		if !comes(t, conn, 5*time.Second) {
-			t.Errorf("%s to %s was released, and what was held did not come", way[0], way[1])
+		if err := receive(conn, waitLimit); err != nil {
+			t.Errorf("%s to %s was released, and what was held did not come: %v", way[0], way[1], err)
 		}
 	}
 	l.Reset("client")
-	if answer(t, conn, 5*time.Second) {
-		t.Error("a connection outlived its reset")
+	if err := ask(conn, waitLimit); !broken(err) {
+		t.Errorf("a connection outlived its reset: %v", err)
 	}
-	if conn = dial(t, via); !answer(t, conn, 5*time.Second) {
-		t.Error("no answer on a new connection")
+	if err := ask(dial(t, via), waitLimit); err != nil {
+		t.Errorf("no answer on a new connection: %v", err)
+	}
+}
+
+// The system gives one local port to connections with different targets. A proxy must not take a
+// closed connection with the same port for the connection that it has accepted.
+func TestConnectionsWithTheSameLocalPort(t *testing.T) {
+	l := links.New()
+	defer l.Close()
+	l.Started("client", os.Getpid())
+	server := echo(t)
+	dialer := net.Dialer{
+		LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)},
+		Control: func(_, _ string, raw syscall.RawConn) (err error) {
+			reuse := func(fd uintptr) { err = syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_REUSEADDR, 1) } //nolint:gosec // a descriptor
+			if failed := raw.Control(reuse); failed != nil {
+				return failed
+			}
+			return err
+		},
+	}
+	for i := range 10 {
+		via, err := l.Listen("server", server)
+		if err != nil {
+			t.Fatal(err)
+		}
+		conn, err := dialer.Dial("tcp", via)
+		if err != nil {
+			t.Fatal(err)
+		}
+		dialer.LocalAddr = conn.LocalAddr()
+		if err := errors.Join(ask(conn, waitLimit), conn.Close()); err != nil {
+			t.Fatalf("connection %d: %v", i, err)
+		}
 	}
 }
 

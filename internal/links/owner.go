@@ -9,11 +9,11 @@ import (
 	"strings"
 )
 
-// owner returns the name of the process that has the socket with a local address. All processes
+// owner returns the name of the process that has dialled an accepted connection. All processes
 // dial from 127.0.0.1, so the address alone doesn't identify the process. The name is empty if no
 // process with a name has the socket.
-func (l *Links) owner(addr string) string {
-	inode := socketOf(addr)
+func (l *Links) owner(conn net.Conn) string {
+	inode := socketOf(conn.RemoteAddr(), conn.LocalAddr())
 	if inode == "" {
 		return ""
 	}
@@ -31,20 +31,18 @@ func (l *Links) owner(addr string) string {
 	return owner
 }
 
-// socketOf returns the inode of the socket with a local address, from the kernel's list.
-func socketOf(addr string) string {
-	tcp, err := net.ResolveTCPAddr("tcp4", addr)
-	if err != nil {
-		return ""
-	}
-	want := fmt.Sprintf("0100007F:%04X", tcp.Port)
+// socketOf returns the inode of the socket with two addresses, from the kernel's list. Sockets with
+// different remote addresses may have the same local address.
+func socketOf(local, remote net.Addr) string {
+	listed := func(addr net.Addr) string { return fmt.Sprintf("0100007F:%04X", addr.(*net.TCPAddr).Port) }
+	from, to := listed(local), listed(remote)
 	list, err := os.Open("/proc/net/tcp")
 	if err != nil {
 		return ""
 	}
 	defer func() { _ = list.Close() }()
 	for lines := bufio.NewScanner(list); lines.Scan(); {
-		if fields := strings.Fields(lines.Text()); len(fields) > 9 && fields[1] == want {
+		if fields := strings.Fields(lines.Text()); len(fields) > 9 && fields[1] == from && fields[2] == to {
 			return fields[9]
 		}
 	}
