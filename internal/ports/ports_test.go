@@ -1,6 +1,8 @@
 package ports
 
 import (
+	"errors"
+	"io"
 	"net"
 	"testing"
 )
@@ -25,6 +27,21 @@ func TestFreeAddressesStayFree(t *testing.T) {
 	}
 }
 
+// Without reservations, 600 of 20,000 ports would almost surely have one port twice.
+func TestFreeReturnsNoAddressTwice(t *testing.T) {
+	found := map[string]bool{}
+	for range 600 {
+		addrs, err := Free(1)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if found[addrs[0]] {
+			t.Fatalf("%s was returned twice", addrs[0])
+		}
+		found[addrs[0]] = true
+	}
+}
+
 func TestTrapCountsConnections(t *testing.T) {
 	trap, err := SetTrap()
 	if err != nil {
@@ -35,8 +52,8 @@ func TestTrapCountsConnections(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	if _, err := conn.Read(make([]byte, 1)); err == nil {
-		t.Error("the trap has answered")
+	if _, err := conn.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
+		t.Errorf("a read from the trap ended with %v, want the end of the connection", err)
 	}
 	if n := trap.Close(); n != 1 {
 		t.Errorf("the trap had %d connections, want 1", n)
