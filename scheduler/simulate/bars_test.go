@@ -2,11 +2,13 @@ package simulate
 
 import (
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"reflect"
 	"slices"
 	"testing"
 
+	"github.com/metasrv/metasrv/internal/seed"
 	"github.com/metasrv/metasrv/scheduler/balance"
 )
 
@@ -20,77 +22,117 @@ func average(results []*Result) (f Figures) {
 		f.PeakP99 += r.PeakP99 / n
 		f.Hot += r.Hot / n
 		f.Moves += r.Moves
+		f.Leads += r.Leads
 		f.Returns += r.Returns
 	}
 	f.Moves /= len(results)
+	f.Leads /= len(results)
 	return f
 }
 
-// The bars are parts of what TiKV's PD reaches in the same scenarios.
-func TestBarsOfPublishedScenarios(t *testing.T) {
-	var results []*Result
-	for _, name := range []string{
-		"01-steady", "02-daily", "03-burst", "04-hot-table", "05-unequal", "06-add", "07-lose", "08-growth", "09-slow",
-	} {
-		r := balanced(shared(t, name))
-		if name == "06-add" && (r.AfterEvent < 0 || r.AfterEvent > 30) {
-			t.Errorf("even %d minutes after a node was added", r.AfterEvent)
+// avoidablyHot returns the part of the time in which a node was hot although the mean utilisation
+// was at most 75 %. Some seeds load a small cluster more than that, and then it needs another node.
+func avoidablyHot(results ...*Result) float64 {
+	var steps []float64
+	for _, r := range results {
+		for _, nodes := range r.Utilisation {
+			var live []float64
+			for _, u := range nodes {
+				if !math.IsNaN(float64(u)) {
+					live = append(live, float64(u))
+				}
+			}
+			steps = append(steps, bit(slices.Max(live) > hot && mean(live) <= 0.75))
 		}
-		results = append(results, r)
 	}
-	f := average(results)
-	t.Logf("CV %.4f, %d moves, %.3f %% of the time above 90 %%, p99 of the busiest node %.3f", f.CV, f.Moves, f.Hot*100, f.PeakP99)
-	for _, bar := range []struct {
-		name    string
-		got, pd float64
-		part    float64
-	}{
-		{"CV", f.CV, 0.0774, 0.88},
-		{"moves", float64(f.Moves), 1417, 0.08},
-		{"time above 90 %", f.Hot, 0.00992, 0.15},
-		{"p99 of the busiest node", f.PeakP99, 0.853, 0.92},
-		{"returns within an hour", float64(f.Returns), 189, 0},
-	} {
-		if bar.got > bar.pd*bar.part {
-			t.Errorf("%s: %.4f is %.2f of PD, want at most %.2f", bar.name, bar.got, bar.got/bar.pd, bar.part)
+	return mean(steps)
+}
+
+// bar is an upper limit for a figure.
+type bar struct {
+	name       string
+	got, limit float64
+}
+
+func checkBars(t *testing.T, bars ...bar) {
+	t.Helper()
+	for _, b := range bars {
+		report := t.Errorf
+		if b.got <= b.limit { // false for NaN
+			report = t.Logf
 		}
+		report("%s: %.4g, want at most %.4g", b.name, b.got, b.limit)
 	}
 }
 
-// In the scenario with 100 nodes, the cluster is nearly always too small for its load.
+// checked balances a generated scenario, and checks the bars that hold for each scenario.
+func checked(t *testing.T, s *Scenario) *Result {
+	t.Helper()
+	r := balanced(s)
+	if r.CV > even || r.Returns > 0 || r.Refused > 0 || min(r.Settle, r.AfterEvent) == never || max(r.Settle, r.AfterEvent) > 30 {
+		t.Errorf("%s: %v, %d returns, even after %d minutes, and %d minutes after the event; "+
+			"want a CV up to %g, no refusals or returns, and an even load within 30 minutes",
+			s.Name, r.Figures, r.Returns, r.Settle, r.AfterEvent, even)
+	}
+	return r
+}
+
+// The bars must hold for any seed, so most of them are for means of several scenarios. Those bars
+// are about five standard deviations above the figures of the balancer.
+func TestBarsOfGeneratedScenarios(t *testing.T) {
+	skipUnderRace(t)
+	const samples = 3
+	first := seed.One(t) * samples
+	var all, still, counted []*Result
+	for _, kind := range kinds {
+		if testing.Short() {
+			checked(t, generated(kind, 6, first))
+			continue
+		}
+		for i := range uint64(samples) {
+			s := generated(kind, 6, first+i)
+			all = append(all, checked(t, s))
+			s.History = 0 // the baselines don't read it
+			still, counted = append(still, Play(s, nil)), append(counted, Play(s, Count))
+		}
+		checkBars(t, bar{"CV of " + kind, average(all[len(all)-samples:]).CV, 0.067})
+	}
+	if testing.Short() {
+		return
+	}
+	f, none, count := average(all), average(still), average(counted)
+	checkBars(t,
+		bar{"CV", f.CV, 0.048},
+		bar{"CV relative to none", f.CV / none.CV, 0.2},
+		bar{"CV relative to count", f.CV / count.CV, 0.25},
+		bar{"avoidable time above 90 %", avoidablyHot(all...), 0.005},
+		bar{"p99 of the busiest node relative to count", f.PeakP99 / count.PeakP99, 0.81},
+		bar{"moves", float64(f.Moves), 31},
+		bar{"leader changes", float64(f.Leads), 62},
+	)
+}
+
+// With 100 nodes, a plan looks only at the fullest and the emptiest nodes.
 func TestBarsOfManyNodes(t *testing.T) {
 	if testing.Short() {
-		t.Skip("skipped with -short: 3,000 regions take some seconds")
+		t.Skip("skipped with -short: large clusters take some seconds")
 	}
-	r := balanced(shared(t, "11-nodes100"))
-	t.Logf("CV %.4f, %d moves, %d returns", r.CV, r.Moves, r.Returns)
-	if r.CV > 0.111*1.07 || float64(r.Moves) > 5257*0.6 || r.Returns > 0 {
-		t.Errorf("%+v", r.Figures)
-	}
-}
-
-func TestGeneratedScenarios(t *testing.T) {
 	skipUnderRace(t)
-	var none, some []*Result
-	for seed := range uint64(2) {
-		for _, kind := range kinds {
-			s := generated(kind, seed)
-			r := balanced(s)
-			some, none = append(some, r), append(none, Play(s, nil))
-			if r.Returns > 0 || r.Refused > 0 || r.Settle > 30 || r.Settle < 0 || r.AfterEvent > 30 || r.AfterEvent < 0 {
-				t.Errorf("%s, seed %d: %+v", kind, seed, r.Figures)
-			}
-		}
-	}
-	f, still := average(some), average(none)
-	t.Logf("CV %.4f of %.4f, %d moves, hot %.4f of %.4f", f.CV, still.CV, f.Moves, f.Hot, still.Hot)
-	if f.CV > still.CV*0.2 || f.Hot > still.Hot*0.05 || f.Moves > 40 {
-		t.Errorf("with balance %+v\nwithout %+v", f, still)
+	for _, nodes := range []int{30, 100} {
+		t.Run(fmt.Sprint(nodes), func(t *testing.T) {
+			r := checked(t, generated("steady", nodes, seed.One(t)))
+			checkBars(t,
+				bar{"CV", r.CV, even},
+				bar{"time above 90 %", r.Hot, 0.02},
+				bar{"moves for each node", float64(r.Moves) / float64(nodes), 13},
+				bar{"leader changes for each node", float64(r.Leads) / float64(nodes), 17},
+			)
+		})
 	}
 }
 
 func TestEvenLoadStays(t *testing.T) {
-	s := generated("steady", 1)
+	s := generated("steady", 6, seed.One(t))
 	s.Regions = nil
 	for i := range 60 {
 		load := []Part{{Series: "one", Scale: 20}, {Series: "noise", Shift: float64(i * 10000), Scale: 1}}
@@ -129,7 +171,7 @@ func spelled(s *Scenario, until int64) *Scenario {
 
 func TestNoLoadFromTheFuture(t *testing.T) {
 	const until = 10*hour + 300
-	s := generated("hot table", 3)
+	s := generated("hot table", 6, seed.One(t))
 	decided := func(s *Scenario) []Entry {
 		log := balanced(s).Log
 		after := slices.IndexFunc(log, func(e Entry) bool { return e.At > until })

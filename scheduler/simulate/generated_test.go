@@ -3,21 +3,27 @@ package simulate
 import (
 	"math"
 	"math/rand/v2"
+	"slices"
 )
 
-const testDay = 24 * hour
+const (
+	testDay = 24 * hour
+	// disturbed is the time of the event or of the change of load that a kind is named for.
+	disturbed = 8 * hour
+)
 
 // kinds are the kinds of generated scenarios. Each one begins with its regions placed at random.
 var kinds = []string{"steady", "daily", "burst", "hot table", "unequal", "add", "lose", "growth", "slow"}
 
-// generated returns a small scenario with loads of its own: six nodes with 90 regions for a day.
-func generated(kind string, seed uint64) *Scenario {
-	r := rand.New(rand.NewPCG(seed, 0))
+// generated returns a scenario of one day with 15 regions for each node. The same arguments give
+// the same scenario. Each kind has its own random numbers, so the kinds are independent samples.
+func generated(kind string, nodes int, seed uint64) *Scenario {
+	r := rand.New(rand.NewPCG(seed, uint64(slices.Index(kinds, kind))))
 	s := &Scenario{
 		Name: kind, Step: 60, History: 5 * testDay, Duration: testDay, CopyMBps: 50, CopyCost: 0.6,
 		Series: map[string]Series{"one": {Step: 60, Values: []float64{1}}},
 	}
-	for i := range 6 {
+	for i := range nodes {
 		s.Nodes = append(s.Nodes, Node{Capacity: 1000})
 		if kind == "unequal" {
 			s.Nodes[i].Capacity = []float64{500, 1000, 1500}[i%3]
@@ -31,9 +37,10 @@ func generated(kind string, seed uint64) *Scenario {
 		shapes = []string{"office", "evening"}
 	}
 	sum := 0.0
-	for i := range 90 {
-		region := Region{Table: i / 5, MB: 1000 + 6000*r.Float64(), Grow: 2, FollowerReads: i/5%3 == 0, Replicas: r.Perm(6)[:1+r.IntN(3)]}
-		load := math.Exp(r.NormFloat64())
+	for i := range 15 * nodes {
+		region := Region{Table: i / 5, MB: 1000 + 6000*r.Float64(), Grow: 2, FollowerReads: i/5%3 == 0, Replicas: r.Perm(nodes)[:1+r.IntN(3)]}
+		// Without the limit, some seeds give one region most of a node's load, and no move helps.
+		load := math.Exp(min(r.NormFloat64(), 1.5))
 		sum += load * (float64(len(region.Replicas)) + 1)
 		table := shapes[i/5%len(shapes)]
 		region.Write = parts(r, table, i/5, load)
@@ -44,7 +51,7 @@ func generated(kind string, seed uint64) *Scenario {
 	for i := range s.Regions {
 		for _, p := range [][]Part{s.Regions[i].Write, s.Regions[i].Read} {
 			for k := range p {
-				p[k].Scale *= 3000 / sum
+				p[k].Scale *= 500 * float64(nodes) / sum
 			}
 		}
 	}
@@ -60,9 +67,8 @@ func parts(r *rand.Rand, shape string, table int, load float64) []Part {
 	}
 }
 
-// disturb adds what the kind of the scenario is named for, 8 hours after the beginning.
+// disturb adds what the kind of the scenario is named for.
 func (s *Scenario) disturb(kind string) {
-	const at = 8 * hour
 	extra := func(regions int, scale float64, value func(t int64) float64) {
 		values := make([]float64, (s.History+s.Duration)/300)
 		for i := range values {
@@ -77,16 +83,16 @@ func (s *Scenario) disturb(kind string) {
 	case "burst":
 		extra(5, 40, func(t int64) float64 { return bit(t%(6*hour) < hour && t < s.Duration) })
 	case "hot table":
-		extra(5, 30, func(t int64) float64 { return bit(t > at && t < s.Duration) })
+		extra(5, 30, func(t int64) float64 { return bit(t > disturbed && t < s.Duration) })
 	case "growth":
 		extra(20, 20, func(t int64) float64 { return float64(t) / float64(s.Duration) * bit(t < s.Duration) })
 	case "add":
 		s.Nodes = append(s.Nodes, Node{Capacity: 1000, Absent: true})
-		s.Events = []Event{{At: at, Kind: EventAdd, Node: 6}}
+		s.Events = []Event{{At: disturbed, Kind: EventAdd, Node: len(s.Nodes) - 1}}
 	case "lose":
-		s.Events = []Event{{At: at, Kind: EventLose, Node: 2}}
+		s.Events = []Event{{At: disturbed, Kind: EventLose, Node: 2}}
 	case "slow":
-		s.Events = []Event{{At: at, Kind: EventSlow, Node: 2, Factor: 0.6}, {At: 2 * at, Kind: EventSlow, Node: 2, Factor: 1}}
+		s.Events = []Event{{At: disturbed, Kind: EventSlow, Node: 2, Factor: 0.6}, {At: 2 * disturbed, Kind: EventSlow, Node: 2, Factor: 1}}
 	}
 }
 
