@@ -4,6 +4,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -23,42 +24,46 @@ func (c *cluster) alone(after time.Duration) {
 
 // If a volume is not mounted, its member must not found a second cluster beside the others.
 func TestLostMemberFoundsNoClusterAlone(t *testing.T) {
-	c := newCluster(t, 3)
-	eventually(t, "all know the cluster", func() bool {
-		return c.nodes[0].ClusterID() != 0 && c.nodes[1].ClusterID() != 0 && c.nodes[2].ClusterID() != 0
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		eventually(t, "all know the cluster", func() bool {
+			return c.nodes[0].ClusterID() != 0 && c.nodes[1].ClusterID() != 0 && c.nodes[2].ClusterID() != 0
+		})
+		c.alone(time.Minute)
+		n := c.start(0)
+		eventually(t, "it ends", func() bool { return n.Err() != nil })
+		if says := n.Err().Error(); !strings.Contains(says, "has taken part in the cluster") || !strings.Contains(says, "metactl member remove a") {
+			t.Errorf("says %q", says)
+		}
+		if id := n.ClusterID(); id != 0 {
+			t.Errorf("it has founded cluster %d", id)
+		}
 	})
-	c.alone(time.Minute)
-	n := c.start(0)
-	eventually(t, "it ends", func() bool { return n.Err() != nil })
-	if says := n.Err().Error(); !strings.Contains(says, "has taken part in the cluster") || !strings.Contains(says, "metactl member remove a") {
-		t.Errorf("says %q", says)
-	}
-	if id := n.ClusterID(); id != 0 {
-		t.Errorf("it has founded cluster %d", id)
-	}
 }
 
 // If the other members start later, nothing can keep the member from founding a cluster. It then
 // reports the problem.
 func TestMemberOfTwoClustersSaysSo(t *testing.T) {
-	c := newCluster(t, 3)
-	eventually(t, "all know the cluster", func() bool {
-		return c.nodes[0].ClusterID() != 0 && c.nodes[1].ClusterID() != 0 && c.nodes[2].ClusterID() != 0
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		eventually(t, "all know the cluster", func() bool {
+			return c.nodes[0].ClusterID() != 0 && c.nodes[1].ClusterID() != 0 && c.nodes[2].ClusterID() != 0
+		})
+		c.stop(1)
+		c.stop(2)
+		c.alone(time.Millisecond)
+		n := c.start(0)
+		eventually(t, "it has founded a cluster", func() bool { return n.ClusterID() != 0 })
+		if says := n.Status().ClaimedBy; says != "" {
+			t.Errorf("while no other member runs it says %q", says)
+		}
+		c.start(1)
+		c.start(2)
+		eventually(t, "it says that another cluster lists it", func() bool {
+			return strings.Contains(n.Status().ClaimedBy, "Check that "+c.folder(0)+" is the right data folder")
+		})
+		if err := n.Err(); err != nil {
+			t.Errorf("it has failed, and may be in use: %v", err)
+		}
 	})
-	c.stop(1)
-	c.stop(2)
-	c.alone(time.Millisecond)
-	n := c.start(0)
-	eventually(t, "it has founded a cluster", func() bool { return n.ClusterID() != 0 })
-	if says := n.Status().ClaimedBy; says != "" {
-		t.Errorf("while no other member runs it says %q", says)
-	}
-	c.start(1)
-	c.start(2)
-	eventually(t, "it says that another cluster lists it", func() bool {
-		return strings.Contains(n.Status().ClaimedBy, "Check that "+c.folder(0)+" is the right data folder")
-	})
-	if err := n.Err(); err != nil {
-		t.Errorf("it has failed, and may be in use: %v", err)
-	}
 }

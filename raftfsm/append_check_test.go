@@ -2,6 +2,7 @@ package raftfsm
 
 import (
 	"context"
+	"errors"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/metasrv/metasrv"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	"github.com/metasrv/metasrv/raftfsm/logstore"
 	"github.com/metasrv/metasrv/raftfsm/state"
@@ -51,8 +53,8 @@ func unfinishedWrite(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
 	_, err := put(ctx, old, "unfinished", "v")
 	cancel()
-	if err == nil {
-		t.Fatal("a write was acknowledged without a majority")
+	if !errors.Is(err, metasrv.ErrOutcomeUnknown) {
+		t.Fatalf("a write was acknowledged without a majority (error: %v)", err)
 	}
 	eventually(t, "the old leader steps down", func() bool { return old.raft.State() != raft.Leader })
 	next := old

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/metasrv/metasrv"
@@ -41,81 +42,84 @@ func answerTerms(n *Node, terms map[string]uint64) {
 // Rule 3: answers to earlier messages prove nothing. A metasrv leader that was paused still
 // believes that it leads. Only the present terms of the voters show whether it does.
 func TestBarrierAsksForThePresentTerm(t *testing.T) {
-	c := newCluster(t, 3, unrefreshed)
-	at, leader := c.leader()
-	l, _ := leader.Leadership()
-	b, d := c.servers[(at+1)%3].RaftAddr, c.servers[(at+2)%3].RaftAddr
-	for _, test := range []struct {
-		name  string
-		terms map[string]uint64
-		want  error
-	}{
-		{"all in the term", map[string]uint64{b: l.Term, d: l.Term}, nil},
-		{"one in the term, one silent", map[string]uint64{b: l.Term}, nil},
-		{"one that hasn't heard of the term yet", map[string]uint64{d: l.Term - 1}, nil},
-		{"both in a newer term", map[string]uint64{b: l.Term + 1, d: l.Term + 1}, metasrv.ErrNotLeader},
-		{"one in a newer term, one silent", map[string]uint64{b: l.Term + 1}, metasrv.ErrNotLeader},
-		{"both silent", nil, metasrv.ErrNotReady},
-	} {
-		t.Run(test.name, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3, unrefreshed)
+		at, leader := c.leader()
+		l, _ := leader.Leadership()
+		b, d := c.servers[(at+1)%3].RaftAddr, c.servers[(at+2)%3].RaftAddr
+		for _, test := range []struct {
+			name  string
+			terms map[string]uint64
+			want  error
+		}{
+			{"all in the term", map[string]uint64{b: l.Term, d: l.Term}, nil},
+			{"one in the term, one silent", map[string]uint64{b: l.Term}, nil},
+			{"one that hasn't heard of the term yet", map[string]uint64{d: l.Term - 1}, nil},
+			{"both in a newer term", map[string]uint64{b: l.Term + 1, d: l.Term + 1}, metasrv.ErrNotLeader},
+			{"one in a newer term, one silent", map[string]uint64{b: l.Term + 1}, metasrv.ErrNotLeader},
+			{"both silent", nil, metasrv.ErrNotReady},
+		} {
 			answerTerms(leader, test.terms)
-			_, err := leader.Barrier(within(t, 5*time.Second))
-			if !errors.Is(err, test.want) {
-				t.Errorf("barrier: %v, want %v", err, test.want)
+			if _, err := leader.Barrier(within(t, 5*time.Second)); !errors.Is(err, test.want) {
+				t.Errorf("%s: barrier: %v, want %v", test.name, err, test.want)
 			}
-		})
-	}
+		}
+	})
 }
 
 // Rule 2: nothing is served until LeaderEstablished of the term is applied.
 func TestBarrierWaitsForTheTakeOver(t *testing.T) {
-	c := newCluster(t, 1)
-	_, n := c.leader()
-	l := n.leading.Swap(nil) // as between the election and the take-over
-	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
-	defer cancel()
-	if _, err := n.Barrier(ctx); !errors.Is(err, metasrv.ErrNotReady) {
-		t.Errorf("barrier before the take-over: %v, want ErrNotReady", err)
-	}
-	if _, err := put(ctx, n, "x", "1"); !errors.Is(err, metasrv.ErrNotReady) {
-		t.Errorf("write before the take-over: %v, want ErrNotReady", err)
-	}
-	n.leading.Store(l)
-	n.notifyLeading()
-	if _, err := n.Barrier(t.Context()); err != nil {
-		t.Errorf("barrier after the take-over: %v", err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		_, n := c.leader()
+		l := n.leading.Swap(nil) // as between the election and the take-over
+		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+		defer cancel()
+		if _, err := n.Barrier(ctx); !errors.Is(err, metasrv.ErrNotReady) {
+			t.Errorf("barrier before the take-over: %v, want ErrNotReady", err)
+		}
+		if _, err := put(ctx, n, "x", "1"); !errors.Is(err, metasrv.ErrNotReady) {
+			t.Errorf("write before the take-over: %v, want ErrNotReady", err)
+		}
+		n.leading.Store(l)
+		n.notifyLeading()
+		if _, err := n.Barrier(t.Context()); err != nil {
+			t.Errorf("barrier after the take-over: %v", err)
+		}
+	})
 }
 
 // A barrier sees every write that was acknowledged before it, even with many concurrent barriers
 // and writes.
 func TestBarrierSeesAcknowledgedWrites(t *testing.T) {
-	c := newCluster(t, 3)
-	_, leader := c.leader()
-	ctx := within(t, time.Minute)
-	done := make(chan error, 16)
-	for w := range 16 {
-		go func() {
-			for i := range 30 {
-				k := key(w*100 + i)
-				if _, err := put(ctx, leader, k, "v"); err != nil {
-					done <- err
-					return
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		_, leader := c.leader()
+		ctx := within(t, time.Minute)
+		done := make(chan error, 16)
+		for w := range 16 {
+			go func() {
+				for i := range 30 {
+					k := key(w*100 + i)
+					if _, err := put(ctx, leader, k, "v"); err != nil {
+						done <- err
+						return
+					}
+					view, err := leader.Barrier(ctx)
+					if err != nil || get(view, k) != "v" {
+						done <- errors.Join(err, errors.New(k+" is not in the view of a barrier behind its write"))
+						return
+					}
 				}
-				view, err := leader.Barrier(ctx)
-				if err != nil || get(view, k) != "v" {
-					done <- errors.Join(err, errors.New(k+" is not in the view of a barrier behind its write"))
-					return
-				}
-			}
-			done <- nil
-		}()
-	}
-	for range 16 {
-		if err := <-done; err != nil {
-			t.Error(err)
+				done <- nil
+			}()
 		}
-	}
+		for range 16 {
+			if err := <-done; err != nil {
+				t.Error(err)
+			}
+		}
+	})
 }
 
 func TestRoundsAreShared(t *testing.T) {
@@ -166,43 +170,47 @@ func TestRoundsEndWhileCallersCome(t *testing.T) {
 // Rule 4 across terms of one member: a command that was planned in an earlier term is refused in
 // the next one.
 func TestPlanOfAnEarlierTermIsRefused(t *testing.T) {
-	c := newCluster(t, 1)
-	_, n := c.leader()
-	l, _ := n.Leadership()
-	c.stop(0)
-	n = c.start(0)
-	c.leader()
-	now, _ := n.Leadership()
-	if now.Term <= l.Term {
-		t.Fatalf("term %d after a restart in term %d", now.Term, l.Term)
-	}
-	p := putProposal("x", "1")
-	for term, want := range map[uint64]error{l.Term: metasrv.ErrStaleTerm, now.Term: nil} {
-		p.PlannedTerm = term
-		if _, err := n.Propose(t.Context(), p); !errors.Is(err, want) {
-			t.Errorf("planned in term %d, proposed in %d: %v, want %v", term, now.Term, err, want)
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		_, n := c.leader()
+		l, _ := n.Leadership()
+		c.stop(0)
+		n = c.start(0)
+		c.leader()
+		now, _ := n.Leadership()
+		if now.Term <= l.Term {
+			t.Fatalf("term %d after a restart in term %d", now.Term, l.Term)
 		}
-	}
+		p := putProposal("x", "1")
+		for term, want := range map[uint64]error{l.Term: metasrv.ErrStaleTerm, now.Term: nil} {
+			p.PlannedTerm = term
+			if _, err := n.Propose(t.Context(), p); !errors.Is(err, want) {
+				t.Errorf("planned in term %d, proposed in %d: %v, want %v", term, now.Term, err, want)
+			}
+		}
+	})
 }
 
 // Rule 5: leader time continues from the last time of the cluster, whatever the wall clock says.
 func TestLeaderTimeContinues(t *testing.T) {
-	c := newCluster(t, 1)
-	_, n := c.leader()
-	l, _ := n.Leadership()
-	eventually(t, "leader time passes", func() bool { return l.Now() > 30 })
-	if _, err := put(t.Context(), n, "x", "1"); err != nil {
-		t.Fatal(err)
-	}
-	before := n.fsm.current.Load().view.Position().Now
-	if before < 30 || before > state.LeaderTime(time.Hour.Milliseconds()) {
-		t.Errorf("the state's leader time is %d ms", before)
-	}
-	c.stop(0)
-	n = c.start(0)
-	c.leader()
-	l, _ = n.Leadership()
-	if l.Now() < before {
-		t.Errorf("leader time went back from %d to %d", before, l.Now())
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		_, n := c.leader()
+		l, _ := n.Leadership()
+		eventually(t, "leader time passes", func() bool { return l.Now() > 30 })
+		if _, err := put(t.Context(), n, "x", "1"); err != nil {
+			t.Fatal(err)
+		}
+		before := n.fsm.current.Load().view.Position().Now
+		if before < 30 || before > state.LeaderTime(time.Hour.Milliseconds()) {
+			t.Errorf("the state's leader time is %d ms", before)
+		}
+		c.stop(0)
+		n = c.start(0)
+		c.leader()
+		l, _ = n.Leadership()
+		if l.Now() < before {
+			t.Errorf("leader time went back from %d to %d", before, l.Now())
+		}
+	})
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/metasrv/metasrv/kv"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	"github.com/metasrv/metasrv/raftfsm/internal/disktest"
 	"github.com/metasrv/metasrv/raftfsm/machine"
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
@@ -23,7 +24,7 @@ type bench struct {
 	index uint64
 }
 
-func newBench(t *testing.T) *bench { return newBenchIn(t, t.TempDir()) }
+func newBench(t *testing.T) *bench { return newBenchIn(t, disktest.MemoryDir(t)) }
 
 func newBenchIn(t *testing.T, dir string) *bench {
 	t.Helper()

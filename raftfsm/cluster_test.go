@@ -13,12 +13,14 @@ import (
 
 	"github.com/metasrv/metasrv/kv"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	"github.com/metasrv/metasrv/raftfsm/internal/disktest"
 	"github.com/metasrv/metasrv/raftfsm/logstore"
 	"github.com/metasrv/metasrv/raftfsm/memnet"
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
 // cluster is a cluster of members in one process. They have real files and a simulated network.
+// Tests run a cluster in simulated time, where a busy machine deposes no leader.
 type cluster struct {
 	t       *testing.T
 	net     memnet.Net
@@ -38,7 +40,7 @@ type cluster struct {
 
 // newCluster starts members a, b, c, ….
 func newCluster(t *testing.T, size int, options ...func(*cluster)) *cluster {
-	c := &cluster{t: t, dir: t.TempDir(), nodes: make([]*Node, size), founders: size, timing: DefaultTiming()}
+	c := &cluster{t: t, dir: disktest.MemoryDir(t), nodes: make([]*Node, size), founders: size, timing: DefaultTiming()}
 	for i := range size {
 		id := string(rune('a' + i))
 		c.servers = append(c.servers, Server{ID: id, RaftAddr: id + ":3003"})

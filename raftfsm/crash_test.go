@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -80,28 +81,30 @@ func stateAfter(puts int) map[string]string {
 // write. Any part of the data that was not synced may be lost, and sectors may be torn. The state
 // must be exactly the state after one of the writes in progress.
 func TestPowerCutAtAnyMoment(t *testing.T) {
-	random := disktest.Seed(t)
-	recorder := &crashRecorder{t: t}
-	c := newCluster(t, 1, func(c *cluster) {
-		c.timing.Flush = time.Hour // only when the test asks
-		c.log = logstore.Retention{Trailing: 5, Threshold: 1 << 40, Interval: time.Hour}
-		recorder.dir = filepath.Join(c.dir, "a")
-		c.configure = func(_ int, cfg *Config) {
-			cfg.wrapLog = func(db logstore.DB) logstore.DB {
-				recorder.DB = db
-				return recorder
+	synctest.Test(t, func(t *testing.T) {
+		random := disktest.Seed(t)
+		recorder := &crashRecorder{t: t}
+		c := newCluster(t, 1, func(c *cluster) {
+			c.timing.Flush = time.Hour // only when the test asks
+			c.log = logstore.Retention{Trailing: 5, Threshold: 1 << 40, Interval: time.Hour}
+			recorder.dir = filepath.Join(c.dir, "a")
+			c.configure = func(_ int, cfg *Config) {
+				cfg.wrapLog = func(db logstore.DB) logstore.DB {
+					recorder.DB = db
+					return recorder
+				}
+			}
+		})
+		writeToCrash(t, c, random, recorder.acknowledged, func(flush func() error) error {
+			return recorder.record("state.db", "raft.db", flush)
+		})
+		for i, crash := range recorder.cuts {
+			for range disktest.Repeated(1) {
+				crash.check(t, i, random)
 			}
 		}
+		t.Logf("%d writes were cut", len(recorder.cuts))
 	})
-	writeToCrash(t, c, random, recorder.acknowledged, func(flush func() error) error {
-		return recorder.record("state.db", "raft.db", flush)
-	})
-	for i, crash := range recorder.cuts {
-		for range disktest.Repeated(1) {
-			crash.check(t, i, random)
-		}
-	}
-	t.Logf("%d writes were cut", len(recorder.cuts))
 }
 
 // writeToCrash makes the only member of a cluster write, flush and shorten its log. Then it stops
@@ -164,63 +167,65 @@ func checkCrash(dir string, kind logstore.Kind, acked int) error {
 
 // This test is TestPowerCutAtAnyMoment with a log in segment files, which end every few entries.
 func TestPowerCutAtAnyMomentOnWAL(t *testing.T) {
-	type memberCut struct {
-		disktest.WALCut
-		from, to disktest.File // of the image
-		acked    int
-	}
-	var (
-		random = disktest.Seed(t)
-		mu     sync.Mutex
-		cuts   []memberCut
-		acked  int
-		image  string
-		disk   *disktest.WALDisk
-	)
-	c := newCluster(t, 1, func(c *cluster) {
-		c.timing.Flush = time.Hour // only when the test asks
-		c.log = logstore.Retention{Trailing: 5, Threshold: 1 << 40, Interval: time.Hour}
-		folder := filepath.Join(c.dir, "a")
-		image = filepath.Join(folder, "state.db")
-		disk = disktest.NewWALDisk(t, logstore.Path(folder, logstore.WAL), func(cut disktest.WALCut) {
+	synctest.Test(t, func(t *testing.T) {
+		type memberCut struct {
+			disktest.WALCut
+			from, to disktest.File // of the image
+			acked    int
+		}
+		var (
+			random = disktest.Seed(t)
+			mu     sync.Mutex
+			cuts   []memberCut
+			acked  int
+			image  string
+			disk   *disktest.WALDisk
+		)
+		c := newCluster(t, 1, func(c *cluster) {
+			c.timing.Flush = time.Hour // only when the test asks
+			c.log = logstore.Retention{Trailing: 5, Threshold: 1 << 40, Interval: time.Hour}
+			folder := filepath.Join(c.dir, "a")
+			image = filepath.Join(folder, "state.db")
+			disk = disktest.NewWALDisk(t, logstore.Path(folder, logstore.WAL), func(cut disktest.WALCut) {
+				mu.Lock()
+				defer mu.Unlock()
+				now := disktest.ReadFile(t, image)
+				cuts = append(cuts, memberCut{cut, now, now, acked})
+			})
+			c.configure = func(_ int, cfg *Config) {
+				cfg.LogStore, cfg.wal = logstore.WAL, logstore.WALOptions{SegmentBytes: shortSegment, AroundMeta: disk.AroundMeta, Files: disk.Watch}
+			}
+		})
+		writeToCrash(t, c, random, func(n int) {
 			mu.Lock()
 			defer mu.Unlock()
-			now := disktest.ReadFile(t, image)
-			cuts = append(cuts, memberCut{cut, now, now, acked})
+			acked = n
+		}, func(flush func() error) error {
+			cut := memberCut{WALCut: disk.Now("flush"), from: disktest.ReadFile(t, image), acked: acked}
+			err := flush()
+			cut.to = disktest.ReadFile(t, image)
+			mu.Lock()
+			defer mu.Unlock()
+			cuts = append(cuts, cut)
+			return err
 		})
-		c.configure = func(_ int, cfg *Config) {
-			cfg.LogStore, cfg.wal = logstore.WAL, logstore.WALOptions{SegmentBytes: shortSegment, AroundMeta: disk.AroundMeta, Files: disk.Watch}
-		}
-	})
-	writeToCrash(t, c, random, func(n int) {
-		mu.Lock()
-		defer mu.Unlock()
-		acked = n
-	}, func(flush func() error) error {
-		cut := memberCut{WALCut: disk.Now("flush"), from: disktest.ReadFile(t, image), acked: acked}
-		err := flush()
-		cut.to = disktest.ReadFile(t, image)
-		mu.Lock()
-		defer mu.Unlock()
-		cuts = append(cuts, cut)
-		return err
-	})
-	for i, cut := range cuts {
-		for range disktest.Repeated(1) {
-			dir := disktest.MemoryDir(t)
-			cut.Write(t, logstore.Path(dir, logstore.WAL), random)
-			if cut.to.Size > 0 {
-				content := cut.from
-				if cut.Call == "flush" {
-					content = disktest.PowerCut(random, cut.from, cut.to)
+		for i, cut := range cuts {
+			for range disktest.Repeated(1) {
+				dir := disktest.MemoryDir(t)
+				cut.Write(t, logstore.Path(dir, logstore.WAL), random)
+				if cut.to.Size > 0 {
+					content := cut.from
+					if cut.Call == "flush" {
+						content = disktest.PowerCut(random, cut.from, cut.to)
+					}
+					content.Write(t, filepath.Join(dir, "state.db"))
 				}
-				content.Write(t, filepath.Join(dir, "state.db"))
+				if err := checkCrash(dir, logstore.WAL, cut.acked); err != nil {
+					t.Errorf("call %d, %s, %d acknowledged: %v", i, cut.Call, cut.acked, err)
+				}
+				_ = os.RemoveAll(dir)
 			}
-			if err := checkCrash(dir, logstore.WAL, cut.acked); err != nil {
-				t.Errorf("call %d, %s, %d acknowledged: %v", i, cut.Call, cut.acked, err)
-			}
-			_ = os.RemoveAll(dir)
 		}
-	}
-	t.Logf("%d calls were cut", len(cuts))
+		t.Logf("%d calls were cut", len(cuts))
+	})
 }

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -86,7 +87,9 @@ func reopen(dir string, kind logstore.Kind) (_ state.View, err error) {
 // causes a panic or another state.
 func TestDamageIsFoundOrHarmless(t *testing.T) {
 	for _, kind := range []logstore.Kind{logstore.Bolt, logstore.WAL} {
-		t.Run(string(kind), func(t *testing.T) { damageIsFoundOrHarmless(t, kind) })
+		t.Run(string(kind), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) { damageIsFoundOrHarmless(t, kind) })
+		})
 	}
 }
 

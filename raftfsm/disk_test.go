@@ -149,15 +149,15 @@ func mustPut(t *testing.T, n *Node, key string) {
 	}
 }
 
-// onEachLog runs a test with each log format. One case has segments that end often. In another case
-// not even one segment fits on a small disk.
+// onEachLog runs a test with each log format, in simulated time. One case has segments that end
+// often. In another case not even one segment fits on a small disk.
 func onEachLog(t *testing.T, test func(t *testing.T, keepLog func(*Config))) {
 	for name, keepLog := range map[string]func(*Config){
 		"boltdb":             func(*Config) {},
 		"wal":                func(c *Config) { c.LogStore = logstore.WAL },
 		"wal/small_segments": func(c *Config) { c.LogStore, c.wal.SegmentBytes = logstore.WAL, shortSegment },
 	} {
-		t.Run(name, func(t *testing.T) { test(t, keepLog) })
+		t.Run(name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { test(t, keepLog) }) })
 	}
 }
 
@@ -308,8 +308,6 @@ func fullDiskOfAFollower(t *testing.T, keepLog func(*Config)) {
 	const small = 2
 	c := newCluster(t, 3, func(c *cluster) {
 		c.timing.Flush = 50 * time.Millisecond
-		// The full disk keeps the machine busy, but the other two members must stay in contact.
-		c.timing.Heartbeat, c.timing.Election, c.timing.LeaderLease = time.Second, time.Second, time.Second
 		c.configure = func(i int, cfg *Config) {
 			keepLog(cfg)
 			if i == small {

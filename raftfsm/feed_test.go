@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/metasrv/metasrv"
@@ -72,56 +73,58 @@ func (f *feedFollower) run(ctx context.Context, t *testing.T, n *Node) {
 // A member installs a snapshot while a reader follows its feed. The reader is told that changes are
 // missing. It has all changes after it has begun again.
 func TestFeedAcrossASnapshotInstall(t *testing.T) {
-	c := newCluster(t, 3, func(c *cluster) {
-		c.log = logstore.Retention{Trailing: 10, Threshold: 20, Interval: 20 * time.Millisecond}
-	})
-	at, leader := c.leader()
-	behind := (at + 1) % 3
-	n := c.nodes[behind]
-	f := &feedFollower{}
-	if err := f.begin(n); err != nil {
-		t.Fatal(err)
-	}
-	ctx, stop := context.WithCancel(t.Context())
-	var wg sync.WaitGroup
-	wg.Go(func() { f.run(ctx, t, n) })
-	defer wg.Wait()
-	defer stop()
-	write := func(value string) {
-		t.Helper()
-		for i := range 150 {
-			if _, err := put(within(t, time.Minute), leader, key(i), value); err != nil {
-				t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3, func(c *cluster) {
+			c.log = logstore.Retention{Trailing: 10, Threshold: 20, Interval: 20 * time.Millisecond}
+		})
+		at, leader := c.leader()
+		behind := (at + 1) % 3
+		n := c.nodes[behind]
+		f := &feedFollower{}
+		if err := f.begin(n); err != nil {
+			t.Fatal(err)
+		}
+		ctx, stop := context.WithCancel(t.Context())
+		var wg sync.WaitGroup
+		wg.Go(func() { f.run(ctx, t, n) })
+		defer wg.Wait()
+		defer stop()
+		write := func(value string) {
+			t.Helper()
+			for i := range 150 {
+				if _, err := put(within(t, time.Minute), leader, key(i), value); err != nil {
+					t.Fatal(err)
+				}
 			}
 		}
-	}
-	write("before")
-	c.net.Cut(c.servers[behind].RaftAddr)
-	write("meanwhile")
-	eventually(t, "the metasrv leader drops what the image has", func() bool { return leader.Status().FlushedIndex > 250 })
-	write("again")
-	c.net.Heal(c.servers[behind].RaftAddr)
-	_, leader = c.leader()
-	if _, err := put(within(t, time.Minute), leader, "after", "1"); err != nil {
-		t.Fatal(err)
-	}
-	eventually(t, "the follower has everything", func() bool {
-		f.mu.Lock()
-		defer f.mu.Unlock()
-		return f.pairs["after"] == "1"
-	})
-	stop()
-	wg.Wait()
-	want := map[string]string{}
-	for k, v := range pairsOf(n.View()) {
-		if name, ok := strings.CutPrefix(k, "kv/"); ok {
-			want[name] = v
+		write("before")
+		c.net.Cut(c.servers[behind].RaftAddr)
+		write("meanwhile")
+		eventually(t, "the metasrv leader drops what the image has", func() bool { return leader.Status().FlushedIndex > 250 })
+		write("again")
+		c.net.Heal(c.servers[behind].RaftAddr)
+		_, leader = c.leader()
+		if _, err := put(within(t, time.Minute), leader, "after", "1"); err != nil {
+			t.Fatal(err)
 		}
-	}
-	if !maps.Equal(f.pairs, want) {
-		t.Errorf("the follower has %d pairs, the member %d, or other values", len(f.pairs), len(want))
-	}
-	if f.restarts == 0 {
-		t.Error("no snapshot was installed")
-	}
+		eventually(t, "the follower has everything", func() bool {
+			f.mu.Lock()
+			defer f.mu.Unlock()
+			return f.pairs["after"] == "1"
+		})
+		stop()
+		wg.Wait()
+		want := map[string]string{}
+		for k, v := range pairsOf(n.View()) {
+			if name, ok := strings.CutPrefix(k, "kv/"); ok {
+				want[name] = v
+			}
+		}
+		if !maps.Equal(f.pairs, want) {
+			t.Errorf("the follower has %d pairs, the member %d, or other values", len(f.pairs), len(want))
+		}
+		if f.restarts == 0 {
+			t.Error("no snapshot was installed")
+		}
+	})
 }

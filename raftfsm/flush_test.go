@@ -4,15 +4,17 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"math/rand/v2"
+	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/metasrv/metasrv"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	"github.com/metasrv/metasrv/raftfsm/internal/disktest"
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
@@ -78,9 +80,7 @@ func TestReplayFromAnyFlush(t *testing.T) {
 			Payload: state.Encode(&storagepb.OpenSession{}),
 		}))
 	}
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
-	flushAt := rand.New(rand.NewPCG(seed, 1)).IntN(len(entries))
+	flushAt := disktest.Seed(t).IntN(len(entries))
 	for i, data := range entries {
 		b.Apply(&raft.Log{Index: uint64(i + 1), Term: 1, Data: data})
 		if i == flushAt {
@@ -149,7 +149,7 @@ func TestFailedMemberExecutesNothing(t *testing.T) {
 		t.Fatal("an entry that can't be decoded did not fail the member")
 	}
 	result := b.Apply(&raft.Log{Index: 3, Term: 1, Data: entryOf()}).(entryResult)
-	if result.err == nil || b.current.Load().index() != 1 {
+	if !errors.Is(result.err, metasrv.ErrOutcomeUnknown) || b.current.Load().index() != 1 {
 		t.Errorf("a failed member went on: %v, index %d", result.err, b.current.Load().index())
 	}
 	if err := b.flusher.close(true); err != nil {
@@ -168,8 +168,8 @@ func TestFailedFlushFailsTheMember(t *testing.T) {
 	if err := b.flusher.image.close(); err != nil { // simulates a disk that is gone
 		t.Fatal(err)
 	}
-	if err := b.flusher.flushTo(1); err == nil {
-		t.Error("flushTo returned without an error")
+	if err := b.flusher.flushTo(1); err == nil || !strings.Contains(err.Error(), "database not open") {
+		t.Errorf("flushTo returned without an error (error: %v)", err)
 	}
 	// The disk is back. No later checkpoint has the keys of the failed one, so none may be written.
 	img, err := openImage(b.path)
@@ -178,8 +178,8 @@ func TestFailedFlushFailsTheMember(t *testing.T) {
 	}
 	b.flusher.image = img
 	b.putNext()
-	if err := b.flusher.flush(); err == nil {
-		t.Error("a checkpoint was written after one had failed")
+	if err := b.flusher.flush(); err == nil || !strings.Contains(err.Error(), "database not open") {
+		t.Errorf("a checkpoint was written after one had failed (error: %v)", err)
 	}
 	if a, err := img.load(); err != nil || a.index() != 0 {
 		t.Errorf("the image is at %d, %v; want 0", a.index(), err)
@@ -222,52 +222,57 @@ func TestFailedFlushLetsGo(t *testing.T) {
 // Unflushed changes are limited: an entry waits while the image lacks twice the volume of a
 // checkpoint.
 func TestEntriesWaitForTheDisk(t *testing.T) {
-	b := newBench(t)
-	b.flusher.timing.FlushBytes = 1
-	b.flusher.mu.Lock() // simulates a slow disk
-	b.putNext()
-	applied := make(chan struct{})
-	go func() {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBench(t)
+		b.flusher.timing.FlushBytes = 1
+		b.flusher.mu.Lock() // simulates a slow disk
 		b.putNext()
-		close(applied)
-	}()
-	select {
-	case <-applied:
-		t.Error("an entry did not wait for the disk")
-	case <-time.After(50 * time.Millisecond): // no signal shows that an entry waits
-	}
-	b.flusher.mu.Unlock()
-	<-applied
-	if err := b.flusher.close(false); err != nil {
-		t.Fatal(err)
-	}
+		applied := make(chan struct{})
+		go func() {
+			b.putNext()
+			close(applied)
+		}()
+		synctest.Wait()
+		select {
+		case <-applied:
+			t.Error("an entry did not wait for the disk")
+		default:
+		}
+		b.flusher.mu.Unlock()
+		<-applied
+		if err := b.flusher.close(false); err != nil {
+			t.Fatal(err)
+		}
+	})
 }
 
 // Rule 12: while the image lags too far behind, the metasrv leader refuses commands of clients, but
 // not its duties. It accepts them again when the image has caught up.
 func TestClientsAreRefusedWhileTheImageLags(t *testing.T) {
-	c := newCluster(t, 1)
-	_, n := c.leader()
-	n.flusher.mu.Lock() // simulates a slow disk
-	n.fsm.mu.Lock()
-	n.flusher.timing.FlushBytes = 1000
-	n.fsm.mu.Unlock()
-	var err error
-	for i := 0; err == nil && i < 1000; i++ {
-		_, err = put(within(t, 10*time.Second), n, key(i), "value")
-	}
-	if !errors.Is(err, metasrv.ErrOverloaded) {
-		t.Errorf("a client's write beyond the bound: %v, want ErrOverloaded", err)
-	}
-	l, _ := n.Leadership()
-	duty := putProposal("duty", "done")
-	duty.PlannedTerm = l.Term
-	if _, err := n.Propose(within(t, 10*time.Second), duty); err != nil {
-		t.Errorf("a duty beyond the bound: %v", err)
-	}
-	n.flusher.mu.Unlock()
-	eventually(t, "writes are taken again", func() bool {
-		_, err := put(within(t, 10*time.Second), n, key(0), "again")
-		return err == nil
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		_, n := c.leader()
+		n.flusher.mu.Lock() // simulates a slow disk
+		n.fsm.mu.Lock()
+		n.flusher.timing.FlushBytes = 1000
+		n.fsm.mu.Unlock()
+		var err error
+		for i := 0; err == nil && i < 1000; i++ {
+			_, err = put(within(t, 10*time.Second), n, key(i), "value")
+		}
+		if !errors.Is(err, metasrv.ErrOverloaded) {
+			t.Errorf("a client's write beyond the bound: %v, want ErrOverloaded", err)
+		}
+		l, _ := n.Leadership()
+		duty := putProposal("duty", "done")
+		duty.PlannedTerm = l.Term
+		if _, err := n.Propose(within(t, 10*time.Second), duty); err != nil {
+			t.Errorf("a duty beyond the bound: %v", err)
+		}
+		n.flusher.mu.Unlock()
+		eventually(t, "writes are taken again", func() bool {
+			_, err := put(within(t, 10*time.Second), n, key(0), "again")
+			return err == nil
+		})
 	})
 }

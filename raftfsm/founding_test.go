@@ -50,12 +50,14 @@ func TestFoundersWaitForEachOther(t *testing.T) {
 // A founder that was missing when the others began is admitted if its folder is still the folder
 // that they know.
 func TestFounderThatStoppedAtTheWrongMoment(t *testing.T) {
-	c := newCluster(t, 3)
-	c.leader()
-	c.stop(2)
-	c.unfound(2, c.nodes[0].file.Founders["c"])
-	n := c.start(2)
-	eventually(t, "it follows the others", func() bool { return n.ClusterID() == c.nodes[0].ClusterID() })
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		c.leader()
+		c.stop(2)
+		c.unfound(2, c.nodes[0].file.Founders["c"])
+		n := c.start(2)
+		eventually(t, "it follows the others", func() bool { return n.ClusterID() == c.nodes[0].ClusterID() })
+	})
 }
 
 // Only a majority can replace a member. Without a majority, the advice to remove the member would
@@ -72,23 +74,25 @@ func TestAdviceWhereNoMajorityHasData(t *testing.T) {
 			"Start the others with their data folders, then replace member b. If their data is lost for ever, see: metasrv recover --help", "metactl member remove"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			c := newCluster(t, 3)
-			c.leader()
-			eventually(t, "all know the cluster", func() bool { return c.nodes[0].ClusterID() != 0 && c.nodes[2].ClusterID() != 0 })
-			for _, i := range test.stopped {
-				c.stop(i)
-			}
-			if err := os.RemoveAll(c.folder(1)); err != nil {
-				t.Fatal(err)
-			}
-			n, err := Open(c.config(1))
-			if err == nil {
-				_ = n.Close(t.Context())
-				t.Fatal("a member whose data is lost has started")
-			}
-			if !strings.Contains(err.Error(), test.want) || strings.Contains(err.Error(), test.unwanted) {
-				t.Errorf("says %q, want %q in it, without %q", err, test.want, test.unwanted)
-			}
+			synctest.Test(t, func(t *testing.T) {
+				c := newCluster(t, 3)
+				c.leader()
+				eventually(t, "all know the cluster", func() bool { return c.nodes[0].ClusterID() != 0 && c.nodes[2].ClusterID() != 0 })
+				for _, i := range test.stopped {
+					c.stop(i)
+				}
+				if err := os.RemoveAll(c.folder(1)); err != nil {
+					t.Fatal(err)
+				}
+				n, err := Open(c.config(1))
+				if err == nil {
+					_ = n.Close(t.Context())
+					t.Fatal("a member whose data is lost has started")
+				}
+				if !strings.Contains(err.Error(), test.want) || strings.Contains(err.Error(), test.unwanted) {
+					t.Errorf("says %q, want %q in it, without %q", err, test.want, test.unwanted)
+				}
+			})
 		})
 	}
 }
@@ -116,33 +120,35 @@ func (c *cluster) unfound(i int, nonce uint64) {
 // A late founder founds the same cluster as the others, or none. If the folder of another founder
 // was replaced meanwhile, the late founder waits until that folder is put back.
 func TestLateFounderFoundsNoOtherCluster(t *testing.T) {
-	c := newCluster(t, 3)
-	c.leader()
-	a := c.nodes[0]
-	c.stop(1)
-	c.stop(2)
-	c.unfound(2, a.file.Founders["c"])
-	// Member b answers like a new member, because it has not heard yet that its data is lost.
-	replaced := &peerpb.Response{History: &peerpb.HistoryResponse{MemberId: "b", Nonce: 1, Founders: a.founderList()}}
-	listener, err := c.net.Host("b:3003").Listen("b:3003")
-	if err != nil {
-		t.Fatal(err)
-	}
-	b := peernet.NewMux(c.net.Host("b:3003"), listener, "b:3003", func(conn net.Conn) {
-		peernet.Answer(t.Context(), conn, func(context.Context, *peerpb.Request) *peerpb.Response { return replaced })
-	}, openGateAt("b:3003"))
-	late := c.start(2)
-	eventually(t, "it waits or founds", func() bool { return late.Status().Waiting != "" || late.identity().Cluster != 0 })
-	if w := late.Status().Waiting; !strings.Contains(w, "the earlier data folder of a founder") {
-		t.Errorf("it waits for %q, and is of cluster %d, the others of %d", w, late.identity().Cluster, a.identity().Cluster)
-	}
-	if err := b.Close(); err != nil {
-		t.Error(err)
-	}
-	c.start(1)
-	eventually(t, "all are of one cluster", func() bool {
-		id := a.ClusterID()
-		return id != 0 && c.nodes[1].ClusterID() == id && late.ClusterID() == id
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		c.leader()
+		a := c.nodes[0]
+		c.stop(1)
+		c.stop(2)
+		c.unfound(2, a.file.Founders["c"])
+		// Member b answers like a new member, because it has not heard yet that its data is lost.
+		replaced := &peerpb.Response{History: &peerpb.HistoryResponse{MemberId: "b", Nonce: 1, Founders: a.founderList()}}
+		listener, err := c.net.Host("b:3003").Listen("b:3003")
+		if err != nil {
+			t.Fatal(err)
+		}
+		b := peernet.NewMux(c.net.Host("b:3003"), listener, "b:3003", func(conn net.Conn) {
+			peernet.Answer(t.Context(), conn, func(context.Context, *peerpb.Request) *peerpb.Response { return replaced })
+		}, openGateAt("b:3003"))
+		late := c.start(2)
+		eventually(t, "it waits or founds", func() bool { return late.Status().Waiting != "" || late.identity().Cluster != 0 })
+		if w := late.Status().Waiting; !strings.Contains(w, "the earlier data folder of a founder") {
+			t.Errorf("it waits for %q, and is of cluster %d, the others of %d", w, late.identity().Cluster, a.identity().Cluster)
+		}
+		if err := b.Close(); err != nil {
+			t.Error(err)
+		}
+		c.start(1)
+		eventually(t, "all are of one cluster", func() bool {
+			id := a.ClusterID()
+			return id != 0 && c.nodes[1].ClusterID() == id && late.ClusterID() == id
+		})
 	})
 }
 
@@ -204,43 +210,45 @@ func founderWithoutItsData(t *testing.T, state ClusterState) {
 
 // Members of another cluster, or of another incarnation of this cluster, must not reach raft.
 func TestStrangersAreNotAdmitted(t *testing.T) {
-	c := newCluster(t, 1)
-	c.leader()
-	n := c.nodes[0]
-	eventually(t, "the cluster has an id", func() bool { return n.ClusterID() != 0 })
-	own := n.identity()
-	for _, test := range []struct {
-		name    string
-		g       peernet.Greeting
-		refused bool
-	}{
-		{"one of its own", peernet.Greeting{Identity: own, Addr: "b:3003"}, false},
-		{"one that is new", peernet.Greeting{Addr: "b:3003"}, false},
-		{"another cluster", peernet.Greeting{Identity: peernet.Identity{Cluster: own.Cluster + 1, Incarnation: 0}, Addr: "b:3003"}, true},
-		{"another incarnation", peernet.Greeting{Identity: peernet.Identity{Cluster: own.Cluster, Incarnation: 5}, Addr: "b:3003"}, true},
-		{"its own, for this member", peernet.Greeting{Identity: own, Addr: "b:3003", To: "a"}, false},
-		{"its own, for another member", peernet.Greeting{Identity: own, Addr: "b:3003", To: "c"}, true},
-	} {
-		if err := n.admit(test.g); (err != nil) != test.refused {
-			t.Errorf("%s: %v", test.name, err)
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		c.leader()
+		n := c.nodes[0]
+		eventually(t, "the cluster has an id", func() bool { return n.ClusterID() != 0 })
+		own := n.identity()
+		for _, test := range []struct {
+			name    string
+			g       peernet.Greeting
+			refusal string
+		}{
+			{"one of its own", peernet.Greeting{Identity: own, Addr: "b:3003"}, ""},
+			{"one that is new", peernet.Greeting{Addr: "b:3003"}, ""},
+			{"another cluster", peernet.Greeting{Identity: peernet.Identity{Cluster: own.Cluster + 1, Incarnation: 0}, Addr: "b:3003"}, "belongs to cluster"},
+			{"another incarnation", peernet.Greeting{Identity: peernet.Identity{Cluster: own.Cluster, Incarnation: 5}, Addr: "b:3003"}, "belongs to cluster"},
+			{"its own, for this member", peernet.Greeting{Identity: own, Addr: "b:3003", To: "a"}, ""},
+			{"its own, for another member", peernet.Greeting{Identity: own, Addr: "b:3003", To: "c"}, "wants to reach member c"},
+		} {
+			if err := n.admit(test.g); (err == nil) != (test.refusal == "") || err != nil && !strings.Contains(err.Error(), test.refusal) {
+				t.Errorf("%s: %v", test.name, err)
+			}
 		}
-	}
-	// The member also closes refused connections on the network.
-	for _, g := range []peernet.Greeting{{Identity: own, Addr: "b:3003"}, {Identity: peernet.Identity{Cluster: own.Cluster + 1, Incarnation: 0}, Addr: "b:3003"}} {
-		conn, err := c.net.Host("b:3003").Dial(t.Context(), "a:3003")
-		if err != nil {
-			t.Fatal(err)
+		// The member also closes refused connections on the network.
+		for _, g := range []peernet.Greeting{{Identity: own, Addr: "b:3003"}, {Identity: peernet.Identity{Cluster: own.Cluster + 1, Incarnation: 0}, Addr: "b:3003"}} {
+			conn, err := c.net.Host("b:3003").Dial(t.Context(), "a:3003")
+			if err != nil {
+				t.Fatal(err)
+			}
+			if _, err := conn.Write(g.Encode()); err != nil {
+				t.Fatal(err)
+			}
+			_ = conn.SetReadDeadline(time.Now().Add(100 * time.Millisecond))
+			_, err = conn.Read(make([]byte, 1))
+			if closed := !os.IsTimeout(err); closed != (g.Identity != own) {
+				t.Errorf("the connection of %+v: %v", g, err)
+			}
+			_ = conn.Close()
 		}
-		if _, err := conn.Write(g.Encode()); err != nil {
-			t.Fatal(err)
-		}
-		_ = conn.SetReadDeadline(time.Now().Add(100 * time.Millisecond))
-		_, err = conn.Read(make([]byte, 1))
-		if closed := !os.IsTimeout(err); closed != (g.Identity != own) {
-			t.Errorf("the connection of %+v: %v", g, err)
-		}
-		_ = conn.Close()
-	}
+	})
 }
 
 // openGateAt returns the gate of a member at an address. It admits every other member.

@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/raftfsm/internal/disktest"
 	"github.com/metasrv/metasrv/raftfsm/logstore"
 )
 
@@ -55,7 +56,7 @@ func TestInterruptedFoundingIsFinished(t *testing.T) {
 }
 
 func interruptedFounding(t *testing.T, founders int, store logstore.Kind, fault error, write int32) {
-	c := &cluster{t: t, dir: t.TempDir(), nodes: make([]*Node, founders), founders: founders, timing: DefaultTiming()}
+	c := &cluster{t: t, dir: disktest.MemoryDir(t), nodes: make([]*Node, founders), founders: founders, timing: DefaultTiming()}
 	for i := range founders {
 		id := string(rune('a' + i))
 		c.servers = append(c.servers, Server{ID: id, RaftAddr: id + ":3003"})
@@ -63,7 +64,7 @@ func interruptedFounding(t *testing.T, founders int, store logstore.Kind, fault 
 	var first []*Node
 	for i := range founders {
 		cfg := c.config(i)
-		cfg.LogStore = store
+		cfg.LogStore, cfg.wal.SegmentBytes = store, shortSegment
 		cfg.wrapLog = func(db logstore.DB) logstore.DB {
 			return &countedLog{DB: db, fail: func(n int32) error {
 				if n == write {
@@ -84,7 +85,7 @@ func interruptedFounding(t *testing.T, founders int, store logstore.Kind, fault 
 	for _, n := range first {
 		_ = n.Close(context.Background())
 	}
-	c.configure = func(_ int, cfg *Config) { cfg.LogStore = store }
+	c.configure = func(_ int, cfg *Config) { cfg.LogStore, cfg.wal.SegmentBytes = store, shortSegment }
 	for i := range founders {
 		c.start(i)
 	}

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -18,44 +19,46 @@ import (
 // A member without space for a snapshot keeps its state and goes on. It gets the snapshot when
 // there is space.
 func TestInstallOnAFullDisk(t *testing.T) {
-	c, leader, behind := lagging(t)
-	value := strings.Repeat("x", 64<<10)
-	for i := range 100 {
-		if _, err := put(t.Context(), leader, "large"+key(i), value); err != nil {
+	synctest.Test(t, func(t *testing.T) {
+		c, leader, behind := lagging(t)
+		value := strings.Repeat("x", 64<<10)
+		for i := range 100 {
+			if _, err := put(t.Context(), leader, "large"+key(i), value); err != nil {
+				t.Fatal(err)
+			}
+		}
+		folder := filepath.Join(smallDisk(t, 64<<20), "member")
+		if err := os.CopyFS(folder, os.DirFS(c.folder(behind))); err != nil {
 			t.Fatal(err)
 		}
-	}
-	folder := filepath.Join(smallDisk(t, 64<<20), "member")
-	if err := os.CopyFS(folder, os.DirFS(c.folder(behind))); err != nil {
-		t.Fatal(err)
-	}
-	empty := fill(t, filepath.Dir(folder), 3<<20)
-	c.configure = func(i int, cfg *Config) {
-		if i == behind {
-			cfg.DataDir = folder
+		empty := fill(t, filepath.Dir(folder), 3<<20)
+		c.configure = func(i int, cfg *Config) {
+			if i == behind {
+				cfg.DataDir = folder
+			}
 		}
-	}
-	n := c.start(behind)
-	defer c.stop(behind) // before its disk is unmounted
-	asBefore := func() bool { return get(n.View(), key(4)) == "v" && get(n.View(), key(199)) == "<absent>" }
-	eventually(t, "the disk is full", func() bool { return n.Status().DiskFull != nil })
-	eventually(t, "what was received is dropped", func() bool {
-		_, err := os.Stat(filepath.Join(folder, "install.db"))
-		return os.IsNotExist(err)
+		n := c.start(behind)
+		defer c.stop(behind) // before its disk is unmounted
+		asBefore := func() bool { return get(n.View(), key(4)) == "v" && get(n.View(), key(199)) == "<absent>" }
+		eventually(t, "the disk is full", func() bool { return n.Status().DiskFull != nil })
+		eventually(t, "what was received is dropped", func() bool {
+			_, err := os.Stat(filepath.Join(folder, "install.db"))
+			return os.IsNotExist(err)
+		})
+		if err := n.Err(); err != nil {
+			t.Fatalf("the member ended: %v", err)
+		}
+		if !asBefore() {
+			t.Error("its state has changed")
+		}
+		c.stop(behind)
+		n = c.start(behind)
+		if eventually(t, "it replays its log", asBefore); n.Status().DiskFull == nil {
+			eventually(t, "the disk is full again", func() bool { return n.Status().DiskFull != nil })
+		}
+		empty()
+		eventually(t, "the member gets the snapshot", func() bool { return get(n.View(), "large"+key(99)) == value })
 	})
-	if err := n.Err(); err != nil {
-		t.Fatalf("the member ended: %v", err)
-	}
-	if !asBefore() {
-		t.Error("its state has changed")
-	}
-	c.stop(behind)
-	n = c.start(behind)
-	if eventually(t, "it replays its log", asBefore); n.Status().DiskFull == nil {
-		eventually(t, "the disk is full again", func() bool { return n.Status().DiskFull != nil })
-	}
-	empty()
-	eventually(t, "the member gets the snapshot", func() bool { return get(n.View(), "large"+key(99)) == value })
 }
 
 // An install may find no space for even an empty file. The member treats that like any other failed
@@ -102,19 +105,21 @@ func running(t *testing.T, f func(c *cluster, at int)) *Node {
 // If a snapshot can't durably replace the image, the member ends, because it is unknown which of
 // the two is in place.
 func TestFailedSwapEndsTheMember(t *testing.T) {
-	n := running(t, func(c *cluster, at int) {
-		image := filepath.Join(c.folder(at), "state.db")
-		if err := os.Remove(image); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.MkdirAll(filepath.Join(image, "in the way"), 0o700); err != nil {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		n := running(t, func(c *cluster, at int) {
+			image := filepath.Join(c.folder(at), "state.db")
+			if err := os.Remove(image); err != nil {
+				t.Fatal(err)
+			}
+			if err := os.MkdirAll(filepath.Join(image, "in the way"), 0o700); err != nil {
+				t.Fatal(err)
+			}
+		})
+		eventually(t, "the member ends", func() bool { return n.Err() != nil })
+		if err := n.Err(); !strings.Contains(err.Error(), "install snapshot") {
+			t.Errorf("it ended with %v", err)
 		}
 	})
-	eventually(t, "the member ends", func() bool { return n.Err() != nil })
-	if err := n.Err(); !strings.Contains(err.Error(), "install snapshot") {
-		t.Errorf("it ended with %v", err)
-	}
 }
 
 // A received snapshot that can't be read, or is older than the state, changes nothing.
@@ -129,9 +134,10 @@ func TestRefusedInstallChangesNothing(t *testing.T) {
 	if err := os.WriteFile(store.installPath(), []byte(strings.Repeat("x", 1<<16)), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	for range 2 { // the first file is damaged; the second one is new and has index 0
-		if err := b.Restore(eofCloser{}); err == nil {
-			t.Error("installed what is no snapshot, or an older one")
+	// The first file is damaged. The second one is new and has index 0.
+	for _, want := range []string{"is damaged", "the snapshot has index 0"} {
+		if err := b.Restore(eofCloser{}); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("installed what is no snapshot, or an older one (error: %v)", err)
 		}
 		if _, err := os.Stat(store.installPath()); !os.IsNotExist(err) {
 			t.Errorf("it is still there: %v", err)
@@ -196,7 +202,9 @@ func (eofCloser) Close() error { return nil }
 // not even vote.
 func TestHangingDiskEndsAnInstall(t *testing.T) {
 	for _, call := range []string{"a write to", "the install of"} {
-		t.Run(call, func(t *testing.T) { hangingInstall(t, call) })
+		t.Run(call, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) { hangingInstall(t, call) })
+		})
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -21,40 +22,42 @@ import (
 // If the disk returns a record with other content than was written, the record is never executed or
 // sent. The member ends.
 func TestDamagedRecordEndsTheMember(t *testing.T) {
-	c := newCluster(t, 3)
-	at, leader := c.leader()
-	third, lagging := (at+1)%3, (at+2)%3
-	c.stop(lagging)
-	for i := range 40 {
-		mustPut(t, leader, key(i))
-	}
-	c.stop(at) // the entries in its memory are correct
-	db := rawLog(t, c.folder(at))
-	var entry raft.Log
-	if err := db.GetLog(20, &entry); err != nil {
-		t.Fatal(err)
-	}
-	entry.Data = bytes.Clone(entry.Data)
-	entry.Data[len(entry.Data)/2] ^= 1
-	if err := errors.Join(db.StoreLog(&entry), db.Close()); err != nil {
-		t.Fatal(err)
-	}
-	bad := c.start(at)
-	eventually(t, "the member with the damaged record leads", func() bool {
-		_ = c.nodes[third].raft.LeadershipTransferToServer(raft.ServerID(bad.cfg.MemberID), raft.ServerAddress(bad.cfg.RaftAddr)).Error()
-		_, leads := bad.Leadership()
-		return leads
-	})
-	c.start(lagging) // it needs the entry
-	eventually(t, "the damage is found", func() bool { return bad.Err() != nil })
-	if err := bad.Err(); !errors.Is(err, disk.ErrDamaged) || !strings.Contains(err.Error(), "entry 20 has the checksum") {
-		t.Errorf("the member ended with %v", err)
-	}
-	_ = bad.Close(context.Background())
-	c.nodes[at] = nil
-	c.leader()
-	eventually(t, "the other members have everything", func() bool {
-		return get(c.nodes[third].View(), key(39)) == "v" && get(c.nodes[lagging].View(), key(39)) == "v"
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		at, leader := c.leader()
+		third, lagging := (at+1)%3, (at+2)%3
+		c.stop(lagging)
+		for i := range 40 {
+			mustPut(t, leader, key(i))
+		}
+		c.stop(at) // the entries in its memory are correct
+		db := rawLog(t, c.folder(at))
+		var entry raft.Log
+		if err := db.GetLog(20, &entry); err != nil {
+			t.Fatal(err)
+		}
+		entry.Data = bytes.Clone(entry.Data)
+		entry.Data[len(entry.Data)/2] ^= 1
+		if err := errors.Join(db.StoreLog(&entry), db.Close()); err != nil {
+			t.Fatal(err)
+		}
+		bad := c.start(at)
+		eventually(t, "the member with the damaged record leads", func() bool {
+			_ = c.nodes[third].raft.LeadershipTransferToServer(raft.ServerID(bad.cfg.MemberID), raft.ServerAddress(bad.cfg.RaftAddr)).Error()
+			_, leads := bad.Leadership()
+			return leads
+		})
+		c.start(lagging) // it needs the entry
+		eventually(t, "the damage is found", func() bool { return bad.Err() != nil })
+		if err := bad.Err(); !errors.Is(err, disk.ErrDamaged) || !strings.Contains(err.Error(), "entry 20 has the checksum") {
+			t.Errorf("the member ended with %v", err)
+		}
+		_ = bad.Close(context.Background())
+		c.nodes[at] = nil
+		c.leader()
+		eventually(t, "the other members have everything", func() bool {
+			return get(c.nodes[third].View(), key(39)) == "v" && get(c.nodes[lagging].View(), key(39)) == "v"
+		})
 	})
 }
 
@@ -82,25 +85,27 @@ func TestDamagedLogIsRefusedAtTheStart(t *testing.T) {
 		"but the member has only reached term 0": func(db logstore.DB) error { return db.Set([]byte("CurrentTerm"), checkedNumber("CurrentTerm", 0)) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := newCluster(t, 1, func(c *cluster) { c.timing.Flush = time.Hour })
-			_, n := c.leader()
-			for i := range 40 {
-				mustPut(t, n, key(i))
-			}
-			n.fail(errors.New("ended without a last flush"))
-			_ = n.Close(context.Background())
-			c.nodes[0] = nil
-			db := rawLog(t, c.folder(0))
-			if err := errors.Join(change(db), db.Close()); err != nil {
-				t.Fatal(err)
-			}
-			n, err := Open(c.config(0))
-			if err == nil {
-				c.nodes[0] = n
-			}
-			if !errors.Is(err, disk.ErrDamaged) || !strings.Contains(err.Error(), name) || !strings.Contains(err.Error(), "raft.db") {
-				t.Errorf("opened with %v; want that %s", err, name)
-			}
+			synctest.Test(t, func(t *testing.T) {
+				c := newCluster(t, 1, func(c *cluster) { c.timing.Flush = time.Hour })
+				_, n := c.leader()
+				for i := range 40 {
+					mustPut(t, n, key(i))
+				}
+				n.fail(errors.New("ended without a last flush"))
+				_ = n.Close(context.Background())
+				c.nodes[0] = nil
+				db := rawLog(t, c.folder(0))
+				if err := errors.Join(change(db), db.Close()); err != nil {
+					t.Fatal(err)
+				}
+				n, err := Open(c.config(0))
+				if err == nil {
+					c.nodes[0] = n
+				}
+				if !errors.Is(err, disk.ErrDamaged) || !strings.Contains(err.Error(), name) || !strings.Contains(err.Error(), "raft.db") {
+					t.Errorf("opened with %v; want that %s", err, name)
+				}
+			})
 		})
 	}
 }

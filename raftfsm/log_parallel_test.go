@@ -235,8 +235,8 @@ func TestUnwrittenEntryIsNotExecuted(t *testing.T) {
 		return nil
 	}
 	for index := uint64(2); index <= 3; index++ {
-		if result := b.Apply(&raft.Log{Index: index, Term: 3, Data: entryOf()}).(entryResult); result.err == nil {
-			t.Errorf("entry %d was executed", index)
+		if result := b.Apply(&raft.Log{Index: index, Term: 3, Data: entryOf()}).(entryResult); !errors.Is(result.err, metasrv.ErrOutcomeUnknown) {
+			t.Errorf("entry %d was executed (error: %v)", index, result.err)
 		}
 	}
 	if err := b.flusher.close(false); err != nil {

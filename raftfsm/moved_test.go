@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/metasrv/metasrv/kv"
@@ -94,84 +95,92 @@ func testMove(t *testing.T, kind logstore.Kind) {
 // All members of a cluster get new addresses at the same time, and nothing is lost.
 func TestAllMembersMove(t *testing.T) {
 	for _, kind := range []logstore.Kind{logstore.Bolt, logstore.WAL} {
-		t.Run(string(kind), func(t *testing.T) { testMove(t, kind) })
+		t.Run(string(kind), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) { testMove(t, kind) })
+		})
 	}
 }
 
 // Members that were told different addresses, or none, do no harm. The errors say what to do, and
 // the members can be told again.
 func TestMembersAreToldDifferentAddresses(t *testing.T) {
-	skipRaceOfRaft(t)
-	c := newCluster(t, 3)
-	_, leader := c.leader()
-	if _, err := put(within(t, time.Minute), leader, "x", "1"); err != nil {
-		t.Fatal(err)
-	}
-	moved := c.stopAll()
-	wrong := slices.Clone(moved)
-	wrong[2].RaftAddr = "nowhere:3003"
-	c.tell(0, wrong)
-	c.tell(1, wrong)
-	c.servers = moved
-	advice := "no other member answers where this one knows it: a at a:3003, b at b:3003. If the others have new addresses, too, tell this member all of them: " +
-		"metasrv set-addresses --member-id c --data-dir " + c.folder(2) + " --members c=" + moved[2].RaftAddr + ",a=HOST:PORT,b=HOST:PORT"
-	if _, err := Open(c.config(2)); err == nil || !strings.Contains(err.Error(), advice) {
-		t.Errorf("a member that was told nothing starts at another address: %v", err)
-	}
-	c.tell(2, wrong)
-	if _, err := Open(c.config(2)); err == nil || !strings.Contains(err.Error(), "nowhere:3003") {
-		t.Errorf("a member starts elsewhere than it was told: %v", err)
-	}
-	c.start(0)
-	c.start(1)
-	_, leader = c.leader()
-	c.tell(2, moved)
-	last := c.start(2)
-	eventually(t, "the metasrv leader is told the right address", func() bool { // works once no other member has the address
-		_, err := leader.UpdateMember(within(t, time.Minute), moved[2], Change{})
-		return err == nil
+	synctest.Test(t, func(t *testing.T) {
+		skipRaceOfRaft(t)
+		c := newCluster(t, 3)
+		_, leader := c.leader()
+		if _, err := put(within(t, time.Minute), leader, "x", "1"); err != nil {
+			t.Fatal(err)
+		}
+		moved := c.stopAll()
+		wrong := slices.Clone(moved)
+		wrong[2].RaftAddr = "nowhere:3003"
+		c.tell(0, wrong)
+		c.tell(1, wrong)
+		c.servers = moved
+		advice := "no other member answers where this one knows it: a at a:3003, b at b:3003. If the others have new addresses, too, tell this member all of them: " +
+			"metasrv set-addresses --member-id c --data-dir " + c.folder(2) + " --members c=" + moved[2].RaftAddr + ",a=HOST:PORT,b=HOST:PORT"
+		if _, err := Open(c.config(2)); err == nil || !strings.Contains(err.Error(), advice) {
+			t.Errorf("a member that was told nothing starts at another address: %v", err)
+		}
+		c.tell(2, wrong)
+		if _, err := Open(c.config(2)); err == nil || !strings.Contains(err.Error(), "nowhere:3003") {
+			t.Errorf("a member starts elsewhere than it was told: %v", err)
+		}
+		c.start(0)
+		c.start(1)
+		_, leader = c.leader()
+		c.tell(2, moved)
+		last := c.start(2)
+		eventually(t, "the metasrv leader is told the right address", func() bool { // works once no other member has the address
+			_, err := leader.UpdateMember(within(t, time.Minute), moved[2], Change{})
+			return err == nil
+		})
+		eventually(t, "the last member has caught up", func() bool { return last.Status().CaughtUp })
+		eventually(t, "the configuration has the new addresses", c.settled)
+		if got := get(last.View(), "x"); got != "1" {
+			t.Errorf("after the move x is %s", got)
+		}
 	})
-	eventually(t, "the last member has caught up", func() bool { return last.Status().CaughtUp })
-	eventually(t, "the configuration has the new addresses", c.settled)
-	if got := get(last.View(), "x"); got != "1" {
-		t.Errorf("after the move x is %s", got)
-	}
 }
 
 // The others were told that a member has moved, but it has not. They reach it again once the
 // metasrv leader is told its true address.
 func TestMemberThatHasNotMoved(t *testing.T) {
-	skipRaceOfRaft(t)
-	c := newCluster(t, 3)
-	c.leader()
-	for i := range c.servers {
-		c.stop(i)
-	}
-	wrong := slices.Clone(c.servers)
-	wrong[2].RaftAddr = "nowhere:3003"
-	for i := range 2 {
-		c.tell(i, wrong)
-		c.start(i)
-	}
-	_, leader := c.leader()
-	last := c.start(2)
-	if _, err := leader.UpdateMember(within(t, time.Minute), c.servers[2], Change{}); err != nil {
-		t.Fatal(err)
-	}
-	eventually(t, "the last member has caught up", func() bool { return last.Status().CaughtUp })
+	synctest.Test(t, func(t *testing.T) {
+		skipRaceOfRaft(t)
+		c := newCluster(t, 3)
+		c.leader()
+		for i := range c.servers {
+			c.stop(i)
+		}
+		wrong := slices.Clone(c.servers)
+		wrong[2].RaftAddr = "nowhere:3003"
+		for i := range 2 {
+			c.tell(i, wrong)
+			c.start(i)
+		}
+		_, leader := c.leader()
+		last := c.start(2)
+		if _, err := leader.UpdateMember(within(t, time.Minute), c.servers[2], Change{}); err != nil {
+			t.Fatal(err)
+		}
+		eventually(t, "the last member has caught up", func() bool { return last.Status().CaughtUp })
+	})
 }
 
 // The only member of a cluster may start at another address. Members that are added later reach it
 // there.
 func TestOnlyMemberMoves(t *testing.T) {
-	skipRaceOfRaft(t)
-	c := newCluster(t, 1)
-	c.leader()
-	for _, addr := range []string{"new:3003", "newer:3003"} {
-		c.stop(0)
-		c.servers[0].RaftAddr = addr
-		c.start(0)
+	synctest.Test(t, func(t *testing.T) {
+		skipRaceOfRaft(t)
+		c := newCluster(t, 1)
 		c.leader()
-		eventually(t, "the configuration has the address "+addr, c.settled)
-	}
+		for _, addr := range []string{"new:3003", "newer:3003"} {
+			c.stop(0)
+			c.servers[0].RaftAddr = addr
+			c.start(0)
+			c.leader()
+			eventually(t, "the configuration has the address "+addr, c.settled)
+		}
+	})
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"io/fs"
-	"math/rand/v2"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -15,31 +14,35 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/raftfsm/internal/disktest"
 	"github.com/metasrv/metasrv/raftfsm/logstore"
 )
 
 // A follower under load refuses appends again and again. It catches up as soon as it accepts them.
 func TestFollowerThatRefusedAppendsCatchesUp(t *testing.T) {
-	c, logs := faultyCluster(t, 3)
-	at, leader := c.leader()
-	other := (at + 1) % 3
-	var refused atomic.Int32
-	refuse := func() error {
-		if rand.IntN(2) == 0 && refused.Add(1) <= 40 {
-			return &fs.PathError{Op: "write", Path: "raft.db", Err: syscall.ENOSPC}
+	synctest.Test(t, func(t *testing.T) {
+		c, logs := faultyCluster(t, 3)
+		at, leader := c.leader()
+		other := (at + 1) % 3
+		var refused atomic.Int32
+		random := disktest.Seed(t) // a follower writes its log from one goroutine
+		refuse := func() error {
+			if random.IntN(2) == 0 && refused.Add(1) <= 40 {
+				return &fs.PathError{Op: "write", Path: "raft.db", Err: syscall.ENOSPC}
+			}
+			return nil
 		}
-		return nil
-	}
-	logs[other].before.Store(&refuse)
-	for i := range 300 {
-		if _, err := put(within(t, time.Minute), leader, key(i), "v"); err != nil {
-			t.Fatal(err)
+		logs[other].before.Store(&refuse)
+		for i := range 300 {
+			if _, err := put(within(t, time.Minute), leader, key(i), "v"); err != nil {
+				t.Fatal(err)
+			}
 		}
-	}
-	eventually(t, "the follower catches up", func() bool { return get(c.nodes[other].View(), key(299)) == "v" })
-	if refused.Load() == 0 {
-		t.Error("nothing was refused")
-	}
+		eventually(t, "the follower catches up", func() bool { return get(c.nodes[other].View(), key(299)) == "v" })
+		if refused.Load() == 0 {
+			t.Error("nothing was refused")
+		}
+	})
 }
 
 // lagging returns a cluster in which one member is stopped. That member, behind, needs a snapshot
@@ -48,7 +51,6 @@ func lagging(t *testing.T, options ...func(*cluster)) (c *cluster, leader *Node,
 	t.Helper()
 	c = newCluster(t, 3, append(options, func(c *cluster) {
 		c.log = logstore.Retention{Trailing: 10, Threshold: 20, Interval: 20 * time.Millisecond}
-		steady(c)
 	})...)
 	at, leader := c.leader()
 	for i := range 5 {
@@ -70,19 +72,21 @@ func lagging(t *testing.T, options ...func(*cluster)) (c *cluster, leader *Node,
 // hashicorp/raft#697: the install of a snapshot empties the log, so no old entries remain before a
 // gap.
 func TestInstallLeavesNoGapInTheLog(t *testing.T) {
-	c, leader, behind := lagging(t)
-	n := c.start(behind)
-	mustPut(t, leader, "after")
-	eventually(t, "the member catches up", func() bool { return get(n.View(), "after") == "v" })
-	eventually(t, "the member follows the log", func() bool {
-		mustPut(t, leader, "more")
-		if err := n.Err(); err != nil {
-			t.Fatal(err)
-		}
-		first, err := n.store.FirstIndex()
-		return err == nil && first > 0
+	synctest.Test(t, func(t *testing.T) {
+		c, leader, behind := lagging(t)
+		n := c.start(behind)
+		mustPut(t, leader, "after")
+		eventually(t, "the member catches up", func() bool { return get(n.View(), "after") == "v" })
+		eventually(t, "the member follows the log", func() bool {
+			mustPut(t, leader, "more")
+			if err := n.Err(); err != nil {
+				t.Fatal(err)
+			}
+			first, err := n.store.FirstIndex()
+			return err == nil && first > 0
+		})
+		eventually(t, "the log has no gap", func() bool { return wholeLog(t, n.store) })
 	})
-	eventually(t, "the log has no gap", func() bool { return wholeLog(t, n.store) })
 }
 
 // wholeLog reports whether the log has all entries between the first and the last. It returns false
@@ -117,56 +121,57 @@ func wholeLog(t *testing.T, store *logstore.Store) bool {
 // its log goes on after the installed snapshot, with entries that no other member has. A restart
 // solves the problem.
 func TestInstallBeforeTheEndOfTheLogEndsTheMember(t *testing.T) {
-	c := newCluster(t, 3, func(c *cluster) {
-		c.log = logstore.Retention{Trailing: 10, Threshold: 20, Interval: 20 * time.Millisecond}
-		steady(c)
-	})
-	at, leader := c.leader()
-	mustPut(t, leader, "before")
-	c.stop(at)
-	store := openLogIn(t, c.folder(at))
-	last, err := store.LastIndex()
-	if err != nil {
-		t.Fatal(err)
-	}
-	var entry raft.Log
-	if err := store.GetLog(last, &entry); err != nil {
-		t.Fatal(err)
-	}
-	for i := range uint64(1000) {
-		if err := store.StoreLog(&raft.Log{Index: last + 1 + i, Term: entry.Term, Type: raft.LogNoop}); err != nil {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3, func(c *cluster) {
+			c.log = logstore.Retention{Trailing: 10, Threshold: 20, Interval: 20 * time.Millisecond}
+		})
+		at, leader := c.leader()
+		mustPut(t, leader, "before")
+		c.stop(at)
+		store := openLogIn(t, c.folder(at))
+		last, err := store.LastIndex()
+		if err != nil {
 			t.Fatal(err)
 		}
-	}
-	if err := store.Close(); err != nil {
-		t.Fatal(err)
-	}
-	_, leader = c.leader()
-	for i := range 200 {
-		mustPut(t, leader, key(i))
-	}
-	eventually(t, "the log is shortened", func() bool {
-		first, err := leader.store.FirstIndex()
-		return err == nil && first > 100
+		var entry raft.Log
+		if err := store.GetLog(last, &entry); err != nil {
+			t.Fatal(err)
+		}
+		for i := range uint64(1000) {
+			if err := store.StoreLog(&raft.Log{Index: last + 1 + i, Term: entry.Term, Type: raft.LogNoop}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if err := store.Close(); err != nil {
+			t.Fatal(err)
+		}
+		_, leader = c.leader()
+		for i := range 200 {
+			mustPut(t, leader, key(i))
+		}
+		eventually(t, "the log is shortened", func() bool {
+			first, err := leader.store.FirstIndex()
+			return err == nil && first > 100
+		})
+		// The next metasrv leader compares the logs again.
+		if _, err := leader.TransferLeadership(within(t, time.Minute), ""); err != nil {
+			t.Fatal(err)
+		}
+		_, leader = c.leader()
+		n := c.start(at)
+		select {
+		case <-n.Done():
+		case <-time.After(30 * time.Second):
+			t.Fatal("installs go on without end")
+		}
+		if err := n.Err(); !strings.Contains(err.Error(), "Start it again") || n.fsm.installs.Load() != 1 {
+			t.Errorf("ended after %d installs with %v", n.fsm.installs.Load(), err)
+		}
+		_ = n.Close(context.Background())
+		n = c.start(at)
+		mustPut(t, leader, "after")
+		eventually(t, "the restarted member catches up", func() bool { return get(n.View(), "after") == "v" })
 	})
-	// The next metasrv leader compares the logs again.
-	if _, err := leader.TransferLeadership(within(t, time.Minute), ""); err != nil {
-		t.Fatal(err)
-	}
-	_, leader = c.leader()
-	n := c.start(at)
-	select {
-	case <-n.Done():
-	case <-time.After(30 * time.Second):
-		t.Fatal("installs go on without end")
-	}
-	if err := n.Err(); !strings.Contains(err.Error(), "Start it again") || n.fsm.installs.Load() != 1 {
-		t.Errorf("ended after %d installs with %v", n.fsm.installs.Load(), err)
-	}
-	_ = n.Close(context.Background())
-	n = c.start(at)
-	mustPut(t, leader, "after")
-	eventually(t, "the restarted member catches up", func() bool { return get(n.View(), "after") == "v" })
 }
 
 // If the target of a transfer is paused, the metasrv leader keeps working.

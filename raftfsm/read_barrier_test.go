@@ -19,8 +19,7 @@ import (
 func unrefreshed(c *cluster) { c.timing.Fresh = 0 }
 
 // refused reports whether a barrier was refused because there is no known metasrv leader, or
-// because the leader can't prove its leadership. On a busy machine the leader may also step down by
-// itself.
+// because the leader can't prove its leadership.
 func refused(err error) bool {
 	return errors.Is(err, metasrv.ErrNotReady) || errors.Is(err, metasrv.ErrNotLeader)
 }
@@ -59,43 +58,47 @@ func (c *cluster) followers() []*Node {
 // A barrier on any member sees every write that was acknowledged before it. That holds with many
 // concurrent barriers and writes, and while the leadership changes.
 func TestReadBarrierSeesAcknowledgedWrites(t *testing.T) {
-	c := newCluster(t, 3)
-	ctx := within(t, time.Minute)
-	var wg sync.WaitGroup
-	for w, n := range append(c.followers(), c.followers()...) {
-		wg.Go(func() {
-			for i := range 50 {
-				k := key(w*100 + i)
-				retry(ctx, t, func() error { return c.putAnywhere(ctx, k) })
-				retry(ctx, t, func() error {
-					view, err := n.ReadBarrier(ctx)
-					if err == nil && get(view, k) != "v" {
-						t.Errorf("%s is not in the view of a barrier behind its write", k)
-					}
-					return err
-				})
-			}
-		})
-	}
-	wg.Wait()
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		ctx := within(t, time.Minute)
+		var wg sync.WaitGroup
+		for w, n := range append(c.followers(), c.followers()...) {
+			wg.Go(func() {
+				for i := range 50 {
+					k := key(w*100 + i)
+					retry(ctx, t, func() error { return c.putAnywhere(ctx, k) })
+					retry(ctx, t, func() error {
+						view, err := n.ReadBarrier(ctx)
+						if err == nil && get(view, k) != "v" {
+							t.Errorf("%s is not in the view of a barrier behind its write", k)
+						}
+						return err
+					})
+				}
+			})
+		}
+		wg.Wait()
+	})
 }
 
 // Regular checks of the members take no view. After each view, the machine would copy every page
 // that it changes.
 func TestLooksThatRepeatTakeNoView(t *testing.T) {
-	c := newCluster(t, 3, unrefreshed)
-	ctx := within(t, time.Minute)
-	for _, n := range c.followers() {
-		n.fsm.current.reads.Store(0)
-		retry(ctx, t, func() error { return n.confirm(ctx) })
-		if _, known := n.Age(); !known {
-			t.Error("a member that has asked the metasrv leader doesn't know how old its state is")
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3, unrefreshed)
+		ctx := within(t, time.Minute)
+		for _, n := range c.followers() {
+			n.fsm.current.reads.Store(0)
+			retry(ctx, t, func() error { return n.confirm(ctx) })
+			if _, known := n.Age(); !known {
+				t.Error("a member that has asked the metasrv leader doesn't know how old its state is")
+			}
+			n.answerHistory(&peerpb.HistoryRequest{MemberId: "x"})
+			if n.fsm.current.reads.Load() > 0 {
+				t.Error("a look that repeats took a view")
+			}
 		}
-		n.answerHistory(&peerpb.HistoryRequest{MemberId: "x"})
-		if n.fsm.current.reads.Load() > 0 {
-			t.Error("a look that repeats took a view")
-		}
-	}
+	})
 }
 
 // retry repeats f until a metasrv leader has answered.
@@ -165,126 +168,134 @@ func (c *gatedConn) Read(b []byte) (int, error) {
 // Rule 3 on a follower: an answer of the metasrv leader counts only for callers that waited when
 // the request was sent. Callers that come before the answer arrives share the next request.
 func TestReadBarrierAsksAfterItsCall(t *testing.T) {
-	c := newCluster(t, 3, unrefreshed)
-	_, leader := c.leader()
-	n := c.followers()[0]
-	ctx := within(t, 30*time.Second)
-	if _, err := put(ctx, leader, "x", "1"); err != nil {
-		t.Fatal(err)
-	}
-	asked, release := hold(n)
-	type answer struct {
-		x   string
-		err error
-	}
-	read := func(answers chan<- answer) {
-		view, err := n.ReadBarrier(ctx)
-		if err != nil {
-			answers <- answer{err: err}
-			return
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3, unrefreshed)
+		_, leader := c.leader()
+		n := c.followers()[0]
+		ctx := within(t, 30*time.Second)
+		if _, err := put(ctx, leader, "x", "1"); err != nil {
+			t.Fatal(err)
 		}
-		answers <- answer{x: get(view, "x")}
-	}
-	early, late := make(chan answer, 1), make(chan answer, 8)
-	go read(early)
-	<-asked
-	if _, err := put(ctx, leader, "x", "2"); err != nil {
-		t.Fatal(err)
-	}
-	for range cap(late) {
-		go read(late)
-	}
-	eventually(t, "the late ones wait", func() bool {
-		n.asks.mu.Lock()
-		defer n.asks.mu.Unlock()
-		return n.asks.next != nil
+		asked, release := hold(n)
+		type answer struct {
+			x   string
+			err error
+		}
+		read := func(answers chan<- answer) {
+			view, err := n.ReadBarrier(ctx)
+			if err != nil {
+				answers <- answer{err: err}
+				return
+			}
+			answers <- answer{x: get(view, "x")}
+		}
+		early, late := make(chan answer, 1), make(chan answer, 8)
+		go read(early)
+		<-asked
+		if _, err := put(ctx, leader, "x", "2"); err != nil {
+			t.Fatal(err)
+		}
+		for range cap(late) {
+			go read(late)
+		}
+		eventually(t, "the late ones wait", func() bool {
+			n.asks.mu.Lock()
+			defer n.asks.mu.Unlock()
+			return n.asks.next != nil
+		})
+		release()
+		if a := <-early; a.err != nil {
+			t.Error(a.err)
+		}
+		for range cap(late) {
+			if a := <-late; a.err != nil || a.x != "2" {
+				t.Errorf("a barrier after the write of 2 has %s: %v", a.x, a.err)
+			}
+		}
+		if n := len(asked); n > cap(late)-1 {
+			t.Errorf("%d exchanges for %d who waited together", n, cap(late))
+		}
 	})
-	release()
-	if a := <-early; a.err != nil {
-		t.Error(a.err)
-	}
-	for range cap(late) {
-		if a := <-late; a.err != nil || a.x != "2" {
-			t.Errorf("a barrier after the write of 2 has %s: %v", a.x, a.err)
-		}
-	}
-	if n := len(asked); n > cap(late)-1 {
-		t.Errorf("%d exchanges for %d who waited together", n, cap(late))
-	}
 }
 
 // A follower waits until its own state has the index. The answer of the metasrv leader alone is not
 // enough.
 func TestReadBarrierWaitsForItsOwnState(t *testing.T) {
-	c := newCluster(t, 3, unrefreshed)
-	_, leader := c.leader()
-	n := c.followers()[0]
-	ctx := within(t, 30*time.Second)
-	n.fsm.mu.Lock() // its state doesn't change from now on
-	_, err := put(ctx, leader, "x", "1")
-	if err != nil {
-		n.fsm.mu.Unlock()
-		t.Fatal(err)
-	}
-	short, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
-	defer cancel()
-	view, err := n.ReadBarrier(short)
-	n.fsm.mu.Unlock()
-	if !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("a barrier on a state that lacks the write returned %v, %v", view, err)
-	}
-	if view, err = n.ReadBarrier(ctx); err != nil || get(view, "x") != "1" {
-		t.Errorf("after that: %v", err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3, unrefreshed)
+		_, leader := c.leader()
+		n := c.followers()[0]
+		ctx := within(t, 30*time.Second)
+		n.flusher.holdEntries.Store(true) // its state doesn't change until the next checkpoint
+		if _, err := put(ctx, leader, "x", "1"); err != nil {
+			t.Fatal(err)
+		}
+		short, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
+		defer cancel()
+		view, err := n.ReadBarrier(short)
+		if !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("a barrier on a state that lacks the write returned %v, %v", view, err)
+		}
+		if err := n.flusher.flush(); err != nil {
+			t.Fatal(err)
+		}
+		if view, err = n.ReadBarrier(ctx); err != nil || get(view, "x") != "1" {
+			t.Errorf("after that: %v", err)
+		}
+	})
 }
 
 // Rule 2 for barriers of followers: the metasrv leader answers none before its term is established.
 func TestReadBarrierWaitsForTheTakeOver(t *testing.T) {
-	c := newCluster(t, 3, unrefreshed, func(c *cluster) { c.timing.PeerTimeout = 100 * time.Millisecond })
-	c.calm()
-	_, leader := c.leader()
-	n := c.followers()[0]
-	if _, err := n.ReadBarrier(within(t, 10*time.Second)); err != nil {
-		t.Fatal(err)
-	}
-	l := leader.leading.Swap(nil) // as between the election and the take-over
-	// On a busy machine the answer of the metasrv leader may come too late.
-	eventually(t, "the member says why it can't read", func() bool {
-		_, err := n.ReadBarrier(within(t, 10*time.Second))
-		if !refused(err) {
-			t.Fatalf("barrier before the take-over: %v, want ErrNotReady", err)
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3, unrefreshed, func(c *cluster) { c.timing.PeerTimeout = 100 * time.Millisecond })
+		c.calm()
+		_, leader := c.leader()
+		n := c.followers()[0]
+		if _, err := n.ReadBarrier(within(t, 10*time.Second)); err != nil {
+			t.Fatal(err)
 		}
-		return strings.Contains(err.Error(), "is taking over")
-	})
-	leader.leading.Store(l)
-	leader.notifyLeading()
-	eventually(t, "barriers after the take-over", func() bool {
-		_, err := n.ReadBarrier(within(t, 10*time.Second))
-		return err == nil
+		l := leader.leading.Swap(nil) // as between the election and the take-over
+		// The answer of the metasrv leader may come after the timeout of the exchange.
+		eventually(t, "the member says why it can't read", func() bool {
+			_, err := n.ReadBarrier(within(t, 10*time.Second))
+			if !refused(err) {
+				t.Fatalf("barrier before the take-over: %v, want ErrNotReady", err)
+			}
+			return strings.Contains(err.Error(), "is taking over")
+		})
+		leader.leading.Store(l)
+		leader.notifyLeading()
+		eventually(t, "barriers after the take-over", func() bool {
+			_, err := n.ReadBarrier(within(t, 10*time.Second))
+			return err == nil
+		})
 	})
 }
 
 // A metasrv leader was deposed while it was cut off. It answers no barrier, neither its own nor one
 // of a member that still follows it.
 func TestDeposedLeaderAnswersNoBarrier(t *testing.T) {
-	c := newCluster(t, 3, unrefreshed, func(c *cluster) { c.timing.PeerTimeout = 300 * time.Millisecond })
-	c.calm()
-	at, leader := c.leader()
-	l, _ := leader.Leadership()
-	n := c.followers()[0]
-	terms := map[string]uint64{}
-	for i, s := range c.servers {
-		if i != at {
-			terms[s.RaftAddr] = l.Term + 1 // as after an election of which the leader has not heard
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3, unrefreshed, func(c *cluster) { c.timing.PeerTimeout = 300 * time.Millisecond })
+		c.calm()
+		at, leader := c.leader()
+		l, _ := leader.Leadership()
+		n := c.followers()[0]
+		terms := map[string]uint64{}
+		for i, s := range c.servers {
+			if i != at {
+				terms[s.RaftAddr] = l.Term + 1 // as after an election of which the leader has not heard
+			}
 		}
-	}
-	answerTerms(leader, terms)
-	if _, err := leader.ReadBarrier(within(t, 10*time.Second)); !errors.Is(err, metasrv.ErrNotLeader) {
-		t.Errorf("barrier on a deposed leader: %v, want ErrNotLeader", err)
-	}
-	if _, err := n.ReadBarrier(within(t, 10*time.Second)); !refused(err) {
-		t.Errorf("barrier that asks a deposed leader: %v, want ErrNotReady", err)
-	}
+		answerTerms(leader, terms)
+		if _, err := leader.ReadBarrier(within(t, 10*time.Second)); !errors.Is(err, metasrv.ErrNotLeader) {
+			t.Errorf("barrier on a deposed leader: %v, want ErrNotLeader", err)
+		}
+		if _, err := n.ReadBarrier(within(t, 10*time.Second)); !refused(err) {
+			t.Errorf("barrier that asks a deposed leader: %v, want ErrNotReady", err)
+		}
+	})
 }
 
 // A member that is cut off from the metasrv leader answers no linearizable read, and reports that
@@ -329,17 +340,19 @@ func cutOffMemberTellsItsAge(t *testing.T) {
 // A proof first asks the voters that answered last time. If they stop, it must succeed without
 // them.
 func TestProofAsksOtherVotersWhenOneStops(t *testing.T) {
-	c := newCluster(t, 3, unrefreshed)
-	c.calm()
-	_, leader := c.leader()
-	if _, err := leader.Barrier(within(t, 10*time.Second)); err != nil {
-		t.Fatal(err)
-	}
-	for _, n := range c.followers() {
-		c.net.Cut(n.cfg.RaftAddr)
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3, unrefreshed)
+		c.calm()
+		_, leader := c.leader()
 		if _, err := leader.Barrier(within(t, 10*time.Second)); err != nil {
-			t.Errorf("with member %s cut off: %v", n.cfg.MemberID, err)
+			t.Fatal(err)
 		}
-		c.net.Heal(n.cfg.RaftAddr)
-	}
+		for _, n := range c.followers() {
+			c.net.Cut(n.cfg.RaftAddr)
+			if _, err := leader.Barrier(within(t, 10*time.Second)); err != nil {
+				t.Errorf("with member %s cut off: %v", n.cfg.MemberID, err)
+			}
+			c.net.Heal(n.cfg.RaftAddr)
+		}
+	})
 }

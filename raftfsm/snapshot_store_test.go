@@ -2,8 +2,10 @@ package raftfsm
 
 import (
 	"bytes"
+	"errors"
 	"io"
 	"maps"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -45,13 +47,13 @@ func TestSnapshotStream(t *testing.T) {
 	for i := range stream.Len() {
 		damaged := bytes.Clone(stream.Bytes())
 		damaged[i] ^= 0x20
-		if _, _, err := read(bytes.NewReader(damaged)); err == nil {
-			t.Fatalf("byte %d was changed unnoticed", i)
+		if _, _, err := read(bytes.NewReader(damaged)); !errors.Is(err, snapshot.ErrDamaged) && !errors.Is(err, snapshot.ErrVersion) {
+			t.Fatalf("byte %d was changed unnoticed (error: %v)", i, err)
 		}
 	}
 	for _, n := range []int{0, 5, 20, stream.Len() / 2, stream.Len() - 1} {
-		if _, _, err := read(bytes.NewReader(stream.Bytes()[:n])); err == nil {
-			t.Errorf("a stream cut off at %d was taken", n)
+		if _, _, err := read(bytes.NewReader(stream.Bytes()[:n])); !errors.Is(err, snapshot.ErrDamaged) {
+			t.Errorf("a stream cut off at %d was taken (error: %v)", n, err)
 		}
 	}
 	if err := b.flusher.close(false); err != nil {
@@ -70,8 +72,8 @@ func TestOlderSnapshotIsRefused(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := sink.Write([]byte("metasrv")); err == nil {
-		t.Error("a snapshot of index 9 was taken by a member that has applied 10")
+	if _, err := sink.Write([]byte("metasrv")); err == nil || !strings.Contains(err.Error(), "refused a snapshot of index 9") {
+		t.Errorf("a snapshot of index 9 was taken by a member that has applied 10 (error: %v)", err)
 	}
 	if err := b.flusher.close(false); err != nil {
 		t.Fatal(err)

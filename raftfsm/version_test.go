@@ -158,7 +158,7 @@ func oldMemberEndsAtLaterEntries(t *testing.T) {
 	if err := bench.flusher.close(false); err != nil {
 		t.Fatal(err)
 	}
-	if err := leader.acceptMember(within(t, time.Second), &storagepb.MemberRecord{Id: c.servers[behind].ID, RaftAddr: c.servers[behind].RaftAddr}); err == nil {
-		t.Error("the leader took the record of a member that is too old")
+	if err := leader.acceptMember(within(t, time.Second), &storagepb.MemberRecord{Id: c.servers[behind].ID, RaftAddr: c.servers[behind].RaftAddr}); err == nil || !strings.Contains(err.Error(), "it needs command version 2") {
+		t.Errorf("the leader took the record of a member that is too old (error: %v)", err)
 	}
 }

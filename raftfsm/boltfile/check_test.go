@@ -121,7 +121,7 @@ func TestMetaPagesFitASector(t *testing.T) {
 	if err := os.WriteFile(path, head, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := Check(path, "logs"); err == nil {
-		t.Error("a page with a wrong checksum was taken")
+	if err := Check(path, "logs"); err == nil || !strings.Contains(err.Error(), "it has no readable meta page") {
+		t.Errorf("a page with a wrong checksum was taken (error: %v)", err)
 	}
 }

@@ -1,9 +1,12 @@
 package disk
 
 import (
+	"errors"
 	"log/slog"
 	"testing"
 	"time"
+
+	"github.com/metasrv/metasrv"
 )
 
 // After a refused write, a disk must count as full until there is free space again, even if no
@@ -18,7 +21,7 @@ func TestFullDiskWithoutAFloorStaysFull(t *testing.T) {
 	}
 	d.RanOut()
 	d.Look(time.Now().Add(time.Minute))
-	if !d.Out() || d.Refusing() == nil {
+	if !d.Out() || !errors.Is(d.Refusing(), metasrv.ErrDiskFull) {
 		t.Error("it has space again without any free")
 	}
 	free = leastRoom

@@ -77,8 +77,8 @@ func TestLogCacheIsBoundedInBytes(t *testing.T) {
 func TestLogCacheForgetsWhatWasNotStored(t *testing.T) {
 	below := &countingLog{InmemStore: raft.NewInmemStore(), err: errors.New("disk")}
 	c := NewCache(below, 10_000)
-	if err := c.StoreLogs(logEntries(1, 1, 3, 10)); err == nil {
-		t.Fatal("a failed write was hidden")
+	if err := c.StoreLogs(logEntries(1, 1, 3, 10)); !errors.Is(err, below.err) {
+		t.Fatalf("a failed write was hidden (error: %v)", err)
 	}
 	if err := c.GetLog(2, &raft.Log{}); !errors.Is(err, raft.ErrLogNotFound) {
 		t.Errorf("an entry that was not stored is read: %v", err)

@@ -2,6 +2,7 @@ package logstore
 
 import (
 	"errors"
+	"strings"
 	"testing"
 
 	"github.com/hashicorp/raft"
@@ -104,8 +105,8 @@ func TestLogAndImageMustFit(t *testing.T) {
 	if err := logOf(1, 10).Reconcile(5, 1); err != nil {
 		t.Errorf("log 1 to 10, image at 5: %v", err)
 	}
-	if err := logOf(7, 10).Reconcile(5, 1); err == nil {
-		t.Error("log 7 to 10, image at 5: entry 6 is missing and nobody noticed")
+	if err := logOf(7, 10).Reconcile(5, 1); err == nil || !strings.Contains(err.Error(), "Entries are missing") {
+		t.Errorf("log 7 to 10, image at 5: entry 6 is missing and nobody noticed (error: %v)", err)
 	}
 	behind := logOf(1, 10)
 	if err := behind.Reconcile(20, 1); err != nil {

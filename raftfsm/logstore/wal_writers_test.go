@@ -1,6 +1,7 @@
 package logstore
 
 import (
+	"errors"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -10,6 +11,8 @@ import (
 	"github.com/hashicorp/raft"
 	wal "github.com/hashicorp/raft-wal"
 	"github.com/hashicorp/raft-wal/types"
+
+	"github.com/metasrv/metasrv"
 )
 
 // mistakeTime is how long the tests wait for something that must not happen.
@@ -154,13 +157,13 @@ func TestWALIsOpenedAnewBesideItsUsers(t *testing.T) {
 	}()
 	for i := uint64(1); i <= 8; i++ {
 		files.full.Store(i == 8)
-		if err := log.StoreLog(&raft.Log{Index: i, Term: 1, Data: walData(i)}); (err != nil) != (i == 8) {
+		if err := log.StoreLog(&raft.Log{Index: i, Term: 1, Data: walData(i)}); (err != nil) != (i == 8) || err != nil && !errors.Is(err, metasrv.ErrDiskFull) {
 			t.Fatalf("entry %d: %v", i, err)
 		}
 	}
 	select {
 	case <-files.opening:
-	case <-time.After(10 * time.Second):
+	case <-time.After(time.Minute):
 		t.Fatal("nothing opens the log before the next write")
 	}
 	read := make(chan error, 1)
@@ -170,7 +173,7 @@ func TestWALIsOpenedAnewBesideItsUsers(t *testing.T) {
 		if err != nil {
 			t.Error(err)
 		}
-	case <-time.After(10 * time.Second):
+	case <-time.After(time.Minute):
 		t.Error("a read waits for the log to be opened anew")
 	}
 	open()

@@ -274,14 +274,14 @@ func TestLeaderTimeNeverRunsBackwards(t *testing.T) {
 func TestEntriesOfAnotherVersionStopTheMember(t *testing.T) {
 	unknown := state.Encode(&storagepb.Entry{Version: EntryVersion})
 	unknown = append(unknown, 0xf8, 0x7f, 1) // field 2047
-	for name, entry := range map[string][]byte{
-		"version":       state.Encode(&storagepb.Entry{Version: EntryVersion + 1}),
-		"kind":          state.Encode(&storagepb.Entry{Version: EntryVersion, Commands: []*storagepb.Command{{Kind: 999}}}),
-		"unknown field": unknown,
-		"not an entry":  []byte("garbage"),
+	for want, entry := range map[string][]byte{
+		"it needs command version": state.Encode(&storagepb.Entry{Version: EntryVersion + 1}),
+		"kind 999 is unknown":      state.Encode(&storagepb.Entry{Version: EntryVersion, Commands: []*storagepb.Command{{Kind: 999}}}),
+		"has fields that":          unknown,
+		"cannot parse":             []byte("garbage"),
 	} {
-		if _, err := newFixture(t).Apply(1, 1, entry); err == nil {
-			t.Errorf("%s: the entry was executed", name)
+		if _, err := newFixture(t).Apply(1, 1, entry); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("the error is %v, want %q", err, want)
 		}
 	}
 }

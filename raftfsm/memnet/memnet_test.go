@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"strings"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -104,8 +105,8 @@ func TestCloseArrivesBehindTheData(t *testing.T) {
 		want(t, b, time.Second, "last words", nil)
 		want(t, b, time.Second, "", io.EOF)
 		want(t, b, time.Second, "", io.EOF)
-		if _, err := b.Write([]byte("x")); err == nil {
-			t.Error("wrote to a closed connection")
+		if _, err := b.Write([]byte("x")); !errors.Is(err, errReset) {
+			t.Errorf("wrote to a closed connection (error: %v)", err)
 		}
 		want(t, a, time.Second, "", net.ErrClosed)
 	})
@@ -127,11 +128,11 @@ func TestCutBreaksAndCrashEnds(t *testing.T) {
 		}
 		n.Crash(old)
 		want(t, a, time.Second, "", errReset)
-		if _, err := n.Host("a").Dial(t.Context(), "b:2"); err == nil {
-			t.Error("dialled a host that has crashed")
+		if _, err := n.Host("a").Dial(t.Context(), "b:2"); !errors.Is(err, syscall.ECONNREFUSED) {
+			t.Errorf("dialled a host that has crashed (error: %v)", err)
 		}
-		if _, err := old.Dial(t.Context(), "a:1"); err == nil {
-			t.Error("a host that has crashed dialled")
+		if _, err := old.Dial(t.Context(), "a:1"); err == nil || !strings.Contains(err.Error(), "host is unreachable") {
+			t.Errorf("a host that has crashed dialled (error: %v)", err)
 		}
 		if _, err := n.Host("b").Listen("b:2"); err != nil {
 			t.Errorf("the host can't come back: %v", err)

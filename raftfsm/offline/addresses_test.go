@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/metasrv/metasrv/raftfsm"
 	"github.com/metasrv/metasrv/raftfsm/logstore"
@@ -12,24 +13,26 @@ import (
 func at(id, addr string) raftfsm.Server { return raftfsm.Server{ID: id, RaftAddr: addr} }
 
 func TestSetAddressesRefuses(t *testing.T) {
-	c := newCluster(t, 3, logstore.Bolt)
-	c.leader()
-	running := stopped("a", c.folder(0))
-	if _, err := running.SetAddresses(c.servers); err == nil {
-		t.Error("the addresses of a running member were changed")
-	}
-	for i := range c.nodes {
-		c.stop(i)
-	}
-	exchanged := []raftfsm.Server{at("a", "b:3003"), at("b", "a:3003"), at("c", "c:3003")}
-	for want, members := range map[string][]raftfsm.Server{"add c=c:3003": c.servers[:2], "a, b exchange": exchanged} {
-		if _, err := running.SetAddresses(members); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("with %v: %v, want %q", members, err, want)
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3, logstore.Bolt)
+		c.leader()
+		running := stopped("a", c.folder(0))
+		if _, err := running.SetAddresses(c.servers); err == nil || !strings.Contains(err.Error(), "is locked") {
+			t.Errorf("the addresses of a running member were changed (error: %v)", err)
 		}
-	}
-	handedOn := []raftfsm.Server{at("a", "b:3003"), at("b", "new:3003"), at("c", "c:3003"), at("later", "d:3003")}
-	want := []raftfsm.AddressChange{{ID: "a", From: "a:3003", To: "b:3003"}, {ID: "b", From: "b:3003", To: "new:3003"}, {ID: "c", From: "c:3003", To: "c:3003"}}
-	if changes, err := running.SetAddresses(handedOn); err != nil || !slices.Equal(changes, want) {
-		t.Errorf("one gets the address of another one, which moves: %v, %v", changes, err)
-	}
+		for i := range c.nodes {
+			c.stop(i)
+		}
+		exchanged := []raftfsm.Server{at("a", "b:3003"), at("b", "a:3003"), at("c", "c:3003")}
+		for want, members := range map[string][]raftfsm.Server{"add c=c:3003": c.servers[:2], "a, b exchange": exchanged} {
+			if _, err := running.SetAddresses(members); err == nil || !strings.Contains(err.Error(), want) {
+				t.Errorf("with %v: %v, want %q", members, err, want)
+			}
+		}
+		handedOn := []raftfsm.Server{at("a", "b:3003"), at("b", "new:3003"), at("c", "c:3003"), at("later", "d:3003")}
+		want := []raftfsm.AddressChange{{ID: "a", From: "a:3003", To: "b:3003"}, {ID: "b", From: "b:3003", To: "new:3003"}, {ID: "c", From: "c:3003", To: "c:3003"}}
+		if changes, err := running.SetAddresses(handedOn); err != nil || !slices.Equal(changes, want) {
+			t.Errorf("one gets the address of another one, which moves: %v, %v", changes, err)
+		}
+	})
 }

@@ -125,7 +125,7 @@ func (c *cluster) leader() (at int, leader *raftfsm.Node) {
 	return at, leader
 }
 
-// put writes the value v. It tries again if the metasrv leader changes, as on a busy machine.
+// put writes the value v. It tries again if the metasrv leader changes.
 func (c *cluster) put(key string) {
 	c.t.Helper()
 	eventually(c.t, "key "+key+" is written", func() bool {

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/metasrv/metasrv/kv"
@@ -17,12 +18,17 @@ import (
 	"github.com/metasrv/metasrv/raftfsm"
 	"github.com/metasrv/metasrv/raftfsm/logstore"
 	"github.com/metasrv/metasrv/raftfsm/machine"
+	"github.com/metasrv/metasrv/raftfsm/memnet"
 	"github.com/metasrv/metasrv/raftfsm/snapshot"
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
+// stopped returns a stopped member that is alone on its network.
 func stopped(id, dir string) Member {
-	return Member{ID: id, RaftAddr: id + ":3003", DataDir: dir, Appliers: []state.Applier{kv.NewApplier()}}
+	return Member{
+		ID: id, RaftAddr: id + ":3003", DataDir: dir, Appliers: []state.Applier{kv.NewApplier()},
+		Network: new(memnet.Net).Host(id),
+	}
 }
 
 // Rule 14: a restored cluster has all data of the snapshot, and begins another incarnation. Its
@@ -30,7 +36,9 @@ func stopped(id, dir string) Member {
 // until somebody confirms it. Other members can join it.
 func TestRestoreBeginsAnotherIncarnation(t *testing.T) {
 	for _, kind := range []logstore.Kind{logstore.Bolt, logstore.WAL} {
-		t.Run(string(kind), func(t *testing.T) { testRestore(t, kind) })
+		t.Run(string(kind), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) { testRestore(t, kind) })
+		})
 	}
 }
 
@@ -167,24 +175,26 @@ func TestRestoreIntoAVolume(t *testing.T) {
 // Somebody starts a restore again while the first one still runs. Together they would make a member
 // out of the files of both.
 func TestSecondRestoreIsRefused(t *testing.T) {
-	c := newCluster(t, 1, logstore.Bolt)
-	_, old := c.leader()
-	c.put("k")
-	var file bytes.Buffer
-	if err := old.Snapshot().Write(&file); err != nil {
-		t.Fatal(err)
-	}
-	dir := filepath.Join(t.TempDir(), "data")
-	first := stopped("r1", dir)
-	first.Adopters = []func(state.Tx) error{func(state.Tx) error {
-		if _, err := stopped("r1", dir).Restore(bytes.NewReader(file.Bytes()), "test"); err == nil || !strings.Contains(err.Error(), "another restore is running") {
-			t.Errorf("a second restore: %v", err)
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, logstore.Bolt)
+		_, old := c.leader()
+		c.put("k")
+		var file bytes.Buffer
+		if err := old.Snapshot().Write(&file); err != nil {
+			t.Fatal(err)
 		}
-		return nil
-	}}
-	if _, err := first.Restore(bytes.NewReader(file.Bytes()), "test"); err != nil {
-		t.Error(err)
-	}
+		dir := filepath.Join(t.TempDir(), "data")
+		first := stopped("r1", dir)
+		first.Adopters = []func(state.Tx) error{func(state.Tx) error {
+			if _, err := stopped("r1", dir).Restore(bytes.NewReader(file.Bytes()), "test"); err == nil || !strings.Contains(err.Error(), "another restore is running") {
+				t.Errorf("a second restore: %v", err)
+			}
+			return nil
+		}}
+		if _, err := first.Restore(bytes.NewReader(file.Bytes()), "test"); err != nil {
+			t.Error(err)
+		}
+	})
 }
 
 // A restore that is killed while it moves its files leaves some of them in the data folder.
@@ -223,7 +233,9 @@ func linkVolume(t *testing.T, dir string) {
 // its log. Members of the old incarnation end when they come back.
 func TestRecoveryFromALostMajority(t *testing.T) {
 	for _, kind := range []logstore.Kind{logstore.Bolt, logstore.WAL} {
-		t.Run(string(kind), func(t *testing.T) { testRecovery(t, kind) })
+		t.Run(string(kind), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) { testRecovery(t, kind) })
+		})
 	}
 }
 
@@ -239,24 +251,26 @@ func abandon(t *testing.T, making string) {
 // A recovery that is killed while it moves files leaves files of two incarnations, or none. Neither
 // a member nor another recovery accepts such a folder.
 func TestHalfRecoveredFolderIsRefused(t *testing.T) {
-	c := newCluster(t, 1, logstore.Bolt)
-	c.leader()
-	c.stop(0)
-	o := stopped(c.servers[0].ID, c.folder(0))
-	o.Network = c.net.Host(o.RaftAddr)
-	interrupted := filepath.Join(o.DataDir, "recovering")
-	if err := errors.Join(os.Mkdir(interrupted, 0o700), os.Remove(filepath.Join(o.DataDir, "state.db"))); err != nil {
-		t.Fatal(err)
-	}
-	const want = "a recovery was interrupted"
-	if n, err := raftfsm.Open(c.config(0)); err == nil {
-		t.Errorf("a member opened it: %v", n.Close(t.Context()))
-	} else if !strings.Contains(err.Error(), want) {
-		t.Errorf("a member says %v", err)
-	}
-	if _, _, err := o.Recover("test", func(raftfsm.Found) error { return nil }); err == nil || !strings.Contains(err.Error(), want) {
-		t.Errorf("another recovery: %v", err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, logstore.Bolt)
+		c.leader()
+		c.stop(0)
+		o := stopped(c.servers[0].ID, c.folder(0))
+		o.Network = c.net.Host(o.RaftAddr)
+		interrupted := filepath.Join(o.DataDir, "recovering")
+		if err := errors.Join(os.Mkdir(interrupted, 0o700), os.Remove(filepath.Join(o.DataDir, "state.db"))); err != nil {
+			t.Fatal(err)
+		}
+		const want = "a recovery was interrupted"
+		if n, err := raftfsm.Open(c.config(0)); err == nil {
+			t.Errorf("a member opened it: %v", n.Close(t.Context()))
+		} else if !strings.Contains(err.Error(), want) {
+			t.Errorf("a member says %v", err)
+		}
+		if _, _, err := o.Recover("test", func(raftfsm.Found) error { return nil }); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("another recovery: %v", err)
+		}
+	})
 }
 
 func testRecovery(t *testing.T, kind logstore.Kind) {
@@ -344,93 +358,99 @@ func testRecovery(t *testing.T, kind logstore.Kind) {
 // A recovery or a restore of one member must not end a majority that still runs. Members that learn
 // of a later incarnation end for ever.
 func TestLivingMajorityIsNotGivenUp(t *testing.T) {
-	c := newCluster(t, 3, logstore.Bolt)
-	c.put(key(0))
-	at, leader := c.leader()
-	var file bytes.Buffer
-	if err := leader.Snapshot().Write(&file); err != nil {
-		t.Fatal(err)
-	}
-	down, other := (at+1)%3, (at+2)%3
-	eventually(t, "the member knows its cluster", func() bool { return get(c.nodes[down].View(), key(0)) == "v" })
-	c.stop(down)
-	o := stopped(c.servers[down].ID, c.folder(down))
-	o.RaftAddr, o.Network = c.servers[down].RaftAddr, c.net.Host(c.servers[down].RaftAddr)
-	recovery := func() error {
-		_, _, err := o.Recover("test", func(raftfsm.Found) error { return errors.New("asked") })
-		return err
-	}
-	restore := func(id, addr string) error {
-		r := o
-		r.DataDir, r.ID, r.RaftAddr = filepath.Join(t.TempDir(), "restored"), id, addr
-		_, err := r.Restore(bytes.NewReader(file.Bytes()), "test")
-		return err
-	}
-	refused := func(what string, err error, want string) {
-		t.Helper()
-		if err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: %v, want %q", what, err, want)
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3, logstore.Bolt)
+		c.put(key(0))
+		at, leader := c.leader()
+		var file bytes.Buffer
+		if err := leader.Snapshot().Write(&file); err != nil {
+			t.Fatal(err)
 		}
-	}
-	refused("recovery beside a majority", recovery(), "is not lost")
-	refused("restore at the address of a member, beside a majority", restore(o.ID, o.RaftAddr), "is not lost")
-	refused("restore under the id and at the address of a member that runs", restore(c.servers[at].ID, c.servers[at].RaftAddr), "is not lost")
-	if err := restore(o.ID, "elsewhere:3003"); err != nil {
-		t.Errorf("restore at an address that no member knows: %v", err)
-	}
-	c.stop(other)
-	refused("recovery where this member makes up the majority", recovery(), "Start member "+o.ID)
-	if err := restore(o.ID, o.RaftAddr); err != nil {
-		t.Errorf("restore beside a minority: %v", err)
-	}
-	c.stop(at)
-	refused("recovery where nobody else runs", recovery(), "asked")
+		down, other := (at+1)%3, (at+2)%3
+		eventually(t, "the member knows its cluster", func() bool { return get(c.nodes[down].View(), key(0)) == "v" })
+		c.stop(down)
+		o := stopped(c.servers[down].ID, c.folder(down))
+		o.RaftAddr, o.Network = c.servers[down].RaftAddr, c.net.Host(c.servers[down].RaftAddr)
+		recovery := func() error {
+			_, _, err := o.Recover("test", func(raftfsm.Found) error { return errors.New("asked") })
+			return err
+		}
+		restore := func(id, addr string) error {
+			r := o
+			r.DataDir, r.ID, r.RaftAddr = filepath.Join(t.TempDir(), "restored"), id, addr
+			_, err := r.Restore(bytes.NewReader(file.Bytes()), "test")
+			return err
+		}
+		refused := func(what string, err error, want string) {
+			t.Helper()
+			if err == nil || !strings.Contains(err.Error(), want) {
+				t.Errorf("%s: %v, want %q", what, err, want)
+			}
+		}
+		refused("recovery beside a majority", recovery(), "is not lost")
+		refused("restore at the address of a member, beside a majority", restore(o.ID, o.RaftAddr), "is not lost")
+		refused("restore under the id and at the address of a member that runs", restore(c.servers[at].ID, c.servers[at].RaftAddr), "is not lost")
+		if err := restore(o.ID, "elsewhere:3003"); err != nil {
+			t.Errorf("restore at an address that no member knows: %v", err)
+		}
+		c.stop(other)
+		refused("recovery where this member makes up the majority", recovery(), "Start member "+o.ID)
+		if err := restore(o.ID, o.RaftAddr); err != nil {
+			t.Errorf("restore beside a minority: %v", err)
+		}
+		c.stop(at)
+		refused("recovery where nobody else runs", recovery(), "asked")
 
-	first := stopped(c.servers[at].ID, c.folder(at))
-	first.RaftAddr, first.Network = c.servers[at].RaftAddr, c.net.Host(c.servers[at].RaftAddr)
-	if _, _, err := first.Recover("test", func(raftfsm.Found) error { return nil }); err != nil {
-		t.Fatal(err)
-	}
-	n := c.start(at)
-	eventually(t, "it leads alone", func() bool { _, leads := n.Leadership(); return leads })
-	refused("a second recovery", recovery(), "already restored or recovered")
+		first := stopped(c.servers[at].ID, c.folder(at))
+		first.RaftAddr, first.Network = c.servers[at].RaftAddr, c.net.Host(c.servers[at].RaftAddr)
+		if _, _, err := first.Recover("test", func(raftfsm.Found) error { return nil }); err != nil {
+			t.Fatal(err)
+		}
+		n := c.start(at)
+		eventually(t, "it leads alone", func() bool { _, leads := n.Leadership(); return leads })
+		refused("a second recovery", recovery(), "already restored or recovered")
+	})
 }
 
 // A member was added after the backup. The others dial it, so its address is not free either.
 func TestAddressOfALaterMemberIsNotFree(t *testing.T) {
-	c := newCluster(t, 3, logstore.Bolt)
-	c.put(key(0))
-	_, leader := c.leader()
-	var file bytes.Buffer
-	if err := leader.Snapshot().Write(&file); err != nil {
-		t.Fatal(err)
-	}
-	later := c.join("d")
-	eventually(t, "the member is added", func() bool {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3, logstore.Bolt)
+		c.put(key(0))
 		_, leader := c.leader()
-		_, err := leader.AddMember(within(t, time.Minute), c.servers[later], raftfsm.Change{})
-		return err == nil
-	})
-	c.stop(later)
-	for addr, want := range map[string]string{"d:3003": "is not lost", "e:3003": ""} {
-		r := stopped("r1", filepath.Join(t.TempDir(), "restored"))
-		r.RaftAddr, r.Network = addr, c.net.Host(addr)
-		_, err := r.Restore(bytes.NewReader(file.Bytes()), "test")
-		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
-			t.Errorf("restore at %s: %v, want %q", addr, err, want)
+		var file bytes.Buffer
+		if err := leader.Snapshot().Write(&file); err != nil {
+			t.Fatal(err)
 		}
-	}
+		later := c.join("d")
+		eventually(t, "the member is added", func() bool {
+			_, leader := c.leader()
+			_, err := leader.AddMember(within(t, time.Minute), c.servers[later], raftfsm.Change{})
+			return err == nil
+		})
+		c.stop(later)
+		for addr, want := range map[string]string{"d:3003": "is not lost", "e:3003": ""} {
+			r := stopped("r1", filepath.Join(t.TempDir(), "restored"))
+			r.RaftAddr, r.Network = addr, c.net.Host(addr)
+			_, err := r.Restore(bytes.NewReader(file.Bytes()), "test")
+			if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+				t.Errorf("restore at %s: %v, want %q", addr, err, want)
+			}
+		}
+	})
 }
 
 // A member that has never received the state of its cluster can't replace the cluster.
 func TestRecoverNeedsAState(t *testing.T) {
-	c := prepareCluster(t, t.TempDir(), logstore.Bolt, "a", "b", "c")
-	c.start(0)
-	c.stop(0)
-	o := stopped("a", c.folder(0))
-	o.Network = c.net.Host(o.RaftAddr)
-	_, _, err := o.Recover("test", func(raftfsm.Found) error { return errors.New("asked") })
-	if err == nil || !strings.Contains(err.Error(), "has no state of a cluster") {
-		t.Errorf("recovered from nothing: %v", err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c := prepareCluster(t, t.TempDir(), logstore.Bolt, "a", "b", "c")
+		c.start(0)
+		c.stop(0)
+		o := stopped("a", c.folder(0))
+		o.Network = c.net.Host(o.RaftAddr)
+		_, _, err := o.Recover("test", func(raftfsm.Found) error { return errors.New("asked") })
+		if err == nil || !strings.Contains(err.Error(), "has no state of a cluster") {
+			t.Errorf("recovered from nothing: %v", err)
+		}
+	})
 }

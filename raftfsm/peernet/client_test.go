@@ -2,7 +2,9 @@ package peernet
 
 import (
 	"context"
+	"errors"
 	"net"
+	"os"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -19,7 +21,7 @@ func TestRefusedRequestIsSentOnce(t *testing.T) {
 		return &peerpb.Response{Error: "refused"}
 	}
 	peers := &Client{
-		timeout: 10 * time.Second,
+		timeout: time.Minute,
 		idle:    make(map[string][]net.Conn),
 		dial: func(context.Context, string) (net.Conn, error) {
 			dialled.Add(1)
@@ -51,8 +53,8 @@ func TestAskWithin(t *testing.T) {
 			return near, nil
 		}, 2*time.Second)
 		defer peers.Close()
-		if _, err := peers.Ask(t.Context(), "b:1", &peerpb.Request{}); err == nil {
-			t.Error("a request has no limit")
+		if _, err := peers.Ask(t.Context(), "b:1", &peerpb.Request{}); !errors.Is(err, os.ErrDeadlineExceeded) {
+			t.Errorf("a request has no limit (error: %v)", err)
 		}
 		if _, err := peers.AskWithin(t.Context(), 20*time.Second, "b:1", &peerpb.Request{}); err != nil {
 			t.Errorf("a request within 20 s fails after 10 s: %v", err)

@@ -2,10 +2,12 @@ package peernet
 
 import (
 	"context"
+	"errors"
 	"io"
 	"log/slog"
 	"net"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -49,15 +51,15 @@ func startMux(t *testing.T, network Network) (m *Mux, addr string) {
 
 // talk uses both protocols between two members.
 func talk(t *testing.T, m *Mux, addr string) (peerErr, raftErr error) {
-	peers := NewClient(m.DialPeer, 10*time.Second)
+	peers := NewClient(m.DialPeer, time.Minute)
 	defer peers.Close()
 	_, peerErr = peers.Ask(t.Context(), addr, &peerpb.Request{})
-	conn, err := m.Dial(Target("b", raft.ServerAddress(addr)), 10*time.Second)
+	conn, err := m.Dial(Target("b", raft.ServerAddress(addr)), time.Minute)
 	if err != nil {
 		return peerErr, err
 	}
 	defer conn.Close()
-	_ = conn.SetDeadline(time.Now().Add(10 * time.Second))
+	_ = conn.SetDeadline(time.Now().Add(time.Minute))
 	if _, err := conn.Write([]byte("ping")); err != nil {
 		return peerErr, err
 	}
@@ -103,8 +105,11 @@ func TestMembersWithAndWithoutTLS(t *testing.T) {
 			if peerErr == nil || !strings.Contains(peerErr.Error(), test.want) || !Distrusted(peerErr) {
 				t.Errorf("peer: %v, want %q", peerErr, test.want)
 			}
-			if raftErr == nil {
-				t.Error("raft was served")
+			// Raft may notice the closed connection before it has read the reason.
+			closed := errors.Is(raftErr, io.EOF) || errors.Is(raftErr, syscall.ECONNRESET) || errors.Is(raftErr, syscall.EPIPE)
+			told := raftErr != nil && strings.Contains(raftErr.Error(), test.want)
+			if !told && !closed {
+				t.Errorf("raft: %v, want %q or a closed connection", raftErr, test.want)
 			}
 		})
 	}

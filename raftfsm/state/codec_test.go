@@ -1,6 +1,7 @@
 package state
 
 import (
+	"strings"
 	"testing"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -39,8 +40,8 @@ func TestDecodeRefusesUnknownFields(t *testing.T) {
 	} {
 		r := table()
 		change(r)
-		if err := Decode(Encode(r), &storagepb.TableRecord{}); err == nil {
-			t.Errorf("a field that is unknown %s was taken", name)
+		if err := Decode(Encode(r), &storagepb.TableRecord{}); err == nil || !strings.Contains(err.Error(), "has fields that this version of metasrv does not know") {
+			t.Errorf("a field that is unknown %s was taken (error: %v)", name, err)
 		}
 	}
 }

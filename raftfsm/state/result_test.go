@@ -1,6 +1,7 @@
 package state
 
 import (
+	"strings"
 	"testing"
 
 	"google.golang.org/protobuf/proto"
@@ -26,7 +27,7 @@ func TestResultIsDecodedOrTaken(t *testing.T) {
 			}
 		}
 	}
-	if err := (Result{Message: &storagepb.KvResult{}}).Decode(&storagepb.TableResult{}); err == nil {
-		t.Error("a result of another kind was taken")
+	if err := (Result{Message: &storagepb.KvResult{}}).Decode(&storagepb.TableResult{}); err == nil || !strings.Contains(err.Error(), "not a metasrv.storage.v1.TableResult") {
+		t.Errorf("a result of another kind was taken (error: %v)", err)
 	}
 }

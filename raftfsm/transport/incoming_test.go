@@ -31,8 +31,8 @@ func requestsThatWait(t *testing.T) {
 		refused <- a.NetworkTransport.InstallSnapshot("b", peernet.Target("b", "b:1"), req, &raft.InstallSnapshotResponse{}, strings.NewReader(state))
 	}()
 	for range 2 {
-		if err := <-refused; err == nil {
-			t.Error("a request was answered that raft has not taken")
+		if err := <-refused; err == nil || !strings.Contains(err.Error(), "i/o timeout") {
+			t.Errorf("a request was answered that raft has not taken (error: %v)", err)
 		}
 	}
 	answered := make(chan error, 1)
@@ -72,8 +72,8 @@ func TestBusyMemberReadsNoSnapshot(t *testing.T) {
 		a, _ := testTransports(t, timeout)
 		state, size := &countedZeros{}, int64(256<<20)
 		req := &raft.InstallSnapshotRequest{Size: size, LastLogIndex: 1}
-		if err := a.NetworkTransport.InstallSnapshot("b", peernet.Target("b", "b:1"), req, &raft.InstallSnapshotResponse{}, io.LimitReader(state, size)); err == nil {
-			t.Error("a snapshot was taken that raft has not seen")
+		if err := a.NetworkTransport.InstallSnapshot("b", peernet.Target("b", "b:1"), req, &raft.InstallSnapshotResponse{}, io.LimitReader(state, size)); err == nil || !strings.Contains(err.Error(), "i/o timeout") {
+			t.Errorf("a snapshot was taken that raft has not seen (error: %v)", err)
 		}
 		time.Sleep(time.Minute)
 		if read := state.read.Load(); read > 8<<20 {

@@ -12,37 +12,37 @@ import (
 	"strconv"
 	"testing"
 
+	"github.com/metasrv/metasrv/internal/seed"
 	"github.com/metasrv/metasrv/raftfsm/disk"
 )
 
-// Seed returns the random numbers of a test. METASRV_TEST_SEED repeats the numbers of an earlier
-// run.
+// Seed returns the random numbers of a test, from the seed of seed.One.
 func Seed(t *testing.T) *rand.Rand {
 	t.Helper()
-	seed := rand.Uint64()
-	if s := os.Getenv("METASRV_TEST_SEED"); s != "" {
-		var err error
-		if seed, err = strconv.ParseUint(s, 10, 64); err != nil {
-			t.Fatal(err)
-		}
-	}
-	t.Logf("METASRV_TEST_SEED=%d", seed)
-	return rand.New(rand.NewPCG(seed, 1))
+	return rand.New(rand.NewPCG(seed.One(t), 1))
 }
 
-// Repeated returns the number of rounds of a random test: n times METASRV_TEST_ROUNDS.
+// Repeated returns the number of rounds of a random test: n times METASRV_TEST_ROUNDS, or a
+// tenth of n with -short.
 func Repeated(n int) int {
 	if factor, err := strconv.Atoi(os.Getenv("METASRV_TEST_ROUNDS")); err == nil {
 		return n * factor
+	}
+	if testing.Short() {
+		return max(1, n/10)
 	}
 	return n
 }
 
 // MemoryDir returns a folder in memory, in which a sync takes no time. If the machine has no such
-// file system, MemoryDir returns a folder on disk.
+// file system, or only a small one as containers do, MemoryDir returns a folder on disk.
 func MemoryDir(t *testing.T) string {
 	t.Helper()
-	dir, err := os.MkdirTemp("/dev/shm", "metasrv-test-")
+	const memory, needed = "/dev/shm", 2 << 30
+	if free, err := disk.FreeSpace(memory); err != nil || free < needed {
+		return t.TempDir()
+	}
+	dir, err := os.MkdirTemp(memory, "metasrv-test-")
 	if err != nil {
 		return t.TempDir()
 	}
