@@ -3,16 +3,20 @@ package client
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"net"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/protoadapt"
@@ -20,11 +24,55 @@ import (
 
 	"github.com/metasrv/metasrv"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm/memnet"
 )
 
-// fakeMember is a member that answers over a real connection as a test tells it. Real members can't
-// be made to lose a response after the execution, or to disagree about the leader, at a chosen
-// moment.
+// simulated has the network of each test that runs in simulate, by its *testing.T.
+var simulated sync.Map
+
+// network is a simulated loopback interface.
+type network struct {
+	*memnet.Host
+	lastPort atomic.Int32
+}
+
+// simulate runs a test in simulated time. The members and clients of the test talk over a simulated
+// network. Other tests use real sockets.
+func simulate(t *testing.T, test func(t *testing.T)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		simulated.Store(t, &network{Host: new(memnet.Net).Host("127.0.0.1")})
+		t.Cleanup(func() { simulated.Delete(t) })
+		test(t)
+	})
+}
+
+// networkOf returns the simulated network of a test, or nil if the test uses real sockets.
+func networkOf(t *testing.T) *network {
+	value, _ := simulated.Load(t)
+	n, _ := value.(*network)
+	return n
+}
+
+// listen listens on the network of a test. Port 0 means a free port.
+func listen(t *testing.T, addr string) net.Listener {
+	t.Helper()
+	open := func(addr string) (net.Listener, error) { return net.Listen("tcp", addr) }
+	if n := networkOf(t); n != nil {
+		open = n.Listen
+		if host, free := strings.CutSuffix(addr, ":0"); free {
+			addr = fmt.Sprintf("%s:%d", host, 3000+n.lastPort.Add(1))
+		}
+	}
+	listener, err := open(addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return listener
+}
+
+// fakeMember is a member that answers over gRPC as a test tells it. Real members can't be made to
+// lose a response after the execution, or to disagree about the leader, at a chosen moment.
 type fakeMember struct {
 	addr   string
 	server *grpc.Server
@@ -47,10 +95,7 @@ func startMember(t *testing.T) *fakeMember {
 // answers before it starts.
 func startMemberAt(t *testing.T, addr string, play func(*fakeMember)) *fakeMember {
 	t.Helper()
-	listener, err := net.Listen("tcp", addr)
-	if err != nil {
-		t.Fatal(err)
-	}
+	listener := listen(t, addr)
 	m := &fakeMember{addr: listener.Addr().String(), served: make(chan struct{})}
 	m.server = grpc.NewServer(
 		grpc.UnaryInterceptor(func(ctx context.Context, request any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
@@ -264,8 +309,11 @@ func dial(t *testing.T, change func(*Config), endpoints ...string) *Client {
 		MinBackoff:     time.Millisecond,
 		MaxBackoff:     20 * time.Millisecond,
 		AttemptTimeout: 2 * time.Second,
-		CallTimeout:    10 * time.Second,
+		CallTimeout:    time.Minute,
 		Logger:         slog.New(slog.NewTextHandler(testWriter{t}, &slog.HandlerOptions{Level: slog.LevelDebug})),
+	}
+	if n := networkOf(t); n != nil {
+		cfg.DialOptions = []grpc.DialOption{grpc.WithContextDialer(n.Dial), grpc.WithTransportCredentials(insecure.NewCredentials())}
 	}
 	if change != nil {
 		change(&cfg)
@@ -292,10 +340,7 @@ func (w testWriter) Write(p []byte) (int, error) {
 // deadAddr returns an address that refuses connections.
 func deadAddr(t *testing.T) string {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	l := listen(t, "127.0.0.1:0")
 	defer func() { _ = l.Close() }()
 	return l.Addr().String()
 }
@@ -303,7 +348,7 @@ func deadAddr(t *testing.T) string {
 // eventually waits until ok returns true.
 func eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()
-	deadline := time.Now().Add(10 * time.Second)
+	deadline := time.Now().Add(time.Minute)
 	for !ok() {
 		if time.Now().After(deadline) {
 			t.Fatalf("not in time: %s", what)
@@ -319,6 +364,11 @@ func put(ctx context.Context, c *Client, key string) (*metasrvpb.PutResponse, er
 func rangeAll(ctx context.Context, c *Client) error {
 	_, err := c.Store().Range(ctx, &metasrvpb.RangeRequest{Key: []byte("a")})
 	return err
+}
+
+// timedOut reports whether a call ended at its deadline, which gRPC or the caller may notice first.
+func timedOut(err error) bool {
+	return errors.Is(err, context.DeadlineExceeded) || status.Code(err) == codes.DeadlineExceeded
 }
 
 func wantIs(t *testing.T, err, target error) {

@@ -119,107 +119,111 @@ func TestSameSeesEveryField(t *testing.T) {
 // A member that sends no digests may not understand partial reports, so it always gets full
 // reports. Other members get a full report when they ask for it, and near the start of each stream.
 func TestTaskReportsChangesOnly(t *testing.T) {
-	m, f := leaderMember(t)
-	f.interval = 100 * time.Millisecond // so that the member does not seem silent on a slow machine
-	var mu sync.Mutex
-	list := []*metasrvpb.RegionStat{leads(1, 1), leads(2, 1)}
-	beatFrom(t, dial(t, nil, m.addr), func(cfg *HeartbeatConfig) {
-		cfg.Collect = func(context.Context) (HeartbeatReport, error) {
-			mu.Lock()
-			defer mu.Unlock()
-			return HeartbeatReport{RegionStats: slices.Clone(list)}, nil
+	simulate(t, func(t *testing.T) {
+		m, f := leaderMember(t)
+		f.interval = 100 * time.Millisecond
+		var mu sync.Mutex
+		list := []*metasrvpb.RegionStat{leads(1, 1), leads(2, 1)}
+		beatFrom(t, dial(t, nil, m.addr), func(cfg *HeartbeatConfig) {
+			cfg.Collect = func(context.Context) (HeartbeatReport, error) {
+				mu.Lock()
+				defer mu.Unlock()
+				return HeartbeatReport{RegionStats: slices.Clone(list)}, nil
+			}
+		})
+		for _, b := range f.await(t, 4) {
+			if !b.GetFullReport() || len(b.GetRegionStats()) != 2 {
+				t.Fatalf("told a member without digests %v", b)
+			}
 		}
-	})
-	for _, b := range f.await(t, 4) {
-		if !b.GetFullReport() || len(b.GetRegionStats()) != 2 {
-			t.Fatalf("told a member without digests %v", b)
+		judge := func(request *metasrvpb.HeartbeatRequest, response *metasrvpb.HeartbeatResponse) {
+			response.Digest = request.Digest
 		}
-	}
-	judge := func(request *metasrvpb.HeartbeatRequest, response *metasrvpb.HeartbeatResponse) {
-		response.Digest = request.Digest
-	}
-	f.set(func() { f.judge = judge })
-	last := func() *metasrvpb.HeartbeatRequest { all := f.all(); return all[len(all)-1] }
-	eventually(t, "a beat without replicas", func() bool { return !last().GetFullReport() && len(last().GetRegionStats()) == 0 })
+		f.set(func() { f.judge = judge })
+		last := func() *metasrvpb.HeartbeatRequest { all := f.all(); return all[len(all)-1] }
+		eventually(t, "a beat without replicas", func() bool { return !last().GetFullReport() && len(last().GetRegionStats()) == 0 })
 
-	mu.Lock()
-	list = []*metasrvpb.RegionStat{leads(2, 2)}
-	mu.Unlock()
-	eventually(t, "the change", func() bool {
-		for _, b := range f.all() {
-			if len(b.GetRegionStats()) == 1 && len(b.GetRemovedReplicas()) == 1 {
-				return !b.GetFullReport() && b.GetRemovedReplicas()[0].GetReplicaId() == 10 && b.GetRegionStats()[0].GetLeaderEpoch() == 2
+		mu.Lock()
+		list = []*metasrvpb.RegionStat{leads(2, 2)}
+		mu.Unlock()
+		eventually(t, "the change", func() bool {
+			for _, b := range f.all() {
+				if len(b.GetRegionStats()) == 1 && len(b.GetRemovedReplicas()) == 1 {
+					return !b.GetFullReport() && b.GetRemovedReplicas()[0].GetReplicaId() == 10 && b.GetRegionStats()[0].GetLeaderEpoch() == 2
+				}
+			}
+			return false
+		})
+		asked := false
+		f.set(func() {
+			f.judge = func(request *metasrvpb.HeartbeatRequest, response *metasrvpb.HeartbeatResponse) {
+				judge(request, response)
+				response.FullReportWanted, asked = !asked, true
+			}
+		})
+		n := len(f.all())
+		full := func() (found int) {
+			for _, b := range f.all()[n:] {
+				if b.GetFullReport() {
+					found++
+				}
+			}
+			return found
+		}
+		eventually(t, "a full report", func() bool { return full() == 1 })
+		f.await(t, len(f.all())+3)
+		if full() != 1 {
+			t.Errorf("%d full reports, asked for one", full())
+		}
+		var streams int
+		f.set(func() { f.end, streams = notLeader(""), f.streams })
+		eventually(t, "a refused stream", func() bool { f.mu.Lock(); defer f.mu.Unlock(); return f.streams > streams })
+		n = len(f.all())
+		f.set(func() { f.end = nil })
+		if first := f.await(t, n+1)[n]; first.GetFullReport() || len(first.GetRegionStats()) > 0 || first.GetDigest() != ReplicaDigest(list) {
+			t.Errorf("a stream began with %v", first)
+		}
+		// A member that never asks for a full report gets one too.
+		eventually(t, "a full report", func() bool { return full() == 2 })
+		for i, b := range f.all()[n : len(f.all())-1] {
+			if b.GetFullReport() && i != maxUnlisted {
+				t.Errorf("beat %d of the stream is a full report", i+1)
 			}
 		}
-		return false
 	})
-	asked := false
-	f.set(func() {
-		f.judge = func(request *metasrvpb.HeartbeatRequest, response *metasrvpb.HeartbeatResponse) {
-			judge(request, response)
-			response.FullReportWanted, asked = !asked, true
-		}
-	})
-	n := len(f.all())
-	full := func() (found int) {
-		for _, b := range f.all()[n:] {
-			if b.GetFullReport() {
-				found++
-			}
-		}
-		return found
-	}
-	eventually(t, "a full report", func() bool { return full() == 1 })
-	f.await(t, len(f.all())+3)
-	if full() != 1 {
-		t.Errorf("%d full reports, asked for one", full())
-	}
-	var streams int
-	f.set(func() { f.end, streams = notLeader(""), f.streams })
-	eventually(t, "a refused stream", func() bool { f.mu.Lock(); defer f.mu.Unlock(); return f.streams > streams })
-	n = len(f.all())
-	f.set(func() { f.end = nil })
-	if first := f.await(t, n+1)[n]; first.GetFullReport() || len(first.GetRegionStats()) > 0 || first.GetDigest() != ReplicaDigest(list) {
-		t.Errorf("a stream began with %v", first)
-	}
-	// A member that never asks for a full report gets one too.
-	eventually(t, "a full report", func() bool { return full() == 2 })
-	for i, b := range f.all()[n : len(f.all())-1] {
-		if b.GetFullReport() && i != maxUnlisted {
-			t.Errorf("beat %d of the stream is a full report", i+1)
-		}
-	}
 }
 
 // A heartbeat without changes is small, however many replicas there are.
 func TestUnchangedBeatIsSmall(t *testing.T) {
-	const limit = 200
-	m, f := leaderMember(t)
-	f.interval = 2 * time.Second // so that the member does not seem silent on a slow machine
-	f.judge = func(request *metasrvpb.HeartbeatRequest, response *metasrvpb.HeartbeatResponse) {
-		response.Digest = request.Digest
-	}
-	list := make([]*metasrvpb.RegionStat, 10_000)
-	for i := range list {
-		list[i] = leads(1, 1)
-		list[i].RegionId = uint64(i + 1)
-	}
-	c := dial(t, func(cfg *Config) { cfg.AttemptTimeout = time.Minute }, m.addr)
-	task, _ := beatFrom(t, c, func(cfg *HeartbeatConfig) {
-		cfg.Interval = f.interval
-		cfg.Collect = func(context.Context) (HeartbeatReport, error) { return HeartbeatReport{RegionStats: list}, nil }
+	simulate(t, func(t *testing.T) {
+		const limit = 200
+		m, f := leaderMember(t)
+		f.interval = 2 * time.Second
+		f.judge = func(request *metasrvpb.HeartbeatRequest, response *metasrvpb.HeartbeatResponse) {
+			response.Digest = request.Digest
+		}
+		list := make([]*metasrvpb.RegionStat, 10_000)
+		for i := range list {
+			list[i] = leads(1, 1)
+			list[i].RegionId = uint64(i + 1)
+		}
+		c := dial(t, func(cfg *Config) { cfg.AttemptTimeout = time.Minute }, m.addr)
+		task, _ := beatFrom(t, c, func(cfg *HeartbeatConfig) {
+			cfg.Interval = f.interval
+			cfg.Collect = func(context.Context) (HeartbeatReport, error) { return HeartbeatReport{RegionStats: list}, nil }
+		})
+		eventually(t, "the first answer", func() bool { return task.Incarnation() != 0 })
+		// The second heartbeat of a stream is sent at a random time, perhaps before the first response.
+		// Then it is a full report too.
+		n := len(f.all()) + 1
+		task.Beat()
+		f.await(t, n)
+		task.Beat()
+		all := f.await(t, n+1)
+		if size := proto.Size(all[n]); all[n].GetFullReport() || size > limit {
+			t.Errorf("an unchanged beat of 10,000 replicas has %d bytes, at most %d are meant", size, limit)
+		}
 	})
-	eventually(t, "the first answer", func() bool { return task.Incarnation() != 0 })
-	// The second heartbeat of a stream is sent at a random time, perhaps before the first response.
-	// Then it is a full report too.
-	n := len(f.all()) + 1
-	task.Beat()
-	f.await(t, n)
-	task.Beat()
-	all := f.await(t, n+1)
-	if size := proto.Size(all[n]); all[n].GetFullReport() || size > limit {
-		t.Errorf("an unchanged beat of 10,000 replicas has %d bytes, at most %d are meant", size, limit)
-	}
 }
 
 // BenchmarkDeltas measures the node's own cost of a heartbeat.

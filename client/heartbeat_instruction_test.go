@@ -85,96 +85,104 @@ func dropRegion(t *testing.T, region uint64) []byte {
 }
 
 func TestInstructionsRunOneAtATime(t *testing.T) {
-	m, f := leaderMember(t)
-	f.payload = [][]byte{dropRegion(t, 1), dropRegion(t, 2)}
-	c := dial(t, nil, m.addr)
-	var running, most atomic.Int32
-	var mu sync.Mutex
-	started := map[uint64]int{}
-	release := make(chan struct{})
-	beatFrom(t, c, func(cfg *HeartbeatConfig) {
-		cfg.OnInstruction = func(ctx context.Context, i *metasrvpb.Instruction) error {
-			most.Store(max(most.Load(), running.Add(1)))
-			defer running.Add(-1)
-			mu.Lock()
-			started[i.GetDropRegion().GetRegionId()]++
-			mu.Unlock()
-			select {
-			case <-release:
-			case <-ctx.Done():
+	simulate(t, func(t *testing.T) {
+		m, f := leaderMember(t)
+		f.payload = [][]byte{dropRegion(t, 1), dropRegion(t, 2)}
+		c := dial(t, nil, m.addr)
+		var running, most atomic.Int32
+		var mu sync.Mutex
+		started := map[uint64]int{}
+		release := make(chan struct{})
+		beatFrom(t, c, func(cfg *HeartbeatConfig) {
+			cfg.OnInstruction = func(ctx context.Context, i *metasrvpb.Instruction) error {
+				most.Store(max(most.Load(), running.Add(1)))
+				defer running.Add(-1)
+				mu.Lock()
+				started[i.GetDropRegion().GetRegionId()]++
+				mu.Unlock()
+				select {
+				case <-release:
+				case <-ctx.Done():
+				}
+				return nil
 			}
-			return nil
+		})
+		count := func(region uint64) int { mu.Lock(); defer mu.Unlock(); return started[region] }
+		eventually(t, "the first instruction runs", func() bool { return count(1) == 1 })
+		// Each of these responses repeats the instruction, and the stream goes on meanwhile.
+		f.await(t, len(f.all())+5)
+		if count(1) != 1 || count(2) != 0 {
+			t.Errorf("started %v while the first one runs", started)
+		}
+		f.set(func() { f.payload = nil })
+		f.await(t, len(f.all())+3)
+		close(release)
+		eventually(t, "the second instruction", func() bool { return count(2) == 1 })
+		f.await(t, len(f.all())+3)
+		if count(1) != 1 || count(2) != 1 || most.Load() != 1 {
+			t.Errorf("started %v, %d at a time", started, most.Load())
 		}
 	})
-	count := func(region uint64) int { mu.Lock(); defer mu.Unlock(); return started[region] }
-	eventually(t, "the first instruction runs", func() bool { return count(1) == 1 })
-	// Each of these responses repeats the instruction, and the stream goes on meanwhile.
-	f.await(t, len(f.all())+5)
-	if count(1) != 1 || count(2) != 0 {
-		t.Errorf("started %v while the first one runs", started)
-	}
-	f.set(func() { f.payload = nil })
-	f.await(t, len(f.all())+3)
-	close(release)
-	eventually(t, "the second instruction", func() bool { return count(2) == 1 })
-	f.await(t, len(f.all())+3)
-	if count(1) != 1 || count(2) != 1 || most.Load() != 1 {
-		t.Errorf("started %v, %d at a time", started, most.Load())
-	}
 }
 
 func TestFailedInstructionIsReported(t *testing.T) {
-	m, f := leaderMember(t)
-	f.payload = [][]byte{dropRegion(t, 1), []byte("\xff")}
-	c := dial(t, nil, m.addr)
-	beatFrom(t, c, func(cfg *HeartbeatConfig) {
-		cfg.OnInstruction = func(context.Context, *metasrvpb.Instruction) error { return errors.New("disk full") }
-	})
-	eventually(t, "a reply", func() bool {
-		for _, b := range f.all() {
-			for _, r := range b.GetInstructionReplies() {
-				return r.GetRegionId() == 1 && r.GetReplicaId() == 101 && r.GetError() == "disk full"
+	simulate(t, func(t *testing.T) {
+		m, f := leaderMember(t)
+		f.payload = [][]byte{dropRegion(t, 1), []byte("\xff")}
+		c := dial(t, nil, m.addr)
+		beatFrom(t, c, func(cfg *HeartbeatConfig) {
+			cfg.OnInstruction = func(context.Context, *metasrvpb.Instruction) error { return errors.New("disk full") }
+		})
+		eventually(t, "a reply", func() bool {
+			for _, b := range f.all() {
+				for _, r := range b.GetInstructionReplies() {
+					return r.GetRegionId() == 1 && r.GetReplicaId() == 101 && r.GetError() == "disk full"
+				}
 			}
-		}
-		return false
+			return false
+		})
 	})
 }
 
 // The node reports a finished instruction at once. An instruction that never has an effect must not
 // cause a flood of heartbeats.
 func TestInstructionsDoNotFloodTheLeader(t *testing.T) {
-	m, f := leaderMember(t)
-	f.interval = 400 * time.Millisecond
-	f.payload = [][]byte{dropRegion(t, 1)}
-	c := dial(t, nil, m.addr)
-	began := time.Now()
-	beatFrom(t, c, func(cfg *HeartbeatConfig) {
-		cfg.Interval = f.interval
-		cfg.OnInstruction = func(context.Context, *metasrvpb.Instruction) error { return nil }
+	simulate(t, func(t *testing.T) {
+		m, f := leaderMember(t)
+		f.interval = 400 * time.Millisecond
+		f.payload = [][]byte{dropRegion(t, 1)}
+		c := dial(t, nil, m.addr)
+		began := time.Now()
+		beatFrom(t, c, func(cfg *HeartbeatConfig) {
+			cfg.Interval = f.interval
+			cfg.OnInstruction = func(context.Context, *metasrvpb.Instruction) error { return nil }
+		})
+		f.await(t, 10)
+		if took := time.Since(began); took < 8*f.interval/wakeGap || took > 5*f.interval {
+			t.Errorf("10 beats in %s", took)
+		}
 	})
-	f.await(t, 10)
-	if took := time.Since(began); took < 8*f.interval/wakeGap || took > 5*f.interval {
-		t.Errorf("10 beats in %s", took)
-	}
 }
 
 func TestInstructionsOfRegionsRunBesideEachOther(t *testing.T) {
-	m, f := leaderMember(t)
-	f.payload = [][]byte{dropRegion(t, 1), dropRegion(t, 2), dropRegion(t, 3)}
-	var waiting = make(chan uint64, 10)
-	beatFrom(t, dial(t, nil, m.addr), func(cfg *HeartbeatConfig) {
-		cfg.InstructionWorkers = 2
-		cfg.OnInstruction = func(ctx context.Context, i *metasrvpb.Instruction) error {
-			waiting <- i.GetDropRegion().GetRegionId()
-			<-ctx.Done()
-			return nil
+	simulate(t, func(t *testing.T) {
+		m, f := leaderMember(t)
+		f.payload = [][]byte{dropRegion(t, 1), dropRegion(t, 2), dropRegion(t, 3)}
+		var waiting = make(chan uint64, 10)
+		beatFrom(t, dial(t, nil, m.addr), func(cfg *HeartbeatConfig) {
+			cfg.InstructionWorkers = 2
+			cfg.OnInstruction = func(ctx context.Context, i *metasrvpb.Instruction) error {
+				waiting <- i.GetDropRegion().GetRegionId()
+				<-ctx.Done()
+				return nil
+			}
+		})
+		if a, b := <-waiting, <-waiting; a%2 == b%2 {
+			t.Errorf("instructions about regions %d and %d run", a, b)
+		}
+		f.await(t, len(f.all())+3)
+		if len(waiting) > 0 {
+			t.Error("a third instruction runs beside two")
 		}
 	})
-	if a, b := <-waiting, <-waiting; a%2 == b%2 {
-		t.Errorf("instructions about regions %d and %d run", a, b)
-	}
-	f.await(t, len(f.all())+3)
-	if len(waiting) > 0 {
-		t.Error("a third instruction runs beside two")
-	}
 }

@@ -128,83 +128,91 @@ func (m *lockMember) open(t *testing.T) *Holder {
 // If a lock is granted to a call that has ended, the client releases it as soon as possible, while
 // the holder lives on.
 func TestGrantWithoutACallerIsGivenBackLater(t *testing.T) {
-	m := startLockMember(t)
-	h := m.open(t)
-	m.set(func() { m.silent, m.broken = true, true })
-	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
-	defer cancel()
-	if _, err := h.TryLock(ctx, "x"); err == nil {
-		t.Fatal("the lock was granted without an answer")
-	}
-	if !m.isHeld() {
-		t.Fatal("the member did not grant the lock")
-	}
-	m.set(func() { m.silent, m.broken = false, false })
-	eventually(t, "the lock is given back", func() bool { return !m.isHeld() })
-	if _, err := h.TryLock(t.Context(), "x"); err != nil {
-		t.Errorf("the same holder asks again: %v", err)
-	}
+	simulate(t, func(t *testing.T) {
+		m := startLockMember(t)
+		h := m.open(t)
+		m.set(func() { m.silent, m.broken = true, true })
+		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+		defer cancel()
+		if _, err := h.TryLock(ctx, "x"); !errors.Is(err, context.DeadlineExceeded) {
+			t.Fatalf("a request without an answer: %v", err)
+		}
+		if !m.isHeld() {
+			t.Fatal("the member did not grant the lock")
+		}
+		m.set(func() { m.silent, m.broken = false, false })
+		eventually(t, "the lock is given back", func() bool { return !m.isHeld() })
+		if _, err := h.TryLock(t.Context(), "x"); err != nil {
+			t.Errorf("the same holder asks again: %v", err)
+		}
+	})
 }
 
 // A request for a lock that arrives after its call has ended does not take the lock.
 func TestLateRequestTakesNoLock(t *testing.T) {
 	for name, ask := range map[string]func(*Holder, context.Context, string) (*Lock, error){"lock": (*Holder).Lock, "try": (*Holder).TryLock} {
 		t.Run(name, func(t *testing.T) {
-			m := startLockMember(t)
-			h := m.open(t)
-			m.set(func() { m.silent, m.late = true, true })
-			ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
-			defer cancel()
-			if _, err := ask(h, ctx, "x"); err == nil {
-				t.Fatal("the lock was granted without an answer")
-			}
-			m.arrive()
-			if len(m.lost) == 0 || m.isHeld() {
-				t.Errorf("%d requests arrived late, the lock is held: %t", len(m.lost), m.isHeld())
-			}
+			simulate(t, func(t *testing.T) {
+				m := startLockMember(t)
+				h := m.open(t)
+				m.set(func() { m.silent, m.late = true, true })
+				ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+				defer cancel()
+				if _, err := ask(h, ctx, "x"); !errors.Is(err, context.DeadlineExceeded) {
+					t.Fatalf("a request without an answer: %v", err)
+				}
+				m.arrive()
+				if len(m.lost) == 0 || m.isHeld() {
+					t.Errorf("%d requests arrived late, the lock is held: %t", len(m.lost), m.isHeld())
+				}
+			})
 		})
 	}
 }
 
 // If one call releases a lock twice, another call of the same holder keeps its new lock.
 func TestSecondUnlockTakesNothing(t *testing.T) {
-	m := startLockMember(t)
-	h := m.open(t)
-	first, err := h.Lock(t.Context(), "x")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := first.Unlock(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	second, err := h.Lock(t.Context(), "x")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := first.Unlock(t.Context()); err != nil {
-		t.Errorf("the second unlock: %v", err)
-	}
-	if !m.isHeld() || second.Valid() != nil {
-		t.Errorf("the lock is held: %t; its caller is told %v", m.isHeld(), second.Valid())
-	}
+	simulate(t, func(t *testing.T) {
+		m := startLockMember(t)
+		h := m.open(t)
+		first, err := h.Lock(t.Context(), "x")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := first.Unlock(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		second, err := h.Lock(t.Context(), "x")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := first.Unlock(t.Context()); err != nil {
+			t.Errorf("the second unlock: %v", err)
+		}
+		if !m.isHeld() || second.Valid() != nil {
+			t.Errorf("the lock is held: %t; its caller is told %v", m.isHeld(), second.Valid())
+		}
+	})
 }
 
 // A failed Unlock returns an error, and the client releases the lock later.
 func TestFailedUnlockIsRepeated(t *testing.T) {
-	m := startLockMember(t)
-	h := m.open(t)
-	l, err := h.Lock(t.Context(), "x")
-	if err != nil {
-		t.Fatal(err)
-	}
-	m.set(func() { m.broken = true })
-	if err := l.Unlock(t.Context()); err == nil {
-		t.Error("the lock was not given back, and its caller is told that it was")
-	}
-	m.set(func() { m.broken = false })
-	if err := l.Unlock(t.Context()); err != nil || m.isHeld() {
-		t.Errorf("the second unlock: %v; the lock is held: %t", err, m.isHeld())
-	}
+	simulate(t, func(t *testing.T) {
+		m := startLockMember(t)
+		h := m.open(t)
+		l, err := h.Lock(t.Context(), "x")
+		if err != nil {
+			t.Fatal(err)
+		}
+		m.set(func() { m.broken = true })
+		if err := l.Unlock(t.Context()); !errors.Is(err, metasrv.ErrNotReady) {
+			t.Errorf("the lock was not given back, and its caller is told %v", err)
+		}
+		m.set(func() { m.broken = false })
+		if err := l.Unlock(t.Context()); err != nil || m.isHeld() {
+			t.Errorf("the second unlock: %v; the lock is held: %t", err, m.isHeld())
+		}
+	})
 }
 
 // observe serves an election without candidates. It returns a channel that gets a value whenever a
@@ -227,63 +235,69 @@ func (m *lockMember) observe() (ended chan struct{}) {
 
 // When an observer stops, its stream ends too, even if its context lives on.
 func TestObserverEndsItsStream(t *testing.T) {
-	m := startLockMember(t)
-	ended := m.observe()
-	enough := errors.New("enough")
-	c := dial(t, nil, m.addr)
-	if err := c.ObserveElection(t.Context(), "e", func(*metasrvpb.ElectedCandidate) error { return enough }); !errors.Is(err, enough) {
-		t.Errorf("ended with %v", err)
-	}
-	select {
-	case <-ended:
-	case <-time.After(5 * time.Second):
-		t.Error("the stream goes on")
-	}
+	simulate(t, func(t *testing.T) {
+		m := startLockMember(t)
+		ended := m.observe()
+		enough := errors.New("enough")
+		c := dial(t, nil, m.addr)
+		if err := c.ObserveElection(t.Context(), "e", func(*metasrvpb.ElectedCandidate) error { return enough }); !errors.Is(err, enough) {
+			t.Errorf("ended with %v", err)
+		}
+		select {
+		case <-ended:
+		case <-time.After(5 * time.Second):
+			t.Error("the stream goes on")
+		}
+	})
 }
 
 // ObserveElection ends when the client is closed.
 func TestObserverHearsThatTheClientIsClosed(t *testing.T) {
-	m := startLockMember(t)
-	m.observe()
-	c := dial(t, nil, m.addr)
-	heard, done := make(chan struct{}, 1), make(chan error, 1)
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	go func() {
-		done <- c.ObserveElection(ctx, "e", func(*metasrvpb.ElectedCandidate) error { heard <- struct{}{}; return nil })
-	}()
-	<-heard
-	if err := c.Close(); err != nil {
-		t.Fatal(err)
-	}
-	select {
-	case err := <-done:
-		if !errors.Is(err, errClosed) {
-			t.Errorf("ended with %v", err)
+	simulate(t, func(t *testing.T) {
+		m := startLockMember(t)
+		m.observe()
+		c := dial(t, nil, m.addr)
+		heard, done := make(chan struct{}, 1), make(chan error, 1)
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		go func() {
+			done <- c.ObserveElection(ctx, "e", func(*metasrvpb.ElectedCandidate) error { heard <- struct{}{}; return nil })
+		}()
+		<-heard
+		if err := c.Close(); err != nil {
+			t.Fatal(err)
 		}
-	case <-time.After(5 * time.Second):
-		cancel()
-		t.Errorf("goes on after Close; it ended with its context: %v", <-done)
-	}
+		select {
+		case err := <-done:
+			if !errors.Is(err, errClosed) {
+				t.Errorf("ended with %v", err)
+			}
+		case <-time.After(5 * time.Second):
+			cancel()
+			t.Errorf("goes on after Close; it ended with its context: %v", <-done)
+		}
+	})
 }
 
 // An invalid name is refused each time, and leaves no claim to withdraw.
 func TestInvalidNameIsRefusedAgain(t *testing.T) {
-	m := startLockMember(t)
-	h := m.open(t)
-	m.onUnary(func(ctx context.Context, method string, request proto.Message) (proto.Message, error) {
-		if r, ok := request.(interface{ GetName() []byte }); ok && len(r.GetName()) == 0 {
-			return nil, refusal(metasrv.InvalidArgument("name", "is empty"))
+	simulate(t, func(t *testing.T) {
+		m := startLockMember(t)
+		h := m.open(t)
+		m.onUnary(func(ctx context.Context, method string, request proto.Message) (proto.Message, error) {
+			if r, ok := request.(interface{ GetName() []byte }); ok && len(r.GetName()) == 0 {
+				return nil, refusal(metasrv.InvalidArgument("name", "is empty"))
+			}
+			return m.play(ctx, method, request)
+		})
+		for range 3 {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			_, err := h.Lock(ctx, "")
+			cancel()
+			wantIs(t, err, metasrv.ErrInvalidArgument)
 		}
-		return m.play(ctx, method, request)
+		if n := m.count(metasrvpb.Lock_Unlock_FullMethodName); n > 0 {
+			t.Errorf("a lock that nobody has was given back %d times", n)
+		}
 	})
-	for range 3 {
-		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-		_, err := h.Lock(ctx, "")
-		cancel()
-		wantIs(t, err, metasrv.ErrInvalidArgument)
-	}
-	if n := m.count(metasrvpb.Lock_Unlock_FullMethodName); n > 0 {
-		t.Errorf("a lock that nobody has was given back %d times", n)
-	}
 }

@@ -57,51 +57,55 @@ func startIdentityMember(t *testing.T, l identity) *identityMember {
 func TestWritesOfAnEarlierIncarnationAreRefused(t *testing.T) {
 	for name, l := range map[string]identity{"the first incarnation": {cluster: 11}, "a later incarnation": {11, 77, 1}} {
 		t.Run(name, func(t *testing.T) {
-			m := startIdentityMember(t, l)
-			c := dial(t, nil, m.addr)
-			if _, err := put(t.Context(), c, "a"); err != nil {
-				t.Fatal(err)
-			}
-			m.identity.Store(&identity{11, 99, l.generation + 1})
-			_, err := put(t.Context(), c, "a")
-			wantIs(t, err, metasrv.ErrClusterMismatch)
-			if n := m.executed.Load(); n != 1 {
-				t.Errorf("%d writes were executed, want 1", n)
-			}
-			if _, err := put(t.Context(), c, "a"); err != nil {
-				t.Errorf("the next write: %v", err)
-			}
-			if c.incarnationNumber() != 1 {
-				t.Errorf("%d changes of incarnation", c.incarnationNumber())
-			}
+			simulate(t, func(t *testing.T) {
+				m := startIdentityMember(t, l)
+				c := dial(t, nil, m.addr)
+				if _, err := put(t.Context(), c, "a"); err != nil {
+					t.Fatal(err)
+				}
+				m.identity.Store(&identity{11, 99, l.generation + 1})
+				_, err := put(t.Context(), c, "a")
+				wantIs(t, err, metasrv.ErrClusterMismatch)
+				if n := m.executed.Load(); n != 1 {
+					t.Errorf("%d writes were executed, want 1", n)
+				}
+				if _, err := put(t.Context(), c, "a"); err != nil {
+					t.Errorf("the next write: %v", err)
+				}
+				if c.incarnationNumber() != 1 {
+					t.Errorf("%d changes of incarnation", c.incarnationNumber())
+				}
+			})
 		})
 	}
 }
 
 // The client ignores answers from members in an earlier incarnation, and asks another member.
 func TestAnswersOfAnEarlierIncarnationAreNotUsed(t *testing.T) {
-	past, present := startIdentityMember(t, identity{11, 77, 1}), startIdentityMember(t, identity{11, 99, 2})
-	c := dial(t, nil, present.addr, past.addr)
-	if err := rangeAll(t.Context(), c); err != nil {
-		t.Fatal(err)
-	}
-	c.members.setLeader(past.addr)
-	if err := rangeAll(t.Context(), c); err != nil {
-		t.Errorf("a read: %v", err)
-	}
-	c.members.setLeader(past.addr)
-	if _, err := put(t.Context(), c, "a"); err != nil {
-		t.Errorf("a write: %v", err)
-	}
-	if past.executed.Load() != 0 || present.executed.Load() != 1 || c.incarnationNumber() != 0 {
-		t.Errorf("%d writes in the past, %d in the present, %d changes of incarnation", past.executed.Load(), present.executed.Load(), c.incarnationNumber())
-	}
-	present.stop()
-	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
-	defer cancel()
-	if err := rangeAll(ctx, c); err == nil || !strings.Contains(err.Error(), "which was restored or recovered since") {
-		t.Errorf("a read where only the past answers: %v", err)
-	}
+	simulate(t, func(t *testing.T) {
+		past, present := startIdentityMember(t, identity{11, 77, 1}), startIdentityMember(t, identity{11, 99, 2})
+		c := dial(t, nil, present.addr, past.addr)
+		if err := rangeAll(t.Context(), c); err != nil {
+			t.Fatal(err)
+		}
+		c.members.setLeader(past.addr)
+		if err := rangeAll(t.Context(), c); err != nil {
+			t.Errorf("a read: %v", err)
+		}
+		c.members.setLeader(past.addr)
+		if _, err := put(t.Context(), c, "a"); err != nil {
+			t.Errorf("a write: %v", err)
+		}
+		if past.executed.Load() != 0 || present.executed.Load() != 1 || c.incarnationNumber() != 0 {
+			t.Errorf("%d writes in the past, %d in the present, %d changes of incarnation", past.executed.Load(), present.executed.Load(), c.incarnationNumber())
+		}
+		present.stop()
+		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+		defer cancel()
+		if err := rangeAll(ctx, c); err == nil || !strings.Contains(err.Error(), "which was restored or recovered since") {
+			t.Errorf("a read where only the past answers: %v", err)
+		}
+	})
 }
 
 // A client never mixes two clusters, or two incarnations that were restored from the same state.
@@ -114,17 +118,19 @@ func TestClustersAreNotMixed(t *testing.T) {
 		"another": {identity{12, 99, 2}, "belongs to cluster 12, not to cluster 11"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			m := startIdentityMember(t, identity{11, 99, 2})
-			c := dial(t, nil, m.addr)
-			if err := rangeAll(t.Context(), c); err != nil {
-				t.Fatal(err)
-			}
-			m.identity.Store(&tt.other)
-			err := rangeAll(t.Context(), c)
-			if err == nil || !strings.Contains(err.Error(), tt.want) {
-				t.Errorf("%v, want %q", err, tt.want)
-			}
-			wantIs(t, err, metasrv.ErrClusterMismatch)
+			simulate(t, func(t *testing.T) {
+				m := startIdentityMember(t, identity{11, 99, 2})
+				c := dial(t, nil, m.addr)
+				if err := rangeAll(t.Context(), c); err != nil {
+					t.Fatal(err)
+				}
+				m.identity.Store(&tt.other)
+				err := rangeAll(t.Context(), c)
+				if err == nil || !strings.Contains(err.Error(), tt.want) {
+					t.Errorf("%v, want %q", err, tt.want)
+				}
+				wantIs(t, err, metasrv.ErrClusterMismatch)
+			})
 		})
 	}
 }
@@ -155,24 +161,26 @@ func TestRoutesOfAnEarlierIncarnationAreForgotten(t *testing.T) {
 // A node ignores instructions from a metasrv leader of an earlier incarnation. It continues in the
 // new incarnation by itself.
 func TestHeartbeatsIgnoreAnEarlierIncarnation(t *testing.T) {
-	m, f := leaderMember(t)
-	f.cluster = 11
-	f.payload = [][]byte{dropRegion(t, 1)}
-	c := dial(t, nil, m.addr)
-	if err := c.identities.observe("elsewhere", &metasrvpb.RangeResponse{Header: &metasrvpb.ResponseHeader{ClusterId: 11, ClusterIncarnation: 99, ClusterGeneration: 1}}); err != nil {
-		t.Fatal(err)
-	}
-	var done atomic.Int32
-	task, _ := beatFrom(t, c, func(cfg *HeartbeatConfig) {
-		cfg.OnInstruction = func(context.Context, *metasrvpb.Instruction) error {
-			done.Add(1)
-			return nil
+	simulate(t, func(t *testing.T) {
+		m, f := leaderMember(t)
+		f.cluster = 11
+		f.payload = [][]byte{dropRegion(t, 1)}
+		c := dial(t, nil, m.addr)
+		if err := c.identities.observe("elsewhere", &metasrvpb.RangeResponse{Header: &metasrvpb.ResponseHeader{ClusterId: 11, ClusterIncarnation: 99, ClusterGeneration: 1}}); err != nil {
+			t.Fatal(err)
 		}
+		var done atomic.Int32
+		task, _ := beatFrom(t, c, func(cfg *HeartbeatConfig) {
+			cfg.OnInstruction = func(context.Context, *metasrvpb.Instruction) error {
+				done.Add(1)
+				return nil
+			}
+		})
+		f.await(t, 3)
+		if task.Incarnation() != 0 || done.Load() != 0 {
+			t.Errorf("registered as %d, %d instructions done for a metasrv leader of the past", task.Incarnation(), done.Load())
+		}
+		f.set(func() { f.identity = identity{11, 99, 1} })
+		eventually(t, "the node is registered in the new incarnation", func() bool { return task.Incarnation() == 5 && done.Load() > 0 })
 	})
-	f.await(t, 3)
-	if task.Incarnation() != 0 || done.Load() != 0 {
-		t.Errorf("registered as %d, %d instructions done for a metasrv leader of the past", task.Incarnation(), done.Load())
-	}
-	f.set(func() { f.identity = identity{11, 99, 1} })
-	eventually(t, "the node is registered in the new incarnation", func() bool { return task.Incarnation() == 5 && done.Load() > 0 })
 }

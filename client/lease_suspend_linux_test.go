@@ -25,6 +25,9 @@ func TestSuspendedProcess(t *testing.T) {
 		writeAroundAPause(shortLease)
 		return
 	}
+	if testing.Short() {
+		t.Skip("skipped with -short: it starts a process")
+	}
 	child := exec.Command(os.Args[0], "-test.run", "^TestSuspendedProcess$") //nolint:gosec // this test itself
 	child.Env = append(os.Environ(), suspended+"=1")
 	in, err := child.StdinPipe()
@@ -66,8 +69,12 @@ func TestSuspendedProcess(t *testing.T) {
 func writeAroundAPause(lease time.Duration) {
 	k := NewRegionKeeper()
 	k.Lead(1, 10, 1)
-	k.granted(k.sending([]*metasrvpb.RegionStat{leads(1, 1)}), lease, nil)
 	w, err := k.BeginWrite(1)
+	// On a busy machine, a lease may end before the write begins.
+	for deadline := time.Now().Add(time.Minute); err != nil && time.Now().Before(deadline); {
+		k.granted(k.sending([]*metasrvpb.RegionStat{leads(1, 1)}), lease, nil)
+		w, err = k.BeginWrite(1)
+	}
 	if err != nil {
 		fmt.Println(err)
 		return

@@ -62,73 +62,81 @@ func mustPut(t *testing.T, c *Client) {
 // The address of a removed member may later belong to another cluster. A client that has learned
 // the address writes nothing there, and continues with the remaining members.
 func TestLearnedAddressOfAnotherCluster(t *testing.T) {
-	foreign, written := clusterMember(t, 12)
-	third, _ := clusterMember(t, 11)
-	first, _ := clusterMember(t, 11, foreign.addr, third.addr)
-	c := dial(t, nil, first.addr)
-	mustPut(t, c)
-	eventually(t, "the members are learned", func() bool { return c.members.isKnown(third.addr) })
-	first.stop()
-	for range 3 {
+	simulate(t, func(t *testing.T) {
+		foreign, written := clusterMember(t, 12)
+		third, _ := clusterMember(t, 11)
+		first, _ := clusterMember(t, 11, foreign.addr, third.addr)
+		c := dial(t, nil, first.addr)
 		mustPut(t, c)
-		c.members.setLeader(foreign.addr) // as a member does that does not know of the removal
-		if err := rangeAll(t.Context(), c); err != nil {
-			t.Error(err)
+		eventually(t, "the members are learned", func() bool { return c.members.isKnown(third.addr) })
+		first.stop()
+		for range 3 {
+			mustPut(t, c)
+			c.members.setLeader(foreign.addr) // as a member does that does not know of the removal
+			if err := rangeAll(t.Context(), c); err != nil {
+				t.Error(err)
+			}
+			c.members.setLeader(foreign.addr)
 		}
-		c.members.setLeader(foreign.addr)
-	}
-	if n := written(); n != 0 {
-		t.Errorf("%d writes were executed by another cluster", n)
-	}
+		if n := written(); n != 0 {
+			t.Errorf("%d writes were executed by another cluster", n)
+		}
+	})
 }
 
 // A client leaves configured endpoints that belong to another cluster now, as long as one member of
 // its own cluster answers. If none does, the call fails at once with the reason.
 func TestEndpointsOfAnotherCluster(t *testing.T) {
-	own, _ := clusterMember(t, 11)
-	foreign, written := clusterMember(t, 12)
-	c := dial(t, nil, own.addr, foreign.addr)
-	mustPut(t, c)
-	for range 3 {
-		c.members.setLeader(foreign.addr)
+	simulate(t, func(t *testing.T) {
+		own, _ := clusterMember(t, 11)
+		foreign, written := clusterMember(t, 12)
+		c := dial(t, nil, own.addr, foreign.addr)
 		mustPut(t, c)
-		c.members.setLeader(foreign.addr)
-		if err := rangeAll(t.Context(), c); err != nil {
-			t.Error(err)
+		for range 3 {
+			c.members.setLeader(foreign.addr)
+			mustPut(t, c)
+			c.members.setLeader(foreign.addr)
+			if err := rangeAll(t.Context(), c); err != nil {
+				t.Error(err)
+			}
 		}
-	}
-	if n := written(); n != 0 {
-		t.Errorf("%d writes were executed by another cluster", n)
-	}
+		if n := written(); n != 0 {
+			t.Errorf("%d writes were executed by another cluster", n)
+		}
 
-	other, _ := clusterMember(t, 12)
-	c = dial(t, func(cfg *Config) { cfg.CallTimeout = time.Hour }, foreign.addr, other.addr)
-	c.identities.present.Store(&identity{cluster: 11})
-	wantIs(t, rangeAll(t.Context(), c), metasrv.ErrClusterMismatch)
+		other, _ := clusterMember(t, 12)
+		c = dial(t, func(cfg *Config) { cfg.CallTimeout = time.Hour }, foreign.addr, other.addr)
+		c.identities.present.Store(&identity{cluster: 11})
+		wantIs(t, rangeAll(t.Context(), c), metasrv.ErrClusterMismatch)
+	})
 }
 
 // A new cluster is set up at the same addresses while a client makes no calls. It executes none of
 // the client's writes.
 func TestOtherClusterBehindTheSameAddress(t *testing.T) {
-	own, _ := clusterMember(t, 11)
-	c := dial(t, func(cfg *Config) { cfg.CallTimeout = time.Second }, own.addr)
-	mustPut(t, c)
-	own.stop()
-	_, written := clusterMemberAt(t, own.addr, 12)
-	_, err := c.Store().Put(t.Context(), &metasrvpb.PutRequest{Key: []byte("k")})
-	wantIs(t, err, metasrv.ErrClusterMismatch)
-	if n := written(); n != 0 {
-		t.Errorf("%d writes were executed by another cluster", n)
-	}
+	simulate(t, func(t *testing.T) {
+		own, _ := clusterMember(t, 11)
+		c := dial(t, func(cfg *Config) { cfg.CallTimeout = time.Second }, own.addr)
+		mustPut(t, c)
+		own.stop()
+		_, written := clusterMemberAt(t, own.addr, 12)
+		_, err := c.Store().Put(t.Context(), &metasrvpb.PutRequest{Key: []byte("k")})
+		wantIs(t, err, metasrv.ErrClusterMismatch)
+		if n := written(); n != 0 {
+			t.Errorf("%d writes were executed by another cluster", n)
+		}
+	})
 }
 
 // A datanode that reaches another cluster at one address continues with its own cluster.
 func TestHeartbeatsLeaveAnotherCluster(t *testing.T) {
-	foreign, _ := clusterMember(t, 12)
-	m, f := leaderMember(t)
-	f.cluster = 11
-	other := &fakeLeader{end: refusal(metasrv.ErrClusterMismatch.With("the request is for cluster 11"))}
-	foreign.onStream(other.serve)
-	beatFrom(t, dial(t, nil, foreign.addr, m.addr), func(cfg *HeartbeatConfig) { cfg.ClusterID = 11 })
-	f.await(t, 3)
+	simulate(t, func(t *testing.T) {
+		foreign, _ := clusterMember(t, 12)
+		m, f := leaderMember(t)
+		f.cluster = 11
+		other := &fakeLeader{end: refusal(metasrv.ErrClusterMismatch.With("the request is for cluster 11"))}
+		foreign.onStream(other.serve)
+		beatFrom(t, dial(t, nil, foreign.addr, m.addr), func(cfg *HeartbeatConfig) { cfg.ClusterID = 11 })
+		f.await(t, 3)
+	})
 }

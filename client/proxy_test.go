@@ -21,6 +21,9 @@ func TestConnectionsTakeNoProxy(t *testing.T) {
 		}
 		return
 	}
+	if testing.Short() {
+		t.Skip("skipped with -short: it starts a process")
+	}
 	m := startMember(t)
 	newFakeCluster().lead(m)
 	proxy, err := ports.SetTrap()

@@ -60,47 +60,53 @@ func TestReadFrom(t *testing.T) {
 		"nearest": {ReadFromNearest, []int{6, 0, 0}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			ms, addrs := threeMembers(t)
-			c := dial(t, func(cfg *Config) { cfg.ReadFrom = test.from }, addrs...)
-			c.members.setLeader(addrs[2])
-			reads(t, c, 6)
-			wantCounts(t, ms, rangeMethod, test.want...)
-			// Data that only the metasrv leader knows is requested from it directly.
-			if _, err := c.Cluster().Stats(t.Context(), &metasrvpb.StatsRequest{}); err != nil {
-				t.Fatal(err)
-			}
-			wantCounts(t, ms, metasrvpb.Cluster_Stats_FullMethodName, 0, 0, 1)
-			if c.Leader() != addrs[2] {
-				t.Errorf("%s is taken for the metasrv leader", c.Leader())
-			}
+			simulate(t, func(t *testing.T) {
+				ms, addrs := threeMembers(t)
+				c := dial(t, func(cfg *Config) { cfg.ReadFrom = test.from }, addrs...)
+				c.members.setLeader(addrs[2])
+				reads(t, c, 6)
+				wantCounts(t, ms, rangeMethod, test.want...)
+				// Data that only the metasrv leader knows is requested from it directly.
+				if _, err := c.Cluster().Stats(t.Context(), &metasrvpb.StatsRequest{}); err != nil {
+					t.Fatal(err)
+				}
+				wantCounts(t, ms, metasrvpb.Cluster_Stats_FullMethodName, 0, 0, 1)
+				if c.Leader() != addrs[2] {
+					t.Errorf("%s is taken for the metasrv leader", c.Leader())
+				}
+			})
 		})
 	}
 }
 
 // ReadFromAny also uses the learned members.
 func TestReadFromAnyLearnsWhomToAsk(t *testing.T) {
-	second, _ := clusterMember(t, 11)
-	first, _ := clusterMember(t, 11, second.addr)
-	c := dial(t, func(cfg *Config) { cfg.ReadFrom = ReadFromAny }, first.addr)
-	eventually(t, "the learned member is asked", func() bool {
-		reads(t, c, 1)
-		return second.count(rangeMethod) > 0
+	simulate(t, func(t *testing.T) {
+		second, _ := clusterMember(t, 11)
+		first, _ := clusterMember(t, 11, second.addr)
+		c := dial(t, func(cfg *Config) { cfg.ReadFrom = ReadFromAny }, first.addr)
+		eventually(t, "the learned member is asked", func() bool {
+			reads(t, c, 1)
+			return second.count(rangeMethod) > 0
+		})
 	})
 }
 
 // If the nearest member does not know whether its state is current, or is unavailable, the client
 // asks another member. For a while, it then asks that member first.
 func TestReadFromNearestDoesWithoutIt(t *testing.T) {
-	ms, addrs := threeMembers(t)
-	c := dial(t, func(cfg *Config) { cfg.ReadFrom = ReadFromNearest }, addrs...)
-	ms[0].answer(nil, refusal(metasrv.ErrNotReady))
-	reads(t, c, 5)
-	if n := ms[0].count(rangeMethod); n != 1 {
-		t.Errorf("a member that is not ready was asked %d times", n)
-	}
-	ms[1].stop()
-	reads(t, c, 3)
-	if n := ms[2].count(rangeMethod); n < 3 {
-		t.Errorf("the last member was asked %d times", n)
-	}
+	simulate(t, func(t *testing.T) {
+		ms, addrs := threeMembers(t)
+		c := dial(t, func(cfg *Config) { cfg.ReadFrom = ReadFromNearest }, addrs...)
+		ms[0].answer(nil, refusal(metasrv.ErrNotReady))
+		reads(t, c, 5)
+		if n := ms[0].count(rangeMethod); n != 1 {
+			t.Errorf("a member that is not ready was asked %d times", n)
+		}
+		ms[1].stop()
+		reads(t, c, 3)
+		if n := ms[2].count(rangeMethod); n < 3 {
+			t.Errorf("the last member was asked %d times", n)
+		}
+	})
 }

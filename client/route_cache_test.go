@@ -52,7 +52,7 @@ func TestRouteCacheFetchesOnce(t *testing.T) {
 func TestRouteCacheThroughClient(t *testing.T) {
 	s := newScriptedRouter()
 	s.put(routeOf("cpu", 1024, 1))
-	client, err := New(Config{Endpoints: []string{s.serve(t)}})
+	client, err := New(Config{Endpoints: []string{s.serve(t)}, CallTimeout: time.Minute})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -388,19 +388,21 @@ func TestGetAfterRename(t *testing.T) {
 // If metasrv can't be reached, cached routes are still served. A caller that needs the newest route
 // gets an error.
 func TestRouteCacheWithoutMetasrv(t *testing.T) {
-	s := newScriptedRouter()
-	s.put(routeOf("cpu", 1024, 1))
-	c := s.cache(t)
-	mustGet(t, c, "cpu")
-	healed := make(chan struct{})
-	s.gate = func(context.Context, int) { <-healed }
-	mustGet(t, c, "cpu")
-	c.Invalidate(tableNamed("cpu"), 0)
-	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
-	defer cancel()
-	if _, err := c.Fresh(ctx, tableNamed("cpu")); err == nil {
-		t.Error("an old route was taken for the newest one")
-	}
-	close(healed)
-	mustGet(t, c, "cpu")
+	synctest.Test(t, func(t *testing.T) {
+		s := newScriptedRouter()
+		s.put(routeOf("cpu", 1024, 1))
+		c := s.cacheInBubble(t)
+		mustGet(t, c, "cpu")
+		healed := make(chan struct{})
+		s.gate = func(context.Context, int) { <-healed }
+		mustGet(t, c, "cpu")
+		c.Invalidate(tableNamed("cpu"), 0)
+		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+		defer cancel()
+		if _, err := c.Fresh(ctx, tableNamed("cpu")); !timedOut(err) {
+			t.Errorf("the newest route without metasrv: %v", err)
+		}
+		close(healed)
+		mustGet(t, c, "cpu")
+	})
 }

@@ -32,8 +32,8 @@ func TestRouteCacheServesItsRouteWithoutMetasrv(t *testing.T) {
 		speak := s.silence()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
-		if _, err := c.Fresh(contextFor(t, time.Second), tableNamed("cpu")); err == nil {
-			t.Error("an old route was taken for the newest one")
+		if _, err := c.Fresh(contextFor(t, time.Second), tableNamed("cpu")); !timedOut(err) {
+			t.Errorf("the newest route without metasrv: %v", err)
 		}
 		for _, version := range []uint64{0, 2} {
 			time.Sleep(time.Minute)
@@ -64,8 +64,8 @@ func TestRouteCacheServesItsRouteWithoutMetasrv(t *testing.T) {
 		}
 		speak = s.silence()
 		defer speak()
-		if _, err := c.Get(contextFor(t, time.Second), tableNamed("mem")); err == nil {
-			t.Error("a table that was never asked for has a route")
+		if _, err := c.Get(contextFor(t, time.Second), tableNamed("mem")); !timedOut(err) {
+			t.Errorf("a table that was never asked for: %v", err)
 		}
 	})
 }
