@@ -63,24 +63,26 @@ func wantAsked(t *testing.T, resp *metasrvpb.HeartbeatResponse) {
 // A new metasrv leader grants a lease to a node with the expected digest, before it has the list of
 // replicas.
 func TestDigestIsEnough(t *testing.T) {
-	c, s := takenOver(t)
-	resp := mustBeat(t, s, unlisted(1, tables()...))
-	wantLease(t, resp)
-	if resp.GetDigest() != digest.Of(tables()) || !resp.GetFullReportWanted() {
-		t.Errorf("answered %v", resp)
-	}
-	if end := c.tracker.LeaseEnd(1); time.Until(end) < held-time.Second {
-		t.Errorf("the lease ends in %s", time.Until(end))
-	}
-	// The whole list agrees with the expectation, and is known from then on.
-	wantLease(t, mustBeat(t, s, leaseBeat(2, tables()...)))
-	wantCompared(t, c)
-	c.set(t, elect(region0, 9, 2, 2))
-	wantLease(t, mustBeat(t, s, unlisted(3, tables()...)), 1)
-	wantCompared(t, c, 1024)
-	// The comparison of the whole list counts as agreement with this process.
-	c.set(t, elect(region0, 1, 1, 2))
-	wantLease(t, mustBeat(t, s, unlisted(4, tables()...)))
+	synctest.Test(t, func(t *testing.T) {
+		c, s := takenOver(t)
+		resp := mustBeat(t, s, unlisted(1, tables()...))
+		wantLease(t, resp)
+		if resp.GetDigest() != digest.Of(tables()) || !resp.GetFullReportWanted() {
+			t.Errorf("answered %v", resp)
+		}
+		if end := c.tracker.LeaseEnd(1); time.Until(end) < held-time.Second {
+			t.Errorf("the lease ends in %s", time.Until(end))
+		}
+		// The whole list agrees with the expectation, and is known from then on.
+		wantLease(t, mustBeat(t, s, leaseBeat(2, tables()...)))
+		wantCompared(t, c)
+		c.set(t, elect(region0, 9, 2, 2))
+		wantLease(t, mustBeat(t, s, unlisted(3, tables()...)), 1)
+		wantCompared(t, c, 1024)
+		// The comparison of the whole list counts as agreement with this process.
+		c.set(t, elect(region0, 1, 1, 2))
+		wantLease(t, mustBeat(t, s, unlisted(4, tables()...)))
+	})
 }
 
 // Has rests on the digest until the table changes, and then on the list. It is false for the
@@ -171,10 +173,12 @@ func TestDigestIsNotEnough(t *testing.T) {
 		"inexact": func(_ *testing.T, c *cluster, _ []*metasrvpb.RegionStat) { c.rules.exact = false },
 	} {
 		t.Run(name, func(t *testing.T) {
-			c, s := takenOver(t)
-			stats := tables()
-			change(t, c, stats)
-			wantAsked(t, mustBeat(t, s, unlisted(1, stats...)))
+			synctest.Test(t, func(t *testing.T) {
+				c, s := takenOver(t)
+				stats := tables()
+				change(t, c, stats)
+				wantAsked(t, mustBeat(t, s, unlisted(1, stats...)))
+			})
 		})
 	}
 }
@@ -190,52 +194,58 @@ func mustReach(t *testing.T, c *cluster) {
 // If tables have changed since the beginning of the term, only these are compared. If the old state
 // is released, all tables are compared.
 func TestSettleButForChanges(t *testing.T) {
-	c, s := takenOver(t)
-	mustReach(t, c)
-	c.set(t, elect(region0, 1, 2, 2))
-	stats := tables()
-	stats[0].LeaderEpoch, stats[0].ConfVersion = 2, 2
-	wantLease(t, mustBeat(t, s, leaseBeat(1, stats...)))
-	wantCompared(t, c, 1024)
+	synctest.Test(t, func(t *testing.T) {
+		c, s := takenOver(t)
+		mustReach(t, c)
+		c.set(t, elect(region0, 1, 2, 2))
+		stats := tables()
+		stats[0].LeaderEpoch, stats[0].ConfVersion = 2, 2
+		wantLease(t, mustBeat(t, s, leaseBeat(1, stats...)))
+		wantCompared(t, c, 1024)
 
-	c, s = takenOver(t)
-	mustReach(t, c)
-	c.dispatcher.expire(time.Now().Add(time.Hour))
-	c.set(t, elect(region0, 9, 2, 2))
-	wantLease(t, mustBeat(t, s, leaseBeat(1, tables()...)), 1)
-	if len(c.rules.compared) != 2 {
-		t.Errorf("compared tables %v", c.rules.compared)
-	}
+		c, s = takenOver(t)
+		mustReach(t, c)
+		c.dispatcher.expire(time.Now().Add(time.Hour))
+		c.set(t, elect(region0, 9, 2, 2))
+		wantLease(t, mustBeat(t, s, leaseBeat(1, tables()...)), 1)
+		if len(c.rules.compared) != 2 {
+			t.Errorf("compared tables %v", c.rules.compared)
+		}
+	})
 }
 
 // A replica whose report differs from the state is found among others that agree.
 func TestSettleFindsTheDifference(t *testing.T) {
-	c, s := takenOver(t)
-	stats := tables()
-	stats[2].LeaderEpoch = 7
-	resp := mustBeat(t, s, leaseBeat(1, stats...))
-	wantLease(t, resp, 3)
-	if len(c.rules.compared) != 2 || len(resp.GetPayload()) != 1 {
-		t.Errorf("compared tables %v, answered %v", c.rules.compared, resp)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c, s := takenOver(t)
+		stats := tables()
+		stats[2].LeaderEpoch = 7
+		resp := mustBeat(t, s, leaseBeat(1, stats...))
+		wantLease(t, resp, 3)
+		if len(c.rules.compared) != 2 || len(resp.GetPayload()) != 1 {
+			t.Errorf("compared tables %v, answered %v", c.rules.compared, resp)
+		}
+	})
 }
 
 // A change concerns a node that has not been asked for its list yet.
 func TestPushAsksForTheList(t *testing.T) {
-	c, s := takenOver(t)
-	c.tracker.mayAsk(time.Now(), 10*linesASecond)
-	if resp := mustBeat(t, s, unlisted(1, tables()...)); resp.GetLeaseMs() == 0 || resp.GetFullReportWanted() {
-		t.Fatalf("answered %v, want a lease, and not to be asked before its turn", resp)
-	}
-	if resp, err := s.Push(t.Context()); resp != nil || err != nil {
-		t.Fatalf("pushed %v, %v", resp, err)
-	}
-	c.set(t, elect(region0, 9, 2, 2))
-	mustReach(t, c)
-	resp, err := s.Push(t.Context())
-	if err != nil || !resp.GetFullReportWanted() || resp.GetLeaseMs() != 0 {
-		t.Fatalf("pushed %v, %v", resp, err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c, s := takenOver(t)
+		c.tracker.mayAsk(time.Now(), 10*linesASecond)
+		if resp := mustBeat(t, s, unlisted(1, tables()...)); resp.GetLeaseMs() == 0 || resp.GetFullReportWanted() {
+			t.Fatalf("answered %v, want a lease, and not to be asked before its turn", resp)
+		}
+		if resp, err := s.Push(t.Context()); resp != nil || err != nil {
+			t.Fatalf("pushed %v, %v", resp, err)
+		}
+		c.set(t, elect(region0, 9, 2, 2))
+		mustReach(t, c)
+		resp, err := s.Push(t.Context())
+		if err != nil || !resp.GetFullReportWanted() || resp.GetLeaseMs() != 0 {
+			t.Fatalf("pushed %v, %v", resp, err)
+		}
+	})
 }
 
 // Replicas on other storage than the node has now are lost, whatever the node reports.

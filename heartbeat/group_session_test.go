@@ -113,39 +113,43 @@ func TestWriterLease(t *testing.T) {
 
 // Rule 17: a lease rests on a state with everything that was committed when the request arrived.
 func TestWriterGrantRestsOnBarrier(t *testing.T) {
-	c, nodes := elected(t)
-	nodes[0].beat(1, 4, true)
-	wantGrant(t, nodes[0].beat(1, 4, true, 2), true)
-	c.barrier = func(ctx context.Context) (state.View, error) {
-		if _, err := change(t, c.Node, handing(5, 2)); err != nil {
-			t.Error(err)
+	synctest.Test(t, func(t *testing.T) {
+		c, nodes := elected(t)
+		nodes[0].beat(1, 4, true)
+		wantGrant(t, nodes[0].beat(1, 4, true, 2), true)
+		c.barrier = func(ctx context.Context) (state.View, error) {
+			if _, err := change(t, c.Node, handing(5, 2)); err != nil {
+				t.Error(err)
+			}
+			return c.Node.Barrier(ctx)
 		}
-		return c.Node.Barrier(ctx)
-	}
-	wantGrant(t, nodes[0].beat(1, 5, true, 2), false)
-	c.barrier = func(context.Context) (state.View, error) { return nil, metasrv.ErrNotReady }
-	if status := nodes[0].beat(1, 5, true, 2); status != nil {
-		t.Errorf("without a barrier told %v", status)
-	}
-	c.barrier = func(context.Context) (state.View, error) { return nil, metasrv.ErrNotLeader }
-	if _, err := nodes[0].s.HandleBeat(t.Context(), nodes[0].request(1, 5, true, 2)); !errors.Is(err, metasrv.ErrNotLeader) {
-		t.Errorf("the stream goes on: %v", err)
-	}
+		wantGrant(t, nodes[0].beat(1, 5, true, 2), false)
+		c.barrier = func(context.Context) (state.View, error) { return nil, metasrv.ErrNotReady }
+		if status := nodes[0].beat(1, 5, true, 2); status != nil {
+			t.Errorf("without a barrier told %v", status)
+		}
+		c.barrier = func(context.Context) (state.View, error) { return nil, metasrv.ErrNotLeader }
+		if _, err := nodes[0].s.HandleBeat(t.Context(), nodes[0].request(1, 5, true, 2)); !errors.Is(err, metasrv.ErrNotLeader) {
+			t.Errorf("the stream goes on: %v", err)
+		}
+	})
 }
 
 // Rule 5: the length of a writer's lease is read before the barrier, as for regions.
 func TestLengthOfWritersLease(t *testing.T) {
-	c, nodes := elected(t)
-	nodes[0].beat(1, 4, true)
-	c.tracker.SetLease(2*time.Second, 3*time.Second)
-	c.barrier = func(ctx context.Context) (state.View, error) {
-		view, err := c.Node.Barrier(ctx)
-		c.tracker.SetLease(time.Hour, 0)
-		return view, err
-	}
-	if status := nodes[0].beat(1, 4, true); status.GetLeaseMs() != 2000 || time.Until(c.tracker.LeaseEnd(1)) > held {
-		t.Errorf("told %v, and recorded a lease of %s", status, time.Until(c.tracker.LeaseEnd(1)))
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c, nodes := elected(t)
+		nodes[0].beat(1, 4, true)
+		c.tracker.SetLease(2*time.Second, 3*time.Second)
+		c.barrier = func(ctx context.Context) (state.View, error) {
+			view, err := c.Node.Barrier(ctx)
+			c.tracker.SetLease(time.Hour, 0)
+			return view, err
+		}
+		if status := nodes[0].beat(1, 4, true); status.GetLeaseMs() != 2000 || time.Until(c.tracker.LeaseEnd(1)) > held {
+			t.Errorf("told %v, and recorded a lease of %s", status, time.Until(c.tracker.LeaseEnd(1)))
+		}
+	})
 }
 
 // Rule 19: if a process has asked for a larger in-sync set, its successor gets no lease before it
@@ -168,74 +172,80 @@ func testSuccessorOfAProcessMustKnowTheInSyncSet(t *testing.T) {
 }
 
 func TestWriterAsksForTheInSyncSet(t *testing.T) {
-	c, nodes := elected(t)
-	want := func(shapeWanted string) {
-		t.Helper()
-		if got := shape(t, c.Node.View()); got != shapeWanted {
-			t.Fatalf("%s, want %s", got, shapeWanted)
+	synctest.Test(t, func(t *testing.T) {
+		c, nodes := elected(t)
+		want := func(shapeWanted string) {
+			t.Helper()
+			if got := shape(t, c.Node.View()); got != shapeWanted {
+				t.Fatalf("%s, want %s", got, shapeWanted)
+			}
 		}
-	}
-	nodes[1].beat(1, 4, true, 3) // not the writer
-	want("e1 v4 w1 s0: 1* 2 3")
-	nodes[0].beat(1, 4, true, 2, 3, 99)
-	want("e1 v5 w1 s0: 1* 2* 3*")
-	nodes[0].beat(1, 4, true, 2) // the request is refused, because the node doesn't know the present version
-	want("e1 v5 w1 s0: 1* 2* 3*")
-	learner := nodes[0].request(1, 5, true, 2, 3)
-	learner.ReplicaStats[1].IsLearner = true
-	mustBeat(t, nodes[0].s, learner)
-	want("e1 v6 w1 s0: 1* 2* 3")
+		nodes[1].beat(1, 4, true, 3) // not the writer
+		want("e1 v4 w1 s0: 1* 2 3")
+		nodes[0].beat(1, 4, true, 2, 3, 99)
+		want("e1 v5 w1 s0: 1* 2* 3*")
+		nodes[0].beat(1, 4, true, 2) // the request is refused, because the node doesn't know the present version
+		want("e1 v5 w1 s0: 1* 2* 3*")
+		learner := nodes[0].request(1, 5, true, 2, 3)
+		learner.ReplicaStats[1].IsLearner = true
+		mustBeat(t, nodes[0].s, learner)
+		want("e1 v6 w1 s0: 1* 2* 3")
+	})
 }
 
 // If the outcome of a change is unknown, the in-sync set may still grow. The writer must get no
 // answer about its group until a later command in the log was executed.
 func TestInSyncSetOfUnknownOutcome(t *testing.T) {
-	c, nodes := elected(t)
-	late := state.Proposal{}
-	c.propose = func(p state.Proposal) error {
-		late = p
-		return metasrv.ErrOutcomeUnknown
-	}
-	if status := nodes[0].beat(1, 4, true, 2); status != nil {
-		t.Fatalf("told %v", status)
-	}
-	// The writer wants no change any more. That is proposed, too.
-	if status := nodes[0].beat(1, 4, true); status != nil {
-		t.Fatalf("told %v", status)
-	}
-	// A second stream of the process gets no answer either, and no changes are pushed.
-	again := &groupNode{t: t, s: c.session(t), id: 1, nonce: 1}
-	if status := again.beat(1, 4, true); status != nil {
-		t.Fatalf("told %v", status)
-	}
-	c.tracker.touch(1, (*heard).markGroup)
-	if resp, err := again.s.Push(t.Context()); resp != nil || err != nil {
-		t.Fatalf("pushed %v, %v", resp, err)
-	}
-	c.propose = nil
-	late.Payload.(*storagepb.ChangeGroup).GetSetInSync().NodeIds = []uint64{1, 2}
-	if _, err := c.Node.Propose(t.Context(), late); err != nil {
-		t.Fatal(err)
-	}
-	status := again.beat(1, 4, true)
-	if status.GetVersion() != 5 || !status.GetMembers()[1].GetInSync() {
-		t.Errorf("told %v", status)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c, nodes := elected(t)
+		late := state.Proposal{}
+		c.propose = func(p state.Proposal) error {
+			late = p
+			return metasrv.ErrOutcomeUnknown
+		}
+		if status := nodes[0].beat(1, 4, true, 2); status != nil {
+			t.Fatalf("told %v", status)
+		}
+		// The writer wants no change any more. That is proposed, too.
+		if status := nodes[0].beat(1, 4, true); status != nil {
+			t.Fatalf("told %v", status)
+		}
+		// A second stream of the process gets no answer either, and no changes are pushed.
+		again := &groupNode{t: t, s: c.session(t), id: 1, nonce: 1}
+		if status := again.beat(1, 4, true); status != nil {
+			t.Fatalf("told %v", status)
+		}
+		c.tracker.touch(1, (*heard).markGroup)
+		if resp, err := again.s.Push(t.Context()); resp != nil || err != nil {
+			t.Fatalf("pushed %v, %v", resp, err)
+		}
+		c.propose = nil
+		late.Payload.(*storagepb.ChangeGroup).GetSetInSync().NodeIds = []uint64{1, 2}
+		if _, err := c.Node.Propose(t.Context(), late); err != nil {
+			t.Fatal(err)
+		}
+		status := again.beat(1, 4, true)
+		if status.GetVersion() != 5 || !status.GetMembers()[1].GetInSync() {
+			t.Errorf("told %v", status)
+		}
+	})
 }
 
 // All nodes are told about a change at once.
 func TestGroupIsPushed(t *testing.T) {
-	c, nodes := elected(t)
-	if err := c.dispatcher.reach(t.Context(), c.Node.View()); err != nil {
-		t.Fatal(err)
-	}
-	for _, n := range nodes {
-		resp, err := n.s.Push(t.Context())
-		if err != nil || resp.GetGroup().GetWriter().GetId() != 1 || resp.GetSequence() != n.sequence {
-			t.Fatalf("pushed %v, %v", resp, err)
+	synctest.Test(t, func(t *testing.T) {
+		c, nodes := elected(t)
+		if err := c.dispatcher.reach(t.Context(), c.Node.View()); err != nil {
+			t.Fatal(err)
 		}
-		if resp, err := n.s.Push(t.Context()); resp != nil || err != nil {
-			t.Errorf("pushed again %v, %v", resp, err)
+		for _, n := range nodes {
+			resp, err := n.s.Push(t.Context())
+			if err != nil || resp.GetGroup().GetWriter().GetId() != 1 || resp.GetSequence() != n.sequence {
+				t.Fatalf("pushed %v, %v", resp, err)
+			}
+			if resp, err := n.s.Push(t.Context()); resp != nil || err != nil {
+				t.Errorf("pushed again %v, %v", resp, err)
+			}
 		}
-	}
+	})
 }

@@ -83,17 +83,19 @@ func TestNoGrant(t *testing.T) {
 		"another digest":      func(req *metasrvpb.HeartbeatRequest) { *req.Digest++ },
 	} {
 		t.Run(name, func(t *testing.T) {
-			c, s := leased(t)
-			before := c.tracker.LeaseEnd(1)
-			req := leaseBeat(1, led()...)
-			change(req)
-			resp := mustBeat(t, s, req)
-			if resp.GetLeaseMs() != 0 || !c.tracker.LeaseEnd(1).Equal(before) {
-				t.Errorf("granted %d ms", resp.GetLeaseMs())
-			}
-			if wanted := name == "another digest"; resp.GetFullReportWanted() != wanted {
-				t.Errorf("full report wanted: %t", resp.GetFullReportWanted())
-			}
+			synctest.Test(t, func(t *testing.T) {
+				c, s := leased(t)
+				before := c.tracker.LeaseEnd(1)
+				req := leaseBeat(1, led()...)
+				change(req)
+				resp := mustBeat(t, s, req)
+				if resp.GetLeaseMs() != 0 || !c.tracker.LeaseEnd(1).Equal(before) {
+					t.Errorf("granted %d ms", resp.GetLeaseMs())
+				}
+				if wanted := name == "another digest"; resp.GetFullReportWanted() != wanted {
+					t.Errorf("full report wanted: %t", resp.GetFullReportWanted())
+				}
+			})
 		})
 	}
 }
@@ -101,47 +103,53 @@ func TestNoGrant(t *testing.T) {
 // TestDigestMismatch checks that a node gets no lease if metasrv has missed some of its changes.
 // The node must first send a full report.
 func TestDigestMismatch(t *testing.T) {
-	_, s := leased(t)
-	wantLease(t, mustBeat(t, s, leaseBeat(1, led()...)))
-	changed := led()
-	changed[1].LeaderEpoch = 2
-	// The report of the change was lost.
-	partial := &metasrvpb.HeartbeatRequest{Sequence: 2, Digest: proto.Uint64(digest.Of(changed))}
-	if resp := mustBeat(t, s, partial); resp.GetLeaseMs() != 0 || !resp.GetFullReportWanted() || resp.GetDigest() != digest.Of(led()) {
-		t.Errorf("answered %v", resp)
-	}
-	wantLease(t, mustBeat(t, s, leaseBeat(3, changed...)), 2)
+	synctest.Test(t, func(t *testing.T) {
+		_, s := leased(t)
+		wantLease(t, mustBeat(t, s, leaseBeat(1, led()...)))
+		changed := led()
+		changed[1].LeaderEpoch = 2
+		// The report of the change was lost.
+		partial := &metasrvpb.HeartbeatRequest{Sequence: 2, Digest: proto.Uint64(digest.Of(changed))}
+		if resp := mustBeat(t, s, partial); resp.GetLeaseMs() != 0 || !resp.GetFullReportWanted() || resp.GetDigest() != digest.Of(led()) {
+			t.Errorf("answered %v", resp)
+		}
+		wantLease(t, mustBeat(t, s, leaseBeat(3, changed...)), 2)
+	})
 }
 
 // Rule 17: a deposed metasrv leader that doesn't know of its successor grants no leases, because
 // its barriers fail.
 func TestDeposedLeaderGrantsNothing(t *testing.T) {
-	c, s := leased(t)
-	wantLease(t, mustBeat(t, s, leaseBeat(1, led()...)))
-	end := c.tracker.LeaseEnd(1)
-	c.barrier = func(context.Context) (state.View, error) { return nil, metasrv.ErrNotReady }
-	if resp := mustBeat(t, s, leaseBeat(2, led()...)); resp.GetLeaseMs() != 0 {
-		t.Errorf("granted %d ms without a barrier", resp.GetLeaseMs())
-	}
-	c.barrier = func(context.Context) (state.View, error) { return nil, metasrv.ErrNotLeader }
-	if _, err := s.HandleBeat(t.Context(), leaseBeat(3, led()...)); !errors.Is(err, metasrv.ErrNotLeader) {
-		t.Errorf("the stream goes on: %v", err)
-	}
-	if !c.tracker.LeaseEnd(1).Equal(end) {
-		t.Error("a lease was recorded without a barrier")
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c, s := leased(t)
+		wantLease(t, mustBeat(t, s, leaseBeat(1, led()...)))
+		end := c.tracker.LeaseEnd(1)
+		c.barrier = func(context.Context) (state.View, error) { return nil, metasrv.ErrNotReady }
+		if resp := mustBeat(t, s, leaseBeat(2, led()...)); resp.GetLeaseMs() != 0 {
+			t.Errorf("granted %d ms without a barrier", resp.GetLeaseMs())
+		}
+		c.barrier = func(context.Context) (state.View, error) { return nil, metasrv.ErrNotLeader }
+		if _, err := s.HandleBeat(t.Context(), leaseBeat(3, led()...)); !errors.Is(err, metasrv.ErrNotLeader) {
+			t.Errorf("the stream goes on: %v", err)
+		}
+		if !c.tracker.LeaseEnd(1).Equal(end) {
+			t.Error("a lease was recorded without a barrier")
+		}
+	})
 }
 
 // Rule 17: the barrier begins after the request has arrived, and the lease rests on the state
 // behind it.
 func TestGrantRestsOnBarrier(t *testing.T) {
-	c, s := leased(t)
-	wantLease(t, mustBeat(t, s, leaseBeat(1, led()...)))
-	c.barrier = func(ctx context.Context) (state.View, error) {
-		c.set(t, elect(region1, 99, 2, 2))
-		return c.Node.Barrier(ctx)
-	}
-	wantLease(t, mustBeat(t, s, leaseBeat(2, led()...)), 2)
+	synctest.Test(t, func(t *testing.T) {
+		c, s := leased(t)
+		wantLease(t, mustBeat(t, s, leaseBeat(1, led()...)))
+		c.barrier = func(ctx context.Context) (state.View, error) {
+			c.set(t, elect(region1, 99, 2, 2))
+			return c.Node.Barrier(ctx)
+		}
+		wantLease(t, mustBeat(t, s, leaseBeat(2, led()...)), 2)
+	})
 }
 
 // Rule 17: from Withhold until Release, a region gets no lease.
@@ -244,16 +252,18 @@ func TestGrantAndWithholdAreOrdered(t *testing.T) {
 // Rule 17: after Release, the outcome also counts for heartbeats whose barrier began before it was
 // committed.
 func TestReleaseHasTheOutcomeJudged(t *testing.T) {
-	c, s := leased(t)
-	wantLease(t, mustBeat(t, s, leaseBeat(1, led()...)))
-	c.barrier = func(ctx context.Context) (state.View, error) {
-		before, err := c.Node.Barrier(ctx)
-		c.tracker.Withhold(1, region1)
-		c.set(t, elect(region1, 99, 2, 2))
-		c.tracker.Release(1, region1)
-		return before, err
-	}
-	wantLease(t, mustBeat(t, s, leaseBeat(2, led()...)), 2)
+	synctest.Test(t, func(t *testing.T) {
+		c, s := leased(t)
+		wantLease(t, mustBeat(t, s, leaseBeat(1, led()...)))
+		c.barrier = func(ctx context.Context) (state.View, error) {
+			before, err := c.Node.Barrier(ctx)
+			c.tracker.Withhold(1, region1)
+			c.set(t, elect(region1, 99, 2, 2))
+			c.tracker.Release(1, region1)
+			return before, err
+		}
+		wantLease(t, mustBeat(t, s, leaseBeat(2, led()...)), 2)
+	})
 }
 
 // Rule 5: a new metasrv leader doesn't know the leases that its predecessor granted.
@@ -307,16 +317,18 @@ func TestLeaseIsChanged(t *testing.T) {
 // Rule 5: a deposed metasrv leader may apply its successor's settings before it answers. So the
 // length of a lease must be read before the barrier, because the successor knows that length.
 func TestLengthOfLeaseIsFromBeforeTheBarrier(t *testing.T) {
-	c, s := leased(t)
-	c.barrier = func(ctx context.Context) (state.View, error) {
-		view, err := c.Node.Barrier(ctx)
-		c.tracker.SetLease(time.Hour, 0)
-		return view, err
-	}
-	wantLease(t, mustBeat(t, s, leaseBeat(1, led()...)))
-	if left := time.Until(c.tracker.LeaseEnd(1)); left > held {
-		t.Errorf("a lease is recorded that ends in %s", left)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c, s := leased(t)
+		c.barrier = func(ctx context.Context) (state.View, error) {
+			view, err := c.Node.Barrier(ctx)
+			c.tracker.SetLease(time.Hour, 0)
+			return view, err
+		}
+		wantLease(t, mustBeat(t, s, leaseBeat(1, led()...)))
+		if left := time.Until(c.tracker.LeaseEnd(1)); left > held {
+			t.Errorf("a lease is recorded that ends in %s", left)
+		}
+	})
 }
 
 // Rule 5: a new metasrv leader waits for the longest lease that its predecessors may have granted,
@@ -340,18 +352,20 @@ func TestNewLeaderWaitsForTheLongestLease(t *testing.T) {
 }
 
 func TestDemotingIsRefused(t *testing.T) {
-	c, s := leased(t)
-	c.set(t, &storagepb.RegionChange{
-		RegionId: uint64(region1), LeaderEpoch: 1, ConfVersion: 2, Change: &storagepb.RegionChange_BeginDemotion{BeginDemotion: &storagepb.BeginDemotion{}},
+	synctest.Test(t, func(t *testing.T) {
+		c, s := leased(t)
+		c.set(t, &storagepb.RegionChange{
+			RegionId: uint64(region1), LeaderEpoch: 1, ConfVersion: 2, Change: &storagepb.RegionChange_BeginDemotion{BeginDemotion: &storagepb.BeginDemotion{}},
+		})
+		resp := mustBeat(t, s, leaseBeat(1, led()...))
+		wantLease(t, resp, 2)
+		demoted := led()
+		demoted[1].Demoted = true
+		wantLease(t, mustBeat(t, s, leaseBeat(2, demoted...)))
+		if len(resp.GetPayload()) != 1 {
+			t.Errorf("%d instructions", len(resp.GetPayload()))
+		}
 	})
-	resp := mustBeat(t, s, leaseBeat(1, led()...))
-	wantLease(t, resp, 2)
-	demoted := led()
-	demoted[1].Demoted = true
-	wantLease(t, mustBeat(t, s, leaseBeat(2, demoted...)))
-	if len(resp.GetPayload()) != 1 {
-		t.Errorf("%d instructions", len(resp.GetPayload()))
-	}
 }
 
 // A process that has agreed with the state once knows the replicas that it asked for. Its successor
@@ -379,17 +393,19 @@ func testOutdatedConfiguration(t *testing.T) {
 // Rule 23: a process that was replaced gets no lease, even if only the state knows of the new
 // process.
 func TestReplacedProcessGetsNothing(t *testing.T) {
-	c, s := leased(t)
-	wantLease(t, mustBeat(t, s, leaseBeat(1, led()...)))
-	c.barrier = func(ctx context.Context) (state.View, error) {
-		if _, err := registerCommand(t, c.Node, &storagepb.RegisterNode{Peer: peer(1), Info: info(2)}); err != nil {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		c, s := leased(t)
+		wantLease(t, mustBeat(t, s, leaseBeat(1, led()...)))
+		c.barrier = func(ctx context.Context) (state.View, error) {
+			if _, err := registerCommand(t, c.Node, &storagepb.RegisterNode{Peer: peer(1), Info: info(2)}); err != nil {
+				t.Fatal(err)
+			}
+			return c.Node.Barrier(ctx)
 		}
-		return c.Node.Barrier(ctx)
-	}
-	if resp, err := s.HandleBeat(t.Context(), leaseBeat(2, led()...)); !errors.Is(err, metasrv.ErrStaleIncarnation) {
-		t.Errorf("answered %v, %v", resp, err)
-	}
+		if resp, err := s.HandleBeat(t.Context(), leaseBeat(2, led()...)); !errors.Is(err, metasrv.ErrStaleIncarnation) {
+			t.Errorf("answered %v, %v", resp, err)
+		}
+	})
 }
 
 // The node learns of a change in the state before its next heartbeat. The pushed lease counts from
@@ -437,24 +453,26 @@ func TestPush(t *testing.T) {
 }
 
 func TestInSyncChange(t *testing.T) {
-	c, s := leased(t)
-	req := leaseBeat(1, led()...)
-	req.InSyncChanges = []*metasrvpb.InSyncChange{{RegionId: uint64(region1), ReplicaId: 2, LeaderEpoch: 1, ConfVersion: 1, InSyncReplicaIds: []uint64{2, 3}}}
-	resp := mustBeat(t, s, req)
-	want := &metasrvpb.InSyncResult{RegionId: uint64(region1), ReplicaId: 2, LeaderEpoch: 1, ConfVersion: 2, InSyncReplicaIds: []uint64{2, 3}}
-	if len(resp.InSyncResults) != 1 || !proto.Equal(resp.InSyncResults[0], want) {
-		t.Errorf("answered %v, want %v", resp.InSyncResults, want)
-	}
-	last := c.proposed[len(c.proposed)-1]
-	if asked := c.regions.asked; len(asked) != 1 || asked[0].GetSetInSync().GetIncarnation() != 1 || last.PlannedTerm != 1 {
-		t.Errorf("asked for %v in term %d", asked, last.PlannedTerm)
-	}
-	c.SetTerm(3)
-	again := leaseBeat(2, led()...)
-	again.InSyncChanges = req.InSyncChanges
-	if _, err := s.HandleBeat(t.Context(), again); !errors.Is(err, metasrv.ErrStaleTerm) {
-		t.Errorf("in another term: %v", err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c, s := leased(t)
+		req := leaseBeat(1, led()...)
+		req.InSyncChanges = []*metasrvpb.InSyncChange{{RegionId: uint64(region1), ReplicaId: 2, LeaderEpoch: 1, ConfVersion: 1, InSyncReplicaIds: []uint64{2, 3}}}
+		resp := mustBeat(t, s, req)
+		want := &metasrvpb.InSyncResult{RegionId: uint64(region1), ReplicaId: 2, LeaderEpoch: 1, ConfVersion: 2, InSyncReplicaIds: []uint64{2, 3}}
+		if len(resp.InSyncResults) != 1 || !proto.Equal(resp.InSyncResults[0], want) {
+			t.Errorf("answered %v, want %v", resp.InSyncResults, want)
+		}
+		last := c.proposed[len(c.proposed)-1]
+		if asked := c.regions.asked; len(asked) != 1 || asked[0].GetSetInSync().GetIncarnation() != 1 || last.PlannedTerm != 1 {
+			t.Errorf("asked for %v in term %d", asked, last.PlannedTerm)
+		}
+		c.SetTerm(3)
+		again := leaseBeat(2, led()...)
+		again.InSyncChanges = req.InSyncChanges
+		if _, err := s.HandleBeat(t.Context(), again); !errors.Is(err, metasrv.ErrStaleTerm) {
+			t.Errorf("in another term: %v", err)
+		}
+	})
 }
 
 // The answer to a node with many replicas is small if nothing has changed.

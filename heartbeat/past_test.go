@@ -34,34 +34,36 @@ func TestLeaderThatWasSetBack(t *testing.T) {
 		"nothing known": {at(0, 0), false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c, s := leased(t)
-			wantLease(t, mustBeat(t, s, leaseBeat(1, at(2, 90)...)))
-			wantLease(t, mustBeat(t, s, leaseBeat(2, at(2, 100)...)))
-			s.Close()
-			again := c.session(t)
-			resp := mustBeat(t, again, process(2, test.now))
-			absent := c.tracker.Absent()
-			if !test.setBack {
-				wantLease(t, resp)
-				if len(absent) > 0 {
-					t.Errorf("%v", absent)
+			synctest.Test(t, func(t *testing.T) {
+				c, s := leased(t)
+				wantLease(t, mustBeat(t, s, leaseBeat(1, at(2, 90)...)))
+				wantLease(t, mustBeat(t, s, leaseBeat(2, at(2, 100)...)))
+				s.Close()
+				again := c.session(t)
+				resp := mustBeat(t, again, process(2, test.now))
+				absent := c.tracker.Absent()
+				if !test.setBack {
+					wantLease(t, resp)
+					if len(absent) > 0 {
+						t.Errorf("%v", absent)
+					}
+					return
 				}
-				return
-			}
-			wantLease(t, resp, 2)
-			if len(absent) != 1 || !absent[0].SetBack || absent[0].Region != region1 || absent[0].Replica != 2 {
-				t.Errorf("to be replaced are %v", absent)
-			}
-			// A new process of the node gets no lease either. After another election it gets one.
-			again.Close()
-			third := c.session(t)
-			wantLease(t, mustBeat(t, third, process(3, test.now)), 2)
-			c.set(t, elect(region1, 2, 2, 2))
-			next := test.now
-			next[1].LeaderEpoch, next[1].ConfVersion = 2, 2
-			req := leaseBeat(2, next...)
-			req.Node.RegistrationNonce = 3
-			wantLease(t, mustBeat(t, third, req))
+				wantLease(t, resp, 2)
+				if len(absent) != 1 || !absent[0].SetBack || absent[0].Region != region1 || absent[0].Replica != 2 {
+					t.Errorf("to be replaced are %v", absent)
+				}
+				// A new process of the node gets no lease either. After another election it gets one.
+				again.Close()
+				third := c.session(t)
+				wantLease(t, mustBeat(t, third, process(3, test.now)), 2)
+				c.set(t, elect(region1, 2, 2, 2))
+				next := test.now
+				next[1].LeaderEpoch, next[1].ConfVersion = 2, 2
+				req := leaseBeat(2, next...)
+				req.Node.RegistrationNonce = 3
+				wantLease(t, mustBeat(t, third, req))
+			})
 		})
 	}
 }

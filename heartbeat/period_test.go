@@ -1,10 +1,12 @@
 package heartbeat
 
 import (
+	"errors"
 	"math"
 	"testing"
 	"time"
 
+	"github.com/metasrv/metasrv"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -74,19 +76,19 @@ func TestConfig(t *testing.T) {
 	if err := DefaultConfig().Validate(); err != nil {
 		t.Fatal(err)
 	}
-	for name, broken := range map[string]func(*Config){
-		"no interval":                 func(c *Config) { c.Interval = 0 },
-		"suspect at the next beat":    func(c *Config) { c.SuspectAfter = c.Interval },
-		"down before it is suspected": func(c *Config) { c.DownAfter = c.SuspectAfter },
-		"judges before it can know":   func(c *Config) { c.Grace = c.DownAfter - 1 },
+	for field, broken := range map[string]func(*Config){
+		"heartbeat_interval": func(c *Config) { c.Interval = 0 },
+		"suspect_after":      func(c *Config) { c.SuspectAfter = c.Interval },
+		"down_after":         func(c *Config) { c.DownAfter = c.SuspectAfter },
+		"grace":              func(c *Config) { c.Grace = c.DownAfter - 1 },
 	} {
 		c := DefaultConfig()
 		broken(&c)
-		if c.Validate() == nil {
-			t.Errorf("%s: accepted", name)
-		}
-		if _, err := NewTracker(c, 1, start); err == nil {
-			t.Errorf("%s: a tracker was made", name)
+		_, ofTracker := NewTracker(c, 1, start)
+		for _, err := range []error{c.Validate(), ofTracker} {
+			if e, ok := errors.AsType[*metasrv.Error](err); !ok || e.Field != field {
+				t.Errorf("the error is %v, want one of field %s", err, field)
+			}
 		}
 	}
 }
