@@ -196,7 +196,7 @@ func TestBackupsLeaveSpaceForTheData(t *testing.T) {
 			t.Fatal(err)
 		}
 		name := Name{ClusterID: testCluster, Time: time.Unix(1_800_000_000, 0).UTC(), Revision: 5}
-		if _, err := store.Save(t.Context(), name, stateAt(5), nil); (err == nil) != want {
+		if _, err := store.Save(t.Context(), name, stateAt(5), nil); (err == nil) != want || err != nil && !strings.Contains(err.Error(), "MiB must stay") {
 			t.Errorf("with the data in %q, half of the disk must stay free: %v", dataDir, err)
 		}
 	}

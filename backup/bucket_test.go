@@ -86,8 +86,8 @@ func TestBucket(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	if _, err := OpenFile(t.Context(), latest); err == nil {
-		t.Error("a removed backup can be opened")
+	if _, err := OpenFile(t.Context(), latest); err == nil || !strings.Contains(err.Error(), "does not exist") {
+		t.Errorf("a removed backup can be opened (error: %v)", err)
 	}
 }
 

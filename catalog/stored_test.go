@@ -1,12 +1,14 @@
 package catalog_test
 
 import (
+	"errors"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/testing/protocmp"
 
+	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -87,7 +89,7 @@ func TestStored(t *testing.T) {
 	if seen != 13 {
 		t.Errorf("%d tables, want 13", seen)
 	}
-	if _, err := catalog.Stored(c.View(), 1); err == nil {
-		t.Error("a table that does not exist was found")
+	if _, err := catalog.Stored(c.View(), 1); !errors.Is(err, metasrv.ErrTableNotFound) {
+		t.Errorf("a table that does not exist was found (error: %v)", err)
 	}
 }

@@ -3,6 +3,7 @@ package kv_test
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -13,6 +14,7 @@ import (
 	"google.golang.org/protobuf/testing/protocmp"
 	"pgregory.net/rapid"
 
+	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/internal/seed/property"
 	"github.com/metasrv/metasrv/kv"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
@@ -419,8 +421,8 @@ func TestTxnsAgainstAModel(t *testing.T) {
 		for range rapid.IntRange(1, 20).Draw(t, "transactions") {
 			cmd := drawTxn(t)
 			if kv.ValidateTxn(cmd) != nil {
-				if _, err := runTxn(n, cmd); err == nil {
-					t.Fatalf("%v was executed", cmd)
+				if _, err := runTxn(n, cmd); !errors.Is(err, metasrv.ErrInvalidArgument) {
+					t.Fatalf("%v was executed (error: %v)", cmd, err)
 				}
 				continue
 			}

@@ -1,6 +1,7 @@
 package router_test
 
 import (
+	"errors"
 	"strings"
 	"testing"
 	"time"
@@ -46,8 +47,8 @@ func TestCreateReserves(t *testing.T) {
 	if next := router.NextReplicaID(c.View()); next != 5 {
 		t.Errorf("next replica id %d, want 5", next)
 	}
-	if _, err := router.Find(c.View(), named("t")); err == nil {
-		t.Error("a table being created is routed")
+	if _, err := router.Find(c.View(), named("t")); !errors.Is(err, metasrv.ErrTableNotFound) {
+		t.Errorf("a table being created is routed (error: %v)", err)
 	}
 }
 

@@ -2,6 +2,7 @@ package router
 
 import (
 	"reflect"
+	"strings"
 	"testing"
 
 	"github.com/metasrv/metasrv"
@@ -45,7 +46,7 @@ func TestLayouts(t *testing.T) {
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("got  %v\nwant %v", got, want)
 	}
-	if err := (StoredRoute{Table: 7, Value: []byte{0xff}}).Layouts(func(Layout) {}); err == nil {
-		t.Error("a broken route has layouts")
+	if err := (StoredRoute{Table: 7, Value: []byte{0xff}}).Layouts(func(Layout) {}); err == nil || !strings.Contains(err.Error(), "a stored record can't be read") {
+		t.Errorf("a broken route has layouts (error: %v)", err)
 	}
 }

@@ -2,6 +2,7 @@ package router
 
 import (
 	"bytes"
+	"strings"
 	"testing"
 
 	"google.golang.org/protobuf/proto"
@@ -35,8 +36,8 @@ func TestStoredResultIsATableResult(t *testing.T) {
 			if err := result.Decode(&only); err != nil || !proto.Equal(only.Table, want.Table) {
 				t.Errorf("%s: without the route it is %v, %v", form, only.Table, err)
 			}
-			if err := result.Decode(&storagepb.KvResult{}); form == "message" && err == nil {
-				t.Error("it was taken for a result of another kind")
+			if err := result.Decode(&storagepb.KvResult{}); form == "message" && (err == nil || !strings.Contains(err.Error(), "not a metasrv.storage.v1.KvResult")) {
+				t.Errorf("it was taken for a result of another kind (error: %v)", err)
 			}
 		}
 	}

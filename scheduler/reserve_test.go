@@ -76,7 +76,7 @@ func TestReservationsFit(t *testing.T) {
 			room += min(free, req.Regions)
 		}
 		regions, err := Policy{}.Place(nodes, req)
-		if possible := room >= req.Regions*req.Replicas; possible != (err == nil) {
+		if possible := room >= req.Regions*req.Replicas; possible != (err == nil) || err != nil && !strings.Contains(err.Error(), "not enough capacity left") {
 			t.Fatalf("room for %d replicas: %v", room, err)
 		}
 		if err != nil {

@@ -216,8 +216,8 @@ func TestHungLogIsLeft(t *testing.T) {
 		tr.Add(call("ann", "a"), false)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		if err := tr.Close(ctx); err == nil {
-			t.Error("the log was closed")
+		if err := tr.Close(ctx); err == nil || !strings.Contains(err.Error(), "a call to its disk has not returned") {
+			t.Errorf("the log was closed (error: %v)", err)
 		}
 		close(log.release)
 	})

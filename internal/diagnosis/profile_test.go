@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"runtime"
+	"strings"
 	"testing"
 	"time"
 )
@@ -26,8 +27,8 @@ func TestWatch(t *testing.T) {
 	for runtime.SetMutexProfileFraction(-1) != mutexShare {
 		runtime.Gosched()
 	}
-	if _, err := Watch(ctx, 0); err == nil {
-		t.Error("two CPU profiles at a time succeed")
+	if _, err := Watch(ctx, 0); err == nil || !strings.Contains(err.Error(), "already in use") {
+		t.Errorf("two CPU profiles at a time succeed (error: %v)", err)
 	}
 	cancel()
 	got := <-ended

@@ -28,6 +28,9 @@ func TestLimitOfMemoryIsKept(t *testing.T) {
 		makeGarbageIn(t, procs)
 		return
 	}
+	if testing.Short() {
+		t.Skip("skipped with -short: it starts a process")
+	}
 	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v") //nolint:gosec // this test itself
 	cmd.Env = append(os.Environ(), limitedEnv+"="+newCgroup(t, 128<<20))
 	out, err := cmd.CombinedOutput()

@@ -8,6 +8,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/metasrv/metasrv/internal/seed"
 	"github.com/metasrv/metasrv/internal/seed/property"
 )
 
@@ -31,7 +32,7 @@ func TestBucketHoldsItsDurations(t *testing.T) {
 func TestQuantiles(t *testing.T) {
 	var all []time.Duration
 	parts := make([]Histogram, 3)
-	random := rand.New(rand.NewPCG(1, 2))
+	random := rand.New(rand.NewPCG(seed.One(t), 2))
 	for i := range 10_000 {
 		d := time.Duration(random.ExpFloat64() * float64(time.Millisecond))
 		all = append(all, d)

@@ -1,6 +1,9 @@
 package loadgen
 
-import "testing"
+import (
+	"strings"
+	"testing"
+)
 
 func TestTemplate(t *testing.T) {
 	keys := NewKeys("k/", 200)
@@ -17,8 +20,8 @@ func TestTemplate(t *testing.T) {
 			t.Errorf("request %q", got)
 		}
 	}
-	if _, err := NewTemplate([]byte("nothing"), []byte(first)); err == nil {
-		t.Error("a request without the part was taken")
+	if _, err := NewTemplate([]byte("nothing"), []byte(first)); err == nil || !strings.Contains(err.Error(), "does not contain") {
+		t.Errorf("a request without the part was taken (error: %v)", err)
 	}
 	if value := RandomValue(100); len(value) != 100 {
 		t.Errorf("%d bytes", len(value))

@@ -140,9 +140,13 @@ func TestRunEndsWithItsContext(t *testing.T) {
 }
 
 func TestConfigIsChecked(t *testing.T) {
-	for _, cfg := range []Config{{Clients: 0, Count: 1}, {Clients: 1}, {Clients: 1, Count: 1, Rate: -1}} {
-		if _, err := Run(t.Context(), cfg, takes(0)); err == nil {
-			t.Errorf("%+v was accepted", cfg)
+	for want, cfg := range map[string]Config{
+		"0 clients":                      {Clients: 0, Count: 1},
+		"neither a duration nor a count": {Clients: 1},
+		"is negative":                    {Clients: 1, Count: 1, Rate: -1},
+	} {
+		if _, err := Run(t.Context(), cfg, takes(0)); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%+v: %v, want %q", cfg, err, want)
 		}
 	}
 }

@@ -123,8 +123,8 @@ func TestNewRefusesTooManyBounds(t *testing.T) {
 	for i := range MaxPartitions {
 		bounds = append(bounds, bound(Int64(int64(i))))
 	}
-	if _, err := New(rangeRule([]string{"i"}, append(bounds, bound(MaxValue()))...), schema); err == nil {
-		t.Error("a rule of more than MaxPartitions is accepted")
+	if _, err := New(rangeRule([]string{"i"}, append(bounds, bound(MaxValue()))...), schema); err == nil || !strings.Contains(err.Error(), "at most 4096 are allowed") {
+		t.Errorf("a rule of more than MaxPartitions is accepted (error: %v)", err)
 	}
 	mustNew(t, rangeRule([]string{"i"}, append(bounds[1:], bound(MaxValue()))...))
 }

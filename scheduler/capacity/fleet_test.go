@@ -214,6 +214,9 @@ func (f *fleet) beat() {
 // With load, a cluster grows from three datanodes to five. It shrinks again when the load is gone.
 // With -v, the test tells what happened when, and why.
 func TestFleetFollowsTheLoad(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped with -short: it simulates 18 days")
+	}
 	synctest.Test(t, func(t *testing.T) {
 		defer debug.SetGCPercent(debug.SetGCPercent(400)) // there is much garbage, and little else
 		f := newFleet(t)

@@ -356,7 +356,7 @@ func TestReport(t *testing.T) {
 		}
 	}
 	move := &metasrvpb.Decision{Policy: metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_BALANCE, State: admitted}
-	if _, err := Report(move, &metasrvpb.ReportDecisionRequest{Outcome: finish, Reporter: "platform"}, noon); err == nil {
-		t.Error("the platform has executed the move of a region")
+	if _, err := Report(move, &metasrvpb.ReportDecisionRequest{Outcome: finish, Reporter: "platform"}, noon); err == nil || !strings.Contains(err.Error(), "metasrv executes that decision itself") {
+		t.Errorf("the platform has executed the move of a region (error: %v)", err)
 	}
 }

@@ -122,16 +122,18 @@ func TestLatin1Refusal(t *testing.T) {
 
 func TestParseSecretAndURL(t *testing.T) {
 	for _, text := range []string{"", "MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw", "whsec_", "whsec_c2hvcnQ=", "whsec_?"} {
-		if _, err := ParseSecret(text); err == nil {
-			t.Errorf("secret %q was taken", text)
+		if _, err := ParseSecret(text); err == nil || !strings.Contains(err.Error(), "bytes in base64") {
+			t.Errorf("secret %q was taken (error: %v)", text, err)
 		}
 	}
-	for text, ok := range map[string]bool{
-		"http://127.0.0.1:80/x": true, "https://platform.example/advice": true, "": false, "platform.example": false, "ftp://platform.example": false,
-		"http://": false, "http://a:b@platform.example": false, "http://%": false,
+	const noHost = "must begin with http:// or https://, and name a host"
+	for text, want := range map[string]string{
+		"http://127.0.0.1:80/x": "", "https://platform.example/advice": "",
+		"": noHost, "platform.example": noHost, "ftp://platform.example": noHost, "http://": noHost,
+		"http://a:b@platform.example": "must not have a password", "http://%": "is not a URL",
 	} {
-		if err := CheckURL(text); (err == nil) != ok {
-			t.Errorf("URL %q: %v", text, err)
+		if err := CheckURL(text); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+			t.Errorf("URL %q: %v, want %q", text, err, want)
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv/config"
+	"github.com/metasrv/metasrv/internal/seed"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	"github.com/metasrv/metasrv/scheduler/control"
 	"github.com/metasrv/metasrv/scheduler/internal/clustertest"
@@ -16,9 +17,10 @@ import (
 // Rule 5: the settings in force follow the state. When the lease becomes shorter, every metasrv
 // leader must still wait for the longer leases that nodes have.
 func TestSettingsFollowTheState(t *testing.T) {
-	for seed := range uint64(8) {
+	first := seed.One(t)
+	for schedule := range uint64(8) {
 		synctest.Test(t, func(t *testing.T) {
-			random := rand.New(rand.NewPCG(seed, 0))
+			random := rand.New(rand.NewPCG(first, schedule))
 			c := clustertest.New(t)
 			term := termtest.Begin(t, c, 1)
 			end := termtest.Run(term)
@@ -34,7 +36,7 @@ func TestSettingsFollowTheState(t *testing.T) {
 					})
 					time.Sleep(time.Second)
 					if set, granted := term.Settings().Lease, term.Tracker.Config().Lease; set != lease || granted != lease {
-						t.Errorf("seed %d: the lease is set to %s and granted for %s, want %s", seed, set, granted, lease)
+						t.Errorf("schedule %d: the lease is set to %s and granted for %s, want %s", schedule, set, granted, lease)
 					}
 				case 1:
 					end()
@@ -42,7 +44,7 @@ func TestSettingsFollowTheState(t *testing.T) {
 					term = termtest.Begin(t, c, number)
 					end = termtest.Run(term)
 					if early := leased.Sub(term.Tracker.LeaseEnd(1)); early > 0 {
-						t.Errorf("seed %d: term %d waits too short for a lease, by %s", seed, number, early)
+						t.Errorf("schedule %d: term %d waits too short for a lease, by %s", schedule, number, early)
 					}
 					if err := node.ConnectTo(term.Tracker, term.Dispatcher); err != nil {
 						t.Fatal(err)
@@ -57,7 +59,7 @@ func TestSettingsFollowTheState(t *testing.T) {
 			}
 			time.Sleep(time.Minute)
 			if set, err := config.Of(c.View()); err != nil || set.LongestLeaseMs != 0 {
-				t.Errorf("seed %d: the state still names a lease of %d ms, %v", seed, set.GetLongestLeaseMs(), err)
+				t.Errorf("schedule %d: the state still names a lease of %d ms, %v", schedule, set.GetLongestLeaseMs(), err)
 			}
 		})
 	}

@@ -110,8 +110,8 @@ func TestLatePlansChangeNothing(t *testing.T) {
 	if !errors.Is(err, metasrv.ErrStaleTerm) {
 		t.Errorf("the command was answered with %v", err)
 	}
-	if _, err := catalog.GetCatalog(c.View(), "late"); err == nil {
-		t.Error("the command was executed")
+	if _, err := catalog.GetCatalog(c.View(), "late"); !errors.Is(err, metasrv.ErrCatalogNotFound) {
+		t.Errorf("the command was executed (error: %v)", err)
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/internal/seed"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
@@ -133,9 +134,10 @@ func (c *cluster) change(node metasrv.NodeID, loseWrites bool) error {
 // writer again, which leads the regions.
 func TestGroupHasOneWriterAtATime(t *testing.T) {
 	writers := map[metasrv.NodeID]bool{}
-	for seed := range uint64(5) {
+	first := seed.One(t)
+	for schedule := range uint64(5) {
 		start(t, func(c *cluster) {
-			random := rand.New(rand.NewPCG(seed, 0))
+			random := rand.New(rand.NewPCG(first, schedule))
 			for term := uint64(2); term < 12; term++ {
 				if random.IntN(3) == 0 {
 					c.lead(term)
@@ -159,7 +161,7 @@ func TestGroupHasOneWriterAtATime(t *testing.T) {
 			}
 			c.beat(20*time.Second, 1, 2, 3)
 			if w := c.writer(); time.Until(c.leased[w]) <= 0 {
-				c.Errorf("seed %d: node %d is the writer and has no lease", seed, w)
+				c.Errorf("schedule %d: node %d is the writer and has no lease", schedule, w)
 			}
 		})
 	}

@@ -343,7 +343,7 @@ func TestMalformedResponses(t *testing.T) {
 			}
 			return response, nil
 		})
-		if err == nil || asked > 3 {
+		if !errors.Is(err, errForeign) || asked > 3 {
 			t.Errorf("%s: the member asks %d times: %v", name, asked, err)
 		}
 		s.apply(minuteOf(hour)) // must not panic

@@ -3,6 +3,7 @@ package load
 import (
 	"math"
 	"math/rand/v2"
+	"strings"
 	"testing"
 	"unsafe"
 
@@ -156,8 +157,8 @@ func TestEncodedHistory(t *testing.T) {
 	if err := decoded.UnmarshalBinary(b); err != nil || decoded != h {
 		t.Errorf("decoded %+v, want %+v: %v", decoded, h, err)
 	}
-	if err := decoded.UnmarshalBinary(b[1:]); err == nil {
-		t.Error("a part of a history was decoded")
+	if err := decoded.UnmarshalBinary(b[1:]); err == nil || !strings.Contains(err.Error(), "not the history of a load") {
+		t.Errorf("a part of a history was decoded (error: %v)", err)
 	}
 }
 

@@ -1,10 +1,12 @@
 package locks
 
 import (
+	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/lock"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	"github.com/metasrv/metasrv/scheduler/internal/clustertest"
@@ -39,7 +41,7 @@ func (c cluster) advance(d time.Duration) {
 
 func (c cluster) want(when string, holder uint64, there bool) {
 	c.Helper()
-	if _, err := lock.Holder(c.View(), holder); (err == nil) != there {
+	if _, err := lock.Holder(c.View(), holder); (err == nil) != there || err != nil && !errors.Is(err, metasrv.ErrHolderNotFound) {
 		c.Errorf("%s, holder %d: %v, want it there: %t", when, holder, err, there)
 	}
 }

@@ -165,8 +165,8 @@ func TestRepairsReadNoColumns(t *testing.T) {
 	c, d := start(t)
 	id := c.CreateTable("a", 1, 1)
 	view := sealedTables{c.View()}
-	if _, err := catalog.GetTable(view, id); err == nil {
-		t.Fatal("the columns were read")
+	if _, err := catalog.GetTable(view, id); err == nil || !strings.Contains(err.Error(), "decode metasrv.storage.v1.TableRecord") {
+		t.Fatalf("the columns were read (error: %v)", err)
 	}
 	seen := d.observe(t.Context(), view, nil)
 	if _, err := d.planRepairs(t.Context(), seen, 0); err != nil {
