@@ -21,7 +21,10 @@ func TestOnlySpareNodeIsNotAvoidedForLong(t *testing.T) {
 		f.pause(20 * time.Minute)
 		set(false)
 	}}
-	s := &schedule{nodes: 3, tables: []uint32{3}, rates: []float64{1, 1, 1}, latency: time.Millisecond, events: []event{{kind: readOnly}}}
+	s := &schedule{
+		nodes: 3, tables: []uint32{3}, rates: []float64{1, 1, 1}, latency: time.Millisecond, timeouts: defaults,
+		events: []event{{kind: readOnly}},
+	}
 	if o := run(t, s); len(o.problems) > 0 {
 		t.Errorf("%s\n%s", strings.Join(o.problems, "\n"), strings.Join(o.events, "\n"))
 	}

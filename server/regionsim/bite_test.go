@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/metasrv/metasrv/internal/seed"
 )
 
 // biteSchedules is the number of schedules in which a broken datanode must be detected.
@@ -20,11 +22,12 @@ func TestChecksBite(t *testing.T) {
 		{"in-sync", "crash,severed", "acknowledged writes"},
 	} {
 		t.Run(test.broken, func(t *testing.T) {
-			for seed := range uint64(biteSchedules) {
-				s := newSchedule(seed, kindsNamed(test.kinds))
+			first := seed.First(t)
+			for i := range uint64(biteSchedules) {
+				s := newSchedule(first+i, kindsNamed(test.kinds))
 				s.broken = test.broken
 				if o := run(t, s); slices.ContainsFunc(o.problems, func(p string) bool { return strings.Contains(p, test.seen) }) {
-					t.Logf("found in schedule %d: %s", seed, o.problems[0])
+					t.Logf("found in schedule %d: %s", s.seed, o.problems[0])
 					return
 				}
 			}

@@ -47,7 +47,9 @@ type cluster struct {
 	mu      sync.Mutex
 	nodes   []*datanode
 	severed map[[2]uint64]bool
-	regions []*region
+	// neverShrink is set if region leaders never ask to remove a replica from an in-sync set.
+	neverShrink bool
+	regions     []*region
 	// problems has the violations that the checks have found.
 	problems []string
 	// leases has the settings of the lease length, oldest first.
@@ -66,7 +68,7 @@ func newCluster(ctx context.Context, t *testing.T, s *schedule) *cluster {
 		leases: []leaseSetting{lease}, severed: map[[2]uint64]bool{}, leading: make(chan struct{}, 1),
 	}
 	for i := range 2 {
-		c.members = append(c.members, c.startMember(i))
+		c.members = append(c.members, c.startMember(i, s.timeouts))
 	}
 	var err error
 	if c.library, err = client.New(c.clientConfig(c.net.Host(operatorHost))); err != nil {
@@ -81,7 +83,7 @@ func newCluster(ctx context.Context, t *testing.T, s *schedule) *cluster {
 	return c
 }
 
-func (c *cluster) startMember(i int) *member {
+func (c *cluster) startMember(i int, timeouts timeouts) *member {
 	ip := fmt.Sprintf("10.0.0.%d", i+1)
 	host := c.net.Host(ip)
 	cfg := server.Default()
@@ -89,7 +91,7 @@ func (c *cluster) startMember(i int) *member {
 	cfg.GRPCAddr, cfg.RaftAddr, cfg.HTTPAddr = ip+":1", ip+":2", ip+":3"
 	cfg.Insecure, cfg.Logger = true, logger()
 	cfg.Network, cfg.Listen = host, host.Listen
-	cfg.RepairAfter = repairAfter
+	cfg.SuspectAfter, cfg.DownAfter, cfg.RepairAfter = timeouts.suspectAfter, timeouts.downAfter, timeouts.repairAfter
 	m := &member{
 		Node: c.quorum.state, quorum: c.quorum, done: make(chan struct{}),
 		record: &storagepb.MemberRecord{Id: cfg.NodeID, GrpcAddr: cfg.GRPCAddr, HttpAddr: cfg.HTTPAddr, RaftAddr: cfg.RaftAddr},
@@ -103,6 +105,14 @@ func (c *cluster) startMember(i int) *member {
 	}
 	m.server = s
 	return m
+}
+
+// leader returns the member that is the metasrv leader, and the other member.
+func (c *cluster) leader() (leader, other *member) {
+	if c.members[1].leads() {
+		return c.members[1], c.members[0]
+	}
+	return c.members[0], c.members[1]
 }
 
 // clientConfig returns the configuration for a client on a host.

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/grpc"
+
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -29,6 +31,19 @@ type datanode struct {
 	// full and readOnly are faults of the disk. deaf is set if the node can't reach metasrv. mute
 	// is set if the process can't collect reports.
 	full, readOnly, deaf, mute bool
+	// stalled is set if the replicas of the node stop to catch up after their first records.
+	stalled bool
+	// misses, if set, reports whether an instruction is lost on its way to the node.
+	misses func(*metasrvpb.Instruction) bool
+	// refuses, if set, is the error with which each instruction fails.
+	refuses error
+	// leaseless is set if the next process keeps no leases. group is the node's group, or "".
+	leaseless bool
+	group     string
+	// capacity is what the node can serve, or nil if the node reports neither that nor its load.
+	capacity *metasrvpb.Capacity
+	// leased is the end of the last lease that metasrv has granted to the node.
+	leased time.Time
 	// opening is how long a process takes to open a replica after its start.
 	opening time.Duration
 	// removed is set after metasrv has refused the node for good.
@@ -70,6 +85,10 @@ type process struct {
 	// outdated has the epochs in which the process must not lead, by region. In these epochs, its
 	// disk was set back.
 	outdated map[uint64]uint64
+	// written counts the acknowledged writes since the last report, by region.
+	written map[uint64]uint64
+	// group is the latest status of the node's group.
+	group *metasrvpb.GroupStatus
 }
 
 // start starts a process, unless one is running.
@@ -82,7 +101,7 @@ func (n *datanode) start() {
 	}
 	p := &process{
 		n: n, host: c.net.Host(n.ip), disk: n.disk,
-		opens: map[uint64]time.Time{}, led: map[uint64]*leadership{}, outdated: map[uint64]uint64{},
+		opens: map[uint64]time.Time{}, led: map[uint64]*leadership{}, outdated: map[uint64]uint64{}, written: map[uint64]uint64{},
 	}
 	p.ctx, p.stop = context.WithCancel(c.ctx)
 	for region := range p.disk.replicas {
@@ -111,6 +130,17 @@ func (n *datanode) kill() {
 	c.net.Crash(p.host)
 	p.stop()
 	p.work.Wait()
+}
+
+// change changes the node or its disk, and makes a running process report the change.
+func (n *datanode) change(change func()) {
+	n.c.mu.Lock()
+	change()
+	p := n.process
+	n.c.mu.Unlock()
+	if p != nil {
+		p.task.Beat()
+	}
 }
 
 // sleep pauses the process like SIGSTOP, until wake is called.
@@ -167,18 +197,27 @@ func (p *process) awake() error {
 
 // connect creates the client and the heartbeat task.
 func (p *process) connect() {
+	dial := p.n.c.clientConfig(p.host)
+	dial.DialOptions = append(dial.DialOptions, grpc.WithStreamInterceptor(p.n.tap))
 	var err error
-	if p.library, err = client.New(p.n.c.clientConfig(p.host)); err != nil {
+	if p.library, err = client.New(dial); err != nil {
 		panic(err)
 	}
-	p.task = client.NewHeartbeatTask(p.library, client.HeartbeatConfig{
+	cfg := client.HeartbeatConfig{
 		Peer: &metasrvpb.Peer{Id: p.n.id, Addr: p.n.ip + ":1"},
 		NodeInfo: &metasrvpb.NodeInfo{
-			Role: metasrvpb.NodeRole_NODE_ROLE_DATANODE, StorageUuid: p.disk.storage,
+			Role: metasrvpb.NodeRole_NODE_ROLE_DATANODE, StorageUuid: p.disk.storage, Group: p.n.group, Capacity: p.n.capacity,
 		},
 		Interval: time.Second, Collect: p.collect, OnInstruction: p.instruct, InstructionWorkers: 4, Keeper: p.keeper,
 		OnInSyncResult: p.inSyncResult,
-	})
+	}
+	switch {
+	case p.n.group != "":
+		p.joinGroup(&cfg)
+	case p.n.leaseless:
+		cfg.Keeper = nil
+	}
+	p.task = client.NewHeartbeatTask(p.library, cfg)
 }
 
 // beat sends heartbeats until the process ends. If metasrv refuses the process, a supervisor starts
@@ -220,7 +259,7 @@ func (p *process) collect(context.Context) (client.HeartbeatReport, error) {
 	if !p.n.deaf {
 		p.n.heard = time.Now()
 	}
-	report := client.HeartbeatReport{NodeStat: &metasrvpb.NodeStat{}}
+	report := client.HeartbeatReport{NodeStat: &metasrvpb.NodeStat{}, ReplicaStats: p.groupFollowers()}
 	if p.n.full || p.n.readOnly {
 		return report, nil // the node can serve none of its replicas
 	}
@@ -231,7 +270,11 @@ func (p *process) collect(context.Context) (client.HeartbeatReport, error) {
 		stat := &metasrvpb.RegionStat{
 			RegionId: r.region, ReplicaId: r.id, Role: r.role, LeaderEpoch: r.epoch, ConfVersion: r.conf,
 			Demoted:         r.demoted || r.leads() && r.epoch <= p.outdated[r.region],
-			ApproximateRows: uint64(len(r.log)),
+			ApproximateRows: uint64(len(r.log)), ApproximateSize: uint64(len(r.log)) * recordBytes,
+		}
+		if p.n.capacity != nil {
+			stat.Wcus = p.written[r.region]
+			report.NodeStat.Wcus += stat.Wcus
 		}
 		stat.LogEpoch, stat.LogSequence = r.end()
 		if l := p.led[r.region]; l != nil {
@@ -239,6 +282,7 @@ func (p *process) collect(context.Context) (client.HeartbeatReport, error) {
 		}
 		report.RegionStats = append(report.RegionStats, stat)
 	}
+	clear(p.written)
 	return report, nil
 }
 

@@ -2,6 +2,9 @@
 // schedules of faults. The faults affect datanodes and the metasrv leader, or are requests of
 // operators. Each schedule is generated from a seed.
 //
+// The package also has the tests of failover, leases and procedures. Each of them is a scenario, in
+// which the test causes the faults itself: see play.
+//
 // The server, its duties, the heartbeats and the client library are the real ones. They use gRPC
 // over a network in memory. Two parts are models: the state machine has no log, and a datanode
 // keeps the logs of its replicas in memory.
@@ -14,7 +17,7 @@
 //	KINDS=crash,drain only these kinds of faults
 //	GO_ON=1           continue after a failed schedule
 //	QUIET=1           print no events
-//	FIRST=n SCHEDULES=n SECONDS_LIMIT=n  the first seed, the number of schedules, the time limit
+//	FIRST=n SCHEDULES=n SECONDS_LIMIT=n  the first seed, the number of schedules, a time limit
 //
 // The seed doesn't determine the order of goroutines, so a rare failure may need several attempts.
 package regionsim

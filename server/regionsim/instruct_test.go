@@ -21,6 +21,9 @@ func (p *process) instruct(ctx context.Context, i *metasrvpb.Instruction) error 
 	}
 	p.n.c.mu.Lock()
 	defer p.n.c.mu.Unlock()
+	if p.n.refuses != nil {
+		return p.n.refuses
+	}
 	switch i := i.GetInstruction().(type) {
 	case *metasrvpb.Instruction_PromoteRegion:
 		return p.promote(i.PromoteRegion)

@@ -17,6 +17,8 @@ const (
 	// leader asks to add it.
 	shrinkAfter = 1500 * time.Millisecond
 	growAfter   = 500 * time.Millisecond
+	// stalledAt is the number of records that a new replica on a stalled node gets.
+	stalledAt = 5
 )
 
 // leadership is the time in which a replica leads its region in one epoch. c.mu guards it.
@@ -225,7 +227,11 @@ func (l *leadership) feed(f *follower) (int, error) {
 	}
 	p.stopLeading(r.region, l.epoch)
 	r.follow(l.epoch)
-	return r.replay(l.r.log, l.epoch, l.start, l.committed, f.required())
+	log := l.r.log
+	if to.stalled {
+		log = log[:min(len(log), max(len(r.log), stalledAt))]
+	}
+	return r.replay(log, l.epoch, l.start, l.committed, f.required())
 }
 
 func pair(a, b uint64) [2]uint64 { return [2]uint64{min(a, b), max(a, b)} }
@@ -244,7 +250,7 @@ func (l *leadership) review(passed time.Duration) {
 			f.late += passed
 		}
 		switch {
-		case f.inSync && f.late > shrinkAfter:
+		case f.inSync && f.late > shrinkAfter && !l.p.n.c.neverShrink:
 			changes = true
 		case f.inSync:
 			set = append(set, id)

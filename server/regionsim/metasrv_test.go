@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/metasrv/metasrv"
@@ -30,6 +31,8 @@ type quorum struct {
 	led time.Time
 	// advanced is how far the leader time of the state machine has advanced.
 	advanced time.Duration
+	// executed, if set, is called after each executed command, before the proposer gets the result.
+	executed atomic.Pointer[func(context.Context, state.Proposal)]
 }
 
 func newQuorum() *quorum {
@@ -140,7 +143,11 @@ func (m *member) leads() bool {
 }
 
 func (m *member) Propose(ctx context.Context, p state.Proposal) (state.Result, error) {
-	return m.quorum.propose(ctx, m, p)
+	result, err := m.quorum.propose(ctx, m, p)
+	if executed := m.quorum.executed.Load(); err == nil && executed != nil {
+		(*executed)(ctx, p)
+	}
+	return result, err
 }
 
 // Barrier returns an error if the member is not the present metasrv leader, even if the member has

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/metasrv/metasrv/client/clienttest"
 	"github.com/metasrv/metasrv/heartbeat"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -43,9 +42,7 @@ func (f *fault) drain() {
 	if n == nil {
 		return
 	}
-	f.run(fmt.Sprintf("drain node %d", n.id), &metasrvpb.StartProcedureRequest{
-		Procedure: &metasrvpb.StartProcedureRequest_DrainNode{DrainNode: &metasrvpb.DrainNode{NodeId: n.id}},
-	})
+	f.run(fmt.Sprintf("drain node %d", n.id), drain(n.id))
 	if f.last() {
 		f.undrain(n)
 	}
@@ -65,9 +62,7 @@ func (f *fault) remove() {
 	if n == nil || f.present() <= 4 {
 		return
 	}
-	f.run(fmt.Sprintf("remove node %d, by force: %t", n.id, force), &metasrvpb.StartProcedureRequest{
-		Procedure: &metasrvpb.StartProcedureRequest_RemoveNode{RemoveNode: &metasrvpb.RemoveNode{NodeId: n.id, Force: force}},
-	})
+	f.run(fmt.Sprintf("remove node %d, by force: %t", n.id, force), removeNode(n.id, force, false))
 }
 
 // present returns the number of datanodes that are not removed.
@@ -97,26 +92,18 @@ func (f *fault) migrate() {
 	if to == nil {
 		return
 	}
-	f.run(fmt.Sprintf("migrate region %d to node %d", g.id, to.id), &metasrvpb.StartProcedureRequest{
-		Procedure: &metasrvpb.StartProcedureRequest_MigrateRegion{MigrateRegion: &metasrvpb.MigrateRegion{RegionId: g.id, ToNodeId: to.id}},
-	})
+	f.run(fmt.Sprintf("migrate region %d to node %d", g.id, to.id), migrate(g.id, 0, to.id))
 }
 
 func (f *fault) transfer() {
 	g := f.region()
-	f.run(fmt.Sprintf("transfer region %d", g.id), &metasrvpb.StartProcedureRequest{
-		Procedure: &metasrvpb.StartProcedureRequest_TransferRegionLeader{TransferRegionLeader: &metasrvpb.TransferRegionLeader{RegionId: g.id}},
-	})
+	f.run(fmt.Sprintf("transfer region %d", g.id), transfer(g.id, 0))
 }
 
 func (f *fault) setReplicas() {
 	table, replicas := f.random.IntN(len(f.tables)), uint32(1+f.random.IntN(4)) //nolint:gosec // small
 	name := f.tables[table]
-	f.run(fmt.Sprintf("set table %s to %d replicas", name, replicas), &metasrvpb.StartProcedureRequest{
-		Procedure: &metasrvpb.StartProcedureRequest_SetTableReplicas{SetTableReplicas: &metasrvpb.SetTableReplicas{
-			TableName: clienttest.TableName(name), Replicas: replicas,
-		}},
-	})
+	f.run(fmt.Sprintf("set table %s to %d replicas", name, replicas), setReplicas(name, replicas))
 }
 
 // setLease changes the length of leases.
@@ -132,9 +119,7 @@ func (f *fault) mistypeLease() {
 }
 
 func (f *fault) lease(s leaseSetting) {
-	if f.configure(fmt.Sprintf("set the lease to %s", s.length), &metasrvpb.ConfigureRequest{
-		Change: &metasrvpb.ConfigureRequest_LeaseMs{LeaseMs: uint64(s.length.Milliseconds())}, //nolint:gosec // never negative
-	}) {
+	if f.configure(fmt.Sprintf("set the lease to %s", s.length), setLease(s.length)) {
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		s.since = time.Now()
@@ -157,24 +142,18 @@ func (f *fault) setMaxFailed() {
 }
 
 func (f *fault) setPercent(percent uint32) {
-	f.configure(fmt.Sprintf("let %d %% of the datanodes fail", percent), &metasrvpb.ConfigureRequest{
-		Change: &metasrvpb.ConfigureRequest_MaxFailedPercent{MaxFailedPercent: percent},
-	})
+	f.configure(fmt.Sprintf("let %d %% of the datanodes fail", percent), setMaxFailed(percent))
 }
 
 func (f *fault) maintenance() {
-	f.configure("begin maintenance", &metasrvpb.ConfigureRequest{
-		Change: &metasrvpb.ConfigureRequest_BeginMaintenance{BeginMaintenance: &metasrvpb.MaintenanceMode{Reason: "a test"}},
-	})
+	f.configure("begin maintenance", beginMaintenance("a test"))
 	if f.last() {
 		f.endMaintenance()
 	}
 }
 
 func (f *fault) endMaintenance() bool {
-	return f.configure("end maintenance", &metasrvpb.ConfigureRequest{
-		Change: &metasrvpb.ConfigureRequest_EndMaintenance{EndMaintenance: &metasrvpb.EndMaintenance{}},
-	})
+	return f.configure("end maintenance", endMaintenance())
 }
 
 // otherLeader makes the other member the metasrv leader. The present one either resigns, or is
@@ -182,10 +161,7 @@ func (f *fault) endMaintenance() bool {
 func (f *fault) otherLeader() {
 	f.leading <- struct{}{}
 	defer func() { <-f.leading }()
-	old, next := f.members[0], f.members[1]
-	if next.leads() {
-		old, next = next, old
-	}
+	old, next := f.leader()
 	gap := time.Duration(f.random.IntN(3000)) * time.Millisecond
 	if f.random.IntN(2) == 0 {
 		f.note("metasrv has no leader for %s, then %s leads", gap, next.record.GetId())
@@ -201,8 +177,8 @@ func (f *fault) otherLeader() {
 	old.depose()
 }
 
-func (f *fault) lead(m *member) {
-	if err := f.quorum.lead(m); err != nil {
+func (c *cluster) lead(m *member) {
+	if err := c.quorum.lead(m); err != nil {
 		panic(err)
 	}
 }
@@ -212,10 +188,7 @@ func (f *fault) outage() {
 	f.leading <- struct{}{}
 	defer func() { <-f.leading }()
 	lasts := f.lasts % (30 * time.Second)
-	old := f.members[0]
-	if f.members[1].leads() {
-		old = f.members[1]
-	}
+	old, _ := f.leader()
 	f.note("metasrv has no leader for %s", lasts)
 	f.quorum.resign()
 	old.depose()

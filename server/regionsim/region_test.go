@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
-	"github.com/metasrv/metasrv/client/clienttest"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -44,12 +43,12 @@ type place struct {
 }
 
 // createTable creates a table as a frontend does, and starts clients that write to its regions.
-func (c *cluster) createTable(name string, regions, replicas uint32) error {
+func (c *cluster) createTable(request *metasrvpb.CreateRequest) ([]*region, error) {
 	ctx, cancel := context.WithTimeout(c.ctx, 30*time.Second)
 	defer cancel()
-	creation, err := c.library.Router().Create(ctx, clienttest.HashTable(name, regions, replicas))
+	creation, err := c.library.Router().Create(ctx, request)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	route := creation.GetTableRoutes()[0]
 	commit := &metasrvpb.CommitTableRequest{TableId: route.GetTable().GetId(), CreationToken: route.GetCreationToken()}
@@ -73,7 +72,7 @@ func (c *cluster) createTable(name string, regions, replicas uint32) error {
 	}
 	c.mu.Unlock()
 	if _, err := c.library.Catalog().CommitTable(ctx, commit); err != nil {
-		return err
+		return nil, err
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -81,7 +80,7 @@ func (c *cluster) createTable(name string, regions, replicas uint32) error {
 	for _, g := range created {
 		c.work.Go(g.write)
 	}
-	return nil
+	return created, nil
 }
 
 // write writes to the region until the cluster ends. It uses the region leader in the route.
@@ -111,6 +110,9 @@ func (g *region) route() (uint64, error) {
 	resp, err := g.c.library.Router().Route(ctx, &metasrvpb.RouteRequest{TableIds: []uint64{g.table}})
 	if err != nil {
 		return 0, err
+	}
+	if len(resp.GetTableRoutes()) == 0 {
+		return 0, metasrv.ErrTableNotFound
 	}
 	for _, r := range resp.GetTableRoutes()[0].GetRegionRoutes() {
 		if i := r.GetLeaderPeerIndex(); r.GetRegion().GetId() == g.id && i < uint64(len(resp.GetPeers())) {
@@ -186,6 +188,7 @@ func (p *process) write(g *region, write uint64) error {
 		return err
 	}
 	g.acknowledge(l, place{length, write})
+	p.written[g.id]++
 	return nil
 }
 

@@ -19,6 +19,9 @@ const (
 // only epochs and places. Only the checks use the field write.
 type record struct{ epoch, write uint64 }
 
+// recordBytes is the size of a record: one write capacity unit.
+const recordBytes = 1024
+
 // disk has the data that a datanode keeps after a restart.
 type disk struct {
 	storage  string

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/metasrv/metasrv/server"
 )
 
 // schedule has everything that the seed determines. The order of goroutines is not a part of it. So
@@ -22,7 +24,16 @@ type schedule struct {
 	events  []event
 	// broken is the name of the guard that the datanodes lack, or "" for none.
 	broken string
+	// timeouts are those of the members.
+	timeouts
 }
+
+// timeouts say how long a datanode may be silent until it is suspect, until it is down, and until
+// its replicas are rebuilt. With a repairAfter of 0, they are never rebuilt.
+type timeouts struct{ suspectAfter, downAfter, repairAfter time.Duration }
+
+// defaults are the timeouts of production, except for earlier repairs.
+var defaults = timeouts{server.Default().SuspectAfter, server.Default().DownAfter, repairAfter}
 
 // event is a fault or a request of an operator.
 type event struct {
@@ -39,7 +50,7 @@ type event struct {
 // because they combine in more ways if they repeat often.
 func newSchedule(seed uint64, kinds []kind) *schedule {
 	r := rand.New(rand.NewPCG(seed, 0)) //nolint:gosec // the seed must give the same numbers again
-	s := &schedule{seed: seed, nodes: 4 + r.IntN(4)}
+	s := &schedule{seed: seed, nodes: 4 + r.IntN(4), timeouts: defaults}
 	s.latency = []time.Duration{time.Millisecond, 30 * time.Millisecond}[r.IntN(2)]
 	for range s.nodes {
 		s.rates = append(s.rates, 0.96+0.06*r.Float64())

@@ -13,6 +13,9 @@ import (
 	"time"
 
 	"go.uber.org/goleak"
+
+	"github.com/metasrv/metasrv/client/clienttest"
+	"github.com/metasrv/metasrv/internal/seed"
 )
 
 func TestMain(m *testing.M) {
@@ -25,8 +28,7 @@ func TestMain(m *testing.M) {
 // repairAfter is how long a datanode may be silent before its replicas are rebuilt on other nodes.
 const repairAfter = time.Minute
 
-// fewSchedules returns the number of schedules in a normal test run, which always uses the same
-// seeds. make regions uses other seeds each time.
+// fewSchedules returns the number of schedules in a normal test run.
 func fewSchedules() uint64 {
 	if testing.Short() {
 		return 2
@@ -37,15 +39,15 @@ func fewSchedules() uint64 {
 // Regions must stay writable and lose no writes under faults of datanodes, of metasrv and of
 // operators.
 func TestRegions(t *testing.T) {
-	first, count := number(t, "FIRST", 1), number(t, "SCHEDULES", fewSchedules())
-	if os.Getenv("SEED") != "" {
-		first, count = number(t, "SEED", 0), 1
+	first, count := seed.First(t), number(t, "SCHEDULES", fewSchedules())
+	if one, replay := seed.Replay(t); replay {
+		first, count = one, 1
 	}
-	until := time.Now().Add(time.Duration(number(t, "SECONDS_LIMIT", 3600)) * time.Second) //nolint:gosec // small
+	began, limit := time.Now(), time.Duration(number(t, "SECONDS_LIMIT", 0))*time.Second //nolint:gosec // small
 	chosen := kindsNamed(os.Getenv("KINDS"))
 	var simulated time.Duration
 	done := uint64(0)
-	for ; done < count && time.Now().Before(until); done++ {
+	for ; done < count && (limit == 0 || time.Since(began) < limit); done++ {
 		s := newSchedule(first+done, chosen)
 		if only := os.Getenv("EVENTS"); only != "" {
 			s = s.only(slices.DeleteFunc(s.events, func(e event) bool { return !slices.Contains(strings.Split(only, ","), fmt.Sprint(e.number)) }))
@@ -87,34 +89,39 @@ const realLimit = 3 * time.Minute
 // run runs one schedule.
 func run(t *testing.T, s *schedule) *outcome {
 	t.Helper()
-	defer time.AfterFunc(realLimit, func() { panic(fmt.Sprintf("seed %d: not ended after %s", s.seed, realLimit)) }).Stop()
-	o := &outcome{}
-	synctest.Test(t, func(t *testing.T) { simulate(t, s, o) })
-	return o
+	return simulate(t, s, func(c *cluster) {
+		c.pause(5 * time.Second)
+		for i, replicas := range s.tables {
+			c.tables = append(c.tables, fmt.Sprintf("t%d", i))
+			if _, err := c.createTable(clienttest.HashTable(c.tables[i], 2, replicas)); err != nil {
+				c.t.Fatal(err)
+			}
+		}
+		c.pause(5 * time.Second)
+		c.disturb(s)
+		c.checkWritten()
+		c.checkRebuilt()
+		c.checkHealed()
+	})
 }
 
-// simulate runs the whole life of a cluster.
-func simulate(t *testing.T, s *schedule, o *outcome) {
-	ctx, cancel := context.WithCancel(context.Background())
-	c := newCluster(ctx, t, s)
-	defer func() {
-		cancel()
-		c.end()
-		o.problems, o.events, o.lasted = c.problems, c.events, time.Since(c.began)
-	}()
-	c.pause(5 * time.Second)
-	for i, replicas := range s.tables {
-		c.tables = append(c.tables, fmt.Sprintf("t%d", i))
-		if err := c.createTable(c.tables[i], 2, replicas); err != nil {
-			t.Fatal(err)
-		}
-	}
-	c.work.Go(c.watchLeases)
-	c.pause(5 * time.Second)
-	c.disturb(s)
-	c.checkWritten()
-	c.checkRebuilt()
-	c.checkHealed()
+// simulate starts the cluster of a schedule in simulated time, calls use, and ends the cluster.
+func simulate(t *testing.T, s *schedule, use func(*cluster)) *outcome {
+	t.Helper()
+	defer time.AfterFunc(realLimit, func() { panic(fmt.Sprintf("%s, seed %d: not ended after %s", t.Name(), s.seed, realLimit)) }).Stop()
+	o := &outcome{}
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithCancel(context.Background())
+		c := newCluster(ctx, t, s)
+		defer func() {
+			cancel()
+			c.end()
+			o.problems, o.events, o.lasted = c.problems, c.events, time.Since(c.began)
+		}()
+		c.work.Go(c.watchLeases)
+		use(c)
+	})
+	return o
 }
 
 func number(t *testing.T, name string, otherwise uint64) uint64 {
