@@ -1,0 +1,111 @@
+package bench
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/internal/loadgen"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	"github.com/metasrv/metasrv/router"
+	"github.com/metasrv/metasrv/scheduler/observed"
+	"github.com/metasrv/metasrv/server"
+)
+
+// BenchmarkFailover kills one of four datanodes of the heartbeat measurement. led is the number of
+// regions that it leads. All times are measured from the end of its lease:
+//
+//   - elected: the last region has another leader.
+//   - served: the last region has a lease.
+//   - written: the dead node has left the in-sync set of each region that it led.
+func BenchmarkFailover(b *testing.B) {
+	for _, led := range []uint32{500, 10_000} {
+		b.Run(fmt.Sprint(led), func(b *testing.B) {
+			for range b.N {
+				benchmarkFailover(b, led)
+			}
+		})
+	}
+}
+
+func benchmarkFailover(b *testing.B, led uint32) {
+	cfg := server.Default()
+	cfg.NodeID, cfg.DataDir, cfg.Logger = "m1", b.TempDir(), discard
+	cfg.GRPCAddr, cfg.RaftAddr, cfg.HTTPAddr = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
+	s, err := server.Start(cfg)
+	if err != nil {
+		b.Fatal(err)
+	}
+	defer s.Close()
+	if err := s.WaitReady(b.Context()); err != nil {
+		b.Fatal(err)
+	}
+	h := &Heartbeat{Nodes: 4, ReplicasPerNode: 3 * led, Replicas: 3, RegionsPerTable: 500}
+	p, err := Plan("failover", h, Options{Clients: 1, Conns: 1, Duration: time.Second, Timeout: time.Minute, Keep: true})
+	if err != nil {
+		b.Fatal(err)
+	}
+	clean := p.workload.clean
+	p.workload.clean = func(ctx context.Context, c *client.Client) ([]string, error) {
+		if len(h.nodes) > 0 {
+			killFirstNode(b, h, s, cfg.RegionLease)
+		}
+		return clean(ctx, c)
+	}
+	if _, err := p.Run(b.Context(), Cluster{
+		Client: client.Config{Endpoints: []string{s.GRPCAddr()}, Logger: discard},
+		Members: func(context.Context) []Member {
+			return []Member{{ID: cfg.NodeID, Endpoint: s.GRPCAddr(), Leader: true, Ready: true}}
+		},
+		Say:      func(string) {},
+		Progress: func(string) func(loadgen.Progress) { return func(loadgen.Progress) {} },
+	}); err != nil {
+		b.Fatal(err)
+	}
+}
+
+// killFirstNode ends the heartbeats of a node, and reports the times of the failover.
+func killFirstNode(b *testing.B, h *Heartbeat, s *server.Server, lease time.Duration) {
+	dead, all := h.nodes[0], h.keeping().Led
+	dead.client.Close()
+	dead.mu.Lock()
+	leaseEnd := dead.answered.Add(heartbeat.HeldFor(lease))
+	var tables []metasrv.TableID
+	for _, r := range dead.replicas {
+		tables = append(tables, metasrv.RegionID(r.RegionId).Table())
+	}
+	dead.mu.Unlock()
+	slices.Sort(tables)
+	tables = slices.Compact(tables)
+	await := func(waits func() bool) {
+		for ; waits(); time.Sleep(5 * time.Millisecond) {
+			if time.Since(leaseEnd) > 5*time.Minute {
+				b.Fatal("the failover has not ended after 5 minutes")
+			}
+		}
+	}
+	awaitRegions := func(waits func(*storagepb.RegionRecord) bool) {
+		for _, table := range tables {
+			await(func() bool {
+				route, err := router.Route(s.Node().View(), table)
+				return err != nil || slices.ContainsFunc(route.GetRegions(), waits)
+			})
+		}
+	}
+	report := func(unit string) { b.ReportMetric(float64(time.Since(leaseEnd).Milliseconds()), unit) }
+
+	awaitRegions(func(r *storagepb.RegionRecord) bool { return uint64(observed.LeaderNode(r)) == dead.id })
+	report("ms/elected")
+	await(func() bool { return h.keeping().Covered-dead.keeper.Stats().Covered < all })
+	report("ms/served")
+	// The first leader of a region asks for a smaller in-sync set itself.
+	awaitRegions(func(r *storagepb.RegionRecord) bool {
+		return r.GetLeaderEpoch() > 1 && observed.ReplicaOn(r, dead.id).GetInSync()
+	})
+	report("ms/written")
+}
