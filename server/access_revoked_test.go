@@ -2,6 +2,7 @@ package server
 
 import (
 	"net/http"
+	"strings"
 	"testing"
 
 	"google.golang.org/grpc"
@@ -15,6 +16,7 @@ import (
 
 // The owner of a revoked certificate is refused on open connections, and can't open new ones.
 func TestRevokedClientCertificate(t *testing.T) {
+	t.Parallel()
 	ca := certstest.New(t)
 	alice, bob := ca.Client("alice", "reader"), ca.Client("bob", "reader")
 	m := startLeader(t, func(c *Config) {
@@ -51,5 +53,7 @@ func TestRevokedClientCertificate(t *testing.T) {
 	if resp, err := web.Get("https://" + m.HTTPAddr() + "/metrics"); err == nil {
 		_ = resp.Body.Close()
 		t.Error("the HTTP port accepts the certificate")
+	} else if !strings.Contains(err.Error(), "certificate") {
+		t.Errorf("the HTTP port fails for another reason: %v", err)
 	}
 }

@@ -55,7 +55,7 @@ func TestWatchEndsWithItsToken(t *testing.T) {
 	}
 	eventually(t, "the token expires", func() bool {
 		_, err := m.cluster().Status(with(t, ttl.String()), &metasrvpb.StatusRequest{})
-		return err != nil
+		return refusalOf(err).Reason == "UNAUTHENTICATED"
 	})
 
 	if _, err := m.store().Put(with(t, testBootstrap), &metasrvpb.PutRequest{Key: []byte("k"), Value: []byte("v")}); err != nil {

@@ -15,8 +15,8 @@ func TestCheckAlive(t *testing.T) {
 	if err := m.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if err := CheckAlive(t.Context(), m.cfg.DataDir); err == nil {
-		t.Error("a member that has ended is alive")
+	if err := CheckAlive(t.Context(), m.cfg.DataDir); err == nil || !strings.Contains(err.Error(), "no member has started") {
+		t.Errorf("a member that has ended: %v", err)
 	}
 	if err := CheckAlive(t.Context(), filepath.Join(t.TempDir(), "none")); err == nil || !strings.Contains(err.Error(), "no member has started") {
 		t.Errorf("without a data folder: %v", err)

@@ -169,9 +169,8 @@ func TestLargeSingleAnswersNeedRoom(t *testing.T) {
 			t.Fatal(err)
 		}
 		impatient, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
-		if _, err := call(impatient); err == nil {
-			t.Errorf("%s is answered without room", name)
-		}
+		_, err := call(impatient)
+		wantWaited(t, name+" without memory", err)
 		cancel()
 		m.services.answers.memory.Release(room)
 		if resp, err := call(timeout(t)); err != nil || proto.Size(resp) < copied || len(resp.ProtoReflect().GetUnknown()) > 0 {

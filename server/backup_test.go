@@ -83,6 +83,7 @@ func recordsIn(t *testing.T, path string) map[string][]byte {
 // of the member. A new cluster that is restored from it has the same state, except for what a
 // restore changes on purpose.
 func TestScheduledBackupIsRestored(t *testing.T) {
+	t.Parallel()
 	to := t.TempDir()
 	member := restoreMember(t, writeBackup(t, goldenState(t)), func(c *Config) { c.Backups = Backups{To: to, Interval: time.Second, Retain: 1000} })
 	addOpenWork(t, member.Node())
@@ -108,6 +109,7 @@ func TestScheduledBackupIsRestored(t *testing.T) {
 // A backup lacks the ids that were assigned after it. A restored cluster must not assign them
 // again.
 func TestRestoreRaisesEverySequence(t *testing.T) {
+	t.Parallel()
 	path := writeBackup(t, goldenState(t))
 	restored := maps.Collect(restoreMember(t, path).Node().Snapshot().Pairs)
 	for key, value := range recordsIn(t, path) {
@@ -149,6 +151,7 @@ func TestEarlierBackupsAreRestored(t *testing.T) {
 
 // A member without its folder for backups works as any other.
 func TestMissingBackupFolderHurtsNoMember(t *testing.T) {
+	t.Parallel()
 	cfg := testConfig(t)
 	cfg.Backups.To = filepath.Join(t.TempDir(), "missing")
 	member := startReal(t, cfg)

@@ -91,8 +91,8 @@ func TestConfigValidate(t *testing.T) {
 func TestInitialClusterCountsForANewMemberOnly(t *testing.T) {
 	cfg := Default()
 	cfg.NodeID, cfg.DataDir, cfg.InitialCluster = "m4", t.TempDir(), []raftfsm.Server{{ID: "m1", RaftAddr: "h:1"}}
-	if err := cfg.Validate(); err == nil {
-		t.Error("a new member founds a cluster that it isn't in")
+	if err := cfg.Validate(); err == nil || !strings.Contains(err.Error(), "--initial-cluster") {
+		t.Errorf("a new member that is not in its initial cluster: %v", err)
 	}
 	cfg.InitialClusterState = raftfsm.ClusterExisting
 	if err := cfg.Validate(); err != nil {

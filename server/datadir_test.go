@@ -64,6 +64,7 @@ func TestLockFileAloneClaimsNothing(t *testing.T) {
 // A restored folder belongs to the member for which it was restored, also before its first start.
 // Another member would wait in it for ever, and then own it.
 func TestRestoredFolderBelongsToItsMember(t *testing.T) {
+	t.Parallel()
 	cfg := testConfig(t)
 	cfg.NodeID, cfg.RaftAddr = "r1", freeAddr(t)
 	if _, err := Restore(&cfg, filepath.Join("..", "raftfsm", "testdata", "golden", "v3", "snapshot.bin")); err != nil {
@@ -80,8 +81,8 @@ func TestRestoredFolderBelongsToItsMember(t *testing.T) {
 // A command for a stopped member must not claim a folder without data.
 func TestSetAddressesLeavesAFolderWithoutData(t *testing.T) {
 	cfg := testConfig(t)
-	if _, err := SetAddresses(&cfg, "m1=h:1"); err == nil {
-		t.Error("a folder without data got addresses")
+	if _, err := SetAddresses(&cfg, "m1=h:1"); err == nil || !strings.Contains(err.Error(), "has no log of a member") {
+		t.Errorf("a folder without data: %v", err)
 	}
 	if entries, err := os.ReadDir(cfg.DataDir); err != nil || len(entries) > 0 {
 		t.Errorf("the refused command has left %v: %v", entries, err)

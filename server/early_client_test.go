@@ -226,6 +226,7 @@ const metricsTable = `catalog_name: "greptime" schema_name: "monitoring" table_n
 // A database that knows only the early public protocol must be able to register datanodes, create a
 // table and write rows. It must still work after the metasrv leader has changed.
 func TestDatabaseOfTheEarlyProtocol(t *testing.T) {
+	t.Parallel()
 	members := startThree(t)
 	var addrs []string
 	for _, m := range members {

@@ -1,9 +1,14 @@
 package server
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"log/slog"
+	"slices"
+	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
@@ -15,10 +20,12 @@ import (
 	"github.com/metasrv/metasrv/certs/certstest"
 	"github.com/metasrv/metasrv/certs/rpc"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm/memnet"
 )
 
-// waitLimit is the longest time that a test waits for a condition.
-const waitLimit = 10 * time.Second
+// waitLimit is the longest time that a test waits for a condition. Only a failing test waits so
+// long, even on a busy machine.
+const waitLimit = time.Minute
 
 // testMemberServer is a running member with a client connection.
 type testMemberServer struct {
@@ -35,7 +42,7 @@ func testConfig(t testing.TB) Config {
 	cfg.Logger = slog.New(slog.DiscardHandler)
 	// Test datanodes send heartbeats only when a test asks for them. They must not become suspect
 	// on a busy machine.
-	cfg.SuspectAfter, cfg.DownAfter = time.Minute, 2*time.Minute
+	cfg.SuspectAfter, cfg.DownAfter = 2*waitLimit, 4*waitLimit
 	cfg.RepairAfter = 0 // no repairs, so that lost replicas stay lost
 	return cfg
 }
@@ -67,7 +74,7 @@ func startPrepared(t testing.TB, prepare func(*services), change ...func(*Config
 	if !cfg.TLS.IsZero() {
 		secured = rpc.Client(certstest.Open(t, cfg.TLS))
 	}
-	conn, err := grpc.NewClient(s.GRPCAddr(), grpc.WithTransportCredentials(secured))
+	conn, err := grpc.NewClient(s.GRPCAddr(), grpc.WithTransportCredentials(secured), grpc.WithContextDialer(cfg.Network.Dial))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -89,6 +96,18 @@ func startLeader(t *testing.T, change ...func(*Config)) *testMemberServer {
 	m := startMember(t, change...)
 	m.lead(t)
 	return m
+}
+
+// simulateLeader is like startLeader, but the member and the test run in simulated time.
+func simulateLeader(t *testing.T, test func(*testing.T, *testMemberServer), change ...func(*Config)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		host := new(memnet.Net).Host("127.0.0.1")
+		test(t, startLeader(t, append(change, func(c *Config) {
+			c.GRPCAddr, c.RaftAddr, c.HTTPAddr = "127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"
+			c.Network, c.Listen = host, host.Listen
+		})...))
+	})
 }
 
 func (m *testMemberServer) lead(t testing.TB) {
@@ -132,6 +151,11 @@ func eventually(t testing.TB, what string, holds func() bool) {
 			t.Fatalf("did not happen within %s: %s", waitLimit, what)
 		}
 	}
+}
+
+// contains reports whether a text contains all parts.
+func contains(text string, parts ...string) bool {
+	return !slices.ContainsFunc(parts, func(part string) bool { return !strings.Contains(text, part) })
 }
 
 // refusal has the parts of an error that a client sees.
@@ -180,12 +204,25 @@ func wantRefusal(t *testing.T, err error, want refusal) {
 	}
 }
 
-// testDatanode is a datanode with an open heartbeat stream.
+// wantWaited checks that a call has waited until its deadline.
+func wantWaited(t *testing.T, what string, err error) {
+	t.Helper()
+	if status.Code(err) != codes.DeadlineExceeded && !errors.Is(err, context.DeadlineExceeded) {
+		t.Fatalf("%s did not wait until its deadline: %v", what, err)
+	}
+}
+
+// testDatanode is an open heartbeat stream, on which a test sends each message itself. Package
+// regionsim has the datanode that follows instructions.
 type testDatanode struct {
 	id          uint64
 	incarnation uint64
 	sequence    uint64
-	stream      grpc.BidiStreamingClient[metasrvpb.HeartbeatRequest, metasrvpb.HeartbeatResponse]
+	// storage is the UUID of the node's storage. nonce is the registration nonce of the process, or 0
+	// to use the node's id.
+	storage string
+	nonce   uint64
+	stream  grpc.BidiStreamingClient[metasrvpb.HeartbeatRequest, metasrvpb.HeartbeatResponse]
 }
 
 // addDatanode registers a datanode, which then counts as live.
@@ -200,6 +237,23 @@ func (m *testMemberServer) addDatanode(t testing.TB, id uint64) *testDatanode {
 	return d
 }
 
+// successor ends the stream of a datanode. It returns the next process of the node, which has the
+// given storage and has sent no heartbeat yet.
+func (d *testDatanode) successor(t *testing.T, m *testMemberServer, storage string) *testDatanode {
+	t.Helper()
+	if err := d.stream.CloseSend(); err != nil {
+		t.Fatal(err)
+	}
+	for err := error(nil); err == nil; {
+		_, err = d.stream.Recv()
+	}
+	stream, err := metasrvpb.NewHeartbeatClient(m.conn).Heartbeat(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	return &testDatanode{id: d.id, stream: stream, storage: storage, nonce: d.nonce + 1000}
+}
+
 // beat sends a full report of the replicas and returns the response.
 func (d *testDatanode) beat(t testing.TB, replicas ...*metasrvpb.RegionStat) *metasrvpb.HeartbeatResponse {
 	t.Helper()
@@ -207,7 +261,8 @@ func (d *testDatanode) beat(t testing.TB, replicas ...*metasrvpb.RegionStat) *me
 	req := &metasrvpb.HeartbeatRequest{
 		Peer: &metasrvpb.Peer{Id: d.id, Addr: "127.0.0.1:1"},
 		Node: &metasrvpb.NodeInfo{
-			Role: metasrvpb.NodeRole_NODE_ROLE_DATANODE, RegistrationNonce: d.id, Capacity: &metasrvpb.Capacity{RcusPerSecond: 1000},
+			Role: metasrvpb.NodeRole_NODE_ROLE_DATANODE, RegistrationNonce: cmp.Or(d.nonce, d.id), StorageUuid: d.storage,
+			Capacity: &metasrvpb.Capacity{RcusPerSecond: 1000},
 		},
 		NodeStat:    &metasrvpb.NodeStat{Rcus: 3, Wcus: 4},
 		Sequence:    d.sequence,
@@ -223,4 +278,25 @@ func (d *testDatanode) beat(t testing.TB, replicas ...*metasrvpb.RegionStat) *me
 		t.Fatal(err)
 	}
 	return resp
+}
+
+// startReal starts a cluster of one member, with a real log and disk.
+func startReal(t testing.TB, cfg Config) *testMemberServer {
+	t.Helper()
+	s, err := Start(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	conn, err := grpc.NewClient(s.GRPCAddr(), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		_ = conn.Close()
+		if err := s.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+	eventually(t, "the member leads and is ready", func() bool { return s.services.requireLeader() == nil })
+	return &testMemberServer{Server: s, conn: conn}
 }

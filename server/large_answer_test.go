@@ -47,9 +47,8 @@ func TestOneLargeAnswerAtATime(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := list(impatient); err == nil {
-		t.Fatal("a second large answer was made while the first one was being sent")
-	}
+	_, err = list(impatient)
+	wantWaited(t, "a second large answer while the first one is being sent", err)
 	sent.Free()
 	for range 3 { // gRPC sends these responses and frees their buffers
 		if r, err := m.cluster().ListRegions(timeout(t), &metasrvpb.ListRegionsRequest{}); err != nil || len(r.GetRegions()) != 60 {

@@ -109,8 +109,8 @@ func TestReadinessOfAFollowerThatFallsBehind(t *testing.T) {
 
 func TestMetrics(t *testing.T) {
 	m := startLeader(t)
-	if _, err := m.catalog().GetCatalog(timeout(t), &metasrvpb.GetCatalogRequest{CatalogName: "nope"}); err == nil {
-		t.Error("found a catalog that is not there")
+	if _, err := m.catalog().GetCatalog(timeout(t), &metasrvpb.GetCatalogRequest{CatalogName: "nope"}); refusalOf(err).Reason != "CATALOG_NOT_FOUND" {
+		t.Errorf("a catalog that is not there: %v", err)
 	}
 	_, body := m.get(t, "/metrics")
 	for _, want := range []string{
@@ -144,26 +144,27 @@ func TestReflection(t *testing.T) {
 }
 
 func TestStopEndsStreams(t *testing.T) {
-	m := startLeader(t)
-	d := m.addDatanode(t, 1)
-	watch, err := m.router().Watch(t.Context(), &metasrvpb.WatchRoutesRequest{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := watch.Recv(); err != nil {
-		t.Fatal(err)
-	}
-	started := time.Now()
-	if err := m.Close(); err != nil {
-		t.Fatal(err)
-	}
-	if took := time.Since(started); took > m.cfg.ShutdownTimeout/2 {
-		t.Errorf("the stop took %s: something was cut off", took)
-	}
-	_, err = watch.Recv()
-	wantRefusal(t, err, refusal{Code: codes.Unavailable, Reason: "NOT_READY", Retry: true})
-	_, err = d.stream.Recv()
-	wantRefusal(t, err, refusal{Code: codes.Unavailable, Reason: "NOT_READY", Retry: true})
+	simulateLeader(t, func(t *testing.T, m *testMemberServer) {
+		d := m.addDatanode(t, 1)
+		watch, err := m.router().Watch(t.Context(), &metasrvpb.WatchRoutesRequest{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := watch.Recv(); err != nil {
+			t.Fatal(err)
+		}
+		started := time.Now()
+		if err := m.Close(); err != nil {
+			t.Fatal(err)
+		}
+		if took := time.Since(started); took > m.cfg.ShutdownTimeout/2 {
+			t.Errorf("the stop took %s: something was cut off", took)
+		}
+		_, err = watch.Recv()
+		wantRefusal(t, err, refusal{Code: codes.Unavailable, Reason: "NOT_READY", Retry: true})
+		_, err = d.stream.Recv()
+		wantRefusal(t, err, refusal{Code: codes.Unavailable, Reason: "NOT_READY", Retry: true})
+	})
 }
 
 func TestFailedNodeEndsMember(t *testing.T) {
@@ -235,6 +236,7 @@ func TestDataFolderBelongsToOneMember(t *testing.T) {
 
 // TestRealNode runs the server on a real node, and restarts it on the same folder.
 func TestRealNode(t *testing.T) {
+	t.Parallel()
 	cfg := testConfig(t)
 	for round := range 2 {
 		s, err := Start(cfg)

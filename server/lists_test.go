@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -257,8 +258,8 @@ func TestListsEndWithTheirContext(t *testing.T) {
 			t.Errorf("the list of %s checked %d times whether its caller still waits", name, checks)
 		}
 		// The caller is gone only at the last check.
-		if err := list(&endsAfter{Context: t.Context(), calls: checks - 1}); err == nil {
-			t.Errorf("the list of %s went on without its caller", name)
+		if err := list(&endsAfter{Context: t.Context(), calls: checks - 1}); !errors.Is(err, context.Canceled) {
+			t.Errorf("the list of %s without its caller: %v", name, err)
 		}
 	}
 }

@@ -147,37 +147,38 @@ func TestCandidatesOfOneElectionAreBounded(t *testing.T) {
 // All candidates of an election die together, and come back. The new claims must wait until the old
 // claims have expired, and must not be refused.
 func TestClaimsOfDeadCandidatesAreWaitedFor(t *testing.T) {
-	m := startLeader(t)
-	campaign := func(ctx context.Context, holder uint64) error {
-		_, err := m.election().Campaign(ctx, &metasrvpb.CampaignRequest{Name: []byte("x"), Holder: holder, Value: make([]byte, lock.MaxValueBytes)})
-		return err
-	}
-	line := func() int { return len(m.candidates(t, "x")) }
-	ctx, die := context.WithCancel(t.Context())
-	var dead sync.WaitGroup
-	for n := 0; (n+1)*lock.MaxValueBytes < lock.MaxNameClaimsBytes; n++ {
-		holder := m.openHolder(t, "")
-		dead.Go(func() { _ = campaign(ctx, holder) })
-		eventually(t, "the candidate is in line", func() bool { return line() > n })
-	}
-	die()
-	dead.Wait()
-	m.node.Advance(time.Second)
-	next, err := m.locks().OpenHolder(timeout(t), &metasrvpb.OpenHolderRequest{TtlMs: uint64(lock.MaxTTL.Milliseconds())})
-	if err != nil {
-		t.Fatal(err)
-	}
-	answer := make(chan error, 1)
-	go func() { answer <- campaign(t.Context(), next.GetHolder()) }()
-	select {
-	case err := <-answer:
-		t.Fatalf("while the claims are there: %v", err)
-	case <-time.After(3 * locks.Period):
-	}
-	m.node.Advance(time.Hour)
-	if err := <-answer; err != nil {
-		t.Errorf("after the others have expired: %v", err)
-	}
+	simulateLeader(t, func(t *testing.T, m *testMemberServer) {
+		campaign := func(ctx context.Context, holder uint64) error {
+			_, err := m.election().Campaign(ctx, &metasrvpb.CampaignRequest{Name: []byte("x"), Holder: holder, Value: make([]byte, lock.MaxValueBytes)})
+			return err
+		}
+		line := func() int { return len(m.candidates(t, "x")) }
+		ctx, die := context.WithCancel(t.Context())
+		var dead sync.WaitGroup
+		for n := 0; (n+1)*lock.MaxValueBytes < lock.MaxNameClaimsBytes; n++ {
+			holder := m.openHolder(t, "")
+			dead.Go(func() { _ = campaign(ctx, holder) })
+			eventually(t, "the candidate is in line", func() bool { return line() > n })
+		}
+		die()
+		dead.Wait()
+		m.node.Advance(time.Second)
+		next, err := m.locks().OpenHolder(timeout(t), &metasrvpb.OpenHolderRequest{TtlMs: uint64(lock.MaxTTL.Milliseconds())})
+		if err != nil {
+			t.Fatal(err)
+		}
+		answer := make(chan error, 1)
+		go func() { answer <- campaign(t.Context(), next.GetHolder()) }()
+		select {
+		case err := <-answer:
+			t.Fatalf("while the claims are there: %v", err)
+		case <-time.After(3 * locks.Period):
+		}
+		m.node.Advance(time.Hour)
+		if err := <-answer; err != nil {
+			t.Errorf("after the others have expired: %v", err)
+		}
+	})
 }
 
 // candidates returns the claims in an election.
@@ -193,17 +194,18 @@ func (m *testMemberServer) candidates(t *testing.T, name string) []*storagepb.Cl
 // A member that is cut off from the other members must end the streams that observe an election.
 // Another member knows the elected candidate.
 func TestObserversLeaveAMemberThatIsCutOff(t *testing.T) {
-	m := startLeader(t)
-	o, err := m.election().Observe(t.Context(), &metasrvpb.LeaderRequest{Name: []byte("x")})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := o.Recv(); err != nil {
-		t.Fatal(err)
-	}
-	m.node.setAge(2 * watchContact)
-	m.node.follow(nil)
-	if r, err := o.Recv(); refusalOf(err).Reason != "NOT_READY" {
-		t.Errorf("the observer is told %v, %v", r, err)
-	}
+	simulateLeader(t, func(t *testing.T, m *testMemberServer) {
+		o, err := m.election().Observe(t.Context(), &metasrvpb.LeaderRequest{Name: []byte("x")})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := o.Recv(); err != nil {
+			t.Fatal(err)
+		}
+		m.node.setAge(2 * watchContact)
+		m.node.follow(nil)
+		if r, err := o.Recv(); refusalOf(err).Reason != "NOT_READY" {
+			t.Errorf("the observer is told %v, %v", r, err)
+		}
+	})
 }

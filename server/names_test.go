@@ -28,6 +28,7 @@ func freeNames(t *testing.T, count int) []string {
 // each dial. The same holds for an advertised address. Clients get the resolved address on which a
 // member listens if it advertises no other one.
 func TestMembersAreFoundedByNames(t *testing.T) {
+	t.Parallel()
 	names := freeNames(t, 9)
 	var founders []raftfsm.Server
 	for i := range 3 {
@@ -75,6 +76,7 @@ func resolved(name string) string {
 // Earlier releases stored resolved addresses. Such a cluster must keep working when its members are
 // started with host names.
 func TestMembersKnownByAddressAreStartedWithNames(t *testing.T) {
+	t.Parallel()
 	names := freeNames(t, 3)
 	var founders []raftfsm.Server
 	var configs []Config

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -13,30 +14,30 @@ import (
 )
 
 func TestReadWaitsForMinRevision(t *testing.T) {
-	m := startLeader(t)
-	now := m.node.View().Revision()
-	read := make(chan error, 1)
-	go func() {
-		resp, err := m.store().Range(timeout(t), &metasrvpb.RangeRequest{
-			Header: &metasrvpb.RequestHeader{ReadLevel: metasrvpb.ReadLevel_READ_LEVEL_STALE, MinRevision: now + 1},
-			Key:    []byte("k"),
-		})
-		if err == nil && (resp.GetHeader().GetRevision() < now+1 || len(resp.GetKvs()) != 1) {
-			err = errors.New("was answered from an older state: " + resp.String())
+	simulateLeader(t, func(t *testing.T, m *testMemberServer) {
+		now := m.node.View().Revision()
+		read := make(chan error, 1)
+		go func() {
+			resp, err := m.store().Range(timeout(t), &metasrvpb.RangeRequest{
+				Header: &metasrvpb.RequestHeader{ReadLevel: metasrvpb.ReadLevel_READ_LEVEL_STALE, MinRevision: now + 1},
+				Key:    []byte("k"),
+			})
+			if err == nil && (resp.GetHeader().GetRevision() < now+1 || len(resp.GetKvs()) != 1) {
+				err = errors.New("was answered from an older state: " + resp.String())
+			}
+			read <- err
+		}()
+		synctest.Wait()
+		if len(read) > 0 {
+			t.Fatalf("a read did not wait for its revision: %v", <-read)
 		}
-		read <- err
-	}()
-	select {
-	case err := <-read:
-		t.Fatalf("a read did not wait for its revision: %v", err)
-	case <-time.After(20 * time.Millisecond): // a test can't see that a request waits
-	}
-	if _, err := m.store().Put(timeout(t), &metasrvpb.PutRequest{Key: []byte("k")}); err != nil {
-		t.Fatal(err)
-	}
-	if err := <-read; err != nil {
-		t.Error(err)
-	}
+		if _, err := m.store().Put(timeout(t), &metasrvpb.PutRequest{Key: []byte("k")}); err != nil {
+			t.Fatal(err)
+		}
+		if err := <-read; err != nil {
+			t.Error(err)
+		}
+	})
 }
 
 func TestStaleReadsTellTheirAge(t *testing.T) {
@@ -71,11 +72,12 @@ func TestReadLevelUnknown(t *testing.T) {
 }
 
 func TestReadEndsWithItsContext(t *testing.T) {
-	m := startLeader(t)
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
-	defer cancel()
-	_, err := m.store().Range(ctx, &metasrvpb.RangeRequest{Header: &metasrvpb.RequestHeader{MinRevision: 1 << 40}, Key: []byte("k")})
-	wantRefusal(t, err, refusal{Code: codes.DeadlineExceeded})
+	simulateLeader(t, func(t *testing.T, m *testMemberServer) {
+		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
+		defer cancel()
+		_, err := m.store().Range(ctx, &metasrvpb.RangeRequest{Header: &metasrvpb.RequestHeader{MinRevision: 1 << 40}, Key: []byte("k")})
+		wantRefusal(t, err, refusal{Code: codes.DeadlineExceeded})
+	})
 }
 
 func TestPanicIsInternal(t *testing.T) {

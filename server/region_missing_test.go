@@ -22,7 +22,9 @@ func TestMissingRegion(t *testing.T) {
 		if got := status.Convert(err).Message(); got != want || refusalOf(err).Reason != "REGION_NOT_FOUND" {
 			t.Errorf("GetRegion of %d says %q, want %q", id, got, want)
 		}
-		_, err = m.cluster().StartProcedure(timeout(t), migrate(id, 0, 0))
+		_, err = m.cluster().StartProcedure(timeout(t), &metasrvpb.StartProcedureRequest{
+			Procedure: &metasrvpb.StartProcedureRequest_MigrateRegion{MigrateRegion: &metasrvpb.MigrateRegion{RegionId: id}},
+		})
 		if got := status.Convert(err).Message(); got != want || refusalOf(err).Reason != "REGION_NOT_FOUND" {
 			t.Errorf("a migration of %d says %q, want %q", id, got, want)
 		}

@@ -13,18 +13,20 @@ import (
 // A list reuses the observation of an earlier page. A replica that was created on a new disk since
 // then must not count as lost.
 func TestReplicaOnANewDiskIsNotLost(t *testing.T) {
-	c := startKeepers(t, 1)
-	earlier := observed.New(c.node.View(), c.services.term.Load().Tracker, nil, time.Now())
+	m := startLeader(t)
+	d := m.addDatanode(t, 1).successor(t, m, "disk")
+	d.beat(t)
+	earlier := observed.New(m.node.View(), m.services.term.Load().Tracker, nil, time.Now())
 	if _, err := earlier.Nodes(); err != nil {
 		t.Fatal(err)
 	}
 	earlier.Remember()
 	before, _ := earlier.Registration(1)
 
-	c.nodes[1].restart(func(i *metasrvpb.NodeInfo) { i.StorageUuid = "a new disk" })
-	eventually(t, "the datanode is registered again", func() bool { return c.nodes[1].registered() != 0 })
-	c.table("t", func(r *metasrvpb.CreateRequest) { r.PartitionRule, r.Replicas = nil, 1 })
-	record, err := router.Find(c.node.View(), catalog.NameOf(tableName("t")))
+	d = d.successor(t, m, "a new disk")
+	d.incarnation = d.beat(t).GetIncarnation()
+	m.createTable(t, "t", d)
+	record, err := router.Find(m.node.View(), catalog.NameOf(tableName("t")))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -32,7 +34,7 @@ func TestReplicaOnANewDiskIsNotLost(t *testing.T) {
 	if replica.GetStorageGeneration() == before.StorageGeneration {
 		t.Fatal("the replica is on the old disk")
 	}
-	if found := earlier.With(c.node.View()).Condition(replica); found == router.OtherStorage {
+	if found := earlier.With(m.node.View()).Condition(replica); found == router.OtherStorage {
 		t.Error("the replica counts as lost")
 	}
 }
@@ -40,11 +42,12 @@ func TestReplicaOnANewDiskIsNotLost(t *testing.T) {
 // The cache for further pages of a list must not hold a view. A view keeps the old value of each
 // later change in memory.
 func TestListKeepsNoState(t *testing.T) {
-	c := startKeepers(t, 1)
-	if _, err := c.cluster().ListRegions(timeout(t), &metasrvpb.ListRegionsRequest{}); err != nil {
+	m := startLeader(t)
+	m.addDatanode(t, 1)
+	if _, err := m.cluster().ListRegions(timeout(t), &metasrvpb.ListRegionsRequest{}); err != nil {
 		t.Fatal(err)
 	}
-	if c.services.term.Load().observation.Load().View != nil {
+	if m.services.term.Load().observation.Load().View != nil {
 		t.Error("the list keeps a view")
 	}
 }

@@ -4,15 +4,18 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/metasrv/metasrv/config"
+	"github.com/metasrv/metasrv/heartbeat"
 )
 
 // Leases may have become longer after the backup. No other node may get the regions of a silent
 // datanode before such a lease has ended.
 func TestRestoredClusterWaitsForLeasesThatItDoesNotKnow(t *testing.T) {
+	t.Parallel()
 	before := startReal(t, testConfig(t))
 	backup := filepath.Join(t.TempDir(), "backup.snap")
 	file, err := os.Create(backup) //nolint:gosec // a folder of the test
@@ -29,14 +32,15 @@ func TestRestoredClusterWaitsForLeasesThatItDoesNotKnow(t *testing.T) {
 		if _, err := Restore(&cfg, backup); err != nil {
 			t.Fatal(err)
 		}
-		left := time.Until(startReal(t, cfg).services.term.Load().Tracker.LeaseEnd(1))
-		if left < longest || left > longest*21/20 {
-			t.Errorf("the datanode may hold a lease for %s; want a little more than %s", left, longest)
+		began := time.Now()
+		end := startReal(t, cfg).services.term.Load().Tracker.LeaseEnd(1)
+		if end.Sub(began) < heartbeat.HeldFor(longest) || time.Until(end) > longest*21/20 {
+			t.Errorf("the datanode may hold a lease for %s; want a little more than %s", time.Until(end), longest)
 		}
 	}
 	cfg := testConfig(t)
 	cfg.LongestLease = 2 * config.MaxLease
-	if _, err := Restore(&cfg, backup); err == nil {
-		t.Error("restored with a longer lease than there can be")
+	if _, err := Restore(&cfg, backup); err == nil || !strings.Contains(err.Error(), "--longest-lease") {
+		t.Errorf("a longer lease than there can be: %v", err)
 	}
 }

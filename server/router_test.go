@@ -242,32 +242,33 @@ func TestRetriedCreateReturnsFirstResult(t *testing.T) {
 // A creation was executed, and its retry is refused before the log, for example because there are
 // no live datanodes. The response must be the result of the first request.
 func TestRetriedCreateNeedsNoDatanodes(t *testing.T) {
-	m := startLeader(t, func(c *Config) {
+	simulateLeader(t, func(t *testing.T, m *testMemberServer) {
+		d := m.addDatanode(t, 1)
+		session, err := m.cluster().OpenSession(timeout(t), &metasrvpb.OpenSessionRequest{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		d.beat(t)
+		req := createRequest("t")
+		req.Header = &metasrvpb.RequestHeader{RequestId: &metasrvpb.RequestId{Session: session.GetSession(), Sequence: 1}}
+		first, err := m.router().Create(timeout(t), req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		eventually(t, "a new table is refused for want of datanodes", func() bool {
+			_, err := m.router().Create(timeout(t), createRequest("u"))
+			return refusalOf(err).Reason == "NO_LIVE_DATANODE"
+		})
+		again, err := m.router().Create(timeout(t), req)
+		if err != nil {
+			t.Fatalf("the retry was refused: %v", err)
+		}
+		if diff := cmp.Diff(first.GetTableRoutes()[0].GetTable(), again.GetTableRoutes()[0].GetTable(), protocmp.Transform()); diff != "" {
+			t.Errorf("the retry was answered differently: %s", diff)
+		}
+	}, func(c *Config) {
 		c.HeartbeatInterval, c.SuspectAfter, c.DownAfter = time.Millisecond, 500*time.Millisecond, time.Minute
 	})
-	d := m.addDatanode(t, 1)
-	session, err := m.cluster().OpenSession(timeout(t), &metasrvpb.OpenSessionRequest{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	d.beat(t)
-	req := createRequest("t")
-	req.Header = &metasrvpb.RequestHeader{RequestId: &metasrvpb.RequestId{Session: session.GetSession(), Sequence: 1}}
-	first, err := m.router().Create(timeout(t), req)
-	if err != nil {
-		t.Fatal(err)
-	}
-	eventually(t, "a new table is refused for want of datanodes", func() bool {
-		_, err := m.router().Create(timeout(t), createRequest("u"))
-		return err != nil
-	})
-	again, err := m.router().Create(timeout(t), req)
-	if err != nil {
-		t.Fatalf("the retry was refused: %v", err)
-	}
-	if diff := cmp.Diff(first.GetTableRoutes()[0].GetTable(), again.GetTableRoutes()[0].GetTable(), protocmp.Transform()); diff != "" {
-		t.Errorf("the retry was answered differently: %s", diff)
-	}
 }
 
 func TestCreationIsAbortedAtDeadline(t *testing.T) {
@@ -293,26 +294,27 @@ func TestCreationIsAbortedAtDeadline(t *testing.T) {
 }
 
 func TestCreationIsAbortedWhenNodeRegistersAnew(t *testing.T) {
-	m := startLeader(t)
-	m.addDatanode(t, 1)
-	if _, err := m.router().Create(timeout(t), createRequest("t")); err != nil {
-		t.Fatal(err)
-	}
-	stream, err := metasrvpb.NewHeartbeatClient(m.conn).Heartbeat(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := stream.Send(&metasrvpb.HeartbeatRequest{
-		Peer: &metasrvpb.Peer{Id: 1, Addr: "127.0.0.1:1"}, Node: &metasrvpb.NodeInfo{RegistrationNonce: 4711}, Sequence: 1,
-	}); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := stream.Recv(); err != nil {
-		t.Fatal(err)
-	}
-	eventually(t, "the creation is aborted", func() bool {
-		resp, err := m.catalog().ListTables(timeout(t), &metasrvpb.ListTablesRequest{AllStates: true})
-		return err == nil && len(resp.GetTables()) == 1 && resp.GetTables()[0].GetState() == metasrvpb.TableState_TABLE_STATE_ABORTING
+	simulateLeader(t, func(t *testing.T, m *testMemberServer) {
+		m.addDatanode(t, 1)
+		if _, err := m.router().Create(timeout(t), createRequest("t")); err != nil {
+			t.Fatal(err)
+		}
+		stream, err := metasrvpb.NewHeartbeatClient(m.conn).Heartbeat(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := stream.Send(&metasrvpb.HeartbeatRequest{
+			Peer: &metasrvpb.Peer{Id: 1, Addr: "127.0.0.1:1"}, Node: &metasrvpb.NodeInfo{RegistrationNonce: 4711}, Sequence: 1,
+		}); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := stream.Recv(); err != nil {
+			t.Fatal(err)
+		}
+		eventually(t, "the creation is aborted", func() bool {
+			resp, err := m.catalog().ListTables(timeout(t), &metasrvpb.ListTablesRequest{AllStates: true})
+			return err == nil && len(resp.GetTables()) == 1 && resp.GetTables()[0].GetState() == metasrvpb.TableState_TABLE_STATE_ABORTING
+		})
 	})
 }
 

@@ -48,38 +48,39 @@ func (m *testMemberServer) configure(t *testing.T, change *metasrvpb.ConfigureRe
 // still wait until all longer leases have ended. This also holds for the next metasrv leader.
 func TestLeaseIsSetForTheCluster(t *testing.T) {
 	const long, short = 3 * time.Second, 200 * time.Millisecond
-	m := startLeader(t, func(c *Config) { c.HeartbeatInterval, c.RegionLease = 50*time.Millisecond, long })
-	if set := m.config(t); set.GetLeaseMs() != control.InMilliseconds(long) || set.GetLongestLeaseMs() != 0 || set.GetRepairAfterMs() != 0 {
-		t.Errorf("a new cluster begins with %v", set)
-	}
-	began := time.Now()
-	m.configure(t, setLease(short))
-	tracker := m.services.term.Load().Tracker
-	eventually(t, "the short lease is granted, and the long one waited for", func() bool {
-		cfg := tracker.Config()
-		return cfg.Lease == short && cfg.Longest == long
-	})
-	m.node.follow(otherMember())
-	takeover := time.Now()
-	m.lead(t)
-	tracker = m.services.term.Load().Tracker
-	if end := tracker.LeaseEnd(1); end.Before(takeover.Add(heartbeat.HeldFor(long))) {
-		t.Errorf("leases of before the takeover end %s after it", end.Sub(takeover))
-	}
-	if cfg := tracker.Config(); cfg.Lease != short || cfg.Longest != long {
-		t.Errorf("the next metasrv leader grants %s, and %s may run", cfg.Lease, cfg.Longest)
-	}
-	eventually(t, "no long lease runs", func() bool { return m.config(t).GetLongestLeaseMs() == 0 })
-	if after := time.Since(takeover); after < heartbeat.HeldFor(long) {
-		t.Errorf("the state says so %s after the takeover, %s after the change", after, time.Since(began))
-	}
-	eventually(t, "the short one counts", func() bool { return tracker.Config().Longest == 0 })
+	simulateLeader(t, func(t *testing.T, m *testMemberServer) {
+		if set := m.config(t); set.GetLeaseMs() != control.InMilliseconds(long) || set.GetLongestLeaseMs() != 0 || set.GetRepairAfterMs() != 0 {
+			t.Errorf("a new cluster begins with %v", set)
+		}
+		began := time.Now()
+		m.configure(t, setLease(short))
+		tracker := m.services.term.Load().Tracker
+		eventually(t, "the short lease is granted, and the long one waited for", func() bool {
+			cfg := tracker.Config()
+			return cfg.Lease == short && cfg.Longest == long
+		})
+		m.node.follow(otherMember())
+		takeover := time.Now()
+		m.lead(t)
+		tracker = m.services.term.Load().Tracker
+		if end := tracker.LeaseEnd(1); end.Before(takeover.Add(heartbeat.HeldFor(long))) {
+			t.Errorf("leases of before the takeover end %s after it", end.Sub(takeover))
+		}
+		if cfg := tracker.Config(); cfg.Lease != short || cfg.Longest != long {
+			t.Errorf("the next metasrv leader grants %s, and %s may run", cfg.Lease, cfg.Longest)
+		}
+		eventually(t, "no long lease runs", func() bool { return m.config(t).GetLongestLeaseMs() == 0 })
+		if after := time.Since(takeover); after < heartbeat.HeldFor(long) {
+			t.Errorf("the state says so %s after the takeover, %s after the change", after, time.Since(began))
+		}
+		eventually(t, "the short one counts", func() bool { return tracker.Config().Longest == 0 })
 
-	m.node.follow(otherMember())
-	m.lead(t)
-	if end := m.services.term.Load().Tracker.LeaseEnd(1); time.Until(end) > heartbeat.HeldFor(short) {
-		t.Errorf("leases of before the takeover end in %s", time.Until(end))
-	}
+		m.node.follow(otherMember())
+		m.lead(t)
+		if end := m.services.term.Load().Tracker.LeaseEnd(1); time.Until(end) > heartbeat.HeldFor(short) {
+			t.Errorf("leases of before the takeover end in %s", time.Until(end))
+		}
+	}, func(c *Config) { c.HeartbeatInterval, c.RegionLease = 50*time.Millisecond, long })
 }
 
 func TestSettingsThatCannotBe(t *testing.T) {

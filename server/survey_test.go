@@ -21,6 +21,7 @@ import (
 // Each call that looks at the whole cluster must wait while others of its method run. It must not
 // wait for other methods.
 func TestSurveysWaitForTheirMethod(t *testing.T) {
+	t.Parallel()
 	m := startPrepared(t, func(*services) {})
 	m.lead(t)
 	many := &metasrvpb.BatchPutRequest{}
@@ -113,9 +114,7 @@ func TestBackupsAndBundlesWaitForOthers(t *testing.T) {
 			}
 		}
 		impatient, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
-		if err := first(impatient); err == nil {
-			t.Errorf("%s doesn't wait for %d others", method, streamsAtOnce)
-		}
+		wantWaited(t, method, first(impatient))
 		cancel()
 		leave()
 		if err := first(timeout(t)); err != nil {

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/metasrv/metasrv/certs"
@@ -74,8 +75,8 @@ func TestTLS(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer plain.Close()
-	if _, err := metasrvpb.NewClusterClient(plain).Status(timeout(t), &metasrvpb.StatusRequest{}); err == nil {
-		t.Error("a client without TLS was served")
+	if _, err := metasrvpb.NewClusterClient(plain).Status(timeout(t), &metasrvpb.StatusRequest{}); refusalOf(err).Code != codes.Unavailable {
+		t.Errorf("a client without TLS: %v", err)
 	}
 }
 

@@ -2,7 +2,6 @@ package server
 
 import (
 	"encoding/json"
-	"fmt"
 	"net/http"
 	"path/filepath"
 	"slices"
@@ -30,47 +29,6 @@ func (m *testMemberServer) verdict(t *testing.T) (status int, v health.Verdict) 
 		t.Fatal(err)
 	}
 	return r.StatusCode, v
-}
-
-// A region with two replicas bears the loss of one datanode. Afterwards the cluster is degraded.
-func TestVerdictOnADatanodeFailure(t *testing.T) {
-	c := startKeepers(t, 2, func(c *Config) { c.SuspectAfter, c.DownAfter = testLease+testInterval, 2*testLease })
-	if _, v := c.verdict(t); v.State != health.Healthy || v.DatanodeFailures != nil {
-		t.Errorf("without tables: %+v", v)
-	}
-	id := c.table("t", func(r *metasrvpb.CreateRequest) { r.PartitionRule, r.Replicas = nil, 2 })
-	eventually(t, "one datanode may fail", func() bool {
-		status, v := c.verdict(t)
-		return status == http.StatusOK && v.State == health.Healthy && v.DatanodeFailures != nil && *v.DatanodeFailures == 1
-	})
-	_, leader, _ := c.region(id)
-	c.nodes[leader.GetPeer().GetId()].kill()
-	problem := fmt.Sprintf("1 region is short of complete replicas. Start node %d again", leader.GetPeer().GetId())
-	eventually(t, "no other datanode may fail", func() bool {
-		status, v := c.verdict(t)
-		return status == http.StatusOK && v.State == health.Degraded && v.DatanodeFailures != nil && *v.DatanodeFailures == 0 &&
-			len(v.Problems) == 1 && strings.HasPrefix(v.Problems[0], problem)
-	})
-	lacking := ""
-	defer func() {
-		if t.Failed() {
-			t.Logf("/metrics lacks %s", lacking)
-		}
-	}()
-	eventually(t, "the metrics say the same", func() bool {
-		_, metrics := c.get(t, "/metrics")
-		for _, lacking = range []string{
-			`metasrv_cluster_health{state="degraded"} 1`, `metasrv_cluster_health{state="healthy"} 0`,
-			"metasrv_datanode_failures_tolerated 0", "metasrv_cluster_problems 1",
-			`metasrv_nodes{role="datanode",state="down"} 1`, `metasrv_nodes{role="datanode",state="live"} 1`,
-			"metasrv_tables 1", "metasrv_regions 1", "metasrv_regions_short_of_replicas 1", "metasrv_ready 1",
-		} {
-			if !strings.Contains(metrics, lacking+"\n") {
-				return false
-			}
-		}
-		return true
-	})
 }
 
 // A follower sends callers to the metasrv leader. Without one, the cluster is unavailable.

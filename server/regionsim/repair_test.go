@@ -1,0 +1,150 @@
+package regionsim
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/scheduler/moves"
+)
+
+// whole waits until each region is served and has exactly the given number of replicas. All of them
+// must be in sync, and none on the node with the id not.
+func (c *scenario) whole(regions []uint64, replicas int, not uint64) {
+	c.t.Helper()
+	for _, region := range regions {
+		c.eventually(fmt.Sprintf("region %d has %d replicas, none on node %d", region, replicas, not), func() bool {
+			got := c.layout(region)
+			return len(got.inSync) == replicas && len(got.others) == 0 && !slices.Contains(got.inSync, not) && c.node(got.leader).holds(region)
+		})
+	}
+}
+
+// The replicas of a node that is silent for long must be rebuilt on other nodes. If the disk of a
+// node is replaced, the lost replicas may be rebuilt on any node.
+func TestRepair(t *testing.T) {
+	play(t, 4, repairing, func(t *testing.T, c *scenario) {
+		regions := c.table("a", 3, 3)
+		c.node(1).kill()
+		c.whole(regions, 3, 1)
+		c.node(2).mount(newDisk("new"))
+		for _, region := range regions {
+			c.eventually(fmt.Sprintf("node 2 has a replica of region %d again", region), func() bool { return c.node(2).has(region) })
+		}
+		c.whole(regions, 3, 1)
+		c.eventually("all repairs have ended", func() bool { return len(c.procedures(&metasrvpb.ListProceduresRequest{})) == 0 })
+		reasons := map[string]bool{}
+		for _, p := range c.procedures(&metasrvpb.ListProceduresRequest{Ended: true}) {
+			if p.GetState() != done {
+				t.Errorf("a repair ended as %v", p)
+			}
+			reasons[p.GetReason()] = true
+		}
+		if !reasons["node 2 came back with other storage"] {
+			t.Errorf("the reasons are %v", reasons)
+		}
+	})
+}
+
+// A replica whose files were deleted must be rebuilt.
+func TestRepairOfWhatANodeDoesNotHave(t *testing.T) {
+	play(t, 2, repairing, func(_ *testing.T, c *scenario) {
+		region := c.table("a", 1, 2)[0]
+		_, followers, _ := c.roles(region)
+		n := followers[0]
+		lost := n.replicaID(region)
+		n.lose(region)
+		c.eventually("another replica is in sync", func() bool { return n.has(region) && n.replicaID(region) != lost && c.inSync(region, n) })
+	})
+}
+
+// In maintenance mode, no repairs begin. After maintenance they must begin.
+func TestMaintenanceStopsRepairs(t *testing.T) {
+	play(t, 3, repairing, func(t *testing.T, c *scenario) {
+		regions := c.table("a", 3, 2)
+		if c.leaderOf(regions[0]).id == 1 {
+			c.run(transfer(regions[0], 0))
+		}
+		c.configure(beginMaintenance("new switches"))
+		c.node(1).kill()
+		time.Sleep(repairing.repairAfter + 3*moves.RepairPeriod)
+		if running := c.procedures(&metasrvpb.ListProceduresRequest{}); len(running) > 0 {
+			t.Errorf("in maintenance there are %v", running)
+		}
+		c.configure(endMaintenance())
+		c.whole(regions, 2, 1)
+	})
+}
+
+// Nodes die one after the other. Each dies after the replicas of the previous node were rebuilt.
+// The replicas of the third node must be rebuilt too, because the first two nodes have no replicas
+// left.
+func TestNodesThatHaveNothingStopNoRepairs(t *testing.T) {
+	play(t, 5, repairing, func(t *testing.T, c *scenario) {
+		regions := c.table("a", 3, 2)
+		for _, dead := range c.nodes[:2] {
+			dead.kill()
+			c.whole(regions, 2, dead.id)
+		}
+		// Failover remembers each failure for a minute. So the replicas of a node are rebuilt at
+		// once only if the node leads no regions.
+		third := c.node(3)
+		for _, region := range regions {
+			if c.leaderOf(region) == third {
+				c.run(transfer(region, 0))
+			}
+		}
+		if !slices.ContainsFunc(regions, func(r uint64) bool { return c.inSync(r, third) }) {
+			t.Fatal("node 3 has nothing to rebuild")
+		}
+		third.kill()
+		c.whole(regions, 2, third.id)
+	})
+}
+
+// Node 1 dies. Node 5 is new and empty, so repairs choose it first, but it can't take replicas.
+// Nodes 2 to 4 must take them.
+func TestNodeThatTakesNoReplicasStopsNoRepairs(t *testing.T) {
+	for name, bad := range map[string]func(*datanode){
+		"it makes none":       func(n *datanode) { n.misses = newReplicas },
+		"they don't catch up": func(n *datanode) { n.stalled = true },
+	} {
+		t.Run(name, func(t *testing.T) {
+			play(t, 4, repairing, func(_ *testing.T, c *scenario) {
+				had := slices.DeleteFunc(c.table("t", 12, 2), func(region uint64) bool { return !c.inSync(region, c.node(1)) })
+				c.join(bad)
+				c.bringDown(c.node(1))
+				time.Sleep(3 * repairing.downAfter) // the time that a node gets to create a replica
+				c.whole(had, 2, 1)
+			})
+		})
+	}
+}
+
+// A follower never catches up, although its node is live. Another node must get the replica.
+func TestFollowerThatNeverCatchesUpIsReplaced(t *testing.T) {
+	play(t, 4, repairing, func(_ *testing.T, c *scenario) {
+		regions := c.table("t", 1, 3)
+		_, followers, _ := c.roles(regions[0])
+		c.fallBehind(regions[0], followers[0])
+		c.whole(regions, 3, followers[0].id)
+	})
+}
+
+// A table needs more datanodes than there are, so its procedure waits for another node. Meanwhile a
+// node comes back with an empty disk. It must get its replicas again.
+func TestTableIsRepairedWhileItWaitsForMoreNodes(t *testing.T) {
+	play(t, 3, repairing, func(_ *testing.T, c *scenario) {
+		regions, n := c.table("a", 3, 2), c.node(2)
+		c.start(setReplicas("a", 4))
+		c.whole(regions, 3, 0)
+		n.mount(newDisk("new"))
+		for _, region := range regions {
+			c.eventually("the node has its replica again", func() bool { return n.has(region) && c.inSync(region, n) })
+		}
+		c.join()
+		c.whole(regions, 4, 0)
+	})
+}

@@ -1,0 +1,207 @@
+package regionsim
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+// Rule 21: a replica that its node doesn't have must leave the in-sync set, and must not lead.
+func TestAbsentReplicas(t *testing.T) {
+	play(t, 3, patient, func(t *testing.T, c *scenario) {
+		region := c.table("t", 1, 3)[0]
+		leader, followers, _ := c.roles(region)
+		followers[0].lose(region)
+		c.eventually("the follower leaves the in-sync set", func() bool { return !c.inSync(region, followers[0]) })
+		c.served(region)
+		if now := c.leaderOf(region); now != leader {
+			t.Errorf("node %d leads, before node %d did", now.id, leader.id)
+		}
+		c.listed("is not in sync")
+
+		leased := leader.leaseEnd()
+		leader.lose(region)
+		c.replaced(leader, region)
+		if early := time.Until(leased); early > 0 {
+			t.Errorf("another node leads %s before the lease of the old leader ended", early)
+		}
+		c.served(region)
+		c.eventually("the replica that led leaves the in-sync set", func() bool { return !c.inSync(region, leader) })
+
+		last := followers[1]
+		last.lose(region)
+		c.listed("has not opened the region leader")
+		time.Sleep(2 * lease)
+		if c.leaderOf(region) != last || !c.inSync(region, last) {
+			t.Error("the last replica that was in sync was given up")
+		}
+	})
+}
+
+// A node comes back with an empty disk. Its earlier replicas must not lead, and no write may wait
+// for them.
+func TestOtherStorage(t *testing.T) {
+	play(t, 3, patient, func(t *testing.T, c *scenario) {
+		region := c.table("t", 3, 3)[0]
+		leader, followers, _ := c.roles(region)
+		followers[0].mount(newDisk("new"))
+		c.eventually("the lost follower leaves the in-sync set", func() bool { return !c.inSync(region, followers[0]) })
+		leader.mount(newDisk("new"))
+		c.replaced(leader, region)
+		c.served(region)
+		if c.inSync(region, leader) {
+			t.Error("the lost replica is still in sync")
+		}
+	})
+}
+
+// setBack restarts a node on an older copy of its disk, after metasrv has heard of later writes. It
+// returns the present disk. The node is cut off from its followers, so only metasrv can notice.
+func (c *scenario) setBack(n *datanode) (present *disk) {
+	old := n.backup()
+	time.Sleep(2 * interval)
+	n.sever()
+	return n.mount(old)
+}
+
+// Rule 21: a leader must stop leading if its disk was set back to an earlier copy. If it is the
+// only replica, the region must be listed as a problem.
+func TestDisksThatAreSetBack(t *testing.T) {
+	t.Run("three replicas", func(t *testing.T) {
+		play(t, 3, patient, func(t *testing.T, c *scenario) {
+			region := c.table("t", 1, 3)[0]
+			leader := c.leaderOf(region)
+			c.setBack(leader)
+			c.replaced(leader, region)
+			c.served(region)
+			if c.inSync(region, leader) {
+				t.Error("the replica that was set back is in sync")
+			}
+		})
+	})
+	t.Run("one replica", func(t *testing.T) {
+		play(t, 3, patient, func(t *testing.T, c *scenario) {
+			region := c.table("t", 1, 1)[0]
+			last := c.leaderOf(region)
+			c.setBack(last)
+			c.listed("its disk was set back to an earlier state")
+			time.Sleep(2 * lease)
+			if c.leaderOf(region) != last || !c.inSync(region, last) {
+				t.Error("the last replica was given up")
+			}
+		})
+	})
+}
+
+// Rule 21: a node starts on an empty folder, and then on a disk that was set back. metasrv must
+// still detect that the disk was set back.
+func TestSetBackDiskIsFoundAfterAnEmptyFolder(t *testing.T) {
+	play(t, 1, patient, func(_ *testing.T, c *scenario) {
+		regions, n := c.table("t", 3, 1), c.node(1)
+		old := n.backup()
+		time.Sleep(2 * interval)
+		present := n.mount(newDisk("an empty folder"))
+		c.listed("came back with other storage")
+		n.mount(old)
+		c.listed("its disk was set back to an earlier state")
+		n.mount(present)
+		c.served(regions...)
+	})
+}
+
+// The disk of a datanode is not mounted, so the datanode first starts on an empty folder. Later it
+// starts on its disk again. It has the only replica with all rows, so the region must be served
+// again.
+func TestRegionIsServedWhenItsDiskIsBack(t *testing.T) {
+	for name, replicas := range map[string]uint32{"one replica": 1, "the other replica is not in sync": 2} {
+		t.Run(name, func(t *testing.T) {
+			play(t, 2, patient, func(t *testing.T, c *scenario) {
+				region := c.table("t", 1, replicas)[0]
+				n, followers, _ := c.roles(region)
+				for _, f := range followers {
+					f.kill()
+					c.fallBehind(region, f)
+				}
+				for range 3 {
+					own := n.mount(newDisk("an empty folder"))
+					c.listed(fmt.Sprintf("start node %d with storage %s again", n.id, own.storage))
+					n.mount(own)
+					c.served(region)
+				}
+				if now := c.leaderOf(region); now != n {
+					t.Errorf("node %d leads, only node %d has all rows", now.id, n.id)
+				}
+			})
+		})
+	}
+}
+
+// A node must show its earlier storages, and how many replicas are on them.
+func TestNodeShowsItsStorages(t *testing.T) {
+	play(t, 1, patient, func(t *testing.T, c *scenario) {
+		n, second := c.node(1), newDisk("second")
+		first := n.mount(second)
+		c.registered(n)
+		c.table("t", 3, 1)
+		for i, step := range []struct {
+			mount   *disk
+			earlier []string
+			lost    bool
+		}{
+			{first, []string{"second"}, true},
+			{second, []string{first.storage}, false},
+			{newDisk("third"), []string{first.storage, "second"}, true},
+			{second, []string{first.storage, "third"}, false},
+		} {
+			n.mount(step.mount)
+			c.registered(n)
+			if s := c.status(n); !slices.Equal(s.GetEarlierStorageUuids(), step.earlier) || (s.GetLostReplicas() > 0) != step.lost {
+				t.Errorf("step %d: earlier storages %q, %d replicas are lost", i, s.GetEarlierStorageUuids(), s.GetLostReplicas())
+			}
+		}
+	})
+}
+
+// If a table allows data loss, it must wait for a missing disk as long as for a silent node.
+func TestUncleanFailoverWaitsForTheDisk(t *testing.T) {
+	play(t, 2, mortal, func(t *testing.T, c *scenario) {
+		region := c.table("t", 1, 2, unclean)[0]
+		leader, followers, _ := c.roles(region)
+		c.fallBehind(region, followers[0])
+		c.acceptLoss(region)
+		began := time.Now()
+		leader.mount(newDisk("an empty folder"))
+		c.replaced(leader, region)
+		if took := time.Since(began); took < mortal.downAfter {
+			t.Errorf("the follower, which lacks rows, leads %s after the start on an empty folder", took)
+		}
+		c.served(region)
+	})
+}
+
+// Two nodes lose power, and the node of the region leader stays down. The follower has every
+// acknowledged row, but needs several leases to open the region. Then it must lead. A table that
+// allows a leader without all rows must wait for it too.
+func TestSlowlyOpenedFollowerLeads(t *testing.T) {
+	for name, change := range map[string][]func(*metasrvpb.CreateRequest){"clean": nil, "unclean": {unclean}} {
+		t.Run(name, func(t *testing.T) {
+			play(t, 3, patient, func(t *testing.T, c *scenario) {
+				region := c.table("t", 1, 2, change...)[0]
+				leader, followers, _ := c.roles(region)
+				leader.kill()
+				open := followers[0].restartClosed()
+				c.registered(followers[0])
+				c.eventually("the region has a problem", func() bool { return c.regionProblems() != "" })
+				time.Sleep(3 * lease)
+				if !c.inSync(region, followers[0]) {
+					t.Errorf("the only complete replica has left the in-sync set: %s", c.regionProblems())
+				}
+				open()
+				c.eventually("the follower leads", func() bool { return followers[0].holds(region) })
+			})
+		})
+	}
+}

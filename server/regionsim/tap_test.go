@@ -1,0 +1,64 @@
+package regionsim
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
+
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+// tappedStream is a heartbeat stream between metasrv and the client library of a datanode. It
+// records the end of the node's lease, and drops the instructions that the node misses.
+type tappedStream struct {
+	grpc.ClientStream
+	n *datanode
+	// sent has the time of each request, by its sequence number. c.mu guards it.
+	sent map[uint64]time.Time
+}
+
+// tap is a grpc.StreamClientInterceptor.
+func (n *datanode) tap(
+	ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, streamer grpc.Streamer, opts ...grpc.CallOption,
+) (grpc.ClientStream, error) {
+	stream, err := streamer(ctx, desc, cc, method, opts...)
+	if err != nil {
+		return nil, err
+	}
+	return &tappedStream{stream, n, map[uint64]time.Time{}}, nil
+}
+
+func (s *tappedStream) SendMsg(m any) error {
+	s.n.c.mu.Lock()
+	s.sent[m.(*metasrvpb.HeartbeatRequest).GetSequence()] = time.Now()
+	s.n.c.mu.Unlock()
+	return s.ClientStream.SendMsg(m)
+}
+
+func (s *tappedStream) RecvMsg(m any) error {
+	if err := s.ClientStream.RecvMsg(m); err != nil {
+		return err
+	}
+	resp := m.(*metasrvpb.HeartbeatResponse)
+	s.n.c.mu.Lock()
+	defer s.n.c.mu.Unlock()
+	if resp.GetLeaseMs() > 0 {
+		s.n.leased = s.sent[resp.GetSequence()].Add(time.Duration(resp.GetLeaseMs()) * time.Millisecond)
+	}
+	if s.n.misses != nil {
+		resp.Payload = slices.DeleteFunc(resp.Payload, func(payload []byte) bool {
+			i := &metasrvpb.Instruction{}
+			return proto.Unmarshal(payload, i) == nil && s.n.misses(i)
+		})
+	}
+	return nil
+}
+
+// These functions are values of datanode.misses.
+
+func everything(*metasrvpb.Instruction) bool    { return true }
+func demotions(i *metasrvpb.Instruction) bool   { return i.GetDemoteRegion() != nil }
+func newReplicas(i *metasrvpb.Instruction) bool { return i.GetAddLearner() != nil }
