@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -35,6 +36,10 @@ const (
 // printed.
 var errViolation = errors.New("a promise was broken")
 
+// errWrongData is errViolation if all violations are wrong rows or wrong journals. A missing fence
+// has no other effects, so only this error shows that the run has caught one.
+var errWrongData = fmt.Errorf("%w: rows or journals are wrong", errViolation)
+
 // chaos is one run.
 type chaos struct {
 	config
@@ -52,10 +57,16 @@ type chaos struct {
 	office turns
 	faults *faults
 
-	// end ends the run. It is called at the end of the run or after the first violation.
-	end        context.CancelFunc
-	mu         sync.Mutex
-	violations int
+	// end ends the faults. It is called at the end of the run or after the first violation.
+	end context.CancelFunc
+	// watching has a goroutine for each process, which waits for its end.
+	watching sync.WaitGroup
+
+	mu sync.Mutex
+	// violations counts all violations, and wrongData the violations by rows or journals.
+	violations, wrongData int
+	// allowed has the processes that may end by themselves, with the reason.
+	allowed map[*local.Process]designedExit
 }
 
 // violated reports a violation and ends the run.
@@ -70,10 +81,27 @@ func (c *chaos) violated(err error) {
 	c.end()
 }
 
-func (c *chaos) hasViolations() bool {
+// foundWrongData reports a violation by rows or journals, and ends the run.
+func (c *chaos) foundWrongData(err error) {
+	c.mu.Lock()
+	c.wrongData++
+	c.mu.Unlock()
+	c.violated(err)
+}
+
+func (c *chaos) hasViolations() bool { return c.verdict() != nil }
+
+// verdict returns errWrongData or errViolation if the run has found violations.
+func (c *chaos) verdict() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.violations > 0
+	switch c.violations {
+	case 0:
+		return nil
+	case c.wrongData:
+		return errWrongData
+	}
+	return errViolation
 }
 
 func (c *chaos) run(ctx context.Context) (err error) {
@@ -81,35 +109,60 @@ func (c *chaos) run(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	c.out.Print("seed %d, for %s; SEED=%d make chaos makes the same faults again; data and logs in %s", c.seed, c.duration, c.seed, dir)
+	c.out.Print("seed %d, for %s; SEED=%d make chaos makes the same faults again; data and logs in %s", c.seed, c.length(), c.seed, dir)
 	c.links = links.New()
 	if c.cluster, err = local.New(dir, c.bin, local.Size{Members: members, Datanodes: datanodes, Frontends: frontends}); err != nil {
 		return err
 	}
-	defer func() {
-		c.close()
-		if c.keep || err != nil && c.broken == "" {
-			c.out.Print("data and logs stay in %s", dir)
-			return
-		}
-		err = errors.Join(err, os.RemoveAll(dir))
-	}()
+	err = c.exercise(ctx)
+	c.close()
+	if err = cmp.Or(err, c.verdict()); err == nil {
+		err = c.checkedEnough()
+	}
+	if err == nil {
+		c.out.Print("nothing acknowledged was lost, missed or there twice (seed %d)", c.seed)
+		err = c.faults.complete()
+	}
+	if c.keep || err != nil && !c.caught(err) {
+		c.out.Print("data and logs stay in %s", dir)
+		return err
+	}
+	return errors.Join(err, os.RemoveAll(dir))
+}
+
+// exercise starts the cluster, disturbs it, and checks its rows. It returns no error for
+// violations: see verdict.
+func (c *chaos) exercise(ctx context.Context) error {
+	disturbed, end := context.WithCancel(ctx)
+	defer end()
+	c.end = end
 	if err := c.start(ctx); err != nil {
 		return err
 	}
-	if err := c.disturb(ctx); err != nil {
+	if err := c.disturb(ctx, disturbed); err != nil || c.hasViolations() {
 		return err
 	}
-	if !c.hasViolations() {
-		if err := c.verify(ctx); err != nil {
-			return err
+	return c.verify(ctx)
+}
+
+// checkedEnough returns an error if a check of the run has had nothing to check.
+func (c *chaos) checkedEnough() error {
+	_, acknowledged := c.load.rows()
+	for _, n := range []struct {
+		count int
+		none  string
+	}{
+		{c.faults.total(), "no fault was made"},
+		{acknowledged, "no row was acknowledged"},
+		{int(c.load.reads.Load() - c.load.failedReads.Load()), "no read was answered"},
+		{c.lock.taken(), "no client had the lock"},
+		{c.office.taken(), "no client had the office"},
+	} {
+		if n.count == 0 {
+			return fmt.Errorf("seed %d: %s in %s, so the run proves nothing", c.seed, n.none, c.length())
 		}
 	}
-	if c.hasViolations() {
-		return errViolation
-	}
-	c.out.Print("nothing acknowledged was lost, missed or there twice (seed %d)", c.seed)
-	return c.faults.complete()
+	return nil
 }
 
 func (c *chaos) close() {
@@ -119,19 +172,22 @@ func (c *chaos) close() {
 	if c.client != nil {
 		_ = c.client.Close()
 	}
+	c.killAll()
 	c.links.Close()
-	c.cluster.Kill()
 }
 
-// disturb runs the clients and the faults for the duration of the run. Then it undoes the faults.
-func (c *chaos) disturb(ctx context.Context) error {
+// disturb runs the clients and the faults until the duration is over or disturbed ends. Then it
+// undoes the faults.
+func (c *chaos) disturb(ctx, disturbed context.Context) error {
 	clients, stop := context.WithCancel(ctx)
 	defer stop()
-	disturbed, end := context.WithTimeout(ctx, c.duration)
-	defer end()
-	c.end = end
+	if c.hasDuration() {
+		var cancel context.CancelFunc
+		disturbed, cancel = context.WithTimeout(disturbed, c.duration)
+		defer cancel()
+	}
 	var working sync.WaitGroup
-	c.load = newLoad(c.dbs, c.violated)
+	c.load = newLoad(c.dbs, c.foundWrongData)
 	c.lock.what, c.office.what = "lock", "office"
 	c.lock.patient, c.office.patient = c.slack > 0, c.slack > 0
 	if c.broken != "" {
@@ -152,7 +208,7 @@ func (c *chaos) disturb(ctx context.Context) error {
 	working.Go(func() { c.progress(disturbed) })
 	c.faults = newFaults(c)
 	err := c.faults.storms(disturbed)
-	end()
+	c.end()
 	c.out.Print("the faults are over: %s", c.faults.tally())
 	c.out.Print("the lock was had %d times and the office %d times, each by one client at a time", c.lock.taken(), c.office.taken())
 	if err == nil && c.balance && !c.hasViolations() {
@@ -251,6 +307,9 @@ func (c *chaos) start(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	if len(regions) != allRegions {
+		return fmt.Errorf("metasrv lists %d regions, want %d", len(regions), allRegions)
+	}
 	c.out.Print("%d members, %d datanodes and %d frontends run, the tables are there", members, datanodes, frontends)
 	if c.balance {
 		return c.allowMoves(ctx, metasrvpb.PolicyMode_POLICY_MODE_AUTO)
@@ -296,7 +355,7 @@ func (c *chaos) startMember(m *local.Member) error {
 	if err := c.cluster.StartMember(m, args...); err != nil {
 		return err
 	}
-	c.links.Started(m.ID, m.Process.PID())
+	c.started(m.ID, m.Process)
 	return nil
 }
 
@@ -304,7 +363,7 @@ func (c *chaos) startDatanode(d *local.Datanode) error {
 	if err := c.cluster.StartDatanode(d); err != nil {
 		return err
 	}
-	c.links.Started(datanodeName(d), d.Process.PID())
+	c.started(datanodeName(d), d.Process)
 	return nil
 }
 
@@ -318,7 +377,7 @@ func (c *chaos) startFrontend(f *local.Frontend) error {
 	if err := c.cluster.StartFrontend(f, "--write-timeout", writeTimeout); err != nil {
 		return err
 	}
-	c.links.Started(frontendName(f), f.Process.PID())
+	c.started(frontendName(f), f.Process)
 	return nil
 }
 

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"time"
@@ -32,10 +33,17 @@ var calmFaults = []fault{
 	})},
 }
 
-// inCalm makes a fault from a function that returns an error if metasrv doesn't recover in time.
+// errNotPossible means that no datanode could be taken out of service for a fault.
+var errNotPossible = errors.New("the fault is not possible now")
+
+// inCalm makes a fault from a function that returns errNotPossible, or an error if metasrv doesn't
+// recover in time.
 func inCalm(do func(context.Context, *faults, *rand.Rand) error) func(context.Context, *faults, *rand.Rand) string {
 	return func(ctx context.Context, f *faults, r *rand.Rand) string {
-		if err := do(ctx, f, r); err != nil {
+		switch err := do(ctx, f, r); {
+		case errors.Is(err, errNotPossible):
+			return ""
+		case err != nil:
 			f.violated(err)
 		}
 		return "done"
@@ -45,8 +53,11 @@ func inCalm(do func(context.Context, *faults, *rand.Rand) error) func(context.Co
 // dieInTurn kills n datanodes, which stay dead. It kills the next datanode as soon as all regions
 // accept writes again.
 func (f *faults) dieInTurn(ctx context.Context, r *rand.Rand, n int) error {
-	for range n {
+	for i := range n {
 		died := f.end(ctx, r, max(n, mostAway), f.dead, func(d *local.Datanode) { d.Process.Kill() })
+		if died.IsZero() && i == 0 {
+			return errNotPossible
+		}
 		if died.IsZero() {
 			return nil
 		}
@@ -62,11 +73,11 @@ func (f *faults) dieInTurn(ctx context.Context, r *rand.Rand, n int) error {
 // although that datanode has the fewest replicas.
 func (f *faults) rebuild(ctx context.Context, r *rand.Rand) error {
 	if f.end(ctx, r, mostAway, f.withoutSpace, func(d *local.Datanode) { f.fillDisk(d, true) }).IsZero() {
-		return nil
+		return errNotPossible
 	}
 	died := f.end(ctx, r, mostAway, f.dead, func(d *local.Datanode) { d.Process.Kill() })
 	if died.IsZero() {
-		return nil
+		return errNotPossible
 	}
 	for {
 		why := f.unbuilt(ctx)
@@ -75,9 +86,9 @@ func (f *faults) rebuild(ctx context.Context, r *rand.Rand) error {
 			return nil
 		}
 		if within := rebuiltWithin + f.slack; time.Since(died) > within {
-			return fmt.Errorf("seed %d: not rebuilt within %s%s: %s%s\n%s", f.seed, within, f.without(), why, f.ended(), f.nodeProblems(ctx))
+			return fmt.Errorf("seed %d: not rebuilt within %s%s: %s\n%s", f.seed, within, f.without(), why, f.nodeProblems(ctx))
 		}
-		if !sleep(ctx, 200*time.Millisecond) {
+		if !sleep(ctx, 200*time.Millisecond) || f.hasViolations() {
 			return nil
 		}
 	}

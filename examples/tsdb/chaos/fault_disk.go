@@ -2,11 +2,13 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"time"
 
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
@@ -117,14 +119,18 @@ func (f *faults) fillDisk(d *local.Datanode, full bool) {
 	if d.Process.Running() != nil {
 		return
 	}
-	if err := d.Process.FillDisk(full); err != nil && d.Process.Running() == nil {
+	if full {
+		f.allowExit(d.Process, exitOnFullDisk)
+	}
+	// A process that has just ended can't be limited. The watch of the process judges its end.
+	if err := d.Process.FillDisk(full); err != nil && !errors.Is(err, syscall.ESRCH) {
 		f.violated(err)
 	}
 }
 
-// freeDisk frees the disk of a datanode. A datanode ends if its disk is full during its start, so
-// freeDisk restarts it, like a supervisor. It also restarts a datanode that is still starting. That
-// datanode may have seen the full disk already, and a slow sync may delay its end by seconds.
+// freeDisk frees the disk of a datanode. A datanode refuses to start on a full disk, so freeDisk
+// restarts it, like a supervisor. It also restarts a datanode that is still starting. That datanode
+// may have seen the full disk already, and a slow sync may delay its end by seconds.
 func (f *faults) freeDisk(d *local.Datanode) {
 	f.fillDisk(d, false)
 	if f.hasStarted(d) {

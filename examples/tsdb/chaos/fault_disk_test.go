@@ -1,7 +1,7 @@
 package main
 
 import (
-	"io"
+	"errors"
 	"net"
 	"os"
 	"path/filepath"
@@ -34,7 +34,7 @@ func TestFreeDisk(t *testing.T) {
 		{name: "serves", answers: true, serves: true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			f, d := hangingDatanode(t)
+			f, d, _ := scriptedDatanode(t, "exec sleep 600")
 			if c.answers {
 				d.Addr = healthServer(t, c.serves)
 			}
@@ -53,45 +53,86 @@ func TestFreeDisk(t *testing.T) {
 			if err := d.Process.Running(); err != nil {
 				t.Error(err)
 			}
+			if f.killAll(); f.hasViolations() {
+				t.Error("the run has failed")
+			}
 		})
 	}
 }
 
-// TestEndedDatanodes checks that a failed run names the datanodes that have ended by themselves.
-func TestEndedDatanodes(t *testing.T) {
-	f, d := hangingDatanode(t)
-	if text := f.ended(); text != "" {
-		t.Errorf("while the datanode runs: %q", text)
+// TestDatanodeEndsByItself checks that a datanode that ends by itself fails the run, even if a fault
+// restarts it. The only exception is its refusal to start on a disk that the run has filled.
+func TestDatanodeEndsByItself(t *testing.T) {
+	if !local.CanFillDisk {
+		t.Skip("this system can't limit another process")
 	}
-	d.Process.Kill()
-	if text := f.ended(); !strings.Contains(text, "datanode-1 ended by itself") {
-		t.Errorf("after the datanode has ended: %q", text)
-	}
-	f.lasting = []lasting{{node: d, what: "dead"}}
-	if text := f.ended(); text != "" {
-		t.Errorf("while the run keeps the datanode dead: %q", text)
+	const refusal = "tsdb: data folder /d: the disk takes no writes: write /d/disk-check.tmp: file too large"
+	for _, c := range []struct {
+		name, script string
+		full         bool
+		// want has parts of the violation. It is empty if the run passes.
+		want []string
+	}{
+		{"refuses a full disk", "echo " + refusal + "; exit 1", true, nil},
+		{"panics on a full disk", "echo panic: no space; seq 20; exit 2", true, []string{"(exit status 2)", "panic: no space", "19\n20"}},
+		{"fails on a full disk", "echo tsdb: heartbeats: broken; exit 1", true, []string{"(exit status 1)", "heartbeats: broken"}},
+		{"panics after its refusal", "echo " + refusal + "; exit 2", true, []string{"(exit status 2)"}},
+		{"refuses a disk with space", "echo " + refusal + "; exit 1", false, []string{"(exit status 1)", refusal}},
+		{"ends without an error", "exit 0", false, []string{"(exit status 0)"}},
+		{"is killed by the system", "kill -9 $$", false, []string{"(signal: killed)"}},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			// The first process ends when the file is there. The restarted process hangs.
+			f, d, out := scriptedDatanode(t, `[ -e "$0.ended" ] && exec sleep 600
+				until [ -e "$0.end" ]; do sleep 0.01; done; touch "$0.ended"; `+c.script)
+			f.fillDisk(d, c.full)
+			if err := os.WriteFile(f.cluster.Bin.TSDB+".end", nil, 0o600); err != nil {
+				t.Fatal(err)
+			}
+			_ = d.Process.Wait()
+			f.freeDisk(d)
+			f.killAll()
+			if c.want == nil {
+				if f.hasViolations() {
+					t.Errorf("the run has failed:\n%s", out)
+				}
+				return
+			}
+			if err := f.verdict(); !errors.Is(err, errViolation) || errors.Is(err, errWrongData) {
+				t.Errorf("the verdict is %v, want a violation that catches no broken datanode", err)
+			}
+			for _, want := range append(c.want, "VIOLATION (seed 0): datanode-1 ended by itself") {
+				if !strings.Contains(out.String(), want) {
+					t.Errorf("the output lacks %q:\n%s", want, out)
+				}
+			}
+		})
 	}
 }
 
-// hangingDatanode returns a run with one datanode, whose process does nothing.
-func hangingDatanode(t *testing.T) (*faults, *local.Datanode) {
+// scriptedDatanode returns a run with one datanode, whose process is a shell script. It also
+// returns the output of the run.
+func scriptedDatanode(t *testing.T, script string) (*faults, *local.Datanode, *strings.Builder) {
 	t.Helper()
+	if testing.Short() {
+		t.Skip("starts processes")
+	}
 	dir := t.TempDir()
 	program := filepath.Join(dir, "tsdb")
-	if err := os.WriteFile(program, []byte("#!/bin/sh\nexec sleep 600\n"), 0o700); err != nil {
+	if err := os.WriteFile(program, []byte("#!/bin/sh\n"+script+"\n"), 0o700); err != nil {
 		t.Fatal(err)
 	}
 	cluster, err := local.New(dir, local.Binaries{TSDB: program}, local.Size{Datanodes: 1})
 	if err != nil {
 		t.Fatal(err)
 	}
-	f := &faults{chaos: &chaos{cluster: cluster, links: links.New(), out: local.NewSteps(io.Discard), end: t.Fail}}
-	t.Cleanup(cluster.Kill)
-	t.Cleanup(f.links.Close)
+	out := &strings.Builder{}
+	f := &faults{chaos: &chaos{cluster: cluster, links: links.New(), out: local.NewSteps(out), end: func() {}}}
+	t.Cleanup(f.close)
 	if err := f.startDatanode(cluster.Datanodes[0]); err != nil {
 		t.Fatal(err)
 	}
-	return f, cluster.Datanodes[0]
+	return f, cluster.Datanodes[0], out
 }
 
 // healthServer answers health checks like a datanode, and returns its address.

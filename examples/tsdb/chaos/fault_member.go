@@ -144,6 +144,7 @@ func (f *faults) replaceMember(m *local.Member, lost bool) string {
 	if lost {
 		m.Process.Kill()
 	}
+	f.allowExit(m.Process, exitOfRemoved)
 	f.insist(old+" is removed", func(ctx context.Context) error {
 		// Only two members vote until the new one is promoted.
 		_, err := f.client.Maintenance().RemoveMember(ctx, &metasrvpb.RemoveMemberRequest{Id: old, Shrink: !lost})

@@ -111,14 +111,14 @@ func (f *faults) undrain(d *local.Datanode) {
 }
 
 // insist repeats a step until it succeeds, even after the end of the run. Other faults may prevent
-// the step for a while, but not for a minute.
+// the step for a while, but not for a minute. After a violation, insist gives up.
 func (f *faults) insist(what string, step func(context.Context) error) {
 	var err error
 	for deadline := time.Now().Add(time.Minute + f.slack); time.Now().Before(deadline); {
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 		err = step(ctx)
 		cancel()
-		if err == nil {
+		if err == nil || f.hasViolations() {
 			return
 		}
 		sleep(context.Background(), 200*time.Millisecond)

@@ -75,11 +75,20 @@ func (f *faults) wasMade(name string) bool {
 	return f.made[name] > 0
 }
 
-// note counts a fault.
+// note counts a fault. It ends the faults when the run has made enough of them.
 func (f *faults) note(name string) {
 	f.mu.Lock()
-	defer f.mu.Unlock()
 	f.made[name]++
+	f.mu.Unlock()
+	if f.maxFaults > 0 && f.total() >= f.maxFaults {
+		f.chaos.end()
+	}
+}
+
+// total returns how many faults were made.
+func (f *faults) total() (sum int) {
+	f.each(func(_ string, made int) { sum += made })
+	return sum
 }
 
 func (f *faults) makeOne(ctx context.Context, l *lane, fault fault, r *rand.Rand) string {

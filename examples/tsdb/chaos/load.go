@@ -30,6 +30,9 @@ const createEvents = `CREATE TABLE events (writer BIGINT NOT NULL, seq BIGINT NO
 const createLatest = `CREATE TABLE latest (writer BIGINT NOT NULL, k BIGINT NOT NULL, v BIGINT, PRIMARY KEY (writer, k))
   COMMENT 'replicas=2' PARTITION BY KEY (writer) PARTITIONS 4`
 
+// allRegions is the number of regions of both tables.
+const allRegions = 8 + 4
+
 // wanted returns the number of replicas of a table's regions.
 func wanted(table string) int {
 	if table == "latest" {

@@ -6,6 +6,7 @@
 //   - No acknowledged row is lost, missed by a reader, or stored twice.
 //   - Only one node at a time acknowledges writes to a region.
 //   - Soon after the faults, every region accepts writes again.
+//   - No process crashes.
 //
 // DESIGN.md of the example describes the faults and the checks. The faults depend on a seed. The
 // same seed makes the same faults at about the same times.
@@ -19,6 +20,8 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"slices"
+	"strings"
 	"syscall"
 	"time"
 
@@ -32,6 +35,8 @@ type config struct {
 	bin      local.Binaries
 	seed     uint64
 	duration time.Duration
+	// maxFaults is the number of faults after which the run ends. 0 means no limit.
+	maxFaults int
 	// only selects the faults whose names begin with one of these prefixes. The prefixes are
 	// separated by commas.
 	only string
@@ -46,6 +51,38 @@ type config struct {
 	keep bool
 }
 
+// hasDuration reports whether the time of the run is limited. A run that counts faults needs no
+// duration.
+func (c config) hasDuration() bool { return c.duration > 0 || c.maxFaults == 0 }
+
+// length describes how long the run lasts.
+func (c config) length() string {
+	switch {
+	case c.maxFaults == 0:
+		return c.duration.String()
+	case c.hasDuration():
+		return fmt.Sprintf("%d faults or %s", c.maxFaults, c.duration)
+	}
+	return fmt.Sprintf("%d faults", c.maxFaults)
+}
+
+// caught reports whether the error of a run shows that its datanodes lack a fence.
+func (c config) caught(err error) bool { return c.broken != "" && errors.Is(err, errWrongData) }
+
+// check returns an error that names an invalid flag.
+func (c config) check() error {
+	if c.maxFaults < 0 {
+		return fmt.Errorf("-faults: %d is negative", c.maxFaults)
+	}
+	all := slices.Concat(datanodeFaults, memberFaults, frontendFaults, operatorFaults, severalFaults, diskFaults, calmFaults)
+	for name := range strings.SplitSeq(c.only, ",") {
+		if name != "" && !slices.ContainsFunc(all, func(f fault) bool { return named(f, name) }) {
+			return fmt.Errorf("-only: no fault has a name that begins with %q", name)
+		}
+	}
+	return nil
+}
+
 func run(args []string, stdout, stderr io.Writer) int {
 	flags := flag.NewFlagSet("chaos", flag.ContinueOnError)
 	flags.SetOutput(stderr)
@@ -55,6 +92,7 @@ func run(args []string, stdout, stderr io.Writer) int {
 	flags.StringVar(&c.bin.TSDB, "tsdb", "", "path of the tsdb binary")
 	flags.Uint64Var(&c.seed, "seed", 0, "what the faults are made from; 0 takes one from the clock")
 	flags.DurationVar(&c.duration, "duration", time.Minute, "how long the cluster is disturbed")
+	flags.IntVar(&c.maxFaults, "faults", 0, "end after this many faults; then the time is limited only if -duration is given too")
 	flags.StringVar(&c.only, "only", "", "make only the faults whose names begin like this, or like one of several: 'empty disk,drain'")
 	flags.StringVar(&c.broken, "broken", "", "fence that datanodes leave out: lease, epoch (needs a tsdb that was built with the tag broken)")
 	flags.BoolVar(&c.balance, "balance", false, "have metasrv move regions because of their load meanwhile, between datanodes of unequal speed")
@@ -63,6 +101,15 @@ func run(args []string, stdout, stderr io.Writer) int {
 	load := flags.Bool("load", false, "instead, measure how many rows and queries a second there are for more and more clients")
 	flags.BoolVar(&c.keep, "keep", false, "keep the folder with data and logs")
 	if err := flags.Parse(args); err != nil {
+		return 2
+	}
+	timed := false
+	flags.Visit(func(f *flag.Flag) { timed = timed || f.Name == "duration" })
+	if c.maxFaults > 0 && !timed {
+		c.duration = 0
+	}
+	if err := c.check(); err != nil {
+		fmt.Fprintln(stderr, "chaos:", err)
 		return 2
 	}
 	if err := c.bin.Check(); err != nil {
@@ -87,7 +134,7 @@ func run(args []string, stdout, stderr io.Writer) int {
 	case ctx.Err() != nil:
 		out.Print("interrupted")
 		return exitInterrupted
-	case errors.Is(err, errViolation) && c.broken != "":
+	case c.caught(err):
 		out.Print("caught: datanodes without the fence %q", c.broken)
 		return 0
 	case errors.Is(err, errViolation):

@@ -19,6 +19,9 @@ const (
 	everyFault = 5 * time.Minute
 	// shortestStorm is the minimum duration of another storm.
 	shortestStorm = 15 * time.Second
+	// fruitlessStorms is the number of storms after which a run that counts faults gives up, if it
+	// has made none.
+	fruitlessStorms = 2 * memberStorms
 	// writtenWithin is how long it may take after a storm until every region accepts writes again.
 	// It is the sum of these steps:
 	//   - Processes start, and the members elect a metasrv leader. That takes 3 s.
@@ -46,12 +49,15 @@ func (f *faults) storms(ctx context.Context) error {
 			err = f.calm(context.WithoutCancel(ctx), ctx.Err() == nil)
 		}
 		f.recover()
-		deadline, _ := ctx.Deadline()
 		if err != nil {
 			return err
 		}
-		if ctx.Err() != nil || time.Until(deadline) < shortestStorm {
+		deadline, timed := ctx.Deadline()
+		if ctx.Err() != nil || timed && time.Until(deadline) < shortestStorm {
 			return f.makeMissing(context.WithoutCancel(ctx))
+		}
+		if !timed && n+1 >= fruitlessStorms && f.total() == 0 {
+			return fmt.Errorf("seed %d: no fault was possible in %d storms", f.seed, fruitlessStorms)
 		}
 	}
 }
@@ -94,9 +100,9 @@ func (f *faults) calm(ctx context.Context, timeLeft bool) error {
 	if err := f.written(ctx, time.Now()); err != nil || !timeLeft || f.hasViolations() || len(f.calms.faults) == 0 {
 		return err
 	}
-	next := f.calms.next()
-	f.note(next.name)
-	next.make(ctx, f, f.calms.random)
+	if next := f.calms.next(); next.make(ctx, f, f.calms.random) != "" {
+		f.note(next.name)
+	}
 	return nil
 }
 
@@ -112,7 +118,7 @@ func (f *faults) written(ctx context.Context, since time.Time) error {
 			return nil
 		}
 		if within := writtenWithin + f.slack; time.Since(since) > within {
-			return fmt.Errorf("seed %d: not written again %s after a storm%s: %s%s", f.seed, within, f.without(), f.describe(ctx, waiting), f.ended())
+			return fmt.Errorf("seed %d: not written again %s after a storm%s: %s", f.seed, within, f.without(), f.describe(ctx, waiting))
 		}
 		if !sleep(ctx, 100*time.Millisecond) || f.hasViolations() {
 			return nil
@@ -192,21 +198,6 @@ func describeReplica(p *metasrvpb.Replica) string {
 	} {
 		if c.is {
 			text += c.what
-		}
-	}
-	return text
-}
-
-// ended describes the processes that have ended unexpectedly, or returns "". Call it only in a
-// calm, because the faults of a storm kill processes on purpose.
-func (f *faults) ended() string {
-	f.losing.Lock()
-	defer f.losing.Unlock()
-	text := ""
-	for _, p := range f.cluster.Processes() {
-		lasts := slices.ContainsFunc(f.lasting, func(l lasting) bool { return l.node.Process == p })
-		if err := p.Running(); err != nil && !lasts {
-			text += "\n" + err.Error()
 		}
 	}
 	return text

@@ -76,6 +76,8 @@ func (c *chaos) unsettled(ctx context.Context) string {
 			return name + " has no leader"
 		case r.GetProblem() != "":
 			return name + ": " + r.GetProblem()
+		case len(r.GetReplicas()) < wanted(r.GetTableName().GetTableName()):
+			return fmt.Sprintf("%s has only %d replicas", name, len(r.GetReplicas()))
 		case !c.epochs.knows(r.GetRegionId(), r.GetLeaderEpoch()):
 			return name + ": the watch of its leaders is behind"
 		}
@@ -122,14 +124,14 @@ func (c *chaos) verify(ctx context.Context) error {
 				return fmt.Errorf("reading everything back through frontend %d: %w", frontend, err)
 			}
 			if err := c.load.streams[w].expect(0).judge(found); err != nil {
-				c.violated(fmt.Errorf("in the end, through frontend %d: %w", frontend, err))
+				c.foundWrongData(fmt.Errorf("in the end, through frontend %d: %w", frontend, err))
 			}
 			values, err := c.load.values(frontend, w)
 			if err != nil {
 				return fmt.Errorf("reading everything back through frontend %d: %w", frontend, err)
 			}
 			if err := c.load.latest[w].judge(c.load.latest[w].expect(), values); err != nil {
-				c.violated(fmt.Errorf("in the end, through frontend %d: %w", frontend, err))
+				c.foundWrongData(fmt.Errorf("in the end, through frontend %d: %w", frontend, err))
 			}
 		}
 	}
@@ -155,7 +157,7 @@ func (c *chaos) judge() (acks int, err error) {
 		}
 	}
 	if err := judgeJournals(journals, c.epochs); err != nil {
-		c.violated(err)
+		c.foundWrongData(err)
 	}
 	return acks, nil
 }
@@ -197,7 +199,7 @@ func (c *chaos) compareReplicasOnce(ctx context.Context) error {
 				continue
 			}
 			if !slices.Equal(first, rows) {
-				c.violated(fmt.Errorf("region %d of %s: replica %d has %d rows, replica %d has %d, and they differ", r.GetRegionId(),
+				c.foundWrongData(fmt.Errorf("region %d of %s: replica %d has %d rows, replica %d has %d, and they differ", r.GetRegionId(),
 					r.GetTableName().GetTableName(), r.GetReplicas()[0].GetReplicaId(), len(first), p.GetReplicaId(), len(rows)))
 			}
 		}

@@ -1,0 +1,104 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"io"
+	"math/rand/v2"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
+)
+
+// newIdleRun returns a run without processes. Its faults end with the returned context.
+func newIdleRun(t *testing.T, c config) (*chaos, context.Context) {
+	t.Helper()
+	ctx, end := context.WithCancel(t.Context())
+	t.Cleanup(end)
+	run := &chaos{config: c, out: local.NewSteps(io.Discard), end: end, cluster: &local.Cluster{}, record: newRecord()}
+	run.load, run.faults = newLoad(nil, run.foundWrongData), newFaults(run)
+	return run, ctx
+}
+
+// TestCaught checks that only wrong rows or journals count as the catch of a broken datanode.
+func TestCaught(t *testing.T) {
+	c, _ := newIdleRun(t, config{broken: "lease"})
+	if c.caught(c.verdict()) {
+		t.Error("a run without violations has caught the datanodes")
+	}
+	c.foundWrongData(errors.New("a row is lost"))
+	if !c.caught(c.verdict()) {
+		t.Error("a lost row has not caught the datanodes")
+	}
+	c.violated(errors.New("a process has crashed"))
+	if err := c.verdict(); c.caught(err) || !errors.Is(err, errViolation) {
+		t.Errorf("after a crash, the verdict is %v", err)
+	}
+}
+
+// TestFaultsAreCounted checks that a run with -faults ends after that many faults, however long
+// they take. Faults that were not possible don't count.
+func TestFaultsAreCounted(t *testing.T) {
+	for name, test := range map[string]struct {
+		possible func(try int) bool
+		made     int
+		want     string
+	}{
+		"every other fault is possible": {func(try int) bool { return try%2 == 0 }, 30, ""},
+		"no fault is possible":          {func(int) bool { return false }, 0, "no fault was possible"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c, ctx := newIdleRun(t, config{maxFaults: 30, only: "pause datanode"})
+			f, tries := c.faults, 0
+			f.lanes = f.lanes[:1]
+			f.lanes[0].faults[0].make = func(ctx context.Context, _ *faults, _ *rand.Rand) string {
+				sleep(ctx, time.Minute)
+				if tries++; !test.possible(tries) {
+					return ""
+				}
+				return "made"
+			}
+			check(t, name, f.storms(ctx), test.want)
+			if f.total() != test.made {
+				t.Errorf("%s: %d faults were made, want %d", name, f.total(), test.made)
+			}
+		})
+	}
+}
+
+// TestCheckedEnough checks that a run fails until each of its checks has had something to check.
+func TestCheckedEnough(t *testing.T) {
+	c, _ := newIdleRun(t, config{})
+	c.load.reads.Store(1)
+	c.load.failedReads.Store(1)
+	for _, step := range []struct {
+		want string
+		add  func()
+	}{
+		{"no fault was made", func() { c.faults.note("kill datanode") }},
+		{"no row was acknowledged", func() { c.load.streams[0].acknowledge(c.load.streams[0].send(1), 1) }},
+		{"no read was answered", func() { c.load.reads.Add(1) }},
+		{"no client had the lock", func() { c.lock.count++ }},
+		{"no client had the office", func() { c.office.count++ }},
+	} {
+		check(t, "an incomplete run", c.checkedEnough(), step.want)
+		step.add()
+	}
+	check(t, "a complete run", c.checkedEnough(), "")
+}
+
+// TestInvalidFlags checks that a run that could make no faults doesn't start.
+func TestInvalidFlags(t *testing.T) {
+	for want, args := range map[string][]string{
+		`-only: no fault has a name that begins with "paus d"`: {"-only", "drain,paus d"},
+		"-faults: -1 is negative":                              {"-faults", "-1"},
+	} {
+		var stderr strings.Builder
+		if code := run(args, io.Discard, &stderr); code != 2 || !strings.Contains(stderr.String(), want) {
+			t.Errorf("exit code %d, %q; want 2 and %q", code, stderr.String(), want)
+		}
+	}
+}
