@@ -13,6 +13,11 @@ import (
 // killDatanode kills the datanode that leads the most regions. It shows that all rows can still be
 // read and written. Then it restarts the datanode.
 func (d *demo) killDatanode(ctx context.Context, w *writer) error {
+	// On a busy machine, a follower may have left the in-sync set. It could not take over.
+	inSync := func() bool { return local.InSync(ctx, d.client) }
+	if err := d.wait(ctx, "all replicas to be in sync", inSync); err != nil {
+		return err
+	}
 	victim, led, err := d.busiest(ctx)
 	if err != nil {
 		return err
@@ -23,13 +28,16 @@ func (d *demo) killDatanode(ctx context.Context, w *writer) error {
 	d.out.Print("datanode %d killed (kill -9), which led %d regions, still writing", victim.ID, led)
 	read := time.Now()
 	var rows int
-	if err := d.db.QueryRowContext(ctx, "SELECT COUNT(*) FROM metrics").Scan(&rows); err != nil {
+	done := d.out.Waiting("a read without the datanode")
+	err = d.db.QueryRowContext(ctx, "SELECT COUNT(*) FROM metrics").Scan(&rows)
+	done()
+	if err != nil {
 		return err
 	}
 	d.out.Print("%d rows were read without it, in %s", rows, time.Since(read).Round(time.Millisecond))
 	acknowledged := w.acknowledged.Load()
 	// The current batch may have been sent before the kill, but the next batch was not.
-	if err := d.cluster.Wait(ctx, "writes go on", func() bool { return w.acknowledged.Load() >= acknowledged+2 }); err != nil {
+	if err := d.wait(ctx, "writes to go on", func() bool { return w.acknowledged.Load() >= acknowledged+2 }); err != nil {
 		return err
 	}
 	d.out.Print("all regions are written again %s after the kill, led by other nodes", time.Since(began).Round(time.Millisecond))
@@ -37,7 +45,7 @@ func (d *demo) killDatanode(ctx context.Context, w *writer) error {
 		return err
 	}
 	began = time.Now()
-	if err := d.cluster.Wait(ctx, "the datanode has what it missed", func() bool { return local.InSync(ctx, d.client) }); err != nil {
+	if err := d.wait(ctx, "the datanode to get what it missed", inSync); err != nil {
 		return err
 	}
 	d.out.Print("datanode %d restarted from its folder, and is in sync again after %s", victim.ID, time.Since(began).Round(time.Millisecond))

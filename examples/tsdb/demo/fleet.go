@@ -216,6 +216,7 @@ func (d *demo) followLoad(ctx context.Context) error {
 
 // awaitSize waits until the cluster has a number of datanodes, and all advice has been followed.
 func (d *demo) awaitSize(ctx context.Context, f *fleet, size int) error {
+	defer d.out.Waiting(fmt.Sprintf("the cluster to have %d datanodes, which takes minutes", size))()
 	last, since := f.size(), time.Now()
 	for f.size() != size || !f.settled() {
 		if now := f.size(); now != last {

@@ -118,9 +118,34 @@ func (d *demo) end() error {
 	if d.client != nil {
 		errs = append(errs, d.client.Close())
 	}
+	done := d.out.Waiting("the processes to end")
 	errs = append(errs, d.cluster.Stop())
+	done()
 	d.out.Print("all processes ended")
 	return errors.Join(errs...)
+}
+
+// wait waits until condition returns true. If that takes more than a moment, it says what it is
+// waiting for.
+func (d *demo) wait(ctx context.Context, what string, condition func() bool) error {
+	defer d.out.Waiting(what)()
+	return d.cluster.Wait(ctx, what, condition)
+}
+
+// leader waits until a member is the metasrv leader, and returns the member.
+func (d *demo) leader(ctx context.Context, what string) (leader *local.Member, err error) {
+	err = d.wait(ctx, what, func() bool {
+		leader = d.cluster.Leader(ctx)
+		return leader != nil
+	})
+	return leader, err
+}
+
+// awaitNodes waits until metasrv has heard from all datanodes, and the frontend answers.
+func (d *demo) awaitNodes(ctx context.Context) error {
+	return d.wait(ctx, "three live datanodes and the frontend", func() bool {
+		return local.LiveDatanodes(ctx, d.client) == datanodes && d.cluster.Frontends[0].Healthy(ctx)
+	})
 }
 
 // start starts all processes and creates the first table.
@@ -135,8 +160,8 @@ func (d *demo) start(ctx context.Context) error {
 			return err
 		}
 	}
-	var leader *local.Member
-	if err := c.Wait(ctx, "a metasrv leader", func() bool { leader = c.Leader(ctx); return leader != nil }); err != nil {
+	leader, err := d.leader(ctx, "a metasrv leader")
+	if err != nil {
 		return err
 	}
 	d.out.Print("three members of metasrv run, %s was elected metasrv leader", leader.ID)
@@ -156,9 +181,7 @@ func (d *demo) start(ctx context.Context) error {
 	if err := d.connect(); err != nil {
 		return err
 	}
-	if err := c.Wait(ctx, "three live datanodes and the frontend", func() bool {
-		return local.LiveDatanodes(ctx, d.client) == datanodes && c.Frontends[0].Healthy(ctx)
-	}); err != nil {
+	if err := d.awaitNodes(ctx); err != nil {
 		return err
 	}
 	d.out.Print("three datanodes and a frontend run and send heartbeats")
@@ -180,6 +203,7 @@ func (d *demo) connect() (err error) {
 
 // createTable creates a table and checks its route.
 func (d *demo) createTable(ctx context.Context, statement, name string, wantRegions int) error {
+	defer d.out.Waiting("the creation of table " + name)()
 	begin := time.Now()
 	if _, err := d.db.ExecContext(ctx, statement); err != nil {
 		return fmt.Errorf("create table %s: %w", name, err)
@@ -231,6 +255,9 @@ func (d *demo) survive(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if err := d.awaitNodes(ctx); err != nil { // a new metasrv leader must first hear from them
+		return err
+	}
 	if err := d.createTable(ctx, createDeploys, secondTable, 2); err != nil {
 		return err
 	}
@@ -244,7 +271,9 @@ func (d *demo) survive(ctx context.Context) error {
 		return err
 	}
 	stopWriting()
+	done := d.out.Waiting("the last write")
 	result := <-written
+	done()
 	if result.err != nil {
 		return result.err
 	}
@@ -257,17 +286,16 @@ func (d *demo) survive(ctx context.Context) error {
 }
 
 func (d *demo) killLeader(ctx context.Context) (*local.Member, error) {
-	c := d.cluster
-	old := c.Leader(ctx)
-	if old == nil {
-		return nil, errors.New("there is no metasrv leader to kill")
+	old, err := d.leader(ctx, "a metasrv leader to kill")
+	if err != nil {
+		return nil, err
 	}
 	begin := time.Now()
 	old.Process.Kill()
 	old.Process = nil
 	d.out.Print("metasrv leader %s killed (kill -9), still writing", old.ID)
-	var next *local.Member
-	if err := c.Wait(ctx, "a new metasrv leader", func() bool { next = c.Leader(ctx); return next != nil }); err != nil {
+	next, err := d.leader(ctx, "a new metasrv leader")
+	if err != nil {
 		return nil, err
 	}
 	d.out.Print("%s is the new metasrv leader after %s", next.ID, time.Since(begin).Round(time.Millisecond))
@@ -281,7 +309,7 @@ func (d *demo) restart(ctx context.Context, m *local.Member) error {
 		return err
 	}
 	begin := time.Now()
-	err := d.cluster.Wait(ctx, "the restarted member catches up", func() bool {
+	err := d.wait(ctx, "the restarted member to catch up", func() bool {
 		leader := d.cluster.Leader(ctx)
 		if leader == nil {
 			return false

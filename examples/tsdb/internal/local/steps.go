@@ -24,6 +24,34 @@ func (s *Steps) Print(format string, args ...any) {
 	fmt.Fprintf(s.out, "%7.2fs  %s\n", time.Since(s.start).Seconds(), fmt.Sprintf(format, args...))
 }
 
+// firstNotice is how long a step may take before Waiting names it. Each further notice comes after
+// noticeFactor times as long.
+const (
+	firstNotice  = 2 * time.Second
+	noticeFactor = 4
+)
+
+// Waiting prints what the run is waiting for, if done is not called soon. It repeats that at
+// growing intervals.
+func (s *Steps) Waiting(what string) (done func()) {
+	ended := make(chan struct{})
+	var noticing sync.WaitGroup
+	noticing.Go(func() {
+		for pause := firstNotice; ; pause *= noticeFactor {
+			select {
+			case <-ended:
+				return
+			case <-time.After(pause):
+				s.Print("waiting for %s", what)
+			}
+		}
+	})
+	return func() {
+		close(ended)
+		noticing.Wait()
+	}
+}
+
 // Plain prints lines without a time.
 func (s *Steps) Plain(text string) {
 	s.mu.Lock()
