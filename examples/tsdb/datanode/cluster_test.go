@@ -54,7 +54,7 @@ func startMember(t *testing.T, addr string) (grpcAddr string, stop func()) {
 
 func startClient(t *testing.T, addr string) *client.Client {
 	t.Helper()
-	c, err := client.New(client.Config{Endpoints: []string{addr}})
+	c, err := client.New(client.Config{Endpoints: []string{addr}, CallTimeout: time.Minute})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -72,7 +72,7 @@ func startCluster(t *testing.T, datanodes int) *testCluster {
 	cluster := &testCluster{Client: startClient(t, addr), nodes: map[uint64]*node{}}
 	for i := range datanodes {
 		cluster.nodes[uint64(i+1)] = start(t, datanode.Config{
-			NodeID: metasrv.NodeID(i + 1), Listen: "127.0.0.1:0", Metasrv: []string{addr},
+			NodeID: metasrv.NodeID(i + 1), Listen: freeAddr(t), Metasrv: []string{addr},
 			DataDir: t.TempDir(), Logger: slog.New(slog.NewTextHandler(t.Output(), nil)),
 		})
 	}
@@ -171,6 +171,7 @@ func (c *testCluster) replicas(t *testing.T) int {
 // TestTableLife creates and commits a table with a real member. Then it writes to the leader, reads
 // from the follower, and drops the table.
 func TestTableLife(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 2)
 	planned, peers := c.plan(t, "cpu", 0)
 	nodes, all := definitions(planned, peers)
@@ -218,6 +219,7 @@ func TestTableLife(t *testing.T) {
 // TestAbortedCreate checks that the replicas of an uncommitted table are dropped at the deadline.
 // Replicas that are created after the deadline are dropped, too.
 func TestAbortedCreate(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 2)
 	planned, peers := c.plan(t, "cpu", 500*time.Millisecond)
 	nodes, all := definitions(planned, peers)
@@ -235,9 +237,10 @@ func TestAbortedCreate(t *testing.T) {
 // with data of the former cluster must not serve it, whether the datanode keeps running or
 // restarts. A datanode with an empty folder serves.
 func TestOtherCluster(t *testing.T) {
-	addr, stop := startMember(t, "127.0.0.1:0")
+	t.Parallel()
+	addr, stop := startMember(t, freeAddr(t))
 	config := datanode.Config{
-		NodeID: 1, Listen: "127.0.0.1:0", Metasrv: []string{addr}, DataDir: t.TempDir(),
+		NodeID: 1, Listen: freeAddr(t), Metasrv: []string{addr}, DataDir: t.TempDir(),
 		Logger: slog.New(slog.NewTextHandler(t.Output(), nil)),
 	}
 	n := start(t, config)
@@ -285,6 +288,7 @@ func clusterID(t *testing.T, addr string) (id uint64) {
 // TestClusterUnknown checks that a datanode serves no replicas before it has heard from metasrv.
 // Until then, it can't know what the ids in requests mean.
 func TestClusterUnknown(t *testing.T) {
+	t.Parallel()
 	m := startMetasrv(t)
 	nodes := startAll(t, m, 2)
 	createAll(t, schema("host", "t"), nodes...)
@@ -339,6 +343,7 @@ func TestClusterUnknown(t *testing.T) {
 // TestClusterNotNoted checks that a datanode doesn't serve its folder if it can't store the cluster
 // id.
 func TestClusterNotNoted(t *testing.T) {
+	t.Parallel()
 	m := startMetasrv(t)
 	c := config(t, m, 1)
 	c.Metasrv = []string{"127.0.0.1:1"}

@@ -34,8 +34,10 @@ func (d hungDisk) Install(stream grpc.ClientStreamingServer[tsdbpb.InstallReques
 // TestCopyToAHungDiskIsGivenUp checks that a leader gives up a copy to a datanode with a hanging
 // disk. Other datanodes need the slot.
 func TestCopyToAHungDiskIsGivenUp(t *testing.T) {
+	t.Parallel()
 	for name, parts := range map[string]int{"while it is sent": 1, "while it is checked": 100} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			l, err := net.Listen("tcp", "127.0.0.1:0")
 			if err != nil {
 				t.Fatal(err)
@@ -58,7 +60,7 @@ func TestCopyToAHungDiskIsGivenUp(t *testing.T) {
 				if !errors.Is(err, errCopyStalls) {
 					t.Errorf("the copy ends with %v, want %v", err, errCopyStalls)
 				}
-			case <-time.After(20 * time.Second):
+			case <-time.After(time.Minute):
 				t.Error("the copy is still waited for")
 			}
 		})

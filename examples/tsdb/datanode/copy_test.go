@@ -76,6 +76,7 @@ func (c *leasedCluster) add(id uint64) {
 
 // TestCopyBreaksOff breaks the connection in the middle of a copy. The next copy must be complete.
 func TestCopyBreaksOff(t *testing.T) {
+	t.Parallel()
 	c := &wide{leasedCluster: startLeased(t, 2, 1)} // a leader without followers keeps no log
 	for range 8 {
 		c.write(1 << 20)
@@ -103,8 +104,10 @@ func TestCopyBreaksOff(t *testing.T) {
 // its former replicas, and the region continues without it. A new replica on the node gets all
 // rows.
 func TestEmptyDisk(t *testing.T) {
+	t.Parallel()
 	for _, name := range []string{"follower", "region leader"} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			c := startLeased(t, 2, 1)
 			var want [][]any
 			write := func() {
@@ -196,6 +199,10 @@ func (h *hangs) serve(t *testing.T) (addr string) {
 // connection stays open. Otherwise, a few such copies would occupy all slots, and temporary files
 // would stay.
 func TestHungPeers(t *testing.T) {
+	if testing.Short() {
+		t.Skip("waits 15 s for keepalive pings, which gRPC sends no sooner")
+	}
+	t.Parallel()
 	t.Run("receiver", func(t *testing.T) {
 		t.Parallel()
 		m := startMetasrv(t)

@@ -28,6 +28,7 @@ import (
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
 	"github.com/metasrv/metasrv/examples/tsdb/routing"
 	"github.com/metasrv/metasrv/examples/tsdb/store"
+	"github.com/metasrv/metasrv/internal/ports"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -48,6 +49,16 @@ type node struct {
 	cancel context.CancelFunc
 	ended  chan error
 	conn   *grpc.ClientConn
+}
+
+// freeAddr returns an address that no other test takes while its server is away.
+func freeAddr(t *testing.T) string {
+	t.Helper()
+	addrs, err := ports.Free(1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return addrs[0]
 }
 
 func start(t *testing.T, c datanode.Config) *node {
@@ -97,7 +108,7 @@ func (n *node) restart(t *testing.T) *node {
 func config(t *testing.T, m *metasrvScript, id metasrv.NodeID) datanode.Config {
 	t.Helper()
 	return datanode.Config{
-		NodeID: id, Listen: "127.0.0.1:0", Metasrv: []string{m.addr}, DataDir: t.TempDir(), Zone: "a",
+		NodeID: id, Listen: freeAddr(t), Metasrv: []string{m.addr}, DataDir: t.TempDir(), Zone: "a",
 		Interval: 50 * time.Millisecond, Logger: slog.New(slog.NewTextHandler(t.Output(), nil)),
 	}
 }
@@ -115,10 +126,11 @@ func startAll(t *testing.T, m *metasrvScript, n int) []*node {
 	return nodes
 }
 
-// registered waits until the node knows its incarnation.
+// registered waits until the node knows its incarnation, and has stored the id of its cluster.
 func (m *metasrvScript) registered(t *testing.T, n *node) {
 	t.Helper()
 	m.await(t, "registration", func() bool { return m.last[uint64(n.config.NodeID)].GetIncarnation() != 0 })
+	n.awaitServing(t)
 }
 
 func schema(key ...string) *metasrvpb.TableSchema {
@@ -250,6 +262,7 @@ func row(at int, v float64) []any { return []any{"a", int64(at), v} }
 
 // TestReplication checks that an acknowledged row is on all replicas, also after restarts.
 func TestReplication(t *testing.T) {
+	t.Parallel()
 	nodes := startAll(t, startMetasrv(t), 3)
 	createAll(t, schema("host", "t"), nodes...)
 	nodes[0].mustWrite(t, "1", row(1, 1), row(2, 2))
@@ -281,6 +294,7 @@ func TestReplication(t *testing.T) {
 // is on the leader alone. When the follower is back, retries succeed. All replicas then have the
 // writes once, in the original order.
 func TestFollowerAway(t *testing.T) {
+	t.Parallel()
 	nodes := startAll(t, startMetasrv(t), 3)
 	createAll(t, schema(), nodes...)
 	nodes[0].mustWrite(t, "0", row(0, 0))
@@ -318,6 +332,7 @@ func TestFollowerAway(t *testing.T) {
 // TestConcurrentWrites writes the same rows concurrently. Each write is acknowledged once, and all
 // replicas end with the same rows.
 func TestConcurrentWrites(t *testing.T) {
+	t.Parallel()
 	nodes := startAll(t, startMetasrv(t), 2)
 	createAll(t, schema("host", "t"), nodes...)
 	nodes[0].awaitLease(t, uint64(region))
@@ -347,6 +362,7 @@ func TestConcurrentWrites(t *testing.T) {
 // TestInvalidRoute checks that a request with a wrong route is refused. The error describes the
 // replica on the node.
 func TestInvalidRoute(t *testing.T) {
+	t.Parallel()
 	nodes := startAll(t, startMetasrv(t), 2)
 	createAll(t, schema(), nodes...)
 	here := &routing.Invalid{Region: region, Replica: 10, LeaderEpoch: 3, ConfVersion: 4, RouteVersion: 5}
@@ -393,6 +409,7 @@ func TestInvalidRoute(t *testing.T) {
 // TestNewerEpoch checks that a follower remembers a newer epoch after a restart. The former leader
 // can't write any more.
 func TestNewerEpoch(t *testing.T) {
+	t.Parallel()
 	nodes := startAll(t, startMetasrv(t), 2)
 	createAll(t, schema(), nodes...)
 	nodes[0].mustWrite(t, "1", row(1, 1))
@@ -431,6 +448,7 @@ func expectInvalid(t *testing.T, name string, err error, want *routing.Invalid) 
 // TestRefusedWrites checks that each invalid write is refused with INVALID_ARGUMENT and stores
 // nothing.
 func TestRefusedWrites(t *testing.T) {
+	t.Parallel()
 	nodes := startAll(t, startMetasrv(t), 1)
 	createAll(t, schema("host", "t"), nodes...)
 	for name, spoil := range map[string]func(*tsdbpb.WriteRequest){
@@ -456,15 +474,16 @@ func TestRefusedWrites(t *testing.T) {
 // TestHeartbeats checks that a node registers, reports its replicas and its counters, and carries
 // out a drop.
 func TestHeartbeats(t *testing.T) {
+	t.Parallel()
 	m := startMetasrv(t)
 	n := startAll(t, m, 1)[0]
 	createAll(t, schema("host", "t"), n)
 	n.mustWrite(t, "1", row(1, 1), row(2, 2), row(2, 3))
-	var wcus, rcus uint64
+	var wcus uint64
 	m.await(t, "report", func() bool {
-		request := m.last[1]
+		request := m.full[1]
+		wcus = m.wcus
 		for _, r := range request.GetRegionStats() {
-			wcus += r.GetWcus()
 			want := &metasrvpb.RegionStat{RegionId: uint64(region), ReplicaId: 10, Role: leader, LeaderEpoch: 3,
 				ConfVersion: 4, TableName: &metasrvpb.TableName{CatalogName: "c", SchemaName: "s", TableName: "cpu"}}
 			got := proto.CloneOf(r)
@@ -474,7 +493,7 @@ func TestHeartbeats(t *testing.T) {
 				t.Fatalf("reported %v, want %v", got, want)
 			}
 			if wcus > 0 && r.GetApproximateRows() == 2 {
-				return r.GetApproximateSize() > 0 && request.GetFullReport() && request.GetNodeStat().GetRegionNum() == 1
+				return r.GetApproximateSize() > 0 && request.GetNodeStat().GetRegionNum() == 1
 			}
 		}
 		return false
@@ -483,10 +502,7 @@ func TestHeartbeats(t *testing.T) {
 		t.Errorf("%d write capacity units, want 1", wcus)
 	}
 	n.expect(t, 0, row(1, 1), row(2, 3))
-	m.await(t, "read units", func() bool {
-		rcus += m.last[1].GetRegionStats()[0].GetRcus()
-		return rcus == 1
-	})
+	m.await(t, "read units", func() bool { return m.rcus == 1 })
 	m.mu.Lock()
 	info := m.nodes[1]
 	m.mu.Unlock()
@@ -505,7 +521,7 @@ func TestHeartbeats(t *testing.T) {
 	})
 	n.expect(t, 0, row(1, 1), row(2, 3))
 	m.drop(1, &metasrvpb.DropRegion{RegionId: uint64(region), ReplicaId: 10, LeaderEpoch: 3, ConfVersion: 4, Reason: "test"})
-	m.await(t, "drop", func() bool { return m.last[1].GetFullReport() && len(m.last[1].GetRegionStats()) == 0 })
+	m.await(t, "drop", func() bool { return len(m.full[1].GetRegionStats()) == 0 })
 	_, err := n.query(t, &tsdbpb.QueryRequest{Route: route(0)})
 	expectInvalid(t, "after drop", err, &routing.Invalid{Region: region})
 	// The replica leaves the reports before its files are removed.
@@ -518,6 +534,7 @@ func TestHeartbeats(t *testing.T) {
 // TestDamagedReplica checks a damaged replica. Requests and Status name the damage, heartbeats
 // leave the replica out, and only an explicit request drops it.
 func TestDamagedReplica(t *testing.T) {
+	t.Parallel()
 	m := startMetasrv(t)
 	n := startAll(t, m, 1)[0]
 	createAll(t, schema(), n)
@@ -526,9 +543,14 @@ func TestDamagedReplica(t *testing.T) {
 	if err := os.WriteFile(path, []byte("damaged"), 0o600); err != nil {
 		t.Fatal(err)
 	}
+	m.mu.Lock()
+	former := m.incarnation
+	m.mu.Unlock()
 	n = start(t, n.config)
 	n.awaitServing(t)
-	m.await(t, "report", func() bool { return m.last[1].GetSequence() > 0 && len(m.last[1].GetRegionStats()) == 0 })
+	m.await(t, "a full report without the replica", func() bool {
+		return m.full[1].GetIncarnation() > former && len(m.full[1].GetRegionStats()) == 0
+	})
 	_, err := n.query(t, &tsdbpb.QueryRequest{Route: route(0)})
 	if status.Code(err) != codes.DataLoss || !strings.Contains(err.Error(), path) {
 		t.Errorf("%v, want DATA_LOSS naming %s", err, path)
@@ -544,6 +566,7 @@ func TestDamagedReplica(t *testing.T) {
 
 // TestCannotStart checks that a datanode that can't serve ends with an error that names the reason.
 func TestCannotStart(t *testing.T) {
+	t.Parallel()
 	m := startMetasrv(t)
 	n := startAll(t, m, 1)[0]
 	second := n.config
@@ -579,6 +602,7 @@ func TestCannotStart(t *testing.T) {
 // TestStopDuringTheStart checks that a datanode which is stopped while it opens its replicas ends
 // in order.
 func TestStopDuringTheStart(t *testing.T) {
+	t.Parallel()
 	n := startAll(t, startMetasrv(t), 1)[0]
 	createAll(t, schema(), n)
 	n.stop(t)
@@ -592,6 +616,7 @@ func TestStopDuringTheStart(t *testing.T) {
 // TestNotRegistered checks that a node creates no replica before it is registered. The response
 // must include the incarnation.
 func TestNotRegistered(t *testing.T) {
+	t.Parallel()
 	c := config(t, &metasrvScript{addr: "127.0.0.1:1"}, 1)
 	_, err := start(t, c).CreateRegion(t.Context(), &tsdbpb.CreateRegionRequest{Route: route(0)})
 	if status.Code(err) != codes.Unavailable {
@@ -603,7 +628,9 @@ func TestNotRegistered(t *testing.T) {
 // so the leader and its followers must first ask the in-sync replicas. They answer queries only if
 // no in-sync replica knows a newer epoch.
 func TestReadsNeedALease(t *testing.T) {
+	t.Parallel()
 	m := startMetasrv(t)
+	m.grant(shortLease)
 	nodes := startAll(t, m, 2)
 	createAll(t, schema(), nodes...)
 	nodes[0].mustWrite(t, "one", row(1, 1))
@@ -619,7 +646,7 @@ func TestReadsNeedALease(t *testing.T) {
 		nodes[1-i] = start(t, nodes[1-i].config)
 		nodes[1-i].awaitServing(t)
 	}
-	m.grant(3 * time.Second)
+	m.grant(shortLease)
 	nodes[0].awaitLease(t, uint64(region))
 	m.grant(0)
 	nodes[0].awaitNoLease(t)
@@ -637,6 +664,7 @@ func TestReadsNeedALease(t *testing.T) {
 	}
 
 	alone := startMetasrv(t)
+	alone.grant(shortLease)
 	node := startAll(t, alone, 1)[0]
 	createAll(t, schema(), node)
 	node.mustWrite(t, "one", row(1, 1))

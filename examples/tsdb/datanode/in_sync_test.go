@@ -12,6 +12,7 @@ import (
 // TestFollowerLeavesSoonAfterASlowWrite checks a follower that is away after a write that took
 // minutes. The follower must leave the in-sync set soon, so that writes continue.
 func TestFollowerLeavesSoonAfterASlowWrite(t *testing.T) {
+	t.Parallel()
 	g := newLedRegion(t)
 	g.lead()
 	l := g.leadership()
@@ -33,6 +34,7 @@ func TestFollowerLeavesSoonAfterASlowWrite(t *testing.T) {
 // doesn't know which of its writes were acknowledged. So the follower needs all of them before it
 // answers queries.
 func TestFollowersNeedWhatANewLeaderHas(t *testing.T) {
+	t.Parallel()
 	g := newLedRegion(t)
 	storeOneWrite(t, g)
 	l := newLeadership(g, g.replica.State())
@@ -46,6 +48,7 @@ func TestFollowersNeedWhatANewLeaderHas(t *testing.T) {
 // in sync. The predecessor may have acknowledged every write that the leader has. A follower that
 // lacks one must not join the in-sync set, because it could be elected.
 func TestFollowerJoinsOnlyWithInheritedWrites(t *testing.T) {
+	t.Parallel()
 	g := newLedRegion(t)
 	storeOneWrite(t, g)
 	l := newLeadership(g, g.replica.State())

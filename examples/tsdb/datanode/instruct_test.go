@@ -2,7 +2,6 @@ package datanode_test
 
 import (
 	"testing"
-	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -52,6 +51,7 @@ func (n *node) replica(t *testing.T) *tsdbpb.ReplicaStatus {
 // of the former replica must not delete the present replica. This also holds if the drop has the
 // present epoch and configuration.
 func TestLateDrop(t *testing.T) {
+	t.Parallel()
 	m := startMetasrv(t)
 	n := startAll(t, m, 1)[0]
 	createAll(t, schema("host", "t"), n)
@@ -102,6 +102,7 @@ func (n *node) eventuallyDropped(t *testing.T, m *metasrvScript, replica uint64)
 // TestRestartedLeader checks that a restarted leader answers no reads before metasrv has confirmed
 // the in-sync set. The earlier process may have asked metasrv to add a replica, which may lead now.
 func TestRestartedLeader(t *testing.T) {
+	t.Parallel()
 	m := startMetasrv(t)
 	n := startAll(t, m, 1)[0]
 	createAll(t, schema("host", "t"), n)
@@ -120,7 +121,7 @@ func TestRestartedLeader(t *testing.T) {
 		}
 	}
 	restart()
-	m.grant(3 * time.Second)
+	m.grant(shortLease)
 	n.awaitLease(t, uint64(region))
 	m.grant(0)
 	n.awaitNoLease(t)

@@ -23,6 +23,7 @@ func learn(region, epoch, conf uint64) *metasrvpb.AddLearner {
 // region. metasrv can't have it dropped, because damaged replicas are not reported. A replica that
 // can be read must stay until metasrv has it dropped.
 func TestDamagedLeftover(t *testing.T) {
+	t.Parallel()
 	region := uint64(testRegion)
 	other := func(replica, epoch uint64) *metasrvpb.AddLearner {
 		i := learn(region, epoch, 9)
@@ -43,6 +44,7 @@ func TestDamagedLeftover(t *testing.T) {
 		"an instruction from earlier": {other(13, 2), false, false},
 	} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			s := newTestService(t)
 			s.Open()
 			for _, i := range []*metasrvpb.AddLearner{learn(region, 3, 5), learn(region+1, 3, 5)} { // the second closes the file of the first
@@ -78,6 +80,7 @@ func TestDamagedLeftover(t *testing.T) {
 // damaged learner. It must not replace a replica that was more than a learner, or that has a newer
 // state than the instruction.
 func TestLateAddLearner(t *testing.T) {
+	t.Parallel()
 	region := uint64(testRegion)
 	for name, c := range map[string]struct {
 		becomes func(s *store.State)
@@ -94,6 +97,7 @@ func TestLateAddLearner(t *testing.T) {
 		"a region leader":                    {func(s *store.State) { s.Role = leaderRole }, learn(region, 3, 5), false},
 	} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			s := newTestService(t)
 			s.Open()
 			if err := s.addLearner(t.Context(), learn(region, 3, 5)); err != nil {

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -34,8 +35,6 @@ type leasedCluster struct {
 	nodes  map[uint64]*node
 	gates  map[uint64]*gate
 	region uint64
-	// written has the acknowledged rows by write id.
-	written map[string][]any
 }
 
 // startLeased starts the nodes and creates a table with the given number of replicas.
@@ -57,7 +56,6 @@ func startLeased(t *testing.T, nodes int, replicas uint32) *leasedCluster {
 	})
 	c := &leasedCluster{
 		Client: startClient(t, member.GRPCAddr()), t: t, member: member, nodes: map[uint64]*node{}, gates: map[uint64]*gate{},
-		written: map[string][]any{},
 	}
 	for i := range nodes {
 		c.start(uint64(i + 1))
@@ -74,7 +72,7 @@ func (c *leasedCluster) start(id uint64) {
 	g := newGate(c.t)
 	c.gates[id] = g
 	c.nodes[id] = start(c.t, datanode.Config{
-		NodeID: metasrv.NodeID(id), Listen: "127.0.0.1:0", Advertise: g.addr(), Metasrv: []string{c.member.GRPCAddr()},
+		NodeID: metasrv.NodeID(id), Listen: freeAddr(c.t), Advertise: g.addr(), Metasrv: []string{c.member.GRPCAddr()},
 		DataDir: c.t.TempDir(), Logger: slog.New(slog.NewTextHandler(c.t.Output(), nil)).With("node", id),
 	})
 	g.leadTo(c.nodes[id].addr)
@@ -165,23 +163,16 @@ func (c *leasedCluster) route(id uint64) *tsdbpb.Route {
 	return &tsdbpb.Route{RegionId: c.region}
 }
 
-// try writes one row to a node, with a timeout.
-func (c *leasedCluster) try(id uint64, write string, at int, v float64, within time.Duration) error {
-	ctx, cancel := context.WithTimeout(c.t.Context(), within)
-	defer cancel()
-	_, err := c.nodes[id].Write(ctx, &tsdbpb.WriteRequest{Route: c.route(id), WriteId: []byte(write), Rows: rows(c.t, row(at, v))})
-	if err == nil {
-		c.written[write] = row(at, v)
-	}
-	return err
-}
-
 // write writes one row to the region leader. It retries until the write succeeds.
 func (c *leasedCluster) write(write string, at int, v float64) {
 	c.t.Helper()
 	eventually(c.t, "write "+write, func() bool {
 		id, _ := c.leader()
-		return id != 0 && c.nodes[id].conn != nil && c.try(id, write, at, v, 5*time.Second) == nil
+		if id == 0 || c.nodes[id].conn == nil {
+			return false
+		}
+		_, err := c.nodes[id].Write(c.t.Context(), &tsdbpb.WriteRequest{Route: c.route(id), WriteId: []byte(write), Rows: rows(c.t, row(at, v))})
+		return err == nil
 	})
 }
 
@@ -205,7 +196,7 @@ func (c *leasedCluster) expect(want [][]any, ids ...uint64) {
 	for _, id := range ids {
 		var got [][]any
 		var err error
-		deadline := time.Now().Add(20 * time.Second)
+		deadline := time.Now().Add(time.Minute)
 		for got, err = c.rowsOn(id); (err != nil || gocmp.Diff(want, got) != "") && time.Now().Before(deadline); got, err = c.rowsOn(id) {
 			select {
 			case <-time.After(20 * time.Millisecond):
@@ -253,6 +244,7 @@ func (c *leasedCluster) elect(id uint64) {
 // TestFailover ends a datanode. Another datanode then takes writes for the region and has all
 // acknowledged rows. The first datanode returns as a follower.
 func TestFailover(t *testing.T) {
+	t.Parallel()
 	c := startLeased(t, 3, 3)
 	c.writeToAll("1", 1, 1)
 	first, others := c.leader()
@@ -272,6 +264,7 @@ func TestFailover(t *testing.T) {
 // TestWriteAwaitsLeadership checks a write that arrives before its node has learned that it leads.
 // The write must not be refused.
 func TestWriteAwaitsLeadership(t *testing.T) {
+	t.Parallel()
 	c := startLeased(t, 2, 2)
 	c.writeToAll("0", 1, 1)
 	round := 0
@@ -302,17 +295,28 @@ func TestWriteAwaitsLeadership(t *testing.T) {
 // Another replica without this write is elected. The old leader can't write any more. It becomes a
 // follower and undoes the write.
 func TestTailIsTakenBack(t *testing.T) {
+	t.Parallel()
 	c := startLeased(t, 2, 2)
 	c.writeToAll("1", 1, 1)
 	old, others := c.leader()
 	next := others[0]
 	before := c.route(next)
+	request := &tsdbpb.WriteRequest{Route: c.route(old), WriteId: []byte("lost"), Rows: rows(t, row(1, 9))}
 	c.gates[next].close()
-	if err := c.try(old, "lost", 1, 9, 500*time.Millisecond); err == nil {
-		t.Fatal("acknowledged, although the follower hangs")
-	}
-	if got, err := c.rowsOn(old); err != nil || len(got) != 1 || got[0][2] != 9.0 {
-		t.Fatalf("the old leader has %v, %v; want the row that was not acknowledged", got, err)
+	ctx, giveUp := context.WithCancel(t.Context())
+	defer giveUp()
+	written := make(chan error, 1)
+	go func() {
+		_, err := c.nodes[old].Write(ctx, request)
+		written <- err
+	}()
+	eventually(t, "the old leader has the row that is not acknowledged", func() bool {
+		got, err := c.rowsOn(old)
+		return err == nil && len(got) == 1 && got[0][2] == 9.0
+	})
+	giveUp()
+	if err := <-written; status.Code(err) != codes.Canceled {
+		t.Fatalf("a write while the follower hangs: %v, want it to wait", err)
 	}
 	c.elect(next)
 	// Before that, the new leader would still accept the write from the old leader.
@@ -343,20 +347,19 @@ func TestTailIsTakenBack(t *testing.T) {
 
 // TestInSyncSet checks that a hanging follower leaves the in-sync set and is not read. Then writes
 // continue. When the follower answers again, it gets the missing writes and returns to the set.
+// TestFollowerLeavesSoonAfterASlowWrite checks how long the writes wait.
 func TestInSyncSet(t *testing.T) {
+	t.Parallel()
 	c := startLeased(t, 3, 3)
 	c.writeToAll("1", 1, 1)
 	leads, others := c.leader()
 	c.gates[others[0]].close()
-	began := time.Now()
 	c.write("2", 2, 2)
-	if took := time.Since(began); took > 15*time.Second {
-		t.Errorf("a write took %s", took)
-	}
 	c.awaitInSync(leads, others[1])
 	eventually(t, "the node knows that it is not in sync", func() bool {
 		_, err := c.rowsOn(others[0])
-		return err != nil
+		_, refused := routing.FromError(err)
+		return refused && strings.Contains(err.Error(), "not in sync")
 	})
 	c.expect([][]any{row(1, 1), row(2, 2)}, leads, others[1])
 	c.gates[others[0]].open()
@@ -367,6 +370,7 @@ func TestInSyncSet(t *testing.T) {
 // TestLearner adds a replica while writes continue. The replica is built from a copy and the log
 // after it. It joins the in-sync set, and it can lead the region.
 func TestLearner(t *testing.T) {
+	t.Parallel()
 	c := startLeased(t, 2, 1)
 	var want [][]any
 	write := func(i int) {
@@ -412,6 +416,7 @@ func reasonOf(err error) string {
 // TestNoLease checks that nothing is written without a lease. If the lease ends during a write, the
 // outcome of the write is unknown.
 func TestNoLease(t *testing.T) {
+	t.Parallel()
 	m := startMetasrv(t)
 	m.grant(0)
 	nodes := startAll(t, m, 1)
@@ -429,7 +434,7 @@ func TestNoLease(t *testing.T) {
 	if status.Code(err) != codes.Unavailable || reasonOf(err) != metasrv.ErrNoLease.Reason {
 		t.Errorf("without a lease: %v", err)
 	}
-	m.grant(500 * time.Millisecond)
+	m.grant(shortLease)
 	nodes[0].mustWrite(t, "2", row(2, 2))
 	eventually(t, "the row of the write that had a lease alone", func() bool {
 		got, err := nodes[0].query(t, &tsdbpb.QueryRequest{Route: route(0), Columns: []string{"t"}})

@@ -19,6 +19,10 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
+// shortLease is the lease in tests that wait for its end. Other leases outlast any pause of a busy
+// machine.
+const shortLease = 1500 * time.Millisecond
+
 // metasrvScript is a fake metasrv member that answers heartbeats. Unlike a real member, it can
 // report any registration as stale and can drop replicas that it never placed.
 type metasrvScript struct {
@@ -30,6 +34,8 @@ type metasrvScript struct {
 	cluster     uint64
 	incarnation uint64
 	last        map[uint64]*metasrvpb.HeartbeatRequest // by node
+	full        map[uint64]*metasrvpb.HeartbeatRequest // the last full report, by node
+	rcus, wcus  uint64                                 // the sums of all reports
 	nodes       map[uint64]*metasrvpb.NodeInfo
 	replies     []*metasrvpb.InstructionReply
 	told        map[uint64]*metasrvpb.Instruction // sent with each heartbeat response, by node
@@ -46,7 +52,7 @@ func startMetasrv(t *testing.T) *metasrvScript {
 	m := &metasrvScript{
 		addr: listener.Addr().String(), changed: make(chan struct{}), cluster: 77, incarnation: 100,
 		last: map[uint64]*metasrvpb.HeartbeatRequest{}, nodes: map[uint64]*metasrvpb.NodeInfo{},
-		told: map[uint64]*metasrvpb.Instruction{}, lease: 3 * time.Second,
+		full: map[uint64]*metasrvpb.HeartbeatRequest{}, told: map[uint64]*metasrvpb.Instruction{}, lease: time.Minute,
 	}
 	server := grpc.NewServer()
 	metasrvpb.RegisterHeartbeatServer(server, m)
@@ -119,6 +125,12 @@ func (m *metasrvScript) beat(request *metasrvpb.HeartbeatRequest) (*metasrvpb.He
 		response.Payload = [][]byte{data}
 	}
 	m.last[id] = request
+	if request.GetFullReport() {
+		m.full[id] = request
+	}
+	for _, r := range request.GetRegionStats() {
+		m.rcus, m.wcus = m.rcus+r.GetRcus(), m.wcus+r.GetWcus()
+	}
 	m.replies = append(m.replies, request.GetInstructionReplies()...)
 	close(m.changed)
 	m.changed = make(chan struct{})
@@ -166,6 +178,7 @@ func (m *metasrvScript) grant(lease time.Duration) {
 // TestHostNameIsRegistered checks that a datanode registers the host name that it listens on. The
 // name may get another IP address later.
 func TestHostNameIsRegistered(t *testing.T) {
+	t.Parallel()
 	m := startMetasrv(t)
 	c := config(t, m, 1)
 	c.Listen = "localhost:0"

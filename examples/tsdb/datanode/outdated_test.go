@@ -12,13 +12,14 @@ import (
 // writes. So the leader's folder is an older copy. The leader gives up this epoch, and metasrv
 // elects another replica. It may lead in a later epoch.
 func TestSetBackLeaderGivesUp(t *testing.T) {
+	t.Parallel()
 	g := newLedRegion(t)
 	g.resume()
 	l := g.leadership()
 	if err := l.checkDisk(11, store.Position{Epoch: 2, Seq: 7}); err != nil || g.leadership() == nil {
 		t.Fatalf("a write of an earlier epoch, which the leader takes back: %v", err)
 	}
-	if err := l.checkDisk(11, store.Position{Epoch: 3, Seq: 7}); err == nil || g.leadership() != nil {
+	if err := l.checkDisk(11, store.Position{Epoch: 3, Seq: 7}); err == nil || !strings.Contains(err.Error(), "older copy") || g.leadership() != nil {
 		t.Fatalf("a follower has write 7 of this epoch, the leader has none: %v", err)
 	}
 	if stat := g.service.report().RegionStats[0]; !stat.GetDemoted() {

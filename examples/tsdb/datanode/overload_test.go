@@ -19,6 +19,7 @@ import (
 // are refused at once, with a retry delay. The other writes are stored in several groups, and no
 // write waits for all groups.
 func TestOverloadIsRefusedAtOnce(t *testing.T) {
+	t.Parallel()
 	g := newLedRegion(t)
 	g.pace.note(1<<20, time.Second) // a slow disk: 1 MiB per second
 	b := batch.New(testTable.GetSchema().GetColumns())
@@ -66,6 +67,7 @@ func TestOverloadIsRefusedAtOnce(t *testing.T) {
 // TestAbandonedWritesTakeNoPlace checks that writes whose callers have given up don't fill the
 // queue, even while a slow group is being stored.
 func TestAbandonedWritesTakeNoPlace(t *testing.T) {
+	t.Parallel()
 	g := newLedRegion(t)
 	g.running = true // no goroutine handles the queue
 	left, giveUp := context.WithCancel(t.Context())
@@ -74,8 +76,8 @@ func TestAbandonedWritesTakeNoPlace(t *testing.T) {
 	}
 	for write(left) == nil {
 	}
-	if write(t.Context()) == nil {
-		t.Fatal("the queue is never full")
+	if err := write(t.Context()); status.Code(err) != codes.ResourceExhausted {
+		t.Fatalf("a write to a full queue: %v, want RESOURCE_EXHAUSTED", err)
 	}
 	giveUp()
 	if err := write(t.Context()); err != nil {

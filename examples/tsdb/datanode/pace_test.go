@@ -4,6 +4,8 @@ import (
 	"math/rand/v2"
 	"testing"
 	"time"
+
+	"github.com/metasrv/metasrv/internal/seed"
 )
 
 // TestPartsTakeAboutTheirTime checks that the size of the parts adapts until a part takes about
@@ -130,7 +132,11 @@ func TestSmallWritesRecoverFromASlowGroup(t *testing.T) {
 func TestAnyHistoryIsForgotten(t *testing.T) {
 	sizes := []int{0, 1, 1000, leastPart, leastPart, mostPart, 64 << 20}
 	times := []time.Duration{0, time.Microsecond, 10 * time.Millisecond, 10 * time.Millisecond, 4 * time.Second, time.Hour}
-	for seed := range uint64(2000) {
+	first, count := seed.First(t), uint64(2000)
+	if one, ok := seed.Replay(t); ok {
+		first, count = one, 1
+	}
+	for seed := first; seed < first+count; seed++ {
 		random := rand.New(rand.NewPCG(seed, 0))
 		var large, small pace
 		for range random.IntN(12) {

@@ -11,6 +11,7 @@ import (
 // TestParts checks that eachPart reads a file completely. A read error at the border of a part must
 // not look like the end of the file.
 func TestParts(t *testing.T) {
+	t.Parallel()
 	broken := errors.New("the disk is broken")
 	for name, c := range map[string]struct {
 		bytes int

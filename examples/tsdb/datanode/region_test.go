@@ -68,6 +68,7 @@ func newLedRegion(t *testing.T) *region {
 // TestLeadsByTheLatestState checks a delayed call of lead. The replica must lead in the epoch that
 // its state has when lead gets the lock.
 func TestLeadsByTheLatestState(t *testing.T) {
+	t.Parallel()
 	g := newLedRegion(t)
 	g.lead()
 	g.mu.Lock() // blocks lead while the replica gets newer epochs
@@ -95,6 +96,7 @@ func TestLeadsByTheLatestState(t *testing.T) {
 // TestAbandonedWrites checks that the next group doesn't include writes whose callers have given
 // up.
 func TestAbandonedWrites(t *testing.T) {
+	t.Parallel()
 	g := newLedRegion(t)
 	gone, leave := context.WithCancel(t.Context())
 	leave()
@@ -113,6 +115,7 @@ func TestAbandonedWrites(t *testing.T) {
 // TestHeldLogIsLetGo checks that the log is no longer held for a copy after the leadership has
 // ended. A copy that ends later must not hold it again.
 func TestHeldLogIsLetGo(t *testing.T) {
+	t.Parallel()
 	g := newLedRegion(t)
 	g.lead()
 	l := g.leadership()

@@ -15,6 +15,7 @@ import (
 // TestReplicateEndsWithItsCaller checks calls to a follower whose disk hangs. When the region
 // leaders give up, no calls may remain on the follower.
 func TestReplicateEndsWithItsCaller(t *testing.T) {
+	t.Parallel()
 	s := newTestService(t)
 	s.ours.Store(true)
 	r, err := s.store.Create(t.Context(), &tsdbpb.CreateRegionRequest{

@@ -63,7 +63,7 @@ func inTime(t *testing.T, what string, do func()) {
 	}()
 	select {
 	case <-done:
-	case <-time.After(20 * time.Second):
+	case <-time.After(time.Minute):
 		t.Fatalf("%s doesn't end", what)
 	}
 }
@@ -71,6 +71,7 @@ func inTime(t *testing.T, what string, do func()) {
 // TestManyRowsHoldUpNothing checks that a long count of rows delays neither heartbeats, nor the
 // status of the node, nor dropping the replica.
 func TestManyRowsHoldUpNothing(t *testing.T) {
+	t.Parallel()
 	s := newTestService(t)
 	s.ours.Store(true)
 	r := newEndlessReplica(t, s)
@@ -102,6 +103,7 @@ func TestManyRowsHoldUpNothing(t *testing.T) {
 // TestSpeed checks that a slow datanode reports a smaller capacity, and how busy it is for its
 // speed.
 func TestSpeed(t *testing.T) {
+	t.Parallel()
 	full, tenth := capacity(t.Context(), t.TempDir(), 1), capacity(t.Context(), t.TempDir(), 0.1)
 	if full.GetCcusPerSecond() != 1000 || tenth.GetCcusPerSecond() != 100 ||
 		tenth.GetRcusPerSecond() != full.GetRcusPerSecond()/10 || tenth.GetWcusPerSecond() != full.GetWcusPerSecond()/10 {

@@ -14,12 +14,18 @@ import (
 const variable = "FULLDISK_TEST"
 
 // Run runs a test that calls Fill, in a process of its own. A full disk affects all files of a
-// process, also the log that go test keeps for its cache.
+// process, also the log that go test keeps for its cache. With -short, Run skips the test.
+//
+// The test must not be parallel. A starting process holds the files of its parent for a moment, so
+// other tests could not lock their data folders again.
 func Run(t *testing.T, test func(*testing.T)) {
 	t.Helper()
 	if os.Getenv(variable) != "" {
 		test(t)
 		return
+	}
+	if testing.Short() {
+		t.Skip("starts a process")
 	}
 	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$") //nolint:gosec // this test program
 	cmd.Env = append(os.Environ(), variable+"=1")
