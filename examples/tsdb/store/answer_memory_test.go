@@ -12,6 +12,7 @@ import (
 // TestMemoryOfManyAnswers checks that answers with paused readers use a limited amount of memory
 // together. No row may be lost.
 func TestMemoryOfManyAnswers(t *testing.T) {
+	t.Parallel()
 	s := &Store{disk: &disk{folder: t.TempDir(), logger: slog.New(slog.DiscardHandler)}, spoolBytes: defaultSpoolBytes}
 	body := strings.Repeat("x", 1<<20)
 	var answers []*answer

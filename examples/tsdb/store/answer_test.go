@@ -73,8 +73,10 @@ func pauseReaders(t *testing.T, r *store.Replica, count int, want string) *pause
 // TestPausedReadersStopNobody checks that paused readers don't block other queries, counts or
 // writes. SQLite must still be able to empty its write-ahead log.
 func TestPausedReadersStopNobody(t *testing.T) {
+	t.Parallel()
 	for name, spool := range map[string]int64{"spooled": 0, "no space for spools": 1} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			folder := t.TempDir()
 			s, err := store.Open(t.Context(), store.Config{Folder: folder, NodeID: 1, SpoolBytes: spool})
 			if err != nil {
@@ -88,7 +90,7 @@ func TestPausedReadersStopNobody(t *testing.T) {
 			r := create(t, s, definition(documents()))
 			writeDocuments(t, r, "a")
 			paused := pauseReaders(t, r, 8, "a")
-			ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
 			if n, err := r.Rows(ctx); n != 100 || err != nil {
 				t.Errorf("%d rows are counted, %v; want 100", n, err)
@@ -135,6 +137,7 @@ func openWithoutSpools(t *testing.T) *store.Store {
 // TestDropEndsQueries checks that dropping a replica ends its queries with ErrNotFound. Then the
 // caller knows that another replica may answer.
 func TestDropEndsQueries(t *testing.T) {
+	t.Parallel()
 	s := openWithoutSpools(t)
 	r := create(t, s, definition(documents()))
 	writeDocuments(t, r, "a")
@@ -162,12 +165,13 @@ func TestDropEndsQueries(t *testing.T) {
 // TestTooManyPausedReaders checks that a query fails if too many queries already wait for their
 // readers.
 func TestTooManyPausedReaders(t *testing.T) {
+	t.Parallel()
 	s := openWithoutSpools(t)
 	r := create(t, s, definition(documents()))
 	writeDocuments(t, r, "a")
 	s.PauseQueries()
 	err := r.Query(t.Context(), &tsdbpb.QueryRequest{Columns: []string{"body"}}, func(*tsdbpb.RowBatch) error {
-		for deadline := time.Now().Add(10 * time.Second); r.InUse(); time.Sleep(time.Millisecond) {
+		for deadline := time.Now().Add(time.Minute); r.InUse(); time.Sleep(time.Millisecond) {
 			if time.Now().After(deadline) {
 				return errors.New("the query goes on")
 			}

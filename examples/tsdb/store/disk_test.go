@@ -57,7 +57,7 @@ func testDiskTakesWritesAgain(t *testing.T) {
 		t.Errorf("a replica on a full disk: %v, want ErrNoWrites", err)
 	}
 	free()
-	for deadline := time.Now().Add(10 * time.Second); s.CheckDisk() != nil; time.Sleep(10 * time.Millisecond) {
+	for deadline := time.Now().Add(time.Minute); s.CheckDisk() != nil; time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatalf("the disk has space again, CheckDisk returns %v", s.CheckDisk())
 		}

@@ -1,5 +1,8 @@
 package store
 
+// ErrOutdatedCopy means that a copy lacks writes that the replica has.
+var ErrOutdatedCopy = errOutdatedCopy
+
 // Use runs fn while the replica's file is in use, like a long count of rows.
 func (r *Replica) Use(fn func()) error {
 	return r.use(func(*file) error {

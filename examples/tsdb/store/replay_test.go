@@ -9,12 +9,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	gocmp "github.com/google/go-cmp/cmp"
 
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
 	"github.com/metasrv/metasrv/examples/tsdb/store"
+	"github.com/metasrv/metasrv/internal/seed"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -54,6 +54,7 @@ func tail(t *testing.T, leader *store.Replica, first uint64, n int) store.Tail {
 // TestReplay checks that Replay stores records in order and skips known records. It must refuse
 // gaps and old epochs.
 func TestReplay(t *testing.T) {
+	t.Parallel()
 	leader := create(t, open(t, t.TempDir()), definition(everyType()))
 	follower := createFollower(t, everyType())
 	for i := range 5 {
@@ -99,6 +100,7 @@ func TestReplay(t *testing.T) {
 // TestCommittedStays checks that a committed write is never undone. A write that is no longer in
 // the log can't be undone, either.
 func TestCommittedStays(t *testing.T) {
+	t.Parallel()
 	leader := create(t, open(t, t.TempDir()), definition(keyed()))
 	follower := createFollower(t, keyed())
 	for i := range 3 {
@@ -160,13 +162,13 @@ func (m logModel) rows(keyed bool) [][]any {
 }
 
 // TestLogsAgree changes the leader of three replicas at random, so that their logs diverge. In the
-// end, each replica must have exactly the rows of the leader's log, even after crashes. The test
-// prints its random seed.
+// end, each replica must have exactly the rows of the leader's log, even after crashes.
 func TestLogsAgree(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
+	t.Parallel()
+	seed := seed.One(t)
 	for _, schema := range []*metasrvpb.TableSchema{keyed(), {Columns: keyed().GetColumns(), TimeIndex: "t"}} {
 		t.Run(fmt.Sprintf("key of %d columns", len(schema.GetPrimaryKey())), func(t *testing.T) {
+			t.Parallel()
 			w := &logWorld{t: t, random: rand.New(rand.NewPCG(seed, 1)), schema: schema, epoch: 2} //nolint:gosec // a test
 			for i := range 3 {
 				w.folders = append(w.folders, t.TempDir())
@@ -336,6 +338,7 @@ func (w *logWorld) check(i int) {
 // TestLogFitsItsBytes checks that the records of one call of Log fit into a message. Only a single
 // large write may exceed the limit.
 func TestLogFitsItsBytes(t *testing.T) {
+	t.Parallel()
 	leader := create(t, open(t, t.TempDir()), definition(documents()))
 	for i, size := range []int{1, 1, 1, 5, 1} {
 		write(t, leader, fmt.Sprint(i), rowsOf(t, documents(), []any{int64(i), strings.Repeat("x", size*100_000)}))

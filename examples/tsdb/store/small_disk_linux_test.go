@@ -24,6 +24,9 @@ func TestCreateOnASmallDisk(t *testing.T) {
 		}
 		return
 	}
+	if testing.Short() {
+		t.Skip("starts a process")
+	}
 	cmd := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v") //nolint:gosec // =
 	cmd.Env = append(os.Environ(), variable+"="+t.TempDir())
 	cmd.SysProcAttr = &syscall.SysProcAttr{

@@ -108,6 +108,7 @@ func (c *copied) expect(t *testing.T, writes int) {
 // TestCopyReplaces checks that a copy brings the missing writes and that the replica keeps its
 // identity.
 func TestCopyReplaces(t *testing.T) {
+	t.Parallel()
 	c := startCopied(t, 5, 2)
 	before := c.follower
 	if err := c.install(t.Context(), t, c.snapshot(t)); err != nil {
@@ -122,11 +123,12 @@ func TestCopyReplaces(t *testing.T) {
 // TestCopyCutShort checks that an incomplete copy is refused, wherever it ends. The old replica
 // stays in service.
 func TestCopyCutShort(t *testing.T) {
+	t.Parallel()
 	c := startCopied(t, 5, 2)
 	whole := c.snapshot(t)
 	for _, n := range []int{0, 10, 4096, len(whole) / 2, len(whole) - 4096, len(whole) - 1} {
-		if err := c.install(t.Context(), t, whole[:n]); err == nil {
-			t.Errorf("a copy of %d of %d bytes was taken", n, len(whole))
+		if err := c.install(t.Context(), t, whole[:n]); !errors.Is(err, store.ErrDamaged) {
+			t.Errorf("a copy of %d of %d bytes: %v, want ErrDamaged", n, len(whole), err)
 		}
 	}
 	c.expect(t, 2)
@@ -135,14 +137,15 @@ func TestCopyCutShort(t *testing.T) {
 // TestCopyIsOutdated checks that a slow copy doesn't undo writes that the replica has received from
 // the same leader since.
 func TestCopyIsOutdated(t *testing.T) {
+	t.Parallel()
 	c := startCopied(t, 3, 0)
 	old := c.snapshot(t)
 	for i := range 2 {
 		write(t, c.leader, fmt.Sprint("later", i), rowsOf(t, everyType(), number(10+i)))
 	}
 	c.follow(t, 5)
-	if err := c.install(t.Context(), t, old); err == nil {
-		t.Error("a copy was taken that lacks writes which the replica has")
+	if err := c.install(t.Context(), t, old); !errors.Is(err, store.ErrOutdatedCopy) {
+		t.Errorf("a copy that lacks writes which the replica has: %v, want ErrOutdatedCopy", err)
 	}
 	c.expect(t, 5)
 }
@@ -150,6 +153,7 @@ func TestCopyIsOutdated(t *testing.T) {
 // TestCopyWaitsInVain checks a copy that can't replace the replica because a reader uses it for too
 // long. The old replica stays in service, and a later copy replaces it.
 func TestCopyWaitsInVain(t *testing.T) {
+	t.Parallel()
 	c := startCopied(t, 5, 2)
 	reading, goOn, ended := make(chan struct{}), make(chan struct{}), make(chan error, 1)
 	reader := c.follower
@@ -180,6 +184,7 @@ func TestCopyWaitsInVain(t *testing.T) {
 // writes. Later the leader forgets the id and stores the write again. A follower may get both
 // writes in one message, while it still remembers the id. It must store both writes, too.
 func TestForgottenWriteID(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := startCopied(t, 0, 0)
 		again := func() uint64 {
@@ -212,6 +217,7 @@ func TestForgottenWriteID(t *testing.T) {
 // TestCopyKeepsWhatItLacks checks a region leader that was elected on an older copy of its disk.
 // Its copy replaces a replica with more committed writes. The replaced file must be kept.
 func TestCopyKeepsWhatItLacks(t *testing.T) {
+	t.Parallel()
 	c := startCopied(t, 5, 0)
 	all := tail(t, c.leader, 1, 5)
 	all.Committed = 5

@@ -13,7 +13,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	gocmp "github.com/google/go-cmp/cmp"
 	"go.uber.org/goleak"
@@ -23,6 +22,7 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/batch"
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
 	"github.com/metasrv/metasrv/examples/tsdb/store"
+	"github.com/metasrv/metasrv/internal/seed"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -140,6 +140,7 @@ func names(schema *metasrvpb.TableSchema) []string {
 // TestValuesSurvive stores the extreme values of each type, and reads them after the store was
 // opened again.
 func TestValuesSurvive(t *testing.T) {
+	t.Parallel()
 	folder := t.TempDir()
 	s := open(t, folder)
 	want := [][]any{
@@ -172,6 +173,7 @@ func TestValuesSurvive(t *testing.T) {
 // TestPrimaryKey checks that a row replaces the stored row with the same key, also within one
 // write. Without a primary key, every row is kept.
 func TestPrimaryKey(t *testing.T) {
+	t.Parallel()
 	r := create(t, open(t, t.TempDir()), definition(keyed()))
 	write(t, r, "1", rowsOf(t, keyed(), []any{"a", int64(1), 1.0}, []any{"a", int64(2), 2.0}, []any{"a", int64(1), 3.0}))
 	write(t, r, "2", rowsOf(t, keyed(), []any{"a", int64(2), nil}, []any{"b", int64(2), 4.0}))
@@ -187,6 +189,7 @@ func TestPrimaryKey(t *testing.T) {
 // TestCountDuringAWrite counts the rows while a write is under way. The write must not bring back
 // the number from before the count, which includes replaced rows.
 func TestCountDuringAWrite(t *testing.T) {
+	t.Parallel()
 	r := create(t, open(t, t.TempDir()), definition(keyed()))
 	for _, id := range []string{"1", "2"} {
 		write(t, r, id, rowsOf(t, keyed(), []any{"a", int64(1), 1.0}, []any{"a", int64(2), 2.0}))
@@ -207,6 +210,7 @@ func TestCountDuringAWrite(t *testing.T) {
 // TestRepeatedWrite checks that a repeated write is stored only once. The repetition may come after
 // a restart, or in the same Append.
 func TestRepeatedWrite(t *testing.T) {
+	t.Parallel()
 	folder := t.TempDir()
 	s := open(t, folder)
 	r := create(t, s, definition(everyType()))
@@ -239,6 +243,7 @@ func TestRepeatedWrite(t *testing.T) {
 
 // TestHostileNames checks column names that would break SQL statements that contain them.
 func TestHostileNames(t *testing.T) {
+	t.Parallel()
 	hostile := []string{
 		`a"); DROP TABLE data; --`, `c0`, `C0`, `'`, "`", `a b`, `rowid`, `"`, `]`, "\x00", `select`, `c1 FROM meta --`,
 	}
@@ -279,8 +284,8 @@ func TestHostileNames(t *testing.T) {
 // TestFilters compares queries over random rows with an evaluation in Go. The queries have filters,
 // orders and limits.
 func TestFilters(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
+	t.Parallel()
+	seed := seed.One(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	schema := everyType()
 	r := create(t, open(t, t.TempDir()), definition(schema))
@@ -471,6 +476,7 @@ func compare(a, b any) int {
 
 // TestCreate checks that Create can be repeated, but only with the same definition.
 func TestCreate(t *testing.T) {
+	t.Parallel()
 	s := open(t, t.TempDir())
 	d := definition(keyed())
 	first := create(t, s, d)
@@ -508,6 +514,7 @@ func TestCreate(t *testing.T) {
 
 // TestDrop checks that Drop deletes only the named replica and leaves no file.
 func TestDrop(t *testing.T) {
+	t.Parallel()
 	folder := t.TempDir()
 	s := open(t, folder)
 	r := create(t, s, definition(keyed()))
@@ -551,6 +558,7 @@ func TestDrop(t *testing.T) {
 
 // TestDamage checks that a damaged file is reported and not changed. The other replicas are served.
 func TestDamage(t *testing.T) {
+	t.Parallel()
 	for name, spoil := range map[string]func(path string) error{
 		"empty":     func(path string) error { return os.Truncate(path, 0) },
 		"truncated": func(path string) error { return os.Truncate(path, 5000) },
@@ -621,6 +629,7 @@ func TestDamage(t *testing.T) {
 // TestOtherVersion checks a file of another program version. The error must say so and must name
 // the remedy. The file is not changed.
 func TestOtherVersion(t *testing.T) {
+	t.Parallel()
 	for _, version := range []int{1, 3} {
 		folder := t.TempDir()
 		s := open(t, folder)
@@ -662,6 +671,7 @@ func TestOtherVersion(t *testing.T) {
 
 // TestUnfinished checks that the leftovers of a crashed Create or Drop are not served.
 func TestUnfinished(t *testing.T) {
+	t.Parallel()
 	folder := t.TempDir()
 	if err := open(t, folder).Close(); err != nil {
 		t.Fatal(err)
@@ -682,6 +692,7 @@ func TestUnfinished(t *testing.T) {
 // TestFolder checks that a folder is used by one process at a time and belongs to one node for
 // ever. A folder with replicas must not get a new identity.
 func TestFolder(t *testing.T) {
+	t.Parallel()
 	folder := t.TempDir()
 	s := open(t, folder)
 	if _, err := store.Open(t.Context(), store.Config{Folder: folder, NodeID: 1}); !errors.Is(err, store.ErrLocked) ||
@@ -693,8 +704,9 @@ func TestFolder(t *testing.T) {
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := store.Open(t.Context(), store.Config{Folder: folder, NodeID: 2}); err == nil {
-		t.Error("opened by another node")
+	if _, err := store.Open(t.Context(), store.Config{Folder: folder, NodeID: 2}); err == nil ||
+		!strings.Contains(err.Error(), "belongs to node 1, not to node 2") {
+		t.Errorf("opened by another node: %v", err)
 	}
 	again := open(t, folder)
 	if got := again.StorageUUID(); got != uuid {
@@ -720,6 +732,7 @@ func TestFolder(t *testing.T) {
 // TestFolderBelongsToOneCluster checks that a folder belongs to the cluster of the first
 // BindCluster, also after restarts.
 func TestFolderBelongsToOneCluster(t *testing.T) {
+	t.Parallel()
 	folder := t.TempDir()
 	s := open(t, folder)
 	if id := s.ClusterID(); id != 0 {

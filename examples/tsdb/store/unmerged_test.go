@@ -3,6 +3,7 @@ package store_test
 import (
 	"database/sql"
 	"path/filepath"
+	"strings"
 	"testing"
 )
 
@@ -39,6 +40,7 @@ func pin(t *testing.T, pattern string) (unpin func()) {
 // TestFailedCopyKeepsSQLitesLog checks a copy that can't be installed on a full disk. The old
 // replica must lose nothing, even if its last writes are only in SQLite's write-ahead log.
 func TestFailedCopyKeepsSQLitesLog(t *testing.T) {
+	t.Parallel()
 	c := startCopied(t, 5, 2)
 	data := c.snapshot(t)
 	in, err := c.store.Receive(c.follower)
@@ -53,8 +55,8 @@ func TestFailedCopyKeepsSQLitesLog(t *testing.T) {
 	}
 	unpinReplica := pin(t, filepath.Join(c.folder, "region-*.db"))
 	unpinCopy := pin(t, filepath.Join(c.folder, "*received*"))
-	if _, err := in.Install(t.Context(), 2); err == nil {
-		t.Error("the copy was installed without what SQLite's log has")
+	if _, err := in.Install(t.Context(), 2); err == nil || !strings.Contains(err.Error(), "could not be merged") {
+		t.Errorf("a copy whose SQLite log is not merged: %v", err)
 	}
 	unpinReplica()
 	unpinCopy()

@@ -8,6 +8,7 @@ import (
 // TestWriteAges checks that only old write ids are forgotten, unless there are too many of them.
 // The most recent ids are never forgotten.
 func TestWriteAges(t *testing.T) {
+	t.Parallel()
 	start := time.Now()
 	at := func(d time.Duration) time.Time { return start.Add(d) }
 	var a writeAges
