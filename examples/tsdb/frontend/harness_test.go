@@ -1,6 +1,7 @@
 package frontend_test
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"fmt"
@@ -24,6 +25,7 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/datanode"
 	"github.com/metasrv/metasrv/examples/tsdb/frontend"
 	"github.com/metasrv/metasrv/examples/tsdb/internal/security"
+	"github.com/metasrv/metasrv/internal/ports"
 )
 
 func TestMain(m *testing.M) {
@@ -32,7 +34,7 @@ func TestMain(m *testing.M) {
 }
 
 // waitLimit is the timeout for every condition that a test waits for.
-const waitLimit = 20 * time.Second
+const waitLimit = time.Minute
 
 // logger returns a logger that writes to standard error if TSDB_TEST_LOG is set.
 func logger() *slog.Logger {
@@ -43,7 +45,8 @@ func logger() *slog.Logger {
 }
 
 // system has a metasrv member, datanodes and a frontend in the test process. They use real sockets
-// and files.
+// and files. Tests with a system are not parallel, because the SQL engine keeps state in package
+// variables.
 type system struct {
 	t       *testing.T
 	metasrv *server.Server
@@ -60,6 +63,8 @@ type system struct {
 	allowPlaintext bool
 	// anyone has the files of the frontend's clients.
 	anyone client.TLSFiles
+	// timeout is the timeout of the frontend for writes and reads. The default is waitLimit.
+	timeout time.Duration
 	// stopFrontend stops the frontend, so that startFrontend can start another one.
 	stopFrontend func()
 }
@@ -90,8 +95,12 @@ func startSystem(s *system, datanodes int) *system {
 	t.Helper()
 	s.nodes = map[uint64]*runner{}
 	s.startMetasrv()
-	for i := range datanodes {
-		s.startDatanode(uint64(i+1), "127.0.0.1:0", t.TempDir())
+	addrs, err := ports.Free(datanodes) // nobody else takes them while a datanode is away
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i, addr := range addrs {
+		s.startDatanode(uint64(i+1), addr, t.TempDir())
 	}
 	s.startFrontend()
 	s.eventually("all nodes are live", func() bool { return s.live() == datanodes+1 })
@@ -132,7 +141,7 @@ func (s *system) startMetasrv() {
 	if err := m.WaitReady(ctx); err != nil {
 		s.t.Fatal(err)
 	}
-	s.client, err = client.New(client.Config{Endpoints: []string{m.GRPCAddr()}, TLS: admin})
+	s.client, err = client.New(client.Config{Endpoints: []string{m.GRPCAddr()}, TLS: admin, CallTimeout: waitLimit})
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -186,7 +195,7 @@ func (s *system) startFrontend() {
 	own := s.clientConfig("frontend", "frontend")
 	go func() {
 		r.done <- frontend.Run(ctx, frontend.Config{
-			NodeID: 101, MySQLListen: "127.0.0.1:0", HTTPListen: "127.0.0.1:0", Timeout: 2 * time.Second,
+			NodeID: 101, MySQLListen: "127.0.0.1:0", HTTPListen: "127.0.0.1:0", Timeout: cmp.Or(s.timeout, waitLimit),
 			Metasrv: []string{s.metasrv.GRPCAddr()}, Logger: logger(),
 			Client: own, AllowPlaintext: s.allowPlaintext && s.files != nil,
 			OnListen: func(mysqlAddr, httpAddr string) { listening <- [2]string{mysqlAddr, httpAddr} },

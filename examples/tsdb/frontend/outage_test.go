@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/go-sql-driver/mysql"
 
@@ -70,6 +71,9 @@ func TestCreateErrors(t *testing.T) {
 // the other datanode, without missing rows. When the first datanode is back, all replicas must
 // become in sync again.
 func TestDatanodeStops(t *testing.T) {
+	if testing.Short() {
+		t.Skip("waits for the ends of leases")
+	}
 	s := start(t, 2)
 	s.exec(createMetrics)
 	insert := func(second int) error {
@@ -101,13 +105,15 @@ func TestDatanodeStops(t *testing.T) {
 	if got := s.query("SELECT count(*), sum(cpu) FROM metrics WHERE ts < '2024-01-01 00:00:10'"); got != "9|9" {
 		t.Errorf("in the end: %s", got)
 	}
+	s.stopFrontend()
+	s.timeout = 300 * time.Millisecond // the reads below wait it out
+	s.startFrontend()
 	s.stopDatanode(1)
 	s.stopDatanode(2)
-	if got, err := tryQuery(s.db, "SELECT * FROM metrics"); err == nil {
-		t.Errorf("without datanodes: %d rows and no error", len(got))
-	}
-	if got, err := tryQuery(s.db, "SELECT count(*) FROM metrics"); err == nil {
-		t.Errorf("without datanodes: count %s and no error", got)
+	for _, query := range []string{"SELECT * FROM metrics", "SELECT count(*) FROM metrics"} {
+		if got, err := tryQuery(s.db, query); err == nil || !strings.Contains(err.Error(), "connection refused") {
+			t.Errorf("%s without datanodes: %q, %v; want a refused connection", query, got, err)
+		}
 	}
 }
 
@@ -130,7 +136,7 @@ func (s *system) allInSync() bool {
 // TestRegionLeaderAway checks the error of a write while the region leader is away. One line must
 // name the region, the node and the cause.
 func TestRegionLeaderAway(t *testing.T) {
-	s := start(t, 1)
+	s := startSystem(&system{t: t, timeout: 2 * time.Second}, 1)
 	s.exec("CREATE TABLE t (k INT PRIMARY KEY)")
 	addr := s.stopDatanode(1).addr
 	_, err := s.db.Exec("INSERT INTO t VALUES (1)")

@@ -7,17 +7,17 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	_ "modernc.org/sqlite" // the reference
+
+	"github.com/metasrv/metasrv/internal/seed"
 )
 
 // TestRandomQueries compares random filters and aggregates with SQLite. The tables have the same
 // rows, but different partitions. In SQLite, times are stored as text. Both databases compare
 // strings byte by byte.
 func TestRandomQueries(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
+	seed := seed.One(t)
 	r := rand.New(rand.NewPCG(seed, 0))
 	s := start(t, 2)
 	reference, err := sql.Open("sqlite", ":memory:")

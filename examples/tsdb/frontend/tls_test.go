@@ -149,8 +149,8 @@ func TestSwitchToTLS(t *testing.T) {
 		s.startFrontend()
 		write()
 	}
-	if err := s.callDatanode(1, client.TLSFiles{}); err == nil {
-		t.Error("at the end, a datanode serves a caller without TLS")
+	if err := s.callDatanode(1, client.TLSFiles{}); err == nil || !strings.Contains(err.Error(), "if that datanode uses TLS") {
+		t.Errorf("at the end, a datanode answers a caller without TLS: %v", err)
 	}
 }
 

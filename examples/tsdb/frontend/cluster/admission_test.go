@@ -16,13 +16,7 @@ import (
 // newPatient returns a Cluster whose writes have a very long timeout.
 func newPatient(t *testing.T, b *bed) *cluster.Cluster {
 	t.Helper()
-	c := cluster.New(cluster.Config{Client: b.client, Timeout: time.Hour})
-	t.Cleanup(func() {
-		if err := c.Close(); err != nil {
-			t.Error(err)
-		}
-	})
-	return c
+	return b.another(t, cluster.Config{Timeout: time.Hour})
 }
 
 // largeWrites starts n writes of 1 MiB each. end cancels them and waits for them.
@@ -47,6 +41,7 @@ func largeWrites(t *testing.T, c *cluster.Cluster, to *cluster.Table, n int) (ou
 // TestTooManyWritesAreRefused checks that writes are refused at once if the database can't store
 // them in time. The error has a retry delay.
 func TestTooManyWritesAreRefused(t *testing.T) {
+	t.Parallel()
 	b := begin(t, 1)
 	table, n := create(t, b, 1, 1), b.nodes[0]
 	n.set(func() { n.stuck = true })
@@ -68,6 +63,7 @@ func TestTooManyWritesAreRefused(t *testing.T) {
 // TestSampleShowsTheFullRegion checks that some rows are enough to see that a write would be
 // refused. Writes for the other regions of the table are not.
 func TestSampleShowsTheFullRegion(t *testing.T) {
+	t.Parallel()
 	b := begin(t, 1)
 	table, c := create(t, b, 4, 1), newPatient(t, b)
 	sample := func(key int64) error {
@@ -101,10 +97,12 @@ func TestSampleShowsTheFullRegion(t *testing.T) {
 // region that takes nothing. If each write had to wait for a write to the other region, all of them
 // would take minutes.
 func TestBrokenRegionHoldsUpNobody(t *testing.T) {
+	t.Parallel()
 	for name, fail := range map[string]func(context.Context) error{
 		"overloaded": refuses("OVERLOADED"), "without a lease": refuses("NO_LEASE"), "hangs": hangs,
 	} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			b := begin(t, 1)
 			patient := newPatient(t, b)
 			healthy, broken := createOther(t, b), create(t, b, 1, 1)

@@ -1,11 +1,13 @@
 package cluster_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
 	"log/slog"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -26,11 +28,17 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/cluster"
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
 	"github.com/metasrv/metasrv/examples/tsdb/routing"
+	"github.com/metasrv/metasrv/internal/ports"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-const waitLimit = 10 * time.Second
+const (
+	// waitLimit is the timeout for everything that must succeed.
+	waitLimit = time.Minute
+	// shortTimeout is the timeout for everything that a test waits out.
+	shortTimeout = 300 * time.Millisecond
+)
 
 // script is a fake datanode that fails on demand. It is registered with a real member.
 type script struct {
@@ -150,7 +158,7 @@ func begin(t *testing.T, nodes int) *bed {
 	t.Helper()
 	cfg := server.Default()
 	cfg.NodeID, cfg.DataDir, cfg.Logger = "m1", t.TempDir(), slog.New(slog.DiscardHandler)
-	cfg.GRPCAddr, cfg.RaftAddr, cfg.HTTPAddr = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
+	cfg.GRPCAddr, cfg.RaftAddr, cfg.HTTPAddr = freeAddr(t), "127.0.0.1:0", "127.0.0.1:0"
 	m, err := server.Start(cfg)
 	if err != nil {
 		t.Fatal(err)
@@ -161,22 +169,60 @@ func begin(t *testing.T, nodes int) *bed {
 	if err := m.WaitReady(ctx); err != nil {
 		t.Fatal(err)
 	}
-	c, err := client.New(client.Config{Endpoints: []string{m.GRPCAddr()}})
+	b := &bed{client: connect(t, m, waitLimit), member: m}
+	b.Cluster = b.another(t, cluster.Config{Timeout: waitLimit, AnswerTimeout: waitLimit, SchemaAge: time.Nanosecond})
+	for i := range nodes {
+		b.nodes = append(b.nodes, startScript(t, b.client, uint64(i+1)))
+	}
+	return b
+}
+
+// freeAddr returns an address that no other test takes.
+func freeAddr(t *testing.T) string {
+	t.Helper()
+	addrs, err := ports.Free(1)
 	if err != nil {
 		t.Fatal(err)
 	}
-	b := &bed{client: c, member: m, Cluster: cluster.New(cluster.Config{
-		Client: c, Timeout: 2 * time.Second, AnswerTimeout: 500 * time.Millisecond, SchemaAge: time.Nanosecond,
-	})}
+	return addrs[0]
+}
+
+// connect returns a client of a member, whose calls have the given timeout.
+func connect(t *testing.T, m *server.Server, timeout time.Duration) *client.Client {
+	t.Helper()
+	c, err := client.New(client.Config{Endpoints: []string{m.GRPCAddr()}, CallTimeout: timeout})
+	if err != nil {
+		t.Fatal(err)
+	}
 	t.Cleanup(func() {
-		if err := errors.Join(b.Close(), c.Close()); err != nil {
+		if err := c.Close(); err != nil {
 			t.Error(err)
 		}
 	})
-	for i := range nodes {
-		b.nodes = append(b.nodes, startScript(t, c, uint64(i+1)))
+	return c
+}
+
+// another returns another Cluster. The default for its client is the client of the bed.
+func (b *bed) another(t *testing.T, cfg cluster.Config) *cluster.Cluster {
+	t.Helper()
+	cfg.Client = cmp.Or(cfg.Client, b.client)
+	c := cluster.New(cfg)
+	t.Cleanup(func() {
+		if err := c.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+	return c
+}
+
+// impatient returns another Cluster with a short timeout. It knows the route of the table.
+func (b *bed) impatient(t *testing.T, table *cluster.Table) *cluster.Cluster {
+	t.Helper()
+	c := b.another(t, cluster.Config{Timeout: shortTimeout})
+	if _, err := c.Table(t.Context(), table.Name); err != nil {
+		t.Fatal(err)
 	}
-	return b
+	return c
 }
 
 func startScript(t *testing.T, c *client.Client, id uint64) *script {
@@ -262,6 +308,7 @@ func rows(n int) [][]any {
 // TestCreateRepeats checks that transient errors are retried. After any other error, the creation
 // is aborted and the name is free.
 func TestCreateRepeats(t *testing.T) {
+	t.Parallel()
 	b := begin(t, 2)
 	b.nodes[0].set(func() { b.nodes[0].creates = []error{unavailable, unavailable} })
 	create(t, b, 4, 2)
@@ -282,12 +329,14 @@ func TestCreateRepeats(t *testing.T) {
 // TestWriteRepeats checks that a write is repeated with the same id if it was refused or not
 // answered. Rows of other regions are not sent again.
 func TestWriteRepeats(t *testing.T) {
+	t.Parallel()
 	for name, fault := range map[string][]error{
 		"unavailable":            {unavailable, unavailable},
 		"route is older":         {invalidRoute(0)},
 		"route version is named": {invalidRoute(1 << 40)},
 	} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			b := begin(t, 1)
 			table := create(t, b, 2, 1)
 			n := b.nodes[0]
@@ -308,38 +357,55 @@ func TestWriteRepeats(t *testing.T) {
 	}
 }
 
-// TestWriteMoves checks that a write to a node that hangs ends as soon as its region has another
-// leader.
+// TestWriteMoves checks that a write to a node that hangs ends when its region has another leader.
+// It must not wait for its timeout, which is longer than the test.
 func TestWriteMoves(t *testing.T) {
+	t.Parallel()
 	b := begin(t, 1)
+	c := newPatient(t, b)
 	ctx, cancel := context.WithCancel(t.Context())
 	var watching sync.WaitGroup
-	watching.Go(func() { _ = b.Run(ctx) })
+	watching.Go(func() { _ = c.Run(ctx) })
 	t.Cleanup(watching.Wait)
 	t.Cleanup(cancel)
 	table := create(t, b, 1, 1)
 	n := b.nodes[0]
-	n.set(func() { n.stuck = true })
+	hung, leave := context.WithCancel(t.Context())
+	defer leave()
+	n.set(func() {
+		n.broken = map[metasrv.RegionID]func(context.Context) error{metasrv.NewRegionID(table.ID, 0): func(ctx context.Context) error {
+			leave()
+			return hangs(ctx)
+		}}
+	})
 	written := make(chan error, 1)
-	began := time.Now()
-	go func() {
-		written <- b.Write(t.Context(), cluster.Insert{Table: table, Rows: rows(1)})
-	}()
+	go func() { written <- c.Write(ctx, cluster.Insert{Table: table, Rows: rows(1)}) }()
+	select {
+	case <-hung.Done():
+	case err := <-written:
+		t.Fatalf("the write has not reached the node that hangs: %v", err)
+	}
 	n.leave()
 	moved := startScript(t, b.client, 1)
-	if err := <-written; err != nil {
-		t.Error(err)
+	select {
+	case err := <-written:
+		if err != nil {
+			t.Error(err)
+		}
+	case <-time.After(waitLimit):
+		t.Fatal("the write still waits for the node that hangs")
 	}
-	moved.mu.Lock()
-	defer moved.mu.Unlock()
-	if took := time.Since(began); moved.rows != 1 || took > time.Second {
-		t.Errorf("%d rows on the node at its new address after %s", moved.rows, took)
-	}
+	moved.set(func() {
+		if moved.rows != 1 {
+			t.Errorf("%d rows on the node at its new address", moved.rows)
+		}
+	})
 }
 
 // TestWriteFails checks that a write without an acknowledgement fails in time. The error must say
 // that the outcome is unknown.
 func TestWriteFails(t *testing.T) {
+	t.Parallel()
 	b := begin(t, 1)
 	table := create(t, b, 1, 1)
 	n := b.nodes[0]
@@ -348,10 +414,11 @@ func TestWriteFails(t *testing.T) {
 			n.writes = append(n.writes, unavailable)
 		}
 	})
-	if err := b.Write(t.Context(), cluster.Insert{Table: table, Rows: rows(1)}); !errors.Is(err, metasrv.ErrOutcomeUnknown) {
+	if err := b.impatient(t, table).Write(t.Context(), cluster.Insert{Table: table, Rows: rows(1)}); !errors.Is(err, metasrv.ErrOutcomeUnknown) {
 		t.Errorf("write: %v", err)
 	}
-	n.set(func() { n.writes = []error{status.Error(codes.InvalidArgument, "column k")} })
+	// The last attempt of the first write may still arrive, and take one of the errors.
+	n.set(func() { n.writes = slices.Repeat([]error{status.Error(codes.InvalidArgument, "column k")}, 2) })
 	if err := b.Write(t.Context(), cluster.Insert{Table: table, Rows: rows(1)}); err == nil || !strings.Contains(err.Error(), "column k") {
 		t.Errorf("refused write: %v", err)
 	}
@@ -360,10 +427,10 @@ func TestWriteFails(t *testing.T) {
 // TestTableReplaced drops a table and creates it again. Rows for the old table must not be written
 // to the new table.
 func TestTableReplaced(t *testing.T) {
+	t.Parallel()
 	b := begin(t, 1)
 	old := create(t, b, 1, 1)
-	other := cluster.New(cluster.Config{Client: b.client})
-	t.Cleanup(func() { _ = other.Close() })
+	other := b.another(t, cluster.Config{})
 	if err := other.DropTable(t.Context(), old.Name); err != nil {
 		t.Fatal(err)
 	}
@@ -378,14 +445,14 @@ func TestTableReplaced(t *testing.T) {
 			t.Errorf("write by an old route: %v, %d rows stored", err, n.rows)
 		}
 	})
-	if _, err := scan(b, old); !errors.Is(err, metasrv.ErrSchemaVersionChanged) {
+	if _, err := scan(b.Cluster, old); !errors.Is(err, metasrv.ErrSchemaVersionChanged) {
 		t.Errorf("scan by an old route: %v", err)
 	}
 }
 
 // scan counts the rows of a table.
-func scan(b *bed, table *cluster.Table) (int, error) {
-	iter, err := b.Scan(context.Background(), table, cluster.Query{})
+func scan(c *cluster.Cluster, table *cluster.Table) (int, error) {
+	iter, err := c.Scan(context.Background(), table, cluster.Query{})
 	if err != nil {
 		return 0, err
 	}
@@ -402,15 +469,17 @@ func scan(b *bed, table *cluster.Table) (int, error) {
 // TestScanFallsBack checks that a scan reads another replica if the first replica fails before its
 // first row. This includes permanent errors.
 func TestScanFallsBack(t *testing.T) {
+	t.Parallel()
 	for name, fault := range map[string]error{
 		"unavailable": unavailable, "invalid route": invalidRoute(0), "damaged": status.Error(codes.Internal, "damage"),
 	} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			b := begin(t, 2)
 			table := create(t, b, 1, 2)
 			for _, n := range b.nodes {
 				n.set(func() { n.queries = []error{fault} })
-				if rows, err := scan(b, table); err != nil || rows != 4 {
+				if rows, err := scan(b.Cluster, table); err != nil || rows != 4 {
 					t.Errorf("%d rows, %v; want 4", rows, err)
 				}
 				n.set(func() { n.queries = nil })
@@ -422,13 +491,15 @@ func TestScanFallsBack(t *testing.T) {
 // TestScanLeavesAFrozenDatanode checks a datanode that doesn't answer a query. The scan must read
 // another replica.
 func TestScanLeavesAFrozenDatanode(t *testing.T) {
+	t.Parallel()
 	b := begin(t, 2)
 	table := create(t, b, 1, 2)
+	c := b.another(t, cluster.Config{Timeout: waitLimit, AnswerTimeout: shortTimeout})
 	for _, n := range b.nodes {
 		frozen := make(chan struct{})
 		n.set(func() { n.frozen = frozen })
 		for range 2 { // so that each replica is asked first once
-			if rows, err := scan(b, table); err != nil || rows != 4 {
+			if rows, err := scan(c, table); err != nil || rows != 4 {
 				t.Errorf("%d rows, %v; want 4", rows, err)
 			}
 		}
@@ -440,15 +511,17 @@ func TestScanLeavesAFrozenDatanode(t *testing.T) {
 // TestScanIsWhole checks that a scan fails if a replica fails after its first rows. The scan is not
 // repeated.
 func TestScanIsWhole(t *testing.T) {
+	t.Parallel()
 	for name, fault := range map[string]error{"unavailable": unavailable, "invalid route": invalidRoute(0)} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			b := begin(t, 2)
 			table := create(t, b, 3, 2)
 			for _, n := range b.nodes {
 				n.set(func() { n.midway = fault })
 			}
-			if rows, err := scan(b, table); err == nil {
-				t.Errorf("%d rows without an error", rows)
+			if rows, err := scan(b.Cluster, table); !errors.Is(err, fault) {
+				t.Errorf("%d rows, %v; want %v", rows, err, fault)
 			}
 			asked := 0
 			for _, n := range b.nodes {
@@ -464,9 +537,10 @@ func TestScanIsWhole(t *testing.T) {
 // TestScanEndsWithItsContext checks a scan whose context ends before all regions were read. It must
 // return an error, and not a partial result.
 func TestScanEndsWithItsContext(t *testing.T) {
+	t.Parallel()
 	b := begin(t, 1)
 	table := create(t, b, 3, 1)
-	if rows, err := scan(b, table); err != nil || rows != 12 {
+	if rows, err := scan(b.Cluster, table); err != nil || rows != 12 {
 		t.Fatal(rows, err) // also caches the route
 	}
 	ctx, cancel := context.WithCancel(t.Context())
@@ -483,11 +557,12 @@ func TestScanEndsWithItsContext(t *testing.T) {
 
 // TestScanWaits checks that a scan retries while no replica answers.
 func TestScanWaits(t *testing.T) {
+	t.Parallel()
 	b := begin(t, 1)
 	table := create(t, b, 1, 1)
 	n := b.nodes[0]
 	n.set(func() { n.queries = []error{unavailable, invalidRoute(0), unavailable} })
-	if rows, err := scan(b, table); err != nil || rows != 4 {
+	if rows, err := scan(b.Cluster, table); err != nil || rows != 4 {
 		t.Errorf("%d rows, %v; want 4", rows, err)
 	}
 	n.set(func() {
@@ -495,13 +570,14 @@ func TestScanWaits(t *testing.T) {
 			n.queries = append(n.queries, unavailable)
 		}
 	})
-	if _, err := scan(b, table); err == nil {
-		t.Error("a scan ended though no replica answers")
+	if _, err := scan(b.impatient(t, table), table); status.Code(err) != codes.Unavailable {
+		t.Errorf("a scan while no replica answers: %v, want UNAVAILABLE", err)
 	}
 }
 
 // TestScanClose checks that Close ends a scan that was not read to its end.
 func TestScanClose(t *testing.T) {
+	t.Parallel()
 	b := begin(t, 1)
 	table := create(t, b, 8, 1)
 	iter, err := b.Scan(t.Context(), table, cluster.Query{})
@@ -517,6 +593,7 @@ func TestScanClose(t *testing.T) {
 
 // TestMetasrvAway checks that known tables stay readable and writable while no member answers.
 func TestMetasrvAway(t *testing.T) {
+	t.Parallel()
 	b := begin(t, 1)
 	table := create(t, b, 2, 1)
 	for _, away := range []bool{false, true} {
@@ -537,36 +614,33 @@ func TestMetasrvAway(t *testing.T) {
 		if err := b.Write(t.Context(), cluster.Insert{Table: table, Rows: rows(3)}); err != nil {
 			t.Errorf("away %t: write: %v", away, err)
 		}
-		if n, err := scan(b, table); n != 8 || err != nil {
+		if n, err := scan(b.Cluster, table); n != 8 || err != nil {
 			t.Errorf("away %t: scan: %d, %v", away, n, err)
 		}
 	}
 }
 
-// TestMetasrvAwayIsQuick checks that statements don't wait long for a member that doesn't answer.
+// TestMetasrvAwayIsQuick checks that statements don't wait until a call of metasrv has timed out.
 // This applies to existing and to missing schemas, because the SQL engine asks for both. If a call
 // needs a member, its error must name the cause only once.
 func TestMetasrvAwayIsQuick(t *testing.T) {
+	t.Parallel()
 	b := begin(t, 0)
-	if ok, err := hasSchema(b.Cluster, "public"); !ok || err != nil {
+	c := b.another(t, cluster.Config{Client: connect(t, b.member, time.Hour), SchemaAge: time.Nanosecond})
+	if ok, err := hasSchema(c, "public"); !ok || err != nil {
 		t.Fatal(ok, err)
 	}
 	if err := b.member.Close(); err != nil {
 		t.Fatal(err)
 	}
-	const limit = 3 * time.Second // a call of the client gives up after 10 s
-	began := time.Now()
 	for name, want := range map[string]bool{"public": true, "mysql": false} {
-		if ok, err := hasSchema(b.Cluster, name); ok != want || err != nil {
+		if ok, err := hasSchema(c, name); ok != want || err != nil {
 			t.Errorf("schema %s: %t, %v", name, ok, err)
 		}
 	}
-	if took := time.Since(began); took > limit {
-		t.Errorf("schemas took %s", took)
-	}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
-	_, err := b.TableNames(ctx, "public")
+	_, err := c.TableNames(ctx, "public")
 	if err == nil || strings.Count(err.Error(), "refused") != 1 || strings.Contains(err.Error(), "desc =") ||
 		status.Code(err) == codes.OK || !strings.Contains(err.Error(), b.member.GRPCAddr()) {
 		t.Errorf("tables: %v", err)
@@ -576,13 +650,9 @@ func TestMetasrvAwayIsQuick(t *testing.T) {
 // TestSchemasChangedHere checks that the Cluster knows its own changes of schemas at once, even if
 // its list is cached for long.
 func TestSchemasChangedHere(t *testing.T) {
+	t.Parallel()
 	b := begin(t, 0)
-	c := cluster.New(cluster.Config{Client: b.client, SchemaAge: time.Hour})
-	defer func() {
-		if err := c.Close(); err != nil {
-			t.Error(err)
-		}
-	}()
+	c := b.another(t, cluster.Config{SchemaAge: time.Hour})
 	for _, there := range []bool{false, true, false} {
 		if ok, err := hasSchema(c, "s"); ok != there || err != nil {
 			t.Errorf("want %t: %t, %v", there, ok, err)
@@ -598,7 +668,9 @@ func TestSchemasChangedHere(t *testing.T) {
 }
 
 func hasSchema(c *cluster.Cluster, name string) (bool, error) {
-	_, err := c.FindSchema(context.Background(), name)
+	ctx, cancel := context.WithTimeout(context.Background(), waitLimit)
+	defer cancel()
+	_, err := c.FindSchema(ctx, name)
 	if errors.Is(err, metasrv.ErrSchemaNotFound) {
 		return false, nil
 	}

@@ -36,6 +36,7 @@ func (r *received) HandleRPC(_ context.Context, s stats.RPCStats) {
 // TestTableNamesCostNoColumns checks that a list of table names doesn't transfer the columns of the
 // tables.
 func TestTableNamesCostNoColumns(t *testing.T) {
+	t.Parallel()
 	b := begin(t, 1)
 	const tables, columns = 3, 300
 	for i := range tables {
@@ -80,6 +81,7 @@ func counted(t *testing.T, b *bed) (*cluster.Cluster, *received) {
 // TestOtherLetterCaseIsFoundAgain checks that the name of a table in another letter case is cached.
 // Only the first search may read all names.
 func TestOtherLetterCaseIsFoundAgain(t *testing.T) {
+	t.Parallel()
 	b := begin(t, 1)
 	create := func(name string) {
 		t.Helper()
@@ -117,6 +119,7 @@ func TestOtherLetterCaseIsFoundAgain(t *testing.T) {
 // TestOneTableOfAlikeNames concurrently creates tables whose names differ only in letter case.
 // Exactly one creation must succeed.
 func TestOneTableOfAlikeNames(t *testing.T) {
+	t.Parallel()
 	b := begin(t, 1)
 	for round := range 3 {
 		var made atomic.Int32

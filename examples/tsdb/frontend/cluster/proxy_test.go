@@ -35,6 +35,9 @@ func TestConnectionsTakeNoProxy(t *testing.T) {
 		}
 		return
 	}
+	if testing.Short() {
+		t.Skip("starts a process")
+	}
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

@@ -14,19 +14,6 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// refusing returns an address that refuses connections.
-func refusing(t *testing.T) string {
-	t.Helper()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := listener.Close(); err != nil {
-		t.Fatal(err)
-	}
-	return listener.Addr().String()
-}
-
 // silent returns an address that accepts connections and never answers, as a stopped process does.
 func silent(t *testing.T) net.Listener {
 	t.Helper()
@@ -88,9 +75,13 @@ func registerUnreachable(t *testing.T, b *bed, id uint64, addr string) string {
 // reached, each for another reason. Tables must be created on the other datanodes. metasrv gives an
 // id to each plan, so the ids of the tables tell how many plans the frontend has tried.
 func TestTableIsCreatedWithoutUnreachableNodes(t *testing.T) {
+	if testing.Short() {
+		t.Skip("waits for the timeouts of connections")
+	}
+	t.Parallel()
 	b := begin(t, 2)
 	why := []string{
-		"datanode 3 can't be reached at " + registerUnreachable(t, b, 3, refusing(t)) + ": connection refused",
+		"datanode 3 can't be reached at " + registerUnreachable(t, b, 3, freeAddr(t)) + ": connection refused",
 		"datanode 4 can't be reached at " + registerUnreachable(t, b, 4, silent(t).Addr().String()) + ": no answer in time",
 		"datanode 5 can't be reached at " + registerUnreachable(t, b, 5, swallowing(t)) + ": i/o timeout",
 	}

@@ -65,6 +65,14 @@ func exec(t *testing.T, db *sql.DB, statement string) {
 	}
 }
 
+// execFails fails the test unless a statement fails with an error that contains want.
+func execFails(t *testing.T, db *sql.DB, statement, want string) {
+	t.Helper()
+	if _, err := db.Exec(statement); err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("%s: %.200v, want %q", statement, err, want)
+	}
+}
+
 // query returns the rows of a query. Each row is a line, and its values are separated by "|".
 func query(t *testing.T, db *sql.DB, statement string, args ...any) string {
 	t.Helper()
@@ -293,9 +301,7 @@ func TestSeveralStatements(t *testing.T) {
 	if strings.Join(got, "|") != "1|a;b" || rows.Err() != nil {
 		t.Errorf("got %q, %v", got, rows.Err())
 	}
-	if _, err := db.Exec("INSERT INTO t VALUES (3, 'x'); DELETE FROM t; INSERT INTO t VALUES (4, 'x')"); err == nil {
-		t.Error("a DELETE among others is acknowledged")
-	}
+	execFails(t, db, "INSERT INTO t VALUES (3, 'x'); DELETE FROM t; INSERT INTO t VALUES (4, 'x')", "1235")
 	if got := query(t, db, "SELECT k FROM t ORDER BY k"); got != "1\n2\n3" {
 		t.Errorf("stored %q, want all before the DELETE", got)
 	}
@@ -311,22 +317,18 @@ func TestFailures(t *testing.T) {
 	if _, err := db.Exec("INSERT INTO t VALUES (4)"); err == nil || !strings.Contains(err.Error(), "no region leader") {
 		t.Errorf("failed write: %v", err)
 	}
-	if _, err := db.Exec("INSERT INTO t SELECT k + 10 FROM t"); err == nil {
-		t.Error("failed INSERT … SELECT is acknowledged")
-	}
+	execFails(t, db, "INSERT INTO t SELECT k + 10 FROM t", "no region leader")
 	store.writeErr = nil
 
 	for _, q := range []string{"SELECT * FROM t", "SELECT count(*) FROM t", "SELECT * FROM t ORDER BY k",
 		"SELECT a.k FROM t a JOIN t b ON a.k = b.k"} {
 		store.failScanAfter = 2
-		if got, err := tryQuery(db, q); err == nil {
-			t.Errorf("%s answers %q where a scan failed", q, got)
+		if got, err := tryQuery(db, q); err == nil || !strings.Contains(err.Error(), "datanode 1 went away") {
+			t.Errorf("%s answers %q, %v where a scan failed", q, got, err)
 		}
 	}
 	store.failScanAfter = 1
-	if _, err := db.Exec("INSERT INTO t SELECT k + 10 FROM t"); err == nil {
-		t.Error("INSERT … SELECT is acknowledged though its scan failed")
-	}
+	execFails(t, db, "INSERT INTO t SELECT k + 10 FROM t", "datanode 1 went away")
 	store.failScanAfter = -1
 	if got := query(t, db, "SELECT count(*) FROM t"); got != "3" {
 		t.Errorf("%s rows, want 3", got)

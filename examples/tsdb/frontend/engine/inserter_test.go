@@ -35,9 +35,7 @@ func TestRowsNeedMemory(t *testing.T) {
 	}
 	before := free()
 	exec(t, db, "INSERT INTO t VALUES (1, REPEAT('x', 1048576)), (2, REPEAT('y', 1048576))")
-	if _, err := db.Exec("INSERT INTO t VALUES (3, REPEAT('x', 1048576)), (3, 'twice')"); err == nil {
-		t.Error("two rows with the same key were inserted")
-	}
+	execFails(t, db, "INSERT INTO t VALUES (3, REPEAT('x', 1048576)), (3, 'twice')", "1062")
 	if after := free(); after != before {
 		t.Errorf("after some statements, %d MiB are free, %d before", after, before)
 	}

@@ -124,17 +124,11 @@ func TestRollbackBehindAFailedWrite(t *testing.T) {
 	store.mu.Lock()
 	store.writeErr = metasrv.ErrOutcomeUnknown.With("no answer")
 	store.mu.Unlock()
-	if _, err := db.Exec("INSERT INTO m VALUES (1)"); err == nil {
-		t.Error("the write doesn't fail")
-	}
+	execFails(t, db, "INSERT INTO m VALUES (1)", "no answer")
 	exec(t, db, "ROLLBACK")
 	exec(t, db, "SET autocommit=0")
-	if _, err := db.Exec("INSERT INTO m VALUES (1)"); err == nil {
-		t.Error("the write doesn't fail")
-	}
-	if _, err := db.Exec("ROLLBACK"); err == nil {
-		t.Error("a ROLLBACK of what may be stored succeeds")
-	}
+	execFails(t, db, "INSERT INTO m VALUES (1)", "no answer")
+	execFails(t, db, "ROLLBACK", "ROLLBACK can't take back")
 }
 
 // TestShownTablesCanBeCreated checks that the output of SHOW CREATE TABLE is a valid statement that

@@ -106,9 +106,9 @@ func TestManyLargeBodies(t *testing.T) {
 // TestLargeBody checks that a body above the limit is refused before it arrives, if its length is
 // known. The answer says what to send instead.
 func TestLargeBody(t *testing.T) {
-	server := serve(t, Config{MaxBody: 10, BodyTimeout: time.Minute})
+	server := serve(t, Config{MaxBody: 10, BodyTimeout: time.Hour})
 	conn := upload(t, server, "/write", "identity", "cpu busy=1")
-	if err := conn.SetReadDeadline(time.Now().Add(20 * time.Second)); err != nil {
+	if err := conn.SetReadDeadline(time.Now().Add(time.Minute)); err != nil {
 		t.Fatal(err)
 	}
 	resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
@@ -142,7 +142,7 @@ func TestBodyThatNeverEnds(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			server := serve(t, Config{BodyTimeout: 50 * time.Millisecond})
 			conn := upload(t, server, c.path, c.encoding, c.part)
-			if err := conn.SetReadDeadline(time.Now().Add(20 * time.Second)); err != nil {
+			if err := conn.SetReadDeadline(time.Now().Add(time.Minute)); err != nil {
 				t.Fatal(err)
 			}
 			from := bufio.NewReader(conn)

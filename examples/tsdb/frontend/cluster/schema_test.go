@@ -1,0 +1,40 @@
+package cluster
+
+import (
+	"context"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/grpc"
+
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+// silentCatalog never answers.
+type silentCatalog struct{ metasrvpb.CatalogClient }
+
+// ListSchemas implements metasrvpb.CatalogClient.
+func (silentCatalog) ListSchemas(ctx context.Context, _ *metasrvpb.ListSchemasRequest, _ ...grpc.CallOption) (*metasrvpb.ListSchemasResponse, error) {
+	<-ctx.Done()
+	return nil, ctx.Err()
+}
+
+// TestSchemasWhileMetasrvIsSilent checks that statements wait half a second for metasrv, all
+// together. Then they go on with the known schemas.
+func TestSchemasWhileMetasrvIsSilent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := &Cluster{cfg: Config{SchemaAge: DefaultSchemaAge}, catalog: silentCatalog{}, background: t.Context()}
+		c.schemas.list, c.schemas.known = []string{"public"}, true
+		began := time.Now()
+		for range 3 {
+			if list, err := c.Schemas(t.Context()); !slices.Equal(list, []string{"public"}) || err != nil {
+				t.Errorf("schemas %v, %v", list, err)
+			}
+		}
+		if took := time.Since(began); took != 500*time.Millisecond {
+			t.Errorf("the statements waited for %s", took)
+		}
+	})
+}
