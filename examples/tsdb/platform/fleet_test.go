@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -82,8 +83,11 @@ func folders(dir string, id uint64) []string {
 // makes its folder, and then sleeps.
 func newFleet(t *testing.T, f *fakeMetasrv) *fleet {
 	t.Helper()
+	if testing.Short() {
+		t.Skip("starts processes")
+	}
 	bin := filepath.Join(f.dir, "tsdb")
-	script := "#!/bin/sh\nwhile [ \"$1\" != --data-dir ]; do shift; done\nmkdir -p \"$2\"\nexec sleep 60\n"
+	script := "#!/bin/sh\nwhile [ \"$1\" != --data-dir ]; do shift; done\nmkdir -p \"$2\"\nexec sleep 600\n"
 	if err := os.WriteFile(bin, []byte(script), 0o700); err != nil { //nolint:gosec // it is a program
 		t.Fatal(err)
 	}
@@ -116,8 +120,8 @@ func resumed(t *testing.T, f *fakeMetasrv, want ...uint64) *fleet {
 func TestRestartAroundARemoval(t *testing.T) {
 	f := &fakeMetasrv{dir: t.TempDir(), draining: 2, broken: metasrv.ErrNodeNotDrained}
 	nodes := resumed(t, f, 1, 2)
-	if err := nodes.remove(t.Context(), 2, "a test"); err == nil {
-		t.Error("datanode 2 was removed, but metasrv refuses that")
+	if err := nodes.remove(t.Context(), 2, "a test"); !errors.Is(err, metasrv.ErrNodeNotDrained) {
+		t.Errorf("a removal that metasrv refuses: %v, want its reason", err)
 	}
 	if f.draining != 0 {
 		t.Error("the platform has not waited for the drain that was running")
@@ -136,8 +140,8 @@ func TestRestartAroundARemoval(t *testing.T) {
 	}
 	nodes.cluster.Kill()
 	nodes = resumed(t, f, 1)
-	if err := nodes.remove(t.Context(), 5, "a test"); err == nil {
-		t.Error("a datanode of another machine was removed")
+	if err := nodes.remove(t.Context(), 5, "a test"); err == nil || !strings.Contains(err.Error(), "doesn't run on this machine") {
+		t.Errorf("the removal of a datanode of another machine: %v", err)
 	}
 }
 

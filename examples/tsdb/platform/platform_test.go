@@ -110,6 +110,7 @@ func record(ctx context.Context, t *testing.T, m *server.Server, decisions ...*m
 
 // A member of metasrv sends its decisions to the platform, which executes them and reports that.
 func TestPlatformFollowsAdvice(t *testing.T) {
+	t.Parallel()
 	secret, err := parseSecret(secretText)
 	if err != nil {
 		t.Fatal(err)
@@ -165,19 +166,20 @@ func TestVerify(t *testing.T) {
 	for _, test := range []struct {
 		name, signature, body string
 		late                  time.Duration
-		ok                    bool
+		refusal               string
 	}{
-		{"valid", "v1,KbwJqWJmddRR3HtQSMLfHrBM+r5HghjAQbtq9hY6KCM=", `{"specversion":"1.0"}`, time.Minute, true},
-		{"valid beside another", "v1,AAAA v1,KbwJqWJmddRR3HtQSMLfHrBM+r5HghjAQbtq9hY6KCM=", `{"specversion":"1.0"}`, 0, true},
-		{"other body", "v1,KbwJqWJmddRR3HtQSMLfHrBM+r5HghjAQbtq9hY6KCM=", `{"specversion":"1.1"}`, 0, false},
-		{"old", "v1,KbwJqWJmddRR3HtQSMLfHrBM+r5HghjAQbtq9hY6KCM=", `{"specversion":"1.0"}`, 6 * time.Minute, false},
-		{"none", "", `{"specversion":"1.0"}`, 0, false},
+		{"valid", "v1,KbwJqWJmddRR3HtQSMLfHrBM+r5HghjAQbtq9hY6KCM=", `{"specversion":"1.0"}`, time.Minute, ""},
+		{"valid beside another", "v1,AAAA v1,KbwJqWJmddRR3HtQSMLfHrBM+r5HghjAQbtq9hY6KCM=", `{"specversion":"1.0"}`, 0, ""},
+		{"other body", "v1,KbwJqWJmddRR3HtQSMLfHrBM+r5HghjAQbtq9hY6KCM=", `{"specversion":"1.1"}`, 0, "the signature is wrong"},
+		{"old", "v1,KbwJqWJmddRR3HtQSMLfHrBM+r5HghjAQbtq9hY6KCM=", `{"specversion":"1.0"}`, 6 * time.Minute, "more than 5 minutes off"},
+		{"none", "", `{"specversion":"1.0"}`, 0, "the signature is wrong"},
 	} {
 		h := http.Header{}
 		h.Set("webhook-id", "77-12")
 		h.Set("webhook-timestamp", "1772452800")
 		h.Set("webhook-signature", test.signature)
-		if err := verify(secret, h, []byte(test.body), sent.Add(test.late)); (err == nil) != test.ok {
+		if err := verify(secret, h, []byte(test.body), sent.Add(test.late)); (err == nil) != (test.refusal == "") ||
+			err != nil && !strings.Contains(err.Error(), test.refusal) {
 			t.Errorf("%s: %v", test.name, err)
 		}
 	}

@@ -81,8 +81,7 @@ func startPlatform(t *testing.T, dir, listen, endpoint string, ca *certstest.CA,
 		t.Fatal(err)
 	}
 	own, datanodes := ca.Client("platform", "operator"), ca.Client("datanodes", "reader")
-	t.Setenv(runAsProgram, "1")
-	p, err := local.Start(dir, "platform", os.Args[0], nil, "-listen", listen, "-secret-file", writeSecret(t),
+	p, err := local.Start(dir, "platform", os.Args[0], []string{runAsProgram + "=1"}, "-listen", listen, "-secret-file", writeSecret(t),
 		"-metasrv", endpoint, "-tsdb", os.Args[0], "-dir", dir, "-datanodes", "3", "-cacert", own.TrustedCA, "-cert", own.Cert, "-key", own.Key,
 		"-datanode-cert", datanodes.Cert, "-datanode-key", datanodes.Key, "-datanode-token-file", token)
 	if err != nil {
@@ -171,6 +170,10 @@ func replicasOn(ctx context.Context, t *testing.T, c *client.Client, node uint64
 // TestDatanodeProcessIsRemoved removes one of three datanodes on the advice of metasrv. Its regions
 // move to the others with all rows. Then its process ends, and its folder is deleted.
 func TestDatanodeProcessIsRemoved(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts processes")
+	}
+	t.Parallel()
 	const removed, rows = 2, 1000
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
@@ -207,9 +210,11 @@ func TestDatanodeProcessIsRemoved(t *testing.T) {
 	if _, err := c.Cluster().GetNode(ctx, &metasrvpb.GetNodeRequest{NodeId: removed}); !errors.Is(err, metasrv.ErrNodeNotFound) {
 		t.Errorf("metasrv still knows the datanode: %v", err)
 	}
-	if conn, err := net.DialTimeout("tcp", node.GetNode().GetPeer().GetAddr(), time.Second); err == nil {
+	if conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", node.GetNode().GetPeer().GetAddr()); err == nil {
 		_ = conn.Close()
 		t.Error("the process of the datanode still listens")
+	} else if !errors.Is(err, syscall.ECONNREFUSED) {
+		t.Errorf("a connection to the removed datanode: %v, want a refusal", err)
 	}
 	if left, _ := filepath.Glob(filepath.Join(dir, fmt.Sprintf("*-%d", removed))); len(left) > 0 {
 		t.Errorf("the datanode has left %v", left)

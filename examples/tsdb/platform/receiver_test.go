@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -169,7 +170,7 @@ func TestTakenAddress(t *testing.T) {
 	r, _ := newReceiver(t, metasrvpb.DecisionKind_DECISION_KIND_REMOVE_NODE, &slowDatanodes{})
 	ctx, stop := context.WithCancel(t.Context())
 	r.ctx = ctx
-	if err := r.serve(l.Addr().String(), stop); err == nil {
-		t.Error("the platform listens on an address that is taken")
+	if err := r.serve(l.Addr().String(), stop); !errors.Is(err, syscall.EADDRINUSE) {
+		t.Errorf("on an address that is taken: %v, want EADDRINUSE", err)
 	}
 }

@@ -1,10 +1,12 @@
 package main
 
 import (
+	"context"
 	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 )
@@ -22,8 +24,8 @@ func TestEndedDatanodesAreStartedAgain(t *testing.T) {
 		t.Fatal(err)
 	}
 	nodes.revive(t.Context(), log)
-	if err := nodes.cluster.Healthy(); err == nil {
-		t.Error("a datanode runs without its program")
+	if err := nodes.cluster.Healthy(); err == nil || !strings.Contains(err.Error(), "datanode-1 ended") {
+		t.Errorf("a datanode without its program: %v", err)
 	}
 	if err := os.Rename(bin+"-away", bin); err != nil {
 		t.Fatal(err)
@@ -44,16 +46,16 @@ func TestBrokenDatanodeDoesNotStopTheOthers(t *testing.T) {
 		t.Fatal(err)
 	}
 	nodes := newFleet(t, f)
-	script := "#!/bin/sh\n[ \"$3\" = 2 ] && [ -e " + broken + " ] && exit 1\nexec sleep 60\n"
+	script := "#!/bin/sh\n[ \"$3\" = 2 ] && [ -e " + broken + " ] && exit 1\nexec sleep 600\n"
 	if err := os.WriteFile(nodes.cluster.Bin.TSDB, []byte(script), 0o700); err != nil { //nolint:gosec // it is a program
 		t.Fatal(err)
 	}
 	if err := nodes.startAll(t.Context(), 2, log); err != nil {
 		t.Fatal(err)
 	}
-	for nodes.ended()[2] == nil {
-		time.Sleep(time.Millisecond)
-	}
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	await(ctx, t, "datanode 2 ends", func() bool { return nodes.ended()[2] != nil })
 	if all := nodes.ended(); len(all) != 1 {
 		t.Errorf("these datanodes have ended: %v", all)
 	}

@@ -63,7 +63,7 @@ func TestCommandLine(t *testing.T) {
 func TestRootCommandLine(t *testing.T) {
 	// This variable may be set for other programs, so it must not set the flag --version.
 	t.Setenv("TSDB_VERSION", "1.2")
-	if code := run(t.Context(), nil, io.Discard, t.Output()); code != 0 {
+	if code := run(t.Context(), []string{}, io.Discard, t.Output()); code != 0 {
 		t.Errorf("exit code %d of the help", code)
 	}
 	version := versionLine()

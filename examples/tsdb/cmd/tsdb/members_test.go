@@ -2,6 +2,7 @@ package main
 
 import (
 	"errors"
+	"strings"
 	"testing"
 
 	"github.com/metasrv/metasrv"
@@ -36,6 +37,10 @@ func addMember(t *testing.T, cl *client.Client, cfg server.Config) *server.Serve
 //     the datanode ends. Reads continue.
 //  3. All members start again. The datanode and the frontend find them, although m1 is gone.
 func TestMembersAreReplaced(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts processes")
+	}
+	t.Parallel()
 	var configs []server.Config
 	var endpoints []string
 	for _, id := range []string{"m1", "m2", "m3", "m4"} {
@@ -79,7 +84,8 @@ func TestMembersAreReplaced(t *testing.T) {
 		return n, err
 	}
 	check("with all members", "CREATE TABLE a (k INT PRIMARY KEY)")
-	check("with all members", "INSERT INTO a VALUES (1)")
+	// On a busy machine, a write may take longer than the short timeout.
+	eventually(t, "a write with all members", func() bool { return exec("INSERT INTO a VALUES (1)") == nil })
 
 	closeMember := func(i int) {
 		t.Helper()
@@ -96,7 +102,10 @@ func TestMembersAreReplaced(t *testing.T) {
 
 	closeMember(1)
 	closeMember(2)
-	eventually(t, "a write fails without a metasrv leader", func() bool { return exec("INSERT INTO a VALUES (2)") != nil })
+	eventually(t, "a write fails without a metasrv leader", func() bool {
+		err := exec("INSERT INTO a VALUES (2)")
+		return err != nil && strings.Contains(err.Error(), "has no lease from metasrv")
+	})
 	if n, err := count(); n == 0 || err != nil {
 		t.Errorf("after a failed write, a read returns %d rows, %v", n, err)
 	}

@@ -15,6 +15,10 @@ import (
 // one must end and name the flag for the id. After the first process was killed or has stopped, the
 // next one must get the id, even if it starts at once.
 func TestNodeIDIsTaken(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts processes")
+	}
+	t.Parallel()
 	cfg := memberConfig(t, "m1")
 	cfg.HeartbeatInterval, cfg.RegionLease = 2*time.Second, 6*time.Second // a short pause must not end the first process
 	m := startMember(t, cfg)

@@ -12,6 +12,9 @@ import (
 // TestProcessesTakeNoProxy checks that datanodes and frontends don't use the proxy of the
 // environment, which is for external servers. With two replicas, the datanodes call each other.
 func TestProcessesTakeNoProxy(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts processes")
+	}
 	proxy, err := ports.SetTrap()
 	if err != nil {
 		t.Fatal(err)

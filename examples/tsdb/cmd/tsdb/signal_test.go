@@ -14,6 +14,10 @@ const runAsTSDB = "RUN_AS_TSDB"
 // TestHangupEndsNoProcess checks that SIGHUP doesn't end a datanode. Some people send SIGHUP to
 // make a daemon read its configuration again.
 func TestHangupEndsNoProcess(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts a process")
+	}
+	t.Parallel()
 	cmd := exec.CommandContext(t.Context(), os.Args[0], "datanode",
 		"--node-id", "7", "--listen", "127.0.0.1:0", "--metasrv", "127.0.0.1:1", "--data-dir", t.TempDir())
 	cmd.Env = append(os.Environ(), runAsTSDB+"=1")

@@ -12,18 +12,18 @@ import (
 	"github.com/metasrv/metasrv/internal/tracing/tracingtest"
 )
 
-// startProcesses builds metasrv, and starts three members, a datanode and a frontend. The datanode
+// startProcesses builds metasrv, and starts a member, a datanode and a frontend. The datanode
 // and the frontend run this test binary.
 func startProcesses(t *testing.T) (c *local.Cluster, leader *local.Member) {
 	t.Helper()
 	dir := t.TempDir()
-	build := exec.CommandContext(t.Context(), "go", "build", "-o", dir+"/", "./cmd/metasrv")
+	build := exec.CommandContext(t.Context(), "go", "build", "-ldflags=-s -w", "-o", dir+"/", "./cmd/metasrv")
 	build.Dir = "../../../.."
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("build metasrv: %v\n%s", err, out)
 	}
 	t.Setenv(runAsTSDB, "1")
-	c, err := local.New(dir, local.Binaries{Metasrv: dir + "/metasrv", TSDB: os.Args[0]}, local.Size{Members: 3, Datanodes: 1, Frontends: 1})
+	c, err := local.New(dir, local.Binaries{Metasrv: dir + "/metasrv", TSDB: os.Args[0]}, local.Size{Members: 1, Datanodes: 1, Frontends: 1})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -32,11 +32,9 @@ func startProcesses(t *testing.T) (c *local.Cluster, leader *local.Member) {
 			t.Error(err)
 		}
 	})
-	for _, m := range c.Members {
-		// With a long timeout, the same member leads until the end, also on a busy machine.
-		if err := c.StartMember(m, "--election-timeout", "5s"); err != nil {
-			t.Fatal(err)
-		}
+	leader = c.Members[0] // the only member leads until the end, also on a busy machine
+	if err := c.StartMember(leader); err != nil {
+		t.Fatal(err)
 	}
 	if err := c.StartDatanode(c.Datanodes[0]); err != nil {
 		t.Fatal(err)
@@ -44,9 +42,9 @@ func startProcesses(t *testing.T) (c *local.Cluster, leader *local.Member) {
 	if err := c.StartFrontend(c.Frontends[0]); err != nil {
 		t.Fatal(err)
 	}
+	cl := connect(t, leader.GRPC)
 	if err := c.Wait(t.Context(), "the cluster answers", func() bool {
-		leader = c.Leader(t.Context())
-		return leader != nil && c.Frontends[0].Healthy(t.Context())
+		return local.LiveDatanodes(t.Context(), cl) == 1 && c.Frontends[0].Healthy(t.Context())
 	}); err != nil {
 		t.Fatal(err)
 	}
@@ -57,6 +55,9 @@ func startProcesses(t *testing.T) (c *local.Cluster, leader *local.Member) {
 // requests to metasrv down to the write of the log, and its requests to the datanode down to the
 // stored rows.
 func TestTraceFromFrontendToDisks(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts processes")
+	}
 	received := tracingtest.Start(t, "http/protobuf")
 	c, leader := startProcesses(t)
 	db, err := c.Frontends[0].SQL("public")

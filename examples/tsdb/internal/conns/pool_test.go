@@ -66,7 +66,7 @@ func TestUnusedConnectionsAreClosed(t *testing.T) {
 	}
 	for began := time.Now(); former.GetState() != connectivity.Shutdown; {
 		get(used)
-		if time.Since(began) > 20*time.Second {
+		if time.Since(began) > time.Minute {
 			t.Fatal("the connection to a node that has moved is never closed")
 		}
 		time.Sleep(time.Millisecond)

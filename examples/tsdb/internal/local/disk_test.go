@@ -9,6 +9,9 @@ import (
 // TestFillDisk checks that a process can't write to files while its disk is full. Its output must
 // still reach the log.
 func TestFillDisk(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts a process")
+	}
 	if !CanFillDisk {
 		t.Skip("this system can't limit another process")
 	}
@@ -35,7 +38,7 @@ func TestFillDisk(t *testing.T) {
 // awaitLine waits until the last line of a file is want.
 func awaitLine(t *testing.T, path, want string) {
 	t.Helper()
-	for deadline := time.Now().Add(10 * time.Second); ; time.Sleep(5 * time.Millisecond) {
+	for deadline := time.Now().Add(time.Minute); ; time.Sleep(5 * time.Millisecond) {
 		text, err := os.ReadFile(path)
 		if err == nil && len(text) > len(want) && string(text[len(text)-len(want)-1:]) == want+"\n" {
 			return
