@@ -12,6 +12,7 @@ import (
 // All members get new addresses at the same time, as in another network. "metasrv set-addresses"
 // tells each of them. Then they must form the same cluster again.
 func TestAllMembersGetNewAddresses(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t)
 	if _, err := c.client().Store().Put(t.Context(), &metasrvpb.PutRequest{Key: []byte("k"), Value: []byte("v")}); err != nil {
 		t.Fatal(err)

@@ -23,6 +23,7 @@ const (
 // back, they end. Prometheus evaluates them on the metrics of real members, and all queries of the
 // dashboard have results.
 func TestAlertsNameAKilledMember(t *testing.T) {
+	t.Parallel()
 	promtool := os.Getenv(promtoolVar)
 	if promtool == "" {
 		t.Skip("needs promtool; run make alerts")

@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -14,8 +13,10 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 
+	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/certs"
 	"github.com/metasrv/metasrv/certs/rpc"
+	"github.com/metasrv/metasrv/client"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -69,33 +70,43 @@ func startChecked(t *testing.T, args ...string) *checked {
 	return c
 }
 
-// metactl runs a command with a token, and returns its output.
-func (c *checked) metactl(token string, succeeds bool, args ...string) string {
+// metactl runs a command with a token, and returns its output. The command must succeed.
+func (c *checked) metactl(token string, args ...string) string {
 	c.t.Helper()
-	var endpoints []string
-	for _, m := range c.members {
-		endpoints = append(endpoints, m.grpc)
+	out, says, err := c.run(token, args...)
+	if err != nil {
+		c.t.Fatalf("metactl %v: %v\n%s%s", args, err, out, says)
 	}
-	cmd := exec.Command(metactl, append(args, "--timeout", waitLimit.String(), "--endpoints", strings.Join(endpoints, ","),
-		"--cacert", c.files.TrustedCA, "--cert", c.files.Cert, "--key", c.files.Key)...)
+	return out
+}
+
+// refused runs a command with a token. The command must fail with a message that has the reason.
+func (c *checked) refused(token, reason string, args ...string) {
+	c.t.Helper()
+	if out, says, err := c.run(token, args...); err == nil || !strings.Contains(says, reason) {
+		c.t.Errorf("metactl %v: %v, want %q\n%s%s", args, err, reason, out, says)
+	}
+}
+
+// run runs a command with a token, and returns its output and its error output.
+func (c *checked) run(token string, args ...string) (stdout, stderr string, err error) {
+	cmd := c.command(append(args, "--cacert", c.files.TrustedCA, "--cert", c.files.Cert, "--key", c.files.Key)...)
 	cmd.Env = append(os.Environ(), "METACTL_TOKEN="+token)
 	var out, errOut bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &errOut
-	if err := cmd.Run(); succeeds != (err == nil) {
-		c.t.Fatalf("metactl %v: %v\n%s%s", args, err, out.String(), errOut.String())
-	}
+	err = cmd.Run()
 	c.said.Write(errOut.Bytes())
 	if !slices.Contains(args, "create") {
 		c.said.Write(out.Bytes())
 	}
-	return strings.TrimSpace(out.String())
+	return strings.TrimSpace(out.String()), errOut.String(), err
 }
 
 // audited returns the number of calls in the state whose object contains a text.
 func (c *checked) audited(object string) int {
 	c.t.Helper()
 	var list struct{ Calls []struct{ Object string } }
-	if err := json.Unmarshal([]byte(c.metactl(bootstrapToken, true, "audit", "--object", object, "-o", "json")), &list); err != nil {
+	if err := json.Unmarshal([]byte(c.metactl(bootstrapToken, "audit", "--object", object, "-o", "json")), &list); err != nil {
 		c.t.Fatal(err)
 	}
 	return len(list.Calls)
@@ -104,9 +115,10 @@ func (c *checked) audited(object string) int {
 // The record of an answered call outlives the metasrv leader that has answered it, and also a
 // change of the leadership by the call itself.
 func TestAuditOutlivesTheLeader(t *testing.T) {
-	c := startChecked(t)
+	t.Parallel()
+	c := startChecked(t, steady)
 	leader := c.leader()
-	c.metactl(bootstrapToken, true, "token", "create", "--role", "reader", "--name", "before-the-kill")
+	c.metactl(bootstrapToken, "token", "create", "--role", "reader", "--name", "before-the-kill")
 	c.kill(leader)
 	if n := c.audited("before-the-kill"); n != 1 {
 		t.Errorf("the next metasrv leader has %d records of the call", n)
@@ -116,16 +128,16 @@ func TestAuditOutlivesTheLeader(t *testing.T) {
 		s, err := metasrvpb.NewClusterClient(leader.conn).Status(t.Context(), &metasrvpb.StatusRequest{})
 		return err == nil && s.GetLeader() != nil
 	})
-	c.metactl(bootstrapToken, true, "member", "transfer-leader", leader.id)
+	c.metactl(bootstrapToken, "member", "transfer-leader", leader.id)
 	eventually(t, "the transfer is recorded", func() bool { return c.audited("member "+leader.id) == 1 })
 
 	// A follower passes on what it has refused.
 	follower := c.follower()
 	if _, err := metasrvpb.NewClusterClient(follower.conn).ListNodes(
-		t.Context(), &metasrvpb.ListNodesRequest{}, grpc.PerRPCCredentials(bearer("twice"))); err == nil {
-		t.Error("a call with two tokens is answered")
+		t.Context(), &metasrvpb.ListNodesRequest{}, grpc.PerRPCCredentials(bearer("twice"))); client.Reason(err) != metasrv.ErrUnauthenticated.Reason {
+		t.Errorf("a call with two tokens ends with %v", err)
 	}
 	eventually(t, "the refusal is recorded", func() bool {
-		return strings.Contains(c.metactl(bootstrapToken, true, "audit", "--failed", "-o", "json"), `"member": "`+follower.id+`"`)
+		return strings.Contains(c.metactl(bootstrapToken, "audit", "--failed", "-o", "json"), `"member": "`+follower.id+`"`)
 	})
 }

@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"bytes"
 	"encoding/json"
-	"os/exec"
 	"strings"
 	"testing"
 
@@ -14,15 +13,15 @@ import (
 
 // The metasrv leader is killed while nodes have leases. Under the next leader, no node loses its
 // lease or counts as dead, and no full report is requested.
+//
+// The lease is so long that the speed of the machine doesn't matter. TestTakeoverIsFasterThanALease
+// checks the default lease in simulated time.
 func TestTakeoverKeepsLeases(t *testing.T) {
+	t.Parallel()
 	const nodes, replicas = 40, 100
-	c := newCluster(t)
-	var endpoints []string
-	for _, m := range c.members {
-		endpoints = append(endpoints, m.grpc)
-	}
-	cmd := exec.Command(metactl, "bench", "heartbeat", "--nodes", "40", "--regions", "100", "--replicas", "2", "--warmup", "0",
-		"--duration", "8s", "--keep", "-o", "json", "--endpoints", strings.Join(endpoints, ","))
+	c := newCluster(t, "--region-lease", "30s", "--suspect-after", "30s", "--down-after", "1m")
+	cmd := c.command("bench", "heartbeat", "--nodes", "40", "--regions", "100", "--replicas", "2", "--warmup", "0",
+		"--duration", "8s", "--keep", "-o", "json")
 	var out bytes.Buffer
 	cmd.Stdout = &out
 	says, err := cmd.StderrPipe()

@@ -3,7 +3,6 @@ package e2e
 import (
 	"bytes"
 	"encoding/json"
-	"os/exec"
 	"strings"
 	"testing"
 
@@ -14,15 +13,12 @@ import (
 // Every measurement of metactl bench works with real members. It leaves nothing behind except what
 // it lists.
 func TestBench(t *testing.T) {
-	c := newCluster(t)
-	var endpoints []string
-	for _, m := range c.members {
-		endpoints = append(endpoints, m.grpc)
-	}
+	t.Parallel()
+	c := newCluster(t, steady)
 	bench := func(args string) {
 		t.Helper()
-		cmd := exec.Command(metactl, append([]string{"bench"}, strings.Fields(args)...)...)
-		cmd.Args = append(cmd.Args, "--yes", "-o", "json", "--clients", "4", "--endpoints", strings.Join(endpoints, ","))
+		cmd := c.command(append([]string{"bench"}, strings.Fields(args)...)...)
+		cmd.Args = append(cmd.Args, "--yes", "-o", "json", "--clients", "4")
 		var out, says bytes.Buffer
 		cmd.Stdout, cmd.Stderr = &out, &says
 		if err := cmd.Run(); err != nil {

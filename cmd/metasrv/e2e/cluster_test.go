@@ -22,6 +22,10 @@ import (
 // waitLimit is the longest wait for a condition.
 const waitLimit = 60 * time.Second
 
+// steady is a flag for tests that need the same metasrv leader throughout. With the usual timeout,
+// a busy machine may cause an election at any time.
+const steady = "--election-timeout=3s"
+
 // member is one metasrv process.
 type member struct {
 	id               string
@@ -242,14 +246,24 @@ func (c *cluster) follower() *member {
 	return nil
 }
 
+// endpoints returns the gRPC addresses of all members.
+func (c *cluster) endpoints() (addrs []string) {
+	for _, m := range c.members {
+		addrs = append(addrs, m.grpc)
+	}
+	return addrs
+}
+
+// command returns a command of metactl that knows all members, and waits up to waitLimit for an
+// answer.
+func (c *cluster) command(args ...string) *exec.Cmd {
+	return exec.Command(metactl, append([]string{"--endpoints", strings.Join(c.endpoints(), ","), "--timeout", waitLimit.String()}, args...)...)
+}
+
 // client returns a client that knows all members.
 func (c *cluster) client() *client.Client {
 	c.t.Helper()
-	var endpoints []string
-	for _, m := range c.members {
-		endpoints = append(endpoints, m.grpc)
-	}
-	cl, err := client.New(client.Config{Endpoints: endpoints, CallTimeout: waitLimit})
+	cl, err := client.New(client.Config{Endpoints: c.endpoints(), CallTimeout: waitLimit})
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -280,13 +294,19 @@ func (c *cluster) datanodes(cl *client.Client, n int) map[uint64]*clienttest.Dat
 	return nodes
 }
 
-// eventually waits until a condition holds.
+// eventually waits until a condition holds. A costly condition, such as one that starts a process,
+// is tried less often, so that it leaves the processors to the members.
 func eventually(t *testing.T, what string, condition func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(waitLimit); !condition(); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(deadline) {
+	for deadline := time.Now().Add(waitLimit); ; {
+		began := time.Now()
+		if condition() {
+			return
+		}
+		if began.After(deadline) {
 			t.Fatalf("not within %s: %s", waitLimit, what)
 		}
+		time.Sleep(min(20*time.Millisecond+5*time.Since(began), 500*time.Millisecond))
 	}
 }
 

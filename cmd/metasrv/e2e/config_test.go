@@ -12,6 +12,7 @@ import (
 // Three members found a cluster with the configuration in docs/operations.md. Each has its own name
 // and addresses, as the text says. The test also replaces the folder and the founders' addresses.
 func TestDocumentedConfiguration(t *testing.T) {
+	t.Parallel()
 	manual, err := os.ReadFile("../../../docs/operations.md")
 	if err != nil {
 		t.Fatal(err)

@@ -9,21 +9,25 @@ import (
 	"path/filepath"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
-	"google.golang.org/genproto/googleapis/rpc/errdetails"
-	"google.golang.org/grpc/status"
-
+	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/internal/seed"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
 // If the disks of all members are full, writes are refused with an error that says so. Reads
 // continue, and no process ends. When there is space again, writes continue without a restart.
 func TestFullDisk(t *testing.T) {
+	t.Parallel()
 	for store, diskMiB := range map[string]int{"boltdb": 256, "wal": 256 + 3*64} { // a segment of 64 MiB exists from the start
-		t.Run(store, func(t *testing.T) { fullDisk(t, store, diskMiB) })
+		t.Run(store, func(t *testing.T) {
+			t.Parallel()
+			fullDisk(t, store, diskMiB)
+		})
 	}
 }
 
@@ -35,10 +39,10 @@ func fullDisk(t *testing.T, store string, diskMiB int) {
 	kvs := metasrvpb.NewStoreClient(leader.conn)
 	put := func(key string) error {
 		for {
-			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+			ctx, cancel := context.WithTimeout(t.Context(), waitLimit)
 			_, err := kvs.Put(ctx, &metasrvpb.PutRequest{Key: []byte(key), Value: []byte("v")})
 			cancel()
-			if reasonOf(err) != "NOT_LEADER" {
+			if client.Reason(err) != "NOT_LEADER" {
 				return err
 			}
 			leader = c.leader() // a busy machine may bring another one
@@ -52,7 +56,7 @@ func fullDisk(t *testing.T, store string, diskMiB int) {
 	if err := os.WriteFile(ballast, make([]byte, 200<<20), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "writes are refused for the full disk", func() bool { return reasonOf(put("refused")) == "DISK_FULL" })
+	eventually(t, "writes are refused for the full disk", func() bool { return client.Reason(put("refused")) == "DISK_FULL" })
 	t.Logf("refused with: %v", put("refused"))
 	if err := fillUp(ballast); err != nil { // to the last byte
 		t.Fatal(err)
@@ -62,7 +66,7 @@ func fullDisk(t *testing.T, store string, diskMiB int) {
 		if err != nil || len(read.Kvs) != 1 {
 			t.Fatalf("a linearizable read on a full disk: %v", err)
 		}
-		if reason := reasonOf(put("refused")); reason != "DISK_FULL" {
+		if reason := client.Reason(put("refused")); reason != "DISK_FULL" {
 			t.Fatalf("a write on a full disk ended with %q", reason)
 		}
 	}
@@ -106,15 +110,6 @@ func smallDisk(t *testing.T, sizeMiB int) string {
 	return fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), root.Fd())
 }
 
-func reasonOf(err error) string {
-	for _, d := range status.Convert(err).Details() {
-		if info, ok := d.(*errdetails.ErrorInfo); ok {
-			return info.Reason
-		}
-	}
-	return ""
-}
-
 // fillUp writes to a file until its disk is full.
 func fillUp(path string) error {
 	file, err := os.OpenFile(path, os.O_APPEND|os.O_WRONLY, 0o600)
@@ -133,15 +128,19 @@ func fillUp(path string) error {
 // One, two or all members are killed again and again while clients write. Afterwards every
 // acknowledged write is there. METASRV_KILL_SECONDS sets the duration.
 func TestEveryAcknowledgedWriteSurvivesKills(t *testing.T) {
+	t.Parallel()
 	for _, store := range []string{"boltdb", "wal"} {
-		t.Run(store, func(t *testing.T) { killUnderLoad(t, newCluster(t, "--log-store", store)) })
+		t.Run(store, func(t *testing.T) {
+			t.Parallel()
+			killUnderLoad(t, newCluster(t, "--log-store", store))
+		})
 	}
 }
 
 func killUnderLoad(t *testing.T, c *cluster) {
 	t.Helper()
 	cl := c.client()
-	random := rand.New(rand.NewPCG(seed(t), 1))
+	random := rand.New(rand.NewPCG(seed.One(t), 1))
 	length := 5 * time.Second
 	if s, err := strconv.Atoi(os.Getenv("METASRV_KILL_SECONDS")); err == nil {
 		length = time.Duration(s) * time.Second
@@ -149,11 +148,15 @@ func killUnderLoad(t *testing.T, c *cluster) {
 	ctx, stop := context.WithCancel(t.Context())
 	var writers sync.WaitGroup
 	acknowledged := make([]int, 8)
+	var writing atomic.Int64 // the number of writers with an acknowledged write
 	for w := range acknowledged {
 		writers.Go(func() {
 			for i := 1; ctx.Err() == nil; i++ {
 				_, err := cl.Store().Put(ctx, &metasrvpb.PutRequest{Key: fmt.Appendf(nil, "w%d", w), Value: fmt.Append(nil, i)})
 				if err == nil {
+					if acknowledged[w] == 0 {
+						writing.Add(1)
+					}
 					acknowledged[w] = i
 				}
 			}
@@ -171,6 +174,7 @@ func killUnderLoad(t *testing.T, c *cluster) {
 		}
 	}
 	c.leader()
+	eventually(t, "each writer has an acknowledged write", func() bool { return int(writing.Load()) == len(acknowledged) })
 	stop()
 	writers.Wait()
 	for w, last := range acknowledged {
@@ -188,14 +192,4 @@ func killUnderLoad(t *testing.T, c *cluster) {
 		}
 	}
 	t.Logf("%d times killed, acknowledged %v", kills, acknowledged)
-}
-
-func seed(t *testing.T) uint64 {
-	t.Helper()
-	s, err := strconv.ParseUint(os.Getenv("METASRV_TEST_SEED"), 10, 64)
-	if err != nil {
-		s = rand.Uint64()
-	}
-	t.Logf("METASRV_TEST_SEED=%d", s)
-	return s
 }

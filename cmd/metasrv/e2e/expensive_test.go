@@ -181,7 +181,7 @@ func (e expensive) fill(t *testing.T) {
 	t.Helper()
 	size := strconv.Itoa(20 * e.scale)
 	cmd := exec.CommandContext(t.Context(), metactl, "bench", "heartbeat", "--nodes", size, "--regions", size, "--regions-per-table", "10",
-		"--warmup", "0", "--duration", "1h", "--keep", "--endpoints", e.m.grpc)
+		"--warmup", "0", "--duration", "1h", "--keep", "--timeout", waitLimit.String(), "--endpoints", e.m.grpc)
 	says, err := cmd.StderrPipe()
 	if err == nil {
 		err = cmd.Start()

@@ -11,7 +11,8 @@ import (
 
 // Followers redirect writers and datanodes to the metasrv leader, and name its address.
 func TestFollowersRedirect(t *testing.T) {
-	c := newCluster(t)
+	t.Parallel()
+	c := newCluster(t, steady)
 	leader, follower := c.leader(), c.follower()
 	ctx, cancel := context.WithTimeout(t.Context(), waitLimit)
 	defer cancel()
@@ -52,7 +53,8 @@ func leaderIn(err error) string {
 // A follower answers a read with a minimal revision as soon as it has that revision. It answers a
 // linearizable read with everything that was acknowledged before.
 func TestReadsOfAFollowerSeeWhatWasWritten(t *testing.T) {
-	c := newCluster(t)
+	t.Parallel()
+	c := newCluster(t, steady)
 	leader, follower := c.leader(), c.follower()
 	for _, value := range []string{"1", "2", "3"} {
 		written, err := metasrvpb.NewStoreClient(leader.conn).Put(t.Context(), &metasrvpb.PutRequest{Key: []byte("k"), Value: []byte(value)})

@@ -17,6 +17,7 @@ import (
 // begin again. They must report the same changes as watches on a member that never lagged, with no
 // change missing or repeated.
 func TestWatchesAcrossASnapshotInstall(t *testing.T) {
+	t.Parallel()
 	// Two members must keep their metasrv leader, also while other tests keep the disk busy.
 	c := prepareCluster(t, t.TempDir(), "--log-entries", "256", "--election-timeout", "2s")
 	l := newLinks(t, c.members)
@@ -49,7 +50,9 @@ func TestWatchesAcrossASnapshotInstall(t *testing.T) {
 	loadAll(load, t, cl, nodes, &loading)
 	// The follower will miss fewer revisions than its feed can hold. Its feed must still lose them,
 	// because the follower gets a snapshot.
-	reach("the watches follow", lagging, 1, written(t, cl)+3000)
+	for from, n := written(t, cl), uint64(100); n <= 3000; n += 100 { // the timeout is for each step
+		reach("the watches follow", lagging, 1, from+n)
+	}
 
 	cut(c, behind, l.Hold)
 	status, err := metasrvpb.NewClusterClient(behind.conn).Status(t.Context(), &metasrvpb.StatusRequest{})

@@ -14,6 +14,7 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/client/clienttest"
+	"github.com/metasrv/metasrv/internal/seed"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -26,12 +27,11 @@ type created struct {
 // The metasrv leader is killed again and again while tables are created. Each acknowledged table
 // has all its regions, no table is incomplete, and no id is used twice.
 func TestLeaderKilledWhileTablesAreCreated(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t)
 	cl := c.client()
 	nodes := c.datanodes(cl, 3)
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
-	random := rand.New(rand.NewPCG(seed, 1))
+	random := rand.New(rand.NewPCG(seed.One(t), 1))
 
 	acknowledged := &created{tables: map[string]*metasrvpb.Table{}}
 	ctx, stop := context.WithCancel(t.Context())
@@ -141,7 +141,8 @@ func checkRoute(t *testing.T, name string, route *metasrvpb.TableRoute, seen map
 // If a frontend doesn't get its answer, it sends the request to the next metasrv leader with the
 // same request id. It then gets the first result.
 func TestRetryAcrossLeadersReturnsTheFirstResult(t *testing.T) {
-	c := newCluster(t)
+	t.Parallel()
+	c := newCluster(t, steady)
 	cl := c.client()
 	nodes := c.datanodes(cl, 2)
 	session, err := cl.Cluster().OpenSession(t.Context(), &metasrvpb.OpenSessionRequest{})
@@ -177,6 +178,7 @@ func TestRetryAcrossLeadersReturnsTheFirstResult(t *testing.T) {
 // All members are killed at once. After their restart, everything acknowledged is there, and ids
 // continue to rise.
 func TestRestartOfAllMembers(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t)
 	cl := c.client()
 	nodes := c.datanodes(cl, 3)
@@ -221,6 +223,7 @@ func TestRestartOfAllMembers(t *testing.T) {
 // A client resumes a watch after a change of the metasrv leader. It sees each change once, in
 // order.
 func TestRouteWatchAcrossALeaderChange(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t)
 	cl := c.client()
 	nodes := c.datanodes(cl, 2)

@@ -10,13 +10,10 @@ import (
 
 // These are the commands with which operators use the key-value store.
 func TestMetactlKV(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t)
-	var endpoints []string
-	for _, m := range c.members {
-		endpoints = append(endpoints, m.grpc)
-	}
 	command := func(stdin string, args ...string) *exec.Cmd {
-		cmd := exec.Command(metactl, append([]string{"--endpoints", strings.Join(endpoints, ","), "kv"}, args...)...)
+		cmd := c.command(append([]string{"kv"}, args...)...)
 		cmd.Stdin = strings.NewReader(stdin)
 		return cmd
 	}

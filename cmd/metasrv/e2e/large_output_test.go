@@ -18,9 +18,10 @@ import (
 // metactlMemory is the most memory that metactl may take, whatever the size of the cluster.
 const metactlMemory = 200 << 20
 
-// Operators must get whole lists with the default settings of metactl, also from a large cluster.
-// See TestExpensiveRequests for OVERLOAD.
+// Operators must get whole lists from metactl, also from a large cluster. See TestExpensiveRequests
+// for OVERLOAD. If it is set, the default timeout of metactl must be enough.
 func TestLargeClusterIsShown(t *testing.T) {
+	t.Parallel()
 	c := prepareCluster(t, t.TempDir())
 	c.members = c.members[:1]
 	c.startAll()
@@ -50,7 +51,10 @@ func TestLargeClusterIsShown(t *testing.T) {
 		{"region list --problem", 0},
 	} {
 		t.Run(test.command, func(t *testing.T) {
-			cmd := exec.Command(metactl, append(strings.Fields(test.command), "--endpoints", e.m.grpc)...)
+			cmd := c.command(strings.Fields(test.command)...)
+			if os.Getenv("OVERLOAD") != "" {
+				cmd = exec.Command(metactl, append(strings.Fields(test.command), "--endpoints", e.m.grpc)...)
+			}
 			out, err := cmd.StdoutPipe()
 			if err != nil {
 				t.Fatal(err)

@@ -3,6 +3,7 @@ package e2e
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"sync"
 	"sync/atomic"
@@ -12,6 +13,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/metasrv/metasrv/internal/seed"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -21,6 +23,7 @@ import (
 //
 // OVERLOAD is a factor for the number of clients, and DURATION how long they send.
 func TestLargeWritesOnSlowDisks(t *testing.T) {
+	t.Parallel()
 	clients, lasts := 100*overloadFactor(t), 15*time.Second
 	if d, err := time.ParseDuration(os.Getenv("DURATION")); err == nil {
 		lasts = d
@@ -28,9 +31,7 @@ func TestLargeWritesOnSlowDisks(t *testing.T) {
 	// With these timeouts, the members can also wait for a processor. raftfsm has the same test
 	// with the usual ones, in simulated time.
 	c := prepareCluster(t, t.TempDir(), "--election-timeout", "3s", "--disk-timeout", "30s")
-	for _, m := range c.members {
-		m.disk = &slowDisk{}
-	}
+	c.addSlowDisks(rand.New(rand.NewPCG(seed.One(t), 1)))
 	c.startAll()
 	for _, m := range c.members {
 		if m.disk.unavailable.Load() {

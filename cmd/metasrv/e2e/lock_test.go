@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os/exec"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -49,6 +47,7 @@ func (g *guarded) leave() {
 // While metasrv leaders are killed, only one holder at a time has the lock, and the fencing tokens
 // rise.
 func TestLockIsHeldByOneAcrossKilledLeaders(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t)
 	const workers, turns = 4, 10
 	var g guarded
@@ -98,90 +97,12 @@ func (g *guarded) count() int {
 	return g.writes
 }
 
-// If a holder disappears, the next candidate is elected within the holder's time to live. Observers
-// on every member see it. A change of the metasrv leader doesn't end an office whose holder renews
-// itself.
-func TestElectedOneIsReplaced(t *testing.T) {
-	c := newCluster(t)
-	gone, stays := c.client(), c.client()
-	first := campaign(t, gone, "first")
-	ctx, stop := context.WithCancel(t.Context())
-	var observers sync.WaitGroup
-	var seen []chan string
-	for _, m := range c.members {
-		cl, err := client.New(client.Config{Endpoints: []string{m.grpc}})
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer cl.Close()
-		values := make(chan string, 100)
-		seen = append(seen, values)
-		observers.Go(func() {
-			_ = cl.ObserveElection(ctx, "writer", func(e *metasrvpb.ElectedCandidate) error {
-				values <- string(e.GetValue())
-				return nil
-			})
-		})
-	}
-	// A member that is slightly behind the election first reports that nobody is elected.
-	expect(t, seen, "first", "")
-	second := make(chan *client.Office, 1)
-	go func() { second <- campaign(t, stays, "second") }()
-	if err := gone.Close(); err != nil { // the holder isn't closed
-		t.Fatal(err)
-	}
-	o := <-second
-	if o.FencingToken() <= first.FencingToken() {
-		t.Errorf("token %d after %d", o.FencingToken(), first.FencingToken())
-	}
-	expect(t, seen, "second", "")
-	c.kill(c.leader())
-	if err := o.Proclaim(within(t), []byte("third")); err != nil {
-		t.Error(err)
-	}
-	if err := o.Valid(); err != nil {
-		t.Error(err)
-	}
-	stop()
-	observers.Wait()
-}
-
-// expect waits until every observer has seen a value. Before it, observers may see only the values
-// in mayBe.
-func expect(t *testing.T, seen []chan string, value string, mayBe ...string) {
-	t.Helper()
-	for i, values := range seen {
-		for was := ""; was != value; {
-			select {
-			case was = <-values:
-			case <-time.After(waitLimit):
-				t.Fatalf("observer %d is not told of %q", i, value)
-			}
-			if was != value && !slices.Contains(mayBe, was) {
-				t.Errorf("observer %d is told of %q before %q", i, was, value)
-			}
-		}
-	}
-}
-
-func campaign(t *testing.T, cl *client.Client, value string) *client.Office {
-	h, err := cl.OpenHolder(within(t), client.HolderConfig{TTL: 2 * time.Second, Name: value})
-	if err != nil {
-		t.Error(err)
-		return nil
-	}
-	o, err := h.Campaign(within(t), "writer", []byte(value))
-	if err != nil {
-		t.Error(err)
-	}
-	return o
-}
-
 // If a holder can't reach metasrv, it considers its lock lost no later than metasrv does.
 func TestHolderThatIsNotHeardKnowsItsEnd(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t)
 	cl, other := c.client(), c.client()
-	h, err := cl.OpenHolder(within(t), client.HolderConfig{TTL: time.Second})
+	h, err := cl.OpenHolder(within(t), client.HolderConfig{TTL: 30 * time.Second})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -197,8 +118,7 @@ func TestHolderThatIsNotHeardKnowsItsEnd(t *testing.T) {
 	for _, line := range []struct{ command, want string }{
 		{"list", `"x"`}, {"break y", "nobody holds"}, {"break x", "has lost the lock"},
 	} {
-		args := append([]string{"--endpoints", c.members[0].grpc, "lock"}, strings.Fields(line.command)...)
-		if out, _ := exec.Command(metactl, args...).CombinedOutput(); !strings.Contains(string(out), line.want) {
+		if out, _ := c.runMetactl(strings.Fields("lock " + line.command)...); !strings.Contains(out, line.want) {
 			t.Errorf("metactl lock %s: %s", line.command, out)
 		}
 	}
@@ -224,6 +144,7 @@ func within(t *testing.T) context.Context {
 // If a call ends without the lock or the election, the other calls of the same holder are not
 // affected.
 func TestEndedCallTakesNothingFromOthers(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t)
 	cl := c.client()
 	a, b := openHolder(t, cl, "a"), openHolder(t, cl, "b")
@@ -234,8 +155,8 @@ func TestEndedCallTakesNothingFromOthers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := a.Lock(ended, "x"); err == nil {
-		t.Error("a call whose context has ended got the lock")
+	if _, err := a.Lock(ended, "x"); !errors.Is(err, context.Canceled) {
+		t.Errorf("a call for the lock whose context has ended is answered with %v", err)
 	}
 	if _, err := b.TryLock(t.Context(), "x"); !errors.Is(err, metasrv.ErrNotHeld) {
 		t.Errorf("another holder is answered with %v", err)
@@ -257,8 +178,8 @@ func TestEndedCallTakesNothingFromOthers(t *testing.T) {
 	if _, err := a.Campaign(t.Context(), "e", []byte("a")); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := a.Campaign(ended, "e", []byte("a")); err == nil {
-		t.Error("a call whose context has ended was elected")
+	if _, err := a.Campaign(ended, "e", []byte("a")); !errors.Is(err, context.Canceled) {
+		t.Errorf("a campaign whose context has ended is answered with %v", err)
 	}
 	soon, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
@@ -269,6 +190,7 @@ func TestEndedCallTakesNothingFromOthers(t *testing.T) {
 
 // A caller without a holder may wait for a lock longer than one attempt of its call takes.
 func TestLockWithoutHolderIsWaitedFor(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t)
 	cl := c.client()
 	taken, err := openHolder(t, cl, "first").Lock(within(t), "x")
@@ -295,6 +217,7 @@ func TestLockWithoutHolderIsWaitedFor(t *testing.T) {
 
 // If a lock is granted at the moment when the call's context ends, the lock is released again.
 func TestTryLockLeavesNoLockBehind(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t)
 	cl := c.client()
 	a, b := openHolder(t, cl, "a"), openHolder(t, cl, "b")

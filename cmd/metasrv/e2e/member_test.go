@@ -73,6 +73,7 @@ func promote(t *testing.T, cl *client.Client, id string) {
 // the old one is removed. Finally the metasrv leader is removed. It hands over the leadership
 // first, and then ends by itself.
 func TestMemberIsReplaced(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t)
 	cl := c.client()
 	w := startWriter(t, cl)

@@ -11,6 +11,7 @@ import (
 // The verdict follows a new member from its addition to its promotion, in metactl status and at
 // /v1/health.
 func TestVerdictOnANewMember(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t)
 	first := c.members[0]
 	// metactl gets only the endpoint of a founder, so it must find the new member by itself.
@@ -37,6 +38,7 @@ func TestVerdictOnANewMember(t *testing.T) {
 
 // A member that waits to be added says so, and metactl status names it if it is an endpoint.
 func TestVerdictOnAMemberThatWaits(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t)
 	m4 := c.join("m4")
 	add := "metactl member add m4 --raft-addr " + m4.raft
@@ -46,7 +48,7 @@ func TestVerdictOnAMemberThatWaits(t *testing.T) {
 
 // statusAt returns all that metactl status prints with these members as its endpoints.
 func statusAt(members ...*member) string {
-	out, _ := (&cluster{members: members}).runMetactl("status") // the output has the verdict
+	out, _ := (&cluster{members: members}).status() // the output has the verdict
 	return out
 }
 

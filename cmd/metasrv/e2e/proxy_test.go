@@ -32,7 +32,7 @@ func TestProcessesTakeNoProxy(t *testing.T) {
 		answer.GetHeader().GetError() != nil {
 		t.Errorf("a forwarded request: %v, %v", answer.GetHeader(), err)
 	}
-	if out, err := exec.Command(metactl, "member", "list", "--endpoints", named(follower)).CombinedOutput(); err != nil {
+	if out, err := exec.Command(metactl, "member", "list", "--timeout", waitLimit.String(), "--endpoints", named(follower)).CombinedOutput(); err != nil {
 		t.Errorf("metactl: %v\n%s", err, out)
 	}
 	if n := proxy.Close(); n > 0 {

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/client/clienttest"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -67,6 +68,7 @@ func (c *cluster) alone(m *member) *client.Client {
 // replicas are listed, and kept until a person confirms that they can be dropped. New ids are far
 // higher than all ids in the backup.
 func TestRestoreKeepsWhatItDoesNotKnow(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t)
 	cl := c.client()
 	nodes := c.datanodes(cl, 2)
@@ -88,8 +90,9 @@ func TestRestoreKeepsWhatItDoesNotKnow(t *testing.T) {
 	if err != nil || !strings.Contains(out, "metactl quarantine end") {
 		t.Fatalf("restore: %v\n%s", err, out)
 	}
-	if out, err := metasrvCommand("restore", file, "--member-id", first.id, "--data-dir", dir, "--raft-addr", first.raft); err == nil {
-		t.Errorf("restored over a folder: %s", out)
+	if out, err := metasrvCommand("restore", file, "--member-id", first.id, "--data-dir", dir, "--raft-addr", first.raft); err == nil ||
+		!strings.Contains(out, "can only be restored into an empty folder") {
+		t.Errorf("restore over a folder: %v\n%s", err, out)
 	}
 	first.dir = dir
 	restored := c.alone(first)
@@ -117,8 +120,8 @@ func TestRestoreKeepsWhatItDoesNotKnow(t *testing.T) {
 		t.Fatal(err)
 	}
 	id := status.Header.ClusterId
-	if _, err := restored.Maintenance().EndQuarantine(t.Context(), &metasrvpb.EndQuarantineRequest{ClusterId: id + 1}); err == nil {
-		t.Error("confirmed for another cluster")
+	if _, err := restored.Maintenance().EndQuarantine(t.Context(), &metasrvpb.EndQuarantineRequest{ClusterId: id + 1}); !errors.Is(err, metasrv.ErrInvalidArgument) {
+		t.Errorf("a confirmation for another cluster ends with %v", err)
 	}
 	if _, err := restored.Maintenance().EndQuarantine(t.Context(), &metasrvpb.EndQuarantineRequest{ClusterId: id}); err != nil {
 		t.Fatal(err)
@@ -132,6 +135,7 @@ func TestRestoreKeepsWhatItDoesNotKnow(t *testing.T) {
 // The majority is lost for ever. The last member becomes a cluster of one, after a person has typed
 // the id of the cluster.
 func TestRecover(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t)
 	cl := c.client()
 	for _, k := range []string{"a", "b", "c"} {

@@ -16,6 +16,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/auth"
 	"github.com/metasrv/metasrv/client"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -44,19 +45,19 @@ func TestSecretsStaySecret(t *testing.T) {
 	}
 	c := startChecked(t, "--log-level", "debug", "--platform-url", "http://127.0.0.1:1/"+urlPath+"?token="+urlToken, "--platform-secret-file", file,
 		"--backup-to", "s3://bucket/folder")
-	admin := c.metactl(bootstrapToken, true, "token", "create", "--role", "admin", "--name", "ann")
-	reader := c.metactl(admin, true, "token", "create", "--role", "reader", "--name", "bob")
-	c.metactl(admin, false, "token", "create", "--role", "reader", "--name", "bob")
+	admin := c.metactl(bootstrapToken, "token", "create", "--role", "admin", "--name", "ann")
+	reader := c.metactl(admin, "token", "create", "--role", "reader", "--name", "bob")
+	c.refused(admin, `there is a token "bob" already`, "token", "create", "--role", "reader", "--name", "bob")
 	// By mistake, a token takes the place of its name, or of the name of its file.
-	c.metactl(admin, false, "token", "revoke", reader)
-	c.metactl(admin, false, "token", "create", "--role", "reader", "--name", reader)
-	c.metactl(admin, false, "node", "list", "--token", "", "--token-file", reader)
-	c.metactl(admin, true, "token", "list", "-o", "json")
-	c.metactl(reader, false, "token", "list")
-	c.metactl(reader, false, "kv", "put", "k", value)
-	c.metactl("metasrv_unknown-token", false, "node", "list")
-	c.metactl(admin, true, "kv", "put", "k", value)
-	c.metactl(admin, false, "kv", "put", "", value)
+	c.refused(admin, "is a token", "token", "revoke", reader)
+	c.refused(admin, "names are not secret", "token", "create", "--role", "reader", "--name", reader)
+	c.refused(admin, "in place of the name of a file", "node", "list", "--token", "", "--token-file", reader)
+	c.metactl(admin, "token", "list", "-o", "json")
+	c.refused(reader, "bob (reader) may not call", "token", "list")
+	c.refused(reader, "bob (reader) may not call", "kv", "put", "k", value)
+	c.refused("metasrv_unknown-token", "the token is unknown", "node", "list")
+	c.metactl(admin, "kv", "put", "k", value)
+	c.refused(admin, "key is empty", "kv", "put", "", value)
 	cl, err := client.New(client.Config{Endpoints: []string{c.leader().grpc}, TLS: c.files, Token: admin, CallTimeout: waitLimit})
 	if err != nil {
 		t.Fatal(err)
@@ -71,8 +72,8 @@ func TestSecretsStaySecret(t *testing.T) {
 			PrimaryKey: []string{"host"}, TimeIndex: "ts", Options: map[string]string{"password": tablePassword},
 		},
 	}
-	if _, err := cl.Router().Create(t.Context(), create); err == nil {
-		t.Error("a table was created without datanodes")
+	if _, err := cl.Router().Create(t.Context(), create); !errors.Is(err, metasrv.ErrNoLiveDatanode) {
+		t.Errorf("the creation of a table without datanodes ends with %v", err)
 	}
 	c.datanodes(cl, 1)
 	if _, err := cl.Router().Create(t.Context(), create); err != nil {
@@ -81,12 +82,12 @@ func TestSecretsStaySecret(t *testing.T) {
 	c.proclaim(cl)
 	c.registerWithAttribute(cl)
 	c.saveBundle(admin)
-	c.metactl(admin, true, "token", "revoke", "bob")
-	c.metactl(reader, false, "node", "list")
-	c.metactl(admin, true, "member", "transfer-leader")
-	c.metactl(admin, true, "snapshot", "save", filepath.Join(c.dir, "snapshot"))
-	c.metactl(admin, true, "snapshot", "inspect", filepath.Join(c.dir, "snapshot"))
-	c.metactl(admin, true, "audit")
+	c.metactl(admin, "token", "revoke", "bob")
+	c.refused(reader, "the token is unknown or was revoked", "node", "list")
+	c.metactl(admin, "member", "transfer-leader")
+	c.metactl(admin, "snapshot", "save", filepath.Join(c.dir, "snapshot"))
+	c.metactl(admin, "snapshot", "inspect", filepath.Join(c.dir, "snapshot"))
+	c.metactl(admin, "audit")
 	c.end()
 	if err := os.WriteFile(filepath.Join(c.dir, "metactl"), c.said.Bytes(), 0o600); err != nil {
 		t.Fatal(err)
@@ -192,7 +193,7 @@ func (c *checked) saveBundle(token string) {
 	for range 5 { // a member leaves out what takes it too long, as on a busy machine
 		said := c.said.Len()
 		_ = os.Remove(archive)
-		c.metactl(token, true, "debug", "bundle", "--duration", "100ms", "--output", archive)
+		c.metactl(token, "debug", "bundle", "--duration", "100ms", "--output", archive)
 		if !bytes.Contains(c.said.Bytes()[said:], []byte("missing")) {
 			break
 		}

@@ -10,23 +10,24 @@ import (
 
 // runMetactl runs metactl as a script does, and returns all that it prints.
 func (c *cluster) runMetactl(args ...string) (string, error) {
-	var endpoints []string
-	for _, m := range c.members {
-		endpoints = append(endpoints, m.grpc)
-	}
-	out, err := exec.Command(metactl, append([]string{"--endpoints", strings.Join(endpoints, ",")}, args...)...).CombinedOutput()
+	out, err := c.command(args...).CombinedOutput()
 	return string(out), err
 }
 
+// status runs metactl status for a caller that tries again. It has the usual timeout, because the
+// command may wait it out while the cluster loses its majority.
+func (c *cluster) status() (string, error) { return c.runMetactl("status", "--timeout", "5s") }
+
 // The exit code of metactl status tells a script how the cluster is.
 func TestExitCodesOfStatus(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t)
 	for _, step := range []struct {
 		code    int
 		verdict string
 	}{{0, "healthy"}, {3, "degraded"}, {4, "unavailable"}} {
 		eventually(t, "the cluster is "+step.verdict, func() bool {
-			out, err := c.runMetactl("status")
+			out, err := c.status()
 			code := 0
 			if failed, is := errors.AsType[*exec.ExitError](err); is {
 				code = failed.ExitCode()
@@ -42,6 +43,7 @@ func TestExitCodesOfStatus(t *testing.T) {
 // A killed member is listed as silent, and not as a follower. A script that removes it is not
 // asked.
 func TestKilledMemberIsSilent(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t)
 	killed := c.follower()
 	c.kill(killed)

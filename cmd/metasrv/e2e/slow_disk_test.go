@@ -20,6 +20,8 @@ import (
 // slowDisk can delay the syncs of one process. The kernel notifies this process before each sync
 // (seccomp user notification), and waits for the answer. That needs no privileges.
 type slowDisk struct {
+	// seed decides how long the slow syncs take.
+	seed uint64
 	// slow says that each sync takes from minSync to maxSync.
 	slow atomic.Bool
 	// delayed is the number of syncs that were slow.
@@ -39,6 +41,13 @@ const (
 	// notifications.
 	filterSocket = 3
 )
+
+// addSlowDisks gives each member a disk that can be made slow. Call it before the members start.
+func (c *cluster) addSlowDisks(random *rand.Rand) {
+	for _, m := range c.members {
+		m.disk = &slowDisk{seed: random.Uint64()}
+	}
+}
 
 // start starts a command whose syncs can be delayed.
 func (d *slowDisk) start(t *testing.T, cmd *exec.Cmd) error {
@@ -130,8 +139,8 @@ func (d *slowDisk) answer(questions int) {
 			control(questions, unix.SECCOMP_IOCTL_NOTIF_SEND, unsafe.Pointer(&reply{id: q[0], flags: goOn}))
 			continue
 		}
-		d.delayed.Add(1)
-		wait := minSync + time.Duration(rand.Int64N(int64(maxSync-minSync))) //nolint:gosec // no secret
+		random := rand.New(rand.NewPCG(d.seed, uint64(d.delayed.Add(1)))) //nolint:gosec // a seed that can be repeated
+		wait := minSync + time.Duration(random.Int64N(int64(maxSync-minSync)))
 		own, err := unix.Dup(questions)
 		if err != nil {
 			return

@@ -6,7 +6,6 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -22,6 +21,7 @@ import (
 	"github.com/metasrv/metasrv/cmd/metasrv/internal/linear"
 	"github.com/metasrv/metasrv/cmd/metasrv/internal/workload"
 	"github.com/metasrv/metasrv/internal/links"
+	"github.com/metasrv/metasrv/internal/seed"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm"
 )
@@ -31,29 +31,28 @@ const (
 	shortSoak = 12 * time.Second
 	// soakRound is how long clients work between two checks. Each round uses new keys and tables.
 	soakRound = 15 * time.Second
-	// soakCheck is the longest time for checking one part of a history.
-	soakCheck = 20 * time.Second
 )
 
 // Three processes are killed, stopped, paused and cut off, and the leadership is transferred.
 // Everything that clients see is linearizable. At the end, every member has everything that was
 // acknowledged.
 func TestSoak(t *testing.T) {
+	t.Parallel()
 	s := newSoak(t)
-	began, ops, unknown, rounds := time.Now(), 0, 0, 0
+	var total linear.Report
+	began, rounds := time.Now(), 0
 	for ; rounds == 0 || time.Since(began) < s.duration; rounds++ {
 		r := s.round(rounds)
-		ops, unknown = ops+r.Ops, unknown+r.Unknown
-		for _, part := range r.Undecided {
-			t.Logf("round %d: undecided in %s: %s", rounds, soakCheck, part)
-		}
+		total.Add(r)
 		if r.Failed() {
 			t.Errorf("seed %d, round %d: %s", s.seed, rounds, r)
 			break
 		}
 	}
-	t.Logf("seed %d: %d rounds in %s, %d operations, %d of unknown outcome; faults: %s",
-		s.seed, rounds, time.Since(began).Round(time.Second), ops, unknown, s.tally())
+	t.Logf("seed %d: %d rounds in %s; faults: %s\n%s", s.seed, rounds, time.Since(began).Round(time.Second), s.tally(), &total)
+	if err := total.Inconclusive(); err != nil {
+		t.Error(err)
+	}
 }
 
 // soak is a cluster with its faults.
@@ -72,27 +71,19 @@ type soak struct {
 }
 
 func newSoak(t *testing.T) *soak {
-	s := &soak{cluster: prepareCluster(t, t.TempDir()), seed: uint64(time.Now().UnixNano() % 1e9), duration: shortSoak, made: map[string]int{}, out: outDir()} //nolint:gosec // any seed will do
+	s := &soak{cluster: prepareCluster(t, t.TempDir()), seed: seed.One(t), duration: shortSoak, made: map[string]int{}, out: outDir()}
 	if d, err := time.ParseDuration(os.Getenv("DURATION")); err == nil {
 		s.duration = d
 	}
-	if seed, err := strconv.ParseUint(os.Getenv("SEED"), 10, 64); err == nil {
-		s.seed = seed
-	}
-	t.Logf("seed %d, for %s; repeat the faults with SEED=%d make soak", s.seed, s.duration, s.seed)
 	s.random = rand.New(rand.NewPCG(s.seed, 0)) //nolint:gosec // a seed that can be repeated
 	s.links = newLinks(t, s.members)
 	s.lives = make([]atomic.Int64, len(s.members))
-	endpoints := []string{}
-	for _, m := range s.members {
-		endpoints = append(endpoints, m.grpc)
-		m.disk = &slowDisk{}
-	}
+	s.addSlowDisks(s.random)
 	// The proxies must know the processes before the first one connects.
 	for i := range s.members {
 		s.begin(i)
 	}
-	s.connect(endpoints)
+	s.connect(s.endpoints())
 	s.leader()
 	nodes := s.datanodes(s.library, 1)
 	s.nodes = func(id uint64) uint64 { return nodes[id].Incarnation() }
@@ -163,7 +154,7 @@ func (s *soak) round(number int) *linear.Report {
 	if err := workload.Verify(ctx, load); err != nil {
 		s.t.Errorf("seed %d, round %d: after all faults were undone: %v", s.seed, number, err)
 	}
-	r, err := linear.Check(history.Ops(), soakCheck, filepath.Join(s.out, fmt.Sprintf("seed-%d-round-%d", s.seed, number)))
+	r, err := linear.Check(history.Ops(), filepath.Join(s.out, fmt.Sprintf("seed-%d-round-%d", s.seed, number)))
 	if err != nil {
 		s.t.Fatal(err)
 	}

@@ -23,7 +23,8 @@ import (
 // waiting calls. The answers to these calls name the successor. The client library repeats its
 // calls there. Callers that wait for a lock keep their places.
 func TestLeaderThatStopsHandsOverBeforeCallsEnd(t *testing.T) {
-	c := newCluster(t)
+	t.Parallel()
+	c := newCluster(t, steady)
 	cl := c.client()
 	queue := startQueue(t, c)
 	old := c.leader()
@@ -46,7 +47,8 @@ func TestLeaderThatStopsHandsOverBeforeCallsEnd(t *testing.T) {
 
 // A member without a possible successor can stop, too, and ends the calls that wait on it.
 func TestLastMemberStopsWhileCallsWait(t *testing.T) {
-	c := newCluster(t)
+	t.Parallel()
+	c := newCluster(t, steady)
 	old := c.leader()
 	waiting := startWaiting(t, c.client(), old)
 	for _, m := range c.members {

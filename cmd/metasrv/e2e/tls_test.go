@@ -55,6 +55,7 @@ func (c *cluster) restart(m *member, args ...string) {
 // accept both kinds of connections. Then the clients are switched, and at last the members refuse
 // plaintext and check the roles of their callers.
 func TestSwitchToTLS(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t)
 	dir := t.TempDir()
 	admin := c.createCerts(dir)
@@ -77,10 +78,7 @@ func TestSwitchToTLS(t *testing.T) {
 	}
 	w.end(t, plain)
 
-	endpoints := make([]string, len(c.members))
-	for i, m := range c.members {
-		endpoints[i] = m.grpc
-	}
+	endpoints := c.endpoints()
 	encrypted, err := client.New(client.Config{Endpoints: endpoints, CallTimeout: waitLimit, TLS: admin})
 	if err != nil {
 		t.Fatal(err)
@@ -104,16 +102,16 @@ func TestSwitchToTLS(t *testing.T) {
 		"bob":  {"--cert", filepath.Join(dir, "bob.crt"), "--key", filepath.Join(dir, "bob.key")},
 		"carl": {"--cert", admin.Cert, "--key", admin.Key, "--token", "carl"},
 	} {
-		out, err := exec.Command(metactl, append(with, "--endpoints", strings.Join(endpoints, ","), "--cacert", admin.TrustedCA, "kv", "put", "k", "v")...).CombinedOutput()
+		out, err := c.command(append(with, "--cacert", admin.TrustedCA, "kv", "put", "k", "v")...).CombinedOutput()
 		if err == nil || !strings.Contains(string(out), who+" (reader) may not call") {
 			t.Errorf("metactl lets %s write: %v\n%s", who, err, out)
 		}
 	}
-	out, err := exec.Command(metactl, "--endpoints", endpoints[0], "status").CombinedOutput()
+	out, err := c.command("status").CombinedOutput()
 	if err == nil || !strings.Contains(string(out), "does it need TLS (--cacert)") {
 		t.Errorf("without TLS, metactl says %v\n%s", err, out)
 	}
-	out, err = exec.Command(metactl, "--endpoints", endpoints[0], "--cacert", admin.TrustedCA, "status").CombinedOutput()
+	out, err = c.command("--cacert", admin.TrustedCA, "status").CombinedOutput()
 	if err == nil || !strings.Contains(string(out), "asks for a certificate: use --cert and --key") {
 		t.Errorf("without a certificate, metactl says %v\n%s", err, out)
 	}

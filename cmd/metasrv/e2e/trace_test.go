@@ -8,6 +8,8 @@ import (
 
 	"google.golang.org/grpc/metadata"
 
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/internal/tracing/tracingtest"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -57,7 +59,7 @@ func TestTraceOfAWrite(t *testing.T) {
 	const drop = "metasrv.v1.Catalog/DropCatalog"
 	received.Await(func() {
 		_, err := metasrvpb.NewCatalogClient(leader.conn).DropCatalog(ctx, &metasrvpb.DropCatalogRequest{CatalogName: "secret_name"})
-		if err == nil || !strings.Contains(err.Error(), "secret_name") {
+		if client.Reason(err) != metasrv.ErrCatalogNotFound.Reason || !strings.Contains(err.Error(), "secret_name") {
 			t.Errorf("a catalog that doesn't exist was dropped: %v", err)
 		}
 	}, func(s *tracingtest.Span) bool { return s.Name == drop }, []string{"metasrv " + leader.id + ": " + drop})

@@ -11,6 +11,7 @@ import (
 // The volume of a member is not mounted, and its command line names no other founders. The member
 // must not found a second cluster at its address.
 func TestMemberWithoutItsVolume(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t)
 	m := c.follower()
 	c.kill(m)

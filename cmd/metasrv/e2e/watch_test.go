@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/internal/seed"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -52,11 +53,10 @@ func (h *history) tell(u client.Update[*metasrvpb.WatchEvent]) error {
 // While members are killed, usually the leaders, watches on each member report every change once
 // and in order.
 func TestStoreWatchAcrossKilledMembers(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t)
 	cl := c.client()
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
-	random := rand.New(rand.NewPCG(seed, 1))
+	random := rand.New(rand.NewPCG(seed.One(t), 1))
 	all := &metasrvpb.WatchRequest{Key: []byte("k"), RangeEnd: []byte("l"), PrevKv: true}
 
 	ctx, stop := context.WithCancel(t.Context())

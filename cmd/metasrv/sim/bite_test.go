@@ -7,13 +7,14 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/metasrv/metasrv/cmd/metasrv/internal/linear"
+	"github.com/metasrv/metasrv/internal/seed"
 )
 
-// biteLimit is the real time within which each fault must be found.
-const biteLimit = 300 * time.Second
+// biteLimit is the number of schedules within which each fault must be found. Only schedules that
+// can show the fault count. The limit is ample, because the order of goroutines is not in the seed.
+const biteLimit = 3000
 
 // A check is worth something only if it can fail. Each of these builds has one fault, which the
 // check must find.
@@ -57,20 +58,19 @@ func TestCheckerBites(t *testing.T) {
 			if os.Getenv("LINEAR_OUT") == "" {
 				t.Setenv("LINEAR_OUT", t.TempDir())
 			}
-			began := time.Now()
-			for seed := number(t, "FIRST", 1); ; seed++ {
-				s := newSchedule(seed)
+			first, tried := seed.First(t), 0
+			for n := first; tried < biteLimit; n++ {
+				s := newSchedule(n)
 				if !test.in(s) {
 					continue
 				}
+				tried++
 				if r := judge(t, s); test.seen(r) {
-					t.Logf("%s: found in schedule %d after %s: %s", test.what, seed, time.Since(began).Round(time.Millisecond), r)
+					t.Logf("%s: found in schedule %d, after %d schedules: %s", test.what, n, tried, r)
 					return
 				}
-				if time.Since(began) > biteLimit {
-					t.Fatalf("%s: not found up to schedule %d", test.what, seed)
-				}
 			}
+			t.Fatalf("%s: not found in %d schedules from seed %d on", test.what, tried, first)
 		})
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/internal/seed"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm"
 	"github.com/metasrv/metasrv/raftfsm/logstore"
@@ -28,7 +29,8 @@ func calm(founders, machines int) schedule {
 // inCluster runs a test with a cluster in simulated time.
 func inCluster(t *testing.T, s schedule, test func(t *testing.T, c *cluster)) {
 	t.Helper()
-	defer bound(0, 5*realLimit).Stop() // some minutes of simulated time
+	s.seed = seed.One(t)
+	defer bound(s.seed, 5*realLimit).Stop() // some minutes of simulated time
 	dir := filepath.Join(root, t.Name())
 	defer func() { _ = os.RemoveAll(dir) }()
 	synctest.Test(t, func(t *testing.T) {

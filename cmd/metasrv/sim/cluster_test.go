@@ -66,6 +66,7 @@ type member struct {
 	ends int
 	// server is nil while the member isn't running.
 	server *server.Server
+	config server.Config
 	host   *memnet.Host
 	conn   *grpc.ClientConn
 	disk   *disk
@@ -177,7 +178,9 @@ func (c *cluster) start(i int) {
 		c.net.Hold(clients, cfg.AdvertiseGRPCAddr)
 	}
 	cfg.Logger = logger()
-	cfg.SuspectAfter, cfg.DownAfter, cfg.RepairAfter = time.Hour, 2*time.Hour, 0 // datanodes aren't tested here
+	if !c.schedule.watched {
+		cfg.SuspectAfter, cfg.DownAfter, cfg.RepairAfter = time.Hour, 2*time.Hour, 0
+	}
 	cfg.ShutdownTimeout = time.Second
 	cfg.Network, cfg.Listen = m.host, m.host.Listen
 	cfg.Timing, cfg.Log, cfg.LogStore = c.schedule.timing[i], c.schedule.retention, c.schedule.logStore
@@ -201,7 +204,7 @@ func (c *cluster) start(i int) {
 		c.problem("member %s does not start: %v", m.lifeName(), err)
 		return
 	}
-	m.server = s
+	m.server, m.config = s, cfg
 	c.supervisors.Go(func() { c.supervise(i, s) })
 }
 

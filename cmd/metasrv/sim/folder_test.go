@@ -12,6 +12,7 @@ import (
 	"runtime"
 	"strings"
 	"syscall"
+	"testing"
 )
 
 // cleanerVar is an environment variable. If it is set, the test binary only removes the folder that
@@ -23,7 +24,7 @@ var root string
 
 // runInFolder creates root, calls run, and removes root. If this process is killed or panics, a
 // second process removes the folder, because the folder is in memory. It also prints the seed of
-// the schedule that was running.
+// the schedule that was running. With -short, there is no second process.
 func runInFolder(run func() int) int {
 	dir, err := os.MkdirTemp(fastDir(), "metasrv-sim-")
 	if err != nil {
@@ -45,6 +46,9 @@ func runInFolder(run func() int) int {
 // startCleaner starts the process that removes the folder after this process has ended, or after
 // release is called.
 func startCleaner(dir string) (release func(), err error) {
+	if testing.Short() {
+		return func() { _ = os.RemoveAll(dir) }, nil
+	}
 	self, err := os.Executable()
 	if err != nil {
 		return nil, err

@@ -43,6 +43,9 @@ type schedule struct {
 	// hidden says that clients can't reach the addresses that members advertise, as with
 	// containers. They reach the members at other addresses.
 	hidden bool
+	// watched says that members find failed datanodes after the default times. Otherwise they wait
+	// for hours.
+	watched bool
 	// kinds has the kinds of faults in the schedule. A few kinds that repeat often lead to more
 	// combinations than many kinds.
 	kinds []kind

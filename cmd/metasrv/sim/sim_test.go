@@ -2,6 +2,7 @@ package sim
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -16,12 +17,14 @@ import (
 	"github.com/metasrv/metasrv/client/clienttest"
 	"github.com/metasrv/metasrv/cmd/metasrv/internal/linear"
 	"github.com/metasrv/metasrv/cmd/metasrv/internal/workload"
+	"github.com/metasrv/metasrv/internal/seed"
 )
 
 func TestMain(m *testing.M) {
 	if dir := os.Getenv(cleanerVar); dir != "" {
 		os.Exit(clean(dir))
 	}
+	flag.Parse()
 	// Schedules make much garbage and keep little, so garbage is collected less often. A panic must
 	// show the stacks of all goroutines.
 	debug.SetGCPercent(400)
@@ -47,25 +50,26 @@ func fewSchedules() uint64 {
 	return 12
 }
 
-// checkLimit is the longest time for checking one part of a history.
-const checkLimit = 10 * time.Second
-
 // Under faults, everything that clients see of the members is linearizable: the store, tables, ids
 // and revisions.
+//
+// SCHEDULES is the number of schedules. If SECONDS_LIMIT is set, no schedule begins after that
+// time.
 func TestSchedules(t *testing.T) {
-	first, count := number(t, "FIRST", uint64(time.Now().UnixNano()%1e9)), number(t, "SCHEDULES", fewSchedules())
-	if seed := os.Getenv("SEED"); seed != "" {
-		first, count = number(t, "SEED", 0), 1
+	first, count := seed.First(t), number(t, "SCHEDULES", fewSchedules())
+	if one, ok := seed.Replay(t); ok {
+		first, count = one, 1
 	}
-	until := time.Now().Add(time.Duration(number(t, "SECONDS_LIMIT", 3600)) * time.Second)
+	began, limit := time.Now(), time.Duration(number(t, "SECONDS_LIMIT", 0))*time.Second
 	var total linear.Report
 	done := uint64(0)
-	for ; done < count && !t.Failed() && time.Now().Before(until); done++ {
-		r := runSchedule(t, newSchedule(first+done))
-		total.Ops, total.Unknown = total.Ops+r.Ops, total.Unknown+r.Unknown
-		total.Undecided = append(total.Undecided, r.Undecided...)
+	for ; done < count && !t.Failed() && (limit == 0 || time.Since(began) < limit); done++ {
+		total.Add(runSchedule(t, newSchedule(first+done)))
 	}
 	t.Logf("%d schedules from seed %d on: %s", done, first, &total)
+	if err := total.Inconclusive(); err != nil {
+		t.Error(err)
+	}
 }
 
 // runSchedule runs one schedule, and fails the test if clients saw something wrong.
@@ -91,7 +95,7 @@ func judge(t *testing.T, s schedule) *linear.Report {
 	defer bound(s.seed, realLimit).Stop()
 	var problems []string
 	synctest.Test(t, func(t *testing.T) { problems = simulate(t, s, dir, &history) })
-	r, err := linear.Check(history.Ops(), checkLimit, outDir(s.seed))
+	r, err := linear.Check(history.Ops(), outDir(s.seed))
 	if err != nil {
 		t.Fatal(err)
 	}

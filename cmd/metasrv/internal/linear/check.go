@@ -1,12 +1,12 @@
 package linear
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/anishathalye/porcupine"
 )
@@ -15,7 +15,7 @@ import (
 type Report struct {
 	// Illegal lists the parts of the history that aren't linearizable.
 	Illegal []string
-	// Undecided lists the parts whose check took too long.
+	// Undecided lists the parts whose check has reached the limit of steps.
 	Undecided []string
 	// Problems lists broken promises about revisions and ids.
 	Problems []string
@@ -23,9 +23,32 @@ type Report struct {
 	Pages []string
 	// Ops is the number of operations. Unknown is the number of operations with an unknown outcome.
 	Ops, Unknown int
+	// Parts is the number of parts, which includes the undecided and the illegal parts.
+	Parts int
 }
 
-// Failed reports whether the history is wrong. Undecided parts don't count.
+// Add adds the counts and the undecided parts of another report.
+func (r *Report) Add(other *Report) {
+	r.Ops, r.Unknown, r.Parts = r.Ops+other.Ops, r.Unknown+other.Unknown, r.Parts+other.Parts
+	r.Undecided = append(r.Undecided, other.Undecided...)
+}
+
+// maxUndecidedPercent is the largest share of undecided parts in a run that passes.
+const maxUndecidedPercent = 10
+
+// Inconclusive returns an error if the report has no parts, or too many undecided parts. Such a run
+// doesn't show that its histories are right. Call it on the sum of the reports of a run.
+func (r *Report) Inconclusive() error {
+	switch {
+	case r.Parts == 0:
+		return errors.New("no part of a history was checked")
+	case 100*len(r.Undecided) > maxUndecidedPercent*r.Parts:
+		return fmt.Errorf("%d of %d parts are undecided, more than %d %%", len(r.Undecided), r.Parts, maxUndecidedPercent)
+	}
+	return nil
+}
+
+// Failed reports whether the history is wrong. Undecided parts count in Inconclusive.
 func (r *Report) Failed() bool { return len(r.Illegal)+len(r.Problems) > 0 }
 
 // maxProblems is how many problems String lists, because one fault causes many.
@@ -34,9 +57,9 @@ const maxProblems = 8
 // String says what is wrong, and which files show it.
 func (r *Report) String() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%d operations, %d of unknown outcome", r.Ops, r.Unknown)
+	fmt.Fprintf(&b, "%d operations, %d of unknown outcome; %d parts, %d undecided", r.Ops, r.Unknown, r.Parts, len(r.Undecided))
 	for _, part := range r.Undecided {
-		fmt.Fprintf(&b, "\nundecided in the given time: %s", part)
+		fmt.Fprintf(&b, "\nundecided: %s", part)
 	}
 	for _, part := range r.Illegal {
 		fmt.Fprintf(&b, "\nnot linearizable: %s", part)
@@ -54,10 +77,16 @@ func (r *Report) String() string {
 	return b.String()
 }
 
-// Check checks a history. The check of each part may take up to limit of real time. Pages that show
-// illegal parts are written to the folder dir, which is created if necessary. If dir is empty, none
-// are written.
-func Check(ops []Op, limit time.Duration, dir string) (*Report, error) {
+// maxSteps is how many steps of the model the check of one part may take. That is some seconds of
+// a processor. A limit in real time would make the result depend on the load of the machine.
+const maxSteps = 20_000_000
+
+// Check checks a history. Pages that show illegal parts are written to the folder dir, which is
+// created if necessary. If dir is empty, none are written.
+func Check(ops []Op, dir string) (*Report, error) { return checkWithin(ops, maxSteps, dir) }
+
+// checkWithin is like Check, with a limit of steps for each part.
+func checkWithin(ops []Op, limit int, dir string) (*Report, error) {
 	r := &Report{Ops: len(ops)}
 	for _, op := range ops {
 		if !op.Known() {
@@ -114,7 +143,7 @@ func (r *Report) list(ops []Op, dir string) error {
 	return os.WriteFile(page, []byte(b.String()), 0o600)
 }
 
-func (r *Report) check(name string, model porcupine.Model, ops []Op, limit time.Duration, dir string) error {
+func (r *Report) check(name string, model porcupine.Model, ops []Op, limit int, dir string) error {
 	history := make([]porcupine.Operation, len(ops))
 	for i, op := range ops {
 		history[i] = porcupine.Operation{ClientId: op.Client, Input: op.In, Call: op.Call, Output: op.Out, Return: op.Return, Metadata: op.Member}
@@ -122,7 +151,8 @@ func (r *Report) check(name string, model porcupine.Model, ops []Op, limit time.
 	for _, part := range model.Partition(history) {
 		alone := model
 		alone.Partition = nil
-		switch porcupine.CheckOperationsTimeout(alone, part, limit) {
+		r.Parts++
+		switch decide(alone, part, limit) {
 		case porcupine.Ok:
 			continue
 		case porcupine.Unknown:
@@ -137,13 +167,31 @@ func (r *Report) check(name string, model porcupine.Model, ops []Op, limit time.
 			return err
 		}
 		page := filepath.Join(dir, fmt.Sprintf("%s-%s.html", name, partName(part)))
-		_, info := porcupine.CheckOperationsVerbose(alone, part, limit)
+		_, info := porcupine.CheckOperationsVerbose(alone, part, 0)
 		if err := porcupine.VisualizePath(alone, info, page); err != nil {
 			return err
 		}
 		r.Pages = append(r.Pages, page)
 	}
 	return nil
+}
+
+// decide checks one part. The result is Unknown if the search needs more than limit steps.
+func decide(model porcupine.Model, part []porcupine.Operation, limit int) porcupine.CheckResult {
+	steps, step := 0, model.Step
+	model.Step = func(state, in, out any) (bool, any) {
+		if steps++; steps > limit {
+			return false, state // without a possible step, the search ends soon
+		}
+		return step(state, in, out)
+	}
+	switch {
+	case porcupine.CheckOperations(model, part):
+		return porcupine.Ok
+	case steps > limit:
+		return porcupine.Unknown
+	}
+	return porcupine.Illegal
 }
 
 func partName(part []porcupine.Operation) string {

@@ -165,7 +165,7 @@ func TestHistories(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			var s script
 			test.make(&s)
-			r, err := Check(s.Ops(), time.Minute, "")
+			r, err := Check(s.Ops(), "")
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -176,12 +176,48 @@ func TestHistories(t *testing.T) {
 	}
 }
 
+// A part whose check reaches the limit is neither right nor wrong. A run with too many such parts,
+// or without any part, is inconclusive.
+func TestUndecidedParts(t *testing.T) {
+	for _, test := range []struct {
+		easy, hard int
+		want       string
+	}{
+		{1, 0, ""},
+		{9, 1, ""},
+		{8, 1, "1 of 9 parts are undecided, more than 10 %"},
+		{0, 2, "2 of 2 parts are undecided, more than 10 %"},
+		{0, 0, "no part of a history was checked"},
+	} {
+		var total Report
+		for i := range test.easy + test.hard {
+			var s script
+			for client := 0; i < test.hard && client < 30; client++ { // each subset of them must be tried
+				s.Begin(2+client, TableCall{Op: DropTable, Name: "t"}).Unknown()
+			}
+			s.do(TableCall{Op: GetTable, Name: "t"}, TableAnswer{Refused: i >= test.hard}, nil)
+			r, err := checkWithin(s.Ops(), 1000, "")
+			if err != nil || r.Failed() {
+				t.Fatalf("report %v, %v", r, err)
+			}
+			total.Add(r)
+		}
+		got := ""
+		if err := total.Inconclusive(); err != nil {
+			got = err.Error()
+		}
+		if got != test.want || len(total.Undecided) != test.hard {
+			t.Errorf("%d easy and %d hard parts: %q, want %q; the report is %s", test.easy, test.hard, got, test.want, &total)
+		}
+	}
+}
+
 // Wrong histories are written to files.
 func TestIllegalHistoriesAreShown(t *testing.T) {
 	var s script
 	s.do(put("1"), found(""), at(1, "a"))
 	s.do(get(), found(""), at(1, "a"))
-	r, err := Check(s.Ops(), time.Minute, t.TempDir())
+	r, err := Check(s.Ops(), t.TempDir())
 	if err != nil || len(r.Pages) != 3 {
 		t.Fatalf("report %v, %v", r, err)
 	}
