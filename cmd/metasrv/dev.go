@@ -25,10 +25,17 @@ var underNohup = signal.Ignored(syscall.SIGHUP)
 // devElection makes a member lead almost at once, because it needn't wait for other members.
 const devElection = 50 * time.Millisecond
 
-func newDevCommand() *cobra.Command {
+// devConfig returns the configuration of "metasrv dev" without flags.
+func devConfig() server.Config {
 	cfg := server.Default()
 	cfg.NodeID = "dev"
 	cfg.RaftAddr = "127.0.0.1:0"
+	cfg.Timing = raftfsm.DefaultTiming().WithElection(devElection)
+	return cfg
+}
+
+func newDevCommand() *cobra.Command {
+	cfg := devConfig()
 	var logs logFlags
 	cmd := &cobra.Command{
 		Use:     "dev",
@@ -65,7 +72,6 @@ func runDev(cmd *cobra.Command, cfg server.Config) (err error) {
 		}
 		defer func() { err = errors.Join(err, os.RemoveAll(cfg.DataDir)) }()
 	}
-	cfg.Timing = raftfsm.DefaultTiming().WithElection(devElection)
 	// The end of the terminal ends the member, unless it was started with nohup.
 	ctx, caught := catchSignals(cmd.Context(), cmd.ErrOrStderr(), cfg.Logger)
 	defer caught.release()

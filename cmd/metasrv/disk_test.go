@@ -1,6 +1,9 @@
 package main
 
-import "testing"
+import (
+	"strings"
+	"testing"
+)
 
 func TestByteSize(t *testing.T) {
 	for in, want := range map[string]string{
@@ -12,8 +15,8 @@ func TestByteSize(t *testing.T) {
 		}
 	}
 	for _, in := range []string{"", "MiB", "-1", "1.5GiB", "10M", "9999999999999TiB"} {
-		if err := new(byteSize).Set(in); err == nil {
-			t.Errorf("%q was taken for a size", in)
+		if err := new(byteSize).Set(in); err == nil || !strings.Contains(err.Error(), "must be a size") {
+			t.Errorf("%q is refused with %v", in, err)
 		}
 	}
 }

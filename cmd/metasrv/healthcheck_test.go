@@ -10,6 +10,7 @@ import (
 // The health check of the image succeeds while the process runs, also without a majority. It finds
 // the member by the variable that the image sets.
 func TestHealthcheck(t *testing.T) {
+	needProcesses(t)
 	dir := t.TempDir()
 	t.Setenv("METASRV_DATA_DIR", dir)
 	check := func() (string, error) {
@@ -31,7 +32,7 @@ func TestHealthcheck(t *testing.T) {
 	if err := p.Wait(); err != nil {
 		t.Error(err)
 	}
-	if out, err := check(); err == nil {
-		t.Errorf("after the end, it says %s", out)
+	if out, err := check(); err == nil || !strings.Contains(out, "does not answer at") {
+		t.Errorf("after the end: %v, %s", err, out)
 	}
 }

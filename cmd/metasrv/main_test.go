@@ -3,17 +3,23 @@ package main
 import (
 	"bufio"
 	"context"
+	"errors"
 	"io"
+	"log/slog"
 	"net/http"
 	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/rogpeppe/go-internal/testscript"
 	"go.uber.org/goleak"
+
+	"github.com/metasrv/metasrv/raftfsm/memnet"
+	"github.com/metasrv/metasrv/server"
 )
 
 func TestMain(m *testing.M) {
@@ -32,7 +38,17 @@ func (l leakChecked) Run() int {
 	return code
 }
 
+// needProcesses skips a test that starts processes, if -short is set.
+func needProcesses(t *testing.T) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("starts processes")
+	}
+}
+
 func TestCommandLine(t *testing.T) {
+	needProcesses(t)
+	t.Parallel()
 	testscript.Run(t, testscript.Params{Dir: filepath.Join("testdata", "script")})
 }
 
@@ -83,7 +99,6 @@ func (c *command) end(t *testing.T) int {
 
 func TestDev(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
-	started := time.Now()
 	c := runCommand(t, "dev", "--grpc-addr", "127.0.0.1:0", "--http-addr", "127.0.0.1:0")
 	folder := c.until(t, `data +(\S+) `)
 	if _, err := os.Stat(folder); err != nil {
@@ -92,9 +107,6 @@ func TestDev(t *testing.T) {
 	url := c.until(t, `curl (http://\S+/readyz)`)
 	c.until(t, `metactl status --endpoints 127`)
 	c.until(t, `Ready after \d+ ms`)
-	if took := time.Since(started); took > time.Second {
-		t.Errorf("was ready after %s, a second is promised", took)
-	}
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, http.NoBody)
 	if err != nil {
 		t.Fatal(err)
@@ -114,6 +126,25 @@ func TestDev(t *testing.T) {
 	if _, err := os.Stat(folder); !os.IsNotExist(err) {
 		t.Errorf("the temporary data folder was not removed: %v", err)
 	}
+}
+
+// The member of "metasrv dev" is ready within a second of simulated time.
+func TestDevIsReadyWithinASecond(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		host := new(memnet.Net).Host("127.0.0.1")
+		cfg := devConfig()
+		cfg.DataDir, cfg.Logger = t.TempDir(), slog.New(slog.DiscardHandler)
+		cfg.Network, cfg.Listen = host, host.Listen
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		s, err := server.Start(cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := errors.Join(s.WaitReady(ctx), ctx.Err(), s.Close()); err != nil {
+			t.Error(err)
+		}
+	})
 }
 
 func TestDevKeepsNamedFolder(t *testing.T) {

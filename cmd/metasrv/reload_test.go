@@ -17,6 +17,7 @@ import (
 // SIGHUP changes the log level, limits and certificates. The command line wins over the file, and a
 // faulty file changes nothing.
 func TestReload(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	ca := certstest.New(t)
 	file := filepath.Join(dir, "metasrv.toml")
@@ -39,7 +40,7 @@ key-file = %q
 	}
 	before, after := ca.Member("before"), ca.Member("after")
 	write(before, "")
-	p := startProcess(t, "server", "--config", file, "--shutdown-timeout", "1s")
+	p := startProcess(t, "server", "--config", file, "--shutdown-timeout", "1m")
 	addr := regexp.MustCompile(`http_addr=(\S+)`).FindStringSubmatch(p.until("member started"))[1]
 	served := func() string {
 		t.Helper()

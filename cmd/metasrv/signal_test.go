@@ -3,6 +3,8 @@ package main
 import (
 	"bufio"
 	"context"
+	"errors"
+	"fmt"
 	"io"
 	"log/slog"
 	"os"
@@ -30,6 +32,7 @@ func startProcess(t *testing.T, args ...string) *process {
 
 func startProgram(t *testing.T, program string, args ...string) *process {
 	t.Helper()
+	needProcesses(t)
 	read, write, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)
@@ -70,6 +73,22 @@ func (p *process) signal(signals ...syscall.Signal) {
 	}
 }
 
+// fillLog writes to the pipe of the log until the pipe is full.
+func (p *process) fillLog() {
+	p.t.Helper()
+	fd, err := syscall.Open(fmt.Sprintf("/proc/%d/fd/2", p.Process.Pid), syscall.O_WRONLY|syscall.O_NONBLOCK|syscall.O_CLOEXEC, 0)
+	if err != nil {
+		p.t.Fatal(err)
+	}
+	defer func() { _ = syscall.Close(fd) }()
+	for err == nil {
+		_, err = syscall.Write(fd, make([]byte, os.Getpagesize()))
+	}
+	if !errors.Is(err, syscall.EAGAIN) {
+		p.t.Fatal(err)
+	}
+}
+
 func startMember(t *testing.T) *process {
 	t.Helper()
 	p := startProcess(t, "server", "--member-id", "m1", "--data-dir", t.TempDir(), "--initial-cluster-state", "new",
@@ -81,6 +100,7 @@ func startMember(t *testing.T) *process {
 // Most signals do nothing to a member. SIGINT and SIGTERM stop it in an orderly way, also if they
 // are repeated. The end of the program that reads the log doesn't stop it, either.
 func TestSignalsDoNotKillMembers(t *testing.T) {
+	t.Parallel()
 	p := startMember(t)
 	for _, sig := range idleSignals() {
 		p.signal(sig.(syscall.Signal))
@@ -128,6 +148,7 @@ func TestTerminalOfDevEnds(t *testing.T) {
 // SIGABRT, which the watchdog of systemd sends, also stops a member in an orderly way. The exit
 // code is that of a failure, so systemd starts the member again.
 func TestAbortedMemberStopsInOrder(t *testing.T) {
+	t.Parallel()
 	p := startMember(t)
 	p.signal(syscall.SIGABRT)
 	for _, text := range []string{"signal=SIGABRT", "goroutine profile", "server.(*Server).Wait", "msg=stopping", "metasrv: stopped because of SIGABRT"} {
@@ -141,17 +162,15 @@ func TestAbortedMemberStopsInOrder(t *testing.T) {
 // If nobody reads the log, its pipe is full, and an orderly stop would wait for ever. SIGABRT then
 // ends the member without one.
 func TestMemberWithAHangingLogCanBeAborted(t *testing.T) {
+	t.Parallel()
 	p := startMember(t)
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
 		_ = p.Wait()
 	}()
-	// The stacks of some signals are more than a pipe holds.
-	for range 20 {
-		p.signal(syscall.SIGQUIT)
-		time.Sleep(20 * time.Millisecond)
-	}
+	p.fillLog()
+	p.signal(syscall.SIGQUIT) // its stacks block the goroutine that acts on most signals
 	p.signal(syscall.SIGABRT)
 	select {
 	case <-ended:
@@ -178,6 +197,7 @@ func hang() {
 
 // A second signal of the same kind ends a member that can't stop.
 func TestHangingMemberCanBeAborted(t *testing.T) {
+	t.Parallel()
 	for _, sig := range abortSignals() {
 		t.Run(signalName(sig), func(t *testing.T) {
 			t.Parallel()
@@ -192,8 +212,9 @@ func TestHangingMemberCanBeAborted(t *testing.T) {
 			}
 			for p.log.Scan() {
 			}
-			if err := p.Wait(); err == nil {
-				t.Error("exit code 0")
+			// The Go runtime ends a process with the code 2 after a fatal signal.
+			if _ = p.Wait(); p.ProcessState.ExitCode() != 2 {
+				t.Errorf("the process ended with %s", p.ProcessState)
 			}
 		})
 	}
@@ -201,6 +222,7 @@ func TestHangingMemberCanBeAborted(t *testing.T) {
 
 // A fault of the process itself is no orderly stop.
 func TestFaultEndsAMember(t *testing.T) {
+	t.Parallel()
 	p := startProgram(t, hangingMember, "fault")
 	p.until("started")
 	p.until("[signal SIGSEGV")
