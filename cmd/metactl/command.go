@@ -93,7 +93,7 @@ type app struct {
 func newApp(s streams) *app {
 	a := &app{
 		in: s.in, interactive: s.interactive, size: s.size, out: &printer{w: s.out}, err: &printer{w: s.err}, probeTimeout: defaultProbeTimeout,
-		completionTime: completionTime,
+		completionTime: completionTime, timeout: defaultTimeout,
 	}
 	if s.size != nil {
 		_, _, a.out.terminal = s.size()
@@ -175,7 +175,7 @@ state, which may be older. That also works while the cluster has no metasrv lead
 	a.tlsFlags(flags, getenv)
 	a.caller.register(flags)
 	flags.StringVarP(&a.format, "output", "o", formatTable, "`FORMAT` output format: table for people, json for programs")
-	flags.DurationVar(&a.timeout, "timeout", defaultTimeout, "`DURATION` longest wait for an answer, such as 500ms or 1m; for a list, for each page")
+	flags.DurationVar(&a.timeout, "timeout", a.timeout, "`DURATION` longest wait for an answer, such as 500ms or 1m; for a list, for each page")
 	flags.BoolVar(&a.stale, "stale", false, "let any member answer from its own state, however old")
 	complete := func(names ...string) cobra.CompletionFunc {
 		return cobra.FixedCompletions(names, cobra.ShellCompDirectiveNoFileComp)

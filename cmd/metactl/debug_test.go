@@ -26,7 +26,7 @@ func bundleOf(ctx context.Context, t *testing.T, c *fakeCluster, args ...string)
 	for _, m := range c.members {
 		endpoints = append(endpoints, m.addr)
 	}
-	code = newApp(streams{in: strings.NewReader(""), out: &stdout, err: &stderr}).run(ctx,
+	code = patientApp(streams{in: strings.NewReader(""), out: &stdout, err: &stderr}).run(ctx,
 		append([]string{"debug", "bundle", "--duration", "0", "--timeout", patience.String(), "--endpoints", strings.Join(endpoints, ",")}, args...), func(string) string { return "" })
 	return code, stdout.String(), stderr.String()
 }

@@ -8,7 +8,7 @@ import (
 
 // Each command has an example, whose arguments and flags exist.
 func TestExamples(t *testing.T) {
-	root := newApp(streams{}).command(func(string) string { return "" })
+	root := patientApp(streams{}).command(func(string) string { return "" })
 	for _, path := range commandPaths(root) {
 		if path != "help" && commandAt(root, path).Example == "" {
 			t.Errorf("metactl %s has no example", path)

@@ -59,8 +59,8 @@ func TestParseSince(t *testing.T) {
 		}
 	}
 	for _, s := range []string{"yesterday", "-2h", "d", "5", "2026-13-01"} {
-		if _, err := parseSince(s, now); err == nil {
-			t.Errorf("%q was taken for a time", s)
+		if _, err := parseSince(s, now); err == nil || !strings.Contains(err.Error(), "it can be how long ago") {
+			t.Errorf("%q is refused with %v", s, err)
 		}
 	}
 }

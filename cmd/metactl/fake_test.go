@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/protoadapt"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/ports"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -48,9 +49,26 @@ type fakeCluster struct {
 	profiling chan struct{}
 }
 
-// patience is how long explain asks the endpoints in transcripts. It is so long that the speed of
-// the machine doesn't matter.
+// patience is how long metactl waits for answers in tests. It is so long that the speed of the
+// machine doesn't matter.
 const patience = time.Minute
+
+// patientApp is like newApp, with patience as the default of all timeouts.
+func patientApp(s streams) *app {
+	a := newApp(s)
+	a.timeout, a.probeTimeout, a.completionTime = patience, patience, patience
+	return a
+}
+
+// waitedOut returns --timeout for a test in which one call hangs, and other calls must be answered
+// in time. The test takes that long, so it is skipped with -short.
+func waitedOut(t *testing.T) time.Duration {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("waits for a timeout")
+	}
+	return 20 * time.Second
+}
 
 type fakeMember struct {
 	metasrvpb.UnimplementedClusterServer
@@ -93,8 +111,12 @@ func (f fakeStoreService) Watch(r *metasrvpb.WatchRequest, s grpc.ServerStreamin
 func startCluster(t testing.TB, state string, options ...grpc.ServerOption) *fakeCluster {
 	t.Helper()
 	c := &fakeCluster{state: state}
-	for i := range 3 {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
+	addrs, err := ports.Free(3) // no other test gets the port of a member that has stopped
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i, addr := range addrs {
+		l, err := net.Listen("tcp", addr)
 		if err != nil {
 			t.Fatal(err)
 		}

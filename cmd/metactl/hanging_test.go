@@ -5,7 +5,6 @@ import (
 	"net"
 	"strings"
 	"testing"
-	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
@@ -26,6 +25,8 @@ func listenOnly(t *testing.T) net.Listener {
 // An endpoint that never answers leaves the others enough time: the members are known, and all of
 // them are asked.
 func TestOneMemberHangs(t *testing.T) {
+	t.Parallel()
+	timeout := waitedOut(t)
 	c := startCluster(t, "healthy")
 	t.Cleanup(c.stop)
 	hanging := listenOnly(t)
@@ -38,7 +39,7 @@ func TestOneMemberHangs(t *testing.T) {
 	} {
 		t.Run(command, func(t *testing.T) {
 			t.Parallel()
-			out, says, _ := runApp(t, command, "--timeout", "20s", "--endpoints", endpoints)
+			out, says, _ := runApp(t, command, "--timeout", timeout.String(), "--endpoints", endpoints)
 			for _, want := range wants {
 				if !strings.Contains(out+says, want) {
 					t.Errorf("%q is missing in\n%s%s", want, out, says)
@@ -56,13 +57,13 @@ func TestOneMemberHangs(t *testing.T) {
 func TestMembersBehindTunnels(t *testing.T) {
 	c := startCluster(t, "healthy")
 	defer c.stop()
-	a := newApp(streams{})
+	a := patientApp(streams{})
 	a.security = []grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials())}
 	for _, m := range c.members {
 		a.endpoints = append(a.endpoints, m.addr)
 		m.addr = listenOnly(t).Addr().String()
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	answers, _ := a.askCluster(ctx)
 	if ctx.Err() != nil {

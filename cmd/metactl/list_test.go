@@ -69,8 +69,8 @@ func TestListInPagesIsTheSameDocument(t *testing.T) {
 		if err := writeJSON(&printer{w: &want}, encoded); err != nil {
 			t.Fatal(err)
 		}
-		a := newApp(streams{out: &got, err: &got})
-		a.format, a.timeout = formatJSON, defaultTimeout
+		a := patientApp(streams{out: &got, err: &got})
+		a.format = formatJSON
 		if err := showList(t.Context(), a, l); err != nil {
 			t.Fatal(err)
 		}
@@ -85,8 +85,8 @@ func TestListInPagesIsTheSameDocument(t *testing.T) {
 func TestListThatFailsInTheMiddleIsNotWhole(t *testing.T) {
 	for _, format := range []string{formatTable, formatJSON} {
 		var out bytes.Buffer
-		a := newApp(streams{out: &out, err: &out})
-		a.format, a.timeout, a.endpoints = format, defaultTimeout, []string{"127.0.0.1:1"}
+		a := patientApp(streams{out: &out, err: &out})
+		a.format, a.endpoints = format, []string{"127.0.0.1:1"}
 		err := showList(t.Context(), a, procedurePages(5, 1))
 		if !errors.Is(err, errLost) || !strings.HasPrefix(string(a.explain(t.Context(), err)), "the list is not complete") {
 			t.Errorf("as %s it ends with %v", format, err)
@@ -109,8 +109,8 @@ func TestListThatFailsInTheMiddleIsNotWhole(t *testing.T) {
 // can.
 func TestListIsWrittenAsItArrives(t *testing.T) {
 	var out bytes.Buffer
-	a := newApp(streams{out: &out, err: &out})
-	a.format, a.timeout = formatTable, defaultTimeout
+	a := patientApp(streams{out: &out, err: &out})
+	a.format = formatTable
 	l := procedurePages(5, -1)
 	fetch := l.fetch
 	var written []string
@@ -134,8 +134,8 @@ func TestListIsWrittenAsItArrives(t *testing.T) {
 // The age of a stale list is the greatest age of its pages.
 func TestStaleListTellsItsAge(t *testing.T) {
 	var out, errOut bytes.Buffer
-	a := newApp(streams{out: &out, err: &errOut})
-	a.format, a.timeout, a.stale = formatTable, defaultTimeout, true
+	a := patientApp(streams{out: &out, err: &errOut})
+	a.format, a.stale = formatTable, true
 	if err := showList(t.Context(), a, procedurePages(5, -1)); err != nil || !strings.Contains(errOut.String(), "102ms") {
 		t.Errorf("%v, it says %q", err, errOut.String())
 	}
@@ -169,15 +169,14 @@ func TestReaderThatGoesAwayEndsAList(t *testing.T) {
 	for out, want := range map[*os.File]int{to: 0, full: exitFailed} {
 		for _, args := range []string{"table list", "table list -o json", "node get 1", "member list"} {
 			var errOut bytes.Buffer
-			a := newApp(streams{in: strings.NewReader(""), out: out, err: &errOut})
+			a := patientApp(streams{in: strings.NewReader(""), out: out, err: &errOut})
 			code := a.run(t.Context(), append(strings.Fields(args), "--endpoints", c.members[0].addr), func(string) string { return "" })
 			if code != want || (errOut.Len() > 0) != (want != 0) {
 				t.Errorf("%s ends with %d, want %d, and says %q", args, code, want, errOut.String())
 			}
 		}
 	}
-	pages, a := 0, newApp(streams{out: to, err: to})
-	a.timeout = defaultTimeout
+	pages, a := 0, patientApp(streams{out: to, err: to})
 	l := procedurePages(5, -1)
 	fetch := l.fetch
 	l.fetch = func(ctx context.Context, token string) (*metasrvpb.ListProceduresResponse, error) {
@@ -205,8 +204,8 @@ func pageOfTables(all *metasrvpb.ListTablesResponse, r *metasrvpb.ListTablesRequ
 func TestTablesOfAnEarlierMemberAreSorted(t *testing.T) {
 	cluster := startCluster(t, "healthy")
 	defer cluster.stop()
-	a := newApp(streams{})
-	a.endpoints, a.timeout = []string{cluster.members[0].addr}, defaultTimeout
+	a := patientApp(streams{})
+	a.endpoints = []string{cluster.members[0].addr}
 	for _, limit := range []uint32{1, 2, 3} {
 		err := a.connected(t.Context(), func(ctx context.Context, c *client.Client) error {
 			page, err := tablesByName(ctx, c, &metasrvpb.ListTablesRequest{AllStates: true, ByName: true, Limit: limit})

@@ -15,6 +15,7 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 	"go.uber.org/goleak"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 )
@@ -37,6 +38,7 @@ func TestMain(m *testing.M) {
 // STATE is a state of fakeCluster, such as healthy. Addresses of members are shown as
 // 127.0.0.1:10001 and so on.
 func TestTranscripts(t *testing.T) {
+	t.Parallel()
 	testscript.Run(t, testscript.Params{
 		Dir:                 "testdata/script",
 		UpdateScripts:       *update,
@@ -117,8 +119,10 @@ func (s *scene) metactl(ts *testscript.TestScript, neg bool, args []string) {
 	if s.input != nil {
 		st.in, st.interactive, s.input = strings.NewReader(*s.input+"\n"), true, nil
 	}
-	a := newApp(st)
-	a.probeTimeout, a.completionTime = patience, patience
+	a := patientApp(st)
+	if s.cluster == nil {
+		a.timeout = defaultTimeout // the help shows it
+	}
 	code := a.run(context.Background(), args, ts.Getenv)
 	fmt.Fprint(ts.Stdout(), s.hideAddresses(out.String()))
 	fmt.Fprint(ts.Stderr(), s.hideAddresses(errOut.String()))
@@ -145,26 +149,31 @@ func (s *scene) hideAddresses(text string) string {
 }
 
 // A member that accepts the connection but never answers must not delay the command beyond its
-// timeout.
+// timeout. The member may hang before or after it has received a call.
 func TestHungMember(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	for _, command := range [][]string{{"status"}, {"node", "list"}, {"table", "drop", "cpu", "--yes"}} {
-		var errOut bytes.Buffer
-		began := time.Now()
-		code := newApp(streams{in: strings.NewReader(""), out: io.Discard, err: &errOut}).run(t.Context(),
-			append(command, "--timeout", "200ms", "--endpoints", l.Addr().String()), os.Getenv)
-		if code != exitFailed {
-			t.Errorf("%v: exit code %d, want %d", command, code, exitFailed)
-		}
-		if took := time.Since(began); took > 200*time.Millisecond+2*defaultProbeTimeout {
-			t.Errorf("%v took %v", command, took)
-		}
-		if !strings.Contains(errOut.String(), "no answer in time") {
-			t.Errorf("%v says %q", command, errOut.String())
+	t.Parallel()
+	const timeout = 200 * time.Millisecond
+	c := startCluster(t, "healthy", grpc.ChainUnaryInterceptor(
+		func(ctx context.Context, _ any, call *grpc.UnaryServerInfo, _ grpc.UnaryHandler) (any, error) {
+			if end, limited := ctx.Deadline(); !limited || time.Until(end) > max(timeout, defaultProbeTimeout) {
+				t.Errorf("%s may wait until %v", call.FullMethod, end)
+				return nil, status.Error(codes.Internal, "the call may wait too long")
+			}
+			<-ctx.Done()
+			return nil, status.FromContextError(ctx.Err()).Err()
+		}))
+	t.Cleanup(c.stop)
+	for when, endpoint := range map[string]string{"before a call": listenOnly(t).Addr().String(), "in a call": c.members[0].addr} {
+		for _, command := range []string{"status", "node list", "table drop cpu --yes"} {
+			t.Run(when+" of "+command, func(t *testing.T) {
+				t.Parallel()
+				var errOut bytes.Buffer
+				code := newApp(streams{in: strings.NewReader(""), out: io.Discard, err: &errOut}).run(t.Context(),
+					append(strings.Fields(command), "--timeout", timeout.String(), "--endpoints", endpoint), os.Getenv)
+				if code != exitFailed || !strings.Contains(errOut.String(), "no answer in time") {
+					t.Errorf("exit code %d, says %q", code, errOut.String())
+				}
+			})
 		}
 	}
 }
@@ -184,7 +193,7 @@ func TestMisspeltVariables(t *testing.T) {
 		{[]string{"METASRV_DATA_DIR=/d", "METASRV_SERVICE_HOST=10.0.0.1"}, ""},
 	} {
 		var errOut bytes.Buffer
-		a := newApp(streams{out: io.Discard, err: &errOut})
+		a := patientApp(streams{out: io.Discard, err: &errOut})
 		a.environ = test.environ
 		getenv := func(name string) string {
 			for _, v := range test.environ {

@@ -156,9 +156,10 @@ var commandLines = map[string][]string{
 // Any text from a cluster, in data or in errors, appears on a terminal as plain text and doesn't
 // add lines.
 func TestTextFromTheClusterIsPlain(t *testing.T) {
+	t.Parallel()
 	for _, fails := range []bool{false, true} {
 		usual, hostile := startAnyServer(t, "abc", fails), startAnyServer(t, acting, fails)
-		for _, path := range commandPaths(newApp(streams{}).command(func(string) string { return "" })) {
+		for _, path := range commandPaths(patientApp(streams{}).command(func(string) string { return "" })) {
 			args, known := commandLines[path]
 			switch {
 			case !known:
@@ -182,7 +183,7 @@ func TestTextFromTheClusterIsPlain(t *testing.T) {
 func onTerminal(t *testing.T, s *anyServer, path string, args []string) string {
 	t.Helper()
 	var out bytes.Buffer
-	a := newApp(streams{in: strings.NewReader(""), out: &out, err: &out, size: func() (int, int, bool) { return 80, 25, true }})
+	a := patientApp(streams{in: strings.NewReader(""), out: &out, err: &out, size: func() (int, int, bool) { return 80, 25, true }})
 	args = slices.Concat(strings.Fields(path), args, []string{"--endpoints", s.addr})
 	if i := slices.Index(args, theText); i >= 0 {
 		args[i] = s.text
@@ -214,7 +215,7 @@ func commandPaths(cmd *cobra.Command) []string {
 func TestStoredBytesReachPrograms(t *testing.T) {
 	s := startAnyServer(t, acting, false)
 	var out bytes.Buffer
-	a := newApp(streams{in: strings.NewReader(""), out: &out, err: &out})
+	a := patientApp(streams{in: strings.NewReader(""), out: &out, err: &out})
 	if code := a.run(t.Context(), []string{"kv", "get", "k", "--print-value-only", "--endpoints", s.addr}, func(string) string { return "" }); code != 0 || out.String() != acting+"\n" {
 		t.Errorf("it ends with %d and writes %q", code, out.String())
 	}

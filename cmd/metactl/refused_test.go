@@ -39,6 +39,10 @@ func TestCallerIsRefused(t *testing.T) {
 	} {
 		for _, command := range [][]string{{"status"}, {"node", "list"}} {
 			args := slices.Concat(command, []string{"--endpoints", test.endpoint})
+			if test.endpoint == encrypted && command[0] == "node" {
+				// The client library tries until the time is up. Then metactl asks for the cause.
+				args = append(args, "--timeout", "100ms")
+			}
 			for flag, file := range map[string]string{"--cacert": test.files.TrustedCA, "--cert": test.files.Cert, "--key": test.files.Key} {
 				if file != "" {
 					args = append(args, flag, file)

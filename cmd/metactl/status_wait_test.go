@@ -18,13 +18,14 @@ import (
 func runWaiting(ctx context.Context, c *fakeCluster, meanwhile func()) (out string, code int) {
 	var stdout bytes.Buffer
 	says := &lineWriter{prefix: "waiting: ", after: meanwhile}
-	code = newApp(streams{in: strings.NewReader(""), out: &stdout, err: says}).run(ctx,
+	code = patientApp(streams{in: strings.NewReader(""), out: &stdout, err: says}).run(ctx,
 		[]string{"status", "--wait", "1h", "--endpoints", c.members[0].addr}, os.Getenv)
 	return stdout.String(), code
 }
 
 // The wait outlasts members that don't answer, and shows only the last status.
 func TestStatusWaitsUntilHealthy(t *testing.T) {
+	t.Parallel()
 	var up atomic.Bool
 	c := startCluster(t, "healthy", grpc.ChainUnaryInterceptor(
 		func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
@@ -77,7 +78,7 @@ func TestWaitForHealthSaysWhyItHasNoStatus(t *testing.T) {
 	ctx, interrupt := context.WithCancel(t.Context())
 	defer interrupt()
 	says := &interrupting{interrupt: interrupt}
-	newApp(streams{in: strings.NewReader(""), out: io.Discard, err: says}).run(ctx,
+	patientApp(streams{in: strings.NewReader(""), out: io.Discard, err: says}).run(ctx,
 		[]string{"status", "--wait", "1h", "--timeout", "1m", "--endpoints", c.members[0].addr}, os.Getenv)
 	if !strings.Contains(says.text.String(), "the token has expired") {
 		t.Errorf("while it waits, metactl says %q", says.text.String())

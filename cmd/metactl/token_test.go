@@ -51,7 +51,7 @@ func TestFirstAdminGetsAToken(t *testing.T) {
 	run := func(wantCode int, args ...string) (out, errOut string) {
 		t.Helper()
 		var o, e bytes.Buffer
-		code := newApp(streams{in: strings.NewReader(""), out: &o, err: &e}).run(t.Context(), append(args, "--timeout", "1m"), func(name string) string { return env[name] })
+		code := patientApp(streams{in: strings.NewReader(""), out: &o, err: &e}).run(t.Context(), args, func(name string) string { return env[name] })
 		if code != wantCode {
 			t.Fatalf("%v: exit code %d, want %d: %s%s", args, code, wantCode, o.String(), e.String())
 		}
@@ -100,12 +100,16 @@ func TestFirstAdminGetsAToken(t *testing.T) {
 	}
 	run(0, "kv", "put", "k", "v")
 	run(0, "token", "revoke", "bob")
-	run(exitFailed, "node", "list", "--token", created.Secret)
-	run(exitFailed, "token", "revoke", "bob")
+	if _, says := run(exitFailed, "node", "list", "--token", created.Secret); !strings.Contains(says, "unknown or was revoked") {
+		t.Errorf("a caller with a revoked token is told %q", says)
+	}
+	if _, says := run(exitFailed, "token", "revoke", "bob"); !strings.Contains(says, "metactl token list") {
+		t.Errorf("the second revocation says %q", says)
+	}
 
 	// A person is asked before nobody can manage tokens any more.
 	var e bytes.Buffer
-	person := newApp(streams{in: strings.NewReader("no\n"), interactive: true, out: &bytes.Buffer{}, err: &e})
+	person := patientApp(streams{in: strings.NewReader("no\n"), interactive: true, out: &bytes.Buffer{}, err: &e})
 	if code := person.run(t.Context(), []string{"token", "revoke", "ann"}, func(name string) string { return env[name] }); code != exitFailed ||
 		!strings.Contains(e.String(), "the last token of an admin") || !strings.Contains(e.String(), "was not revoked") {
 		t.Errorf("exit code %d, says %q", code, e.String())
@@ -130,7 +134,7 @@ func TestTokenUsage(t *testing.T) {
 		{"node list --token-file " + file, "is empty"},
 	} {
 		var errOut bytes.Buffer
-		code := newApp(streams{in: strings.NewReader(""), out: &bytes.Buffer{}, err: &errOut}).run(t.Context(), strings.Fields(c.args), func(string) string { return "" })
+		code := patientApp(streams{in: strings.NewReader(""), out: &bytes.Buffer{}, err: &errOut}).run(t.Context(), strings.Fields(c.args), func(string) string { return "" })
 		if code != exitUsage || !strings.Contains(errOut.String(), c.want) {
 			t.Errorf("%s: exit code %d, %q, want %q", c.args, code, errOut.String(), c.want)
 		}

@@ -96,11 +96,12 @@ func (s *screenText) String() string {
 // Ctrl-C ends the command with success and restores the terminal. Errors in between are shown on
 // the screen.
 func TestTopOnATerminal(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, "healthy")
 	defer c.stop()
 	seen := make(chan struct{})
 	out := &screenText{want: 3, seen: seen}
-	a := newApp(streams{in: strings.NewReader(""), out: out, err: out, size: func() (int, int, bool) { return 50, 20, true }})
+	a := patientApp(streams{in: strings.NewReader(""), out: out, err: out, size: func() (int, int, bool) { return 50, 20, true }})
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	ended := make(chan int, 1)
@@ -137,7 +138,7 @@ func TestTopOverAPipe(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	out := &pipe{lines: make(chan string, 100)}
-	a := newApp(streams{in: strings.NewReader(""), out: out, err: out})
+	a := patientApp(streams{in: strings.NewReader(""), out: out, err: out})
 	ended := make(chan int, 1)
 	go func() {
 		ended <- a.run(ctx, []string{"top", "--interval", "200ms", "--endpoints", c.members[0].addr}, func(string) string { return "" })
