@@ -12,6 +12,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	"github.com/metasrv/metasrv/raftfsm/internal/disktest"
 	"github.com/metasrv/metasrv/raftfsm/logstore"
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
@@ -19,7 +20,7 @@ import (
 // A metasrv leader is cut off with a write that no other member has. When it comes back, it must
 // neither execute that write nor return it to readers.
 func TestUnfinishedWriteOfADeposedLeaderIsNotExecuted(t *testing.T) {
-	for range 8 {
+	for range disktest.Repeated(8) {
 		synctest.Test(t, unfinishedWrite)
 		if t.Failed() {
 			return
@@ -80,7 +81,7 @@ func unfinishedWrite(t *testing.T) {
 // not send a mixture of both logs. Of five members, a was the leader, and b can reach only a. The
 // members c, d and e have elected another leader.
 func TestReplacedLogIsNotSentToOthers(t *testing.T) {
-	for range 2 {
+	for range disktest.Repeated(2) {
 		synctest.Test(t, replacedLog)
 		if t.Failed() {
 			return

@@ -112,7 +112,11 @@ func TestPowerCutAtAnyMoment(t *testing.T) {
 func writeToCrash(t *testing.T, c *cluster, random *rand.Rand, acknowledged func(int), flushing func(flush func() error) error) {
 	t.Helper()
 	_, n := c.leader()
-	for i := 1; i <= 120; i++ {
+	puts := 120
+	if testing.Short() {
+		puts = 2 * crashKeys
+	}
+	for i := 1; i <= puts; i++ {
 		if _, err := put(within(t, time.Minute), n, key(i%crashKeys), fmt.Sprint(i)); err != nil {
 			t.Fatal(err)
 		}

@@ -157,7 +157,12 @@ func onEachLog(t *testing.T, test func(t *testing.T, keepLog func(*Config))) {
 		"wal":                func(c *Config) { c.LogStore = logstore.WAL },
 		"wal/small_segments": func(c *Config) { c.LogStore, c.wal.SegmentBytes = logstore.WAL, shortSegment },
 	} {
-		t.Run(name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { test(t, keepLog) }) })
+		t.Run(name, func(t *testing.T) {
+			if testing.Short() && name == "wal" {
+				t.Skip("skipped with -short: it fills large segments")
+			}
+			synctest.Test(t, func(t *testing.T) { test(t, keepLog) })
+		})
 	}
 }
 

@@ -5,6 +5,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/metasrv/metasrv/raftfsm/internal/disktest"
 )
 
 // A member that waits for disk space keeps only a few connections, however long it waits. It still
@@ -32,7 +34,7 @@ func TestConnectionsWhileAMemberWaitsForSpace(t *testing.T) {
 		if _, err := leader.TransferLeadership(within(t, time.Minute), c.servers[other].ID); err != nil {
 			t.Fatal(err)
 		}
-		for range 5 {
+		for range disktest.Repeated(5) {
 			time.Sleep(time.Minute)
 			if n := c.nodes[full].mux.Accepted(); n > 20 {
 				t.Fatalf("%d connections", n)

@@ -26,7 +26,7 @@ func TestMemberIsReplacedUnderWrites(t *testing.T) {
 			// Each write takes time, so that simulated time passes while clients write without a pause.
 			c.configure = func(_ int, cfg *Config) {
 				cfg.Disk = func(write func() error) error {
-					time.Sleep(time.Millisecond)
+					time.Sleep(5 * time.Millisecond)
 					return write()
 				}
 			}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/raftfsm/internal/disktest"
 	"github.com/metasrv/metasrv/raftfsm/logstore"
 )
 
@@ -88,7 +89,7 @@ func TestClusterInSimulatedTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		started := time.Now()
-		for i := range 20 {
+		for i := range disktest.Repeated(20) {
 			at, leader := c.leader()
 			if _, err := put(within(t, time.Minute), leader, key(i), "v"); err != nil {
 				t.Fatal(err)

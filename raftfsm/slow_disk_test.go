@@ -146,6 +146,9 @@ func TestSlowWriteIsSentOnce(t *testing.T) {
 // leadership, stores several writes with each sync, and stores no entry twice. Small writes go on
 // in between. Writes that are too many are refused long before their callers give up.
 func TestLargeWritesOnSlowDisks(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped with -short: 100 clients write 1 MB each, again and again")
+	}
 	synctest.Test(t, func(t *testing.T) {
 		const (
 			writeTime = 2 * time.Second
