@@ -132,3 +132,27 @@ func TestAddressChangesDuringAFetch(t *testing.T) {
 		check(mustGet(t, r.RouteCache, "cpu"))
 	})
 }
+
+// A caller that joins the fetch of another caller gets the old route, too, if metasrv is silent.
+func TestJoinedFetchLeavesTimeForTheOldRoute(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newScriptedRouter()
+		s.put(routeOf("cpu", 1024, 1))
+		c := s.cacheInBubble(t)
+		old := mustGet(t, c, "cpu")
+		end := s.silence()
+		c.Invalidate(tableNamed("cpu"), 0)
+		var first sync.WaitGroup
+		first.Go(func() {
+			if _, err := c.Fresh(t.Context(), tableNamed("cpu")); err != nil {
+				t.Errorf("the first caller: %v", err)
+			}
+		})
+		synctest.Wait()
+		if got, err := c.Get(contextFor(t, time.Second), tableNamed("cpu")); got != old || len(s.fetches()) != 2 {
+			t.Errorf("the second caller got %v, %v after %d fetches", got, err, len(s.fetches()))
+		}
+		end()
+		first.Wait()
+	})
+}

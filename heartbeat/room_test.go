@@ -4,6 +4,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/metasrv/metasrv"
@@ -34,33 +35,37 @@ func (c *cluster) registerUntilRefused(t *testing.T, first uint64, info *metasrv
 // The number of registrations is limited, even if each process has an id of its own. Registered
 // nodes can always come back.
 func TestRegistrationsAreBounded(t *testing.T) {
-	c := newCluster(t)
-	mustBeat(t, c.session(t), firstBeat(1, 77))
-	large := info(1)
-	large.Labels["note"] = strings.Repeat("x", 60<<10)
-	const most = MaxNodeBytes / (60 << 10)
-	if n := c.registerUntilRefused(t, 1000, large, most); n < most*9/10 {
-		t.Errorf("%d nodes of 60 KiB are registered, want about %d", n, most)
-	}
-	if !c.tracker.IsCrowded(c.View(), time.Now()) {
-		t.Error("that is not crowded")
-	}
-	mustBeat(t, c.session(t), firstBeat(1, 78))
-	c.lead(t, 2)
-	if n := c.registerUntilRefused(t, 10_000, large, most); n > 1 {
-		t.Errorf("another metasrv leader registers %d more", n)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t)
+		mustBeat(t, c.session(t), firstBeat(1, 77))
+		large := info(1)
+		large.Labels["note"] = strings.Repeat("x", 60<<10)
+		const most = MaxNodeBytes / (60 << 10)
+		if n := c.registerUntilRefused(t, 1000, large, most); n < most*9/10 {
+			t.Errorf("%d nodes of 60 KiB are registered, want about %d", n, most)
+		}
+		if !c.tracker.IsCrowded(c.View(), time.Now()) {
+			t.Error("that is not crowded")
+		}
+		mustBeat(t, c.session(t), firstBeat(1, 78))
+		c.lead(t, 2)
+		if n := c.registerUntilRefused(t, 10_000, large, most); n > 1 {
+			t.Errorf("another metasrv leader registers %d more", n)
+		}
+	})
 }
 
 func TestNumberOfNodesIsBounded(t *testing.T) {
-	c := newCluster(t)
-	mustBeat(t, c.session(t), firstBeat(1, 77))
-	const left = 10
-	c.tracker.room.nodes, c.tracker.room.counted = MaxNodes-left, time.Now().Add(time.Hour)
-	if n := c.registerUntilRefused(t, 2, info(1), left); n != left {
-		t.Errorf("%d more nodes are registered, want %d", n, left)
-	}
-	mustBeat(t, c.session(t), firstBeat(1, 78))
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t)
+		mustBeat(t, c.session(t), firstBeat(1, 77))
+		const left = 10
+		c.tracker.room.nodes, c.tracker.room.counted = MaxNodes-left, time.Now().Add(time.Hour)
+		if n := c.registerUntilRefused(t, 2, info(1), left); n != left {
+			t.Errorf("%d more nodes are registered, want %d", n, left)
+		}
+		mustBeat(t, c.session(t), firstBeat(1, 78))
+	})
 }
 
 // Only nodes that are silent and in no group are forgotten.

@@ -81,6 +81,10 @@ func TestBarrierWaitsForTheTakeOver(t *testing.T) {
 		if _, err := put(ctx, n, "x", "1"); !errors.Is(err, metasrv.ErrNotReady) {
 			t.Errorf("write before the take-over: %v, want ErrNotReady", err)
 		}
+		var late round // it was joined before the leadership ended
+		if n.prove(&late); !errors.Is(late.err, metasrv.ErrNotLeader) {
+			t.Errorf("proof without the leadership: %v, want ErrNotLeader", late.err)
+		}
 		n.leading.Store(l)
 		n.notifyLeading()
 		if _, err := n.Barrier(t.Context()); err != nil {
