@@ -37,7 +37,6 @@ const (
 // Everything that clients see is linearizable. At the end, every member has everything that was
 // acknowledged.
 func TestSoak(t *testing.T) {
-	t.Parallel()
 	s := newSoak(t)
 	var total linear.Report
 	began, rounds := time.Now(), 0
