@@ -30,7 +30,7 @@ func calm(founders, machines int) schedule {
 func inCluster(t *testing.T, s schedule, test func(t *testing.T, c *cluster)) {
 	t.Helper()
 	s.seed = seed.One(t)
-	defer bound(s.seed, 5*realLimit).Stop() // some minutes of simulated time
+	defer bound(s.seed, realLimit).Stop()
 	dir := filepath.Join(root, t.Name())
 	defer func() { _ = os.RemoveAll(dir) }()
 	synctest.Test(t, func(t *testing.T) {

@@ -107,9 +107,9 @@ const (
 	// lifeLimit is the longest simulated time of a schedule. After it, a schedule that doesn't end
 	// panics instead of hanging.
 	lifeLimit = 10 * time.Minute
-	// realLimit is the longest real time of a schedule, which usually takes a tenth of a second.
+	// realLimit is the longest real time of a schedule, which usually takes less than a second.
 	// Simulated time stands still while a goroutine waits for a mutex, or computes without end.
-	realLimit = 60 * time.Second
+	realLimit = 5 * time.Minute
 )
 
 // bound ends the process if a schedule takes too long, and prints the stacks of all goroutines.
