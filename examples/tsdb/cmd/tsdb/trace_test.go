@@ -44,7 +44,7 @@ func startProcesses(t *testing.T) (c *local.Cluster, leader *local.Member) {
 	}
 	cl := connect(t, leader.GRPC)
 	if err := c.Wait(t.Context(), "the cluster answers", func() bool {
-		return local.LiveDatanodes(t.Context(), cl) == 1 && c.Frontends[0].Healthy(t.Context())
+		return c.Leader(t.Context()) == leader && local.LiveDatanodes(t.Context(), cl) == 1 && c.Frontends[0].Healthy(t.Context())
 	}); err != nil {
 		t.Fatal(err)
 	}
