@@ -19,11 +19,12 @@ import (
 // Datanode sends heartbeats for replicas that exist only in its memory. It executes DropRegion and
 // refuses all other instructions.
 type Datanode struct {
-	ID   uint64
-	t    testing.TB
-	task *client.HeartbeatTask
-	done chan error
-	end  context.CancelFunc
+	ID      uint64
+	t       testing.TB
+	task    *client.HeartbeatTask
+	done    chan error
+	end     context.CancelFunc
+	stopped sync.Once
 
 	mu       sync.Mutex
 	replicas map[uint64]*metasrvpb.RegionStat
@@ -57,6 +58,7 @@ func StartDatanode(t testing.TB, c *client.Client, id uint64) *Datanode {
 	select {
 	case <-registered:
 	case err := <-d.done:
+		d.done <- nil // for Stop
 		t.Fatalf("datanode %d: %v", id, err)
 	case <-time.After(30 * time.Second):
 		t.Fatalf("datanode %d was not registered within 30 s", id)
@@ -66,15 +68,12 @@ func StartDatanode(t testing.TB, c *client.Client, id uint64) *Datanode {
 
 // Stop ends the heartbeats.
 func (d *Datanode) Stop() {
-	d.end()
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.done != nil {
+	d.stopped.Do(func() {
+		d.end()
 		if err := <-d.done; err != nil {
 			d.t.Errorf("datanode %d: %v", d.ID, err)
 		}
-		d.done = nil
-	}
+	})
 }
 
 // Incarnation returns the incarnation of the datanode's registration.
