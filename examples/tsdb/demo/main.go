@@ -28,7 +28,7 @@ func run(args []string, stdout, stderr io.Writer) int {
 	flags.SetOutput(stderr)
 	var bin local.Binaries
 	flags.StringVar(&bin.Metasrv, "metasrv", "", "path of the metasrv binary")
-	flags.StringVar(&bin.Metactl, "metactl", "", "path of the metactl binary")
+	flags.StringVar(&bin.Metactl, "metactl", "", "path of the metactl binary, for -stay, -fleet and -tls")
 	flags.StringVar(&bin.TSDB, "tsdb", "", "path of the tsdb binary")
 	platform := flags.String("platform", "", "path of the platform binary, for -stay and -fleet")
 	stay := flags.Bool("stay", false, "keep the cluster running until Ctrl-C")
@@ -39,7 +39,10 @@ func run(args []string, stdout, stderr io.Writer) int {
 	if err := flags.Parse(args); err != nil {
 		return 2
 	}
-	err := bin.Check()
+	err := bin.Check("metactl")
+	if *stay || *fleet || *encrypt {
+		err = bin.Check()
+	}
 	if _, missing := os.Stat(*platform); err == nil && missing != nil && (*stay || *fleet) {
 		err = fmt.Errorf("-platform: %w", missing)
 	}

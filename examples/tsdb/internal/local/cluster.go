@@ -20,12 +20,13 @@ import (
 // Binaries has the paths of the programs.
 type Binaries struct{ Metasrv, Metactl, TSDB string }
 
-// Check returns an error if a program is missing. The error names the flag for its path.
-func (b Binaries) Check() error {
+// Check returns an error if a program is missing. The error names the flag for its path. It leaves
+// out the programs whose names are in unused.
+func (b Binaries) Check(unused ...string) error {
 	for _, f := range []struct{ name, path string }{
 		{"metasrv", b.Metasrv}, {"metactl", b.Metactl}, {"tsdb", b.TSDB},
 	} {
-		if _, err := os.Stat(f.path); err != nil {
+		if _, err := os.Stat(f.path); err != nil && !slices.Contains(unused, f.name) {
 			return fmt.Errorf("-%s: %w", f.name, err)
 		}
 	}
