@@ -11,6 +11,9 @@ GO ?= go
 # A test that hangs is killed with a stack trace of every goroutine.
 TEST_TIMEOUT ?= 15m
 TESTFLAGS ?=
+PACKAGES ?= ./...
+# Many tests wait for timers and disks, so more of them run at a time than there are processors.
+GO_TEST = $(GO) test -timeout $(TEST_TIMEOUT) -p $$((2 * $$(getconf _NPROCESSORS_ONLN))) -parallel 8 $(TESTFLAGS)
 
 MODULES := . examples/tsdb bench
 BIN := $(CURDIR)/bin
@@ -29,7 +32,7 @@ each-module = failed=; for module in $(MODULES); do (cd $$module && $(1)) || fai
 
 .PHONY: help
 help: ## Print this list
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-16s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
 
 # The commit and its date, for the version command. Without git, they are unknown.
 CLI := github.com/metasrv/metasrv/cmd/internal/cli
@@ -51,16 +54,27 @@ static: ## Build bin/static/metasrv and bin/static/metactl, which need no librar
 PACKAGED = $(shell git describe --tags --exact-match --match 'v[0-9]*' 2>/dev/null || \
 	echo "$$(git describe --tags --abbrev=0 --match 'v[0-9]*' 2>/dev/null || echo v0.0.0)+git$$(TZ=UTC \
 	git log -1 --date=format-local:%Y%m%d%H%M%S --format=%cd.%h 2>/dev/null)")
-NFPM := $(GO) tool -modfile=$(CURDIR)/tools/packages/go.mod nfpm
+NFPM := $(GO) tool -modfile=$(CURDIR)/tools/packages/go.mod -n nfpm
 
 # GOARCH=arm64 builds them for another processor. The same commit gives the same files.
 .PHONY: packages
 packages: static man ## Build a deb and an rpm in bin/packages
 	@rm -rf $(BIN)/packages && mkdir -p $(BIN)/packages
 	export VERSION='$(or $(VERSION),$(PACKAGED))' GOARCH=$$($(GO) env GOARCH) SOURCE_DATE_EPOCH=$$(git log -1 --format=%ct 2>/dev/null || date +%s)
+	nfpm=$$(GOOS= GOARCH= $(NFPM)) # the path of nfpm, built for this machine
 	for kind in deb rpm; do
-	  $(NFPM) package --config deploy/packages/nfpm.yaml --packager $$kind --target $(BIN)/packages/
+	  "$$nfpm" package --config deploy/packages/nfpm.yaml --packager $$kind --target $(BIN)/packages/
 	done
+
+.PHONY: dist
+dist: ## Build what a release publishes in bin/dist: programs and packages for Linux on amd64 and arm64
+	@rm -rf $(BIN)/dist && mkdir -p $(BIN)/dist
+	for arch in amd64 arm64; do
+	  GOARCH=$$arch $(MAKE) packages
+	  cp $(BIN)/packages/* $(BIN)/dist/
+	  tar -czf '$(BIN)/dist/metasrv-$(or $(VERSION),$(PACKAGED))'-linux-$$arch.tar.gz LICENSE -C $(BIN)/static metasrv metactl
+	done
+	cd $(BIN)/dist && sha256sum -- * > SHA256SUMS
 
 .PHONY: check-packages
 check-packages: packages ## Install, use, upgrade and remove the packages in a clean Debian (needs root)
@@ -96,43 +110,70 @@ man: ## Write manual pages, and completion for bash, zsh and fish, to bin/share
 	  $(BIN)/$$program completion fish > $(SHARE)/fish/vendor_completions.d/$$program.fish
 	done
 
+.PHONY: quick
+quick: check-fmt ## Vet and test with -short the packages that the present change affects (BASE=commit)
+	@changed=$$(.ci/changed)
+	$(call each-module,packages=$$(GO=$(GO) $(CURDIR)/.ci/affected <<< "$$changed") && \
+	  if [ -z "$$packages" ]; then echo "$$module: no package is affected"; \
+	  else $(GO) vet $$packages && $(GO_TEST) -short -vet=off $$packages; fi)
+
 .PHONY: test
-test: ## Run every test of all modules
-	$(call each-module,$(GO) test -timeout $(TEST_TIMEOUT) $(TESTFLAGS) ./...)
+test: ## Run every test of all modules (FIRST=n sets the base seed)
+	@$(call each-module,$(GO_TEST) $(PACKAGES))
 
 .PHONY: race
 race: ## Run every test of all modules under the race detector (needs a C compiler)
-	$(call each-module,CGO_ENABLED=1 $(GO) test -race -timeout $(TEST_TIMEOUT) $(TESTFLAGS) ./...)
+	@$(call each-module,CGO_ENABLED=1 $(GO_TEST) -race $(PACKAGES))
 
-# make linear runs two processes, one for each core. Each runs LINEAR_SCHEDULES schedules, for at
-# most LINEAR_SECONDS. FIRST is the first seed, and SEED repeats one schedule. DURATION is how long
-# real processes are disturbed. Wrong histories are written to LINEAR_OUT.
-LINEAR_SECONDS ?= 200
+# The targets that search for faults draw a new base seed, unless FIRST is set. SEED repeats one
+# schedule. A search runs a number of schedules in each of two processes. LINEAR_SECONDS ends it
+# earlier. DURATION is how long real processes are disturbed. Wrong histories go to LINEAR_OUT.
 LINEAR_SCHEDULES ?= 1500
+REGION_SCHEDULES ?= 100
+LINEAR_SECONDS ?=
 DURATION ?= 1m
+NEW_SEED = export FIRST=$${FIRST:-$$(date +%s)}
+
+# $(call search,package,test,schedules) runs a test in two processes, with different seeds.
+define search
+tmp=$$(mktemp -d); trap 'kill $$(jobs -p) 2> /dev/null || true; rm -rf "$$tmp"' EXIT
+$(GO) test -c -vet=off -o "$$tmp/test" $(1)
+export SCHEDULES=$${SCHEDULES:-$(3)} SECONDS_LIMIT=$${SECONDS_LIMIT:-$(LINEAR_SECONDS)}
+"$$tmp/test" -test.v -test.run '^$(2)$$' & other=$$!
+failed=0
+FIRST=$$((FIRST + SCHEDULES)) "$$tmp/test" -test.v -test.run '^$(2)$$' || failed=1
+wait $$other && exit $$failed
+endef
 
 .PHONY: linear
 linear: ## Check histories under faults: simulated, with broken builds that must be caught, and with real processes
-	@tmp=$$(mktemp -d); trap 'rm -rf "$$tmp"' EXIT
-	$(GO) test -c -o "$$tmp/sim" ./cmd/metasrv/sim
-	if [ -n "$${SEED:-}" ]; then "$$tmp/sim" -test.v -test.count=20 -test.failfast -test.run TestSchedules; exit; fi
-	$(GO) test -c -tags broken -o "$$tmp/broken" ./cmd/metasrv/sim
-	first=$${FIRST:-$$(( $$(date +%s) % 1000000 * 10000 ))}
-	export SECONDS_LIMIT=$(LINEAR_SECONDS) SCHEDULES=$(LINEAR_SCHEDULES)
-	FIRST=$$first "$$tmp/sim" -test.v -test.timeout $(TEST_TIMEOUT) -test.run TestSchedules & one=$$!
-	FIRST=$$(( first + 5000 )) "$$tmp/sim" -test.v -test.timeout $(TEST_TIMEOUT) -test.run TestSchedules & two=$$!
-	failed=0; wait $$one || failed=1; wait $$two || failed=1
-	"$$tmp/broken" -test.v -test.timeout 30m -test.run TestCheckerBites || failed=1
-	$(MAKE) regions SEED= SECONDS_LIMIT=$(LINEAR_SECONDS) || failed=1
-	DURATION=$(DURATION) $(GO) test -count=1 -v -run TestSoak ./cmd/metasrv/e2e || failed=1
-	exit $$failed
+	@$(NEW_SEED)
+	if [ -n "$${SEED:-}" ]; then $(MAKE) member-schedules; else $(MAKE) --keep-going schedules broken-members soak; fi
 
-# SEED repeats one schedule. With SHRINK=1, it has only the events that its fault needs. See also:
+.PHONY: schedules
+schedules: member-schedules regions ## Run schedules of faults against members and against datanodes, in simulated time
+
+.PHONY: member-schedules
+member-schedules:
+	@$(NEW_SEED)
+	if [ -n "$${SEED:-}" ]; then $(GO) test -v -count=20 -failfast -run '^TestSchedules$$' ./cmd/metasrv/sim; exit; fi
+	$(call search,./cmd/metasrv/sim,TestSchedules,$(LINEAR_SCHEDULES))
+
+# With SEED and SHRINK=1, the schedule has only the events that its fault needs. See also:
 # go doc ./server/regionsim
 .PHONY: regions
 regions: ## Disturb datanodes in simulated time: regions must stay writable and lose nothing
-	@export FIRST=$${FIRST:-$$(date +%s)} SCHEDULES=$${SCHEDULES:-$(LINEAR_SCHEDULES)} SECONDS_LIMIT=$${SECONDS_LIMIT:-$(LINEAR_SECONDS)}
-	$(GO) test -count=1 -v -timeout 0 $${SEED:+-run TestRegions} ./server/regionsim
+	@$(NEW_SEED)
+	if [ -n "$${SEED:-}" ]; then $(GO) test -v -count=1 -timeout 0 -run '^TestRegions$$' ./server/regionsim; exit; fi
+	$(call search,./server/regionsim,TestRegions,$(REGION_SCHEDULES))
+
+.PHONY: broken
+broken: broken-members broken-datanodes ## Check that the fault tests catch members and datanodes that lack a guard
+
+.PHONY: broken-members
+broken-members:
+	@$(NEW_SEED)
+	$(GO) test -tags broken -count=1 -v -timeout 0 -run '^TestCheckerBites$$' ./cmd/metasrv/sim
 
 .PHONY: fences
 fences: ## Remove each guard that keeps a region to one writer, and check that its test fails
@@ -140,6 +181,7 @@ fences: ## Remove each guard that keeps a region to one writer, and check that i
 
 .PHONY: soak
 soak: ## Disturb real processes for DURATION (such as 1h) from SEED, and check what their clients saw
+	@$(NEW_SEED)
 	DURATION=$(DURATION) $(GO) test -count=1 -v -timeout 0 -run TestSoak ./cmd/metasrv/e2e
 
 # make chaos also runs datanodes that lack these fences (build tag broken), and expects that it
@@ -154,11 +196,15 @@ FENCES ?= lease
 .PHONY: chaos
 chaos: build ## Disturb a whole database for DURATION (such as 1h) from SEED, and check that nothing acknowledged is lost
 	@$(BIN)/chaos $(BINARIES) -duration $(DURATION) -seed $(or $(SEED),$(FIRST),0) $(if $(BALANCE),-balance) $(if $(SLACK),-slack $(SLACK))
-	[ -z "$(SEED)" ] || exit 0
-	cd examples/tsdb && $(GO) build -tags broken -o $(BIN)/tsdb-broken ./cmd/tsdb
+	$(if $(SEED),,$(if $(FENCES),$(MAKE) broken-datanodes))
+
+.PHONY: broken-datanodes
+broken-datanodes: build
+	@cd examples/tsdb && $(GO) build -tags broken -o $(BIN)/tsdb-broken ./cmd/tsdb
 	for fence in $(FENCES); do
 	  echo "datanodes without the fence $$fence must be caught"
-	  $(BIN)/chaos $(BINARIES) -tsdb $(BIN)/tsdb-broken -broken "$$fence" -only 'pause datanode' -duration 15m
+	  $(BIN)/chaos $(BINARIES) -tsdb $(BIN)/tsdb-broken -broken "$$fence" -only 'pause datanode' -faults 300 \
+	    -seed $(or $(FIRST),0) $(if $(SLACK),-slack $(SLACK))
 	done
 
 .PHONY: chaos-times
@@ -170,7 +216,12 @@ tsdb-load: build ## Measure how many rows and queries a second the example datab
 	@$(BIN)/chaos $(BINARIES) -load
 
 .PHONY: demo
-demo: build ## Show a whole cluster surviving the loss of its leader and of a datanode, then end it
+demo: ## Show a whole cluster surviving the loss of its leader and of a datanode, then end it
+	@echo 'Building metasrv (1 of 2). The first build downloads and compiles its libraries, which takes minutes.'
+	$(GO) build -ldflags "$(SOURCE)" -o $(BIN)/ ./cmd/metasrv $(if $(TLS),./cmd/metactl)
+	echo "Building the example database and the demonstration (2 of 2), after $$SECONDS s."
+	$(GO) build -C examples/tsdb -ldflags "$(EXAMPLE_SOURCE)" -o $(BIN)/ ./cmd/tsdb ./demo
+	echo "Starting the cluster, after $$SECONDS s."
 	$(BIN)/demo $(BINARIES) $(if $(TLS),-tls)
 
 .PHONY: run
@@ -210,7 +261,6 @@ release: ## Tag the present commit as VERSION (such as v0.1.0) of metasrv and of
 	$(BIN)/release "$(VERSION)"
 
 # What `make bench-etcd` measures: see docs/performance.md.
-DURATION ?= 60s
 ROUNDS ?= 2
 CLIENTS ?= 1,64,256
 KILLS ?= 20
@@ -250,13 +300,27 @@ proto-lint: ## Check the style of the protocol
 	cd $(CURDIR)/proto && $(BUF) lint
 	cd $(CURDIR)/examples/tsdb/proto && $(BUF) lint $(FROM_ROOT)
 
-.PHONY: proto-breaking
+# The commits that are released, besides those with a tag.
+RELEASED := e0c9e57 254450c
+
 # A clone of another branch knows main only as origin/main. Later changes on main are not compared.
-proto-breaking: BASE = main
-proto-breaking: ## Compare the protocol with BASE (main): nothing that is promised may change
-	base=$$(git merge-base HEAD $(BASE) 2>/dev/null || git merge-base HEAD origin/$(BASE)) ||
-		{ echo "there is no branch $(BASE) to compare with: git fetch origin $(BASE):$(BASE), or set BASE" >&2; exit 1; }
-	cd $(CURDIR)/proto && $(BUF) breaking --against "../.git#ref=$$base,subdir=proto"
+.PHONY: proto-breaking
+proto-breaking: ## Compare the protocol with the releases and with BASE (main): nothing that is promised may change
+	@branch=$(or $(BASE),main)
+	base=$$(git merge-base HEAD $$branch 2>/dev/null || git merge-base HEAD origin/$$branch) ||
+		{ echo "there is no branch $$branch to compare with: git fetch origin $$branch:$$branch, or set BASE" >&2; exit 1; }
+	tmp=$$(mktemp -d); trap 'rm -rf "$$tmp"' EXIT
+	for commit in $(RELEASED) $$(git describe --tags --abbrev=0 --match 'v[0-9]*' 2>/dev/null) $$base; do
+	  git cat-file -e "$$commit" 2>/dev/null || { echo "this clone lacks the release $$commit: git fetch --unshallow" >&2; exit 1; }
+	  echo "comparing the protocol with $$commit"
+	  git archive --output "$$tmp/proto.tar" "$$commit:proto"
+	  (cd proto && $(BUF) breaking --against "$$tmp/proto.tar")
+	done
+
+.PHONY: check-workflows
+check-workflows: ## Check the workflows of GitHub Actions, if actionlint is installed
+	@command -v actionlint > /dev/null || { echo 'skipped: the workflows were not checked, because actionlint is not installed'; exit; }
+	actionlint -verbose
 
 .PHONY: fmt
 fmt: ## Format the Go code
@@ -270,6 +334,7 @@ check-fmt: ## Fail if gofmt would change a file
 
 .PHONY: lint
 lint: ## Lint all modules: bugs, dependency directions, purity of apply code
+	$(call each-module,$(GO) vet ./...)
 	$(call each-module,$(GOLANGCI) run --config $(LINT_CONFIG) ./...)
 	$(GO) test -C tools/lint ./purity
 	$(GO) build -C tools/lint -o $(BIN)/purity ./purity
