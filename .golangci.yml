@@ -190,7 +190,7 @@ linters:
         disk:
           list-mode: lax
           files: ["${config-path}/raftfsm/{disk,boltfile,internal}/**"]
-          allow: [github.com/metasrv/metasrv/raftfsm/disk]
+          allow: [github.com/metasrv/metasrv/raftfsm/disk, github.com/metasrv/metasrv/internal/seed]
           deny: *own
         logstore:
           list-mode: lax

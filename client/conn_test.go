@@ -115,8 +115,8 @@ func TestUnusedConnectionsArePruned(t *testing.T) {
 		}
 		c.conns.mu.Lock()
 		defer c.conns.mu.Unlock()
-		// These are the endpoint, the metasrv leader, and the previous leader. Connections are pruned
-		// only when one is added.
+		// These are the endpoint, the metasrv leader, and the previous leader. Connections are
+		// pruned only when one is added.
 		if n := len(c.conns.byAddr); n > 3 {
 			t.Errorf("%d connections", n)
 		}

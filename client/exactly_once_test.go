@@ -183,8 +183,8 @@ func TestUnsentWriteSurvivesAnExpiredSession(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer release()
-		// gRPC uses a connection before it reports the state Ready. Only a state after Ready means that
-		// the connection was lost.
+		// gRPC uses a connection before it reports the state Ready. Only a state after Ready means
+		// that the connection was lost.
 		eventually(t, "the connection is ready", func() bool { return cc.GetState() == connectivity.Ready })
 		m.stop()
 		// Until the client has noticed the loss, a request on this connection counts as sent.

@@ -213,8 +213,8 @@ func TestUnchangedBeatIsSmall(t *testing.T) {
 			cfg.Collect = func(context.Context) (HeartbeatReport, error) { return HeartbeatReport{RegionStats: list}, nil }
 		})
 		eventually(t, "the first answer", func() bool { return task.Incarnation() != 0 })
-		// The second heartbeat of a stream is sent at a random time, perhaps before the first response.
-		// Then it is a full report too.
+		// The second heartbeat of a stream is sent at a random time, perhaps before the first
+		// response. Then it is a full report too.
 		n := len(f.all()) + 1
 		task.Beat()
 		f.await(t, n)

@@ -218,8 +218,8 @@ func TestHeartbeatIntervalsAreContiguous(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		// Heartbeats without a response are replaced by later ones. A later interval may begin where an
-		// unanswered one began, and then contains it.
+		// Heartbeats without a response are replaced by later ones. A later interval may begin
+		// where an unanswered one began, and then contains it.
 		var covered []*metasrvpb.HeartbeatRequest
 		for _, b := range f.all() {
 			for len(covered) > 0 && covered[len(covered)-1].GetReportInterval().GetStartTimestampMillis() >= b.GetReportInterval().GetStartTimestampMillis() &&

@@ -53,7 +53,8 @@ func TestLeaderThatWasSetBack(t *testing.T) {
 				if len(absent) != 1 || !absent[0].SetBack || absent[0].Region != region1 || absent[0].Replica != 2 {
 					t.Errorf("to be replaced are %v", absent)
 				}
-				// A new process of the node gets no lease either. After another election it gets one.
+				// A new process of the node gets no lease either. After another election it gets
+				// one.
 				again.Close()
 				third := c.session(t)
 				wantLease(t, mustBeat(t, third, process(3, test.now)), 2)

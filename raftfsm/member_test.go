@@ -128,8 +128,8 @@ func TestOverruledMemberFails(t *testing.T) {
 		}
 		c.stop(at)
 		c.stop(lost)
-		// Somebody puts back an old copy of a folder. Together with the member that lags, this member
-		// forms a majority that never had the entries.
+		// Somebody puts back an old copy of a folder. Together with the member that lags, this
+		// member forms a majority that never had the entries.
 		if err := os.RemoveAll(c.folder(lost)); err != nil {
 			t.Fatal(err)
 		}

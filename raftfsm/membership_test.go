@@ -23,7 +23,8 @@ func TestMemberIsReplacedUnderWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, func(c *cluster) {
 			c.log = logstore.Retention{Trailing: 50, Threshold: 50, Interval: 20 * time.Millisecond}
-			// Each write takes time, so that simulated time passes while clients write without a pause.
+			// Each write takes time, so that simulated time passes while clients write without a
+			// pause.
 			c.configure = func(_ int, cfg *Config) {
 				cfg.Disk = func(write func() error) error {
 					time.Sleep(5 * time.Millisecond)

@@ -218,8 +218,8 @@ type testDatanode struct {
 	id          uint64
 	incarnation uint64
 	sequence    uint64
-	// storage is the UUID of the node's storage. nonce is the registration nonce of the process, or 0
-	// to use the node's id.
+	// storage is the UUID of the node's storage. nonce is the registration nonce of the process, or
+	// 0 to use the node's id.
 	storage string
 	nonce   uint64
 	stream  grpc.BidiStreamingClient[metasrvpb.HeartbeatRequest, metasrvpb.HeartbeatResponse]

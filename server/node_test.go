@@ -39,8 +39,6 @@ type testNode struct {
 	otherFull     bool
 	otherNotReady string
 	otherNotices  []string
-	// proposed is the function that hook has set.
-	proposed func(context.Context, state.Proposal)
 	// shortage is the reason why no majority can write, or nil.
 	shortage error
 	// onBarrier, if set, is called at the start of Barrier and ReadBarrier.
@@ -135,22 +133,7 @@ func (n *testNode) Propose(ctx context.Context, p state.Proposal) (state.Result,
 			return state.Result{}, err
 		}
 	}
-	r, err := n.Node.Propose(ctx, p)
-	n.mu.Lock()
-	hook := n.proposed
-	n.mu.Unlock()
-	if err == nil && hook != nil {
-		hook(ctx, p)
-	}
-	return r, err
-}
-
-// hook sets a function that is called after each executed command, before the proposer gets the
-// result.
-func (n *testNode) hook(f func(context.Context, state.Proposal)) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.proposed = f
+	return n.Node.Propose(ctx, p)
 }
 
 // View returns the present state. If onGet is set, it reports each read to onGet.

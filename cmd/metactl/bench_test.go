@@ -115,7 +115,8 @@ func TestBenchFollowsTheLeader(t *testing.T) {
 	}
 }
 
-// A member that hangs delays the measurement only for --timeout. The call hangs until the test ends.
+// A member that hangs delays the measurement only for --timeout. The call hangs until the test
+// ends.
 func TestBenchGivesUpOnAMemberThatHangs(t *testing.T) {
 	t.Parallel()
 	timeout := waitedOut(t)

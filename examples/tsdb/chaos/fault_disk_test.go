@@ -60,8 +60,8 @@ func TestFreeDisk(t *testing.T) {
 	}
 }
 
-// TestDatanodeEndsByItself checks that a datanode that ends by itself fails the run, even if a fault
-// restarts it. The only exception is its refusal to start on a disk that the run has filled.
+// TestDatanodeEndsByItself checks that a datanode that ends by itself fails the run, even if a
+// fault restarts it. The only exception is its refusal to start on a disk that the run has filled.
 func TestDatanodeEndsByItself(t *testing.T) {
 	if !local.CanFillDisk {
 		t.Skip("this system can't limit another process")
