@@ -189,7 +189,7 @@ func (c *chaos) disturb(ctx, disturbed context.Context) error {
 	var working sync.WaitGroup
 	c.load = newLoad(c.dbs, c.foundWrongData)
 	c.lock.what, c.office.what = "lock", "office"
-	c.lock.patient, c.office.patient = c.slack > 0, c.slack > 0
+	c.lock.patient, c.office.patient = c.overloaded, c.overloaded
 	if c.broken != "" {
 		c.load.writePause /= 10 // so that more writes are in progress when a node is paused
 	}
@@ -348,7 +348,7 @@ func (c *chaos) startMember(m *local.Member) error {
 	if c.balance {
 		args = append(args, "--load-window", loadWindow.String())
 	}
-	if c.slack > 0 {
+	if c.overloaded {
 		// Otherwise, elections and leases would end whenever the processes don't run for a moment.
 		args = append(args, "--election-timeout", "2s", "--region-lease", "10s")
 	}

@@ -45,6 +45,8 @@ type config struct {
 	broken string
 	// slack is added to each time in which the cluster must recover.
 	slack time.Duration
+	// overloaded means that processes may not run for seconds at a time.
+	overloaded bool
 	// balance means that metasrv moves regions because of their load meanwhile.
 	balance bool
 	// keep means that the folder with data and logs is not deleted.
@@ -96,13 +98,15 @@ func run(args []string, stdout, stderr io.Writer) int {
 	flags.StringVar(&c.only, "only", "", "make only the faults whose names begin like this, or like one of several: 'empty disk,drain'")
 	flags.StringVar(&c.broken, "broken", "", "fence that datanodes leave out: lease, epoch (needs a tsdb that was built with the tag broken)")
 	flags.BoolVar(&c.balance, "balance", false, "have metasrv move regions because of their load meanwhile, between datanodes of unequal speed")
-	flags.DurationVar(&c.slack, "slack", 0, "how much longer the cluster may take to recover, on a machine that other programs keep busy")
+	slack := flags.Duration("slack", 0, "like -extra-time, but also with longer leases and elections, for a machine that is overloaded")
+	extra := flags.Duration("extra-time", 0, "how much longer the cluster may take to recover")
 	times := flags.Bool("times", false, "instead, measure how long a failover takes, and what a drain costs clients")
 	load := flags.Bool("load", false, "instead, measure how many rows and queries a second there are for more and more clients")
 	flags.BoolVar(&c.keep, "keep", false, "keep the folder with data and logs")
 	if err := flags.Parse(args); err != nil {
 		return 2
 	}
+	c.slack, c.overloaded = *slack+*extra, *slack > 0
 	timed := false
 	flags.Visit(func(f *flag.Flag) { timed = timed || f.Name == "duration" })
 	if c.maxFaults > 0 && !timed {
