@@ -6,6 +6,9 @@ SHELL := bash
 .SHELLFLAGS := -euo pipefail -c
 .DELETE_ON_ERROR:
 .ONESHELL:
+ifeq ($(filter oneshell,$(.FEATURES)),)
+$(warning this make is older than GNU make 3.82, so some targets will fail. On macOS: brew install make, and use gmake)
+endif
 
 GO ?= go
 # A test that hangs is killed with a stack trace of every goroutine.
@@ -112,8 +115,7 @@ man: ## Write manual pages, and completion for bash, zsh and fish, to bin/share
 
 .PHONY: quick
 quick: check-fmt ## Vet and test with -short the packages that the present change affects (BASE=commit)
-	@changed=$$(.ci/changed)
-	$(call each-module,packages=$$(GO=$(GO) $(CURDIR)/.ci/affected <<< "$$changed") && \
+	@$(call each-module,packages=$$($(CURDIR)/.ci/changed | GO=$(GO) $(CURDIR)/.ci/affected) && \
 	  if [ -z "$$packages" ]; then echo "$$module: no package is affected"; \
 	  else $(GO) vet $$packages && $(GO_TEST) -short -vet=off $$packages; fi)
 
@@ -128,8 +130,8 @@ race: ## Run every test of all modules under the race detector (needs a C compil
 # The targets that search for faults draw a new base seed, unless FIRST is set. SEED repeats one
 # schedule. A search runs a number of schedules in each of two processes. LINEAR_SECONDS ends it
 # earlier. DURATION is how long real processes are disturbed. Wrong histories go to LINEAR_OUT.
+REGION_SCHEDULES ?= $(if $(filter file,$(origin LINEAR_SCHEDULES)),100,$(LINEAR_SCHEDULES))
 LINEAR_SCHEDULES ?= 1500
-REGION_SCHEDULES ?= 100
 LINEAR_SECONDS ?=
 DURATION ?= 1m
 NEW_SEED = export FIRST=$${FIRST:-$$(date +%s)}
@@ -189,13 +191,14 @@ soak: ## Disturb real processes for DURATION (such as 1h) from SEED, and check w
 # take several minutes, so store.TestReplay checks it. SEED repeats a run without these datanodes.
 # FIRST is the seed of a run with them.
 #
-# With BALANCE=1, metasrv also moves regions because of their load. SLACK=3m gives the cluster more
-# time to recover, on a machine that other programs keep busy.
+# With BALANCE=1, metasrv also moves regions because of their load. EXTRA_TIME=1m gives the cluster
+# more time to recover. SLACK=3m also lengthens leases and elections, for an overloaded machine.
 FENCES ?= lease
+CHAOS_TIME = $(if $(SLACK),-slack $(SLACK)) $(if $(EXTRA_TIME),-extra-time $(EXTRA_TIME))
 
 .PHONY: chaos
 chaos: build ## Disturb a whole database for DURATION (such as 1h) from SEED, and check that nothing acknowledged is lost
-	@$(BIN)/chaos $(BINARIES) -duration $(DURATION) -seed $(or $(SEED),$(FIRST),0) $(if $(BALANCE),-balance) $(if $(SLACK),-slack $(SLACK))
+	@$(BIN)/chaos $(BINARIES) -duration $(DURATION) -seed $(or $(SEED),$(FIRST),0) $(if $(BALANCE),-balance) $(CHAOS_TIME)
 	$(if $(SEED),,$(if $(FENCES),$(MAKE) broken-datanodes))
 
 .PHONY: broken-datanodes
@@ -204,7 +207,7 @@ broken-datanodes: build
 	for fence in $(FENCES); do
 	  echo "datanodes without the fence $$fence must be caught"
 	  $(BIN)/chaos $(BINARIES) -tsdb $(BIN)/tsdb-broken -broken "$$fence" -only 'pause datanode' -faults 300 \
-	    -seed $(or $(FIRST),0) $(if $(SLACK),-slack $(SLACK))
+	    -seed $(or $(FIRST),0) $(CHAOS_TIME)
 	done
 
 .PHONY: chaos-times
@@ -282,6 +285,10 @@ bench-etcd: bench-tools ## Compare with etcd (DURATION=60s ROUNDS=2 CLIENTS=1,64
 bench-quick: bench-tools ## Show in a minute or two that the comparison works; its figures mean nothing
 	$(BENCH) -quick -only '$(ONLY)'
 
+.PHONY: bench-go
+bench-go: ## Run each benchmark of Go once, to show that it works
+	@$(call each-module,$(GO) test -p 1 -timeout 45m -run '^$$' -bench . -benchtime 1x $(PACKAGES))
+
 .PHONY: proto
 proto: ## Generate the Go code of the protocol
 	cd $(CURDIR)/proto && $(BUF) generate
@@ -311,7 +318,10 @@ proto-breaking: ## Compare the protocol with the releases and with BASE (main): 
 		{ echo "there is no branch $$branch to compare with: git fetch origin $$branch:$$branch, or set BASE" >&2; exit 1; }
 	tmp=$$(mktemp -d); trap 'rm -rf "$$tmp"' EXIT
 	for commit in $(RELEASED) $$(git describe --tags --abbrev=0 --match 'v[0-9]*' 2>/dev/null) $$base; do
-	  git cat-file -e "$$commit" 2>/dev/null || { echo "this clone lacks the release $$commit: git fetch --unshallow" >&2; exit 1; }
+	  if $$(git rev-parse --is-shallow-repository) && ! git cat-file -e "$$commit" 2>/dev/null; then
+	    echo "skipped: this shallow clone lacks the release $$commit: git fetch --unshallow"
+	    continue
+	  fi
 	  echo "comparing the protocol with $$commit"
 	  git archive --output "$$tmp/proto.tar" "$$commit:proto"
 	  (cd proto && $(BUF) breaking --against "$$tmp/proto.tar")

@@ -48,6 +48,9 @@ jobs:
         with:
           go-version-file: go.mod
           cache-dependency-path: '**/go.sum'
-      - run: make packages static
-      - run: sudo deploy/packages/check
-      - run: sudo deploy/docker/check
+      - run: make packages
+      - name: Install and use the packages and the programs of the image
+        shell: bash
+        run: |
+          { sudo deploy/packages/check && sudo deploy/docker/check; } | tee "$RUNNER_TEMP/checks"
+          if grep '^skipped: ' "$RUNNER_TEMP/checks"; then exit 1; fi

@@ -22,6 +22,11 @@ jobs:
           cache-dependency-path: '**/go.sum'
       - run: .ci/run
       - run: .ci/run install packages
+      - name: Install and use the packages, which needs root
+        shell: bash
+        run: |
+          sudo deploy/packages/check | tee "$RUNNER_TEMP/checks"
+          if grep '^skipped: ' "$RUNNER_TEMP/checks"; then exit 1; fi
 
   publish:
     needs: check

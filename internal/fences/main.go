@@ -54,7 +54,7 @@ var fences = []fence{
 		name:   "metasrv waits longer for the end of a lease than its node counts",
 		module: ".", file: "heartbeat/lease.go", pkg: "./server/regionsim", test: "TestRegions",
 		with: "return lease + lease/leaseMargin", without: "return lease",
-		env: []string{"KINDS=metasrv-leader,pause,deaf,transfer", "SCHEDULES=10"},
+		env: []string{"KINDS=metasrv-leader,pause,deaf,transfer", "FIRST=1", "SEED=", "SCHEDULES=10"},
 	},
 	{
 		name:   "a change of a region compares conf_version",
