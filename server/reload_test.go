@@ -3,11 +3,13 @@ package server
 import (
 	"context"
 	"errors"
+	"strings"
 	"testing"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/status"
 
 	"github.com/metasrv/metasrv/certs"
 	"github.com/metasrv/metasrv/certs/certstest"
@@ -68,7 +70,7 @@ func TestReloadChangesLimits(t *testing.T) {
 		}
 		return nil
 	}
-	eventually(t, "a caller is refused", func() bool { return send(10) != nil })
+	eventually(t, "a caller is refused", func() bool { return strings.Contains(status.Convert(send(10)).Message(), "--max-request-rate") })
 	next := m.cfg
 	for _, rate := range []int{10_000, 0} {
 		next.Limits.RequestRate = rate
@@ -81,7 +83,7 @@ func TestReloadChangesLimits(t *testing.T) {
 	if err := m.Reload(&next); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the caller is refused again", func() bool { return send(10) != nil })
+	eventually(t, "the caller is refused again", func() bool { return strings.Contains(status.Convert(send(10)).Message(), "--max-request-rate") })
 }
 
 // A change of the number of streams on a connection is for new connections. Open ones go on.

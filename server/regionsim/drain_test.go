@@ -23,7 +23,7 @@ func (c *scenario) wantParts(id uint64, want metasrvpb.ProcedureState) {
 // A drained node has no replicas, gets no new ones, and can be removed. Its id must never be used
 // again.
 func TestDrainAndRemoveNode(t *testing.T) {
-	play(t, 3, patient, func(t *testing.T, c *scenario) {
+	play(t, 3, neverDown, func(t *testing.T, c *scenario) {
 		regions, n := slices.Concat(c.table("a", 3, 2), c.table("b", 3, 1), c.table("c", 3, 2)), c.node(1)
 		c.refused(removeNode(1, false, false), notDrained)
 
@@ -61,7 +61,7 @@ func TestDrainAndRemoveNode(t *testing.T) {
 // The next metasrv leader must continue the drain of a node. After the drain is cancelled, the node
 // must get replicas again.
 func TestDrainUnderAnotherLeaderAndUndrain(t *testing.T) {
-	play(t, 2, patient, func(t *testing.T, c *scenario) {
+	play(t, 2, neverDown, func(t *testing.T, c *scenario) {
 		from, _, free := c.roles(c.table("a", 3, 1)[0])
 		to := free[0]
 		want := func(drain metasrvpb.NodeDrain) {
@@ -92,7 +92,7 @@ func TestDrainUnderAnotherLeaderAndUndrain(t *testing.T) {
 
 // If no node can take a replica, a drain must wait and give the reason.
 func TestDrainSaysWhyItWaits(t *testing.T) {
-	play(t, 2, patient, func(_ *testing.T, c *scenario) {
+	play(t, 2, neverDown, func(_ *testing.T, c *scenario) {
 		c.table("a", 1, 2)
 		id := c.start(drain(1))
 		c.waits(id, "can't be moved", "no datanode can take a replica beside")
@@ -104,7 +104,7 @@ func TestDrainSaysWhyItWaits(t *testing.T) {
 // If no other node can take the regions of a node, its drain must be refused. A node without
 // regions can be drained.
 func TestDrainOfANodeWithoutLeases(t *testing.T) {
-	play(t, 0, patient, func(t *testing.T, c *scenario) {
+	play(t, 0, neverDown, func(t *testing.T, c *scenario) {
 		old := c.join(leaseless)
 		c.table("old", 3, 1)
 		c.join()
@@ -121,7 +121,7 @@ func TestDrainOfANodeWithoutLeases(t *testing.T) {
 // The leader of a region comes back as a process without leases. A drain must then start no
 // procedures that can't succeed.
 func TestDrainWhereLeadersStopKeepingLeases(t *testing.T) {
-	play(t, 2, patient, func(t *testing.T, c *scenario) {
+	play(t, 2, neverDown, func(t *testing.T, c *scenario) {
 		leader, followers, _ := c.roles(c.table("a", 1, 2)[0])
 		c.configure(beginMaintenance("nobody else is elected"))
 		id := c.start(drain(followers[0].id))
@@ -141,7 +141,7 @@ func TestDrainWhereLeadersStopKeepingLeases(t *testing.T) {
 // replica of a region, the request must also accept data loss. After that the table can still be
 // dropped.
 func TestRemoveDeadNode(t *testing.T) {
-	play(t, 2, mortal, func(t *testing.T, c *scenario) {
+	play(t, 2, noRepairs, func(t *testing.T, c *scenario) {
 		both, alone := c.table("a", 3, 2), c.table("b", 3, 1)
 		c.table("c", 3, 2)
 		dead, _, free := c.roles(alone[0])
@@ -166,7 +166,7 @@ func TestRemoveDeadNode(t *testing.T) {
 
 // A removal that waits for failover must say why failover doesn't act.
 func TestRemovalSaysWhyItWaits(t *testing.T) {
-	play(t, 2, mortal, func(_ *testing.T, c *scenario) {
+	play(t, 2, noRepairs, func(_ *testing.T, c *scenario) {
 		dead := c.leaderOf(c.table("a", 1, 2)[0])
 		c.configure(beginMaintenance("new switches"))
 		c.bringDown(dead)

@@ -37,7 +37,7 @@ func (c *scenario) failed(nodes ...*datanode) {
 // A datanode is killed. After its lease has ended, the other nodes must lead its regions, evenly
 // spread and under leases.
 func TestFailover(t *testing.T) {
-	play(t, 3, patient, func(t *testing.T, c *scenario) {
+	play(t, 3, neverDown, func(t *testing.T, c *scenario) {
 		regions := c.table("t", 60, 3)
 		before, dead := c.ledBy(regions), c.node(1)
 		if before[1] == 0 {
@@ -63,7 +63,7 @@ func TestFailover(t *testing.T) {
 // first node stays down, so failover updates its index of led regions from changes, and doesn't
 // rebuild the index.
 func TestSuccessorOfAFailedLeaderIsSucceeded(t *testing.T) {
-	play(t, 6, patient, func(_ *testing.T, c *scenario) {
+	play(t, 6, neverDown, func(_ *testing.T, c *scenario) {
 		regions := c.table("t", 3, 3)
 		for range 2 {
 			c.leaderOf(regions[0]).kill()
@@ -75,7 +75,7 @@ func TestSuccessorOfAFailedLeaderIsSucceeded(t *testing.T) {
 // The region leader's node dies and stays down. The next leader can't acknowledge writes while the
 // dead replica is in sync. So that replica must leave the in-sync set when the next leader leads.
 func TestFailedLeaderLeavesTheInSyncSet(t *testing.T) {
-	play(t, 3, patient, func(_ *testing.T, c *scenario) {
+	play(t, 3, neverDown, func(_ *testing.T, c *scenario) {
 		region := c.table("t", 1, 3)[0]
 		dead := c.leaderOf(region)
 		dead.kill()
@@ -86,7 +86,7 @@ func TestFailedLeaderLeavesTheInSyncSet(t *testing.T) {
 }
 
 func TestMaintenanceMode(t *testing.T) {
-	play(t, 3, patient, func(t *testing.T, c *scenario) {
+	play(t, 3, neverDown, func(t *testing.T, c *scenario) {
 		regions := c.table("t", 3, 3)
 		c.configure(beginMaintenance("new disks"))
 		dead := c.leaderOf(regions[0])
@@ -114,7 +114,7 @@ func TestMaintenanceMode(t *testing.T) {
 // A new metasrv leader must give nodes time to send their first heartbeat, even if leases end
 // earlier. After that, silent nodes must count as failed.
 func TestGraceOfANewMetasrvLeader(t *testing.T) {
-	play(t, 3, patient, func(t *testing.T, c *scenario) {
+	play(t, 3, neverDown, func(t *testing.T, c *scenario) {
 		c.configure(setLease(2 * interval))
 		c.eventually("no longer lease runs", func() bool { return c.config().GetConfig().GetLongestLeaseMs() == 0 })
 		regions := c.table("t", 3, 3)
@@ -133,7 +133,7 @@ func TestGraceOfANewMetasrvLeader(t *testing.T) {
 // No other replica has all rows of a region. The region must wait for its node, and its problem
 // must say so.
 func TestNobodyElseIsInSync(t *testing.T) {
-	play(t, 2, patient, func(_ *testing.T, c *scenario) {
+	play(t, 2, neverDown, func(_ *testing.T, c *scenario) {
 		regions, dead := c.table("t", 3, 1), c.node(1)
 		leaderless := func() int { return int(c.config().GetFailover().GetRegionsWithoutLeader()) }
 		dead.kill()
@@ -149,7 +149,7 @@ func TestNobodyElseIsInSync(t *testing.T) {
 // Nodes without leases may serve their regions at any time, so failover must not take their regions
 // away.
 func TestNodesWithoutLeasesKeepTheirRegions(t *testing.T) {
-	play(t, 0, patient, func(_ *testing.T, c *scenario) {
+	play(t, 0, neverDown, func(_ *testing.T, c *scenario) {
 		for range 3 {
 			c.join(leaseless)
 		}
@@ -164,7 +164,7 @@ func TestNodesWithoutLeasesKeepTheirRegions(t *testing.T) {
 
 // A handover that nobody completes must be reversed.
 func TestDemotionThatNobodyEnds(t *testing.T) {
-	play(t, 2, patient, func(t *testing.T, c *scenario) {
+	play(t, 2, neverDown, func(t *testing.T, c *scenario) {
 		region := c.table("t", 1, 2)[0]
 		leader, epoch := c.leaderOf(region), c.region(region).GetLeaderEpoch()
 		c.propose(region, &storagepb.RegionChange{Change: &storagepb.RegionChange_BeginDemotion{BeginDemotion: &storagepb.BeginDemotion{}}})
@@ -179,7 +179,7 @@ func TestDemotionThatNobodyEnds(t *testing.T) {
 // No replica of the in-sync set is left. If the table allows data loss, the remaining replica must
 // lead once the other node is down. Any other table must wait.
 func TestUncleanFailover(t *testing.T) {
-	play(t, 2, mortal, func(t *testing.T, c *scenario) {
+	play(t, 2, noRepairs, func(t *testing.T, c *scenario) {
 		lossy, strict := c.table("lossy", 1, 2, unclean), c.table("strict", 1, 2)
 		for _, region := range slices.Concat(lossy, strict) {
 			if c.leaderOf(region).id != 1 {
@@ -192,7 +192,7 @@ func TestUncleanFailover(t *testing.T) {
 		c.node(1).kill()
 		killed := time.Now()
 		c.replaced(c.node(1), lossy...)
-		if took := time.Since(killed); took < mortal.downAfter-interval {
+		if took := time.Since(killed); took < noRepairs.downAfter-interval {
 			t.Errorf("the region has another leader after %s, while its node did not count as down", took)
 		}
 		c.served(lossy...)

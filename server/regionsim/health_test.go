@@ -12,7 +12,7 @@ import (
 // A region with two replicas tolerates the loss of one datanode. Afterwards the cluster is
 // degraded.
 func TestVerdictOnADatanodeFailure(t *testing.T) {
-	play(t, 2, mortal, func(t *testing.T, c *scenario) {
+	play(t, 2, noRepairs, func(t *testing.T, c *scenario) {
 		if v := c.verdict(); v.State != health.Healthy || v.DatanodeFailures != nil {
 			t.Errorf("without tables: %+v", v)
 		}
@@ -68,7 +68,7 @@ func TestMetricsCountUnservedRegions(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			play(t, 1, mortal, func(_ *testing.T, c *scenario) {
+			play(t, 1, noRepairs, func(_ *testing.T, c *scenario) {
 				c.table("t", 1, 1)
 				c.metricsHave("metasrv_regions 1", "metasrv_regions_unserved 0", "metasrv_regions_lost 0")
 				test.breaks(c.node(1))
@@ -80,7 +80,7 @@ func TestMetricsCountUnservedRegions(t *testing.T) {
 
 // A drained datanode may be stopped for as long as people like, so it isn't missing.
 func TestMetricsCountMissingDatanodes(t *testing.T) {
-	play(t, 2, mortal, func(_ *testing.T, c *scenario) {
+	play(t, 2, noRepairs, func(_ *testing.T, c *scenario) {
 		c.run(drain(1))
 		c.bringDown(c.node(1))
 		c.metricsHave(`metasrv_nodes{role="datanode",state="down"} 1`, "metasrv_datanodes_missing 0")
@@ -92,7 +92,7 @@ func TestMetricsCountMissingDatanodes(t *testing.T) {
 // The only replica of a region is on a dead node. The region can be served again, until an operator
 // gives the node up.
 func TestUnservedRegionsAreCounted(t *testing.T) {
-	play(t, 2, mortal, func(t *testing.T, c *scenario) {
+	play(t, 2, noRepairs, func(t *testing.T, c *scenario) {
 		dead := c.leaderOf(c.table("t", 1, 1)[0])
 		if s := c.stats(); s.GetUnservedRegions() != 0 || s.GetLostRegions() != 0 {
 			t.Errorf("while all is well: %v", s)
@@ -114,7 +114,7 @@ func TestUnservedRegionsAreCounted(t *testing.T) {
 // A datanode that has just started, and has not opened its replicas yet, needs time. Its disk is
 // well.
 func TestStartingNodeIsAwaited(t *testing.T) {
-	play(t, 2, patient, func(_ *testing.T, c *scenario) {
+	play(t, 2, neverDown, func(_ *testing.T, c *scenario) {
 		n := c.leaderOf(c.table("t", 1, 1)[0])
 		n.change(func() { missing(n) }) // an instruction that fails would point to the disk
 		open := n.restartClosed()
@@ -130,7 +130,7 @@ func TestStartingNodeIsAwaited(t *testing.T) {
 
 // The load of the cluster must not include the last report of a node that is down.
 func TestDownNodesHaveNoLoad(t *testing.T) {
-	play(t, 0, mortal, func(t *testing.T, c *scenario) {
+	play(t, 0, noRepairs, func(t *testing.T, c *scenario) {
 		n := c.join(metered)
 		c.table("t", 1, 1)
 		c.eventually("the node has a load", func() bool { return c.stats().GetWcusPerSecond() > 0 })
@@ -144,7 +144,7 @@ func TestDownNodesHaveNoLoad(t *testing.T) {
 
 // A new metasrv leader must count nodes without a heartbeat as unknown.
 func TestUnheardNodesAreCounted(t *testing.T) {
-	play(t, 1, mortal, func(t *testing.T, c *scenario) {
+	play(t, 1, noRepairs, func(t *testing.T, c *scenario) {
 		c.node(1).kill()
 		c.changeLeader()
 		if s := c.stats(); s.GetUnknownNodes() != 1 || s.GetLiveNodes()+s.GetSuspectNodes()+s.GetDownNodes() != 0 {

@@ -34,7 +34,7 @@ func (c *scenario) keepsLastCopy(region uint64, n *datanode) {
 // with an intact disk. Only a request that accepts data loss may remove the follower, even after a
 // long time.
 func TestLastCopyIsKept(t *testing.T) {
-	play(t, 2, mortal, func(_ *testing.T, c *scenario) {
+	play(t, 2, noRepairs, func(_ *testing.T, c *scenario) {
 		region := c.table("t", 1, 2)[0]
 		leader, followers, _ := c.roles(region)
 		leader.lose(region)
@@ -46,7 +46,7 @@ func TestLastCopyIsKept(t *testing.T) {
 // The only replica with all rows is on an earlier disk of its node. Changes of the region must keep
 // the replica, because the disk may come back. Only a request that accepts data loss may remove it.
 func TestLastCopyOnAnEarlierDiskIsKept(t *testing.T) {
-	play(t, 2, mortal, func(t *testing.T, c *scenario) {
+	play(t, 2, noRepairs, func(t *testing.T, c *scenario) {
 		region := c.table("t", 1, 2)[0]
 		leader, followers, _ := c.roles(region)
 		n := followers[0]
@@ -68,7 +68,7 @@ func TestLastCopyOnAnEarlierDiskIsKept(t *testing.T) {
 // The leases of the region leader have ended, but its node does not count as down yet. The node of
 // the follower is down, and may have the only copy.
 func TestForcedRemovalWaitsForARegionLeader(t *testing.T) {
-	play(t, 2, mortal, func(t *testing.T, c *scenario) {
+	play(t, 2, noRepairs, func(t *testing.T, c *scenario) {
 		region := c.table("t", 1, 2)[0]
 		leader, followers, _ := c.roles(region)
 		c.bringDown(followers[0])
@@ -85,7 +85,7 @@ func TestForcedRemovalWaitsForARegionLeader(t *testing.T) {
 // Two nodes are down, and either may have the only copy of all rows. Replicas may be removed only
 // if the request accepts data loss. The procedure must then record where the rows were.
 func TestRemovalKeepsTheLastCopy(t *testing.T) {
-	play(t, 3, mortal, func(_ *testing.T, c *scenario) {
+	play(t, 3, noRepairs, func(_ *testing.T, c *scenario) {
 		region := c.table("a", 1, 2)[0]
 		leader, followers, _ := c.roles(region)
 		follower := followers[0]
@@ -101,7 +101,7 @@ func TestRemovalKeepsTheLastCopy(t *testing.T) {
 // A dead node can be drained only if other nodes have all its rows.
 func TestDrainOfDeadNode(t *testing.T) {
 	for replicas, want := range map[uint32]refusal{1: lastReplica, 2: {}} {
-		play(t, 2, patient, func(_ *testing.T, c *scenario) {
+		play(t, 2, neverDown, func(_ *testing.T, c *scenario) {
 			dead := c.leaderOf(c.table("t", 1, replicas)[0])
 			dead.kill()
 			c.eventually("the node counts as silent", func() bool {

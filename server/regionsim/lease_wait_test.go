@@ -27,7 +27,7 @@ func lastLeaseOf(n *datanode) string { return fmt.Sprintf("the last lease of nod
 // The lease is set too long, and then set back. If a datanode fails after that, its regions must
 // wait only for the shorter lease.
 func TestLongLeaseIsTakenBack(t *testing.T) {
-	play(t, 3, patient, func(_ *testing.T, c *scenario) {
+	play(t, 3, neverDown, func(_ *testing.T, c *scenario) {
 		regions := c.table("t", 6, 3)
 		c.leaseForAnHour()
 		c.configure(setLease(lease))
@@ -42,7 +42,7 @@ func TestLongLeaseIsTakenBack(t *testing.T) {
 // handover must wait for the present lease only, even if the node had a longer lease when the
 // handover began.
 func TestHandoverWaitsForTheShorterLease(t *testing.T) {
-	play(t, 2, patient, func(_ *testing.T, c *scenario) {
+	play(t, 2, neverDown, func(_ *testing.T, c *scenario) {
 		region := c.table("t", 1, 2)[0]
 		leader := c.leaderOf(region)
 		c.leaseForAnHour()
@@ -55,7 +55,7 @@ func TestHandoverWaitsForTheShorterLease(t *testing.T) {
 
 // The same holds for a region that is taken from a datanode because its disk was set back.
 func TestReplacementWaitsForTheShorterLease(t *testing.T) {
-	play(t, 2, patient, func(_ *testing.T, c *scenario) {
+	play(t, 2, neverDown, func(_ *testing.T, c *scenario) {
 		region := c.table("t", 1, 2)[0]
 		leader := c.leaderOf(region)
 		c.leaseForAnHour()
@@ -68,7 +68,7 @@ func TestReplacementWaitsForTheShorterLease(t *testing.T) {
 
 // Everything that waits for a lease must be listed with the end of that lease.
 func TestWaitsForLeasesAreListed(t *testing.T) {
-	play(t, 3, mortal, func(t *testing.T, c *scenario) {
+	play(t, 3, noRepairs, func(t *testing.T, c *scenario) {
 		regions := c.table("t", 3, 3)
 		want := func(what string, text func() string, parts ...string) {
 			t.Helper()

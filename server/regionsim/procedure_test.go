@@ -11,7 +11,7 @@ import (
 )
 
 func TestProcedureKinds(t *testing.T) {
-	play(t, 4, patient, func(t *testing.T, c *scenario) {
+	play(t, 4, neverDown, func(t *testing.T, c *scenario) {
 		region := c.table("t", 1, 2)[0]
 		then := func(request *metasrvpb.StartProcedureRequest, want ...*datanode) {
 			t.Helper()
@@ -47,7 +47,7 @@ func atEachStep(t *testing.T, test func(t *testing.T, c *scenario, m migration))
 		metasrvpb.ProcedureStep_PROCEDURE_STEP_REMOVE,
 	} {
 		t.Run(step.String(), func(t *testing.T) {
-			play(t, 3, patient, func(t *testing.T, c *scenario) { test(t, c, c.migrateUntil(step)) })
+			play(t, 3, neverDown, func(t *testing.T, c *scenario) { test(t, c, c.migrateUntil(step)) })
 		})
 	}
 }
@@ -109,7 +109,7 @@ func TestProcedureIsCancelled(t *testing.T) {
 // A region leader doesn't get its demotion, and stops when its lease ends. No other replica may be
 // elected before that.
 func TestProcedureWaitsForTheLease(t *testing.T) {
-	play(t, 2, patient, func(t *testing.T, c *scenario) {
+	play(t, 2, neverDown, func(t *testing.T, c *scenario) {
 		region := c.table("t", 1, 2)[0]
 		leader, followers, _ := c.roles(region)
 		leader.change(func() { leader.misses = demotions })
@@ -126,7 +126,7 @@ func TestProcedureWaitsForTheLease(t *testing.T) {
 
 // If failover changes the region first, a migration must continue from the new configuration.
 func TestProcedureLosesToFailover(t *testing.T) {
-	play(t, 3, patient, func(_ *testing.T, c *scenario) {
+	play(t, 3, neverDown, func(_ *testing.T, c *scenario) {
 		m := c.migrateUntil(metasrvpb.ProcedureStep_PROCEDURE_STEP_DEMOTE)
 		m.from.change(func() { // the leader fails, so it acknowledges no more writes
 			r := m.from.disk.replicas[m.region]
@@ -155,7 +155,7 @@ func (c *scenario) stalledMigration() migration {
 // Two procedures must never change the same region. The error for the second one must name the
 // first.
 func TestProceduresConflict(t *testing.T) {
-	play(t, 3, patient, func(t *testing.T, c *scenario) {
+	play(t, 3, neverDown, func(t *testing.T, c *scenario) {
 		m := c.stalledMigration()
 		if s := c.refused(transfer(m.region, 0), precondition("PROCEDURE_CONFLICT")); !contains(s, "procedure 1 (migrate region 1024/0", "metactl procedure cancel 1") {
 			t.Errorf("the message is %q", s)
@@ -176,7 +176,7 @@ func TestProceduresConflict(t *testing.T) {
 // The new replica has some rows, but never gets the rest. The procedure must then have no expected
 // end. Otherwise the end would always seem to be a moment away.
 func TestStalledProcedureHasNoExpectedEnd(t *testing.T) {
-	play(t, 3, patient, func(t *testing.T, c *scenario) {
+	play(t, 3, neverDown, func(t *testing.T, c *scenario) {
 		m := c.stalledMigration()
 		copying := func(p *metasrvpb.Procedure) bool {
 			return p.GetStep() == metasrvpb.ProcedureStep_PROCEDURE_STEP_CATCH_UP && p.GetProgressPermille() > 0
@@ -190,7 +190,7 @@ func TestStalledProcedureHasNoExpectedEnd(t *testing.T) {
 }
 
 func TestDroppingTheTableCancels(t *testing.T) {
-	play(t, 3, patient, func(t *testing.T, c *scenario) {
+	play(t, 3, neverDown, func(t *testing.T, c *scenario) {
 		m := c.stalledMigration()
 		c.dropTable("t")
 		if p := c.ends(m.id, cancelled); p.GetError() != "the table was dropped" {
@@ -201,7 +201,7 @@ func TestDroppingTheTableCancels(t *testing.T) {
 }
 
 func TestProcedureRefusals(t *testing.T) {
-	play(t, 2, patient, func(t *testing.T, c *scenario) {
+	play(t, 2, neverDown, func(t *testing.T, c *scenario) {
 		region, old := c.table("t", 1, 2)[0], c.join(leaseless)
 		leader, followers, _ := c.roles(region)
 		c.refused(&metasrvpb.StartProcedureRequest{}, invalid("procedure"))
@@ -225,7 +225,7 @@ func TestProcedureRefusals(t *testing.T) {
 }
 
 func TestSetReplicas(t *testing.T) {
-	play(t, 3, patient, func(t *testing.T, c *scenario) {
+	play(t, 3, neverDown, func(t *testing.T, c *scenario) {
 		regions := c.table("a", 3, 1)
 		for _, n := range []uint32{3, 2, 1} {
 			c.run(setReplicas("a", n))

@@ -25,11 +25,12 @@ var interval, lease = server.Default().HeartbeatInterval, server.Default().Regio
 const waitLimit = 30 * time.Second
 
 var (
-	// patient members take no datanode for down during a scenario. So they act on leases alone.
-	patient = timeouts{suspectAfter: time.Hour, downAfter: 2 * time.Hour}
-	// mortal members have the timeouts of production, but rebuild no replicas.
-	mortal = timeouts{suspectAfter: defaults.suspectAfter, downAfter: defaults.downAfter}
-	// repairing members rebuild the replicas of a datanode soon after it is down.
+	// With neverDown, no datanode counts as down during a scenario. So metasrv acts on leases
+	// alone.
+	neverDown = timeouts{suspectAfter: time.Hour, downAfter: 2 * time.Hour}
+	// noRepairs has the timeouts of production, but no replicas are rebuilt.
+	noRepairs = timeouts{suspectAfter: defaults.suspectAfter, downAfter: defaults.downAfter}
+	// With repairing, the replicas of a datanode are rebuilt soon after it is down.
 	repairing = timeouts{defaults.suspectAfter, defaults.downAfter, defaults.downAfter + 2*time.Second}
 )
 
@@ -97,7 +98,7 @@ func (c *scenario) join(prepare ...func(*datanode)) *datanode {
 	c.t.Helper()
 	n := c.addNode(1)
 	for _, p := range prepare {
-		p(n)
+		n.change(func() { p(n) })
 	}
 	n.start()
 	c.registered(n)

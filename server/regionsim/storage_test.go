@@ -11,7 +11,7 @@ import (
 
 // Rule 21: a replica that its node doesn't have must leave the in-sync set, and must not lead.
 func TestAbsentReplicas(t *testing.T) {
-	play(t, 3, patient, func(t *testing.T, c *scenario) {
+	play(t, 3, neverDown, func(t *testing.T, c *scenario) {
 		region := c.table("t", 1, 3)[0]
 		leader, followers, _ := c.roles(region)
 		followers[0].lose(region)
@@ -44,7 +44,7 @@ func TestAbsentReplicas(t *testing.T) {
 // A node comes back with an empty disk. Its earlier replicas must not lead, and no write may wait
 // for them.
 func TestOtherStorage(t *testing.T) {
-	play(t, 3, patient, func(t *testing.T, c *scenario) {
+	play(t, 3, neverDown, func(t *testing.T, c *scenario) {
 		region := c.table("t", 3, 3)[0]
 		leader, followers, _ := c.roles(region)
 		followers[0].mount(newDisk("new"))
@@ -71,7 +71,7 @@ func (c *scenario) setBack(n *datanode) (present *disk) {
 // only replica, the region must be listed as a problem.
 func TestDisksThatAreSetBack(t *testing.T) {
 	t.Run("three replicas", func(t *testing.T) {
-		play(t, 3, patient, func(t *testing.T, c *scenario) {
+		play(t, 3, neverDown, func(t *testing.T, c *scenario) {
 			region := c.table("t", 1, 3)[0]
 			leader := c.leaderOf(region)
 			c.setBack(leader)
@@ -83,7 +83,7 @@ func TestDisksThatAreSetBack(t *testing.T) {
 		})
 	})
 	t.Run("one replica", func(t *testing.T) {
-		play(t, 3, patient, func(t *testing.T, c *scenario) {
+		play(t, 3, neverDown, func(t *testing.T, c *scenario) {
 			region := c.table("t", 1, 1)[0]
 			last := c.leaderOf(region)
 			c.setBack(last)
@@ -99,7 +99,7 @@ func TestDisksThatAreSetBack(t *testing.T) {
 // Rule 21: a node starts on an empty folder, and then on a disk that was set back. metasrv must
 // still detect that the disk was set back.
 func TestSetBackDiskIsFoundAfterAnEmptyFolder(t *testing.T) {
-	play(t, 1, patient, func(_ *testing.T, c *scenario) {
+	play(t, 1, neverDown, func(_ *testing.T, c *scenario) {
 		regions, n := c.table("t", 3, 1), c.node(1)
 		old := n.backup()
 		time.Sleep(2 * interval)
@@ -118,7 +118,7 @@ func TestSetBackDiskIsFoundAfterAnEmptyFolder(t *testing.T) {
 func TestRegionIsServedWhenItsDiskIsBack(t *testing.T) {
 	for name, replicas := range map[string]uint32{"one replica": 1, "the other replica is not in sync": 2} {
 		t.Run(name, func(t *testing.T) {
-			play(t, 2, patient, func(t *testing.T, c *scenario) {
+			play(t, 2, neverDown, func(t *testing.T, c *scenario) {
 				region := c.table("t", 1, replicas)[0]
 				n, followers, _ := c.roles(region)
 				for _, f := range followers {
@@ -141,7 +141,7 @@ func TestRegionIsServedWhenItsDiskIsBack(t *testing.T) {
 
 // A node must show its earlier storages, and how many replicas are on them.
 func TestNodeShowsItsStorages(t *testing.T) {
-	play(t, 1, patient, func(t *testing.T, c *scenario) {
+	play(t, 1, neverDown, func(t *testing.T, c *scenario) {
 		n, second := c.node(1), newDisk("second")
 		first := n.mount(second)
 		c.registered(n)
@@ -167,7 +167,7 @@ func TestNodeShowsItsStorages(t *testing.T) {
 
 // If a table allows data loss, it must wait for a missing disk as long as for a silent node.
 func TestUncleanFailoverWaitsForTheDisk(t *testing.T) {
-	play(t, 2, mortal, func(t *testing.T, c *scenario) {
+	play(t, 2, noRepairs, func(t *testing.T, c *scenario) {
 		region := c.table("t", 1, 2, unclean)[0]
 		leader, followers, _ := c.roles(region)
 		c.fallBehind(region, followers[0])
@@ -175,7 +175,7 @@ func TestUncleanFailoverWaitsForTheDisk(t *testing.T) {
 		began := time.Now()
 		leader.mount(newDisk("an empty folder"))
 		c.replaced(leader, region)
-		if took := time.Since(began); took < mortal.downAfter {
+		if took := time.Since(began); took < noRepairs.downAfter {
 			t.Errorf("the follower, which lacks rows, leads %s after the start on an empty folder", took)
 		}
 		c.served(region)
@@ -188,7 +188,7 @@ func TestUncleanFailoverWaitsForTheDisk(t *testing.T) {
 func TestSlowlyOpenedFollowerLeads(t *testing.T) {
 	for name, change := range map[string][]func(*metasrvpb.CreateRequest){"clean": nil, "unclean": {unclean}} {
 		t.Run(name, func(t *testing.T) {
-			play(t, 3, patient, func(t *testing.T, c *scenario) {
+			play(t, 3, neverDown, func(t *testing.T, c *scenario) {
 				region := c.table("t", 1, 2, change...)[0]
 				leader, followers, _ := c.roles(region)
 				leader.kill()

@@ -9,7 +9,7 @@ import (
 // More than half of the datanodes fall silent. Failover must halt until enough nodes are back, or
 // until the limit is raised.
 func TestStorm(t *testing.T) {
-	play(t, 5, patient, func(t *testing.T, c *scenario) {
+	play(t, 5, neverDown, func(t *testing.T, c *scenario) {
 		regions := c.table("t", 20, 5)
 		storm := func() bool {
 			return strings.Contains(c.config().GetFailover().GetPaused(), "3 of 5 datanodes are silent")
@@ -56,7 +56,7 @@ func (c *scenario) strand() []uint64 {
 // failures are too far apart to halt failover, so node 3 must lead the regions of node 2. A new
 // metasrv leader can't know when node 1 died. It counts from the start of its term.
 func TestOldFailureIsNoStorm(t *testing.T) {
-	play(t, 3, patient, func(_ *testing.T, c *scenario) {
+	play(t, 3, neverDown, func(_ *testing.T, c *scenario) {
 		regions := c.strand()
 		c.served(regions...)
 		c.changeLeader()
@@ -84,7 +84,7 @@ func TestFailuresInTurnAreNoStorm(t *testing.T) {
 // Two of three nodes die within --down-after of each other. The first node keeps a region that has
 // no other replica. That must not halt failover for ever.
 func TestStormEndsWhenNothingIsLeftToGive(t *testing.T) {
-	play(t, 3, mortal, func(_ *testing.T, c *scenario) {
+	play(t, 3, noRepairs, func(_ *testing.T, c *scenario) {
 		regions := c.strand()
 		c.node(2).kill()
 		c.replaced(c.node(2), regions...)

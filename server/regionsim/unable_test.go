@@ -16,7 +16,7 @@ func TestElectedReplicaThatCannotLeadIsReplaced(t *testing.T) {
 		"it says what failed": refusing,
 	} {
 		t.Run(name, func(t *testing.T) {
-			play(t, 3, patient, func(t *testing.T, c *scenario) {
+			play(t, 3, neverDown, func(t *testing.T, c *scenario) {
 				region := c.table("t", 1, 3)[0]
 				first, followers, _ := c.roles(region)
 				for _, n := range followers {
@@ -42,7 +42,7 @@ func TestElectedReplicaThatCannotLeadIsReplaced(t *testing.T) {
 // The disk of a region leader's datanode doesn't answer, so the datanode can't report its replicas.
 // Its heartbeats show only that the node is live, and get no lease. Another replica must lead.
 func TestNodeThatCannotReportLosesItsRegions(t *testing.T) {
-	play(t, 3, mortal, func(_ *testing.T, c *scenario) {
+	play(t, 3, noRepairs, func(_ *testing.T, c *scenario) {
 		region := c.table("t", 1, 3)[0]
 		n := c.leaderOf(region)
 		n.change(func() { n.mute = true })
@@ -60,7 +60,7 @@ func TestNodeThatCannotReportLosesItsRegions(t *testing.T) {
 // A region is handed over to a node that can't lead it, so another node leads. Then that other node
 // is drained. The third node must lead, and the first target must not be chosen again.
 func TestDrainAvoidsANodeThatCannotLead(t *testing.T) {
-	play(t, 3, patient, func(t *testing.T, c *scenario) {
+	play(t, 3, neverDown, func(t *testing.T, c *scenario) {
 		region := c.table("t", 1, 3)[0]
 		_, followers, _ := c.roles(region)
 		bad := followers[0]
@@ -97,7 +97,7 @@ func refusing(n *datanode) { n.refuses = errNoSpace }
 // The region leader dies. The only other replica is elected, but can't lead. When the first node is
 // back, it must lead again, because nothing was written in the meantime.
 func TestOldLeaderLeadsAgainWhenItsSuccessorCannot(t *testing.T) {
-	play(t, 2, patient, func(_ *testing.T, c *scenario) {
+	play(t, 2, neverDown, func(_ *testing.T, c *scenario) {
 		region, n := c.electUnable(refusing)
 		n.start()
 		c.eventually("the old leader leads again", func() bool { return n.holds(region) })
@@ -107,7 +107,7 @@ func TestOldLeaderLeadsAgainWhenItsSuccessorCannot(t *testing.T) {
 // The node of the old leader is back, but opens its replica only after several leases. No replica
 // has led the region since. So the old replica still has all rows, and must lead.
 func TestSlowlyOpenedOldLeaderLeadsAgain(t *testing.T) {
-	play(t, 2, patient, func(_ *testing.T, c *scenario) {
+	play(t, 2, neverDown, func(_ *testing.T, c *scenario) {
 		region, n := c.electUnable(missing)
 		open := n.restartClosed()
 		time.Sleep(2 * lease)
@@ -131,7 +131,7 @@ func TestCopyOnAnUnmountedDiskIsKeptWhileNobodyLeads(t *testing.T) {
 // Both nodes have all rows, but neither can lead. The region's problem must say what the operator
 // has to do.
 func TestProblemWhereNobodyCanLead(t *testing.T) {
-	play(t, 2, patient, func(_ *testing.T, c *scenario) {
+	play(t, 2, neverDown, func(_ *testing.T, c *scenario) {
 		_, n := c.electUnable(refusing)
 		n.change(func() { refusing(n) })
 		n.start()
@@ -142,7 +142,7 @@ func TestProblemWhereNobodyCanLead(t *testing.T) {
 // A region is handed over to a node that has lost the replica. Another node must become the leader,
 // and the region must not be handed over to the first target again.
 func TestHandoverEndsWhenTheTargetLacksTheReplica(t *testing.T) {
-	play(t, 3, patient, func(t *testing.T, c *scenario) {
+	play(t, 3, neverDown, func(t *testing.T, c *scenario) {
 		region := c.table("t", 1, 3)[0]
 		_, followers, _ := c.roles(region)
 		id := c.start(transfer(region, followers[0].id))
@@ -158,7 +158,7 @@ func TestHandoverEndsWhenTheTargetLacksTheReplica(t *testing.T) {
 // live, so it must continue soon. The next metasrv leader must wait for the target node only as
 // long as for any region leader.
 func TestHandoverToADeadNodeIsTakenBackByTheNextLeader(t *testing.T) {
-	play(t, 3, timeouts{suspectAfter: mortal.suspectAfter, downAfter: time.Hour}, func(_ *testing.T, c *scenario) {
+	play(t, 3, timeouts{suspectAfter: noRepairs.suspectAfter, downAfter: time.Hour}, func(_ *testing.T, c *scenario) {
 		region := c.table("t", 1, 3)[0]
 		_, followers, _ := c.roles(region)
 		c.stopAfter(metasrvpb.ProcedureStep_PROCEDURE_STEP_AWAIT_DEMOTION, transfer(region, followers[0].id))

@@ -278,7 +278,7 @@ func (g *replicaGroup) node(id uint64) *groupNode { return g.nodes[id-1] }
 // The writer of a group dies, is paused, or hands over, while metasrv leaders die, too. No
 // acknowledged row is lost, and only one node acknowledges rows in an epoch.
 func TestWriterOfGroupIsReplaced(t *testing.T) {
-	c := newCluster(t, "--heartbeat-interval", "200ms", "--region-lease", "1s", "--suspect-after", "2s", "--down-after", "5s")
+	c := newCluster(t)
 	cl := c.client()
 	g := newReplicaGroup(t, cl, 3)
 	writer := g.progress().GetStatus().GetWriter().GetId()

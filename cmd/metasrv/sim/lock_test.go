@@ -68,12 +68,10 @@ func TestFullDiskCostsNoLiveHolderItsLock(t *testing.T) {
 			{"nothing has space", 100 * free, 1 << 30},
 		} {
 			fill(phase.minFree, phase.refusals)
-			// The holder's own clock isn't simulated, so it wouldn't notice that renewals fail.
-			for range 3 * ttl / time.Second {
-				time.Sleep(time.Second)
-				if err := renew(); err != nil {
-					t.Fatalf("while %s, a renewal ends with %v", phase.name, err)
-				}
+			time.Sleep(3 * ttl)
+			// The holder's own clock isn't simulated, so only metasrv knows whether it has expired.
+			if err := renew(); err != nil {
+				t.Fatalf("while %s, a renewal ends with %v", phase.name, err)
 			}
 			_, err := metasrvpb.NewStoreClient(c.members[c.leader(0)].conn).Put(t.Context(), &metasrvpb.PutRequest{Key: []byte("k")})
 			if client.Reason(err) != metasrv.ErrDiskFull.Reason {
@@ -86,7 +84,7 @@ func TestFullDiskCostsNoLiveHolderItsLock(t *testing.T) {
 		fill(0, 0)
 		time.Sleep(3 * ttl)
 		put(t, c.library, "k")
-		if err := errors.Join(l.Valid(), h.Close(t.Context())); err != nil {
+		if err := errors.Join(renew(), l.Valid(), h.Close(t.Context())); err != nil {
 			t.Error(err)
 		}
 		if err := l.Valid(); !errors.Is(err, metasrv.ErrHolderNotFound) {
