@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"reflect"
 	"slices"
 	"strings"
@@ -207,5 +208,19 @@ func BenchmarkPlaceByRoom(b *testing.B) {
 	}
 	for b.Loop() {
 		newTable(policies[0], chosen, Request{Regions: 4096, ReservedRCUs: 30}, 3).placeByRoom()
+	}
+}
+
+// The reservations fit only if the busiest node gets a replica of every region.
+func TestReservationsThatFitInOneWay(t *testing.T) {
+	nodes := with(in(live, 1, 2, 3), 1, func(n *NodeLoad) { n.Replicas, n.RCUsPerSecond = 1000, 2000 })
+	for _, p := range policies {
+		regions, err := p.Place(nodes, Request{Regions: 4, Replicas: 2, ReservedRCUs: 500})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got, _ := counts(regions); !maps.Equal(got, map[metasrv.NodeID]int{1: 4, 2: 2, 3: 2}) {
+			t.Errorf("the nodes get %v replicas", got)
+		}
 	}
 }

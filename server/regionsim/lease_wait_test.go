@@ -85,7 +85,7 @@ func TestWaitsForLeasesAreListed(t *testing.T) {
 
 		stubborn, silent := c.leaderOf(regions[0]), c.leaderOf(regions[1])
 		stubborn.change(func() { stubborn.misses = demotions })
-		id := c.start(transfer(regions[0], stubborn.id%3+1))
+		id := c.start(transfer(regions[0], c.leaderOf(regions[2]).id))
 		want("a region that is handed over", c.regionProblems, "is being handed over", "it waits until", lastLeaseOf(stubborn))
 		want("the status", waits, "wait until", fmt.Sprintf("regions that node %d leads", stubborn.id))
 		want("the procedure", func() string { return c.procedure(id).GetWaitingFor() }, "the region leader to stop", lastLeaseOf(stubborn)+" ends at")
@@ -94,7 +94,7 @@ func TestWaitsForLeasesAreListed(t *testing.T) {
 		until := fmt.Sprintf("regions that node %d leads wait until", silent.id)
 		want("a region of a node that is silent", c.regionProblems,
 			fmt.Sprintf("node %d, which leads it, has sent no heartbeats for ", silent.id), "s, but may still serve it; it waits until", lastLeaseOf(silent))
-		want("the status", waits, until)
+		want("the status", waits, until, fmt.Sprintf("regions that node %d leads", stubborn.id))
 		c.eventually("the verdict says until when", func() bool {
 			v := c.verdict()
 			return v.State == health.Degraded && strings.Contains(strings.Join(v.Problems, "; "), until)

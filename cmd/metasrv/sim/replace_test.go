@@ -161,3 +161,19 @@ func TestClientsOfHiddenMembers(t *testing.T) {
 		}
 	})
 }
+
+// A member gets another raft address. Afterwards it forms a quorum with one other member.
+func TestMemberVotesAtItsNewAddress(t *testing.T) {
+	inCluster(t, calm(3, 3), func(t *testing.T, c *cluster) {
+		put(t, c.library, "k")
+		c.members[0].busy.Lock()
+		defer c.members[0].busy.Unlock()
+		if err := c.operator.update(t.Context(), rand.New(rand.NewPCG(c.schedule.seed, 0)), 0); err != nil {
+			t.Fatal(err)
+		}
+		c.halt(c.members[1])
+		if err := read(t.Context(), c.library); err != nil {
+			t.Error(err)
+		}
+	})
+}
