@@ -338,7 +338,7 @@ fmt: ## Format the Go code
 
 .PHONY: check-fmt
 check-fmt: ## Fail if gofmt would change a file
-	all=$$(git ls-files --cached --others --exclude-standard '*.go')
+	@all=$$(git ls-files --cached --others --exclude-standard '*.go')
 	files=$$(gofmt -l $$all)
 	if [ -n "$$files" ]; then printf 'not formatted, run make fmt:\n%s\n' "$$files" >&2; exit 1; fi
 
