@@ -115,9 +115,12 @@ man: ## Write manual pages, and completion for bash, zsh and fish, to bin/share
 
 .PHONY: quick
 quick: check-fmt ## Vet and test with -short the packages that the present change affects (BASE=commit)
-	@$(call each-module,packages=$$($(CURDIR)/.ci/changed | GO=$(GO) $(CURDIR)/.ci/affected) && \
+	@base=$$(.ci/changed --base)
+	echo "checking the changes since $$base"
+	$(call each-module,packages=$$($(CURDIR)/.ci/changed | GO=$(GO) $(CURDIR)/.ci/affected) && \
 	  if [ -z "$$packages" ]; then echo "$$module: no package is affected"; \
-	  else $(GO) vet $$packages && $(GO_TEST) -short -vet=off $$packages; fi)
+	  else echo "$$module: vetting and testing" $$(wc -w <<< "$$packages") packages && \
+	  $(GO) vet $$packages && $(GO_TEST) -short -vet=off $$packages; fi)
 
 .PHONY: test
 test: ## Run every test of all modules (FIRST=n sets the base seed)
@@ -134,13 +137,17 @@ REGION_SCHEDULES ?= $(if $(filter file,$(origin LINEAR_SCHEDULES)),100,$(LINEAR_
 LINEAR_SCHEDULES ?= 1500
 LINEAR_SECONDS ?=
 DURATION ?= 1m
-NEW_SEED = export FIRST=$${FIRST:-$$(date +%s)}
+NEW_SEED = export FIRST=$${FIRST:-$$(date +%s)}; $(call positive,FIRST)
+
+# $(call positive,VARIABLE) fails unless a variable of the shell is a whole number from 1.
+positive = [[ $$$(1) =~ ^[1-9][0-9]*$$ ]] || { echo "$(1)=$$$(1) can't be used: it must be a whole number from 1" >&2; exit 2; }
 
 # $(call search,package,test,schedules) runs a test in two processes, with different seeds.
 define search
 tmp=$$(mktemp -d); trap 'kill $$(jobs -p) 2> /dev/null || true; rm -rf "$$tmp"' EXIT
 $(GO) test -c -vet=off -o "$$tmp/test" $(1)
 export SCHEDULES=$${SCHEDULES:-$(3)} SECONDS_LIMIT=$${SECONDS_LIMIT:-$(LINEAR_SECONDS)}
+$(call positive,SCHEDULES)
 "$$tmp/test" -test.v -test.run '^$(2)$$' & other=$$!
 failed=0
 FIRST=$$((FIRST + SCHEDULES)) "$$tmp/test" -test.v -test.run '^$(2)$$' || failed=1
@@ -156,7 +163,7 @@ linear: ## Check histories under faults: simulated, with broken builds that must
 schedules: member-schedules regions ## Run schedules of faults against members and against datanodes, in simulated time
 
 .PHONY: member-schedules
-member-schedules:
+member-schedules: ## Disturb three or five members in simulated time: their history must be linearizable
 	@$(NEW_SEED)
 	if [ -n "$${SEED:-}" ]; then $(GO) test -v -count=20 -failfast -run '^TestSchedules$$' ./cmd/metasrv/sim; exit; fi
 	$(call search,./cmd/metasrv/sim,TestSchedules,$(LINEAR_SCHEDULES))
@@ -310,16 +317,14 @@ proto-lint: ## Check the style of the protocol
 # The commits that are released, besides those with a tag.
 RELEASED := e0c9e57 254450c
 
-# A clone of another branch knows main only as origin/main. Later changes on main are not compared.
+# .ci/changed says where the present change begins.
 .PHONY: proto-breaking
-proto-breaking: ## Compare the protocol with the releases and with BASE (main): nothing that is promised may change
-	@branch=$(or $(BASE),main)
-	base=$$(git merge-base HEAD $$branch 2>/dev/null || git merge-base HEAD origin/$$branch) ||
-		{ echo "there is no branch $$branch to compare with: git fetch origin $$branch:$$branch, or set BASE" >&2; exit 1; }
+proto-breaking: ## Compare the protocol with the releases and with BASE: nothing that is promised may change
+	@base=$$(.ci/changed --base)
 	tmp=$$(mktemp -d); trap 'rm -rf "$$tmp"' EXIT
 	for commit in $(RELEASED) $$(git describe --tags --abbrev=0 --match 'v[0-9]*' 2>/dev/null) $$base; do
-	  if $$(git rev-parse --is-shallow-repository) && ! git cat-file -e "$$commit" 2>/dev/null; then
-	    echo "skipped: this shallow clone lacks the release $$commit: git fetch --unshallow"
+	  if $$(git rev-parse --is-shallow-repository) && ! git cat-file -e "$$commit:proto" 2>/dev/null; then
+	    echo "skipped: this shallow clone lacks an earlier commit to compare with: git fetch --unshallow"
 	    continue
 	  fi
 	  echo "comparing the protocol with $$commit"

@@ -64,7 +64,7 @@ func TestRegions(t *testing.T) {
 			}
 		}
 	}
-	t.Logf("%d schedules from seed %d on, of %s in all", done, first, simulated.Round(time.Second))
+	t.Logf("%d schedules from seed %d on, %s of simulated time", done, first, simulated.Round(time.Second))
 }
 
 // outcome is the result of a schedule.
