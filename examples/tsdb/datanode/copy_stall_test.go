@@ -35,7 +35,7 @@ func (d hungDisk) Install(stream grpc.ClientStreamingServer[tsdbpb.InstallReques
 // disk. Other datanodes need the slot.
 func TestCopyToAHungDiskIsGivenUp(t *testing.T) {
 	t.Parallel()
-	for name, parts := range map[string]int{"while it is sent": 1, "while it is checked": 100} {
+	for name, parts := range map[string]int{"while it connects": 0, "while it is sent": 1, "while it is checked": 100} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -44,7 +44,10 @@ func TestCopyToAHungDiskIsGivenUp(t *testing.T) {
 			}
 			server := grpc.NewServer(grpc.MaxRecvMsgSize(maxMessage))
 			tsdbpb.RegisterDatanodeServer(server, hungDisk{parts: parts})
-			go func() { _ = server.Serve(l) }()
+			defer l.Close()
+			if parts > 0 {
+				go func() { _ = server.Serve(l) }()
+			}
 			defer server.Stop()
 			g := newLedRegion(t)
 			g.service.copyPatience = 100 * time.Millisecond

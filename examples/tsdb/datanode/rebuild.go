@@ -100,7 +100,12 @@ func (f *follower) copyTo(peer *metasrvpb.Peer, path string) (err error) {
 	defer cancel(nil)
 	patience := f.l.region.service.copyPatience
 	stalls := time.AfterFunc(patience, func() { cancel(errCopyStalls) })
-	defer stalls.Stop()
+	defer func() {
+		stalls.Stop()
+		if err != nil && errors.Is(context.Cause(ctx), errCopyStalls) {
+			err = errCopyStalls
+		}
+	}()
 	stream, err := c.Install(ctx)
 	if err != nil {
 		return err
@@ -118,9 +123,6 @@ func (f *follower) copyTo(peer *metasrvpb.Peer, path string) (err error) {
 	if err == nil || errors.Is(err, io.EOF) {
 		stalls.Reset(patience + time.Duration(sent/leastCheckRate)*time.Second)
 		_, err = stream.CloseAndRecv() // also returns the reason if the follower stopped receiving
-	}
-	if err != nil && errors.Is(context.Cause(ctx), errCopyStalls) {
-		return errCopyStalls
 	}
 	return err
 }
