@@ -482,7 +482,7 @@ func TestHeartbeats(t *testing.T) {
 	var wcus uint64
 	m.await(t, "report", func() bool {
 		request := m.full[1]
-		wcus = m.wcus
+		_, wcus = m.units()
 		for _, r := range request.GetRegionStats() {
 			want := &metasrvpb.RegionStat{RegionId: uint64(region), ReplicaId: 10, Role: leader, LeaderEpoch: 3,
 				ConfVersion: 4, TableName: &metasrvpb.TableName{CatalogName: "c", SchemaName: "s", TableName: "cpu"}}
@@ -502,7 +502,7 @@ func TestHeartbeats(t *testing.T) {
 		t.Errorf("%d write capacity units, want 1", wcus)
 	}
 	n.expect(t, 0, row(1, 1), row(2, 3))
-	m.await(t, "read units", func() bool { return m.rcus == 1 })
+	m.await(t, "read units", func() bool { rcus, _ := m.units(); return rcus == 1 })
 	m.mu.Lock()
 	info := m.nodes[1]
 	m.mu.Unlock()

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -35,7 +36,7 @@ type metasrvScript struct {
 	incarnation uint64
 	last        map[uint64]*metasrvpb.HeartbeatRequest // by node
 	full        map[uint64]*metasrvpb.HeartbeatRequest // the last full report, by node
-	rcus, wcus  uint64                                 // the sums of all reports
+	reports     []report
 	nodes       map[uint64]*metasrvpb.NodeInfo
 	replies     []*metasrvpb.InstructionReply
 	told        map[uint64]*metasrvpb.Instruction // sent with each heartbeat response, by node
@@ -82,7 +83,7 @@ func (m *metasrvScript) Heartbeat(
 		if err != nil {
 			return err
 		}
-		response, err := m.beat(request)
+		response, err := m.beat(report{request, stream})
 		if err != nil {
 			return err
 		}
@@ -92,7 +93,31 @@ func (m *metasrvScript) Heartbeat(
 	}
 }
 
-func (m *metasrvScript) beat(request *metasrvpb.HeartbeatRequest) (*metasrvpb.HeartbeatResponse, error) {
+// report is a heartbeat, and the stream on which it arrived.
+type report struct {
+	*metasrvpb.HeartbeatRequest
+	stream grpc.ServerStream
+}
+
+// repeats reports whether r has the counts of an earlier report again. A node sends them again if
+// its stream breaks before the response, as it may on a busy machine.
+func (r report) repeats(earlier report) bool {
+	return r.stream != earlier.stream && r.GetPeer().GetId() == earlier.GetPeer().GetId() &&
+		r.GetReportInterval().GetStartTimestampMillis() <= earlier.GetReportInterval().GetStartTimestampMillis()
+}
+
+// units returns the sums of the reported capacity units. m.mu is held.
+func (m *metasrvScript) units() (rcus, wcus uint64) {
+	for _, report := range m.reports {
+		for _, r := range report.GetRegionStats() {
+			rcus, wcus = rcus+r.GetRcus(), wcus+r.GetWcus()
+		}
+	}
+	return rcus, wcus
+}
+
+func (m *metasrvScript) beat(r report) (*metasrvpb.HeartbeatResponse, error) {
+	request := r.HeartbeatRequest
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.stale {
@@ -128,9 +153,7 @@ func (m *metasrvScript) beat(request *metasrvpb.HeartbeatRequest) (*metasrvpb.He
 	if request.GetFullReport() {
 		m.full[id] = request
 	}
-	for _, r := range request.GetRegionStats() {
-		m.rcus, m.wcus = m.rcus+r.GetRcus(), m.wcus+r.GetWcus()
-	}
+	m.reports = append(slices.DeleteFunc(m.reports, r.repeats), r)
 	m.replies = append(m.replies, request.GetInstructionReplies()...)
 	close(m.changed)
 	m.changed = make(chan struct{})
