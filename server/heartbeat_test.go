@@ -3,6 +3,7 @@ package server
 import (
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
@@ -131,36 +132,39 @@ func TestHeartbeatRefusesOtherStorageOfLiveNode(t *testing.T) {
 }
 
 func TestDroppedTableIsDroppedOnDatanodes(t *testing.T) {
-	m := startLeader(t)
-	d := m.addDatanode(t, 1)
-	route := m.createTable(t, "t", d).GetTableRoutes()[0]
-	var have []*metasrvpb.RegionStat
-	for _, r := range route.GetRegionRoutes() {
-		have = append(have, &metasrvpb.RegionStat{
-			RegionId: r.GetRegion().GetId(), ReplicaId: r.GetLeaderReplicaId(), LeaderEpoch: r.GetLeaderEpoch(), ConfVersion: r.GetConfVersion(),
-		})
-	}
-	if n := len(d.beat(t, have...).GetPayload()); n != 0 {
-		t.Fatalf("%d instructions for a table that is there", n)
-	}
-	if _, err := m.router().Delete(timeout(t), &metasrvpb.DeleteRequest{TableName: tableName("t")}); err != nil {
-		t.Fatal(err)
-	}
-	for range 2 { // the instructions are repeated until the node confirms them
-		payload := d.beat(t, have...).GetPayload()
-		if len(payload) != len(have) {
-			t.Fatalf("%d instructions, want %d", len(payload), len(have))
+	simulateLeader(t, func(t *testing.T, m *testMemberServer) {
+		d := m.addDatanode(t, 1)
+		route := m.createTable(t, "t", d).GetTableRoutes()[0]
+		var have []*metasrvpb.RegionStat
+		for _, r := range route.GetRegionRoutes() {
+			have = append(have, &metasrvpb.RegionStat{
+				RegionId: r.GetRegion().GetId(), ReplicaId: r.GetLeaderReplicaId(), LeaderEpoch: r.GetLeaderEpoch(), ConfVersion: r.GetConfVersion(),
+			})
 		}
-		var instruction metasrvpb.Instruction
-		if err := proto.Unmarshal(payload[0], &instruction); err != nil || instruction.GetDropRegion().GetRegionId() != have[0].GetRegionId() {
-			t.Errorf("instruction is %v, %v", &instruction, err)
+		if n := len(d.beat(t, have...).GetPayload()); n != 0 {
+			t.Fatalf("%d instructions for a table that is there", n)
 		}
-	}
-	d.beat(t)
-	resp, err := m.catalog().ListTables(timeout(t), &metasrvpb.ListTablesRequest{AllStates: true})
-	if err != nil || len(resp.GetTables()) != 0 {
-		t.Errorf("after the confirmation there are %v, %v", resp.GetTables(), err)
-	}
+		if _, err := m.router().Delete(timeout(t), &metasrvpb.DeleteRequest{TableName: tableName("t")}); err != nil {
+			t.Fatal(err)
+		}
+		synctest.Wait() // the dispatcher learns of the dropped table from the feed
+
+		for range 2 { // the instructions are repeated until the node confirms them
+			payload := d.beat(t, have...).GetPayload()
+			if len(payload) != len(have) {
+				t.Fatalf("%d instructions, want %d", len(payload), len(have))
+			}
+			var instruction metasrvpb.Instruction
+			if err := proto.Unmarshal(payload[0], &instruction); err != nil || instruction.GetDropRegion().GetRegionId() != have[0].GetRegionId() {
+				t.Errorf("instruction is %v, %v", &instruction, err)
+			}
+		}
+		d.beat(t)
+		resp, err := m.catalog().ListTables(timeout(t), &metasrvpb.ListTablesRequest{AllStates: true})
+		if err != nil || len(resp.GetTables()) != 0 {
+			t.Errorf("after the confirmation there are %v, %v", resp.GetTables(), err)
+		}
+	})
 }
 
 // A node doesn't read its responses. The member must still be able to end its term, because
