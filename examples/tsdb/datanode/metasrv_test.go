@@ -103,7 +103,7 @@ type report struct {
 // its stream breaks before the response, as it may on a busy machine.
 func (r report) repeats(earlier report) bool {
 	return r.stream != earlier.stream && r.GetPeer().GetId() == earlier.GetPeer().GetId() &&
-		r.GetReportInterval().GetStartTimestampMillis() <= earlier.GetReportInterval().GetStartTimestampMillis()
+		r.GetReportInterval().GetStartTimestampMillis() < earlier.GetReportInterval().GetEndTimestampMillis()
 }
 
 // units returns the sums of the reported capacity units. m.mu is held.
