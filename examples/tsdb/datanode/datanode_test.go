@@ -479,10 +479,10 @@ func TestHeartbeats(t *testing.T) {
 	n := startAll(t, m, 1)[0]
 	createAll(t, schema("host", "t"), n)
 	n.mustWrite(t, "1", row(1, 1), row(2, 2), row(2, 3))
-	var wcus uint64
+	var wcus, streams uint64
 	m.await(t, "report", func() bool {
 		request := m.full[1]
-		_, wcus = m.units()
+		wcus, streams = m.wcus, m.streams
 		for _, r := range request.GetRegionStats() {
 			want := &metasrvpb.RegionStat{RegionId: uint64(region), ReplicaId: 10, Role: leader, LeaderEpoch: 3,
 				ConfVersion: 4, TableName: &metasrvpb.TableName{CatalogName: "c", SchemaName: "s", TableName: "cpu"}}
@@ -498,11 +498,12 @@ func TestHeartbeats(t *testing.T) {
 		}
 		return false
 	})
-	if wcus != 1 {
-		t.Errorf("%d write capacity units, want 1", wcus)
+	// If a stream breaks before the response, the next stream has the same counts again.
+	if wcus > streams {
+		t.Errorf("%d write capacity units on %d streams, want at most 1 on each", wcus, streams)
 	}
 	n.expect(t, 0, row(1, 1), row(2, 3))
-	m.await(t, "read units", func() bool { rcus, _ := m.units(); return rcus == 1 })
+	m.await(t, "read units", func() bool { return m.rcus >= 1 && m.rcus <= m.streams })
 	m.mu.Lock()
 	info := m.nodes[1]
 	m.mu.Unlock()

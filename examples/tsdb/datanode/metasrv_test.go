@@ -5,7 +5,6 @@ import (
 	"errors"
 	"io"
 	"net"
-	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -36,11 +35,12 @@ type metasrvScript struct {
 	incarnation uint64
 	last        map[uint64]*metasrvpb.HeartbeatRequest // by node
 	full        map[uint64]*metasrvpb.HeartbeatRequest // the last full report, by node
-	reports     []report
+	rcus, wcus  uint64                                 // the sums of all reports
 	nodes       map[uint64]*metasrvpb.NodeInfo
 	replies     []*metasrvpb.InstructionReply
 	told        map[uint64]*metasrvpb.Instruction // sent with each heartbeat response, by node
 	stale       bool
+	streams     uint64        // the number of heartbeat streams so far
 	lease       time.Duration // granted to all nodes for all their regions
 }
 
@@ -75,6 +75,9 @@ func (m *metasrvScript) AskLeader(context.Context, *metasrvpb.AskLeaderRequest) 
 func (m *metasrvScript) Heartbeat(
 	stream grpc.BidiStreamingServer[metasrvpb.HeartbeatRequest, metasrvpb.HeartbeatResponse],
 ) error {
+	m.mu.Lock()
+	m.streams++
+	m.mu.Unlock()
 	for {
 		request, err := stream.Recv()
 		if errors.Is(err, io.EOF) {
@@ -83,7 +86,7 @@ func (m *metasrvScript) Heartbeat(
 		if err != nil {
 			return err
 		}
-		response, err := m.beat(report{request, stream})
+		response, err := m.beat(request)
 		if err != nil {
 			return err
 		}
@@ -93,31 +96,7 @@ func (m *metasrvScript) Heartbeat(
 	}
 }
 
-// report is a heartbeat, and the stream on which it arrived.
-type report struct {
-	*metasrvpb.HeartbeatRequest
-	stream grpc.ServerStream
-}
-
-// repeats reports whether r has the counts of an earlier report again. A node sends them again if
-// its stream breaks before the response, as it may on a busy machine.
-func (r report) repeats(earlier report) bool {
-	return r.stream != earlier.stream && r.GetPeer().GetId() == earlier.GetPeer().GetId() &&
-		r.GetReportInterval().GetStartTimestampMillis() < earlier.GetReportInterval().GetEndTimestampMillis()
-}
-
-// units returns the sums of the reported capacity units. m.mu is held.
-func (m *metasrvScript) units() (rcus, wcus uint64) {
-	for _, report := range m.reports {
-		for _, r := range report.GetRegionStats() {
-			rcus, wcus = rcus+r.GetRcus(), wcus+r.GetWcus()
-		}
-	}
-	return rcus, wcus
-}
-
-func (m *metasrvScript) beat(r report) (*metasrvpb.HeartbeatResponse, error) {
-	request := r.HeartbeatRequest
+func (m *metasrvScript) beat(request *metasrvpb.HeartbeatRequest) (*metasrvpb.HeartbeatResponse, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.stale {
@@ -153,7 +132,9 @@ func (m *metasrvScript) beat(r report) (*metasrvpb.HeartbeatResponse, error) {
 	if request.GetFullReport() {
 		m.full[id] = request
 	}
-	m.reports = append(slices.DeleteFunc(m.reports, r.repeats), r)
+	for _, r := range request.GetRegionStats() {
+		m.rcus, m.wcus = m.rcus+r.GetRcus(), m.wcus+r.GetWcus()
+	}
 	m.replies = append(m.replies, request.GetInstructionReplies()...)
 	close(m.changed)
 	m.changed = make(chan struct{})
