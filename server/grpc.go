@@ -22,6 +22,8 @@ type grpcServers struct {
 	// turn is the listener of the server that accepts connections.
 	turn    *turn
 	stopped bool
+	// late has a connection that was accepted after the end of a turn. The next turn returns it.
+	late chan net.Conn
 }
 
 // turn is the listener of one server, until another server takes over.
@@ -29,6 +31,7 @@ type turn struct {
 	net.Listener
 	server *grpc.Server
 	over   atomic.Bool
+	late   chan net.Conn
 }
 
 // Accept returns the next connection, or net.ErrClosed if the turn is over.
@@ -36,11 +39,17 @@ func (t *turn) Accept() (net.Conn, error) {
 	if t.over.Load() {
 		return nil, net.ErrClosed
 	}
-	conn, err := t.Listener.Accept()
-	if err != nil && t.over.Load() {
-		return nil, net.ErrClosed
+	if len(t.late) > 0 { // only one turn accepts at a time
+		return <-t.late, nil
 	}
-	return conn, err
+	conn, err := t.Listener.Accept()
+	if !t.over.Load() {
+		return conn, err
+	}
+	if err == nil {
+		t.late <- conn
+	}
+	return nil, net.ErrClosed
 }
 
 // Close closes the port, unless another server has taken over.
@@ -52,7 +61,7 @@ func (t *turn) Close() error {
 }
 
 func newGRPCServers(l callerListener, streams uint32, build func(streams uint32) *grpc.Server) *grpcServers {
-	g := &grpcServers{listener: l, build: build, servers: map[uint32]*grpc.Server{}}
+	g := &grpcServers{listener: l, build: build, servers: map[uint32]*grpc.Server{}, late: make(chan net.Conn, 1)}
 	g.turn = g.turnOf(streams)
 	return g
 }
@@ -62,7 +71,7 @@ func (g *grpcServers) turnOf(streams uint32) *turn {
 	if g.servers[streams] == nil {
 		g.servers[streams] = g.build(streams)
 	}
-	return &turn{Listener: g.listener, server: g.servers[streams]}
+	return &turn{Listener: g.listener, server: g.servers[streams], late: g.late}
 }
 
 // latest returns the server that accepts connections.
@@ -85,7 +94,7 @@ func (g *grpcServers) setStreams(streams uint32) {
 }
 
 // interrupt makes a waiting Accept return at a time. The zero time means never. A listener without
-// deadlines gives one more connection to the earlier server.
+// deadlines returns with the next connection.
 func (g *grpcServers) interrupt(at time.Time) {
 	if l, ok := g.listener.Listener.(interface{ SetDeadline(at time.Time) error }); ok {
 		_ = l.SetDeadline(at) // fails only if the port is closed, which ends Accept as well
@@ -94,6 +103,11 @@ func (g *grpcServers) interrupt(at time.Time) {
 
 // serve accepts connections until the servers are stopped, or until the port fails.
 func (g *grpcServers) serve() error {
+	defer func() {
+		if len(g.late) > 0 {
+			_ = (<-g.late).Close()
+		}
+	}()
 	for {
 		g.mu.Lock()
 		now := g.turn

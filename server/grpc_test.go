@@ -6,6 +6,9 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/health"
+	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 )
 
 // A port without deadlines keeps the earlier server waiting for a connection after a change of the
@@ -36,6 +39,37 @@ func TestStopAfterChangeOfStreams(t *testing.T) {
 				t.Error(err)
 			}
 		})
+	}
+}
+
+// The earlier server may accept a connection just after a change of the limit of streams. That
+// connection is new, so the next server must serve it.
+func TestConnectionAfterChangeOfStreamsGoesToTheNextServer(t *testing.T) {
+	port := listenForCallers(t, &callers{})
+	accepting := make(chan struct{}, 8)
+	port.Listener = plainListener{port.Listener, accepting}
+	g := newGRPCServers(port, 1, func(streams uint32) *grpc.Server {
+		server := grpc.NewServer()
+		if streams == 2 {
+			healthpb.RegisterHealthServer(server, health.NewServer())
+		}
+		return server
+	})
+	served := make(chan error, 1)
+	go func() { served <- g.serve() }()
+	<-accepting
+	g.setStreams(2)
+	conn, err := grpc.NewClient(port.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	if _, err := healthpb.NewHealthClient(conn).Check(timeout(t), &healthpb.HealthCheckRequest{}); err != nil {
+		t.Errorf("the earlier server has answered: %v", err)
+	}
+	g.stop(false)
+	if err := <-served; err != nil {
+		t.Error(err)
 	}
 }
 
