@@ -126,9 +126,11 @@ quick: check-fmt ## Vet and test with -short the packages that the present chang
 test: ## Run every test of all modules (FIRST=n sets the base seed)
 	@$(call each-module,$(GO_TEST) $(PACKAGES))
 
+# In simulated time, timers that fire on two processors at once crash the race detector of Go 1.26
+# (golang/go#78156). It finds races on one processor, too.
 .PHONY: race
 race: ## Run every test of all modules under the race detector (needs a C compiler)
-	@$(call each-module,CGO_ENABLED=1 $(GO_TEST) -race $(PACKAGES))
+	@$(call each-module,CGO_ENABLED=1 $(GO_TEST) -race -cpu 1 $(PACKAGES))
 
 # The targets that search for faults draw a new base seed, unless FIRST is set. SEED repeats one
 # schedule. A search runs a number of schedules in each of two processes. LINEAR_SECONDS ends it
