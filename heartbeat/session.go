@@ -53,8 +53,7 @@ type Session struct {
 	// turn is set while this session may replace the process of its node. See queue.
 	turn chan struct{}
 
-	// last is the latest heartbeat. answered is the arrival of the latest heartbeat that got an
-	// answer.
+	// last is the latest heartbeat. answered is the time at which the latest answer was ready.
 	last     beat
 	answered time.Time
 	// warnedEpoch is 1 + the epoch of the node's group for which logClaim has logged a warning, or
@@ -104,7 +103,7 @@ func (s *Session) HandleBeat(ctx context.Context, req *metasrvpb.HeartbeatReques
 		s.cfg.Tracker.counters.Superseded.Add(1)
 		return nil, nil
 	}
-	s.answered = arrived
+	defer func() { s.answered = time.Now() }()
 	return s.respond(ctx, b, req)
 }
 
@@ -121,8 +120,9 @@ func (s *Session) observe(ctx context.Context, arrived time.Time, req *metasrvpb
 // arrived. The answer to the newer one serves both, and its lease lasts longer. So after a pause of
 // the process, the backlog isn't compared one by one.
 //
-// One request is answered in each interval. Otherwise a slow member would answer none. Requests for
-// changes of in-sync sets, and requests of group members, always get an answer.
+// An interval after the last answer, the next request is answered. Otherwise a slow member would
+// answer none. Requests for changes of in-sync sets, and requests of group members, always get an
+// answer.
 func (s *Session) superseded(arrived time.Time, req *metasrvpb.HeartbeatRequest) bool {
 	return s.cfg.Newer != nil && req.GetSequence() > 0 && len(req.GetInSyncChanges()) == 0 && !s.inGroup() &&
 		arrived.Sub(s.answered) < s.cfg.Tracker.cfg.Interval && s.cfg.Newer()

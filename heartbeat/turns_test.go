@@ -173,8 +173,19 @@ func TestBacklogIsNotJudgedBeatByBeat(t *testing.T) {
 		if resp := mustBeat(t, s, leaseBeat(7, changed...)); resp.GetSequence() != 7 {
 			t.Errorf("nothing was answered for an interval, then %v", resp)
 		}
+		// An answer that takes a whole interval must not make the next heartbeat wait for one, too.
+		c.barrier = func(ctx context.Context) (state.View, error) {
+			<-ctx.Done()
+			return nil, ctx.Err()
+		}
 		newer = false
-		if resp := mustBeat(t, s, leaseBeat(8, led()...)); resp.GetSequence() != 8 || resp.GetLeaseMs() == 0 {
+		mustBeat(t, s, leaseBeat(8, changed...))
+		newer = true
+		if resp := mustBeat(t, s, leaseBeat(9, changed...)); resp != nil {
+			t.Errorf("after a slow answer, the backlog was answered %v", resp)
+		}
+		newer, c.barrier = false, nil
+		if resp := mustBeat(t, s, leaseBeat(10, led()...)); resp.GetSequence() != 10 || resp.GetLeaseMs() == 0 {
 			t.Errorf("the newest was answered %v", resp)
 		}
 	})

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"io"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -52,14 +51,15 @@ func (s heartbeatService) Heartbeat(stream grpc.BidiStreamingServer[metasrvpb.He
 	defer cancel(nil)
 	defer context.AfterFunc(t.Context(), func() { cancel(context.Cause(t.Context())) })()
 
-	var waiting atomic.Int32
+	inbox := newHeartbeatInbox()
 	session := heartbeat.NewSession(heartbeat.SessionConfig{
 		Tracker: t.Tracker, Proposer: s.node, Viewer: s.node, Barrier: s.node, Dispatcher: t.Dispatcher, Logger: s.log,
-		Turns: s.turns, Newer: func() bool { return waiting.Load() > 0 },
+		Turns: s.turns, Newer: inbox.hasRequest,
 	})
 	defer session.Close()
-	n := nodeStream{heartbeatService: s, term: t, session: session, stream: stream, waiting: &waiting}
-	err = n.serve(ctx, req, n.receive(ctx))
+	n := nodeStream{heartbeatService: s, term: t, session: session, stream: stream}
+	s.helpers.Go(func() { inbox.fill(ctx, stream.Recv) })
+	err = n.serve(ctx, req, inbox)
 	if err != nil && ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
@@ -93,13 +93,11 @@ type nodeStream struct {
 	term    *term
 	session *heartbeat.Session
 	stream  grpc.BidiStreamingServer[metasrvpb.HeartbeatRequest, metasrvpb.HeartbeatResponse]
-	// waiting counts the requests that have arrived, but that serve has not taken yet.
-	waiting *atomic.Int32
 }
 
 // serve answers the requests of the node, beginning with first. Between requests it pushes new
 // instructions and leases.
-func (n *nodeStream) serve(ctx context.Context, first *metasrvpb.HeartbeatRequest, requests <-chan received) error {
+func (n *nodeStream) serve(ctx context.Context, first *metasrvpb.HeartbeatRequest, inbox *heartbeatInbox) error {
 	var pause <-chan time.Time // set for pushPause after a push
 	err := n.beat(ctx, first)
 	for err == nil {
@@ -108,11 +106,11 @@ func (n *nodeStream) serve(ctx context.Context, first *metasrvpb.HeartbeatReques
 			wake = nil
 		}
 		select {
-		case r := <-requests:
+		case r := <-inbox.queue:
 			if r.err != nil {
 				return streamEnd(r.err)
 			}
-			n.waiting.Add(-1)
+			inbox.taken(r.request)
 			err = n.beat(ctx, r.request)
 		case <-wake:
 			err = n.respond(func() (*metasrvpb.HeartbeatResponse, error) { return n.session.Push(ctx) })
@@ -152,35 +150,6 @@ func (n *nodeStream) respond(answer func() (*metasrvpb.HeartbeatResponse, error)
 	}
 	resp.Header = revision(n.node.View())
 	return n.stream.Send(resp)
-}
-
-// received is a request of a stream, or the error that ended the stream.
-type received struct {
-	request *metasrvpb.HeartbeatRequest
-	err     error
-}
-
-// receive returns a channel with the requests of the stream. Its goroutine ends with ctx or with
-// the stream. gRPC ends the stream at the latest when the handler returns.
-func (n *nodeStream) receive(ctx context.Context) <-chan received {
-	requests := make(chan received)
-	n.helpers.Go(func() {
-		for {
-			req, err := n.stream.Recv()
-			if err == nil {
-				n.waiting.Add(1)
-			}
-			select {
-			case requests <- received{req, err}:
-			case <-ctx.Done():
-				return
-			}
-			if err != nil {
-				return
-			}
-		}
-	})
-	return requests
 }
 
 // discardUnknown removes the fields that this version doesn't know. Newer nodes may connect, but

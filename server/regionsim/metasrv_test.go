@@ -31,6 +31,8 @@ type quorum struct {
 	led time.Time
 	// advanced is how far the leader time of the state machine has advanced.
 	advanced time.Duration
+	// barrier is how long a barrier of the metasrv leader takes, in nanoseconds.
+	barrier atomic.Int64
 	// executed, if set, is called after each executed command, before the proposer gets the result.
 	executed atomic.Pointer[func(context.Context, state.Proposal)]
 }
@@ -153,6 +155,13 @@ func (m *member) Propose(ctx context.Context, p state.Proposal) (state.Result, e
 // Barrier returns an error if the member is not the present metasrv leader, even if the member has
 // not noticed that.
 func (m *member) Barrier(ctx context.Context) (state.View, error) {
+	if takes := time.Duration(m.quorum.barrier.Load()); takes > 0 {
+		select {
+		case <-time.After(takes):
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
 	if !m.leads() {
 		return nil, metasrv.ErrNotLeader.With("member %s does not lead", m.record.GetId())
 	}
