@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"sync"
+	"syscall"
 )
 
 // first and count define the range of ports. It is below the ports that systems use for outgoing
@@ -27,9 +28,9 @@ var reserved struct {
 func Free(n int) ([]string, error) {
 	addrs := make([]string, 0, n)
 	for tries := 0; len(addrs) < n; tries++ {
-		addr := fmt.Sprintf("127.0.0.1:%d", first+rand.IntN(count)) //nolint:gosec // any port will do
-		if err := reserve(addr); err == nil {
-			addrs = append(addrs, addr)
+		port := first + rand.IntN(count) //nolint:gosec // any port will do
+		if err := reserve(port); err == nil {
+			addrs = append(addrs, addr(port))
 		} else if tries > 100*n {
 			return nil, err
 		}
@@ -37,22 +38,36 @@ func Free(n int) ([]string, error) {
 	return addrs, nil
 }
 
-// reserve reserves an address until this process ends. It fails if the address is reserved or in
-// use.
-func reserve(addr string) error {
-	socket, err := net.ListenPacket("udp", addr)
+func addr(port int) string { return fmt.Sprintf("127.0.0.1:%d", port) }
+
+// reserve reserves a port until this process ends. It fails if the port is reserved or in use.
+func reserve(port int) error {
+	socket, err := net.ListenPacket("udp", addr(port))
 	if err != nil {
 		return err
 	}
-	l, err := net.Listen("tcp", addr)
-	if err == nil {
-		err = l.Close()
-	}
-	if err != nil {
-		return errors.Join(err, socket.Close())
+	if err := probe(port); err != nil {
+		return errors.Join(fmt.Errorf("%s: %w", addr(port), err), socket.Close())
 	}
 	reserved.Lock()
 	defer reserved.Unlock()
 	reserved.sockets = append(reserved.sockets, socket)
 	return nil
+}
+
+// probe returns an error if a TCP port has a listener. It binds the port, but doesn't listen. A
+// process that is forked meanwhile has a copy of the socket until its exec, and a listening copy
+// would keep the port in use.
+func probe(port int) error {
+	syscall.ForkLock.RLock()
+	defer syscall.ForkLock.RUnlock()
+	fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM, 0)
+	if err != nil {
+		return err
+	}
+	return errors.Join(
+		syscall.SetsockoptInt(fd, syscall.SOL_SOCKET, syscall.SO_REUSEADDR, 1),
+		syscall.Bind(fd, &syscall.SockaddrInet4{Port: port, Addr: [4]byte{127, 0, 0, 1}}),
+		syscall.Close(fd),
+	)
 }

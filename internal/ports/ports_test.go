@@ -4,6 +4,9 @@ import (
 	"errors"
 	"io"
 	"net"
+	"os"
+	"sync"
+	"syscall"
 	"testing"
 )
 
@@ -39,6 +42,50 @@ func TestFreeReturnsNoAddressTwice(t *testing.T) {
 			t.Fatalf("%s was returned twice", addrs[0])
 		}
 		found[addrs[0]] = true
+	}
+}
+
+// A child process has copies of all sockets from its fork until its exec. That must not keep a free
+// port in use.
+func TestFreeAddressesCanBeUsedWhileProcessesStart(t *testing.T) {
+	done := make(chan struct{})
+	var starting sync.WaitGroup
+	defer starting.Wait()
+	defer close(done)
+	for range 4 {
+		starting.Go(func() {
+			for {
+				select {
+				case <-done:
+					return
+				default:
+					// The folder is no program, so the child ends at its exec.
+					_, _ = os.StartProcess(os.TempDir(), nil, &os.ProcAttr{})
+				}
+			}
+		})
+	}
+	for range 1000 {
+		addrs, err := Free(1)
+		if err != nil {
+			t.Fatal(err)
+		}
+		l, err := net.Listen("tcp", addrs[0])
+		if err != nil {
+			t.Fatal(err)
+		}
+		_ = l.Close()
+	}
+}
+
+func TestPortWithAListenerIsNotReserved(t *testing.T) {
+	l, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	if err := reserve(l.Addr().(*net.TCPAddr).Port); !errors.Is(err, syscall.EADDRINUSE) {
+		t.Errorf("reserving the port of a listener ends with %v", err)
 	}
 }
 
