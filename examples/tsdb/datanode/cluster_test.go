@@ -30,14 +30,14 @@ type testCluster struct {
 	nodes map[uint64]*node
 }
 
-// startMember starts the only member of a new cluster. Calling stop ends the member before the end
-// of the test.
-func startMember(t *testing.T, addr string) (grpcAddr string, stop func()) {
+// startMember starts the only member of a new cluster, and stops it at the end of the test.
+func startMember(t *testing.T, addr string) (member *server.Server, stop func()) {
 	t.Helper()
 	cfg := server.Default()
 	cfg.NodeID, cfg.DataDir = "m1", t.TempDir()
-	cfg.GRPCAddr, cfg.RaftAddr, cfg.HTTPAddr = addr, "127.0.0.1:0", "127.0.0.1:0"
-	cfg.HeartbeatInterval = 100 * time.Millisecond
+	cfg.GRPCAddr, cfg.RaftAddr, cfg.HTTPAddr = addr, freeAddr(), freeAddr()
+	cfg.Network, cfg.Listen = network(t), network(t).Listen
+	cfg.HeartbeatInterval, cfg.RegionLease = 100*time.Millisecond, 2*time.Second
 	cfg.Logger = slog.New(slog.DiscardHandler)
 	member, err := server.Start(cfg)
 	if err != nil {
@@ -49,12 +49,12 @@ func startMember(t *testing.T, addr string) (grpcAddr string, stop func()) {
 		}
 	})
 	t.Cleanup(stop)
-	return member.GRPCAddr(), stop
+	return member, stop
 }
 
 func startClient(t *testing.T, addr string) *client.Client {
 	t.Helper()
-	c, err := client.New(client.Config{Endpoints: []string{addr}, CallTimeout: time.Minute})
+	c, err := client.New(client.Config{Endpoints: []string{addr}, CallTimeout: time.Minute, DialOptions: dialOptions(t)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -68,11 +68,12 @@ func startClient(t *testing.T, addr string) *client.Client {
 
 func startCluster(t *testing.T, datanodes int) *testCluster {
 	t.Helper()
-	addr, _ := startMember(t, "127.0.0.1:0")
+	addr := freeAddr()
+	startMember(t, addr)
 	cluster := &testCluster{Client: startClient(t, addr), nodes: map[uint64]*node{}}
 	for i := range datanodes {
 		cluster.nodes[uint64(i+1)] = start(t, datanode.Config{
-			NodeID: metasrv.NodeID(i + 1), Listen: freeAddr(t), Metasrv: []string{addr},
+			NodeID: metasrv.NodeID(i + 1), Listen: freeAddr(), Metasrv: []string{addr},
 			DataDir: t.TempDir(), Logger: slog.New(slog.NewTextHandler(t.Output(), nil)),
 		})
 	}
@@ -170,8 +171,9 @@ func (c *testCluster) replicas(t *testing.T) int {
 
 // TestTableLife creates and commits a table with a real member. Then it writes to the leader, reads
 // from the follower, and drops the table.
-func TestTableLife(t *testing.T) {
-	t.Parallel()
+func TestTableLife(t *testing.T) { simulated(t, testTableLife) }
+
+func testTableLife(t *testing.T) {
 	c := startCluster(t, 2)
 	planned, peers := c.plan(t, "cpu", 0)
 	nodes, all := definitions(planned, peers)
@@ -218,8 +220,9 @@ func TestTableLife(t *testing.T) {
 
 // TestAbortedCreate checks that the replicas of an uncommitted table are dropped at the deadline.
 // Replicas that are created after the deadline are dropped, too.
-func TestAbortedCreate(t *testing.T) {
-	t.Parallel()
+func TestAbortedCreate(t *testing.T) { simulated(t, testAbortedCreate) }
+
+func testAbortedCreate(t *testing.T) {
 	c := startCluster(t, 2)
 	planned, peers := c.plan(t, "cpu", 500*time.Millisecond)
 	nodes, all := definitions(planned, peers)
@@ -236,11 +239,13 @@ func TestAbortedCreate(t *testing.T) {
 // TestOtherCluster replaces metasrv by a new cluster, which assigns the same ids again. A datanode
 // with data of the former cluster must not serve it, whether the datanode keeps running or
 // restarts. A datanode with an empty folder serves.
-func TestOtherCluster(t *testing.T) {
-	t.Parallel()
-	addr, stop := startMember(t, freeAddr(t))
+func TestOtherCluster(t *testing.T) { simulated(t, testOtherCluster) }
+
+func testOtherCluster(t *testing.T) {
+	addr := freeAddr()
+	_, stop := startMember(t, addr)
 	config := datanode.Config{
-		NodeID: 1, Listen: freeAddr(t), Metasrv: []string{addr}, DataDir: t.TempDir(),
+		NodeID: 1, Listen: freeAddr(), Metasrv: []string{addr}, DataDir: t.TempDir(),
 		Logger: slog.New(slog.NewTextHandler(t.Output(), nil)),
 	}
 	n := start(t, config)
@@ -287,8 +292,9 @@ func clusterID(t *testing.T, addr string) (id uint64) {
 
 // TestClusterUnknown checks that a datanode serves no replicas before it has heard from metasrv.
 // Until then, it can't know what the ids in requests mean.
-func TestClusterUnknown(t *testing.T) {
-	t.Parallel()
+func TestClusterUnknown(t *testing.T) { simulated(t, testClusterUnknown) }
+
+func testClusterUnknown(t *testing.T) {
 	m := startMetasrv(t)
 	nodes := startAll(t, m, 2)
 	createAll(t, schema("host", "t"), nodes...)
@@ -342,8 +348,9 @@ func TestClusterUnknown(t *testing.T) {
 
 // TestClusterNotNoted checks that a datanode doesn't serve its folder if it can't store the cluster
 // id.
-func TestClusterNotNoted(t *testing.T) {
-	t.Parallel()
+func TestClusterNotNoted(t *testing.T) { simulated(t, testClusterNotNoted) }
+
+func testClusterNotNoted(t *testing.T) {
 	m := startMetasrv(t)
 	c := config(t, m, 1)
 	c.Metasrv = []string{"127.0.0.1:1"}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"strings"
 	"sync"
@@ -14,7 +13,6 @@ import (
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
@@ -75,8 +73,9 @@ func (c *leasedCluster) add(id uint64) {
 }
 
 // TestCopyBreaksOff breaks the connection in the middle of a copy. The next copy must be complete.
-func TestCopyBreaksOff(t *testing.T) {
-	t.Parallel()
+func TestCopyBreaksOff(t *testing.T) { simulated(t, testCopyBreaksOff) }
+
+func testCopyBreaksOff(t *testing.T) {
 	c := &wide{leasedCluster: startLeased(t, 2, 1)} // a leader without followers keeps no log
 	for range 8 {
 		c.write(1 << 20)
@@ -106,50 +105,51 @@ func TestCopyBreaksOff(t *testing.T) {
 func TestEmptyDisk(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"follower", "region leader"} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			c := startLeased(t, 2, 1)
-			var want [][]any
-			write := func() {
-				t.Helper()
-				want = append(want, row(len(want), 1))
-				c.write(fmt.Sprint(len(want)), len(want)-1, 1)
-			}
-			// A leader without followers keeps no log, so a replica without this row needs a copy.
-			write()
-			stays, _ := c.leader()
-			lost := 3 - stays
-			c.add(lost)
-			c.awaitInSync(stays, lost)
-			write()
-			if name == "region leader" {
-				stays, lost = lost, stays
-			}
-			before := c.route(lost)
-			n := c.nodes[lost]
-			n.stop(t)
-			if err := errors.Join(os.RemoveAll(n.config.DataDir), os.Mkdir(n.config.DataDir, 0o750)); err != nil {
-				t.Fatal(err)
-			}
-			n = start(t, n.config)
-			c.nodes[lost] = n
-			c.gates[lost].leadTo(n.addr)
-			n.awaitServing(t)
-			_, err := n.query(t, &tsdbpb.QueryRequest{Route: before, Columns: []string{"t"}})
-			if e, ok := routing.FromError(err); !ok || uint64(e.Replica) == before.GetReplicaId() {
-				t.Errorf("a query of the replica that is lost: %v, want INVALID_ROUTE", err)
-			}
-			write()
-			eventually(t, "the replica that is lost is removed", func() bool { return len(c.info().GetReplicas()) == 1 })
-			c.expect(want, stays)
-			c.add(lost)
-			c.awaitInSync(stays, lost)
-			c.expect(want, stays, lost)
-			c.elect(lost)
-			write()
-			c.expect(want, stays, lost)
-		})
+		t.Run(name, func(t *testing.T) { simulated(t, func(t *testing.T) { testEmptyDisk(t, name) }) })
 	}
+}
+
+func testEmptyDisk(t *testing.T, role string) {
+	c := startLeased(t, 2, 1)
+	var want [][]any
+	write := func() {
+		t.Helper()
+		want = append(want, row(len(want), 1))
+		c.write(fmt.Sprint(len(want)), len(want)-1, 1)
+	}
+	// A leader without followers keeps no log, so a replica without this row needs a copy.
+	write()
+	stays, _ := c.leader()
+	lost := 3 - stays
+	c.add(lost)
+	c.awaitInSync(stays, lost)
+	write()
+	if role == "region leader" {
+		stays, lost = lost, stays
+	}
+	before := c.route(lost)
+	n := c.nodes[lost]
+	n.stop(t)
+	if err := errors.Join(os.RemoveAll(n.config.DataDir), os.Mkdir(n.config.DataDir, 0o750)); err != nil {
+		t.Fatal(err)
+	}
+	n = start(t, n.config)
+	c.nodes[lost] = n
+	c.gates[lost].leadTo(n.addr)
+	n.awaitServing(t)
+	_, err := n.query(t, &tsdbpb.QueryRequest{Route: before, Columns: []string{"t"}})
+	if e, ok := routing.FromError(err); !ok || uint64(e.Replica) == before.GetReplicaId() {
+		t.Errorf("a query of the replica that is lost: %v, want INVALID_ROUTE", err)
+	}
+	write()
+	eventually(t, "the replica that is lost is removed", func() bool { return len(c.info().GetReplicas()) == 1 })
+	c.expect(want, stays)
+	c.add(lost)
+	c.awaitInSync(stays, lost)
+	c.expect(want, stays, lost)
+	c.elect(lost)
+	write()
+	c.expect(want, stays, lost)
 }
 
 // hangs is a follower that needs a copy. Its gate shuts when the copy begins, as if the datanode
@@ -175,74 +175,52 @@ func (h *hangs) Install(stream grpc.ClientStreamingServer[tsdbpb.InstallRequest,
 	return stream.Context().Err()
 }
 
-// serve listens until the test ends. It returns the address.
-func (h *hangs) serve(t *testing.T) (addr string) {
-	t.Helper()
-	listener, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	server := grpc.NewServer()
-	tsdbpb.RegisterDatanodeServer(server, h)
-	ended := make(chan error, 1)
-	go func() { ended <- server.Serve(listener) }()
-	t.Cleanup(func() {
-		server.Stop()
-		if err := <-ended; err != nil {
-			t.Error(err)
-		}
-	})
-	return listener.Addr().String()
-}
-
 // TestHungPeers checks that a datanode gives up a copy if the other datanode hangs and its
 // connection stays open. Otherwise, a few such copies would occupy all slots, and temporary files
 // would stay.
 func TestHungPeers(t *testing.T) {
-	if testing.Short() {
-		t.Skip("waits 15 s for keepalive pings, which gRPC sends no sooner")
-	}
 	t.Parallel()
-	t.Run("receiver", func(t *testing.T) {
-		t.Parallel()
-		m := startMetasrv(t)
-		n := startAll(t, m, 1)[0]
-		createAll(t, schema("host", "t"), n)
-		h := &hangs{gate: newGate(t)}
-		h.gate.leadTo(h.serve(t))
-		config := regionConfig(3, 5, 10, 11)
-		config.Replicas[1].Peer.Addr = h.gate.addr()
-		m.tell(1, promote(config))
-		eventually(t, "the copy", func() bool { return n.replica(t).GetConfVersion() == 5 })
-		m.tell(1, nil)
-		// The sender connects again after it has given up.
-		eventually(t, "the sender has given up", func() bool { return h.gate.dialled() > 1 })
-		h.gate.open()
-	})
-	t.Run("sender", func(t *testing.T) {
-		t.Parallel()
-		m := startMetasrv(t)
-		n := startAll(t, m, 1)[0]
-		m.tell(1, addLearner(regionConfig(3, 5, 10, 11), 11))
-		eventually(t, "the replica is here", func() bool { return n.replica(t) != nil })
-		m.tell(1, nil)
-		g := newGate(t)
-		g.leadTo(n.addr)
-		conn, err := grpc.NewClient(g.addr(), grpc.WithTransportCredentials(insecure.NewCredentials()))
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer func() { _ = conn.Close() }()
-		stream, err := tsdbpb.NewDatanodeClient(conn).Install(t.Context())
-		if err != nil {
-			t.Fatal(err)
-		}
-		part := &tsdbpb.InstallRequest{Route: &tsdbpb.Route{RegionId: uint64(region), ReplicaId: 11, LeaderEpoch: 3}, Data: []byte("some")}
-		if err := stream.Send(part); err != nil {
-			t.Fatal(err)
-		}
-		eventually(t, "the copy comes in", func() bool { return len(leftovers(t, n)) > 0 })
-		g.close()
-		eventually(t, "the receiver has given up", func() bool { return len(leftovers(t, n)) == 0 })
-	})
+	t.Run("receiver", func(t *testing.T) { simulated(t, testHungReceiver) })
+	t.Run("sender", func(t *testing.T) { simulated(t, testHungSender) })
+}
+
+func testHungReceiver(t *testing.T) {
+	m := startMetasrv(t)
+	n := startAll(t, m, 1)[0]
+	createAll(t, schema("host", "t"), n)
+	h := &hangs{gate: newGate(t)}
+	server := grpc.NewServer()
+	tsdbpb.RegisterDatanodeServer(server, h)
+	h.gate.leadTo(serve(t, server))
+	config := regionConfig(3, 5, 10, 11)
+	config.Replicas[1].Peer.Addr = h.gate.addr()
+	m.tell(1, promote(config))
+	eventually(t, "the copy", func() bool { return n.replica(t).GetConfVersion() == 5 })
+	m.tell(1, nil)
+	// The sender connects again after it has given up.
+	eventually(t, "the sender has given up", func() bool { return h.gate.dialled() > 1 })
+	h.gate.open()
+}
+
+func testHungSender(t *testing.T) {
+	m := startMetasrv(t)
+	n := startAll(t, m, 1)[0]
+	m.tell(1, addLearner(regionConfig(3, 5, 10, 11), 11))
+	eventually(t, "the replica is here", func() bool { return n.replica(t) != nil })
+	m.tell(1, nil)
+	g := newGate(t)
+	g.leadTo(n.addr)
+	conn := dial(t, g.addr())
+	defer func() { _ = conn.Close() }()
+	stream, err := tsdbpb.NewDatanodeClient(conn).Install(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	part := &tsdbpb.InstallRequest{Route: &tsdbpb.Route{RegionId: uint64(region), ReplicaId: 11, LeaderEpoch: 3}, Data: []byte("some")}
+	if err := stream.Send(part); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, "the copy comes in", func() bool { return len(leftovers(t, n)) > 0 })
+	g.close()
+	eventually(t, "the receiver has given up", func() bool { return len(leftovers(t, n)) == 0 })
 }

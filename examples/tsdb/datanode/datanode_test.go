@@ -18,7 +18,6 @@ import (
 	"go.uber.org/goleak"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
@@ -28,7 +27,6 @@ import (
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
 	"github.com/metasrv/metasrv/examples/tsdb/routing"
 	"github.com/metasrv/metasrv/examples/tsdb/store"
-	"github.com/metasrv/metasrv/internal/ports"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -51,18 +49,13 @@ type node struct {
 	conn   *grpc.ClientConn
 }
 
-// freeAddr returns an address that no other test takes while its server is away.
-func freeAddr(t *testing.T) string {
-	t.Helper()
-	addrs, err := ports.Free(1)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return addrs[0]
-}
-
 func start(t *testing.T, c datanode.Config) *node {
 	t.Helper()
+	boot := time.Now().Add(-time.Hour)
+	c.Client.DialOptions, c.LeaseClock = dialOptions(t), func() time.Duration { return time.Since(boot) }
+	if c.Network == nil {
+		c.Network = network(t)
+	}
 	n := &node{config: c, ended: make(chan error, 1)}
 	listening := make(chan string, 1)
 	c.OnListen = func(addr string) { listening <- addr }
@@ -76,11 +69,7 @@ func start(t *testing.T, c datanode.Config) *node {
 		t.Fatalf("datanode %s ended: %v", c.NodeID, err)
 	}
 	n.config.Listen = n.addr // a restarted node keeps its address
-	var err error
-	n.conn, err = grpc.NewClient(n.addr, grpc.WithTransportCredentials(insecure.NewCredentials()))
-	if err != nil {
-		t.Fatal(err)
-	}
+	n.conn = dial(t, n.addr)
 	n.DatanodeClient = tsdbpb.NewDatanodeClient(n.conn)
 	t.Cleanup(func() { n.stop(t) })
 	return n
@@ -108,8 +97,8 @@ func (n *node) restart(t *testing.T) *node {
 func config(t *testing.T, m *metasrvScript, id metasrv.NodeID) datanode.Config {
 	t.Helper()
 	return datanode.Config{
-		NodeID: id, Listen: freeAddr(t), Metasrv: []string{m.addr}, DataDir: t.TempDir(), Zone: "a",
-		Interval: 50 * time.Millisecond, Logger: slog.New(slog.NewTextHandler(t.Output(), nil)),
+		NodeID: id, Listen: freeAddr(), Metasrv: []string{m.addr}, DataDir: t.TempDir(), Zone: "a",
+		Network: network(t), Interval: 50 * time.Millisecond, Logger: slog.New(slog.NewTextHandler(t.Output(), nil)),
 	}
 }
 
@@ -261,8 +250,9 @@ func (n *node) expect(t *testing.T, i int, want ...[]any) {
 func row(at int, v float64) []any { return []any{"a", int64(at), v} }
 
 // TestReplication checks that an acknowledged row is on all replicas, also after restarts.
-func TestReplication(t *testing.T) {
-	t.Parallel()
+func TestReplication(t *testing.T) { simulated(t, testReplication) }
+
+func testReplication(t *testing.T) {
 	nodes := startAll(t, startMetasrv(t), 3)
 	createAll(t, schema("host", "t"), nodes...)
 	nodes[0].mustWrite(t, "1", row(1, 1), row(2, 2))
@@ -293,8 +283,9 @@ func TestReplication(t *testing.T) {
 // TestFollowerAway checks that writes fail while a follower is away, and that at most one of them
 // is on the leader alone. When the follower is back, retries succeed. All replicas then have the
 // writes once, in the original order.
-func TestFollowerAway(t *testing.T) {
-	t.Parallel()
+func TestFollowerAway(t *testing.T) { simulated(t, testFollowerAway) }
+
+func testFollowerAway(t *testing.T) {
 	nodes := startAll(t, startMetasrv(t), 3)
 	createAll(t, schema(), nodes...)
 	nodes[0].mustWrite(t, "0", row(0, 0))
@@ -331,8 +322,9 @@ func TestFollowerAway(t *testing.T) {
 
 // TestConcurrentWrites writes the same rows concurrently. Each write is acknowledged once, and all
 // replicas end with the same rows.
-func TestConcurrentWrites(t *testing.T) {
-	t.Parallel()
+func TestConcurrentWrites(t *testing.T) { simulated(t, testConcurrentWrites) }
+
+func testConcurrentWrites(t *testing.T) {
 	nodes := startAll(t, startMetasrv(t), 2)
 	createAll(t, schema("host", "t"), nodes...)
 	nodes[0].awaitLease(t, uint64(region))
@@ -361,8 +353,9 @@ func TestConcurrentWrites(t *testing.T) {
 
 // TestInvalidRoute checks that a request with a wrong route is refused. The error describes the
 // replica on the node.
-func TestInvalidRoute(t *testing.T) {
-	t.Parallel()
+func TestInvalidRoute(t *testing.T) { simulated(t, testInvalidRoute) }
+
+func testInvalidRoute(t *testing.T) {
 	nodes := startAll(t, startMetasrv(t), 2)
 	createAll(t, schema(), nodes...)
 	here := &routing.Invalid{Region: region, Replica: 10, LeaderEpoch: 3, ConfVersion: 4, RouteVersion: 5}
@@ -408,8 +401,9 @@ func TestInvalidRoute(t *testing.T) {
 
 // TestNewerEpoch checks that a follower remembers a newer epoch after a restart. The former leader
 // can't write any more.
-func TestNewerEpoch(t *testing.T) {
-	t.Parallel()
+func TestNewerEpoch(t *testing.T) { simulated(t, testNewerEpoch) }
+
+func testNewerEpoch(t *testing.T) {
 	nodes := startAll(t, startMetasrv(t), 2)
 	createAll(t, schema(), nodes...)
 	nodes[0].mustWrite(t, "1", row(1, 1))
@@ -447,8 +441,9 @@ func expectInvalid(t *testing.T, name string, err error, want *routing.Invalid) 
 
 // TestRefusedWrites checks that each invalid write is refused with INVALID_ARGUMENT and stores
 // nothing.
-func TestRefusedWrites(t *testing.T) {
-	t.Parallel()
+func TestRefusedWrites(t *testing.T) { simulated(t, testRefusedWrites) }
+
+func testRefusedWrites(t *testing.T) {
 	nodes := startAll(t, startMetasrv(t), 1)
 	createAll(t, schema("host", "t"), nodes...)
 	for name, spoil := range map[string]func(*tsdbpb.WriteRequest){
@@ -473,8 +468,9 @@ func TestRefusedWrites(t *testing.T) {
 
 // TestHeartbeats checks that a node registers, reports its replicas and its counters, and carries
 // out a drop.
-func TestHeartbeats(t *testing.T) {
-	t.Parallel()
+func TestHeartbeats(t *testing.T) { simulated(t, testHeartbeats) }
+
+func testHeartbeats(t *testing.T) {
 	m := startMetasrv(t)
 	n := startAll(t, m, 1)[0]
 	createAll(t, schema("host", "t"), n)
@@ -534,8 +530,9 @@ func TestHeartbeats(t *testing.T) {
 
 // TestDamagedReplica checks a damaged replica. Requests and Status name the damage, heartbeats
 // leave the replica out, and only an explicit request drops it.
-func TestDamagedReplica(t *testing.T) {
-	t.Parallel()
+func TestDamagedReplica(t *testing.T) { simulated(t, testDamagedReplica) }
+
+func testDamagedReplica(t *testing.T) {
 	m := startMetasrv(t)
 	n := startAll(t, m, 1)[0]
 	createAll(t, schema(), n)
@@ -566,12 +563,13 @@ func TestDamagedReplica(t *testing.T) {
 }
 
 // TestCannotStart checks that a datanode that can't serve ends with an error that names the reason.
-func TestCannotStart(t *testing.T) {
-	t.Parallel()
+func TestCannotStart(t *testing.T) { simulated(t, testCannotStart) }
+
+func testCannotStart(t *testing.T) {
 	m := startMetasrv(t)
 	n := startAll(t, m, 1)[0]
 	second := n.config
-	second.Listen = "127.0.0.1:0"
+	second.Listen = freeAddr()
 	if err := datanode.Run(t.Context(), second); !errors.Is(err, store.ErrLocked) ||
 		!strings.Contains(err.Error(), second.DataDir) {
 		t.Errorf("second start: %v, want ErrLocked naming %s", err, second.DataDir)
@@ -602,8 +600,9 @@ func TestCannotStart(t *testing.T) {
 
 // TestStopDuringTheStart checks that a datanode which is stopped while it opens its replicas ends
 // in order.
-func TestStopDuringTheStart(t *testing.T) {
-	t.Parallel()
+func TestStopDuringTheStart(t *testing.T) { simulated(t, testStopDuringTheStart) }
+
+func testStopDuringTheStart(t *testing.T) {
 	n := startAll(t, startMetasrv(t), 1)[0]
 	createAll(t, schema(), n)
 	n.stop(t)
@@ -616,8 +615,9 @@ func TestStopDuringTheStart(t *testing.T) {
 
 // TestNotRegistered checks that a node creates no replica before it is registered. The response
 // must include the incarnation.
-func TestNotRegistered(t *testing.T) {
-	t.Parallel()
+func TestNotRegistered(t *testing.T) { simulated(t, testNotRegistered) }
+
+func testNotRegistered(t *testing.T) {
 	c := config(t, &metasrvScript{addr: "127.0.0.1:1"}, 1)
 	_, err := start(t, c).CreateRegion(t.Context(), &tsdbpb.CreateRegionRequest{Route: route(0)})
 	if status.Code(err) != codes.Unavailable {
@@ -628,8 +628,9 @@ func TestNotRegistered(t *testing.T) {
 // TestReadsNeedALease checks reads without a lease. Another leader may acknowledge rows meanwhile,
 // so the leader and its followers must first ask the in-sync replicas. They answer queries only if
 // no in-sync replica knows a newer epoch.
-func TestReadsNeedALease(t *testing.T) {
-	t.Parallel()
+func TestReadsNeedALease(t *testing.T) { simulated(t, testReadsNeedALease) }
+
+func testReadsNeedALease(t *testing.T) {
 	m := startMetasrv(t)
 	m.grant(shortLease)
 	nodes := startAll(t, m, 2)

@@ -1,15 +1,19 @@
 package datanode_test
 
 import (
+	"context"
 	"net"
 	"path/filepath"
 	"sync"
 	"testing"
+
+	"github.com/metasrv/metasrv/raftfsm/memnet"
 )
 
 // gate is a proxy in front of a datanode. While the gate is shut, no data passes and connections
 // stay open, as if the datanode hung.
 type gate struct {
+	network  *memnet.Host
 	listener net.Listener
 
 	mu     sync.Mutex
@@ -26,11 +30,8 @@ type gate struct {
 
 func newGate(t *testing.T) *gate {
 	t.Helper()
-	listener, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	g := &gate{listener: listener, conns: map[net.Conn]bool{}}
+	listener := listen(t)
+	g := &gate{network: network(t), listener: listener, conns: map[net.Conn]bool{}}
 	g.work.Go(g.accept)
 	t.Cleanup(func() {
 		g.open()
@@ -128,7 +129,7 @@ func (g *gate) accept() {
 			target := g.target
 			g.dials++
 			g.mu.Unlock()
-			to, err := net.Dial("tcp", target) //nolint:noctx // a test
+			to, err := g.network.Dial(context.Background(), target)
 			if err != nil {
 				_ = from.Close()
 				return

@@ -50,8 +50,9 @@ func (n *node) replica(t *testing.T) *tsdbpb.ReplicaStatus {
 // TestLateDrop (rule 22) moves a region away from a node and back as another replica. A late drop
 // of the former replica must not delete the present replica. This also holds if the drop has the
 // present epoch and configuration.
-func TestLateDrop(t *testing.T) {
-	t.Parallel()
+func TestLateDrop(t *testing.T) { simulated(t, testLateDrop) }
+
+func testLateDrop(t *testing.T) {
 	m := startMetasrv(t)
 	n := startAll(t, m, 1)[0]
 	createAll(t, schema("host", "t"), n)
@@ -101,8 +102,9 @@ func (n *node) eventuallyDropped(t *testing.T, m *metasrvScript, replica uint64)
 
 // TestRestartedLeader checks that a restarted leader answers no reads before metasrv has confirmed
 // the in-sync set. The earlier process may have asked metasrv to add a replica, which may lead now.
-func TestRestartedLeader(t *testing.T) {
-	t.Parallel()
+func TestRestartedLeader(t *testing.T) { simulated(t, testRestartedLeader) }
+
+func testRestartedLeader(t *testing.T) {
 	m := startMetasrv(t)
 	n := startAll(t, m, 1)[0]
 	createAll(t, schema("host", "t"), n)

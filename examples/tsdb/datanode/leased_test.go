@@ -40,20 +40,7 @@ type leasedCluster struct {
 // startLeased starts the nodes and creates a table with the given number of replicas.
 func startLeased(t *testing.T, nodes int, replicas uint32) *leasedCluster {
 	t.Helper()
-	cfg := server.Default()
-	cfg.NodeID, cfg.DataDir = "m1", t.TempDir()
-	cfg.GRPCAddr, cfg.RaftAddr, cfg.HTTPAddr = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
-	cfg.HeartbeatInterval, cfg.RegionLease = 100*time.Millisecond, 2*time.Second
-	cfg.Logger = slog.New(slog.DiscardHandler)
-	member, err := server.Start(cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := member.Close(); err != nil {
-			t.Error(err)
-		}
-	})
+	member, _ := startMember(t, freeAddr())
 	c := &leasedCluster{
 		Client: startClient(t, member.GRPCAddr()), t: t, member: member, nodes: map[uint64]*node{}, gates: map[uint64]*gate{},
 	}
@@ -72,7 +59,7 @@ func (c *leasedCluster) start(id uint64) {
 	g := newGate(c.t)
 	c.gates[id] = g
 	c.nodes[id] = start(c.t, datanode.Config{
-		NodeID: metasrv.NodeID(id), Listen: freeAddr(c.t), Advertise: g.addr(), Metasrv: []string{c.member.GRPCAddr()},
+		NodeID: metasrv.NodeID(id), Listen: freeAddr(), Advertise: g.addr(), Metasrv: []string{c.member.GRPCAddr()},
 		DataDir: c.t.TempDir(), Logger: slog.New(slog.NewTextHandler(c.t.Output(), nil)).With("node", id),
 	})
 	g.leadTo(c.nodes[id].addr)
@@ -243,8 +230,9 @@ func (c *leasedCluster) elect(id uint64) {
 
 // TestFailover ends a datanode. Another datanode then takes writes for the region and has all
 // acknowledged rows. The first datanode returns as a follower.
-func TestFailover(t *testing.T) {
-	t.Parallel()
+func TestFailover(t *testing.T) { simulated(t, testFailover) }
+
+func testFailover(t *testing.T) {
 	c := startLeased(t, 3, 3)
 	c.writeToAll("1", 1, 1)
 	first, others := c.leader()
@@ -263,8 +251,9 @@ func TestFailover(t *testing.T) {
 
 // TestWriteAwaitsLeadership checks a write that arrives before its node has learned that it leads.
 // The write must not be refused.
-func TestWriteAwaitsLeadership(t *testing.T) {
-	t.Parallel()
+func TestWriteAwaitsLeadership(t *testing.T) { simulated(t, testWriteAwaitsLeadership) }
+
+func testWriteAwaitsLeadership(t *testing.T) {
 	c := startLeased(t, 2, 2)
 	c.writeToAll("0", 1, 1)
 	round := 0
@@ -294,8 +283,9 @@ func TestWriteAwaitsLeadership(t *testing.T) {
 // TestTailIsTakenBack checks a write that the region leader stored but could not acknowledge.
 // Another replica without this write is elected. The old leader can't write any more. It becomes a
 // follower and undoes the write.
-func TestTailIsTakenBack(t *testing.T) {
-	t.Parallel()
+func TestTailIsTakenBack(t *testing.T) { simulated(t, testTailIsTakenBack) }
+
+func testTailIsTakenBack(t *testing.T) {
 	c := startLeased(t, 2, 2)
 	c.writeToAll("1", 1, 1)
 	old, others := c.leader()
@@ -348,8 +338,9 @@ func TestTailIsTakenBack(t *testing.T) {
 // TestInSyncSet checks that a hanging follower leaves the in-sync set and is not read. Then writes
 // continue. When the follower answers again, it gets the missing writes and returns to the set.
 // TestFollowerLeavesSoonAfterASlowWrite checks how long the writes wait.
-func TestInSyncSet(t *testing.T) {
-	t.Parallel()
+func TestInSyncSet(t *testing.T) { simulated(t, testInSyncSet) }
+
+func testInSyncSet(t *testing.T) {
 	c := startLeased(t, 3, 3)
 	c.writeToAll("1", 1, 1)
 	leads, others := c.leader()
@@ -369,8 +360,9 @@ func TestInSyncSet(t *testing.T) {
 
 // TestLearner adds a replica while writes continue. The replica is built from a copy and the log
 // after it. It joins the in-sync set, and it can lead the region.
-func TestLearner(t *testing.T) {
-	t.Parallel()
+func TestLearner(t *testing.T) { simulated(t, testLearner) }
+
+func testLearner(t *testing.T) {
 	c := startLeased(t, 2, 1)
 	var want [][]any
 	write := func(i int) {
@@ -391,6 +383,7 @@ func TestLearner(t *testing.T) {
 	}}})
 	for i := 50; !c.on(second).GetInSync(); i++ {
 		write(i)
+		time.Sleep(10 * time.Millisecond)
 	}
 	c.expect(want, first, second)
 	c.elect(second)
@@ -415,8 +408,9 @@ func reasonOf(err error) string {
 
 // TestNoLease checks that nothing is written without a lease. If the lease ends during a write, the
 // outcome of the write is unknown.
-func TestNoLease(t *testing.T) {
-	t.Parallel()
+func TestNoLease(t *testing.T) { simulated(t, testNoLease) }
+
+func testNoLease(t *testing.T) {
 	m := startMetasrv(t)
 	m.grant(0)
 	nodes := startAll(t, m, 1)

@@ -16,11 +16,11 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/examples/tsdb/datanode"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// shortLease is the lease in tests that wait for its end. Other leases outlast any pause of a busy
-// machine.
+// shortLease is the lease in tests that wait for its end.
 const shortLease = 1500 * time.Millisecond
 
 // metasrvScript is a fake metasrv member that answers heartbeats. Unlike a real member, it can
@@ -46,25 +46,14 @@ type metasrvScript struct {
 
 func startMetasrv(t *testing.T) *metasrvScript {
 	t.Helper()
-	listener, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
 	m := &metasrvScript{
-		addr: listener.Addr().String(), changed: make(chan struct{}), cluster: 77, incarnation: 100,
+		changed: make(chan struct{}), cluster: 77, incarnation: 100,
 		last: map[uint64]*metasrvpb.HeartbeatRequest{}, nodes: map[uint64]*metasrvpb.NodeInfo{},
 		full: map[uint64]*metasrvpb.HeartbeatRequest{}, told: map[uint64]*metasrvpb.Instruction{}, lease: time.Minute,
 	}
 	server := grpc.NewServer()
 	metasrvpb.RegisterHeartbeatServer(server, m)
-	ended := make(chan error, 1)
-	go func() { ended <- server.Serve(listener) }()
-	t.Cleanup(func() {
-		server.Stop()
-		if err := <-ended; err != nil {
-			t.Error(err)
-		}
-	})
+	m.addr = serve(t, server)
 	return m
 }
 
@@ -179,13 +168,19 @@ func (m *metasrvScript) grant(lease time.Duration) {
 	m.lease = lease
 }
 
+// anyPort is a network that resolves the name of a listener, and chooses its port.
+type anyPort struct{ datanode.Network }
+
+func (n anyPort) Listen(string) (net.Listener, error) { return n.Network.Listen(freeAddr()) }
+
 // TestHostNameIsRegistered checks that a datanode registers the host name that it listens on. The
 // name may get another IP address later.
-func TestHostNameIsRegistered(t *testing.T) {
-	t.Parallel()
+func TestHostNameIsRegistered(t *testing.T) { simulated(t, testHostNameIsRegistered) }
+
+func testHostNameIsRegistered(t *testing.T) {
 	m := startMetasrv(t)
 	c := config(t, m, 1)
-	c.Listen = "localhost:0"
+	c.Listen, c.Network = "localhost:0", anyPort{network(t)}
 	m.registered(t, start(t, c))
 	m.mu.Lock()
 	defer m.mu.Unlock()

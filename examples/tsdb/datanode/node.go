@@ -43,7 +43,7 @@ type Config struct {
 	// Metasrv has the gRPC addresses of metasrv members.
 	Metasrv []string
 	// Client has the certificates and the token for metasrv. The certificates also encrypt the
-	// connections of frontends and other datanodes: see Security. Its other fields are not used.
+	// connections of frontends and other datanodes: see Security.
 	Client client.Config
 	// AllowPlaintext serves callers that don't encrypt, and calls datanodes that don't. It needs
 	// certificates.
@@ -64,8 +64,19 @@ type Config struct {
 	// default of the client library.
 	Interval time.Duration
 	Logger   *slog.Logger
+	// Network connects the datanode with others. The default is TCP. A simulated network also needs
+	// Client.DialOptions.
+	Network Network
+	// LeaseClock replaces the clock of the machine for leases, in simulated time. It may be nil.
+	LeaseClock func() time.Duration
 	// OnListen is called with the address when the datanode answers requests. It may be nil.
 	OnListen func(addr string)
+}
+
+// Network opens the port of a datanode, and its connections to other datanodes.
+type Network interface {
+	Listen(addr string) (net.Listener, error)
+	Dial(ctx context.Context, addr string) (net.Conn, error)
 }
 
 // Validate returns ErrInvalidArgument that names the invalid field.
@@ -129,7 +140,7 @@ func Run(ctx context.Context, c Config) (err error) {
 	if err != nil {
 		return err
 	}
-	listener, err := (&net.ListenConfig{}).Listen(ctx, "tcp", c.Listen)
+	listener, err := c.listen(ctx)
 	if err != nil {
 		return listenError(c.Listen, err)
 	}
@@ -139,6 +150,9 @@ func Run(ctx context.Context, c Config) (err error) {
 		health: health.NewServer(), unbound: make(chan error, 1),
 	}
 	n.health.SetServingStatus(tsdbpb.Datanode_ServiceDesc.ServiceName, healthpb.HealthCheckResponse_NOT_SERVING)
+	if c.LeaseClock != nil {
+		n.keeper = client.NewRegionKeeperWithClock(c.LeaseClock)
+	}
 	if c.Speed > 0 {
 		n.processor = processor.New(c.Speed)
 	}
@@ -172,12 +186,20 @@ func Run(ctx context.Context, c Config) (err error) {
 	n.task = client.NewHeartbeatTask(cl, n.heartbeats(ctx))
 	n.service, err = NewService(ServiceConfig{
 		Node: c.NodeID, Store: s, Registration: n.task, Keeper: n.keeper, Logger: c.Logger, Journal: c.Journal, Security: own,
+		Network: c.Network,
 	})
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, n.service.Close()) }()
 	return n.serve(ctx, listener)
+}
+
+func (c Config) listen(ctx context.Context) (net.Listener, error) {
+	if c.Network != nil {
+		return c.Network.Listen(c.Listen)
+	}
+	return (&net.ListenConfig{}).Listen(ctx, "tcp", c.Listen)
 }
 
 func listenError(addr string, err error) error {

@@ -15,9 +15,13 @@ import (
 )
 
 // newPeers returns the pool of connections to other datanodes.
-func (s *Service) newPeers() *conns.Pool {
+func (s *Service) newPeers(network Network) *conns.Pool {
+	options := s.security.DialOptions()
+	if network != nil {
+		options = s.security.DialOptionsOver(network.Dial)
+	}
 	return conns.New(conns.Config{
-		Options: append(s.security.DialOptions(),
+		Options: append(options,
 			grpc.WithNoProxy(),              // a proxy in the environment is for external servers
 			grpc.WithDisableServiceConfig(), // DNS is used for addresses only
 			grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxMessage), grpc.MaxCallSendMsgSize(maxMessage)),

@@ -94,6 +94,8 @@ type ServiceConfig struct {
 	Journal string
 	// Security encrypts connections to other datanodes. The default is plaintext.
 	Security *security.Node
+	// Network connects to other datanodes. The default is TCP.
+	Network Network
 }
 
 // NewService returns a service for the replicas of a store.
@@ -108,7 +110,7 @@ func NewService(c ServiceConfig) (*Service, error) {
 		ctx: ctx, stop: stop, copies: make(chan struct{}, maxCopies), copyPatience: defaultCopyPatience,
 		regions: map[*store.Replica]*region{},
 	}
-	s.peers = s.newPeers()
+	s.peers = s.newPeers(c.Network)
 	return s, nil
 }
 

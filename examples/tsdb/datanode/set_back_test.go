@@ -7,8 +7,9 @@ import (
 
 // TestSetBackFollowerIsBroughtUp starts a follower on an older copy of its folder, in a region
 // without writes. The follower must get the missing writes. Before that, it must answer no query.
-func TestSetBackFollowerIsBroughtUp(t *testing.T) {
-	t.Parallel()
+func TestSetBackFollowerIsBroughtUp(t *testing.T) { simulated(t, testSetBackFollowerIsBroughtUp) }
+
+func testSetBackFollowerIsBroughtUp(t *testing.T) {
 	c := startLeased(t, 2, 2)
 	c.writeToAll("1", 1, 1)
 	leads, others := c.leader()

@@ -17,19 +17,28 @@ import (
 
 // DialOptions returns the options for connections to datanodes. The target must have the scheme
 // passthrough, so that the certificate of a datanode is compared with the name that was dialled.
-func (n *Node) DialOptions() []grpc.DialOption {
+func (n *Node) DialOptions() []grpc.DialOption { return n.DialOptionsOver(nil) }
+
+// DialOptionsOver is like DialOptions, for a network that is reached by dial. nil means TCP.
+func (n *Node) DialOptionsOver(dial func(ctx context.Context, addr string) (net.Conn, error)) []grpc.DialOption {
 	// The dialer encrypts. Unlike the credentials of gRPC, it can also do without, for datanodes
 	// that don't encrypt yet.
 	plain := grpc.WithTransportCredentials(insecure.NewCredentials())
 	options := []grpc.DialOption{plain, grpc.WithChainUnaryInterceptor(n.hintUnary), grpc.WithChainStreamInterceptor(n.hintStream)}
-	if n == nil {
+	if n == nil && dial == nil {
 		return options
+	}
+	if n == nil {
+		return append(options, grpc.WithContextDialer(dial))
+	}
+	if dial == nil {
+		dial = func(ctx context.Context, addr string) (net.Conn, error) {
+			return (&net.Dialer{}).DialContext(ctx, "tcp", addr)
+		}
 	}
 	d := certs.Dialer{
 		Store: n.own, Role: Datanode, Protocols: []string{"h2"}, AllowPlaintext: n.config.AllowPlaintext || !n.serves(),
-		Dial: func(ctx context.Context, addr string) (net.Conn, error) {
-			return (&net.Dialer{}).DialContext(ctx, "tcp", addr)
-		},
+		Dial: dial,
 	}
 	return append(options, grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) {
 		conn, err := d.DialContext(ctx, addr)
