@@ -97,6 +97,7 @@ func (s *screenText) String() string {
 // the screen.
 func TestTopOnATerminal(t *testing.T) {
 	t.Parallel()
+	timeout := waitedOut(t).String()
 	c := startCluster(t, "healthy")
 	defer c.stop()
 	seen := make(chan struct{})
@@ -106,11 +107,11 @@ func TestTopOnATerminal(t *testing.T) {
 	defer cancel()
 	ended := make(chan int, 1)
 	go func() {
-		ended <- a.run(ctx, []string{"top", "--interval", "200ms", "--timeout", "2s", "--endpoints", c.members[0].addr}, func(string) string { return "" })
+		ended <- a.run(ctx, []string{"top", "--interval", "200ms", "--timeout", timeout, "--endpoints", c.members[0].addr}, func(string) string { return "" })
 	}()
 	<-seen
 	c.members[0].stop()
-	for deadline := time.Now().Add(30 * time.Second); !strings.Contains(out.String(), "NOT UP TO DATE"); time.Sleep(10 * time.Millisecond) {
+	for deadline := time.Now().Add(2 * patience); !strings.Contains(out.String(), "NOT UP TO DATE"); time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatalf("the screen doesn't say that nobody answers:\n%q", out.String())
 		}

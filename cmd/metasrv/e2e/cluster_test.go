@@ -24,7 +24,7 @@ const waitLimit = 60 * time.Second
 
 // steady is a flag for tests that need the same metasrv leader throughout. With the usual timeout,
 // a busy machine may cause an election at any time.
-const steady = "--election-timeout=3s"
+const steady = "--election-timeout=10s"
 
 // member is one metasrv process.
 type member struct {

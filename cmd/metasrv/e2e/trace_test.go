@@ -19,7 +19,7 @@ import (
 func TestTraceOfAWrite(t *testing.T) {
 	received := tracingtest.Start(t, "grpc")
 	// With a long timeout, the same member leads until the end, also on a busy machine.
-	c := newCluster(t, "--election-timeout", "5s", "--log-level", "debug")
+	c := newCluster(t, steady, "--log-level", "debug")
 	leader, follower := c.leader(), c.follower()
 
 	const put, session = "metasrv.v1.Store/Put", "metasrv.v1.Cluster/OpenSession"

@@ -3,8 +3,9 @@ package main
 import (
 	"fmt"
 	"os"
+	"path/filepath"
+	"strings"
 	"testing"
-	"time"
 
 	"github.com/metasrv/metasrv/examples/tsdb/frontend"
 	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
@@ -19,9 +20,7 @@ func TestNodeIDIsTaken(t *testing.T) {
 		t.Skip("starts processes")
 	}
 	t.Parallel()
-	cfg := memberConfig(t, "m1")
-	cfg.HeartbeatInterval, cfg.RegionLease = 2*time.Second, 6*time.Second // a short pause must not end the first process
-	m := startMember(t, cfg)
+	m := startMember(t, memberConfig(t, "m1"))
 	cl := connect(t, m.GRPCAddr())
 	folder, clone := t.TempDir(), t.TempDir()
 	startFrontend := func(name, addr string) *local.Process {
@@ -36,6 +35,10 @@ func TestNodeIDIsTaken(t *testing.T) {
 	first, original := startFrontend("first frontend", addrs[0]), startDatanode("original datanode", addrs[1], folder)
 	eventually(t, "the nodes are live", func() bool {
 		return isLive(t, cl, frontendID, addrs[0]) && isLive(t, cl, datanodeID, addrs[1])
+	})
+	eventually(t, "the datanode has stored the id of its cluster", func() bool {
+		owner, err := os.ReadFile(filepath.Join(folder, "node.json"))
+		return err == nil && strings.Contains(string(owner), "cluster_id")
 	})
 	if err := os.CopyFS(clone, os.DirFS(folder)); err != nil {
 		t.Fatal(err)

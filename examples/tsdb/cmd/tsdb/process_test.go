@@ -27,7 +27,9 @@ func memberConfig(t *testing.T, id string) server.Config {
 	cfg := server.Default()
 	cfg.NodeID, cfg.DataDir, cfg.Logger = id, t.TempDir(), slog.New(slog.DiscardHandler)
 	cfg.GRPCAddr, cfg.RaftAddr, cfg.HTTPAddr = addrs[0], addrs[1], addrs[2]
-	cfg.HeartbeatInterval, cfg.RegionLease = 500*time.Millisecond, 2*time.Second
+	// A pause of a busy machine must end neither a lease nor a registration.
+	cfg.HeartbeatInterval, cfg.RegionLease = 4*time.Second, 12*time.Second
+	cfg.SuspectAfter, cfg.DownAfter = 12*time.Second, time.Minute
 	if id != "m1" {
 		cfg.InitialClusterState = raftfsm.ClusterExisting
 	}
