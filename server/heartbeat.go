@@ -110,7 +110,7 @@ func (n *nodeStream) serve(ctx context.Context, first *metasrvpb.HeartbeatReques
 			if r.err != nil {
 				return streamEnd(r.err)
 			}
-			inbox.taken(r.request)
+			inbox.taken(r)
 			err = n.beat(ctx, r.request)
 		case <-wake:
 			err = n.respond(func() (*metasrvpb.HeartbeatResponse, error) { return n.session.Push(ctx) })

@@ -5,17 +5,18 @@ import (
 	"sync/atomic"
 
 	"golang.org/x/sync/semaphore"
+	"google.golang.org/protobuf/proto"
 
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
 const (
-	// inboxRequests is the highest number of requests in an inbox. A node sends at most 20 in the
-	// time of the slowest answer.
+	// inboxRequests is the highest number of requests in an inbox. A node sends at most 20 in an
+	// interval.
 	inboxRequests = 32
-	// inboxReplicas is how many replicas the requests in an inbox may list together. A request with
-	// a longer list is there alone.
-	inboxReplicas = 1024
+	// inboxBytes is the highest encoded size of all requests behind the first one in an inbox. A
+	// larger request counts as this size.
+	inboxBytes = 128 << 10
 )
 
 // heartbeatInbox reads the requests of a stream ahead, while an earlier request is answered. So the
@@ -33,10 +34,12 @@ type heartbeatInbox struct {
 type received struct {
 	request *metasrvpb.HeartbeatRequest
 	err     error
+	// size is the part of inboxBytes that the request takes.
+	size int64
 }
 
 func newHeartbeatInbox() *heartbeatInbox {
-	return &heartbeatInbox{queue: make(chan received, inboxRequests), budget: semaphore.NewWeighted(inboxReplicas)}
+	return &heartbeatInbox{queue: make(chan received, inboxRequests), budget: semaphore.NewWeighted(inboxBytes)}
 }
 
 // fill queues the results of recv, until ctx ends or recv fails. gRPC makes it fail at the latest
@@ -47,11 +50,15 @@ func (in *heartbeatInbox) fill(ctx context.Context, recv func() (*metasrvpb.Hear
 		if err == nil {
 			in.waiting.Add(1)
 		}
-		if in.budget.Acquire(ctx, listedIn(req)) != nil {
+		var size int64
+		if len(in.queue) > 0 { // without a backlog, measuring would only cost time
+			size = int64(min(proto.Size(req), inboxBytes))
+		}
+		if in.budget.Acquire(ctx, size) != nil {
 			return
 		}
 		select {
-		case in.queue <- received{req, err}:
+		case in.queue <- received{req, err, size}:
 		case <-ctx.Done():
 			return
 		}
@@ -62,15 +69,10 @@ func (in *heartbeatInbox) fill(ctx context.Context, recv func() (*metasrvpb.Hear
 }
 
 // taken must be called with each request from the queue.
-func (in *heartbeatInbox) taken(req *metasrvpb.HeartbeatRequest) {
+func (in *heartbeatInbox) taken(r received) {
 	in.waiting.Add(-1)
-	in.budget.Release(listedIn(req))
+	in.budget.Release(r.size)
 }
 
 // hasRequest reports whether a request has arrived that was not taken yet.
 func (in *heartbeatInbox) hasRequest() bool { return in.waiting.Load() > 0 }
-
-// listedIn returns the part of inboxReplicas that a request takes.
-func listedIn(req *metasrvpb.HeartbeatRequest) int64 {
-	return int64(min(len(req.GetRegionStats())+len(req.GetInstructionReplies())+len(req.GetInSyncChanges()), inboxReplicas))
-}

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -11,10 +12,10 @@ import (
 // A node that sends faster than it is answered must not fill the memory of the metasrv leader. One
 // request more than fits is read, and waits for its place.
 func TestHeartbeatInboxIsBounded(t *testing.T) {
-	for name, c := range map[string]struct{ replicas, fit int }{
+	for name, c := range map[string]struct{ bytes, fit int }{
 		"empty requests":         {0, inboxRequests},
-		"a quarter of the limit": {inboxReplicas / 4, 4},
-		"more than the limit":    {3 * inboxReplicas, 1},
+		"a quarter of the limit": {inboxBytes/4 - 100, 1 + 4},
+		"more than the limit":    {3 * inboxBytes, 1 + 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -22,14 +23,18 @@ func TestHeartbeatInboxIsBounded(t *testing.T) {
 				var read atomic.Int64
 				go in.fill(t.Context(), func() (*metasrvpb.HeartbeatRequest, error) {
 					read.Add(1)
-					return &metasrvpb.HeartbeatRequest{RegionStats: make([]*metasrvpb.RegionStat, c.replicas)}, nil
+					return &metasrvpb.HeartbeatRequest{Peer: &metasrvpb.Peer{Addr: strings.Repeat("x", c.bytes)}}, nil
 				})
-				for taken := range 3 {
-					synctest.Wait()
-					if got, want := read.Load(), int64(taken+c.fit+1); got != want {
-						t.Fatalf("%d requests were read after %d were taken, want %d", got, taken, want)
+				synctest.Wait()
+				if got := len(in.queue); got != c.fit {
+					t.Errorf("%d requests are queued, want %d", got, c.fit)
+				}
+				for taken := range 100 {
+					if ahead := int(read.Load()) - taken; ahead < 2 || ahead > c.fit+1 {
+						t.Fatalf("after %d requests, %d are read ahead, want 2 to %d", taken, ahead, c.fit+1)
 					}
-					in.taken((<-in.queue).request)
+					in.taken(<-in.queue)
+					synctest.Wait()
 				}
 			})
 		})
