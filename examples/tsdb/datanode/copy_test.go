@@ -85,7 +85,7 @@ func testCopyBreaksOff(t *testing.T) {
 	c.gates[second].cutAfter(4 << 20)
 	c.add(second)
 	c.awaitInSync(first, second)
-	if c.gates[second].uncut() {
+	if c.gates[second].belowLimit() {
 		t.Error("nothing broke: the replica was not copied")
 	}
 	c.expect(first, second)

@@ -22,10 +22,11 @@ type gate struct {
 	conns  map[net.Conn]bool
 	// dials is the number of connections that were made.
 	dials int
-	// left is how many bytes may pass to the datanode before all connections are cut. 0 means no
-	// limit.
-	left int
-	work sync.WaitGroup
+	// left is how many bytes may pass to the datanode before atLimit is called, with mu held. 0
+	// means no limit.
+	left    int
+	atLimit func()
+	work    sync.WaitGroup
 }
 
 func newGate(t *testing.T) *gate {
@@ -75,11 +76,21 @@ func (g *gate) open() {
 func (g *gate) cutAfter(bytes int) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.left = bytes
+	g.left, g.atLimit = bytes, func() {
+		for conn := range g.conns {
+			_ = conn.Close()
+		}
+	}
 }
 
-// spend counts bytes that are about to pass to the datanode. It cuts the connections if the limit
-// is exceeded.
+// shutAfter shuts the gate after the given number of further bytes to the datanode.
+func (g *gate) shutAfter(bytes int) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.left, g.atLimit = bytes, func() { g.shut = make(chan struct{}) }
+}
+
+// spend counts bytes that are about to pass to the datanode.
 func (g *gate) spend(bytes int) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -90,13 +101,11 @@ func (g *gate) spend(bytes int) {
 		return
 	}
 	g.left = 0
-	for conn := range g.conns {
-		_ = conn.Close()
-	}
+	g.atLimit()
 }
 
-// uncut reports whether the cut of cutAfter is still to come.
-func (g *gate) uncut() bool {
+// belowLimit reports whether the limit of cutAfter or shutAfter is still to be reached.
+func (g *gate) belowLimit() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.left > 0
@@ -151,8 +160,8 @@ func (g *gate) copy(to, from net.Conn, spend func(bytes int)) {
 	buffer := make([]byte, 64<<10)
 	for {
 		n, err := from.Read(buffer)
-		g.pass()
 		spend(n)
+		g.pass()
 		if n > 0 {
 			if _, err := to.Write(buffer[:n]); err != nil {
 				return

@@ -256,28 +256,24 @@ func TestWriteAwaitsLeadership(t *testing.T) { simulated(t, testWriteAwaitsLeade
 func testWriteAwaitsLeadership(t *testing.T) {
 	c := startLeased(t, 2, 2)
 	c.writeToAll("0", 1, 1)
-	round := 0
-	eventually(t, "a write that came before the election", func() bool {
-		round++
-		_, others := c.leader()
-		next := others[0]
-		request := &tsdbpb.WriteRequest{Route: c.route(next), WriteId: fmt.Append(nil, round), Rows: rows(t, row(1, 1))}
-		request.Route.LeaderEpoch++
-		written := make(chan error, 1)
-		go func() {
-			_, err := c.nodes[next].Write(t.Context(), request)
-			written <- err
-		}()
-		// A node that doesn't wait refuses the write here, before the election.
-		select {
-		case err := <-written:
-			t.Errorf("refused before the election: %v", err)
-			return true
-		case <-time.After(50 * time.Millisecond):
-		}
-		c.elect(next)
-		return <-written == nil // on a busy machine the write may time out before the election
-	})
+	_, others := c.leader()
+	next := others[0]
+	request := &tsdbpb.WriteRequest{Route: c.route(next), WriteId: []byte("1"), Rows: rows(t, row(1, 1))}
+	request.Route.LeaderEpoch++
+	written := make(chan error, 1)
+	go func() {
+		_, err := c.nodes[next].Write(t.Context(), request)
+		written <- err
+	}()
+	select {
+	case err := <-written:
+		t.Fatalf("answered before the election: %v", err)
+	case <-time.After(50 * time.Millisecond):
+	}
+	c.elect(next)
+	if err := <-written; err != nil {
+		t.Errorf("a write that came before the election: %v", err)
+	}
 }
 
 // TestTailIsTakenBack checks a write that the region leader stored but could not acknowledge.
@@ -374,17 +370,17 @@ func testLearner(t *testing.T) {
 	}
 	first, _ := c.leader()
 	second := 3 - first
-	nodes, err := c.Cluster().GetNode(t.Context(), &metasrvpb.GetNodeRequest{NodeId: second})
-	if err != nil {
-		t.Fatal(err)
+	c.gates[second].shutAfter(4 << 10)
+	c.add(second)
+	eventually(t, "the copy is under way", func() bool { return !c.gates[second].belowLimit() })
+	for range 5 { // these rows are not in the copy
+		write(len(want))
 	}
-	c.change(&storagepb.RegionChange{Change: &storagepb.RegionChange_AddReplica{AddReplica: &storagepb.AddReplica{
-		NodeId: second, Incarnation: nodes.GetNode().GetIncarnation(),
-	}}})
-	for i := 50; !c.on(second).GetInSync(); i++ {
-		write(i)
-		time.Sleep(10 * time.Millisecond)
-	}
+	c.gates[second].open()
+	eventually(t, "the learner is in sync", func() bool {
+		write(len(want))
+		return c.on(second).GetInSync()
+	})
 	c.expect(want, first, second)
 	c.elect(second)
 	write(len(want))

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"regexp"
 	"strings"
+	"sync"
 	"testing"
-	"time"
 
 	"github.com/go-sql-driver/mysql"
 
@@ -106,15 +106,19 @@ func TestDatanodeStops(t *testing.T) {
 		t.Errorf("in the end: %s", got)
 	}
 	s.stopFrontend()
-	s.timeout = 300 * time.Millisecond // the reads below wait it out
+	s.timeout = waitedOut
 	s.startFrontend()
 	s.stopDatanode(1)
 	s.stopDatanode(2)
+	var reading sync.WaitGroup
 	for _, query := range []string{"SELECT * FROM metrics", "SELECT count(*) FROM metrics"} {
-		if got, err := tryQuery(s.db, query); err == nil || !strings.Contains(err.Error(), "connection refused") {
-			t.Errorf("%s without datanodes: %q, %v; want a refused connection", query, got, err)
-		}
+		reading.Go(func() {
+			if got, err := tryQuery(s.db, query); err == nil || !strings.Contains(err.Error(), "connection refused") {
+				t.Errorf("%s without datanodes: %q, %v; want a refused connection", query, got, err)
+			}
+		})
 	}
+	reading.Wait()
 }
 
 // allInSync reports whether every replica of every region is in the in-sync set.
@@ -136,7 +140,10 @@ func (s *system) allInSync() bool {
 // TestRegionLeaderAway checks the error of a write while the region leader is away. One line must
 // name the region, the node and the cause.
 func TestRegionLeaderAway(t *testing.T) {
-	s := startSystem(&system{t: t, timeout: 2 * time.Second}, 1)
+	if testing.Short() {
+		t.Skip("waits for a timeout")
+	}
+	s := startSystem(&system{t: t, timeout: waitedOut}, 1)
 	s.exec("CREATE TABLE t (k INT PRIMARY KEY)")
 	addr := s.stopDatanode(1).addr
 	_, err := s.db.Exec("INSERT INTO t VALUES (1)")
