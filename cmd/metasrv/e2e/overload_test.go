@@ -19,13 +19,16 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/internal/seed"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
 // overload has the load of a test. Its fields are numbers of one member.
 type overload struct {
 	connections, watches, requests int
-	duration                       time.Duration
+	// The senders stop after this many answered writes, if the duration is over too.
+	writes   int64
+	duration time.Duration
 	// memory is the largest allowed size of the member, in bytes.
 	memory int64
 	// values are the sizes of the written values, in bytes.
@@ -35,10 +38,12 @@ type overload struct {
 // Clients open many connections and watches, read none of the events, and send requests as fast as
 // they can. The member keeps its memory bounded, and datanodes keep their registration.
 //
-// OVERLOAD is a factor for the numbers of clients, and DURATION how long they send. CGROUP is a
-// folder of a cgroup for the member, such as one with limited memory.
+// The number of writes is fixed, because the memory includes the mapped raft log. OVERLOAD is a
+// factor for the numbers of clients, and DURATION how long they send instead. With either, the
+// memory is only measured. CGROUP is a folder of a cgroup for the member, such as one with limited
+// memory.
 func TestOverload(t *testing.T) {
-	load := overload{connections: 100, watches: 500, requests: 200, duration: time.Second, memory: 400 << 20, values: []int{100, 16 << 10}}
+	load := overload{connections: 100, watches: 500, requests: 200, writes: 2000, memory: 400 << 20, values: []int{100, 16 << 10}}
 	factor := overloadFactor(t)
 	load.connections, load.watches, load.requests = load.connections*factor, load.watches*factor, load.requests*factor
 	if text := os.Getenv("DURATION"); text != "" {
@@ -51,6 +56,10 @@ func TestOverload(t *testing.T) {
 	c := prepareCluster(t, t.TempDir(), "--max-requests-inflight", "150")
 	c.members = c.members[:1]
 	c.members[0].group = os.Getenv("CGROUP")
+	disk := &slowDisk{seed: seed.One(t)}
+	if load.duration == 0 { // it would lower the measured rates
+		c.members[0].disk = disk
+	}
 	c.startAll()
 	m := c.members[0]
 	m.knowsItsLimit(t)
@@ -63,16 +72,16 @@ func TestOverload(t *testing.T) {
 	conns := load.connect(t, m.grpc)
 	load.watch(ctx, t, conns)
 	silence := longestSilence(ctx, t, cl)
-	answered, refused := load.send(ctx, t, conns)
+	answered, refused := load.send(ctx, t, conns, disk)
 	longest := silence()
 	peak := peakMemory(t, m.cmd.Process.Pid)
-	t.Logf("%d connections, %d watches that read nothing, %d senders: %d requests answered and %d refused in %s; "+
+	t.Logf("%d connections, %d watches that read nothing, %d senders: %d requests answered and %d refused; "+
 		"peak memory %d MB, longest silence of a datanode %s",
-		load.connections, load.watches, load.requests, answered, refused, load.duration, peak>>20, longest)
+		load.connections, load.watches, load.requests, answered, refused, peak>>20, longest)
 	if answered == 0 || refused == 0 {
 		t.Errorf("%d requests were answered and %d refused, want some of both", answered, refused)
 	}
-	if peak > load.memory && os.Getenv("OVERLOAD") == "" {
+	if peak > load.memory && factor == 1 && load.duration == 0 {
 		t.Errorf("the member needed %d MB, want at most %d", peak>>20, load.memory>>20)
 	}
 	if now := nodes[1].Incarnation(); now != first {
@@ -151,21 +160,29 @@ func (o overload) watch(ctx context.Context, t *testing.T, conns []*grpc.ClientC
 	opening.Wait()
 }
 
-// send sends writes until the time is over, and until some were answered and others refused.
-func (o overload) send(ctx context.Context, t *testing.T, conns []*grpc.ClientConn) (answered, refused int64) {
+// send sends the writes. Slow clients may not have overloaded the member by then. In that case send
+// slows the disk down, and continues with empty values that no watch sees.
+func (o overload) send(ctx context.Context, t *testing.T, conns []*grpc.ClientConn, disk *slowDisk) (answered, refused int64) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(ctx, o.duration+waitLimit)
 	defer cancel()
 	var ok, overloaded atomic.Int64
 	began := time.Now()
-	enough := func() bool { return time.Since(began) > o.duration && ok.Load() > 0 && overloaded.Load() > 0 }
+	written := func() bool { return time.Since(began) > o.duration && ok.Load() >= o.writes }
 	var senders sync.WaitGroup
 	for i := range o.requests {
 		senders.Go(func() {
 			store := metasrvpb.NewStoreClient(conns[i%len(conns)])
-			value := make([]byte, o.values[i%len(o.values)])
-			for ctx.Err() == nil && !enough() {
-				_, err := store.Put(ctx, &metasrvpb.PutRequest{Key: fmt.Appendf(nil, "w%d", i%100), Value: value})
+			put := &metasrvpb.PutRequest{Key: fmt.Appendf(nil, "w%d", i%100), Value: make([]byte, o.values[i%len(o.values)])}
+			for ctx.Err() == nil {
+				if written() {
+					if overloaded.Load() > 0 {
+						return
+					}
+					disk.slow.Store(true)
+					put = &metasrvpb.PutRequest{Key: []byte("x")}
+				}
+				_, err := store.Put(ctx, put)
 				switch {
 				case err == nil:
 					ok.Add(1)
@@ -179,6 +196,7 @@ func (o overload) send(ctx context.Context, t *testing.T, conns []*grpc.ClientCo
 		})
 	}
 	senders.Wait()
+	disk.slow.Store(false)
 	return ok.Load(), overloaded.Load()
 }
 
