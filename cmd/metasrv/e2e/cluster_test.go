@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -218,20 +219,28 @@ func lastLines(s string, n int) string {
 // leader waits for a metasrv leader, and returns it.
 func (c *cluster) leader() *member {
 	c.t.Helper()
-	var leader *member
-	eventually(c.t, "there is a metasrv leader", func() bool {
-		for _, m := range c.members {
-			ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-			s, err := metasrvpb.NewClusterClient(m.conn).Status(ctx, &metasrvpb.StatusRequest{})
-			cancel()
-			if err == nil && s.LeaderReady {
-				leader = m
-				return true
+	ctx, cancel := context.WithTimeout(context.Background(), waitLimit)
+	var asking sync.WaitGroup
+	defer asking.Wait()
+	defer cancel()
+	leader := make(chan *member, len(c.members))
+	for _, m := range c.members { // all at once, because a paused member never answers
+		asking.Go(func() {
+			for ; ctx.Err() == nil; time.Sleep(10 * time.Millisecond) {
+				if s, err := metasrvpb.NewClusterClient(m.conn).Status(ctx, &metasrvpb.StatusRequest{}); err == nil && s.LeaderReady {
+					leader <- m
+					return
+				}
 			}
-		}
-		return false
-	})
-	return leader
+		})
+	}
+	select {
+	case m := <-leader:
+		return m
+	case <-ctx.Done():
+		c.t.Fatalf("no metasrv leader within %s", waitLimit)
+		return nil
+	}
 }
 
 // follower returns a member that isn't the metasrv leader.

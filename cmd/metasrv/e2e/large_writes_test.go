@@ -23,7 +23,6 @@ import (
 //
 // OVERLOAD is a factor for the number of clients, and DURATION how long they send.
 func TestLargeWritesOnSlowDisks(t *testing.T) {
-	t.Parallel()
 	clients, lasts := 100*overloadFactor(t), 15*time.Second
 	if d, err := time.ParseDuration(os.Getenv("DURATION")); err == nil {
 		lasts = d

@@ -41,7 +41,6 @@ func largeWrites(t *testing.T, c *cluster.Cluster, to *cluster.Table, n int) (ou
 // TestTooManyWritesAreRefused checks that writes are refused at once if the database can't store
 // them in time. The error has a retry delay.
 func TestTooManyWritesAreRefused(t *testing.T) {
-	t.Parallel()
 	b := begin(t, 1)
 	table, n := create(t, b, 1, 1), b.nodes[0]
 	n.set(func() { n.stuck = true })
@@ -63,7 +62,6 @@ func TestTooManyWritesAreRefused(t *testing.T) {
 // TestSampleShowsTheFullRegion checks that some rows are enough to see that a write would be
 // refused. Writes for the other regions of the table are not.
 func TestSampleShowsTheFullRegion(t *testing.T) {
-	t.Parallel()
 	b := begin(t, 1)
 	table, c := create(t, b, 4, 1), newPatient(t, b)
 	sample := func(key int64) error {
@@ -97,12 +95,10 @@ func TestSampleShowsTheFullRegion(t *testing.T) {
 // region that takes nothing. If each write had to wait for a write to the other region, all of them
 // would take minutes.
 func TestBrokenRegionHoldsUpNobody(t *testing.T) {
-	t.Parallel()
 	for name, fail := range map[string]func(context.Context) error{
 		"overloaded": refuses("OVERLOADED"), "without a lease": refuses("NO_LEASE"), "hangs": hangs,
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
 			b := begin(t, 1)
 			patient := newPatient(t, b)
 			healthy, broken := createOther(t, b), create(t, b, 1, 1)

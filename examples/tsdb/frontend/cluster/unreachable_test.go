@@ -78,7 +78,7 @@ func TestTableIsCreatedWithoutUnreachableNodes(t *testing.T) {
 	if testing.Short() {
 		t.Skip("waits for the timeouts of connections")
 	}
-	t.Parallel()
+	// Not parallel: the other datanodes must accept a connection within the frontend's 1 s.
 	b := begin(t, 2)
 	why := []string{
 		"datanode 3 can't be reached at " + registerUnreachable(t, b, 3, freeAddr(t)) + ": connection refused",
