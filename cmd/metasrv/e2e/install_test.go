@@ -17,7 +17,6 @@ import (
 // begin again. They must report the same changes as watches on a member that never lagged, with no
 // change missing or repeated.
 func TestWatchesAcrossASnapshotInstall(t *testing.T) {
-	t.Parallel()
 	// Two members must keep their metasrv leader, also while other tests keep the disk busy.
 	c := prepareCluster(t, t.TempDir(), "--log-entries", "256", steady)
 	l := newLinks(t, c.members)

@@ -6,10 +6,14 @@ import (
 	"fmt"
 	"maps"
 	"math"
+	"net"
 	"slices"
 	"sync"
+	"syscall"
 	"testing"
 
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/metasrv/metasrv"
@@ -138,7 +142,16 @@ func (w topics) reached() (lives int, revision uint64) {
 // watchAll watches everything on one member until ctx ends. The watches begin with a state that has
 // at least the revision least.
 func watchAll(ctx context.Context, t *testing.T, m *member, least uint64, wg *sync.WaitGroup) topics {
-	cl, err := client.New(client.Config{Endpoints: []string{m.grpc}, CallTimeout: waitLimit})
+	// The client learns the other members, and would resume a watch there if this one is cut off.
+	dial := func(ctx context.Context, addr string) (net.Conn, error) {
+		if addr != m.grpc {
+			return nil, syscall.ECONNREFUSED
+		}
+		return (&net.Dialer{}).DialContext(ctx, "tcp", addr)
+	}
+	cl, err := client.New(client.Config{Endpoints: []string{m.grpc}, CallTimeout: waitLimit, DialOptions: []grpc.DialOption{
+		grpc.WithContextDialer(dial), grpc.WithTransportCredentials(insecure.NewCredentials()),
+	}})
 	if err != nil {
 		t.Fatal(err)
 	}
