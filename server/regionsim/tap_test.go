@@ -28,6 +28,9 @@ func (n *datanode) tap(
 	if err != nil {
 		return nil, err
 	}
+	// Context ends the transparent retries of gRPC. Such a retry holds a mutex while it waits for a
+	// connection, and simulated time stands still while a sender waits for that mutex.
+	_ = stream.Context()
 	return &tappedStream{stream, n, map[uint64]time.Time{}}, nil
 }
 
