@@ -319,6 +319,15 @@ proto-lint: ## Check the style of the protocol
 # The commits that are released, besides those with a tag.
 RELEASED := e0c9e57 254450c
 
+.PHONY: released
+released: ## Write the descriptors of the released protocols, with which tests compare commands
+	@tmp=$$(mktemp -d); trap 'rm -rf "$$tmp"' EXIT
+	for commit in $(RELEASED); do
+	  git archive --output "$$tmp/proto.tar" "$$commit:proto"
+	  (cd proto && $(BUF) build "$$tmp/proto.tar" --path metasrv/storage --exclude-source-info --as-file-descriptor-set \
+	    --output "$(CURDIR)/internal/released/$$commit.binpb")
+	done
+
 # .ci/changed says where the present change begins.
 .PHONY: proto-breaking
 proto-breaking: ## Compare the protocol with the releases and with BASE: nothing that is promised may change

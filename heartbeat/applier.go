@@ -17,6 +17,8 @@ const (
 	// leasesSince is the command version that introduced storage generations, keeps_leases and
 	// groups.
 	leasesSince = 2
+	// computeSince is the command version that introduced Capacity.ccus_per_second.
+	computeSince = 3
 )
 
 // NewApplier returns the applier of this package. CHANGE_GROUP returns a ChangeGroupResult, and
@@ -24,16 +26,39 @@ const (
 func NewApplier() state.Applier {
 	return state.NewApplier(
 		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_REGISTER_NODE, registerNode),
-			func(cmd *storagepb.RegisterNode) uint32 {
-				if cmd.GetInfo().GetKeepsLeases() || cmd.GetInfo().GetGroup() != "" {
-					return leasesSince
-				}
-				return 0
-			}),
+			func(cmd *storagepb.RegisterNode) uint32 { return infoNeeds(cmd.GetInfo()) }),
 		state.On(storagepb.CommandKind_COMMAND_KIND_SET_NODE_STATE, setNodeState).Since(leasesSince),
 		state.On(storagepb.CommandKind_COMMAND_KIND_CHANGE_GROUP, changeGroup).Since(leasesSince),
 		state.On(storagepb.CommandKind_COMMAND_KIND_FORGET_NODES, forgetNodes).Since(ForgetSince),
 	)
+}
+
+// infoNeeds returns the command version that has all fields of a node's information, or 0 for the
+// first version.
+func infoNeeds(info *metasrvpb.NodeInfo) uint32 {
+	switch {
+	case info.GetCapacity().GetCcusPerSecond() != 0:
+		return computeSince
+	case info.GetKeepsLeases() || info.GetGroup() != "":
+		return leasesSince
+	}
+	return 0
+}
+
+// recordable returns the part of info that may be recorded at a cluster version, because members of
+// older builds stop at unknown fields. The rest is recorded after the version has risen.
+func recordable(info *metasrvpb.NodeInfo, version uint32) *metasrvpb.NodeInfo {
+	if infoNeeds(info) <= version {
+		return info
+	}
+	info = proto.CloneOf(info)
+	if version < computeSince && info.Capacity != nil {
+		info.Capacity.CcusPerSecond = 0
+	}
+	if version < leasesSince {
+		info.KeepsLeases, info.Group = false, ""
+	}
+	return info
 }
 
 // registerNode registers a process as a node. It returns ErrStaleIncarnation if another process has

@@ -156,7 +156,7 @@ func (s *Session) register(ctx context.Context, arrived time.Time, req *metasrvp
 		return err
 	}
 	view, said := s.cfg.Viewer.View(), cmd.Info
-	cmd.Info = sayable(said, view.ClusterVersion())
+	cmd.Info = recordable(said, view.ClusterVersion())
 	id := metasrv.NodeID(cmd.GetPeer().GetId())
 	value, _ := view.Get(nodeKey(id))
 	if s.stream != nil && bytes.Equal(value, s.value) && s.sameAsRecorded(cmd) {
@@ -203,17 +203,6 @@ func (s *Session) registration(arrived time.Time, req *metasrvpb.HeartbeatReques
 		cmd.Incarnation = s.record.Incarnation
 	}
 	return cmd, nil
-}
-
-// sayable returns the part of info that may be recorded at a cluster version, because members of
-// older builds stop at unknown fields. The rest is recorded after the version has risen.
-func sayable(info *metasrvpb.NodeInfo, version uint32) *metasrvpb.NodeInfo {
-	if version >= leasesSince || !info.GetKeepsLeases() && info.GetGroup() == "" {
-		return info
-	}
-	info = proto.CloneOf(info)
-	info.KeepsLeases, info.Group = false, ""
-	return info
 }
 
 // sameAsRecorded reports whether a command would leave the session's record unchanged.

@@ -149,6 +149,25 @@ func TestOlderMembersUnderstandRegistrations(t *testing.T) {
 	}
 }
 
+// Members with command version 2 don't know Capacity.ccus_per_second. It is recorded as soon as all
+// members know it.
+func TestComputeCapacityIsRecordedWhenTheVersionRises(t *testing.T) {
+	c := newCluster(t)
+	v := &versioned{c, 2}
+	s := NewSession(SessionConfig{Tracker: c.tracker, Proposer: v, Viewer: v, Barrier: c, Dispatcher: c.dispatcher, Logger: c.logger})
+	t.Cleanup(s.Close)
+	req := firstBeat(7, 1)
+	req.Node.Capacity = &metasrvpb.Capacity{CpuCores: 2, CcusPerSecond: 2000}
+	for _, want := range []uint64{0, 2000} {
+		mustBeat(t, s, req)
+		record, err := Node(c.View(), 7)
+		if got := record.GetInfo().GetCapacity(); err != nil || got.GetCcusPerSecond() != want || got.GetCpuCores() != 2 {
+			t.Errorf("at version %d the capacity %v is recorded, %v", v.version, got, err)
+		}
+		req, v.version = &metasrvpb.HeartbeatRequest{Sequence: 2}, 3
+	}
+}
+
 // versioned is a cluster that reports a lower version than its state has.
 type versioned struct {
 	*cluster

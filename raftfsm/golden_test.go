@@ -42,11 +42,11 @@ const (
 	goldenRoot = "testdata/golden"
 	// goldenVersion is the folder of the version that is being developed. -update writes only this
 	// folder.
-	goldenVersion = "v3"
+	goldenVersion = "v4"
 	// goldenCommandVersion is the command version of the entries in goldenVersion.
-	goldenCommandVersion = 3
+	goldenCommandVersion = 4
 	// releasedCommandVersion is the highest command version that a released build writes.
-	releasedCommandVersion = 2
+	releasedCommandVersion = 3
 	// releasedFile is a file in the folders of released versions. These folders never change.
 	releasedFile = "RELEASED"
 )

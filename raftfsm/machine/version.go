@@ -14,7 +14,7 @@ import (
 // EntryVersion is the highest command version that this build knows. It can execute entries up to
 // this version. The entries that it writes have the cluster version, which is lower while members
 // of an older build exist.
-const EntryVersion = 3
+const EntryVersion = 4
 
 // FirstVersion is the version of records that don't name one.
 const FirstVersion = 1
@@ -67,6 +67,16 @@ func (m *Machine) Needs(kind storagepb.CommandKind, payload proto.Message) uint3
 		return max(since, v.Needs(kind, payload))
 	}
 	return since
+}
+
+// NewPayload returns an empty payload of a kind of command, or nil if its type is unknown.
+func (m *Machine) NewPayload(kind storagepb.CommandKind) proto.Message {
+	if a, ok := m.commands[kind].applier.(interface {
+		NewPayload(storagepb.CommandKind) proto.Message
+	}); ok {
+		return a.NewPayload(kind)
+	}
+	return nil
 }
 
 // clusterVersionField is the number of the field storagepb.ClusterRecord.version.

@@ -16,6 +16,8 @@ type Command struct {
 	since uint32
 	needs func(payload proto.Message) uint32
 	apply func(tx Tx, payload []byte) (proto.Message, error)
+	// payload is a nil pointer of the payload's type.
+	payload proto.Message
 }
 
 // Since returns the command with the command version that introduced it. Proposals are refused
@@ -72,7 +74,8 @@ func OnReused[C any, P interface {
 }
 
 func on[P, R proto.Message](kind storagepb.CommandKind, apply func(Tx, P) (R, error), decode func([]byte) (P, error)) Command {
-	return Command{kind: kind, apply: func(tx Tx, payload []byte) (proto.Message, error) {
+	var none P
+	return Command{kind: kind, payload: none, apply: func(tx Tx, payload []byte) (proto.Message, error) {
 		command, err := decode(payload)
 		if err != nil {
 			return nil, err
@@ -113,6 +116,11 @@ func (a applier) Needs(kind storagepb.CommandKind, payload proto.Message) uint32
 		return c.since
 	}
 	return max(c.since, c.needs(payload))
+}
+
+// NewPayload returns an empty payload of one of the applier's kinds.
+func (a applier) NewPayload(kind storagepb.CommandKind) proto.Message {
+	return a[kind].payload.ProtoReflect().New().Interface()
 }
 
 func (a applier) Apply(tx Tx, kind storagepb.CommandKind, payload []byte) (proto.Message, error) {

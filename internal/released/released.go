@@ -1,0 +1,85 @@
+// Package released has the protocol of each released version, for tests. A member stops at a
+// command with a field that it doesn't know. So tests compare commands with these descriptors.
+//
+// "make released" writes the descriptors from the released commits.
+package released
+
+import (
+	"embed"
+	"sync"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protodesc"
+	"google.golang.org/protobuf/reflect/protopath"
+	"google.golang.org/protobuf/reflect/protorange"
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/reflect/protoregistry"
+	"google.golang.org/protobuf/types/descriptorpb"
+)
+
+//go:embed *.binpb
+var descriptors embed.FS
+
+// Release is a released build of metasrv.
+type Release struct {
+	Commit string
+	// Version is the highest command version that the build knows.
+	Version uint32
+
+	files *protoregistry.Files
+}
+
+// All returns the releases, oldest first.
+func All() []Release { return all() }
+
+var all = sync.OnceValue(func() []Release { return []Release{load("e0c9e57", 2), load("254450c", 3)} })
+
+func load(commit string, version uint32) Release {
+	set := &descriptorpb.FileDescriptorSet{}
+	data, err := descriptors.ReadFile(commit + ".binpb")
+	if err == nil {
+		err = proto.Unmarshal(data, set)
+	}
+	if err != nil {
+		panic(err)
+	}
+	files, err := protodesc.NewFiles(set)
+	if err != nil {
+		panic(err)
+	}
+	return Release{Commit: commit, Version: version, files: files}
+}
+
+// Lacks returns the name of a message, field or enum value in m that the release doesn't know. It
+// returns "" if the release knows all of m.
+func (r Release) Lacks(m proto.Message) (name protoreflect.FullName) {
+	_ = protorange.Range(m.ProtoReflect(), func(path protopath.Values) error {
+		for _, d := range used(path) {
+			if _, err := r.files.FindDescriptorByName(d.FullName()); err != nil {
+				name = d.FullName()
+				return protorange.Terminate
+			}
+		}
+		return nil
+	})
+	return name
+}
+
+// used returns the descriptors that the last value of a path needs.
+func used(path protopath.Values) []protoreflect.Descriptor {
+	last := path.Index(-1)
+	if last.Step.Kind() == protopath.RootStep {
+		return []protoreflect.Descriptor{last.Step.MessageDescriptor()}
+	}
+	field := last.Step.FieldDescriptor()
+	if field == nil { // an element of a list or a map
+		field = path.Index(-2).Step.FieldDescriptor()
+	}
+	found := []protoreflect.Descriptor{field}
+	if number, is := last.Value.Interface().(protoreflect.EnumNumber); is && field.Enum() != nil {
+		if value := field.Enum().Values().ByNumber(number); value != nil {
+			found = append(found, value)
+		}
+	}
+	return found
+}
