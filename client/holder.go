@@ -49,7 +49,9 @@ type Holder struct {
 	mu sync.Mutex
 	// until is the time by leaseClock at which the holder may expire.
 	until time.Duration
-	err   error
+	// expiry loses the holder at that time, even while a renewal is under way.
+	expiry *time.Timer
+	err    error
 }
 
 // OpenHolder opens a holder. The caller must close it.
@@ -57,7 +59,7 @@ func (c *Client) OpenHolder(ctx context.Context, cfg HolderConfig) (*Holder, err
 	if cfg.TTL == 0 {
 		cfg.TTL = DefaultHolderTTL
 	}
-	sent := leaseClock()
+	sent := renewalNow()
 	r, err := c.Locks().OpenHolder(ctx, &metasrvpb.OpenHolderRequest{TtlMs: uint64(max(0, cfg.TTL.Milliseconds())), Name: cfg.Name})
 	if err != nil {
 		return nil, err
@@ -69,11 +71,13 @@ func (c *Client) OpenHolder(ctx context.Context, cfg HolderConfig) (*Holder, err
 	runCtx, end := context.WithCancel(runCtx)
 	h := &Holder{client: c, id: r.GetHolder(), ttl: cfg.TTL, incarnation: c.incarnationNumber(), running: runCtx, end: end, ended: make(chan struct{})}
 	h.alive, h.lost = context.WithCancel(context.Background())
+	h.expiry = time.AfterFunc(cfg.TTL, h.expire)
 	h.extend(sent)
 	go func() {
 		defer done()
 		defer close(h.ended)
 		defer end()
+		defer h.expiry.Stop()
 		h.keep(runCtx)
 	}()
 	return h, nil
@@ -98,7 +102,7 @@ func (h *Holder) Valid() error {
 	case h.incarnation != h.client.incarnationNumber():
 		h.lose(metasrv.ErrHolderNotFound.With("the cluster was restored or recovered, so holder %d has ended", h.id))
 	case leaseClock() >= h.until:
-		h.lose(metasrv.ErrHolderNotFound.With("holder %d could not be renewed for %s", h.id, h.ttl))
+		h.lose(h.errExpired())
 	}
 	return h.err
 }
@@ -121,8 +125,8 @@ func (h *Holder) Close(ctx context.Context) error {
 func (h *Holder) keep(ctx context.Context) {
 	interval := h.ttl / holderRenewals
 	wait := interval
-	for pause(ctx, wait) {
-		sent := leaseClock()
+	for pause(ctx, wait) && h.Valid() == nil {
+		sent := renewalNow()
 		attempt, cancel := context.WithTimeout(ctx, interval)
 		_, err := h.client.Locks().KeepHolder(attempt, &metasrvpb.KeepHolderRequest{Holder: h.id})
 		cancel()
@@ -143,11 +147,32 @@ func (h *Holder) keep(ctx context.Context) {
 	}
 }
 
-// extend records a renewal whose request was sent at the given time.
-func (h *Holder) extend(sent time.Duration) {
+// renewal is the time at which a renewal was sent. Timers need the monotonic clock, which stands
+// still while the machine is suspended. Valid uses the lease clock, which doesn't.
+type renewal struct {
+	monotonic time.Time
+	lease     time.Duration
+}
+
+func renewalNow() renewal { return renewal{time.Now(), leaseClock()} }
+
+// extend records a successful renewal.
+func (h *Holder) extend(sent renewal) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.until = max(h.until, sent+h.ttl*holderMarginOf/holderMarginBy)
+	valid := h.ttl * holderMarginOf / holderMarginBy
+	h.until = sent.lease + valid
+	h.expiry.Reset(time.Until(sent.monotonic.Add(valid)))
+}
+
+func (h *Holder) expire() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.lose(h.errExpired())
+}
+
+func (h *Holder) errExpired() error {
+	return metasrv.ErrHolderNotFound.With("holder %d could not be renewed for %s", h.id, h.ttl)
 }
 
 // lose marks the holder as lost. The caller holds h.mu.
