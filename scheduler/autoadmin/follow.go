@@ -194,6 +194,10 @@ func (l *Loop) limits(m *moment) (*limits, error) {
 		busy: map[metasrv.RegionID]uint64{}, changed: l.changed, setbacks: map[metasrv.RegionID]setback{},
 	}
 	for _, r := range m.procedures {
+		if m.seen.LacksSource(r) {
+			lim.busy[metasrv.RegionID(r.Spec.RegionId)] = r.Id
+			continue
+		}
 		lim.count(r)
 	}
 	// failures has the last failure of each region, and how long the region stays after it.

@@ -114,9 +114,16 @@ func (d *Loop) round(ctx context.Context) (moved bool, err error) {
 	seen := d.observe(ctx, view, &d.decoded)
 	defer d.decoded.Keep(seen.Used)
 	d.chosen, d.copying = observed.Counts{}, map[metasrv.NodeID]int{}
+	repairs := 0
 	for _, r := range records {
+		if seen.LacksSource(r) {
+			continue
+		}
 		if procedure.Copies(r) {
 			d.copying[metasrv.NodeID(r.Spec.TargetNodeId)]++
+		}
+		if r.Spec.Automatic && r.Spec.DecisionId == 0 { // moves because of load must not delay repairs
+			repairs++
 		}
 	}
 	stopped, _, err := control.Halted(view)
@@ -124,11 +131,7 @@ func (d *Loop) round(ctx context.Context) (moved bool, err error) {
 		return false, err
 	}
 	var work []proposal
-	automatic := 0
 	for _, r := range records {
-		if r.Spec.Automatic && r.Spec.DecisionId == 0 { // moves because of load must not delay repairs
-			automatic++
-		}
 		if d.paused[r.Id].until.After(time.Now()) || stopped.Kind != "" && !mayGoOn(r) {
 			continue
 		}
@@ -138,7 +141,7 @@ func (d *Loop) round(ctx context.Context) (moved bool, err error) {
 		}
 		work = append(work, p...)
 	}
-	missing, err := d.planRepairs(ctx, seen, automatic)
+	missing, err := d.planRepairs(ctx, seen, repairs)
 	if err != nil {
 		return false, err
 	}

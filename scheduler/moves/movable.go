@@ -33,6 +33,14 @@ func (s *planner) movable(region *storagepb.RegionRecord) error {
 	return nil
 }
 
+// source returns an error if a region has no leader from which a new replica could copy.
+func (s *planner) source(region *storagepb.RegionRecord) error {
+	if s.HasSource(region) {
+		return nil
+	}
+	return fmt.Errorf("region %s has no leader that could fill a new replica", metasrv.RegionID(region.RegionId))
+}
+
 // drainable returns ErrNodeKeepsNoLease if some replicas could never leave a node.
 func (s *planner) drainable(node metasrv.NodeID) error {
 	var first error

@@ -73,10 +73,13 @@ func (q *moveQueue) tried(now time.Time, planned, refused int) {
 func (d *Loop) planMoves(
 	seen *planner, r *storagepb.ProcedureRecord, all []*storagepb.ProcedureRecord,
 ) ([]proposal, error) {
-	parts := 0
+	parts, active := 0, 0
 	for _, part := range all {
 		if part.Spec.ParentId == r.Id {
 			parts++
+			if !seen.LacksSource(part) {
+				active++
+			}
 		}
 	}
 	switch {
@@ -93,14 +96,14 @@ func (d *Loop) planMoves(
 			return []proposal{p}, err
 		}
 	}
-	q, done, err := d.queue(seen, r, parts)
+	q, done, err := d.queue(seen, r, active)
 	if err != nil {
 		return nil, err
 	}
-	if done {
+	if done && parts == 0 {
 		return []proposal{endOf(r, "")}, nil
 	}
-	return d.begin(seen, r, q, parts)
+	return d.begin(seen, r, q, active)
 }
 
 // endOf returns the step that ends a procedure that moves several replicas.
@@ -261,6 +264,9 @@ func (d *Loop) part(
 			}, next.ReplicaId, nil
 		}
 	}
+	if err := seen.source(region); err != nil {
+		return nil, 0, err
+	}
 	to, err := d.choose(seen, region, spec.NodeId)
 	return &storagepb.ProcedureSpec{
 		Kind:     metasrvpb.ProcedureKind_PROCEDURE_KIND_MIGRATE_REGION,
@@ -272,7 +278,7 @@ func (d *Loop) part(
 func (d *Loop) resize(seen *planner, region *storagepb.RegionRecord, replicas int) (*storagepb.ProcedureSpec, uint64, error) {
 	switch {
 	case len(region.Replicas) < replicas:
-		if err := seen.movable(region); err != nil {
+		if err := cmp.Or(seen.movable(region), seen.source(region)); err != nil {
 			return nil, 0, err
 		}
 		to, err := d.choose(seen, region, 0)
