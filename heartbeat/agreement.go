@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/heartbeat/succession"
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
@@ -29,9 +30,8 @@ type accord struct {
 	later []metasrv.TableID
 	// differences has the differences that the last comparison found, by table.
 	differences map[metasrv.TableID]*difference
-	// past has the ends of the region leaders' logs, as earlier processes of the node reported
-	// them.
-	past map[metasrv.ReplicaID]past
+	// past has the ends of the replicas' logs, as earlier processes of the node reported them.
+	past map[metasrv.ReplicaID]succession.Watermark
 	// promoted is when the node last began to lead a region that it was told to lead.
 	promoted time.Time
 	refusals refusals
@@ -59,6 +59,9 @@ func (h *heard) compareTables(rules Rules, view state.View, by Reporter, arrived
 		}
 		lines := h.reports.table(table)
 		agreement, err := rules.Agree(view, by, table, lines)
+		if err == nil && len(h.past) > 0 {
+			err = h.compareWithPast(rules, view, table, lines, &agreement)
+		}
 		if err != nil {
 			return err
 		}

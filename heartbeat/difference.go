@@ -91,7 +91,6 @@ func (d *difference) equal(o *difference) bool {
 
 // record records the result of comparing one table, and adds what is new to out. h.mu is held.
 func (h *heard) record(table metasrv.TableID, lines reports, a *Agreement, arrived time.Time, out *decision) {
-	h.compareWithPast(lines, a)
 	was, now := h.differences[table], differenceOf(lines, a, arrived)
 	now.noteLease(h.grants.end())
 	now.carry(was)

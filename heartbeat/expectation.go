@@ -20,6 +20,8 @@ type Placement struct {
 	// StorageGeneration is the storage generation on which the replica was created. The replica is
 	// lost while the node has another one.
 	StorageGeneration uint64
+	// OutOfSync says that the replica is not in the committed in-sync set.
+	OutOfSync bool
 }
 
 // expectation is the report that the state expects from a node, as a digest. If the node's digest

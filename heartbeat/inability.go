@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/heartbeat/succession"
 )
 
 const (
@@ -106,17 +107,17 @@ const unfitFor = time.Minute
 // to lead.
 type unfitness struct {
 	until time.Time
-	end   past
+	end   succession.Log
 }
 
 // endOf returns the end of a replica's log, as the node last reported it. h.mu is held.
-func (h *heard) endOf(replica metasrv.ReplicaID) past {
+func (h *heard) endOf(replica metasrv.ReplicaID) succession.Log {
 	for _, r := range h.reports {
 		if r.Replica == replica {
-			return past{logEpoch: r.LogEpoch, logSequence: r.LogSequence}
+			return r.Log()
 		}
 	}
-	return past{}
+	return succession.Log{}
 }
 
 // NoteUnfit records that a replica was elected, but its node could not lead with it.
@@ -142,7 +143,7 @@ func (t *Tracker) Unfit(node metasrv.NodeID, replica metasrv.ReplicaID, now time
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	u := h.unfit[replica]
-	return now.Before(u.until) && h.endOf(replica).compare(u.end) <= 0
+	return now.Before(u.until) && h.endOf(replica).Compare(u.end) <= 0
 }
 
 // Patience returns how long a node may take for an instruction. The base is doubled for each recent

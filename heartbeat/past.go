@@ -1,70 +1,78 @@
 package heartbeat
 
 import (
-	"cmp"
+	"slices"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/heartbeat/succession"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// past is the end of a region leader's log, as an earlier process of its node last reported it in
-// this term.
-//
-// Within one epoch, the log of a region leader only grows, whichever process of the node has it. If
-// a new process reports a shorter log, its disk was set back, and the replica lacks acknowledged
-// rows (rule 21). This doesn't hold for followers. A healthy follower may discard entries that the
-// next region leader doesn't have. The region leader sends a follower whatever it lacks.
-type past struct {
-	epoch                 uint64
-	logEpoch, logSequence uint64
+// Log returns the end of the replica's log.
+func (r RegionReport) Log() succession.Log {
+	return succession.Log{Epoch: r.LogEpoch, Sequence: r.LogSequence}
 }
 
-func pastOf(r RegionReport) past { return past{r.LeaderEpoch, r.LogEpoch, r.LogSequence} }
-
-// compare compares the ends of two logs.
-func (p past) compare(o past) int {
-	return cmp.Or(cmp.Compare(p.logEpoch, o.logEpoch), cmp.Compare(p.logSequence, o.logSequence))
+func (r RegionReport) progress() succession.Progress {
+	return succession.Progress{Epoch: r.LeaderEpoch, Leads: r.Leads(), Log: r.Log(), HasRows: r.Rows > 0}
 }
 
-// says reports whether the node has reported the end of the log.
-func (p past) says() bool { return p.logEpoch > 0 || p.logSequence > 0 }
-
-// remember records the ends of the region leaders' logs, to compare the next process with them.
-// h.mu is held.
+// remember records the ends of the replicas' logs, to compare the next process of the node with
+// them (rule 21). h.mu is held.
 func (h *heard) remember() {
 	for _, r := range h.reports {
-		now := pastOf(r)
-		if !r.Leads() || !now.says() {
-			continue
-		}
-		if was, known := h.past[r.Replica]; known && was.epoch == now.epoch && was.compare(now) > 0 {
+		if r.Log() == (succession.Log{}) {
 			continue
 		}
 		if h.past == nil {
-			h.past = make(map[metasrv.ReplicaID]past)
+			h.past = make(map[metasrv.ReplicaID]succession.Watermark)
 		}
-		h.past[r.Replica] = now
+		w := h.past[r.Replica]
+		w.Raise(r.progress())
+		h.past[r.Replica] = w
 	}
 }
 
-// compareWithPast refuses the region leaders of one table whose logs are shorter than under an
-// earlier process of the node. They get no lease, and are replaced. Records that are no longer
-// needed are removed. h.mu is held.
-func (h *heard) compareWithPast(lines reports, a *Agreement) {
-	if len(h.past) == 0 {
-		return
-	}
-	for i, line := range lines {
-		now := pastOf(line)
-		was, known := h.past[line.Replica]
-		switch {
-		case !known, !now.says(), now.epoch < was.epoch:
-			// There is no record, or the process has not reported its log or its epoch yet. Without
-			// its epoch it leads nothing.
-		case now.epoch > was.epoch, line.Leads() && now.compare(was) >= 0:
-			delete(h.past, line.Replica)
-		case a.Standings[i] == Leading || a.Standings[i] == Outdated:
-			a.Standings[i] = Refused
-			a.Absent = append(a.Absent, Absence{Region: line.Region, Replica: line.Replica, SetBack: true})
+// compareWithPast finds the in-sync replicas of one table whose logs are shorter than under an
+// earlier process of the node. They are neither promoted nor leased, and failover takes them out of
+// the in-sync set. h.mu is held.
+func (h *heard) compareWithPast(rules Rules, view state.View, table metasrv.TableID, lines reports, a *Agreement) error {
+	var shorter map[metasrv.ReplicaID]succession.Watermark
+	for _, line := range lines {
+		w, known := h.past[line.Replica]
+		if !known || line.LeaderEpoch == 0 { // without an epoch, the process has not read the replica yet
+			continue
+		}
+		delete(h.past, line.Replica)
+		if w.SetBack(line.progress()) {
+			if shorter == nil {
+				shorter = map[metasrv.ReplicaID]succession.Watermark{}
+			}
+			shorter[line.Replica] = w
 		}
 	}
+	if shorter == nil {
+		return nil
+	}
+	// Any other replica gets in sync only when its leader has sent it all writes.
+	return rules.PlacementsOf(view, table, func(p Placement) {
+		if w, is := shorter[p.Report.Replica]; is && !p.OutOfSync {
+			h.past[p.Report.Replica] = w
+			a.setBack(lines, p.Report.Region, p.Report.Replica)
+		}
+	})
+}
+
+// setBack keeps a reported replica from leading, and lists it as absent.
+func (a *Agreement) setBack(lines reports, region metasrv.RegionID, replica metasrv.ReplicaID) {
+	if i, _ := lines.search(region, replica); lines[i].Leads() {
+		a.Standings[i] = Refused
+	}
+	a.Instructions = slices.DeleteFunc(a.Instructions, func(i *metasrvpb.Instruction) bool {
+		return i.GetPromoteRegion().GetReplicaId() == uint64(replica)
+	})
+	a.Absent = slices.DeleteFunc(a.Absent, func(absent Absence) bool { return absent.Replica == replica })
+	a.Absent = append(a.Absent, Absence{Region: region, Replica: replica, SetBack: true})
+	a.Waits = true // a log that grows marks no table
 }

@@ -7,9 +7,12 @@ import (
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 )
 
+// lostStaySince is the cluster version from which lost replicas stay in sync after an election.
+const lostStaySince = 4
+
 // elect makes a replica the region leader in the next epoch. The replica must have every
 // acknowledged row, so it must be in the committed in-sync set. There is one exception: a table
-// with unclean_failover may elect another replica if no replica of the set is left. Failed and lost
+// with unclean_failover may elect another replica if no replica of the set is left. Failed
 // replicas leave the set.
 func (r regionChange) elect(cmd *storagepb.ElectReplica) error {
 	elected, err := r.replica(cmd.ReplicaId)
@@ -25,8 +28,11 @@ func (r regionChange) elect(cmd *storagepb.ElectReplica) error {
 	if err := r.checkHandover(elected); err != nil {
 		return err
 	}
+	// A lost replica may be back before the elected one leads. After an unclean election, the two
+	// would have different rows.
+	lostLeave := r.tx.ClusterVersion() < lostStaySince || !elected.InSync
 	for _, replica := range r.region.Replicas {
-		if slices.Contains(cmd.FailedReplicaIds, replica.ReplicaId) || r.lost(replica) {
+		if slices.Contains(cmd.FailedReplicaIds, replica.ReplicaId) || lostLeave && r.lost(replica) {
 			replica.InSync = false
 		}
 	}

@@ -120,7 +120,7 @@ func (p *placedRegion) placement(table metasrv.TableID, public bool, r placedRep
 		role = metasrvpb.ReplicaRole_REPLICA_ROLE_LEARNER
 	}
 	return heartbeat.Placement{
-		Table: table, Node: metasrv.NodeID(r.node), StorageGeneration: r.generation, Exact: public && !p.demoting,
+		Table: table, Node: metasrv.NodeID(r.node), StorageGeneration: r.generation, Exact: public && !p.demoting, OutOfSync: r.inSync == 0,
 		Report: heartbeat.RegionReport{
 			Region: metasrv.RegionID(p.id), Replica: metasrv.ReplicaID(r.id), LeaderEpoch: p.epoch, ConfVersion: p.conf, Role: role,
 		},

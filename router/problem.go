@@ -43,7 +43,7 @@ func Standstill(region *storagepb.RegionRecord, condition func(*storagepb.Replic
 			return StandstillGroup
 		case r.GetReplicaId() == region.GetLeaderReplicaId() && c >= Unleased:
 			return StandstillUnleased
-		case r.GetInSync() && !c.gone():
+		case r.GetInSync() && !c.Gone():
 			why = StandstillSilent
 		}
 	}
@@ -162,6 +162,8 @@ func (p *problem) follower(r *storagepb.ReplicaRecord) {
 	case c == Removed:
 		p.add("replica %d is lost: node %d was removed", r.ReplicaId, r.NodeId)
 	case r.Learner:
+	case c == SetBack:
+		p.add("node %d has replica %d with fewer writes than before: its disk was set back to an earlier state", r.NodeId, r.ReplicaId)
 	case c == Opening:
 		p.add("node %d has not opened replica %d yet%s", r.NodeId, r.ReplicaId, p.refusal(r))
 	case c == Absent && r.InSync:
@@ -251,7 +253,7 @@ func (p *problem) standstill() string {
 			disks = append(disks, fmt.Sprintf("node %d with storage %s", r.NodeId, p.Storage(r)))
 		case r.InSync && c == Absent:
 			lacking = append(lacking, fmt.Sprint(r.NodeId))
-		case !r.InSync || c.gone():
+		case !r.InSync || c.Gone():
 		case c == Unable || c == Reachable && isUnable:
 			unfit = append(unfit, fmt.Sprint(r.NodeId))
 		case c == Opening || c == Reachable:

@@ -5,19 +5,17 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/heartbeat/succession"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 )
 
-// leadLeases is how long failover waits for an elected node to begin to lead, in leases. Then it
-// elects another replica. The time doubles with each failure of the node: see Tracker.Patience.
-const leadLeases = 3
-
 // unableOf returns the unled regions whose nodes can't lead them, by the id of the replica that
-// should lead. Such a node has reported an error, or has taken too long.
+// should lead. Such a node has reported an error, or has taken too long. That time doubles with
+// each failure of the node: see Tracker.Patience.
 func unableOf(t *heartbeat.Tracker, unled []heartbeat.UnledRegion, now time.Time) map[metasrv.ReplicaID]heartbeat.UnledRegion {
 	found := map[metasrv.ReplicaID]heartbeat.UnledRegion{}
 	for _, u := range unled {
-		if u.Refusal != "" || u.For >= t.Patience(u.Node, leadLeases*t.Config().Lease, now) {
+		if u.Refusal != "" || u.For >= t.Patience(u.Node, succession.LeadLeases*t.Config().Lease, now) {
 			found[u.Replica] = u
 		}
 	}

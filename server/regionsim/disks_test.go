@@ -11,7 +11,7 @@ import (
 
 // record returns the region's record in the state of metasrv.
 func (g *region) record() *storagepb.RegionRecord {
-	table, err := router.Get(g.c.quorum.state.View(), metasrv.TableID(g.table))
+	table, err := router.Get(g.c.quorum.View(), metasrv.TableID(g.table))
 	if err != nil {
 		panic(err)
 	}

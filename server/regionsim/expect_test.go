@@ -36,7 +36,7 @@ type leaseSetting struct {
 // If leases are shortened shortly before metasrv loses its leader, the next metasrv leader still
 // waits for the end of the longer leases. The state has their length until then.
 func (c *cluster) longestLease() time.Duration {
-	settings, err := config.Of(c.quorum.state.View())
+	settings, err := config.Of(c.quorum.View())
 	if err != nil {
 		panic(err)
 	}
@@ -140,7 +140,7 @@ func (c *cluster) able(g *region) string {
 // failover, or too many nodes have fallen silent together and are still silent. For a new metasrv
 // leader, all nodes that were silent when it took over fell silent at that moment. c.mu is held.
 func (c *cluster) halted() bool {
-	settings, err := config.Of(c.quorum.state.View())
+	settings, err := config.Of(c.quorum.View())
 	if err != nil {
 		panic(err)
 	}

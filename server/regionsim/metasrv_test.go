@@ -41,6 +41,9 @@ func newQuorum() *quorum {
 	return &quorum{state: memory.New(server.Appliers()...), began: time.Now(), term: 1}
 }
 
+// View returns the present state.
+func (q *quorum) View() state.View { return q.state.View() }
+
 // propose executes a command of a member, if the member is the metasrv leader.
 func (q *quorum) propose(ctx context.Context, m *member, p state.Proposal) (state.Result, error) {
 	q.mu.Lock()

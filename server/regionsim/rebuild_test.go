@@ -55,7 +55,7 @@ func (c *cluster) await(limit time.Duration, what string, wrong func(*region) st
 // checkRebuilt waits until the replicas on silent nodes are rebuilt on other nodes. Meanwhile the
 // present faults stay.
 func (c *cluster) checkRebuilt() {
-	settings, err := config.Of(c.quorum.state.View())
+	settings, err := config.Of(c.quorum.View())
 	if err != nil {
 		panic(err)
 	}
@@ -110,7 +110,7 @@ func (c *cluster) neglected(g *region) string {
 // spare returns a node without a replica of the region that could copy one from the leader.
 func (c *cluster) spare(leader *datanode, has map[uint64]bool) *datanode {
 	for _, n := range c.nodes {
-		registered, ok := heartbeat.Registration(c.quorum.state.View(), metasrv.NodeID(n.id))
+		registered, ok := heartbeat.Registration(c.quorum.View(), metasrv.NodeID(n.id))
 		if ok && !registered.Draining && !has[n.id] && n.isAble(0) && !c.severed[pair(n.id, leader.id)] {
 			return n
 		}
@@ -151,7 +151,7 @@ func (c *cluster) checkHealed() {
 
 // unwell returns the problem of a region, or "" if it has none. c.mu is held.
 func (c *cluster) unwell(g *region) string {
-	view := c.quorum.state.View()
+	view := c.quorum.View()
 	table, err := router.Get(view, metasrv.TableID(g.table))
 	if err != nil {
 		return err.Error()

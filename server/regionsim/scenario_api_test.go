@@ -118,6 +118,15 @@ func (c *scenario) served(regions ...uint64) {
 	})
 }
 
+// written waits until each region has acknowledged another write.
+func (c *scenario) written(regions ...uint64) {
+	c.t.Helper()
+	for _, region := range regions {
+		before := c.writes(region)
+		c.eventually("the region is written", func() bool { return c.writes(region) > before })
+	}
+}
+
 // regionProblems returns the problems of all regions, as ListRegions shows them.
 func (c *scenario) regionProblems() string {
 	c.t.Helper()
