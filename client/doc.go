@@ -87,6 +87,10 @@
 // metasrv leader, and passes instructions to the node. It runs until its context ends or metasrv
 // refuses the node for good, for example because another process has taken the node's id.
 //
+// After a restore of metasrv, the task registers the node again. Set HeartbeatConfig.Describe, and
+// store the table's definition with each replica. Then tables that were created after the backup
+// come back.
+//
 // A UnitCounter counts what a datanode reads, writes and computes. Heartbeats report it, and
 // metasrv moves regions by it:
 //

@@ -11,6 +11,7 @@ import (
 // Before the region leader asks to add a replica, it must start to wait for the replica's
 // acknowledgement of each write. It may stop waiting only when metasrv has refused the change.
 func (t *HeartbeatTask) ChangeInSync(change *metasrvpb.InSyncChange) {
+	t.cfg.Keeper.asking(change)
 	t.mu.Lock()
 	if t.inSync == nil {
 		t.inSync = make(map[replicaKey]*inSyncRequest)

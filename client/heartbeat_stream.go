@@ -39,6 +39,8 @@ type heartbeatStream struct {
 	digests atomic.Bool
 	// fullWanted is true if metasrv has asked for a full report.
 	fullWanted atomic.Bool
+	// questions has the tables that the next request must describe, or is nil.
+	questions atomic.Pointer[[]*metasrvpb.DescribeTable]
 	// leased is the sequence of the request for which the current lease was granted. It is 0 if
 	// that request was sent on another stream.
 	leased atomic.Uint64
@@ -189,7 +191,10 @@ func (s *heartbeatStream) beat(ctx context.Context) error {
 		LeaseSequence: s.leased.Load(),
 	}
 	if s.sequence == 1 {
-		request.Node = t.cfg.NodeInfo
+		request.Node, request.Describes = t.cfg.NodeInfo, t.cfg.Describe != nil
+	}
+	if collectErr == nil {
+		s.describe(ctx, request, report.RegionStats)
 	}
 	t.mu.Lock()
 	request.Header.ClusterId = t.cluster
@@ -293,6 +298,7 @@ func (s *heartbeatStream) handle(response *metasrvpb.HeartbeatResponse, learned 
 	for _, payload := range response.GetPayload() {
 		s.worker.offer(payload)
 	}
+	s.takeQuestions(response)
 	s.takeLease(response)
 	s.takeGroup(response)
 	t.takeInSync(s, response)

@@ -58,6 +58,12 @@ type HeartbeatConfig struct {
 	// change the report. Counts that a broken stream lost are added to the next report. If Collect
 	// returns an error, the heartbeat says only that the node is alive. Default: empty reports.
 	Collect func(ctx context.Context) (HeartbeatReport, error)
+	// Describe returns what the node has stored with a replica that Collect has just reported. It
+	// is called only after metasrv was restored, and must not wait for long.
+	//
+	// Default: tables that were created after the backup don't come back, and regions that have
+	// changed since wait for all datanodes.
+	Describe func(ctx context.Context, region metasrv.RegionID, replica metasrv.ReplicaID) ReplicaDescription
 	// Units counts the capacity units that the node serves. Heartbeats report them, in addition to
 	// the counters in the reports of Collect. Default: only the latter.
 	Units *UnitCounter

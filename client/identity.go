@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"sync"
@@ -19,6 +20,17 @@ type identity struct {
 	cluster, incarnation uint64
 	// generation is the number of earlier incarnations.
 	generation uint64
+	// restoredAt is the wall time at which the incarnation began, or 0 if it is unknown.
+	restoredAt uint64
+}
+
+// compare returns -1 or 1 if i began before or after known, and 0 if that can't be told. Each
+// restore of one backup has the same generation, so the time comes first.
+func (i identity) compare(known identity) int {
+	if i.restoredAt != 0 && i.restoredAt != known.restoredAt {
+		return cmp.Compare(i.restoredAt, known.restoredAt)
+	}
+	return cmp.Compare(i.generation, known.generation)
 }
 
 // identities tracks the current incarnation of the cluster by the headers of responses. Revisions,
@@ -72,7 +84,7 @@ func (l *identities) check(member string, h *metasrvpb.ResponseHeader) error {
 }
 
 func identityOf(h *metasrvpb.ResponseHeader) identity {
-	return identity{h.GetClusterId(), h.GetClusterIncarnation(), h.GetClusterGeneration()}
+	return identity{h.GetClusterId(), h.GetClusterIncarnation(), h.GetClusterGeneration(), h.GetClusterRestoredAtMs()}
 }
 
 func (l *identities) compare(member string, now identity) error {
@@ -87,10 +99,10 @@ func (l *identities) compare(member string, now identity) error {
 		return nil
 	case known.cluster != now.cluster:
 		return errOtherCluster(member, now.cluster, known.cluster)
-	case now.generation < known.generation:
+	case now.compare(*known) < 0:
 		return status.Errorf(codes.Unavailable, "metasrv at %s still runs incarnation %016x of cluster %d, which was restored or recovered since. Its answers are ignored",
 			member, now.incarnation, now.cluster)
-	case now.generation == known.generation:
+	case now.compare(*known) == 0:
 		return metasrv.ErrClusterMismatch.With("metasrv at %s runs incarnation %016x of cluster %d, but other members run incarnation %016x. The cluster was restored or recovered twice from the same state: stop one of the two",
 			member, now.incarnation, now.cluster, known.incarnation)
 	}

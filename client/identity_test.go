@@ -27,7 +27,7 @@ func startIdentityMember(t *testing.T, l identity) *identityMember {
 	m.identity.Store(&l)
 	m.onUnary(func(_ context.Context, _ string, request proto.Message) (proto.Message, error) {
 		l := m.identity.Load()
-		h := &metasrvpb.ResponseHeader{ClusterId: l.cluster, ClusterIncarnation: l.incarnation, ClusterGeneration: l.generation}
+		h := &metasrvpb.ResponseHeader{ClusterId: l.cluster, ClusterIncarnation: l.incarnation, ClusterGeneration: l.generation, ClusterRestoredAtMs: l.restoredAt}
 		switch r := request.(type) {
 		case *metasrvpb.OpenSessionRequest:
 			return &metasrvpb.OpenSessionResponse{Header: h, Session: l.generation<<32 + m.sessions.Add(1)}, nil
@@ -55,7 +55,7 @@ func startIdentityMember(t *testing.T, l identity) *identityMember {
 // refused, even if the client had a session. The next write is executed in a session of the new
 // incarnation.
 func TestWritesOfAnEarlierIncarnationAreRefused(t *testing.T) {
-	for name, l := range map[string]identity{"the first incarnation": {cluster: 11}, "a later incarnation": {11, 77, 1}} {
+	for name, l := range map[string]identity{"the first incarnation": {cluster: 11}, "a later incarnation": {11, 77, 1, 0}} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(t *testing.T) {
 				m := startIdentityMember(t, l)
@@ -63,7 +63,7 @@ func TestWritesOfAnEarlierIncarnationAreRefused(t *testing.T) {
 				if _, err := put(t.Context(), c, "a"); err != nil {
 					t.Fatal(err)
 				}
-				m.identity.Store(&identity{11, 99, l.generation + 1})
+				m.identity.Store(&identity{11, 99, l.generation + 1, 0})
 				_, err := put(t.Context(), c, "a")
 				wantIs(t, err, metasrv.ErrClusterMismatch)
 				if n := m.executed.Load(); n != 1 {
@@ -83,7 +83,7 @@ func TestWritesOfAnEarlierIncarnationAreRefused(t *testing.T) {
 // The client ignores answers from members in an earlier incarnation, and asks another member.
 func TestAnswersOfAnEarlierIncarnationAreNotUsed(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		past, present := startIdentityMember(t, identity{11, 77, 1}), startIdentityMember(t, identity{11, 99, 2})
+		past, present := startIdentityMember(t, identity{11, 77, 1, 0}), startIdentityMember(t, identity{11, 99, 2, 0})
 		c := dial(t, nil, present.addr, past.addr)
 		if err := rangeAll(t.Context(), c); err != nil {
 			t.Fatal(err)
@@ -108,18 +108,39 @@ func TestAnswersOfAnEarlierIncarnationAreNotUsed(t *testing.T) {
 	})
 }
 
+// Each restore of one backup has the same generation, and an older backup has a lower one. The
+// client follows the restore that was made last.
+func TestLatestRestoreIsFollowed(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		m := startIdentityMember(t, identity{11, 97, 2, 1000})
+		c := dial(t, nil, m.addr)
+		for i, next := range []identity{{11, 97, 2, 1000}, {11, 98, 2, 2000}, {11, 99, 1, 3000}} {
+			m.identity.Store(&next)
+			if err := rangeAll(t.Context(), c); err != nil || c.incarnationNumber() != uint64(i) {
+				t.Errorf("%+v: %v, %d changes of incarnation", next, err, c.incarnationNumber())
+			}
+		}
+		m.identity.Store(&identity{11, 98, 2, 2000})
+		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+		defer cancel()
+		if err := rangeAll(ctx, c); err == nil || !strings.Contains(err.Error(), "which was restored or recovered since") {
+			t.Errorf("a read from an earlier restore: %v", err)
+		}
+	})
+}
+
 // A client never mixes two clusters, or two incarnations that were restored from the same state.
 func TestClustersAreNotMixed(t *testing.T) {
 	for name, tt := range map[string]struct {
 		other identity
 		want  string
 	}{
-		"twin":    {identity{11, 98, 2}, "restored or recovered twice"},
-		"another": {identity{12, 99, 2}, "belongs to cluster 12, not to cluster 11"},
+		"twin":    {identity{11, 98, 2, 0}, "restored or recovered twice"},
+		"another": {identity{12, 99, 2, 0}, "belongs to cluster 12, not to cluster 11"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(t *testing.T) {
-				m := startIdentityMember(t, identity{11, 99, 2})
+				m := startIdentityMember(t, identity{11, 99, 2, 0})
 				c := dial(t, nil, m.addr)
 				if err := rangeAll(t.Context(), c); err != nil {
 					t.Fatal(err)
@@ -180,7 +201,7 @@ func TestHeartbeatsIgnoreAnEarlierIncarnation(t *testing.T) {
 		if task.Incarnation() != 0 || done.Load() != 0 {
 			t.Errorf("registered as %d, %d instructions done for a metasrv leader of the past", task.Incarnation(), done.Load())
 		}
-		f.set(func() { f.identity = identity{11, 99, 1} })
+		f.set(func() { f.identity = identity{11, 99, 1, 0} })
 		eventually(t, "the node is registered in the new incarnation", func() bool { return task.Incarnation() == 5 && done.Load() > 0 })
 	})
 }

@@ -9,3 +9,10 @@ func NewRegionKeeperWithClock(now func() time.Duration) *RegionKeeper {
 	k.now = now
 	return k
 }
+
+// NewGroupKeeperWithClock is like NewRegionKeeperWithClock, for a GroupKeeper.
+func NewGroupKeeperWithClock(now func() time.Duration) *GroupKeeper {
+	k := NewGroupKeeper()
+	k.now = now
+	return k
+}

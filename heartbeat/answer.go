@@ -15,6 +15,7 @@ import (
 // asks for, the instructions that are not done yet, and a lease.
 func (s *Session) respond(ctx context.Context, b beat, req *metasrvpb.HeartbeatRequest) (resp *metasrvpb.HeartbeatResponse, err error) {
 	resp = s.answer(b)
+	resp.Describe = s.cfg.Tracker.questions(s.stream)
 	if resp.InSyncResults, err = s.changeInSync(ctx, req.GetInSyncChanges()); err != nil {
 		return nil, err
 	}
@@ -159,6 +160,16 @@ func (s *Session) isCompared() bool {
 }
 
 func (s *Session) keepsLeases() bool { return s.isCompared() && keepsLeases(s.record) }
+
+func (s *Session) leaseKind() leaseKind {
+	switch {
+	case s.keepsLeases():
+		return regionLeases
+	case s.isCompared() && canWrite(s.record):
+		return groupLease
+	}
+	return noLease
+}
 
 // keepsLeases reports whether a node has leases for single regions. The nodes of a group don't: the
 // group's writer gets one lease for the whole node.

@@ -26,7 +26,12 @@ const (
 func NewApplier() state.Applier {
 	return state.NewApplier(
 		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_REGISTER_NODE, registerNode),
-			func(cmd *storagepb.RegisterNode) uint32 { return infoNeeds(cmd.GetInfo()) }),
+			func(cmd *storagepb.RegisterNode) uint32 {
+				if cmd.GetUnleasedGroupVersion() != 0 {
+					return completeSince
+				}
+				return infoNeeds(cmd.GetInfo())
+			}),
 		state.On(storagepb.CommandKind_COMMAND_KIND_SET_NODE_STATE, setNodeState).Since(leasesSince),
 		state.On(storagepb.CommandKind_COMMAND_KIND_CHANGE_GROUP, changeGroup).Since(leasesSince),
 		state.On(storagepb.CommandKind_COMMAND_KIND_FORGET_NODES, forgetNodes).Since(ForgetSince),
@@ -82,7 +87,7 @@ func registerNode(tx state.Tx, cmd *storagepb.RegisterNode) (*storagepb.Register
 	}
 	if next != record {
 		tx.Put(nodeKey(id), state.Encode(next))
-		if err := moveGroups(tx, record, next); err != nil {
+		if err := moveGroups(tx, record, next, cmd.UnleasedGroupVersion); err != nil {
 			return nil, err
 		}
 	}

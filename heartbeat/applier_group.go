@@ -60,14 +60,16 @@ func electWriter(tx state.Tx, g *storagepb.GroupRecord, cmd *storagepb.ElectWrit
 		return metasrv.InvalidArgument("failed", "must be false, because the present writer is to be elected")
 	case !member.InSync:
 		for _, m := range g.Members {
-			m.InSync = false
+			m.InSync, m.CompleteStorageGeneration = false, nil
 		}
 	case cmd.Failed && before != nil:
 		before.InSync = false
+	case before != nil && g.WriterStorageGeneration != nil && tx.ClusterVersion() >= completeSince:
+		before.CompleteStorageGeneration = g.WriterStorageGeneration
 	}
 	member.InSync = true
 	g.WriterNodeId, g.SuccessorNodeId, g.WriterStorageGeneration = cmd.NodeId, 0, nil
-	g.Epoch++
+	g.Epoch, g.Restored = max(g.Epoch+1, state.Versions.Floor(tx)), false
 	return nil
 }
 
@@ -108,7 +110,8 @@ func handOver(tx state.Tx, g *storagepb.GroupRecord, cmd *storagepb.HandOverGrou
 	return true, nil
 }
 
-// setGroupInSync replaces the in-sync set by the one that the writer asks for.
+// setGroupInSync replaces the in-sync set by the one that the writer asks for. The writer is about
+// to write, so earlier storages of members stop being complete.
 func setGroupInSync(tx state.Tx, g *storagepb.GroupRecord, cmd *storagepb.SetGroupInSync) (changed bool, err error) {
 	writer := metasrv.NodeID(g.WriterNodeId)
 	present, ok := Registration(tx, writer)
@@ -128,8 +131,8 @@ func setGroupInSync(tx state.Tx, g *storagepb.GroupRecord, cmd *storagepb.SetGro
 		}
 	}
 	for _, m := range g.Members {
-		if want := slices.Contains(cmd.NodeIds, m.NodeId); m.InSync != want {
-			m.InSync, changed = want, true
+		if want := slices.Contains(cmd.NodeIds, m.NodeId); m.InSync != want || m.CompleteStorageGeneration != nil {
+			m.InSync, m.CompleteStorageGeneration, changed = want, nil, true
 		}
 	}
 	return changed, nil

@@ -79,7 +79,7 @@ func TestPauseCostsNoGroupItsWriter(t *testing.T) {
 		// The others are heard, and the writer had time to be heard.
 		c.attend(held)
 		nodes[1].beat(1, 5, false)
-		hold("e2 v6 w2 s0: 1 2* 3")
+		hold("e2 v6 w2 s0: 1* 2* 3")
 	})
 }
 

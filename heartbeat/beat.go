@@ -28,10 +28,25 @@ type beat struct {
 	group GroupReport
 }
 
-// observe records a heartbeat that arrived on a stream at now. leased says that the node serves
-// regions under leases. The tracker keeps the request's NodeStat. observe returns ErrStreamReplaced
-// or ErrStaleIncarnation if the stream is not the node's present one.
-func (t *Tracker) observe(now time.Time, s *stream, leased bool, req *metasrvpb.HeartbeatRequest) (beat, error) {
+// leaseKind says under which leases a node writes. A heartbeat without a report gets no lease, so
+// it counts as silence for all kinds but noLease.
+type leaseKind int
+
+const (
+	noLease leaseKind = iota
+	regionLeases
+	groupLease
+)
+
+// hasReport reports whether a heartbeat says more than that its node is alive.
+func hasReport(req *metasrvpb.HeartbeatRequest) bool {
+	return req.Group != nil || req.Digest != nil || req.NodeStat != nil || req.GetFullReport() || req.GetIsLeader()
+}
+
+// observe records a heartbeat that arrived on a stream at now. The tracker keeps the request's
+// NodeStat. observe returns ErrStreamReplaced or ErrStaleIncarnation if the stream is not the
+// node's present one.
+func (t *Tracker) observe(now time.Time, s *stream, lease leaseKind, req *metasrvpb.HeartbeatRequest) (beat, error) {
 	t.counters.Beats.Add(1)
 	t.counters.Lines.Add(uint64(len(req.GetRegionStats())))
 	h := s.node
@@ -44,7 +59,7 @@ func (t *Tracker) observe(now time.Time, s *stream, leased bool, req *metasrvpb.
 		h.lastBeat, h.beaten = now, true
 	}
 	t.note(h, now)
-	if !leased || h.leasable.IsZero() {
+	if lease == noLease || h.leasable.IsZero() {
 		h.leasable = h.lastBeat
 	}
 	b := beat{arrived: now, sequence: req.GetSequence(), digested: req.Digest != nil, said: req.GetDigest()}
@@ -54,6 +69,7 @@ func (t *Tracker) observe(now time.Time, s *stream, leased bool, req *metasrvpb.
 	}
 	h.replaceLease(req.GetLeaseSequence())
 	b.group = h.group.take(req)
+	h.stock.take(req)
 	if req.GetNode() != nil || h.readLoad == 0 {
 		h.readLoad = readLoadOf(req.GetNode().GetCapacity())
 	}
@@ -69,7 +85,7 @@ func (t *Tracker) observe(now time.Time, s *stream, leased bool, req *metasrvpb.
 		t.counters.Mismatches.Add(1)
 	}
 	b.complete = b.agreed || full && !b.digested
-	if b.agreed || b.unlisted {
+	if b.agreed || b.unlisted || lease == groupLease && hasReport(req) {
 		h.leasable = h.lastBeat
 	}
 	return b, nil

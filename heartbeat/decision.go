@@ -88,6 +88,9 @@ func (t *Tracker) decide(s *stream, rules Rules, viewer state.Viewer, behind sta
 		return out, nil
 	}
 	out.payload = h.payload()
+	if b.complete && h.stock.listed.IsZero() {
+		h.stock.listed = b.arrived
+	}
 	if by.KeepsLeases && b.agreed {
 		out.granted = true
 		t.counters.Grants.Add(1)

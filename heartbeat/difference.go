@@ -20,6 +20,8 @@ type difference struct {
 	absent []absence
 	// demoting lists the regions that the node leads and is handing over.
 	demoting []metasrv.RegionID
+	// kept is Agreement.Kept.
+	kept bool
 }
 
 // absence is an Absence with the time at which it began.
@@ -124,7 +126,7 @@ func (h *heard) record(table metasrv.TableID, lines reports, a *Agreement, arriv
 // A new process may not know what its predecessor asked for. So it gets no lease before it knows
 // the present set.
 func differenceOf(lines reports, a *Agreement, arrived time.Time) *difference {
-	d := &difference{demoting: a.Demoting}
+	d := &difference{demoting: a.Demoting, kept: a.Kept}
 	for i, standing := range a.Standings {
 		switch {
 		case standing == Leading:
@@ -144,7 +146,7 @@ func differenceOf(lines reports, a *Agreement, arrived time.Time) *difference {
 	for _, absent := range a.Absent {
 		d.absent = append(d.absent, absence{Absence: absent, since: arrived, first: arrived})
 	}
-	if len(d.payload) == 0 && len(d.refused) == 0 && len(d.absent) == 0 && len(d.demoting) == 0 {
+	if len(d.payload) == 0 && len(d.refused) == 0 && len(d.absent) == 0 && len(d.demoting) == 0 && !d.kept {
 		return nil
 	}
 	return d

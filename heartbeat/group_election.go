@@ -18,6 +18,8 @@ type Elections struct {
 	log      *slog.Logger
 	groups   map[string]*election
 	paused   string
+	// RestoredOnly makes Hold leave all groups alone but those that wait after a restore.
+	RestoredOnly bool
 	// planned is called between planning and withholding, if it is set. Tests use it.
 	planned func()
 }
@@ -30,6 +32,8 @@ type election struct {
 	// version is the version of the group for which the proposal was made.
 	withheld []metasrv.NodeID
 	version  uint64
+	// fresh says that an elected writer has not begun to write yet.
+	fresh bool
 }
 
 // NewElections returns the elections for the tracker's term.
@@ -43,7 +47,7 @@ func NewElections(t *Tracker, proposer state.Proposer, log *slog.Logger) *Electi
 func (e *Elections) Hold(ctx context.Context, view state.View, paused string) error {
 	e.paused = paused
 	for g, err := range Groups(view) {
-		if err == nil {
+		if err == nil && (g.Restored || !e.RestoredOnly) {
 			err = e.step(ctx, view, g)
 		}
 		if err != nil {
@@ -74,7 +78,7 @@ func (e *Elections) step(ctx context.Context, view state.View, g *storagepb.Grou
 		}
 	}
 	if plan.Elect == 0 {
-		return nil
+		return e.settle(ctx, view, g, kept)
 	}
 	if g.WriterNodeId != 0 {
 		// Withhold the lease first, and then look at its end (rule 17). A heartbeat may have got a
@@ -104,13 +108,11 @@ func (e *Elections) plan(view state.View, g *storagepb.GroupRecord, kept *electi
 // elect proposes the planned election. While its outcome is unknown, the former writer gets no
 // lease.
 func (e *Elections) elect(ctx context.Context, g *storagepb.GroupRecord, kept *election, plan GroupPlan) {
-	_, err := e.proposer.Propose(ctx, state.Proposal{
-		Kind: storagepb.CommandKind_COMMAND_KIND_CHANGE_GROUP,
-		Payload: &storagepb.ChangeGroup{Name: g.Name, Version: g.Version, Change: &storagepb.ChangeGroup_Elect{Elect: &storagepb.ElectWriter{
-			NodeId: uint64(plan.Elect), Incarnation: uint64(plan.Incarnation), Failed: plan.Failed,
-		}}},
-		PlannedTerm: e.tracker.term,
-	})
+	if plan.Unable {
+		e.tracker.NoteInability(metasrv.NodeID(g.WriterNodeId), "it was told to write for its group, and does not", time.Now())
+	}
+	err := e.propose(ctx, plan.Command(g))
+	kept.fresh = true
 	if !errors.Is(err, metasrv.ErrOutcomeUnknown) {
 		e.release(kept)
 	}
@@ -122,6 +124,47 @@ func (e *Elections) elect(ctx context.Context, g *storagepb.GroupRecord, kept *e
 	default:
 		e.log.Warn("the writer of a group could not be elected yet", "group", g.Name, "node_id", uint64(plan.Elect), "error", err)
 	}
+}
+
+// Command returns the command that executes the planned election in a group.
+func (p GroupPlan) Command(g *storagepb.GroupRecord) *storagepb.ChangeGroup {
+	return &storagepb.ChangeGroup{Name: g.Name, Version: g.Version, Change: &storagepb.ChangeGroup_Elect{Elect: &storagepb.ElectWriter{
+		NodeId: uint64(p.Elect), Incarnation: uint64(p.Incarnation), Failed: p.Failed, Unclean: p.Unclean,
+	}}}
+}
+
+// settle takes failed nodes out of the in-sync set, once an elected writer has begun to write.
+// Until then they stay, because the writer may never begin.
+func (e *Elections) settle(ctx context.Context, view state.View, g *storagepb.GroupRecord, kept *election) error {
+	if !kept.fresh {
+		return nil
+	}
+	now := time.Now()
+	seen, err := e.tracker.GroupView(view, g, now)
+	if err != nil || !seen.Writing() {
+		return err
+	}
+	set, leaves := &storagepb.SetGroupInSync{}, false
+	for _, m := range seen.Members {
+		switch {
+		case uint64(m.ID) == g.WriterNodeId:
+			set.NodeIds, set.Incarnation = append(set.NodeIds, uint64(m.ID)), uint64(m.Incarnation)
+		case m.InSync && e.tracker.HasFailed(m.ID, now):
+			leaves = true
+		case m.InSync:
+			set.NodeIds = append(set.NodeIds, uint64(m.ID))
+		}
+	}
+	if leaves {
+		err = e.propose(ctx, &storagepb.ChangeGroup{Name: g.Name, Version: g.Version, Change: &storagepb.ChangeGroup_SetInSync{SetInSync: set}})
+	}
+	kept.fresh = errors.Is(err, metasrv.ErrGroupChanged) // after other errors, the writer asks by itself
+	return nil
+}
+
+func (e *Elections) propose(ctx context.Context, cmd *storagepb.ChangeGroup) error {
+	_, err := e.proposer.Propose(ctx, state.Proposal{Kind: storagepb.CommandKind_COMMAND_KIND_CHANGE_GROUP, Payload: cmd, PlannedTerm: e.tracker.term})
+	return err
 }
 
 func (e *Elections) release(kept *election) {

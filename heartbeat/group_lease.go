@@ -1,9 +1,11 @@
 package heartbeat
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/heartbeat/succession"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
@@ -22,10 +24,23 @@ type GroupReport struct {
 	Followers []*metasrvpb.ReplicaStat
 }
 
+// Log returns the end of the node's log.
+func (r GroupReport) Log() succession.Log {
+	return succession.Log{Epoch: r.LogEpoch, Sequence: r.LogSequence}
+}
+
+// progress returns the report for a watermark. A node that has once reported a log reports none
+// only if it is empty.
+func (r GroupReport) progress() succession.Progress {
+	return succession.Progress{Epoch: r.Epoch, Leads: r.Leads, Log: r.Log(), HasRows: r.Log() != succession.Log{}}
+}
+
 // groupSide is what the metasrv leader knows about a node as a member of its group. The node's
 // mutex guards it.
 type groupSide struct {
 	GroupReport
+	// reported says that the present process has sent a report.
+	reported bool
 	// agreedEpoch is the last epoch in which this process has known the present version of the
 	// group.
 	agreedEpoch uint64
@@ -37,21 +52,55 @@ type groupSide struct {
 	proposed, lost, settled int
 	// news says that the group has changed since the node was last told about it.
 	news bool
+	// past is the end of the log under an earlier process of the node, or nil. setBack says that
+	// the present process has less.
+	past    *succession.Watermark
+	setBack bool
+	// unled is when the node was first told in vain to write. It is zero while it does as told.
+	unled time.Time
 }
 
 // take records the group's part of a request.
 func (g *groupSide) take(req *metasrvpb.HeartbeatRequest) GroupReport {
+	if !hasReport(req) {
+		return GroupReport{}
+	}
 	said := req.GetGroup()
+	g.reported = true
 	g.GroupReport = GroupReport{
 		Leads: req.GetIsLeader(), Epoch: said.GetEpoch(), Version: said.GetVersion(),
 		LogEpoch: said.GetLogEpoch(), LogSequence: said.GetLogSequence(), Followers: req.GetReplicaStats(),
+	}
+	if g.setBack = g.past != nil && g.past.SetBack(g.progress()); !g.setBack {
+		g.past = nil
 	}
 	return g.GroupReport
 }
 
 // forget removes the report of the node's previous process. Withheld leases and running proposals
 // stay.
-func (g *groupSide) forget() { g.GroupReport, g.agreedEpoch = GroupReport{}, 0 }
+func (g *groupSide) forget() {
+	if g.Log() != (succession.Log{}) {
+		g.past = cmp.Or(g.past, &succession.Watermark{})
+		g.past.Raise(g.progress())
+	}
+	g.GroupReport, g.reported, g.agreedEpoch = GroupReport{}, false, 0
+}
+
+// compare compares the node's report with the record of its group.
+func (g *groupSide) compare(record *storagepb.GroupRecord, node uint64, now time.Time) {
+	m := memberOf(record, node)
+	mayReturn := m != nil && m.CompleteStorageGeneration != nil || record.WriterNodeId == node && record.WriterStorageGeneration != nil
+	if !m.GetInSync() && !mayReturn {
+		g.past, g.setBack = nil, false // it gets in sync only when the writer has sent it all writes
+	}
+	switch {
+	case !isWriter(record, node) || g.Leads && g.Epoch == record.Epoch:
+		g.unled = time.Time{}
+	case g.unled.IsZero():
+		g.unled = now
+	}
+}
 
 // WithholdWriter keeps a node from getting the lease of a writer until ReleaseWriter is called. It
 // returns the end of the last lease that the node may have. Withhold does the same for a region.
@@ -115,6 +164,12 @@ func (t *Tracker) beginChange(s *stream) (end func(known bool), err error) {
 	}, nil
 }
 
+// loseChange records that a change of a writer's group has an unknown outcome. The node gets no
+// lease until a later change has an outcome.
+func (t *Tracker) loseChange(writer metasrv.NodeID) {
+	t.touch(writer, func(h *heard) { h.group.lost++ })
+}
+
 // unsettled reports whether the outcome of a change that the node asked for is unknown.
 func (t *Tracker) unsettled(s *stream) bool {
 	s.node.mu.Lock()
@@ -127,8 +182,7 @@ func (t *Tracker) unsettled(s *stream) bool {
 // It holds the node's mutex all the time. So a concurrent WithholdWriter either comes first, and
 // there is no lease, or it sees the end of the lease (rule 17). behind must be the state of a
 // barrier that began after the request arrived. The member's own state is used if it is newer. The
-// status is nil if the node is in no group, or if the outcome of a change that it asked for is
-// unknown.
+// status is nil if the node is in no group, or must not act on it yet.
 func (t *Tracker) group(s *stream, viewer state.Viewer, behind state.View, b beat, lease time.Duration) (*metasrvpb.GroupStatus, error) {
 	h := s.node
 	h.mu.Lock()
@@ -155,13 +209,20 @@ func (t *Tracker) group(s *stream, viewer state.Viewer, behind state.View, b bea
 	if err != nil {
 		return nil, err
 	}
+	h.group.news = false
+	if g.Restored {
+		return nil, nil // the node would take the new epoch, and stop reporting its own
+	}
+	h.group.compare(g, uint64(s.id), b.arrived)
+	if h.group.setBack && isWriter(g, uint64(s.id)) {
+		return nil, nil // as the writer, it would make its followers discard the writes that it lacks
+	}
 	status := groupStatus(view, g)
 	if t.grantsWriter(h, record, g, b) {
 		lease = t.bounded(lease)
 		status.LeaseMs = uint64(lease / time.Millisecond) //nolint:gosec // validated
 		h.hold(b, lease)
 	}
-	h.group.news = false
 	return status, nil
 }
 
@@ -172,6 +233,9 @@ func (t *Tracker) group(s *stream, viewer state.Viewer, behind state.View, b bea
 // process may not know what its predecessor asked for.
 func (t *Tracker) grantsWriter(h *heard, record *storagepb.NodeRecord, g *storagepb.GroupRecord, b beat) bool {
 	if !canWrite(record) || !isWriter(g, record.Peer.Id) || h.group.withheld > 0 || !b.group.Leads || b.group.Epoch != g.Epoch {
+		return false
+	}
+	if awaitsStorage(g) {
 		return false
 	}
 	if b.group.Version == g.Version {

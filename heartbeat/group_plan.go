@@ -2,15 +2,14 @@ package heartbeat
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/heartbeat/succession"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
-	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
 // GroupMember is what the metasrv leader knows about a node of a group.
@@ -29,6 +28,17 @@ type GroupMember struct {
 	// Silence is the result of Tracker.Silence.
 	Silence time.Duration
 	Report  GroupReport
+	// Unreporting says that the node's heartbeats have no report.
+	Unreporting bool
+	// SetBack says that the node's log is shorter than under its earlier process.
+	SetBack bool
+	// Unable says that the node is the writer, but has not begun to write for too long. Avoided
+	// says that the node has recently failed in this way.
+	Unable, Avoided bool
+	// Final is Inventory.Final.
+	Final bool
+	// Storage names the storage with which the node would be in sync again, if there is one.
+	Storage string
 }
 
 func (m GroupMember) live() bool {
@@ -40,8 +50,11 @@ type GroupPlan struct {
 	// Elect is the node to make the writer, or 0.
 	Elect       metasrv.NodeID
 	Incarnation metasrv.Incarnation
-	// Failed says that the present writer has failed.
+	// Failed says that the present writer leaves the in-sync set with the election.
 	Failed bool
+	// Unclean says that the elected node is not in sync. Unable says that the present writer is
+	// live, but doesn't write.
+	Unclean, Unable bool
 	// Reason says, for people, why there is an election.
 	Reason string
 	// Problem says, for people, why nobody can be elected although the group needs a writer.
@@ -67,13 +80,18 @@ type GroupView struct {
 	// WriterStorage names the storage with which the writer would be in sync again, if there is
 	// one.
 	WriterStorage string
+	// Due says that all running nodes have reported: see Tracker.ReportsDue. AcceptLoss lets a
+	// restored group go on without its silent nodes.
+	Due, AcceptLoss bool
 }
 
 // Plan decides who must be elected the writer of the group.
 func (v GroupView) Plan(c Config) GroupPlan {
 	g := v.Group
-	p := groupPlanner{Config: c, group: g, members: v.Members, leased: v.Leased, paused: v.Paused, storage: v.WriterStorage}
+	p := groupPlanner{Config: c, group: g, members: v.Members, leased: v.Leased, paused: v.Paused}
 	switch {
+	case g.Restored:
+		return p.restored(v.Due, v.AcceptLoss)
 	case g.Epoch == 0:
 		return p.first(v.Known)
 	case g.SuccessorNodeId != 0:
@@ -88,7 +106,6 @@ type groupPlanner struct {
 	members []GroupMember
 	leased  bool
 	paused  string
-	storage string
 }
 
 // member returns a member, or the zero value if the node has left the group.
@@ -137,7 +154,7 @@ func (p groupPlanner) handOver() GroupPlan {
 		return GroupPlan{}
 	}
 	return GroupPlan{
-		Elect: successor.ID, Incarnation: successor.Incarnation, Failed: !p.stopped(writer) && p.silent(writer),
+		Elect: successor.ID, Incarnation: successor.Incarnation,
 		Reason: fmt.Sprintf("node %d hands over", p.group.WriterNodeId),
 	}
 }
@@ -163,6 +180,13 @@ func (p groupPlanner) replace() GroupPlan {
 		why = fmt.Sprintf("its writer, node %d, is no longer registered", writer.ID)
 	case p.silent(writer), p.leased && writer.Silence >= p.SuspectAfter:
 		why = fmt.Sprintf("its writer, node %d, sends no heartbeats", writer.ID)
+		if writer.Unreporting {
+			why = fmt.Sprintf("its writer, node %d, sends only heartbeats without a report", writer.ID)
+		}
+	case writer.SetBack:
+		why = fmt.Sprintf("its writer, node %d, has fewer writes than before: its disk was set back to an earlier state", writer.ID)
+	case writer.Unable:
+		why = fmt.Sprintf("its writer, node %d, was told to write, but does not", writer.ID)
 	default:
 		return GroupPlan{}
 	}
@@ -172,14 +196,86 @@ func (p groupPlanner) replace() GroupPlan {
 	case p.paused != "":
 		return GroupPlan{Problem: why + ", and metasrv elects no other writer at the moment: " + p.paused}
 	}
-	chosen, ok := p.choose(func(m GroupMember) bool { return m.InSync && m.ID != writer.ID })
-	switch {
-	case !ok && p.storage != "":
-		return GroupPlan{Problem: fmt.Sprintf("%s: start node %d with storage %s again", p.nobody(why), writer.ID, p.storage)}
-	case !ok:
-		return GroupPlan{Problem: p.nobody(why)}
+	next := succession.Next(p.members, p.replica, false)
+	unable := p.replica(writer).Condition == succession.Unable
+	// Without Avoided, two nodes that can't write would replace each other for ever.
+	chosen, ok := p.choose(func(m GroupMember) bool { return hasMember(next.Candidates, m.ID) && (!unable || !m.Avoided) })
+	if !ok {
+		return GroupPlan{Problem: p.nobody(why) + p.storages()}
 	}
-	return GroupPlan{Elect: chosen.ID, Incarnation: chosen.Incarnation, Failed: writer.ID != 0, Reason: why}
+	return GroupPlan{Elect: chosen.ID, Incarnation: chosen.Incarnation, Failed: hasMember(next.Failed, writer.ID), Unable: unable, Reason: why}
+}
+
+// replica returns a member in the terms of the rules that groups share with regions.
+func (p groupPlanner) replica(m GroupMember) succession.Replica {
+	r := succession.Replica{Leads: uint64(m.ID) == p.group.WriterNodeId, InSync: m.InSync}
+	switch {
+	case !m.Registered:
+		r.Condition = succession.Removed
+	case !m.CanWrite:
+		r.Condition = succession.Unleased
+	case m.SetBack:
+		r.Condition = succession.SetBack
+	case p.silent(m):
+		r.Condition = succession.Failed
+	case m.Unable:
+		r.Condition = succession.Unable
+	case !m.live():
+		r.Condition = succession.Silent
+	}
+	return r
+}
+
+func hasMember(members []GroupMember, id metasrv.NodeID) bool {
+	return slices.ContainsFunc(members, func(m GroupMember) bool { return m.ID == id })
+}
+
+// storages returns the advice to bring back a storage with all writes, or "" if there is none.
+func (p groupPlanner) storages() string {
+	for _, m := range p.members {
+		if m.Storage != "" {
+			return fmt.Sprintf(": start node %d with storage %s again", m.ID, m.Storage)
+		}
+	}
+	return ""
+}
+
+// restored elects the node with the newest log after a restore. Any node of the group may have been
+// the writer since the backup, so all of them must have reported. A node with an empty log may have
+// its writes on a disk that is not mounted.
+func (p groupPlanner) restored(due, acceptLoss bool) GroupPlan {
+	var heard []GroupMember
+	var silent []metasrv.NodeID
+	hasLog := func(m GroupMember) bool { return m.Report.Log() != succession.Log{} }
+	written := slices.ContainsFunc(p.members, hasLog)
+	for _, m := range p.members {
+		switch {
+		case m.Registered && !m.CanWrite && m.State == metasrvpb.NodeState_NODE_STATE_LIVE:
+		case !m.Final, written && !hasLog(m):
+			silent = append(silent, m.ID)
+		default:
+			heard = append(heard, m)
+		}
+		for _, f := range m.Report.Followers { // it may have joined after the backup
+			if id := metasrv.NodeID(f.GetPeer().GetId()); !hasMember(p.members, id) {
+				silent = append(silent, id)
+			}
+		}
+	}
+	switch {
+	case !due:
+		return GroupPlan{Problem: "its nodes are being compared after the restore"}
+	case len(heard) == 0, len(silent) > 0 && !acceptLoss:
+		return GroupPlan{Problem: fmt.Sprintf("nodes %v may have newer writes, but have reported none since the restore; see: metactl quarantine show",
+			slices.Compact(slices.Sorted(slices.Values(silent))))}
+	}
+	newest := slices.MaxFunc(heard, func(a, b GroupMember) int {
+		return cmp.Or(
+			a.Report.Log().Compare(b.Report.Log()), cmp.Compare(a.Report.Epoch, b.Report.Epoch), compareBools(a.Report.Leads, b.Report.Leads),
+			compareBools(uint64(a.ID) == p.group.WriterNodeId, uint64(b.ID) == p.group.WriterNodeId),
+		)
+	})
+	return GroupPlan{Elect: newest.ID, Incarnation: newest.Incarnation, Unclean: true, Reason: "it has the newest log after the restore"}
 }
 
 // silent reports whether a node has been silent for longer than a lease. After a change of the
@@ -205,7 +301,7 @@ func (p groupPlanner) choose(may func(GroupMember) bool) (GroupMember, bool) {
 		return cmp.Or(
 			-compareBools(p.group.Epoch == 0 && a.Report.Leads, p.group.Epoch == 0 && b.Report.Leads),
 			compareBools(a.Draining, b.Draining),
-			-cmp.Compare(a.Report.LogEpoch, b.Report.LogEpoch), -cmp.Compare(a.Report.LogSequence, b.Report.LogSequence),
+			-a.Report.Log().Compare(b.Report.Log()),
 			cmp.Compare(a.ID, b.ID),
 		)
 	}), true
@@ -227,42 +323,4 @@ func (p groupPlanner) nobody(why string) string {
 		return why + ", and none of its nodes is live and keeps leases"
 	}
 	return why + ", and none of the other nodes in sync is live and keeps leases"
-}
-
-// GroupView returns a group as it is at now. The caller sets Known and Paused.
-func (t *Tracker) GroupView(v state.View, g *storagepb.GroupRecord, now time.Time) (GroupView, error) {
-	view := GroupView{Group: g, Leased: g.WriterNodeId != 0 && now.Before(t.LeaseEnd(metasrv.NodeID(g.WriterNodeId)))}
-	for _, m := range g.Members {
-		member := GroupMember{ID: metasrv.NodeID(m.NodeId), InSync: m.InSync, Silence: t.silence(t.started, now)}
-		status, err := t.Node(v, member.ID, now)
-		switch {
-		case errors.Is(err, metasrv.ErrNodeNotFound):
-		case err != nil:
-			return GroupView{}, err
-		default:
-			member.Registered, member.CanWrite = true, canWrite(status.Record)
-			member.Incarnation = metasrv.Incarnation(status.Record.GetIncarnation())
-			member.State, member.Report = status.State, status.Group
-			member.Draining = status.Record.GetDrain() != metasrvpb.NodeDrain_NODE_DRAIN_UNSPECIFIED
-			member.Silence = t.Silence(status, now)
-			if m.NodeId == g.WriterNodeId && g.WriterStorageGeneration != nil {
-				view.WriterStorage = EarlierStorage(status.Record, *g.WriterStorageGeneration)
-			}
-		}
-		view.Members = append(view.Members, member)
-	}
-	return view, nil
-}
-
-// Status returns the status of the group for display, without lease_ms.
-func (v GroupView) Status(view state.View) *metasrvpb.GroupStatus { return groupStatus(view, v.Group) }
-
-// Writing reports whether the writer has confirmed that it writes in the present epoch.
-func (v GroupView) Writing() bool {
-	for _, m := range v.Members {
-		if uint64(m.ID) == v.Group.WriterNodeId {
-			return m.Report.Leads && m.Report.Epoch == v.Group.Epoch
-		}
-	}
-	return false
 }

@@ -55,36 +55,42 @@ func TestGroupPlan(t *testing.T) {
 		"silent, still leads":          {members: three(silent(0)), leased: true, waits: true},
 		"suspected, still leads":       {members: three(func(m []GroupMember) { m[0].Silence = 3 * time.Second }), leased: true, waits: true},
 		"silent for less":              {members: three(func(m []GroupMember) { m[0].Silence = held })},
-		"failed":                       {members: three(silent(0)), elect: 2, failed: true},
+		"failed":                       {members: three(silent(0)), elect: 2},
 		"failed, in maintenance":       {members: three(silent(0)), paused: "disks", problem: "disks"},
 		"handing over, in maintenance": {group: &storagepb.GroupRecord{SuccessorNodeId: 3}, members: three(), paused: "disks", elect: 3},
-		"most advanced":                {members: three(silent(0), func(m []GroupMember) { m[2].Report.LogSequence++ }), elect: 3, failed: true},
+		"most advanced":                {members: three(silent(0), func(m []GroupMember) { m[2].Report.LogSequence++ }), elect: 3},
 		"later epoch, shorter log": {members: three(silent(0), func(m []GroupMember) {
 			m[1].Report.LogSequence, m[2].Report.LogEpoch, m[2].Report.LogSequence = 99, 5, 1
-		}), elect: 3, failed: true},
-		"not in sync": {members: three(silent(0), func(m []GroupMember) { m[1].InSync = false }), elect: 3, failed: true},
-		"not live":    {members: three(silent(0), silent(1)), elect: 3, failed: true},
+		}), elect: 3},
+		"not in sync": {members: three(silent(0), func(m []GroupMember) { m[1].InSync = false }), elect: 3},
+		"not live":    {members: three(silent(0), silent(1)), elect: 3},
 		"keeps no leases": {
-			members: three(silent(0), func(m []GroupMember) { m[1].CanWrite = false }), elect: 3, failed: true,
+			members: three(silent(0), func(m []GroupMember) { m[1].CanWrite = false }), elect: 3,
 		},
-		"claims don't count": {members: three(silent(0), func(m []GroupMember) { m[2].Report.Leads = true }), elect: 2, failed: true},
+		"claims don't count": {members: three(silent(0), func(m []GroupMember) { m[2].Report.Leads = true }), elect: 2},
 		"nobody is left": {
 			members: three(silent(0), silent(1), func(m []GroupMember) { m[2].InSync = false }), problem: "none of the other nodes in sync",
 		},
 		"writer keeps no leases any more": {
 			members: three(silent(0), func(m []GroupMember) { m[0].CanWrite = false }), problem: "nobody can take over",
 		},
-		"writer lost its storage":                   {members: three(func(m []GroupMember) { m[0].InSync = false }), elect: 2, failed: true},
-		"writer lost its storage, leased":           {members: three(func(m []GroupMember) { m[0].InSync = false }), leased: true, waits: true},
-		"writer was removed":                        {members: three(func(m []GroupMember) { m[0] = GroupMember{ID: 1, InSync: true} }), elect: 2, failed: true},
+		"writer lost its storage":         {members: three(func(m []GroupMember) { m[0].InSync = false }), elect: 2},
+		"writer lost its storage, leased": {members: three(func(m []GroupMember) { m[0].InSync = false }), leased: true, waits: true},
+		"writer was removed":              {members: three(func(m []GroupMember) { m[0] = GroupMember{ID: 1, InSync: true} }), elect: 2, failed: true},
+		"writer was set back":             {members: three(func(m []GroupMember) { m[0].SetBack = true }), elect: 2, failed: true},
+		"follower was set back":           {members: three(silent(0), func(m []GroupMember) { m[1].SetBack = true }), elect: 3},
+		"writer is unable":                {members: three(func(m []GroupMember) { m[0].Unable = true }), elect: 2},
+		"all were unable": {
+			members: three(func(m []GroupMember) { m[0].Unable, m[1].Avoided, m[2].Avoided = true, true, true }), problem: "told to write",
+		},
 		"writer has left":                           {members: three()[1:], elect: 2},
 		"writer has left, leased":                   {members: three()[1:], leased: true, waits: true},
 		"handing over":                              {group: &storagepb.GroupRecord{SuccessorNodeId: 3}, members: three(), leased: true},
 		"handing over, lease ended":                 {group: &storagepb.GroupRecord{SuccessorNodeId: 3}, members: three(), elect: 3},
-		"handing over, writer failed":               {group: &storagepb.GroupRecord{SuccessorNodeId: 3}, members: three(silent(0)), elect: 3, failed: true},
+		"handing over, writer failed":               {group: &storagepb.GroupRecord{SuccessorNodeId: 3}, members: three(silent(0)), elect: 3},
 		"handing over, successor is down":           {group: &storagepb.GroupRecord{SuccessorNodeId: 3}, members: three(silent(2)), leased: true, elect: 1},
 		"handing over, successor was not heard yet": {group: &storagepb.GroupRecord{SuccessorNodeId: 3}, members: three(func(m []GroupMember) { m[2].State = metasrvpb.NodeState_NODE_STATE_UNKNOWN }), leased: true},
-		"handing over, both are down":               {group: &storagepb.GroupRecord{SuccessorNodeId: 3}, members: three(silent(0), silent(2)), elect: 2, failed: true},
+		"handing over, both are down":               {group: &storagepb.GroupRecord{SuccessorNodeId: 3}, members: three(silent(0), silent(2)), elect: 2},
 		"handing over, successor has left":          {group: &storagepb.GroupRecord{SuccessorNodeId: 1}, members: three()[:2], leased: true, elect: 1},
 		"handing over, successor lost data":         {group: &storagepb.GroupRecord{SuccessorNodeId: 3}, members: three(func(m []GroupMember) { m[2].InSync = false }), leased: true, elect: 1},
 		"handing over, writer has stopped": {
@@ -139,7 +145,7 @@ func TestDeadWriterIsReplaced(t *testing.T) {
 			}
 			return shape(t, c.Node.View())
 		}
-		const before, after = "e1 v5 w1 s0: 1* 2* 3", "e2 v6 w2 s0: 1 2* 3"
+		const before, after = "e1 v5 w1 s0: 1* 2* 3", "e2 v6 w2 s0: 1* 2* 3"
 		e := NewElections(c.tracker, c, slog.New(slog.DiscardHandler))
 		time.Sleep(held)
 		nodes[1].beat(1, 5, false)
@@ -227,4 +233,25 @@ func TestNoLeaseDuringAnElection(t *testing.T) {
 		}
 		wantGrant(t, nodes[0].beat(2, 7, true, 2), true)
 	})
+}
+
+// Rule 14: after a restore, the node with the newest log writes. It must have been heard.
+func TestPlanOfARestoredGroup(t *testing.T) {
+	for name, test := range map[string]struct {
+		third func(*GroupMember)
+		elect metasrv.NodeID
+	}{
+		"the logs are the same":    {func(*GroupMember) {}, 1},
+		"it has written later":     {func(m *GroupMember) { m.Report.LogEpoch++ }, 3},
+		"it has not reported":      {func(m *GroupMember) { m.Final = false }, 0},
+		"it runs on an empty disk": {func(m *GroupMember) { m.Report = GroupReport{} }, 0},
+		"it keeps no leases":       {func(m *GroupMember) { m.CanWrite, m.Report = false, GroupReport{} }, 1},
+	} {
+		members := three(func(m []GroupMember) { m[0].Final, m[1].Final, m[2].Final = true, true, true })
+		test.third(&members[2])
+		view := GroupView{Group: &storagepb.GroupRecord{Epoch: 9, WriterNodeId: 1, Restored: true}, Members: members, Due: true}
+		if plan := view.Plan(DefaultConfig()); plan.Elect != test.elect || test.elect == 0 && !strings.Contains(plan.Problem, "nodes [3]") {
+			t.Errorf("%s: planned %+v", name, plan)
+		}
+	}
 }

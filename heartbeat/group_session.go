@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/metasrv/metasrv"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
@@ -51,7 +52,7 @@ func (s *Session) decideGroup(ctx context.Context, b beat, asks bool) (*metasrvp
 		return nil, err
 	}
 	status, err := s.cfg.Tracker.group(s.stream, s.cfg.Viewer, view, b, lease)
-	if err == nil {
+	if status != nil {
 		s.logClaim(b, status)
 	}
 	return status, err
@@ -121,9 +122,29 @@ func inSyncOf(g *storagepb.GroupRecord, writer uint64, r GroupReport) (wanted []
 		}
 	}
 	for _, m := range g.Members {
-		differs = differs || m.InSync != slices.Contains(wanted, m.NodeId)
+		differs = differs || m.InSync != slices.Contains(wanted, m.NodeId) || m.CompleteStorageGeneration != nil
 	}
 	return wanted, differs
+}
+
+// holdWriter prepares the registration of a group member with other storage. If no writer of the
+// group has a lease, the command says so, and none gets one until release has the outcome.
+func (s *Session) holdWriter(cmd *storagepb.RegisterNode) (release func(error)) {
+	view := s.cfg.Viewer.View()
+	g, err := Group(view, cmd.GetInfo().GetGroup())
+	writer := metasrv.NodeID(g.GetWriterNodeId())
+	if err != nil || writer == 0 || view.ClusterVersion() < completeSince {
+		return func(error) {}
+	}
+	if s.cfg.Tracker.WithholdWriter(writer).Before(time.Now()) {
+		cmd.UnleasedGroupVersion = g.Version
+	}
+	return func(err error) {
+		if errors.Is(err, metasrv.ErrOutcomeUnknown) && cmd.UnleasedGroupVersion != 0 {
+			s.cfg.Tracker.loseChange(writer) // the command may still be executed
+		}
+		s.cfg.Tracker.ReleaseWriter(writer)
+	}
 }
 
 // logClaim warns, once for each epoch, if a node that wasn't elected reports itself as the writer.

@@ -126,20 +126,20 @@ func (t *Tracker) Withheld() int {
 func (t *Tracker) LeaseEnd(node metasrv.NodeID) time.Time {
 	h := t.get(node)
 	if h == nil {
-		return t.predecessorsEnd()
+		return t.PredecessorsEnd()
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.grants.end()
 }
 
-// predecessorsEnd returns the end of the last lease that earlier metasrv leaders may have granted.
-func (t *Tracker) predecessorsEnd() time.Time { return t.started.Add(t.cfg.longestHeldFor()) }
+// PredecessorsEnd returns the end of the last lease that earlier metasrv leaders may have granted.
+func (t *Tracker) PredecessorsEnd() time.Time { return t.started.Add(t.cfg.longestHeldFor()) }
 
 // OnlyPresentLeases reports whether no node can hold a longer lease than the leases that are
 // granted now. Then a later metasrv leader needn't wait for a longer lease.
 func (t *Tracker) OnlyPresentLeases() bool {
-	if time.Now().Before(t.predecessorsEnd()) {
+	if time.Now().Before(t.PredecessorsEnd()) {
 		return false // an unheard or removed node may have a longer lease
 	}
 	last := time.Time{}
@@ -173,6 +173,9 @@ func (h *heard) replaceLease(by uint64) {
 	}
 	h.grants.replaced(by)
 	end := h.grants.end()
+	if end.Before(h.stock.inherited) {
+		h.stock.inherited = end
+	}
 	for region, w := range h.withheld {
 		if end.Before(w.until) {
 			w.until = end

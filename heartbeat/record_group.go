@@ -15,6 +15,9 @@ import (
 // maxGroupName is the longest name of a group, in bytes.
 const maxGroupName = 128
 
+// completeSince is the command version that introduced the complete storages of members.
+const completeSince = 4
+
 // Group returns the record of a group, or ErrGroupNotFound.
 func Group(v state.View, name string) (*storagepb.GroupRecord, error) {
 	value, ok := v.Get(groupKey(name))
@@ -82,7 +85,8 @@ func validateGroup(info *metasrvpb.NodeInfo) error {
 }
 
 // moveGroups updates the groups after a registration. record is the node's previous record, or nil.
-func moveGroups(tx state.Tx, record, next *storagepb.NodeRecord) error {
+// unleased is RegisterNode.unleased_group_version.
+func moveGroups(tx state.Tx, record, next *storagepb.NodeRecord, unleased uint64) error {
 	was, now := record.GetInfo().GetGroup(), next.GetInfo().GetGroup()
 	if was != "" && was != now {
 		if err := leaveGroup(tx, was, next.Peer.Id); err != nil {
@@ -92,13 +96,14 @@ func moveGroups(tx state.Tx, record, next *storagepb.NodeRecord) error {
 	if now == "" {
 		return nil
 	}
-	return joinGroup(tx, now, next)
+	return joinGroup(tx, now, next, unleased)
 }
 
 // joinGroup adds a node to a group. If the node is already a member, it records the member's
 // storage.
-func joinGroup(tx state.Tx, name string, node *storagepb.NodeRecord) error {
-	g := &storagepb.GroupRecord{Name: name}
+func joinGroup(tx state.Tx, name string, node *storagepb.NodeRecord, unleased uint64) error {
+	// The nodes may know higher versions of a group that a restore has lost.
+	g := &storagepb.GroupRecord{Name: name, Version: state.Versions.Floor(tx)}
 	if value, ok := tx.Get(groupKey(name)); ok {
 		var err error
 		if g, err = decodeGroup(groupKey(name), value); err != nil {
@@ -111,7 +116,7 @@ func joinGroup(tx state.Tx, name string, node *storagepb.NodeRecord) error {
 		g.Members = append(g.Members, &storagepb.GroupMemberRecord{NodeId: node.Peer.Id, StorageGeneration: node.StorageGeneration})
 		slices.SortFunc(g.Members, func(a, b *storagepb.GroupMemberRecord) int { return compareIDs(a.NodeId, b.NodeId) })
 	case member.StorageGeneration != node.StorageGeneration:
-		replaceMemberStorage(g, member, node.StorageGeneration, tx.ClusterVersion())
+		replaceMemberStorage(g, member, node.StorageGeneration, tx.ClusterVersion(), unleased == g.Version)
 	default:
 		return nil
 	}
@@ -121,19 +126,28 @@ func joinGroup(tx state.Tx, name string, node *storagepb.NodeRecord) error {
 }
 
 // replaceMemberStorage records that a member has other storage. The member isn't in sync there
-// (rule 21), with one exception: the writer is in sync again when it comes back with the storage on
-// which it wrote. Until the next election, that storage has every acknowledged write. Any other
-// member may lack writes that were acknowledged without it.
-func replaceMemberStorage(g *storagepb.GroupRecord, m *storagepb.GroupMemberRecord, generation uint64, version uint32) {
+// (rule 21). It is in sync again when it comes back with its earlier storage, if no write can have
+// been acknowledged since. That holds for the writer itself, and for any member while no writer has
+// a lease. unleased says that none has one now.
+func replaceMemberStorage(g *storagepb.GroupRecord, m *storagepb.GroupMemberRecord, generation uint64, version uint32, unleased bool) {
 	before, wasInSync := m.StorageGeneration, m.InSync
 	m.StorageGeneration, m.InSync = generation, false
 	switch wroteOn := g.WriterStorageGeneration; {
+	case m.CompleteStorageGeneration != nil && *m.CompleteStorageGeneration == generation:
+		m.InSync, m.CompleteStorageGeneration = true, nil
+	case m.NodeId != g.WriterNodeId && wasInSync && unleased:
+		m.CompleteStorageGeneration = &before
 	case m.NodeId != g.WriterNodeId || version < storagesSince:
 	case wasInSync:
 		g.WriterStorageGeneration = &before
 	case wroteOn != nil && *wroteOn == generation:
 		m.InSync, g.WriterStorageGeneration = true, nil
 	}
+}
+
+// awaitsStorage reports whether a member of a group may come back with a complete storage.
+func awaitsStorage(g *storagepb.GroupRecord) bool {
+	return slices.ContainsFunc(g.Members, func(m *storagepb.GroupMemberRecord) bool { return m.CompleteStorageGeneration != nil })
 }
 
 // leaveGroup removes a node from a group. After the first election, the record stays even without

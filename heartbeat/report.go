@@ -29,6 +29,8 @@ type RegionReport struct {
 	Role             metasrvpb.ReplicaRole
 	// Queries is the number of queries in progress. Its maximum is 2^16-1.
 	Queries uint16
+	// Peers is the sum of PeerHash of the other replicas that a region leader reports.
+	Peers uint16
 	// Demoted says that the replica led its region and has been told to stop.
 	Demoted bool
 	// agreed says that the node's present process has agreed with the state about the replica, in
@@ -99,6 +101,7 @@ func reportOf(s *metasrvpb.RegionStat) RegionReport {
 		Role:        s.GetRole(),
 		Queries:     uint16(min(s.GetQueries(), math.MaxUint16)), //nolint:gosec // bounded
 		Demoted:     s.GetDemoted(),
+		Peers:       peersOf(s),
 	}
 }
 
@@ -258,4 +261,19 @@ func (r reports) of(region metasrv.RegionID, replica metasrv.ReplicaID) RegionRe
 		return r[i]
 	}
 	return RegionReport{}
+}
+
+// PeerHash returns a replica's part of RegionReport.Peers, which is never 0. A list of the replicas
+// would take more memory than the rest of a report.
+func PeerHash(replica metasrv.ReplicaID) uint16 {
+	const golden = 0x9e3779b97f4a7c15
+	h := uint64(replica) * golden
+	return uint16((h^h>>32)*golden>>48) | 1
+}
+
+func peersOf(s *metasrvpb.RegionStat) (sum uint16) {
+	for _, peer := range s.GetReplicaStates() {
+		sum += PeerHash(metasrv.ReplicaID(peer.GetReplicaId()))
+	}
+	return sum
 }

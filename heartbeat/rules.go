@@ -72,6 +72,8 @@ type Agreement struct {
 	// Waits is true if an instruction must wait for a change of the state that Concerns doesn't
 	// report. Then the table is compared again with each heartbeat.
 	Waits bool
+	// Kept is true if the node has replicas that the state may lack only because of a restore.
+	Kept bool
 }
 
 // Absence is a replica that its node doesn't have, or doesn't lead with.

@@ -47,8 +47,8 @@ type Session struct {
 	record *storagepb.NodeRecord
 	value  []byte
 	stream *stream
-	// forgotten is the incarnation that the frontend had before its registration was forgotten, or
-	// 0.
+	// forgotten is the incarnation that the process had before its registration was forgotten or
+	// lost in a restore, or 0.
 	forgotten uint64
 	// turn is set while this session may replace the process of its node. See queue.
 	turn chan struct{}
@@ -113,7 +113,7 @@ func (s *Session) observe(ctx context.Context, arrived time.Time, req *metasrvpb
 		return beat{}, err
 	}
 	defer s.cfg.Turns.Give()
-	return s.cfg.Tracker.observe(arrived, s.stream, s.keepsLeases(), req)
+	return s.cfg.Tracker.observe(arrived, s.stream, s.leaseKind(), req)
 }
 
 // superseded reports whether a request may stay without an answer, because a newer request has
@@ -239,6 +239,9 @@ func (s *Session) propose(ctx context.Context, arrived time.Time, value []byte, 
 			return nil, errStale(id, s.stream.incarnation, metasrv.Incarnation(record.Incarnation))
 		}
 	}
+	if s.stream == nil && lostInRestore(s.cfg.Viewer.View(), record, cmd) {
+		s.forgotten, cmd.Incarnation = cmd.Incarnation, 0
+	}
 	next, fresh, err := register(record, cmd, s.cfg.Viewer.View().ClusterVersion())
 	if err != nil {
 		return nil, err
@@ -272,6 +275,16 @@ func (s *Session) propose(ctx context.Context, arrived time.Time, value []byte, 
 	if err := s.cfg.Tracker.room.admit(s.cfg.Viewer.View(), arrived, id, value, proto.Size(next)); err != nil {
 		return nil, err
 	}
+	return s.commit(ctx, record, cmd, storageChanged)
+}
+
+// commit executes a registration, and returns the new record. record is the present one, or nil.
+func (s *Session) commit(ctx context.Context, record *storagepb.NodeRecord, cmd *storagepb.RegisterNode, storageChanged bool) (_ *storagepb.NodeRecord, err error) {
+	id := metasrv.NodeID(cmd.GetPeer().GetId())
+	if storageChanged {
+		release := s.holdWriter(cmd)
+		defer func() { release(err) }()
+	}
 	proposal := state.Proposal{Kind: storagepb.CommandKind_COMMAND_KIND_REGISTER_NODE, Payload: cmd}
 	if record != nil {
 		// As a duty, it is executed while writes of clients are refused. Failover goes on then, and
@@ -290,6 +303,16 @@ func (s *Session) propose(ctx context.Context, arrived time.Time, value []byte, 
 		s.warnOfOtherStorage(id, record, result.GetNode())
 	}
 	return result.GetNode(), nil
+}
+
+// lostInRestore reports whether a process got its incarnation after the backup of a restored state.
+// It then registers like a new process. If it repeats that, its nonce is already recorded.
+func lostInRestore(v state.View, record *storagepb.NodeRecord, cmd *storagepb.RegisterNode) bool {
+	if cmd.Incarnation == 0 || cmd.Incarnation == record.GetIncarnation() || state.RestoredAt(v) == 0 {
+		return false
+	}
+	nonce := cmd.GetInfo().GetRegistrationNonce()
+	return cmd.Incarnation > record.GetIncarnation() || nonce != 0 && nonce == record.GetInfo().GetRegistrationNonce()
 }
 
 // hasOtherStorage reports whether a process has other storage than its node had last. A process

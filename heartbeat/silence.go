@@ -96,7 +96,13 @@ type NodeAbsence struct {
 // the state. A replica on other storage, or one that was set back, is included at once. Any other
 // is included when the node has lacked it for a lease, although it was told to open it. Nodes that
 // have not sent a heartbeat in this term are left out.
-func (t *Tracker) Absent() []NodeAbsence {
+func (t *Tracker) Absent() []NodeAbsence { return t.absent(false) }
+
+// Unopened is like Absent, but a replica that a process has lacked from its first report on is
+// included at once.
+func (t *Tracker) Unopened() []NodeAbsence { return t.absent(true) }
+
+func (t *Tracker) absent(unopened bool) []NodeAbsence {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	var found []NodeAbsence
@@ -109,7 +115,7 @@ func (t *Tracker) Absent() []NodeAbsence {
 					continue // the node has the replica, or its present process has not reported yet
 				}
 				lasts := t.lasts(a, h.lastBeat)
-				if a.Lost || a.SetBack || lasts >= lease {
+				if a.Lost || a.SetBack || lasts >= lease || unopened && !a.since.After(h.stock.listed) {
 					found = append(found, NodeAbsence{Node: id, Absence: a.Absence, Since: a.since, For: lasts})
 				}
 			}

@@ -72,6 +72,7 @@ type heard struct {
 	found     int
 	anomalies Anomalies
 	group     groupSide
+	stock     stock
 	inability inability
 	unreached time.Time // when a caller last said that it could not reach the node
 	// unfit has the replicas that failed to lead, and the times until which they are not elected.
@@ -191,7 +192,9 @@ func (t *Tracker) lock(id metasrv.NodeID) *heard {
 }
 
 // unheard returns the initial value for a node that wasn't heard.
-func (t *Tracker) unheard() *heard { return &heard{grants: grantsUntil(t.predecessorsEnd())} }
+func (t *Tracker) unheard() *heard {
+	return &heard{grants: grantsUntil(t.PredecessorsEnd()), stock: stock{inherited: t.PredecessorsEnd()}}
+}
 
 // holds reports whether the present process of a node has an open stream and is live.
 func (t *Tracker) holds(id metasrv.NodeID, now time.Time) bool {
@@ -264,6 +267,7 @@ func (h *heard) forgetReports() {
 	}
 	h.forgetAbsences() // they count from the first heartbeat of the new process
 	h.remember()
+	h.stock = stock{inherited: h.stock.inherited}
 	h.reports, h.digest, h.everything, h.presumed, h.refusals = nil, 0, true, false, nil
 }
 

@@ -43,7 +43,7 @@ func mustConnect(t testing.TB, tracker *Tracker, id metasrv.NodeID, incarnation 
 
 func mustObserve(t testing.TB, tracker *Tracker, after time.Duration, s *stream, req *metasrvpb.HeartbeatRequest) {
 	t.Helper()
-	if _, err := tracker.observe(start.Add(after), s, false, req); err != nil {
+	if _, err := tracker.observe(start.Add(after), s, noLease, req); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -142,7 +142,7 @@ func TestStreams(t *testing.T) {
 	default:
 		t.Error("the first stream isn't told that it is replaced")
 	}
-	if _, err := tracker.observe(start, first, false, &metasrvpb.HeartbeatRequest{}); !errors.Is(err, metasrv.ErrStreamReplaced) {
+	if _, err := tracker.observe(start, first, noLease, &metasrvpb.HeartbeatRequest{}); !errors.Is(err, metasrv.ErrStreamReplaced) {
 		t.Errorf("beat on a replaced stream: %v", err)
 	}
 	tracker.disconnect(first)
@@ -155,7 +155,7 @@ func TestStreams(t *testing.T) {
 	if got := tracker.AppendRegions(nil, 1); len(got) != 0 {
 		t.Errorf("the report of another process is kept: %v", got)
 	}
-	if _, err := tracker.observe(start, second, false, &metasrvpb.HeartbeatRequest{}); !errors.Is(err, metasrv.ErrStaleIncarnation) {
+	if _, err := tracker.observe(start, second, noLease, &metasrvpb.HeartbeatRequest{}); !errors.Is(err, metasrv.ErrStaleIncarnation) {
 		t.Errorf("beat of a stale incarnation: %v", err)
 	}
 	if _, err := tracker.connect(1, 5, false); !errors.Is(err, metasrv.ErrStaleIncarnation) {

@@ -2,10 +2,6 @@ package lock
 
 import "github.com/metasrv/metasrv/raftfsm/state"
 
-// adoptedHolders is added to the next holder id when a restored or recovered state is adopted. The
-// state may lack the latest holders.
-const adoptedHolders = 1 << 40
-
 // Adopt removes all holders and claims, because they may have changed since the state was copied.
 // It also raises the next holder id, so that no id is used again. The adoption of the state raises
 // its revision, and so the fencing tokens.
@@ -16,6 +12,6 @@ func Adopt(tx state.Tx) error {
 		}
 	}
 	putCount(tx, 0)
-	state.Raise(tx, holderSequenceKey, 1, adoptedHolders)
+	state.IDs.Raise(tx, holderSequenceKey, 1)
 	return nil
 }

@@ -6,10 +6,6 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// adoptedProcedures is added to the next procedure id when a restored or recovered state is
-// adopted. The state may lack the latest procedures.
-const adoptedProcedures = 1 << 40
-
 // Adopt ends all running procedures of a restored or recovered state. Their regions on the nodes
 // may be newer than the state. Adopt doesn't reverse changes of regions.
 func Adopt(tx state.Tx) error {
@@ -34,6 +30,6 @@ func Adopt(tx state.Tx) error {
 		tx.Delete(key)
 	}
 	putCount(tx, runningKey, 0)
-	state.Raise(tx, sequenceKey, firstSequence, adoptedProcedures)
+	state.IDs.Raise(tx, sequenceKey, firstSequence)
 	return nil
 }

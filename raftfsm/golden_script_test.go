@@ -69,6 +69,8 @@ func goldenScript() []goldenEntry {
 	goldenTokens(g)
 	goldenAudit(g)
 	goldenLater(g)
+	goldenRestore(g)
+	goldenCompleteStorages(g)
 	return g.entries
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/metasrv/metasrv/raftfsm/disk"
 	"github.com/metasrv/metasrv/raftfsm/machine"
+	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
 // Status describes this member.
@@ -36,6 +37,8 @@ type Status struct {
 	Incarnation uint64
 	// Generation counts the incarnations of the cluster before this one.
 	Generation uint64
+	// RestoredAtMs is the result of state.RestoredAt.
+	RestoredAtMs uint64
 	// Quarantined means that the state was restored or recovered, and that nobody has confirmed it
 	// yet.
 	Quarantined bool
@@ -84,6 +87,7 @@ func (n *Node) Status() Status {
 	s.LogCacheEntries, s.LogCacheBytes = n.logCache.Size()
 	cluster := machine.Cluster(&n.fsm.current)
 	s.Incarnation, s.Generation, s.Quarantined = cluster.GetIncarnation(), cluster.GetGeneration(), cluster.GetQuarantine() != nil
+	s.RestoredAtMs = state.RestoredAt(&n.fsm.current)
 	s.ClaimedBy = n.claimedBy()
 	s.ConfigurationIndex = n.ConfigurationIndex()
 	if waiting := n.waiting.Load(); waiting != nil {

@@ -70,6 +70,12 @@ func ReadSnapshot(r io.Reader) (*Saved, error) {
 	return &Saved{foundIn(a), a}, nil
 }
 
+// Lost returns the state of a cluster of which nothing is left but its id.
+func Lost(clusterID uint64) *Saved {
+	a := &applied{view: machine.Lost(clusterID)}
+	return &Saved{foundIn(a), a}
+}
+
 // readState returns the state in a snapshot.
 func readState(r io.Reader) (*applied, error) {
 	var meta *storagepb.ImageMeta
@@ -275,7 +281,12 @@ func foundIn(a *applied) Found {
 // fields of adoption.
 func (o Stopped) begin(dir string, from *applied, adoption machine.Adoption) error {
 	adoption.Incarnation, adoption.Member = randomID(), o.MemberID
-	adoption.WallTimeMs = time.Now().UnixMilli()
+	// No number may be given out before its time. Otherwise a restore that follows at once would
+	// continue from the same numbers.
+	const tick = time.Second / time.Duration(state.TableIDs)
+	now := time.Now()
+	defer time.Sleep(time.Until(now.Truncate(tick).Add(tick)))
+	adoption.WallTimeMs = now.UnixMilli()
 	view, err := machine.Adopt(from.view, adoption)
 	if err != nil {
 		return err

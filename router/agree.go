@@ -93,9 +93,12 @@ func (c *comparison) drop(v state.View, retired []Record) error {
 	c.Standings = make([]heartbeat.Standing, len(c.report))
 	j := newJudge(v, retired)
 	for _, r := range c.report {
-		reason, err := j.whyDrop(r)
+		reason, kept, err := j.whyDrop(r)
 		if err != nil {
 			return err
+		}
+		if kept {
+			c.Kept, c.Waits = true, true // the change that ends this may not concern the node
 		}
 		if reason != "" {
 			c.instruct(&metasrvpb.Instruction{Instruction: &metasrvpb.Instruction_DropRegion{DropRegion: dropOf(r, reason)}})
@@ -118,6 +121,9 @@ func (c *comparison) instruct(i *metasrvpb.Instruction) { c.Instructions = appen
 
 // region compares one region of a PUBLIC table.
 func (c *comparison) region(region *storagepb.RegionRecord) error {
+	if Waits(region) {
+		return nil // any instruction would overwrite the epoch of the replica
+	}
 	for _, replica := range region.Replicas {
 		if replica.NodeId != uint64(c.by.Node) {
 			continue
@@ -214,7 +220,7 @@ func (c *comparison) follow(region *storagepb.RegionRecord, replica *storagepb.R
 	if replica.Learner {
 		role = metasrvpb.ReplicaRole_REPLICA_ROLE_LEARNER
 	}
-	if region.LeaderReplicaId == 0 || r.Role == role && r.LeaderEpoch == region.LeaderEpoch && r.ConfVersion == region.ConfVersion {
+	if r.Role == role && r.LeaderEpoch == region.LeaderEpoch && r.ConfVersion == region.ConfVersion {
 		return
 	}
 	c.instruct(&metasrvpb.Instruction{Instruction: &metasrvpb.Instruction_CatchUpRegion{

@@ -88,6 +88,9 @@ func (c *changer) change(cmd *storagepb.RegionChange, result *storagepb.RegionCh
 		return metasrv.ErrRegionChanged.With("region %s has changed: it has leader_epoch %d and conf_version %d, but the change was planned for %d and %d",
 			id, region.LeaderEpoch, region.ConfVersion, cmd.LeaderEpoch, cmd.ConfVersion)
 	}
+	if Waits(region) {
+		return ErrWaits(id)
+	}
 	r := regionChange{changer: c, route: table.route, region: region, result: result}
 	changed, err := r.apply(cmd)
 	if err != nil || !changed {

@@ -68,7 +68,8 @@ type incarnation struct {
 type Gone func(metasrv.NodeID, metasrv.Incarnation) (bool, string)
 
 // PlanAborts returns the creations that must be aborted. Either their deadline has passed, or they
-// can't be committed because a planned node is gone.
+// can't be committed because a planned node is gone. A creation from a backup waits until the
+// datanodes show that it was never committed.
 func (c *Creations) PlanAborts(v state.View, now state.LeaderTime, gone Gone) ([]Abort, error) {
 	var aborts []Abort
 	var unfinished Unfinished
@@ -84,7 +85,7 @@ func (c *Creations) PlanAborts(v state.View, now state.LeaderTime, gone Gone) ([
 				return nil, err
 			}
 		}
-		if reason := one.abortReason(now, gone); reason != "" {
+		if reason := one.abortReason(now, gone); reason != "" && !IsWaiting(v, id) {
 			table, err := catalog.GetTable(v, id)
 			if err != nil {
 				return nil, err

@@ -105,6 +105,9 @@ func (h Health) Problem(r Record, region *storagepb.RegionRecord) string {
 	if h.isWell(r.Route, region) {
 		return ""
 	}
+	if Waits(region) {
+		return "it has no leader, so nobody can write; its replicas must be compared after the restore: metactl quarantine show"
+	}
 	p := problem{Health: h, route: r.Route, region: region}
 	p.leader(replicaOf(region, region.LeaderReplicaId))
 	there := 0
@@ -187,12 +190,8 @@ func (p *problem) isLed() bool {
 	return leader != nil && p.Condition(leader).MayLead()
 }
 
-// leader adds the problems of the region leader. r is nil if there is none.
+// leader adds the problems of the region leader.
 func (p *problem) leader(r *storagepb.ReplicaRecord) {
-	if r == nil {
-		p.add("it has no leader, so nobody can write")
-		return
-	}
 	switch p.Condition(r) {
 	case OtherStorage:
 		p.add("its leader, replica %d, is lost: node %d came back with other storage; nobody can write; %s", r.ReplicaId, r.NodeId, p.successor())

@@ -20,7 +20,8 @@ import (
 // A replica must be dropped if its table is ABORTING, DROPPING or gone, or if its table does not
 // have the replica any more. It is kept if this cluster has not assigned the id of the replica or
 // its table yet, because then it may belong to another cluster. It is also kept if the state has it
-// on another node, because the disk may have been moved.
+// on another node, because the disk may have been moved. After a restore, replicas of waiting
+// regions and of lost tables are kept: see Strays.
 //
 // The function reads all tables that are not PUBLIC once, and each reported table once.
 func ReplicasToDrop(v state.View, node metasrv.NodeID, report []heartbeat.RegionReport) (drop []*metasrvpb.DropRegion, confirmed []*storagepb.DroppedReplica, err error) {
@@ -30,7 +31,7 @@ func ReplicasToDrop(v state.View, node metasrv.NodeID, report []heartbeat.Region
 	}
 	j := newJudge(v, retired)
 	for _, r := range report {
-		reason, err := j.whyDrop(r)
+		reason, _, err := j.whyDrop(r)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -39,6 +40,31 @@ func ReplicasToDrop(v state.View, node metasrv.NodeID, report []heartbeat.Region
 		}
 	}
 	return drop, absent(retired, node, report), nil
+}
+
+// UnknownReplicas returns the replicas in a full report of a node that the state doesn't have. They
+// are those of ReplicasToDrop, and those that are kept after a restore.
+func UnknownReplicas(v state.View, node metasrv.NodeID, report []heartbeat.RegionReport) (unknown []*metasrvpb.UnknownReplica, err error) {
+	retired, err := retiredTables(v)
+	if err != nil {
+		return nil, err
+	}
+	j := newJudge(v, retired)
+	for _, r := range report {
+		reason, kept, err := j.whyDrop(r)
+		if err != nil {
+			return nil, err
+		}
+		if kept {
+			reason = "it is kept, because it may be the last copy of rows"
+		}
+		if reason != "" {
+			unknown = append(unknown, &metasrvpb.UnknownReplica{
+				NodeId: uint64(node), RegionId: uint64(r.Region), ReplicaId: uint64(r.Replica), Reason: reason, Kept: kept,
+			})
+		}
+	}
+	return unknown, nil
 }
 
 func dropOf(r heartbeat.RegionReport, reason string) *metasrvpb.DropRegion {
@@ -100,11 +126,14 @@ type judge struct {
 	retired     map[metasrv.TableID]*storagepb.TableRecord
 	// wanted has the sorted replica ids of existing tables, and nil for tables that are gone.
 	wanted map[metasrv.TableID][]uint64
+	// strays has the results of Strays.
+	strays map[metasrv.TableID]func(metasrv.ReplicaID) bool
 }
 
 func newJudge(v state.View, retired []Record) *judge {
 	j := &judge{
 		view:        v,
+		strays:      map[metasrv.TableID]func(metasrv.ReplicaID) bool{},
 		nextTable:   catalog.NextTableID(v),
 		nextReplica: NextReplicaID(v),
 		retired:     make(map[metasrv.TableID]*storagepb.TableRecord, len(retired)),
@@ -116,12 +145,37 @@ func newJudge(v state.View, retired []Record) *judge {
 	return j
 }
 
-// whyDrop returns the reason for dropping a replica, or "" if the replica must be kept.
-func (j *judge) whyDrop(r heartbeat.RegionReport) (string, error) {
+// whyDrop returns the reason for dropping a replica, or "" if the replica must stay. kept says that
+// the state lacks the replica, but may lack it only because of a restore.
+func (j *judge) whyDrop(r heartbeat.RegionReport) (reason string, kept bool, err error) {
 	id := r.Region.Table()
-	if id < metasrv.FirstTableID || id >= j.nextTable || r.Replica >= j.nextReplica {
-		return "", nil
+	if id < metasrv.FirstTableID {
+		return "", false, nil
 	}
+	if id < j.nextTable && r.Replica < j.nextReplica {
+		if reason, err = j.whyUnwanted(r); reason == "" || err != nil {
+			return "", false, err
+		}
+	}
+	if j.strays[id] == nil {
+		if j.strays[id], err = Strays(j.view, id); err != nil {
+			return "", false, err
+		}
+	}
+	if kept = j.strays[id](r.Replica); !kept && IsWaiting(j.view, id) {
+		var region RegionState
+		region, kept, err = RegionOf(j.view, r.Region, 0)
+		kept = kept && region.Leader == 0
+	}
+	if kept || err != nil {
+		return "", kept, err
+	}
+	return reason, false, nil
+}
+
+// whyUnwanted returns why the state lacks a replica, or "" if the state has it.
+func (j *judge) whyUnwanted(r heartbeat.RegionReport) (string, error) {
+	id := r.Region.Table()
 	if table := j.retired[id]; table != nil {
 		return ended(table).Error(), nil
 	}
@@ -130,7 +184,7 @@ func (j *judge) whyDrop(r heartbeat.RegionReport) (string, error) {
 	case err != nil:
 		return "", err
 	case wanted == nil:
-		return fmt.Sprintf("there is no table %d: it was dropped, or created after the backup that was restored", id), nil
+		return fmt.Sprintf("there is no table %d: it was dropped", id), nil
 	case r.Replica == 0:
 		return "", nil
 	}

@@ -41,6 +41,6 @@ func (Rules) Agree(
 	}
 	asked := len(found.Instructions)
 	found.Instructions = slices.DeleteFunc(found.Instructions, func(i *metasrvpb.Instruction) bool { return i.GetDropRegion() != nil })
-	found.Waits = len(found.Instructions) < asked
+	found.Waits = found.Waits || len(found.Instructions) < asked
 	return found, nil
 }

@@ -58,6 +58,9 @@ func objectOf(req any) string {
 		}
 		return "member " + r.GetId()
 	case *metasrvpb.EndQuarantineRequest:
+		if r.GetAcceptDataLoss() {
+			return fmt.Sprintf("cluster %d, accepting data loss", r.GetClusterId())
+		}
 		return fmt.Sprintf("cluster %d", r.GetClusterId())
 	case *http.Request:
 		if profile, is := strings.CutPrefix(r.URL.Path, "/debug/pprof/"); is {

@@ -43,30 +43,39 @@ var recordKinds = []recordKind{
 	{prefix: "catalog/"},
 	{prefix: "config/"},
 	{prefix: "decision/end/", constant: without(func(d *metasrvpb.Decision) {
-		if d.DecidedAtMs == openedAt { // it was open
+		if strings.Contains(d.Note, endedByRestore) {
 			d.State, d.Note, d.Version = 0, "", 0
 		}
 	})},
-	{prefix: "decision/open/", moved: "decision/end/"},
+	{prefix: "decision/open/", moved: "decision/end/", constant: without(func(d *metasrvpb.Decision) { d.State, d.Note, d.Version = 0, "", 0 })},
 	{prefix: "decision/settings"},
 	{prefix: "election/", replaced: "its holder may have lost it since"},
-	{prefix: "group/", constant: without(func(g *storagepb.GroupRecord) { g.Epoch, g.Version = 0, 0 })},
+	{prefix: "group/", constant: without(func(g *storagepb.GroupRecord) {
+		g.Epoch, g.Version, g.Restored, g.WriterStorageGeneration = 0, 0, false, nil
+		for _, m := range g.Members {
+			m.InSync = false
+		}
+	})},
 	{prefix: "holder/", replaced: "it may have ended since"},
 	{prefix: "kv/"},
 	{prefix: "lock/", replaced: "its holder may have lost it since"},
 	{prefix: "node/"},
 	{prefix: "procedure/end/", constant: without(func(r *storagepb.ProcedureRecord) {
-		if r.StartedWallMs == openedAt { // it was running
+		if strings.Contains(r.Error, endedByRestore) {
 			r.State, r.Error, r.Version = 0, "", 0
 		}
 	})},
 	{prefix: "procedure/lock/", replaced: "all procedures have ended"},
-	{prefix: "procedure/run/", moved: "procedure/end/"},
+	{prefix: "procedure/run/", moved: "procedure/end/", constant: without(func(r *storagepb.ProcedureRecord) { r.State, r.Version = 0, 0 })},
 	{prefix: "removed-node/"},
+	{prefix: "restore/", replaced: "each restore compares the replicas again"},
 	{prefix: "route/", constant: without(func(r *storagepb.RouteRecord) {
 		r.RouteVersion = 0
 		for _, region := range r.Regions {
-			region.LeaderEpoch, region.ConfVersion = 0, 0
+			region.LeaderEpoch, region.ConfVersion, region.LeaderReplicaId, region.Demoting = 0, 0, 0, false
+			for _, replica := range region.Replicas {
+				replica.InSync = false
+			}
 		}
 	})},
 	{prefix: "schema/"},
@@ -76,6 +85,7 @@ var recordKinds = []recordKind{
 	{prefix: "sys/leader", replaced: "the restored member leads"},
 	{prefix: "sys/member/", replaced: "the cluster has other members"},
 	{prefix: "sys/removed/", replaced: "the ids of earlier members are free"},
+	{prefix: "sys/restored", replaced: "it is the time of the restore"},
 	{prefix: "sys/seq/", replaced: "no number may be assigned twice"},
 	{prefix: "sys/session", replaced: "clients may have done more in their sessions since"},
 	{prefix: "table/", constant: without(func(r *storagepb.TableRecord) { r.SchemaVersion = 0 })},
@@ -90,8 +100,8 @@ var counts = []string{
 	"seq/procedures-ended", "seq/procedures-running",
 }
 
-// openedAt is the time of the decision and the procedure that run when the backup is made.
-const openedAt = 123_456_789
+// endedByRestore is in the decisions and procedures that were open at the time of a backup.
+const endedByRestore = "the state was restored or recovered"
 
 // without returns a function that changes an encoded message.
 func without[T any, M interface {
@@ -131,7 +141,6 @@ func compared(t *testing.T, pairs iter.Seq2[string, []byte]) comparedState {
 		}
 		if kind.moved != "" {
 			key = kind.moved + strings.TrimPrefix(key, kind.prefix)
-			kind = kindOf(key)
 		}
 		if kind.constant != nil {
 			value = kind.constant(value)
@@ -265,10 +274,10 @@ func addOpenWork(t *testing.T, n Node) {
 	propose(storagepb.CommandKind_COMMAND_KIND_CREATE_PROCEDURE, &storagepb.CreateProcedure{
 		Spec:          &storagepb.ProcedureSpec{Kind: metasrvpb.ProcedureKind_PROCEDURE_KIND_DRAIN_NODE, NodeId: 1},
 		Step:          metasrvpb.ProcedureStep_PROCEDURE_STEP_MOVE,
-		StepTimeoutMs: 60_000, WallTimeMs: openedAt,
+		StepTimeoutMs: 60_000,
 	}, nil)
 	propose(storagepb.CommandKind_COMMAND_KIND_RECORD_DECISIONS, &storagepb.RecordDecisions{Decisions: []*metasrvpb.Decision{{
 		State: metasrvpb.DecisionState_DECISION_STATE_PROPOSED, Policy: metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RELIEF,
-		Kind: metasrvpb.DecisionKind_DECISION_KIND_MOVE_REPLICA, RegionId: 1027<<32 | 1, FromNodeId: 11, ToNodeId: 13, DecidedAtMs: openedAt,
+		Kind: metasrvpb.DecisionKind_DECISION_KIND_MOVE_REPLICA, RegionId: 1027<<32 | 1, FromNodeId: 11, ToNodeId: 13,
 	}}}, nil)
 }

@@ -18,6 +18,7 @@ import (
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/snapshot"
+	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
 // savedNow waits for a backup that has the present state of a member, and returns its name and
@@ -113,7 +114,7 @@ func TestRestoreRaisesEverySequence(t *testing.T) {
 	path := writeBackup(t, goldenState(t))
 	restored := maps.Collect(restoreMember(t, path).Node().Snapshot().Pairs)
 	for key, value := range recordsIn(t, path) {
-		if !strings.HasPrefix(key, "seq/") && !strings.HasPrefix(key, "sys/seq/") || slices.Contains(counts, key) {
+		if !isSequence(key) {
 			continue
 		}
 		before, after := binary.BigEndian.Uint64(value), binary.BigEndian.Uint64(restored[key])
@@ -167,4 +168,31 @@ func TestMissingBackupFolderHurtsNoMember(t *testing.T) {
 	if _, err := os.Stat(cfg.Backups.To); err == nil {
 		t.Error("the member has created the folder, although a volume may belong there")
 	}
+}
+
+// Rule 14: the first restored cluster gives out numbers, and is lost too. The same backup is
+// restored again.
+func TestSecondRestoreRaisesEverySequence(t *testing.T) {
+	t.Parallel()
+	path := writeBackup(t, goldenState(t))
+	first := restoreMember(t, path)
+	addOpenWork(t, first.Node())
+	used := first.Node().Snapshot()
+	// A sequence of four table ids a second must have risen.
+	time.Sleep(time.Second / time.Duration(state.TableIDs))
+	second := restoreMember(t, path).Node().Snapshot()
+	if second.Meta.Revision <= used.Meta.Revision {
+		t.Errorf("revision %d after %d", second.Meta.Revision, used.Meta.Revision)
+	}
+	next := maps.Collect(second.Pairs)
+	for key, value := range used.Pairs {
+		if isSequence(key) && binary.BigEndian.Uint64(next[key]) <= binary.BigEndian.Uint64(value) {
+			t.Errorf("%s was %x, and is %x", key, value, next[key])
+		}
+	}
+}
+
+// isSequence reports whether the record under a key gives out ids.
+func isSequence(key string) bool {
+	return (strings.HasPrefix(key, "seq/") || strings.HasPrefix(key, "sys/seq/")) && !slices.Contains(counts, key)
 }

@@ -50,7 +50,7 @@ func (s *services) status(ctx context.Context) *metasrvpb.StatusResponse {
 	if t := s.tracker(); t != nil && s.requireLeader() == nil {
 		view := s.node.View()
 		resp.FailoverPaused, resp.LeaseWaits = s.pausedWhy(view), observed.DescribeLeaseWaits(ctx, view, t, s.placed)
-		resp.Notices = s.notices(time.Now())
+		resp.Notices, resp.GroupProblems = s.notices(time.Now()), s.groupProblems(view)
 	}
 	if status.DiskFull != nil {
 		resp.DiskFull = status.DiskFull.Error()

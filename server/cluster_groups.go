@@ -80,6 +80,39 @@ func (s *services) groupInfo(view state.View, g *storagepb.GroupRecord) (*metasr
 	return info, nil
 }
 
+// maxGroupProblems is the highest number of groups that the status names.
+const maxGroupProblems = 10
+
+// groupProblems returns a text for each group that can't be written, or that has nodes out of sync.
+// Groups whose nodes keep no leases have no elections, and are left out.
+func (s *services) groupProblems(view state.View) (problems []string) {
+	for g, err := range heartbeat.Groups(view) {
+		if err != nil || len(problems) == maxGroupProblems {
+			break
+		}
+		if g.Epoch == 0 || len(g.Members) == 0 {
+			continue
+		}
+		info, err := s.groupInfo(view, g)
+		var behind []uint64
+		for _, m := range g.Members {
+			if !m.InSync {
+				behind = append(behind, m.NodeId)
+			}
+		}
+		switch {
+		case err != nil:
+		case info.Problem != "":
+			problems = append(problems, fmt.Sprintf("group %s can't be written: %s", g.Name, info.Problem))
+		case !info.Writing:
+			problems = append(problems, fmt.Sprintf("group %s can't be written: its writer, node %d, has not begun to write", g.Name, g.WriterNodeId))
+		case len(behind) > 0:
+			problems = append(problems, fmt.Sprintf("nodes %v of group %s are not in sync", behind, g.Name))
+		}
+	}
+	return problems
+}
+
 // leftOf returns the milliseconds from now until end, or 0 if end has passed.
 func leftOf(end, now time.Time) uint64 {
 	return uint64(max(0, end.Sub(now).Milliseconds())) //nolint:gosec // not negative

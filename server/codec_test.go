@@ -46,7 +46,8 @@ func TestPutsAreCodedAsProtobufDoes(t *testing.T) {
 		header := &metasrvpb.ResponseHeader{
 			ProtocolVersion: number.Draw(t, "protocol"), ClusterId: number.Draw(t, "cluster"), Revision: number.Draw(t, "revision"),
 			ClusterIncarnation: number.Draw(t, "incarnation"), ClusterGeneration: number.Draw(t, "generation"),
-			Member: rapid.StringN(0, 3, 80).Draw(t, "member"),
+			ClusterRestoredAtMs: number.Draw(t, "restored"),
+			Member:              rapid.StringN(0, 3, 80).Draw(t, "member"),
 		}
 		resp := &metasrvpb.PutResponse{Header: header}
 		switch rapid.IntRange(0, 9).Draw(t, "more") {

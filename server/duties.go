@@ -20,6 +20,7 @@ import (
 	"github.com/metasrv/metasrv/scheduler/moves"
 	"github.com/metasrv/metasrv/scheduler/observed"
 	"github.com/metasrv/metasrv/scheduler/registrations"
+	"github.com/metasrv/metasrv/scheduler/restore"
 )
 
 // term is one term of this member as the metasrv leader. It has the loops that services ask.
@@ -28,6 +29,7 @@ type term struct {
 	creations *creation.Loop
 	failover  *failover.Loop
 	moves     *moves.Loop
+	restore   *restore.Loop
 	locks     *locks.Loop
 	history   *history.Loop
 	capacity  *capacity.Loop
@@ -91,7 +93,7 @@ func (d *duties) run(ctx context.Context, l raftfsm.Leadership) error {
 	t := &term{
 		Term:      begun,
 		creations: creation.New(begun, d.placer), failover: failover.New(begun, d.metrics),
-		moves: moves.New(begun), locks: locks.New(begun), history: history.New(begun, d.past),
+		moves: moves.New(begun), restore: restore.New(begun), locks: locks.New(begun), history: history.New(begun, d.past),
 	}
 	begun.Expected = t.history.Expected
 	balancing := autoadmin.New(begun, t.moves, t.history, d.load)
@@ -101,7 +103,7 @@ func (d *duties) run(ctx context.Context, l raftfsm.Leadership) error {
 	d.term.Store(t)
 	defer t.End()
 	defer d.term.Store(nil)
-	t.Run(ctx, t.creations.Run, t.failover.Run, t.moves.Run, t.locks.Run, balancing.Run, t.capacity.Run, d.backups.Run,
+	t.Run(ctx, t.creations.Run, t.failover.Run, t.moves.Run, t.restore.Run, t.locks.Run, balancing.Run, t.capacity.Run, d.backups.Run,
 		func(ctx context.Context) { d.recordLoads(ctx, t.history) },
 		func(ctx context.Context) { d.watchProcedures(ctx, t) },
 		func(ctx context.Context) { groups.Elect(ctx, begun) },

@@ -180,7 +180,7 @@ func (i *interceptor) admit(access access, early bool, req any) error {
 func (i *interceptor) header() *metasrvpb.ResponseHeader {
 	return &metasrvpb.ResponseHeader{
 		ProtocolVersion: protocolVersion, ClusterId: i.clusterID(), ClusterIncarnation: i.incarnation.Load(),
-		ClusterGeneration: i.generation.Load(), Member: i.memberID,
+		ClusterGeneration: i.generation.Load(), ClusterRestoredAtMs: i.restoredAt.Load(), Member: i.memberID,
 	}
 }
 
@@ -199,7 +199,7 @@ func (i *interceptor) complete(resp any) {
 		setHeader(m, h)
 	}
 	h.ProtocolVersion, h.ClusterId, h.Member = protocolVersion, i.clusterID(), i.memberID
-	h.ClusterIncarnation, h.ClusterGeneration = i.incarnation.Load(), i.generation.Load()
+	h.ClusterIncarnation, h.ClusterGeneration, h.ClusterRestoredAtMs = i.incarnation.Load(), i.generation.Load(), i.restoredAt.Load()
 }
 
 // setHeader sets the header of a message, if its type has one.

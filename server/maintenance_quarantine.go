@@ -13,6 +13,7 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/machine"
 	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/router"
+	"github.com/metasrv/metasrv/scheduler/restore"
 )
 
 // Quarantine returns whether the state must still be confirmed, and which replicas would then be
@@ -60,6 +61,11 @@ func (s maintenanceService) Quarantine(ctx context.Context, req *metasrvpb.Quara
 			return nil, err
 		}
 	}
+	if resp.NextPageToken == "" {
+		if resp.Report, err = t.restore.Report(ctx, view, restore.MaxListed); err != nil {
+			return nil, err
+		}
+	}
 	e.answer(resp)
 	return resp, nil
 }
@@ -67,19 +73,20 @@ func (s maintenanceService) Quarantine(ctx context.Context, req *metasrvpb.Quara
 // unknownField is the number of the field with the unknown replicas in QuarantineResponse.
 const unknownField = 5
 
-// addUnknownOf adds the replicas that a node has reported, but that the state would have it drop.
+// addUnknownOf adds the replicas that a node has reported, but that the state doesn't have.
 func addUnknownOf(e *entries, view state.View, t *term, id metasrv.NodeID) error {
 	if err := e.ctx.Err(); err != nil {
 		return err
 	}
-	drops, _, err := router.ReplicasToDrop(view, id, t.Tracker.AppendRegions(nil, id))
+	unknown, err := router.UnknownReplicas(view, id, t.Tracker.AppendRegions(nil, id))
 	if err != nil {
 		return err
 	}
-	for _, d := range drops {
-		if err := e.add(&metasrvpb.UnknownReplica{
-			NodeId: uint64(id), RegionId: d.GetRegionId(), ReplicaId: d.GetReplicaId(), Reason: d.GetReason(),
-		}); err != nil {
+	for _, u := range unknown {
+		if u.Kept && quarantined(view) == nil {
+			continue
+		}
+		if err := e.add(u); err != nil {
 			return err
 		}
 	}
@@ -96,16 +103,43 @@ func (s maintenanceService) EndQuarantine(ctx context.Context, req *metasrvpb.En
 	if req.GetClusterId() != cluster.GetClusterId() {
 		return nil, metasrv.InvalidArgument("cluster_id", "is %d, this is cluster %d", req.GetClusterId(), cluster.GetClusterId())
 	}
+	t := s.term.Load()
+	if t == nil {
+		return nil, s.notLeader()
+	}
+	if err := acceptDataLoss(ctx, t, req); err != nil {
+		return nil, err
+	}
 	h, err := s.execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_END_QUARANTINE,
 		&storagepb.EndQuarantine{ClusterId: cluster.GetClusterId(), Incarnation: cluster.GetIncarnation()}, &emptypb.Empty{})
 	if err != nil {
 		return nil, err
 	}
 	if cluster.GetQuarantine() != nil {
-		s.log.Warn("the state was confirmed: replicas that it doesn't know are dropped from now on", "cluster_id", cluster.GetClusterId(),
+		s.log.Warn("the state was confirmed: removed replicas are dropped from now on", "cluster_id", cluster.GetClusterId(),
 			"origin", cluster.GetQuarantine().GetOrigin())
 	}
-	return &metasrvpb.EndQuarantineResponse{Header: h}, nil
+	// The state is confirmed, even if there is no time for the report.
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	report, _ := t.restore.Report(ctx, s.node.View(), 0)
+	return &metasrvpb.EndQuarantineResponse{Header: h, Report: report}, nil
+}
+
+// acceptDataLoss goes on without missing replicas, if the request says so.
+func acceptDataLoss(ctx context.Context, t *term, req *metasrvpb.EndQuarantineRequest) error {
+	if !req.GetAcceptDataLoss() {
+		if len(req.GetTableIds()) > 0 {
+			return metasrv.InvalidArgument("table_ids", "needs accept_data_loss")
+		}
+		return nil
+	}
+	var tables []metasrv.TableID
+	for _, id := range req.GetTableIds() {
+		tables = append(tables, metasrv.TableID(id))
+	}
+	t.Log.Warn("a person has accepted the loss of rows after the restore", "table_ids", req.GetTableIds())
+	return t.restore.AcceptDataLoss(ctx, tables)
 }
 
 // quarantined returns the origin of a state that must still be confirmed, or nil for any other

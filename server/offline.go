@@ -46,12 +46,32 @@ func Restore(cfg *Config, file string) (found raftfsm.Found, err error) {
 	if err != nil {
 		return found, fmt.Errorf("restore %s: %w", file, err)
 	}
-	// The lock file names the owner of the folder, and stays there.
-	dir, err := openDataDir(cfg.DataDir, cfg.NodeID)
+	return found, cfg.claimDataDir()
+}
+
+// Rebuild is like Restore for a cluster whose members and backups are all lost. The state has only
+// the id of the cluster. Its tables come back from the datanodes.
+func Rebuild(cfg *Config, clusterID uint64) (found raftfsm.Found, err error) {
+	if err := errors.Join(cfg.validateOffline(), validateLongest(cfg.LongestLease)); err != nil {
+		return found, err
+	}
+	adopting, err := cfg.adopting()
 	if err != nil {
 		return found, err
 	}
-	return found, dir.close()
+	if found, err = adopting.Rebuild(clusterID, "rebuilt without a backup"); err != nil {
+		return found, fmt.Errorf("rebuild cluster %d: %w", clusterID, err)
+	}
+	return found, cfg.claimDataDir()
+}
+
+// claimDataDir writes the lock file, which names the owner of the folder and stays there.
+func (c *Config) claimDataDir() error {
+	dir, err := openDataDir(c.DataDir, c.NodeID)
+	if err != nil {
+		return err
+	}
+	return dir.close()
 }
 
 // Recover turns a member into a cluster of its own, in the same folder. It is for a cluster that
@@ -157,9 +177,15 @@ func (c *Config) adopting() (offline.Member, error) {
 	if o.Network, err = c.peerNetwork(peernet.TCP{}); err != nil {
 		return o, err
 	}
-	o.Adopters = []func(state.Tx) error{
-		catalog.Adopt, router.Adopt, heartbeat.Adopt, lock.Adopt, procedure.Adopt, decision.Adopt, audit.Adopt,
-		config.Adopt(c.LongestLease),
-	}
+	o.Adopters = Adopters(c.LongestLease)
 	return o, nil
+}
+
+// Adopters returns the functions that prepare a restored or recovered state, in their order.
+// longestLease is Config.LongestLease.
+func Adopters(longestLease time.Duration) []func(state.Tx) error {
+	return []func(state.Tx) error{
+		router.Adopt, catalog.Adopt, heartbeat.Adopt, lock.Adopt, procedure.Adopt, decision.Adopt, audit.Adopt,
+		config.Adopt(longestLease),
+	}
 }

@@ -130,6 +130,7 @@ func (s *services) observe(view reading, further bool) (*observed.Cluster, error
 		if _, err := c.Nodes(); err != nil {
 			return nil, err
 		}
+		c.Impatient()
 		c.Remember()
 		t.observation.Store(c.With(nil)) // a stored view would keep the old value of each later change in memory
 	}

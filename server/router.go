@@ -36,6 +36,9 @@ func (s routerService) Create(ctx context.Context, req *metasrvpb.CreateRequest)
 	if t == nil {
 		return nil, s.notLeader()
 	}
+	if err := t.restore.AwaitNames(ctx); err != nil {
+		return nil, err
+	}
 	// The response copies all it needs from the route, so the record can be reused.
 	blank, _ := s.blankRoutes.Get().(*storagepb.RouteRecord)
 	if blank == nil {

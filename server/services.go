@@ -87,6 +87,8 @@ type services struct {
 	incarnation atomic.Uint64
 	// generation is the number of earlier incarnations of the cluster. It is set before cluster.
 	generation atomic.Uint64
+	// restoredAt is the wall time at which the incarnation began, or 0. It is set before cluster.
+	restoredAt atomic.Uint64
 }
 
 // clusterID returns the id of the cluster, or 0 if this member doesn't know it yet.
@@ -97,6 +99,7 @@ func (s *services) clusterID() uint64 {
 	status := s.node.Status()
 	s.incarnation.Store(status.Incarnation)
 	s.generation.Store(status.Generation)
+	s.restoredAt.Store(status.RestoredAtMs)
 	s.cluster.Store(status.ClusterID)
 	return status.ClusterID
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"slices"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -47,9 +48,48 @@ func (f fakeMaintenance) Quarantine(_ context.Context, r *metasrvpb.QuarantineRe
 	case "1":
 		resp.SilentNodes, resp.NextPageToken = []uint64{2}, "2"
 	default:
-		resp.Unknown = []*metasrvpb.UnknownReplica{{NodeId: 3, RegionId: 1030 << 32, ReplicaId: 8, Reason: "its table is unknown"}}
+		resp.Unknown = []*metasrvpb.UnknownReplica{{NodeId: 3, RegionId: 1030 << 32, ReplicaId: 8, Reason: "it is kept, because it may be the last copy of rows", Kept: true}}
+		if resp.Quarantined {
+			resp.Report = fakeRestoreReport()
+		}
 	}
 	return resp, nil
+}
+
+// fakeRestoreReport has a table in each state.
+func fakeRestoreReport() *metasrvpb.RestoreReport {
+	name := func(table string) *metasrvpb.TableName {
+		return &metasrvpb.TableName{CatalogName: "greptime", SchemaName: "public", TableName: table}
+	}
+	return &metasrvpb.RestoreReport{WaitingRegions: 2, KeptTables: 1, Tables: []*metasrvpb.RestoredTable{
+		{
+			TableId: 1024, TableName: name("cpu"), State: metasrvpb.RestoredTableState_RESTORED_TABLE_STATE_WAITING, Regions: 4, WaitingRegions: 2,
+			WaitsFor: "a report of node 2", WouldLose: "rows of 2 regions that only the missing replicas have",
+		},
+		{
+			TableId: 1030, State: metasrvpb.RestoredTableState_RESTORED_TABLE_STATE_KEPT, CreatedLater: true,
+			WaitsFor: "a person, because no datanode has its definition", WouldLose: "all rows of 1 region on node 3",
+		},
+		{TableId: 1025, TableName: name("old"), State: metasrvpb.RestoredTableState_RESTORED_TABLE_STATE_DROPPED},
+		{TableId: 1026, TableName: name("mem"), State: metasrvpb.RestoredTableState_RESTORED_TABLE_STATE_ADOPTED, Regions: 4, ChangedRegions: 3, AdoptedReplicas: 1},
+		{TableId: 1029, TableName: name("net"), State: metasrvpb.RestoredTableState_RESTORED_TABLE_STATE_ADOPTED, Regions: 1, CreatedLater: true},
+		{TableId: 1027, TableName: name("disk"), State: metasrvpb.RestoredTableState_RESTORED_TABLE_STATE_UNCHANGED, Regions: 1},
+	}}
+}
+
+// EndQuarantine leaves the tables of fakeRestoreReport waiting, unless their loss is accepted.
+func (f fakeMaintenance) EndQuarantine(_ context.Context, r *metasrvpb.EndQuarantineRequest) (*metasrvpb.EndQuarantineResponse, error) {
+	left := &metasrvpb.RestoreReport{}
+	accepted := func(table uint64) bool {
+		return r.AcceptDataLoss && (len(r.TableIds) == 0 || slices.Contains(r.TableIds, table))
+	}
+	if !accepted(1024) {
+		left.WaitingRegions = 2
+	}
+	if !accepted(1030) {
+		left.KeptTables = 1
+	}
+	return &metasrvpb.EndQuarantineResponse{Header: f.header(), Report: left}, nil
 }
 
 // Snapshot sends a part of a snapshot, and then fails as if its member had ended.

@@ -2,7 +2,10 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"strconv"
+	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -13,36 +16,77 @@ import (
 
 func (a *app) quarantineCommand() *cobra.Command {
 	show := &cobra.Command{
-		Use: "show", Args: noArgs(), Short: "List replicas that a restored state doesn't know",
+		Use: "show", Args: noArgs(), Short: "Show what became of each table after a restore, and what waits",
 		RunE: func(cmd *cobra.Command, _ []string) error { return a.attached(cmd.Context(), a.showQuarantine) },
 	}
-	end := &cobra.Command{
+	return group("quarantine", "A restored or recovered state, before somebody confirms it", show, a.endQuarantineCommand())
+}
+
+func (a *app) endQuarantineCommand() *cobra.Command {
+	req := &metasrvpb.EndQuarantineRequest{}
+	var tables []uint
+	cmd := &cobra.Command{
 		Use: "end CLUSTER-ID", Args: args(cobra.ExactArgs(1), "the id of the cluster, as quarantine show prints it"),
-		Short: "Confirm a restored state, and drop replicas that it doesn't know",
-		Long: `Confirms the state of a cluster that was restored or recovered. From then on, datanodes drop replicas that the state doesn't
-know. That can't be undone, so look at "metactl quarantine show" first.`,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			id, err := strconv.ParseUint(args[0], 10, 64)
-			if err != nil || id == 0 {
+		Short: "Confirm a restored state, so that failover and repairs go on",
+		Long: `Confirms the state of a cluster that was restored or recovered. From then on, failover, repairs and moves go on, and datanodes drop
+replicas that were removed from their regions. No row is lost by that: regions go on waiting for replicas that may be newer, and
+datanodes keep the replicas of unknown tables.
+
+--accept-data-loss ends the waiting, also after the quarantine. The newest reported replica of each region then leads, and the
+replicas of unknown tables are dropped. That can't be undone, so look at "metactl quarantine show" first.`,
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
+			if req.ClusterId, err = strconv.ParseUint(args[0], 10, 64); err != nil || req.ClusterId == 0 {
 				return usagef("%q is not the id of a cluster, which is a number", args[0])
 			}
+			if len(tables) > 0 && !req.AcceptDataLoss {
+				return usagef("--table needs --accept-data-loss")
+			}
+			for _, id := range tables {
+				req.TableIds = append(req.TableIds, uint64(id))
+			}
+			if req.AcceptDataLoss && !cmd.Flags().Changed("timeout") {
+				a.timeout = max(a.timeout, time.Minute) // metasrv first waits for the reports of all running datanodes
+			}
 			return a.connected(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				resp, err := c.Maintenance().EndQuarantine(ctx, &metasrvpb.EndQuarantineRequest{ClusterId: id})
+				resp, err := c.Maintenance().EndQuarantine(ctx, req)
 				if err != nil {
 					return err
 				}
 				return a.show(resp, func(w *printer) {
-					w.printf("the state of cluster %d is confirmed: replicas that it doesn't know are dropped from now on\n", id)
+					w.printf("the state of cluster %d is confirmed\n", req.ClusterId)
+					if left := stillWaiting(resp.Report); left != "" {
+						w.printf("%s. See: metactl quarantine show\n", left)
+					}
 				})
 			})
 		},
 	}
-	return group("quarantine", "A restored or recovered state, before somebody confirms it", show, end)
+	cmd.Flags().BoolVar(&req.AcceptDataLoss, "accept-data-loss", false, "go on without replicas that may be newer, and drop the replicas of unknown tables")
+	cmd.Flags().UintSliceVar(&tables, "table", nil, "`ID` with --accept-data-loss: only for this table. May be repeated")
+	return cmd
+}
+
+// stillWaiting returns a sentence about what a restore has left to do, or "".
+func stillWaiting(r *metasrvpb.RestoreReport) string {
+	var parts []string
+	if n := r.GetWaitingRegions(); n > 0 {
+		parts = append(parts, plural(n, "region")+" without a leader")
+	}
+	if n := len(r.GetWaitingGroups()); n > 0 {
+		parts = append(parts, plural(uint64(n), "group")+" without a writer")
+	}
+	if n := r.GetKeptTables(); n > 0 {
+		parts = append(parts, plural(n, "unknown table"))
+	}
+	if len(parts) == 0 {
+		return ""
+	}
+	return "Still waiting: " + strings.Join(parts, ", ")
 }
 
 func (a *app) showQuarantine(ctx context.Context, c *client.Client) error {
 	var silent []uint64
-	dropped := 0
+	dropped := uint64(0)
 	return showList(ctx, a, listing[*metasrvpb.QuarantineResponse]{
 		fetch: func(ctx context.Context, token string) (*metasrvpb.QuarantineResponse, error) {
 			page, err := c.Maintenance().Quarantine(ctx, &metasrvpb.QuarantineRequest{Limit: pageLimit(token), PageToken: token})
@@ -52,9 +96,8 @@ func (a *app) showQuarantine(ctx context.Context, c *client.Client) error {
 			silent = append(silent, page.SilentNodes...)
 			page.SilentNodes = silent // the last page has the silent nodes of all pages
 			if !page.Quarantined && a.format != formatJSON {
-				page.Unknown, page.NextPageToken = nil, "" // these replicas are being dropped
+				page.Unknown = nil // these replicas are being dropped
 			}
-			dropped += len(page.Unknown)
 			return page, nil
 		},
 		head:    quarantineState,
@@ -62,17 +105,24 @@ func (a *app) showQuarantine(ctx context.Context, c *client.Client) error {
 		rows: func(g *grid, page *metasrvpb.QuarantineResponse) {
 			for _, u := range page.Unknown {
 				g.row(number(u.NodeId), metasrv.RegionID(u.RegionId).String(), number(u.ReplicaId), u.Reason)
+				if !u.Kept {
+					dropped++
+				}
 			}
 		},
 		foot: func(w *printer, last *metasrvpb.QuarantineResponse) {
-			if !last.Quarantined {
-				return
+			cluster := last.Header.GetClusterId()
+			mayLose := showRestored(w, last.Report)
+			if last.Quarantined {
+				if len(silent) > 0 {
+					w.printf("\nNo heartbeat yet from datanodes %v. Their replicas are not in this list.\n", silent)
+				}
+				w.printf("\nReplicas to drop after the confirmation: %s\n", number(dropped))
+				w.printf("\nConfirm it with: metactl quarantine end %d\n", cluster)
 			}
-			if len(silent) > 0 {
-				w.printf("\nNo heartbeat yet from datanodes %v. Their replicas are not in this list.\n", silent)
+			if mayLose {
+				w.printf("\nStart the datanodes that are missing. Only if they are lost for good: metactl quarantine end %d --accept-data-loss\n", cluster)
 			}
-			w.printf("\nReplicas to drop after the confirmation: %s\n", number(uint64(dropped))) //nolint:gosec // never negative
-			w.printf("\nConfirm it with: metactl quarantine end %d\n", last.Header.GetClusterId())
 		},
 	})
 }
@@ -84,4 +134,52 @@ func quarantineState(w *printer, resp *metasrvpb.QuarantineResponse) {
 	}
 	w.printf("cluster %d is in quarantine. It was %s on %s, and nobody has confirmed its state yet.\nUntil then, no replica is dropped.\n",
 		resp.Header.GetClusterId(), resp.Origin, date(resp.SinceMs))
+}
+
+// showRestored prints what became of the tables, and reports whether --accept-data-loss would
+// change anything.
+func showRestored(w *printer, r *metasrvpb.RestoreReport) (mayLose bool) {
+	if len(r.GetTables()) > 0 {
+		w.printf("\n")
+		g := newGrid(w, "ID", "TABLE", "STATE", "DETAILS")
+		for _, t := range r.Tables {
+			name := "-"
+			if t.TableName != nil {
+				name = tableName(t.TableName)
+			}
+			g.row(number(t.TableId), name, strings.ToLower(strings.TrimPrefix(t.State.String(), "RESTORED_TABLE_STATE_")), restoredDetails(t))
+			mayLose = mayLose || t.WouldLose != ""
+		}
+		g.flush()
+	}
+	if n := r.GetOmittedTables(); n > 0 {
+		w.printf("%s not listed. All waiting regions: metactl region list --problem\n", plural(n, "more table"))
+	}
+	for _, group := range r.GetWaitingGroups() {
+		w.printf("\n%s\n", group)
+	}
+	return mayLose || len(r.GetWaitingGroups()) > 0
+}
+
+// restoredDetails says what was adopted of a table, what waits, and what would be lost.
+func restoredDetails(t *metasrvpb.RestoredTable) string {
+	var parts []string
+	add := func(applies bool, format string, args ...any) {
+		if applies {
+			parts = append(parts, fmt.Sprintf(format, args...))
+		}
+	}
+	add(t.State == metasrvpb.RestoredTableState_RESTORED_TABLE_STATE_DROPPED, "no datanode has it, so it was dropped after the backup")
+	add(t.CreatedLater, "created after the backup")
+	add(t.WantedName != nil, "its name %s was taken", t.WantedName.GetTableName())
+	add(t.ChangedRegions > 0 && !t.CreatedLater, "%d of %s changed since the backup", t.ChangedRegions, plural(uint64(t.Regions), "region"))
+	add(t.AdoptedReplicas > 0, "%s adopted", plural(uint64(t.AdoptedReplicas), "replica"))
+	add(t.ForcedRegions > 0, "data loss accepted for %s", plural(uint64(t.ForcedRegions), "region"))
+	add(t.WaitingRegions > 0, "%d of %s without a leader", t.WaitingRegions, plural(uint64(t.Regions), "region"))
+	add(t.WaitsFor != "", "waits for %s", t.WaitsFor)
+	add(t.WouldLose != "", "--accept-data-loss would lose %s", t.WouldLose)
+	if len(parts) == 0 {
+		return "-"
+	}
+	return strings.Join(parts, "; ")
 }

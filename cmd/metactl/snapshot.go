@@ -186,7 +186,7 @@ var prefixes = []struct{ prefix, name string }{
 	{"kv/", "key-value pairs"}, {"catalog/", "catalogs"}, {"schema/", "schemas"}, {"table/", "tables"},
 	{"table_name/", "names of tables"}, {"table_pending/", "tables being created or dropped"}, {"route/", "routes"}, {"node/", "nodes"},
 	{"removed-node/", "removed nodes"}, {"group/", "groups of nodes"}, {"config/", "settings"}, {"procedure/", "procedures"}, {"decision/", "decisions because of load"},
-	{"lock/", "locks"}, {"election/", "elections"}, {"holder/", "holders of locks"}, {"audit/", "audited calls"},
+	{"lock/", "locks"}, {"election/", "elections"}, {"holder/", "holders of locks"}, {"audit/", "audited calls"}, {"restore/", "results of restores"},
 	{"token/", "hashes of tokens"}, {"seq/", "sequences"}, {"sys/member/", "members"}, {"sys/removed/", "removed members"}, {"sys/session/", "sessions"}, {"sys/", "system"},
 }
 

@@ -38,7 +38,7 @@ environment, such as --grpc-addr as METASRV_GRPC_ADDR, and in a file: see "metas
 		}
 		return &usageError{fmt.Errorf("%w; %q lists all flags", cli.FlagError(cmd, err), help)}
 	})
-	root.AddCommand(newDevCommand(), newServerCommand(), newRestoreCommand(), newRecoverCommand(), newSetAddressesCommand(), newConfigCommand(), newHealthcheckCommand())
+	root.AddCommand(newDevCommand(), newServerCommand(), newRestoreCommand(), newRebuildCommand(), newRecoverCommand(), newSetAddressesCommand(), newConfigCommand(), newHealthcheckCommand())
 	cli.Setup(root, noArgs)
 	return root
 }

@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"io"
+	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -43,8 +44,6 @@ If leases were made longer with "metactl config set lease", and this state may l
 }
 
 func newRestoreCommand() *cobra.Command {
-	cfg := server.Default()
-	var logStore string
 	cmd := &cobra.Command{
 		Use:   "restore FILE",
 		Short: "Create the first member of a cluster from a snapshot",
@@ -54,9 +53,9 @@ s3://BUCKET/PREFIX. Start the member with this folder. It is a cluster of one me
 Stop the old members first. An old member that dials --raft-addr later ends for ever. So --raft-addr can't be the address of an
 old member while a majority of the old members answers.
 
-Changes after the snapshot are lost. So the cluster begins another incarnation: revisions and ids continue far beyond all numbers
-that were assigned before. The cluster is in quarantine: datanodes keep replicas that the state doesn't know, until somebody
-confirms the state with "metactl quarantine end".`,
+The snapshot lacks later changes. So the cluster begins another incarnation. Its revisions and ids continue from the present time,
+so the clock of this machine must be right. Routes and later tables are rebuilt from the reports of the datanodes. The cluster is
+in quarantine, without failover and repairs, until somebody confirms the state with "metactl quarantine end".`,
 		Example: `  metasrv restore backup.snap --member-id m1 --data-dir /var/lib/metasrv --raft-addr 10.0.0.1:3003`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) != 1 {
@@ -65,6 +64,52 @@ confirms the state with "metactl quarantine end".`,
 			return nil
 		},
 	}
+	return withNewFolder(cmd, func(out io.Writer, cfg *server.Config, file string) (raftfsm.Found, error) {
+		found, err := server.Restore(cfg, file)
+		if err == nil {
+			_, _ = fmt.Fprintf(out, "restored revision %d of cluster %d (%d keys) into %s\n", found.Revision, found.ClusterID, found.Keys, cfg.DataDir)
+		}
+		return found, err
+	})
+}
+
+func newRebuildCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "rebuild CLUSTER-ID",
+		Short: "Create the first member of a cluster that has only its datanodes left",
+		Long: `Creates the data folder of a member for a cluster whose members and backups are all lost. Start the member with this folder, at an
+address that the datanodes dial. Their tables and regions then come back, if the datanodes have stored the definitions of the tables.
+
+Datanodes log the id of their cluster when they register, and when a member of another cluster refuses them. Stop all old members
+first. Settings, tokens, locks and the keys of the store don't come back.
+
+The cluster begins another incarnation, in quarantine, as after a restore: see "metasrv restore --help".`,
+		Example: `  metasrv rebuild 4830896148323016013 --member-id m1 --data-dir /var/lib/metasrv --raft-addr 10.0.0.1:3003`,
+		Args: func(cmd *cobra.Command, args []string) error {
+			if len(args) != 1 {
+				return &usageError{fmt.Errorf("%q takes the id of a cluster, not %d arguments", cmd.CommandPath(), len(args))}
+			}
+			return nil
+		},
+	}
+	return withNewFolder(cmd, func(out io.Writer, cfg *server.Config, cluster string) (raftfsm.Found, error) {
+		id, err := strconv.ParseUint(cluster, 10, 64)
+		if err != nil || id == 0 {
+			return raftfsm.Found{}, &usageError{fmt.Errorf("%q is not the id of a cluster, which is a number", cluster)}
+		}
+		found, err := server.Rebuild(cfg, id)
+		if err == nil {
+			_, _ = fmt.Fprintf(out, "created an empty state of cluster %d in %s\n", id, cfg.DataDir)
+		}
+		return found, err
+	})
+}
+
+// withNewFolder completes a command that creates the data folder of a new incarnation. create gets
+// the command's argument.
+func withNewFolder(cmd *cobra.Command, create func(out io.Writer, cfg *server.Config, arg string) (raftfsm.Found, error)) *cobra.Command {
+	cfg := server.Default()
+	var logStore string
 	offlineFlags(cmd, &cfg)
 	longestLease(cmd, &cfg)
 	cmd.Flags().StringVar(&logStore, "log-store", string(logstore.Bolt), "`STORE` format of the log: boltdb or wal, as for metasrv server")
@@ -73,12 +118,11 @@ confirms the state with "metactl quarantine end".`,
 		if cfg.LogStore != logstore.Bolt && cfg.LogStore != logstore.WAL {
 			return &usageError{fmt.Errorf("--log-store is %q; it can be %s or %s", logStore, logstore.Bolt, logstore.WAL)}
 		}
-		found, err := server.Restore(&cfg, args[0])
+		out := cmd.OutOrStdout()
+		found, err := create(out, &cfg, args[0])
 		if err != nil {
 			return err
 		}
-		out := cmd.OutOrStdout()
-		_, _ = fmt.Fprintf(out, "restored revision %d of cluster %d (%d keys) into %s\n", found.Revision, found.ClusterID, found.Keys, cfg.DataDir)
 		printLongestLease(out, cfg.LongestLease)
 		if cfg.LongestLease == 0 {
 			_, _ = fmt.Fprintf(out, "Before you repeat it, empty %s.\n", cfg.DataDir)

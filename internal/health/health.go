@@ -171,6 +171,9 @@ func ofLeader(s *metasrvpb.StatusResponse) (problems []Problem) {
 	for _, wait := range s.GetLeaseWaits() {
 		problems = append(problems, LeaseWait(wait))
 	}
+	for _, group := range s.GetGroupProblems() {
+		problems = append(problems, GroupUnwell(group))
+	}
 	return problems
 }
 

@@ -240,7 +240,15 @@ func DiskFull(full string) Problem {
 func Quarantined(cluster uint64) Problem {
 	return Problem{
 		"the state was restored or recovered, and nobody has confirmed it, so no replica is dropped",
-		fmt.Sprintf("Look at the replicas that it doesn't know: metactl quarantine show. Then confirm it: metactl quarantine end %d", cluster),
+		fmt.Sprintf("Start all datanodes, and look at what became of the tables: metactl quarantine show. Then confirm it: metactl quarantine end %d", cluster),
+	}
+}
+
+// TablesKept is about tables from after a backup that could not be adopted.
+func TablesKept(cluster uint64, n int) Problem {
+	return Problem{
+		fmt.Sprintf("datanodes keep the replicas of %s that the restored state lacks", plural(uint64(n), "table")), //nolint:gosec // never negative
+		fmt.Sprintf("Look at the reason: metactl quarantine show. Only if the rows of all listed tables aren't needed: metactl quarantine end %d --accept-data-loss", cluster),
 	}
 }
 
@@ -254,6 +262,11 @@ func FailoverPaused(reason string) Problem {
 // and the time.
 func LeaseWait(wait string) Problem {
 	return Problem{wait, "Start that datanode again, and it serves them at once. Otherwise wait: " + awaitLease}
+}
+
+// GroupUnwell is about a group that can't be written, or that has nodes out of sync.
+func GroupUnwell(wrong string) Problem {
+	return Problem{wrong, "Start its nodes, and look at their logs. Who writes, and who is in sync: metactl group list. Then wait for them: " + awaitCatchUp}
 }
 
 // BackupOld is about scheduled backups that fail. last is the time of the last good one, or zero if

@@ -20,19 +20,16 @@ type Adoption struct {
 	// KeepIDs says that the ids of all other members must not be used again.
 	KeepIDs bool
 	// Origin describes, for people, where the state comes from. WallTimeMs is the time of the
-	// adoption, for display.
+	// adoption, from which all numbers continue: see state.Rate.
 	Origin     string
 	WallTimeMs int64
 	// Adopters raise the numbers that the packages have assigned, such as ids.
 	Adopters []func(state.Tx) error
 }
 
-// These steps are far larger than the numbers that can have been assigned after this state. So no
-// number is assigned twice.
-const (
-	adoptedRevisions = 1 << 40
-	adoptedSessions  = 1 << 40
-)
+// adoptedVersion is the lowest cluster version of an adopted state. Members of earlier versions
+// would never compare its regions with the datanodes, and so never give them leaders.
+const adoptedVersion = 4
 
 // Adopt returns the first state of the new incarnation. It raises the revision and all sequences,
 // closes all sessions, and puts the state in quarantine.
@@ -44,6 +41,9 @@ func Adopt(v *View, a Adoption) (*View, error) {
 	}
 	cluster.Incarnation = a.Incarnation
 	cluster.Generation++
+	t.version = max(t.version, adoptedVersion)
+	cluster.Version = t.version
+	state.SetRestoredAt(t, a.WallTimeMs)
 	cluster.Quarantine = &storagepb.Quarantine{Origin: a.Origin, SinceMs: a.WallTimeMs}
 	t.Put(clusterKey, state.Encode(cluster))
 	t.Delete(leaderKey)
@@ -52,7 +52,7 @@ func Adopt(v *View, a Adoption) (*View, error) {
 		t.Delete(key)
 	}
 	putSessionCount(t, 0)
-	state.Raise(t, sessionSequenceKey, 1, adoptedSessions)
+	state.IDs.Raise(t, sessionSequenceKey, 1)
 	for _, adopt := range a.Adopters {
 		if err := adopt(t); err != nil {
 			return nil, err
@@ -61,7 +61,7 @@ func Adopt(v *View, a Adoption) (*View, error) {
 	pos := v.pos
 	pos.Index++
 	pos.Term++
-	pos.Revision += adoptedRevisions
+	pos.Revision = state.IDs.After(t, pos.Revision)
 	return NewView(pos, ascend(t.tree, "", "")), nil
 }
 
@@ -100,3 +100,10 @@ func endQuarantine(tx state.Tx, c *storagepb.EndQuarantine) (*emptypb.Empty, err
 
 // Quarantined returns where a state in quarantine comes from, or nil for any other state.
 func Quarantined(v Getter) *storagepb.Quarantine { return Cluster(v).GetQuarantine() }
+
+// Lost returns a state that has only the id of a cluster. Adopt begins another incarnation from it.
+func Lost(clusterID uint64) *View {
+	return NewView(Position{}, func(yield func(string, []byte) bool) {
+		yield(clusterKey, state.Encode(&storagepb.ClusterRecord{ClusterId: clusterID}))
+	})
+}

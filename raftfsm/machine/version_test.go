@@ -16,11 +16,10 @@ const (
 	publish = storagepb.CommandKind_COMMAND_KIND_PUBLISH_MEMBER
 )
 
-// newVersionFixture returns a machine that knows versions up to 3. Its members are a and b, and b
-// knows versions up to 2.
+// newVersionFixture returns a machine that has the members a and b. a knows versions up to 3, and b
+// up to 2.
 func newVersionFixture(t *testing.T) *clockFixture {
 	f := newClockFixture(t)
-	f.Know(3)
 	f.do(publish, &storagepb.PublishMember{Member: &storagepb.MemberRecord{Id: "a", CommandVersion: 3}})
 	f.do(publish, &storagepb.PublishMember{Member: &storagepb.MemberRecord{Id: "b", CommandVersion: 2}})
 	return f

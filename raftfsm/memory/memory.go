@@ -54,6 +54,13 @@ func NewAt(version uint32, appliers ...state.Applier) *Node {
 	return &Node{machine: m, feed: machine.NewFeed(0, feedBytes), view: m.View(), term: 1}
 }
 
+// From returns a node that continues from a state, such as the result of machine.Adopt.
+func From(view *machine.View, appliers ...state.Applier) *Node {
+	m, pos := machine.New(appliers...), view.Position()
+	m.Reset(view)
+	return &Node{machine: m, feed: machine.NewFeed(pos.Revision, feedBytes), view: view, term: pos.Term, now: pos.Now}
+}
+
 // Advance moves leader time forward.
 func (n *Node) Advance(d time.Duration) {
 	n.mu.Lock()

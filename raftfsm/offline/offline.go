@@ -1,6 +1,7 @@
 // Package offline changes members that don't run, if their cluster can't help itself any more:
 //
 //   - Restore creates the first member of a cluster from a snapshot.
+//   - Rebuild does the same without a snapshot.
 //   - Recover makes a cluster of one member that is left after the majority was lost.
 //   - SetAddresses tells a member the new addresses of all members.
 //
@@ -8,7 +9,7 @@
 // incarnation, in quarantine. Old members that learn of it end for ever. So both refuse while a
 // majority of the old members answers.
 //
-// The commands are "metasrv restore", "metasrv recover" and "metasrv set-addresses". This package
+// The commands are "metasrv restore", "rebuild", "recover" and "set-addresses". This package
 // decides what happens, and raftfsm.Stopped reads and writes the files.
 package offline
 
@@ -66,6 +67,14 @@ func (m Member) Restore(r io.Reader, origin string) (raftfsm.Found, error) {
 		}
 	}
 	return saved.Found, m.stopped().Create(saved, machine.Adoption{Origin: origin, Adopters: m.Adopters})
+}
+
+// Rebuild creates a data folder for a cluster whose members and backups are all lost. The state has
+// only the id of the cluster. The folder must be absent or empty.
+func (m Member) Rebuild(clusterID uint64, origin string) (raftfsm.Found, error) {
+	lost := raftfsm.Lost(clusterID)
+	lost.LogStore = m.LogStore
+	return lost.Found, m.stopped().Create(lost, machine.Adoption{Origin: origin, Adopters: m.Adopters})
 }
 
 // Recover makes a cluster of one member from a member whose cluster has lost its majority. It

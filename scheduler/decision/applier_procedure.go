@@ -56,10 +56,6 @@ func shorten(text string) string {
 	return text
 }
 
-// adoptedDecisions is added to the next id when a restored or recovered state is adopted. The state
-// may lack the latest decisions.
-const adoptedDecisions = 1 << 40
-
 // Adopt ends all open decisions of a restored or recovered state. They rest on a load and on
 // regions that may have changed since.
 func Adopt(tx state.Tx) error {
@@ -79,6 +75,6 @@ func Adopt(tx state.Tx) error {
 		d.Note = "the state was restored or recovered while the decision was open"
 		put(tx, before, d)
 	}
-	state.Raise(tx, sequenceKey, firstSequence, adoptedDecisions)
+	state.IDs.Raise(tx, sequenceKey, firstSequence)
 	return nil
 }

@@ -24,7 +24,7 @@ func ChangeWriter(
 	ctx context.Context, t *control.Term, view state.View, req *metasrvpb.ElectGroupWriterRequest, propose Propose,
 ) (*storagepb.GroupRecord, error) {
 	g, err := heartbeat.Group(view, req.GetGroup())
-	if err != nil || g.WriterNodeId == req.GetNodeId() && g.SuccessorNodeId == 0 {
+	if err != nil || g.WriterNodeId == req.GetNodeId() && g.SuccessorNodeId == 0 && !g.Restored {
 		return g, err
 	}
 	status, err := t.Tracker.Node(view, metasrv.NodeID(req.GetNodeId()), time.Now())
@@ -39,11 +39,16 @@ func ChangeWriter(
 	switch {
 	case g.WriterNodeId == 0:
 		return propose(ctx, change)
+	case g.Restored && !req.GetLoseWrites():
+		return nil, metasrv.ErrNodeNotInSync.With("group %q waits until its nodes are compared after the restore; see: metactl quarantine show", g.Name)
 	case !req.GetLoseWrites():
 		change.Change = &storagepb.ChangeGroup_HandOver{HandOver: &storagepb.HandOverGroup{NodeId: req.GetNodeId()}}
 		return propose(ctx, change)
 	}
-	elect.Unclean, elect.Failed = true, true
+	elect.Unclean, elect.Failed = true, req.GetNodeId() != g.WriterNodeId
+	if left := time.Until(t.Tracker.PredecessorsEnd()); g.Restored && left > 0 {
+		return nil, metasrv.ErrNotGroupWriter.With("a lease from before the restore may last for another %s: try again then", left.Round(time.Millisecond))
+	}
 	return replaceWriter(t, g, change, propose)
 }
 

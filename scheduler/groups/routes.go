@@ -136,10 +136,6 @@ func (f *writerFollower) lead(ctx context.Context) error {
 		return nil
 	}
 	view := f.View()
-	if control.Quarantined(view) {
-		control.Pause(ctx, control.RetryPause)
-		return nil
-	}
 	cmd := &storagepb.ChangeRegions{}
 	for table := range f.due {
 		changes, err := router.WriterChanges(view, heartbeat.Registration, table)

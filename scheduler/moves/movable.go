@@ -1,6 +1,7 @@
 package moves
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/metasrv/metasrv"
@@ -12,9 +13,12 @@ import (
 // movable returns ErrNodeKeepsNoLease if a procedure can't change the leader or the replicas of a
 // region. There are two such cases. If the region leader's node has no leases, it would serve the
 // region after any decision. If the node is in a group, only the group replicates the region and
-// elects its leader.
+// elects its leader. A region that waits after a restore can't be changed either.
 func (s *planner) movable(region *storagepb.RegionRecord) error {
 	id := metasrv.RegionID(region.RegionId)
+	if router.Waits(region) {
+		return router.ErrWaits(id)
+	}
 	for _, leader := range region.Replicas {
 		if leader.ReplicaId != region.LeaderReplicaId {
 			continue
@@ -46,7 +50,7 @@ func (s *planner) drainable(node metasrv.NodeID) error {
 	var first error
 	total := 0
 	_, err := router.OnNode(s.View, node, func(_ *storagepb.RouteRecord, region *storagepb.RegionRecord) bool {
-		if err := s.movable(region); err != nil {
+		if err := s.movable(region); errors.Is(err, metasrv.ErrNodeKeepsNoLease) {
 			if total++; first == nil {
 				first = err
 			}

@@ -277,6 +277,8 @@ func (d *Loop) part(
 // resize returns the part that brings a region one step closer to a number of replicas.
 func (d *Loop) resize(seen *planner, region *storagepb.RegionRecord, replicas int) (*storagepb.ProcedureSpec, uint64, error) {
 	switch {
+	case router.Waits(region):
+		return nil, 0, router.ErrWaits(metasrv.RegionID(region.RegionId))
 	case len(region.Replicas) < replicas:
 		if err := cmp.Or(seen.movable(region), seen.source(region)); err != nil {
 			return nil, 0, err

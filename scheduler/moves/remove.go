@@ -10,6 +10,7 @@ import (
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/router"
+	"github.com/metasrv/metasrv/scheduler/control"
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
 
@@ -64,6 +65,9 @@ func (s *planner) removeNode(r *metasrvpb.RemoveNode) (*storagepb.ProcedureSpec,
 	}
 	node := s.Node(id)
 	switch {
+	case s.mayBeNeeded(record) && !r.GetAcceptDataLoss():
+		return nil, metasrv.ErrLastReplica.With("node %d may have the only copy of rows that the restored state doesn't know; see: metactl quarantine show. "+
+			"To give up what only it has: --accept-data-loss", id)
 	case placed == 0 && (node.Down || record.GetDrain() == metasrvpb.NodeDrain_NODE_DRAIN_DRAINED):
 		return spec, nil
 	case !node.Down && s.silence(id) >= missedBeats*s.Tracker.Config().Interval:
@@ -85,6 +89,15 @@ func (s *planner) removeNode(r *metasrvpb.RemoveNode) (*storagepb.ProcedureSpec,
 			"to give up what only it has: --accept-data-loss", id, plural(total, "region"), strings.Join(last, ", "))
 	}
 	return spec, err
+}
+
+// mayBeNeeded reports whether a datanode may have replicas that a restored state lacks.
+func (s *planner) mayBeNeeded(record *storagepb.NodeRecord) bool {
+	if heartbeat.RoleOf(record) != metasrvpb.NodeRole_NODE_ROLE_DATANODE {
+		return false
+	}
+	inventory, listed := s.Tracker.Inventory(metasrv.NodeID(record.GetPeer().GetId()), s.Now)
+	return len(inventory.Kept) > 0 || (!listed || len(inventory.Tables) > 0) && (router.AnyWaiting(s.View) || control.Quarantined(s.View))
 }
 
 // missedBeats is the number of missed heartbeats after which a node counts as silent in these
@@ -173,6 +186,8 @@ func (d *Loop) planRemoval(seen *planner, r *storagepb.ProcedureRecord) ([]propo
 		replica := observed.ReplicaOn(region, r.Spec.NodeId)
 		there, expected := seen.otherCopies(region, replica)
 		switch {
+		case router.Waits(region):
+			lost++
 		case replica.ReplicaId != region.LeaderReplicaId && (there > 0 || !replica.InSync || seen.Gone(replica)):
 			command.Changes = append(command.Changes, &storagepb.RegionChange{
 				RegionId: region.RegionId, LeaderEpoch: region.LeaderEpoch, ConfVersion: region.ConfVersion,

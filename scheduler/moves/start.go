@@ -189,6 +189,9 @@ func (s *planner) remove(r *metasrvpb.RemoveRegionReplica) (*storagepb.Procedure
 	if err != nil {
 		return nil, err
 	}
+	if router.Waits(region) {
+		return nil, router.ErrWaits(metasrv.RegionID(region.RegionId))
+	}
 	replica, err := s.replica(region, r.GetNodeId())
 	if err != nil {
 		return nil, err

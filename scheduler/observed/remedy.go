@@ -22,6 +22,7 @@ type step struct {
 
 // steps has all steps, the easiest first.
 var steps = []metasrvpb.RegionStep{
+	metasrvpb.RegionStep_REGION_STEP_COMPARE_REPLICAS,
 	metasrvpb.RegionStep_REGION_STEP_AWAIT_NODE,
 	metasrvpb.RegionStep_REGION_STEP_START_NODE,
 	metasrvpb.RegionStep_REGION_STEP_RETURN_STORAGE,

@@ -22,6 +22,19 @@ func unableOf(t *heartbeat.Tracker, unled []heartbeat.UnledRegion, now time.Time
 	return found
 }
 
+// Impatient makes the observation name replicas that don't serve, although failover still waits for
+// them. That is for the health status. Nodes must be called first, and Tracker must be set.
+func (c *Cluster) Impatient() {
+	for _, a := range c.Tracker.Unopened() {
+		c.Absent[a.Replica] = a
+	}
+	for _, u := range c.Unled {
+		if u.For >= c.Tracker.Config().Lease {
+			c.Unable[u.Replica] = u
+		}
+	}
+}
+
 // IsUnreporting reports whether the heartbeats of a node lack a report of its replicas.
 func (c *Cluster) IsUnreporting(node uint64) bool {
 	return c.Tracker != nil && IsUnreporting(c.nodes[metasrv.NodeID(node)], c.Tracker.Config())

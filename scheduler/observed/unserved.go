@@ -51,6 +51,10 @@ func (u *Unserved) Add(route *storagepb.RouteRecord) {
 			continue
 		}
 		u.Regions++
+		if router.Waits(region) {
+			u.ForWaiting.add(region, step{kind: metasrvpb.RegionStep_REGION_STEP_COMPARE_REPLICAS})
+			continue
+		}
 		if router.Standstill(region, u.condition) == router.StandstillLost {
 			u.Lost++
 			u.revive(u.ForLost, region, metasrvpb.RegionStep_REGION_STEP_RESTORE_TABLE)
@@ -94,7 +98,7 @@ func (u *Unserved) hasSuccessor(route *storagepb.RouteRecord, region *storagepb.
 	// Only reachable replicas are elected. This check is much cheaper than the succession, and it
 	// is enough when whole zones are down.
 	reachable := func(r *storagepb.ReplicaRecord) bool { return u.condition(r) == router.Reachable }
-	return !u.paused && slices.ContainsFunc(region.GetReplicas(), reachable) && len(u.cluster.Succession(route, region).Candidates) > 0
+	return !u.paused && !router.Waits(region) && slices.ContainsFunc(region.GetReplicas(), reachable) && len(u.cluster.Succession(route, region).Candidates) > 0
 }
 
 // condition returns the condition of a replica. It caches the result for each storage.

@@ -10,7 +10,7 @@ import (
 // metered prepares a datanode that reports its load. One region uses a tenth of its capacity.
 func metered(n *datanode) {
 	capacity := 10 * uint64(time.Second/writePause)
-	n.capacity = &metasrvpb.Capacity{RcusPerSecond: capacity, WcusPerSecond: capacity}
+	n.capacity = &metasrvpb.Capacity{RcusPerSecond: capacity, WcusPerSecond: capacity, CcusPerSecond: 1000}
 }
 
 // Regions of a busy datanode move to an empty one. A new cluster needs up to 20 minutes to learn

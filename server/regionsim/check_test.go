@@ -1,9 +1,8 @@
 package regionsim
 
 import (
+	"slices"
 	"time"
-
-	"github.com/metasrv/metasrv"
 )
 
 // acknowledge records an acknowledged write, and checks the leadership that has acknowledged it.
@@ -49,6 +48,26 @@ func (r *replica) lacks(writes []place) int {
 	return lost
 }
 
+// checkDrop checks that a replica which a node has just dropped was not the last one with all
+// acknowledged writes. c.mu is held.
+func (c *cluster) checkDrop(n *datanode, dropped *replica) {
+	i := slices.IndexFunc(c.regions, func(g *region) bool { return g.id == dropped.region })
+	if i < 0 || c.regions[i].givenUp {
+		return
+	}
+	g := c.regions[i]
+	if len(g.acknowledged) > 0 && dropped.lacks(g.acknowledged) == 0 && !slices.ContainsFunc(c.nodes, g.isCompleteOn) {
+		c.problem("region %d: node %d has dropped the last replica with all %d acknowledged writes", g.id, n.id, len(g.acknowledged))
+	}
+}
+
+// isCompleteOn reports whether a disk of a node has all acknowledged writes. c.mu is held.
+func (g *region) isCompleteOn(n *datanode) bool {
+	return slices.ContainsFunc([]*disk{n.disk, n.unmounted}, func(d *disk) bool {
+		return d != nil && d.replicas[g.id] != nil && d.replicas[g.id].lacks(g.acknowledged) == 0
+	})
+}
+
 // checkLeases checks that at most one node has a lease for the region. c.mu is held.
 func (g *region) checkLeases() {
 	var holder *datanode
@@ -57,7 +76,7 @@ func (g *region) checkLeases() {
 		if p == nil || p.led[g.id] == nil {
 			continue
 		}
-		if _, err := p.keeper.BeginWrite(metasrv.RegionID(g.id)); err != nil {
+		if _, err := p.beginWrite(g.id); err != nil {
 			continue
 		}
 		if holder != nil {

@@ -1,6 +1,7 @@
 package regionsim
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -12,10 +13,12 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/heartbeat"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	"github.com/metasrv/metasrv/raftfsm/machine"
 	"github.com/metasrv/metasrv/raftfsm/memnet"
 	"github.com/metasrv/metasrv/server"
 )
@@ -23,19 +26,24 @@ import (
 // operatorHost is the host of operators and frontends.
 const operatorHost = "10.0.2.1"
 
+// endpoints are the client addresses of the members.
+var endpoints = []string{"10.0.0.1:1", "10.0.0.2:1"}
+
 // cluster has two members of metasrv, some datanodes, and clients that write to each region.
 type cluster struct {
-	t       *testing.T
-	net     memnet.Net
-	quorum  *quorum
-	members []*member
+	t      *testing.T
+	net    memnet.Net
+	quorum *quorum
+	// members are replaced by a restore, while leading is held.
+	members  []*member
+	timeouts timeouts
+	// loadWindow is the members' Config.LoadWindow, or 0 for the default.
+	loadWindow time.Duration
 	// library is the client of operators and frontends.
 	library *client.Client
 	began   time.Time
 	ctx     context.Context //nolint:containedctx // lasts as long as the cluster
 	work    sync.WaitGroup
-	// tables has the names of all tables.
-	tables []string
 	// leading is held while the metasrv leader changes.
 	leading chan struct{}
 	// latency is the duration of a write to disk, and the delay of a response in the network.
@@ -50,6 +58,11 @@ type cluster struct {
 	// neverShrink is set if region leaders never ask to remove a replica from an in-sync set.
 	neverShrink bool
 	regions     []*region
+	// tables has the names of all tables. backups has earlier states, the oldest first.
+	tables  []string
+	backups []*machine.View
+	// restored is the time of the latest restore, or zero.
+	restored time.Time
 	// problems has the violations that the checks have found.
 	problems []string
 	// leases has the settings of the lease length, oldest first.
@@ -64,12 +77,13 @@ type cluster struct {
 func newCluster(ctx context.Context, t *testing.T, s *schedule) *cluster {
 	lease := leaseSetting{length: heartbeat.DefaultConfig().Lease, since: time.Now()}
 	c := &cluster{
-		t: t, ctx: ctx, began: time.Now(), quorum: newQuorum(), latency: s.latency, broken: s.broken,
+		t: t, ctx: ctx, began: time.Now(), quorum: newQuorum(cmp.Or(s.version, machine.EntryVersion)), timeouts: s.timeouts, loadWindow: s.loadWindow, latency: s.latency, broken: s.broken,
 		leases: []leaseSetting{lease}, severed: map[[2]uint64]bool{}, leading: make(chan struct{}, 1),
 	}
-	for i := range 2 {
-		c.members = append(c.members, c.startMember(i, s.timeouts))
+	c.quorum.unknown = func(release string, field protoreflect.FullName) {
+		t.Errorf("seed %d: members of %s stop at %s", s.seed, release, field)
 	}
+	c.members = []*member{c.startMember(0), c.startMember(1)}
 	var err error
 	if c.library, err = client.New(c.clientConfig(c.net.Host(operatorHost))); err != nil {
 		t.Fatal(err)
@@ -77,13 +91,20 @@ func newCluster(ctx context.Context, t *testing.T, s *schedule) *cluster {
 	if err := c.quorum.lead(c.members[0]); err != nil {
 		t.Fatal(err)
 	}
-	for i := range s.nodes {
-		c.addNode(s.rates[i]).start()
+	for i, rate := range s.rates {
+		n := c.addNode(rate)
+		if n.released = s.releasedNodes; s.loadWindow > 0 {
+			metered(n)
+		}
+		if i >= s.nodes {
+			inGroup(n)
+		}
+		n.start()
 	}
 	return c
 }
 
-func (c *cluster) startMember(i int, timeouts timeouts) *member {
+func (c *cluster) startMember(i int) *member {
 	ip := fmt.Sprintf("10.0.0.%d", i+1)
 	host := c.net.Host(ip)
 	cfg := server.Default()
@@ -91,10 +112,11 @@ func (c *cluster) startMember(i int, timeouts timeouts) *member {
 	cfg.GRPCAddr, cfg.RaftAddr, cfg.HTTPAddr = ip+":1", ip+":2", ip+":3"
 	cfg.Insecure, cfg.Logger = true, logger()
 	cfg.Network, cfg.Listen = host, host.Listen
-	cfg.SuspectAfter, cfg.DownAfter, cfg.RepairAfter = timeouts.suspectAfter, timeouts.downAfter, timeouts.repairAfter
+	cfg.SuspectAfter, cfg.DownAfter, cfg.RepairAfter = c.timeouts.suspectAfter, c.timeouts.downAfter, c.timeouts.repairAfter
+	cfg.LoadWindow = cmp.Or(c.loadWindow, cfg.LoadWindow)
 	m := &member{
-		Node: c.quorum.state, quorum: c.quorum, done: make(chan struct{}),
-		record: &storagepb.MemberRecord{Id: cfg.NodeID, GrpcAddr: cfg.GRPCAddr, HttpAddr: cfg.HTTPAddr, RaftAddr: cfg.RaftAddr},
+		Node: c.quorum.node(), quorum: c.quorum, host: host, done: make(chan struct{}),
+		record: &storagepb.MemberRecord{Id: cfg.NodeID, GrpcAddr: cfg.GRPCAddr, HttpAddr: cfg.HTTPAddr, RaftAddr: cfg.RaftAddr, CommandVersion: machine.EntryVersion},
 	}
 	s, err := server.StartOn(cfg, func(duties server.Duties) (server.Node, error) {
 		m.duties = duties
@@ -128,9 +150,7 @@ func (c *cluster) clientConfig(host *memnet.Host) client.Config {
 			}),
 		},
 	}
-	for _, m := range c.members {
-		cfg.Endpoints = append(cfg.Endpoints, m.record.GetGrpcAddr())
-	}
+	cfg.Endpoints = endpoints
 	return cfg
 }
 
@@ -142,6 +162,10 @@ func (c *cluster) end() {
 	}
 	c.work.Wait()
 	_ = c.library.Close()
+	c.stopMembers()
+}
+
+func (c *cluster) stopMembers() {
 	for _, m := range c.members {
 		m.depose()
 	}

@@ -40,6 +40,13 @@ type datanode struct {
 	// leaseless is set if the next process keeps no leases. group is the node's group, or "".
 	leaseless bool
 	group     string
+	// released is set if the node can't describe its replicas, like those of earlier releases.
+	released bool
+	// port is the port of the next process. dead is set if the node never starts again.
+	port int
+	dead bool
+	// unmounted is the node's own disk while it runs on another one, or nil.
+	unmounted *disk
 	// capacity is what the node can serve, or nil if the node reports neither that nor its load.
 	capacity *metasrvpb.Capacity
 	// leased is the end of the last lease that metasrv has granted to the node.
@@ -50,6 +57,8 @@ type datanode struct {
 	removed bool
 	// heard is the time of the latest heartbeat with a report.
 	heard time.Time
+	// disturbed is the last time at which the node was seen unable to report its replicas.
+	disturbed time.Time
 	// busy is set while a fault restarts the node or keeps it down.
 	busy bool
 }
@@ -59,7 +68,7 @@ func (c *cluster) addNode(rate float64) *datanode {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	id := uint64(len(c.nodes) + 1)
-	n := &datanode{c: c, id: id, ip: fmt.Sprintf("10.0.1.%d", id), rate: rate, disk: newDisk(fmt.Sprintf("disk-%d", id))}
+	n := &datanode{c: c, id: id, ip: fmt.Sprintf("10.0.1.%d", id), rate: rate, port: 1, disk: newDisk(fmt.Sprintf("disk-%d", id))}
 	c.nodes = append(c.nodes, n)
 	return n
 }
@@ -74,10 +83,13 @@ type process struct {
 	disk    *disk
 	library *client.Client
 	keeper  *client.RegionKeeper
-	task    *client.HeartbeatTask
-	ctx     context.Context //nolint:containedctx // lasts as long as the process
-	stop    context.CancelFunc
-	work    sync.WaitGroup
+	// writer is nil unless the node is in a group.
+	writer *client.GroupKeeper
+	addr   string
+	task   *client.HeartbeatTask
+	ctx    context.Context //nolint:containedctx // lasts as long as the process
+	stop   context.CancelFunc
+	work   sync.WaitGroup
 	// opens has the time at which each replica will be open, by region. led has the regions that
 	// the process leads.
 	opens map[uint64]time.Time
@@ -96,21 +108,25 @@ func (n *datanode) start() {
 	c := n.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if n.process != nil || n.removed {
+	if n.process != nil || n.removed || n.dead {
 		return
 	}
 	p := &process{
-		n: n, host: c.net.Host(n.ip), disk: n.disk,
+		n: n, host: c.net.Host(n.ip), disk: n.disk, addr: fmt.Sprintf("%s:%d", n.ip, n.port),
 		opens: map[uint64]time.Time{}, led: map[uint64]*leadership{}, outdated: map[uint64]uint64{}, written: map[uint64]uint64{},
 	}
 	p.ctx, p.stop = context.WithCancel(c.ctx)
+	if n.group != "" && p.disk.replicas[groupLog] == nil {
+		p.disk.replicas[groupLog] = &replica{region: groupLog, id: n.id, role: followerRole}
+	}
 	for region := range p.disk.replicas {
 		p.opens[region] = time.Now().Add(n.opening)
 	}
 	began, rate := time.Now(), n.rate
-	p.keeper = client.NewRegionKeeperWithClock(func() time.Duration {
-		return time.Duration(float64(time.Since(began)) * rate)
-	})
+	clock := func() time.Duration { return time.Duration(float64(time.Since(began)) * rate) }
+	if p.keeper = client.NewRegionKeeperWithClock(clock); n.group != "" {
+		p.writer = client.NewGroupKeeperWithClock(clock)
+	}
 	p.connect()
 	n.process = p
 	p.work.Go(p.beat)
@@ -172,9 +188,9 @@ func (n *datanode) link() {
 	if held {
 		change = n.c.net.Hold
 	}
-	for _, m := range n.c.members {
-		change(n.ip, m.record.GetGrpcAddr())
-		change(m.record.GetGrpcAddr(), n.ip)
+	for _, member := range endpoints {
+		change(n.ip, member)
+		change(member, n.ip)
 	}
 }
 
@@ -204,12 +220,16 @@ func (p *process) connect() {
 		panic(err)
 	}
 	cfg := client.HeartbeatConfig{
-		Peer: &metasrvpb.Peer{Id: p.n.id, Addr: p.n.ip + ":1"},
+		Peer: &metasrvpb.Peer{Id: p.n.id, Addr: p.addr},
 		NodeInfo: &metasrvpb.NodeInfo{
 			Role: metasrvpb.NodeRole_NODE_ROLE_DATANODE, StorageUuid: p.disk.storage, Group: p.n.group, Capacity: p.n.capacity,
+			Labels: map[string]string{"side": fmt.Sprint(p.n.id % 2)},
 		},
 		Interval: time.Second, Collect: p.collect, OnInstruction: p.instruct, InstructionWorkers: 4, Keeper: p.keeper,
 		OnInSyncResult: p.inSyncResult,
+	}
+	if !p.n.released {
+		cfg.Describe = p.describe
 	}
 	switch {
 	case p.n.group != "":
@@ -259,12 +279,13 @@ func (p *process) collect(context.Context) (client.HeartbeatReport, error) {
 	if !p.n.deaf {
 		p.n.heard = time.Now()
 	}
-	report := client.HeartbeatReport{NodeStat: &metasrvpb.NodeStat{}, ReplicaStats: p.groupFollowers()}
+	report := client.HeartbeatReport{NodeStat: &metasrvpb.NodeStat{}}
+	p.reportGroup(&report)
 	if p.n.full || p.n.readOnly {
 		return report, nil // the node can serve none of its replicas
 	}
 	for _, r := range p.disk.sorted() {
-		if !p.isOpen(r.region) {
+		if !p.isOpen(r.region) || r.region == groupLog {
 			continue
 		}
 		stat := &metasrvpb.RegionStat{
@@ -284,6 +305,17 @@ func (p *process) collect(context.Context) (client.HeartbeatReport, error) {
 	}
 	clear(p.written)
 	return report, nil
+}
+
+// describe returns what the disk has about a replica.
+func (p *process) describe(_ context.Context, region metasrv.RegionID, id metasrv.ReplicaID) client.ReplicaDescription {
+	p.n.c.mu.Lock()
+	defer p.n.c.mu.Unlock()
+	r, err := p.replica(uint64(region), uint64(id))
+	if err != nil {
+		return client.ReplicaDescription{}
+	}
+	return client.ReplicaDescription{Table: r.table, Config: r.config}
 }
 
 // isOpen reports whether the process has opened its replica of a region. c.mu is held.
@@ -306,6 +338,7 @@ func (p *process) watch() {
 				l.review(period)
 			}
 		}
+		p.followGroup()
 		p.n.c.mu.Unlock()
 		if opened {
 			p.task.Beat()

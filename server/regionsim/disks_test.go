@@ -1,17 +1,29 @@
 package regionsim
 
 import (
+	"context"
+	"errors"
 	"fmt"
+	"slices"
+	"sync"
 	"time"
 
 	"github.com/metasrv/metasrv"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm/machine"
 	"github.com/metasrv/metasrv/router"
 )
 
-// record returns the region's record in the state of metasrv.
+// record returns the region's record in the state of metasrv, or nil if the state lacks its table.
 func (g *region) record() *storagepb.RegionRecord {
-	table, err := router.Get(g.c.quorum.View(), metasrv.TableID(g.table))
+	if g.id == groupLog {
+		return g.c.groupRecord()
+	}
+	table, err := router.Outline(g.c.quorum.View(), metasrv.TableID(g.table))
+	if errors.Is(err, metasrv.ErrTableNotFound) {
+		return nil
+	}
 	if err != nil {
 		panic(err)
 	}
@@ -34,8 +46,12 @@ func (g *region) isComplete(r *storagepb.ReplicaRecord) bool {
 // relies reports whether a region depends on the disk of a node. Then the disk has the only replica
 // that is complete, in sync and able to lead. c.mu is held.
 func (g *region) relies(n *datanode) bool {
+	record := g.record()
+	if router.Waits(record) {
+		return g.isCompleteOn(n) // nobody knows yet which replicas are in sync
+	}
 	has, others := false, false
-	for _, r := range g.record().GetReplicas() {
+	for _, r := range record.GetReplicas() {
 		switch {
 		case !r.GetInSync() || !g.isComplete(r):
 		case r.GetNodeId() == n.id:
@@ -82,7 +98,7 @@ func (f *fault) swap(n *datanode, to *disk, what string) bool {
 		return false
 	}
 	f.event("node %d starts on %s", n.id, what)
-	n.disk = to
+	n.disk, n.unmounted = to, nil
 	return true
 }
 
@@ -101,15 +117,25 @@ func (f *fault) emptyOnce() {
 		return
 	}
 	defer done()
-	empty := f.emptyDisk()
 	n.kill()
+	f.startUnmounted(n, f.lasts%(20*time.Second))
+}
+
+// startUnmounted starts a stopped datanode on an empty folder, and after a pause on its own disk.
+// Before cluster version 4, that can lock a replica out. So the node then starts on its own disk.
+func (f *fault) startUnmounted(n *datanode, pause time.Duration) {
+	if f.quorum.View().ClusterVersion() < machine.EntryVersion {
+		n.start()
+		return
+	}
+	empty := f.emptyDisk()
 	f.mu.Lock()
 	own := n.disk
-	n.disk = empty
+	n.disk, n.unmounted = empty, own
 	f.event("node %d starts on an empty folder", n.id)
 	f.mu.Unlock()
 	n.start()
-	f.pause(f.lasts % (20 * time.Second))
+	f.pause(pause)
 	// The empty disk may have got the only complete copy of some region in the meantime.
 	for began := time.Now(); !f.swap(n, own, "its own disk again"); f.pause(time.Second) {
 		if time.Since(began) > time.Minute {
@@ -158,7 +184,108 @@ func (f *fault) oldDisk() {
 	old := n.disk.copied()
 	f.mu.Unlock()
 	f.pause(5*time.Second + f.lasts)
+	f.mu.Lock()
+	old.follows(n.disk)
+	f.mu.Unlock()
 	if f.swap(n, old, "an old copy of its disk") {
 		f.pause(calm)
+	}
+}
+
+// follows records on an old copy of a disk how far the present disk has got. c.mu is held.
+func (d *disk) follows(present *disk) {
+	for region, r := range d.replicas {
+		if later := present.replicas[region]; later != nil {
+			r.reached = len(later.log)
+		}
+	}
+}
+
+// powerCut kills all nodes of a region within a few seconds. Each of them then stays dead, or
+// starts at its own time: on its disk, first on an empty folder, or on an old copy of its disk.
+func (f *fault) powerCut() {
+	g := f.region()
+	f.mu.Lock()
+	var nodes []*datanode
+	old := map[*datanode]*disk{}
+	for _, r := range g.record().GetReplicas() {
+		if n := f.node(r.GetNodeId()); running(n) {
+			nodes, n.busy, old[n] = append(nodes, n), true, n.disk.copied()
+		}
+	}
+	f.mu.Unlock()
+	f.pause(5 * time.Second)
+	var restarts sync.WaitGroup
+	defer restarts.Wait()
+	for _, n := range nodes {
+		gap, down := f.upTo(4*time.Second), f.upTo([]time.Duration{time.Second, 30 * time.Second}[f.random.IntN(2)])
+		unmounted, how := f.upTo(30*time.Second), f.random.IntN(5)
+		restarts.Go(func() {
+			f.pause(gap)
+			f.note("node %d loses power", n.id)
+			n.kill()
+			if how == 0 {
+				f.bury(n)
+				return
+			}
+			f.pause(down)
+			switch how {
+			case 1, 2:
+				f.startUnmounted(n, unmounted)
+			case 3:
+				f.setBack(n, old[n])
+			}
+			f.note("node %d runs again", n.id)
+			n.start()
+			n.change(func() { n.busy = false })
+		})
+	}
+}
+
+// setBack puts a stopped node on an old copy of its disk, if the writes that the copy lacks can be
+// saved. Another in-sync replica must have them, and the metasrv leader must have heard that the
+// node had more than the copy.
+func (f *fault) setBack(n *datanode, old *disk) {
+	ctx, cancel := context.WithTimeout(f.ctx, time.Second)
+	defer cancel()
+	heardFrom := f.quorum.heardFrom()
+	resp, err := f.library.Cluster().ListRegions(ctx, &metasrvpb.ListRegionsRequest{})
+	heard := map[uint64]int{}
+	for _, region := range resp.GetRegions() {
+		for _, r := range region.GetReplicas() {
+			if r.GetPeer().GetId() == n.id {
+				heard[region.GetRegionId()] = int(r.GetStat().GetApproximateRows()) //nolint:gosec // small
+			}
+		}
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if err != nil || heardFrom != f.quorum.heardFrom() || slices.ContainsFunc(f.regions, func(g *region) bool {
+		copied := old.replicas[g.id]
+		if n.disk.replicas[g.id] == nil || copied != nil && copied.lacks(g.acknowledged) == 0 {
+			return false
+		}
+		elsewhere := slices.ContainsFunc(g.record().GetReplicas(), func(r *storagepb.ReplicaRecord) bool {
+			return r.GetNodeId() != n.id && r.GetInSync() && g.isComplete(r)
+		})
+		return !elsewhere || copied != nil && heard[g.id] <= len(copied.log)
+	}) {
+		return
+	}
+	f.event("node %d gets an old copy of its disk", n.id)
+	old.follows(n.disk)
+	n.disk = old
+}
+
+// forgetSetBacks gives up the regions with an in-sync replica that was set back and has not caught
+// up. Only the present metasrv leader knows that the replica lacks writes. c.mu is held.
+func (c *cluster) forgetSetBacks() {
+	for _, g := range c.regions {
+		for _, r := range g.record().GetReplicas() {
+			if have := c.node(r.GetNodeId()).disk.replicas[g.id]; r.GetInSync() && have != nil && len(have.log) < have.reached && !g.givenUp {
+				c.event("region %d is given up, because the next metasrv leader can't know of the old disk", g.id)
+				g.givenUp = true
+			}
+		}
 	}
 }

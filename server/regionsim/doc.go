@@ -1,6 +1,15 @@
 // Package regionsim tests in simulated time that regions stay writable and lose no writes. It runs
 // schedules of faults. The faults affect datanodes and the metasrv leader, or are requests of
-// operators. Each schedule is generated from a seed.
+// operators. Restores, upgrades, a group, placement rules and the balancer are drawn with them.
+// Each schedule is generated from a seed, and checks that
+//
+//   - no acknowledged write is lost, unless a person has accepted that;
+//   - each region with a live, able and complete replica is written again, while other nodes stay
+//     dead;
+//   - the health status names each region that has not been writable for two leases, or has had a
+//     replica out of sync for a minute.
+//
+// A new feature adds its faults to kinds.
 //
 // The package also has the tests of failover, leases and procedures. Each of them is a scenario, in
 // which the test causes the faults itself: see play.

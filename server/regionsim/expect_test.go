@@ -1,6 +1,7 @@
 package regionsim
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -10,6 +11,7 @@ import (
 	"github.com/metasrv/metasrv/heartbeat"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm/machine"
 )
 
 // slack is how much longer than a lease a region may have no writer after the last fault.
@@ -24,6 +26,18 @@ type leaseSetting struct {
 	since  time.Time
 	// mistyped is set for a wrong length that is corrected within seconds.
 	mistyped bool
+}
+
+// noteLease records the length of leases in a restored state.
+func (c *cluster) noteLease() {
+	settings, err := config.Of(c.quorum.View())
+	if err != nil {
+		panic(err)
+	}
+	length := cmp.Or(time.Duration(settings.GetLeaseMs())*time.Millisecond, heartbeat.DefaultConfig().Lease) //nolint:gosec // hours at most
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.leases = append(c.leases, leaseSetting{length: length, since: time.Now()})
 }
 
 // longestLease returns how long metasrv may wait for the end of a lease. A lease keeps its length
@@ -63,7 +77,9 @@ func (c *cluster) checkWritten() {
 	limit := c.longestLease() + slack
 	wanted := map[*region]string{}
 	for _, g := range c.regions {
-		if why := c.able(g); why != "" && !g.givenUp {
+		// A writer that can't write is replaced later than a region leader. checkHealed covers
+		// that.
+		if why := c.able(g); why != "" && !g.givenUp && g.id != groupLog {
 			wanted[g] = why
 		}
 	}
@@ -113,6 +129,8 @@ func (c *cluster) doubts() (found []string) {
 	if err != nil {
 		return append(found, err.Error())
 	}
+	groups, _ := c.library.Cluster().ListGroups(ctx, &metasrvpb.ListGroupsRequest{})
+	found = append(found, fmt.Sprint(groups.GetGroups()), c.restoreReport())
 	for _, p := range procedures.GetProcedures() {
 		found = append(found, fmt.Sprintf("%s waits for %s", p.GetKind(), p.GetWaitingFor()))
 	}
@@ -120,16 +138,17 @@ func (c *cluster) doubts() (found []string) {
 }
 
 // able returns the reason why a region should be writable: the node with a replica that is
-// complete, in sync and able to lead. It returns "" if there is no such node, or if metasrv must
-// not change the region. c.mu is held.
+// complete and able to lead. The replica must have been in sync since the last leader began to
+// lead, and must not be known to have lost writes. able returns "" if there is no such node, or if
+// metasrv must not change the region. c.mu is held.
 func (c *cluster) able(g *region) string {
 	record := g.record()
 	halted := c.halted()
 	for _, r := range record.GetReplicas() {
-		if !r.GetInSync() || halted && r.GetReplicaId() != record.GetLeaderReplicaId() {
+		if !r.GetInSync() && !g.vouched[r.GetReplicaId()] || halted && r.GetReplicaId() != record.GetLeaderReplicaId() {
 			continue
 		}
-		if n := c.node(r.GetNodeId()); n.isAble(g.id) && g.isComplete(r) {
+		if n := c.node(r.GetNodeId()); n.isAble(g.id) && g.isComplete(r) && len(n.disk.replicas[g.id].log) >= n.disk.replicas[g.id].reached {
 			return fmt.Sprintf("node %d is able to lead, and has all %d acknowledged writes", n.id, len(g.acknowledged))
 		}
 	}
@@ -170,7 +189,7 @@ func (c *cluster) halted() bool {
 			return true
 		}
 	}
-	return settings.GetMaintenance() != nil
+	return settings.GetMaintenance() != nil || machine.Quarantined(c.quorum.View()) != nil
 }
 
 // describe returns the state of a region in metasrv and on its nodes, as a text.

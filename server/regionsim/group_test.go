@@ -3,15 +3,13 @@ package regionsim
 import (
 	"reflect"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/scheduler/moves"
 )
-
-// inGroup prepares a datanode of group g.
-func inGroup(n *datanode) { n.group = "g" }
 
 // Only a group manages the replicas of its regions. Procedures must not move, add or rebuild them,
 // and must not put other replicas on the nodes of a group. Such requests must be refused.
@@ -62,4 +60,101 @@ func TestSilentGroupStopsNoRepair(t *testing.T) {
 		followers[0].kill()
 		c.whole(regions, 2, followers[0].id)
 	})
+}
+
+// group starts a group of two nodes, and clients that write to it.
+func (c *scenario) group() (writer, follower *datanode) {
+	c.t.Helper()
+	writer, follower = c.join(inGroup), c.join(inGroup)
+	c.configure(setMaxFailed(100))
+	c.writeToGroup()
+	c.written(groupLog)
+	c.eventually("both nodes are in sync", func() bool { return len(c.verdict().Problems) == 0 })
+	if follower.holds(groupLog) {
+		return follower, writer
+	}
+	return writer, follower
+}
+
+// groupListed waits until the health status names a problem of the group that contains all parts.
+func (c *scenario) groupListed(parts ...string) {
+	c.t.Helper()
+	c.eventually("the status says: "+strings.Join(parts, " … "), func() bool {
+		return slices.ContainsFunc(c.verdict().Problems, func(p string) bool { return contains(p, append(parts, "group "+groupName)...) })
+	})
+}
+
+// A writer that sends heartbeats, but can't write, must be replaced.
+func TestWriterOfAGroupThatCannotWriteIsReplaced(t *testing.T) {
+	for name, disable := range map[string]func(*datanode){
+		"it can't report":  func(n *datanode) { n.mute = true },
+		"its disk is full": func(n *datanode) { n.full = true },
+	} {
+		t.Run(name, func(t *testing.T) {
+			play(t, 0, noRepairs, func(_ *testing.T, c *scenario) {
+				writer, follower := c.group()
+				writer.change(func() { disable(writer) })
+				c.eventually("the other node writes", func() bool { return follower.holds(groupLog) })
+				c.mu.Lock()
+				c.neverShrink = false
+				c.mu.Unlock()
+				c.written(groupLog)
+			})
+		})
+	}
+}
+
+// The successor of a writer dies before it writes. The first writer comes back with all
+// acknowledged writes, and must write again.
+func TestWriterOfAGroupStaysInSyncUntilItsSuccessorWrites(t *testing.T) {
+	for name, fail := range map[string]func(writer *datanode, elected func()){
+		"it was dead": func(writer *datanode, elected func()) {
+			writer.kill()
+			elected()
+		},
+		"its disk was not mounted": func(writer *datanode, elected func()) {
+			own := writer.mount(newDisk("not mounted"))
+			elected()
+			writer.mount(own)
+		},
+		"it was dead, and then not mounted": func(writer *datanode, elected func()) {
+			writer.kill()
+			elected()
+			own := writer.mount(newDisk("not mounted"))
+			time.Sleep(lease)
+			writer.mount(own)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			play(t, 0, noRepairs, func(_ *testing.T, c *scenario) {
+				writer, follower := c.group()
+				follower.change(func() { follower.refuses = errNoSpace })
+				fail(writer, func() {
+					c.eventually("the follower is elected", func() bool { return c.groupRecord().GetLeaderReplicaId() == follower.id })
+					c.bringDown(follower)
+					c.groupListed("can't be written")
+				})
+				writer.start()
+				c.written(groupLog)
+			})
+		})
+	}
+}
+
+// Both nodes of a group stop, and one starts on an older copy of its disk. It must not write.
+func TestNodeOfAGroupOnAnOldDiskDoesNotWrite(t *testing.T) {
+	for i := range 2 {
+		play(t, 0, noRepairs, func(_ *testing.T, c *scenario) {
+			writer, follower := c.group()
+			nodes := []*datanode{writer, follower}
+			old := nodes[i].backup()
+			time.Sleep(10 * interval)
+			c.bringDown(nodes...)
+			nodes[i].mount(old)
+			c.unwritten(groupLog)
+			c.groupListed("can't be written")
+			nodes[1-i].start()
+			c.written(groupLog)
+		})
+	}
 }

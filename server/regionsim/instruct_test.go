@@ -152,7 +152,7 @@ func (p *process) addLearner(i *metasrvpb.AddLearner) error {
 	if err := p.durable(); err != nil {
 		return err
 	}
-	r := &replica{region: region, id: i.GetReplicaId(), role: learnerRole}
+	r := &replica{region: region, id: i.GetReplicaId(), role: learnerRole, table: i.GetTable()}
 	r.adopt(config)
 	p.disk.replicas[region] = r
 	return nil
@@ -175,5 +175,6 @@ func (p *process) drop(i *metasrvpb.DropRegion) error {
 	p.stopLeading(r.region, r.epoch+1)
 	delete(p.disk.replicas, r.region)
 	delete(p.opens, r.region)
+	p.n.c.checkDrop(p.n, r)
 	return nil
 }

@@ -25,6 +25,12 @@ var kinds = []kind{
 	{name: "empty-once", make: (*fault).emptyOnce},
 	{name: "old-disk", make: (*fault).oldDisk, alone: true},
 	{name: "lost-disk", make: (*fault).lostDisk, alone: true},
+	{name: "power-cut", make: (*fault).powerCut},
+	{name: "new-address", make: (*fault).newAddress},
+	{name: "restore", make: (*fault).restoreBackup},
+	{name: "upgrade", make: (*fault).upgrade},
+	{name: "create", make: (*fault).newTable},
+	{name: "rule", make: (*fault).rule},
 	{name: "metasrv-leader", make: (*fault).otherLeader},
 	{name: "metasrv-outage", make: (*fault).outage},
 	{name: "drain", make: (*fault).drain},
@@ -70,7 +76,31 @@ func (f *fault) crash() {
 		f.note("node %d starts", n.id)
 		n.start()
 		done()
+	} else if f.random.IntN(2) == 0 {
+		f.bury(n)
 	}
+}
+
+// bury keeps a killed datanode from ever starting again.
+func (f *fault) bury(n *datanode) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	n.dead = true
+	f.event("node %d stays dead", n.id)
+}
+
+// newAddress restarts a datanode at another address.
+func (f *fault) newAddress() {
+	n, done := f.take()
+	if n == nil {
+		return
+	}
+	defer done()
+	n.kill()
+	f.pause(f.upTo(10 * time.Second))
+	n.change(func() { n.port++ })
+	f.note("node %d starts at another address", n.id)
+	n.start()
 }
 
 func (f *fault) restart() {

@@ -49,6 +49,8 @@ type leadership struct {
 // follower has what the leader knows about another replica of the region.
 type follower struct {
 	id, node uint64
+	// addr is the address from the configuration.
+	addr string
 	// inSync is set if the replica is in the committed in-sync set. growing is set if the leader
 	// has asked to add it.
 	inSync, growing bool
@@ -78,6 +80,15 @@ func (p *process) lead(r *replica) {
 		p.led[r.region] = l
 	}
 	l.configure(r.config)
+	for _, g := range p.n.c.regions {
+		if g.id == r.region {
+			g.led = max(g.led, r.epoch)
+		}
+	}
+	if r.region == groupLog {
+		p.writer.Lead(r.epoch)
+		return
+	}
 	p.keeper.Lead(metasrv.RegionID(r.region), metasrv.ReplicaID(r.id), r.epoch)
 }
 
@@ -93,7 +104,9 @@ func (p *process) resume(r *replica) {
 // stopLeading ends the leadership of a region if its epoch is lower than below. c.mu is held.
 func (p *process) stopLeading(region, below uint64) {
 	if l := p.led[region]; l != nil && l.epoch < below {
-		p.keeper.Stop(metasrv.RegionID(region))
+		if p.keeper.Stop(metasrv.RegionID(region)); region == groupLog {
+			p.writer.Stop()
+		}
 		l.over = true
 		delete(p.led, region)
 	}
@@ -121,7 +134,7 @@ func (l *leadership) configure(c *metasrvpb.RegionConfig) {
 			f = &follower{id: id}
 			l.followers[id] = f
 		}
-		f.node, f.inSync, f.growing = r.GetPeer().GetId(), r.GetInSync(), f.growing && !known
+		f.node, f.addr, f.inSync, f.growing = r.GetPeer().GetId(), r.GetPeer().GetAddr(), r.GetInSync(), f.growing && !known
 	}
 	for id := range l.followers {
 		if !slices.Contains(l.order, id) {
@@ -203,7 +216,7 @@ func (l *leadership) feed(f *follower) (int, error) {
 	}
 	to := c.node(f.node)
 	p := to.process
-	if from.asleep != nil || to.asleep != nil || p == nil || c.severed[pair(from.id, to.id)] {
+	if from.asleep != nil || to.asleep != nil || p == nil || p.addr != f.addr || c.severed[pair(from.id, to.id)] {
 		return 0, errUnreachable
 	}
 	r := p.disk.replicas[l.r.region]
@@ -267,6 +280,10 @@ func (l *leadership) review(passed time.Duration) {
 	slices.Sort(set)
 	l.asked = &metasrvpb.InSyncChange{
 		RegionId: l.r.region, ReplicaId: l.r.id, LeaderEpoch: l.epoch, ConfVersion: l.config.GetConfVersion(), InSyncReplicaIds: set,
+	}
+	if l.r.region == groupLog {
+		l.p.task.Beat() // each report of a writer asks
+		return
 	}
 	l.p.task.ChangeInSync(l.asked)
 }

@@ -2,15 +2,20 @@ package regionsim
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"google.golang.org/protobuf/reflect/protoreflect"
+
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/released"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	"github.com/metasrv/metasrv/raftfsm"
 	"github.com/metasrv/metasrv/raftfsm/machine"
+	"github.com/metasrv/metasrv/raftfsm/memnet"
 	"github.com/metasrv/metasrv/raftfsm/memory"
 	"github.com/metasrv/metasrv/raftfsm/snapshot"
 	"github.com/metasrv/metasrv/raftfsm/state"
@@ -20,11 +25,13 @@ import (
 // quorum has the data that all members of metasrv share. It has a state machine in memory, and
 // knows the metasrv leader.
 type quorum struct {
-	state *memory.Node
 	began time.Time
+	// unknown is called with a field of a command at which a released member would stop.
+	unknown func(release string, field protoreflect.FullName)
 
-	mu   sync.Mutex
-	term uint64
+	mu    sync.Mutex
+	state *memory.Node
+	term  uint64
 	// leader is the metasrv leader, or nil if there is none.
 	leader *member
 	// led is the time at which the latest metasrv leader took over.
@@ -37,12 +44,28 @@ type quorum struct {
 	executed atomic.Pointer[func(context.Context, state.Proposal)]
 }
 
-func newQuorum() *quorum {
-	return &quorum{state: memory.New(server.Appliers()...), began: time.Now(), term: 1}
+// newQuorum returns a quorum in which some member knows no later command version than the given
+// one.
+func newQuorum(version uint32) *quorum {
+	return &quorum{state: memory.NewAt(version, server.Appliers()...), began: time.Now(), term: 1}
+}
+
+// node returns the state machine.
+func (q *quorum) node() *memory.Node {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.state
+}
+
+// replace continues with another state.
+func (q *quorum) replace(view *machine.View) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.state, q.advanced = memory.From(view, server.Appliers()...), time.Duration(view.Position().Now)*time.Millisecond //nolint:gosec // hours
 }
 
 // View returns the present state.
-func (q *quorum) View() state.View { return q.state.View() }
+func (q *quorum) View() state.View { return q.node().View() }
 
 // propose executes a command of a member, if the member is the metasrv leader.
 func (q *quorum) propose(ctx context.Context, m *member, p state.Proposal) (state.Result, error) {
@@ -54,7 +77,14 @@ func (q *quorum) propose(ctx context.Context, m *member, p state.Proposal) (stat
 	now := time.Since(q.began)
 	q.state.Advance(now - q.advanced)
 	q.advanced = now
-	return q.state.Propose(ctx, p)
+	version := q.state.View().ClusterVersion()
+	result, err := q.state.Propose(ctx, p)
+	for _, r := range released.All() {
+		if r.Version >= version && !errors.Is(err, metasrv.ErrClusterVersion) && r.Lacks(p.Payload) != "" {
+			q.unknown(r.Commit, r.Lacks(p.Payload))
+		}
+	}
+	return result, err
 }
 
 // lead makes a member the metasrv leader in a new term. The previous metasrv leader notices this
@@ -101,6 +131,7 @@ type member struct {
 	record *storagepb.MemberRecord
 	duties server.Duties
 	server *server.Server
+	host   *memnet.Host
 	done   chan struct{}
 
 	mu sync.Mutex
@@ -210,7 +241,12 @@ func (m *member) Members() []raftfsm.Member {
 
 func (m *member) Status() raftfsm.Status {
 	view := m.View()
-	return raftfsm.Status{Revision: view.Revision(), State: "Follower", ClusterID: machine.ClusterID(view), CaughtUp: true}
+	cluster := machine.Cluster(view)
+	return raftfsm.Status{
+		Revision: view.Revision(), State: "Follower", ClusterID: cluster.GetClusterId(), CaughtUp: true, ClusterVersion: view.ClusterVersion(),
+		Incarnation: cluster.GetIncarnation(), Generation: cluster.GetGeneration(), RestoredAtMs: state.RestoredAt(view),
+		Quarantined: cluster.GetQuarantine() != nil,
+	}
 }
 
 func (m *member) Hashes() raftfsm.Hashes      { return raftfsm.Hashes{} }

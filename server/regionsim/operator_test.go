@@ -5,8 +5,12 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/metasrv/metasrv/client/clienttest"
 	"github.com/metasrv/metasrv/heartbeat"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm/machine"
+	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
 // ask sends a request of an operator, with a timeout of 5 s.
@@ -65,13 +69,13 @@ func (f *fault) remove() {
 	f.run(fmt.Sprintf("remove node %d, by force: %t", n.id, force), removeNode(n.id, force, false))
 }
 
-// present returns the number of datanodes that are not removed.
+// present returns the number of datanodes that are neither removed nor in the group.
 func (f *fault) present() int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	count := 0
 	for _, n := range f.nodes {
-		if !n.removed {
+		if !n.removed && n.group == "" {
 			count++
 		}
 	}
@@ -83,6 +87,9 @@ func (f *fault) newNode() {
 		return
 	}
 	n := f.addNode(1)
+	if f.loadWindow > 0 {
+		n.change(func() { metered(n) })
+	}
 	f.note("node %d is new", n.id)
 	n.start()
 }
@@ -97,13 +104,69 @@ func (f *fault) migrate() {
 
 func (f *fault) transfer() {
 	g := f.region()
+	if to := f.some(func(n *datanode) bool { return n.group != "" }); g.id == groupLog && to != nil {
+		f.ask(fmt.Sprintf("hand the group over to node %d", to.id), func(ctx context.Context, c metasrvpb.ClusterClient) error {
+			_, err := c.ElectGroupWriter(ctx, &metasrvpb.ElectGroupWriterRequest{Group: groupName, NodeId: to.id})
+			return err
+		})
+		return
+	}
 	f.run(fmt.Sprintf("transfer region %d", g.id), transfer(g.id, 0))
 }
 
 func (f *fault) setReplicas() {
-	table, replicas := f.random.IntN(len(f.tables)), uint32(1+f.random.IntN(4)) //nolint:gosec // small
-	name := f.tables[table]
+	f.mu.Lock()
+	name, replicas := f.tables[f.random.IntN(len(f.tables))], uint32(1+f.random.IntN(4)) //nolint:gosec // small
+	f.mu.Unlock()
 	f.run(fmt.Sprintf("set table %s to %d replicas", name, replicas), setReplicas(name, replicas))
+}
+
+// newTable creates a table, unless the cluster has enough.
+func (f *fault) newTable() {
+	f.mu.Lock()
+	enough := len(f.tables) >= 6
+	f.mu.Unlock()
+	if enough {
+		return
+	}
+	name := fmt.Sprintf("t%x", f.random.Uint32())
+	_, err := f.createTable(clienttest.HashTable(name, 1+f.random.Uint32N(2), 1+f.random.Uint32N(3)))
+	f.note("table %s is created: %v", name, err)
+}
+
+// rule sets a placement rule for some time, which the balancer then follows.
+func (f *fault) rule() {
+	rule := &metasrvpb.PlacementRule{Name: "r", Leaders: f.random.IntN(2) == 0, Require: map[string]string{"side": fmt.Sprint(f.random.IntN(2))}}
+	set := func(request *metasrvpb.ConfigureSchedulerRequest) {
+		f.ask(fmt.Sprint(request), func(ctx context.Context, _ metasrvpb.ClusterClient) error {
+			_, err := f.library.Scheduler().ConfigureScheduler(ctx, request)
+			return err
+		})
+	}
+	set(&metasrvpb.ConfigureSchedulerRequest{Change: &metasrvpb.ConfigureSchedulerRequest_Rule{Rule: rule}})
+	if f.last() {
+		set(&metasrvpb.ConfigureSchedulerRequest{Change: &metasrvpb.ConfigureSchedulerRequest_RemoveRule{RemoveRule: rule.Name}})
+	}
+}
+
+// upgrade replaces the last member of an earlier release, so the cluster version rises.
+func (f *fault) upgrade() {
+	f.leading <- struct{}{}
+	defer func() { <-f.leading }()
+	from := f.quorum.View().ClusterVersion()
+	if from == machine.EntryVersion {
+		return
+	}
+	f.note("the cluster goes from version %d to %d", from, machine.EntryVersion)
+	leader, _ := f.leader()
+	for _, p := range []state.Proposal{
+		{Kind: storagepb.CommandKind_COMMAND_KIND_REMOVE_MEMBER, Payload: &storagepb.RemoveMember{Id: "memory"}},
+		{Kind: storagepb.CommandKind_COMMAND_KIND_SET_CLUSTER_VERSION, Payload: &storagepb.SetClusterVersion{From: from, Version: machine.EntryVersion}},
+	} {
+		if _, err := leader.Propose(f.ctx, p); err != nil {
+			panic(err)
+		}
+	}
 }
 
 // setLease changes the length of leases.
@@ -178,6 +241,9 @@ func (f *fault) otherLeader() {
 }
 
 func (c *cluster) lead(m *member) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.forgetSetBacks()
 	if err := c.quorum.lead(m); err != nil {
 		panic(err)
 	}

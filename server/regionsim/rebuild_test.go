@@ -2,12 +2,14 @@ package regionsim
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/config"
 	"github.com/metasrv/metasrv/heartbeat"
 	"github.com/metasrv/metasrv/procedure"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/router"
 )
 
@@ -64,7 +66,7 @@ func (c *cluster) checkRebuilt() {
 	halted := c.halted()
 	silent, all := 0, 0
 	for _, n := range c.nodes {
-		if n.removed {
+		if n.removed || n.group != "" {
 			continue
 		}
 		if all++; !n.isHeard() || n.mute {
@@ -92,7 +94,7 @@ func (c *cluster) neglected(g *region) string {
 			leader = c.node(r.GetNodeId())
 		}
 	}
-	if leader == nil || !leader.isAble(g.id) {
+	if leader == nil || !leader.isAble(g.id) || g.id == groupLog || time.Since(g.last) > 2*time.Second && c.able(g) == "" {
 		return ""
 	}
 	spare := c.spare(leader, has)
@@ -111,14 +113,14 @@ func (c *cluster) neglected(g *region) string {
 func (c *cluster) spare(leader *datanode, has map[uint64]bool) *datanode {
 	for _, n := range c.nodes {
 		registered, ok := heartbeat.Registration(c.quorum.View(), metasrv.NodeID(n.id))
-		if ok && !registered.Draining && !has[n.id] && n.isAble(0) && !c.severed[pair(n.id, leader.id)] {
+		if ok && registered.KeepsLeases && !registered.Draining && !has[n.id] && n.isAble(0) && !c.severed[pair(n.id, leader.id)] {
 			return n
 		}
 	}
 	return nil
 }
 
-// heal ends all faults.
+// heal ends all faults. Dead nodes stay dead, so the operator must accept what that costs.
 func (c *cluster) heal() {
 	c.mu.Lock()
 	c.event("all faults are healed")
@@ -131,7 +133,7 @@ func (c *cluster) heal() {
 	f := &fault{cluster: c}
 	f.endMaintenance()
 	f.lease(leaseSetting{length: heartbeat.DefaultConfig().Lease})
-	f.setPercent(config.DefaultMaxFailedPercent)
+	f.setPercent(100)
 	f.repairAfter(repairAfter)
 	for _, n := range nodes {
 		n.wake()
@@ -140,10 +142,17 @@ func (c *cluster) heal() {
 			f.undrain(n)
 		}
 	}
+	if c.restored.IsZero() {
+		return
+	}
+	c.pause(2 * together)
+	for began := time.Now(); !f.endQuarantine(true) && time.Since(began) < time.Hour; {
+		c.pause(time.Minute)
+	}
 }
 
-// checkHealed waits until each region is written, all replicas are in sync, and no procedure is
-// running.
+// checkHealed waits until each region with a complete replica is written, has all replicas that the
+// live nodes can take, and no procedure is running.
 func (c *cluster) checkHealed() {
 	c.heal()
 	c.await(c.longestLease()+healLimit, "not well", c.unwell)
@@ -151,32 +160,54 @@ func (c *cluster) checkHealed() {
 
 // unwell returns the problem of a region, or "" if it has none. c.mu is held.
 func (c *cluster) unwell(g *region) string {
-	view := c.quorum.View()
-	table, err := router.Get(view, metasrv.TableID(g.table))
-	if err != nil {
-		return err.Error()
-	}
-	present, inSync := 0, 0
-	for _, n := range c.nodes {
-		if !n.removed {
-			present++
-		}
-	}
 	record := g.record()
+	switch {
+	case router.Waits(record):
+		return "it has no leader"
+	case time.Since(g.last) <= 2*time.Second:
+	case c.able(g) == "" && slices.ContainsFunc(c.nodes, func(n *datanode) bool { return n.dead || n.removed }):
+		return "" // its complete replicas are on dead nodes
+	default:
+		return fmt.Sprintf("it was last written %s ago: %v", time.Since(g.last).Round(time.Second), g.why)
+	}
+	inSync, live := 0, 0
 	for _, r := range record.GetReplicas() {
-		if r.GetInSync() {
+		if n := c.node(r.GetNodeId()); r.GetInSync() || n.isHeard() && g.isMisdialled(n) {
 			inSync++
 		}
 	}
-	wanted := min(int(table.Route.GetReplicas()), present)
-	switch {
-	case time.Since(g.last) > 2*time.Second:
-		return fmt.Sprintf("it was last written %s ago: %v", time.Since(g.last).Round(time.Second), g.why)
-	case len(record.GetReplicas()) != wanted || inSync != wanted:
+	for _, n := range c.nodes {
+		if n.isHeard() && (n.group != "") == (g.id == groupLog) {
+			live++
+		}
+	}
+	view, wanted := c.quorum.View(), live
+	if g.id != groupLog {
+		route, err := router.Route(view, metasrv.TableID(g.table))
+		if err != nil {
+			return err.Error()
+		}
+		wanted = int(route.GetReplicas())
+	}
+	// A restore keeps the replicas of a move that was under way.
+	if inSync < min(wanted, live) || len(record.GetReplicas()) > wanted && c.restored.IsZero() && g.id != groupLog {
 		return fmt.Sprintf("%d of its %d replicas are in sync, of %d that are wanted", inSync, len(record.GetReplicas()), wanted)
 	}
 	if id := procedure.OfRegion(view, metasrv.RegionID(g.id)); id != 0 {
 		return fmt.Sprintf("procedure %d is still at work", id)
 	}
 	return ""
+}
+
+// isMisdialled reports whether the leader of a region knows an earlier address of a node. metasrv
+// tells it the new one only with the next change of the region. c.mu is held.
+func (g *region) isMisdialled(n *datanode) bool {
+	return slices.ContainsFunc(g.c.nodes, func(leader *datanode) bool {
+		if leader.process == nil || leader.process.led[g.id] == nil {
+			return false
+		}
+		return slices.ContainsFunc(leader.process.led[g.id].config.GetReplicas(), func(r *metasrvpb.ReplicaConfig) bool {
+			return r.GetPeer().GetId() == n.id && r.GetPeer().GetAddr() != n.process.addr
+		})
+	})
 }

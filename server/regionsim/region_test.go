@@ -34,6 +34,14 @@ type region struct {
 	givenUp bool
 	// why is the error of the latest attempt.
 	why error
+	// led is the latest epoch in which a replica has begun to lead. vouched has the replicas that
+	// were in sync at any time since the last change of the in-sync set under such a leader.
+	led     uint64
+	vouched map[uint64]bool
+	// behind has the times since which replicas are out of sync. unnamed is the number of
+	// successive checks in which metasrv has not named a problem of the region.
+	behind  map[uint64]time.Time
+	unnamed int
 }
 
 // place is the place of an acknowledged write in the log of its region.
@@ -55,11 +63,17 @@ func (c *cluster) createTable(request *metasrvpb.CreateRequest) ([]*region, erro
 	var created []*region
 	c.mu.Lock()
 	for _, r := range route.GetRegionRoutes() {
+		config := &metasrvpb.RegionConfig{
+			RegionId: r.GetRegion().GetId(), LeaderEpoch: r.GetLeaderEpoch(), ConfVersion: r.GetConfVersion(), LeaderReplicaId: r.GetLeaderReplicaId(),
+		}
 		place := func(peer, id uint64, role metasrvpb.ReplicaRole) {
 			n := c.node(creation.GetPeers()[peer].GetId())
-			n.disk.replicas[r.GetRegion().GetId()] = &replica{
-				region: r.GetRegion().GetId(), id: id, role: role, epoch: r.GetLeaderEpoch(), conf: r.GetConfVersion(),
+			config.Replicas = append(config.Replicas, &metasrvpb.ReplicaConfig{ReplicaId: id, Peer: creation.GetPeers()[peer], InSync: true})
+			if !n.isHeard() || n.process.durable() != nil {
+				return // the commit is refused
 			}
+			n.disk.replicas[config.RegionId] = &replica{region: config.RegionId, id: id, role: role, table: route.GetTable()}
+			n.disk.replicas[config.RegionId].adopt(config)
 			commit.Replicas = append(commit.Replicas, &metasrvpb.CreatedReplica{
 				RegionId: r.GetRegion().GetId(), ReplicaId: id, NodeId: n.id, Incarnation: n.process.task.Incarnation(),
 			})
@@ -68,7 +82,7 @@ func (c *cluster) createTable(request *metasrvpb.CreateRequest) ([]*region, erro
 		for i, peer := range r.GetFollowerPeerIndexes() {
 			place(peer, r.GetFollowerReplicaIds()[i], followerRole)
 		}
-		created = append(created, &region{c: c, id: r.GetRegion().GetId(), table: route.GetTable().GetId()})
+		created = append(created, &region{c: c, id: config.RegionId, table: route.GetTable().GetId()})
 	}
 	c.mu.Unlock()
 	if _, err := c.library.Catalog().CommitTable(ctx, commit); err != nil {
@@ -76,11 +90,18 @@ func (c *cluster) createTable(request *metasrvpb.CreateRequest) ([]*region, erro
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.regions = append(c.regions, created...)
+	c.tables = append(c.tables, request.GetTableName().GetTableName())
 	for _, g := range created {
-		c.work.Go(g.write)
+		c.begin(g)
 	}
 	return created, nil
+}
+
+// begin starts the clients of a region. c.mu is held.
+func (c *cluster) begin(g *region) {
+	g.last, g.behind = time.Now(), map[uint64]time.Time{}
+	c.regions = append(c.regions, g)
+	c.work.Go(g.write)
 }
 
 // write writes to the region until the cluster ends. It uses the region leader in the route.
@@ -107,6 +128,9 @@ func (g *region) write() {
 func (g *region) route() (uint64, error) {
 	ctx, cancel := context.WithTimeout(g.c.ctx, time.Second)
 	defer cancel()
+	if g.id == groupLog {
+		return g.c.groupWriter(ctx)
+	}
 	resp, err := g.c.library.Router().Route(ctx, &metasrvpb.RouteRequest{TableIds: []uint64{g.table}})
 	if err != nil {
 		return 0, err
@@ -156,10 +180,10 @@ func (p *process) write(g *region, write uint64) error {
 	c := p.n.c
 	c.mu.Lock()
 	l := p.led[g.id]
-	lease, err := p.keeper.BeginWrite(metasrv.RegionID(g.id))
+	lease, err := p.beginWrite(g.id)
 	switch {
 	case err != nil:
-	case l == nil || lease.Epoch() != l.epoch:
+	case l == nil || lease.epoch != l.epoch:
 		err = metasrv.ErrNoLease.With("the region is being handed over")
 	case l.writing:
 		err = errors.New("another write is under way")
@@ -184,12 +208,44 @@ func (p *process) write(g *region, write uint64) error {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if err := lease.End(); err != nil && c.broken != "lease" {
+	if err := lease.end(l.confirmed(length)); err != nil && c.broken != "lease" {
 		return err
 	}
 	g.acknowledge(l, place{length, write})
 	p.written[g.id]++
 	return nil
+}
+
+// leasedWrite is a write that has begun under a lease. end gets the nodes that have stored it.
+type leasedWrite struct {
+	epoch uint64
+	end   func(stored []uint64) error
+}
+
+// beginWrite asks the keeper of a region or of the group for a write. c.mu is held.
+func (p *process) beginWrite(region uint64) (leasedWrite, error) {
+	if region == groupLog && p.writer != nil {
+		w, err := p.writer.BeginWrite()
+		if err != nil {
+			return leasedWrite{}, err
+		}
+		return leasedWrite{w.Epoch(), w.End}, nil
+	}
+	w, err := p.keeper.BeginWrite(metasrv.RegionID(region))
+	if err != nil {
+		return leasedWrite{}, err
+	}
+	return leasedWrite{w.Epoch(), func([]uint64) error { return w.End() }}, nil
+}
+
+// confirmed returns the nodes of the followers that have the log up to a length.
+func (l *leadership) confirmed(length int) (nodes []uint64) {
+	for _, f := range l.followers {
+		if f.confirmed >= length {
+			nodes = append(nodes, f.node)
+		}
+	}
+	return nodes
 }
 
 // store stores a write on the leader, and then waits until all required replicas have it.

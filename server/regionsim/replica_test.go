@@ -58,6 +58,9 @@ type replica struct {
 	epoch, conf uint64
 	// config is replaced, but never modified.
 	config *metasrvpb.RegionConfig
+	table  *metasrvpb.Table
+	// reached is the length of the log before the disk was set back. Only the checks use it.
+	reached int
 	// start is the length of the log at the beginning of the present leader epoch.
 	start int
 	log   []record

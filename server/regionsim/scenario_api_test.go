@@ -20,7 +20,7 @@ import (
 // api returns a client of the metasrv leader.
 func (c *scenario) api() metasrvpb.ClusterClient {
 	leader, _ := c.leader()
-	return metasrvpb.NewClusterClient(c.conns[leader])
+	return metasrvpb.NewClusterClient(c.conns[leader.record.GetGrpcAddr()])
 }
 
 func (c *scenario) region(id uint64) *metasrvpb.RegionInfo {
@@ -114,7 +114,10 @@ func (c *scenario) ledBy(regions []uint64) map[uint64]int {
 func (c *scenario) served(regions ...uint64) {
 	c.t.Helper()
 	c.eventually("each region is led under a lease", func() bool {
-		return !slices.ContainsFunc(regions, func(region uint64) bool { return !c.leaderOf(region).holds(region) })
+		return !slices.ContainsFunc(regions, func(region uint64) bool {
+			leader := c.layout(region).leader
+			return leader == 0 || !c.node(leader).holds(region)
+		})
 	})
 }
 

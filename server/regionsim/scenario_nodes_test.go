@@ -3,8 +3,6 @@ package regionsim
 import (
 	"errors"
 	"time"
-
-	"github.com/metasrv/metasrv"
 )
 
 var errNoSpace = errors.New("no space left on device")
@@ -73,7 +71,7 @@ func (n *datanode) holds(region uint64) bool {
 	if n.process == nil {
 		return false
 	}
-	_, err := n.process.keeper.BeginWrite(metasrv.RegionID(region))
+	_, err := n.process.beginWrite(region)
 	return err == nil
 }
 

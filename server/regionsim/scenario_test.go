@@ -38,8 +38,8 @@ var (
 // call fails.
 type scenario struct {
 	*cluster
-	// conns has a connection to each member. Calls on them are not retried.
-	conns map[*member]*grpc.ClientConn
+	// conns has a connection to each member, by address. Calls on them are not retried.
+	conns map[string]*grpc.ClientConn
 }
 
 // play runs a scenario on datanodes with the ids 1 to nodes. Clients write to every region. The
@@ -50,10 +50,10 @@ type scenario struct {
 func play(t *testing.T, nodes int, timeouts timeouts, test func(*testing.T, *scenario)) {
 	t.Helper()
 	o := simulate(t, &schedule{latency: time.Millisecond, timeouts: timeouts}, func(cluster *cluster) {
-		c := &scenario{cluster, map[*member]*grpc.ClientConn{}}
+		c := &scenario{cluster, map[string]*grpc.ClientConn{}}
 		c.neverShrink = true
-		for _, m := range c.members {
-			c.conns[m] = must(grpc.NewClient(m.record.GetGrpcAddr(), c.clientConfig(c.net.Host(operatorHost)).DialOptions...))(c)
+		for _, m := range endpoints {
+			c.conns[m] = must(grpc.NewClient(m, c.clientConfig(c.net.Host(operatorHost)).DialOptions...))(c)
 			defer c.conns[m].Close()
 		}
 		for range nodes {
@@ -138,6 +138,10 @@ func unclean(r *metasrvpb.CreateRequest) { r.UncleanFailover = true }
 // dropTable drops a table.
 func (c *scenario) dropTable(name string) {
 	c.t.Helper()
+	route := must(c.library.Router().Route(c.ctx, &metasrvpb.RouteRequest{TableNames: []*metasrvpb.TableName{clienttest.TableName(name)}}))(c)
+	for _, region := range route.GetTableRoutes()[0].GetRegionRoutes() {
+		c.acceptLoss(region.GetRegion().GetId())
+	}
 	must(c.library.Router().Delete(c.ctx, &metasrvpb.DeleteRequest{TableName: clienttest.TableName(name)}))(c)
 }
 
@@ -187,6 +191,7 @@ func (c *scenario) propose(region uint64, change *storagepb.RegionChange) {
 func (c *scenario) fallBehind(region uint64, n *datanode) {
 	c.t.Helper()
 	n.change(func() { n.stalled = true })
+	time.Sleep(2 * writePause) // otherwise the replica still has all writes
 	var stay []uint64
 	for _, r := range c.region(region).GetReplicas() {
 		if r.GetInSync() && r.GetPeer().GetId() != n.id {

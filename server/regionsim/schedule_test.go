@@ -15,15 +15,23 @@ import (
 // a seed always gives the same faults, and usually the same outcome.
 type schedule struct {
 	seed uint64
-	// nodes is the number of datanodes. tables has the number of replicas for each table.
+	// nodes is the number of datanodes outside of the group. tables has the number of replicas for
+	// each table.
 	nodes  int
 	tables []uint32
-	// rates has the clock speeds of the datanodes. latency is the latency of disks and network.
+	// rates has the clock speeds of the datanodes, those of the group last. latency is the latency
+	// of disks and network.
 	rates   []float64
 	latency time.Duration
 	events  []event
 	// broken is the name of the guard that the datanodes lack, or "" for none.
 	broken string
+	// version is the first cluster version, or 0 for the latest. releasedNodes makes the datanodes
+	// those of an earlier release.
+	version       uint32
+	releasedNodes bool
+	// loadWindow is set if the datanodes report their load, and the balancer acts on it this often.
+	loadWindow time.Duration
 	// timeouts are those of the members.
 	timeouts
 }
@@ -52,7 +60,9 @@ func newSchedule(seed uint64, kinds []kind) *schedule {
 	r := rand.New(rand.NewPCG(seed, 0)) //nolint:gosec // the seed must give the same numbers again
 	s := &schedule{seed: seed, nodes: 4 + r.IntN(4), timeouts: defaults}
 	s.latency = []time.Duration{time.Millisecond, 30 * time.Millisecond}[r.IntN(2)]
-	for range s.nodes {
+	s.version, s.releasedNodes = []uint32{0, 0, 2, 3}[r.IntN(4)], r.IntN(4) == 0
+	s.loadWindow = []time.Duration{0, 10 * time.Second}[r.IntN(2)]
+	for range s.nodes + []int{0, 2, 3}[r.IntN(3)] {
 		s.rates = append(s.rates, 0.96+0.06*r.Float64())
 	}
 	for range 2 {
@@ -62,6 +72,9 @@ func newSchedule(seed uint64, kinds []kind) *schedule {
 	var drawn []kind
 	for _, k := range r.Perm(len(kinds))[:min(len(kinds), 2+r.IntN(5))] {
 		drawn = append(drawn, kinds[k])
+	}
+	if i := slices.IndexFunc(kinds, func(k kind) bool { return k.name == "restore" }); i >= 0 && r.IntN(3) == 0 {
+		drawn = append(drawn, kinds[i]) // it meets every other feature
 	}
 	calm := []time.Duration{2 * time.Second, 10 * time.Second, 40 * time.Second}[r.IntN(3)]
 	for i := range 8 + r.IntN(25) {
@@ -101,6 +114,11 @@ type fault struct {
 // last waits until the fault must be reversed. It returns false if the fault stays.
 func (f *fault) last() bool { return !f.stays && f.pause(f.lasts) }
 
+// upTo returns a random duration below a limit.
+func (f *fault) upTo(limit time.Duration) time.Duration {
+	return time.Duration(f.random.Int64N(int64(limit)))
+}
+
 // disturb causes the faults of a schedule, and returns when the last one is over.
 func (c *cluster) disturb(s *schedule) {
 	var faults sync.WaitGroup
@@ -109,6 +127,7 @@ func (c *cluster) disturb(s *schedule) {
 		if !c.pause(e.pause) {
 			return
 		}
+		c.backUp()
 		r := rand.New(rand.NewPCG(e.seed, 1)) //nolint:gosec // the seed must give the same numbers again
 		longest := []time.Duration{2 * time.Second, 15 * time.Second, 2 * repairAfter}[r.IntN(3)]
 		f := &fault{cluster: c, random: r, lasts: time.Duration(r.Int64N(int64(longest))), stays: r.IntN(5) == 0}

@@ -92,12 +92,16 @@ func run(t *testing.T, s *schedule) *outcome {
 	return simulate(t, s, func(c *cluster) {
 		c.pause(5 * time.Second)
 		for i, replicas := range s.tables {
-			c.tables = append(c.tables, fmt.Sprintf("t%d", i))
-			if _, err := c.createTable(clienttest.HashTable(c.tables[i], 2, replicas)); err != nil {
+			if _, err := c.createTable(clienttest.HashTable(fmt.Sprintf("t%d", i), 2, replicas)); err != nil {
 				c.t.Fatal(err)
 			}
 		}
+		if len(s.rates) > s.nodes {
+			c.writeToGroup()
+		}
 		c.pause(5 * time.Second)
+		c.work.Go(c.watchSets)
+		c.work.Go(c.watchHealth)
 		c.disturb(s)
 		c.checkWritten()
 		c.checkRebuilt()

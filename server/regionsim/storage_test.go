@@ -51,7 +51,7 @@ func TestOtherStorage(t *testing.T) {
 		c.eventually("the lost follower leaves the in-sync set", func() bool { return !c.inSync(region, followers[0]) })
 		leader.mount(newDisk("new"))
 		c.replaced(leader, region)
-		c.served(region)
+		c.written(region)
 		if c.inSync(region, leader) {
 			t.Error("the lost replica is still in sync")
 		}

@@ -64,9 +64,9 @@ func (c *cluster) alone(m *member) *client.Client {
 	return cl
 }
 
-// Rule 14: a restored cluster doesn't know a table that was created after the backup. The table's
-// replicas are listed, and kept until a person confirms that they can be dropped. New ids are far
-// higher than all ids in the backup.
+// Rule 14: a table was created after the backup, and its datanodes don't have its definition. Its
+// replicas are listed, and kept until a person accepts their loss. New ids are far higher than all
+// ids in the backup.
 func TestRestoreKeepsWhatItDoesNotKnow(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -123,12 +123,16 @@ func TestRestoreKeepsWhatItDoesNotKnow(t *testing.T) {
 	if _, err := restored.Maintenance().EndQuarantine(t.Context(), &metasrvpb.EndQuarantineRequest{ClusterId: id + 1}); !errors.Is(err, metasrv.ErrInvalidArgument) {
 		t.Errorf("a confirmation for another cluster ends with %v", err)
 	}
-	if _, err := restored.Maintenance().EndQuarantine(t.Context(), &metasrvpb.EndQuarantineRequest{ClusterId: id}); err != nil {
+	ended, err := restored.Maintenance().EndQuarantine(t.Context(), &metasrvpb.EndQuarantineRequest{ClusterId: id})
+	if err != nil || ended.Report.GetKeptTables() != 1 {
+		t.Fatalf("the end of the quarantine keeps %v, %v", ended.GetReport(), err)
+	}
+	if _, err := restored.Maintenance().EndQuarantine(t.Context(), &metasrvpb.EndQuarantineRequest{ClusterId: id, AcceptDataLoss: true}); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "the unknown replicas are dropped", func() bool {
 		q, err := restored.Maintenance().Quarantine(t.Context(), &metasrvpb.QuarantineRequest{})
-		return err == nil && !q.Quarantined && len(q.Unknown) == 0
+		return err == nil && !q.Quarantined && len(q.Unknown) == 0 && q.Report.GetKeptTables() == 0
 	})
 }
 

@@ -41,7 +41,7 @@ func (s *Service) addLearner(ctx context.Context, i *metasrvpb.AddLearner) error
 	r, err = s.store.Create(ctx, &tsdbpb.CreateRegionRequest{
 		Route:       &tsdbpb.Route{RegionId: uint64(region), ReplicaId: i.GetReplicaId(), LeaderEpoch: config.GetLeaderEpoch()},
 		ConfVersion: config.GetConfVersion(), Role: learnerRole,
-		TableName: i.GetTable().GetTableName(), Schema: i.GetTable().GetSchema(),
+		TableName: i.GetTable().GetTableName(), Schema: i.GetTable().GetSchema(), Table: i.GetTable(),
 	})
 	if err != nil {
 		return err

@@ -168,7 +168,7 @@ func Run(ctx context.Context, c Config) (err error) {
 	defer func() { err = errors.Join(err, s.Close()) }()
 	c.Advertise = cmp.Or(c.Advertise, reachedAt(c.Listen, listener.Addr().String()))
 	c.Logger.Info("datanode starts", "address", listener.Addr().String(), "data_dir", s.Path(),
-		"advertise", c.Advertise, "metasrv", c.Metasrv, "storage_uuid", s.StorageUUID(), "replicas", len(s.Replicas()))
+		"advertise", c.Advertise, "metasrv", c.Metasrv, "cluster_id", s.ClusterID(), "storage_uuid", s.StorageUUID(), "replicas", len(s.Replicas()))
 	if s.IsNew() {
 		c.Logger.Warn("the data folder is empty, so this datanode has no replicas; if it had some, its volume may not be mounted: "+
 			"stop the datanode, mount the volume, and start it again", "data_dir", s.Path())
@@ -251,6 +251,9 @@ func (n *node) heartbeats(ctx context.Context) client.HeartbeatConfig {
 			gauges.fill(ctx, report.NodeStat)
 			return report, nil
 		},
+		Describe: func(_ context.Context, region metasrv.RegionID, replica metasrv.ReplicaID) client.ReplicaDescription {
+			return n.service.describe(region, replica)
+		},
 		OnInstruction: func(ctx context.Context, i *metasrvpb.Instruction) error { return n.service.Instruct(ctx, i) },
 		// A failover promotes many regions at once, and each promotion waits for the disk.
 		InstructionWorkers: 16,
@@ -328,8 +331,8 @@ func (n *node) serve(ctx context.Context, listener net.Listener) error {
 func (n *node) heartbeatError(err error) error {
 	switch {
 	case errors.Is(err, metasrv.ErrClusterMismatch):
-		return fmt.Errorf("data folder %s belongs to cluster %d, but %w: use an empty folder (or the metasrv of that cluster)",
-			n.store.Path(), n.store.ClusterID(), err)
+		return fmt.Errorf("data folder %s belongs to cluster %d, but %w: use an empty folder (or the metasrv of that cluster). "+
+			"If its members and backups are all lost: metasrv rebuild %d", n.store.Path(), n.store.ClusterID(), err, n.store.ClusterID())
 	case errors.Is(err, metasrv.ErrStaleIncarnation):
 		// The message of metasrv says why.
 		return fmt.Errorf("node %s lost its registration: %w", n.config.NodeID, err)

@@ -100,6 +100,15 @@ func (s *Service) report() client.HeartbeatReport {
 	return report
 }
 
+// describe returns what a restored metasrv needs to rebuild the table and the route of a replica.
+func (s *Service) describe(region metasrv.RegionID, replica metasrv.ReplicaID) client.ReplicaDescription {
+	r, err := s.instructed(uint64(region), uint64(replica))
+	if err != nil {
+		return client.ReplicaDescription{}
+	}
+	return client.ReplicaDescription{Table: r.Definition().GetTable(), Config: r.State().Config}
+}
+
 // Status describes the node and its replicas, including damaged replicas.
 func (s *Service) Status(_ context.Context, _ *tsdbpb.StatusRequest) (*tsdbpb.StatusResponse, error) {
 	out := &tsdbpb.StatusResponse{

@@ -229,7 +229,7 @@ func (r *Replica) sameAs(d *tsdbpb.CreateRegionRequest) error {
 	if id := d.GetRoute().GetReplicaId(); uint64(r.id) != id {
 		return fmt.Errorf("%w: region %s has replica %s here, not %d", ErrExists, r.region, r.id, id)
 	}
-	if !proto.Equal(r.definition, d) {
+	if !proto.Equal(withoutTable(r.definition), withoutTable(d)) {
 		return fmt.Errorf("%w: replica %s of region %s was created with another definition", ErrExists, r.id, r.region)
 	}
 	return nil

@@ -2,6 +2,7 @@ package store
 
 import (
 	"context"
+	"database/sql"
 	"errors"
 	"fmt"
 	"io"
@@ -9,9 +10,11 @@ import (
 	"time"
 
 	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/metasrv/metasrv"
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
 // fileFormat is the version of the file layout. Version 1 had no log of the region.
@@ -61,10 +64,6 @@ func (r *Replica) create(ctx context.Context, d *tsdbpb.CreateRegionRequest) err
 }
 
 func writeNewFile(ctx context.Context, path string, d *tsdbpb.CreateRegionRequest, t *table) (err error) {
-	text, err := protojson.Marshal(d)
-	if err != nil {
-		return err
-	}
 	f, err := openFile(path, true)
 	if err != nil {
 		return err
@@ -82,16 +81,46 @@ func writeNewFile(ctx context.Context, path string, d *tsdbpb.CreateRegionReques
 	}
 	for key, value := range map[string]any{
 		"format": fileFormat, "region_id": int64(d.GetRoute().GetRegionId()), //nolint:gosec // converted back when read
-		"replica_id": int64(d.GetRoute().GetReplicaId()), "definition": string(text), //nolint:gosec // converted back when read
 	} {
 		if _, err := tx.ExecContext(ctx, "INSERT INTO meta VALUES (?, ?)", key, value); err != nil {
 			return err
 		}
 	}
+	if err := writeIdentity(ctx, tx, d); err != nil {
+		return err
+	}
 	if err := writeState(ctx, tx, initialState(d)); err != nil {
 		return err
 	}
 	return tx.Commit()
+}
+
+// writeIdentity stores the id and the definition of a replica. The whole table has a key of its
+// own, because earlier releases refuse a definition with unknown fields. If d lacks the table, a
+// copied file keeps the table of its source.
+func writeIdentity(ctx context.Context, tx *sql.Tx, d *tsdbpb.CreateRegionRequest) error {
+	if d.GetTable() != nil {
+		table, err := proto.Marshal(d.GetTable())
+		if err != nil {
+			return err
+		}
+		if _, err := tx.ExecContext(ctx, "INSERT OR REPLACE INTO meta VALUES ('table', ?)", table); err != nil {
+			return err
+		}
+	}
+	text, err := protojson.Marshal(withoutTable(d))
+	if err != nil {
+		return err
+	}
+	_, err = tx.ExecContext(ctx, "INSERT OR REPLACE INTO meta VALUES ('replica_id', ?), ('definition', ?)",
+		int64(d.GetRoute().GetReplicaId()), string(text)) //nolint:gosec // converted back when read
+	return err
+}
+
+func withoutTable(d *tsdbpb.CreateRegionRequest) *tsdbpb.CreateRegionRequest {
+	d = proto.CloneOf(d)
+	d.Table = nil
+	return d
 }
 
 // checkMerged returns an error if a closed file still has a write-ahead log with data. When SQLite
@@ -154,6 +183,12 @@ func (r *Replica) load(ctx context.Context) error {
 		d := &tsdbpb.CreateRegionRequest{}
 		if err := protojson.Unmarshal([]byte(text), d); err != nil {
 			return fmt.Errorf("%w: its definition can't be read: %w", ErrDamaged, err)
+		}
+		if table, stored := meta["table"].([]byte); stored {
+			d.Table = &metasrvpb.Table{}
+			if err := proto.Unmarshal(table, d.Table); err != nil {
+				return fmt.Errorf("%w: its table can't be read: %w", ErrDamaged, err)
+			}
 		}
 		region, _ := meta["region_id"].(int64)
 		id, _ := meta["replica_id"].(int64)

@@ -9,8 +9,6 @@ import (
 	"os"
 	"sync/atomic"
 
-	"google.golang.org/protobuf/encoding/protojson"
-
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -205,12 +203,7 @@ func (c *Receiving) rewrite(ctx context.Context, epoch uint64) (err error) {
 	if err := writeState(ctx, tx, state); err != nil {
 		return err
 	}
-	text, err := protojson.Marshal(c.replica.definition)
-	if err != nil {
-		return err
-	}
-	if _, err := tx.ExecContext(ctx, "INSERT OR REPLACE INTO meta VALUES ('replica_id', ?), ('definition', ?)",
-		int64(c.replica.id), string(text)); err != nil { //nolint:gosec // converted back when read
+	if err := writeIdentity(ctx, tx, c.replica.definition); err != nil {
 		return err
 	}
 	return tx.Commit()

@@ -156,6 +156,9 @@ const (
 	RegionStep_REGION_STEP_RESUME_FAILOVER RegionStep = 7
 	// Wait until the datanode, which has just started, has opened its replicas.
 	RegionStep_REGION_STEP_AWAIT_NODE RegionStep = 8
+	// Start the datanodes whose replicas must be compared after a restore. Maintenance.Quarantine
+	// names them.
+	RegionStep_REGION_STEP_COMPARE_REPLICAS RegionStep = 9
 )
 
 // Enum value maps for RegionStep.
@@ -170,17 +173,19 @@ var (
 		6: "REGION_STEP_RESTORE_TABLE",
 		7: "REGION_STEP_RESUME_FAILOVER",
 		8: "REGION_STEP_AWAIT_NODE",
+		9: "REGION_STEP_COMPARE_REPLICAS",
 	}
 	RegionStep_value = map[string]int32{
-		"REGION_STEP_UNSPECIFIED":     0,
-		"REGION_STEP_START_NODE":      1,
-		"REGION_STEP_RETURN_STORAGE":  2,
-		"REGION_STEP_MEND_DISK":       3,
-		"REGION_STEP_ADD_REPLICA":     4,
-		"REGION_STEP_MOVE_REPLICA":    5,
-		"REGION_STEP_RESTORE_TABLE":   6,
-		"REGION_STEP_RESUME_FAILOVER": 7,
-		"REGION_STEP_AWAIT_NODE":      8,
+		"REGION_STEP_UNSPECIFIED":      0,
+		"REGION_STEP_START_NODE":       1,
+		"REGION_STEP_RETURN_STORAGE":   2,
+		"REGION_STEP_MEND_DISK":        3,
+		"REGION_STEP_ADD_REPLICA":      4,
+		"REGION_STEP_MOVE_REPLICA":     5,
+		"REGION_STEP_RESTORE_TABLE":    6,
+		"REGION_STEP_RESUME_FAILOVER":  7,
+		"REGION_STEP_AWAIT_NODE":       8,
+		"REGION_STEP_COMPARE_REPLICAS": 9,
 	}
 )
 
@@ -303,7 +308,10 @@ type StatusResponse struct {
 	NotReady string `protobuf:"bytes,35,opt,name=not_ready,json=notReady,proto3" json:"not_ready,omitempty"`
 	// What somebody should look at although the cluster works, such as old backups, and what helps,
 	// for people. Only from the metasrv leader.
-	Notices       []string `protobuf:"bytes,36,rep,name=notices,proto3" json:"notices,omitempty"`
+	Notices []string `protobuf:"bytes,36,rep,name=notices,proto3" json:"notices,omitempty"`
+	// Groups that can't be written, or that have nodes out of sync, for people. Only from the metasrv
+	// leader.
+	GroupProblems []string `protobuf:"bytes,37,rep,name=group_problems,json=groupProblems,proto3" json:"group_problems,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -474,6 +482,13 @@ func (x *StatusResponse) GetNotReady() string {
 func (x *StatusResponse) GetNotices() []string {
 	if x != nil {
 		return x.Notices
+	}
+	return nil
+}
+
+func (x *StatusResponse) GetGroupProblems() []string {
+	if x != nil {
+		return x.GroupProblems
 	}
 	return nil
 }
@@ -3832,7 +3847,7 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\x18metasrv/v1/cluster.proto\x12\n" +
 	"metasrv.v1\x1a\x17metasrv/v1/header.proto\x1a\x1ametasrv/v1/heartbeat.proto\x1a\x1ametasrv/v1/procedure.proto\x1a\x16metasrv/v1/table.proto\"B\n" +
 	"\rStatusRequest\x121\n" +
-	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\"\xbe\x05\n" +
+	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\"\xe5\x05\n" +
 	"\x0eStatusResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x12*\n" +
 	"\x06member\x18\x02 \x01(\v2\x12.metasrv.v1.MemberR\x06member\x12*\n" +
@@ -3856,7 +3871,8 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"claimed_by\x18\" \x01(\tR\tclaimedBy\x12\x1b\n" +
 	"\tnot_ready\x18# \x01(\tR\bnotReady\x12\x18\n" +
-	"\anotices\x18$ \x03(\tR\anotices\"G\n" +
+	"\anotices\x18$ \x03(\tR\anotices\x12%\n" +
+	"\x0egroup_problems\x18% \x03(\tR\rgroupProblems\"G\n" +
 	"\x12ListMembersRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\"\xa8\x01\n" +
 	"\x13ListMembersResponse\x122\n" +
@@ -4121,7 +4137,7 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\tNodeDrain\x12\x1a\n" +
 	"\x16NODE_DRAIN_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13NODE_DRAIN_DRAINING\x10\x01\x12\x16\n" +
-	"\x12NODE_DRAIN_DRAINED\x10\x02*\x97\x02\n" +
+	"\x12NODE_DRAIN_DRAINED\x10\x02*\xb9\x02\n" +
 	"\n" +
 	"RegionStep\x12\x1b\n" +
 	"\x17REGION_STEP_UNSPECIFIED\x10\x00\x12\x1a\n" +
@@ -4132,7 +4148,8 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\x18REGION_STEP_MOVE_REPLICA\x10\x05\x12\x1d\n" +
 	"\x19REGION_STEP_RESTORE_TABLE\x10\x06\x12\x1f\n" +
 	"\x1bREGION_STEP_RESUME_FAILOVER\x10\a\x12\x1a\n" +
-	"\x16REGION_STEP_AWAIT_NODE\x10\b2\xf1\f\n" +
+	"\x16REGION_STEP_AWAIT_NODE\x10\b\x12 \n" +
+	"\x1cREGION_STEP_COMPARE_REPLICAS\x10\t2\xf1\f\n" +
 	"\aCluster\x12?\n" +
 	"\x06Status\x12\x19.metasrv.v1.StatusRequest\x1a\x1a.metasrv.v1.StatusResponse\x12N\n" +
 	"\vListMembers\x12\x1e.metasrv.v1.ListMembersRequest\x1a\x1f.metasrv.v1.ListMembersResponse\x12H\n" +

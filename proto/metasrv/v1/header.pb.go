@@ -263,9 +263,12 @@ type ResponseHeader struct {
 	// Incarnation of the cluster that answered. A new one begins with each restore or recovery. The
 	// first is 0.
 	ClusterIncarnation uint64 `protobuf:"varint,24,opt,name=cluster_incarnation,json=clusterIncarnation,proto3" json:"cluster_incarnation,omitempty"`
-	// Number of restores and recoveries of the cluster. It shows which of two incarnations is the
-	// later one.
+	// Number of restores and recoveries in the history of the state. Of two incarnations without
+	// cluster_restored_at_ms, the one with the higher number is the later one.
 	ClusterGeneration uint64 `protobuf:"varint,26,opt,name=cluster_generation,json=clusterGeneration,proto3" json:"cluster_generation,omitempty"`
+	// Wall time at which the incarnation began, in milliseconds since 1970-01-01 UTC. It also orders
+	// two restores of one backup. 0 for the first incarnation, and after a restore by an earlier release.
+	ClusterRestoredAtMs uint64 `protobuf:"varint,27,opt,name=cluster_restored_at_ms,json=clusterRestoredAtMs,proto3" json:"cluster_restored_at_ms,omitempty"`
 	// Only in answers to stale reads, including reads with a min_revision. The answer contains every
 	// change that was acknowledged more than this number of milliseconds before the request arrived.
 	// The member proves that by an exchange with the metasrv leader, at least once a second. Absent
@@ -350,6 +353,13 @@ func (x *ResponseHeader) GetClusterIncarnation() uint64 {
 func (x *ResponseHeader) GetClusterGeneration() uint64 {
 	if x != nil {
 		return x.ClusterGeneration
+	}
+	return 0
+}
+
+func (x *ResponseHeader) GetClusterRestoredAtMs() uint64 {
+	if x != nil {
+		return x.ClusterRestoredAtMs
 	}
 	return 0
 }
@@ -773,7 +783,7 @@ const file_metasrv_v1_header_proto_rawDesc = "" +
 	"\tRequestId\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x1a\n" +
 	"\bsequence\x18\x02 \x01(\x04R\bsequence\x12\"\n" +
-	"\facknowledged\x18\x03 \x01(\x04R\facknowledged\"\xbe\x02\n" +
+	"\facknowledged\x18\x03 \x01(\x04R\facknowledged\"\xf3\x02\n" +
 	"\x0eResponseHeader\x12)\n" +
 	"\x10protocol_version\x18\x01 \x01(\x04R\x0fprotocolVersion\x12\x1d\n" +
 	"\n" +
@@ -782,7 +792,8 @@ const file_metasrv_v1_header_proto_rawDesc = "" +
 	"\brevision\x18\x14 \x01(\x04R\brevision\x12\x16\n" +
 	"\x06member\x18\x15 \x01(\tR\x06member\x12/\n" +
 	"\x13cluster_incarnation\x18\x18 \x01(\x04R\x12clusterIncarnation\x12-\n" +
-	"\x12cluster_generation\x18\x1a \x01(\x04R\x11clusterGeneration\x12\x1a\n" +
+	"\x12cluster_generation\x18\x1a \x01(\x04R\x11clusterGeneration\x123\n" +
+	"\x16cluster_restored_at_ms\x18\x1b \x01(\x04R\x13clusterRestoredAtMs\x12\x1a\n" +
 	"\x06age_ms\x18\x16 \x01(\x04H\x00R\x05ageMs\x88\x01\x01B\t\n" +
 	"\a_age_ms\"4\n" +
 	"\x05Error\x12\x12\n" +

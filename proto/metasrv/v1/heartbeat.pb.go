@@ -172,6 +172,10 @@ type HeartbeatRequest struct {
 	// for earlier requests, on any stream. If a node sets this field, metasrv waits only for its
 	// present lease.
 	LeaseSequence uint64 `protobuf:"varint,29,opt,name=lease_sequence,json=leaseSequence,proto3" json:"lease_sequence,omitempty"`
+	// True if the node answers HeartbeatResponse.describe. Send it in the first request of a stream.
+	Describes bool `protobuf:"varint,30,opt,name=describes,proto3" json:"describes,omitempty"`
+	// Answers to HeartbeatResponse.describe. Tables that are left out are asked for again.
+	Descriptions  []*TableDescription `protobuf:"bytes,31,rep,name=descriptions,proto3" json:"descriptions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -325,6 +329,201 @@ func (x *HeartbeatRequest) GetLeaseSequence() uint64 {
 	return 0
 }
 
+func (x *HeartbeatRequest) GetDescribes() bool {
+	if x != nil {
+		return x.Describes
+	}
+	return false
+}
+
+func (x *HeartbeatRequest) GetDescriptions() []*TableDescription {
+	if x != nil {
+		return x.Descriptions
+	}
+	return nil
+}
+
+// DescribeTable asks a datanode what it has stored about a table. metasrv asks after a restore.
+type DescribeTable struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	TableId uint64                 `protobuf:"varint,1,opt,name=table_id,json=tableId,proto3" json:"table_id,omitempty"`
+	// The state lacks the table, so the answer should have its definition.
+	Definition    bool `protobuf:"varint,2,opt,name=definition,proto3" json:"definition,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DescribeTable) Reset() {
+	*x = DescribeTable{}
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DescribeTable) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DescribeTable) ProtoMessage() {}
+
+func (x *DescribeTable) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DescribeTable.ProtoReflect.Descriptor instead.
+func (*DescribeTable) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *DescribeTable) GetTableId() uint64 {
+	if x != nil {
+		return x.TableId
+	}
+	return 0
+}
+
+func (x *DescribeTable) GetDefinition() bool {
+	if x != nil {
+		return x.Definition
+	}
+	return false
+}
+
+// TableDescription answers a DescribeTable. It may be empty except for table_id.
+type TableDescription struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	TableId uint64                 `protobuf:"varint,1,opt,name=table_id,json=tableId,proto3" json:"table_id,omitempty"`
+	// The table as the node got it with its replicas, from Router.Create or AddLearner.
+	Definition    *Table                `protobuf:"bytes,2,opt,name=definition,proto3" json:"definition,omitempty"`
+	Replicas      []*ReplicaDescription `protobuf:"bytes,3,rep,name=replicas,proto3" json:"replicas,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TableDescription) Reset() {
+	*x = TableDescription{}
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TableDescription) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TableDescription) ProtoMessage() {}
+
+func (x *TableDescription) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TableDescription.ProtoReflect.Descriptor instead.
+func (*TableDescription) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *TableDescription) GetTableId() uint64 {
+	if x != nil {
+		return x.TableId
+	}
+	return 0
+}
+
+func (x *TableDescription) GetDefinition() *Table {
+	if x != nil {
+		return x.Definition
+	}
+	return nil
+}
+
+func (x *TableDescription) GetReplicas() []*ReplicaDescription {
+	if x != nil {
+		return x.Replicas
+	}
+	return nil
+}
+
+// ReplicaDescription has what a datanode has stored about the region of a replica.
+type ReplicaDescription struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	ReplicaId uint64                 `protobuf:"varint,1,opt,name=replica_id,json=replicaId,proto3" json:"replica_id,omitempty"`
+	// The configuration from the last instruction that the replica has executed.
+	Config *RegionConfig `protobuf:"bytes,2,opt,name=config,proto3" json:"config,omitempty"`
+	// True if no replica can have entered the in-sync set after config. The process must lead the
+	// region in the epoch of config, must have had a lease in this epoch, and must have sent no
+	// InSyncChange with the conf_version of config or a later one.
+	InSyncFinal   bool `protobuf:"varint,3,opt,name=in_sync_final,json=inSyncFinal,proto3" json:"in_sync_final,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReplicaDescription) Reset() {
+	*x = ReplicaDescription{}
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReplicaDescription) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReplicaDescription) ProtoMessage() {}
+
+func (x *ReplicaDescription) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReplicaDescription.ProtoReflect.Descriptor instead.
+func (*ReplicaDescription) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *ReplicaDescription) GetReplicaId() uint64 {
+	if x != nil {
+		return x.ReplicaId
+	}
+	return 0
+}
+
+func (x *ReplicaDescription) GetConfig() *RegionConfig {
+	if x != nil {
+		return x.Config
+	}
+	return nil
+}
+
+func (x *ReplicaDescription) GetInSyncFinal() bool {
+	if x != nil {
+		return x.InSyncFinal
+	}
+	return false
+}
+
 // GroupReport is the report of a node about its group.
 type GroupReport struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -342,7 +541,7 @@ type GroupReport struct {
 
 func (x *GroupReport) Reset() {
 	*x = GroupReport{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[1]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -354,7 +553,7 @@ func (x *GroupReport) String() string {
 func (*GroupReport) ProtoMessage() {}
 
 func (x *GroupReport) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[1]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -367,7 +566,7 @@ func (x *GroupReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupReport.ProtoReflect.Descriptor instead.
 func (*GroupReport) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{1}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *GroupReport) GetEpoch() uint64 {
@@ -422,7 +621,7 @@ type GroupStatus struct {
 
 func (x *GroupStatus) Reset() {
 	*x = GroupStatus{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[2]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -434,7 +633,7 @@ func (x *GroupStatus) String() string {
 func (*GroupStatus) ProtoMessage() {}
 
 func (x *GroupStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[2]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -447,7 +646,7 @@ func (x *GroupStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupStatus.ProtoReflect.Descriptor instead.
 func (*GroupStatus) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{2}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *GroupStatus) GetName() string {
@@ -512,7 +711,7 @@ type GroupMember struct {
 
 func (x *GroupMember) Reset() {
 	*x = GroupMember{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[3]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -524,7 +723,7 @@ func (x *GroupMember) String() string {
 func (*GroupMember) ProtoMessage() {}
 
 func (x *GroupMember) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[3]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -537,7 +736,7 @@ func (x *GroupMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupMember.ProtoReflect.Descriptor instead.
 func (*GroupMember) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{3}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *GroupMember) GetPeer() *Peer {
@@ -565,7 +764,7 @@ type ReplicaRef struct {
 
 func (x *ReplicaRef) Reset() {
 	*x = ReplicaRef{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[4]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -577,7 +776,7 @@ func (x *ReplicaRef) String() string {
 func (*ReplicaRef) ProtoMessage() {}
 
 func (x *ReplicaRef) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[4]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -590,7 +789,7 @@ func (x *ReplicaRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaRef.ProtoReflect.Descriptor instead.
 func (*ReplicaRef) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{4}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ReplicaRef) GetRegionId() uint64 {
@@ -624,7 +823,7 @@ type InSyncChange struct {
 
 func (x *InSyncChange) Reset() {
 	*x = InSyncChange{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[5]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -636,7 +835,7 @@ func (x *InSyncChange) String() string {
 func (*InSyncChange) ProtoMessage() {}
 
 func (x *InSyncChange) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[5]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -649,7 +848,7 @@ func (x *InSyncChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InSyncChange.ProtoReflect.Descriptor instead.
 func (*InSyncChange) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{5}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *InSyncChange) GetRegionId() uint64 {
@@ -704,7 +903,7 @@ type InSyncResult struct {
 
 func (x *InSyncResult) Reset() {
 	*x = InSyncResult{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[6]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -716,7 +915,7 @@ func (x *InSyncResult) String() string {
 func (*InSyncResult) ProtoMessage() {}
 
 func (x *InSyncResult) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[6]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -729,7 +928,7 @@ func (x *InSyncResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InSyncResult.ProtoReflect.Descriptor instead.
 func (*InSyncResult) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{6}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *InSyncResult) GetRegionId() uint64 {
@@ -785,7 +984,7 @@ type TimeInterval struct {
 
 func (x *TimeInterval) Reset() {
 	*x = TimeInterval{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[7]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -797,7 +996,7 @@ func (x *TimeInterval) String() string {
 func (*TimeInterval) ProtoMessage() {}
 
 func (x *TimeInterval) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[7]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -810,7 +1009,7 @@ func (x *TimeInterval) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimeInterval.ProtoReflect.Descriptor instead.
 func (*TimeInterval) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{7}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *TimeInterval) GetStartTimestampMillis() uint64 {
@@ -861,7 +1060,7 @@ type NodeStat struct {
 
 func (x *NodeStat) Reset() {
 	*x = NodeStat{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[8]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -873,7 +1072,7 @@ func (x *NodeStat) String() string {
 func (*NodeStat) ProtoMessage() {}
 
 func (x *NodeStat) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[8]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -886,7 +1085,7 @@ func (x *NodeStat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStat.ProtoReflect.Descriptor instead.
 func (*NodeStat) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{8}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *NodeStat) GetRcus() uint64 {
@@ -1017,7 +1216,7 @@ type RegionStat struct {
 
 func (x *RegionStat) Reset() {
 	*x = RegionStat{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[9]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1029,7 +1228,7 @@ func (x *RegionStat) String() string {
 func (*RegionStat) ProtoMessage() {}
 
 func (x *RegionStat) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[9]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1042,7 +1241,7 @@ func (x *RegionStat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegionStat.ProtoReflect.Descriptor instead.
 func (*RegionStat) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{9}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *RegionStat) GetRegionId() uint64 {
@@ -1182,7 +1381,7 @@ type ReplicaState struct {
 
 func (x *ReplicaState) Reset() {
 	*x = ReplicaState{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[10]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1194,7 +1393,7 @@ func (x *ReplicaState) String() string {
 func (*ReplicaState) ProtoMessage() {}
 
 func (x *ReplicaState) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[10]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1207,7 +1406,7 @@ func (x *ReplicaState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaState.ProtoReflect.Descriptor instead.
 func (*ReplicaState) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{10}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ReplicaState) GetReplicaId() uint64 {
@@ -1260,7 +1459,7 @@ type ReplicaStat struct {
 
 func (x *ReplicaStat) Reset() {
 	*x = ReplicaStat{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[11]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1272,7 +1471,7 @@ func (x *ReplicaStat) String() string {
 func (*ReplicaStat) ProtoMessage() {}
 
 func (x *ReplicaStat) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[11]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1285,7 +1484,7 @@ func (x *ReplicaStat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaStat.ProtoReflect.Descriptor instead.
 func (*ReplicaStat) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{11}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ReplicaStat) GetPeer() *Peer {
@@ -1352,7 +1551,7 @@ type NodeInfo struct {
 
 func (x *NodeInfo) Reset() {
 	*x = NodeInfo{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[12]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1364,7 +1563,7 @@ func (x *NodeInfo) String() string {
 func (*NodeInfo) ProtoMessage() {}
 
 func (x *NodeInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[12]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1377,7 +1576,7 @@ func (x *NodeInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeInfo.ProtoReflect.Descriptor instead.
 func (*NodeInfo) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{12}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *NodeInfo) GetRole() NodeRole {
@@ -1461,7 +1660,7 @@ type Capacity struct {
 
 func (x *Capacity) Reset() {
 	*x = Capacity{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[13]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1473,7 +1672,7 @@ func (x *Capacity) String() string {
 func (*Capacity) ProtoMessage() {}
 
 func (x *Capacity) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[13]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1486,7 +1685,7 @@ func (x *Capacity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Capacity.ProtoReflect.Descriptor instead.
 func (*Capacity) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{13}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Capacity) GetRcusPerSecond() uint64 {
@@ -1544,7 +1743,7 @@ type InstructionReply struct {
 
 func (x *InstructionReply) Reset() {
 	*x = InstructionReply{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[14]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1556,7 +1755,7 @@ func (x *InstructionReply) String() string {
 func (*InstructionReply) ProtoMessage() {}
 
 func (x *InstructionReply) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[14]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1569,7 +1768,7 @@ func (x *InstructionReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InstructionReply.ProtoReflect.Descriptor instead.
 func (*InstructionReply) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{14}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *InstructionReply) GetRegionId() uint64 {
@@ -1618,14 +1817,16 @@ type HeartbeatResponse struct {
 	FullReportWanted bool            `protobuf:"varint,26,opt,name=full_report_wanted,json=fullReportWanted,proto3" json:"full_report_wanted,omitempty"`
 	InSyncResults    []*InSyncResult `protobuf:"bytes,27,rep,name=in_sync_results,json=inSyncResults,proto3" json:"in_sync_results,omitempty"`
 	// Only for nodes in groups. Absent if the status is unknown at the moment.
-	Group         *GroupStatus `protobuf:"bytes,28,opt,name=group,proto3" json:"group,omitempty"`
+	Group *GroupStatus `protobuf:"bytes,28,opt,name=group,proto3" json:"group,omitempty"`
+	// Tables that the node should describe in its next request.
+	Describe      []*DescribeTable `protobuf:"bytes,29,rep,name=describe,proto3" json:"describe,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *HeartbeatResponse) Reset() {
 	*x = HeartbeatResponse{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[15]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1637,7 +1838,7 @@ func (x *HeartbeatResponse) String() string {
 func (*HeartbeatResponse) ProtoMessage() {}
 
 func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[15]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1650,7 +1851,7 @@ func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatResponse.ProtoReflect.Descriptor instead.
 func (*HeartbeatResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{15}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *HeartbeatResponse) GetHeader() *ResponseHeader {
@@ -1730,6 +1931,13 @@ func (x *HeartbeatResponse) GetGroup() *GroupStatus {
 	return nil
 }
 
+func (x *HeartbeatResponse) GetDescribe() []*DescribeTable {
+	if x != nil {
+		return x.Describe
+	}
+	return nil
+}
+
 // Instruction tells a node to change a replica. It follows from the replicated state, and is
 // repeated until the node's reports show its effect. Executing it twice does no harm. A node
 // refuses an instruction that names another replica id, or a lower leader_epoch and conf_version
@@ -1754,7 +1962,7 @@ type Instruction struct {
 
 func (x *Instruction) Reset() {
 	*x = Instruction{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[16]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1766,7 +1974,7 @@ func (x *Instruction) String() string {
 func (*Instruction) ProtoMessage() {}
 
 func (x *Instruction) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[16]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1779,7 +1987,7 @@ func (x *Instruction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Instruction.ProtoReflect.Descriptor instead.
 func (*Instruction) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{16}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Instruction) GetInstruction() isInstruction_Instruction {
@@ -1942,7 +2150,7 @@ type RegionConfig struct {
 
 func (x *RegionConfig) Reset() {
 	*x = RegionConfig{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[17]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1954,7 +2162,7 @@ func (x *RegionConfig) String() string {
 func (*RegionConfig) ProtoMessage() {}
 
 func (x *RegionConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[17]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1967,7 +2175,7 @@ func (x *RegionConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegionConfig.ProtoReflect.Descriptor instead.
 func (*RegionConfig) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{17}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *RegionConfig) GetRegionId() uint64 {
@@ -2021,7 +2229,7 @@ type ReplicaConfig struct {
 
 func (x *ReplicaConfig) Reset() {
 	*x = ReplicaConfig{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[18]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2033,7 +2241,7 @@ func (x *ReplicaConfig) String() string {
 func (*ReplicaConfig) ProtoMessage() {}
 
 func (x *ReplicaConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[18]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2046,7 +2254,7 @@ func (x *ReplicaConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaConfig.ProtoReflect.Descriptor instead.
 func (*ReplicaConfig) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{18}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ReplicaConfig) GetReplicaId() uint64 {
@@ -2089,7 +2297,7 @@ type OpenRegion struct {
 
 func (x *OpenRegion) Reset() {
 	*x = OpenRegion{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[19]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2101,7 +2309,7 @@ func (x *OpenRegion) String() string {
 func (*OpenRegion) ProtoMessage() {}
 
 func (x *OpenRegion) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[19]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2114,7 +2322,7 @@ func (x *OpenRegion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenRegion.ProtoReflect.Descriptor instead.
 func (*OpenRegion) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{19}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *OpenRegion) GetReplicaId() uint64 {
@@ -2145,7 +2353,7 @@ type CloseRegion struct {
 
 func (x *CloseRegion) Reset() {
 	*x = CloseRegion{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[20]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2157,7 +2365,7 @@ func (x *CloseRegion) String() string {
 func (*CloseRegion) ProtoMessage() {}
 
 func (x *CloseRegion) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[20]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2170,7 +2378,7 @@ func (x *CloseRegion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseRegion.ProtoReflect.Descriptor instead.
 func (*CloseRegion) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{20}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *CloseRegion) GetRegionId() uint64 {
@@ -2214,7 +2422,7 @@ type PromoteRegion struct {
 
 func (x *PromoteRegion) Reset() {
 	*x = PromoteRegion{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[21]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2226,7 +2434,7 @@ func (x *PromoteRegion) String() string {
 func (*PromoteRegion) ProtoMessage() {}
 
 func (x *PromoteRegion) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[21]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2239,7 +2447,7 @@ func (x *PromoteRegion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteRegion.ProtoReflect.Descriptor instead.
 func (*PromoteRegion) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{21}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *PromoteRegion) GetReplicaId() uint64 {
@@ -2270,7 +2478,7 @@ type DemoteRegion struct {
 
 func (x *DemoteRegion) Reset() {
 	*x = DemoteRegion{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[22]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2282,7 +2490,7 @@ func (x *DemoteRegion) String() string {
 func (*DemoteRegion) ProtoMessage() {}
 
 func (x *DemoteRegion) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[22]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2295,7 +2503,7 @@ func (x *DemoteRegion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemoteRegion.ProtoReflect.Descriptor instead.
 func (*DemoteRegion) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{22}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *DemoteRegion) GetReplicaId() uint64 {
@@ -2333,7 +2541,7 @@ type FlushRegion struct {
 
 func (x *FlushRegion) Reset() {
 	*x = FlushRegion{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[23]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2345,7 +2553,7 @@ func (x *FlushRegion) String() string {
 func (*FlushRegion) ProtoMessage() {}
 
 func (x *FlushRegion) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[23]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2358,7 +2566,7 @@ func (x *FlushRegion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FlushRegion.ProtoReflect.Descriptor instead.
 func (*FlushRegion) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{23}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *FlushRegion) GetRegionId() uint64 {
@@ -2401,7 +2609,7 @@ type CatchUpRegion struct {
 
 func (x *CatchUpRegion) Reset() {
 	*x = CatchUpRegion{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[24]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2413,7 +2621,7 @@ func (x *CatchUpRegion) String() string {
 func (*CatchUpRegion) ProtoMessage() {}
 
 func (x *CatchUpRegion) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[24]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2426,7 +2634,7 @@ func (x *CatchUpRegion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CatchUpRegion.ProtoReflect.Descriptor instead.
 func (*CatchUpRegion) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{24}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *CatchUpRegion) GetReplicaId() uint64 {
@@ -2456,7 +2664,7 @@ type AddLearner struct {
 
 func (x *AddLearner) Reset() {
 	*x = AddLearner{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[25]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2468,7 +2676,7 @@ func (x *AddLearner) String() string {
 func (*AddLearner) ProtoMessage() {}
 
 func (x *AddLearner) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[25]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2481,7 +2689,7 @@ func (x *AddLearner) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddLearner.ProtoReflect.Descriptor instead.
 func (*AddLearner) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{25}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *AddLearner) GetReplicaId() uint64 {
@@ -2523,7 +2731,7 @@ type InvalidateCaches struct {
 
 func (x *InvalidateCaches) Reset() {
 	*x = InvalidateCaches{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[26]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2535,7 +2743,7 @@ func (x *InvalidateCaches) String() string {
 func (*InvalidateCaches) ProtoMessage() {}
 
 func (x *InvalidateCaches) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[26]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2548,7 +2756,7 @@ func (x *InvalidateCaches) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InvalidateCaches.ProtoReflect.Descriptor instead.
 func (*InvalidateCaches) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{26}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *InvalidateCaches) GetTableIds() []uint64 {
@@ -2574,7 +2782,7 @@ type DropRegion struct {
 
 func (x *DropRegion) Reset() {
 	*x = DropRegion{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[27]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2586,7 +2794,7 @@ func (x *DropRegion) String() string {
 func (*DropRegion) ProtoMessage() {}
 
 func (x *DropRegion) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[27]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2599,7 +2807,7 @@ func (x *DropRegion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropRegion.ProtoReflect.Descriptor instead.
 func (*DropRegion) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{27}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *DropRegion) GetRegionId() uint64 {
@@ -2646,7 +2854,7 @@ type AskLeaderRequest struct {
 
 func (x *AskLeaderRequest) Reset() {
 	*x = AskLeaderRequest{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[28]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2658,7 +2866,7 @@ func (x *AskLeaderRequest) String() string {
 func (*AskLeaderRequest) ProtoMessage() {}
 
 func (x *AskLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[28]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2671,7 +2879,7 @@ func (x *AskLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AskLeaderRequest.ProtoReflect.Descriptor instead.
 func (*AskLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{28}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *AskLeaderRequest) GetHeader() *RequestHeader {
@@ -2693,7 +2901,7 @@ type AskLeaderResponse struct {
 
 func (x *AskLeaderResponse) Reset() {
 	*x = AskLeaderResponse{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[29]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2705,7 +2913,7 @@ func (x *AskLeaderResponse) String() string {
 func (*AskLeaderResponse) ProtoMessage() {}
 
 func (x *AskLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[29]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2718,7 +2926,7 @@ func (x *AskLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AskLeaderResponse.ProtoReflect.Descriptor instead.
 func (*AskLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{29}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *AskLeaderResponse) GetHeader() *ResponseHeader {
@@ -2740,7 +2948,7 @@ var File_metasrv_v1_heartbeat_proto protoreflect.FileDescriptor
 const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\n" +
 	"\x1ametasrv/v1/heartbeat.proto\x12\n" +
-	"metasrv.v1\x1a\x17metasrv/v1/header.proto\x1a\x16metasrv/v1/table.proto\"\xd2\x06\n" +
+	"metasrv.v1\x1a\x17metasrv/v1/header.proto\x1a\x16metasrv/v1/table.proto\"\xb2\a\n" +
 	"\x10HeartbeatRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x12$\n" +
 	"\x04peer\x18\x02 \x01(\v2\x10.metasrv.v1.PeerR\x04peer\x12\x1b\n" +
@@ -2759,8 +2967,26 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\x06digest\x18\x1a \x01(\x06H\x00R\x06digest\x88\x01\x01\x12@\n" +
 	"\x0fin_sync_changes\x18\x1b \x03(\v2\x18.metasrv.v1.InSyncChangeR\rinSyncChanges\x12-\n" +
 	"\x05group\x18\x1c \x01(\v2\x17.metasrv.v1.GroupReportR\x05group\x12%\n" +
-	"\x0elease_sequence\x18\x1d \x01(\x04R\rleaseSequenceB\t\n" +
-	"\a_digest\"}\n" +
+	"\x0elease_sequence\x18\x1d \x01(\x04R\rleaseSequence\x12\x1c\n" +
+	"\tdescribes\x18\x1e \x01(\bR\tdescribes\x12@\n" +
+	"\fdescriptions\x18\x1f \x03(\v2\x1c.metasrv.v1.TableDescriptionR\fdescriptionsB\t\n" +
+	"\a_digest\"J\n" +
+	"\rDescribeTable\x12\x19\n" +
+	"\btable_id\x18\x01 \x01(\x04R\atableId\x12\x1e\n" +
+	"\n" +
+	"definition\x18\x02 \x01(\bR\n" +
+	"definition\"\x9c\x01\n" +
+	"\x10TableDescription\x12\x19\n" +
+	"\btable_id\x18\x01 \x01(\x04R\atableId\x121\n" +
+	"\n" +
+	"definition\x18\x02 \x01(\v2\x11.metasrv.v1.TableR\n" +
+	"definition\x12:\n" +
+	"\breplicas\x18\x03 \x03(\v2\x1e.metasrv.v1.ReplicaDescriptionR\breplicas\"\x89\x01\n" +
+	"\x12ReplicaDescription\x12\x1d\n" +
+	"\n" +
+	"replica_id\x18\x01 \x01(\x04R\treplicaId\x120\n" +
+	"\x06config\x18\x02 \x01(\v2\x18.metasrv.v1.RegionConfigR\x06config\x12\"\n" +
+	"\rin_sync_final\x18\x03 \x01(\bR\vinSyncFinal\"}\n" +
 	"\vGroupReport\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x1b\n" +
@@ -2888,7 +3114,7 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x02 \x01(\x04R\treplicaId\x12\x14\n" +
-	"\x05error\x18\x03 \x01(\tR\x05error\"\xeb\x03\n" +
+	"\x05error\x18\x03 \x01(\tR\x05error\"\xa2\x04\n" +
 	"\x11HeartbeatResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x12\x18\n" +
 	"\apayload\x18\x02 \x03(\fR\apayload\x12\x1a\n" +
@@ -2900,7 +3126,8 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\tungranted\x18\x19 \x03(\v2\x16.metasrv.v1.ReplicaRefR\tungranted\x12,\n" +
 	"\x12full_report_wanted\x18\x1a \x01(\bR\x10fullReportWanted\x12@\n" +
 	"\x0fin_sync_results\x18\x1b \x03(\v2\x18.metasrv.v1.InSyncResultR\rinSyncResults\x12-\n" +
-	"\x05group\x18\x1c \x01(\v2\x17.metasrv.v1.GroupStatusR\x05groupB\t\n" +
+	"\x05group\x18\x1c \x01(\v2\x17.metasrv.v1.GroupStatusR\x05group\x125\n" +
+	"\bdescribe\x18\x1d \x03(\v2\x19.metasrv.v1.DescribeTableR\bdescribeB\t\n" +
 	"\a_digest\"\xe0\x04\n" +
 	"\vInstruction\x129\n" +
 	"\vdrop_region\x18\x01 \x01(\v2\x16.metasrv.v1.DropRegionH\x00R\n" +
@@ -3006,110 +3233,118 @@ func file_metasrv_v1_heartbeat_proto_rawDescGZIP() []byte {
 }
 
 var file_metasrv_v1_heartbeat_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_metasrv_v1_heartbeat_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
+var file_metasrv_v1_heartbeat_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
 var file_metasrv_v1_heartbeat_proto_goTypes = []any{
-	(ReplicaRole)(0),          // 0: metasrv.v1.ReplicaRole
-	(NodeRole)(0),             // 1: metasrv.v1.NodeRole
-	(*HeartbeatRequest)(nil),  // 2: metasrv.v1.HeartbeatRequest
-	(*GroupReport)(nil),       // 3: metasrv.v1.GroupReport
-	(*GroupStatus)(nil),       // 4: metasrv.v1.GroupStatus
-	(*GroupMember)(nil),       // 5: metasrv.v1.GroupMember
-	(*ReplicaRef)(nil),        // 6: metasrv.v1.ReplicaRef
-	(*InSyncChange)(nil),      // 7: metasrv.v1.InSyncChange
-	(*InSyncResult)(nil),      // 8: metasrv.v1.InSyncResult
-	(*TimeInterval)(nil),      // 9: metasrv.v1.TimeInterval
-	(*NodeStat)(nil),          // 10: metasrv.v1.NodeStat
-	(*RegionStat)(nil),        // 11: metasrv.v1.RegionStat
-	(*ReplicaState)(nil),      // 12: metasrv.v1.ReplicaState
-	(*ReplicaStat)(nil),       // 13: metasrv.v1.ReplicaStat
-	(*NodeInfo)(nil),          // 14: metasrv.v1.NodeInfo
-	(*Capacity)(nil),          // 15: metasrv.v1.Capacity
-	(*InstructionReply)(nil),  // 16: metasrv.v1.InstructionReply
-	(*HeartbeatResponse)(nil), // 17: metasrv.v1.HeartbeatResponse
-	(*Instruction)(nil),       // 18: metasrv.v1.Instruction
-	(*RegionConfig)(nil),      // 19: metasrv.v1.RegionConfig
-	(*ReplicaConfig)(nil),     // 20: metasrv.v1.ReplicaConfig
-	(*OpenRegion)(nil),        // 21: metasrv.v1.OpenRegion
-	(*CloseRegion)(nil),       // 22: metasrv.v1.CloseRegion
-	(*PromoteRegion)(nil),     // 23: metasrv.v1.PromoteRegion
-	(*DemoteRegion)(nil),      // 24: metasrv.v1.DemoteRegion
-	(*FlushRegion)(nil),       // 25: metasrv.v1.FlushRegion
-	(*CatchUpRegion)(nil),     // 26: metasrv.v1.CatchUpRegion
-	(*AddLearner)(nil),        // 27: metasrv.v1.AddLearner
-	(*InvalidateCaches)(nil),  // 28: metasrv.v1.InvalidateCaches
-	(*DropRegion)(nil),        // 29: metasrv.v1.DropRegion
-	(*AskLeaderRequest)(nil),  // 30: metasrv.v1.AskLeaderRequest
-	(*AskLeaderResponse)(nil), // 31: metasrv.v1.AskLeaderResponse
-	nil,                       // 32: metasrv.v1.NodeStat.AttrsEntry
-	nil,                       // 33: metasrv.v1.RegionStat.AttrsEntry
-	nil,                       // 34: metasrv.v1.NodeInfo.LabelsEntry
-	nil,                       // 35: metasrv.v1.NodeInfo.AttrsEntry
-	(*RequestHeader)(nil),     // 36: metasrv.v1.RequestHeader
-	(*Peer)(nil),              // 37: metasrv.v1.Peer
-	(*TableName)(nil),         // 38: metasrv.v1.TableName
-	(*ResponseHeader)(nil),    // 39: metasrv.v1.ResponseHeader
-	(*Table)(nil),             // 40: metasrv.v1.Table
-	(*Region)(nil),            // 41: metasrv.v1.Region
+	(ReplicaRole)(0),           // 0: metasrv.v1.ReplicaRole
+	(NodeRole)(0),              // 1: metasrv.v1.NodeRole
+	(*HeartbeatRequest)(nil),   // 2: metasrv.v1.HeartbeatRequest
+	(*DescribeTable)(nil),      // 3: metasrv.v1.DescribeTable
+	(*TableDescription)(nil),   // 4: metasrv.v1.TableDescription
+	(*ReplicaDescription)(nil), // 5: metasrv.v1.ReplicaDescription
+	(*GroupReport)(nil),        // 6: metasrv.v1.GroupReport
+	(*GroupStatus)(nil),        // 7: metasrv.v1.GroupStatus
+	(*GroupMember)(nil),        // 8: metasrv.v1.GroupMember
+	(*ReplicaRef)(nil),         // 9: metasrv.v1.ReplicaRef
+	(*InSyncChange)(nil),       // 10: metasrv.v1.InSyncChange
+	(*InSyncResult)(nil),       // 11: metasrv.v1.InSyncResult
+	(*TimeInterval)(nil),       // 12: metasrv.v1.TimeInterval
+	(*NodeStat)(nil),           // 13: metasrv.v1.NodeStat
+	(*RegionStat)(nil),         // 14: metasrv.v1.RegionStat
+	(*ReplicaState)(nil),       // 15: metasrv.v1.ReplicaState
+	(*ReplicaStat)(nil),        // 16: metasrv.v1.ReplicaStat
+	(*NodeInfo)(nil),           // 17: metasrv.v1.NodeInfo
+	(*Capacity)(nil),           // 18: metasrv.v1.Capacity
+	(*InstructionReply)(nil),   // 19: metasrv.v1.InstructionReply
+	(*HeartbeatResponse)(nil),  // 20: metasrv.v1.HeartbeatResponse
+	(*Instruction)(nil),        // 21: metasrv.v1.Instruction
+	(*RegionConfig)(nil),       // 22: metasrv.v1.RegionConfig
+	(*ReplicaConfig)(nil),      // 23: metasrv.v1.ReplicaConfig
+	(*OpenRegion)(nil),         // 24: metasrv.v1.OpenRegion
+	(*CloseRegion)(nil),        // 25: metasrv.v1.CloseRegion
+	(*PromoteRegion)(nil),      // 26: metasrv.v1.PromoteRegion
+	(*DemoteRegion)(nil),       // 27: metasrv.v1.DemoteRegion
+	(*FlushRegion)(nil),        // 28: metasrv.v1.FlushRegion
+	(*CatchUpRegion)(nil),      // 29: metasrv.v1.CatchUpRegion
+	(*AddLearner)(nil),         // 30: metasrv.v1.AddLearner
+	(*InvalidateCaches)(nil),   // 31: metasrv.v1.InvalidateCaches
+	(*DropRegion)(nil),         // 32: metasrv.v1.DropRegion
+	(*AskLeaderRequest)(nil),   // 33: metasrv.v1.AskLeaderRequest
+	(*AskLeaderResponse)(nil),  // 34: metasrv.v1.AskLeaderResponse
+	nil,                        // 35: metasrv.v1.NodeStat.AttrsEntry
+	nil,                        // 36: metasrv.v1.RegionStat.AttrsEntry
+	nil,                        // 37: metasrv.v1.NodeInfo.LabelsEntry
+	nil,                        // 38: metasrv.v1.NodeInfo.AttrsEntry
+	(*RequestHeader)(nil),      // 39: metasrv.v1.RequestHeader
+	(*Peer)(nil),               // 40: metasrv.v1.Peer
+	(*Table)(nil),              // 41: metasrv.v1.Table
+	(*TableName)(nil),          // 42: metasrv.v1.TableName
+	(*ResponseHeader)(nil),     // 43: metasrv.v1.ResponseHeader
+	(*Region)(nil),             // 44: metasrv.v1.Region
 }
 var file_metasrv_v1_heartbeat_proto_depIdxs = []int32{
-	36, // 0: metasrv.v1.HeartbeatRequest.header:type_name -> metasrv.v1.RequestHeader
-	37, // 1: metasrv.v1.HeartbeatRequest.peer:type_name -> metasrv.v1.Peer
-	9,  // 2: metasrv.v1.HeartbeatRequest.report_interval:type_name -> metasrv.v1.TimeInterval
-	10, // 3: metasrv.v1.HeartbeatRequest.node_stat:type_name -> metasrv.v1.NodeStat
-	11, // 4: metasrv.v1.HeartbeatRequest.region_stats:type_name -> metasrv.v1.RegionStat
-	13, // 5: metasrv.v1.HeartbeatRequest.replica_stats:type_name -> metasrv.v1.ReplicaStat
-	14, // 6: metasrv.v1.HeartbeatRequest.node:type_name -> metasrv.v1.NodeInfo
-	16, // 7: metasrv.v1.HeartbeatRequest.instruction_replies:type_name -> metasrv.v1.InstructionReply
-	6,  // 8: metasrv.v1.HeartbeatRequest.removed_replicas:type_name -> metasrv.v1.ReplicaRef
-	7,  // 9: metasrv.v1.HeartbeatRequest.in_sync_changes:type_name -> metasrv.v1.InSyncChange
-	3,  // 10: metasrv.v1.HeartbeatRequest.group:type_name -> metasrv.v1.GroupReport
-	37, // 11: metasrv.v1.GroupStatus.writer:type_name -> metasrv.v1.Peer
-	5,  // 12: metasrv.v1.GroupStatus.members:type_name -> metasrv.v1.GroupMember
-	37, // 13: metasrv.v1.GroupMember.peer:type_name -> metasrv.v1.Peer
-	32, // 14: metasrv.v1.NodeStat.attrs:type_name -> metasrv.v1.NodeStat.AttrsEntry
-	38, // 15: metasrv.v1.RegionStat.table_name:type_name -> metasrv.v1.TableName
-	0,  // 16: metasrv.v1.RegionStat.role:type_name -> metasrv.v1.ReplicaRole
-	12, // 17: metasrv.v1.RegionStat.replica_states:type_name -> metasrv.v1.ReplicaState
-	33, // 18: metasrv.v1.RegionStat.attrs:type_name -> metasrv.v1.RegionStat.AttrsEntry
-	37, // 19: metasrv.v1.ReplicaStat.peer:type_name -> metasrv.v1.Peer
-	1,  // 20: metasrv.v1.NodeInfo.role:type_name -> metasrv.v1.NodeRole
-	34, // 21: metasrv.v1.NodeInfo.labels:type_name -> metasrv.v1.NodeInfo.LabelsEntry
-	35, // 22: metasrv.v1.NodeInfo.attrs:type_name -> metasrv.v1.NodeInfo.AttrsEntry
-	15, // 23: metasrv.v1.NodeInfo.capacity:type_name -> metasrv.v1.Capacity
-	39, // 24: metasrv.v1.HeartbeatResponse.header:type_name -> metasrv.v1.ResponseHeader
-	6,  // 25: metasrv.v1.HeartbeatResponse.ungranted:type_name -> metasrv.v1.ReplicaRef
-	8,  // 26: metasrv.v1.HeartbeatResponse.in_sync_results:type_name -> metasrv.v1.InSyncResult
-	4,  // 27: metasrv.v1.HeartbeatResponse.group:type_name -> metasrv.v1.GroupStatus
-	29, // 28: metasrv.v1.Instruction.drop_region:type_name -> metasrv.v1.DropRegion
-	21, // 29: metasrv.v1.Instruction.open_region:type_name -> metasrv.v1.OpenRegion
-	22, // 30: metasrv.v1.Instruction.close_region:type_name -> metasrv.v1.CloseRegion
-	23, // 31: metasrv.v1.Instruction.promote_region:type_name -> metasrv.v1.PromoteRegion
-	24, // 32: metasrv.v1.Instruction.demote_region:type_name -> metasrv.v1.DemoteRegion
-	25, // 33: metasrv.v1.Instruction.flush_region:type_name -> metasrv.v1.FlushRegion
-	26, // 34: metasrv.v1.Instruction.catch_up_region:type_name -> metasrv.v1.CatchUpRegion
-	27, // 35: metasrv.v1.Instruction.add_learner:type_name -> metasrv.v1.AddLearner
-	28, // 36: metasrv.v1.Instruction.invalidate_caches:type_name -> metasrv.v1.InvalidateCaches
-	20, // 37: metasrv.v1.RegionConfig.replicas:type_name -> metasrv.v1.ReplicaConfig
-	37, // 38: metasrv.v1.ReplicaConfig.peer:type_name -> metasrv.v1.Peer
-	19, // 39: metasrv.v1.OpenRegion.config:type_name -> metasrv.v1.RegionConfig
-	19, // 40: metasrv.v1.PromoteRegion.config:type_name -> metasrv.v1.RegionConfig
-	19, // 41: metasrv.v1.DemoteRegion.config:type_name -> metasrv.v1.RegionConfig
-	19, // 42: metasrv.v1.CatchUpRegion.config:type_name -> metasrv.v1.RegionConfig
-	19, // 43: metasrv.v1.AddLearner.config:type_name -> metasrv.v1.RegionConfig
-	40, // 44: metasrv.v1.AddLearner.table:type_name -> metasrv.v1.Table
-	41, // 45: metasrv.v1.AddLearner.region:type_name -> metasrv.v1.Region
-	36, // 46: metasrv.v1.AskLeaderRequest.header:type_name -> metasrv.v1.RequestHeader
-	39, // 47: metasrv.v1.AskLeaderResponse.header:type_name -> metasrv.v1.ResponseHeader
-	37, // 48: metasrv.v1.AskLeaderResponse.leader:type_name -> metasrv.v1.Peer
-	2,  // 49: metasrv.v1.Heartbeat.Heartbeat:input_type -> metasrv.v1.HeartbeatRequest
-	30, // 50: metasrv.v1.Heartbeat.AskLeader:input_type -> metasrv.v1.AskLeaderRequest
-	17, // 51: metasrv.v1.Heartbeat.Heartbeat:output_type -> metasrv.v1.HeartbeatResponse
-	31, // 52: metasrv.v1.Heartbeat.AskLeader:output_type -> metasrv.v1.AskLeaderResponse
-	51, // [51:53] is the sub-list for method output_type
-	49, // [49:51] is the sub-list for method input_type
-	49, // [49:49] is the sub-list for extension type_name
-	49, // [49:49] is the sub-list for extension extendee
-	0,  // [0:49] is the sub-list for field type_name
+	39, // 0: metasrv.v1.HeartbeatRequest.header:type_name -> metasrv.v1.RequestHeader
+	40, // 1: metasrv.v1.HeartbeatRequest.peer:type_name -> metasrv.v1.Peer
+	12, // 2: metasrv.v1.HeartbeatRequest.report_interval:type_name -> metasrv.v1.TimeInterval
+	13, // 3: metasrv.v1.HeartbeatRequest.node_stat:type_name -> metasrv.v1.NodeStat
+	14, // 4: metasrv.v1.HeartbeatRequest.region_stats:type_name -> metasrv.v1.RegionStat
+	16, // 5: metasrv.v1.HeartbeatRequest.replica_stats:type_name -> metasrv.v1.ReplicaStat
+	17, // 6: metasrv.v1.HeartbeatRequest.node:type_name -> metasrv.v1.NodeInfo
+	19, // 7: metasrv.v1.HeartbeatRequest.instruction_replies:type_name -> metasrv.v1.InstructionReply
+	9,  // 8: metasrv.v1.HeartbeatRequest.removed_replicas:type_name -> metasrv.v1.ReplicaRef
+	10, // 9: metasrv.v1.HeartbeatRequest.in_sync_changes:type_name -> metasrv.v1.InSyncChange
+	6,  // 10: metasrv.v1.HeartbeatRequest.group:type_name -> metasrv.v1.GroupReport
+	4,  // 11: metasrv.v1.HeartbeatRequest.descriptions:type_name -> metasrv.v1.TableDescription
+	41, // 12: metasrv.v1.TableDescription.definition:type_name -> metasrv.v1.Table
+	5,  // 13: metasrv.v1.TableDescription.replicas:type_name -> metasrv.v1.ReplicaDescription
+	22, // 14: metasrv.v1.ReplicaDescription.config:type_name -> metasrv.v1.RegionConfig
+	40, // 15: metasrv.v1.GroupStatus.writer:type_name -> metasrv.v1.Peer
+	8,  // 16: metasrv.v1.GroupStatus.members:type_name -> metasrv.v1.GroupMember
+	40, // 17: metasrv.v1.GroupMember.peer:type_name -> metasrv.v1.Peer
+	35, // 18: metasrv.v1.NodeStat.attrs:type_name -> metasrv.v1.NodeStat.AttrsEntry
+	42, // 19: metasrv.v1.RegionStat.table_name:type_name -> metasrv.v1.TableName
+	0,  // 20: metasrv.v1.RegionStat.role:type_name -> metasrv.v1.ReplicaRole
+	15, // 21: metasrv.v1.RegionStat.replica_states:type_name -> metasrv.v1.ReplicaState
+	36, // 22: metasrv.v1.RegionStat.attrs:type_name -> metasrv.v1.RegionStat.AttrsEntry
+	40, // 23: metasrv.v1.ReplicaStat.peer:type_name -> metasrv.v1.Peer
+	1,  // 24: metasrv.v1.NodeInfo.role:type_name -> metasrv.v1.NodeRole
+	37, // 25: metasrv.v1.NodeInfo.labels:type_name -> metasrv.v1.NodeInfo.LabelsEntry
+	38, // 26: metasrv.v1.NodeInfo.attrs:type_name -> metasrv.v1.NodeInfo.AttrsEntry
+	18, // 27: metasrv.v1.NodeInfo.capacity:type_name -> metasrv.v1.Capacity
+	43, // 28: metasrv.v1.HeartbeatResponse.header:type_name -> metasrv.v1.ResponseHeader
+	9,  // 29: metasrv.v1.HeartbeatResponse.ungranted:type_name -> metasrv.v1.ReplicaRef
+	11, // 30: metasrv.v1.HeartbeatResponse.in_sync_results:type_name -> metasrv.v1.InSyncResult
+	7,  // 31: metasrv.v1.HeartbeatResponse.group:type_name -> metasrv.v1.GroupStatus
+	3,  // 32: metasrv.v1.HeartbeatResponse.describe:type_name -> metasrv.v1.DescribeTable
+	32, // 33: metasrv.v1.Instruction.drop_region:type_name -> metasrv.v1.DropRegion
+	24, // 34: metasrv.v1.Instruction.open_region:type_name -> metasrv.v1.OpenRegion
+	25, // 35: metasrv.v1.Instruction.close_region:type_name -> metasrv.v1.CloseRegion
+	26, // 36: metasrv.v1.Instruction.promote_region:type_name -> metasrv.v1.PromoteRegion
+	27, // 37: metasrv.v1.Instruction.demote_region:type_name -> metasrv.v1.DemoteRegion
+	28, // 38: metasrv.v1.Instruction.flush_region:type_name -> metasrv.v1.FlushRegion
+	29, // 39: metasrv.v1.Instruction.catch_up_region:type_name -> metasrv.v1.CatchUpRegion
+	30, // 40: metasrv.v1.Instruction.add_learner:type_name -> metasrv.v1.AddLearner
+	31, // 41: metasrv.v1.Instruction.invalidate_caches:type_name -> metasrv.v1.InvalidateCaches
+	23, // 42: metasrv.v1.RegionConfig.replicas:type_name -> metasrv.v1.ReplicaConfig
+	40, // 43: metasrv.v1.ReplicaConfig.peer:type_name -> metasrv.v1.Peer
+	22, // 44: metasrv.v1.OpenRegion.config:type_name -> metasrv.v1.RegionConfig
+	22, // 45: metasrv.v1.PromoteRegion.config:type_name -> metasrv.v1.RegionConfig
+	22, // 46: metasrv.v1.DemoteRegion.config:type_name -> metasrv.v1.RegionConfig
+	22, // 47: metasrv.v1.CatchUpRegion.config:type_name -> metasrv.v1.RegionConfig
+	22, // 48: metasrv.v1.AddLearner.config:type_name -> metasrv.v1.RegionConfig
+	41, // 49: metasrv.v1.AddLearner.table:type_name -> metasrv.v1.Table
+	44, // 50: metasrv.v1.AddLearner.region:type_name -> metasrv.v1.Region
+	39, // 51: metasrv.v1.AskLeaderRequest.header:type_name -> metasrv.v1.RequestHeader
+	43, // 52: metasrv.v1.AskLeaderResponse.header:type_name -> metasrv.v1.ResponseHeader
+	40, // 53: metasrv.v1.AskLeaderResponse.leader:type_name -> metasrv.v1.Peer
+	2,  // 54: metasrv.v1.Heartbeat.Heartbeat:input_type -> metasrv.v1.HeartbeatRequest
+	33, // 55: metasrv.v1.Heartbeat.AskLeader:input_type -> metasrv.v1.AskLeaderRequest
+	20, // 56: metasrv.v1.Heartbeat.Heartbeat:output_type -> metasrv.v1.HeartbeatResponse
+	34, // 57: metasrv.v1.Heartbeat.AskLeader:output_type -> metasrv.v1.AskLeaderResponse
+	56, // [56:58] is the sub-list for method output_type
+	54, // [54:56] is the sub-list for method input_type
+	54, // [54:54] is the sub-list for extension type_name
+	54, // [54:54] is the sub-list for extension extendee
+	0,  // [0:54] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_v1_heartbeat_proto_init() }
@@ -3120,8 +3355,8 @@ func file_metasrv_v1_heartbeat_proto_init() {
 	file_metasrv_v1_header_proto_init()
 	file_metasrv_v1_table_proto_init()
 	file_metasrv_v1_heartbeat_proto_msgTypes[0].OneofWrappers = []any{}
-	file_metasrv_v1_heartbeat_proto_msgTypes[15].OneofWrappers = []any{}
-	file_metasrv_v1_heartbeat_proto_msgTypes[16].OneofWrappers = []any{
+	file_metasrv_v1_heartbeat_proto_msgTypes[18].OneofWrappers = []any{}
+	file_metasrv_v1_heartbeat_proto_msgTypes[19].OneofWrappers = []any{
 		(*Instruction_DropRegion)(nil),
 		(*Instruction_OpenRegion)(nil),
 		(*Instruction_CloseRegion)(nil),
@@ -3138,7 +3373,7 @@ func file_metasrv_v1_heartbeat_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_v1_heartbeat_proto_rawDesc), len(file_metasrv_v1_heartbeat_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   34,
+			NumMessages:   37,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -21,6 +21,74 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// RestoredTableState says what has become of a table after a restore.
+type RestoredTableState int32
+
+const (
+	RestoredTableState_RESTORED_TABLE_STATE_UNSPECIFIED RestoredTableState = 0
+	// Some regions have no leader yet, or the table is about to be adopted.
+	RestoredTableState_RESTORED_TABLE_STATE_WAITING RestoredTableState = 1
+	// Datanodes have replicas of a table that can't be adopted. They keep them.
+	RestoredTableState_RESTORED_TABLE_STATE_KEPT RestoredTableState = 2
+	// The backup has the table, but no datanode does. So it was dropped after the backup.
+	RestoredTableState_RESTORED_TABLE_STATE_DROPPED RestoredTableState = 3
+	// The table or its routes were taken from the datanodes.
+	RestoredTableState_RESTORED_TABLE_STATE_ADOPTED RestoredTableState = 4
+	// A person has given up the replicas of a table that was KEPT.
+	RestoredTableState_RESTORED_TABLE_STATE_DISCARDED RestoredTableState = 5
+	// The table is as in the backup.
+	RestoredTableState_RESTORED_TABLE_STATE_UNCHANGED RestoredTableState = 6
+)
+
+// Enum value maps for RestoredTableState.
+var (
+	RestoredTableState_name = map[int32]string{
+		0: "RESTORED_TABLE_STATE_UNSPECIFIED",
+		1: "RESTORED_TABLE_STATE_WAITING",
+		2: "RESTORED_TABLE_STATE_KEPT",
+		3: "RESTORED_TABLE_STATE_DROPPED",
+		4: "RESTORED_TABLE_STATE_ADOPTED",
+		5: "RESTORED_TABLE_STATE_DISCARDED",
+		6: "RESTORED_TABLE_STATE_UNCHANGED",
+	}
+	RestoredTableState_value = map[string]int32{
+		"RESTORED_TABLE_STATE_UNSPECIFIED": 0,
+		"RESTORED_TABLE_STATE_WAITING":     1,
+		"RESTORED_TABLE_STATE_KEPT":        2,
+		"RESTORED_TABLE_STATE_DROPPED":     3,
+		"RESTORED_TABLE_STATE_ADOPTED":     4,
+		"RESTORED_TABLE_STATE_DISCARDED":   5,
+		"RESTORED_TABLE_STATE_UNCHANGED":   6,
+	}
+)
+
+func (x RestoredTableState) Enum() *RestoredTableState {
+	p := new(RestoredTableState)
+	*p = x
+	return p
+}
+
+func (x RestoredTableState) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (RestoredTableState) Descriptor() protoreflect.EnumDescriptor {
+	return file_metasrv_v1_maintenance_proto_enumTypes[0].Descriptor()
+}
+
+func (RestoredTableState) Type() protoreflect.EnumType {
+	return &file_metasrv_v1_maintenance_proto_enumTypes[0]
+}
+
+func (x RestoredTableState) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use RestoredTableState.Descriptor instead.
+func (RestoredTableState) EnumDescriptor() ([]byte, []int) {
+	return file_metasrv_v1_maintenance_proto_rawDescGZIP(), []int{0}
+}
+
 type SnapshotRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Header        *RequestHeader         `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
@@ -1302,14 +1370,16 @@ type QuarantineResponse struct {
 	Origin string `protobuf:"bytes,3,opt,name=origin,proto3" json:"origin,omitempty"`
 	// Wall time of the restore or recovery.
 	SinceMs int64 `protobuf:"varint,4,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
-	// Replicas from the latest reports that would be dropped without the quarantine. Sorted by node
-	// and region.
+	// Replicas from the latest reports that the state doesn't have. Sorted by node and region.
 	Unknown []*UnknownReplica `protobuf:"bytes,5,rep,name=unknown,proto3" json:"unknown,omitempty"`
 	// Registered datanodes that have not reported to the present metasrv leader. Their replicas are
 	// missing in unknown.
 	SilentNodes []uint64 `protobuf:"varint,6,rep,packed,name=silent_nodes,json=silentNodes,proto3" json:"silent_nodes,omitempty"`
 	// Token for the next page of unknown replicas and silent nodes. Empty on the last page.
 	NextPageToken string `protobuf:"bytes,20,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	// What has become of the tables since the latest restore, also after the quarantine. Only on the
+	// last page.
+	Report        *RestoreReport `protobuf:"bytes,21,opt,name=report,proto3" json:"report,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1393,21 +1463,255 @@ func (x *QuarantineResponse) GetNextPageToken() string {
 	return ""
 }
 
+func (x *QuarantineResponse) GetReport() *RestoreReport {
+	if x != nil {
+		return x.Report
+	}
+	return nil
+}
+
+// RestoreReport says how the tables of a restored state compare with the reports of the datanodes.
+type RestoreReport struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// At most 5,000 tables. Those that need a person come first, and unchanged ones last.
+	Tables []*RestoredTable `protobuf:"bytes,1,rep,name=tables,proto3" json:"tables,omitempty"`
+	// Number of tables that are left out.
+	OmittedTables uint64 `protobuf:"varint,2,opt,name=omitted_tables,json=omittedTables,proto3" json:"omitted_tables,omitempty"`
+	// Number of regions that have no leader, because their replicas have not been compared.
+	WaitingRegions uint64 `protobuf:"varint,3,opt,name=waiting_regions,json=waitingRegions,proto3" json:"waiting_regions,omitempty"`
+	// Number of tables in the state KEPT.
+	KeptTables uint64 `protobuf:"varint,4,opt,name=kept_tables,json=keptTables,proto3" json:"kept_tables,omitempty"`
+	// For each group without a writer, what it waits for. For people.
+	WaitingGroups []string `protobuf:"bytes,5,rep,name=waiting_groups,json=waitingGroups,proto3" json:"waiting_groups,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RestoreReport) Reset() {
+	*x = RestoreReport{}
+	mi := &file_metasrv_v1_maintenance_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RestoreReport) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RestoreReport) ProtoMessage() {}
+
+func (x *RestoreReport) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_maintenance_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RestoreReport.ProtoReflect.Descriptor instead.
+func (*RestoreReport) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_maintenance_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *RestoreReport) GetTables() []*RestoredTable {
+	if x != nil {
+		return x.Tables
+	}
+	return nil
+}
+
+func (x *RestoreReport) GetOmittedTables() uint64 {
+	if x != nil {
+		return x.OmittedTables
+	}
+	return 0
+}
+
+func (x *RestoreReport) GetWaitingRegions() uint64 {
+	if x != nil {
+		return x.WaitingRegions
+	}
+	return 0
+}
+
+func (x *RestoreReport) GetKeptTables() uint64 {
+	if x != nil {
+		return x.KeptTables
+	}
+	return 0
+}
+
+func (x *RestoreReport) GetWaitingGroups() []string {
+	if x != nil {
+		return x.WaitingGroups
+	}
+	return nil
+}
+
+// RestoredTable is a table after a restore.
+type RestoredTable struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	TableId uint64                 `protobuf:"varint,1,opt,name=table_id,json=tableId,proto3" json:"table_id,omitempty"`
+	// Absent if the name is unknown.
+	TableName *TableName         `protobuf:"bytes,2,opt,name=table_name,json=tableName,proto3" json:"table_name,omitempty"`
+	State     RestoredTableState `protobuf:"varint,3,opt,name=state,proto3,enum=metasrv.v1.RestoredTableState" json:"state,omitempty"`
+	// The table was created after the backup.
+	CreatedLater bool `protobuf:"varint,4,opt,name=created_later,json=createdLater,proto3" json:"created_later,omitempty"`
+	// Number of regions, or 0 if it is unknown.
+	Regions uint32 `protobuf:"varint,5,opt,name=regions,proto3" json:"regions,omitempty"`
+	// Regions with another leader or other replicas than in the backup.
+	ChangedRegions uint32 `protobuf:"varint,6,opt,name=changed_regions,json=changedRegions,proto3" json:"changed_regions,omitempty"`
+	// Replicas that the backup lacked.
+	AdoptedReplicas uint32 `protobuf:"varint,7,opt,name=adopted_replicas,json=adoptedReplicas,proto3" json:"adopted_replicas,omitempty"`
+	// Regions for which a person has accepted the loss of rows.
+	ForcedRegions  uint32 `protobuf:"varint,8,opt,name=forced_regions,json=forcedRegions,proto3" json:"forced_regions,omitempty"`
+	WaitingRegions uint32 `protobuf:"varint,9,opt,name=waiting_regions,json=waitingRegions,proto3" json:"waiting_regions,omitempty"`
+	// What the table waits for, for people.
+	WaitsFor string `protobuf:"bytes,10,opt,name=waits_for,json=waitsFor,proto3" json:"waits_for,omitempty"`
+	// What accept_data_loss would lose, for people. Empty if it would not change the table.
+	WouldLose string `protobuf:"bytes,11,opt,name=would_lose,json=wouldLose,proto3" json:"would_lose,omitempty"`
+	// The table's own name, if it has another one because that name was taken.
+	WantedName    *TableName `protobuf:"bytes,12,opt,name=wanted_name,json=wantedName,proto3" json:"wanted_name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RestoredTable) Reset() {
+	*x = RestoredTable{}
+	mi := &file_metasrv_v1_maintenance_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RestoredTable) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RestoredTable) ProtoMessage() {}
+
+func (x *RestoredTable) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_maintenance_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RestoredTable.ProtoReflect.Descriptor instead.
+func (*RestoredTable) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_maintenance_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *RestoredTable) GetTableId() uint64 {
+	if x != nil {
+		return x.TableId
+	}
+	return 0
+}
+
+func (x *RestoredTable) GetTableName() *TableName {
+	if x != nil {
+		return x.TableName
+	}
+	return nil
+}
+
+func (x *RestoredTable) GetState() RestoredTableState {
+	if x != nil {
+		return x.State
+	}
+	return RestoredTableState_RESTORED_TABLE_STATE_UNSPECIFIED
+}
+
+func (x *RestoredTable) GetCreatedLater() bool {
+	if x != nil {
+		return x.CreatedLater
+	}
+	return false
+}
+
+func (x *RestoredTable) GetRegions() uint32 {
+	if x != nil {
+		return x.Regions
+	}
+	return 0
+}
+
+func (x *RestoredTable) GetChangedRegions() uint32 {
+	if x != nil {
+		return x.ChangedRegions
+	}
+	return 0
+}
+
+func (x *RestoredTable) GetAdoptedReplicas() uint32 {
+	if x != nil {
+		return x.AdoptedReplicas
+	}
+	return 0
+}
+
+func (x *RestoredTable) GetForcedRegions() uint32 {
+	if x != nil {
+		return x.ForcedRegions
+	}
+	return 0
+}
+
+func (x *RestoredTable) GetWaitingRegions() uint32 {
+	if x != nil {
+		return x.WaitingRegions
+	}
+	return 0
+}
+
+func (x *RestoredTable) GetWaitsFor() string {
+	if x != nil {
+		return x.WaitsFor
+	}
+	return ""
+}
+
+func (x *RestoredTable) GetWouldLose() string {
+	if x != nil {
+		return x.WouldLose
+	}
+	return ""
+}
+
+func (x *RestoredTable) GetWantedName() *TableName {
+	if x != nil {
+		return x.WantedName
+	}
+	return nil
+}
+
 // UnknownReplica is a replica that a datanode has, but the state doesn't.
 type UnknownReplica struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	NodeId    uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	RegionId  uint64                 `protobuf:"varint,2,opt,name=region_id,json=regionId,proto3" json:"region_id,omitempty"`
 	ReplicaId uint64                 `protobuf:"varint,3,opt,name=replica_id,json=replicaId,proto3" json:"replica_id,omitempty"`
-	// Why the replica would be dropped.
-	Reason        string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	// Why the state doesn't have the replica.
+	Reason string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	// The replica may be the last copy of rows, so the end of the quarantine doesn't drop it. Such
+	// replicas are listed only in quarantine.
+	Kept          bool `protobuf:"varint,5,opt,name=kept,proto3" json:"kept,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *UnknownReplica) Reset() {
 	*x = UnknownReplica{}
-	mi := &file_metasrv_v1_maintenance_proto_msgTypes[22]
+	mi := &file_metasrv_v1_maintenance_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1419,7 +1723,7 @@ func (x *UnknownReplica) String() string {
 func (*UnknownReplica) ProtoMessage() {}
 
 func (x *UnknownReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_maintenance_proto_msgTypes[22]
+	mi := &file_metasrv_v1_maintenance_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1432,7 +1736,7 @@ func (x *UnknownReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnknownReplica.ProtoReflect.Descriptor instead.
 func (*UnknownReplica) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_maintenance_proto_rawDescGZIP(), []int{22}
+	return file_metasrv_v1_maintenance_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *UnknownReplica) GetNodeId() uint64 {
@@ -1463,18 +1767,31 @@ func (x *UnknownReplica) GetReason() string {
 	return ""
 }
 
+func (x *UnknownReplica) GetKept() bool {
+	if x != nil {
+		return x.Kept
+	}
+	return false
+}
+
 type EndQuarantineRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Header *RequestHeader         `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
 	// The cluster to confirm, from the header of a response. Must not be 0.
-	ClusterId     uint64 `protobuf:"varint,2,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	ClusterId uint64 `protobuf:"varint,2,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	// Stop waiting for replicas that may be newer: the newest reported replica of each waiting region
+	// leads, and so does the newest node of each waiting group. Replicas of KEPT tables are dropped.
+	// It may be set after the quarantine has ended, too.
+	AcceptDataLoss bool `protobuf:"varint,3,opt,name=accept_data_loss,json=acceptDataLoss,proto3" json:"accept_data_loss,omitempty"`
+	// Limits accept_data_loss to these tables. Empty: all tables and groups.
+	TableIds      []uint64 `protobuf:"varint,4,rep,packed,name=table_ids,json=tableIds,proto3" json:"table_ids,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *EndQuarantineRequest) Reset() {
 	*x = EndQuarantineRequest{}
-	mi := &file_metasrv_v1_maintenance_proto_msgTypes[23]
+	mi := &file_metasrv_v1_maintenance_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1486,7 +1803,7 @@ func (x *EndQuarantineRequest) String() string {
 func (*EndQuarantineRequest) ProtoMessage() {}
 
 func (x *EndQuarantineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_maintenance_proto_msgTypes[23]
+	mi := &file_metasrv_v1_maintenance_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1499,7 +1816,7 @@ func (x *EndQuarantineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndQuarantineRequest.ProtoReflect.Descriptor instead.
 func (*EndQuarantineRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_maintenance_proto_rawDescGZIP(), []int{23}
+	return file_metasrv_v1_maintenance_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *EndQuarantineRequest) GetHeader() *RequestHeader {
@@ -1516,16 +1833,32 @@ func (x *EndQuarantineRequest) GetClusterId() uint64 {
 	return 0
 }
 
+func (x *EndQuarantineRequest) GetAcceptDataLoss() bool {
+	if x != nil {
+		return x.AcceptDataLoss
+	}
+	return false
+}
+
+func (x *EndQuarantineRequest) GetTableIds() []uint64 {
+	if x != nil {
+		return x.TableIds
+	}
+	return nil
+}
+
 type EndQuarantineResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Header        *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Header *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
+	// What still waits or is kept. It lists no tables. Absent if it would take long to make.
+	Report        *RestoreReport `protobuf:"bytes,2,opt,name=report,proto3" json:"report,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *EndQuarantineResponse) Reset() {
 	*x = EndQuarantineResponse{}
-	mi := &file_metasrv_v1_maintenance_proto_msgTypes[24]
+	mi := &file_metasrv_v1_maintenance_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1537,7 +1870,7 @@ func (x *EndQuarantineResponse) String() string {
 func (*EndQuarantineResponse) ProtoMessage() {}
 
 func (x *EndQuarantineResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_maintenance_proto_msgTypes[24]
+	mi := &file_metasrv_v1_maintenance_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1550,12 +1883,19 @@ func (x *EndQuarantineResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndQuarantineResponse.ProtoReflect.Descriptor instead.
 func (*EndQuarantineResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_maintenance_proto_rawDescGZIP(), []int{24}
+	return file_metasrv_v1_maintenance_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *EndQuarantineResponse) GetHeader() *ResponseHeader {
 	if x != nil {
 		return x.Header
+	}
+	return nil
+}
+
+func (x *EndQuarantineResponse) GetReport() *RestoreReport {
+	if x != nil {
+		return x.Report
 	}
 	return nil
 }
@@ -1572,7 +1912,7 @@ type DebugRequest struct {
 
 func (x *DebugRequest) Reset() {
 	*x = DebugRequest{}
-	mi := &file_metasrv_v1_maintenance_proto_msgTypes[25]
+	mi := &file_metasrv_v1_maintenance_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1584,7 +1924,7 @@ func (x *DebugRequest) String() string {
 func (*DebugRequest) ProtoMessage() {}
 
 func (x *DebugRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_maintenance_proto_msgTypes[25]
+	mi := &file_metasrv_v1_maintenance_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1597,7 +1937,7 @@ func (x *DebugRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DebugRequest.ProtoReflect.Descriptor instead.
 func (*DebugRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_maintenance_proto_rawDescGZIP(), []int{25}
+	return file_metasrv_v1_maintenance_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *DebugRequest) GetHeader() *RequestHeader {
@@ -1630,7 +1970,7 @@ type DebugResponse struct {
 
 func (x *DebugResponse) Reset() {
 	*x = DebugResponse{}
-	mi := &file_metasrv_v1_maintenance_proto_msgTypes[26]
+	mi := &file_metasrv_v1_maintenance_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1642,7 +1982,7 @@ func (x *DebugResponse) String() string {
 func (*DebugResponse) ProtoMessage() {}
 
 func (x *DebugResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_maintenance_proto_msgTypes[26]
+	mi := &file_metasrv_v1_maintenance_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1655,7 +1995,7 @@ func (x *DebugResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DebugResponse.ProtoReflect.Descriptor instead.
 func (*DebugResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_maintenance_proto_rawDescGZIP(), []int{26}
+	return file_metasrv_v1_maintenance_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *DebugResponse) GetHeader() *ResponseHeader {
@@ -1691,7 +2031,7 @@ var File_metasrv_v1_maintenance_proto protoreflect.FileDescriptor
 const file_metasrv_v1_maintenance_proto_rawDesc = "" +
 	"\n" +
 	"\x1cmetasrv/v1/maintenance.proto\x12\n" +
-	"metasrv.v1\x1a\x17metasrv/v1/header.proto\"D\n" +
+	"metasrv.v1\x1a\x17metasrv/v1/header.proto\x1a\x16metasrv/v1/table.proto\"D\n" +
 	"\x0fSnapshotRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\"}\n" +
 	"\x10SnapshotResponse\x122\n" +
@@ -1775,7 +2115,7 @@ const file_metasrv_v1_maintenance_proto_rawDesc = "" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x12\x14\n" +
 	"\x05limit\x18\x14 \x01(\rR\x05limit\x12\x1d\n" +
 	"\n" +
-	"page_token\x18\x15 \x01(\tR\tpageToken\"\x9e\x02\n" +
+	"page_token\x18\x15 \x01(\tR\tpageToken\"\xd1\x02\n" +
 	"\x12QuarantineResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x12 \n" +
 	"\vquarantined\x18\x02 \x01(\bR\vquarantined\x12\x16\n" +
@@ -1783,19 +2123,48 @@ const file_metasrv_v1_maintenance_proto_rawDesc = "" +
 	"\bsince_ms\x18\x04 \x01(\x03R\asinceMs\x124\n" +
 	"\aunknown\x18\x05 \x03(\v2\x1a.metasrv.v1.UnknownReplicaR\aunknown\x12!\n" +
 	"\fsilent_nodes\x18\x06 \x03(\x04R\vsilentNodes\x12&\n" +
-	"\x0fnext_page_token\x18\x14 \x01(\tR\rnextPageToken\"}\n" +
+	"\x0fnext_page_token\x18\x14 \x01(\tR\rnextPageToken\x121\n" +
+	"\x06report\x18\x15 \x01(\v2\x19.metasrv.v1.RestoreReportR\x06report\"\xda\x01\n" +
+	"\rRestoreReport\x121\n" +
+	"\x06tables\x18\x01 \x03(\v2\x19.metasrv.v1.RestoredTableR\x06tables\x12%\n" +
+	"\x0eomitted_tables\x18\x02 \x01(\x04R\romittedTables\x12'\n" +
+	"\x0fwaiting_regions\x18\x03 \x01(\x04R\x0ewaitingRegions\x12\x1f\n" +
+	"\vkept_tables\x18\x04 \x01(\x04R\n" +
+	"keptTables\x12%\n" +
+	"\x0ewaiting_groups\x18\x05 \x03(\tR\rwaitingGroups\"\xed\x03\n" +
+	"\rRestoredTable\x12\x19\n" +
+	"\btable_id\x18\x01 \x01(\x04R\atableId\x124\n" +
+	"\n" +
+	"table_name\x18\x02 \x01(\v2\x15.metasrv.v1.TableNameR\ttableName\x124\n" +
+	"\x05state\x18\x03 \x01(\x0e2\x1e.metasrv.v1.RestoredTableStateR\x05state\x12#\n" +
+	"\rcreated_later\x18\x04 \x01(\bR\fcreatedLater\x12\x18\n" +
+	"\aregions\x18\x05 \x01(\rR\aregions\x12'\n" +
+	"\x0fchanged_regions\x18\x06 \x01(\rR\x0echangedRegions\x12)\n" +
+	"\x10adopted_replicas\x18\a \x01(\rR\x0fadoptedReplicas\x12%\n" +
+	"\x0eforced_regions\x18\b \x01(\rR\rforcedRegions\x12'\n" +
+	"\x0fwaiting_regions\x18\t \x01(\rR\x0ewaitingRegions\x12\x1b\n" +
+	"\twaits_for\x18\n" +
+	" \x01(\tR\bwaitsFor\x12\x1d\n" +
+	"\n" +
+	"would_lose\x18\v \x01(\tR\twouldLose\x126\n" +
+	"\vwanted_name\x18\f \x01(\v2\x15.metasrv.v1.TableNameR\n" +
+	"wantedName\"\x91\x01\n" +
 	"\x0eUnknownReplica\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x1b\n" +
 	"\tregion_id\x18\x02 \x01(\x04R\bregionId\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x03 \x01(\x04R\treplicaId\x12\x16\n" +
-	"\x06reason\x18\x04 \x01(\tR\x06reason\"h\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\x12\x12\n" +
+	"\x04kept\x18\x05 \x01(\bR\x04kept\"\xaf\x01\n" +
 	"\x14EndQuarantineRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x12\x1d\n" +
 	"\n" +
-	"cluster_id\x18\x02 \x01(\x04R\tclusterId\"K\n" +
+	"cluster_id\x18\x02 \x01(\x04R\tclusterId\x12(\n" +
+	"\x10accept_data_loss\x18\x03 \x01(\bR\x0eacceptDataLoss\x12\x1b\n" +
+	"\ttable_ids\x18\x04 \x03(\x04R\btableIds\"~\n" +
 	"\x15EndQuarantineResponse\x122\n" +
-	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\"`\n" +
+	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x121\n" +
+	"\x06report\x18\x02 \x01(\v2\x19.metasrv.v1.RestoreReportR\x06report\"`\n" +
 	"\fDebugRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x12\x1d\n" +
 	"\n" +
@@ -1804,7 +2173,15 @@ const file_metasrv_v1_maintenance_proto_rawDesc = "" +
 	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x12\x12\n" +
 	"\x04file\x18\x02 \x01(\tR\x04file\x12\x14\n" +
 	"\x05chunk\x18\x03 \x01(\fR\x05chunk\x12\x14\n" +
-	"\x05error\x18\x04 \x01(\tR\x05error2\xc8\a\n" +
+	"\x05error\x18\x04 \x01(\tR\x05error*\x87\x02\n" +
+	"\x12RestoredTableState\x12$\n" +
+	" RESTORED_TABLE_STATE_UNSPECIFIED\x10\x00\x12 \n" +
+	"\x1cRESTORED_TABLE_STATE_WAITING\x10\x01\x12\x1d\n" +
+	"\x19RESTORED_TABLE_STATE_KEPT\x10\x02\x12 \n" +
+	"\x1cRESTORED_TABLE_STATE_DROPPED\x10\x03\x12 \n" +
+	"\x1cRESTORED_TABLE_STATE_ADOPTED\x10\x04\x12\"\n" +
+	"\x1eRESTORED_TABLE_STATE_DISCARDED\x10\x05\x12\"\n" +
+	"\x1eRESTORED_TABLE_STATE_UNCHANGED\x10\x062\xc8\a\n" +
 	"\vMaintenance\x12G\n" +
 	"\bSnapshot\x12\x1b.metasrv.v1.SnapshotRequest\x1a\x1c.metasrv.v1.SnapshotResponse0\x01\x129\n" +
 	"\x04Hash\x12\x17.metasrv.v1.HashRequest\x1a\x18.metasrv.v1.HashResponse\x12E\n" +
@@ -1832,96 +2209,107 @@ func file_metasrv_v1_maintenance_proto_rawDescGZIP() []byte {
 	return file_metasrv_v1_maintenance_proto_rawDescData
 }
 
-var file_metasrv_v1_maintenance_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
+var file_metasrv_v1_maintenance_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_metasrv_v1_maintenance_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
 var file_metasrv_v1_maintenance_proto_goTypes = []any{
-	(*SnapshotRequest)(nil),            // 0: metasrv.v1.SnapshotRequest
-	(*SnapshotResponse)(nil),           // 1: metasrv.v1.SnapshotResponse
-	(*HashRequest)(nil),                // 2: metasrv.v1.HashRequest
-	(*HashResponse)(nil),               // 3: metasrv.v1.HashResponse
-	(*StateHash)(nil),                  // 4: metasrv.v1.StateHash
-	(*SessionsRequest)(nil),            // 5: metasrv.v1.SessionsRequest
-	(*SessionsResponse)(nil),           // 6: metasrv.v1.SessionsResponse
-	(*SessionInfo)(nil),                // 7: metasrv.v1.SessionInfo
-	(*ConfigureSessionsRequest)(nil),   // 8: metasrv.v1.ConfigureSessionsRequest
-	(*ConfigureSessionsResponse)(nil),  // 9: metasrv.v1.ConfigureSessionsResponse
-	(*AddMemberRequest)(nil),           // 10: metasrv.v1.AddMemberRequest
-	(*AddMemberResponse)(nil),          // 11: metasrv.v1.AddMemberResponse
-	(*PromoteMemberRequest)(nil),       // 12: metasrv.v1.PromoteMemberRequest
-	(*PromoteMemberResponse)(nil),      // 13: metasrv.v1.PromoteMemberResponse
-	(*RemoveMemberRequest)(nil),        // 14: metasrv.v1.RemoveMemberRequest
-	(*RemoveMemberResponse)(nil),       // 15: metasrv.v1.RemoveMemberResponse
-	(*UpdateMemberRequest)(nil),        // 16: metasrv.v1.UpdateMemberRequest
-	(*UpdateMemberResponse)(nil),       // 17: metasrv.v1.UpdateMemberResponse
-	(*TransferLeadershipRequest)(nil),  // 18: metasrv.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 19: metasrv.v1.TransferLeadershipResponse
-	(*QuarantineRequest)(nil),          // 20: metasrv.v1.QuarantineRequest
-	(*QuarantineResponse)(nil),         // 21: metasrv.v1.QuarantineResponse
-	(*UnknownReplica)(nil),             // 22: metasrv.v1.UnknownReplica
-	(*EndQuarantineRequest)(nil),       // 23: metasrv.v1.EndQuarantineRequest
-	(*EndQuarantineResponse)(nil),      // 24: metasrv.v1.EndQuarantineResponse
-	(*DebugRequest)(nil),               // 25: metasrv.v1.DebugRequest
-	(*DebugResponse)(nil),              // 26: metasrv.v1.DebugResponse
-	(*RequestHeader)(nil),              // 27: metasrv.v1.RequestHeader
-	(*ResponseHeader)(nil),             // 28: metasrv.v1.ResponseHeader
+	(RestoredTableState)(0),            // 0: metasrv.v1.RestoredTableState
+	(*SnapshotRequest)(nil),            // 1: metasrv.v1.SnapshotRequest
+	(*SnapshotResponse)(nil),           // 2: metasrv.v1.SnapshotResponse
+	(*HashRequest)(nil),                // 3: metasrv.v1.HashRequest
+	(*HashResponse)(nil),               // 4: metasrv.v1.HashResponse
+	(*StateHash)(nil),                  // 5: metasrv.v1.StateHash
+	(*SessionsRequest)(nil),            // 6: metasrv.v1.SessionsRequest
+	(*SessionsResponse)(nil),           // 7: metasrv.v1.SessionsResponse
+	(*SessionInfo)(nil),                // 8: metasrv.v1.SessionInfo
+	(*ConfigureSessionsRequest)(nil),   // 9: metasrv.v1.ConfigureSessionsRequest
+	(*ConfigureSessionsResponse)(nil),  // 10: metasrv.v1.ConfigureSessionsResponse
+	(*AddMemberRequest)(nil),           // 11: metasrv.v1.AddMemberRequest
+	(*AddMemberResponse)(nil),          // 12: metasrv.v1.AddMemberResponse
+	(*PromoteMemberRequest)(nil),       // 13: metasrv.v1.PromoteMemberRequest
+	(*PromoteMemberResponse)(nil),      // 14: metasrv.v1.PromoteMemberResponse
+	(*RemoveMemberRequest)(nil),        // 15: metasrv.v1.RemoveMemberRequest
+	(*RemoveMemberResponse)(nil),       // 16: metasrv.v1.RemoveMemberResponse
+	(*UpdateMemberRequest)(nil),        // 17: metasrv.v1.UpdateMemberRequest
+	(*UpdateMemberResponse)(nil),       // 18: metasrv.v1.UpdateMemberResponse
+	(*TransferLeadershipRequest)(nil),  // 19: metasrv.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 20: metasrv.v1.TransferLeadershipResponse
+	(*QuarantineRequest)(nil),          // 21: metasrv.v1.QuarantineRequest
+	(*QuarantineResponse)(nil),         // 22: metasrv.v1.QuarantineResponse
+	(*RestoreReport)(nil),              // 23: metasrv.v1.RestoreReport
+	(*RestoredTable)(nil),              // 24: metasrv.v1.RestoredTable
+	(*UnknownReplica)(nil),             // 25: metasrv.v1.UnknownReplica
+	(*EndQuarantineRequest)(nil),       // 26: metasrv.v1.EndQuarantineRequest
+	(*EndQuarantineResponse)(nil),      // 27: metasrv.v1.EndQuarantineResponse
+	(*DebugRequest)(nil),               // 28: metasrv.v1.DebugRequest
+	(*DebugResponse)(nil),              // 29: metasrv.v1.DebugResponse
+	(*RequestHeader)(nil),              // 30: metasrv.v1.RequestHeader
+	(*ResponseHeader)(nil),             // 31: metasrv.v1.ResponseHeader
+	(*TableName)(nil),                  // 32: metasrv.v1.TableName
 }
 var file_metasrv_v1_maintenance_proto_depIdxs = []int32{
-	27, // 0: metasrv.v1.SnapshotRequest.header:type_name -> metasrv.v1.RequestHeader
-	28, // 1: metasrv.v1.SnapshotResponse.header:type_name -> metasrv.v1.ResponseHeader
-	27, // 2: metasrv.v1.HashRequest.header:type_name -> metasrv.v1.RequestHeader
-	28, // 3: metasrv.v1.HashResponse.header:type_name -> metasrv.v1.ResponseHeader
-	4,  // 4: metasrv.v1.HashResponse.present:type_name -> metasrv.v1.StateHash
-	4,  // 5: metasrv.v1.HashResponse.earlier:type_name -> metasrv.v1.StateHash
-	27, // 6: metasrv.v1.SessionsRequest.header:type_name -> metasrv.v1.RequestHeader
-	28, // 7: metasrv.v1.SessionsResponse.header:type_name -> metasrv.v1.ResponseHeader
-	7,  // 8: metasrv.v1.SessionsResponse.sessions:type_name -> metasrv.v1.SessionInfo
-	27, // 9: metasrv.v1.ConfigureSessionsRequest.header:type_name -> metasrv.v1.RequestHeader
-	28, // 10: metasrv.v1.ConfigureSessionsResponse.header:type_name -> metasrv.v1.ResponseHeader
-	27, // 11: metasrv.v1.AddMemberRequest.header:type_name -> metasrv.v1.RequestHeader
-	28, // 12: metasrv.v1.AddMemberResponse.header:type_name -> metasrv.v1.ResponseHeader
-	27, // 13: metasrv.v1.PromoteMemberRequest.header:type_name -> metasrv.v1.RequestHeader
-	28, // 14: metasrv.v1.PromoteMemberResponse.header:type_name -> metasrv.v1.ResponseHeader
-	27, // 15: metasrv.v1.RemoveMemberRequest.header:type_name -> metasrv.v1.RequestHeader
-	28, // 16: metasrv.v1.RemoveMemberResponse.header:type_name -> metasrv.v1.ResponseHeader
-	27, // 17: metasrv.v1.UpdateMemberRequest.header:type_name -> metasrv.v1.RequestHeader
-	28, // 18: metasrv.v1.UpdateMemberResponse.header:type_name -> metasrv.v1.ResponseHeader
-	27, // 19: metasrv.v1.TransferLeadershipRequest.header:type_name -> metasrv.v1.RequestHeader
-	28, // 20: metasrv.v1.TransferLeadershipResponse.header:type_name -> metasrv.v1.ResponseHeader
-	27, // 21: metasrv.v1.QuarantineRequest.header:type_name -> metasrv.v1.RequestHeader
-	28, // 22: metasrv.v1.QuarantineResponse.header:type_name -> metasrv.v1.ResponseHeader
-	22, // 23: metasrv.v1.QuarantineResponse.unknown:type_name -> metasrv.v1.UnknownReplica
-	27, // 24: metasrv.v1.EndQuarantineRequest.header:type_name -> metasrv.v1.RequestHeader
-	28, // 25: metasrv.v1.EndQuarantineResponse.header:type_name -> metasrv.v1.ResponseHeader
-	27, // 26: metasrv.v1.DebugRequest.header:type_name -> metasrv.v1.RequestHeader
-	28, // 27: metasrv.v1.DebugResponse.header:type_name -> metasrv.v1.ResponseHeader
-	0,  // 28: metasrv.v1.Maintenance.Snapshot:input_type -> metasrv.v1.SnapshotRequest
-	2,  // 29: metasrv.v1.Maintenance.Hash:input_type -> metasrv.v1.HashRequest
-	5,  // 30: metasrv.v1.Maintenance.Sessions:input_type -> metasrv.v1.SessionsRequest
-	8,  // 31: metasrv.v1.Maintenance.ConfigureSessions:input_type -> metasrv.v1.ConfigureSessionsRequest
-	10, // 32: metasrv.v1.Maintenance.AddMember:input_type -> metasrv.v1.AddMemberRequest
-	12, // 33: metasrv.v1.Maintenance.PromoteMember:input_type -> metasrv.v1.PromoteMemberRequest
-	14, // 34: metasrv.v1.Maintenance.RemoveMember:input_type -> metasrv.v1.RemoveMemberRequest
-	16, // 35: metasrv.v1.Maintenance.UpdateMember:input_type -> metasrv.v1.UpdateMemberRequest
-	18, // 36: metasrv.v1.Maintenance.TransferLeadership:input_type -> metasrv.v1.TransferLeadershipRequest
-	20, // 37: metasrv.v1.Maintenance.Quarantine:input_type -> metasrv.v1.QuarantineRequest
-	23, // 38: metasrv.v1.Maintenance.EndQuarantine:input_type -> metasrv.v1.EndQuarantineRequest
-	25, // 39: metasrv.v1.Maintenance.Debug:input_type -> metasrv.v1.DebugRequest
-	1,  // 40: metasrv.v1.Maintenance.Snapshot:output_type -> metasrv.v1.SnapshotResponse
-	3,  // 41: metasrv.v1.Maintenance.Hash:output_type -> metasrv.v1.HashResponse
-	6,  // 42: metasrv.v1.Maintenance.Sessions:output_type -> metasrv.v1.SessionsResponse
-	9,  // 43: metasrv.v1.Maintenance.ConfigureSessions:output_type -> metasrv.v1.ConfigureSessionsResponse
-	11, // 44: metasrv.v1.Maintenance.AddMember:output_type -> metasrv.v1.AddMemberResponse
-	13, // 45: metasrv.v1.Maintenance.PromoteMember:output_type -> metasrv.v1.PromoteMemberResponse
-	15, // 46: metasrv.v1.Maintenance.RemoveMember:output_type -> metasrv.v1.RemoveMemberResponse
-	17, // 47: metasrv.v1.Maintenance.UpdateMember:output_type -> metasrv.v1.UpdateMemberResponse
-	19, // 48: metasrv.v1.Maintenance.TransferLeadership:output_type -> metasrv.v1.TransferLeadershipResponse
-	21, // 49: metasrv.v1.Maintenance.Quarantine:output_type -> metasrv.v1.QuarantineResponse
-	24, // 50: metasrv.v1.Maintenance.EndQuarantine:output_type -> metasrv.v1.EndQuarantineResponse
-	26, // 51: metasrv.v1.Maintenance.Debug:output_type -> metasrv.v1.DebugResponse
-	40, // [40:52] is the sub-list for method output_type
-	28, // [28:40] is the sub-list for method input_type
-	28, // [28:28] is the sub-list for extension type_name
-	28, // [28:28] is the sub-list for extension extendee
-	0,  // [0:28] is the sub-list for field type_name
+	30, // 0: metasrv.v1.SnapshotRequest.header:type_name -> metasrv.v1.RequestHeader
+	31, // 1: metasrv.v1.SnapshotResponse.header:type_name -> metasrv.v1.ResponseHeader
+	30, // 2: metasrv.v1.HashRequest.header:type_name -> metasrv.v1.RequestHeader
+	31, // 3: metasrv.v1.HashResponse.header:type_name -> metasrv.v1.ResponseHeader
+	5,  // 4: metasrv.v1.HashResponse.present:type_name -> metasrv.v1.StateHash
+	5,  // 5: metasrv.v1.HashResponse.earlier:type_name -> metasrv.v1.StateHash
+	30, // 6: metasrv.v1.SessionsRequest.header:type_name -> metasrv.v1.RequestHeader
+	31, // 7: metasrv.v1.SessionsResponse.header:type_name -> metasrv.v1.ResponseHeader
+	8,  // 8: metasrv.v1.SessionsResponse.sessions:type_name -> metasrv.v1.SessionInfo
+	30, // 9: metasrv.v1.ConfigureSessionsRequest.header:type_name -> metasrv.v1.RequestHeader
+	31, // 10: metasrv.v1.ConfigureSessionsResponse.header:type_name -> metasrv.v1.ResponseHeader
+	30, // 11: metasrv.v1.AddMemberRequest.header:type_name -> metasrv.v1.RequestHeader
+	31, // 12: metasrv.v1.AddMemberResponse.header:type_name -> metasrv.v1.ResponseHeader
+	30, // 13: metasrv.v1.PromoteMemberRequest.header:type_name -> metasrv.v1.RequestHeader
+	31, // 14: metasrv.v1.PromoteMemberResponse.header:type_name -> metasrv.v1.ResponseHeader
+	30, // 15: metasrv.v1.RemoveMemberRequest.header:type_name -> metasrv.v1.RequestHeader
+	31, // 16: metasrv.v1.RemoveMemberResponse.header:type_name -> metasrv.v1.ResponseHeader
+	30, // 17: metasrv.v1.UpdateMemberRequest.header:type_name -> metasrv.v1.RequestHeader
+	31, // 18: metasrv.v1.UpdateMemberResponse.header:type_name -> metasrv.v1.ResponseHeader
+	30, // 19: metasrv.v1.TransferLeadershipRequest.header:type_name -> metasrv.v1.RequestHeader
+	31, // 20: metasrv.v1.TransferLeadershipResponse.header:type_name -> metasrv.v1.ResponseHeader
+	30, // 21: metasrv.v1.QuarantineRequest.header:type_name -> metasrv.v1.RequestHeader
+	31, // 22: metasrv.v1.QuarantineResponse.header:type_name -> metasrv.v1.ResponseHeader
+	25, // 23: metasrv.v1.QuarantineResponse.unknown:type_name -> metasrv.v1.UnknownReplica
+	23, // 24: metasrv.v1.QuarantineResponse.report:type_name -> metasrv.v1.RestoreReport
+	24, // 25: metasrv.v1.RestoreReport.tables:type_name -> metasrv.v1.RestoredTable
+	32, // 26: metasrv.v1.RestoredTable.table_name:type_name -> metasrv.v1.TableName
+	0,  // 27: metasrv.v1.RestoredTable.state:type_name -> metasrv.v1.RestoredTableState
+	32, // 28: metasrv.v1.RestoredTable.wanted_name:type_name -> metasrv.v1.TableName
+	30, // 29: metasrv.v1.EndQuarantineRequest.header:type_name -> metasrv.v1.RequestHeader
+	31, // 30: metasrv.v1.EndQuarantineResponse.header:type_name -> metasrv.v1.ResponseHeader
+	23, // 31: metasrv.v1.EndQuarantineResponse.report:type_name -> metasrv.v1.RestoreReport
+	30, // 32: metasrv.v1.DebugRequest.header:type_name -> metasrv.v1.RequestHeader
+	31, // 33: metasrv.v1.DebugResponse.header:type_name -> metasrv.v1.ResponseHeader
+	1,  // 34: metasrv.v1.Maintenance.Snapshot:input_type -> metasrv.v1.SnapshotRequest
+	3,  // 35: metasrv.v1.Maintenance.Hash:input_type -> metasrv.v1.HashRequest
+	6,  // 36: metasrv.v1.Maintenance.Sessions:input_type -> metasrv.v1.SessionsRequest
+	9,  // 37: metasrv.v1.Maintenance.ConfigureSessions:input_type -> metasrv.v1.ConfigureSessionsRequest
+	11, // 38: metasrv.v1.Maintenance.AddMember:input_type -> metasrv.v1.AddMemberRequest
+	13, // 39: metasrv.v1.Maintenance.PromoteMember:input_type -> metasrv.v1.PromoteMemberRequest
+	15, // 40: metasrv.v1.Maintenance.RemoveMember:input_type -> metasrv.v1.RemoveMemberRequest
+	17, // 41: metasrv.v1.Maintenance.UpdateMember:input_type -> metasrv.v1.UpdateMemberRequest
+	19, // 42: metasrv.v1.Maintenance.TransferLeadership:input_type -> metasrv.v1.TransferLeadershipRequest
+	21, // 43: metasrv.v1.Maintenance.Quarantine:input_type -> metasrv.v1.QuarantineRequest
+	26, // 44: metasrv.v1.Maintenance.EndQuarantine:input_type -> metasrv.v1.EndQuarantineRequest
+	28, // 45: metasrv.v1.Maintenance.Debug:input_type -> metasrv.v1.DebugRequest
+	2,  // 46: metasrv.v1.Maintenance.Snapshot:output_type -> metasrv.v1.SnapshotResponse
+	4,  // 47: metasrv.v1.Maintenance.Hash:output_type -> metasrv.v1.HashResponse
+	7,  // 48: metasrv.v1.Maintenance.Sessions:output_type -> metasrv.v1.SessionsResponse
+	10, // 49: metasrv.v1.Maintenance.ConfigureSessions:output_type -> metasrv.v1.ConfigureSessionsResponse
+	12, // 50: metasrv.v1.Maintenance.AddMember:output_type -> metasrv.v1.AddMemberResponse
+	14, // 51: metasrv.v1.Maintenance.PromoteMember:output_type -> metasrv.v1.PromoteMemberResponse
+	16, // 52: metasrv.v1.Maintenance.RemoveMember:output_type -> metasrv.v1.RemoveMemberResponse
+	18, // 53: metasrv.v1.Maintenance.UpdateMember:output_type -> metasrv.v1.UpdateMemberResponse
+	20, // 54: metasrv.v1.Maintenance.TransferLeadership:output_type -> metasrv.v1.TransferLeadershipResponse
+	22, // 55: metasrv.v1.Maintenance.Quarantine:output_type -> metasrv.v1.QuarantineResponse
+	27, // 56: metasrv.v1.Maintenance.EndQuarantine:output_type -> metasrv.v1.EndQuarantineResponse
+	29, // 57: metasrv.v1.Maintenance.Debug:output_type -> metasrv.v1.DebugResponse
+	46, // [46:58] is the sub-list for method output_type
+	34, // [34:46] is the sub-list for method input_type
+	34, // [34:34] is the sub-list for extension type_name
+	34, // [34:34] is the sub-list for extension extendee
+	0,  // [0:34] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_v1_maintenance_proto_init() }
@@ -1930,18 +2318,20 @@ func file_metasrv_v1_maintenance_proto_init() {
 		return
 	}
 	file_metasrv_v1_header_proto_init()
+	file_metasrv_v1_table_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_v1_maintenance_proto_rawDesc), len(file_metasrv_v1_maintenance_proto_rawDesc)),
-			NumEnums:      0,
-			NumMessages:   27,
+			NumEnums:      1,
+			NumMessages:   29,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
 		GoTypes:           file_metasrv_v1_maintenance_proto_goTypes,
 		DependencyIndexes: file_metasrv_v1_maintenance_proto_depIdxs,
+		EnumInfos:         file_metasrv_v1_maintenance_proto_enumTypes,
 		MessageInfos:      file_metasrv_v1_maintenance_proto_msgTypes,
 	}.Build()
 	File_metasrv_v1_maintenance_proto = out.File

@@ -68,10 +68,12 @@ type MaintenanceClient interface {
 	// TransferLeadership makes another voter the metasrv leader.
 	TransferLeadership(ctx context.Context, in *TransferLeadershipRequest, opts ...grpc.CallOption) (*TransferLeadershipResponse, error)
 	// Quarantine returns whether the cluster was restored or recovered and waits for a confirmation.
-	// It also lists the replicas that datanodes would drop after it.
+	// It also lists the replicas that datanodes would drop after it, and what has become of each
+	// table.
 	Quarantine(ctx context.Context, in *QuarantineRequest, opts ...grpc.CallOption) (*QuarantineResponse, error)
-	// EndQuarantine confirms a restored or recovered state. Afterwards, replicas that the state
-	// doesn't know are dropped.
+	// EndQuarantine confirms a restored or recovered state. Afterwards, replicas that were removed
+	// from their regions are dropped. Without accept_data_loss, regions go on waiting for replicas
+	// that may be newer, and replicas of unknown tables are kept.
 	EndQuarantine(ctx context.Context, in *EndQuarantineRequest, opts ...grpc.CallOption) (*EndQuarantineResponse, error)
 	// Debug streams files about the asked member, for people who look for a fault: its log, settings,
 	// metrics and profiles. They have no secrets and no stored values. Every member answers.
@@ -259,10 +261,12 @@ type MaintenanceServer interface {
 	// TransferLeadership makes another voter the metasrv leader.
 	TransferLeadership(context.Context, *TransferLeadershipRequest) (*TransferLeadershipResponse, error)
 	// Quarantine returns whether the cluster was restored or recovered and waits for a confirmation.
-	// It also lists the replicas that datanodes would drop after it.
+	// It also lists the replicas that datanodes would drop after it, and what has become of each
+	// table.
 	Quarantine(context.Context, *QuarantineRequest) (*QuarantineResponse, error)
-	// EndQuarantine confirms a restored or recovered state. Afterwards, replicas that the state
-	// doesn't know are dropped.
+	// EndQuarantine confirms a restored or recovered state. Afterwards, replicas that were removed
+	// from their regions are dropped. Without accept_data_loss, regions go on waiting for replicas
+	// that may be newer, and replicas of unknown tables are kept.
 	EndQuarantine(context.Context, *EndQuarantineRequest) (*EndQuarantineResponse, error)
 	// Debug streams files about the asked member, for people who look for a fault: its log, settings,
 	// metrics and profiles. They have no secrets and no stored values. Every member answers.

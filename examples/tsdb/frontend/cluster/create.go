@@ -78,7 +78,7 @@ func (c *Cluster) plan(ctx context.Context, t *NewTable, without unreachable) (*
 
 // create creates the replicas of a planned table and commits the table.
 func (c *Cluster) create(ctx context.Context, t *NewTable, plan *metasrvpb.TableRoute, peers []*metasrvpb.Peer) error {
-	created, err := c.createReplicas(ctx, t, plan, peers)
+	created, err := c.createReplicas(ctx, plan, peers)
 	if err == nil {
 		err = c.commit(ctx, plan, created)
 	}
@@ -90,7 +90,7 @@ func (c *Cluster) create(ctx context.Context, t *NewTable, plan *metasrvpb.Table
 }
 
 func (c *Cluster) createReplicas(
-	ctx context.Context, t *NewTable, plan *metasrvpb.TableRoute, peers []*metasrvpb.Peer,
+	ctx context.Context, plan *metasrvpb.TableRoute, peers []*metasrvpb.Peer,
 ) ([]*metasrvpb.CreatedReplica, error) {
 	route, err := client.NewTableRoute(plan, peers)
 	if err != nil {
@@ -107,7 +107,7 @@ func (c *Cluster) createReplicas(
 		r := &route.Regions[i]
 		for k := range len(r.Followers) + 1 {
 			g.Go(func() error {
-				replica, err := c.createReplica(ctx, t, route, r, k)
+				replica, err := c.createReplica(ctx, plan.GetTable(), route, r, k)
 				if err != nil {
 					return err
 				}
@@ -127,7 +127,7 @@ func (c *Cluster) createReplicas(
 // createReplica creates replica k of a region. Replica 0 is the region leader, and the others are
 // followers.
 func (c *Cluster) createReplica(
-	ctx context.Context, t *NewTable, route *client.TableRoute, r *client.Region, k int,
+	ctx context.Context, table *metasrvpb.Table, route *client.TableRoute, r *client.Region, k int,
 ) (*metasrvpb.CreatedReplica, error) {
 	all := append([]client.Endpoint{r.Leader}, r.Followers...)
 	self := all[k]
@@ -135,8 +135,9 @@ func (c *Cluster) createReplica(
 		Route:           routeProto(route, r, self),
 		ConfVersion:     r.ConfVersion,
 		Role:            metasrvpb.ReplicaRole_REPLICA_ROLE_FOLLOWER,
-		TableName:       nameProto(t.Name),
-		Schema:          t.Schema,
+		TableName:       table.GetTableName(),
+		Schema:          table.GetSchema(),
+		Table:           table,
 		LeaderReplicaId: uint64(r.Leader.ReplicaID),
 	}
 	if k == 0 {

@@ -41,8 +41,11 @@ type GroupRecord struct {
 	// storage on which it wrote, which has every acknowledged write. The writer is in sync again when
 	// it comes back with that storage. Recorded from cluster version 3 on.
 	WriterStorageGeneration *uint64 `protobuf:"varint,7,opt,name=writer_storage_generation,json=writerStorageGeneration,proto3,oneof" json:"writer_storage_generation,omitempty"`
-	unknownFields           protoimpl.UnknownFields
-	sizeCache               protoimpl.SizeCache
+	// Set after a restore, until the logs of the members have been compared. Meanwhile no member is
+	// in sync. Recorded from cluster version 4 on.
+	Restored      bool `protobuf:"varint,8,opt,name=restored,proto3" json:"restored,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GroupRecord) Reset() {
@@ -124,6 +127,13 @@ func (x *GroupRecord) GetWriterStorageGeneration() uint64 {
 	return 0
 }
 
+func (x *GroupRecord) GetRestored() bool {
+	if x != nil {
+		return x.Restored
+	}
+	return false
+}
+
 // GroupMemberRecord is a node in the group.
 type GroupMemberRecord struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -132,8 +142,12 @@ type GroupMemberRecord struct {
 	InSync bool `protobuf:"varint,2,opt,name=in_sync,json=inSync,proto3" json:"in_sync,omitempty"`
 	// NodeRecord.storage_generation of the node. When it changes, the node leaves the in-sync set.
 	StorageGeneration uint64 `protobuf:"varint,3,opt,name=storage_generation,json=storageGeneration,proto3" json:"storage_generation,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// An earlier storage of the node that has every acknowledged write. The node is in sync again when
+	// it comes back with that storage. No writer gets a lease before this field is cleared. Recorded
+	// from cluster version 4 on.
+	CompleteStorageGeneration *uint64 `protobuf:"varint,4,opt,name=complete_storage_generation,json=completeStorageGeneration,proto3,oneof" json:"complete_storage_generation,omitempty"`
+	unknownFields             protoimpl.UnknownFields
+	sizeCache                 protoimpl.SizeCache
 }
 
 func (x *GroupMemberRecord) Reset() {
@@ -183,6 +197,13 @@ func (x *GroupMemberRecord) GetInSync() bool {
 func (x *GroupMemberRecord) GetStorageGeneration() uint64 {
 	if x != nil {
 		return x.StorageGeneration
+	}
+	return 0
+}
+
+func (x *GroupMemberRecord) GetCompleteStorageGeneration() uint64 {
+	if x != nil && x.CompleteStorageGeneration != nil {
+		return *x.CompleteStorageGeneration
 	}
 	return 0
 }
@@ -523,7 +544,7 @@ var File_metasrv_storage_v1_group_proto protoreflect.FileDescriptor
 
 const file_metasrv_storage_v1_group_proto_rawDesc = "" +
 	"\n" +
-	"\x1emetasrv/storage/v1/group.proto\x12\x12metasrv.storage.v1\"\xc3\x02\n" +
+	"\x1emetasrv/storage/v1/group.proto\x12\x12metasrv.storage.v1\"\xdf\x02\n" +
 	"\vGroupRecord\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x18\n" +
@@ -531,12 +552,15 @@ const file_metasrv_storage_v1_group_proto_rawDesc = "" +
 	"\x0ewriter_node_id\x18\x04 \x01(\x04R\fwriterNodeId\x12*\n" +
 	"\x11successor_node_id\x18\x05 \x01(\x04R\x0fsuccessorNodeId\x12?\n" +
 	"\amembers\x18\x06 \x03(\v2%.metasrv.storage.v1.GroupMemberRecordR\amembers\x12?\n" +
-	"\x19writer_storage_generation\x18\a \x01(\x04H\x00R\x17writerStorageGeneration\x88\x01\x01B\x1c\n" +
-	"\x1a_writer_storage_generation\"t\n" +
+	"\x19writer_storage_generation\x18\a \x01(\x04H\x00R\x17writerStorageGeneration\x88\x01\x01\x12\x1a\n" +
+	"\brestored\x18\b \x01(\bR\brestoredB\x1c\n" +
+	"\x1a_writer_storage_generation\"\xd9\x01\n" +
 	"\x11GroupMemberRecord\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x17\n" +
 	"\ain_sync\x18\x02 \x01(\bR\x06inSync\x12-\n" +
-	"\x12storage_generation\x18\x03 \x01(\x04R\x11storageGeneration\"\x86\x02\n" +
+	"\x12storage_generation\x18\x03 \x01(\x04R\x11storageGeneration\x12C\n" +
+	"\x1bcomplete_storage_generation\x18\x04 \x01(\x04H\x00R\x19completeStorageGeneration\x88\x01\x01B\x1e\n" +
+	"\x1c_complete_storage_generation\"\x86\x02\n" +
 	"\vChangeGroup\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x127\n" +
@@ -598,6 +622,7 @@ func file_metasrv_storage_v1_group_proto_init() {
 		return
 	}
 	file_metasrv_storage_v1_group_proto_msgTypes[0].OneofWrappers = []any{}
+	file_metasrv_storage_v1_group_proto_msgTypes[1].OneofWrappers = []any{}
 	file_metasrv_storage_v1_group_proto_msgTypes[2].OneofWrappers = []any{
 		(*ChangeGroup_Elect)(nil),
 		(*ChangeGroup_HandOver)(nil),

@@ -206,9 +206,11 @@ type RegisterNode struct {
 	// Incarnation of the process, or 0 if it has none yet. It then gets a new one.
 	Incarnation uint64 `protobuf:"varint,4,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	// Wall time of the proposer, for display.
-	WallTimeMs    int64 `protobuf:"varint,5,opt,name=wall_time_ms,json=wallTimeMs,proto3" json:"wall_time_ms,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	WallTimeMs int64 `protobuf:"varint,5,opt,name=wall_time_ms,json=wallTimeMs,proto3" json:"wall_time_ms,omitempty"`
+	// A version of the node's group in which no writer has a lease, or 0. Needs cluster version 4.
+	UnleasedGroupVersion uint64 `protobuf:"varint,6,opt,name=unleased_group_version,json=unleasedGroupVersion,proto3" json:"unleased_group_version,omitempty"`
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
 }
 
 func (x *RegisterNode) Reset() {
@@ -272,6 +274,13 @@ func (x *RegisterNode) GetIncarnation() uint64 {
 func (x *RegisterNode) GetWallTimeMs() int64 {
 	if x != nil {
 		return x.WallTimeMs
+	}
+	return 0
+}
+
+func (x *RegisterNode) GetUnleasedGroupVersion() uint64 {
+	if x != nil {
+		return x.UnleasedGroupVersion
 	}
 	return 0
 }
@@ -538,14 +547,15 @@ const file_metasrv_storage_v1_node_proto_rawDesc = "" +
 	"\x04uuid\x18\x01 \x01(\tR\x04uuid\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x02 \x01(\x04R\n" +
-	"generation\"\xba\x01\n" +
+	"generation\"\xf0\x01\n" +
 	"\fRegisterNode\x12$\n" +
 	"\x04peer\x18\x01 \x01(\v2\x10.metasrv.v1.PeerR\x04peer\x12(\n" +
 	"\x04info\x18\x02 \x01(\v2\x14.metasrv.v1.NodeInfoR\x04info\x12\x16\n" +
 	"\x06legacy\x18\x03 \x01(\bR\x06legacy\x12 \n" +
 	"\vincarnation\x18\x04 \x01(\x04R\vincarnation\x12 \n" +
 	"\fwall_time_ms\x18\x05 \x01(\x03R\n" +
-	"wallTimeMs\"H\n" +
+	"wallTimeMs\x124\n" +
+	"\x16unleased_group_version\x18\x06 \x01(\x04R\x14unleasedGroupVersion\"H\n" +
 	"\x12RegisterNodeResult\x122\n" +
 	"\x04node\x18\x01 \x01(\v2\x1e.metasrv.storage.v1.NodeRecordR\x04node\"C\n" +
 	"\vForgetNodes\x124\n" +

@@ -120,7 +120,7 @@ type RegionRecord struct {
 	Partition   *v1.Partition `protobuf:"bytes,3,opt,name=partition,proto3" json:"partition,omitempty"`
 	LeaderEpoch uint64        `protobuf:"varint,4,opt,name=leader_epoch,json=leaderEpoch,proto3" json:"leader_epoch,omitempty"`
 	ConfVersion uint64        `protobuf:"varint,5,opt,name=conf_version,json=confVersion,proto3" json:"conf_version,omitempty"`
-	// 0 if the region has no leader.
+	// 0 after a restore, until the replicas of the region have been compared.
 	LeaderReplicaId uint64           `protobuf:"varint,6,opt,name=leader_replica_id,json=leaderReplicaId,proto3" json:"leader_replica_id,omitempty"`
 	Replicas        []*ReplicaRecord `protobuf:"bytes,7,rep,name=replicas,proto3" json:"replicas,omitempty"`
 	// The leadership is being handed over. Nobody gets a lease for the region until a replica is

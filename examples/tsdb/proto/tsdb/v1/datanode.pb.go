@@ -233,8 +233,11 @@ type CreateRegionRequest struct {
 	Peers []*ReplicaPeer `protobuf:"bytes,6,rep,name=peers,proto3" json:"peers,omitempty"`
 	// The replica that leads the region. It is this replica or one of peers.
 	LeaderReplicaId uint64 `protobuf:"varint,7,opt,name=leader_replica_id,json=leaderReplicaId,proto3" json:"leader_replica_id,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The whole table from Router.Create. The datanode stores it, so that the table can come back
+	// after a restore of metasrv.
+	Table         *v1.Table `protobuf:"bytes,8,opt,name=table,proto3" json:"table,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CreateRegionRequest) Reset() {
@@ -314,6 +317,13 @@ func (x *CreateRegionRequest) GetLeaderReplicaId() uint64 {
 		return x.LeaderReplicaId
 	}
 	return 0
+}
+
+func (x *CreateRegionRequest) GetTable() *v1.Table {
+	if x != nil {
+		return x.Table
+	}
+	return nil
 }
 
 type CreateRegionResponse struct {
@@ -1582,7 +1592,7 @@ const file_tsdb_v1_datanode_proto_rawDesc = "" +
 	"\vReplicaPeer\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x01 \x01(\x04R\treplicaId\x12$\n" +
-	"\x04peer\x18\x02 \x01(\v2\x10.metasrv.v1.PeerR\x04peer\"\xca\x02\n" +
+	"\x04peer\x18\x02 \x01(\v2\x10.metasrv.v1.PeerR\x04peer\"\xf3\x02\n" +
 	"\x13CreateRegionRequest\x12$\n" +
 	"\x05route\x18\x01 \x01(\v2\x0e.tsdb.v1.RouteR\x05route\x12!\n" +
 	"\fconf_version\x18\x02 \x01(\x04R\vconfVersion\x12+\n" +
@@ -1591,7 +1601,8 @@ const file_tsdb_v1_datanode_proto_rawDesc = "" +
 	"table_name\x18\x04 \x01(\v2\x15.metasrv.v1.TableNameR\ttableName\x12/\n" +
 	"\x06schema\x18\x05 \x01(\v2\x17.metasrv.v1.TableSchemaR\x06schema\x12*\n" +
 	"\x05peers\x18\x06 \x03(\v2\x14.tsdb.v1.ReplicaPeerR\x05peers\x12*\n" +
-	"\x11leader_replica_id\x18\a \x01(\x04R\x0fleaderReplicaId\"8\n" +
+	"\x11leader_replica_id\x18\a \x01(\x04R\x0fleaderReplicaId\x12'\n" +
+	"\x05table\x18\b \x01(\v2\x11.metasrv.v1.TableR\x05table\"8\n" +
 	"\x14CreateRegionResponse\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\"r\n" +
 	"\x11DropRegionRequest\x12\x1b\n" +
@@ -1749,8 +1760,9 @@ var file_tsdb_v1_datanode_proto_goTypes = []any{
 	(v1.ReplicaRole)(0),          // 25: metasrv.v1.ReplicaRole
 	(*v1.TableName)(nil),         // 26: metasrv.v1.TableName
 	(*v1.TableSchema)(nil),       // 27: metasrv.v1.TableSchema
-	(*RowBatch)(nil),             // 28: tsdb.v1.RowBatch
-	(*v1.Value)(nil),             // 29: metasrv.v1.Value
+	(*v1.Table)(nil),             // 28: metasrv.v1.Table
+	(*RowBatch)(nil),             // 29: tsdb.v1.RowBatch
+	(*v1.Value)(nil),             // 30: metasrv.v1.Value
 }
 var file_tsdb_v1_datanode_proto_depIdxs = []int32{
 	24, // 0: tsdb.v1.ReplicaPeer.peer:type_name -> metasrv.v1.Peer
@@ -1759,47 +1771,48 @@ var file_tsdb_v1_datanode_proto_depIdxs = []int32{
 	26, // 3: tsdb.v1.CreateRegionRequest.table_name:type_name -> metasrv.v1.TableName
 	27, // 4: tsdb.v1.CreateRegionRequest.schema:type_name -> metasrv.v1.TableSchema
 	2,  // 5: tsdb.v1.CreateRegionRequest.peers:type_name -> tsdb.v1.ReplicaPeer
-	1,  // 6: tsdb.v1.WriteRequest.route:type_name -> tsdb.v1.Route
-	28, // 7: tsdb.v1.WriteRequest.rows:type_name -> tsdb.v1.RowBatch
-	28, // 8: tsdb.v1.LogRecord.rows:type_name -> tsdb.v1.RowBatch
-	1,  // 9: tsdb.v1.ReplicateRequest.route:type_name -> tsdb.v1.Route
-	10, // 10: tsdb.v1.ReplicateRequest.records:type_name -> tsdb.v1.LogRecord
-	9,  // 11: tsdb.v1.ReplicateRequest.previous:type_name -> tsdb.v1.Position
-	9,  // 12: tsdb.v1.ReplicateResponse.hint:type_name -> tsdb.v1.Position
-	9,  // 13: tsdb.v1.ReplicateResponse.end:type_name -> tsdb.v1.Position
-	1,  // 14: tsdb.v1.InstallRequest.route:type_name -> tsdb.v1.Route
-	9,  // 15: tsdb.v1.InstallResponse.end:type_name -> tsdb.v1.Position
-	0,  // 16: tsdb.v1.Filter.comparison:type_name -> tsdb.v1.Comparison
-	29, // 17: tsdb.v1.Filter.values:type_name -> metasrv.v1.Value
-	1,  // 18: tsdb.v1.QueryRequest.route:type_name -> tsdb.v1.Route
-	15, // 19: tsdb.v1.QueryRequest.filters:type_name -> tsdb.v1.Filter
-	16, // 20: tsdb.v1.QueryRequest.order:type_name -> tsdb.v1.Order
-	28, // 21: tsdb.v1.QueryResponse.rows:type_name -> tsdb.v1.RowBatch
-	1,  // 22: tsdb.v1.ConfirmRequest.route:type_name -> tsdb.v1.Route
-	23, // 23: tsdb.v1.StatusResponse.replicas:type_name -> tsdb.v1.ReplicaStatus
-	25, // 24: tsdb.v1.ReplicaStatus.role:type_name -> metasrv.v1.ReplicaRole
-	26, // 25: tsdb.v1.ReplicaStatus.table_name:type_name -> metasrv.v1.TableName
-	3,  // 26: tsdb.v1.Datanode.CreateRegion:input_type -> tsdb.v1.CreateRegionRequest
-	5,  // 27: tsdb.v1.Datanode.DropRegion:input_type -> tsdb.v1.DropRegionRequest
-	7,  // 28: tsdb.v1.Datanode.Write:input_type -> tsdb.v1.WriteRequest
-	11, // 29: tsdb.v1.Datanode.Replicate:input_type -> tsdb.v1.ReplicateRequest
-	13, // 30: tsdb.v1.Datanode.Install:input_type -> tsdb.v1.InstallRequest
-	17, // 31: tsdb.v1.Datanode.Query:input_type -> tsdb.v1.QueryRequest
-	19, // 32: tsdb.v1.Datanode.Confirm:input_type -> tsdb.v1.ConfirmRequest
-	21, // 33: tsdb.v1.Datanode.Status:input_type -> tsdb.v1.StatusRequest
-	4,  // 34: tsdb.v1.Datanode.CreateRegion:output_type -> tsdb.v1.CreateRegionResponse
-	6,  // 35: tsdb.v1.Datanode.DropRegion:output_type -> tsdb.v1.DropRegionResponse
-	8,  // 36: tsdb.v1.Datanode.Write:output_type -> tsdb.v1.WriteResponse
-	12, // 37: tsdb.v1.Datanode.Replicate:output_type -> tsdb.v1.ReplicateResponse
-	14, // 38: tsdb.v1.Datanode.Install:output_type -> tsdb.v1.InstallResponse
-	18, // 39: tsdb.v1.Datanode.Query:output_type -> tsdb.v1.QueryResponse
-	20, // 40: tsdb.v1.Datanode.Confirm:output_type -> tsdb.v1.ConfirmResponse
-	22, // 41: tsdb.v1.Datanode.Status:output_type -> tsdb.v1.StatusResponse
-	34, // [34:42] is the sub-list for method output_type
-	26, // [26:34] is the sub-list for method input_type
-	26, // [26:26] is the sub-list for extension type_name
-	26, // [26:26] is the sub-list for extension extendee
-	0,  // [0:26] is the sub-list for field type_name
+	28, // 6: tsdb.v1.CreateRegionRequest.table:type_name -> metasrv.v1.Table
+	1,  // 7: tsdb.v1.WriteRequest.route:type_name -> tsdb.v1.Route
+	29, // 8: tsdb.v1.WriteRequest.rows:type_name -> tsdb.v1.RowBatch
+	29, // 9: tsdb.v1.LogRecord.rows:type_name -> tsdb.v1.RowBatch
+	1,  // 10: tsdb.v1.ReplicateRequest.route:type_name -> tsdb.v1.Route
+	10, // 11: tsdb.v1.ReplicateRequest.records:type_name -> tsdb.v1.LogRecord
+	9,  // 12: tsdb.v1.ReplicateRequest.previous:type_name -> tsdb.v1.Position
+	9,  // 13: tsdb.v1.ReplicateResponse.hint:type_name -> tsdb.v1.Position
+	9,  // 14: tsdb.v1.ReplicateResponse.end:type_name -> tsdb.v1.Position
+	1,  // 15: tsdb.v1.InstallRequest.route:type_name -> tsdb.v1.Route
+	9,  // 16: tsdb.v1.InstallResponse.end:type_name -> tsdb.v1.Position
+	0,  // 17: tsdb.v1.Filter.comparison:type_name -> tsdb.v1.Comparison
+	30, // 18: tsdb.v1.Filter.values:type_name -> metasrv.v1.Value
+	1,  // 19: tsdb.v1.QueryRequest.route:type_name -> tsdb.v1.Route
+	15, // 20: tsdb.v1.QueryRequest.filters:type_name -> tsdb.v1.Filter
+	16, // 21: tsdb.v1.QueryRequest.order:type_name -> tsdb.v1.Order
+	29, // 22: tsdb.v1.QueryResponse.rows:type_name -> tsdb.v1.RowBatch
+	1,  // 23: tsdb.v1.ConfirmRequest.route:type_name -> tsdb.v1.Route
+	23, // 24: tsdb.v1.StatusResponse.replicas:type_name -> tsdb.v1.ReplicaStatus
+	25, // 25: tsdb.v1.ReplicaStatus.role:type_name -> metasrv.v1.ReplicaRole
+	26, // 26: tsdb.v1.ReplicaStatus.table_name:type_name -> metasrv.v1.TableName
+	3,  // 27: tsdb.v1.Datanode.CreateRegion:input_type -> tsdb.v1.CreateRegionRequest
+	5,  // 28: tsdb.v1.Datanode.DropRegion:input_type -> tsdb.v1.DropRegionRequest
+	7,  // 29: tsdb.v1.Datanode.Write:input_type -> tsdb.v1.WriteRequest
+	11, // 30: tsdb.v1.Datanode.Replicate:input_type -> tsdb.v1.ReplicateRequest
+	13, // 31: tsdb.v1.Datanode.Install:input_type -> tsdb.v1.InstallRequest
+	17, // 32: tsdb.v1.Datanode.Query:input_type -> tsdb.v1.QueryRequest
+	19, // 33: tsdb.v1.Datanode.Confirm:input_type -> tsdb.v1.ConfirmRequest
+	21, // 34: tsdb.v1.Datanode.Status:input_type -> tsdb.v1.StatusRequest
+	4,  // 35: tsdb.v1.Datanode.CreateRegion:output_type -> tsdb.v1.CreateRegionResponse
+	6,  // 36: tsdb.v1.Datanode.DropRegion:output_type -> tsdb.v1.DropRegionResponse
+	8,  // 37: tsdb.v1.Datanode.Write:output_type -> tsdb.v1.WriteResponse
+	12, // 38: tsdb.v1.Datanode.Replicate:output_type -> tsdb.v1.ReplicateResponse
+	14, // 39: tsdb.v1.Datanode.Install:output_type -> tsdb.v1.InstallResponse
+	18, // 40: tsdb.v1.Datanode.Query:output_type -> tsdb.v1.QueryResponse
+	20, // 41: tsdb.v1.Datanode.Confirm:output_type -> tsdb.v1.ConfirmResponse
+	22, // 42: tsdb.v1.Datanode.Status:output_type -> tsdb.v1.StatusResponse
+	35, // [35:43] is the sub-list for method output_type
+	27, // [27:35] is the sub-list for method input_type
+	27, // [27:27] is the sub-list for extension type_name
+	27, // [27:27] is the sub-list for extension extendee
+	0,  // [0:27] is the sub-list for field type_name
 }
 
 func init() { file_tsdb_v1_datanode_proto_init() }

@@ -1,0 +1,100 @@
+package client
+
+import (
+	"context"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/metasrv/metasrv"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+// maxDescriptionBytes is the size of descriptions after which a heartbeat takes no more tables.
+const maxDescriptionBytes = 1 << 20
+
+// ReplicaDescription is what a datanode has stored with a replica. After a restore, metasrv
+// rebuilds its tables and routes from that. The heartbeat task doesn't modify the messages.
+type ReplicaDescription struct {
+	// Table is the table as the replica got it: TableRoute.table from Router.Create, or
+	// AddLearner.table. Without it, a table that was created after the backup can't come back.
+	Table *metasrvpb.Table
+	// Config is the configuration from the last instruction that the replica has executed. Without
+	// it, a region that has changed since the backup waits for all datanodes.
+	Config *metasrvpb.RegionConfig
+}
+
+// takeQuestions records which tables the next heartbeat must describe.
+func (s *heartbeatStream) takeQuestions(response *metasrvpb.HeartbeatResponse) {
+	if questions := response.GetDescribe(); len(questions) > 0 && s.task.cfg.Describe != nil {
+		s.questions.Store(&questions)
+		s.task.Beat()
+	}
+}
+
+// describe adds the descriptions that metasrv has asked for to a request.
+func (s *heartbeatStream) describe(ctx context.Context, request *metasrvpb.HeartbeatRequest, stats []*metasrvpb.RegionStat) {
+	questions := s.questions.Swap(nil)
+	if questions == nil {
+		return
+	}
+	byTable := make(map[uint64][]*metasrvpb.RegionStat, len(*questions))
+	for _, q := range *questions {
+		byTable[q.GetTableId()] = nil
+	}
+	for _, stat := range stats {
+		table := uint64(metasrv.RegionID(stat.GetRegionId()).Table())
+		if replicas, asked := byTable[table]; asked {
+			byTable[table] = append(replicas, stat)
+		}
+	}
+	size := 0
+	for _, q := range *questions {
+		description := s.task.describeTable(ctx, q, byTable[q.GetTableId()])
+		request.Descriptions = append(request.Descriptions, description)
+		if size += proto.Size(description); size > maxDescriptionBytes {
+			return
+		}
+	}
+}
+
+func (t *HeartbeatTask) describeTable(ctx context.Context, q *metasrvpb.DescribeTable, replicas []*metasrvpb.RegionStat) *metasrvpb.TableDescription {
+	table := &metasrvpb.TableDescription{TableId: q.GetTableId()}
+	for _, stat := range replicas {
+		region := metasrv.RegionID(stat.GetRegionId())
+		stored := t.cfg.Describe(ctx, region, metasrv.ReplicaID(stat.GetReplicaId()))
+		if q.GetDefinition() && table.Definition == nil {
+			table.Definition = stored.Table
+		}
+		if stored.Config != nil {
+			table.Replicas = append(table.Replicas, &metasrvpb.ReplicaDescription{
+				ReplicaId: stat.GetReplicaId(), Config: stored.Config, InSyncFinal: t.cfg.Keeper.knowsInSync(region, stored.Config),
+			})
+		}
+	}
+	return table
+}
+
+// asking records that the node asks for another in-sync set. k may be nil.
+func (k *RegionKeeper) asking(change *metasrvpb.InSyncChange) {
+	if k == nil {
+		return
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if l := k.leadership(metasrv.RegionID(change.GetRegionId())); l != nil {
+		l.unknownBelow = max(l.unknownBelow, change.GetConfVersion()+1)
+	}
+}
+
+// knowsInSync reports whether no replica can have entered the in-sync set of a region after a
+// configuration. Only the region leader adds replicas, and its first lease proves that it has
+// learned what earlier processes asked for. k may be nil.
+func (k *RegionKeeper) knowsInSync(region metasrv.RegionID, config *metasrvpb.RegionConfig) bool {
+	if k == nil {
+		return false
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	l := k.leadership(region)
+	return l != nil && l.epoch == config.GetLeaderEpoch() && l.until.Load() != 0 && config.GetConfVersion() >= l.unknownBelow
+}

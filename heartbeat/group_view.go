@@ -1,0 +1,65 @@
+package heartbeat
+
+import (
+	"errors"
+	"time"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/heartbeat/succession"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm/state"
+)
+
+// GroupView returns a group as it is at now. The caller sets Known and Paused.
+func (t *Tracker) GroupView(v state.View, g *storagepb.GroupRecord, now time.Time) (GroupView, error) {
+	view := GroupView{Group: g, Due: now.After(t.ReportsDue()), Leased: g.WriterNodeId != 0 && now.Before(t.LeaseEnd(metasrv.NodeID(g.WriterNodeId)))}
+	for _, m := range g.Members {
+		member := GroupMember{ID: metasrv.NodeID(m.NodeId), InSync: m.InSync, Silence: t.silence(t.started, now)}
+		status, err := t.Node(v, member.ID, now)
+		switch {
+		case errors.Is(err, metasrv.ErrNodeNotFound):
+		case err != nil:
+			return GroupView{}, err
+		default:
+			member.Registered, member.CanWrite = true, canWrite(status.Record)
+			member.Incarnation = metasrv.Incarnation(status.Record.GetIncarnation())
+			member.State, member.Report = status.State, status.Group
+			member.Draining = status.Record.GetDrain() != metasrvpb.NodeDrain_NODE_DRAIN_UNSPECIFIED
+			member.Silence = t.Silence(status, now)
+			member.Unreporting, member.Avoided = status.Heard && status.Age < t.cfg.SuspectAfter && status.Unreported > status.Age, status.Unable != ""
+			t.judge(&member, now)
+			if m.CompleteStorageGeneration != nil {
+				member.Storage = EarlierStorage(status.Record, *m.CompleteStorageGeneration)
+			}
+			if m.NodeId == g.WriterNodeId && g.WriterStorageGeneration != nil {
+				member.Storage = EarlierStorage(status.Record, *g.WriterStorageGeneration)
+				view.WriterStorage = member.Storage
+			}
+		}
+		view.Members = append(view.Members, member)
+	}
+	return view, nil
+}
+
+// judge sets SetBack, Unable and Final of a member.
+func (t *Tracker) judge(m *GroupMember, now time.Time) {
+	patience := t.Patience(m.ID, succession.LeadLeases*t.lease(), now)
+	t.touch(m.ID, func(h *heard) {
+		m.SetBack, m.Final = h.group.setBack, h.group.reported && t.isFinal(h, now)
+		m.Unable = !h.group.unled.IsZero() && t.silence(h.group.unled, h.lastBeat) >= patience
+	})
+}
+
+// Status returns the status of the group for display, without lease_ms.
+func (v GroupView) Status(view state.View) *metasrvpb.GroupStatus { return groupStatus(view, v.Group) }
+
+// Writing reports whether the writer has confirmed that it writes in the present epoch.
+func (v GroupView) Writing() bool {
+	for _, m := range v.Members {
+		if uint64(m.ID) == v.Group.WriterNodeId {
+			return m.Report.Leads && m.Report.Epoch == v.Group.Epoch
+		}
+	}
+	return false
+}

@@ -1,0 +1,168 @@
+package heartbeat
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/metasrv/metasrv"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+// maxQuestions is the highest number of tables that one answer asks a node to describe.
+const maxQuestions = 256
+
+// stock is what the present process of a node has said about its data, for the comparison after a
+// restore. The node's mutex guards it.
+type stock struct {
+	// inherited is the end of the last lease of an earlier metasrv leader that the node may hold.
+	inherited time.Time
+	// listed is the arrival of the first full list of the node's replicas that was compared with
+	// the state, or zero.
+	listed    time.Time
+	describes bool
+	// asked has the tables that the node should describe, and whether their definitions are needed.
+	asked     map[metasrv.TableID]bool
+	described map[metasrv.TableID]*metasrvpb.TableDescription
+}
+
+// take records the descriptions in a request. It ignores those that nobody has asked for.
+func (s *stock) take(req *metasrvpb.HeartbeatRequest) {
+	s.describes = s.describes || req.GetDescribes()
+	for _, d := range req.GetDescriptions() {
+		table := metasrv.TableID(d.GetTableId())
+		if _, asked := s.asked[table]; !asked {
+			continue
+		}
+		if s.described == nil {
+			s.described = map[metasrv.TableID]*metasrvpb.TableDescription{}
+		}
+		s.described[table] = d
+		delete(s.asked, table)
+	}
+}
+
+// questions returns the tables that the node of a stream should describe next.
+func (t *Tracker) questions(s *stream) (list []*metasrvpb.DescribeTable) {
+	s.node.mu.Lock()
+	defer s.node.mu.Unlock()
+	for table, definition := range s.node.stock.asked {
+		if list = append(list, &metasrvpb.DescribeTable{TableId: uint64(table), Definition: definition}); len(list) == maxQuestions {
+			break
+		}
+	}
+	return list
+}
+
+// ReportsDue returns the time by which each running node has reported to this metasrv leader, and
+// has stopped writing under earlier leases of the present length.
+func (t *Tracker) ReportsDue() time.Time {
+	return t.started.Add(max(HeldFor(t.cfg.Lease), firstBeats*t.cfg.Interval) + 2*t.cfg.Interval)
+}
+
+// isFinal reports whether a node is live, and has reported after the last write that an earlier
+// metasrv leader can have allowed. A report is collected before it arrives, so one interval is
+// added. h.mu is held.
+func (t *Tracker) isFinal(h *heard, now time.Time) bool {
+	return h.leasable.After(h.stock.inherited.Add(t.cfg.Interval)) && now.Before(t.failsAt(h, t.listening()))
+}
+
+// Inventory is the list of a node's tables.
+type Inventory struct {
+	// Incarnation is the process that has sent the list.
+	Incarnation metasrv.Incarnation
+	// Since is when the process has first listed its replicas to this metasrv leader.
+	Since time.Time
+	// Final says that the node is live, and that no earlier lease lets it change its replicas.
+	Final bool
+	// Tables has the tables of which the node reports replicas. Kept has those among them with
+	// replicas that the state may lack only because of a restore.
+	Tables, Kept []metasrv.TableID
+}
+
+// Inventory returns the tables of a node. It returns false if the node's present process has not
+// listed its replicas yet.
+func (t *Tracker) Inventory(node metasrv.NodeID, now time.Time) (Inventory, bool) {
+	h := t.get(node)
+	if h == nil {
+		return Inventory{}, false
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	found := Inventory{Incarnation: h.incarnation, Since: h.stock.listed, Final: t.isFinal(h, now), Kept: h.kept()}
+	for _, r := range h.reports {
+		if n := len(found.Tables); n == 0 || found.Tables[n-1] != r.Region.Table() {
+			found.Tables = append(found.Tables, r.Region.Table())
+		}
+	}
+	return found, !h.stock.listed.IsZero()
+}
+
+// kept returns the tables whose last comparison has set Agreement.Kept. h.mu is held.
+func (h *heard) kept() (tables []metasrv.TableID) {
+	for table, d := range h.differences {
+		if d.kept {
+			tables = append(tables, table)
+		}
+	}
+	return tables
+}
+
+// AnyKept reports whether Inventory.Kept has a table for any node.
+func (t *Tracker) AnyKept() bool {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	for _, h := range t.nodes {
+		h.mu.Lock()
+		kept := h.kept()
+		h.mu.Unlock()
+		if len(kept) > 0 {
+			return true
+		}
+	}
+	return false
+}
+
+// TableReport is what a node has said about one table.
+type TableReport struct {
+	Replicas []RegionReport
+	// Description is shared and must not be modified. It is nil until the node has answered
+	// AskDescription. Describes says that the node will answer.
+	Description *metasrvpb.TableDescription
+	Describes   bool
+}
+
+// Table returns what a process of a node has said about a table. It returns false if the node has
+// another process by now.
+func (t *Tracker) Table(node metasrv.NodeID, process metasrv.Incarnation, table metasrv.TableID) (TableReport, bool) {
+	h := t.getOrAdd(node)
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return TableReport{
+		Replicas: slices.Clone(h.reports.table(table)), Description: h.stock.described[table], Describes: h.stock.describes,
+	}, h.incarnation == process
+}
+
+// AskDescription has a node asked to describe a table, with the next answer to a heartbeat. The
+// node's earlier description is dropped. definition asks for the definition of the table, too.
+func (t *Tracker) AskDescription(node metasrv.NodeID, table metasrv.TableID, definition bool) {
+	t.touch(node, func(h *heard) {
+		if h.stock.asked == nil {
+			h.stock.asked = map[metasrv.TableID]bool{}
+		}
+		h.stock.asked[table] = definition
+		delete(h.stock.described, table)
+	})
+}
+
+// KeepDescriptions drops the descriptions of all tables for which needed returns false.
+func (t *Tracker) KeepDescriptions(needed func(metasrv.TableID) bool) {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	for _, h := range t.nodes {
+		h.mu.Lock()
+		maps.DeleteFunc(h.stock.asked, func(table metasrv.TableID, _ bool) bool { return !needed(table) })
+		maps.DeleteFunc(h.stock.described, func(table metasrv.TableID, _ *metasrvpb.TableDescription) bool { return !needed(table) })
+		h.mu.Unlock()
+	}
+}

@@ -1,0 +1,63 @@
+package raftfsm
+
+import (
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+// goldenRestore has the command that rebuilds tables after a restore, which version 4 added. Table
+// 2000 is adopted, set aside, adopted again, and gets a leader. Table 2001 wants the same name.
+func goldenRestore(g *goldenLog) {
+	restore := func(tables ...*storagepb.RestoreTable) *storagepb.Command {
+		return cmd(storagepb.CommandKind_COMMAND_KIND_RESTORE_TABLES, &storagepb.RestoreTables{Tables: tables, MaxTableId: 2002})
+	}
+	do := func(table uint64, action storagepb.RestoreAction, leader uint64) *storagepb.RestoreTable {
+		return &storagepb.RestoreTable{TableId: table, Action: action, Regions: []*storagepb.RegionRecord{{
+			RegionId: table << 32, LeaderEpoch: 5, ConfVersion: 9, LeaderReplicaId: leader,
+			Replicas: []*storagepb.ReplicaRecord{{ReplicaId: table, NodeId: 1, InSync: true}, {ReplicaId: table + 10, NodeId: 2}},
+		}}}
+	}
+	const adopt, elect = storagepb.RestoreAction_RESTORE_ACTION_ADOPT, storagepb.RestoreAction_RESTORE_ACTION_ELECT
+	define := func(table uint64) *storagepb.RestoreTable {
+		t := do(table, adopt, 0)
+		t.Replicas, t.Definition = 2, &metasrvpb.Table{
+			Id: table, TableName: &metasrvpb.TableName{CatalogName: "lost", SchemaName: "s", TableName: "t"}, Schema: goldenSchema("host"), SchemaVersion: 1,
+		}
+		return t
+	}
+	g.add(restore(define(2000), define(2000)), restore(do(2000, storagepb.RestoreAction_RESTORE_ACTION_SET_ASIDE, 0)))
+	g.add(restore(do(2000, adopt, 0), define(2001), do(2002, storagepb.RestoreAction_RESTORE_ACTION_DISCARD, 0), define(2002)))
+	g.add(
+		changes(&storagepb.RegionChange{ // refused: the region waits
+			RegionId: 2001 << 32, LeaderEpoch: 1, ConfVersion: 1,
+			Change: &storagepb.RegionChange_RemoveReplica{RemoveReplica: &storagepb.RemoveReplica{ReplicaId: 2011}},
+		}),
+		restore(do(2000, elect, 2010)), // refused: the leader is not in sync
+		restore(do(2000, elect, 2000), do(2000, elect, 2000)),
+	)
+}
+
+// goldenCompleteStorages has the field of registrations that version 4 added. Node 32 is a follower
+// in its group. It leaves its storage while no writer has a lease, and comes back with it.
+func goldenCompleteStorages(g *goldenLog) {
+	node := func(id uint64, storage string, unleased uint64) *storagepb.Command {
+		return cmd(storagepb.CommandKind_COMMAND_KIND_REGISTER_NODE, &storagepb.RegisterNode{
+			Peer: &metasrvpb.Peer{Id: id, Addr: "10.0.0.4:4001"}, UnleasedGroupVersion: unleased,
+			Info: &metasrvpb.NodeInfo{StorageUuid: storage, KeepsLeases: true, Group: "complete"},
+		})
+	}
+	change := func(version uint64, c *storagepb.ChangeGroup) *storagepb.Command {
+		c.Name, c.Version = "complete", version
+		return cmd(storagepb.CommandKind_COMMAND_KIND_CHANGE_GROUP, c)
+	}
+	elect := func(version, node uint64) *storagepb.Command {
+		return change(version, &storagepb.ChangeGroup{Change: &storagepb.ChangeGroup_Elect{Elect: &storagepb.ElectWriter{NodeId: node}}})
+	}
+	const incarnation = 27 // of node 31
+	g.add(node(31, "a", 0), node(32, "b", 0), elect(2, 31))
+	g.add(change(3, &storagepb.ChangeGroup{Change: &storagepb.ChangeGroup_SetInSync{
+		SetInSync: &storagepb.SetGroupInSync{NodeIds: []uint64{31, 32}, Incarnation: incarnation},
+	}}))
+	g.add(node(32, "empty", 4), elect(5, 32)) // refused: not in sync
+	g.add(node(32, "b", 0), elect(6, 32))
+}

@@ -1,0 +1,243 @@
+package router
+
+import (
+	"math"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/catalog"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm/state"
+)
+
+// RestoreSince is the command version that introduced RESTORE_TABLES.
+const RestoreSince = 4
+
+// restoreTables changes tables of a restored state as the reports of datanodes say. It returns
+// ErrInvalidArgument if a change could damage the state.
+func (a *applier) restoreTables(tx state.Tx, cmd *storagepb.RestoreTables) (*storagepb.RestoreTablesResult, error) {
+	if cmd.MaxTableId >= math.MaxUint32 {
+		return nil, metasrv.InvalidArgument("max_table_id", "is %d, so no table could be created any more", cmd.MaxTableId)
+	}
+	catalog.SkipTableIDs(tx, metasrv.TableID(cmd.MaxTableId))
+	result := &storagepb.RestoreTablesResult{}
+	for _, change := range cmd.Tables {
+		changed, err := a.restoreTable(tx, change)
+		if err != nil {
+			return nil, err
+		}
+		if changed {
+			result.Changed++
+		}
+	}
+	return result, nil
+}
+
+// restoration is the change of one table.
+type restoration struct {
+	tx  state.Tx
+	id  metasrv.TableID
+	cmd *storagepb.RestoreTable
+	// Record is empty if the state lacks the table. waiting is the result of WaitingRoute.
+	Record
+	waiting *storagepb.RouteRecord
+	outcome *storagepb.RestoredTable
+}
+
+func (a *applier) restoreTable(tx state.Tx, cmd *storagepb.RestoreTable) (changed bool, err error) {
+	r := &restoration{tx: tx, id: metasrv.TableID(cmd.TableId), cmd: cmd}
+	if r.Record, err = tableIfAny(tx, r.id); err != nil {
+		return false, err
+	}
+	if r.waiting, err = WaitingRoute(tx, r.id); err != nil {
+		return false, err
+	}
+	if r.outcome, err = Restored(tx, r.id); err != nil {
+		return false, err
+	}
+	if err := checkRestored(r.id, cmd.Regions); err != nil {
+		return false, err
+	}
+	public := r.waiting != nil && r.Table.GetState() == metasrvpb.TableState_TABLE_STATE_PUBLIC
+	creating := r.waiting != nil && r.Table.GetState() == metasrvpb.TableState_TABLE_STATE_CREATING
+	switch action := cmd.Action; {
+	case action == storagepb.RestoreAction_RESTORE_ACTION_ELECT && public:
+		return r.elect(), nil
+	case action == storagepb.RestoreAction_RESTORE_ACTION_ADOPT && r.Table == nil:
+		return r.adopt()
+	case action == storagepb.RestoreAction_RESTORE_ACTION_SET_ASIDE && (public || creating) && len(r.waiting.Regions) == len(r.Route.Regions):
+		r.setAside()
+	case action == storagepb.RestoreAction_RESTORE_ACTION_DISCARD:
+		r.outcome.Discarded, r.outcome.DroppedTable, r.outcome.DroppedRoute = true, nil, nil
+		putRestored(tx, r.outcome)
+	case action == storagepb.RestoreAction_RESTORE_ACTION_PUBLISH && creating:
+		return true, r.publish()
+	case action == storagepb.RestoreAction_RESTORE_ACTION_RELEASE && creating:
+		tx.Delete(waitingKey(r.id))
+	default:
+		return false, nil
+	}
+	return true, nil
+}
+
+// checkRestored returns ErrInvalidArgument for regions that would cause errors in later commands.
+func checkRestored(table metasrv.TableID, regions []*storagepb.RegionRecord) error {
+	for _, region := range regions {
+		id := metasrv.RegionID(region.RegionId)
+		leader := replicaOf(region, region.LeaderReplicaId)
+		if id.Table() != table || len(region.Replicas) > MaxReplicas || !Waits(region) && (!leader.GetInSync() || leader.Learner) {
+			return metasrv.InvalidArgument("regions", "region %s is of another table than %d, has too many replicas, or its leader is not in sync", id, table)
+		}
+		for i, replica := range region.Replicas {
+			twice := slices.ContainsFunc(region.Replicas[:i], func(r *storagepb.ReplicaRecord) bool {
+				return r.NodeId == replica.NodeId || r.ReplicaId == replica.ReplicaId
+			})
+			if twice || replica.NodeId == 0 || replica.ReplicaId == 0 {
+				return metasrv.InvalidArgument("regions", "a replica of region %s lacks an id or a node, or is listed twice", id)
+			}
+		}
+	}
+	return nil
+}
+
+// elect gives waiting regions their leaders and replicas, in an epoch that no datanode knows yet.
+func (r *restoration) elect() (changed bool) {
+	elected := make(map[uint64]*storagepb.RegionRecord, len(r.cmd.Regions))
+	for _, region := range r.cmd.Regions {
+		elected[region.RegionId] = region
+	}
+	before := proto.CloneOf(r.outcome)
+	r.waiting.Regions = slices.DeleteFunc(r.waiting.Regions, func(backup *storagepb.RegionRecord) bool {
+		next, region := elected[backup.RegionId], regionIn(r.Route, metasrv.RegionID(backup.RegionId))
+		if Waits(next) {
+			return false
+		}
+		region.LeaderEpoch, region.ConfVersion = max(region.LeaderEpoch, next.LeaderEpoch+1), max(region.ConfVersion, next.ConfVersion)+1
+		region.LeaderReplicaId, region.Replicas = next.LeaderReplicaId, next.Replicas
+		r.count(backup, region)
+		changed = true
+		return true
+	})
+	if !changed {
+		return false
+	}
+	r.Route.RouteVersion++
+	putRoute(r.tx, r.Route)
+	putWaiting(r.tx, r.waiting)
+	if r.outcome.ForcedRegions += r.cmd.ForcedRegions; !proto.Equal(before, r.outcome) {
+		putRestored(r.tx, r.outcome)
+	}
+	return true
+}
+
+// count records how a region differs from the backup. It also reserves the ids of its replicas.
+func (r *restoration) count(backup, region *storagepb.RegionRecord) {
+	differs := backup.LeaderReplicaId != region.LeaderReplicaId || len(backup.Replicas) != len(region.Replicas)
+	for _, replica := range region.Replicas {
+		if replicaOf(backup, replica.ReplicaId) == nil {
+			state.Skip(r.tx, sequenceKey, firstReplicaID, replica.ReplicaId)
+			r.outcome.AdoptedReplicas++
+			differs = true
+		}
+	}
+	if differs {
+		r.outcome.ChangedRegions++
+	}
+}
+
+// adopt adds a table from the definition in the command, or from the records that were set aside.
+func (r *restoration) adopt() (changed bool, err error) {
+	table, route := r.outcome.DroppedTable, r.outcome.DroppedRoute
+	waiting := &storagepb.RouteRecord{TableId: uint64(r.id)}
+	switch {
+	case table != nil:
+		waiting.Regions = proto.CloneOf(route).Regions
+	case r.cmd.Definition == nil || r.outcome.CreatedLater || r.outcome.Discarded:
+		return false, nil
+	default:
+		table = catalog.FromTable(r.cmd.Definition)
+		if route, err = r.routeOfDefinition(); err != nil {
+			return false, err
+		}
+		for _, region := range route.Regions {
+			waiting.Regions = append(waiting.Regions, &storagepb.RegionRecord{RegionId: region.RegionId, PartitionNumber: region.PartitionNumber})
+		}
+		r.outcome.CreatedLater = true
+	}
+	renamed, err := catalog.Reinstate(r.tx, table)
+	if err != nil {
+		return false, err
+	}
+	if renamed {
+		r.outcome.WantedName = table.Name
+	}
+	floor := state.Versions.Floor(r.tx)
+	for _, region := range route.Regions {
+		depose(region)
+		region.LeaderEpoch, region.ConfVersion = max(region.LeaderEpoch+1, floor), max(region.ConfVersion+1, floor)
+	}
+	route.RouteVersion = max(route.RouteVersion+1, floor)
+	putRoute(r.tx, route)
+	putWaiting(r.tx, waiting)
+	r.outcome.DroppedTable, r.outcome.DroppedRoute = nil, nil
+	putRestored(r.tx, r.outcome)
+	return true, nil
+}
+
+// routeOfDefinition returns the route of a table that the command defines.
+func (r *restoration) routeOfDefinition() (*storagepb.RouteRecord, error) {
+	count, err := RegionsIn(r.cmd.Definition)
+	if err != nil {
+		return nil, err
+	}
+	replicated := slices.ContainsFunc(r.cmd.Regions, func(region *storagepb.RegionRecord) bool { return len(region.Replicas) > 0 })
+	if r.cmd.Definition.Id != uint64(r.id) || len(r.cmd.Regions) != count || r.cmd.Replicas > MaxReplicas || !replicated {
+		return nil, metasrv.InvalidArgument("definition", "doesn't fit the id, the regions or the replicas of table %d", r.id)
+	}
+	route := &storagepb.RouteRecord{TableId: uint64(r.id), Replicas: r.cmd.Replicas}
+	for i, region := range r.cmd.Regions {
+		number := uint32(i) //nolint:gosec // at most MaxRegions
+		route.Regions = append(route.Regions, &storagepb.RegionRecord{
+			RegionId: uint64(metasrv.NewRegionID(r.id, number)), PartitionNumber: number, Replicas: region.Replicas,
+		})
+	}
+	return route, nil
+}
+
+// RegionsIn checks the definition of a table, and returns the number of its regions. It returns
+// ErrInvalidArgument if no table could be created with the definition.
+func RegionsIn(definition *metasrvpb.Table) (int, error) {
+	if id := definition.GetId(); id < uint64(metasrv.FirstTableID) || id >= math.MaxUint32 {
+		return 0, metasrv.InvalidArgument("id", "%d is not the id of a table", id)
+	}
+	regions, err := PlanRegions(&metasrvpb.CreateRequest{
+		TableName: definition.TableName, Schema: definition.Schema, PartitionRule: definition.PartitionRule, TableInfo: definition.TableSchema,
+	})
+	return len(regions), err
+}
+
+// setAside removes a table and frees its name. Its records stay, in case a datanode reports it.
+func (r *restoration) setAside() {
+	r.Route.Regions = r.waiting.Regions
+	r.outcome.DroppedTable, r.outcome.DroppedRoute = proto.CloneOf(r.Table), r.Route
+	putRestored(r.tx, r.outcome)
+	catalog.Retire(r.tx, r.Table, metasrvpb.TableState_TABLE_STATE_DROPPING, "")
+	catalog.Remove(r.tx, r.id)
+	r.tx.Delete(routeKey(r.id))
+	r.tx.Delete(waitingKey(r.id))
+}
+
+// publish completes a creation whose commit the backup lacks.
+func (r *restoration) publish() error {
+	for _, region := range r.Route.Regions {
+		depose(region)
+	}
+	r.Route.RouteVersion++
+	putRoute(r.tx, r.Route)
+	r.outcome.CreatedLater = true
+	putRestored(r.tx, r.outcome)
+	return catalog.Publish(r.tx, r.Table, nil)
+}

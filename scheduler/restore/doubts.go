@@ -1,0 +1,80 @@
+package restore
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/metasrv/metasrv"
+)
+
+// doubts collects why regions of a table wait.
+type doubts struct {
+	// silent has nodes that have not reported. lacking has nodes that have, but without a replica
+	// that they should have.
+	silent, lacking []metasrv.NodeID
+	// unlocated says that a replica is missing whose node is unknown.
+	unlocated bool
+}
+
+func (d *doubts) add(s *survey, c comparison) {
+	if !c.exact {
+		d.silent = append(d.silent, s.silent...)
+		d.unlocated = d.unlocated || len(s.silent) == 0
+	}
+	for _, m := range c.missing {
+		switch id := metasrv.NodeID(m.GetPeer().GetId()); {
+		case id == 0:
+			d.unlocated = true
+		case s.nodes[id].final:
+			d.lacking = append(d.lacking, id)
+			d.silent = append(d.silent, s.silent...) // the region may have moved there
+		default:
+			d.silent = append(d.silent, id)
+		}
+	}
+}
+
+// String returns what the regions wait for, for people.
+func (d *doubts) String() string {
+	var parts []string
+	if len(d.silent) > 0 {
+		parts = append(parts, "a report of "+nodeList(d.silent))
+	}
+	if len(d.lacking) > 0 {
+		parts = append(parts, "replicas that are missing on "+nodeList(d.lacking)+": they are on another disk, or have moved to a datanode that doesn't run")
+	}
+	if d.unlocated {
+		parts = append(parts, "replicas that may be on a datanode that has not registered since the restore. If all datanodes run, there are none")
+	}
+	if len(parts) == 0 {
+		return "its new leaders"
+	}
+	return strings.Join(parts, "; and ")
+}
+
+// maxNamed is the highest number of nodes that a text names.
+const maxNamed = 10
+
+// nodeList returns a text such as "node 3" or "nodes 1, 3".
+func nodeList(nodes []metasrv.NodeID) string {
+	nodes = slices.Compact(slices.Sorted(slices.Values(nodes)))
+	if len(nodes) == 1 {
+		return "node " + nodes[0].String()
+	}
+	var names []string
+	for _, id := range nodes[:min(len(nodes), maxNamed)] {
+		names = append(names, id.String())
+	}
+	if len(nodes) > maxNamed {
+		return fmt.Sprintf("nodes %s and %d more", strings.Join(names, ", "), len(nodes)-maxNamed)
+	}
+	return "nodes " + strings.Join(names, ", ")
+}
+
+func plural(n int, what string) string {
+	if n != 1 {
+		what += "s"
+	}
+	return fmt.Sprintf("%d %s", n, what)
+}

@@ -1,0 +1,298 @@
+package restore
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/catalog"
+	"github.com/metasrv/metasrv/heartbeat"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	"github.com/metasrv/metasrv/raftfsm/state"
+	"github.com/metasrv/metasrv/router"
+	"github.com/metasrv/metasrv/scheduler/control"
+)
+
+const (
+	// period is the shortest pause between two rounds. After a round that changes nothing, the
+	// pause is at least idleCost times as long as the round.
+	period   = 200 * time.Millisecond
+	idleCost = 10
+	// acceptLimit is how long AcceptDataLoss may take.
+	acceptLimit = 5 * time.Minute
+	// maxCommandBytes is the size after which a command is proposed.
+	maxCommandBytes = 256 << 10
+)
+
+// Loop rebuilds the routes in one term.
+type Loop struct {
+	*control.Term
+	// round is held while tables are looked at and changed.
+	round chan struct{}
+	// named is closed when the tables of all running datanodes have their names.
+	named   chan struct{}
+	setName func()
+	kept    atomic.Int64
+}
+
+// New returns the loop of a term.
+func New(t *control.Term) *Loop {
+	l := &Loop{Term: t, round: make(chan struct{}, 1), named: make(chan struct{})}
+	l.setName = sync.OnceFunc(func() { close(l.named) })
+	if view := t.View(); state.RestoredAt(view) == 0 || !control.Quarantined(view) {
+		l.setName()
+	}
+	return l
+}
+
+// Run rebuilds routes until ctx ends. It goes on after the quarantine, because datanodes may return
+// at any time.
+func (l *Loop) Run(ctx context.Context) {
+	if state.RestoredAt(l.View()) == 0 {
+		return
+	}
+	for pause := period; control.Pause(ctx, pause); {
+		began := time.Now()
+		changed, err := l.step(ctx, func(metasrv.TableID) bool { return false })
+		if err != nil && ctx.Err() == nil {
+			l.Log.Error("the restored tables could not be compared with the datanodes", "error", err)
+		}
+		if pause = period; !changed {
+			pause = max(period, idleCost*time.Since(began))
+		}
+		if due := l.Tracker.ReportsDue(); began.Before(due) {
+			pause = min(pause, time.Until(due)) // no round changes anything earlier
+		}
+	}
+}
+
+// AwaitNames waits until the tables that were created after the backup have been adopted, as far as
+// their datanodes run. A table that is created earlier could take the name or the id of one.
+func (l *Loop) AwaitNames(ctx context.Context) error {
+	select {
+	case <-l.named:
+		return nil
+	default:
+	}
+	if deadline, ok := ctx.Deadline(); ok {
+		// The caller must get the refusal in time. Otherwise it can't know the outcome.
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, time.Until(deadline)/2)
+		defer cancel()
+	}
+	select {
+	case <-l.named:
+		return nil
+	case <-l.Context().Done():
+		return context.Cause(l.Context())
+	case <-ctx.Done():
+		return metasrv.ErrNotReady.With("tables can be created in a few seconds, when the datanodes have reported to the restored cluster")
+	}
+}
+
+// Kept returns the number of tables whose replicas are kept, although they can't be adopted.
+func (l *Loop) Kept() int { return int(l.kept.Load()) }
+
+// step makes one round. accepts says for which tables a person has accepted the loss of rows. step
+// reports whether anything has changed, or is about to.
+func (l *Loop) step(ctx context.Context, accepts func(metasrv.TableID) bool) (busy bool, err error) {
+	select {
+	case l.round <- struct{}{}:
+		defer func() { <-l.round }()
+	case <-ctx.Done():
+		return false, context.Cause(ctx)
+	}
+	now, waits := time.Now(), false
+	l.Node.Glance(func(v state.View) { waits = router.AnyWaiting(v) })
+	var findings map[metasrv.TableID]*finding
+	var s *survey
+	if waits || l.Tracker.AnyKept() {
+		if s, findings, err = l.survey(ctx, l.View(), now); err != nil {
+			return false, err
+		}
+	}
+	l.Tracker.KeepDescriptions(func(id metasrv.TableID) bool { return findings[id] != nil })
+	keeps, adopting := 0, false
+	for _, f := range findings {
+		for _, node := range f.ask {
+			l.Tracker.AskDescription(node, f.id, f.unknown)
+		}
+		if f.state == kept {
+			keeps++
+		}
+		busy, adopting = busy || len(f.ask) > 0, adopting || f.unknown && f.state == waiting
+	}
+	l.kept.Store(int64(keeps))
+	due := l.Tracker.ReportsDue()
+	if now.Before(due) {
+		return busy, nil
+	}
+	if !adopting || now.After(due.Add(l.Tracker.Config().DownAfter)) {
+		defer l.setName()
+	}
+	if s == nil {
+		return false, nil
+	}
+	changed, err := l.execute(ctx, s.commands(findings, accepts))
+	return busy || changed, err
+}
+
+// survey looks at all tables that wait, or that the state lacks.
+func (l *Loop) survey(ctx context.Context, view state.View, now time.Time) (*survey, map[metasrv.TableID]*finding, error) {
+	s, err := newSurvey(view, l.Tracker, now)
+	if err != nil {
+		return nil, nil, err
+	}
+	findings := make(map[metasrv.TableID]*finding, len(s.holders))
+	for id := range s.holders {
+		f, err := s.look(id)
+		if err == nil {
+			err = context.Cause(ctx)
+		}
+		if err != nil {
+			return nil, nil, err
+		}
+		if f != nil {
+			findings[id] = f
+		}
+	}
+	return s, findings, nil
+}
+
+// commands returns the commands for the findings. Later tables are adopted first, so that the
+// latest table with a name gets that name.
+func (s *survey) commands(findings map[metasrv.TableID]*finding, accepts func(metasrv.TableID) bool) []*storagepb.RestoreTables {
+	last, size := &storagepb.RestoreTables{}, 0
+	commands := []*storagepb.RestoreTables{last}
+	for _, id := range slices.Backward(slices.Sorted(maps.Keys(findings))) {
+		f := findings[id]
+		if f.unknown && id >= catalog.NextTableID(s.view) && s.isPlausible(id) {
+			commands[0].MaxTableId = max(commands[0].MaxTableId, uint64(id))
+		}
+		change := f.change
+		if f.forced != nil && len(f.ask) == 0 && accepts(id) {
+			change = f.forced
+		}
+		if change == nil {
+			continue
+		}
+		if size > maxCommandBytes {
+			last, size = &storagepb.RestoreTables{}, 0
+			commands = append(commands, last)
+		}
+		if old := s.namesake(findings, f); old != nil {
+			last.Tables = append(last.Tables, old)
+		}
+		last.Tables, size = append(last.Tables, change), size+proto.Size(change)
+	}
+	return commands
+}
+
+// namesake returns the change that sets aside a table that no datanode reports, if a later table
+// needs its name. That table was dropped, and created again.
+func (s *survey) namesake(findings map[metasrv.TableID]*finding, f *finding) *storagepb.RestoreTable {
+	if f.change.GetDefinition() == nil {
+		return nil
+	}
+	id, _, taken := catalog.NamedTable(s.view, catalog.NameOf(f.name))
+	if old := findings[id]; taken && old != nil && id < f.id && len(s.holders[id]) == 0 {
+		return old.action(storagepb.RestoreAction_RESTORE_ACTION_SET_ASIDE)
+	}
+	return nil
+}
+
+// execute proposes commands, and reports whether they have changed a table.
+func (l *Loop) execute(ctx context.Context, commands []*storagepb.RestoreTables) (changed bool, err error) {
+	for _, cmd := range commands {
+		if len(cmd.Tables) == 0 && cmd.MaxTableId == 0 {
+			continue
+		}
+		out, err := l.Node.Propose(ctx, state.Proposal{Kind: storagepb.CommandKind_COMMAND_KIND_RESTORE_TABLES, Payload: cmd, PlannedTerm: l.Number})
+		result := &storagepb.RestoreTablesResult{}
+		if err == nil {
+			err = out.Decode(result)
+		}
+		if err != nil {
+			return changed, err
+		}
+		if result.Changed > 0 {
+			changed = true
+			l.Log.Info("restored tables were brought up to date with the datanodes", "tables", result.Changed)
+		}
+	}
+	return changed, nil
+}
+
+// AcceptDataLoss stops waiting for replicas that have not been reported, and gives up the replicas
+// of tables that can't be adopted. It does so for the given tables, or for all tables and groups if
+// there are none. It first waits for the reports of all running datanodes.
+func (l *Loop) AcceptDataLoss(ctx context.Context, tables []metasrv.TableID) error {
+	if state.RestoredAt(l.View()) == 0 {
+		return nil
+	}
+	if end := l.Tracker.PredecessorsEnd(); end.After(l.Tracker.ReportsDue()) && time.Now().Before(end) {
+		return metasrv.ErrReplicaLeads.With("a silent datanode may write under a lease from before the restore for another %s: try again then",
+			time.Until(end).Round(time.Second))
+	}
+	if !control.Pause(ctx, time.Until(l.Tracker.ReportsDue())) {
+		return context.Cause(ctx)
+	}
+	// In a large cluster, the rounds take longer than a caller waits. They must not start over with
+	// each retry.
+	ctx, cancel := context.WithTimeout(l.Context(), acceptLimit)
+	defer cancel()
+	// Each round may bring more evidence. The loss is accepted when there is no more.
+	for _, accepts := range []func(metasrv.TableID) bool{
+		func(metasrv.TableID) bool { return false },
+		func(id metasrv.TableID) bool { return len(tables) == 0 || slices.Contains(tables, id) },
+	} {
+		for {
+			busy, err := l.step(ctx, accepts)
+			if err != nil {
+				return err
+			}
+			if !busy {
+				break
+			}
+			if !control.Pause(ctx, period) {
+				return context.Cause(ctx)
+			}
+		}
+	}
+	if len(tables) > 0 {
+		return nil
+	}
+	return l.eachGroup(l.View(), true, func(g *storagepb.GroupRecord, plan heartbeat.GroupPlan) error {
+		if plan.Elect == 0 {
+			return nil
+		}
+		return l.Propose(ctx, storagepb.CommandKind_COMMAND_KIND_CHANGE_GROUP, plan.Command(g))
+	})
+}
+
+// eachGroup calls f with the plan for each group that waits after a restore.
+func (l *Loop) eachGroup(view state.View, acceptLoss bool, f func(*storagepb.GroupRecord, heartbeat.GroupPlan) error) error {
+	for g, err := range heartbeat.Groups(view) {
+		if err != nil {
+			return err
+		}
+		if !g.Restored {
+			continue
+		}
+		seen, err := l.Tracker.GroupView(view, g, time.Now())
+		if err != nil {
+			return err
+		}
+		seen.AcceptLoss = acceptLoss
+		if err := f(g, seen.Plan(l.Tracker.Config())); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,124 @@
+package restore
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/catalog"
+	"github.com/metasrv/metasrv/heartbeat"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm/state"
+	"github.com/metasrv/metasrv/router"
+	"github.com/metasrv/metasrv/scheduler/control"
+)
+
+// MaxListed is the highest number of tables in a report.
+const MaxListed = 5000
+
+// Report says what has become of the tables since the latest restore, and lists at most limit of
+// them. Unchanged tables are listed only in quarantine. Report returns nil if there was no restore.
+func (l *Loop) Report(ctx context.Context, view state.View, limit int) (*metasrvpb.RestoreReport, error) {
+	if state.RestoredAt(view) == 0 {
+		return nil, nil
+	}
+	s, findings, err := l.survey(ctx, view, time.Now())
+	if err != nil {
+		return nil, err
+	}
+	states, err := s.states(findings)
+	if err != nil {
+		return nil, err
+	}
+	report := &metasrvpb.RestoreReport{}
+	for _, f := range findings {
+		switch f.state {
+		case waiting:
+			report.WaitingRegions += uint64(f.regions) //nolint:gosec // never negative
+		case kept:
+			report.KeptTables++
+		}
+	}
+	ids := slices.SortedFunc(maps.Keys(states), func(a, b metasrv.TableID) int { return cmp.Or(cmp.Compare(states[a], states[b]), cmp.Compare(a, b)) })
+	for _, id := range ids[:min(len(ids), limit)] {
+		table, err := s.show(id, states[id], findings[id])
+		if err != nil {
+			return nil, err
+		}
+		report.Tables = append(report.Tables, table)
+	}
+	report.OmittedTables = uint64(len(ids) - len(report.Tables)) //nolint:gosec // never negative
+	return report, l.eachGroup(view, false, func(g *storagepb.GroupRecord, plan heartbeat.GroupPlan) error {
+		if plan.Problem != "" {
+			report.WaitingGroups = append(report.WaitingGroups, fmt.Sprintf("group %s: %s", g.Name, plan.Problem))
+		}
+		return nil
+	})
+}
+
+// states returns the state of each table that a report lists.
+func (s *survey) states(findings map[metasrv.TableID]*finding) (map[metasrv.TableID]metasrvpb.RestoredTableState, error) {
+	states := map[metasrv.TableID]metasrvpb.RestoredTableState{}
+	if control.Quarantined(s.view) {
+		for route, err := range router.StoredBehind(s.view, 0) {
+			if err != nil {
+				return nil, err
+			}
+			if router.PublicRoute(s.view, route.Table) != nil {
+				states[route.Table] = metasrvpb.RestoredTableState_RESTORED_TABLE_STATE_UNCHANGED
+			}
+		}
+	}
+	for outcome, err := range router.RestoredTables(s.view) {
+		if err != nil {
+			return nil, err
+		}
+		switch id := metasrv.TableID(outcome.TableId); {
+		case outcome.Discarded:
+			states[id] = metasrvpb.RestoredTableState_RESTORED_TABLE_STATE_DISCARDED
+		case outcome.DroppedTable != nil:
+			states[id] = dropped
+		case router.PublicRoute(s.view, id) != nil:
+			states[id] = metasrvpb.RestoredTableState_RESTORED_TABLE_STATE_ADOPTED
+		}
+	}
+	for id, f := range findings {
+		states[id] = f.state
+	}
+	return states, nil
+}
+
+// show returns a table for a report. f is nil if nothing is left to do for the table.
+func (s *survey) show(id metasrv.TableID, state metasrvpb.RestoredTableState, f *finding) (*metasrvpb.RestoredTable, error) {
+	outcome, err := router.Restored(s.view, id)
+	if err != nil {
+		return nil, err
+	}
+	shown := &metasrvpb.RestoredTable{
+		TableId: uint64(id), TableName: outcome.DroppedTable.GetName(), State: state, CreatedLater: outcome.CreatedLater || outcome.Discarded,
+		ChangedRegions: outcome.ChangedRegions, AdoptedReplicas: outcome.AdoptedReplicas, ForcedRegions: outcome.ForcedRegions,
+		WantedName: outcome.WantedName, Regions: uint32(len(outcome.DroppedRoute.GetRegions())), //nolint:gosec // at most router.MaxRegions
+	}
+	table, err := catalog.GetTable(s.view, id)
+	switch {
+	case f != nil && f.unknown:
+		shown.TableName, shown.CreatedLater = f.name, shown.CreatedLater || outcome.DroppedTable == nil
+	case err == nil && !outcome.Discarded:
+		shown.TableName, shown.Regions = table.Name, uint32(router.Stored(s.view, id).Regions()) //nolint:gosec // at most router.MaxRegions
+	case err != nil && !errors.Is(err, metasrv.ErrTableNotFound):
+		return nil, err
+	}
+	switch {
+	case state == waiting && !s.due:
+		shown.WaitingRegions, shown.WaitsFor = uint32(f.regions), "the first reports of the datanodes, which take a few seconds" //nolint:gosec // as above
+	case state == waiting, state == kept:
+		shown.WaitingRegions, shown.WaitsFor, shown.WouldLose = uint32(f.regions), f.waitsFor, f.wouldLose //nolint:gosec // as above
+	}
+	return shown, nil
+}

@@ -1,0 +1,134 @@
+package restore
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/catalog"
+	"github.com/metasrv/metasrv/heartbeat"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm/state"
+	"github.com/metasrv/metasrv/router"
+)
+
+// maxAhead is how far the id of a stray table may be above the next table id. So a wrong report
+// can't use up all ids.
+const maxAhead = 1 << 24
+
+// unfinished says why the empty replicas of a table are not adopted.
+const unfinished = "its creation was not finished"
+
+func (s *survey) isPlausible(id metasrv.TableID) bool {
+	return id < catalog.NextTableID(s.view)+maxAhead
+}
+
+// lookAtStrays decides about the replicas of a table that the state lacks. taken says that another
+// table has its id. It returns nil if there are no such replicas.
+func (s *survey) lookAtStrays(id metasrv.TableID, taken bool) (*finding, error) {
+	outcome, err := router.Restored(s.view, id)
+	if err != nil {
+		return nil, err
+	}
+	isStray, err := router.Strays(s.view, id)
+	if err != nil {
+		return nil, err
+	}
+	r := s.reportsOf(id, func(r heartbeat.RegionReport) bool { return isStray(r.Replica) })
+	all := r.all()
+	if len(all) == 0 {
+		return nil, nil
+	}
+	f := &finding{id: id, name: r.definition.GetTableName(), state: waiting, waitsFor: "its adoption", unknown: true}
+	adopt := f.action(storagepb.RestoreAction_RESTORE_ACTION_ADOPT)
+	why := ""
+	switch {
+	case outcome.DroppedTable.GetState() == metasrvpb.TableState_TABLE_STATE_CREATING && !anyServed(all, outcome.DroppedRoute):
+		f.name, why = outcome.DroppedTable.Name, unfinished
+	case outcome.DroppedTable != nil:
+		f.name, f.change = outcome.DroppedTable.Name, adopt
+	case taken || !s.isPlausible(id):
+		why = "its id can't be used"
+	case r.changed, r.definition == nil && len(r.undescribed) > 0:
+		f.waitsFor, f.ask = "its definition", r.undescribed
+	case r.definition == nil:
+		why = "no datanode has its definition"
+	default:
+		if why = define(adopt, r.definition, all); why == "" {
+			f.change = adopt
+		}
+	}
+	if why != "" {
+		f.state, f.waitsFor, f.forced = kept, "a person, because "+why, f.action(storagepb.RestoreAction_RESTORE_ACTION_DISCARD)
+		f.wouldLose = extent(all)
+	}
+	return f, nil
+}
+
+// define completes the adoption of a table. It returns why the table can't be adopted, or "".
+func define(adopt *storagepb.RestoreTable, definition *metasrvpb.Table, replicas []replica) string {
+	count, err := router.RegionsIn(definition)
+	switch {
+	case err != nil:
+		return fmt.Sprintf("its definition is invalid: %v", err)
+	case state.Known(definition) != nil:
+		return "its definition is from a later release of metasrv"
+	case definition.Id != adopt.TableId, slices.ContainsFunc(replicas, func(r replica) bool { return int(r.Region.Number()) >= count || r.Replica == 0 }):
+		return "its definition doesn't fit its replicas"
+	}
+	adopt.Definition = definition
+	for number := range uint32(count) { //nolint:gosec // at most router.MaxRegions
+		adopt.Regions = append(adopt.Regions, &storagepb.RegionRecord{RegionId: uint64(metasrv.NewRegionID(metasrv.TableID(adopt.TableId), number))})
+	}
+	byRegion := make([][]replica, count)
+	for _, r := range replicas {
+		number := r.Region.Number()
+		byRegion[number] = append(byRegion[number], r)
+		add(adopt.Regions[number], &storagepb.ReplicaRecord{ReplicaId: r.id(), NodeId: uint64(r.node), StorageGeneration: r.storage})
+	}
+	incomplete := slices.ContainsFunc(byRegion, func(list []replica) bool { return len(list) == 0 })
+	if incomplete && !slices.ContainsFunc(replicas, func(r replica) bool { return r.wasServed(version{1, 1}) }) {
+		return unfinished
+	}
+	adopt.Replicas = wantedReplicas(byRegion)
+	return ""
+}
+
+// wantedReplicas returns the number of replicas that the regions of a table should have. The
+// definition lacks it, so it is the median of the regions. A move adds a replica to a few of them.
+func wantedReplicas(byRegion [][]replica) uint32 {
+	var counts []int
+	for _, reported := range byRegion {
+		n := len(reported)
+		if c := compare(evidence{reported: reported}); c.exact {
+			n = len(slices.DeleteFunc(slices.Clone(c.config.Replicas), (*metasrvpb.ReplicaConfig).GetLearner))
+		}
+		if n > 0 {
+			counts = append(counts, n)
+		}
+	}
+	if len(counts) == 0 {
+		return 1
+	}
+	slices.Sort(counts)
+	return uint32(min(counts[len(counts)/2], router.MaxReplicas)) //nolint:gosec // bounded
+}
+
+// extent describes the data of some replicas for people.
+func extent(replicas []replica) string {
+	var nodes []metasrv.NodeID
+	rows, total := map[metasrv.RegionID]uint64{}, uint64(0)
+	for _, r := range replicas {
+		nodes = append(nodes, r.node)
+		rows[r.Region] = max(rows[r.Region], r.Rows)
+	}
+	for _, n := range rows {
+		total += n
+	}
+	text := fmt.Sprintf("all rows of %s on %s", plural(len(rows), "region"), nodeList(nodes))
+	if total > 0 {
+		text += fmt.Sprintf(", about %d", total)
+	}
+	return text
+}

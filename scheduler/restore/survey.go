@@ -1,0 +1,146 @@
+package restore
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/heartbeat"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm/state"
+	"github.com/metasrv/metasrv/router"
+	"github.com/metasrv/metasrv/scheduler/control"
+)
+
+// survey has the inventories of all datanodes at one moment. Only one goroutine may use it.
+type survey struct {
+	view    state.View
+	tracker *heartbeat.Tracker
+	// due says that all running datanodes have had time to report. Nothing changes before that.
+	due bool
+	// confirmed says that the quarantine has ended.
+	confirmed bool
+	nodes     map[metasrv.NodeID]datanode
+	// silent has the datanodes with region leases whose reports can't be used yet.
+	silent []metasrv.NodeID
+	// holders has the tables that must be looked at, with the datanodes that report them.
+	holders map[metasrv.TableID][]metasrv.NodeID
+}
+
+// datanode is a registered datanode.
+type datanode struct {
+	process metasrv.Incarnation
+	storage uint64
+	// final is heartbeat.Inventory.Final.
+	final bool
+	// opened says that the node has had time to open its replicas.
+	opened bool
+}
+
+func newSurvey(view state.View, t *heartbeat.Tracker, now time.Time) (*survey, error) {
+	s := &survey{
+		view: view, tracker: t, due: now.After(t.ReportsDue()),
+		confirmed: !control.Quarantined(view),
+		nodes:     map[metasrv.NodeID]datanode{}, holders: map[metasrv.TableID][]metasrv.NodeID{},
+	}
+	for table, err := range router.WaitingTables(view) {
+		if err != nil {
+			return nil, err
+		}
+		s.holders[table] = nil
+	}
+	statuses, err := t.Nodes(view, now)
+	if err != nil {
+		return nil, err
+	}
+	tables := map[metasrv.NodeID][]metasrv.TableID{}
+	for _, status := range statuses {
+		if status.Role != metasrvpb.NodeRole_NODE_ROLE_DATANODE {
+			continue
+		}
+		inventory, listed := t.Inventory(status.ID, now)
+		listed = listed && uint64(inventory.Incarnation) == status.Record.GetIncarnation()
+		n := datanode{process: inventory.Incarnation, storage: status.Record.GetStorageGeneration(), final: listed && inventory.Final}
+		n.opened = listed && now.Sub(inventory.Since) > t.Config().DownAfter
+		s.nodes[status.ID] = n
+		if info := status.Record.GetInfo(); !n.final && info.GetKeepsLeases() && info.GetGroup() == "" {
+			s.silent = append(s.silent, status.ID)
+		}
+		if listed {
+			tables[status.ID] = inventory.Tables
+			for _, table := range inventory.Kept {
+				s.holders[table] = nil
+			}
+		}
+	}
+	for _, node := range slices.Sorted(maps.Keys(tables)) {
+		for _, table := range tables[node] {
+			if holders, wanted := s.holders[table]; wanted {
+				s.holders[table] = append(holders, node)
+			}
+		}
+	}
+	return s, nil
+}
+
+// silentStorage returns the storage generation of a registered datanode that has not reported.
+func (s *survey) silentStorage(id metasrv.NodeID) (uint64, bool) {
+	n, registered := s.nodes[id]
+	return n.storage, registered && !n.final
+}
+
+// reports has what the datanodes have said about one table.
+type reports struct {
+	// regions has the replicas on nodes whose reports are final. early has the replicas on the
+	// other nodes.
+	regions map[metasrv.RegionID][]replica
+	early   []replica
+	// definition is the latest definition that a datanode has, or nil.
+	definition *metasrvpb.Table
+	// undescribed has the live nodes that can describe the table, but have not done so.
+	undescribed []metasrv.NodeID
+	// changed says that a node has restarted since the survey began.
+	changed bool
+}
+
+// all returns the replicas of all nodes.
+func (r *reports) all() []replica {
+	return slices.Concat(r.early, slices.Concat(slices.Collect(maps.Values(r.regions))...))
+}
+
+// reportsOf returns the replicas of a table for which counts returns true.
+func (s *survey) reportsOf(table metasrv.TableID, counts func(heartbeat.RegionReport) bool) *reports {
+	found := &reports{regions: map[metasrv.RegionID][]replica{}}
+	for _, id := range s.holders[table] {
+		node := s.nodes[id]
+		said, same := s.tracker.Table(id, node.process, table)
+		if !same {
+			found.changed = true
+			continue
+		}
+		described := map[uint64]*metasrvpb.ReplicaDescription{}
+		for _, d := range said.Description.GetReplicas() {
+			described[d.GetReplicaId()] = d
+		}
+		said.Replicas = slices.DeleteFunc(said.Replicas, func(r heartbeat.RegionReport) bool { return !counts(r) })
+		for _, report := range said.Replicas {
+			r := replica{RegionReport: report, node: id, storage: node.storage, described: described[uint64(report.Replica)]}
+			if node.final {
+				found.regions[r.Region] = append(found.regions[r.Region], r)
+			} else {
+				found.early = append(found.early, r)
+			}
+		}
+		if len(said.Replicas) == 0 {
+			continue
+		}
+		if d := said.Description.GetDefinition(); d != nil && (found.definition == nil || d.SchemaVersion > found.definition.SchemaVersion) {
+			found.definition = d
+		}
+		if said.Describes && said.Description == nil && (node.final || !s.due) {
+			found.undescribed = append(found.undescribed, id)
+		}
+	}
+	return found
+}

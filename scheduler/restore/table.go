@@ -1,0 +1,169 @@
+package restore
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/catalog"
+	"github.com/metasrv/metasrv/heartbeat"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/router"
+)
+
+const (
+	waiting = metasrvpb.RestoredTableState_RESTORED_TABLE_STATE_WAITING
+	kept    = metasrvpb.RestoredTableState_RESTORED_TABLE_STATE_KEPT
+	dropped = metasrvpb.RestoredTableState_RESTORED_TABLE_STATE_DROPPED
+)
+
+// finding is the result of looking at one table.
+type finding struct {
+	id metasrv.TableID
+	// name is nil if it is unknown.
+	name  *metasrvpb.TableName
+	state metasrvpb.RestoredTableState
+	// regions is the number of waiting regions.
+	regions             int
+	waitsFor, wouldLose string
+	// change is the next change of the table, or nil. forced replaces it if a person accepts the
+	// loss of rows, unless it is nil.
+	change, forced *storagepb.RestoreTable
+	// ask has the nodes that must describe the table.
+	ask []metasrv.NodeID
+	// unknown says that the state lacks the table.
+	unknown bool
+}
+
+func (f *finding) action(a storagepb.RestoreAction) *storagepb.RestoreTable {
+	return &storagepb.RestoreTable{TableId: uint64(f.id), Action: a}
+}
+
+// look returns the finding about a table, or nil if there is nothing to do for it.
+func (s *survey) look(id metasrv.TableID) (*finding, error) {
+	table, err := catalog.GetTable(s.view, id)
+	if err != nil && !errors.Is(err, metasrv.ErrTableNotFound) {
+		return nil, err
+	}
+	backup, err := router.WaitingRoute(s.view, id)
+	if err != nil {
+		return nil, err
+	}
+	if backup == nil {
+		return s.lookAtStrays(id, table != nil)
+	}
+	route, err := router.Route(s.view, id)
+	if err != nil {
+		return nil, err
+	}
+	f := &finding{id: id, name: table.GetName(), state: waiting, regions: len(backup.Regions)}
+	r := s.reportsOf(id, func(r heartbeat.RegionReport) bool { return r.Replica != 0 })
+	switch {
+	case r.changed:
+		f.waitsFor = "a datanode that has restarted"
+	case table.GetState() == metasrvpb.TableState_TABLE_STATE_CREATING:
+		s.lookAtCreation(f, backup, r)
+	case len(r.all()) == 0 && len(backup.Regions) == len(route.Regions) && s.wereHeard(route):
+		s.lookAtAbsent(f, route)
+	default:
+		s.lookAtRegions(f, route, backup, r)
+	}
+	return f, nil
+}
+
+// wereHeard reports whether all nodes of a route have reported, with the storage of their replicas.
+func (s *survey) wereHeard(route *storagepb.RouteRecord) bool {
+	return s.allNodes(route, func(n datanode, r *storagepb.ReplicaRecord) bool { return n.final && n.storage == r.StorageGeneration })
+}
+
+// haveOpened reports whether the state is confirmed, and all nodes of a route have had time to open
+// their replicas.
+func (s *survey) haveOpened(route *storagepb.RouteRecord) bool {
+	return s.confirmed && s.allNodes(route, func(n datanode, _ *storagepb.ReplicaRecord) bool { return n.opened })
+}
+
+// allNodes reports whether holds is true for each replica of a route and its node.
+func (s *survey) allNodes(route *storagepb.RouteRecord, holds func(datanode, *storagepb.ReplicaRecord) bool) bool {
+	return !slices.ContainsFunc(route.Regions, func(region *storagepb.RegionRecord) bool {
+		return slices.ContainsFunc(region.Replicas, func(r *storagepb.ReplicaRecord) bool { return !holds(s.nodes[metasrv.NodeID(r.NodeId)], r) })
+	})
+}
+
+// lookAtAbsent decides about a table that its datanodes don't have.
+func (s *survey) lookAtAbsent(f *finding, route *storagepb.RouteRecord) {
+	f.forced = f.action(storagepb.RestoreAction_RESTORE_ACTION_SET_ASIDE)
+	if len(s.silent) > 0 {
+		f.waitsFor = fmt.Sprintf("%s: the other nodes don't have the table, so it has moved or was dropped", nodeList(s.silent))
+		f.wouldLose = "the table, until a datanode reports it"
+		return
+	}
+	f.state = dropped
+	if s.haveOpened(route) {
+		f.change = f.forced
+	}
+}
+
+// lookAtCreation decides about a table that was being created at the time of the backup. It is
+// aborted only if all its replicas are there and empty. Missing replicas may have rows.
+func (s *survey) lookAtCreation(f *finding, backup *storagepb.RouteRecord, r *reports) {
+	f.regions = 0 // clients don't see the table
+	end := f.action(storagepb.RestoreAction_RESTORE_ACTION_RELEASE)
+	for _, region := range backup.Regions {
+		if !compare(evidence{backup: region, reported: r.regions[metasrv.RegionID(region.RegionId)]}).certain {
+			end.Action = storagepb.RestoreAction_RESTORE_ACTION_SET_ASIDE
+		}
+	}
+	switch {
+	case anyServed(r.all(), backup):
+		f.waitsFor, f.change = "its adoption", f.action(storagepb.RestoreAction_RESTORE_ACTION_PUBLISH)
+	case !s.wereHeard(backup) || len(s.silent) > 0:
+		f.waitsFor = "all datanodes: it was being created at the time of the backup"
+		f.wouldLose, f.forced = "the table, until a datanode reports rows of it", end
+	case s.haveOpened(backup):
+		f.waitsFor, f.change = "the end of its creation", end
+	default:
+		f.waitsFor = "the end of the quarantine: no datanode has rows of it, so its creation is given up then"
+	}
+}
+
+// anyServed reports whether one of the replicas shows that its table was committed. created is the
+// route with which the table was created.
+func anyServed(replicas []replica, created *storagepb.RouteRecord) bool {
+	first := versionOf(configOf(created.Regions[0]))
+	return slices.ContainsFunc(replicas, func(r replica) bool { return r.wasServed(first) })
+}
+
+// lookAtRegions compares the replicas of each waiting region of a table.
+func (s *survey) lookAtRegions(f *finding, route, backup *storagepb.RouteRecord, r *reports) {
+	elect, force := f.action(storagepb.RestoreAction_RESTORE_ACTION_ELECT), f.action(storagepb.RestoreAction_RESTORE_ACTION_ELECT)
+	var doubts doubts
+	for _, region := range backup.Regions {
+		c := compare(evidence{
+			backup: region, reported: r.regions[metasrv.RegionID(region.RegionId)], unclean: route.UncleanFailover, anySilent: len(s.silent) > 0,
+		})
+		if !c.certain || !c.exact {
+			f.ask = r.undescribed
+		}
+		switch {
+		case c.certain && (c.exact || len(f.ask) == 0):
+			elect.Regions = append(elect.Regions, c.elected(s.silentStorage))
+		case len(c.reported) > 0:
+			force.Regions = append(force.Regions, c.elected(s.silentStorage))
+			force.ForcedRegions++
+			fallthrough
+		default:
+			doubts.add(s, c)
+		}
+	}
+	f.waitsFor = doubts.String()
+	if len(elect.Regions) > 0 {
+		f.change = elect
+	}
+	if len(force.Regions) > 0 {
+		f.wouldLose = fmt.Sprintf("rows of %s that only the missing replicas have", plural(len(force.Regions), "region"))
+		force.Regions = append(force.Regions, elect.Regions...)
+		f.forced = force
+	}
+}

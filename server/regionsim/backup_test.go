@@ -1,0 +1,125 @@
+package regionsim
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm/machine"
+	"github.com/metasrv/metasrv/raftfsm/memory"
+	"github.com/metasrv/metasrv/router"
+	"github.com/metasrv/metasrv/server"
+)
+
+// backUp saves the present state, and returns it.
+func (c *cluster) backUp() *machine.View {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.backups = append(c.backups, c.quorum.View().(*machine.View))
+	return c.backups[len(c.backups)-1]
+}
+
+// restore crashes the members. After an outage, new members start from a backup at the same
+// addresses.
+func (c *cluster) restore(backup *machine.View, outage time.Duration) {
+	c.quorum.resign()
+	for _, m := range c.members {
+		c.net.Crash(m.host)
+	}
+	c.stopMembers()
+	time.Sleep(outage)
+	c.mu.Lock()
+	c.forgetSetBacks()
+	longest := c.longestLease().Truncate(time.Second)
+	c.restored = time.Now()
+	for _, g := range c.regions {
+		g.vouched = nil
+	}
+	c.mu.Unlock()
+	// Simulated time begins in the year 2000, long before any restore.
+	now := time.Date(2026, time.January, 1, 0, 0, 0, 0, time.UTC).Add(time.Since(c.began))
+	view, err := machine.Adopt(backup, machine.Adoption{
+		Incarnation: uint64(now.UnixNano()), Member: "m1", Origin: "restored from a backup", WallTimeMs: now.UnixMilli(), Adopters: server.Adopters(longest),
+	})
+	if err != nil {
+		panic(err)
+	}
+	c.quorum.replace(view)
+	c.members = []*member{c.startMember(0), c.startMember(1)}
+	c.lead(c.members[0])
+	if err := c.members[0].server.WaitReady(c.ctx); err != nil {
+		panic(err)
+	}
+}
+
+// restoreBackup restores an earlier backup, or rebuilds the cluster without one. Later the operator
+// ends the quarantine, and may accept the loss of rows.
+func (f *fault) restoreBackup() {
+	f.leading <- struct{}{}
+	f.mu.Lock()
+	i := f.random.IntN(len(f.backups) + 1)
+	backup := machine.Lost(memory.ClusterID)
+	// Without its record, a group gets its first writer again, and tables need their definitions.
+	if i < len(f.backups) || slices.ContainsFunc(f.nodes, func(n *datanode) bool { return n.released || n.group != "" }) {
+		backup = f.backups[i%len(f.backups)]
+	}
+	f.event("metasrv is lost, and restored from revision %d", backup.Revision())
+	f.mu.Unlock()
+	f.restore(backup, f.upTo(10*time.Second))
+	<-f.leading
+	f.noteLease()
+	if f.last() {
+		f.endQuarantine(f.random.IntN(4) == 0)
+	}
+}
+
+// endQuarantine confirms the restored state. If accept is set, the checks end for the regions that
+// may lose rows by that. Those are the waiting regions without a complete replica that metasrv
+// hears of all the time.
+func (f *fault) endQuarantine(accept bool) bool {
+	var watching context.CancelFunc = func() {}
+	if accept {
+		var ctx context.Context
+		ctx, watching = context.WithCancel(f.ctx)
+		f.work.Go(func() {
+			for f.acceptLosses(); sleep(ctx, 10*time.Millisecond); {
+				f.acceptLosses()
+			}
+		})
+	}
+	defer watching()
+	ctx, cancel := context.WithTimeout(f.ctx, 30*time.Second)
+	defer cancel()
+	resp, err := f.library.Maintenance().EndQuarantine(ctx, &metasrvpb.EndQuarantineRequest{ClusterId: memory.ClusterID, AcceptDataLoss: accept})
+	f.note("operator: end the quarantine, accept data loss: %t: %v, %v", accept, resp.GetReport(), err)
+	return err == nil
+}
+
+func (c *cluster) acceptLosses() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, g := range c.regions {
+		record := g.record()
+		if g.givenUp || !router.Waits(record) {
+			continue
+		}
+		safe := slices.ContainsFunc(c.nodes, func(n *datanode) bool {
+			have := n.disk.replicas[g.id]
+			return have != nil && have.lacks(g.acknowledged) == 0 && n.isAble(g.id) && time.Since(n.disturbed) > together && (record != nil || !n.released)
+		})
+		if !safe {
+			c.event("region %d is given up, because the operator accepts the loss", g.id)
+			g.givenUp = true
+		}
+	}
+}
+
+// restoreReport returns what metasrv says about the tables of a restored state.
+func (c *cluster) restoreReport() string {
+	ctx, cancel := context.WithTimeout(c.ctx, time.Second)
+	defer cancel()
+	resp, err := c.library.Maintenance().Quarantine(ctx, &metasrvpb.QuarantineRequest{})
+	return fmt.Sprint(resp.GetReport(), err)
+}

@@ -1,0 +1,484 @@
+package regionsim
+
+import (
+	"context"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/catalog"
+	"github.com/metasrv/metasrv/client/clienttest"
+	"github.com/metasrv/metasrv/internal/health"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm/machine"
+	"github.com/metasrv/metasrv/raftfsm/memory"
+	"github.com/metasrv/metasrv/raftfsm/state"
+	"github.com/metasrv/metasrv/router"
+)
+
+const (
+	tableWaits     = metasrvpb.RestoredTableState_RESTORED_TABLE_STATE_WAITING
+	tableKept      = metasrvpb.RestoredTableState_RESTORED_TABLE_STATE_KEPT
+	tableDropped   = metasrvpb.RestoredTableState_RESTORED_TABLE_STATE_DROPPED
+	tableAdopted   = metasrvpb.RestoredTableState_RESTORED_TABLE_STATE_ADOPTED
+	tableDiscarded = metasrvpb.RestoredTableState_RESTORED_TABLE_STATE_DISCARDED
+	tableUnchanged = metasrvpb.RestoredTableState_RESTORED_TABLE_STATE_UNCHANGED
+)
+
+// ofRelease prepares a datanode that can't describe its replicas.
+func ofRelease(n *datanode) { n.released = true }
+
+// withBothNodes runs a scenario with present datanodes, and with those of an earlier release.
+func withBothNodes(t *testing.T, nodes int, test func(t *testing.T, c *scenario, prepare func(*datanode))) {
+	for name, prepare := range map[string]func(*datanode){"present": func(*datanode) {}, "released": ofRelease} {
+		t.Run(name, func(t *testing.T) {
+			play(t, 0, noRepairs, func(t *testing.T, c *scenario) {
+				for range nodes {
+					c.join(prepare)
+				}
+				test(t, c, prepare)
+			})
+		})
+	}
+}
+
+// restoreFrom restores a backup, and waits until all running nodes have reported.
+func (c *scenario) restoreFrom(backup *machine.View) {
+	c.restore(backup, time.Second)
+	time.Sleep(3 * lease)
+}
+
+// confirm ends the quarantine.
+func (c *scenario) confirm(acceptLoss bool, tables ...uint64) *metasrvpb.RestoreReport {
+	c.t.Helper()
+	return must(c.library.Maintenance().EndQuarantine(c.ctx, &metasrvpb.EndQuarantineRequest{
+		ClusterId: memory.ClusterID, AcceptDataLoss: acceptLoss, TableIds: tables,
+	}))(c).GetReport()
+}
+
+func tableOf(region uint64) uint64 { return uint64(metasrv.RegionID(region).Table()) }
+
+// reported waits until the table of a region is listed in a state, and returns its entry.
+func (c *scenario) reported(region uint64, want metasrvpb.RestoredTableState) (table *metasrvpb.RestoredTable) {
+	c.t.Helper()
+	c.eventually("the table is listed as "+want.String(), func() bool {
+		return slices.ContainsFunc(must(c.library.Maintenance().Quarantine(c.ctx, &metasrvpb.QuarantineRequest{}))(c).GetReport().GetTables(),
+			func(t *metasrvpb.RestoredTable) bool {
+				table = t
+				return t.GetTableId() == tableOf(region) && t.GetState() == want
+			})
+	})
+	return table
+}
+
+// unwritten checks that a region takes no write for a long time.
+func (c *scenario) unwritten(region uint64) {
+	c.t.Helper()
+	before := c.writes(region)
+	if time.Sleep(time.Minute); c.writes(region) != before {
+		c.t.Errorf("region %d is written", region)
+	}
+}
+
+// The leader of a region fails after the backup. After the restore, its successor must lead.
+func TestRestoreAfterAFailover(t *testing.T) {
+	withBothNodes(t, 3, func(t *testing.T, c *scenario, _ func(*datanode)) {
+		region, untouched := c.table("t", 1, 2)[0], c.table("u", 1, 1)[0]
+		old, followers, _ := c.roles(region)
+		backup := c.backUp()
+		old.kill()
+		c.written(region)
+		c.restore(backup, 2*lease)
+		old.start()
+		c.written(region, untouched)
+		if c.leaderOf(region) != followers[0] {
+			t.Errorf("the region is %+v", c.layout(region))
+		}
+		if table := c.reported(region, tableAdopted); table.GetChangedRegions() != 1 {
+			t.Errorf("the table is listed as %v", table)
+		}
+		c.reported(untouched, tableUnchanged)
+		c.confirm(false)
+		c.whole([]uint64{region}, 2, 0)
+	})
+}
+
+// The successor is silent after the restore. The region must wait for it, also after the
+// quarantine and under another metasrv leader.
+func TestRestoreWaitsForAReplicaThatMayBeNewer(t *testing.T) {
+	for _, accept := range []bool{false, true} {
+		withBothNodes(t, 3, func(t *testing.T, c *scenario, _ func(*datanode)) {
+			region := c.table("t", 1, 2, unclean)[0]
+			old, followers, free := c.roles(region)
+			next, backup := followers[0], c.backUp()
+			old.kill()
+			c.written(region)
+			next.kill()
+			old.start()
+			c.restoreFrom(backup)
+			table := c.reported(region, tableWaits)
+			if !contains(table.GetWaitsFor(), "node "+metasrv.NodeID(next.id).String()) || table.GetWouldLose() == "" || table.GetWaitingRegions() != 1 {
+				t.Errorf("the table is listed as %v", table)
+			}
+			if report := c.confirm(false); report.GetWaitingRegions() != 1 {
+				t.Errorf("the confirmation says %v", report)
+			}
+			c.changeLeader()
+			c.unwritten(region)
+			c.listed("metactl quarantine show")
+			if v := c.verdict(); v.State != health.Degraded || !contains(v.Problems[0], "1 region can't be written", "metactl quarantine show") {
+				t.Errorf("the verdict is %+v", v)
+			}
+			c.refused(removeNode(next.id, true, false), precondition("LAST_REPLICA"))
+			c.refused(remove(region, next.id), precondition("REPLICA_NOT_IN_SYNC"))
+			c.refused(migrate(region, old.id, free[0].id), precondition("REPLICA_NOT_IN_SYNC"))
+			if accept {
+				c.confirm(true, tableOf(region)+1)
+				c.unwritten(region)
+				c.acceptLoss(region)
+				c.confirm(true)
+				c.served(region)
+			}
+			next.start()
+			c.served(region)
+			c.whole([]uint64{region}, 2, 0)
+		})
+	}
+}
+
+// The leader has run on without a dead replica. That replica can't be newer, so nobody waits for
+// it.
+func TestRestoreGoesOnWithoutAReplicaThatIsOutOfSync(t *testing.T) {
+	play(t, 3, noRepairs, func(_ *testing.T, c *scenario) {
+		region := c.table("t", 1, 2)[0]
+		backup := c.backUp()
+		c.leaderOf(region).kill()
+		c.written(region)
+		c.restoreFrom(backup)
+		c.written(region)
+	})
+}
+
+// The leader has asked to add a replica, and never got the answer. That replica was elected.
+func TestRestoreWaitsForAReplicaThatTheLeaderAskedFor(t *testing.T) {
+	for _, restarts := range []bool{false, true} {
+		play(t, 3, noRepairs, func(_ *testing.T, c *scenario) {
+			region := c.table("t", 1, 2)[0]
+			leader, followers, _ := c.roles(region)
+			c.fallBehind(region, followers[0])
+			backup := c.backUp()
+			c.net.Hold(endpoints[0], leader.ip)
+			followers[0].change(func() { followers[0].stalled = false })
+			c.eventually("the follower is in sync", func() bool { return c.inSync(region, followers[0]) })
+			leader.sever()
+			c.net.Hold(leader.ip, endpoints[0])
+			c.replaced(leader, region)
+			c.written(region)
+			followers[0].kill()
+			c.restore(backup, 2*lease)
+			if restarts {
+				leader.mount(leader.disk)
+			}
+			leader.link()
+			c.unwritten(region)
+			followers[0].start()
+			c.written(region)
+		})
+	}
+}
+
+// The only replica of a region moves to a node that the backup doesn't know.
+func TestRestoreAfterAMove(t *testing.T) {
+	for _, late := range []bool{false, true} {
+		withBothNodes(t, 1, func(t *testing.T, c *scenario, prepare func(*datanode)) {
+			region := c.table("t", 1, 1)[0]
+			backup := c.backUp()
+			to := c.join(prepare)
+			c.run(migrate(region, 1, to.id))
+			c.eventually("the old replica is dropped", func() bool { return !c.node(1).has(region) })
+			process := to.process
+			if late {
+				to.kill()
+			}
+			c.restoreFrom(backup)
+			c.confirm(false)
+			if late {
+				time.Sleep(time.Minute)
+				c.reported(region, tableDropped)
+				to.start()
+			} else if to.process != process {
+				t.Error("the node has ended, because its registration is unknown")
+			}
+			c.written(region)
+			c.wantLayout(region, to)
+			if table := c.reported(region, tableAdopted); table.GetAdoptedReplicas() != 1 {
+				t.Errorf("the table is listed as %v", table)
+			}
+		})
+	}
+}
+
+// A replica on an unknown node has taken over, and the old leader still has its outdated copy.
+func TestRestoreWaitsForAnUnknownNode(t *testing.T) {
+	withBothNodes(t, 1, func(_ *testing.T, c *scenario, prepare func(*datanode)) {
+		region := c.table("t", 1, 1)[0]
+		backup := c.backUp()
+		later := c.join(prepare)
+		c.run(add(region, later.id))
+		time.Sleep(interval)
+		c.node(1).kill()
+		c.written(region)
+		later.kill()
+		c.node(1).start()
+		c.restoreFrom(backup)
+		c.confirm(false)
+		c.unwritten(region)
+		later.start()
+		c.written(region)
+	})
+}
+
+// Tables are created, dropped, and created again under the same name after the backup.
+func TestRestoreAdoptsLaterTables(t *testing.T) {
+	play(t, 3, noRepairs, func(t *testing.T, c *scenario) {
+		gone, replaced := c.table("gone", 2, 2), c.table("again", 1, 2)
+		backup := c.backUp()
+		c.dropTable("gone")
+		c.dropTable("again")
+		again, later := c.table("again", 2, 3), c.table("later", 4, 2)
+		c.restore(backup, 2*lease)
+		c.reported(gone[0], tableWaits)
+		if _, err := c.createTable(clienttest.HashTable("later", 1, 1)); refusalOf(err).reason != "TABLE_ALREADY_EXISTS" {
+			t.Errorf("a creation right after the restore: %v", err)
+		}
+		c.written(slices.Concat(again, later)...)
+		c.whole(again, 3, 0)
+		c.whole(later, 2, 0)
+		for name, regions := range map[string][]uint64{"again": again, "later": later} {
+			if table := c.reported(regions[0], tableAdopted); !table.GetCreatedLater() || table.GetTableName().GetTableName() != name {
+				t.Errorf("table %s is listed as %v", name, table)
+			}
+		}
+		c.reported(gone[0], tableDropped)
+		c.reported(replaced[0], tableDropped)
+		c.confirm(false)
+		c.eventually("the cluster is healthy", func() bool { return c.verdict().State == health.Healthy })
+		c.table("gone", 1, 1)
+
+		// An adopted table that is dropped doesn't come back from a disk that was away.
+		n := c.leaderOf(later[0])
+		old := n.backup()
+		c.dropTable("later")
+		c.eventually("the replica is dropped", func() bool { return !n.has(later[0]) })
+		time.Sleep(lease)
+		n.change(func() { n.disk.replicas[later[0]] = old.replicas[later[0]] })
+		c.eventually("the replica is dropped again", func() bool { return !n.has(later[0]) })
+	})
+}
+
+// A later table comes back after its name was taken.
+func TestLateTableGetsAnotherName(t *testing.T) {
+	play(t, 1, noRepairs, func(t *testing.T, c *scenario) {
+		backup := c.backUp()
+		late := c.table("t", 1, 1)[0]
+		c.node(1).kill()
+		c.join()
+		c.restoreFrom(backup)
+		c.confirm(true)
+		other := c.table("t", 1, 1)[0]
+		c.node(1).start()
+		c.written(late, other)
+		if table := c.reported(late, tableAdopted); table.GetTableName().GetTableName() != "t_1024" || table.GetWantedName().GetTableName() != "t" {
+			t.Errorf("the table is listed as %v", table)
+		}
+	})
+}
+
+// Without a definition, a later table can't come back. Its replicas stay until a person accepts the
+// loss.
+func TestRestoreKeepsTablesWithoutADefinition(t *testing.T) {
+	play(t, 0, noRepairs, func(t *testing.T, c *scenario) {
+		n, backup := c.join(ofRelease), c.backUp()
+		region := c.table("t", 1, 1)[0]
+		c.restoreFrom(backup)
+		if report := c.confirm(false); report.GetKeptTables() != 1 {
+			t.Errorf("the confirmation says %v", report)
+		}
+		time.Sleep(time.Minute)
+		if table := c.reported(region, tableKept); !contains(table.GetWouldLose(), "all rows of 1 region on node 1") {
+			t.Errorf("the table is listed as %v", table)
+		}
+		if v := c.verdict(); len(v.Notices) != 1 || !contains(v.Notices[0], "1 table", "metactl quarantine show") {
+			t.Errorf("the verdict is %+v", v)
+		}
+		c.run(drain(n.id))
+		c.refused(removeNode(n.id, false, false), precondition("LAST_REPLICA"))
+		c.acceptLoss(region)
+		c.confirm(true, tableOf(region))
+		c.eventually("the replica is dropped", func() bool { return !n.has(region) })
+		c.reported(region, tableDiscarded)
+	})
+}
+
+// The backup is made between the creation of a table and its commit.
+func TestRestoreKeepsATableThatWasBeingCreated(t *testing.T) {
+	withBothNodes(t, 2, func(t *testing.T, c *scenario, _ func(*datanode)) {
+		abandoned := must(c.library.Router().Create(c.ctx, clienttest.HashTable("abandoned", 1, 2)))(c).GetTableRoutes()[0].GetTable().GetId()
+		var backup *machine.View
+		save := func(_ context.Context, p state.Proposal) {
+			if p.Kind == storagepb.CommandKind_COMMAND_KIND_CREATE_TABLE {
+				backup = c.backUp()
+			}
+		}
+		c.quorum.executed.Store(&save)
+		regions := c.table("t", 2, 2)
+		c.bringDown(c.nodes...)
+		c.restoreFrom(backup)
+		c.confirm(false)
+		time.Sleep(2 * time.Minute)
+		for _, n := range c.nodes {
+			n.start()
+		}
+		c.written(regions...)
+		c.eventually("the other creation is aborted", func() bool { return catalog.TableValue(c.quorum.View(), metasrv.TableID(abandoned)) == nil })
+	})
+}
+
+// Nothing is left of metasrv but the id of the cluster.
+func TestRebuildFromDatanodes(t *testing.T) {
+	play(t, 4, noRepairs, func(t *testing.T, c *scenario) {
+		regions := c.table("t", 6, 3)
+		c.run(drain(1))
+		time.Sleep(lease)
+		c.restoreFrom(machine.Lost(memory.ClusterID))
+		c.written(regions...)
+		c.confirm(false)
+		c.whole(regions, 3, 1)
+		if wanted := must(router.Route(c.quorum.View(), metasrv.TableID(tableOf(regions[0]))))(c).GetReplicas(); wanted != 3 {
+			t.Errorf("the table wants %d replicas", wanted)
+		}
+	})
+}
+
+// A backup is restored twice. Running datanodes and clients must follow, and no number may be given
+// out again.
+func TestSecondRestoreContinuesAboveTheFirst(t *testing.T) {
+	play(t, 2, noRepairs, func(t *testing.T, c *scenario) {
+		region := c.table("t", 1, 2)[0]
+		backup, process := c.backUp(), c.node(1).process
+		regions := []uint64{region}
+		for i, name := range []string{"a", "b", "c"} {
+			seen, epoch := c.quorum.View(), c.region(region).GetLeaderEpoch()
+			c.restore([]*machine.View{backup, c.backUp(), backup}[i], 2*lease)
+			view := c.quorum.View()
+			if catalog.NextTableID(view) <= catalog.NextTableID(seen) || router.NextReplicaID(view) <= router.NextReplicaID(seen) ||
+				view.Revision() <= seen.Revision() || c.clients(region).record().GetLeaderEpoch() <= epoch {
+				t.Errorf("restore %d continues at revision %d, after %d; the region is %v, after epoch %d",
+					i, view.Revision(), seen.Revision(), c.clients(region).record(), epoch)
+			}
+			c.written(regions...)
+			regions = append(regions, c.table(name, 1, 2)...)
+		}
+		if c.node(1).process != process {
+			t.Error("the datanode has ended")
+		}
+	})
+}
+
+// The writer of a group fails after the backup. After the restore, the group must wait for its
+// successor.
+func TestRestoreAfterAnElectionInAGroup(t *testing.T) {
+	for _, accept := range []bool{false, true} {
+		play(t, 0, noRepairs, func(t *testing.T, c *scenario) {
+			old, next := c.group()
+			backup := c.backUp()
+			old.kill()
+			c.written(groupLog)
+			next.kill()
+			old.start()
+			c.restoreFrom(backup)
+			c.unwritten(groupLog)
+			if report := c.confirm(false); len(report.GetWaitingGroups()) != 1 {
+				t.Errorf("the confirmation says %v", report)
+			}
+			c.groupListed("may have newer writes")
+			if accept {
+				c.acceptLoss(groupLog)
+				c.confirm(true)
+			} else {
+				next.start()
+			}
+			c.eventually("the group has a writer", func() bool { return old.holds(groupLog) && accept || next.holds(groupLog) })
+		})
+	}
+}
+
+// The newest node of a group starts late, and can't report at first.
+func TestRestoredGroupWaitsForAReport(t *testing.T) {
+	play(t, 0, noRepairs, func(_ *testing.T, c *scenario) {
+		old, next := c.group()
+		backup := c.backUp()
+		old.kill()
+		c.written(groupLog)
+		next.kill()
+		old.start()
+		c.restoreFrom(backup)
+		next.change(func() { next.mute = true })
+		next.start()
+		c.unwritten(groupLog)
+		next.change(func() { next.mute = false })
+		c.written(groupLog)
+	})
+}
+
+// A backup is made in quarantine, before a later table is adopted. Then that table moves.
+func TestSecondRestoreAdoptsATableThatTheFirstHasLost(t *testing.T) {
+	play(t, 2, noRepairs, func(_ *testing.T, c *scenario) {
+		first := c.backUp()
+		region := c.table("later", 1, 1)[0]
+		c.written(region)
+		c.restore(first, time.Second)
+		second := c.backUp()
+		c.reported(region, tableAdopted)
+		c.confirm(false)
+		c.run(migrate(region, 0, 0))
+		time.Sleep(interval) // the new leader learns that it is alone
+		c.restoreFrom(second)
+		c.confirm(false)
+		c.written(region)
+	})
+}
+
+// The datanodes return long after the confirmation, and need time to open their replicas. One table
+// was being created at the time of the backup.
+func TestRestoreLosesNoTableOfDatanodesThatOpenLate(t *testing.T) {
+	for _, opening := range []time.Duration{lease, time.Hour} {
+		play(t, 2, noRepairs, func(t *testing.T, c *scenario) {
+			old := c.table("old", 2, 2)
+			var backup *machine.View
+			save := func(_ context.Context, p state.Proposal) {
+				if p.Kind == storagepb.CommandKind_COMMAND_KIND_CREATE_TABLE {
+					backup = c.backUp()
+				}
+			}
+			c.quorum.executed.Store(&save)
+			regions := append(c.table("new", 2, 2), old...)
+			c.written(regions...)
+			c.bringDown(c.nodes...)
+			c.restoreFrom(backup)
+			c.confirm(false)
+			time.Sleep(2 * time.Minute)
+			opens := []func(){c.nodes[0].restartClosed(), c.nodes[1].restartClosed()}
+			time.Sleep(min(opening, 2*time.Minute))
+			if listed := catalog.TableValue(c.quorum.View(), metasrv.TableID(tableOf(old[0]))) != nil; listed != (opening == lease) {
+				t.Errorf("%s after the start of the datanodes, the old table is in the catalog: %t", opening, listed)
+			}
+			for _, open := range opens {
+				open()
+			}
+			c.written(regions...)
+		})
+	}
+}
