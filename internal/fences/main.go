@@ -1,6 +1,6 @@
 // Command fences shows that a test fails without each of the guards ("fences") that keep a region
 // to one writer. It removes one guard at a time from the source, and expects a certain test to
-// fail.
+// fail. With -random, it expects random schedules of faults to find the absence of other guards.
 //
 // The changed source is passed to the compiler by go test -overlay, and never replaces the file. So
 // no tag or environment variable can build a program without a guard, and apply code has no switch
@@ -12,6 +12,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"flag"
 	"fmt"
 	"io"
 	"os"
@@ -75,7 +76,13 @@ var fences = []fence{
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
-	err := run(ctx, os.Stdout)
+	random := flag.Bool("random", false, "instead, let random schedules find the absence of other guards")
+	flag.Parse()
+	do := run
+	if *random {
+		do = search
+	}
+	err := do(ctx, os.Stdout)
 	stop()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "fences:", err)
@@ -97,27 +104,33 @@ func run(ctx context.Context, out io.Writer) error {
 }
 
 // show returns nil if the test passes with the guard and fails without it.
-func (f fence) show(ctx context.Context) (err error) {
+func (f fence) show(ctx context.Context) error {
+	if output, err := f.run(ctx); err != nil {
+		return fmt.Errorf("%s fails with it, too: %w\n%s", f.test, err, output)
+	}
+	_, err := f.fail(ctx)
+	return err
+}
+
+// fail runs the test without the guard, and returns its output. The error is nil if the test fails.
+func (f fence) fail(ctx context.Context, flags ...string) (output []byte, err error) {
 	dir, err := os.MkdirTemp("", "metasrv-fences-")
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 	overlay, err := f.takeOut(dir)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	if output, err := f.run(ctx); err != nil {
-		return fmt.Errorf("%s fails with it, too: %w\n%s", f.test, err, output)
-	}
-	output, err := f.run(ctx, "-overlay", overlay)
+	output, err = f.run(ctx, append(flags, "-overlay", overlay)...)
 	switch {
 	case err == nil:
-		return fmt.Errorf("%s passes without it, too", f.test)
+		return nil, fmt.Errorf("%s passes without it, too", f.test)
 	case !bytes.Contains(output, []byte("--- FAIL: "+f.test+" ")):
-		return fmt.Errorf("%s could not be run without it: %w\n%s", f.test, err, output)
+		return nil, fmt.Errorf("%s could not be run without it: %w\n%s", f.test, err, output)
 	}
-	return nil
+	return output, nil
 }
 
 // takeOut writes the source without the guard, and returns the path of the overlay file for the

@@ -1,0 +1,54 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"regexp"
+)
+
+// maxSchedules is how many random schedules may pass without one of the searched guards.
+const maxSchedules = "2000"
+
+// searched has guards whose absence random schedules of all faults must find.
+var searched = []fence{
+	{
+		name: "a restored region waits until its replicas are compared",
+		file: "router/adopt.go", with: "case mayHaveMoved(region, registered):", without: "case mayHaveMoved(region, registered) && false:",
+	},
+	{
+		name: "replicas from after the backup are adopted",
+		file: "scheduler/restore/table.go", with: "return r.Replica != 0 })",
+		without: "return slices.ContainsFunc(backup.Regions, func(b *storagepb.RegionRecord) bool { return memberOf(configOf(b), uint64(r.Replica)) != nil }) })",
+	},
+	{
+		name: "a replica on an unmounted disk stays in sync until its successor leads",
+		file: "heartbeat/succession/succession.go", with: "c == SetBack || c == Removed", without: "c == SetBack || c == OtherStorage || c == Removed",
+	},
+	{
+		name: "a follower whose log has shrunk is not in sync",
+		file: "heartbeat/past.go", with: "if r.Log() == (succession.Log{}) {", without: "if !r.Leads() || r.Log() == (succession.Log{}) {",
+	},
+}
+
+// finding matches the first problem of a failed schedule, and the number of schedules that have
+// run.
+var finding = regexp.MustCompile(`(?s)(seed \d+: [^\n]*).* (\d+) schedules from seed`)
+
+// search removes each searched guard, and prints after how many schedules its absence was found.
+func search(ctx context.Context, out io.Writer) error {
+	for _, f := range searched {
+		f.module, f.pkg, f.test = ".", "./server/regionsim", "TestRegions"
+		f.env = []string{"SCHEDULES=" + maxSchedules, "QUIET=1", "KINDS=", "SEED=", "GO_ON="}
+		output, err := f.fail(ctx, "-timeout", "0")
+		if err != nil {
+			return fmt.Errorf("%s: %w", f.name, err)
+		}
+		found := finding.FindSubmatch(output)
+		if found == nil {
+			return fmt.Errorf("%s: no schedule has failed:\n%s", f.name, output)
+		}
+		fmt.Fprintf(out, "%s: found after %s schedules had passed\n  %.200s\n", f.name, found[2], found[1])
+	}
+	return nil
+}
