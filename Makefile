@@ -179,12 +179,17 @@ regions: ## Disturb datanodes in simulated time: regions must stay writable and 
 	$(call search,./server/regionsim,TestRegions,$(REGION_SCHEDULES))
 
 .PHONY: broken
-broken: broken-members broken-datanodes ## Check that the fault tests catch members and datanodes that lack a guard
+broken: broken-members broken-regions broken-datanodes ## Check that the fault tests catch members and datanodes that lack a guard
 
 .PHONY: broken-members
 broken-members:
 	@$(NEW_SEED)
 	$(GO) test -tags broken -count=1 -v -timeout 0 -run '^TestCheckerBites$$' ./cmd/metasrv/sim
+
+.PHONY: broken-regions
+broken-regions:
+	@$(NEW_SEED)
+	$(GO) run ./internal/fences -random
 
 .PHONY: fences
 fences: ## Remove each guard that keeps a region to one writer, and check that its test fails
@@ -200,9 +205,10 @@ soak: ## Disturb real processes for DURATION (such as 1h) from SEED, and check w
 # take several minutes, so store.TestReplay checks it. SEED repeats a run without these datanodes.
 # FIRST is the seed of a run with them.
 #
-# With BALANCE=1, metasrv also moves regions because of their load. EXTRA_TIME=1m gives the cluster
+# With BALANCE=, metasrv moves no regions because of their load. EXTRA_TIME=1m gives the cluster
 # more time to recover. SLACK=3m also lengthens leases and elections, for an overloaded machine.
 FENCES ?= lease
+BALANCE ?= 1
 CHAOS_TIME = $(if $(SLACK),-slack $(SLACK)) $(if $(EXTRA_TIME),-extra-time $(EXTRA_TIME))
 
 .PHONY: chaos
@@ -318,6 +324,27 @@ proto-lint: ## Check the style of the protocol
 
 # The commits that are released, besides those with a tag.
 RELEASED := e0c9e57 254450c
+
+FROM ?= $(lastword $(RELEASED))
+
+.PHONY: upgrade
+upgrade: build ## Upgrade a whole database under writes from the latest release, or from those in FROM (such as all)
+	@for commit in $(patsubst all,$(RELEASED),$(FROM)); do
+	  if $$(git rev-parse --is-shallow-repository) && ! git cat-file -e "$$commit:go.mod" 2>/dev/null; then
+	    echo "skipped: this shallow clone lacks the release $$commit: git fetch --unshallow"
+	    continue
+	  fi
+	  old=$(BIN)/released/$$(git rev-parse --short=7 "$$commit^{commit}")
+	  if [ ! -x "$$old/tsdb" ]; then
+	    echo "building the release $$commit"
+	    tmp=$$(mktemp -d); trap 'rm -rf "$$tmp"' EXIT
+	    git archive "$$commit" | tar -x -C "$$tmp"
+	    $(GO) build -C "$$tmp" -o "$$old/" ./cmd/...
+	    $(GO) build -C "$$tmp/examples/tsdb" -o "$$old/" ./cmd/tsdb
+	    rm -rf "$$tmp"
+	  fi
+	  $(BIN)/chaos $(BINARIES) -upgrade "$$old" -seed $(or $(SEED),$(FIRST),0) $(CHAOS_TIME)
+	done
 
 .PHONY: released
 released: ## Write the descriptors of the released protocols, with which tests compare commands

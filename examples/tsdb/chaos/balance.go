@@ -15,8 +15,8 @@ const (
 	// place of the hours for which a region stays after a change.
 	loadWindow = 10 * time.Second
 	regionRest = 20 * time.Second
-	// memberStorms says that members of metasrv are disturbed in every third storm. A new metasrv
-	// leader moves nothing until it knows the loads.
+	// memberStorms says that members of metasrv are disturbed in every third storm, from the first.
+	// A new metasrv leader moves nothing until it knows the loads.
 	memberStorms = 3
 	// memberCrash is the fault of datanodes that also takes the metasrv leader.
 	memberCrash = "metasrv leader dies"
@@ -48,21 +48,14 @@ func (c *chaos) allowMoves(ctx context.Context, mode metasrvpb.PolicyMode) error
 
 // endMoves forbids further moves, so that the cluster can settle. It returns an error if a long run
 // had none, because such a run proves nothing about them.
-func (c *chaos) endMoves(ctx context.Context) error {
+func (c *chaos) endMoves() error {
 	c.faults.insist("metasrv moves no more regions", func(ctx context.Context) error {
 		return c.allowMoves(ctx, metasrvpb.PolicyMode_POLICY_MODE_OFF)
 	})
-	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
-	defer cancel()
-	list, err := c.client.Scheduler().ListDecisions(ctx, &metasrvpb.ListDecisionsRequest{})
-	if err != nil {
-		return err
-	}
+	c.countMoves()
 	states := map[metasrvpb.DecisionState]int{}
-	for _, d := range list.GetDecisions() {
-		if d.GetRegionId() != 0 {
-			states[d.GetState()]++
-		}
+	for _, state := range c.moves {
+		states[state]++
 	}
 	done := states[metasrvpb.DecisionState_DECISION_STATE_DONE]
 	c.out.Print("metasrv has executed %d changes because of load, and %d have failed", done, states[metasrvpb.DecisionState_DECISION_STATE_FAILED])
@@ -72,8 +65,24 @@ func (c *chaos) endMoves(ctx context.Context) error {
 	return nil
 }
 
+// countMoves notes the moves that metasrv has decided on. A restore forgets them.
+func (c *chaos) countMoves() {
+	if !c.balance {
+		return
+	}
+	c.faults.insist("metasrv lists its decisions", func(ctx context.Context) error {
+		list, err := c.client.Scheduler().ListDecisions(ctx, &metasrvpb.ListDecisionsRequest{})
+		for _, d := range list.GetDecisions() {
+			if d.GetRegionId() != 0 {
+				c.moves[d.GetDecisionId()] = d.GetState()
+			}
+		}
+		return err
+	})
+}
+
 // sparesMembers reports whether a fault is left out, so that a metasrv leader leads long enough to
 // balance the load. storm counts from 0.
 func (c *chaos) sparesMembers(storm int, l *lane, f fault) bool {
-	return c.balance && storm%memberStorms != memberStorms-1 && (l.alone != nil || named(f, memberCrash))
+	return c.balance && storm%memberStorms != 0 && (l.alone != nil || named(f, memberCrash))
 }

@@ -56,6 +56,10 @@ type chaos struct {
 	lock   turns
 	office turns
 	faults *faults
+	// backups has the paths of the saved backups.
+	backups []string
+	// moves has the states of the decisions to move a region, by their ids.
+	moves map[uint64]metasrvpb.DecisionState
 
 	// end ends the faults. It is called at the end of the run or after the first violation.
 	end context.CancelFunc
@@ -79,6 +83,13 @@ func (c *chaos) violated(err error) {
 		c.out.Print("VIOLATION (seed %d): %v", c.seed, err)
 	}
 	c.end()
+}
+
+// check reports err as a violation, unless it is nil.
+func (c *chaos) check(err error) {
+	if err != nil {
+		c.violated(err)
+	}
 }
 
 // foundWrongData reports a violation by rows or journals, and ends the run.
@@ -109,10 +120,17 @@ func (c *chaos) run(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	c.out.Print("seed %d, for %s; SEED=%d make chaos makes the same faults again; data and logs in %s", c.seed, c.length(), c.seed, dir)
+	target := "chaos"
+	if c.upgrades() {
+		target = "upgrade"
+	}
+	c.out.Print("seed %d, for %s; SEED=%d make %s makes the same faults again; data and logs in %s", c.seed, c.length(), c.seed, target, dir)
 	c.links = links.New()
 	if c.cluster, err = local.New(dir, c.bin, local.Size{Members: members, Datanodes: datanodes, Frontends: frontends}); err != nil {
 		return err
+	}
+	if c.upgrades() {
+		c.useRelease()
 	}
 	err = c.exercise(ctx)
 	c.close()
@@ -181,7 +199,7 @@ func (c *chaos) close() {
 func (c *chaos) disturb(ctx, disturbed context.Context) error {
 	clients, stop := context.WithCancel(ctx)
 	defer stop()
-	if c.hasDuration() {
+	if c.hasDuration() && !c.upgrades() {
 		var cancel context.CancelFunc
 		disturbed, cancel = context.WithTimeout(disturbed, c.duration)
 		defer cancel()
@@ -207,12 +225,16 @@ func (c *chaos) disturb(ctx, disturbed context.Context) error {
 	working.Go(func() { c.epochs.watch(clients, c.client, c.violated) })
 	working.Go(func() { c.progress(disturbed) })
 	c.faults = newFaults(c)
-	err := c.faults.storms(disturbed)
+	disturb := c.faults.storms
+	if c.upgrades() {
+		disturb = c.faults.upgrade
+	}
+	err := disturb(disturbed)
 	c.end()
 	c.out.Print("the faults are over: %s", c.faults.tally())
 	c.out.Print("the lock was had %d times and the office %d times, each by one client at a time", c.lock.taken(), c.office.taken())
 	if err == nil && c.balance && !c.hasViolations() {
-		err = c.endMoves(ctx)
+		err = c.endMoves()
 	}
 	if err == nil && !c.hasViolations() {
 		err = c.settle(ctx)
@@ -245,7 +267,7 @@ func (c *chaos) summary() {
 		c.load.reads.Load(), c.load.failedReads.Load(), last)
 }
 
-// start starts all processes behind proxies and creates the tables.
+// start starts the processes behind proxies, and prepares the cluster.
 func (c *chaos) start(ctx context.Context) (err error) {
 	for _, m := range c.cluster.Members {
 		if m.DialGRPC, err = c.links.Listen(m.ID, m.GRPC); err != nil {
@@ -273,6 +295,12 @@ func (c *chaos) start(ctx context.Context) (err error) {
 		}
 		d.Zone = fmt.Sprintf("zone-%d", d.ID%3)
 		d.Journal, d.Environment = c.journalFile(d.ID), []string{"TSDB_BROKEN=" + c.broken}
+	}
+	first := c.cluster.Datanodes
+	if c.upgrades() {
+		first = first[:datanodes-1]
+	}
+	for _, d := range first {
 		if err := c.startDatanode(d); err != nil {
 			return err
 		}
@@ -286,7 +314,7 @@ func (c *chaos) start(ctx context.Context) (err error) {
 		return err
 	}
 	if err := c.cluster.Wait(ctx, "live datanodes and frontends", func() bool {
-		healthy := local.LiveDatanodes(ctx, c.client) == datanodes
+		healthy := local.LiveDatanodes(ctx, c.client) == len(first)
 		for _, f := range c.cluster.Frontends {
 			healthy = healthy && f.Healthy(ctx)
 		}
@@ -294,7 +322,13 @@ func (c *chaos) start(ctx context.Context) (err error) {
 	}); err != nil {
 		return err
 	}
-	c.epochs, c.record = newEpochs(), newRecord()
+	c.out.Print("%d members, %d datanodes and %d frontends run", members, len(first), frontends)
+	return c.prepare(ctx)
+}
+
+// prepare creates the tables, configures the scheduler, and saves the first backup.
+func (c *chaos) prepare(ctx context.Context) error {
+	c.epochs, c.record, c.moves = newEpochs(), newRecord(), map[uint64]metasrvpb.DecisionState{}
 	for _, statement := range []string{createEvents, createLatest} {
 		if _, err := c.dbs[0].ExecContext(ctx, statement); err != nil {
 			return fmt.Errorf("%s: %w", statement, err)
@@ -310,11 +344,13 @@ func (c *chaos) start(ctx context.Context) (err error) {
 	if len(regions) != allRegions {
 		return fmt.Errorf("metasrv lists %d regions, want %d", len(regions), allRegions)
 	}
-	c.out.Print("%d members, %d datanodes and %d frontends run, the tables are there", members, datanodes, frontends)
 	if c.balance {
-		return c.allowMoves(ctx, metasrvpb.PolicyMode_POLICY_MODE_AUTO)
+		if err := c.allowMoves(ctx, metasrvpb.PolicyMode_POLICY_MODE_AUTO); err != nil {
+			return err
+		}
 	}
-	return nil
+	_, err = c.saveBackup(ctx, cmp.Or(c.old.Metactl, c.bin.Metactl))
+	return err
 }
 
 // silent discards the log of the MySQL driver, which reports every broken connection. Connections

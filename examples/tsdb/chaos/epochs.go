@@ -15,6 +15,8 @@ import (
 type epochs struct {
 	mu      sync.Mutex
 	leaders map[epoch]elected
+	// numbers has the epochs of each region in leaders, in ascending order.
+	numbers map[uint64][]uint64
 	latest  map[uint64]uint64
 }
 
@@ -29,7 +31,7 @@ type elected struct {
 }
 
 func newEpochs() *epochs {
-	return &epochs{leaders: map[epoch]elected{}, latest: map[uint64]uint64{}}
+	return &epochs{leaders: map[epoch]elected{}, numbers: map[uint64][]uint64{}, latest: map[uint64]uint64{}}
 }
 
 // watch follows the routes until ctx ends.
@@ -71,12 +73,16 @@ func (e *epochs) note(r *metasrvpb.RegionRoute, now time.Time) error {
 		return fmt.Errorf("the leader_epoch of region %d went back from %d to %d", region, last, number)
 	}
 	e.latest[region] = number
+	if replica == 0 {
+		return nil // its replicas are being compared after a restore
+	}
 	at := epoch{region, number}
 	if known, ok := e.leaders[at]; ok && known.replica != replica {
 		return fmt.Errorf("region %d has two leaders in epoch %d: replicas %d and %d", region, number, known.replica, replica)
 	}
 	if _, ok := e.leaders[at]; !ok {
 		e.leaders[at] = elected{replica: replica, known: now}
+		e.numbers[region] = append(e.numbers[region], number)
 	}
 	return nil
 }
@@ -85,7 +91,15 @@ func (e *epochs) note(r *metasrvpb.RegionRoute, now time.Time) error {
 func (e *epochs) knows(region, number uint64) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return e.latest[region] >= number
+	return e.lastElection(region) >= number
+}
+
+// lastElection returns the last epoch of a region with a known leader, or 0. e.mu is held.
+func (e *epochs) lastElection(region uint64) uint64 {
+	if numbers := e.numbers[region]; len(numbers) > 0 {
+		return numbers[len(numbers)-1]
+	}
+	return 0
 }
 
 // elections returns how often a region got a new leader.

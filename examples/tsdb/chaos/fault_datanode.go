@@ -21,9 +21,7 @@ var datanodeFaults = []fault{
 	})},
 	{"stop datanode", 1, onDatanode(func(ctx context.Context, f *faults, d *local.Datanode, r *rand.Rand) string {
 		away := between(r, 0, 5*time.Second)
-		if err := d.Process.Stop(); err != nil {
-			f.violated(err)
-		}
+		f.check(d.Process.Stop())
 		sleep(ctx, away)
 		f.restart(d)
 		return fmt.Sprintf("%s ended in order, and was away for %s", datanodeName(d), away)
@@ -85,9 +83,7 @@ func onDatanode(
 }
 
 func (f *faults) restart(d *local.Datanode) {
-	if err := f.startDatanode(d); err != nil {
-		f.violated(err)
-	}
+	f.check(f.startDatanode(d))
 }
 
 func (f *faults) memberNames() []string {

@@ -27,9 +27,7 @@ var diskFaults = []fault{
 		d.Process.Kill()
 		defer f.restart(d)
 		why := f.lose(ctx, d, before, func() {
-			if err := os.RemoveAll(d.Dir); err != nil {
-				f.violated(err)
-			}
+			f.check(os.RemoveAll(d.Dir))
 		})
 		if why != "" && ctx.Err() == nil {
 			f.out.Print("  %s keeps its disk: %s", datanodeName(d), why)
@@ -92,9 +90,7 @@ func (f *faults) remount(d *local.Datanode) {
 		_ = f.whenSpare(context.Background(), nil, sets{}, calmPatience, func() {})
 		d.Process.Kill()
 		why := f.lose(context.Background(), nil, sets{}, func() {
-			if err := os.RemoveAll(d.Dir); err != nil {
-				f.violated(err)
-			}
+			f.check(os.RemoveAll(d.Dir))
 			d.Dir = f.folder(d)
 		})
 		f.restart(d)

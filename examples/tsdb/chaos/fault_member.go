@@ -74,14 +74,7 @@ var memberFaults = []fault{
 	{"restart members in order", 1, func(_ context.Context, f *faults, _ *rand.Rand) string {
 		began := time.Now()
 		for _, m := range f.cluster.Members {
-			f.stopMembers(m)
-			f.restartMember(m)
-			f.insist(m.Name+" is ready after its restart", func(ctx context.Context) error {
-				if !m.Ready(ctx) {
-					return errors.New("it says that it is not")
-				}
-				return nil
-			})
+			f.restartGracefully(m)
 		}
 		return fmt.Sprintf("within %s", time.Since(began).Round(time.Millisecond))
 	}},
@@ -98,9 +91,7 @@ var frontendFaults = []fault{
 		e.Process.Kill()
 		f.load.killed.Add(1)
 		sleep(ctx, away)
-		if err := f.startFrontend(e); err != nil {
-			f.violated(err)
-		}
+		f.check(f.startFrontend(e))
 		return fmt.Sprintf("%s was away for %s", frontendName(e), away)
 	}},
 }
@@ -116,10 +107,18 @@ func (f *faults) member(ctx context.Context, r *rand.Rand) *local.Member {
 	return m
 }
 
-func (f *faults) restartMember(m *local.Member) {
-	if err := f.startMember(m); err != nil {
-		f.violated(err)
-	}
+func (f *faults) restartMember(m *local.Member) { f.check(f.startMember(m)) }
+
+// restartGracefully stops a member, starts it again, and waits until it is ready.
+func (f *faults) restartGracefully(m *local.Member) {
+	f.stopMembers(m)
+	f.restartMember(m)
+	f.insist(m.Name+" is ready after its restart", func(ctx context.Context) error {
+		if !m.Ready(ctx) {
+			return errors.New("it says that it is not")
+		}
+		return nil
+	})
 }
 
 // stopMembers stops the given members gracefully and concurrently. It returns how long that took.
@@ -128,9 +127,7 @@ func (f *faults) stopMembers(members ...*local.Member) time.Duration {
 	var stopping sync.WaitGroup
 	for _, m := range members {
 		stopping.Go(func() {
-			if err := m.Process.Stop(); err != nil {
-				f.violated(err)
-			}
+			f.check(m.Process.Stop())
 		})
 	}
 	stopping.Wait()
@@ -157,11 +154,20 @@ func (f *faults) replaceMember(m *local.Member, lost bool) string {
 		return nil
 	})
 	m.Process.Kill()
-	if err := os.RemoveAll(folder); err != nil {
-		f.violated(err)
-	}
+	f.check(os.RemoveAll(folder))
+	f.rename(m)
+	f.join(m)
+	return fmt.Sprintf("%s by %s within %s, lost before: %t", old, m.Name, time.Since(began).Round(time.Millisecond), lost)
+}
+
+// rename gives a member an id that no member has had.
+func (f *faults) rename(m *local.Member) {
 	f.replaced++
 	m.Name = fmt.Sprintf("m%d", members+f.replaced)
+}
+
+// join starts a member with an empty folder, and makes it a voter.
+func (f *faults) join(m *local.Member) {
 	f.restartMember(m)
 	f.insist(m.Name+" is added", func(ctx context.Context) error {
 		_, err := f.client.Maintenance().AddMember(ctx, &metasrvpb.AddMemberRequest{Id: m.Name, RaftAddr: m.DialRaft})
@@ -171,5 +177,4 @@ func (f *faults) replaceMember(m *local.Member, lost bool) string {
 		_, err := f.client.Maintenance().PromoteMember(ctx, &metasrvpb.PromoteMemberRequest{Id: m.Name})
 		return err
 	})
-	return fmt.Sprintf("%s by %s within %s, lost before: %t", old, m.Name, time.Since(began).Round(time.Millisecond), lost)
 }

@@ -26,6 +26,8 @@ type faults struct {
 	lanes []*lane
 	// calms has the faults for the calms between the storms.
 	calms *lane
+	// restores has the faults that come after a calm.
+	restores *lane
 	// members is held while members of metasrv are disturbed.
 	members sync.Mutex
 	// replaced counts the replaced members.
@@ -45,6 +47,7 @@ type faults struct {
 func newFaults(c *chaos) *faults {
 	f := &faults{chaos: c, made: map[string]int{}, busy: map[*local.Datanode]bool{}}
 	f.calms = &lane{name: "calm", faults: calmFaults}
+	f.restores = &lane{name: "restore", faults: restoreFaults}
 	for i, l := range []*lane{
 		{name: "datanode", pause: time.Second, faults: datanodeFaults},
 		{name: "second datanode", pause: 4 * time.Second, faults: datanodeFaults},
@@ -54,10 +57,12 @@ func newFaults(c *chaos) *faults {
 		{name: "several at once", pause: time.Second, faults: severalFaults},
 		{name: "disk", pause: 2 * time.Second, faults: diskFaults},
 		f.calms,
+		{name: "backup", pause: 15 * time.Second, faults: backupFaults},
+		f.restores,
 	} {
 		l.faults = keep(l.faults, c.only)
 		l.random = rand.New(rand.NewPCG(c.seed, uint64(i))) //nolint:gosec // a seed that can be repeated
-		if len(l.faults) > 0 && l != f.calms {
+		if len(l.faults) > 0 && l != f.calms && l != f.restores {
 			f.lanes = append(f.lanes, l)
 		}
 	}
@@ -126,12 +131,14 @@ func (f *faults) missing() (names []string) {
 	return names
 }
 
+func (f *faults) allLanes() []*lane { return append(slices.Clone(f.lanes), f.calms, f.restores) }
+
 // each calls fn once for each kind of fault.
 func (f *faults) each(fn func(name string, made int)) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	seen := map[string]bool{}
-	for _, l := range append(slices.Clone(f.lanes), f.calms) {
+	for _, l := range f.allLanes() {
 		for _, fault := range l.faults {
 			if !seen[fault.name] {
 				fn(fault.name, f.made[fault.name])

@@ -104,7 +104,7 @@ func TestMembersAreSpared(t *testing.T) {
 			for _, l := range f.lanes {
 				for _, fault := range l.faults {
 					takesLeader := l.name == "member" || fault.name == "metasrv leader dies with a datanode"
-					if got, want := f.sparesMembers(storm, l, fault), balance && takesLeader && storm%3 < 2; got != want {
+					if got, want := f.sparesMembers(storm, l, fault), balance && takesLeader && storm%3 > 0; got != want {
 						t.Errorf("balance %t, storm %d: %q is left out: %t, want %t", balance, storm, fault.name, got, want)
 					}
 				}

@@ -54,7 +54,7 @@ type place struct{ region, seq uint64 }
 func (e *epochs) judgeAck(l, before journalLine) error {
 	leader, ok := e.leaders[epoch{l.region, l.epoch}]
 	switch {
-	case !ok && l.epoch > e.latest[l.region]:
+	case !ok && l.epoch > e.lastElection(l.region):
 		return nil // the watch has not seen this epoch yet
 	case !ok:
 		return fmt.Errorf("replica %d of region %d acknowledged in epoch %d, in which metasrv elected nobody", l.replica, l.region, l.epoch)
@@ -65,8 +65,9 @@ func (e *epochs) judgeAck(l, before journalLine) error {
 		return fmt.Errorf("replica %d of region %d acknowledged in epoch %d at %s, replica %d had in epoch %d at %s",
 			l.replica, l.region, l.epoch, l.at.Format(clock), before.replica, before.epoch, before.at.Format(clock))
 	}
-	for number := l.epoch + 1; number <= e.latest[l.region]; number++ {
-		if next, ok := e.leaders[epoch{l.region, number}]; ok && l.at.After(next.known) {
+	own, _ := slices.BinarySearch(e.numbers[l.region], l.epoch)
+	for _, number := range e.numbers[l.region][own+1:] {
+		if next := e.leaders[epoch{l.region, number}]; l.at.After(next.known) {
 			return fmt.Errorf("replica %d of region %d acknowledged in epoch %d at %s: metasrv had elected replica %d in epoch %d by %s",
 				l.replica, l.region, l.epoch, l.at.Format(clock), next.replica, number, next.known.Format(clock))
 		}

@@ -32,7 +32,10 @@ func main() { os.Exit(run(os.Args[1:], os.Stdout, os.Stderr)) }
 
 // config has the settings of a run.
 type config struct {
-	bin      local.Binaries
+	bin local.Binaries
+	// old has the programs of a release. If it is set, the run upgrades from them instead of making
+	// storms.
+	old      local.Binaries
 	seed     uint64
 	duration time.Duration
 	// maxFaults is the number of faults after which the run ends. 0 means no limit.
@@ -53,6 +56,8 @@ type config struct {
 	keep bool
 }
 
+func (c config) upgrades() bool { return c.old != local.Binaries{} }
+
 // hasDuration reports whether the time of the run is limited. A run that counts faults needs no
 // duration.
 func (c config) hasDuration() bool { return c.duration > 0 || c.maxFaults == 0 }
@@ -60,6 +65,8 @@ func (c config) hasDuration() bool { return c.duration > 0 || c.maxFaults == 0 }
 // length describes how long the run lasts.
 func (c config) length() string {
 	switch {
+	case c.upgrades():
+		return "an upgrade"
 	case c.maxFaults == 0:
 		return c.duration.String()
 	case c.hasDuration():
@@ -71,12 +78,15 @@ func (c config) length() string {
 // caught reports whether the error of a run shows that its datanodes lack a fence.
 func (c config) caught(err error) bool { return c.broken != "" && errors.Is(err, errWrongData) }
 
-// check returns an error that names an invalid flag.
-func (c config) check() error {
+// validate returns an error that names an invalid flag.
+func (c config) validate() error {
+	if err := c.old.Check(); c.upgrades() && err != nil {
+		return fmt.Errorf("-upgrade: %w", errors.Unwrap(err))
+	}
 	if c.maxFaults < 0 {
 		return fmt.Errorf("-faults: %d is negative", c.maxFaults)
 	}
-	all := slices.Concat(datanodeFaults, memberFaults, frontendFaults, operatorFaults, severalFaults, diskFaults, calmFaults)
+	all := slices.Concat(datanodeFaults, memberFaults, frontendFaults, operatorFaults, severalFaults, diskFaults, calmFaults, backupFaults, restoreFaults)
 	for name := range strings.SplitSeq(c.only, ",") {
 		if name != "" && !slices.ContainsFunc(all, func(f fault) bool { return named(f, name) }) {
 			return fmt.Errorf("-only: no fault has a name that begins with %q", name)
@@ -102,6 +112,10 @@ func run(args []string, stdout, stderr io.Writer) int {
 	extra := flags.Duration("extra-time", 0, "how much longer the cluster may take to recover")
 	times := flags.Bool("times", false, "instead, measure how long a failover takes, and what a drain costs clients")
 	load := flags.Bool("load", false, "instead, measure how many rows and queries a second there are for more and more clients")
+	flags.Func("upgrade", "instead of storms, upgrade from the released programs in this `folder`", func(dir string) error {
+		c.old = releaseIn(dir)
+		return nil
+	})
 	flags.BoolVar(&c.keep, "keep", false, "keep the folder with data and logs")
 	if err := flags.Parse(args); err != nil {
 		return 2
@@ -112,7 +126,7 @@ func run(args []string, stdout, stderr io.Writer) int {
 	if c.maxFaults > 0 && !timed {
 		c.duration = 0
 	}
-	if err := c.check(); err != nil {
+	if err := c.validate(); err != nil {
 		fmt.Fprintln(stderr, "chaos:", err)
 		return 2
 	}

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -34,7 +33,8 @@ const (
 )
 
 // storms disturbs the cluster until ctx ends, and undoes all faults. After each storm, every region
-// must accept writes again, although some datanodes stay disturbed.
+// must accept writes again, although some datanodes stay disturbed. A backup is restored after
+// every third storm, and after the last one.
 func (f *faults) storms(ctx context.Context) error {
 	for n := 0; ; n++ {
 		storm, end := context.WithTimeout(ctx, stormLasts)
@@ -48,12 +48,16 @@ func (f *faults) storms(ctx context.Context) error {
 		if !f.hasViolations() {
 			err = f.calm(context.WithoutCancel(ctx), ctx.Err() == nil)
 		}
+		deadline, timed := ctx.Deadline()
+		last := ctx.Err() != nil || timed && time.Until(deadline) < shortestStorm
+		if due := last || n%memberStorms == memberStorms-1; due && err == nil && !f.hasViolations() && len(f.restores.faults) > 0 {
+			f.try(context.WithoutCancel(ctx), f.restores, f.restores.next())
+		}
 		f.recover()
 		if err != nil {
 			return err
 		}
-		deadline, timed := ctx.Deadline()
-		if ctx.Err() != nil || timed && time.Until(deadline) < shortestStorm {
+		if last || ctx.Err() != nil {
 			return f.makeMissing(context.WithoutCancel(ctx))
 		}
 		if !timed && n+1 >= fruitlessStorms && f.total() == 0 {
@@ -68,7 +72,7 @@ func (f *faults) makeMissing(ctx context.Context) error {
 	if f.duration < everyFault {
 		return nil
 	}
-	for _, l := range append(slices.Clone(f.lanes), f.calms) {
+	for _, l := range f.allLanes() {
 		for _, fault := range l.faults {
 			for tries := 0; tries < 10 && !f.wasMade(fault.name) && !f.hasViolations(); tries++ {
 				if f.try(ctx, l, fault) {

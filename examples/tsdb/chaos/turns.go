@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/metasrv/metasrv/client"
@@ -27,6 +28,9 @@ type turns struct {
 	what string
 	// patient means that clients try again if metasrv doesn't answer in time.
 	patient bool
+
+	// restores counts the beginnings and the ends of restores, so it is odd during one.
+	restores atomic.Int64
 
 	mu     sync.Mutex
 	holder uint64
@@ -70,11 +74,20 @@ func (t *turns) taken() int {
 	return t.count
 }
 
+// excuse lets clients get errors until done is called, because a restore ends all holders.
+func (t *turns) excuse() (done func()) {
+	t.restores.Add(1)
+	return func() { t.restores.Add(1) }
+}
+
 // take lets one client take turns until ctx ends. The client library must hide all faults of
-// metasrv, so any error is a violation, unless t is patient.
+// metasrv, so any error is a violation, unless t is patient or a backup is restored.
 func (t *turns) take(ctx context.Context, cl *client.Client, claim func(context.Context, *client.Holder) (held, error), violated func(error)) {
 	for ctx.Err() == nil {
-		if err := t.takeOne(ctx, cl, claim); err != nil && ctx.Err() == nil && (!t.patient || errors.Is(err, errTurn)) {
+		before := t.restores.Load()
+		err := t.takeOne(ctx, cl, claim)
+		excused := t.patient || before%2 == 1 || t.restores.Load() != before
+		if err != nil && ctx.Err() == nil && (!excused || errors.Is(err, errTurn)) {
 			violated(fmt.Errorf("a client that wants the %s: %w", t.what, err))
 		}
 	}

@@ -3,6 +3,7 @@
 package local
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -113,8 +114,12 @@ func (c *Cluster) StartMember(m *Member, args ...string) (err error) {
 	if m.Name != m.ID {
 		enter = []string{"--initial-cluster-state", "existing"}
 	}
-	m.Process, err = Start(c.Dir, "metasrv-"+m.Name, c.Bin.Metasrv, nil, slices.Concat([]string{
-		"server", "--member-id", m.Name, "--data-dir", c.DataDir(m),
+	idFlag := "--member-id"
+	if m.Release != "" {
+		idFlag = "--node-id" // all releases know it
+	}
+	m.Process, err = Start(c.Dir, "metasrv-"+m.Name, cmp.Or(m.Release, c.Bin.Metasrv), nil, slices.Concat([]string{
+		"server", idFlag, m.Name, "--data-dir", c.DataDir(m),
 		"--grpc-addr", m.GRPC, "--raft-addr", m.Raft, "--http-addr", m.HTTP,
 		"--advertise-grpc-addr", m.DialGRPC, "--advertise-raft-addr", m.DialRaft,
 	}, enter, c.memberFlags(m), c.Platform.memberFlags(), args)...)
@@ -140,14 +145,14 @@ func (c *Cluster) StartDatanode(d *Datanode) (err error) {
 		args = append(args, "--journal", d.Journal)
 	}
 	args = append(args, c.ClientFlags("datanode-"+id)...)
-	d.Process, err = Start(c.Dir, "datanode-"+id, c.Bin.TSDB, d.Environment, args...)
+	d.Process, err = Start(c.Dir, "datanode-"+id, cmp.Or(d.Release, c.Bin.TSDB), d.Environment, args...)
 	return err
 }
 
 // StartFrontend starts the process of a frontend. args are added to its command line.
 func (c *Cluster) StartFrontend(f *Frontend, args ...string) (err error) {
 	id := fmt.Sprint(f.ID)
-	f.Process, err = Start(c.Dir, "frontend-"+id, c.Bin.TSDB, nil, slices.Concat([]string{
+	f.Process, err = Start(c.Dir, "frontend-"+id, cmp.Or(f.Release, c.Bin.TSDB), nil, slices.Concat([]string{
 		"frontend", "--node-id", id, "--mysql-listen", f.MySQL, "--http-listen", f.HTTP, "--metasrv", c.endpoints(),
 	}, c.ClientFlags("frontend-"+id), args)...)
 	return err

@@ -28,6 +28,8 @@ type Member struct {
 	DialGRPC, DialRaft string
 	// TLS has the files to call the member. They are empty if the cluster does not encrypt.
 	TLS client.TLSFiles
+	// Release is the path of a released metasrv that runs instead of the present one, or "".
+	Release string
 	// Process is the running process, or nil.
 	Process *Process
 }
@@ -47,7 +49,9 @@ type Datanode struct {
 	Journal string
 	// Environment has additional environment variables for the process.
 	Environment []string
-	Process     *Process
+	// Release is the path of a released tsdb that runs instead of the present one, or "".
+	Release string
+	Process *Process
 }
 
 // Frontend is a frontend of tsdb.
@@ -55,7 +59,9 @@ type Frontend struct {
 	ID          uint64
 	MySQL, HTTP string
 	// TLS has the files to call the frontend. They are empty if the cluster does not encrypt.
-	TLS     client.TLSFiles
+	TLS client.TLSFiles
+	// Release is as for a Datanode.
+	Release string
 	Process *Process
 }
 

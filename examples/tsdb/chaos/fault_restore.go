@@ -1,0 +1,108 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"time"
+
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+// backupFaults save the backups for restoreFaults.
+var backupFaults = []fault{
+	{"save backup", 1, func(ctx context.Context, f *faults, _ *rand.Rand) string {
+		file, err := f.saveBackup(ctx, f.bin.Metactl)
+		if err != nil {
+			return "" // for example, there is no metasrv leader now
+		}
+		return filepath.Base(file)
+	}},
+}
+
+// restoreFaults happen after a storm and its calm. The datanodes that the storm has left disturbed
+// return only after the restore.
+var restoreFaults = []fault{
+	{"restore backup", 1, func(ctx context.Context, f *faults, r *rand.Rand) string {
+		file := f.backups[r.IntN(len(f.backups))]
+		f.check(f.restore(ctx, file, between(r, 0, 8*time.Second)))
+		return filepath.Base(file)
+	}},
+}
+
+// saveBackup saves a backup with the given metactl, and returns its path. Only one call may run at
+// a time.
+func (c *chaos) saveBackup(ctx context.Context, metactl string) (string, error) {
+	file := filepath.Join(c.cluster.Dir, fmt.Sprintf("backup-%d.snap", len(c.backups)+1))
+	if err := c.metactl(ctx, metactl, "snapshot", "save", file); err != nil {
+		return "", err
+	}
+	c.backups = append(c.backups, file)
+	return file, nil
+}
+
+// metactl runs a metactl against the cluster.
+func (c *chaos) metactl(ctx context.Context, program string, args ...string) error {
+	return c.command(ctx, program, append([]string{"--endpoints", strings.Join(c.cluster.Endpoints(), ",")}, args...)...)
+}
+
+// command runs a program that may call the cluster. Its error has the output.
+func (c *chaos) command(ctx context.Context, program string, args ...string) error {
+	var out strings.Builder
+	cmd := exec.CommandContext(ctx, program, args...) //nolint:gosec // a program of the cluster
+	cmd.Stdout, cmd.Stderr = &out, &out
+	err := cmd.Start()
+	if err == nil {
+		c.links.Started("operator", cmd.Process.Pid)
+		err = cmd.Wait()
+	}
+	if err != nil {
+		return fmt.Errorf("%s %s: %w: %s", filepath.Base(program), strings.Join(args, " "), err, &out)
+	}
+	return nil
+}
+
+// restore loses all members, and restores a backup by the steps of the manual. Nobody accepts a
+// loss of rows. The disturbed datanodes return after late.
+func (f *faults) restore(ctx context.Context, file string, late time.Duration) error {
+	f.countMoves()
+	defer f.lock.excuse()()
+	defer f.office.excuse()()
+	for _, m := range f.cluster.Members {
+		m.Process.Kill()
+	}
+	for _, m := range f.cluster.Members {
+		if err := os.RemoveAll(f.cluster.DataDir(m)); err != nil {
+			return err
+		}
+		f.rename(m)
+	}
+	first := f.cluster.Members[0]
+	if err := f.command(ctx, f.bin.Metasrv, "restore", file, "--member-id", first.Name, "--data-dir", f.cluster.DataDir(first),
+		"--raft-addr", first.Raft, "--advertise-raft-addr", first.DialRaft); err != nil {
+		return err
+	}
+	f.restartMember(first)
+	for _, m := range f.cluster.Members[1:] {
+		f.join(m)
+	}
+	sleep(ctx, late)
+	f.recover()
+	f.insist("the quarantine ends", func(ctx context.Context) error {
+		shown, err := f.client.Maintenance().Quarantine(ctx, &metasrvpb.QuarantineRequest{})
+		if err == nil {
+			_, err = f.client.Maintenance().EndQuarantine(ctx, &metasrvpb.EndQuarantineRequest{ClusterId: shown.GetHeader().GetClusterId()})
+		}
+		return err
+	})
+	err := f.written(ctx, time.Now())
+	for _, d := range f.cluster.Datanodes {
+		f.undrain(d) // the backup may be from the time of a drain
+	}
+	return errors.Join(err, f.settle(ctx))
+}
