@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"runtime"
+	"runtime/debug"
 	"slices"
 	"strconv"
 	"strings"
@@ -112,7 +113,10 @@ func run(t *testing.T, s *schedule) *outcome {
 // simulate starts the cluster of a schedule in simulated time, calls use, and ends the cluster.
 func simulate(t *testing.T, s *schedule, use func(*cluster)) *outcome {
 	t.Helper()
-	defer time.AfterFunc(realLimit, func() { panic(fmt.Sprintf("%s, seed %d: not ended after %s", t.Name(), s.seed, realLimit)) }).Stop()
+	defer time.AfterFunc(realLimit, func() {
+		debug.SetTraceback("all")
+		panic(fmt.Sprintf("%s, seed %d: not ended after %s", t.Name(), s.seed, realLimit))
+	}).Stop()
 	o := &outcome{}
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(context.Background())
