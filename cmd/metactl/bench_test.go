@@ -119,7 +119,7 @@ func TestBenchFollowsTheLeader(t *testing.T) {
 // ends.
 func TestBenchGivesUpOnAMemberThatHangs(t *testing.T) {
 	t.Parallel()
-	timeout := waitedOut(t)
+	timeout := shortTimeout(t)
 	c := fakeForBench(t)
 	resume := make(chan struct{})
 	var held atomic.Bool

@@ -60,9 +60,9 @@ func patientApp(s streams) *app {
 	return a
 }
 
-// waitedOut returns --timeout for a test in which one call hangs, and other calls must be answered
+// shortTimeout returns --timeout for a test in which one call hangs, and other calls must be answered
 // in time. The test takes that long, so it is skipped with -short.
-func waitedOut(t *testing.T) time.Duration {
+func shortTimeout(t *testing.T) time.Duration {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("waits for a timeout")

@@ -26,7 +26,7 @@ func listenOnly(t *testing.T) net.Listener {
 // them are asked.
 func TestOneMemberHangs(t *testing.T) {
 	t.Parallel()
-	timeout := waitedOut(t)
+	timeout := shortTimeout(t)
 	c := startCluster(t, "healthy")
 	t.Cleanup(c.stop)
 	hanging := listenOnly(t)

@@ -97,7 +97,7 @@ func (s *screenText) String() string {
 // the screen.
 func TestTopOnATerminal(t *testing.T) {
 	t.Parallel()
-	timeout := waitedOut(t).String()
+	timeout := shortTimeout(t).String()
 	c := startCluster(t, "healthy")
 	defer c.stop()
 	seen := make(chan struct{})

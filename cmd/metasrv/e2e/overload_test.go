@@ -57,7 +57,7 @@ func TestOverload(t *testing.T) {
 	c.members = c.members[:1]
 	c.members[0].group = os.Getenv("CGROUP")
 	disk := &slowDisk{seed: seed.One(t)}
-	if load.duration == 0 { // it would lower the measured rates
+	if load.duration == 0 { // a slow disk would lower the measured rates
 		c.members[0].disk = disk
 	}
 	c.startAll()

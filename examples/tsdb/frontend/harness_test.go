@@ -115,17 +115,17 @@ func (s *system) clientConfig(name, role string) client.Config {
 	return client.Config{TLS: s.files(name, role)}
 }
 
-// waitedOut is the length of leases and timeouts whose end a test waits for. A pause of a busy
+// shortTimeout is the length of leases and timeouts whose end a test waits for. A pause of a busy
 // machine must not end them.
-const waitedOut = 10 * time.Second
+const shortTimeout = 10 * time.Second
 
 func (s *system) startMetasrv() {
 	s.t.Helper()
 	cfg := server.Default()
 	cfg.NodeID, cfg.DataDir, cfg.Logger = "m1", s.t.TempDir(), logger()
 	cfg.GRPCAddr, cfg.RaftAddr, cfg.HTTPAddr = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
-	cfg.HeartbeatInterval, cfg.RegionLease = 100*time.Millisecond, waitedOut
-	cfg.SuspectAfter, cfg.DownAfter = waitedOut, 2*waitedOut
+	cfg.HeartbeatInterval, cfg.RegionLease = 100*time.Millisecond, shortTimeout
+	cfg.SuspectAfter, cfg.DownAfter = shortTimeout, 2*shortTimeout
 	var admin client.TLSFiles
 	if s.ca != nil {
 		cfg.TLS, admin = s.ca.Member("m1"), s.ca.Client("alice", "admin")

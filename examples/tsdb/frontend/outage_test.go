@@ -106,7 +106,7 @@ func TestDatanodeStops(t *testing.T) {
 		t.Errorf("in the end: %s", got)
 	}
 	s.stopFrontend()
-	s.timeout = waitedOut
+	s.timeout = shortTimeout
 	s.startFrontend()
 	s.stopDatanode(1)
 	s.stopDatanode(2)
@@ -143,7 +143,7 @@ func TestRegionLeaderAway(t *testing.T) {
 	if testing.Short() {
 		t.Skip("waits for a timeout")
 	}
-	s := startSystem(&system{t: t, timeout: waitedOut}, 1)
+	s := startSystem(&system{t: t, timeout: shortTimeout}, 1)
 	s.exec("CREATE TABLE t (k INT PRIMARY KEY)")
 	addr := s.stopDatanode(1).addr
 	_, err := s.db.Exec("INSERT INTO t VALUES (1)")
