@@ -45,6 +45,9 @@ func (m GroupMember) live() bool {
 	return m.Registered && m.CanWrite && m.State == metasrvpb.NodeState_NODE_STATE_LIVE
 }
 
+// knowsWriter reports whether the node has seen an elected writer of its group.
+func (m GroupMember) knowsWriter() bool { return m.Report.Epoch > 0 || m.Report.LogEpoch > 0 }
+
 // GroupPlan says which writer a group needs, if any.
 type GroupPlan struct {
 	// Elect is the node to make the writer, or 0.
@@ -81,8 +84,9 @@ type GroupView struct {
 	// one.
 	WriterStorage string
 	// Due says that all running nodes have reported: see Tracker.ReportsDue. AcceptLoss lets a
-	// restored group go on without its silent nodes.
-	Due, AcceptLoss bool
+	// restored group go on without its silent nodes. Quarantined says that nobody has confirmed the
+	// restored state.
+	Due, AcceptLoss, Quarantined bool
 }
 
 // Plan decides who must be elected the writer of the group.
@@ -90,8 +94,10 @@ func (v GroupView) Plan(c Config) GroupPlan {
 	g := v.Group
 	p := groupPlanner{Config: c, group: g, members: v.Members, leased: v.Leased, paused: v.Paused}
 	switch {
-	case g.Restored:
+	case g.Restored && (g.Epoch > 0 || slices.ContainsFunc(v.Members, GroupMember.knowsWriter)):
 		return p.restored(v.Due, v.AcceptLoss)
+	case g.Restored && (v.Quarantined || !v.Due):
+		return GroupPlan{} // it seems new, but a node with writes may still report
 	case g.Epoch == 0:
 		return p.first(v.Known)
 	case g.SuccessorNodeId != 0:
@@ -242,7 +248,8 @@ func (p groupPlanner) storages() string {
 
 // restored elects the node with the newest log after a restore. Any node of the group may have been
 // the writer since the backup, so all of them must have reported. A node with an empty log may have
-// its writes on a disk that is not mounted.
+// its writes on a disk that is not mounted. If the backup lacks the group, only its last writer can
+// say which nodes it has.
 func (p groupPlanner) restored(due, acceptLoss bool) GroupPlan {
 	var heard []GroupMember
 	var silent []metasrv.NodeID
@@ -275,6 +282,9 @@ func (p groupPlanner) restored(due, acceptLoss bool) GroupPlan {
 			compareBools(uint64(a.ID) == p.group.WriterNodeId, uint64(b.ID) == p.group.WriterNodeId),
 		)
 	})
+	if p.group.Epoch == 0 && !acceptLoss && !slices.ContainsFunc(heard, func(m GroupMember) bool { return m.Report.Leads && m.Report.Log() == newest.Report.Log() }) {
+		return GroupPlan{Problem: "a node that has not registered since the restore may have newer writes. If all its nodes run, there is none; see: metactl quarantine show"}
+	}
 	return GroupPlan{Elect: newest.ID, Incarnation: newest.Incarnation, Unclean: true, Reason: "it has the newest log after the restore"}
 }
 

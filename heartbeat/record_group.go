@@ -102,8 +102,8 @@ func moveGroups(tx state.Tx, record, next *storagepb.NodeRecord, unleased uint64
 // joinGroup adds a node to a group. If the node is already a member, it records the member's
 // storage.
 func joinGroup(tx state.Tx, name string, node *storagepb.NodeRecord, unleased uint64) error {
-	// The nodes may know higher versions of a group that a restore has lost.
-	g := &storagepb.GroupRecord{Name: name, Version: state.Versions.Floor(tx)}
+	// A restore may have lost the group. Its nodes then have writes, and know higher versions.
+	g := &storagepb.GroupRecord{Name: name, Version: state.Versions.Floor(tx), Restored: state.RestoredAt(tx) != 0 && canWrite(node)}
 	if value, ok := tx.Get(groupKey(name)); ok {
 		var err error
 		if g, err = decodeGroup(groupKey(name), value); err != nil {

@@ -90,7 +90,7 @@ func (s *services) groupProblems(view state.View) (problems []string) {
 		if err != nil || len(problems) == maxGroupProblems {
 			break
 		}
-		if g.Epoch == 0 || len(g.Members) == 0 {
+		if g.Epoch == 0 && !g.Restored || len(g.Members) == 0 {
 			continue
 		}
 		info, err := s.groupInfo(view, g)
@@ -104,6 +104,7 @@ func (s *services) groupProblems(view state.View) (problems []string) {
 		case err != nil:
 		case info.Problem != "":
 			problems = append(problems, fmt.Sprintf("group %s can't be written: %s", g.Name, info.Problem))
+		case g.Epoch == 0:
 		case !info.Writing:
 			problems = append(problems, fmt.Sprintf("group %s can't be written: its writer, node %d, has not begun to write", g.Name, g.WriterNodeId))
 		case len(behind) > 0:

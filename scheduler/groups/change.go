@@ -36,19 +36,18 @@ func ChangeWriter(
 	}
 	elect := &storagepb.ElectWriter{NodeId: req.GetNodeId(), Incarnation: status.Record.GetIncarnation()}
 	change := &storagepb.ChangeGroup{Name: g.Name, Version: g.Version, Change: &storagepb.ChangeGroup_Elect{Elect: elect}}
-	switch {
-	case g.WriterNodeId == 0:
-		return propose(ctx, change)
+	switch left := time.Until(t.Tracker.PredecessorsEnd()); {
 	case g.Restored && !req.GetLoseWrites():
 		return nil, metasrv.ErrNodeNotInSync.With("group %q waits until its nodes are compared after the restore; see: metactl quarantine show", g.Name)
+	case g.Restored && left > 0:
+		return nil, metasrv.ErrNotGroupWriter.With("a lease from before the restore may last for another %s: try again then", left.Round(time.Millisecond))
+	case g.WriterNodeId == 0:
+		return propose(ctx, change)
 	case !req.GetLoseWrites():
 		change.Change = &storagepb.ChangeGroup_HandOver{HandOver: &storagepb.HandOverGroup{NodeId: req.GetNodeId()}}
 		return propose(ctx, change)
 	}
 	elect.Unclean, elect.Failed = true, req.GetNodeId() != g.WriterNodeId
-	if left := time.Until(t.Tracker.PredecessorsEnd()); g.Restored && left > 0 {
-		return nil, metasrv.ErrNotGroupWriter.With("a lease from before the restore may last for another %s: try again then", left.Round(time.Millisecond))
-	}
 	return replaceWriter(t, g, change, propose)
 }
 

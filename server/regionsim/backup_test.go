@@ -61,9 +61,8 @@ func (f *fault) restoreBackup() {
 	f.mu.Lock()
 	i := f.random.IntN(len(f.backups) + 1)
 	backup := machine.Lost(memory.ClusterID)
-	// Without its record, a group gets its first writer again, and tables need their definitions.
-	if i < len(f.backups) || slices.ContainsFunc(f.nodes, func(n *datanode) bool { return n.released || n.group != "" }) {
-		backup = f.backups[i%len(f.backups)]
+	if i < len(f.backups) {
+		backup = f.backups[i]
 	}
 	f.event("metasrv is lost, and restored from revision %d", backup.Revision())
 	f.mu.Unlock()

@@ -415,6 +415,44 @@ func TestRestoreAfterAnElectionInAGroup(t *testing.T) {
 	}
 }
 
+// The backup lacks the group, whose first writer has missed writes. Only a running writer can say
+// which nodes the group has.
+func TestRestoreWithoutTheGroup(t *testing.T) {
+	play(t, 0, noRepairs, func(_ *testing.T, c *scenario) {
+		old, next := c.group()
+		old.kill()
+		c.written(groupLog)
+		old.start()
+		c.eventually("both nodes are in sync", func() bool { return c.groupRecord().GetReplicas()[0].GetInSync() })
+		c.restoreFrom(machine.Lost(memory.ClusterID))
+		c.written(groupLog)
+
+		old.change(func() { c.neverShrink = false })
+		old.kill()
+		c.written(groupLog)
+		next.kill()
+		old.start()
+		c.restoreFrom(machine.Lost(memory.ClusterID))
+		c.confirm(false)
+		c.unwritten(groupLog)
+		c.groupListed("may have newer writes")
+		next.start()
+		c.unwritten(groupLog)
+		c.confirm(true)
+		c.written(groupLog)
+	})
+}
+
+// A group that is new in a restored cluster gets its first writer without a person.
+func TestNewGroupAfterARestore(t *testing.T) {
+	play(t, 1, noRepairs, func(_ *testing.T, c *scenario) {
+		c.restoreFrom(c.backUp())
+		c.confirm(false)
+		c.group()
+		c.written(groupLog)
+	})
+}
+
 // The newest node of a group starts late, and can't report at first.
 func TestRestoredGroupWaitsForAReport(t *testing.T) {
 	play(t, 0, noRepairs, func(_ *testing.T, c *scenario) {

@@ -42,7 +42,8 @@ type GroupRecord struct {
 	// it comes back with that storage. Recorded from cluster version 3 on.
 	WriterStorageGeneration *uint64 `protobuf:"varint,7,opt,name=writer_storage_generation,json=writerStorageGeneration,proto3,oneof" json:"writer_storage_generation,omitempty"`
 	// Set after a restore, until the logs of the members have been compared. Meanwhile no member is
-	// in sync. Recorded from cluster version 4 on.
+	// in sync. It is also set in each new group, which the restore may have lost. Recorded from
+	// cluster version 4 on.
 	Restored      bool `protobuf:"varint,8,opt,name=restored,proto3" json:"restored,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
