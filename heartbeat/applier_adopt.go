@@ -1,13 +1,17 @@
 package heartbeat
 
-import "github.com/metasrv/metasrv/raftfsm/state"
+import (
+	"cmp"
+
+	"github.com/metasrv/metasrv/raftfsm/state"
+)
 
 // Adopt raises the incarnations of nodes, and the epochs and versions of groups. They must exceed
 // all numbers that were assigned after the state was copied, because nodes ignore lower numbers
 // than they already know.
 //
 // A group may have had other writers since. So no member is in sync until their logs have been
-// compared.
+// compared. Meanwhile each member has its storage of the backup as its complete one.
 func Adopt(tx state.Tx) error {
 	state.IDs.Raise(tx, incarnationKey, firstIncarnation)
 	for g, err := range Groups(tx) {
@@ -17,10 +21,14 @@ func Adopt(tx state.Tx) error {
 		g.Version = state.Versions.After(tx, g.Version)
 		if g.Epoch > 0 {
 			g.Epoch, g.Restored = state.Versions.After(tx, g.Epoch), len(g.Members) > 0
-			g.SuccessorNodeId, g.WriterStorageGeneration = 0, nil
 			for _, m := range g.Members {
-				m.InSync, m.CompleteStorageGeneration = false, nil
+				own := new(m.StorageGeneration)
+				if m.NodeId == g.WriterNodeId {
+					own = cmp.Or(g.WriterStorageGeneration, own)
+				}
+				m.InSync, m.CompleteStorageGeneration = false, cmp.Or(m.CompleteStorageGeneration, own)
 			}
+			g.SuccessorNodeId, g.WriterStorageGeneration = 0, nil
 		}
 		putGroup(tx, g)
 	}

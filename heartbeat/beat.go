@@ -69,7 +69,6 @@ func (t *Tracker) observe(now time.Time, s *stream, lease leaseKind, req *metasr
 	}
 	h.replaceLease(req.GetLeaseSequence())
 	b.group = h.group.take(req)
-	h.stock.take(req)
 	if req.GetNode() != nil || h.readLoad == 0 {
 		h.readLoad = readLoadOf(req.GetNode().GetCapacity())
 	}
@@ -79,6 +78,7 @@ func (t *Tracker) observe(now time.Time, s *stream, lease leaseKind, req *metasr
 	if !b.unlisted || req.GetNodeStat() != nil {
 		h.report(t.cfg, now, req, full)
 	}
+	h.stock.take(req, h.reports)
 	b.digest = h.digest
 	b.agreed = b.digested && req.GetDigest() == h.digest
 	if b.digested && !b.agreed && !b.unlisted {

@@ -248,17 +248,21 @@ func (p groupPlanner) storages() string {
 
 // restored elects the node with the newest log after a restore. Any node of the group may have been
 // the writer since the backup, so all of them must have reported. A node with an empty log may have
-// its writes on a disk that is not mounted. If the backup lacks the group, only its last writer can
-// say which nodes it has.
+// its writes on a disk that is not mounted, unless it runs on its storage of the backup. If the
+// backup lacks the group, only its last writer can say which nodes it has.
 func (p groupPlanner) restored(due, acceptLoss bool) GroupPlan {
 	var heard []GroupMember
 	var silent []metasrv.NodeID
 	hasLog := func(m GroupMember) bool { return m.Report.Log() != succession.Log{} }
 	written := slices.ContainsFunc(p.members, hasLog)
 	for _, m := range p.members {
+		unmounted := written
+		if r := memberOf(p.group, uint64(m.ID)); r != nil && r.CompleteStorageGeneration != nil {
+			unmounted = *r.CompleteStorageGeneration != r.StorageGeneration
+		}
 		switch {
 		case m.Registered && !m.CanWrite && m.State == metasrvpb.NodeState_NODE_STATE_LIVE:
-		case !m.Final, written && !hasLog(m):
+		case !m.Final, unmounted && !hasLog(m):
 			silent = append(silent, m.ID)
 		default:
 			heard = append(heard, m)
@@ -273,8 +277,8 @@ func (p groupPlanner) restored(due, acceptLoss bool) GroupPlan {
 	case !due:
 		return GroupPlan{Problem: "its nodes are being compared after the restore"}
 	case len(heard) == 0, len(silent) > 0 && !acceptLoss:
-		return GroupPlan{Problem: fmt.Sprintf("nodes %v may have newer writes, but have reported none since the restore; see: metactl quarantine show",
-			slices.Compact(slices.Sorted(slices.Values(silent))))}
+		return GroupPlan{Problem: fmt.Sprintf("nodes %v may have newer writes, but have reported none since the restore%s; see: metactl quarantine show",
+			slices.Compact(slices.Sorted(slices.Values(silent))), p.storages())}
 	}
 	newest := slices.MaxFunc(heard, func(a, b GroupMember) int {
 		return cmp.Or(

@@ -23,11 +23,37 @@ type stock struct {
 	describes bool
 	// asked has the tables that the node should describe, and whether their definitions are needed.
 	asked     map[metasrv.TableID]bool
-	described map[metasrv.TableID]*metasrvpb.TableDescription
+	described map[metasrv.TableID]description
 }
 
-// take records the descriptions in a request. It ignores those that nobody has asked for.
-func (s *stock) take(req *metasrvpb.HeartbeatRequest) {
+// description is what a node has said about a table, while it had read that many of its replicas.
+type description struct {
+	said     *metasrvpb.TableDescription
+	replicas int
+}
+
+// readIn returns the number of replicas that their node has read. Only they have an epoch.
+func readIn(lines reports) (n int) {
+	for _, line := range lines {
+		if line.LeaderEpoch != 0 {
+			n++
+		}
+	}
+	return n
+}
+
+// descriptionOf returns the description of a table, or nil if the node has opened or dropped
+// replicas since. h.mu is held.
+func (h *heard) descriptionOf(table metasrv.TableID) *metasrvpb.TableDescription {
+	if d, ok := h.stock.described[table]; ok && d.replicas == readIn(h.reports.table(table)) {
+		return d.said
+	}
+	return nil
+}
+
+// take records the descriptions in a request, which has brought the node's reports up to date. It
+// ignores those that nobody has asked for.
+func (s *stock) take(req *metasrvpb.HeartbeatRequest, lines reports) {
 	s.describes = s.describes || req.GetDescribes()
 	for _, d := range req.GetDescriptions() {
 		table := metasrv.TableID(d.GetTableId())
@@ -35,9 +61,9 @@ func (s *stock) take(req *metasrvpb.HeartbeatRequest) {
 			continue
 		}
 		if s.described == nil {
-			s.described = map[metasrv.TableID]*metasrvpb.TableDescription{}
+			s.described = map[metasrv.TableID]description{}
 		}
-		s.described[table] = d
+		s.described[table] = description{d, readIn(lines.table(table))}
 		delete(s.asked, table)
 	}
 }
@@ -139,19 +165,21 @@ func (t *Tracker) Table(node metasrv.NodeID, process metasrv.Incarnation, table 
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return TableReport{
-		Replicas: slices.Clone(h.reports.table(table)), Description: h.stock.described[table], Describes: h.stock.describes,
+		Replicas: slices.Clone(h.reports.table(table)), Description: h.descriptionOf(table), Describes: h.stock.describes,
 	}, h.incarnation == process
 }
 
-// AskDescription has a node asked to describe a table, with the next answer to a heartbeat. The
-// node's earlier description is dropped. definition asks for the definition of the table, too.
+// AskDescription has a node asked to describe a table, with the next answer to a heartbeat. An
+// answer that has arrived meanwhile stays. definition asks for the definition of the table, too.
 func (t *Tracker) AskDescription(node metasrv.NodeID, table metasrv.TableID, definition bool) {
 	t.touch(node, func(h *heard) {
+		if h.descriptionOf(table) != nil {
+			return
+		}
 		if h.stock.asked == nil {
 			h.stock.asked = map[metasrv.TableID]bool{}
 		}
 		h.stock.asked[table] = definition
-		delete(h.stock.described, table)
 	})
 }
 
@@ -162,7 +190,7 @@ func (t *Tracker) KeepDescriptions(needed func(metasrv.TableID) bool) {
 	for _, h := range t.nodes {
 		h.mu.Lock()
 		maps.DeleteFunc(h.stock.asked, func(table metasrv.TableID, _ bool) bool { return !needed(table) })
-		maps.DeleteFunc(h.stock.described, func(table metasrv.TableID, _ *metasrvpb.TableDescription) bool { return !needed(table) })
+		maps.DeleteFunc(h.stock.described, func(table metasrv.TableID, _ description) bool { return !needed(table) })
 		h.mu.Unlock()
 	}
 }

@@ -133,6 +133,7 @@ func replaceMemberStorage(g *storagepb.GroupRecord, m *storagepb.GroupMemberReco
 	before, wasInSync := m.StorageGeneration, m.InSync
 	m.StorageGeneration, m.InSync = generation, false
 	switch wroteOn := g.WriterStorageGeneration; {
+	case g.Restored:
 	case m.CompleteStorageGeneration != nil && *m.CompleteStorageGeneration == generation:
 		m.InSync, m.CompleteStorageGeneration = true, nil
 	case m.NodeId != g.WriterNodeId && wasInSync && unleased:

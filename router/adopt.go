@@ -47,7 +47,8 @@ func Adopt(tx state.Tx) error {
 }
 
 // suspend records the regions of a route that may have changed since the state was copied. In a
-// PUBLIC table, it takes their leaders away.
+// PUBLIC table, it takes their leaders away. Any table that was being created may have been
+// committed since.
 func suspend(
 	tx state.Tx, route *storagepb.RouteRecord, present metasrvpb.TableState, registered func(metasrv.NodeID) (metasrv.Registration, bool),
 ) error {
@@ -61,7 +62,7 @@ func suspend(
 		switch i := slices.IndexFunc(earlier, func(r *storagepb.RegionRecord) bool { return r.RegionId == region.RegionId }); {
 		case i >= 0:
 			waiting.Regions = append(waiting.Regions, earlier[i])
-		case mayHaveMoved(region, registered):
+		case present == metasrvpb.TableState_TABLE_STATE_CREATING, mayHaveMoved(region, registered):
 			waiting.Regions = append(waiting.Regions, proto.CloneOf(region))
 		default:
 			continue

@@ -8,6 +8,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
+	"github.com/metasrv/metasrv/heartbeat"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
@@ -176,15 +177,30 @@ func (r *restoration) adopt() (changed bool, err error) {
 	}
 	floor := state.Versions.Floor(r.tx)
 	for _, region := range route.Regions {
-		depose(region)
 		region.LeaderEpoch, region.ConfVersion = max(region.LeaderEpoch+1, floor), max(region.ConfVersion+1, floor)
 	}
 	route.RouteVersion = max(route.RouteVersion+1, floor)
-	putRoute(r.tx, route)
-	putWaiting(r.tx, waiting)
+	r.await(route, waiting)
 	r.outcome.DroppedTable, r.outcome.DroppedRoute = nil, nil
 	putRestored(r.tx, r.outcome)
 	return true, nil
+}
+
+// await stores the route of a table that becomes PUBLIC. waiting has all its regions. Those that
+// may have moved lose their leaders, and wait. The others are as a commit leaves them.
+func (r *restoration) await(route, waiting *storagepb.RouteRecord) {
+	registered := Registered(heartbeat.Registration).once(r.tx)
+	waiting.Regions = slices.DeleteFunc(waiting.Regions, func(backup *storagepb.RegionRecord) bool { return !mayHaveMoved(backup, registered) })
+	for _, region := range route.Regions {
+		for _, replica := range region.Replicas {
+			replica.InSync = true
+		}
+	}
+	for _, backup := range waiting.Regions {
+		depose(regionIn(route, metasrv.RegionID(backup.RegionId)))
+	}
+	putRoute(r.tx, route)
+	putWaiting(r.tx, waiting)
 }
 
 // routeOfDefinition returns the route of a table that the command defines.
@@ -232,11 +248,8 @@ func (r *restoration) setAside() {
 
 // publish completes a creation whose commit the backup lacks.
 func (r *restoration) publish() error {
-	for _, region := range r.Route.Regions {
-		depose(region)
-	}
 	r.Route.RouteVersion++
-	putRoute(r.tx, r.Route)
+	r.await(r.Route, r.waiting)
 	r.outcome.CreatedLater = true
 	putRestored(r.tx, r.outcome)
 	return catalog.Publish(r.tx, r.Table, nil)

@@ -53,7 +53,7 @@ var recordKinds = []recordKind{
 	{prefix: "group/", constant: without(func(g *storagepb.GroupRecord) {
 		g.Epoch, g.Version, g.Restored, g.WriterStorageGeneration = 0, 0, false, nil
 		for _, m := range g.Members {
-			m.InSync = false
+			m.InSync, m.CompleteStorageGeneration = false, nil
 		}
 	})},
 	{prefix: "holder/", replaced: "it may have ended since"},

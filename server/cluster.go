@@ -51,6 +51,9 @@ func (s *services) status(ctx context.Context) *metasrvpb.StatusResponse {
 		view := s.node.View()
 		resp.FailoverPaused, resp.LeaseWaits = s.pausedWhy(view), observed.DescribeLeaseWaits(ctx, view, t, s.placed)
 		resp.Notices, resp.GroupProblems = s.notices(time.Now()), s.groupProblems(view)
+		if term := s.term.Load(); term != nil {
+			resp.KeptTables = term.restore.Kept()
+		}
 	}
 	if status.DiskFull != nil {
 		resp.DiskFull = status.DiskFull.Error()

@@ -28,9 +28,6 @@ func (s *services) notices(now time.Time) (notices []string) {
 		notices = append(notices, health.BackupOld(s.backups.Store.String(), last).String())
 	}
 	if t := s.term.Load(); t != nil {
-		if kept := t.restore.Kept(); kept > 0 {
-			notices = append(notices, health.TablesKept(s.clusterID(), kept).String())
-		}
 		if p := t.progress.Load(); p != nil && p.longest.For > standstillLimit {
 			notices = append(notices, health.ProcedureStandsStill(p.longest.ProcedureID, p.longest.For).String())
 		}

@@ -33,7 +33,7 @@ replicas that were removed from their regions. No row is lost by that: regions g
 datanodes keep the replicas of unknown tables.
 
 --accept-data-loss ends the waiting, also after the quarantine. The newest reported replica of each region then leads, and the
-replicas of unknown tables are dropped. That can't be undone, so look at "metactl quarantine show" first.`,
+replicas of unknown tables are dropped. That can't be undone or interrupted, so look at "metactl quarantine show" first.`,
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			if req.ClusterId, err = strconv.ParseUint(args[0], 10, 64); err != nil || req.ClusterId == 0 {
 				return usagef("%q is not the id of a cluster, which is a number", args[0])

@@ -245,10 +245,10 @@ func Quarantined(cluster uint64) Problem {
 }
 
 // TablesKept is about tables from after a backup that could not be adopted.
-func TablesKept(cluster uint64, n int) Problem {
+func TablesKept(cluster, n uint64) Problem {
 	return Problem{
-		fmt.Sprintf("datanodes keep the replicas of %s that the restored state lacks", plural(uint64(n), "table")), //nolint:gosec // never negative
-		fmt.Sprintf("Look at the reason: metactl quarantine show. Only if the rows of all listed tables aren't needed: metactl quarantine end %d --accept-data-loss", cluster),
+		fmt.Sprintf("datanodes keep the replicas of %s that the restored state lacks", plural(n, "table")),
+		fmt.Sprintf("Look at the reason and the ids: metactl quarantine show. To drop the rows of one of them: metactl quarantine end %d --accept-data-loss --table ID", cluster),
 	}
 }
 

@@ -15,10 +15,16 @@ type doubts struct {
 	silent, lacking []metasrv.NodeID
 	// unlocated says that a replica is missing whose node is unknown.
 	unlocated bool
+	// group is the group of the table, if its nodes can't be compared yet.
+	group string
 }
 
 func (d *doubts) add(s *survey, c comparison) {
-	if !c.exact {
+	switch {
+	case c.exact:
+	case c.group != "":
+		d.group = c.group
+	default:
 		d.silent = append(d.silent, s.silent...)
 		d.unlocated = d.unlocated || len(s.silent) == 0
 	}
@@ -46,6 +52,9 @@ func (d *doubts) String() string {
 	}
 	if d.unlocated {
 		parts = append(parts, "replicas that may be on a datanode that has not registered since the restore. If all datanodes run, there are none")
+	}
+	if d.group != "" {
+		parts = append(parts, "all nodes of group "+d.group)
 	}
 	if len(parts) == 0 {
 		return "its new leaders"

@@ -38,7 +38,7 @@ type Loop struct {
 	// named is closed when the tables of all running datanodes have their names.
 	named   chan struct{}
 	setName func()
-	kept    atomic.Int64
+	kept    atomic.Uint64
 }
 
 // New returns the loop of a term.
@@ -75,10 +75,8 @@ func (l *Loop) Run(ctx context.Context) {
 // AwaitNames waits until the tables that were created after the backup have been adopted, as far as
 // their datanodes run. A table that is created earlier could take the name or the id of one.
 func (l *Loop) AwaitNames(ctx context.Context) error {
-	select {
-	case <-l.named:
+	if l.isNamed() {
 		return nil
-	default:
 	}
 	if deadline, ok := ctx.Deadline(); ok {
 		// The caller must get the refusal in time. Otherwise it can't know the outcome.
@@ -96,8 +94,17 @@ func (l *Loop) AwaitNames(ctx context.Context) error {
 	}
 }
 
+func (l *Loop) isNamed() bool {
+	select {
+	case <-l.named:
+		return true
+	default:
+		return false
+	}
+}
+
 // Kept returns the number of tables whose replicas are kept, although they can't be adopted.
-func (l *Loop) Kept() int { return int(l.kept.Load()) }
+func (l *Loop) Kept() uint64 { return l.kept.Load() }
 
 // step makes one round. accepts says for which tables a person has accepted the loss of rows. step
 // reports whether anything has changed, or is about to.
@@ -112,13 +119,13 @@ func (l *Loop) step(ctx context.Context, accepts func(metasrv.TableID) bool) (bu
 	l.Node.Glance(func(v state.View) { waits = router.AnyWaiting(v) })
 	var findings map[metasrv.TableID]*finding
 	var s *survey
-	if waits || l.Tracker.AnyKept() {
+	if waits || !l.isNamed() || l.Tracker.AnyKept() {
 		if s, findings, err = l.survey(ctx, l.View(), now); err != nil {
 			return false, err
 		}
 	}
 	l.Tracker.KeepDescriptions(func(id metasrv.TableID) bool { return findings[id] != nil })
-	keeps, adopting := 0, false
+	keeps, adopting := uint64(0), s != nil && s.listing
 	for _, f := range findings {
 		for _, node := range f.ask {
 			l.Tracker.AskDescription(node, f.id, f.unknown)
@@ -128,7 +135,7 @@ func (l *Loop) step(ctx context.Context, accepts func(metasrv.TableID) bool) (bu
 		}
 		busy, adopting = busy || len(f.ask) > 0, adopting || f.unknown && f.state == waiting
 	}
-	l.kept.Store(int64(keeps))
+	l.kept.Store(keeps)
 	due := l.Tracker.ReportsDue()
 	if now.Before(due) {
 		return busy, nil

@@ -45,7 +45,10 @@ type evidence struct {
 	reported []replica
 	// unclean says that the table lets replicas lead that are not in sync.
 	unclean bool
-	// anySilent says that a registered datanode has not reported.
+	// group is the group of the reporting nodes, or "". Such a region has a replica on each node of
+	// the group, and nowhere else.
+	group string
+	// anySilent says that a registered datanode that may have a replica has not reported.
 	anySilent bool
 }
 
@@ -70,6 +73,13 @@ type comparison struct {
 // all replicas of the newest known configuration report nothing newer, nobody has led since.
 func compare(e evidence) comparison {
 	c := comparison{evidence: e, config: configOf(e.backup)}
+	if slices.ContainsFunc(e.reported, func(r replica) bool { return r.Rows > 0 && r.Log() == succession.Log{} }) {
+		// A node doesn't report its log, so logs can't be compared.
+		c.reported = slices.Clone(e.reported)
+		for i := range c.reported {
+			c.reported[i].LogEpoch, c.reported[i].LogSequence = 0, 0
+		}
+	}
 	for _, r := range e.reported {
 		c.latest = slices.MaxFunc([]version{c.latest, r.version()}, version.compare)
 		// A new learner may know the version of its configuration, but not the replicas.
@@ -81,7 +91,7 @@ func compare(e evidence) comparison {
 	if !c.exact {
 		// Some replicas may be on any node. The latest leader says which there are.
 		c.certain = !e.anySilent && slices.ContainsFunc(e.reported, func(r replica) bool {
-			return r.Leads() && r.LeaderEpoch == c.latest.epoch && c.hasPeersOf(r)
+			return e.group != "" || r.Leads() && r.LeaderEpoch == c.latest.epoch && c.hasPeersOf(r)
 		})
 		return c
 	}
@@ -183,7 +193,7 @@ func (c comparison) elected(storage func(metasrv.NodeID) (uint64, bool)) *storag
 		m := c.member(r)
 		stays := m != nil && !m.Learner || !c.exact && r.Role != metasrvpb.ReplicaRole_REPLICA_ROLE_LEARNER
 		if i == 0 || stays {
-			same := r.Log() == leader.Log() && (m.GetInSync() || !c.exact && r.Log() != succession.Log{})
+			same := c.group != "" || r.Log() == leader.Log() && (m.GetInSync() || !c.exact && r.Log() != succession.Log{})
 			add(region, &storagepb.ReplicaRecord{ReplicaId: r.id(), NodeId: uint64(r.node), InSync: i == 0 || same, StorageGeneration: r.storage})
 		}
 	}

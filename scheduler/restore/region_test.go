@@ -38,6 +38,8 @@ func leads(peers ...metasrv.ReplicaID) func(*replica) {
 
 func demoted(r *replica) { r.Demoted = true }
 
+func withoutLog(r *replica) { r.Rows, r.LogEpoch, r.LogSequence = r.LogSequence, 0, 0 }
+
 // describes gives a replica a configuration such as "2* 3* 1 4L". The first replica leads. A star
 // marks those in sync, and L a learner.
 func describes(config string, final bool) func(*replica) {
@@ -98,6 +100,9 @@ func TestCompare(t *testing.T) {
 		},
 		"a move, and the old replica is still there": {
 			reported: []replica{at(1, 1, 9), at(2, 2, 10), at(3, 2, 10), at(4, 2, 10, describes("4* 2* 3*", false))}, elected: "4 leads: 2* 3* 4*",
+		},
+		"the newest replica reports no log": {
+			reported: []replica{at(1, 1, 9), at(2, 2, 10, describes("2* 1 3", true), withoutLog), at(3, 1, 9)}, elected: "2 leads: 1 2* 3",
 		},
 		"a learner is left out": {
 			reported: []replica{at(1, 2, 10, describes("1* 2* 3* 4L", false)), at(2, 2, 10), at(3, 2, 10), at(4, 2, 1)}, elected: "1 leads: 1* 2* 3*",

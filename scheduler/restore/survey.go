@@ -24,6 +24,10 @@ type survey struct {
 	nodes     map[metasrv.NodeID]datanode
 	// silent has the datanodes with region leases whose reports can't be used yet.
 	silent []metasrv.NodeID
+	// waitingGroups has the groups whose nodes can't be compared yet.
+	waitingGroups map[string]bool
+	// listing says that a running datanode with region leases has not listed its replicas yet.
+	listing bool
 	// holders has the tables that must be looked at, with the datanodes that report them.
 	holders map[metasrv.TableID][]metasrv.NodeID
 }
@@ -36,13 +40,22 @@ type datanode struct {
 	final bool
 	// opened says that the node has had time to open its replicas.
 	opened bool
+	// blank says that the node lists no replicas. leased says that it keeps region leases.
+	blank, leased bool
+	group         string
 }
 
 func newSurvey(view state.View, t *heartbeat.Tracker, now time.Time) (*survey, error) {
 	s := &survey{
 		view: view, tracker: t, due: now.After(t.ReportsDue()),
 		confirmed: !control.Quarantined(view),
-		nodes:     map[metasrv.NodeID]datanode{}, holders: map[metasrv.TableID][]metasrv.NodeID{},
+		nodes:     map[metasrv.NodeID]datanode{}, holders: map[metasrv.TableID][]metasrv.NodeID{}, waitingGroups: map[string]bool{},
+	}
+	for g, err := range heartbeat.Groups(view) {
+		if err != nil {
+			return nil, err
+		}
+		s.waitingGroups[g.Name] = g.Restored
 	}
 	for table, err := range router.WaitingTables(view) {
 		if err != nil {
@@ -63,9 +76,16 @@ func newSurvey(view state.View, t *heartbeat.Tracker, now time.Time) (*survey, e
 		listed = listed && uint64(inventory.Incarnation) == status.Record.GetIncarnation()
 		n := datanode{process: inventory.Incarnation, storage: status.Record.GetStorageGeneration(), final: listed && inventory.Final}
 		n.opened = listed && now.Sub(inventory.Since) > t.Config().DownAfter
+		n.blank, n.group = len(inventory.Tables) == 0, status.Record.GetInfo().GetGroup()
+		n.leased = status.Record.GetInfo().GetKeepsLeases() && n.group == ""
 		s.nodes[status.ID] = n
-		if info := status.Record.GetInfo(); !n.final && info.GetKeepsLeases() && info.GetGroup() == "" {
+		switch {
+		case n.final:
+		case n.leased:
 			s.silent = append(s.silent, status.ID)
+			s.listing = s.listing || status.Heard && !listed
+		case n.group != "":
+			s.waitingGroups[n.group] = true
 		}
 		if listed {
 			tables[status.ID] = inventory.Tables
@@ -92,8 +112,8 @@ func (s *survey) silentStorage(id metasrv.NodeID) (uint64, bool) {
 
 // reports has what the datanodes have said about one table.
 type reports struct {
-	// regions has the replicas on nodes whose reports are final. early has the replicas on the
-	// other nodes.
+	// regions has the replicas whose reports are final. early has the others, and those without an
+	// id.
 	regions map[metasrv.RegionID][]replica
 	early   []replica
 	// definition is the latest definition that a datanode has, or nil.
@@ -126,7 +146,8 @@ func (s *survey) reportsOf(table metasrv.TableID, counts func(heartbeat.RegionRe
 		said.Replicas = slices.DeleteFunc(said.Replicas, func(r heartbeat.RegionReport) bool { return !counts(r) })
 		for _, report := range said.Replicas {
 			r := replica{RegionReport: report, node: id, storage: node.storage, described: described[uint64(report.Replica)]}
-			if node.final {
+			// Without an epoch, the process has not read the replica yet.
+			if node.final && r.Replica != 0 && (r.LeaderEpoch != 0 || !node.leased) {
 				found.regions[r.Region] = append(found.regions[r.Region], r)
 			} else {
 				found.early = append(found.early, r)

@@ -59,7 +59,7 @@ func (s *survey) look(id metasrv.TableID) (*finding, error) {
 		return nil, err
 	}
 	f := &finding{id: id, name: table.GetName(), state: waiting, regions: len(backup.Regions)}
-	r := s.reportsOf(id, func(r heartbeat.RegionReport) bool { return r.Replica != 0 })
+	r := s.reportsOf(id, func(heartbeat.RegionReport) bool { return true })
 	switch {
 	case r.changed:
 		f.waitsFor = "a datanode that has restarted"
@@ -91,11 +91,28 @@ func (s *survey) allNodes(route *storagepb.RouteRecord, holds func(datanode, *st
 	})
 }
 
+// blankNodes returns the nodes of a route that list no replica of any table.
+func (s *survey) blankNodes(route *storagepb.RouteRecord) (blank []metasrv.NodeID) {
+	for _, region := range route.Regions {
+		for _, r := range region.Replicas {
+			if id := metasrv.NodeID(r.NodeId); s.nodes[id].blank {
+				blank = append(blank, id)
+			}
+		}
+	}
+	return blank
+}
+
 // lookAtAbsent decides about a table that its datanodes don't have.
 func (s *survey) lookAtAbsent(f *finding, route *storagepb.RouteRecord) {
 	f.forced = f.action(storagepb.RestoreAction_RESTORE_ACTION_SET_ASIDE)
 	if len(s.silent) > 0 {
 		f.waitsFor = fmt.Sprintf("%s: the other nodes don't have the table, so it has moved or was dropped", nodeList(s.silent))
+		f.wouldLose = "the table, until a datanode reports it"
+		return
+	}
+	if blank := s.blankNodes(route); len(blank) > 0 {
+		f.waitsFor = fmt.Sprintf("replicas of %s, which lists none at all: its disk is full or broken, or the table has moved or was dropped", nodeList(blank))
 		f.wouldLose = "the table, until a datanode reports it"
 		return
 	}
@@ -140,9 +157,12 @@ func (s *survey) lookAtRegions(f *finding, route, backup *storagepb.RouteRecord,
 	elect, force := f.action(storagepb.RestoreAction_RESTORE_ACTION_ELECT), f.action(storagepb.RestoreAction_RESTORE_ACTION_ELECT)
 	var doubts doubts
 	for _, region := range backup.Regions {
-		c := compare(evidence{
-			backup: region, reported: r.regions[metasrv.RegionID(region.RegionId)], unclean: route.UncleanFailover, anySilent: len(s.silent) > 0,
-		})
+		e := evidence{backup: region, reported: r.regions[metasrv.RegionID(region.RegionId)], unclean: route.UncleanFailover, anySilent: len(s.silent) > 0}
+		if len(e.reported) > 0 && s.nodes[e.reported[0].node].group != "" {
+			e.group = s.nodes[e.reported[0].node].group
+			e.anySilent = s.waitingGroups[e.group]
+		}
+		c := compare(e)
 		if !c.certain || !c.exact {
 			f.ask = r.undescribed
 		}

@@ -53,6 +53,8 @@ type datanode struct {
 	leased time.Time
 	// opening is how long a process takes to open a replica after its start.
 	opening time.Duration
+	// listsUnread is set if reports have the ids of replicas that are not open yet.
+	listsUnread bool
 	// removed is set after metasrv has refused the node for good.
 	removed bool
 	// heard is the time of the latest heartbeat with a report.
@@ -286,6 +288,9 @@ func (p *process) collect(context.Context) (client.HeartbeatReport, error) {
 	}
 	for _, r := range p.disk.sorted() {
 		if !p.isOpen(r.region) || r.region == groupLog {
+			if p.n.listsUnread && r.region != groupLog {
+				report.RegionStats = append(report.RegionStats, &metasrvpb.RegionStat{RegionId: r.region, ReplicaId: r.id})
+			}
 			continue
 		}
 		stat := &metasrvpb.RegionStat{

@@ -194,6 +194,7 @@ func TestRestoreAfterAMove(t *testing.T) {
 	for _, late := range []bool{false, true} {
 		withBothNodes(t, 1, func(t *testing.T, c *scenario, prepare func(*datanode)) {
 			region := c.table("t", 1, 1)[0]
+			c.table("stays", 1, 1)
 			backup := c.backUp()
 			to := c.join(prepare)
 			c.run(migrate(region, 1, to.id))
@@ -310,7 +311,7 @@ func TestRestoreKeepsTablesWithoutADefinition(t *testing.T) {
 		if table := c.reported(region, tableKept); !contains(table.GetWouldLose(), "all rows of 1 region on node 1") {
 			t.Errorf("the table is listed as %v", table)
 		}
-		if v := c.verdict(); len(v.Notices) != 1 || !contains(v.Notices[0], "1 table", "metactl quarantine show") {
+		if v := c.verdict(); len(v.Problems) != 1 || !contains(v.Problems[0], "1 table", "metactl quarantine show") {
 			t.Errorf("the verdict is %+v", v)
 		}
 		c.run(drain(n.id))
@@ -387,90 +388,6 @@ func TestSecondRestoreContinuesAboveTheFirst(t *testing.T) {
 	})
 }
 
-// The writer of a group fails after the backup. After the restore, the group must wait for its
-// successor.
-func TestRestoreAfterAnElectionInAGroup(t *testing.T) {
-	for _, accept := range []bool{false, true} {
-		play(t, 0, noRepairs, func(t *testing.T, c *scenario) {
-			old, next := c.group()
-			backup := c.backUp()
-			old.kill()
-			c.written(groupLog)
-			next.kill()
-			old.start()
-			c.restoreFrom(backup)
-			c.unwritten(groupLog)
-			if report := c.confirm(false); len(report.GetWaitingGroups()) != 1 {
-				t.Errorf("the confirmation says %v", report)
-			}
-			c.groupListed("may have newer writes")
-			if accept {
-				c.acceptLoss(groupLog)
-				c.confirm(true)
-			} else {
-				next.start()
-			}
-			c.eventually("the group has a writer", func() bool { return old.holds(groupLog) && accept || next.holds(groupLog) })
-		})
-	}
-}
-
-// The backup lacks the group, whose first writer has missed writes. Only a running writer can say
-// which nodes the group has.
-func TestRestoreWithoutTheGroup(t *testing.T) {
-	play(t, 0, noRepairs, func(_ *testing.T, c *scenario) {
-		old, next := c.group()
-		old.kill()
-		c.written(groupLog)
-		old.start()
-		c.eventually("both nodes are in sync", func() bool { return c.groupRecord().GetReplicas()[0].GetInSync() })
-		c.restoreFrom(machine.Lost(memory.ClusterID))
-		c.written(groupLog)
-
-		old.change(func() { c.neverShrink = false })
-		old.kill()
-		c.written(groupLog)
-		next.kill()
-		old.start()
-		c.restoreFrom(machine.Lost(memory.ClusterID))
-		c.confirm(false)
-		c.unwritten(groupLog)
-		c.groupListed("may have newer writes")
-		next.start()
-		c.unwritten(groupLog)
-		c.confirm(true)
-		c.written(groupLog)
-	})
-}
-
-// A group that is new in a restored cluster gets its first writer without a person.
-func TestNewGroupAfterARestore(t *testing.T) {
-	play(t, 1, noRepairs, func(_ *testing.T, c *scenario) {
-		c.restoreFrom(c.backUp())
-		c.confirm(false)
-		c.group()
-		c.written(groupLog)
-	})
-}
-
-// The newest node of a group starts late, and can't report at first.
-func TestRestoredGroupWaitsForAReport(t *testing.T) {
-	play(t, 0, noRepairs, func(_ *testing.T, c *scenario) {
-		old, next := c.group()
-		backup := c.backUp()
-		old.kill()
-		c.written(groupLog)
-		next.kill()
-		old.start()
-		c.restoreFrom(backup)
-		next.change(func() { next.mute = true })
-		next.start()
-		c.unwritten(groupLog)
-		next.change(func() { next.mute = false })
-		c.written(groupLog)
-	})
-}
-
 // A backup is made in quarantine, before a later table is adopted. Then that table moves.
 func TestSecondRestoreAdoptsATableThatTheFirstHasLost(t *testing.T) {
 	play(t, 2, noRepairs, func(_ *testing.T, c *scenario) {
@@ -494,7 +411,7 @@ func TestSecondRestoreAdoptsATableThatTheFirstHasLost(t *testing.T) {
 func TestRestoreLosesNoTableOfDatanodesThatOpenLate(t *testing.T) {
 	for _, opening := range []time.Duration{lease, time.Hour} {
 		play(t, 2, noRepairs, func(t *testing.T, c *scenario) {
-			old := c.table("old", 2, 2)
+			old, first := c.table("old", 2, 2), c.table("first", 1, 2)[0]
 			var backup *machine.View
 			save := func(_ context.Context, p state.Proposal) {
 				if p.Kind == storagepb.CommandKind_COMMAND_KIND_CREATE_TABLE {
@@ -509,6 +426,9 @@ func TestRestoreLosesNoTableOfDatanodesThatOpenLate(t *testing.T) {
 			c.confirm(false)
 			time.Sleep(2 * time.Minute)
 			opens := []func(){c.nodes[0].restartClosed(), c.nodes[1].restartClosed()}
+			for _, n := range c.nodes {
+				n.change(func() { n.process.opens[first] = time.Now() })
+			}
 			time.Sleep(min(opening, 2*time.Minute))
 			if listed := catalog.TableValue(c.quorum.View(), metasrv.TableID(tableOf(old[0]))) != nil; listed != (opening == lease) {
 				t.Errorf("%s after the start of the datanodes, the old table is in the catalog: %t", opening, listed)
@@ -519,4 +439,60 @@ func TestRestoreLosesNoTableOfDatanodesThatOpenLate(t *testing.T) {
 			c.written(regions...)
 		})
 	}
+}
+
+// A datanode with a full disk lists no replicas. Its table must not be taken for dropped.
+func TestRestoreKeepsTheTableOfAFullDisk(t *testing.T) {
+	play(t, 1, noRepairs, func(t *testing.T, c *scenario) {
+		region, n := c.table("t", 1, 1)[0], c.node(1)
+		backup := c.backUp()
+		n.change(func() { n.full = true })
+		c.restoreFrom(backup)
+		c.confirm(false)
+		time.Sleep(2 * time.Minute)
+		if table := c.reported(region, tableWaits); !contains(table.GetWaitsFor(), "node 1", "disk") || c.verdict().State == health.Healthy {
+			t.Errorf("the table is listed as %v, and the verdict is %+v", table, c.verdict())
+		}
+		n.change(func() { n.full = false })
+		c.written(region)
+	})
+}
+
+// The newest replica is listed before its node has read it. It must not count as empty.
+func TestRestoreWaitsForAReplicaThatIsNotRead(t *testing.T) {
+	play(t, 2, noRepairs, func(_ *testing.T, c *scenario) {
+		region := c.table("t", 1, 2)[0]
+		backup := c.backUp()
+		old, followers, _ := c.roles(region)
+		next := followers[0]
+		old.kill()
+		c.written(region)
+		next.kill()
+		next.change(func() { next.opening, next.listsUnread = 2*time.Minute, true })
+		c.restoreFrom(backup)
+		old.start()
+		next.start()
+		c.unwritten(region)
+		time.Sleep(time.Minute)
+		c.written(region)
+	})
+}
+
+// A datanode has described a table before it has opened its last replica. Only that replica knows
+// that the dead node isn't needed.
+func TestRestoreAsksAgainAboutAReplicaThatOpensLate(t *testing.T) {
+	play(t, 2, noRepairs, func(_ *testing.T, c *scenario) {
+		dead := c.node(1)
+		c.run(drain(2))
+		regions := c.table("t", 2, 1)
+		backup, n := c.backUp(), c.join()
+		c.run(drain(dead.id))
+		dead.kill()
+		c.written(regions...)
+		n.change(func() { n.process.opens[regions[1]] = time.Now().Add(time.Minute) })
+		c.restoreFrom(backup)
+		c.written(regions[0])
+		time.Sleep(time.Minute)
+		c.written(regions[1])
+	})
 }

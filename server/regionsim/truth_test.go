@@ -3,6 +3,7 @@ package regionsim
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/metasrv/metasrv"
@@ -70,6 +71,11 @@ func (g *region) trouble(lease time.Duration) string {
 	return ""
 }
 
+// isReported reports whether a node has listed a replica of the region for some time. c.mu is held.
+func (g *region) isReported() bool {
+	return slices.ContainsFunc(g.c.nodes, func(n *datanode) bool { return n.disk.replicas[g.id] != nil && time.Since(n.disturbed) > together })
+}
+
 // watchHealth checks that the health status is true, until the cluster ends. A new metasrv leader
 // gets two leases to find out.
 func (c *cluster) watchHealth() {
@@ -90,9 +96,10 @@ func (c *cluster) watchHealth() {
 		verdict, named, ok := c.health()
 		c.mu.Lock()
 		for g := range troubled {
-			// A table that the state lacks has no regions. The quarantine or a notice names it.
+			// A table that the state lacks has no regions to list. metasrv knows of it only while
+			// it hears of a replica.
 			lacked := g.record() == nil
-			if !ok || g.trouble(lease) == "" || lacked || verdict.State != health.Healthy && named[g.id] {
+			if !ok || g.trouble(lease) == "" || lacked && !g.isReported() || verdict.State != health.Healthy && (lacked || named[g.id]) {
 				g.unnamed = 0
 			} else if g.unnamed++; g.unnamed == unnamedLimit+1 {
 				c.problem("region %d: the cluster is %s, and the region is listed: %t, although %s; metasrv has %s",

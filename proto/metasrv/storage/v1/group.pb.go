@@ -144,8 +144,9 @@ type GroupMemberRecord struct {
 	// NodeRecord.storage_generation of the node. When it changes, the node leaves the in-sync set.
 	StorageGeneration uint64 `protobuf:"varint,3,opt,name=storage_generation,json=storageGeneration,proto3" json:"storage_generation,omitempty"`
 	// An earlier storage of the node that has every acknowledged write. The node is in sync again when
-	// it comes back with that storage. No writer gets a lease before this field is cleared. Recorded
-	// from cluster version 4 on.
+	// it comes back with that storage. No writer gets a lease before this field is cleared. While
+	// the group is restored, it is the node's storage in the backup. Recorded from cluster version 4
+	// on.
 	CompleteStorageGeneration *uint64 `protobuf:"varint,4,opt,name=complete_storage_generation,json=completeStorageGeneration,proto3,oneof" json:"complete_storage_generation,omitempty"`
 	unknownFields             protoimpl.UnknownFields
 	sizeCache                 protoimpl.SizeCache
