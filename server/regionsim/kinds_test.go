@@ -30,6 +30,7 @@ var kinds = []kind{
 	{name: "restore", make: (*fault).restoreBackup},
 	{name: "upgrade", make: (*fault).upgrade},
 	{name: "create", make: (*fault).newTable},
+	{name: "drop", make: (*fault).dropTable},
 	{name: "rule", make: (*fault).rule},
 	{name: "metasrv-leader", make: (*fault).otherLeader},
 	{name: "metasrv-outage", make: (*fault).outage},

@@ -126,12 +126,39 @@ func (f *fault) newTable() {
 	f.mu.Lock()
 	enough := len(f.tables) >= 6
 	f.mu.Unlock()
-	if enough {
-		return
+	if !enough {
+		f.create(fmt.Sprintf("t%x", f.random.Uint32()))
 	}
-	name := fmt.Sprintf("t%x", f.random.Uint32())
+}
+
+func (f *fault) create(name string) {
 	_, err := f.createTable(clienttest.HashTable(name, 1+f.random.Uint32N(2), 1+f.random.Uint32N(3)))
 	f.note("table %s is created: %v", name, err)
+}
+
+// dropTable drops a table, and may create another one with its name.
+func (f *fault) dropTable() {
+	f.leading <- struct{}{} // a restore may give the name to another table
+	defer func() { <-f.leading }()
+	f.mu.Lock()
+	name := f.tables[f.random.IntN(len(f.tables))]
+	f.mu.Unlock()
+	f.ask("drop table "+name, func(ctx context.Context, _ metasrvpb.ClusterClient) error {
+		routes, err := f.library.Router().Route(ctx, &metasrvpb.RouteRequest{TableNames: []*metasrvpb.TableName{clienttest.TableName(name)}})
+		if len(routes.GetTableRoutes()) == 0 {
+			return err
+		}
+		f.mu.Lock()
+		for _, g := range f.regions {
+			g.givenUp = g.givenUp || g.table == routes.GetTableRoutes()[0].GetTable().GetId()
+		}
+		f.mu.Unlock()
+		_, err = f.library.Router().Delete(ctx, &metasrvpb.DeleteRequest{TableName: clienttest.TableName(name)})
+		return err
+	})
+	if f.random.IntN(4) > 0 {
+		f.create(name)
+	}
 }
 
 // rule sets a placement rule for some time, which the balancer then follows.
