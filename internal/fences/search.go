@@ -14,12 +14,12 @@ const maxSchedules = "2000"
 var searched = []fence{
 	{
 		name: "a restored region waits until its replicas are compared",
-		file: "router/adopt.go", with: "case mayHaveMoved(region, registered):", without: "case mayHaveMoved(region, registered) && false:",
+		file: "router/adopt.go", with: "mayHaveMoved(region, registered):", without: "mayHaveMoved(region, registered) && false:",
 	},
 	{
 		name: "replicas from after the backup are adopted",
-		file: "scheduler/restore/table.go", with: "return r.Replica != 0 })",
-		without: "return slices.ContainsFunc(backup.Regions, func(b *storagepb.RegionRecord) bool { return memberOf(configOf(b), uint64(r.Replica)) != nil }) })",
+		file: "scheduler/restore/table.go", with: "func(heartbeat.RegionReport) bool { return true })",
+		without: "func(r heartbeat.RegionReport) bool { return slices.ContainsFunc(backup.Regions, func(b *storagepb.RegionRecord) bool { return memberOf(configOf(b), uint64(r.Replica)) != nil }) })",
 	},
 	{
 		name: "a replica on an unmounted disk stays in sync until its successor leads",
