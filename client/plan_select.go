@@ -35,7 +35,7 @@ func PlanSelect(r *TableRoute, conditions []partition.Condition, preference Pref
 		region := &r.Regions[i]
 		endpoints := region.endpoints(preference, turn+uint64(i)) //nolint:gosec // i is not negative
 		if len(endpoints) == 0 {
-			return nil, ErrRegionUnavailable.With("region %s of table %s has no replica", region.ID, r.Name)
+			return nil, ErrRegionUnavailable.With("region %s of table %s has no replica that can be read", region.ID, r.Name)
 		}
 		tasks = append(tasks, ReadTask{Region: region, Endpoints: endpoints})
 	}

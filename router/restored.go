@@ -84,7 +84,7 @@ func Restored(v state.View, id metasrv.TableID) (*storagepb.RestoredTable, error
 		return nil, err
 	}
 	if record.RestoredAtMs != restoredAt(v) {
-		record.ChangedRegions, record.AdoptedReplicas, record.ForcedRegions, record.WantedName = 0, 0, 0, nil
+		record.ChangedRegions, record.AdoptedReplicas, record.ForcedRegions, record.WantedName, record.CameBack = 0, 0, 0, nil, false
 	}
 	return record, nil
 }

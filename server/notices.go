@@ -28,6 +28,9 @@ func (s *services) notices(now time.Time) (notices []string) {
 		notices = append(notices, health.BackupOld(s.backups.Store.String(), last).String())
 	}
 	if t := s.term.Load(); t != nil {
+		if names := t.restore.Renamed(s.node.View()); len(names) > 0 {
+			notices = append(notices, health.TablesRenamed(names).String())
+		}
 		if p := t.progress.Load(); p != nil && p.longest.For > standstillLimit {
 			notices = append(notices, health.ProcedureStandsStill(p.longest.ProcedureID, p.longest.For).String())
 		}

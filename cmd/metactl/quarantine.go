@@ -24,7 +24,7 @@ func (a *app) quarantineCommand() *cobra.Command {
 
 func (a *app) endQuarantineCommand() *cobra.Command {
 	req := &metasrvpb.EndQuarantineRequest{}
-	var tables []uint
+	var tables []string
 	cmd := &cobra.Command{
 		Use: "end CLUSTER-ID", Args: args(cobra.ExactArgs(1), "the id of the cluster, as quarantine show prints it"),
 		Short: "Confirm a restored state, so that failover and repairs go on",
@@ -41,8 +41,12 @@ replicas of unknown tables are dropped. That can't be undone or interrupted, so 
 			if len(tables) > 0 && !req.AcceptDataLoss {
 				return usagef("--table needs --accept-data-loss")
 			}
-			for _, id := range tables {
-				req.TableIds = append(req.TableIds, uint64(id))
+			for _, table := range tables {
+				id, err := strconv.ParseUint(table, 10, 32)
+				if err != nil {
+					return usagef("--table %q is not the id of a table; see: metactl quarantine show", table)
+				}
+				req.TableIds = append(req.TableIds, id)
 			}
 			if req.AcceptDataLoss && !cmd.Flags().Changed("timeout") {
 				a.timeout = max(a.timeout, time.Minute) // metasrv first waits for the reports of all running datanodes
@@ -62,7 +66,7 @@ replicas of unknown tables are dropped. That can't be undone or interrupted, so 
 		},
 	}
 	cmd.Flags().BoolVar(&req.AcceptDataLoss, "accept-data-loss", false, "go on without replicas that may be newer, and drop the replicas of unknown tables")
-	cmd.Flags().UintSliceVar(&tables, "table", nil, "`ID` with --accept-data-loss: only for this table. May be repeated")
+	cmd.Flags().StringSliceVar(&tables, "table", nil, "`ID` with --accept-data-loss: only for this table. May be repeated")
 	return cmd
 }
 
@@ -114,17 +118,31 @@ func (a *app) showQuarantine(ctx context.Context, c *client.Client) error {
 			cluster := last.Header.GetClusterId()
 			mayLose := showRestored(w, last.Report)
 			if last.Quarantined {
-				if len(silent) > 0 {
-					w.printf("\nNo heartbeat yet from datanodes %v. Their replicas are not in this list.\n", silent)
-				}
+				showHeard(w, last.Report, silent)
 				w.printf("\nReplicas to drop after the confirmation: %s\n", number(dropped))
 				w.printf("\nConfirm it with: metactl quarantine end %d\n", cluster)
 			}
 			if mayLose {
-				w.printf("\nStart the datanodes that are missing. Only if they are lost for good: metactl quarantine end %d --accept-data-loss\n", cluster)
+				w.printf("\nStart the datanodes that are missing. Only if they are lost for good: metactl quarantine end %d --accept-data-loss --table ID\n", cluster)
 			}
 		},
 	})
+}
+
+// showHeard prints which datanodes the lists are made from. r is nil after a restore by an earlier
+// release.
+func showHeard(w *printer, r *metasrvpb.RestoreReport, silent []uint64) {
+	switch n := r.GetReportedNodes(); {
+	case r == nil:
+	case n == 0:
+		w.printf("\nNo datanode has reported yet. If that lasts, compare the id of the cluster and the addresses of the members with those that they know.\n")
+	default:
+		w.printf("\nThis is from the reports of %s. Is one missing? metasrv can't know a datanode that was added after the backup, until it runs.\n", plural(n, "datanode"))
+	}
+	if len(silent) > 0 {
+		w.printf("\nNo heartbeat yet from datanodes %v. Their replicas are not in this list.\n", silent)
+		w.printf("If one was removed after the backup, remove it again after the confirmation: metactl node remove ID --force --accept-data-loss\n")
+	}
 }
 
 func quarantineState(w *printer, resp *metasrvpb.QuarantineResponse) {
@@ -177,7 +195,7 @@ func restoredDetails(t *metasrvpb.RestoredTable) string {
 	add(t.ForcedRegions > 0, "data loss accepted for %s", plural(uint64(t.ForcedRegions), "region"))
 	add(t.WaitingRegions > 0, "%d of %s without a leader", t.WaitingRegions, plural(uint64(t.Regions), "region"))
 	add(t.WaitsFor != "", "waits for %s", t.WaitsFor)
-	add(t.WouldLose != "", "--accept-data-loss would lose %s", t.WouldLose)
+	add(t.WouldLose != "", "--accept-data-loss may lose %s", t.WouldLose)
 	if len(parts) == 0 {
 		return "-"
 	}

@@ -43,6 +43,7 @@ func exampleProblems() map[string][]health.Problem {
 		"CAEnds":               {health.CAEnds([]string{"peer"}, time.Time{})},
 		"Quarantined":          {health.Quarantined(77)},
 		"TablesKept":           {health.TablesKept(77, 2)},
+		"TablesRenamed":        {health.TablesRenamed([]string{"greptime.public.t_1024"})},
 		"GroupUnwell":          {health.GroupUnwell("group g1: its writer, node 1, sends no heartbeats")},
 		"FailoverPaused":       {health.FailoverPaused("maintenance mode is on since 2026-12-21 14:05:10 UTC (new switch); end it with: metactl maintenance off")},
 		"MemberClaimed":        {health.MemberClaimed("member m2 works in cluster 5, but cluster 77 also lists it as a member")},

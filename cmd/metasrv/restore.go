@@ -80,8 +80,8 @@ func newRebuildCommand() *cobra.Command {
 		Long: `Creates the data folder of a member for a cluster whose members and backups are all lost. Start the member with this folder, at an
 address that the datanodes dial. Their tables and regions then come back, if the datanodes have stored the definitions of the tables.
 
-Datanodes log the id of their cluster when they register, and when a member of another cluster refuses them. Stop all old members
-first. Settings, tokens, locks and the keys of the store don't come back.
+Datanodes log the id of their cluster when they register. With a wrong id, no datanode registers: empty the folder, and repeat the
+command. Stop all old members first. Settings, tokens, locks and the keys of the store don't come back.
 
 The cluster begins another incarnation, in quarantine, as after a restore: see "metasrv restore --help".`,
 		Example: `  metasrv rebuild 4830896148323016013 --member-id m1 --data-dir /var/lib/metasrv --raft-addr 10.0.0.1:3003`,
@@ -153,7 +153,8 @@ func printNext(out io.Writer, cfg *server.Config, found raftfsm.Found, from *sou
 	_, _ = fmt.Fprintf(out, `
 Next:
   1. start it        %s …
-  2. add the others  metactl member add NEW-ID --raft-addr HOST:PORT, each with an empty folder and --initial-cluster-state existing
+  2. add the others  metactl member add NEW-ID --raft-addr HOST:PORT, each with an empty folder and --initial-cluster-state existing,
+                     and then metactl member promote NEW-ID
   3. look            metactl quarantine show
   4. confirm         metactl quarantine end %d
 `, start, found.ClusterID)

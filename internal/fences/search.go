@@ -18,8 +18,8 @@ var searched = []fence{
 	},
 	{
 		name: "replicas from after the backup are adopted",
-		file: "scheduler/restore/table.go", with: "func(heartbeat.RegionReport) bool { return true })",
-		without: "func(r heartbeat.RegionReport) bool { return slices.ContainsFunc(backup.Regions, func(b *storagepb.RegionRecord) bool { return memberOf(configOf(b), uint64(r.Replica)) != nil }) })",
+		file: "scheduler/restore/region.go", with: "if i == 0 || stays {",
+		without: "if (i == 0 || stays) && (len(c.backup.Replicas) == 0 || memberOf(configOf(c.backup), r.id()) != nil) {",
 	},
 	{
 		name: "a replica on an unmounted disk stays in sync until its successor leads",

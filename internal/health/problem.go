@@ -252,6 +252,14 @@ func TablesKept(cluster, n uint64) Problem {
 	}
 }
 
+// TablesRenamed is about tables that have come back after a restore, when their names were taken.
+func TablesRenamed(names []string) Problem {
+	return Problem{
+		fmt.Sprintf("%s came back under another name after the restore, such as %s", plural(uint64(len(names)), "table"), names[0]),
+		"All of them: metactl quarantine show. Copy their rows to the tables that have their names now. Then drop each: metactl table drop TABLE",
+	}
+}
+
 // FailoverPaused is about a reason not to give regions of failed datanodes to others. The reason
 // says how to end it.
 func FailoverPaused(reason string) Problem {

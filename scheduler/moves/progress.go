@@ -11,6 +11,7 @@ import (
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
+	"github.com/metasrv/metasrv/scheduler/control"
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
 
@@ -30,6 +31,10 @@ func (s *planner) showProgress(r *storagepb.ProcedureRecord, p *metasrvpb.Proced
 	}
 	if r.StepTimeoutMs > p.StepAgeMs {
 		p.StepTimeoutMs = r.StepTimeoutMs - p.StepAgeMs
+	}
+	if control.Quarantined(s.View) {
+		p.WaitingFor = "the end of the quarantine; see: metactl quarantine show"
+		return nil
 	}
 	if r.Spec.RegionId == 0 {
 		return s.showMoves(r, p)

@@ -6,13 +6,16 @@ import (
 	"strings"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/heartbeat"
 )
 
 // doubts collects why regions of a table wait.
 type doubts struct {
 	// silent has nodes that have not reported. lacking has nodes that have, but without a replica
-	// that they should have.
-	silent, lacking []metasrv.NodeID
+	// that they should have. removed has nodes that can't report any more.
+	silent, lacking, removed []metasrv.NodeID
+	// unreported is the number of regions of which no replica was reported.
+	unreported int
 	// unlocated says that a replica is missing whose node is unknown.
 	unlocated bool
 	// group is the group of the table, if its nodes can't be compared yet.
@@ -26,12 +29,17 @@ func (d *doubts) add(s *survey, c comparison) {
 		d.group = c.group
 	default:
 		d.silent = append(d.silent, s.silent...)
-		d.unlocated = d.unlocated || len(s.silent) == 0
+		d.unlocated = d.unlocated || len(s.silent) == 0 || len(c.reported) == 0
+	}
+	if len(c.reported) == 0 {
+		d.unreported++
 	}
 	for _, m := range c.missing {
 		switch id := metasrv.NodeID(m.GetPeer().GetId()); {
 		case id == 0:
 			d.unlocated = true
+		case heartbeat.Removed(s.view, id):
+			d.removed = append(d.removed, id)
 		case s.nodes[id].final:
 			d.lacking = append(d.lacking, id)
 			d.silent = append(d.silent, s.silent...) // the region may have moved there
@@ -48,7 +56,10 @@ func (d *doubts) String() string {
 		parts = append(parts, "a report of "+nodeList(d.silent))
 	}
 	if len(d.lacking) > 0 {
-		parts = append(parts, "replicas that are missing on "+nodeList(d.lacking)+": they are on another disk, or have moved to a datanode that doesn't run")
+		parts = append(parts, "replicas that are missing on "+nodeList(d.lacking)+": a disk is full or not mounted, or they have moved to a datanode that doesn't run")
+	}
+	if len(d.removed) > 0 {
+		parts = append(parts, "replicas that may have moved from the removed "+nodeList(d.removed)+" to a datanode that doesn't run")
 	}
 	if d.unlocated {
 		parts = append(parts, "replicas that may be on a datanode that has not registered since the restore. If all datanodes run, there are none")
@@ -59,7 +70,11 @@ func (d *doubts) String() string {
 	if len(parts) == 0 {
 		return "its new leaders"
 	}
-	return strings.Join(parts, "; and ")
+	text := strings.Join(parts, "; and ")
+	if d.unreported > 0 {
+		text += fmt.Sprintf(". No datanode has reported rows of %s: if they are gone, drop the table", plural(d.unreported, "region"))
+	}
+	return text
 }
 
 // maxNamed is the highest number of nodes that a text names.

@@ -39,6 +39,8 @@ type Loop struct {
 	named   chan struct{}
 	setName func()
 	kept    atomic.Uint64
+	// renamed is nil if findRenamed must run again.
+	renamed atomic.Pointer[[]metasrv.TableID]
 }
 
 // New returns the loop of a term.
@@ -60,6 +62,9 @@ func (l *Loop) Run(ctx context.Context) {
 	for pause := period; control.Pause(ctx, pause); {
 		began := time.Now()
 		changed, err := l.step(ctx, func(metasrv.TableID) bool { return false })
+		if err == nil && l.renamed.Load() == nil {
+			err = l.findRenamed(l.View())
+		}
 		if err != nil && ctx.Err() == nil {
 			l.Log.Error("the restored tables could not be compared with the datanodes", "error", err)
 		}
@@ -230,6 +235,7 @@ func (l *Loop) execute(ctx context.Context, commands []*storagepb.RestoreTables)
 		}
 		if result.Changed > 0 {
 			changed = true
+			l.renamed.Store(nil)
 			l.Log.Info("restored tables were brought up to date with the datanodes", "tables", result.Changed)
 		}
 	}

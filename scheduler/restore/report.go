@@ -37,6 +37,11 @@ func (l *Loop) Report(ctx context.Context, view state.View, limit int) (*metasrv
 		return nil, err
 	}
 	report := &metasrvpb.RestoreReport{}
+	for _, n := range s.nodes {
+		if n.final {
+			report.ReportedNodes++
+		}
+	}
 	for _, f := range findings {
 		switch f.state {
 		case waiting:
@@ -101,7 +106,7 @@ func (s *survey) show(id metasrv.TableID, state metasrvpb.RestoredTableState, f 
 		return nil, err
 	}
 	shown := &metasrvpb.RestoredTable{
-		TableId: uint64(id), TableName: outcome.DroppedTable.GetName(), State: state, CreatedLater: outcome.CreatedLater || outcome.Discarded,
+		TableId: uint64(id), TableName: outcome.DroppedTable.GetName(), State: state, CreatedLater: outcome.CameBack || outcome.Discarded,
 		ChangedRegions: outcome.ChangedRegions, AdoptedReplicas: outcome.AdoptedReplicas, ForcedRegions: outcome.ForcedRegions,
 		WantedName: outcome.WantedName, Regions: uint32(len(outcome.DroppedRoute.GetRegions())), //nolint:gosec // at most router.MaxRegions
 	}
@@ -121,4 +126,31 @@ func (s *survey) show(id metasrv.TableID, state metasrvpb.RestoredTableState, f 
 		shown.WaitingRegions, shown.WaitsFor, shown.WouldLose = uint32(f.regions), f.waitsFor, f.wouldLose //nolint:gosec // as above
 	}
 	return shown, nil
+}
+
+// findRenamed records the tables that have come back under another name.
+func (l *Loop) findRenamed(view state.View) error {
+	var ids []metasrv.TableID
+	for outcome, err := range router.RestoredTables(view) {
+		if err != nil {
+			return err
+		}
+		if outcome.WantedName != nil {
+			ids = append(ids, metasrv.TableID(outcome.TableId))
+		}
+	}
+	l.renamed.Store(&ids)
+	return nil
+}
+
+// Renamed returns the names of the tables that have come back under another name, and still exist.
+func (l *Loop) Renamed(view state.View) (names []string) {
+	if ids := l.renamed.Load(); ids != nil {
+		for _, id := range *ids {
+			if table, err := catalog.GetTable(view, id); err == nil && table.State == metasrvpb.TableState_TABLE_STATE_PUBLIC {
+				names = append(names, catalog.Name(table).String())
+			}
+		}
+	}
+	return names
 }

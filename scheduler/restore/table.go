@@ -65,7 +65,7 @@ func (s *survey) look(id metasrv.TableID) (*finding, error) {
 		f.waitsFor = "a datanode that has restarted"
 	case table.GetState() == metasrvpb.TableState_TABLE_STATE_CREATING:
 		s.lookAtCreation(f, backup, r)
-	case len(r.all()) == 0 && len(backup.Regions) == len(route.Regions) && s.wereHeard(route):
+	case len(r.all()) == 0 && len(backup.Regions) == len(route.Regions):
 		s.lookAtAbsent(f, route)
 	default:
 		s.lookAtRegions(f, route, backup, r)
@@ -84,36 +84,35 @@ func (s *survey) haveOpened(route *storagepb.RouteRecord) bool {
 	return s.confirmed && s.allNodes(route, func(n datanode, _ *storagepb.ReplicaRecord) bool { return n.opened })
 }
 
-// allNodes reports whether holds is true for each replica of a route and its node.
+// allNodes reports whether holds is true for each replica of a route and its node. Nodes that were
+// removed don't count.
 func (s *survey) allNodes(route *storagepb.RouteRecord, holds func(datanode, *storagepb.ReplicaRecord) bool) bool {
 	return !slices.ContainsFunc(route.Regions, func(region *storagepb.RegionRecord) bool {
-		return slices.ContainsFunc(region.Replicas, func(r *storagepb.ReplicaRecord) bool { return !holds(s.nodes[metasrv.NodeID(r.NodeId)], r) })
+		return slices.ContainsFunc(region.Replicas, func(r *storagepb.ReplicaRecord) bool {
+			n, registered := s.nodes[metasrv.NodeID(r.NodeId)]
+			return registered && !holds(n, r)
+		})
 	})
 }
 
-// blankNodes returns the nodes of a route that list no replica of any table.
-func (s *survey) blankNodes(route *storagepb.RouteRecord) (blank []metasrv.NodeID) {
+// lookAtAbsent decides about a table that no datanode reports.
+func (s *survey) lookAtAbsent(f *finding, route *storagepb.RouteRecord) {
+	f.forced = f.action(storagepb.RestoreAction_RESTORE_ACTION_SET_ASIDE)
+	d := doubts{silent: slices.Clone(s.silent)}
 	for _, region := range route.Regions {
 		for _, r := range region.Replicas {
-			if id := metasrv.NodeID(r.NodeId); s.nodes[id].blank {
-				blank = append(blank, id)
+			id := metasrv.NodeID(r.NodeId)
+			switch n, registered := s.nodes[id]; {
+			case !registered:
+			case !n.final:
+				d.silent = append(d.silent, id)
+			case n.blank, n.storage != r.StorageGeneration:
+				d.lacking = append(d.lacking, id)
 			}
 		}
 	}
-	return blank
-}
-
-// lookAtAbsent decides about a table that its datanodes don't have.
-func (s *survey) lookAtAbsent(f *finding, route *storagepb.RouteRecord) {
-	f.forced = f.action(storagepb.RestoreAction_RESTORE_ACTION_SET_ASIDE)
-	if len(s.silent) > 0 {
-		f.waitsFor = fmt.Sprintf("%s: the other nodes don't have the table, so it has moved or was dropped", nodeList(s.silent))
-		f.wouldLose = "the table, until a datanode reports it"
-		return
-	}
-	if blank := s.blankNodes(route); len(blank) > 0 {
-		f.waitsFor = fmt.Sprintf("replicas of %s, which lists none at all: its disk is full or broken, or the table has moved or was dropped", nodeList(blank))
-		f.wouldLose = "the table, until a datanode reports it"
+	if len(d.silent)+len(d.lacking) > 0 {
+		f.waitsFor, f.wouldLose = d.String()+". No datanode reports the table, so it may have been dropped", "the table, until a datanode reports it"
 		return
 	}
 	f.state = dropped

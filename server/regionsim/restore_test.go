@@ -3,6 +3,7 @@ package regionsim
 import (
 	"context"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -294,6 +295,9 @@ func TestLateTableGetsAnotherName(t *testing.T) {
 		if table := c.reported(late, tableAdopted); table.GetTableName().GetTableName() != "t_1024" || table.GetWantedName().GetTableName() != "t" {
 			t.Errorf("the table is listed as %v", table)
 		}
+		c.eventually("a notice names the table", func() bool { return contains(strings.Join(c.verdict().Notices, ""), "t_1024") })
+		c.dropTable("t_1024")
+		c.eventually("the notice is gone", func() bool { return len(c.verdict().Notices) == 0 })
 	})
 }
 
@@ -494,5 +498,44 @@ func TestRestoreAsksAgainAboutAReplicaThatOpensLate(t *testing.T) {
 		c.written(regions[0])
 		time.Sleep(time.Minute)
 		c.written(regions[1])
+	})
+}
+
+// A datanode is removed after the backup, and a table with a replica on it is dropped. The table
+// must not wait for that node for ever.
+func TestRestoreAfterARemovalAndADrop(t *testing.T) {
+	for _, removes := range []bool{true, false} {
+		play(t, 2, noRepairs, func(t *testing.T, c *scenario) {
+			gone, stays := c.table("gone", 1, 2)[0], c.table("stays", 1, 2)[0]
+			backup := c.backUp()
+			c.join()
+			c.dropTable("gone")
+			c.run(drain(1))
+			c.run(removeNode(1, false, false))
+			c.node(1).kill()
+			c.restoreFrom(backup)
+			c.written(stays)
+			c.reported(gone, tableWaits)
+			if removes {
+				time.Sleep(defaults.downAfter)
+				c.waits(c.start(removeNode(1, true, true)), "the end of the quarantine")
+			}
+			c.confirm(!removes)
+			c.reported(gone, tableDropped)
+			c.eventually("the name is free", func() bool { return catalog.TableValue(c.quorum.View(), metasrv.TableID(tableOf(gone))) == nil })
+		})
+	}
+}
+
+// A backup of a rebuilt cluster has its tables, so they are not from after that backup.
+func TestRestoreOfARebuiltCluster(t *testing.T) {
+	play(t, 2, noRepairs, func(t *testing.T, c *scenario) {
+		region := c.table("t", 1, 2)[0]
+		c.restoreFrom(machine.Lost(memory.ClusterID))
+		c.confirm(false)
+		c.restoreFrom(c.backUp())
+		if table := c.reported(region, tableUnchanged); table.GetCreatedLater() {
+			t.Errorf("the table is listed as %v", table)
+		}
 	})
 }

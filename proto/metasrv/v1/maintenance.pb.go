@@ -1483,6 +1483,8 @@ type RestoreReport struct {
 	KeptTables uint64 `protobuf:"varint,4,opt,name=kept_tables,json=keptTables,proto3" json:"kept_tables,omitempty"`
 	// For each group without a writer, what it waits for. For people.
 	WaitingGroups []string `protobuf:"bytes,5,rep,name=waiting_groups,json=waitingGroups,proto3" json:"waiting_groups,omitempty"`
+	// Number of datanodes whose replicas have been taken into account.
+	ReportedNodes uint64 `protobuf:"varint,6,opt,name=reported_nodes,json=reportedNodes,proto3" json:"reported_nodes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1552,6 +1554,13 @@ func (x *RestoreReport) GetWaitingGroups() []string {
 	return nil
 }
 
+func (x *RestoreReport) GetReportedNodes() uint64 {
+	if x != nil {
+		return x.ReportedNodes
+	}
+	return 0
+}
+
 // RestoredTable is a table after a restore.
 type RestoredTable struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -1572,7 +1581,7 @@ type RestoredTable struct {
 	WaitingRegions uint32 `protobuf:"varint,9,opt,name=waiting_regions,json=waitingRegions,proto3" json:"waiting_regions,omitempty"`
 	// What the table waits for, for people.
 	WaitsFor string `protobuf:"bytes,10,opt,name=waits_for,json=waitsFor,proto3" json:"waits_for,omitempty"`
-	// What accept_data_loss would lose, for people. Empty if it would not change the table.
+	// What accept_data_loss may lose, for people. Empty if it would not change the table.
 	WouldLose string `protobuf:"bytes,11,opt,name=would_lose,json=wouldLose,proto3" json:"would_lose,omitempty"`
 	// The table's own name, if it has another one because that name was taken.
 	WantedName    *TableName `protobuf:"bytes,12,opt,name=wanted_name,json=wantedName,proto3" json:"wanted_name,omitempty"`
@@ -2124,14 +2133,15 @@ const file_metasrv_v1_maintenance_proto_rawDesc = "" +
 	"\aunknown\x18\x05 \x03(\v2\x1a.metasrv.v1.UnknownReplicaR\aunknown\x12!\n" +
 	"\fsilent_nodes\x18\x06 \x03(\x04R\vsilentNodes\x12&\n" +
 	"\x0fnext_page_token\x18\x14 \x01(\tR\rnextPageToken\x121\n" +
-	"\x06report\x18\x15 \x01(\v2\x19.metasrv.v1.RestoreReportR\x06report\"\xda\x01\n" +
+	"\x06report\x18\x15 \x01(\v2\x19.metasrv.v1.RestoreReportR\x06report\"\x81\x02\n" +
 	"\rRestoreReport\x121\n" +
 	"\x06tables\x18\x01 \x03(\v2\x19.metasrv.v1.RestoredTableR\x06tables\x12%\n" +
 	"\x0eomitted_tables\x18\x02 \x01(\x04R\romittedTables\x12'\n" +
 	"\x0fwaiting_regions\x18\x03 \x01(\x04R\x0ewaitingRegions\x12\x1f\n" +
 	"\vkept_tables\x18\x04 \x01(\x04R\n" +
 	"keptTables\x12%\n" +
-	"\x0ewaiting_groups\x18\x05 \x03(\tR\rwaitingGroups\"\xed\x03\n" +
+	"\x0ewaiting_groups\x18\x05 \x03(\tR\rwaitingGroups\x12%\n" +
+	"\x0ereported_nodes\x18\x06 \x01(\x04R\rreportedNodes\"\xed\x03\n" +
 	"\rRestoredTable\x12\x19\n" +
 	"\btable_id\x18\x01 \x01(\x04R\atableId\x124\n" +
 	"\n" +

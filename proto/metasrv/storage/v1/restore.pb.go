@@ -204,7 +204,7 @@ type RestoredTable struct {
 	TableId uint64                 `protobuf:"varint,1,opt,name=table_id,json=tableId,proto3" json:"table_id,omitempty"`
 	// Wall time of the restore that the counts belong to.
 	RestoredAtMs int64 `protobuf:"varint,2,opt,name=restored_at_ms,json=restoredAtMs,proto3" json:"restored_at_ms,omitempty"`
-	// The table was created after the backup.
+	// The table was created after the backup of this restore, or of an earlier one.
 	CreatedLater bool `protobuf:"varint,3,opt,name=created_later,json=createdLater,proto3" json:"created_later,omitempty"`
 	// Regions with another leader or other replicas than in the backup.
 	ChangedRegions uint32 `protobuf:"varint,4,opt,name=changed_regions,json=changedRegions,proto3" json:"changed_regions,omitempty"`
@@ -218,7 +218,9 @@ type RestoredTable struct {
 	DroppedTable *TableRecord `protobuf:"bytes,8,opt,name=dropped_table,json=droppedTable,proto3" json:"dropped_table,omitempty"`
 	DroppedRoute *RouteRecord `protobuf:"bytes,9,opt,name=dropped_route,json=droppedRoute,proto3" json:"dropped_route,omitempty"`
 	// A person has given up the replicas of a table that could not be adopted.
-	Discarded     bool `protobuf:"varint,10,opt,name=discarded,proto3" json:"discarded,omitempty"`
+	Discarded bool `protobuf:"varint,10,opt,name=discarded,proto3" json:"discarded,omitempty"`
+	// It was this restore that has set created_later.
+	CameBack      bool `protobuf:"varint,11,opt,name=came_back,json=cameBack,proto3" json:"came_back,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -319,6 +321,13 @@ func (x *RestoredTable) GetDroppedRoute() *RouteRecord {
 func (x *RestoredTable) GetDiscarded() bool {
 	if x != nil {
 		return x.Discarded
+	}
+	return false
+}
+
+func (x *RestoredTable) GetCameBack() bool {
+	if x != nil {
+		return x.CameBack
 	}
 	return false
 }
@@ -527,7 +536,7 @@ const file_metasrv_storage_v1_restore_proto_rawDesc = "" +
 	"\x0efirst_table_id\x18\x01 \x01(\x04R\ffirstTableId\x12 \n" +
 	"\fend_table_id\x18\x02 \x01(\x04R\n" +
 	"endTableId\x12$\n" +
-	"\x0eend_replica_id\x18\x03 \x01(\x04R\fendReplicaId\"\xd2\x03\n" +
+	"\x0eend_replica_id\x18\x03 \x01(\x04R\fendReplicaId\"\xef\x03\n" +
 	"\rRestoredTable\x12\x19\n" +
 	"\btable_id\x18\x01 \x01(\x04R\atableId\x12$\n" +
 	"\x0erestored_at_ms\x18\x02 \x01(\x03R\frestoredAtMs\x12#\n" +
@@ -540,7 +549,8 @@ const file_metasrv_storage_v1_restore_proto_rawDesc = "" +
 	"\rdropped_table\x18\b \x01(\v2\x1f.metasrv.storage.v1.TableRecordR\fdroppedTable\x12D\n" +
 	"\rdropped_route\x18\t \x01(\v2\x1f.metasrv.storage.v1.RouteRecordR\fdroppedRoute\x12\x1c\n" +
 	"\tdiscarded\x18\n" +
-	" \x01(\bR\tdiscarded\"k\n" +
+	" \x01(\bR\tdiscarded\x12\x1b\n" +
+	"\tcame_back\x18\v \x01(\bR\bcameBack\"k\n" +
 	"\rRestoreTables\x128\n" +
 	"\x06tables\x18\x01 \x03(\v2 .metasrv.storage.v1.RestoreTableR\x06tables\x12 \n" +
 	"\fmax_table_id\x18\x02 \x01(\x04R\n" +
