@@ -44,12 +44,15 @@ func ReplicasToDrop(v state.View, node metasrv.NodeID, report []heartbeat.Region
 
 // UnknownReplicas returns the replicas in a full report of a node that the state doesn't have. They
 // are those of ReplicasToDrop, and those that are kept after a restore.
-func UnknownReplicas(v state.View, node metasrv.NodeID, report []heartbeat.RegionReport) (unknown []*metasrvpb.UnknownReplica, err error) {
+type UnknownReplicas func(metasrv.NodeID, []heartbeat.RegionReport) ([]*metasrvpb.UnknownReplica, error)
+
+// UnknownIn returns UnknownReplicas for a state. It reads each table once for all nodes.
+func UnknownIn(v state.View) (UnknownReplicas, error) {
 	retired, err := retiredTables(v)
-	if err != nil {
-		return nil, err
-	}
-	j := newJudge(v, retired)
+	return newJudge(v, retired).unknown, err
+}
+
+func (j *judge) unknown(node metasrv.NodeID, report []heartbeat.RegionReport) (unknown []*metasrvpb.UnknownReplica, err error) {
 	for _, r := range report {
 		reason, kept, err := j.whyDrop(r)
 		if err != nil {

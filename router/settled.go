@@ -78,7 +78,13 @@ func (s *settling) replica(region regionFields, record []byte) error {
 		return nil
 	}
 	r := s.report[s.found]
-	s.differs = s.differs || uint64(r.Replica) != stored.id || r.Role != role || r.Demoted || r.LeaderEpoch != region.epoch || r.ConfVersion != region.conf
+	same := r.Role == role && !r.Demoted && r.LeaderEpoch == region.epoch && r.ConfVersion == region.conf
+	if region.leader == 0 { // the region waits after a restore, so its replicas stay as they are
+		if same = true; r.Leads() {
+			standing = heartbeat.Refused
+		}
+	}
+	s.differs = s.differs || uint64(r.Replica) != stored.id || !same
 	s.standings[s.found] = standing
 	s.found++
 	return nil

@@ -40,6 +40,10 @@ func (s maintenanceService) Quarantine(ctx context.Context, req *metasrvpb.Quara
 	if err != nil {
 		return nil, err
 	}
+	unknown, err := router.UnknownIn(view)
+	if err != nil {
+		return nil, err
+	}
 	e := s.answers.list(ctx, req.GetLimit()).leaving(leave)
 	defer e.close()
 	e.field = unknownField
@@ -57,7 +61,7 @@ func (s maintenanceService) Quarantine(ctx context.Context, req *metasrvpb.Quara
 			resp.SilentNodes = append(resp.SilentNodes, uint64(id))
 			continue
 		}
-		if err := addUnknownOf(e, view, t, id); err != nil {
+		if err := addUnknownOf(e, view, t, unknown, id); err != nil {
 			return nil, err
 		}
 	}
@@ -74,11 +78,11 @@ func (s maintenanceService) Quarantine(ctx context.Context, req *metasrvpb.Quara
 const unknownField = 5
 
 // addUnknownOf adds the replicas that a node has reported, but that the state doesn't have.
-func addUnknownOf(e *entries, view state.View, t *term, id metasrv.NodeID) error {
+func addUnknownOf(e *entries, view state.View, t *term, unknownOf router.UnknownReplicas, id metasrv.NodeID) error {
 	if err := e.ctx.Err(); err != nil {
 		return err
 	}
-	unknown, err := router.UnknownReplicas(view, id, t.Tracker.AppendRegions(nil, id))
+	unknown, err := unknownOf(id, t.Tracker.AppendRegions(nil, id))
 	if err != nil {
 		return err
 	}

@@ -17,9 +17,19 @@ import (
 func (a *app) quarantineCommand() *cobra.Command {
 	show := &cobra.Command{
 		Use: "show", Args: noArgs(), Short: "Show what became of each table after a restore, and what waits",
-		RunE: func(cmd *cobra.Command, _ []string) error { return a.attached(cmd.Context(), a.showQuarantine) },
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			a.allowComparison(cmd)
+			return a.attached(cmd.Context(), a.showQuarantine)
+		},
 	}
 	return group("quarantine", "A restored or recovered state, before somebody confirms it", show, a.endQuarantineCommand())
+}
+
+// allowComparison lengthens the default timeout for a request that compares all waiting regions.
+func (a *app) allowComparison(cmd *cobra.Command) {
+	if !cmd.Flags().Changed("timeout") {
+		a.timeout = max(a.timeout, time.Minute)
+	}
 }
 
 func (a *app) endQuarantineCommand() *cobra.Command {
@@ -48,8 +58,8 @@ replicas of unknown tables are dropped. That can't be undone or interrupted, so 
 				}
 				req.TableIds = append(req.TableIds, id)
 			}
-			if req.AcceptDataLoss && !cmd.Flags().Changed("timeout") {
-				a.timeout = max(a.timeout, time.Minute) // metasrv first waits for the reports of all running datanodes
+			if req.AcceptDataLoss {
+				a.allowComparison(cmd)
 			}
 			return a.connected(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				resp, err := c.Maintenance().EndQuarantine(ctx, req)

@@ -14,6 +14,10 @@ type doubts struct {
 	// silent has nodes that have not reported. lacking has nodes that have, but without a replica
 	// that they should have. removed has nodes that can't report any more.
 	silent, lacking, removed []metasrv.NodeID
+	// anywhere says that replicas may be on any silent node.
+	anywhere bool
+	// absent says that no datanode reports the table.
+	absent bool
 	// unreported is the number of regions of which no replica was reported.
 	unreported int
 	// unlocated says that a replica is missing whose node is unknown.
@@ -28,7 +32,7 @@ func (d *doubts) add(s *survey, c comparison) {
 	case c.group != "":
 		d.group = c.group
 	default:
-		d.silent = append(d.silent, s.silent...)
+		d.anywhere = true
 		d.unlocated = d.unlocated || len(s.silent) == 0 || len(c.reported) == 0
 	}
 	if len(c.reported) == 0 {
@@ -41,19 +45,23 @@ func (d *doubts) add(s *survey, c comparison) {
 		case heartbeat.Removed(s.view, id):
 			d.removed = append(d.removed, id)
 		case s.nodes[id].final:
-			d.lacking = append(d.lacking, id)
-			d.silent = append(d.silent, s.silent...) // the region may have moved there
+			d.lacking, d.anywhere = append(d.lacking, id), true // the region may have moved
 		default:
 			d.silent = append(d.silent, id)
 		}
 	}
 }
 
-// String returns what the regions wait for, for people.
-func (d *doubts) String() string {
+// text returns what the regions wait for, for people. Its cost grows with the number of silent
+// nodes, so it is made only for tables that are listed.
+func (d *doubts) text(s *survey) string {
 	var parts []string
-	if len(d.silent) > 0 {
-		parts = append(parts, "a report of "+nodeList(d.silent))
+	silent := d.silent
+	if d.anywhere {
+		silent = slices.Concat(silent, s.silent)
+	}
+	if len(silent) > 0 {
+		parts = append(parts, "a report of "+nodeList(silent))
 	}
 	if len(d.lacking) > 0 {
 		parts = append(parts, "replicas that are missing on "+nodeList(d.lacking)+": a disk is full or not mounted, or they have moved to a datanode that doesn't run")
@@ -71,6 +79,9 @@ func (d *doubts) String() string {
 		return "its new leaders"
 	}
 	text := strings.Join(parts, "; and ")
+	if d.absent {
+		text += ". No datanode reports the table, so it may have been dropped"
+	}
 	if d.unreported > 0 {
 		text += fmt.Sprintf(". No datanode has reported rows of %s: if they are gone, drop the table", plural(d.unreported, "region"))
 	}

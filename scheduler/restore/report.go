@@ -38,7 +38,7 @@ func (l *Loop) Report(ctx context.Context, view state.View, limit int) (*metasrv
 	}
 	report := &metasrvpb.RestoreReport{}
 	for _, n := range s.nodes {
-		if n.final {
+		if n.listed {
 			report.ReportedNodes++
 		}
 	}
@@ -124,6 +124,9 @@ func (s *survey) show(id metasrv.TableID, state metasrvpb.RestoredTableState, f 
 		shown.WaitingRegions, shown.WaitsFor = uint32(f.regions), "the first reports of the datanodes, which take a few seconds" //nolint:gosec // as above
 	case state == waiting, state == kept:
 		shown.WaitingRegions, shown.WaitsFor, shown.WouldLose = uint32(f.regions), f.waitsFor, f.wouldLose //nolint:gosec // as above
+		if f.doubts != nil {
+			shown.WaitsFor = f.doubts.text(s)
+		}
 	}
 	return shown, nil
 }

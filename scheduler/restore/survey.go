@@ -36,8 +36,8 @@ type survey struct {
 type datanode struct {
 	process metasrv.Incarnation
 	storage uint64
-	// final is heartbeat.Inventory.Final.
-	final bool
+	// listed says that the process has listed its replicas. final is heartbeat.Inventory.Final.
+	listed, final bool
 	// opened says that the node has had time to open its replicas.
 	opened bool
 	// blank says that the node lists no replicas. leased says that it keeps region leases.
@@ -74,7 +74,7 @@ func newSurvey(view state.View, t *heartbeat.Tracker, now time.Time) (*survey, e
 		}
 		inventory, listed := t.Inventory(status.ID, now)
 		listed = listed && uint64(inventory.Incarnation) == status.Record.GetIncarnation()
-		n := datanode{process: inventory.Incarnation, storage: status.Record.GetStorageGeneration(), final: listed && inventory.Final}
+		n := datanode{process: inventory.Incarnation, storage: status.Record.GetStorageGeneration(), listed: listed, final: listed && inventory.Final}
 		n.opened = listed && now.Sub(inventory.Since) > t.Config().DownAfter
 		n.blank, n.group = len(inventory.Tables) == 0, status.Record.GetInfo().GetGroup()
 		n.leased = status.Record.GetInfo().GetKeepsLeases() && n.group == ""

@@ -28,6 +28,8 @@ type finding struct {
 	// regions is the number of waiting regions.
 	regions             int
 	waitsFor, wouldLose string
+	// doubts replaces waitsFor, unless it is nil.
+	doubts *doubts
 	// change is the next change of the table, or nil. forced replaces it if a person accepts the
 	// loss of rows, unless it is nil.
 	change, forced *storagepb.RestoreTable
@@ -98,7 +100,7 @@ func (s *survey) allNodes(route *storagepb.RouteRecord, holds func(datanode, *st
 // lookAtAbsent decides about a table that no datanode reports.
 func (s *survey) lookAtAbsent(f *finding, route *storagepb.RouteRecord) {
 	f.forced = f.action(storagepb.RestoreAction_RESTORE_ACTION_SET_ASIDE)
-	d := doubts{silent: slices.Clone(s.silent)}
+	d := &doubts{anywhere: true, absent: true}
 	for _, region := range route.Regions {
 		for _, r := range region.Replicas {
 			id := metasrv.NodeID(r.NodeId)
@@ -111,8 +113,8 @@ func (s *survey) lookAtAbsent(f *finding, route *storagepb.RouteRecord) {
 			}
 		}
 	}
-	if len(d.silent)+len(d.lacking) > 0 {
-		f.waitsFor, f.wouldLose = d.String()+". No datanode reports the table, so it may have been dropped", "the table, until a datanode reports it"
+	if len(s.silent)+len(d.silent)+len(d.lacking) > 0 {
+		f.doubts, f.wouldLose = d, "the table, until a datanode reports it"
 		return
 	}
 	f.state = dropped
@@ -154,7 +156,7 @@ func anyServed(replicas []replica, created *storagepb.RouteRecord) bool {
 // lookAtRegions compares the replicas of each waiting region of a table.
 func (s *survey) lookAtRegions(f *finding, route, backup *storagepb.RouteRecord, r *reports) {
 	elect, force := f.action(storagepb.RestoreAction_RESTORE_ACTION_ELECT), f.action(storagepb.RestoreAction_RESTORE_ACTION_ELECT)
-	var doubts doubts
+	f.doubts = &doubts{}
 	for _, region := range backup.Regions {
 		e := evidence{backup: region, reported: r.regions[metasrv.RegionID(region.RegionId)], unclean: route.UncleanFailover, anySilent: len(s.silent) > 0}
 		if len(e.reported) > 0 && s.nodes[e.reported[0].node].group != "" {
@@ -173,10 +175,9 @@ func (s *survey) lookAtRegions(f *finding, route, backup *storagepb.RouteRecord,
 			force.ForcedRegions++
 			fallthrough
 		default:
-			doubts.add(s, c)
+			f.doubts.add(s, c)
 		}
 	}
-	f.waitsFor = doubts.String()
 	if len(elect.Regions) > 0 {
 		f.change = elect
 	}

@@ -1483,7 +1483,7 @@ type RestoreReport struct {
 	KeptTables uint64 `protobuf:"varint,4,opt,name=kept_tables,json=keptTables,proto3" json:"kept_tables,omitempty"`
 	// For each group without a writer, what it waits for. For people.
 	WaitingGroups []string `protobuf:"bytes,5,rep,name=waiting_groups,json=waitingGroups,proto3" json:"waiting_groups,omitempty"`
-	// Number of datanodes whose replicas have been taken into account.
+	// Number of datanodes that have listed their replicas.
 	ReportedNodes uint64 `protobuf:"varint,6,opt,name=reported_nodes,json=reportedNodes,proto3" json:"reported_nodes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
