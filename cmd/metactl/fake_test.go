@@ -60,8 +60,8 @@ func patientApp(s streams) *app {
 	return a
 }
 
-// shortTimeout returns --timeout for a test in which one call hangs, and other calls must be answered
-// in time. The test takes that long, so it is skipped with -short.
+// shortTimeout returns --timeout for a test in which one call hangs, and other calls must be
+// answered in time. The test takes that long, so it is skipped with -short.
 func shortTimeout(t *testing.T) time.Duration {
 	t.Helper()
 	if testing.Short() {
