@@ -1,17 +1,14 @@
 package regionsim
 
 import (
-	"context"
 	"testing"
 	"time"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
-	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/machine"
 	"github.com/metasrv/metasrv/raftfsm/memory"
-	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
 // The writer of a group fails after the backup. After the restore, the group must wait for its
@@ -149,15 +146,9 @@ func TestRestoreKeepsAnUnleasedTableThatWasBeingCreated(t *testing.T) {
 			play(t, 0, noRepairs, func(t *testing.T, c *scenario) {
 				n := c.join(prepare)
 				time.Sleep(2 * lease)
-				var backup *machine.View
-				save := func(_ context.Context, p state.Proposal) {
-					if p.Kind == storagepb.CommandKind_COMMAND_KIND_CREATE_TABLE {
-						backup = c.backUp()
-					}
-				}
-				c.quorum.executed.Store(&save)
+				backup := c.backUpAtCreation()
 				region := c.unleasedTable(n)
-				c.restoreFrom(backup)
+				c.restoreFrom(backup())
 				c.confirm(false)
 				time.Sleep(2 * time.Minute)
 				table, err := catalog.GetTable(c.quorum.View(), metasrv.TableID(tableOf(region)))

@@ -51,6 +51,19 @@ func (c *scenario) restoreFrom(backup *machine.View) {
 	time.Sleep(3 * lease)
 }
 
+// backUpAtCreation saves the state between the creation of each table and its commit. The result
+// returns the last of these backups.
+func (c *scenario) backUpAtCreation() func() *machine.View {
+	var backup *machine.View
+	save := func(_ context.Context, p state.Proposal) {
+		if p.Kind == storagepb.CommandKind_COMMAND_KIND_CREATE_TABLE {
+			backup = c.backUp()
+		}
+	}
+	c.quorum.executed.Store(&save)
+	return func() *machine.View { return backup }
+}
+
 // confirm ends the quarantine.
 func (c *scenario) confirm(acceptLoss bool, tables ...uint64) *metasrvpb.RestoreReport {
 	c.t.Helper()
@@ -331,16 +344,10 @@ func TestRestoreKeepsTablesWithoutADefinition(t *testing.T) {
 func TestRestoreKeepsATableThatWasBeingCreated(t *testing.T) {
 	withBothNodes(t, 2, func(t *testing.T, c *scenario, _ func(*datanode)) {
 		abandoned := must(c.library.Router().Create(c.ctx, clienttest.HashTable("abandoned", 1, 2)))(c).GetTableRoutes()[0].GetTable().GetId()
-		var backup *machine.View
-		save := func(_ context.Context, p state.Proposal) {
-			if p.Kind == storagepb.CommandKind_COMMAND_KIND_CREATE_TABLE {
-				backup = c.backUp()
-			}
-		}
-		c.quorum.executed.Store(&save)
+		backup := c.backUpAtCreation()
 		regions := c.table("t", 2, 2)
 		c.bringDown(c.nodes...)
-		c.restoreFrom(backup)
+		c.restoreFrom(backup())
 		c.confirm(false)
 		time.Sleep(2 * time.Minute)
 		for _, n := range c.nodes {
@@ -416,17 +423,11 @@ func TestRestoreLosesNoTableOfDatanodesThatOpenLate(t *testing.T) {
 	for _, opening := range []time.Duration{lease, time.Hour} {
 		play(t, 2, noRepairs, func(t *testing.T, c *scenario) {
 			old, first := c.table("old", 2, 2), c.table("first", 1, 2)[0]
-			var backup *machine.View
-			save := func(_ context.Context, p state.Proposal) {
-				if p.Kind == storagepb.CommandKind_COMMAND_KIND_CREATE_TABLE {
-					backup = c.backUp()
-				}
-			}
-			c.quorum.executed.Store(&save)
+			backup := c.backUpAtCreation()
 			regions := append(c.table("new", 2, 2), old...)
 			c.written(regions...)
 			c.bringDown(c.nodes...)
-			c.restoreFrom(backup)
+			c.restoreFrom(backup())
 			c.confirm(false)
 			time.Sleep(2 * time.Minute)
 			opens := []func(){c.nodes[0].restartClosed(), c.nodes[1].restartClosed()}
