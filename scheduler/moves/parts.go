@@ -53,12 +53,14 @@ type moveQueue struct {
 	refused int
 	until   time.Time
 	pause   time.Duration
+	// stalled says that the latest try has planned no part.
+	stalled bool
 }
 
 // tried records how many parts were planned and refused. While no region can be planned, the pause
 // doubles.
 func (q *moveQueue) tried(now time.Time, planned, refused int) {
-	q.refused += refused
+	q.refused, q.stalled = q.refused+refused, planned == 0
 	switch {
 	case planned > 0:
 		q.refused, q.pause = 0, 0
@@ -128,11 +130,11 @@ func (d *Loop) queueOf(id uint64) *moveQueue {
 	return q
 }
 
-// queue returns the queue of a procedure. If the queue is empty, it scans all routes for remaining
-// regions. done is true if there are none.
+// queue returns the queue of a procedure. If the queue is empty or stalled, it scans all routes for
+// remaining regions. done is true if there are none.
 func (d *Loop) queue(seen *planner, r *storagepb.ProcedureRecord, parts int) (q *moveQueue, done bool, err error) {
 	q = d.queueOf(r.Id)
-	if len(q.regions) > 0 || parts > 0 || seen.Now.Sub(q.scanned) < q.rescan {
+	if len(q.regions) > 0 && !q.stalled || parts > 0 || seen.Now.Sub(q.scanned) < q.rescan {
 		return q, false, nil
 	}
 	began := time.Now()
@@ -140,12 +142,23 @@ func (d *Loop) queue(seen *planner, r *storagepb.ProcedureRecord, parts int) (q 
 	if err != nil {
 		return q, false, err
 	}
-	q.regions = regions
+	q.refill(regions)
 	q.looked(began, len(regions))
 	if waits {
 		d.waits.Store(r.Id, "a table that is being created has a replica there")
 	}
 	return q, len(regions) == 0 && !waits, nil
+}
+
+// refill replaces the regions. Those that were in the queue come last, and keep their order. So
+// each gets its turn, although a try ends after some refusals.
+func (q *moveQueue) refill(regions []metasrv.RegionID) {
+	place := make(map[metasrv.RegionID]int, len(q.regions))
+	for i, id := range q.regions {
+		place[id] = i + 1
+	}
+	slices.SortStableFunc(regions, func(a, b metasrv.RegionID) int { return cmp.Compare(place[a], place[b]) })
+	q.regions = regions
 }
 
 // looked records the result of a scan of all routes.

@@ -140,6 +140,16 @@ func TestDrainGoesOnBesideCopiesWithoutASource(t *testing.T) {
 	})
 }
 
+// A region without a leader must not keep the others of its table from getting their replicas.
+func TestResizeGoesOnBesideARegionWithoutASource(t *testing.T) {
+	play(t, 4, noRepairs, func(_ *testing.T, c *scenario) {
+		regions := c.table("t", 2, 1)
+		c.bringDown(c.leaderOf(regions[0]))
+		c.start(setReplicas("t", 3))
+		c.eventually("the other region has three replicas", func() bool { return len(c.layout(regions[1]).inSync) == 3 })
+	})
+}
+
 // The network drops the packets of a holder. Holder.Lost must be closed before another holder gets
 // the lock, wherever between two renewals the packets stop.
 func TestHolderIsToldBeforeAnotherGetsItsLock(t *testing.T) {
