@@ -31,9 +31,9 @@ var searched = []fence{
 	},
 }
 
-// finding matches the first problem of a failed schedule, and the number of schedules that have
-// run.
-var finding = regexp.MustCompile(`(?s)(seed \d+: [^\n]*).* (\d+) schedules from seed`)
+// finding matches the first problem of a failed schedule with its seed, and the number of schedules
+// that have run.
+var finding = regexp.MustCompile(`(?s)(seed (\d+): [^\n]*).* (\d+) schedules from seed`)
 
 // search removes each searched guard, and prints after how many schedules its absence was found.
 func search(ctx context.Context, out io.Writer) error {
@@ -48,7 +48,11 @@ func search(ctx context.Context, out io.Writer) error {
 		if found == nil {
 			return fmt.Errorf("%s: no schedule has failed:\n%s", f.name, output)
 		}
-		fmt.Fprintf(out, "%s: found after %s schedules had passed\n  %.200s\n", f.name, found[2], found[1])
+		f.env = append(f.env, "SEED="+string(found[2]))
+		if output, err := f.run(ctx); err != nil {
+			return fmt.Errorf("%s: the schedule fails with it, too: %w\n%s", f.name, err, output)
+		}
+		fmt.Fprintf(out, "%s: found after %s schedules had passed\n  %.200s\n", f.name, found[3], found[1])
 	}
 	return nil
 }
