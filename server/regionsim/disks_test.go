@@ -242,6 +242,43 @@ func (f *fault) powerCut() {
 	}
 }
 
+// dieInFailover stops the leader of a region, and its followers before they can take over. The
+// leader comes back, maybe without its disk at first. The followers may stay dead.
+func (f *fault) dieInFailover() {
+	g := f.region()
+	var restarts sync.WaitGroup
+	defer restarts.Wait()
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	record := g.record()
+	for _, r := range record.GetReplicas() {
+		n, leads := f.node(r.GetNodeId()), r.GetReplicaId() == record.GetLeaderReplicaId()
+		if !running(n) {
+			continue
+		}
+		n.busy = true
+		gap, away, worse := f.upTo(lease), f.upTo(30*time.Second), f.random.IntN(3) > 0
+		restarts.Go(func() {
+			if !leads {
+				f.pause(gap)
+			}
+			f.note("node %d is killed in a failover", n.id)
+			n.kill()
+			switch {
+			case worse && leads:
+				f.startUnmounted(n, away)
+			case worse:
+				f.bury(n)
+				return
+			default:
+				f.pause(away)
+			}
+			n.start()
+			n.change(func() { n.busy = false })
+		})
+	}
+}
+
 // setBack puts a stopped node on an old copy of its disk, if the writes that the copy lacks can be
 // saved. Another in-sync replica must have them, and the metasrv leader must have heard that the
 // node had more than the copy.

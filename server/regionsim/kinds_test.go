@@ -26,6 +26,7 @@ var kinds = []kind{
 	{name: "old-disk", make: (*fault).oldDisk, alone: true},
 	{name: "lost-disk", make: (*fault).lostDisk, alone: true},
 	{name: "power-cut", make: (*fault).powerCut},
+	{name: "in-failover", make: (*fault).dieInFailover},
 	{name: "new-address", make: (*fault).newAddress},
 	{name: "restore", make: (*fault).restoreBackup},
 	{name: "upgrade", make: (*fault).upgrade},
