@@ -19,8 +19,8 @@ type ReplicaDescription struct {
 	// AddLearner.table. Without it, a table that was created after the backup can't come back.
 	Table *metasrvpb.Table
 	// Config is the configuration from the last instruction that the replica has executed. Without
-	// it, a region that has changed since the backup waits for all datanodes. A region leader
-	// should store it before it sends anything to a new replica.
+	// it, a region that has changed since the backup waits for all datanodes. A region leader must
+	// store it before it sends anything to a new replica. Otherwise a restore may lose rows.
 	Config *metasrvpb.RegionConfig
 }
 

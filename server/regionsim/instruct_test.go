@@ -34,8 +34,7 @@ func (p *process) instruct(ctx context.Context, i *metasrvpb.Instruction) error 
 	case *metasrvpb.Instruction_AddLearner:
 		return p.addLearner(i.AddLearner)
 	case *metasrvpb.Instruction_OpenRegion:
-		_, err := p.replica(i.OpenRegion.GetConfig().GetRegionId(), i.OpenRegion.GetReplicaId())
-		return err
+		return p.open(i.OpenRegion)
 	case *metasrvpb.Instruction_DropRegion:
 		return p.drop(i.DropRegion)
 	}
@@ -57,6 +56,19 @@ func (p *process) durable() error {
 		return errDisk
 	}
 	return nil
+}
+
+// open passes the configuration to a region leader, which may be unable to store it.
+func (p *process) open(i *metasrvpb.OpenRegion) error {
+	config := i.GetConfig()
+	r, err := p.replica(config.GetRegionId(), i.GetReplicaId())
+	if err != nil {
+		return err
+	}
+	if l := p.led[r.region]; l != nil && l.epoch == config.GetLeaderEpoch() {
+		l.configure(config)
+	}
+	return p.durable()
 }
 
 // promote makes a replica the region leader. The epoch must be on disk before the leader uses it.

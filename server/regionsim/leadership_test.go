@@ -214,6 +214,9 @@ func (l *leadership) feed(f *follower) (int, error) {
 	if f.node == 0 || int(f.node) > len(c.nodes) {
 		return 0, errUnreachable
 	}
+	if !slices.ContainsFunc(l.r.config.GetReplicas(), func(r *metasrvpb.ReplicaConfig) bool { return r.GetReplicaId() == f.id }) {
+		return 0, errDisk // the leader has not stored the replica yet
+	}
 	to := c.node(f.node)
 	p := to.process
 	if from.asleep != nil || to.asleep != nil || p == nil || p.addr != f.addr || c.severed[pair(from.id, to.id)] {

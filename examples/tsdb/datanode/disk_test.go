@@ -144,3 +144,24 @@ func testFullDiskBringsFollowersBack(t *testing.T) {
 		t.Errorf("the leader last asked for %v, want replicas 10 and 11 at conf_version 7", last)
 	}
 }
+
+// TestReplicaIsStoredBeforeItIsFilled checks a region leader that knows a new replica only in
+// memory, as on a full disk. It must send nothing to that replica.
+func TestReplicaIsStoredBeforeItIsFilled(t *testing.T) {
+	t.Parallel()
+	l, f, _ := newLeaderOfOne(t)
+	f.stop() // so each attempt to send fails, and nothing waits
+	if err := f.step(); err != nil {
+		t.Errorf("the leader has tried to send: %v", err)
+	}
+	err := l.region.replica.Change(t.Context(), func(s *store.State) error {
+		s.Config = &metasrvpb.RegionConfig{Replicas: []*metasrvpb.ReplicaConfig{{ReplicaId: 10}, {ReplicaId: f.id}}}
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if f.step() == nil {
+		t.Error("the leader sends nothing to a replica that it has stored")
+	}
+}

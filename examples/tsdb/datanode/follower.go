@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
@@ -128,6 +129,13 @@ func (f *follower) step() error {
 	recent := f.l.recent
 	f.l.mu.Unlock()
 	switch {
+	case !known && !f.isStored():
+		select {
+		case <-changed:
+		case <-time.After(longestPause):
+		case <-f.ctx.Done():
+		}
+		return nil
 	case !known:
 		return f.find(peer)
 	case next > last:
@@ -147,6 +155,13 @@ func (f *follower) step() error {
 		return f.rebuild(peer, errTooFarBehind)
 	}
 	return f.confirm(f.send(peer, previous, records))
+}
+
+// isStored reports whether the leader's stored configuration has the replica. Until then the
+// replica gets nothing. Otherwise it could take over without a trace on the leader's disk, and a
+// restored metasrv would not wait for it.
+func (f *follower) isStored() bool {
+	return slices.ContainsFunc(f.l.region.replica.State().Config.GetReplicas(), func(r *metasrvpb.ReplicaConfig) bool { return r.GetReplicaId() == f.id })
 }
 
 // doubt makes the leader ask the follower again where its log ends. l.mu is held.
