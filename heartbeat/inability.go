@@ -22,7 +22,7 @@ type inability struct {
 	why   string
 	until time.Time
 	times int
-	// refused is when the node last failed to create a replica.
+	// refused is when the node's present process last failed to create a replica.
 	refused time.Time
 }
 
@@ -73,7 +73,7 @@ func (t *Tracker) NoteInability(node metasrv.NodeID, why string, now time.Time) 
 }
 
 // creationPause is how long a node gets no new replica after it failed to create one, even if no
-// other node can take the replica.
+// other node can take the replica. A restart ends the pause, because the disk may be repaired.
 const creationPause = time.Minute
 
 // NoteFailedCreation records that a node failed to create a replica.

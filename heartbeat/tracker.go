@@ -268,6 +268,7 @@ func (h *heard) forgetReports() {
 	h.forgetAbsences() // they count from the first heartbeat of the new process
 	h.remember()
 	h.stock = stock{inherited: h.stock.inherited}
+	h.inability.refused = time.Time{}
 	h.reports, h.digest, h.everything, h.presumed, h.refusals = nil, 0, true, false, nil
 }
 

@@ -29,3 +29,20 @@ func TestOnlySpareNodeIsNotAvoidedForLong(t *testing.T) {
 		t.Errorf("%s\n%s", strings.Join(o.problems, "\n"), strings.Join(o.events, "\n"))
 	}
 }
+
+// An operator repairs the disk of the only spare datanode, and restarts it. It must get the missing
+// replica at once.
+func TestRestartedSpareNodeIsTriedAtOnce(t *testing.T) {
+	play(t, 2, neverDown, func(_ *testing.T, c *scenario) {
+		region := c.table("t", 1, 1)[0]
+		_, _, free := c.roles(region)
+		spare := free[0]
+		spare.change(func() { spare.readOnly = true })
+		c.start(setReplicas("t", 2))
+		c.eventually("the node has failed", func() bool { return contains(c.status(spare).GetProblem(), "other nodes are preferred") })
+		spare.change(func() { spare.readOnly = false })
+		time.Sleep(lease)
+		spare.mount(spare.disk)
+		c.eventually("the node has the replica", func() bool { return spare.has(region) })
+	})
+}
