@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -126,17 +127,28 @@ func (a *app) showQuarantine(ctx context.Context, c *client.Client) error {
 		},
 		foot: func(w *printer, last *metasrvpb.QuarantineResponse) {
 			cluster := last.Header.GetClusterId()
-			mayLose := showRestored(w, last.Report)
+			showRestored(w, last.Report)
 			if last.Quarantined {
 				showHeard(w, last.Report, silent)
 				w.printf("\nReplicas to drop after the confirmation: %s\n", number(dropped))
 				w.printf("\nConfirm it with: metactl quarantine end %d\n", cluster)
 			}
-			if mayLose {
-				w.printf("\nStart the datanodes that are missing. Only if they are lost for good: metactl quarantine end %d --accept-data-loss --table ID\n", cluster)
-			}
+			showLastResort(w, cluster, last.Report)
 		},
 	})
+}
+
+// showLastResort prints the command that ends the waiting, if it would change anything.
+func showLastResort(w *printer, cluster uint64, r *metasrvpb.RestoreReport) {
+	const advice = "\nStart the datanodes that are missing. Only if they are lost for good: metactl quarantine end %d --accept-data-loss"
+	switch tables := slices.ContainsFunc(r.GetTables(), func(t *metasrvpb.RestoredTable) bool { return t.WouldLose != "" }); {
+	case tables && len(r.GetWaitingGroups()) > 0:
+		w.printf(advice+" --table ID\nGroups go on only without --table. That accepts the loss for all tables and groups.\n", cluster)
+	case tables:
+		w.printf(advice+" --table ID\n", cluster)
+	case len(r.GetWaitingGroups()) > 0:
+		w.printf(advice+"\n", cluster)
+	}
 }
 
 // showHeard prints which datanodes the lists are made from. r is nil after a restore by an earlier
@@ -164,9 +176,8 @@ func quarantineState(w *printer, resp *metasrvpb.QuarantineResponse) {
 		resp.Header.GetClusterId(), resp.Origin, date(resp.SinceMs))
 }
 
-// showRestored prints what became of the tables, and reports whether --accept-data-loss would
-// change anything.
-func showRestored(w *printer, r *metasrvpb.RestoreReport) (mayLose bool) {
+// showRestored prints what became of the tables.
+func showRestored(w *printer, r *metasrvpb.RestoreReport) {
 	if len(r.GetTables()) > 0 {
 		w.printf("\n")
 		g := newGrid(w, "ID", "TABLE", "STATE", "DETAILS")
@@ -176,7 +187,6 @@ func showRestored(w *printer, r *metasrvpb.RestoreReport) (mayLose bool) {
 				name = tableName(t.TableName)
 			}
 			g.row(number(t.TableId), name, strings.ToLower(strings.TrimPrefix(t.State.String(), "RESTORED_TABLE_STATE_")), restoredDetails(t))
-			mayLose = mayLose || t.WouldLose != ""
 		}
 		g.flush()
 	}
@@ -186,7 +196,6 @@ func showRestored(w *printer, r *metasrvpb.RestoreReport) (mayLose bool) {
 	for _, group := range r.GetWaitingGroups() {
 		w.printf("\n%s\n", group)
 	}
-	return mayLose || len(r.GetWaitingGroups()) > 0
 }
 
 // restoredDetails says what was adopted of a table, what waits, and what would be lost.
