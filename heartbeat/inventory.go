@@ -134,19 +134,21 @@ func (h *heard) kept() (tables []metasrv.TableID) {
 	return tables
 }
 
-// AnyKept reports whether Inventory.Kept has a table for any node.
-func (t *Tracker) AnyKept() bool {
+
+// Listed returns the nodes that have listed their replicas, and whether Inventory.Kept has a table
+// for each.
+func (t *Tracker) Listed() map[metasrv.NodeID]bool {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	for _, h := range t.nodes {
+	listed := make(map[metasrv.NodeID]bool, len(t.nodes))
+	for id, h := range t.nodes {
 		h.mu.Lock()
-		kept := h.kept()
-		h.mu.Unlock()
-		if len(kept) > 0 {
-			return true
+		if !h.stock.listed.IsZero() {
+			listed[id] = len(h.kept()) > 0
 		}
+		h.mu.Unlock()
 	}
-	return false
+	return listed
 }
 
 // TableReport is what a node has said about one table.

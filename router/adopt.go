@@ -1,6 +1,7 @@
 package router
 
 import (
+	"cmp"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -29,6 +30,7 @@ func Adopt(tx state.Tx) error {
 		FirstTableId: first, EndTableId: state.TableIDs.After(tx, first), EndReplicaId: uint64(NextReplicaID(tx)),
 	})
 	tx.Put(gapsKey, state.Encode(gaps))
+	forgetKnownNodes(tx)
 	registered := Registered(heartbeat.Registration).once(tx)
 	for route, err := range Routes(tx) {
 		if err != nil {
@@ -46,41 +48,61 @@ func Adopt(tx state.Tx) error {
 	return nil
 }
 
-// suspend records the regions of a route that may have changed since the state was copied. In a
-// PUBLIC table, it takes their leaders away. Any table that was being created may have been
-// committed since.
-func suspend(
-	tx state.Tx, route *storagepb.RouteRecord, present metasrvpb.TableState, registered func(metasrv.NodeID) (metasrv.Registration, bool),
-) error {
-	waiting, err := WaitingRoute(tx, metasrv.TableID(route.TableId))
+// suspend records the regions of a route as the datanodes may know them, for a later comparison.
+// Any table that was being created may have been committed since.
+func suspend(tx state.Tx, route *storagepb.RouteRecord, present metasrvpb.TableState, registered registrations) error {
+	id := metasrv.TableID(route.TableId)
+	earlier, err := WaitingRoute(tx, id) // of an earlier restore
+	if earlier == nil && err == nil {
+		earlier, err = UnverifiedRoute(tx, id)
+	}
 	if err != nil {
 		return err
 	}
-	earlier := waiting.GetRegions() // of an earlier restore
-	waiting = &storagepb.RouteRecord{TableId: route.TableId}
+	backup := &storagepb.RouteRecord{TableId: route.TableId}
 	for _, region := range route.Regions {
-		switch i := slices.IndexFunc(earlier, func(r *storagepb.RegionRecord) bool { return r.RegionId == region.RegionId }); {
-		case i >= 0:
-			waiting.Regions = append(waiting.Regions, earlier[i])
-		case present == metasrvpb.TableState_TABLE_STATE_CREATING, mayHaveMoved(region, registered):
-			waiting.Regions = append(waiting.Regions, proto.CloneOf(region))
-		default:
-			continue
-		}
-		if present == metasrvpb.TableState_TABLE_STATE_PUBLIC {
-			depose(region)
-		}
+		backup.Regions = append(backup.Regions, cmp.Or(regionIn(earlier, metasrv.RegionID(region.RegionId)), proto.CloneOf(region)))
 	}
-	putWaiting(tx, waiting)
+	if present == metasrvpb.TableState_TABLE_STATE_CREATING {
+		putWaiting(tx, backup)
+	} else {
+		awaitReports(tx, route, backup, registered)
+	}
 	return nil
 }
 
-// mayHaveMoved reports whether metasrv could have given a region another leader by itself. It
-// doesn't for groups, nor for nodes without leases.
-func mayHaveMoved(region *storagepb.RegionRecord, registered func(metasrv.NodeID) (metasrv.Registration, bool)) bool {
-	leader := replicaOf(region, region.LeaderReplicaId)
-	present, ok := registered(metasrv.NodeID(leader.GetNodeId()))
-	return !ok || present.KeepsLeases || isLost(leader, present, ok)
+// registrations returns the registration of a node, and whether it has one.
+type registrations = func(metasrv.NodeID) (metasrv.Registration, bool)
+
+// awaitReports makes a PUBLIC table wait for the reports of its datanodes, or marks it as
+// unverified. backup has all its regions. The caller stores route.
+func awaitReports(tx state.Tx, route, backup *storagepb.RouteRecord, registered registrations) {
+	backup.Regions = slices.DeleteFunc(backup.Regions, func(region *storagepb.RegionRecord) bool {
+		leader := replicaOf(region, region.LeaderReplicaId)
+		present, ok := registered(metasrv.NodeID(leader.GetNodeId()))
+		return ok && present.Group != "" && !isLost(leader, present, ok) // the group waits as a whole
+	})
+	forgetBackup(tx, metasrv.TableID(route.TableId))
+	mayHaveMoved := func(region *storagepb.RegionRecord) bool {
+		return Waits(region) || Waits(regionIn(route, metasrv.RegionID(region.RegionId))) || slices.ContainsFunc(region.Replicas, func(r *storagepb.ReplicaRecord) bool {
+			present, ok := registered(metasrv.NodeID(r.NodeId))
+			return present.KeepsLeases || r.ReplicaId == region.LeaderReplicaId && (!ok || isLost(r, present, ok))
+		})
+	}
+	switch {
+	case slices.ContainsFunc(backup.Regions, mayHaveMoved):
+		deposeAll(tx, route, backup)
+	case len(backup.Regions) > 0:
+		tx.Put(unverifiedKey(metasrv.TableID(route.TableId)), state.Encode(backup))
+	}
+}
+
+// deposeAll makes the regions of backup wait. The caller stores route.
+func deposeAll(tx state.Tx, route, backup *storagepb.RouteRecord) {
+	for _, region := range backup.Regions {
+		depose(regionIn(route, metasrv.RegionID(region.RegionId)))
+	}
+	putWaiting(tx, backup)
 }
 
 // depose leaves a region without a leader and without an in-sync set.

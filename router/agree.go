@@ -51,7 +51,9 @@ func Agree(
 		return c.Agreement, nil
 	}
 	c.refuseAll()
-	if public {
+	if isUnverified(v, table) {
+		c.Waits = true // any instruction would overwrite the epochs of the replicas
+	} else if public {
 		for _, region := range c.record.Route.Regions {
 			if err := c.region(region); err != nil {
 				return heartbeat.Agreement{}, err

@@ -45,7 +45,7 @@ func (a *applier) commitTable(tx state.Tx, cmd *storagepb.CommitTable) (proto.Me
 		}
 	}
 	route.RouteVersion++
-	tx.Delete(waitingKey(metasrv.TableID(table.Id)))
+	forgetBackup(tx, metasrv.TableID(table.Id))
 	return &storedResult{table: table, route: putRoute(tx, route)}, nil
 }
 
@@ -166,7 +166,7 @@ func (a *applier) abortTable(tx state.Tx, cmd *storagepb.AbortTable) (*storagepb
 		return nil, ended(record.Table)
 	}
 	catalog.Retire(tx, record.Table, metasrvpb.TableState_TABLE_STATE_ABORTING, cmd.Reason)
-	tx.Delete(waitingKey(metasrv.TableID(table.Id)))
+	forgetBackup(tx, metasrv.TableID(table.Id))
 	return result(record), a.confirmRemoved(tx, metasrv.TableID(record.Table.Id))
 }
 

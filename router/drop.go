@@ -16,7 +16,7 @@ func (a *applier) dropTable(tx state.Tx, cmd *storagepb.DropTable) (*storagepb.T
 		return nil, err
 	}
 	catalog.Retire(tx, record.Table, metasrvpb.TableState_TABLE_STATE_DROPPING, "dropped")
-	tx.Delete(waitingKey(metasrv.TableID(record.Table.Id)))
+	forgetBackup(tx, metasrv.TableID(record.Table.Id))
 	return result(record), a.confirmRemoved(tx, metasrv.TableID(record.Table.Id))
 }
 

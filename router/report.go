@@ -165,7 +165,7 @@ func (j *judge) whyDrop(r heartbeat.RegionReport) (reason string, kept bool, err
 			return "", false, err
 		}
 	}
-	if kept = j.strays[id](r.Replica); !kept && IsWaiting(j.view, id) {
+	if kept = j.strays[id](r.Replica) || isUnverified(j.view, id); !kept && IsWaiting(j.view, id) {
 		var region RegionState
 		region, kept, err = RegionOf(j.view, r.Region, 0)
 		kept = kept && region.Leader == 0

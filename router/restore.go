@@ -24,6 +24,12 @@ func (a *applier) restoreTables(tx state.Tx, cmd *storagepb.RestoreTables) (*sto
 		return nil, metasrv.InvalidArgument("max_table_id", "is %d, so no table could be created any more", cmd.MaxTableId)
 	}
 	catalog.SkipTableIDs(tx, metasrv.TableID(cmd.MaxTableId))
+	for _, node := range cmd.KnownNodes {
+		tx.Put(knownKey(metasrv.NodeID(node)), []byte{1})
+	}
+	for _, node := range cmd.OrphanNodes {
+		tx.Delete(knownKey(metasrv.NodeID(node)))
+	}
 	result := &storagepb.RestoreTablesResult{}
 	for _, change := range cmd.Tables {
 		changed, err := a.restoreTable(tx, change)
@@ -76,8 +82,10 @@ func (a *applier) restoreTable(tx state.Tx, cmd *storagepb.RestoreTable) (change
 		putRestored(tx, r.outcome)
 	case action == storagepb.RestoreAction_RESTORE_ACTION_PUBLISH && creating:
 		return true, r.publish()
-	case action == storagepb.RestoreAction_RESTORE_ACTION_RELEASE && creating:
-		tx.Delete(waitingKey(r.id))
+	case action == storagepb.RestoreAction_RESTORE_ACTION_SUSPEND:
+		return r.suspend()
+	case action == storagepb.RestoreAction_RESTORE_ACTION_RELEASE && creating, action == storagepb.RestoreAction_RESTORE_ACTION_VERIFY && isUnverified(tx, r.id):
+		forgetBackup(tx, r.id)
 	default:
 		return false, nil
 	}
@@ -186,21 +194,30 @@ func (r *restoration) adopt() (changed bool, err error) {
 	return true, nil
 }
 
-// await stores the route of a table that becomes PUBLIC. waiting has all its regions. Those that
-// may have moved lose their leaders, and wait. The others are as a commit leaves them.
-func (r *restoration) await(route, waiting *storagepb.RouteRecord) {
-	registered := Registered(heartbeat.Registration).once(r.tx)
-	waiting.Regions = slices.DeleteFunc(waiting.Regions, func(backup *storagepb.RegionRecord) bool { return !mayHaveMoved(backup, registered) })
-	for _, region := range route.Regions {
-		for _, replica := range region.Replicas {
-			replica.InSync = true
+// await stores the route of a table that becomes PUBLIC. backup has all its regions.
+func (r *restoration) await(route, backup *storagepb.RouteRecord) {
+	for _, region := range slices.Concat(route.Regions, backup.Regions) {
+		if leader := replicaOf(region, region.LeaderReplicaId); !leader.GetInSync() { // as a commit does
+			for _, replica := range region.Replicas {
+				replica.InSync = true
+			}
 		}
 	}
-	for _, backup := range waiting.Regions {
-		depose(regionIn(route, metasrv.RegionID(backup.RegionId)))
-	}
+	awaitReports(r.tx, route, backup, Registered(heartbeat.Registration).once(r.tx))
 	putRoute(r.tx, route)
-	putWaiting(r.tx, waiting)
+}
+
+// suspend makes the regions of an unverified table wait.
+func (r *restoration) suspend() (changed bool, err error) {
+	backup, err := UnverifiedRoute(r.tx, r.id)
+	if backup == nil {
+		return false, err
+	}
+	forgetBackup(r.tx, r.id)
+	deposeAll(r.tx, r.Route, backup)
+	r.Route.RouteVersion++
+	putRoute(r.tx, r.Route)
+	return true, nil
 }
 
 // routeOfDefinition returns the route of a table that the command defines.
@@ -243,7 +260,7 @@ func (r *restoration) setAside() {
 	catalog.Retire(r.tx, r.Table, metasrvpb.TableState_TABLE_STATE_DROPPING, "")
 	catalog.Remove(r.tx, r.id)
 	r.tx.Delete(routeKey(r.id))
-	r.tx.Delete(waitingKey(r.id))
+	forgetBackup(r.tx, r.id)
 }
 
 // publish completes a creation whose commit the backup lacks.

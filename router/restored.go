@@ -12,13 +12,17 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Keys of the records of restores. The table id follows the prefixes.
+// Keys of the records of restores. The id of a table or a node follows the prefixes.
 const (
-	gapsKey        = "restore/gaps"
-	waitingPrefix  = "restore/waiting/"
-	waitingStop    = "restore/waiting0"
-	restoredPrefix = "restore/table/"
-	restoredStop   = "restore/table0"
+	gapsKey          = "restore/gaps"
+	waitingPrefix    = "restore/waiting/"
+	waitingStop      = "restore/waiting0"
+	unverifiedPrefix = "restore/unverified/"
+	unverifiedStop   = "restore/unverified0"
+	knownPrefix      = "restore/node/"
+	knownStop        = "restore/node0"
+	restoredPrefix   = "restore/table/"
+	restoredStop     = "restore/table0"
 )
 
 // Waits reports whether a region has no leader, because its replicas have not been compared since a
@@ -31,8 +35,13 @@ func ErrWaits(region metasrv.RegionID) error {
 }
 
 // AnyWaiting reports whether a table has regions whose replicas must be compared.
-func AnyWaiting(v state.View) bool {
-	for range v.Ascend(waitingPrefix, waitingStop) {
+func AnyWaiting(v state.View) bool { return anyKey(v, waitingPrefix, waitingStop) }
+
+// AnyUnverified reports whether a table is unverified: see UnverifiedRoute.
+func AnyUnverified(v state.View) bool { return anyKey(v, unverifiedPrefix, unverifiedStop) }
+
+func anyKey(v state.View, prefix, stop string) bool {
+	for range v.Ascend(prefix, stop) {
 		return true
 	}
 	return false
@@ -44,12 +53,14 @@ func IsWaiting(v state.View, id metasrv.TableID) bool {
 	return is
 }
 
-// WaitingTables returns the ids of the tables for which IsWaiting is true, in ascending order.
-func WaitingTables(v state.View) iter.Seq2[metasrv.TableID, error] {
+// PendingTables returns the ids of the tables that wait or are unverified.
+func PendingTables(v state.View) iter.Seq2[metasrv.TableID, error] {
 	return func(yield func(metasrv.TableID, error) bool) {
-		for key := range v.Ascend(waitingPrefix, waitingStop) {
-			if !yield(tableOf(key, waitingPrefix)) {
-				return
+		for _, keys := range [][2]string{{waitingPrefix, waitingStop}, {unverifiedPrefix, unverifiedStop}} {
+			for key := range v.Ascend(keys[0], keys[1]) {
+				if !yield(tableOf(key, keys[0])) {
+					return
+				}
 			}
 		}
 	}
@@ -58,12 +69,55 @@ func WaitingTables(v state.View) iter.Seq2[metasrv.TableID, error] {
 // WaitingRoute returns the regions of a table whose replicas must be compared, as the backup has
 // them. Regions that the backup lacks have only their ids. It returns nil if there are none.
 func WaitingRoute(v state.View, id metasrv.TableID) (*storagepb.RouteRecord, error) {
+	return routeAt(v, waitingKey(id))
+}
+
+// UnverifiedRoute returns the regions of an unverified table as the backup has them, or nil. The
+// datanodes of such a table kept no leases at the time of the backup. So it keeps its route, unless
+// they have begun to keep leases since. Datanodes with leases get no instructions for it.
+func UnverifiedRoute(v state.View, id metasrv.TableID) (*storagepb.RouteRecord, error) {
+	return routeAt(v, unverifiedKey(id))
+}
+
+func routeAt(v state.View, key string) (*storagepb.RouteRecord, error) {
 	route := &storagepb.RouteRecord{}
-	if found, err := readRecord(v, waitingKey(id), route); !found {
+	if found, err := readRecord(v, key, route); !found {
 		return nil, err
 	}
 	return route, nil
 }
+
+func isUnverified(v state.View, id metasrv.TableID) bool {
+	_, is := v.Get(unverifiedKey(id))
+	return is
+}
+
+// forgetBackup deletes the regions that were recorded for a comparison of a table.
+func forgetBackup(tx state.Tx, id metasrv.TableID) {
+	tx.Delete(waitingKey(id))
+	tx.Delete(unverifiedKey(id))
+}
+
+// MayHaveOrphans reports whether a datanode may have replicas that a restored state lacks. That
+// holds from each restore until the node has listed its replicas, and the state has all of them.
+func MayHaveOrphans(v state.View, node metasrv.NodeID) bool {
+	_, known := v.Get(knownKey(node))
+	return !known && state.RestoredAt(v) != 0
+}
+
+func forgetKnownNodes(tx state.Tx) {
+	var keys []string
+	for key := range tx.Ascend(knownPrefix, knownStop) {
+		keys = append(keys, key)
+	}
+	for _, key := range keys {
+		tx.Delete(key)
+	}
+}
+
+func knownKey(node metasrv.NodeID) string { return state.IDKey(knownPrefix, uint64(node)) }
+
+func unverifiedKey(id metasrv.TableID) string { return state.IDKey(unverifiedPrefix, uint64(id)) }
 
 func waitingKey(id metasrv.TableID) string { return state.IDKey(waitingPrefix, uint64(id)) }
 

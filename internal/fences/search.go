@@ -14,12 +14,12 @@ const maxSchedules = "2000"
 var searched = []fence{
 	{
 		name: "a restored region waits until its replicas are compared",
-		file: "router/adopt.go", with: "mayHaveMoved(region, registered):", without: "mayHaveMoved(region, registered) && false:",
+		file: "router/adopt.go", with: "if !isRetired(present) {", without: "if present == metasrvpb.TableState_TABLE_STATE_CREATING {",
 	},
 	{
 		name: "replicas from after the backup are adopted",
-		file: "scheduler/restore/region.go", with: "if i == 0 || stays {",
-		without: "if (i == 0 || stays) && (len(c.backup.Replicas) == 0 || memberOf(configOf(c.backup), r.id()) != nil) {",
+		file: "scheduler/restore/region.go", with: "leader := ranked[0]",
+		without: "leader := ranked[0]; if old := configOf(c.backup); old != nil && memberOf(old, leader.id()) == nil { return c.backup }",
 	},
 	{
 		name: "a replica on an unmounted disk stays in sync until its successor leads",

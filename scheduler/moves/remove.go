@@ -66,8 +66,8 @@ func (s *planner) removeNode(r *metasrvpb.RemoveNode) (*storagepb.ProcedureSpec,
 	node := s.Node(id)
 	switch {
 	case s.mayBeNeeded(record) && !r.GetAcceptDataLoss():
-		return nil, metasrv.ErrLastReplica.With("node %d may have the only copy of rows that the restored state doesn't know; see: metactl quarantine show. "+
-			"To give up what only it has: --accept-data-loss", id)
+		return nil, metasrv.ErrLastReplica.With("node %d may have the only copy of rows that the restored state doesn't know. "+
+			"If it doesn't run, start it. Then see: metactl quarantine show. To give up what only it has: --accept-data-loss", id)
 	case placed == 0 && (node.Down || record.GetDrain() == metasrvpb.NodeDrain_NODE_DRAIN_DRAINED):
 		return spec, nil
 	case !node.Down && s.silence(id) >= missedBeats*s.Tracker.Config().Interval:
@@ -96,8 +96,12 @@ func (s *planner) mayBeNeeded(record *storagepb.NodeRecord) bool {
 	if heartbeat.RoleOf(record) != metasrvpb.NodeRole_NODE_ROLE_DATANODE {
 		return false
 	}
-	inventory, listed := s.Tracker.Inventory(metasrv.NodeID(record.GetPeer().GetId()), s.Now)
-	return len(inventory.Kept) > 0 || (!listed || len(inventory.Tables) > 0) && (router.AnyWaiting(s.View) || control.Quarantined(s.View))
+	id := metasrv.NodeID(record.GetPeer().GetId())
+	comparing := router.AnyWaiting(s.View) || control.Quarantined(s.View)
+	if inventory, listed := s.Tracker.Inventory(id, s.Now); listed {
+		return len(inventory.Kept) > 0 || len(inventory.Tables) > 0 && comparing
+	}
+	return comparing || router.MayHaveOrphans(s.View, id)
 }
 
 // missedBeats is the number of missed heartbeats after which a node counts as silent in these

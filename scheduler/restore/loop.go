@@ -14,6 +14,7 @@ import (
 	"github.com/metasrv/metasrv/catalog"
 	"github.com/metasrv/metasrv/heartbeat"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/router"
 	"github.com/metasrv/metasrv/scheduler/control"
@@ -39,8 +40,9 @@ type Loop struct {
 	named   chan struct{}
 	setName func()
 	kept    atomic.Uint64
-	// renamed is nil if findRenamed must run again.
-	renamed atomic.Pointer[[]metasrv.TableID]
+	// renamed is the result of findRenamed. It is up to date if renamedKnown is set.
+	renamed      atomic.Pointer[[]metasrv.TableID]
+	renamedKnown atomic.Bool
 }
 
 // New returns the loop of a term.
@@ -62,7 +64,7 @@ func (l *Loop) Run(ctx context.Context) {
 	for pause := period; control.Pause(ctx, pause); {
 		began := time.Now()
 		changed, err := l.step(ctx, func(metasrv.TableID) bool { return false })
-		if err == nil && l.renamed.Load() == nil {
+		if err == nil && !l.renamedKnown.Swap(true) {
 			err = l.findRenamed(l.View())
 		}
 		if err != nil && ctx.Err() == nil {
@@ -120,11 +122,17 @@ func (l *Loop) step(ctx context.Context, accepts func(metasrv.TableID) bool) (bu
 	case <-ctx.Done():
 		return false, context.Cause(ctx)
 	}
-	now, waits := time.Now(), false
-	l.Node.Glance(func(v state.View) { waits = router.AnyWaiting(v) })
+	now, listed, waits := time.Now(), l.Tracker.Listed(), false
+	var nodes *storagepb.RestoreTables
+	l.Node.Glance(func(v state.View) {
+		nodes, waits = changedNodes(v, listed), router.AnyWaiting(v) || router.AnyUnverified(v)
+	})
+	if _, err := l.execute(ctx, []*storagepb.RestoreTables{nodes}); err != nil {
+		return false, err
+	}
 	var findings map[metasrv.TableID]*finding
 	var s *survey
-	if waits || !l.isNamed() || l.Tracker.AnyKept() {
+	if waits || !l.isNamed() || slices.Contains(slices.Collect(maps.Values(listed)), true) {
 		if s, findings, err = l.survey(ctx, l.View(), now); err != nil {
 			return false, err
 		}
@@ -153,6 +161,24 @@ func (l *Loop) step(ctx context.Context, accepts func(metasrv.TableID) bool) (bu
 	}
 	changed, err := l.execute(ctx, s.commands(findings, accepts))
 	return busy || changed, err
+}
+
+// changedNodes returns the command that records which datanodes have orphans, so that the next
+// metasrv leader knows it for silent ones. listed is the result of Tracker.Listed.
+func changedNodes(v state.View, listed map[metasrv.NodeID]bool) *storagepb.RestoreTables {
+	cmd := &storagepb.RestoreTables{}
+	for _, id := range slices.Sorted(maps.Keys(listed)) {
+		switch orphans := listed[id]; {
+		case orphans == router.MayHaveOrphans(v, id):
+		case orphans:
+			cmd.OrphanNodes = append(cmd.OrphanNodes, uint64(id))
+		default:
+			if record, err := heartbeat.Node(v, id); err == nil && heartbeat.RoleOf(record) == metasrvpb.NodeRole_NODE_ROLE_DATANODE {
+				cmd.KnownNodes = append(cmd.KnownNodes, uint64(id))
+			}
+		}
+	}
+	return cmd
 }
 
 // survey looks at all tables that wait, or that the state lacks.
@@ -222,7 +248,7 @@ func (s *survey) namesake(findings map[metasrv.TableID]*finding, f *finding) *st
 // execute proposes commands, and reports whether they have changed a table.
 func (l *Loop) execute(ctx context.Context, commands []*storagepb.RestoreTables) (changed bool, err error) {
 	for _, cmd := range commands {
-		if len(cmd.Tables) == 0 && cmd.MaxTableId == 0 {
+		if proto.Size(cmd) == 0 {
 			continue
 		}
 		out, err := l.Node.Propose(ctx, state.Proposal{Kind: storagepb.CommandKind_COMMAND_KIND_RESTORE_TABLES, Payload: cmd, PlannedTerm: l.Number})
@@ -235,7 +261,7 @@ func (l *Loop) execute(ctx context.Context, commands []*storagepb.RestoreTables)
 		}
 		if result.Changed > 0 {
 			changed = true
-			l.renamed.Store(nil)
+			l.renamedKnown.Store(false)
 			l.Log.Info("restored tables were brought up to date with the datanodes", "tables", result.Changed)
 		}
 	}

@@ -38,6 +38,8 @@ type datanode struct {
 	storage uint64
 	// listed says that the process has listed its replicas. final is heartbeat.Inventory.Final.
 	listed, final bool
+	// heard says that the registered process has sent a heartbeat.
+	heard bool
 	// opened says that the node has had time to open its replicas.
 	opened bool
 	// blank says that the node lists no replicas. leased says that it keeps region leases.
@@ -57,7 +59,7 @@ func newSurvey(view state.View, t *heartbeat.Tracker, now time.Time) (*survey, e
 		}
 		s.waitingGroups[g.Name] = g.Restored
 	}
-	for table, err := range router.WaitingTables(view) {
+	for table, err := range router.PendingTables(view) {
 		if err != nil {
 			return nil, err
 		}
@@ -75,6 +77,7 @@ func newSurvey(view state.View, t *heartbeat.Tracker, now time.Time) (*survey, e
 		inventory, listed := t.Inventory(status.ID, now)
 		listed = listed && uint64(inventory.Incarnation) == status.Record.GetIncarnation()
 		n := datanode{process: inventory.Incarnation, storage: status.Record.GetStorageGeneration(), listed: listed, final: listed && inventory.Final}
+		n.heard = status.Heard && uint64(inventory.Incarnation) == status.Record.GetIncarnation()
 		n.opened = listed && now.Sub(inventory.Since) > t.Config().DownAfter
 		n.blank, n.group = len(inventory.Tables) == 0, status.Record.GetInfo().GetGroup()
 		n.leased = status.Record.GetInfo().GetKeepsLeases() && n.group == ""

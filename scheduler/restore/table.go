@@ -54,6 +54,12 @@ func (s *survey) look(id metasrv.TableID) (*finding, error) {
 		return nil, err
 	}
 	if backup == nil {
+		switch unverified, err := router.UnverifiedRoute(s.view, id); {
+		case err != nil:
+			return nil, err
+		case unverified != nil:
+			return s.lookAtUnverified(table, unverified), nil
+		}
 		return s.lookAtStrays(id, table != nil)
 	}
 	route, err := router.Route(s.view, id)
@@ -67,12 +73,37 @@ func (s *survey) look(id metasrv.TableID) (*finding, error) {
 		f.waitsFor = "a datanode that has restarted"
 	case table.GetState() == metasrvpb.TableState_TABLE_STATE_CREATING:
 		s.lookAtCreation(f, backup, r)
+	case slices.ContainsFunc(backup.Regions, s.hasFixedLeader):
+		f.waitsFor, f.change = "its leaders", f.action(storagepb.RestoreAction_RESTORE_ACTION_ELECT)
+		f.change.Regions = slices.DeleteFunc(backup.Regions, func(r *storagepb.RegionRecord) bool { return !s.hasFixedLeader(r) })
 	case len(r.all()) == 0 && len(backup.Regions) == len(route.Regions):
 		s.lookAtAbsent(f, route)
 	default:
 		s.lookAtRegions(f, route, backup, r)
 	}
 	return f, nil
+}
+
+// hasFixedLeader reports whether the leader that the backup has for a region still runs without
+// leases. Such a region can't have changed.
+func (s *survey) hasFixedLeader(region *storagepb.RegionRecord) bool {
+	return slices.ContainsFunc(region.Replicas, func(r *storagepb.ReplicaRecord) bool {
+		n := s.nodes[metasrv.NodeID(r.NodeId)]
+		return r.ReplicaId == region.LeaderReplicaId && n.heard && !n.leased && n.group == "" && n.storage == r.StorageGeneration
+	})
+}
+
+// lookAtUnverified decides about a table whose datanodes kept no leases at the time of the backup.
+func (s *survey) lookAtUnverified(table *storagepb.TableRecord, backup *storagepb.RouteRecord) *finding {
+	f := &finding{id: metasrv.TableID(table.Id), name: table.Name, state: metasrvpb.RestoredTableState_RESTORED_TABLE_STATE_UNCHANGED}
+	switch {
+	case !slices.ContainsFunc(backup.Regions, func(r *storagepb.RegionRecord) bool { return !s.hasFixedLeader(r) }):
+		f.change = f.action(storagepb.RestoreAction_RESTORE_ACTION_VERIFY)
+	case slices.ContainsFunc(s.holders[f.id], func(id metasrv.NodeID) bool { return s.nodes[id].leased }),
+		!s.allNodes(backup, func(n datanode, _ *storagepb.ReplicaRecord) bool { return !n.leased }):
+		f.change = f.action(storagepb.RestoreAction_RESTORE_ACTION_SUSPEND)
+	}
+	return f
 }
 
 // wereHeard reports whether all nodes of a route have reported, with the storage of their replicas.

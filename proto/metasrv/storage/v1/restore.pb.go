@@ -39,6 +39,10 @@ const (
 	RestoreAction_RESTORE_ACTION_PUBLISH RestoreAction = 5
 	// Let a creation from the backup end as any other, because all its replicas are empty.
 	RestoreAction_RESTORE_ACTION_RELEASE RestoreAction = 6
+	// Let an unverified table keep its route, because its region leaders still keep no leases.
+	RestoreAction_RESTORE_ACTION_VERIFY RestoreAction = 7
+	// Make the regions of an unverified table wait, because a datanode has begun to keep leases.
+	RestoreAction_RESTORE_ACTION_SUSPEND RestoreAction = 8
 )
 
 // Enum value maps for RestoreAction.
@@ -51,6 +55,8 @@ var (
 		4: "RESTORE_ACTION_DISCARD",
 		5: "RESTORE_ACTION_PUBLISH",
 		6: "RESTORE_ACTION_RELEASE",
+		7: "RESTORE_ACTION_VERIFY",
+		8: "RESTORE_ACTION_SUSPEND",
 	}
 	RestoreAction_value = map[string]int32{
 		"RESTORE_ACTION_UNSPECIFIED": 0,
@@ -60,6 +66,8 @@ var (
 		"RESTORE_ACTION_DISCARD":     4,
 		"RESTORE_ACTION_PUBLISH":     5,
 		"RESTORE_ACTION_RELEASE":     6,
+		"RESTORE_ACTION_VERIFY":      7,
+		"RESTORE_ACTION_SUSPEND":     8,
 	}
 )
 
@@ -338,7 +346,10 @@ type RestoreTables struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Tables []*RestoreTable        `protobuf:"bytes,1,rep,name=tables,proto3" json:"tables,omitempty"`
 	// The highest table id that a datanode has reported. No new table gets an id up to this one.
-	MaxTableId    uint64 `protobuf:"varint,2,opt,name=max_table_id,json=maxTableId,proto3" json:"max_table_id,omitempty"`
+	MaxTableId uint64 `protobuf:"varint,2,opt,name=max_table_id,json=maxTableId,proto3" json:"max_table_id,omitempty"`
+	// Datanodes that have listed their replicas, without and with replicas that the state lacks.
+	KnownNodes    []uint64 `protobuf:"varint,3,rep,packed,name=known_nodes,json=knownNodes,proto3" json:"known_nodes,omitempty"`
+	OrphanNodes   []uint64 `protobuf:"varint,4,rep,packed,name=orphan_nodes,json=orphanNodes,proto3" json:"orphan_nodes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -385,6 +396,20 @@ func (x *RestoreTables) GetMaxTableId() uint64 {
 		return x.MaxTableId
 	}
 	return 0
+}
+
+func (x *RestoreTables) GetKnownNodes() []uint64 {
+	if x != nil {
+		return x.KnownNodes
+	}
+	return nil
+}
+
+func (x *RestoreTables) GetOrphanNodes() []uint64 {
+	if x != nil {
+		return x.OrphanNodes
+	}
+	return nil
 }
 
 // RestoreTable changes one table.
@@ -550,11 +575,14 @@ const file_metasrv_storage_v1_restore_proto_rawDesc = "" +
 	"\rdropped_route\x18\t \x01(\v2\x1f.metasrv.storage.v1.RouteRecordR\fdroppedRoute\x12\x1c\n" +
 	"\tdiscarded\x18\n" +
 	" \x01(\bR\tdiscarded\x12\x1b\n" +
-	"\tcame_back\x18\v \x01(\bR\bcameBack\"k\n" +
+	"\tcame_back\x18\v \x01(\bR\bcameBack\"\xaf\x01\n" +
 	"\rRestoreTables\x128\n" +
 	"\x06tables\x18\x01 \x03(\v2 .metasrv.storage.v1.RestoreTableR\x06tables\x12 \n" +
 	"\fmax_table_id\x18\x02 \x01(\x04R\n" +
-	"maxTableId\"\x96\x02\n" +
+	"maxTableId\x12\x1f\n" +
+	"\vknown_nodes\x18\x03 \x03(\x04R\n" +
+	"knownNodes\x12!\n" +
+	"\forphan_nodes\x18\x04 \x03(\x04R\vorphanNodes\"\x96\x02\n" +
 	"\fRestoreTable\x12\x19\n" +
 	"\btable_id\x18\x01 \x01(\x04R\atableId\x129\n" +
 	"\x06action\x18\x02 \x01(\x0e2!.metasrv.storage.v1.RestoreActionR\x06action\x12:\n" +
@@ -565,7 +593,7 @@ const file_metasrv_storage_v1_restore_proto_rawDesc = "" +
 	"definition\x12\x1a\n" +
 	"\breplicas\x18\x06 \x01(\rR\breplicas\"/\n" +
 	"\x13RestoreTablesResult\x12\x18\n" +
-	"\achanged\x18\x01 \x01(\rR\achanged*\xd5\x01\n" +
+	"\achanged\x18\x01 \x01(\rR\achanged*\x8c\x02\n" +
 	"\rRestoreAction\x12\x1e\n" +
 	"\x1aRESTORE_ACTION_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14RESTORE_ACTION_ELECT\x10\x01\x12\x18\n" +
@@ -573,7 +601,9 @@ const file_metasrv_storage_v1_restore_proto_rawDesc = "" +
 	"\x18RESTORE_ACTION_SET_ASIDE\x10\x03\x12\x1a\n" +
 	"\x16RESTORE_ACTION_DISCARD\x10\x04\x12\x1a\n" +
 	"\x16RESTORE_ACTION_PUBLISH\x10\x05\x12\x1a\n" +
-	"\x16RESTORE_ACTION_RELEASE\x10\x06B?Z=github.com/metasrv/metasrv/proto/metasrv/storage/v1;storagepbb\x06proto3"
+	"\x16RESTORE_ACTION_RELEASE\x10\x06\x12\x19\n" +
+	"\x15RESTORE_ACTION_VERIFY\x10\a\x12\x1a\n" +
+	"\x16RESTORE_ACTION_SUSPEND\x10\bB?Z=github.com/metasrv/metasrv/proto/metasrv/storage/v1;storagepbb\x06proto3"
 
 var (
 	file_metasrv_storage_v1_restore_proto_rawDescOnce sync.Once

@@ -1,0 +1,159 @@
+package regionsim
+
+import (
+	"testing"
+	"time"
+)
+
+// A region leader with a full disk can't store a new replica. If it filled that replica, it would
+// look like the only one after a restore.
+func TestRestoreAfterAMoveFromAFullDisk(t *testing.T) {
+	play(t, 1, noRepairs, func(_ *testing.T, c *scenario) {
+		region, old := c.table("t", 1, 1)[0], c.node(1)
+		backup, to := c.backUp(), c.join()
+		old.change(func() { old.full = true })
+		c.start(migrate(region, old.id, to.id))
+		time.Sleep(30 * time.Second)
+		to.kill()
+		c.restore(backup, 2*lease)
+		old.change(func() { old.full = false })
+		time.Sleep(3 * lease)
+		c.confirm(false)
+		to.start()
+		c.written(region)
+	})
+}
+
+// keepLeases restarts a datanode as a process that keeps leases.
+func (c *scenario) keepLeases(n *datanode) {
+	n.kill()
+	n.change(func() { n.leaseless = false })
+	n.start()
+	c.eventually("the node keeps leases", func() bool { return c.status(n).GetKeepsLeases() })
+}
+
+// The datanodes begin to keep leases after the backup, and then the region leader fails.
+func TestRestoreOfABackupFromBeforeLeases(t *testing.T) {
+	for _, successorFirst := range []bool{false, true} {
+		play(t, 0, noRepairs, func(_ *testing.T, c *scenario) {
+			c.join(leaseless)
+			c.join(leaseless)
+			region := c.table("t", 1, 2)[0]
+			old, followers, _ := c.roles(region)
+			backup := c.backUp()
+			c.keepLeases(followers[0])
+			c.keepLeases(old)
+			c.whole([]uint64{region}, 2, 0)
+			c.written(region)
+			old.kill()
+			c.written(region)
+			if !successorFirst {
+				followers[0].kill()
+				old.start()
+			}
+			c.restoreFrom(backup)
+			c.confirm(false)
+			if !successorFirst {
+				c.reported(region, tableWaits)
+				c.unwritten(region)
+				followers[0].start()
+			}
+			c.written(region)
+			old.start()
+			c.whole([]uint64{region}, 2, 0)
+		})
+	}
+}
+
+// The only replica has left a datanode that kept no leases at the time of the backup.
+func TestRestoreAfterAMoveFromANodeWithoutLeases(t *testing.T) {
+	play(t, 0, noRepairs, func(_ *testing.T, c *scenario) {
+		old := c.join(leaseless)
+		region := c.table("t", 1, 1)[0]
+		backup := c.backUp()
+		c.keepLeases(old)
+		to := c.join()
+		c.run(migrate(region, old.id, to.id))
+		c.written(region)
+		c.bringDown(old, to)
+		c.restoreFrom(backup)
+		c.confirm(false)
+		to.start()
+		c.written(region)
+		c.wantLayout(region, to)
+	})
+}
+
+// Datanodes without leases keep their regions in a restore. They may begin to keep leases later,
+// one by one.
+func TestRestoreLeavesRegionsWithoutLeasesAlone(t *testing.T) {
+	play(t, 0, noRepairs, func(t *testing.T, c *scenario) {
+		c.join(leaseless)
+		c.join(leaseless)
+		region := c.table("t", 1, 2)[0]
+		leader, followers, _ := c.roles(region)
+		c.restore(c.backUp(), time.Second)
+		if c.leaderOf(region) != leader {
+			t.Errorf("right after the restore, the region is %+v", c.layout(region))
+		}
+		time.Sleep(3 * lease)
+		c.reported(region, tableUnchanged)
+		c.confirm(false)
+		version := c.region(region).GetConfVersion()
+		c.keepLeases(followers[0])
+		c.keepLeases(leader)
+		if c.written(region); c.region(region).GetConfVersion() != version {
+			t.Errorf("the replicas were compared again: %v", c.region(region))
+		}
+	})
+}
+
+// The follower keeps leases, and the leader doesn't. So the leader can't have changed.
+func TestRestoreWhileDatanodesBeginToKeepLeases(t *testing.T) {
+	for _, beforeBackup := range []bool{false, true} {
+		play(t, 0, noRepairs, func(t *testing.T, c *scenario) {
+			c.join(leaseless)
+			c.join(leaseless)
+			region := c.table("t", 1, 2)[0]
+			leader, followers, _ := c.roles(region)
+			backup := c.backUp()
+			if c.keepLeases(followers[0]); beforeBackup {
+				backup = c.backUp()
+			}
+			leader.kill()
+			c.restoreFrom(backup)
+			leader.start()
+			c.reported(region, tableUnchanged)
+			if c.leaderOf(region) != leader || !c.inSync(region, followers[0]) {
+				t.Errorf("the region is %+v", c.layout(region))
+			}
+		})
+	}
+}
+
+// A silent datanode has the only copy of a table that the backup lacks. It is not removed without
+// --accept-data-loss, also by a metasrv leader that has never heard of it.
+func TestRemovalAfterARestoreKeepsUnknownTables(t *testing.T) {
+	for _, reports := range []bool{true, false} {
+		play(t, 0, noRepairs, func(t *testing.T, c *scenario) {
+			n, backup := c.join(ofRelease), c.backUp()
+			region := c.table("t", 1, 1)[0]
+			c.written(region)
+			empty := c.join()
+			if !reports {
+				n.kill()
+			}
+			c.restoreFrom(backup)
+			c.confirm(false)
+			c.bringDown(n, empty)
+			c.changeLeader()
+			time.Sleep(2 * defaults.downAfter)
+			if why := c.refused(removeNode(n.id, true, false), lastReplica); !contains(why, "start it", "--accept-data-loss") {
+				t.Errorf("the removal is refused with %q", why)
+			}
+			c.run(removeNode(empty.id, false, false))
+			c.acceptLoss(region)
+			c.run(removeNode(n.id, true, true))
+		})
+	}
+}
