@@ -17,6 +17,9 @@ import (
 // takes a few seconds. There are up to 24 replicas.
 const rebuiltWithin = 40 * time.Second
 
+// creationPause is how long metasrv gives a datanode no replica after it has failed to create one.
+const creationPause = time.Minute
+
 // calmFaults happen in the calm after a storm. Each calm has one of them and no other new faults.
 // So the run can check how long metasrv takes to recover.
 var calmFaults = []fault{
@@ -79,13 +82,17 @@ func (f *faults) rebuild(ctx context.Context, r *rand.Rand) error {
 	if died.IsZero() {
 		return errNotPossible
 	}
+	f.mu.Lock()
+	// The only spare datanode may have had a full disk in the storm.
+	paused := max(0, f.freed.Add(creationPause).Sub(died)).Round(time.Second)
+	f.mu.Unlock()
 	for {
 		why := f.unbuilt(ctx)
 		if why == "" {
 			f.out.Print("calm: every region got its replicas back after %s%s", time.Since(died).Round(100*time.Millisecond), f.without())
 			return nil
 		}
-		if within := rebuiltWithin + f.slack; time.Since(died) > within {
+		if within := paused + rebuiltWithin + f.slack; time.Since(died) > within {
 			return fmt.Errorf("seed %d: not rebuilt within %s%s: %s\n%s", f.seed, within, f.without(), why, f.nodeProblems(ctx))
 		}
 		if !sleep(ctx, 200*time.Millisecond) || f.hasViolations() {

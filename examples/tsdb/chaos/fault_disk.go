@@ -117,6 +117,10 @@ func (f *faults) fillDisk(d *local.Datanode, full bool) {
 	}
 	if full {
 		f.allowExit(d.Process, exitOnFullDisk)
+	} else {
+		f.mu.Lock()
+		f.freed = time.Now()
+		f.mu.Unlock()
 	}
 	// A process that has just ended can't be limited. The watch of the process judges its end.
 	if err := d.Process.FillDisk(full); err != nil && !errors.Is(err, syscall.ESRCH) {

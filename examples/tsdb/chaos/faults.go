@@ -42,6 +42,8 @@ type faults struct {
 	made map[string]int
 	// busy has the datanodes that are disturbed.
 	busy map[*local.Datanode]bool
+	// freed is when a full disk last got space again.
+	freed time.Time
 }
 
 func newFaults(c *chaos) *faults {
