@@ -78,7 +78,7 @@ func (t *Tracker) observe(now time.Time, s *stream, lease leaseKind, req *metasr
 	if !b.unlisted || req.GetNodeStat() != nil {
 		h.report(t.cfg, now, req, full)
 	}
-	h.stock.take(req, h.reports)
+	h.inventory.take(req, h.reports)
 	b.digest = h.digest
 	b.agreed = b.digested && req.GetDigest() == h.digest
 	if b.digested && !b.agreed && !b.unlisted {

@@ -88,8 +88,8 @@ func (t *Tracker) decide(s *stream, rules Rules, viewer state.Viewer, behind sta
 		return out, nil
 	}
 	out.payload = h.payload()
-	if b.complete && h.stock.listed.IsZero() {
-		h.stock.listed = b.arrived
+	if b.complete && h.inventory.listed.IsZero() {
+		h.inventory.listed = b.arrived
 	}
 	if by.KeepsLeases && b.agreed {
 		out.granted = true

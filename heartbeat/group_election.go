@@ -18,8 +18,9 @@ type Elections struct {
 	log      *slog.Logger
 	groups   map[string]*election
 	paused   string
-	// RestoredOnly makes Hold leave all groups alone but those that wait after a restore.
-	RestoredOnly bool
+	// Quarantined says that nobody has confirmed a restored state. Hold then elects writers only
+	// for the groups that wait after the restore.
+	Quarantined bool
 	// planned is called between planning and withholding, if it is set. Tests use it.
 	planned func()
 }
@@ -47,7 +48,7 @@ func NewElections(t *Tracker, proposer state.Proposer, log *slog.Logger) *Electi
 func (e *Elections) Hold(ctx context.Context, view state.View, paused string) error {
 	e.paused = paused
 	for g, err := range Groups(view) {
-		if err == nil && (g.Restored || !e.RestoredOnly) {
+		if err == nil && (g.Restored || !e.Quarantined) {
 			err = e.step(ctx, view, g)
 		}
 		if err != nil {
@@ -101,7 +102,7 @@ func (e *Elections) step(ctx context.Context, view state.View, g *storagepb.Grou
 func (e *Elections) plan(view state.View, g *storagepb.GroupRecord, kept *election) (GroupPlan, error) {
 	now := time.Now()
 	seen, err := e.tracker.GroupView(view, g, now)
-	seen.Known, seen.Paused, seen.Quarantined = e.tracker.silence(kept.since, now), e.paused, e.RestoredOnly
+	seen.Known, seen.Paused, seen.Quarantined = e.tracker.silence(kept.since, now), e.paused, e.Quarantined
 	return seen.Plan(e.tracker.Config()), err
 }
 

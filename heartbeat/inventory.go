@@ -12,9 +12,9 @@ import (
 // maxQuestions is the highest number of tables that one answer asks a node to describe.
 const maxQuestions = 256
 
-// stock is what the present process of a node has said about its data, for the comparison after a
+// inventory is what the present process of a node has said about its data, for the comparison after a
 // restore. The node's mutex guards it.
-type stock struct {
+type inventory struct {
 	// inherited is the end of the last lease of an earlier metasrv leader that the node may hold.
 	inherited time.Time
 	// listed is the arrival of the first full list of the node's replicas that was compared with
@@ -32,8 +32,8 @@ type description struct {
 	replicas int
 }
 
-// readIn returns the number of replicas that their node has read. Only they have an epoch.
-func readIn(lines reports) (n int) {
+// countOpened returns the number of replicas that their node has read. Only they have an epoch.
+func countOpened(lines reports) (n int) {
 	for _, line := range lines {
 		if line.LeaderEpoch != 0 {
 			n++
@@ -45,7 +45,7 @@ func readIn(lines reports) (n int) {
 // descriptionOf returns the description of a table, or nil if the node has opened or dropped
 // replicas since. h.mu is held.
 func (h *heard) descriptionOf(table metasrv.TableID) *metasrvpb.TableDescription {
-	if d, ok := h.stock.described[table]; ok && d.replicas == readIn(h.reports.table(table)) {
+	if d, ok := h.inventory.described[table]; ok && d.replicas == countOpened(h.reports.table(table)) {
 		return d.said
 	}
 	return nil
@@ -53,7 +53,7 @@ func (h *heard) descriptionOf(table metasrv.TableID) *metasrvpb.TableDescription
 
 // take records the descriptions in a request, which has brought the node's reports up to date. It
 // ignores those that nobody has asked for.
-func (s *stock) take(req *metasrvpb.HeartbeatRequest, lines reports) {
+func (s *inventory) take(req *metasrvpb.HeartbeatRequest, lines reports) {
 	s.describes = s.describes || req.GetDescribes()
 	for _, d := range req.GetDescriptions() {
 		table := metasrv.TableID(d.GetTableId())
@@ -63,7 +63,7 @@ func (s *stock) take(req *metasrvpb.HeartbeatRequest, lines reports) {
 		if s.described == nil {
 			s.described = map[metasrv.TableID]description{}
 		}
-		s.described[table] = description{d, readIn(lines.table(table))}
+		s.described[table] = description{d, countOpened(lines.table(table))}
 		delete(s.asked, table)
 	}
 }
@@ -72,7 +72,7 @@ func (s *stock) take(req *metasrvpb.HeartbeatRequest, lines reports) {
 func (t *Tracker) questions(s *stream) (list []*metasrvpb.DescribeTable) {
 	s.node.mu.Lock()
 	defer s.node.mu.Unlock()
-	for table, definition := range s.node.stock.asked {
+	for table, definition := range s.node.inventory.asked {
 		if list = append(list, &metasrvpb.DescribeTable{TableId: uint64(table), Definition: definition}); len(list) == maxQuestions {
 			break
 		}
@@ -90,7 +90,7 @@ func (t *Tracker) ReportsDue() time.Time {
 // metasrv leader can have allowed. A report is collected before it arrives, so one interval is
 // added. h.mu is held.
 func (t *Tracker) isFinal(h *heard, now time.Time) bool {
-	return h.leasable.After(h.stock.inherited.Add(t.cfg.Interval)) && now.Before(t.failsAt(h, t.listening()))
+	return h.leasable.After(h.inventory.inherited.Add(t.cfg.Interval)) && now.Before(t.failsAt(h, t.listening()))
 }
 
 // Inventory is the list of a node's tables.
@@ -115,13 +115,13 @@ func (t *Tracker) Inventory(node metasrv.NodeID, now time.Time) (Inventory, bool
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	found := Inventory{Incarnation: h.incarnation, Since: h.stock.listed, Final: t.isFinal(h, now), Kept: h.kept()}
+	found := Inventory{Incarnation: h.incarnation, Since: h.inventory.listed, Final: t.isFinal(h, now), Kept: h.kept()}
 	for _, r := range h.reports {
 		if n := len(found.Tables); n == 0 || found.Tables[n-1] != r.Region.Table() {
 			found.Tables = append(found.Tables, r.Region.Table())
 		}
 	}
-	return found, !h.stock.listed.IsZero()
+	return found, !h.inventory.listed.IsZero()
 }
 
 // kept returns the tables whose last comparison has set Agreement.Kept. h.mu is held.
@@ -134,7 +134,6 @@ func (h *heard) kept() (tables []metasrv.TableID) {
 	return tables
 }
 
-
 // Listed returns the nodes that have listed their replicas, and whether Inventory.Kept has a table
 // for each.
 func (t *Tracker) Listed() map[metasrv.NodeID]bool {
@@ -143,7 +142,7 @@ func (t *Tracker) Listed() map[metasrv.NodeID]bool {
 	listed := make(map[metasrv.NodeID]bool, len(t.nodes))
 	for id, h := range t.nodes {
 		h.mu.Lock()
-		if !h.stock.listed.IsZero() {
+		if !h.inventory.listed.IsZero() {
 			listed[id] = len(h.kept()) > 0
 		}
 		h.mu.Unlock()
@@ -167,7 +166,7 @@ func (t *Tracker) Table(node metasrv.NodeID, process metasrv.Incarnation, table 
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return TableReport{
-		Replicas: slices.Clone(h.reports.table(table)), Description: h.descriptionOf(table), Describes: h.stock.describes,
+		Replicas: slices.Clone(h.reports.table(table)), Description: h.descriptionOf(table), Describes: h.inventory.describes,
 	}, h.incarnation == process
 }
 
@@ -178,10 +177,10 @@ func (t *Tracker) AskDescription(node metasrv.NodeID, table metasrv.TableID, def
 		if h.descriptionOf(table) != nil {
 			return
 		}
-		if h.stock.asked == nil {
-			h.stock.asked = map[metasrv.TableID]bool{}
+		if h.inventory.asked == nil {
+			h.inventory.asked = map[metasrv.TableID]bool{}
 		}
-		h.stock.asked[table] = definition
+		h.inventory.asked[table] = definition
 	})
 }
 
@@ -191,8 +190,8 @@ func (t *Tracker) KeepDescriptions(needed func(metasrv.TableID) bool) {
 	defer t.mu.RUnlock()
 	for _, h := range t.nodes {
 		h.mu.Lock()
-		maps.DeleteFunc(h.stock.asked, func(table metasrv.TableID, _ bool) bool { return !needed(table) })
-		maps.DeleteFunc(h.stock.described, func(table metasrv.TableID, _ description) bool { return !needed(table) })
+		maps.DeleteFunc(h.inventory.asked, func(table metasrv.TableID, _ bool) bool { return !needed(table) })
+		maps.DeleteFunc(h.inventory.described, func(table metasrv.TableID, _ description) bool { return !needed(table) })
 		h.mu.Unlock()
 	}
 }

@@ -173,8 +173,8 @@ func (h *heard) replaceLease(by uint64) {
 	}
 	h.grants.replaced(by)
 	end := h.grants.end()
-	if end.Before(h.stock.inherited) {
-		h.stock.inherited = end
+	if end.Before(h.inventory.inherited) {
+		h.inventory.inherited = end
 	}
 	for region, w := range h.withheld {
 		if end.Before(w.until) {

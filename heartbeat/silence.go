@@ -115,7 +115,7 @@ func (t *Tracker) absent(unopened bool) []NodeAbsence {
 					continue // the node has the replica, or its present process has not reported yet
 				}
 				lasts := t.lasts(a, h.lastBeat)
-				if a.Lost || a.SetBack || lasts >= lease || unopened && !a.since.After(h.stock.listed) {
+				if a.Lost || a.SetBack || lasts >= lease || unopened && !a.since.After(h.inventory.listed) {
 					found = append(found, NodeAbsence{Node: id, Absence: a.Absence, Since: a.since, For: lasts})
 				}
 			}

@@ -72,7 +72,7 @@ type heard struct {
 	found     int
 	anomalies Anomalies
 	group     groupSide
-	stock     stock
+	inventory inventory
 	inability inability
 	unreached time.Time // when a caller last said that it could not reach the node
 	// unfit has the replicas that failed to lead, and the times until which they are not elected.
@@ -193,7 +193,7 @@ func (t *Tracker) lock(id metasrv.NodeID) *heard {
 
 // unheard returns the initial value for a node that wasn't heard.
 func (t *Tracker) unheard() *heard {
-	return &heard{grants: grantsUntil(t.PredecessorsEnd()), stock: stock{inherited: t.PredecessorsEnd()}}
+	return &heard{grants: grantsUntil(t.PredecessorsEnd()), inventory: inventory{inherited: t.PredecessorsEnd()}}
 }
 
 // holds reports whether the present process of a node has an open stream and is live.
@@ -267,7 +267,7 @@ func (h *heard) forgetReports() {
 	}
 	h.forgetAbsences() // they count from the first heartbeat of the new process
 	h.remember()
-	h.stock = stock{inherited: h.stock.inherited}
+	h.inventory = inventory{inherited: h.inventory.inherited}
 	h.inability.refused = time.Time{}
 	h.reports, h.digest, h.everything, h.presumed, h.refusals = nil, 0, true, false, nil
 }

@@ -21,7 +21,7 @@ import (
 // have the replica any more. It is kept if this cluster has not assigned the id of the replica or
 // its table yet, because then it may belong to another cluster. It is also kept if the state has it
 // on another node, because the disk may have been moved. After a restore, replicas of waiting
-// regions and of lost tables are kept: see Strays.
+// regions and of lost tables are kept: see Orphans.
 //
 // The function reads all tables that are not PUBLIC once, and each reported table once.
 func ReplicasToDrop(v state.View, node metasrv.NodeID, report []heartbeat.RegionReport) (drop []*metasrvpb.DropRegion, confirmed []*storagepb.DroppedReplica, err error) {
@@ -129,14 +129,14 @@ type judge struct {
 	retired     map[metasrv.TableID]*storagepb.TableRecord
 	// wanted has the sorted replica ids of existing tables, and nil for tables that are gone.
 	wanted map[metasrv.TableID][]uint64
-	// strays has the results of Strays.
-	strays map[metasrv.TableID]func(metasrv.ReplicaID) bool
+	// orphans has the results of Orphans.
+	orphans map[metasrv.TableID]func(metasrv.ReplicaID) bool
 }
 
 func newJudge(v state.View, retired []Record) *judge {
 	j := &judge{
 		view:        v,
-		strays:      map[metasrv.TableID]func(metasrv.ReplicaID) bool{},
+		orphans:     map[metasrv.TableID]func(metasrv.ReplicaID) bool{},
 		nextTable:   catalog.NextTableID(v),
 		nextReplica: NextReplicaID(v),
 		retired:     make(map[metasrv.TableID]*storagepb.TableRecord, len(retired)),
@@ -160,12 +160,12 @@ func (j *judge) whyDrop(r heartbeat.RegionReport) (reason string, kept bool, err
 			return "", false, err
 		}
 	}
-	if j.strays[id] == nil {
-		if j.strays[id], err = Strays(j.view, id); err != nil {
+	if j.orphans[id] == nil {
+		if j.orphans[id], err = Orphans(j.view, id); err != nil {
 			return "", false, err
 		}
 	}
-	if kept = j.strays[id](r.Replica) || isUnverified(j.view, id); !kept && IsWaiting(j.view, id) {
+	if kept = j.orphans[id](r.Replica) || isUnverified(j.view, id); !kept && IsWaiting(j.view, id) {
 		var region RegionState
 		region, kept, err = RegionOf(j.view, r.Region, 0)
 		kept = kept && region.Leader == 0

@@ -174,7 +174,7 @@ func (r *restoration) adopt() (changed bool, err error) {
 		for _, region := range route.Regions {
 			waiting.Regions = append(waiting.Regions, &storagepb.RegionRecord{RegionId: region.RegionId, PartitionNumber: region.PartitionNumber})
 		}
-		r.outcome.CreatedLater, r.outcome.CameBack = true, true
+		r.outcome.CreatedLater, r.outcome.NewlyAdopted = true, true
 	}
 	renamed, err := catalog.Reinstate(r.tx, table)
 	if err != nil {
@@ -267,7 +267,7 @@ func (r *restoration) setAside() {
 func (r *restoration) publish() error {
 	r.Route.RouteVersion++
 	r.await(r.Route, r.waiting)
-	r.outcome.CreatedLater, r.outcome.CameBack = true, true
+	r.outcome.CreatedLater, r.outcome.NewlyAdopted = true, true
 	putRestored(r.tx, r.outcome)
 	return catalog.Publish(r.tx, r.Table, nil)
 }

@@ -138,7 +138,7 @@ func Restored(v state.View, id metasrv.TableID) (*storagepb.RestoredTable, error
 		return nil, err
 	}
 	if record.RestoredAtMs != restoredAt(v) {
-		record.ChangedRegions, record.AdoptedReplicas, record.ForcedRegions, record.WantedName, record.CameBack = 0, 0, 0, nil, false
+		record.ChangedRegions, record.AdoptedReplicas, record.ForcedRegions, record.WantedName, record.NewlyAdopted = 0, 0, 0, nil, false
 	}
 	return record, nil
 }
@@ -169,12 +169,12 @@ func gapsOf(v state.View) (*storagepb.RestoreGaps, error) {
 	return gaps, err
 }
 
-// Strays returns a function that reports whether a replica belongs to a table that a restore has
+// Orphans returns a function that reports whether a replica belongs to a table that a restore has
 // lost. That table was created after a backup, or was set aside. The replica may be the last copy
 // of its rows, so it is kept until the table is adopted or a person gives it up.
 //
 // Table ids may have risen faster than a restore assumes. So the id of the replica counts too.
-func Strays(v state.View, id metasrv.TableID) (func(metasrv.ReplicaID) bool, error) {
+func Orphans(v state.View, id metasrv.TableID) (func(metasrv.ReplicaID) bool, error) {
 	gaps, err := gapsOf(v)
 	if err != nil {
 		return nil, err

@@ -52,7 +52,7 @@ func (s *services) status(ctx context.Context) *metasrvpb.StatusResponse {
 		resp.FailoverPaused, resp.LeaseWaits = s.pausedWhy(view), observed.DescribeLeaseWaits(ctx, view, t, s.placed)
 		resp.Notices, resp.GroupProblems = s.notices(time.Now()), s.groupProblems(view)
 		if term := s.term.Load(); term != nil {
-			resp.KeptTables = term.restore.Kept()
+			resp.OrphanedTables = term.restore.Orphaned()
 		}
 	}
 	if status.DiskFull != nil {

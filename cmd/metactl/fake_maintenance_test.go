@@ -61,13 +61,13 @@ func fakeRestoreReport() *metasrvpb.RestoreReport {
 	name := func(table string) *metasrvpb.TableName {
 		return &metasrvpb.TableName{CatalogName: "greptime", SchemaName: "public", TableName: table}
 	}
-	return &metasrvpb.RestoreReport{WaitingRegions: 2, KeptTables: 1, ReportedNodes: 2, Tables: []*metasrvpb.RestoredTable{
+	return &metasrvpb.RestoreReport{WaitingRegions: 2, OrphanedTables: 1, ReportedNodes: 2, Tables: []*metasrvpb.RestoredTable{
 		{
 			TableId: 1024, TableName: name("cpu"), State: metasrvpb.RestoredTableState_RESTORED_TABLE_STATE_WAITING, Regions: 4, WaitingRegions: 2,
 			WaitsFor: "a report of node 2", WouldLose: "rows of 2 regions that only the missing replicas have",
 		},
 		{
-			TableId: 1030, State: metasrvpb.RestoredTableState_RESTORED_TABLE_STATE_KEPT, CreatedLater: true,
+			TableId: 1030, State: metasrvpb.RestoredTableState_RESTORED_TABLE_STATE_ORPHANED, CreatedLater: true,
 			WaitsFor: "a person, because no datanode has its definition", WouldLose: "all rows of 1 region on node 3",
 		},
 		{TableId: 1025, TableName: name("old"), State: metasrvpb.RestoredTableState_RESTORED_TABLE_STATE_DROPPED},
@@ -87,7 +87,7 @@ func (f fakeMaintenance) EndQuarantine(_ context.Context, r *metasrvpb.EndQuaran
 		left.WaitingRegions = 2
 	}
 	if !accepted(1030) {
-		left.KeptTables = 1
+		left.OrphanedTables = 1
 	}
 	return &metasrvpb.EndQuarantineResponse{Header: f.header(), Report: left}, nil
 }

@@ -19,15 +19,15 @@ func (a *app) quarantineCommand() *cobra.Command {
 	show := &cobra.Command{
 		Use: "show", Args: noArgs(), Short: "Show what became of each table after a restore, and what waits",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			a.allowComparison(cmd)
+			a.extendTimeout(cmd)
 			return a.attached(cmd.Context(), a.showQuarantine)
 		},
 	}
 	return group("quarantine", "A restored or recovered state, before somebody confirms it", show, a.endQuarantineCommand())
 }
 
-// allowComparison lengthens the default timeout for a request that compares all waiting regions.
-func (a *app) allowComparison(cmd *cobra.Command) {
+// extendTimeout lengthens the default timeout for a request that compares all waiting regions.
+func (a *app) extendTimeout(cmd *cobra.Command) {
 	if !cmd.Flags().Changed("timeout") {
 		a.timeout = max(a.timeout, time.Minute)
 	}
@@ -60,7 +60,7 @@ replicas of unknown tables are dropped. That can't be undone or interrupted, so 
 				req.TableIds = append(req.TableIds, id)
 			}
 			if req.AcceptDataLoss {
-				a.allowComparison(cmd)
+				a.extendTimeout(cmd)
 			}
 			return a.connected(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				resp, err := c.Maintenance().EndQuarantine(ctx, req)
@@ -90,7 +90,7 @@ func stillWaiting(r *metasrvpb.RestoreReport) string {
 	if n := len(r.GetWaitingGroups()); n > 0 {
 		parts = append(parts, plural(uint64(n), "group")+" without a writer")
 	}
-	if n := r.GetKeptTables(); n > 0 {
+	if n := r.GetOrphanedTables(); n > 0 {
 		parts = append(parts, plural(n, "unknown table"))
 	}
 	if len(parts) == 0 {

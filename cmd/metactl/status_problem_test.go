@@ -42,7 +42,7 @@ func exampleProblems() map[string][]health.Problem {
 		"CertificateEnds":      {health.CertificateEnds("m1", []string{"client", "peer"}, time.Time{})},
 		"CAEnds":               {health.CAEnds([]string{"peer"}, time.Time{})},
 		"Quarantined":          {health.Quarantined(77)},
-		"TablesKept":           {health.TablesKept(77, 2)},
+		"TablesOrphaned":       {health.TablesOrphaned(77, 2)},
 		"TablesRenamed":        {health.TablesRenamed([]string{"greptime.public.t_1024"})},
 		"GroupUnwell":          {health.GroupUnwell("group g1: its writer, node 1, sends no heartbeats")},
 		"FailoverPaused":       {health.FailoverPaused("maintenance mode is on since 2026-12-21 14:05:10 UTC (new switch); end it with: metactl maintenance off")},

@@ -174,8 +174,8 @@ func ofLeader(s *metasrvpb.StatusResponse) (problems []Problem) {
 	for _, group := range s.GetGroupProblems() {
 		problems = append(problems, GroupUnwell(group))
 	}
-	if n := s.GetKeptTables(); n > 0 {
-		problems = append(problems, TablesKept(s.GetHeader().GetClusterId(), n))
+	if n := s.GetOrphanedTables(); n > 0 {
+		problems = append(problems, TablesOrphaned(s.GetHeader().GetClusterId(), n))
 	}
 	return problems
 }

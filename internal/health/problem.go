@@ -244,8 +244,8 @@ func Quarantined(cluster uint64) Problem {
 	}
 }
 
-// TablesKept is about tables from after a backup that could not be adopted.
-func TablesKept(cluster, n uint64) Problem {
+// TablesOrphaned is about tables from after a backup that could not be adopted.
+func TablesOrphaned(cluster, n uint64) Problem {
 	return Problem{
 		fmt.Sprintf("datanodes keep the replicas of %s that the restored state lacks", plural(n, "table")),
 		fmt.Sprintf("Look at the reason and the ids: metactl quarantine show. To drop the rows of one of them: metactl quarantine end %d --accept-data-loss --table ID", cluster),

@@ -30,7 +30,7 @@ func Elect(ctx context.Context, t *control.Term) {
 			continue
 		}
 		view := t.View()
-		elections.RestoredOnly = control.Quarantined(view)
+		elections.Quarantined = control.Quarantined(view)
 		if err := elections.Hold(ctx, view, t.Paused(view)); err != nil && ctx.Err() == nil {
 			t.Log.Error("groups could not be looked at", "error", err)
 		}

@@ -37,9 +37,9 @@ type Loop struct {
 	// round is held while tables are looked at and changed.
 	round chan struct{}
 	// named is closed when the tables of all running datanodes have their names.
-	named   chan struct{}
-	setName func()
-	kept    atomic.Uint64
+	named    chan struct{}
+	setName  func()
+	orphaned atomic.Uint64
 	// renamed is the result of findRenamed. It is up to date if renamedKnown is set.
 	renamed      atomic.Pointer[[]metasrv.TableID]
 	renamedKnown atomic.Bool
@@ -110,8 +110,8 @@ func (l *Loop) isNamed() bool {
 	}
 }
 
-// Kept returns the number of tables whose replicas are kept, although they can't be adopted.
-func (l *Loop) Kept() uint64 { return l.kept.Load() }
+// Orphaned returns the number of tables whose replicas are kept, although they can't be adopted.
+func (l *Loop) Orphaned() uint64 { return l.orphaned.Load() }
 
 // step makes one round. accepts says for which tables a person has accepted the loss of rows. step
 // reports whether anything has changed, or is about to.
@@ -131,24 +131,24 @@ func (l *Loop) step(ctx context.Context, accepts func(metasrv.TableID) bool) (bu
 		return false, err
 	}
 	var findings map[metasrv.TableID]*finding
-	var s *survey
+	var s *scan
 	if waits || !l.isNamed() || slices.Contains(slices.Collect(maps.Values(listed)), true) {
-		if s, findings, err = l.survey(ctx, l.View(), now); err != nil {
+		if s, findings, err = l.scan(ctx, l.View(), now); err != nil {
 			return false, err
 		}
 	}
 	l.Tracker.KeepDescriptions(func(id metasrv.TableID) bool { return findings[id] != nil })
-	keeps, adopting := uint64(0), s != nil && s.listing
+	orphans, adopting := uint64(0), s != nil && s.listing
 	for _, f := range findings {
 		for _, node := range f.ask {
 			l.Tracker.AskDescription(node, f.id, f.unknown)
 		}
-		if f.state == kept {
-			keeps++
+		if f.state == orphaned {
+			orphans++
 		}
 		busy, adopting = busy || len(f.ask) > 0, adopting || f.unknown && f.state == waiting
 	}
-	l.kept.Store(keeps)
+	l.orphaned.Store(orphans)
 	due := l.Tracker.ReportsDue()
 	if now.Before(due) {
 		return busy, nil
@@ -181,9 +181,9 @@ func changedNodes(v state.View, listed map[metasrv.NodeID]bool) *storagepb.Resto
 	return cmd
 }
 
-// survey looks at all tables that wait, or that the state lacks.
-func (l *Loop) survey(ctx context.Context, view state.View, now time.Time) (*survey, map[metasrv.TableID]*finding, error) {
-	s, err := newSurvey(view, l.Tracker, now)
+// scan looks at all tables that wait, or that the state lacks.
+func (l *Loop) scan(ctx context.Context, view state.View, now time.Time) (*scan, map[metasrv.TableID]*finding, error) {
+	s, err := newScan(view, l.Tracker, now)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -205,7 +205,7 @@ func (l *Loop) survey(ctx context.Context, view state.View, now time.Time) (*sur
 
 // commands returns the commands for the findings. Later tables are adopted first, so that the
 // latest table with a name gets that name.
-func (s *survey) commands(findings map[metasrv.TableID]*finding, accepts func(metasrv.TableID) bool) []*storagepb.RestoreTables {
+func (s *scan) commands(findings map[metasrv.TableID]*finding, accepts func(metasrv.TableID) bool) []*storagepb.RestoreTables {
 	last, size := &storagepb.RestoreTables{}, 0
 	commands := []*storagepb.RestoreTables{last}
 	for _, id := range slices.Backward(slices.Sorted(maps.Keys(findings))) {
@@ -234,7 +234,7 @@ func (s *survey) commands(findings map[metasrv.TableID]*finding, accepts func(me
 
 // namesake returns the change that sets aside a table that no datanode reports, if a later table
 // needs its name. That table was dropped, and created again.
-func (s *survey) namesake(findings map[metasrv.TableID]*finding, f *finding) *storagepb.RestoreTable {
+func (s *scan) namesake(findings map[metasrv.TableID]*finding, f *finding) *storagepb.RestoreTable {
 	if f.change.GetDefinition() == nil {
 		return nil
 	}

@@ -28,7 +28,7 @@ func (l *Loop) Report(ctx context.Context, view state.View, limit int) (*metasrv
 	if state.RestoredAt(view) == 0 {
 		return nil, nil
 	}
-	s, findings, err := l.survey(ctx, view, time.Now())
+	s, findings, err := l.scan(ctx, view, time.Now())
 	if err != nil {
 		return nil, err
 	}
@@ -46,8 +46,8 @@ func (l *Loop) Report(ctx context.Context, view state.View, limit int) (*metasrv
 		switch f.state {
 		case waiting:
 			report.WaitingRegions += uint64(f.regions) //nolint:gosec // never negative
-		case kept:
-			report.KeptTables++
+		case orphaned:
+			report.OrphanedTables++
 		}
 	}
 	ids := slices.SortedFunc(maps.Keys(states), func(a, b metasrv.TableID) int { return cmp.Or(cmp.Compare(states[a], states[b]), cmp.Compare(a, b)) })
@@ -68,7 +68,7 @@ func (l *Loop) Report(ctx context.Context, view state.View, limit int) (*metasrv
 }
 
 // states returns the state of each table that a report lists.
-func (s *survey) states(findings map[metasrv.TableID]*finding) (map[metasrv.TableID]metasrvpb.RestoredTableState, error) {
+func (s *scan) states(findings map[metasrv.TableID]*finding) (map[metasrv.TableID]metasrvpb.RestoredTableState, error) {
 	states := map[metasrv.TableID]metasrvpb.RestoredTableState{}
 	if control.Quarantined(s.view) {
 		for route, err := range router.StoredBehind(s.view, 0) {
@@ -100,13 +100,13 @@ func (s *survey) states(findings map[metasrv.TableID]*finding) (map[metasrv.Tabl
 }
 
 // show returns a table for a report. f is nil if nothing is left to do for the table.
-func (s *survey) show(id metasrv.TableID, state metasrvpb.RestoredTableState, f *finding) (*metasrvpb.RestoredTable, error) {
+func (s *scan) show(id metasrv.TableID, state metasrvpb.RestoredTableState, f *finding) (*metasrvpb.RestoredTable, error) {
 	outcome, err := router.Restored(s.view, id)
 	if err != nil {
 		return nil, err
 	}
 	shown := &metasrvpb.RestoredTable{
-		TableId: uint64(id), TableName: outcome.DroppedTable.GetName(), State: state, CreatedLater: outcome.CameBack || outcome.Discarded,
+		TableId: uint64(id), TableName: outcome.DroppedTable.GetName(), State: state, CreatedLater: outcome.NewlyAdopted || outcome.Discarded,
 		ChangedRegions: outcome.ChangedRegions, AdoptedReplicas: outcome.AdoptedReplicas, ForcedRegions: outcome.ForcedRegions,
 		WantedName: outcome.WantedName, Regions: uint32(len(outcome.DroppedRoute.GetRegions())), //nolint:gosec // at most router.MaxRegions
 	}
@@ -122,10 +122,10 @@ func (s *survey) show(id metasrv.TableID, state metasrvpb.RestoredTableState, f 
 	switch {
 	case state == waiting && !s.due:
 		shown.WaitingRegions, shown.WaitsFor = uint32(f.regions), "the first reports of the datanodes, which take a few seconds" //nolint:gosec // as above
-	case state == waiting, state == kept:
+	case state == waiting, state == orphaned:
 		shown.WaitingRegions, shown.WaitsFor, shown.WouldLose = uint32(f.regions), f.waitsFor, f.wouldLose //nolint:gosec // as above
-		if f.doubts != nil {
-			shown.WaitsFor = f.doubts.text(s)
+		if f.blockers != nil {
+			shown.WaitsFor = f.blockers.text(s)
 		}
 	}
 	return shown, nil

@@ -14,9 +14,9 @@ import (
 )
 
 const (
-	waiting = metasrvpb.RestoredTableState_RESTORED_TABLE_STATE_WAITING
-	kept    = metasrvpb.RestoredTableState_RESTORED_TABLE_STATE_KEPT
-	dropped = metasrvpb.RestoredTableState_RESTORED_TABLE_STATE_DROPPED
+	waiting  = metasrvpb.RestoredTableState_RESTORED_TABLE_STATE_WAITING
+	orphaned = metasrvpb.RestoredTableState_RESTORED_TABLE_STATE_ORPHANED
+	dropped  = metasrvpb.RestoredTableState_RESTORED_TABLE_STATE_DROPPED
 )
 
 // finding is the result of looking at one table.
@@ -28,8 +28,8 @@ type finding struct {
 	// regions is the number of waiting regions.
 	regions             int
 	waitsFor, wouldLose string
-	// doubts replaces waitsFor, unless it is nil.
-	doubts *doubts
+	// blockers replaces waitsFor, unless it is nil.
+	blockers *blockers
 	// change is the next change of the table, or nil. forced replaces it if a person accepts the
 	// loss of rows, unless it is nil.
 	change, forced *storagepb.RestoreTable
@@ -44,7 +44,7 @@ func (f *finding) action(a storagepb.RestoreAction) *storagepb.RestoreTable {
 }
 
 // look returns the finding about a table, or nil if there is nothing to do for it.
-func (s *survey) look(id metasrv.TableID) (*finding, error) {
+func (s *scan) look(id metasrv.TableID) (*finding, error) {
 	table, err := catalog.GetTable(s.view, id)
 	if err != nil && !errors.Is(err, metasrv.ErrTableNotFound) {
 		return nil, err
@@ -60,7 +60,7 @@ func (s *survey) look(id metasrv.TableID) (*finding, error) {
 		case unverified != nil:
 			return s.lookAtUnverified(table, unverified), nil
 		}
-		return s.lookAtStrays(id, table != nil)
+		return s.lookAtOrphans(id, table != nil)
 	}
 	route, err := router.Route(s.view, id)
 	if err != nil {
@@ -86,7 +86,7 @@ func (s *survey) look(id metasrv.TableID) (*finding, error) {
 
 // hasFixedLeader reports whether the leader that the backup has for a region still runs without
 // leases. Such a region can't have changed.
-func (s *survey) hasFixedLeader(region *storagepb.RegionRecord) bool {
+func (s *scan) hasFixedLeader(region *storagepb.RegionRecord) bool {
 	return slices.ContainsFunc(region.Replicas, func(r *storagepb.ReplicaRecord) bool {
 		n := s.nodes[metasrv.NodeID(r.NodeId)]
 		return r.ReplicaId == region.LeaderReplicaId && n.heard && !n.leased && n.group == "" && n.storage == r.StorageGeneration
@@ -94,7 +94,7 @@ func (s *survey) hasFixedLeader(region *storagepb.RegionRecord) bool {
 }
 
 // lookAtUnverified decides about a table whose datanodes kept no leases at the time of the backup.
-func (s *survey) lookAtUnverified(table *storagepb.TableRecord, backup *storagepb.RouteRecord) *finding {
+func (s *scan) lookAtUnverified(table *storagepb.TableRecord, backup *storagepb.RouteRecord) *finding {
 	f := &finding{id: metasrv.TableID(table.Id), name: table.Name, state: metasrvpb.RestoredTableState_RESTORED_TABLE_STATE_UNCHANGED}
 	switch {
 	case !slices.ContainsFunc(backup.Regions, func(r *storagepb.RegionRecord) bool { return !s.hasFixedLeader(r) }):
@@ -107,19 +107,19 @@ func (s *survey) lookAtUnverified(table *storagepb.TableRecord, backup *storagep
 }
 
 // wereHeard reports whether all nodes of a route have reported, with the storage of their replicas.
-func (s *survey) wereHeard(route *storagepb.RouteRecord) bool {
+func (s *scan) wereHeard(route *storagepb.RouteRecord) bool {
 	return s.allNodes(route, func(n datanode, r *storagepb.ReplicaRecord) bool { return n.final && n.storage == r.StorageGeneration })
 }
 
 // haveOpened reports whether the state is confirmed, and all nodes of a route have had time to open
 // their replicas.
-func (s *survey) haveOpened(route *storagepb.RouteRecord) bool {
+func (s *scan) haveOpened(route *storagepb.RouteRecord) bool {
 	return s.confirmed && s.allNodes(route, func(n datanode, _ *storagepb.ReplicaRecord) bool { return n.opened })
 }
 
 // allNodes reports whether holds is true for each replica of a route and its node. Nodes that were
 // removed don't count.
-func (s *survey) allNodes(route *storagepb.RouteRecord, holds func(datanode, *storagepb.ReplicaRecord) bool) bool {
+func (s *scan) allNodes(route *storagepb.RouteRecord, holds func(datanode, *storagepb.ReplicaRecord) bool) bool {
 	return !slices.ContainsFunc(route.Regions, func(region *storagepb.RegionRecord) bool {
 		return slices.ContainsFunc(region.Replicas, func(r *storagepb.ReplicaRecord) bool {
 			n, registered := s.nodes[metasrv.NodeID(r.NodeId)]
@@ -129,9 +129,9 @@ func (s *survey) allNodes(route *storagepb.RouteRecord, holds func(datanode, *st
 }
 
 // lookAtAbsent decides about a table that no datanode reports.
-func (s *survey) lookAtAbsent(f *finding, route *storagepb.RouteRecord) {
+func (s *scan) lookAtAbsent(f *finding, route *storagepb.RouteRecord) {
 	f.forced = f.action(storagepb.RestoreAction_RESTORE_ACTION_SET_ASIDE)
-	d := &doubts{anywhere: true, absent: true}
+	d := &blockers{anywhere: true, absent: true}
 	for _, region := range route.Regions {
 		for _, r := range region.Replicas {
 			id := metasrv.NodeID(r.NodeId)
@@ -139,13 +139,13 @@ func (s *survey) lookAtAbsent(f *finding, route *storagepb.RouteRecord) {
 			case !registered:
 			case !n.final:
 				d.silent = append(d.silent, id)
-			case n.blank, n.storage != r.StorageGeneration:
+			case n.empty, n.storage != r.StorageGeneration:
 				d.lacking = append(d.lacking, id)
 			}
 		}
 	}
 	if len(s.silent)+len(d.silent)+len(d.lacking) > 0 {
-		f.doubts, f.wouldLose = d, "the table, until a datanode reports it"
+		f.blockers, f.wouldLose = d, "the table, until a datanode reports it"
 		return
 	}
 	f.state = dropped
@@ -156,7 +156,7 @@ func (s *survey) lookAtAbsent(f *finding, route *storagepb.RouteRecord) {
 
 // lookAtCreation decides about a table that was being created at the time of the backup. It is
 // aborted only if all its replicas are there and empty. Missing replicas may have rows.
-func (s *survey) lookAtCreation(f *finding, backup *storagepb.RouteRecord, r *reports) {
+func (s *scan) lookAtCreation(f *finding, backup *storagepb.RouteRecord, r *reports) {
 	f.regions = 0 // clients don't see the table
 	end := f.action(storagepb.RestoreAction_RESTORE_ACTION_RELEASE)
 	for _, region := range backup.Regions {
@@ -185,9 +185,9 @@ func anyServed(replicas []replica, created *storagepb.RouteRecord) bool {
 }
 
 // lookAtRegions compares the replicas of each waiting region of a table.
-func (s *survey) lookAtRegions(f *finding, route, backup *storagepb.RouteRecord, r *reports) {
+func (s *scan) lookAtRegions(f *finding, route, backup *storagepb.RouteRecord, r *reports) {
 	elect, force := f.action(storagepb.RestoreAction_RESTORE_ACTION_ELECT), f.action(storagepb.RestoreAction_RESTORE_ACTION_ELECT)
-	f.doubts = &doubts{}
+	f.blockers = &blockers{}
 	for _, region := range backup.Regions {
 		e := evidence{backup: region, reported: r.regions[metasrv.RegionID(region.RegionId)], unclean: route.UncleanFailover, anySilent: len(s.silent) > 0}
 		if len(e.reported) > 0 && s.nodes[e.reported[0].node].group != "" {
@@ -206,7 +206,7 @@ func (s *survey) lookAtRegions(f *finding, route, backup *storagepb.RouteRecord,
 			force.ForcedRegions++
 			fallthrough
 		default:
-			f.doubts.add(s, c)
+			f.blockers.add(s, c)
 		}
 	}
 	if len(elect.Regions) > 0 {

@@ -21,7 +21,7 @@ import (
 
 const (
 	tableWaits     = metasrvpb.RestoredTableState_RESTORED_TABLE_STATE_WAITING
-	tableKept      = metasrvpb.RestoredTableState_RESTORED_TABLE_STATE_KEPT
+	tableOrphaned  = metasrvpb.RestoredTableState_RESTORED_TABLE_STATE_ORPHANED
 	tableDropped   = metasrvpb.RestoredTableState_RESTORED_TABLE_STATE_DROPPED
 	tableAdopted   = metasrvpb.RestoredTableState_RESTORED_TABLE_STATE_ADOPTED
 	tableDiscarded = metasrvpb.RestoredTableState_RESTORED_TABLE_STATE_DISCARDED
@@ -321,11 +321,11 @@ func TestRestoreKeepsTablesWithoutADefinition(t *testing.T) {
 		n, backup := c.join(ofRelease), c.backUp()
 		region := c.table("t", 1, 1)[0]
 		c.restoreFrom(backup)
-		if report := c.confirm(false); report.GetKeptTables() != 1 {
+		if report := c.confirm(false); report.GetOrphanedTables() != 1 {
 			t.Errorf("the confirmation says %v", report)
 		}
 		time.Sleep(time.Minute)
-		if table := c.reported(region, tableKept); !contains(table.GetWouldLose(), "all rows of 1 region on node 1") {
+		if table := c.reported(region, tableOrphaned); !contains(table.GetWouldLose(), "all rows of 1 region on node 1") {
 			t.Errorf("the table is listed as %v", table)
 		}
 		if v := c.verdict(); len(v.Problems) != 1 || !contains(v.Problems[0], "1 table", "metactl quarantine show") {

@@ -124,7 +124,7 @@ func TestRestoreKeepsWhatItDoesNotKnow(t *testing.T) {
 		t.Errorf("a confirmation for another cluster ends with %v", err)
 	}
 	ended, err := restored.Maintenance().EndQuarantine(t.Context(), &metasrvpb.EndQuarantineRequest{ClusterId: id})
-	if err != nil || ended.Report.GetKeptTables() != 1 {
+	if err != nil || ended.Report.GetOrphanedTables() != 1 {
 		t.Fatalf("the end of the quarantine keeps %v, %v", ended.GetReport(), err)
 	}
 	if _, err := restored.Maintenance().EndQuarantine(t.Context(), &metasrvpb.EndQuarantineRequest{ClusterId: id, AcceptDataLoss: true}); err != nil {
@@ -132,7 +132,7 @@ func TestRestoreKeepsWhatItDoesNotKnow(t *testing.T) {
 	}
 	eventually(t, "the unknown replicas are dropped", func() bool {
 		q, err := restored.Maintenance().Quarantine(t.Context(), &metasrvpb.QuarantineRequest{})
-		return err == nil && !q.Quarantined && len(q.Unknown) == 0 && q.Report.GetKeptTables() == 0
+		return err == nil && !q.Quarantined && len(q.Unknown) == 0 && q.Report.GetOrphanedTables() == 0
 	})
 }
 

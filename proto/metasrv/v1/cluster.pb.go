@@ -314,9 +314,9 @@ type StatusResponse struct {
 	GroupProblems []string `protobuf:"bytes,37,rep,name=group_problems,json=groupProblems,proto3" json:"group_problems,omitempty"`
 	// Tables that a restored state lacks and can't adopt, although datanodes have their replicas.
 	// Only from the metasrv leader.
-	KeptTables    uint64 `protobuf:"varint,38,opt,name=kept_tables,json=keptTables,proto3" json:"kept_tables,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	OrphanedTables uint64 `protobuf:"varint,38,opt,name=orphaned_tables,json=orphanedTables,proto3" json:"orphaned_tables,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *StatusResponse) Reset() {
@@ -496,9 +496,9 @@ func (x *StatusResponse) GetGroupProblems() []string {
 	return nil
 }
 
-func (x *StatusResponse) GetKeptTables() uint64 {
+func (x *StatusResponse) GetOrphanedTables() uint64 {
 	if x != nil {
-		return x.KeptTables
+		return x.OrphanedTables
 	}
 	return 0
 }
@@ -3857,7 +3857,7 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\x18metasrv/v1/cluster.proto\x12\n" +
 	"metasrv.v1\x1a\x17metasrv/v1/header.proto\x1a\x1ametasrv/v1/heartbeat.proto\x1a\x1ametasrv/v1/procedure.proto\x1a\x16metasrv/v1/table.proto\"B\n" +
 	"\rStatusRequest\x121\n" +
-	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\"\x86\x06\n" +
+	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\"\x8e\x06\n" +
 	"\x0eStatusResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x12*\n" +
 	"\x06member\x18\x02 \x01(\v2\x12.metasrv.v1.MemberR\x06member\x12*\n" +
@@ -3882,9 +3882,8 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"claimed_by\x18\" \x01(\tR\tclaimedBy\x12\x1b\n" +
 	"\tnot_ready\x18# \x01(\tR\bnotReady\x12\x18\n" +
 	"\anotices\x18$ \x03(\tR\anotices\x12%\n" +
-	"\x0egroup_problems\x18% \x03(\tR\rgroupProblems\x12\x1f\n" +
-	"\vkept_tables\x18& \x01(\x04R\n" +
-	"keptTables\"G\n" +
+	"\x0egroup_problems\x18% \x03(\tR\rgroupProblems\x12'\n" +
+	"\x0forphaned_tables\x18& \x01(\x04R\x0eorphanedTables\"G\n" +
 	"\x12ListMembersRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\"\xa8\x01\n" +
 	"\x13ListMembersResponse\x122\n" +

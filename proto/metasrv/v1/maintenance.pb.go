@@ -29,12 +29,12 @@ const (
 	// Some regions have no leader yet, or the table is about to be adopted.
 	RestoredTableState_RESTORED_TABLE_STATE_WAITING RestoredTableState = 1
 	// Datanodes have replicas of a table that can't be adopted. They keep them.
-	RestoredTableState_RESTORED_TABLE_STATE_KEPT RestoredTableState = 2
+	RestoredTableState_RESTORED_TABLE_STATE_ORPHANED RestoredTableState = 2
 	// The backup has the table, but no datanode does. So it was dropped after the backup.
 	RestoredTableState_RESTORED_TABLE_STATE_DROPPED RestoredTableState = 3
 	// The table or its routes were taken from the datanodes.
 	RestoredTableState_RESTORED_TABLE_STATE_ADOPTED RestoredTableState = 4
-	// A person has given up the replicas of a table that was KEPT.
+	// A person has given up the replicas of a table that was ORPHANED.
 	RestoredTableState_RESTORED_TABLE_STATE_DISCARDED RestoredTableState = 5
 	// The table is as in the backup.
 	RestoredTableState_RESTORED_TABLE_STATE_UNCHANGED RestoredTableState = 6
@@ -45,7 +45,7 @@ var (
 	RestoredTableState_name = map[int32]string{
 		0: "RESTORED_TABLE_STATE_UNSPECIFIED",
 		1: "RESTORED_TABLE_STATE_WAITING",
-		2: "RESTORED_TABLE_STATE_KEPT",
+		2: "RESTORED_TABLE_STATE_ORPHANED",
 		3: "RESTORED_TABLE_STATE_DROPPED",
 		4: "RESTORED_TABLE_STATE_ADOPTED",
 		5: "RESTORED_TABLE_STATE_DISCARDED",
@@ -54,7 +54,7 @@ var (
 	RestoredTableState_value = map[string]int32{
 		"RESTORED_TABLE_STATE_UNSPECIFIED": 0,
 		"RESTORED_TABLE_STATE_WAITING":     1,
-		"RESTORED_TABLE_STATE_KEPT":        2,
+		"RESTORED_TABLE_STATE_ORPHANED":    2,
 		"RESTORED_TABLE_STATE_DROPPED":     3,
 		"RESTORED_TABLE_STATE_ADOPTED":     4,
 		"RESTORED_TABLE_STATE_DISCARDED":   5,
@@ -1479,8 +1479,8 @@ type RestoreReport struct {
 	OmittedTables uint64 `protobuf:"varint,2,opt,name=omitted_tables,json=omittedTables,proto3" json:"omitted_tables,omitempty"`
 	// Number of regions that have no leader, because their replicas have not been compared.
 	WaitingRegions uint64 `protobuf:"varint,3,opt,name=waiting_regions,json=waitingRegions,proto3" json:"waiting_regions,omitempty"`
-	// Number of tables in the state KEPT.
-	KeptTables uint64 `protobuf:"varint,4,opt,name=kept_tables,json=keptTables,proto3" json:"kept_tables,omitempty"`
+	// Number of tables in the state ORPHANED.
+	OrphanedTables uint64 `protobuf:"varint,4,opt,name=orphaned_tables,json=orphanedTables,proto3" json:"orphaned_tables,omitempty"`
 	// For each group without a writer, what it waits for. For people.
 	WaitingGroups []string `protobuf:"bytes,5,rep,name=waiting_groups,json=waitingGroups,proto3" json:"waiting_groups,omitempty"`
 	// Number of datanodes that have listed their replicas.
@@ -1540,9 +1540,9 @@ func (x *RestoreReport) GetWaitingRegions() uint64 {
 	return 0
 }
 
-func (x *RestoreReport) GetKeptTables() uint64 {
+func (x *RestoreReport) GetOrphanedTables() uint64 {
 	if x != nil {
-		return x.KeptTables
+		return x.OrphanedTables
 	}
 	return 0
 }
@@ -1789,7 +1789,7 @@ type EndQuarantineRequest struct {
 	// The cluster to confirm, from the header of a response. Must not be 0.
 	ClusterId uint64 `protobuf:"varint,2,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	// Stop waiting for replicas that may be newer: the newest reported replica of each waiting region
-	// leads, and so does the newest node of each waiting group. Replicas of KEPT tables are dropped.
+	// leads, and so does the newest node of each waiting group. Replicas of ORPHANED tables are dropped.
 	// It may be set after the quarantine has ended, too.
 	AcceptDataLoss bool `protobuf:"varint,3,opt,name=accept_data_loss,json=acceptDataLoss,proto3" json:"accept_data_loss,omitempty"`
 	// Limits accept_data_loss to these tables. Empty: all tables and groups.
@@ -2133,13 +2133,12 @@ const file_metasrv_v1_maintenance_proto_rawDesc = "" +
 	"\aunknown\x18\x05 \x03(\v2\x1a.metasrv.v1.UnknownReplicaR\aunknown\x12!\n" +
 	"\fsilent_nodes\x18\x06 \x03(\x04R\vsilentNodes\x12&\n" +
 	"\x0fnext_page_token\x18\x14 \x01(\tR\rnextPageToken\x121\n" +
-	"\x06report\x18\x15 \x01(\v2\x19.metasrv.v1.RestoreReportR\x06report\"\x81\x02\n" +
+	"\x06report\x18\x15 \x01(\v2\x19.metasrv.v1.RestoreReportR\x06report\"\x89\x02\n" +
 	"\rRestoreReport\x121\n" +
 	"\x06tables\x18\x01 \x03(\v2\x19.metasrv.v1.RestoredTableR\x06tables\x12%\n" +
 	"\x0eomitted_tables\x18\x02 \x01(\x04R\romittedTables\x12'\n" +
-	"\x0fwaiting_regions\x18\x03 \x01(\x04R\x0ewaitingRegions\x12\x1f\n" +
-	"\vkept_tables\x18\x04 \x01(\x04R\n" +
-	"keptTables\x12%\n" +
+	"\x0fwaiting_regions\x18\x03 \x01(\x04R\x0ewaitingRegions\x12'\n" +
+	"\x0forphaned_tables\x18\x04 \x01(\x04R\x0eorphanedTables\x12%\n" +
 	"\x0ewaiting_groups\x18\x05 \x03(\tR\rwaitingGroups\x12%\n" +
 	"\x0ereported_nodes\x18\x06 \x01(\x04R\rreportedNodes\"\xed\x03\n" +
 	"\rRestoredTable\x12\x19\n" +
@@ -2183,11 +2182,11 @@ const file_metasrv_v1_maintenance_proto_rawDesc = "" +
 	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x12\x12\n" +
 	"\x04file\x18\x02 \x01(\tR\x04file\x12\x14\n" +
 	"\x05chunk\x18\x03 \x01(\fR\x05chunk\x12\x14\n" +
-	"\x05error\x18\x04 \x01(\tR\x05error*\x87\x02\n" +
+	"\x05error\x18\x04 \x01(\tR\x05error*\x8b\x02\n" +
 	"\x12RestoredTableState\x12$\n" +
 	" RESTORED_TABLE_STATE_UNSPECIFIED\x10\x00\x12 \n" +
-	"\x1cRESTORED_TABLE_STATE_WAITING\x10\x01\x12\x1d\n" +
-	"\x19RESTORED_TABLE_STATE_KEPT\x10\x02\x12 \n" +
+	"\x1cRESTORED_TABLE_STATE_WAITING\x10\x01\x12!\n" +
+	"\x1dRESTORED_TABLE_STATE_ORPHANED\x10\x02\x12 \n" +
 	"\x1cRESTORED_TABLE_STATE_DROPPED\x10\x03\x12 \n" +
 	"\x1cRESTORED_TABLE_STATE_ADOPTED\x10\x04\x12\"\n" +
 	"\x1eRESTORED_TABLE_STATE_DISCARDED\x10\x05\x12\"\n" +

@@ -121,7 +121,7 @@ func (d *database) writeAll(cluster uint64) {
 		d.write(table)
 	}
 	ended, err := d.client.Maintenance().EndQuarantine(d.Context(), &metasrvpb.EndQuarantineRequest{ClusterId: cluster})
-	if err != nil || ended.Report.GetKeptTables() > 0 {
+	if err != nil || ended.Report.GetOrphanedTables() > 0 {
 		d.Fatalf("the quarantine ends with %v, %v", ended.GetReport(), err)
 	}
 	for table := range d.rows {

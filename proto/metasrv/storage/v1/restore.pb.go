@@ -228,7 +228,7 @@ type RestoredTable struct {
 	// A person has given up the replicas of a table that could not be adopted.
 	Discarded bool `protobuf:"varint,10,opt,name=discarded,proto3" json:"discarded,omitempty"`
 	// It was this restore that has set created_later.
-	CameBack      bool `protobuf:"varint,11,opt,name=came_back,json=cameBack,proto3" json:"came_back,omitempty"`
+	NewlyAdopted  bool `protobuf:"varint,11,opt,name=newly_adopted,json=newlyAdopted,proto3" json:"newly_adopted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -333,9 +333,9 @@ func (x *RestoredTable) GetDiscarded() bool {
 	return false
 }
 
-func (x *RestoredTable) GetCameBack() bool {
+func (x *RestoredTable) GetNewlyAdopted() bool {
 	if x != nil {
-		return x.CameBack
+		return x.NewlyAdopted
 	}
 	return false
 }
@@ -561,7 +561,7 @@ const file_metasrv_storage_v1_restore_proto_rawDesc = "" +
 	"\x0efirst_table_id\x18\x01 \x01(\x04R\ffirstTableId\x12 \n" +
 	"\fend_table_id\x18\x02 \x01(\x04R\n" +
 	"endTableId\x12$\n" +
-	"\x0eend_replica_id\x18\x03 \x01(\x04R\fendReplicaId\"\xef\x03\n" +
+	"\x0eend_replica_id\x18\x03 \x01(\x04R\fendReplicaId\"\xf7\x03\n" +
 	"\rRestoredTable\x12\x19\n" +
 	"\btable_id\x18\x01 \x01(\x04R\atableId\x12$\n" +
 	"\x0erestored_at_ms\x18\x02 \x01(\x03R\frestoredAtMs\x12#\n" +
@@ -574,8 +574,8 @@ const file_metasrv_storage_v1_restore_proto_rawDesc = "" +
 	"\rdropped_table\x18\b \x01(\v2\x1f.metasrv.storage.v1.TableRecordR\fdroppedTable\x12D\n" +
 	"\rdropped_route\x18\t \x01(\v2\x1f.metasrv.storage.v1.RouteRecordR\fdroppedRoute\x12\x1c\n" +
 	"\tdiscarded\x18\n" +
-	" \x01(\bR\tdiscarded\x12\x1b\n" +
-	"\tcame_back\x18\v \x01(\bR\bcameBack\"\xaf\x01\n" +
+	" \x01(\bR\tdiscarded\x12#\n" +
+	"\rnewly_adopted\x18\v \x01(\bR\fnewlyAdopted\"\xaf\x01\n" +
 	"\rRestoreTables\x128\n" +
 	"\x06tables\x18\x01 \x03(\v2 .metasrv.storage.v1.RestoreTableR\x06tables\x12 \n" +
 	"\fmax_table_id\x18\x02 \x01(\x04R\n" +

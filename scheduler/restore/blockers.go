@@ -9,8 +9,8 @@ import (
 	"github.com/metasrv/metasrv/heartbeat"
 )
 
-// doubts collects why regions of a table wait.
-type doubts struct {
+// blockers collects why regions of a table wait.
+type blockers struct {
 	// silent has nodes that have not reported. lacking has nodes that have, but without a replica
 	// that they should have. removed has nodes that can't report any more.
 	silent, lacking, removed []metasrv.NodeID
@@ -26,7 +26,7 @@ type doubts struct {
 	group string
 }
 
-func (d *doubts) add(s *survey, c comparison) {
+func (d *blockers) add(s *scan, c comparison) {
 	switch {
 	case c.exact:
 	case c.group != "":
@@ -54,7 +54,7 @@ func (d *doubts) add(s *survey, c comparison) {
 
 // text returns what the regions wait for, for people. Its cost grows with the number of silent
 // nodes, so it is made only for tables that are listed.
-func (d *doubts) text(s *survey) string {
+func (d *blockers) text(s *scan) string {
 	var parts []string
 	silent := d.silent
 	if d.anywhere {

@@ -13,29 +13,29 @@ import (
 	"github.com/metasrv/metasrv/router"
 )
 
-// maxAhead is how far the id of a stray table may be above the next table id. So a wrong report
+// maxAhead is how far the id of an orphaned table may be above the next table id. So a wrong report
 // can't use up all ids.
 const maxAhead = 1 << 24
 
 // unfinished says why the empty replicas of a table are not adopted.
 const unfinished = "its creation was not finished"
 
-func (s *survey) isPlausible(id metasrv.TableID) bool {
+func (s *scan) isPlausible(id metasrv.TableID) bool {
 	return id < catalog.NextTableID(s.view)+maxAhead
 }
 
-// lookAtStrays decides about the replicas of a table that the state lacks. taken says that another
+// lookAtOrphans decides about the replicas of a table that the state lacks. taken says that another
 // table has its id. It returns nil if there are no such replicas.
-func (s *survey) lookAtStrays(id metasrv.TableID, taken bool) (*finding, error) {
+func (s *scan) lookAtOrphans(id metasrv.TableID, taken bool) (*finding, error) {
 	outcome, err := router.Restored(s.view, id)
 	if err != nil {
 		return nil, err
 	}
-	isStray, err := router.Strays(s.view, id)
+	isOrphan, err := router.Orphans(s.view, id)
 	if err != nil {
 		return nil, err
 	}
-	r := s.reportsOf(id, func(r heartbeat.RegionReport) bool { return isStray(r.Replica) })
+	r := s.reportsOf(id, func(r heartbeat.RegionReport) bool { return isOrphan(r.Replica) })
 	all := r.all()
 	if len(all) == 0 {
 		return nil, nil
@@ -60,7 +60,7 @@ func (s *survey) lookAtStrays(id metasrv.TableID, taken bool) (*finding, error) 
 		}
 	}
 	if why != "" {
-		f.state, f.waitsFor, f.forced = kept, "a person, because "+why, f.action(storagepb.RestoreAction_RESTORE_ACTION_DISCARD)
+		f.state, f.waitsFor, f.forced = orphaned, "a person, because "+why, f.action(storagepb.RestoreAction_RESTORE_ACTION_DISCARD)
 		f.wouldLose = extent(all)
 	}
 	return f, nil

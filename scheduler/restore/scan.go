@@ -13,8 +13,8 @@ import (
 	"github.com/metasrv/metasrv/scheduler/control"
 )
 
-// survey has the inventories of all datanodes at one moment. Only one goroutine may use it.
-type survey struct {
+// scan has the inventories of all datanodes at one moment. Only one goroutine may use it.
+type scan struct {
 	view    state.View
 	tracker *heartbeat.Tracker
 	// due says that all running datanodes have had time to report. Nothing changes before that.
@@ -42,13 +42,13 @@ type datanode struct {
 	heard bool
 	// opened says that the node has had time to open its replicas.
 	opened bool
-	// blank says that the node lists no replicas. leased says that it keeps region leases.
-	blank, leased bool
+	// empty says that the node lists no replicas. leased says that it keeps region leases.
+	empty, leased bool
 	group         string
 }
 
-func newSurvey(view state.View, t *heartbeat.Tracker, now time.Time) (*survey, error) {
-	s := &survey{
+func newScan(view state.View, t *heartbeat.Tracker, now time.Time) (*scan, error) {
+	s := &scan{
 		view: view, tracker: t, due: now.After(t.ReportsDue()),
 		confirmed: !control.Quarantined(view),
 		nodes:     map[metasrv.NodeID]datanode{}, holders: map[metasrv.TableID][]metasrv.NodeID{}, waitingGroups: map[string]bool{},
@@ -79,7 +79,7 @@ func newSurvey(view state.View, t *heartbeat.Tracker, now time.Time) (*survey, e
 		n := datanode{process: inventory.Incarnation, storage: status.Record.GetStorageGeneration(), listed: listed, final: listed && inventory.Final}
 		n.heard = status.Heard && uint64(inventory.Incarnation) == status.Record.GetIncarnation()
 		n.opened = listed && now.Sub(inventory.Since) > t.Config().DownAfter
-		n.blank, n.group = len(inventory.Tables) == 0, status.Record.GetInfo().GetGroup()
+		n.empty, n.group = len(inventory.Tables) == 0, status.Record.GetInfo().GetGroup()
 		n.leased = status.Record.GetInfo().GetKeepsLeases() && n.group == ""
 		s.nodes[status.ID] = n
 		switch {
@@ -108,7 +108,7 @@ func newSurvey(view state.View, t *heartbeat.Tracker, now time.Time) (*survey, e
 }
 
 // silentStorage returns the storage generation of a registered datanode that has not reported.
-func (s *survey) silentStorage(id metasrv.NodeID) (uint64, bool) {
+func (s *scan) silentStorage(id metasrv.NodeID) (uint64, bool) {
 	n, registered := s.nodes[id]
 	return n.storage, registered && !n.final
 }
@@ -123,7 +123,7 @@ type reports struct {
 	definition *metasrvpb.Table
 	// undescribed has the live nodes that can describe the table, but have not done so.
 	undescribed []metasrv.NodeID
-	// changed says that a node has restarted since the survey began.
+	// changed says that a node has restarted since the scan began.
 	changed bool
 }
 
@@ -133,7 +133,7 @@ func (r *reports) all() []replica {
 }
 
 // reportsOf returns the replicas of a table for which counts returns true.
-func (s *survey) reportsOf(table metasrv.TableID, counts func(heartbeat.RegionReport) bool) *reports {
+func (s *scan) reportsOf(table metasrv.TableID, counts func(heartbeat.RegionReport) bool) *reports {
 	found := &reports{regions: map[metasrv.RegionID][]replica{}}
 	for _, id := range s.holders[table] {
 		node := s.nodes[id]
