@@ -12,8 +12,8 @@ import (
 // maxQuestions is the highest number of tables that one answer asks a node to describe.
 const maxQuestions = 256
 
-// inventory is what the present process of a node has said about its data, for the comparison after a
-// restore. The node's mutex guards it.
+// inventory is what the present process of a node has said about its data, for the comparison after
+// a restore. The node's mutex guards it.
 type inventory struct {
 	// inherited is the end of the last lease of an earlier metasrv leader that the node may hold.
 	inherited time.Time

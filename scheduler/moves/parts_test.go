@@ -225,3 +225,12 @@ func TestSuccessorsAreSpread(t *testing.T) {
 		t.Errorf("node 1 hands its two regions over to nodes %v, want 2 and 3", chosen)
 	}
 }
+
+// A scan must not bring regions that were just refused back to the front.
+func TestRefillKeepsTheOrderOfWaitingRegions(t *testing.T) {
+	q := &moveQueue{regions: []metasrv.RegionID{4, 9, 1, 2}}
+	q.refill([]metasrv.RegionID{1, 2, 3, 4, 5})
+	if want := []metasrv.RegionID{3, 5, 4, 1, 2}; !slices.Equal(q.regions, want) {
+		t.Errorf("the queue is %v, want %v", q.regions, want)
+	}
+}

@@ -3,6 +3,8 @@ package regionsim
 import (
 	"testing"
 	"time"
+
+	"github.com/metasrv/metasrv/client/clienttest"
 )
 
 // A region leader with a full disk can't store a new replica. If it filled that replica, it would
@@ -156,4 +158,25 @@ func TestRemovalAfterARestoreKeepsUnknownTables(t *testing.T) {
 			c.run(removeNode(n.id, true, true))
 		})
 	}
+}
+
+// A datanode runs, but takes long for its first report. No new table may take the name of its
+// table meanwhile.
+func TestNewTablesWaitForTheFirstReports(t *testing.T) {
+	play(t, 2, noRepairs, func(t *testing.T, c *scenario) {
+		backup := c.backUp()
+		region := c.table("t", 1, 1)[0]
+		slow := c.leaderOf(region)
+		slow.change(func() { slow.mute = true })
+		c.restoreFrom(backup)
+		c.restoreReport() // the client notices the restore
+		c.work.Go(func() {
+			time.Sleep(lease)
+			slow.change(func() { slow.mute = false })
+		})
+		if _, err := c.createTable(clienttest.HashTable("t", 1, 1)); refusalOf(err).reason != "TABLE_ALREADY_EXISTS" {
+			t.Errorf("a creation with the same name: %v", err)
+		}
+		c.written(region)
+	})
 }
