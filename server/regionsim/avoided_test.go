@@ -10,6 +10,7 @@ import (
 // take a replica again and again, so metasrv avoids it. The replica must be rebuilt there soon
 // after the disk is repaired.
 func TestOnlySpareNodeIsNotAvoidedForLong(t *testing.T) {
+	skipIfShort(t)
 	readOnly := kind{name: "read-only", make: func(f *fault) {
 		set := func(on bool) {
 			f.mu.Lock()

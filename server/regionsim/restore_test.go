@@ -342,6 +342,7 @@ func TestRestoreKeepsTablesWithoutADefinition(t *testing.T) {
 
 // The backup is made between the creation of a table and its commit.
 func TestRestoreKeepsATableThatWasBeingCreated(t *testing.T) {
+	skipIfShort(t)
 	withBothNodes(t, 2, func(t *testing.T, c *scenario, _ func(*datanode)) {
 		abandoned := must(c.library.Router().Create(c.ctx, clienttest.HashTable("abandoned", 1, 2)))(c).GetTableRoutes()[0].GetTable().GetId()
 		backup := c.backUpAtCreation()
@@ -420,6 +421,7 @@ func TestSecondRestoreAdoptsATableThatTheFirstHasLost(t *testing.T) {
 // The datanodes return long after the confirmation, and need time to open their replicas. One table
 // was being created at the time of the backup.
 func TestRestoreLosesNoTableOfDatanodesThatOpenLate(t *testing.T) {
+	skipIfShort(t)
 	for _, opening := range []time.Duration{lease, time.Hour} {
 		play(t, 2, noRepairs, func(t *testing.T, c *scenario) {
 			old, first := c.table("old", 2, 2), c.table("first", 1, 2)[0]

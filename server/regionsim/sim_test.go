@@ -32,9 +32,17 @@ const repairAfter = time.Minute
 // fewSchedules returns the number of schedules in a normal test run.
 func fewSchedules() uint64 {
 	if testing.Short() {
-		return 2
+		return 1
 	}
 	return 6
+}
+
+// skipIfShort skips a test that simulates a long time, and whose code shorter tests run too.
+func skipIfShort(t *testing.T) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("it simulates a long time")
+	}
 }
 
 // Regions must stay writable and lose no writes under faults of datanodes, of metasrv and of
