@@ -134,16 +134,21 @@ func (h *heard) kept() (tables []metasrv.TableID) {
 	return tables
 }
 
-// Listed returns the nodes that have listed their replicas, and whether Inventory.Kept has a table
-// for each.
-func (t *Tracker) Listed() map[metasrv.NodeID]bool {
+// Listing sums up the list of a node's replicas.
+type Listing struct {
+	// Empty says that the list has no replicas. Kept says that Inventory.Kept has a table.
+	Empty, Kept bool
+}
+
+// Listings returns the nodes that have listed their replicas.
+func (t *Tracker) Listings() map[metasrv.NodeID]Listing {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	listed := make(map[metasrv.NodeID]bool, len(t.nodes))
+	listed := make(map[metasrv.NodeID]Listing, len(t.nodes))
 	for id, h := range t.nodes {
 		h.mu.Lock()
 		if !h.inventory.listed.IsZero() {
-			listed[id] = len(h.kept()) > 0
+			listed[id] = Listing{Empty: len(h.reports) == 0, Kept: len(h.kept()) > 0}
 		}
 		h.mu.Unlock()
 	}

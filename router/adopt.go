@@ -30,7 +30,9 @@ func Adopt(tx state.Tx) error {
 		FirstTableId: first, EndTableId: state.TableIDs.After(tx, first), EndReplicaId: uint64(NextReplicaID(tx)),
 	})
 	tx.Put(gapsKey, state.Encode(gaps))
-	forgetKnownNodes(tx)
+	if err := adoptNodes(tx); err != nil {
+		return err
+	}
 	registered := Registered(heartbeat.Registration).once(tx)
 	for route, err := range Routes(tx) {
 		if err != nil {

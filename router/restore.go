@@ -1,6 +1,7 @@
 package router
 
 import (
+	"errors"
 	"math"
 	"slices"
 
@@ -24,11 +25,8 @@ func (a *applier) restoreTables(tx state.Tx, cmd *storagepb.RestoreTables) (*sto
 		return nil, metasrv.InvalidArgument("max_table_id", "is %d, so no table could be created any more", cmd.MaxTableId)
 	}
 	catalog.SkipTableIDs(tx, metasrv.TableID(cmd.MaxTableId))
-	for _, node := range cmd.KnownNodes {
-		tx.Put(knownKey(metasrv.NodeID(node)), []byte{1})
-	}
-	for _, node := range cmd.OrphanNodes {
-		tx.Delete(knownKey(metasrv.NodeID(node)))
+	if err := errors.Join(noteOrphans(tx, cmd.KnownNodes, false), noteOrphans(tx, cmd.OrphanNodes, true)); err != nil {
+		return nil, err
 	}
 	result := &storagepb.RestoreTablesResult{}
 	for _, change := range cmd.Tables {

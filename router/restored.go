@@ -19,8 +19,7 @@ const (
 	waitingStop      = "restore/waiting0"
 	unverifiedPrefix = "restore/unverified/"
 	unverifiedStop   = "restore/unverified0"
-	knownPrefix      = "restore/node/"
-	knownStop        = "restore/node0"
+	nodePrefix       = "restore/node/"
 	restoredPrefix   = "restore/table/"
 	restoredStop     = "restore/table0"
 )
@@ -97,25 +96,6 @@ func forgetBackup(tx state.Tx, id metasrv.TableID) {
 	tx.Delete(waitingKey(id))
 	tx.Delete(unverifiedKey(id))
 }
-
-// MayHaveOrphans reports whether a datanode may have replicas that a restored state lacks. That
-// holds from each restore until the node has listed its replicas, and the state has all of them.
-func MayHaveOrphans(v state.View, node metasrv.NodeID) bool {
-	_, known := v.Get(knownKey(node))
-	return !known && state.RestoredAt(v) != 0
-}
-
-func forgetKnownNodes(tx state.Tx) {
-	var keys []string
-	for key := range tx.Ascend(knownPrefix, knownStop) {
-		keys = append(keys, key)
-	}
-	for _, key := range keys {
-		tx.Delete(key)
-	}
-}
-
-func knownKey(node metasrv.NodeID) string { return state.IDKey(knownPrefix, uint64(node)) }
 
 func unverifiedKey(id metasrv.TableID) string { return state.IDKey(unverifiedPrefix, uint64(id)) }
 

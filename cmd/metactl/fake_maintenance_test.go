@@ -61,7 +61,7 @@ func fakeRestoreReport() *metasrvpb.RestoreReport {
 	name := func(table string) *metasrvpb.TableName {
 		return &metasrvpb.TableName{CatalogName: "greptime", SchemaName: "public", TableName: table}
 	}
-	return &metasrvpb.RestoreReport{WaitingRegions: 2, OrphanedTables: 1, ReportedNodes: 2, Tables: []*metasrvpb.RestoredTable{
+	return &metasrvpb.RestoreReport{WaitingRegions: 2, OrphanedTables: 1, ReportedNodes: 2, UnregisteredNodes: []uint64{5}, Tables: []*metasrvpb.RestoredTable{
 		{
 			TableId: 1024, TableName: name("cpu"), State: metasrvpb.RestoredTableState_RESTORED_TABLE_STATE_WAITING, Regions: 4, WaitingRegions: 2,
 			WaitsFor: "a report of node 2", WouldLose: "rows of 2 regions that only the missing replicas have",

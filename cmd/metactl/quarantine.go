@@ -129,7 +129,12 @@ func (a *app) showQuarantine(ctx context.Context, c *client.Client) error {
 			cluster := last.Header.GetClusterId()
 			showRestored(w, last.Report)
 			if last.Quarantined {
-				showHeard(w, last.Report, silent)
+				showHeard(w, last.Report)
+			}
+			if last.Quarantined || stillWaiting(last.Report) != "" {
+				showSilent(w, silent, last.Report.GetUnregisteredNodes())
+			}
+			if last.Quarantined {
 				w.printf("\nReplicas to drop after the confirmation: %s\n", number(dropped))
 				w.printf("\nConfirm it with: metactl quarantine end %d\n", cluster)
 			}
@@ -138,12 +143,12 @@ func (a *app) showQuarantine(ctx context.Context, c *client.Client) error {
 	})
 }
 
-// showLastResort prints the command that ends the waiting, if it would change anything.
+// showLastResort prints the --accept-data-loss command, if it would change anything.
 func showLastResort(w *printer, cluster uint64, r *metasrvpb.RestoreReport) {
 	const advice = "\nStart the datanodes that are missing. Only if they are lost for good: metactl quarantine end %d --accept-data-loss"
 	switch tables := slices.ContainsFunc(r.GetTables(), func(t *metasrvpb.RestoredTable) bool { return t.WouldLose != "" }); {
 	case tables && len(r.GetWaitingGroups()) > 0:
-		w.printf(advice+" --table ID\nGroups go on only without --table. That accepts the loss for all tables and groups.\n", cluster)
+		w.printf(advice+" --table ID\nTo resume groups, omit --table. The command then accepts the loss for all tables and groups.\n", cluster)
 	case tables:
 		w.printf(advice+" --table ID\n", cluster)
 	case len(r.GetWaitingGroups()) > 0:
@@ -153,7 +158,7 @@ func showLastResort(w *printer, cluster uint64, r *metasrvpb.RestoreReport) {
 
 // showHeard prints which datanodes the lists are made from. r is nil after a restore by an earlier
 // release.
-func showHeard(w *printer, r *metasrvpb.RestoreReport, silent []uint64) {
+func showHeard(w *printer, r *metasrvpb.RestoreReport) {
 	switch n := r.GetReportedNodes(); {
 	case r == nil:
 	case n == 0:
@@ -161,9 +166,16 @@ func showHeard(w *printer, r *metasrvpb.RestoreReport, silent []uint64) {
 	default:
 		w.printf("\nThis is from the reports of %s. Is one missing? metasrv can't know a datanode that was added after the backup, until it runs.\n", plural(n, "datanode"))
 	}
-	if len(silent) > 0 {
-		w.printf("\nNo heartbeat yet from datanodes %v. Their replicas are not in this list.\n", silent)
-		w.printf("If one was removed after the backup, remove it again after the confirmation: metactl node remove ID --force --accept-data-loss\n")
+}
+
+// showSilent prints the datanodes that have not been heard: registered ones, and later ones.
+func showSilent(w *printer, registered, later []uint64) {
+	if len(registered) > 0 {
+		w.printf("\nNo heartbeat yet from datanodes %v. Their replicas are not in this list.\n", registered)
+		w.printf("If one was removed after the backup, remove it again once the state is confirmed: metactl node remove ID --force --accept-data-loss\n")
+	}
+	if len(later) > 0 {
+		w.printf("\nDatanodes %v were added after the backup, and have not registered again. Start them.\n", later)
 	}
 }
 

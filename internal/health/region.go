@@ -119,7 +119,7 @@ func stepText(r *metasrvpb.RegionRemedy) string {
 		return fmt.Sprintf("Wait until node %d has opened its replicas: %s. If that lasts, look at its log, and see: metactl node get %d",
 			node, awaitCatchUp, node)
 	case metasrvpb.RegionStep_REGION_STEP_COMPARE_REPLICAS:
-		return "Their replicas must be compared after the restore, so start all datanodes. What each table waits for: metactl quarantine show. " + awaitRegions
+		return "Their replicas must be compared after the restore, so start all datanodes. Which ones are missing, and what to do if they are gone: metactl quarantine show. " + awaitRegions
 	case metasrvpb.RegionStep_REGION_STEP_UNSPECIFIED:
 	}
 	return ""

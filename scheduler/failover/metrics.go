@@ -13,7 +13,7 @@ import (
 const (
 	outcomeElected = "elected"
 	outcomeUnclean = "elected_unclean"
-	outcomeBack    = "node_newly_adopted"
+	outcomeBack    = "node_came_back"
 	outcomeRefused = "refused"
 	outcomeShrunk  = "left_in_sync_set"
 )

@@ -67,7 +67,8 @@ func (s *planner) removeNode(r *metasrvpb.RemoveNode) (*storagepb.ProcedureSpec,
 	switch {
 	case s.mayBeNeeded(record) && !r.GetAcceptDataLoss():
 		return nil, metasrv.ErrLastReplica.With("node %d may have the only copy of rows that the restored state doesn't know. "+
-			"If it doesn't run, start it. Then see: metactl quarantine show. To give up what only it has: --accept-data-loss", id)
+			"If it doesn't run, start it. If its disk is full, make space. Then see: metactl quarantine show. "+
+			"If it is empty, or to give up what only it has: --accept-data-loss", id)
 	case placed == 0 && (node.Down || record.GetDrain() == metasrvpb.NodeDrain_NODE_DRAIN_DRAINED):
 		return spec, nil
 	case !node.Down && s.silence(id) >= missedBeats*s.Tracker.Config().Interval:
@@ -97,11 +98,9 @@ func (s *planner) mayBeNeeded(record *storagepb.NodeRecord) bool {
 		return false
 	}
 	id := metasrv.NodeID(record.GetPeer().GetId())
-	comparing := router.AnyWaiting(s.View) || control.Quarantined(s.View)
-	if inventory, listed := s.Tracker.Inventory(id, s.Now); listed {
-		return len(inventory.Kept) > 0 || len(inventory.Tables) > 0 && comparing
-	}
-	return comparing || router.MayHaveOrphans(s.View, id)
+	inventory, listed := s.Tracker.Inventory(id, s.Now)
+	return len(inventory.Kept) > 0 || router.MayHaveOrphans(s.View, id) ||
+		(!listed || len(inventory.Tables) > 0) && (router.AnyWaiting(s.View) || control.Quarantined(s.View))
 }
 
 // missedBeats is the number of missed heartbeats after which a node counts as silent in these

@@ -83,7 +83,10 @@ func (d *blockers) text(s *scan) string {
 		text += ". No datanode reports the table, so it may have been dropped"
 	}
 	if d.unreported > 0 {
-		text += fmt.Sprintf(". No datanode has reported rows of %s: if they are gone, drop the table", plural(d.unreported, "region"))
+		text += ". No datanode has reported rows of " + plural(d.unreported, "region")
+	}
+	if d.unreported > 0 && len(silent) == 0 {
+		text += ": only if they are lost for good, drop the table"
 	}
 	return text
 }

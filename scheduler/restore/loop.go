@@ -65,7 +65,9 @@ func (l *Loop) Run(ctx context.Context) {
 		began := time.Now()
 		changed, err := l.step(ctx, func(metasrv.TableID) bool { return false })
 		if err == nil && !l.renamedKnown.Swap(true) {
-			err = l.findRenamed(l.View())
+			if err = l.findRenamed(l.View()); err != nil {
+				l.renamedKnown.Store(false)
+			}
 		}
 		if err != nil && ctx.Err() == nil {
 			l.Log.Error("the restored tables could not be compared with the datanodes", "error", err)
@@ -122,17 +124,14 @@ func (l *Loop) step(ctx context.Context, accepts func(metasrv.TableID) bool) (bu
 	case <-ctx.Done():
 		return false, context.Cause(ctx)
 	}
-	now, listed, waits := time.Now(), l.Tracker.Listed(), false
+	now, listed, waits := time.Now(), l.Tracker.Listings(), false
 	var nodes *storagepb.RestoreTables
 	l.Node.Glance(func(v state.View) {
 		nodes, waits = changedNodes(v, listed), router.AnyWaiting(v) || router.AnyUnverified(v)
 	})
-	if _, err := l.execute(ctx, []*storagepb.RestoreTables{nodes}); err != nil {
-		return false, err
-	}
 	var findings map[metasrv.TableID]*finding
 	var s *scan
-	if waits || !l.isNamed() || slices.Contains(slices.Collect(maps.Values(listed)), true) {
+	if waits || !l.isNamed() || slices.ContainsFunc(slices.Collect(maps.Values(listed)), func(n heartbeat.Listing) bool { return n.Kept }) {
 		if s, findings, err = l.scan(ctx, l.View(), now); err != nil {
 			return false, err
 		}
@@ -149,6 +148,9 @@ func (l *Loop) step(ctx context.Context, accepts func(metasrv.TableID) bool) (bu
 		busy, adopting = busy || len(f.ask) > 0, adopting || f.unknown && f.state == waiting
 	}
 	l.orphaned.Store(orphans)
+	if _, err := l.execute(ctx, []*storagepb.RestoreTables{nodes}); err != nil {
+		return false, err
+	}
 	due := l.Tracker.ReportsDue()
 	if now.Before(due) {
 		return busy, nil
@@ -164,13 +166,16 @@ func (l *Loop) step(ctx context.Context, accepts func(metasrv.TableID) bool) (bu
 }
 
 // changedNodes returns the command that records which datanodes have orphans, so that the next
-// metasrv leader knows it for silent ones. listed is the result of Tracker.Listed.
-func changedNodes(v state.View, listed map[metasrv.NodeID]bool) *storagepb.RestoreTables {
+// metasrv leader knows it for silent ones.
+//
+// A node with a full disk lists no replicas. So an empty list counts only for a node of which the
+// state knows nothing, which is how a new node looks.
+func changedNodes(v state.View, listed map[metasrv.NodeID]heartbeat.Listing) *storagepb.RestoreTables {
 	cmd := &storagepb.RestoreTables{}
 	for _, id := range slices.Sorted(maps.Keys(listed)) {
-		switch orphans := listed[id]; {
-		case orphans == router.MayHaveOrphans(v, id):
-		case orphans:
+		switch past, err := router.RestoredNode(v, id); {
+		case err != nil, past != nil && (listed[id].Empty || listed[id].Kept == past.MayHaveOrphans):
+		case listed[id].Kept:
 			cmd.OrphanNodes = append(cmd.OrphanNodes, uint64(id))
 		default:
 			if record, err := heartbeat.Node(v, id); err == nil && heartbeat.RoleOf(record) == metasrvpb.NodeRole_NODE_ROLE_DATANODE {

@@ -50,6 +50,9 @@ func (l *Loop) Report(ctx context.Context, view state.View, limit int) (*metasrv
 			report.OrphanedTables++
 		}
 	}
+	for _, id := range s.noteUnregistered(findings) {
+		report.UnregisteredNodes = append(report.UnregisteredNodes, uint64(id))
+	}
 	ids := slices.SortedFunc(maps.Keys(states), func(a, b metasrv.TableID) int { return cmp.Or(cmp.Compare(states[a], states[b]), cmp.Compare(a, b)) })
 	for _, id := range ids[:min(len(ids), limit)] {
 		table, err := s.show(id, states[id], findings[id])
@@ -65,6 +68,25 @@ func (l *Loop) Report(ctx context.Context, view state.View, limit int) (*metasrv
 		}
 		return nil
 	})
+}
+
+// noteUnregistered returns the nodes for which tables wait, but which the state lacks. They count
+// as silent from now on, because they may have the missing replicas of other tables too.
+func (s *scan) noteUnregistered(findings map[metasrv.TableID]*finding) []metasrv.NodeID {
+	found := map[metasrv.NodeID]bool{}
+	for _, f := range findings {
+		if f.blockers == nil {
+			continue
+		}
+		for _, id := range f.blockers.silent {
+			if _, registered := s.nodes[id]; !registered {
+				found[id] = true
+			}
+		}
+	}
+	nodes := slices.Sorted(maps.Keys(found))
+	s.silent = append(s.silent, nodes...)
+	return nodes
 }
 
 // states returns the state of each table that a report lists.

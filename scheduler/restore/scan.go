@@ -38,8 +38,8 @@ type datanode struct {
 	storage uint64
 	// listed says that the process has listed its replicas. final is heartbeat.Inventory.Final.
 	listed, final bool
-	// heard says that the registered process has sent a heartbeat.
-	heard bool
+	// neverLeased says that the node runs without leases, as it did at the time of the backup.
+	neverLeased bool
 	// opened says that the node has had time to open its replicas.
 	opened bool
 	// empty says that the node lists no replicas. leased says that it keeps region leases.
@@ -77,10 +77,16 @@ func newScan(view state.View, t *heartbeat.Tracker, now time.Time) (*scan, error
 		inventory, listed := t.Inventory(status.ID, now)
 		listed = listed && uint64(inventory.Incarnation) == status.Record.GetIncarnation()
 		n := datanode{process: inventory.Incarnation, storage: status.Record.GetStorageGeneration(), listed: listed, final: listed && inventory.Final}
-		n.heard = status.Heard && uint64(inventory.Incarnation) == status.Record.GetIncarnation()
 		n.opened = listed && now.Sub(inventory.Since) > t.Config().DownAfter
 		n.empty, n.group = len(inventory.Tables) == 0, status.Record.GetInfo().GetGroup()
 		n.leased = status.Record.GetInfo().GetKeepsLeases() && n.group == ""
+		if !n.leased && n.group == "" && status.Heard && uint64(inventory.Incarnation) == status.Record.GetIncarnation() {
+			past, err := router.RestoredNode(view, status.ID)
+			if err != nil {
+				return nil, err
+			}
+			n.neverLeased = past.GetWithoutLeases()
+		}
 		s.nodes[status.ID] = n
 		switch {
 		case n.final:

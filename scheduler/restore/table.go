@@ -68,14 +68,15 @@ func (s *scan) look(id metasrv.TableID) (*finding, error) {
 	}
 	f := &finding{id: id, name: table.GetName(), state: waiting, regions: len(backup.Regions)}
 	r := s.reportsOf(id, func(heartbeat.RegionReport) bool { return true })
+	unchanged := s.unchanged(backup, r)
 	switch {
 	case r.changed:
 		f.waitsFor = "a datanode that has restarted"
 	case table.GetState() == metasrvpb.TableState_TABLE_STATE_CREATING:
 		s.lookAtCreation(f, backup, r)
-	case slices.ContainsFunc(backup.Regions, s.hasFixedLeader):
+	case len(unchanged) > 0:
 		f.waitsFor, f.change = "its leaders", f.action(storagepb.RestoreAction_RESTORE_ACTION_ELECT)
-		f.change.Regions = slices.DeleteFunc(backup.Regions, func(r *storagepb.RegionRecord) bool { return !s.hasFixedLeader(r) })
+		f.change.Regions = unchanged
 	case len(r.all()) == 0 && len(backup.Regions) == len(route.Regions):
 		s.lookAtAbsent(f, route)
 	default:
@@ -84,24 +85,33 @@ func (s *scan) look(id metasrv.TableID) (*finding, error) {
 	return f, nil
 }
 
-// hasFixedLeader reports whether the leader that the backup has for a region still runs without
-// leases. Such a region can't have changed.
-func (s *scan) hasFixedLeader(region *storagepb.RegionRecord) bool {
-	return slices.ContainsFunc(region.Replicas, func(r *storagepb.ReplicaRecord) bool {
-		n := s.nodes[metasrv.NodeID(r.NodeId)]
-		return r.ReplicaId == region.LeaderReplicaId && n.heard && !n.leased && n.group == "" && n.storage == r.StorageGeneration
-	})
+// unchanged returns the regions of a backup whose leaders never kept leases, and of which no newer
+// replica is reported. Such a region can't have had another leader.
+func (s *scan) unchanged(backup *storagepb.RouteRecord, r *reports) (regions []*storagepb.RegionRecord) {
+	for _, region := range backup.Regions {
+		fixed := slices.ContainsFunc(region.Replicas, func(r *storagepb.ReplicaRecord) bool {
+			n := s.nodes[metasrv.NodeID(r.NodeId)]
+			return r.ReplicaId == region.LeaderReplicaId && n.neverLeased && n.storage == r.StorageGeneration
+		})
+		isNewer := func(r replica) bool {
+			return r.LeaderEpoch > region.LeaderEpoch && s.nodes[r.node].leased || memberOf(configOf(region), r.id()) == nil
+		}
+		if fixed && !slices.ContainsFunc(r.regions[metasrv.RegionID(region.RegionId)], isNewer) {
+			regions = append(regions, region)
+		}
+	}
+	return regions
 }
 
 // lookAtUnverified decides about a table whose datanodes kept no leases at the time of the backup.
 func (s *scan) lookAtUnverified(table *storagepb.TableRecord, backup *storagepb.RouteRecord) *finding {
 	f := &finding{id: metasrv.TableID(table.Id), name: table.Name, state: metasrvpb.RestoredTableState_RESTORED_TABLE_STATE_UNCHANGED}
 	switch {
-	case !slices.ContainsFunc(backup.Regions, func(r *storagepb.RegionRecord) bool { return !s.hasFixedLeader(r) }):
-		f.change = f.action(storagepb.RestoreAction_RESTORE_ACTION_VERIFY)
 	case slices.ContainsFunc(s.holders[f.id], func(id metasrv.NodeID) bool { return s.nodes[id].leased }),
 		!s.allNodes(backup, func(n datanode, _ *storagepb.ReplicaRecord) bool { return !n.leased }):
 		f.change = f.action(storagepb.RestoreAction_RESTORE_ACTION_SUSPEND)
+	case len(s.unchanged(backup, &reports{})) == len(backup.Regions):
+		f.change = f.action(storagepb.RestoreAction_RESTORE_ACTION_VERIFY)
 	}
 	return f
 }

@@ -133,18 +133,41 @@ func TestRestoreWhileDatanodesBeginToKeepLeases(t *testing.T) {
 	}
 }
 
+// The old leader of a region has gone back to a release without leases. It must not lead again.
+func TestRestoreAfterADatanodeStoppedKeepingLeases(t *testing.T) {
+	for _, leasesInBackup := range []bool{true, false} {
+		play(t, 0, noRepairs, func(_ *testing.T, c *scenario) {
+			old := c.join(func(n *datanode) { n.leaseless = !leasesInBackup })
+			region := c.table("t", 1, 1)[0]
+			backup, to := c.backUp(), c.join()
+			c.keepLeases(old)
+			c.run(migrate(region, old.id, to.id))
+			c.written(region)
+			old.kill()
+			old.change(func() { leaseless(old) })
+			old.start()
+			if leasesInBackup {
+				to.kill()
+			}
+			c.restoreFrom(backup)
+			c.confirm(false)
+			to.start()
+			c.written(region)
+			c.wantLayout(region, to)
+		})
+	}
+}
+
 // A silent datanode has the only copy of a table that the backup lacks. It is not removed without
 // --accept-data-loss, also by a metasrv leader that has never heard of it.
 func TestRemovalAfterARestoreKeepsUnknownTables(t *testing.T) {
-	for _, reports := range []bool{true, false} {
+	for _, fault := range []func(*datanode){func(*datanode) {}, (*datanode).kill, func(n *datanode) { n.change(func() { n.full = true }) }} {
 		play(t, 0, noRepairs, func(t *testing.T, c *scenario) {
 			n, backup := c.join(ofRelease), c.backUp()
 			region := c.table("t", 1, 1)[0]
 			c.written(region)
 			empty := c.join()
-			if !reports {
-				n.kill()
-			}
+			fault(n)
 			c.restoreFrom(backup)
 			c.confirm(false)
 			c.bringDown(n, empty)

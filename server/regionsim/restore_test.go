@@ -237,7 +237,7 @@ func TestRestoreAfterAMove(t *testing.T) {
 
 // A replica on an unknown node has taken over, and the old leader still has its outdated copy.
 func TestRestoreWaitsForAnUnknownNode(t *testing.T) {
-	withBothNodes(t, 1, func(_ *testing.T, c *scenario, prepare func(*datanode)) {
+	withBothNodes(t, 1, func(t *testing.T, c *scenario, prepare func(*datanode)) {
 		region := c.table("t", 1, 1)[0]
 		backup := c.backUp()
 		later := c.join(prepare)
@@ -248,7 +248,9 @@ func TestRestoreWaitsForAnUnknownNode(t *testing.T) {
 		later.kill()
 		c.node(1).start()
 		c.restoreFrom(backup)
-		c.confirm(false)
+		if named := c.confirm(false).GetUnregisteredNodes(); !later.released && !slices.Equal(named, []uint64{later.id}) {
+			t.Errorf("the confirmation names the nodes %v", named)
+		}
 		c.unwritten(region)
 		later.start()
 		c.written(region)

@@ -30,6 +30,9 @@ const (
 // errTooFarBehind means that the log no longer has the writes that a replica lacks.
 var errTooFarBehind = errors.New("it lacks writes that are no longer kept")
 
+// errNotStored means that the leader's stored configuration lacks a replica.
+var errNotStored = errors.New("the region leader can't record the new replica, because its disk takes no writes")
+
 // follower is the region leader's view of another replica. A goroutine sends the log to the
 // replica.
 type follower struct {
@@ -133,6 +136,7 @@ func (f *follower) step() error {
 		select {
 		case <-changed:
 		case <-time.After(longestPause):
+			return errNotStored
 		case <-f.ctx.Done():
 		}
 		return nil

@@ -1485,8 +1485,11 @@ type RestoreReport struct {
 	WaitingGroups []string `protobuf:"bytes,5,rep,name=waiting_groups,json=waitingGroups,proto3" json:"waiting_groups,omitempty"`
 	// Number of datanodes that have listed their replicas.
 	ReportedNodes uint64 `protobuf:"varint,6,opt,name=reported_nodes,json=reportedNodes,proto3" json:"reported_nodes,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// Datanodes that have not registered since the restore, but that other datanodes name. Tables
+	// wait for them.
+	UnregisteredNodes []uint64 `protobuf:"varint,7,rep,packed,name=unregistered_nodes,json=unregisteredNodes,proto3" json:"unregistered_nodes,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *RestoreReport) Reset() {
@@ -1559,6 +1562,13 @@ func (x *RestoreReport) GetReportedNodes() uint64 {
 		return x.ReportedNodes
 	}
 	return 0
+}
+
+func (x *RestoreReport) GetUnregisteredNodes() []uint64 {
+	if x != nil {
+		return x.UnregisteredNodes
+	}
+	return nil
 }
 
 // RestoredTable is a table after a restore.
@@ -2133,14 +2143,15 @@ const file_metasrv_v1_maintenance_proto_rawDesc = "" +
 	"\aunknown\x18\x05 \x03(\v2\x1a.metasrv.v1.UnknownReplicaR\aunknown\x12!\n" +
 	"\fsilent_nodes\x18\x06 \x03(\x04R\vsilentNodes\x12&\n" +
 	"\x0fnext_page_token\x18\x14 \x01(\tR\rnextPageToken\x121\n" +
-	"\x06report\x18\x15 \x01(\v2\x19.metasrv.v1.RestoreReportR\x06report\"\x89\x02\n" +
+	"\x06report\x18\x15 \x01(\v2\x19.metasrv.v1.RestoreReportR\x06report\"\xb8\x02\n" +
 	"\rRestoreReport\x121\n" +
 	"\x06tables\x18\x01 \x03(\v2\x19.metasrv.v1.RestoredTableR\x06tables\x12%\n" +
 	"\x0eomitted_tables\x18\x02 \x01(\x04R\romittedTables\x12'\n" +
 	"\x0fwaiting_regions\x18\x03 \x01(\x04R\x0ewaitingRegions\x12'\n" +
 	"\x0forphaned_tables\x18\x04 \x01(\x04R\x0eorphanedTables\x12%\n" +
 	"\x0ewaiting_groups\x18\x05 \x03(\tR\rwaitingGroups\x12%\n" +
-	"\x0ereported_nodes\x18\x06 \x01(\x04R\rreportedNodes\"\xed\x03\n" +
+	"\x0ereported_nodes\x18\x06 \x01(\x04R\rreportedNodes\x12-\n" +
+	"\x12unregistered_nodes\x18\a \x03(\x04R\x11unregisteredNodes\"\xed\x03\n" +
 	"\rRestoredTable\x12\x19\n" +
 	"\btable_id\x18\x01 \x01(\x04R\atableId\x124\n" +
 	"\n" +

@@ -206,6 +206,69 @@ func (x *RestoreGap) GetEndReplicaId() uint64 {
 	return 0
 }
 
+// RestoredNode is what a restored state knows about the past of a datanode.
+type RestoredNode struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	NodeId uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// The node may have replicas that the state lacks. A restore sets it for all datanodes.
+	MayHaveOrphans bool `protobuf:"varint,2,opt,name=may_have_orphans,json=mayHaveOrphans,proto3" json:"may_have_orphans,omitempty"`
+	// The node kept no region leases at the time of the backup.
+	WithoutLeases bool `protobuf:"varint,3,opt,name=without_leases,json=withoutLeases,proto3" json:"without_leases,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RestoredNode) Reset() {
+	*x = RestoredNode{}
+	mi := &file_metasrv_storage_v1_restore_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RestoredNode) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RestoredNode) ProtoMessage() {}
+
+func (x *RestoredNode) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_storage_v1_restore_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RestoredNode.ProtoReflect.Descriptor instead.
+func (*RestoredNode) Descriptor() ([]byte, []int) {
+	return file_metasrv_storage_v1_restore_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *RestoredNode) GetNodeId() uint64 {
+	if x != nil {
+		return x.NodeId
+	}
+	return 0
+}
+
+func (x *RestoredNode) GetMayHaveOrphans() bool {
+	if x != nil {
+		return x.MayHaveOrphans
+	}
+	return false
+}
+
+func (x *RestoredNode) GetWithoutLeases() bool {
+	if x != nil {
+		return x.WithoutLeases
+	}
+	return false
+}
+
 // RestoredTable says what the reports of datanodes have changed in a table after a restore.
 type RestoredTable struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -235,7 +298,7 @@ type RestoredTable struct {
 
 func (x *RestoredTable) Reset() {
 	*x = RestoredTable{}
-	mi := &file_metasrv_storage_v1_restore_proto_msgTypes[2]
+	mi := &file_metasrv_storage_v1_restore_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -247,7 +310,7 @@ func (x *RestoredTable) String() string {
 func (*RestoredTable) ProtoMessage() {}
 
 func (x *RestoredTable) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_restore_proto_msgTypes[2]
+	mi := &file_metasrv_storage_v1_restore_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -260,7 +323,7 @@ func (x *RestoredTable) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoredTable.ProtoReflect.Descriptor instead.
 func (*RestoredTable) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_restore_proto_rawDescGZIP(), []int{2}
+	return file_metasrv_storage_v1_restore_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *RestoredTable) GetTableId() uint64 {
@@ -356,7 +419,7 @@ type RestoreTables struct {
 
 func (x *RestoreTables) Reset() {
 	*x = RestoreTables{}
-	mi := &file_metasrv_storage_v1_restore_proto_msgTypes[3]
+	mi := &file_metasrv_storage_v1_restore_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -368,7 +431,7 @@ func (x *RestoreTables) String() string {
 func (*RestoreTables) ProtoMessage() {}
 
 func (x *RestoreTables) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_restore_proto_msgTypes[3]
+	mi := &file_metasrv_storage_v1_restore_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -381,7 +444,7 @@ func (x *RestoreTables) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreTables.ProtoReflect.Descriptor instead.
 func (*RestoreTables) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_restore_proto_rawDescGZIP(), []int{3}
+	return file_metasrv_storage_v1_restore_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *RestoreTables) GetTables() []*RestoreTable {
@@ -433,7 +496,7 @@ type RestoreTable struct {
 
 func (x *RestoreTable) Reset() {
 	*x = RestoreTable{}
-	mi := &file_metasrv_storage_v1_restore_proto_msgTypes[4]
+	mi := &file_metasrv_storage_v1_restore_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -445,7 +508,7 @@ func (x *RestoreTable) String() string {
 func (*RestoreTable) ProtoMessage() {}
 
 func (x *RestoreTable) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_restore_proto_msgTypes[4]
+	mi := &file_metasrv_storage_v1_restore_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -458,7 +521,7 @@ func (x *RestoreTable) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreTable.ProtoReflect.Descriptor instead.
 func (*RestoreTable) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_restore_proto_rawDescGZIP(), []int{4}
+	return file_metasrv_storage_v1_restore_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *RestoreTable) GetTableId() uint64 {
@@ -514,7 +577,7 @@ type RestoreTablesResult struct {
 
 func (x *RestoreTablesResult) Reset() {
 	*x = RestoreTablesResult{}
-	mi := &file_metasrv_storage_v1_restore_proto_msgTypes[5]
+	mi := &file_metasrv_storage_v1_restore_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -526,7 +589,7 @@ func (x *RestoreTablesResult) String() string {
 func (*RestoreTablesResult) ProtoMessage() {}
 
 func (x *RestoreTablesResult) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_restore_proto_msgTypes[5]
+	mi := &file_metasrv_storage_v1_restore_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -539,7 +602,7 @@ func (x *RestoreTablesResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreTablesResult.ProtoReflect.Descriptor instead.
 func (*RestoreTablesResult) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_restore_proto_rawDescGZIP(), []int{5}
+	return file_metasrv_storage_v1_restore_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *RestoreTablesResult) GetChanged() uint32 {
@@ -561,7 +624,11 @@ const file_metasrv_storage_v1_restore_proto_rawDesc = "" +
 	"\x0efirst_table_id\x18\x01 \x01(\x04R\ffirstTableId\x12 \n" +
 	"\fend_table_id\x18\x02 \x01(\x04R\n" +
 	"endTableId\x12$\n" +
-	"\x0eend_replica_id\x18\x03 \x01(\x04R\fendReplicaId\"\xf7\x03\n" +
+	"\x0eend_replica_id\x18\x03 \x01(\x04R\fendReplicaId\"x\n" +
+	"\fRestoredNode\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12(\n" +
+	"\x10may_have_orphans\x18\x02 \x01(\bR\x0emayHaveOrphans\x12%\n" +
+	"\x0ewithout_leases\x18\x03 \x01(\bR\rwithoutLeases\"\xf7\x03\n" +
 	"\rRestoredTable\x12\x19\n" +
 	"\btable_id\x18\x01 \x01(\x04R\atableId\x12$\n" +
 	"\x0erestored_at_ms\x18\x02 \x01(\x03R\frestoredAtMs\x12#\n" +
@@ -618,30 +685,31 @@ func file_metasrv_storage_v1_restore_proto_rawDescGZIP() []byte {
 }
 
 var file_metasrv_storage_v1_restore_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_metasrv_storage_v1_restore_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
+var file_metasrv_storage_v1_restore_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
 var file_metasrv_storage_v1_restore_proto_goTypes = []any{
 	(RestoreAction)(0),          // 0: metasrv.storage.v1.RestoreAction
 	(*RestoreGaps)(nil),         // 1: metasrv.storage.v1.RestoreGaps
 	(*RestoreGap)(nil),          // 2: metasrv.storage.v1.RestoreGap
-	(*RestoredTable)(nil),       // 3: metasrv.storage.v1.RestoredTable
-	(*RestoreTables)(nil),       // 4: metasrv.storage.v1.RestoreTables
-	(*RestoreTable)(nil),        // 5: metasrv.storage.v1.RestoreTable
-	(*RestoreTablesResult)(nil), // 6: metasrv.storage.v1.RestoreTablesResult
-	(*v1.TableName)(nil),        // 7: metasrv.v1.TableName
-	(*TableRecord)(nil),         // 8: metasrv.storage.v1.TableRecord
-	(*RouteRecord)(nil),         // 9: metasrv.storage.v1.RouteRecord
-	(*RegionRecord)(nil),        // 10: metasrv.storage.v1.RegionRecord
-	(*v1.Table)(nil),            // 11: metasrv.v1.Table
+	(*RestoredNode)(nil),        // 3: metasrv.storage.v1.RestoredNode
+	(*RestoredTable)(nil),       // 4: metasrv.storage.v1.RestoredTable
+	(*RestoreTables)(nil),       // 5: metasrv.storage.v1.RestoreTables
+	(*RestoreTable)(nil),        // 6: metasrv.storage.v1.RestoreTable
+	(*RestoreTablesResult)(nil), // 7: metasrv.storage.v1.RestoreTablesResult
+	(*v1.TableName)(nil),        // 8: metasrv.v1.TableName
+	(*TableRecord)(nil),         // 9: metasrv.storage.v1.TableRecord
+	(*RouteRecord)(nil),         // 10: metasrv.storage.v1.RouteRecord
+	(*RegionRecord)(nil),        // 11: metasrv.storage.v1.RegionRecord
+	(*v1.Table)(nil),            // 12: metasrv.v1.Table
 }
 var file_metasrv_storage_v1_restore_proto_depIdxs = []int32{
 	2,  // 0: metasrv.storage.v1.RestoreGaps.gaps:type_name -> metasrv.storage.v1.RestoreGap
-	7,  // 1: metasrv.storage.v1.RestoredTable.wanted_name:type_name -> metasrv.v1.TableName
-	8,  // 2: metasrv.storage.v1.RestoredTable.dropped_table:type_name -> metasrv.storage.v1.TableRecord
-	9,  // 3: metasrv.storage.v1.RestoredTable.dropped_route:type_name -> metasrv.storage.v1.RouteRecord
-	5,  // 4: metasrv.storage.v1.RestoreTables.tables:type_name -> metasrv.storage.v1.RestoreTable
+	8,  // 1: metasrv.storage.v1.RestoredTable.wanted_name:type_name -> metasrv.v1.TableName
+	9,  // 2: metasrv.storage.v1.RestoredTable.dropped_table:type_name -> metasrv.storage.v1.TableRecord
+	10, // 3: metasrv.storage.v1.RestoredTable.dropped_route:type_name -> metasrv.storage.v1.RouteRecord
+	6,  // 4: metasrv.storage.v1.RestoreTables.tables:type_name -> metasrv.storage.v1.RestoreTable
 	0,  // 5: metasrv.storage.v1.RestoreTable.action:type_name -> metasrv.storage.v1.RestoreAction
-	10, // 6: metasrv.storage.v1.RestoreTable.regions:type_name -> metasrv.storage.v1.RegionRecord
-	11, // 7: metasrv.storage.v1.RestoreTable.definition:type_name -> metasrv.v1.Table
+	11, // 6: metasrv.storage.v1.RestoreTable.regions:type_name -> metasrv.storage.v1.RegionRecord
+	12, // 7: metasrv.storage.v1.RestoreTable.definition:type_name -> metasrv.v1.Table
 	8,  // [8:8] is the sub-list for method output_type
 	8,  // [8:8] is the sub-list for method input_type
 	8,  // [8:8] is the sub-list for extension type_name
@@ -662,7 +730,7 @@ func file_metasrv_storage_v1_restore_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_storage_v1_restore_proto_rawDesc), len(file_metasrv_storage_v1_restore_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   6,
+			NumMessages:   7,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
