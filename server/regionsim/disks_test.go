@@ -196,7 +196,7 @@ func (f *fault) oldDisk() {
 func (d *disk) follows(present *disk) {
 	for region, r := range d.replicas {
 		if later := present.replicas[region]; later != nil {
-			r.reached = len(later.log)
+			r.reached = max(len(later.log), later.reached)
 		}
 	}
 }
