@@ -28,6 +28,7 @@ var diskFaults = []fault{
 		defer f.restart(d)
 		why := f.lose(ctx, d, before, func() {
 			f.check(os.RemoveAll(d.Dir))
+			f.emptied.Store(true)
 		})
 		if why != "" && ctx.Err() == nil {
 			f.out.Print("  %s keeps its disk: %s", datanodeName(d), why)

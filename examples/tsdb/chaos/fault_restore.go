@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -67,8 +68,8 @@ func (c *chaos) command(ctx context.Context, program string, args ...string) err
 	return nil
 }
 
-// restore loses all members, and restores a backup by the steps of the manual. Nobody accepts a
-// loss of rows. The disturbed datanodes return after late.
+// restore loses all members, and restores a backup by the steps of the manual. The disturbed
+// datanodes return after late.
 func (f *faults) restore(ctx context.Context, file string, late time.Duration) error {
 	f.countMoves()
 	defer f.lock.excuse()()
@@ -93,16 +94,36 @@ func (f *faults) restore(ctx context.Context, file string, late time.Duration) e
 	}
 	sleep(ctx, late)
 	f.recover()
-	f.insist("the quarantine ends", func(ctx context.Context) error {
-		shown, err := f.client.Maintenance().Quarantine(ctx, &metasrvpb.QuarantineRequest{})
-		if err == nil {
-			_, err = f.client.Maintenance().EndQuarantine(ctx, &metasrvpb.EndQuarantineRequest{ClusterId: shown.GetHeader().GetClusterId()})
-		}
-		return err
-	})
+	f.endQuarantine(false)
 	err := f.written(ctx, time.Now())
+	if emptied := f.emptied.Swap(false); err != nil && emptied && f.waitsForMissingReplicas(ctx) {
+		// The other replicas have all rows, so the checks stay as they are.
+		f.out.Print("  a region waits for a replica on an emptied disk, so the operator accepts the loss")
+		f.endQuarantine(true)
+		err = f.written(ctx, time.Now())
+	}
 	for _, d := range f.cluster.Datanodes {
 		f.undrain(d) // the backup may be from the time of a drain
 	}
 	return errors.Join(err, f.settle(ctx))
+}
+
+// waitsForMissingReplicas reports whether tables wait, and all of them for replicas that running
+// datanodes lack.
+func (f *faults) waitsForMissingReplicas(ctx context.Context) bool {
+	shown, _ := f.client.Maintenance().Quarantine(ctx, &metasrvpb.QuarantineRequest{})
+	return shown.GetReport().GetWaitingRegions() > 0 && !slices.ContainsFunc(shown.GetReport().GetTables(), func(t *metasrvpb.RestoredTable) bool {
+		return t.GetWaitingRegions() > 0 && !strings.HasPrefix(t.GetWaitsFor(), "replicas that are missing on")
+	})
+}
+
+func (f *faults) endQuarantine(acceptLoss bool) {
+	f.insist("the quarantine ends", func(ctx context.Context) error {
+		shown, err := f.client.Maintenance().Quarantine(ctx, &metasrvpb.QuarantineRequest{})
+		if err == nil {
+			end := &metasrvpb.EndQuarantineRequest{ClusterId: shown.GetHeader().GetClusterId(), AcceptDataLoss: acceptLoss}
+			_, err = f.client.Maintenance().EndQuarantine(ctx, end)
+		}
+		return err
+	})
 }

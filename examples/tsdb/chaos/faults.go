@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
@@ -37,6 +38,8 @@ type faults struct {
 	losing sync.Mutex
 	// lasting has the datanodes that stay disturbed until the storm and the calm after it are over.
 	lasting []lasting
+	// emptied is set if a disk was emptied since the last restore.
+	emptied atomic.Bool
 
 	mu   sync.Mutex
 	made map[string]int
