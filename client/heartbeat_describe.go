@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -67,9 +68,9 @@ func (t *HeartbeatTask) describeTable(ctx context.Context, q *metasrvpb.Describe
 			table.Definition = stored.Table
 		}
 		if stored.Config != nil {
-			table.Replicas = append(table.Replicas, &metasrvpb.ReplicaDescription{
-				ReplicaId: stat.GetReplicaId(), Config: stored.Config, InSyncFinal: t.cfg.Keeper.knowsInSync(region, stored.Config),
-			})
+			replica := &metasrvpb.ReplicaDescription{ReplicaId: stat.GetReplicaId(), Config: stored.Config}
+			replica.RequestedReplicaIds, replica.InSyncFinal = t.cfg.Keeper.requestedAfter(region, stored.Config)
+			table.Replicas = append(table.Replicas, replica)
 		}
 	}
 	return table
@@ -83,19 +84,34 @@ func (k *RegionKeeper) asking(change *metasrvpb.InSyncChange) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if l := k.leadership(metasrv.RegionID(change.GetRegionId())); l != nil {
-		l.unknownBelow = max(l.unknownBelow, change.GetConfVersion()+1)
+		if l.requested == nil {
+			l.requested = map[uint64]uint64{}
+		}
+		for _, id := range change.GetInSyncReplicaIds() {
+			l.requested[id] = max(l.requested[id], change.GetConfVersion())
+		}
 	}
 }
 
-// knowsInSync reports whether no replica can have entered the in-sync set of a region after a
-// configuration. Only the region leader adds replicas, and its first lease proves that it has
-// learned what earlier processes asked for. k may be nil.
-func (k *RegionKeeper) knowsInSync(region metasrv.RegionID, config *metasrvpb.RegionConfig) bool {
+
+// requestedAfter returns the replicas that may have entered the in-sync set of a region after a
+// configuration, and whether the node knows them. Only the region leader adds replicas, and its
+// first lease proves that it has learned what earlier processes asked for. k may be nil.
+func (k *RegionKeeper) requestedAfter(region metasrv.RegionID, config *metasrvpb.RegionConfig) (ids []uint64, known bool) {
 	if k == nil {
-		return false
+		return nil, false
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	l := k.leadership(region)
-	return l != nil && l.epoch == config.GetLeaderEpoch() && l.until.Load() != 0 && config.GetConfVersion() >= l.unknownBelow
+	if l == nil || l.epoch != config.GetLeaderEpoch() || l.until.Load() == 0 {
+		return nil, false
+	}
+	for id, version := range l.requested {
+		if version >= config.GetConfVersion() {
+			ids = append(ids, id)
+		}
+	}
+	slices.Sort(ids)
+	return ids, true
 }

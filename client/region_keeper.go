@@ -55,9 +55,9 @@ type leadership struct {
 	since, reported uint64
 	// place is the index in led, -1 after the leadership has ended. The keeper's mu guards it.
 	place int
-	// unknownBelow is the first conf_version that has the outcome of all changes of the in-sync set
-	// that the node has asked for. The keeper's mu guards it.
-	unknownBelow uint64
+	// requested has the last conf_version at which the node has asked for an in-sync set with each
+	// replica. The keeper's mu guards it.
+	requested map[uint64]uint64
 }
 
 // NewRegionKeeper returns the keeper of a node that leads no region.

@@ -95,11 +95,13 @@ func compare(e evidence) comparison {
 		})
 		return c
 	}
-	onlyInSync := !e.unclean && slices.ContainsFunc(e.reported, func(r replica) bool {
+	// The leader may know which replicas can have been in sync, and so can have been elected.
+	leader := slices.IndexFunc(e.reported, func(r replica) bool {
 		return r.described.GetInSyncFinal() && r.id() == c.config.LeaderReplicaId && versionOf(r.described.GetConfig()) == versionOf(c.config)
 	})
 	for _, m := range c.config.Replicas {
-		if !c.isReported(m.ReplicaId) && (m.InSync || !onlyInSync) {
+		electable := m.InSync || e.unclean || leader < 0 || slices.Contains(e.reported[leader].described.GetRequestedReplicaIds(), m.ReplicaId)
+		if electable && !c.isReported(m.ReplicaId) {
 			c.missing = append(c.missing, m)
 		}
 	}

@@ -203,6 +203,26 @@ func TestRestoreWaitsForAReplicaThatTheLeaderAskedFor(t *testing.T) {
 	}
 }
 
+// metasrv is lost while the leader asks to add one replica. Another one is dead, and can't be
+// newer.
+func TestRestoreWaitsOnlyForTheReplicaThatTheLeaderAskedFor(t *testing.T) {
+	play(t, 3, noRepairs, func(_ *testing.T, c *scenario) {
+		region := c.table("t", 1, 3)[0]
+		leader, followers, _ := c.roles(region)
+		backup := c.backUp()
+		c.fallBehind(region, followers[0])
+		c.fallBehind(region, followers[1])
+		followers[1].kill()
+		c.net.Hold(leader.ip, endpoints[0])
+		followers[0].change(func() { followers[0].stalled = false })
+		time.Sleep(2 * growAfter)
+		c.restore(backup, time.Second)
+		leader.link()
+		time.Sleep(3 * lease)
+		c.written(region)
+	})
+}
+
 // The only replica of a region moves to a node that the backup doesn't know.
 func TestRestoreAfterAMove(t *testing.T) {
 	for _, late := range []bool{false, true} {

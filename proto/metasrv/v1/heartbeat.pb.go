@@ -465,12 +465,14 @@ type ReplicaDescription struct {
 	ReplicaId uint64                 `protobuf:"varint,1,opt,name=replica_id,json=replicaId,proto3" json:"replica_id,omitempty"`
 	// The configuration from the last instruction that the replica has executed.
 	Config *RegionConfig `protobuf:"bytes,2,opt,name=config,proto3" json:"config,omitempty"`
-	// True if no replica can have entered the in-sync set after config. The process must lead the
-	// region in the epoch of config, must have had a lease in this epoch, and must have sent no
-	// InSyncChange with the conf_version of config or a later one.
-	InSyncFinal   bool `protobuf:"varint,3,opt,name=in_sync_final,json=inSyncFinal,proto3" json:"in_sync_final,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// True if only requested_replica_ids can have entered the in-sync set after config. The process
+	// must lead the region in the epoch of config, and must have had a lease in this epoch.
+	InSyncFinal bool `protobuf:"varint,3,opt,name=in_sync_final,json=inSyncFinal,proto3" json:"in_sync_final,omitempty"`
+	// The replicas of each InSyncChange that the process has sent with the conf_version of config or
+	// a later one.
+	RequestedReplicaIds []uint64 `protobuf:"varint,4,rep,packed,name=requested_replica_ids,json=requestedReplicaIds,proto3" json:"requested_replica_ids,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *ReplicaDescription) Reset() {
@@ -522,6 +524,13 @@ func (x *ReplicaDescription) GetInSyncFinal() bool {
 		return x.InSyncFinal
 	}
 	return false
+}
+
+func (x *ReplicaDescription) GetRequestedReplicaIds() []uint64 {
+	if x != nil {
+		return x.RequestedReplicaIds
+	}
+	return nil
 }
 
 // GroupReport is the report of a node about its group.
@@ -2981,12 +2990,13 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\n" +
 	"definition\x18\x02 \x01(\v2\x11.metasrv.v1.TableR\n" +
 	"definition\x12:\n" +
-	"\breplicas\x18\x03 \x03(\v2\x1e.metasrv.v1.ReplicaDescriptionR\breplicas\"\x89\x01\n" +
+	"\breplicas\x18\x03 \x03(\v2\x1e.metasrv.v1.ReplicaDescriptionR\breplicas\"\xbd\x01\n" +
 	"\x12ReplicaDescription\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x01 \x01(\x04R\treplicaId\x120\n" +
 	"\x06config\x18\x02 \x01(\v2\x18.metasrv.v1.RegionConfigR\x06config\x12\"\n" +
-	"\rin_sync_final\x18\x03 \x01(\bR\vinSyncFinal\"}\n" +
+	"\rin_sync_final\x18\x03 \x01(\bR\vinSyncFinal\x122\n" +
+	"\x15requested_replica_ids\x18\x04 \x03(\x04R\x13requestedReplicaIds\"}\n" +
 	"\vGroupReport\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x1b\n" +
