@@ -161,6 +161,10 @@ func (r *Replica) Common(ctx context.Context, p Position) (found Position, err e
 	return Position{Epoch: found.Epoch, Seq: min(found.Seq, r.State().StoredSeq)}, nil
 }
 
+// MaxLogRecords limits the records that Log returns. A follower needs time for each record, however
+// small, and shows progress only after all of them.
+const MaxLogRecords = 512
+
 // Log returns writes from the log, starting at log position first, and the position before them.
 // The records have at most maxBytes in total, but there is at least one record. If the log doesn't
 // have the write at first, Log returns no records.
@@ -171,8 +175,8 @@ func (r *Replica) Log(ctx context.Context, first uint64, maxBytes int) (records 
 			return err
 		}
 		previous = Position{Epoch: epoch, Seq: first - 1}
-		rows, err := f.reader.QueryContext(ctx, "SELECT seq, epoch, write_id, rows FROM log WHERE seq >= ? ORDER BY seq",
-			int64(first)) //nolint:gosec // a log position
+		rows, err := f.reader.QueryContext(ctx, "SELECT seq, epoch, write_id, rows FROM log WHERE seq >= ? ORDER BY seq LIMIT ?",
+			int64(first), MaxLogRecords) //nolint:gosec // a log position
 		if err != nil {
 			return err
 		}

@@ -44,6 +44,9 @@ func number(i int) []any { return []any{int64(i), nil, nil, nil, nil, nil, nil} 
 func tail(t *testing.T, leader *store.Replica, first uint64, n int) store.Tail {
 	t.Helper()
 	records, previous, err := leader.Log(t.Context(), first, 1<<30)
+	for more := records; err == nil && len(more) == store.MaxLogRecords; records = append(records, more...) {
+		more, _, err = leader.Log(t.Context(), first+uint64(len(records)), 1<<30)
+	}
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -354,5 +357,20 @@ func TestLogFitsItsBytes(t *testing.T) {
 	}
 	if want := []int{3, 1, 1}; !slices.Equal(parts, want) {
 		t.Errorf("the log is sent in parts of %v writes, want %v", parts, want)
+	}
+}
+
+func TestLogOfSmallWritesComesInParts(t *testing.T) {
+	t.Parallel()
+	leader := create(t, open(t, t.TempDir()), definition(documents()))
+	var writes []store.Write
+	for i := range store.MaxLogRecords + 1 {
+		writes = append(writes, store.Write{ID: fmt.Append(nil, i), Rows: rowsOf(t, documents(), []any{int64(i), "x"})})
+	}
+	if _, err := leader.Append(t.Context(), leader.State().LeaderEpoch, writes, true, 0); err != nil {
+		t.Fatal(err)
+	}
+	if records, _, err := leader.Log(t.Context(), 1, 8<<20); err != nil || len(records) != store.MaxLogRecords {
+		t.Errorf("the first part has %d records, %v", len(records), err)
 	}
 }
