@@ -93,7 +93,6 @@ func (k *RegionKeeper) asking(change *metasrvpb.InSyncChange) {
 	}
 }
 
-
 // requestedAfter returns the replicas that may have entered the in-sync set of a region after a
 // configuration, and whether the node knows them. Only the region leader adds replicas, and its
 // first lease proves that it has learned what earlier processes asked for. k may be nil.
