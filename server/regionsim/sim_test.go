@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -61,6 +62,9 @@ func TestRegions(t *testing.T) {
 		if only := os.Getenv("EVENTS"); only != "" {
 			s = s.only(slices.DeleteFunc(s.events, func(e event) bool { return !slices.Contains(strings.Split(only, ","), fmt.Sprint(e.number)) }))
 		}
+		if testing.Short() { // the checks would wait for the end of a long lease
+			s = s.only(slices.DeleteFunc(s.events, func(e event) bool { return e.kind.name == "lease-mistyped" }))
+		}
 		o := run(t, s)
 		simulated += o.lasted
 		if len(o.problems) > 0 {
@@ -91,9 +95,26 @@ func (o *outcome) report(t *testing.T, s *schedule) {
 	t.Logf("repeat it: SEED=%d SHRINK=1 make regions", s.seed)
 }
 
-// realLimit limits the real time of a schedule. Simulated time stands still while a goroutine waits
-// for a mutex or computes without end.
-const realLimit = 3 * time.Minute
+const (
+	// standstillLimit is the real time in which the simulated time must advance by a second. It
+	// stands still while a goroutine waits for a mutex or computes without end.
+	standstillLimit = 3 * time.Minute
+	// lifeLimit is the longest simulated time of a schedule.
+	lifeLimit = 24 * time.Hour
+)
+
+// watchClock ends the process with the stacks of all goroutines if a schedule hangs. seconds counts
+// the simulated time. Call it outside of the simulated time.
+func watchClock(ctx context.Context, name string, seconds *atomic.Int64) {
+	for before := int64(-1); sleep(ctx, standstillLimit); {
+		now := seconds.Load()
+		if lived := time.Duration(now) * time.Second; now == before || lived > lifeLimit {
+			debug.SetTraceback("all")
+			panic(fmt.Sprintf("%s: hangs after %s of simulated time", name, lived))
+		}
+		before = now
+	}
+}
 
 // run runs one schedule.
 func run(t *testing.T, s *schedule) *outcome {
@@ -121,10 +142,10 @@ func run(t *testing.T, s *schedule) *outcome {
 // simulate starts the cluster of a schedule in simulated time, calls use, and ends the cluster.
 func simulate(t *testing.T, s *schedule, use func(*cluster)) *outcome {
 	t.Helper()
-	defer time.AfterFunc(realLimit, func() {
-		debug.SetTraceback("all")
-		panic(fmt.Sprintf("%s, seed %d: not ended after %s", t.Name(), s.seed, realLimit))
-	}).Stop()
+	var seconds atomic.Int64
+	watching, stop := context.WithCancel(t.Context())
+	defer stop()
+	go watchClock(watching, fmt.Sprintf("%s, seed %d", t.Name(), s.seed), &seconds)
 	o := &outcome{}
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(context.Background())
@@ -135,6 +156,11 @@ func simulate(t *testing.T, s *schedule, use func(*cluster)) *outcome {
 			o.problems, o.events, o.lasted = c.problems, c.events, time.Since(c.began)
 		}()
 		c.work.Go(c.watchLeases)
+		c.work.Go(func() {
+			for c.pause(time.Second) {
+				seconds.Add(1)
+			}
+		})
 		use(c)
 	})
 	return o
