@@ -27,8 +27,9 @@ type HeartbeatReport struct {
 	// of Collect. Leave out what HeartbeatConfig.Units counts.
 	NodeStat *metasrvpb.NodeStat
 	// RegionStats lists every replica that the node can serve, with its counters since the previous
-	// call of Collect. Leave out the replicas on a disk that refuses writes. metasrv then elects
-	// other nodes for their regions, and keeps the last copy of each region.
+	// call of Collect. Leave out the replicas on a disk that refuses writes, and count them in
+	// NodeStat.UnlistedReplicas. metasrv then elects other nodes for their regions, and keeps the
+	// last copy of each region.
 	RegionStats []*metasrvpb.RegionStat
 	// IsLeader says that the node is the writer of its group. If there is a GroupKeeper, the keeper
 	// sets this field.

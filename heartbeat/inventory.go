@@ -140,14 +140,15 @@ type Listing struct {
 	Empty, Kept bool
 }
 
-// Listings returns the nodes that have listed their replicas.
+// Listings returns the nodes that have listed their replicas. It omits nodes that say that their
+// list is incomplete.
 func (t *Tracker) Listings() map[metasrv.NodeID]Listing {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	listed := make(map[metasrv.NodeID]Listing, len(t.nodes))
 	for id, h := range t.nodes {
 		h.mu.Lock()
-		if !h.inventory.listed.IsZero() {
+		if !h.inventory.listed.IsZero() && h.stat.GetUnlistedReplicas() == 0 {
 			listed[id] = Listing{Empty: len(h.reports) == 0, Kept: len(h.kept()) > 0}
 		}
 		h.mu.Unlock()

@@ -168,8 +168,8 @@ func (l *Loop) step(ctx context.Context, accepts func(metasrv.TableID) bool) (bu
 // changedNodes returns the command that records which datanodes have orphans, so that the next
 // metasrv leader knows it for silent ones.
 //
-// A node with a full disk lists no replicas. So an empty list counts only for a node of which the
-// state knows nothing, which is how a new node looks.
+// A node with a full disk lists no replicas, and may not say so. So an empty list counts only for a
+// node of which the state knows nothing, which is how a new node looks.
 func changedNodes(v state.View, listed map[metasrv.NodeID]heartbeat.Listing) *storagepb.RestoreTables {
 	cmd := &storagepb.RestoreTables{}
 	for _, id := range slices.Sorted(maps.Keys(listed)) {

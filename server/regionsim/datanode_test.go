@@ -284,6 +284,9 @@ func (p *process) collect(context.Context) (client.HeartbeatReport, error) {
 	report := client.HeartbeatReport{NodeStat: &metasrvpb.NodeStat{}}
 	p.reportGroup(&report)
 	if p.n.full || p.n.readOnly {
+		if !p.n.released {
+			report.NodeStat.UnlistedReplicas = uint64(len(p.disk.replicas))
+		}
 		return report, nil // the node can serve none of its replicas
 	}
 	for _, r := range p.disk.sorted() {

@@ -183,6 +183,27 @@ func TestRemovalAfterARestoreKeepsUnknownTables(t *testing.T) {
 	}
 }
 
+// A datanode that the backup lacks has the only copy of a table, but lists no replicas because its
+// disk is full. It is not removed without --accept-data-loss, unlike an empty datanode.
+func TestRemovalAfterARestoreKeepsANewNodeWithAFullDisk(t *testing.T) {
+	play(t, 0, noRepairs, func(_ *testing.T, c *scenario) {
+		backup := c.backUp()
+		n := c.join()
+		region := c.table("t", 1, 1)[0]
+		c.written(region)
+		empty := c.join()
+		n.change(func() { n.full, empty.full = true, true })
+		c.restoreFrom(backup)
+		c.confirm(false)
+		c.bringDown(n, empty)
+		c.refused(removeNode(n.id, true, false), lastReplica)
+		c.run(removeNode(empty.id, false, false))
+		n.change(func() { n.full = false })
+		n.start()
+		c.written(region)
+	})
+}
+
 // A datanode runs, but takes long for its first report. No new table may take the name of its
 // table meanwhile.
 func TestNewTablesWaitForTheFirstReports(t *testing.T) {

@@ -29,6 +29,9 @@ func testFullDiskIsNotReported(t *testing.T) {
 	if n := reported(); n != 0 {
 		t.Errorf("%d regions on a full disk are reported", n)
 	}
+	if n := g.service.report().NodeStat.GetUnlistedReplicas(); n != 1 {
+		t.Errorf("%d replicas on a full disk are counted as unlisted, want 1", n)
+	}
 	free()
 	if !errors.Is(err, store.ErrNoWrites) {
 		t.Errorf("a change on a full disk: %v, want ErrNoWrites", err)

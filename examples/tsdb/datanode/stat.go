@@ -62,10 +62,10 @@ func (s *Service) countRows() {
 // elected leader could not store its epoch.
 func (s *Service) report() client.HeartbeatReport {
 	tables := map[metasrv.TableID]bool{}
-	report := client.HeartbeatReport{}
+	report := client.HeartbeatReport{NodeStat: &metasrvpb.NodeStat{}}
 	began, replicas := time.Now(), s.store.Replicas()
 	if s.store.Disk() != nil {
-		replicas = nil
+		replicas, report.NodeStat.UnlistedReplicas = nil, uint64(len(replicas))
 	}
 	for _, r := range replicas {
 		if r.Damage() != nil {
@@ -94,9 +94,7 @@ func (s *Service) report() client.HeartbeatReport {
 		}
 		report.RegionStats = append(report.RegionStats, stat)
 	}
-	report.NodeStat = &metasrvpb.NodeStat{
-		TableNum: uint64(len(tables)), RegionNum: uint64(len(report.RegionStats)),
-	}
+	report.NodeStat.TableNum, report.NodeStat.RegionNum = uint64(len(tables)), uint64(len(report.RegionStats))
 	return report
 }
 

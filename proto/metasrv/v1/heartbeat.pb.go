@@ -1061,10 +1061,13 @@ type NodeStat struct {
 	// Compute capacity units in the interval. One unit is 1 ms of CPU time of a query.
 	Ccus uint64 `protobuf:"varint,22,opt,name=ccus,proto3" json:"ccus,omitempty"`
 	// Number of queries in progress.
-	Queries       uint32            `protobuf:"varint,23,opt,name=queries,proto3" json:"queries,omitempty"`
-	Attrs         map[string]string `protobuf:"bytes,100,rep,name=attrs,proto3" json:"attrs,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Queries uint32 `protobuf:"varint,23,opt,name=queries,proto3" json:"queries,omitempty"`
+	// Number of replicas that the node has, but doesn't list because their disk refuses writes.
+	// Without it, metasrv can't tell such a node from an empty one after a restore.
+	UnlistedReplicas uint64            `protobuf:"varint,24,opt,name=unlisted_replicas,json=unlistedReplicas,proto3" json:"unlisted_replicas,omitempty"`
+	Attrs            map[string]string `protobuf:"bytes,100,rep,name=attrs,proto3" json:"attrs,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *NodeStat) Reset() {
@@ -1177,6 +1180,13 @@ func (x *NodeStat) GetCcus() uint64 {
 func (x *NodeStat) GetQueries() uint32 {
 	if x != nil {
 		return x.Queries
+	}
+	return 0
+}
+
+func (x *NodeStat) GetUnlistedReplicas() uint64 {
+	if x != nil {
+		return x.UnlistedReplicas
 	}
 	return 0
 }
@@ -3035,7 +3045,7 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\x13in_sync_replica_ids\x18\x06 \x03(\x04R\x10inSyncReplicaIds\"v\n" +
 	"\fTimeInterval\x124\n" +
 	"\x16start_timestamp_millis\x18\x01 \x01(\x04R\x14startTimestampMillis\x120\n" +
-	"\x14end_timestamp_millis\x18\x02 \x01(\x04R\x12endTimestampMillis\"\xd8\x03\n" +
+	"\x14end_timestamp_millis\x18\x02 \x01(\x04R\x12endTimestampMillis\"\x85\x04\n" +
 	"\bNodeStat\x12\x12\n" +
 	"\x04rcus\x18\x01 \x01(\x04R\x04rcus\x12\x12\n" +
 	"\x04wcus\x18\x02 \x01(\x04R\x04wcus\x12\x1b\n" +
@@ -3050,7 +3060,8 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\x11memory_used_bytes\x18\x14 \x01(\x04R\x0fmemoryUsedBytes\x12&\n" +
 	"\x0fdisk_used_bytes\x18\x15 \x01(\x04R\rdiskUsedBytes\x12\x12\n" +
 	"\x04ccus\x18\x16 \x01(\x04R\x04ccus\x12\x18\n" +
-	"\aqueries\x18\x17 \x01(\rR\aqueries\x125\n" +
+	"\aqueries\x18\x17 \x01(\rR\aqueries\x12+\n" +
+	"\x11unlisted_replicas\x18\x18 \x01(\x04R\x10unlistedReplicas\x125\n" +
 	"\x05attrs\x18d \x03(\v2\x1f.metasrv.v1.NodeStat.AttrsEntryR\x05attrs\x1a8\n" +
 	"\n" +
 	"AttrsEntry\x12\x10\n" +
