@@ -140,6 +140,9 @@ var (
 	ErrStaleIncarnation = define(KindFailedPrecondition, "STALE_INCARNATION")
 	// ErrNodeIDTaken: another process has the node id and sends heartbeats.
 	ErrNodeIDTaken = define(KindFailedPrecondition, "NODE_ID_TAKEN")
+	// ErrWrongNode: another datanode has the address of the datanode that the request is for.
+	// Nothing was read or written.
+	ErrWrongNode = define(KindUnavailable, "WRONG_NODE")
 	// ErrStreamReplaced: the same process has opened a newer heartbeat stream.
 	ErrStreamReplaced = define(KindAborted, "STREAM_REPLACED")
 	// ErrNotRegionLeader: this node does not lead the region. Nothing was written.

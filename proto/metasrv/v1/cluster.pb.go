@@ -315,6 +315,14 @@ type StatusResponse struct {
 	// Tables that a restored state lacks and can't adopt, although datanodes have their replicas.
 	// Only from the metasrv leader.
 	OrphanedTables uint64 `protobuf:"varint,38,opt,name=orphaned_tables,json=orphanedTables,proto3" json:"orphaned_tables,omitempty"`
+	// What is wrong with this member although it runs. The metasrv leader adds what the other members
+	// report, and the problems of the cluster that no other field has.
+	Problems []*Problem `protobuf:"bytes,39,rep,name=problems,proto3" json:"problems,omitempty"`
+	// Random number of the member's process. Two processes with the same member id are copies of one
+	// data folder.
+	Process uint64 `protobuf:"fixed64,40,opt,name=process,proto3" json:"process,omitempty"`
+	// The member's --leader-priority. Absent in earlier releases.
+	LeaderPriority *uint32 `protobuf:"varint,41,opt,name=leader_priority,json=leaderPriority,proto3,oneof" json:"leader_priority,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -503,6 +511,91 @@ func (x *StatusResponse) GetOrphanedTables() uint64 {
 	return 0
 }
 
+func (x *StatusResponse) GetProblems() []*Problem {
+	if x != nil {
+		return x.Problems
+	}
+	return nil
+}
+
+func (x *StatusResponse) GetProcess() uint64 {
+	if x != nil {
+		return x.Process
+	}
+	return 0
+}
+
+func (x *StatusResponse) GetLeaderPriority() uint32 {
+	if x != nil && x.LeaderPriority != nil {
+		return *x.LeaderPriority
+	}
+	return 0
+}
+
+// Problem is something that is wrong with a cluster.
+type Problem struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Stable name for programs, such as slow_disk.
+	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	// The member that has the problem. Empty if it isn't a problem of one member.
+	Member string `protobuf:"bytes,2,opt,name=member,proto3" json:"member,omitempty"`
+	// What is wrong, and the command that helps, for people.
+	Text          string `protobuf:"bytes,3,opt,name=text,proto3" json:"text,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Problem) Reset() {
+	*x = Problem{}
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Problem) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Problem) ProtoMessage() {}
+
+func (x *Problem) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Problem.ProtoReflect.Descriptor instead.
+func (*Problem) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *Problem) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *Problem) GetMember() string {
+	if x != nil {
+		return x.Member
+	}
+	return ""
+}
+
+func (x *Problem) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
 type ListMembersRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Header        *RequestHeader         `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
@@ -512,7 +605,7 @@ type ListMembersRequest struct {
 
 func (x *ListMembersRequest) Reset() {
 	*x = ListMembersRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[2]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -524,7 +617,7 @@ func (x *ListMembersRequest) String() string {
 func (*ListMembersRequest) ProtoMessage() {}
 
 func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[2]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -537,7 +630,7 @@ func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersRequest.ProtoReflect.Descriptor instead.
 func (*ListMembersRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{2}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *ListMembersRequest) GetHeader() *RequestHeader {
@@ -561,7 +654,7 @@ type ListMembersResponse struct {
 
 func (x *ListMembersResponse) Reset() {
 	*x = ListMembersResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[3]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -573,7 +666,7 @@ func (x *ListMembersResponse) String() string {
 func (*ListMembersResponse) ProtoMessage() {}
 
 func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[3]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -586,7 +679,7 @@ func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersResponse.ProtoReflect.Descriptor instead.
 func (*ListMembersResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{3}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ListMembersResponse) GetHeader() *ResponseHeader {
@@ -668,7 +761,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[4]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -680,7 +773,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[4]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -693,7 +786,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{4}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Node) GetPeer() *Peer {
@@ -886,7 +979,7 @@ type ListNodesRequest struct {
 
 func (x *ListNodesRequest) Reset() {
 	*x = ListNodesRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[5]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -898,7 +991,7 @@ func (x *ListNodesRequest) String() string {
 func (*ListNodesRequest) ProtoMessage() {}
 
 func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[5]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -911,7 +1004,7 @@ func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesRequest.ProtoReflect.Descriptor instead.
 func (*ListNodesRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{5}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ListNodesRequest) GetHeader() *RequestHeader {
@@ -956,7 +1049,7 @@ type ListNodesResponse struct {
 
 func (x *ListNodesResponse) Reset() {
 	*x = ListNodesResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[6]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -968,7 +1061,7 @@ func (x *ListNodesResponse) String() string {
 func (*ListNodesResponse) ProtoMessage() {}
 
 func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[6]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -981,7 +1074,7 @@ func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesResponse.ProtoReflect.Descriptor instead.
 func (*ListNodesResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{6}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ListNodesResponse) GetHeader() *ResponseHeader {
@@ -1015,7 +1108,7 @@ type GetNodeRequest struct {
 
 func (x *GetNodeRequest) Reset() {
 	*x = GetNodeRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[7]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1027,7 +1120,7 @@ func (x *GetNodeRequest) String() string {
 func (*GetNodeRequest) ProtoMessage() {}
 
 func (x *GetNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[7]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1040,7 +1133,7 @@ func (x *GetNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetNodeRequest.ProtoReflect.Descriptor instead.
 func (*GetNodeRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{7}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *GetNodeRequest) GetHeader() *RequestHeader {
@@ -1067,7 +1160,7 @@ type GetNodeResponse struct {
 
 func (x *GetNodeResponse) Reset() {
 	*x = GetNodeResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[8]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1079,7 +1172,7 @@ func (x *GetNodeResponse) String() string {
 func (*GetNodeResponse) ProtoMessage() {}
 
 func (x *GetNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[8]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1092,7 +1185,7 @@ func (x *GetNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetNodeResponse.ProtoReflect.Descriptor instead.
 func (*GetNodeResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{8}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *GetNodeResponse) GetHeader() *ResponseHeader {
@@ -1128,7 +1221,7 @@ type Replica struct {
 
 func (x *Replica) Reset() {
 	*x = Replica{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[9]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1140,7 +1233,7 @@ func (x *Replica) String() string {
 func (*Replica) ProtoMessage() {}
 
 func (x *Replica) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[9]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1153,7 +1246,7 @@ func (x *Replica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replica.ProtoReflect.Descriptor instead.
 func (*Replica) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{9}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Replica) GetReplicaId() uint64 {
@@ -1219,7 +1312,7 @@ type RegionInfo struct {
 
 func (x *RegionInfo) Reset() {
 	*x = RegionInfo{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[10]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1231,7 +1324,7 @@ func (x *RegionInfo) String() string {
 func (*RegionInfo) ProtoMessage() {}
 
 func (x *RegionInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[10]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1244,7 +1337,7 @@ func (x *RegionInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegionInfo.ProtoReflect.Descriptor instead.
 func (*RegionInfo) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{10}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *RegionInfo) GetRegionId() uint64 {
@@ -1330,7 +1423,7 @@ type ListRegionsRequest struct {
 
 func (x *ListRegionsRequest) Reset() {
 	*x = ListRegionsRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[11]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1342,7 +1435,7 @@ func (x *ListRegionsRequest) String() string {
 func (*ListRegionsRequest) ProtoMessage() {}
 
 func (x *ListRegionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[11]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1355,7 +1448,7 @@ func (x *ListRegionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRegionsRequest.ProtoReflect.Descriptor instead.
 func (*ListRegionsRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{11}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ListRegionsRequest) GetHeader() *RequestHeader {
@@ -1414,7 +1507,7 @@ type ListRegionsResponse struct {
 
 func (x *ListRegionsResponse) Reset() {
 	*x = ListRegionsResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[12]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1426,7 +1519,7 @@ func (x *ListRegionsResponse) String() string {
 func (*ListRegionsResponse) ProtoMessage() {}
 
 func (x *ListRegionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[12]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1439,7 +1532,7 @@ func (x *ListRegionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRegionsResponse.ProtoReflect.Descriptor instead.
 func (*ListRegionsResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{12}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ListRegionsResponse) GetHeader() *ResponseHeader {
@@ -1473,7 +1566,7 @@ type GetRegionRequest struct {
 
 func (x *GetRegionRequest) Reset() {
 	*x = GetRegionRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[13]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1485,7 +1578,7 @@ func (x *GetRegionRequest) String() string {
 func (*GetRegionRequest) ProtoMessage() {}
 
 func (x *GetRegionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[13]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1498,7 +1591,7 @@ func (x *GetRegionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRegionRequest.ProtoReflect.Descriptor instead.
 func (*GetRegionRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{13}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *GetRegionRequest) GetHeader() *RequestHeader {
@@ -1527,7 +1620,7 @@ type GetRegionResponse struct {
 
 func (x *GetRegionResponse) Reset() {
 	*x = GetRegionResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[14]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1539,7 +1632,7 @@ func (x *GetRegionResponse) String() string {
 func (*GetRegionResponse) ProtoMessage() {}
 
 func (x *GetRegionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[14]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1552,7 +1645,7 @@ func (x *GetRegionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRegionResponse.ProtoReflect.Descriptor instead.
 func (*GetRegionResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{14}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *GetRegionResponse) GetHeader() *ResponseHeader {
@@ -1585,7 +1678,7 @@ type StatsRequest struct {
 
 func (x *StatsRequest) Reset() {
 	*x = StatsRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[15]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1597,7 +1690,7 @@ func (x *StatsRequest) String() string {
 func (*StatsRequest) ProtoMessage() {}
 
 func (x *StatsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[15]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1610,7 +1703,7 @@ func (x *StatsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatsRequest.ProtoReflect.Descriptor instead.
 func (*StatsRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{15}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *StatsRequest) GetHeader() *RequestHeader {
@@ -1659,7 +1752,7 @@ type StatsResponse struct {
 
 func (x *StatsResponse) Reset() {
 	*x = StatsResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[16]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1671,7 +1764,7 @@ func (x *StatsResponse) String() string {
 func (*StatsResponse) ProtoMessage() {}
 
 func (x *StatsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[16]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1684,7 +1777,7 @@ func (x *StatsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatsResponse.ProtoReflect.Descriptor instead.
 func (*StatsResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{16}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *StatsResponse) GetHeader() *ResponseHeader {
@@ -1831,7 +1924,7 @@ type RegionRemedy struct {
 
 func (x *RegionRemedy) Reset() {
 	*x = RegionRemedy{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[17]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1843,7 +1936,7 @@ func (x *RegionRemedy) String() string {
 func (*RegionRemedy) ProtoMessage() {}
 
 func (x *RegionRemedy) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[17]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1856,7 +1949,7 @@ func (x *RegionRemedy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegionRemedy.ProtoReflect.Descriptor instead.
 func (*RegionRemedy) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{17}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *RegionRemedy) GetStep() RegionStep {
@@ -1903,7 +1996,7 @@ type OpenSessionRequest struct {
 
 func (x *OpenSessionRequest) Reset() {
 	*x = OpenSessionRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[18]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1915,7 +2008,7 @@ func (x *OpenSessionRequest) String() string {
 func (*OpenSessionRequest) ProtoMessage() {}
 
 func (x *OpenSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[18]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1928,7 +2021,7 @@ func (x *OpenSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSessionRequest.ProtoReflect.Descriptor instead.
 func (*OpenSessionRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{18}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *OpenSessionRequest) GetHeader() *RequestHeader {
@@ -1948,7 +2041,7 @@ type OpenSessionResponse struct {
 
 func (x *OpenSessionResponse) Reset() {
 	*x = OpenSessionResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[19]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1960,7 +2053,7 @@ func (x *OpenSessionResponse) String() string {
 func (*OpenSessionResponse) ProtoMessage() {}
 
 func (x *OpenSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[19]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1973,7 +2066,7 @@ func (x *OpenSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSessionResponse.ProtoReflect.Descriptor instead.
 func (*OpenSessionResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{19}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *OpenSessionResponse) GetHeader() *ResponseHeader {
@@ -2000,7 +2093,7 @@ type CloseSessionRequest struct {
 
 func (x *CloseSessionRequest) Reset() {
 	*x = CloseSessionRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[20]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2012,7 +2105,7 @@ func (x *CloseSessionRequest) String() string {
 func (*CloseSessionRequest) ProtoMessage() {}
 
 func (x *CloseSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[20]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2025,7 +2118,7 @@ func (x *CloseSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSessionRequest.ProtoReflect.Descriptor instead.
 func (*CloseSessionRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{20}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *CloseSessionRequest) GetHeader() *RequestHeader {
@@ -2051,7 +2144,7 @@ type CloseSessionResponse struct {
 
 func (x *CloseSessionResponse) Reset() {
 	*x = CloseSessionResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[21]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2063,7 +2156,7 @@ func (x *CloseSessionResponse) String() string {
 func (*CloseSessionResponse) ProtoMessage() {}
 
 func (x *CloseSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[21]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2076,7 +2169,7 @@ func (x *CloseSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSessionResponse.ProtoReflect.Descriptor instead.
 func (*CloseSessionResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{21}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *CloseSessionResponse) GetHeader() *ResponseHeader {
@@ -2102,7 +2195,7 @@ type WatchNodesRequest struct {
 
 func (x *WatchNodesRequest) Reset() {
 	*x = WatchNodesRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[22]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2114,7 +2207,7 @@ func (x *WatchNodesRequest) String() string {
 func (*WatchNodesRequest) ProtoMessage() {}
 
 func (x *WatchNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[22]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2127,7 +2220,7 @@ func (x *WatchNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchNodesRequest.ProtoReflect.Descriptor instead.
 func (*WatchNodesRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{22}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *WatchNodesRequest) GetHeader() *RequestHeader {
@@ -2172,7 +2265,7 @@ type WatchNodesResponse struct {
 
 func (x *WatchNodesResponse) Reset() {
 	*x = WatchNodesResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[23]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2184,7 +2277,7 @@ func (x *WatchNodesResponse) String() string {
 func (*WatchNodesResponse) ProtoMessage() {}
 
 func (x *WatchNodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[23]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2197,7 +2290,7 @@ func (x *WatchNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchNodesResponse.ProtoReflect.Descriptor instead.
 func (*WatchNodesResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{23}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *WatchNodesResponse) GetHeader() *ResponseHeader {
@@ -2236,7 +2329,7 @@ type NodeEvent struct {
 
 func (x *NodeEvent) Reset() {
 	*x = NodeEvent{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[24]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2248,7 +2341,7 @@ func (x *NodeEvent) String() string {
 func (*NodeEvent) ProtoMessage() {}
 
 func (x *NodeEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[24]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2261,7 +2354,7 @@ func (x *NodeEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeEvent.ProtoReflect.Descriptor instead.
 func (*NodeEvent) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{24}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *NodeEvent) GetRevision() uint64 {
@@ -2336,7 +2429,7 @@ type ClusterConfig struct {
 
 func (x *ClusterConfig) Reset() {
 	*x = ClusterConfig{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[25]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2348,7 +2441,7 @@ func (x *ClusterConfig) String() string {
 func (*ClusterConfig) ProtoMessage() {}
 
 func (x *ClusterConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[25]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2361,7 +2454,7 @@ func (x *ClusterConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterConfig.ProtoReflect.Descriptor instead.
 func (*ClusterConfig) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{25}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ClusterConfig) GetMaintenance() *MaintenanceMode {
@@ -2411,7 +2504,7 @@ type MaintenanceMode struct {
 
 func (x *MaintenanceMode) Reset() {
 	*x = MaintenanceMode{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[26]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2423,7 +2516,7 @@ func (x *MaintenanceMode) String() string {
 func (*MaintenanceMode) ProtoMessage() {}
 
 func (x *MaintenanceMode) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[26]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2436,7 +2529,7 @@ func (x *MaintenanceMode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MaintenanceMode.ProtoReflect.Descriptor instead.
 func (*MaintenanceMode) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{26}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *MaintenanceMode) GetReason() string {
@@ -2462,7 +2555,7 @@ type GetConfigRequest struct {
 
 func (x *GetConfigRequest) Reset() {
 	*x = GetConfigRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[27]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2474,7 +2567,7 @@ func (x *GetConfigRequest) String() string {
 func (*GetConfigRequest) ProtoMessage() {}
 
 func (x *GetConfigRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[27]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2487,7 +2580,7 @@ func (x *GetConfigRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConfigRequest.ProtoReflect.Descriptor instead.
 func (*GetConfigRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{27}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *GetConfigRequest) GetHeader() *RequestHeader {
@@ -2509,7 +2602,7 @@ type GetConfigResponse struct {
 
 func (x *GetConfigResponse) Reset() {
 	*x = GetConfigResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[28]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2521,7 +2614,7 @@ func (x *GetConfigResponse) String() string {
 func (*GetConfigResponse) ProtoMessage() {}
 
 func (x *GetConfigResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[28]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2534,7 +2627,7 @@ func (x *GetConfigResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConfigResponse.ProtoReflect.Descriptor instead.
 func (*GetConfigResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{28}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *GetConfigResponse) GetHeader() *ResponseHeader {
@@ -2573,7 +2666,7 @@ type FailoverStatus struct {
 
 func (x *FailoverStatus) Reset() {
 	*x = FailoverStatus{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[29]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2585,7 +2678,7 @@ func (x *FailoverStatus) String() string {
 func (*FailoverStatus) ProtoMessage() {}
 
 func (x *FailoverStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[29]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2598,7 +2691,7 @@ func (x *FailoverStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailoverStatus.ProtoReflect.Descriptor instead.
 func (*FailoverStatus) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{29}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *FailoverStatus) GetPaused() string {
@@ -2639,7 +2732,7 @@ type ConfigureRequest struct {
 
 func (x *ConfigureRequest) Reset() {
 	*x = ConfigureRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[30]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2651,7 +2744,7 @@ func (x *ConfigureRequest) String() string {
 func (*ConfigureRequest) ProtoMessage() {}
 
 func (x *ConfigureRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[30]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2664,7 +2757,7 @@ func (x *ConfigureRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureRequest.ProtoReflect.Descriptor instead.
 func (*ConfigureRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{30}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ConfigureRequest) GetHeader() *RequestHeader {
@@ -2774,7 +2867,7 @@ type EndMaintenance struct {
 
 func (x *EndMaintenance) Reset() {
 	*x = EndMaintenance{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[31]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2786,7 +2879,7 @@ func (x *EndMaintenance) String() string {
 func (*EndMaintenance) ProtoMessage() {}
 
 func (x *EndMaintenance) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[31]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2799,7 +2892,7 @@ func (x *EndMaintenance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndMaintenance.ProtoReflect.Descriptor instead.
 func (*EndMaintenance) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{31}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{32}
 }
 
 type ConfigureResponse struct {
@@ -2812,7 +2905,7 @@ type ConfigureResponse struct {
 
 func (x *ConfigureResponse) Reset() {
 	*x = ConfigureResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[32]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2824,7 +2917,7 @@ func (x *ConfigureResponse) String() string {
 func (*ConfigureResponse) ProtoMessage() {}
 
 func (x *ConfigureResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[32]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2837,7 +2930,7 @@ func (x *ConfigureResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureResponse.ProtoReflect.Descriptor instead.
 func (*ConfigureResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{32}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ConfigureResponse) GetHeader() *ResponseHeader {
@@ -2867,7 +2960,7 @@ type ListGroupsRequest struct {
 
 func (x *ListGroupsRequest) Reset() {
 	*x = ListGroupsRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[33]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2879,7 +2972,7 @@ func (x *ListGroupsRequest) String() string {
 func (*ListGroupsRequest) ProtoMessage() {}
 
 func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[33]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2892,7 +2985,7 @@ func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsRequest.ProtoReflect.Descriptor instead.
 func (*ListGroupsRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{33}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ListGroupsRequest) GetHeader() *RequestHeader {
@@ -2930,7 +3023,7 @@ type ListGroupsResponse struct {
 
 func (x *ListGroupsResponse) Reset() {
 	*x = ListGroupsResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[34]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2942,7 +3035,7 @@ func (x *ListGroupsResponse) String() string {
 func (*ListGroupsResponse) ProtoMessage() {}
 
 func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[34]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2955,7 +3048,7 @@ func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsResponse.ProtoReflect.Descriptor instead.
 func (*ListGroupsResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{34}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ListGroupsResponse) GetHeader() *ResponseHeader {
@@ -2998,7 +3091,7 @@ type GroupInfo struct {
 
 func (x *GroupInfo) Reset() {
 	*x = GroupInfo{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[35]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3010,7 +3103,7 @@ func (x *GroupInfo) String() string {
 func (*GroupInfo) ProtoMessage() {}
 
 func (x *GroupInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[35]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3023,7 +3116,7 @@ func (x *GroupInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupInfo.ProtoReflect.Descriptor instead.
 func (*GroupInfo) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{35}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *GroupInfo) GetStatus() *GroupStatus {
@@ -3076,7 +3169,7 @@ type ElectGroupWriterRequest struct {
 
 func (x *ElectGroupWriterRequest) Reset() {
 	*x = ElectGroupWriterRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[36]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3088,7 +3181,7 @@ func (x *ElectGroupWriterRequest) String() string {
 func (*ElectGroupWriterRequest) ProtoMessage() {}
 
 func (x *ElectGroupWriterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[36]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3101,7 +3194,7 @@ func (x *ElectGroupWriterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectGroupWriterRequest.ProtoReflect.Descriptor instead.
 func (*ElectGroupWriterRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{36}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ElectGroupWriterRequest) GetHeader() *RequestHeader {
@@ -3142,7 +3235,7 @@ type ElectGroupWriterResponse struct {
 
 func (x *ElectGroupWriterResponse) Reset() {
 	*x = ElectGroupWriterResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[37]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3154,7 +3247,7 @@ func (x *ElectGroupWriterResponse) String() string {
 func (*ElectGroupWriterResponse) ProtoMessage() {}
 
 func (x *ElectGroupWriterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[37]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3167,7 +3260,7 @@ func (x *ElectGroupWriterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectGroupWriterResponse.ProtoReflect.Descriptor instead.
 func (*ElectGroupWriterResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{37}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ElectGroupWriterResponse) GetHeader() *ResponseHeader {
@@ -3210,7 +3303,7 @@ type GetLoadRequest struct {
 
 func (x *GetLoadRequest) Reset() {
 	*x = GetLoadRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[38]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3222,7 +3315,7 @@ func (x *GetLoadRequest) String() string {
 func (*GetLoadRequest) ProtoMessage() {}
 
 func (x *GetLoadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[38]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3235,7 +3328,7 @@ func (x *GetLoadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLoadRequest.ProtoReflect.Descriptor instead.
 func (*GetLoadRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{38}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *GetLoadRequest) GetHeader() *RequestHeader {
@@ -3348,7 +3441,7 @@ type GetLoadResponse struct {
 
 func (x *GetLoadResponse) Reset() {
 	*x = GetLoadResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[39]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3360,7 +3453,7 @@ func (x *GetLoadResponse) String() string {
 func (*GetLoadResponse) ProtoMessage() {}
 
 func (x *GetLoadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[39]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3373,7 +3466,7 @@ func (x *GetLoadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLoadResponse.ProtoReflect.Descriptor instead.
 func (*GetLoadResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{39}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *GetLoadResponse) GetHeader() *ResponseHeader {
@@ -3445,7 +3538,7 @@ type LoadRate struct {
 
 func (x *LoadRate) Reset() {
 	*x = LoadRate{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[40]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3457,7 +3550,7 @@ func (x *LoadRate) String() string {
 func (*LoadRate) ProtoMessage() {}
 
 func (x *LoadRate) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[40]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3470,7 +3563,7 @@ func (x *LoadRate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadRate.ProtoReflect.Descriptor instead.
 func (*LoadRate) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{40}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *LoadRate) GetRcusPerSecond() float64 {
@@ -3504,7 +3597,7 @@ type LoadInterval struct {
 
 func (x *LoadInterval) Reset() {
 	*x = LoadInterval{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[41]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3516,7 +3609,7 @@ func (x *LoadInterval) String() string {
 func (*LoadInterval) ProtoMessage() {}
 
 func (x *LoadInterval) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[41]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3529,7 +3622,7 @@ func (x *LoadInterval) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadInterval.ProtoReflect.Descriptor instead.
 func (*LoadInterval) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{41}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *LoadInterval) GetStartMs() int64 {
@@ -3579,7 +3672,7 @@ type LoadForecast struct {
 
 func (x *LoadForecast) Reset() {
 	*x = LoadForecast{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[42]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3591,7 +3684,7 @@ func (x *LoadForecast) String() string {
 func (*LoadForecast) ProtoMessage() {}
 
 func (x *LoadForecast) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[42]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3604,7 +3697,7 @@ func (x *LoadForecast) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadForecast.ProtoReflect.Descriptor instead.
 func (*LoadForecast) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{42}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *LoadForecast) GetAheadMs() uint64 {
@@ -3648,7 +3741,7 @@ type ListLoadsRequest struct {
 
 func (x *ListLoadsRequest) Reset() {
 	*x = ListLoadsRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[43]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3660,7 +3753,7 @@ func (x *ListLoadsRequest) String() string {
 func (*ListLoadsRequest) ProtoMessage() {}
 
 func (x *ListLoadsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[43]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3673,7 +3766,7 @@ func (x *ListLoadsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLoadsRequest.ProtoReflect.Descriptor instead.
 func (*ListLoadsRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{43}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ListLoadsRequest) GetHeader() *RequestHeader {
@@ -3711,7 +3804,7 @@ type ListLoadsResponse struct {
 
 func (x *ListLoadsResponse) Reset() {
 	*x = ListLoadsResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[44]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3723,7 +3816,7 @@ func (x *ListLoadsResponse) String() string {
 func (*ListLoadsResponse) ProtoMessage() {}
 
 func (x *ListLoadsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[44]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3736,7 +3829,7 @@ func (x *ListLoadsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLoadsResponse.ProtoReflect.Descriptor instead.
 func (*ListLoadsResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{44}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ListLoadsResponse) GetHeader() *ResponseHeader {
@@ -3780,7 +3873,7 @@ type RegionLoads struct {
 
 func (x *RegionLoads) Reset() {
 	*x = RegionLoads{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[45]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3792,7 +3885,7 @@ func (x *RegionLoads) String() string {
 func (*RegionLoads) ProtoMessage() {}
 
 func (x *RegionLoads) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[45]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3805,7 +3898,7 @@ func (x *RegionLoads) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegionLoads.ProtoReflect.Descriptor instead.
 func (*RegionLoads) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{45}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *RegionLoads) GetRegionId() uint64 {
@@ -3857,7 +3950,7 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\x18metasrv/v1/cluster.proto\x12\n" +
 	"metasrv.v1\x1a\x17metasrv/v1/header.proto\x1a\x1ametasrv/v1/heartbeat.proto\x1a\x1ametasrv/v1/procedure.proto\x1a\x16metasrv/v1/table.proto\"B\n" +
 	"\rStatusRequest\x121\n" +
-	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\"\x8e\x06\n" +
+	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\"\x9b\a\n" +
 	"\x0eStatusResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x12*\n" +
 	"\x06member\x18\x02 \x01(\v2\x12.metasrv.v1.MemberR\x06member\x12*\n" +
@@ -3883,7 +3976,15 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\tnot_ready\x18# \x01(\tR\bnotReady\x12\x18\n" +
 	"\anotices\x18$ \x03(\tR\anotices\x12%\n" +
 	"\x0egroup_problems\x18% \x03(\tR\rgroupProblems\x12'\n" +
-	"\x0forphaned_tables\x18& \x01(\x04R\x0eorphanedTables\"G\n" +
+	"\x0forphaned_tables\x18& \x01(\x04R\x0eorphanedTables\x12/\n" +
+	"\bproblems\x18' \x03(\v2\x13.metasrv.v1.ProblemR\bproblems\x12\x18\n" +
+	"\aprocess\x18( \x01(\x06R\aprocess\x12,\n" +
+	"\x0fleader_priority\x18) \x01(\rH\x00R\x0eleaderPriority\x88\x01\x01B\x12\n" +
+	"\x10_leader_priority\"I\n" +
+	"\aProblem\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x16\n" +
+	"\x06member\x18\x02 \x01(\tR\x06member\x12\x12\n" +
+	"\x04text\x18\x03 \x01(\tR\x04text\"G\n" +
 	"\x12ListMembersRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\"\xa8\x01\n" +
 	"\x13ListMembersResponse\x122\n" +
@@ -4199,213 +4300,215 @@ func file_metasrv_v1_cluster_proto_rawDescGZIP() []byte {
 }
 
 var file_metasrv_v1_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_metasrv_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 46)
+var file_metasrv_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 47)
 var file_metasrv_v1_cluster_proto_goTypes = []any{
 	(NodeState)(0),                   // 0: metasrv.v1.NodeState
 	(NodeDrain)(0),                   // 1: metasrv.v1.NodeDrain
 	(RegionStep)(0),                  // 2: metasrv.v1.RegionStep
 	(*StatusRequest)(nil),            // 3: metasrv.v1.StatusRequest
 	(*StatusResponse)(nil),           // 4: metasrv.v1.StatusResponse
-	(*ListMembersRequest)(nil),       // 5: metasrv.v1.ListMembersRequest
-	(*ListMembersResponse)(nil),      // 6: metasrv.v1.ListMembersResponse
-	(*Node)(nil),                     // 7: metasrv.v1.Node
-	(*ListNodesRequest)(nil),         // 8: metasrv.v1.ListNodesRequest
-	(*ListNodesResponse)(nil),        // 9: metasrv.v1.ListNodesResponse
-	(*GetNodeRequest)(nil),           // 10: metasrv.v1.GetNodeRequest
-	(*GetNodeResponse)(nil),          // 11: metasrv.v1.GetNodeResponse
-	(*Replica)(nil),                  // 12: metasrv.v1.Replica
-	(*RegionInfo)(nil),               // 13: metasrv.v1.RegionInfo
-	(*ListRegionsRequest)(nil),       // 14: metasrv.v1.ListRegionsRequest
-	(*ListRegionsResponse)(nil),      // 15: metasrv.v1.ListRegionsResponse
-	(*GetRegionRequest)(nil),         // 16: metasrv.v1.GetRegionRequest
-	(*GetRegionResponse)(nil),        // 17: metasrv.v1.GetRegionResponse
-	(*StatsRequest)(nil),             // 18: metasrv.v1.StatsRequest
-	(*StatsResponse)(nil),            // 19: metasrv.v1.StatsResponse
-	(*RegionRemedy)(nil),             // 20: metasrv.v1.RegionRemedy
-	(*OpenSessionRequest)(nil),       // 21: metasrv.v1.OpenSessionRequest
-	(*OpenSessionResponse)(nil),      // 22: metasrv.v1.OpenSessionResponse
-	(*CloseSessionRequest)(nil),      // 23: metasrv.v1.CloseSessionRequest
-	(*CloseSessionResponse)(nil),     // 24: metasrv.v1.CloseSessionResponse
-	(*WatchNodesRequest)(nil),        // 25: metasrv.v1.WatchNodesRequest
-	(*WatchNodesResponse)(nil),       // 26: metasrv.v1.WatchNodesResponse
-	(*NodeEvent)(nil),                // 27: metasrv.v1.NodeEvent
-	(*ClusterConfig)(nil),            // 28: metasrv.v1.ClusterConfig
-	(*MaintenanceMode)(nil),          // 29: metasrv.v1.MaintenanceMode
-	(*GetConfigRequest)(nil),         // 30: metasrv.v1.GetConfigRequest
-	(*GetConfigResponse)(nil),        // 31: metasrv.v1.GetConfigResponse
-	(*FailoverStatus)(nil),           // 32: metasrv.v1.FailoverStatus
-	(*ConfigureRequest)(nil),         // 33: metasrv.v1.ConfigureRequest
-	(*EndMaintenance)(nil),           // 34: metasrv.v1.EndMaintenance
-	(*ConfigureResponse)(nil),        // 35: metasrv.v1.ConfigureResponse
-	(*ListGroupsRequest)(nil),        // 36: metasrv.v1.ListGroupsRequest
-	(*ListGroupsResponse)(nil),       // 37: metasrv.v1.ListGroupsResponse
-	(*GroupInfo)(nil),                // 38: metasrv.v1.GroupInfo
-	(*ElectGroupWriterRequest)(nil),  // 39: metasrv.v1.ElectGroupWriterRequest
-	(*ElectGroupWriterResponse)(nil), // 40: metasrv.v1.ElectGroupWriterResponse
-	(*GetLoadRequest)(nil),           // 41: metasrv.v1.GetLoadRequest
-	(*GetLoadResponse)(nil),          // 42: metasrv.v1.GetLoadResponse
-	(*LoadRate)(nil),                 // 43: metasrv.v1.LoadRate
-	(*LoadInterval)(nil),             // 44: metasrv.v1.LoadInterval
-	(*LoadForecast)(nil),             // 45: metasrv.v1.LoadForecast
-	(*ListLoadsRequest)(nil),         // 46: metasrv.v1.ListLoadsRequest
-	(*ListLoadsResponse)(nil),        // 47: metasrv.v1.ListLoadsResponse
-	(*RegionLoads)(nil),              // 48: metasrv.v1.RegionLoads
-	(*RequestHeader)(nil),            // 49: metasrv.v1.RequestHeader
-	(*ResponseHeader)(nil),           // 50: metasrv.v1.ResponseHeader
-	(*Member)(nil),                   // 51: metasrv.v1.Member
-	(*Peer)(nil),                     // 52: metasrv.v1.Peer
-	(*NodeInfo)(nil),                 // 53: metasrv.v1.NodeInfo
-	(*NodeStat)(nil),                 // 54: metasrv.v1.NodeStat
-	(*ReplicaStat)(nil),              // 55: metasrv.v1.ReplicaStat
-	(NodeRole)(0),                    // 56: metasrv.v1.NodeRole
-	(ReplicaRole)(0),                 // 57: metasrv.v1.ReplicaRole
-	(*RegionStat)(nil),               // 58: metasrv.v1.RegionStat
-	(*TableName)(nil),                // 59: metasrv.v1.TableName
-	(TableState)(0),                  // 60: metasrv.v1.TableState
-	(*Procedure)(nil),                // 61: metasrv.v1.Procedure
-	(*GroupStatus)(nil),              // 62: metasrv.v1.GroupStatus
-	(*StartProcedureRequest)(nil),    // 63: metasrv.v1.StartProcedureRequest
-	(*ListProceduresRequest)(nil),    // 64: metasrv.v1.ListProceduresRequest
-	(*GetProcedureRequest)(nil),      // 65: metasrv.v1.GetProcedureRequest
-	(*CancelProcedureRequest)(nil),   // 66: metasrv.v1.CancelProcedureRequest
-	(*UndrainNodeRequest)(nil),       // 67: metasrv.v1.UndrainNodeRequest
-	(*StartProcedureResponse)(nil),   // 68: metasrv.v1.StartProcedureResponse
-	(*ListProceduresResponse)(nil),   // 69: metasrv.v1.ListProceduresResponse
-	(*GetProcedureResponse)(nil),     // 70: metasrv.v1.GetProcedureResponse
-	(*CancelProcedureResponse)(nil),  // 71: metasrv.v1.CancelProcedureResponse
-	(*UndrainNodeResponse)(nil),      // 72: metasrv.v1.UndrainNodeResponse
+	(*Problem)(nil),                  // 5: metasrv.v1.Problem
+	(*ListMembersRequest)(nil),       // 6: metasrv.v1.ListMembersRequest
+	(*ListMembersResponse)(nil),      // 7: metasrv.v1.ListMembersResponse
+	(*Node)(nil),                     // 8: metasrv.v1.Node
+	(*ListNodesRequest)(nil),         // 9: metasrv.v1.ListNodesRequest
+	(*ListNodesResponse)(nil),        // 10: metasrv.v1.ListNodesResponse
+	(*GetNodeRequest)(nil),           // 11: metasrv.v1.GetNodeRequest
+	(*GetNodeResponse)(nil),          // 12: metasrv.v1.GetNodeResponse
+	(*Replica)(nil),                  // 13: metasrv.v1.Replica
+	(*RegionInfo)(nil),               // 14: metasrv.v1.RegionInfo
+	(*ListRegionsRequest)(nil),       // 15: metasrv.v1.ListRegionsRequest
+	(*ListRegionsResponse)(nil),      // 16: metasrv.v1.ListRegionsResponse
+	(*GetRegionRequest)(nil),         // 17: metasrv.v1.GetRegionRequest
+	(*GetRegionResponse)(nil),        // 18: metasrv.v1.GetRegionResponse
+	(*StatsRequest)(nil),             // 19: metasrv.v1.StatsRequest
+	(*StatsResponse)(nil),            // 20: metasrv.v1.StatsResponse
+	(*RegionRemedy)(nil),             // 21: metasrv.v1.RegionRemedy
+	(*OpenSessionRequest)(nil),       // 22: metasrv.v1.OpenSessionRequest
+	(*OpenSessionResponse)(nil),      // 23: metasrv.v1.OpenSessionResponse
+	(*CloseSessionRequest)(nil),      // 24: metasrv.v1.CloseSessionRequest
+	(*CloseSessionResponse)(nil),     // 25: metasrv.v1.CloseSessionResponse
+	(*WatchNodesRequest)(nil),        // 26: metasrv.v1.WatchNodesRequest
+	(*WatchNodesResponse)(nil),       // 27: metasrv.v1.WatchNodesResponse
+	(*NodeEvent)(nil),                // 28: metasrv.v1.NodeEvent
+	(*ClusterConfig)(nil),            // 29: metasrv.v1.ClusterConfig
+	(*MaintenanceMode)(nil),          // 30: metasrv.v1.MaintenanceMode
+	(*GetConfigRequest)(nil),         // 31: metasrv.v1.GetConfigRequest
+	(*GetConfigResponse)(nil),        // 32: metasrv.v1.GetConfigResponse
+	(*FailoverStatus)(nil),           // 33: metasrv.v1.FailoverStatus
+	(*ConfigureRequest)(nil),         // 34: metasrv.v1.ConfigureRequest
+	(*EndMaintenance)(nil),           // 35: metasrv.v1.EndMaintenance
+	(*ConfigureResponse)(nil),        // 36: metasrv.v1.ConfigureResponse
+	(*ListGroupsRequest)(nil),        // 37: metasrv.v1.ListGroupsRequest
+	(*ListGroupsResponse)(nil),       // 38: metasrv.v1.ListGroupsResponse
+	(*GroupInfo)(nil),                // 39: metasrv.v1.GroupInfo
+	(*ElectGroupWriterRequest)(nil),  // 40: metasrv.v1.ElectGroupWriterRequest
+	(*ElectGroupWriterResponse)(nil), // 41: metasrv.v1.ElectGroupWriterResponse
+	(*GetLoadRequest)(nil),           // 42: metasrv.v1.GetLoadRequest
+	(*GetLoadResponse)(nil),          // 43: metasrv.v1.GetLoadResponse
+	(*LoadRate)(nil),                 // 44: metasrv.v1.LoadRate
+	(*LoadInterval)(nil),             // 45: metasrv.v1.LoadInterval
+	(*LoadForecast)(nil),             // 46: metasrv.v1.LoadForecast
+	(*ListLoadsRequest)(nil),         // 47: metasrv.v1.ListLoadsRequest
+	(*ListLoadsResponse)(nil),        // 48: metasrv.v1.ListLoadsResponse
+	(*RegionLoads)(nil),              // 49: metasrv.v1.RegionLoads
+	(*RequestHeader)(nil),            // 50: metasrv.v1.RequestHeader
+	(*ResponseHeader)(nil),           // 51: metasrv.v1.ResponseHeader
+	(*Member)(nil),                   // 52: metasrv.v1.Member
+	(*Peer)(nil),                     // 53: metasrv.v1.Peer
+	(*NodeInfo)(nil),                 // 54: metasrv.v1.NodeInfo
+	(*NodeStat)(nil),                 // 55: metasrv.v1.NodeStat
+	(*ReplicaStat)(nil),              // 56: metasrv.v1.ReplicaStat
+	(NodeRole)(0),                    // 57: metasrv.v1.NodeRole
+	(ReplicaRole)(0),                 // 58: metasrv.v1.ReplicaRole
+	(*RegionStat)(nil),               // 59: metasrv.v1.RegionStat
+	(*TableName)(nil),                // 60: metasrv.v1.TableName
+	(TableState)(0),                  // 61: metasrv.v1.TableState
+	(*Procedure)(nil),                // 62: metasrv.v1.Procedure
+	(*GroupStatus)(nil),              // 63: metasrv.v1.GroupStatus
+	(*StartProcedureRequest)(nil),    // 64: metasrv.v1.StartProcedureRequest
+	(*ListProceduresRequest)(nil),    // 65: metasrv.v1.ListProceduresRequest
+	(*GetProcedureRequest)(nil),      // 66: metasrv.v1.GetProcedureRequest
+	(*CancelProcedureRequest)(nil),   // 67: metasrv.v1.CancelProcedureRequest
+	(*UndrainNodeRequest)(nil),       // 68: metasrv.v1.UndrainNodeRequest
+	(*StartProcedureResponse)(nil),   // 69: metasrv.v1.StartProcedureResponse
+	(*ListProceduresResponse)(nil),   // 70: metasrv.v1.ListProceduresResponse
+	(*GetProcedureResponse)(nil),     // 71: metasrv.v1.GetProcedureResponse
+	(*CancelProcedureResponse)(nil),  // 72: metasrv.v1.CancelProcedureResponse
+	(*UndrainNodeResponse)(nil),      // 73: metasrv.v1.UndrainNodeResponse
 }
 var file_metasrv_v1_cluster_proto_depIdxs = []int32{
-	49,  // 0: metasrv.v1.StatusRequest.header:type_name -> metasrv.v1.RequestHeader
-	50,  // 1: metasrv.v1.StatusResponse.header:type_name -> metasrv.v1.ResponseHeader
-	51,  // 2: metasrv.v1.StatusResponse.member:type_name -> metasrv.v1.Member
-	51,  // 3: metasrv.v1.StatusResponse.leader:type_name -> metasrv.v1.Member
-	49,  // 4: metasrv.v1.ListMembersRequest.header:type_name -> metasrv.v1.RequestHeader
-	50,  // 5: metasrv.v1.ListMembersResponse.header:type_name -> metasrv.v1.ResponseHeader
-	51,  // 6: metasrv.v1.ListMembersResponse.members:type_name -> metasrv.v1.Member
-	52,  // 7: metasrv.v1.Node.peer:type_name -> metasrv.v1.Peer
-	53,  // 8: metasrv.v1.Node.info:type_name -> metasrv.v1.NodeInfo
-	0,   // 9: metasrv.v1.Node.state:type_name -> metasrv.v1.NodeState
-	54,  // 10: metasrv.v1.Node.stat:type_name -> metasrv.v1.NodeStat
-	1,   // 11: metasrv.v1.Node.drain:type_name -> metasrv.v1.NodeDrain
-	55,  // 12: metasrv.v1.Node.replica_stats:type_name -> metasrv.v1.ReplicaStat
-	49,  // 13: metasrv.v1.ListNodesRequest.header:type_name -> metasrv.v1.RequestHeader
-	56,  // 14: metasrv.v1.ListNodesRequest.role:type_name -> metasrv.v1.NodeRole
-	50,  // 15: metasrv.v1.ListNodesResponse.header:type_name -> metasrv.v1.ResponseHeader
-	7,   // 16: metasrv.v1.ListNodesResponse.nodes:type_name -> metasrv.v1.Node
-	49,  // 17: metasrv.v1.GetNodeRequest.header:type_name -> metasrv.v1.RequestHeader
-	50,  // 18: metasrv.v1.GetNodeResponse.header:type_name -> metasrv.v1.ResponseHeader
-	7,   // 19: metasrv.v1.GetNodeResponse.node:type_name -> metasrv.v1.Node
-	52,  // 20: metasrv.v1.Replica.peer:type_name -> metasrv.v1.Peer
-	57,  // 21: metasrv.v1.Replica.role:type_name -> metasrv.v1.ReplicaRole
-	58,  // 22: metasrv.v1.Replica.stat:type_name -> metasrv.v1.RegionStat
-	59,  // 23: metasrv.v1.RegionInfo.table_name:type_name -> metasrv.v1.TableName
-	60,  // 24: metasrv.v1.RegionInfo.table_state:type_name -> metasrv.v1.TableState
-	12,  // 25: metasrv.v1.RegionInfo.replicas:type_name -> metasrv.v1.Replica
-	49,  // 26: metasrv.v1.ListRegionsRequest.header:type_name -> metasrv.v1.RequestHeader
-	59,  // 27: metasrv.v1.ListRegionsRequest.table_name:type_name -> metasrv.v1.TableName
-	50,  // 28: metasrv.v1.ListRegionsResponse.header:type_name -> metasrv.v1.ResponseHeader
-	13,  // 29: metasrv.v1.ListRegionsResponse.regions:type_name -> metasrv.v1.RegionInfo
-	49,  // 30: metasrv.v1.GetRegionRequest.header:type_name -> metasrv.v1.RequestHeader
-	50,  // 31: metasrv.v1.GetRegionResponse.header:type_name -> metasrv.v1.ResponseHeader
-	13,  // 32: metasrv.v1.GetRegionResponse.region:type_name -> metasrv.v1.RegionInfo
-	61,  // 33: metasrv.v1.GetRegionResponse.procedure:type_name -> metasrv.v1.Procedure
-	49,  // 34: metasrv.v1.StatsRequest.header:type_name -> metasrv.v1.RequestHeader
-	50,  // 35: metasrv.v1.StatsResponse.header:type_name -> metasrv.v1.ResponseHeader
-	20,  // 36: metasrv.v1.StatsResponse.lost_remedy:type_name -> metasrv.v1.RegionRemedy
-	20,  // 37: metasrv.v1.StatsResponse.unserved_remedy:type_name -> metasrv.v1.RegionRemedy
-	20,  // 38: metasrv.v1.StatsResponse.short_remedy:type_name -> metasrv.v1.RegionRemedy
-	2,   // 39: metasrv.v1.RegionRemedy.step:type_name -> metasrv.v1.RegionStep
-	49,  // 40: metasrv.v1.OpenSessionRequest.header:type_name -> metasrv.v1.RequestHeader
-	50,  // 41: metasrv.v1.OpenSessionResponse.header:type_name -> metasrv.v1.ResponseHeader
-	49,  // 42: metasrv.v1.CloseSessionRequest.header:type_name -> metasrv.v1.RequestHeader
-	50,  // 43: metasrv.v1.CloseSessionResponse.header:type_name -> metasrv.v1.ResponseHeader
-	49,  // 44: metasrv.v1.WatchNodesRequest.header:type_name -> metasrv.v1.RequestHeader
-	56,  // 45: metasrv.v1.WatchNodesRequest.role:type_name -> metasrv.v1.NodeRole
-	50,  // 46: metasrv.v1.WatchNodesResponse.header:type_name -> metasrv.v1.ResponseHeader
-	27,  // 47: metasrv.v1.WatchNodesResponse.events:type_name -> metasrv.v1.NodeEvent
-	7,   // 48: metasrv.v1.NodeEvent.registered:type_name -> metasrv.v1.Node
-	7,   // 49: metasrv.v1.NodeEvent.removed:type_name -> metasrv.v1.Node
-	29,  // 50: metasrv.v1.ClusterConfig.maintenance:type_name -> metasrv.v1.MaintenanceMode
-	49,  // 51: metasrv.v1.GetConfigRequest.header:type_name -> metasrv.v1.RequestHeader
-	50,  // 52: metasrv.v1.GetConfigResponse.header:type_name -> metasrv.v1.ResponseHeader
-	28,  // 53: metasrv.v1.GetConfigResponse.config:type_name -> metasrv.v1.ClusterConfig
-	32,  // 54: metasrv.v1.GetConfigResponse.failover:type_name -> metasrv.v1.FailoverStatus
-	49,  // 55: metasrv.v1.ConfigureRequest.header:type_name -> metasrv.v1.RequestHeader
-	29,  // 56: metasrv.v1.ConfigureRequest.begin_maintenance:type_name -> metasrv.v1.MaintenanceMode
-	34,  // 57: metasrv.v1.ConfigureRequest.end_maintenance:type_name -> metasrv.v1.EndMaintenance
-	50,  // 58: metasrv.v1.ConfigureResponse.header:type_name -> metasrv.v1.ResponseHeader
-	28,  // 59: metasrv.v1.ConfigureResponse.config:type_name -> metasrv.v1.ClusterConfig
-	49,  // 60: metasrv.v1.ListGroupsRequest.header:type_name -> metasrv.v1.RequestHeader
-	50,  // 61: metasrv.v1.ListGroupsResponse.header:type_name -> metasrv.v1.ResponseHeader
-	38,  // 62: metasrv.v1.ListGroupsResponse.groups:type_name -> metasrv.v1.GroupInfo
-	62,  // 63: metasrv.v1.GroupInfo.status:type_name -> metasrv.v1.GroupStatus
-	52,  // 64: metasrv.v1.GroupInfo.successor:type_name -> metasrv.v1.Peer
-	49,  // 65: metasrv.v1.ElectGroupWriterRequest.header:type_name -> metasrv.v1.RequestHeader
-	50,  // 66: metasrv.v1.ElectGroupWriterResponse.header:type_name -> metasrv.v1.ResponseHeader
-	38,  // 67: metasrv.v1.ElectGroupWriterResponse.group:type_name -> metasrv.v1.GroupInfo
-	49,  // 68: metasrv.v1.GetLoadRequest.header:type_name -> metasrv.v1.RequestHeader
-	59,  // 69: metasrv.v1.GetLoadRequest.table_name:type_name -> metasrv.v1.TableName
-	50,  // 70: metasrv.v1.GetLoadResponse.header:type_name -> metasrv.v1.ResponseHeader
-	44,  // 71: metasrv.v1.GetLoadResponse.minutes:type_name -> metasrv.v1.LoadInterval
-	44,  // 72: metasrv.v1.GetLoadResponse.hours:type_name -> metasrv.v1.LoadInterval
-	44,  // 73: metasrv.v1.GetLoadResponse.samples:type_name -> metasrv.v1.LoadInterval
-	43,  // 74: metasrv.v1.GetLoadResponse.present:type_name -> metasrv.v1.LoadRate
-	45,  // 75: metasrv.v1.GetLoadResponse.forecasts:type_name -> metasrv.v1.LoadForecast
-	44,  // 76: metasrv.v1.GetLoadResponse.intervals:type_name -> metasrv.v1.LoadInterval
-	43,  // 77: metasrv.v1.LoadInterval.mean:type_name -> metasrv.v1.LoadRate
-	43,  // 78: metasrv.v1.LoadInterval.peak:type_name -> metasrv.v1.LoadRate
-	43,  // 79: metasrv.v1.LoadForecast.load:type_name -> metasrv.v1.LoadRate
-	49,  // 80: metasrv.v1.ListLoadsRequest.header:type_name -> metasrv.v1.RequestHeader
-	50,  // 81: metasrv.v1.ListLoadsResponse.header:type_name -> metasrv.v1.ResponseHeader
-	48,  // 82: metasrv.v1.ListLoadsResponse.regions:type_name -> metasrv.v1.RegionLoads
-	3,   // 83: metasrv.v1.Cluster.Status:input_type -> metasrv.v1.StatusRequest
-	5,   // 84: metasrv.v1.Cluster.ListMembers:input_type -> metasrv.v1.ListMembersRequest
-	8,   // 85: metasrv.v1.Cluster.ListNodes:input_type -> metasrv.v1.ListNodesRequest
-	10,  // 86: metasrv.v1.Cluster.GetNode:input_type -> metasrv.v1.GetNodeRequest
-	14,  // 87: metasrv.v1.Cluster.ListRegions:input_type -> metasrv.v1.ListRegionsRequest
-	18,  // 88: metasrv.v1.Cluster.Stats:input_type -> metasrv.v1.StatsRequest
-	21,  // 89: metasrv.v1.Cluster.OpenSession:input_type -> metasrv.v1.OpenSessionRequest
-	23,  // 90: metasrv.v1.Cluster.CloseSession:input_type -> metasrv.v1.CloseSessionRequest
-	25,  // 91: metasrv.v1.Cluster.WatchNodes:input_type -> metasrv.v1.WatchNodesRequest
-	16,  // 92: metasrv.v1.Cluster.GetRegion:input_type -> metasrv.v1.GetRegionRequest
-	63,  // 93: metasrv.v1.Cluster.StartProcedure:input_type -> metasrv.v1.StartProcedureRequest
-	64,  // 94: metasrv.v1.Cluster.ListProcedures:input_type -> metasrv.v1.ListProceduresRequest
-	65,  // 95: metasrv.v1.Cluster.GetProcedure:input_type -> metasrv.v1.GetProcedureRequest
-	66,  // 96: metasrv.v1.Cluster.CancelProcedure:input_type -> metasrv.v1.CancelProcedureRequest
-	67,  // 97: metasrv.v1.Cluster.UndrainNode:input_type -> metasrv.v1.UndrainNodeRequest
-	30,  // 98: metasrv.v1.Cluster.GetConfig:input_type -> metasrv.v1.GetConfigRequest
-	33,  // 99: metasrv.v1.Cluster.Configure:input_type -> metasrv.v1.ConfigureRequest
-	36,  // 100: metasrv.v1.Cluster.ListGroups:input_type -> metasrv.v1.ListGroupsRequest
-	39,  // 101: metasrv.v1.Cluster.ElectGroupWriter:input_type -> metasrv.v1.ElectGroupWriterRequest
-	41,  // 102: metasrv.v1.Cluster.GetLoad:input_type -> metasrv.v1.GetLoadRequest
-	46,  // 103: metasrv.v1.Cluster.ListLoads:input_type -> metasrv.v1.ListLoadsRequest
-	4,   // 104: metasrv.v1.Cluster.Status:output_type -> metasrv.v1.StatusResponse
-	6,   // 105: metasrv.v1.Cluster.ListMembers:output_type -> metasrv.v1.ListMembersResponse
-	9,   // 106: metasrv.v1.Cluster.ListNodes:output_type -> metasrv.v1.ListNodesResponse
-	11,  // 107: metasrv.v1.Cluster.GetNode:output_type -> metasrv.v1.GetNodeResponse
-	15,  // 108: metasrv.v1.Cluster.ListRegions:output_type -> metasrv.v1.ListRegionsResponse
-	19,  // 109: metasrv.v1.Cluster.Stats:output_type -> metasrv.v1.StatsResponse
-	22,  // 110: metasrv.v1.Cluster.OpenSession:output_type -> metasrv.v1.OpenSessionResponse
-	24,  // 111: metasrv.v1.Cluster.CloseSession:output_type -> metasrv.v1.CloseSessionResponse
-	26,  // 112: metasrv.v1.Cluster.WatchNodes:output_type -> metasrv.v1.WatchNodesResponse
-	17,  // 113: metasrv.v1.Cluster.GetRegion:output_type -> metasrv.v1.GetRegionResponse
-	68,  // 114: metasrv.v1.Cluster.StartProcedure:output_type -> metasrv.v1.StartProcedureResponse
-	69,  // 115: metasrv.v1.Cluster.ListProcedures:output_type -> metasrv.v1.ListProceduresResponse
-	70,  // 116: metasrv.v1.Cluster.GetProcedure:output_type -> metasrv.v1.GetProcedureResponse
-	71,  // 117: metasrv.v1.Cluster.CancelProcedure:output_type -> metasrv.v1.CancelProcedureResponse
-	72,  // 118: metasrv.v1.Cluster.UndrainNode:output_type -> metasrv.v1.UndrainNodeResponse
-	31,  // 119: metasrv.v1.Cluster.GetConfig:output_type -> metasrv.v1.GetConfigResponse
-	35,  // 120: metasrv.v1.Cluster.Configure:output_type -> metasrv.v1.ConfigureResponse
-	37,  // 121: metasrv.v1.Cluster.ListGroups:output_type -> metasrv.v1.ListGroupsResponse
-	40,  // 122: metasrv.v1.Cluster.ElectGroupWriter:output_type -> metasrv.v1.ElectGroupWriterResponse
-	42,  // 123: metasrv.v1.Cluster.GetLoad:output_type -> metasrv.v1.GetLoadResponse
-	47,  // 124: metasrv.v1.Cluster.ListLoads:output_type -> metasrv.v1.ListLoadsResponse
-	104, // [104:125] is the sub-list for method output_type
-	83,  // [83:104] is the sub-list for method input_type
-	83,  // [83:83] is the sub-list for extension type_name
-	83,  // [83:83] is the sub-list for extension extendee
-	0,   // [0:83] is the sub-list for field type_name
+	50,  // 0: metasrv.v1.StatusRequest.header:type_name -> metasrv.v1.RequestHeader
+	51,  // 1: metasrv.v1.StatusResponse.header:type_name -> metasrv.v1.ResponseHeader
+	52,  // 2: metasrv.v1.StatusResponse.member:type_name -> metasrv.v1.Member
+	52,  // 3: metasrv.v1.StatusResponse.leader:type_name -> metasrv.v1.Member
+	5,   // 4: metasrv.v1.StatusResponse.problems:type_name -> metasrv.v1.Problem
+	50,  // 5: metasrv.v1.ListMembersRequest.header:type_name -> metasrv.v1.RequestHeader
+	51,  // 6: metasrv.v1.ListMembersResponse.header:type_name -> metasrv.v1.ResponseHeader
+	52,  // 7: metasrv.v1.ListMembersResponse.members:type_name -> metasrv.v1.Member
+	53,  // 8: metasrv.v1.Node.peer:type_name -> metasrv.v1.Peer
+	54,  // 9: metasrv.v1.Node.info:type_name -> metasrv.v1.NodeInfo
+	0,   // 10: metasrv.v1.Node.state:type_name -> metasrv.v1.NodeState
+	55,  // 11: metasrv.v1.Node.stat:type_name -> metasrv.v1.NodeStat
+	1,   // 12: metasrv.v1.Node.drain:type_name -> metasrv.v1.NodeDrain
+	56,  // 13: metasrv.v1.Node.replica_stats:type_name -> metasrv.v1.ReplicaStat
+	50,  // 14: metasrv.v1.ListNodesRequest.header:type_name -> metasrv.v1.RequestHeader
+	57,  // 15: metasrv.v1.ListNodesRequest.role:type_name -> metasrv.v1.NodeRole
+	51,  // 16: metasrv.v1.ListNodesResponse.header:type_name -> metasrv.v1.ResponseHeader
+	8,   // 17: metasrv.v1.ListNodesResponse.nodes:type_name -> metasrv.v1.Node
+	50,  // 18: metasrv.v1.GetNodeRequest.header:type_name -> metasrv.v1.RequestHeader
+	51,  // 19: metasrv.v1.GetNodeResponse.header:type_name -> metasrv.v1.ResponseHeader
+	8,   // 20: metasrv.v1.GetNodeResponse.node:type_name -> metasrv.v1.Node
+	53,  // 21: metasrv.v1.Replica.peer:type_name -> metasrv.v1.Peer
+	58,  // 22: metasrv.v1.Replica.role:type_name -> metasrv.v1.ReplicaRole
+	59,  // 23: metasrv.v1.Replica.stat:type_name -> metasrv.v1.RegionStat
+	60,  // 24: metasrv.v1.RegionInfo.table_name:type_name -> metasrv.v1.TableName
+	61,  // 25: metasrv.v1.RegionInfo.table_state:type_name -> metasrv.v1.TableState
+	13,  // 26: metasrv.v1.RegionInfo.replicas:type_name -> metasrv.v1.Replica
+	50,  // 27: metasrv.v1.ListRegionsRequest.header:type_name -> metasrv.v1.RequestHeader
+	60,  // 28: metasrv.v1.ListRegionsRequest.table_name:type_name -> metasrv.v1.TableName
+	51,  // 29: metasrv.v1.ListRegionsResponse.header:type_name -> metasrv.v1.ResponseHeader
+	14,  // 30: metasrv.v1.ListRegionsResponse.regions:type_name -> metasrv.v1.RegionInfo
+	50,  // 31: metasrv.v1.GetRegionRequest.header:type_name -> metasrv.v1.RequestHeader
+	51,  // 32: metasrv.v1.GetRegionResponse.header:type_name -> metasrv.v1.ResponseHeader
+	14,  // 33: metasrv.v1.GetRegionResponse.region:type_name -> metasrv.v1.RegionInfo
+	62,  // 34: metasrv.v1.GetRegionResponse.procedure:type_name -> metasrv.v1.Procedure
+	50,  // 35: metasrv.v1.StatsRequest.header:type_name -> metasrv.v1.RequestHeader
+	51,  // 36: metasrv.v1.StatsResponse.header:type_name -> metasrv.v1.ResponseHeader
+	21,  // 37: metasrv.v1.StatsResponse.lost_remedy:type_name -> metasrv.v1.RegionRemedy
+	21,  // 38: metasrv.v1.StatsResponse.unserved_remedy:type_name -> metasrv.v1.RegionRemedy
+	21,  // 39: metasrv.v1.StatsResponse.short_remedy:type_name -> metasrv.v1.RegionRemedy
+	2,   // 40: metasrv.v1.RegionRemedy.step:type_name -> metasrv.v1.RegionStep
+	50,  // 41: metasrv.v1.OpenSessionRequest.header:type_name -> metasrv.v1.RequestHeader
+	51,  // 42: metasrv.v1.OpenSessionResponse.header:type_name -> metasrv.v1.ResponseHeader
+	50,  // 43: metasrv.v1.CloseSessionRequest.header:type_name -> metasrv.v1.RequestHeader
+	51,  // 44: metasrv.v1.CloseSessionResponse.header:type_name -> metasrv.v1.ResponseHeader
+	50,  // 45: metasrv.v1.WatchNodesRequest.header:type_name -> metasrv.v1.RequestHeader
+	57,  // 46: metasrv.v1.WatchNodesRequest.role:type_name -> metasrv.v1.NodeRole
+	51,  // 47: metasrv.v1.WatchNodesResponse.header:type_name -> metasrv.v1.ResponseHeader
+	28,  // 48: metasrv.v1.WatchNodesResponse.events:type_name -> metasrv.v1.NodeEvent
+	8,   // 49: metasrv.v1.NodeEvent.registered:type_name -> metasrv.v1.Node
+	8,   // 50: metasrv.v1.NodeEvent.removed:type_name -> metasrv.v1.Node
+	30,  // 51: metasrv.v1.ClusterConfig.maintenance:type_name -> metasrv.v1.MaintenanceMode
+	50,  // 52: metasrv.v1.GetConfigRequest.header:type_name -> metasrv.v1.RequestHeader
+	51,  // 53: metasrv.v1.GetConfigResponse.header:type_name -> metasrv.v1.ResponseHeader
+	29,  // 54: metasrv.v1.GetConfigResponse.config:type_name -> metasrv.v1.ClusterConfig
+	33,  // 55: metasrv.v1.GetConfigResponse.failover:type_name -> metasrv.v1.FailoverStatus
+	50,  // 56: metasrv.v1.ConfigureRequest.header:type_name -> metasrv.v1.RequestHeader
+	30,  // 57: metasrv.v1.ConfigureRequest.begin_maintenance:type_name -> metasrv.v1.MaintenanceMode
+	35,  // 58: metasrv.v1.ConfigureRequest.end_maintenance:type_name -> metasrv.v1.EndMaintenance
+	51,  // 59: metasrv.v1.ConfigureResponse.header:type_name -> metasrv.v1.ResponseHeader
+	29,  // 60: metasrv.v1.ConfigureResponse.config:type_name -> metasrv.v1.ClusterConfig
+	50,  // 61: metasrv.v1.ListGroupsRequest.header:type_name -> metasrv.v1.RequestHeader
+	51,  // 62: metasrv.v1.ListGroupsResponse.header:type_name -> metasrv.v1.ResponseHeader
+	39,  // 63: metasrv.v1.ListGroupsResponse.groups:type_name -> metasrv.v1.GroupInfo
+	63,  // 64: metasrv.v1.GroupInfo.status:type_name -> metasrv.v1.GroupStatus
+	53,  // 65: metasrv.v1.GroupInfo.successor:type_name -> metasrv.v1.Peer
+	50,  // 66: metasrv.v1.ElectGroupWriterRequest.header:type_name -> metasrv.v1.RequestHeader
+	51,  // 67: metasrv.v1.ElectGroupWriterResponse.header:type_name -> metasrv.v1.ResponseHeader
+	39,  // 68: metasrv.v1.ElectGroupWriterResponse.group:type_name -> metasrv.v1.GroupInfo
+	50,  // 69: metasrv.v1.GetLoadRequest.header:type_name -> metasrv.v1.RequestHeader
+	60,  // 70: metasrv.v1.GetLoadRequest.table_name:type_name -> metasrv.v1.TableName
+	51,  // 71: metasrv.v1.GetLoadResponse.header:type_name -> metasrv.v1.ResponseHeader
+	45,  // 72: metasrv.v1.GetLoadResponse.minutes:type_name -> metasrv.v1.LoadInterval
+	45,  // 73: metasrv.v1.GetLoadResponse.hours:type_name -> metasrv.v1.LoadInterval
+	45,  // 74: metasrv.v1.GetLoadResponse.samples:type_name -> metasrv.v1.LoadInterval
+	44,  // 75: metasrv.v1.GetLoadResponse.present:type_name -> metasrv.v1.LoadRate
+	46,  // 76: metasrv.v1.GetLoadResponse.forecasts:type_name -> metasrv.v1.LoadForecast
+	45,  // 77: metasrv.v1.GetLoadResponse.intervals:type_name -> metasrv.v1.LoadInterval
+	44,  // 78: metasrv.v1.LoadInterval.mean:type_name -> metasrv.v1.LoadRate
+	44,  // 79: metasrv.v1.LoadInterval.peak:type_name -> metasrv.v1.LoadRate
+	44,  // 80: metasrv.v1.LoadForecast.load:type_name -> metasrv.v1.LoadRate
+	50,  // 81: metasrv.v1.ListLoadsRequest.header:type_name -> metasrv.v1.RequestHeader
+	51,  // 82: metasrv.v1.ListLoadsResponse.header:type_name -> metasrv.v1.ResponseHeader
+	49,  // 83: metasrv.v1.ListLoadsResponse.regions:type_name -> metasrv.v1.RegionLoads
+	3,   // 84: metasrv.v1.Cluster.Status:input_type -> metasrv.v1.StatusRequest
+	6,   // 85: metasrv.v1.Cluster.ListMembers:input_type -> metasrv.v1.ListMembersRequest
+	9,   // 86: metasrv.v1.Cluster.ListNodes:input_type -> metasrv.v1.ListNodesRequest
+	11,  // 87: metasrv.v1.Cluster.GetNode:input_type -> metasrv.v1.GetNodeRequest
+	15,  // 88: metasrv.v1.Cluster.ListRegions:input_type -> metasrv.v1.ListRegionsRequest
+	19,  // 89: metasrv.v1.Cluster.Stats:input_type -> metasrv.v1.StatsRequest
+	22,  // 90: metasrv.v1.Cluster.OpenSession:input_type -> metasrv.v1.OpenSessionRequest
+	24,  // 91: metasrv.v1.Cluster.CloseSession:input_type -> metasrv.v1.CloseSessionRequest
+	26,  // 92: metasrv.v1.Cluster.WatchNodes:input_type -> metasrv.v1.WatchNodesRequest
+	17,  // 93: metasrv.v1.Cluster.GetRegion:input_type -> metasrv.v1.GetRegionRequest
+	64,  // 94: metasrv.v1.Cluster.StartProcedure:input_type -> metasrv.v1.StartProcedureRequest
+	65,  // 95: metasrv.v1.Cluster.ListProcedures:input_type -> metasrv.v1.ListProceduresRequest
+	66,  // 96: metasrv.v1.Cluster.GetProcedure:input_type -> metasrv.v1.GetProcedureRequest
+	67,  // 97: metasrv.v1.Cluster.CancelProcedure:input_type -> metasrv.v1.CancelProcedureRequest
+	68,  // 98: metasrv.v1.Cluster.UndrainNode:input_type -> metasrv.v1.UndrainNodeRequest
+	31,  // 99: metasrv.v1.Cluster.GetConfig:input_type -> metasrv.v1.GetConfigRequest
+	34,  // 100: metasrv.v1.Cluster.Configure:input_type -> metasrv.v1.ConfigureRequest
+	37,  // 101: metasrv.v1.Cluster.ListGroups:input_type -> metasrv.v1.ListGroupsRequest
+	40,  // 102: metasrv.v1.Cluster.ElectGroupWriter:input_type -> metasrv.v1.ElectGroupWriterRequest
+	42,  // 103: metasrv.v1.Cluster.GetLoad:input_type -> metasrv.v1.GetLoadRequest
+	47,  // 104: metasrv.v1.Cluster.ListLoads:input_type -> metasrv.v1.ListLoadsRequest
+	4,   // 105: metasrv.v1.Cluster.Status:output_type -> metasrv.v1.StatusResponse
+	7,   // 106: metasrv.v1.Cluster.ListMembers:output_type -> metasrv.v1.ListMembersResponse
+	10,  // 107: metasrv.v1.Cluster.ListNodes:output_type -> metasrv.v1.ListNodesResponse
+	12,  // 108: metasrv.v1.Cluster.GetNode:output_type -> metasrv.v1.GetNodeResponse
+	16,  // 109: metasrv.v1.Cluster.ListRegions:output_type -> metasrv.v1.ListRegionsResponse
+	20,  // 110: metasrv.v1.Cluster.Stats:output_type -> metasrv.v1.StatsResponse
+	23,  // 111: metasrv.v1.Cluster.OpenSession:output_type -> metasrv.v1.OpenSessionResponse
+	25,  // 112: metasrv.v1.Cluster.CloseSession:output_type -> metasrv.v1.CloseSessionResponse
+	27,  // 113: metasrv.v1.Cluster.WatchNodes:output_type -> metasrv.v1.WatchNodesResponse
+	18,  // 114: metasrv.v1.Cluster.GetRegion:output_type -> metasrv.v1.GetRegionResponse
+	69,  // 115: metasrv.v1.Cluster.StartProcedure:output_type -> metasrv.v1.StartProcedureResponse
+	70,  // 116: metasrv.v1.Cluster.ListProcedures:output_type -> metasrv.v1.ListProceduresResponse
+	71,  // 117: metasrv.v1.Cluster.GetProcedure:output_type -> metasrv.v1.GetProcedureResponse
+	72,  // 118: metasrv.v1.Cluster.CancelProcedure:output_type -> metasrv.v1.CancelProcedureResponse
+	73,  // 119: metasrv.v1.Cluster.UndrainNode:output_type -> metasrv.v1.UndrainNodeResponse
+	32,  // 120: metasrv.v1.Cluster.GetConfig:output_type -> metasrv.v1.GetConfigResponse
+	36,  // 121: metasrv.v1.Cluster.Configure:output_type -> metasrv.v1.ConfigureResponse
+	38,  // 122: metasrv.v1.Cluster.ListGroups:output_type -> metasrv.v1.ListGroupsResponse
+	41,  // 123: metasrv.v1.Cluster.ElectGroupWriter:output_type -> metasrv.v1.ElectGroupWriterResponse
+	43,  // 124: metasrv.v1.Cluster.GetLoad:output_type -> metasrv.v1.GetLoadResponse
+	48,  // 125: metasrv.v1.Cluster.ListLoads:output_type -> metasrv.v1.ListLoadsResponse
+	105, // [105:126] is the sub-list for method output_type
+	84,  // [84:105] is the sub-list for method input_type
+	84,  // [84:84] is the sub-list for extension type_name
+	84,  // [84:84] is the sub-list for extension extendee
+	0,   // [0:84] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_v1_cluster_proto_init() }
@@ -4417,31 +4520,32 @@ func file_metasrv_v1_cluster_proto_init() {
 	file_metasrv_v1_heartbeat_proto_init()
 	file_metasrv_v1_procedure_proto_init()
 	file_metasrv_v1_table_proto_init()
-	file_metasrv_v1_cluster_proto_msgTypes[16].OneofWrappers = []any{}
-	file_metasrv_v1_cluster_proto_msgTypes[24].OneofWrappers = []any{
+	file_metasrv_v1_cluster_proto_msgTypes[1].OneofWrappers = []any{}
+	file_metasrv_v1_cluster_proto_msgTypes[17].OneofWrappers = []any{}
+	file_metasrv_v1_cluster_proto_msgTypes[25].OneofWrappers = []any{
 		(*NodeEvent_Registered)(nil),
 		(*NodeEvent_Removed)(nil),
 	}
-	file_metasrv_v1_cluster_proto_msgTypes[30].OneofWrappers = []any{
+	file_metasrv_v1_cluster_proto_msgTypes[31].OneofWrappers = []any{
 		(*ConfigureRequest_BeginMaintenance)(nil),
 		(*ConfigureRequest_EndMaintenance)(nil),
 		(*ConfigureRequest_MaxFailedPercent)(nil),
 		(*ConfigureRequest_LeaseMs)(nil),
 		(*ConfigureRequest_RepairAfterMs)(nil),
 	}
-	file_metasrv_v1_cluster_proto_msgTypes[38].OneofWrappers = []any{
+	file_metasrv_v1_cluster_proto_msgTypes[39].OneofWrappers = []any{
 		(*GetLoadRequest_NodeId)(nil),
 		(*GetLoadRequest_RegionId)(nil),
 		(*GetLoadRequest_TableName)(nil),
 	}
-	file_metasrv_v1_cluster_proto_msgTypes[42].OneofWrappers = []any{}
+	file_metasrv_v1_cluster_proto_msgTypes[43].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_v1_cluster_proto_rawDesc), len(file_metasrv_v1_cluster_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   46,
+			NumMessages:   47,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -273,7 +273,10 @@ type ResponseHeader struct {
 	// change that was acknowledged more than this number of milliseconds before the request arrived.
 	// The member proves that by an exchange with the metasrv leader, at least once a second. Absent
 	// if it is unknown, because the member has not reached a metasrv leader since its start.
-	AgeMs         *uint64 `protobuf:"varint,22,opt,name=age_ms,json=ageMs,proto3,oneof" json:"age_ms,omitempty"`
+	AgeMs *uint64 `protobuf:"varint,22,opt,name=age_ms,json=ageMs,proto3,oneof" json:"age_ms,omitempty"`
+	// Digest of the members' client addresses. When it changes, read the members again with
+	// Cluster.ListMembers. 0 from members of earlier releases.
+	MembersDigest uint32 `protobuf:"fixed32,28,opt,name=members_digest,json=membersDigest,proto3" json:"members_digest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -367,6 +370,13 @@ func (x *ResponseHeader) GetClusterRestoredAtMs() uint64 {
 func (x *ResponseHeader) GetAgeMs() uint64 {
 	if x != nil && x.AgeMs != nil {
 		return *x.AgeMs
+	}
+	return 0
+}
+
+func (x *ResponseHeader) GetMembersDigest() uint32 {
+	if x != nil {
+		return x.MembersDigest
 	}
 	return 0
 }
@@ -783,7 +793,7 @@ const file_metasrv_v1_header_proto_rawDesc = "" +
 	"\tRequestId\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x1a\n" +
 	"\bsequence\x18\x02 \x01(\x04R\bsequence\x12\"\n" +
-	"\facknowledged\x18\x03 \x01(\x04R\facknowledged\"\xf3\x02\n" +
+	"\facknowledged\x18\x03 \x01(\x04R\facknowledged\"\x9a\x03\n" +
 	"\x0eResponseHeader\x12)\n" +
 	"\x10protocol_version\x18\x01 \x01(\x04R\x0fprotocolVersion\x12\x1d\n" +
 	"\n" +
@@ -794,7 +804,8 @@ const file_metasrv_v1_header_proto_rawDesc = "" +
 	"\x13cluster_incarnation\x18\x18 \x01(\x04R\x12clusterIncarnation\x12-\n" +
 	"\x12cluster_generation\x18\x1a \x01(\x04R\x11clusterGeneration\x123\n" +
 	"\x16cluster_restored_at_ms\x18\x1b \x01(\x04R\x13clusterRestoredAtMs\x12\x1a\n" +
-	"\x06age_ms\x18\x16 \x01(\x04H\x00R\x05ageMs\x88\x01\x01B\t\n" +
+	"\x06age_ms\x18\x16 \x01(\x04H\x00R\x05ageMs\x88\x01\x01\x12%\n" +
+	"\x0emembers_digest\x18\x1c \x01(\aR\rmembersDigestB\t\n" +
 	"\a_age_ms\"4\n" +
 	"\x05Error\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\x05R\x04code\x12\x17\n" +

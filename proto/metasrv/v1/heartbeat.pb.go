@@ -612,8 +612,8 @@ type GroupStatus struct {
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// Rises with each election. Followers refuse a writer with a lower epoch.
 	Epoch uint64 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	// Rises with each change of the group. A node ignores a status with a lower version than it
-	// knows.
+	// Rises with each change of the group, but not with a new address of a node. A node ignores a
+	// status with a lower version than it knows.
 	Version uint64 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`
 	// The only node that may write. Absent if there is none. All other nodes are read-only.
 	Writer *Peer `protobuf:"bytes,4,opt,name=writer,proto3" json:"writer,omitempty"`

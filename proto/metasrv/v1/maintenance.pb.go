@@ -712,8 +712,11 @@ type AddMemberRequest struct {
 	// Change the members only if their configuration still has this index, from ListMembersResponse.
 	// 0: always.
 	ConfigurationIndex uint64 `protobuf:"varint,4,opt,name=configuration_index,json=configurationIndex,proto3" json:"configuration_index,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// The metasrv leader makes the member a voter as soon as it has caught up. Needs cluster version
+	// 4.
+	Promote       bool `protobuf:"varint,5,opt,name=promote,proto3" json:"promote,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AddMemberRequest) Reset() {
@@ -774,13 +777,22 @@ func (x *AddMemberRequest) GetConfigurationIndex() uint64 {
 	return 0
 }
 
+func (x *AddMemberRequest) GetPromote() bool {
+	if x != nil {
+		return x.Promote
+	}
+	return false
+}
+
 type AddMemberResponse struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Header *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
 	// Index of the new configuration.
 	ConfigurationIndex uint64 `protobuf:"varint,2,opt,name=configuration_index,json=configurationIndex,proto3" json:"configuration_index,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// True if the member will be promoted as requested. Earlier releases ignore that request.
+	Promotes      bool `protobuf:"varint,3,opt,name=promotes,proto3" json:"promotes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AddMemberResponse) Reset() {
@@ -825,6 +837,13 @@ func (x *AddMemberResponse) GetConfigurationIndex() uint64 {
 		return x.ConfigurationIndex
 	}
 	return 0
+}
+
+func (x *AddMemberResponse) GetPromotes() bool {
+	if x != nil {
+		return x.Promotes
+	}
+	return false
 }
 
 type PromoteMemberRequest struct {
@@ -2091,15 +2110,17 @@ const file_metasrv_v1_maintenance_proto_rawDesc = "" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x12\x15\n" +
 	"\x06ttl_ms\x18\x02 \x01(\x04R\x05ttlMs\"O\n" +
 	"\x19ConfigureSessionsResponse\x122\n" +
-	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\"\xa3\x01\n" +
+	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\"\xbd\x01\n" +
 	"\x10AddMemberRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x1b\n" +
 	"\traft_addr\x18\x03 \x01(\tR\braftAddr\x12/\n" +
-	"\x13configuration_index\x18\x04 \x01(\x04R\x12configurationIndex\"x\n" +
+	"\x13configuration_index\x18\x04 \x01(\x04R\x12configurationIndex\x12\x18\n" +
+	"\apromote\x18\x05 \x01(\bR\apromote\"\x94\x01\n" +
 	"\x11AddMemberResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x12/\n" +
-	"\x13configuration_index\x18\x02 \x01(\x04R\x12configurationIndex\"\x8a\x01\n" +
+	"\x13configuration_index\x18\x02 \x01(\x04R\x12configurationIndex\x12\x1a\n" +
+	"\bpromotes\x18\x03 \x01(\bR\bpromotes\"\x8a\x01\n" +
 	"\x14PromoteMemberRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12/\n" +

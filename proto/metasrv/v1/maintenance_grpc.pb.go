@@ -65,7 +65,8 @@ type MaintenanceClient interface {
 	// UpdateMember changes the address at which other members dial a member. Repeating the call
 	// changes nothing.
 	UpdateMember(ctx context.Context, in *UpdateMemberRequest, opts ...grpc.CallOption) (*UpdateMemberResponse, error)
-	// TransferLeadership makes another voter the metasrv leader.
+	// TransferLeadership makes another voter the metasrv leader. Every member answers it: a follower
+	// passes it on through the raft port.
 	TransferLeadership(ctx context.Context, in *TransferLeadershipRequest, opts ...grpc.CallOption) (*TransferLeadershipResponse, error)
 	// Quarantine returns whether the cluster was restored or recovered and waits for a confirmation.
 	// It also lists the replicas that datanodes would drop after it, and what has become of each
@@ -258,7 +259,8 @@ type MaintenanceServer interface {
 	// UpdateMember changes the address at which other members dial a member. Repeating the call
 	// changes nothing.
 	UpdateMember(context.Context, *UpdateMemberRequest) (*UpdateMemberResponse, error)
-	// TransferLeadership makes another voter the metasrv leader.
+	// TransferLeadership makes another voter the metasrv leader. Every member answers it: a follower
+	// passes it on through the raft port.
 	TransferLeadership(context.Context, *TransferLeadershipRequest) (*TransferLeadershipResponse, error)
 	// Quarantine returns whether the cluster was restored or recovered and waits for a confirmation.
 	// It also lists the replicas that datanodes would drop after it, and what has become of each

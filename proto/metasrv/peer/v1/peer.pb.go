@@ -7,7 +7,8 @@
 package peerpb
 
 import (
-	v1 "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	v11 "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	v1 "github.com/metasrv/metasrv/proto/metasrv/v1"
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
@@ -153,6 +154,7 @@ type Request struct {
 	//	*Request_Join
 	//	*Request_Loads
 	//	*Request_Audit
+	//	*Request_Transfer
 	Request isRequest_Request `protobuf_oneof:"request"`
 	// The sender's cluster and its incarnation, or 0 if the sender knows none yet. A member of
 	// another cluster or incarnation refuses the request. So does a member whose id isn't in the
@@ -275,6 +277,15 @@ func (x *Request) GetAudit() *AuditRequest {
 	return nil
 }
 
+func (x *Request) GetTransfer() *TransferRequest {
+	if x != nil {
+		if x, ok := x.Request.(*Request_Transfer); ok {
+			return x.Transfer
+		}
+	}
+	return nil
+}
+
 func (x *Request) GetClusterId() uint64 {
 	if x != nil {
 		return x.ClusterId
@@ -332,6 +343,10 @@ type Request_Audit struct {
 	Audit *AuditRequest `protobuf:"bytes,11,opt,name=audit,proto3,oneof"`
 }
 
+type Request_Transfer struct {
+	Transfer *TransferRequest `protobuf:"bytes,12,opt,name=transfer,proto3,oneof"`
+}
+
 func (*Request_Term) isRequest_Request() {}
 
 func (*Request_Publish) isRequest_Request() {}
@@ -348,17 +363,20 @@ func (*Request_Loads) isRequest_Request() {}
 
 func (*Request_Audit) isRequest_Request() {}
 
+func (*Request_Transfer) isRequest_Request() {}
+
 // Response answers a Request.
 type Response struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Set if the request was refused.
-	Error         string           `protobuf:"bytes,1,opt,name=error,proto3" json:"error,omitempty"`
-	Term          *TermResponse    `protobuf:"bytes,2,opt,name=term,proto3" json:"term,omitempty"`
-	History       *HistoryResponse `protobuf:"bytes,3,opt,name=history,proto3" json:"history,omitempty"`
-	Barrier       *BarrierResponse `protobuf:"bytes,4,opt,name=barrier,proto3" json:"barrier,omitempty"`
-	Hashes        *HashesResponse  `protobuf:"bytes,5,opt,name=hashes,proto3" json:"hashes,omitempty"`
-	Join          *JoinResponse    `protobuf:"bytes,6,opt,name=join,proto3" json:"join,omitempty"`
-	Loads         *LoadsResponse   `protobuf:"bytes,7,opt,name=loads,proto3" json:"loads,omitempty"`
+	Error         string            `protobuf:"bytes,1,opt,name=error,proto3" json:"error,omitempty"`
+	Term          *TermResponse     `protobuf:"bytes,2,opt,name=term,proto3" json:"term,omitempty"`
+	History       *HistoryResponse  `protobuf:"bytes,3,opt,name=history,proto3" json:"history,omitempty"`
+	Barrier       *BarrierResponse  `protobuf:"bytes,4,opt,name=barrier,proto3" json:"barrier,omitempty"`
+	Hashes        *HashesResponse   `protobuf:"bytes,5,opt,name=hashes,proto3" json:"hashes,omitempty"`
+	Join          *JoinResponse     `protobuf:"bytes,6,opt,name=join,proto3" json:"join,omitempty"`
+	Loads         *LoadsResponse    `protobuf:"bytes,7,opt,name=loads,proto3" json:"loads,omitempty"`
+	Transfer      *TransferResponse `protobuf:"bytes,8,opt,name=transfer,proto3" json:"transfer,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -442,10 +460,17 @@ func (x *Response) GetLoads() *LoadsResponse {
 	return nil
 }
 
+func (x *Response) GetTransfer() *TransferResponse {
+	if x != nil {
+		return x.Transfer
+	}
+	return nil
+}
+
 // TermRequest asks for the raft term of the member.
 type TermRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Asks for not_ready and notices, too.
+	// Asks for not_ready, notices and report, too.
 	Readiness     bool `protobuf:"varint,1,opt,name=readiness,proto3" json:"readiness,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -503,7 +528,9 @@ type TermResponse struct {
 	// Why clients should use another member, for people. Empty if the member is ready.
 	NotReady string `protobuf:"bytes,6,opt,name=not_ready,json=notReady,proto3" json:"not_ready,omitempty"`
 	// What somebody should look at on this member although it works, for people.
-	Notices       []string `protobuf:"bytes,7,rep,name=notices,proto3" json:"notices,omitempty"`
+	Notices []string `protobuf:"bytes,7,rep,name=notices,proto3" json:"notices,omitempty"`
+	// Absent in earlier releases.
+	Report        *MemberReport `protobuf:"bytes,8,opt,name=report,proto3" json:"report,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -587,17 +614,232 @@ func (x *TermResponse) GetNotices() []string {
 	return nil
 }
 
+func (x *TermResponse) GetReport() *MemberReport {
+	if x != nil {
+		return x.Report
+	}
+	return nil
+}
+
+// MemberReport has what the metasrv leader needs to judge a member, and to choose its successor.
+type MemberReport struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	LeaderPriority uint32                 `protobuf:"varint,1,opt,name=leader_priority,json=leaderPriority,proto3" json:"leader_priority,omitempty"`
+	// Time of the latest writes to the log, in microseconds. The newest is last.
+	WriteTimesUs []uint64 `protobuf:"varint,2,rep,packed,name=write_times_us,json=writeTimesUs,proto3" json:"write_times_us,omitempty"`
+	// The member has lately given the leadership away because it could not lead well.
+	Yielded bool `protobuf:"varint,3,opt,name=yielded,proto3" json:"yielded,omitempty"`
+	// What is wrong with the member although it runs.
+	Problems []*v1.Problem `protobuf:"bytes,4,rep,name=problems,proto3" json:"problems,omitempty"`
+	// Nodes that have looked for the metasrv leader at this member in the last seconds, at most 1,000.
+	SearchingNodeIds []uint64 `protobuf:"varint,5,rep,packed,name=searching_node_ids,json=searchingNodeIds,proto3" json:"searching_node_ids,omitempty"`
+	// Nodes don't reach the member's client port.
+	Unreachable   bool `protobuf:"varint,6,opt,name=unreachable,proto3" json:"unreachable,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MemberReport) Reset() {
+	*x = MemberReport{}
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MemberReport) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MemberReport) ProtoMessage() {}
+
+func (x *MemberReport) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MemberReport.ProtoReflect.Descriptor instead.
+func (*MemberReport) Descriptor() ([]byte, []int) {
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *MemberReport) GetLeaderPriority() uint32 {
+	if x != nil {
+		return x.LeaderPriority
+	}
+	return 0
+}
+
+func (x *MemberReport) GetWriteTimesUs() []uint64 {
+	if x != nil {
+		return x.WriteTimesUs
+	}
+	return nil
+}
+
+func (x *MemberReport) GetYielded() bool {
+	if x != nil {
+		return x.Yielded
+	}
+	return false
+}
+
+func (x *MemberReport) GetProblems() []*v1.Problem {
+	if x != nil {
+		return x.Problems
+	}
+	return nil
+}
+
+func (x *MemberReport) GetSearchingNodeIds() []uint64 {
+	if x != nil {
+		return x.SearchingNodeIds
+	}
+	return nil
+}
+
+func (x *MemberReport) GetUnreachable() bool {
+	if x != nil {
+		return x.Unreachable
+	}
+	return false
+}
+
+// TransferRequest asks the metasrv leader to hand the leadership over.
+type TransferRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The next metasrv leader. Empty: any suitable voter.
+	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// The request is refused in any other term, so repeating it does no harm.
+	Term          uint64 `protobuf:"varint,2,opt,name=term,proto3" json:"term,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TransferRequest) Reset() {
+	*x = TransferRequest{}
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TransferRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TransferRequest) ProtoMessage() {}
+
+func (x *TransferRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TransferRequest.ProtoReflect.Descriptor instead.
+func (*TransferRequest) Descriptor() ([]byte, []int) {
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *TransferRequest) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *TransferRequest) GetTerm() uint64 {
+	if x != nil {
+		return x.Term
+	}
+	return 0
+}
+
+// TransferResponse answers TransferRequest.
+type TransferResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The metasrv leader after the transfer.
+	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// Set if the transfer was refused: the reason and the message of the error.
+	Reason        string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	Message       string `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TransferResponse) Reset() {
+	*x = TransferResponse{}
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TransferResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TransferResponse) ProtoMessage() {}
+
+func (x *TransferResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TransferResponse.ProtoReflect.Descriptor instead.
+func (*TransferResponse) Descriptor() ([]byte, []int) {
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *TransferResponse) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *TransferResponse) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *TransferResponse) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
 // PublishRequest asks the metasrv leader to store the sender's record.
 type PublishRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Member        *v1.MemberRecord       `protobuf:"bytes,1,opt,name=member,proto3" json:"member,omitempty"`
+	Member        *v11.MemberRecord      `protobuf:"bytes,1,opt,name=member,proto3" json:"member,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PublishRequest) Reset() {
 	*x = PublishRequest{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[4]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -609,7 +851,7 @@ func (x *PublishRequest) String() string {
 func (*PublishRequest) ProtoMessage() {}
 
 func (x *PublishRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[4]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -622,10 +864,10 @@ func (x *PublishRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishRequest.ProtoReflect.Descriptor instead.
 func (*PublishRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{4}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{7}
 }
 
-func (x *PublishRequest) GetMember() *v1.MemberRecord {
+func (x *PublishRequest) GetMember() *v11.MemberRecord {
 	if x != nil {
 		return x.Member
 	}
@@ -639,14 +881,16 @@ type HistoryRequest struct {
 	// Id of the sender.
 	MemberId string `protobuf:"bytes,1,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
 	// Random number that the sender's data folder got when it was new. It identifies founders.
-	Nonce         uint64 `protobuf:"varint,2,opt,name=nonce,proto3" json:"nonce,omitempty"`
+	Nonce uint64 `protobuf:"varint,2,opt,name=nonce,proto3" json:"nonce,omitempty"`
+	// Set if the sender looks for a copy of itself at an address that it has left.
+	Process       *Process `protobuf:"bytes,3,opt,name=process,proto3" json:"process,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *HistoryRequest) Reset() {
 	*x = HistoryRequest{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[5]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -658,7 +902,7 @@ func (x *HistoryRequest) String() string {
 func (*HistoryRequest) ProtoMessage() {}
 
 func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[5]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -671,7 +915,7 @@ func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryRequest.ProtoReflect.Descriptor instead.
 func (*HistoryRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{5}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *HistoryRequest) GetMemberId() string {
@@ -684,6 +928,84 @@ func (x *HistoryRequest) GetMemberId() string {
 func (x *HistoryRequest) GetNonce() uint64 {
 	if x != nil {
 		return x.Nonce
+	}
+	return 0
+}
+
+func (x *HistoryRequest) GetProcess() *Process {
+	if x != nil {
+		return x.Process
+	}
+	return nil
+}
+
+// Process is a running process of a member.
+type Process struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Random number that the process drew at its start.
+	Id       uint64 `protobuf:"fixed64,1,opt,name=id,proto3" json:"id,omitempty"`
+	RaftAddr string `protobuf:"bytes,2,opt,name=raft_addr,json=raftAddr,proto3" json:"raft_addr,omitempty"`
+	// The member's cluster and its incarnation.
+	ClusterId     uint64 `protobuf:"fixed64,3,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	Incarnation   uint64 `protobuf:"fixed64,4,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Process) Reset() {
+	*x = Process{}
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Process) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Process) ProtoMessage() {}
+
+func (x *Process) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Process.ProtoReflect.Descriptor instead.
+func (*Process) Descriptor() ([]byte, []int) {
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *Process) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *Process) GetRaftAddr() string {
+	if x != nil {
+		return x.RaftAddr
+	}
+	return ""
+}
+
+func (x *Process) GetClusterId() uint64 {
+	if x != nil {
+		return x.ClusterId
+	}
+	return 0
+}
+
+func (x *Process) GetIncarnation() uint64 {
+	if x != nil {
+		return x.Incarnation
 	}
 	return 0
 }
@@ -713,14 +1035,18 @@ type HistoryResponse struct {
 	// The member has founded the cluster together with the sender's present data folder.
 	FoundedWith bool `protobuf:"varint,11,opt,name=founded_with,json=foundedWith,proto3" json:"founded_with,omitempty"`
 	// The members of the member's cluster, as the member knows them.
-	Members       []*HistoryMember `protobuf:"bytes,12,rep,name=members,proto3" json:"members,omitempty"`
+	Members []*HistoryMember `protobuf:"bytes,12,rep,name=members,proto3" json:"members,omitempty"`
+	// Process.id of the member that answers.
+	Process uint64 `protobuf:"fixed64,13,opt,name=process,proto3" json:"process,omitempty"`
+	// Entries that the member knows to be committed: the first and the last one of its latest terms.
+	Committed     []*LogPosition `protobuf:"bytes,14,rep,name=committed,proto3" json:"committed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *HistoryResponse) Reset() {
 	*x = HistoryResponse{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[6]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -732,7 +1058,7 @@ func (x *HistoryResponse) String() string {
 func (*HistoryResponse) ProtoMessage() {}
 
 func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[6]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -745,7 +1071,7 @@ func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryResponse.ProtoReflect.Descriptor instead.
 func (*HistoryResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{6}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *HistoryResponse) GetKnown() bool {
@@ -832,6 +1158,73 @@ func (x *HistoryResponse) GetMembers() []*HistoryMember {
 	return nil
 }
 
+func (x *HistoryResponse) GetProcess() uint64 {
+	if x != nil {
+		return x.Process
+	}
+	return 0
+}
+
+func (x *HistoryResponse) GetCommitted() []*LogPosition {
+	if x != nil {
+		return x.Committed
+	}
+	return nil
+}
+
+// LogPosition names an entry of the raft log.
+type LogPosition struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	Term          uint64                 `protobuf:"varint,2,opt,name=term,proto3" json:"term,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LogPosition) Reset() {
+	*x = LogPosition{}
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LogPosition) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LogPosition) ProtoMessage() {}
+
+func (x *LogPosition) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LogPosition.ProtoReflect.Descriptor instead.
+func (*LogPosition) Descriptor() ([]byte, []int) {
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *LogPosition) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *LogPosition) GetTerm() uint64 {
+	if x != nil {
+		return x.Term
+	}
+	return 0
+}
+
 // HistoryMember is a member of a cluster.
 type HistoryMember struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -844,7 +1237,7 @@ type HistoryMember struct {
 
 func (x *HistoryMember) Reset() {
 	*x = HistoryMember{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[7]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -856,7 +1249,7 @@ func (x *HistoryMember) String() string {
 func (*HistoryMember) ProtoMessage() {}
 
 func (x *HistoryMember) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[7]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -869,7 +1262,7 @@ func (x *HistoryMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryMember.ProtoReflect.Descriptor instead.
 func (*HistoryMember) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{7}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *HistoryMember) GetId() string {
@@ -905,7 +1298,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[8]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -917,7 +1310,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[8]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -930,7 +1323,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{8}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *JoinRequest) GetMemberId() string {
@@ -964,7 +1357,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[9]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -976,7 +1369,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[9]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -989,7 +1382,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{9}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *JoinResponse) GetStanding() Standing {
@@ -1037,7 +1430,7 @@ type BarrierRequest struct {
 
 func (x *BarrierRequest) Reset() {
 	*x = BarrierRequest{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[10]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1049,7 +1442,7 @@ func (x *BarrierRequest) String() string {
 func (*BarrierRequest) ProtoMessage() {}
 
 func (x *BarrierRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[10]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1062,7 +1455,7 @@ func (x *BarrierRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BarrierRequest.ProtoReflect.Descriptor instead.
 func (*BarrierRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{10}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{15}
 }
 
 // BarrierResponse answers BarrierRequest.
@@ -1076,7 +1469,7 @@ type BarrierResponse struct {
 
 func (x *BarrierResponse) Reset() {
 	*x = BarrierResponse{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[11]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1088,7 +1481,7 @@ func (x *BarrierResponse) String() string {
 func (*BarrierResponse) ProtoMessage() {}
 
 func (x *BarrierResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[11]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1101,7 +1494,7 @@ func (x *BarrierResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BarrierResponse.ProtoReflect.Descriptor instead.
 func (*BarrierResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{11}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *BarrierResponse) GetIndex() uint64 {
@@ -1120,7 +1513,7 @@ type HashesRequest struct {
 
 func (x *HashesRequest) Reset() {
 	*x = HashesRequest{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[12]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1132,7 +1525,7 @@ func (x *HashesRequest) String() string {
 func (*HashesRequest) ProtoMessage() {}
 
 func (x *HashesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[12]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1145,7 +1538,7 @@ func (x *HashesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashesRequest.ProtoReflect.Descriptor instead.
 func (*HashesRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{12}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{17}
 }
 
 // HashesResponse answers HashesRequest.
@@ -1161,7 +1554,7 @@ type HashesResponse struct {
 
 func (x *HashesResponse) Reset() {
 	*x = HashesResponse{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[13]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1173,7 +1566,7 @@ func (x *HashesResponse) String() string {
 func (*HashesResponse) ProtoMessage() {}
 
 func (x *HashesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[13]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1186,7 +1579,7 @@ func (x *HashesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashesResponse.ProtoReflect.Descriptor instead.
 func (*HashesResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{13}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *HashesResponse) GetHashes() []*StateHash {
@@ -1214,7 +1607,7 @@ type StateHash struct {
 
 func (x *StateHash) Reset() {
 	*x = StateHash{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[14]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1226,7 +1619,7 @@ func (x *StateHash) String() string {
 func (*StateHash) ProtoMessage() {}
 
 func (x *StateHash) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[14]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1239,7 +1632,7 @@ func (x *StateHash) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateHash.ProtoReflect.Descriptor instead.
 func (*StateHash) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{14}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *StateHash) GetIndex() uint64 {
@@ -1270,7 +1663,7 @@ type LoadsRequest struct {
 
 func (x *LoadsRequest) Reset() {
 	*x = LoadsRequest{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[15]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1282,7 +1675,7 @@ func (x *LoadsRequest) String() string {
 func (*LoadsRequest) ProtoMessage() {}
 
 func (x *LoadsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[15]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1295,7 +1688,7 @@ func (x *LoadsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadsRequest.ProtoReflect.Descriptor instead.
 func (*LoadsRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{15}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *LoadsRequest) GetAfter() uint64 {
@@ -1332,7 +1725,7 @@ type LoadsResponse struct {
 
 func (x *LoadsResponse) Reset() {
 	*x = LoadsResponse{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[16]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1344,7 +1737,7 @@ func (x *LoadsResponse) String() string {
 func (*LoadsResponse) ProtoMessage() {}
 
 func (x *LoadsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[16]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1357,7 +1750,7 @@ func (x *LoadsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadsResponse.ProtoReflect.Descriptor instead.
 func (*LoadsResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{16}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *LoadsResponse) GetRecords() []*LoadRecord {
@@ -1416,7 +1809,7 @@ type LoadRecord struct {
 
 func (x *LoadRecord) Reset() {
 	*x = LoadRecord{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[17]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1428,7 +1821,7 @@ func (x *LoadRecord) String() string {
 func (*LoadRecord) ProtoMessage() {}
 
 func (x *LoadRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[17]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1441,7 +1834,7 @@ func (x *LoadRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadRecord.ProtoReflect.Descriptor instead.
 func (*LoadRecord) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{17}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *LoadRecord) GetNumber() uint64 {
@@ -1531,7 +1924,7 @@ type MinuteLoads struct {
 
 func (x *MinuteLoads) Reset() {
 	*x = MinuteLoads{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[18]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1543,7 +1936,7 @@ func (x *MinuteLoads) String() string {
 func (*MinuteLoads) ProtoMessage() {}
 
 func (x *MinuteLoads) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[18]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1556,7 +1949,7 @@ func (x *MinuteLoads) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MinuteLoads.ProtoReflect.Descriptor instead.
 func (*MinuteLoads) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{18}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *MinuteLoads) GetNodeIds() []uint64 {
@@ -1601,7 +1994,7 @@ type TableLoads struct {
 
 func (x *TableLoads) Reset() {
 	*x = TableLoads{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[19]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1613,7 +2006,7 @@ func (x *TableLoads) String() string {
 func (*TableLoads) ProtoMessage() {}
 
 func (x *TableLoads) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[19]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1626,7 +2019,7 @@ func (x *TableLoads) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableLoads.ProtoReflect.Descriptor instead.
 func (*TableLoads) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{19}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *TableLoads) GetTableIds() []uint64 {
@@ -1668,7 +2061,7 @@ type WindowEnd struct {
 
 func (x *WindowEnd) Reset() {
 	*x = WindowEnd{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[20]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1680,7 +2073,7 @@ func (x *WindowEnd) String() string {
 func (*WindowEnd) ProtoMessage() {}
 
 func (x *WindowEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[20]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1693,7 +2086,7 @@ func (x *WindowEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WindowEnd.ProtoReflect.Descriptor instead.
 func (*WindowEnd) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{20}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *WindowEnd) GetNodeIds() []uint64 {
@@ -1728,7 +2121,7 @@ type LoadKey struct {
 
 func (x *LoadKey) Reset() {
 	*x = LoadKey{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[21]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1740,7 +2133,7 @@ func (x *LoadKey) String() string {
 func (*LoadKey) ProtoMessage() {}
 
 func (x *LoadKey) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[21]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1753,7 +2146,7 @@ func (x *LoadKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadKey.ProtoReflect.Descriptor instead.
 func (*LoadKey) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{21}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *LoadKey) GetKind() LoadKind {
@@ -1788,7 +2181,7 @@ type LoadHistory struct {
 
 func (x *LoadHistory) Reset() {
 	*x = LoadHistory{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[22]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1800,7 +2193,7 @@ func (x *LoadHistory) String() string {
 func (*LoadHistory) ProtoMessage() {}
 
 func (x *LoadHistory) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[22]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1813,7 +2206,7 @@ func (x *LoadHistory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadHistory.ProtoReflect.Descriptor instead.
 func (*LoadHistory) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{22}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *LoadHistory) GetKey() *LoadKey {
@@ -1855,14 +2248,14 @@ func (x *LoadHistory) GetFormat() uint32 {
 // empty.
 type AuditRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Record        *v1.RecordCalls        `protobuf:"bytes,1,opt,name=record,proto3" json:"record,omitempty"`
+	Record        *v11.RecordCalls       `protobuf:"bytes,1,opt,name=record,proto3" json:"record,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AuditRequest) Reset() {
 	*x = AuditRequest{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[23]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1874,7 +2267,7 @@ func (x *AuditRequest) String() string {
 func (*AuditRequest) ProtoMessage() {}
 
 func (x *AuditRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[23]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1887,10 +2280,10 @@ func (x *AuditRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditRequest.ProtoReflect.Descriptor instead.
 func (*AuditRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{23}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{28}
 }
 
-func (x *AuditRequest) GetRecord() *v1.RecordCalls {
+func (x *AuditRequest) GetRecord() *v11.RecordCalls {
 	if x != nil {
 		return x.Record
 	}
@@ -1901,7 +2294,7 @@ var File_metasrv_peer_v1_peer_proto protoreflect.FileDescriptor
 
 const file_metasrv_peer_v1_peer_proto_rawDesc = "" +
 	"\n" +
-	"\x1ametasrv/peer/v1/peer.proto\x12\x0fmetasrv.peer.v1\x1a\x1emetasrv/storage/v1/audit.proto\x1a\x1fmetasrv/storage/v1/system.proto\"\xac\x04\n" +
+	"\x1ametasrv/peer/v1/peer.proto\x12\x0fmetasrv.peer.v1\x1a\x1emetasrv/storage/v1/audit.proto\x1a\x1fmetasrv/storage/v1/system.proto\x1a\x18metasrv/v1/cluster.proto\"\xec\x04\n" +
 	"\aRequest\x122\n" +
 	"\x04term\x18\x01 \x01(\v2\x1c.metasrv.peer.v1.TermRequestH\x00R\x04term\x12;\n" +
 	"\apublish\x18\x02 \x01(\v2\x1f.metasrv.peer.v1.PublishRequestH\x00R\apublish\x12;\n" +
@@ -1911,12 +2304,13 @@ const file_metasrv_peer_v1_peer_proto_rawDesc = "" +
 	"\x04join\x18\x06 \x01(\v2\x1c.metasrv.peer.v1.JoinRequestH\x00R\x04join\x125\n" +
 	"\x05loads\x18\n" +
 	" \x01(\v2\x1d.metasrv.peer.v1.LoadsRequestH\x00R\x05loads\x125\n" +
-	"\x05audit\x18\v \x01(\v2\x1d.metasrv.peer.v1.AuditRequestH\x00R\x05audit\x12\x1d\n" +
+	"\x05audit\x18\v \x01(\v2\x1d.metasrv.peer.v1.AuditRequestH\x00R\x05audit\x12>\n" +
+	"\btransfer\x18\f \x01(\v2 .metasrv.peer.v1.TransferRequestH\x00R\btransfer\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\a \x01(\x06R\tclusterId\x12 \n" +
 	"\vincarnation\x18\b \x01(\x06R\vincarnation\x12\x0e\n" +
 	"\x02to\x18\t \x01(\tR\x02toB\t\n" +
-	"\arequest\"\xed\x02\n" +
+	"\arequest\"\xac\x03\n" +
 	"\bResponse\x12\x14\n" +
 	"\x05error\x18\x01 \x01(\tR\x05error\x121\n" +
 	"\x04term\x18\x02 \x01(\v2\x1d.metasrv.peer.v1.TermResponseR\x04term\x12:\n" +
@@ -1924,9 +2318,10 @@ const file_metasrv_peer_v1_peer_proto_rawDesc = "" +
 	"\abarrier\x18\x04 \x01(\v2 .metasrv.peer.v1.BarrierResponseR\abarrier\x127\n" +
 	"\x06hashes\x18\x05 \x01(\v2\x1f.metasrv.peer.v1.HashesResponseR\x06hashes\x121\n" +
 	"\x04join\x18\x06 \x01(\v2\x1d.metasrv.peer.v1.JoinResponseR\x04join\x124\n" +
-	"\x05loads\x18\a \x01(\v2\x1e.metasrv.peer.v1.LoadsResponseR\x05loads\"+\n" +
+	"\x05loads\x18\a \x01(\v2\x1e.metasrv.peer.v1.LoadsResponseR\x05loads\x12=\n" +
+	"\btransfer\x18\b \x01(\v2!.metasrv.peer.v1.TransferResponseR\btransfer\"+\n" +
 	"\vTermRequest\x12\x1c\n" +
-	"\treadiness\x18\x01 \x01(\bR\treadiness\"\xd1\x01\n" +
+	"\treadiness\x18\x01 \x01(\bR\treadiness\"\x88\x02\n" +
 	"\fTermResponse\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12#\n" +
 	"\rapplied_index\x18\x02 \x01(\x04R\fappliedIndex\x12\x1b\n" +
@@ -1934,12 +2329,34 @@ const file_metasrv_peer_v1_peer_proto_rawDesc = "" +
 	"\bdisk_low\x18\x04 \x01(\bR\adiskLow\x12\x19\n" +
 	"\bdisk_out\x18\x05 \x01(\bR\adiskOut\x12\x1b\n" +
 	"\tnot_ready\x18\x06 \x01(\tR\bnotReady\x12\x18\n" +
-	"\anotices\x18\a \x03(\tR\anotices\"J\n" +
+	"\anotices\x18\a \x03(\tR\anotices\x125\n" +
+	"\x06report\x18\b \x01(\v2\x1d.metasrv.peer.v1.MemberReportR\x06report\"\xf8\x01\n" +
+	"\fMemberReport\x12'\n" +
+	"\x0fleader_priority\x18\x01 \x01(\rR\x0eleaderPriority\x12$\n" +
+	"\x0ewrite_times_us\x18\x02 \x03(\x04R\fwriteTimesUs\x12\x18\n" +
+	"\ayielded\x18\x03 \x01(\bR\ayielded\x12/\n" +
+	"\bproblems\x18\x04 \x03(\v2\x13.metasrv.v1.ProblemR\bproblems\x12,\n" +
+	"\x12searching_node_ids\x18\x05 \x03(\x04R\x10searchingNodeIds\x12 \n" +
+	"\vunreachable\x18\x06 \x01(\bR\vunreachable\"5\n" +
+	"\x0fTransferRequest\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
+	"\x04term\x18\x02 \x01(\x04R\x04term\"T\n" +
+	"\x10TransferResponse\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x18\n" +
+	"\amessage\x18\x03 \x01(\tR\amessage\"J\n" +
 	"\x0ePublishRequest\x128\n" +
-	"\x06member\x18\x01 \x01(\v2 .metasrv.storage.v1.MemberRecordR\x06member\"C\n" +
+	"\x06member\x18\x01 \x01(\v2 .metasrv.storage.v1.MemberRecordR\x06member\"w\n" +
 	"\x0eHistoryRequest\x12\x1b\n" +
 	"\tmember_id\x18\x01 \x01(\tR\bmemberId\x12\x14\n" +
-	"\x05nonce\x18\x02 \x01(\x04R\x05nonce\"\x90\x03\n" +
+	"\x05nonce\x18\x02 \x01(\x04R\x05nonce\x122\n" +
+	"\aprocess\x18\x03 \x01(\v2\x18.metasrv.peer.v1.ProcessR\aprocess\"w\n" +
+	"\aProcess\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x06R\x02id\x12\x1b\n" +
+	"\traft_addr\x18\x02 \x01(\tR\braftAddr\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x18\x03 \x01(\x06R\tclusterId\x12 \n" +
+	"\vincarnation\x18\x04 \x01(\x06R\vincarnation\"\xe6\x03\n" +
 	"\x0fHistoryResponse\x12\x14\n" +
 	"\x05known\x18\x01 \x01(\bR\x05known\x12\x18\n" +
 	"\aremoved\x18\x02 \x01(\bR\aremoved\x12\x1b\n" +
@@ -1956,7 +2373,12 @@ const file_metasrv_peer_v1_peer_proto_rawDesc = "" +
 	"\bfounders\x18\n" +
 	" \x03(\tR\bfounders\x12!\n" +
 	"\ffounded_with\x18\v \x01(\bR\vfoundedWith\x128\n" +
-	"\amembers\x18\f \x03(\v2\x1e.metasrv.peer.v1.HistoryMemberR\amembers\"R\n" +
+	"\amembers\x18\f \x03(\v2\x1e.metasrv.peer.v1.HistoryMemberR\amembers\x12\x18\n" +
+	"\aprocess\x18\r \x01(\x06R\aprocess\x12:\n" +
+	"\tcommitted\x18\x0e \x03(\v2\x1c.metasrv.peer.v1.LogPositionR\tcommitted\"7\n" +
+	"\vLogPosition\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x12\n" +
+	"\x04term\x18\x02 \x01(\x04R\x04term\"R\n" +
 	"\rHistoryMember\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1b\n" +
 	"\traft_addr\x18\x02 \x01(\tR\braftAddr\x12\x14\n" +
@@ -2054,70 +2476,82 @@ func file_metasrv_peer_v1_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_metasrv_peer_v1_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_metasrv_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_metasrv_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
 var file_metasrv_peer_v1_peer_proto_goTypes = []any{
-	(Standing)(0),           // 0: metasrv.peer.v1.Standing
-	(LoadKind)(0),           // 1: metasrv.peer.v1.LoadKind
-	(*Request)(nil),         // 2: metasrv.peer.v1.Request
-	(*Response)(nil),        // 3: metasrv.peer.v1.Response
-	(*TermRequest)(nil),     // 4: metasrv.peer.v1.TermRequest
-	(*TermResponse)(nil),    // 5: metasrv.peer.v1.TermResponse
-	(*PublishRequest)(nil),  // 6: metasrv.peer.v1.PublishRequest
-	(*HistoryRequest)(nil),  // 7: metasrv.peer.v1.HistoryRequest
-	(*HistoryResponse)(nil), // 8: metasrv.peer.v1.HistoryResponse
-	(*HistoryMember)(nil),   // 9: metasrv.peer.v1.HistoryMember
-	(*JoinRequest)(nil),     // 10: metasrv.peer.v1.JoinRequest
-	(*JoinResponse)(nil),    // 11: metasrv.peer.v1.JoinResponse
-	(*BarrierRequest)(nil),  // 12: metasrv.peer.v1.BarrierRequest
-	(*BarrierResponse)(nil), // 13: metasrv.peer.v1.BarrierResponse
-	(*HashesRequest)(nil),   // 14: metasrv.peer.v1.HashesRequest
-	(*HashesResponse)(nil),  // 15: metasrv.peer.v1.HashesResponse
-	(*StateHash)(nil),       // 16: metasrv.peer.v1.StateHash
-	(*LoadsRequest)(nil),    // 17: metasrv.peer.v1.LoadsRequest
-	(*LoadsResponse)(nil),   // 18: metasrv.peer.v1.LoadsResponse
-	(*LoadRecord)(nil),      // 19: metasrv.peer.v1.LoadRecord
-	(*MinuteLoads)(nil),     // 20: metasrv.peer.v1.MinuteLoads
-	(*TableLoads)(nil),      // 21: metasrv.peer.v1.TableLoads
-	(*WindowEnd)(nil),       // 22: metasrv.peer.v1.WindowEnd
-	(*LoadKey)(nil),         // 23: metasrv.peer.v1.LoadKey
-	(*LoadHistory)(nil),     // 24: metasrv.peer.v1.LoadHistory
-	(*AuditRequest)(nil),    // 25: metasrv.peer.v1.AuditRequest
-	(*v1.MemberRecord)(nil), // 26: metasrv.storage.v1.MemberRecord
-	(*v1.RecordCalls)(nil),  // 27: metasrv.storage.v1.RecordCalls
+	(Standing)(0),            // 0: metasrv.peer.v1.Standing
+	(LoadKind)(0),            // 1: metasrv.peer.v1.LoadKind
+	(*Request)(nil),          // 2: metasrv.peer.v1.Request
+	(*Response)(nil),         // 3: metasrv.peer.v1.Response
+	(*TermRequest)(nil),      // 4: metasrv.peer.v1.TermRequest
+	(*TermResponse)(nil),     // 5: metasrv.peer.v1.TermResponse
+	(*MemberReport)(nil),     // 6: metasrv.peer.v1.MemberReport
+	(*TransferRequest)(nil),  // 7: metasrv.peer.v1.TransferRequest
+	(*TransferResponse)(nil), // 8: metasrv.peer.v1.TransferResponse
+	(*PublishRequest)(nil),   // 9: metasrv.peer.v1.PublishRequest
+	(*HistoryRequest)(nil),   // 10: metasrv.peer.v1.HistoryRequest
+	(*Process)(nil),          // 11: metasrv.peer.v1.Process
+	(*HistoryResponse)(nil),  // 12: metasrv.peer.v1.HistoryResponse
+	(*LogPosition)(nil),      // 13: metasrv.peer.v1.LogPosition
+	(*HistoryMember)(nil),    // 14: metasrv.peer.v1.HistoryMember
+	(*JoinRequest)(nil),      // 15: metasrv.peer.v1.JoinRequest
+	(*JoinResponse)(nil),     // 16: metasrv.peer.v1.JoinResponse
+	(*BarrierRequest)(nil),   // 17: metasrv.peer.v1.BarrierRequest
+	(*BarrierResponse)(nil),  // 18: metasrv.peer.v1.BarrierResponse
+	(*HashesRequest)(nil),    // 19: metasrv.peer.v1.HashesRequest
+	(*HashesResponse)(nil),   // 20: metasrv.peer.v1.HashesResponse
+	(*StateHash)(nil),        // 21: metasrv.peer.v1.StateHash
+	(*LoadsRequest)(nil),     // 22: metasrv.peer.v1.LoadsRequest
+	(*LoadsResponse)(nil),    // 23: metasrv.peer.v1.LoadsResponse
+	(*LoadRecord)(nil),       // 24: metasrv.peer.v1.LoadRecord
+	(*MinuteLoads)(nil),      // 25: metasrv.peer.v1.MinuteLoads
+	(*TableLoads)(nil),       // 26: metasrv.peer.v1.TableLoads
+	(*WindowEnd)(nil),        // 27: metasrv.peer.v1.WindowEnd
+	(*LoadKey)(nil),          // 28: metasrv.peer.v1.LoadKey
+	(*LoadHistory)(nil),      // 29: metasrv.peer.v1.LoadHistory
+	(*AuditRequest)(nil),     // 30: metasrv.peer.v1.AuditRequest
+	(*v1.Problem)(nil),       // 31: metasrv.v1.Problem
+	(*v11.MemberRecord)(nil), // 32: metasrv.storage.v1.MemberRecord
+	(*v11.RecordCalls)(nil),  // 33: metasrv.storage.v1.RecordCalls
 }
 var file_metasrv_peer_v1_peer_proto_depIdxs = []int32{
 	4,  // 0: metasrv.peer.v1.Request.term:type_name -> metasrv.peer.v1.TermRequest
-	6,  // 1: metasrv.peer.v1.Request.publish:type_name -> metasrv.peer.v1.PublishRequest
-	7,  // 2: metasrv.peer.v1.Request.history:type_name -> metasrv.peer.v1.HistoryRequest
-	12, // 3: metasrv.peer.v1.Request.barrier:type_name -> metasrv.peer.v1.BarrierRequest
-	14, // 4: metasrv.peer.v1.Request.hashes:type_name -> metasrv.peer.v1.HashesRequest
-	10, // 5: metasrv.peer.v1.Request.join:type_name -> metasrv.peer.v1.JoinRequest
-	17, // 6: metasrv.peer.v1.Request.loads:type_name -> metasrv.peer.v1.LoadsRequest
-	25, // 7: metasrv.peer.v1.Request.audit:type_name -> metasrv.peer.v1.AuditRequest
-	5,  // 8: metasrv.peer.v1.Response.term:type_name -> metasrv.peer.v1.TermResponse
-	8,  // 9: metasrv.peer.v1.Response.history:type_name -> metasrv.peer.v1.HistoryResponse
-	13, // 10: metasrv.peer.v1.Response.barrier:type_name -> metasrv.peer.v1.BarrierResponse
-	15, // 11: metasrv.peer.v1.Response.hashes:type_name -> metasrv.peer.v1.HashesResponse
-	11, // 12: metasrv.peer.v1.Response.join:type_name -> metasrv.peer.v1.JoinResponse
-	18, // 13: metasrv.peer.v1.Response.loads:type_name -> metasrv.peer.v1.LoadsResponse
-	26, // 14: metasrv.peer.v1.PublishRequest.member:type_name -> metasrv.storage.v1.MemberRecord
-	9,  // 15: metasrv.peer.v1.HistoryResponse.members:type_name -> metasrv.peer.v1.HistoryMember
-	0,  // 16: metasrv.peer.v1.JoinResponse.standing:type_name -> metasrv.peer.v1.Standing
-	16, // 17: metasrv.peer.v1.HashesResponse.hashes:type_name -> metasrv.peer.v1.StateHash
-	23, // 18: metasrv.peer.v1.LoadsRequest.copy_after:type_name -> metasrv.peer.v1.LoadKey
-	19, // 19: metasrv.peer.v1.LoadsResponse.records:type_name -> metasrv.peer.v1.LoadRecord
-	24, // 20: metasrv.peer.v1.LoadsResponse.histories:type_name -> metasrv.peer.v1.LoadHistory
-	20, // 21: metasrv.peer.v1.LoadRecord.minute:type_name -> metasrv.peer.v1.MinuteLoads
-	21, // 22: metasrv.peer.v1.LoadRecord.tables:type_name -> metasrv.peer.v1.TableLoads
-	22, // 23: metasrv.peer.v1.LoadRecord.window_end:type_name -> metasrv.peer.v1.WindowEnd
-	1,  // 24: metasrv.peer.v1.LoadKey.kind:type_name -> metasrv.peer.v1.LoadKind
-	23, // 25: metasrv.peer.v1.LoadHistory.key:type_name -> metasrv.peer.v1.LoadKey
-	27, // 26: metasrv.peer.v1.AuditRequest.record:type_name -> metasrv.storage.v1.RecordCalls
-	27, // [27:27] is the sub-list for method output_type
-	27, // [27:27] is the sub-list for method input_type
-	27, // [27:27] is the sub-list for extension type_name
-	27, // [27:27] is the sub-list for extension extendee
-	0,  // [0:27] is the sub-list for field type_name
+	9,  // 1: metasrv.peer.v1.Request.publish:type_name -> metasrv.peer.v1.PublishRequest
+	10, // 2: metasrv.peer.v1.Request.history:type_name -> metasrv.peer.v1.HistoryRequest
+	17, // 3: metasrv.peer.v1.Request.barrier:type_name -> metasrv.peer.v1.BarrierRequest
+	19, // 4: metasrv.peer.v1.Request.hashes:type_name -> metasrv.peer.v1.HashesRequest
+	15, // 5: metasrv.peer.v1.Request.join:type_name -> metasrv.peer.v1.JoinRequest
+	22, // 6: metasrv.peer.v1.Request.loads:type_name -> metasrv.peer.v1.LoadsRequest
+	30, // 7: metasrv.peer.v1.Request.audit:type_name -> metasrv.peer.v1.AuditRequest
+	7,  // 8: metasrv.peer.v1.Request.transfer:type_name -> metasrv.peer.v1.TransferRequest
+	5,  // 9: metasrv.peer.v1.Response.term:type_name -> metasrv.peer.v1.TermResponse
+	12, // 10: metasrv.peer.v1.Response.history:type_name -> metasrv.peer.v1.HistoryResponse
+	18, // 11: metasrv.peer.v1.Response.barrier:type_name -> metasrv.peer.v1.BarrierResponse
+	20, // 12: metasrv.peer.v1.Response.hashes:type_name -> metasrv.peer.v1.HashesResponse
+	16, // 13: metasrv.peer.v1.Response.join:type_name -> metasrv.peer.v1.JoinResponse
+	23, // 14: metasrv.peer.v1.Response.loads:type_name -> metasrv.peer.v1.LoadsResponse
+	8,  // 15: metasrv.peer.v1.Response.transfer:type_name -> metasrv.peer.v1.TransferResponse
+	6,  // 16: metasrv.peer.v1.TermResponse.report:type_name -> metasrv.peer.v1.MemberReport
+	31, // 17: metasrv.peer.v1.MemberReport.problems:type_name -> metasrv.v1.Problem
+	32, // 18: metasrv.peer.v1.PublishRequest.member:type_name -> metasrv.storage.v1.MemberRecord
+	11, // 19: metasrv.peer.v1.HistoryRequest.process:type_name -> metasrv.peer.v1.Process
+	14, // 20: metasrv.peer.v1.HistoryResponse.members:type_name -> metasrv.peer.v1.HistoryMember
+	13, // 21: metasrv.peer.v1.HistoryResponse.committed:type_name -> metasrv.peer.v1.LogPosition
+	0,  // 22: metasrv.peer.v1.JoinResponse.standing:type_name -> metasrv.peer.v1.Standing
+	21, // 23: metasrv.peer.v1.HashesResponse.hashes:type_name -> metasrv.peer.v1.StateHash
+	28, // 24: metasrv.peer.v1.LoadsRequest.copy_after:type_name -> metasrv.peer.v1.LoadKey
+	24, // 25: metasrv.peer.v1.LoadsResponse.records:type_name -> metasrv.peer.v1.LoadRecord
+	29, // 26: metasrv.peer.v1.LoadsResponse.histories:type_name -> metasrv.peer.v1.LoadHistory
+	25, // 27: metasrv.peer.v1.LoadRecord.minute:type_name -> metasrv.peer.v1.MinuteLoads
+	26, // 28: metasrv.peer.v1.LoadRecord.tables:type_name -> metasrv.peer.v1.TableLoads
+	27, // 29: metasrv.peer.v1.LoadRecord.window_end:type_name -> metasrv.peer.v1.WindowEnd
+	1,  // 30: metasrv.peer.v1.LoadKey.kind:type_name -> metasrv.peer.v1.LoadKind
+	28, // 31: metasrv.peer.v1.LoadHistory.key:type_name -> metasrv.peer.v1.LoadKey
+	33, // 32: metasrv.peer.v1.AuditRequest.record:type_name -> metasrv.storage.v1.RecordCalls
+	33, // [33:33] is the sub-list for method output_type
+	33, // [33:33] is the sub-list for method input_type
+	33, // [33:33] is the sub-list for extension type_name
+	33, // [33:33] is the sub-list for extension extendee
+	0,  // [0:33] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_peer_v1_peer_proto_init() }
@@ -2134,8 +2568,9 @@ func file_metasrv_peer_v1_peer_proto_init() {
 		(*Request_Join)(nil),
 		(*Request_Loads)(nil),
 		(*Request_Audit)(nil),
+		(*Request_Transfer)(nil),
 	}
-	file_metasrv_peer_v1_peer_proto_msgTypes[17].OneofWrappers = []any{
+	file_metasrv_peer_v1_peer_proto_msgTypes[22].OneofWrappers = []any{
 		(*LoadRecord_Minute)(nil),
 		(*LoadRecord_Tables)(nil),
 		(*LoadRecord_WindowEnd)(nil),
@@ -2146,7 +2581,7 @@ func file_metasrv_peer_v1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_peer_v1_peer_proto_rawDesc), len(file_metasrv_peer_v1_peer_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   24,
+			NumMessages:   29,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -36,6 +36,7 @@ const (
 	CommandKind_COMMAND_KIND_REMOVE_MEMBER       CommandKind = 7
 	CommandKind_COMMAND_KIND_END_QUARANTINE      CommandKind = 8
 	CommandKind_COMMAND_KIND_CONFIGURE_SESSIONS  CommandKind = 10
+	CommandKind_COMMAND_KIND_PLAN_MEMBERS        CommandKind = 12
 	// config
 	CommandKind_COMMAND_KIND_CONFIGURE_CLUSTER CommandKind = 11
 	// kv
@@ -62,10 +63,11 @@ const (
 	CommandKind_COMMAND_KIND_CHANGE_REGIONS  CommandKind = 53
 	CommandKind_COMMAND_KIND_RESTORE_TABLES  CommandKind = 54
 	// heartbeat
-	CommandKind_COMMAND_KIND_REGISTER_NODE  CommandKind = 64
-	CommandKind_COMMAND_KIND_SET_NODE_STATE CommandKind = 65
-	CommandKind_COMMAND_KIND_CHANGE_GROUP   CommandKind = 68
-	CommandKind_COMMAND_KIND_FORGET_NODES   CommandKind = 69
+	CommandKind_COMMAND_KIND_REGISTER_NODE     CommandKind = 64
+	CommandKind_COMMAND_KIND_SET_NODE_STATE    CommandKind = 65
+	CommandKind_COMMAND_KIND_CHANGE_GROUP      CommandKind = 68
+	CommandKind_COMMAND_KIND_FORGET_NODES      CommandKind = 69
+	CommandKind_COMMAND_KIND_CONFIRM_ADDRESSES CommandKind = 70
 	// lock
 	CommandKind_COMMAND_KIND_OPEN_HOLDER    CommandKind = 80
 	CommandKind_COMMAND_KIND_KEEP_HOLDER    CommandKind = 81
@@ -102,6 +104,7 @@ var (
 		7:   "COMMAND_KIND_REMOVE_MEMBER",
 		8:   "COMMAND_KIND_END_QUARANTINE",
 		10:  "COMMAND_KIND_CONFIGURE_SESSIONS",
+		12:  "COMMAND_KIND_PLAN_MEMBERS",
 		11:  "COMMAND_KIND_CONFIGURE_CLUSTER",
 		16:  "COMMAND_KIND_PUT",
 		17:  "COMMAND_KIND_COMPARE_AND_PUT",
@@ -127,6 +130,7 @@ var (
 		65:  "COMMAND_KIND_SET_NODE_STATE",
 		68:  "COMMAND_KIND_CHANGE_GROUP",
 		69:  "COMMAND_KIND_FORGET_NODES",
+		70:  "COMMAND_KIND_CONFIRM_ADDRESSES",
 		80:  "COMMAND_KIND_OPEN_HOLDER",
 		81:  "COMMAND_KIND_KEEP_HOLDER",
 		82:  "COMMAND_KIND_CLOSE_HOLDER",
@@ -155,6 +159,7 @@ var (
 		"COMMAND_KIND_REMOVE_MEMBER":       7,
 		"COMMAND_KIND_END_QUARANTINE":      8,
 		"COMMAND_KIND_CONFIGURE_SESSIONS":  10,
+		"COMMAND_KIND_PLAN_MEMBERS":        12,
 		"COMMAND_KIND_CONFIGURE_CLUSTER":   11,
 		"COMMAND_KIND_PUT":                 16,
 		"COMMAND_KIND_COMPARE_AND_PUT":     17,
@@ -180,6 +185,7 @@ var (
 		"COMMAND_KIND_SET_NODE_STATE":      65,
 		"COMMAND_KIND_CHANGE_GROUP":        68,
 		"COMMAND_KIND_FORGET_NODES":        69,
+		"COMMAND_KIND_CONFIRM_ADDRESSES":   70,
 		"COMMAND_KIND_OPEN_HOLDER":         80,
 		"COMMAND_KIND_KEEP_HOLDER":         81,
 		"COMMAND_KIND_CLOSE_HOLDER":        82,
@@ -597,7 +603,7 @@ const file_metasrv_storage_v1_entry_proto_rawDesc = "" +
 	"\aRefusal\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x14\n" +
-	"\x05field\x18\x03 \x01(\tR\x05field*\xda\f\n" +
+	"\x05field\x18\x03 \x01(\tR\x05field*\x9d\r\n" +
 	"\vCommandKind\x12\x1c\n" +
 	"\x18COMMAND_KIND_UNSPECIFIED\x10\x00\x12#\n" +
 	"\x1fCOMMAND_KIND_LEADER_ESTABLISHED\x10\x01\x12\x1f\n" +
@@ -609,7 +615,8 @@ const file_metasrv_storage_v1_entry_proto_rawDesc = "" +
 	"\x1aCOMMAND_KIND_REMOVE_MEMBER\x10\a\x12\x1f\n" +
 	"\x1bCOMMAND_KIND_END_QUARANTINE\x10\b\x12#\n" +
 	"\x1fCOMMAND_KIND_CONFIGURE_SESSIONS\x10\n" +
-	"\x12\"\n" +
+	"\x12\x1d\n" +
+	"\x19COMMAND_KIND_PLAN_MEMBERS\x10\f\x12\"\n" +
 	"\x1eCOMMAND_KIND_CONFIGURE_CLUSTER\x10\v\x12\x14\n" +
 	"\x10COMMAND_KIND_PUT\x10\x10\x12 \n" +
 	"\x1cCOMMAND_KIND_COMPARE_AND_PUT\x10\x11\x12\x1d\n" +
@@ -634,7 +641,8 @@ const file_metasrv_storage_v1_entry_proto_rawDesc = "" +
 	"\x1aCOMMAND_KIND_REGISTER_NODE\x10@\x12\x1f\n" +
 	"\x1bCOMMAND_KIND_SET_NODE_STATE\x10A\x12\x1d\n" +
 	"\x19COMMAND_KIND_CHANGE_GROUP\x10D\x12\x1d\n" +
-	"\x19COMMAND_KIND_FORGET_NODES\x10E\x12\x1c\n" +
+	"\x19COMMAND_KIND_FORGET_NODES\x10E\x12\"\n" +
+	"\x1eCOMMAND_KIND_CONFIRM_ADDRESSES\x10F\x12\x1c\n" +
 	"\x18COMMAND_KIND_OPEN_HOLDER\x10P\x12\x1c\n" +
 	"\x18COMMAND_KIND_KEEP_HOLDER\x10Q\x12\x1d\n" +
 	"\x19COMMAND_KIND_CLOSE_HOLDER\x10R\x12\x16\n" +

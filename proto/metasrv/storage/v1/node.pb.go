@@ -22,6 +22,57 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// AddressState says whether the configurations of a datanode's regions have its present address.
+type AddressState int32
+
+const (
+	// The datanode has registered before cluster version 4, and may have changed its address then.
+	AddressState_ADDRESS_STATE_UNSPECIFIED AddressState = 0
+	AddressState_ADDRESS_STATE_CHANGED     AddressState = 1
+	AddressState_ADDRESS_STATE_ANNOUNCED   AddressState = 2
+)
+
+// Enum value maps for AddressState.
+var (
+	AddressState_name = map[int32]string{
+		0: "ADDRESS_STATE_UNSPECIFIED",
+		1: "ADDRESS_STATE_CHANGED",
+		2: "ADDRESS_STATE_ANNOUNCED",
+	}
+	AddressState_value = map[string]int32{
+		"ADDRESS_STATE_UNSPECIFIED": 0,
+		"ADDRESS_STATE_CHANGED":     1,
+		"ADDRESS_STATE_ANNOUNCED":   2,
+	}
+)
+
+func (x AddressState) Enum() *AddressState {
+	p := new(AddressState)
+	*p = x
+	return p
+}
+
+func (x AddressState) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (AddressState) Descriptor() protoreflect.EnumDescriptor {
+	return file_metasrv_storage_v1_node_proto_enumTypes[0].Descriptor()
+}
+
+func (AddressState) Type() protoreflect.EnumType {
+	return &file_metasrv_storage_v1_node_proto_enumTypes[0]
+}
+
+func (x AddressState) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use AddressState.Descriptor instead.
+func (AddressState) EnumDescriptor() ([]byte, []int) {
+	return file_metasrv_storage_v1_node_proto_rawDescGZIP(), []int{0}
+}
+
 // NodeRecord is a registered node.
 type NodeRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -43,8 +94,11 @@ type NodeRecord struct {
 	// Earlier storages of the node, at most 16. The latest is last. Recorded from cluster version 3
 	// on.
 	EarlierStorages []*StorageRecord `protobuf:"bytes,9,rep,name=earlier_storages,json=earlierStorages,proto3" json:"earlier_storages,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Whether the other replicas of the node's regions were told its address. Only for datanodes with
+	// leases of regions, from cluster version 4 on.
+	AddressState  AddressState `protobuf:"varint,10,opt,name=address_state,json=addressState,proto3,enum=metasrv.storage.v1.AddressState" json:"address_state,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NodeRecord) Reset() {
@@ -140,6 +194,112 @@ func (x *NodeRecord) GetEarlierStorages() []*StorageRecord {
 	return nil
 }
 
+func (x *NodeRecord) GetAddressState() AddressState {
+	if x != nil {
+		return x.AddressState
+	}
+	return AddressState_ADDRESS_STATE_UNSPECIFIED
+}
+
+// ConfirmAddresses records that the addresses of datanodes were announced. It skips a node that has
+// registered again since. Needs cluster version 4.
+type ConfirmAddresses struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Addresses     []*ConfirmedAddress    `protobuf:"bytes,1,rep,name=addresses,proto3" json:"addresses,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ConfirmAddresses) Reset() {
+	*x = ConfirmAddresses{}
+	mi := &file_metasrv_storage_v1_node_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConfirmAddresses) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConfirmAddresses) ProtoMessage() {}
+
+func (x *ConfirmAddresses) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_storage_v1_node_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConfirmAddresses.ProtoReflect.Descriptor instead.
+func (*ConfirmAddresses) Descriptor() ([]byte, []int) {
+	return file_metasrv_storage_v1_node_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *ConfirmAddresses) GetAddresses() []*ConfirmedAddress {
+	if x != nil {
+		return x.Addresses
+	}
+	return nil
+}
+
+// ConfirmedAddress is the address of one registration.
+type ConfirmedAddress struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Peer          *v1.Peer               `protobuf:"bytes,1,opt,name=peer,proto3" json:"peer,omitempty"`
+	Incarnation   uint64                 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ConfirmedAddress) Reset() {
+	*x = ConfirmedAddress{}
+	mi := &file_metasrv_storage_v1_node_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConfirmedAddress) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConfirmedAddress) ProtoMessage() {}
+
+func (x *ConfirmedAddress) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_storage_v1_node_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConfirmedAddress.ProtoReflect.Descriptor instead.
+func (*ConfirmedAddress) Descriptor() ([]byte, []int) {
+	return file_metasrv_storage_v1_node_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *ConfirmedAddress) GetPeer() *v1.Peer {
+	if x != nil {
+		return x.Peer
+	}
+	return nil
+}
+
+func (x *ConfirmedAddress) GetIncarnation() uint64 {
+	if x != nil {
+		return x.Incarnation
+	}
+	return 0
+}
+
 // StorageRecord is an earlier storage of a node. If the node registers with it again, the storage
 // gets its old generation.
 type StorageRecord struct {
@@ -155,7 +315,7 @@ type StorageRecord struct {
 
 func (x *StorageRecord) Reset() {
 	*x = StorageRecord{}
-	mi := &file_metasrv_storage_v1_node_proto_msgTypes[1]
+	mi := &file_metasrv_storage_v1_node_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -167,7 +327,7 @@ func (x *StorageRecord) String() string {
 func (*StorageRecord) ProtoMessage() {}
 
 func (x *StorageRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_node_proto_msgTypes[1]
+	mi := &file_metasrv_storage_v1_node_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -180,7 +340,7 @@ func (x *StorageRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StorageRecord.ProtoReflect.Descriptor instead.
 func (*StorageRecord) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_node_proto_rawDescGZIP(), []int{1}
+	return file_metasrv_storage_v1_node_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *StorageRecord) GetUuid() string {
@@ -215,7 +375,7 @@ type RegisterNode struct {
 
 func (x *RegisterNode) Reset() {
 	*x = RegisterNode{}
-	mi := &file_metasrv_storage_v1_node_proto_msgTypes[2]
+	mi := &file_metasrv_storage_v1_node_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -227,7 +387,7 @@ func (x *RegisterNode) String() string {
 func (*RegisterNode) ProtoMessage() {}
 
 func (x *RegisterNode) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_node_proto_msgTypes[2]
+	mi := &file_metasrv_storage_v1_node_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -240,7 +400,7 @@ func (x *RegisterNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterNode.ProtoReflect.Descriptor instead.
 func (*RegisterNode) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_node_proto_rawDescGZIP(), []int{2}
+	return file_metasrv_storage_v1_node_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *RegisterNode) GetPeer() *v1.Peer {
@@ -295,7 +455,7 @@ type RegisterNodeResult struct {
 
 func (x *RegisterNodeResult) Reset() {
 	*x = RegisterNodeResult{}
-	mi := &file_metasrv_storage_v1_node_proto_msgTypes[3]
+	mi := &file_metasrv_storage_v1_node_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -307,7 +467,7 @@ func (x *RegisterNodeResult) String() string {
 func (*RegisterNodeResult) ProtoMessage() {}
 
 func (x *RegisterNodeResult) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_node_proto_msgTypes[3]
+	mi := &file_metasrv_storage_v1_node_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -320,7 +480,7 @@ func (x *RegisterNodeResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterNodeResult.ProtoReflect.Descriptor instead.
 func (*RegisterNodeResult) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_node_proto_rawDescGZIP(), []int{3}
+	return file_metasrv_storage_v1_node_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *RegisterNodeResult) GetNode() *NodeRecord {
@@ -341,7 +501,7 @@ type ForgetNodes struct {
 
 func (x *ForgetNodes) Reset() {
 	*x = ForgetNodes{}
-	mi := &file_metasrv_storage_v1_node_proto_msgTypes[4]
+	mi := &file_metasrv_storage_v1_node_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -353,7 +513,7 @@ func (x *ForgetNodes) String() string {
 func (*ForgetNodes) ProtoMessage() {}
 
 func (x *ForgetNodes) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_node_proto_msgTypes[4]
+	mi := &file_metasrv_storage_v1_node_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -366,7 +526,7 @@ func (x *ForgetNodes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetNodes.ProtoReflect.Descriptor instead.
 func (*ForgetNodes) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_node_proto_rawDescGZIP(), []int{4}
+	return file_metasrv_storage_v1_node_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ForgetNodes) GetNodes() []*SilentNode {
@@ -387,7 +547,7 @@ type SilentNode struct {
 
 func (x *SilentNode) Reset() {
 	*x = SilentNode{}
-	mi := &file_metasrv_storage_v1_node_proto_msgTypes[5]
+	mi := &file_metasrv_storage_v1_node_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -399,7 +559,7 @@ func (x *SilentNode) String() string {
 func (*SilentNode) ProtoMessage() {}
 
 func (x *SilentNode) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_node_proto_msgTypes[5]
+	mi := &file_metasrv_storage_v1_node_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -412,7 +572,7 @@ func (x *SilentNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SilentNode.ProtoReflect.Descriptor instead.
 func (*SilentNode) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_node_proto_rawDescGZIP(), []int{5}
+	return file_metasrv_storage_v1_node_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *SilentNode) GetNodeId() uint64 {
@@ -439,7 +599,7 @@ type ForgetNodesResult struct {
 
 func (x *ForgetNodesResult) Reset() {
 	*x = ForgetNodesResult{}
-	mi := &file_metasrv_storage_v1_node_proto_msgTypes[6]
+	mi := &file_metasrv_storage_v1_node_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -451,7 +611,7 @@ func (x *ForgetNodesResult) String() string {
 func (*ForgetNodesResult) ProtoMessage() {}
 
 func (x *ForgetNodesResult) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_node_proto_msgTypes[6]
+	mi := &file_metasrv_storage_v1_node_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -464,7 +624,7 @@ func (x *ForgetNodesResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetNodesResult.ProtoReflect.Descriptor instead.
 func (*ForgetNodesResult) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_node_proto_rawDescGZIP(), []int{6}
+	return file_metasrv_storage_v1_node_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ForgetNodesResult) GetForgotten() uint64 {
@@ -485,7 +645,7 @@ type SetNodeState struct {
 
 func (x *SetNodeState) Reset() {
 	*x = SetNodeState{}
-	mi := &file_metasrv_storage_v1_node_proto_msgTypes[7]
+	mi := &file_metasrv_storage_v1_node_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -497,7 +657,7 @@ func (x *SetNodeState) String() string {
 func (*SetNodeState) ProtoMessage() {}
 
 func (x *SetNodeState) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_node_proto_msgTypes[7]
+	mi := &file_metasrv_storage_v1_node_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -510,7 +670,7 @@ func (x *SetNodeState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetNodeState.ProtoReflect.Descriptor instead.
 func (*SetNodeState) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_node_proto_rawDescGZIP(), []int{7}
+	return file_metasrv_storage_v1_node_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *SetNodeState) GetNodeId() uint64 {
@@ -531,7 +691,7 @@ var File_metasrv_storage_v1_node_proto protoreflect.FileDescriptor
 
 const file_metasrv_storage_v1_node_proto_rawDesc = "" +
 	"\n" +
-	"\x1dmetasrv/storage/v1/node.proto\x12\x12metasrv.storage.v1\x1a\x18metasrv/v1/cluster.proto\x1a\x17metasrv/v1/header.proto\x1a\x1ametasrv/v1/heartbeat.proto\"\x96\x03\n" +
+	"\x1dmetasrv/storage/v1/node.proto\x12\x12metasrv.storage.v1\x1a\x18metasrv/v1/cluster.proto\x1a\x17metasrv/v1/header.proto\x1a\x1ametasrv/v1/heartbeat.proto\"\xdd\x03\n" +
 	"\n" +
 	"NodeRecord\x12$\n" +
 	"\x04peer\x18\x01 \x01(\v2\x10.metasrv.v1.PeerR\x04peer\x12(\n" +
@@ -542,7 +702,14 @@ const file_metasrv_storage_v1_node_proto_rawDesc = "" +
 	"\x12storage_generation\x18\x06 \x01(\x04R\x11storageGeneration\x12*\n" +
 	"\x11last_storage_uuid\x18\a \x01(\tR\x0flastStorageUuid\x12+\n" +
 	"\x05drain\x18\b \x01(\x0e2\x15.metasrv.v1.NodeDrainR\x05drain\x12L\n" +
-	"\x10earlier_storages\x18\t \x03(\v2!.metasrv.storage.v1.StorageRecordR\x0fearlierStorages\"C\n" +
+	"\x10earlier_storages\x18\t \x03(\v2!.metasrv.storage.v1.StorageRecordR\x0fearlierStorages\x12E\n" +
+	"\raddress_state\x18\n" +
+	" \x01(\x0e2 .metasrv.storage.v1.AddressStateR\faddressState\"V\n" +
+	"\x10ConfirmAddresses\x12B\n" +
+	"\taddresses\x18\x01 \x03(\v2$.metasrv.storage.v1.ConfirmedAddressR\taddresses\"Z\n" +
+	"\x10ConfirmedAddress\x12$\n" +
+	"\x04peer\x18\x01 \x01(\v2\x10.metasrv.v1.PeerR\x04peer\x12 \n" +
+	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\"C\n" +
 	"\rStorageRecord\x12\x12\n" +
 	"\x04uuid\x18\x01 \x01(\tR\x04uuid\x12\x1e\n" +
 	"\n" +
@@ -568,7 +735,11 @@ const file_metasrv_storage_v1_node_proto_rawDesc = "" +
 	"\tforgotten\x18\x01 \x01(\x04R\tforgotten\"T\n" +
 	"\fSetNodeState\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12+\n" +
-	"\x05drain\x18\x02 \x01(\x0e2\x15.metasrv.v1.NodeDrainR\x05drainB?Z=github.com/metasrv/metasrv/proto/metasrv/storage/v1;storagepbb\x06proto3"
+	"\x05drain\x18\x02 \x01(\x0e2\x15.metasrv.v1.NodeDrainR\x05drain*e\n" +
+	"\fAddressState\x12\x1d\n" +
+	"\x19ADDRESS_STATE_UNSPECIFIED\x10\x00\x12\x19\n" +
+	"\x15ADDRESS_STATE_CHANGED\x10\x01\x12\x1b\n" +
+	"\x17ADDRESS_STATE_ANNOUNCED\x10\x02B?Z=github.com/metasrv/metasrv/proto/metasrv/storage/v1;storagepbb\x06proto3"
 
 var (
 	file_metasrv_storage_v1_node_proto_rawDescOnce sync.Once
@@ -582,35 +753,42 @@ func file_metasrv_storage_v1_node_proto_rawDescGZIP() []byte {
 	return file_metasrv_storage_v1_node_proto_rawDescData
 }
 
-var file_metasrv_storage_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
+var file_metasrv_storage_v1_node_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_metasrv_storage_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
 var file_metasrv_storage_v1_node_proto_goTypes = []any{
-	(*NodeRecord)(nil),         // 0: metasrv.storage.v1.NodeRecord
-	(*StorageRecord)(nil),      // 1: metasrv.storage.v1.StorageRecord
-	(*RegisterNode)(nil),       // 2: metasrv.storage.v1.RegisterNode
-	(*RegisterNodeResult)(nil), // 3: metasrv.storage.v1.RegisterNodeResult
-	(*ForgetNodes)(nil),        // 4: metasrv.storage.v1.ForgetNodes
-	(*SilentNode)(nil),         // 5: metasrv.storage.v1.SilentNode
-	(*ForgetNodesResult)(nil),  // 6: metasrv.storage.v1.ForgetNodesResult
-	(*SetNodeState)(nil),       // 7: metasrv.storage.v1.SetNodeState
-	(*v1.Peer)(nil),            // 8: metasrv.v1.Peer
-	(*v1.NodeInfo)(nil),        // 9: metasrv.v1.NodeInfo
-	(v1.NodeDrain)(0),          // 10: metasrv.v1.NodeDrain
+	(AddressState)(0),          // 0: metasrv.storage.v1.AddressState
+	(*NodeRecord)(nil),         // 1: metasrv.storage.v1.NodeRecord
+	(*ConfirmAddresses)(nil),   // 2: metasrv.storage.v1.ConfirmAddresses
+	(*ConfirmedAddress)(nil),   // 3: metasrv.storage.v1.ConfirmedAddress
+	(*StorageRecord)(nil),      // 4: metasrv.storage.v1.StorageRecord
+	(*RegisterNode)(nil),       // 5: metasrv.storage.v1.RegisterNode
+	(*RegisterNodeResult)(nil), // 6: metasrv.storage.v1.RegisterNodeResult
+	(*ForgetNodes)(nil),        // 7: metasrv.storage.v1.ForgetNodes
+	(*SilentNode)(nil),         // 8: metasrv.storage.v1.SilentNode
+	(*ForgetNodesResult)(nil),  // 9: metasrv.storage.v1.ForgetNodesResult
+	(*SetNodeState)(nil),       // 10: metasrv.storage.v1.SetNodeState
+	(*v1.Peer)(nil),            // 11: metasrv.v1.Peer
+	(*v1.NodeInfo)(nil),        // 12: metasrv.v1.NodeInfo
+	(v1.NodeDrain)(0),          // 13: metasrv.v1.NodeDrain
 }
 var file_metasrv_storage_v1_node_proto_depIdxs = []int32{
-	8,  // 0: metasrv.storage.v1.NodeRecord.peer:type_name -> metasrv.v1.Peer
-	9,  // 1: metasrv.storage.v1.NodeRecord.info:type_name -> metasrv.v1.NodeInfo
-	10, // 2: metasrv.storage.v1.NodeRecord.drain:type_name -> metasrv.v1.NodeDrain
-	1,  // 3: metasrv.storage.v1.NodeRecord.earlier_storages:type_name -> metasrv.storage.v1.StorageRecord
-	8,  // 4: metasrv.storage.v1.RegisterNode.peer:type_name -> metasrv.v1.Peer
-	9,  // 5: metasrv.storage.v1.RegisterNode.info:type_name -> metasrv.v1.NodeInfo
-	0,  // 6: metasrv.storage.v1.RegisterNodeResult.node:type_name -> metasrv.storage.v1.NodeRecord
-	5,  // 7: metasrv.storage.v1.ForgetNodes.nodes:type_name -> metasrv.storage.v1.SilentNode
-	10, // 8: metasrv.storage.v1.SetNodeState.drain:type_name -> metasrv.v1.NodeDrain
-	9,  // [9:9] is the sub-list for method output_type
-	9,  // [9:9] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	11, // 0: metasrv.storage.v1.NodeRecord.peer:type_name -> metasrv.v1.Peer
+	12, // 1: metasrv.storage.v1.NodeRecord.info:type_name -> metasrv.v1.NodeInfo
+	13, // 2: metasrv.storage.v1.NodeRecord.drain:type_name -> metasrv.v1.NodeDrain
+	4,  // 3: metasrv.storage.v1.NodeRecord.earlier_storages:type_name -> metasrv.storage.v1.StorageRecord
+	0,  // 4: metasrv.storage.v1.NodeRecord.address_state:type_name -> metasrv.storage.v1.AddressState
+	3,  // 5: metasrv.storage.v1.ConfirmAddresses.addresses:type_name -> metasrv.storage.v1.ConfirmedAddress
+	11, // 6: metasrv.storage.v1.ConfirmedAddress.peer:type_name -> metasrv.v1.Peer
+	11, // 7: metasrv.storage.v1.RegisterNode.peer:type_name -> metasrv.v1.Peer
+	12, // 8: metasrv.storage.v1.RegisterNode.info:type_name -> metasrv.v1.NodeInfo
+	1,  // 9: metasrv.storage.v1.RegisterNodeResult.node:type_name -> metasrv.storage.v1.NodeRecord
+	8,  // 10: metasrv.storage.v1.ForgetNodes.nodes:type_name -> metasrv.storage.v1.SilentNode
+	13, // 11: metasrv.storage.v1.SetNodeState.drain:type_name -> metasrv.v1.NodeDrain
+	12, // [12:12] is the sub-list for method output_type
+	12, // [12:12] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_storage_v1_node_proto_init() }
@@ -623,13 +801,14 @@ func file_metasrv_storage_v1_node_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_storage_v1_node_proto_rawDesc), len(file_metasrv_storage_v1_node_proto_rawDesc)),
-			NumEnums:      0,
-			NumMessages:   8,
+			NumEnums:      1,
+			NumMessages:   10,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
 		GoTypes:           file_metasrv_storage_v1_node_proto_goTypes,
 		DependencyIndexes: file_metasrv_storage_v1_node_proto_depIdxs,
+		EnumInfos:         file_metasrv_storage_v1_node_proto_enumTypes,
 		MessageInfos:      file_metasrv_storage_v1_node_proto_msgTypes,
 	}.Build()
 	File_metasrv_storage_v1_node_proto = out.File

@@ -919,6 +919,7 @@ type RegionChange struct {
 	//	*RegionChange_SetInSync
 	//	*RegionChange_AddReplica
 	//	*RegionChange_RemoveReplica
+	//	*RegionChange_AnnounceAddresses
 	Change        isRegionChange_Change `protobuf_oneof:"change"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1027,6 +1028,15 @@ func (x *RegionChange) GetRemoveReplica() *RemoveReplica {
 	return nil
 }
 
+func (x *RegionChange) GetAnnounceAddresses() *AnnounceAddresses {
+	if x != nil {
+		if x, ok := x.Change.(*RegionChange_AnnounceAddresses); ok {
+			return x.AnnounceAddresses
+		}
+	}
+	return nil
+}
+
 type isRegionChange_Change interface {
 	isRegionChange_Change()
 }
@@ -1051,6 +1061,11 @@ type RegionChange_RemoveReplica struct {
 	RemoveReplica *RemoveReplica `protobuf:"bytes,8,opt,name=remove_replica,json=removeReplica,proto3,oneof"`
 }
 
+type RegionChange_AnnounceAddresses struct {
+	// Needs cluster version 4.
+	AnnounceAddresses *AnnounceAddresses `protobuf:"bytes,9,opt,name=announce_addresses,json=announceAddresses,proto3,oneof"`
+}
+
 func (*RegionChange_Elect) isRegionChange_Change() {}
 
 func (*RegionChange_BeginDemotion) isRegionChange_Change() {}
@@ -1060,6 +1075,46 @@ func (*RegionChange_SetInSync) isRegionChange_Change() {}
 func (*RegionChange_AddReplica) isRegionChange_Change() {}
 
 func (*RegionChange_RemoveReplica) isRegionChange_Change() {}
+
+func (*RegionChange_AnnounceAddresses) isRegionChange_Change() {}
+
+// AnnounceAddresses only raises the conf_version. So the replicas get the configuration again, with
+// the present addresses of their nodes.
+type AnnounceAddresses struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AnnounceAddresses) Reset() {
+	*x = AnnounceAddresses{}
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AnnounceAddresses) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AnnounceAddresses) ProtoMessage() {}
+
+func (x *AnnounceAddresses) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AnnounceAddresses.ProtoReflect.Descriptor instead.
+func (*AnnounceAddresses) Descriptor() ([]byte, []int) {
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{13}
+}
 
 // ElectReplica makes a replica the region leader with a new leader_epoch, and ends a demotion. The
 // present leader may be elected again.
@@ -1077,7 +1132,7 @@ type ElectReplica struct {
 
 func (x *ElectReplica) Reset() {
 	*x = ElectReplica{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[13]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1089,7 +1144,7 @@ func (x *ElectReplica) String() string {
 func (*ElectReplica) ProtoMessage() {}
 
 func (x *ElectReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[13]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1102,7 +1157,7 @@ func (x *ElectReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectReplica.ProtoReflect.Descriptor instead.
 func (*ElectReplica) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{13}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ElectReplica) GetReplicaId() uint64 {
@@ -1135,7 +1190,7 @@ type BeginDemotion struct {
 
 func (x *BeginDemotion) Reset() {
 	*x = BeginDemotion{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[14]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1147,7 +1202,7 @@ func (x *BeginDemotion) String() string {
 func (*BeginDemotion) ProtoMessage() {}
 
 func (x *BeginDemotion) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[14]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1160,7 +1215,7 @@ func (x *BeginDemotion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginDemotion.ProtoReflect.Descriptor instead.
 func (*BeginDemotion) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{14}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{15}
 }
 
 // SetInSync replaces the in-sync set. The region leader must stay in it. A learner that enters it
@@ -1176,7 +1231,7 @@ type SetInSync struct {
 
 func (x *SetInSync) Reset() {
 	*x = SetInSync{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[15]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1188,7 +1243,7 @@ func (x *SetInSync) String() string {
 func (*SetInSync) ProtoMessage() {}
 
 func (x *SetInSync) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[15]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1201,7 +1256,7 @@ func (x *SetInSync) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetInSync.ProtoReflect.Descriptor instead.
 func (*SetInSync) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{15}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *SetInSync) GetReplicaIds() []uint64 {
@@ -1230,7 +1285,7 @@ type AddReplica struct {
 
 func (x *AddReplica) Reset() {
 	*x = AddReplica{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[16]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1242,7 +1297,7 @@ func (x *AddReplica) String() string {
 func (*AddReplica) ProtoMessage() {}
 
 func (x *AddReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[16]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1255,7 +1310,7 @@ func (x *AddReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddReplica.ProtoReflect.Descriptor instead.
 func (*AddReplica) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{16}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *AddReplica) GetNodeId() uint64 {
@@ -1283,7 +1338,7 @@ type RemoveReplica struct {
 
 func (x *RemoveReplica) Reset() {
 	*x = RemoveReplica{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[17]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1295,7 +1350,7 @@ func (x *RemoveReplica) String() string {
 func (*RemoveReplica) ProtoMessage() {}
 
 func (x *RemoveReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[17]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1308,7 +1363,7 @@ func (x *RemoveReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveReplica.ProtoReflect.Descriptor instead.
 func (*RemoveReplica) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{17}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *RemoveReplica) GetReplicaId() uint64 {
@@ -1333,7 +1388,7 @@ type RegionChangeResult struct {
 
 func (x *RegionChangeResult) Reset() {
 	*x = RegionChangeResult{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[18]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1345,7 +1400,7 @@ func (x *RegionChangeResult) String() string {
 func (*RegionChangeResult) ProtoMessage() {}
 
 func (x *RegionChangeResult) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[18]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1358,7 +1413,7 @@ func (x *RegionChangeResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegionChangeResult.ProtoReflect.Descriptor instead.
 func (*RegionChangeResult) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{18}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *RegionChangeResult) GetRefusal() *Refusal {
@@ -1392,7 +1447,7 @@ type ChangeRegionsResult struct {
 
 func (x *ChangeRegionsResult) Reset() {
 	*x = ChangeRegionsResult{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[19]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1404,7 +1459,7 @@ func (x *ChangeRegionsResult) String() string {
 func (*ChangeRegionsResult) ProtoMessage() {}
 
 func (x *ChangeRegionsResult) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[19]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1417,7 +1472,7 @@ func (x *ChangeRegionsResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeRegionsResult.ProtoReflect.Descriptor instead.
 func (*ChangeRegionsResult) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{19}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ChangeRegionsResult) GetResults() []*RegionChangeResult {
@@ -1438,7 +1493,7 @@ type DroppedReplica struct {
 
 func (x *DroppedReplica) Reset() {
 	*x = DroppedReplica{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[20]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1450,7 +1505,7 @@ func (x *DroppedReplica) String() string {
 func (*DroppedReplica) ProtoMessage() {}
 
 func (x *DroppedReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[20]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1463,7 +1518,7 @@ func (x *DroppedReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DroppedReplica.ProtoReflect.Descriptor instead.
 func (*DroppedReplica) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{20}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *DroppedReplica) GetRegionId() uint64 {
@@ -1491,7 +1546,7 @@ type TableResult struct {
 
 func (x *TableResult) Reset() {
 	*x = TableResult{}
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[21]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1503,7 +1558,7 @@ func (x *TableResult) String() string {
 func (*TableResult) ProtoMessage() {}
 
 func (x *TableResult) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_router_proto_msgTypes[21]
+	mi := &file_metasrv_storage_v1_router_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1516,7 +1571,7 @@ func (x *TableResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableResult.ProtoReflect.Descriptor instead.
 func (*TableResult) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{21}
+	return file_metasrv_storage_v1_router_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *TableResult) GetTable() *TableRecord {
@@ -1607,7 +1662,7 @@ const file_metasrv_storage_v1_router_proto_rawDesc = "" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12>\n" +
 	"\breplicas\x18\x03 \x03(\v2\".metasrv.storage.v1.DroppedReplicaR\breplicas\"K\n" +
 	"\rChangeRegions\x12:\n" +
-	"\achanges\x18\x01 \x03(\v2 .metasrv.storage.v1.RegionChangeR\achanges\"\xd1\x03\n" +
+	"\achanges\x18\x01 \x03(\v2 .metasrv.storage.v1.RegionChangeR\achanges\"\xa9\x04\n" +
 	"\fRegionChange\x12\x1b\n" +
 	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12!\n" +
 	"\fleader_epoch\x18\x02 \x01(\x04R\vleaderEpoch\x12!\n" +
@@ -1617,8 +1672,10 @@ const file_metasrv_storage_v1_router_proto_rawDesc = "" +
 	"\vset_in_sync\x18\x06 \x01(\v2\x1d.metasrv.storage.v1.SetInSyncH\x00R\tsetInSync\x12A\n" +
 	"\vadd_replica\x18\a \x01(\v2\x1e.metasrv.storage.v1.AddReplicaH\x00R\n" +
 	"addReplica\x12J\n" +
-	"\x0eremove_replica\x18\b \x01(\v2!.metasrv.storage.v1.RemoveReplicaH\x00R\rremoveReplicaB\b\n" +
-	"\x06change\"u\n" +
+	"\x0eremove_replica\x18\b \x01(\v2!.metasrv.storage.v1.RemoveReplicaH\x00R\rremoveReplica\x12V\n" +
+	"\x12announce_addresses\x18\t \x01(\v2%.metasrv.storage.v1.AnnounceAddressesH\x00R\x11announceAddressesB\b\n" +
+	"\x06change\"\x13\n" +
+	"\x11AnnounceAddresses\"u\n" +
 	"\fElectReplica\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x01 \x01(\x04R\treplicaId\x12,\n" +
@@ -1663,7 +1720,7 @@ func file_metasrv_storage_v1_router_proto_rawDescGZIP() []byte {
 	return file_metasrv_storage_v1_router_proto_rawDescData
 }
 
-var file_metasrv_storage_v1_router_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
+var file_metasrv_storage_v1_router_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
 var file_metasrv_storage_v1_router_proto_goTypes = []any{
 	(*RouteRecord)(nil),         // 0: metasrv.storage.v1.RouteRecord
 	(*RegionRecord)(nil),        // 1: metasrv.storage.v1.RegionRecord
@@ -1678,54 +1735,56 @@ var file_metasrv_storage_v1_router_proto_goTypes = []any{
 	(*ConfirmDropped)(nil),      // 10: metasrv.storage.v1.ConfirmDropped
 	(*ChangeRegions)(nil),       // 11: metasrv.storage.v1.ChangeRegions
 	(*RegionChange)(nil),        // 12: metasrv.storage.v1.RegionChange
-	(*ElectReplica)(nil),        // 13: metasrv.storage.v1.ElectReplica
-	(*BeginDemotion)(nil),       // 14: metasrv.storage.v1.BeginDemotion
-	(*SetInSync)(nil),           // 15: metasrv.storage.v1.SetInSync
-	(*AddReplica)(nil),          // 16: metasrv.storage.v1.AddReplica
-	(*RemoveReplica)(nil),       // 17: metasrv.storage.v1.RemoveReplica
-	(*RegionChangeResult)(nil),  // 18: metasrv.storage.v1.RegionChangeResult
-	(*ChangeRegionsResult)(nil), // 19: metasrv.storage.v1.ChangeRegionsResult
-	(*DroppedReplica)(nil),      // 20: metasrv.storage.v1.DroppedReplica
-	(*TableResult)(nil),         // 21: metasrv.storage.v1.TableResult
-	(v1.StorageKind)(0),         // 22: metasrv.v1.StorageKind
-	(*v1.Partition)(nil),        // 23: metasrv.v1.Partition
-	(*v1.TableName)(nil),        // 24: metasrv.v1.TableName
-	(*v1.TableSchema)(nil),      // 25: metasrv.v1.TableSchema
-	(*v1.PartitionRule)(nil),    // 26: metasrv.v1.PartitionRule
-	(*Refusal)(nil),             // 27: metasrv.storage.v1.Refusal
-	(*TableRecord)(nil),         // 28: metasrv.storage.v1.TableRecord
+	(*AnnounceAddresses)(nil),   // 13: metasrv.storage.v1.AnnounceAddresses
+	(*ElectReplica)(nil),        // 14: metasrv.storage.v1.ElectReplica
+	(*BeginDemotion)(nil),       // 15: metasrv.storage.v1.BeginDemotion
+	(*SetInSync)(nil),           // 16: metasrv.storage.v1.SetInSync
+	(*AddReplica)(nil),          // 17: metasrv.storage.v1.AddReplica
+	(*RemoveReplica)(nil),       // 18: metasrv.storage.v1.RemoveReplica
+	(*RegionChangeResult)(nil),  // 19: metasrv.storage.v1.RegionChangeResult
+	(*ChangeRegionsResult)(nil), // 20: metasrv.storage.v1.ChangeRegionsResult
+	(*DroppedReplica)(nil),      // 21: metasrv.storage.v1.DroppedReplica
+	(*TableResult)(nil),         // 22: metasrv.storage.v1.TableResult
+	(v1.StorageKind)(0),         // 23: metasrv.v1.StorageKind
+	(*v1.Partition)(nil),        // 24: metasrv.v1.Partition
+	(*v1.TableName)(nil),        // 25: metasrv.v1.TableName
+	(*v1.TableSchema)(nil),      // 26: metasrv.v1.TableSchema
+	(*v1.PartitionRule)(nil),    // 27: metasrv.v1.PartitionRule
+	(*Refusal)(nil),             // 28: metasrv.storage.v1.Refusal
+	(*TableRecord)(nil),         // 29: metasrv.storage.v1.TableRecord
 }
 var file_metasrv_storage_v1_router_proto_depIdxs = []int32{
 	1,  // 0: metasrv.storage.v1.RouteRecord.regions:type_name -> metasrv.storage.v1.RegionRecord
-	22, // 1: metasrv.storage.v1.RouteRecord.storage:type_name -> metasrv.v1.StorageKind
-	23, // 2: metasrv.storage.v1.RegionRecord.partition:type_name -> metasrv.v1.Partition
+	23, // 1: metasrv.storage.v1.RouteRecord.storage:type_name -> metasrv.v1.StorageKind
+	24, // 2: metasrv.storage.v1.RegionRecord.partition:type_name -> metasrv.v1.Partition
 	2,  // 3: metasrv.storage.v1.RegionRecord.replicas:type_name -> metasrv.storage.v1.ReplicaRecord
-	24, // 4: metasrv.storage.v1.CreateTable.name:type_name -> metasrv.v1.TableName
-	25, // 5: metasrv.storage.v1.CreateTable.schema:type_name -> metasrv.v1.TableSchema
-	26, // 6: metasrv.storage.v1.CreateTable.partition_rule:type_name -> metasrv.v1.PartitionRule
+	25, // 4: metasrv.storage.v1.CreateTable.name:type_name -> metasrv.v1.TableName
+	26, // 5: metasrv.storage.v1.CreateTable.schema:type_name -> metasrv.v1.TableSchema
+	27, // 6: metasrv.storage.v1.CreateTable.partition_rule:type_name -> metasrv.v1.PartitionRule
 	4,  // 7: metasrv.storage.v1.CreateTable.regions:type_name -> metasrv.storage.v1.PlannedRegion
-	23, // 8: metasrv.storage.v1.PlannedRegion.partition:type_name -> metasrv.v1.Partition
+	24, // 8: metasrv.storage.v1.PlannedRegion.partition:type_name -> metasrv.v1.Partition
 	5,  // 9: metasrv.storage.v1.PlannedRegion.replicas:type_name -> metasrv.storage.v1.PlannedReplica
-	25, // 10: metasrv.storage.v1.CommitTable.schema:type_name -> metasrv.v1.TableSchema
+	26, // 10: metasrv.storage.v1.CommitTable.schema:type_name -> metasrv.v1.TableSchema
 	7,  // 11: metasrv.storage.v1.CommitTable.replicas:type_name -> metasrv.storage.v1.CommittedReplica
-	24, // 12: metasrv.storage.v1.DropTable.name:type_name -> metasrv.v1.TableName
-	20, // 13: metasrv.storage.v1.ConfirmDropped.replicas:type_name -> metasrv.storage.v1.DroppedReplica
+	25, // 12: metasrv.storage.v1.DropTable.name:type_name -> metasrv.v1.TableName
+	21, // 13: metasrv.storage.v1.ConfirmDropped.replicas:type_name -> metasrv.storage.v1.DroppedReplica
 	12, // 14: metasrv.storage.v1.ChangeRegions.changes:type_name -> metasrv.storage.v1.RegionChange
-	13, // 15: metasrv.storage.v1.RegionChange.elect:type_name -> metasrv.storage.v1.ElectReplica
-	14, // 16: metasrv.storage.v1.RegionChange.begin_demotion:type_name -> metasrv.storage.v1.BeginDemotion
-	15, // 17: metasrv.storage.v1.RegionChange.set_in_sync:type_name -> metasrv.storage.v1.SetInSync
-	16, // 18: metasrv.storage.v1.RegionChange.add_replica:type_name -> metasrv.storage.v1.AddReplica
-	17, // 19: metasrv.storage.v1.RegionChange.remove_replica:type_name -> metasrv.storage.v1.RemoveReplica
-	27, // 20: metasrv.storage.v1.RegionChangeResult.refusal:type_name -> metasrv.storage.v1.Refusal
-	1,  // 21: metasrv.storage.v1.RegionChangeResult.region:type_name -> metasrv.storage.v1.RegionRecord
-	18, // 22: metasrv.storage.v1.ChangeRegionsResult.results:type_name -> metasrv.storage.v1.RegionChangeResult
-	28, // 23: metasrv.storage.v1.TableResult.table:type_name -> metasrv.storage.v1.TableRecord
-	0,  // 24: metasrv.storage.v1.TableResult.route:type_name -> metasrv.storage.v1.RouteRecord
-	25, // [25:25] is the sub-list for method output_type
-	25, // [25:25] is the sub-list for method input_type
-	25, // [25:25] is the sub-list for extension type_name
-	25, // [25:25] is the sub-list for extension extendee
-	0,  // [0:25] is the sub-list for field type_name
+	14, // 15: metasrv.storage.v1.RegionChange.elect:type_name -> metasrv.storage.v1.ElectReplica
+	15, // 16: metasrv.storage.v1.RegionChange.begin_demotion:type_name -> metasrv.storage.v1.BeginDemotion
+	16, // 17: metasrv.storage.v1.RegionChange.set_in_sync:type_name -> metasrv.storage.v1.SetInSync
+	17, // 18: metasrv.storage.v1.RegionChange.add_replica:type_name -> metasrv.storage.v1.AddReplica
+	18, // 19: metasrv.storage.v1.RegionChange.remove_replica:type_name -> metasrv.storage.v1.RemoveReplica
+	13, // 20: metasrv.storage.v1.RegionChange.announce_addresses:type_name -> metasrv.storage.v1.AnnounceAddresses
+	28, // 21: metasrv.storage.v1.RegionChangeResult.refusal:type_name -> metasrv.storage.v1.Refusal
+	1,  // 22: metasrv.storage.v1.RegionChangeResult.region:type_name -> metasrv.storage.v1.RegionRecord
+	19, // 23: metasrv.storage.v1.ChangeRegionsResult.results:type_name -> metasrv.storage.v1.RegionChangeResult
+	29, // 24: metasrv.storage.v1.TableResult.table:type_name -> metasrv.storage.v1.TableRecord
+	0,  // 25: metasrv.storage.v1.TableResult.route:type_name -> metasrv.storage.v1.RouteRecord
+	26, // [26:26] is the sub-list for method output_type
+	26, // [26:26] is the sub-list for method input_type
+	26, // [26:26] is the sub-list for extension type_name
+	26, // [26:26] is the sub-list for extension extendee
+	0,  // [0:26] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_storage_v1_router_proto_init() }
@@ -1741,6 +1800,7 @@ func file_metasrv_storage_v1_router_proto_init() {
 		(*RegionChange_SetInSync)(nil),
 		(*RegionChange_AddReplica)(nil),
 		(*RegionChange_RemoveReplica)(nil),
+		(*RegionChange_AnnounceAddresses)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -1748,7 +1808,7 @@ func file_metasrv_storage_v1_router_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_storage_v1_router_proto_rawDesc), len(file_metasrv_storage_v1_router_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   22,
+			NumMessages:   23,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -223,6 +223,72 @@ func (x *RemovedMember) GetRemovedAtMs() int64 {
 	return 0
 }
 
+// MemberPlan has the changes of the members that are still to come. It is also the command that
+// replaces the stored plan. Needs cluster version 4.
+type MemberPlan struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Non-voters that the metasrv leader promotes when they have caught up.
+	Promote []string `protobuf:"bytes,1,rep,name=promote,proto3" json:"promote,omitempty"`
+	// Voters that the cluster has lost in a restore or a recovery. The list is emptied when the
+	// cluster has as many voters as before.
+	Lost []string `protobuf:"bytes,2,rep,name=lost,proto3" json:"lost,omitempty"`
+	// True if they were lost in a recovery.
+	Recovered     bool `protobuf:"varint,3,opt,name=recovered,proto3" json:"recovered,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MemberPlan) Reset() {
+	*x = MemberPlan{}
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MemberPlan) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MemberPlan) ProtoMessage() {}
+
+func (x *MemberPlan) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MemberPlan.ProtoReflect.Descriptor instead.
+func (*MemberPlan) Descriptor() ([]byte, []int) {
+	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *MemberPlan) GetPromote() []string {
+	if x != nil {
+		return x.Promote
+	}
+	return nil
+}
+
+func (x *MemberPlan) GetLost() []string {
+	if x != nil {
+		return x.Lost
+	}
+	return nil
+}
+
+func (x *MemberPlan) GetRecovered() bool {
+	if x != nil {
+		return x.Recovered
+	}
+	return false
+}
+
 // LeaderRecord names the present metasrv leader.
 type LeaderRecord struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
@@ -236,7 +302,7 @@ type LeaderRecord struct {
 
 func (x *LeaderRecord) Reset() {
 	*x = LeaderRecord{}
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[3]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -248,7 +314,7 @@ func (x *LeaderRecord) String() string {
 func (*LeaderRecord) ProtoMessage() {}
 
 func (x *LeaderRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[3]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -261,7 +327,7 @@ func (x *LeaderRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderRecord.ProtoReflect.Descriptor instead.
 func (*LeaderRecord) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{3}
+	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *LeaderRecord) GetTerm() uint64 {
@@ -301,7 +367,7 @@ type MemberRecord struct {
 
 func (x *MemberRecord) Reset() {
 	*x = MemberRecord{}
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[4]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -313,7 +379,7 @@ func (x *MemberRecord) String() string {
 func (*MemberRecord) ProtoMessage() {}
 
 func (x *MemberRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[4]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -326,7 +392,7 @@ func (x *MemberRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberRecord.ProtoReflect.Descriptor instead.
 func (*MemberRecord) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{4}
+	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *MemberRecord) GetId() string {
@@ -389,7 +455,7 @@ type SessionRecord struct {
 
 func (x *SessionRecord) Reset() {
 	*x = SessionRecord{}
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[5]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -401,7 +467,7 @@ func (x *SessionRecord) String() string {
 func (*SessionRecord) ProtoMessage() {}
 
 func (x *SessionRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[5]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -414,7 +480,7 @@ func (x *SessionRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionRecord.ProtoReflect.Descriptor instead.
 func (*SessionRecord) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{5}
+	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *SessionRecord) GetOpenedAtMs() uint64 {
@@ -467,7 +533,7 @@ type SessionConfig struct {
 
 func (x *SessionConfig) Reset() {
 	*x = SessionConfig{}
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[6]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -479,7 +545,7 @@ func (x *SessionConfig) String() string {
 func (*SessionConfig) ProtoMessage() {}
 
 func (x *SessionConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[6]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -492,7 +558,7 @@ func (x *SessionConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionConfig.ProtoReflect.Descriptor instead.
 func (*SessionConfig) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{6}
+	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *SessionConfig) GetTtlMs() uint64 {
@@ -530,7 +596,7 @@ type LeaderEstablished struct {
 
 func (x *LeaderEstablished) Reset() {
 	*x = LeaderEstablished{}
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[7]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -542,7 +608,7 @@ func (x *LeaderEstablished) String() string {
 func (*LeaderEstablished) ProtoMessage() {}
 
 func (x *LeaderEstablished) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[7]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -555,7 +621,7 @@ func (x *LeaderEstablished) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderEstablished.ProtoReflect.Descriptor instead.
 func (*LeaderEstablished) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{7}
+	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *LeaderEstablished) GetTerm() uint64 {
@@ -589,7 +655,7 @@ type PublishMember struct {
 
 func (x *PublishMember) Reset() {
 	*x = PublishMember{}
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[8]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -601,7 +667,7 @@ func (x *PublishMember) String() string {
 func (*PublishMember) ProtoMessage() {}
 
 func (x *PublishMember) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[8]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -614,7 +680,7 @@ func (x *PublishMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishMember.ProtoReflect.Descriptor instead.
 func (*PublishMember) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{8}
+	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *PublishMember) GetMember() *MemberRecord {
@@ -633,7 +699,7 @@ type OpenSession struct {
 
 func (x *OpenSession) Reset() {
 	*x = OpenSession{}
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[9]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -645,7 +711,7 @@ func (x *OpenSession) String() string {
 func (*OpenSession) ProtoMessage() {}
 
 func (x *OpenSession) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[9]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -658,7 +724,7 @@ func (x *OpenSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSession.ProtoReflect.Descriptor instead.
 func (*OpenSession) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{9}
+	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{10}
 }
 
 // OpenSessionResult answers OpenSession.
@@ -671,7 +737,7 @@ type OpenSessionResult struct {
 
 func (x *OpenSessionResult) Reset() {
 	*x = OpenSessionResult{}
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[10]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -683,7 +749,7 @@ func (x *OpenSessionResult) String() string {
 func (*OpenSessionResult) ProtoMessage() {}
 
 func (x *OpenSessionResult) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[10]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -696,7 +762,7 @@ func (x *OpenSessionResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSessionResult.ProtoReflect.Descriptor instead.
 func (*OpenSessionResult) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{10}
+	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *OpenSessionResult) GetSession() uint64 {
@@ -716,7 +782,7 @@ type CloseSession struct {
 
 func (x *CloseSession) Reset() {
 	*x = CloseSession{}
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[11]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -728,7 +794,7 @@ func (x *CloseSession) String() string {
 func (*CloseSession) ProtoMessage() {}
 
 func (x *CloseSession) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[11]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -741,7 +807,7 @@ func (x *CloseSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSession.ProtoReflect.Descriptor instead.
 func (*CloseSession) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{11}
+	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *CloseSession) GetSession() uint64 {
@@ -764,7 +830,7 @@ type RemoveMember struct {
 
 func (x *RemoveMember) Reset() {
 	*x = RemoveMember{}
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[12]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -776,7 +842,7 @@ func (x *RemoveMember) String() string {
 func (*RemoveMember) ProtoMessage() {}
 
 func (x *RemoveMember) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[12]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -789,7 +855,7 @@ func (x *RemoveMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMember.ProtoReflect.Descriptor instead.
 func (*RemoveMember) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{12}
+	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *RemoveMember) GetId() string {
@@ -825,7 +891,7 @@ type EndQuarantine struct {
 
 func (x *EndQuarantine) Reset() {
 	*x = EndQuarantine{}
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[13]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -837,7 +903,7 @@ func (x *EndQuarantine) String() string {
 func (*EndQuarantine) ProtoMessage() {}
 
 func (x *EndQuarantine) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[13]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -850,7 +916,7 @@ func (x *EndQuarantine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndQuarantine.ProtoReflect.Descriptor instead.
 func (*EndQuarantine) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{13}
+	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *EndQuarantine) GetClusterId() uint64 {
@@ -878,7 +944,7 @@ type ExpireSessions struct {
 
 func (x *ExpireSessions) Reset() {
 	*x = ExpireSessions{}
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[14]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -890,7 +956,7 @@ func (x *ExpireSessions) String() string {
 func (*ExpireSessions) ProtoMessage() {}
 
 func (x *ExpireSessions) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[14]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -903,7 +969,7 @@ func (x *ExpireSessions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireSessions.ProtoReflect.Descriptor instead.
 func (*ExpireSessions) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{14}
+	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ExpireSessions) GetSessions() []*SessionUse {
@@ -925,7 +991,7 @@ type SessionUse struct {
 
 func (x *SessionUse) Reset() {
 	*x = SessionUse{}
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[15]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -937,7 +1003,7 @@ func (x *SessionUse) String() string {
 func (*SessionUse) ProtoMessage() {}
 
 func (x *SessionUse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[15]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -950,7 +1016,7 @@ func (x *SessionUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionUse.ProtoReflect.Descriptor instead.
 func (*SessionUse) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{15}
+	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *SessionUse) GetSession() uint64 {
@@ -978,7 +1044,7 @@ type ExpireSessionsResult struct {
 
 func (x *ExpireSessionsResult) Reset() {
 	*x = ExpireSessionsResult{}
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[16]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -990,7 +1056,7 @@ func (x *ExpireSessionsResult) String() string {
 func (*ExpireSessionsResult) ProtoMessage() {}
 
 func (x *ExpireSessionsResult) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[16]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1003,7 +1069,7 @@ func (x *ExpireSessionsResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireSessionsResult.ProtoReflect.Descriptor instead.
 func (*ExpireSessionsResult) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{16}
+	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ExpireSessionsResult) GetExpired() uint64 {
@@ -1025,7 +1091,7 @@ type ConfigureSessions struct {
 
 func (x *ConfigureSessions) Reset() {
 	*x = ConfigureSessions{}
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[17]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1037,7 +1103,7 @@ func (x *ConfigureSessions) String() string {
 func (*ConfigureSessions) ProtoMessage() {}
 
 func (x *ConfigureSessions) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[17]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1050,7 +1116,7 @@ func (x *ConfigureSessions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureSessions.ProtoReflect.Descriptor instead.
 func (*ConfigureSessions) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{17}
+	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ConfigureSessions) GetTtlMs() uint64 {
@@ -1080,7 +1146,7 @@ type SetClusterVersion struct {
 
 func (x *SetClusterVersion) Reset() {
 	*x = SetClusterVersion{}
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[18]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1092,7 +1158,7 @@ func (x *SetClusterVersion) String() string {
 func (*SetClusterVersion) ProtoMessage() {}
 
 func (x *SetClusterVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_storage_v1_system_proto_msgTypes[18]
+	mi := &file_metasrv_storage_v1_system_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1105,7 +1171,7 @@ func (x *SetClusterVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetClusterVersion.ProtoReflect.Descriptor instead.
 func (*SetClusterVersion) Descriptor() ([]byte, []int) {
-	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{18}
+	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *SetClusterVersion) GetVersion() uint32 {
@@ -1146,7 +1212,12 @@ const file_metasrv_storage_v1_system_proto_rawDesc = "" +
 	"\rRemovedMember\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1b\n" +
 	"\traft_addr\x18\x02 \x01(\tR\braftAddr\x12\"\n" +
-	"\rremoved_at_ms\x18\x03 \x01(\x03R\vremovedAtMs\"k\n" +
+	"\rremoved_at_ms\x18\x03 \x01(\x03R\vremovedAtMs\"X\n" +
+	"\n" +
+	"MemberPlan\x12\x18\n" +
+	"\apromote\x18\x01 \x03(\tR\apromote\x12\x12\n" +
+	"\x04lost\x18\x02 \x03(\tR\x04lost\x12\x1c\n" +
+	"\trecovered\x18\x03 \x01(\bR\trecovered\"k\n" +
 	"\fLeaderRecord\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x1b\n" +
 	"\tmember_id\x18\x02 \x01(\tR\bmemberId\x12*\n" +
@@ -1219,33 +1290,34 @@ func file_metasrv_storage_v1_system_proto_rawDescGZIP() []byte {
 	return file_metasrv_storage_v1_system_proto_rawDescData
 }
 
-var file_metasrv_storage_v1_system_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_metasrv_storage_v1_system_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
 var file_metasrv_storage_v1_system_proto_goTypes = []any{
 	(*ClusterRecord)(nil),        // 0: metasrv.storage.v1.ClusterRecord
 	(*Quarantine)(nil),           // 1: metasrv.storage.v1.Quarantine
 	(*RemovedMember)(nil),        // 2: metasrv.storage.v1.RemovedMember
-	(*LeaderRecord)(nil),         // 3: metasrv.storage.v1.LeaderRecord
-	(*MemberRecord)(nil),         // 4: metasrv.storage.v1.MemberRecord
-	(*SessionRecord)(nil),        // 5: metasrv.storage.v1.SessionRecord
-	(*SessionConfig)(nil),        // 6: metasrv.storage.v1.SessionConfig
-	(*LeaderEstablished)(nil),    // 7: metasrv.storage.v1.LeaderEstablished
-	(*PublishMember)(nil),        // 8: metasrv.storage.v1.PublishMember
-	(*OpenSession)(nil),          // 9: metasrv.storage.v1.OpenSession
-	(*OpenSessionResult)(nil),    // 10: metasrv.storage.v1.OpenSessionResult
-	(*CloseSession)(nil),         // 11: metasrv.storage.v1.CloseSession
-	(*RemoveMember)(nil),         // 12: metasrv.storage.v1.RemoveMember
-	(*EndQuarantine)(nil),        // 13: metasrv.storage.v1.EndQuarantine
-	(*ExpireSessions)(nil),       // 14: metasrv.storage.v1.ExpireSessions
-	(*SessionUse)(nil),           // 15: metasrv.storage.v1.SessionUse
-	(*ExpireSessionsResult)(nil), // 16: metasrv.storage.v1.ExpireSessionsResult
-	(*ConfigureSessions)(nil),    // 17: metasrv.storage.v1.ConfigureSessions
-	(*SetClusterVersion)(nil),    // 18: metasrv.storage.v1.SetClusterVersion
+	(*MemberPlan)(nil),           // 3: metasrv.storage.v1.MemberPlan
+	(*LeaderRecord)(nil),         // 4: metasrv.storage.v1.LeaderRecord
+	(*MemberRecord)(nil),         // 5: metasrv.storage.v1.MemberRecord
+	(*SessionRecord)(nil),        // 6: metasrv.storage.v1.SessionRecord
+	(*SessionConfig)(nil),        // 7: metasrv.storage.v1.SessionConfig
+	(*LeaderEstablished)(nil),    // 8: metasrv.storage.v1.LeaderEstablished
+	(*PublishMember)(nil),        // 9: metasrv.storage.v1.PublishMember
+	(*OpenSession)(nil),          // 10: metasrv.storage.v1.OpenSession
+	(*OpenSessionResult)(nil),    // 11: metasrv.storage.v1.OpenSessionResult
+	(*CloseSession)(nil),         // 12: metasrv.storage.v1.CloseSession
+	(*RemoveMember)(nil),         // 13: metasrv.storage.v1.RemoveMember
+	(*EndQuarantine)(nil),        // 14: metasrv.storage.v1.EndQuarantine
+	(*ExpireSessions)(nil),       // 15: metasrv.storage.v1.ExpireSessions
+	(*SessionUse)(nil),           // 16: metasrv.storage.v1.SessionUse
+	(*ExpireSessionsResult)(nil), // 17: metasrv.storage.v1.ExpireSessionsResult
+	(*ConfigureSessions)(nil),    // 18: metasrv.storage.v1.ConfigureSessions
+	(*SetClusterVersion)(nil),    // 19: metasrv.storage.v1.SetClusterVersion
 }
 var file_metasrv_storage_v1_system_proto_depIdxs = []int32{
 	1,  // 0: metasrv.storage.v1.ClusterRecord.quarantine:type_name -> metasrv.storage.v1.Quarantine
-	4,  // 1: metasrv.storage.v1.LeaderEstablished.member:type_name -> metasrv.storage.v1.MemberRecord
-	4,  // 2: metasrv.storage.v1.PublishMember.member:type_name -> metasrv.storage.v1.MemberRecord
-	15, // 3: metasrv.storage.v1.ExpireSessions.sessions:type_name -> metasrv.storage.v1.SessionUse
+	5,  // 1: metasrv.storage.v1.LeaderEstablished.member:type_name -> metasrv.storage.v1.MemberRecord
+	5,  // 2: metasrv.storage.v1.PublishMember.member:type_name -> metasrv.storage.v1.MemberRecord
+	16, // 3: metasrv.storage.v1.ExpireSessions.sessions:type_name -> metasrv.storage.v1.SessionUse
 	4,  // [4:4] is the sub-list for method output_type
 	4,  // [4:4] is the sub-list for method input_type
 	4,  // [4:4] is the sub-list for extension type_name
@@ -1264,7 +1336,7 @@ func file_metasrv_storage_v1_system_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_storage_v1_system_proto_rawDesc), len(file_metasrv_storage_v1_system_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   19,
+			NumMessages:   20,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
