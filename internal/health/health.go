@@ -63,6 +63,9 @@ type Member struct {
 // Judge returns the verdict on a cluster.
 func Judge(c Cluster) Verdict {
 	v := Verdict{State: Healthy, MemberFailures: c.memberFailures(), Problems: []string{}, Notices: c.notices()}
+	for _, p := range c.Reported() {
+		v.Problems = append(v.Problems, p.GetText())
+	}
 	for _, p := range slices.Concat(c.Faults, c.unready(), c.refusals(), ofLeader(c.Leader), ofRegions(c.Stats)) {
 		v.Problems = append(v.Problems, p.String())
 	}
@@ -103,7 +106,7 @@ func (c *Cluster) unready() (problems []Problem) {
 		switch s := m.Status; {
 		case s.GetWaitsFor() != "":
 			problems = append(problems, MemberWaits(m.ID, s.GetWaitsFor()))
-		case s.GetLeader() == nil || s.GetDiskFull() != "": // another problem says so
+		case s.GetLeader() == nil || s.GetDiskFull() != "" || KeepsEntries(s.GetProblems(), m.ID): // another problem says so
 		case s.GetNotReady() != "":
 			problems = append(problems, MemberNotReady(m.ID, s.GetNotReady(), m.Voter))
 		}

@@ -1,0 +1,174 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/metasrv/metasrv"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+// The kinds of the problems that members report in their status. They are also labels of metrics.
+const (
+	KindLostEntries    = "lost_entries"
+	KindCopiedMember   = "copied_member"
+	KindWrongAddress   = "wrong_address"
+	KindUnreachable    = "unreachable_member"
+	KindConnections    = "too_many_connections"
+	KindSlowDisk       = "slow_disk"
+	KindAddresses      = "loopback_address"
+	KindMissingMembers = "missing_members"
+	KindPromotion      = "promotion_due"
+	KindSharedAddress  = "shared_node_address"
+)
+
+// Of returns the problem as a member reports it. member is empty for a problem of the cluster.
+func (p Problem) Of(kind, member string) *metasrvpb.Problem {
+	return &metasrvpb.Problem{Kind: kind, Member: member, Text: p.String()}
+}
+
+// Reported returns the problems that the metasrv leader and the members report, each one once.
+func (c *Cluster) Reported() (problems []*metasrvpb.Problem) {
+	all := slices.Clone(c.Leader.GetProblems())
+	for _, m := range c.Members {
+		all = append(all, m.Status.GetProblems()...)
+	}
+	for _, p := range all {
+		if !slices.ContainsFunc(problems, func(q *metasrvpb.Problem) bool { return q.GetKind() == p.GetKind() && q.GetMember() == p.GetMember() }) {
+			problems = append(problems, p)
+		}
+	}
+	return problems
+}
+
+// KeepsEntries reports whether the problems say that a member refuses the metasrv leader, to keep
+// committed entries. Such a member looks silent, but the usual advice would destroy the entries.
+func KeepsEntries(problems []*metasrvpb.Problem, member string) bool {
+	return slices.ContainsFunc(problems, func(p *metasrvpb.Problem) bool { return p.GetKind() == KindLostEntries && p.GetMember() == member })
+}
+
+// EntriesLost is about a member with committed entries that the metasrv leader lacks.
+func EntriesLost(id string, conflict error) Problem {
+	return Problem{conflict.Error(), fmt.Sprintf("Keep all data folders, and save the present state: metactl snapshot save FILE. Then choose. "+
+		"To go on with the writes of %s, and lose the later ones, stop all members, and run on its machine: metasrv recover. "+
+		"To give up the writes of %s, replace it: metactl member remove %s", id, id, id)}
+}
+
+// MemberCopied is about two processes that run on copies of one data folder. how says where they
+// run.
+func MemberCopied(id, how string) Problem {
+	return Problem{
+		fmt.Sprintf("member %s runs %s. The two processes have copies of one data folder, and accept different writes", id, how),
+		"Save the state of each: metactl snapshot save FILE --endpoints HOST:PORT. Then stop the one that the nodes should not use, on its machine: " + endMember,
+	}
+}
+
+// NodesMissMember is about a member whose client port some nodes don't reach, although they reach
+// other members.
+func NodesMissMember(id, addr string, nodes []uint64) Problem {
+	return Problem{
+		fmt.Sprintf("%s, such as node %d, could reach other members, but not member %s at %s", plural(uint64(len(nodes)), "node"), nodes[0], id, addr),
+		fmt.Sprintf("Look at the firewalls and proxies before that address, and test it from the machine of the node: %s. "+
+			"If this stays after the repair, let the nodes try again: metactl member transfer-leader %s", askAt(addr), id),
+	}
+}
+
+// ClientPortHangs is about a member that takes part in raft, but doesn't answer the caller. failure
+// says how.
+func ClientPortHangs(id, failure string, leads bool) Problem {
+	help := "Look at the firewalls and proxies before that address. Then check it: " + awaitElection
+	if leads {
+		help = "Let another member lead: metactl member transfer-leader. " + help
+	}
+	return Problem{fmt.Sprintf("%s, although the other members hear member %s", failure, id), help}
+}
+
+// OtherAtAddress is about an address of a member, at which the member other answers. cluster is the
+// cluster of that member if it is another one, or else 0.
+func OtherAtAddress(id, addr, other string, cluster uint64) Problem {
+	if cluster != 0 {
+		other += fmt.Sprintf(" of another cluster (%d)", cluster)
+	}
+	return Problem{
+		fmt.Sprintf("member %s answers at %s, which is the address of member %s", other, addr, id),
+		fmt.Sprintf("If DNS is out of date, correct it. If %s doesn't run, start it on its machine: %s. Then wait: %s", id, startMember, awaitElection),
+	}
+}
+
+// OutOfFiles is about a member that refuses clients because of the limit of open files.
+func OutOfFiles(id string, connections, files int) Problem {
+	return Problem{
+		fmt.Sprintf("member %s refuses clients: it has the %d connections that its limit of %d open files allows", id, connections, files),
+		"Close unused clients, or raise LimitNOFILE or ulimit -n, and restart it on its machine: " + restartMember,
+	}
+}
+
+// OutOfConnections is about a member that refuses clients because of --max-connections.
+func OutOfConnections(id string, connections int) Problem {
+	return Problem{
+		fmt.Sprintf("member %s refuses clients: it has the %d connections that max-connections allows", id, connections),
+		"Close unused clients, or raise max-connections in its configuration, and reload it on its machine: systemctl reload metasrv",
+	}
+}
+
+// DiskSlow is about a member whose disk is much slower than those of a majority.
+func DiskSlow(id string, write time.Duration) Problem {
+	return Problem{
+		fmt.Sprintf("the disk of member %s needs %s for a write, much longer than the others. Writes get as slow if another member fails", id, write.Round(10*time.Millisecond)),
+		"Look for other load on that disk, or move the data folder to a faster one. Then wait: " + awaitElection,
+	}
+}
+
+// MembersOnLoopback is about members that all tell clients the same loopback address.
+func MembersOnLoopback(ids []string, addr string) Problem {
+	return Problem{
+		fmt.Sprintf("the members %s all tell clients the address %s, so clients can't follow redirects to them", strings.Join(ids, ", "), addr),
+		"Set grpc-addr of each to an address of its machine, and restart one at a time: " + restartMember,
+	}
+}
+
+// MembersMissing is about voters that a cluster lacks since an event, which is a restore or a
+// recovery. lost has their former ids.
+func MembersMissing(missing int, lost []string, event string) Problem {
+	n := uint64(missing) //nolint:gosec // never negative
+	return Problem{
+		fmt.Sprintf("%s %s missing since the %s, in which the cluster lost %s", plural(n, "member"), is(n), event, strings.Join(lost, ", ")),
+		"Start each new member with an empty folder, and add it: metactl member add NEW-ID --raft-addr HOST:PORT --promote. " +
+			"To go on with one member fewer: metactl member remove " + lost[len(lost)-1],
+	}
+}
+
+// PromotionDue is about a non-voter that the metasrv leader is to promote.
+func PromotionDue(id string) Problem {
+	return Problem{
+		fmt.Sprintf("member %s doesn't vote yet, and is promoted as soon as it has caught up", id),
+		fmt.Sprintf("Wait for it: %s. If that lasts, this says why: metactl member promote %s", awaitCatchUp, id),
+	}
+}
+
+// NodesShareAddress is about running datanodes that advertise the same address.
+func NodesShareAddress(nodes []metasrv.NodeID, addr string) Problem {
+	return Problem{
+		fmt.Sprintf("the datanodes %d and %d both advertise %s, so requests for one of them fail", nodes[0], nodes[1], addr),
+		"Restart one of them with the address at which other nodes reach it. Then wait: " + awaitElection,
+	}
+}
+
+// RegionsInOneZone is about regions that would be lost with one zone. region is one of them.
+func RegionsInOneZone(n uint64, region metasrv.RegionID, zone string) Problem {
+	return Problem{
+		fmt.Sprintf("all replicas of %s are in one zone, although there are datanodes in others. For example, region %s is only in zone %s", plural(n, "region"), region, zone),
+		fmt.Sprintf("Look at its replicas: metactl region get %s. Then move one to another zone: metactl region migrate %s --from NODE --to NODE", region, region),
+	}
+}
+
+// DropsWait is about dropped tables whose replicas are on datanodes that are down. node is one of
+// these datanodes.
+func DropsWait(tables uint64, node metasrv.NodeID) Problem {
+	return Problem{
+		fmt.Sprintf("the removal of %s waits for datanodes that are down, such as node %d", plural(tables, "dropped table"), node),
+		fmt.Sprintf("Start that node again. If it is gone for good: metactl node remove %d --force", node),
+	}
+}
