@@ -22,7 +22,8 @@ const (
 )
 
 // NewApplier returns the applier of this package. CHANGE_GROUP returns a ChangeGroupResult, and
-// FORGET_NODES a ForgetNodesResult. The other commands return a RegisterNodeResult.
+// FORGET_NODES a ForgetNodesResult. CONFIRM_ADDRESSES returns nothing. The other commands return a
+// RegisterNodeResult.
 func NewApplier() state.Applier {
 	return state.NewApplier(
 		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_REGISTER_NODE, registerNode),
@@ -35,6 +36,7 @@ func NewApplier() state.Applier {
 		state.On(storagepb.CommandKind_COMMAND_KIND_SET_NODE_STATE, setNodeState).Since(leasesSince),
 		state.On(storagepb.CommandKind_COMMAND_KIND_CHANGE_GROUP, changeGroup).Since(leasesSince),
 		state.On(storagepb.CommandKind_COMMAND_KIND_FORGET_NODES, forgetNodes).Since(ForgetSince),
+		state.On(storagepb.CommandKind_COMMAND_KIND_CONFIRM_ADDRESSES, confirmAddresses).Since(AddressesSince),
 	)
 }
 
@@ -86,6 +88,7 @@ func registerNode(tx state.Tx, cmd *storagepb.RegisterNode) (*storagepb.Register
 		next.Incarnation = state.Next(tx, incarnationKey, firstIncarnation)
 	}
 	if next != record {
+		next.AddressState = addressState(tx, record, next)
 		tx.Put(nodeKey(id), state.Encode(next))
 		if err := moveGroups(tx, record, next, cmd.UnleasedGroupVersion); err != nil {
 			return nil, err
@@ -106,6 +109,7 @@ func register(record *storagepb.NodeRecord, cmd *storagepb.RegisterNode, version
 	}
 	next = &storagepb.NodeRecord{
 		Peer: cmd.Peer, Info: cmd.Info, Legacy: cmd.Legacy, RegisteredAtMs: cmd.WallTimeMs, Drain: record.GetDrain(),
+		AddressState: record.GetAddressState(),
 	}
 	if record == nil {
 		return next, true, stale(cmd, 0)

@@ -279,7 +279,9 @@ func info(nonce uint64) *metasrvpb.NodeInfo {
 	}
 }
 
-func peer(id uint64) *metasrvpb.Peer { return &metasrvpb.Peer{Id: id, Addr: "127.0.0.1:4001"} }
+func peer(id uint64) *metasrvpb.Peer {
+	return &metasrvpb.Peer{Id: id, Addr: fmt.Sprintf("127.0.0.1:%d", 4000+id%60_000)}
+}
 
 func firstBeat(id, nonce uint64) *metasrvpb.HeartbeatRequest {
 	return &metasrvpb.HeartbeatRequest{Peer: peer(id), Node: info(nonce), Sequence: 1, FullReport: true}

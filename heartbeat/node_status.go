@@ -1,6 +1,7 @@
 package heartbeat
 
 import (
+	"slices"
 	"time"
 
 	"github.com/metasrv/metasrv"
@@ -62,6 +63,31 @@ func (t *Tracker) Nodes(v state.View, now time.Time) ([]NodeStatus, error) {
 		t.fill(&statuses[i], record, now)
 	}
 	return statuses, nil
+}
+
+// Unannounced returns the records for which IsUnannounced is true. They must not be modified.
+func (t *Tracker) Unannounced(v state.View) ([]*storagepb.NodeRecord, error) {
+	records, err := t.records.all(v)
+	return slices.DeleteFunc(records, func(r *storagepb.NodeRecord) bool { return !IsUnannounced(r) }), err
+}
+
+// SharedAddress returns an address that several live datanodes advertise, and two of them. It
+// returns "" if there is none. Such nodes are refused if they register one after the other: see
+// awaitAddress.
+func (t *Tracker) SharedAddress(v state.View, now time.Time) (addr string, nodes []metasrv.NodeID) {
+	records, _ := t.records.all(v) // a damaged record fails each list of nodes
+	first := make(map[string]metasrv.NodeID, len(records))
+	for _, record := range records {
+		id, addr := metasrv.NodeID(record.GetPeer().GetId()), record.GetPeer().GetAddr()
+		if RoleOf(record) != metasrvpb.NodeRole_NODE_ROLE_DATANODE || record.GetLegacy() || !t.holds(id, now) {
+			continue
+		}
+		if other, taken := first[addr]; taken {
+			return addr, []metasrv.NodeID{other, id}
+		}
+		first[addr] = id
+	}
+	return "", nil
 }
 
 // Node returns the status at now of one registered node, or ErrNodeNotFound.

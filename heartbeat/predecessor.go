@@ -81,28 +81,37 @@ func (h *heard) connectedAt(now time.Time) {
 // A process with other storage makes the node's replicas unavailable. So such a process waits
 // as long as the registered process counts as live, even after two missed heartbeats.
 func (s *Session) replace(ctx context.Context, arrived time.Time, record *storagepb.NodeRecord, otherStorage bool) error {
-	t, id, incarnation := s.cfg.Tracker, metasrv.NodeID(record.GetPeer().GetId()), metasrv.Incarnation(record.GetIncarnation())
-	var beaten time.Time // when the registered process was first found to be present
+	id, incarnation := metasrv.NodeID(record.GetPeer().GetId()), metasrv.Incarnation(record.GetIncarnation())
+	runs, err := s.cfg.Tracker.isRunning(ctx, id, incarnation, arrived, otherStorage)
+	if runs {
+		return errTaken(record, otherStorage)
+	}
+	return err
+}
+
+// isRunning waits until it is known whether a process of a node has outlived the time arrived. With
+// patient, the process isn't gone while it counts as live.
+func (t *Tracker) isRunning(ctx context.Context, id metasrv.NodeID, incarnation metasrv.Incarnation, arrived time.Time, patient bool) (bool, error) {
+	var beaten time.Time // when the process was first found to be present
 	for {
 		now := time.Now()
 		switch t.presence(id, incarnation, arrived, now) {
 		case gone:
-			if !otherStorage || !t.holds(id, now) {
-				return nil
+			if !patient || !t.holds(id, now) {
+				return false, nil
 			}
 		case present:
 			if beaten.IsZero() {
 				beaten = now
 			}
-			if now.Sub(beaten) < t.cfg.Interval/lastBeatShare {
-				break
+			if now.Sub(beaten) >= t.cfg.Interval/lastBeatShare {
+				return true, nil
 			}
-			return errTaken(record, otherStorage)
 		}
 		select {
 		case <-time.After(t.cfg.Interval / presenceChecks):
 		case <-ctx.Done():
-			return context.Cause(ctx)
+			return false, context.Cause(ctx)
 		}
 	}
 }

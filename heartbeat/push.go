@@ -15,6 +15,17 @@ func (s *Session) Wake() <-chan struct{} {
 	return s.stream.wake
 }
 
+// Repeat answers the last request again, without a lease or instructions. The response only brings
+// a new header. It returns nil if the node may not expect a second answer.
+func (s *Session) Repeat() *metasrvpb.HeartbeatResponse {
+	if s.stream == nil || s.stream.legacy || s.last.sequence == 0 {
+		return nil
+	}
+	resp := s.answer(s.last)
+	resp.FullReportWanted = false // the first answer has decided that
+	return resp
+}
+
 // Push answers the last request again if the state has changed since. The node so learns of new
 // instructions, and gets a lease for more regions, before its next heartbeat. The new lease ends no
 // later than the first one, because it counts from the same request. Push returns nil if there is

@@ -47,6 +47,8 @@ type Session struct {
 	record *storagepb.NodeRecord
 	value  []byte
 	stream *stream
+	// addr is the address that the stream has in Tracker.addresses, or "".
+	addr string
 	// forgotten is the incarnation that the process had before its registration was forgotten or
 	// lost in a restore, or 0.
 	forgotten uint64
@@ -77,7 +79,8 @@ func NewSession(cfg SessionConfig) *Session {
 //
 // The stream must end after any error:
 //
-//   - ErrInvalidArgument: the heartbeat names no node, or another node than before.
+//   - ErrInvalidArgument: the heartbeat names no node, or another node than before, or the address
+//     of another running datanode.
 //   - ErrStaleIncarnation: another process has registered as the node since.
 //   - ErrNodeIDTaken: another process is registered as the node, and sends heartbeats.
 //   - ErrNodeRemoved: the node was removed.
@@ -144,6 +147,7 @@ func (s *Session) NodeID() metasrv.NodeID { return metasrv.NodeID(s.peer.GetId()
 // Close removes the stream from the tracker. The node's last report stays.
 func (s *Session) Close() {
 	if s.stream != nil {
+		s.releaseAddress()
 		s.cfg.Tracker.disconnect(s.stream)
 	}
 }
@@ -173,6 +177,7 @@ func (s *Session) register(ctx context.Context, arrived time.Time, req *metasrvp
 	}
 	s.peer, s.info, s.said = cmd.Peer, cmd.Info, said
 	s.record, s.value = record, state.Encode(record)
+	s.holdAddress()
 	return nil
 }
 
@@ -252,6 +257,9 @@ func (s *Session) propose(ctx context.Context, arrived time.Time, value []byte, 
 	isFrontend := RoleOf(next) == metasrvpb.NodeRole_NODE_ROLE_FRONTEND // nobody dials frontends
 	if addr := cmd.GetPeer().GetAddr(); addr != record.GetPeer().GetAddr() && !isFrontend {
 		if err := checkAddr(id, addr); err != nil {
+			return nil, err
+		}
+		if err := s.awaitAddress(ctx, arrived, cmd); err != nil {
 			return nil, err
 		}
 	}
@@ -340,6 +348,7 @@ func (s *Session) connect(id metasrv.NodeID, record *storagepb.NodeRecord) error
 	if err != nil {
 		return err
 	}
+	s.releaseAddress()
 	s.stream = connected
 	connected.node.isFrontend(RoleOf(record) == metasrvpb.NodeRole_NODE_ROLE_FRONTEND)
 	connected.node.isOn(connected, record)

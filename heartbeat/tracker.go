@@ -33,6 +33,8 @@ type Tracker struct {
 	// newcomers has a channel for each node, used as a lock. The new process that holds it may
 	// replace the node's previous process. See Session.queue.
 	newcomers sync.Map
+	// addresses has the open *stream of a datanode for each address: see awaitAddress.
+	addresses sync.Map
 	// barred has the nodes that are being forgotten: see Bar.
 	barred sync.Map
 

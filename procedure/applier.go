@@ -15,6 +15,8 @@ const (
 	Since = 2
 	// decisionSince is the command version that introduced procedures with a decision.
 	decisionSince = 3
+	// announceSince is the command version that introduced the change AnnounceAddresses.
+	announceSince = 4
 	// MaxRunning is the largest number of procedures that have not ended.
 	MaxRunning = 1000
 	// KeptEnded is the number of ended procedures that the state keeps.
@@ -52,7 +54,7 @@ func NewApplier(e Effects) state.Applier {
 	a := &applier{e}
 	return state.NewApplier(
 		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_CREATE_PROCEDURE, a.create).Since(Since), createNeeds),
-		state.On(storagepb.CommandKind_COMMAND_KIND_STEP_PROCEDURE, a.step).Since(Since),
+		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_STEP_PROCEDURE, a.step).Since(Since), stepNeeds),
 		state.On(storagepb.CommandKind_COMMAND_KIND_CANCEL_PROCEDURE, a.cancel).Since(Since),
 	)
 }
@@ -61,6 +63,14 @@ func NewApplier(e Effects) state.Applier {
 func createNeeds(cmd *storagepb.CreateProcedure) uint32 {
 	if cmd.Spec.GetDecisionId() != 0 {
 		return decisionSince
+	}
+	return Since
+}
+
+// stepNeeds returns the command version that a step needs.
+func stepNeeds(cmd *storagepb.StepProcedure) uint32 {
+	if cmd.GetChange().GetAnnounceAddresses() != nil {
+		return announceSince
 	}
 	return Since
 }

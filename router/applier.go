@@ -2,9 +2,11 @@ package router
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
+	"github.com/metasrv/metasrv/heartbeat"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
@@ -86,7 +88,7 @@ func NewApplier(registered Registered) state.Applier {
 		state.On(storagepb.CommandKind_COMMAND_KIND_ABORT_TABLE, a.abortTable),
 		state.On(storagepb.CommandKind_COMMAND_KIND_DROP_TABLE, a.dropTable),
 		state.On(storagepb.CommandKind_COMMAND_KIND_CONFIRM_DROPPED, a.confirmDropped),
-		state.On(storagepb.CommandKind_COMMAND_KIND_CHANGE_REGIONS, a.changeRegions).Since(ChangesSince),
+		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_CHANGE_REGIONS, a.changeRegions).Since(ChangesSince), changesNeed),
 		state.On(storagepb.CommandKind_COMMAND_KIND_RESTORE_TABLES, a.restoreTables).Since(RestoreSince),
 	)
 }
@@ -95,6 +97,14 @@ func NewApplier(registered Registered) state.Applier {
 // and unclean_failover. A command that needs a newer version than the cluster has is refused before
 // it is written to the log.
 const ChangesSince = 2
+
+// changesNeed returns the command version that changes of regions need.
+func changesNeed(cmd *storagepb.ChangeRegions) uint32 {
+	if slices.ContainsFunc(cmd.GetChanges(), func(c *storagepb.RegionChange) bool { return c.GetAnnounceAddresses() != nil }) {
+		return heartbeat.AddressesSince
+	}
+	return ChangesSince
+}
 
 // creationNeeds returns the command version that a creation needs.
 func creationNeeds(cmd *storagepb.CreateTable) uint32 {

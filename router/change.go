@@ -119,6 +119,8 @@ func (r regionChange) apply(cmd *storagepb.RegionChange) (changed bool, err erro
 		return true, r.addReplica(change.AddReplica)
 	case *storagepb.RegionChange_RemoveReplica:
 		return true, r.removeReplica(change.RemoveReplica)
+	case *storagepb.RegionChange_AnnounceAddresses:
+		return true, nil
 	}
 	return false, metasrv.InvalidArgument("change", "is missing for region %s", r.id())
 }

@@ -89,7 +89,7 @@ func (c *Cluster) Must(kind storagepb.CommandKind, command proto.Message) state.
 func (c *Cluster) Register(id metasrv.NodeID) {
 	c.t.Helper()
 	c.Must(storagepb.CommandKind_COMMAND_KIND_REGISTER_NODE, &storagepb.RegisterNode{
-		Peer: &metasrvpb.Peer{Id: uint64(id), Addr: "127.0.0.1:1"}, Info: info(id),
+		Peer: peer(id), Info: info(id),
 	})
 }
 

@@ -1,6 +1,7 @@
 package clustertest
 
 import (
+	"fmt"
 	"log/slog"
 	"time"
 
@@ -91,7 +92,7 @@ func (d *Datanode) Beat() *metasrvpb.HeartbeatResponse {
 func (d *Datanode) TryBeat() (*metasrvpb.HeartbeatResponse, error) {
 	d.sequence++
 	req := &metasrvpb.HeartbeatRequest{
-		Peer: &metasrvpb.Peer{Id: uint64(d.id), Addr: "127.0.0.1:1"}, Node: proto.CloneOf(d.info), Sequence: d.sequence, FullReport: true,
+		Peer: peer(d.id), Node: proto.CloneOf(d.info), Sequence: d.sequence, FullReport: true,
 	}
 	if err := router.Placements(d.c.View(), func(p heartbeat.Placement) {
 		if p.Node != d.id || d.Lacks[p.Report.Replica] {
@@ -144,4 +145,8 @@ func info(id metasrv.NodeID) *metasrvpb.NodeInfo {
 		Role: metasrvpb.NodeRole_NODE_ROLE_DATANODE, RegistrationNonce: 1, KeepsLeases: true, StorageUuid: "disk " + id.String(),
 		Capacity: &metasrvpb.Capacity{RcusPerSecond: 1000, WcusPerSecond: 1000},
 	}
+}
+
+func peer(id metasrv.NodeID) *metasrvpb.Peer {
+	return &metasrvpb.Peer{Id: uint64(id), Addr: fmt.Sprintf("node-%s:4001", id)}
 }

@@ -1,0 +1,48 @@
+package heartbeat
+
+import (
+	"google.golang.org/protobuf/types/known/emptypb"
+
+	"github.com/metasrv/metasrv"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	"github.com/metasrv/metasrv/raftfsm/state"
+)
+
+// AddressesSince is the command version that introduced NodeRecord.address_state.
+const AddressesSince = 4
+
+// addressState returns the state of a node's address after a registration. before is the node's
+// previous record, or nil.
+func addressState(v state.View, before, next *storagepb.NodeRecord) storagepb.AddressState {
+	switch {
+	case v.ClusterVersion() < AddressesSince || !keepsLeases(next):
+		return before.GetAddressState()
+	case before == nil && state.RestoredAt(v) == 0: // after a restore, regions may name a node that the backup lacks
+		return storagepb.AddressState_ADDRESS_STATE_ANNOUNCED
+	case before.GetPeer().GetAddr() != next.GetPeer().GetAddr():
+		return storagepb.AddressState_ADDRESS_STATE_CHANGED
+	}
+	return before.GetAddressState()
+}
+
+// IsUnannounced reports whether the regions of a node may have another address for it than its
+// record.
+func IsUnannounced(record *storagepb.NodeRecord) bool {
+	return keepsLeases(record) && record.GetAddressState() != storagepb.AddressState_ADDRESS_STATE_ANNOUNCED
+}
+
+// confirmAddresses records that addresses were announced.
+func confirmAddresses(tx state.Tx, cmd *storagepb.ConfirmAddresses) (*emptypb.Empty, error) {
+	for _, a := range cmd.Addresses {
+		id := metasrv.NodeID(a.GetPeer().GetId())
+		record, err := read(tx, id)
+		if err != nil {
+			return nil, err
+		}
+		if IsUnannounced(record) && record.Incarnation == a.Incarnation && record.GetPeer().GetAddr() == a.GetPeer().GetAddr() {
+			record.AddressState = storagepb.AddressState_ADDRESS_STATE_ANNOUNCED
+			tx.Put(nodeKey(id), state.Encode(record))
+		}
+	}
+	return &emptypb.Empty{}, nil
+}
