@@ -78,6 +78,17 @@ func (x *Index) OnNode(node metasrv.NodeID, after metasrv.TableID) iter.Seq2[rou
 	})
 }
 
+// OnNodes returns the routes of the PUBLIC tables that may have a replica on one of the nodes.
+func (x *Index) OnNodes(nodes []metasrv.NodeID) iter.Seq2[router.StoredRoute, error] {
+	var marks markSet
+	for _, node := range nodes {
+		marks.add(markOf(node))
+	}
+	return x.routes(0, func(id metasrv.TableID, table summary) bool {
+		return !x.pending[id] && slices.ContainsFunc(table.nodes, marks.has)
+	})
+}
+
 // Doubtful returns the routes of the PUBLIC tables whose regions may have a problem in an
 // observation. Like router.StoredBehind, it begins after an id. c.Nodes must be called first.
 //

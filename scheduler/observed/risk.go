@@ -1,0 +1,102 @@
+package observed
+
+import (
+	"context"
+	"slices"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/catalog"
+	"github.com/metasrv/metasrv/heartbeat"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm/state"
+	"github.com/metasrv/metasrv/router"
+)
+
+// Risks has what needs no action now, but should not last.
+type Risks struct {
+	// OneZone counts the regions with several replicas that are all in one zone, although live
+	// datanodes are in others. Region is one of them, and Zone its zone.
+	OneZone uint64
+	Region  metasrv.RegionID
+	Zone    string
+	// Undropped counts the dropped tables that wait for a datanode that is down. Node is one of
+	// these datanodes.
+	Undropped uint64
+	Node      metasrv.NodeID
+}
+
+// Risks returns the risks in the index. nodes are the registered nodes. With several zones, it
+// reads all routes.
+func (x *Index) Risks(ctx context.Context, nodes []heartbeat.NodeStatus) (r Risks, err error) {
+	zones, down, open := map[uint64]string{}, map[uint64]bool{}, map[string]bool{}
+	for _, n := range nodes {
+		zone := n.Record.GetInfo().GetLabels()["zone"]
+		zones[uint64(n.ID)], down[uint64(n.ID)] = zone, n.State == metasrvpb.NodeState_NODE_STATE_DOWN
+		if zone != "" && n.Role == metasrvpb.NodeRole_NODE_ROLE_DATANODE && n.State == metasrvpb.NodeState_NODE_STATE_LIVE &&
+			n.Record.GetDrain() == metasrvpb.NodeDrain_NODE_DRAIN_UNSPECIFIED && n.Record.GetInfo().GetGroup() == "" {
+			open[zone] = true
+		}
+	}
+	if err := r.addUndropped(x.View, down); err != nil || len(open) < 2 {
+		return r, err
+	}
+	route := &storagepb.RouteRecord{}
+	for stored := range x.routes(0, func(id metasrv.TableID, _ summary) bool { return !x.pending[id] }) {
+		if err := ctx.Err(); err != nil {
+			return r, err
+		}
+		if err := stored.Decode(route); err != nil {
+			return r, err
+		}
+		for _, region := range route.GetRegions() {
+			r.addRegion(region, zones)
+		}
+	}
+	return r, nil
+}
+
+func (r *Risks) addRegion(region *storagepb.RegionRecord, zones map[uint64]string) {
+	replicas := region.GetReplicas()
+	if len(replicas) < 2 {
+		return
+	}
+	zone := zones[replicas[0].GetNodeId()]
+	if zone == "" || slices.ContainsFunc(replicas, func(other *storagepb.ReplicaRecord) bool { return zones[other.GetNodeId()] != zone }) {
+		return
+	}
+	if r.OneZone++; r.OneZone == 1 {
+		r.Region, r.Zone = metasrv.RegionID(region.GetRegionId()), zone
+	}
+}
+
+func (r *Risks) addUndropped(v state.View, down map[uint64]bool) error {
+	for table, err := range catalog.Pending(v) {
+		if err != nil {
+			return err
+		}
+		if table.GetState() == metasrvpb.TableState_TABLE_STATE_CREATING {
+			continue
+		}
+		route, err := router.Route(v, metasrv.TableID(table.GetId()))
+		if err != nil {
+			return err
+		}
+		if node := awaitedNode(route, down); node != 0 {
+			r.Undropped, r.Node = r.Undropped+1, node
+		}
+	}
+	return nil
+}
+
+// awaitedNode returns a node that is down and has yet to drop a replica of a route, or 0.
+func awaitedNode(route *storagepb.RouteRecord, down map[uint64]bool) metasrv.NodeID {
+	for _, region := range route.GetRegions() {
+		for _, replica := range region.GetReplicas() {
+			if !replica.GetDropped() && down[replica.GetNodeId()] {
+				return metasrv.NodeID(replica.GetNodeId())
+			}
+		}
+	}
+	return 0
+}
