@@ -160,6 +160,10 @@ func (n *Node) prove(r *round) {
 
 // askLeader runs a round on a follower.
 func (n *Node) askLeader(r *round) {
+	if err := n.Conflict(); err != nil { // an index of the leader's log means nothing here
+		r.err = metasrv.ErrNotReady.With("%v", err)
+		return
+	}
 	addr, id := n.raft.LeaderWithID()
 	switch string(id) {
 	case "":

@@ -75,6 +75,13 @@ type Config struct {
 	// Notices, if set, returns what somebody should look at on this member although it works. The
 	// metasrv leader asks each voter for it, too.
 	Notices func() []string
+	// Report, if set, adds to the report that the metasrv leader gets: the problems of this member,
+	// and what it knows about nodes. It must not block.
+	Report func(*peerpb.MemberReport)
+	// LeaderPriority says how much this member should lead. The metasrv leader hands over to a fit
+	// voter with a higher priority. With 0, the member leads only if no other can. The default is
+	// DefaultLeaderPriority.
+	LeaderPriority *uint32
 	// Network connects the members. The default is TCP.
 	Network peernet.Network
 	Logger  *slog.Logger
@@ -184,6 +191,9 @@ func (c *Config) setDefaults() {
 	}
 	if c.CommandVersion == 0 {
 		c.CommandVersion = machine.EntryVersion
+	}
+	if c.LeaderPriority == nil {
+		c.LeaderPriority = new(uint32(DefaultLeaderPriority))
 	}
 	if c.Disk == nil {
 		c.Disk = atOnce

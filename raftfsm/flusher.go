@@ -3,6 +3,7 @@ package raftfsm
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -23,6 +24,7 @@ type flusher struct {
 	// timing says when a checkpoint is due.
 	timing Timing
 	fail   func(error)
+	log    *slog.Logger
 	watch  *disk.Watchdog
 	disk   *disk.Space
 	// makeWrite is Config.Disk.
@@ -35,6 +37,8 @@ type flusher struct {
 	// mu is held while a checkpoint is written.
 	mu    disk.Lock
 	image *image
+	// peak is the size of the largest state that the image has had, in bytes.
+	peak int64
 	// err is the reason why a checkpoint failed, if it leaves unknown what is on the disk. Then no
 	// further checkpoint is written: a failed sync may have lost pages, and no later checkpoint has
 	// the keys of the failed one. A full disk doesn't set err.
@@ -60,7 +64,8 @@ type flusher struct {
 
 func newFlusher(f *fsm, img *image, timing Timing, fail func(error)) *flusher {
 	fl := &flusher{
-		fsm: f, image: img, timing: timing, fail: fail, makeWrite: atOnce, mu: disk.NewLock(),
+		fsm: f, image: img, timing: timing, fail: fail, makeWrite: atOnce, log: slog.New(slog.DiscardHandler), peak: img.bytes() / steadyFactor,
+		mu:   disk.NewLock(),
 		wake: make(chan struct{}, 1), stop: make(chan struct{}), room: make(chan struct{}), broken: make(chan struct{}),
 	}
 	fl.flushed.Store(f.current.index())
@@ -172,8 +177,13 @@ func (fl *flusher) writeCheckpoint() (bool, error) {
 		return false, err
 	}
 	fl.flushed.Store(a.index())
+	if !fl.isClosing() {
+		if fl.err = fl.compactIfShrunk(a); fl.err != nil {
+			close(fl.broken)
+		}
+	}
 	fl.size.Store(fl.image.bytes())
-	return true, nil
+	return true, fl.err
 }
 
 // checkpointToWrite returns the checkpoint itself. In a build with the fault "cut", it returns a
@@ -254,7 +264,7 @@ func (fl *flusher) replace(swap func(old *image) (*image, uint64, error)) error 
 	if err != nil {
 		return err
 	}
-	fl.image = img
+	fl.image, fl.peak = img, 0
 	fl.flushed.Store(index)
 	fl.size.Store(img.bytes())
 	return nil

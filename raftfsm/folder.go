@@ -17,15 +17,17 @@ import (
 const (
 	imageName   = "state.db"
 	installName = "install.db" // an image that is being received, see snapshotStore
+	compactName = "compact.db" // an image that is being written anew, see compact.go
 
 	memberFileName = "member.json"
+	committedName  = "committed"
 )
 
 func imagePath(dir string) string { return filepath.Join(dir, imageName) }
 
 // fileNames lists everything that a member keeps in its data folder. A restore or a recovery
 // replaces all of it.
-var fileNames = []string{imageName, logstore.BoltName, logstore.WALName, memberFileName, installName}
+var fileNames = []string{imageName, logstore.BoltName, logstore.WALName, memberFileName, installName, compactName, committedName}
 
 // memberNames are the names by which a folder with data of a member is recognized. Other programs
 // have a folder "wal", too.
@@ -110,7 +112,7 @@ func claimFolder(path string) (*os.File, error) {
 // their places.
 const recoveryPart = swappedFolder + ".part"
 
-// removeLeftovers removes unfinished files of an earlier process: a partly received snapshot, and
+// removeLeftovers removes unfinished files of an earlier process: a partly written image, and
 // the files of an interrupted recovery. The originals stay in place until a single rename, so
 // nothing needs the unfinished files. They are removed first, because opening the other files may
 // take space. If another process has locked the log, removeLeftovers removes nothing.
@@ -134,7 +136,7 @@ func removeLeftovers(dir string) error {
 	case err != nil:
 		return fmt.Errorf("lock %s: %w", path, err)
 	}
-	return errors.Join(os.RemoveAll(filepath.Join(dir, installName)), os.RemoveAll(filepath.Join(dir, recoveryPart)))
+	return errors.Join(os.RemoveAll(filepath.Join(dir, installName)), os.RemoveAll(filepath.Join(dir, compactName)), os.RemoveAll(filepath.Join(dir, recoveryPart)))
 }
 
 // checkWhole returns an error if a restore or a recovery was interrupted. Then files may be

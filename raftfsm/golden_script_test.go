@@ -71,6 +71,8 @@ func goldenScript() []goldenEntry {
 	goldenLater(g)
 	goldenRestore(g)
 	goldenCompleteStorages(g)
+	goldenAddresses(g)
+	goldenMemberPlan(g)
 	return g.entries
 }
 

@@ -61,3 +61,33 @@ func goldenCompleteStorages(g *goldenLog) {
 	g.add(node(32, "empty", 4), elect(5, 32)) // refused: not in sync
 	g.add(node(32, "b", 0), elect(6, 32))
 }
+
+// goldenAddresses has the commands that announce a datanode's new address, which version 4 added.
+func goldenAddresses(g *goldenLog) {
+	node := func(id uint64, addr string) *storagepb.Command {
+		return cmd(storagepb.CommandKind_COMMAND_KIND_REGISTER_NODE, &storagepb.RegisterNode{
+			Peer: &metasrvpb.Peer{Id: id, Addr: addr}, Info: &metasrvpb.NodeInfo{StorageUuid: "s", KeepsLeases: true},
+		})
+	}
+	confirmed := func(id uint64, addr string, incarnation uint64) *storagepb.ConfirmedAddress {
+		return &storagepb.ConfirmedAddress{Peer: &metasrvpb.Peer{Id: id, Addr: addr}, Incarnation: incarnation}
+	}
+	announce := &storagepb.RegionChange{
+		RegionId: 1027 << 32, LeaderEpoch: 3, ConfVersion: 8, Change: &storagepb.RegionChange_AnnounceAddresses{AnnounceAddresses: &storagepb.AnnounceAddresses{}},
+	}
+	const incarnation = 33 // of the second registration of node 41
+	g.add(node(41, "old:4001"), node(42, "old:4002"), node(41, "new:4001"), node(42, "new:4002"))
+	g.add(changes(announce, announce)) // the second is stale
+	g.add(cmd(storagepb.CommandKind_COMMAND_KIND_CONFIRM_ADDRESSES, &storagepb.ConfirmAddresses{Addresses: []*storagepb.ConfirmedAddress{
+		confirmed(41, "new:4001", incarnation), confirmed(42, "old:4002", incarnation-1), confirmed(99, "none:4001", 1), // only the first counts
+	}}))
+}
+
+// goldenMemberPlan has the command for planned changes of members, which version 4 added.
+func goldenMemberPlan(g *goldenLog) {
+	plan := func(p *storagepb.MemberPlan) *storagepb.Command {
+		return cmd(storagepb.CommandKind_COMMAND_KIND_PLAN_MEMBERS, p)
+	}
+	g.add(plan(&storagepb.MemberPlan{Promote: []string{"d"}}), plan(&storagepb.MemberPlan{}))
+	g.add(plan(&storagepb.MemberPlan{Lost: []string{"b"}, Recovered: true}), planned(1, plan(&storagepb.MemberPlan{}))) // the second is refused: an earlier term
+}

@@ -33,7 +33,7 @@ func (n *Node) compareHashes(ctx context.Context) {
 
 func (n *Node) compareOnce(ctx context.Context) {
 	servers := n.configuration().Servers
-	if len(servers) < 2 {
+	if len(servers) < 2 || n.Conflict() != nil { // a member with a conflict must stay, to report it
 		n.noteSplit(nil)
 		return
 	}

@@ -22,10 +22,26 @@ func (n *Node) askHistories(ctx context.Context, servers []Server) []*peerpb.His
 	answers := make([]*peerpb.HistoryResponse, len(servers))
 	var asked sync.WaitGroup
 	for i, s := range servers {
-		asked.Go(func() { answers[i] = n.askHistory(ctx, s.RaftAddr) })
+		asked.Go(func() {
+			answers[i] = n.askHistory(ctx, s.RaftAddr)
+			if n.isStranger(s, answers[i]) {
+				n.peers.Forget(s.RaftAddr)
+			}
+		})
 	}
 	asked.Wait()
 	return answers
+}
+
+// isStranger reports whether an answer is not from the server that was asked.
+func (n *Node) isStranger(asked Server, answer *peerpb.HistoryResponse) bool {
+	return asked.ID != "" && asked.ID != answer.GetMemberId() || n.isOtherCluster(answer.GetClusterId())
+}
+
+// isOtherCluster reports whether this member is known to be in another cluster than one with an id.
+func (n *Node) isOtherCluster(id uint64) bool {
+	own := n.identity().Cluster
+	return own != 0 && id != 0 && id != own
 }
 
 // askHistory asks the member at an address for its history. It returns nil if there is no answer.
@@ -42,7 +58,10 @@ func (n *Node) askHistory(ctx context.Context, addr string) *peerpb.HistoryRespo
 // answerHistory returns the history of this member to another member.
 func (n *Node) answerHistory(r *peerpb.HistoryRequest) *peerpb.HistoryResponse {
 	own := n.identity()
-	response := &peerpb.HistoryResponse{MemberId: n.cfg.MemberID, ClusterId: own.Cluster, Incarnation: own.Incarnation}
+	response := &peerpb.HistoryResponse{MemberId: n.cfg.MemberID, ClusterId: own.Cluster, Incarnation: own.Incarnation, Process: n.process, Committed: n.committedPositions()}
+	if n.isTwin(r.GetMemberId(), r.GetProcess()) {
+		n.noteTwin(r.GetProcess().GetRaftAddr())
+	}
 	var configuration raft.Configuration
 	n.fsm.current.glance(func(v state.View) {
 		_, response.Known = machine.Member(v, r.GetMemberId())

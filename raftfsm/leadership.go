@@ -71,6 +71,8 @@ func (n *Node) lead(ctx context.Context) (end func()) {
 		defer own.Wait()
 		own.Go(func() { n.expireSessions(ctx, l) })
 		own.Go(func() { n.raiseVersion(ctx, l) })
+		own.Go(func() { n.followPlan(ctx) })
+		own.Go(func() { n.steer(ctx) })
 		if err := n.cfg.Duties(ctx, l); err != nil && ctx.Err() == nil {
 			n.fail(err)
 		}

@@ -37,6 +37,12 @@ type Member struct {
 	// Notices are what another member reports although it works. Only the metasrv leader knows
 	// them.
 	Notices []string
+	// Report is the latest report of another member. It is nil if the member is silent, or runs an
+	// earlier release. It must not be modified. Only the metasrv leader knows it.
+	Report *peerpb.MemberReport
+	// SlowWrites is how long the member's writes take if its disk is clearly slower than the
+	// others, or else 0. Only the metasrv leader knows it.
+	SlowWrites time.Duration
 }
 
 // Members returns the members of the cluster, as this member knows them, sorted by id.
@@ -51,6 +57,7 @@ func (n *Node) Members() []Member {
 			Leader:   s.ID == leader,
 			Silent:   n.silences.of(s.ID, n.cfg.Timing.Heartbeat),
 			DiskFull: told.level != disk.Enough, NotReady: told.notReady, Notices: told.notices,
+			Report: told.fresh(), SlowWrites: n.slowDisk(s.ID),
 		})
 	}
 	slices.SortFunc(members, func(a, b Member) int { return strings.Compare(a.Record.Id, b.Record.Id) })

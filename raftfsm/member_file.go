@@ -29,6 +29,8 @@ type memberFile struct {
 	// Moved has the members to which an operator has given new addresses while this member was
 	// stopped.
 	Moved movedMembers `json:"moved,omitempty"`
+	// Left is the raft address that the member had before it moved as the only one of its cluster.
+	Left string `json:"left,omitempty"`
 	// Ended says why the member must not run again.
 	Ended string `json:"ended,omitempty"`
 }

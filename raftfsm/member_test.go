@@ -107,51 +107,6 @@ func TestMemberWithoutItsDataIsRefused(t *testing.T) {
 	})
 }
 
-// If the executed entries of a member are overruled, the member belongs to another history. It
-// ends, because its state would differ from the state of the others.
-func TestOverruledMemberFails(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 3)
-		at, leader := c.leader()
-		behind, lost := (at+1)%3, (at+2)%3
-		old := t.TempDir()
-		c.stop(lost)
-		if err := os.CopyFS(old, os.DirFS(c.folder(lost))); err != nil {
-			t.Fatal(err)
-		}
-		c.start(lost)
-		c.stop(behind)
-		for i := range 20 {
-			if _, err := put(within(t, time.Minute), leader, key(i), "acknowledged"); err != nil {
-				t.Fatal(err)
-			}
-		}
-		c.stop(at)
-		c.stop(lost)
-		// Somebody puts back an old copy of a folder. Together with the member that lags, this
-		// member forms a majority that never had the entries.
-		if err := os.RemoveAll(c.folder(lost)); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.CopyFS(c.folder(lost), os.DirFS(old)); err != nil {
-			t.Fatal(err)
-		}
-		c.start(lost)
-		c.start(behind)
-		_, wrong := c.leader()
-		for i := range 40 {
-			if _, err := put(within(t, time.Minute), wrong, key(1000+i), "x"); err != nil {
-				t.Fatal(err)
-			}
-		}
-		right := c.start(at)
-		eventually(t, "the member with the acknowledged entries refuses the others' log", func() bool { return right.Err() != nil })
-		if got := get(right.View(), key(19)); got != "acknowledged" {
-			t.Errorf("its state has %s", got)
-		}
-	})
-}
-
 // A member that is started at another address than the cluster knows returns an error.
 func TestChangedAddressIsRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

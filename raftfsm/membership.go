@@ -15,6 +15,9 @@ type Change struct {
 	// At is the index of that configuration, or 0 for any. If the present configuration has another
 	// index, the change fails with ErrConfigurationChanged.
 	At uint64
+	// Promote is only for AddMember. It has the metasrv leader promote the member as soon as the
+	// member has caught up.
+	Promote bool
 }
 
 // ConfigurationIndex returns the index of the members' configuration that this member has applied.
@@ -33,6 +36,20 @@ func (n *Node) AddMember(ctx context.Context, server Server, change Change) (uin
 		return 0, err
 	}
 	defer unlock()
+	if version := n.fsm.current.position().Version; change.Promote && version < machine.PlanSince {
+		return 0, metasrv.ErrClusterVersion.With("a member can be promoted automatically only when all members are upgraded: that needs cluster version %d, and this is %d. "+
+			"Add the member without --promote, and then run: metactl member promote %s", machine.PlanSince, version, server.ID)
+	}
+	index, err := c.add(ctx, server, change)
+	if s, _ := findServer(n.configuration(), server.ID); err == nil && change.Promote && !isVoter(s) {
+		err = c.planPromotion(ctx, server.ID)
+	}
+	return index, err
+}
+
+// add adds a member as a non-voter, unless it is there already.
+func (c *configuration) add(ctx context.Context, server Server, change Change) (uint64, error) {
+	n := c.n
 	if gone, was := machine.Removed(&n.fsm.current, server.ID); was {
 		return 0, metasrv.ErrMemberRemoved.With("member %s was removed on %s, and its id can't be used again. Choose a new id",
 			gone.Id, time.UnixMilli(gone.RemovedAtMs).UTC().Format("2006-01-02 15:04:05Z"))

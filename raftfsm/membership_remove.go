@@ -2,9 +2,11 @@ package raftfsm
 
 import (
 	"context"
+	"slices"
 
 	"github.com/hashicorp/raft"
 
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	"github.com/metasrv/metasrv/raftfsm/machine"
 )
 
@@ -35,6 +37,11 @@ func (n *Node) RemoveMember(ctx context.Context, id string, allowed Removal, cha
 	defer unlock()
 	s, err := c.member(id)
 	if err != nil {
+		if slices.Contains(machine.Plan(&n.fsm.current).GetLost(), id) { // the cluster is to go on without a replacement
+			return c.index, c.editPlan(ctx, func(plan *storagepb.MemberPlan) {
+				plan.Lost = slices.DeleteFunc(plan.Lost, func(lost string) bool { return lost == id })
+			})
+		}
 		if _, was := machine.Removed(&n.fsm.current, id); was {
 			return c.index, nil
 		}

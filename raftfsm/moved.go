@@ -65,16 +65,19 @@ func (n *Node) movedMembers() movedMembers {
 	return nil
 }
 
-// moveAlone notes that the only member of a cluster has another address than the configuration.
-// Members that are added later dial the address in the configuration.
-func (n *Node) moveAlone() error {
+// moveAlone notes that the only member of a cluster has another address than the configuration,
+// from. Members that are added later dial the address in the configuration.
+func (n *Node) moveAlone(from string) error {
+	if err := n.checkOriginal(from); err != nil {
+		return err
+	}
 	known, err := n.loggedConfigurations()
 	if err != nil {
 		return err
 	}
 	id, to := n.cfg.MemberID, n.raftAddr()
 	moved := movedMembers{id: {From: addressesOf(known, id, to), To: to}}
-	if err := n.editFile(func(f *memberFile) { f.Moved = moved }); err != nil {
+	if err := n.editFile(func(f *memberFile) { f.Moved, f.Left = moved, from }); err != nil {
 		return err
 	}
 	n.moved.Store(&moved)

@@ -44,12 +44,28 @@ type Node struct {
 	logCache *logstore.Cache
 	// lastWrite is the latest write of entries to the disk.
 	lastWrite atomic.Pointer[logstore.Write]
+	writes    writeTimer
 	watch     *disk.Watchdog
 	disk      *disk.Space
-	// majoritySpace and reports are unknown while another member leads.
+	// majoritySpace, reports, silences and judged are unknown while another member leads.
 	majoritySpace majoritySpace
 	reports       memberReports
 	silences      silences
+	judged        atomic.Pointer[contenders]
+	// priority is Config.LeaderPriority. yielded is when this member last gave way, or nil.
+	priority atomic.Uint32
+	yielded  atomic.Pointer[time.Time]
+
+	// committed has entries that are known to be committed. conflict is set after a metasrv leader
+	// has contradicted them.
+	committed committedFile
+	conflict  atomic.Pointer[conflict]
+	// process tells this process from a twin, which runs on a copy of the data folder.
+	process uint64
+	twin    atomic.Pointer[twin]
+	opened  time.Time
+	// strangers is the result of the latest check of the standing, or nil.
+	strangers atomic.Pointer[[]Stranger]
 
 	mux   *peernet.Mux
 	trans *transport.Transport
@@ -149,8 +165,9 @@ func Open(cfg Config) (*Node, error) {
 		cfg: cfg, log: cfg.Logger.With("member", cfg.MemberID),
 		proposer: newProposer(), abandon: make(chan struct{}, 1), leadingChanged: make(chan struct{}),
 		ctx: ctx, cancel: cancel, started: make(chan struct{}), failed: make(chan struct{}),
-		knock: make(chan struct{}, 1), changing: make(chan struct{}, 1),
+		knock: make(chan struct{}, 1), changing: make(chan struct{}, 1), process: randomID(), opened: time.Now(),
 	}
+	n.priority.Store(*cfg.LeaderPriority)
 	n.down, n.setDown = context.WithCancel(context.Background())
 	n.watch = disk.NewWatchdog(cfg.Timing.DiskTimeout, n.fail)
 	n.transfers = newTransferGuard(cfg.Timing.Election, n.proposeNothing, n.fail)
@@ -182,6 +199,7 @@ func (n *Node) open() error {
 	if err := n.claimLog(); err != nil {
 		return err
 	}
+	n.readCommitted()
 	listener, err := n.cfg.Network.Listen(n.cfg.RaftAddr)
 	if err != nil {
 		return fmt.Errorf("listen for members on %s: %w", n.cfg.RaftAddr, err)
@@ -193,7 +211,8 @@ func (n *Node) open() error {
 	n.trans.Locate = func(id raft.ServerID, addr raft.ServerAddress) raft.ServerAddress {
 		return n.movedMembers().addressOf(id, addr)
 	}
-	n.trans.Own = n.raftAddr
+	n.trans.Own, n.trans.Defers = n.raftAddr, n.letsOthersStand
+	n.trans.SetCheck(n.checkLeaderLog)
 	n.trans.TimeoutNowLimit = n.cfg.Timing.Election / 2
 	n.peers = peernet.NewClient(n.mux.DialPeer, n.cfg.Timing.PeerTimeout)
 	n.wg.Go(n.leaveWhenFailed)
@@ -222,12 +241,14 @@ func (n *Node) open() error {
 	n.asking.Go(func() { n.yieldWithoutSpace(n.ctx) })
 	n.asking.Go(func() { n.stepDownWithoutSpace(n.ctx) })
 	n.wg.Go(func() { n.watchMembers(n.ctx) })
+	n.wg.Go(func() { n.recordCommitted(n.ctx) })
+	n.wg.Go(func() { n.watchTwin(n.ctx) })
 	return nil
 }
 
 func (n *Node) snapshots() *snapshotStore {
 	return &snapshotStore{fsm: n.fsm, flusher: n.flusher, dir: n.cfg.DataDir, log: n.log, checkVersion: n.checkVersion,
-		beforeInstallCall: n.cfg.beforeInstallCall}
+		checkSender: n.checkSnapshotSender, beforeInstallCall: n.cfg.beforeInstallCall}
 }
 
 func (n *Node) raftConfig(logger *raftlog.Logger, notify chan bool) *raft.Config {

@@ -50,7 +50,7 @@ func (n *Node) openStores() error {
 	n.fsm.machine.Know(n.cfg.CommandVersion)
 	n.flusher = newFlusher(n.fsm, img, n.cfg.Timing, n.fail)
 	n.flusher.watch, n.flusher.disk, n.flusher.makeWrite, n.flusher.afterCheckpoint = n.watch, n.disk, n.cfg.Disk, store.NoteEnd
-	n.flusher.closing = n.ctx.Done()
+	n.flusher.closing, n.flusher.log = n.ctx.Done(), n.log
 	store.SetPins(logstore.NewPins(n.cfg.Log.Bytes, n.fsm.entryBytes.Load, n.disk))
 	snapshots := n.snapshots()
 	n.fsm.checkReceived, n.fsm.install = snapshots.checkReceived, snapshots.install
@@ -74,6 +74,7 @@ func (n *Node) openLog() (*logstore.Store, error) {
 // noteWrite records a write of entries to this member's disk.
 func (n *Node) noteWrite(w logstore.Write) {
 	n.lastWrite.Store(&w)
+	n.writes.note(w)
 	if n.cfg.LogSynced != nil {
 		n.cfg.LogSynced(w.Took)
 	}

@@ -40,7 +40,12 @@ func (n *Node) answerPeer(ctx context.Context, request *peerpb.Request) *peerpb.
 		if r.Term.GetReadiness() && n.cfg.Notices != nil {
 			answer.Notices = n.cfg.Notices()
 		}
+		if r.Term.GetReadiness() {
+			answer.Report = n.ownReport()
+		}
 		return &peerpb.Response{Term: answer}
+	case *peerpb.Request_Transfer:
+		return &peerpb.Response{Transfer: n.answerTransfer(ctx, r.Transfer)}
 	case *peerpb.Request_Barrier:
 		return n.answerBarrier(ctx)
 	case *peerpb.Request_Hashes:
@@ -62,8 +67,11 @@ func (n *Node) answerPeer(ctx context.Context, request *peerpb.Request) *peerpb.
 			return response
 		}
 	}
-	return &peerpb.Response{Error: "this version of metasrv does not know the request"}
+	return &peerpb.Response{Error: unknownRequest}
 }
+
+// unknownRequest is the answer of all releases to a request of a later release.
+const unknownRequest = "this version of metasrv does not know the request"
 
 // copyTimeout limits a request for histories of loads. Their response may take long on a slow link.
 const copyTimeout = 20 * time.Second

@@ -26,6 +26,23 @@ type memberReport struct {
 	notReady string
 	// notices are what somebody should look at there.
 	notices []string
+	// ample says that the member has disk space to spare.
+	ample bool
+	// answered says that the member has answered at all. report is nil if it runs an earlier
+	// release.
+	answered bool
+	report   *peerpb.MemberReport
+}
+
+// isReady reports whether the member has just answered that it is ready.
+func (r memberReport) isReady() bool { return r.answered && r.missed == 0 && r.notReady == "" }
+
+// fresh returns the member's report, or nil if the member is silent.
+func (r memberReport) fresh() *peerpb.MemberReport {
+	if r.missed >= patientLooks {
+		return nil
+	}
+	return r.report
 }
 
 // memberReports has the last reports of the other members, by their ids. It is empty unless this
@@ -94,6 +111,7 @@ func (n *Node) askReports(ctx context.Context, known map[raft.ServerID]*memberRe
 		case answered:
 			v.level, v.missed = toldSpace(answer), 0
 			v.notReady, v.notices = answer.GetNotReady(), answer.GetNotices()
+			v.ample, v.answered, v.report = answer.GetHasSpace(), leads, answer.GetReport()
 		default:
 			v.missed++
 		}
@@ -123,8 +141,8 @@ func (n *Node) noteReports(reports []memberReport) {
 }
 
 // askMembers asks the other members in a list at once for their term. Their answers include their
-// disk space, and with readiness also whether they are ready, and their notices. The result omits
-// members that don't answer.
+// disk space, and with readiness also whether they are ready, their notices and their reports. The
+// result omits members that don't answer.
 func (n *Node) askMembers(ctx context.Context, members []raft.Server, readiness bool) map[raft.ServerID]*peerpb.TermResponse {
 	others, _ := othersToAsk(members, n.cfg.MemberID)
 	type answer struct {

@@ -57,12 +57,12 @@ func (s *snapshotStore) removeInstall() error {
 // watched makes a call to the disk that reads or writes a number of bytes. If the call doesn't
 // return in time, the member ends, because everything else waits for the call, even votes.
 func (s *snapshotStore) watched(what string, bytes int64, call func() error) error {
-	c := s.flusher.watch.Begin(what, disk.WriteTime(bytes))
-	defer c.End()
-	if s.beforeInstallCall != nil {
-		s.beforeInstallCall(what)
-	}
-	return s.flusher.makeWrite(call)
+	return s.flusher.watched(what, bytes, func() error {
+		if s.beforeInstallCall != nil {
+			s.beforeInstallCall(what)
+		}
+		return call()
+	})
 }
 
 // sizeOf returns the size of a file, or 0 if there is none.
@@ -191,16 +191,7 @@ func (s *snapshotStore) install(old *image) (img *image, a *applied, err error) 
 }
 
 func (s *snapshotStore) swap(old *image) (*image, *applied, error) {
-	if err := old.close(); err != nil {
-		return nil, nil, err
-	}
-	if err := os.Rename(s.installPath(), s.imagePath()); err != nil {
-		return nil, nil, err
-	}
-	if err := disk.SyncDir(s.dir); err != nil {
-		return nil, nil, err
-	}
-	img, err := openImage(s.imagePath())
+	img, err := replaceImage(old, s.installPath())
 	if err != nil {
 		return nil, nil, err
 	}

@@ -25,7 +25,9 @@ type snapshotStore struct {
 	dir     string
 	// checkVersion returns an error for cluster versions that this build doesn't know.
 	checkVersion func(cluster uint32) error
-	log          *slog.Logger
+	// checkSender returns an error if the metasrv leader must not replace the state.
+	checkSender func(index uint64) error
+	log         *slog.Logger
 	// beforeInstallCall lets tests simulate a disk that hangs.
 	beforeInstallCall func(what string)
 }
@@ -92,6 +94,11 @@ func (eof) Read([]byte) (int, error) { return 0, io.EOF }
 // Create returns a sink for a snapshot. Raft also creates a sink for the member's own snapshot, but
 // writes nothing to it.
 func (s *snapshotStore) Create(_ raft.SnapshotVersion, index, _ uint64, _ raft.Configuration, _ uint64, _ raft.Transport) (raft.SnapshotSink, error) {
+	if s.checkSender != nil && index > s.fsm.current.index() {
+		if err := s.checkSender(index); err != nil {
+			return nil, err
+		}
+	}
 	return &snapshotSink{store: s, index: index}, nil
 }
 

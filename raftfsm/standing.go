@@ -51,12 +51,31 @@ func (n *Node) watchStanding(ctx context.Context) {
 
 // checkStanding returns an error if another member says that the cluster goes on without this one.
 func (n *Node) checkStanding(ctx context.Context) error {
-	for _, answer := range n.askHistories(ctx, n.witnesses()) {
+	witnesses := n.witnesses()
+	var strangers []Stranger
+	for i, answer := range n.askHistories(ctx, witnesses) {
 		if err := n.judgeStanding(answer); err != nil {
 			return err
 		}
+		if s := witnesses[i]; answer != nil && s.ID != "" && n.isStranger(s, answer) {
+			stranger := Stranger{At: s, ID: answer.GetMemberId()}
+			if n.isOtherCluster(answer.GetClusterId()) {
+				stranger.Cluster = answer.GetClusterId()
+			}
+			strangers = append(strangers, stranger)
+		}
 	}
+	n.strangers.Store(&strangers)
 	return nil
+}
+
+// Stranger is a process that answers at the raft address of another member.
+type Stranger struct {
+	// At is the member that should answer.
+	At Server
+	// ID is the member id of the process. Cluster is its cluster if that is another one, or else 0.
+	ID      string
+	Cluster uint64
 }
 
 // witnesses returns the members to ask, which are all other members. A member that was added but
@@ -112,7 +131,7 @@ func (n *Node) checkAddress() error {
 		return nil
 	}
 	if len(configuration.Servers) < 2 {
-		return n.moveAlone()
+		return n.moveAlone(string(own.Address))
 	}
 	others := n.witnesses()
 	answered := false

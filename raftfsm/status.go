@@ -47,6 +47,19 @@ type Status struct {
 	// ClaimedBy says which other cluster dials this member as one of its own, and what to do. It is
 	// empty if there is none.
 	ClaimedBy string
+	// Conflict is the result of Node.Conflict.
+	Conflict error
+	// Process is a random number of this process. Twin is the raft address of another process of
+	// this member, which runs on a copy of its data folder, or empty.
+	Process uint64
+	Twin    string
+	// Strangers are the processes that this member reaches instead of other members. They must not
+	// be modified.
+	Strangers []Stranger
+	// LeaderPriority is Config.LeaderPriority.
+	LeaderPriority uint32
+	// MissingVoters is how many voters the cluster lacks since it was restored or recovered.
+	MissingVoters int
 	// ConfigurationIndex changes with every change of the members.
 	ConfigurationIndex uint64
 	// DiskFreeBytes is the free space on the disk of the data folder. DiskFull says why writes are
@@ -88,7 +101,12 @@ func (n *Node) Status() Status {
 	cluster := machine.Cluster(&n.fsm.current)
 	s.Incarnation, s.Generation, s.Quarantined = cluster.GetIncarnation(), cluster.GetGeneration(), cluster.GetQuarantine() != nil
 	s.RestoredAtMs = state.RestoredAt(&n.fsm.current)
-	s.ClaimedBy = n.claimedBy()
+	s.ClaimedBy, s.Conflict = n.claimedBy(), n.Conflict()
+	s.Process, s.Twin, s.LeaderPriority = n.process, n.twinAddr(), n.priority.Load()
+	if strangers := n.strangers.Load(); strangers != nil {
+		s.Strangers = *strangers
+	}
+	s.MissingVoters = missingVoters(machine.Plan(&n.fsm.current), n.configuration())
 	s.ConfigurationIndex = n.ConfigurationIndex()
 	if waiting := n.waiting.Load(); waiting != nil {
 		s.Waiting = *waiting

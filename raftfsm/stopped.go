@@ -281,6 +281,11 @@ func foundIn(a *applied) Found {
 // fields of adoption.
 func (o Stopped) begin(dir string, from *applied, adoption machine.Adoption) error {
 	adoption.Incarnation, adoption.Member = randomID(), o.MemberID
+	for _, s := range from.configuration.Servers {
+		if isVoter(s) {
+			adoption.Voters = append(adoption.Voters, string(s.ID))
+		}
+	}
 	// No number may be given out before its time. Otherwise a restore that follows at once would
 	// continue from the same numbers.
 	const tick = time.Second / time.Duration(state.TableIDs)
@@ -301,7 +306,7 @@ func (o Stopped) begin(dir string, from *applied, adoption machine.Adoption) err
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
-	if err := writeImage(imagePath(dir), a); err != nil {
+	if err := writeImage(imagePath(dir), a, unwatched); err != nil {
 		return err
 	}
 	if err := o.writeTerm(dir, pos.Term); err != nil {
@@ -315,8 +320,8 @@ func (o Stopped) begin(dir string, from *applied, adoption machine.Adoption) err
 	return errors.Join(file.save(), disk.SyncDir(filepath.Dir(dir)))
 }
 
-// writeImage writes a state to a new image.
-func writeImage(path string, a *applied) error {
+// writeImage writes a state to a new image. watched makes the calls to the disk.
+func writeImage(path string, a *applied, watched func(what string, bytes int64, call func() error) error) error {
 	img, err := openImage(path)
 	if err != nil {
 		return err
@@ -327,7 +332,7 @@ func writeImage(path string, a *applied) error {
 		defer close(written)
 		w.CloseWithError(snapshotOf(a).Write(w))
 	}()
-	err = fillImage(img.db, r, func(*storagepb.ImageMeta) error { return nil }, unwatched)
+	err = fillImage(img.db, r, func(*storagepb.ImageMeta) error { return nil }, watched)
 	_ = r.Close()
 	<-written
 	return errors.Join(err, img.close())

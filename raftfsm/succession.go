@@ -50,7 +50,7 @@ func (n *Node) succeed(ctx context.Context) {
 // successor.
 func (n *Node) isGone(ctx context.Context, addr raft.ServerAddress, id raft.ServerID) bool {
 	turn := n.turnAfter(id)
-	if id == "" || turn < 0 || !n.refuses(ctx, addr) {
+	if id == "" || turn < 0 || n.priority.Load() == 0 || !n.refuses(ctx, addr) {
 		return false
 	}
 	quiet := n.cfg.Timing.Heartbeat / 4 // raft sends heartbeats after a tenth to a fifth of Timing.Heartbeat

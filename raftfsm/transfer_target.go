@@ -39,7 +39,7 @@ func (n *Node) transferToAny(ctx context.Context) error {
 		return metasrv.ErrNotTransferred.With("member %s is the only voter, so nobody can take over the metasrv leadership", n.cfg.MemberID)
 	}
 	bounded, cancel := context.WithTimeout(ctx, n.cfg.Timing.PeerTimeout/4)
-	answers := n.askMembers(bounded, voters, false)
+	answers := n.askMembers(bounded, voters, true)
 	cancel()
 	var failures []string
 	for _, s := range n.successors(voters, answers) {
@@ -59,7 +59,8 @@ func (n *Node) transferToAny(ctx context.Context) error {
 }
 
 // successors returns the voters that may become the metasrv leader, according to their answers. The
-// voter that has applied most comes first, and slow voters come last. Voters whose disk is nearly
+// voter with the highest priority comes first, then the one that has applied most. Voters with a
+// drawback come last. Voters whose disk is nearly
 // full are left out, unless all disks are nearly full.
 func (n *Node) successors(voters []raft.Server, answers map[raft.ServerID]*peerpb.TermResponse) []raft.Server {
 	able := func(has func(*peerpb.TermResponse) bool) (able []raft.Server) {
@@ -74,16 +75,28 @@ func (n *Node) successors(voters []raft.Server, answers map[raft.ServerID]*peerp
 	if len(chosen) == 0 {
 		chosen = able(func(answer *peerpb.TermResponse) bool { return toldSpace(answer) == disk.Enough })
 	}
-	slow := func(s raft.Server) int {
-		if p := n.trans.Progress(s.ID); max(p.Took, p.PendingFor()) > n.cfg.Timing.Election {
-			return 1
-		}
-		return 0
-	}
 	slices.SortStableFunc(chosen, func(a, b raft.Server) int {
-		return cmp.Or(slow(a)-slow(b), cmp.Compare(answers[b.ID].GetAppliedIndex(), answers[a.ID].GetAppliedIndex()))
+		x, y := answers[a.ID], answers[b.ID]
+		return cmp.Or(cmp.Compare(n.drawback(a.ID, x), n.drawback(b.ID, y)),
+			cmp.Compare(priorityOf(y.GetReport()), priorityOf(x.GetReport())), cmp.Compare(y.GetAppliedIndex(), x.GetAppliedIndex()))
 	})
 	return chosen
+}
+
+// drawback returns how badly a voter would lead. 0 means that nothing is known against it.
+func (n *Node) drawback(id raft.ServerID, answer *peerpb.TermResponse) int {
+	p, r := n.trans.Progress(id), answer.GetReport()
+	switch {
+	case r.GetUnreachable():
+		return 4
+	case max(p.Took, p.PendingFor()) > n.cfg.Timing.Election, answer.GetNotReady() != "":
+		return 3
+	case priorityOf(r) == 0:
+		return 2
+	case r.GetYielded(), n.slowDisk(id) > 0:
+		return 1
+	}
+	return 0
 }
 
 // tryTransfer hands the leadership over to a member once that member is ready. It also returns nil
@@ -118,13 +131,14 @@ func (n *Node) awaitReady(ctx context.Context, id raft.ServerID) error {
 			return fmt.Errorf("member %s needs more than %s to store entries, so it can't take over. Check its disk and network, or choose another member", id, limit)
 		case p.Stored.Last >= goal && (shown || !writable):
 			return nil
-		case time.Since(began) > readyTimeout:
+		case time.Since(began) > readyTimeout+2*n.writes.latest().longest(): // an entry is sent after the previous write
 			return fmt.Errorf("member %s has stored only entry %d of %d. Try again when it has caught up", id, p.Stored.Last, goal)
 		}
 		select {
 		case err := <-proposed:
 			proposed = nil
-			if errors.Is(err, raft.ErrLeadershipTransferInProgress) { // the previous transfer has not ended yet
+			// The previous transfer has not ended yet, or raft waits for the disk of this member.
+			if errors.Is(err, raft.ErrLeadershipTransferInProgress) || errors.Is(err, raft.ErrEnqueueTimeout) {
 				sleep(ctx, transferPause)
 				proposed = n.proposeNothing()
 			} else if err != nil {

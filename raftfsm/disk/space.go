@@ -191,6 +191,12 @@ func (d *Space) Has(free uint64) bool {
 	return d == nil || d.Level() == Enough && d.freeBytes.Load() >= free
 }
 
+// Fits reports whether a file of a size can be written, even if that uses the reserve. A nil Space
+// has room for anything.
+func (d *Space) Fits(bytes int64) bool {
+	return d == nil || d.Level() != Out && d.FreeBytes() > uint64(max(0, bytes))
+}
+
 // Out reports whether all proposals are refused.
 func (d *Space) Out() bool { return d.Level() == Out }
 

@@ -83,11 +83,14 @@ var ErrStopping = errors.New("this member is stopping")
 // writeTime returns how long a disk may take to write entries, in addition to the limit of any
 // call.
 func writeTime(logs []*raft.Log) time.Duration {
-	bytes := 0
+	return disk.WriteTime(int64(dataBytes(logs)))
+}
+
+func dataBytes(logs []*raft.Log) (bytes int) {
 	for _, log := range logs {
 		bytes += len(log.Data)
 	}
-	return disk.WriteTime(int64(bytes))
+	return bytes
 }
 
 // Write is a write of entries to the disk, with its sync.
@@ -96,6 +99,8 @@ type Write struct {
 	First, Last uint64
 	Began       time.Time
 	Took        time.Duration
+	// Bytes is the size of the entries' data.
+	Bytes int
 }
 
 // Config says how a member opens and uses its log.
@@ -375,7 +380,7 @@ func (s *Store) append(entries []*raft.Log) error {
 	began := time.Now()
 	err := s.db.StoreLogs(entries)
 	if err == nil && s.synced != nil {
-		s.synced(Write{First: entries[0].Index, Last: entries[len(entries)-1].Index, Began: began, Took: time.Since(began)})
+		s.synced(Write{First: entries[0].Index, Last: entries[len(entries)-1].Index, Began: began, Took: time.Since(began), Bytes: dataBytes(entries)})
 	}
 	return err
 }

@@ -2,6 +2,7 @@ package machine
 
 import (
 	"fmt"
+	"slices"
 
 	"google.golang.org/protobuf/types/known/emptypb"
 
@@ -17,6 +18,8 @@ type Adoption struct {
 	Incarnation uint64
 	// Member is the id of the first member.
 	Member string
+	// Voters are the ids of the voters that the cluster had.
+	Voters []string
 	// KeepIDs says that the ids of all other members must not be used again.
 	KeepIDs bool
 	// Origin describes, for people, where the state comes from. WallTimeMs is the time of the
@@ -65,9 +68,12 @@ func Adopt(v *View, a Adoption) (*View, error) {
 	return NewView(pos, ascend(t.tree, "", "")), nil
 }
 
-// adoptMembers removes the records of all members. The first member of the new incarnation
-// publishes its record again.
+// adoptMembers removes the records of all members, and notes which voters are missing. The first
+// member of the new incarnation publishes its record again.
 func adoptMembers(t *tx, a Adoption) {
+	lost := slices.DeleteFunc(slices.Clone(a.Voters), func(id string) bool { return id == a.Member })
+	lost = lost[:min(len(lost), max(0, len(a.Voters)-1))] // a member with a new id replaces one of them
+	putPlan(t, &storagepb.MemberPlan{Lost: lost, Recovered: a.KeepIDs && len(lost) > 0})
 	if !a.KeepIDs {
 		// Members of an earlier incarnation can't reach raft in this one, so their ids are free.
 		for key := range t.Ascend(removedPrefix, end(removedPrefix)) {

@@ -13,7 +13,31 @@ const (
 	// removedPrefix is the prefix for the records of removed members. Their ids must not be used
 	// again, because a removed member may still believe that it can vote.
 	removedPrefix = SystemPrefix + "removed/"
+	planKey       = SystemPrefix + "member-plan"
 )
+
+// PlanSince is the command version that introduced the MemberPlan.
+const PlanSince = 4
+
+func planMembers(tx state.Tx, plan *storagepb.MemberPlan) (*emptypb.Empty, error) {
+	putPlan(tx, plan)
+	return &emptypb.Empty{}, nil
+}
+
+func putPlan(tx state.Tx, plan *storagepb.MemberPlan) {
+	if len(plan.GetPromote())+len(plan.GetLost()) == 0 {
+		tx.Delete(planKey)
+		return
+	}
+	tx.Put(planKey, state.Encode(plan))
+}
+
+// Plan returns the changes of the members that are still to come. It is empty if there are none.
+func Plan(v Getter) *storagepb.MemberPlan {
+	plan := &storagepb.MemberPlan{}
+	read(v, planKey, plan)
+	return plan
+}
 
 func publishMember(tx state.Tx, c *storagepb.PublishMember) (*emptypb.Empty, error) {
 	if gone, was := Removed(tx, c.GetMember().GetId()); was {

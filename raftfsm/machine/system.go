@@ -27,6 +27,7 @@ func (m *Machine) system() state.Applier {
 		state.On(storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SESSIONS, configureSessions),
 		state.On(storagepb.CommandKind_COMMAND_KIND_REMOVE_MEMBER, removeMember),
 		state.On(storagepb.CommandKind_COMMAND_KIND_END_QUARANTINE, endQuarantine),
+		state.On(storagepb.CommandKind_COMMAND_KIND_PLAN_MEMBERS, planMembers).Since(PlanSince),
 	)
 }
 

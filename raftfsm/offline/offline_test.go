@@ -353,6 +353,17 @@ func testRecovery(t *testing.T, kind logstore.Kind) {
 	if err := n.Err(); err != nil {
 		t.Error(err)
 	}
+	// Two voters are missing. One is replaced, and the operator gives up the other.
+	if missing := n.Status().MissingVoters; missing != 2 {
+		t.Errorf("%d voters are missing, want 2", missing)
+	}
+	if _, err := n.AddMember(ctx, c.servers[c.join("d")], raftfsm.Change{Promote: true}); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, "one voter is missing", func() bool { return n.Status().MissingVoters == 1 })
+	if _, err := n.RemoveMember(ctx, c.servers[at].ID, raftfsm.Removal{}, raftfsm.Change{}); err != nil || n.Status().MissingVoters != 0 {
+		t.Errorf("%d voters are missing after the error %v", n.Status().MissingVoters, err)
+	}
 }
 
 // A recovery or a restore of one member must not end a majority that still runs. Members that learn

@@ -96,6 +96,12 @@ func (c *Client) exchange(ctx context.Context, addr string, conn net.Conn, reque
 		_ = conn.Close()
 		return nil, errors.Join(err, context.Cause(ctx))
 	}
+	if response.GetError() != "" {
+		// The refusal may come from another member, because a host name led to an old address. Only
+		// a new connection resolves the name again.
+		_ = conn.Close()
+		return response, nil
+	}
 	c.put(addr, conn)
 	return response, nil
 }
@@ -120,6 +126,17 @@ func (c *Client) put(addr string, conn net.Conn) {
 		return
 	}
 	c.idle[addr] = append(c.idle[addr], conn)
+}
+
+// Forget closes the idle connections to an address, because another member than expected has
+// answered there.
+func (c *Client) Forget(addr string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, conn := range c.idle[addr] {
+		_ = conn.Close()
+	}
+	delete(c.idle, addr)
 }
 
 // Close closes the idle connections.

@@ -13,7 +13,8 @@ import (
 	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
 )
 
-// A refusal is an answer. The client does not repeat the request on another connection.
+// A refusal is an answer, so the client doesn't repeat the request. It may be from the wrong
+// member, so the next request dials again.
 func TestRefusedRequestIsSentOnce(t *testing.T) {
 	var asked, dialled atomic.Int32
 	refuse := func(context.Context, *peerpb.Request) *peerpb.Response {
@@ -36,8 +37,8 @@ func TestRefusedRequestIsSentOnce(t *testing.T) {
 			t.Errorf("the refusal is %v", err)
 		}
 	}
-	if asked.Load() != 3 || dialled.Load() != 1 {
-		t.Errorf("3 requests were sent %d times on %d connections, want 3 on one", asked.Load(), dialled.Load())
+	if asked.Load() != 3 || dialled.Load() != 3 {
+		t.Errorf("3 requests were sent %d times on %d connections, want 3 on 3", asked.Load(), dialled.Load())
 	}
 }
 

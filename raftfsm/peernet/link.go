@@ -71,6 +71,7 @@ func (l *Link) Receive() (*peerpb.Response, error) {
 		return nil, err
 	}
 	if response.Error != "" {
+		l.Close() // another member may have answered: see Client.exchange
 		return nil, errors.New(response.Error)
 	}
 	return response, nil

@@ -209,3 +209,10 @@ func (s *summingReader) ReadByte() (byte, error) {
 	}
 	return b, err
 }
+
+// Begins reports whether r begins like a snapshot. It doesn't check the rest.
+func Begins(r io.Reader) bool {
+	start := make([]byte, len(magic))
+	_, err := io.ReadFull(r, start)
+	return err == nil && string(start) == magic
+}

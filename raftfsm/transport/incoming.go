@@ -5,6 +5,7 @@ import (
 	"io"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -37,6 +38,8 @@ type incoming struct {
 	isOver func(term uint64) bool
 	// isCurrent reports whether this member is in a term.
 	isCurrent func(term uint64) bool
+	// check is the function of Transport.SetCheck, or nil.
+	check atomic.Pointer[func(raft.RPC) error]
 	// answering counts the goroutines that answer requests to install a snapshot.
 	answering *sync.WaitGroup
 }
@@ -113,7 +116,11 @@ const staleTransfer = time.Second
 // answered corrects a request, or answers it if raft must not get it. It reports whether it has
 // answered.
 func (in *incoming) answered(rpc raft.RPC) bool {
-	if err := checkAppend(rpc); err != nil {
+	err := checkAppend(rpc)
+	if check := in.check.Load(); check != nil && err == nil {
+		err = (*check)(rpc)
+	}
+	if err != nil {
 		in.answer(rpc, nil, err)
 		return true
 	}

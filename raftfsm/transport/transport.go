@@ -55,6 +55,8 @@ type Transport struct {
 	// Own returns the address at which other members dial this one. nil returns the address of the
 	// listener.
 	Own func() string
+	// Defers reports whether this member lets the others stand for election first. It may be nil.
+	Defers func() bool
 	// TimeoutNowLimit limits the last step of a transfer. Raft refuses all writes until that step
 	// has ended.
 	TimeoutNowLimit time.Duration
@@ -198,6 +200,9 @@ func (t *Transport) RequestPreVote(id raft.ServerID, addr raft.ServerAddress, re
 	if err := t.log.Refusing(); err != nil {
 		return err
 	}
+	if t.Defers != nil && t.Defers() {
+		return nil // the response is a refusal
+	}
 	return onLiveConn(func() error { return t.NetworkTransport.RequestPreVote(id, t.target(id, addr), req, resp) })
 }
 
@@ -248,6 +253,10 @@ func (t *Transport) TimeoutNow(id raft.ServerID, addr raft.ServerAddress, req *r
 
 // SetTerm sets the function that returns the current term of raft.
 func (t *Transport) SetTerm(term func() uint64) { t.term.Store(&term) }
+
+// SetCheck sets a function that gets each received request before raft. If it returns an error, the
+// request is refused. Call SetCheck before raft starts.
+func (t *Transport) SetCheck(check func(raft.RPC) error) { t.incoming.check.Store(&check) }
 
 // SetVoted sets the function that receives the time that a member took for its vote.
 func (t *Transport) SetVoted(voted func(time.Duration)) { t.voted.Store(&voted) }

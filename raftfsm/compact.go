@@ -1,0 +1,102 @@
+package raftfsm
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/metasrv/metasrv/raftfsm/disk"
+)
+
+// bbolt uses free pages again, but never shrinks its file. So the image is written anew when the
+// state has shrunk to less than half. Under steady writes, a file may have four times the size of
+// its state: pages are half full, and a checkpoint may copy all of them. So the size of the file
+// alone is no reason, or the image would be rewritten again and again.
+
+const (
+	// minCompaction is the least space in bytes that a compaction must give back.
+	minCompaction = 4 << 20
+	// pairOverhead is the space that bbolt needs for a key and a value, beside their bytes.
+	pairOverhead = 16
+	// steadyFactor is the size of an image under steady writes, as a multiple of its state.
+	steadyFactor = 4
+)
+
+// compactIfShrunk rewrites the image if its state a has shrunk enough. It returns an error only if
+// the image can't be used any more. fl.mu is held.
+func (fl *flusher) compactIfShrunk(a *applied) error {
+	size := fl.image.bytes()
+	spare := size - int64(fl.image.db.AllocSize) // bbolt grows even a new file by so much
+	if spare <= minCompaction {
+		return nil
+	}
+	var used int64
+	for key, value := range a.view.Ascend("", "") {
+		used += int64(len(key) + len(value) + pairOverhead)
+	}
+	fl.peak = max(fl.peak, used)
+	if used >= fl.peak/2 || spare-2*used < minCompaction || !fl.disk.Fits(2*used) {
+		return nil
+	}
+	path := fl.image.db.Path()
+	next := filepath.Join(filepath.Dir(path), compactName)
+	fl.peak = used // after a failure too, or each checkpoint would try again
+	if err := writeImage(next, a, fl.watchedUnlessClosing); err != nil {
+		fl.log.Warn("the state's file could not be compacted, so it keeps its size", "file", path, "error", errors.Join(err, os.Remove(next)))
+		return nil
+	}
+	err := fl.watched("the compaction of "+path, size, func() (err error) {
+		img, err := replaceImage(fl.image, next)
+		if err == nil {
+			fl.image = img
+		}
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("compact %s: %w", path, err)
+	}
+	fl.log.Info("the state's file was compacted", "file", path, "bytes_before", size, "bytes", fl.image.bytes())
+	return nil
+}
+
+// watched makes a call to the disk that reads or writes a number of bytes. If the call doesn't
+// return in time, the member ends.
+func (fl *flusher) watched(what string, bytes int64, call func() error) error {
+	c := fl.watch.Begin(what, disk.WriteTime(bytes))
+	defer c.End()
+	return fl.makeWrite(call)
+}
+
+// watchedUnlessClosing is like watched, but returns an error once the member closes.
+func (fl *flusher) watchedUnlessClosing(what string, bytes int64, call func() error) error {
+	if fl.isClosing() {
+		return errFlusherStopped
+	}
+	return fl.watched(what, bytes, call)
+}
+
+func (fl *flusher) isClosing() bool {
+	select {
+	case <-fl.closing:
+		return true
+	default:
+		return false
+	}
+}
+
+// replaceImage closes an image, moves the file next to its place, and opens it. After an error it
+// is unknown which of the two files is in place.
+func replaceImage(old *image, next string) (*image, error) {
+	path := old.db.Path()
+	if err := old.close(); err != nil {
+		return nil, err
+	}
+	if err := os.Rename(next, path); err != nil {
+		return nil, err
+	}
+	if err := disk.SyncDir(filepath.Dir(path)); err != nil {
+		return nil, err
+	}
+	return openImage(path)
+}

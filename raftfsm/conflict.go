@@ -1,0 +1,116 @@
+package raftfsm
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/hashicorp/raft"
+
+	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
+)
+
+// A member whose disk is set back to an earlier image forgets entries that it has acknowledged. It
+// can then help to elect a metasrv leader that lacks committed entries. Raft can't notice that, and
+// would replace these entries on the members that still have them. So a member compares what a
+// leader sends with the entries that it knows to be committed. If they conflict, it refuses that
+// leader, keeps its log, and stays running to say so. An operator decides which history counts.
+
+// conflict says that the metasrv leader of a term lacks entries that are committed.
+type conflict struct {
+	term uint64
+	// committed is the last index that this member knew to be committed.
+	committed uint64
+	err       error
+}
+
+// Conflict returns an error if the metasrv leader lacks entries that this member knows to be
+// committed. The member follows no leader and answers no linearizable reads then.
+func (n *Node) Conflict() error {
+	c := n.conflict.Load()
+	if c == nil || n.fsm.current.index() > c.committed { // a later leader had the entries
+		return nil
+	}
+	return c.err
+}
+
+// checkLeaderLog returns an error if a request of a metasrv leader must not reach raft.
+func (n *Node) checkLeaderLog(rpc raft.RPC) error {
+	switch req := rpc.Command.(type) {
+	case *raft.AppendEntriesRequest:
+		positions := make([]logPosition, 0, 1+len(req.Entries))
+		positions = append(positions, logPosition{req.PrevLogEntry, req.PrevLogTerm})
+		for _, entry := range req.Entries {
+			positions = append(positions, logPosition{entry.Index, entry.Term})
+		}
+		return n.checkPositions(string(req.ID), req.Term, positions)
+	case *raft.InstallSnapshotRequest:
+		return n.checkPositions(string(req.ID), req.Term, []logPosition{{req.LastLogIndex, req.LastLogTerm}})
+	}
+	return nil
+}
+
+// checkPositions returns an error if entries in the log of the leader of a term contradict
+// committed entries, or have done so before.
+func (n *Node) checkPositions(leader string, term uint64, positions []logPosition) error {
+	if c := n.conflict.Load(); c != nil && c.term == term {
+		return c.err
+	}
+	list, applied := n.knownCommitted()
+	i := slices.IndexFunc(positions, func(p logPosition) bool {
+		return p.index > 0 && (applied.contradicts(p) || slices.ContainsFunc(list, p.contradicts))
+	})
+	if i < 0 {
+		return nil
+	}
+	select {
+	case <-n.started:
+	default:
+		return errors.New("this member is starting")
+	}
+	if term < n.raft.CurrentTerm() {
+		return nil // a deposed leader may have entries that were never committed, and raft refuses it
+	}
+	committed := max(list.last().index, applied.index)
+	c := &conflict{term: term, committed: committed, err: fmt.Errorf(
+		"member %s has committed entries, up to entry %d, that the other members have lost, perhaps because a disk was set back to an earlier image. "+
+			"It keeps them, and follows no metasrv leader that lacks them", n.cfg.MemberID, committed)}
+	n.conflict.Store(c)
+	n.log.Error("the metasrv leader lacks committed entries: keep all data folders, and run metactl status", "problem", c.err,
+		"leader", leader, "term", term, "index", positions[i].index, "term_of_entry", positions[i].term)
+	return c.err
+}
+
+// checkSnapshotSender returns an error if the metasrv leader must not replace the state of this
+// member by a snapshot at an index. A snapshot doesn't show which entries it contains, so the
+// leader is asked.
+func (n *Node) checkSnapshotSender(index uint64) error {
+	n.committed.doubtful.Store(max(index, n.committed.doubtful.Load()))
+	if list, applied := n.knownCommitted(); len(list) == 0 && applied.index == 0 {
+		return nil
+	}
+	select {
+	case <-n.started:
+	case <-n.ctx.Done():
+		return n.ctx.Err()
+	}
+	term := n.raft.CurrentTerm()
+	addr, id := n.raft.LeaderWithID()
+	answer := n.askHistories(n.ctx, []Server{{ID: string(id), RaftAddr: string(addr)}})[0]
+	if answer == nil || answer.GetMemberId() != string(id) {
+		return fmt.Errorf("the metasrv leader %s doesn't answer at %s, so its snapshot can't be compared with the committed entries", id, addr)
+	}
+	var positions []logPosition
+	for _, p := range answer.GetCommitted() {
+		positions = append(positions, logPosition{p.GetIndex(), p.GetTerm()})
+	}
+	return n.checkPositions(string(id), term, positions)
+}
+
+// committedPositions returns the committed entries for a HistoryResponse.
+func (n *Node) committedPositions() (positions []*peerpb.LogPosition) {
+	for _, p := range *n.committed.list.Load() {
+		positions = append(positions, &peerpb.LogPosition{Index: p.index, Term: p.term})
+	}
+	return positions
+}

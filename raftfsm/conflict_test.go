@@ -1,0 +1,87 @@
+package raftfsm
+
+import (
+	"errors"
+	"os"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/metasrv/metasrv/raftfsm/internal/disktest"
+	"github.com/metasrv/metasrv/raftfsm/logstore"
+)
+
+// Members a and b commit entries while c is down. Then b is set back to a disk image, and elects a
+// leader with c. Member a returns, and must keep the entries.
+func TestMemberKeepsEntriesThatTheOthersHaveLost(t *testing.T) {
+	for name, later := range map[string]int{"the others have fewer entries": 1, "they have more": 20, "they send a snapshot": 200} {
+		t.Run(name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { keepsEntries(t, later) }) })
+	}
+}
+
+func keepsEntries(t *testing.T, later int) {
+	c := newCluster(t, 3, withPriorities(2, 1, 1), func(c *cluster) {
+		c.timing.Flush = time.Second
+		c.log = logstore.Retention{Trailing: 50, Threshold: 50, Interval: 100 * time.Millisecond}
+	})
+	c.awaitLeader(0)
+	c.stop(1)
+	image := disktest.CopyFolder(t, c.folder(1))
+	c.start(1)
+	c.stop(2)
+	c.awaitLeader(0)
+	for i := range 10 {
+		mustPut(t, c.nodes[0], key(i))
+	}
+	c.stopAll()
+	if err := errors.Join(os.RemoveAll(c.folder(1)), os.CopyFS(c.folder(1), os.DirFS(image))); err != nil {
+		t.Fatal(err)
+	}
+	c.start(1)
+	c.start(2)
+	_, leader := c.leader()
+	for i := range later {
+		mustPut(t, leader, key(100+i))
+	}
+	time.Sleep(2 * c.timing.Flush)
+
+	for _, when := range []string{"at its return", "after a restart"} {
+		a := c.start(0)
+		eventually(t, "member a reports the conflict "+when, func() bool { return a.Status().Conflict != nil })
+		time.Sleep(10 * time.Second)
+		if _, err := a.ReadBarrier(within(t, time.Second)); a.Err() != nil || err == nil {
+			t.Errorf("%s, the member has the error %v, and a read gets %v", when, a.Err(), err)
+		}
+		if v := a.View(); get(v, key(9)) == "<absent>" || get(v, key(100)) != "<absent>" {
+			t.Fatalf("%s, the member has its own last key as %s, and that of the others as %s", when, get(v, key(9)), get(v, key(100)))
+		}
+		_, leader = c.leader()
+		mustPut(t, leader, "the others go on")
+		c.stop(0)
+	}
+}
+
+func TestCommittedFile(t *testing.T) {
+	var l committedList
+	for i := range uint64(300) {
+		l = l.with(logPosition{index: i + 1, term: i/5 + 1})
+	}
+	if len(l) != maxCommitted || !slices.Equal(l[maxCommitted-2:], committedList{{296, 60}, {300, 60}}) {
+		t.Fatalf("the list is %v", l)
+	}
+	file := l.encode(7)
+	if got := decodeCommitted(file, 7); !slices.Equal(got, l) {
+		t.Errorf("read %v", got)
+	}
+	// A wrong position would make the member refuse a good leader.
+	if decodeCommitted(file, 8) != nil || decodeCommitted(file[:100], 7) != nil {
+		t.Error("a short file, or that of another folder, was read")
+	}
+	for i := range file {
+		damaged := slices.Clone(file)
+		if damaged[i]++; decodeCommitted(damaged, 7) != nil {
+			t.Fatalf("damage at byte %d was not noticed", i)
+		}
+	}
+}

@@ -1,0 +1,103 @@
+package raftfsm
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/hashicorp/raft"
+	"google.golang.org/protobuf/proto"
+
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	"github.com/metasrv/metasrv/raftfsm/machine"
+	"github.com/metasrv/metasrv/raftfsm/state"
+)
+
+// planPeriod is the time between two looks at the MemberPlan.
+const planPeriod = 500 * time.Millisecond
+
+// editPlan changes the plan of the members. It proposes nothing if the plan stays the same.
+func (c *configuration) editPlan(ctx context.Context, edit func(*storagepb.MemberPlan)) error {
+	before := machine.Plan(&c.n.fsm.current)
+	plan := proto.CloneOf(before)
+	if edit(plan); proto.Equal(plan, before) {
+		return nil
+	}
+	l, _ := c.n.Leadership()
+	_, err := c.n.Propose(ctx, state.Proposal{Kind: storagepb.CommandKind_COMMAND_KIND_PLAN_MEMBERS, Payload: plan, PlannedTerm: l.Term})
+	return err
+}
+
+// planPromotion has the metasrv leader promote a member when it has caught up.
+func (c *configuration) planPromotion(ctx context.Context, id string) error {
+	return c.editPlan(ctx, func(plan *storagepb.MemberPlan) {
+		if !slices.Contains(plan.Promote, id) {
+			plan.Promote = append(plan.Promote, id)
+		}
+	})
+}
+
+// followPlan promotes the members of the plan, and removes from it what is done, until ctx ends.
+func (n *Node) followPlan(ctx context.Context) {
+	for sleep(ctx, planPeriod); ctx.Err() == nil; sleep(ctx, planPeriod) {
+		plan := machine.Plan(&n.fsm.current)
+		for _, id := range plan.GetPromote() {
+			// A promotion keeps other changes waiting, so it begins only for a member that is
+			// ready.
+			if r := n.reports.of(raft.ServerID(id)); r.isReady() && !r.voter {
+				n.promotePlanned(ctx, id)
+			}
+		}
+		if rest := remainingPlan(proto.CloneOf(plan), n.configuration()); proto.Equal(rest, plan) {
+			continue
+		}
+		if err := n.prunePlan(ctx); err != nil && ctx.Err() == nil {
+			n.log.Debug("the plan of the members is not up to date yet", "error", err)
+		}
+	}
+}
+
+func (n *Node) promotePlanned(ctx context.Context, id string) {
+	if !n.isNonvoter(raft.ServerID(id)) {
+		return
+	}
+	index, err := n.PromoteMember(ctx, id, Change{})
+	if err != nil {
+		n.log.Debug("a member can't be promoted yet", "promoted", id, "error", err)
+		return
+	}
+	n.log.Info("member promoted to a voter, because it has caught up", "promoted", id, "index", index)
+}
+
+func (n *Node) prunePlan(ctx context.Context) error {
+	c, unlock, err := n.configure(ctx)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	return c.editPlan(ctx, func(plan *storagepb.MemberPlan) { remainingPlan(plan, c.servers) })
+}
+
+// remainingPlan removes from a plan what a configuration has reached, and returns the plan.
+func remainingPlan(plan *storagepb.MemberPlan, c raft.Configuration) *storagepb.MemberPlan {
+	plan.Promote = slices.DeleteFunc(plan.Promote, func(id string) bool {
+		s, member := findServer(c, id)
+		return !member || isVoter(s)
+	})
+	if missingVoters(plan, c) == 0 {
+		plan.Lost, plan.Recovered = nil, false
+	}
+	return plan
+}
+
+// missingVoters returns how many voters the cluster lacks since a restore or a recovery, which
+// leave one voter.
+func missingVoters(plan *storagepb.MemberPlan, c raft.Configuration) int {
+	missing := 1 + len(plan.GetLost())
+	for _, s := range c.Servers {
+		if isVoter(s) {
+			missing--
+		}
+	}
+	return max(0, min(missing, len(plan.GetLost())))
+}

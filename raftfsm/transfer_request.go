@@ -1,0 +1,54 @@
+package raftfsm
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/metasrv/metasrv"
+	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
+)
+
+// requestTimeout limits a transfer that another member has asked for.
+const requestTimeout = readyTimeout + successorTimeout
+
+// RequestTransfer is like TransferLeadership, but works on any member. A follower asks the metasrv
+// leader through the raft port, so it works while clients don't reach the leader.
+func (n *Node) RequestTransfer(ctx context.Context, id string) (string, error) {
+	term := n.raft.CurrentTerm()
+	addr, leader := n.raft.LeaderWithID()
+	if leader == "" || string(leader) == n.cfg.MemberID {
+		return n.TransferLeadership(ctx, id)
+	}
+	request := n.addressed(string(leader), &peerpb.Request{Request: &peerpb.Request_Transfer{Transfer: &peerpb.TransferRequest{Id: id, Term: term}}})
+	response, err := n.peers.AskWithin(ctx, requestTimeout+time.Second, string(addr), request)
+	switch answer := response.GetTransfer(); {
+	case err != nil && err.Error() == unknownRequest:
+		return "", metasrv.ErrNotLeader.With("member %s is not the metasrv leader, and the leader %s runs a release that must be asked itself", n.cfg.MemberID, leader)
+	case err != nil:
+		return "", metasrv.ErrNotTransferred.With("the metasrv leader %s has not answered member %s: %v. Look who leads now: metactl member list", leader, n.cfg.MemberID, err)
+	case answer.GetReason() != "":
+		return "", metasrv.ErrorOf(answer.GetReason(), answer.GetMessage(), "")
+	default:
+		return answer.GetId(), nil
+	}
+}
+
+// answerTransfer hands the leadership over for another member.
+func (n *Node) answerTransfer(ctx context.Context, r *peerpb.TransferRequest) *peerpb.TransferResponse {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	var id string
+	err := error(metasrv.ErrNotLeader.With("member %s is no longer the metasrv leader of term %d", n.cfg.MemberID, r.GetTerm()))
+	if n.raft.CurrentTerm() == r.GetTerm() {
+		id, err = n.TransferLeadership(ctx, r.GetId())
+	}
+	if err == nil {
+		return &peerpb.TransferResponse{Id: id}
+	}
+	refusal, ok := errors.AsType[*metasrv.Error](err)
+	if !ok {
+		refusal = metasrv.ErrNotTransferred
+	}
+	return &peerpb.TransferResponse{Reason: refusal.Reason, Message: err.Error()}
+}
