@@ -166,6 +166,7 @@ func (c *Client) attempt(ctx context.Context, addr string, k *call) (sent bool, 
 	err = cc.Invoke(attemptCtx, k.method, c.requestOf(k), k.reply, append(k.opts[:len(k.opts):len(k.opts)], grpc.Peer(&p))...)
 	switch {
 	case err == nil:
+		c.checkOrigin(addr, cc, responseHeader(k.reply))
 		return true, c.observe(addr, k.reply)
 	case attemptCtx.Err() != nil:
 		k.timeouts++

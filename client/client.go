@@ -56,7 +56,7 @@ func New(cfg Config) (*Client, error) {
 	if c.token, err = openToken(cfg.Token, cfg.TokenFile, cfg.Logger); err != nil {
 		return nil, fmt.Errorf("client config: %w", err)
 	}
-	if c.conns, err = newConns(cfg, c.token, c.members.isKnown); err != nil {
+	if c.conns, err = newConns(cfg, c.token, c.members); err != nil {
 		return nil, err
 	}
 	c.sessions = newSessions(c.openSession)
@@ -108,6 +108,9 @@ func (c *Client) Heartbeat() metasrvpb.HeartbeatClient { return metasrvpb.NewHea
 
 // Leader returns the last known address of the metasrv leader, or an empty string.
 func (c *Client) Leader() string { return c.members.knownLeader() }
+
+// ClusterID returns the id of the cluster, or 0 before its first answer.
+func (c *Client) ClusterID() uint64 { return c.identities.cluster() }
 
 // closeSessionTimeout limits the time for closing a session. A session that is not closed expires
 // later.

@@ -3,7 +3,9 @@ package client
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -24,23 +26,27 @@ type conns struct {
 	options []grpc.DialOption
 	bearer  bearer
 	idle    time.Duration
-	isKnown func(addr string) bool
+	members *members
 
 	mu     sync.Mutex
 	byAddr map[string]*conn
-	closed bool
+	// retired has the replaced connections that are still in use. closing counts those that are
+	// being closed.
+	retired map[*conn]bool
+	closing sync.WaitGroup
+	closed  bool
 }
 
 type conn struct {
 	*grpc.ClientConn
-	users    int
-	lastUsed time.Time
+	users            int
+	opened, lastUsed time.Time
 }
 
 // maxAnswerBytes is the size of the largest response that a member sends.
 const maxAnswerBytes = 256 << 20
 
-func newConns(cfg Config, own *token, isKnown func(addr string) bool) (*conns, error) {
+func newConns(cfg Config, own *token, known *members) (*conns, error) {
 	options := []grpc.DialOption{
 		// While gRPC waits to reconnect, it refuses calls. With its default of up to two minutes,
 		// the client would notice late that a member is back.
@@ -70,7 +76,8 @@ func newConns(cfg Config, own *token, isKnown func(addr string) bool) (*conns, e
 		options: append(options, grpc.WithResolvers(names{net.DefaultResolver, cfg.MaxBackoff})),
 		bearer:  bearer{token: own, allowPlaintext: cfg.AllowPlaintextToken || !cfg.TLS.IsZero()},
 		idle:    cfg.IdleTimeout,
-		isKnown: isKnown,
+		members: known,
+		retired: map[*conn]bool{},
 		byAddr:  map[string]*conn{},
 	}, nil
 }
@@ -131,15 +138,9 @@ func (c *conns) use(addr string) (cc *grpc.ClientConn, release func(), err error
 	cn := c.byAddr[addr]
 	if cn == nil {
 		c.pruneLocked()
-		options := c.options
-		if c.bearer.isNeeded(addr) {
-			options = append(options[:len(options):len(options)], grpc.WithPerRPCCredentials(c.bearer))
-		}
-		g, err := grpc.NewClient(namesScheme+":///"+addr, options...)
-		if err != nil {
+		if cn, err = c.dial(addr); err != nil {
 			return nil, nil, status.Errorf(codes.Unavailable, "connection to %s: %v", addr, err)
 		}
-		cn = &conn{ClientConn: g}
 		c.byAddr[addr] = cn
 	}
 	cn.users++
@@ -148,14 +149,51 @@ func (c *conns) use(addr string) (cc *grpc.ClientConn, release func(), err error
 		defer c.mu.Unlock()
 		cn.users--
 		cn.lastUsed = time.Now()
+		c.closeRetiredLocked(cn)
 	}), nil
+}
+
+// dial returns a new connection to addr. It is retired when a call on it ends in a dead end.
+func (c *conns) dial(addr string) (cn *conn, err error) {
+	cn = &conn{opened: time.Now()}
+	options := append(slices.Clip(c.options), grpc.WithDefaultCallOptions(grpc.OnFinish(func(err error) {
+		if err != nil && c.members.isDeadEnd(addr, err) {
+			c.retire(addr, cn.ClientConn, 0)
+		}
+	})))
+	if c.bearer.isNeeded(addr) {
+		options = append(options, grpc.WithPerRPCCredentials(c.bearer))
+	}
+	cn.ClientConn, err = grpc.NewClient(namesScheme+":///"+addr, options...)
+	return cn, err
+}
+
+// retire makes later calls to addr use a new connection, if cc is the present one and has at least
+// the given age. Running calls and streams keep cc.
+func (c *conns) retire(addr string, cc *grpc.ClientConn, age time.Duration) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if cn := c.byAddr[addr]; cn != nil && cn.ClientConn == cc && time.Since(cn.opened) >= age {
+		delete(c.byAddr, addr)
+		c.retired[cn] = true
+		c.closeRetiredLocked(cn)
+	}
+}
+
+// closeRetiredLocked closes a connection if it is retired and unused. It does so in the background,
+// because the caller may be a callback of gRPC, for which Close would wait.
+func (c *conns) closeRetiredLocked(cn *conn) {
+	if cn.users == 0 && c.retired[cn] {
+		delete(c.retired, cn)
+		c.closing.Go(func() { _ = cn.Close() }) // fails only if the connection is closed already
+	}
 }
 
 // pruneLocked closes idle connections to addresses that are no longer known. It runs when a
 // connection is added, because only then does their number grow.
 func (c *conns) pruneLocked() {
 	for addr, cn := range c.byAddr {
-		if cn.users == 0 && time.Since(cn.lastUsed) >= c.idle && !c.isKnown(addr) {
+		if cn.users == 0 && time.Since(cn.lastUsed) >= c.idle && !c.members.isKnown(addr) {
 			delete(c.byAddr, addr)
 			// The only possible error is that the connection is closed already.
 			_ = cn.Close()
@@ -166,9 +204,10 @@ func (c *conns) pruneLocked() {
 // close ends all connections and the calls on them.
 func (c *conns) close() error {
 	c.mu.Lock()
-	all := c.byAddr
-	c.byAddr, c.closed = nil, true
+	all := slices.AppendSeq(slices.Collect(maps.Values(c.byAddr)), maps.Keys(c.retired))
+	c.byAddr, c.retired, c.closed = nil, nil, true
 	c.mu.Unlock()
+	defer c.closing.Wait()
 	var errs []error
 	for _, cn := range all {
 		errs = append(errs, cn.Close())

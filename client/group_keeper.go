@@ -35,8 +35,8 @@ type GroupKeeper struct {
 	// status is the newest status of the group, nil before the first one.
 	status *metasrvpb.GroupStatus
 	// number counts the requests of all streams. leased is the number of the request for which the
-	// current lease was granted.
-	number, leased uint64
+	// current lease was granted, and told the number of the latest request that got a status.
+	number, leased, told uint64
 	// asked has the in-sync sets that unanswered requests ask for, by request number.
 	asked map[uint64][]uint64
 	// required has the followers of Require. They must store each write, whatever in-sync set
@@ -239,7 +239,11 @@ func (k *GroupKeeper) answered(t groupTicket, status *metasrvpb.GroupStatus) (ne
 		}
 	}
 	known := k.status
-	if known == nil || known.GetVersion() < status.GetVersion() {
+	// A new address of a node doesn't change the version.
+	moved := known.GetVersion() == status.GetVersion() && t.number >= k.told && !slices.EqualFunc(known.GetMembers(), status.GetMembers(),
+		func(a, b *metasrvpb.GroupMember) bool { return a.GetPeer().GetAddr() == b.GetPeer().GetAddr() })
+	k.told = max(k.told, t.number)
+	if known == nil || known.GetVersion() < status.GetVersion() || moved {
 		k.status, news = proto.CloneOf(status), true
 		k.status.LeaseMs = 0
 	}

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -63,18 +64,50 @@ func (t *HeartbeatTask) askForLeader(ctx context.Context, but string, limit time
 	if member == but {
 		return ""
 	}
+	leader, _ := t.askMember(ctx, member, limit) // an error is the same as a member that knows no leader
+	return leader
+}
+
+// askMember returns the address of the metasrv leader that a member names, or "" if it knows none.
+func (t *HeartbeatTask) askMember(ctx context.Context, member string, limit time.Duration) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	cc, release, err := t.client.conns.use(member)
 	if err != nil {
-		return ""
+		return "", err
 	}
 	defer release()
 	answer, err := metasrvpb.NewHeartbeatClient(cc).AskLeader(ctx, &metasrvpb.AskLeaderRequest{
 		Header: &metasrvpb.RequestHeader{MemberId: t.cfg.Peer.GetId(), ClusterId: t.ClusterID()},
 	})
-	if err != nil {
-		return "" // same as a member that knows no metasrv leader
+	return answer.GetLeader().GetAddr(), err
+}
+
+// revisitPeriod is the time between two attempts to reach a member that was silent.
+const revisitPeriod = 10 * time.Second
+
+// revisit calls the members that the node has failed to reach, until each has answered or
+// ctx ends. A member that has handed over because nodes didn't reach it learns so that they do
+// again.
+func (t *HeartbeatTask) revisit(ctx context.Context) {
+	for pause(ctx, revisitPeriod) {
+		t.mu.Lock()
+		lost := t.lost
+		t.lost = nil
+		t.mu.Unlock()
+		for _, member := range lost {
+			if _, err := t.askMember(ctx, member, t.client.cfg.AttemptTimeout); err != nil && t.client.members.isKnown(member) {
+				t.lose(member)
+			}
+		}
 	}
-	return answer.GetLeader().GetAddr()
+}
+
+// lose records that the node doesn't reach a member to which it wants to send heartbeats.
+func (t *HeartbeatTask) lose(member string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if !slices.Contains(t.lost, member) {
+		t.lost = append(t.lost, member)
+	}
 }

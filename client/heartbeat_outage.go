@@ -19,12 +19,18 @@ type outage struct {
 	logger *slog.Logger
 	lasts  bool
 	logged time.Time
+	// warned is when a member of another cluster was last logged.
+	warned time.Time
 }
 
 // failed records that a member did not accept heartbeats.
 func (o *outage) failed(member string, err error) {
 	now := time.Now()
-	if o.lasts && now.Sub(o.logged) < outageRepeat {
+	// Another cluster at an endpoint gets its own line, or the failures at other endpoints would
+	// hide it.
+	if _, foreign := errors.AsType[*otherClusterError](err); foreign && now.Sub(o.warned) >= outageRepeat {
+		o.warned = now
+	} else if o.lasts && now.Sub(o.logged) < outageRepeat {
 		return
 	}
 	o.lasts, o.logged = true, now

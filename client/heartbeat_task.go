@@ -158,6 +158,8 @@ type HeartbeatTask struct {
 	ledger  ledger
 	// inSync has the changes of in-sync sets without a result.
 	inSync map[replicaKey]*inSyncRequest
+	// lost has the addresses for revisit.
+	lost []string
 }
 
 // NewHeartbeatTask returns a task that sends heartbeats while Run runs. A process uses one task for
@@ -234,6 +236,8 @@ func (t *HeartbeatTask) Run(ctx context.Context) error {
 		work.Go(func() { t.tellGroup(runCtx) })
 	}
 
+	work.Go(func() { t.revisit(runCtx) })
+
 	w := t.client.members.walk(firstLeader)
 	for {
 		answered, err := t.beatAt(runCtx, w, worker)
@@ -260,7 +264,11 @@ func (t *HeartbeatTask) Run(ctx context.Context) error {
 		if final != nil {
 			return newError(metasrvpb.Heartbeat_Heartbeat_FullMethodName, final, nil)
 		}
-		if elsewhere, ok := errors.AsType[*otherLeaderError](err); ok {
+		elsewhere, replaced := errors.AsType[*otherLeaderError](err)
+		if replaced || v.silent {
+			t.lose(w.target)
+		}
+		if replaced {
 			v = verdict{action: follow, leader: elsewhere.leader}
 		}
 		if v.action != follow {

@@ -51,13 +51,7 @@ type identities struct {
 // observe learns the incarnation from a member's response. If it returns an error, the response
 // must not be used.
 func (l *identities) observe(member string, answer any) error {
-	a, ok := answer.(interface {
-		GetHeader() *metasrvpb.ResponseHeader
-	})
-	if !ok {
-		return nil
-	}
-	now := identityOf(a.GetHeader())
+	now := identityOf(responseHeader(answer))
 	if now.cluster == 0 {
 		return nil
 	}

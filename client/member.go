@@ -5,6 +5,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
 // members tracks the addresses that calls can use: the configured endpoints, the members that the
@@ -20,8 +22,10 @@ type members struct {
 
 	mu      sync.Mutex
 	learned []string // other members, as named by the cluster
-	named   listing  // version of the list in learned
-	leader  string   // empty if unknown
+	// ids has the members that the cluster has named, by their address.
+	ids    map[string][]string
+	named  listing // version of the list in learned
+	leader string  // empty if unknown
 	// hint is the last address of a metasrv leader that was not followed. See reachable.
 	hint string
 	// heard is the member that answered last.
@@ -292,14 +296,16 @@ func (m *members) forgetLeader(addr string) {
 }
 
 // learn replaces the learned members, unless the present list is newer.
-func (m *members) learn(addrs []string, now listing) {
+func (m *members) learn(listed []*metasrvpb.Member, now listing) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if now.configuration < m.named.configuration || now.revision < m.named.revision {
 		return
 	}
-	m.named, m.learned = now, nil
-	for _, addr := range addrs {
+	m.named, m.learned, m.ids = now, nil, map[string][]string{}
+	for _, member := range listed {
+		addr := member.GetGrpcAddr()
+		m.ids[addr] = append(m.ids[addr], member.GetId())
 		if addr != "" && !m.isConfigured(addr) && !slices.Contains(m.learned, addr) {
 			m.learned = append(m.learned, addr)
 		}

@@ -266,7 +266,7 @@ func TestWalk(t *testing.T) {
 	}
 
 	w = start()
-	if wait := w.next(redirect("a")); wait == 0 {
+	if wait := w.next(redirect("a")); wait == 0 && w.target == "a" {
 		t.Error("a member that names itself is asked again without a pause")
 	}
 
@@ -291,7 +291,7 @@ func TestWalk(t *testing.T) {
 
 func TestMembersRotate(t *testing.T) {
 	ms := newMembers(Config{Endpoints: []string{"a", "b"}})
-	ms.learn([]string{"b", "c", "", "c", "d"}, listing{})
+	ms.learn([]*metasrvpb.Member{{GrpcAddr: "b"}, {GrpcAddr: "c"}, {}, {GrpcAddr: "c"}, {GrpcAddr: "d"}}, listing{})
 	ms.answered("c")
 	var got []string
 	for range 6 {

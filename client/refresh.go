@@ -4,6 +4,7 @@ import (
 	"context"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -19,6 +20,9 @@ const (
 	// searchPeriod is the minimum time between two requests while calls search for a member that
 	// answers.
 	searchPeriod = 2 * time.Second
+	// newsPeriod is the minimum time between two requests after announcements. Members that lag
+	// announce other lists than the rest.
+	newsPeriod = 100 * time.Millisecond
 	// currentState is the maximum age of a member's state for its list of members to count as
 	// current.
 	currentState = 10 * time.Second
@@ -30,6 +34,12 @@ type refresh struct {
 	last    time.Time
 	next    *time.Timer // nil before the first answer of the cluster
 	stopped bool
+	// digest is the latest ResponseHeader.members_digest.
+	digest atomic.Uint32
+	// news is the member that has announced other members and is yet to be asked, or "". following
+	// is set while a goroutine asks such members.
+	news      string
+	following bool
 }
 
 // begin reports whether a request is due, and records its start. No request is due if the last one
@@ -82,7 +92,44 @@ func (c *Client) observe(member string, answer any) error {
 	if c.members.answered(member) {
 		c.refresh.start(func() { c.refreshMembers(false) })
 	}
+	if digest := responseHeader(answer).GetMembersDigest(); digest != 0 && digest != c.refresh.digest.Load() {
+		if c.refresh.digest.Swap(digest) != 0 { // the first request is under way anyway
+			c.followMembers(member)
+		}
+	}
 	return nil
+}
+
+// followMembers requests the list of members from the member at addr, in the background, because it
+// has announced a change.
+func (c *Client) followMembers(addr string) {
+	r := &c.refresh
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.news = addr; r.following {
+		return
+	}
+	ctx, done, err := c.enter(context.Background())
+	if err != nil {
+		return
+	}
+	r.following = true
+	go func() {
+		defer done()
+		for addr := r.takeNews(); addr != ""; addr = r.takeNews() {
+			c.askMembers(ctx, addr)
+			pause(ctx, newsPeriod)
+		}
+	}()
+}
+
+// takeNews returns the member to ask next. If there is none, the caller must stop asking.
+func (r *refresh) takeNews() (addr string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	addr, r.news = r.news, ""
+	r.following = addr != ""
+	return addr
 }
 
 // refreshMembers requests the list of members in the background, if a request is due. It also tests
@@ -139,15 +186,11 @@ func (c *Client) askMembers(ctx context.Context, addr string) bool {
 		return false
 	}
 	c.members.answered(addr)
-	var addrs []string
-	for _, m := range reply.GetMembers() {
-		addrs = append(addrs, m.GetGrpcAddr())
-	}
-	if len(addrs) == 0 {
+	if len(reply.GetMembers()) == 0 {
 		return false
 	}
 	h := reply.GetHeader()
-	c.members.learn(addrs, listing{reply.GetConfigurationIndex(), h.GetRevision()})
+	c.members.learn(reply.GetMembers(), listing{reply.GetConfigurationIndex(), h.GetRevision()})
 	return h != nil && h.AgeMs != nil && time.Duration(h.GetAgeMs())*time.Millisecond <= currentState
 }
 
@@ -158,7 +201,9 @@ func (c *Client) listMembers(ctx context.Context, addr string) (*metasrvpb.ListM
 		return nil, err
 	}
 	defer release()
-	return metasrvpb.NewClusterClient(cc).ListMembers(ctx, &metasrvpb.ListMembersRequest{
+	reply, err := metasrvpb.NewClusterClient(cc).ListMembers(ctx, &metasrvpb.ListMembersRequest{
 		Header: &metasrvpb.RequestHeader{ReadLevel: metasrvpb.ReadLevel_READ_LEVEL_STALE},
 	})
+	c.checkOrigin(addr, cc, reply.GetHeader())
+	return reply, err
 }

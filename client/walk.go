@@ -68,7 +68,8 @@ func (w *walk) mismatch(v verdict, err error) error {
 // next chooses the next member after a failed attempt, and returns the pause before asking it.
 func (w *walk) next(v verdict) time.Duration {
 	failed := w.target
-	if v.action == follow && !w.members.reachable(v.leader) {
+	// A member that names the address at which it was asked was reached by mistake: see isDeadEnd.
+	if v.action == follow && (v.leader == failed || !w.members.reachable(v.leader)) {
 		v.action = another
 	}
 	switch v.action {
@@ -76,7 +77,7 @@ func (w *walk) next(v verdict) time.Duration {
 		w.members.setLeader(v.leader)
 		w.addAsked()
 		w.target = v.leader
-		if w.hops++; w.hops <= maxHops && v.leader != failed && !w.silent[v.leader] {
+		if w.hops++; w.hops <= maxHops && !w.silent[v.leader] {
 			return v.delay
 		}
 		if w.hops > maxHops {

@@ -1,0 +1,105 @@
+package client
+
+import (
+	"context"
+	"strconv"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+
+	"github.com/metasrv/metasrv"
+)
+
+// The keys of the gRPC metadata with the addressee of a request. The values are decimal numbers.
+const (
+	clusterKey = "metasrv-cluster-id"
+	nodeKey    = "metasrv-node-id"
+)
+
+// Addressee is the datanode that a request is meant for. An address doesn't identify a datanode:
+// another one may have got it since, even one of another cluster, where the same region id means
+// other rows. So callers name the addressee with DialOption, and datanodes check it with
+// ServerOptions.
+type Addressee struct {
+	// Cluster returns the id of the cluster, or 0 while it is unknown. Use Client.ClusterID in a
+	// frontend, and HeartbeatTask.ClusterID in a datanode.
+	Cluster func() uint64
+	Node    metasrv.NodeID
+}
+
+// DialOption returns the option for a connection to the datanode. Each request on the connection
+// names the addressee. If a request fails with an error for which IsWrongNode is true, close the
+// connection and dial again, so that the host name is resolved again.
+func (a Addressee) DialOption() grpc.DialOption { return grpc.WithPerRPCCredentials(addressing(a)) }
+
+// addressing adds an Addressee to the metadata of requests.
+type addressing Addressee
+
+// GetRequestMetadata implements credentials.PerRPCCredentials.
+func (a addressing) GetRequestMetadata(context.Context, ...string) (map[string]string, error) {
+	return map[string]string{clusterKey: strconv.FormatUint(a.Cluster(), 10), nodeKey: strconv.FormatUint(uint64(a.Node), 10)}, nil
+}
+
+// RequireTransportSecurity implements credentials.PerRPCCredentials. The ids are no secret.
+func (addressing) RequireTransportSecurity() bool { return false }
+
+// ServerOptions returns the options for the gRPC server of the datanode a. The server then refuses
+// requests for another addressee before they reach a handler. It serves requests that name none.
+func (a Addressee) ServerOptions() []grpc.ServerOption {
+	return []grpc.ServerOption{
+		grpc.ChainUnaryInterceptor(func(ctx context.Context, request any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+			if err := a.checkCall(ctx); err != nil {
+				return nil, err
+			}
+			return handler(ctx, request)
+		}),
+		grpc.ChainStreamInterceptor(func(service any, stream grpc.ServerStream, _ *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
+			if err := a.checkCall(stream.Context()); err != nil {
+				return err
+			}
+			return handler(service, stream)
+		}),
+	}
+}
+
+// Check returns metasrv.ErrWrongNode if a request for a cluster and a node is not meant for a. An
+// id of 0 matches any. A datanode that doesn't know its cluster yet matches no cluster. Check is
+// for datanodes with another protocol than gRPC.
+func (a Addressee) Check(cluster uint64, node metasrv.NodeID) error {
+	if err := a.mismatch(cluster, node); err != nil {
+		return err
+	}
+	return nil
+}
+
+func (a Addressee) mismatch(cluster uint64, node metasrv.NodeID) *metasrv.Error {
+	own := a.Cluster()
+	switch {
+	case (cluster == 0 || cluster == own) && (node == 0 || node == a.Node):
+		return nil
+	case own == 0:
+		return metasrv.ErrWrongNode.With("the request is for node %s of cluster %d, but node %s has this address, and has not registered yet", node, cluster, a.Node)
+	}
+	return metasrv.ErrWrongNode.With("the request is for node %s of cluster %d, but node %s of cluster %d has this address", node, cluster, a.Node, own)
+}
+
+// checkCall returns the gRPC status for a call that is not meant for a.
+func (a Addressee) checkCall(ctx context.Context) error {
+	var ids [2]uint64
+	for i, key := range [...]string{clusterKey, nodeKey} {
+		for _, value := range metadata.ValueFromIncomingContext(ctx, key) {
+			var err error
+			if ids[i], err = strconv.ParseUint(value, 10, 64); err != nil {
+				return statusWith(codes.InvalidArgument, metasrv.InvalidArgument("", "the metadata %s is %q, which is not a decimal number", key, value)).Err()
+			}
+		}
+	}
+	if err := a.mismatch(ids[0], metasrv.NodeID(ids[1])); err != nil {
+		return statusWith(codes.Unavailable, err).Err()
+	}
+	return nil
+}
+
+// IsWrongNode reports whether a datanode has refused a request because it is not the addressee.
+func IsWrongNode(err error) bool { return err != nil && Reason(err) == metasrv.ErrWrongNode.Reason }

@@ -1,0 +1,64 @@
+package client
+
+import (
+	"slices"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/metasrv/metasrv"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+// An address doesn't always lead to the same member. A host name may resolve to an old IP address,
+// and a load balancer chooses a member for each connection. gRPC keeps a working connection for
+// ever. So the client replaces a connection that leads to a member which is of no use.
+
+// wrongMemberAge is the minimum age at which a connection is replaced because another member than
+// expected answers on it. Such answers are valid, so there is no hurry.
+const wrongMemberAge = time.Second
+
+// isDeadEnd reports whether a call's error means that its connection to addr should be replaced.
+func (m *members) isDeadEnd(addr string, err error) bool {
+	if Reason(err) == metasrv.ErrClusterMismatch.Reason {
+		return true
+	}
+	v := classify(err)
+	if v.action != follow {
+		return false
+	}
+	if v.leader == addr {
+		return true
+	}
+	// The leader's address is closed to this client, and addr may be a load balancer.
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	c, tried := m.contacts[v.leader]
+	return tried && !c.answered && len(m.ids[addr]) == 0
+}
+
+// isMisplaced reports whether a member has answered at the address of another member.
+func (m *members) isMisplaced(addr, id string) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return id != "" && len(m.ids[addr]) > 0 && !slices.Contains(m.ids[addr], id)
+}
+
+// checkOrigin replaces the connection cc to addr if a response on it is from another cluster, or
+// from another member than has this address.
+func (c *Client) checkOrigin(addr string, cc *grpc.ClientConn, h *metasrvpb.ResponseHeader) {
+	own := c.identities.cluster()
+	if own != 0 && h.GetClusterId() != 0 && h.GetClusterId() != own || c.members.isMisplaced(addr, h.GetMember()) {
+		c.conns.retire(addr, cc, wrongMemberAge)
+	}
+}
+
+// responseHeader returns the header of a response, or nil if it has none.
+func responseHeader(response any) *metasrvpb.ResponseHeader {
+	if r, ok := response.(interface {
+		GetHeader() *metasrvpb.ResponseHeader
+	}); ok {
+		return r.GetHeader()
+	}
+	return nil
+}
