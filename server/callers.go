@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"net/netip"
 	"sync"
@@ -17,7 +18,7 @@ import (
 // returns. So the context can't tell whether the connection ends while the response is being sent.
 //
 // A connection beyond the limits has no place. The member serves only heartbeats, health checks and
-// renewals of locks on it, until another connection ends. If more than maxUnplaced connections have
+// renewals of locks on it, until another connection ends. If too many connections have
 // no place, the member closes one without heartbeats for each new connection.
 type callers struct {
 	// open has a *callerConn for each remote address.
@@ -25,6 +26,8 @@ type callers struct {
 	// dropped is called for a connection that is closed to accept another one. It is set before the
 	// first connection, and may be nil.
 	dropped func()
+	// files limits the connections, too. It is set before the first connection.
+	files fileBudget
 
 	mu     sync.Mutex
 	limits Limits
@@ -39,6 +42,9 @@ type callers struct {
 
 // maxUnplaced is the number of connections without a place above which some are closed.
 const maxUnplaced = 1000
+
+// openFilesLimit stands for the limit of open files where other limits have the name of their flag.
+const openFilesLimit = "open-files"
 
 // callerConn is a connection with a context that ends when the connection is closed.
 type callerConn struct {
@@ -95,20 +101,23 @@ func (l callerListener) Accept() (net.Conn, error) {
 
 // enter counts a new connection. If there are too many connections, enter returns an older one,
 // which the caller must close. The new connection stays open, because a datanode may need it for
-// heartbeats.
+// heartbeats, unless all files for clients are used by other datanodes.
 func (c *callers) enter(conn *callerConn) (surplus *callerConn) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.place(conn) == "" {
 		return nil
 	}
-	if len(c.waiting) >= maxUnplaced {
+	if len(c.waiting) >= c.files.unplaced() {
 		for other := range c.waiting { // in random order
 			if !other.beats {
 				surplus = other
 				break
 			}
 		}
+	}
+	if surplus == nil && c.placed+len(c.waiting) >= c.files.clients() {
+		surplus = conn
 	}
 	if surplus != nil && c.dropped != nil {
 		c.dropped()
@@ -133,10 +142,10 @@ func (c *callers) keep(call context.Context) {
 // place gives a connection a place. Otherwise it returns the flag of the limit that is reached.
 // c.mu is held.
 func (c *callers) place(conn *callerConn) (flag string) {
-	switch most := c.limits; {
-	case most.Connections > 0 && c.placed >= most.Connections:
-		return "max-connections"
-	case most.ConnectionsPerClient > 0 && c.connections[conn.client] >= most.ConnectionsPerClient:
+	if flag = c.reached(); flag != "" {
+		return flag
+	}
+	if most := c.limits.ConnectionsPerClient; most > 0 && c.connections[conn.client] >= most {
 		return "max-connections-per-client"
 	}
 	if c.connections == nil {
@@ -146,6 +155,29 @@ func (c *callers) place(conn *callerConn) (flag string) {
 	c.connections[conn.client]++
 	c.placed++
 	return ""
+}
+
+// reached returns the limit for the connections of all clients that is reached, or "". c.mu is
+// held.
+func (c *callers) reached() (flag string) {
+	switch {
+	case c.limits.Connections > 0 && c.placed >= c.limits.Connections:
+		return "max-connections"
+	case c.placed >= c.files.placed():
+		return openFilesLimit
+	}
+	return ""
+}
+
+// exceeded returns the limit because of which clients are refused at present, or "", and the number
+// of connections that it allows.
+func (c *callers) exceeded() (flag string, connections int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if len(c.waiting) == 0 {
+		return "", 0
+	}
+	return c.reached(), c.placed
 }
 
 // leave forgets a connection. Further calls have no effect.
@@ -198,8 +230,12 @@ func (c *callers) admit(call context.Context) (flag string, err error) {
 		c.forget(conn)
 		return "", nil
 	}
-	return flag, metasrv.ErrOverloaded.With("there are %d connections, %d of them from %s, which is the limit (--%s): use fewer connections, or try again later",
-		c.placed, c.connections[conn.client], conn.client, flag)
+	limit := "--" + flag
+	if flag == openFilesLimit {
+		limit = fmt.Sprintf("the member may open %d files", c.files.limit)
+	}
+	return flag, metasrv.ErrOverloaded.With("there are %d connections, %d of them from %s, which is the limit (%s): use fewer connections, or try again later",
+		c.placed, c.connections[conn.client], conn.client, limit)
 }
 
 // connOf returns the connection of a call, or nil if it has ended.

@@ -45,6 +45,10 @@ func (s *services) status(ctx context.Context) *metasrvpb.StatusResponse {
 		ClaimedBy:      status.ClaimedBy,
 		NotReady:       failures(s.readiness()),
 
+		Problems:       s.ownProblems(status),
+		Process:        status.Process,
+		LeaderPriority: &status.LeaderPriority,
+
 		DiskFreeBytes: status.DiskFreeBytes,
 	}
 	if t := s.tracker(); t != nil && s.requireLeader() == nil {
@@ -53,6 +57,7 @@ func (s *services) status(ctx context.Context) *metasrvpb.StatusResponse {
 		resp.Notices, resp.GroupProblems = s.notices(time.Now()), s.groupProblems(view)
 		if term := s.term.Load(); term != nil {
 			resp.OrphanedTables = term.restore.Orphaned()
+			resp.Problems = append(resp.Problems, s.clusterProblems(term, status)...)
 		}
 	}
 	if status.DiskFull != nil {

@@ -72,6 +72,8 @@ var (
 	memberFailuresDesc   = clusterDesc("member_failures_tolerated", "How many more voters may fail before there is no majority.")
 	datanodeFailuresDesc = clusterDesc("datanode_failures_tolerated", "How many more datanodes may fail before a region has no complete replica.")
 	problemsDesc         = clusterDesc("cluster_problems", "Number of problems that metactl status names.")
+	problemDesc          = clusterDesc("cluster_problem", "1 for each problem of a member that runs, or of the addresses. Absent otherwise.", "kind", "member")
+	noticesDesc          = clusterDesc("cluster_notices", "Number of notices that metactl status shows.")
 	memberSilentDesc     = clusterDesc("member_silent_seconds", "How long a member has not answered the metasrv leader. 0 if it answers.", "member")
 	nodesDesc            = clusterDesc("nodes", "Registered nodes, by role and by state.", "role", "state")
 	missingDesc          = clusterDesc("datanodes_missing", "Datanodes that are down, except for drained ones.")
@@ -92,7 +94,8 @@ var (
 // Describe implements prometheus.Collector.
 func (j *judge) Describe(out chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
-		clusterHealthDesc, memberFailuresDesc, datanodeFailuresDesc, problemsDesc, memberSilentDesc, nodesDesc, missingDesc, tablesDesc, regionsDesc,
+		clusterHealthDesc, memberFailuresDesc, datanodeFailuresDesc, problemsDesc, problemDesc, noticesDesc, memberSilentDesc,
+		nodesDesc, missingDesc, tablesDesc, regionsDesc,
 		unservedRegionsDesc, lostRegionsDesc, shortRegionsDesc, waitingRegionsDesc, leaseEndDesc, proceduresDesc, standstillDesc,
 	} {
 		out <- d
@@ -120,6 +123,10 @@ func (j *judge) Collect(out chan<- prometheus.Metric) {
 		gauge(datanodeFailuresDesc, float64(*found.DatanodeFailures))
 	}
 	gauge(problemsDesc, float64(len(found.Problems)))
+	for _, p := range found.reported {
+		gauge(problemDesc, 1, p.GetKind(), p.GetMember())
+	}
+	gauge(noticesDesc, float64(len(found.Notices)))
 	found.figures.collect(gauge)
 }
 

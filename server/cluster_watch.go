@@ -67,7 +67,7 @@ func nodeEvents(r state.Revision, role metasrvpb.NodeRole) ([]*metasrvpb.NodeEve
 		switch {
 		case err != nil:
 			return nil, err
-		case !ok:
+		case !ok, onlyAnnounced(before, after):
 		case after != nil && hasRole(after, role):
 			events = append(events, &metasrvpb.NodeEvent{Revision: r.Number, Change: registered(after)})
 		case after == nil && hasRole(before, role):
@@ -75,6 +75,12 @@ func nodeEvents(r state.Revision, role metasrvpb.NodeRole) ([]*metasrvpb.NodeEve
 		}
 	}
 	return events, nil
+}
+
+// onlyAnnounced reports whether a change of a record only confirms its address, which the API
+// doesn't show.
+func onlyAnnounced(before, after *storagepb.NodeRecord) bool {
+	return heartbeat.IsUnannounced(before) && after.GetAddressState() == storagepb.AddressState_ADDRESS_STATE_ANNOUNCED
 }
 
 func registered(record *storagepb.NodeRecord) *metasrvpb.NodeEvent_Registered {

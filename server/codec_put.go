@@ -65,7 +65,7 @@ func encodePut(m *metasrvpb.PutResponse) ([]byte, bool) {
 		len(m.ProtoReflect().GetUnknown()) > 0 || len(h.ProtoReflect().GetUnknown()) > 0 {
 		return nil, false
 	}
-	const most = 7*(2+10) + maxMember
+	const most = 8*(2+10) + maxMember
 	var room [most]byte
 	b := room[:0]
 	b = appendNumber(b, 1, h.ProtocolVersion)
@@ -77,6 +77,9 @@ func encodePut(m *metasrvpb.PutResponse) ([]byte, bool) {
 	b = appendNumber(b, 24, h.ClusterIncarnation)
 	b = appendNumber(b, 26, h.ClusterGeneration)
 	b = appendNumber(b, 27, h.ClusterRestoredAtMs)
+	if h.MembersDigest != 0 {
+		b = protowire.AppendFixed32(protowire.AppendTag(b, 28, protowire.Fixed32Type), h.MembersDigest)
+	}
 	out := make([]byte, 0, 3+len(b))
 	return protowire.AppendBytes(protowire.AppendTag(out, 1, protowire.BytesType), b), true
 }

@@ -55,6 +55,10 @@ type Config struct {
 	// waits until it is added to one.
 	InitialClusterState raftfsm.ClusterState
 
+	// LeaderPriority says how much this member should be the metasrv leader. With 0, it leads only
+	// if no other member can. nil means raftfsm.DefaultLeaderPriority.
+	LeaderPriority *uint32
+
 	// LogStore is the format of the raft log. An existing data folder keeps its format.
 	LogStore logstore.Kind
 

@@ -39,6 +39,8 @@ type term struct {
 	observation atomic.Pointer[observed.Cluster]
 	// progress is how the running procedures get on, or nil until it is known.
 	progress atomic.Pointer[progress]
+	// risks is nil until they are known.
+	risks atomic.Pointer[observed.Risks]
 }
 
 // tracker returns the heartbeat tracker, or nil if this member is not the metasrv leader.
@@ -106,8 +108,11 @@ func (d *duties) run(ctx context.Context, l raftfsm.Leadership) error {
 	t.Run(ctx, t.creations.Run, t.failover.Run, t.moves.Run, t.restore.Run, t.locks.Run, balancing.Run, t.capacity.Run, d.backups.Run,
 		func(ctx context.Context) { d.recordLoads(ctx, t.history) },
 		func(ctx context.Context) { d.watchProcedures(ctx, t) },
+		func(ctx context.Context) { d.watchRisks(ctx, t) },
+		func(ctx context.Context) { d.watchReach(ctx, t) },
 		func(ctx context.Context) { groups.Elect(ctx, begun) },
 		func(ctx context.Context) { groups.Follow(ctx, begun) },
+		func(ctx context.Context) { registrations.Announce(ctx, begun) },
 		func(ctx context.Context) { registrations.Forget(ctx, begun) })
 	return nil
 }

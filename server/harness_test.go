@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"slices"
 	"strings"
@@ -259,7 +260,7 @@ func (d *testDatanode) beat(t testing.TB, replicas ...*metasrvpb.RegionStat) *me
 	t.Helper()
 	d.sequence++
 	req := &metasrvpb.HeartbeatRequest{
-		Peer: &metasrvpb.Peer{Id: d.id, Addr: "127.0.0.1:1"},
+		Peer: &metasrvpb.Peer{Id: d.id, Addr: fmt.Sprintf("127.0.0.1:%d", d.id)},
 		Node: &metasrvpb.NodeInfo{
 			Role: metasrvpb.NodeRole_NODE_ROLE_DATANODE, RegistrationNonce: cmp.Or(d.nonce, d.id), StorageUuid: d.storage,
 			Capacity: &metasrvpb.Capacity{RcusPerSecond: 1000},

@@ -53,6 +53,9 @@ func (s *Server) readiness() []check {
 	if status.ClusterID != 0 && !status.CaughtUp && !leads {
 		checks[1].err = fmt.Errorf("has applied %d entries of the log, and is still behind what the metasrv leader had at the start", status.AppliedIndex)
 	}
+	if status.Conflict != nil {
+		checks[1].err = status.Conflict
+	}
 	switch _, ok := s.services.node.Leader(); {
 	case ok:
 	case status.Waiting != "":
@@ -91,11 +94,12 @@ func (s *Server) usable() bool {
 	return ok && record.GetGrpcAddr() != ""
 }
 
-// watchHealth keeps the gRPC health service up to date until ctx ends.
+// watchHealth keeps the gRPC health service and the announcer up to date until ctx ends.
 func (s *Server) watchHealth(ctx context.Context) error {
 	ticker := time.NewTicker(healthPeriod)
 	defer ticker.Stop()
 	for {
+		s.services.announcer.update(s.services.node.Members)
 		s.health.SetServingStatus("", serves(passed(s.readiness())))
 		s.health.SetServingStatus(leaderService, serves(s.services.requireLeader() == nil))
 		select {

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -23,7 +24,8 @@ type heartbeatService struct {
 }
 
 // AskLeader returns the client address of the metasrv leader. Every member answers it.
-func (s heartbeatService) AskLeader(context.Context, *metasrvpb.AskLeaderRequest) (*metasrvpb.AskLeaderResponse, error) {
+func (s heartbeatService) AskLeader(_ context.Context, req *metasrvpb.AskLeaderRequest) (*metasrvpb.AskLeaderResponse, error) {
+	s.visitors.note(req.GetHeader().GetMemberId(), 0)
 	resp := &metasrvpb.AskLeaderResponse{Header: revision(s.node.View())}
 	if record, ok := s.node.Leader(); ok && record.GetGrpcAddr() != "" {
 		resp.Leader = &metasrvpb.Peer{Addr: record.GetGrpcAddr()}
@@ -99,6 +101,7 @@ type nodeStream struct {
 // instructions and leases.
 func (n *nodeStream) serve(ctx context.Context, first *metasrvpb.HeartbeatRequest, inbox *heartbeatInbox) error {
 	var pause <-chan time.Time // set for pushPause after a push
+	members := n.announcer.next()
 	err := n.beat(ctx, first)
 	for err == nil {
 		wake := n.session.Wake()
@@ -115,6 +118,9 @@ func (n *nodeStream) serve(ctx context.Context, first *metasrvpb.HeartbeatReques
 		case <-wake:
 			err = n.respond(func() (*metasrvpb.HeartbeatResponse, error) { return n.session.Push(ctx) })
 			pause = time.After(pushPause)
+		case <-members:
+			members = n.announcer.next()
+			err = n.respond(func() (*metasrvpb.HeartbeatResponse, error) { return n.session.Repeat(), nil })
 		case <-pause:
 			pause = nil
 		case <-n.session.Replaced():
@@ -129,6 +135,9 @@ func (n *nodeStream) serve(ctx context.Context, first *metasrvpb.HeartbeatReques
 // beat answers one request.
 func (n *nodeStream) beat(ctx context.Context, req *metasrvpb.HeartbeatRequest) error {
 	defer n.beats.answered(time.Now())
+	node := cmp.Or(uint64(n.session.NodeID()), req.GetPeer().GetId())
+	n.visitors.note(node, 1)
+	defer n.visitors.note(node, -1)
 	discardUnknown(req.GetNode())
 	discardUnknown(req.GetPeer())
 	return n.respond(func() (*metasrvpb.HeartbeatResponse, error) { return n.session.HandleBeat(ctx, req) })

@@ -30,7 +30,7 @@ func newHTTP(live, ready func() []check, verdict http.Handler, metrics prometheu
 	} {
 		mux.Handle(method, s.protect(method, handler))
 	}
-	return limitHTTP(&http.Server{Handler: mux, WriteTimeout: httpAnswerTime, MaxHeaderBytes: 64 << 10})
+	return limitHTTP(&http.Server{Handler: mux, WriteTimeout: httpAnswerTime, MaxHeaderBytes: 64 << 10}, openFileBudget().http())
 }
 
 // checkHandler returns a handler that responds with 200 or 503. The body has one line per check, in

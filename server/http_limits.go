@@ -1,9 +1,11 @@
 package server
 
 import (
+	"crypto/tls"
 	"net"
 	"net/http"
-	"sync/atomic"
+	"slices"
+	"sync"
 	"time"
 )
 
@@ -23,24 +25,52 @@ const (
 )
 
 // limitHTTP limits the time and the idle connections of callers. It never refuses a request,
-// because a supervisor must always get its response.
-func limitHTTP(s *http.Server) *http.Server {
+// because a supervisor must always get its response. So above most connections, it closes the
+// connection that has been quiet for the longest time.
+func limitHTTP(s *http.Server, most int) *http.Server {
 	s.ReadHeaderTimeout, s.ReadTimeout, s.IdleTimeout = httpHeaderTime, httpRequestTime, httpIdleTime
-	var open atomic.Int64
-	s.ConnState = func(_ net.Conn, state http.ConnState) {
-		switch state {
-		case http.StateNew:
-			open.Add(1)
-		case http.StateClosed, http.StateHijacked:
-			open.Add(-1)
-		}
-	}
+	open := &httpConns{most: most}
+	s.ConnState = open.note
 	handler := s.Handler
 	s.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if open.Load() > maxIdleHTTP {
+		if open.count() > maxIdleHTTP {
 			w.Header().Set("Connection", "close")
 		}
 		handler.ServeHTTP(w, r)
 	})
 	return s
+}
+
+// httpConns has the open connections of an HTTP port, in the order of their last activity.
+type httpConns struct {
+	most int
+
+	mu    sync.Mutex
+	conns []net.Conn
+}
+
+func (h *httpConns) note(conn net.Conn, state http.ConnState) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	i := slices.Index(h.conns, conn)
+	if i >= 0 {
+		h.conns = slices.Delete(h.conns, i, i+1)
+	}
+	if state == http.StateClosed || state == http.StateHijacked || i < 0 && state != http.StateNew {
+		return
+	}
+	if h.conns = append(h.conns, conn); len(h.conns) > h.most {
+		oldest := h.conns[0]
+		if encrypted, is := oldest.(*tls.Conn); is {
+			oldest = encrypted.NetConn() // closing the TLS connection would wait for its caller
+		}
+		_ = oldest.Close()
+		h.conns = slices.Delete(h.conns, 0, 1)
+	}
+}
+
+func (h *httpConns) count() int {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return len(h.conns)
 }

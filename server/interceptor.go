@@ -170,6 +170,9 @@ func (i *interceptor) admit(access access, early bool, req any) error {
 				asked, have, i.incarnation.Load())
 		}
 	}
+	if beat, is := req.(*metasrvpb.HeartbeatRequest); is {
+		i.visitors.note(beat.GetPeer().GetId(), 0)
+	}
 	if access == accessWrite || access == accessHeartbeat {
 		return i.requireLeader()
 	}
@@ -181,6 +184,7 @@ func (i *interceptor) header() *metasrvpb.ResponseHeader {
 	return &metasrvpb.ResponseHeader{
 		ProtocolVersion: protocolVersion, ClusterId: i.clusterID(), ClusterIncarnation: i.incarnation.Load(),
 		ClusterGeneration: i.generation.Load(), ClusterRestoredAtMs: i.restoredAt.Load(), Member: i.memberID,
+		MembersDigest: i.announcer.digest.Load(),
 	}
 }
 
@@ -198,7 +202,7 @@ func (i *interceptor) complete(resp any) {
 		h = &metasrvpb.ResponseHeader{}
 		setHeader(m, h)
 	}
-	h.ProtocolVersion, h.ClusterId, h.Member = protocolVersion, i.clusterID(), i.memberID
+	h.ProtocolVersion, h.ClusterId, h.Member, h.MembersDigest = protocolVersion, i.clusterID(), i.memberID, i.announcer.digest.Load()
 	h.ClusterIncarnation, h.ClusterGeneration, h.ClusterRestoredAtMs = i.incarnation.Load(), i.generation.Load(), i.restoredAt.Load()
 }
 

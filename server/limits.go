@@ -128,6 +128,13 @@ func isExempt(method string) bool {
 	return false
 }
 
+// isDiagnosis reports whether a method is served on a connection without a place, so that metactl
+// status can name the problem.
+func isDiagnosis(method string) bool {
+	return method == metasrvpb.Cluster_Status_FullMethodName || method == metasrvpb.Cluster_ListMembers_FullMethodName ||
+		method == metasrvpb.Cluster_Stats_FullMethodName
+}
+
 // waits reports whether a request may wait for minutes. The number of claims has its own limit.
 func waits(method string) bool {
 	return method == metasrvpb.Lock_Lock_FullMethodName || method == metasrvpb.Election_Campaign_FullMethodName
@@ -146,7 +153,7 @@ func (l *limiter) begin(ctx context.Context, method string, stream bool) (end fu
 		count, err := l.linger(ctx)
 		return func() { count.Add(-1) }, err
 	}
-	if flag, err := l.callers.admit(ctx); err != nil {
+	if flag, err := l.callers.admit(ctx); err != nil && !isDiagnosis(method) {
 		l.refused.WithLabelValues(flag).Inc()
 		return nil, err
 	}

@@ -42,7 +42,7 @@ func TestTooManyConnections(t *testing.T) {
 				return conn
 			}
 			call := func(conn *grpc.ClientConn) error {
-				_, err := metasrvpb.NewClusterClient(conn).Status(timeout(t), &metasrvpb.StatusRequest{})
+				_, err := metasrvpb.NewClusterClient(conn).ListNodes(timeout(t), &metasrvpb.ListNodesRequest{})
 				return err
 			}
 			first, second, third := m.conn, connect(), connect()
@@ -52,6 +52,11 @@ func TestTooManyConnections(t *testing.T) {
 				}
 			}
 			wantOverloaded(t, call(third), flag)
+			// One client's limit is no problem of the cluster.
+			status, err := metasrvpb.NewClusterClient(third).Status(timeout(t), &metasrvpb.StatusRequest{})
+			if err != nil || (len(status.GetProblems()) == 1) != (limits.Connections > 0) {
+				t.Errorf("the status has the problems %v: %v", status.GetProblems(), err)
+			}
 			(&testMemberServer{conn: third}).addDatanode(t, 1)
 			if err := second.Close(); err != nil {
 				t.Fatal(err)

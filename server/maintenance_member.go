@@ -15,12 +15,12 @@ func (s maintenanceService) AddMember(ctx context.Context, req *metasrvpb.AddMem
 	if err != nil {
 		return nil, err
 	}
-	index, err := s.node.AddMember(ctx, server, raftfsm.Change{At: req.GetConfigurationIndex()})
+	index, err := s.node.AddMember(ctx, server, raftfsm.Change{At: req.GetConfigurationIndex(), Promote: req.GetPromote()})
 	if err != nil {
 		return nil, err
 	}
-	s.log.Info("member added as a non-voter", "added", server.ID, "raft_addr", server.RaftAddr, "index", index)
-	return &metasrvpb.AddMemberResponse{Header: revision(s.node.View()), ConfigurationIndex: index}, nil
+	s.log.Info("member added as a non-voter", "added", server.ID, "raft_addr", server.RaftAddr, "promote", req.GetPromote(), "index", index)
+	return &metasrvpb.AddMemberResponse{Header: revision(s.node.View()), ConfigurationIndex: index, Promotes: req.GetPromote()}, nil
 }
 
 // PromoteMember makes a non-voter a voter.
@@ -32,6 +32,7 @@ func (s maintenanceService) PromoteMember(ctx context.Context, req *metasrvpb.Pr
 	if err != nil {
 		return nil, err
 	}
+	s.announcer.update(s.node.Members) // from now on, the cluster may outlive this member
 	s.log.Info("member promoted to a voter", "promoted", req.GetId(), "index", index)
 	return &metasrvpb.PromoteMemberResponse{Header: revision(s.node.View()), ConfigurationIndex: index}, nil
 }
@@ -63,11 +64,19 @@ func (s maintenanceService) UpdateMember(ctx context.Context, req *metasrvpb.Upd
 	return &metasrvpb.UpdateMemberResponse{Header: revision(s.node.View()), ConfigurationIndex: index}, nil
 }
 
-// TransferLeadership makes another voter the metasrv leader.
+// TransferLeadership makes another voter the metasrv leader. Every member answers it.
 func (s maintenanceService) TransferLeadership(
 	ctx context.Context, req *metasrvpb.TransferLeadershipRequest,
 ) (*metasrvpb.TransferLeadershipResponse, error) {
-	id, err := s.node.TransferLeadership(ctx, req.GetId())
+	var transfer func(context.Context, string) (string, error)
+	if node, ok := s.node.(*raftfsm.Node); ok {
+		transfer = node.RequestTransfer
+	} else if err := s.requireLeader(); err != nil { // simulated nodes have no raft port
+		return nil, err
+	} else {
+		transfer = s.node.TransferLeadership
+	}
+	id, err := transfer(ctx, req.GetId())
 	if err != nil {
 		return nil, err
 	}

@@ -122,7 +122,7 @@ var methods = map[string]access{
 	metasrvpb.Maintenance_PromoteMember_FullMethodName:      accessWrite,
 	metasrvpb.Maintenance_RemoveMember_FullMethodName:       accessWrite,
 	metasrvpb.Maintenance_UpdateMember_FullMethodName:       accessWrite,
-	metasrvpb.Maintenance_TransferLeadership_FullMethodName: accessWrite,
+	metasrvpb.Maintenance_TransferLeadership_FullMethodName: accessAny,
 	metasrvpb.Maintenance_Quarantine_FullMethodName:         accessWrite,
 	metasrvpb.Maintenance_EndQuarantine_FullMethodName:      accessWrite,
 	metasrvpb.Maintenance_Debug_FullMethodName:              accessAny,

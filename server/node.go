@@ -162,6 +162,8 @@ func openNode(s *Server) (Node, error) {
 		AnswerPeer:          s.services.answerPeer,
 		NotReady:            func() string { return failures(s.readiness()) },
 		Notices:             func() []string { return endingCertificates(s.services.certificates, cfg.NodeID, time.Now()) },
+		Report:              s.Report,
+		LeaderPriority:      cfg.LeaderPriority,
 		Network:             opened{Network: cfg.Network, listener: s.listeners.raft},
 		Logger:              cfg.Logger,
 		Timing:              cfg.Timing,

@@ -8,7 +8,10 @@ import (
 
 	"github.com/metasrv/metasrv/certs"
 	"github.com/metasrv/metasrv/internal/health"
+	"github.com/metasrv/metasrv/raftfsm/machine"
+	"github.com/metasrv/metasrv/scheduler/control"
 	"github.com/metasrv/metasrv/scheduler/moves"
+	"github.com/metasrv/metasrv/scheduler/observed"
 )
 
 const (
@@ -16,6 +19,10 @@ const (
 	// between two looks.
 	standstillLimit  = 30 * time.Minute
 	standstillPeriod = 15 * time.Second
+	// The search for risks pauses for riskPeriod, or for riskCost times as long as it took, if that
+	// is longer.
+	riskPeriod = 15 * time.Second
+	riskCost   = 50
 	// A certificate that ends within renewTime, and has used up four fifths of its life, is a
 	// notice.
 	renewTime = 14 * 24 * time.Hour
@@ -31,9 +38,16 @@ func (s *services) notices(now time.Time) (notices []string) {
 		if names := t.restore.Renamed(s.node.View()); len(names) > 0 {
 			notices = append(notices, health.TablesRenamed(names).String())
 		}
+		if r := t.risks.Load(); r != nil {
+			notices = append(notices, riskNotices(r)...)
+		}
 		if p := t.progress.Load(); p != nil && p.longest.For > standstillLimit {
 			notices = append(notices, health.ProcedureStandsStill(p.longest.ProcedureID, p.longest.For).String())
 		}
+	}
+	// A backup may be restored in order to look at it, so here missing members are no problem.
+	if plan, missing := machine.Plan(s.node.View()), s.node.Status().MissingVoters; missing > 0 && len(plan.GetLost()) > 0 && !plan.GetRecovered() {
+		notices = append(notices, health.MembersMissing(missing, plan.GetLost(), "restore").String())
 	}
 	told := endingCertificates(s.certificates, s.memberID, now)
 	for _, m := range s.node.Members() {
@@ -98,4 +112,39 @@ func (s *services) watchProcedures(ctx context.Context, t *term) {
 		case <-ticker.C:
 		}
 	}
+}
+
+// watchRisks looks regularly for risks, until ctx ends.
+func (s *services) watchRisks(ctx context.Context, t *term) {
+	for pause := riskPeriod; control.Pause(ctx, pause); {
+		began := time.Now()
+		if risks, err := s.risks(ctx, t); err == nil {
+			t.risks.Store(&risks)
+		} else if ctx.Err() == nil {
+			s.log.Warn("the zones of regions and the dropped tables can't be read", "error", err)
+		}
+		pause = max(riskPeriod, riskCost*time.Since(began))
+	}
+}
+
+func (s *services) risks(ctx context.Context, t *term) (observed.Risks, error) {
+	index, err := s.placed.Index(ctx)
+	if err != nil {
+		return observed.Risks{}, err
+	}
+	nodes, err := t.Tracker.Nodes(index.View, time.Now())
+	if err != nil {
+		return observed.Risks{}, err
+	}
+	return index.Risks(ctx, nodes)
+}
+
+func riskNotices(r *observed.Risks) (notices []string) {
+	if r.OneZone > 0 {
+		notices = append(notices, health.RegionsInOneZone(r.OneZone, r.Region, r.Zone).String())
+	}
+	if r.Undropped > 0 {
+		notices = append(notices, health.DropsWait(r.Undropped, r.Node).String())
+	}
+	return notices
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -38,11 +39,19 @@ func Restore(cfg *Config, file string) (found raftfsm.Found, err error) {
 		return found, err
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
+	return RestoreFrom(cfg, f, file)
+}
+
+// RestoreFrom is like Restore, but reads the snapshot from r. file names it for people.
+func RestoreFrom(cfg *Config, r io.Reader, file string) (found raftfsm.Found, err error) {
+	if err := errors.Join(cfg.validateOffline(), validateLongest(cfg.LongestLease)); err != nil {
+		return found, err
+	}
 	adopting, err := cfg.adopting()
 	if err != nil {
 		return found, err
 	}
-	found, err = adopting.Restore(f, "restored from "+filepath.Base(file))
+	found, err = adopting.Restore(r, "restored from "+filepath.Base(file))
 	if err != nil {
 		return found, fmt.Errorf("restore %s: %w", file, err)
 	}

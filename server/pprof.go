@@ -16,5 +16,5 @@ func newPprof(s *services) *http.Server {
 	mux.HandleFunc("GET /debug/pprof/trace", pprof.Trace)
 	// The caller chooses how long a profile or a trace takes, so there is no time limit for
 	// writing.
-	return limitHTTP(&http.Server{Handler: s.protect("GET /debug/pprof/", mux)})
+	return limitHTTP(&http.Server{Handler: s.protect("GET /debug/pprof/", mux)}, openFileBudget().http()/4+1)
 }

@@ -1,6 +1,8 @@
 package server
 
 import (
+	"cmp"
+
 	"github.com/metasrv/metasrv/raftfsm"
 	"github.com/metasrv/metasrv/raftfsm/peernet"
 )
@@ -11,6 +13,11 @@ var reloads = map[string]func(s *Server, next *Config){
 	"min-free-disk": func(s *Server, next *Config) {
 		if node, ok := s.services.node.(*raftfsm.Node); ok { // simulated nodes have no disk
 			node.SetMinFreeDisk(next.MinFreeDisk)
+		}
+	},
+	"leader-priority": func(s *Server, next *Config) {
+		if node, ok := s.services.node.(*raftfsm.Node); ok {
+			node.SetLeaderPriority(*cmp.Or(next.LeaderPriority, new(uint32(raftfsm.DefaultLeaderPriority))))
 		}
 	},
 	"max-connections":            reloadLimits,

@@ -90,6 +90,7 @@ func start(cfg Config, open nodeOpener) (_ *Server, err error) {
 	s := &Server{cfg: cfg, services: &services{memberID: cfg.NodeID, started: time.Now(), log: cfg.Logger, routes: newEncoder(), stop: newOrderlyStop(), past: history.NewStore(), resumeTime: resumeTime}}
 	s.services.readiness = s.readiness
 	s.services.answers = newAnswers()
+	s.services.answers.callers.files = openFileBudget()
 	s.services.answers.late.closing = func(client netip.Addr) {
 		cfg.Logger.Warn("closing the connection of a client that does not read its answers, because they take too much memory", "client", client)
 	}
@@ -169,6 +170,7 @@ func (s *Server) serve() {
 	s.health = health.NewServer()
 	s.health.SetServingStatus("", healthpb.HealthCheckResponse_NOT_SERVING)
 	s.health.SetServingStatus(leaderService, healthpb.HealthCheckResponse_NOT_SERVING)
+	s.services.announcer.update(s.services.node.Members)
 	s.grpc = s.newGRPC()
 	s.ready.Store(true)
 	s.background.Go(func() error {

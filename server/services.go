@@ -77,6 +77,10 @@ type services struct {
 	backups *backup.Schedule
 	// certificates has the certificates of this member, by the port that uses them.
 	certificates map[string]*certs.Store
+	// visitors has the nodes that reach this member.
+	visitors visitors
+	// announcer tells clients of changes of the members.
+	announcer announcer
 	// forwarder forwards requests of early clients to the metasrv leader.
 	forwarder forwarder
 	// blankRoutes is a pool of reusable RouteRecords.

@@ -44,7 +44,9 @@ type judge struct {
 type judgement struct {
 	health.Verdict
 	figures figures
-	until   time.Time
+	// reported has the problems of the verdict that have a kind.
+	reported []*metasrvpb.Problem
+	until    time.Time
 }
 
 var errNotStarted = errors.New("the member is starting or stopping")
@@ -81,7 +83,7 @@ func (j *judge) judge() (*judgement, error) {
 	if !cluster.Leader.GetLeaderReady() { // the term has just ended
 		return nil, j.services.notLeader()
 	}
-	found := &judgement{Verdict: health.Judge(cluster), figures: figures}
+	found := &judgement{Verdict: health.Judge(cluster), figures: figures, reported: cluster.Reported()}
 	found.until = time.Now().Add(min(verdictAgeLimit, max(verdictAge, verdictCost*time.Since(began))))
 	j.latest.Store(found)
 	return found, nil
@@ -96,6 +98,7 @@ func (s *services) clusterHealth(ctx context.Context) health.Cluster {
 		switch {
 		case known.ID == s.memberID:
 			known.Status = own
+		case health.KeepsEntries(own.GetProblems(), known.ID):
 		case m.Silent > 0:
 			c.Faults = append(c.Faults, health.MemberSilent(known.ID, m.Silent))
 		case m.Record.GetGrpcAddr() == "":

@@ -9,7 +9,6 @@ import (
 	"github.com/metasrv/metasrv/config"
 	"github.com/metasrv/metasrv/heartbeat"
 	"github.com/metasrv/metasrv/procedure"
-	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/router"
 )
 
@@ -172,7 +171,7 @@ func (c *cluster) unwell(g *region) string {
 	}
 	inSync, live := 0, 0
 	for _, r := range record.GetReplicas() {
-		if n := c.node(r.GetNodeId()); r.GetInSync() || n.isHeard() && g.isMisdialled(n) {
+		if r.GetInSync() {
 			inSync++
 		}
 	}
@@ -197,17 +196,4 @@ func (c *cluster) unwell(g *region) string {
 		return fmt.Sprintf("procedure %d is still at work", id)
 	}
 	return ""
-}
-
-// isMisdialled reports whether the leader of a region knows an earlier address of a node. metasrv
-// tells it the new one only with the next change of the region. c.mu is held.
-func (g *region) isMisdialled(n *datanode) bool {
-	return slices.ContainsFunc(g.c.nodes, func(leader *datanode) bool {
-		if leader.process == nil || leader.process.led[g.id] == nil {
-			return false
-		}
-		return slices.ContainsFunc(leader.process.led[g.id].config.GetReplicas(), func(r *metasrvpb.ReplicaConfig) bool {
-			return r.GetPeer().GetId() == n.id && r.GetPeer().GetAddr() != n.process.addr
-		})
-	})
 }

@@ -1,0 +1,103 @@
+package server
+
+import (
+	"slices"
+	"time"
+
+	"github.com/metasrv/metasrv/internal/health"
+	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm"
+	"github.com/metasrv/metasrv/raftfsm/machine"
+)
+
+// Report adds what the services know to the report that the metasrv leader gets of this member. The
+// node of StartOn may call it.
+func (s *Server) Report(r *peerpb.MemberReport) {
+	if !s.ready.Load() {
+		return
+	}
+	v := &s.services.visitors
+	r.Problems, r.Unreachable = s.services.ownProblems(s.services.node.Status()), len(v.missing()) > 0
+	if _, leads := s.services.node.Leadership(); !leads {
+		r.SearchingNodeIds = v.searching(time.Now())
+	}
+}
+
+// ownProblems returns what this member finds wrong with itself, and with the addresses of the
+// others.
+func (s *services) ownProblems(status raftfsm.Status) (problems []*metasrvpb.Problem) {
+	add := func(kind string, p health.Problem) { problems = append(problems, p.Of(kind, s.memberID)) }
+	if status.Conflict != nil {
+		add(health.KindLostEntries, health.EntriesLost(s.memberID, status.Conflict))
+	}
+	if status.Twin != "" {
+		add(health.KindCopiedMember, health.MemberCopied(s.memberID, "a second time, with the raft address "+status.Twin))
+	}
+	for _, other := range status.Strangers {
+		problems = append(problems, health.OtherAtAddress(other.At.ID, other.At.RaftAddr, other.ID, other.Cluster).Of(health.KindWrongAddress, other.At.ID))
+	}
+	if nodes := s.visitors.missing(); len(nodes) > 0 {
+		add(health.KindUnreachable, health.NodesMissMember(s.memberID, s.clientAddr(), nodes))
+	}
+	if limit, most := s.answers.callers.exceeded(); limit == openFilesLimit {
+		add(health.KindConnections, health.OutOfFiles(s.memberID, most, s.answers.callers.files.limit))
+	} else if limit != "" {
+		add(health.KindConnections, health.OutOfConnections(s.memberID, most))
+	}
+	return problems
+}
+
+// clientAddr returns the client address that this member has published.
+func (s *services) clientAddr() string {
+	for _, m := range s.node.Members() {
+		if m.Record.GetId() == s.memberID {
+			return m.Record.GetGrpcAddr()
+		}
+	}
+	return ""
+}
+
+// clusterProblems returns the problems of the other members, and of the cluster. Only the metasrv
+// leader knows them.
+func (s *services) clusterProblems(t *term, status raftfsm.Status) (problems []*metasrvpb.Problem) {
+	members := s.node.Members()
+	for _, m := range members {
+		problems = append(problems, m.Report.GetProblems()...)
+		if id := m.Record.GetId(); m.SlowWrites > 0 {
+			problems = append(problems, health.DiskSlow(id, m.SlowWrites).Of(health.KindSlowDisk, id))
+		}
+	}
+	if ids, addr := onLoopback(members); len(ids) > 0 {
+		problems = append(problems, health.MembersOnLoopback(ids, addr).Of(health.KindAddresses, ""))
+	}
+	view := s.node.View()
+	plan := machine.Plan(view)
+	for _, m := range members {
+		if id := m.Record.GetId(); !m.Voter && m.Silent == 0 && m.NotReady == "" && slices.Contains(plan.GetPromote(), id) {
+			problems = append(problems, health.PromotionDue(id).Of(health.KindPromotion, id))
+		}
+	}
+	if status.MissingVoters > 0 && len(plan.GetLost()) > 0 && plan.GetRecovered() {
+		problems = append(problems, health.MembersMissing(status.MissingVoters, plan.GetLost(), "recovery").Of(health.KindMissingMembers, ""))
+	}
+	if addr, nodes := t.Tracker.SharedAddress(view, time.Now()); addr != "" {
+		problems = append(problems, health.NodesShareAddress(nodes, addr).Of(health.KindSharedAddress, ""))
+	}
+	return problems
+}
+
+// onLoopback returns members that advertise the same loopback address to clients. Clients reach at
+// most one of them there.
+func onLoopback(members []raftfsm.Member) (ids []string, addr string) {
+	by := map[string][]string{}
+	for _, m := range members {
+		own := m.Record.GetGrpcAddr()
+		if host, err := splitAddr(own); err == nil && loopback(host) {
+			if by[own] = append(by[own], m.Record.GetId()); len(by[own]) > max(1, len(ids)) {
+				ids, addr = by[own], own
+			}
+		}
+	}
+	return ids, addr
+}

@@ -1,0 +1,79 @@
+package server
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/metasrv/metasrv/raftfsm"
+	"github.com/metasrv/metasrv/scheduler/control"
+)
+
+// Raft works through its own port. So the metasrv leader stays in office while a firewall drops the
+// packets for its client port, and all leases end. The nodes then keep asking the followers for the
+// leader, and the followers report that. The leader hands over to a follower that more nodes reach
+// than reach the leader. Each such step reaches more nodes, so the leadership doesn't bounce.
+
+const (
+	reachPeriod = time.Second
+	// strandedLooks is the number of looks in a row that must find stranded nodes.
+	strandedLooks = 3
+	// strandedPause is the pause after a failed attempt to hand over.
+	strandedPause = 10 * time.Second
+	// handOverTime limits one attempt.
+	handOverTime = 10 * time.Second
+)
+
+// reach says which nodes reach only other members than the metasrv leader.
+type reach struct {
+	stranded []uint64
+	// better is the follower that should lead because of them, or "".
+	better string
+}
+
+// judgeReach compares the nodes that reach the leader with those that search for it elsewhere.
+func judgeReach(present map[uint64]bool, members []raftfsm.Member) (r reach) {
+	var best raftfsm.Member
+	most := 0
+	for _, m := range members {
+		stranded := slices.DeleteFunc(slices.Clone(m.Report.GetSearchingNodeIds()), func(node uint64) bool { return present[node] })
+		r.stranded = append(r.stranded, stranded...)
+		if len(stranded) <= len(present) || !m.Voter || m.NotReady != "" || m.DiskFull {
+			continue
+		}
+		if own, other := m.Report.GetLeaderPriority(), best.Report.GetLeaderPriority(); r.better == "" || own > other || own == other && len(stranded) > most {
+			best, most, r.better = m, len(stranded), m.Record.GetId()
+		}
+	}
+	slices.Sort(r.stranded)
+	r.stranded = slices.Compact(r.stranded)
+	return r
+}
+
+// watchReach hands the leadership over if nodes reach only other members, until ctx ends.
+func (s *services) watchReach(ctx context.Context, t *term) {
+	// The nodes need some time to find a new leader.
+	control.Pause(ctx, searchingGap)
+	for looks := 0; control.Pause(ctx, reachPeriod); {
+		r := judgeReach(s.visitors.present(time.Now()), s.node.Members())
+		if looks++; len(r.stranded) == 0 {
+			looks = 0
+		}
+		if looks < strandedLooks {
+			s.visitors.miss(nil)
+			continue
+		}
+		s.visitors.miss(r.stranded)
+		if r.better == "" {
+			continue
+		}
+		t.Log.Warn("this member hands the metasrv leadership over, because nodes reach only other members", "to", r.better, "nodes", len(r.stranded))
+		bounded, cancel := context.WithTimeout(ctx, handOverTime)
+		_, err := s.node.TransferLeadership(bounded, r.better)
+		cancel()
+		if err != nil && ctx.Err() == nil {
+			t.Log.Warn("the metasrv leadership was not handed over", "error", err)
+			control.Pause(ctx, strandedPause)
+		}
+	}
+}
