@@ -9,6 +9,8 @@ import (
 	"path"
 	"path/filepath"
 	"strings"
+
+	"github.com/metasrv/metasrv/raftfsm/snapshot"
 )
 
 // Open returns the store at a location, which is a folder or s3://BUCKET/PREFIX. It looks at
@@ -100,4 +102,29 @@ func checkChoice(files []File) error {
 		}
 	}
 	return nil
+}
+
+// Snapshots returns the paths of the snapshots in a folder that don't have the names of backups,
+// and are not being written. It returns none for a bucket, and skips files that it can't read.
+func Snapshots(location string) (paths []string) {
+	entries, _ := os.ReadDir(location) // Store.List reports the error
+	for _, e := range entries {
+		file := filepath.Join(location, e.Name())
+		if _, scheduled := ParseName(e.Name()); !scheduled && !strings.HasSuffix(e.Name(), ".part") && isSnapshot(file) {
+			paths = append(paths, file)
+		}
+	}
+	return paths
+}
+
+func isSnapshot(file string) bool {
+	if info, err := os.Stat(file); err != nil || !info.Mode().IsRegular() {
+		return false
+	}
+	f, err := os.Open(file) //nolint:gosec // the operator chose the folder
+	if err != nil {
+		return false
+	}
+	defer func() { _ = f.Close() }() // it was only read
+	return snapshot.Begins(f)
 }

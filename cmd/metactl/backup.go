@@ -69,11 +69,20 @@ func (a *app) listBackups(ctx context.Context, location string) error {
 	for i, f := range files {
 		saved[i] = savedBackup{File: f.String(), Time: f.Time, ClusterID: f.ClusterID, Revision: f.Revision, Bytes: f.Bytes}
 	}
+	snapshots := backup.Snapshots(location)
 	if a.format == formatJSON {
-		return writeJSON(a.out, map[string]any{"backups": saved})
+		return writeJSON(a.out, struct {
+			Backups   []savedBackup `json:"backups"`
+			Snapshots []string      `json:"snapshots,omitempty"`
+		}{saved, snapshots})
 	}
+	defer a.mentionSnapshots(snapshots)
 	if len(saved) == 0 {
-		a.out.printf("there are no backups in %s\n", location)
+		kind := "backups"
+		if len(snapshots) > 0 {
+			kind = "scheduled backups"
+		}
+		a.out.printf("there are no %s in %s\n", kind, location)
 		return nil
 	}
 	g := newGrid(a.out, "TIME", "CLUSTER", "REVISION", "SIZE", "FILE")
@@ -82,6 +91,18 @@ func (a *app) listBackups(ctx context.Context, location string) error {
 	}
 	g.end()
 	return nil
+}
+
+// mentionSnapshots names the files of "snapshot save" in a folder of backups.
+func (a *app) mentionSnapshots(files []string) {
+	if len(files) == 0 {
+		return
+	}
+	a.out.printf("\nThe folder has %s under other names, such as those of metactl snapshot save:\n", plural(uint64(len(files)), "snapshot"))
+	for _, file := range files {
+		a.out.printf("  %s\n", file)
+	}
+	a.out.printf("To look at one: metactl snapshot inspect FILE. To restore one, name the file itself.\n")
 }
 
 // verifiedBackup describes a backup that was read.

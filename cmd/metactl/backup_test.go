@@ -2,8 +2,10 @@ package main
 
 import (
 	"encoding/json"
+	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -17,12 +19,30 @@ func backupFolder(t *testing.T) (dir string, files []string) {
 		t.Fatal(err)
 	}
 	files = []string{"metasrv-77-20261220T092500Z-r40.snap", "metasrv-77-20261221T092500Z-r57.snap"}
-	for _, name := range append(files, "notes.txt") {
-		if err := os.WriteFile(filepath.Join(dir, name), whole, 0o600); err != nil {
+	for name, content := range map[string][]byte{files[0]: whole, files[1]: whole, "notes.txt": []byte("kept for a week")} {
+		if err := os.WriteFile(filepath.Join(dir, name), content, 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
 	return dir, files
+}
+
+// A folder with only the files of "snapshot save" must not look as if it had nothing to restore.
+func TestBackupListMentionsSavedSnapshots(t *testing.T) {
+	dir, files := backupFolder(t)
+	saved := filepath.Join(dir, "before upgrade")
+	if err := errors.Join(os.Rename(filepath.Join(dir, files[0]), saved), os.Rename(filepath.Join(dir, files[1]), saved+".part")); err != nil {
+		t.Fatal(err)
+	}
+	out, _, code := runApp(t, "backup", "list", dir)
+	if code != 0 || !strings.Contains(out, "no scheduled backups") || !strings.Contains(out, "1 snapshot") || !strings.Contains(out, saved+"\n") {
+		t.Errorf("exit code %d:\n%s", code, out)
+	}
+	out, _, _ = runApp(t, "backup", "list", dir, "-o", "json")
+	var list struct{ Snapshots []string }
+	if err := json.Unmarshal([]byte(out), &list); err != nil || !slices.Equal(list.Snapshots, []string{saved}) {
+		t.Errorf("%v:\n%s", err, out)
+	}
 }
 
 func TestBackupList(t *testing.T) {

@@ -201,7 +201,7 @@ func withoutLeader(answers []answer) string {
 func namedLeader(answers []answer) string {
 	id, term := "", uint64(0)
 	for _, a := range answers {
-		if a.err == nil && a.status.GetTerm() >= term {
+		if a.err == nil && !a.foreign && a.status.GetTerm() >= term {
 			id, term = a.status.GetLeader().GetId(), a.status.GetTerm()
 		}
 	}

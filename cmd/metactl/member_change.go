@@ -15,7 +15,8 @@ const atHelp = "`INDEX` make the change only if the configuration still has this
 func (a *app) memberAddCommand() *cobra.Command {
 	req := &metasrvpb.AddMemberRequest{}
 	cmd := a.memberCommandOf("add ID", "Add a new member, as a non-voter",
-		`Adds a new member as a non-voter: it receives the log, and doesn't vote. Promote it when it has caught up.
+		`Adds a new member as a non-voter: it receives the log, and doesn't vote. Promote it when it has caught up. With --promote, the
+metasrv leader does that by itself.
 
 The id of a removed member can't be used again. Adding a member twice changes nothing.`,
 		func(ctx context.Context, c *client.Client, id string) error {
@@ -35,12 +36,20 @@ The id of a removed member can't be used again. Adding a member twice changes no
 					return
 				}
 				w.printf("added member %s at %s as a non-voter (configuration %d)\n\nStart it with an empty folder, if it doesn't run yet:\n"+
-					"  metasrv server --member-id %s --data-dir FOLDER --raft-addr %s --initial-cluster-state existing …\n"+
-					"When it has caught up:\n  metactl member promote %s\n",
-					id, req.RaftAddr, resp.ConfigurationIndex, id, req.RaftAddr, id)
+					"  metasrv server --member-id %s --data-dir FOLDER --raft-addr %s --initial-cluster-state existing …\n",
+					id, req.RaftAddr, resp.ConfigurationIndex, id, req.RaftAddr)
+				if resp.GetPromotes() {
+					w.printf("It becomes a voter as soon as it has caught up. To wait for that:\n  metactl status --wait 10m\n")
+					return
+				}
+				if req.Promote {
+					a.err.printf("The metasrv leader runs an earlier release, which doesn't promote members by itself.\n")
+				}
+				w.printf("When it has caught up:\n  metactl member promote %s\n", id)
 			})
 		})
 	cmd.Flags().StringVar(&req.RaftAddr, "raft-addr", "", "`HOST:PORT` address at which the other members reach it (required)")
+	cmd.Flags().BoolVar(&req.Promote, "promote", false, "make it a voter as soon as it has caught up")
 	cmd.Flags().Uint64Var(&req.ConfigurationIndex, "at", 0, atHelp)
 	return cmd
 }
@@ -159,7 +168,10 @@ func (a *app) memberTransferCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "transfer-leader [ID]", Args: args(cobra.MaximumNArgs(1), "at most the id of a member"),
 		Short: "Make another member the metasrv leader",
-		Long:  "Makes another voter the metasrv leader: the given one, or the one with the most log entries.",
+		Long: `Makes another voter the metasrv leader: the given one, or the best one by its --leader-priority and its log. Any member passes the
+request on, so the command also works while the client port of the leader hangs.
+
+A working member with a higher --leader-priority takes the leadership back after some seconds.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			req := &metasrvpb.TransferLeadershipRequest{}
 			if len(args) == 1 {

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -25,6 +24,10 @@ type answer struct {
 	id     string
 	status *metasrvpb.StatusResponse
 	err    error
+	// foreign says that the answer is from another cluster than most answers.
+	foreign bool
+	// heard says that the member takes part in raft, by what another member has said.
+	heard bool
 }
 
 // askAll asks all endpoints for their own status at the same time. The answers are in the order of
@@ -36,6 +39,7 @@ func (a *app) askAll(ctx context.Context, endpoints []string) []answer {
 		wg.Go(func() {
 			answers[i].endpoint = e
 			answers[i].status, answers[i].err = a.ask(ctx, e)
+			answers[i].id = answers[i].status.GetMember().GetId()
 		})
 	}
 	wg.Wait()
@@ -50,75 +54,6 @@ func (a *app) ask(ctx context.Context, endpoint string) (*metasrvpb.StatusRespon
 	defer conn.Close()
 	return metasrvpb.NewClusterClient(conn).Status(ctx, &metasrvpb.StatusRequest{
 		Header: &metasrvpb.RequestHeader{ReadLevel: metasrvpb.ReadLevel_READ_LEVEL_STALE},
-	})
-}
-
-// askCluster asks the endpoints and the members that they name. It also returns the members.
-// Successful answers come first. They are sorted by member.
-func (a *app) askCluster(ctx context.Context) ([]answer, []*metasrvpb.Member) {
-	var answers, others []answer
-	at := make([]*metasrvpb.Member, len(a.endpoints))
-	var asking, askingOthers, naming sync.WaitGroup
-	asking.Go(func() { answers = a.askAll(ctx, a.endpoints) })
-	members := a.findMembers(ctx)
-	lookup, stopLookup := context.WithCancel(ctx)
-	defer stopLookup()
-	naming.Go(func() {
-		for i, e := range a.endpoints {
-			at[i] = memberAt(lookup, e, members)
-		}
-	})
-	var more []string
-	var elsewhere []*metasrvpb.Member
-	for _, m := range members {
-		if addr := m.GetGrpcAddr(); addr != "" && !slices.Contains(a.endpoints, addr) {
-			more, elsewhere = append(more, addr), append(elsewhere, m)
-		}
-	}
-	advertised, stopOthers := context.WithCancel(ctx)
-	defer stopOthers()
-	askingOthers.Go(func() { others = a.askAll(advertised, more) })
-	asking.Wait()
-	if haveAnswered(elsewhere, answers) {
-		stopOthers() // the advertised addresses may not be reachable from here
-	}
-	if !slices.ContainsFunc(answers, func(a answer) bool { return a.err != nil }) {
-		stopLookup() // each member has named itself
-	}
-	naming.Wait()
-	askingOthers.Wait()
-
-	known := map[string]bool{}
-	for i, m := range answers {
-		id := cmp.Or(m.status.GetMember().GetId(), at[i].GetId())
-		answers[i].id = id
-		// If the certificate is not for the endpoint, it may be for the address of the member.
-		if m.err == nil || !m.contact().speaks() {
-			known[id] = true
-		}
-	}
-	for _, m := range others {
-		i := slices.IndexFunc(members, func(member *metasrvpb.Member) bool { return member.GetGrpcAddr() == m.endpoint })
-		if m.id = cmp.Or(m.status.GetMember().GetId(), members[i].GetId()); !known[m.id] {
-			answers = append(answers, m)
-		}
-	}
-	slices.SortStableFunc(answers, func(a, b answer) int {
-		if c := cmp.Compare(btoi(a.err != nil), btoi(b.err != nil)); c != 0 {
-			return c
-		}
-		return cmp.Compare(a.id, b.id)
-	})
-	// An address and its alias lead to the same member.
-	return slices.CompactFunc(answers, func(a, b answer) bool {
-		return a.err == nil && b.err == nil && a.id == b.id && a.id != ""
-	}), members
-}
-
-// haveAnswered reports whether each of the members has given one of the answers.
-func haveAnswered(members []*metasrvpb.Member, answers []answer) bool {
-	return !slices.ContainsFunc(members, func(m *metasrvpb.Member) bool {
-		return !slices.ContainsFunc(answers, func(a answer) bool { return a.status.GetMember().GetId() == m.GetId() })
 	})
 }
 
@@ -156,44 +91,6 @@ func resolve(ctx context.Context, addr string) []string {
 		resolved = append(resolved, net.JoinHostPort(ip, port))
 	}
 	return resolved
-}
-
-// findMembers returns the members according to the first endpoint that names them. An endpoint that
-// hangs takes half of the time, so the rest is left for asking the members.
-func (a *app) findMembers(ctx context.Context) []*metasrvpb.Member {
-	if end, limited := ctx.Deadline(); limited {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, time.Until(end)/2)
-		defer cancel()
-	}
-	lists := make([][]*metasrvpb.Member, len(a.endpoints))
-	var wg sync.WaitGroup
-	for i, e := range a.endpoints {
-		wg.Go(func() { lists[i] = a.membersOf(ctx, e) })
-	}
-	wg.Wait()
-	for _, members := range lists {
-		if len(members) > 0 {
-			return members
-		}
-	}
-	return nil
-}
-
-// membersOf returns the members according to an endpoint, or nil if it doesn't answer.
-func (a *app) membersOf(ctx context.Context, endpoint string) []*metasrvpb.Member {
-	conn, err := a.connect(endpoint)
-	if err != nil {
-		return nil
-	}
-	defer conn.Close()
-	resp, err := metasrvpb.NewClusterClient(conn).ListMembers(ctx, &metasrvpb.ListMembersRequest{
-		Header: &metasrvpb.RequestHeader{ReadLevel: metasrvpb.ReadLevel_READ_LEVEL_STALE},
-	})
-	if err != nil {
-		return nil
-	}
-	return resp.GetMembers()
 }
 
 func btoi(b bool) int {

@@ -59,7 +59,7 @@ func (a *app) listProcedures(ctx context.Context, c *client.Client, req *metasrv
 			return c.Cluster().ListProcedures(ctx, req)
 		},
 		columns: func(*metasrvpb.ListProceduresResponse) []string {
-			return []string{"PROCEDURE", "KIND", "WHAT", "STATE", "STEP", "PROGRESS", "AGE", "EXPECTED", "PART OF"}
+			return []string{"PROCEDURE", "KIND", "WHAT", "STATE", "STEP", "PROGRESS", "AGE", "EXPECTED", "PART OF", "WAITS FOR"}
 		},
 		rows: addProcedures,
 	})
@@ -72,7 +72,7 @@ func addProcedures(g *grid, page *metasrvpb.ListProceduresResponse) {
 			part = number(p.ParentId)
 		}
 		g.row(number(p.ProcedureId), procedureKind(p), procedureSubject(p), procedureState(p), procedureStep(p),
-			procedureProgress(p), procedureAge(p), procedureExpected(p), part)
+			procedureProgress(p), procedureAge(p), procedureExpected(p), part, p.WaitingFor)
 	}
 }
 

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -15,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc"
 
+	"github.com/metasrv/metasrv/backup"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/snapshot"
@@ -28,8 +30,13 @@ func (a *app) snapshotCommand() *cobra.Command {
 		Short: "Save the state of the cluster to a file",
 		Long: `Saves the whole state of one moment, with every change that was acknowledged before the command. The file appears only when it
 is complete, durable and verified. On a terminal, the command asks before it replaces a file. --timeout limits the wait for each
-part of the data.`,
+part of the data.
+
+With - as FILE, the snapshot goes to the standard output, and is verified on its way. Keep the output only if the exit code is 0.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if args[0] == "-" {
+				return a.streamSnapshot(cmd.Context())
+			}
 			if err := replaceable(args[0]); err != nil {
 				return err
 			}
@@ -95,6 +102,28 @@ func (a *app) saveSnapshot(ctx context.Context, path string) (err error) {
 		return err
 	}
 	a.out.printf("saved revision %d of cluster %d to %s: %s, %s, verified\n", s.Revision, s.ClusterID, path, plural(s.Keys, "key"), size(uint64(s.Bytes)))
+	return nil
+}
+
+// streamSnapshot writes a snapshot to the standard output, and what it has saved to the standard
+// error.
+func (a *app) streamSnapshot(ctx context.Context) error {
+	if a.out.terminal {
+		return usagef("a snapshot is binary data; redirect the output: metactl snapshot save - > FILE")
+	}
+	r, w := io.Pipe()
+	received := make(chan error, 1)
+	go func() {
+		err := a.receiveSnapshot(ctx, io.MultiWriter(a.out.w, w))
+		w.CloseWithError(err)
+		received <- err
+	}()
+	info, err := backup.Verify(r)
+	r.CloseWithError(err)
+	if err := cmp.Or(<-received, err); err != nil {
+		return err
+	}
+	a.err.printf("saved revision %d of cluster %d: %s, %s, verified\n", info.Revision, info.ClusterID, plural(info.Keys, "key"), size(uint64(info.Bytes))) //nolint:gosec // never negative
 	return nil
 }
 

@@ -133,7 +133,8 @@ func (a *app) checkCluster(ctx context.Context) (checkup, error) {
 	// A member that hangs must leave enough time for the answers of the others.
 	probe, cancelProbe := context.WithTimeout(ctx, a.timeout/2)
 	defer cancelProbe()
-	answers, members := a.askCluster(probe)
+	found := a.takeCensus(probe)
+	answers, members := found.answers, found.members
 	if !slices.ContainsFunc(answers, answer.inTime) {
 		// The members may only need more time, so don't report an outage.
 		return checkup{}, fmt.Errorf("no member answered: %w", context.DeadlineExceeded)
@@ -144,6 +145,7 @@ func (a *app) checkCluster(ctx context.Context) (checkup, error) {
 	}
 
 	cluster := clusterOf(answers, members)
+	cluster.Faults = append(found.faults, cluster.Faults...)
 	if cluster.Leader != nil && len(members) == 0 {
 		cluster.Faults = append(cluster.Faults, health.MembersUnread())
 	}
@@ -173,7 +175,10 @@ func clusterOf(answers []answer, members []*metasrvpb.Member) health.Cluster {
 	if claims := claimed(answers); len(claims) > 0 {
 		c.Faults = append(c.Faults, claims...)
 	} else {
-		c.Faults = append(c.Faults, mixed(answers)...)
+		// The address of a member is the right endpoint, whoever answers there: see misplaced.
+		c.Faults = append(c.Faults, mixed(slices.DeleteFunc(slices.Clone(answers), func(a answer) bool {
+			return a.foreign && len(owners(members, a.endpoint)) > 0
+		}))...)
 	}
 	if leader == nil {
 		c.Faults = append(c.Faults, leaderless(answers))
@@ -181,7 +186,7 @@ func clusterOf(answers []answer, members []*metasrvpb.Member) health.Cluster {
 	voters := map[string]bool{}
 	for _, m := range members {
 		voters[m.GetId()] = m.GetVoter()
-		if slices.ContainsFunc(answers, func(a answer) bool { return a.err == nil && a.id == m.GetId() }) {
+		if slices.ContainsFunc(answers, func(a answer) bool { return a.err == nil && !a.foreign && a.id == m.GetId() }) {
 			continue
 		}
 		c.Members = append(c.Members, health.Member{ID: m.GetId(), Voter: m.GetVoter(), NonVoter: !m.GetVoter()})
@@ -190,7 +195,8 @@ func clusterOf(answers []answer, members []*metasrvpb.Member) health.Cluster {
 		}
 	}
 	for _, a := range answers {
-		if a.err == nil {
+		counted := slices.ContainsFunc(c.Members, func(m health.Member) bool { return m.ID == a.id }) // a copy has no second vote
+		if a.err == nil && !a.foreign && !counted {
 			votes, listed := voters[a.id]
 			c.Members = append(c.Members, health.Member{ID: a.id, Voter: votes, NonVoter: listed && !votes, Status: a.status})
 		}
@@ -208,7 +214,7 @@ func nobody(answers []answer) bool {
 func leaderOf(answers []answer) *answer {
 	var leader *answer
 	for i, a := range answers {
-		if a.err == nil && a.role() == "leader" && (leader == nil || a.status.Term > leader.status.Term) {
+		if a.err == nil && !a.foreign && a.role() == "leader" && (leader == nil || a.status.Term > leader.status.Term) {
 			leader = &answers[i]
 		}
 	}
@@ -235,6 +241,8 @@ func unanswered(answers []answer, led bool) (faults []health.Problem) {
 			faults = append(faults, health.CallerRefused(a.id, a.failure(), causeOf(a.err).refusal))
 		case a.id == "":
 			faults = append(faults, health.EndpointSilent(a.failure()))
+		case a.heard && !a.inTime():
+			faults = append(faults, health.ClientPortHangs(a.id, a.failure(), a.id == namedLeader(answers)))
 		default:
 			faults = append(faults, health.MemberUnreached(a.id, a.failure(), led))
 		}
@@ -259,7 +267,7 @@ func unled(answers []answer, leader *answer) (faults []health.Problem) {
 	cluster := leader.status.GetHeader().GetClusterId()
 	for _, a := range answers {
 		isMember := a.err == nil && a.status.GetWaitsFor() == "" && a.status.GetHeader().GetClusterId() == cluster
-		if isMember && a.status.GetLeader().GetId() == "" {
+		if isMember && a.status.GetLeader().GetId() == "" && !health.KeepsEntries(a.status.GetProblems(), a.id) {
 			m := a.status.GetMember()
 			faults = append(faults, health.MemberDeaf(m.GetId(), a.endpoint, m.GetRaftAddr(), leader.status.GetMember().GetId()))
 		}
@@ -316,7 +324,11 @@ func (a *app) showStatus(verdict health.Verdict, answers []answer, stats *metasr
 			continue
 		}
 		s := a.status
-		g.row(s.GetMember().GetId(), a.endpoint, a.role(), number(s.Term), number(s.GetHeader().GetRevision()),
+		role := a.role()
+		if a.foreign {
+			role = "other cluster"
+		}
+		g.row(s.GetMember().GetId(), a.endpoint, role, number(s.Term), number(s.GetHeader().GetRevision()),
 			number(s.AppliedIndex), number(s.FlushedIndex), size(uint64(max(0, s.ImageBytes))),
 			span(millis(s.UptimeMs)), s.GetMember().GetVersion())
 	}

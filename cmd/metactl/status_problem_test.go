@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/internal/health"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -53,11 +54,25 @@ func exampleProblems() map[string][]health.Problem {
 			health.IncarnationsMixed(77, health.Incarnation{Endpoint: "10.0.0.1:3002"}, health.Incarnation{Endpoint: "10.0.0.2:3002", ID: 9, Generation: 1}),
 			health.IncarnationsMixed(77, health.Incarnation{Endpoint: "10.0.0.1:3002", ID: 8}, health.Incarnation{Endpoint: "10.0.0.2:3002", ID: 9}),
 		},
-		"Waiting":    {health.Waiting("m1", founders), health.Waiting("m4", add)},
-		"Starting":   {health.Starting()},
-		"TakingOver": {health.TakingOver("m1")},
-		"DiskFull":   {health.DiskFull("the disk of member m2 is full")},
-		"LeaseWait":  {health.LeaseWait("regions that node 3 leads wait until 14:05:10 UTC for its last lease")},
+		"EntriesLost":       {health.EntriesLost("m1", errors.New("member m1 has committed entries that the other members have lost"))},
+		"MemberCopied":      {health.MemberCopied("m1", "at 10.0.0.1:3002 and at 10.0.0.2:3002")},
+		"NodesMissMember":   {health.NodesMissMember("m1", "10.0.0.1:3002", []uint64{4, 5})},
+		"ClientPortHangs":   {health.ClientPortHangs("m3", silent, true), health.ClientPortHangs("m3", silent, false)},
+		"OtherAtAddress":    {health.OtherAtAddress("m1", "10.0.0.1:3002", "m2", 5)},
+		"OutOfFiles":        {health.OutOfFiles("m1", 784, 1024)},
+		"OutOfConnections":  {health.OutOfConnections("m1", 100)},
+		"DiskSlow":          {health.DiskSlow("m1", time.Second)},
+		"MembersOnLoopback": {health.MembersOnLoopback([]string{"m1", "m2"}, "127.0.0.1:3002")},
+		"MembersMissing":    {health.MembersMissing(2, []string{"m2", "m3"}, "recovery")},
+		"PromotionDue":      {health.PromotionDue("m4")},
+		"NodesShareAddress": {health.NodesShareAddress([]metasrv.NodeID{1, 2}, "10.0.0.4:4001")},
+		"RegionsInOneZone":  {health.RegionsInOneZone(2, 1024<<32, "eu")},
+		"DropsWait":         {health.DropsWait(2, 7)},
+		"Waiting":           {health.Waiting("m1", founders), health.Waiting("m4", add)},
+		"Starting":          {health.Starting()},
+		"TakingOver":        {health.TakingOver("m1")},
+		"DiskFull":          {health.DiskFull("the disk of member m2 is full")},
+		"LeaseWait":         {health.LeaseWait("regions that node 3 leads wait until 14:05:10 UTC for its last lease")},
 	}
 	for refusal := range health.NotAMember + 1 {
 		for _, id := range []string{"m2", ""} {
@@ -110,7 +125,7 @@ func checkRemedy(line string) error {
 	if args, is := strings.CutPrefix(line, "metactl "); is {
 		return checkCommand(args)
 	}
-	others := regexp.MustCompile(`^(metasrv (recover|restore)|systemctl (start|stop|restart|disable --now) metasrv|mv \S+ \S+)$`)
+	others := regexp.MustCompile(`^(metasrv (recover|restore)|systemctl (start|stop|restart|reload|disable --now) metasrv|mv \S+ \S+)$`)
 	if !others.MatchString(line) {
 		return errors.New("the test doesn't know this command")
 	}

@@ -40,6 +40,7 @@ func newConfigCheckCommand() *cobra.Command {
 		Use:   "check FILE…",
 		Short: "List all faults of configuration files",
 		Long: `Lists all faults of configuration files, and exits with 1 if there are any. It reads only these files, and no METASRV_* variables.
+It warns of likely mistakes, such as $HOME in a value or a size without a unit. Warnings leave the exit code at 0.
 It doesn't look at the folders, certificates and addresses that a file names.`,
 		Example: `  metasrv config check /etc/metasrv/metasrv.toml`,
 		Args: func(cmd *cobra.Command, args []string) error {
@@ -85,8 +86,8 @@ func checkConfig(out io.Writer, path string) error {
 }
 
 // inspect returns the faults of a configuration file, by line. Warnings concern settings that a
-// flag or a variable may add, or that only a member without data reads. err says that the file
-// can't be read.
+// flag or a variable may add, that only a member without data reads, or that are likely mistakes.
+// err says that the file can't be read.
 func inspect(path string) (faults []error, warnings []string, err error) {
 	file, err := configfile.Read(path)
 	if _, faulty := errors.AsType[*configfile.Fault](err); err != nil && !faulty {
@@ -115,6 +116,15 @@ func inspect(path string) (faults []error, warnings []string, err error) {
 			}
 		}
 	}
+	if why := unreachableForClients(&cfg); why != "" {
+		// If the file is that of one member, nothing else is expected to add the address.
+		if flags.Changed("member-id") && !flags.Changed("grpc-addr") && !flags.Changed("advertise-grpc-addr") {
+			faults = append(faults, &configfile.Fault{Path: path, Message: "grpc-addr is missing: " + why})
+		} else {
+			warnings = append(warnings, why)
+		}
+	}
+	warnings = append(warnings, doubts(file, flags)...)
 	slices.SortStableFunc(faults, func(a, b error) int { return cmp.Compare(lineOf(a), lineOf(b)) })
 	return faults, warnings, nil
 }

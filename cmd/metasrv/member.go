@@ -25,6 +25,7 @@ type member struct {
 	initialState, logStore string
 	logEntries             uint64
 	election               time.Duration
+	priority               uint32
 }
 
 func newMember() *member { return &member{cfg: server.Default()} }
@@ -57,6 +58,8 @@ func (m *member) register(flags *pflag.FlagSet) {
 	registerBackups(flags, &cfg.Backups)
 	flags.DurationVar(&m.election, "election-timeout", cfg.Timing.Election,
 		"`DURATION` time without contact after which members elect another metasrv leader. The same for all members")
+	flags.Uint32Var(&m.priority, "leader-priority", raftfsm.DefaultLeaderPriority,
+		"`N` the working member with the highest number becomes the metasrv leader. 0: this member leads only if no other can")
 	flags.DurationVar(&cfg.Timing.DiskTimeout, "disk-timeout", cfg.Timing.DiskTimeout,
 		"`DURATION` longest time for a call to the disk. After that, the member ends, and the others go on. 0: no limit")
 	flags.StringVar(&cfg.PlatformURL, "platform-url", "",
@@ -83,7 +86,7 @@ func (m *member) config() (server.Config, error) {
 	cfg.InitialCluster, cfg.InitialClusterState = founders, raftfsm.ClusterState(m.initialState)
 	cfg.Timing = cfg.Timing.WithElection(m.election)
 	cfg.LogStore, cfg.Log = logstore.Kind(m.logStore), logstore.RetainEntries(m.logEntries)
-	cfg.Version = cli.Version()
+	cfg.Version, cfg.LeaderPriority = cli.Version(), new(m.priority)
 	return cfg, errors.Join(errs...)
 }
 

@@ -48,7 +48,8 @@ func newRestoreCommand() *cobra.Command {
 		Use:   "restore FILE",
 		Short: "Create the first member of a cluster from a snapshot",
 		Long: `Creates the data folder of a member from a snapshot of "metactl snapshot save", or from a scheduled backup, which may be at
-s3://BUCKET/PREFIX. Start the member with this folder. It is a cluster of one member. Add the others with "metactl member add".
+s3://BUCKET/PREFIX. With - as FILE, it reads the standard input. Start the member with this folder. It is a cluster of one member.
+Add the others with "metactl member add".
 
 Stop the old members first. An old member that dials --raft-addr later ends for ever. So --raft-addr can't be the address of an
 old member while a majority of the old members answers.
@@ -64,8 +65,12 @@ in quarantine, without failover and repairs, until somebody confirms the state w
 			return nil
 		},
 	}
-	return withNewFolder(cmd, func(out io.Writer, cfg *server.Config, file string) (raftfsm.Found, error) {
-		found, err := server.Restore(cfg, file)
+	return withNewFolder(cmd, func(out io.Writer, cfg *server.Config, file string) (found raftfsm.Found, err error) {
+		if file == "-" {
+			found, err = server.RestoreFrom(cfg, cmd.InOrStdin(), "the standard input")
+		} else {
+			found, err = server.Restore(cfg, file)
+		}
 		if err == nil {
 			_, _ = fmt.Fprintf(out, "restored revision %d of cluster %d (%d keys) into %s\n", found.Revision, found.ClusterID, found.Keys, cfg.DataDir)
 		}
@@ -153,8 +158,8 @@ func printNext(out io.Writer, cfg *server.Config, found raftfsm.Found, from *sou
 	_, _ = fmt.Fprintf(out, `
 Next:
   1. start it        %s …
-  2. add the others  metactl member add NEW-ID --raft-addr HOST:PORT, each with an empty folder and --initial-cluster-state existing,
-                     and then metactl member promote NEW-ID
+  2. add the others  metactl member add NEW-ID --raft-addr HOST:PORT --promote, each with an empty folder and
+                     --initial-cluster-state existing
   3. look            metactl quarantine show
   4. confirm         metactl quarantine end %d
 `, start, found.ClusterID)

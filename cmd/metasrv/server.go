@@ -40,6 +40,9 @@ func newServerCommand() *cobra.Command {
 		defer caught.release()
 		memory := heap.Prepare(cfg.Logger)
 		defer openTraces(cmd, &cfg)()
+		if why := unreachableForClients(&cfg); why != "" {
+			cfg.Logger.Warn(why)
+		}
 		s, err := server.Start(cfg)
 		if err != nil {
 			return err

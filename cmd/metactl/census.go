@@ -1,0 +1,259 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/metasrv/metasrv/internal/health"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+// census has the answers of all members of a cluster. An address doesn't prove who answers there,
+// so each answer counts for the member that has given it.
+type census struct {
+	// answers has one answer for each process, and one for each member and endpoint without an
+	// answer. Successful answers come first. They are sorted by member.
+	answers []answer
+	members []*metasrvpb.Member
+	// faults name the members at whose addresses others answer, and the members that run twice.
+	faults []health.Problem
+}
+
+const (
+	// redialAfter is how long the advertised addresses get before an endpoint is dialled again.
+	redialAfter = 300 * time.Millisecond
+	// redialsPerMember limits the connections to an endpoint that may be a load balancer.
+	redialsPerMember = 6
+)
+
+// askCluster returns the answers and the members of takeCensus.
+func (a *app) askCluster(ctx context.Context) ([]answer, []*metasrvpb.Member) {
+	c := a.takeCensus(ctx)
+	return c.answers, c.members
+}
+
+// takeCensus asks the endpoints and the members that they name.
+func (a *app) takeCensus(ctx context.Context) census {
+	var given, others []answer
+	at := make([]*metasrvpb.Member, len(a.endpoints))
+	var asking, naming sync.WaitGroup
+	asking.Go(func() { given = a.askAll(ctx, a.endpoints) })
+	list := a.findMembers(ctx)
+	members := list.GetMembers()
+	lookup, stopLookup := context.WithCancel(ctx)
+	defer stopLookup()
+	naming.Go(func() {
+		for i, e := range a.endpoints {
+			at[i] = memberAt(lookup, e, members)
+		}
+	})
+	var more []string
+	for _, m := range members {
+		if addr := m.GetGrpcAddr(); addr != "" && !slices.Contains(a.endpoints, addr) && !slices.Contains(more, addr) {
+			more = append(more, addr)
+		}
+	}
+	advertised, stopOthers := context.WithCancel(ctx)
+	defer stopOthers()
+	asked := make(chan []answer, 1)
+	go func() { asked <- a.askAll(advertised, more) }()
+	asking.Wait()
+	if len(unanswering(list, given)) > 0 {
+		select {
+		case others = <-asked:
+			asked <- others
+		case <-time.After(redialAfter):
+		}
+	}
+	behind := a.redial(ctx, list, slices.Concat(given, others))
+	if !slices.ContainsFunc(unanswering(list, slices.Concat(given, behind)), func(m *metasrvpb.Member) bool { return slices.Contains(more, m.GetGrpcAddr()) }) {
+		stopOthers() // the advertised addresses may not be reachable from here
+	}
+	if !slices.ContainsFunc(given, func(a answer) bool { return a.err != nil }) {
+		stopLookup() // each member has named itself
+	}
+	naming.Wait()
+	others = <-asked
+	for i := range given {
+		given[i].id = cmp.Or(given[i].id, at[i].GetId())
+	}
+	return countAnswers(list, slices.Concat(given, behind), others)
+}
+
+// isFrom reports whether a member of the listed cluster has given an answer.
+func (a answer) isFrom(list *metasrvpb.ListMembersResponse, m *metasrvpb.Member) bool {
+	return a.err == nil && a.id == m.GetId() && !a.isForeign(list)
+}
+
+// isForeign reports whether an answer is from another cluster than a list.
+func (a answer) isForeign(list *metasrvpb.ListMembersResponse) bool {
+	own, listed := a.status.GetHeader().GetClusterId(), list.GetHeader().GetClusterId()
+	return own != 0 && listed != 0 && own != listed
+}
+
+// unanswering returns the members that have given none of the answers.
+func unanswering(list *metasrvpb.ListMembersResponse, answers []answer) []*metasrvpb.Member {
+	return slices.DeleteFunc(slices.Clone(list.GetMembers()), func(m *metasrvpb.Member) bool {
+		return slices.ContainsFunc(answers, func(a answer) bool { return a.isFrom(list, m) })
+	})
+}
+
+// owners returns the members that advertise an address.
+func owners(members []*metasrvpb.Member, addr string) []*metasrvpb.Member {
+	return slices.DeleteFunc(slices.Clone(members), func(m *metasrvpb.Member) bool { return m.GetGrpcAddr() != addr })
+}
+
+// redial asks again at each address that may be a load balancer, while members have not answered.
+// It returns the answers of further members.
+func (a *app) redial(ctx context.Context, list *metasrvpb.ListMembersResponse, answers []answer) (found []answer) {
+	for _, first := range answers {
+		if first.err != nil || first.isForeign(list) || len(owners(list.GetMembers(), first.endpoint)) == 1 {
+			continue
+		}
+		balances := false
+		for n := 0; n < redialsPerMember*len(list.GetMembers()) && (balances || n < redialsPerMember); n++ {
+			missing := unanswering(list, slices.Concat(answers, found))
+			if len(missing) == 0 || ctx.Err() != nil {
+				return found
+			}
+			next := a.askAll(ctx, []string{first.endpoint})[0]
+			balances = balances || next.id != first.id
+			if slices.ContainsFunc(missing, func(m *metasrvpb.Member) bool { return next.isFrom(list, m) }) {
+				found = append(found, next)
+			}
+		}
+	}
+	return found
+}
+
+// countAnswers returns the census of the answers at the endpoints, and at the other addresses of
+// the members.
+func countAnswers(list *metasrvpb.ListMembersResponse, given, others []answer) census {
+	c := census{members: list.GetMembers(), answers: given}
+	all := slices.Concat(given, others)
+	for _, other := range others {
+		other.id = cmp.Or(other.id, owners(c.members, other.endpoint)[0].GetId())
+		known := slices.ContainsFunc(given, func(a answer) bool {
+			switch {
+			case a.id != other.id || a.isForeign(list) || other.isForeign(list):
+				return false
+			case a.err == nil:
+				return other.err != nil // two answers may be from two processes
+			}
+			return !a.contact().speaks() // if the certificate is not for the endpoint, it may be for the address of the member
+		})
+		if !known {
+			c.answers = append(c.answers, other)
+		}
+	}
+	for i := range c.answers {
+		a := &c.answers[i]
+		a.foreign, a.heard = a.isForeign(list), isHeard(list, a.id)
+	}
+	slices.SortStableFunc(c.answers, func(a, b answer) int {
+		return cmp.Or(btoi(a.err != nil)-btoi(b.err != nil), btoi(a.foreign)-btoi(b.foreign), cmp.Compare(a.id, b.id))
+	})
+	// An address and its alias lead to the same process.
+	c.answers = slices.CompactFunc(c.answers, func(a, b answer) bool {
+		return a.err == nil && b.err == nil && a.id == b.id && a.id != "" && a.foreign == b.foreign && a.status.GetProcess() == b.status.GetProcess()
+	})
+	c.faults = slices.Concat(misplaced(list, all), copies(c.answers))
+	return c
+}
+
+// isHeard reports whether a list shows that a member takes part in raft at present. Only the list
+// of the metasrv leader shows that for all members.
+func isHeard(list *metasrvpb.ListMembersResponse, id string) bool {
+	return slices.ContainsFunc(list.GetMembers(), func(m *metasrvpb.Member) bool {
+		return m.GetId() == id && (m.GetLeader() || isFromLeader(list) && m.GetSilentMs() == 0)
+	})
+}
+
+func isFromLeader(list *metasrvpb.ListMembersResponse) bool {
+	return slices.ContainsFunc(list.GetMembers(), func(m *metasrvpb.Member) bool { return m.GetLeader() && m.GetId() == list.GetHeader().GetMember() })
+}
+
+// misplaced returns the problems of members at whose addresses only others have answered.
+func misplaced(list *metasrvpb.ListMembersResponse, answers []answer) (faults []health.Problem) {
+	for _, m := range list.GetMembers() {
+		there := slices.DeleteFunc(slices.Clone(answers), func(a answer) bool { return a.err != nil || a.endpoint != m.GetGrpcAddr() })
+		proof := there
+		if len(owners(list.GetMembers(), m.GetGrpcAddr())) > 1 { // a load balancer, which needn't have chosen this member
+			proof = answers
+		}
+		if len(there) == 0 || there[0].status.GetClaimedBy() != "" || slices.ContainsFunc(proof, func(a answer) bool { return a.isFrom(list, m) }) {
+			continue
+		}
+		var cluster uint64
+		if there[0].isForeign(list) {
+			cluster = there[0].status.GetHeader().GetClusterId()
+		}
+		faults = append(faults, health.OtherAtAddress(m.GetId(), m.GetGrpcAddr(), there[0].id, cluster))
+	}
+	return faults
+}
+
+// copies returns the problems of members that have answered from two processes in one incarnation
+// of the cluster. answers are sorted.
+func copies(answers []answer) (faults []health.Problem) {
+	for i := 1; i < len(answers); i++ {
+		a, b := answers[i-1], answers[i]
+		x, y := a.status.GetHeader(), b.status.GetHeader()
+		if a.id == b.id && x.GetClusterId() != 0 && x.GetClusterId() == y.GetClusterId() && x.GetClusterIncarnation() == y.GetClusterIncarnation() {
+			faults = append(faults, health.MemberCopied(a.id, "at "+a.endpoint+" and at "+b.endpoint))
+		}
+	}
+	return faults
+}
+
+// findMembers returns the members according to the cluster that most endpoints belong to, or nil.
+// It prefers the list of the metasrv leader. An endpoint that hangs takes half of the time, so the
+// rest is left for asking the members.
+func (a *app) findMembers(ctx context.Context) (best *metasrvpb.ListMembersResponse) {
+	if end, limited := ctx.Deadline(); limited {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, time.Until(end)/2)
+		defer cancel()
+	}
+	lists := make([]*metasrvpb.ListMembersResponse, len(a.endpoints))
+	var wg sync.WaitGroup
+	for i, e := range a.endpoints {
+		wg.Go(func() { lists[i] = a.membersOf(ctx, e) })
+	}
+	wg.Wait()
+	lists = slices.DeleteFunc(lists, func(l *metasrvpb.ListMembersResponse) bool { return len(l.GetMembers()) == 0 })
+	// A cluster counts once for each endpoint that belongs to it, or that it lists as a member.
+	weight := func(l *metasrvpb.ListMembersResponse) (n int) {
+		for _, other := range lists {
+			n += btoi(other.GetHeader().GetClusterId() == l.GetHeader().GetClusterId())
+		}
+		for _, e := range a.endpoints {
+			n += btoi(len(owners(l.GetMembers(), e)) > 0)
+		}
+		return n
+	}
+	for _, l := range lists {
+		own, other := l.GetHeader(), best.GetHeader()
+		same := own.GetClusterId() == other.GetClusterId()
+		if best == nil || !same && weight(l) > weight(best) || same && own.GetClusterIncarnation() == other.GetClusterIncarnation() && isFromLeader(l) && !isFromLeader(best) {
+			best = l
+		}
+	}
+	return best
+}
+
+// membersOf returns the members according to an endpoint, or nil if it doesn't answer.
+func (a *app) membersOf(ctx context.Context, endpoint string) *metasrvpb.ListMembersResponse {
+	conn, err := a.connect(endpoint)
+	if err != nil {
+		return nil
+	}
+	defer conn.Close()
+	resp, _ := metasrvpb.NewClusterClient(conn).ListMembers(ctx, &metasrvpb.ListMembersRequest{ // nil after an error
+		Header: &metasrvpb.RequestHeader{ReadLevel: metasrvpb.ReadLevel_READ_LEVEL_STALE},
+	})
+	return resp
+}

@@ -1,0 +1,71 @@
+package main
+
+import (
+	"fmt"
+	"net"
+	"regexp"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"github.com/metasrv/metasrv/cmd/internal/configfile"
+	"github.com/metasrv/metasrv/server"
+)
+
+var (
+	// variable matches what a shell or systemd would replace.
+	variable = regexp.MustCompile(`\$[A-Za-z_]\w*|\$\{[^}]*\}|\$\([^)]*\)`)
+	// remoteFolder matches a folder as mount and scp name it, such as nas:/export or
+	// ann@nas:backups.
+	remoteFolder = regexp.MustCompile(`^[\w.@-]+:`)
+)
+
+// doubts returns warnings about values that are valid, but probably not what was meant.
+func doubts(file *configfile.File, flags *pflag.FlagSet) (warnings []string) {
+	for _, s := range file.Settings {
+		for _, value := range s.Values {
+			if doubt := doubtOf(flags.Lookup(s.Name), value); doubt != "" {
+				warnings = append(warnings, fmt.Sprintf("line %d: %s %s", s.Line, s.Name, doubt))
+			}
+		}
+	}
+	return warnings
+}
+
+// doubtOf returns what is odd about the value of a flag, or "".
+func doubtOf(flag *pflag.Flag, value string) string {
+	if flag == nil {
+		return ""
+	}
+	number, err := strconv.ParseUint(value, 10, 64)
+	switch found := variable.FindString(value); {
+	case found != "":
+		return fmt.Sprintf("has %s, which is not replaced in this file. Write the value itself, or set %s in the environment", found, server.EnvName(flag.Name))
+	case value == "~" || strings.HasPrefix(value, "~/"):
+		return "begins with ~, which is not replaced in this file. Write the whole path"
+	case flag.Value.Type() == "size" && err == nil && number > 0 && number < 1<<20:
+		return fmt.Sprintf(`is %d bytes, because it has no unit. For megabytes, write "%dMiB"`, number, number)
+	case (flag.Name == "backup-to" || flag.Name == "data-dir") && remoteFolder.MatchString(value) && !strings.Contains(value, "://"):
+		return fmt.Sprintf("is the local folder ./%s, not a folder on another machine. Mount that folder, and name the mount point", value)
+	}
+	return ""
+}
+
+// unreachableForClients returns why clients on other machines can't follow a redirect to a member
+// that has other members on other machines, or "".
+func unreachableForClients(cfg *server.Config) string {
+	isLocal := func(advertised, listen string) bool {
+		if advertised == "" {
+			advertised = listen
+		}
+		host, _, _ := net.SplitHostPort(advertised)
+		return host == "localhost" || net.ParseIP(host).IsLoopback()
+	}
+	alone := len(cfg.InitialCluster) < 2 && cfg.InitialClusterState != "existing"
+	if alone || isLocal(cfg.AdvertiseRaftAddr, cfg.RaftAddr) || !isLocal(cfg.AdvertiseGRPCAddr, cfg.GRPCAddr) {
+		return ""
+	}
+	return "other members reach this member from their machines, but it tells clients a loopback address. " +
+		"Then clients can't follow redirects to it. Set grpc-addr to an address of this machine"
+}
