@@ -16,6 +16,8 @@ import (
 type Links struct {
 	// pids has the process ids by name.
 	pids sync.Map
+	// targets has a target for the address of each proxy.
+	targets sync.Map
 
 	mu      sync.Mutex
 	held    map[link]chan struct{}
@@ -27,6 +29,9 @@ type Links struct {
 
 // link is one direction between two processes.
 type link struct{ from, to string }
+
+// target is the process to which a proxy connects, and its address.
+type target struct{ name, addr string }
 
 // New returns Links without proxies.
 func New() *Links { return &Links{held: map[link]chan struct{}{}, conns: map[net.Conn]link{}} }
@@ -41,9 +46,14 @@ func (l *Links) Listen(name, addr string) (via string, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.ports = append(l.ports, port)
-	l.running.Go(func() { l.accept(port, name, addr) })
+	l.Route(port.Addr().String(), name, addr)
+	l.running.Go(func() { l.accept(port) })
 	return port.Addr().String(), nil
 }
+
+// Route makes the proxy at via lead to another process, like a changed DNS record: connections that
+// exist stay as they are. With an empty addr, the proxy closes new connections.
+func (l *Links) Route(via, name, addr string) { l.targets.Store(via, target{name, addr}) }
 
 // Started sets the process id for a name. The proxies refuse connections from processes without a
 // name.
@@ -99,13 +109,18 @@ func (l *Links) Reset(name string) {
 	}
 }
 
-func (l *Links) accept(port net.Listener, to, addr string) {
+func (l *Links) accept(port net.Listener) {
 	for {
 		conn, err := port.Accept()
 		if err != nil {
 			return
 		}
-		l.running.Go(func() { l.serve(conn, to, addr) })
+		stored, _ := l.targets.Load(port.Addr().String())
+		if to, _ := stored.(target); to.addr != "" {
+			l.running.Go(func() { l.serve(conn, to.name, to.addr) })
+			continue
+		}
+		_ = conn.Close()
 	}
 }
 

@@ -113,6 +113,10 @@ func (f *faults) restartMember(m *local.Member) { f.check(f.startMember(m)) }
 func (f *faults) restartGracefully(m *local.Member) {
 	f.stopMembers(m)
 	f.restartMember(m)
+	f.awaitReady(m)
+}
+
+func (f *faults) awaitReady(m *local.Member) {
 	f.insist(m.Name+" is ready after its restart", func(ctx context.Context) error {
 		if !m.Ready(ctx) {
 			return errors.New("it says that it is not")

@@ -54,9 +54,9 @@ func newFaults(c *chaos) *faults {
 	f.calms = &lane{name: "calm", faults: calmFaults}
 	f.restores = &lane{name: "restore", faults: restoreFaults}
 	for i, l := range []*lane{
-		{name: "datanode", pause: time.Second, faults: datanodeFaults},
+		{name: "datanode", pause: time.Second, faults: slices.Concat(datanodeFaults, datanodeAddressFaults)},
 		{name: "second datanode", pause: 4 * time.Second, faults: datanodeFaults},
-		{name: "member", pause: 3 * time.Second, faults: memberFaults, alone: &f.members},
+		{name: "member", pause: 3 * time.Second, faults: slices.Concat(memberFaults, memberAddressFaults), alone: &f.members},
 		{name: "frontend", pause: 20 * time.Second, faults: frontendFaults},
 		{name: "operator", pause: 3 * time.Second, faults: operatorFaults},
 		{name: "several at once", pause: time.Second, faults: severalFaults},

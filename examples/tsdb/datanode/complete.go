@@ -112,7 +112,7 @@ func (g *region) checkEnd(committed uint64) error {
 }
 
 func (s *Service) ask(ctx context.Context, peer *metasrvpb.Peer, request *tsdbpb.ConfirmRequest) (*tsdbpb.ConfirmResponse, error) {
-	c, err := s.peer(peer.GetAddr())
+	c, err := s.peer(peer)
 	if err != nil {
 		return nil, err
 	}

@@ -210,7 +210,7 @@ type sent struct {
 
 // send sends the records after a position to the follower and waits until they are stored.
 func (f *follower) send(peer *metasrvpb.Peer, previous store.Position, records []*tsdbpb.LogRecord) (sent, error) {
-	c, err := f.l.region.service.peer(peer.GetAddr())
+	c, err := f.l.region.service.peer(peer)
 	if err != nil {
 		return sent{}, err
 	}

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"math"
 	"net"
+	"slices"
 	"syscall"
 	"time"
 
@@ -284,7 +285,8 @@ func (n *node) bind() {
 
 // serve answers requests and sends heartbeats until ctx ends or the heartbeats fail.
 func (n *node) serve(ctx context.Context, listener net.Listener) error {
-	server := grpc.NewServer(append(append(n.security.ServerOptions(), spans.ServerOptions()...),
+	own := client.Addressee{Cluster: n.task.ClusterID, Node: n.config.NodeID}
+	server := grpc.NewServer(append(slices.Concat(n.security.ServerOptions(), spans.ServerOptions(), own.ServerOptions()),
 		grpc.MaxRecvMsgSize(maxMessage), grpc.MaxSendMsgSize(maxMessage),
 		// A client that hangs during a copy or a query would otherwise keep a file open for ever.
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: silenceLimit, Timeout: silenceLimit / 2}),

@@ -12,6 +12,7 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/examples/tsdb/internal/conns"
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
 // newPeers returns the pool of connections to other datanodes.
@@ -21,6 +22,7 @@ func (s *Service) newPeers(network Network) *conns.Pool {
 		options = s.security.DialOptionsOver(network.Dial)
 	}
 	return conns.New(conns.Config{
+		Cluster: s.store.ClusterID,
 		Options: append(options,
 			grpc.WithNoProxy(),              // a proxy in the environment is for external servers
 			grpc.WithDisableServiceConfig(), // DNS is used for addresses only
@@ -34,13 +36,13 @@ func (s *Service) newPeers(network Network) *conns.Pool {
 				MinConnectTimeout: 2 * time.Second,
 			}),
 		),
-		Opened: func(addr string, c *grpc.ClientConn) { s.begin(func() { s.followConnection(addr, c) }) },
+		Opened: func(to conns.Node, c *grpc.ClientConn) { s.begin(func() { s.followConnection(to, c) }) },
 	})
 }
 
-// peer returns a client of the datanode at an address.
-func (s *Service) peer(addr string) (tsdbpb.DatanodeClient, error) {
-	c, err := s.peers.Get(addr)
+// peer returns a client of another datanode.
+func (s *Service) peer(p *metasrvpb.Peer) (tsdbpb.DatanodeClient, error) {
+	c, err := s.peers.Get(conns.Of(p))
 	if errors.Is(err, conns.ErrClosed) {
 		return nil, metasrv.ErrNotReady.With("node %s is stopping", s.node)
 	}
@@ -51,28 +53,28 @@ func (s *Service) peer(addr string) (tsdbpb.DatanodeClient, error) {
 }
 
 // followConnection watches a connection. Whenever it is established, the region leaders on this
-// node ask the followers at the address where their logs end. Their process may have restarted on
+// node ask the followers at its other end where their logs end. Their process may have restarted on
 // an older copy of its disk, and in a region without writes nobody would notice.
-func (s *Service) followConnection(addr string, c *grpc.ClientConn) {
+func (s *Service) followConnection(to conns.Node, c *grpc.ClientConn) {
 	for state := c.GetState(); state != connectivity.Shutdown && c.WaitForStateChange(s.ctx, state); {
 		state = c.GetState()
 		switch state {
 		case connectivity.Idle, connectivity.Shutdown: // without a call for a long time
-			if !s.followersAt(addr, func(*follower) {}) {
+			if !s.followersAt(to, func(*follower) {}) {
 				continue
 			}
-			if present, err := s.peers.Get(addr); err == nil {
+			if present, err := s.peers.Get(to); err == nil {
 				present.Connect()
 			}
 		case connectivity.Ready:
-			s.followersAt(addr, (*follower).doubt)
+			s.followersAt(to, (*follower).doubt)
 		}
 	}
 }
 
-// followersAt calls fn for each follower at the address to which a region leader on this node
+// followersAt calls fn for each follower on a node to which a region leader on this node
 // replicates. It reports whether there are any.
-func (s *Service) followersAt(addr string, fn func(*follower)) (found bool) {
+func (s *Service) followersAt(to conns.Node, fn func(*follower)) (found bool) {
 	for _, g := range s.allRegions() {
 		l := g.leadership()
 		if l == nil {
@@ -80,7 +82,7 @@ func (s *Service) followersAt(addr string, fn func(*follower)) (found bool) {
 		}
 		l.mu.Lock()
 		for _, f := range l.followers {
-			if f.peer.GetAddr() == addr {
+			if conns.Of(f.peer) == to {
 				found = true
 				fn(f)
 			}

@@ -87,7 +87,7 @@ func (l *leadership) hold() {
 }
 
 func (f *follower) copyTo(peer *metasrvpb.Peer, path string) (err error) {
-	c, err := f.l.region.service.peer(peer.GetAddr())
+	c, err := f.l.region.service.peer(peer)
 	if err != nil {
 		return err
 	}

@@ -100,7 +100,7 @@ func New(cfg Config) *Cluster {
 		catalog: cfg.Client.Catalog(),
 		router:  cfg.Client.Router(),
 		routes:  client.NewRouteCache(cfg.Client, client.WithRouteLogger(cfg.Logger)),
-		nodes:   newNodes(cfg.Security),
+		nodes:   newNodes(cfg.Security, cfg.Client.ClusterID),
 
 		admission: admission{log: overloadLog{logger: cfg.Logger}},
 		memory:    memory{log: overloadLog{logger: cfg.Logger}},

@@ -166,11 +166,11 @@ func (c *Cluster) createReplica(
 func (c *Cluster) createRegion(
 	ctx context.Context, on client.Endpoint, request *tsdbpb.CreateRegionRequest,
 ) (*tsdbpb.CreateRegionResponse, error) {
-	node, err := c.nodes.datanode(on.Addr)
-	if err != nil {
-		return nil, err
-	}
 	for attempt := 1; ; attempt++ {
+		node, err := c.nodes.datanode(on)
+		if err != nil {
+			return nil, err
+		}
 		callCtx, cancel := context.WithTimeout(ctx, attemptTimeout)
 		resp, err := node.CreateRegion(callCtx, request)
 		cancel()

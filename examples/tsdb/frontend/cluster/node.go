@@ -31,7 +31,7 @@ const attemptTimeout = 5 * time.Second
 // nodes is the pool of connections to datanodes.
 type nodes struct{ *conns.Pool }
 
-func newNodes(own *security.Node) nodes {
+func newNodes(own *security.Node, cluster func() uint64) nodes {
 	options := append(append(own.DialOptions(), spans.DialOptions()...),
 		grpc.WithNoProxy(),              // a proxy in the environment is for external servers
 		grpc.WithDisableServiceConfig(), // DNS is used for addresses only
@@ -45,12 +45,12 @@ func newNodes(own *security.Node) nodes {
 		// A datanode that hangs doesn't close its connections. Keepalive ends such a connection,
 		// and the queries on it.
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: attemptTimeout}))
-	return nodes{conns.New(conns.Config{Options: options})}
+	return nodes{conns.New(conns.Config{Cluster: cluster, Options: options})}
 }
 
-// datanode returns a client of the datanode at an address.
-func (n nodes) datanode(addr string) (tsdbpb.DatanodeClient, error) {
-	conn, err := n.Get(addr)
+// datanode returns a client of the datanode that has a replica.
+func (n nodes) datanode(e client.Endpoint) (tsdbpb.DatanodeClient, error) {
+	conn, err := n.Get(conns.Node{ID: e.NodeID, Addr: e.Addr})
 	if err != nil {
 		return nil, err
 	}

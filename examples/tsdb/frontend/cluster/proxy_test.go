@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/internal/ports"
 
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
@@ -24,9 +25,9 @@ const proxiedVar = "TSDB_TEST_PROXIED"
 // environment.
 func TestConnectionsTakeNoProxy(t *testing.T) {
 	if addr := os.Getenv(proxiedVar); addr != "" {
-		n := newNodes(nil)
+		n := newNodes(nil, func() uint64 { return 0 })
 		defer func() { _ = n.Close() }()
-		node, err := n.datanode(addr)
+		node, err := n.datanode(client.Endpoint{Addr: addr})
 		if err != nil {
 			t.Fatal(err)
 		}

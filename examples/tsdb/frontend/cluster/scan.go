@@ -219,7 +219,7 @@ func (s *scan) replica(
 			err = fmt.Errorf("read of region %s on node %s at %s: %w", r.ID, e.NodeID, e.Addr, err)
 		}
 	}()
-	node, err := s.c.nodes.datanode(e.Addr)
+	node, err := s.c.nodes.datanode(e)
 	if err != nil {
 		return false, err
 	}

@@ -14,6 +14,7 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
 
+	"github.com/metasrv/metasrv/examples/tsdb/internal/conns"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -86,7 +87,7 @@ func (c *Cluster) findUnreachable(ctx context.Context, peers []*metasrvpb.Peer, 
 	var asked sync.WaitGroup
 	for _, p := range peers {
 		asked.Go(func() {
-			if err := c.nodes.reach(attempts, p.GetAddr()); err != nil {
+			if err := c.nodes.reach(attempts, conns.Of(p)); err != nil {
 				mu.Lock()
 				defer mu.Unlock()
 				found[p.GetId()] = fmt.Sprintf("datanode %d can't be reached at %s: %v", p.GetId(), p.GetAddr(), plain(err))
@@ -101,16 +102,16 @@ func (c *Cluster) findUnreachable(ctx context.Context, peers []*metasrvpb.Peer, 
 	return found
 }
 
-// reach waits for a connection to an address. If ctx ends first, it returns the last error.
-func (n nodes) reach(ctx context.Context, addr string) error {
-	conn, err := n.Get(addr)
-	if err != nil {
-		return err
-	}
+// reach waits for a connection to a node. If ctx ends first, it returns the last error.
+func (n nodes) reach(ctx context.Context, to conns.Node) error {
 	var refused error
 	for attempt := 1; ; attempt++ {
+		conn, err := n.Get(to)
+		if err != nil {
+			return err
+		}
 		// Any answer proves the connection, even if the datanode doesn't know the health service.
-		_, err := healthpb.NewHealthClient(conn).Check(ctx, &healthpb.HealthCheckRequest{})
+		_, err = healthpb.NewHealthClient(conn).Check(ctx, &healthpb.HealthCheckRequest{})
 		switch status.Code(err) {
 		case codes.Unavailable:
 			refused = err

@@ -250,7 +250,7 @@ func (w *write) regions(ctx context.Context, of *client.WriteGroup, groups []cli
 }
 
 func (w *write) send(ctx context.Context, g *client.WriteGroup, rows *tsdbpb.RowBatch, id []byte) error {
-	node, err := w.c.nodes.datanode(g.Endpoint.Addr)
+	node, err := w.c.nodes.datanode(g.Endpoint)
 	if err != nil {
 		return err
 	}

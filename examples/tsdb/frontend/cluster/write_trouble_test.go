@@ -40,13 +40,13 @@ func TestWriteWithoutConnectionIsNotStored(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	pool := newNodes(nil)
+	pool := newNodes(nil, func() uint64 { return 0 })
 	defer func() {
 		if err := errors.Join(pool.Close(), silent.Close()); err != nil {
 			t.Error(err)
 		}
 	}()
-	node, err := pool.datanode(silent.Addr().String())
+	node, err := pool.datanode(client.Endpoint{Addr: silent.Addr().String()})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,37 +1,57 @@
 // Package conns has a pool of gRPC connections to other nodes, with one connection for each
-// address. The pool closes unused connections, because their nodes may have moved or may have been
-// removed.
+// node and address. Each request names its node, so that no other node serves it. The pool closes
+// unused connections, because their nodes may have moved or may have been removed.
 package conns
 
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/connectivity"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/client"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
 // ErrClosed is returned by Get after Close.
 var ErrClosed = errors.New("the node is stopping")
 
-// Config configures a Pool. Only the credentials in Options are required.
+// Config configures a Pool. Only Cluster and the credentials in Options are required.
 type Config struct {
+	// Cluster returns the id of the cluster, or 0 while it is unknown.
+	Cluster func() uint64
 	// Unused is how long a connection must be unused before it is closed. The default is 5 min.
 	Unused time.Duration
 	// Options are the dial options for all connections. They must include credentials.
 	Options []grpc.DialOption
 	// Opened is called with each new connection before Get returns it. It may be nil.
-	Opened func(addr string, c *grpc.ClientConn)
+	Opened func(to Node, c *grpc.ClientConn)
 }
+
+// Node is a node at an address.
+type Node struct {
+	ID   metasrv.NodeID
+	Addr string
+}
+
+// Of returns the node that a peer names.
+func Of(p *metasrvpb.Peer) Node { return Node{metasrv.NodeID(p.GetId()), p.GetAddr()} }
+
+// redialAfter is the minimum age at which a connection to the wrong node is replaced.
+const redialAfter = time.Second
 
 // Pool is a pool of connections. It is safe for concurrent use.
 type Pool struct {
 	config Config
 
 	mu     sync.Mutex
-	conns  map[string]*conn
+	conns  map[Node]*conn
 	closed bool
 	// swept is when Get last closed unused connections.
 	swept time.Time
@@ -39,8 +59,19 @@ type Pool struct {
 
 type conn struct {
 	*grpc.ClientConn
-	// taken is when Get last returned the connection.
-	taken time.Time
+	// opened is when the connection was created, and taken when Get last returned it.
+	opened, taken time.Time
+	// misled is set when another node has answered on the connection.
+	misled atomic.Bool
+	// replaced is the previous connection to the node, or nil. It stays open for its calls.
+	replaced *grpc.ClientConn
+}
+
+func (c *conn) close() error {
+	if c.replaced != nil {
+		_ = c.replaced.Close() // fails only if the connection is closed already
+	}
+	return c.Close()
 }
 
 // New returns an empty pool.
@@ -50,34 +81,55 @@ func New(c Config) *Pool {
 	}
 	// After this time without a call, gRPC marks a connection as idle.
 	c.Options = append(c.Options[:len(c.Options):len(c.Options)], grpc.WithIdleTimeout(c.Unused))
-	return &Pool{config: c, conns: map[string]*conn{}}
+	return &Pool{config: c, conns: map[Node]*conn{}}
 }
 
-// Get returns the connection to an address. The connection may not be established yet. Callers must
+// Get returns the connection to a node. The connection may not be established yet. Callers must
 // use it at once and must not store it, because the pool closes unused connections.
-func (p *Pool) Get(addr string) (*grpc.ClientConn, error) {
+func (p *Pool) Get(to Node) (*grpc.ClientConn, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.closed {
 		return nil, ErrClosed
 	}
 	now := time.Now()
-	c := p.conns[addr]
-	if c == nil {
-		// The dialer resolves the name. It needs the name to check the certificate of the node.
-		opened, err := grpc.NewClient("passthrough:///"+addr, p.config.Options...)
-		if err != nil {
-			return nil, fmt.Errorf("node at %s: %w", addr, err)
-		}
-		c = &conn{ClientConn: opened}
-		p.conns[addr] = c
-		if p.config.Opened != nil {
-			p.config.Opened(addr, opened)
+	c := p.conns[to]
+	if c == nil || c.misled.Load() && now.Sub(c.opened) >= redialAfter {
+		var err error
+		if c, err = p.open(to, c); err != nil {
+			return nil, err
 		}
 	}
 	c.taken = now
 	p.sweep(now)
 	return c.ClientConn, nil
+}
+
+// open creates the connection to a node, in place of the connection old, which may be nil. The
+// node's host name may lead to another machine by now. p.mu is held.
+func (p *Pool) open(to Node, old *conn) (c *conn, err error) {
+	c = &conn{opened: time.Now()}
+	// The dialer resolves the name. It needs the name to check the certificate of the node.
+	c.ClientConn, err = grpc.NewClient("passthrough:///"+to.Addr, append(slices.Clip(p.config.Options),
+		client.Addressee{Cluster: p.config.Cluster, Node: to.ID}.DialOption(),
+		grpc.WithDefaultCallOptions(grpc.OnFinish(func(err error) {
+			if client.IsWrongNode(err) {
+				c.misled.Store(true)
+			}
+		})))...)
+	if err != nil {
+		return nil, fmt.Errorf("node at %s: %w", to.Addr, err)
+	}
+	if old != nil {
+		if c.replaced = old.ClientConn; old.replaced != nil {
+			_ = old.replaced.Close() // fails only if the connection is closed already
+		}
+	}
+	p.conns[to] = c
+	if p.config.Opened != nil {
+		p.config.Opened(to, c.ClientConn)
+	}
+	return c, nil
 }
 
 // sweep closes the unused connections. p.mu is held.
@@ -86,10 +138,10 @@ func (p *Pool) sweep(now time.Time) {
 		return
 	}
 	p.swept = now
-	for addr, c := range p.conns {
+	for to, c := range p.conns {
 		if now.Sub(c.taken) >= p.config.Unused && c.GetState() == connectivity.Idle {
-			delete(p.conns, addr)
-			_ = c.Close() // fails only if the connection is closed already
+			delete(p.conns, to)
+			_ = c.close() // fails only if the connection is closed already
 		}
 	}
 }
@@ -101,7 +153,7 @@ func (p *Pool) Close() error {
 	p.closed = true
 	var errs []error
 	for _, c := range p.conns {
-		errs = append(errs, c.Close())
+		errs = append(errs, c.close())
 	}
 	clear(p.conns)
 	return errors.Join(errs...)

@@ -1,8 +1,10 @@
 package conns_test
 
 import (
+	"context"
 	"errors"
 	"net"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -12,17 +14,18 @@ import (
 	"google.golang.org/grpc/health"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
+	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/examples/tsdb/internal/conns"
 )
 
 // startNode starts a server for health checks and returns its address.
-func startNode(t *testing.T) string {
+func startNode(t *testing.T, options ...grpc.ServerOption) string {
 	t.Helper()
 	listener, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	server := grpc.NewServer()
+	server := grpc.NewServer(options...)
 	healthpb.RegisterHealthServer(server, health.NewServer())
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(listener) }()
@@ -40,13 +43,14 @@ func startNode(t *testing.T) string {
 func TestUnusedConnectionsAreClosed(t *testing.T) {
 	opened := map[string]int{}
 	pool := conns.New(conns.Config{
+		Cluster: func() uint64 { return 7 },
 		Unused:  20 * time.Millisecond,
 		Options: []grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials())},
-		Opened:  func(addr string, _ *grpc.ClientConn) { opened[addr]++ },
+		Opened:  func(to conns.Node, _ *grpc.ClientConn) { opened[to.Addr]++ },
 	})
 	get := func(addr string) *grpc.ClientConn {
 		t.Helper()
-		c, err := pool.Get(addr)
+		c, err := pool.Get(conns.Node{ID: 1, Addr: addr})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -79,7 +83,40 @@ func TestUnusedConnectionsAreClosed(t *testing.T) {
 	if err := pool.Close(); err != nil {
 		t.Error(err)
 	}
-	if _, err := pool.Get(used); !errors.Is(err, conns.ErrClosed) {
+	if _, err := pool.Get(conns.Node{ID: 1, Addr: used}); !errors.Is(err, conns.ErrClosed) {
 		t.Errorf("connection of a closed pool: %v, want ErrClosed", err)
+	}
+}
+
+// A host name that leads to a datanode of another cluster is resolved again, and that datanode
+// serves no request meanwhile.
+func TestConnectionToTheWrongNodeIsReplaced(t *testing.T) {
+	serve := func(cluster uint64) string {
+		return startNode(t, client.Addressee{Cluster: func() uint64 { return cluster }, Node: 1}.ServerOptions()...)
+	}
+	var resolved atomic.Pointer[string]
+	resolved.Store(new(serve(8)))
+	pool := conns.New(conns.Config{Cluster: func() uint64 { return 7 }, Options: []grpc.DialOption{
+		grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
+			return new(net.Dialer).DialContext(ctx, "tcp", *resolved.Load())
+		}),
+	}})
+	defer pool.Close()
+	call := func() error {
+		c, err := pool.Get(conns.Node{ID: 1, Addr: "datanode-1:4001"})
+		if err == nil {
+			_, err = healthpb.NewHealthClient(c).Check(t.Context(), &healthpb.HealthCheckRequest{}, grpc.WaitForReady(true))
+		}
+		return err
+	}
+	if err := call(); !client.IsWrongNode(err) {
+		t.Fatalf("a call to the node of another cluster: %v", err)
+	}
+	resolved.Store(new(serve(7)))
+	for began := time.Now(); call() != nil; time.Sleep(20 * time.Millisecond) {
+		if time.Since(began) > time.Minute {
+			t.Fatalf("after the name is right: %v", call())
+		}
 	}
 }

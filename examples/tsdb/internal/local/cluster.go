@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/metasrv/metasrv/client"
@@ -49,6 +50,8 @@ type Cluster struct {
 	Platform *Platform
 	// certs is the folder with the certificates, or "" without TLS.
 	certs string
+	// mu guards the DialGRPC of members that Advertise changes.
+	mu sync.Mutex
 }
 
 // firstFrontend is the node id of the first frontend. The ids of datanodes begin at 1.
@@ -95,11 +98,20 @@ func (c *Cluster) AddDatanode(id uint64) (*Datanode, error) {
 
 // Endpoints returns the gRPC addresses of all members for clients.
 func (c *Cluster) Endpoints() []string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	var all []string
 	for _, m := range c.Members {
 		all = append(all, m.DialGRPC)
 	}
 	return all
+}
+
+// Advertise changes the address at which clients dial a member that doesn't run.
+func (c *Cluster) Advertise(m *Member, addr string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	m.DialGRPC = addr
 }
 
 func (c *Cluster) endpoints() string { return strings.Join(c.Endpoints(), ",") }

@@ -1,0 +1,93 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+// The addresses that processes advertise belong to proxies. A proxy is like a host name: it can
+// lead to another process later, and connections that were made before stay as they are.
+
+// datanodeAddressFaults restart datanodes at other addresses, as Kubernetes does with pods.
+var datanodeAddressFaults = []fault{
+	{"new address of datanode", 2, onDatanode(func(ctx context.Context, f *faults, d *local.Datanode, r *rand.Rand) string {
+		away := between(r, 0, 5*time.Second)
+		d.Process.Kill()
+		d.Dial = f.move(d.Dial, datanodeName(d), d.Addr)
+		sleep(ctx, away)
+		f.restart(d)
+		return fmt.Sprintf("%s was away for %s", datanodeName(d), away)
+	})},
+	{"swap addresses of datanodes", 2, onDatanode(func(ctx context.Context, f *faults, d *local.Datanode, r *rand.Rand) string {
+		other := f.take(r)
+		if other == nil {
+			return ""
+		}
+		defer f.give(other)
+		away := between(r, 0, 3*time.Second)
+		d.Process.Kill()
+		other.Process.Kill()
+		d.Dial, other.Dial = other.Dial, d.Dial
+		sleep(ctx, away)
+		for _, n := range []*local.Datanode{d, other} {
+			f.links.Route(n.Dial, datanodeName(n), n.Addr)
+			f.restart(n)
+		}
+		return fmt.Sprintf("%s and %s were away for %s", datanodeName(d), datanodeName(other), away)
+	})},
+}
+
+// memberAddressFaults restart members at other addresses.
+var memberAddressFaults = []fault{
+	{"new address of member", 2, func(ctx context.Context, f *faults, r *rand.Rand) string {
+		m := f.member(ctx, r)
+		m.Process.Kill()
+		m.DialRaft = f.move(m.DialRaft, m.ID, m.Raft)
+		if m != f.cluster.Members[0] { // a node that is cut off for long needs one endpoint that stays
+			f.cluster.Advertise(m, f.move(m.DialGRPC, m.ID, m.GRPC))
+		}
+		f.insist(m.Name+" has its new address", func(ctx context.Context) error {
+			_, err := f.client.Maintenance().UpdateMember(ctx, &metasrvpb.UpdateMemberRequest{Id: m.Name, RaftAddr: m.DialRaft})
+			return err
+		})
+		f.restartMember(m)
+		// Until it has stored its new address, the member starts only while another one answers.
+		f.awaitReady(m)
+		return m.Name
+	}},
+	{"swap addresses of members", 2, func(ctx context.Context, f *faults, r *rand.Rand) string {
+		stale, members := between(r, 500*time.Millisecond, 4*time.Second), f.cluster.Members
+		route := func(to []*local.Member) {
+			for i, m := range members {
+				f.links.Route(m.DialGRPC, to[i].ID, to[i].GRPC)
+				f.links.Route(m.DialRaft, to[i].ID, to[i].Raft)
+			}
+		}
+		for _, m := range members {
+			m.Process.Kill()
+		}
+		route(slices.Concat(members[1:], members[:1]))
+		for _, m := range members {
+			f.restartMember(m)
+		}
+		sleep(ctx, stale)
+		route(members)
+		return fmt.Sprintf("the address of each member led to another one for %s", stale)
+	}},
+}
+
+// move closes the advertised address via of a process, and returns a new one that leads to addr.
+func (f *faults) move(via, name, addr string) string {
+	next, err := f.links.Listen(name, addr)
+	if f.check(err); err != nil {
+		return via
+	}
+	f.links.Route(via, name, "")
+	return next
+}
