@@ -18,14 +18,18 @@
 // # Members
 //
 // One configured endpoint that answers is enough to begin. After the first answer, the client asks
-// for the list of members. It repeats this about every 30 s, and while it searches for a member
-// that answers. So it follows members that are replaced one by one, even while the program makes no
-// calls. It never forgets the configured endpoints.
+// for the list of members. It repeats this as soon as a response announces a change, about every
+// 30 s, and while it searches for a member that answers. So it follows members that are replaced
+// one by one, even while the program makes no calls. It never forgets the configured endpoints.
 //
 // A learned address may be useless: it may belong to a container, lie behind NAT, or have been
 // given to another cluster. The client tests a learned address in the background before calls use
 // it, as long as another member answers. Members behind NAT are therefore reached only at their
-// configured endpoints, so configure an endpoint for each of them.
+// configured endpoints, so configure an endpoint for each of them, or one TCP load balancer.
+//
+// The client replaces a connection that leads to the wrong member, which resolves the host name
+// again. If it can't reach the address of the metasrv leader, it dials a load balancer again until
+// the leader answers there.
 //
 // A client belongs to the cluster that answered first. It rejects answers from other clusters and
 // asks other members. If every configured endpoint belongs to another cluster and no member of the
@@ -104,6 +108,15 @@
 //
 // A RouteCache caches the routes of tables. SplitInsert splits a batch of rows by region.
 // PlanSelect chooses the regions and the datanodes that a query needs.
+//
+// Another datanode may have got the address in a route, even one of another cluster. So name the
+// Addressee on each connection to a datanode, and let datanodes refuse requests for others:
+//
+//	to := client.Addressee{Cluster: c.ClusterID, Node: nodeID}
+//	conn, err := grpc.NewClient(addr, credentials, to.DialOption()) // dial again after IsWrongNode
+//
+//	own := client.Addressee{Cluster: task.ClusterID, Node: ownID}
+//	server := grpc.NewServer(own.ServerOptions()...)
 //
 // # Encrypted connections
 //
