@@ -33,13 +33,30 @@ groups:
     rules:
       - alert: MetasrvNoLeader
         expr: job:metasrv_leader:max == 0
-        for: 1m
+        for: 30s
         labels:
           severity: critical
         annotations:
           summary: There is no metasrv leader.
           description: No member of {{ $labels.job }} leads. Metadata can't be changed, and no failed datanode is replaced.
           runbook_url: https://github.com/metasrv/metasrv/blob/main/docs/alerts.md#metasrvnoleader
+
+      # Without targets, no other alert can fire. A job that has lost its targets is remembered for a
+      # day. After that, or if it never had any, the alert fires only if no other job has members.
+      - alert: MetasrvNotScraped
+        expr: |
+          (
+            group by (cluster, namespace, job) (last_over_time(up{job=~".*metasrv.*"}[1d]))
+            unless group by (cluster, namespace, job) (up{job=~".*metasrv.*"})
+          )
+          or absent_over_time(up{job=~".*metasrv.*"}[1d])
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: Prometheus scrapes no member.
+          description: Prometheus has no targets for {{ or $labels.job "metasrv" }}. The members may be gone, and no other alert can fire.
+          runbook_url: https://github.com/metasrv/metasrv/blob/main/docs/alerts.md#metasrvnotscraped
 
       - alert: MetasrvWritesRefused
         expr: max by (cluster, namespace, job) (metasrv_cluster_health{state="unavailable"}) == 1
@@ -99,6 +116,49 @@ groups:
   # What becomes a symptom if nobody acts.
   - name: metasrv.causes
     rules:
+      # With lost entries and with a copied member, each further write may have to be given up.
+      - alert: MetasrvProblem
+        expr: max by (cluster, namespace, job, kind, member) (metasrv_cluster_problem{kind!="promotion_due"}) == 1
+        for: 30s
+        labels:
+          severity: '{{ if eq $labels.kind "lost_entries" "copied_member" }}critical{{ else }}warning{{ end }}'
+        annotations:
+          summary: A member or an address has a problem.
+          description: "{{ $labels.job }} has the problem {{ $labels.kind }}{{ with $labels.member }} at member {{ . }}{{ end }}. metactl status names the next command."
+          runbook_url: https://github.com/metasrv/metasrv/blob/main/docs/alerts.md#metasrvproblem
+
+      - alert: MetasrvPromotionDue
+        expr: max by (cluster, namespace, job, member) (metasrv_cluster_problem{kind="promotion_due"}) == 1
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: A new member is not promoted.
+          description: Member {{ $labels.member }} of {{ $labels.job }} was added with --promote, and still doesn't vote.
+          runbook_url: https://github.com/metasrv/metasrv/blob/main/docs/alerts.md#metasrvpromotiondue
+
+      # This alert covers each problem of the health status, also those whose own alerts wait longer.
+      - alert: MetasrvDegraded
+        expr: max by (cluster, namespace, job) (metasrv_cluster_health{state="degraded"}) == 1
+        for: 45s
+        labels:
+          severity: info
+        annotations:
+          summary: The cluster is degraded.
+          description: "{{ $labels.job }} takes writes, but something is broken or short of replicas. metactl status names it."
+          runbook_url: https://github.com/metasrv/metasrv/blob/main/docs/alerts.md#metasrvdegraded
+
+      # The range bridges a change of the metasrv leader, which needs some time to find the risks.
+      - alert: MetasrvNoticesLast
+        expr: max by (cluster, namespace, job) (max_over_time(metasrv_cluster_notices[2m])) > 0
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: The status has had notices for an hour.
+          description: metactl status shows {{ $value }} notices for {{ $labels.job }}.
+          runbook_url: https://github.com/metasrv/metasrv/blob/main/docs/alerts.md#metasrvnoticeslast
+
       - alert: MetasrvMemberDown
         expr: max by (cluster, namespace, job, member) (metasrv_member_silent_seconds) > 0
         for: 5m

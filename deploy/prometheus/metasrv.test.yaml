@@ -4,7 +4,7 @@ evaluation_interval: 30s
 
 tests:
   # One member after the other restarts, each within two minutes. The leader m1 is the last one.
-  - name: a rolling restart alerts nobody
+  - name: a rolling restart fires no warning
     interval: 30s
     input_series:
       - {series: 'up{job="metasrv", instance="m1"}', values: '1x20 0x3 1x40'}
@@ -20,10 +20,11 @@ tests:
       - {series: 'metasrv_member_silent_seconds{job="metasrv", instance="m1", member="m2"}', values: '0x4 30+30x3 0x12 stale'}
       - {series: 'metasrv_member_silent_seconds{job="metasrv", instance="m1", member="m3"}', values: '0x12 30+30x3 0x4 stale'}
       - {series: 'metasrv_member_silent_seconds{job="metasrv", instance="m2", member="m1"}', values: '_x22 30+30x3 0x36'}
+      - {series: 'metasrv_cluster_health{job="metasrv", instance="m1", state="degraded"}', values: '0x4 1x3 0x3 1x3 0x3 stale'}
     promql_expr_test:
-      - expr: count_over_time(ALERTS{alertstate="firing"}[30m])
+      - expr: count by (alertname, severity) (count_over_time(ALERTS{alertstate="firing"}[30m]))
         eval_time: 30m
-        exp_samples: []
+        exp_samples: [{labels: '{alertname="MetasrvDegraded", severity="info"}', value: 1}]
 
   # In the cluster metasrv-gone, no member can be scraped. In the cluster metasrv, all else is wrong.
   - name: each alert fires, and says what is wrong
@@ -225,6 +226,7 @@ tests:
   - name: an outage has one alert, and a drained datanode has none
     interval: 30s
     input_series:
+      - {series: 'up{job="metasrv", instance="m1"}', values: '1x180'}
       - {series: 'metasrv_is_leader{job="metasrv", instance="m1"}', values: '1x180'}
       - {series: 'metasrv_regions_without_leader{job="metasrv", instance="m1", reason="in_sync_replica_silent"}', values: '2x180'}
       - {series: 'metasrv_regions_without_leader{job="metasrv", instance="m1", reason="in_sync_replicas_lost"}', values: '0x180'}
@@ -240,6 +242,7 @@ tests:
   - name: a metasrv leader without a place for backups
     interval: 30s
     input_series:
+      - {series: 'up{job="metasrv", instance="m1"}', values: '1x180'}
       - {series: 'metasrv_is_leader{job="metasrv", instance="m1"}', values: '1x180'}
       - {series: 'metasrv_is_leader{job="metasrv", instance="m2"}', values: '0x180'}
       - {series: 'metasrv_backup_last_success_timestamp_seconds{job="metasrv", instance="m2"}', values: '600x180'}
@@ -273,3 +276,159 @@ tests:
       - expr: *health
         eval_time: 20m
         exp_samples: [{labels: '{}', value: 0}]
+
+  # The problems begin after 5 minutes. The wrong address is seen only once.
+  - name: problems are named by kind within a minute
+    interval: 30s
+    input_series:
+      - {series: 'metasrv_cluster_problem{job="metasrv", instance="m1", kind="lost_entries", member="m2"}', values: '_x10 1x10 stale'}
+      - {series: 'metasrv_cluster_problem{job="metasrv", instance="m1", kind="copied_member", member="m1"}', values: '_x10 1x10 stale'}
+      - {series: 'metasrv_cluster_problem{job="metasrv", instance="m1", kind="slow_disk", member="m3"}', values: '_x10 1x10 stale'}
+      - {series: 'metasrv_cluster_problem{job="metasrv", instance="m1", kind="loopback_address"}', values: '_x10 1x10 stale'}
+      - {series: 'metasrv_cluster_problem{job="metasrv", instance="m1", kind="wrong_address", member="m3"}', values: '_x10 1 stale'}
+      - {series: 'metasrv_cluster_problem{job="metasrv", instance="m1", kind="promotion_due", member="m4"}', values: '_x10 1x10 stale'}
+    alert_rule_test:
+      - {alertname: MetasrvProblem, eval_time: 5m, exp_alerts: []}
+      - alertname: MetasrvProblem
+        eval_time: 5m30s
+        exp_alerts:
+          - exp_labels: {severity: critical, job: metasrv, kind: lost_entries, member: m2}
+            exp_annotations:
+              summary: A member or an address has a problem.
+              description: "metasrv has the problem lost_entries at member m2. metactl status names the next command."
+              runbook_url: https://github.com/metasrv/metasrv/blob/main/docs/alerts.md#metasrvproblem
+          - exp_labels: {severity: critical, job: metasrv, kind: copied_member, member: m1}
+            exp_annotations:
+              summary: A member or an address has a problem.
+              description: "metasrv has the problem copied_member at member m1. metactl status names the next command."
+              runbook_url: https://github.com/metasrv/metasrv/blob/main/docs/alerts.md#metasrvproblem
+          - exp_labels: {severity: warning, job: metasrv, kind: slow_disk, member: m3}
+            exp_annotations:
+              summary: A member or an address has a problem.
+              description: "metasrv has the problem slow_disk at member m3. metactl status names the next command."
+              runbook_url: https://github.com/metasrv/metasrv/blob/main/docs/alerts.md#metasrvproblem
+          - exp_labels: {severity: warning, job: metasrv, kind: loopback_address}
+            exp_annotations:
+              summary: A member or an address has a problem.
+              description: "metasrv has the problem loopback_address. metactl status names the next command."
+              runbook_url: https://github.com/metasrv/metasrv/blob/main/docs/alerts.md#metasrvproblem
+      - {alertname: MetasrvProblem, eval_time: 11m, exp_alerts: []}
+
+  # The member m4 is promoted after 20 minutes, and m5 never.
+  - name: a promotion alerts only if it lasts
+    interval: 30s
+    input_series:
+      - {series: 'metasrv_cluster_problem{job="metasrv", instance="m1", kind="promotion_due", member="m4"}', values: '1x40 stale'}
+      - {series: 'metasrv_cluster_problem{job="metasrv", instance="m1", kind="promotion_due", member="m5"}', values: '1x80'}
+    alert_rule_test:
+      - {alertname: MetasrvPromotionDue, eval_time: 19m, exp_alerts: []}
+      - alertname: MetasrvPromotionDue
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: metasrv, member: m5}
+            exp_annotations:
+              summary: A new member is not promoted.
+              description: "Member m5 of metasrv was added with --promote, and still doesn't vote."
+              runbook_url: https://github.com/metasrv/metasrv/blob/main/docs/alerts.md#metasrvpromotiondue
+
+  # The cluster is degraded for a moment after 1 minute, and from minute 5 to minute 10.
+  - name: a degraded cluster alerts within a minute
+    interval: 30s
+    input_series:
+      - {series: 'metasrv_cluster_health{job="metasrv", instance="m1", state="degraded"}', values: '0 0 1 1 0x5 1x10 0x10'}
+    alert_rule_test:
+      - {alertname: MetasrvDegraded, eval_time: 1m30s, exp_alerts: []}
+      - {alertname: MetasrvDegraded, eval_time: 2m, exp_alerts: []}
+      - alertname: MetasrvDegraded
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: info, job: metasrv}
+            exp_annotations:
+              summary: The cluster is degraded.
+              description: "metasrv takes writes, but something is broken or short of replicas. metactl status names it."
+              runbook_url: https://github.com/metasrv/metasrv/blob/main/docs/alerts.md#metasrvdegraded
+      - {alertname: MetasrvDegraded, eval_time: 11m, exp_alerts: []}
+
+  # After 30 minutes, m2 leads, and finds the risks a minute later. The notice of metasrv-b ends early.
+  - name: notices alert if they last, also across a change of the metasrv leader
+    interval: 30s
+    input_series:
+      - {series: 'metasrv_cluster_notices{job="metasrv", instance="m1"}', values: '2x60 stale'}
+      - {series: 'metasrv_cluster_notices{job="metasrv", instance="m2"}', values: '_x61 0 0 2x70 0x20'}
+      - {series: 'metasrv_cluster_notices{job="metasrv-b", instance="m1"}', values: '1x100 0x60'}
+    alert_rule_test:
+      - {alertname: MetasrvNoticesLast, eval_time: 59m, exp_alerts: []}
+      - alertname: MetasrvNoticesLast
+        eval_time: 61m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: metasrv}
+            exp_annotations:
+              summary: The status has had notices for an hour.
+              description: "metactl status shows 2 notices for metasrv."
+              runbook_url: https://github.com/metasrv/metasrv/blob/main/docs/alerts.md#metasrvnoticeslast
+      - {alertname: MetasrvNoticesLast, eval_time: 70m, exp_alerts: []}
+
+  # The metasrv leader fails after 5 minutes, and no member takes over.
+  - name: a missing metasrv leader alerts within a minute
+    interval: 30s
+    input_series:
+      - {series: 'up{job="metasrv", instance="m1"}', values: '1x9 0x10'}
+      - {series: 'metasrv_is_leader{job="metasrv", instance="m1"}', values: '1x9 stale'}
+    alert_rule_test:
+      - {alertname: MetasrvNoLeader, eval_time: 5m, exp_alerts: []}
+      - alertname: MetasrvNoLeader
+        eval_time: 5m30s
+        exp_alerts:
+          - exp_labels: {severity: critical, job: metasrv}
+            exp_annotations:
+              summary: There is no metasrv leader.
+              description: "No member of metasrv leads. Metadata can't be changed, and no failed datanode is replaced."
+              runbook_url: https://github.com/metasrv/metasrv/blob/main/docs/alerts.md#metasrvnoleader
+      - {alertname: MetasrvNotScraped, eval_time: 9m, exp_alerts: []}
+
+  # Prometheus scrapes only other programs.
+  - name: no member was ever scraped
+    interval: 30s
+    input_series:
+      - {series: 'up{job="node", instance="n1"}', values: '1x20'}
+    alert_rule_test:
+      - {alertname: MetasrvNotScraped, eval_time: 1m, exp_alerts: []}
+      - alertname: MetasrvNotScraped
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: critical}
+            exp_annotations:
+              summary: Prometheus scrapes no member.
+              description: "Prometheus has no targets for metasrv. The members may be gone, and no other alert can fire."
+              runbook_url: https://github.com/metasrv/metasrv/blob/main/docs/alerts.md#metasrvnotscraped
+
+  # After 5 minutes, metasrv-b loses its target, and metasrv gets another one. It loses that after 15 minutes.
+  - name: jobs lose their targets
+    interval: 30s
+    input_series:
+      - {series: 'up{job="metasrv", instance="m1"}', values: '1x9 stale'}
+      - {series: 'up{job="metasrv", instance="m2"}', values: '_x11 1x18 stale'}
+      - {series: 'up{job="metasrv-b", instance="m1"}', values: '1x9 stale'}
+    alert_rule_test:
+      - {alertname: MetasrvNotScraped, eval_time: 6m, exp_alerts: []}
+      - alertname: MetasrvNotScraped
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: metasrv-b}
+            exp_annotations:
+              summary: Prometheus scrapes no member.
+              description: "Prometheus has no targets for metasrv-b. The members may be gone, and no other alert can fire."
+              runbook_url: https://github.com/metasrv/metasrv/blob/main/docs/alerts.md#metasrvnotscraped
+      - alertname: MetasrvNotScraped
+        eval_time: 2h
+        exp_alerts:
+          - exp_labels: {severity: critical, job: metasrv-b}
+            exp_annotations:
+              summary: Prometheus scrapes no member.
+              description: "Prometheus has no targets for metasrv-b. The members may be gone, and no other alert can fire."
+              runbook_url: https://github.com/metasrv/metasrv/blob/main/docs/alerts.md#metasrvnotscraped
+          - exp_labels: {severity: critical, job: metasrv}
+            exp_annotations:
+              summary: Prometheus scrapes no member.
+              description: "Prometheus has no targets for metasrv. The members may be gone, and no other alert can fire."
+              runbook_url: https://github.com/metasrv/metasrv/blob/main/docs/alerts.md#metasrvnotscraped

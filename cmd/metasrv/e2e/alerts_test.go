@@ -19,9 +19,9 @@ const (
 	dashboardFile = "../../../deploy/grafana/metasrv.json"
 )
 
-// While one of three members is dead, the alerts name this member, and say nothing else. When it is
-// back, they end. Prometheus evaluates them on the metrics of real members, and all queries of the
-// dashboard have results.
+// While one of three members is dead, the alerts name this member, and say that the cluster is
+// degraded. When the member is back, they end. Prometheus evaluates them on the metrics of real
+// members, and all queries of the dashboard have results.
 func TestAlertsNameAKilledMember(t *testing.T) {
 	t.Parallel()
 	promtool := os.Getenv(promtoolVar)
@@ -63,14 +63,19 @@ func TestAlertsNameAKilledMember(t *testing.T) {
 	r.hold(10 * time.Minute)
 	dead := r.now()
 	c.start(killed)
-	r.await("the member is back", func(s scrape) bool { return s.sum("metasrv_member_silent_seconds") == 0 && s.sum("metasrv_ready") == 3 })
+	r.await("the member is back", func(s scrape) bool {
+		return s.sum(`metasrv_cluster_health{.*"healthy"`) == 1 && s.sum("metasrv_ready") == 3
+	})
 	r.hold(5 * time.Minute)
 
 	// How much space the disk has is not for this test to judge.
 	const firing = `count by (alertname, member) (ALERTS{alertstate="firing", alertname!="MetasrvDiskSpaceLow"})`
 	expect := []expectation{
 		{firing, before, nil},
-		{firing, dead, []sample{{fmt.Sprintf(`{alertname="MetasrvMemberDown", member=%q}`, killed.id), 1}}},
+		{firing, dead, []sample{
+			{`{alertname="MetasrvDegraded"}`, 1},
+			{fmt.Sprintf(`{alertname="MetasrvMemberDown", member=%q}`, killed.id), 1},
+		}},
 		{firing, r.now(), nil},
 	}
 	for _, query := range dashboardQueries(t) {
