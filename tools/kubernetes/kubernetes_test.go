@@ -75,6 +75,9 @@ func TestManifestsFitTogether(t *testing.T) {
 			if m.members.Spec.ServiceName != m.peers.Name || m.peers.Spec.ClusterIP != corev1.ClusterIPNone || !m.peers.Spec.PublishNotReadyAddresses {
 				t.Error("new members can't find each other")
 			}
+			if m.members.Spec.MinReadySeconds == 0 {
+				t.Error("an update stops the next member as soon as the last one is ready")
+			}
 			container, ports := pod.Spec.Containers[0], map[string]bool{}
 			if from := container.EnvFrom[0].ConfigMapRef.Name; from != m.variables.Name {
 				t.Errorf("there are no variables %s", from)

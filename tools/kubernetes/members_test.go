@@ -33,7 +33,6 @@ func TestReplaceALostVolume(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
 	c := startCluster(ctx, t, "base")
-	settings, commands := chapter(t, "A lost volume")
 
 	lost := c.pods[1]
 	lost.stop()
@@ -43,23 +42,61 @@ func TestReplaceALostVolume(t *testing.T) {
 	if !strings.Contains(lost.log.String(), "its data is lost") {
 		t.Fatalf("the member without its data doesn't refuse to start:\n%s", lost.log.String())
 	}
-	for _, command := range commands {
-		args, isMetactl := strings.CutPrefix(command, "kubectl exec metasrv-0 -- metactl ")
-		switch {
-		case isMetactl:
-			c.metactl(ctx, t, c.pods[0], strings.Fields(args)...)
-		case command == "kubectl apply -k deploy/kubernetes/base":
-			c.writeFiles(t, settings)
-		case command == "kubectl delete pvc data-metasrv-1 --wait=false":
-			c.loseVolume(t, lost)
-		case command == "kubectl delete pod metasrv-1":
-			lost.stop()
-			c.start(ctx, t, lost)
-		default:
-			t.Fatalf("the test doesn't know the command %s", command)
-		}
-	}
+	c.follow(ctx, t, "A lost volume")
 	c.waitHealthy(ctx, t, "metasrv-0", "metasrv-1b", "metasrv-2")
+}
+
+// The steps of docs/kubernetes.md save a backup, and set the cluster back to it.
+func TestBackupAndRestore(t *testing.T) {
+	inEachFolder(t, func(ctx context.Context, t *testing.T, c *cluster) {
+		c.metactl(ctx, t, c.pods[0], "kv", "put", "greeting", "saved")
+		c.follow(ctx, t, "Backup")
+		c.metactl(ctx, t, c.pods[0], "kv", "put", "greeting", "later")
+		c.follow(ctx, t, "Restore")
+		c.waitHealthy(ctx, t, "metasrv-0", "metasrv-1b", "metasrv-2b")
+		c.checkSurvivesLossOf(ctx, t, c.pods[0], c.pods[1])
+	})
+}
+
+// The steps of docs/kubernetes.md recover the cluster from its last member.
+func TestRecoverALostMajority(t *testing.T) {
+	inEachFolder(t, func(ctx context.Context, t *testing.T, c *cluster) {
+		c.metactl(ctx, t, c.pods[0], "kv", "put", "greeting", "saved")
+		for ctx.Err() == nil && !strings.Contains(c.metactl(ctx, t, c.pods[2], "kv", "get", "greeting", "--stale"), "saved") {
+			time.Sleep(50 * time.Millisecond)
+		}
+		for _, lost := range c.pods[:2] {
+			lost.stop()
+			c.loseVolume(t, lost)
+		}
+		c.follow(ctx, t, "A lost majority")
+		c.waitHealthy(ctx, t, "metasrv-0b", "metasrv-1b", "metasrv-2")
+		c.checkSurvivesLossOf(ctx, t, c.pods[2], c.pods[0])
+	})
+}
+
+// inEachFolder runs a test on a cluster without encryption, and on one with it.
+func inEachFolder(t *testing.T, test func(context.Context, *testing.T, *cluster)) {
+	t.Helper()
+	t.Parallel()
+	for _, folder := range []string{"base", "tls"} {
+		t.Run(folder, func(t *testing.T) {
+			t.Parallel()
+			ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+			defer cancel()
+			test(ctx, t, startCluster(ctx, t, folder))
+		})
+	}
+}
+
+// checkSurvivesLossOf stops a pod, and reads the saved greeting in another pod. That needs the votes
+// of both other members.
+func (c *cluster) checkSurvivesLossOf(ctx context.Context, t *testing.T, lost, other *pod) {
+	t.Helper()
+	lost.stop()
+	if got := c.metactl(ctx, t, other, "kv", "get", "greeting"); !strings.Contains(got, "saved") {
+		t.Errorf("the greeting is %q, want saved", got)
+	}
 }
 
 // chapter returns the files of pods in a chapter of docs/kubernetes.md, and its commands.
@@ -78,7 +115,7 @@ func chapter(t *testing.T, title string) (files map[string]string, commands []st
 			t.Fatal(err)
 		}
 	}
-	if len(files) == 0 || len(commands) == 0 {
+	if len(commands) == 0 {
 		t.Fatalf("docs/kubernetes.md has no steps for: %s", title)
 	}
 	return files, commands
@@ -89,6 +126,7 @@ func chapter(t *testing.T, title string) (files map[string]string, commands []st
 func startCluster(ctx context.Context, t *testing.T, folder string) *cluster {
 	t.Helper()
 	c := newCluster(t, load(t, folder))
+	c.folder = folder
 	c.writeFiles(t, c.files.Data)
 	if folder == "tls" {
 		c.createCertificates(t)
@@ -96,14 +134,28 @@ func startCluster(ctx context.Context, t *testing.T, folder string) *cluster {
 	for _, p := range c.pods {
 		c.start(ctx, t, p)
 	}
-	container := c.members.Spec.Template.Spec.Containers[0]
 	for _, p := range c.pods {
-		for _, probe := range []*corev1.Probe{container.LivenessProbe, container.ReadinessProbe} {
+		p.waitReady(ctx, t)
+	}
+	c.waitHealthy(ctx, t, "metasrv-0", "metasrv-1", "metasrv-2")
+	saved := c.metactl(ctx, t, c.pods[0], "snapshot", "save", c.path("first.snap"))
+	if _, err := fmt.Sscanf(saved, "saved revision %d of cluster %s", new(int), &c.id); err != nil {
+		t.Fatalf("no id of the cluster in %q: %v", saved, err)
+	}
+	return c
+}
+
+// waitReady waits until the probes of a pod succeed.
+func (p *pod) waitReady(ctx context.Context, t *testing.T) {
+	t.Helper()
+	if !p.runs() {
+		t.Fatalf("%s doesn't run", p.name)
+	}
+	for _, probe := range []*corev1.Probe{p.container.LivenessProbe, p.container.ReadinessProbe} {
+		if probe != nil {
 			waitFor(ctx, t, strings.ToLower(string(probe.HTTPGet.Scheme)), p.addrs["http"], probe.HTTPGet.Path)
 		}
 	}
-	c.waitHealthy(ctx, t, "metasrv-0", "metasrv-1", "metasrv-2")
-	return c
 }
 
 // waitHealthy waits until metactl status shows a healthy cluster with these members.

@@ -26,6 +26,8 @@ type cluster struct {
 	pods []*pod
 	// bin is the folder with metasrv and metactl, and root has the files of the containers.
 	bin, root string
+	// folder is the folder of deploy/kubernetes that was applied, and id is the id of the cluster.
+	folder, id string
 	// local replaces the names of members, and the folders that all of them have.
 	local *strings.Replacer
 }
@@ -34,11 +36,23 @@ type pod struct {
 	name string
 	// addrs has the addresses of the member, by the names of their ports.
 	addrs map[string]string
-	env   []string
-	log   *strings.Builder
+	// container is the container that the pod was started with. own replaces the folder of its volume.
+	container corev1.Container
+	own       *strings.Replacer
+	env       []string
+	log       *strings.Builder
 	// stop ends the process, and ended is closed when it has ended.
 	stop  func()
 	ended chan struct{}
+}
+
+func (p *pod) runs() bool {
+	select {
+	case <-p.ended:
+		return false
+	default:
+		return true
+	}
 }
 
 func newCluster(t *testing.T, m *manifests) *cluster {
@@ -95,7 +109,7 @@ func (c *cluster) loseVolume(t *testing.T, p *pod) {
 	}
 }
 
-// start runs the member of a pod until the test ends, or until the pod is stopped.
+// start runs the container of a pod until the test ends, or until the pod is stopped.
 func (c *cluster) start(ctx context.Context, t *testing.T, p *pod) {
 	t.Helper()
 	container := c.members.Spec.Template.Spec.Containers[0]
@@ -128,10 +142,14 @@ func (c *cluster) start(ctx context.Context, t *testing.T, p *pod) {
 		set(v.Name, value)
 	}
 	// The members share an IP address, so each has ports of its own.
-	p.env = append(p.env, "METASRV_GRPC_ADDR="+p.addrs["grpc"], "METASRV_RAFT_ADDR="+p.addrs["raft"], "METASRV_HTTP_ADDR="+p.addrs["http"])
+	p.env = append(p.env, "METASRV_GRPC_ADDR="+p.addrs["grpc"], "METASRV_RAFT_ADDR="+p.addrs["raft"], "METASRV_HTTP_ADDR="+p.addrs["http"],
+		"METACTL_ENDPOINTS="+p.addrs["grpc"])
 
+	if len(container.Command) == 0 {
+		container.Command = []string{"metasrv"} // the entrypoint of the image
+	}
 	ctx, stop := context.WithCancel(ctx)
-	cmd := exec.CommandContext(ctx, filepath.Join(c.bin, "metasrv"))
+	cmd := exec.CommandContext(ctx, filepath.Join(c.bin, container.Command[0]), container.Command[1:]...)
 	for _, arg := range container.Args {
 		cmd.Args = append(cmd.Args, own.Replace(c.local.Replace(expand(arg))))
 	}
@@ -147,7 +165,7 @@ func (c *cluster) start(ctx context.Context, t *testing.T, p *pod) {
 		_ = cmd.Wait()
 		close(ended)
 	}()
-	p.log, p.ended = log, ended
+	p.container, p.own, p.log, p.ended = container, own, log, ended
 	p.stop = func() {
 		stop()
 		<-ended
@@ -170,7 +188,7 @@ func (c *cluster) metactl(ctx context.Context, t *testing.T, p *pod, args ...str
 	}
 	for {
 		cmd := exec.CommandContext(ctx, filepath.Join(c.bin, "metactl"), args...)
-		cmd.Env = append(p.env[:len(p.env):len(p.env)], "METACTL_ENDPOINTS="+p.addrs["grpc"])
+		cmd.Env = p.env
 		out, err := cmd.CombinedOutput()
 		if err == nil {
 			return string(out)

@@ -12,6 +12,9 @@ spec:
   # member at a time, the last one first, and waits until it is ready. It doesn't check the members
   # that it has yet to replace, so "metactl status" must exit with 0 before an update.
   podManagementPolicy: Parallel
+  # An update goes on only after the new pod has stayed ready for so long. By then, clients have
+  # found its new address, and a member that fails soon after its start has stopped the update.
+  minReadySeconds: 30
   selector:
     matchLabels: {app.kubernetes.io/name: metasrv}
   template:
@@ -44,6 +47,8 @@ spec:
       containers:
         - name: metasrv
           image: metasrv
+          # The image has the same entrypoint. With this line, "kubectl apply" undoes ../paused.yaml.
+          command: [metasrv]
           args: [server, --config, /etc/metasrv/$(POD_NAME).toml]
           envFrom:
             - configMapRef: {name: metasrv}
