@@ -86,16 +86,15 @@ check-packages: packages ## Install, use, upgrade and remove the packages in a c
 IMAGE ?= metasrv
 
 .PHONY: image
-image: static ## Build the container image IMAGE (metasrv), if docker or podman runs
-	@for engine in docker podman none; do
-	  if [ $$engine = none ]; then
-	    echo 'skipped: the image was not built, because neither docker nor podman runs'
-	  elif $$engine info > /dev/null 2>&1; then
+image: static ## Build the container image IMAGE (metasrv) with docker or podman, or else with buildah as bin/image.tar
+	@export BIN=$(BIN)
+	for engine in docker podman; do
+	  if $$engine info > /dev/null 2>&1; then
 	    $$engine build --file deploy/docker/Dockerfile --tag '$(IMAGE)' .
-	    break
+	    exec deploy/docker/check
 	  fi
 	done
-	deploy/docker/check
+	deploy/docker/buildah '$(IMAGE)' $(BIN)/image.tar
 
 # The folder has the layout of /usr/share. Without variables such as METACTL_ENDPOINTS, the defaults
 # in the manual are those of the programs.
