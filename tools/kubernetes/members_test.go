@@ -93,6 +93,9 @@ func inEachFolder(t *testing.T, test func(context.Context, *testing.T, *cluster)
 // of both other members.
 func (c *cluster) checkSurvivesLossOf(ctx context.Context, t *testing.T, lost, other *pod) {
 	t.Helper()
+	if status := c.metactl(ctx, t, other, "status"); !strings.HasPrefix(status, "healthy; 1 more member may fail") {
+		t.Fatalf("metactl status --wait has not waited for the promotions:\n%s", status)
+	}
 	lost.stop()
 	if got := c.metactl(ctx, t, other, "kv", "get", "greeting"); !strings.Contains(got, "saved") {
 		t.Errorf("the greeting is %q, want saved", got)
