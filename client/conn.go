@@ -158,7 +158,7 @@ func (c *conns) dial(addr string) (cn *conn, err error) {
 	cn = &conn{opened: time.Now()}
 	options := append(slices.Clip(c.options), grpc.WithDefaultCallOptions(grpc.OnFinish(func(err error) {
 		if err != nil && c.members.isDeadEnd(addr, err) {
-			c.retire(addr, cn.ClientConn, 0)
+			c.retire(addr, cn.ClientConn, deadEndAge)
 		}
 	})))
 	if c.bearer.isNeeded(addr) {

@@ -212,3 +212,18 @@ func TestGroupKeeperInSyncSet(t *testing.T) {
 	k.answered(lost, writtenBy(1, 1, 6, lease, 2))
 	need(2)
 }
+
+// A new address of a node doesn't raise the version of its group. A late answer must not bring the
+// old address back.
+func TestGroupKeeperLearnsNewAddresses(t *testing.T) {
+	k := writing(t)
+	late, _ := k.ask(2)
+	beat, _ := k.ask(2)
+	moved := writtenBy(1, 1, 4, lease, 2)
+	moved.Members[2].Peer.Addr = "new:4001"
+	news, _ := k.answered(beat, moved)
+	again, _ := k.answered(late, writtenBy(1, 1, 4, lease, 2))
+	if !news || again || k.status.GetMembers()[2].GetPeer().GetAddr() != "new:4001" {
+		t.Errorf("the status is %v", k.status)
+	}
+}

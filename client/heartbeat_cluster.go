@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/metasrv/metasrv"
@@ -10,26 +11,20 @@ import (
 // ClusterID returns the cluster that the node belongs to. This is HeartbeatConfig.ClusterID or, if
 // that is 0, the first cluster that answered. ClusterID returns 0 before the first answer.
 // HeartbeatConfig.OnRegistered may call it.
-func (t *HeartbeatTask) ClusterID() uint64 {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.cluster
-}
+func (t *HeartbeatTask) ClusterID() uint64 { return cmp.Or(t.cfg.ClusterID, t.cluster.Load()) }
 
 // checkCluster compares the cluster id in a member's response with the cluster id of the node. If
 // the node has no cluster id yet, it adopts the member's, and learned is true. checkCluster returns
 // metasrv.ErrClusterMismatch if the ids differ. A response without a cluster id is accepted.
 func (t *HeartbeatTask) checkCluster(member string, answered uint64) (learned bool, err error) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	switch {
-	case answered == 0 || answered == t.cluster:
+	if answered == 0 {
 		return false, nil
-	case t.cluster != 0:
-		return false, errOtherCluster(member, answered, t.cluster)
 	}
-	t.cluster = answered
-	return true, nil
+	learned = t.cfg.ClusterID == 0 && t.cluster.CompareAndSwap(0, answered)
+	if own := t.ClusterID(); own != answered {
+		return false, errOtherCluster(member, answered, own)
+	}
+	return learned, nil
 }
 
 // explainMismatch finds out why a member refused the node's cluster id. It returns an

@@ -197,7 +197,7 @@ func (s *heartbeatStream) beat(ctx context.Context) error {
 		s.describe(ctx, request, report.RegionStats)
 	}
 	t.mu.Lock()
-	request.Header.ClusterId = t.cluster
+	request.Header.ClusterId = t.ClusterID()
 	request.Incarnation = t.incarnation
 	if collectErr == nil {
 		request.IsLeader = report.IsLeader

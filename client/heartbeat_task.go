@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -136,6 +137,9 @@ func (c HeartbeatConfig) Validate() error {
 // HeartbeatTask keeps a node registered with metasrv. It reports the node's state to the metasrv
 // leader and passes instructions to the node. It finds a new metasrv leader by itself.
 type HeartbeatTask struct {
+	// cluster is the first cluster that has answered. Each request to the node reads it.
+	cluster atomic.Uint64
+
 	client *Client
 	cfg    HeartbeatConfig
 	logger *slog.Logger
@@ -150,7 +154,6 @@ type HeartbeatTask struct {
 	outage outage
 
 	mu          sync.Mutex
-	cluster     uint64
 	incarnation uint64
 	interval    time.Duration
 	// digests is true if the last response had a digest.
@@ -196,7 +199,6 @@ func NewHeartbeatTask(c *Client, cfg HeartbeatConfig) *HeartbeatTask {
 		began:     time.Now(),
 		wake:      make(chan struct{}, 1),
 		groupNews: make(chan struct{}, 1),
-		cluster:   cfg.ClusterID,
 		interval:  cfg.Interval,
 	}
 	t.outage.logger = t.logger

@@ -14,9 +14,14 @@ import (
 // and a load balancer chooses a member for each connection. gRPC keeps a working connection for
 // ever. So the client replaces a connection that leads to a member which is of no use.
 
-// wrongMemberAge is the minimum age at which a connection is replaced because another member than
-// expected answers on it. Such answers are valid, so there is no hurry.
-const wrongMemberAge = time.Second
+const (
+	// wrongMemberAge is the minimum age at which a connection is replaced because another member
+	// than expected answers on it. Such answers are valid, so there is no hurry.
+	wrongMemberAge = time.Second
+	// deadEndAge is the same for a dead end. While followers name a leader that has failed, each
+	// redirect looks like one, and must not cost a new connection.
+	deadEndAge = 100 * time.Millisecond
+)
 
 // isDeadEnd reports whether a call's error means that its connection to addr should be replaced.
 func (m *members) isDeadEnd(addr string, err error) bool {
