@@ -16,8 +16,8 @@ import (
 // others once a second, and hands over to a member that is clearly better.
 //
 // The leadership doesn't bounce. A disk counts as slow only beside much faster ones, a member must
-// have been fit for a while, and a member that has given way doesn't get the leadership back soon
-// because of its priority.
+// have been fit for a while, and a member that has given way doesn't get the leadership back soon.
+// That matters if leading itself makes a disk slow, as a backup may.
 
 // DefaultLeaderPriority is the priority of a member that sets none, or that runs an earlier
 // release.
@@ -117,7 +117,7 @@ func (all contenders) better(now time.Time) (id, why string) {
 		case best != nil && !c.precedes(best):
 		case own.priority == 0 && lasted(c.ableSince, now, fitAfterLastResort):
 			best, why = c, "its leader priority is 0"
-		case own.isSlow(now) && sound:
+		case own.isSlow(now) && sound && !c.yielded:
 			best, why = c, fmt.Sprintf("its disk needs %s for a write, much longer than the others", slices.Min(own.writes).Round(time.Millisecond))
 		case c.priority > own.priority && sound && !c.yielded && lasted(c.ableSince, now, fitAfter):
 			best, why = c, "another member has a higher leader priority"

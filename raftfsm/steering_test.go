@@ -94,6 +94,26 @@ func TestLeadershipStaysWithoutAClearlyFasterMajority(t *testing.T) {
 	}
 }
 
+// A backup on the same disk makes each leader slow. Each member tries it once.
+func TestLeadershipStaysIfLeadingMakesADiskSlow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var disks delays
+		c := newCluster(t, 3, disks.option)
+		term := c.term()
+		for range 45 {
+			at, _ := c.leader()
+			for i := range disks {
+				disks.set(i, 0)
+			}
+			disks.set(at, 2*slowWrite)
+			c.writeFor(time.Second)
+		}
+		if c.term() != term+2 {
+			t.Errorf("the term rose from %d to %d", term, c.term())
+		}
+	})
+}
+
 func withPriorities(priorities ...uint32) func(*cluster) {
 	return func(c *cluster) { c.configure = func(i int, cfg *Config) { cfg.LeaderPriority = &priorities[i] } }
 }
