@@ -55,6 +55,8 @@ type cluster struct {
 	mu      sync.Mutex
 	nodes   []*datanode
 	severed map[[2]uint64]bool
+	// cutOff is the client address of a member that no datanode reaches, or "".
+	cutOff string
 	// neverShrink is set if region leaders never ask to remove a replica from an in-sync set.
 	neverShrink bool
 	regions     []*region
@@ -84,6 +86,7 @@ func newCluster(ctx context.Context, t *testing.T, s *schedule) *cluster {
 		t.Errorf("seed %d: members of %s stop at %s", s.seed, release, field)
 	}
 	c.members = []*member{c.startMember(0), c.startMember(1)}
+	c.work.Go(c.transferLeaderships)
 	var err error
 	if c.library, err = client.New(c.clientConfig(c.net.Host(operatorHost))); err != nil {
 		t.Fatal(err)
@@ -126,6 +129,7 @@ func (c *cluster) startMember(i int) *member {
 		c.t.Fatal(err)
 	}
 	m.server = s
+	c.quorum.members[i].Store(m)
 	return m
 }
 

@@ -40,9 +40,13 @@ type datanode struct {
 	// leaseless is set if the next process keeps no leases. group is the node's group, or "".
 	leaseless bool
 	group     string
+	// zone is the node's zone, or "".
+	zone string
 	// released is set if the node can't describe its replicas, like those of earlier releases.
 	released bool
-	// port is the port of the next process. dead is set if the node never starts again.
+	// name and port are the address of the next process. dead is set if the node never starts
+	// again.
+	name string
 	port int
 	dead bool
 	// unmounted is the node's own disk while it runs on another one, or nil.
@@ -71,6 +75,7 @@ func (c *cluster) addNode(rate float64) *datanode {
 	defer c.mu.Unlock()
 	id := uint64(len(c.nodes) + 1)
 	n := &datanode{c: c, id: id, ip: fmt.Sprintf("10.0.1.%d", id), rate: rate, port: 1, disk: newDisk(fmt.Sprintf("disk-%d", id))}
+	n.name = n.ip
 	c.nodes = append(c.nodes, n)
 	return n
 }
@@ -114,7 +119,7 @@ func (n *datanode) start() {
 		return
 	}
 	p := &process{
-		n: n, host: c.net.Host(n.ip), disk: n.disk, addr: fmt.Sprintf("%s:%d", n.ip, n.port),
+		n: n, host: c.net.Host(n.ip), disk: n.disk, addr: fmt.Sprintf("%s:%d", n.name, n.port),
 		opens: map[uint64]time.Time{}, led: map[uint64]*leadership{}, outdated: map[uint64]uint64{}, written: map[uint64]uint64{},
 	}
 	p.ctx, p.stop = context.WithCancel(c.ctx)
@@ -184,13 +189,13 @@ func (n *datanode) wake() {
 // link holds the messages between the node and metasrv, or releases them.
 func (n *datanode) link() {
 	n.c.mu.Lock()
-	held := n.asleep != nil || n.deaf
+	held, cutOff := n.asleep != nil || n.deaf, n.c.cutOff
 	n.c.mu.Unlock()
-	change := n.c.net.Release
-	if held {
-		change = n.c.net.Hold
-	}
 	for _, member := range endpoints {
+		change := n.c.net.Release
+		if held || member == cutOff {
+			change = n.c.net.Hold
+		}
 		change(n.ip, member)
 		change(member, n.ip)
 	}
@@ -229,6 +234,9 @@ func (p *process) connect() {
 		},
 		Interval: time.Second, Collect: p.collect, OnInstruction: p.instruct, InstructionWorkers: 4, Keeper: p.keeper,
 		OnInSyncResult: p.inSyncResult,
+	}
+	if p.n.zone != "" {
+		cfg.NodeInfo.Labels["zone"] = p.n.zone
 	}
 	if !p.n.released {
 		cfg.Describe = p.describe

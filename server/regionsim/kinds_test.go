@@ -28,6 +28,8 @@ var kinds = []kind{
 	{name: "power-cut", make: (*fault).powerCut},
 	{name: "in-failover", make: (*fault).dieInFailover},
 	{name: "new-address", make: (*fault).newAddress},
+	{name: "swap-addresses", make: (*fault).swapAddresses},
+	{name: "half-alive-leader", make: (*fault).halfAliveLeader, alone: true},
 	{name: "restore", make: (*fault).restoreBackup},
 	{name: "upgrade", make: (*fault).upgrade},
 	{name: "create", make: (*fault).newTable},
@@ -103,6 +105,27 @@ func (f *fault) newAddress() {
 	n.change(func() { n.port++ })
 	f.note("node %d starts at another address", n.id)
 	n.start()
+}
+
+// swapAddresses restarts two datanodes, each at the address of the other.
+func (f *fault) swapAddresses() {
+	a, doneA := f.take()
+	if a == nil {
+		return
+	}
+	defer doneA()
+	b, doneB := f.take()
+	if b == nil {
+		return
+	}
+	defer doneB()
+	a.kill()
+	b.kill()
+	f.pause(f.upTo(10 * time.Second))
+	a.change(func() { a.name, a.port, b.name, b.port = b.name, b.port, a.name, a.port })
+	f.note("nodes %d and %d start at each other's addresses", a.id, b.id)
+	a.start()
+	b.start()
 }
 
 func (f *fault) restart() {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/internal/released"
+	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	"github.com/metasrv/metasrv/raftfsm"
 	"github.com/metasrv/metasrv/raftfsm/machine"
@@ -42,12 +43,15 @@ type quorum struct {
 	barrier atomic.Int64
 	// executed, if set, is called after each executed command, before the proposer gets the result.
 	executed atomic.Pointer[func(context.Context, state.Proposal)]
+	// members are the running members. A metasrv leader sends itself to transfers to hand over.
+	members   [2]atomic.Pointer[member]
+	transfers chan *member
 }
 
 // newQuorum returns a quorum in which some member knows no later command version than the given
 // one.
 func newQuorum(version uint32) *quorum {
-	return &quorum{state: memory.NewAt(version, server.Appliers()...), began: time.Now(), term: 1}
+	return &quorum{state: memory.NewAt(version, server.Appliers()...), began: time.Now(), term: 1, transfers: make(chan *member)}
 }
 
 // node returns the state machine.
@@ -235,8 +239,30 @@ func (m *member) Leadership() (raftfsm.Leadership, bool) {
 	return *m.leadership, true
 }
 
-func (m *member) Members() []raftfsm.Member {
-	return []raftfsm.Member{{Record: m.record, Voter: true, Leader: m.leads()}}
+func (m *member) Members() (members []raftfsm.Member) {
+	for i := range m.quorum.members {
+		other := m.quorum.members[i].Load()
+		if other == nil {
+			continue
+		}
+		known := raftfsm.Member{Record: other.record, Voter: true, Leader: other.leads()}
+		if !known.Leader && m.leads() {
+			known.Report = &peerpb.MemberReport{}
+			other.server.Report(known.Report)
+		}
+		members = append(members, known)
+	}
+	return members
+}
+
+// TransferLeadership makes the other member lead. It returns when the caller's term has ended.
+func (m *member) TransferLeadership(ctx context.Context, _ string) (string, error) {
+	select {
+	case m.quorum.transfers <- m:
+	case <-ctx.Done():
+	}
+	<-ctx.Done()
+	return "", ctx.Err()
 }
 
 func (m *member) Status() raftfsm.Status {

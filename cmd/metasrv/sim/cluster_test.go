@@ -185,6 +185,9 @@ func (c *cluster) start(i int) {
 	cfg.Network, cfg.Listen = m.host, m.host.Listen
 	cfg.Timing, cfg.Log, cfg.LogStore = c.schedule.timing[i], c.schedule.retention, c.schedule.logStore
 	cfg.SessionTTL = c.schedule.sessionTTL
+	if c.schedule.ranked {
+		cfg.LeaderPriority = new(uint32(i % 3)) //nolint:gosec // small
+	}
 	if c.schedule.large {
 		cfg.LogCacheBytes = 1
 	}

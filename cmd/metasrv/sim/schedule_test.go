@@ -46,6 +46,8 @@ type schedule struct {
 	// watched says that members find failed datanodes after the default times. Otherwise they wait
 	// for hours.
 	watched bool
+	// ranked says that the members have the leader priorities 0, 1, 2, 0, and so on.
+	ranked bool
 	// kinds has the kinds of faults in the schedule. A few kinds that repeat often lead to more
 	// combinations than many kinds.
 	kinds []kind
@@ -104,6 +106,7 @@ func newSchedule(seed uint64) schedule {
 	if s.large { // slow reads need more time
 		s.kinds, s.duration = append(s.kinds, movingPartition), 2*s.duration
 	}
+	s.ranked = s.leader < 0 && r.IntN(3) == 0
 	return s
 }
 
