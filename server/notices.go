@@ -46,8 +46,9 @@ func (s *services) notices(now time.Time) (notices []string) {
 		}
 	}
 	// A backup may be restored in order to look at it, so here missing members are no problem.
-	if plan, missing := machine.Plan(s.node.View()), s.node.Status().MissingVoters; missing > 0 && len(plan.GetLost()) > 0 && !plan.GetRecovered() {
-		notices = append(notices, health.MembersMissing(missing, plan.GetLost(), "restore").String())
+	plan := machine.Plan(s.node.View())
+	if lost, missing := stillLost(plan, s.node.Members()), s.node.Status().MissingVoters; missing > 0 && len(lost) > 0 && !plan.GetRecovered() {
+		notices = append(notices, health.MembersMissing(missing, lost, "restore").String())
 	}
 	told := endingCertificates(s.certificates, s.memberID, now)
 	for _, m := range s.node.Members() {
@@ -141,7 +142,7 @@ func (s *services) risks(ctx context.Context, t *term) (observed.Risks, error) {
 
 func riskNotices(r *observed.Risks) (notices []string) {
 	if r.OneZone > 0 {
-		notices = append(notices, health.RegionsInOneZone(r.OneZone, r.Region, r.Zone).String())
+		notices = append(notices, health.RegionsInOneZone(r.OneZone, r.Region, r.Zone, r.From, r.To).String())
 	}
 	if r.Undropped > 0 {
 		notices = append(notices, health.DropsWait(r.Undropped, r.Node).String())

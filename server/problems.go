@@ -6,6 +6,7 @@ import (
 
 	"github.com/metasrv/metasrv/internal/health"
 	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm"
 	"github.com/metasrv/metasrv/raftfsm/machine"
@@ -78,13 +79,20 @@ func (s *services) clusterProblems(t *term, status raftfsm.Status) (problems []*
 			problems = append(problems, health.PromotionDue(id).Of(health.KindPromotion, id))
 		}
 	}
-	if status.MissingVoters > 0 && len(plan.GetLost()) > 0 && plan.GetRecovered() {
-		problems = append(problems, health.MembersMissing(status.MissingVoters, plan.GetLost(), "recovery").Of(health.KindMissingMembers, ""))
+	if lost := stillLost(plan, members); status.MissingVoters > 0 && len(lost) > 0 && plan.GetRecovered() {
+		problems = append(problems, health.MembersMissing(status.MissingVoters, lost, "recovery").Of(health.KindMissingMembers, ""))
 	}
 	if addr, nodes := t.Tracker.SharedAddress(view, time.Now()); addr != "" {
 		problems = append(problems, health.NodesShareAddress(nodes, addr).Of(health.KindSharedAddress, ""))
 	}
 	return problems
+}
+
+// stillLost returns the lost members of a plan, without those whose ids are in use again.
+func stillLost(plan *storagepb.MemberPlan, members []raftfsm.Member) []string {
+	return slices.DeleteFunc(slices.Clone(plan.GetLost()), func(id string) bool {
+		return slices.ContainsFunc(members, func(m raftfsm.Member) bool { return m.Record.GetId() == id })
+	})
 }
 
 // onLoopback returns members that advertise the same loopback address to clients. Clients reach at

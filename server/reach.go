@@ -2,9 +2,13 @@ package server
 
 import (
 	"context"
+	"maps"
 	"slices"
+	"sync"
 	"time"
 
+	"github.com/metasrv/metasrv"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm"
 	"github.com/metasrv/metasrv/scheduler/control"
 )
@@ -12,7 +16,8 @@ import (
 // Raft works through its own port. So the metasrv leader stays in office while a firewall drops the
 // packets for its client port, and all leases end. The nodes then keep asking the followers for the
 // leader, and the followers report that. The leader hands over to a follower that more nodes reach
-// than reach the leader. Each such step reaches more nodes, so the leadership doesn't bounce.
+// than reach the leader. Datanodes count before frontends, because only they have leases. Each such
+// step reaches more nodes, so the leadership doesn't bounce.
 
 const (
 	reachPeriod = time.Second
@@ -32,17 +37,26 @@ type reach struct {
 }
 
 // judgeReach compares the nodes that reach the leader with those that search for it elsewhere.
-func judgeReach(present map[uint64]bool, members []raftfsm.Member) (r reach) {
+func judgeReach(present map[uint64]bool, members []raftfsm.Member, isFrontend func(node uint64) bool) (r reach) {
+	weigh := func(nodes []uint64) (weight int) {
+		for _, node := range nodes {
+			if weight++; !isFrontend(node) {
+				weight += maxVisitors
+			}
+		}
+		return weight
+	}
+	kept := sync.OnceValue(func() int { return weigh(slices.Collect(maps.Keys(present))) })
 	var best raftfsm.Member
 	most := 0
 	for _, m := range members {
 		stranded := slices.DeleteFunc(slices.Clone(m.Report.GetSearchingNodeIds()), func(node uint64) bool { return present[node] })
 		r.stranded = append(r.stranded, stranded...)
-		if len(stranded) <= len(present) || !m.Voter || m.NotReady != "" || m.DiskFull {
+		if len(stranded) == 0 || weigh(stranded) <= kept() || !m.Voter || m.NotReady != "" || m.DiskFull {
 			continue
 		}
-		if own, other := m.Report.GetLeaderPriority(), best.Report.GetLeaderPriority(); r.better == "" || own > other || own == other && len(stranded) > most {
-			best, most, r.better = m, len(stranded), m.Record.GetId()
+		if own, other := m.Report.GetLeaderPriority(), best.Report.GetLeaderPriority(); r.better == "" || own > other || own == other && weigh(stranded) > most {
+			best, most, r.better = m, weigh(stranded), m.Record.GetId()
 		}
 	}
 	slices.Sort(r.stranded)
@@ -52,10 +66,23 @@ func judgeReach(present map[uint64]bool, members []raftfsm.Member) (r reach) {
 
 // watchReach hands the leadership over if nodes reach only other members, until ctx ends.
 func (s *services) watchReach(ctx context.Context, t *term) {
+	// After a handover, the missed nodes stay until one of them calls. If the term ends otherwise,
+	// the next leader judges anew.
+	handsOver := false
+	defer func() {
+		if !handsOver {
+			s.visitors.miss(nil)
+		}
+	}()
+	isFrontend := func(node uint64) bool {
+		status, err := t.Tracker.Node(s.node.View(), metasrv.NodeID(node), time.Now())
+		return err == nil && status.Role == metasrvpb.NodeRole_NODE_ROLE_FRONTEND
+	}
 	// The nodes need some time to find a new leader.
 	control.Pause(ctx, searchingGap)
 	for looks := 0; control.Pause(ctx, reachPeriod); {
-		r := judgeReach(s.visitors.present(time.Now()), s.node.Members())
+		r := judgeReach(s.visitors.present(time.Now()), s.node.Members(), isFrontend)
+		handsOver = r.better != ""
 		if looks++; len(r.stranded) == 0 {
 			looks = 0
 		}

@@ -66,7 +66,7 @@ func exampleProblems() map[string][]health.Problem {
 		"MembersMissing":    {health.MembersMissing(2, []string{"m2", "m3"}, "recovery")},
 		"PromotionDue":      {health.PromotionDue("m4")},
 		"NodesShareAddress": {health.NodesShareAddress([]metasrv.NodeID{1, 2}, "10.0.0.4:4001")},
-		"RegionsInOneZone":  {health.RegionsInOneZone(2, 1024<<32, "eu")},
+		"RegionsInOneZone":  {health.RegionsInOneZone(2, 1024<<32, "eu", 1, 3)},
 		"DropsWait":         {health.DropsWait(2, 7)},
 		"Waiting":           {health.Waiting("m1", founders), health.Waiting("m4", add)},
 		"Starting":          {health.Starting()},

@@ -156,11 +156,12 @@ func NodesShareAddress(nodes []metasrv.NodeID, addr string) Problem {
 	}
 }
 
-// RegionsInOneZone is about regions that would be lost with one zone. region is one of them.
-func RegionsInOneZone(n uint64, region metasrv.RegionID, zone string) Problem {
+// RegionsInOneZone is about regions that would be lost with one zone. region is one of them. It has
+// a replica on the node from, and the node to is in another zone.
+func RegionsInOneZone(n uint64, region metasrv.RegionID, zone string, from, to metasrv.NodeID) Problem {
 	return Problem{
 		fmt.Sprintf("all replicas of %s are in one zone, although there are datanodes in others. For example, region %s is only in zone %s", plural(n, "region"), region, zone),
-		fmt.Sprintf("Look at its replicas: metactl region get %s. Then move one to another zone: metactl region migrate %s --from NODE --to NODE", region, region),
+		fmt.Sprintf("Look at its replicas: metactl region get %s. Then move one to another zone, for example: metactl region migrate %s --from %d --to %d", region, region, from, to),
 	}
 }
 

@@ -2,6 +2,7 @@ package observed
 
 import (
 	"context"
+	"maps"
 	"slices"
 
 	"github.com/metasrv/metasrv"
@@ -16,10 +17,12 @@ import (
 // Risks has what needs no action now, but should not last.
 type Risks struct {
 	// OneZone counts the regions with several replicas that are all in one zone, although live
-	// datanodes are in others. Region is one of them, and Zone its zone.
-	OneZone uint64
-	Region  metasrv.RegionID
-	Zone    string
+	// datanodes are in others. Region is one of them, and Zone its zone. From has its last replica,
+	// and To is a live datanode in another zone.
+	OneZone  uint64
+	Region   metasrv.RegionID
+	Zone     string
+	From, To metasrv.NodeID
 	// Undropped counts the dropped tables that wait for a datanode that is down. Node is one of
 	// these datanodes.
 	Undropped uint64
@@ -29,13 +32,13 @@ type Risks struct {
 // Risks returns the risks in the index. nodes are the registered nodes. With several zones, it
 // reads all routes.
 func (x *Index) Risks(ctx context.Context, nodes []heartbeat.NodeStatus) (r Risks, err error) {
-	zones, down, open := map[uint64]string{}, map[uint64]bool{}, map[string]bool{}
+	zones, down, open := map[uint64]string{}, map[uint64]bool{}, map[string]metasrv.NodeID{}
 	for _, n := range nodes {
 		zone := n.Record.GetInfo().GetLabels()["zone"]
 		zones[uint64(n.ID)], down[uint64(n.ID)] = zone, n.State == metasrvpb.NodeState_NODE_STATE_DOWN
 		if zone != "" && n.Role == metasrvpb.NodeRole_NODE_ROLE_DATANODE && n.State == metasrvpb.NodeState_NODE_STATE_LIVE &&
 			n.Record.GetDrain() == metasrvpb.NodeDrain_NODE_DRAIN_UNSPECIFIED && n.Record.GetInfo().GetGroup() == "" {
-			open[zone] = true
+			open[zone] = n.ID
 		}
 	}
 	if err := r.addUndropped(x.View, down); err != nil || len(open) < 2 {
@@ -53,6 +56,8 @@ func (x *Index) Risks(ctx context.Context, nodes []heartbeat.NodeStatus) (r Risk
 			r.addRegion(region, zones)
 		}
 	}
+	delete(open, r.Zone)
+	r.To = slices.Min(slices.Collect(maps.Values(open)))
 	return r, nil
 }
 
@@ -66,7 +71,7 @@ func (r *Risks) addRegion(region *storagepb.RegionRecord, zones map[uint64]strin
 		return
 	}
 	if r.OneZone++; r.OneZone == 1 {
-		r.Region, r.Zone = metasrv.RegionID(region.GetRegionId()), zone
+		r.Region, r.Zone, r.From = metasrv.RegionID(region.GetRegionId()), zone, metasrv.NodeID(replicas[len(replicas)-1].GetNodeId())
 	}
 }
 
