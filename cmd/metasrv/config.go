@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"os"
 	"slices"
 	"strings"
 
@@ -39,7 +40,7 @@ func newConfigCheckCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "check FILE…",
 		Short: "List all faults of configuration files",
-		Long: `Lists all faults of configuration files, and exits with 1 if there are any. It reads only these files, and no METASRV_* variables.
+		Long: `Lists all faults of configuration files, and exits with 1 if there are any. It checks only these files, and no METASRV_* variables.
 It warns of likely mistakes, such as $HOME in a value or a size without a unit. Warnings leave the exit code at 0.
 It doesn't look at the folders, certificates and addresses that a file names.`,
 		Example: `  metasrv config check /etc/metasrv/metasrv.toml`,
@@ -118,7 +119,8 @@ func inspect(path string) (faults []error, warnings []string, err error) {
 	}
 	if why := unreachableForClients(&cfg); why != "" {
 		// If the file is that of one member, nothing else is expected to add the address.
-		if flags.Changed("member-id") && !flags.Changed("grpc-addr") && !flags.Changed("advertise-grpc-addr") {
+		isSet := func(flag string) bool { return flags.Changed(flag) || os.Getenv(server.EnvName(flag)) != "" }
+		if flags.Changed("member-id") && !isSet("grpc-addr") && !isSet("advertise-grpc-addr") {
 			faults = append(faults, &configfile.Fault{Path: path, Message: "grpc-addr is missing: " + why})
 		} else {
 			warnings = append(warnings, why)

@@ -14,8 +14,8 @@ import (
 )
 
 var (
-	// variable matches what a shell or systemd would replace.
-	variable = regexp.MustCompile(`\$[A-Za-z_]\w*|\$\{[^}]*\}|\$\([^)]*\)`)
+	// variable matches what a shell or systemd would replace. ~ and ${NAME} are faults of the file.
+	variable = regexp.MustCompile(`\$[A-Za-z_]\w*|\$\([^)]*\)`)
 	// remoteFolder matches a folder as mount and scp name it, such as nas:/export or
 	// ann@nas:backups.
 	remoteFolder = regexp.MustCompile(`^[\w.@-]+:`)
@@ -42,8 +42,6 @@ func doubtOf(flag *pflag.Flag, value string) string {
 	switch found := variable.FindString(value); {
 	case found != "":
 		return fmt.Sprintf("has %s, which is not replaced in this file. Write the value itself, or set %s in the environment", found, server.EnvName(flag.Name))
-	case value == "~" || strings.HasPrefix(value, "~/"):
-		return "begins with ~, which is not replaced in this file. Write the whole path"
 	case flag.Value.Type() == "size" && err == nil && number > 0 && number < 1<<20:
 		return fmt.Sprintf(`is %d bytes, because it has no unit. For megabytes, write "%dMiB"`, number, number)
 	case (flag.Name == "backup-to" || flag.Name == "data-dir") && remoteFolder.MatchString(value) && !strings.Contains(value, "://"):

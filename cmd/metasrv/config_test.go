@@ -1,10 +1,12 @@
 package main
 
 import (
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -90,6 +92,34 @@ func TestExitCodesOfFaults(t *testing.T) {
 	for want, args := range map[int][]string{exitUsage: {"server", "--config", file}, exitFailed: {"config", "check", file}} {
 		if got := run(t.Context(), args, io.Discard, io.Discard); got != want {
 			t.Errorf("%q ends with %d, want %d", args, got, want)
+		}
+	}
+}
+
+func TestLikelyMistakesInAConfig(t *testing.T) {
+	const founders = "initial-cluster = \"m1=10.0.0.1:3003,m2=10.0.0.2:3003,m3=10.0.0.3:3003\"\nraft-addr = \"10.0.0.1:3003\"\ninsecure = true\n"
+	for text, want := range map[string]string{
+		`data-dir = "$HOME/metasrv"`:                                      "warning: line 1: data-dir has $HOME",
+		`data-dir = "/data/$(hostname)"`:                                  "warning: line 1: data-dir has $(hostname)",
+		`member-id = "$HOSTNAME"`:                                         "warning: line 1: member-id has $HOSTNAME",
+		`data-dir = "~/metasrv"`:                                          "nothing replaces ~",
+		`backup-to = "nas:/export"`:                                       "warning: line 1: backup-to is the local folder ./nas:/export",
+		`min-free-disk = 512`:                                             "warning: line 1: min-free-disk is 512 bytes",
+		founders + `member-id = "m1"`:                                     "grpc-addr is missing",
+		`backup-to = "s3://bucket/prefix"`:                                "",
+		`min-free-disk = "512MiB"`:                                        "",
+		`min-free-disk = 0`:                                               "",
+		founders + `grpc-addr = "10.0.0.1:3002"` + "\nmember-id = \"m1\"": "",
+	} {
+		file := filepath.Join(t.TempDir(), "metasrv.toml")
+		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		faults, warnings, err := inspect(file)
+		warnings = slices.DeleteFunc(warnings, func(w string) bool { return strings.HasPrefix(w, "there is no ") })
+		said := fmt.Sprint(faults) + strings.Join(append([]string{""}, warnings...), "warning: ")
+		if err != nil || !strings.Contains(said, want) || want == "" && said != "[]" {
+			t.Errorf("%s\nhas %s, want %q: %v", text, said, want, err)
 		}
 	}
 }
