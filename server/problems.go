@@ -75,7 +75,7 @@ func (s *services) clusterProblems(t *term, status raftfsm.Status) (problems []*
 	view := s.node.View()
 	plan := machine.Plan(view)
 	for _, m := range members {
-		if id := m.Record.GetId(); !m.Voter && m.Silent == 0 && m.NotReady == "" && slices.Contains(plan.GetPromote(), id) {
+		if id := m.Record.GetId(); !m.Voter && slices.Contains(plan.GetPromote(), id) {
 			problems = append(problems, health.PromotionDue(id).Of(health.KindPromotion, id))
 		}
 	}

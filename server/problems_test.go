@@ -101,7 +101,7 @@ func TestOpenFilesAreRespected(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	callers := m.services.answers.callers
+	callers := &m.services.answers.callers
 	eventually(t, "the reserve is free", func() bool {
 		callers.mu.Lock()
 		defer callers.mu.Unlock()

@@ -123,7 +123,7 @@ func (c *Cluster) notices() []string {
 	notices := slices.Clone(c.Leader.GetNotices())
 	for _, m := range c.Members {
 		s := m.Status
-		if m.NonVoter && s.GetLeader() != nil && s.GetNotReady() == "" && s.GetDiskFull() == "" {
+		if m.NonVoter && s.GetLeader() != nil && s.GetNotReady() == "" && s.GetDiskFull() == "" && !has(c.Leader.GetProblems(), KindPromotion, m.ID) {
 			notices = append(notices, NotPromoted(m.ID).String())
 		}
 	}

@@ -36,7 +36,7 @@ func (c *Cluster) Reported() (problems []*metasrvpb.Problem) {
 		all = append(all, m.Status.GetProblems()...)
 	}
 	for _, p := range all {
-		if !slices.ContainsFunc(problems, func(q *metasrvpb.Problem) bool { return q.GetKind() == p.GetKind() && q.GetMember() == p.GetMember() }) {
+		if !has(problems, p.GetKind(), p.GetMember()) {
 			problems = append(problems, p)
 		}
 	}
@@ -46,7 +46,11 @@ func (c *Cluster) Reported() (problems []*metasrvpb.Problem) {
 // KeepsEntries reports whether the problems say that a member refuses the metasrv leader, to keep
 // committed entries. Such a member looks silent, but the usual advice would destroy the entries.
 func KeepsEntries(problems []*metasrvpb.Problem, member string) bool {
-	return slices.ContainsFunc(problems, func(p *metasrvpb.Problem) bool { return p.GetKind() == KindLostEntries && p.GetMember() == member })
+	return has(problems, KindLostEntries, member)
+}
+
+func has(problems []*metasrvpb.Problem, kind, member string) bool {
+	return slices.ContainsFunc(problems, func(p *metasrvpb.Problem) bool { return p.GetKind() == kind && p.GetMember() == member })
 }
 
 // EntriesLost is about a member with committed entries that the metasrv leader lacks.
