@@ -113,7 +113,7 @@
 // Addressee on each connection to a datanode, and let datanodes refuse requests for others:
 //
 //	to := client.Addressee{Cluster: c.ClusterID, Node: nodeID}
-//	conn, err := grpc.NewClient(addr, credentials, to.DialOption()) // dial again after IsWrongNode
+//	conn, err := grpc.NewClient(addr, credentials, to.DialOption()) // see IsWrongNode
 //
 //	own := client.Addressee{Cluster: task.ClusterID, Node: ownID}
 //	server := grpc.NewServer(own.ServerOptions()...)

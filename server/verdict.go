@@ -98,7 +98,7 @@ func (s *services) clusterHealth(ctx context.Context) health.Cluster {
 		switch {
 		case known.ID == s.memberID:
 			known.Status = own
-		case health.KeepsEntries(own.GetProblems(), known.ID):
+		case health.KeepsEntries(own.GetProblems(), known.ID), m.Silent > 0 && health.Explains(own.GetProblems(), known.ID):
 		case m.Silent > 0:
 			c.Faults = append(c.Faults, health.MemberSilent(known.ID, m.Silent))
 		case m.Record.GetGrpcAddr() == "":

@@ -107,7 +107,7 @@ func benchError(err error) error {
 
 // benchMembers returns the members that answer.
 func (a *app) benchMembers(ctx context.Context) []bench.Member {
-	answers, _ := a.askCluster(ctx)
+	answers := a.takeCensus(ctx).answers
 	leader := leaderOf(answers)
 	var members []bench.Member
 	for _, m := range answers {

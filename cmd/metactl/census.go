@@ -29,12 +29,6 @@ const (
 	redialsPerMember = 6
 )
 
-// askCluster returns the answers and the members of takeCensus.
-func (a *app) askCluster(ctx context.Context) ([]answer, []*metasrvpb.Member) {
-	c := a.takeCensus(ctx)
-	return c.answers, c.members
-}
-
 // takeCensus asks the endpoints and the members that they name.
 func (a *app) takeCensus(ctx context.Context) census {
 	var given, others []answer
@@ -60,6 +54,8 @@ func (a *app) takeCensus(ctx context.Context) census {
 	defer stopOthers()
 	asked := make(chan []answer, 1)
 	go func() { asked <- a.askAll(advertised, more) }()
+	current := list
+	naming.Go(func() { current = a.listOfLeader(advertised, list, more) })
 	asking.Wait()
 	if len(unanswering(list, given)) > 0 {
 		select {
@@ -80,7 +76,24 @@ func (a *app) takeCensus(ctx context.Context) census {
 	for i := range given {
 		given[i].id = cmp.Or(given[i].id, at[i].GetId())
 	}
-	return countAnswers(list, slices.Concat(given, behind), others)
+	return countAnswers(current, slices.Concat(given, behind), others)
+}
+
+// listOfLeader returns the list of the metasrv leader that another list names, if the leader has
+// one of some addresses, and answers. Otherwise it returns the other list.
+func (a *app) listOfLeader(ctx context.Context, list *metasrvpb.ListMembersResponse, addrs []string) *metasrvpb.ListMembersResponse {
+	for _, m := range list.GetMembers() {
+		if !m.GetLeader() || isFromLeader(list) || !slices.Contains(addrs, m.GetGrpcAddr()) {
+			continue
+		}
+		// The other answers are for the addresses in the list.
+		own := a.membersOf(ctx, m.GetGrpcAddr())
+		if own.GetHeader().GetClusterId() == list.GetHeader().GetClusterId() && slices.EqualFunc(own.GetMembers(), list.GetMembers(),
+			func(x, y *metasrvpb.Member) bool { return x.GetId() == y.GetId() && x.GetGrpcAddr() == y.GetGrpcAddr() }) {
+			return own
+		}
+	}
+	return list
 }
 
 // isFrom reports whether a member of the listed cluster has given an answer.

@@ -3,6 +3,10 @@ package main
 import (
 	"strings"
 	"testing"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/metasrv/metasrv/internal/health"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -36,8 +40,29 @@ func TestAnswersCountForWhoGaveThem(t *testing.T) {
 		cluster := clusterOf(found.answers, found.members)
 		cluster.Faults = append(found.faults, cluster.Faults...)
 		v := health.Judge(cluster)
-		if (v.State == health.Healthy) != (test.problem == "") || !strings.HasPrefix(strings.Join(v.Problems, ""), test.problem) || int(v.MemberFailures) != test.spare {
+		if (v.State == health.Healthy) != (test.problem == "") || !strings.HasPrefix(strings.Join(v.Problems, ""), test.problem) || v.MemberFailures != test.spare {
 			t.Errorf("%s: %+v", name, v)
+		}
+	}
+}
+
+// A member that runs must not be called lost or deaf if the cause is known.
+func TestKnownCausesReplaceTheUsualAdvice(t *testing.T) {
+	m1, m2 := &metasrvpb.Member{Id: "m1", GrpcAddr: "m1:3002", Voter: true}, &metasrvpb.Member{Id: "m2", GrpcAddr: "m2:3002", Voter: true}
+	hangs := answer{id: "m2", endpoint: "m2:3002", err: status.Error(codes.DeadlineExceeded, "too late"), heard: true}
+	deaf := answer{id: "m2", endpoint: "m2:3002", status: &metasrvpb.StatusResponse{Member: m2}}
+	for want, test := range map[string]struct {
+		other    answer
+		reported []*metasrvpb.Problem
+	}{
+		"although the other members hear member m2": {other: hangs},
+		"the disk of member m2":                     {deaf, []*metasrvpb.Problem{health.DiskSlow("m2", time.Second).Of(health.KindSlowDisk, "m2")}},
+		"member m3 answers at":                      {deaf, []*metasrvpb.Problem{health.OtherAtAddress("m2", "m2:3003", "m3", 0).Of(health.KindWrongAddress, "m2")}},
+	} {
+		leader := answer{id: "m1", status: &metasrvpb.StatusResponse{Member: m1, Leader: m1, LeaderReady: true, Problems: test.reported}}
+		v := health.Judge(clusterOf([]answer{leader, test.other}, []*metasrvpb.Member{m1, m2}))
+		if len(v.Problems) != 1 || !strings.Contains(v.Problems[0], want) || strings.Contains(v.Problems[0], "member remove") {
+			t.Errorf("the problems are %q, want %q", v.Problems, want)
 		}
 	}
 }

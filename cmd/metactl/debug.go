@@ -70,7 +70,7 @@ func (a *app) saveBundle(ctx context.Context, to string, long time.Duration) (er
 	}
 	probe, cancel := context.WithTimeout(ctx, a.timeout/2)
 	defer cancel()
-	answers, _ := a.askCluster(probe)
+	answers := a.takeCensus(probe).answers
 	if nobody(answers) {
 		return &unreachableError{answers}
 	}

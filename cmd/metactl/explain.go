@@ -94,7 +94,7 @@ func (a *app) explain(ctx context.Context, err error) plainText {
 
 	probe, cancel := context.WithTimeout(ctx, a.probeTimeout)
 	defer cancel()
-	answers, _ := a.askCluster(probe)
+	answers := a.takeCensus(probe).answers
 	if !slices.ContainsFunc(answers, func(a answer) bool { return a.err == nil }) {
 		return explainUnreachable(answers)
 	}

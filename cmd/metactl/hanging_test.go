@@ -65,7 +65,7 @@ func TestMembersBehindTunnels(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
-	answers, _ := a.askCluster(ctx)
+	answers := a.takeCensus(ctx).answers
 	if ctx.Err() != nil {
 		t.Error("the members were asked until the time was up")
 	}

@@ -38,7 +38,7 @@ func (a *app) hash(ctx context.Context) error {
 	}
 	probe, cancelProbe := context.WithTimeout(ctx, a.timeout/2)
 	defer cancelProbe()
-	members, _ := a.askCluster(probe)
+	members := a.takeCensus(probe).answers
 	answers := a.askHashes(ctx, members)
 	c := compareAt(answers)
 	if err := a.showHashes(answers, c); err != nil {

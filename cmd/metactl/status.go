@@ -267,7 +267,7 @@ func unled(answers []answer, leader *answer) (faults []health.Problem) {
 	cluster := leader.status.GetHeader().GetClusterId()
 	for _, a := range answers {
 		isMember := a.err == nil && a.status.GetWaitsFor() == "" && a.status.GetHeader().GetClusterId() == cluster
-		if isMember && a.status.GetLeader().GetId() == "" && !health.KeepsEntries(a.status.GetProblems(), a.id) {
+		if isMember && a.status.GetLeader().GetId() == "" && !health.Explains(slices.Concat(a.status.GetProblems(), leader.status.GetProblems()), a.id) {
 			m := a.status.GetMember()
 			faults = append(faults, health.MemberDeaf(m.GetId(), a.endpoint, m.GetRaftAddr(), leader.status.GetMember().GetId()))
 		}

@@ -49,6 +49,12 @@ func KeepsEntries(problems []*metasrvpb.Problem, member string) bool {
 	return has(problems, KindLostEntries, member)
 }
 
+// Explains reports whether the problems say why a member seems to be silent or deaf. The usual
+// advice would be wrong then.
+func Explains(problems []*metasrvpb.Problem, member string) bool {
+	return KeepsEntries(problems, member) || has(problems, KindWrongAddress, member) || has(problems, KindSlowDisk, member)
+}
+
 func has(problems []*metasrvpb.Problem, kind, member string) bool {
 	return slices.ContainsFunc(problems, func(p *metasrvpb.Problem) bool { return p.GetKind() == kind && p.GetMember() == member })
 }

@@ -1,6 +1,7 @@
 package observed
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -45,8 +46,8 @@ func (x *Index) Risks(ctx context.Context, nodes []heartbeat.NodeStatus) (r Risk
 		return r, err
 	}
 	route := &storagepb.RouteRecord{}
-	for stored := range x.routes(0, func(id metasrv.TableID, _ summary) bool { return !x.pending[id] }) {
-		if err := ctx.Err(); err != nil {
+	for stored, err := range x.routes(0, func(id metasrv.TableID, _ summary) bool { return !x.pending[id] }) {
+		if err := cmp.Or(err, ctx.Err()); err != nil {
 			return r, err
 		}
 		if err := stored.Decode(route); err != nil {
