@@ -211,6 +211,7 @@ func startThree(t *testing.T) []*Server {
 		cfg := testConfig(t)
 		cfg.NodeID, cfg.RaftAddr, cfg.InitialCluster, cfg.InitialClusterState = f.ID, f.RaftAddr, founders, raftfsm.ClusterNew
 		cfg.HeartbeatInterval, cfg.SuspectAfter, cfg.DownAfter, cfg.SuspectPhi = 50*time.Millisecond, 100*time.Millisecond, 200*time.Millisecond, 0
+		cfg.Timing = cfg.Timing.WithElection(2 * time.Second) // early clients get no retries here, so a busy machine must depose no leader
 		members = append(members, startNamed(t, cfg))
 	}
 	for _, m := range members {

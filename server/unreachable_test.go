@@ -1,6 +1,7 @@
 package server
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -42,7 +43,7 @@ func TestTableWithoutUnreachableNodes(t *testing.T) {
 	}
 	for _, n := range nodes.GetNodes() {
 		want := n.GetPeer().GetId() != 1
-		if strings.Contains(n.GetProblem(), "could not reach it at 127.0.0.1:1") != want {
+		if strings.Contains(n.GetProblem(), fmt.Sprint("could not reach it at 127.0.0.1:", n.GetPeer().GetId())) != want {
 			t.Errorf("node %d: %q", n.GetPeer().GetId(), n.GetProblem())
 		}
 	}
