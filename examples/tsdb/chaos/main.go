@@ -86,7 +86,8 @@ func (c config) validate() error {
 	if c.maxFaults < 0 {
 		return fmt.Errorf("-faults: %d is negative", c.maxFaults)
 	}
-	all := slices.Concat(datanodeFaults, memberFaults, frontendFaults, operatorFaults, severalFaults, diskFaults, calmFaults, backupFaults, restoreFaults)
+	all := slices.Concat(datanodeFaults, datanodeAddressFaults, memberFaults, memberAddressFaults,
+		frontendFaults, operatorFaults, severalFaults, diskFaults, calmFaults, backupFaults, restoreFaults)
 	for name := range strings.SplitSeq(c.only, ",") {
 		if name != "" && !slices.ContainsFunc(all, func(f fault) bool { return named(f, name) }) {
 			return fmt.Errorf("-only: no fault has a name that begins with %q", name)
