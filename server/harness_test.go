@@ -104,10 +104,12 @@ func simulateLeader(t *testing.T, test func(*testing.T, *testMemberServer), chan
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		host := new(memnet.Net).Host("127.0.0.1")
-		test(t, startLeader(t, append(change, func(c *Config) {
+		m := startLeader(t, append(change, func(c *Config) {
 			c.GRPCAddr, c.RaftAddr, c.HTTPAddr = "127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"
 			c.Network, c.Listen = host, host.Listen
-		})...))
+		})...)
+		synctest.Wait() // the duties note the time at their start, before a test advances it
+		test(t, m)
 	})
 }
 
