@@ -68,13 +68,9 @@ func (s maintenanceService) UpdateMember(ctx context.Context, req *metasrvpb.Upd
 func (s maintenanceService) TransferLeadership(
 	ctx context.Context, req *metasrvpb.TransferLeadershipRequest,
 ) (*metasrvpb.TransferLeadershipResponse, error) {
-	var transfer func(context.Context, string) (string, error)
-	if node, ok := s.node.(*raftfsm.Node); ok {
+	transfer := s.node.TransferLeadership
+	if node, ok := s.node.(TransferRequester); ok {
 		transfer = node.RequestTransfer
-	} else if err := s.requireLeader(); err != nil { // simulated nodes have no raft port
-		return nil, err
-	} else {
-		transfer = s.node.TransferLeadership
 	}
 	id, err := transfer(ctx, req.GetId())
 	if err != nil {

@@ -36,7 +36,17 @@ type Membership interface {
 	TransferLeadership(ctx context.Context, id string) (string, error)
 }
 
-var _ Node = (*raftfsm.Node)(nil)
+// TransferRequester is an optional interface of a Node. Without it, a follower redirects a request
+// to hand the leadership over.
+type TransferRequester interface {
+	// RequestTransfer is like TransferLeadership, but a follower passes the request on.
+	RequestTransfer(ctx context.Context, id string) (string, error)
+}
+
+var (
+	_ Node              = (*raftfsm.Node)(nil)
+	_ TransferRequester = (*raftfsm.Node)(nil)
+)
 
 // Node is the replicated part of a member. It has the methods of raftfsm.Node that the services
 // need.

@@ -265,6 +265,26 @@ func (m *member) TransferLeadership(ctx context.Context, _ string) (string, erro
 	return "", ctx.Err()
 }
 
+// RequestTransfer makes the metasrv leader hand over, whichever member is asked.
+func (m *member) RequestTransfer(ctx context.Context, _ string) (string, error) {
+	m.quorum.mu.Lock()
+	old := m.quorum.leader
+	m.quorum.mu.Unlock()
+	if old == nil {
+		return "", metasrv.ErrNotLeader.With("there is no metasrv leader")
+	}
+	select {
+	case m.quorum.transfers <- old:
+	case <-ctx.Done():
+	}
+	for ; ctx.Err() == nil; time.Sleep(10 * time.Millisecond) {
+		if next, ok := m.Leader(); ok && next != old.record {
+			return next.GetId(), nil
+		}
+	}
+	return "", ctx.Err()
+}
+
 func (m *member) Status() raftfsm.Status {
 	view := m.View()
 	cluster := machine.Cluster(view)
