@@ -2,13 +2,17 @@ package client
 
 import (
 	"context"
+	"slices"
 	"strconv"
+	"sync"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
 
 	"github.com/metasrv/metasrv"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
 // The keys of the gRPC metadata with the addressee of a request. The values are decimal numbers.
@@ -30,7 +34,8 @@ type Addressee struct {
 
 // DialOption returns the option for a connection to the datanode. Each request on the connection
 // names the addressee. If a request fails with an error for which IsWrongNode is true, close the
-// connection and dial again, so that the host name is resolved again.
+// connection and dial again, so that the host name is resolved again. Also call
+// Client.ReportWrongNode.
 func (a Addressee) DialOption() grpc.DialOption { return grpc.WithPerRPCCredentials(addressing(a)) }
 
 // addressing adds an Addressee to the metadata of requests.
@@ -103,3 +108,38 @@ func (a Addressee) checkCall(ctx context.Context) error {
 
 // IsWrongNode reports whether a datanode has refused a request because it is not the addressee.
 func IsWrongNode(err error) bool { return err != nil && Reason(err) == metasrv.ErrWrongNode.Reason }
+
+// ReportWrongNode tells metasrv that another node has answered at the address of a datanode, so
+// that the health status names the address. It does nothing unless IsWrongNode(err) is true. It
+// doesn't wait: the next heartbeat of the client's HeartbeatTask carries the report.
+func (c *Client) ReportWrongNode(node metasrv.NodeID, addr string, err error) {
+	if IsWrongNode(err) {
+		c.wrongAddresses.add(&metasrvpb.WrongAddress{Peer: &metasrvpb.Peer{Id: uint64(node), Addr: addr}, Error: status.Convert(err).Message()})
+	}
+}
+
+// maxWrongAddresses limits the reports in one heartbeat.
+const maxWrongAddresses = 16
+
+// wrongAddresses has the reports for the next heartbeat, at most one for each datanode.
+type wrongAddresses struct {
+	mu      sync.Mutex
+	reports []*metasrvpb.WrongAddress
+}
+
+func (w *wrongAddresses) add(report *metasrvpb.WrongAddress) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.reports = slices.DeleteFunc(w.reports, func(r *metasrvpb.WrongAddress) bool { return r.GetPeer().GetId() == report.GetPeer().GetId() })
+	if len(w.reports) < maxWrongAddresses {
+		w.reports = append(w.reports, report)
+	}
+}
+
+// take returns the reports, and forgets them.
+func (w *wrongAddresses) take() (reports []*metasrvpb.WrongAddress) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	reports, w.reports = w.reports, nil
+	return reports
+}

@@ -28,6 +28,8 @@ type Client struct {
 	claimSessions *sessions
 	identities    identities
 
+	wrongAddresses wrongAddresses
+
 	// base is cancelled by Close. It ends all calls.
 	base   context.Context
 	cancel context.CancelFunc

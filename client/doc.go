@@ -113,7 +113,8 @@
 // Addressee on each connection to a datanode, and let datanodes refuse requests for others:
 //
 //	to := client.Addressee{Cluster: c.ClusterID, Node: nodeID}
-//	conn, err := grpc.NewClient(addr, credentials, to.DialOption()) // see IsWrongNode
+//	conn, err := grpc.NewClient(addr, credentials, to.DialOption())
+//	c.ReportWrongNode(nodeID, addr, err) // after a failed request; also see IsWrongNode
 //
 //	own := client.Addressee{Cluster: task.ClusterID, Node: ownID}
 //	server := grpc.NewServer(own.ServerOptions()...)

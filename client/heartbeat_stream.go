@@ -189,6 +189,8 @@ func (s *heartbeatStream) beat(ctx context.Context) error {
 		Peer:          t.cfg.Peer,
 		Sequence:      s.sequence,
 		LeaseSequence: s.leased.Load(),
+
+		WrongAddresses: t.client.wrongAddresses.take(),
 	}
 	if s.sequence == 1 {
 		request.Node, request.Describes = t.cfg.NodeInfo, t.cfg.Describe != nil

@@ -102,6 +102,9 @@ func (s *Session) HandleBeat(ctx context.Context, req *metasrvpb.HeartbeatReques
 	s.last = b
 	s.cfg.Tracker.noteReplies(s.stream, req.GetInstructionReplies())
 	s.logReplies(req.GetInstructionReplies())
+	if reports := req.GetWrongAddresses(); len(reports) > 0 {
+		s.cfg.Tracker.noteWrongAddresses(s.cfg.Viewer.View(), arrived, s.NodeID(), reports)
+	}
 	if s.superseded(arrived, req) {
 		s.cfg.Tracker.counters.Superseded.Add(1)
 		return nil, nil

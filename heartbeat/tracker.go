@@ -28,7 +28,8 @@ type Tracker struct {
 	room     room
 	counters *Counters
 
-	attention attention
+	attention      attention
+	wrongAddresses wrongAddresses
 
 	// newcomers has a channel for each node, used as a lock. The new process that holds it may
 	// replace the node's previous process. See Session.queue.

@@ -16,13 +16,14 @@ import (
 )
 
 // newPeers returns the pool of connections to other datanodes.
-func (s *Service) newPeers(network Network) *conns.Pool {
+func (s *Service) newPeers(c ServiceConfig) *conns.Pool {
 	options := s.security.DialOptions()
-	if network != nil {
-		options = s.security.DialOptionsOver(network.Dial)
+	if c.Network != nil {
+		options = s.security.DialOptionsOver(c.Network.Dial)
 	}
 	return conns.New(conns.Config{
 		Cluster: s.store.ClusterID,
+		Misled:  c.ReportWrongNode,
 		Options: append(options,
 			grpc.WithNoProxy(),              // a proxy in the environment is for external servers
 			grpc.WithDisableServiceConfig(), // DNS is used for addresses only

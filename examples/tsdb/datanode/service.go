@@ -96,6 +96,8 @@ type ServiceConfig struct {
 	Security *security.Node
 	// Network connects to other datanodes. The default is TCP.
 	Network Network
+	// ReportWrongNode is client.Client.ReportWrongNode. It may be nil.
+	ReportWrongNode func(node metasrv.NodeID, addr string, err error)
 }
 
 // NewService returns a service for the replicas of a store.
@@ -110,7 +112,7 @@ func NewService(c ServiceConfig) (*Service, error) {
 		ctx: ctx, stop: stop, copies: make(chan struct{}, maxCopies), copyPatience: defaultCopyPatience,
 		regions: map[*store.Replica]*region{},
 	}
-	s.peers = s.newPeers(c.Network)
+	s.peers = s.newPeers(c)
 	return s, nil
 }
 

@@ -175,9 +175,12 @@ type HeartbeatRequest struct {
 	// True if the node answers HeartbeatResponse.describe. Send it in the first request of a stream.
 	Describes bool `protobuf:"varint,30,opt,name=describes,proto3" json:"describes,omitempty"`
 	// Answers to HeartbeatResponse.describe. Tables that are left out are asked for again.
-	Descriptions  []*TableDescription `protobuf:"bytes,31,rep,name=descriptions,proto3" json:"descriptions,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Descriptions []*TableDescription `protobuf:"bytes,31,rep,name=descriptions,proto3" json:"descriptions,omitempty"`
+	// Datanodes at whose addresses the node has reached other nodes since the previous request. The
+	// health status names them. At most 16 count.
+	WrongAddresses []*WrongAddress `protobuf:"bytes,32,rep,name=wrong_addresses,json=wrongAddresses,proto3" json:"wrong_addresses,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *HeartbeatRequest) Reset() {
@@ -343,6 +346,68 @@ func (x *HeartbeatRequest) GetDescriptions() []*TableDescription {
 	return nil
 }
 
+func (x *HeartbeatRequest) GetWrongAddresses() []*WrongAddress {
+	if x != nil {
+		return x.WrongAddresses
+	}
+	return nil
+}
+
+// WrongAddress says that a request for a datanode was refused with WRONG_NODE.
+type WrongAddress struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The datanode that the request was for, and the address that was dialled.
+	Peer *Peer `protobuf:"bytes,1,opt,name=peer,proto3" json:"peer,omitempty"`
+	// The message of the refusal, for people. It names the node that has the address.
+	Error         string `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WrongAddress) Reset() {
+	*x = WrongAddress{}
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WrongAddress) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WrongAddress) ProtoMessage() {}
+
+func (x *WrongAddress) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WrongAddress.ProtoReflect.Descriptor instead.
+func (*WrongAddress) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *WrongAddress) GetPeer() *Peer {
+	if x != nil {
+		return x.Peer
+	}
+	return nil
+}
+
+func (x *WrongAddress) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
 // DescribeTable asks a datanode what it has stored about a table. metasrv asks after a restore.
 type DescribeTable struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -355,7 +420,7 @@ type DescribeTable struct {
 
 func (x *DescribeTable) Reset() {
 	*x = DescribeTable{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[1]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -367,7 +432,7 @@ func (x *DescribeTable) String() string {
 func (*DescribeTable) ProtoMessage() {}
 
 func (x *DescribeTable) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[1]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -380,7 +445,7 @@ func (x *DescribeTable) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeTable.ProtoReflect.Descriptor instead.
 func (*DescribeTable) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{1}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *DescribeTable) GetTableId() uint64 {
@@ -410,7 +475,7 @@ type TableDescription struct {
 
 func (x *TableDescription) Reset() {
 	*x = TableDescription{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[2]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -422,7 +487,7 @@ func (x *TableDescription) String() string {
 func (*TableDescription) ProtoMessage() {}
 
 func (x *TableDescription) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[2]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -435,7 +500,7 @@ func (x *TableDescription) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableDescription.ProtoReflect.Descriptor instead.
 func (*TableDescription) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{2}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *TableDescription) GetTableId() uint64 {
@@ -477,7 +542,7 @@ type ReplicaDescription struct {
 
 func (x *ReplicaDescription) Reset() {
 	*x = ReplicaDescription{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[3]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -489,7 +554,7 @@ func (x *ReplicaDescription) String() string {
 func (*ReplicaDescription) ProtoMessage() {}
 
 func (x *ReplicaDescription) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[3]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -502,7 +567,7 @@ func (x *ReplicaDescription) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaDescription.ProtoReflect.Descriptor instead.
 func (*ReplicaDescription) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{3}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ReplicaDescription) GetReplicaId() uint64 {
@@ -550,7 +615,7 @@ type GroupReport struct {
 
 func (x *GroupReport) Reset() {
 	*x = GroupReport{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[4]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -562,7 +627,7 @@ func (x *GroupReport) String() string {
 func (*GroupReport) ProtoMessage() {}
 
 func (x *GroupReport) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[4]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -575,7 +640,7 @@ func (x *GroupReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupReport.ProtoReflect.Descriptor instead.
 func (*GroupReport) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{4}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *GroupReport) GetEpoch() uint64 {
@@ -630,7 +695,7 @@ type GroupStatus struct {
 
 func (x *GroupStatus) Reset() {
 	*x = GroupStatus{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[5]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -642,7 +707,7 @@ func (x *GroupStatus) String() string {
 func (*GroupStatus) ProtoMessage() {}
 
 func (x *GroupStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[5]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -655,7 +720,7 @@ func (x *GroupStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupStatus.ProtoReflect.Descriptor instead.
 func (*GroupStatus) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{5}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *GroupStatus) GetName() string {
@@ -720,7 +785,7 @@ type GroupMember struct {
 
 func (x *GroupMember) Reset() {
 	*x = GroupMember{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[6]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -732,7 +797,7 @@ func (x *GroupMember) String() string {
 func (*GroupMember) ProtoMessage() {}
 
 func (x *GroupMember) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[6]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -745,7 +810,7 @@ func (x *GroupMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupMember.ProtoReflect.Descriptor instead.
 func (*GroupMember) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{6}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *GroupMember) GetPeer() *Peer {
@@ -773,7 +838,7 @@ type ReplicaRef struct {
 
 func (x *ReplicaRef) Reset() {
 	*x = ReplicaRef{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[7]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -785,7 +850,7 @@ func (x *ReplicaRef) String() string {
 func (*ReplicaRef) ProtoMessage() {}
 
 func (x *ReplicaRef) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[7]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -798,7 +863,7 @@ func (x *ReplicaRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaRef.ProtoReflect.Descriptor instead.
 func (*ReplicaRef) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{7}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ReplicaRef) GetRegionId() uint64 {
@@ -832,7 +897,7 @@ type InSyncChange struct {
 
 func (x *InSyncChange) Reset() {
 	*x = InSyncChange{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[8]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -844,7 +909,7 @@ func (x *InSyncChange) String() string {
 func (*InSyncChange) ProtoMessage() {}
 
 func (x *InSyncChange) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[8]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -857,7 +922,7 @@ func (x *InSyncChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InSyncChange.ProtoReflect.Descriptor instead.
 func (*InSyncChange) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{8}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *InSyncChange) GetRegionId() uint64 {
@@ -912,7 +977,7 @@ type InSyncResult struct {
 
 func (x *InSyncResult) Reset() {
 	*x = InSyncResult{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[9]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -924,7 +989,7 @@ func (x *InSyncResult) String() string {
 func (*InSyncResult) ProtoMessage() {}
 
 func (x *InSyncResult) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[9]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -937,7 +1002,7 @@ func (x *InSyncResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InSyncResult.ProtoReflect.Descriptor instead.
 func (*InSyncResult) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{9}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *InSyncResult) GetRegionId() uint64 {
@@ -993,7 +1058,7 @@ type TimeInterval struct {
 
 func (x *TimeInterval) Reset() {
 	*x = TimeInterval{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[10]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1005,7 +1070,7 @@ func (x *TimeInterval) String() string {
 func (*TimeInterval) ProtoMessage() {}
 
 func (x *TimeInterval) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[10]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1018,7 +1083,7 @@ func (x *TimeInterval) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimeInterval.ProtoReflect.Descriptor instead.
 func (*TimeInterval) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{10}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *TimeInterval) GetStartTimestampMillis() uint64 {
@@ -1072,7 +1137,7 @@ type NodeStat struct {
 
 func (x *NodeStat) Reset() {
 	*x = NodeStat{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[11]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1084,7 +1149,7 @@ func (x *NodeStat) String() string {
 func (*NodeStat) ProtoMessage() {}
 
 func (x *NodeStat) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[11]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1097,7 +1162,7 @@ func (x *NodeStat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStat.ProtoReflect.Descriptor instead.
 func (*NodeStat) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{11}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *NodeStat) GetRcus() uint64 {
@@ -1235,7 +1300,7 @@ type RegionStat struct {
 
 func (x *RegionStat) Reset() {
 	*x = RegionStat{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[12]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1247,7 +1312,7 @@ func (x *RegionStat) String() string {
 func (*RegionStat) ProtoMessage() {}
 
 func (x *RegionStat) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[12]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1260,7 +1325,7 @@ func (x *RegionStat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegionStat.ProtoReflect.Descriptor instead.
 func (*RegionStat) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{12}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *RegionStat) GetRegionId() uint64 {
@@ -1400,7 +1465,7 @@ type ReplicaState struct {
 
 func (x *ReplicaState) Reset() {
 	*x = ReplicaState{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[13]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1412,7 +1477,7 @@ func (x *ReplicaState) String() string {
 func (*ReplicaState) ProtoMessage() {}
 
 func (x *ReplicaState) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[13]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1425,7 +1490,7 @@ func (x *ReplicaState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaState.ProtoReflect.Descriptor instead.
 func (*ReplicaState) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{13}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ReplicaState) GetReplicaId() uint64 {
@@ -1478,7 +1543,7 @@ type ReplicaStat struct {
 
 func (x *ReplicaStat) Reset() {
 	*x = ReplicaStat{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[14]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1490,7 +1555,7 @@ func (x *ReplicaStat) String() string {
 func (*ReplicaStat) ProtoMessage() {}
 
 func (x *ReplicaStat) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[14]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1503,7 +1568,7 @@ func (x *ReplicaStat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaStat.ProtoReflect.Descriptor instead.
 func (*ReplicaStat) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{14}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ReplicaStat) GetPeer() *Peer {
@@ -1570,7 +1635,7 @@ type NodeInfo struct {
 
 func (x *NodeInfo) Reset() {
 	*x = NodeInfo{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[15]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1582,7 +1647,7 @@ func (x *NodeInfo) String() string {
 func (*NodeInfo) ProtoMessage() {}
 
 func (x *NodeInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[15]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1595,7 +1660,7 @@ func (x *NodeInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeInfo.ProtoReflect.Descriptor instead.
 func (*NodeInfo) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{15}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *NodeInfo) GetRole() NodeRole {
@@ -1679,7 +1744,7 @@ type Capacity struct {
 
 func (x *Capacity) Reset() {
 	*x = Capacity{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[16]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1691,7 +1756,7 @@ func (x *Capacity) String() string {
 func (*Capacity) ProtoMessage() {}
 
 func (x *Capacity) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[16]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1704,7 +1769,7 @@ func (x *Capacity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Capacity.ProtoReflect.Descriptor instead.
 func (*Capacity) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{16}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Capacity) GetRcusPerSecond() uint64 {
@@ -1762,7 +1827,7 @@ type InstructionReply struct {
 
 func (x *InstructionReply) Reset() {
 	*x = InstructionReply{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[17]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1774,7 +1839,7 @@ func (x *InstructionReply) String() string {
 func (*InstructionReply) ProtoMessage() {}
 
 func (x *InstructionReply) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[17]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1787,7 +1852,7 @@ func (x *InstructionReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InstructionReply.ProtoReflect.Descriptor instead.
 func (*InstructionReply) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{17}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *InstructionReply) GetRegionId() uint64 {
@@ -1845,7 +1910,7 @@ type HeartbeatResponse struct {
 
 func (x *HeartbeatResponse) Reset() {
 	*x = HeartbeatResponse{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[18]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1857,7 +1922,7 @@ func (x *HeartbeatResponse) String() string {
 func (*HeartbeatResponse) ProtoMessage() {}
 
 func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[18]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1870,7 +1935,7 @@ func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatResponse.ProtoReflect.Descriptor instead.
 func (*HeartbeatResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{18}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *HeartbeatResponse) GetHeader() *ResponseHeader {
@@ -1981,7 +2046,7 @@ type Instruction struct {
 
 func (x *Instruction) Reset() {
 	*x = Instruction{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[19]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1993,7 +2058,7 @@ func (x *Instruction) String() string {
 func (*Instruction) ProtoMessage() {}
 
 func (x *Instruction) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[19]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2006,7 +2071,7 @@ func (x *Instruction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Instruction.ProtoReflect.Descriptor instead.
 func (*Instruction) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{19}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Instruction) GetInstruction() isInstruction_Instruction {
@@ -2169,7 +2234,7 @@ type RegionConfig struct {
 
 func (x *RegionConfig) Reset() {
 	*x = RegionConfig{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[20]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2181,7 +2246,7 @@ func (x *RegionConfig) String() string {
 func (*RegionConfig) ProtoMessage() {}
 
 func (x *RegionConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[20]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2194,7 +2259,7 @@ func (x *RegionConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegionConfig.ProtoReflect.Descriptor instead.
 func (*RegionConfig) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{20}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *RegionConfig) GetRegionId() uint64 {
@@ -2248,7 +2313,7 @@ type ReplicaConfig struct {
 
 func (x *ReplicaConfig) Reset() {
 	*x = ReplicaConfig{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[21]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2260,7 +2325,7 @@ func (x *ReplicaConfig) String() string {
 func (*ReplicaConfig) ProtoMessage() {}
 
 func (x *ReplicaConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[21]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2273,7 +2338,7 @@ func (x *ReplicaConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaConfig.ProtoReflect.Descriptor instead.
 func (*ReplicaConfig) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{21}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ReplicaConfig) GetReplicaId() uint64 {
@@ -2316,7 +2381,7 @@ type OpenRegion struct {
 
 func (x *OpenRegion) Reset() {
 	*x = OpenRegion{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[22]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2328,7 +2393,7 @@ func (x *OpenRegion) String() string {
 func (*OpenRegion) ProtoMessage() {}
 
 func (x *OpenRegion) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[22]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2341,7 +2406,7 @@ func (x *OpenRegion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenRegion.ProtoReflect.Descriptor instead.
 func (*OpenRegion) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{22}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *OpenRegion) GetReplicaId() uint64 {
@@ -2372,7 +2437,7 @@ type CloseRegion struct {
 
 func (x *CloseRegion) Reset() {
 	*x = CloseRegion{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[23]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2384,7 +2449,7 @@ func (x *CloseRegion) String() string {
 func (*CloseRegion) ProtoMessage() {}
 
 func (x *CloseRegion) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[23]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2397,7 +2462,7 @@ func (x *CloseRegion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseRegion.ProtoReflect.Descriptor instead.
 func (*CloseRegion) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{23}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *CloseRegion) GetRegionId() uint64 {
@@ -2441,7 +2506,7 @@ type PromoteRegion struct {
 
 func (x *PromoteRegion) Reset() {
 	*x = PromoteRegion{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[24]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2453,7 +2518,7 @@ func (x *PromoteRegion) String() string {
 func (*PromoteRegion) ProtoMessage() {}
 
 func (x *PromoteRegion) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[24]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2466,7 +2531,7 @@ func (x *PromoteRegion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteRegion.ProtoReflect.Descriptor instead.
 func (*PromoteRegion) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{24}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *PromoteRegion) GetReplicaId() uint64 {
@@ -2497,7 +2562,7 @@ type DemoteRegion struct {
 
 func (x *DemoteRegion) Reset() {
 	*x = DemoteRegion{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[25]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2509,7 +2574,7 @@ func (x *DemoteRegion) String() string {
 func (*DemoteRegion) ProtoMessage() {}
 
 func (x *DemoteRegion) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[25]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2522,7 +2587,7 @@ func (x *DemoteRegion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemoteRegion.ProtoReflect.Descriptor instead.
 func (*DemoteRegion) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{25}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *DemoteRegion) GetReplicaId() uint64 {
@@ -2560,7 +2625,7 @@ type FlushRegion struct {
 
 func (x *FlushRegion) Reset() {
 	*x = FlushRegion{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[26]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2572,7 +2637,7 @@ func (x *FlushRegion) String() string {
 func (*FlushRegion) ProtoMessage() {}
 
 func (x *FlushRegion) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[26]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2585,7 +2650,7 @@ func (x *FlushRegion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FlushRegion.ProtoReflect.Descriptor instead.
 func (*FlushRegion) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{26}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *FlushRegion) GetRegionId() uint64 {
@@ -2628,7 +2693,7 @@ type CatchUpRegion struct {
 
 func (x *CatchUpRegion) Reset() {
 	*x = CatchUpRegion{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[27]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2640,7 +2705,7 @@ func (x *CatchUpRegion) String() string {
 func (*CatchUpRegion) ProtoMessage() {}
 
 func (x *CatchUpRegion) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[27]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2653,7 +2718,7 @@ func (x *CatchUpRegion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CatchUpRegion.ProtoReflect.Descriptor instead.
 func (*CatchUpRegion) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{27}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *CatchUpRegion) GetReplicaId() uint64 {
@@ -2683,7 +2748,7 @@ type AddLearner struct {
 
 func (x *AddLearner) Reset() {
 	*x = AddLearner{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[28]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2695,7 +2760,7 @@ func (x *AddLearner) String() string {
 func (*AddLearner) ProtoMessage() {}
 
 func (x *AddLearner) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[28]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2708,7 +2773,7 @@ func (x *AddLearner) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddLearner.ProtoReflect.Descriptor instead.
 func (*AddLearner) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{28}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *AddLearner) GetReplicaId() uint64 {
@@ -2750,7 +2815,7 @@ type InvalidateCaches struct {
 
 func (x *InvalidateCaches) Reset() {
 	*x = InvalidateCaches{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[29]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2762,7 +2827,7 @@ func (x *InvalidateCaches) String() string {
 func (*InvalidateCaches) ProtoMessage() {}
 
 func (x *InvalidateCaches) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[29]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2775,7 +2840,7 @@ func (x *InvalidateCaches) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InvalidateCaches.ProtoReflect.Descriptor instead.
 func (*InvalidateCaches) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{29}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *InvalidateCaches) GetTableIds() []uint64 {
@@ -2801,7 +2866,7 @@ type DropRegion struct {
 
 func (x *DropRegion) Reset() {
 	*x = DropRegion{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[30]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2813,7 +2878,7 @@ func (x *DropRegion) String() string {
 func (*DropRegion) ProtoMessage() {}
 
 func (x *DropRegion) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[30]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2826,7 +2891,7 @@ func (x *DropRegion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropRegion.ProtoReflect.Descriptor instead.
 func (*DropRegion) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{30}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *DropRegion) GetRegionId() uint64 {
@@ -2873,7 +2938,7 @@ type AskLeaderRequest struct {
 
 func (x *AskLeaderRequest) Reset() {
 	*x = AskLeaderRequest{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[31]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2885,7 +2950,7 @@ func (x *AskLeaderRequest) String() string {
 func (*AskLeaderRequest) ProtoMessage() {}
 
 func (x *AskLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[31]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2898,7 +2963,7 @@ func (x *AskLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AskLeaderRequest.ProtoReflect.Descriptor instead.
 func (*AskLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{31}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *AskLeaderRequest) GetHeader() *RequestHeader {
@@ -2920,7 +2985,7 @@ type AskLeaderResponse struct {
 
 func (x *AskLeaderResponse) Reset() {
 	*x = AskLeaderResponse{}
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[32]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2932,7 +2997,7 @@ func (x *AskLeaderResponse) String() string {
 func (*AskLeaderResponse) ProtoMessage() {}
 
 func (x *AskLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[32]
+	mi := &file_metasrv_v1_heartbeat_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2945,7 +3010,7 @@ func (x *AskLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AskLeaderResponse.ProtoReflect.Descriptor instead.
 func (*AskLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{32}
+	return file_metasrv_v1_heartbeat_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *AskLeaderResponse) GetHeader() *ResponseHeader {
@@ -2967,7 +3032,7 @@ var File_metasrv_v1_heartbeat_proto protoreflect.FileDescriptor
 const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\n" +
 	"\x1ametasrv/v1/heartbeat.proto\x12\n" +
-	"metasrv.v1\x1a\x17metasrv/v1/header.proto\x1a\x16metasrv/v1/table.proto\"\xb2\a\n" +
+	"metasrv.v1\x1a\x17metasrv/v1/header.proto\x1a\x16metasrv/v1/table.proto\"\xf5\a\n" +
 	"\x10HeartbeatRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x12$\n" +
 	"\x04peer\x18\x02 \x01(\v2\x10.metasrv.v1.PeerR\x04peer\x12\x1b\n" +
@@ -2988,8 +3053,12 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\x05group\x18\x1c \x01(\v2\x17.metasrv.v1.GroupReportR\x05group\x12%\n" +
 	"\x0elease_sequence\x18\x1d \x01(\x04R\rleaseSequence\x12\x1c\n" +
 	"\tdescribes\x18\x1e \x01(\bR\tdescribes\x12@\n" +
-	"\fdescriptions\x18\x1f \x03(\v2\x1c.metasrv.v1.TableDescriptionR\fdescriptionsB\t\n" +
+	"\fdescriptions\x18\x1f \x03(\v2\x1c.metasrv.v1.TableDescriptionR\fdescriptions\x12A\n" +
+	"\x0fwrong_addresses\x18  \x03(\v2\x18.metasrv.v1.WrongAddressR\x0ewrongAddressesB\t\n" +
 	"\a_digest\"J\n" +
+	"\fWrongAddress\x12$\n" +
+	"\x04peer\x18\x01 \x01(\v2\x10.metasrv.v1.PeerR\x04peer\x12\x14\n" +
+	"\x05error\x18\x02 \x01(\tR\x05error\"J\n" +
 	"\rDescribeTable\x12\x19\n" +
 	"\btable_id\x18\x01 \x01(\x04R\atableId\x12\x1e\n" +
 	"\n" +
@@ -3254,118 +3323,121 @@ func file_metasrv_v1_heartbeat_proto_rawDescGZIP() []byte {
 }
 
 var file_metasrv_v1_heartbeat_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_metasrv_v1_heartbeat_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
+var file_metasrv_v1_heartbeat_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
 var file_metasrv_v1_heartbeat_proto_goTypes = []any{
 	(ReplicaRole)(0),           // 0: metasrv.v1.ReplicaRole
 	(NodeRole)(0),              // 1: metasrv.v1.NodeRole
 	(*HeartbeatRequest)(nil),   // 2: metasrv.v1.HeartbeatRequest
-	(*DescribeTable)(nil),      // 3: metasrv.v1.DescribeTable
-	(*TableDescription)(nil),   // 4: metasrv.v1.TableDescription
-	(*ReplicaDescription)(nil), // 5: metasrv.v1.ReplicaDescription
-	(*GroupReport)(nil),        // 6: metasrv.v1.GroupReport
-	(*GroupStatus)(nil),        // 7: metasrv.v1.GroupStatus
-	(*GroupMember)(nil),        // 8: metasrv.v1.GroupMember
-	(*ReplicaRef)(nil),         // 9: metasrv.v1.ReplicaRef
-	(*InSyncChange)(nil),       // 10: metasrv.v1.InSyncChange
-	(*InSyncResult)(nil),       // 11: metasrv.v1.InSyncResult
-	(*TimeInterval)(nil),       // 12: metasrv.v1.TimeInterval
-	(*NodeStat)(nil),           // 13: metasrv.v1.NodeStat
-	(*RegionStat)(nil),         // 14: metasrv.v1.RegionStat
-	(*ReplicaState)(nil),       // 15: metasrv.v1.ReplicaState
-	(*ReplicaStat)(nil),        // 16: metasrv.v1.ReplicaStat
-	(*NodeInfo)(nil),           // 17: metasrv.v1.NodeInfo
-	(*Capacity)(nil),           // 18: metasrv.v1.Capacity
-	(*InstructionReply)(nil),   // 19: metasrv.v1.InstructionReply
-	(*HeartbeatResponse)(nil),  // 20: metasrv.v1.HeartbeatResponse
-	(*Instruction)(nil),        // 21: metasrv.v1.Instruction
-	(*RegionConfig)(nil),       // 22: metasrv.v1.RegionConfig
-	(*ReplicaConfig)(nil),      // 23: metasrv.v1.ReplicaConfig
-	(*OpenRegion)(nil),         // 24: metasrv.v1.OpenRegion
-	(*CloseRegion)(nil),        // 25: metasrv.v1.CloseRegion
-	(*PromoteRegion)(nil),      // 26: metasrv.v1.PromoteRegion
-	(*DemoteRegion)(nil),       // 27: metasrv.v1.DemoteRegion
-	(*FlushRegion)(nil),        // 28: metasrv.v1.FlushRegion
-	(*CatchUpRegion)(nil),      // 29: metasrv.v1.CatchUpRegion
-	(*AddLearner)(nil),         // 30: metasrv.v1.AddLearner
-	(*InvalidateCaches)(nil),   // 31: metasrv.v1.InvalidateCaches
-	(*DropRegion)(nil),         // 32: metasrv.v1.DropRegion
-	(*AskLeaderRequest)(nil),   // 33: metasrv.v1.AskLeaderRequest
-	(*AskLeaderResponse)(nil),  // 34: metasrv.v1.AskLeaderResponse
-	nil,                        // 35: metasrv.v1.NodeStat.AttrsEntry
-	nil,                        // 36: metasrv.v1.RegionStat.AttrsEntry
-	nil,                        // 37: metasrv.v1.NodeInfo.LabelsEntry
-	nil,                        // 38: metasrv.v1.NodeInfo.AttrsEntry
-	(*RequestHeader)(nil),      // 39: metasrv.v1.RequestHeader
-	(*Peer)(nil),               // 40: metasrv.v1.Peer
-	(*Table)(nil),              // 41: metasrv.v1.Table
-	(*TableName)(nil),          // 42: metasrv.v1.TableName
-	(*ResponseHeader)(nil),     // 43: metasrv.v1.ResponseHeader
-	(*Region)(nil),             // 44: metasrv.v1.Region
+	(*WrongAddress)(nil),       // 3: metasrv.v1.WrongAddress
+	(*DescribeTable)(nil),      // 4: metasrv.v1.DescribeTable
+	(*TableDescription)(nil),   // 5: metasrv.v1.TableDescription
+	(*ReplicaDescription)(nil), // 6: metasrv.v1.ReplicaDescription
+	(*GroupReport)(nil),        // 7: metasrv.v1.GroupReport
+	(*GroupStatus)(nil),        // 8: metasrv.v1.GroupStatus
+	(*GroupMember)(nil),        // 9: metasrv.v1.GroupMember
+	(*ReplicaRef)(nil),         // 10: metasrv.v1.ReplicaRef
+	(*InSyncChange)(nil),       // 11: metasrv.v1.InSyncChange
+	(*InSyncResult)(nil),       // 12: metasrv.v1.InSyncResult
+	(*TimeInterval)(nil),       // 13: metasrv.v1.TimeInterval
+	(*NodeStat)(nil),           // 14: metasrv.v1.NodeStat
+	(*RegionStat)(nil),         // 15: metasrv.v1.RegionStat
+	(*ReplicaState)(nil),       // 16: metasrv.v1.ReplicaState
+	(*ReplicaStat)(nil),        // 17: metasrv.v1.ReplicaStat
+	(*NodeInfo)(nil),           // 18: metasrv.v1.NodeInfo
+	(*Capacity)(nil),           // 19: metasrv.v1.Capacity
+	(*InstructionReply)(nil),   // 20: metasrv.v1.InstructionReply
+	(*HeartbeatResponse)(nil),  // 21: metasrv.v1.HeartbeatResponse
+	(*Instruction)(nil),        // 22: metasrv.v1.Instruction
+	(*RegionConfig)(nil),       // 23: metasrv.v1.RegionConfig
+	(*ReplicaConfig)(nil),      // 24: metasrv.v1.ReplicaConfig
+	(*OpenRegion)(nil),         // 25: metasrv.v1.OpenRegion
+	(*CloseRegion)(nil),        // 26: metasrv.v1.CloseRegion
+	(*PromoteRegion)(nil),      // 27: metasrv.v1.PromoteRegion
+	(*DemoteRegion)(nil),       // 28: metasrv.v1.DemoteRegion
+	(*FlushRegion)(nil),        // 29: metasrv.v1.FlushRegion
+	(*CatchUpRegion)(nil),      // 30: metasrv.v1.CatchUpRegion
+	(*AddLearner)(nil),         // 31: metasrv.v1.AddLearner
+	(*InvalidateCaches)(nil),   // 32: metasrv.v1.InvalidateCaches
+	(*DropRegion)(nil),         // 33: metasrv.v1.DropRegion
+	(*AskLeaderRequest)(nil),   // 34: metasrv.v1.AskLeaderRequest
+	(*AskLeaderResponse)(nil),  // 35: metasrv.v1.AskLeaderResponse
+	nil,                        // 36: metasrv.v1.NodeStat.AttrsEntry
+	nil,                        // 37: metasrv.v1.RegionStat.AttrsEntry
+	nil,                        // 38: metasrv.v1.NodeInfo.LabelsEntry
+	nil,                        // 39: metasrv.v1.NodeInfo.AttrsEntry
+	(*RequestHeader)(nil),      // 40: metasrv.v1.RequestHeader
+	(*Peer)(nil),               // 41: metasrv.v1.Peer
+	(*Table)(nil),              // 42: metasrv.v1.Table
+	(*TableName)(nil),          // 43: metasrv.v1.TableName
+	(*ResponseHeader)(nil),     // 44: metasrv.v1.ResponseHeader
+	(*Region)(nil),             // 45: metasrv.v1.Region
 }
 var file_metasrv_v1_heartbeat_proto_depIdxs = []int32{
-	39, // 0: metasrv.v1.HeartbeatRequest.header:type_name -> metasrv.v1.RequestHeader
-	40, // 1: metasrv.v1.HeartbeatRequest.peer:type_name -> metasrv.v1.Peer
-	12, // 2: metasrv.v1.HeartbeatRequest.report_interval:type_name -> metasrv.v1.TimeInterval
-	13, // 3: metasrv.v1.HeartbeatRequest.node_stat:type_name -> metasrv.v1.NodeStat
-	14, // 4: metasrv.v1.HeartbeatRequest.region_stats:type_name -> metasrv.v1.RegionStat
-	16, // 5: metasrv.v1.HeartbeatRequest.replica_stats:type_name -> metasrv.v1.ReplicaStat
-	17, // 6: metasrv.v1.HeartbeatRequest.node:type_name -> metasrv.v1.NodeInfo
-	19, // 7: metasrv.v1.HeartbeatRequest.instruction_replies:type_name -> metasrv.v1.InstructionReply
-	9,  // 8: metasrv.v1.HeartbeatRequest.removed_replicas:type_name -> metasrv.v1.ReplicaRef
-	10, // 9: metasrv.v1.HeartbeatRequest.in_sync_changes:type_name -> metasrv.v1.InSyncChange
-	6,  // 10: metasrv.v1.HeartbeatRequest.group:type_name -> metasrv.v1.GroupReport
-	4,  // 11: metasrv.v1.HeartbeatRequest.descriptions:type_name -> metasrv.v1.TableDescription
-	41, // 12: metasrv.v1.TableDescription.definition:type_name -> metasrv.v1.Table
-	5,  // 13: metasrv.v1.TableDescription.replicas:type_name -> metasrv.v1.ReplicaDescription
-	22, // 14: metasrv.v1.ReplicaDescription.config:type_name -> metasrv.v1.RegionConfig
-	40, // 15: metasrv.v1.GroupStatus.writer:type_name -> metasrv.v1.Peer
-	8,  // 16: metasrv.v1.GroupStatus.members:type_name -> metasrv.v1.GroupMember
-	40, // 17: metasrv.v1.GroupMember.peer:type_name -> metasrv.v1.Peer
-	35, // 18: metasrv.v1.NodeStat.attrs:type_name -> metasrv.v1.NodeStat.AttrsEntry
-	42, // 19: metasrv.v1.RegionStat.table_name:type_name -> metasrv.v1.TableName
-	0,  // 20: metasrv.v1.RegionStat.role:type_name -> metasrv.v1.ReplicaRole
-	15, // 21: metasrv.v1.RegionStat.replica_states:type_name -> metasrv.v1.ReplicaState
-	36, // 22: metasrv.v1.RegionStat.attrs:type_name -> metasrv.v1.RegionStat.AttrsEntry
-	40, // 23: metasrv.v1.ReplicaStat.peer:type_name -> metasrv.v1.Peer
-	1,  // 24: metasrv.v1.NodeInfo.role:type_name -> metasrv.v1.NodeRole
-	37, // 25: metasrv.v1.NodeInfo.labels:type_name -> metasrv.v1.NodeInfo.LabelsEntry
-	38, // 26: metasrv.v1.NodeInfo.attrs:type_name -> metasrv.v1.NodeInfo.AttrsEntry
-	18, // 27: metasrv.v1.NodeInfo.capacity:type_name -> metasrv.v1.Capacity
-	43, // 28: metasrv.v1.HeartbeatResponse.header:type_name -> metasrv.v1.ResponseHeader
-	9,  // 29: metasrv.v1.HeartbeatResponse.ungranted:type_name -> metasrv.v1.ReplicaRef
-	11, // 30: metasrv.v1.HeartbeatResponse.in_sync_results:type_name -> metasrv.v1.InSyncResult
-	7,  // 31: metasrv.v1.HeartbeatResponse.group:type_name -> metasrv.v1.GroupStatus
-	3,  // 32: metasrv.v1.HeartbeatResponse.describe:type_name -> metasrv.v1.DescribeTable
-	32, // 33: metasrv.v1.Instruction.drop_region:type_name -> metasrv.v1.DropRegion
-	24, // 34: metasrv.v1.Instruction.open_region:type_name -> metasrv.v1.OpenRegion
-	25, // 35: metasrv.v1.Instruction.close_region:type_name -> metasrv.v1.CloseRegion
-	26, // 36: metasrv.v1.Instruction.promote_region:type_name -> metasrv.v1.PromoteRegion
-	27, // 37: metasrv.v1.Instruction.demote_region:type_name -> metasrv.v1.DemoteRegion
-	28, // 38: metasrv.v1.Instruction.flush_region:type_name -> metasrv.v1.FlushRegion
-	29, // 39: metasrv.v1.Instruction.catch_up_region:type_name -> metasrv.v1.CatchUpRegion
-	30, // 40: metasrv.v1.Instruction.add_learner:type_name -> metasrv.v1.AddLearner
-	31, // 41: metasrv.v1.Instruction.invalidate_caches:type_name -> metasrv.v1.InvalidateCaches
-	23, // 42: metasrv.v1.RegionConfig.replicas:type_name -> metasrv.v1.ReplicaConfig
-	40, // 43: metasrv.v1.ReplicaConfig.peer:type_name -> metasrv.v1.Peer
-	22, // 44: metasrv.v1.OpenRegion.config:type_name -> metasrv.v1.RegionConfig
-	22, // 45: metasrv.v1.PromoteRegion.config:type_name -> metasrv.v1.RegionConfig
-	22, // 46: metasrv.v1.DemoteRegion.config:type_name -> metasrv.v1.RegionConfig
-	22, // 47: metasrv.v1.CatchUpRegion.config:type_name -> metasrv.v1.RegionConfig
-	22, // 48: metasrv.v1.AddLearner.config:type_name -> metasrv.v1.RegionConfig
-	41, // 49: metasrv.v1.AddLearner.table:type_name -> metasrv.v1.Table
-	44, // 50: metasrv.v1.AddLearner.region:type_name -> metasrv.v1.Region
-	39, // 51: metasrv.v1.AskLeaderRequest.header:type_name -> metasrv.v1.RequestHeader
-	43, // 52: metasrv.v1.AskLeaderResponse.header:type_name -> metasrv.v1.ResponseHeader
-	40, // 53: metasrv.v1.AskLeaderResponse.leader:type_name -> metasrv.v1.Peer
-	2,  // 54: metasrv.v1.Heartbeat.Heartbeat:input_type -> metasrv.v1.HeartbeatRequest
-	33, // 55: metasrv.v1.Heartbeat.AskLeader:input_type -> metasrv.v1.AskLeaderRequest
-	20, // 56: metasrv.v1.Heartbeat.Heartbeat:output_type -> metasrv.v1.HeartbeatResponse
-	34, // 57: metasrv.v1.Heartbeat.AskLeader:output_type -> metasrv.v1.AskLeaderResponse
-	56, // [56:58] is the sub-list for method output_type
-	54, // [54:56] is the sub-list for method input_type
-	54, // [54:54] is the sub-list for extension type_name
-	54, // [54:54] is the sub-list for extension extendee
-	0,  // [0:54] is the sub-list for field type_name
+	40, // 0: metasrv.v1.HeartbeatRequest.header:type_name -> metasrv.v1.RequestHeader
+	41, // 1: metasrv.v1.HeartbeatRequest.peer:type_name -> metasrv.v1.Peer
+	13, // 2: metasrv.v1.HeartbeatRequest.report_interval:type_name -> metasrv.v1.TimeInterval
+	14, // 3: metasrv.v1.HeartbeatRequest.node_stat:type_name -> metasrv.v1.NodeStat
+	15, // 4: metasrv.v1.HeartbeatRequest.region_stats:type_name -> metasrv.v1.RegionStat
+	17, // 5: metasrv.v1.HeartbeatRequest.replica_stats:type_name -> metasrv.v1.ReplicaStat
+	18, // 6: metasrv.v1.HeartbeatRequest.node:type_name -> metasrv.v1.NodeInfo
+	20, // 7: metasrv.v1.HeartbeatRequest.instruction_replies:type_name -> metasrv.v1.InstructionReply
+	10, // 8: metasrv.v1.HeartbeatRequest.removed_replicas:type_name -> metasrv.v1.ReplicaRef
+	11, // 9: metasrv.v1.HeartbeatRequest.in_sync_changes:type_name -> metasrv.v1.InSyncChange
+	7,  // 10: metasrv.v1.HeartbeatRequest.group:type_name -> metasrv.v1.GroupReport
+	5,  // 11: metasrv.v1.HeartbeatRequest.descriptions:type_name -> metasrv.v1.TableDescription
+	3,  // 12: metasrv.v1.HeartbeatRequest.wrong_addresses:type_name -> metasrv.v1.WrongAddress
+	41, // 13: metasrv.v1.WrongAddress.peer:type_name -> metasrv.v1.Peer
+	42, // 14: metasrv.v1.TableDescription.definition:type_name -> metasrv.v1.Table
+	6,  // 15: metasrv.v1.TableDescription.replicas:type_name -> metasrv.v1.ReplicaDescription
+	23, // 16: metasrv.v1.ReplicaDescription.config:type_name -> metasrv.v1.RegionConfig
+	41, // 17: metasrv.v1.GroupStatus.writer:type_name -> metasrv.v1.Peer
+	9,  // 18: metasrv.v1.GroupStatus.members:type_name -> metasrv.v1.GroupMember
+	41, // 19: metasrv.v1.GroupMember.peer:type_name -> metasrv.v1.Peer
+	36, // 20: metasrv.v1.NodeStat.attrs:type_name -> metasrv.v1.NodeStat.AttrsEntry
+	43, // 21: metasrv.v1.RegionStat.table_name:type_name -> metasrv.v1.TableName
+	0,  // 22: metasrv.v1.RegionStat.role:type_name -> metasrv.v1.ReplicaRole
+	16, // 23: metasrv.v1.RegionStat.replica_states:type_name -> metasrv.v1.ReplicaState
+	37, // 24: metasrv.v1.RegionStat.attrs:type_name -> metasrv.v1.RegionStat.AttrsEntry
+	41, // 25: metasrv.v1.ReplicaStat.peer:type_name -> metasrv.v1.Peer
+	1,  // 26: metasrv.v1.NodeInfo.role:type_name -> metasrv.v1.NodeRole
+	38, // 27: metasrv.v1.NodeInfo.labels:type_name -> metasrv.v1.NodeInfo.LabelsEntry
+	39, // 28: metasrv.v1.NodeInfo.attrs:type_name -> metasrv.v1.NodeInfo.AttrsEntry
+	19, // 29: metasrv.v1.NodeInfo.capacity:type_name -> metasrv.v1.Capacity
+	44, // 30: metasrv.v1.HeartbeatResponse.header:type_name -> metasrv.v1.ResponseHeader
+	10, // 31: metasrv.v1.HeartbeatResponse.ungranted:type_name -> metasrv.v1.ReplicaRef
+	12, // 32: metasrv.v1.HeartbeatResponse.in_sync_results:type_name -> metasrv.v1.InSyncResult
+	8,  // 33: metasrv.v1.HeartbeatResponse.group:type_name -> metasrv.v1.GroupStatus
+	4,  // 34: metasrv.v1.HeartbeatResponse.describe:type_name -> metasrv.v1.DescribeTable
+	33, // 35: metasrv.v1.Instruction.drop_region:type_name -> metasrv.v1.DropRegion
+	25, // 36: metasrv.v1.Instruction.open_region:type_name -> metasrv.v1.OpenRegion
+	26, // 37: metasrv.v1.Instruction.close_region:type_name -> metasrv.v1.CloseRegion
+	27, // 38: metasrv.v1.Instruction.promote_region:type_name -> metasrv.v1.PromoteRegion
+	28, // 39: metasrv.v1.Instruction.demote_region:type_name -> metasrv.v1.DemoteRegion
+	29, // 40: metasrv.v1.Instruction.flush_region:type_name -> metasrv.v1.FlushRegion
+	30, // 41: metasrv.v1.Instruction.catch_up_region:type_name -> metasrv.v1.CatchUpRegion
+	31, // 42: metasrv.v1.Instruction.add_learner:type_name -> metasrv.v1.AddLearner
+	32, // 43: metasrv.v1.Instruction.invalidate_caches:type_name -> metasrv.v1.InvalidateCaches
+	24, // 44: metasrv.v1.RegionConfig.replicas:type_name -> metasrv.v1.ReplicaConfig
+	41, // 45: metasrv.v1.ReplicaConfig.peer:type_name -> metasrv.v1.Peer
+	23, // 46: metasrv.v1.OpenRegion.config:type_name -> metasrv.v1.RegionConfig
+	23, // 47: metasrv.v1.PromoteRegion.config:type_name -> metasrv.v1.RegionConfig
+	23, // 48: metasrv.v1.DemoteRegion.config:type_name -> metasrv.v1.RegionConfig
+	23, // 49: metasrv.v1.CatchUpRegion.config:type_name -> metasrv.v1.RegionConfig
+	23, // 50: metasrv.v1.AddLearner.config:type_name -> metasrv.v1.RegionConfig
+	42, // 51: metasrv.v1.AddLearner.table:type_name -> metasrv.v1.Table
+	45, // 52: metasrv.v1.AddLearner.region:type_name -> metasrv.v1.Region
+	40, // 53: metasrv.v1.AskLeaderRequest.header:type_name -> metasrv.v1.RequestHeader
+	44, // 54: metasrv.v1.AskLeaderResponse.header:type_name -> metasrv.v1.ResponseHeader
+	41, // 55: metasrv.v1.AskLeaderResponse.leader:type_name -> metasrv.v1.Peer
+	2,  // 56: metasrv.v1.Heartbeat.Heartbeat:input_type -> metasrv.v1.HeartbeatRequest
+	34, // 57: metasrv.v1.Heartbeat.AskLeader:input_type -> metasrv.v1.AskLeaderRequest
+	21, // 58: metasrv.v1.Heartbeat.Heartbeat:output_type -> metasrv.v1.HeartbeatResponse
+	35, // 59: metasrv.v1.Heartbeat.AskLeader:output_type -> metasrv.v1.AskLeaderResponse
+	58, // [58:60] is the sub-list for method output_type
+	56, // [56:58] is the sub-list for method input_type
+	56, // [56:56] is the sub-list for extension type_name
+	56, // [56:56] is the sub-list for extension extendee
+	0,  // [0:56] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_v1_heartbeat_proto_init() }
@@ -3376,8 +3448,8 @@ func file_metasrv_v1_heartbeat_proto_init() {
 	file_metasrv_v1_header_proto_init()
 	file_metasrv_v1_table_proto_init()
 	file_metasrv_v1_heartbeat_proto_msgTypes[0].OneofWrappers = []any{}
-	file_metasrv_v1_heartbeat_proto_msgTypes[18].OneofWrappers = []any{}
-	file_metasrv_v1_heartbeat_proto_msgTypes[19].OneofWrappers = []any{
+	file_metasrv_v1_heartbeat_proto_msgTypes[19].OneofWrappers = []any{}
+	file_metasrv_v1_heartbeat_proto_msgTypes[20].OneofWrappers = []any{
 		(*Instruction_DropRegion)(nil),
 		(*Instruction_OpenRegion)(nil),
 		(*Instruction_CloseRegion)(nil),
@@ -3394,7 +3466,7 @@ func file_metasrv_v1_heartbeat_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_v1_heartbeat_proto_rawDesc), len(file_metasrv_v1_heartbeat_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   37,
+			NumMessages:   38,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -13,6 +13,7 @@ import (
 	"github.com/metasrv/metasrv/client"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 
+	"github.com/metasrv/metasrv/examples/tsdb/internal/conns"
 	"github.com/metasrv/metasrv/examples/tsdb/internal/security"
 )
 
@@ -100,7 +101,7 @@ func New(cfg Config) *Cluster {
 		catalog: cfg.Client.Catalog(),
 		router:  cfg.Client.Router(),
 		routes:  client.NewRouteCache(cfg.Client, client.WithRouteLogger(cfg.Logger)),
-		nodes:   newNodes(cfg.Security, cfg.Client.ClusterID),
+		nodes:   newNodes(cfg.Security, conns.Config{Cluster: cfg.Client.ClusterID, Misled: cfg.Client.ReportWrongNode}),
 
 		admission: admission{log: overloadLog{logger: cfg.Logger}},
 		memory:    memory{log: overloadLog{logger: cfg.Logger}},

@@ -31,8 +31,9 @@ const attemptTimeout = 5 * time.Second
 // nodes is the pool of connections to datanodes.
 type nodes struct{ *conns.Pool }
 
-func newNodes(own *security.Node, cluster func() uint64) nodes {
-	options := append(append(own.DialOptions(), spans.DialOptions()...),
+// newNodes returns a pool with a configuration, to which it adds the dial options.
+func newNodes(own *security.Node, config conns.Config) nodes {
+	config.Options = append(append(own.DialOptions(), spans.DialOptions()...),
 		grpc.WithNoProxy(),              // a proxy in the environment is for external servers
 		grpc.WithDisableServiceConfig(), // DNS is used for addresses only
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxMessage), grpc.MaxCallSendMsgSize(maxMessage)),
@@ -45,7 +46,7 @@ func newNodes(own *security.Node, cluster func() uint64) nodes {
 		// A datanode that hangs doesn't close its connections. Keepalive ends such a connection,
 		// and the queries on it.
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: attemptTimeout}))
-	return nodes{conns.New(conns.Config{Cluster: cluster, Options: options})}
+	return nodes{conns.New(config)}
 }
 
 // datanode returns a client of the datanode that has a replica.

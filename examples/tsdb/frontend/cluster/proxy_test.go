@@ -14,6 +14,7 @@ import (
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/internal/ports"
 
+	"github.com/metasrv/metasrv/examples/tsdb/internal/conns"
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
 )
 
@@ -25,7 +26,7 @@ const proxiedVar = "TSDB_TEST_PROXIED"
 // environment.
 func TestConnectionsTakeNoProxy(t *testing.T) {
 	if addr := os.Getenv(proxiedVar); addr != "" {
-		n := newNodes(nil, func() uint64 { return 0 })
+		n := newNodes(nil, conns.Config{Cluster: func() uint64 { return 0 }})
 		defer func() { _ = n.Close() }()
 		node, err := n.datanode(client.Endpoint{Addr: addr})
 		if err != nil {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/metasrv/metasrv/client"
 
+	"github.com/metasrv/metasrv/examples/tsdb/internal/conns"
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
 )
 
@@ -40,7 +41,7 @@ func TestWriteWithoutConnectionIsNotStored(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	pool := newNodes(nil, func() uint64 { return 0 })
+	pool := newNodes(nil, conns.Config{Cluster: func() uint64 { return 0 }})
 	defer func() {
 		if err := errors.Join(pool.Close(), silent.Close()); err != nil {
 			t.Error(err)

@@ -32,6 +32,8 @@ type Config struct {
 	Options []grpc.DialOption
 	// Opened is called with each new connection before Get returns it. It may be nil.
 	Opened func(to Node, c *grpc.ClientConn)
+	// Misled is called with each refusal by another node than a request was for. It may be nil.
+	Misled func(node metasrv.NodeID, addr string, err error)
 }
 
 // Node is a node at an address.
@@ -113,8 +115,11 @@ func (p *Pool) open(to Node, old *conn) (c *conn, err error) {
 	c.ClientConn, err = grpc.NewClient("passthrough:///"+to.Addr, append(slices.Clip(p.config.Options),
 		client.Addressee{Cluster: p.config.Cluster, Node: to.ID}.DialOption(),
 		grpc.WithDefaultCallOptions(grpc.OnFinish(func(err error) {
-			if client.IsWrongNode(err) {
-				c.misled.Store(true)
+			if !client.IsWrongNode(err) {
+				return
+			}
+			if c.misled.Store(true); p.config.Misled != nil {
+				p.config.Misled(to.ID, to.Addr, err)
 			}
 		})))...)
 	if err != nil {

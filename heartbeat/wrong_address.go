@@ -1,0 +1,105 @@
+package heartbeat
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+	"unicode"
+
+	"github.com/metasrv/metasrv"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm/state"
+)
+
+// metasrv never dials a datanode. So only the nodes can find out that the address of a datanode
+// leads to another node, and they report that in their heartbeats.
+
+const (
+	// A report about a live datanode counts for wrongWhileLive. A datanode that is down gets fewer
+	// requests, so a report about it counts for wrongWhileDown.
+	wrongWhileLive, wrongWhileDown = 30 * time.Second, 10 * time.Minute
+	// maxWrongAddresses limits the reports that count in one heartbeat, and maxWrongText the
+	// characters of a refusal.
+	maxWrongAddresses, maxWrongText = 16, 200
+)
+
+// WrongAddress says that requests for a datanode reach another node.
+type WrongAddress struct {
+	Node metasrv.NodeID
+	Addr string
+	// Down is true if the datanode sends no heartbeats.
+	Down bool
+	// Caller is the node whose request was refused, and Refusal is the message that it got.
+	Caller  metasrv.NodeID
+	Refusal string
+
+	at time.Time
+}
+
+// wrongAddresses has the latest report about each registered datanode.
+type wrongAddresses struct {
+	mu     sync.Mutex
+	byNode map[metasrv.NodeID]WrongAddress
+}
+
+// noteWrongAddresses records the reports in a heartbeat of the node caller.
+func (t *Tracker) noteWrongAddresses(v state.View, now time.Time, caller metasrv.NodeID, reports []*metasrvpb.WrongAddress) {
+	w := &t.wrongAddresses
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.byNode == nil {
+		w.byNode = map[metasrv.NodeID]WrongAddress{}
+	}
+	for _, r := range reports[:min(len(reports), maxWrongAddresses)] {
+		report := WrongAddress{Node: metasrv.NodeID(r.GetPeer().GetId()), Addr: r.GetPeer().GetAddr(), Caller: caller, Refusal: printable(r.GetError()), at: now}
+		if t.applies(v, report) {
+			w.byNode[report.Node] = report
+		}
+	}
+}
+
+// applies reports whether a report is about the present address and stream of its datanode. A
+// report may be an interval old when it arrives. So it can't be trusted just after the datanode
+// has connected.
+func (t *Tracker) applies(v state.View, report WrongAddress) bool {
+	if record, err := t.records.one(v, report.Node); err != nil || record.GetPeer().GetAddr() != report.Addr {
+		return false
+	}
+	h := t.get(report.Node)
+	if h == nil {
+		return true
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return report.at.Sub(h.connected) > 2*t.cfg.Interval
+}
+
+// WrongAddresses returns the datanodes at whose addresses other nodes have answered lately, sorted
+// by id.
+func (t *Tracker) WrongAddresses(v state.View, now time.Time) []WrongAddress {
+	w := &t.wrongAddresses
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for id, report := range w.byNode {
+		report.Down = !t.holds(id, now)
+		w.byNode[id] = report
+		if age := now.Sub(report.at); age > wrongWhileDown || age > wrongWhileLive && !report.Down || !t.applies(v, report) {
+			delete(w.byNode, id)
+		}
+	}
+	return slices.SortedFunc(maps.Values(w.byNode), func(a, b WrongAddress) int { return cmp.Compare(a.Node, b.Node) })
+}
+
+// printable returns the beginning of a node's text, without control characters.
+func printable(text string) string {
+	return strings.Map(func(r rune) rune {
+		if unicode.IsPrint(r) {
+			return r
+		}
+		return ' '
+	}, fmt.Sprintf("%.*s", maxWrongText, text))
+}
