@@ -35,6 +35,8 @@ type call struct {
 	// budget is the time that the caller gives the call, 0 if there is no limit.
 	budget   time.Duration
 	timeouts int
+	// leaderUnreached is true once an address that may be the metasrv leader's has not answered.
+	leaderUnreached bool
 }
 
 // runOnce executes a write at most once. It sends the write under a request id of the client's
@@ -125,6 +127,7 @@ func (c *Client) run(ctx context.Context, k *call) error {
 			return k.failed(ctx, err, v)
 		}
 		member := w.target
+		k.leaderUnreached = k.leaderUnreached || v.silent || v.action == follow && c.members.isSilent(v.leader)
 		if ctx.Err() != nil || !pause(ctx, w.next(v)) {
 			// If the caller's time ran out during this attempt, the error before it is more
 			// informative.
@@ -181,13 +184,16 @@ func (c *Client) attempt(ctx context.Context, addr string, k *call) (sent bool, 
 // requestOf returns the request to send. A write names its cluster, because an address may have
 // been given to a member of another cluster, and gRPC reconnects to it silently.
 func (c *Client) requestOf(k *call) proto.Message {
-	cluster := c.identities.cluster()
-	if k.kind == read || cluster == 0 || headerOf(k.request).GetClusterId() != 0 {
+	var cluster uint64
+	if k.kind != read && headerOf(k.request).GetClusterId() == 0 {
+		cluster = c.identities.cluster()
+	}
+	if cluster == 0 && !k.leaderUnreached {
 		return k.request
 	}
 	request, header := withHeader(k.request)
 	if header != nil {
-		header.ClusterId = cluster
+		header.ClusterId, header.LeaderUnreached = cmp.Or(cluster, header.ClusterId), k.leaderUnreached
 	}
 	return request
 }

@@ -36,10 +36,20 @@ func (m *members) isDeadEnd(addr string, err error) bool {
 		return true
 	}
 	// The leader's address is closed to this client, and addr may be a load balancer.
+	if !m.isSilent(v.leader) {
+		return false
+	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	c, tried := m.contacts[v.leader]
-	return tried && !c.answered && len(m.ids[addr]) == 0
+	return len(m.ids[addr]) == 0
+}
+
+// isSilent reports whether the last attempt at an address got no answer.
+func (m *members) isSilent(addr string) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	c, tried := m.contacts[addr]
+	return tried && !c.answered
 }
 
 // isMisplaced reports whether a member has answered at the address of another member.

@@ -39,6 +39,9 @@ func (i *interceptor) unary(ctx context.Context, req any, info *grpc.UnaryServer
 	started := time.Now()
 	method, early := nativeMethod(info.FullMethod)
 	resp, caller, err := i.answer(ctx, method, early, req, handler)
+	if errors.Is(err, metasrv.ErrNotLeader) && requestHeader(req).GetLeaderUnreached() {
+		i.visitors.record(anyClient, 0)
+	}
 	forwarded := early && errors.Is(err, metasrv.ErrNotLeader)
 	if forwarded {
 		resp, err = i.forward(ctx, info.FullMethod, req, err)
@@ -158,23 +161,33 @@ func (i *interceptor) stream(srv any, ss grpc.ServerStream, info *grpc.StreamSer
 // early clients. They take the id from their own configuration, where it doesn't identify this
 // cluster.
 func (i *interceptor) admit(access access, early bool, req any) error {
-	if r, ok := req.(interface {
-		GetHeader() *metasrvpb.RequestHeader
-	}); ok && !early {
-		want, have := r.GetHeader().GetClusterId(), i.clusterID()
+	header := requestHeader(req)
+	if !early {
+		want, have := header.GetClusterId(), i.clusterID()
 		if want != 0 && have != 0 && want != have {
 			return metasrv.ErrClusterMismatch.With("the request is for cluster %d, this is cluster %d", want, have)
 		}
-		if asked := r.GetHeader().GetClusterIncarnation(); asked != 0 && have != 0 && asked != i.incarnation.Load() {
+		if asked := header.GetClusterIncarnation(); asked != 0 && have != 0 && asked != i.incarnation.Load() {
 			return metasrv.ErrClusterMismatch.With("the request is for incarnation %016x of cluster %d; the cluster was restored or recovered since, and is in incarnation %016x",
 				asked, have, i.incarnation.Load())
 		}
 	}
+	i.visitors.noteCall(access == accessWrite || header.GetLeaderUnreached())
 	if beat, is := req.(*metasrvpb.HeartbeatRequest); is {
 		i.visitors.note(beat.GetPeer().GetId(), 0)
 	}
 	if access == accessWrite || access == accessHeartbeat {
 		return i.requireLeader()
+	}
+	return nil
+}
+
+// requestHeader returns the header of a request, or nil if it has none.
+func requestHeader(req any) *metasrvpb.RequestHeader {
+	if r, ok := req.(interface {
+		GetHeader() *metasrvpb.RequestHeader
+	}); ok {
+		return r.GetHeader()
 	}
 	return nil
 }

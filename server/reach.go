@@ -17,7 +17,8 @@ import (
 // packets for its client port, and all leases end. The nodes then keep asking the followers for the
 // leader, and the followers report that. The leader hands over to a follower that more nodes reach
 // than reach the leader. Datanodes count before frontends, because only they have leases. Each such
-// step reaches more nodes, so the leadership doesn't bounce.
+// step reaches more nodes, so the leadership doesn't bounce. Other clients count only if nobody
+// reaches the leader.
 
 const (
 	reachPeriod = time.Second
@@ -40,8 +41,13 @@ type reach struct {
 func judgeReach(present map[uint64]bool, members []raftfsm.Member, isFrontend func(node uint64) bool) (r reach) {
 	weigh := func(nodes []uint64) (weight int) {
 		for _, node := range nodes {
-			if weight++; !isFrontend(node) {
-				weight += maxVisitors
+			switch {
+			case node == anyClient:
+				weight++
+			case isFrontend(node):
+				weight += 2
+			default:
+				weight += 2 * maxVisitors
 			}
 		}
 		return weight
@@ -78,7 +84,8 @@ func (s *services) watchReach(ctx context.Context, t *term) {
 		status, err := t.Tracker.Node(s.node.View(), metasrv.NodeID(node), time.Now())
 		return err == nil && status.Role == metasrvpb.NodeRole_NODE_ROLE_FRONTEND
 	}
-	// The nodes need some time to find a new leader.
+	// Nodes and other clients need some time to find a new leader.
+	s.visitors.record(anyClient, 0)
 	control.Pause(ctx, searchingGap)
 	for looks := 0; control.Pause(ctx, reachPeriod); {
 		r := judgeReach(s.visitors.present(time.Now()), s.node.Members(), isFrontend)

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -11,18 +12,27 @@ const (
 	// A node searches for the metasrv leader at a follower if it has called there for
 	// searchingAfter, without a pause of searchingGap. A node that finds the leader stops calling.
 	searchingAfter, searchingGap = 2 * time.Second, 6 * time.Second
+	// For anyClient, both times are longer. So one command through a tunnel to a follower changes
+	// nothing, and a client may wait for the leader between two calls.
+	clientsAfter, clientsGap = 15 * time.Second, 15 * time.Second
+	// anyClient stands for all clients that are not nodes. It is no valid node id.
+	anyClient = 0
 	// maxSearching limits the nodes in a report, and maxVisitors the nodes that are remembered.
 	maxSearching, maxVisitors = 1000, 100_000
 )
 
 // visitors records which nodes reach the client port of this member: they send heartbeats, or ask
-// for the metasrv leader.
+// for the metasrv leader. All other clients count as one node, anyClient.
 type visitors struct {
 	mu    sync.Mutex
 	nodes map[uint64]visits
 	// missed has nodes that didn't reach this member while it led. It is emptied when one of them
 	// does.
 	missed []uint64
+
+	// These flags spare each call the mutex. served says that a client has needed the metasrv
+	// leader since the last call of present. missesClients says that missed has anyClient.
+	served, missesClients atomic.Bool
 }
 
 // visits has the latest series of calls of a node.
@@ -32,17 +42,51 @@ type visits struct {
 	busy int
 }
 
+// hasEnded reports whether the series of calls of a node is over.
+func (at visits) hasEnded(node uint64, now time.Time) bool {
+	gap := searchingGap
+	if node == anyClient {
+		gap = clientsGap
+	}
+	return at.busy == 0 && now.Sub(at.last) > gap
+}
+
 // note records a call of a node. busy is 1 when a heartbeat begins to be handled, -1 when that
 // ends, and otherwise 0.
 func (v *visitors) note(node uint64, busy int) {
+	if node != anyClient {
+		v.record(node, busy)
+	}
+}
+
+// noteCall records that a call of any client has arrived. forLeader says that the call needs the
+// metasrv leader.
+func (v *visitors) noteCall(forLeader bool) {
+	if forLeader && !v.served.Load() {
+		v.served.Store(true)
+	}
+	if v.missesClients.Load() {
+		v.mu.Lock()
+		defer v.mu.Unlock()
+		v.missed = withoutClients(v.missed)
+		v.missesClients.Store(false)
+	}
+}
+
+func withoutClients(nodes []uint64) []uint64 {
+	return slices.DeleteFunc(slices.Clone(nodes), func(node uint64) bool { return node == anyClient })
+}
+
+// record is like note, and accepts anyClient.
+func (v *visitors) record(node uint64, busy int) {
 	now := time.Now()
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	was, known := v.nodes[node]
-	if node == 0 || !known && (len(v.nodes) >= maxVisitors || busy < 0) {
+	if !known && (len(v.nodes) >= maxVisitors || busy < 0) {
 		return
 	}
-	if was.busy == 0 && now.Sub(was.last) > searchingGap {
+	if was.hasEnded(node, now) {
 		was.first = now
 	}
 	if v.nodes == nil {
@@ -51,6 +95,7 @@ func (v *visitors) note(node uint64, busy int) {
 	v.nodes[node] = visits{was.first, now, max(0, was.busy+busy)}
 	if slices.Contains(v.missed, node) {
 		v.missed = nil
+		v.missesClients.Store(false)
 	}
 }
 
@@ -58,7 +103,7 @@ func (v *visitors) note(node uint64, busy int) {
 func (v *visitors) each(now time.Time, f func(node uint64, at visits)) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	maps.DeleteFunc(v.nodes, func(_ uint64, at visits) bool { return at.busy == 0 && now.Sub(at.last) > searchingGap })
+	maps.DeleteFunc(v.nodes, func(node uint64, at visits) bool { return at.hasEnded(node, now) })
 	for node, at := range v.nodes {
 		f(node, at)
 	}
@@ -67,7 +112,7 @@ func (v *visitors) each(now time.Time, f func(node uint64, at visits)) {
 // searching returns the nodes that keep calling, sorted.
 func (v *visitors) searching(now time.Time) (nodes []uint64) {
 	v.each(now, func(node uint64, at visits) {
-		if at.last.Sub(at.first) >= searchingAfter {
+		if calling := at.last.Sub(at.first); calling >= clientsAfter || calling >= searchingAfter && node != anyClient {
 			nodes = append(nodes, node)
 		}
 	})
@@ -76,10 +121,14 @@ func (v *visitors) searching(now time.Time) (nodes []uint64) {
 }
 
 // present returns the nodes that have called lately. A node whose heartbeat waits to be handled is
-// among them, so an overloaded member doesn't look unreachable.
+// among them, so an overloaded member doesn't look unreachable. So is anyClient if any node is:
+// single clients may have no path to this member, and nodes matter more.
 func (v *visitors) present(now time.Time) map[uint64]bool {
+	if v.served.Swap(false) {
+		v.record(anyClient, 0)
+	}
 	nodes := map[uint64]bool{}
-	v.each(now, func(node uint64, _ visits) { nodes[node] = true })
+	v.each(now, func(node uint64, _ visits) { nodes[node], nodes[anyClient] = true, true })
 	return nodes
 }
 
@@ -88,6 +137,7 @@ func (v *visitors) miss(nodes []uint64) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.missed = nodes
+	v.missesClients.Store(slices.Contains(nodes, anyClient))
 }
 
 // missing returns the nodes of the last call of miss, unless one of them has called since.

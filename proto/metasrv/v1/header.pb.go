@@ -96,8 +96,11 @@ type RequestHeader struct {
 	MinRevision uint64 `protobuf:"varint,22,opt,name=min_revision,json=minRevision,proto3" json:"min_revision,omitempty"`
 	// The incarnation of the cluster that the caller knows from the header of a response. 0: any.
 	ClusterIncarnation uint64 `protobuf:"varint,24,opt,name=cluster_incarnation,json=clusterIncarnation,proto3" json:"cluster_incarnation,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// True in a retry, if an address that may be the metasrv leader's has not answered. A leader that
+	// no client reaches hands over to a member that keeps getting such requests.
+	LeaderUnreached bool `protobuf:"varint,25,opt,name=leader_unreached,json=leaderUnreached,proto3" json:"leader_unreached,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *RequestHeader) Reset() {
@@ -177,6 +180,13 @@ func (x *RequestHeader) GetClusterIncarnation() uint64 {
 		return x.ClusterIncarnation
 	}
 	return 0
+}
+
+func (x *RequestHeader) GetLeaderUnreached() bool {
+	if x != nil {
+		return x.LeaderUnreached
+	}
+	return false
 }
 
 // RequestId identifies one request of a session.
@@ -778,7 +788,7 @@ var File_metasrv_v1_header_proto protoreflect.FileDescriptor
 const file_metasrv_v1_header_proto_rawDesc = "" +
 	"\n" +
 	"\x17metasrv/v1/header.proto\x12\n" +
-	"metasrv.v1\"\xb6\x02\n" +
+	"metasrv.v1\"\xe1\x02\n" +
 	"\rRequestHeader\x12)\n" +
 	"\x10protocol_version\x18\x01 \x01(\x04R\x0fprotocolVersion\x12\x1d\n" +
 	"\n" +
@@ -789,7 +799,8 @@ const file_metasrv_v1_header_proto_rawDesc = "" +
 	"\n" +
 	"read_level\x18\x15 \x01(\x0e2\x15.metasrv.v1.ReadLevelR\treadLevel\x12!\n" +
 	"\fmin_revision\x18\x16 \x01(\x04R\vminRevision\x12/\n" +
-	"\x13cluster_incarnation\x18\x18 \x01(\x04R\x12clusterIncarnation\"e\n" +
+	"\x13cluster_incarnation\x18\x18 \x01(\x04R\x12clusterIncarnation\x12)\n" +
+	"\x10leader_unreached\x18\x19 \x01(\bR\x0fleaderUnreached\"e\n" +
 	"\tRequestId\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x1a\n" +
 	"\bsequence\x18\x02 \x01(\x04R\bsequence\x12\"\n" +

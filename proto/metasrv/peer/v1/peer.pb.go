@@ -632,6 +632,7 @@ type MemberReport struct {
 	// What is wrong with the member although it runs.
 	Problems []*v1.Problem `protobuf:"bytes,4,rep,name=problems,proto3" json:"problems,omitempty"`
 	// Nodes that have looked for the metasrv leader at this member in the last seconds, at most 1,000.
+	// 0 stands for all clients that are not nodes.
 	SearchingNodeIds []uint64 `protobuf:"varint,5,rep,packed,name=searching_node_ids,json=searchingNodeIds,proto3" json:"searching_node_ids,omitempty"`
 	// Nodes don't reach the member's client port.
 	Unreachable   bool `protobuf:"varint,6,opt,name=unreachable,proto3" json:"unreachable,omitempty"`
