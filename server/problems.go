@@ -38,8 +38,12 @@ func (s *services) ownProblems(status raftfsm.Status) (problems []*metasrvpb.Pro
 	for _, other := range status.Strangers {
 		problems = append(problems, health.OtherAtAddress(other.At.ID, other.At.RaftAddr, other.ID, other.Cluster).Of(health.KindWrongAddress, other.At.ID))
 	}
-	if nodes := s.visitors.missing(); len(nodes) > 0 {
-		add(health.KindUnreachable, health.NodesMissMember(s.memberID, s.clientAddr(), nodes))
+	switch missing := s.visitors.missing(); {
+	case len(missing) == 0:
+	case len(withoutClients(missing)) == 0:
+		add(health.KindUnreachable, health.ClientsMissMember(s.memberID, s.clientAddr()))
+	default:
+		add(health.KindUnreachable, health.NodesMissMember(s.memberID, s.clientAddr(), withoutClients(missing)))
 	}
 	if limit, most := s.answers.callers.exceeded(); limit == openFilesLimit {
 		add(health.KindConnections, health.OutOfFiles(s.memberID, most, s.answers.callers.files.limit))
@@ -84,6 +88,10 @@ func (s *services) clusterProblems(t *term, status raftfsm.Status) (problems []*
 	}
 	if addr, nodes := t.Tracker.SharedAddress(view, time.Now()); addr != "" {
 		problems = append(problems, health.NodesShareAddress(nodes, addr).Of(health.KindSharedAddress, ""))
+	}
+	if all := t.Tracker.WrongAddresses(view, time.Now()); len(all) > 0 {
+		w := all[0]
+		problems = append(problems, health.OtherAtNodeAddress(w.Node, w.Addr, w.Down, w.Caller, w.Refusal, len(all)-1).Of(health.KindNodeAddress, ""))
 	}
 	return problems
 }

@@ -66,13 +66,18 @@ func exampleProblems() map[string][]health.Problem {
 		"MembersMissing":    {health.MembersMissing(2, []string{"m2", "m3"}, "recovery")},
 		"PromotionDue":      {health.PromotionDue("m4")},
 		"NodesShareAddress": {health.NodesShareAddress([]metasrv.NodeID{1, 2}, "10.0.0.4:4001")},
-		"RegionsInOneZone":  {health.RegionsInOneZone(2, 1024<<32, "eu", 1, 3)},
-		"DropsWait":         {health.DropsWait(2, 7)},
-		"Waiting":           {health.Waiting("m1", founders), health.Waiting("m4", add)},
-		"Starting":          {health.Starting()},
-		"TakingOver":        {health.TakingOver("m1")},
-		"DiskFull":          {health.DiskFull("the disk of member m2 is full")},
-		"LeaseWait":         {health.LeaseWait("regions that node 3 leads wait until 14:05:10 UTC for its last lease")},
+		"ClientsMissMember": {health.ClientsMissMember("m1", "10.0.0.1:3002")},
+		"OtherAtNodeAddress": {
+			health.OtherAtNodeAddress(1, "10.0.0.4:4001", true, 101, "node 7 has this address", 0),
+			health.OtherAtNodeAddress(1, "10.0.0.4:4001", false, 101, "node 7 has this address", 2),
+		},
+		"RegionsInOneZone": {health.RegionsInOneZone(2, 1024<<32, "eu", 1, 3)},
+		"DropsWait":        {health.DropsWait(2, 7)},
+		"Waiting":          {health.Waiting("m1", founders), health.Waiting("m4", add)},
+		"Starting":         {health.Starting()},
+		"TakingOver":       {health.TakingOver("m1")},
+		"DiskFull":         {health.DiskFull("the disk of member m2 is full")},
+		"LeaseWait":        {health.LeaseWait("regions that node 3 leads wait until 14:05:10 UTC for its last lease")},
 	}
 	for refusal := range health.NotAMember + 1 {
 		for _, id := range []string{"m2", ""} {

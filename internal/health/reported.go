@@ -22,6 +22,7 @@ const (
 	KindMissingMembers = "missing_members"
 	KindPromotion      = "promotion_due"
 	KindSharedAddress  = "shared_node_address"
+	KindNodeAddress    = "wrong_node_address"
 )
 
 // Of returns the problem as a member reports it. member is empty for a problem of the cluster.
@@ -82,6 +83,14 @@ func NodesMissMember(id, addr string, nodes []uint64) Problem {
 		fmt.Sprintf("%s, such as node %d, could reach other members, but not member %s at %s", plural(uint64(len(nodes)), "node"), nodes[0], id, addr),
 		fmt.Sprintf("Look at the firewalls and proxies before that address, and test it from the machine of the node: %s. "+
 			"If this stays after the repair, let the nodes try again: metactl member transfer-leader %s", askAt(addr), id),
+	}
+}
+
+// ClientsMissMember is like NodesMissMember, for clients that are not nodes.
+func ClientsMissMember(id, addr string) Problem {
+	return Problem{
+		fmt.Sprintf("clients could reach other members, but not member %s at %s", id, addr),
+		"Look at the firewalls and proxies before that address. This ends when a call reaches the member, so test it from the machine of a client: " + askAt(addr),
 	}
 }
 
@@ -164,6 +173,19 @@ func NodesShareAddress(nodes []metasrv.NodeID, addr string) Problem {
 		fmt.Sprintf("the datanodes %d and %d both advertise %s, so requests for one of them fail", nodes[0], nodes[1], addr),
 		"Restart one of them with the address at which other nodes reach it. Then wait: " + awaitElection,
 	}
+}
+
+// OtherAtNodeAddress is about a datanode at whose address another node answers. refusal is the
+// message that the node caller got there. more counts further datanodes with this problem.
+func OtherAtNodeAddress(node metasrv.NodeID, addr string, down bool, caller metasrv.NodeID, refusal string, more int) Problem {
+	text := fmt.Sprintf("another node answers at %s, the address of datanode %d. It has refused node %d, and has read and written nothing: %s", addr, node, caller, refusal)
+	if more > 0 {
+		text += fmt.Sprintf(". The same holds for %s", plural(uint64(more), "more datanode"))
+	}
+	if down {
+		return Problem{text, fmt.Sprintf("Start node %d again, at a free address. If it is gone for good: metactl node remove %d --force", node, node)}
+	}
+	return Problem{text, fmt.Sprintf("If DNS is out of date, correct it. Otherwise restart node %d with the address at which other nodes reach it. Then wait: %s", node, awaitElection)}
 }
 
 // RegionsInOneZone is about regions that would be lost with one zone. region is one of them. It has

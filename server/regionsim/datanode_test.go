@@ -49,6 +49,10 @@ type datanode struct {
 	name string
 	port int
 	dead bool
+	// taken is set while the node's address leads to a datanode of another cluster. reported is
+	// when a node that metasrv hears has last reported that.
+	taken    bool
+	reported time.Time
 	// unmounted is the node's own disk while it runs on another one, or nil.
 	unmounted *disk
 	// capacity is what the node can serve, or nil if the node reports neither that nor its load.
@@ -82,6 +86,9 @@ func (c *cluster) addNode(rate float64) *datanode {
 
 // node returns a datanode by its id. c.mu is held.
 func (c *cluster) node(id uint64) *datanode { return c.nodes[id-1] }
+
+// addr returns the address of the node's next process. c.mu is held.
+func (n *datanode) addr() string { return fmt.Sprintf("%s:%d", n.name, n.port) }
 
 // process is one process of a datanode, from its start to its end.
 type process struct {
@@ -119,7 +126,7 @@ func (n *datanode) start() {
 		return
 	}
 	p := &process{
-		n: n, host: c.net.Host(n.ip), disk: n.disk, addr: fmt.Sprintf("%s:%d", n.name, n.port),
+		n: n, host: c.net.Host(n.ip), disk: n.disk, addr: n.addr(),
 		opens: map[uint64]time.Time{}, led: map[uint64]*leadership{}, outdated: map[uint64]uint64{}, written: map[uint64]uint64{},
 	}
 	p.ctx, p.stop = context.WithCancel(c.ctx)

@@ -29,6 +29,7 @@ var kinds = []kind{
 	{name: "in-failover", make: (*fault).dieInFailover},
 	{name: "new-address", make: (*fault).newAddress},
 	{name: "swap-addresses", make: (*fault).swapAddresses},
+	{name: "taken-address", make: (*fault).takenAddress, alone: true},
 	{name: "half-alive-leader", make: (*fault).halfAliveLeader, alone: true},
 	{name: "restore", make: (*fault).restoreBackup},
 	{name: "upgrade", make: (*fault).upgrade},

@@ -219,6 +219,9 @@ func (l *leadership) feed(f *follower) (int, error) {
 	}
 	to := c.node(f.node)
 	p := to.process
+	if to.taken && from.asleep == nil && f.addr == to.addr() {
+		return 0, l.p.refusedAt(to)
+	}
 	if from.asleep != nil || to.asleep != nil || p == nil || p.addr != f.addr || c.severed[pair(from.id, to.id)] {
 		return 0, errUnreachable
 	}

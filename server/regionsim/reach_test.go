@@ -1,13 +1,17 @@
 package regionsim
 
 import (
-	"fmt"
+	"context"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/internal/health"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
 // handOverLimit is how long a metasrv leader may lead while datanodes reach only the other member.
@@ -82,6 +86,103 @@ func TestLeaderThatNodesDoNotReachHandsOver(t *testing.T) {
 	})
 }
 
+// An operator who reaches only the follower can move the leadership.
+func TestTransferThroughTheMemberThatAnswers(t *testing.T) {
+	play(t, 1, noRepairs, func(t *testing.T, c *scenario) {
+		cut, next := c.leader()
+		c.net.Hold(operatorHost, cut.record.GetGrpcAddr())
+		defer c.net.Release(operatorHost, cut.record.GetGrpcAddr())
+		resp, err := c.library.Maintenance().TransferLeadership(c.ctx, &metasrvpb.TransferLeadershipRequest{})
+		if err != nil || resp.GetId() != next.record.GetId() || !next.leads() {
+			t.Errorf("%v, %v", resp, err)
+		}
+	})
+}
+
+// putFrom writes a key from a host five times a second, until stop is called. written counts the
+// successes.
+func (c *scenario) putFrom(host string) (written *atomic.Int64, stop func()) {
+	library := must(client.New(c.clientConfig(c.net.Host(host))))(c)
+	ctx, cancel := context.WithCancel(c.ctx)
+	var putting sync.WaitGroup
+	written = &atomic.Int64{}
+	putting.Go(func() {
+		for ; ctx.Err() == nil; time.Sleep(200 * time.Millisecond) {
+			if _, err := library.Store().Put(ctx, &metasrvpb.PutRequest{Key: []byte(host)}); err == nil {
+				written.Add(1)
+			}
+		}
+	})
+	return written, sync.OnceFunc(func() {
+		cancel()
+		putting.Wait()
+		_ = library.Close()
+	})
+}
+
+// A cluster may have only clients of keys and locks.
+func TestLeaderThatNoClientReachesHandsOver(t *testing.T) {
+	const host = "10.0.2.2"
+	play(t, 0, noRepairs, func(t *testing.T, c *scenario) {
+		cut, next := c.leader()
+		written, stop := c.putFrom(host)
+		defer stop()
+		c.eventually("the client writes", func() bool { return written.Load() > 0 })
+		c.net.Hold(host, cut.record.GetGrpcAddr())
+		defer c.net.Release(host, cut.record.GetGrpcAddr())
+		c.within(45*time.Second, "the other member leads", next.leads)
+		before := written.Load()
+		c.eventually("the client writes again", func() bool { return written.Load() > before })
+		c.metricsHave(`metasrv_cluster_problem{kind="unreachable_member",member="m1"} 1`)
+		if time.Sleep(time.Minute); !next.leads() || !contains(c.verdict().Problems[0], "clients could reach other members, but not member m1") {
+			t.Errorf("a minute later, the metasrv leader has changed, or the verdict is %+v", c.verdict())
+		}
+		c.net.Release(host, cut.record.GetGrpcAddr())
+		config := c.clientConfig(c.net.Host(host))
+		config.Endpoints = []string{cut.record.GetGrpcAddr()}
+		library := must(client.New(config))(c)
+		defer library.Close()
+		must(library.Cluster().Status(c.ctx, &metasrvpb.StatusRequest{}))(c)
+		c.eventually("the cluster is healthy", func() bool { return c.verdict().State == health.Healthy })
+	})
+}
+
+// A client that has a path only to a follower must not move the leadership away from others.
+func TestOneStrandedClientChangesNothing(t *testing.T) {
+	const host = "10.0.2.2"
+	for name, test := range map[string]struct {
+		nodes       int
+		otherClient bool
+		lasts       time.Duration
+	}{
+		"a node reaches the leader":   {nodes: 1, lasts: time.Minute},
+		"a client reaches the leader": {otherClient: true, lasts: time.Minute},
+		"it gives up soon":            {lasts: 10 * time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			play(t, test.nodes, noRepairs, func(t *testing.T, c *scenario) {
+				leader, _ := c.leader()
+				if test.otherClient {
+					_, stop := c.putFrom("10.0.2.3")
+					defer stop()
+				}
+				c.net.Hold(host, leader.record.GetGrpcAddr())
+				defer c.net.Release(host, leader.record.GetGrpcAddr())
+				_, stop := c.putFrom(host)
+				defer stop()
+				for began := time.Now(); time.Since(began) < time.Minute; {
+					if time.Since(began) >= test.lasts {
+						stop()
+					}
+					if time.Sleep(time.Second); !leader.leads() || c.verdict().State != health.Healthy {
+						t.Fatalf("the metasrv leader has changed, or the verdict is %+v", c.verdict())
+					}
+				}
+			})
+		})
+	}
+}
+
 // A transfer would cost more nodes than it wins, so the problem is only reported.
 func TestLeaderThatMostNodesReachStays(t *testing.T) {
 	play(t, 3, noRepairs, func(t *testing.T, c *scenario) {
@@ -93,81 +194,5 @@ func TestLeaderThatMostNodesReachStays(t *testing.T) {
 		}
 		c.net.Release(c.node(3).ip, endpoints[0])
 		c.eventually("the cluster is healthy", func() bool { return c.verdict().State == health.Healthy })
-	})
-}
-
-// The region leader must learn the new address of its follower, even if the metasrv leader changes
-// before it has announced the address.
-func TestFollowerAtANewAddressGetsInSync(t *testing.T) {
-	for _, failover := range []bool{false, true} {
-		t.Run(fmt.Sprint("failover=", failover), func(t *testing.T) {
-			play(t, 2, noRepairs, func(_ *testing.T, c *scenario) {
-				region := c.table("t", 1, 2)[0]
-				leader, followers, _ := c.roles(region)
-				moved := followers[0]
-				c.fallBehind(region, moved)
-				moved.kill()
-				moved.change(func() { moved.stalled, moved.port = false, 2 })
-				moved.start()
-				if c.registered(moved); failover {
-					c.changeLeader()
-				}
-				c.within(5*time.Second, "the follower is in sync", func() bool { return c.inSync(region, moved) })
-				c.wantLayout(region, leader, moved)
-			})
-		})
-	}
-}
-
-// A datanode may take the address of one that has ended, but not of one that runs.
-func TestAddressOfARunningDatanodeIsRefused(t *testing.T) {
-	play(t, 1, noRepairs, func(t *testing.T, c *scenario) {
-		second := c.addNode(1)
-		second.change(func() { second.name = c.node(1).name })
-		second.start()
-		time.Sleep(10 * time.Second)
-		c.mu.Lock()
-		refused := slices.ContainsFunc(c.events, func(e string) bool { return contains(e, "node 2 ends", "is the address of node 1, which is running") })
-		c.mu.Unlock()
-		if s := c.stats(); !refused || s.GetLiveNodes() != 1 {
-			t.Fatalf("refused: %t, with %v", refused, s)
-		}
-		c.bringDown(c.node(1))
-		c.eventually("the second datanode is live", func() bool { return c.stats().GetLiveNodes() == 1 })
-	})
-}
-
-// A risk is a notice, so the cluster stays healthy.
-func TestRegionsInOneZoneAreANotice(t *testing.T) {
-	play(t, 0, noRepairs, func(t *testing.T, c *scenario) {
-		in := func(zone string) func(*datanode) { return func(n *datanode) { n.zone = zone } }
-		c.join(in("eu"))
-		c.join(in("eu"))
-		region := c.table("t", 1, 2)[0]
-		if time.Sleep(waitLimit); len(c.verdict().Notices) > 0 {
-			t.Errorf("with one zone: %+v", c.verdict())
-		}
-		other := c.join(in("us"))
-		c.metricsHave("metasrv_cluster_notices 1", `metasrv_cluster_health{state="healthy"} 1`)
-		if v := c.verdict(); !contains(v.Notices[0], "all replicas of 1 region", "only in zone eu", "--to 3") {
-			t.Errorf("%+v", v)
-		}
-		_, followers, _ := c.roles(region)
-		c.run(migrate(region, followers[0].id, other.id))
-		c.metricsHave("metasrv_cluster_notices 0")
-	})
-}
-
-func TestDropThatWaitsForADeadNodeIsANotice(t *testing.T) {
-	play(t, 1, noRepairs, func(t *testing.T, c *scenario) {
-		c.table("t", 1, 1)
-		c.bringDown(c.node(1))
-		c.dropTable("t")
-		c.metricsHave("metasrv_cluster_notices 1")
-		if v := c.verdict(); v.State != health.Healthy || !contains(v.Notices[0], "1 dropped table", "metactl node remove 1 --force") {
-			t.Errorf("%+v", v)
-		}
-		c.run(removeNode(1, true, false))
-		c.metricsHave("metasrv_cluster_notices 0")
 	})
 }

@@ -1,0 +1,43 @@
+package regionsim
+
+import (
+	"testing"
+	"time"
+
+	"github.com/metasrv/metasrv/internal/health"
+)
+
+// A risk is a notice, so the cluster stays healthy.
+func TestRegionsInOneZoneAreANotice(t *testing.T) {
+	play(t, 0, noRepairs, func(t *testing.T, c *scenario) {
+		in := func(zone string) func(*datanode) { return func(n *datanode) { n.zone = zone } }
+		c.join(in("eu"))
+		c.join(in("eu"))
+		region := c.table("t", 1, 2)[0]
+		if time.Sleep(waitLimit); len(c.verdict().Notices) > 0 {
+			t.Errorf("with one zone: %+v", c.verdict())
+		}
+		other := c.join(in("us"))
+		c.metricsHave("metasrv_cluster_notices 1", `metasrv_cluster_health{state="healthy"} 1`)
+		if v := c.verdict(); !contains(v.Notices[0], "all replicas of 1 region", "only in zone eu", "--to 3") {
+			t.Errorf("%+v", v)
+		}
+		_, followers, _ := c.roles(region)
+		c.run(migrate(region, followers[0].id, other.id))
+		c.metricsHave("metasrv_cluster_notices 0")
+	})
+}
+
+func TestDropThatWaitsForADeadNodeIsANotice(t *testing.T) {
+	play(t, 1, noRepairs, func(t *testing.T, c *scenario) {
+		c.table("t", 1, 1)
+		c.bringDown(c.node(1))
+		c.dropTable("t")
+		c.metricsHave("metasrv_cluster_notices 1")
+		if v := c.verdict(); v.State != health.Healthy || !contains(v.Notices[0], "1 dropped table", "metactl node remove 1 --force") {
+			t.Errorf("%+v", v)
+		}
+		c.run(removeNode(1, true, false))
+		c.metricsHave("metasrv_cluster_notices 0")
+	})
+}
