@@ -256,11 +256,11 @@ balance: build ## Show for DURATION (such as 5m) how regions move by load betwee
 
 # remove_all_sd leaves out most of service discovery, which takes long to build.
 .PHONY: alerts
-alerts: ## Test the alerts and the queries of the dashboard, also on the metrics of members of which one is killed
+alerts: ## Test the alerts and the queries of the dashboard, also on the metrics of members with faults
 	$(GO) build -C tools/prometheus -tags remove_all_sd -o $(BIN)/promtool github.com/prometheus/prometheus/cmd/promtool
 	$(BIN)/promtool check rules --lint=all --lint-fatal deploy/prometheus/metasrv.rules.yaml
 	$(BIN)/promtool test rules deploy/prometheus/metasrv.test.yaml
-	PROMTOOL=$(BIN)/promtool $(GO) test -count=1 -v -run TestAlerts ./cmd/metasrv/e2e
+	PROMTOOL=$(BIN)/promtool $(GO) test -count=1 -v -parallel 8 -run TestAlerts ./cmd/metasrv/e2e
 
 # The manifests are decoded into the types of Kubernetes, and their members run as processes.
 .PHONY: kubernetes

@@ -5,10 +5,6 @@
 groups:
   - name: metasrv.rules
     rules:
-      # 1 while there is a metasrv leader, else 0. A member that can't be scraped doesn't lead.
-      - record: job:metasrv_leader:max
-        expr: max by (cluster, namespace, job) (metasrv_is_leader or 0 * up{job=~".*metasrv.*"})
-
       # The share of requests to the metasrv leader that failed because of the cluster. Other members
       # refuse requests that only the metasrv leader may answer, which is no failure. Calls that wait
       # for a lock or an election may end without it, which is none either.
@@ -31,6 +27,11 @@ groups:
   # What users notice.
   - name: metasrv.symptoms
     rules:
+      # 1 while there is a metasrv leader, else 0. A member that can't be scraped doesn't lead.
+      # In another group, this rule could delay its alert by an interval.
+      - record: job:metasrv_leader:max
+        expr: max by (cluster, namespace, job) (metasrv_is_leader or 0 * up{job=~".*metasrv.*"})
+
       - alert: MetasrvNoLeader
         expr: job:metasrv_leader:max == 0
         for: 30s
@@ -119,7 +120,7 @@ groups:
       # With lost entries and with a copied member, each further write may have to be given up.
       - alert: MetasrvProblem
         expr: max by (cluster, namespace, job, kind, member) (metasrv_cluster_problem{kind!="promotion_due"}) == 1
-        for: 30s
+        for: 15s
         labels:
           severity: '{{ if eq $labels.kind "lost_entries" "copied_member" }}critical{{ else }}warning{{ end }}'
         annotations:

@@ -1,6 +1,7 @@
 # Tests of the alerts, for promtool: make alerts
 rule_files: [metasrv.rules.yaml]
 evaluation_interval: 30s
+group_eval_order: [metasrv.rules, metasrv.symptoms, metasrv.causes] # otherwise it is random
 
 tests:
   # One member after the other restarts, each within two minutes. The leader m1 is the last one.
