@@ -39,14 +39,15 @@ func (c *Cluster) Unserved(paused bool) *Unserved {
 
 // Add adds the regions of a PUBLIC table to the count.
 func (u *Unserved) Add(route *storagepb.RouteRecord) {
+	wanted := int(router.Wanted(route))
 	for _, region := range route.GetRegions() {
 		complete := u.complete(region)
 		u.Fewest = fewer(u.Fewest, complete)
 		leader := Replica(region, region.GetLeaderReplicaId())
 		if leader != nil && u.serves(leader) || u.hasSuccessor(route, region) {
-			if complete < int(route.GetReplicas()) {
+			if complete < wanted {
 				u.Short++
-				u.complement(u.ForShort, region, int(route.GetReplicas()))
+				u.complement(u.ForShort, region, wanted)
 			}
 			continue
 		}

@@ -132,7 +132,7 @@ func (f *fault) newTable() {
 }
 
 func (f *fault) create(name string) {
-	_, err := f.createTable(clienttest.HashTable(name, 1+f.random.Uint32N(2), 1+f.random.Uint32N(3)))
+	_, err := f.createTable(clienttest.HashTable(name, 1+f.random.Uint32N(2), f.random.Uint32N(4))) // 0 replicas: the default
 	f.note("table %s is created: %v", name, err)
 }
 

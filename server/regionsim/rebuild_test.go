@@ -186,7 +186,7 @@ func (c *cluster) unwell(g *region) string {
 		if err != nil {
 			return err.Error()
 		}
-		wanted = int(route.GetReplicas())
+		wanted = int(router.Wanted(route))
 	}
 	// A restore keeps the replicas of a move that was under way.
 	if inSync < min(wanted, live) || len(record.GetReplicas()) > wanted && c.restored.IsZero() && g.id != groupLog {

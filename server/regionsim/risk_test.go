@@ -1,6 +1,7 @@
 package regionsim
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -40,4 +41,24 @@ func TestDropThatWaitsForADeadNodeIsANotice(t *testing.T) {
 		c.run(removeNode(1, true, false))
 		c.metricsHave("metasrv_cluster_notices 0")
 	})
+}
+
+// Most tables are created without a number of replicas, and then their routes store none.
+func TestTableWithDefaultReplicasIsShortToo(t *testing.T) {
+	for name, fault := range map[string]func(c *scenario, region uint64, follower *datanode){
+		"a follower is down":        func(c *scenario, _ uint64, n *datanode) { c.bringDown(n) },
+		"a follower is not in sync": func(c *scenario, region uint64, n *datanode) { c.fallBehind(region, n) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			play(t, 2, noRepairs, func(t *testing.T, c *scenario) {
+				region := c.table("t", 1, 0)[0]
+				_, followers, _ := c.roles(region)
+				fault(c, region, followers[0])
+				c.metricsHave("metasrv_regions_short_of_replicas 1", `metasrv_cluster_health{state="degraded"} 1`)
+				if v := c.verdict(); !contains(v.Problems[0], "1 region is short of complete replicas", fmt.Sprint("node ", followers[0].id)) {
+					t.Errorf("%+v", v)
+				}
+			})
+		})
+	}
 }

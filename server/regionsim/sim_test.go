@@ -122,6 +122,9 @@ func run(t *testing.T, s *schedule) *outcome {
 	return simulate(t, s, func(c *cluster) {
 		c.pause(5 * time.Second)
 		for i, replicas := range s.tables {
+			if replicas == 2 && s.seed%2 == 0 {
+				replicas = 0 // the default, which is stored differently
+			}
 			if _, err := c.createTable(clienttest.HashTable(fmt.Sprintf("t%d", i), 2, replicas)); err != nil {
 				c.t.Fatal(err)
 			}
