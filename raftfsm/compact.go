@@ -5,8 +5,10 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"time"
 
 	"github.com/metasrv/metasrv/raftfsm/disk"
+	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
 // bbolt uses free pages again, but never shrinks its file. So the image is written anew when the
@@ -21,20 +23,45 @@ const (
 	pairOverhead = 16
 	// steadyFactor is the size of an image under steady writes, as a multiple of its state.
 	steadyFactor = 4
+	// The size of the state is measured again when 1/measureShare of its keys have been written,
+	// or after measurePeriod. So a small checkpoint doesn't cost a scan of a large state.
+	measureShare, measurePeriod = 100, time.Minute
 )
 
-// compactIfShrunk rewrites the image if its state a has shrunk enough. It returns an error only if
-// the image can't be used any more. fl.mu is held.
-func (fl *flusher) compactIfShrunk(a *applied) error {
+// sizeGauge says when the size of the state is due to be measured.
+type sizeGauge struct {
+	// keysLeft is the number of written keys after which it is due, and at is the time.
+	keysLeft int
+	at       time.Time
+}
+
+// due records that a checkpoint has written keys, and reports whether a measurement is due.
+func (g *sizeGauge) due(keys int, now time.Time) bool {
+	g.keysLeft -= keys
+	return g.keysLeft <= 0 || !now.Before(g.at)
+}
+
+// measure returns the space in bytes that a state needs.
+func (g *sizeGauge) measure(v state.View, now time.Time) (used int64) {
+	keys := 0
+	for key, value := range v.Ascend("", "") {
+		used += int64(len(key) + len(value) + pairOverhead)
+		keys++
+	}
+	g.keysLeft, g.at = keys/measureShare, now.Add(measurePeriod)
+	return used
+}
+
+// compactIfShrunk rewrites the image if its state a has shrunk enough. written is the number of
+// keys in the last checkpoint. It returns an error only if the image can't be used any more. fl.mu
+// is held.
+func (fl *flusher) compactIfShrunk(a *applied, written int) error {
 	size := fl.image.bytes()
 	spare := size - int64(fl.image.db.AllocSize) // bbolt grows even a new file by so much
-	if spare <= minCompaction {
+	if spare <= minCompaction || !fl.gauge.due(written, time.Now()) {
 		return nil
 	}
-	var used int64
-	for key, value := range a.view.Ascend("", "") {
-		used += int64(len(key) + len(value) + pairOverhead)
-	}
+	used := fl.gauge.measure(a.view, time.Now())
 	fl.peak = max(fl.peak, used)
 	if used >= fl.peak/2 || spare-2*used < minCompaction || !fl.disk.Fits(2*used) {
 		return nil

@@ -51,3 +51,20 @@ func TestImageShrinksWithItsState(t *testing.T) {
 		}
 	})
 }
+
+func TestSmallCheckpointsDoNotScanTheState(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, n := newCluster(t, 1).leader()
+		for i := range 10 * measureShare {
+			mustPut(t, n, key(i))
+		}
+		var g sizeGauge
+		now := time.Now()
+		if !g.due(1, now) || g.measure(n.View(), now) < 10*measureShare*pairOverhead {
+			t.Fatal("the first checkpoint doesn't measure the state")
+		}
+		if g.due(5, now) || !g.due(0, now.Add(measurePeriod)) || !g.due(10, now) {
+			t.Errorf("it is due at the wrong time: %+v", g)
+		}
+	})
+}

@@ -38,7 +38,8 @@ type flusher struct {
 	mu    disk.Lock
 	image *image
 	// peak is the size of the largest state that the image has had, in bytes.
-	peak int64
+	peak  int64
+	gauge sizeGauge
 	// err is the reason why a checkpoint failed, if it leaves unknown what is on the disk. Then no
 	// further checkpoint is written: a failed sync may have lost pages, and no later checkpoint has
 	// the keys of the failed one. A full disk doesn't set err.
@@ -178,7 +179,7 @@ func (fl *flusher) writeCheckpoint() (bool, error) {
 	}
 	fl.flushed.Store(a.index())
 	if !fl.isClosing() {
-		if fl.err = fl.compactIfShrunk(a); fl.err != nil {
+		if fl.err = fl.compactIfShrunk(a, len(keys)); fl.err != nil {
 			close(fl.broken)
 		}
 	}
