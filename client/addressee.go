@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -69,8 +70,8 @@ func (a Addressee) ServerOptions() []grpc.ServerOption {
 }
 
 // Check returns metasrv.ErrWrongNode if a request for a cluster and a node is not meant for a. An
-// id of 0 matches any. A datanode that doesn't know its cluster yet matches no cluster. Check is
-// for datanodes with another protocol than gRPC.
+// id of 0 matches any. A datanode that doesn't know its cluster yet refuses requests for its own
+// node id with metasrv.ErrNotReady. Check is for datanodes with another protocol than gRPC.
 func (a Addressee) Check(cluster uint64, node metasrv.NodeID) error {
 	if err := a.mismatch(cluster, node); err != nil {
 		return err
@@ -83,6 +84,8 @@ func (a Addressee) mismatch(cluster uint64, node metasrv.NodeID) *metasrv.Error 
 	switch {
 	case (cluster == 0 || cluster == own) && (node == 0 || node == a.Node):
 		return nil
+	case own == 0 && node == a.Node: // most likely the addressee, which is starting
+		return metasrv.ErrNotReady.With("node %s has not registered yet", node)
 	case own == 0:
 		return metasrv.ErrWrongNode.With("the request is for node %s of cluster %d, but node %s has this address, and has not registered yet", node, cluster, a.Node)
 	}
@@ -124,22 +127,32 @@ const maxWrongAddresses = 16
 // wrongAddresses has the reports for the next heartbeat, at most one for each datanode.
 type wrongAddresses struct {
 	mu      sync.Mutex
-	reports []*metasrvpb.WrongAddress
+	reports []wrongAddress
+}
+
+type wrongAddress struct {
+	*metasrvpb.WrongAddress
+	at time.Time
 }
 
 func (w *wrongAddresses) add(report *metasrvpb.WrongAddress) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.reports = slices.DeleteFunc(w.reports, func(r *metasrvpb.WrongAddress) bool { return r.GetPeer().GetId() == report.GetPeer().GetId() })
+	w.reports = slices.DeleteFunc(w.reports, func(r wrongAddress) bool { return r.GetPeer().GetId() == report.GetPeer().GetId() })
 	if len(w.reports) < maxWrongAddresses {
-		w.reports = append(w.reports, report)
+		w.reports = append(w.reports, wrongAddress{report, time.Now()})
 	}
 }
 
-// take returns the reports, and forgets them.
-func (w *wrongAddresses) take() (reports []*metasrvpb.WrongAddress) {
+// take returns the reports up to an age, and forgets all. Older reports may be outdated.
+func (w *wrongAddresses) take(age time.Duration) (reports []*metasrvpb.WrongAddress) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	reports, w.reports = w.reports, nil
+	for _, r := range w.reports {
+		if time.Since(r.at) <= age {
+			reports = append(reports, r.WrongAddress)
+		}
+	}
+	w.reports = nil
 	return reports
 }

@@ -2,6 +2,7 @@ package client
 
 import (
 	"testing"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
@@ -15,15 +16,17 @@ func TestDatanodeServesOnlyItsOwnRequests(t *testing.T) {
 	node := func(cluster uint64, id metasrv.NodeID) *Addressee {
 		return &Addressee{Cluster: func() uint64 { return cluster }, Node: id}
 	}
+	wrong := metasrv.ErrWrongNode.Reason
 	for name, test := range map[string]struct {
 		datanode, meant *Addressee
-		served          bool
+		refusal         string
 	}{
-		"the addressee":                       {node(11, 1), node(11, 1), true},
-		"a released frontend names none":      {node(11, 1), nil, true},
-		"another node":                        {node(11, 2), node(11, 1), false},
-		"the same node id in another cluster": {node(12, 1), node(11, 1), false},
-		"the datanode has not registered":     {node(0, 1), node(11, 1), false},
+		"the addressee":                       {node(11, 1), node(11, 1), ""},
+		"a released frontend names none":      {node(11, 1), nil, ""},
+		"another node":                        {node(11, 2), node(11, 1), wrong},
+		"the same node id in another cluster": {node(12, 1), node(11, 1), wrong},
+		"the datanode has not registered":     {node(0, 1), node(11, 1), metasrv.ErrNotReady.Reason},
+		"another node has not registered":     {node(0, 2), node(11, 1), wrong},
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(t *testing.T) {
@@ -46,11 +49,33 @@ func TestDatanodeServesOnlyItsOwnRequests(t *testing.T) {
 					_, streamed = stream.Recv()
 				}
 				for _, err := range []error{unary, streamed} {
-					if (err == nil) != test.served || IsWrongNode(err) == test.served {
+					if (err == nil) != (test.refusal == "") || Reason(err) != test.refusal {
 						t.Errorf("the error is %v", err)
 					}
 				}
 			})
 		})
 	}
+}
+
+// A heartbeat has the latest refusal for each datanode, unless the refusal is old.
+func TestReportsOfWrongNodesAreFewAndFresh(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		c, refusal := &Client{}, metasrv.ErrWrongNode.With("node 7 has this address")
+		c.ReportWrongNode(1, "a:1", refusal)
+		time.Sleep(3 * time.Second)
+		c.ReportWrongNode(2, "b:1", refusal)
+		c.ReportWrongNode(2, "b:2", refusal)
+		c.ReportWrongNode(3, "c:1", metasrv.ErrNotReady)
+		c.ReportWrongNode(4, "d:1", nil)
+		if got := c.wrongAddresses.take(2 * time.Second); len(got) != 1 || got[0].GetPeer().GetAddr() != "b:2" || got[0].GetError() != refusal.Message {
+			t.Errorf("the reports are %v", got)
+		}
+		for node := range metasrv.NodeID(100) {
+			c.ReportWrongNode(node, "a:1", refusal)
+		}
+		if got := c.wrongAddresses.take(time.Second); len(got) != maxWrongAddresses {
+			t.Errorf("there are %d reports", len(got))
+		}
+	})
 }

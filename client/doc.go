@@ -114,7 +114,9 @@
 //
 //	to := client.Addressee{Cluster: c.ClusterID, Node: nodeID}
 //	conn, err := grpc.NewClient(addr, credentials, to.DialOption())
-//	c.ReportWrongNode(nodeID, addr, err) // after a failed request; also see IsWrongNode
+//	...
+//	err = conn.Invoke(ctx, method, request, response)
+//	c.ReportWrongNode(nodeID, addr, err) // also dial again if IsWrongNode(err)
 //
 //	own := client.Addressee{Cluster: task.ClusterID, Node: ownID}
 //	server := grpc.NewServer(own.ServerOptions()...)

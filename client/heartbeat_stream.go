@@ -190,7 +190,7 @@ func (s *heartbeatStream) beat(ctx context.Context) error {
 		Sequence:      s.sequence,
 		LeaseSequence: s.leased.Load(),
 
-		WrongAddresses: t.client.wrongAddresses.take(),
+		WrongAddresses: t.client.wrongAddresses.take(2 * t.currentInterval()),
 	}
 	if s.sequence == 1 {
 		request.Node, request.Describes = t.cfg.NodeInfo, t.cfg.Describe != nil

@@ -63,7 +63,7 @@ func (t *Tracker) noteWrongAddresses(v state.View, now time.Time, caller metasrv
 }
 
 // applies reports whether a report is about the present address and stream of its datanode. A
-// report may be an interval old when it arrives. So it can't be trusted just after the datanode
+// report may be two intervals old when it arrives. So it can't be trusted just after the datanode
 // has connected.
 func (t *Tracker) applies(v state.View, report WrongAddress) bool {
 	if record, err := t.records.one(v, report.Node); err != nil || record.GetPeer().GetAddr() != report.Addr {

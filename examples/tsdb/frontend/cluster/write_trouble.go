@@ -42,7 +42,9 @@ func (t *writeTrouble) add(ctx context.Context, on client.Endpoint, err error, r
 }
 
 // notBegun reports whether a datanode refused a write before it stored anything.
-func notBegun(err error) bool { return isOverloaded(err) || reasonOf(err) == metasrv.ErrNoLease.Reason }
+func notBegun(err error) bool {
+	return isOverloaded(err) || client.IsWrongNode(err) || reasonOf(err) == metasrv.ErrNoLease.Reason
+}
 
 // isOverloaded reports whether a datanode refused a write because the queue of the region is full.
 func isOverloaded(err error) bool { return reasonOf(err) == metasrv.ErrOverloaded.Reason }

@@ -108,7 +108,7 @@ func (p *Pool) Get(to Node) (*grpc.ClientConn, error) {
 }
 
 // open creates the connection to a node, in place of the connection old, which may be nil. The
-// node's host name may lead to another machine by now. p.mu is held.
+// node's host name may have got another IP address. p.mu is held.
 func (p *Pool) open(to Node, old *conn) (c *conn, err error) {
 	c = &conn{opened: time.Now()}
 	// The dialer resolves the name. It needs the name to check the certificate of the node.
