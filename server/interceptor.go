@@ -39,9 +39,6 @@ func (i *interceptor) unary(ctx context.Context, req any, info *grpc.UnaryServer
 	started := time.Now()
 	method, early := nativeMethod(info.FullMethod)
 	resp, caller, err := i.answer(ctx, method, early, req, handler)
-	if errors.Is(err, metasrv.ErrNotLeader) && requestHeader(req).GetLeaderUnreached() {
-		i.visitors.record(anyClient, 0)
-	}
 	forwarded := early && errors.Is(err, metasrv.ErrNotLeader)
 	if forwarded {
 		resp, err = i.forward(ctx, info.FullMethod, req, err)
@@ -172,14 +169,23 @@ func (i *interceptor) admit(access access, early bool, req any) error {
 				asked, have, i.incarnation.Load())
 		}
 	}
-	i.visitors.noteCall(access == accessWrite || header.GetLeaderUnreached())
 	if beat, is := req.(*metasrvpb.HeartbeatRequest); is {
 		i.visitors.note(beat.GetPeer().GetId(), 0)
 	}
-	if access == accessWrite || access == accessHeartbeat {
+	switch access {
+	case accessWrite:
+		return i.admitWrite(header)
+	case accessHeartbeat:
 		return i.requireLeader()
 	}
 	return nil
+}
+
+// admitWrite is like requireLeader, and records that the write of a client has arrived.
+func (s *services) admitWrite(h *metasrvpb.RequestHeader) error {
+	err := s.requireLeader()
+	s.visitors.noteWrite(h.GetLeaderUnreached() && errors.Is(err, metasrv.ErrNotLeader))
+	return err
 }
 
 // requestHeader returns the header of a request, or nil if it has none.

@@ -101,7 +101,7 @@ func (s *services) watchReach(ctx context.Context, t *term) {
 		if r.better == "" {
 			continue
 		}
-		t.Log.Warn("this member hands the metasrv leadership over, because nodes reach only other members", "to", r.better, "nodes", len(r.stranded))
+		t.Log.Warn("this member hands the metasrv leadership over, because its clients reach only other members", "to", r.better, "nodes", len(withoutClients(r.stranded)))
 		bounded, cancel := context.WithTimeout(ctx, handOverTime)
 		_, err := s.node.TransferLeadership(bounded, r.better)
 		cancel()

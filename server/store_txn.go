@@ -31,7 +31,7 @@ func (s storeService) Txn(ctx context.Context, req *metasrvpb.TxnRequest) (*meta
 		return s.readTxn(ctx, req, command)
 	}
 	// The interceptor can't do this check, because it admits Txn as a read.
-	if err := s.requireLeader(); err != nil {
+	if err := s.admitWrite(req.GetHeader()); err != nil {
 		return nil, err
 	}
 	result := &storagepb.TxnResult{}

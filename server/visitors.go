@@ -22,7 +22,7 @@ const (
 )
 
 // visitors records which nodes reach the client port of this member: they send heartbeats, or ask
-// for the metasrv leader. All other clients count as one node, anyClient.
+// for the metasrv leader. All other clients that write count as one node, anyClient.
 type visitors struct {
 	mu    sync.Mutex
 	nodes map[uint64]visits
@@ -30,9 +30,9 @@ type visitors struct {
 	// does.
 	missed []uint64
 
-	// These flags spare each call the mutex. served says that a client has needed the metasrv
-	// leader since the last call of present. missesClients says that missed has anyClient.
-	served, missesClients atomic.Bool
+	// These flags spare each write the mutex. written says that a write has arrived since the last
+	// call of present. missesClients says that missed has anyClient.
+	written, missesClients atomic.Bool
 }
 
 // visits has the latest series of calls of a node.
@@ -59,11 +59,14 @@ func (v *visitors) note(node uint64, busy int) {
 	}
 }
 
-// noteCall records that a call of any client has arrived. forLeader says that the call needs the
-// metasrv leader.
-func (v *visitors) noteCall(forLeader bool) {
-	if forLeader && !v.served.Load() {
-		v.served.Store(true)
+// noteWrite records that a write of any client has arrived. searching says that the client doesn't
+// reach the metasrv leader. Reads don't count: a monitor on this machine says nothing about the
+// path of the clients.
+func (v *visitors) noteWrite(searching bool) {
+	if searching {
+		v.record(anyClient, 0)
+	} else if !v.written.Load() {
+		v.written.Store(true)
 	}
 	if v.missesClients.Load() {
 		v.mu.Lock()
@@ -124,7 +127,7 @@ func (v *visitors) searching(now time.Time) (nodes []uint64) {
 // among them, so an overloaded member doesn't look unreachable. So is anyClient if any node is:
 // single clients may have no path to this member, and nodes matter more.
 func (v *visitors) present(now time.Time) map[uint64]bool {
-	if v.served.Swap(false) {
+	if v.written.Swap(false) {
 		v.record(anyClient, 0)
 	}
 	nodes := map[uint64]bool{}

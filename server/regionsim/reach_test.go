@@ -2,6 +2,7 @@ package regionsim
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 	"sync"
@@ -99,16 +100,27 @@ func TestTransferThroughTheMemberThatAnswers(t *testing.T) {
 	})
 }
 
-// putFrom writes a key from a host five times a second, until stop is called. written counts the
+func put(ctx context.Context, store metasrvpb.StoreClient) error {
+	_, err := store.Put(ctx, &metasrvpb.PutRequest{Key: []byte("k")})
+	return err
+}
+
+func putInTxn(ctx context.Context, store metasrvpb.StoreClient) error {
+	op := &metasrvpb.TxnOp{Op: &metasrvpb.TxnOp_Put{Put: &metasrvpb.PutRequest{Key: []byte("k")}}}
+	_, err := store.Txn(ctx, &metasrvpb.TxnRequest{Success: []*metasrvpb.TxnOp{op}})
+	return err
+}
+
+// writeFrom writes from a host five times a second, until stop is called. written counts the
 // successes.
-func (c *scenario) putFrom(host string) (written *atomic.Int64, stop func()) {
+func (c *scenario) writeFrom(host string, write func(context.Context, metasrvpb.StoreClient) error) (written *atomic.Int64, stop func()) {
 	library := must(client.New(c.clientConfig(c.net.Host(host))))(c)
 	ctx, cancel := context.WithCancel(c.ctx)
 	var putting sync.WaitGroup
 	written = &atomic.Int64{}
 	putting.Go(func() {
 		for ; ctx.Err() == nil; time.Sleep(200 * time.Millisecond) {
-			if _, err := library.Store().Put(ctx, &metasrvpb.PutRequest{Key: []byte(host)}); err == nil {
+			if write(ctx, library.Store()) == nil {
 				written.Add(1)
 			}
 		}
@@ -125,7 +137,7 @@ func TestLeaderThatNoClientReachesHandsOver(t *testing.T) {
 	const host = "10.0.2.2"
 	play(t, 0, noRepairs, func(t *testing.T, c *scenario) {
 		cut, next := c.leader()
-		written, stop := c.putFrom(host)
+		written, stop := c.writeFrom(host, put)
 		defer stop()
 		c.eventually("the client writes", func() bool { return written.Load() > 0 })
 		c.net.Hold(host, cut.record.GetGrpcAddr())
@@ -134,15 +146,18 @@ func TestLeaderThatNoClientReachesHandsOver(t *testing.T) {
 		before := written.Load()
 		c.eventually("the client writes again", func() bool { return written.Load() > before })
 		c.metricsHave(`metasrv_cluster_problem{kind="unreachable_member",member="m1"} 1`)
-		if time.Sleep(time.Minute); !next.leads() || !contains(c.verdict().Problems[0], "clients could reach other members, but not member m1") {
-			t.Errorf("a minute later, the metasrv leader has changed, or the verdict is %+v", c.verdict())
-		}
-		c.net.Release(host, cut.record.GetGrpcAddr())
-		config := c.clientConfig(c.net.Host(host))
+
+		// A monitor that reaches the member must not end the problem.
+		config := c.clientConfig(c.net.Host(operatorHost))
 		config.Endpoints = []string{cut.record.GetGrpcAddr()}
 		library := must(client.New(config))(c)
 		defer library.Close()
 		must(library.Cluster().Status(c.ctx, &metasrvpb.StatusRequest{}))(c)
+		if time.Sleep(time.Minute); !next.leads() || !contains(fmt.Sprint(c.verdict().Problems), "clients could reach other members, but not member m1") {
+			t.Errorf("a minute later, the metasrv leader has changed, or the verdict is %+v", c.verdict())
+		}
+		c.net.Release(host, cut.record.GetGrpcAddr())
+		must(c.library.Maintenance().TransferLeadership(c.ctx, &metasrvpb.TransferLeadershipRequest{}))(c)
 		c.eventually("the cluster is healthy", func() bool { return c.verdict().State == health.Healthy })
 	})
 }
@@ -152,23 +167,24 @@ func TestOneStrandedClientChangesNothing(t *testing.T) {
 	const host = "10.0.2.2"
 	for name, test := range map[string]struct {
 		nodes       int
-		otherClient bool
+		otherClient func(context.Context, metasrvpb.StoreClient) error
 		lasts       time.Duration
 	}{
 		"a node reaches the leader":   {nodes: 1, lasts: time.Minute},
-		"a client reaches the leader": {otherClient: true, lasts: time.Minute},
+		"a client reaches the leader": {otherClient: put, lasts: time.Minute},
+		"a transaction reaches it":    {otherClient: putInTxn, lasts: time.Minute},
 		"it gives up soon":            {lasts: 10 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
 			play(t, test.nodes, noRepairs, func(t *testing.T, c *scenario) {
 				leader, _ := c.leader()
-				if test.otherClient {
-					_, stop := c.putFrom("10.0.2.3")
+				if test.otherClient != nil {
+					_, stop := c.writeFrom("10.0.2.3", test.otherClient)
 					defer stop()
 				}
 				c.net.Hold(host, leader.record.GetGrpcAddr())
 				defer c.net.Release(host, leader.record.GetGrpcAddr())
-				_, stop := c.putFrom(host)
+				_, stop := c.writeFrom(host, put)
 				defer stop()
 				for began := time.Now(); time.Since(began) < time.Minute; {
 					if time.Since(began) >= test.lasts {

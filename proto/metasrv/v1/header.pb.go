@@ -97,7 +97,7 @@ type RequestHeader struct {
 	// The incarnation of the cluster that the caller knows from the header of a response. 0: any.
 	ClusterIncarnation uint64 `protobuf:"varint,24,opt,name=cluster_incarnation,json=clusterIncarnation,proto3" json:"cluster_incarnation,omitempty"`
 	// True in a retry, if an address that may be the metasrv leader's has not answered. A leader that
-	// no client reaches hands over to a member that keeps getting such requests.
+	// no client reaches hands over to a member that keeps getting such writes.
 	LeaderUnreached bool `protobuf:"varint,25,opt,name=leader_unreached,json=leaderUnreached,proto3" json:"leader_unreached,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
