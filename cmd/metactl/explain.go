@@ -219,7 +219,8 @@ func listOf(answers []answer) string {
 func adviceWithoutLeader(answers []answer) plainText {
 	if namedLeader(answers) != "" || slices.ContainsFunc(answers, func(a answer) bool { return !a.inTime() }) {
 		return "If the leader has failed, the other members elect another one within a second or two. If members are only slow,\n" +
-			"try again with a longer --timeout, and look at their logs and disks.\n"
+			"try again with a longer --timeout, and look at their logs and disks. If this machine doesn't reach the leader, look at\n" +
+			"the firewalls and proxies between them. This says which it is: metactl status\n"
 	}
 	if slices.ContainsFunc(answers, func(a answer) bool { return a.err != nil }) {
 		return "The members elect one as soon as a majority of them is up. Start the members that don't answer.\n" +

@@ -51,7 +51,7 @@ func MemberSilent(id string, silent time.Duration) Problem {
 // MemberUnreached is about a member that the caller could not ask. failure says why. led says that
 // there is a metasrv leader. Without one, no member can be removed.
 func MemberUnreached(id, failure string, led bool) Problem {
-	help := fmt.Sprintf("Start member %s on its machine: %s", id, startMember)
+	help := fmt.Sprintf("Start member %s on its machine: %s. If it runs, look at the firewalls and proxies before that address", id, startMember)
 	if led {
 		help += ". If it is lost, replace it: metactl member remove " + id
 	}

@@ -90,7 +90,8 @@ func NodesMissMember(id, addr string, nodes []uint64) Problem {
 func ClientsMissMember(id, addr string) Problem {
 	return Problem{
 		fmt.Sprintf("clients could reach other members, but not member %s at %s", id, addr),
-		"Look at the firewalls and proxies before that address. This ends when a call reaches the member, so test it from the machine of a client: " + askAt(addr),
+		fmt.Sprintf("Look at the firewalls and proxies before that address, and test it from the machine of a client: %s. "+
+			"If this stays after the repair, let the clients try again: metactl member transfer-leader %s", askAt(addr), id),
 	}
 }
 
@@ -178,14 +179,15 @@ func NodesShareAddress(nodes []metasrv.NodeID, addr string) Problem {
 // OtherAtNodeAddress is about a datanode at whose address another node answers. refusal is the
 // message that the node caller got there. more counts further datanodes with this problem.
 func OtherAtNodeAddress(node metasrv.NodeID, addr string, down bool, caller metasrv.NodeID, refusal string, more int) Problem {
-	text := fmt.Sprintf("another node answers at %s, the address of datanode %d. It has refused node %d, and has read and written nothing: %s", addr, node, caller, refusal)
+	text := fmt.Sprintf("another node answers at %s, the address of datanode %d. So requests for that datanode fail. Node %d was told: %s", addr, node, caller, refusal)
 	if more > 0 {
 		text += fmt.Sprintf(". The same holds for %s", plural(uint64(more), "more datanode"))
 	}
 	if down {
 		return Problem{text, fmt.Sprintf("Start node %d again, at a free address. If it is gone for good: metactl node remove %d --force", node, node)}
 	}
-	return Problem{text, fmt.Sprintf("If DNS is out of date, correct it. Otherwise restart node %d with the address at which other nodes reach it. Then wait: %s", node, awaitElection)}
+	return Problem{text, fmt.Sprintf("Meanwhile the regions that it leads can't be written. If DNS is out of date, correct it. "+
+		"Otherwise restart node %d with the address at which other nodes reach it. Then wait: %s", node, awaitElection)}
 }
 
 // RegionsInOneZone is about regions that would be lost with one zone. region is one of them. It has

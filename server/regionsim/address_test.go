@@ -91,7 +91,7 @@ func TestOtherDatanodeAtTheAddressOfALiveOneIsNamed(t *testing.T) {
 		time.Sleep(together)
 		report()
 		c.metricsHave(wrongNodeAddress, `metasrv_cluster_health{state="degraded"} 1`)
-		if v := c.verdict(); len(v.Problems) != 1 || !contains(v.Problems[0], "datanode 2", "refused node 1", "DNS") {
+		if v := c.verdict(); len(v.Problems) != 1 || !contains(v.Problems[0], "datanode 2", "Node 1 was told", "DNS") {
 			t.Errorf("%+v", v)
 		}
 		c.within(35*time.Second, "the cluster is healthy", func() bool { return c.verdict().State == health.Healthy })
