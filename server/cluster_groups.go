@@ -71,6 +71,9 @@ func (s *services) groupInfo(view state.View, g *storagepb.GroupRecord) (*metasr
 		info.Problem = fmt.Sprintf("%s; it waits until %s for the last lease of that node",
 			plan.Waits, observed.ClockTime(t.Tracker.LeaseEnd(metasrv.NodeID(g.WriterNodeId)), now))
 	}
+	if info.Problem == "" && g.Restored && g.Epoch == 0 && quarantined(view) != nil {
+		info.Problem = "it gets its first writer when the quarantine ends, because a node with writes may still report; see: metactl quarantine show"
+	}
 	if g.SuccessorNodeId != 0 {
 		info.Successor = &metasrvpb.Peer{Id: g.SuccessorNodeId, Addr: addresses(view)(metasrv.NodeID(g.SuccessorNodeId))}
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
+	"github.com/metasrv/metasrv/internal/health"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/machine"
 	"github.com/metasrv/metasrv/raftfsm/memory"
@@ -74,6 +75,18 @@ func TestNewGroupAfterARestore(t *testing.T) {
 		c.confirm(false)
 		c.group()
 		c.written(groupLog)
+	})
+}
+
+// A group that seems new may have writes on a node that has not reported. The status must say what
+// it waits for.
+func TestNewGroupWaitsForTheEndOfTheQuarantine(t *testing.T) {
+	play(t, 1, noRepairs, func(_ *testing.T, c *scenario) {
+		c.restoreFrom(c.backUp())
+		c.join(inGroup)
+		c.groupListed("can't be written", "metactl quarantine show")
+		c.confirm(false)
+		c.eventually("the cluster is healthy", func() bool { return c.verdict().State == health.Healthy })
 	})
 }
 
