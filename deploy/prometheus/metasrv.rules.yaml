@@ -120,7 +120,7 @@ groups:
       # With lost entries and with a copied member, each further write may have to be given up.
       - alert: MetasrvProblem
         expr: max by (cluster, namespace, job, kind, member) (metasrv_cluster_problem{kind!="promotion_due"}) == 1
-        for: 15s
+        for: 10s
         labels:
           severity: '{{ if eq $labels.kind "lost_entries" "copied_member" }}critical{{ else }}warning{{ end }}'
         annotations:
