@@ -71,6 +71,8 @@ func (s maintenanceService) TransferLeadership(
 	transfer := s.node.TransferLeadership
 	if node, ok := s.node.(TransferRequester); ok {
 		transfer = node.RequestTransfer
+	} else if err := s.requireLeader(); err != nil {
+		return nil, err
 	}
 	id, err := transfer(ctx, req.GetId())
 	if err != nil {
