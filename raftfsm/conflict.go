@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"slices"
@@ -43,7 +44,10 @@ func (n *Node) checkLeaderLog(rpc raft.RPC) error {
 		for _, entry := range req.Entries {
 			positions = append(positions, logPosition{entry.Index, entry.Term})
 		}
-		return n.checkPositions(string(req.ID), req.Term, positions)
+		if err := n.checkPositions(string(req.ID), req.Term, positions); err != nil {
+			return err
+		}
+		return n.checkCommands(req)
 	case *raft.InstallSnapshotRequest:
 		return n.checkPositions(string(req.ID), req.Term, []logPosition{{req.LastLogIndex, req.LastLogTerm}})
 	}
@@ -63,6 +67,36 @@ func (n *Node) checkPositions(leader string, term uint64, positions []logPositio
 	if i < 0 {
 		return nil
 	}
+	return n.refuseLeader(leader, term, positions[i])
+}
+
+// checkCommands returns an error if a leader sends another command for the position of a committed
+// entry. A member that is set back also forgets its vote, so a term may have had two leaders. Raft
+// would take the entries for the same.
+func (n *Node) checkCommands(req *raft.AppendEntriesRequest) error {
+	committed := n.lastCommitted()
+	for _, sent := range req.Entries {
+		if sent.Index > committed {
+			break
+		}
+		var own raft.Log
+		// Only commands are compared, because each founder writes its first configuration itself.
+		if sent.Type == raft.LogCommand && n.store.GetLog(sent.Index, &own) == nil && own.Term == sent.Term && !bytes.Equal(own.Data, sent.Data) {
+			return n.refuseLeader(string(req.ID), req.Term, logPosition{sent.Index, sent.Term})
+		}
+	}
+	return nil
+}
+
+// lastCommitted returns the last index that this member knows to be committed.
+func (n *Node) lastCommitted() uint64 {
+	list, applied := n.knownCommitted()
+	return max(list.last().index, applied.index)
+}
+
+// refuseLeader records that the leader of a term has an entry that conflicts with committed ones.
+// It returns the error for the leader, or nil if raft refuses the leader anyway.
+func (n *Node) refuseLeader(leader string, term uint64, entry logPosition) error {
 	select {
 	case <-n.started:
 	default:
@@ -71,13 +105,13 @@ func (n *Node) checkPositions(leader string, term uint64, positions []logPositio
 	if term < n.raft.CurrentTerm() {
 		return nil // a deposed leader may have entries that were never committed, and raft refuses it
 	}
-	committed := max(list.last().index, applied.index)
+	committed := n.lastCommitted()
 	c := &conflict{term: term, committed: committed, err: fmt.Errorf(
 		"member %s has committed entries, up to entry %d, that the other members have lost, perhaps because a disk was set back to an earlier image. "+
 			"It keeps them, and follows no metasrv leader that lacks them", n.cfg.MemberID, committed)}
 	n.conflict.Store(c)
 	n.log.Error("the metasrv leader lacks committed entries: keep all data folders, and run metactl status", "problem", c.err,
-		"leader", leader, "term", term, "index", positions[i].index, "term_of_entry", positions[i].term)
+		"leader", leader, "term", term, "index", entry.index, "term_of_entry", entry.term)
 	return c.err
 }
 

@@ -16,11 +16,16 @@ import (
 // leader with c. Member a returns, and must keep the entries.
 func TestMemberKeepsEntriesThatTheOthersHaveLost(t *testing.T) {
 	for name, later := range map[string]int{"the others have fewer entries": 1, "they have more": 20, "they send a snapshot": 200} {
-		t.Run(name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { keepsEntries(t, later) }) })
+		t.Run(name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { keepsEntries(t, later, false) }) })
+	}
+	// Member b has also forgotten its vote, so one term gets two leaders.
+	for name, later := range map[string]int{"the same term, fewer entries": 1, "the same term, more entries": 20} {
+		t.Run(name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { keepsEntries(t, later, true) }) })
 	}
 }
 
-func keepsEntries(t *testing.T, later int) {
+// keepsEntries lets the others write later keys. election says that there is one after the image.
+func keepsEntries(t *testing.T, later int, election bool) {
 	c := newCluster(t, 3, withPriorities(2, 1, 1), func(c *cluster) {
 		c.timing.Flush = time.Second
 		c.log = logstore.Retention{Trailing: 50, Threshold: 50, Interval: 100 * time.Millisecond}
@@ -28,8 +33,16 @@ func keepsEntries(t *testing.T, later int) {
 	c.awaitLeader(0)
 	c.stop(1)
 	image := disktest.CopyFolder(t, c.folder(1))
-	c.start(1)
-	c.stop(2)
+	if election {
+		mustPut(t, c.nodes[0], "b lacks this, so it can't win")
+		time.Sleep(time.Second)
+		c.stop(2)
+		time.Sleep(5 * time.Second)
+		c.start(1)
+	} else {
+		c.start(1)
+		c.stop(2)
+	}
 	c.awaitLeader(0)
 	for i := range 10 {
 		mustPut(t, c.nodes[0], key(i))

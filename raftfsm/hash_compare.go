@@ -53,7 +53,8 @@ func (n *Node) compareOnce(ctx context.Context) {
 		n.compared.Store(c.compared)
 	}
 	if c.wrong != "" {
-		n.fail(fmt.Errorf("%s. This member would answer wrongly, so it stops. The cause is a fault in its hardware or in metasrv. "+
+		n.fail(fmt.Errorf("%s. This member would answer wrongly, so it stops. The cause is a fault in its hardware or in metasrv, "+
+			"or a member was started on an older copy of its disk. "+
 			"Keep its data folder %s, to find the cause. To replace the member, run metactl member remove %s, and add a new member with a "+
 			"new id and an empty data folder", c.wrong, n.cfg.DataDir, n.cfg.MemberID))
 		return

@@ -216,6 +216,7 @@ func slowLeaderDisk(c *cluster) finding {
 
 // Two members have a write. One of them is set back, and forms a majority with the third.
 func oldImage(c *cluster) finding {
+	c.args = []string{steady} // further elections would give the members other histories
 	c.startAll()
 	keeper := c.leader()
 	setBack, absent := c.others(keeper)[0], c.others(keeper)[1]
