@@ -144,12 +144,12 @@ func (w *wrongAddresses) add(report *metasrvpb.WrongAddress) {
 	}
 }
 
-// take returns the reports up to an age, and forgets all. Older reports may be outdated.
-func (w *wrongAddresses) take(age time.Duration) (reports []*metasrvpb.WrongAddress) {
+// take removes all reports, and returns those that are not older than maxAge.
+func (w *wrongAddresses) take(maxAge time.Duration) (reports []*metasrvpb.WrongAddress) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, r := range w.reports {
-		if time.Since(r.at) <= age {
+		if time.Since(r.at) <= maxAge {
 			reports = append(reports, r.WrongAddress)
 		}
 	}

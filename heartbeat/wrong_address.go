@@ -3,7 +3,6 @@ package heartbeat
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -19,9 +18,9 @@ import (
 // leads to another node, and they report that in their heartbeats.
 
 const (
-	// A report about a live datanode counts for wrongWhileLive. A datanode that is down gets fewer
-	// requests, so a report about it counts for wrongWhileDown.
-	wrongWhileLive, wrongWhileDown = 30 * time.Second, 10 * time.Minute
+	// A report about a live datanode expires after liveReportTTL. A datanode that is down gets
+	// fewer requests, so downReportTTL is longer.
+	liveReportTTL, downReportTTL = 30 * time.Second, 10 * time.Minute
 	// maxWrongAddresses limits the reports that count in one heartbeat, and maxWrongText the
 	// characters of a refusal.
 	maxWrongAddresses, maxWrongText = 16, 200
@@ -80,18 +79,24 @@ func (t *Tracker) applies(v state.View, report WrongAddress) bool {
 
 // WrongAddresses returns the datanodes at whose addresses other nodes have answered lately, sorted
 // by id.
-func (t *Tracker) WrongAddresses(v state.View, now time.Time) []WrongAddress {
+func (t *Tracker) WrongAddresses(v state.View, now time.Time) (reports []WrongAddress) {
 	w := &t.wrongAddresses
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for id, report := range w.byNode {
 		report.Down = !t.holds(id, now)
-		w.byNode[id] = report
-		if age := now.Sub(report.at); age > wrongWhileDown || age > wrongWhileLive && !report.Down || !t.applies(v, report) {
-			delete(w.byNode, id)
+		ttl := liveReportTTL
+		if report.Down {
+			ttl = downReportTTL
 		}
+		if now.Sub(report.at) > ttl || !t.applies(v, report) {
+			delete(w.byNode, id)
+			continue
+		}
+		reports = append(reports, report)
 	}
-	return slices.SortedFunc(maps.Values(w.byNode), func(a, b WrongAddress) int { return cmp.Compare(a.Node, b.Node) })
+	slices.SortFunc(reports, func(a, b WrongAddress) int { return cmp.Compare(a.Node, b.Node) })
+	return reports
 }
 
 // printable returns the beginning of a node's text, without control characters.

@@ -28,9 +28,9 @@ const (
 	measureShare, measurePeriod = 100, time.Minute
 )
 
-// sizeGauge says when the size of the state is due to be measured.
+// sizeGauge measures the size of the state, and limits how often that happens.
 type sizeGauge struct {
-	// keysLeft is the number of written keys after which it is due, and at is the time.
+	// The next measurement is due when keysLeft more keys were written, or at the time at.
 	keysLeft int
 	at       time.Time
 }

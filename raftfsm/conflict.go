@@ -72,7 +72,7 @@ func (n *Node) checkPositions(leader string, term uint64, positions []logPositio
 
 // checkCommands returns an error if a leader sends another command for the position of a committed
 // entry. A member that is set back also forgets its vote, so a term may have had two leaders. Raft
-// would take the entries for the same.
+// would treat the two entries as equal.
 func (n *Node) checkCommands(req *raft.AppendEntriesRequest) error {
 	committed := n.lastCommitted()
 	for _, sent := range req.Entries {

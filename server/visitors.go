@@ -76,6 +76,7 @@ func (v *visitors) noteWrite(searching bool) {
 	}
 }
 
+// withoutClients returns a copy of nodes without anyClient.
 func withoutClients(nodes []uint64) []uint64 {
 	return slices.DeleteFunc(slices.Clone(nodes), func(node uint64) bool { return node == anyClient })
 }
@@ -124,8 +125,8 @@ func (v *visitors) searching(now time.Time) (nodes []uint64) {
 }
 
 // present returns the nodes that have called lately. A node whose heartbeat waits to be handled is
-// among them, so an overloaded member doesn't look unreachable. So is anyClient if any node is:
-// single clients may have no path to this member, and nodes matter more.
+// among them, so an overloaded member doesn't look unreachable. If there is any such node, the
+// result also has anyClient, so clients never take the leadership away from nodes.
 func (v *visitors) present(now time.Time) map[uint64]bool {
 	if v.written.Swap(false) {
 		v.record(anyClient, 0)

@@ -79,8 +79,8 @@ func (a *app) takeCensus(ctx context.Context) census {
 	return countAnswers(current, slices.Concat(given, behind), others)
 }
 
-// listOfLeader returns the list of the metasrv leader that another list names, if the leader has
-// one of some addresses, and answers. Otherwise it returns the other list.
+// listOfLeader asks the metasrv leader for its member list, if the leader's address is in addrs. It
+// returns list if the leader doesn't answer, or names other members or addresses.
 func (a *app) listOfLeader(ctx context.Context, list *metasrvpb.ListMembersResponse, addrs []string) *metasrvpb.ListMembersResponse {
 	for _, m := range list.GetMembers() {
 		if !m.GetLeader() || isFromLeader(list) || !slices.Contains(addrs, m.GetGrpcAddr()) {

@@ -22,8 +22,8 @@ func (s *Service) newPeers(c ServiceConfig) *conns.Pool {
 		options = s.security.DialOptionsOver(c.Network.Dial)
 	}
 	return conns.New(conns.Config{
-		Cluster: s.store.ClusterID,
-		Misled:  c.ReportWrongNode,
+		Cluster:     s.store.ClusterID,
+		OnWrongNode: c.ReportWrongNode,
 		Options: append(options,
 			grpc.WithNoProxy(),              // a proxy in the environment is for external servers
 			grpc.WithDisableServiceConfig(), // DNS is used for addresses only

@@ -101,7 +101,7 @@ func New(cfg Config) *Cluster {
 		catalog: cfg.Client.Catalog(),
 		router:  cfg.Client.Router(),
 		routes:  client.NewRouteCache(cfg.Client, client.WithRouteLogger(cfg.Logger)),
-		nodes:   newNodes(cfg.Security, conns.Config{Cluster: cfg.Client.ClusterID, Misled: cfg.Client.ReportWrongNode}),
+		nodes:   newNodes(cfg.Security, conns.Config{Cluster: cfg.Client.ClusterID, OnWrongNode: cfg.Client.ReportWrongNode}),
 
 		admission: admission{log: overloadLog{logger: cfg.Logger}},
 		memory:    memory{log: overloadLog{logger: cfg.Logger}},

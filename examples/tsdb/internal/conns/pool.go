@@ -32,8 +32,8 @@ type Config struct {
 	Options []grpc.DialOption
 	// Opened is called with each new connection before Get returns it. It may be nil.
 	Opened func(to Node, c *grpc.ClientConn)
-	// Misled is called with each refusal by another node than a request was for. It may be nil.
-	Misled func(node metasrv.NodeID, addr string, err error)
+	// OnWrongNode is called when a request fails with metasrv.ErrWrongNode. It may be nil.
+	OnWrongNode func(node metasrv.NodeID, addr string, err error)
 }
 
 // Node is a node at an address.
@@ -118,8 +118,9 @@ func (p *Pool) open(to Node, old *conn) (c *conn, err error) {
 			if !client.IsWrongNode(err) {
 				return
 			}
-			if c.misled.Store(true); p.config.Misled != nil {
-				p.config.Misled(to.ID, to.Addr, err)
+			c.misled.Store(true)
+			if p.config.OnWrongNode != nil {
+				p.config.OnWrongNode(to.ID, to.Addr, err)
 			}
 		})))...)
 	if err != nil {

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/health"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
+	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/examples/tsdb/internal/conns"
 )
@@ -96,7 +97,9 @@ func TestConnectionToTheWrongNodeIsReplaced(t *testing.T) {
 	}
 	var resolved atomic.Pointer[string]
 	resolved.Store(new(serve(8)))
-	pool := conns.New(conns.Config{Cluster: func() uint64 { return 7 }, Options: []grpc.DialOption{
+	var reported atomic.Pointer[conns.Node]
+	report := func(node metasrv.NodeID, addr string, _ error) { reported.Store(&conns.Node{ID: node, Addr: addr}) }
+	pool := conns.New(conns.Config{Cluster: func() uint64 { return 7 }, OnWrongNode: report, Options: []grpc.DialOption{
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, "tcp", *resolved.Load())
@@ -112,6 +115,9 @@ func TestConnectionToTheWrongNodeIsReplaced(t *testing.T) {
 	}
 	if err := call(); !client.IsWrongNode(err) {
 		t.Fatalf("a call to the node of another cluster: %v", err)
+	}
+	if got := reported.Load(); got == nil || *got != (conns.Node{ID: 1, Addr: "datanode-1:4001"}) {
+		t.Errorf("the refusal was reported for %v", got)
 	}
 	resolved.Store(new(serve(7)))
 	for began := time.Now(); call() != nil; time.Sleep(20 * time.Millisecond) {
