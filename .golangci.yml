@@ -262,8 +262,8 @@ linters:
           deny: *own
         scheduler:
           list-mode: lax
-          files: ["${config-path}/scheduler/*.go", "!$test"]
-          allow: [github.com/metasrv/metasrv/proto/metasrv]
+          files: ["${config-path}/scheduler/*.go", "${config-path}/scheduler/placement/*.go", "!$test"]
+          allow: [github.com/metasrv/metasrv/proto/metasrv, github.com/metasrv/metasrv/scheduler/placement]
           deny: *own
         # The loops of the metasrv leader decide on what the domain packages say.
         loops:

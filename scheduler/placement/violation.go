@@ -1,0 +1,67 @@
+package placement
+
+import "fmt"
+
+// Violated returns the rules, failure domains and reservations that a region violates where it is.
+// A region needn't use more failure domains than the available nodes have.
+func (c *Cluster) Violated(r *Region) (violated Constraints) {
+	for _, i := range r.Rules {
+		violated |= c.ViolatedRule(r, i)
+	}
+	for k, l := range c.domains {
+		if distinct := l.distinct(r.Replicas); distinct < len(r.Replicas) && distinct < c.choicesOf(r.Rules).domains[k] {
+			violated |= domainConstraints[k]
+		}
+	}
+	if r.Reserved == (Throughput{}) {
+		return violated
+	}
+	for _, n := range r.Replicas {
+		if c.Nodes[n].overbookedBy(r.Reserved) {
+			violated |= Reservations
+		}
+	}
+	return violated
+}
+
+// ViolatedRule is like Violated, for one of the region's rules.
+func (c *Cluster) ViolatedRule(r *Region, rule int) (violated Constraints) {
+	switch own := &c.rules[rule]; {
+	case own.unfit(r.Replicas) == 0:
+	case own.Leaders:
+		violated = LeaderRules
+	default:
+		violated = LabelRules
+	}
+	if c.crowded(r, rule, r.Replicas) > 0 {
+		violated |= SpreadRules
+	}
+	return violated
+}
+
+// Fits reports whether a node has the labels that a rule asks for.
+func (c *Cluster) Fits(rule, node int) bool { return c.rules[rule].fit[node] }
+
+// Obstacle returns why a region can't follow one of its rules on the available nodes, for people.
+// It returns "" if there are enough nodes with the right labels.
+func (c *Cluster) Obstacle(r *Region, rule int) string {
+	own := &c.rules[rule]
+	fitting, needed := 0, len(r.Replicas)
+	if own.Leaders {
+		needed = 1
+	}
+	for i := 0; i < len(c.Nodes) && fitting < needed; i++ {
+		if own.fit[i] && c.Nodes[i].Available {
+			fitting++
+		}
+	}
+	switch {
+	case fitting == 0 && own.Asks() != "":
+		return "no live datanode has " + own.Asks()
+	case fitting < needed && own.Asks() != "":
+		return fmt.Sprintf("%d replicas need as many live datanodes with %s, but there are only %d", needed, own.Asks(), fitting)
+	case own.spread != nil && c.choicesOf(r.Rules).values[rule] < len(r.Replicas):
+		return fmt.Sprintf("too few values of the label %s (the live datanodes that it allows have %d)", own.Spread, c.choicesOf(r.Rules).values[rule])
+	}
+	return ""
+}
