@@ -97,6 +97,16 @@ func (s schedulerService) ConfigureScheduler(
 		command.Change = &storagepb.ConfigureScheduler_Rule{Rule: change.Rule}
 	case *metasrvpb.ConfigureSchedulerRequest_RemoveRule:
 		command.Change = &storagepb.ConfigureScheduler_RemoveRule{RemoveRule: change.RemoveRule}
+	case *metasrvpb.ConfigureSchedulerRequest_Pause:
+		command.Change = &storagepb.ConfigureScheduler_Pause{Pause: &metasrvpb.SchedulerPause{
+			SinceMs: wallTime(), DurationMs: change.Pause.GetDurationMs(), Reason: change.Pause.GetReason(),
+		}}
+	case *metasrvpb.ConfigureSchedulerRequest_Resume:
+		command.Change = &storagepb.ConfigureScheduler_Resume{Resume: change.Resume}
+	case *metasrvpb.ConfigureSchedulerRequest_ExcludeTable:
+		command.Change = &storagepb.ConfigureScheduler_ExcludeTable{ExcludeTable: change.ExcludeTable}
+	case *metasrvpb.ConfigureSchedulerRequest_IncludeTable:
+		command.Change = &storagepb.ConfigureScheduler_IncludeTable{IncludeTable: change.IncludeTable}
 	}
 	result := &storagepb.SchedulerRecord{}
 	h, err := s.execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SCHEDULER, command, result)

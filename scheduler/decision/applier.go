@@ -18,6 +18,9 @@ import (
 const (
 	// Since is the command version that introduced decisions.
 	Since = 3
+	// ControlsSince is the command version that introduced pauses, excluded tables, and the
+	// minimum and maximum of datanodes.
+	ControlsSince = 4
 	// MaxOpen is the largest number of open decisions. More are ignored.
 	MaxOpen = 1000
 	// MaxProposed is the number of open decisions above which new proposals are ignored. So there
@@ -39,7 +42,7 @@ func NewApplier() state.Applier {
 	return state.NewApplier(
 		state.On(storagepb.CommandKind_COMMAND_KIND_RECORD_DECISIONS, record).Since(Since),
 		state.On(storagepb.CommandKind_COMMAND_KIND_REVIEW_DECISION, review).Since(Since),
-		state.On(storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SCHEDULER, configure).Since(Since),
+		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SCHEDULER, configure).Since(Since), configureNeeds),
 	)
 }
 

@@ -31,6 +31,20 @@ const (
 	minutesPerDay = 24 * 60
 )
 
+// configureNeeds returns the command version that a ConfigureScheduler needs because of its fields.
+func configureNeeds(cmd *storagepb.ConfigureScheduler) uint32 {
+	switch change := cmd.GetChange().(type) {
+	case *storagepb.ConfigureScheduler_Pause, *storagepb.ConfigureScheduler_Resume,
+		*storagepb.ConfigureScheduler_ExcludeTable, *storagepb.ConfigureScheduler_IncludeTable:
+		return ControlsSince
+	case *storagepb.ConfigureScheduler_Limits:
+		if l := change.Limits; l != nil && (l.MinDatanodes != nil || l.MaxDatanodes != nil) {
+			return ControlsSince
+		}
+	}
+	return 0
+}
+
 // configure changes one of the settings. It returns ErrInvalidArgument if the change is invalid,
 // and ErrSchedulerChanged if the settings have another version than the command names. The result
 // has no defaults.
@@ -54,7 +68,16 @@ func configure(tx state.Tx, cmd *storagepb.ConfigureScheduler) (*storagepb.Sched
 		err = setRule(r.Settings, change.Rule)
 	case *storagepb.ConfigureScheduler_RemoveRule:
 		err = removeRule(r.Settings, change.RemoveRule)
+	case *storagepb.ConfigureScheduler_Pause:
+		err = setPause(r.Settings, change.Pause)
+	case *storagepb.ConfigureScheduler_Resume:
+		err = resume(r.Settings, change.Resume)
+	case *storagepb.ConfigureScheduler_ExcludeTable:
+		err = exclude(tx, r.Settings, change.ExcludeTable)
+	case *storagepb.ConfigureScheduler_IncludeTable:
+		err = include(r.Settings, change.IncludeTable)
 	default:
+		// The text is a stored result of this command, so it stays as members of version 3 have it.
 		err = metasrv.InvalidArgument("change", "is missing; it can be policy, limits, windows, rule or remove_rule")
 	}
 	if err != nil {

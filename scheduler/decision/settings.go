@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/metasrv/metasrv"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
@@ -119,6 +120,35 @@ func (s Settings) RemoveNodeRest() time.Duration { return milliseconds(s.RemoveN
 
 func milliseconds(ms uint64) time.Duration {
 	return time.Duration(ms) * time.Millisecond //nolint:gosec // the applier limits the value
+}
+
+// PauseEnd returns when the pause ends. It is zero if the pause lasts until it is ended.
+func (s Settings) PauseEnd() time.Time {
+	if s.GetPause().GetDurationMs() == 0 {
+		return time.Time{}
+	}
+	return time.UnixMilli(s.Pause.SinceMs).Add(milliseconds(s.Pause.DurationMs))
+}
+
+// Paused returns a text for people if the scheduler is paused at now. Otherwise it returns "".
+func (s Settings) Paused(now time.Time) string {
+	end := s.PauseEnd()
+	if s.GetPause() == nil || !end.IsZero() && !now.Before(end) {
+		return ""
+	}
+	text := "the scheduler is paused"
+	if !end.IsZero() {
+		text += " until " + end.UTC().Format(time.DateTime+" UTC")
+	}
+	if s.Pause.Reason != "" {
+		text += " (" + s.Pause.Reason + ")"
+	}
+	return text + "; end that with: metactl scheduler resume"
+}
+
+// Excludes reports whether no policy may move the replicas and region leaders of a table.
+func (s Settings) Excludes(table metasrv.TableName) bool {
+	return excludedAt(s.SchedulerSettings, table) >= 0
 }
 
 // OpensIn returns how long after now decisions may be executed, by the time windows. 0 means now.

@@ -337,12 +337,13 @@ func (DecisionOutcome) EnumDescriptor() ([]byte, []int) {
 type SchedulerSettings struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Policies []*PolicySetting       `protobuf:"bytes,1,rep,name=policies,proto3" json:"policies,omitempty"`
-	// Highest number of copies from and to a datanode at once.
+	// Highest number of copies from and to a datanode at once. The copies of decisions, drains and
+	// repairs share this limit and the next two.
 	CopiesPerNode uint32 `protobuf:"varint,2,opt,name=copies_per_node,json=copiesPerNode,proto3" json:"copies_per_node,omitempty"`
 	// Highest number of copies in the whole cluster at once. 0: no limit.
 	Copies uint32 `protobuf:"varint,3,opt,name=copies,proto3" json:"copies,omitempty"`
-	// Highest number of bytes that copies for decisions transfer per second, in the whole cluster and
-	// on average over a minute. 0: no limit.
+	// Highest number of bytes that copies transfer per second, in the whole cluster and on average
+	// over a minute. 0: no limit.
 	CopyBytesPerSecond uint64 `protobuf:"varint,4,opt,name=copy_bytes_per_second,json=copyBytesPerSecond,proto3" json:"copy_bytes_per_second,omitempty"`
 	// How long a region rests after a replica has moved, and after its leader has changed.
 	MoveRestMs   uint64 `protobuf:"varint,5,opt,name=move_rest_ms,json=moveRestMs,proto3" json:"move_rest_ms,omitempty"`
@@ -357,8 +358,15 @@ type SchedulerSettings struct {
 	// How long after a change of the datanodes the next one is added, and removed or replaced.
 	AddNodeRestMs    uint64 `protobuf:"varint,11,opt,name=add_node_rest_ms,json=addNodeRestMs,proto3" json:"add_node_rest_ms,omitempty"`
 	RemoveNodeRestMs uint64 `protobuf:"varint,12,opt,name=remove_node_rest_ms,json=removeNodeRestMs,proto3" json:"remove_node_rest_ms,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// The policy capacity keeps the number of datanodes between these. A maximum of 0 is the default.
+	MinDatanodes uint32 `protobuf:"varint,13,opt,name=min_datanodes,json=minDatanodes,proto3" json:"min_datanodes,omitempty"`
+	MaxDatanodes uint32 `protobuf:"varint,14,opt,name=max_datanodes,json=maxDatanodes,proto3" json:"max_datanodes,omitempty"`
+	// Absent if the scheduler is not paused. A pause may have ended by its time.
+	Pause *SchedulerPause `protobuf:"bytes,15,opt,name=pause,proto3" json:"pause,omitempty"`
+	// Tables whose replicas and region leaders no policy moves.
+	ExcludedTables []*TableName `protobuf:"bytes,16,rep,name=excluded_tables,json=excludedTables,proto3" json:"excluded_tables,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *SchedulerSettings) Reset() {
@@ -475,6 +483,99 @@ func (x *SchedulerSettings) GetRemoveNodeRestMs() uint64 {
 	return 0
 }
 
+func (x *SchedulerSettings) GetMinDatanodes() uint32 {
+	if x != nil {
+		return x.MinDatanodes
+	}
+	return 0
+}
+
+func (x *SchedulerSettings) GetMaxDatanodes() uint32 {
+	if x != nil {
+		return x.MaxDatanodes
+	}
+	return 0
+}
+
+func (x *SchedulerSettings) GetPause() *SchedulerPause {
+	if x != nil {
+		return x.Pause
+	}
+	return nil
+}
+
+func (x *SchedulerSettings) GetExcludedTables() []*TableName {
+	if x != nil {
+		return x.ExcludedTables
+	}
+	return nil
+}
+
+// SchedulerPause stops all policies. Failover, repairs and drains go on.
+type SchedulerPause struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Wall time at which the pause began, in milliseconds since 1970-01-01 UTC. The metasrv leader
+	// sets it.
+	SinceMs int64 `protobuf:"varint,1,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
+	// Length of the pause. 0: until it is ended.
+	DurationMs uint64 `protobuf:"varint,2,opt,name=duration_ms,json=durationMs,proto3" json:"duration_ms,omitempty"`
+	// Why, for people.
+	Reason        string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SchedulerPause) Reset() {
+	*x = SchedulerPause{}
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SchedulerPause) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SchedulerPause) ProtoMessage() {}
+
+func (x *SchedulerPause) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SchedulerPause.ProtoReflect.Descriptor instead.
+func (*SchedulerPause) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *SchedulerPause) GetSinceMs() int64 {
+	if x != nil {
+		return x.SinceMs
+	}
+	return 0
+}
+
+func (x *SchedulerPause) GetDurationMs() uint64 {
+	if x != nil {
+		return x.DurationMs
+	}
+	return 0
+}
+
+func (x *SchedulerPause) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
 // PolicySetting is the mode of a policy.
 type PolicySetting struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -488,7 +589,7 @@ type PolicySetting struct {
 
 func (x *PolicySetting) Reset() {
 	*x = PolicySetting{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[1]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -500,7 +601,7 @@ func (x *PolicySetting) String() string {
 func (*PolicySetting) ProtoMessage() {}
 
 func (x *PolicySetting) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[1]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -513,7 +614,7 @@ func (x *PolicySetting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PolicySetting.ProtoReflect.Descriptor instead.
 func (*PolicySetting) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{1}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *PolicySetting) GetPolicy() SchedulerPolicy {
@@ -551,7 +652,7 @@ type TimeWindow struct {
 
 func (x *TimeWindow) Reset() {
 	*x = TimeWindow{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[2]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -563,7 +664,7 @@ func (x *TimeWindow) String() string {
 func (*TimeWindow) ProtoMessage() {}
 
 func (x *TimeWindow) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[2]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -576,7 +677,7 @@ func (x *TimeWindow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimeWindow.ProtoReflect.Descriptor instead.
 func (*TimeWindow) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{2}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *TimeWindow) GetBeginMinute() uint32 {
@@ -622,7 +723,7 @@ type PlacementRule struct {
 
 func (x *PlacementRule) Reset() {
 	*x = PlacementRule{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[3]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -634,7 +735,7 @@ func (x *PlacementRule) String() string {
 func (*PlacementRule) ProtoMessage() {}
 
 func (x *PlacementRule) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[3]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -647,7 +748,7 @@ func (x *PlacementRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementRule.ProtoReflect.Descriptor instead.
 func (*PlacementRule) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{3}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *PlacementRule) GetName() string {
@@ -739,7 +840,7 @@ type Decision struct {
 
 func (x *Decision) Reset() {
 	*x = Decision{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[4]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -751,7 +852,7 @@ func (x *Decision) String() string {
 func (*Decision) ProtoMessage() {}
 
 func (x *Decision) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[4]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -764,7 +865,7 @@ func (x *Decision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Decision.ProtoReflect.Descriptor instead.
 func (*Decision) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{4}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Decision) GetDecisionId() uint64 {
@@ -944,7 +1045,7 @@ type Alternative struct {
 
 func (x *Alternative) Reset() {
 	*x = Alternative{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[5]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -956,7 +1057,7 @@ func (x *Alternative) String() string {
 func (*Alternative) ProtoMessage() {}
 
 func (x *Alternative) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[5]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -969,7 +1070,7 @@ func (x *Alternative) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alternative.ProtoReflect.Descriptor instead.
 func (*Alternative) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{5}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Alternative) GetKind() DecisionKind {
@@ -1021,7 +1122,7 @@ type LoadBalance struct {
 
 func (x *LoadBalance) Reset() {
 	*x = LoadBalance{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[6]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1033,7 +1134,7 @@ func (x *LoadBalance) String() string {
 func (*LoadBalance) ProtoMessage() {}
 
 func (x *LoadBalance) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[6]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1046,7 +1147,7 @@ func (x *LoadBalance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadBalance.ProtoReflect.Descriptor instead.
 func (*LoadBalance) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{6}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *LoadBalance) GetFromUtilisation() float64 {
@@ -1103,7 +1204,7 @@ type PolicyStatus struct {
 
 func (x *PolicyStatus) Reset() {
 	*x = PolicyStatus{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[7]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1115,7 +1216,7 @@ func (x *PolicyStatus) String() string {
 func (*PolicyStatus) ProtoMessage() {}
 
 func (x *PolicyStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[7]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1128,7 +1229,7 @@ func (x *PolicyStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PolicyStatus.ProtoReflect.Descriptor instead.
 func (*PolicyStatus) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{7}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *PolicyStatus) GetPolicy() SchedulerPolicy {
@@ -1217,7 +1318,7 @@ type GetSchedulerRequest struct {
 
 func (x *GetSchedulerRequest) Reset() {
 	*x = GetSchedulerRequest{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[8]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1229,7 +1330,7 @@ func (x *GetSchedulerRequest) String() string {
 func (*GetSchedulerRequest) ProtoMessage() {}
 
 func (x *GetSchedulerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[8]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1242,7 +1343,7 @@ func (x *GetSchedulerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSchedulerRequest.ProtoReflect.Descriptor instead.
 func (*GetSchedulerRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{8}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *GetSchedulerRequest) GetHeader() *RequestHeader {
@@ -1266,7 +1367,7 @@ type GetSchedulerResponse struct {
 
 func (x *GetSchedulerResponse) Reset() {
 	*x = GetSchedulerResponse{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[9]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1278,7 +1379,7 @@ func (x *GetSchedulerResponse) String() string {
 func (*GetSchedulerResponse) ProtoMessage() {}
 
 func (x *GetSchedulerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[9]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1291,7 +1392,7 @@ func (x *GetSchedulerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSchedulerResponse.ProtoReflect.Descriptor instead.
 func (*GetSchedulerResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{9}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *GetSchedulerResponse) GetHeader() *ResponseHeader {
@@ -1332,6 +1433,10 @@ type ConfigureSchedulerRequest struct {
 	//	*ConfigureSchedulerRequest_Windows
 	//	*ConfigureSchedulerRequest_Rule
 	//	*ConfigureSchedulerRequest_RemoveRule
+	//	*ConfigureSchedulerRequest_Pause
+	//	*ConfigureSchedulerRequest_Resume
+	//	*ConfigureSchedulerRequest_ExcludeTable
+	//	*ConfigureSchedulerRequest_IncludeTable
 	Change        isConfigureSchedulerRequest_Change `protobuf_oneof:"change"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1339,7 +1444,7 @@ type ConfigureSchedulerRequest struct {
 
 func (x *ConfigureSchedulerRequest) Reset() {
 	*x = ConfigureSchedulerRequest{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[10]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1351,7 +1456,7 @@ func (x *ConfigureSchedulerRequest) String() string {
 func (*ConfigureSchedulerRequest) ProtoMessage() {}
 
 func (x *ConfigureSchedulerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[10]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1364,7 +1469,7 @@ func (x *ConfigureSchedulerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureSchedulerRequest.ProtoReflect.Descriptor instead.
 func (*ConfigureSchedulerRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{10}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ConfigureSchedulerRequest) GetHeader() *RequestHeader {
@@ -1426,6 +1531,42 @@ func (x *ConfigureSchedulerRequest) GetRemoveRule() string {
 	return ""
 }
 
+func (x *ConfigureSchedulerRequest) GetPause() *SchedulerPause {
+	if x != nil {
+		if x, ok := x.Change.(*ConfigureSchedulerRequest_Pause); ok {
+			return x.Pause
+		}
+	}
+	return nil
+}
+
+func (x *ConfigureSchedulerRequest) GetResume() bool {
+	if x != nil {
+		if x, ok := x.Change.(*ConfigureSchedulerRequest_Resume); ok {
+			return x.Resume
+		}
+	}
+	return false
+}
+
+func (x *ConfigureSchedulerRequest) GetExcludeTable() *TableName {
+	if x != nil {
+		if x, ok := x.Change.(*ConfigureSchedulerRequest_ExcludeTable); ok {
+			return x.ExcludeTable
+		}
+	}
+	return nil
+}
+
+func (x *ConfigureSchedulerRequest) GetIncludeTable() *TableName {
+	if x != nil {
+		if x, ok := x.Change.(*ConfigureSchedulerRequest_IncludeTable); ok {
+			return x.IncludeTable
+		}
+	}
+	return nil
+}
+
 type isConfigureSchedulerRequest_Change interface {
 	isConfigureSchedulerRequest_Change()
 }
@@ -1452,6 +1593,25 @@ type ConfigureSchedulerRequest_RemoveRule struct {
 	RemoveRule string `protobuf:"bytes,6,opt,name=remove_rule,json=removeRule,proto3,oneof"`
 }
 
+type ConfigureSchedulerRequest_Pause struct {
+	// Pauses all policies, or replaces the present pause.
+	Pause *SchedulerPause `protobuf:"bytes,7,opt,name=pause,proto3,oneof"`
+}
+
+type ConfigureSchedulerRequest_Resume struct {
+	// Ends the pause. It must be true.
+	Resume bool `protobuf:"varint,8,opt,name=resume,proto3,oneof"`
+}
+
+type ConfigureSchedulerRequest_ExcludeTable struct {
+	// Adds a table to the excluded tables, or removes it from them.
+	ExcludeTable *TableName `protobuf:"bytes,9,opt,name=exclude_table,json=excludeTable,proto3,oneof"`
+}
+
+type ConfigureSchedulerRequest_IncludeTable struct {
+	IncludeTable *TableName `protobuf:"bytes,10,opt,name=include_table,json=includeTable,proto3,oneof"`
+}
+
 func (*ConfigureSchedulerRequest_Policy) isConfigureSchedulerRequest_Change() {}
 
 func (*ConfigureSchedulerRequest_Limits) isConfigureSchedulerRequest_Change() {}
@@ -1461,6 +1621,14 @@ func (*ConfigureSchedulerRequest_Windows) isConfigureSchedulerRequest_Change() {
 func (*ConfigureSchedulerRequest_Rule) isConfigureSchedulerRequest_Change() {}
 
 func (*ConfigureSchedulerRequest_RemoveRule) isConfigureSchedulerRequest_Change() {}
+
+func (*ConfigureSchedulerRequest_Pause) isConfigureSchedulerRequest_Change() {}
+
+func (*ConfigureSchedulerRequest_Resume) isConfigureSchedulerRequest_Change() {}
+
+func (*ConfigureSchedulerRequest_ExcludeTable) isConfigureSchedulerRequest_Change() {}
+
+func (*ConfigureSchedulerRequest_IncludeTable) isConfigureSchedulerRequest_Change() {}
 
 // SchedulerLimits changes the limits that it names. See SchedulerSettings. 0 restores the default.
 type SchedulerLimits struct {
@@ -1474,13 +1642,15 @@ type SchedulerLimits struct {
 	RemoveNodePastMs   *uint64                `protobuf:"varint,7,opt,name=remove_node_past_ms,json=removeNodePastMs,proto3,oneof" json:"remove_node_past_ms,omitempty"`
 	AddNodeRestMs      *uint64                `protobuf:"varint,8,opt,name=add_node_rest_ms,json=addNodeRestMs,proto3,oneof" json:"add_node_rest_ms,omitempty"`
 	RemoveNodeRestMs   *uint64                `protobuf:"varint,9,opt,name=remove_node_rest_ms,json=removeNodeRestMs,proto3,oneof" json:"remove_node_rest_ms,omitempty"`
+	MinDatanodes       *uint32                `protobuf:"varint,10,opt,name=min_datanodes,json=minDatanodes,proto3,oneof" json:"min_datanodes,omitempty"`
+	MaxDatanodes       *uint32                `protobuf:"varint,11,opt,name=max_datanodes,json=maxDatanodes,proto3,oneof" json:"max_datanodes,omitempty"`
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
 
 func (x *SchedulerLimits) Reset() {
 	*x = SchedulerLimits{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[11]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1492,7 +1662,7 @@ func (x *SchedulerLimits) String() string {
 func (*SchedulerLimits) ProtoMessage() {}
 
 func (x *SchedulerLimits) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[11]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1505,7 +1675,7 @@ func (x *SchedulerLimits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SchedulerLimits.ProtoReflect.Descriptor instead.
 func (*SchedulerLimits) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{11}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *SchedulerLimits) GetCopiesPerNode() uint32 {
@@ -1571,6 +1741,20 @@ func (x *SchedulerLimits) GetRemoveNodeRestMs() uint64 {
 	return 0
 }
 
+func (x *SchedulerLimits) GetMinDatanodes() uint32 {
+	if x != nil && x.MinDatanodes != nil {
+		return *x.MinDatanodes
+	}
+	return 0
+}
+
+func (x *SchedulerLimits) GetMaxDatanodes() uint32 {
+	if x != nil && x.MaxDatanodes != nil {
+		return *x.MaxDatanodes
+	}
+	return 0
+}
+
 // TimeWindows changes the time windows.
 type TimeWindows struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -1583,7 +1767,7 @@ type TimeWindows struct {
 
 func (x *TimeWindows) Reset() {
 	*x = TimeWindows{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[12]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1595,7 +1779,7 @@ func (x *TimeWindows) String() string {
 func (*TimeWindows) ProtoMessage() {}
 
 func (x *TimeWindows) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[12]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1608,7 +1792,7 @@ func (x *TimeWindows) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimeWindows.ProtoReflect.Descriptor instead.
 func (*TimeWindows) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{12}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *TimeWindows) GetWindows() []*TimeWindow {
@@ -1635,7 +1819,7 @@ type ConfigureSchedulerResponse struct {
 
 func (x *ConfigureSchedulerResponse) Reset() {
 	*x = ConfigureSchedulerResponse{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[13]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1647,7 +1831,7 @@ func (x *ConfigureSchedulerResponse) String() string {
 func (*ConfigureSchedulerResponse) ProtoMessage() {}
 
 func (x *ConfigureSchedulerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[13]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1660,7 +1844,7 @@ func (x *ConfigureSchedulerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureSchedulerResponse.ProtoReflect.Descriptor instead.
 func (*ConfigureSchedulerResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{13}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ConfigureSchedulerResponse) GetHeader() *ResponseHeader {
@@ -1695,7 +1879,7 @@ type ListDecisionsRequest struct {
 
 func (x *ListDecisionsRequest) Reset() {
 	*x = ListDecisionsRequest{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[14]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1707,7 +1891,7 @@ func (x *ListDecisionsRequest) String() string {
 func (*ListDecisionsRequest) ProtoMessage() {}
 
 func (x *ListDecisionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[14]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1720,7 +1904,7 @@ func (x *ListDecisionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDecisionsRequest.ProtoReflect.Descriptor instead.
 func (*ListDecisionsRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{14}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ListDecisionsRequest) GetHeader() *RequestHeader {
@@ -1786,7 +1970,7 @@ type ListDecisionsResponse struct {
 
 func (x *ListDecisionsResponse) Reset() {
 	*x = ListDecisionsResponse{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[15]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1798,7 +1982,7 @@ func (x *ListDecisionsResponse) String() string {
 func (*ListDecisionsResponse) ProtoMessage() {}
 
 func (x *ListDecisionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[15]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1811,7 +1995,7 @@ func (x *ListDecisionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDecisionsResponse.ProtoReflect.Descriptor instead.
 func (*ListDecisionsResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{15}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ListDecisionsResponse) GetHeader() *ResponseHeader {
@@ -1845,7 +2029,7 @@ type GetDecisionRequest struct {
 
 func (x *GetDecisionRequest) Reset() {
 	*x = GetDecisionRequest{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[16]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1857,7 +2041,7 @@ func (x *GetDecisionRequest) String() string {
 func (*GetDecisionRequest) ProtoMessage() {}
 
 func (x *GetDecisionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[16]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1870,7 +2054,7 @@ func (x *GetDecisionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetDecisionRequest.ProtoReflect.Descriptor instead.
 func (*GetDecisionRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{16}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *GetDecisionRequest) GetHeader() *RequestHeader {
@@ -1897,7 +2081,7 @@ type GetDecisionResponse struct {
 
 func (x *GetDecisionResponse) Reset() {
 	*x = GetDecisionResponse{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[17]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1909,7 +2093,7 @@ func (x *GetDecisionResponse) String() string {
 func (*GetDecisionResponse) ProtoMessage() {}
 
 func (x *GetDecisionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[17]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1922,7 +2106,7 @@ func (x *GetDecisionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetDecisionResponse.ProtoReflect.Descriptor instead.
 func (*GetDecisionResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{17}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *GetDecisionResponse) GetHeader() *ResponseHeader {
@@ -1954,7 +2138,7 @@ type ReviewDecisionRequest struct {
 
 func (x *ReviewDecisionRequest) Reset() {
 	*x = ReviewDecisionRequest{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[18]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1966,7 +2150,7 @@ func (x *ReviewDecisionRequest) String() string {
 func (*ReviewDecisionRequest) ProtoMessage() {}
 
 func (x *ReviewDecisionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[18]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1979,7 +2163,7 @@ func (x *ReviewDecisionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviewDecisionRequest.ProtoReflect.Descriptor instead.
 func (*ReviewDecisionRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{18}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ReviewDecisionRequest) GetHeader() *RequestHeader {
@@ -2027,7 +2211,7 @@ type ReviewDecisionResponse struct {
 
 func (x *ReviewDecisionResponse) Reset() {
 	*x = ReviewDecisionResponse{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[19]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2039,7 +2223,7 @@ func (x *ReviewDecisionResponse) String() string {
 func (*ReviewDecisionResponse) ProtoMessage() {}
 
 func (x *ReviewDecisionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[19]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2052,7 +2236,7 @@ func (x *ReviewDecisionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviewDecisionResponse.ProtoReflect.Descriptor instead.
 func (*ReviewDecisionResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{19}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ReviewDecisionResponse) GetHeader() *ResponseHeader {
@@ -2083,7 +2267,7 @@ type ReportDecisionRequest struct {
 
 func (x *ReportDecisionRequest) Reset() {
 	*x = ReportDecisionRequest{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[20]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2095,7 +2279,7 @@ func (x *ReportDecisionRequest) String() string {
 func (*ReportDecisionRequest) ProtoMessage() {}
 
 func (x *ReportDecisionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[20]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2108,7 +2292,7 @@ func (x *ReportDecisionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportDecisionRequest.ProtoReflect.Descriptor instead.
 func (*ReportDecisionRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{20}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ReportDecisionRequest) GetHeader() *RequestHeader {
@@ -2156,7 +2340,7 @@ type ReportDecisionResponse struct {
 
 func (x *ReportDecisionResponse) Reset() {
 	*x = ReportDecisionResponse{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[21]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2168,7 +2352,7 @@ func (x *ReportDecisionResponse) String() string {
 func (*ReportDecisionResponse) ProtoMessage() {}
 
 func (x *ReportDecisionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[21]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2181,7 +2365,7 @@ func (x *ReportDecisionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportDecisionResponse.ProtoReflect.Descriptor instead.
 func (*ReportDecisionResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{21}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ReportDecisionResponse) GetHeader() *ResponseHeader {
@@ -2208,7 +2392,7 @@ type ExplainRegionRequest struct {
 
 func (x *ExplainRegionRequest) Reset() {
 	*x = ExplainRegionRequest{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[22]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2220,7 +2404,7 @@ func (x *ExplainRegionRequest) String() string {
 func (*ExplainRegionRequest) ProtoMessage() {}
 
 func (x *ExplainRegionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[22]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2233,7 +2417,7 @@ func (x *ExplainRegionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRegionRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRegionRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{22}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ExplainRegionRequest) GetHeader() *RequestHeader {
@@ -2267,7 +2451,7 @@ type ExplainRegionResponse struct {
 
 func (x *ExplainRegionResponse) Reset() {
 	*x = ExplainRegionResponse{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[23]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2279,7 +2463,7 @@ func (x *ExplainRegionResponse) String() string {
 func (*ExplainRegionResponse) ProtoMessage() {}
 
 func (x *ExplainRegionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[23]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2292,7 +2476,7 @@ func (x *ExplainRegionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRegionResponse.ProtoReflect.Descriptor instead.
 func (*ExplainRegionResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{23}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ExplainRegionResponse) GetHeader() *ResponseHeader {
@@ -2346,7 +2530,7 @@ type ReplicaExplanation struct {
 
 func (x *ReplicaExplanation) Reset() {
 	*x = ReplicaExplanation{}
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[24]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2358,7 +2542,7 @@ func (x *ReplicaExplanation) String() string {
 func (*ReplicaExplanation) ProtoMessage() {}
 
 func (x *ReplicaExplanation) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_scheduler_proto_msgTypes[24]
+	mi := &file_metasrv_v1_scheduler_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2371,7 +2555,7 @@ func (x *ReplicaExplanation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaExplanation.ProtoReflect.Descriptor instead.
 func (*ReplicaExplanation) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{24}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ReplicaExplanation) GetReplicaId() uint64 {
@@ -2414,7 +2598,7 @@ var File_metasrv_v1_scheduler_proto protoreflect.FileDescriptor
 const file_metasrv_v1_scheduler_proto_rawDesc = "" +
 	"\n" +
 	"\x1ametasrv/v1/scheduler.proto\x12\n" +
-	"metasrv.v1\x1a\x17metasrv/v1/header.proto\x1a\x16metasrv/v1/table.proto\"\x9a\x04\n" +
+	"metasrv.v1\x1a\x17metasrv/v1/header.proto\x1a\x16metasrv/v1/table.proto\"\xd6\x05\n" +
 	"\x11SchedulerSettings\x125\n" +
 	"\bpolicies\x18\x01 \x03(\v2\x19.metasrv.v1.PolicySettingR\bpolicies\x12&\n" +
 	"\x0fcopies_per_node\x18\x02 \x01(\rR\rcopiesPerNode\x12\x16\n" +
@@ -2429,7 +2613,16 @@ const file_metasrv_v1_scheduler_proto_rawDesc = "" +
 	"\x13remove_node_past_ms\x18\n" +
 	" \x01(\x04R\x10removeNodePastMs\x12'\n" +
 	"\x10add_node_rest_ms\x18\v \x01(\x04R\raddNodeRestMs\x12-\n" +
-	"\x13remove_node_rest_ms\x18\f \x01(\x04R\x10removeNodeRestMs\"\x88\x01\n" +
+	"\x13remove_node_rest_ms\x18\f \x01(\x04R\x10removeNodeRestMs\x12#\n" +
+	"\rmin_datanodes\x18\r \x01(\rR\fminDatanodes\x12#\n" +
+	"\rmax_datanodes\x18\x0e \x01(\rR\fmaxDatanodes\x120\n" +
+	"\x05pause\x18\x0f \x01(\v2\x1a.metasrv.v1.SchedulerPauseR\x05pause\x12>\n" +
+	"\x0fexcluded_tables\x18\x10 \x03(\v2\x15.metasrv.v1.TableNameR\x0eexcludedTables\"d\n" +
+	"\x0eSchedulerPause\x12\x19\n" +
+	"\bsince_ms\x18\x01 \x01(\x03R\asinceMs\x12\x1f\n" +
+	"\vduration_ms\x18\x02 \x01(\x04R\n" +
+	"durationMs\x12\x16\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\"\x88\x01\n" +
 	"\rPolicySetting\x123\n" +
 	"\x06policy\x18\x01 \x01(\x0e2\x1b.metasrv.v1.SchedulerPolicyR\x06policy\x12*\n" +
 	"\x04mode\x18\x02 \x01(\x0e2\x16.metasrv.v1.PolicyModeR\x04mode\x12\x16\n" +
@@ -2516,7 +2709,7 @@ const file_metasrv_v1_scheduler_proto_rawDesc = "" +
 	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x129\n" +
 	"\bsettings\x18\x02 \x01(\v2\x1d.metasrv.v1.SchedulerSettingsR\bsettings\x124\n" +
 	"\bpolicies\x18\x03 \x03(\v2\x18.metasrv.v1.PolicyStatusR\bpolicies\x121\n" +
-	"\abalance\x18\x04 \x01(\v2\x17.metasrv.v1.LoadBalanceR\abalance\"\xcd\x02\n" +
+	"\abalance\x18\x04 \x01(\v2\x17.metasrv.v1.LoadBalanceR\abalance\"\x97\x04\n" +
 	"\x19ConfigureSchedulerRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x123\n" +
 	"\x06policy\x18\x02 \x01(\v2\x19.metasrv.v1.PolicySettingH\x00R\x06policy\x125\n" +
@@ -2524,8 +2717,13 @@ const file_metasrv_v1_scheduler_proto_rawDesc = "" +
 	"\awindows\x18\x04 \x01(\v2\x17.metasrv.v1.TimeWindowsH\x00R\awindows\x12/\n" +
 	"\x04rule\x18\x05 \x01(\v2\x19.metasrv.v1.PlacementRuleH\x00R\x04rule\x12!\n" +
 	"\vremove_rule\x18\x06 \x01(\tH\x00R\n" +
-	"removeRuleB\b\n" +
-	"\x06change\"\xe3\x04\n" +
+	"removeRule\x122\n" +
+	"\x05pause\x18\a \x01(\v2\x1a.metasrv.v1.SchedulerPauseH\x00R\x05pause\x12\x18\n" +
+	"\x06resume\x18\b \x01(\bH\x00R\x06resume\x12<\n" +
+	"\rexclude_table\x18\t \x01(\v2\x15.metasrv.v1.TableNameH\x00R\fexcludeTable\x12<\n" +
+	"\rinclude_table\x18\n" +
+	" \x01(\v2\x15.metasrv.v1.TableNameH\x00R\fincludeTableB\b\n" +
+	"\x06change\"\xdb\x05\n" +
 	"\x0fSchedulerLimits\x12+\n" +
 	"\x0fcopies_per_node\x18\x01 \x01(\rH\x00R\rcopiesPerNode\x88\x01\x01\x12\x1b\n" +
 	"\x06copies\x18\x02 \x01(\rH\x01R\x06copies\x88\x01\x01\x126\n" +
@@ -2536,7 +2734,11 @@ const file_metasrv_v1_scheduler_proto_rawDesc = "" +
 	"\x11add_node_ahead_ms\x18\x06 \x01(\x04H\x05R\x0eaddNodeAheadMs\x88\x01\x01\x122\n" +
 	"\x13remove_node_past_ms\x18\a \x01(\x04H\x06R\x10removeNodePastMs\x88\x01\x01\x12,\n" +
 	"\x10add_node_rest_ms\x18\b \x01(\x04H\aR\raddNodeRestMs\x88\x01\x01\x122\n" +
-	"\x13remove_node_rest_ms\x18\t \x01(\x04H\bR\x10removeNodeRestMs\x88\x01\x01B\x12\n" +
+	"\x13remove_node_rest_ms\x18\t \x01(\x04H\bR\x10removeNodeRestMs\x88\x01\x01\x12(\n" +
+	"\rmin_datanodes\x18\n" +
+	" \x01(\rH\tR\fminDatanodes\x88\x01\x01\x12(\n" +
+	"\rmax_datanodes\x18\v \x01(\rH\n" +
+	"R\fmaxDatanodes\x88\x01\x01B\x12\n" +
 	"\x10_copies_per_nodeB\t\n" +
 	"\a_copiesB\x18\n" +
 	"\x16_copy_bytes_per_secondB\x0f\n" +
@@ -2545,7 +2747,9 @@ const file_metasrv_v1_scheduler_proto_rawDesc = "" +
 	"\x12_add_node_ahead_msB\x16\n" +
 	"\x14_remove_node_past_msB\x13\n" +
 	"\x11_add_node_rest_msB\x16\n" +
-	"\x14_remove_node_rest_ms\"Q\n" +
+	"\x14_remove_node_rest_msB\x10\n" +
+	"\x0e_min_datanodesB\x10\n" +
+	"\x0e_max_datanodes\"Q\n" +
 	"\vTimeWindows\x120\n" +
 	"\awindows\x18\x01 \x03(\v2\x16.metasrv.v1.TimeWindowR\awindows\x12\x10\n" +
 	"\x03add\x18\x02 \x01(\bR\x03add\"\x8b\x01\n" +
@@ -2665,7 +2869,7 @@ func file_metasrv_v1_scheduler_proto_rawDescGZIP() []byte {
 }
 
 var file_metasrv_v1_scheduler_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_metasrv_v1_scheduler_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
+var file_metasrv_v1_scheduler_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_metasrv_v1_scheduler_proto_goTypes = []any{
 	(SchedulerPolicy)(0),               // 0: metasrv.v1.SchedulerPolicy
 	(PolicyMode)(0),                    // 1: metasrv.v1.PolicyMode
@@ -2673,107 +2877,113 @@ var file_metasrv_v1_scheduler_proto_goTypes = []any{
 	(DecisionState)(0),                 // 3: metasrv.v1.DecisionState
 	(DecisionOutcome)(0),               // 4: metasrv.v1.DecisionOutcome
 	(*SchedulerSettings)(nil),          // 5: metasrv.v1.SchedulerSettings
-	(*PolicySetting)(nil),              // 6: metasrv.v1.PolicySetting
-	(*TimeWindow)(nil),                 // 7: metasrv.v1.TimeWindow
-	(*PlacementRule)(nil),              // 8: metasrv.v1.PlacementRule
-	(*Decision)(nil),                   // 9: metasrv.v1.Decision
-	(*Alternative)(nil),                // 10: metasrv.v1.Alternative
-	(*LoadBalance)(nil),                // 11: metasrv.v1.LoadBalance
-	(*PolicyStatus)(nil),               // 12: metasrv.v1.PolicyStatus
-	(*GetSchedulerRequest)(nil),        // 13: metasrv.v1.GetSchedulerRequest
-	(*GetSchedulerResponse)(nil),       // 14: metasrv.v1.GetSchedulerResponse
-	(*ConfigureSchedulerRequest)(nil),  // 15: metasrv.v1.ConfigureSchedulerRequest
-	(*SchedulerLimits)(nil),            // 16: metasrv.v1.SchedulerLimits
-	(*TimeWindows)(nil),                // 17: metasrv.v1.TimeWindows
-	(*ConfigureSchedulerResponse)(nil), // 18: metasrv.v1.ConfigureSchedulerResponse
-	(*ListDecisionsRequest)(nil),       // 19: metasrv.v1.ListDecisionsRequest
-	(*ListDecisionsResponse)(nil),      // 20: metasrv.v1.ListDecisionsResponse
-	(*GetDecisionRequest)(nil),         // 21: metasrv.v1.GetDecisionRequest
-	(*GetDecisionResponse)(nil),        // 22: metasrv.v1.GetDecisionResponse
-	(*ReviewDecisionRequest)(nil),      // 23: metasrv.v1.ReviewDecisionRequest
-	(*ReviewDecisionResponse)(nil),     // 24: metasrv.v1.ReviewDecisionResponse
-	(*ReportDecisionRequest)(nil),      // 25: metasrv.v1.ReportDecisionRequest
-	(*ReportDecisionResponse)(nil),     // 26: metasrv.v1.ReportDecisionResponse
-	(*ExplainRegionRequest)(nil),       // 27: metasrv.v1.ExplainRegionRequest
-	(*ExplainRegionResponse)(nil),      // 28: metasrv.v1.ExplainRegionResponse
-	(*ReplicaExplanation)(nil),         // 29: metasrv.v1.ReplicaExplanation
-	nil,                                // 30: metasrv.v1.PlacementRule.RequireEntry
-	nil,                                // 31: metasrv.v1.PlacementRule.ForbidEntry
-	(*TableName)(nil),                  // 32: metasrv.v1.TableName
-	(*RequestHeader)(nil),              // 33: metasrv.v1.RequestHeader
-	(*ResponseHeader)(nil),             // 34: metasrv.v1.ResponseHeader
+	(*SchedulerPause)(nil),             // 6: metasrv.v1.SchedulerPause
+	(*PolicySetting)(nil),              // 7: metasrv.v1.PolicySetting
+	(*TimeWindow)(nil),                 // 8: metasrv.v1.TimeWindow
+	(*PlacementRule)(nil),              // 9: metasrv.v1.PlacementRule
+	(*Decision)(nil),                   // 10: metasrv.v1.Decision
+	(*Alternative)(nil),                // 11: metasrv.v1.Alternative
+	(*LoadBalance)(nil),                // 12: metasrv.v1.LoadBalance
+	(*PolicyStatus)(nil),               // 13: metasrv.v1.PolicyStatus
+	(*GetSchedulerRequest)(nil),        // 14: metasrv.v1.GetSchedulerRequest
+	(*GetSchedulerResponse)(nil),       // 15: metasrv.v1.GetSchedulerResponse
+	(*ConfigureSchedulerRequest)(nil),  // 16: metasrv.v1.ConfigureSchedulerRequest
+	(*SchedulerLimits)(nil),            // 17: metasrv.v1.SchedulerLimits
+	(*TimeWindows)(nil),                // 18: metasrv.v1.TimeWindows
+	(*ConfigureSchedulerResponse)(nil), // 19: metasrv.v1.ConfigureSchedulerResponse
+	(*ListDecisionsRequest)(nil),       // 20: metasrv.v1.ListDecisionsRequest
+	(*ListDecisionsResponse)(nil),      // 21: metasrv.v1.ListDecisionsResponse
+	(*GetDecisionRequest)(nil),         // 22: metasrv.v1.GetDecisionRequest
+	(*GetDecisionResponse)(nil),        // 23: metasrv.v1.GetDecisionResponse
+	(*ReviewDecisionRequest)(nil),      // 24: metasrv.v1.ReviewDecisionRequest
+	(*ReviewDecisionResponse)(nil),     // 25: metasrv.v1.ReviewDecisionResponse
+	(*ReportDecisionRequest)(nil),      // 26: metasrv.v1.ReportDecisionRequest
+	(*ReportDecisionResponse)(nil),     // 27: metasrv.v1.ReportDecisionResponse
+	(*ExplainRegionRequest)(nil),       // 28: metasrv.v1.ExplainRegionRequest
+	(*ExplainRegionResponse)(nil),      // 29: metasrv.v1.ExplainRegionResponse
+	(*ReplicaExplanation)(nil),         // 30: metasrv.v1.ReplicaExplanation
+	nil,                                // 31: metasrv.v1.PlacementRule.RequireEntry
+	nil,                                // 32: metasrv.v1.PlacementRule.ForbidEntry
+	(*TableName)(nil),                  // 33: metasrv.v1.TableName
+	(*RequestHeader)(nil),              // 34: metasrv.v1.RequestHeader
+	(*ResponseHeader)(nil),             // 35: metasrv.v1.ResponseHeader
 }
 var file_metasrv_v1_scheduler_proto_depIdxs = []int32{
-	6,  // 0: metasrv.v1.SchedulerSettings.policies:type_name -> metasrv.v1.PolicySetting
-	7,  // 1: metasrv.v1.SchedulerSettings.windows:type_name -> metasrv.v1.TimeWindow
-	8,  // 2: metasrv.v1.SchedulerSettings.rules:type_name -> metasrv.v1.PlacementRule
-	0,  // 3: metasrv.v1.PolicySetting.policy:type_name -> metasrv.v1.SchedulerPolicy
-	1,  // 4: metasrv.v1.PolicySetting.mode:type_name -> metasrv.v1.PolicyMode
-	32, // 5: metasrv.v1.PlacementRule.table_name:type_name -> metasrv.v1.TableName
-	30, // 6: metasrv.v1.PlacementRule.require:type_name -> metasrv.v1.PlacementRule.RequireEntry
-	31, // 7: metasrv.v1.PlacementRule.forbid:type_name -> metasrv.v1.PlacementRule.ForbidEntry
-	0,  // 8: metasrv.v1.Decision.policy:type_name -> metasrv.v1.SchedulerPolicy
-	2,  // 9: metasrv.v1.Decision.kind:type_name -> metasrv.v1.DecisionKind
-	3,  // 10: metasrv.v1.Decision.state:type_name -> metasrv.v1.DecisionState
-	32, // 11: metasrv.v1.Decision.table_name:type_name -> metasrv.v1.TableName
-	10, // 12: metasrv.v1.Decision.alternatives:type_name -> metasrv.v1.Alternative
-	11, // 13: metasrv.v1.Decision.before:type_name -> metasrv.v1.LoadBalance
-	11, // 14: metasrv.v1.Decision.expected:type_name -> metasrv.v1.LoadBalance
-	11, // 15: metasrv.v1.Decision.measured:type_name -> metasrv.v1.LoadBalance
-	2,  // 16: metasrv.v1.Alternative.kind:type_name -> metasrv.v1.DecisionKind
-	0,  // 17: metasrv.v1.PolicyStatus.policy:type_name -> metasrv.v1.SchedulerPolicy
-	1,  // 18: metasrv.v1.PolicyStatus.mode:type_name -> metasrv.v1.PolicyMode
-	33, // 19: metasrv.v1.GetSchedulerRequest.header:type_name -> metasrv.v1.RequestHeader
-	34, // 20: metasrv.v1.GetSchedulerResponse.header:type_name -> metasrv.v1.ResponseHeader
-	5,  // 21: metasrv.v1.GetSchedulerResponse.settings:type_name -> metasrv.v1.SchedulerSettings
-	12, // 22: metasrv.v1.GetSchedulerResponse.policies:type_name -> metasrv.v1.PolicyStatus
-	11, // 23: metasrv.v1.GetSchedulerResponse.balance:type_name -> metasrv.v1.LoadBalance
-	33, // 24: metasrv.v1.ConfigureSchedulerRequest.header:type_name -> metasrv.v1.RequestHeader
-	6,  // 25: metasrv.v1.ConfigureSchedulerRequest.policy:type_name -> metasrv.v1.PolicySetting
-	16, // 26: metasrv.v1.ConfigureSchedulerRequest.limits:type_name -> metasrv.v1.SchedulerLimits
-	17, // 27: metasrv.v1.ConfigureSchedulerRequest.windows:type_name -> metasrv.v1.TimeWindows
-	8,  // 28: metasrv.v1.ConfigureSchedulerRequest.rule:type_name -> metasrv.v1.PlacementRule
-	7,  // 29: metasrv.v1.TimeWindows.windows:type_name -> metasrv.v1.TimeWindow
-	34, // 30: metasrv.v1.ConfigureSchedulerResponse.header:type_name -> metasrv.v1.ResponseHeader
-	5,  // 31: metasrv.v1.ConfigureSchedulerResponse.settings:type_name -> metasrv.v1.SchedulerSettings
-	33, // 32: metasrv.v1.ListDecisionsRequest.header:type_name -> metasrv.v1.RequestHeader
-	0,  // 33: metasrv.v1.ListDecisionsRequest.policy:type_name -> metasrv.v1.SchedulerPolicy
-	3,  // 34: metasrv.v1.ListDecisionsRequest.state:type_name -> metasrv.v1.DecisionState
-	34, // 35: metasrv.v1.ListDecisionsResponse.header:type_name -> metasrv.v1.ResponseHeader
-	9,  // 36: metasrv.v1.ListDecisionsResponse.decisions:type_name -> metasrv.v1.Decision
-	33, // 37: metasrv.v1.GetDecisionRequest.header:type_name -> metasrv.v1.RequestHeader
-	34, // 38: metasrv.v1.GetDecisionResponse.header:type_name -> metasrv.v1.ResponseHeader
-	9,  // 39: metasrv.v1.GetDecisionResponse.decision:type_name -> metasrv.v1.Decision
-	33, // 40: metasrv.v1.ReviewDecisionRequest.header:type_name -> metasrv.v1.RequestHeader
-	34, // 41: metasrv.v1.ReviewDecisionResponse.header:type_name -> metasrv.v1.ResponseHeader
-	9,  // 42: metasrv.v1.ReviewDecisionResponse.decision:type_name -> metasrv.v1.Decision
-	33, // 43: metasrv.v1.ReportDecisionRequest.header:type_name -> metasrv.v1.RequestHeader
-	4,  // 44: metasrv.v1.ReportDecisionRequest.outcome:type_name -> metasrv.v1.DecisionOutcome
-	34, // 45: metasrv.v1.ReportDecisionResponse.header:type_name -> metasrv.v1.ResponseHeader
-	9,  // 46: metasrv.v1.ReportDecisionResponse.decision:type_name -> metasrv.v1.Decision
-	33, // 47: metasrv.v1.ExplainRegionRequest.header:type_name -> metasrv.v1.RequestHeader
-	34, // 48: metasrv.v1.ExplainRegionResponse.header:type_name -> metasrv.v1.ResponseHeader
-	29, // 49: metasrv.v1.ExplainRegionResponse.replicas:type_name -> metasrv.v1.ReplicaExplanation
-	9,  // 50: metasrv.v1.ExplainRegionResponse.decisions:type_name -> metasrv.v1.Decision
-	13, // 51: metasrv.v1.Scheduler.GetScheduler:input_type -> metasrv.v1.GetSchedulerRequest
-	15, // 52: metasrv.v1.Scheduler.ConfigureScheduler:input_type -> metasrv.v1.ConfigureSchedulerRequest
-	19, // 53: metasrv.v1.Scheduler.ListDecisions:input_type -> metasrv.v1.ListDecisionsRequest
-	21, // 54: metasrv.v1.Scheduler.GetDecision:input_type -> metasrv.v1.GetDecisionRequest
-	23, // 55: metasrv.v1.Scheduler.ReviewDecision:input_type -> metasrv.v1.ReviewDecisionRequest
-	25, // 56: metasrv.v1.Scheduler.ReportDecision:input_type -> metasrv.v1.ReportDecisionRequest
-	27, // 57: metasrv.v1.Scheduler.ExplainRegion:input_type -> metasrv.v1.ExplainRegionRequest
-	14, // 58: metasrv.v1.Scheduler.GetScheduler:output_type -> metasrv.v1.GetSchedulerResponse
-	18, // 59: metasrv.v1.Scheduler.ConfigureScheduler:output_type -> metasrv.v1.ConfigureSchedulerResponse
-	20, // 60: metasrv.v1.Scheduler.ListDecisions:output_type -> metasrv.v1.ListDecisionsResponse
-	22, // 61: metasrv.v1.Scheduler.GetDecision:output_type -> metasrv.v1.GetDecisionResponse
-	24, // 62: metasrv.v1.Scheduler.ReviewDecision:output_type -> metasrv.v1.ReviewDecisionResponse
-	26, // 63: metasrv.v1.Scheduler.ReportDecision:output_type -> metasrv.v1.ReportDecisionResponse
-	28, // 64: metasrv.v1.Scheduler.ExplainRegion:output_type -> metasrv.v1.ExplainRegionResponse
-	58, // [58:65] is the sub-list for method output_type
-	51, // [51:58] is the sub-list for method input_type
-	51, // [51:51] is the sub-list for extension type_name
-	51, // [51:51] is the sub-list for extension extendee
-	0,  // [0:51] is the sub-list for field type_name
+	7,  // 0: metasrv.v1.SchedulerSettings.policies:type_name -> metasrv.v1.PolicySetting
+	8,  // 1: metasrv.v1.SchedulerSettings.windows:type_name -> metasrv.v1.TimeWindow
+	9,  // 2: metasrv.v1.SchedulerSettings.rules:type_name -> metasrv.v1.PlacementRule
+	6,  // 3: metasrv.v1.SchedulerSettings.pause:type_name -> metasrv.v1.SchedulerPause
+	33, // 4: metasrv.v1.SchedulerSettings.excluded_tables:type_name -> metasrv.v1.TableName
+	0,  // 5: metasrv.v1.PolicySetting.policy:type_name -> metasrv.v1.SchedulerPolicy
+	1,  // 6: metasrv.v1.PolicySetting.mode:type_name -> metasrv.v1.PolicyMode
+	33, // 7: metasrv.v1.PlacementRule.table_name:type_name -> metasrv.v1.TableName
+	31, // 8: metasrv.v1.PlacementRule.require:type_name -> metasrv.v1.PlacementRule.RequireEntry
+	32, // 9: metasrv.v1.PlacementRule.forbid:type_name -> metasrv.v1.PlacementRule.ForbidEntry
+	0,  // 10: metasrv.v1.Decision.policy:type_name -> metasrv.v1.SchedulerPolicy
+	2,  // 11: metasrv.v1.Decision.kind:type_name -> metasrv.v1.DecisionKind
+	3,  // 12: metasrv.v1.Decision.state:type_name -> metasrv.v1.DecisionState
+	33, // 13: metasrv.v1.Decision.table_name:type_name -> metasrv.v1.TableName
+	11, // 14: metasrv.v1.Decision.alternatives:type_name -> metasrv.v1.Alternative
+	12, // 15: metasrv.v1.Decision.before:type_name -> metasrv.v1.LoadBalance
+	12, // 16: metasrv.v1.Decision.expected:type_name -> metasrv.v1.LoadBalance
+	12, // 17: metasrv.v1.Decision.measured:type_name -> metasrv.v1.LoadBalance
+	2,  // 18: metasrv.v1.Alternative.kind:type_name -> metasrv.v1.DecisionKind
+	0,  // 19: metasrv.v1.PolicyStatus.policy:type_name -> metasrv.v1.SchedulerPolicy
+	1,  // 20: metasrv.v1.PolicyStatus.mode:type_name -> metasrv.v1.PolicyMode
+	34, // 21: metasrv.v1.GetSchedulerRequest.header:type_name -> metasrv.v1.RequestHeader
+	35, // 22: metasrv.v1.GetSchedulerResponse.header:type_name -> metasrv.v1.ResponseHeader
+	5,  // 23: metasrv.v1.GetSchedulerResponse.settings:type_name -> metasrv.v1.SchedulerSettings
+	13, // 24: metasrv.v1.GetSchedulerResponse.policies:type_name -> metasrv.v1.PolicyStatus
+	12, // 25: metasrv.v1.GetSchedulerResponse.balance:type_name -> metasrv.v1.LoadBalance
+	34, // 26: metasrv.v1.ConfigureSchedulerRequest.header:type_name -> metasrv.v1.RequestHeader
+	7,  // 27: metasrv.v1.ConfigureSchedulerRequest.policy:type_name -> metasrv.v1.PolicySetting
+	17, // 28: metasrv.v1.ConfigureSchedulerRequest.limits:type_name -> metasrv.v1.SchedulerLimits
+	18, // 29: metasrv.v1.ConfigureSchedulerRequest.windows:type_name -> metasrv.v1.TimeWindows
+	9,  // 30: metasrv.v1.ConfigureSchedulerRequest.rule:type_name -> metasrv.v1.PlacementRule
+	6,  // 31: metasrv.v1.ConfigureSchedulerRequest.pause:type_name -> metasrv.v1.SchedulerPause
+	33, // 32: metasrv.v1.ConfigureSchedulerRequest.exclude_table:type_name -> metasrv.v1.TableName
+	33, // 33: metasrv.v1.ConfigureSchedulerRequest.include_table:type_name -> metasrv.v1.TableName
+	8,  // 34: metasrv.v1.TimeWindows.windows:type_name -> metasrv.v1.TimeWindow
+	35, // 35: metasrv.v1.ConfigureSchedulerResponse.header:type_name -> metasrv.v1.ResponseHeader
+	5,  // 36: metasrv.v1.ConfigureSchedulerResponse.settings:type_name -> metasrv.v1.SchedulerSettings
+	34, // 37: metasrv.v1.ListDecisionsRequest.header:type_name -> metasrv.v1.RequestHeader
+	0,  // 38: metasrv.v1.ListDecisionsRequest.policy:type_name -> metasrv.v1.SchedulerPolicy
+	3,  // 39: metasrv.v1.ListDecisionsRequest.state:type_name -> metasrv.v1.DecisionState
+	35, // 40: metasrv.v1.ListDecisionsResponse.header:type_name -> metasrv.v1.ResponseHeader
+	10, // 41: metasrv.v1.ListDecisionsResponse.decisions:type_name -> metasrv.v1.Decision
+	34, // 42: metasrv.v1.GetDecisionRequest.header:type_name -> metasrv.v1.RequestHeader
+	35, // 43: metasrv.v1.GetDecisionResponse.header:type_name -> metasrv.v1.ResponseHeader
+	10, // 44: metasrv.v1.GetDecisionResponse.decision:type_name -> metasrv.v1.Decision
+	34, // 45: metasrv.v1.ReviewDecisionRequest.header:type_name -> metasrv.v1.RequestHeader
+	35, // 46: metasrv.v1.ReviewDecisionResponse.header:type_name -> metasrv.v1.ResponseHeader
+	10, // 47: metasrv.v1.ReviewDecisionResponse.decision:type_name -> metasrv.v1.Decision
+	34, // 48: metasrv.v1.ReportDecisionRequest.header:type_name -> metasrv.v1.RequestHeader
+	4,  // 49: metasrv.v1.ReportDecisionRequest.outcome:type_name -> metasrv.v1.DecisionOutcome
+	35, // 50: metasrv.v1.ReportDecisionResponse.header:type_name -> metasrv.v1.ResponseHeader
+	10, // 51: metasrv.v1.ReportDecisionResponse.decision:type_name -> metasrv.v1.Decision
+	34, // 52: metasrv.v1.ExplainRegionRequest.header:type_name -> metasrv.v1.RequestHeader
+	35, // 53: metasrv.v1.ExplainRegionResponse.header:type_name -> metasrv.v1.ResponseHeader
+	30, // 54: metasrv.v1.ExplainRegionResponse.replicas:type_name -> metasrv.v1.ReplicaExplanation
+	10, // 55: metasrv.v1.ExplainRegionResponse.decisions:type_name -> metasrv.v1.Decision
+	14, // 56: metasrv.v1.Scheduler.GetScheduler:input_type -> metasrv.v1.GetSchedulerRequest
+	16, // 57: metasrv.v1.Scheduler.ConfigureScheduler:input_type -> metasrv.v1.ConfigureSchedulerRequest
+	20, // 58: metasrv.v1.Scheduler.ListDecisions:input_type -> metasrv.v1.ListDecisionsRequest
+	22, // 59: metasrv.v1.Scheduler.GetDecision:input_type -> metasrv.v1.GetDecisionRequest
+	24, // 60: metasrv.v1.Scheduler.ReviewDecision:input_type -> metasrv.v1.ReviewDecisionRequest
+	26, // 61: metasrv.v1.Scheduler.ReportDecision:input_type -> metasrv.v1.ReportDecisionRequest
+	28, // 62: metasrv.v1.Scheduler.ExplainRegion:input_type -> metasrv.v1.ExplainRegionRequest
+	15, // 63: metasrv.v1.Scheduler.GetScheduler:output_type -> metasrv.v1.GetSchedulerResponse
+	19, // 64: metasrv.v1.Scheduler.ConfigureScheduler:output_type -> metasrv.v1.ConfigureSchedulerResponse
+	21, // 65: metasrv.v1.Scheduler.ListDecisions:output_type -> metasrv.v1.ListDecisionsResponse
+	23, // 66: metasrv.v1.Scheduler.GetDecision:output_type -> metasrv.v1.GetDecisionResponse
+	25, // 67: metasrv.v1.Scheduler.ReviewDecision:output_type -> metasrv.v1.ReviewDecisionResponse
+	27, // 68: metasrv.v1.Scheduler.ReportDecision:output_type -> metasrv.v1.ReportDecisionResponse
+	29, // 69: metasrv.v1.Scheduler.ExplainRegion:output_type -> metasrv.v1.ExplainRegionResponse
+	63, // [63:70] is the sub-list for method output_type
+	56, // [56:63] is the sub-list for method input_type
+	56, // [56:56] is the sub-list for extension type_name
+	56, // [56:56] is the sub-list for extension extendee
+	0,  // [0:56] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_v1_scheduler_proto_init() }
@@ -2783,21 +2993,25 @@ func file_metasrv_v1_scheduler_proto_init() {
 	}
 	file_metasrv_v1_header_proto_init()
 	file_metasrv_v1_table_proto_init()
-	file_metasrv_v1_scheduler_proto_msgTypes[10].OneofWrappers = []any{
+	file_metasrv_v1_scheduler_proto_msgTypes[11].OneofWrappers = []any{
 		(*ConfigureSchedulerRequest_Policy)(nil),
 		(*ConfigureSchedulerRequest_Limits)(nil),
 		(*ConfigureSchedulerRequest_Windows)(nil),
 		(*ConfigureSchedulerRequest_Rule)(nil),
 		(*ConfigureSchedulerRequest_RemoveRule)(nil),
+		(*ConfigureSchedulerRequest_Pause)(nil),
+		(*ConfigureSchedulerRequest_Resume)(nil),
+		(*ConfigureSchedulerRequest_ExcludeTable)(nil),
+		(*ConfigureSchedulerRequest_IncludeTable)(nil),
 	}
-	file_metasrv_v1_scheduler_proto_msgTypes[11].OneofWrappers = []any{}
+	file_metasrv_v1_scheduler_proto_msgTypes[12].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_v1_scheduler_proto_rawDesc), len(file_metasrv_v1_scheduler_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   27,
+			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -209,6 +209,10 @@ type ConfigureScheduler struct {
 	//	*ConfigureScheduler_Windows
 	//	*ConfigureScheduler_Rule
 	//	*ConfigureScheduler_RemoveRule
+	//	*ConfigureScheduler_Pause
+	//	*ConfigureScheduler_Resume
+	//	*ConfigureScheduler_ExcludeTable
+	//	*ConfigureScheduler_IncludeTable
 	Change        isConfigureScheduler_Change `protobuf_oneof:"change"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -303,6 +307,42 @@ func (x *ConfigureScheduler) GetRemoveRule() string {
 	return ""
 }
 
+func (x *ConfigureScheduler) GetPause() *v1.SchedulerPause {
+	if x != nil {
+		if x, ok := x.Change.(*ConfigureScheduler_Pause); ok {
+			return x.Pause
+		}
+	}
+	return nil
+}
+
+func (x *ConfigureScheduler) GetResume() bool {
+	if x != nil {
+		if x, ok := x.Change.(*ConfigureScheduler_Resume); ok {
+			return x.Resume
+		}
+	}
+	return false
+}
+
+func (x *ConfigureScheduler) GetExcludeTable() *v1.TableName {
+	if x != nil {
+		if x, ok := x.Change.(*ConfigureScheduler_ExcludeTable); ok {
+			return x.ExcludeTable
+		}
+	}
+	return nil
+}
+
+func (x *ConfigureScheduler) GetIncludeTable() *v1.TableName {
+	if x != nil {
+		if x, ok := x.Change.(*ConfigureScheduler_IncludeTable); ok {
+			return x.IncludeTable
+		}
+	}
+	return nil
+}
+
 type isConfigureScheduler_Change interface {
 	isConfigureScheduler_Change()
 }
@@ -327,6 +367,23 @@ type ConfigureScheduler_RemoveRule struct {
 	RemoveRule string `protobuf:"bytes,6,opt,name=remove_rule,json=removeRule,proto3,oneof"`
 }
 
+type ConfigureScheduler_Pause struct {
+	// Since command version 4.
+	Pause *v1.SchedulerPause `protobuf:"bytes,7,opt,name=pause,proto3,oneof"`
+}
+
+type ConfigureScheduler_Resume struct {
+	Resume bool `protobuf:"varint,8,opt,name=resume,proto3,oneof"`
+}
+
+type ConfigureScheduler_ExcludeTable struct {
+	ExcludeTable *v1.TableName `protobuf:"bytes,9,opt,name=exclude_table,json=excludeTable,proto3,oneof"`
+}
+
+type ConfigureScheduler_IncludeTable struct {
+	IncludeTable *v1.TableName `protobuf:"bytes,10,opt,name=include_table,json=includeTable,proto3,oneof"`
+}
+
 func (*ConfigureScheduler_Policy) isConfigureScheduler_Change() {}
 
 func (*ConfigureScheduler_Limits) isConfigureScheduler_Change() {}
@@ -336,6 +393,14 @@ func (*ConfigureScheduler_Windows) isConfigureScheduler_Change() {}
 func (*ConfigureScheduler_Rule) isConfigureScheduler_Change() {}
 
 func (*ConfigureScheduler_RemoveRule) isConfigureScheduler_Change() {}
+
+func (*ConfigureScheduler_Pause) isConfigureScheduler_Change() {}
+
+func (*ConfigureScheduler_Resume) isConfigureScheduler_Change() {}
+
+func (*ConfigureScheduler_ExcludeTable) isConfigureScheduler_Change() {}
+
+func (*ConfigureScheduler_IncludeTable) isConfigureScheduler_Change() {}
 
 // SchedulerRecord has the settings of the scheduler. Missing values stand for defaults.
 type SchedulerRecord struct {
@@ -395,7 +460,7 @@ var File_metasrv_storage_v1_scheduler_proto protoreflect.FileDescriptor
 
 const file_metasrv_storage_v1_scheduler_proto_rawDesc = "" +
 	"\n" +
-	"\"metasrv/storage/v1/scheduler.proto\x12\x12metasrv.storage.v1\x1a\x1ametasrv/v1/scheduler.proto\"E\n" +
+	"\"metasrv/storage/v1/scheduler.proto\x12\x12metasrv.storage.v1\x1a\x1ametasrv/v1/scheduler.proto\x1a\x16metasrv/v1/table.proto\"E\n" +
 	"\x0fRecordDecisions\x122\n" +
 	"\tdecisions\x18\x01 \x03(\v2\x14.metasrv.v1.DecisionR\tdecisions\"K\n" +
 	"\x15RecordDecisionsResult\x122\n" +
@@ -407,7 +472,7 @@ const file_metasrv_storage_v1_scheduler_proto_rawDesc = "" +
 	"\breviewer\x18\x03 \x01(\tR\breviewer\x12\x16\n" +
 	"\x06review\x18\x04 \x01(\tR\x06review\x12 \n" +
 	"\fwall_time_ms\x18\x05 \x01(\x03R\n" +
-	"wallTimeMs\"\xad\x02\n" +
+	"wallTimeMs\"\xf7\x03\n" +
 	"\x12ConfigureScheduler\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x123\n" +
 	"\x06policy\x18\x02 \x01(\v2\x19.metasrv.v1.PolicySettingH\x00R\x06policy\x125\n" +
@@ -415,7 +480,12 @@ const file_metasrv_storage_v1_scheduler_proto_rawDesc = "" +
 	"\awindows\x18\x04 \x01(\v2\x17.metasrv.v1.TimeWindowsH\x00R\awindows\x12/\n" +
 	"\x04rule\x18\x05 \x01(\v2\x19.metasrv.v1.PlacementRuleH\x00R\x04rule\x12!\n" +
 	"\vremove_rule\x18\x06 \x01(\tH\x00R\n" +
-	"removeRuleB\b\n" +
+	"removeRule\x122\n" +
+	"\x05pause\x18\a \x01(\v2\x1a.metasrv.v1.SchedulerPauseH\x00R\x05pause\x12\x18\n" +
+	"\x06resume\x18\b \x01(\bH\x00R\x06resume\x12<\n" +
+	"\rexclude_table\x18\t \x01(\v2\x15.metasrv.v1.TableNameH\x00R\fexcludeTable\x12<\n" +
+	"\rinclude_table\x18\n" +
+	" \x01(\v2\x15.metasrv.v1.TableNameH\x00R\fincludeTableB\b\n" +
 	"\x06change\"f\n" +
 	"\x0fSchedulerRecord\x129\n" +
 	"\bsettings\x18\x01 \x01(\v2\x1d.metasrv.v1.SchedulerSettingsR\bsettings\x12\x18\n" +
@@ -445,7 +515,9 @@ var file_metasrv_storage_v1_scheduler_proto_goTypes = []any{
 	(*v1.SchedulerLimits)(nil),    // 7: metasrv.v1.SchedulerLimits
 	(*v1.TimeWindows)(nil),        // 8: metasrv.v1.TimeWindows
 	(*v1.PlacementRule)(nil),      // 9: metasrv.v1.PlacementRule
-	(*v1.SchedulerSettings)(nil),  // 10: metasrv.v1.SchedulerSettings
+	(*v1.SchedulerPause)(nil),     // 10: metasrv.v1.SchedulerPause
+	(*v1.TableName)(nil),          // 11: metasrv.v1.TableName
+	(*v1.SchedulerSettings)(nil),  // 12: metasrv.v1.SchedulerSettings
 }
 var file_metasrv_storage_v1_scheduler_proto_depIdxs = []int32{
 	5,  // 0: metasrv.storage.v1.RecordDecisions.decisions:type_name -> metasrv.v1.Decision
@@ -454,12 +526,15 @@ var file_metasrv_storage_v1_scheduler_proto_depIdxs = []int32{
 	7,  // 3: metasrv.storage.v1.ConfigureScheduler.limits:type_name -> metasrv.v1.SchedulerLimits
 	8,  // 4: metasrv.storage.v1.ConfigureScheduler.windows:type_name -> metasrv.v1.TimeWindows
 	9,  // 5: metasrv.storage.v1.ConfigureScheduler.rule:type_name -> metasrv.v1.PlacementRule
-	10, // 6: metasrv.storage.v1.SchedulerRecord.settings:type_name -> metasrv.v1.SchedulerSettings
-	7,  // [7:7] is the sub-list for method output_type
-	7,  // [7:7] is the sub-list for method input_type
-	7,  // [7:7] is the sub-list for extension type_name
-	7,  // [7:7] is the sub-list for extension extendee
-	0,  // [0:7] is the sub-list for field type_name
+	10, // 6: metasrv.storage.v1.ConfigureScheduler.pause:type_name -> metasrv.v1.SchedulerPause
+	11, // 7: metasrv.storage.v1.ConfigureScheduler.exclude_table:type_name -> metasrv.v1.TableName
+	11, // 8: metasrv.storage.v1.ConfigureScheduler.include_table:type_name -> metasrv.v1.TableName
+	12, // 9: metasrv.storage.v1.SchedulerRecord.settings:type_name -> metasrv.v1.SchedulerSettings
+	10, // [10:10] is the sub-list for method output_type
+	10, // [10:10] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_storage_v1_scheduler_proto_init() }
@@ -473,6 +548,10 @@ func file_metasrv_storage_v1_scheduler_proto_init() {
 		(*ConfigureScheduler_Windows)(nil),
 		(*ConfigureScheduler_Rule)(nil),
 		(*ConfigureScheduler_RemoveRule)(nil),
+		(*ConfigureScheduler_Pause)(nil),
+		(*ConfigureScheduler_Resume)(nil),
+		(*ConfigureScheduler_ExcludeTable)(nil),
+		(*ConfigureScheduler_IncludeTable)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -1,0 +1,64 @@
+package decision
+
+import (
+	"slices"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/catalog"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm/state"
+)
+
+// MaxExcludedTables is the largest number of tables that can be excluded from moves.
+const MaxExcludedTables = 1000
+
+func setPause(s *metasrvpb.SchedulerSettings, p *metasrvpb.SchedulerPause) error {
+	switch {
+	case p.GetDurationMs() > uint64(MaxRest.Milliseconds()): //nolint:gosec // positive
+		return metasrv.InvalidArgument("pause.duration_ms", "is %d; it can be at most %d (30 days), or 0 for a pause without an end",
+			p.GetDurationMs(), MaxRest.Milliseconds())
+	case len(p.GetReason()) > MaxTextBytes:
+		return metasrv.InvalidArgument("pause.reason", "has %d bytes, but can have at most %d", len(p.GetReason()), MaxTextBytes)
+	}
+	s.Pause = p
+	return nil
+}
+
+func resume(s *metasrvpb.SchedulerSettings, wanted bool) error {
+	if !wanted {
+		return metasrv.InvalidArgument("resume", "is false; to pause the scheduler, set pause")
+	}
+	s.Pause = nil
+	return nil
+}
+
+// exclude adds a table to the excluded tables. The table must exist, so that a typing error
+// doesn't leave the real table unprotected.
+func exclude(tx state.Tx, s *metasrvpb.SchedulerSettings, n *metasrvpb.TableName) error {
+	name := catalog.NameOf(n)
+	if _, err := catalog.FindTable(tx, name); err != nil {
+		return err
+	}
+	switch {
+	case excludedAt(s, name) >= 0:
+	case len(s.ExcludedTables) >= MaxExcludedTables:
+		return metasrv.InvalidArgument("exclude_table", "is one too many: %d tables are excluded, which is the maximum", MaxExcludedTables)
+	default:
+		s.ExcludedTables = append(s.ExcludedTables, &metasrvpb.TableName{CatalogName: name.Catalog, SchemaName: name.Schema, TableName: name.Table})
+	}
+	return nil
+}
+
+func include(s *metasrvpb.SchedulerSettings, n *metasrvpb.TableName) error {
+	i := excludedAt(s, catalog.NameOf(n))
+	if i < 0 {
+		return metasrv.InvalidArgument("include_table", "is %s, which is not excluded; see: metactl scheduler status", catalog.NameOf(n))
+	}
+	s.ExcludedTables = slices.Delete(s.ExcludedTables, i, i+1)
+	return nil
+}
+
+// excludedAt returns the index of a table among the excluded tables, or -1.
+func excludedAt(s *metasrvpb.SchedulerSettings, name metasrv.TableName) int {
+	return slices.IndexFunc(s.GetExcludedTables(), func(n *metasrvpb.TableName) bool { return catalog.NameOf(n) == name })
+}
