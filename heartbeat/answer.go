@@ -135,6 +135,7 @@ func (s *Session) answer(b beat) *metasrvpb.HeartbeatResponse {
 		Sequence:            b.sequence,
 		Incarnation:         s.record.Incarnation,
 		HeartbeatIntervalMs: uint64(s.cfg.Tracker.cfg.Interval.Milliseconds()), //nolint:gosec // validated
+		CopyBytesPerSecond:  s.cfg.Tracker.CopyLimit(s.NodeID()),
 	}
 	if b.digested {
 		resp.Digest = &b.digest

@@ -30,6 +30,7 @@ type Tracker struct {
 
 	attention      attention
 	wrongAddresses wrongAddresses
+	copyLimits     atomic.Pointer[copyLimits] // nil before LimitCopies
 
 	// newcomers has a channel for each node, used as a lock. The new process that holds it may
 	// replace the node's previous process. See Session.queue.

@@ -1903,9 +1903,13 @@ type HeartbeatResponse struct {
 	// Only for nodes in groups. Absent if the status is unknown at the moment.
 	Group *GroupStatus `protobuf:"bytes,28,opt,name=group,proto3" json:"group,omitempty"`
 	// Tables that the node should describe in its next request.
-	Describe      []*DescribeTable `protobuf:"bytes,29,rep,name=describe,proto3" json:"describe,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Describe []*DescribeTable `protobuf:"bytes,29,rep,name=describe,proto3" json:"describe,omitempty"`
+	// Bytes per second that the node may send to fill new replicas, for all its regions together. 0:
+	// no limit. Each response replaces the previous limit. The limit doesn't apply to the writes of
+	// clients, to their replication, or to followers that catch up.
+	CopyBytesPerSecond uint64 `protobuf:"varint,30,opt,name=copy_bytes_per_second,json=copyBytesPerSecond,proto3" json:"copy_bytes_per_second,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *HeartbeatResponse) Reset() {
@@ -2020,6 +2024,13 @@ func (x *HeartbeatResponse) GetDescribe() []*DescribeTable {
 		return x.Describe
 	}
 	return nil
+}
+
+func (x *HeartbeatResponse) GetCopyBytesPerSecond() uint64 {
+	if x != nil {
+		return x.CopyBytesPerSecond
+	}
+	return 0
 }
 
 // Instruction tells a node to change a replica. It follows from the replicated state, and is
@@ -3204,7 +3215,7 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\tregion_id\x18\x01 \x01(\x04R\bregionId\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x02 \x01(\x04R\treplicaId\x12\x14\n" +
-	"\x05error\x18\x03 \x01(\tR\x05error\"\xa2\x04\n" +
+	"\x05error\x18\x03 \x01(\tR\x05error\"\xd5\x04\n" +
 	"\x11HeartbeatResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x12\x18\n" +
 	"\apayload\x18\x02 \x03(\fR\apayload\x12\x1a\n" +
@@ -3217,7 +3228,8 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\x12full_report_wanted\x18\x1a \x01(\bR\x10fullReportWanted\x12@\n" +
 	"\x0fin_sync_results\x18\x1b \x03(\v2\x18.metasrv.v1.InSyncResultR\rinSyncResults\x12-\n" +
 	"\x05group\x18\x1c \x01(\v2\x17.metasrv.v1.GroupStatusR\x05group\x125\n" +
-	"\bdescribe\x18\x1d \x03(\v2\x19.metasrv.v1.DescribeTableR\bdescribeB\t\n" +
+	"\bdescribe\x18\x1d \x03(\v2\x19.metasrv.v1.DescribeTableR\bdescribe\x121\n" +
+	"\x15copy_bytes_per_second\x18\x1e \x01(\x04R\x12copyBytesPerSecondB\t\n" +
 	"\a_digest\"\xe0\x04\n" +
 	"\vInstruction\x129\n" +
 	"\vdrop_region\x18\x01 \x01(\v2\x16.metasrv.v1.DropRegionH\x00R\n" +
