@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/scheduler/placement"
 )
 
 // Addition is a request for one more replica of a region.
@@ -27,72 +28,113 @@ type Addition struct {
 	// so much capacity left are preferred. A region must not lack a replica because its table
 	// reserves throughput, so other nodes are chosen if there is none.
 	ReservedRCUs, ReservedWCUs uint64
+	// Rules are the placement rules of the table.
+	Rules []placement.Rule
+	// Bytes is the size of the replica, or 0 if it is unknown.
+	Bytes uint64
+	// LastCopy says that the region has only one copy left. Then a node that the rules forbid is
+	// chosen if there is no other.
+	LastCopy bool
 }
 
-// Add chooses the node for one more replica of a region. It compares nodes as Place does: first by
-// zone, then by the policy's score. It ignores busy nodes. It chooses an unable node only if all
-// other nodes are unable or can't be chosen, and if NodeLoad.Retry is set. Add returns
-// metasrv.ErrTooFewDatanodes if no node can take the replica. Like Place, it returns
+// ErrBusy is a part of the error of Add if a node can take the replica later.
+var ErrBusy = errors.New("the best datanodes are busy")
+
+// Add chooses the node for one more replica of a region. It compares nodes first by the constraints
+// that the replica would violate, and then as Place does. It chooses an unable node only if all
+// other nodes are unable or can't be chosen, and if NodeLoad.Retry is set.
+//
+// Add returns metasrv.ErrTooFewDatanodes if no node can take the replica. If the nodes with the
+// fewest violations are busy, the error is also ErrBusy. Like Place, Add returns
 // metasrv.ErrNodesNotHeard if the metasrv leader is new.
 func (p Policy) Add(nodes []NodeLoad, a Addition) (Assignment, error) {
-	others := slices.DeleteFunc(slices.Clone(nodes), func(n NodeLoad) bool { return slices.Contains(a.Have, n.ID) })
-	chosen, err := ready(others, a.Busy)
-	if isTooFew(err) {
-		_, _, found := candidates(others, false)
-		return Assignment{}, metasrv.ErrTooFewDatanodes.With("no datanode can take a replica beside those that have one (%s): of the others %s%s",
-			list(a.Have), found, busy(others, a.Busy))
-	}
+	s := newSearch(nodes, a.Rules)
+	chosen, err := s.best(a)
 	if err != nil {
 		return Assignment{}, err
 	}
 	if p.score == nil {
 		p = policies[0]
 	}
-	req := Request{Regions: 1, Rotation: a.Rotation, ReservedRCUs: a.ReservedRCUs, ReservedWCUs: a.ReservedWCUs}
-	t := newTable(p, chosen, req, 1)
+	d := s.domains()
+	t := newTable(p, d, chosen, Request{Regions: 1, Rotation: a.Rotation}, 1)
 	for _, n := range t.nodes {
 		n.replicas = a.Table[n.load.ID]
 		n.score = p.score(n)
 	}
-	used := t.domainsOf(nodes, func(n *NodeLoad) bool { return n.ID != a.Leaves && slices.Contains(a.Have, n.ID) })
-	best := slices.MinFunc(t.nodes, func(x, y *node) int {
-		return cmp.Or(cmp.Compare(req.shortage(x), req.shortage(y)), t.compare(used, x, y))
-	})
+	used := make([]int, d.count())
+	for _, position := range s.region.Replicas {
+		(&place{in: d.of(nil, position)}).addTo(used, 1)
+	}
+	best := slices.MinFunc(t.nodes, func(x, y *node) int { return t.compare(used, x, y) })
 	return Assignment{Node: best.load.ID, Incarnation: best.load.Incarnation}, nil
 }
 
-// ready returns the nodes that can get one more replica now. They are unable nodes only if no other
-// node could get the replica later.
-func ready(nodes []NodeLoad, busy []metasrv.NodeID) ([]*NodeLoad, error) {
-	one := Request{Regions: 1, Replicas: 1}
-	able := slices.DeleteFunc(slices.Clone(nodes), func(n NodeLoad) bool { return n.Unable })
-	if _, _, err := admit(able, one); isTooFew(err) {
-		able = slices.DeleteFunc(slices.Clone(nodes), func(n NodeLoad) bool { return !n.Unable || !n.Retry })
-		for i := range able {
-			able[i].Unable = false // they are compared with each other as other nodes are
+// best returns the nodes with the fewest violations that can get one more replica now.
+func (s *search) best(a Addition) ([]offer, error) {
+	s.region.Size, s.region.Reserved = float64(a.Bytes), placement.Throughput{RCUs: float64(a.ReservedRCUs), WCUs: float64(a.ReservedWCUs)}
+	empty := placement.Region{Rules: s.region.Rules}
+	barredLeader := func(position int) placement.Constraints {
+		return s.cluster.Check(&empty, placement.Add(position)).Violates & placement.LeaderRules
+	}
+	for i := range s.nodes {
+		if id := s.nodes[i].ID; id != a.Leaves && slices.Contains(a.Have, id) {
+			s.region.Replicas = append(s.region.Replicas, i)
 		}
 	}
-	chosen, _, err := admit(slices.DeleteFunc(able, func(n NodeLoad) bool { return slices.Contains(busy, n.ID) }), one)
-	return chosen, err
-}
-
-func isTooFew(err error) bool {
-	return errors.Is(err, metasrv.ErrNoLiveDatanode) || errors.Is(err, metasrv.ErrTooFewDatanodes)
-}
-
-// busy returns the part of an error message that lists the busy nodes, or "" if there are none.
-func busy(nodes []NodeLoad, among []metasrv.NodeID) string {
-	var found []metasrv.NodeID
-	for _, n := range nodes {
-		if slices.Contains(among, n.ID) {
-			found = append(found, n.ID)
+	hard := placement.Hard
+	if a.LastCopy {
+		hard &^= placement.LabelRules
+	}
+	all, found := s.offers(hard, false, func(n *NodeLoad) bool { return slices.Contains(a.Have, n.ID) })
+	if !slices.ContainsFunc(s.region.Replicas, func(position int) bool { return barredLeader(position) == 0 }) {
+		for i := range all {
+			all[i].violates |= barredLeader(all[i].position) // the new replica should be able to lead
 		}
 	}
-	if len(found) == 0 {
-		return ""
+	if len(all) > 0 {
+		best := slices.MinFunc(all, offer.compare)
+		all = slices.DeleteFunc(all, func(o offer) bool { return o.compare(best) > 0 })
 	}
-	return "; enough replicas are being copied to " + list(found)
+	if found.unknown > 0 && (len(all) == 0 || all[0].violates.Has(placement.LabelRules)) {
+		return nil, metasrv.ErrNodesNotHeard.With("a replica needs another datanode, and the metasrv leader is new: %s", &found)
+	}
+	var busy []metasrv.NodeID
+	all = slices.DeleteFunc(all, func(o offer) bool {
+		if slices.Contains(a.Busy, o.ID) {
+			busy = append(busy, o.ID)
+			return true
+		}
+		return o.Unable && !o.Retry
+	})
+	if len(all) > 0 {
+		return all, nil
+	}
+	const text = "no datanode can take a replica beside those that have one (%s): of the others %s%s"
+	if len(busy) == 0 {
+		return nil, metasrv.ErrTooFewDatanodes.With(text, list(a.Have), &found, "")
+	}
+	return nil, busyError{metasrv.ErrTooFewDatanodes.With(text, list(a.Have), &found, "; enough replicas are being copied from and to "+list(busy))}
 }
+
+// compare compares two nodes by what speaks against them.
+func (o offer) compare(other offer) int {
+	return cmp.Or(cmp.Compare(o.violates&placement.LabelRules, other.violates&placement.LabelRules),
+		cmp.Compare(o.reluctance(), other.reluctance()), cmp.Compare(o.violates, other.violates))
+}
+
+// reluctance is 0 for an able node, 1 for an unable one that may try again, and otherwise 2.
+func (o offer) reluctance() int {
+	if o.Unable && !o.Retry {
+		return 2
+	}
+	return o.inability()
+}
+
+// busyError is an error that is also ErrBusy.
+type busyError struct{ error }
+
+func (e busyError) Unwrap() []error { return []error{e.error, ErrBusy} }
 
 // list formats node ids for people: "node 1, node 2".
 func list(ids []metasrv.NodeID) string {

@@ -1,94 +1,78 @@
 package scheduler
 
-import "cmp"
+import (
+	"cmp"
+	"encoding/binary"
+)
 
-// domain is a zone, a rack in a zone, or a host in a rack.
-type domain struct{ zone, rack, host string }
-
-// place says in which failure domains a node is, by the numbers of the domains. 0 means that the
-// rack or the host is unknown. A node with an unknown rack or host shares it with no other node.
-// All nodes without a zone count as one zone.
+// place says in which failure domains a node is.
 type place struct {
-	zone, rack, host int
-	// group is a number for all nodes in the same domains.
+	// in has the domain of the node at each level of placement.Cluster.Levels. Domains of different
+	// levels have different numbers.
+	in []int
+	// zone is a number for the node's zone, from 0.
+	zone int
+	// group is a number for all nodes that are equal for the choice of a region's next replica.
 	group int
 }
 
-// domains gives numbers to failure domains, from 1.
-type domains map[domain]int
-
-// count returns the lowest number above all domains.
-func (d domains) count() int { return len(d) + 1 }
-
-func (d domains) number(of domain) int {
-	n, known := d[of]
-	if !known {
-		n = len(d) + 1
-		d[of] = n
-	}
-	return n
+// domains has the failure domains of all registered nodes.
+type domains struct {
+	levels [][]int
+	// stride is the number of domains that a level can have.
+	stride int
 }
 
-func (d domains) place(n *NodeLoad) place {
-	p := place{zone: d.number(domain{zone: n.Zone})}
-	if n.Rack != "" {
-		p.rack = d.number(domain{zone: n.Zone, rack: n.Rack})
+// count returns the lowest number above all domains.
+func (d domains) count() int { return len(d.levels) * d.stride }
+
+// of appends the domains of the node at a position to a list.
+func (d domains) of(list []int, position int) []int {
+	for i, level := range d.levels {
+		list = append(list, i*d.stride+level[position])
 	}
-	if n.Host != "" {
-		p.host = d.number(domain{zone: n.Zone, rack: n.Rack, host: n.Host})
-	}
-	return p
+	return list
 }
 
 // compare compares two places for one more replica of a region. used has the number of replicas
 // that the region has in each domain.
-func (p place) compare(other place, used []int) int {
-	return cmp.Or(
-		cmp.Compare(used[p.zone], used[other.zone]), cmp.Compare(used[p.rack], used[other.rack]), cmp.Compare(used[p.host], used[other.host]))
+func (p *place) compare(other *place, used []int) int {
+	for i, d := range p.in {
+		if c := cmp.Compare(used[d], used[other.in[i]]); c != 0 {
+			return c
+		}
+	}
+	return 0
 }
 
-// addTo counts a replica in the domains of the place.
-func (p place) addTo(used []int) {
-	for _, d := range [...]int{p.zone, p.rack, p.host} {
-		if d > 0 {
-			used[d]++
-		}
+// addTo counts replicas in the domains of the place.
+func (p *place) addTo(used []int, replicas int) {
+	for _, d := range p.in {
+		used[d] += replicas
 	}
 }
 
-// domainsOf returns in how many domains some of the nodes are, by the numbers of the domains.
-// Domains without a node that can be chosen don't count.
-func (t *table) domainsOf(nodes []NodeLoad, of func(*NodeLoad) bool) []int {
-	known := len(t.zones)
-	used := make([]int, known+3*len(nodes))
-	for i := range nodes {
-		if of(&nodes[i]) {
-			t.domains.place(&nodes[i]).addTo(used)
-		}
-	}
-	return used[:known]
-}
-
-// group sets the groups of the nodes, and returns their number. A rack or a host with a single node
-// needs no group, because a region doesn't use a node twice. domains is the number of domains.
+// group sets the groups of the nodes, and returns their number. A domain with a single node needs
+// no group, because a region doesn't use a node twice. domains is the number of domains.
 func group(nodes []*node, domains int) int {
 	sizes := make([]int, domains)
 	for _, n := range nodes {
-		n.addTo(sizes)
+		n.addTo(sizes, 1)
 	}
-	shared := func(domain int) int {
-		if sizes[domain] > 1 {
-			return domain
-		}
-		return 0
-	}
-	groups := map[[3]int]int{}
+	groups := map[string]int{}
+	var key []byte
 	for _, n := range nodes {
-		key := [3]int{n.zone, shared(n.rack), shared(n.host)}
-		g, known := groups[key]
+		key = binary.AppendVarint(binary.AppendVarint(key[:0], int64(n.zone)), int64(n.barredLeader))
+		for _, d := range n.in {
+			if sizes[d] == 1 {
+				d = -1
+			}
+			key = binary.AppendVarint(key, int64(d))
+		}
+		g, known := groups[string(key)]
 		if !known {
 			g = len(groups)
-			groups[key] = g
+			groups[string(key)] = g
 		}
 		n.group = g
 	}

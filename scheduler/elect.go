@@ -5,6 +5,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/scheduler/placement"
 )
 
 // Elector chooses new leaders for regions, one region after the other. It takes its earlier choices
@@ -39,12 +40,20 @@ func NewElector(nodes []NodeLoad) *Elector {
 }
 
 // Choose returns the index in among of the node that should lead a region next, or -1 if no node
-// can. led is the node that led the region before. Choose compares the nodes in this order:
+// can. It is ChooseBy without rules.
+func (e *Elector) Choose(led metasrv.NodeID, among []metasrv.NodeID) int {
+	return e.ChooseBy(nil, led, among)
+}
+
+// ChooseBy returns the index in among of the node that should lead a region next, or -1 if no node
+// can. rules are the placement rules of the region. They never leave it without a leader. led is
+// the node that led the region before. ChooseBy compares the nodes in this order:
 //
 //   - fitness: a node should be live, able to execute instructions, and not draining
+//   - rules: they should let the node lead
 //   - failure domain: the node should share neither host, rack nor zone with the node led
 //   - cost: the node should lead few regions for its capacity, and have a low load
-func (e *Elector) Choose(led metasrv.NodeID, among []metasrv.NodeID) int {
+func (e *Elector) ChooseBy(rules []placement.Rule, led metasrv.NodeID, among []metasrv.NodeID) int {
 	best, from := -1, e.nodes[led]
 	var found rank
 	for i, id := range among {
@@ -52,7 +61,7 @@ func (e *Elector) Choose(led metasrv.NodeID, among []metasrv.NodeID) int {
 		if n == nil || !canLead(n.load.State) {
 			continue
 		}
-		if r := e.rank(n, from); best < 0 || r.compare(found) < 0 {
+		if r := e.rank(n, from, rules); best < 0 || r.compare(found) < 0 {
 			best, found = i, r
 		}
 	}
@@ -70,6 +79,8 @@ func canLead(s metasrvpb.NodeState) bool {
 // rank is the sort key of a node that could lead a region. The node with the lowest rank is chosen.
 type rank struct {
 	unfit int
+	// violates has the rules that the node violates as the leader.
+	violates placement.Constraints
 	// near is the smallest failure domain that the node shares with the previous leader: 1 is the
 	// zone, 2 the rack, and 3 the host. It is 0 if they share none.
 	near int
@@ -77,12 +88,18 @@ type rank struct {
 	id   metasrv.NodeID
 }
 
-func (e *Elector) rank(n, from *node) rank {
+func (e *Elector) rank(n, from *node, rules []placement.Rule) rank {
+	var violates placement.Constraints
+	if len(rules) > 0 {
+		c, region := Constraints([]NodeLoad{*n.load}, rules)
+		violates = c.Check(&region, placement.Add(0)).Violates & placement.AllRules
+	}
 	return rank{
-		unfit: unfit(n.load),
-		near:  nearness(n, from),
-		cost:  int64(n.leaders)*unit*unit/(n.model.weight*e.average) + n.model.load,
-		id:    n.load.ID,
+		violates: violates,
+		unfit:    unfit(n.load),
+		near:     nearness(n, from),
+		cost:     int64(n.leaders)*unit*unit/(n.model.weight*e.average) + n.model.load,
+		id:       n.load.ID,
 	}
 }
 
@@ -101,7 +118,8 @@ func unfit(n *NodeLoad) int {
 }
 
 func (r rank) compare(o rank) int {
-	return cmp.Or(cmp.Compare(r.unfit, o.unfit), cmp.Compare(r.near, o.near), cmp.Compare(r.cost, o.cost), cmp.Compare(r.id, o.id))
+	return cmp.Or(cmp.Compare(r.unfit, o.unfit), cmp.Compare(r.violates, o.violates),
+		cmp.Compare(r.near, o.near), cmp.Compare(r.cost, o.cost), cmp.Compare(r.id, o.id))
 }
 
 // nearness returns the smallest failure domain that two nodes share, as in rank.near. A missing

@@ -221,11 +221,12 @@ func TestEachReplicaGetsTheBestNode(t *testing.T) {
 		req := Request{
 			Regions: rapid.IntRange(1, 40).Draw(t, "regions"), Replicas: rapid.IntRange(1, 4).Draw(t, "replicas"), Rotation: rapid.Uint64().Draw(t, "rotation"),
 		}
-		chosen, replicas, err := admit(nodes, req)
+		s := newSearch(nodes, nil)
+		chosen, replicas, err := admit(s, req)
 		if err != nil {
 			return
 		}
-		tab, plain := newTable(p, chosen, req, replicas), newTable(p, chosen, req, replicas)
+		tab, plain := newTable(p, s.domains(), chosen, req, replicas), newTable(p, s.domains(), chosen, req, replicas)
 		tab.placeReplicas()
 		plain.search()
 		if got, want := tab.assignments(), plain.assignments(); !reflect.DeepEqual(got, want) {
@@ -237,7 +238,7 @@ func TestEachReplicaGetsTheBestNode(t *testing.T) {
 // search gives the same result as placeReplicas, but without heaps.
 func (t *table) search() {
 	for i := range t.regions {
-		used := make([]int, len(t.zones))
+		used := make([]int, t.domains.count())
 		for range t.replicas {
 			var best *node
 			for _, n := range t.nodes {

@@ -5,7 +5,8 @@ import "slices"
 // chooseLeaders moves the leader of each region to the front of its replicas.
 //
 // Each additional leader on a node costs more than the previous one. The cost depends first on the
-// leaders of this table, and then on all leaders in the cluster, relative to the node's capacity.
+// rules for leaders, then on the leaders of this table, and then on all leaders in the cluster. The
+// numbers are relative to the node's capacity.
 //
 // The function begins with a greedy choice. Then it moves leaderships along chains of regions, as
 // long as this reduces the cost. In a chain, node a hands a region to node b, b hands another
@@ -72,10 +73,10 @@ func (t *table) holders() *holders {
 // leaderCost returns the cost of one more region leader on a node that already has the given number
 // of leaders of this table.
 func (n *node) leaderCost(leaders int) int64 {
-	const tableFirst = 1 << 20
+	const tableFirst, rulesFirst = 1 << 20, 1 << 50
 	table := int64(2*leaders+1) * tableFirst
 	cluster := int64(min(2*(leaders+n.load.Leaders)+1, tableFirst))
-	return (table + cluster) * unit / n.model.weight
+	return int64(n.barredLeader)*rulesFirst + (table+cluster)*unit/n.model.weight
 }
 
 // handOn takes one leadership from a node and moves it along a chain to the node with the lowest

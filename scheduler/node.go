@@ -1,18 +1,8 @@
 package scheduler
 
 import (
-	"fmt"
-	"strings"
-
 	"github.com/metasrv/metasrv"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
-)
-
-const (
-	// nearlyFull is the disk usage, in thousandths, from which a node is chosen only if there are
-	// not enough other nodes. From full on, a node is never chosen.
-	nearlyFull = 850
-	full       = 980
 )
 
 // NodeLoad has the data of a registered node that placement needs.
@@ -39,6 +29,9 @@ type NodeLoad struct {
 	Zone string
 	// Rack and Host are failure domains within the zone, or "" if they are unknown.
 	Rack, Host string
+	// Labels has all labels of the node, for placement rules. If it isn't nil, it must include the
+	// zone, the rack and the host.
+	Labels map[string]string
 
 	// Replicas and Leaders are the numbers of replicas and region leaders that the routes place on
 	// the node. They include unfinished changes.
@@ -77,83 +70,4 @@ func (n *NodeLoad) inability() int {
 		return 1
 	}
 	return 0
-}
-
-// census counts the datanodes, and the reasons why some can't be chosen.
-type census struct {
-	registered, live, suspect, down, unknown, legacy, full, draining, unable int
-}
-
-// candidates returns the datanodes that can be chosen, sorted by id. tight has the nodes that are
-// unable or have a nearly full disk. fit has the other nodes.
-func candidates(nodes []NodeLoad, allowLegacy bool) (fit, tight []*NodeLoad, c census) {
-	for i := range nodes {
-		n := &nodes[i]
-		if n.Role == metasrvpb.NodeRole_NODE_ROLE_FRONTEND || n.Grouped {
-			continue
-		}
-		c.registered++
-		switch n.State {
-		case metasrvpb.NodeState_NODE_STATE_LIVE:
-		case metasrvpb.NodeState_NODE_STATE_SUSPECT:
-			c.suspect++
-			continue
-		case metasrvpb.NodeState_NODE_STATE_DOWN:
-			c.down++
-			continue
-		default:
-			c.unknown++
-			continue
-		}
-		c.live++
-		if n.Unable {
-			c.unable++
-		}
-		switch use := n.diskUse(); {
-		case n.Legacy && !allowLegacy:
-			c.legacy++
-		case n.Draining:
-			c.draining++
-		case use >= full:
-			c.full++
-		case use >= nearlyFull, n.Unable:
-			tight = append(tight, n)
-		default:
-			fit = append(fit, n)
-		}
-	}
-	sortByID(fit)
-	sortByID(tight)
-	return fit, tight, c
-}
-
-// String returns the counts as a text for people, such as "3 registered: 1 live, 2 down".
-func (c census) String() string {
-	if c.registered == 0 {
-		return "none is registered"
-	}
-	parts := []string{fmt.Sprintf("%d live", c.live)}
-	for _, part := range []struct {
-		count int
-		what  string
-	}{
-		{c.suspect, "suspect"}, {c.down, "down"}, {c.unknown, "not heard yet by the new metasrv leader"},
-	} {
-		if part.count > 0 {
-			parts = append(parts, fmt.Sprintf("%d %s", part.count, part.what))
-		}
-	}
-	if c.full > 0 {
-		parts = append(parts, fmt.Sprintf("%d of the live with a full disk", c.full))
-	}
-	if c.unable > 0 {
-		parts = append(parts, fmt.Sprintf("%d of the live avoided, for they could not do what they were told", c.unable))
-	}
-	if c.draining > 0 {
-		parts = append(parts, fmt.Sprintf("%d of the live drained, or being drained", c.draining))
-	}
-	if c.legacy > 0 {
-		parts = append(parts, fmt.Sprintf("%d of the live speak only the early public protocol", c.legacy))
-	}
-	return fmt.Sprintf("%d registered: %s", c.registered, strings.Join(parts, ", "))
 }

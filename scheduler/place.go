@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/scheduler/placement"
 )
 
 // Request is a request to place the regions of a new table.
@@ -25,6 +26,8 @@ type Request struct {
 	// second. Only nodes that have so much capacity left are chosen. If there are not enough, nodes
 	// that report no capacity are chosen too.
 	ReservedRCUs, ReservedWCUs uint64
+	// Rules are the placement rules of the table. Nodes that they forbid are never chosen.
+	Rules []placement.Rule
 }
 
 // Assignment assigns one replica to a node.
@@ -36,9 +39,10 @@ type Assignment struct {
 // Place chooses the nodes for the replicas of each region. The first node of a region is its
 // leader. The order of nodes does not matter. The zero Policy is the default policy.
 //
-// Each replica of a region is on a different node, and the replicas use as many zones as possible,
-// then as many racks, and then as many hosts. The policy decides how the table's replicas and
-// leaders are spread over the nodes.
+// Each replica of a region is on a different node. The replicas use as many values as possible of
+// the labels that rules spread them over, then as many zones, racks and hosts. A rule for leaders
+// holds if any node can follow it. The policy decides how the table's replicas and leaders are
+// spread over the nodes.
 //
 // Place returns ErrNoLiveDatanode or ErrTooFewDatanodes if there are not enough live datanodes, or
 // if they have not enough capacity left for what the table reserves. It returns ErrNodesNotHeard if
@@ -51,16 +55,17 @@ func (p Policy) Place(nodes []NodeLoad, req Request) ([][]Assignment, error) {
 	if req.Replicas < 0 {
 		return nil, metasrv.InvalidArgument("replicas", "%d is negative", req.Replicas)
 	}
-	chosen, replicas, err := admit(nodes, req)
+	s := newSearch(nodes, req.Rules)
+	chosen, replicas, err := admit(s, req)
 	if err != nil {
 		return nil, err
 	}
 	if p.score == nil {
 		p = policies[0]
 	}
-	t := newTable(p, chosen, req, replicas)
+	t := newTable(p, s.domains(), chosen, req, replicas)
 	if !t.placeReplicas() {
-		t = newTable(p, chosen, req, replicas)
+		t = newTable(p, s.domains(), chosen, req, replicas)
 		t.placeByRoom()
 	}
 	t.chooseLeaders()
@@ -68,9 +73,9 @@ func (p Policy) Place(nodes []NodeLoad, req Request) ([][]Assignment, error) {
 }
 
 // admit returns the nodes that can be chosen, and the number of replicas for each region.
-func admit(nodes []NodeLoad, req Request) ([]*NodeLoad, int, error) {
-	fit, tight, found := candidates(nodes, req.AllowLegacy)
-	usable := len(fit) + len(tight)
+func admit(s *search, req Request) ([]offer, int, error) {
+	all, found := s.offers(placement.Hard, req.AllowLegacy, nil)
+	usable := len(all)
 	replicas := req.Replicas
 	if replicas == 0 {
 		replicas = min(2, max(1, usable))
@@ -84,15 +89,22 @@ func admit(nodes []NodeLoad, req Request) ([]*NodeLoad, int, error) {
 	case usable >= replicas:
 	case usable+found.unknown >= replicas:
 		return nil, 0, metasrv.ErrNodesNotHeard.With("%d replicas a region need as many datanodes, and the metasrv leader is new: %s",
-			replicas, found)
+			replicas, &found)
 	case found.live == 0:
-		return nil, 0, metasrv.ErrNoLiveDatanode.With("no live datanode: %s", found)
+		return nil, 0, metasrv.ErrNoLiveDatanode.With("no live datanode: %s", &found)
 	default:
 		return nil, 0, metasrv.ErrTooFewDatanodes.With("%d replicas a region need as many datanodes, %d can be chosen: %s",
-			replicas, usable, found)
+			replicas, usable, &found)
 	}
+	var tight []offer
+	fit := slices.DeleteFunc(all, func(o offer) bool {
+		if o.tight() {
+			tight = append(tight, o)
+		}
+		return o.tight()
+	})
 	if len(fit) < replicas {
-		slices.SortStableFunc(tight, func(a, b *NodeLoad) int {
+		slices.SortStableFunc(tight, func(a, b offer) int {
 			return cmp.Or(cmp.Compare(a.inability(), b.inability()), cmp.Compare(a.diskUse(), b.diskUse()))
 		})
 		missing := replicas - len(fit)
@@ -110,7 +122,7 @@ func admit(nodes []NodeLoad, req Request) ([]*NodeLoad, int, error) {
 type table struct {
 	policy   Policy
 	nodes    []*node
-	zones    []int // replicas of this table in each zone, by the number of the domain
+	zones    []int // replicas of this table in each zone
 	domains  domains
 	groups   int
 	regions  [][]*node
@@ -126,27 +138,36 @@ type node struct {
 	place        // where the node is
 	zoneSize int
 	model    model
-	replicas int   // replicas of this table
-	room     int   // replicas of this table for which the node has capacity left
-	leaders  int   // leaders of this table
-	score    int64 // the policy's score for one more replica; the lowest is the best
+	replicas int // replicas of this table
+	room     int // replicas of this table for which the node has capacity left
+	leaders  int // leaders of this table
+	// barredLeader is 1 if a rule doesn't let the node lead, and otherwise 0.
+	barredLeader int
+	score        int64 // the policy's score for one more replica; the lowest is the best
 }
 
-func newTable(p Policy, chosen []*NodeLoad, req Request, replicas int) *table {
-	t := &table{policy: p, replicas: replicas, regions: make([][]*node, req.Regions), nodes: make([]*node, len(chosen)), domains: domains{}}
-	d := t.domains
+func newTable(p Policy, d domains, chosen []offer, req Request, replicas int) *table {
+	t := &table{policy: p, replicas: replicas, regions: make([][]*node, req.Regions), nodes: make([]*node, len(chosen)), domains: d}
 	first := int(req.Rotation % uint64(len(chosen))) //nolint:gosec // below the number of nodes
-	candidates := make([]node, len(chosen))
-	for i, load := range chosen {
-		rank := (i - first + len(chosen)) % len(chosen)
-		candidates[i] = node{load: load, index: i, rank: rank, place: d.place(load), room: req.room(load)}
+	candidates, in := make([]node, len(chosen)), make([]int, 0, len(chosen)*len(d.levels))
+	zones := map[string]int{}
+	var sizes []int
+	for i, o := range chosen {
+		zone, known := zones[o.Zone]
+		if !known {
+			zone, zones[o.Zone], sizes = len(sizes), len(sizes), append(sizes, 0)
+		}
+		sizes[zone]++
+		in = d.of(in[len(in):], o.position)
+		candidates[i] = node{
+			load: o.NodeLoad, index: i, rank: (i - first + len(chosen)) % len(chosen), place: place{in: in, zone: zone}, room: req.room(o.NodeLoad),
+		}
+		if o.violates.Has(placement.LeaderRules) {
+			candidates[i].barredLeader = 1
+		}
 		t.nodes[i] = &candidates[i]
 	}
-	t.zones, t.groups = make([]int, d.count()), group(t.nodes, d.count())
-	sizes := make([]int, d.count())
-	for _, n := range t.nodes {
-		sizes[n.zone]++
-	}
+	t.zones, t.groups = make([]int, len(sizes)), group(t.nodes, d.count())
 	for _, n := range t.nodes {
 		n.zoneSize = sizes[n.zone]
 	}
@@ -163,15 +184,14 @@ func newTable(p Policy, chosen []*NodeLoad, req Request, replicas int) *table {
 // best node on top. It returns false if the nodes have not enough capacity left in this way.
 func (t *table) placeReplicas() bool {
 	groups := rankings(t.nodes, t.groups)
-	used := make([]int, len(t.zones)) // replicas of the region in each domain
+	used := make([]int, t.domains.count()) // replicas of the region in each domain
 	chosen := make([]*node, len(t.regions)*t.replicas)
 	for i := range t.regions {
-		clear(used)
 		region := chosen[i*t.replicas : (i+1)*t.replicas]
 		for j := range region {
 			best := -1
 			for g, r := range groups {
-				if len(r) > 0 && (best < 0 || t.compare(used, r[0], groups[best][0]) < 0) {
+				if len(r) > 0 && (best < 0 || t.compareFor(j, used, r[0], groups[best][0]) < 0) {
 					best = g
 				}
 			}
@@ -184,6 +204,7 @@ func (t *table) placeReplicas() bool {
 		}
 		// The nodes return to their heaps only now, so that a region does not use a node twice.
 		for _, n := range region {
+			n.addTo(used, -1)
 			n.score = t.policy.score(n)
 			if n.room > 0 {
 				groups[n.group].add(n)
@@ -199,11 +220,20 @@ func (t *table) use(n *node, used []int) {
 	n.replicas++
 	n.room--
 	t.zones[n.zone]++
-	n.addTo(used)
+	n.addTo(used, 1)
+}
+
+// compareFor compares two nodes for the replica of a region with an index. The first replica is on
+// a node that may lead.
+func (t *table) compareFor(replica int, used []int, a, b *node) int {
+	if replica == 0 && a.barredLeader != b.barredLeader {
+		return a.barredLeader - b.barredLeader
+	}
+	return t.compare(used, a, b)
 }
 
 func (t *table) compare(used []int, a, b *node) int {
-	if c := a.compare(b.place, used); c != 0 {
+	if c := a.compare(&b.place, used); c != 0 {
 		return c
 	}
 	if c := cmp.Compare(a.score, b.score); c != 0 {
@@ -229,6 +259,6 @@ func (t *table) assignments() [][]Assignment {
 	return out
 }
 
-func sortByID(nodes []*NodeLoad) {
-	slices.SortFunc(nodes, func(a, b *NodeLoad) int { return cmp.Compare(a.ID, b.ID) })
+func sortByID(nodes []offer) {
+	slices.SortFunc(nodes, func(a, b offer) int { return cmp.Compare(a.ID, b.ID) })
 }

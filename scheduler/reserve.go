@@ -47,37 +47,25 @@ func free(capacity, reserved uint64, load float64) uint64 {
 	return capacity - min(capacity, reserved)
 }
 
-// shortage returns 0 for a node with enough capacity left for a replica, 1 if the node's capacity
-// is unknown, and 2 if it is not enough.
-func (r *Request) shortage(n *node) int {
-	switch {
-	case n.room == 0:
-		return 2
-	case !r.reports(n.load):
-		return 1
-	}
-	return 0
-}
-
 // admitReserved returns the nodes with capacity left for the table. If they have not enough, it
 // adds tight nodes, and then nodes that report no capacity. Those can't keep the reservation, but
 // early clients and datanodes must go on working. There is an error if all together have not
 // enough.
-func admitReserved(fit, tight []*NodeLoad, found census, req Request, replicas int) ([]*NodeLoad, error) {
+func admitReserved(fit, tight []offer, found census, req Request, replicas int) ([]offer, error) {
 	all := slices.Concat(fit, tight)
 	sortByID(all)
-	unreported := func(n *NodeLoad) bool { return !req.reports(n) }
-	for _, nodes := range [][]*NodeLoad{
+	unreported := func(o offer) bool { return !req.reports(o.NodeLoad) }
+	for _, nodes := range [][]offer{
 		slices.DeleteFunc(slices.Clone(fit), unreported), slices.DeleteFunc(slices.Clone(all), unreported), fit, all,
 	} {
 		// Each region uses a node once. So a node with more room than regions counts for each
 		// region.
 		room := 0
 		for _, n := range nodes {
-			room += min(req.Regions, req.room(n))
+			room += min(req.Regions, req.room(n.NodeLoad))
 		}
 		if room >= req.Regions*replicas {
-			return slices.DeleteFunc(slices.Clone(nodes), func(n *NodeLoad) bool { return req.room(n) == 0 }), nil
+			return slices.DeleteFunc(slices.Clone(nodes), func(o offer) bool { return req.room(o.NodeLoad) == 0 }), nil
 		}
 	}
 	err := metasrv.ErrTooFewDatanodes
@@ -89,11 +77,12 @@ func admitReserved(fit, tight []*NodeLoad, found census, req Request, replicas i
 }
 
 // left says how much capacity is free on the nodes, of the kinds that the table reserves.
-func left(nodes []*NodeLoad, req Request) string {
+func left(nodes []offer, req Request) string {
 	var parts []string
 	say := func(unit string, free func(*NodeLoad) uint64, capacity func(*NodeLoad) uint64) {
 		sum, total, most, silent := uint64(0), uint64(0), uint64(0), 0
-		for _, n := range nodes {
+		for _, o := range nodes {
+			n := o.NodeLoad
 			sum, total, most = sum+free(n), total+capacity(n), max(most, free(n))
 			if capacity(n) == 0 {
 				silent++
@@ -143,9 +132,8 @@ func (t *table) placeByRoom() {
 	for _, n := range t.nodes {
 		heap.Push(&scarce[n.group], n)
 	}
-	used := make([]int, len(t.zones))
+	used := make([]int, t.domains.count())
 	for i := range t.regions {
-		clear(used)
 		left := len(t.regions) - i
 		for g := range scarce {
 			for s := &scarce[g]; s.Len() > 0 && s.ranking[0].room >= left; {
@@ -164,6 +152,7 @@ func (t *table) placeByRoom() {
 		}
 		// The nodes return only now, so that a region does not use a node twice.
 		for _, n := range t.regions[i] {
+			n.addTo(used, -1)
 			n.score = t.policy.score(n)
 			heap.Push(&scarce[n.group], n)
 		}

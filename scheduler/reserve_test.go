@@ -156,7 +156,7 @@ func TestAddWithReservedThroughput(t *testing.T) {
 
 // byRoomSlowly does what placeByRoom does, but compares all nodes for each replica.
 func byRoomSlowly(t *table) {
-	used := make([]int, len(t.zones))
+	used := make([]int, t.domains.count())
 	for i := range t.regions {
 		clear(used)
 		left := len(t.regions) - i
@@ -173,19 +173,24 @@ func byRoomSlowly(t *table) {
 	}
 }
 
+// tableOn returns an empty placement of three replicas for each region, on all nodes.
+func tableOn(nodes []NodeLoad, req Request) *table {
+	s := newSearch(nodes, nil)
+	all, _ := s.offers(0, false, nil)
+	return newTable(policies[0], s.domains(), all, req, 3)
+}
+
 func TestPlaceByRoom(t *testing.T) {
 	property.Check(t, func(t *rapid.T) {
 		req := Request{Regions: rapid.IntRange(1, 12).Draw(t, "regions"), ReservedRCUs: 100}
 		nodes := in(live, 1, 2, 3, 4, 5, 6, 7)
-		chosen := make([]*NodeLoad, len(nodes))
 		for i := range nodes {
 			n := &nodes[i]
 			n.ReservedRCUs = 100 * rapid.Uint64Range(0, 9).Draw(t, "reserved")
 			n.Zone, n.Rack = rapid.SampledFrom([]string{"a", "b", "c"}).Draw(t, "zone"), rapid.SampledFrom([]string{"", "x", "y"}).Draw(t, "rack")
 			n.Replicas = rapid.IntRange(0, 9).Draw(t, "replicas")
-			chosen[i] = n
 		}
-		want, got := newTable(policies[0], chosen, req, 3), newTable(policies[0], chosen, req, 3)
+		want, got := tableOn(nodes, req), tableOn(nodes, req)
 		byRoomSlowly(want)
 		got.placeByRoom()
 		if !reflect.DeepEqual(got.assignments(), want.assignments()) {
@@ -201,13 +206,11 @@ func BenchmarkPlaceByRoom(b *testing.B) {
 		ids[i] = metasrv.NodeID(i + 1)
 	}
 	nodes := in(live, ids...)
-	chosen := make([]*NodeLoad, len(nodes))
 	for i := range nodes {
 		nodes[i].Zone, nodes[i].ReservedRCUs = fmt.Sprint("zone", i%3), uint64(i%900)
-		chosen[i] = &nodes[i]
 	}
 	for b.Loop() {
-		newTable(policies[0], chosen, Request{Regions: 4096, ReservedRCUs: 30}, 3).placeByRoom()
+		tableOn(nodes, Request{Regions: 4096, ReservedRCUs: 30}).placeByRoom()
 	}
 }
 

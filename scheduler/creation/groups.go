@@ -1,6 +1,7 @@
 package creation
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/metasrv/metasrv"
@@ -9,6 +10,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/scheduler"
+	"github.com/metasrv/metasrv/scheduler/placement"
 )
 
 // placeTable chooses the nodes of a table. It chooses whole groups if the caller names a group, or
@@ -29,7 +31,7 @@ func placeTable(
 }
 
 // placeInGroups places each region in one group. The writer of the group leads the region, and
-// other live nodes follow.
+// other live nodes follow. A group is chosen only if the rules allow all of these nodes.
 func placeInGroups(
 	view state.View, group string, statuses []heartbeat.NodeStatus, loads []scheduler.NodeLoad, req scheduler.Request,
 ) ([][]scheduler.Assignment, error) {
@@ -40,6 +42,11 @@ func placeInGroups(
 	}
 	followers := make(map[metasrv.NodeID][]scheduler.Assignment)
 	var writers []scheduler.NodeLoad
+	constraints, region := scheduler.Constraints(loads, req.Rules)
+	isForbidden := func(i int) bool {
+		return constraints.Check(&region, placement.Add(i)).Violates.Has(placement.LabelRules)
+	}
+	forbidden := ""
 	for g, err := range heartbeat.Groups(view) {
 		if err != nil {
 			return nil, err
@@ -47,6 +54,10 @@ func placeInGroups(
 		live := liveMembers(g, statuses)
 		writer := slices.IndexFunc(live, func(i int) bool { return uint64(statuses[i].ID) == g.WriterNodeId })
 		if writer < 0 || len(live) < req.Replicas || group != "" && g.Name != group {
+			continue
+		}
+		if slices.ContainsFunc(live, isForbidden) {
+			forbidden = fmt.Sprintf(". A node of group %q is forbidden by %s", g.Name, scheduler.NameRules(req.Rules))
 			continue
 		}
 		load := loads[live[writer]]
@@ -58,7 +69,7 @@ func placeInGroups(
 	}
 	if len(writers) == 0 {
 		return nil, metasrv.ErrTooFewDatanodes.With(
-			"no group of nodes that may be chosen has a live writer and %d live nodes: see metactl group list", max(1, req.Replicas))
+			"no group of nodes that may be chosen has a live writer and %d live nodes: see metactl group list%s", max(1, req.Replicas), forbidden)
 	}
 	req.Replicas = 1
 	placed, err := scheduler.Policy{}.Place(writers, req)

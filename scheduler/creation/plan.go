@@ -19,7 +19,9 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/router"
 	"github.com/metasrv/metasrv/scheduler"
+	"github.com/metasrv/metasrv/scheduler/decision"
 	"github.com/metasrv/metasrv/scheduler/observed"
+	"github.com/metasrv/metasrv/scheduler/placement"
 )
 
 // defaultCreationTimeout is how long a frontend may take to create the replicas of a table.
@@ -46,12 +48,17 @@ func (l *Loop) Plan(
 		return nil, nil, err
 	}
 	each := reserved.ForEach(len(regions))
+	settings, err := decision.SettingsOf(view)
+	if err != nil {
+		return nil, nil, err
+	}
+	rules := placement.Rules(settings.Rules).Of(catalog.NameOf(req.GetTableName()))
 	var placed [][]scheduler.Assignment
 	done, err = l.placer.place(ctx, view, l.Term, func(c *candidates) (_ observed.Counts, err error) {
 		statuses, loads := c.without(unreachable)
 		placed, err = placeTable(view, req.GetGroup(), statuses, loads, scheduler.Request{
 			Regions: len(regions), Replicas: int(req.GetReplicas()), Rotation: l.placer.rotation.Add(1), AllowLegacy: early,
-			ReservedRCUs: each.RCUs, ReservedWCUs: each.WCUs,
+			ReservedRCUs: each.RCUs, ReservedWCUs: each.WCUs, Rules: rules,
 		})
 		return countOf(placed, each), err
 	})

@@ -46,7 +46,8 @@ func (p *planner) successor(route *storagepb.RouteRecord, region *storagepb.Regi
 	for i, r := range s.Candidates {
 		among[i] = metasrv.NodeID(r.GetNodeId())
 	}
-	i := p.elector.Choose(observed.LeaderNode(region), among)
+	rules, _ := p.Rules(metasrv.RegionID(region.GetRegionId()).Table()) // unreadable rules must not leave a region without a leader
+	i := p.elector.ChooseBy(rules, observed.LeaderNode(region), among)
 	if i < 0 {
 		return takeover{}, router.Standstill(region, p.ElectionCondition(region)), false
 	}

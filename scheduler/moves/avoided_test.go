@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
-	"github.com/metasrv/metasrv/scheduler/observed"
 )
 
 // Node 2 is avoided, but no other node can take replicas. It must get one at a time, and none in
@@ -20,7 +19,7 @@ func TestAvoidedNodeGetsOneReplicaAtATime(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		to, _ := d.choose(seen, region, 0)
+		to, _ := d.choose(seen, region, 0, nil)
 		return to
 	}
 	d.Avoid(2, "its disk is read-only", seen.Now)
@@ -28,7 +27,7 @@ func TestAvoidedNodeGetsOneReplicaAtATime(t *testing.T) {
 		t.Errorf("the replicas go to nodes %d and %d, want 2 and 0", first, second)
 	}
 	for ago, want := range map[time.Duration]uint64{time.Minute - time.Second: 0, time.Minute: 2} {
-		d.chosen, d.copying = observed.Counts{}, map[metasrv.NodeID]int{}
+		beginRound(t, c, d)
 		d.Tracker.NoteFailedCreation(2, seen.Now.Add(-ago))
 		if got := choose(0); got != want {
 			t.Errorf("%s after a failure, the replica goes to node %d, want %d", ago, got, want)

@@ -12,6 +12,7 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/router"
 	"github.com/metasrv/metasrv/scheduler/control"
+	"github.com/metasrv/metasrv/scheduler/copies"
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
 
@@ -35,10 +36,11 @@ type Loop struct {
 	withheld map[uint64]withheld
 	paused   map[uint64]pause
 	moves    map[uint64]*moveQueue
-	// chosen has the replicas that this round has planned on each node. copying has the number of
-	// replicas that are being copied to each node, including chosen ones.
+	// chosen has the replicas that this round has planned on each node. budget has the running
+	// copies, including chosen ones.
 	chosen   observed.Counts
-	copying  map[metasrv.NodeID]int
+	budget   *copies.Budget
+	copier   copier
 	rebuilds rebuilds
 	catchUps catchUps
 	// decoded caches the tables of the latest round.
@@ -61,6 +63,7 @@ type pause struct {
 func New(t *control.Term) *Loop {
 	return &Loop{
 		Term: t, withheld: map[uint64]withheld{}, paused: map[uint64]pause{}, moves: map[uint64]*moveQueue{}, catchUps: catchUps{},
+		copier: copier{turn: make(chan struct{}, 1)},
 	}
 }
 
@@ -97,6 +100,11 @@ func (d *Loop) Run(ctx context.Context) {
 // round plans the next step of each procedure from one observation, and proposes the steps. It
 // returns true if a step has succeeded.
 func (d *Loop) round(ctx context.Context) (moved bool, err error) {
+	leave, err := d.copier.enter(ctx)
+	if err != nil {
+		return false, err
+	}
+	defer leave()
 	view := d.View()
 	if control.Quarantined(view) {
 		d.rebuilds.next = time.Now().Add(RepairPeriod)
@@ -113,16 +121,14 @@ func (d *Loop) round(ctx context.Context) (moved bool, err error) {
 	d.forget(running)
 	seen := d.observe(ctx, view, &d.decoded)
 	defer d.decoded.Keep(seen.Used)
-	d.chosen, d.copying = observed.Counts{}, map[metasrv.NodeID]int{}
+	d.chosen = observed.Counts{}
+	if d.budget, err = d.Budget(seen.Cluster, records); err != nil {
+		return false, err
+	}
+	defer func() { d.Tracker.LimitCopies(d.budget.Bandwidths()) }()
 	repairs := 0
 	for _, r := range records {
-		if seen.LacksSource(r) {
-			continue
-		}
-		if procedure.Copies(r) {
-			d.copying[metasrv.NodeID(r.Spec.TargetNodeId)]++
-		}
-		if r.Spec.Automatic && r.Spec.DecisionId == 0 { // moves because of load must not delay repairs
+		if r.Spec.Automatic && r.Spec.DecisionId == 0 && !seen.LacksSource(r) {
 			repairs++
 		}
 	}
@@ -130,7 +136,10 @@ func (d *Loop) round(ctx context.Context) (moved bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	var work []proposal
+	work, err := d.planRepairs(ctx, seen, repairs) // repairs get the budget first
+	if err != nil {
+		return false, err
+	}
 	for _, r := range records {
 		if d.paused[r.Id].until.After(time.Now()) || stopped.Kind != "" && !mayGoOn(r) {
 			continue
@@ -141,11 +150,7 @@ func (d *Loop) round(ctx context.Context) (moved bool, err error) {
 		}
 		work = append(work, p...)
 	}
-	missing, err := d.planRepairs(ctx, seen, repairs)
-	if err != nil {
-		return false, err
-	}
-	return d.proposeAll(ctx, append(work, missing...)), nil
+	return d.proposeAll(ctx, work), nil
 }
 
 // plan returns the next commands of a procedure.

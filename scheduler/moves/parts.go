@@ -18,9 +18,6 @@ const (
 	// maxMoves limits the parts of a procedure that run at the same time. Each part copies a
 	// replica.
 	maxMoves = 8
-	// maxCopies limits the replicas that are copied to one node at the same time, if metasrv
-	// chooses the node. Otherwise a node that can't finish any copy would block all procedures.
-	maxCopies = 4
 	// firstRescan is the pause before all routes are scanned again for remaining regions. It is
 	// short, because a move may succeed as soon as a node is back.
 	//
@@ -55,6 +52,8 @@ type moveQueue struct {
 	pause   time.Duration
 	// stalled says that the latest try has planned no part.
 	stalled bool
+	// parts is the number of parts that ran at the latest try.
+	parts int
 }
 
 // tried records how many parts were planned and refused. While no region can be planned, the pause
@@ -204,7 +203,8 @@ func (s *planner) unfinished(spec *storagepb.ProcedureSpec) (regions []metasrv.R
 func (d *Loop) begin(
 	seen *planner, r *storagepb.ProcedureRecord, q *moveQueue, parts int,
 ) (work []proposal, err error) {
-	if seen.Now.Before(q.until) {
+	ended := parts < q.parts // so the limits allow another copy
+	if q.parts = parts; seen.Now.Before(q.until) && !ended {
 		return nil, nil
 	}
 	refused, refusals := "", 0
@@ -280,7 +280,7 @@ func (d *Loop) part(
 	if err := seen.source(region); err != nil {
 		return nil, 0, err
 	}
-	to, err := d.choose(seen, region, spec.NodeId)
+	to, err := d.choose(seen, region, spec.NodeId, nil)
 	return &storagepb.ProcedureSpec{
 		Kind:     metasrvpb.ProcedureKind_PROCEDURE_KIND_MIGRATE_REGION,
 		RegionId: region.RegionId, NodeId: spec.NodeId, ReplicaId: source.ReplicaId, TargetNodeId: to,
@@ -296,7 +296,7 @@ func (d *Loop) resize(seen *planner, region *storagepb.RegionRecord, replicas in
 		if err := cmp.Or(seen.movable(region), seen.source(region)); err != nil {
 			return nil, 0, err
 		}
-		to, err := d.choose(seen, region, 0)
+		to, err := d.choose(seen, region, 0, nil)
 		return &storagepb.ProcedureSpec{
 			Kind: metasrvpb.ProcedureKind_PROCEDURE_KIND_ADD_REPLICA, RegionId: region.RegionId, TargetNodeId: to,
 		}, 0, err
@@ -309,32 +309,6 @@ func (d *Loop) resize(seen *planner, region *storagepb.RegionRecord, replicas in
 		}
 	}
 	return nil, 0, nil
-}
-
-// choose returns the node for one more replica of a region. Later choices in this round take this
-// choice into account.
-func (d *Loop) choose(seen *planner, region *storagepb.RegionRecord, leaves uint64) (uint64, error) {
-	to, err := seen.choose(region, leaves, d.chosen, d.busy(seen))
-	if err == nil {
-		n := d.chosen[to]
-		n.Replicas++
-		d.chosen[to] = n
-		d.copying[metasrv.NodeID(to)]++
-	}
-	return to, err
-}
-
-// busy returns the nodes to which enough replicas are already being copied. For a node that is
-// avoided, one is enough, because the node may fail again.
-func (d *Loop) busy(seen *planner) (nodes []metasrv.NodeID) {
-	for node, n := range d.copying {
-		status, err := d.Tracker.Node(seen.View, node, seen.Now)
-		if n >= maxCopies || n > 0 && err == nil && status.Unable != "" {
-			nodes = append(nodes, node)
-		}
-	}
-	slices.Sort(nodes)
-	return nodes
 }
 
 // toMove returns how many replicas a procedure has left to move. It returns 0 for a procedure that

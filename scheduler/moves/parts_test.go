@@ -198,8 +198,18 @@ func start(t *testing.T) (*clustertest.Cluster, *Loop) {
 	c.Connect(1, term.Tracker, term.Dispatcher)
 	c.Connect(2, term.Tracker, term.Dispatcher)
 	d := New(term)
-	d.chosen, d.copying = observed.Counts{}, map[metasrv.NodeID]int{}
+	beginRound(t, c, d)
 	return c, d
+}
+
+// beginRound makes the loop forget its choices.
+func beginRound(t *testing.T, c *clustertest.Cluster, d *Loop) {
+	t.Helper()
+	budget, err := d.Budget(d.observe(t.Context(), c.View(), nil).Cluster, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	d.chosen, d.budget = observed.Counts{}, budget
 }
 
 // Each choice of a successor must take the earlier choices of the round into account, as in

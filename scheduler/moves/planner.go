@@ -21,6 +21,8 @@ type planner struct {
 	loop *Loop
 	// elector chooses region leaders. It is nil before the first choice.
 	elector *scheduler.Elector
+	// repairWaits says that a repair of this round has to wait for the budget.
+	repairWaits bool
 	// ctx is the context of the request or round that uses the planner.
 	ctx context.Context
 }
@@ -36,13 +38,23 @@ func (s *planner) procedure(region *storagepb.RegionRecord, leaseOver bool) proc
 		Region: region, Now: s.loop.Now(), Node: s.Node, Lost: s.Lost, Gone: s.Gone, LeaseOver: leaseOver,
 		Prefer: func(able []*storagepb.ReplicaRecord) *storagepb.ReplicaRecord { return s.prefer(region, able) },
 		Serves: func(r *storagepb.ReplicaRecord) bool { return s.Serves(region, r) },
-		Limits: procedure.DefaultLimits(s.Tracker.Config().Lease),
+		Limits: s.limits(),
 		Report: func(r *storagepb.ReplicaRecord) procedure.Report {
 			report, ok := s.Tracker.Region(metasrv.NodeID(r.NodeId), metasrv.RegionID(region.RegionId), metasrv.ReplicaID(r.ReplicaId))
 			unfit := s.Tracker.Unfit(metasrv.NodeID(r.NodeId), metasrv.ReplicaID(r.ReplicaId), s.Now)
 			return procedure.Report{Missing: observed.IsMissing(s.ElectionCondition(region)(r)), Unfit: unfit, Reported: ok, Role: report.Role, LeaderEpoch: report.LeaderEpoch, Demoted: report.Demoted}
 		},
 	}
+}
+
+// limits returns the longest durations of steps. With a limit of bandwidth, a large region may need
+// any time to be copied. A copy without progress is given up in any case.
+func (s *planner) limits() procedure.Limits {
+	limits := procedure.DefaultLimits(s.Tracker.Config().Lease)
+	if settings, err := s.Scheduling(); err == nil && settings.CopyBytesPerSecond > 0 {
+		limits.CatchUp = 0
+	}
+	return limits
 }
 
 func stepName(s metasrvpb.ProcedureStep) string {

@@ -38,6 +38,8 @@ type rebuilds struct {
 	// counted. countedOf is the number of silent nodes at that time.
 	rebuildable, countedOf int
 	counted                time.Time
+	// running is the number of repairs in the latest round.
+	running int
 }
 
 // repairAfter returns how long a datanode may be silent before its replicas are rebuilt on other
@@ -48,7 +50,9 @@ func (d *Loop) repairAfter() time.Duration { return d.Settings().RepairAfter }
 // It returns none in maintenance mode. It also returns none if so many datanodes are down that the
 // others could not take their replicas.
 func (d *Loop) planRepairs(ctx context.Context, seen *planner, running int) ([]proposal, error) {
-	if d.repairAfter() == 0 || seen.Now.Before(d.rebuilds.next) || running >= maxRepairs {
+	freed := running < d.rebuilds.running && d.copier.repairWaits(seen.Now) // the limits allow another repair
+	d.rebuilds.running = running
+	if d.repairAfter() == 0 || seen.Now.Before(d.rebuilds.next) && !freed || running >= maxRepairs {
 		return nil, nil
 	}
 	d.rebuilds.next = seen.Now.Add(RepairPeriod)
@@ -161,13 +165,13 @@ func (d *Loop) repair(seen *planner, region *storagepb.RegionRecord, wanted int)
 		}
 		if move == "" {
 			there++
-		} else if to, err := d.choose(seen, region, r.NodeId); err == nil {
+		} else if to, err := d.choose(seen, region, r.NodeId, &repairing{copies: d.copiesOf(seen, region)}); err == nil {
 			spec.Kind, spec.TargetNodeId, spec.Reason = metasrvpb.ProcedureKind_PROCEDURE_KIND_MIGRATE_REGION, to, move
 			return spec
 		}
 	}
 	if there < wanted {
-		if to, err := d.choose(seen, region, 0); err == nil {
+		if to, err := d.choose(seen, region, 0, &repairing{copies: d.copiesOf(seen, region)}); err == nil {
 			return &storagepb.ProcedureSpec{
 				Kind: metasrvpb.ProcedureKind_PROCEDURE_KIND_ADD_REPLICA, RegionId: region.RegionId, TargetNodeId: to,
 				Reason: fmt.Sprintf("the region has %d of %d replicas", there, wanted),
@@ -175,6 +179,17 @@ func (d *Loop) repair(seen *planner, region *storagepb.RegionRecord, wanted int)
 		}
 	}
 	return nil
+}
+
+// copiesOf returns how many replicas of a region are neither lost nor on nodes that are to be
+// replaced.
+func (d *Loop) copiesOf(seen *planner, region *storagepb.RegionRecord) (copies int) {
+	for _, r := range region.Replicas {
+		if _, silent := d.rebuilds.silent[metasrv.NodeID(r.NodeId)]; !silent && !seen.Lost(r) && r.InSync {
+			copies++
+		}
+	}
+	return copies
 }
 
 // mayGoOn reports whether a procedure continues in maintenance mode. Procedures that operators have

@@ -1,8 +1,11 @@
 package moves
 
 import (
+	"slices"
+
 	"github.com/metasrv/metasrv"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	"github.com/metasrv/metasrv/scheduler/placement"
 )
 
 // leastNeeded returns the replica of a region that can best be removed. It never returns the region
@@ -12,9 +15,10 @@ import (
 //  2. replicas on down nodes
 //  3. replicas that are not in sync
 //  4. replicas on draining or drained nodes
-//  5. replicas in the zone that has most replicas of the region
+//  5. replicas without which the region violates the fewest constraints
 func (s *planner) leastNeeded(region *storagepb.RegionRecord) *storagepb.ReplicaRecord {
 	var least *storagepb.ReplicaRecord
+	harm := s.harm(region)
 	need := func(r *storagepb.ReplicaRecord) int {
 		node := s.Node(metasrv.NodeID(r.NodeId))
 		switch {
@@ -27,7 +31,7 @@ func (s *planner) leastNeeded(region *storagepb.RegionRecord) *storagepb.Replica
 		case node.Draining:
 			return 3
 		}
-		return 100 - s.inZoneOf(region, r)
+		return 4 + int(harm[r.NodeId])
 	}
 	for _, r := range region.Replicas {
 		if r.ReplicaId != region.LeaderReplicaId && (least == nil || need(r) <= need(least)) {
@@ -37,21 +41,18 @@ func (s *planner) leastNeeded(region *storagepb.RegionRecord) *storagepb.Replica
 	return least
 }
 
-// inZoneOf returns how many replicas of a region are in the same zone as the replica of.
-func (s *planner) inZoneOf(region *storagepb.RegionRecord, of *storagepb.ReplicaRecord) int {
-	n := 0
-	for _, r := range region.Replicas {
-		if s.zone(r.NodeId) == s.zone(of.NodeId) {
-			n++
-		}
-	}
-	return n
-}
-
-func (s *planner) zone(node uint64) string {
-	status, err := s.Tracker.Node(s.View, metasrv.NodeID(node), s.Now)
+// harm returns for each node of a region what the region violates without the node's replica. It
+// returns nil if that is unknown.
+func (s *planner) harm(region *storagepb.RegionRecord) map[uint64]placement.Constraints {
+	c, err := s.constraints(region)
 	if err != nil {
-		return ""
+		return nil
 	}
-	return status.Record.GetInfo().GetLabels()["zone"]
+	harm := map[uint64]placement.Constraints{}
+	for i, position := range c.region.Replicas {
+		without := c.region
+		without.Replicas = slices.Delete(slices.Clone(without.Replicas), i, i+1)
+		harm[uint64(c.nodes[position].ID)] = c.Violated(&without)
+	}
+	return harm
 }

@@ -11,6 +11,7 @@ import (
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/router"
+	"github.com/metasrv/metasrv/scheduler"
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
 
@@ -33,7 +34,7 @@ func (s *planner) command(req *metasrvpb.StartProcedureRequest) (*storagepb.Crea
 // lead, or 0 if that replica doesn't exist yet.
 func (s *planner) create(spec *storagepb.ProcedureSpec, target uint64) (*storagepb.CreateProcedure, error) {
 	step := procedure.FirstStep(spec.Kind)
-	limits := procedure.DefaultLimits(s.Tracker.Config().Lease)
+	limits := s.limits()
 	total, err := s.toMove(spec)
 	return &storagepb.CreateProcedure{
 		Spec: spec, Step: step, StepTimeoutMs: uint64(limits.Of(step).Milliseconds()), //nolint:gosec // never negative
@@ -116,7 +117,7 @@ func (s *planner) replica(region *storagepb.RegionRecord, node uint64) (*storage
 // the best node if named is 0.
 func (s *planner) target(region *storagepb.RegionRecord, named, leaves uint64) (uint64, error) {
 	if named == 0 {
-		return s.choose(region, leaves, nil, nil)
+		return s.choose(region, scheduler.Addition{Leaves: metasrv.NodeID(leaves)}, nil)
 	}
 	id := metasrv.NodeID(named)
 	record, err := heartbeat.Node(s.View, id)
@@ -138,7 +139,7 @@ func (s *planner) target(region *storagepb.RegionRecord, named, leaves uint64) (
 	if r, _ := heartbeat.Registration(s.View, id); !r.KeepsLeases {
 		return 0, metasrv.ErrNodeKeepsNoLease.With("node %d keeps no leases, so it can't take part in a region whose leader moves", id)
 	}
-	return named, nil
+	return named, s.checkNamed(region, leaves, named)
 }
 
 func (s *planner) transfer(r *metasrvpb.TransferRegionLeader) (*storagepb.ProcedureSpec, uint64, error) {

@@ -9,19 +9,16 @@ import (
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
 
-// choose returns the node for one more replica of a region. leaves is the node of the replica that
-// will be replaced, or 0. extra has choices that are not in the state yet. busy nodes are not
-// chosen.
-func (s *planner) choose(
-	region *storagepb.RegionRecord, leaves uint64, extra observed.Counts, busy []metasrv.NodeID,
-) (uint64, error) {
+// loads returns the nodes that could get a replica of a region, and those that have one. extra has
+// choices that are not in the state yet.
+func (s *planner) loads(region *storagepb.RegionRecord, extra observed.Counts) ([]scheduler.NodeLoad, error) {
 	statuses, err := s.Tracker.Nodes(s.View, s.Now)
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
 	count, err := s.loop.Placed.At(s.ctx, s.View)
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
 	count.Add(extra)
 	var nodes []scheduler.NodeLoad
@@ -30,16 +27,46 @@ func (s *planner) choose(
 			nodes = append(nodes, count.Load(status))
 		}
 	}
-	s.loop.Expect(nodes)
-	request := scheduler.Addition{Leaves: metasrv.NodeID(leaves), Busy: busy, Table: map[metasrv.NodeID]int{}, Rotation: region.RegionId}
-	for _, r := range region.Replicas {
-		request.Have = append(request.Have, metasrv.NodeID(r.NodeId))
-	}
-	route, err := s.Route(metasrv.RegionID(region.RegionId).Table())
+	return nodes, nil
+}
+
+// reserved returns what each replica of a region reserves.
+func (s *planner) reserved(region *storagepb.RegionRecord) (catalog.Throughput, error) {
+	table := metasrv.RegionID(region.RegionId).Table()
+	route, err := s.Route(table)
+	return catalog.ThroughputIn(catalog.TableValue(s.View, table)).ForEach(len(route.GetRegions())), err
+}
+
+// size returns the size of a region in bytes, as its leader reports it.
+func (s *planner) size(region *storagepb.RegionRecord) uint64 {
+	report, _ := s.Tracker.Region(observed.LeaderNode(region), metasrv.RegionID(region.RegionId), metasrv.ReplicaID(region.LeaderReplicaId))
+	return report.Size
+}
+
+// choose returns the node for one more replica of a region. request says which replica leaves, and
+// which nodes are busy. extra has choices that are not in the state yet.
+func (s *planner) choose(region *storagepb.RegionRecord, request scheduler.Addition, extra observed.Counts) (uint64, error) {
+	nodes, err := s.loads(region, extra)
 	if err != nil {
 		return 0, err
 	}
-	each := catalog.ThroughputIn(catalog.TableValue(s.View, metasrv.RegionID(region.RegionId).Table())).ForEach(len(route.GetRegions()))
+	s.loop.Expect(nodes)
+	table := metasrv.RegionID(region.RegionId).Table()
+	if request.Rules, err = s.Rules(table); err != nil {
+		return 0, err
+	}
+	request.Table, request.Rotation, request.Bytes = map[metasrv.NodeID]int{}, region.RegionId, s.size(region)
+	for _, r := range region.Replicas {
+		request.Have = append(request.Have, metasrv.NodeID(r.NodeId))
+	}
+	route, err := s.Route(table)
+	if err != nil {
+		return 0, err
+	}
+	each, err := s.reserved(region)
+	if err != nil {
+		return 0, err
+	}
 	request.ReservedRCUs, request.ReservedWCUs = each.RCUs, each.WCUs
 	for _, other := range route.GetRegions() {
 		for _, r := range other.Replicas {
@@ -88,7 +115,8 @@ func (s *planner) prefer(region *storagepb.RegionRecord, able []*storagepb.Repli
 	for i, r := range able {
 		among[i] = metasrv.NodeID(r.NodeId)
 	}
-	// Choose returns -1 if all these nodes have just fallen silent. The next step checks that
+	rules, _ := s.Rules(metasrv.RegionID(region.RegionId).Table()) // any able replica is better than none
+	// ChooseBy returns -1 if all these nodes have just fallen silent. The next step checks that
 	// again.
-	return able[max(0, s.elector.Choose(observed.LeaderNode(region), among))]
+	return able[max(0, s.elector.ChooseBy(rules, observed.LeaderNode(region), among))]
 }

@@ -12,6 +12,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/router"
+	"github.com/metasrv/metasrv/scheduler/decision"
 )
 
 // Cluster is an observation of the cluster at one moment. Only one goroutine may use it.
@@ -44,6 +45,8 @@ type Cluster struct {
 	// decoded caches tables for several observations. Its records must not be modified.
 	decoded    *router.Decoded
 	nodesKnown map[metasrv.NodeID]procedure.Node
+	// scheduling has the settings of the scheduler after the first call of Scheduling.
+	scheduling decision.Settings
 }
 
 // knownNode has the data of a registered node from the state and its heartbeats.

@@ -44,6 +44,12 @@ type Verdict struct {
 	Corrects Constraints
 }
 
+// Allowed reports whether metasrv may make the change by itself, although the region could stay as
+// it is. Only failure domains give way, and only to correct something more important.
+func (v Verdict) Allowed() bool {
+	return v.Violates == 0 || v.Violates&^Domains == 0 && v.Corrects > v.Violates
+}
+
 // compare notes a constraint, by the number of replicas that violate it before and after a change.
 func (v *Verdict) compare(c Constraints, before, after int) {
 	switch {

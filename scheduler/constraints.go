@@ -1,0 +1,164 @@
+package scheduler
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/scheduler/placement"
+)
+
+// Placement returns the node in the form that package placement needs.
+func (n *NodeLoad) Placement() placement.Node {
+	labels := n.Labels
+	if labels == nil && n.Zone+n.Rack+n.Host != "" {
+		labels = map[string]string{"zone": n.Zone, "rack": n.Rack, "host": n.Host}
+	}
+	reserved := placement.Throughput{RCUs: float64(n.ReservedRCUs), WCUs: float64(n.ReservedWCUs)}
+	used := reserved
+	if n.reads() > used.RCUs { // not NaN
+		used.RCUs = n.reads()
+	}
+	if n.writes() > used.WCUs {
+		used.WCUs = n.writes()
+	}
+	return placement.Node{
+		Labels: labels, Draining: n.Draining,
+		Available: n.State == metasrvpb.NodeState_NODE_STATE_LIVE && n.Role != metasrvpb.NodeRole_NODE_ROLE_FRONTEND && !n.Grouped && !n.Draining,
+		Disk:      float64(n.DiskBytes), DiskUsed: float64(n.DiskUsed),
+		Capacity: placement.Throughput{RCUs: float64(n.RCUsPerSecond), WCUs: float64(n.WCUsPerSecond)}, Reserved: reserved, Used: used,
+	}
+}
+
+// Constraints returns the nodes with the rules of a table, at the same positions. It also returns
+// a region of that table without replicas.
+func Constraints(nodes []NodeLoad, rules []placement.Rule) (*placement.Cluster, placement.Region) {
+	all := make([]placement.Node, len(nodes))
+	for i := range nodes {
+		all[i] = nodes[i].Placement()
+	}
+	var region placement.Region
+	for i := range rules {
+		region.Rules = append(region.Rules, i)
+	}
+	return placement.New(all, rules), region
+}
+
+// offer is a live datanode that could get a replica.
+type offer struct {
+	*NodeLoad
+	// position is the position of the node among all registered nodes.
+	position int
+	// violates has the constraints that the replica would violate there.
+	violates placement.Constraints
+}
+
+// tight reports whether the node is chosen only if there are not enough others.
+func (o offer) tight() bool { return o.Unable || o.violates.Has(placement.DiskRoom) }
+
+// search is the search for the nodes of a table's replicas.
+type search struct {
+	nodes   []NodeLoad
+	rules   []placement.Rule
+	cluster *placement.Cluster
+	// region is the region that gets a replica.
+	region placement.Region
+}
+
+func newSearch(nodes []NodeLoad, rules []placement.Rule) *search {
+	s := &search{nodes: nodes, rules: rules}
+	s.cluster, s.region = Constraints(nodes, rules)
+	return s
+}
+
+func (s *search) domains() domains {
+	return domains{levels: s.cluster.Levels(s.region.Rules), stride: 2 * len(s.nodes)}
+}
+
+// offers returns the datanodes whose violations are not among hard, sorted by id. It leaves out the
+// nodes for which skip returns true. skip may be nil.
+func (s *search) offers(hard placement.Constraints, allowLegacy bool, skip func(*NodeLoad) bool) (all []offer, c census) {
+	c.rules, all = s.rules, make([]offer, 0, len(s.nodes))
+	for i := range s.nodes {
+		n := &s.nodes[i]
+		if n.Role == metasrvpb.NodeRole_NODE_ROLE_FRONTEND || n.Grouped || skip != nil && skip(n) || !c.countLive(n) {
+			continue
+		}
+		o := offer{NodeLoad: n, position: i, violates: s.cluster.Check(&s.region, placement.Add(i)).Violates}
+		switch barred := o.violates & hard; {
+		case n.Legacy && !allowLegacy:
+			c.legacy++
+		case barred.Has(placement.NoDrain):
+			c.draining++
+		case barred.Has(placement.DiskSpace):
+			c.full++
+		case barred != 0:
+			c.forbidden++
+		default:
+			all = append(all, o)
+		}
+	}
+	sortByID(all)
+	return all, c
+}
+
+// census counts the datanodes, and the reasons why some can't be chosen.
+type census struct {
+	registered, live, suspect, down, unknown, legacy, full, draining, unable, forbidden int
+	// rules are the rules of the table.
+	rules []placement.Rule
+}
+
+// countLive counts a datanode by its state, and reports whether it is live.
+func (c *census) countLive(n *NodeLoad) bool {
+	c.registered++
+	switch n.State {
+	case metasrvpb.NodeState_NODE_STATE_LIVE:
+		c.live++
+		c.unable += n.inability()
+		return true
+	case metasrvpb.NodeState_NODE_STATE_SUSPECT:
+		c.suspect++
+	case metasrvpb.NodeState_NODE_STATE_DOWN:
+		c.down++
+	default:
+		c.unknown++
+	}
+	return false
+}
+
+// String returns the counts as a text for people, such as "3 registered: 1 live, 2 down".
+func (c *census) String() string {
+	if c.registered == 0 {
+		return "none is registered"
+	}
+	parts := []string{fmt.Sprintf("%d live", c.live)}
+	for _, part := range []struct {
+		count int
+		what  string
+	}{
+		{c.suspect, "suspect"},
+		{c.down, "down"},
+		{c.unknown, "not heard yet by the new metasrv leader"},
+		{c.full, "of the live with a full disk"},
+		{c.unable, "of the live avoided, for they could not do what they were told"},
+		{c.draining, "of the live drained, or being drained"},
+		{c.legacy, "of the live speak only the early public protocol"},
+		{c.forbidden, "of the live forbidden by " + NameRules(c.rules)},
+	} {
+		if part.count > 0 {
+			parts = append(parts, fmt.Sprintf("%d %s", part.count, part.what))
+		}
+	}
+	return fmt.Sprintf("%d registered: %s", c.registered, strings.Join(parts, ", "))
+}
+
+// NameRules names the rules that limit the nodes of replicas, for people.
+func NameRules(rules []placement.Rule) string {
+	var names []string
+	for _, r := range slices.DeleteFunc(slices.Clone(rules), func(r placement.Rule) bool { return r.Leaders || r.Asks() == "" }) {
+		names = append(names, fmt.Sprintf("%q (%s)", r.Name, r.Asks()))
+	}
+	return "the placement rule " + strings.Join(names, " or ") + "; see: metactl scheduler rule list"
+}

@@ -1,0 +1,88 @@
+package moves
+
+import (
+	"slices"
+
+	"github.com/metasrv/metasrv"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	"github.com/metasrv/metasrv/scheduler"
+	"github.com/metasrv/metasrv/scheduler/observed"
+	"github.com/metasrv/metasrv/scheduler/placement"
+)
+
+// constraints is a region with the nodes and rules that its changes are checked against.
+type constraints struct {
+	*placement.Cluster
+	region placement.Region
+	nodes  []scheduler.NodeLoad
+	rules  []placement.Rule
+}
+
+// constraints returns the constraints of a region as they are now. Of the load of a node, only the
+// reservations count, because the rates of one heartbeat say little.
+func (s *planner) constraints(region *storagepb.RegionRecord) (c constraints, err error) {
+	if c.nodes, err = s.loads(region, nil); err != nil {
+		return c, err
+	}
+	if c.rules, err = s.Rules(metasrv.RegionID(region.RegionId).Table()); err != nil {
+		return c, err
+	}
+	reserved, err := s.reserved(region)
+	if err != nil {
+		return c, err
+	}
+	c.Cluster, c.region = scheduler.Constraints(c.nodes, c.rules)
+	for i := range c.Nodes {
+		c.Nodes[i].Used = c.Nodes[i].Reserved
+	}
+	c.region.Size, c.region.Reserved = float64(s.size(region)), placement.Throughput{RCUs: float64(reserved.RCUs), WCUs: float64(reserved.WCUs)}
+	for _, r := range region.Replicas {
+		switch i := c.position(r.NodeId); {
+		case i < 0:
+		case metasrv.NodeID(r.NodeId) == observed.LeaderNode(region):
+			c.region.Replicas = slices.Insert(c.region.Replicas, 0, i)
+		default:
+			c.region.Replicas = append(c.region.Replicas, i)
+		}
+	}
+	return c, nil
+}
+
+// position returns the position of a node, or -1.
+func (c *constraints) position(node uint64) int {
+	return slices.IndexFunc(c.nodes, func(n scheduler.NodeLoad) bool { return uint64(n.ID) == node })
+}
+
+// check returns the verdict on a new replica on a node. leaves is the node of the replica that it
+// replaces, or 0. If leads is true, the node only gets the leadership.
+func (c *constraints) check(leaves, node uint64, leads bool) (placement.Verdict, error) {
+	from, to := c.position(leaves), c.position(node)
+	switch {
+	case to < 0:
+		return placement.Verdict{}, metasrv.ErrNodeNotFound.With("node %d is not a registered datanode that keeps leases", node)
+	case leads:
+		return c.Check(&c.region, placement.Lead(to)), nil
+	case from < 0:
+		return c.Check(&c.region, placement.Add(to)), nil
+	}
+	return c.Check(&c.region, placement.Move(from, to)), nil
+}
+
+// checkNamed returns an error if a node that a person has named must not get a replica of a region.
+func (s *planner) checkNamed(region *storagepb.RegionRecord, leaves, node uint64) error {
+	c, err := s.constraints(region)
+	if err != nil {
+		return err
+	}
+	verdict, err := c.check(leaves, node, false)
+	switch {
+	case err != nil:
+		return err
+	case verdict.Violates.Has(placement.DiskSpace):
+		return metasrv.ErrTooFewDatanodes.With("node %d can't take a replica of region %s: %s", node, metasrv.RegionID(region.RegionId), placement.DiskSpace)
+	case verdict.Violates.Has(placement.LabelRules):
+		return metasrv.ErrTooFewDatanodes.With("node %d can't take a replica of region %s: it is forbidden by %s",
+			node, metasrv.RegionID(region.RegionId), scheduler.NameRules(c.rules))
+	}
+	return nil
+}

@@ -1,0 +1,93 @@
+package moves
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/procedure"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/scheduler/observed"
+)
+
+// ErrBudget means that a copy has to wait for other copies.
+var ErrBudget = errors.New("the limits of copies are reached")
+
+// Execute creates the procedure of an ADMITTED decision to move a replica or a region leader. It
+// first checks the constraints of placement and the budget of copies, as they are now. The command
+// also makes the decision RUNNING, and is refused if the decision isn't ADMITTED. So a decision is
+// executed at most once.
+func (d *Loop) Execute(ctx context.Context, decision *metasrvpb.Decision) error {
+	leads := decision.Kind == metasrvpb.DecisionKind_DECISION_KIND_TRANSFER_LEADER
+	req := &metasrvpb.StartProcedureRequest{Reason: decision.Reason, Procedure: &metasrvpb.StartProcedureRequest_TransferRegionLeader{
+		TransferRegionLeader: &metasrvpb.TransferRegionLeader{RegionId: decision.RegionId, ToNodeId: decision.ToNodeId},
+	}}
+	if !leads {
+		leave, err := d.copier.enter(ctx)
+		if err != nil {
+			return err
+		}
+		defer leave()
+		req.Procedure = &metasrvpb.StartProcedureRequest_MigrateRegion{MigrateRegion: &metasrvpb.MigrateRegion{
+			RegionId: decision.RegionId, FromNodeId: decision.FromNodeId, ToNodeId: decision.ToNodeId,
+		}}
+	}
+	seen := d.observe(ctx, d.View(), nil)
+	command, err := seen.command(req)
+	if err != nil {
+		return err
+	}
+	region, err := seen.region(decision.RegionId)
+	if err != nil {
+		return err
+	}
+	if err := seen.allows(region, decision, leads); err != nil {
+		return err
+	}
+	command.Spec.DecisionId, command.Spec.Automatic = decision.DecisionId, true
+	if leads {
+		return d.Propose(ctx, storagepb.CommandKind_COMMAND_KIND_CREATE_PROCEDURE, command)
+	}
+	if err := d.affords(seen, region, metasrv.NodeID(decision.ToNodeId)); err != nil {
+		return err
+	}
+	if err := d.Propose(ctx, storagepb.CommandKind_COMMAND_KIND_CREATE_PROCEDURE, command); err != nil {
+		return err
+	}
+	d.copier.spend(seen.size(region))
+	return nil
+}
+
+// allows returns ErrTooFewDatanodes if a decision would violate a constraint of placement.
+func (s *planner) allows(region *storagepb.RegionRecord, d *metasrvpb.Decision, leads bool) error {
+	c, err := s.constraints(region)
+	if err != nil {
+		return err
+	}
+	verdict, err := c.check(d.FromNodeId, d.ToNodeId, leads)
+	if err != nil || verdict.Allowed() {
+		return err
+	}
+	return metasrv.ErrTooFewDatanodes.With("node %d doesn't fit any more: %s", d.ToNodeId, verdict.Violates)
+}
+
+// affords returns ErrBudget if a copy of a region to a node has to wait.
+func (d *Loop) affords(seen *planner, region *storagepb.RegionRecord, target metasrv.NodeID) error {
+	var running []*storagepb.ProcedureRecord
+	for r, err := range procedure.Running(seen.View) {
+		if err != nil {
+			return err
+		}
+		running = append(running, r)
+	}
+	budget, err := d.Budget(seen.Cluster, running)
+	if err != nil {
+		return err
+	}
+	if why := budget.Wait(observed.LeaderNode(region), target); why != "" {
+		return fmt.Errorf("%w: %s", ErrBudget, why)
+	}
+	return nil
+}

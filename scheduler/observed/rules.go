@@ -1,0 +1,29 @@
+package observed
+
+import (
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/catalog"
+	"github.com/metasrv/metasrv/scheduler/decision"
+	"github.com/metasrv/metasrv/scheduler/placement"
+)
+
+// Scheduling returns the settings of the scheduler.
+func (c *Cluster) Scheduling() (_ decision.Settings, err error) {
+	if c.scheduling.SchedulerSettings == nil {
+		c.scheduling, err = decision.SettingsOf(c.View)
+	}
+	return c.scheduling, err
+}
+
+// Rules returns the placement rules of a table.
+func (c *Cluster) Rules(id metasrv.TableID) ([]placement.Rule, error) {
+	settings, err := c.Scheduling()
+	if err != nil || len(settings.Rules) == 0 {
+		return nil, err
+	}
+	table, err := catalog.Stored(c.View, id)
+	if err != nil {
+		return nil, err
+	}
+	return placement.Rules(settings.Rules).Of(table.Name), nil
+}
