@@ -1,6 +1,7 @@
 package heartbeat
 
 import (
+	"cmp"
 	"time"
 
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -26,6 +27,8 @@ type beat struct {
 	repeated bool
 	// group is the node's report about its group.
 	group GroupReport
+	// implausible names a figure that was dropped, if a log line about it is due.
+	implausible string
 }
 
 // leaseKind says under which leases a node writes. A heartbeat without a report gets no lease, so
@@ -71,12 +74,18 @@ func (t *Tracker) observe(now time.Time, s *stream, lease leaseKind, req *metasr
 	b.group = h.group.take(req)
 	if req.GetNode() != nil || h.readLoad == 0 {
 		h.readLoad = readLoadOf(req.GetNode().GetCapacity())
+		h.screen.capacity = req.GetNode().GetCapacity()
 	}
 	// The early public protocol has only full lists.
 	full := req.GetFullReport() || s.legacy
 	b.unlisted = b.digested && b.said != 0 && !full && len(h.reports)+len(req.GetRegionStats()) == 0
 	if !b.unlisted || req.GetNodeStat() != nil {
-		h.report(t.cfg, now, req, full)
+		if wrong := h.report(t.cfg, now, req, full); wrong != "" {
+			t.counters.Implausible.Add(1)
+			if h.screen.mayLog(now) {
+				b.implausible = wrong
+			}
+		}
 	}
 	h.inventory.take(req, h.reports)
 	b.digest = h.digest
@@ -106,16 +115,17 @@ func (s *stream) number(sequence uint64, a *Anomalies) (repeated bool) {
 	return false
 }
 
-// report records the statistics in a heartbeat.
-func (h *heard) report(cfg Config, now time.Time, req *metasrvpb.HeartbeatRequest, full bool) {
+// report records the statistics in a heartbeat, without the implausible ones. It returns one of
+// those in words, or "".
+func (h *heard) report(cfg Config, now time.Time, req *metasrvpb.HeartbeatRequest, full bool) (wrong string) {
 	var elapsed time.Duration
 	if !h.lastReport.IsZero() {
 		elapsed = now.Sub(h.lastReport)
 	}
 	h.lastReport = now
 	h.period, h.periodEnd = cfg.period(req.GetReportInterval(), h.periodEnd, elapsed, &h.anomalies)
+	wrong = h.screen.clean(req, cmp.Or(h.period, cfg.Interval), h.stat, h.reports, now)
 	if stat := req.GetNodeStat(); stat != nil {
-		sanitize(stat)
 		h.stat = stat
 		h.rates = Rates{
 			RCUs: perSecond(stat.Rcus, h.period), WCUs: perSecond(stat.Wcus, h.period), CCUs: perSecond(stat.Ccus, h.period),
@@ -136,4 +146,5 @@ func (h *heard) report(cfg Config, now time.Time, req *metasrvpb.HeartbeatReques
 	if !h.everything {
 		h.addDirty(d.tables...)
 	}
+	return wrong
 }

@@ -12,6 +12,8 @@ type Counters struct {
 	// Mismatches counts requests whose digest differs from the digest of the reports that metasrv
 	// has.
 	Mismatches atomic.Uint64
+	// Implausible counts requests of which figures were dropped.
+	Implausible atomic.Uint64
 	// FullAsked counts answers that asked for a full report.
 	FullAsked atomic.Uint64
 	// Grants counts leases that rest on compared reports. Presumed counts leases that rest on the

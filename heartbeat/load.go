@@ -1,6 +1,7 @@
 package heartbeat
 
 import (
+	"cmp"
 	"math"
 	"time"
 
@@ -30,14 +31,16 @@ type readLoad float64
 // units in a second as read units with the same weight. If it doesn't say how many, the weight is
 // 1.
 func readLoadOf(c *metasrvpb.Capacity) readLoad {
-	ccus := c.GetCcusPerSecond()
-	if ccus == 0 {
-		ccus = 1000 * uint64(c.GetCpuCores())
-	}
+	ccus := ccusOf(c)
 	if ccus == 0 || c.GetRcusPerSecond() == 0 {
 		return 1
 	}
 	return readLoad(float64(c.GetRcusPerSecond()) / float64(ccus))
+}
+
+// ccusOf returns the compute units that a node can serve in a second, or 0 if that is unknown.
+func ccusOf(c *metasrvpb.Capacity) uint64 {
+	return cmp.Or(c.GetCcusPerSecond(), 1000*uint64(c.GetCpuCores()))
 }
 
 // of returns the read load in read units. Each read takes CPU time too, so the larger part counts,

@@ -51,8 +51,9 @@ func TestUnitsAreTakenOnce(t *testing.T) {
 	want("without another one", 3*time.Second, 0, 0)
 	report(4*time.Second, false)
 	want("after an idle second", 3*time.Second, 0, 0, 0, 0, 0)
-	report(5*time.Second, false, 1<<32-1)
-	report(6*time.Second, false, 1<<32-1)
+	for second := range time.Duration(100) {
+		report((5+second)*time.Second, false, maxRate)
+	}
 	if units := tracker.TakeRegionUnits(nil, 1, start); units[0].RCUs != 1<<32-1 {
 		t.Errorf("the count wraps: %d", units[0].RCUs)
 	}
@@ -70,7 +71,7 @@ func TestComputeUnitsCountAsReads(t *testing.T) {
 		"much data":                {&metasrvpb.Capacity{RcusPerSecond: 8000, CcusPerSecond: 2000}, 100, 20, 100},
 		"much computing":           {&metasrvpb.Capacity{RcusPerSecond: 8000, CcusPerSecond: 2000}, 100, 30, 120},
 		"a capacity in cores":      {&metasrvpb.Capacity{RcusPerSecond: 8000, CpuCores: 4}, 100, 60, 120},
-		"more than can be counted": {nil, 0, 1 << 60, 1<<32 - 1},
+		"more than can be counted": {&metasrvpb.Capacity{RcusPerSecond: 1 << 40, CcusPerSecond: 100}, 0, 100, 1<<32 - 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			tracker := newTracker(t)

@@ -47,6 +47,9 @@ type NodeStatus struct {
 	Unreached time.Time
 	// Unable says why the node is avoided, or is "" if it isn't. See Tracker.NoteInability.
 	Unable string
+	// Implausible names the latest wrong figure of a node that keeps sending wrong reports.
+	// Otherwise it is "".
+	Implausible string
 	// Retry says that the node hasn't failed to create a replica within the last minute. If the
 	// node is avoided, it may get a replica that no other node can take.
 	Retry bool
@@ -131,6 +134,7 @@ func (t *Tracker) fill(s *NodeStatus, record *storagepb.NodeRecord, now time.Tim
 	s.Anomalies = h.anomalies
 	s.Group = h.group.GroupReport
 	s.Unable = h.inability.at(now)
+	s.Implausible = h.screen.complaint(now)
 	s.Retry = now.Sub(h.inability.refused) >= creationPause
 	if now.Sub(h.unreached) < unreachedFor {
 		s.Unreached = h.unreached

@@ -100,6 +100,9 @@ func (s *Session) HandleBeat(ctx context.Context, req *metasrvpb.HeartbeatReques
 		return nil, err
 	}
 	s.last = b
+	if b.implausible != "" {
+		s.log.Warn("node reported implausible figures, which were dropped", "example", b.implausible)
+	}
 	s.cfg.Tracker.noteReplies(s.stream, req.GetInstructionReplies())
 	s.logReplies(req.GetInstructionReplies())
 	if reports := req.GetWrongAddresses(); len(reports) > 0 {

@@ -75,6 +75,7 @@ type heard struct {
 	// found is the index of the last report that Region returned.
 	found     int
 	anomalies Anomalies
+	screen    screen
 	group     groupSide
 	inventory inventory
 	inability inability

@@ -39,6 +39,7 @@ func (m *heartbeatMetrics) register(r prometheus.Registerer) {
 		{"heartbeat_requests_superseded_total", "Heartbeats that were left without an answer because a newer one of their node was there.", nil, &m.Superseded},
 		{"heartbeat_region_reports_total", "Replicas that were reported in heartbeats, each time one was.", nil, &m.Lines},
 		{"heartbeat_digest_mismatches_total", "Heartbeats whose digest was not that of the reports before.", nil, &m.Mismatches},
+		{"heartbeat_implausible_reports_total", "Heartbeats of which implausible figures were dropped.", nil, &m.Implausible},
 		{"heartbeat_full_reports_asked_total", "Answers that asked for a full report.", nil, &m.FullAsked},
 		{"lease_grants_total", "Leases granted to nodes: by what they report, or by its digest alone.", prometheus.Labels{"by": "report"}, &m.Grants},
 		{"lease_grants_total", "Leases granted to nodes: by what they report, or by its digest alone.", prometheus.Labels{"by": "digest"}, &m.Presumed},

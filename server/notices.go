@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv/certs"
+	"github.com/metasrv/metasrv/heartbeat"
 	"github.com/metasrv/metasrv/internal/health"
 	"github.com/metasrv/metasrv/raftfsm/machine"
 	"github.com/metasrv/metasrv/scheduler/control"
@@ -40,6 +41,10 @@ func (s *services) notices(now time.Time) (notices []string) {
 		}
 		if r := t.risks.Load(); r != nil {
 			notices = append(notices, riskNotices(r)...)
+		}
+		nodes, _ := t.Tracker.Nodes(s.node.View(), now) // a damaged record fails each list of nodes
+		if nodes = slices.DeleteFunc(nodes, func(n heartbeat.NodeStatus) bool { return n.Implausible == "" }); len(nodes) > 0 {
+			notices = append(notices, health.ReportsImplausible(nodes[0].ID, nodes[0].Implausible, len(nodes)-1).String())
 		}
 		if p := t.progress.Load(); p != nil && p.longest.For > standstillLimit {
 			notices = append(notices, health.ProcedureStandsStill(p.longest.ProcedureID, p.longest.For).String())

@@ -67,6 +67,9 @@ func exampleProblems() map[string][]health.Problem {
 		"PromotionDue":      {health.PromotionDue("m4")},
 		"NodesShareAddress": {health.NodesShareAddress([]metasrv.NodeID{1, 2}, "10.0.0.4:4001")},
 		"ClientsMissMember": {health.ClientsMissMember("m1", "10.0.0.1:3002")},
+		"ReportsImplausible": {
+			health.ReportsImplausible(1, "4294967290 WCUs in 1s", 2),
+		},
 		"OtherAtNodeAddress": {
 			health.OtherAtNodeAddress(1, "10.0.0.4:4001", true, 101, "node 7 has this address", 0),
 			health.OtherAtNodeAddress(1, "10.0.0.4:4001", false, 101, "node 7 has this address", 2),

@@ -199,6 +199,16 @@ func RegionsInOneZone(n uint64, region metasrv.RegionID, zone string, from, to m
 	}
 }
 
+// ReportsImplausible is about a node that keeps sending wrong figures. example is one of the
+// figures. more counts further nodes with this problem.
+func ReportsImplausible(node metasrv.NodeID, example string, more int) Problem {
+	text := fmt.Sprintf("node %d keeps reporting implausible figures, such as %s", node, example)
+	if more > 0 {
+		text += fmt.Sprintf(". The same holds for %s", plural(uint64(more), "more node"))
+	}
+	return Problem{text, fmt.Sprintf("They are dropped. Look at the counters of the node, and at the capacity that it states: metactl node get %d", node)}
+}
+
 // DropsWait is about dropped tables whose replicas are on datanodes that are down. node is one of
 // these datanodes.
 func DropsWait(tables uint64, node metasrv.NodeID) Problem {
