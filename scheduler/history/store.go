@@ -94,10 +94,17 @@ func (s *Store) apply(r *peerpb.LoadRecord) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.journal.add(r)
-	if s.since == 0 {
-		s.since = began
-	}
+	s.since = knownSince(s.since, began, r.GetEnd())
 	s.until = r.GetEnd()
+}
+
+// knownSince returns since when a load is known after a record of the time from began to end. since
+// is the previous value, or 0. A value after the record comes from a clock that was ahead.
+func knownSince(since, began, end int64) int64 {
+	if since == 0 || since > end {
+		return began
+	}
+	return since
 }
 
 // latest returns the number of the last record.
@@ -121,7 +128,7 @@ func (s *Store) applyMinute(r *peerpb.LoadRecord, m *peerpb.MinuteLoads) {
 			s.nodes[metasrv.NodeID(id)] = n
 		}
 		if n.number < r.GetNumber() {
-			n.number = r.GetNumber()
+			n.number, n.since = r.GetNumber(), knownSince(n.since, start, r.GetEnd())
 			n.add(Interval{Start: start, Mean: load.Load{Read: loads[0], Write: loads[1]}, Peak: load.Load{Read: loads[2], Write: loads[3]}})
 		}
 		loads = loads[4:]
@@ -169,6 +176,7 @@ func (s *Store) applyTable(r *peerpb.LoadRecord, id metasrv.TableID, loads []byt
 		return // the record was in the copy
 	}
 	t.number, t.observed = r.GetNumber(), r.GetEnd()
+	t.since = knownSince(t.since, r.GetEnd()-load.Window, r.GetEnd())
 	if regions := len(loads) / packedBytes; len(t.histories) != regions || s.lent > 0 {
 		t.resize(regions) // also for readers that have the present histories
 	}
@@ -226,13 +234,17 @@ func (s *Store) applyWindowEnd(r *peerpb.LoadRecord, w *peerpb.WindowEnd) {
 		s.skipped = false
 		return // the missing records may have had what seems to be gone
 	}
+	// A history with a later time is gone too, unless it was copied after this record. Its time
+	// comes from a clock that was ahead.
 	for id, t := range s.tables {
-		if t.observed < end {
+		if t.observed != end && t.number < r.GetNumber() {
 			delete(s.tables, id)
 			s.sorted = nil
 		}
 	}
-	maps.DeleteFunc(s.busy, func(_ metasrv.RegionID, b *busyRegion) bool { return b.Last < end-load.Window })
+	maps.DeleteFunc(s.busy, func(_ metasrv.RegionID, b *busyRegion) bool {
+		return (b.Last < end-load.Window || b.Last > end) && b.Number < r.GetNumber()
+	})
 }
 
 // measured returns the loads of the nodes in a short window, or nil if the minutes have them. It
