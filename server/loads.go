@@ -15,6 +15,9 @@ type memberAsker interface {
 
 // followLoads copies what the metasrv leader records about loads, until ctx ends.
 func (s *services) followLoads(ctx context.Context) error {
+	if !s.pastFile.await(ctx) {
+		return nil
+	}
 	s.past.Follow(ctx, func() history.Ask {
 		if leader := s.leaderElsewhere(); leader != nil {
 			return s.askLoads(leader.GetId())
@@ -39,6 +42,9 @@ func (s *services) askLoads(member string) history.Ask {
 // recordLoads records the loads of a term. A member that has just started may become the metasrv
 // leader before it has copied the past, so it asks the other members first.
 func (s *services) recordLoads(ctx context.Context, l *history.Loop) {
+	if !s.pastFile.await(ctx) {
+		return
+	}
 	var others []history.Ask
 	for _, m := range s.node.Members() {
 		if id := m.Record.GetId(); id != s.memberID {

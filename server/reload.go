@@ -13,6 +13,7 @@ var reloads = map[string]func(s *Server, next *Config){
 	"min-free-disk": func(s *Server, next *Config) {
 		if node, ok := s.services.node.(*raftfsm.Node); ok { // simulated nodes have no disk
 			node.SetMinFreeDisk(next.MinFreeDisk)
+			s.services.pastFile.floor.Store(next.MinFreeDisk)
 		}
 	},
 	"leader-priority": func(s *Server, next *Config) {

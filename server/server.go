@@ -88,6 +88,7 @@ func start(cfg Config, open nodeOpener) (_ *Server, err error) {
 		return nil, err
 	}
 	s := &Server{cfg: cfg, services: &services{memberID: cfg.NodeID, started: time.Now(), log: cfg.Logger, routes: newEncoder(), stop: newOrderlyStop(), past: history.NewStore(), resumeTime: resumeTime}}
+	s.services.pastFile.read = make(chan struct{})
 	s.services.readiness = s.readiness
 	s.services.answers = newAnswers()
 	s.services.answers.callers.files = openFileBudget()
@@ -181,6 +182,10 @@ func (s *Server) serve() {
 	s.background.Go(func() error { return s.compareFlags(s.failed) })
 	s.background.Go(func() error { return s.watchNode(s.failed) })
 	s.background.Go(func() error { return s.services.followLoads(s.failed) })
+	s.background.Go(func() error {
+		s.keepLoads(s.failed)
+		return nil
+	})
 }
 
 func (s *Server) newGRPC() *grpcServers {

@@ -39,6 +39,8 @@ type services struct {
 	term atomic.Pointer[term]
 	// past has the loads that this member knows.
 	past *history.Store
+	// pastFile has past in the data folder.
+	pastFile loadsFile
 	// stop ends the waiting calls when the member stops.
 	stop *orderlyStop
 	// helpers has the goroutines that read or write streams, or withdraw claims. They end with

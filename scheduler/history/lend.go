@@ -35,7 +35,7 @@ func (l Lent) Table(id metasrv.TableID) []*load.History {
 func (l Lent) Observed(from time.Time) bool {
 	l.store.mu.Lock()
 	defer l.store.mu.Unlock()
-	return l.store.observed > 0 && l.store.since <= from.Unix()
+	return l.store.observed > 0 && !l.store.stale && l.store.since <= from.Unix()
 }
 
 // Return ends the access. Histories from Table must not be used after it.

@@ -10,7 +10,7 @@ import (
 	"github.com/metasrv/metasrv/scheduler/load"
 )
 
-// Store has the loads that a member knows. It lasts as long as the process. The Loop fills it while
+// Store has the loads that a member knows. Save and Load outlast a restart. The Loop fills it while
 // the member is the metasrv leader, and Follow fills it otherwise.
 type Store struct {
 	mu     sync.Mutex // guards the fields below
@@ -26,6 +26,8 @@ type Store struct {
 	journal      journal
 	// skipped says that records of the present load.Window are missing.
 	skipped bool
+	// stale says that the loads were saved long ago, and that no window has ended since.
+	stale bool
 	// unfinished is a copy that ended with an error, or nil.
 	unfinished *copying
 	// lent counts the readers of Lend. Histories that they may have are copied before a change.
@@ -229,7 +231,7 @@ func (s *Store) applyWindowEnd(r *peerpb.LoadRecord, w *peerpb.WindowEnd) {
 			n.window = r.GetNumber()
 		}
 	}
-	s.observed = end
+	s.observed, s.stale = end, false
 	if s.skipped {
 		s.skipped = false
 		return // the missing records may have had what seems to be gone

@@ -1,0 +1,111 @@
+package history
+
+import (
+	"bufio"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"time"
+
+	"google.golang.org/protobuf/encoding/protodelim"
+
+	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
+)
+
+const (
+	// savedMagic begins a saved store. It changes with the layout: a savedHeader, histories with
+	// their lengths, and the CRC-32 of all that.
+	savedMagic = "msloads1"
+	// staleAfter is the age from which saved loads don't describe the present.
+	staleAfter = time.Hour
+)
+
+// Origin is an incarnation of a cluster. Ids of tables and numbers of records mean nothing in
+// another one.
+type Origin struct{ Cluster, Incarnation uint64 }
+
+type savedHeader struct {
+	Magic                  [len(savedMagic)]byte
+	Format                 uint32
+	Origin                 Origin
+	Latest                 uint64
+	Since, Until, Observed int64
+}
+
+// Latest returns the number of the last record in the store, or 0.
+func (s *Store) Latest() uint64 { return s.latest() }
+
+// Save writes the store in small parts. Records may be added meanwhile, as during a copy.
+func (s *Store) Save(w io.Writer, origin Origin) error {
+	s.mu.Lock()
+	header := savedHeader{[len(savedMagic)]byte([]byte(savedMagic)), format, origin, s.journal.latest, s.since, s.until, s.observed}
+	s.mu.Unlock()
+	sum := crc32.NewIEEE()
+	out := bufio.NewWriterSize(io.MultiWriter(w, sum), responseBytes)
+	if _, err := out.Write(encode(&header)); err != nil {
+		return err
+	}
+	for part := s.historiesAfter(&peerpb.LoadKey{}); len(part) > 0; part = s.historiesAfter(part[len(part)-1].GetKey()) {
+		for _, h := range part {
+			if _, err := protodelim.MarshalTo(out, h); err != nil {
+				return err
+			}
+		}
+	}
+	if err := out.Flush(); err != nil {
+		return err
+	}
+	return binary.Write(w, binary.LittleEndian, sum.Sum32())
+}
+
+// Load fills a new store with what Save has written, before any record is added. After an error the
+// store is unchanged. It is an error if the data is damaged, or has another origin or format.
+func (s *Store) Load(ctx context.Context, r io.Reader, size int64, origin Origin) error {
+	sum := crc32.NewIEEE()
+	in := bufio.NewReaderSize(io.TeeReader(io.LimitReader(r, size-crc32.Size), sum), responseBytes)
+	var header savedHeader
+	switch err := binary.Read(in, binary.LittleEndian, &header); {
+	case err != nil:
+		return fmt.Errorf("read the header: %w", err)
+	case string(header.Magic[:]) != savedMagic || header.Format != format:
+		return errForeign
+	case header.Origin != origin:
+		return fmt.Errorf("the loads belong to incarnation %d of cluster %d", header.Origin.Incarnation, header.Origin.Cluster)
+	}
+	read := NewStore()
+	if err := read.installAll(ctx, in); err != nil {
+		return err
+	}
+	var want uint32
+	if err := binary.Read(r, binary.LittleEndian, &want); err != nil || want != sum.Sum32() {
+		return errors.New("the checksum is wrong")
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.nodes, s.tables, s.busy, s.sorted = read.nodes, read.tables, read.busy, nil
+	s.since, s.until, s.observed = header.Since, header.Until, header.Observed
+	s.journal = journal{latest: header.Latest, forgotten: header.Latest}
+	s.stale = time.Since(time.Unix(header.Until, 0)).Abs() > staleAfter
+	return nil
+}
+
+// installAll installs histories until the input ends.
+func (s *Store) installAll(ctx context.Context, in *bufio.Reader) error {
+	for ctx.Err() == nil {
+		h := &peerpb.LoadHistory{}
+		err := protodelim.UnmarshalFrom(in, h)
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err == nil {
+			err = s.install(h)
+		}
+		if err != nil {
+			return fmt.Errorf("read a history: %w", err)
+		}
+	}
+	return ctx.Err()
+}
