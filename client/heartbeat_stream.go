@@ -300,6 +300,7 @@ func (s *heartbeatStream) handle(response *metasrvpb.HeartbeatResponse, learned 
 	for _, payload := range response.GetPayload() {
 		s.worker.offer(payload)
 	}
+	t.copies.SetLimit(response.GetCopyBytesPerSecond())
 	s.takeQuestions(response)
 	s.takeLease(response)
 	s.takeGroup(response)

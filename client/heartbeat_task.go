@@ -152,6 +152,7 @@ type HeartbeatTask struct {
 	groupNews chan struct{}
 	// outage is used by the receiving goroutine of a stream, and by Run between streams.
 	outage outage
+	copies CopyLimiter
 
 	mu          sync.Mutex
 	incarnation uint64

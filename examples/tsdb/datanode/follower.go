@@ -36,10 +36,12 @@ var errNotStored = errors.New("the region leader can't record the new replica, b
 // follower is the region leader's view of another replica. A goroutine sends the log to the
 // replica.
 type follower struct {
-	l    *leadership
-	id   uint64
-	ctx  context.Context //nolint:containedctx // the life of the goroutine
-	stop context.CancelFunc
+	l  *leadership
+	id uint64
+	// backlog is the end of the log when the leader learned of the replica.
+	backlog uint64
+	ctx     context.Context //nolint:containedctx // the life of the goroutine
+	stop    context.CancelFunc
 
 	// l.mu guards the fields below.
 	peer *metasrvpb.Peer
@@ -67,7 +69,7 @@ type follower struct {
 }
 
 func newFollower(l *leadership, id uint64) *follower {
-	f := &follower{l: l, id: id}
+	f := &follower{l: l, id: id, backlog: l.last}
 	f.ctx, f.stop = context.WithCancel(l.ctx)
 	return f
 }
@@ -131,6 +133,7 @@ func (f *follower) step() error {
 	known, next, last, changed, peer := f.known, f.confirmed+1, f.l.last, f.l.changed, f.peer
 	recent := f.l.recent
 	f.l.mu.Unlock()
+	limited := f.isBacklog(next)
 	switch {
 	case !known && !f.isStored():
 		select {
@@ -148,15 +151,22 @@ func (f *follower) step() error {
 		case <-f.ctx.Done():
 		}
 		return nil
-	case recent != nil && recent.Previous.Seq+1 == next:
+	case !limited && recent != nil && recent.Previous.Seq+1 == next:
 		return f.confirm(f.send(peer, recent.Previous, recent.Records))
 	}
-	records, previous, err := f.l.region.replica.Log(f.ctx, next, f.pace.size())
+	size := f.pace.size()
+	if limited {
+		size = f.l.region.service.limiter.PartSize(size)
+	}
+	records, previous, err := f.l.region.replica.Log(f.ctx, next, size)
 	if err != nil {
 		return err
 	}
 	if len(records) == 0 {
 		return f.rebuild(peer, errTooFarBehind)
+	}
+	if limited {
+		f.awaitLimit(records)
 	}
 	return f.confirm(f.send(peer, previous, records))
 }

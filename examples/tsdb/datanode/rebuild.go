@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/client"
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
 	"github.com/metasrv/metasrv/examples/tsdb/store"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -48,9 +49,13 @@ func (f *follower) rebuild(peer *metasrvpb.Peer, why error) error {
 		return why
 	}
 	s := l.region.service
+	slots := s.copies
+	if f.isLimited() {
+		slots = s.fills
+	}
 	select {
-	case s.copies <- struct{}{}:
-		defer func() { <-s.copies }()
+	case slots <- struct{}{}:
+		defer func() { <-slots }()
 	case <-f.ctx.Done():
 		return f.ctx.Err()
 	}
@@ -110,10 +115,18 @@ func (f *follower) copyTo(peer *metasrvpb.Peer, path string) (err error) {
 	if err != nil {
 		return err
 	}
+	var limiter *client.CopyLimiter
+	if f.isLimited() {
+		limiter = f.l.region.service.limiter
+	}
 	sent := 0
 	err = stream.Send(&tsdbpb.InstallRequest{Route: f.route()})
 	if err == nil {
-		err = eachPart(file, func(part []byte) error {
+		err = eachPart(file, limiter, func(part []byte) error {
+			stalls.Stop()
+			if err := limiter.Wait(ctx, len(part)); err != nil {
+				return err
+			}
 			stalls.Reset(patience)
 			sent += len(part)
 			return stream.Send(&tsdbpb.InstallRequest{Data: part})
@@ -127,12 +140,12 @@ func (f *follower) copyTo(peer *metasrvpb.Peer, path string) (err error) {
 	return err
 }
 
-// eachPart reads a file to its end and calls fn for each part of copyBytes. It stops at the first
-// error.
-func eachPart(file io.Reader, fn func(part []byte) error) error {
+// eachPart reads a file to its end and calls fn for each part. A part has copyBytes, or less under
+// a low limit. eachPart stops at the first error.
+func eachPart(file io.Reader, limiter *client.CopyLimiter, fn func(part []byte) error) error {
 	buffer := make([]byte, copyBytes)
 	for {
-		n, err := io.ReadFull(file, buffer)
+		n, err := io.ReadFull(file, buffer[:limiter.PartSize(copyBytes)])
 		switch {
 		case errors.Is(err, io.EOF):
 			return nil
@@ -178,6 +191,8 @@ func (s *Service) install(
 		return end, err
 	}
 	defer func() { err = errors.Join(err, in.Discard()) }()
+	g := s.region(r)
+	defer g.received.Store(0)
 	for {
 		part, err := stream.Recv()
 		if errors.Is(err, io.EOF) {
@@ -189,11 +204,11 @@ func (s *Service) install(
 		if _, err := in.Write(part.GetData()); err != nil {
 			return end, err
 		}
+		g.received.Add(uint64(len(part.GetData())))
 	}
 	if err := in.Check(stream.Context()); err != nil {
 		return end, err
 	}
-	g := s.region(r)
 	g.stopLeading(epoch, errHandedOver(g))
 	ctx, cancel := context.WithTimeout(stream.Context(), dropTimeout)
 	defer cancel()

@@ -30,7 +30,7 @@ func TestParts(t *testing.T) {
 			file = io.MultiReader(file, iotest.ErrReader(c.end))
 		}
 		var got []byte
-		err := eachPart(file, func(part []byte) error {
+		err := eachPart(file, nil, func(part []byte) error {
 			got = append(got, part...)
 			return nil
 		})
@@ -39,7 +39,7 @@ func TestParts(t *testing.T) {
 		}
 	}
 	full := errors.New("the other disk is full")
-	if err := eachPart(bytes.NewReader(make([]byte, copyBytes)), func([]byte) error { return full }); !errors.Is(err, full) {
+	if err := eachPart(bytes.NewReader(make([]byte, copyBytes)), nil, func([]byte) error { return full }); !errors.Is(err, full) {
 		t.Errorf("%v, want %v", err, full)
 	}
 }

@@ -2,6 +2,7 @@ package datanode
 
 import (
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/semaphore"
@@ -15,6 +16,8 @@ type region struct {
 	replica *store.Replica
 	// measured is used only by the reports.
 	measured measured
+	// received is the size of an incoming copy. Reports include it, so that metasrv sees progress.
+	received atomic.Uint64
 
 	// reads lets concurrent queries share one check that the replica is complete.
 	reads rounds

@@ -69,6 +69,10 @@ type Service struct {
 	work sync.WaitGroup
 	// copies limits how many copies of replicas are sent at the same time.
 	copies chan struct{}
+	// fills does the same for learners. Their copies obey limiter, so followers must not wait for
+	// them.
+	fills   chan struct{}
+	limiter *client.CopyLimiter
 	// copyPatience is how long a follower may take to accept the next part of a copy.
 	copyPatience time.Duration
 
@@ -96,6 +100,8 @@ type ServiceConfig struct {
 	Security *security.Node
 	// Network connects to other datanodes. The default is TCP.
 	Network Network
+	// CopyLimiter limits what is sent to fill learners. The default is no limit.
+	CopyLimiter *client.CopyLimiter
 	// ReportWrongNode is client.Client.ReportWrongNode. It may be nil.
 	ReportWrongNode func(node metasrv.NodeID, addr string, err error)
 }
@@ -110,7 +116,7 @@ func NewService(c ServiceConfig) (*Service, error) {
 	s := &Service{
 		node: c.Node, store: c.Store, logger: c.Logger, registration: c.Registration, keeper: c.Keeper, journal: j, security: c.Security,
 		ctx: ctx, stop: stop, copies: make(chan struct{}, maxCopies), copyPatience: defaultCopyPatience,
-		regions: map[*store.Replica]*region{},
+		fills: make(chan struct{}, maxCopies), limiter: c.CopyLimiter, regions: map[*store.Replica]*region{},
 	}
 	s.peers = s.newPeers(c)
 	return s, nil

@@ -82,7 +82,7 @@ func (s *Service) report() client.HeartbeatReport {
 		tables[r.Region().Table()] = true
 		stat := &metasrvpb.RegionStat{
 			RegionId: uint64(r.Region()), ReplicaId: uint64(r.ID()), TableName: d.GetTableName(),
-			ApproximateSize: g.measured.size,
+			ApproximateSize: g.measured.size + g.received.Load(),
 		}
 		state := r.State() // one consistent copy
 		stat.ApproximateRows = state.Rows

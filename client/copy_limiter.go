@@ -1,0 +1,88 @@
+package client
+
+import (
+	"context"
+	"sync"
+	"time"
+)
+
+const (
+	// copyStep is the time in which the limit allows one part of a copy.
+	copyStep = 100 * time.Millisecond
+	// leastCopyPart is the size of the smallest part in bytes.
+	leastCopyPart = 1 << 10
+)
+
+// CopyLimiter keeps the copies that a node sends to new replicas within the limit of metasrv. All
+// copies of the node share it. Don't use it for the writes of clients, for their replication, or
+// for followers that catch up. It is safe for concurrent use. A nil or zero CopyLimiter has no
+// limit.
+//
+//	part := next(limiter.PartSize(1 << 20))
+//	if err := limiter.Wait(ctx, len(part)); err != nil { … }
+//	send(part)
+type CopyLimiter struct {
+	mu    sync.Mutex
+	limit uint64
+	// free is the time at which the limit has allowed all bytes so far.
+	free time.Time
+}
+
+// CopyLimiter returns the limiter that follows the limit in the answers to the node's heartbeats.
+func (t *HeartbeatTask) CopyLimiter() *CopyLimiter { return &t.copies }
+
+// SetLimit sets the limit in bytes per second. 0 means no limit. It also applies to calls of Wait
+// in progress.
+func (l *CopyLimiter) SetLimit(bytesPerSecond uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.limit = bytesPerSecond
+}
+
+// Limit returns the limit in bytes per second, or 0 if there is none.
+func (l *CopyLimiter) Limit() uint64 {
+	if l == nil {
+		return 0
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.limit
+}
+
+// PartSize returns the size of the next part of a copy, up to most bytes. With parts of this size,
+// a copy makes steady progress under a low limit.
+func (l *CopyLimiter) PartSize(most int) int {
+	limit := l.Limit()
+	if limit == 0 {
+		return most
+	}
+	return int(min(float64(most), max(float64(limit)*copyStep.Seconds(), leastCopyPart)))
+}
+
+// Wait waits until the node may send a number of bytes, or returns the error of ctx. Call it before
+// the timeout of the request begins.
+func (l *CopyLimiter) Wait(ctx context.Context, bytes int) error {
+	for bytes > 0 && l.Limit() > 0 {
+		part := l.PartSize(bytes)
+		if !pause(ctx, l.reserve(part)) {
+			break
+		}
+		bytes -= part
+	}
+	return ctx.Err()
+}
+
+// reserve returns how long the sender of some bytes must wait.
+func (l *CopyLimiter) reserve(bytes int) time.Duration {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.limit == 0 {
+		return 0
+	}
+	now := time.Now()
+	if earliest := now.Add(-copyStep); l.free.Before(earliest) {
+		l.free = earliest // the time of sending the previous part counts
+	}
+	l.free = l.free.Add(time.Duration(float64(bytes) / float64(l.limit) * float64(time.Second)))
+	return max(0, l.free.Sub(now))
+}
