@@ -206,7 +206,8 @@ func ReportsImplausible(node metasrv.NodeID, example string, more int) Problem {
 	if more > 0 {
 		text += fmt.Sprintf(". The same holds for %s", plural(uint64(more), "more node"))
 	}
-	return Problem{text, fmt.Sprintf("They are dropped. Look at the counters of the node, and at the capacity that it states: metactl node get %d", node)}
+	return Problem{text, fmt.Sprintf("They are dropped. Look at its counters and its stated capacity: metactl node get %d. "+
+		"If they can't be corrected, move its replicas away: metactl node drain %d", node, node)}
 }
 
 // DropsWait is about dropped tables whose replicas are on datanodes that are down. node is one of
