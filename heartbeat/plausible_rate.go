@@ -10,8 +10,8 @@ const (
 	// maxCount and maxRate are more capacity units than any node serves in a report and in a
 	// second. A counter of 32 bits that has wrapped is above maxCount.
 	maxCount, maxRate = 1 << 30, 1e8
-	// A rate is a jump if it exceeds jumpFactor times the node's recent peak, and also freeCapacities
-	// times the node's capacity. freeRate takes the place of the latter if there is no capacity.
+	// A rate is a jump if it exceeds jumpFactor times the node's recent peak, and freeCapacities
+	// times the node's capacity. Without a capacity, the second limit is freeRate.
 	jumpFactor, freeCapacities, freeRate = 5, 2, 1000
 	// peakHalfLife is how fast the recent peak decays.
 	peakHalfLife = time.Hour
