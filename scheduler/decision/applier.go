@@ -18,8 +18,8 @@ import (
 const (
 	// Since is the command version that introduced decisions.
 	Since = 3
-	// ControlsSince is the command version that introduced pauses, excluded tables, and the
-	// minimum and maximum of datanodes.
+	// ControlsSince is the command version that introduced pauses, excluded tables, the minimum and
+	// maximum of datanodes, the mark of a policy that was set back, and details of advice.
 	ControlsSince = 4
 	// MaxOpen is the largest number of open decisions. More are ignored.
 	MaxOpen = 1000
@@ -40,10 +40,20 @@ const (
 // NewApplier returns the applier of decisions and of the settings of the scheduler.
 func NewApplier() state.Applier {
 	return state.NewApplier(
-		state.On(storagepb.CommandKind_COMMAND_KIND_RECORD_DECISIONS, record).Since(Since),
+		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_RECORD_DECISIONS, record).Since(Since), recordNeeds),
 		state.On(storagepb.CommandKind_COMMAND_KIND_REVIEW_DECISION, review).Since(Since),
 		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SCHEDULER, configure).Since(Since), configureNeeds),
 	)
+}
+
+// recordNeeds returns the command version that a RecordDecisions needs because of its fields.
+func recordNeeds(cmd *storagepb.RecordDecisions) uint32 {
+	for _, d := range cmd.GetDecisions() {
+		if d.GetAwaitsAcceptance() || d.GetRetryAtMs() != 0 || d.GetDatanodes() != 0 || d.GetCause() != 0 {
+			return ControlsSince
+		}
+	}
+	return 0
 }
 
 // record creates and changes decisions. It ignores a change of a decision that has changed since

@@ -5,6 +5,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
@@ -12,7 +13,7 @@ import (
 // MaxExcludedTables is the largest number of tables that can be excluded from moves.
 const MaxExcludedTables = 1000
 
-func setPause(s *metasrvpb.SchedulerSettings, p *metasrvpb.SchedulerPause) error {
+func setPause(r *storagepb.SchedulerRecord, p *metasrvpb.SchedulerPause, now state.LeaderTime) error {
 	switch {
 	case p.GetDurationMs() > uint64(MaxRest.Milliseconds()): //nolint:gosec // positive
 		return metasrv.InvalidArgument("pause.duration_ms", "is %d; it can be at most %d (30 days), or 0 for a pause without an end",
@@ -20,20 +21,21 @@ func setPause(s *metasrvpb.SchedulerSettings, p *metasrvpb.SchedulerPause) error
 	case len(p.GetReason()) > MaxTextBytes:
 		return metasrv.InvalidArgument("pause.reason", "has %d bytes, but can have at most %d", len(p.GetReason()), MaxTextBytes)
 	}
-	s.Pause = p
+	r.Settings.Pause, r.PausedAtMs = p, uint64(now)
 	return nil
 }
 
-func resume(s *metasrvpb.SchedulerSettings, wanted bool) error {
+func resume(r *storagepb.SchedulerRecord, wanted bool) error {
 	if !wanted {
 		return metasrv.InvalidArgument("resume", "is false; to pause the scheduler, set pause")
 	}
-	s.Pause = nil
+	r.Settings.Pause, r.PausedAtMs = nil, 0
 	return nil
 }
 
 // exclude adds a table to the excluded tables. The table must exist, so that a typing error
-// doesn't leave the real table unprotected.
+// doesn't leave the real table unprotected. Like a placement rule, the exclusion belongs to the
+// name. So it also holds for a table that is dropped and created again.
 func exclude(tx state.Tx, s *metasrvpb.SchedulerSettings, n *metasrvpb.TableName) error {
 	name := catalog.NameOf(n)
 	if _, err := catalog.FindTable(tx, name); err != nil {

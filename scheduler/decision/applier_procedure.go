@@ -71,7 +71,7 @@ func Adopt(tx state.Tx) error {
 	}
 	for _, d := range open {
 		before := d.State
-		d.State = metasrvpb.DecisionState_DECISION_STATE_EXPIRED
+		d.State, d.AwaitsAcceptance = metasrvpb.DecisionState_DECISION_STATE_EXPIRED, false
 		d.Note = "the state was restored or recovered while the decision was open"
 		put(tx, before, d)
 	}

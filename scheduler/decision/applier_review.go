@@ -30,6 +30,7 @@ func review(tx state.Tx, cmd *storagepb.ReviewDecision) (*storagepb.RecordDecisi
 	switch {
 	case before == after && d.Reviewer != "":
 		return &storagepb.RecordDecisionsResult{Decisions: []*metasrvpb.Decision{d}}, nil
+	case d.AwaitsAcceptance && !cmd.Approve: // the platform has not begun
 	case before == metasrvpb.DecisionState_DECISION_STATE_RUNNING:
 		return nil, metasrv.ErrDecisionEnded.With("decision %d is being executed%s", d.DecisionId, byProcedure(d))
 	case HasEnded(before):
@@ -41,7 +42,7 @@ func review(tx state.Tx, cmd *storagepb.ReviewDecision) (*storagepb.RecordDecisi
 			"Spread the rows over more tables or partitions, then reject decision %d", d.DecisionId)
 	}
 	if !cmd.Approve {
-		d.EndedAtMs = cmd.WallTimeMs
+		d.EndedAtMs, d.AwaitsAcceptance = cmd.WallTimeMs, false
 	}
 	d.State, d.Reviewer, d.Review, d.Note = after, cmd.Reviewer, cmd.Review, ""
 	put(tx, before, d)

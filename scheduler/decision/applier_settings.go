@@ -16,6 +16,7 @@ import (
 const (
 	MaxCopiesPerNode = 100
 	MaxCopies        = 10_000
+	MaxDatanodes     = 100_000
 	MaxRest          = 30 * 24 * time.Hour
 	// MaxNodeAhead is how far ahead forecasts go, and MaxNodePast is how long loads are remembered.
 	// MinNodeTime is the shortest time that can be set for either.
@@ -37,6 +38,10 @@ func configureNeeds(cmd *storagepb.ConfigureScheduler) uint32 {
 	case *storagepb.ConfigureScheduler_Pause, *storagepb.ConfigureScheduler_Resume,
 		*storagepb.ConfigureScheduler_ExcludeTable, *storagepb.ConfigureScheduler_IncludeTable:
 		return ControlsSince
+	case *storagepb.ConfigureScheduler_Policy:
+		if change.Policy.GetSetBack() {
+			return ControlsSince
+		}
 	case *storagepb.ConfigureScheduler_Limits:
 		if l := change.Limits; l != nil && (l.MinDatanodes != nil || l.MaxDatanodes != nil) {
 			return ControlsSince
@@ -69,9 +74,9 @@ func configure(tx state.Tx, cmd *storagepb.ConfigureScheduler) (*storagepb.Sched
 	case *storagepb.ConfigureScheduler_RemoveRule:
 		err = removeRule(r.Settings, change.RemoveRule)
 	case *storagepb.ConfigureScheduler_Pause:
-		err = setPause(r.Settings, change.Pause)
+		err = setPause(r, change.Pause, tx.Now())
 	case *storagepb.ConfigureScheduler_Resume:
-		err = resume(r.Settings, change.Resume)
+		err = resume(r, change.Resume)
 	case *storagepb.ConfigureScheduler_ExcludeTable:
 		err = exclude(tx, r.Settings, change.ExcludeTable)
 	case *storagepb.ConfigureScheduler_IncludeTable:
@@ -134,6 +139,9 @@ func setLimits(s *metasrvpb.SchedulerSettings, l *metasrvpb.SchedulerLimits) err
 				t.ms, t.shortest.Milliseconds(), t.longest.Milliseconds(), t.longest, t.standard)
 		}
 	}
+	if err := setDatanodes(s, l); err != nil {
+		return err
+	}
 	set(&s.CopiesPerNode, l.CopiesPerNode)
 	set(&s.Copies, l.Copies)
 	set(&s.CopyBytesPerSecond, l.CopyBytesPerSecond)
@@ -144,6 +152,23 @@ func setLimits(s *metasrvpb.SchedulerSettings, l *metasrvpb.SchedulerLimits) err
 	set(&s.AddNodeRestMs, l.AddNodeRestMs)
 	set(&s.RemoveNodeRestMs, l.RemoveNodeRestMs)
 	return nil
+}
+
+// setDatanodes sets the minimum and the maximum of datanodes.
+func setDatanodes(s *metasrvpb.SchedulerSettings, l *metasrvpb.SchedulerLimits) error {
+	set(&s.MinDatanodes, l.MinDatanodes)
+	set(&s.MaxDatanodes, l.MaxDatanodes)
+	switch {
+	case s.MinDatanodes > MaxDatanodes:
+		return metasrv.InvalidArgument("limits.min_datanodes", "is %d; it can be 1 to %d, or 0 for the default", s.MinDatanodes, MaxDatanodes)
+	case s.MaxDatanodes > MaxDatanodes:
+		return metasrv.InvalidArgument("limits.max_datanodes", "is %d; it can be 1 to %d, or 0 for the default", s.MaxDatanodes, MaxDatanodes)
+	case s.MaxDatanodes == 0 || s.MinDatanodes <= s.MaxDatanodes:
+		return nil
+	case l.MaxDatanodes == nil:
+		return metasrv.InvalidArgument("limits.min_datanodes", "is %d, which is above the maximum, %d", s.MinDatanodes, s.MaxDatanodes)
+	}
+	return metasrv.InvalidArgument("limits.max_datanodes", "is %d, which is below the minimum, %d", s.MaxDatanodes, s.MinDatanodes)
 }
 
 func set[T any](field, value *T) {

@@ -7,6 +7,9 @@
 //	PROPOSED ──► ADMITTED ──► RUNNING ──► DONE, FAILED or REJECTED
 //	    └────────────┴──► REJECTED or EXPIRED
 //
+// Advice about datanodes can also expire or be rejected while it is RUNNING, until the platform has
+// accepted it.
+//
 // RecordDecisions creates and changes decisions. A procedure with a decision_id executes a
 // decision. The command that creates the procedure also makes the decision RUNNING, and is refused
 // unless the decision is ADMITTED. So a decision is executed at most once. The end of the procedure

@@ -43,6 +43,8 @@ type Settings struct {
 	*metasrvpb.SchedulerSettings
 	// Version rises with each change. ConfigureScheduler can name it.
 	Version uint64
+	// PausedAt is the leader time at which the pause began.
+	PausedAt state.LeaderTime
 }
 
 // SettingsOf returns the settings in a state.
@@ -59,7 +61,7 @@ func SettingsOf(v interface {
 // WithDefaults returns the settings of a record, which it changes. Apply code must not call it,
 // because the defaults of members with another build may differ.
 func WithDefaults(r *storagepb.SchedulerRecord) Settings {
-	s := Settings{r.Settings, r.Version}
+	s := Settings{r.Settings, r.Version, state.LeaderTime(r.PausedAtMs)}
 	all := make([]*metasrvpb.PolicySetting, 0, len(policies))
 	for _, p := range policies {
 		setting := &metasrvpb.PolicySetting{Policy: p.policy, Mode: p.mode}
@@ -97,6 +99,14 @@ func (s Settings) Mode(policy metasrvpb.SchedulerPolicy) metasrvpb.PolicyMode {
 		return s.Policies[i].Mode
 	}
 	return metasrvpb.PolicyMode_POLICY_MODE_OFF
+}
+
+// SetBack returns the command by which metasrv makes a policy advise only. The command is refused
+// if the settings have changed since s was read from v.
+func (s Settings) SetBack(v state.View, policy metasrvpb.SchedulerPolicy, why string) *storagepb.ConfigureScheduler {
+	return &storagepb.ConfigureScheduler{Version: s.Version, Change: &storagepb.ConfigureScheduler_Policy{Policy: &metasrvpb.PolicySetting{
+		Policy: policy, Mode: metasrvpb.PolicyMode_POLICY_MODE_ADVISE, Reason: why, SetBack: v.ClusterVersion() >= ControlsSince,
+	}}}
 }
 
 // MoveRest returns how long a region rests after a replica has moved.

@@ -277,12 +277,77 @@ func (DecisionState) EnumDescriptor() ([]byte, []int) {
 	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{3}
 }
 
+// AdviceCause is why metasrv asks for more, fewer or other datanodes.
+type AdviceCause int32
+
+const (
+	AdviceCause_ADVICE_CAUSE_UNSPECIFIED AdviceCause = 0
+	// The load is high or low.
+	AdviceCause_ADVICE_CAUSE_LOAD AdviceCause = 1
+	// The disks fill up. The utilisations in the decision are those of the disks.
+	AdviceCause_ADVICE_CAUSE_DISKS AdviceCause = 2
+	// The minimum, the maximum, a table's replicas or the reservations ask for another number.
+	AdviceCause_ADVICE_CAUSE_NUMBER AdviceCause = 3
+	// A datanode is slow, or fails at its instructions.
+	AdviceCause_ADVICE_CAUSE_FAULTY_NODE AdviceCause = 4
+	// A datanode has been silent for long.
+	AdviceCause_ADVICE_CAUSE_DEAD_NODE AdviceCause = 5
+)
+
+// Enum value maps for AdviceCause.
+var (
+	AdviceCause_name = map[int32]string{
+		0: "ADVICE_CAUSE_UNSPECIFIED",
+		1: "ADVICE_CAUSE_LOAD",
+		2: "ADVICE_CAUSE_DISKS",
+		3: "ADVICE_CAUSE_NUMBER",
+		4: "ADVICE_CAUSE_FAULTY_NODE",
+		5: "ADVICE_CAUSE_DEAD_NODE",
+	}
+	AdviceCause_value = map[string]int32{
+		"ADVICE_CAUSE_UNSPECIFIED": 0,
+		"ADVICE_CAUSE_LOAD":        1,
+		"ADVICE_CAUSE_DISKS":       2,
+		"ADVICE_CAUSE_NUMBER":      3,
+		"ADVICE_CAUSE_FAULTY_NODE": 4,
+		"ADVICE_CAUSE_DEAD_NODE":   5,
+	}
+)
+
+func (x AdviceCause) Enum() *AdviceCause {
+	p := new(AdviceCause)
+	*p = x
+	return p
+}
+
+func (x AdviceCause) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (AdviceCause) Descriptor() protoreflect.EnumDescriptor {
+	return file_metasrv_v1_scheduler_proto_enumTypes[4].Descriptor()
+}
+
+func (AdviceCause) Type() protoreflect.EnumType {
+	return &file_metasrv_v1_scheduler_proto_enumTypes[4]
+}
+
+func (x AdviceCause) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use AdviceCause.Descriptor instead.
+func (AdviceCause) EnumDescriptor() ([]byte, []int) {
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{4}
+}
+
 // DecisionOutcome is what the platform makes of a decision.
 type DecisionOutcome int32
 
 const (
 	DecisionOutcome_DECISION_OUTCOME_UNSPECIFIED DecisionOutcome = 0
-	// The platform is about to execute the decision. It must not begin if this report is refused.
+	// The platform is about to execute the decision. metasrv checks the advice again. The platform
+	// must not begin if this report is refused.
 	DecisionOutcome_DECISION_OUTCOME_ACCEPTED DecisionOutcome = 1
 	DecisionOutcome_DECISION_OUTCOME_DONE     DecisionOutcome = 2
 	// The platform has not executed the decision, and won't.
@@ -316,11 +381,11 @@ func (x DecisionOutcome) String() string {
 }
 
 func (DecisionOutcome) Descriptor() protoreflect.EnumDescriptor {
-	return file_metasrv_v1_scheduler_proto_enumTypes[4].Descriptor()
+	return file_metasrv_v1_scheduler_proto_enumTypes[5].Descriptor()
 }
 
 func (DecisionOutcome) Type() protoreflect.EnumType {
-	return &file_metasrv_v1_scheduler_proto_enumTypes[4]
+	return &file_metasrv_v1_scheduler_proto_enumTypes[5]
 }
 
 func (x DecisionOutcome) Number() protoreflect.EnumNumber {
@@ -329,7 +394,7 @@ func (x DecisionOutcome) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use DecisionOutcome.Descriptor instead.
 func (DecisionOutcome) EnumDescriptor() ([]byte, []int) {
-	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{4}
+	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{5}
 }
 
 // SchedulerSettings are the settings of the scheduler for the whole cluster. Responses have all
@@ -358,7 +423,9 @@ type SchedulerSettings struct {
 	// How long after a change of the datanodes the next one is added, and removed or replaced.
 	AddNodeRestMs    uint64 `protobuf:"varint,11,opt,name=add_node_rest_ms,json=addNodeRestMs,proto3" json:"add_node_rest_ms,omitempty"`
 	RemoveNodeRestMs uint64 `protobuf:"varint,12,opt,name=remove_node_rest_ms,json=removeNodeRestMs,proto3" json:"remove_node_rest_ms,omitempty"`
-	// The policy capacity keeps the number of datanodes between these. A maximum of 0 is the default.
+	// The policy capacity keeps the number of datanodes between these. Without a minimum, it leaves
+	// three datanodes, but adds none to reach three. Without a maximum, it at most doubles the number
+	// of datanodes within a day. 0: not set.
 	MinDatanodes uint32 `protobuf:"varint,13,opt,name=min_datanodes,json=minDatanodes,proto3" json:"min_datanodes,omitempty"`
 	MaxDatanodes uint32 `protobuf:"varint,14,opt,name=max_datanodes,json=maxDatanodes,proto3" json:"max_datanodes,omitempty"`
 	// Absent if the scheduler is not paused. A pause may have ended by its time.
@@ -581,8 +648,10 @@ type PolicySetting struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Policy SchedulerPolicy        `protobuf:"varint,1,opt,name=policy,proto3,enum=metasrv.v1.SchedulerPolicy" json:"policy,omitempty"`
 	Mode   PolicyMode             `protobuf:"varint,2,opt,name=mode,proto3,enum=metasrv.v1.PolicyMode" json:"mode,omitempty"`
-	// Why metasrv has changed the mode on its own, for people. Empty if a person has set the mode.
-	Reason        string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	// Why the policy has this mode, for people.
+	Reason string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	// metasrv has set the policy back to advise on its own. Ignored in requests.
+	SetBack       bool `protobuf:"varint,4,opt,name=set_back,json=setBack,proto3" json:"set_back,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -636,6 +705,13 @@ func (x *PolicySetting) GetReason() string {
 		return x.Reason
 	}
 	return ""
+}
+
+func (x *PolicySetting) GetSetBack() bool {
+	if x != nil {
+		return x.SetBack
+	}
+	return false
 }
 
 // TimeWindow is a part of the day.
@@ -833,7 +909,15 @@ type Decision struct {
 	NeededAtMs int64 `protobuf:"varint,22,opt,name=needed_at_ms,json=neededAtMs,proto3" json:"needed_at_ms,omitempty"`
 	// The mean utilisation of all datanodes that was expected without the decision, for advice about
 	// datanodes. The first value is for the time of the decision, and each further one is an hour later.
-	Forecast      []float64 `protobuf:"fixed64,23,rep,packed,name=forecast,proto3" json:"forecast,omitempty"`
+	Forecast []float64 `protobuf:"fixed64,23,rep,packed,name=forecast,proto3" json:"forecast,omitempty"`
+	// The decision is running because the platform has acknowledged its event, but the platform has
+	// not reported ACCEPTED yet. Until then, the decision can expire or be rejected.
+	AwaitsAcceptance bool `protobuf:"varint,24,opt,name=awaits_acceptance,json=awaitsAcceptance,proto3" json:"awaits_acceptance,omitempty"`
+	// Wall time before which the platform wants no further event, by its Retry-After header. 0: none.
+	RetryAtMs int64 `protobuf:"varint,25,opt,name=retry_at_ms,json=retryAtMs,proto3" json:"retry_at_ms,omitempty"`
+	// Number of datanodes when the advice was given.
+	Datanodes     uint32      `protobuf:"varint,26,opt,name=datanodes,proto3" json:"datanodes,omitempty"`
+	Cause         AdviceCause `protobuf:"varint,27,opt,name=cause,proto3,enum=metasrv.v1.AdviceCause" json:"cause,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1029,6 +1113,34 @@ func (x *Decision) GetForecast() []float64 {
 	return nil
 }
 
+func (x *Decision) GetAwaitsAcceptance() bool {
+	if x != nil {
+		return x.AwaitsAcceptance
+	}
+	return false
+}
+
+func (x *Decision) GetRetryAtMs() int64 {
+	if x != nil {
+		return x.RetryAtMs
+	}
+	return 0
+}
+
+func (x *Decision) GetDatanodes() uint32 {
+	if x != nil {
+		return x.Datanodes
+	}
+	return 0
+}
+
+func (x *Decision) GetCause() AdviceCause {
+	if x != nil {
+		return x.Cause
+	}
+	return AdviceCause_ADVICE_CAUSE_UNSPECIFIED
+}
+
 // Alternative is a change that was compared with a decision.
 type Alternative struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
@@ -1184,7 +1296,7 @@ type PolicyStatus struct {
 	Policy SchedulerPolicy        `protobuf:"varint,1,opt,name=policy,proto3,enum=metasrv.v1.SchedulerPolicy" json:"policy,omitempty"`
 	// Never unspecified.
 	Mode PolicyMode `protobuf:"varint,2,opt,name=mode,proto3,enum=metasrv.v1.PolicyMode" json:"mode,omitempty"`
-	// Why metasrv has changed the mode on its own, for people.
+	// Why the policy has this mode, for people.
 	Reason string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
 	// Wall time of the last plan, in milliseconds since 1970-01-01 UTC. 0: none in this term.
 	PlannedAtMs int64 `protobuf:"varint,4,opt,name=planned_at_ms,json=plannedAtMs,proto3" json:"planned_at_ms,omitempty"`
@@ -1193,11 +1305,13 @@ type PolicyStatus struct {
 	// Why changes are held back, for people.
 	HeldBack []string `protobuf:"bytes,6,rep,name=held_back,json=heldBack,proto3" json:"held_back,omitempty"`
 	// Numbers of decisions by state, of those that are known.
-	Proposed      uint32 `protobuf:"varint,7,opt,name=proposed,proto3" json:"proposed,omitempty"`
-	Running       uint32 `protobuf:"varint,8,opt,name=running,proto3" json:"running,omitempty"`
-	Done          uint32 `protobuf:"varint,9,opt,name=done,proto3" json:"done,omitempty"`
-	Failed        uint32 `protobuf:"varint,10,opt,name=failed,proto3" json:"failed,omitempty"`
-	Admitted      uint32 `protobuf:"varint,11,opt,name=admitted,proto3" json:"admitted,omitempty"`
+	Proposed uint32 `protobuf:"varint,7,opt,name=proposed,proto3" json:"proposed,omitempty"`
+	Running  uint32 `protobuf:"varint,8,opt,name=running,proto3" json:"running,omitempty"`
+	Done     uint32 `protobuf:"varint,9,opt,name=done,proto3" json:"done,omitempty"`
+	Failed   uint32 `protobuf:"varint,10,opt,name=failed,proto3" json:"failed,omitempty"`
+	Admitted uint32 `protobuf:"varint,11,opt,name=admitted,proto3" json:"admitted,omitempty"`
+	// metasrv has set the policy back to advise on its own.
+	SetBack       bool `protobuf:"varint,12,opt,name=set_back,json=setBack,proto3" json:"set_back,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1307,6 +1421,13 @@ func (x *PolicyStatus) GetAdmitted() uint32 {
 		return x.Admitted
 	}
 	return 0
+}
+
+func (x *PolicyStatus) GetSetBack() bool {
+	if x != nil {
+		return x.SetBack
+	}
+	return false
 }
 
 type GetSchedulerRequest struct {
@@ -2622,11 +2743,12 @@ const file_metasrv_v1_scheduler_proto_rawDesc = "" +
 	"\bsince_ms\x18\x01 \x01(\x03R\asinceMs\x12\x1f\n" +
 	"\vduration_ms\x18\x02 \x01(\x04R\n" +
 	"durationMs\x12\x16\n" +
-	"\x06reason\x18\x03 \x01(\tR\x06reason\"\x88\x01\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\"\xa3\x01\n" +
 	"\rPolicySetting\x123\n" +
 	"\x06policy\x18\x01 \x01(\x0e2\x1b.metasrv.v1.SchedulerPolicyR\x06policy\x12*\n" +
 	"\x04mode\x18\x02 \x01(\x0e2\x16.metasrv.v1.PolicyModeR\x04mode\x12\x16\n" +
-	"\x06reason\x18\x03 \x01(\tR\x06reason\"j\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x19\n" +
+	"\bset_back\x18\x04 \x01(\bR\asetBack\"j\n" +
 	"\n" +
 	"TimeWindow\x12!\n" +
 	"\fbegin_minute\x18\x01 \x01(\rR\vbeginMinute\x12\x1d\n" +
@@ -2646,7 +2768,7 @@ const file_metasrv_v1_scheduler_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a9\n" +
 	"\vForbidEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xed\x06\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x87\b\n" +
 	"\bDecision\x12\x1f\n" +
 	"\vdecision_id\x18\x01 \x01(\x04R\n" +
 	"decisionId\x123\n" +
@@ -2676,7 +2798,11 @@ const file_metasrv_v1_scheduler_proto_rawDesc = "" +
 	"\vended_at_ms\x18\x15 \x01(\x03R\tendedAtMs\x12 \n" +
 	"\fneeded_at_ms\x18\x16 \x01(\x03R\n" +
 	"neededAtMs\x12\x1a\n" +
-	"\bforecast\x18\x17 \x03(\x01R\bforecast\"\xac\x01\n" +
+	"\bforecast\x18\x17 \x03(\x01R\bforecast\x12+\n" +
+	"\x11awaits_acceptance\x18\x18 \x01(\bR\x10awaitsAcceptance\x12\x1e\n" +
+	"\vretry_at_ms\x18\x19 \x01(\x03R\tretryAtMs\x12\x1c\n" +
+	"\tdatanodes\x18\x1a \x01(\rR\tdatanodes\x12-\n" +
+	"\x05cause\x18\x1b \x01(\x0e2\x17.metasrv.v1.AdviceCauseR\x05cause\"\xac\x01\n" +
 	"\vAlternative\x12,\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x18.metasrv.v1.DecisionKindR\x04kind\x12\x1b\n" +
 	"\tregion_id\x18\x02 \x01(\x04R\bregionId\x12 \n" +
@@ -2689,7 +2815,7 @@ const file_metasrv_v1_scheduler_proto_rawDesc = "" +
 	"\x10from_utilisation\x18\x01 \x01(\x01R\x0ffromUtilisation\x12%\n" +
 	"\x0eto_utilisation\x18\x02 \x01(\x01R\rtoUtilisation\x12)\n" +
 	"\x10mean_utilisation\x18\x03 \x01(\x01R\x0fmeanUtilisation\x12\x16\n" +
-	"\x06spread\x18\x04 \x01(\x01R\x06spread\"\xde\x02\n" +
+	"\x06spread\x18\x04 \x01(\x01R\x06spread\"\xf9\x02\n" +
 	"\fPolicyStatus\x123\n" +
 	"\x06policy\x18\x01 \x01(\x0e2\x1b.metasrv.v1.SchedulerPolicyR\x06policy\x12*\n" +
 	"\x04mode\x18\x02 \x01(\x0e2\x16.metasrv.v1.PolicyModeR\x04mode\x12\x16\n" +
@@ -2702,7 +2828,8 @@ const file_metasrv_v1_scheduler_proto_rawDesc = "" +
 	"\x04done\x18\t \x01(\rR\x04done\x12\x16\n" +
 	"\x06failed\x18\n" +
 	" \x01(\rR\x06failed\x12\x1a\n" +
-	"\badmitted\x18\v \x01(\rR\badmitted\"H\n" +
+	"\badmitted\x18\v \x01(\rR\badmitted\x12\x19\n" +
+	"\bset_back\x18\f \x01(\bR\asetBack\"H\n" +
 	"\x13GetSchedulerRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\"\xee\x01\n" +
 	"\x14GetSchedulerResponse\x122\n" +
@@ -2841,7 +2968,14 @@ const file_metasrv_v1_scheduler_proto_rawDesc = "" +
 	"\x13DECISION_STATE_DONE\x10\x04\x12\x19\n" +
 	"\x15DECISION_STATE_FAILED\x10\x05\x12\x1b\n" +
 	"\x17DECISION_STATE_REJECTED\x10\x06\x12\x1a\n" +
-	"\x16DECISION_STATE_EXPIRED\x10\a*\x8b\x01\n" +
+	"\x16DECISION_STATE_EXPIRED\x10\a*\xad\x01\n" +
+	"\vAdviceCause\x12\x1c\n" +
+	"\x18ADVICE_CAUSE_UNSPECIFIED\x10\x00\x12\x15\n" +
+	"\x11ADVICE_CAUSE_LOAD\x10\x01\x12\x16\n" +
+	"\x12ADVICE_CAUSE_DISKS\x10\x02\x12\x17\n" +
+	"\x13ADVICE_CAUSE_NUMBER\x10\x03\x12\x1c\n" +
+	"\x18ADVICE_CAUSE_FAULTY_NODE\x10\x04\x12\x1a\n" +
+	"\x16ADVICE_CAUSE_DEAD_NODE\x10\x05*\x8b\x01\n" +
 	"\x0fDecisionOutcome\x12 \n" +
 	"\x1cDECISION_OUTCOME_UNSPECIFIED\x10\x00\x12\x1d\n" +
 	"\x19DECISION_OUTCOME_ACCEPTED\x10\x01\x12\x19\n" +
@@ -2868,122 +3002,124 @@ func file_metasrv_v1_scheduler_proto_rawDescGZIP() []byte {
 	return file_metasrv_v1_scheduler_proto_rawDescData
 }
 
-var file_metasrv_v1_scheduler_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
+var file_metasrv_v1_scheduler_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
 var file_metasrv_v1_scheduler_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_metasrv_v1_scheduler_proto_goTypes = []any{
 	(SchedulerPolicy)(0),               // 0: metasrv.v1.SchedulerPolicy
 	(PolicyMode)(0),                    // 1: metasrv.v1.PolicyMode
 	(DecisionKind)(0),                  // 2: metasrv.v1.DecisionKind
 	(DecisionState)(0),                 // 3: metasrv.v1.DecisionState
-	(DecisionOutcome)(0),               // 4: metasrv.v1.DecisionOutcome
-	(*SchedulerSettings)(nil),          // 5: metasrv.v1.SchedulerSettings
-	(*SchedulerPause)(nil),             // 6: metasrv.v1.SchedulerPause
-	(*PolicySetting)(nil),              // 7: metasrv.v1.PolicySetting
-	(*TimeWindow)(nil),                 // 8: metasrv.v1.TimeWindow
-	(*PlacementRule)(nil),              // 9: metasrv.v1.PlacementRule
-	(*Decision)(nil),                   // 10: metasrv.v1.Decision
-	(*Alternative)(nil),                // 11: metasrv.v1.Alternative
-	(*LoadBalance)(nil),                // 12: metasrv.v1.LoadBalance
-	(*PolicyStatus)(nil),               // 13: metasrv.v1.PolicyStatus
-	(*GetSchedulerRequest)(nil),        // 14: metasrv.v1.GetSchedulerRequest
-	(*GetSchedulerResponse)(nil),       // 15: metasrv.v1.GetSchedulerResponse
-	(*ConfigureSchedulerRequest)(nil),  // 16: metasrv.v1.ConfigureSchedulerRequest
-	(*SchedulerLimits)(nil),            // 17: metasrv.v1.SchedulerLimits
-	(*TimeWindows)(nil),                // 18: metasrv.v1.TimeWindows
-	(*ConfigureSchedulerResponse)(nil), // 19: metasrv.v1.ConfigureSchedulerResponse
-	(*ListDecisionsRequest)(nil),       // 20: metasrv.v1.ListDecisionsRequest
-	(*ListDecisionsResponse)(nil),      // 21: metasrv.v1.ListDecisionsResponse
-	(*GetDecisionRequest)(nil),         // 22: metasrv.v1.GetDecisionRequest
-	(*GetDecisionResponse)(nil),        // 23: metasrv.v1.GetDecisionResponse
-	(*ReviewDecisionRequest)(nil),      // 24: metasrv.v1.ReviewDecisionRequest
-	(*ReviewDecisionResponse)(nil),     // 25: metasrv.v1.ReviewDecisionResponse
-	(*ReportDecisionRequest)(nil),      // 26: metasrv.v1.ReportDecisionRequest
-	(*ReportDecisionResponse)(nil),     // 27: metasrv.v1.ReportDecisionResponse
-	(*ExplainRegionRequest)(nil),       // 28: metasrv.v1.ExplainRegionRequest
-	(*ExplainRegionResponse)(nil),      // 29: metasrv.v1.ExplainRegionResponse
-	(*ReplicaExplanation)(nil),         // 30: metasrv.v1.ReplicaExplanation
-	nil,                                // 31: metasrv.v1.PlacementRule.RequireEntry
-	nil,                                // 32: metasrv.v1.PlacementRule.ForbidEntry
-	(*TableName)(nil),                  // 33: metasrv.v1.TableName
-	(*RequestHeader)(nil),              // 34: metasrv.v1.RequestHeader
-	(*ResponseHeader)(nil),             // 35: metasrv.v1.ResponseHeader
+	(AdviceCause)(0),                   // 4: metasrv.v1.AdviceCause
+	(DecisionOutcome)(0),               // 5: metasrv.v1.DecisionOutcome
+	(*SchedulerSettings)(nil),          // 6: metasrv.v1.SchedulerSettings
+	(*SchedulerPause)(nil),             // 7: metasrv.v1.SchedulerPause
+	(*PolicySetting)(nil),              // 8: metasrv.v1.PolicySetting
+	(*TimeWindow)(nil),                 // 9: metasrv.v1.TimeWindow
+	(*PlacementRule)(nil),              // 10: metasrv.v1.PlacementRule
+	(*Decision)(nil),                   // 11: metasrv.v1.Decision
+	(*Alternative)(nil),                // 12: metasrv.v1.Alternative
+	(*LoadBalance)(nil),                // 13: metasrv.v1.LoadBalance
+	(*PolicyStatus)(nil),               // 14: metasrv.v1.PolicyStatus
+	(*GetSchedulerRequest)(nil),        // 15: metasrv.v1.GetSchedulerRequest
+	(*GetSchedulerResponse)(nil),       // 16: metasrv.v1.GetSchedulerResponse
+	(*ConfigureSchedulerRequest)(nil),  // 17: metasrv.v1.ConfigureSchedulerRequest
+	(*SchedulerLimits)(nil),            // 18: metasrv.v1.SchedulerLimits
+	(*TimeWindows)(nil),                // 19: metasrv.v1.TimeWindows
+	(*ConfigureSchedulerResponse)(nil), // 20: metasrv.v1.ConfigureSchedulerResponse
+	(*ListDecisionsRequest)(nil),       // 21: metasrv.v1.ListDecisionsRequest
+	(*ListDecisionsResponse)(nil),      // 22: metasrv.v1.ListDecisionsResponse
+	(*GetDecisionRequest)(nil),         // 23: metasrv.v1.GetDecisionRequest
+	(*GetDecisionResponse)(nil),        // 24: metasrv.v1.GetDecisionResponse
+	(*ReviewDecisionRequest)(nil),      // 25: metasrv.v1.ReviewDecisionRequest
+	(*ReviewDecisionResponse)(nil),     // 26: metasrv.v1.ReviewDecisionResponse
+	(*ReportDecisionRequest)(nil),      // 27: metasrv.v1.ReportDecisionRequest
+	(*ReportDecisionResponse)(nil),     // 28: metasrv.v1.ReportDecisionResponse
+	(*ExplainRegionRequest)(nil),       // 29: metasrv.v1.ExplainRegionRequest
+	(*ExplainRegionResponse)(nil),      // 30: metasrv.v1.ExplainRegionResponse
+	(*ReplicaExplanation)(nil),         // 31: metasrv.v1.ReplicaExplanation
+	nil,                                // 32: metasrv.v1.PlacementRule.RequireEntry
+	nil,                                // 33: metasrv.v1.PlacementRule.ForbidEntry
+	(*TableName)(nil),                  // 34: metasrv.v1.TableName
+	(*RequestHeader)(nil),              // 35: metasrv.v1.RequestHeader
+	(*ResponseHeader)(nil),             // 36: metasrv.v1.ResponseHeader
 }
 var file_metasrv_v1_scheduler_proto_depIdxs = []int32{
-	7,  // 0: metasrv.v1.SchedulerSettings.policies:type_name -> metasrv.v1.PolicySetting
-	8,  // 1: metasrv.v1.SchedulerSettings.windows:type_name -> metasrv.v1.TimeWindow
-	9,  // 2: metasrv.v1.SchedulerSettings.rules:type_name -> metasrv.v1.PlacementRule
-	6,  // 3: metasrv.v1.SchedulerSettings.pause:type_name -> metasrv.v1.SchedulerPause
-	33, // 4: metasrv.v1.SchedulerSettings.excluded_tables:type_name -> metasrv.v1.TableName
+	8,  // 0: metasrv.v1.SchedulerSettings.policies:type_name -> metasrv.v1.PolicySetting
+	9,  // 1: metasrv.v1.SchedulerSettings.windows:type_name -> metasrv.v1.TimeWindow
+	10, // 2: metasrv.v1.SchedulerSettings.rules:type_name -> metasrv.v1.PlacementRule
+	7,  // 3: metasrv.v1.SchedulerSettings.pause:type_name -> metasrv.v1.SchedulerPause
+	34, // 4: metasrv.v1.SchedulerSettings.excluded_tables:type_name -> metasrv.v1.TableName
 	0,  // 5: metasrv.v1.PolicySetting.policy:type_name -> metasrv.v1.SchedulerPolicy
 	1,  // 6: metasrv.v1.PolicySetting.mode:type_name -> metasrv.v1.PolicyMode
-	33, // 7: metasrv.v1.PlacementRule.table_name:type_name -> metasrv.v1.TableName
-	31, // 8: metasrv.v1.PlacementRule.require:type_name -> metasrv.v1.PlacementRule.RequireEntry
-	32, // 9: metasrv.v1.PlacementRule.forbid:type_name -> metasrv.v1.PlacementRule.ForbidEntry
+	34, // 7: metasrv.v1.PlacementRule.table_name:type_name -> metasrv.v1.TableName
+	32, // 8: metasrv.v1.PlacementRule.require:type_name -> metasrv.v1.PlacementRule.RequireEntry
+	33, // 9: metasrv.v1.PlacementRule.forbid:type_name -> metasrv.v1.PlacementRule.ForbidEntry
 	0,  // 10: metasrv.v1.Decision.policy:type_name -> metasrv.v1.SchedulerPolicy
 	2,  // 11: metasrv.v1.Decision.kind:type_name -> metasrv.v1.DecisionKind
 	3,  // 12: metasrv.v1.Decision.state:type_name -> metasrv.v1.DecisionState
-	33, // 13: metasrv.v1.Decision.table_name:type_name -> metasrv.v1.TableName
-	11, // 14: metasrv.v1.Decision.alternatives:type_name -> metasrv.v1.Alternative
-	12, // 15: metasrv.v1.Decision.before:type_name -> metasrv.v1.LoadBalance
-	12, // 16: metasrv.v1.Decision.expected:type_name -> metasrv.v1.LoadBalance
-	12, // 17: metasrv.v1.Decision.measured:type_name -> metasrv.v1.LoadBalance
-	2,  // 18: metasrv.v1.Alternative.kind:type_name -> metasrv.v1.DecisionKind
-	0,  // 19: metasrv.v1.PolicyStatus.policy:type_name -> metasrv.v1.SchedulerPolicy
-	1,  // 20: metasrv.v1.PolicyStatus.mode:type_name -> metasrv.v1.PolicyMode
-	34, // 21: metasrv.v1.GetSchedulerRequest.header:type_name -> metasrv.v1.RequestHeader
-	35, // 22: metasrv.v1.GetSchedulerResponse.header:type_name -> metasrv.v1.ResponseHeader
-	5,  // 23: metasrv.v1.GetSchedulerResponse.settings:type_name -> metasrv.v1.SchedulerSettings
-	13, // 24: metasrv.v1.GetSchedulerResponse.policies:type_name -> metasrv.v1.PolicyStatus
-	12, // 25: metasrv.v1.GetSchedulerResponse.balance:type_name -> metasrv.v1.LoadBalance
-	34, // 26: metasrv.v1.ConfigureSchedulerRequest.header:type_name -> metasrv.v1.RequestHeader
-	7,  // 27: metasrv.v1.ConfigureSchedulerRequest.policy:type_name -> metasrv.v1.PolicySetting
-	17, // 28: metasrv.v1.ConfigureSchedulerRequest.limits:type_name -> metasrv.v1.SchedulerLimits
-	18, // 29: metasrv.v1.ConfigureSchedulerRequest.windows:type_name -> metasrv.v1.TimeWindows
-	9,  // 30: metasrv.v1.ConfigureSchedulerRequest.rule:type_name -> metasrv.v1.PlacementRule
-	6,  // 31: metasrv.v1.ConfigureSchedulerRequest.pause:type_name -> metasrv.v1.SchedulerPause
-	33, // 32: metasrv.v1.ConfigureSchedulerRequest.exclude_table:type_name -> metasrv.v1.TableName
-	33, // 33: metasrv.v1.ConfigureSchedulerRequest.include_table:type_name -> metasrv.v1.TableName
-	8,  // 34: metasrv.v1.TimeWindows.windows:type_name -> metasrv.v1.TimeWindow
-	35, // 35: metasrv.v1.ConfigureSchedulerResponse.header:type_name -> metasrv.v1.ResponseHeader
-	5,  // 36: metasrv.v1.ConfigureSchedulerResponse.settings:type_name -> metasrv.v1.SchedulerSettings
-	34, // 37: metasrv.v1.ListDecisionsRequest.header:type_name -> metasrv.v1.RequestHeader
-	0,  // 38: metasrv.v1.ListDecisionsRequest.policy:type_name -> metasrv.v1.SchedulerPolicy
-	3,  // 39: metasrv.v1.ListDecisionsRequest.state:type_name -> metasrv.v1.DecisionState
-	35, // 40: metasrv.v1.ListDecisionsResponse.header:type_name -> metasrv.v1.ResponseHeader
-	10, // 41: metasrv.v1.ListDecisionsResponse.decisions:type_name -> metasrv.v1.Decision
-	34, // 42: metasrv.v1.GetDecisionRequest.header:type_name -> metasrv.v1.RequestHeader
-	35, // 43: metasrv.v1.GetDecisionResponse.header:type_name -> metasrv.v1.ResponseHeader
-	10, // 44: metasrv.v1.GetDecisionResponse.decision:type_name -> metasrv.v1.Decision
-	34, // 45: metasrv.v1.ReviewDecisionRequest.header:type_name -> metasrv.v1.RequestHeader
-	35, // 46: metasrv.v1.ReviewDecisionResponse.header:type_name -> metasrv.v1.ResponseHeader
-	10, // 47: metasrv.v1.ReviewDecisionResponse.decision:type_name -> metasrv.v1.Decision
-	34, // 48: metasrv.v1.ReportDecisionRequest.header:type_name -> metasrv.v1.RequestHeader
-	4,  // 49: metasrv.v1.ReportDecisionRequest.outcome:type_name -> metasrv.v1.DecisionOutcome
-	35, // 50: metasrv.v1.ReportDecisionResponse.header:type_name -> metasrv.v1.ResponseHeader
-	10, // 51: metasrv.v1.ReportDecisionResponse.decision:type_name -> metasrv.v1.Decision
-	34, // 52: metasrv.v1.ExplainRegionRequest.header:type_name -> metasrv.v1.RequestHeader
-	35, // 53: metasrv.v1.ExplainRegionResponse.header:type_name -> metasrv.v1.ResponseHeader
-	30, // 54: metasrv.v1.ExplainRegionResponse.replicas:type_name -> metasrv.v1.ReplicaExplanation
-	10, // 55: metasrv.v1.ExplainRegionResponse.decisions:type_name -> metasrv.v1.Decision
-	14, // 56: metasrv.v1.Scheduler.GetScheduler:input_type -> metasrv.v1.GetSchedulerRequest
-	16, // 57: metasrv.v1.Scheduler.ConfigureScheduler:input_type -> metasrv.v1.ConfigureSchedulerRequest
-	20, // 58: metasrv.v1.Scheduler.ListDecisions:input_type -> metasrv.v1.ListDecisionsRequest
-	22, // 59: metasrv.v1.Scheduler.GetDecision:input_type -> metasrv.v1.GetDecisionRequest
-	24, // 60: metasrv.v1.Scheduler.ReviewDecision:input_type -> metasrv.v1.ReviewDecisionRequest
-	26, // 61: metasrv.v1.Scheduler.ReportDecision:input_type -> metasrv.v1.ReportDecisionRequest
-	28, // 62: metasrv.v1.Scheduler.ExplainRegion:input_type -> metasrv.v1.ExplainRegionRequest
-	15, // 63: metasrv.v1.Scheduler.GetScheduler:output_type -> metasrv.v1.GetSchedulerResponse
-	19, // 64: metasrv.v1.Scheduler.ConfigureScheduler:output_type -> metasrv.v1.ConfigureSchedulerResponse
-	21, // 65: metasrv.v1.Scheduler.ListDecisions:output_type -> metasrv.v1.ListDecisionsResponse
-	23, // 66: metasrv.v1.Scheduler.GetDecision:output_type -> metasrv.v1.GetDecisionResponse
-	25, // 67: metasrv.v1.Scheduler.ReviewDecision:output_type -> metasrv.v1.ReviewDecisionResponse
-	27, // 68: metasrv.v1.Scheduler.ReportDecision:output_type -> metasrv.v1.ReportDecisionResponse
-	29, // 69: metasrv.v1.Scheduler.ExplainRegion:output_type -> metasrv.v1.ExplainRegionResponse
-	63, // [63:70] is the sub-list for method output_type
-	56, // [56:63] is the sub-list for method input_type
-	56, // [56:56] is the sub-list for extension type_name
-	56, // [56:56] is the sub-list for extension extendee
-	0,  // [0:56] is the sub-list for field type_name
+	34, // 13: metasrv.v1.Decision.table_name:type_name -> metasrv.v1.TableName
+	12, // 14: metasrv.v1.Decision.alternatives:type_name -> metasrv.v1.Alternative
+	13, // 15: metasrv.v1.Decision.before:type_name -> metasrv.v1.LoadBalance
+	13, // 16: metasrv.v1.Decision.expected:type_name -> metasrv.v1.LoadBalance
+	13, // 17: metasrv.v1.Decision.measured:type_name -> metasrv.v1.LoadBalance
+	4,  // 18: metasrv.v1.Decision.cause:type_name -> metasrv.v1.AdviceCause
+	2,  // 19: metasrv.v1.Alternative.kind:type_name -> metasrv.v1.DecisionKind
+	0,  // 20: metasrv.v1.PolicyStatus.policy:type_name -> metasrv.v1.SchedulerPolicy
+	1,  // 21: metasrv.v1.PolicyStatus.mode:type_name -> metasrv.v1.PolicyMode
+	35, // 22: metasrv.v1.GetSchedulerRequest.header:type_name -> metasrv.v1.RequestHeader
+	36, // 23: metasrv.v1.GetSchedulerResponse.header:type_name -> metasrv.v1.ResponseHeader
+	6,  // 24: metasrv.v1.GetSchedulerResponse.settings:type_name -> metasrv.v1.SchedulerSettings
+	14, // 25: metasrv.v1.GetSchedulerResponse.policies:type_name -> metasrv.v1.PolicyStatus
+	13, // 26: metasrv.v1.GetSchedulerResponse.balance:type_name -> metasrv.v1.LoadBalance
+	35, // 27: metasrv.v1.ConfigureSchedulerRequest.header:type_name -> metasrv.v1.RequestHeader
+	8,  // 28: metasrv.v1.ConfigureSchedulerRequest.policy:type_name -> metasrv.v1.PolicySetting
+	18, // 29: metasrv.v1.ConfigureSchedulerRequest.limits:type_name -> metasrv.v1.SchedulerLimits
+	19, // 30: metasrv.v1.ConfigureSchedulerRequest.windows:type_name -> metasrv.v1.TimeWindows
+	10, // 31: metasrv.v1.ConfigureSchedulerRequest.rule:type_name -> metasrv.v1.PlacementRule
+	7,  // 32: metasrv.v1.ConfigureSchedulerRequest.pause:type_name -> metasrv.v1.SchedulerPause
+	34, // 33: metasrv.v1.ConfigureSchedulerRequest.exclude_table:type_name -> metasrv.v1.TableName
+	34, // 34: metasrv.v1.ConfigureSchedulerRequest.include_table:type_name -> metasrv.v1.TableName
+	9,  // 35: metasrv.v1.TimeWindows.windows:type_name -> metasrv.v1.TimeWindow
+	36, // 36: metasrv.v1.ConfigureSchedulerResponse.header:type_name -> metasrv.v1.ResponseHeader
+	6,  // 37: metasrv.v1.ConfigureSchedulerResponse.settings:type_name -> metasrv.v1.SchedulerSettings
+	35, // 38: metasrv.v1.ListDecisionsRequest.header:type_name -> metasrv.v1.RequestHeader
+	0,  // 39: metasrv.v1.ListDecisionsRequest.policy:type_name -> metasrv.v1.SchedulerPolicy
+	3,  // 40: metasrv.v1.ListDecisionsRequest.state:type_name -> metasrv.v1.DecisionState
+	36, // 41: metasrv.v1.ListDecisionsResponse.header:type_name -> metasrv.v1.ResponseHeader
+	11, // 42: metasrv.v1.ListDecisionsResponse.decisions:type_name -> metasrv.v1.Decision
+	35, // 43: metasrv.v1.GetDecisionRequest.header:type_name -> metasrv.v1.RequestHeader
+	36, // 44: metasrv.v1.GetDecisionResponse.header:type_name -> metasrv.v1.ResponseHeader
+	11, // 45: metasrv.v1.GetDecisionResponse.decision:type_name -> metasrv.v1.Decision
+	35, // 46: metasrv.v1.ReviewDecisionRequest.header:type_name -> metasrv.v1.RequestHeader
+	36, // 47: metasrv.v1.ReviewDecisionResponse.header:type_name -> metasrv.v1.ResponseHeader
+	11, // 48: metasrv.v1.ReviewDecisionResponse.decision:type_name -> metasrv.v1.Decision
+	35, // 49: metasrv.v1.ReportDecisionRequest.header:type_name -> metasrv.v1.RequestHeader
+	5,  // 50: metasrv.v1.ReportDecisionRequest.outcome:type_name -> metasrv.v1.DecisionOutcome
+	36, // 51: metasrv.v1.ReportDecisionResponse.header:type_name -> metasrv.v1.ResponseHeader
+	11, // 52: metasrv.v1.ReportDecisionResponse.decision:type_name -> metasrv.v1.Decision
+	35, // 53: metasrv.v1.ExplainRegionRequest.header:type_name -> metasrv.v1.RequestHeader
+	36, // 54: metasrv.v1.ExplainRegionResponse.header:type_name -> metasrv.v1.ResponseHeader
+	31, // 55: metasrv.v1.ExplainRegionResponse.replicas:type_name -> metasrv.v1.ReplicaExplanation
+	11, // 56: metasrv.v1.ExplainRegionResponse.decisions:type_name -> metasrv.v1.Decision
+	15, // 57: metasrv.v1.Scheduler.GetScheduler:input_type -> metasrv.v1.GetSchedulerRequest
+	17, // 58: metasrv.v1.Scheduler.ConfigureScheduler:input_type -> metasrv.v1.ConfigureSchedulerRequest
+	21, // 59: metasrv.v1.Scheduler.ListDecisions:input_type -> metasrv.v1.ListDecisionsRequest
+	23, // 60: metasrv.v1.Scheduler.GetDecision:input_type -> metasrv.v1.GetDecisionRequest
+	25, // 61: metasrv.v1.Scheduler.ReviewDecision:input_type -> metasrv.v1.ReviewDecisionRequest
+	27, // 62: metasrv.v1.Scheduler.ReportDecision:input_type -> metasrv.v1.ReportDecisionRequest
+	29, // 63: metasrv.v1.Scheduler.ExplainRegion:input_type -> metasrv.v1.ExplainRegionRequest
+	16, // 64: metasrv.v1.Scheduler.GetScheduler:output_type -> metasrv.v1.GetSchedulerResponse
+	20, // 65: metasrv.v1.Scheduler.ConfigureScheduler:output_type -> metasrv.v1.ConfigureSchedulerResponse
+	22, // 66: metasrv.v1.Scheduler.ListDecisions:output_type -> metasrv.v1.ListDecisionsResponse
+	24, // 67: metasrv.v1.Scheduler.GetDecision:output_type -> metasrv.v1.GetDecisionResponse
+	26, // 68: metasrv.v1.Scheduler.ReviewDecision:output_type -> metasrv.v1.ReviewDecisionResponse
+	28, // 69: metasrv.v1.Scheduler.ReportDecision:output_type -> metasrv.v1.ReportDecisionResponse
+	30, // 70: metasrv.v1.Scheduler.ExplainRegion:output_type -> metasrv.v1.ExplainRegionResponse
+	64, // [64:71] is the sub-list for method output_type
+	57, // [57:64] is the sub-list for method input_type
+	57, // [57:57] is the sub-list for extension type_name
+	57, // [57:57] is the sub-list for extension extendee
+	0,  // [0:57] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_v1_scheduler_proto_init() }
@@ -3010,7 +3146,7 @@ func file_metasrv_v1_scheduler_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_v1_scheduler_proto_rawDesc), len(file_metasrv_v1_scheduler_proto_rawDesc)),
-			NumEnums:      5,
+			NumEnums:      6,
 			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   1,

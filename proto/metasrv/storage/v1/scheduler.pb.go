@@ -407,7 +407,9 @@ type SchedulerRecord struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Settings *v1.SchedulerSettings  `protobuf:"bytes,1,opt,name=settings,proto3" json:"settings,omitempty"`
 	// Rises with each change.
-	Version       uint64 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
+	Version uint64 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
+	// Leader time at which the pause began, in milliseconds. Since command version 4.
+	PausedAtMs    uint64 `protobuf:"varint,3,opt,name=paused_at_ms,json=pausedAtMs,proto3" json:"paused_at_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -456,6 +458,13 @@ func (x *SchedulerRecord) GetVersion() uint64 {
 	return 0
 }
 
+func (x *SchedulerRecord) GetPausedAtMs() uint64 {
+	if x != nil {
+		return x.PausedAtMs
+	}
+	return 0
+}
+
 var File_metasrv_storage_v1_scheduler_proto protoreflect.FileDescriptor
 
 const file_metasrv_storage_v1_scheduler_proto_rawDesc = "" +
@@ -486,10 +495,12 @@ const file_metasrv_storage_v1_scheduler_proto_rawDesc = "" +
 	"\rexclude_table\x18\t \x01(\v2\x15.metasrv.v1.TableNameH\x00R\fexcludeTable\x12<\n" +
 	"\rinclude_table\x18\n" +
 	" \x01(\v2\x15.metasrv.v1.TableNameH\x00R\fincludeTableB\b\n" +
-	"\x06change\"f\n" +
+	"\x06change\"\x88\x01\n" +
 	"\x0fSchedulerRecord\x129\n" +
 	"\bsettings\x18\x01 \x01(\v2\x1d.metasrv.v1.SchedulerSettingsR\bsettings\x12\x18\n" +
-	"\aversion\x18\x02 \x01(\x04R\aversionB?Z=github.com/metasrv/metasrv/proto/metasrv/storage/v1;storagepbb\x06proto3"
+	"\aversion\x18\x02 \x01(\x04R\aversion\x12 \n" +
+	"\fpaused_at_ms\x18\x03 \x01(\x04R\n" +
+	"pausedAtMsB?Z=github.com/metasrv/metasrv/proto/metasrv/storage/v1;storagepbb\x06proto3"
 
 var (
 	file_metasrv_storage_v1_scheduler_proto_rawDescOnce sync.Once
