@@ -171,6 +171,14 @@ func schedulerObject(r *metasrvpb.ConfigureSchedulerRequest) string {
 		return "rule " + settings(c.Rule)
 	case *metasrvpb.ConfigureSchedulerRequest_RemoveRule:
 		return "remove the rule " + c.RemoveRule
+	case *metasrvpb.ConfigureSchedulerRequest_Pause:
+		return strings.TrimSpace("pause " + settings(c.Pause))
+	case *metasrvpb.ConfigureSchedulerRequest_Resume:
+		return "resume"
+	case *metasrvpb.ConfigureSchedulerRequest_ExcludeTable:
+		return "exclude " + settings(c.ExcludeTable)
+	case *metasrvpb.ConfigureSchedulerRequest_IncludeTable:
+		return "include " + settings(c.IncludeTable)
 	}
 	return ""
 }

@@ -103,6 +103,8 @@ func fillNames(m protoreflect.Message, alternative, depth int) {
 			v = protoreflect.ValueOf(uint64(5))
 		case protoreflect.Uint32Kind:
 			v = protoreflect.ValueOf(uint32(5))
+		case protoreflect.BoolKind:
+			v = protoreflect.ValueOf(true)
 		case protoreflect.EnumKind:
 			v = protoreflect.ValueOf(protoreflect.EnumNumber(1))
 		default:
