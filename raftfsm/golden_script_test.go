@@ -73,6 +73,7 @@ func goldenScript() []goldenEntry {
 	goldenCompleteStorages(g)
 	goldenAddresses(g)
 	goldenMemberPlan(g)
+	goldenSchedulerControls(g)
 	return g.entries
 }
 

@@ -91,3 +91,43 @@ func goldenMemberPlan(g *goldenLog) {
 	g.add(plan(&storagepb.MemberPlan{Promote: []string{"d"}}), plan(&storagepb.MemberPlan{}))
 	g.add(plan(&storagepb.MemberPlan{Lost: []string{"b"}, Recovered: true}), planned(1, plan(&storagepb.MemberPlan{}))) // the second is refused: an earlier term
 }
+
+// goldenSchedulerControls has the settings and the details of advice that version 4 added. Decision
+// 4 is rejected before the platform has accepted it.
+func goldenSchedulerControls(g *goldenLog) {
+	const capacity = metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_CAPACITY
+	configure := func(c *storagepb.ConfigureScheduler) *storagepb.Command {
+		return cmd(storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SCHEDULER, c)
+	}
+	pause := func(ms uint64) *storagepb.Command {
+		return configure(&storagepb.ConfigureScheduler{Change: &storagepb.ConfigureScheduler_Pause{
+			Pause: &metasrvpb.SchedulerPause{SinceMs: 5, DurationMs: ms, Reason: "why"},
+		}})
+	}
+	resume := func(wanted bool) *storagepb.Command {
+		return configure(&storagepb.ConfigureScheduler{Change: &storagepb.ConfigureScheduler_Resume{Resume: wanted}})
+	}
+	exclude := func(table string) *storagepb.Command {
+		return configure(&storagepb.ConfigureScheduler{Change: &storagepb.ConfigureScheduler_ExcludeTable{ExcludeTable: goldenName(table)}})
+	}
+	include := configure(&storagepb.ConfigureScheduler{Change: &storagepb.ConfigureScheduler_IncludeTable{IncludeTable: goldenName("cpu")}})
+	datanodes := func(fewest, most uint32) *storagepb.Command {
+		return configure(&storagepb.ConfigureScheduler{Change: &storagepb.ConfigureScheduler_Limits{
+			Limits: &metasrvpb.SchedulerLimits{MinDatanodes: &fewest, MaxDatanodes: &most},
+		}})
+	}
+	g.add(pause(0), resume(false), resume(true), pause(1<<40), pause(9000))  // the second and the fourth are refused
+	g.add(exclude("none"), exclude("cpu"), include, include, exclude("cpu")) // the first and the fourth are refused
+	g.add(datanodes(9, 4), datanodes(4, 9))                                  // the first is refused
+	g.add(configure(&storagepb.ConfigureScheduler{Change: &storagepb.ConfigureScheduler_Policy{Policy: &metasrvpb.PolicySetting{
+		Policy: capacity, Mode: metasrvpb.PolicyMode_POLICY_MODE_ADVISE, Reason: "why", SetBack: true,
+	}}}))
+	advice := func(id, version uint64, state metasrvpb.DecisionState) *storagepb.Command {
+		return cmd(storagepb.CommandKind_COMMAND_KIND_RECORD_DECISIONS, &storagepb.RecordDecisions{Decisions: []*metasrvpb.Decision{{
+			DecisionId: id, Version: version, State: state, Policy: capacity, Kind: metasrvpb.DecisionKind_DECISION_KIND_ADD_NODE,
+			AwaitsAcceptance: id != 0, RetryAtMs: 7, Datanodes: 3, Cause: metasrvpb.AdviceCause_ADVICE_CAUSE_DISKS,
+		}}})
+	}
+	g.add(advice(0, 0, metasrvpb.DecisionState_DECISION_STATE_ADMITTED), advice(4, 1, metasrvpb.DecisionState_DECISION_STATE_RUNNING))
+	g.add(cmd(storagepb.CommandKind_COMMAND_KIND_REVIEW_DECISION, &storagepb.ReviewDecision{DecisionId: 4, Reviewer: "ann", WallTimeMs: 8}))
+}
