@@ -123,6 +123,9 @@ type Config struct {
 	// replace one. PlatformSecretFile has the secret that signs the advice. If both are empty,
 	// advice is only recorded.
 	PlatformURL, PlatformSecretFile string
+	// PlatformAuthorizationFile has the value of the header Authorization for the platform, or a
+	// bearer token. It is read for each attempt. It may be empty.
+	PlatformAuthorizationFile string
 
 	// ShutdownTimeout is how long an orderly stop waits for running requests.
 	ShutdownTimeout time.Duration
@@ -226,7 +229,27 @@ func (c *Config) platform() (*capacity.Platform, error) {
 	if err != nil {
 		return nil, wrong("platform-secret-file", "%s %v", c.PlatformSecretFile, err)
 	}
-	return capacity.NewPlatform(c.PlatformURL, secret), nil
+	p := capacity.NewPlatform(c.PlatformURL, secret)
+	if file := c.PlatformAuthorizationFile; file != "" {
+		p.Authorization = func() (string, error) { return readAuthorization(file) }
+		if _, err := p.Authorization(); err != nil {
+			return nil, err
+		}
+	}
+	return p, nil
+}
+
+// readAuthorization returns the header Authorization for the platform.
+func readAuthorization(file string) (string, error) {
+	text, err := os.ReadFile(file) //nolint:gosec // the operator names the file
+	if err != nil {
+		return "", wrong("platform-authorization-file", "%v", err)
+	}
+	value, err := capacity.ParseAuthorization(string(text))
+	if err != nil {
+		return "", wrong("platform-authorization-file", "%s %v", file, err)
+	}
+	return value, nil
 }
 
 func (c *Config) advertisedRaft() string {

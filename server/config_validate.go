@@ -229,6 +229,8 @@ func (c *Config) validateTimes() error {
 
 func (c *Config) validatePlatform() error {
 	switch {
+	case c.PlatformURL == "" && c.PlatformAuthorizationFile != "":
+		return wrong("platform-url", "is needed beside --platform-authorization-file")
 	case c.PlatformURL == "" && c.PlatformSecretFile == "":
 		return nil
 	case c.PlatformURL == "":

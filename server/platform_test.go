@@ -40,3 +40,32 @@ func TestPlatformOptions(t *testing.T) {
 		}
 	}
 }
+
+// The file with the authorization is checked at the start, and read again for each attempt.
+func TestPlatformAuthorizationFile(t *testing.T) {
+	cfg, dir := Default(), t.TempDir()
+	cfg.NodeID, cfg.DataDir, cfg.PlatformAuthorizationFile = "m1", dir, filepath.Join(dir, "token")
+	write := func(file, text string) {
+		t.Helper()
+		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := cfg.Validate(); err == nil || !strings.HasPrefix(err.Error(), "--platform-url ") {
+		t.Errorf("without a URL: %v", err)
+	}
+	cfg.PlatformURL, cfg.PlatformSecretFile = "http://platform.test", filepath.Join(dir, "secret")
+	write(cfg.PlatformSecretFile, "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw")
+	if _, err := cfg.platform(); err == nil || !strings.HasPrefix(err.Error(), "--platform-authorization-file ") {
+		t.Errorf("without the file: %v", err)
+	}
+	write(cfg.PlatformAuthorizationFile, "first\n")
+	p, err := cfg.platform()
+	if err != nil {
+		t.Fatal(err)
+	}
+	write(cfg.PlatformAuthorizationFile, "second\n")
+	if got, err := p.Authorization(); got != "Bearer second" || err != nil {
+		t.Errorf("after the token was renewed: %q, %v", got, err)
+	}
+}

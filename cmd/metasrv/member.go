@@ -65,6 +65,8 @@ func (m *member) register(flags *pflag.FlagSet) {
 	flags.StringVar(&cfg.PlatformURL, "platform-url", "",
 		"`URL` where the platform that runs the datanodes gets advice to add, remove or replace one (default none)")
 	flags.StringVar(&cfg.PlatformSecretFile, "platform-secret-file", "", "`FILE` file with the secret that signs this advice, such as whsec_…")
+	flags.StringVar(&cfg.PlatformAuthorizationFile, "platform-authorization-file", "",
+		"`FILE` file with a bearer token for the platform, or with the whole value of the header Authorization (default none)")
 	m.logs.register(flags, "info")
 	cli.ReadableDurations(flags)
 }

@@ -19,6 +19,8 @@ import (
 const (
 	// answerWithin is how long the platform may take to acknowledge an event.
 	answerWithin = 10 * time.Second
+	// longestRetryAfter is the longest time for which a Retry-After header stops the events.
+	longestRetryAfter = 6 * time.Hour
 	// quoted is how much of a refusal is shown, in bytes.
 	quoted = 200
 	// secretPrefix marks a secret, as Standard Webhooks has it.
@@ -29,6 +31,10 @@ const (
 
 // Platform is the address of the platform that runs the datanodes.
 type Platform struct {
+	// Authorization returns the value of the header Authorization, for each attempt. It may be nil,
+	// and must be set before the first event.
+	Authorization func() (string, error)
+
 	url    string
 	secret []byte
 	client *http.Client
@@ -43,6 +49,19 @@ func ParseSecret(text string) ([]byte, error) {
 			secretPrefix, minSecret, maxSecret, secretPrefix)
 	}
 	return secret, nil
+}
+
+// ParseAuthorization returns the value of the header Authorization for a text such as "Basic YTpi".
+// A single word is a bearer token.
+func ParseAuthorization(text string) (string, error) {
+	value := strings.TrimSpace(text)
+	if value == "" || strings.ContainsFunc(value, func(r rune) bool { return r < ' ' || r > '~' }) {
+		return "", errors.New("must have one line in ASCII: a bearer token, or a scheme with its credentials")
+	}
+	if !strings.Contains(value, " ") {
+		value = "Bearer " + value
+	}
+	return value, nil
 }
 
 // CheckURL returns an error if events can't be sent to a URL.
@@ -77,7 +96,8 @@ func sign(secret []byte, id, timestamp string, body []byte) string {
 	return "v1," + base64.StdEncoding.EncodeToString(mac.Sum(nil))
 }
 
-// send sends an event. It returns nil if the platform has acknowledged it.
+// send sends an event. It returns nil if the platform has acknowledged it, and a *refusal if it has
+// answered otherwise.
 func (p *Platform) send(ctx context.Context, id string, body []byte, now time.Time) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, p.url, bytes.NewReader(body))
 	if err != nil {
@@ -88,6 +108,15 @@ func (p *Platform) send(ctx context.Context, id string, body []byte, now time.Ti
 	req.Header.Set("Webhook-Id", id)
 	req.Header.Set("Webhook-Timestamp", timestamp)
 	req.Header.Set("Webhook-Signature", sign(p.secret, id, timestamp, body))
+	credentials := ""
+	if p.Authorization != nil {
+		value, err := p.Authorization()
+		if err != nil {
+			return err
+		}
+		req.Header.Set("Authorization", value)
+		_, credentials, _ = strings.Cut(value, " ")
+	}
 	resp, err := p.client.Do(req)
 	if err != nil {
 		if e, ok := errors.AsType[*url.Error](err); ok {
@@ -96,10 +125,44 @@ func (p *Platform) send(ctx context.Context, id string, body []byte, now time.Ti
 		return err
 	}
 	defer func() { _ = resp.Body.Close() }()
-	text, _ := io.ReadAll(io.LimitReader(resp.Body, quoted)) // only for people
+	body, _ = io.ReadAll(io.LimitReader(resp.Body, int64(quoted+len(credentials)))) // only for people
 	if resp.StatusCode/100 == 2 {
 		return nil
 	}
-	// resp.Status may have any bytes, and any length.
-	return fmt.Errorf("it answered %d %s: %s", resp.StatusCode, http.StatusText(resp.StatusCode), strings.TrimSpace(strings.ToValidUTF8(string(text), "?")))
+	text := string(body)
+	if credentials != "" { // every reader of decisions sees the text
+		text = strings.ReplaceAll(text, credentials, strings.Repeat("*", len(credentials)))
+	}
+	text = strings.TrimSpace(strings.ToValidUTF8(text[:min(len(text), quoted)], "?"))
+	return &refusal{status: resp.StatusCode, text: text, wait: retryAfter(resp.Header, now)}
+}
+
+// refusal is an answer of the platform that doesn't acknowledge an event.
+type refusal struct {
+	status int
+	text   string
+	// wait is how long the platform wants no further event.
+	wait time.Duration
+}
+
+// Error leaves out the status line of the answer, which may have any bytes and any length.
+func (r *refusal) Error() string {
+	return fmt.Sprintf("it answered %d %s: %s", r.status, http.StatusText(r.status), r.text)
+}
+
+// retryAfter returns the time in the header Retry-After, up to longestRetryAfter. It returns 0 if
+// there is no valid header. A date counts from the Date of the answer, because clocks differ.
+func retryAfter(h http.Header, now time.Time) time.Duration {
+	value := strings.TrimSpace(h.Get("Retry-After"))
+	if seconds, err := strconv.ParseUint(value, 10, 32); err == nil || errors.Is(err, strconv.ErrRange) {
+		return min(time.Duration(seconds)*time.Second, longestRetryAfter) //nolint:gosec // 32 bits
+	}
+	at, err := http.ParseTime(value)
+	if err != nil {
+		return 0
+	}
+	if sent, err := http.ParseTime(h.Get("Date")); err == nil {
+		now = sent
+	}
+	return max(0, min(at.Sub(now), longestRetryAfter))
 }
