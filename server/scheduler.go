@@ -6,6 +6,8 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/metasrv/metasrv"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -72,7 +74,7 @@ func (s schedulerService) GetScheduler(ctx context.Context, req *metasrvpb.GetSc
 		if p == nil {
 			p = &metasrvpb.PolicyStatus{Policy: set.Policy}
 		}
-		p.Mode, p.Reason = set.Mode, set.Reason
+		p.Mode, p.Reason, p.SetBack = set.Mode, set.Reason, set.SetBack
 		n := counts[set.Policy]
 		p.Proposed, p.Admitted = n[metasrvpb.DecisionState_DECISION_STATE_PROPOSED], n[metasrvpb.DecisionState_DECISION_STATE_ADMITTED]
 		p.Running, p.Done = n[metasrvpb.DecisionState_DECISION_STATE_RUNNING], n[metasrvpb.DecisionState_DECISION_STATE_DONE]
@@ -88,7 +90,9 @@ func (s schedulerService) ConfigureScheduler(
 	command := &storagepb.ConfigureScheduler{}
 	switch change := req.GetChange().(type) {
 	case *metasrvpb.ConfigureSchedulerRequest_Policy:
-		command.Change = &storagepb.ConfigureScheduler_Policy{Policy: change.Policy}
+		command.Change = &storagepb.ConfigureScheduler_Policy{Policy: &metasrvpb.PolicySetting{ // only metasrv sets a policy back
+			Policy: change.Policy.GetPolicy(), Mode: change.Policy.GetMode(), Reason: change.Policy.GetReason(),
+		}}
 	case *metasrvpb.ConfigureSchedulerRequest_Limits:
 		command.Change = &storagepb.ConfigureScheduler_Limits{Limits: change.Limits}
 	case *metasrvpb.ConfigureSchedulerRequest_Windows:
@@ -193,20 +197,39 @@ func (s schedulerService) ReportDecision(ctx context.Context, req *metasrvpb.Rep
 		if err != nil {
 			return nil, err
 		}
+		stored := proto.CloneOf(d)
 		news, err := capacity.Report(d, req, time.Now())
 		if err != nil || !news {
 			return &metasrvpb.ReportDecisionResponse{Header: view.header(), Decision: d}, err
+		}
+		if req.GetOutcome() == metasrvpb.DecisionOutcome_DECISION_OUTCOME_ACCEPTED {
+			withdrawn, err := s.confirm(ctx, stored)
+			if err != nil {
+				return nil, err
+			}
+			if withdrawn {
+				continue
+			}
 		}
 		result := &storagepb.RecordDecisionsResult{}
 		h, err := s.execute(ctx, nil, storagepb.CommandKind_COMMAND_KIND_RECORD_DECISIONS, &storagepb.RecordDecisions{Decisions: []*metasrvpb.Decision{d}}, result)
 		if err != nil {
 			return nil, err
 		}
-		if stored := result.GetDecisions()[0]; stored.GetDecisionId() != 0 {
+		if stored = result.GetDecisions()[0]; stored.GetDecisionId() != 0 {
 			s.log.Info("the platform has reported on a decision", "decision", stored.DecisionId, "state", stored.State.String(), "reporter", req.GetReporter())
 			return &metasrvpb.ReportDecisionResponse{Header: h, Decision: stored}, nil
 		} // the decision has changed since it was read
 	}
+}
+
+// confirm checks advice again before the platform begins. See capacity.Loop.Confirm.
+func (s schedulerService) confirm(ctx context.Context, d *metasrvpb.Decision) (withdrawn bool, err error) {
+	t := s.term.Load()
+	if t == nil {
+		return false, metasrv.ErrNotLeader.With("member %s is not the metasrv leader, and can't check decision %d", s.memberID, d.DecisionId)
+	}
+	return t.capacity.Confirm(ctx, d)
 }
 
 // ExplainRegion also works in clusters whose version has no decisions yet.

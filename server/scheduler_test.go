@@ -188,6 +188,7 @@ func TestReportDecision(t *testing.T) {
 	m := startLeader(t)
 	advice := &metasrvpb.Decision{
 		Policy: metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_CAPACITY, Kind: metasrvpb.DecisionKind_DECISION_KIND_ADD_NODE, State: admitted, Reason: "full",
+		Reviewer: "ann",
 	}
 	m.decide(t, advice, moveOf(5, admitted))
 	report := func(id uint64, outcome metasrvpb.DecisionOutcome) (*metasrvpb.ReportDecisionResponse, error) {

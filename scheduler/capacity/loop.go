@@ -2,8 +2,10 @@ package capacity
 
 import (
 	"context"
+	"iter"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -13,7 +15,6 @@ import (
 	"github.com/metasrv/metasrv/procedure"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
-	"github.com/metasrv/metasrv/raftfsm/machine"
 	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/scheduler/control"
 	"github.com/metasrv/metasrv/scheduler/decision"
@@ -24,12 +25,12 @@ import (
 const (
 	// period is the time between two rounds.
 	period = 5 * time.Second
-	// longestPause is the longest time between two attempts to send an event.
-	longestPause = 5 * time.Minute
 	// reportWithin is how long the platform may take to execute a decision.
 	reportWithin = 48 * time.Hour
 
 	policy = metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_CAPACITY
+	off    = metasrvpb.PolicyMode_POLICY_MODE_OFF
+	auto   = metasrvpb.PolicyMode_POLICY_MODE_AUTO
 )
 
 // Loop advises the platform in one term.
@@ -40,21 +41,28 @@ type Loop struct {
 	// platform gets the events. nil: there is none, and advice is only recorded.
 	platform *Platform
 	// began is the beginning of the term.
-	began    time.Time
-	sampled  time.Time
-	found    observed
-	planned  time.Time
-	usage    *usage.Samples
-	seen     map[metasrv.NodeID]*watched
-	scale    scale
-	attempts map[uint64]attempt
-	status   atomic.Pointer[metasrvpb.PolicyStatus]
-}
+	began  time.Time
+	status atomic.Pointer[metasrvpb.PolicyStatus]
+	// replicas is the highest number of replicas that a table wanted at the last plan.
+	replicas atomic.Int64
 
-// attempt is the last attempt to send the event of a decision.
-type attempt struct {
-	next  time.Time
-	pause time.Duration
+	// mu protects what the samples have shown. It is never held while the platform is called,
+	// because the platform may report before it answers.
+	mu     sync.Mutex
+	usage  *usage.Samples
+	seen   map[metasrv.NodeID]*watched
+	scale  scale
+	roster roster
+
+	// Only the goroutine of Run uses the fields below.
+	sampled time.Time
+	found   observed
+	planned time.Time
+	// heldBack is why the last plan has not given some advice.
+	heldBack []string
+	attempts map[uint64]attempt
+	// quiet is the time before which the platform wants no event.
+	quiet time.Time
 }
 
 // New returns the loop of a term. platform may be nil.
@@ -89,7 +97,7 @@ func (l *Loop) Status() *metasrvpb.PolicyStatus {
 
 // note updates the status. wanted is the number of pieces of advice if there was a plan.
 func (l *Loop) note(wanted int) {
-	s := &metasrvpb.PolicyStatus{Policy: policy, Wanted: uint32(wanted)} //nolint:gosec // at most 3
+	s := &metasrvpb.PolicyStatus{Policy: policy, Wanted: uint32(wanted), HeldBack: slices.Clone(l.heldBack)} //nolint:gosec // at most 3
 	if !l.planned.IsZero() {
 		s.PlannedAtMs = l.planned.UnixMilli()
 	}
@@ -109,26 +117,39 @@ func (l *Loop) round(ctx context.Context, now time.Time) error {
 		return err
 	}
 	if now.Sub(l.sampled) >= l.samplePeriod() {
-		statuses, err := l.Tracker.Nodes(view, now)
-		if err != nil {
+		if err := l.sample(ctx, view, set, now); err != nil {
 			return err
 		}
-		copies, err := copiesOf(view)
-		if err != nil {
-			return err
-		}
-		l.found, l.sampled = l.observe(now, TimesOf(set), statuses, copies), now
-		l.note(int(l.Status().Wanted))
+		view = l.View()
 	}
 	if view.ClusterVersion() < decision.Since || l.Paused(view) != "" {
 		return nil
 	}
 	open, err := l.follow(ctx, view, set, now)
-	if err != nil || l.found.unknown != "" || set.Mode(policy) == metasrvpb.PolicyMode_POLICY_MODE_OFF || now.Sub(l.planned) < l.LoadWindow() {
+	if err != nil || l.found.unsettled || set.Mode(policy) == off || set.Paused(now) != "" || now.Sub(l.planned) < l.LoadWindow() {
 		return err
 	}
 	l.planned = now
-	return l.plan(ctx, view, set, open, now)
+	return l.plan(ctx, open, now)
+}
+
+// sample looks at the datanodes, and corrects the times of decisions.
+func (l *Loop) sample(ctx context.Context, view state.View, set decision.Settings, now time.Time) error {
+	statuses, err := l.Tracker.Nodes(view, now)
+	if err != nil {
+		return err
+	}
+	copies, err := copiesOf(view)
+	if err != nil {
+		return err
+	}
+	l.found, l.sampled = l.observe(now, TimesOf(set), statuses, copies), now
+	l.note(int(l.Status().Wanted))
+	if err := l.addDemands(ctx, view, set, &l.found, now); err != nil {
+		l.found.unsettled = true
+		return err
+	}
+	return l.correctTimes(ctx, view, now)
 }
 
 // copiesOf returns the number of copies from and to each datanode.
@@ -146,168 +167,6 @@ func copiesOf(view state.View) (map[metasrv.NodeID]int, error) {
 	return copies, nil
 }
 
-// follow ends decisions that make no sense any more, and sends the others. It returns the open
-// decisions of the policy.
-func (l *Loop) follow(ctx context.Context, view state.View, set decision.Settings, now time.Time) ([]*metasrvpb.Decision, error) {
-	var open []*metasrvpb.Decision
-	for d, err := range decision.Open(view) {
-		if err != nil {
-			return nil, err
-		}
-		if d.Policy == policy {
-			open = append(open, d)
-		}
-	}
-	for _, d := range open {
-		if d.State == running {
-			if now.Sub(time.UnixMilli(d.StartedAtMs)) > reportWithin {
-				d.State, d.Note, d.EndedAtMs = failed, "the platform has not reported that it was executed", now.UnixMilli()
-				if err := l.record(ctx, d); err != nil {
-					return nil, err
-				}
-			}
-			continue
-		}
-		why := ""
-		switch {
-		case set.Mode(policy) == metasrvpb.PolicyMode_POLICY_MODE_OFF:
-			why = "the policy was turned off"
-		case !l.holds(d, TimesOf(set), now):
-			why = "the datanodes or the forecast have changed since"
-		}
-		if why != "" {
-			d.State, d.Note, d.EndedAtMs = expired, why, now.UnixMilli()
-			if err := l.record(ctx, d); err != nil {
-				return nil, err
-			}
-			continue
-		}
-		if d.State == admitted {
-			if err := l.deliver(ctx, machine.ClusterID(view), set, d, now); err != nil {
-				return nil, err
-			}
-		}
-	}
-	return open, nil
-}
-
-// holds reports whether a decision may still make sense.
-func (l *Loop) holds(d *metasrvpb.Decision, t Times, now time.Time) bool {
-	if l.found.unknown != "" || d.Kind == replace && now.Sub(l.began) < slowFor {
-		return true // an earlier metasrv leader knew more
-	}
-	_, ok := renew(now, l.found.Cluster, t, d.Kind, metasrv.NodeID(d.FromNodeId))
-	return ok
-}
-
-// deliver sends the event of an ADMITTED decision if it is time to. As soon as the platform has
-// acknowledged it, the decision is RUNNING.
-func (l *Loop) deliver(ctx context.Context, cluster uint64, set decision.Settings, d *metasrvpb.Decision, now time.Time) error {
-	last := l.attempts[d.DecisionId]
-	if now.Before(last.next) {
-		return nil
-	}
-	note := ""
-	switch {
-	case l.platform == nil:
-		note = "the metasrv leader has no --platform-url"
-	case d.Kind != add && set.OpensIn(now) > 0:
-		note = "it waits for a time window"
-	default:
-		body, err := encode(cluster, d)
-		if err != nil {
-			return err
-		}
-		if err := l.platform.send(ctx, eventID(cluster, d.DecisionId), body, now); err != nil {
-			if ctx.Err() != nil {
-				return err
-			}
-			pause := min(max(period, 2*last.pause), longestPause)
-			l.attempts[d.DecisionId] = attempt{time.Now().Add(pause), pause}
-			l.Log.Warn("the platform has not acknowledged a decision", "decision", d.DecisionId, "error", err, "again_in", pause)
-			note = storable("the platform has not acknowledged it: " + err.Error())
-			break
-		}
-		delete(l.attempts, d.DecisionId)
-		l.Log.Info("the platform has got a decision", "decision", d.DecisionId, "reason", d.Reason)
-		d.State, d.StartedAtMs = running, now.UnixMilli()
-	}
-	if d.State == admitted && d.Note == note {
-		return nil
-	}
-	d.Note = note
-	return l.record(ctx, d)
-}
-
-// plan updates the advice that waits for a review. Then it records the most urgent advice that is
-// not open yet and has rested.
-func (l *Loop) plan(ctx context.Context, view state.View, set decision.Settings, open []*metasrvpb.Decision, now time.Time) error {
-	t := TimesOf(set)
-	for _, d := range open {
-		a, ok := renew(now, l.found.Cluster, t, d.Kind, metasrv.NodeID(d.FromNodeId))
-		if !ok || d.State != proposed {
-			continue
-		}
-		a.describe(d, now)
-		if err := l.record(ctx, d); err != nil {
-			return err
-		}
-	}
-	wanted := Decide(now, l.found.Cluster, t)
-	l.note(len(wanted))
-	for _, a := range wanted {
-		if !fits(a.Kind, open) {
-			continue
-		}
-		rests, err := resting(view, t, a.Kind, now)
-		if err != nil {
-			return err
-		}
-		if rests {
-			continue
-		}
-		d := &metasrvpb.Decision{Policy: policy, Kind: a.Kind, State: proposed, FromNodeId: uint64(a.Node)}
-		a.describe(d, now)
-		if set.Mode(policy) == metasrvpb.PolicyMode_POLICY_MODE_AUTO && l.platform != nil {
-			d.State = admitted
-		}
-		l.Log.Info("the cluster needs other datanodes", "kind", types[a.Kind], "node_id", uint64(a.Node), "reason", a.Why)
-		return l.record(ctx, d)
-	}
-	return nil
-}
-
-// describe writes advice that was given at now to its decision. The forecast begins at that time.
-func (a Advice) describe(d *metasrvpb.Decision, now time.Time) {
-	d.Reason, d.DecidedAtMs, d.Forecast, d.NeededAtMs = storable(a.Why), now.UnixMilli(), a.Forecast, 0
-	d.Before, d.Expected = &metasrvpb.LoadBalance{MeanUtilisation: a.Before}, &metasrvpb.LoadBalance{MeanUtilisation: a.After}
-	if !a.Needed.IsZero() {
-		d.NeededAtMs = a.Needed.UnixMilli()
-	}
-}
-
-// fits reports whether advice of a kind may be given beside the open decisions. To add a datanode
-// may be urgent while another one is drained. A removal that waits for a review delays no
-// replacement.
-func fits(kind metasrvpb.DecisionKind, open []*metasrvpb.Decision) bool {
-	return !slices.ContainsFunc(open, func(d *metasrvpb.Decision) bool {
-		return !decision.HasEnded(d.State) && (d.Kind == kind || kind == remove || kind == replace && d.Kind == remove && d.State != proposed)
-	})
-}
-
-// resting reports whether an earlier decision ended so recently that advice of a kind has to wait.
-func resting(view state.View, t Times, kind metasrvpb.DecisionKind, now time.Time) (bool, error) {
-	for d, err := range decision.Latest(view, decision.Filter{Policy: policy}, 0) {
-		if err != nil {
-			return false, err
-		}
-		if decision.HasEnded(d.State) && !t.rested(now, kind, d) {
-			return true, nil
-		}
-	}
-	return false, nil
-}
-
 // storable returns the beginning of a text in valid UTF-8. The state refuses decisions that are too
 // large, and can't encode other bytes.
 func storable(text string) string {
@@ -317,5 +176,42 @@ func storable(text string) string {
 
 // record stores a new or changed decision. It does nothing if the decision has changed meanwhile.
 func (l *Loop) record(ctx context.Context, d *metasrvpb.Decision) error {
+	if l.View().ClusterVersion() < decision.ControlsSince {
+		d.AwaitsAcceptance, d.RetryAtMs, d.Datanodes, d.Cause = false, 0, 0, 0
+	}
 	return l.Propose(ctx, storagepb.CommandKind_COMMAND_KIND_RECORD_DECISIONS, &storagepb.RecordDecisions{Decisions: []*metasrvpb.Decision{d}})
+}
+
+// end gives a decision its outcome.
+func (l *Loop) end(ctx context.Context, d *metasrvpb.Decision, outcome metasrvpb.DecisionState, why string, now time.Time) error {
+	d.State, d.Note, d.EndedAtMs, d.AwaitsAcceptance = outcome, storable(why), now.UnixMilli(), false
+	l.Log.Info("advice about datanodes has ended", "decision", d.DecisionId, "state", outcome.String(), "reason", why)
+	return l.record(ctx, d)
+}
+
+// setBack makes the policy advise only.
+func (l *Loop) setBack(ctx context.Context, set decision.Settings, why string) error {
+	err := l.Propose(ctx, storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SCHEDULER, set.SetBack(l.View(), policy, storable(why)))
+	if err == nil {
+		l.Log.Warn("a policy of the scheduler only advises now", "policy", "capacity", "reason", why)
+	}
+	return err
+}
+
+// decisions returns the decisions of the policy that an iteration has.
+func decisions(all iter.Seq2[*metasrvpb.Decision, error]) (own []*metasrvpb.Decision, err error) {
+	for d, err := range all {
+		if err != nil {
+			return nil, err
+		}
+		if d.Policy == policy {
+			own = append(own, d)
+		}
+	}
+	return own, nil
+}
+
+// latest returns all known decisions of the policy, the latest first.
+func latest(view state.View) ([]*metasrvpb.Decision, error) {
+	return decisions(decision.Latest(view, decision.Filter{Policy: policy}, 0))
 }

@@ -21,7 +21,7 @@ const (
 
 // Report changes a decision by what the platform reports about it, and returns whether that is
 // news. It returns ErrDecisionEnded if the platform must not execute the decision any more, and
-// ErrDecisionNotAdmitted if it must not do so yet.
+// ErrDecisionNotAdmitted if it must not do so yet. Loop.Confirm checks the advice itself.
 func Report(d *metasrvpb.Decision, r *metasrvpb.ReportDecisionRequest, now time.Time) (news bool, err error) {
 	if n := len(r.GetReporter()); n == 0 || n > decision.MaxTextBytes {
 		return false, metasrv.InvalidArgument("reporter", "has %d bytes, but must have 1 to %d: name who reports", n, decision.MaxTextBytes)
@@ -39,14 +39,14 @@ func Report(d *metasrvpb.Decision, r *metasrvpb.ReportDecisionRequest, now time.
 		return false, metasrv.InvalidArgument("outcome", "is %d; it can be accepted (1), done (2) or refused (3)", r.GetOutcome())
 	case d.Policy != metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_CAPACITY:
 		return false, metasrv.InvalidArgument("decision_id", "is %d, but metasrv executes that decision itself", d.DecisionId)
-	case d.State == after:
+	case d.State == after && !d.AwaitsAcceptance:
 		return false, nil
 	case decision.HasEnded(d.State):
-		return false, metasrv.ErrDecisionEnded.With("decision %d must not be executed any more: its state is %s", d.DecisionId, d.State)
+		return false, metasrv.ErrDecisionEnded.With("decision %d must not be executed any more: its state is %s%s", d.DecisionId, d.State, inBrackets(d.Note))
 	case d.State == proposed:
 		return false, metasrv.ErrDecisionNotAdmitted.With("decision %d waits for a person: metactl decision approve %d", d.DecisionId, d.DecisionId)
 	}
-	d.State, d.Note = after, ""
+	d.State, d.Note, d.AwaitsAcceptance = after, "", false
 	if d.StartedAtMs == 0 && after != rejected {
 		d.StartedAtMs = now.UnixMilli()
 	}
@@ -57,4 +57,17 @@ func Report(d *metasrvpb.Decision, r *metasrvpb.ReportDecisionRequest, now time.
 		d.Note = fmt.Sprintf("%s refused: %s", r.GetReporter(), r.GetReason())
 	}
 	return true, nil
+}
+
+func inBrackets(note string) string {
+	if note == "" {
+		return ""
+	}
+	return " (" + note + ")"
+}
+
+// withdrawable reports whether an open decision can still be withdrawn, because the platform has
+// not accepted it.
+func withdrawable(d *metasrvpb.Decision) bool {
+	return d.State == proposed || d.State == admitted || d.State == running && d.AwaitsAcceptance
 }

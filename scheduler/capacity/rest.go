@@ -1,9 +1,11 @@
 package capacity
 
 import (
+	"slices"
 	"time"
 
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
 // refusedRest is how long the same kind of advice rests at least after it was rejected, or after
@@ -34,4 +36,36 @@ func (t Times) rested(now time.Time, kind metasrvpb.DecisionKind, earlier *metas
 		}
 	}
 	return now.Sub(time.UnixMilli(earlier.EndedAtMs)) >= rest
+}
+
+// resting reports whether an earlier decision ended so recently that advice has to wait. A dead
+// datanode is replaced as soon as one could be added.
+func (t Times) resting(now time.Time, a Advice, earlier []*metasrvpb.Decision) bool {
+	return slices.ContainsFunc(earlier, func(d *metasrvpb.Decision) bool {
+		if a.Cause == byDeath && d.State == done {
+			return !t.rested(now, add, d)
+		}
+		return (d.State == done || d.State == rejected || d.State == failed) && !t.rested(now, a.Kind, d)
+	})
+}
+
+// dropReplaced removes the datanodes from Dead that the platform has replaced.
+func (o *observed) dropReplaced(view state.View, now time.Time) error {
+	if len(o.Dead) == 0 {
+		return nil
+	}
+	earlier, err := latest(view)
+	o.Dead = slices.DeleteFunc(o.Dead, func(n DeadNode) bool { return wasReplaced(n, earlier, now) })
+	return err
+}
+
+// wasReplaced reports whether the platform has replaced a dead datanode already, and has left its
+// registration.
+func wasReplaced(n DeadNode, earlier []*metasrvpb.Decision, now time.Time) bool {
+	// A new metasrv leader knows only the silence in its own term.
+	const longestSilence = 30 * 24 * time.Hour
+	return slices.ContainsFunc(earlier, func(d *metasrvpb.Decision) bool {
+		return d.Kind == replace && d.State == done && d.FromNodeId == uint64(n.ID) &&
+			now.Sub(time.UnixMilli(d.EndedAtMs)) < max(n.Silent, longestSilence)
+	})
 }

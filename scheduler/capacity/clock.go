@@ -1,0 +1,40 @@
+package capacity
+
+import (
+	"context"
+	"time"
+
+	"github.com/metasrv/metasrv/raftfsm/state"
+)
+
+// clockSkew is by how much the clocks of members may differ without a correction.
+const clockSkew = time.Minute
+
+// correctTimes replaces times of decisions that are in the future by now. Such times are from a
+// clock that was ahead. So a rest or a timeout takes its own length at most from now on.
+func (l *Loop) correctTimes(ctx context.Context, view state.View, now time.Time) error {
+	all, err := latest(view)
+	if err != nil {
+		return err
+	}
+	for _, d := range all {
+		ahead := int64(0)
+		for _, at := range []*int64{&d.DecidedAtMs, &d.StartedAtMs, &d.EndedAtMs} {
+			if by := *at - now.UnixMilli(); by > clockSkew.Milliseconds() {
+				*at, ahead = now.UnixMilli(), max(ahead, by)
+			}
+		}
+		if ahead == 0 {
+			continue
+		}
+		for _, at := range []*int64{&d.NeededAtMs, &d.RetryAtMs} {
+			if *at > now.UnixMilli() {
+				*at = max(now.UnixMilli(), *at-ahead)
+			}
+		}
+		if err := l.record(ctx, d); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,75 @@
+package capacity
+
+import (
+	"context"
+	"time"
+
+	"github.com/metasrv/metasrv"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm/state"
+	"github.com/metasrv/metasrv/scheduler/decision"
+)
+
+// Confirm checks advice that the platform is about to accept, by the present datanodes, regions and
+// settings. If the advice doesn't hold, Confirm withdraws it and returns true. The caller must then
+// read the decision again. It returns ErrDecisionNotAdmitted if the advice has to wait. Any
+// goroutine may call it.
+func (l *Loop) Confirm(ctx context.Context, d *metasrvpb.Decision) (withdrawn bool, err error) {
+	if d.Policy != policy || d.State == proposed || !withdrawable(d) {
+		return false, nil
+	}
+	now, view := time.Now(), l.View()
+	set, err := decision.SettingsOf(view)
+	if err != nil {
+		return false, err
+	}
+	v, err := l.check(ctx, view, set, d, now)
+	switch {
+	case err != nil || v == verdict{}:
+		return false, err
+	case v.objection == "" && d.State == admitted:
+		return false, metasrv.ErrDecisionNotAdmitted.With("decision %d must not be executed yet: %s", d.DecisionId, v.delay)
+	case v.objection == "":
+		// The platform has got the event, and won't ask again. The next plan repeats the advice.
+		v.objection = "it could not begin: " + v.delay
+	}
+	return true, l.end(ctx, d, expired, v.objection, now)
+}
+
+// verdict says whether advice may be followed now. The zero verdict allows it.
+type verdict struct {
+	// objection is why the advice must be withdrawn. delay is why it has to wait.
+	objection, delay string
+}
+
+// check judges a decision by a new look at the datanodes. For a removal, it also reads all routes.
+func (l *Loop) check(ctx context.Context, view state.View, set decision.Settings, d *metasrvpb.Decision, now time.Time) (v verdict, err error) {
+	statuses, err := l.Tracker.Nodes(view, now)
+	if err != nil {
+		return v, err
+	}
+	o := l.assess(now, TimesOf(set), statuses)
+	if err := l.addDemands(ctx, view, set, &o, now); err != nil {
+		return v, err
+	}
+	v = verdict{objection: l.objection(o, set, d, now), delay: l.delay(view, o, set, d, now)}
+	if v == (verdict{}) && d.Kind == remove {
+		v.objection, err = l.needed(ctx, set, o, metasrv.NodeID(d.FromNodeId))
+	}
+	return v, err
+}
+
+// delay returns why a decision can't begin now, or "".
+func (l *Loop) delay(view state.View, o observed, set decision.Settings, d *metasrvpb.Decision, now time.Time) string {
+	switch {
+	case set.Paused(now) != "":
+		return set.Paused(now)
+	case l.Paused(view) != "":
+		return l.Paused(view)
+	case d.Kind != add && d.Cause != byDeath && set.OpensIn(now) > 0:
+		return "it waits for a time window"
+	case d.Kind == remove:
+		return o.unknown
+	}
+	return ""
+}

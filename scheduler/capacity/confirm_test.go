@@ -1,0 +1,74 @@
+package capacity
+
+import (
+	"errors"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/metasrv/metasrv"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+const accepted = metasrvpb.DecisionOutcome_DECISION_OUTCOME_ACCEPTED
+
+// An event may wait in a queue of the platform. Until the platform accepts it, the loop withdraws
+// advice that doesn't hold.
+func TestSafeAdviceCanBeWithdrawn(t *testing.T) {
+	for says, change := range map[string]func(*plant){
+		"turned off":            func(p *plant) { p.setMode(off) },
+		"only advises now":      func(p *plant) { p.setMode(advising) },
+		"was paused":            func(p *plant) { p.pause(0) },
+		"forecast have changed": func(p *plant) { p.writes = 2400 },
+		"a datanode is silent":  func(p *plant) { p.killLast() },
+		"it wants 4 replicas":   func(p *plant) { p.CreateTable("t", 1, 1, 2, 3, 4) },
+	} {
+		t.Run(says, func(t *testing.T) {
+			withPlant(t, auto, 4, 400, func(t *testing.T, p *plant) {
+				p.answer = http.StatusAccepted
+				p.pass(firstPlan)
+				p.wantLatest(running, "without node 1")
+				change(p)
+				p.pass(firstPlan)
+				all := p.decisions()
+				d := all[len(all)-1]
+				if d.State != expired || !strings.Contains(d.Note, says) {
+					t.Errorf("the decision is %v", d)
+				}
+				_, err := Report(d, &metasrvpb.ReportDecisionRequest{Outcome: accepted, Reporter: "platform"}, time.Now())
+				if !errors.Is(err, metasrv.ErrDecisionEnded) {
+					t.Errorf("the platform accepts the advice: %v", err)
+				}
+			})
+		})
+	}
+}
+
+// The platform may be half-way through advice that it has accepted.
+func TestAcceptedAdviceStays(t *testing.T) {
+	withPlant(t, auto, 4, 400, func(_ *testing.T, p *plant) {
+		p.pass(firstPlan)
+		p.reported(p.wantLatest(running, "without node 1"), accepted)
+		p.pause(0)
+		p.setMode(off)
+		p.pass(firstPlan)
+		p.wantLatest(running, "without node 1")
+	})
+}
+
+// Confirm sees changes that the loop has not seen yet.
+func TestConfirm(t *testing.T) {
+	withPlant(t, auto, 4, 400, func(t *testing.T, p *plant) {
+		p.pass(firstPlan)
+		d := p.wantLatest(running, "without node 1")
+		if withdrawn, err := p.loop.Confirm(t.Context(), d); withdrawn || err != nil {
+			t.Errorf("nothing has changed: withdrawn %t, %v", withdrawn, err)
+		}
+		p.CreateTable("t", 1, 1, 2, 3, 4)
+		if withdrawn, err := p.loop.Confirm(t.Context(), d); !withdrawn || err != nil {
+			t.Errorf("a new table needs the datanode: withdrawn %t, %v", withdrawn, err)
+		}
+		p.wantLatest(expired, "it wants 4 replicas")
+	})
+}

@@ -1,0 +1,84 @@
+package capacity
+
+import (
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/heartbeat"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/scheduler/internal/termtest"
+	"github.com/metasrv/metasrv/scheduler/moves"
+)
+
+func (p *plant) wantCount(wanted, advised int) {
+	p.t.Helper()
+	statuses, err := p.term.Tracker.Nodes(p.View(), time.Now())
+	if err != nil {
+		p.t.Fatal(err)
+	}
+	if n, err := Count(p.View(), statuses, time.Now()); err != nil || n != (Numbers{wanted, advised}) {
+		p.t.Errorf("the numbers are %+v, %v; want %d and %d", n, err, wanted, advised)
+	}
+}
+
+// An autoscaler starts one datanode for the advice to add one, and reports nothing.
+func TestWantedNumberRises(t *testing.T) {
+	withPlant(t, advising, 3, 2400, func(_ *testing.T, p *plant) {
+		p.takeOver(false)
+		p.pass(firstPlan)
+		p.wantCount(3, 4)
+		p.setMode(auto)
+		p.wantCount(4, 4)
+		p.pause(60_000)
+		p.wantCount(3, 4)
+		p.pass(2 * time.Minute)
+		p.wantCount(4, 4)
+		p.join()
+		p.pass(time.Second)
+		p.wantCount(4, 4)
+		p.pass(2 * time.Minute)
+		p.wantLatest(done, "changed as advised")
+		p.wantCount(4, 4)
+	})
+}
+
+// A StatefulSet removes its last pod. The wanted number falls when that datanode is drained.
+func TestWantedNumberFalls(t *testing.T) {
+	withPlant(t, auto, 4, 400, func(t *testing.T, p *plant) {
+		p.change = func(id metasrv.NodeID, r *metasrvpb.HeartbeatRequest) {
+			r.Node.Labels = map[string]string{OrdinalLabel: strconv.FormatUint(uint64(id-1), 10)}
+		}
+		p.takeOver(false)
+		p.pass(firstPlan)
+		p.wantLatest(proposed, "without node 4")
+		p.wantCount(4, 3)
+		p.Must(storagepb.CommandKind_COMMAND_KIND_CREATE_PROCEDURE, &storagepb.CreateProcedure{
+			Spec: &storagepb.ProcedureSpec{Kind: metasrvpb.ProcedureKind_PROCEDURE_KIND_DRAIN_NODE, NodeId: 4},
+		})
+		p.pass(2 * time.Minute)
+		p.wantCount(4, 3)
+		defer termtest.Run(p.term, moves.New(p.term).Run)()
+		p.pass(2 * time.Minute)
+		p.wantCount(3, 3)
+		p.wantLatest(done, "changed as advised")
+	})
+}
+
+// A drained datanode in the middle of a set must keep running, or the last one would be removed.
+func TestSizeOfASet(t *testing.T) {
+	var statuses []heartbeat.NodeStatus
+	for i := range 4 {
+		statuses = append(statuses, heartbeat.NodeStatus{Record: &storagepb.NodeRecord{
+			Info: &metasrvpb.NodeInfo{Labels: map[string]string{OrdinalLabel: strconv.Itoa(i)}},
+		}})
+	}
+	for _, step := range []struct{ drained, want int }{{2, 4}, {3, 2}} {
+		statuses[step.drained].Record.Drain = metasrvpb.NodeDrain_NODE_DRAIN_DRAINED
+		if got := sizeOf(statuses); got != step.want {
+			t.Errorf("after the drain of ordinal %d, the size is %d, want %d", step.drained, got, step.want)
+		}
+	}
+}

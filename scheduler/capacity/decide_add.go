@@ -1,0 +1,73 @@
+package capacity
+
+import (
+	"fmt"
+	"slices"
+	"time"
+)
+
+// add returns the advice to add a datanode, whatever the maximum is.
+func (c Cluster) add(now time.Time, t total, times Times, slack float64) (Advice, bool) {
+	if a, ok := c.addForLoad(now, t, times.Ahead, fullAbove-slack); ok {
+		return a, true
+	}
+	if used := c.diskUse(); used > addForDisks-slack {
+		return Advice{
+			Kind: add, Cause: byDisks, Needed: now, Before: used, After: t.withOneMore(used),
+			Why: fmt.Sprintf("the disks of %d datanodes are filled to %.0f %% on average", t.count, 100*used),
+		}, true
+	}
+	used := t.utilisation(t.load)
+	a := Advice{Kind: add, Cause: byNumber, Needed: now, Before: used, After: t.withOneMore(used)}
+	switch count := t.count + c.Silent + len(c.Dead); { // these come back, or are replaced
+	case count < c.Min:
+		a.Why = fmt.Sprintf("there are %d datanodes, and the minimum is %d", count, c.Min)
+	case count < c.Replicas:
+		a.Why = fmt.Sprintf("there are %d datanodes, and a table wants %d replicas", count, c.Replicas)
+	case c.Reserved > 1:
+		a.Why = fmt.Sprintf("tables have reserved %.0f %% of what %d datanodes can serve", 100*c.Reserved, t.count)
+	}
+	return a, a.Why != ""
+}
+
+// addForLoad returns the advice to add a datanode if the mean utilisation is above a limit now, or
+// will be soon.
+func (c Cluster) addForLoad(now time.Time, t total, soon time.Duration, limit float64) (Advice, bool) {
+	if c.Unmeasured || c.Rough {
+		return Advice{}, false
+	}
+	peak, forecast := t.utilisation(t.peak(soon)), t.forecast()
+	at := slices.IndexFunc(forecast, func(u float64) bool { return u > limit })
+	if peak <= limit || at < 0 {
+		return Advice{}, false
+	}
+	needed := now
+	if at > 0 { // the load is linear between two hours
+		part := (limit - forecast[at-1]) / (forecast[at] - forecast[at-1])
+		needed = now.Add(time.Duration((float64(at-1) + part) * float64(time.Hour)))
+	}
+	return Advice{
+		Kind: add, Cause: byLoad, Needed: needed, Before: peak, After: t.withOneMore(peak),
+		Why: fmt.Sprintf("the mean utilisation of %d datanodes is expected to reach %.0f %% in the next %s, and is above %.0f %% from %s on",
+			t.count, 100*peak, inWords(soon), 100*limit, needed.UTC().Format("2006-01-02 15:04Z")),
+	}, true
+}
+
+// diskUse returns the used part of the disks of the datanodes that stay, with the data of the
+// datanodes that leave. Datanodes without a known disk don't count.
+func (c Cluster) diskUse() float64 {
+	used, size := 0.0, 0.0
+	for _, n := range c.Nodes {
+		if n.DiskBytes == 0 {
+			continue
+		}
+		used += float64(min(n.DiskUsed, n.DiskBytes))
+		if !n.Leaving {
+			size += float64(n.DiskBytes)
+		}
+	}
+	if size == 0 {
+		return 0
+	}
+	return used / size
+}

@@ -1,0 +1,42 @@
+package capacity
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/metasrv/metasrv"
+)
+
+// replace returns the advice to replace a dead datanode, one that fails, or the slowest one.
+func (c Cluster) replace(now time.Time, t total, only metasrv.NodeID) (Advice, bool) {
+	used := t.utilisation(t.load)
+	for _, n := range c.Dead {
+		if (only == 0 || n.ID == only) && (c.Max == 0 || t.count < c.Max) {
+			return Advice{
+				Kind: replace, Cause: byDeath, Node: n.ID, Needed: now, Before: used, After: t.withOneMore(used),
+				Why: fmt.Sprintf("node %d has been silent for %s", n.ID, n.Silent.Truncate(time.Minute)),
+			}, true
+		}
+	}
+	var worst *Node
+	for i := range c.Nodes {
+		n := &c.Nodes[i]
+		if n.Leaving || only != 0 && n.ID != only || n.FailingFor < failingFor && n.SlowFor < slowFor {
+			continue
+		}
+		if worst == nil || n.FailingFor > worst.FailingFor || n.FailingFor == worst.FailingFor && n.Speed < worst.Speed {
+			worst = n
+		}
+	}
+	if worst == nil {
+		return Advice{}, false
+	}
+	a := Advice{Kind: replace, Cause: byFault, Node: worst.ID, Needed: now, Before: used, After: used}
+	if worst.FailingFor >= failingFor {
+		a.Why = fmt.Sprintf("node %d has failed at its instructions for %s: %s", worst.ID, worst.FailingFor.Truncate(time.Minute), worst.Failing)
+		return a, true
+	}
+	a.Why = fmt.Sprintf("node %d serves only %.0f %% of the load that its CPU use should allow, and has been so slow for %s",
+		worst.ID, 100*worst.Speed, worst.SlowFor.Truncate(time.Minute))
+	return a, true
+}

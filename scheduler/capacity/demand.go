@@ -1,0 +1,103 @@
+package capacity
+
+import (
+	"cmp"
+	"context"
+	"iter"
+	"time"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/catalog"
+	"github.com/metasrv/metasrv/heartbeat"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm/state"
+	"github.com/metasrv/metasrv/router"
+	"github.com/metasrv/metasrv/scheduler/decision"
+	"github.com/metasrv/metasrv/scheduler/placement"
+)
+
+// unknownReplicas is the value of Loop.replicas before the first plan.
+const unknownReplicas = 0
+
+// addDemands adds what the settings and the tables ask of the number of datanodes. It drops the
+// dead datanodes that have been replaced.
+func (l *Loop) addDemands(ctx context.Context, view state.View, set decision.Settings, o *observed, now time.Time) error {
+	if err := o.dropReplaced(view, now); err != nil {
+		return err
+	}
+	placed, err := l.Placed.At(ctx, view)
+	if err != nil {
+		return err
+	}
+	o.Min, o.Max, o.Replicas = int(set.MinDatanodes), int(set.MaxDatanodes), int(l.replicas.Load())
+	var reserved, capacity placement.Throughput
+	for _, s := range o.statuses {
+		reserved = reserved.Plus(1, throughputOf(placed[uint64(s.ID)].Reserved))
+		if isLeaving(s.Record) {
+			continue
+		}
+		own := capacityOf(s)
+		if own.RCUs == 0 || own.WCUs == 0 {
+			return nil
+		}
+		capacity = capacity.Plus(1, own)
+	}
+	if capacity.RCUs > 0 {
+		o.Reserved = max(reserved.RCUs/capacity.RCUs, reserved.WCUs/capacity.WCUs)
+	}
+	return nil
+}
+
+// countReplicas finds the highest number of replicas that a table wants. A table without a number
+// has no more replicas than there are datanodes, so its regions aren't read.
+func (l *Loop) countReplicas(ctx context.Context) error {
+	view, most := l.View(), 1
+	for route, err := range routes(ctx, view, router.StoredBehind(view, 0)) {
+		if err != nil {
+			return err
+		}
+		if wanted := route.Wanted(); wanted > most && !isOfGroup(view, route) {
+			most = wanted
+		}
+	}
+	l.replicas.Store(int64(most))
+	l.found.Replicas = most
+	return nil
+}
+
+// isOfGroup reports whether a group of datanodes has the regions of a table.
+func isOfGroup(view state.View, route router.StoredRoute) bool {
+	node := metasrv.NodeID(0)
+	_ = route.Layouts(func(l router.Layout) { // the scan for a removal reports damaged routes
+		if node == 0 && len(l.Nodes) > 0 {
+			node = l.Nodes[0]
+		}
+	})
+	registration, _ := heartbeat.Registration(view, node)
+	return registration.Group != ""
+}
+
+// routes returns the routes of the tables that exist or are being created. It ends with ctx.
+func routes(ctx context.Context, view state.View, all iter.Seq2[router.StoredRoute, error]) iter.Seq2[router.StoredRoute, error] {
+	return func(yield func(router.StoredRoute, error) bool) {
+		for route, err := range all {
+			if err = cmp.Or(err, ctx.Err()); err != nil {
+				yield(route, err)
+				return
+			}
+			s := catalog.StateIn(catalog.TableValue(view, route.Table))
+			if (s == metasrvpb.TableState_TABLE_STATE_PUBLIC || s == metasrvpb.TableState_TABLE_STATE_CREATING) && !yield(route, nil) {
+				return
+			}
+		}
+	}
+}
+
+func throughputOf(t catalog.Throughput) placement.Throughput {
+	return placement.Throughput{RCUs: float64(t.RCUs), WCUs: float64(t.WCUs)}
+}
+
+func capacityOf(s heartbeat.NodeStatus) placement.Throughput {
+	c := s.Record.GetInfo().GetCapacity()
+	return placement.Throughput{RCUs: float64(c.GetRcusPerSecond()), WCUs: float64(c.GetWcusPerSecond())}
+}

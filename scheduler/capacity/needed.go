@@ -1,0 +1,219 @@
+package capacity
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/catalog"
+	"github.com/metasrv/metasrv/raftfsm/state"
+	"github.com/metasrv/metasrv/router"
+	"github.com/metasrv/metasrv/scheduler/decision"
+	"github.com/metasrv/metasrv/scheduler/placement"
+)
+
+// needed returns why the regions need a datanode, or "" if it can be removed. It reads each route
+// once.
+func (l *Loop) needed(ctx context.Context, set decision.Settings, o observed, id metasrv.NodeID) (string, error) {
+	view := l.View()
+	placed, err := l.Placed.At(ctx, view)
+	if err != nil {
+		return "", err
+	}
+	t := &trial{view: view, set: set, id: id, positions: map[metasrv.NodeID]int{}, sizes: map[metasrv.RegionID]float64{}, tried: map[string]bool{}}
+	var bare, nodes []placement.Node
+	for i, s := range o.statuses {
+		info, reserved := s.Record.GetInfo(), throughputOf(placed[uint64(s.ID)].Reserved)
+		n := placement.Node{Labels: info.GetLabels(), Available: isLive(s) && !isLeaving(s.Record), Draining: isLeaving(s.Record)}
+		t.positions[s.ID], bare = i, append(bare, n)
+		n.Disk, n.DiskUsed = float64(info.GetCapacity().GetDiskBytes()), float64(s.Stat.GetDiskUsedBytes())
+		n.Capacity, n.Reserved, n.Used = capacityOf(s), reserved, reserved.Max(placement.Throughput{RCUs: s.ReadLoad, WCUs: s.Rates.WCUs})
+		nodes = append(nodes, n)
+	}
+	leaving, known := t.positions[id]
+	if !known {
+		return fmt.Sprintf("node %d is no datanode", id), nil
+	}
+	rules := placement.Rules(set.Rules).All()
+	t.leaving, t.loads, t.labels, t.cluster = leaving, o.Nodes, placement.New(bare, rules), placement.New(nodes, rules)
+	for _, r := range l.Tracker.AppendRegions(nil, id) {
+		t.sizes[r.Region] = float64(r.Size)
+	}
+	for route, err := range routes(ctx, view, router.StoredBehind(view, 0)) {
+		if err != nil {
+			return "", err
+		}
+		if why, err := t.try(route); why != "" || err != nil {
+			return why, err
+		}
+	}
+	return "", nil
+}
+
+// trial plays the removal of a datanode, table by table.
+type trial struct {
+	view state.View
+	set  decision.Settings
+	// id is the datanode that is removed, and leaving its position.
+	id        metasrv.NodeID
+	leaving   int
+	positions map[metasrv.NodeID]int
+	loads     []Node
+	// labels has the datanodes without disks and throughputs. cluster has these too, and changes
+	// with each replica that moves.
+	labels, cluster *placement.Cluster
+	// sizes has the sizes of the replicas that move, in bytes.
+	sizes map[metasrv.RegionID]float64
+	// tried has the combinations of rules and numbers of replicas that don't need the datanode.
+	tried map[string]bool
+	// next is the position at which the search for the next replica's datanode begins.
+	next int
+}
+
+// try returns why a table needs the datanode, or "".
+func (t *trial) try(route router.StoredRoute) (string, error) {
+	wanted, moving, regions, err := t.read(route)
+	if err != nil || wanted == 0 {
+		return "", err
+	}
+	table, err := catalog.Stored(t.view, route.Table)
+	if err != nil {
+		return "", err
+	}
+	rules := placement.Rules(t.set.Rules).Positions(table.Name)
+	why := t.lacks(rules, wanted)
+	if why == "" && len(moving) > 0 && t.set.Excludes(table.Name) {
+		why = "the table is excluded from moves"
+	}
+	reserved := throughputOf(catalog.ThroughputIn(catalog.TableValue(t.view, route.Table)).ForEach(regions))
+	for i := 0; i < len(moving) && why == ""; i++ {
+		moving[i].Rules, moving[i].Reserved = rules, reserved
+		why = t.move(&moving[i])
+	}
+	if why == "" {
+		return "", nil
+	}
+	return fmt.Sprintf("table %s needs node %d: %s", table.Name, t.id, why), nil
+}
+
+// read returns the wanted number of replicas of a table as router.Wanted does, the regions with a
+// replica on the datanode, and the number of all regions. wanted is 0 for the table of a group.
+func (t *trial) read(route router.StoredRoute) (wanted int, moving []placement.Region, regions int, err error) {
+	counted := false
+	err = route.Layouts(func(l router.Layout) {
+		regions, wanted = regions+1, max(wanted, len(l.Nodes))
+		if counted && !slices.Contains(l.Nodes, t.id) {
+			return
+		}
+		var replicas []int
+		for _, id := range l.Nodes {
+			if i, is := t.positions[id]; is {
+				replicas, counted = append(replicas, i), true
+			}
+		}
+		if slices.Contains(replicas, t.leaving) {
+			moving = append(moving, placement.Region{Replicas: replicas, Size: t.sizes[l.Region]})
+		}
+	})
+	switch {
+	case !counted:
+		wanted = 0
+	case route.Wanted() != 0:
+		wanted = route.Wanted()
+	}
+	return wanted, moving, regions, err
+}
+
+// lacks returns what a region with some rules and replicas would lack without the datanode, or "".
+// It doesn't matter where the region is, because it may not have reached its place yet.
+func (t *trial) lacks(rules []int, wanted int) string {
+	key := fmt.Sprint(rules, wanted)
+	if t.tried[key] {
+		return ""
+	}
+	t.tried[key] = true
+	with, without := t.place(rules, wanted, -1), t.place(rules, wanted, t.leaving)
+	if len(without.Replicas) < len(with.Replicas) {
+		return fmt.Sprintf("it wants %d replicas, and only %d other datanodes may have one", wanted, len(without.Replicas))
+	}
+	for _, rule := range rules {
+		if t.labels.ViolatedRule(without, rule)&^t.labels.ViolatedRule(with, rule) != 0 || t.overloads(rule) {
+			return fmt.Sprintf("the other datanodes are not enough for the placement rule %s", t.set.Rules[rule].Name)
+		}
+	}
+	return (t.labels.Violated(without) &^ t.labels.Violated(with)).String()
+}
+
+// place returns a new region on the best datanodes other than except. It has fewer replicas than
+// wanted if too few datanodes may have one.
+func (t *trial) place(rules []int, wanted, except int) *placement.Region {
+	r := &placement.Region{Rules: rules}
+	for range wanted {
+		best, least := -1, placement.Constraints(0)
+		for i, n := range t.labels.Nodes {
+			if i == except || !n.Available || slices.Contains(r.Replicas, i) {
+				continue
+			}
+			if v := t.labels.Check(r, placement.Add(i)).Violates; !v.Has(placement.Hard) && (best < 0 || v < least) {
+				best, least = i, v
+			}
+		}
+		if best < 0 {
+			break
+		}
+		r.Replicas = append(r.Replicas, best)
+	}
+	return r
+}
+
+// overloads reports whether the datanodes that a rule allows would be too busy without the
+// datanode. The mean of the whole cluster doesn't show that.
+func (t *trial) overloads(rule int) bool {
+	if !t.labels.Fits(rule, t.leaving) {
+		return false
+	}
+	allowed := slices.DeleteFunc(slices.Clone(t.loads), func(n Node) bool { return !t.labels.Fits(rule, t.positions[n.ID]) })
+	if len(allowed) == len(t.loads) {
+		return false
+	}
+	for i := range allowed {
+		allowed[i].Leaving = allowed[i].Leaving || allowed[i].ID == t.id
+	}
+	s := sum(allowed)
+	return max(highest(s.past), s.peak(decision.MaxNodeAhead)) > fullAbove*s.capacity || highest(s.peaks) > peakBelow*s.capacity
+}
+
+// move gives the datanode's replica of a region to another datanode. It returns why none can take
+// the replica, or "". A replica with a reservation goes where the most capacity is left.
+func (t *trial) move(r *placement.Region) string {
+	nodes, best, least := t.cluster.Nodes, -1, placement.Constraints(0)
+	free := func(i int) float64 {
+		left := nodes[i].Capacity.Plus(-1, nodes[i].Used)
+		return left.RCUs*r.Reserved.RCUs + left.WCUs*r.Reserved.WCUs
+	}
+	for k := range nodes {
+		i := (t.next + k) % len(nodes)
+		if !nodes[i].Available || slices.Contains(r.Replicas, i) {
+			continue
+		}
+		// Another replica can lead, and lacks has checked that there is a datanode for it.
+		v := t.cluster.Check(r, placement.Move(t.leaving, i)).Violates &^ placement.LeaderRules
+		if best < 0 || v < least || v == least && free(i) > free(best) {
+			best, least = i, v
+		}
+		if least == 0 && r.Reserved == (placement.Throughput{}) {
+			break
+		}
+	}
+	switch {
+	case best < 0:
+		return "all other datanodes have a replica of one of its regions"
+	case least != 0:
+		return "even the best other datanode can't take a replica, because " + least.String()
+	}
+	to := &nodes[best]
+	to.DiskUsed, to.Reserved, to.Used = to.DiskUsed+r.Size, to.Reserved.Plus(1, r.Reserved), to.Used.Plus(1, r.Reserved)
+	t.next = best + 1
+	return ""
+}

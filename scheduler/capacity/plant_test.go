@@ -1,0 +1,217 @@
+package capacity
+
+import (
+	"encoding/json"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/metasrv/metasrv"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/scheduler/control"
+	"github.com/metasrv/metasrv/scheduler/decision"
+	"github.com/metasrv/metasrv/scheduler/history"
+	"github.com/metasrv/metasrv/scheduler/internal/termtest"
+	"github.com/metasrv/metasrv/scheduler/load"
+)
+
+const (
+	advising = metasrvpb.PolicyMode_POLICY_MODE_ADVISE
+	// firstPlan is a time within which a new metasrv leader plans once.
+	firstPlan = firstWatch + 5*time.Minute
+)
+
+// plant is a cluster whose datanodes share a load evenly, and have done so for a week.
+type plant struct {
+	*fake
+	term *control.Term
+	// stop ends the loop.
+	stop func()
+	// writes is the load of all datanodes together, in WCU/s. Each can serve 1000.
+	writes float32
+	// peak is the highest load of each hour, relative to the mean.
+	peak float32
+	// old is the number of datanodes that have a past. 0: all.
+	old metasrv.NodeID
+	// joined is the id of the latest datanode.
+	joined metasrv.NodeID
+	// change edits each heartbeat, and edit each history.
+	change func(metasrv.NodeID, *metasrvpb.HeartbeatRequest)
+	edit   func(*history.Report, time.Time)
+	// sent has the types of the events. retryAfter is a header of the answers.
+	sent       []string
+	retryAfter string
+}
+
+// withPlant runs a test in simulated time, with a loop that has a platform.
+func withPlant(t *testing.T, mode metasrvpb.PolicyMode, nodes int, writes float32, test func(*testing.T, *plant)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		p := &plant{
+			fake: newFake(t, mode), writes: writes, peak: 1, stop: func() {},
+			change: func(metasrv.NodeID, *metasrvpb.HeartbeatRequest) {}, edit: func(*history.Report, time.Time) {},
+		}
+		p.takeOver(true)
+		defer func() { p.stop() }()
+		for range nodes {
+			p.join()
+		}
+		test(t, p)
+	})
+}
+
+// takeOver begins the term of the next metasrv leader.
+func (p *plant) takeOver(withPlatform bool) {
+	p.t.Helper()
+	p.stop()
+	p.fake.term++
+	p.SetTerm(p.fake.term)
+	p.term = termtest.Begin(p.t, p, p.fake.term)
+	for _, n := range p.nodes {
+		if err := n.ConnectTo(p.term.Tracker, p.term.Dispatcher); err != nil {
+			p.t.Fatal(err)
+		}
+	}
+	var platform *Platform
+	if withPlatform {
+		platform = NewPlatform("http://platform.test", testSecret(p.t))
+		platform.client.Transport = p
+	}
+	p.loop = New(p.term, p.past, platform)
+	p.stop = termtest.Run(p.term, p.loop.Run)
+}
+
+// RoundTrip gives a request to the platform.
+func (p *plant) RoundTrip(r *http.Request) (*http.Response, error) {
+	var e struct{ Type string }
+	if err := json.NewDecoder(r.Body).Decode(&e); err != nil {
+		p.t.Error(err)
+	}
+	p.sent = append(p.sent, e.Type)
+	w := httptest.NewRecorder()
+	w.Header().Set("Retry-After", p.retryAfter)
+	w.WriteHeader(p.answer)
+	return w.Result(), nil
+}
+
+func (p *plant) share(id metasrv.NodeID) float32 {
+	switch {
+	case p.old == 0:
+		return p.writes / float32(len(p.nodes))
+	case id > p.old:
+		return 0
+	}
+	return p.writes / float32(p.old)
+}
+
+func (p *plant) past(id metasrv.NodeID, now time.Time) history.Report {
+	if p.old != 0 && id > p.old {
+		return history.Report{}
+	}
+	l := load.Load{Write: p.share(id)}
+	r := history.Report{Known: true, Present: l, Forecasts: slices.Repeat([]history.Forecast{{Load: l}}, 24)}
+	for h := range int64(7 * 24) {
+		r.Hours = append(r.Hours, history.Interval{Start: (now.Unix()/3600 - 167 + h) * 3600, Mean: l, Peak: load.Load{Write: l.Write * p.peak}})
+	}
+	p.edit(&r, now)
+	return r
+}
+
+// join starts another datanode.
+func (p *plant) join() {
+	p.joined++
+	id := p.joined
+	n := p.Connect(id, p.term.Tracker, p.term.Dispatcher)
+	n.OnReport = func(r *metasrvpb.HeartbeatRequest) {
+		r.NodeStat = &metasrvpb.NodeStat{CpuUsage: float64(p.share(id)) / 1000, Wcus: uint64(p.share(id))}
+		p.change(id, r)
+	}
+	p.nodes = append(p.nodes, n)
+}
+
+// killLast ends the datanode with the highest id.
+func (p *plant) killLast() {
+	last := len(p.nodes) - 1
+	p.nodes[last].Disconnect()
+	p.nodes = p.nodes[:last]
+}
+
+// obey lets time pass, and adds each datanode that the platform is asked for.
+func (p *plant) obey(d time.Duration) {
+	for range d / (5 * time.Minute) {
+		p.pass(5 * time.Minute)
+		if all := p.decisions(); len(all) > 0 && all[0].State == running && all[0].Kind == add {
+			p.join()
+			p.reported(all[0], metasrvpb.DecisionOutcome_DECISION_OUTCOME_DONE)
+		}
+	}
+}
+
+func (p *plant) configure(c *storagepb.ConfigureScheduler) {
+	p.t.Helper()
+	p.Must(storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SCHEDULER, c)
+}
+
+func (p *plant) limit(l *metasrvpb.SchedulerLimits) {
+	p.t.Helper()
+	p.configure(&storagepb.ConfigureScheduler{Change: &storagepb.ConfigureScheduler_Limits{Limits: l}})
+}
+
+func (p *plant) setMode(mode metasrvpb.PolicyMode) {
+	p.t.Helper()
+	p.configure(&storagepb.ConfigureScheduler{Change: &storagepb.ConfigureScheduler_Policy{Policy: &metasrvpb.PolicySetting{Policy: policy, Mode: mode}}})
+}
+
+// pause pauses the scheduler. 0 means without an end.
+func (p *plant) pause(ms uint64) {
+	p.t.Helper()
+	p.configure(&storagepb.ConfigureScheduler{Change: &storagepb.ConfigureScheduler_Pause{
+		Pause: &metasrvpb.SchedulerPause{SinceMs: time.Now().UnixMilli(), DurationMs: ms},
+	}})
+}
+
+// wantSent checks the kinds of all events so far.
+func (p *plant) wantSent(kinds ...metasrvpb.DecisionKind) {
+	p.t.Helper()
+	var want []string
+	for _, kind := range kinds {
+		want = append(want, types[kind])
+	}
+	if !slices.Equal(p.sent, want) {
+		p.t.Fatalf("the platform has got %v, want %v\ndecisions: %v\nstatus: %v", p.sent, want, p.decisions(), p.loop.Status())
+	}
+}
+
+// wantLatest checks the state of the latest decision, and a part of its reason or note.
+func (p *plant) wantLatest(state metasrvpb.DecisionState, says string) *metasrvpb.Decision {
+	p.t.Helper()
+	all := p.decisions()
+	if len(all) == 0 || all[0].State != state || !strings.Contains(all[0].Reason+"\n"+all[0].Note, says) {
+		p.t.Fatalf("the decisions are %v, want the latest %s with %q\nstatus: %v", all, state, says, p.loop.Status())
+	}
+	return all[0]
+}
+
+// wantHeldBack checks that the status explains missing advice.
+func (p *plant) wantHeldBack(says string) {
+	p.t.Helper()
+	if s := p.loop.Status(); !strings.Contains(strings.Join(s.HeldBack, "\n"), says) {
+		p.t.Errorf("the status is %v, want %q", s, says)
+	}
+}
+
+// wantSetBack checks that metasrv has set the policy back, and a part of the reason.
+func (p *plant) wantSetBack(says string) {
+	p.t.Helper()
+	set, err := decision.SettingsOf(p.View())
+	if err != nil || !slices.ContainsFunc(set.Policies, func(s *metasrvpb.PolicySetting) bool {
+		return s.Policy == policy && s.Mode == advising && s.SetBack && strings.Contains(s.Reason, says)
+	}) {
+		p.t.Errorf("the policies are %v, %v; want capacity set back with %q", set.GetPolicies(), err, says)
+	}
+}
