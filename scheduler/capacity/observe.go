@@ -154,8 +154,10 @@ func (l *Loop) addLoads(o *observed, now time.Time, times Times) {
 	if able.Basis == usage.Assumed {
 		o.unknown = "the datanodes report neither their capacity nor the use of their processors"
 	}
+	reports := make([]history.Report, len(live))
 	for i, s := range live {
 		r := l.report(s.ID, now)
+		reports[i] = r
 		if !r.Known && s.Replicas > 0 { // without replicas, it has no load
 			o.unknown = fmt.Sprintf("the load of the datanodes isn't known yet: that takes %s", inWords(l.LoadWindow()+time.Minute))
 		}
@@ -172,6 +174,9 @@ func (l *Loop) addLoads(o *observed, now time.Time, times Times) {
 		n.expect(r, now, times, in)
 		n.Latest = in(load.Load{Read: float32(s.ReadLoad), Write: float32(s.Rates.WCUs)})
 		o.Nodes, o.Changed = append(o.Nodes, n), o.Changed || !n.Leaving && isNew(r, now, times.RemoveRest)
+	}
+	if refresh := refreshTime(l.LoadWindow()); isStale(reports, now, refresh) {
+		o.unknown = fmt.Sprintf("the history of loads is out of date, until it has been recorded for %s again", inWords(refresh))
 	}
 }
 
