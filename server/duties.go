@@ -19,6 +19,7 @@ import (
 	"github.com/metasrv/metasrv/scheduler/locks"
 	"github.com/metasrv/metasrv/scheduler/moves"
 	"github.com/metasrv/metasrv/scheduler/observed"
+	"github.com/metasrv/metasrv/scheduler/pause"
 	"github.com/metasrv/metasrv/scheduler/registrations"
 	"github.com/metasrv/metasrv/scheduler/restore"
 )
@@ -110,6 +111,7 @@ func (d *duties) run(ctx context.Context, l raftfsm.Leadership) error {
 		func(ctx context.Context) { d.watchProcedures(ctx, t) },
 		func(ctx context.Context) { d.watchRisks(ctx, t) },
 		func(ctx context.Context) { d.watchReach(ctx, t) },
+		func(ctx context.Context) { pause.Run(ctx, begun) },
 		func(ctx context.Context) { groups.Elect(ctx, begun) },
 		func(ctx context.Context) { groups.Follow(ctx, begun) },
 		func(ctx context.Context) { registrations.Announce(ctx, begun) },
