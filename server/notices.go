@@ -50,6 +50,7 @@ func (s *services) notices(now time.Time) (notices []string) {
 			notices = append(notices, health.ProcedureStandsStill(p.longest.ProcedureID, p.longest.For).String())
 		}
 	}
+	notices = append(notices, schedulerNotices(s.node.View(), now)...)
 	// A backup may be restored in order to look at it, so here missing members are no problem.
 	plan := machine.Plan(s.node.View())
 	if lost, missing := stillLost(plan, s.node.Members()), s.node.Status().MissingVoters; missing > 0 && len(lost) > 0 && !plan.GetRecovered() {

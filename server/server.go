@@ -168,6 +168,7 @@ func (s *Server) serve() {
 	s.registry.MustRegister(newNodeCollector(s.services.node, func() bool { return passed(s.readiness()) }),
 		certificateCollector(s.services.certificates), s.synced, s.duties.metrics, s.duties.load, s.duties.backups, s.judge)
 	s.services.beats.register(s.registry)
+	s.registry.MustRegister(schedulerCollector{s.services})
 	s.health = health.NewServer()
 	s.health.SetServingStatus("", healthpb.HealthCheckResponse_NOT_SERVING)
 	s.health.SetServingStatus(leaderService, healthpb.HealthCheckResponse_NOT_SERVING)

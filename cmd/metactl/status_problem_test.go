@@ -75,6 +75,8 @@ func exampleProblems() map[string][]health.Problem {
 			health.OtherAtNodeAddress(1, "10.0.0.4:4001", false, 101, "node 7 has this address", 2),
 		},
 		"RegionsInOneZone": {health.RegionsInOneZone(2, 1024<<32, "eu", 1, 3)},
+		"SchedulerPaused":  {health.SchedulerPaused(time.Time{}, ""), health.SchedulerPaused(time.Unix(1, 0), "load test")},
+		"PolicySetBack":    {health.PolicySetBack("capacity", "the platform answered 410 Gone")},
 		"DropsWait":        {health.DropsWait(2, 7)},
 		"Waiting":          {health.Waiting("m1", founders), health.Waiting("m4", add)},
 		"Starting":         {health.Starting()},

@@ -233,6 +233,16 @@ groups:
           description: A move, drain or removal of {{ $labels.job }} has made no progress for {{ $value | humanizeDuration }}.
           runbook_url: https://github.com/metasrv/metasrv/blob/main/docs/alerts.md#metasrvprocedurestandsstill
 
+      - alert: MetasrvPolicySetBack
+        expr: max by (cluster, namespace, job, policy) (metasrv_scheduler_policy_set_back) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: A policy of the scheduler only advises.
+          description: metasrv has set the policy {{ $labels.policy }} of {{ $labels.job }} back to advise.
+          runbook_url: https://github.com/metasrv/metasrv/blob/main/docs/alerts.md#metasrvpolicysetback
+
       - alert: MetasrvDiskSlow
         expr: instance:metasrv_disk_sync_duration_seconds:p99_5m > 0.5
         for: 10m

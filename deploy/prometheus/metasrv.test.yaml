@@ -433,3 +433,22 @@ tests:
               summary: Prometheus scrapes no member.
               description: "Prometheus has no targets for metasrv. The members may be gone, and no other alert can fire."
               runbook_url: https://github.com/metasrv/metasrv/blob/main/docs/alerts.md#metasrvnotscraped
+
+  # The metasrv leader changes after 4 minutes. After 10 minutes, a person sets the mode.
+  - name: a policy was set back
+    interval: 30s
+    input_series:
+      - {series: 'metasrv_scheduler_policy_set_back{job="metasrv", instance="m1", policy="capacity"}', values: '0x1 1x5 stale'}
+      - {series: 'metasrv_scheduler_policy_set_back{job="metasrv", instance="m2", policy="capacity"}', values: '_x8 1x11 0x9'}
+      - {series: 'metasrv_scheduler_policy_set_back{job="metasrv", instance="m2", policy="balance"}', values: '_x8 0x21'}
+    alert_rule_test:
+      - {alertname: MetasrvPolicySetBack, eval_time: 5m, exp_alerts: []}
+      - alertname: MetasrvPolicySetBack
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: metasrv, policy: capacity}
+            exp_annotations:
+              summary: A policy of the scheduler only advises.
+              description: "metasrv has set the policy capacity of metasrv back to advise."
+              runbook_url: https://github.com/metasrv/metasrv/blob/main/docs/alerts.md#metasrvpolicysetback
+      - {alertname: MetasrvPolicySetBack, eval_time: 11m, exp_alerts: []}

@@ -1,0 +1,81 @@
+package server
+
+import (
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/metasrv/metasrv/internal/health"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm/state"
+	"github.com/metasrv/metasrv/scheduler/capacity"
+	"github.com/metasrv/metasrv/scheduler/control"
+	"github.com/metasrv/metasrv/scheduler/decision"
+)
+
+// schedulerNotices returns notices for a pause, and for the policies that metasrv has set back.
+func schedulerNotices(view state.View, now time.Time) (notices []string) {
+	set, err := decision.SettingsOf(view)
+	if err != nil {
+		return nil // the loops log it
+	}
+	if set.Paused(now) != "" {
+		notices = append(notices, health.SchedulerPaused(set.PauseEnd(), set.Pause.Reason).String())
+	}
+	for _, p := range set.Policies {
+		if p.SetBack {
+			notices = append(notices, health.PolicySetBack(policyName(p.Policy), p.Reason).String())
+		}
+	}
+	return notices
+}
+
+func policyName(p metasrvpb.SchedulerPolicy) string {
+	return plainName(p.String(), "SCHEDULER_POLICY_")
+}
+
+var (
+	schedulerPausedDesc  = clusterDesc("scheduler_paused", "1 while the scheduler is paused, else 0.")
+	policySetBackDesc    = clusterDesc("scheduler_policy_set_back", "1 if metasrv has set a policy back to advise, else 0.", "policy")
+	datanodesWantedDesc  = clusterDesc("datanodes_wanted", "Number of datanodes that an autoscaler should run.")
+	datanodesAdvisedDesc = clusterDesc("datanodes_advised", "Number of datanodes after all open advice.")
+)
+
+// schedulerCollector exports the settings of the scheduler and the wanted number of datanodes, on
+// the metasrv leader.
+type schedulerCollector struct{ *services }
+
+// Describe implements prometheus.Collector.
+func (schedulerCollector) Describe(out chan<- *prometheus.Desc) {
+	for _, d := range []*prometheus.Desc{schedulerPausedDesc, policySetBackDesc, datanodesWantedDesc, datanodesAdvisedDesc} {
+		out <- d
+	}
+}
+
+// Collect implements prometheus.Collector. It leaves out figures that can't be read.
+func (c schedulerCollector) Collect(out chan<- prometheus.Metric) {
+	tracker, view, now := c.tracker(), c.node.View(), time.Now()
+	if tracker == nil {
+		return
+	}
+	set, err := decision.SettingsOf(view)
+	if err != nil {
+		return
+	}
+	gauge := func(desc *prometheus.Desc, value int, labels ...string) {
+		out <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, float64(value), labels...)
+	}
+	one := map[bool]int{true: 1}
+	gauge(schedulerPausedDesc, one[set.Paused(now) != ""])
+	for _, p := range set.Policies {
+		gauge(policySetBackDesc, one[p.SetBack], policyName(p.Policy))
+	}
+	statuses, err := tracker.Nodes(view, now)
+	if err != nil || control.Quarantined(view) { // a restored state may lack datanodes
+		return
+	}
+	if n, err := capacity.Count(view, statuses, now); err == nil {
+		gauge(datanodesWantedDesc, n.Wanted)
+		gauge(datanodesAdvisedDesc, n.Advised)
+	}
+}
