@@ -22,7 +22,8 @@ func (a *app) decisionCommand(getenv func(string) string) *cobra.Command {
 	cmd := group("decision", "What metasrv changes because of load, and why",
 		a.decisionListCommand(), a.decisionGetCommand(),
 		a.reviewCommand("approve", "Let a decision happen that waits for a person", getenv),
-		a.reviewCommand("reject", "Stop a decision that has not begun", getenv))
+		a.reviewCommand("reject", "Stop a decision that has not begun", getenv),
+		a.decisionReportCommand(getenv), a.decisionFollowCommand())
 	cmd.Aliases = []string{"decisions"}
 	return cmd
 }
@@ -165,7 +166,7 @@ func decisionDetails(w *printer, d *metasrvpb.Decision) {
 		title = " "
 	}
 	g.row("Policy", policyName(d.Policy)+": "+policyAims[d.Policy])
-	g.row("State", decisionState(d)+": "+stateTexts[d.State])
+	g.row("State", decisionState(d)+": "+stateText(d))
 	if d.Note != "" {
 		g.row("Note", d.Note)
 	}
@@ -201,13 +202,24 @@ func decisionDetails(w *printer, d *metasrvpb.Decision) {
 	case metasrvpb.DecisionState_DECISION_STATE_ADMITTED:
 		w.printf("\nPrevent it: metactl decision reject %d\n", d.DecisionId)
 	case metasrvpb.DecisionState_DECISION_STATE_RUNNING:
+		if d.AwaitsAcceptance {
+			w.printf("\nPrevent it: metactl decision reject %d\n", d.DecisionId)
+		}
 		if d.ProcedureId != 0 {
 			w.printf("\nUndo it: metactl procedure cancel %d\n", d.ProcedureId)
 		}
 	}
 }
 
-// stateTexts says what the state of a decision means.
+// stateText says what the state of a decision means.
+func stateText(d *metasrvpb.Decision) string {
+	if d.AwaitsAcceptance {
+		return "the platform has got it, but has not accepted it yet"
+	}
+	return stateTexts[d.State]
+}
+
+// stateTexts has the usual meaning of each state.
 var stateTexts = map[metasrvpb.DecisionState]string{
 	metasrvpb.DecisionState_DECISION_STATE_PROPOSED: "nothing happens until it is approved",
 	metasrvpb.DecisionState_DECISION_STATE_ADMITTED: "it begins as soon as the limits allow it",
@@ -251,7 +263,11 @@ func decisionLoad(w *printer, d *metasrvpb.Decision) {
 	if d.ToNodeId != 0 {
 		row("node "+number(d.ToNodeId), func(b *metasrvpb.LoadBalance) string { return share(b.ToUtilisation) })
 	}
-	row("mean of all datanodes", func(b *metasrvpb.LoadBalance) string { return share(b.MeanUtilisation) })
+	mean := "mean of all datanodes"
+	if d.Cause == metasrvpb.AdviceCause_ADVICE_CAUSE_DISKS {
+		mean = "mean of all disks"
+	}
+	row(mean, func(b *metasrvpb.LoadBalance) string { return share(b.MeanUtilisation) })
 	if d.RegionId != 0 { // advice about datanodes doesn't say how even the load is
 		row("spread", func(b *metasrvpb.LoadBalance) string { return fmt.Sprintf("%.3f", b.Spread) })
 	}
@@ -281,7 +297,7 @@ func (a *app) reviewCommand(verb, short string, getenv func(string) string) *cob
 				}
 				d := resp.GetDecision()
 				return a.show(resp, func(w *printer) {
-					w.printf("decision %d is %s: %s\n", d.DecisionId, decisionState(d), stateTexts[d.State])
+					w.printf("decision %d is %s: %s\n", d.DecisionId, decisionState(d), stateText(d))
 				})
 			})
 		},

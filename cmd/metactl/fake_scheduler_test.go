@@ -4,12 +4,14 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/metasrv/metasrv"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/scheduler/capacity"
 )
 
 // fakeScheduler answers with fixed decisions. It keeps the settings that are made.
@@ -29,7 +31,7 @@ func (s *fakeSettings) get() *metasrvpb.SchedulerSettings {
 		s.set = &metasrvpb.SchedulerSettings{
 			Policies: []*metasrvpb.PolicySetting{
 				{Policy: metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_BALANCE, Mode: metasrvpb.PolicyMode_POLICY_MODE_AUTO},
-				{Policy: metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RELIEF, Mode: metasrvpb.PolicyMode_POLICY_MODE_ADVISE, Reason: "3 of its last 5 changes failed"},
+				{Policy: metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RELIEF, Mode: metasrvpb.PolicyMode_POLICY_MODE_ADVISE, Reason: "3 of its last 5 changes failed", SetBack: true},
 			},
 			CopiesPerNode: 2, MoveRestMs: 14_400_000, LeaderRestMs: 3_600_000,
 			AddNodeAheadMs: 21_600_000, RemoveNodePastMs: 604_800_000, AddNodeRestMs: 1_800_000, RemoveNodeRestMs: 86_400_000,
@@ -79,7 +81,7 @@ func (m fakeScheduler) GetScheduler(_ context.Context, r *metasrvpb.GetScheduler
 		Header: m.header(), Settings: m.cluster.scheduler.get(), Balance: &metasrvpb.LoadBalance{MeanUtilisation: 0.58, Spread: 0.21},
 	}
 	for _, p := range resp.Settings.Policies {
-		resp.Policies = append(resp.Policies, &metasrvpb.PolicyStatus{Policy: p.Policy, Mode: p.Mode, Reason: p.Reason})
+		resp.Policies = append(resp.Policies, &metasrvpb.PolicyStatus{Policy: p.Policy, Mode: p.Mode, Reason: p.Reason, SetBack: p.SetBack})
 	}
 	balance := resp.Policies[0]
 	balance.PlannedAtMs, balance.Wanted, balance.Done, balance.HeldBack = fakeCreated, 3, 120, []string{"2 changes wait until copies have ended"}
@@ -99,7 +101,10 @@ func (m fakeScheduler) ConfigureScheduler(_ context.Context, r *metasrvpb.Config
 		i := slices.IndexFunc(s.Policies, func(p *metasrvpb.PolicySetting) bool { return p.Policy == change.Policy.Policy })
 		s.Policies[i] = change.Policy
 	case *metasrvpb.ConfigureSchedulerRequest_Limits:
-		for _, set := range []struct{ to, value *uint32 }{{&s.CopiesPerNode, change.Limits.CopiesPerNode}, {&s.Copies, change.Limits.Copies}} {
+		for _, set := range []struct{ to, value *uint32 }{
+			{&s.CopiesPerNode, change.Limits.CopiesPerNode}, {&s.Copies, change.Limits.Copies},
+			{&s.MinDatanodes, change.Limits.MinDatanodes}, {&s.MaxDatanodes, change.Limits.MaxDatanodes},
+		} {
 			if set.value != nil {
 				*set.to = *set.value
 			}
@@ -118,6 +123,14 @@ func (m fakeScheduler) ConfigureScheduler(_ context.Context, r *metasrvpb.Config
 			s.Windows = nil
 		}
 		s.Windows = append(s.Windows, change.Windows.Windows...)
+	case *metasrvpb.ConfigureSchedulerRequest_Pause:
+		s.Pause, change.Pause.SinceMs = change.Pause, fakeCreated
+	case *metasrvpb.ConfigureSchedulerRequest_Resume:
+		s.Pause = nil
+	case *metasrvpb.ConfigureSchedulerRequest_ExcludeTable:
+		s.ExcludedTables = append(s.ExcludedTables, change.ExcludeTable)
+	case *metasrvpb.ConfigureSchedulerRequest_IncludeTable:
+		s.ExcludedTables = slices.DeleteFunc(s.ExcludedTables, func(n *metasrvpb.TableName) bool { return proto.Equal(n, change.IncludeTable) })
 	case *metasrvpb.ConfigureSchedulerRequest_Rule:
 		s.Rules = append(s.Rules, change.Rule)
 	case *metasrvpb.ConfigureSchedulerRequest_RemoveRule:
@@ -172,6 +185,17 @@ func (m fakeScheduler) ReviewDecision(_ context.Context, r *metasrvpb.ReviewDeci
 		d.State = metasrvpb.DecisionState_DECISION_STATE_ADMITTED
 	}
 	return &metasrvpb.ReviewDecisionResponse{Header: m.header(), Decision: d}, nil
+}
+
+func (m fakeScheduler) ReportDecision(_ context.Context, r *metasrvpb.ReportDecisionRequest) (*metasrvpb.ReportDecisionResponse, error) {
+	d, err := m.decision(r.DecisionId)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := capacity.Report(d, r, time.UnixMilli(fakeCreated)); err != nil {
+		return nil, statusOf(codes.InvalidArgument, metasrv.ErrInvalidArgument.With("%v", err))
+	}
+	return &metasrvpb.ReportDecisionResponse{Header: m.header(), Decision: d}, nil
 }
 
 func (m fakeScheduler) ExplainRegion(_ context.Context, r *metasrvpb.ExplainRegionRequest) (*metasrvpb.ExplainRegionResponse, error) {

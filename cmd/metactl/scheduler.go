@@ -41,7 +41,8 @@ func modeName(m metasrvpb.PolicyMode) string { return phrase(m, "POLICY_MODE_") 
 
 func (a *app) schedulerCommand() *cobra.Command {
 	cmd := group("scheduler", "What metasrv may change because of load, and when",
-		a.schedulerStatusCommand(), a.schedulerSetCommand(), a.schedulerLimitsCommand(), a.schedulerWindowCommand(), a.schedulerRuleCommand())
+		a.schedulerStatusCommand(), a.schedulerSetCommand(), a.schedulerLimitsCommand(), a.schedulerWindowCommand(), a.schedulerRuleCommand(),
+		a.schedulerPauseCommand(), a.schedulerResumeCommand(), a.schedulerExcludeCommand(), a.schedulerIncludeCommand())
 	cmd.Long = "metasrv moves replicas and region leaders by their load. These commands show and set what it may do.\n\n" +
 		"What it has decided, and why: metactl decision list"
 	return cmd
@@ -67,6 +68,9 @@ PROPOSED ones wait for a review, and WAITING ones for the limits.`,
 }
 
 func schedulerStatus(w *printer, resp *metasrvpb.GetSchedulerResponse) {
+	if p := resp.Settings.GetPause(); p != nil {
+		w.printf("%s\nEnd the pause: metactl scheduler resume\n\n", pauseText(p))
+	}
 	g := newGrid(w, "POLICY", "MODE", "PLANNED", "WANTED", "PROPOSED", "WAITING", "RUNNING", "DONE", "FAILED")
 	for _, p := range resp.Policies {
 		wanted := none
@@ -78,7 +82,9 @@ func schedulerStatus(w *printer, resp *metasrvpb.GetSchedulerResponse) {
 	}
 	g.end()
 	for _, p := range resp.Policies {
-		if p.Reason != "" {
+		if p.SetBack {
+			w.printf("\nmetasrv has set %s back to advise: %s\nLet it go on: metactl scheduler set %s auto\n", policyName(p.Policy), p.Reason, policyName(p.Policy))
+		} else if p.Reason != "" {
 			w.printf("\n%s is in mode %s: %s\n", policyName(p.Policy), modeName(p.Mode), p.Reason)
 		}
 		for _, why := range p.HeldBack {
@@ -94,6 +100,14 @@ func schedulerStatus(w *printer, resp *metasrvpb.GetSchedulerResponse) {
 		w.printf("\n")
 		placementRules(w, resp.Settings)
 	}
+	if tables := resp.Settings.GetExcludedTables(); len(tables) > 0 {
+		w.printf("\n")
+		g := newGrid(w, "EXCLUDED FROM MOVES")
+		for _, name := range tables {
+			g.row(tableName(name))
+		}
+		g.end()
+	}
 }
 
 func schedulerLimits(w *printer, s *metasrvpb.SchedulerSettings) {
@@ -104,12 +118,21 @@ func schedulerLimits(w *printer, s *metasrvpb.SchedulerSettings) {
 	if s.GetCopyBytesPerSecond() > 0 {
 		speed = fmt.Sprintf("%g MB/s", float64(s.GetCopyBytesPerSecond())/megabyte)
 	}
+	fewest, most := "3, but none is added for that", "twice as many as a day before"
+	if s.GetMinDatanodes() > 0 {
+		fewest = number(s.GetMinDatanodes())
+	}
+	if s.GetMaxDatanodes() > 0 {
+		most = number(s.GetMaxDatanodes())
+	}
 	g := newGrid(w)
 	g.row("Copies from and to a datanode at once", number(s.GetCopiesPerNode()))
 	g.row("Copies in the cluster at once", copies)
 	g.row("Copied data", speed)
 	g.row("Rest of a region after a move", span(millis(s.GetMoveRestMs())))
 	g.row("Rest after a change of its leader", span(millis(s.GetLeaderRestMs())))
+	g.row("Minimum of datanodes", fewest)
+	g.row("Maximum of datanodes", most)
 	g.row("Datanodes are added for the next", span(millis(s.GetAddNodeAheadMs())))
 	g.row("Datanodes are removed by the last", span(millis(s.GetRemoveNodePastMs())))
 	g.row("Rest until another datanode is added", span(millis(s.GetAddNodeRestMs())))
@@ -169,13 +192,16 @@ func (a *app) schedulerSetCommand() *cobra.Command {
 const megabyte = 1_000_000
 
 func (a *app) schedulerLimitsCommand() *cobra.Command {
-	var perNode, copies uint32
+	var perNode, copies, minNodes, maxNodes uint32
 	var speed float64
 	var moveRest, leaderRest, addAhead, removePast, addRest, removeRest time.Duration
 	cmd := &cobra.Command{
-		Use: "limits", Args: noArgs(), Short: "Limit the changes that metasrv makes because of load",
-		Long:    "Changes the limits that are named, and leaves the others. 0 restores the default of a limit.",
-		Example: "  metactl scheduler limits --copies 4 --copy-mbps 200\n  metactl scheduler limits --move-rest 12h",
+		Use: "limits", Args: noArgs(), Short: "Limit copies, moves and the number of datanodes",
+		Long: `Changes the limits that are named, and leaves the others. 0 restores the default of a limit.
+
+Drains, repairs and balancing share one budget of copies and bandwidth. The datanodes get the limit of bandwidth with their heartbeats.`,
+		Example: "  metactl scheduler limits --copies 4 --copy-mbps 200\n  metactl scheduler limits --move-rest 12h\n" +
+			"  metactl scheduler limits --min-datanodes 5 --max-datanodes 20",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			l := &metasrvpb.SchedulerLimits{}
 			given := cmd.Flags().Changed
@@ -184,6 +210,12 @@ func (a *app) schedulerLimitsCommand() *cobra.Command {
 			}
 			if given("copies") {
 				l.Copies = &copies
+			}
+			if given("min-datanodes") {
+				l.MinDatanodes = &minNodes
+			}
+			if given("max-datanodes") {
+				l.MaxDatanodes = &maxNodes
 			}
 			if given("copy-mbps") {
 				if speed < 0 || speed > 1e9 {
@@ -219,6 +251,8 @@ func (a *app) schedulerLimitsCommand() *cobra.Command {
 	cmd.Flags().Float64Var(&speed, "copy-mbps", 0, "`MB/S` data that all copies together transfer, in MB per second (default no limit)")
 	cmd.Flags().DurationVar(&moveRest, "move-rest", 0, "`DURATION` rest of a region after one of its replicas has moved (default 4h)")
 	cmd.Flags().DurationVar(&leaderRest, "leader-rest", 0, "`DURATION` rest of a region leader after it has changed (default 1h)")
+	cmd.Flags().Uint32Var(&minNodes, "min-datanodes", 0, "`N` fewest datanodes that the policy capacity asks for (default: it leaves 3)")
+	cmd.Flags().Uint32Var(&maxNodes, "max-datanodes", 0, "`N` most datanodes that the policy capacity asks for (default: twice as many as a day before)")
 	cmd.Flags().DurationVar(&addAhead, "add-node-ahead", 0, "`DURATION` a datanode is added for the load that is expected in this time (default 6h)")
 	cmd.Flags().DurationVar(&removePast, "remove-node-past", 0,
 		"`DURATION` a datanode is removed if the others could have served the load of this time (default 7d)")

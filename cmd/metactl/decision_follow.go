@@ -1,0 +1,131 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"github.com/metasrv/metasrv/client"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+const (
+	// follower is the name under which "decision follow" approves and reports.
+	follower = "metactl decision follow"
+	// ordinalLabel is the label with the position of a datanode in its StatefulSet.
+	ordinalLabel = "ordinal"
+
+	capacityPolicy = metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_CAPACITY
+)
+
+func (a *app) decisionFollowCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "follow", Args: noArgs(), Short: "Drain and undrain datanodes for an autoscaler",
+		Long: `Does what an autoscaler on the metric metasrv_datanodes_wanted can't do. Run it every few minutes. It doesn't wait.
+
+It accepts the advice to remove a datanode, and starts the drain. The metric falls when the datanode is drained. For the advice to
+add a datanode, it undrains the datanode with the next ordinal, if that has come back drained.
+
+It follows approved advice, and all advice if the policy capacity is in mode auto. Don't use it beside --platform-url.`,
+		Example: "  metactl decision follow",
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return a.connected(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+				advice, err := adviceToFollow(ctx, c)
+				if err != nil {
+					return err
+				}
+				steps := make([]string, len(advice))
+				for i, d := range advice {
+					follow := undrainNext
+					if d.Kind == metasrvpb.DecisionKind_DECISION_KIND_REMOVE_NODE {
+						follow = drainAdvised
+					}
+					if steps[i], err = follow(ctx, c, d); err != nil {
+						return err
+					}
+				}
+				return a.show(&metasrvpb.ListDecisionsResponse{Decisions: advice}, func(w *printer) {
+					for i, d := range advice {
+						w.printf("decision %d: %s\n", d.DecisionId, steps[i])
+					}
+					if len(advice) == 0 {
+						w.printf("there is no advice to follow\n")
+					}
+				})
+			})
+		},
+	}
+}
+
+// adviceToFollow returns the open advice to add or remove a datanode that needs no person.
+func adviceToFollow(ctx context.Context, c *client.Client) (advice []*metasrvpb.Decision, err error) {
+	resp, err := c.Scheduler().GetScheduler(ctx, &metasrvpb.GetSchedulerRequest{})
+	if err != nil || resp.GetSettings().GetPause() != nil {
+		return nil, err
+	}
+	states := []metasrvpb.DecisionState{metasrvpb.DecisionState_DECISION_STATE_RUNNING, metasrvpb.DecisionState_DECISION_STATE_ADMITTED}
+	if slices.ContainsFunc(resp.Policies, func(p *metasrvpb.PolicyStatus) bool {
+		return p.Policy == capacityPolicy && p.Mode == metasrvpb.PolicyMode_POLICY_MODE_AUTO
+	}) {
+		states = append(states, metasrvpb.DecisionState_DECISION_STATE_PROPOSED)
+	}
+	for _, state := range states {
+		list, err := c.Scheduler().ListDecisions(ctx, &metasrvpb.ListDecisionsRequest{Policy: capacityPolicy, State: state})
+		if err != nil {
+			return nil, err
+		}
+		advice = append(advice, list.Decisions...)
+	}
+	return slices.DeleteFunc(advice, func(d *metasrvpb.Decision) bool { return d.Kind == metasrvpb.DecisionKind_DECISION_KIND_REPLACE_NODE }), nil
+}
+
+// drainAdvised accepts the advice to remove a datanode, and starts its drain. It returns what
+// happens, for people.
+func drainAdvised(ctx context.Context, c *client.Client, d *metasrvpb.Decision) (string, error) {
+	node, err := c.Cluster().GetNode(ctx, &metasrvpb.GetNodeRequest{NodeId: d.FromNodeId})
+	if err != nil {
+		return "", err
+	}
+	if node.GetNode().GetDrain() != metasrvpb.NodeDrain_NODE_DRAIN_UNSPECIFIED {
+		return fmt.Sprintf("node %d is drained, or being drained", d.FromNodeId), nil
+	}
+	if d.State == metasrvpb.DecisionState_DECISION_STATE_PROPOSED {
+		if _, err := c.Scheduler().ReviewDecision(ctx, &metasrvpb.ReviewDecisionRequest{DecisionId: d.DecisionId, Approve: true, Reviewer: follower}); err != nil {
+			return "", err
+		}
+	}
+	if _, err := c.Scheduler().ReportDecision(ctx, &metasrvpb.ReportDecisionRequest{
+		DecisionId: d.DecisionId, Outcome: metasrvpb.DecisionOutcome_DECISION_OUTCOME_ACCEPTED, Reporter: follower,
+	}); err != nil {
+		return "", err
+	}
+	started, err := c.Cluster().StartProcedure(ctx, &metasrvpb.StartProcedureRequest{
+		Reason:    fmt.Sprintf("decision %d", d.DecisionId),
+		Procedure: &metasrvpb.StartProcedureRequest_DrainNode{DrainNode: &metasrvpb.DrainNode{NodeId: d.FromNodeId}},
+	})
+	return fmt.Sprintf("procedure %d drains node %d", started.GetProcedure().GetProcedureId(), d.FromNodeId), err
+}
+
+// undrainNext undrains the datanode that an autoscaler has started again for the advice to add one.
+// It returns what happens, for people.
+func undrainNext(ctx context.Context, c *client.Client, d *metasrvpb.Decision) (string, error) {
+	for req := (&metasrvpb.ListNodesRequest{}); ; {
+		list, err := c.Cluster().ListNodes(ctx, req)
+		if err != nil {
+			return "", err
+		}
+		for _, n := range list.Nodes {
+			if n.Drain == metasrvpb.NodeDrain_NODE_DRAIN_DRAINED && n.State == metasrvpb.NodeState_NODE_STATE_LIVE &&
+				n.GetInfo().GetLabels()[ordinalLabel] == strconv.FormatUint(uint64(d.Datanodes), 10) {
+				_, err := c.Cluster().UndrainNode(ctx, &metasrvpb.UndrainNodeRequest{NodeId: n.GetPeer().GetId()})
+				return fmt.Sprintf("node %d gets replicas again", n.GetPeer().GetId()), err
+			}
+		}
+		if req.PageToken = list.NextPageToken; req.PageToken == "" {
+			return "it waits for the autoscaler to start a datanode", nil
+		}
+	}
+}

@@ -1,0 +1,95 @@
+package main
+
+import (
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/metasrv/metasrv/cmd/internal/cli"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+func (a *app) schedulerPauseCommand() *cobra.Command {
+	var length time.Duration
+	reason := ""
+	cmd := &cobra.Command{
+		Use: "pause", Args: noArgs(), Short: "Stop all policies for a while",
+		Long: `Stops all policies, and leaves their modes as they are. Failover, repairs, drains and running moves go on.
+
+Advice that the platform has got, but has not accepted yet, is withdrawn. Another pause replaces the present one.`,
+		Example: "  metactl scheduler pause --for 2h --reason 'load test'",
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if cmd.Flags().Changed("for") && (length < time.Second || length > longestPause) {
+				return usagef("--for is %s; it can be 1s to 30d. Without it, the pause lasts until: metactl scheduler resume", length)
+			}
+			return a.configureScheduler(cmd.Context(), &metasrvpb.ConfigureSchedulerRequest{Change: &metasrvpb.ConfigureSchedulerRequest_Pause{
+				Pause: &metasrvpb.SchedulerPause{DurationMs: inMilliseconds(length), Reason: reason},
+			}}, func(w *printer, s *metasrvpb.SchedulerSettings) { w.printf("%s\n", pauseText(s.GetPause())) })
+		},
+	}
+	cmd.Flags().DurationVar(&length, "for", 0, "`DURATION` length of the pause (default until it is ended)")
+	cmd.Flags().StringVar(&reason, "reason", "", "`TEXT` reason, which is shown with the pause")
+	cli.ReadableDurations(cmd.Flags())
+	return cmd
+}
+
+// longestPause is the longest pause with an end that metasrv takes.
+const longestPause = 30 * 24 * time.Hour
+
+func pauseText(p *metasrvpb.SchedulerPause) string {
+	text := "the scheduler is paused since " + date(p.GetSinceMs())
+	if p.GetDurationMs() != 0 {
+		text += ", until " + date(p.GetSinceMs()+millis(p.GetDurationMs()).Milliseconds())
+	}
+	if p.GetReason() != "" {
+		text += ": " + p.GetReason()
+	}
+	return text
+}
+
+func (a *app) schedulerResumeCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "resume", Args: noArgs(), Short: "End a pause of the policies", Example: "  metactl scheduler resume",
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return a.configureScheduler(cmd.Context(), &metasrvpb.ConfigureSchedulerRequest{Change: &metasrvpb.ConfigureSchedulerRequest_Resume{Resume: true}},
+				func(w *printer, _ *metasrvpb.SchedulerSettings) { w.printf("the scheduler is not paused\n") })
+		},
+	}
+}
+
+func (a *app) schedulerExcludeCommand() *cobra.Command {
+	cmd := a.exclusionCommand("exclude", "Let no policy move the regions of a table", "is excluded from moves",
+		func(req *metasrvpb.ConfigureSchedulerRequest, name *metasrvpb.TableName) {
+			req.Change = &metasrvpb.ConfigureSchedulerRequest_ExcludeTable{ExcludeTable: name}
+		})
+	cmd.Long = `Lets no policy move the replicas or the region leaders of a table. Failover, repairs and drains go on.
+
+The exclusion belongs to the name. It also holds for a new table of that name, but not for the table after it is renamed.`
+	return cmd
+}
+
+func (a *app) schedulerIncludeCommand() *cobra.Command {
+	return a.exclusionCommand("include", "Let the policies move the regions of an excluded table again", "may move again",
+		func(req *metasrvpb.ConfigureSchedulerRequest, name *metasrvpb.TableName) {
+			req.Change = &metasrvpb.ConfigureSchedulerRequest_IncludeTable{IncludeTable: name}
+		})
+}
+
+// exclusionCommand returns a command that changes the excluded tables.
+func (a *app) exclusionCommand(verb, short, result string, set func(*metasrvpb.ConfigureSchedulerRequest, *metasrvpb.TableName)) *cobra.Command {
+	return &cobra.Command{
+		Use: verb + " TABLE", Args: args(cobra.ExactArgs(1), "the name of a table"), ValidArgsFunction: a.completeTables,
+		Short: short, Example: "  metactl scheduler " + verb + " orders",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			name, err := a.tableNamed(args[0])
+			if err != nil {
+				return err
+			}
+			req := &metasrvpb.ConfigureSchedulerRequest{}
+			set(req, &metasrvpb.TableName{CatalogName: name.Catalog, SchemaName: name.Schema, TableName: name.Table})
+			return a.configureScheduler(cmd.Context(), req, func(w *printer, _ *metasrvpb.SchedulerSettings) {
+				w.printf("table %s %s\n", name.String(), result)
+			})
+		},
+	}
+}
