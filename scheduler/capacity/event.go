@@ -11,7 +11,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// advice is the data of an event. docs/scheduling.md describes it.
+// advice is the data of an event. docs/platform.md describes it.
 type advice struct {
 	ClusterID  uint64 `json:"cluster_id,string"`
 	DecisionID uint64 `json:"decision_id,string"`

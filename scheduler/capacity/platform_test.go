@@ -26,7 +26,7 @@ func testSecret(t *testing.T) []byte {
 	return secret
 }
 
-// removal is the decision in docs/scheduling.md.
+// removal is the decision in docs/platform.md.
 func removal() *metasrvpb.Decision {
 	return &metasrvpb.Decision{
 		DecisionId: 12, Policy: policy, Kind: remove, State: admitted, FromNodeId: 4, DecidedAtMs: noon.UnixMilli(),

@@ -16,7 +16,7 @@ import (
 )
 
 // The times for which loads and changes count. In a real cluster, they are hours and days: see
-// docs/scheduling.md.
+// docs/capacity.md.
 const (
 	// loadWindow takes the place of the 10 minutes after which metasrv plans.
 	loadWindow = 10 * time.Second

@@ -1,7 +1,7 @@
 // Command platform runs datanodes of tsdb as processes of one machine. It starts and drains them on
 // the advice of metasrv. A real platform does the same with virtual machines or pods.
 //
-// The advice arrives as signed CloudEvents: see docs/scheduling.md.
+// The advice arrives as signed CloudEvents: see docs/platform.md.
 package main
 
 import (
