@@ -40,6 +40,8 @@ type term struct {
 	observation atomic.Pointer[observed.Cluster]
 	// progress is how the running procedures get on, or nil until it is known.
 	progress atomic.Pointer[progress]
+	// violations is nil until they are known.
+	violations atomic.Pointer[violations]
 	// risks is nil until they are known.
 	risks atomic.Pointer[observed.Risks]
 }

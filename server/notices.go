@@ -121,7 +121,7 @@ func (s *services) watchProcedures(ctx context.Context, t *term) {
 	}
 }
 
-// watchRisks looks regularly for risks, until ctx ends.
+// watchRisks looks regularly for risks and violations, until ctx ends.
 func (s *services) watchRisks(ctx context.Context, t *term) {
 	for pause := riskPeriod; control.Pause(ctx, pause); {
 		began := time.Now()
@@ -142,6 +142,9 @@ func (s *services) risks(ctx context.Context, t *term) (observed.Risks, error) {
 	nodes, err := t.Tracker.Nodes(index.View, time.Now())
 	if err != nil {
 		return observed.Risks{}, err
+	}
+	if err := s.findViolations(ctx, t, index, nodes); err != nil && ctx.Err() == nil {
+		s.log.Warn("the placement of regions can't be checked", "error", err)
 	}
 	return index.Risks(ctx, nodes)
 }

@@ -93,7 +93,7 @@ func (s *services) clusterProblems(t *term, status raftfsm.Status) (problems []*
 		w := all[0]
 		problems = append(problems, health.OtherAtNodeAddress(w.Node, w.Addr, w.Down, w.Caller, w.Refusal, len(all)-1).Of(health.KindNodeAddress, ""))
 	}
-	return problems
+	return append(problems, t.violations.Load().problems(view, time.Now())...)
 }
 
 // stillLost returns the lost members of a plan, without those whose ids are in use again.

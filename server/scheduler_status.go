@@ -37,6 +37,7 @@ func policyName(p metasrvpb.SchedulerPolicy) string {
 var (
 	schedulerPausedDesc  = clusterDesc("scheduler_paused", "1 while the scheduler is paused, else 0.")
 	policySetBackDesc    = clusterDesc("scheduler_policy_set_back", "1 if metasrv has set a policy back to advise, else 0.", "policy")
+	ruleViolationsDesc   = clusterDesc("placement_rule_violations", "Regions that violate a placement rule.", "rule")
 	datanodesWantedDesc  = clusterDesc("datanodes_wanted", "Number of datanodes that an autoscaler should run.")
 	datanodesAdvisedDesc = clusterDesc("datanodes_advised", "Number of datanodes after all open advice.")
 )
@@ -47,7 +48,7 @@ type schedulerCollector struct{ *services }
 
 // Describe implements prometheus.Collector.
 func (schedulerCollector) Describe(out chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{schedulerPausedDesc, policySetBackDesc, datanodesWantedDesc, datanodesAdvisedDesc} {
+	for _, d := range []*prometheus.Desc{schedulerPausedDesc, policySetBackDesc, ruleViolationsDesc, datanodesWantedDesc, datanodesAdvisedDesc} {
 		out <- d
 	}
 }
@@ -69,6 +70,11 @@ func (c schedulerCollector) Collect(out chan<- prometheus.Metric) {
 	gauge(schedulerPausedDesc, one[set.Paused(now) != ""])
 	for _, p := range set.Policies {
 		gauge(policySetBackDesc, one[p.SetBack], policyName(p.Policy))
+	}
+	if t := c.term.Load(); t != nil && t.violations.Load() != nil {
+		for _, v := range t.violations.Load().rules {
+			out <- prometheus.MustNewConstMetric(ruleViolationsDesc, prometheus.GaugeValue, float64(v.Regions), v.Rule)
+		}
 	}
 	statuses, err := tracker.Nodes(view, now)
 	if err != nil || control.Quarantined(view) { // a restored state may lack datanodes

@@ -119,7 +119,7 @@ groups:
     rules:
       # With lost entries and with a copied member, each further write may have to be given up.
       - alert: MetasrvProblem
-        expr: max by (cluster, namespace, job, kind, member) (metasrv_cluster_problem{kind!="promotion_due"}) == 1
+        expr: max by (cluster, namespace, job, kind, member) (metasrv_cluster_problem{kind!~"promotion_due|violated_rule"}) == 1
         for: 10s
         labels:
           severity: '{{ if eq $labels.kind "lost_entries" "copied_member" }}critical{{ else }}warning{{ end }}'
@@ -232,6 +232,16 @@ groups:
           summary: A procedure makes no progress.
           description: A move, drain or removal of {{ $labels.job }} has made no progress for {{ $value | humanizeDuration }}.
           runbook_url: https://github.com/metasrv/metasrv/blob/main/docs/alerts.md#metasrvprocedurestandsstill
+
+      - alert: MetasrvRuleViolated
+        expr: max by (cluster, namespace, job, rule) (metasrv_placement_rule_violations) > 0
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: Regions violate a placement rule.
+          description: Regions of {{ $labels.job }} violate the placement rule {{ $labels.rule }}.
+          runbook_url: https://github.com/metasrv/metasrv/blob/main/docs/alerts.md#metasrvruleviolated
 
       - alert: MetasrvPolicySetBack
         expr: max by (cluster, namespace, job, policy) (metasrv_scheduler_policy_set_back) > 0

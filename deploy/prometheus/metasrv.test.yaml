@@ -452,3 +452,19 @@ tests:
               description: "metasrv has set the policy capacity of metasrv back to advise."
               runbook_url: https://github.com/metasrv/metasrv/blob/main/docs/alerts.md#metasrvpolicysetback
       - {alertname: MetasrvPolicySetBack, eval_time: 11m, exp_alerts: []}
+
+  - name: a placement rule is violated
+    interval: 1m
+    input_series:
+      - {series: 'metasrv_placement_rule_violations{job="metasrv", instance="m1", rule="eu"}', values: '3x35 0x9'}
+    alert_rule_test:
+      - {alertname: MetasrvRuleViolated, eval_time: 29m, exp_alerts: []}
+      - alertname: MetasrvRuleViolated
+        eval_time: 32m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: metasrv, rule: eu}
+            exp_annotations:
+              summary: Regions violate a placement rule.
+              description: "Regions of metasrv violate the placement rule eu."
+              runbook_url: https://github.com/metasrv/metasrv/blob/main/docs/alerts.md#metasrvruleviolated
+      - {alertname: MetasrvRuleViolated, eval_time: 38m, exp_alerts: []}

@@ -22,6 +22,8 @@ const (
 	KindMissingMembers = "missing_members"
 	KindPromotion      = "promotion_due"
 	KindSharedAddress  = "shared_node_address"
+	KindViolatedRule   = "violated_rule"
+	KindOverbooked     = "overbooked_node"
 	KindNodeAddress    = "wrong_node_address"
 )
 

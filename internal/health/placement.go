@@ -1,0 +1,67 @@
+package health
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/metasrv/metasrv"
+)
+
+// Correction says whether the policy rules corrects a violation.
+type Correction int
+
+// The policy acts by itself, only advises, is off, or is paused. Or it must not move the table.
+const (
+	CorrectionAuto Correction = iota
+	CorrectionAdvised
+	CorrectionOff
+	CorrectionPaused
+	CorrectionExcluded
+)
+
+func (c Correction) remedy() string {
+	switch c {
+	case CorrectionAdvised:
+		return "The policy rules only advises. Look at its decisions: metactl decision list --policy rules. Then approve each: metactl decision approve ID"
+	case CorrectionOff:
+		return "The policy rules is off. To let it correct this: metactl scheduler set rules auto"
+	case CorrectionPaused:
+		return "The scheduler is paused. To let it correct this: metactl scheduler resume"
+	case CorrectionExcluded:
+		return "Its table is excluded from moves. To let it move: metactl scheduler include TABLE"
+	default:
+		return "The policy rules corrects this if other datanodes have room: metactl status --wait 30m. If it lasts, look for the reason: metactl scheduler status"
+	}
+}
+
+// RuleViolated is about n regions that violate a placement rule. region is one of them. obstacle
+// says why it can't follow the rule, or is "". others has the numbers of regions that violate
+// further rules, by rule.
+func RuleViolated(rule string, n uint64, region metasrv.RegionID, obstacle string, others map[string]uint64, c Correction) Problem {
+	text := fmt.Sprintf("the placement rule %q is violated by %s, such as %s", rule, plural(n, "region"), region)
+	remedy := c.remedy()
+	if obstacle != "" {
+		text += ", and can't be followed: " + obstacle
+		remedy = fmt.Sprintf("Start datanodes that fit the rule, or remove it: metactl scheduler rule remove %s", rule)
+	}
+	var more []string
+	for _, name := range slices.Sorted(maps.Keys(others)) {
+		more = append(more, fmt.Sprintf("%q by %s", name, plural(others[name], "region")))
+	}
+	if len(more) > 0 {
+		text += ". Also violated: " + strings.Join(more, ", ")
+	}
+	return Problem{text, remedy}
+}
+
+// NodesOverbooked is about a datanode on which tables reserve more than its capacity. more counts
+// further such datanodes.
+func NodesOverbooked(node metasrv.NodeID, more int, c Correction) Problem {
+	text := fmt.Sprintf("tables reserve more throughput on node %d than it can serve", node)
+	if more > 0 {
+		text += ". The same holds for " + plural(uint64(more), "more node")
+	}
+	return Problem{text, c.remedy() + ". If no datanode has capacity left, add one or lower the reservations"}
+}

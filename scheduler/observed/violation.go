@@ -1,0 +1,55 @@
+package observed
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/catalog"
+	"github.com/metasrv/metasrv/scheduler"
+	"github.com/metasrv/metasrv/scheduler/placement"
+)
+
+// Violation counts the regions that violate a placement rule.
+type Violation struct {
+	Rule    string
+	Regions uint64
+	// Region is one of the regions, and Table is its table. Obstacle says why Region can't follow
+	// the rule. It is "" if all regions can.
+	Region   metasrv.RegionID
+	Table    metasrv.TableName
+	Obstacle string
+}
+
+// Violations returns a Violation for each rule, at the same position. It reads the routes of the
+// PUBLIC tables that have a rule. Silent nodes are a problem of their own, so a region doesn't
+// count if its leader waits for one. Neither does a region with a replica on a removed node.
+func (x *Index) Violations(ctx context.Context, nodes []scheduler.NodeLoad, rules placement.Rules) ([]Violation, error) {
+	if len(rules) == 0 {
+		return nil, nil
+	}
+	s := violationScan{nodes: nodes, positions: make(map[uint64]int, len(nodes)), found: make([]Violation, len(rules))}
+	s.cluster, _ = scheduler.Constraints(nodes, rules.All())
+	for i := range nodes {
+		s.positions[uint64(nodes[i].ID)] = i
+	}
+	for i, rule := range rules {
+		s.found[i].Rule = rule.GetName()
+	}
+	for stored, err := range x.routes(0, func(id metasrv.TableID, _ summary) bool { return !x.pending[id] }) {
+		if err := cmp.Or(err, ctx.Err()); err != nil {
+			return nil, err
+		}
+		table, err := catalog.Stored(x.View, stored.Table)
+		if err != nil {
+			return nil, err
+		}
+		if s.region.Rules = rules.Positions(table.Name); len(s.region.Rules) == 0 {
+			continue
+		}
+		if err := s.addTable(table.Name, stored); err != nil {
+			return nil, err
+		}
+	}
+	return s.found, nil
+}

@@ -1,0 +1,75 @@
+package observed
+
+import (
+	"slices"
+
+	"github.com/metasrv/metasrv"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/router"
+	"github.com/metasrv/metasrv/scheduler"
+	"github.com/metasrv/metasrv/scheduler/placement"
+)
+
+// violationScan checks regions against their rules.
+type violationScan struct {
+	nodes     []scheduler.NodeLoad
+	positions map[uint64]int
+	cluster   *placement.Cluster
+	found     []Violation
+	// route and region are reused.
+	route  storagepb.RouteRecord
+	region placement.Region
+}
+
+func (s *violationScan) addTable(name metasrv.TableName, stored router.StoredRoute) error {
+	if err := stored.Decode(&s.route); err != nil {
+		return err
+	}
+	// Within a table, only the number of replicas changes the obstacle of a rule.
+	checked := make([]int, len(s.found))
+	for _, region := range s.route.GetRegions() {
+		if !s.locate(region) {
+			continue
+		}
+		for _, rule := range s.region.Rules {
+			violated := s.cluster.ViolatedRule(&s.region, rule)
+			if violated == 0 || violated == placement.LeaderRules && s.awaitsLeader(region, rule) {
+				continue
+			}
+			v, replicas := &s.found[rule], len(s.region.Replicas)
+			if v.Regions++; v.Obstacle != "" || checked[rule] == replicas {
+				continue
+			}
+			checked[rule], v.Obstacle = replicas, s.cluster.Obstacle(&s.region, rule)
+			if v.Regions == 1 || v.Obstacle != "" {
+				v.Region, v.Table = metasrv.RegionID(region.GetRegionId()), name
+			}
+		}
+	}
+	return nil
+}
+
+// locate sets the replicas of s.region. It returns false if one of their nodes isn't registered.
+func (s *violationScan) locate(region *storagepb.RegionRecord) bool {
+	replicas := s.region.Replicas[:0]
+	for _, r := range region.GetReplicas() {
+		i, registered := s.positions[r.GetNodeId()]
+		if !registered {
+			return false
+		}
+		if replicas = append(replicas, i); r.GetReplicaId() == region.GetLeaderReplicaId() {
+			replicas[0], replicas[len(replicas)-1] = i, replicas[0]
+		}
+	}
+	s.region.Replicas = replicas
+	return true
+}
+
+// awaitsLeader reports whether a region has no leader, or whether all of its replicas that a rule
+// lets lead are on silent nodes.
+func (s *violationScan) awaitsLeader(region *storagepb.RegionRecord, rule int) bool {
+	fits := func(i int) bool { return s.cluster.Fits(rule, i) }
+	serves := func(i int) bool { return fits(i) && s.nodes[i].State == metasrvpb.NodeState_NODE_STATE_LIVE }
+	return region.GetLeaderReplicaId() == 0 || slices.ContainsFunc(s.region.Replicas, fits) && !slices.ContainsFunc(s.region.Replicas, serves)
+}

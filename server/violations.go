@@ -1,0 +1,95 @@
+package server
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/internal/health"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm/state"
+	"github.com/metasrv/metasrv/scheduler/decision"
+	"github.com/metasrv/metasrv/scheduler/observed"
+)
+
+// violations has the constraints of placement that the cluster violates.
+type violations struct {
+	rules      []observed.Violation
+	overbooked []metasrv.NodeID
+}
+
+// findViolations updates t.violations. It does nothing until each datanode is heard or down,
+// because a rule would seem impossible to follow.
+func (s *services) findViolations(ctx context.Context, t *term, index *observed.Index, nodes []heartbeat.NodeStatus) error {
+	if slices.ContainsFunc(nodes, func(n heartbeat.NodeStatus) bool {
+		return n.Role != metasrvpb.NodeRole_NODE_ROLE_FRONTEND && n.State == metasrvpb.NodeState_NODE_STATE_UNKNOWN
+	}) {
+		return nil
+	}
+	set, err := decision.SettingsOf(index.View)
+	if err != nil {
+		return err
+	}
+	counts, err := s.placed.At(ctx, index.View)
+	if err != nil {
+		return err
+	}
+	found, loads := &violations{}, counts.Loads(nodes)
+	for i := range loads {
+		if n := loads[i].Placement(); n.Available && n.Overbooked() {
+			found.overbooked = append(found.overbooked, loads[i].ID)
+		}
+	}
+	if found.rules, err = index.Violations(ctx, loads, set.Rules); err != nil {
+		return err
+	}
+	t.violations.Store(found)
+	return nil
+}
+
+// problems returns the violations as problems, with remedies for the present settings. v may be
+// nil.
+func (v *violations) problems(view state.View, now time.Time) (problems []*metasrvpb.Problem) {
+	set, err := decision.SettingsOf(view)
+	if v == nil || err != nil { // the loops log the error
+		return nil
+	}
+	// A kind is reported once. Rules that need a person come first.
+	var worst *observed.Violation
+	others := map[string]uint64{}
+	for i, r := range v.rules {
+		exists := slices.ContainsFunc(set.Rules, func(rule *metasrvpb.PlacementRule) bool { return rule.GetName() == r.Rule })
+		if !exists || r.Regions == 0 {
+			continue
+		}
+		if others[r.Rule] = r.Regions; worst == nil || worst.Obstacle == "" && r.Obstacle != "" {
+			worst = &v.rules[i]
+		}
+	}
+	if worst != nil {
+		delete(others, worst.Rule)
+		c := correction(set, now)
+		if set.Excludes(worst.Table) {
+			c = health.CorrectionExcluded
+		}
+		problems = append(problems, health.RuleViolated(worst.Rule, worst.Regions, worst.Region, worst.Obstacle, others, c).Of(health.KindViolatedRule, ""))
+	}
+	if n := len(v.overbooked); n > 0 {
+		problems = append(problems, health.NodesOverbooked(v.overbooked[0], n-1, correction(set, now)).Of(health.KindOverbooked, ""))
+	}
+	return problems
+}
+
+func correction(set decision.Settings, now time.Time) health.Correction {
+	switch mode := set.Mode(metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RULES); {
+	case mode == metasrvpb.PolicyMode_POLICY_MODE_OFF:
+		return health.CorrectionOff
+	case set.Paused(now) != "":
+		return health.CorrectionPaused
+	case mode == metasrvpb.PolicyMode_POLICY_MODE_ADVISE:
+		return health.CorrectionAdvised
+	}
+	return health.CorrectionAuto
+}
