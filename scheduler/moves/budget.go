@@ -10,6 +10,7 @@ import (
 	"github.com/metasrv/metasrv/procedure"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	"github.com/metasrv/metasrv/scheduler"
+	"github.com/metasrv/metasrv/scheduler/control"
 	"github.com/metasrv/metasrv/scheduler/copies"
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
@@ -57,9 +58,14 @@ func (c *copier) spend(bytes uint64) {
 }
 
 // Budget returns the budget of copies, with the copies of the running procedures. A copy doesn't
-// count while its region has no leader or its target is down, because no data flows then.
+// count while its region has no leader or its target is down, because no data flows then. In
+// maintenance mode, a stopped procedure counts only while its new replica catches up.
 func (d *Loop) Budget(seen *observed.Cluster, running []*storagepb.ProcedureRecord) (*copies.Budget, error) {
 	settings, err := seen.Scheduling()
+	if err != nil {
+		return nil, err
+	}
+	stopped, _, err := control.Halted(seen.View)
 	if err != nil {
 		return nil, err
 	}
@@ -75,6 +81,10 @@ func (d *Loop) Budget(seen *observed.Cluster, running []*storagepb.ProcedureReco
 		region, err := seen.Region(metasrv.RegionID(r.Spec.RegionId))
 		if err != nil {
 			return nil, err
+		}
+		replica := observed.ReplicaOn(region, r.Spec.TargetNodeId)
+		if stopped.Kind != "" && !mayGoOn(r) && (replica == nil || replica.InSync) {
+			continue
 		}
 		b.Add(observed.LeaderNode(region), target, 0)
 	}

@@ -31,6 +31,9 @@ const (
 type rebuilds struct {
 	next   time.Time
 	behind metasrv.TableID
+	// waiting is the first table whose repair had to wait for the budget, or 0. Each search begins
+	// with this table, because a search of a large cluster returns to it only after minutes.
+	waiting metasrv.TableID
 	// silent has the datanodes whose replicas must be rebuilt on other nodes, and how long they
 	// have been silent.
 	silent map[metasrv.NodeID]time.Duration
@@ -64,28 +67,47 @@ func (d *Loop) planRepairs(ctx context.Context, seen *planner, running int) ([]p
 	if tooMany, err := d.tooManySilent(ctx, seen, int(cfg.GetMaxFailedPercent())); err != nil || tooMany {
 		return nil, err
 	}
-	var work []proposal
+	return d.searchRepairs(seen, maxRepairs-running)
+}
+
+// searchRepairs returns the repairs for the table that waits for the budget, and for the next
+// tables of the search. most limits their number.
+func (d *Loop) searchRepairs(seen *planner, most int) (work []proposal, err error) {
+	visit := func(table metasrv.TableID) error {
+		// The columns are not decoded, because a table may have hundreds of them.
+		if catalog.StateIn(catalog.TableValue(seen.View, table)) != metasrvpb.TableState_TABLE_STATE_PUBLIC {
+			return nil
+		}
+		route, err := seen.Route(table)
+		if err != nil {
+			return err
+		}
+		p, err := d.repairTable(seen, route, most-len(work))
+		work = append(work, p...)
+		if seen.repairWaits && d.rebuilds.waiting == 0 {
+			d.rebuilds.waiting = table
+		}
+		return err
+	}
+	first := d.rebuilds.waiting
+	d.rebuilds.waiting = 0
+	if first != 0 && router.Stored(seen.View, first).Value != nil {
+		if err := visit(first); err != nil || len(work) >= most {
+			return work, err
+		}
+	}
 	looked := 0
 	behind := d.rebuilds.behind
 	d.rebuilds.behind = 0 // the search begins again after the last table
 	for stored, err := range router.StoredBehind(seen.View, behind) {
+		if err == nil && stored.Table != first {
+			err = visit(stored.Table)
+		}
 		if err != nil {
 			return nil, err
 		}
-		// The columns are not decoded, because a table may have hundreds of them.
-		if catalog.StateIn(catalog.TableValue(seen.View, stored.Table)) == metasrvpb.TableState_TABLE_STATE_PUBLIC {
-			route, err := seen.Route(stored.Table)
-			if err != nil {
-				return nil, err
-			}
-			p, err := d.repairTable(seen, route, maxRepairs-running-len(work))
-			if err != nil {
-				return nil, err
-			}
-			work = append(work, p...)
-		}
 		looked += stored.Regions()
-		if running+len(work) >= maxRepairs || looked >= repairRegions {
+		if len(work) >= most || looked >= repairRegions {
 			d.rebuilds.behind = stored.Table
 			break
 		}

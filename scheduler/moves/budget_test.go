@@ -1,0 +1,85 @@
+package moves
+
+import (
+	"testing"
+
+	"github.com/metasrv/metasrv"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/scheduler/decision"
+)
+
+// The search needs minutes to return to a table in a large cluster. A repair that waits for the
+// budget must keep its place meanwhile. Otherwise a drain would take every copy that becomes free.
+func TestWaitingRepairKeepsItsPlace(t *testing.T) {
+	c, d := start(t)
+	id := c.CreateTable("a", 1, 1, 2)
+	region, err := d.observe(t.Context(), c.View(), nil).Region(metasrv.NewRegionID(id, 0))
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.Must(storagepb.CommandKind_COMMAND_KIND_CHANGE_REGIONS, &storagepb.ChangeRegions{Changes: []*storagepb.RegionChange{{
+		RegionId: region.RegionId, LeaderEpoch: region.LeaderEpoch, ConfVersion: region.ConfVersion,
+		Change: &storagepb.RegionChange_RemoveReplica{RemoveReplica: &storagepb.RemoveReplica{ReplicaId: region.Replicas[1].ReplicaId}},
+	}}})
+	c.Connect(1, d.Tracker, d.Dispatcher)
+	search := func(behind metasrv.TableID, copies int) int {
+		t.Helper()
+		beginRound(t, c, d)
+		for range copies {
+			d.budget.Add(1, 2, 0)
+		}
+		seen := d.observe(t.Context(), c.View(), nil)
+		d.rebuilds.next, d.rebuilds.behind = seen.Now, behind
+		work, err := d.planRepairs(t.Context(), seen, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return len(work)
+	}
+	for _, behind := range []metasrv.TableID{0, id} {
+		for _, from := range []metasrv.TableID{0, behind} {
+			if n := search(from, decision.DefaultCopiesPerNode); n != 0 || !d.budget.RepairWaits {
+				t.Fatalf("without a budget, %d repairs begin, and a repair waits: %t", n, d.budget.RepairWaits)
+			}
+		}
+		if n := search(behind, 0); n != 1 {
+			t.Errorf("with the search behind table %d, %d repairs begin, want 1", behind, n)
+		}
+	}
+}
+
+// Maintenance mode stops automatic procedures. They must not keep the budget from an operator's
+// drain, which continues.
+func TestStoppedCopiesLeaveTheBudget(t *testing.T) {
+	c, d := start(t)
+	c.Connect(3, d.Tracker, d.Dispatcher)
+	id := c.CreateTable("a", 2, 1, 2)
+	copyTo := func(number uint32, node uint64, step metasrvpb.ProcedureStep) *storagepb.ProcedureRecord {
+		return &storagepb.ProcedureRecord{Step: step, Spec: &storagepb.ProcedureSpec{
+			Kind: metasrvpb.ProcedureKind_PROCEDURE_KIND_ADD_REPLICA, Automatic: true,
+			RegionId: uint64(metasrv.NewRegionID(id, number)), TargetNodeId: node,
+		}}
+	}
+	c.Connect(1, d.Tracker, d.Dispatcher)
+	running := []*storagepb.ProcedureRecord{
+		copyTo(0, 3, metasrvpb.ProcedureStep_PROCEDURE_STEP_ADD), copyTo(1, 3, metasrvpb.ProcedureStep_PROCEDURE_STEP_ADD),
+	}
+	wait := func() string {
+		t.Helper()
+		budget, err := d.Budget(d.observe(t.Context(), c.View(), nil).Cluster, running)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return budget.Wait(1)
+	}
+	if wait() == "" {
+		t.Fatal("running copies don't count")
+	}
+	c.Must(storagepb.CommandKind_COMMAND_KIND_CONFIGURE_CLUSTER, &storagepb.ConfigureCluster{
+		Change: &storagepb.ConfigureCluster_BeginMaintenance{BeginMaintenance: &storagepb.MaintenanceMode{Reason: "a test", SinceMs: 1}},
+	})
+	if why := wait(); why != "" {
+		t.Errorf("in maintenance mode, a drain waits: %s", why)
+	}
+}
