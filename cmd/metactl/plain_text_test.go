@@ -140,6 +140,8 @@ var commandLines = map[string][]string{
 	"region explain": {"1/1"},
 	"procedure list": {}, "procedure get": {"1"}, "procedure cancel": {"1"},
 	"decision list": {}, "decision get": {"1"}, "decision approve": {"1", "--by", "ann"}, "decision reject": {"1", "--by", "ann"},
+	"decision report": {"1", "accepted"}, "decision follow": {},
+	"scheduler pause": {}, "scheduler resume": {}, "scheduler exclude": {"t"}, "scheduler include": {"t"},
 	"scheduler status": {}, "scheduler set": {"balance", "off"}, "scheduler limits": {"--copies", "1"},
 	"scheduler window add": {"22:00-06:00"}, "scheduler window clear": {},
 	"scheduler rule set": {"r", "--spread", "zone"}, "scheduler rule remove": {"r"}, "scheduler rule list": {},
