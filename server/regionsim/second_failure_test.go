@@ -5,6 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/procedure"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -97,6 +99,11 @@ func (c *scenario) blockCopies(begin func()) (others []uint64) {
 		c.join(func(n *datanode) { n.stalled = true })
 	}
 	c.configure(setMaxFailed(100))
+	// All eight copies come from one node, and they use up the budget of the cluster.
+	limits := &metasrvpb.SchedulerLimits{Copies: proto.Uint32(8), CopiesPerNode: proto.Uint32(8)}
+	must(c.library.Scheduler().ConfigureScheduler(c.ctx, &metasrvpb.ConfigureSchedulerRequest{
+		Change: &metasrvpb.ConfigureSchedulerRequest_Limits{Limits: limits},
+	}))(c)
 	begin()
 	c.eventually("eight copies run", func() bool {
 		copies := 0
