@@ -1,7 +1,9 @@
 package main
 
 import (
+	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"log/slog"
 	"net/http"
@@ -9,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -86,11 +89,49 @@ func writeSecret(t *testing.T) string {
 	return file
 }
 
-// decide returns advice that may be followed.
+// decide returns advice that a person has approved.
 func decide(kind metasrvpb.DecisionKind, node uint64) *metasrvpb.Decision {
 	return &metasrvpb.Decision{
 		Policy: metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_CAPACITY, Kind: kind, FromNodeId: node,
-		State: metasrvpb.DecisionState_DECISION_STATE_ADMITTED, Reason: "a test", DecidedAtMs: time.Now().UnixMilli(),
+		State: metasrvpb.DecisionState_DECISION_STATE_ADMITTED, Reason: "a test", Reviewer: "ann", DecidedAtMs: time.Now().UnixMilli(),
+	}
+}
+
+// removal returns an accepted decision to remove a datanode. metasrv sends no removal until it has
+// a history of loads, so the test must call sendRemoval.
+func removal(node uint64) *metasrvpb.Decision {
+	d := decide(metasrvpb.DecisionKind_DECISION_KIND_REMOVE_NODE, node)
+	d.State, d.StartedAtMs = metasrvpb.DecisionState_DECISION_STATE_RUNNING, d.DecidedAtMs
+	return d
+}
+
+// sendRemoval sends the signed event of a removal to the platform.
+func sendRemoval(ctx context.Context, t *testing.T, url string, decision, node uint64) {
+	t.Helper()
+	secret, err := parseSecret(secretText)
+	if err != nil {
+		t.Fatal(err)
+	}
+	body, err := json.Marshal(map[string]any{"type": "metasrv.datanode.remove", "data": advice{decision, node, "a test"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, url, bytes.NewReader(body))
+	if err != nil {
+		t.Fatal(err)
+	}
+	now := strconv.FormatInt(time.Now().Unix(), 10)
+	req.Header.Set("webhook-id", "removal")
+	req.Header.Set("webhook-timestamp", now)
+	req.Header.Set("webhook-signature", signature(secret, "removal", now, body))
+	req.Close = true
+	resp, err := http.DefaultClient.Do(req)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = resp.Body.Close() }()
+	if resp.StatusCode != http.StatusNoContent {
+		t.Fatalf("the platform answers %s", resp.Status)
 	}
 }
 
@@ -125,8 +166,9 @@ func TestPlatformFollowsAdvice(t *testing.T) {
 	defer cancel()
 	r.scheduler = c.Scheduler()
 
-	record(ctx, t, m, decide(metasrvpb.DecisionKind_DECISION_KIND_ADD_NODE, 0), decide(metasrvpb.DecisionKind_DECISION_KIND_REMOVE_NODE, 2),
+	record(ctx, t, m, decide(metasrvpb.DecisionKind_DECISION_KIND_ADD_NODE, 0), removal(2),
 		decide(metasrvpb.DecisionKind_DECISION_KIND_REPLACE_NODE, 9))
+	sendRemoval(ctx, t, platform.URL, 2, 2)
 	for id, want := range map[uint64]metasrvpb.DecisionState{
 		1: metasrvpb.DecisionState_DECISION_STATE_DONE, 2: metasrvpb.DecisionState_DECISION_STATE_DONE, 3: metasrvpb.DecisionState_DECISION_STATE_REJECTED,
 	} {

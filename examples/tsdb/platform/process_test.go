@@ -197,7 +197,12 @@ func TestDatanodeProcessIsRemoved(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	record(ctx, t, m, decide(metasrvpb.DecisionKind_DECISION_KIND_REMOVE_NODE, removed))
+	await(ctx, t, "the platform listens", func() bool {
+		conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", listen[0])
+		return err == nil && conn.Close() == nil
+	})
+	record(ctx, t, m, removal(removed))
+	sendRemoval(ctx, t, "http://"+listen[0], 1, removed)
 	var d *metasrvpb.Decision
 	await(ctx, t, "the decision has ended", func() bool {
 		resp, err := c.Scheduler().GetDecision(ctx, &metasrvpb.GetDecisionRequest{DecisionId: 1})
