@@ -43,44 +43,25 @@ func (l *Loop) end(ctx context.Context, d *metasrvpb.Decision, why string) error
 	return nil
 }
 
-// start creates the procedure that executes an ADMITTED decision. The command also makes the
-// decision RUNNING, and is refused if the decision isn't ADMITTED. So it is executed at most once.
+// start creates the procedure that executes an ADMITTED decision. It ends a decision that violates
+// a constraint of placement, and returns moves.ErrBudget if the copy has to wait.
 func (l *Loop) start(ctx context.Context, d *metasrvpb.Decision) error {
-	req := &metasrvpb.StartProcedureRequest{Reason: d.Reason}
-	if d.Kind == metasrvpb.DecisionKind_DECISION_KIND_MOVE_REPLICA {
-		req.Procedure = &metasrvpb.StartProcedureRequest_MigrateRegion{MigrateRegion: &metasrvpb.MigrateRegion{
-			RegionId: d.RegionId, FromNodeId: d.FromNodeId, ToNodeId: d.ToNodeId,
-		}}
-	} else {
-		req.Procedure = &metasrvpb.StartProcedureRequest_TransferRegionLeader{TransferRegionLeader: &metasrvpb.TransferRegionLeader{
-			RegionId: d.RegionId, ToNodeId: d.ToNodeId,
-		}}
-	}
-	command, err := l.moves.Start(ctx, req)
-	if err == nil {
-		command.Spec.DecisionId, command.Spec.Automatic = d.DecisionId, true
-		err = l.Propose(ctx, storagepb.CommandKind_COMMAND_KIND_CREATE_PROCEDURE, command)
-	}
+	err := l.moves.Execute(ctx, d)
 	switch {
 	case err == nil:
 		l.metrics.count(d.Policy, outcomeStarted)
 		l.Log.Info("a region moves because of its load", "decision", d.DecisionId, "region_id", d.RegionId,
 			"from_node_id", d.FromNodeId, "to_node_id", d.ToNodeId, "reason", d.Reason)
 		return nil
-	case !moves.IsRefusal(err), errors.Is(err, metasrv.ErrProcedureConflict):
+	case errors.Is(err, moves.ErrBudget), !moves.IsRefusal(err), errors.Is(err, metasrv.ErrProcedureConflict):
 		return err // the next round tries again
 	}
 	return l.end(ctx, d, err.Error())
 }
 
 // setBack makes a policy advise only.
-func (l *Loop) setBack(ctx context.Context, version uint64, policy metasrvpb.SchedulerPolicy, why string) error {
-	err := l.Propose(ctx, storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SCHEDULER, &storagepb.ConfigureScheduler{
-		Version: version,
-		Change: &storagepb.ConfigureScheduler_Policy{Policy: &metasrvpb.PolicySetting{
-			Policy: policy, Mode: metasrvpb.PolicyMode_POLICY_MODE_ADVISE, Reason: why,
-		}},
-	})
+func (l *Loop) setBack(ctx context.Context, m *moment, policy metasrvpb.SchedulerPolicy, why string) error {
+	err := l.Propose(ctx, storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SCHEDULER, m.SetBack(m.view, policy, why))
 	if err == nil {
 		l.Log.Warn("a policy of the scheduler only advises now", "policy", nameOf(policy), "reason", why)
 	}

@@ -3,17 +3,20 @@ package autoadmin
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"time"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/catalog"
 	"github.com/metasrv/metasrv/procedure"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/scheduler/decision"
+	"github.com/metasrv/metasrv/scheduler/moves"
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
 
@@ -107,12 +110,7 @@ func outlived(d *metasrvpb.Decision, now time.Time) string {
 // changed since the decision was made. It returns false if the decision has to wait.
 func (l *Loop) execute(ctx context.Context, m *moment, lim *limits, d *metasrvpb.Decision) (changed bool, err error) {
 	if why := cmp.Or(lim.wait(d), m.away(d)); why != "" {
-		if d.Note == why {
-			return false, nil
-		}
-		d.Note = why
-		_, err := l.record(ctx, d)
-		return false, err
+		return false, l.note(ctx, d, why)
 	}
 	region, err := m.seen.Region(metasrv.RegionID(d.RegionId))
 	if err != nil {
@@ -126,8 +124,21 @@ func (l *Loop) execute(ctx context.Context, m *moment, lim *limits, d *metasrvpb
 		report, _ := l.Tracker.Region(metasrv.NodeID(d.FromNodeId), metasrv.RegionID(d.RegionId), metasrv.ReplicaID(from.ReplicaId))
 		size = report.Size
 	}
+	if err = l.start(ctx, d); errors.Is(err, moves.ErrBudget) {
+		return false, l.note(ctx, d, err.Error())
+	}
 	lim.begin(d, size)
-	return true, l.start(ctx, d)
+	return true, err
+}
+
+// note stores why a decision waits.
+func (l *Loop) note(ctx context.Context, d *metasrvpb.Decision, why string) error {
+	if d.Note == why {
+		return nil
+	}
+	d.Note = why
+	_, err := l.record(ctx, d)
+	return err
 }
 
 // away returns which datanode of a decision can't take part now, but may soon, or "".
@@ -145,6 +156,9 @@ func (m *moment) away(d *metasrvpb.Decision) string {
 func (m *moment) outdated(region *storagepb.RegionRecord, d *metasrvpb.Decision) string {
 	if region == nil {
 		return "the region is gone"
+	}
+	if table, err := catalog.Stored(m.view, metasrv.RegionID(d.RegionId).Table()); err == nil && m.Excludes(table.Name) {
+		return "its table is excluded from moves"
 	}
 	if d.Kind == metasrvpb.DecisionKind_DECISION_KIND_TRANSFER_LEADER && observed.LeaderNode(region) != metasrv.NodeID(d.FromNodeId) {
 		return fmt.Sprintf("node %d doesn't lead the region any more", d.FromNodeId)

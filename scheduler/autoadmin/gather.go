@@ -12,8 +12,10 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/router"
 	"github.com/metasrv/metasrv/scheduler/balance"
+	"github.com/metasrv/metasrv/scheduler/decision"
 	"github.com/metasrv/metasrv/scheduler/history"
 	"github.com/metasrv/metasrv/scheduler/load"
+	"github.com/metasrv/metasrv/scheduler/placement"
 )
 
 // cluster is a balance.Cluster with the ids that belong to its positions.
@@ -23,7 +25,9 @@ type cluster struct {
 	nodes map[metasrv.NodeID]int
 	// tables has the tables in the order of their ids.
 	tables []placedTable
-	rules  rules
+	rules  placement.Rules
+	// settings say which tables are excluded.
+	settings decision.Settings
 	// storages has the number of the present storage of each node, by positions.
 	storages []uint64
 	// now is the time of the plan, in Unix seconds.
@@ -42,9 +46,9 @@ type placedTable struct {
 }
 
 // newCluster returns a cluster without regions.
-func newCluster(view state.View, nodes []balance.Node, r rules) *cluster {
+func newCluster(view state.View, nodes []balance.Node, r placement.Rules) *cluster {
 	c := &cluster{nodes: make(map[metasrv.NodeID]int, len(nodes)), rules: r}
-	c.Rules = r.balanced()
+	c.Rules = r.All()
 	for i, n := range nodes {
 		c.nodes[metasrv.NodeID(n.ID)] = i
 	}
@@ -112,12 +116,13 @@ func (c *cluster) gather(ctx context.Context, view state.View, t *heartbeat.Trac
 // add adds the regions of a table. They are fixed unless their route says more.
 func (c *cluster) add(view state.View, route router.StoredRoute, histories []*load.History) error {
 	var apply []int
-	if len(c.rules) > 0 {
+	excluded := false
+	if len(c.rules) > 0 || len(c.settings.GetExcludedTables()) > 0 {
 		table, err := catalog.Stored(view, route.Table)
 		if err != nil {
 			return err
 		}
-		apply = c.rules.of(table.Name)
+		apply, excluded = c.rules.Positions(table.Name), len(c.settings.GetExcludedTables()) > 0 && c.settings.Excludes(table.Name)
 	}
 	table := placedTable{id: route.Table, first: len(c.Regions), regions: route.Regions()}
 	c.tables = append(c.tables, table)
@@ -138,7 +143,7 @@ func (c *cluster) add(view state.View, route router.StoredRoute, histories []*lo
 			c.replicas = append(c.replicas, c.node(n))
 		}
 		r := &regions[number]
-		r.Replicas, r.Fixed = c.replicas[first:len(c.replicas):len(c.replicas)], !l.Settled
+		r.Replicas, r.Fixed = c.replicas[first:len(c.replicas):len(c.replicas)], excluded || !l.Settled
 		for i, n := range r.Replicas {
 			r.Fixed = r.Fixed || l.Storages[i] != c.storages[n] // the node has another disk now
 		}

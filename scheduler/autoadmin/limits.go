@@ -94,7 +94,9 @@ func (l *limits) wait(d *metasrvpb.Decision) string {
 	switch {
 	case l.halted != "":
 		return l.halted
-	case l.OpensIn(l.now) > 0:
+	case l.Paused(l.now) != "":
+		return l.Paused(l.now)
+	case l.OpensIn(l.now) > 0 && d.Policy != metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RULES:
 		return fmt.Sprintf("the next time window for changes begins at %s", date(l.now.Add(l.OpensIn(l.now))))
 	case l.busy[region] != 0:
 		return fmt.Sprintf("procedure %d is changing region %s", l.busy[region], region)

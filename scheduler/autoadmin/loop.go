@@ -206,14 +206,6 @@ func (m *moment) on(p metasrvpb.SchedulerPolicy) bool {
 	return m.Mode(p) != metasrvpb.PolicyMode_POLICY_MODE_OFF
 }
 
-// rules returns the placement rules that are to be followed.
-func (m *moment) rules() rules {
-	if m.on(metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RULES) {
-		return m.Rules
-	}
-	return nil
-}
-
 // isChange reports whether a decision changes a region by a procedure.
 func isChange(d *metasrvpb.Decision) bool {
 	return d.Kind == metasrvpb.DecisionKind_DECISION_KIND_MOVE_REPLICA || d.Kind == metasrvpb.DecisionKind_DECISION_KIND_TRANSFER_LEADER

@@ -53,7 +53,7 @@ func (l *Loop) measure(ctx context.Context, m *moment) error {
 	}
 	for policy, since := range l.auto {
 		if why := disappointing(policy, last, since); why != "" {
-			return l.setBack(ctx, m.Version, policy, why)
+			return l.setBack(ctx, m, policy, why)
 		}
 	}
 	return nil

@@ -14,6 +14,8 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/scheduler/balance"
 	"github.com/metasrv/metasrv/scheduler/decision"
+	"github.com/metasrv/metasrv/scheduler/moves"
+	"github.com/metasrv/metasrv/scheduler/placement"
 )
 
 // plan plans if it is time to, and executes what the limits allow.
@@ -73,7 +75,9 @@ func (l *Loop) plan(ctx context.Context, m *moment, found *findings) error {
 			continue
 		}
 		l.unstarted[d.DecisionId] = true
-		first = cmp.Or(first, l.start(ctx, d)) // the next round tries again
+		if err := l.start(ctx, d); !errors.Is(err, moves.ErrBudget) {
+			first = cmp.Or(first, err) // the next round tries again
+		}
 	}
 	return first
 }
@@ -98,8 +102,9 @@ func (l *Loop) decide(ctx context.Context, m *moment, lim *limits) ([]proposal, 
 	defer end()
 	past := l.history.Lend()
 	defer past.Return()
-	c := newCluster(m.view, m.nodes, m.rules())
-	c.now = m.now.Unix()
+	c := newCluster(m.view, m.nodes, m.Rules)
+	c.now, c.settings = m.now.Unix(), m.Settings
+	c.IgnoreViolations = !m.on(metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RULES)
 	c.Splits = m.on(metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_SPLIT)
 	c.IgnoreFullDisks = !m.on(metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RELIEF)
 	if err := c.gather(ctx, m.view, l.Tracker, past); err != nil {
@@ -242,11 +247,11 @@ type planning struct {
 	// assessment rates changes by the loads of the plan. nodes has the nodes at their positions.
 	assessment *balance.Assessment
 	nodes      []balance.Node
-	rules      rules
+	rules      placement.Rules
 }
 
 func planOf(m *moment, wanted []proposal, a admission) *planning {
-	p := &planning{at: m.now, nodes: m.nodes, rules: m.rules(), wanted: map[metasrvpb.SchedulerPolicy]uint32{}, heldBack: map[metasrvpb.SchedulerPolicy][]string{}, held: a.held}
+	p := &planning{at: m.now, nodes: m.nodes, rules: m.Rules, wanted: map[metasrvpb.SchedulerPolicy]uint32{}, heldBack: map[metasrvpb.SchedulerPolicy][]string{}, held: a.held}
 	for _, w := range wanted {
 		p.wanted[w.decision.Policy]++
 		if why := a.held[metasrv.RegionID(w.decision.RegionId)]; why != "" && len(p.heldBack[w.decision.Policy]) < maxReasons {

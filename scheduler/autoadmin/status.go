@@ -44,6 +44,8 @@ func (l *Loop) findings(m *moment) *findings {
 		f.blocked = "some members run a version that can't balance the load"
 	case m.halted != "":
 		f.blocked = m.halted
+	case m.Paused(m.now) != "":
+		f.blocked = m.Paused(m.now)
 	case m.now.Sub(l.began) < l.settleFor():
 		f.blocked = "the metasrv leader is new, and first hears the datanodes for " + inWords(l.settleFor())
 	case !past.Observed(m.now.Add(-l.LoadWindow())):

@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"github.com/metasrv/metasrv/scheduler/load"
+	"github.com/metasrv/metasrv/scheduler/placement"
 )
 
 // Cluster is what is known at one moment. Nodes and regions are named by their positions.
@@ -17,6 +18,8 @@ type Cluster struct {
 	Splits bool
 	// IgnoreFullDisks makes a plan leave replicas on disks that are too full.
 	IgnoreFullDisks bool
+	// IgnoreViolations makes a plan leave regions that violate rules. It still adds no violation.
+	IgnoreViolations bool
 	// Pending are the decisions that are being executed, also those of others.
 	Pending []Decision
 	// WriteWeight is the load of a write capacity unit, if a read capacity unit loads a node with
@@ -91,17 +94,7 @@ type Region struct {
 }
 
 // Rule says where replicas or region leaders should be, by the labels of nodes.
-type Rule struct {
-	// Name is for people.
-	Name string
-	// Leaders limits the rule to region leaders. They can't be spread.
-	Leaders bool
-	// Require has the labels that the nodes must have, and Forbid those that they must not have.
-	Require, Forbid map[string]string
-	// Spread is a label. The replicas of each region should be on nodes with different values of
-	// it.
-	Spread string
-}
+type Rule = placement.Rule
 
 // ReadShare returns the part of the region's reads that a replica answers.
 func (r *Region) ReadShare(replica int) float64 {

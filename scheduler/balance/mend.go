@@ -14,7 +14,7 @@ const mostTargets = 1 << 20
 // mend changes the regions that break placement rules.
 func (p *plan) mend() {
 	rules, regions := p.urgent.rules, len(p.cluster.Regions)
-	if len(rules) == 0 {
+	if len(rules) == 0 || p.cluster.IgnoreViolations {
 		return
 	}
 	first, targets := 0, 0
@@ -105,7 +105,7 @@ func (p *plan) whyMend(region, from, to int) string {
 		switch rule := &p.urgent.rules[i]; {
 		case rule.breaks(replicas) == 0:
 		case !rule.fit[from]:
-			return fmt.Sprintf("the rule %q asks for %s, and node %d has other labels than node %d", rule.Name, rule.asks(), p.id(from), p.id(to))
+			return fmt.Sprintf("the rule %q asks for %s, and node %d has other labels than node %d", rule.Name, rule.Asks(), p.id(from), p.id(to))
 		case rule.value != nil:
 			return fmt.Sprintf("the rule %q spreads replicas over the label %s, and node %d shares the value %q with another replica",
 				rule.Name, rule.Spread, p.id(from), p.cluster.Nodes[from].Labels[rule.Spread])

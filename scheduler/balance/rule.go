@@ -2,37 +2,8 @@ package balance
 
 import (
 	"fmt"
-	"maps"
 	"slices"
-	"strings"
 )
-
-// fits reports whether a node has the labels that the rule asks for.
-func (r *Rule) fits(n *Node) bool {
-	for label, value := range r.Require {
-		if n.Labels[label] != value {
-			return false
-		}
-	}
-	for label, value := range r.Forbid {
-		if has, labelled := n.Labels[label]; labelled && has == value {
-			return false
-		}
-	}
-	return true
-}
-
-// asks describes the labels that the rule asks for, such as "zone=a, not host=h".
-func (r *Rule) asks() string {
-	var labels []string
-	for _, label := range slices.Sorted(maps.Keys(r.Require)) {
-		labels = append(labels, label+"="+r.Require[label])
-	}
-	for _, label := range slices.Sorted(maps.Keys(r.Forbid)) {
-		labels = append(labels, "not "+label+"="+r.Forbid[label])
-	}
-	return strings.Join(labels, ", ")
-}
 
 // rule is a Rule in a plan, with what the nodes mean for it.
 type rule struct {
@@ -55,7 +26,7 @@ type rule struct {
 func newRule(r *Rule, nodes []Node) rule {
 	found := rule{Rule: r, fit: make([]bool, len(nodes))}
 	for i := range nodes {
-		found.fit[i] = r.fits(&nodes[i])
+		found.fit[i] = r.Fits(nodes[i].Labels)
 		if found.fit[i] && nodes[i].Live {
 			found.fitting++
 		}
@@ -133,7 +104,7 @@ func (r *rule) problem() string {
 	why := "the datanodes that it allows have no room, have a replica already, or break another rule"
 	switch {
 	case r.fitting == 0:
-		why = "no live datanode has " + r.asks()
+		why = "no live datanode has " + r.Asks()
 	case r.few:
 		why = fmt.Sprintf("too few values of the label %s (the live datanodes that it allows have %d)", r.Spread, r.values)
 	}

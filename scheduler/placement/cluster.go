@@ -94,7 +94,7 @@ func New(nodes []Node, rules []Rule) *Cluster {
 	for i := range rules {
 		r := rule{Rule: &rules[i], fit: make([]bool, len(nodes))}
 		for n := range nodes {
-			r.fit[n] = r.fits(nodes[n].Labels)
+			r.fit[n] = r.Fits(nodes[n].Labels)
 		}
 		if r.Spread != "" && !r.Leaders {
 			r.spread = c.level(func(l map[string]string) domain { return domain{l[r.Spread]} }, nil)
@@ -117,7 +117,8 @@ func New(nodes []Node, rules []Rule) *Cluster {
 // domain is the value of a label, or a zone with a rack and a host.
 type domain [3]string
 
-// domainLabels has the label of each level in Cluster.domains, and domainConstraints its constraint.
+// domainLabels has the label of each level in Cluster.domains, and domainConstraints its
+// constraint.
 var (
 	domainLabels      = [...]string{"zone", "rack", "host"}
 	domainConstraints = [...]Constraints{Zones, Racks, Hosts}

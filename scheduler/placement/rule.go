@@ -22,8 +22,8 @@ type Rule struct {
 	Spread string
 }
 
-// fits reports whether a node has the labels that the rule asks for.
-func (r *Rule) fits(labels map[string]string) bool {
+// Fits reports whether a node has the labels that the rule asks for.
+func (r *Rule) Fits(labels map[string]string) bool {
 	for label, value := range r.Require {
 		if labels[label] != value {
 			return false
