@@ -81,12 +81,12 @@ func exampleProblems() map[string][]health.Problem {
 		"Waiting":          {health.Waiting("m1", founders), health.Waiting("m4", add)},
 		"Starting":         {health.Starting()},
 		"TakingOver":       {health.TakingOver("m1")},
+		"NodesOverbooked":  {health.NodesOverbooked(1, 2)},
 		"DiskFull":         {health.DiskFull("the disk of member m2 is full")},
 		"LeaseWait":        {health.LeaseWait("regions that node 3 leads wait until 14:05:10 UTC for its last lease")},
 	}
 	for c := range health.CorrectionExcluded + 1 {
 		all["RuleViolated"] = append(all["RuleViolated"], health.RuleViolated("eu", 2, 1024<<32, "", nil, c), health.RuleViolated("eu", 2, 1024<<32, "no live datanode has zone=eu", nil, c))
-		all["NodesOverbooked"] = append(all["NodesOverbooked"], health.NodesOverbooked(1, 2, c))
 	}
 	for refusal := range health.NotAMember + 1 {
 		for _, id := range []string{"m2", ""} {
