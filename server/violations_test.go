@@ -21,7 +21,7 @@ func TestRemediesOfViolationsFollowTheSettings(t *testing.T) {
 	want := func(command string) {
 		t.Helper()
 		p := v.problems(m.node.View(), time.Now())
-		if len(p) != 2 || !contains(p[0].Text, `"a" is violated by 2 regions`, `Also violated: "b" by 3 regions`, command) || !contains(p[1].Text, "node 7", command) {
+		if len(p) != 2 || !contains(p[0].Text, `"a" is violated by 2 regions`, `Also violated: "b" by 3 regions`, command) || !contains(p[1].Text, "node 7", "region migrate REGION --from 7") {
 			t.Errorf("%v, want %q", p, command)
 		}
 	}
