@@ -12,11 +12,18 @@ type Scenario struct {
 	// CopyMBps is the bandwidth that all copies of a node share, in MB/s.
 	CopyMBps float64 `json:"copy_mbps"`
 	// CopyCost is the load on each end of a copy for each MB/s.
-	CopyCost float64           `json:"copy_cost"`
-	Nodes    []Node            `json:"nodes"`
-	Regions  []Region          `json:"regions"`
-	Events   []Event           `json:"events"`
-	Series   map[string]Series `json:"series"`
+	CopyCost float64 `json:"copy_cost"`
+	// LeadCost is the load of leading a region with followers, relative to its writes. No node
+	// reports it.
+	LeadCost float64 `json:"lead_cost,omitempty"`
+	// Noise is the standard deviation of the CPU usage that a node reports in a step, relative to
+	// the true one.
+	Noise   float64           `json:"noise,omitempty"`
+	Rules   []Rule            `json:"rules,omitempty"`
+	Nodes   []Node            `json:"nodes"`
+	Regions []Region          `json:"regions"`
+	Events  []Event           `json:"events"`
+	Series  map[string]Series `json:"series"`
 }
 
 // Node is a datanode of a scenario.
@@ -25,6 +32,25 @@ type Node struct {
 	Capacity float64 `json:"capacity"`
 	// Absent means that the node is not there until an event adds it.
 	Absent bool `json:"absent,omitempty"`
+	// Unstated means that the node doesn't report its capacity.
+	Unstated bool `json:"unstated,omitempty"`
+	// BaseCPU is the CPU usage that the node reports beside its load. It doesn't count in figures.
+	BaseCPU float64 `json:"base_cpu,omitempty"`
+	// Labels are what rules ask for. The labels zone, rack and host are failure domains.
+	Labels map[string]string `json:"labels,omitempty"`
+	// DiskMB is the size of the disk, or 0 if it is unknown.
+	DiskMB float64 `json:"disk_mb,omitempty"`
+}
+
+// Rule is a placement rule. Its fields mean the same as those of placement.Rule.
+type Rule struct {
+	Name    string            `json:"name"`
+	Require map[string]string `json:"require,omitempty"`
+	Forbid  map[string]string `json:"forbid,omitempty"`
+	Spread  string            `json:"spread,omitempty"`
+	Leaders bool              `json:"leaders,omitempty"`
+	// Tables are the tables that the rule is about. Without any, it is about all.
+	Tables []int `json:"tables,omitempty"`
 }
 
 // Region is a region of a scenario.
