@@ -11,22 +11,21 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/metasrv/metasrv/scheduler/balance"
 	"github.com/metasrv/metasrv/scheduler/simulate"
 )
 
 // policyNames are the policies that a simulation can compare. The first one is the cluster's own.
 var policyNames = []string{"balance", "count", "none"}
 
-// newPolicy returns a policy without a past.
-func newPolicy(name string) simulate.Policy {
-	switch name {
+// play plays a scenario with a policy.
+func play(s *simulate.Scenario, policy string) *simulate.Result {
+	switch policy {
 	case "balance":
-		return new(balance.Planner).Decide
+		return simulate.PlayProduction(s)
 	case "count":
-		return simulate.Count
+		return simulate.Play(s, simulate.Count)
 	}
-	return nil
+	return simulate.Play(s, nil)
 }
 
 // simulation has the flags of metactl simulate.
@@ -75,7 +74,7 @@ func (a *app) simulate(file string, flags simulation) error {
 	}
 	results := make([]*simulate.Result, len(policies))
 	for i, name := range policies {
-		results[i] = simulate.Play(scenario, newPolicy(name))
+		results[i] = play(scenario, name)
 	}
 	if flags.plot != "" {
 		if err := writeFile(flags.plot, func(w io.Writer) error { return results[0].Plot(w, scenario) }); err != nil {

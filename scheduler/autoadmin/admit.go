@@ -5,12 +5,6 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// proposal is a change that a plan wants. size is the size of a replica in bytes.
-type proposal struct {
-	decision *metasrvpb.Decision
-	size     uint64
-}
-
 // admission says what becomes of the changes that a plan wants.
 type admission struct {
 	// accepted has the decisions to record. An ADMITTED decision begins at once.
@@ -19,6 +13,8 @@ type admission struct {
 	held map[metasrv.RegionID]string
 	// waits says that a change was held back for a reason that may soon be gone.
 	waits bool
+	// began is the number of changes that begin at once.
+	began int
 }
 
 // admit applies the modes of the policies and the limits. open has the open decisions by region.
@@ -37,12 +33,12 @@ func admit(wanted []proposal, l *limits, open map[metasrv.RegionID]*metasrvpb.De
 			d.State = metasrvpb.DecisionState_DECISION_STATE_PROPOSED
 			a.accepted = append(a.accepted, d)
 		default:
-			if why := l.wait(d); why != "" {
+			if why := l.begin(p); why != "" {
 				a.held[region], a.waits = why, true
 				continue
 			}
 			d.State = metasrvpb.DecisionState_DECISION_STATE_ADMITTED
-			l.begin(d, p.size)
+			a.began++
 			a.accepted = append(a.accepted, d)
 		}
 	}

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
-	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/scheduler/copies"
 	"github.com/metasrv/metasrv/scheduler/decision"
 )
 
@@ -18,11 +18,6 @@ func TestAdmission(t *testing.T) {
 		none     = metasrvpb.DecisionState_DECISION_STATE_UNSPECIFIED
 	)
 	now := time.Date(2026, 1, 5, 12, 0, 0, 0, time.UTC)
-	migration := func(region, from, to uint64) *storagepb.ProcedureRecord {
-		return &storagepb.ProcedureRecord{Id: 9, Spec: &storagepb.ProcedureSpec{
-			Kind: metasrvpb.ProcedureKind_PROCEDURE_KIND_MIGRATE_REGION, RegionId: region, NodeId: from, TargetNodeId: to,
-		}}
-	}
 	for _, test := range []struct {
 		name   string
 		lead   bool // the decision changes a leader and moves nothing
@@ -44,32 +39,39 @@ func TestAdmission(t *testing.T) {
 		{"in the window", false, func(l *limits, _ map[metasrv.RegionID]*metasrvpb.Decision) {
 			l.Windows = []*metasrvpb.TimeWindow{{BeginMinute: 11 * 60, EndMinute: 13 * 60}}
 		}, admitted, ""},
-		{"one copy on a node", false, func(l *limits, _ map[metasrv.RegionID]*metasrvpb.Decision) { l.count(migration(5, 1, 3)) }, admitted, ""},
+		{"one copy on a node", false, func(l *limits, _ map[metasrv.RegionID]*metasrvpb.Decision) { l.budget.Add(1, 3, 0) }, admitted, ""},
 		{"two copies on a node", false, func(l *limits, _ map[metasrv.RegionID]*metasrvpb.Decision) {
-			l.count(migration(5, 1, 3))
-			l.count(migration(6, 4, 1))
+			l.budget.Add(1, 3, 0)
+			l.budget.Add(4, 1, 0)
 		}, none, "node 1"},
 		{"a leader among copies", true, func(l *limits, _ map[metasrv.RegionID]*metasrvpb.Decision) {
-			l.count(migration(5, 1, 3))
-			l.count(migration(6, 4, 1))
+			l.budget.Add(1, 3, 0)
+			l.budget.Add(4, 1, 0)
 		}, admitted, ""},
 		{"copies in the cluster", false, func(l *limits, _ map[metasrv.RegionID]*metasrvpb.Decision) {
 			l.Copies = 1
-			l.count(migration(5, 3, 4))
+			l.budget.Add(3, 4, 0)
 		}, none, "in the cluster"},
-		{"the region is changing", true, func(l *limits, _ map[metasrv.RegionID]*metasrvpb.Decision) { l.count(migration(7, 3, 4)) }, none, "procedure 9"},
+		{"the region is changing", true, func(l *limits, _ map[metasrv.RegionID]*metasrvpb.Decision) { l.busy[7] = 9 }, none, "procedure 9"},
 		{"it moved lately", false, func(l *limits, _ map[metasrv.RegionID]*metasrvpb.Decision) {
-			l.changed.add(7, true, now.Add(-4*time.Hour+time.Minute).UnixMilli())
+			l.changed.add(now, 7, move, now.Add(-4*time.Hour+time.Minute).UnixMilli())
 		}, none, "12:01 UTC"},
 		{"it moved long ago", false, func(l *limits, _ map[metasrv.RegionID]*metasrvpb.Decision) {
-			l.changed.add(7, true, now.Add(-4*time.Hour).UnixMilli())
+			l.changed.add(now, 7, move, now.Add(-4*time.Hour).UnixMilli())
+		}, admitted, ""},
+		{"it moved by a clock that was ahead", false, func(l *limits, _ map[metasrv.RegionID]*metasrvpb.Decision) {
+			l.changed.add(now, 7, move, now.Add(24*time.Hour).UnixMilli())
+		}, admitted, ""},
+		{"the new leader has restarted since", true, func(l *limits, _ map[metasrv.RegionID]*metasrvpb.Decision) {
+			l.changed.add(now, 7, transfer, now.Add(-2*time.Minute).UnixMilli())
+			l.returned = map[metasrv.NodeID]time.Time{2: now.Add(-time.Minute)}
 		}, admitted, ""},
 		{"its leader changed lately", true, func(l *limits, _ map[metasrv.RegionID]*metasrvpb.Decision) {
-			l.changed.add(7, false, now.Add(-59*time.Minute).UnixMilli())
+			l.changed.add(now, 7, transfer, now.Add(-59*time.Minute).UnixMilli())
 		}, none, "leader"},
 		{"bandwidth is used up", false, func(l *limits, _ map[metasrv.RegionID]*metasrvpb.Decision) {
 			l.CopyBytesPerSecond = 1000
-			l.budget.spend(1)
+			l.budget.Add(3, 4, 1)
 		}, none, "1000 bytes"},
 		{"it waits for a review", false, func(l *limits, open map[metasrv.RegionID]*metasrvpb.Decision) {
 			l.Policies[0].Mode = metasrvpb.PolicyMode_POLICY_MODE_ADVISE
@@ -85,9 +87,9 @@ func TestAdmission(t *testing.T) {
 					Policies:      []*metasrvpb.PolicySetting{{Policy: balancePolicy, Mode: metasrvpb.PolicyMode_POLICY_MODE_AUTO}},
 					CopiesPerNode: 2, MoveRestMs: 4 * 3600 * 1000, LeaderRestMs: 3600 * 1000,
 				}},
-				now: now, copies: map[metasrv.NodeID]int{}, busy: map[metasrv.RegionID]uint64{}, changed: lastChanges{},
-				budget: &budget{at: now},
+				now: now, busy: map[metasrv.RegionID]uint64{}, changed: lastChanges{},
 			}
+			l.budget = copies.New(l.SchedulerSettings, &copies.Bandwidth{}, now)
 			open := map[metasrv.RegionID]*metasrvpb.Decision{}
 			test.change(l, open)
 			d := &metasrvpb.Decision{
@@ -96,7 +98,7 @@ func TestAdmission(t *testing.T) {
 			if test.lead {
 				d.Kind = metasrvpb.DecisionKind_DECISION_KIND_TRANSFER_LEADER
 			}
-			a := admit([]proposal{{d, 100}}, l, open)
+			a := admit([]proposal{{decision: d, size: 100, source: 1}}, l, open)
 			if d.State != test.want || (len(a.accepted) == 1) != (test.want != none) {
 				t.Errorf("the decision is %s, want %s; %+v", d.State, test.want, a)
 			}
@@ -104,22 +106,5 @@ func TestAdmission(t *testing.T) {
 				t.Errorf("it is held back because %q, want %q", why, test.why)
 			}
 		})
-	}
-}
-
-// On average, copies transfer no more than the limit. A region that is larger than a minute's
-// budget can move too.
-func TestBudget(t *testing.T) {
-	const limit, size = 1000, 200_000
-	now := time.Unix(1_700_000_000, 0)
-	b, began, copied := budget{at: now}, now, 0
-	for ; now.Sub(began) < time.Hour; now = now.Add(time.Second) {
-		if b.allows(now, limit) {
-			b.spend(size)
-			copied += size
-		}
-	}
-	if rate := copied / 3600; rate < limit*9/10 || rate > limit*11/10 {
-		t.Errorf("copies transfer %d bytes a second", rate)
 	}
 }

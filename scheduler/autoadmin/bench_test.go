@@ -31,16 +31,13 @@ func BenchmarkPlanForAMillionRegions(b *testing.B) {
 	}
 	for id := uint64(1); id <= nodes; id++ {
 		m.nodes = append(m.nodes, balance.Node{ID: id, Live: true, Capacity: 1000, Utilisation: 0.5})
+		l.presence[metasrv.NodeID(id)] = &presence{}
 	}
 	m.Capacities = usage.Capacities{WriteWeight: 1}
-	lim, err := l.limits(m)
-	if err != nil {
-		b.Fatal(err)
-	}
 	b.ReportAllocs()
 	for b.Loop() {
 		l.planner = balance.Planner{}
-		if _, err := l.decide(b.Context(), m, lim); err != nil {
+		if _, err := l.planAll(b.Context(), m, everything, &findings{}); err != nil {
 			b.Fatal(err)
 		}
 	}

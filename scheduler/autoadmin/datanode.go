@@ -1,42 +1,108 @@
 package autoadmin
 
 import (
+	"hash/maphash"
+	"maps"
 	"math"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/procedure"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/scheduler/balance"
+	"github.com/metasrv/metasrv/scheduler/placement"
 	"github.com/metasrv/metasrv/scheduler/usage"
 )
 
-// datanode is a node with what it reports.
-type datanode struct {
-	usage.Datanode
-	id metasrv.NodeID
-	// barred is why the node is left alone, for people. It is "" if nothing prevents changes.
-	barred string
-	labels map[string]string
-	// diskMB is the size of the disk, and diskUsedMB the used part. 0: unknown.
-	diskMB, diskUsedMB float64
-	// quiet is the mean load of the datanode without the time in which replicas were copied.
-	// hasQuiet reports whether quiet is known.
-	quiet    usage.Measured
-	hasQuiet bool
+// leastCapacity is the lowest mean capacity that is assumed of datanodes that state none, in
+// capacity units per second. Otherwise a cluster with a few requests would look busy.
+const leastCapacity = 100
+
+// assess adds the datanodes to a moment, with their capacities, speeds and utilisation.
+func (b *balancer) assess(m *moment, statuses []heartbeat.NodeStatus) {
+	copies := map[metasrv.NodeID]int{}
+	for _, r := range m.procedures {
+		if procedure.Copies(r) {
+			copies[metasrv.NodeID(r.Spec.NodeId)]++
+			copies[metasrv.NodeID(r.Spec.TargetNodeId)]++
+		}
+	}
+	maps.Copy(copies, m.sources)
+	b.usage.Add(m.now, statuses, copies)
+	datanodes, reported := make([]heartbeat.NodeStatus, 0, len(statuses)), make([]usage.Datanode, 0, len(statuses))
+	registered := make(map[metasrv.NodeID]bool, len(statuses))
+	for _, s := range statuses {
+		if s.Role == metasrvpb.NodeRole_NODE_ROLE_FRONTEND {
+			continue
+		}
+		d := b.usage.Datanode(s)
+		if why := b.barred(m, s); why != "" {
+			m.barred[s.ID], d.Absent = why, true
+		}
+		datanodes, reported, registered[s.ID] = append(datanodes, s), append(reported, d), true
+	}
+	maps.DeleteFunc(b.presence, func(id metasrv.NodeID, _ *presence) bool { return !registered[id] })
+	b.speeds.Keep(func(id metasrv.NodeID) bool { return registered[id] })
+	m.Capacities = usage.CapacitiesOf(reported)
+	m.Capacities.AtLeast(leastCapacity, reported)
+
+	var live []metasrv.NodeID
+	for i, s := range datanodes {
+		n := b.node(m, s, reported[i], m.Of[i])
+		if m.nodes = append(m.nodes, n); !n.Live {
+			continue
+		}
+		live = append(live, s.ID)
+		if copies[s.ID] == 0 {
+			b.speeds.Add(s.ID, m.now, m.Load(float32(s.ReadLoad), float32(s.Rates.WCUs)), n.Capacity, s.Stat.GetCpuUsage())
+		}
+	}
+	speeds, all := b.speeds.Compare(live)
+	for i := range m.nodes {
+		if n := &m.nodes[i]; n.Live {
+			n.Capacity, n.Speed, speeds = n.Capacity*all, speeds[0], speeds[1:]
+		}
+	}
 }
 
-func datanodeOf(s heartbeat.NodeStatus, measured *usage.Samples) datanode {
-	info := s.Record.GetInfo()
-	n := datanode{
-		Datanode: measured.Datanode(s), id: s.ID, barred: barred(s), labels: info.GetLabels(),
-		diskMB: float64(info.GetCapacity().GetDiskBytes()) / 1e6, diskUsedMB: float64(s.Stat.GetDiskUsedBytes()) / 1e6,
+// node returns a datanode in the form that package balance needs, without its speed.
+func (b *balancer) node(m *moment, s heartbeat.NodeStatus, d usage.Datanode, capacity float64) balance.Node {
+	info, p := s.Record.GetInfo(), b.presence[s.ID]
+	n := balance.Node{
+		ID: uint64(s.ID), Live: !d.Absent && s.Heard, Capacity: capacity, Labels: info.GetLabels(),
+		DiskMB: float64(info.GetCapacity().GetDiskBytes()) / 1e6, DiskUsedMB: float64(s.Stat.GetDiskUsedBytes()) / 1e6,
+		Throughput: placement.Throughput{RCUs: d.MaxReads, WCUs: d.MaxWrites},
+		Returned:   unix(p.returned), Unproven: m.now.Sub(p.returned) < b.window*3/10,
 	}
-	n.Absent = n.barred != ""
-	n.quiet, n.hasQuiet = measured.Mean(s.ID, true)
+	if !n.Live {
+		return n
+	}
+	utilisation := func(used usage.Measured) float64 {
+		return max(m.Load(used.Reads, used.Writes)/capacity, float64(used.CPU))
+	}
+	n.Utilisation, n.Recent = utilisation(d.Used), utilisation(b.usage.Since(s.ID, m.now.Add(-b.window/5)))
+	if n.Hot() {
+		p.hot = m.now
+	}
 	return n
 }
 
-// barred returns why a node is left alone, or "".
+// barred follows the presence of a node, and returns why it is left alone, or "".
+func (b *balancer) barred(m *moment, s heartbeat.NodeStatus) string {
+	p := b.presence[s.ID]
+	if p == nil {
+		p = &presence{}
+		b.presence[s.ID] = p
+	}
+	why := barred(s)
+	p.follow(m.now, why == "", m.now.Sub(b.began) >= b.settleFor(), s.Record.GetIncarnation())
+	if why == "" && p.flaps(m.now) {
+		return flapping
+	}
+	return why
+}
+
+// barred returns why a node is left alone, by its present status, or "".
 func barred(s heartbeat.NodeStatus) string {
 	info := s.Record.GetInfo()
 	switch {
@@ -54,24 +120,28 @@ func barred(s heartbeat.NodeStatus) string {
 	return ""
 }
 
-// balanced returns the node at a position in the form that package balance needs. earlier is the
-// speed that was last known.
-func (n datanode) balanced(c *usage.Capacities, position int, earlier float64) balance.Node {
-	capacity := c.Of[position]
-	b := balance.Node{
-		ID: uint64(n.id), Live: n.barred == "" && n.Known && capacity > 0, Capacity: capacity, Speed: earlier,
-		Labels: n.labels, DiskMB: n.diskMB, DiskUsedMB: n.diskUsedMB,
+var shapeSeed = maphash.MakeSeed()
+
+// shape returns a number that changes when the nodes or the settings may call for corrections.
+func (m *moment) shape() uint64 {
+	type node struct {
+		id             uint64
+		returned       int64
+		unproven, full bool
+		throughput     placement.Throughput
+		label, value   string
 	}
-	if !b.Live {
-		return b
-	}
-	b.Utilisation = max(c.Load(n.Used.Reads, n.Used.Writes)/capacity, float64(n.Used.CPU))
-	if n.hasQuiet {
-		if speed, ok := c.Speed(position, n.quiet); ok {
-			b.Speed = speed
+	sum := m.Version
+	for _, n := range m.nodes {
+		if !n.Live {
+			continue
+		}
+		sum += maphash.Comparable(shapeSeed, node{id: n.ID, returned: n.Returned, unproven: n.Unproven, full: n.Full(), throughput: n.Throughput})
+		for label, value := range n.Labels {
+			sum += maphash.Comparable(shapeSeed, node{id: n.ID, label: label, value: value})
 		}
 	}
-	return b
+	return sum
 }
 
 // balanceOf returns how evenly the live nodes are used. from and to are positions of nodes.

@@ -2,6 +2,7 @@ package autoadmin
 
 import (
 	"fmt"
+	"math"
 	"time"
 
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -76,13 +77,16 @@ func isForLoad(d *metasrvpb.Decision) bool {
 	return false
 }
 
+// isUrgent reports whether a decision relieves a full disk or corrects a violation.
+func isUrgent(d *metasrvpb.Decision) bool { return !isForLoad(d) }
+
 // disappointing returns why a policy shouldn't go on by itself, or "". all has the last decisions,
 // the latest first. Only those since a time count.
 func disappointing(policy metasrvpb.SchedulerPolicy, all []*metasrvpb.Decision, since time.Time) string {
 	n, bad := 0, 0
 	var sum effect
 	for _, d := range all {
-		if d.Policy != policy || d.DecidedAtMs < since.UnixMilli() || !isForLoad(d) {
+		if d.Policy != policy || d.DecidedAtMs < since.UnixMilli() || !isForLoad(d) || math.Abs(shift(d, d.FromNodeId)) < visible/10 {
 			continue
 		}
 		e, ok := effectOf(d, all)

@@ -11,10 +11,8 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
-	"github.com/metasrv/metasrv/procedure"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
-	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/scheduler/decision"
 	"github.com/metasrv/metasrv/scheduler/moves"
 	"github.com/metasrv/metasrv/scheduler/observed"
@@ -40,20 +38,24 @@ const (
 
 // Reasons to leave a node alone that may soon be gone. An approved decision waits for that.
 const (
-	notLive = "is not live"
-	unable  = "lately could not do what it was told"
+	notLive  = "is not live"
+	unable   = "lately could not do what it was told"
+	flapping = "has come back several times lately"
 )
 
 // follow starts approved decisions, and ends decisions that have waited too long. It reports
 // whether it has started or ended any. A new metasrv leader does neither, because it first has to
 // hear the datanodes.
 func (l *Loop) follow(ctx context.Context, m *moment) (changed bool, err error) {
-	if m.now.Sub(l.began) < l.settleFor() {
+	if m.now.Sub(l.began) < hearFor {
 		return false, nil
 	}
 	var lim *limits
 	oldest := func(a, b *metasrvpb.Decision) int { return cmp.Compare(a.DecisionId, b.DecisionId) }
 	for _, d := range slices.SortedFunc(maps.Values(m.open), oldest) {
+		if m.now.Sub(l.began) < l.settleFor() && !l.unstarted[d.DecisionId] {
+			continue
+		}
 		if why := outlived(d, m.now); why != "" {
 			if err := l.end(ctx, d, why); err != nil {
 				return true, err
@@ -65,7 +67,7 @@ func (l *Loop) follow(ctx context.Context, m *moment) (changed bool, err error) 
 			continue
 		}
 		if lim == nil {
-			if lim, err = l.limits(m); err != nil {
+			if lim, err = l.presentLimits(m); err != nil {
 				return changed, err
 			}
 		}
@@ -75,8 +77,8 @@ func (l *Loop) follow(ctx context.Context, m *moment) (changed bool, err error) 
 		}
 	}
 	for _, d := range m.advice {
-		if m.now.Sub(time.UnixMilli(d.DecidedAtMs)) > splitAdviceFor {
-			if err := l.end(ctx, d, "the advice is renewed if it still holds"); err != nil {
+		if why := outlived(d, m.now); why != "" {
+			if err := l.end(ctx, d, why); err != nil {
 				return true, err
 			}
 			changed = true
@@ -92,8 +94,12 @@ func (l *Loop) follow(ctx context.Context, m *moment) (changed bool, err error) 
 
 // outlived returns why a decision is too old to be executed, or "".
 func outlived(d *metasrvpb.Decision, now time.Time) string {
-	age := now.Sub(time.UnixMilli(d.DecidedAtMs))
+	age := now.Sub(time.UnixMilli(d.DecidedAtMs)).Abs() // a clock may have been ahead
 	switch {
+	case d.Kind == metasrvpb.DecisionKind_DECISION_KIND_SPLIT_REGION && age > splitAdviceFor:
+		return "the advice is renewed if it still holds"
+	case d.Kind == metasrvpb.DecisionKind_DECISION_KIND_SPLIT_REGION:
+		return ""
 	case d.State == metasrvpb.DecisionState_DECISION_STATE_PROPOSED && age > adviceFor:
 		return fmt.Sprintf("nobody has approved it within %s, and the load has changed since", adviceFor)
 	case d.State != metasrvpb.DecisionState_DECISION_STATE_ADMITTED:
@@ -109,7 +115,7 @@ func outlived(d *metasrvpb.Decision, now time.Time) string {
 // execute starts a decision if the limits and its datanodes allow it. It first checks what may have
 // changed since the decision was made. It returns false if the decision has to wait.
 func (l *Loop) execute(ctx context.Context, m *moment, lim *limits, d *metasrvpb.Decision) (changed bool, err error) {
-	if why := cmp.Or(lim.wait(d), m.away(d)); why != "" {
+	if why := cmp.Or(lim.wait(d, isUrgent(d)), m.away(d)); why != "" {
 		return false, l.note(ctx, d, why)
 	}
 	region, err := m.seen.Region(metasrv.RegionID(d.RegionId))
@@ -119,15 +125,9 @@ func (l *Loop) execute(ctx context.Context, m *moment, lim *limits, d *metasrvpb
 	if why := m.outdated(region, d); why != "" {
 		return true, l.end(ctx, d, why)
 	}
-	size := uint64(0)
-	if from := observed.ReplicaOn(region, d.FromNodeId); from != nil {
-		report, _ := l.Tracker.Region(metasrv.NodeID(d.FromNodeId), metasrv.RegionID(d.RegionId), metasrv.ReplicaID(from.ReplicaId))
-		size = report.Size
-	}
 	if err = l.start(ctx, d); errors.Is(err, moves.ErrBudget) {
 		return false, l.note(ctx, d, err.Error())
 	}
-	lim.begin(d, size)
 	return true, err
 }
 
@@ -144,7 +144,7 @@ func (l *Loop) note(ctx context.Context, d *metasrvpb.Decision, why string) erro
 // away returns which datanode of a decision can't take part now, but may soon, or "".
 func (m *moment) away(d *metasrvpb.Decision) string {
 	for _, node := range []uint64{d.FromNodeId, d.ToNodeId} {
-		if why := m.barred[metasrv.NodeID(node)]; why == notLive || why == unable {
+		if why := m.barred[metasrv.NodeID(node)]; why == notLive || why == unable || why == flapping {
 			return fmt.Sprintf("node %d %s", node, why)
 		}
 	}
@@ -188,74 +188,11 @@ func (m *moment) utilisation(node uint64) float64 {
 	return 0
 }
 
-// remember records the changes that procedures have made, also those of people and repairs.
-func (l *Loop) remember(view state.View) error {
-	for r, err := range procedure.Ended(view) {
-		if err != nil {
-			return err
-		}
-		if r.State == metasrvpb.ProcedureState_PROCEDURE_STATE_DONE && r.Spec.RegionId != 0 {
-			l.changed.add(r.Spec.RegionId, r.Spec.Kind != metasrvpb.ProcedureKind_PROCEDURE_KIND_TRANSFER_LEADER, r.EndedWallMs)
-		}
+// presentLimits returns the limits by the state.
+func (l *Loop) presentLimits(m *moment) (*limits, error) {
+	budget, err := l.moves.Budget(m.seen, m.procedures)
+	if err != nil {
+		return nil, err
 	}
-	return nil
-}
-
-// limits returns the present limits, with all that counts towards them.
-func (l *Loop) limits(m *moment) (*limits, error) {
-	lim := &limits{
-		Settings: m.Settings, now: m.now, halted: m.halted, budget: &l.budget, copies: map[metasrv.NodeID]int{},
-		busy: map[metasrv.RegionID]uint64{}, changed: l.changed, setbacks: map[metasrv.RegionID]setback{},
-	}
-	for _, r := range m.procedures {
-		if m.seen.LacksSource(r) {
-			lim.busy[metasrv.RegionID(r.Spec.RegionId)] = r.Id
-			continue
-		}
-		lim.count(r)
-	}
-	// failures has the last failure of each region, and how long the region stays after it.
-	type failure struct {
-		last *metasrvpb.Decision
-		rest time.Duration
-	}
-	failures, succeeded := map[uint64]failure{}, map[uint64]bool{}
-	oldest := m.now.Add(-max(m.MoveRest(), m.LeaderRest()) - approvedFor).UnixMilli()
-	for d, err := range decision.Latest(m.view, decision.Filter{}, 0) {
-		if err != nil {
-			return nil, err
-		}
-		if d.DecidedAtMs < oldest {
-			break
-		}
-		switch {
-		case d.Kind == metasrvpb.DecisionKind_DECISION_KIND_SPLIT_REGION:
-			if d.State == metasrvpb.DecisionState_DECISION_STATE_REJECTED && m.now.Sub(time.UnixMilli(d.EndedAtMs)) < rejectedFor {
-				lim.unsplit = append(lim.unsplit, metasrv.RegionID(d.RegionId))
-			}
-		case !isChange(d):
-		case d.State == metasrvpb.DecisionState_DECISION_STATE_DONE:
-			lim.changed.add(d.RegionId, d.Kind == metasrvpb.DecisionKind_DECISION_KIND_MOVE_REPLICA, d.EndedAtMs)
-			succeeded[d.RegionId] = true
-		case d.State == metasrvpb.DecisionState_DECISION_STATE_FAILED && !succeeded[d.RegionId]:
-			f, again := failures[d.RegionId]
-			if !again {
-				f.last = d
-			}
-			f.rest = min(max(retryAfter, 2*f.rest), longestRetry)
-			failures[d.RegionId] = f
-			lim.stay(f.last, f.rest)
-		case d.State == metasrvpb.DecisionState_DECISION_STATE_REJECTED:
-			lim.stay(d, rejectedFor)
-		}
-	}
-	return lim, nil
-}
-
-// stay has a region stay for some time after the end of a decision about it.
-func (l *limits) stay(d *metasrvpb.Decision, rest time.Duration) {
-	id, until := metasrv.RegionID(d.RegionId), time.UnixMilli(d.EndedAtMs).Add(rest)
-	if until.After(l.now) && until.After(l.setbacks[id].until) {
-		l.setbacks[id] = setback{until, d.State == metasrvpb.DecisionState_DECISION_STATE_REJECTED}
-	}
+	return l.limits(m, budget, decision.Latest(m.view, decision.Filter{}, 0))
 }

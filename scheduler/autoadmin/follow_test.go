@@ -191,8 +191,12 @@ func TestApprovedCopyUsesBandwidth(t *testing.T) {
 		})
 		w.review(w.decisions()[0].DecisionId, true)
 		w.pass(10 * time.Second)
-		if left := w.loop.budget.left; left > -1<<20+100 || left < -1<<20 {
-			t.Errorf("%.0f bytes are left after a copy of 1 MiB", left)
+		m, err := w.loop.momentOf(time.Now())
+		if err != nil {
+			t.Fatal(err)
+		}
+		if lim, err := w.loop.presentLimits(m); err != nil || !strings.Contains(lim.budget.Wait(), "used that up") {
+			t.Errorf("bandwidth is left after a copy of 1 MiB: %v", err)
 		}
 	})
 }

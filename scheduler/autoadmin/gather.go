@@ -46,18 +46,28 @@ type placedTable struct {
 }
 
 // newCluster returns a cluster without regions.
-func newCluster(view state.View, nodes []balance.Node, r placement.Rules) *cluster {
+func newCluster(nodes []balance.Node, r placement.Rules) *cluster {
 	c := &cluster{nodes: make(map[metasrv.NodeID]int, len(nodes)), rules: r}
 	c.Rules = r.All()
 	for i, n := range nodes {
 		c.nodes[metasrv.NodeID(n.ID)] = i
 	}
 	c.Nodes = append(slices.Clone(nodes), balance.Node{})
-	for _, n := range c.Nodes {
-		present, _ := heartbeat.Registration(view, metasrv.NodeID(n.ID))
-		c.storages = append(c.storages, present.StorageGeneration)
-	}
 	return c
+}
+
+// addTable adds the regions of a table, without replicas, and returns them. They are fixed.
+func (c *cluster) addTable(id metasrv.TableID, regions int, rules []int, histories []*load.History) []balance.Region {
+	first := len(c.Regions)
+	c.tables = append(c.tables, placedTable{id: id, first: first, regions: regions})
+	for i := range regions {
+		r := balance.Region{Table: int(id), Fixed: true, History: &noHistory, Rules: rules} //nolint:gosec // a sequence
+		if i < len(histories) && histories[i].Begun() {
+			r.History = histories[i]
+		}
+		c.Regions = append(c.Regions, r)
+	}
+	return c.Regions[first:]
 }
 
 // region returns the position of a region, or -1.
@@ -124,12 +134,12 @@ func (c *cluster) add(view state.View, route router.StoredRoute, histories []*lo
 		}
 		apply, excluded = c.rules.Positions(table.Name), len(c.settings.GetExcludedTables()) > 0 && c.settings.Excludes(table.Name)
 	}
-	table := placedTable{id: route.Table, first: len(c.Regions), regions: route.Regions()}
-	c.tables = append(c.tables, table)
-	for range table.regions {
-		c.Regions = append(c.Regions, balance.Region{Table: int(route.Table), Fixed: true, History: &noHistory, Rules: apply}) //nolint:gosec // a sequence
+	for _, n := range c.Nodes[len(c.storages):] {
+		present, _ := heartbeat.Registration(view, metasrv.NodeID(n.ID))
+		c.storages = append(c.storages, present.StorageGeneration)
 	}
-	regions, wanted := c.Regions[table.first:], route.Wanted()
+	regions, wanted := c.addTable(route.Table, route.Regions(), apply, histories), route.Wanted()
+	each := catalog.ThroughputIn(catalog.TableValue(view, route.Table)).ForEach(max(1, len(regions)))
 	return route.Layouts(func(l router.Layout) {
 		number := int(l.Region.Number())
 		if number >= len(regions) {
@@ -150,9 +160,7 @@ func (c *cluster) add(view state.View, route router.StoredRoute, histories []*lo
 		if len(r.Replicas) < wanted {
 			r.Moved = c.now // a move would delay the repair
 		}
-		if number < len(histories) && histories[number].Begun() {
-			r.History = histories[number]
-		}
+		r.Reserved = placement.Throughput{RCUs: float64(each.RCUs), WCUs: float64(each.WCUs)}
 	})
 }
 

@@ -2,11 +2,12 @@ package autoadmin
 
 import (
 	"fmt"
+	"iter"
 	"time"
 
 	"github.com/metasrv/metasrv"
-	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/scheduler/copies"
 	"github.com/metasrv/metasrv/scheduler/decision"
 )
 
@@ -16,10 +17,10 @@ type limits struct {
 	now time.Time
 	// halted is why nothing may move, or "".
 	halted string
-	// copies has the number of copies from and to each node, and all their number. Copies of drains
-	// and repairs count too.
-	copies map[metasrv.NodeID]int
-	all    int
+	// budget has the copies, also those of drains and repairs.
+	budget *copies.Budget
+	// returned has the times at which nodes came back.
+	returned map[metasrv.NodeID]time.Time
 	// busy has the procedure that changes a region.
 	busy map[metasrv.RegionID]uint64
 	// changed has the last changes of regions.
@@ -28,7 +29,6 @@ type limits struct {
 	setbacks map[metasrv.RegionID]setback
 	// unsplit has the regions that a person has lately refused to split.
 	unsplit []metasrv.RegionID
-	budget  *budget
 }
 
 // setback says until when a region stays after a decision that failed, or that a person rejected.
@@ -45,113 +45,107 @@ func (s setback) reason(region metasrv.RegionID) string {
 	return fmt.Sprintf("the last change of region %s failed, and the next one may begin at %s", region, date(s.until))
 }
 
-// changes has the times at which a replica of a region last moved, and at which its leader last
-// changed.
-type changes struct{ moved, led time.Time }
-
-// lastChanges has the last changes of regions.
-type lastChanges map[metasrv.RegionID]changes
-
-// add records a change of a region. A replica that moves may lead, so its move counts as a change
-// of the leader too.
-func (c lastChanges) add(region uint64, moves bool, endedMs int64) {
-	id, at := metasrv.RegionID(region), time.UnixMilli(endedMs)
-	last := c[id]
-	if at.After(last.led) {
-		last.led = at
-	}
-	if moves && at.After(last.moved) {
-		last.moved = at
-	}
-	c[id] = last
-}
-
-// count adds a procedure that runs.
-func (l *limits) count(r *storagepb.ProcedureRecord) {
-	spec := r.GetSpec()
-	if spec.GetRegionId() != 0 {
-		l.busy[metasrv.RegionID(spec.GetRegionId())] = r.GetId()
-	}
-	switch spec.GetKind() {
-	case metasrvpb.ProcedureKind_PROCEDURE_KIND_MIGRATE_REGION, metasrvpb.ProcedureKind_PROCEDURE_KIND_ADD_REPLICA:
-		l.copy(metasrv.NodeID(spec.GetNodeId()), metasrv.NodeID(spec.GetTargetNodeId()))
-	}
-}
-
-func (l *limits) copy(from, to metasrv.NodeID) {
-	l.all++
-	l.copies[from]++
-	l.copies[to]++
-}
-
-// wait returns why a change can't begin now, or "". The text stays the same while the reason does.
-func (l *limits) wait(d *metasrvpb.Decision) string {
+// wait returns why a change can't begin now, apart from the budget of copies, or "". The text stays
+// the same while the reason does. An urgent change relieves a full disk or corrects a violation.
+func (l *limits) wait(d *metasrvpb.Decision, urgent bool) string {
 	region := metasrv.RegionID(d.RegionId)
 	moves := d.Kind == metasrvpb.DecisionKind_DECISION_KIND_MOVE_REPLICA
 	last := l.changed[region]
-	// Full disks and broken rules don't wait.
 	rests := d.Policy == metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_BALANCE
 	switch {
 	case l.halted != "":
 		return l.halted
 	case l.Paused(l.now) != "":
 		return l.Paused(l.now)
-	case l.OpensIn(l.now) > 0 && d.Policy != metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RULES:
+	case l.OpensIn(l.now) > 0 && !urgent:
 		return fmt.Sprintf("the next time window for changes begins at %s", date(l.now.Add(l.OpensIn(l.now))))
 	case l.busy[region] != 0:
 		return fmt.Sprintf("procedure %d is changing region %s", l.busy[region], region)
 	case rests && moves && l.now.Sub(last.moved) < l.MoveRest():
 		return fmt.Sprintf("region %s rests until %s, because a replica has moved", region, clock(last.moved.Add(l.MoveRest())))
-	case rests && !moves && l.now.Sub(last.led) < l.LeaderRest():
+	case rests && !moves && l.now.Sub(last.led) < l.LeaderRest() && l.returned[metasrv.NodeID(d.ToNodeId)].Unix() < last.led.Unix():
 		return fmt.Sprintf("the leader of region %s rests until %s, because it has changed", region, clock(last.led.Add(l.LeaderRest())))
 	case l.now.Before(l.setbacks[region].until):
 		return l.setbacks[region].reason(region)
-	case !moves:
-		return ""
-	case l.Copies > 0 && l.all >= int(l.Copies):
-		return fmt.Sprintf("%d copies are under way in the cluster, which is the limit", l.Copies)
-	case !l.budget.allows(l.now, l.CopyBytesPerSecond):
-		return fmt.Sprintf("copies may transfer %d bytes a second, and have used that up", l.CopyBytesPerSecond)
-	}
-	for _, node := range []uint64{d.FromNodeId, d.ToNodeId} {
-		if l.copies[metasrv.NodeID(node)] >= int(l.CopiesPerNode) {
-			return fmt.Sprintf("%d copies from and to node %d are under way, which is the limit", l.CopiesPerNode, node)
-		}
 	}
 	return ""
 }
 
-// begin counts a change that begins now. size is the size of a replica in bytes.
-func (l *limits) begin(d *metasrvpb.Decision, size uint64) {
-	l.busy[metasrv.RegionID(d.RegionId)] = d.DecisionId
-	if d.Kind == metasrvpb.DecisionKind_DECISION_KIND_MOVE_REPLICA {
-		l.copy(metasrv.NodeID(d.FromNodeId), metasrv.NodeID(d.ToNodeId))
-		l.budget.spend(size)
+// begin counts a change that begins now, or returns why it has to wait.
+func (l *limits) begin(p proposal) (waits string) {
+	d := p.decision
+	if why := l.wait(d, p.urgent); why != "" || d.Kind != metasrvpb.DecisionKind_DECISION_KIND_MOVE_REPLICA {
+		return why
 	}
+	if why := l.budget.Wait(p.source, metasrv.NodeID(d.ToNodeId)); why != "" {
+		return why
+	}
+	l.budget.Add(p.source, metasrv.NodeID(d.ToNodeId), p.size)
+	return ""
 }
 
 func clock(at time.Time) string { return at.UTC().Format("15:04 UTC") }
 
 func date(at time.Time) string { return at.UTC().Format("15:04 UTC on 2006-01-02") }
 
-// budget limits the bytes that copies transfer. A copy may begin unless earlier ones have used up
-// the budget. So a large region can move too, and the next copy waits longer.
-type budget struct {
-	at time.Time
-	// left is in bytes. It is negative while the budget is used up.
-	left float64
-}
+// decisions yields decisions, the latest first.
+type decisions = iter.Seq2[*metasrvpb.Decision, error]
 
-// allows adds what has become free since the last call, for at most a minute. It reports whether a
-// copy may begin. perSecond is the limit in bytes, and 0 means that there is none.
-func (b *budget) allows(now time.Time, perSecond uint64) bool {
-	if perSecond == 0 {
-		b.left, b.at = 0, now
-		return true
+// limits returns the present limits, with all that counts towards them.
+func (b *balancer) limits(m *moment, budget *copies.Budget, latest decisions) (*limits, error) {
+	lim := &limits{
+		Settings: m.Settings, now: m.now, halted: m.halted, budget: budget, changed: b.changed,
+		returned: map[metasrv.NodeID]time.Time{}, busy: map[metasrv.RegionID]uint64{}, setbacks: map[metasrv.RegionID]setback{},
 	}
-	b.left = min(60*float64(perSecond), b.left+now.Sub(b.at).Seconds()*float64(perSecond))
-	b.at = now
-	return b.left >= 0
+	for id, p := range b.presence {
+		lim.returned[id] = p.returned
+	}
+	for _, r := range m.procedures {
+		lim.busy[metasrv.RegionID(r.Spec.RegionId)] = r.Id
+	}
+	// failures has the last failure of each region, and how long the region stays after it.
+	type failure struct {
+		last *metasrvpb.Decision
+		rest time.Duration
+	}
+	failures, succeeded := map[uint64]failure{}, map[uint64]bool{}
+	oldest := m.now.Add(-max(m.MoveRest(), m.LeaderRest()) - approvedFor).UnixMilli()
+	for d, err := range latest {
+		if err != nil {
+			return nil, err
+		}
+		if d.DecidedAtMs < oldest {
+			break
+		}
+		switch {
+		case isFuture(d.EndedAtMs, m.now):
+		case d.Kind == metasrvpb.DecisionKind_DECISION_KIND_SPLIT_REGION:
+			if d.State == metasrvpb.DecisionState_DECISION_STATE_REJECTED && m.now.Sub(time.UnixMilli(d.EndedAtMs)) < rejectedFor {
+				lim.unsplit = append(lim.unsplit, metasrv.RegionID(d.RegionId))
+			}
+		case !isChange(d):
+		case d.State == metasrvpb.DecisionState_DECISION_STATE_DONE:
+			lim.changed.add(m.now, d.RegionId, changeOf(d), d.EndedAtMs)
+			succeeded[d.RegionId] = true
+		case d.State == metasrvpb.DecisionState_DECISION_STATE_FAILED && !succeeded[d.RegionId]:
+			f, again := failures[d.RegionId]
+			if !again {
+				f.last = d
+			}
+			f.rest = min(max(retryAfter, 2*f.rest), longestRetry)
+			failures[d.RegionId] = f
+			lim.stay(f.last, f.rest)
+		case d.State == metasrvpb.DecisionState_DECISION_STATE_REJECTED:
+			lim.stay(d, rejectedFor)
+		}
+	}
+	return lim, nil
 }
 
-func (b *budget) spend(bytes uint64) { b.left -= float64(bytes) }
+// stay has a region stay for some time after the end of a decision about it.
+func (l *limits) stay(d *metasrvpb.Decision, rest time.Duration) {
+	id, until := metasrv.RegionID(d.RegionId), time.UnixMilli(d.EndedAtMs).Add(rest)
+	if until.After(l.now) && until.After(l.setbacks[id].until) {
+		l.setbacks[id] = setback{until, d.State == metasrvpb.DecisionState_DECISION_STATE_REJECTED}
+	}
+}

@@ -18,41 +18,34 @@ import (
 // maxReasons is how many reasons a status has for a policy.
 const maxReasons = 10
 
+const nearlyIdle = "all datanodes are below 5 %, so nothing moves because of the load"
+
 // findings is what a round has found. It is not modified after it is stored.
 type findings struct {
 	// blocked is why no region may move, or "". halted says that this holds for failover too.
 	blocked string
 	halted  bool
+	// unloaded is why no region may move because of the load, or "".
+	unloaded string
 	// idle says that no datanode serves a load. Disks and placement rules can need changes still.
 	idle    bool
 	balance *metasrvpb.LoadBalance
 	barred  map[metasrv.NodeID]string
-	// plan is the last plan of the term, or nil.
-	plan *planning
+	// plan is the last plan of the term, and loadPlan the last one that was about the load too. Both
+	// may be nil.
+	plan, loadPlan *planning
 }
 
 // findings returns what a round knows before it plans, with the last plan.
 func (l *Loop) findings(m *moment) *findings {
 	f := &findings{balance: balanceOf(m.nodes, -1, -1), barred: m.barred, halted: m.halted != "", idle: m.Idle}
 	if last := l.found.Load(); last != nil {
-		f.plan = last.plan
+		f.plan, f.loadPlan = last.plan, last.loadPlan
 	}
 	past := l.history.Lend()
 	defer past.Return()
-	switch {
-	case m.view.ClusterVersion() < decision.Since:
+	if f.blocked, f.unloaded = l.obstacles(m, past); m.view.ClusterVersion() < decision.Since {
 		f.blocked = "some members run a version that can't balance the load"
-	case m.halted != "":
-		f.blocked = m.halted
-	case m.Paused(m.now) != "":
-		f.blocked = m.Paused(m.now)
-	case m.now.Sub(l.began) < l.settleFor():
-		f.blocked = "the metasrv leader is new, and first hears the datanodes for " + inWords(l.settleFor())
-	case !past.Observed(m.now.Add(-l.LoadWindow())):
-		f.blocked = fmt.Sprintf("the load of the regions isn't known for %s yet, which takes up to %s in a new cluster",
-			inWords(l.LoadWindow()), inWords(2*l.LoadWindow()))
-	case m.Missing != "":
-		f.blocked = m.Missing
 	}
 	return f
 }
@@ -89,14 +82,24 @@ func (l *Loop) Policies() []*metasrvpb.PolicyStatus {
 		if f == nil {
 			continue
 		}
-		if f.blocked != "" {
+		balances := p == metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_BALANCE
+		switch {
+		case f.blocked != "":
 			s.HeldBack = []string{f.blocked}
-		} else if f.idle && p == metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_BALANCE {
+		case f.unloaded != "" && p != metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RULES:
+			s.HeldBack = []string{f.unloaded}
+		case f.idle && balances:
 			s.HeldBack = []string{"the datanodes report no load"}
+		case balances && f.plan != nil && f.plan.assessment.Idle():
+			s.HeldBack = []string{nearlyIdle}
 		}
-		if f.plan != nil {
-			s.PlannedAtMs, s.Wanted = f.plan.at.UnixMilli(), f.plan.wanted[p]
-			s.HeldBack = append(s.HeldBack, f.plan.heldBack[p]...)
+		plan := f.plan
+		if plan != nil && plan.wanted[p] == 0 && len(plan.heldBack[p]) == 0 && p != metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RULES {
+			plan = f.loadPlan // a search for corrections says nothing about the load
+		}
+		if plan != nil {
+			s.PlannedAtMs, s.Wanted = plan.at.UnixMilli(), plan.wanted[p]
+			s.HeldBack = append(s.HeldBack, plan.heldBack[p]...)
 		}
 	}
 	return all
@@ -121,11 +124,16 @@ func (l *Loop) Stays(id metasrv.RegionID) []string {
 	if f.blocked != "" && !f.halted {
 		why = append(why, f.blocked)
 	}
+	for _, p := range []*planning{f.plan, f.loadPlan} {
+		if p != nil && p.held[id] != "" {
+			return append(why, p.held[id])
+		}
+	}
+	if f.blocked == "" && f.unloaded != "" {
+		return append(why, f.unloaded)
+	}
 	if f.plan == nil {
 		return why
-	}
-	if held := f.plan.held[id]; held != "" {
-		return append(why, held)
 	}
 	worth, err := l.worth(l.View(), f, id, time.Now())
 	switch {
@@ -141,7 +149,7 @@ func (l *Loop) Stays(id metasrv.RegionID) []string {
 func (l *Loop) worth(view state.View, f *findings, id metasrv.RegionID, now time.Time) (string, error) {
 	past := l.history.Lend()
 	defer past.Return()
-	c := newCluster(view, f.plan.nodes, f.plan.rules)
+	c := newCluster(f.plan.nodes, f.plan.rules)
 	for route, err := range router.StoredBehind(view, id.Table()-1) {
 		if err != nil {
 			return "", err
@@ -166,6 +174,9 @@ func (l *Loop) worth(view state.View, f *findings, id metasrv.RegionID, now time
 		if node := c.Nodes[n]; !node.Live {
 			return fmt.Sprintf("node %d %s", node.ID, cmp.Or(f.barred[metasrv.NodeID(node.ID)], "has reported no load")), nil
 		}
+	}
+	if f.plan.assessment.Idle() {
+		return nearlyIdle, nil
 	}
 	best, ok := f.plan.assessment.Rate(now.Unix(), region)
 	if !ok {

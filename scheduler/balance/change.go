@@ -27,10 +27,8 @@ func (m *move) worth() float32 { return m.gain / m.price }
 // transfer is a follower that may lead.
 type transfer struct {
 	region, from, to int
-	part             part
-	// gives and gets are the nodes with less and with more load afterwards. If followers answer the
-	// reads, the new leader gives.
-	gives, gets int
+	// part goes from the old leader to the new one. It can be negative if followers answer reads.
+	part part
 	// gain is what the transfer gains beyond its price.
 	gain float32
 }
@@ -49,17 +47,12 @@ func (p *plan) list() {
 		if !p.changeable(i, in) {
 			continue
 		}
-		leaderRests, moveRests := p.now-r.Led <= p.limits.LeadRest, p.now-r.Moved <= p.limits.MoveRest
-		if leaderRests && moveRests {
-			continue
-		}
 		r.History.Outlook(p.now, &o)
 		for k, n := range r.Replicas {
-			leader := k == 0
-			if !moveRests && in[n] && (!leader || !leaderRests) {
+			if in[n] && !p.moveRests(r, k) {
 				p.addMove(moves, i, k, &o)
 			}
-			if !leader && !leaderRests && (in[n] || in[r.Replicas[0]]) && p.mayLead(i, k) {
+			if k > 0 && (in[n] || in[r.Replicas[0]]) && !p.leadRests(r, n) && p.mayLead(r, n) {
 				p.addTransfer(leads, i, n, &o, in)
 			}
 		}
@@ -103,11 +96,8 @@ func (p *plan) addMove(to *shortlist[move], region, replica int, o *load.Outlook
 // newMove returns a move whose costs are in p.costs.
 func (p *plan) newMove(region, replica int, o *load.Outlook) move {
 	r := &p.cluster.Regions[region]
-	l := r.demand(o, p.cluster.writes(), float32(r.ReadShare(replica)))
-	m := move{
-		region: region, from: r.Replicas[replica], part: newPart(&l),
-		price: movePrice/p.replicas + dataPrice*float32(r.MB)/p.mb, costs: p.costs,
-	}
+	l := p.cluster.demand(r, replica, o)
+	m := move{region: region, from: r.Replicas[replica], part: newPart(&l), price: p.movePrice(r), costs: p.costs}
 	m.relief = -p.cost(&p.nodes[m.from], &m.part, -1)
 	for k, n := range p.focus {
 		m.costs[k] = p.cost(&p.nodes[n], &m.part, 1)
@@ -136,22 +126,30 @@ func (m *move) rate(p *plan, a, b int) {
 func (m *move) aim(p *plan) {
 	m.gain = 0
 	for k, n := range p.focus {
-		if gain := m.relief - m.costs[k] - m.price; gain > m.gain && p.mayGet(m, n) {
+		if gain := m.relief - m.costs[k] - m.price; gain > m.gain && p.mayGet(&p.cluster.Regions[m.region], m.from, n) {
 			m.gain, m.to = gain, n
 		}
 	}
 }
 
-// mayGet reports whether a node may get the replica.
-func (p *plan) mayGet(m *move, node int) bool {
-	return !slices.Contains(p.cluster.Regions[m.region].Replicas, node) && p.allows(m.region, m.from, node)
+// mayGet reports whether the replica on from may move to a node, for another reason than a
+// violation. A node that is too slow to lead gets no leader of a region that has followers.
+func (p *plan) mayGet(r *Region, from, to int) bool {
+	if n := &p.cluster.Nodes[to]; n.Unproven || from == r.Replicas[0] && len(r.Replicas) > 1 && n.tooSlow() {
+		return false
+	}
+	return p.takes(r, to) && p.checkMove(r, from, to).Violates == 0
 }
 
 func (p *plan) addTransfer(all *shortlist[transfer], region, to int, o *load.Outlook, in []bool) {
 	t := p.newTransfer(region, to, o)
-	node := t.gets
-	if in[t.gives] {
-		node = t.gives
+	gives, gets := t.from, t.to
+	if soon(&t.part.load) < 0 {
+		gives, gets = gets, gives
+	}
+	node := gets
+	if in[gives] {
+		node = gives
 	}
 	if all.admits(node, t.gain) {
 		listed := t
@@ -159,19 +157,24 @@ func (p *plan) addTransfer(all *shortlist[transfer], region, to int, o *load.Out
 	}
 }
 
+// transferOf returns the transfer by which a follower leads.
+func (p *plan) transferOf(region, to int) transfer {
+	var o load.Outlook
+	p.cluster.Regions[region].History.Outlook(p.now, &o)
+	return p.newTransfer(region, to, &o)
+}
+
 func (p *plan) newTransfer(region, to int, o *load.Outlook) transfer {
 	r := &p.cluster.Regions[region]
-	from := r.Replicas[0]
-	t := transfer{region: region, from: from, to: to, gives: from, gets: to}
-	share := float32(1)
-	if r.FollowerReads {
-		t.gives, t.gets = to, from
-		share /= float32(len(r.Replicas) - 1)
-	}
-	l := r.demand(o, 0, share)
-	t.part = newPart(&l)
-	t.rate(p, from, to)
+	l := r.demand(o, p.cluster.writes()*float32(p.cluster.LeadWeight), float32(r.ReadShare(0)-r.ReadShare(1)))
+	t := transfer{region: region, from: r.Replicas[0], to: to, part: newPart(&l)}
+	t.rate(p, t.from, to)
 	return t
+}
+
+// movePrice is what the move of a replica must gain to be worth it.
+func (p *plan) movePrice(r *Region) float32 {
+	return movePrice/p.replicas + dataPrice*float32(r.MB)/p.mb
 }
 
 // leadPrice is what a transfer must gain to be worth it.
@@ -179,8 +182,8 @@ func (p *plan) leadPrice() float32 { return leadPrice / p.replicas }
 
 // rate calculates the gain again after the load of two nodes has changed.
 func (t *transfer) rate(p *plan, a, b int) {
-	if t.gives == a || t.gives == b || t.gets == a || t.gets == b {
-		t.gain = -p.cost(&p.nodes[t.gives], &t.part, -1) - p.cost(&p.nodes[t.gets], &t.part, 1) - p.leadPrice()
+	if t.from == a || t.from == b || t.to == a || t.to == b {
+		t.gain = -p.shiftCost(t.from, t.to, &t.part) - p.leadPrice()
 	}
 }
 
@@ -191,7 +194,7 @@ func (p *plan) bestMoves() (best [1 + alternatives]*move, waits bool) {
 		switch {
 		case p.busy[m.region] || m.gain <= 0:
 			continue
-		case p.nodes[m.from].copies >= p.limits.Copies || p.nodes[m.to].copies >= p.limits.Copies:
+		case !p.mayCopy(m.from, m.to):
 			waits = true
 			continue
 		}
@@ -210,8 +213,7 @@ func (p *plan) bestMoves() (best [1 + alternatives]*move, waits bool) {
 // bestTransfer returns the best transfer of a leader, or nil.
 func (p *plan) bestTransfer() (best *transfer) {
 	for _, t := range p.leads {
-		full := p.nodes[t.from].leads >= leadsAtOnce || p.nodes[t.to].leads >= leadsAtOnce
-		if !full && !p.busy[t.region] && t.gain > 0 && (best == nil || t.gain > best.gain) {
+		if p.mayTransfer(t.from, t.to, leadsAtOnce) && !p.busy[t.region] && t.gain > 0 && (best == nil || t.gain > best.gain) {
 			best = t
 		}
 	}

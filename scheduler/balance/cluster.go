@@ -18,14 +18,21 @@ type Cluster struct {
 	Splits bool
 	// IgnoreFullDisks makes a plan leave replicas on disks that are too full.
 	IgnoreFullDisks bool
-	// IgnoreViolations makes a plan leave regions that violate rules. It still adds no violation.
+	// IgnoreViolations makes a plan leave regions that violate rules, failure domains or
+	// reservations. It still adds no violation.
 	IgnoreViolations bool
+	// IgnoreLoad makes a plan change nothing because of the load, which may be unknown. It still
+	// relieves full disks, corrects violations, and evens the numbers of leaders.
+	IgnoreLoad bool
 	// Pending are the decisions that are being executed, also those of others.
 	Pending []Decision
 	// WriteWeight is the load of a write capacity unit, if a read capacity unit loads a node with
 	// 1. 0 means 1.
 	WriteWeight float64
-	Limits      Limits
+	// LeadWeight is how much more the writes of a region load its leader than a follower, relative
+	// to their mean.
+	LeadWeight float64
+	Limits     Limits
 }
 
 // Limits say what may change at once. 0 means the default.
@@ -56,14 +63,20 @@ type Node struct {
 	// Live means that the node serves its replicas. Nodes that are not live are left alone.
 	Live bool
 	// Capacity is the load at which the node should be fully used, in read capacity units for each
-	// second. A node without a capacity is left alone.
+	// second. Nothing moves to or from a node without a capacity because of its load.
 	Capacity float64
-	// Speed is the load that the node's regions explain, divided by the load that the node
-	// measures. It is below 1 if the node is slower than its capacity says, or disturbed. 0 means
-	// unknown.
+	// Speed is what the node can serve, relative to Capacity. It is below 1 if the node is slower
+	// than the others, or disturbed. 0 means unknown.
 	Speed float64
-	// Utilisation is what the node measures. 1 means fully used.
-	Utilisation float64
+	// Utilisation is what the node measures. 1 means fully used. Recent is the same for the last
+	// minutes, or 0.
+	Utilisation, Recent float64
+	// Returned is when the node came back after a restart or an outage, in Unix seconds, or 0.
+	Returned int64
+	// Unproven means that the node may fail again. It only gets replicas that have to move.
+	Unproven bool
+	// Throughput is the capacity that reservations are compared with, or 0 if it is unknown.
+	Throughput placement.Throughput
 
 	// Labels are what placement rules ask for. The labels zone, rack and host are failure domains.
 	Labels map[string]string
@@ -86,6 +99,11 @@ type Region struct {
 	MB float64
 	// Moved is when a replica moved last, and Led when the leader changed last, in Unix seconds.
 	Moved, Led int64
+	// Manual is when a person moved a replica last, or 0. While the region rests after that, it
+	// doesn't move for the sake of failure domains.
+	Manual int64
+	// Reserved is the throughput that each replica reserves.
+	Reserved placement.Throughput
 	// History is the load of the region. It is never nil.
 	History *load.History
 	// Rules are the positions in Cluster.Rules of the rules that apply to the region. The regions

@@ -21,7 +21,7 @@ const (
 	PolicyBalance = ""
 	// PolicyRelief moves replicas away from nodes whose disks are nearly full.
 	PolicyRelief = "relief"
-	// PolicyRules follows the placement rules.
+	// PolicyRules corrects violated placement rules, failure domains and reservations.
 	PolicyRules = "rules"
 	// PolicySplit names regions that are too much for a whole node.
 	PolicySplit = "split"

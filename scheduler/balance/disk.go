@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+
+	"github.com/metasrv/metasrv/scheduler/placement"
 )
 
 // disk is the disk of a node in a plan, in MB.
@@ -13,16 +15,15 @@ type disk struct {
 	comes, goes float64
 }
 
-// takes reports whether the disk has room for a replica. Data that goes away is still there while
-// other data is copied.
-func (d *disk) takes(mb float64) bool { return d.size <= 0 || d.used+d.comes+mb <= fullDisk*d.size }
+// later returns the used part of the disk after the copies.
+func (d *disk) later() float64 { return d.used + d.comes - d.goes }
 
 // excess returns how much is to be moved away. It is 0 if the disk isn't too full.
 func (d *disk) excess() float64 {
 	if d.size <= 0 {
 		return 0
 	}
-	return max(0, d.used+d.comes-d.goes-fullDisk*d.size)
+	return max(0, d.later()-fullDisk*d.size)
 }
 
 // share returns the used part of the disk, or 0 if it is unknown.
@@ -39,6 +40,7 @@ func (p *plan) occupy(region, from, to int) {
 	if r := &p.cluster.Regions[region]; !slices.Contains(r.Replicas, to) {
 		p.nodes[from].disk.goes += r.MB
 		p.nodes[to].disk.comes += r.MB
+		p.places.Nodes[to].DiskUsed += r.MB // data that goes away is still there meanwhile
 	}
 }
 
@@ -84,13 +86,13 @@ func (p *plan) relieveNode(n int, regions []int) {
 		regions = slices.DeleteFunc(regions, func(i int) bool { return p.busy[i] })
 		some := regions[:min(candidates, len(regions))]
 		if len(some) == 0 {
-			p.urgent.problems = append(p.urgent.problems, Problem{PolicyRelief, fmt.Sprintf(
+			p.problems = append(p.problems, Problem{PolicyRelief, fmt.Sprintf(
 				"the disk of node %d is %.0f %% full, above %.0f %%, and no replica can move to another node", p.id(n), 100*d.share(), 100*fullDisk)})
 			return
 		}
 		best := target{}
 		for _, i := range some {
-			t, later := p.target(i, n, func(to, _ int) bool { return p.allows(i, n, to) })
+			t, later := p.target(i, n, func(_ int, v placement.Verdict, _ *part) bool { return v.Violates == 0 })
 			waits = waits || later
 			if t.better(&best) {
 				best = t
@@ -105,5 +107,5 @@ func (p *plan) relieveNode(n int, regions []int) {
 			"the disk of node %d is %.0f %% full, above %.0f %%; the disk of node %d is %.0f %% full; the replica has %.0f MB",
 			p.id(n), 100*d.share(), 100*fullDisk, p.id(best.to), 100*p.nodes[best.to].disk.share(), p.cluster.Regions[best.region].MB))
 	}
-	p.urgent.held = p.urgent.held || waits
+	p.held = p.held || waits
 }

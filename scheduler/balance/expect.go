@@ -1,29 +1,30 @@
 package balance
 
-import "github.com/metasrv/metasrv/scheduler/load"
+import (
+	"math"
 
-const (
-	// tolerated is the slowness of a node that is ignored.
-	tolerated = 0.05
-	// idle is the utilisation below which the speed of a node says nothing: what the node does
-	// beside its regions is then a large part of it.
-	idle = 0.2
+	"github.com/metasrv/metasrv/scheduler/load"
 )
 
-// slow reports whether a node is slower than its capacity says.
-func (n *Node) slow() bool {
-	return n.Speed > 0 && n.Speed < 1-tolerated && n.Utilisation >= idle
+// tolerated is the difference in speed that is ignored.
+const tolerated = 0.05
+
+// speed returns the factor of a node's capacity.
+func (n *Node) speed() float64 {
+	if n.Speed <= 0 || math.Abs(n.Speed-1) <= tolerated {
+		return 1
+	}
+	return n.Speed
 }
 
 // expect calculates the expected load of each node, with the decisions that are being executed.
 func (p *plan) expect() {
 	for i, n := range p.cluster.Nodes {
-		p.nodes[i].live, p.nodes[i].capacity = n.Live && n.Capacity > 0, float32(n.Capacity)
-		if n.slow() {
-			p.nodes[i].capacity *= float32(n.Speed)
+		p.nodes[i] = node{live: n.Live && n.Capacity > 0, capacity: float32(n.Capacity * n.speed()), disk: disk{size: n.DiskMB, used: n.DiskUsedMB}}
+		if n.Live {
+			p.largest = max(p.largest, float32(n.Capacity))
 		}
 	}
-	p.urgent.prepare(p)
 	for _, d := range p.cluster.Pending {
 		if d.Op == Split {
 			continue // only advice
@@ -51,13 +52,15 @@ func (p *plan) place(r *Region) {
 	var o load.Outlook
 	r.History.Outlook(p.now, &o)
 	for i, n := range r.Replicas {
-		v := r.demand(&o, p.cluster.writes(), float32(r.ReadShare(i)))
+		v := p.cluster.demand(r, i, &o)
 		to := &p.nodes[n].load
 		for k, l := range &v {
 			to[k] += l
 		}
 		p.noteHeavy(r, n, &v)
+		p.book(r, i, n, 1)
 	}
+	p.countLeaders(r)
 }
 
 // weigh sets the objective.
@@ -72,7 +75,7 @@ func (p *plan) weigh() {
 			}
 		}
 	}
-	if live == 0 {
+	if p.idle = true; live == 0 {
 		return
 	}
 	p.replicas /= live
@@ -80,21 +83,21 @@ func (p *plan) weigh() {
 	for k := range p.even {
 		p.even[k] /= capacity
 	}
-	level := mean(p.even[:load.Points])
+	level := max(idle, mean(p.even[:load.Points]))
 	for k := range p.even {
 		w := float32(pastWeight) / (load.Points - load.Ahead)
 		if k >= load.Points-load.Ahead {
 			w = (1 - pastWeight) / load.Ahead
 		}
-		switch {
-		case level == 0:
-		case k >= load.Points:
-			p.weight[k] = tableWeight / (level * level)
-		case p.even[k] > 0:
-			p.weight[k] = w / (p.even[k] * p.even[k])
+		even := max(idle, p.even[k])
+		if k >= load.Points {
+			w, even = tableWeight, level
 		}
+		p.weight[k] = w / (even * even)
 	}
 	for i := range p.nodes {
-		p.nodes[i].update(&p.even)
+		n := &p.nodes[i]
+		n.update(&p.even)
+		p.idle = p.idle && (!n.live || max(mean(n.load[:load.Points]), soon(&n.load)) < idle*n.capacity)
 	}
 }

@@ -14,8 +14,19 @@ const (
 // nearly so, because the loads of other tables with the same point cancel out on average.
 type vector = [points]float32
 
-// demand returns what a replica loads a node with, if it serves a part of the region's writes and
-// reads.
+// demand returns what a replica of a region loads its node with.
+func (c *Cluster) demand(r *Region, replica int, o *load.Outlook) vector {
+	writes := 1 - c.LeadWeight/float64(len(r.Replicas))
+	if replica == 0 {
+		writes += c.LeadWeight
+	}
+	return r.demand(o, c.writes()*float32(writes), float32(r.ReadShare(replica)))
+}
+
+// soon returns the mean of a vector in the next two hours.
+func soon(v *vector) float32 { return mean(v[load.Points-load.Ahead : load.Points]) }
+
+// demand returns the load of a part of the region's writes and reads.
 func (r *Region) demand(o *load.Outlook, writes, reads float32) (v vector) {
 	sum := float32(0)
 	for k := range &o.Write {
@@ -37,8 +48,14 @@ type node struct {
 	capacity float32
 	// copies is the number of copies from and to the node.
 	copies int
-	// leads is the number of changes of leaders from and to the node in this plan.
-	leads int
+	// leads is the number of changes of leaders from and to the node in this plan. spread counts
+	// those that even the numbers of leaders.
+	leads, spread int
+	// leaders is the number of regions that the node leads, and fair its even part of them.
+	leaders int
+	fair    float64
+	// heavy is the number of its replicas that are too much for any node.
+	heavy int
 	disk  disk
 	// load is the expected load.
 	load vector
@@ -49,7 +66,9 @@ type node struct {
 
 // update calculates what follows from a new load.
 func (n *node) update(even *vector) {
-	n.peak = 0
+	if n.peak = 0; n.capacity == 0 {
+		return
+	}
 	for i, l := range &n.load {
 		n.above[i] = l/n.capacity - even[i]
 	}
@@ -58,16 +77,17 @@ func (n *node) update(even *vector) {
 	}
 }
 
-// part is a load that can go from one node to another.
+// part is a load that can go from one node to another. Negative loads go the other way.
 type part struct {
 	load vector
-	peak float32
+	// peak and low are the highest and the lowest load, or 0.
+	peak, low float32
 }
 
 func newPart(l *vector) part {
 	p := part{load: *l}
 	for _, x := range l[:load.Points] {
-		p.peak = max(p.peak, x)
+		p.peak, p.low = max(p.peak, x), min(p.low, x)
 	}
 	return p
 }
@@ -89,7 +109,7 @@ func (o *objective) cost(n *node, p *part, sign float32) float32 {
 		change := p.load[i] * scale
 		sum += w * change * (change + 2*n.above[i])
 	}
-	if n.peak+max(0, scale*p.peak) <= crowded {
+	if n.peak+max(scale*p.peak, scale*p.low) <= crowded {
 		return sum
 	}
 	for i, w := range o.weight[:load.Points] {

@@ -87,9 +87,6 @@ func TestPlan(t *testing.T) {
 		{"a slow node", with(cluster(2, []int{0}, []int{0}, []int{0}, []int{1}, []int{1}, []int{1}), func(c *Cluster) {
 			c.Nodes[0].Speed, c.Nodes[0].Utilisation = 0.5, 0.6
 		}), "move 0: 0 → 1", false},
-		{"an idle node with other work", with(cluster(2, []int{0}, []int{0}, []int{0}, []int{1}, []int{1}, []int{1}), func(c *Cluster) {
-			c.Nodes[0].Speed, c.Nodes[0].Utilisation = 0.5, 0.1
-		}), "", false},
 		{"a node without a capacity", with(cluster(2, []int{0}, []int{0}), func(c *Cluster) { c.Nodes[1].Capacity = 0 }), "", false},
 		{"a larger node", with(cluster(2, []int{0}, []int{0}, []int{0}, []int{1}, []int{1}, []int{1}), func(c *Cluster) {
 			c.Nodes[1].Capacity = 2000

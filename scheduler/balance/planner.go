@@ -20,11 +20,11 @@ func (p *Planner) Problems() []Problem {
 	if p.last == nil {
 		return nil
 	}
-	return p.last.plan.urgent.problems
+	return p.last.plan.problems
 }
 
 // Hot reports whether the node is so busy that it needs relief within minutes.
-func (n *Node) Hot() bool { return n.Live && n.Utilisation > hotNode }
+func (n *Node) Hot() bool { return n.Live && max(n.Utilisation, n.Recent) > hotNode }
 
 // Full reports whether the disk of the node is so full that replicas have to leave it.
 func (n *Node) Full() bool { return n.Live && n.DiskMB > 0 && n.DiskUsedMB > fullDisk*n.DiskMB }
@@ -50,6 +50,17 @@ func (p *Planner) Decide(now int64, c *Cluster) []Decision {
 		p.Hasten()
 	}
 	return decisions
+}
+
+// Correct returns what is to change now for other reasons than the load, as with
+// Cluster.IgnoreLoad. It doesn't delay the next plan of Decide. held means that other changes wait.
+func (p *Planner) Correct(now int64, c *Cluster) (decisions []Decision, held bool) {
+	unloaded := *c
+	unloaded.IgnoreLoad = true
+	plan := newPlan(now, &unloaded)
+	decisions, held = plan.decide()
+	p.last = plan.assessment()
+	return decisions, held
 }
 
 // Hasten lets Decide plan again a minute after its last plan, because some changes have to wait.

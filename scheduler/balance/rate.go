@@ -17,11 +17,15 @@ type Assessment struct{ plan plan }
 // Assessment returns the assessment of the last plan, or nil if there was none.
 func (p *Planner) Assessment() *Assessment { return p.last }
 
+// Idle reports whether the nodes have too little load to move anything for it.
+func (a *Assessment) Idle() bool { return a.plan.idle }
+
 // Rate returns the best change of a region. Resting times and other limits don't count. It returns
 // false if no change is possible. The nodes of the region have their positions in the plan.
 func (a *Assessment) Rate(now int64, r Region) (best Rating, ok bool) {
 	plan := a.plan
-	plan.cluster = &Cluster{Nodes: a.plan.cluster.Nodes, Regions: []Region{r}, WriteWeight: a.plan.cluster.WriteWeight}
+	cluster := *a.plan.cluster
+	cluster.Regions, plan.cluster = []Region{r}, &cluster
 	plan.busy, plan.costs = make([]bool, 1), make([]float32, len(plan.focus))
 	for _, n := range r.Replicas {
 		if !plan.nodes[n].live {
@@ -38,11 +42,11 @@ func (a *Assessment) Rate(now int64, r Region) (best Rating, ok bool) {
 	for k, n := range r.Replicas {
 		m := plan.newMove(0, k, &o)
 		for i, to := range plan.focus {
-			if plan.mayGet(&m, to) {
+			if plan.mayGet(&r, n, to) {
 				consider(Rating{Op: Move, From: n, To: to, Gain: float64((m.relief - m.costs[i]) / m.price)})
 			}
 		}
-		if k > 0 {
+		if k > 0 && plan.mayLead(&r, n) {
 			t, price := plan.newTransfer(0, n, &o), plan.leadPrice()
 			consider(Rating{Op: Lead, From: t.from, To: t.to, Gain: float64((t.gain + price) / price)})
 		}
@@ -54,7 +58,7 @@ func (a *Assessment) Rate(now int64, r Region) (best Rating, ok bool) {
 func (p *plan) assessment() *Assessment {
 	return &Assessment{plan{
 		objective: p.objective, nodes: p.nodes, replicas: p.replicas, mb: p.mb, focus: p.focus,
-		cluster: &Cluster{Nodes: p.cluster.Nodes, WriteWeight: p.cluster.WriteWeight},
-		limits:  p.limits, urgent: urgent{rules: p.urgent.rules, domains: p.urgent.domains, problems: p.urgent.problems},
+		cluster: &Cluster{Nodes: p.cluster.Nodes, WriteWeight: p.cluster.WriteWeight, LeadWeight: p.cluster.LeadWeight},
+		limits:  p.limits, places: p.places, problems: p.problems, idle: p.idle,
 	}}
 }

@@ -9,18 +9,19 @@ import (
 )
 
 // explain adds the reason to a decision, before the load goes from one node to the other.
-func (p *plan) explain(d Decision, gives, gets int, l *part) Decision {
-	d = p.withUse(d, gives, gets, l)
-	before, after := d.Before, d.After
-	if gives != d.From {
+func (p *plan) explain(d Decision, l *part) Decision {
+	d = p.withUse(d, l)
+	gives, gets, before, after := d.From, d.To, d.Before, d.After
+	if soon(&l.load) < 0 { // followers answer the reads, so the new leader gives load
+		gives, gets = gets, gives
 		before.From, before.To, after.From, after.To = before.To, before.From, after.To, after.From
 	}
 	var b strings.Builder
 	fmt.Fprintf(&b, "in the next 2 hours node %d is expected at %.0f %%, node %d at %.0f %%, the mean at %.0f %%",
 		p.id(gives), 100*before.From, p.id(gets), 100*before.To, 100*before.Mean)
 	for _, n := range []int{gives, gets} {
-		if node := &p.cluster.Nodes[n]; node.slow() {
-			fmt.Fprintf(&b, "; node %d has only %.0f %% of its capacity", p.id(n), 100*node.Speed)
+		if speed := p.cluster.Nodes[n].speed(); speed < 1 {
+			fmt.Fprintf(&b, "; node %d has only %.0f %% of its capacity", p.id(n), 100*speed)
 		}
 	}
 	fmt.Fprintf(&b, "; this takes %.1f %% from node %d and lowers the spread from %.4f to %.4f; best of %d changes",
@@ -30,29 +31,20 @@ func (p *plan) explain(d Decision, gives, gets int, l *part) Decision {
 }
 
 // withUse adds the expected use of the nodes to a decision, if their capacities are known.
-func (p *plan) withUse(d Decision, gives, gets int, l *part) Decision {
-	if p.nodes[gives].live && p.nodes[gets].live {
-		d.Before, d.After = p.use(d, nil, 0, 0), p.use(d, l, gives, gets)
+func (p *plan) withUse(d Decision, l *part) Decision {
+	if p.nodes[d.From].live && p.nodes[d.To].live {
+		d.Before, d.After = p.use(d, &part{}), p.use(d, l)
 	}
 	return d
 }
 
-// use returns the expected use of the nodes of a decision, after a load has gone from one node to
-// another. l may be nil.
-func (p *plan) use(d Decision, l *part, gives, gets int) Use {
-	soon := func(n int) float64 {
-		node := &p.nodes[n]
-		sum := mean(node.load[load.Points-load.Ahead : load.Points])
-		if l != nil && n == gives {
-			sum -= mean(l.load[load.Points-load.Ahead : load.Points])
-		} else if l != nil && n == gets {
-			sum += mean(l.load[load.Points-load.Ahead : load.Points])
-		}
-		return float64(sum / node.capacity)
-	}
+// use returns the expected use of the nodes of a decision, after a load has gone from the first one
+// to the other.
+func (p *plan) use(d Decision, l *part) Use {
+	from, to := &p.nodes[d.From], &p.nodes[d.To]
 	return Use{
-		From: soon(d.From), To: soon(d.To), Mean: float64(mean(p.even[load.Points-load.Ahead : load.Points])),
-		Spread: p.spread(l, gives, gets),
+		From: float64((soon(&from.load) - soon(&l.load)) / from.capacity), To: float64((soon(&to.load) + soon(&l.load)) / to.capacity),
+		Mean: float64(soon(&p.even)), Spread: p.spread(l, d.From, d.To),
 	}
 }
 
@@ -75,9 +67,9 @@ func (p *plan) spread(l *part, from, to int) float64 {
 		}
 		live++
 		change := float32(0)
-		if l != nil && i == from {
+		if i == from {
 			change = -1 / n.capacity
-		} else if l != nil && i == to {
+		} else if i == to {
 			change = 1 / n.capacity
 		}
 		for k, w := range p.weight[:load.Points] {

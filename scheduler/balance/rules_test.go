@@ -63,7 +63,7 @@ func TestRules(t *testing.T) {
 			`rules: 1 region can't follow the rule "near": no live datanode has zone=a`},
 		{"a replica leaves a host", under(label(cluster(3, []int{1, 0}), "", "host=h", ""), notOnH), "move 0: 1 → 2", ""},
 		{"a replica can't leave a host", under(label(cluster(2, []int{0, 1}), "", "host=h"), notOnH), "",
-			`rules: 1 region can't follow the rule "not h": the datanodes that it allows have no room, have a replica already, or break another rule`},
+			`rules: 1 region can't follow the rule "not h": 2 replicas need as many live datanodes with not host=h, but there are only 1`},
 		{"replicas are spread", under(label(cluster(3, []int{0, 1}), "zone=a", "zone=a", "zone=b"), spread), "move 0: 0 → 2", ""},
 		{"replicas are spread as far as there are zones", under(label(cluster(3, []int{0, 1, 2}), "zone=a", "zone=a", "zone=b"), spread), "",
 			`rules: 1 region can't follow the rule "zones": too few values of the label zone (the live datanodes that it allows have 2)`},
@@ -102,7 +102,7 @@ func TestBalanceKeepsFailureDomains(t *testing.T) {
 			t.Errorf("without labels, nothing moves away from node 0: %s", texts(free))
 		}
 		kept, _ := Plan(now, label(crowded(), labels...))
-		if len(kept) == 0 || slices.ContainsFunc(kept, func(d Decision) bool { return d.From == 0 }) {
+		if len(kept) == 0 || slices.ContainsFunc(kept, func(d Decision) bool { return d.Op == Move && d.From == 0 }) {
 			t.Errorf("with the label %s: %s", name, texts(kept))
 		}
 	}
@@ -253,8 +253,16 @@ func TestPlansBreakNothing(t *testing.T) {
 			for _, d := range decisions {
 				r := &c.Regions[d.Region]
 				after := d.after(*r)
+				// Rules that spread give way to those that ask for labels.
+				forbidden := slices.ContainsFunc(r.Rules, func(i int) bool {
+					return !c.Rules[i].Leaders && !holds(c, &Rule{Require: c.Rules[i].Require, Forbid: c.Rules[i].Forbid}, r.Replicas)
+				})
 				for _, i := range r.Rules {
-					if rule := &c.Rules[i]; holds(c, rule, r.Replicas) && !holds(c, rule, after.Replicas) {
+					rule := c.Rules[i]
+					if forbidden {
+						rule.Spread = ""
+					}
+					if holds(c, &rule, r.Replicas) && !holds(c, &rule, after.Replicas) {
 						t.Fatalf("%+v breaks the rule %+v: %v → %v", d, rule, r.Replicas, after.Replicas)
 					}
 				}

@@ -1,5 +1,7 @@
 package balance
 
+import "github.com/metasrv/metasrv/scheduler/placement"
+
 // When to plan, in seconds.
 const (
 	period = 600
@@ -17,15 +19,31 @@ const (
 	copiesAtOnce = 2
 	moveRest     = 4 * 3600
 	leadRest     = 3600
-	// leadsAtOnce is the number of changes of leaders from and to a node in one plan.
-	leadsAtOnce = 8
+	// leadsAtOnce is the number of changes of leaders from and to a node in one plan, because of
+	// the load. handoversAtOnce is the same for other reasons.
+	leadsAtOnce     = 8
+	handoversAtOnce = 64
+	// unevenLeaders is the part of its leaders that a node may have too many.
+	unevenLeaders = 0.1
+	// tooSlow is the speed up to which a node gives up its leaders.
+	tooSlow = 0.55
+	// idle is the utilisation below which differences hardly count. Nothing moves because of the
+	// load while all nodes are below it.
+	idle = 0.05
 	// focus is how many of the fullest and how many of the emptiest nodes a plan looks at.
 	focus = 16
 	// candidates is how many moves from each of these nodes a plan compares again after each
 	// decision, and how many changes of leaders.
 	candidates = 64
 	// fullDisk is the used part of a disk above which a node gets no replicas, and gives some.
-	fullDisk = 0.85
+	fullDisk = placement.NearlyFull
+	// Two disks are evened if their used parts differ by unevenDisks of the mean, and if
+	// leastUnevenMB can move. A replica is cold up to coldLoad of the mean load of a MB. Replicas
+	// below smallReplica of the used disk follow each other without a pause.
+	unevenDisks   = 0.15
+	leastUnevenMB = 500
+	coldLoad      = 0.25
+	smallReplica  = 0.002
 	// tooHeavy is the part of the largest node above which a region should be split.
 	tooHeavy = 0.8
 	// lookedAt is about how many regions with a replica in the focus a plan looks at.

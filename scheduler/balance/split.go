@@ -3,8 +3,7 @@ package balance
 import (
 	"fmt"
 	"math"
-
-	"github.com/metasrv/metasrv/scheduler/load"
+	"slices"
 )
 
 // heavy is a replica that is too much for any node.
@@ -17,33 +16,35 @@ type heavy struct {
 // noteHeavy notes the replica of a region if it is expected to be too much for any node. l is the
 // load of the replica. Of a region, only the replica with the most load is noted.
 func (p *plan) noteHeavy(r *Region, node int, l *vector) {
-	if !p.cluster.Splits {
+	if !p.cluster.Splits || p.cluster.IgnoreLoad || soon(l) <= tooHeavy*p.largest {
 		return
 	}
-	soon := mean(l[load.Points-load.Ahead : load.Points])
-	if soon > tooHeavy*p.urgent.largest && soon > p.urgent.heavy[r].load {
-		p.urgent.heavy[r] = heavy{node: node, load: soon}
+	p.nodes[node].heavy++
+	if soon(l) > p.heavy[r].load {
+		p.heavy[r] = heavy{node: node, load: soon(l)}
 	}
 }
 
 // adviseSplits names the regions that are too much for any node. They don't move because of their
-// load.
-func (p *plan) adviseSplits() {
-	if len(p.urgent.heavy) == 0 {
+// load from then on. If alone is true, it leaves out regions that share a node with another such
+// region, so that they can part.
+func (p *plan) adviseSplits(alone bool) {
+	if len(p.heavy) == 0 {
 		return
 	}
+	shared := func(node int) bool { return p.nodes[node].heavy > 1 }
 	stands := map[int]bool{}
 	for _, d := range p.cluster.Pending {
 		stands[d.Region] = stands[d.Region] || d.Op == Split
 	}
 	for i := range p.cluster.Regions {
-		h, is := p.urgent.heavy[&p.cluster.Regions[i]]
-		if !is || p.busy[i] {
+		h, is := p.heavy[&p.cluster.Regions[i]]
+		if !is || p.busy[i] || alone && slices.ContainsFunc(p.cluster.Regions[i].Replicas, shared) {
 			continue
 		}
 		p.busy[i] = true
 		if !stands[i] {
-			p.urgent.decisions = append(p.urgent.decisions, h.advice(i, p.urgent.largest))
+			p.decisions = append(p.decisions, h.advice(i, p.largest))
 		}
 	}
 }

@@ -15,7 +15,7 @@ func TestLentHistoriesDoNotChange(t *testing.T) {
 	l := New(termtest.Begin(t, clustertest.New(t), 1), NewStore())
 	at := int64(load.Window)
 	record := func(wcus uint64) {
-		l.recordRegions(t.Context(), at, map[metasrv.TableID][]served{7: {{wcus: wcus, reported: true}}}, time.Second)
+		l.recordRegions(t.Context(), at, map[metasrv.TableID][]served{7: {{wcus: float64(wcus), reported: true}}}, time.Second)
 		l.endWindow(at, nil, load.Window*time.Second)
 		at += load.Window
 	}

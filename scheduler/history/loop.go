@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"sync/atomic"
 	"time"
 
+	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/scheduler/control"
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
@@ -23,8 +25,8 @@ type Loop struct {
 	*Store
 	term *control.Term
 
-	// written is the number of records of this term.
-	written uint64
+	// number is that of the term, and written is the number of its records.
+	number, written uint64
 	// length is the length of a window, in seconds. That is load.Window, except in tests and
 	// demonstrations.
 	length int64
@@ -34,6 +36,8 @@ type Loop struct {
 	nodesTaken, regionsTaken time.Time
 	// samples has the busiest regions.
 	samples samples
+	// asked has the regions of the last call of Watch, or is nil.
+	asked atomic.Pointer[[]metasrv.RegionID]
 	// filled has the nodes that had replicas all the time since the last window. It is nil when a
 	// window begins.
 	filled map[uint64]bool
@@ -43,7 +47,7 @@ type Loop struct {
 func New(t *control.Term, past *Store) *Loop {
 	now, length := time.Now(), int64(t.LoadWindow()/time.Second)
 	return &Loop{
-		Store: past, term: t, length: length, minute: now.Unix() / 60, window: now.Unix() / length, nodesTaken: now, regionsTaken: now,
+		Store: past, term: t, number: t.Number, length: length, minute: now.Unix() / 60, window: now.Unix() / length, nodesTaken: now, regionsTaken: now,
 	}
 }
 
@@ -55,6 +59,7 @@ func (l *Loop) Run(ctx context.Context) {
 		if !control.Pause(ctx, now.Truncate(samplePeriod).Add(samplePeriod).Sub(now)) {
 			return
 		}
+		l.watchAsked()
 		l.samples.add(l.term.Tracker.SampleRegions(l.samples.regions))
 		if err := errors.Join(l.count(ctx), l.record(ctx, time.Now())); err != nil && ctx.Err() == nil {
 			l.term.Log.Warn("the load of the regions could not be recorded", "error", err)

@@ -24,7 +24,7 @@ const unknown = -1
 // write adds a record of this term to the store.
 func (l *Loop) write(r *peerpb.LoadRecord) {
 	l.written++
-	r.Number = l.term.Number<<32 | l.written
+	r.Number = l.number<<32 | l.written
 	l.apply(r)
 }
 
@@ -62,7 +62,7 @@ func (l *Loop) recordRegions(ctx context.Context, at int64, tables map[metasrv.T
 		for _, r := range regions {
 			p := load.Unknown
 			if r.reported {
-				p = load.Pack(perSecond(float64(r.rcus), float64(r.wcus), taken))
+				p = load.Pack(perSecond(r.rcus, r.wcus, taken))
 			}
 			part.Loads = binary.LittleEndian.AppendUint32(part.Loads, uint32(p))
 		}

@@ -80,7 +80,7 @@ func (t *table) resize(regions int) {
 
 // served has the capacity units that a region has served since the last call of takeRegions.
 type served struct {
-	rcus, wcus uint64
+	rcus, wcus float64
 	// reported says that a node with a replica has sent reports.
 	reported bool
 }
@@ -131,7 +131,7 @@ func (l *Loop) takeRegions(ctx context.Context, view state.View) (tables map[met
 			}
 			if number := int(u.Region.Number()); number < len(regions) {
 				r := &regions[number]
-				r.rcus, r.wcus, r.reported = r.rcus+uint64(u.RCUs), max(r.wcus, uint64(u.WCUs)), true
+				r.rcus, r.wcus, r.reported = r.rcus+float64(u.RCUs), max(r.wcus, float64(u.WCUs)), true
 			}
 		}
 		registered = append(registered, registeredNode{node, len(units) > 0})

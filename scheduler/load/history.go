@@ -60,6 +60,12 @@ func (h *History) Refresh(l Load) {
 	approach(&h.read.present, l.Read, presentWeight)
 }
 
+// Raise makes the present load at least as high as a load.
+func (h *History) Raise(l Load) {
+	h.write.present = newHalf(max(h.write.present.float(), l.Write))
+	h.read.present = newHalf(max(h.read.present.float(), l.Read))
+}
+
 // fill lets the history begin as if the load had always been x.
 func (t *track) fill(x half) {
 	t.present = x

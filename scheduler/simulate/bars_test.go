@@ -9,10 +9,9 @@ import (
 	"testing"
 
 	"github.com/metasrv/metasrv/internal/seed"
-	"github.com/metasrv/metasrv/scheduler/balance"
 )
 
-func balanced(s *Scenario) *Result { return Play(s, new(balance.Planner).Decide) }
+func balanced(s *Scenario) *Result { return PlayProduction(s) }
 
 // average returns the mean figures of some results.
 func average(results []*Result) (f Figures) {

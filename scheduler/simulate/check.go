@@ -25,10 +25,27 @@ func (s *Scenario) check() error {
 		return fmt.Errorf("copy_mbps is %g; it must be above 0", s.CopyMBps)
 	case s.CopyCost < 0:
 		return fmt.Errorf("copy_cost is %g; it can't be negative", s.CopyCost)
+	case s.LeadCost < 0:
+		return fmt.Errorf("lead_cost is %g; it can't be negative", s.LeadCost)
+	case s.Noise < 0 || s.Noise > 1:
+		return fmt.Errorf("noise is %g; it must be from 0 to 1, such as 0.1 for 10 %%", s.Noise)
 	}
 	for i, n := range s.Nodes {
-		if n.Capacity <= 0 {
+		switch {
+		case n.Capacity <= 0:
 			return fmt.Errorf("nodes[%d].capacity is %g; it must be above 0", i, n.Capacity)
+		case n.BaseCPU < 0 || n.BaseCPU >= 1:
+			return fmt.Errorf("nodes[%d].base_cpu is %g; it must be from 0 to below 1, such as 0.1 for 10 %%", i, n.BaseCPU)
+		case n.DiskMB < 0:
+			return fmt.Errorf("nodes[%d].disk_mb is %g; it can't be negative", i, n.DiskMB)
+		}
+	}
+	for i, r := range s.Rules {
+		switch {
+		case len(r.Require)+len(r.Forbid) == 0 && r.Spread == "":
+			return fmt.Errorf("rules[%d] needs require, forbid or spread", i)
+		case r.Leaders && r.Spread != "":
+			return fmt.Errorf("rules[%d] has leaders and spread, but a region has only one leader", i)
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.Series)) {
@@ -79,20 +96,36 @@ func (s *Scenario) checkEvents() error {
 	if !slices.Contains(live, true) {
 		return fmt.Errorf("nodes has no node that is there at the beginning")
 	}
+	back := map[int]int64{} // the ends of restarts
 	for _, e := range byTime(s.Events) {
+		for node, at := range back {
+			if at <= e.At {
+				live[node] = true
+				delete(back, node)
+			}
+		}
 		switch {
 		case e.At < 0:
 			return fmt.Errorf("an event is at %d; the scenario begins at 0", e.At)
 		case e.Node < 0 || e.Node >= len(s.Nodes):
 			return fmt.Errorf("the event at %d has node %d; there are nodes 0 to %d", e.At, e.Node, len(s.Nodes)-1)
+		case e.Kind != EventSlow && back[e.Node] > 0:
+			return fmt.Errorf("the event at %d has node %d, which restarts until %d", e.At, e.Node, back[e.Node])
+		case e.Kind == EventRestart && !live[e.Node]:
+			return fmt.Errorf("the event at %d restarts node %d, which is not there", e.At, e.Node)
+		case e.Kind == EventRestart && e.For <= 0:
+			return fmt.Errorf("the event at %d restarts a node for %d seconds; for must be above 0", e.At, e.For)
 		case e.Kind == EventAdd && live[e.Node]:
 			return fmt.Errorf("the event at %d adds node %d, which is there", e.At, e.Node)
 		case e.Kind == EventLose && !live[e.Node]:
 			return fmt.Errorf("the event at %d loses node %d, which is not there", e.At, e.Node)
 		case e.Kind == EventSlow && e.Factor <= 0:
 			return fmt.Errorf("the event at %d has the factor %g; it must be above 0", e.At, e.Factor)
-		case e.Kind != EventAdd && e.Kind != EventLose && e.Kind != EventSlow:
-			return fmt.Errorf("the event at %d has the kind %q; there are add, lose and slow", e.At, e.Kind)
+		case !slices.Contains([]string{EventAdd, EventLose, EventSlow, EventRestart}, e.Kind):
+			return fmt.Errorf("the event at %d has the kind %q; there are add, lose, slow and restart", e.At, e.Kind)
+		}
+		if e.Kind == EventRestart {
+			back[e.Node] = e.At + e.For
 		}
 		if e.Kind != EventSlow {
 			live[e.Node] = e.Kind == EventAdd

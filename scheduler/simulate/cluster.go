@@ -16,6 +16,12 @@ type cluster struct {
 	capacity []float64
 	// loads are the loads of the regions in this step.
 	loads []Load
+	// served has what each node counts in this step.
+	served []Load
+	// starts counts the restarts of each node. back has the times at which restarting nodes are
+	// back.
+	starts []uint64
+	back   map[int]int64
 	// copies are the copies in progress.
 	copies []copying
 	// elected are the leaders that take over after this step.
@@ -32,16 +38,20 @@ func newCluster(s *Scenario) *cluster {
 	c := &cluster{
 		scenario: s, capacity: make([]float64, len(s.Nodes)), loads: make([]Load, len(s.Regions)),
 		busy: make([]bool, len(s.Regions)), ends: make([]int, len(s.Nodes)),
+		served: make([]Load, len(s.Nodes)), starts: make([]uint64, len(s.Nodes)), back: map[int]int64{},
 	}
 	for i, n := range s.Nodes {
-		c.known.Nodes = append(c.known.Nodes, balance.Node{ID: uint64(i), Live: !n.Absent, Capacity: n.Capacity, Speed: 1})
+		c.known.Nodes = append(c.known.Nodes, balance.Node{ID: uint64(i), Live: !n.Absent, Capacity: n.Capacity, Speed: 1, Labels: n.Labels, DiskMB: n.DiskMB})
 		c.capacity[i] = n.Capacity
 	}
-	histories := make([]load.History, len(s.Regions))
-	for i, r := range s.Regions {
+	for _, r := range s.Rules {
+		c.known.Rules = append(c.known.Rules, balance.Rule{Name: r.Name, Leaders: r.Leaders, Require: r.Require, Forbid: r.Forbid, Spread: r.Spread})
+	}
+	unknown := new(load.History)
+	for _, r := range s.Regions {
 		c.known.Regions = append(c.known.Regions, balance.Region{
 			Table: r.Table, Replicas: slices.Clone(r.Replicas), FollowerReads: r.FollowerReads, MB: r.MB,
-			Moved: longAgo, Led: longAgo, History: &histories[i],
+			Moved: longAgo, Led: longAgo, History: unknown, Rules: s.rulesOf(r.Table),
 		})
 	}
 	return c
@@ -53,27 +63,34 @@ const longAgo = -1 << 40
 // serve calculates the utilisation of each node in this step. It also compares what the regions
 // load a node with what the node measures.
 func (c *cluster) serve() {
-	served := make([]float64, len(c.known.Nodes))
+	clear(c.served)
+	// cost is the load that no node counts.
+	cost, used := make([]float64, len(c.known.Nodes)), make([]float64, len(c.known.Nodes))
 	for i := range c.known.Regions {
 		r := &c.known.Regions[i]
 		for k, n := range r.Replicas {
-			served[n] += c.loads[i].Write + c.loads[i].Read*r.ReadShare(k)
+			c.served[n].Write += c.loads[i].Write
+			c.served[n].Read += c.loads[i].Read * r.ReadShare(k)
+			used[n] += r.MB
+		}
+		if len(r.Replicas) > 1 {
+			cost[r.Replicas[0]] += c.scenario.LeadCost * c.loads[i].Write
 		}
 	}
-	cost := make([]float64, len(c.known.Nodes))
 	for _, p := range c.copies {
 		cost[p.source] += c.scenario.CopyCost * c.rate(p)
 		cost[p.To] += c.scenario.CopyCost * c.rate(p)
 	}
 	for i := range c.known.Nodes {
 		n := &c.known.Nodes[i]
-		n.Utilisation = 0
+		served := c.served[i].Write + c.served[i].Read
+		n.Utilisation, n.DiskUsedMB = 0, used[i]
 		if n.Live {
-			n.Utilisation = (served[i] + cost[i]) / c.capacity[i]
+			n.Utilisation = (served + cost[i]) / c.capacity[i]
 		}
 		// The policy doesn't know what copies cost.
 		if c.ends[i] == 0 && n.Utilisation > 0 {
-			n.Speed = served[i] / n.Capacity / n.Utilisation
+			n.Speed = served / n.Capacity / n.Utilisation
 		}
 	}
 }
@@ -103,6 +120,8 @@ func (c *cluster) happen(e Event, at int64) []balance.Decision {
 		c.capacity[e.Node] = c.scenario.Nodes[e.Node].Capacity * e.Factor
 	case EventLose:
 		return c.lose(e.Node, at)
+	case EventRestart:
+		return c.restart(e, at)
 	}
 	return nil
 }

@@ -2,7 +2,8 @@
 //
 // A scenario says which nodes and regions there are, how the load of each region changes, and what
 // happens to the nodes. Read reads it from a file. Play runs it step by step and returns the
-// decisions of the policy with the figures that they led to.
+// decisions of the policy with the figures that they led to. PlayProduction does so with the
+// scheduler of the metasrv leader.
 //
 // Each step has this order:
 //
@@ -11,6 +12,6 @@
 //  3. The policy sees the loads up to this step, and decides.
 //  4. Copies go on. A finished copy, or a new leader, counts from the next step on.
 //
-// The result depends on the scenario and on the policy only. The package knows no wall clock and no
-// random numbers.
+// The result depends on the scenario and on the policy only. The package knows no wall clock, and
+// its noise has a fixed seed.
 package simulate

@@ -47,7 +47,7 @@ func (g *gauge) figures(s *Scenario) Figures {
 	f.CV = mean(g.cv)
 	f.Settle = g.evenAfter(s, 0)
 	for _, e := range byTime(s.Events) {
-		if e.Kind != EventSlow && e.At < s.Duration {
+		if (e.Kind == EventAdd || e.Kind == EventLose) && e.At < s.Duration {
 			f.AfterEvent = g.evenAfter(s, e.At)
 			break
 		}

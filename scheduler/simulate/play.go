@@ -1,9 +1,6 @@
 package simulate
 
-import (
-	"github.com/metasrv/metasrv/scheduler/balance"
-	"github.com/metasrv/metasrv/scheduler/load"
-)
+import "github.com/metasrv/metasrv/scheduler/balance"
 
 // Policy returns what is to change at a time. It must not change the cluster.
 type Policy func(at int64, c *balance.Cluster) []balance.Decision
@@ -15,19 +12,25 @@ type Result struct {
 	Log []Entry
 	// Utilisation has each node in each step. A node that is not there has NaN.
 	Utilisation [][]float32
+	// SetBack says why a policy of the scheduler could only advise from some time on, or is "".
+	SetBack string
 }
 
-// Play runs a scenario with a policy. Without a policy, nothing moves.
+// Play runs a scenario with a policy that sees the cluster as it is. Without a policy, nothing
+// moves.
 func Play(s *Scenario, policy Policy) *Result {
-	p := &play{cluster: newCluster(s), curves: newLoads(s), policy: policy, window: newWindow(len(s.Regions)), gauge: newGauge()}
-	for at := -s.History / s.Step * s.Step; at < 0; at += s.Step {
-		p.curves.at(at, p.loads)
-		p.remember(at)
-	}
-	for at := int64(0); at < s.Duration; at += s.Step {
-		p.step(at)
-	}
-	return &Result{Figures: p.gauge.figures(s), Log: p.log, Utilisation: p.gauge.utilisation}
+	return newPlay(s).run(policy, nil)
+}
+
+// PlayProduction runs a scenario with the scheduler of the metasrv leader, with its default
+// settings. The scheduler estimates capacities and speeds from what the nodes report.
+func PlayProduction(s *Scenario) *Result {
+	p := newPlay(s)
+	p.memory.unit = unitOf(s)
+	live := newProduction(p)
+	r := p.run(live.decide, live.observe)
+	r.SetBack = live.scheduler.SetBack()
+	return r
 }
 
 // play is a scenario that is being played.
@@ -36,13 +39,37 @@ type play struct {
 
 	curves loads
 	policy Policy
-	window window
+	memory *memory
 	gauge  gauge
 	log    []Entry
 }
 
+func newPlay(s *Scenario) *play {
+	return &play{cluster: newCluster(s), curves: newLoads(s), memory: newMemory(s), gauge: newGauge()}
+}
+
+// run plays the history, and then the scenario. Unless observe is nil, it is called in each step of
+// the history.
+func (p *play) run(policy Policy, observe func(at int64)) *Result {
+	s := p.scenario
+	p.policy = policy
+	for at := -s.History / s.Step * s.Step; at < 0 && policy != nil; at += s.Step {
+		p.curves.at(at, p.loads)
+		p.memory.add(at, s.Step, p.loads, p.known.Regions)
+		if observe != nil {
+			p.serve()
+			observe(at)
+		}
+	}
+	for at := int64(0); at < s.Duration; at += s.Step {
+		p.step(at)
+	}
+	return &Result{Figures: p.gauge.figures(s), Log: p.log, Utilisation: p.gauge.utilisation}
+}
+
 func (p *play) step(at int64) {
 	p.curves.at(at, p.loads)
+	p.comeBack(at)
 	for _, e := range p.scenario.Events {
 		if at-p.scenario.Step < e.At && e.At <= at {
 			p.record(at, p.happen(e, at)...)
@@ -50,9 +77,9 @@ func (p *play) step(at int64) {
 	}
 	p.serve()
 	p.gauge.read(p.known.Nodes)
-	p.remember(at)
 	p.record(at, p.rebuild(at)...)
 	if p.policy != nil {
+		p.memory.add(at, p.scenario.Step, p.loads, p.known.Regions)
 		p.known.Pending = p.pending()
 		for _, d := range p.policy(at, &p.known) {
 			p.decide(at, d)
@@ -82,23 +109,3 @@ func (p *play) decide(at int64, d balance.Decision) {
 		r.Led = at
 	}
 }
-
-// remember adds the loads of a step to the histories of the regions.
-func (p *play) remember(at int64) {
-	p.window.add(p.loads)
-	end := at + p.scenario.Step
-	past := floor(at, load.Window) + load.Window
-	if past > end {
-		return
-	}
-	for i := range p.known.Regions {
-		mean := p.window.mean(i)
-		for w := past; w <= end; w += load.Window {
-			p.known.Regions[i].History.Observe(w, mean)
-		}
-	}
-	p.window.clear()
-}
-
-// floor returns the largest multiple of unit that is not above t.
-func floor(t, unit int64) int64 { return t - (t%unit+unit)%unit }

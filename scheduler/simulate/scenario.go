@@ -1,5 +1,7 @@
 package simulate
 
+import "slices"
+
 // Scenario is a cluster with its load over time. Times are in seconds, and 0 is the time of the
 // first step. Nodes, regions and tables are named by their positions, which begin at 0.
 type Scenario struct {
@@ -53,6 +55,16 @@ type Rule struct {
 	Tables []int `json:"tables,omitempty"`
 }
 
+// rulesOf returns the positions of the rules that are about a table.
+func (s *Scenario) rulesOf(table int) (positions []int) {
+	for i, r := range s.Rules {
+		if len(r.Tables) == 0 || slices.Contains(r.Tables, table) {
+			positions = append(positions, i)
+		}
+	}
+	return positions
+}
+
 // Region is a region of a scenario.
 type Region struct {
 	Table int `json:"table"`
@@ -90,6 +102,9 @@ const (
 	EventLose = "lose"
 	// EventSlow changes the capacity of a node to its first capacity × Factor. Nobody is told.
 	EventSlow = "slow"
+	// EventRestart takes a node away for the time For. After more than 10 minutes it returns
+	// without replicas.
+	EventRestart = "restart"
 )
 
 // Event is something that happens to a node.
@@ -98,4 +113,5 @@ type Event struct {
 	Kind   string  `json:"kind"`
 	Node   int     `json:"node"`
 	Factor float64 `json:"factor,omitempty"`
+	For    int64   `json:"for,omitempty"`
 }

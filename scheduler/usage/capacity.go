@@ -115,6 +115,29 @@ func CapacitiesOf(nodes []Datanode) Capacities {
 	return c
 }
 
+// AtLeast raises estimated and unknown capacities, so that their mean is at least a load. nodes are
+// those of CapacitiesOf.
+func (c *Capacities) AtLeast(least float64, nodes []Datanode) {
+	sum, count := 0.0, 0.0
+	for i, n := range nodes {
+		if !n.Absent {
+			sum, count = sum+c.Of[i], count+1
+		}
+	}
+	if c.Basis == Reported || sum >= least*count {
+		return
+	}
+	for i, n := range nodes {
+		switch {
+		case n.Absent:
+		case sum == 0:
+			c.Of[i] = least
+		default:
+			c.Of[i] *= least * count / sum
+		}
+	}
+}
+
 // Load returns a load in read units.
 func (c *Capacities) Load(reads, writes float32) float64 {
 	return float64(reads) + c.WriteWeight*float64(writes)
@@ -129,7 +152,7 @@ func (c *Capacities) Pace(node int, m Measured) (pace float64, ok bool) {
 	return c.Load(m.Reads, m.Writes) / c.Of[node] / float64(m.CPU), true
 }
 
-// Speed is like Pace, but returns 1 at most.
+// Speed is like Pace, but returns 1 at most. Speeds also allows for the CPU usage of other work.
 func (c *Capacities) Speed(node int, m Measured) (speed float64, ok bool) {
 	pace, ok := c.Pace(node, m)
 	return min(1, pace), ok

@@ -40,7 +40,7 @@ func NewSamples(keep time.Duration) *Samples {
 // from and to each node.
 func (u *Samples) Add(now time.Time, statuses []heartbeat.NodeStatus, copies map[metasrv.NodeID]int) {
 	for id, samples := range u.of {
-		first := slices.IndexFunc(samples, func(s sample) bool { return now.Sub(s.at) < u.keep })
+		first := slices.IndexFunc(samples, func(s sample) bool { return now.Sub(s.at).Abs() < u.keep })
 		if first < 0 {
 			delete(u.of, id)
 			continue
@@ -61,9 +61,20 @@ func (u *Samples) Add(now time.Time, statuses []heartbeat.NodeStatus, copies map
 // Mean returns the mean of the samples of a node, and whether there are any. If undisturbed is
 // true, it leaves out the samples with copies.
 func (u *Samples) Mean(id metasrv.NodeID, undisturbed bool) (mean Measured, ok bool) {
+	return u.mean(id, func(s *sample) bool { return !undisturbed || !s.copying })
+}
+
+// Since returns the mean of the samples of a node that were taken after a time.
+func (u *Samples) Since(id metasrv.NodeID, after time.Time) Measured {
+	mean, _ := u.mean(id, func(s *sample) bool { return s.at.After(after) })
+	return mean
+}
+
+func (u *Samples) mean(id metasrv.NodeID, counts func(*sample) bool) (mean Measured, ok bool) {
 	n := float32(0)
-	for _, s := range u.of[id] {
-		if undisturbed && s.copying {
+	for i := range u.of[id] {
+		s := &u.of[id][i]
+		if !counts(s) {
 			continue
 		}
 		n++

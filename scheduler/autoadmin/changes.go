@@ -1,0 +1,81 @@
+package autoadmin
+
+import (
+	"time"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/procedure"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+// change is a kind of change of a region. Each kind counts as the ones before it too, because a
+// replica that moves may lead.
+type change int
+
+const (
+	transfer change = iota
+	move
+	manualMove
+)
+
+// changeOf returns what a decision changes.
+func changeOf(d *metasrvpb.Decision) change {
+	if d.Kind == metasrvpb.DecisionKind_DECISION_KIND_MOVE_REPLICA {
+		return move
+	}
+	return transfer
+}
+
+// changeBy returns what a procedure changes.
+func changeBy(spec *storagepb.ProcedureSpec) change {
+	switch {
+	case spec.Kind == metasrvpb.ProcedureKind_PROCEDURE_KIND_TRANSFER_LEADER:
+		return transfer
+	case spec.Automatic || spec.ParentId != 0:
+		return move
+	}
+	return manualMove
+}
+
+// changes has the times of the last changes of a region.
+type changes struct{ led, moved, manual time.Time }
+
+// lastChanges has the last changes of regions.
+type lastChanges map[metasrv.RegionID]changes
+
+// add records a change of a region.
+func (c lastChanges) add(now time.Time, region uint64, kind change, endedMs int64) {
+	id, at := metasrv.RegionID(region), time.UnixMilli(endedMs)
+	if isFuture(endedMs, now) {
+		return
+	}
+	last := c[id]
+	for _, t := range []*time.Time{transfer: &last.led, move: &last.moved, manualMove: &last.manual}[:kind+1] {
+		if at.After(*t) {
+			*t = at
+		}
+	}
+	c[id] = last
+}
+
+// isFuture reports whether a time comes from a clock that was ahead. Nothing rests because of it.
+func isFuture(unixMs int64, now time.Time) bool { return time.UnixMilli(unixMs).Sub(now) > time.Minute }
+
+// remember records the changes that procedures have made, also those of people and repairs.
+func (l *Loop) remember(m *moment) error {
+	for id, last := range l.changed {
+		if isFuture(last.led.UnixMilli(), m.now) {
+			delete(l.changed, id)
+		}
+	}
+	for r, err := range procedure.Ended(m.view) {
+		if err != nil {
+			return err
+		}
+		if r.State == metasrvpb.ProcedureState_PROCEDURE_STATE_DONE && r.Spec.RegionId != 0 {
+			l.changed.add(m.now, r.Spec.RegionId, changeBy(r.Spec), r.EndedWallMs)
+		}
+	}
+	return nil
+}

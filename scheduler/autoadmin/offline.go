@@ -1,0 +1,140 @@
+package autoadmin
+
+import (
+	"iter"
+	"slices"
+	"time"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/heartbeat"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/scheduler/balance"
+	"github.com/metasrv/metasrv/scheduler/copies"
+	"github.com/metasrv/metasrv/scheduler/decision"
+	"github.com/metasrv/metasrv/scheduler/history"
+	"github.com/metasrv/metasrv/scheduler/load"
+)
+
+// Offline decides as a Loop with the default settings does. It gets the time and the cluster from
+// its caller, and keeps its decisions in memory. The simulator uses it.
+type Offline struct {
+	balancer
+	past      *history.Store
+	settings  decision.Settings
+	bandwidth copies.Bandwidth
+	// decisions has all decisions, the oldest first. open has those without an outcome.
+	decisions, open []*metasrvpb.Decision
+	// running has the procedures of the last round.
+	running []Procedure
+	setBack string
+}
+
+// Procedure is a copy of a region that is under way.
+type Procedure struct {
+	*storagepb.ProcedureRecord
+	// Leader is the node that leads the region.
+	Leader metasrv.NodeID
+}
+
+// Table is a table with its regions, by their numbers. Their replicas are positions of nodes. Only
+// Replicas, FollowerReads, Fixed and MB count.
+type Table struct {
+	ID      metasrv.TableID
+	Name    metasrv.TableName
+	Regions []balance.Region
+}
+
+// NewOffline returns an Offline whose term begins at a time.
+func NewOffline(past *history.Store, rules []*metasrvpb.PlacementRule, now time.Time) *Offline {
+	settings := decision.WithDefaults(&storagepb.SchedulerRecord{Settings: &metasrvpb.SchedulerSettings{Rules: rules}})
+	return &Offline{balancer: newBalancer(load.Window*time.Second, now), past: past, settings: settings}
+}
+
+// Observe is a round in which nothing may move. nodes are sorted by id.
+func (o *Offline) Observe(now time.Time, nodes []heartbeat.NodeStatus) { o.observe(now, nodes, nil) }
+
+// Round returns the decisions that begin now. A decision is done when its procedure isn't running
+// any more. tables are sorted by id.
+func (o *Offline) Round(now time.Time, nodes []heartbeat.NodeStatus, running []Procedure, tables iter.Seq[Table]) []*metasrvpb.Decision {
+	m := o.observe(now, nodes, running)
+	if _, policy, why, _ := o.measure(m, o.latest); why != "" {
+		o.setBack = "policy " + nameOf(policy) + " only advises: " + why
+		for _, p := range o.settings.Policies {
+			if p.Policy == policy {
+				p.Mode = metasrvpb.PolicyMode_POLICY_MODE_ADVISE
+			}
+		}
+	}
+	past := o.past.Lend()
+	defer past.Return()
+	blocked, forLoad := o.obstacles(m, past)
+	what := o.due(m, forLoad == "")
+	if blocked != "" || what == nothing {
+		return nil
+	}
+	budget := copies.New(o.settings.SchedulerSettings, &o.bandwidth, now)
+	for _, p := range running {
+		budget.Add(p.Leader, metasrv.NodeID(p.Spec.TargetNodeId), 0)
+	}
+	lim, _ := o.limits(m, budget, o.latest) // latest has no errors
+	c := newCluster(m.nodes, m.Rules)
+	for t := range tables {
+		regions := c.addTable(t.ID, len(t.Regions), c.rules.Positions(t.Name), past.Table(t.ID))
+		for i, r := range t.Regions {
+			regions[i].Replicas, regions[i].FollowerReads, regions[i].Fixed, regions[i].MB = r.Replicas, r.FollowerReads, r.Fixed, r.MB
+		}
+	}
+	_, a := o.decide(m, what, c, lim, past)
+	var begun []*metasrvpb.Decision
+	for _, d := range a.accepted {
+		d.DecisionId = uint64(len(o.decisions)) + 1
+		o.decisions, o.open = append(o.decisions, d), append(o.open, d)
+		if d.State == metasrvpb.DecisionState_DECISION_STATE_ADMITTED {
+			d.State, begun = metasrvpb.DecisionState_DECISION_STATE_RUNNING, append(begun, d)
+		}
+	}
+	return begun
+}
+
+// SetBack returns why a policy may only advise now, or "" if all have kept their promises.
+func (o *Offline) SetBack() string { return o.setBack }
+
+// observe ends what has ended, and returns what is known now.
+func (o *Offline) observe(now time.Time, nodes []heartbeat.NodeStatus, running []Procedure) *moment {
+	m, changing := newMoment(now, o.settings), map[uint64]bool{}
+	for _, p := range running {
+		m.procedures, changing[p.Spec.RegionId] = append(m.procedures, p.ProcedureRecord), true
+		m.sources[p.Leader]++
+	}
+	for _, p := range o.running {
+		if !changing[p.Spec.RegionId] {
+			o.changed.add(now, p.Spec.RegionId, changeBy(p.Spec), now.UnixMilli())
+		}
+	}
+	o.running = running
+	o.open = slices.DeleteFunc(o.open, func(d *metasrvpb.Decision) bool {
+		switch {
+		case d.State == metasrvpb.DecisionState_DECISION_STATE_RUNNING && !changing[d.RegionId]:
+			d.State = metasrvpb.DecisionState_DECISION_STATE_DONE
+		case outlived(d, now) != "":
+			d.State = metasrvpb.DecisionState_DECISION_STATE_EXPIRED
+		default:
+			m.addOpen(d)
+			return false
+		}
+		d.EndedAtMs = now.UnixMilli()
+		return true
+	})
+	o.assess(m, nodes)
+	return m
+}
+
+// latest yields the decisions, the latest first.
+func (o *Offline) latest(yield func(*metasrvpb.Decision, error) bool) {
+	for _, d := range slices.Backward(o.decisions) {
+		if !yield(d, nil) {
+			return
+		}
+	}
+}

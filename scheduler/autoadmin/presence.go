@@ -1,0 +1,45 @@
+package autoadmin
+
+import "time"
+
+const (
+	// steadyAfter is the time after its last return from which on a datanode counts as steady.
+	steadyAfter = time.Hour
+	// A datanode is left alone for flapRest after its third return in a row. The time doubles with
+	// each further return, up to 16 times.
+	flapsFrom = 3
+	flapRest  = 2 * time.Minute
+)
+
+// presence says how a datanode has come and gone in this term.
+type presence struct {
+	// seen says that the node has taken part, and away that it has stopped to.
+	seen, away  bool
+	incarnation uint64
+	// returned is when the node last came back. returns counts how often it has in a row.
+	returned time.Time
+	returns  int
+	// hot is when the node was last in need of relief.
+	hot time.Time
+}
+
+// follow notes whether a node takes part. While settled is false, a node that has never taken part
+// may only be unheard.
+func (p *presence) follow(now time.Time, present, settled bool, incarnation uint64) {
+	if !present {
+		p.away = p.seen || settled
+		return
+	}
+	if p.away || p.seen && incarnation != p.incarnation {
+		if now.Sub(p.returned) >= steadyAfter {
+			p.returns = 0
+		}
+		p.returned, p.returns = now, p.returns+1
+	}
+	p.seen, p.away, p.incarnation = true, false, incarnation
+}
+
+// flaps reports whether the node has returned so often that it would only lose again what it gets.
+func (p *presence) flaps(now time.Time) bool {
+	return p.returns >= flapsFrom && now.Sub(p.returned) < flapRest<<min(p.returns-flapsFrom, 4)
+}

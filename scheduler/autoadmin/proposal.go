@@ -1,0 +1,104 @@
+package autoadmin
+
+import (
+	"math"
+	"slices"
+
+	"github.com/metasrv/metasrv"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/scheduler/balance"
+)
+
+// proposal is a change that a plan wants.
+type proposal struct {
+	decision *metasrvpb.Decision
+	// size is the size of a replica in bytes, and source the node that would send it.
+	size   uint64
+	source metasrv.NodeID
+	// urgent says that the change relieves a full disk or corrects a violation.
+	urgent bool
+}
+
+// addPending adds the changes that are under way, and the proposals that wait for a review. While a
+// node needs relief at once, proposals don't count, because nobody may ever approve them.
+func (c *cluster) addPending(m *moment) {
+	relief := m.relieves() && slices.ContainsFunc(m.nodes, func(n balance.Node) bool { return n.Hot() || n.Full() })
+	busy := map[int]bool{}
+	add := func(op string, region uint64, from, to uint64) {
+		i := c.region(metasrv.RegionID(region))
+		if i < 0 || busy[i] {
+			return
+		}
+		busy[i], c.Regions[i].Fixed = true, true
+		if op != "" {
+			c.Pending = append(c.Pending, balance.Decision{Op: op, Region: i, From: c.node(metasrv.NodeID(from)), To: c.node(metasrv.NodeID(to))})
+		}
+	}
+	for _, r := range m.procedures {
+		add(operations[r.Spec.Kind], r.Spec.RegionId, r.Spec.NodeId, r.Spec.TargetNodeId)
+	}
+	for id := range m.advice {
+		if i := c.region(id); i >= 0 {
+			c.Pending = append(c.Pending, balance.Decision{Op: balance.Split, Region: i})
+		}
+	}
+	for _, d := range m.open {
+		if relief && d.State == metasrvpb.DecisionState_DECISION_STATE_PROPOSED {
+			continue
+		}
+		op := balance.Move
+		if d.Kind == metasrvpb.DecisionKind_DECISION_KIND_TRANSFER_LEADER {
+			op = balance.Lead
+		}
+		add(op, d.RegionId, d.FromNodeId, d.ToNodeId)
+	}
+}
+
+// operations has the change that a procedure makes to a region, if it places replicas.
+var operations = map[metasrvpb.ProcedureKind]string{
+	metasrvpb.ProcedureKind_PROCEDURE_KIND_MIGRATE_REGION:  balance.Move,
+	metasrvpb.ProcedureKind_PROCEDURE_KIND_TRANSFER_LEADER: balance.Lead,
+	metasrvpb.ProcedureKind_PROCEDURE_KIND_ADD_REPLICA:     balance.Add,
+}
+
+// proposal returns a decision in the form of the protocol.
+func (c *cluster) proposal(m *moment, d balance.Decision) proposal {
+	id := c.regionID(d.Region)
+	p := &metasrvpb.Decision{
+		Policy: policyOf[d.Policy], Kind: kindOf(d.Op), RegionId: uint64(id),
+		FromNodeId: c.Nodes[d.From].ID, ToNodeId: c.Nodes[d.To].ID, Reason: d.Why, DecidedAtMs: m.now.UnixMilli(),
+	}
+	nodes := slices.Clone(c.Nodes)
+	if from := &nodes[d.From]; d.Policy == balance.PolicyBalance && from.Hot() && m.relieves() && m.on(p.Policy) {
+		p.Policy, from.Utilisation = metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RELIEF, max(from.Utilisation, from.Recent)
+	}
+	p.Before = balanceOf(nodes, d.From, d.To)
+	// The plan rests on forecasts. What it changes is expected of the measured load.
+	nodes[d.From].Utilisation = math.Max(0, nodes[d.From].Utilisation+d.After.From-d.Before.From)
+	nodes[d.To].Utilisation = math.Max(0, nodes[d.To].Utilisation+d.After.To-d.Before.To)
+	p.Expected = balanceOf(nodes, d.From, d.To)
+	for _, o := range d.Others {
+		p.Alternatives = append(p.Alternatives, &metasrvpb.Alternative{
+			Kind: kindOf(o.Op), RegionId: uint64(c.regionID(o.Region)), FromNodeId: c.Nodes[o.From].ID, ToNodeId: c.Nodes[o.To].ID, Gain: o.Worth,
+		})
+	}
+	r := &c.Regions[d.Region]
+	return proposal{decision: p, size: uint64(r.MB * 1e6), source: metasrv.NodeID(c.Nodes[r.Replicas[0]].ID), urgent: d.Policy != balance.PolicyBalance}
+}
+
+func kindOf(op string) metasrvpb.DecisionKind {
+	switch op {
+	case balance.Lead:
+		return metasrvpb.DecisionKind_DECISION_KIND_TRANSFER_LEADER
+	case balance.Split:
+		return metasrvpb.DecisionKind_DECISION_KIND_SPLIT_REGION
+	}
+	return metasrvpb.DecisionKind_DECISION_KIND_MOVE_REPLICA
+}
+
+var policyOf = map[string]metasrvpb.SchedulerPolicy{
+	balance.PolicyBalance: metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_BALANCE,
+	balance.PolicyRelief:  metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RELIEF,
+	balance.PolicyRules:   metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RULES,
+	balance.PolicySplit:   metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_SPLIT,
+}

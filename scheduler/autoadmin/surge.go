@@ -1,0 +1,66 @@
+package autoadmin
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/scheduler/balance"
+	"github.com/metasrv/metasrv/scheduler/history"
+)
+
+const (
+	// surgeWindows is the number of windows after which the histories show most of a new load.
+	surgeWindows = 6
+	// The busiest watchedRegions of the hottest watchedNodes are watched.
+	watchedNodes, watchedRegions = 10, 200
+)
+
+// raiseSurges lets a plan expect the load of the last minutes where that is higher than the history
+// says. A history follows a new load within 40 minutes, which is too late for a node that is nearly
+// fully used. This is only for the regions of nodes that were hot lately, and for those that have
+// left them. So short peaks elsewhere move nothing.
+func (b *balancer) raiseSurges(m *moment, c *cluster, past history.Lent) {
+	since, surges := m.now.Add(-surgeWindows*b.window), make([]bool, len(c.Nodes))
+	for i, n := range m.nodes {
+		surges[i] = b.presence[metasrv.NodeID(n.ID)].hot.After(since)
+	}
+	if !slices.Contains(surges, true) {
+		return
+	}
+	for i := range c.Regions {
+		r := &c.Regions[i]
+		if r.Led <= since.Unix() && !slices.ContainsFunc(r.Replicas, func(n int) bool { return surges[n] }) {
+			continue
+		}
+		if recent, known := past.Recent(c.regionID(i), m.now); known && r.History.Begun() {
+			raised := *r.History
+			raised.Raise(recent)
+			r.History = &raised
+		}
+	}
+}
+
+// watchHotNodes has the minutes of the busiest regions of hot nodes recorded. In a large cluster,
+// a region that was idle until now has none.
+func (l *Loop) watchHotNodes(m *moment) {
+	hot := slices.DeleteFunc(slices.Clone(m.nodes), func(n balance.Node) bool { return !n.Hot() })
+	if len(hot) == 0 || m.now.Sub(l.watched) < watchPeriod {
+		return
+	}
+	l.watched = m.now
+	slices.SortFunc(hot, func(a, b balance.Node) int { return cmp.Compare(b.Recent, a.Recent) })
+	var regions []metasrv.RegionID
+	var reports []heartbeat.RegionReport
+	for _, n := range hot[:min(len(hot), watchedNodes)] {
+		reports = l.Tracker.AppendRegions(reports[:0], metasrv.NodeID(n.ID))
+		slices.SortFunc(reports, func(a, b heartbeat.RegionReport) int {
+			return cmp.Compare(m.Load(float32(b.RCUs), float32(b.WCUs)), m.Load(float32(a.RCUs), float32(a.WCUs)))
+		})
+		for _, r := range reports[:min(len(reports), watchedRegions)] {
+			regions = append(regions, r.Region)
+		}
+	}
+	l.history.Watch(regions)
+}

@@ -1,0 +1,91 @@
+package simulate
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/scheduler/balance"
+	"github.com/metasrv/metasrv/scheduler/history"
+)
+
+// cycle is a time after which the hours and the samples of a history are at the same places again,
+// in seconds. The time 0 of a scenario is a multiple of it, so policies can use either time.
+const cycle = 91 * 24 * hour
+
+// memory has the histories of the regions, in the store that a member has.
+type memory struct {
+	store    *history.Store
+	recorder *history.Offline
+	// zero is the time 0 of the scenario, in Unix seconds.
+	zero int64
+	// unit is the number of capacity units in a load of 1.
+	unit float64
+	// numbers has the numbers of the scenario's tables, sorted. tables has the regions of each. The
+	// first table has the id metasrv.FirstTableID.
+	numbers []int
+	tables  [][]int
+	// ids has the id of each region.
+	ids []metasrv.RegionID
+}
+
+func newMemory(s *Scenario) *memory {
+	m := &memory{store: history.NewStore(), unit: 1, zero: (s.History/cycle + 200) * cycle, ids: make([]metasrv.RegionID, len(s.Regions))}
+	byNumber, sizes := map[int][]int{}, map[metasrv.TableID]int{}
+	for i, r := range s.Regions {
+		byNumber[r.Table] = append(byNumber[r.Table], i)
+	}
+	m.numbers = slices.Sorted(maps.Keys(byNumber))
+	for k, number := range m.numbers {
+		m.tables, sizes[tableID(k)] = append(m.tables, byNumber[number]), len(byNumber[number])
+		for n, i := range byNumber[number] {
+			m.ids[i] = metasrv.NewRegionID(tableID(k), uint32(n)) //nolint:gosec // it is a position
+		}
+	}
+	m.recorder = history.NewOffline(m.store, sizes)
+	return m
+}
+
+func tableID(position int) metasrv.TableID {
+	return metasrv.FirstTableID + metasrv.TableID(position) //nolint:gosec // it is a position
+}
+
+// unitOf returns the number of capacity units that a load of 1 stands for. Nodes state their
+// capacities as whole numbers, so small ones are multiplied.
+func unitOf(s *Scenario) float64 {
+	unit := 1.0
+	for _, n := range s.Nodes {
+		for n.Capacity*unit < 100 {
+			unit *= 10
+		}
+	}
+	return unit
+}
+
+// region returns the position of a region in the scenario.
+func (m *memory) region(id metasrv.RegionID) int {
+	return m.tables[id.Table()-metasrv.FirstTableID][id.Number()]
+}
+
+// time returns a time of the scenario.
+func (m *memory) time(at int64) time.Time { return time.Unix(m.zero+at, 0) }
+
+// add adds the loads of a step, and gives the regions their new histories.
+func (m *memory) add(at, step int64, loads []Load, regions []balance.Region) {
+	ended := m.recorder.Add(m.zero+at, m.zero+at+step, func(id metasrv.RegionID) heartbeat.Rates {
+		l := loads[m.region(id)]
+		return heartbeat.Rates{RCUs: l.Read * m.unit, WCUs: l.Write * m.unit}
+	})
+	if !ended {
+		return
+	}
+	past := m.store.Lend()
+	defer past.Return()
+	for k, table := range m.tables {
+		for n, h := range past.Table(tableID(k)) {
+			regions[table[n]].History = h
+		}
+	}
+}

@@ -1,0 +1,120 @@
+package simulate
+
+import (
+	"math"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/heartbeat"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/scheduler/autoadmin"
+	"github.com/metasrv/metasrv/scheduler/balance"
+)
+
+// production has the scheduler of the metasrv leader decide. The scheduler gets what heartbeats
+// would tell it, and nothing else.
+type production struct {
+	*play
+	scheduler *autoadmin.Offline
+	// records has the registration of each node.
+	records []*storagepb.NodeRecord
+	noise   *rand.Rand
+}
+
+func newProduction(p *play) *production {
+	var rules []*metasrvpb.PlacementRule
+	for _, r := range p.scenario.Rules {
+		names := []*metasrvpb.TableName{nil}
+		if len(r.Tables) > 0 {
+			names = nil
+		}
+		for _, table := range r.Tables {
+			names = append(names, &metasrvpb.TableName{TableName: strconv.Itoa(table)})
+		}
+		for _, name := range names {
+			rules = append(rules, &metasrvpb.PlacementRule{
+				Name: r.Name, TableName: name, Leaders: r.Leaders, Require: r.Require, Forbid: r.Forbid, Spread: r.Spread,
+			})
+		}
+	}
+	live := &production{play: p, scheduler: autoadmin.NewOffline(p.memory.store, rules, p.memory.time(-p.scenario.History))}
+	live.noise = rand.New(rand.NewPCG(1, 1)) //nolint:gosec // the same scenario has the same noise
+	for _, n := range p.scenario.Nodes {
+		capacity := &metasrvpb.Capacity{DiskBytes: uint64(n.DiskMB * 1e6)}
+		if !n.Unstated {
+			capacity.RcusPerSecond = uint64(math.Round(n.Capacity * p.memory.unit))
+			capacity.WcusPerSecond = capacity.RcusPerSecond
+		}
+		live.records = append(live.records, &storagepb.NodeRecord{Info: &metasrvpb.NodeInfo{KeepsLeases: true, Labels: n.Labels, Capacity: capacity}})
+	}
+	return live
+}
+
+// heartbeats returns what the nodes report in this step.
+func (p *production) heartbeats() []heartbeat.NodeStatus {
+	all := make([]heartbeat.NodeStatus, len(p.records))
+	for i, n := range p.known.Nodes {
+		s := &all[i]
+		s.ID, s.Record, s.State = metasrv.NodeID(n.ID), p.records[i], metasrvpb.NodeState_NODE_STATE_UNSPECIFIED
+		if !n.Live {
+			continue
+		}
+		s.Record.Incarnation = p.starts[i]
+		cpu := (p.scenario.Nodes[i].BaseCPU + n.Utilisation) * (1 + p.scenario.Noise*p.noise.NormFloat64())
+		s.State, s.Heard = metasrvpb.NodeState_NODE_STATE_LIVE, true
+		s.Stat = &metasrvpb.NodeStat{CpuUsage: min(max(cpu, 0), 1), DiskUsedBytes: uint64(n.DiskUsedMB * 1e6)}
+		s.Rates = heartbeat.Rates{RCUs: p.served[i].Read * p.memory.unit, WCUs: p.served[i].Write * p.memory.unit}
+		s.ReadLoad = s.Rates.RCUs
+	}
+	return all
+}
+
+// observe lets the scheduler see a step before the time 0.
+func (p *production) observe(at int64) {
+	p.scheduler.Observe(p.memory.time(at+p.scenario.Step), p.heartbeats())
+}
+
+// decide is a Policy. The scheduler's time is the end of the step, because it has seen its loads.
+func (p *production) decide(at int64, _ *balance.Cluster) (decided []balance.Decision) {
+	var running []autoadmin.Procedure
+	for _, c := range p.copies {
+		spec := &storagepb.ProcedureSpec{
+			Kind: metasrvpb.ProcedureKind_PROCEDURE_KIND_MIGRATE_REGION, Automatic: true,
+			RegionId: uint64(p.memory.ids[c.Region]), NodeId: p.known.Nodes[c.source].ID, TargetNodeId: p.known.Nodes[c.To].ID,
+		}
+		if c.Op == balance.Add {
+			spec.Kind = metasrvpb.ProcedureKind_PROCEDURE_KIND_ADD_REPLICA
+		}
+		running = append(running, autoadmin.Procedure{
+			ProcedureRecord: &storagepb.ProcedureRecord{Id: spec.RegionId, Spec: spec}, Leader: metasrv.NodeID(spec.NodeId),
+		})
+	}
+	for _, d := range p.scheduler.Round(p.memory.time(at+p.scenario.Step), p.heartbeats(), running, p.tables) {
+		op := balance.Move
+		if d.Kind == metasrvpb.DecisionKind_DECISION_KIND_TRANSFER_LEADER {
+			op = balance.Lead
+		}
+		from, to := int(d.FromNodeId), int(d.ToNodeId) //nolint:gosec // they are positions
+		decided = append(decided, balance.Decision{Op: op, Region: p.memory.region(metasrv.RegionID(d.RegionId)), From: from, To: to, Why: d.Reason})
+	}
+	return decided
+}
+
+// tables yields the tables with their regions as they are now.
+func (p *production) tables(yield func(autoadmin.Table) bool) {
+	var regions []balance.Region
+	for k, positions := range p.memory.tables {
+		regions = regions[:0]
+		for _, i := range positions {
+			r := p.known.Regions[i]
+			r.Fixed = len(r.Replicas) == 0 || slices.ContainsFunc(p.lost, func(l loss) bool { return l.region == i })
+			regions = append(regions, r)
+		}
+		if !yield(autoadmin.Table{ID: tableID(k), Name: metasrv.TableName{Table: strconv.Itoa(p.memory.numbers[k])}, Regions: regions}) {
+			return
+		}
+	}
+}

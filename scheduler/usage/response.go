@@ -1,0 +1,74 @@
+package usage
+
+import "math"
+
+const (
+	// usualBase is the CPU usage without load that is assumed at first, and baseDoubt its standard
+	// deviation. So datanodes with the same constant load may differ by 16 % of their processors.
+	usualBase, baseDoubt = 0.05, 0.08
+	largestBase          = 0.5
+	// slopeDoubt is the standard deviation of the first slope, which is 1.
+	slopeDoubt = 3
+	leastSlope = 0.02
+	// baseDrift and slopeDrift are the standard deviations by which both change in a period. That
+	// of the slope is relative.
+	baseDrift, slopeDrift = 0.0003, 0.002
+	// saturated is the CPU usage from which on more load doesn't show.
+	saturated = 0.97
+	// surpriseWeight is the weight of a period in the mean error.
+	surpriseWeight = 0.25
+)
+
+// response is a Kalman filter for the line on which the CPU usage of a datanode rises with its
+// load: base + slope × load ÷ capacity. A constant load doesn't tell base and slope apart, and the
+// filter knows that.
+type response struct {
+	base, slope float64
+	// baseVariance, slopeVariance and covariance say how uncertain both are.
+	baseVariance, slopeVariance, covariance float64
+	// surprise is the mean error of the last periods. If it is large, the speed has changed.
+	surprise float64
+}
+
+func newResponse() response {
+	return response{base: usualBase, slope: 1, baseVariance: baseDoubt * baseDoubt, slopeVariance: slopeDoubt * slopeDoubt}
+}
+
+// doubt returns the standard deviation of the slope.
+func (r *response) doubt() float64 { return math.Sqrt(max(0, r.slopeVariance)) }
+
+// rescale keeps the line when the capacity changes by a factor.
+func (r *response) rescale(factor float64) {
+	r.slope, r.covariance, r.slopeVariance = r.slope*factor, r.covariance*factor, r.slopeVariance*factor*factor
+}
+
+// observe adds the mean load of a period, relative to the capacity, with the mean CPU usage.
+func (r *response) observe(load, cpu float64) {
+	expected := r.base + r.slope*load
+	miss := cpu - expected
+	if cpu >= saturated && miss < 0 {
+		return
+	}
+	noise := 0.015 + 0.07*min(1, expected)
+	r.baseVariance += baseDrift * baseDrift
+	r.slopeVariance += slopeDrift * slopeDrift * r.slope * r.slope
+	if r.surprise += (miss - r.surprise) * surpriseWeight; math.Abs(r.surprise) > 1.5*noise {
+		// Nearly without load, the cause is other work.
+		jump := r.surprise * r.surprise
+		if r.slope*load < baseDoubt {
+			r.baseVariance += jump
+		} else {
+			r.slopeVariance += jump / (load * load)
+		}
+		r.surprise = 0
+	}
+	ofBase, ofSlope := r.baseVariance+load*r.covariance, r.covariance+load*r.slopeVariance
+	total := ofBase + load*ofSlope + noise*noise
+	r.base, r.slope = r.base+miss*ofBase/total, r.slope+miss*ofSlope/total
+	r.baseVariance -= ofBase * ofBase / total
+	r.covariance -= ofBase * ofSlope / total
+	r.slopeVariance -= ofSlope * ofSlope / total
+
+	base := min(max(r.base, 0), largestBase)
+	r.base, r.slope = base, max(leastSlope, r.slope+(base-r.base)*r.covariance/r.baseVariance)
+}
