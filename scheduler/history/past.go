@@ -60,6 +60,11 @@ func (s *Store) pastOf(id metasrv.TableID, now time.Time) []RegionPast {
 				past = hourly
 			}
 		}
+		// The present load is more exact than the few minutes of a young table.
+		if h := t.histories[i]; h.Begun() && (len(past.Means) == 0 || t.observed-t.since < hour) {
+			past = RegionPast{Region: region, Step: sampleStep, Length: load.Window}
+			past.add(t.observed-load.Window, h.Present())
+		}
 		if len(past.Means) > 0 {
 			regions = append(regions, past)
 		}

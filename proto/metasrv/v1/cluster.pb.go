@@ -3854,7 +3854,8 @@ func (x *ListLoadsResponse) GetNextPageToken() string {
 }
 
 // RegionLoads has the past load of a region: each hour of the last week if they are known, and
-// otherwise means of 10 minutes, 130 minutes apart.
+// otherwise means of 10 minutes, 130 minutes apart. A region without a longer past has one mean,
+// which is its present load.
 type RegionLoads struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	RegionId uint64                 `protobuf:"varint,1,opt,name=region_id,json=regionId,proto3" json:"region_id,omitempty"`
