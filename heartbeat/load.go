@@ -49,6 +49,12 @@ func (w readLoad) of(rcus, ccus uint64) uint64 {
 	return max(rcus, uint64(min(float64(w)*float64(ccus), math.MaxUint32)))
 }
 
+// ReadLoad returns the read load of a node with a capacity, from its rates of read units and of
+// compute units. The result is in read units per second, like NodeStatus.ReadLoad.
+func ReadLoad(c *metasrvpb.Capacity, rcus, ccus float64) float64 {
+	return max(rcus, float64(readLoadOf(c))*ccus)
+}
+
 // RegionUnits has the capacity units that one replica of a region has served.
 type RegionUnits struct {
 	Region metasrv.RegionID

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
@@ -22,8 +24,8 @@ func (a *app) scenarioCommand() *cobra.Command {
 		Long: `Writes the nodes, the regions and their load in the last days as a scenario. metactl simulate then shows what a policy
 would have made of it. A FILE that ends with .gz is gzipped. Without FILE, the scenario goes to the standard output.
 
-The scenario has no names. The last day is played, and the policy knows the days before it. Nodes that have not told their
-capacity get one by which the busiest of them was 70 % used in its busiest hour.`,
+The last day is played, and the policy knows the days before it. Loads and capacities are in read units, as the scheduler
+computes them. The scenario has the labels of the nodes and the placement rules, but no names of tables and no addresses.`,
 		Example: `  metactl scenario record own.json.gz
   metactl simulate own.json.gz`,
 		Args: args(cobra.MaximumNArgs(1), "at most one FILE"),
@@ -50,24 +52,21 @@ const scenarioPage = 1000
 
 // recordScenario writes the scenario. It reads the regions and their loads in pages.
 func (a *app) recordScenario(ctx context.Context, c *client.Client, w io.Writer) error {
-	listed, err := inTime(ctx, a.timeout, func(ctx context.Context) (*metasrvpb.ListNodesResponse, error) {
-		return c.ListNodes(ctx, &metasrvpb.ListNodesRequest{Header: a.header(), Role: metasrvpb.NodeRole_NODE_ROLE_DATANODE})
-	})
+	nodes, err := a.recordNodes(ctx, c)
 	if err != nil {
 		return err
 	}
-	positions, capacities := map[uint64]int{}, make([]float64, len(listed.Nodes))
-	for i, n := range listed.Nodes {
-		capacity := n.GetInfo().GetCapacity()
-		positions[n.GetPeer().GetId()] = i
-		capacities[i] = float64(capacity.GetRcusPerSecond() + capacity.GetWcusPerSecond())
+	rules, err := a.recordRules(ctx, c)
+	if err != nil {
+		return err
 	}
+	positions := nodes.Positions()
 	loads := &loadPages{fetch: func(token string) (*metasrvpb.ListLoadsResponse, error) {
 		return inTime(ctx, a.timeout, func(ctx context.Context) (*metasrvpb.ListLoadsResponse, error) {
 			return c.Cluster().ListLoads(ctx, &metasrvpb.ListLoadsRequest{Header: a.header(), Limit: scenarioPage, PageToken: token})
 		})
 	}}
-	recorder := simulate.NewRecorder(w, len(capacities))
+	recorder := simulate.NewRecorder(w, len(positions))
 	for token, first := "", true; first || token != ""; first = false {
 		page, err := inTime(ctx, a.timeout, func(ctx context.Context) (*metasrvpb.ListRegionsResponse, error) {
 			return c.Cluster().ListRegions(ctx, &metasrvpb.ListRegionsRequest{Header: a.header(), Limit: scenarioPage, PageToken: token})
@@ -85,12 +84,40 @@ func (a *app) recordScenario(ctx context.Context, c *client.Client, w io.Writer)
 				return err
 			}
 			past.Start, past.Step, past.Length = known.GetStartMs()/1000, int64(known.GetStepMs()/1000), int64(known.GetLengthMs()/1000) //nolint:gosec // a week
-			past.Read, past.Write = known.GetRcusPerSecond(), known.GetWcusPerSecond()
+			past.Read, past.Write = known.GetRcusPerSecond(), nodes.Weigh(known.GetWcusPerSecond())
 			recorder.Add(past)
+			rules.Add(past.Table, r.TableName)
 		}
 		token = page.NextPageToken
 	}
-	return recorder.End("recorded "+time.Now().UTC().Format(time.DateOnly), capacities)
+	return recorder.Finish(simulate.Recorded{Name: "recorded " + time.Now().UTC().Format(time.DateOnly), Nodes: nodes.Nodes(), Rules: rules.Rules()})
+}
+
+// recordNodes reads the datanodes.
+func (a *app) recordNodes(ctx context.Context, c *client.Client) (*simulate.RecordedNodes, error) {
+	listed, err := inTime(ctx, a.timeout, func(ctx context.Context) (*metasrvpb.ListNodesResponse, error) {
+		return c.ListNodes(ctx, &metasrvpb.ListNodesRequest{Header: a.header(), Role: metasrvpb.NodeRole_NODE_ROLE_DATANODE})
+	})
+	if err != nil {
+		return nil, err
+	}
+	return simulate.RecordNodes(listed.Nodes, func(node uint64) ([]*metasrvpb.LoadInterval, error) {
+		past, err := inTime(ctx, a.timeout, func(ctx context.Context) (*metasrvpb.GetLoadResponse, error) {
+			return c.Cluster().GetLoad(ctx, &metasrvpb.GetLoadRequest{Header: a.header(), Subject: &metasrvpb.GetLoadRequest_NodeId{NodeId: node}})
+		})
+		return past.GetMinutes(), err
+	})
+}
+
+// recordRules reads the placement rules. A cluster without a scheduler has none.
+func (a *app) recordRules(ctx context.Context, c *client.Client) (*simulate.RecordedRules, error) {
+	resp, err := inTime(ctx, a.timeout, func(ctx context.Context) (*metasrvpb.GetSchedulerResponse, error) {
+		return c.Scheduler().GetScheduler(ctx, &metasrvpb.GetSchedulerRequest{Header: a.header()})
+	})
+	if err != nil && !errors.Is(err, metasrv.ErrClusterVersion) && status.Code(err) != codes.Unimplemented {
+		return nil, err
+	}
+	return simulate.RecordRules(resp.GetSettings().GetRules()), nil
 }
 
 // pastOfRegion returns a region without its load. positions has the positions of the nodes.

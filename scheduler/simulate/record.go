@@ -20,6 +20,8 @@ type Recorder struct {
 	first, last int64
 	// loads has the load of each node in each hour since 1970.
 	loads []map[int64]float64
+	// filled says of each node that it has a replica.
+	filled []bool
 }
 
 // RegionPast is the past of a region with its present place.
@@ -29,7 +31,7 @@ type RegionPast struct {
 	// Start is the beginning of the first mean, in Unix seconds. Step is the time from one mean to
 	// the next, and Length is the time of each mean. Both are in seconds.
 	Start, Step, Length int64
-	// Write and Read have the mean loads. They have the same length.
+	// Write and Read have the mean loads, in the unit of the capacities. They have the same length.
 	Write, Read []float32
 }
 
@@ -41,7 +43,7 @@ type recorded struct {
 
 // NewRecorder returns a recorder for a cluster with a number of nodes.
 func NewRecorder(w io.Writer, nodes int) *Recorder {
-	r := &Recorder{w: bufio.NewWriter(w), first: math.MaxInt64, loads: make([]map[int64]float64, nodes)}
+	r := &Recorder{w: bufio.NewWriter(w), first: math.MaxInt64, loads: make([]map[int64]float64, nodes), filled: make([]bool, nodes)}
 	for i := range r.loads {
 		r.loads[i] = map[int64]float64{}
 	}
@@ -59,6 +61,9 @@ func (r *Recorder) Add(p RegionPast) {
 		r.first, r.last = min(r.first, p.Start), max(r.last, p.Start+(n-1)*p.Step+p.Length)
 		region.Write, region.Read = r.addSeries(p.Step, p.Write), r.addSeries(p.Step, p.Read)
 		r.addLoads(p)
+	}
+	for _, node := range p.Replicas {
+		r.filled[node] = true
 	}
 	r.regions = append(r.regions, region)
 }
@@ -113,6 +118,9 @@ const (
 	// recordedDay is the part of the past that is played, if so much is known. The policy knows the
 	// time before it.
 	recordedDay = 24 * 3600
+	// recordedLeast is the shortest history and the shortest duration. A shorter past is repeated,
+	// because a policy needs some load windows to act.
+	recordedLeast = 3600
 	// recordedUse is the utilisation in the busiest hour of a cluster without known capacities.
 	recordedUse = 0.7
 	// manyRegions is the number of regions from which the steps are longer.
@@ -122,27 +130,44 @@ const (
 // ErrNoPast means that no load is known.
 var ErrNoPast = errors.New("no load is known yet")
 
-// End writes the rest of the scenario. capacities has the capacity of each node, or 0 if it isn't
-// known. Such nodes get a capacity by which the busiest of them was 70 % used in its busiest hour.
+// Recorded is what a scenario has of a cluster besides its regions.
+type Recorded struct {
+	Name string
+	// Nodes has each node. A capacity of 0 is unknown. Such nodes get a capacity by which the
+	// busiest of them was 70 % used in its busiest hour. A node with a replica is never absent.
+	Nodes []Node
+	Rules []Rule
+}
+
+// End is like Finish, for nodes of which only the capacities are known.
 func (r *Recorder) End(name string, capacities []float64) error {
+	c := Recorded{Name: name}
+	for _, capacity := range capacities {
+		c.Nodes = append(c.Nodes, Node{Capacity: capacity})
+	}
+	return r.Finish(c)
+}
+
+// Finish writes the rest of the scenario. It returns ErrNoPast if no region has a load.
+func (r *Recorder) Finish(c Recorded) error {
 	if r.last == 0 {
 		return ErrNoPast
 	}
 	busiest := 0.0
 	for i, hours := range r.loads {
 		for _, l := range hours {
-			if capacities[i] == 0 {
+			if c.Nodes[i].Capacity == 0 {
 				busiest = max(busiest, l)
 			}
 		}
 	}
-	s := Scenario{Name: name, Step: 60, CopyMBps: 50, CopyCost: 0.6}
+	s := Scenario{Name: c.Name, Step: 60, CopyMBps: 50, CopyCost: 0.6}
 	if len(r.regions) > manyRegions {
 		s.Step = 600
 	}
-	s.Duration = max(s.Step, min(recordedDay, (r.last-r.first)/2)/s.Step*s.Step)
+	s.Duration = max(recordedLeast, min(recordedDay, (r.last-r.first)/2)/s.Step*s.Step)
 	begin := r.last - s.Duration
-	s.History = max(0, begin-r.first) / s.Step * s.Step
+	s.History = max(recordedLeast, begin-r.first) / s.Step * s.Step
 	r.print("},\n")
 	for _, field := range []struct {
 		name  string
@@ -152,12 +177,16 @@ func (r *Recorder) End(name string, capacities []float64) error {
 	} {
 		r.json(field.value, `"`+field.name+`":`, ",\n")
 	}
+	if len(c.Rules) > 0 {
+		r.json(c.Rules, `"rules":`, ",\n")
+	}
 	r.print(`"nodes":[`)
-	for i, c := range capacities {
-		if c == 0 {
-			c = max(1, busiest/recordedUse)
+	for i, n := range c.Nodes {
+		if n.Capacity == 0 {
+			n.Capacity = max(1, busiest/recordedUse)
 		}
-		r.json(Node{Capacity: c}, separator(i), "")
+		n.Absent = n.Absent && !r.filled[i]
+		r.json(n, separator(i), "")
 	}
 	r.print("],\n\"regions\":[")
 	for i, region := range r.regions {
