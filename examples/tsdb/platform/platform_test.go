@@ -54,13 +54,16 @@ func (f *fakeDatanodes) remove(_ context.Context, id uint64, _ string) error {
 
 // startMetasrv starts a member that sends its advice to a platform, and that asks for certificates
 // and roles. It also returns the client of an admin.
-func startMetasrv(t *testing.T, platform string, ca *certstest.CA) (*server.Server, *client.Client) {
+func startMetasrv(t *testing.T, platform string, ca *certstest.CA, changes ...func(*server.Config)) (*server.Server, *client.Client) {
 	t.Helper()
 	cfg := server.Default()
 	cfg.TLS, cfg.Auth = ca.Member("m1"), true
 	cfg.NodeID, cfg.DataDir, cfg.Logger = "m1", t.TempDir(), slog.New(slog.DiscardHandler)
 	cfg.GRPCAddr, cfg.RaftAddr, cfg.HTTPAddr = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
 	cfg.PlatformURL, cfg.PlatformSecretFile = platform, writeSecret(t)
+	for _, change := range changes {
+		change(&cfg)
+	}
 	m, err := server.Start(cfg)
 	if err != nil {
 		t.Fatal(err)
@@ -98,7 +101,8 @@ func decide(kind metasrvpb.DecisionKind, node uint64) *metasrvpb.Decision {
 }
 
 // removal returns an accepted decision to remove a datanode. metasrv sends no removal until it has
-// a history of loads, so the test must call sendRemoval.
+// a history of loads, so the test must call sendRemoval. TestRemovalIsDelivered waits for the
+// history.
 func removal(node uint64) *metasrvpb.Decision {
 	d := decide(metasrvpb.DecisionKind_DECISION_KIND_REMOVE_NODE, node)
 	d.State, d.StartedAtMs = metasrvpb.DecisionState_DECISION_STATE_RUNNING, d.DecidedAtMs
