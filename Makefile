@@ -249,7 +249,7 @@ run: build ## Run a cluster that follows its load until Ctrl-C (LOAD=1 puts load
 fleet: build ## Check in some minutes that a cluster grows with its load from three datanodes to five, and shrinks again
 	@$(BIN)/demo $(BINARIES) -platform $(BIN)/platform -fleet $(if $(TLS),-tls)
 
-# Without DURATION it takes 5 minutes and a few seconds.
+# Without DURATION it takes five and a half minutes.
 .PHONY: balance
 balance: build ## Show for DURATION (such as 5m) how regions move by load between datanodes of unequal speed
 	@$(BIN)/balance $(BINARIES) $(if $(filter-out file,$(origin DURATION)),-duration $(DURATION))

@@ -74,7 +74,7 @@ func TestUsageTable(t *testing.T) {
 		if i >= 10 {
 			used = []float64{0.4, 0.4}
 		}
-		u.add(start.Add(time.Duration(i)*time.Second), nodesUsing(used...))
+		u.add(start.Add(time.Duration(i)*time.Second), nodesUsing(used...), utilisation)
 	}
 	const want = `DATANODE       SPEED    before     after
 1                0.1      20 %      40 %
@@ -107,9 +107,9 @@ func TestSpreadMustFall(t *testing.T) {
 		{"more uneven", []float64{0.1, 0.7}, "and 0.75 after that"},
 	} {
 		var u usages
-		u.add(start, nodesUsing(0.2, 0.6))
+		u.add(start, nodesUsing(0.2, 0.6), utilisation)
 		if c.used != nil {
-			u.add(start.Add(10*time.Second), nodesUsing(c.used...))
+			u.add(start.Add(10*time.Second), nodesUsing(c.used...), utilisation)
 		}
 		err := u.checkSpread(before, moment{"balanced", seconds(10, 20)})
 		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {

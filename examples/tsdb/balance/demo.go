@@ -44,8 +44,10 @@ type demo struct {
 	cluster *local.Cluster
 	client  *client.Client
 	load    *load
-	usages  usages
 	changes changes
+	replay  replay
+	// usages has the utilisation of the datanodes, and served has their load alone.
+	usages, served usages
 }
 
 // run starts the cluster, shows how its load is balanced, and ends it.
@@ -57,6 +59,7 @@ func (d *demo) run(ctx context.Context) (err error) {
 	if d.cluster, err = local.New(dir, d.bin, local.Size{Members: 1, Datanodes: len(speeds), Frontends: 1}); err != nil {
 		return err
 	}
+	d.replay = replay{metactl: runner(d.bin.Metactl), dir: dir}
 	d.out.Print("data and logs in %s (removed at the end)", dir)
 	defer func() {
 		if d.client != nil {
@@ -159,11 +162,18 @@ func (d *demo) balance(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if err := d.replay.record(ctx, d.cluster.Endpoints()[0]); err != nil {
+		return err
+	}
 	if err := d.allow(ctx, metasrvpb.PolicyMode_POLICY_MODE_AUTO); err != nil {
 		return err
 	}
-	d.out.Print("metasrv may balance the load")
-	balanced, err := d.pass(ctx, d.duration*3/8)
+	d.out.Print("the cluster is recorded as a scenario, and metasrv may balance the load")
+	balancing, err := d.pass(ctx, d.duration*3/8)
+	if err != nil {
+		return err
+	}
+	balanced, err := d.hold(ctx)
 	if err != nil {
 		return err
 	}
@@ -176,9 +186,30 @@ func (d *demo) balance(ctx context.Context) error {
 	stop()
 	background.Wait()
 	d.out.Print("clients have stopped\n")
-	return d.report(before, []moment{
-		{"before", last(before)}, {"balanced", last(balanced)}, {"new hot table", span{changed.begin, changed.begin.Add(loadWindow)}}, {"in the end", last(changed)},
+	err = d.report(before, []moment{
+		{"before", last(before)}, {"balanced", balanced}, {"new hot table", span{changed.begin, changed.begin.Add(loadWindow)}}, {"in the end", last(changed)},
 	})
+	return errors.Join(err, d.reportReplay(ctx, phases{before, balancing, balanced}))
+}
+
+// hold lets time pass in which nothing moves, and returns it. A copy can keep a slow datanode busy
+// for seconds, which would hide how even the placement is.
+func (d *demo) hold(ctx context.Context) (span, error) {
+	if err := d.allow(ctx, metasrvpb.PolicyMode_POLICY_MODE_OFF); err != nil {
+		return span{}, err
+	}
+	if err := d.cluster.Wait(ctx, "the last move has ended", func() bool {
+		running, err := d.client.Cluster().ListProcedures(ctx, &metasrvpb.ListProceduresRequest{})
+		return err == nil && len(running.GetProcedures()) == 0
+	}); err != nil {
+		return span{}, err
+	}
+	d.out.Print("nothing may move for %s, in which the spread is measured", shown)
+	held, err := d.pass(ctx, shown)
+	if err != nil {
+		return held, err
+	}
+	return held, d.allow(ctx, metasrvpb.PolicyMode_POLICY_MODE_AUTO)
 }
 
 // last returns the last part of a span.
@@ -206,7 +237,8 @@ func (d *demo) watch(ctx context.Context) {
 	for sleep(ctx, time.Second) {
 		nodes, err := d.client.Cluster().ListNodes(ctx, &metasrvpb.ListNodesRequest{Role: metasrvpb.NodeRole_NODE_ROLE_DATANODE})
 		if err == nil {
-			d.usages.add(time.Now(), nodes.GetNodes())
+			d.usages.add(time.Now(), nodes.GetNodes(), utilisation)
+			d.served.add(time.Now(), nodes.GetNodes(), servedLoad)
 		}
 		decisions, err := d.client.Scheduler().ListDecisions(ctx, &metasrvpb.ListDecisionsRequest{})
 		if err == nil {
@@ -239,4 +271,15 @@ func (d *demo) report(before span, moments []moment) error {
 			"if other programs keep this machine busy, try again without them", quiet.p99, moving.p99)
 	}
 	return nil
+}
+
+// reportReplay prints the spreads of the cluster and of its replay. It returns an error if they
+// differ too much.
+func (d *demo) reportReplay(ctx context.Context, p phases) error {
+	spreads, err := d.replay.compare(ctx, &d.served, &d.usages, p)
+	if err != nil {
+		return err
+	}
+	d.out.Plain("Spread (CV) in the cluster, and in metactl simulate from the recorded scenario:\n\n" + comparisonTable(spreads) + "\n")
+	return checkReplay(spreads)
 }

@@ -58,18 +58,17 @@ func (l *load) run(ctx context.Context) {
 	var writing sync.WaitGroup
 	defer writing.Wait()
 	random := rand.New(rand.NewPCG(1, 2)) //nolint:gosec // spreads the load
-	// The distribution is Zipf's: the second table gets half as many rows as the first one.
-	tableRank, hostRank := rand.NewZipf(random, 1.1, 1, tables-1), rand.NewZipf(random, 1.1, 4, hosts-1)
-	next := time.Now()
+	writers, next := newWriters(), time.Now()
 	for {
 		next = next.Add(time.Duration(random.ExpFloat64() / l.perSecond * float64(time.Second)))
 		if !sleep(ctx, time.Until(next)) {
 			return
 		}
+		rank, host := writers.next()
 		l.mu.Lock()
-		table := (l.hottest + int(tableRank.Uint64())) % tables //nolint:gosec // small
+		table := (l.hottest + rank) % tables
 		l.mu.Unlock()
-		due, rows := next, lines(table, hostRank.Uint64(), time.Now())
+		due, rows := next, lines(table, host, time.Now())
 		writing.Go(func() {
 			err := l.write(context.WithoutCancel(ctx), rows)
 			l.written.add(due, time.Since(due), err)
@@ -78,7 +77,7 @@ func (l *load) run(ctx context.Context) {
 }
 
 // lines returns rows of a host as line protocol.
-func lines(table int, host uint64, at time.Time) string {
+func lines(table, host int, at time.Time) string {
 	var rows strings.Builder
 	for i := range writeRows {
 		fmt.Fprintf(&rows, "t%d,host=h%d busy=%d %d\n", table, host, i, at.Add(time.Duration(i)*time.Microsecond).UnixNano())

@@ -3,7 +3,8 @@
 // hottest one.
 //
 // It prints each decision of metasrv with its reason. In the end, it shows how evenly the datanodes
-// were used before and after, and how long the writes of clients took.
+// were used before and after, and how long the writes of clients took. It also records the uneven
+// cluster as a scenario, and checks that metactl simulate balances it as evenly as metasrv did.
 package main
 
 import (
@@ -32,7 +33,7 @@ func run(args []string, stdout, stderr io.Writer) int {
 	flags.StringVar(&d.bin.Metasrv, "metasrv", "", "path of the metasrv binary")
 	flags.StringVar(&d.bin.Metactl, "metactl", "", "path of the metactl binary")
 	flags.StringVar(&d.bin.TSDB, "tsdb", "", "path of the tsdb binary")
-	flags.DurationVar(&d.duration, "duration", 5*time.Minute, "how long clients write")
+	flags.DurationVar(&d.duration, "duration", 5*time.Minute, "how long clients write, besides half a minute in which the spread is measured")
 	flags.Float64Var(&d.writes, "writes", 80, "writes per second")
 	flags.BoolVar(&d.keep, "keep", false, "keep the folder with data and logs")
 	if err := flags.Parse(args); err != nil {

@@ -24,11 +24,20 @@ type usage struct {
 	nodes []float64
 }
 
-// add adds what the datanodes have reported.
-func (u *usages) add(at time.Time, nodes []*metasrvpb.Node) {
+// utilisation returns how busy a datanode is, as the scheduler defines it.
+func utilisation(n *metasrvpb.Node) float64 { return max(servedLoad(n), n.GetStat().GetCpuUsage()) }
+
+// servedLoad returns the load that a datanode serves, as a part of its stated capacity.
+func servedLoad(n *metasrvpb.Node) float64 {
+	c := n.GetInfo().GetCapacity()
+	return n.GetRcusPerSecond()/float64(max(1, c.GetRcusPerSecond())) + n.GetWcusPerSecond()/float64(max(1, c.GetWcusPerSecond()))
+}
+
+// add adds a figure of each datanode.
+func (u *usages) add(at time.Time, nodes []*metasrvpb.Node, figure func(*metasrvpb.Node) float64) {
 	now := usage{at: at}
 	for _, n := range nodes {
-		now.nodes = append(now.nodes, n.GetStat().GetCpuUsage())
+		now.nodes = append(now.nodes, figure(n))
 	}
 	u.mu.Lock()
 	defer u.mu.Unlock()

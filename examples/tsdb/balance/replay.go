@@ -1,0 +1,144 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"time"
+)
+
+const (
+	// stretch is how many times longer everything takes in the simulator, whose load window has
+	// the usual length.
+	stretch = 10 * time.Minute / loadWindow
+	// tolerance is the largest difference between a real spread and its replay.
+	tolerance = 0.05
+)
+
+// replay records a cluster with metactl, and plays the recording in the simulator.
+type replay struct {
+	// metactl runs metactl, and returns its output.
+	metactl func(ctx context.Context, args ...string) ([]byte, error)
+	// dir is the folder for scenarios.
+	dir string
+	// scenario has the fields of the recorded scenario, and step is its step.
+	scenario map[string]json.RawMessage
+	step     time.Duration
+}
+
+// runner returns a function that runs a program and returns its output.
+func runner(program string) func(context.Context, ...string) ([]byte, error) {
+	return func(ctx context.Context, args ...string) ([]byte, error) {
+		out, err := exec.CommandContext(ctx, program, args...).Output() //nolint:gosec // named by a flag
+		if exit, ok := errors.AsType[*exec.ExitError](err); ok {
+			err = fmt.Errorf("%s %s: %w: %s", filepath.Base(program), args[0], err, exit.Stderr)
+		}
+		return out, err
+	}
+}
+
+// record records the present placement and the loads.
+func (r *replay) record(ctx context.Context, endpoint string) error {
+	out, err := r.metactl(ctx, "scenario", "record", "--endpoints", endpoint)
+	if err != nil {
+		return err
+	}
+	var head struct{ Step int64 }
+	if err := errors.Join(json.Unmarshal(out, &r.scenario), json.Unmarshal(out, &head)); err != nil {
+		return fmt.Errorf("read the recorded scenario: %w", err)
+	}
+	r.step = time.Duration(head.Step) * time.Second
+	// The real spreads are measured while nothing is copied.
+	r.scenario["copy_cost"] = json.RawMessage("0")
+	return nil
+}
+
+// spread returns the spread after a policy has had some real time. The simulator prints the mean
+// since the beginning, so the scenario is played with and without the step after that time.
+func (r *replay) spread(ctx context.Context, policy string, after time.Duration) (float64, error) {
+	steps := int(after * stretch / r.step)
+	without, err := r.play(ctx, policy, steps)
+	if err != nil {
+		return 0, err
+	}
+	with, err := r.play(ctx, policy, steps+1)
+	return with - without, err
+}
+
+// play returns the sum of the spreads of the first steps.
+func (r *replay) play(ctx context.Context, policy string, steps int) (float64, error) {
+	if steps == 0 {
+		return 0, nil
+	}
+	r.scenario["duration"] = json.RawMessage(strconv.Itoa(steps * int(r.step.Seconds())))
+	content, err := json.Marshal(r.scenario)
+	if err != nil {
+		return 0, err
+	}
+	file := filepath.Join(r.dir, "scenario.json")
+	if err := os.WriteFile(file, content, 0o600); err != nil {
+		return 0, err
+	}
+	out, err := r.metactl(ctx, "simulate", file, "--policy", policy, "-o", "json")
+	if err != nil {
+		return 0, err
+	}
+	var figures struct{ Policies []struct{ CV float64 } }
+	if err := json.Unmarshal(out, &figures); err != nil || len(figures.Policies) != 1 {
+		return 0, fmt.Errorf("metactl simulate printed no figures of one policy: %s", out)
+	}
+	return figures.Policies[0].CV * float64(steps), nil
+}
+
+// comparison is a spread in the cluster and in its replay.
+type comparison struct {
+	name           string
+	real, replayed float64
+}
+
+// phases are the times of a run that are compared. The scenario is recorded at the end of before.
+// Replicas move only in balancing.
+type phases struct{ before, balancing, balanced span }
+
+// compare plays the recording, and returns two spreads:
+//
+//   - The spread of the served load before the balancing checks the recording.
+//   - The spread of the utilisation after as many load windows of balancing checks the policy. Each
+//     scheduler evens out the utilisation that it sees. In the cluster, that includes the CPU.
+func (r *replay) compare(ctx context.Context, served, used *usages, p phases) ([]comparison, error) {
+	still, err := r.spread(ctx, "none", 0)
+	if err != nil {
+		return nil, err
+	}
+	balanced, err := r.spread(ctx, "balance", p.balancing.end.Sub(p.balancing.begin))
+	return []comparison{
+		{"served load, before", spread(served.mean(last(p.before))), still},
+		{"utilisation, balanced", spread(used.mean(p.balanced)), balanced},
+	}, err
+}
+
+// comparisonTable returns the spreads as a table.
+func comparisonTable(all []comparison) string {
+	text := fmt.Sprintf("%-22s%10s%11s\n", "", "cluster", "simulator")
+	for _, c := range all {
+		text += fmt.Sprintf("%-22s%10.3f%11.3f\n", c.name, c.real, c.replayed)
+	}
+	return text
+}
+
+// checkReplay returns an error if a replayed spread is too far from the real one.
+func checkReplay(all []comparison) error {
+	for _, c := range all {
+		if !(math.Abs(c.real-c.replayed) <= tolerance) {
+			return fmt.Errorf("the spread (%s) is %.3f in the cluster and %.3f in the simulator, but they may differ by %g at most",
+				c.name, c.real, c.replayed, tolerance)
+		}
+	}
+	return nil
+}
