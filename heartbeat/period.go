@@ -1,7 +1,6 @@
 package heartbeat
 
 import (
-	"math"
 	"time"
 
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -82,14 +81,4 @@ func perSecond(count uint64, length time.Duration) float64 {
 		return 0
 	}
 	return float64(count) / length.Seconds()
-}
-
-// sanitize replaces gauges that are negative, infinite or not a number by 0, so that they can be
-// compared and added.
-func sanitize(stat *metasrvpb.NodeStat) {
-	for _, gauge := range []*float64{&stat.CpuUsage, &stat.Load, &stat.ReadIoRate, &stat.WriteIoRate} {
-		if math.IsNaN(*gauge) || math.IsInf(*gauge, 0) || *gauge < 0 {
-			*gauge = 0
-		}
-	}
 }

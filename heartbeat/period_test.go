@@ -64,14 +64,6 @@ func TestPerSecond(t *testing.T) {
 	}
 }
 
-func TestSanitize(t *testing.T) {
-	stat := &metasrvpb.NodeStat{CpuUsage: math.NaN(), Load: math.Inf(1), ReadIoRate: -1, WriteIoRate: 3}
-	sanitize(stat)
-	if stat.CpuUsage != 0 || stat.Load != 0 || stat.ReadIoRate != 0 || stat.WriteIoRate != 3 {
-		t.Errorf("got %v", stat)
-	}
-}
-
 func TestConfig(t *testing.T) {
 	if err := DefaultConfig().Validate(); err != nil {
 		t.Fatal(err)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"math"
+	"strconv"
 	"time"
 
 	"github.com/metasrv/metasrv"
@@ -130,7 +131,20 @@ func (c *screen) cleanGauges(stat, before *metasrvpb.NodeStat) (wrong string) {
 	if stat == nil {
 		return ""
 	}
-	sanitize(stat)
+	for _, gauge := range [...]struct {
+		name   string
+		value  *float64
+		before float64
+	}{
+		{"a load average", &stat.Load, before.GetLoad()},
+		{"a disk read rate", &stat.ReadIoRate, before.GetReadIoRate()},
+		{"a disk write rate", &stat.WriteIoRate, before.GetWriteIoRate()},
+	} {
+		if v := *gauge.value; !isWithin(v, math.MaxFloat64) {
+			*gauge.value = gauge.before
+			wrong = gauge.name + " of " + strconv.FormatFloat(v, 'g', -1, 64)
+		}
+	}
 	if n := stat.Queries; replaceAbove(&stat.Queries, maxQueries, before.GetQueries()) {
 		wrong = fmt.Sprintf("%d queries", n)
 	}
@@ -141,7 +155,7 @@ func (c *screen) cleanGauges(stat, before *metasrvpb.NodeStat) (wrong string) {
 	if n := stat.DiskUsedBytes; replaceAbove(&stat.DiskUsedBytes, overshoot*disk, before.GetDiskUsedBytes()) {
 		wrong = fmt.Sprintf("%d used bytes on the disk", n)
 	}
-	if stat.CpuUsage <= overshoot {
+	if isWithin(stat.CpuUsage, overshoot) {
 		stat.CpuUsage, c.wrongCPUs = min(stat.CpuUsage, 1), 0
 		return wrong
 	}
@@ -152,6 +166,9 @@ func (c *screen) cleanGauges(stat, before *metasrvpb.NodeStat) (wrong string) {
 	}
 	return wrong
 }
+
+// isWithin reports whether a gauge is from 0 to a limit. It returns false for NaN.
+func isWithin(value, limit float64) bool { return value >= 0 && value <= limit }
 
 // replaceAbove replaces a value that exceeds a limit, and reports whether it did.
 func replaceAbove[T uint32 | uint64](value *T, limit, by T) bool {

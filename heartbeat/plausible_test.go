@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/memory"
@@ -107,6 +109,26 @@ func TestOneWrongCounterIsDropped(t *testing.T) {
 					}
 				})
 			}
+		}
+	}
+}
+
+func TestGaugeThatIsNoQuantityIsDropped(t *testing.T) {
+	for name, set := range map[string]func(*metasrvpb.NodeStat, float64){
+		"CPU usage":    func(s *metasrvpb.NodeStat, v float64) { s.CpuUsage = v },
+		"load average": func(s *metasrvpb.NodeStat, v float64) { s.Load = v },
+		"read rate":    func(s *metasrvpb.NodeStat, v float64) { s.ReadIoRate = v },
+		"write rate":   func(s *metasrvpb.NodeStat, v float64) { s.WriteIoRate = v },
+	} {
+		for _, wrong := range []float64{math.NaN(), math.Inf(1), math.Inf(-1), -1} {
+			t.Run(fmt.Sprintf("%s/%g", name, wrong), func(t *testing.T) {
+				r := newReporter(t, nil)
+				before := r.send(3, 100, func(req *metasrvpb.HeartbeatRequest) { set(req.NodeStat, 0.5) }).Stat
+				after := r.send(1, 100, func(req *metasrvpb.HeartbeatRequest) { set(req.NodeStat, wrong) }).Stat
+				if !proto.Equal(before, after) || r.dropped() != 1 {
+					t.Errorf("%v follows %v, and %d reports were counted", after, before, r.dropped())
+				}
+			})
 		}
 	}
 }
