@@ -50,18 +50,22 @@ func NewPlacer(placed *observed.Counter, node state.Viewer) *Placer {
 func (p *Placer) place(
 	ctx context.Context, v state.View, t *control.Term, choose func(*candidates) (observed.Counts, error),
 ) (done func(revision uint64), err error) {
+	promised, err := observed.Promised(v)
+	if err != nil {
+		return nil, err
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	var chosen observed.Counts
 	err = p.placed.Use(ctx, max(v.Revision(), p.executed), func(counted observed.Counts, arrived observed.Arrived, nodes uint64) error {
-		kept, err := p.survey(t, counted, arrived, nodes)
+		kept, err := p.survey(t, counted, promised, arrived, nodes)
 		if err != nil {
 			return err
 		}
 		if chosen, err = choose(p.candidates); err != nil && kept {
 			// A missing node may have registered since the candidates were cached.
 			p.candidates = nil
-			if _, err := p.survey(t, counted, arrived, nodes); err != nil {
+			if _, err := p.survey(t, counted, promised, arrived, nodes); err != nil {
 				return err
 			}
 			chosen, err = choose(p.candidates)
@@ -81,8 +85,8 @@ func (p *Placer) place(
 }
 
 // survey updates the candidates. It returns true if they were collected for an earlier placement.
-// p.mu is held.
-func (p *Placer) survey(t *control.Term, counted observed.Counts, arrived observed.Arrived, nodes uint64) (kept bool, err error) {
+// promised has the reservations of moves that have just begun. p.mu is held.
+func (p *Placer) survey(t *control.Term, counted, promised observed.Counts, arrived observed.Arrived, nodes uint64) (kept bool, err error) {
 	now := time.Now()
 	if kept = p.candidates.serve(t.Tracker, nodes, now); !kept {
 		if p.candidates, err = gather(p.node.View(), t, counted, nodes, now); err != nil {
@@ -93,7 +97,7 @@ func (p *Placer) survey(t *control.Term, counted observed.Counts, arrived observ
 		load := &p.candidates.loads[i]
 		n, r := counted[uint64(load.ID)], p.reserved[uint64(load.ID)]
 		load.Replicas, load.Leaders = n.Replicas+r.Replicas, n.Leaders+r.Leaders
-		reserved := n.Reserved.Plus(r.Reserved)
+		reserved := n.Reserved.Plus(r.Reserved).Plus(promised[uint64(load.ID)].Reserved)
 		load.ReservedRCUs, load.ReservedWCUs = reserved.RCUs, reserved.WCUs
 		load.Arrived = arrived[uint64(load.ID)] + float64(r.Replicas)
 	}

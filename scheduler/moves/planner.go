@@ -21,6 +21,8 @@ type planner struct {
 	loop *Loop
 	// elector chooses region leaders. It is nil before the first choice.
 	elector *scheduler.Elector
+	// promised is the result of observed.Promised. It is nil before the first use.
+	promised observed.Counts
 	// repairWaits says that a repair of this round has to wait for the budget.
 	repairWaits bool
 	// ctx is the context of the request or round that uses the planner.

@@ -20,6 +20,12 @@ func (s *planner) loads(region *storagepb.RegionRecord, extra observed.Counts) (
 	if err != nil {
 		return nil, err
 	}
+	if s.promised == nil {
+		if s.promised, err = observed.Promised(s.View); err != nil {
+			return nil, err
+		}
+	}
+	count.Add(s.promised)
 	count.Add(extra)
 	var nodes []scheduler.NodeLoad
 	for _, status := range statuses {
