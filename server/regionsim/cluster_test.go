@@ -18,6 +18,7 @@ import (
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/heartbeat"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/machine"
 	"github.com/metasrv/metasrv/raftfsm/memnet"
 	"github.com/metasrv/metasrv/server"
@@ -50,6 +51,7 @@ type cluster struct {
 	latency time.Duration
 	// broken is the name of the guard that the datanodes lack, or "" for none.
 	broken string
+	constraints
 
 	// mu guards the fields below, the datanodes and their disks. It must not be held during a wait.
 	mu      sync.Mutex
@@ -71,6 +73,8 @@ type cluster struct {
 	leases []leaseSetting
 	// disks is the number of replaced disks.
 	disks int
+	// copyLimits has the limits of copies that metasrv has accepted, or nil.
+	copyLimits *metasrvpb.SchedulerLimits
 	// events is a log for people.
 	events []string
 }
@@ -80,7 +84,7 @@ func newCluster(ctx context.Context, t *testing.T, s *schedule) *cluster {
 	lease := leaseSetting{length: heartbeat.DefaultConfig().Lease, since: time.Now()}
 	c := &cluster{
 		t: t, ctx: ctx, began: time.Now(), quorum: newQuorum(cmp.Or(s.version, machine.EntryVersion)), timeouts: s.timeouts, loadWindow: s.loadWindow, latency: s.latency, broken: s.broken,
-		leases: []leaseSetting{lease}, severed: map[[2]uint64]bool{}, leading: make(chan struct{}, 1),
+		constraints: s.constraints, leases: []leaseSetting{lease}, severed: map[[2]uint64]bool{}, leading: make(chan struct{}, 1),
 	}
 	c.quorum.unknown = func(release string, field protoreflect.FullName) {
 		t.Errorf("seed %d: members of %s stop at %s", s.seed, release, field)
@@ -96,9 +100,8 @@ func newCluster(ctx context.Context, t *testing.T, s *schedule) *cluster {
 	}
 	for i, rate := range s.rates {
 		n := c.addNode(rate)
-		if n.released = s.releasedNodes; s.loadWindow > 0 {
-			metered(n)
-		}
+		n.released = s.releasedNodes
+		c.equip(n)
 		if i >= s.nodes {
 			inGroup(n)
 		}

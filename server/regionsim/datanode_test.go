@@ -71,6 +71,12 @@ type datanode struct {
 	disturbed time.Time
 	// busy is set while a fault restarts the node or keeps it down.
 	busy bool
+	// flawed is set once the node was disturbed or has failed. metasrv may then avoid it for long.
+	flawed bool
+	// spoil, if set, puts a wrong figure into each heartbeat. spoiled counts the heartbeats with
+	// such a figure that metasrv has answered.
+	spoil   func(*metasrvpb.HeartbeatRequest)
+	spoiled int
 }
 
 // addNode adds a machine with an empty disk.
@@ -89,6 +95,15 @@ func (c *cluster) node(id uint64) *datanode { return c.nodes[id-1] }
 
 // addr returns the address of the node's next process. c.mu is held.
 func (n *datanode) addr() string { return fmt.Sprintf("%s:%d", n.name, n.port) }
+
+// labels returns the node's labels. c.mu is held.
+func (n *datanode) labels() map[string]string {
+	labels := map[string]string{"side": fmt.Sprint(n.id % 2)}
+	if n.zone != "" {
+		labels["zone"] = n.zone
+	}
+	return labels
+}
 
 // process is one process of a datanode, from its start to its end.
 type process struct {
@@ -152,7 +167,7 @@ func (n *datanode) kill() {
 	c := n.c
 	c.mu.Lock()
 	p := n.process
-	n.process = nil
+	n.process, n.flawed = nil, true
 	c.mu.Unlock()
 	if p == nil {
 		return
@@ -237,14 +252,12 @@ func (p *process) connect() {
 		Peer: &metasrvpb.Peer{Id: p.n.id, Addr: p.addr},
 		NodeInfo: &metasrvpb.NodeInfo{
 			Role: metasrvpb.NodeRole_NODE_ROLE_DATANODE, StorageUuid: p.disk.storage, Group: p.n.group, Capacity: p.n.capacity,
-			Labels: map[string]string{"side": fmt.Sprint(p.n.id % 2)},
+			Labels: p.n.labels(),
 		},
 		Interval: time.Second, Collect: p.collect, OnInstruction: p.instruct, InstructionWorkers: 4, Keeper: p.keeper,
 		OnInSyncResult: p.inSyncResult,
 	}
-	if p.n.zone != "" {
-		cfg.NodeInfo.Labels["zone"] = p.n.zone
-	}
+	p.n.c.misstate(cfg.NodeInfo)
 	if !p.n.released {
 		cfg.Describe = p.describe
 	}

@@ -7,7 +7,13 @@
 //   - each region with a live, able and complete replica is written again, while other nodes stay
 //     dead;
 //   - the health status names each region that has not been writable for two leases, or has had a
-//     replica out of sync for a minute.
+//     replica out of sync for a minute;
+//   - metasrv follows placement rules, reservations and the limits of copies, unless they must give
+//     way, and the status names each violated rule and each overbooked node;
+//   - wrong reports are dropped and counted, and no decision rests on their figures.
+//
+// Two of three schedules also have zones, and events of the kinds rules, reserve and wrong-reports.
+// These events come from their own random stream, and have numbers from 100 on.
 //
 // A new feature adds its faults to kinds.
 //

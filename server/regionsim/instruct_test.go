@@ -12,7 +12,7 @@ import (
 
 // instruct executes an instruction of metasrv. It refuses instructions for another replica. It also
 // refuses instructions with an older epoch or configuration than the replica's.
-func (p *process) instruct(ctx context.Context, i *metasrvpb.Instruction) error {
+func (p *process) instruct(ctx context.Context, i *metasrvpb.Instruction) (err error) {
 	if err := p.awake(); err != nil {
 		return err
 	}
@@ -21,6 +21,7 @@ func (p *process) instruct(ctx context.Context, i *metasrvpb.Instruction) error 
 	}
 	p.n.c.mu.Lock()
 	defer p.n.c.mu.Unlock()
+	defer func() { p.n.flawed = p.n.flawed || err != nil }()
 	if p.n.refuses != nil {
 		return p.n.refuses
 	}

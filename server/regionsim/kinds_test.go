@@ -10,6 +10,8 @@ type kind struct {
 	make func(f *fault)
 	// alone is set if the fault must not overlap with other faults.
 	alone bool
+	// extra is set if the events are added to a schedule from the stream of its constraints.
+	extra bool
 }
 
 var kinds = []kind{
@@ -49,6 +51,9 @@ var kinds = []kind{
 	{name: "repair-after", make: (*fault).setRepairAfter},
 	{name: "max-failed-percent", make: (*fault).setMaxFailed},
 	{name: "maintenance", make: (*fault).maintenance},
+	{name: "rules", make: (*fault).changeRules, extra: true},
+	{name: "reserve", make: (*fault).reserve, extra: true},
+	{name: "wrong-reports", make: (*fault).wrongReports, extra: true},
 }
 
 func running(n *datanode) bool { return n.process != nil && n.asleep == nil && !n.busy }

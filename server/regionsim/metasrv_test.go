@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/metasrv/metasrv"
@@ -39,6 +40,8 @@ type quorum struct {
 	led time.Time
 	// advanced is how far the leader time of the state machine has advanced.
 	advanced time.Duration
+	// choices has the executed commands that watchChoices has not checked yet.
+	choices []choice
 	// barrier is how long a barrier of the metasrv leader takes, in nanoseconds.
 	barrier atomic.Int64
 	// executed, if set, is called after each executed command, before the proposer gets the result.
@@ -81,8 +84,12 @@ func (q *quorum) propose(ctx context.Context, m *member, p state.Proposal) (stat
 	now := time.Since(q.began)
 	q.state.Advance(now - q.advanced)
 	q.advanced = now
-	version := q.state.View().ClusterVersion()
+	before := q.state.View()
+	version := before.ClusterVersion()
 	result, err := q.state.Propose(ctx, p)
+	if err == nil && isChoice(p.Payload) {
+		q.choices = append(q.choices, choice{proto.Clone(p.Payload), before, q.state.View()})
+	}
 	for _, r := range released.All() {
 		if r.Version >= version && !errors.Is(err, metasrv.ErrClusterVersion) && r.Lacks(p.Payload) != "" {
 			q.unknown(r.Commit, r.Lacks(p.Payload))

@@ -87,9 +87,7 @@ func (f *fault) newNode() {
 		return
 	}
 	n := f.addNode(1)
-	if f.loadWindow > 0 {
-		n.change(func() { metered(n) })
-	}
+	n.change(func() { f.equip(n) })
 	f.note("node %d is new", n.id)
 	n.start()
 }
@@ -164,15 +162,9 @@ func (f *fault) dropTable() {
 // rule sets a placement rule for some time, which the balancer then follows.
 func (f *fault) rule() {
 	rule := &metasrvpb.PlacementRule{Name: "r", Leaders: f.random.IntN(2) == 0, Require: map[string]string{"side": fmt.Sprint(f.random.IntN(2))}}
-	set := func(request *metasrvpb.ConfigureSchedulerRequest) {
-		f.ask(fmt.Sprint(request), func(ctx context.Context, _ metasrvpb.ClusterClient) error {
-			_, err := f.library.Scheduler().ConfigureScheduler(ctx, request)
-			return err
-		})
-	}
-	set(&metasrvpb.ConfigureSchedulerRequest{Change: &metasrvpb.ConfigureSchedulerRequest_Rule{Rule: rule}})
+	f.putRule(rule)
 	if f.last() {
-		set(&metasrvpb.ConfigureSchedulerRequest{Change: &metasrvpb.ConfigureSchedulerRequest_RemoveRule{RemoveRule: rule.Name}})
+		f.removeRule(rule.GetName())
 	}
 }
 

@@ -82,13 +82,17 @@ func (c *cluster) checkRebuilt() {
 }
 
 // neglected returns the replica of a region that metasrv should have rebuilt. Its node is silent,
-// and the region leader could copy it to a node without a replica. c.mu is held.
+// and the region leader could copy it to a node without a replica. The rules must allow that node,
+// unless the region has only one copy left. c.mu is held.
 func (c *cluster) neglected(g *region) string {
 	record := g.record()
 	var leader *datanode
-	has := map[uint64]bool{}
+	has, copies := map[uint64]bool{}, 0
 	for _, r := range record.GetReplicas() {
 		has[r.GetNodeId()] = true
+		if n := c.node(r.GetNodeId()); r.GetInSync() && n.isHeard() {
+			copies++
+		}
 		if r.GetReplicaId() == record.GetLeaderReplicaId() {
 			leader = c.node(r.GetNodeId())
 		}
@@ -96,7 +100,11 @@ func (c *cluster) neglected(g *region) string {
 	if leader == nil || !leader.isAble(g.id) || g.id == groupLog || time.Since(g.last) > 2*time.Second && c.able(g) == "" {
 		return ""
 	}
-	spare := c.spare(leader, has)
+	var rules ruleSet
+	if copies > 1 {
+		rules = readPlan(c.quorum.View()).table(g.table).rules
+	}
+	spare := c.spare(leader, has, rules)
 	if spare == nil {
 		return ""
 	}
@@ -109,10 +117,10 @@ func (c *cluster) neglected(g *region) string {
 }
 
 // spare returns a node without a replica of the region that could copy one from the leader.
-func (c *cluster) spare(leader *datanode, has map[uint64]bool) *datanode {
+func (c *cluster) spare(leader *datanode, has map[uint64]bool, rules ruleSet) *datanode {
 	for _, n := range c.nodes {
 		registered, ok := heartbeat.Registration(c.quorum.View(), metasrv.NodeID(n.id))
-		if ok && registered.KeepsLeases && !registered.Draining && !has[n.id] && n.isAble(0) && !c.severed[pair(n.id, leader.id)] {
+		if ok && registered.KeepsLeases && !registered.Draining && !has[n.id] && n.isAble(0) && !c.severed[pair(n.id, leader.id)] && rules.allow(n) {
 			return n
 		}
 	}
@@ -131,6 +139,7 @@ func (c *cluster) heal() {
 	c.mu.Unlock()
 	f := &fault{cluster: c}
 	f.endMaintenance()
+	f.removeRules()
 	f.lease(leaseSetting{length: heartbeat.DefaultConfig().Lease})
 	f.setPercent(100)
 	f.repairAfter(repairAfter)

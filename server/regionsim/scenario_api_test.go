@@ -284,16 +284,26 @@ func refusalOf(err error) refusal {
 // get returns the status code and the body of an HTTP path of the metasrv leader.
 func (c *scenario) get(path string) (int, []byte) {
 	c.t.Helper()
-	client := &http.Client{Transport: &http.Transport{
+	code, body, err := c.fetch(path)
+	return code, must(body, err)(c)
+}
+
+// fetch is like get, but returns an error if the metasrv leader doesn't answer.
+func (c *cluster) fetch(path string) (int, []byte, error) {
+	client := &http.Client{Timeout: waitLimit, Transport: &http.Transport{
 		DisableKeepAlives: true,
 		DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
 			return c.net.Host(operatorHost).Dial(ctx, addr)
 		},
 	}}
 	leader, _ := c.leader()
-	resp := must(client.Get("http://" + leader.record.GetHttpAddr() + path))(c)
+	resp, err := client.Get("http://" + leader.record.GetHttpAddr() + path)
+	if err != nil {
+		return 0, nil, err
+	}
 	defer resp.Body.Close()
-	return resp.StatusCode, must(io.ReadAll(resp.Body))(c)
+	body, err := io.ReadAll(resp.Body)
+	return resp.StatusCode, body, err
 }
 
 // verdict returns the health of the cluster.

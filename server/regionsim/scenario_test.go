@@ -49,7 +49,15 @@ type scenario struct {
 // removes it.
 func play(t *testing.T, nodes int, timeouts timeouts, test func(*testing.T, *scenario)) {
 	t.Helper()
-	o := simulate(t, &schedule{latency: time.Millisecond, timeouts: timeouts}, func(cluster *cluster) {
+	for _, problem := range problemsOf(t, &schedule{latency: time.Millisecond, timeouts: timeouts}, nodes, test) {
+		t.Error(problem)
+	}
+}
+
+// problemsOf is like play, with the settings of a schedule. It returns what the checks have found.
+func problemsOf(t *testing.T, s *schedule, nodes int, test func(*testing.T, *scenario)) []string {
+	t.Helper()
+	return simulate(t, s, func(cluster *cluster) {
 		c := &scenario{cluster, map[string]*grpc.ClientConn{}}
 		c.neverShrink = true
 		for _, m := range endpoints {
@@ -57,13 +65,10 @@ func play(t *testing.T, nodes int, timeouts timeouts, test func(*testing.T, *sce
 			defer c.conns[m].Close()
 		}
 		for range nodes {
-			c.join()
+			c.join(c.equip)
 		}
 		test(c.t, c)
-	})
-	for _, problem := range o.problems {
-		t.Error(problem)
-	}
+	}).problems
 }
 
 // must returns a function that returns value, or fails the test of a scenario if err is not nil.

@@ -34,6 +34,7 @@ type schedule struct {
 	loadWindow time.Duration
 	// timeouts are those of the members.
 	timeouts
+	constraints
 }
 
 // timeouts say how long a datanode may be silent until it is suspect, until it is down, and until
@@ -56,7 +57,11 @@ type event struct {
 
 // newSchedule generates a schedule from a seed. Each schedule has only a few kinds of faults,
 // because they combine in more ways if they repeat often.
-func newSchedule(seed uint64, kinds []kind) *schedule {
+func newSchedule(seed uint64, chosen []kind) *schedule {
+	kinds := slices.DeleteFunc(slices.Clone(chosen), func(k kind) bool { return k.extra })
+	if len(kinds) == 0 {
+		kinds = chosen
+	}
 	r := rand.New(rand.NewPCG(seed, 0)) //nolint:gosec // the seed must give the same numbers again
 	s := &schedule{seed: seed, nodes: 4 + r.IntN(4), timeouts: defaults}
 	s.latency = []time.Duration{time.Millisecond, 30 * time.Millisecond}[r.IntN(2)]
@@ -82,6 +87,7 @@ func newSchedule(seed uint64, kinds []kind) *schedule {
 			number: i, pause: time.Duration(r.Int64N(int64(calm))), kind: drawn[r.IntN(len(drawn))], seed: r.Uint64(),
 		})
 	}
+	s.constrain(slices.DeleteFunc(slices.Clone(chosen), func(k kind) bool { return !k.extra }))
 	return s
 }
 
@@ -127,7 +133,9 @@ func (c *cluster) disturb(s *schedule) {
 		if !c.pause(e.pause) {
 			return
 		}
-		c.backUp()
+		if e.number < firstExtra { // extra events must not change which backup a restore draws
+			c.backUp()
+		}
 		r := rand.New(rand.NewPCG(e.seed, 1)) //nolint:gosec // the seed must give the same numbers again
 		longest := []time.Duration{2 * time.Second, 15 * time.Second, 2 * repairAfter}[r.IntN(3)]
 		f := &fault{cluster: c, random: r, lasts: time.Duration(r.Int64N(int64(longest))), stays: r.IntN(5) == 0}

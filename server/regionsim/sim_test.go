@@ -121,6 +121,7 @@ func run(t *testing.T, s *schedule) *outcome {
 	t.Helper()
 	return simulate(t, s, func(c *cluster) {
 		c.pause(5 * time.Second)
+		c.limitCopies()
 		for i, replicas := range s.tables {
 			if replicas == 2 && s.seed%2 == 0 {
 				replicas = 0 // the default, which is stored differently
@@ -133,7 +134,7 @@ func run(t *testing.T, s *schedule) *outcome {
 			c.writeToGroup()
 		}
 		c.pause(5 * time.Second)
-		c.work.Go(c.watchSets)
+		c.watchPlacement()
 		c.work.Go(c.watchHealth)
 		c.disturb(s)
 		c.checkWritten()

@@ -12,12 +12,15 @@ import (
 )
 
 // tappedStream is a heartbeat stream between metasrv and the client library of a datanode. It
-// records the end of the node's lease, and drops the instructions that the node misses.
+// records the end of the node's lease, and drops the instructions that the node misses. It also
+// spoils the heartbeats of a node that sends wrong reports.
 type tappedStream struct {
 	grpc.ClientStream
 	n *datanode
 	// sent has the time of each request, by its sequence number. c.mu guards it.
 	sent map[uint64]time.Time
+	// spoiled has the sequence numbers of the unanswered requests with a wrong figure.
+	spoiled map[uint64]bool
 }
 
 // tap is a grpc.StreamClientInterceptor.
@@ -31,14 +34,20 @@ func (n *datanode) tap(
 	// Context ends the transparent retries of gRPC. Such a retry holds a mutex while it waits for a
 	// connection, and simulated time stands still while a sender waits for that mutex.
 	_ = stream.Context()
-	return &tappedStream{stream, n, map[uint64]time.Time{}}, nil
+	return &tappedStream{stream, n, map[uint64]time.Time{}, map[uint64]bool{}}, nil
 }
 
 func (s *tappedStream) SendMsg(m any) error {
+	req := m.(*metasrvpb.HeartbeatRequest)
 	s.n.c.mu.Lock()
-	s.sent[m.(*metasrvpb.HeartbeatRequest).GetSequence()] = time.Now()
+	s.sent[req.GetSequence()] = time.Now()
+	if s.n.spoil != nil && req.GetNodeStat() != nil {
+		req = proto.CloneOf(req)
+		s.n.spoil(req)
+		s.spoiled[req.GetSequence()] = true
+	}
 	s.n.c.mu.Unlock()
-	return s.ClientStream.SendMsg(m)
+	return s.ClientStream.SendMsg(req)
 }
 
 func (s *tappedStream) RecvMsg(m any) error {
@@ -50,6 +59,10 @@ func (s *tappedStream) RecvMsg(m any) error {
 	defer s.n.c.mu.Unlock()
 	if resp.GetLeaseMs() > 0 {
 		s.n.leased = s.sent[resp.GetSequence()].Add(time.Duration(resp.GetLeaseMs()) * time.Millisecond)
+	}
+	if s.spoiled[resp.GetSequence()] {
+		delete(s.spoiled, resp.GetSequence())
+		s.n.spoiled++
 	}
 	if s.n.misses != nil {
 		resp.Payload = slices.DeleteFunc(resp.Payload, func(payload []byte) bool {

@@ -1,0 +1,166 @@
+package regionsim
+
+import (
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/heartbeat"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm/state"
+)
+
+// choice is an executed command that may name nodes which metasrv has chosen.
+type choice struct {
+	command       proto.Message
+	before, after state.View
+}
+
+func isChoice(command proto.Message) bool {
+	switch command.(type) {
+	case *storagepb.CreateTable, *storagepb.CreateProcedure, *storagepb.ChangeRegions, *storagepb.RecordDecisions:
+		return true
+	}
+	return false
+}
+
+// takeChoices returns the choices since its previous call, and the present state.
+func (q *quorum) takeChoices() ([]choice, state.View) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	choices := q.choices
+	q.choices = nil
+	return choices, q.state.View()
+}
+
+// watchPlacement starts the checks of placement. They need to know which nodes are steady.
+func (c *cluster) watchPlacement() {
+	c.work.Go(c.watchSets)
+	c.work.Go(c.watchChoices)
+	c.work.Go(c.watchViolations)
+}
+
+// watchChoices checks each choice of metasrv, until the cluster ends.
+func (c *cluster) watchChoices() {
+	_, earlier := c.quorum.takeChoices()
+	for c.pause(100 * time.Millisecond) {
+		choices, present := c.quorum.takeChoices()
+		c.mu.Lock()
+		c.noteFlaws()
+		for _, ch := range choices {
+			// A command may have been planned just before a rule has changed.
+			if slices.EqualFunc(rulesIn(earlier), rulesIn(ch.before), func(a, b *metasrvpb.PlacementRule) bool { return proto.Equal(a, b) }) {
+				c.checkChoice(ch, earlier)
+			}
+		}
+		c.mu.Unlock()
+		earlier = present
+	}
+}
+
+// noteFlaws marks the nodes that metasrv may have a reason to avoid. c.mu is held.
+func (c *cluster) noteFlaws() {
+	for _, n := range c.nodes {
+		n.flawed = n.flawed || !n.isAble(0) || n.taken || c.cutOff != ""
+	}
+	for ends, severed := range c.severed {
+		if severed {
+			c.node(ends[0]).flawed, c.node(ends[1]).flawed = true, true
+		}
+	}
+}
+
+// candidates returns the flawless nodes that could get a replica in all of some states. It returns
+// none while a new metasrv leader may not have heard of them. c.mu is held.
+func (c *cluster) candidates(rules ruleSet, views ...state.View) (ids []uint64) {
+	if !c.isSettled() {
+		return nil
+	}
+	for _, n := range c.nodes {
+		if !n.flawed && n.group == "" && rules.allow(n) && !slices.ContainsFunc(views, func(v state.View) bool {
+			r, registered := heartbeat.Registration(v, metasrv.NodeID(n.id))
+			return !registered || !r.KeepsLeases || r.Draining
+		}) {
+			ids = append(ids, n.id)
+		}
+	}
+	return ids
+}
+
+// isSettled reports whether the metasrv leader has had the time to hear of all running nodes.
+func (c *cluster) isSettled() bool { return time.Since(c.quorum.heardFrom()) > together }
+
+// checkChoice checks a choice. earlier is a state from before it was planned. c.mu is held.
+func (c *cluster) checkChoice(ch choice, earlier state.View) {
+	switch command := ch.command.(type) {
+	case *storagepb.CreateTable:
+		c.checkNewTable(ch, earlier)
+	case *storagepb.ChangeRegions:
+		for _, change := range command.GetChanges() {
+			if change.GetElect() != nil {
+				_, region := readPlan(ch.after).region(change.GetRegionId())
+				c.checkNewLeader(change.GetRegionId(), leaderIn(region), ch.before, earlier)
+			}
+		}
+	case *storagepb.CreateProcedure:
+		switch spec := command.GetSpec(); spec.GetKind() {
+		case metasrvpb.ProcedureKind_PROCEDURE_KIND_MIGRATE_REGION, metasrvpb.ProcedureKind_PROCEDURE_KIND_ADD_REPLICA:
+			c.checkNewReplica(spec, ch.before, earlier)
+		case metasrvpb.ProcedureKind_PROCEDURE_KIND_TRANSFER_LEADER:
+			if spec.GetParentId() != 0 {
+				c.checkNewLeader(spec.GetRegionId(), spec.GetTargetNodeId(), ch.before, earlier)
+			}
+		}
+	case *storagepb.RecordDecisions:
+		for _, d := range command.GetDecisions() {
+			c.checkFigures(d)
+		}
+	}
+}
+
+// checkNewTable checks that a new table has no replica on a forbidden node, and overbooks no node.
+// Without a reservation, it must also follow a rule that spreads it, if that is its only such rule.
+func (c *cluster) checkNewTable(ch choice, earlier state.View) {
+	before, after := readPlan(ch.before), readPlan(ch.after)
+	for _, t := range after.tables {
+		if before.table(t.Table.GetId()).Table != nil {
+			continue
+		}
+		spread := slices.DeleteFunc(slices.Clone(t.rules), func(r *metasrvpb.PlacementRule) bool { return r.GetSpread() == "" })
+		for _, region := range t.Route.GetRegions() {
+			id, nodes := region.GetRegionId(), nodesOf(region)
+			for _, node := range nodes {
+				if !t.rules.allow(c.node(node)) {
+					c.problem("region %d: a new table is on the forbidden node %d: %v", id, node, t.rules)
+				}
+				if c.node(node).isOverbooked(after.promised[node], t.each) {
+					c.problem("region %d: a new table overbooks node %d with %+v", id, node, after.promised[node])
+				}
+			}
+			if len(spread) == 1 && t.each.RCUs+t.each.WCUs == 0 {
+				label, free := spread[0].GetSpread(), c.candidates(t.rules, ch.before, earlier)
+				if c.values(label, nodes) < min(len(nodes), c.values(label, free)) {
+					c.problem("region %d: a new table is not spread over %s: it is on nodes %v of %v", id, label, nodes, free)
+				}
+			}
+		}
+	}
+}
+
+// checkNewLeader checks that failover or a drain lets a node lead against a rule only if no
+// flawless in-sync replica fits.
+func (c *cluster) checkNewLeader(id, leader uint64, before, earlier state.View) {
+	t, region := readPlan(before).region(id)
+	if leader == 0 || leader == leaderIn(region) || t.rules.letLead(c.node(leader)) {
+		return
+	}
+	able := c.candidates(t.rules, before, earlier)
+	for _, r := range region.GetReplicas() {
+		if node := r.GetNodeId(); node != leaderIn(region) && r.GetInSync() && slices.Contains(able, node) && t.rules.letLead(c.node(node)) {
+			c.problem("region %d: node %d leads against a rule, although node %d could: %v", id, leader, node, t.rules)
+		}
+	}
+}
