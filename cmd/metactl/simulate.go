@@ -75,6 +75,9 @@ func (a *app) simulate(file string, flags simulation) error {
 	results := make([]*simulate.Result, len(policies))
 	for i, name := range policies {
 		results[i] = play(scenario, name)
+		if why := results[i].SetBack; why != "" {
+			a.err.printf("metactl: warning: %s\n", why)
+		}
 	}
 	if flags.plot != "" {
 		if err := writeFile(flags.plot, func(w io.Writer) error { return results[0].Plot(w, scenario) }); err != nil {

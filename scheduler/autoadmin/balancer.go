@@ -16,7 +16,7 @@ import (
 const (
 	// leadWeight is how much more the writes of a region load its leader, which also answers the
 	// clients and sends the data to the followers.
-	leadWeight = 0.2
+	leadWeight = 0.1
 	// hearFor is how long a new metasrv leader corrects nothing.
 	hearFor = 2 * samplePeriod
 	// alertFor is how long each round looks for corrections after a change of the nodes or of the

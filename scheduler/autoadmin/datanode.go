@@ -81,7 +81,7 @@ func (b *balancer) node(m *moment, s heartbeat.NodeStatus, d usage.Datanode, cap
 		return max(m.Load(used.Reads, used.Writes)/capacity, float64(used.CPU))
 	}
 	n.Utilisation, n.Recent = utilisation(d.Used), utilisation(b.usage.Since(s.ID, m.now.Add(-b.window/5)))
-	if n.Hot() {
+	if n.Recent > surging {
 		p.hot = m.now
 	}
 	return n

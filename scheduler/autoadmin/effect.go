@@ -85,15 +85,20 @@ func isUrgent(d *metasrvpb.Decision) bool { return !isForLoad(d) }
 func disappointing(policy metasrvpb.SchedulerPolicy, all []*metasrvpb.Decision, since time.Time) string {
 	n, bad := 0, 0
 	var sum effect
+	last := int64(math.MaxInt64)
 	for _, d := range all {
 		if d.Policy != policy || d.DecidedAtMs < since.UnixMilli() || !isForLoad(d) || math.Abs(shift(d, d.FromNodeId)) < visible/10 {
 			continue
+		}
+		if d.EndedAtMs > last {
+			continue // one change of the load would count against both
 		}
 		e, ok := effectOf(d, all)
 		if !ok {
 			continue
 		}
 		sum.promised, sum.kept = sum.promised+e.promised, sum.kept+e.kept
+		last = d.DecidedAtMs - measureAfter.Milliseconds()
 		if e.failed() {
 			bad++
 		}

@@ -11,6 +11,8 @@ import (
 )
 
 const (
+	// surging is the utilisation in the last minutes above which a node can't wait for the history.
+	surging = 0.95
 	// surgeWindows is the number of windows after which the histories show most of a new load.
 	surgeWindows = 6
 	// The busiest watchedRegions of the hottest watchedNodes are watched.

@@ -58,8 +58,11 @@ func (p *plan) spreadLeader(region int, gap float64, dearest float32) {
 	leader, slow := &p.nodes[from], p.cluster.Nodes[from].tooSlow()
 	gap = max(gap, unevenLeaders*leader.fair) + 0.01 // the fair parts are rounded
 	for _, n := range r.Replicas[1:] {
-		switch {
-		case !slow && leader.surplus()-p.nodes[n].surplus() <= gap:
+		// The load decides where regions that are read lead, unless a node has lost its leaders.
+		returned := p.cluster.Nodes[n].Returned
+		byLoad := !p.idle && (returned == 0 || p.now-returned > p.limits.LeadRest) && r.History.Present().Read > 0
+		switch difference := leader.surplus() - p.nodes[n].surplus(); {
+		case !slow && (difference <= gap || byLoad && difference <= 1.5*leader.fair):
 		case p.leadRests(r, n), !p.mayLead(r, n):
 		case !p.mayTransfer(from, n, handoversAtOnce):
 			p.held = p.held || p.nodes[from].spread+p.nodes[n].spread > 0

@@ -1,0 +1,33 @@
+package usage
+
+import (
+	"math"
+	"testing"
+	"time"
+
+	"github.com/metasrv/metasrv"
+)
+
+func TestSpeeds(t *testing.T) {
+	for name, test := range map[string]struct {
+		// load is that of all datanodes. The CPU usage of the first is first, and of the others others.
+		load, first, others, want float64
+	}{
+		"the same other work":          {0.1, 0.32, 0.32, 1},
+		"more other work":              {0.1, 0.32, 0.2, 1},
+		"all overstate their capacity": {0.3, 0.9, 0.9, 1},
+		"half as fast":                 {0.45, 0.9, 0.45, 0.5},
+		"twice as fast":                {0.45, 0.45, 0.9, 2},
+		"no CPU usage is reported":     {0.45, 0, 0, 1},
+	} {
+		s, ids := NewSpeeds(time.Minute), []metasrv.NodeID{1, 2, 3}
+		for minute := range int64(30) {
+			for i, cpu := range []float64{test.first, test.others, test.others} {
+				s.Add(ids[i], time.Unix(60*minute, 0), 1000*test.load, 1000, cpu)
+			}
+		}
+		if got, _ := s.Compare(ids); math.Abs(got[0]/test.want-1) > 0.1 || got[1] != 1 || got[2] != 1 {
+			t.Errorf("%s: the speeds are %.2f, want %g for the first", name, got, test.want)
+		}
+	}
+}
