@@ -30,13 +30,13 @@ func (l *Loop) waits(t *testing.T, region uint64, now time.Time) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	lim, err := l.limits(m)
+	lim, err := l.presentLimits(m)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return lim.wait(&metasrvpb.Decision{
 		Policy: balancePolicy, Kind: metasrvpb.DecisionKind_DECISION_KIND_MOVE_REPLICA, RegionId: region, FromNodeId: 1, ToNodeId: 2,
-	})
+	}, false)
 }
 
 func TestRestAfterOutcomes(t *testing.T) {
