@@ -110,6 +110,7 @@ func TestLiveLeadersOfWrittenRegionsSpread(t *testing.T) {
 			t.Fatal(err)
 		}
 		if counts[1].Leaders != 4 || counts[2].Leaders != 4 {
+			s.tell(12)
 			t.Errorf("the nodes have %+v. Why: %q", counts, s.loop.Stays(metasrv.NewRegionID(metasrv.FirstTableID, 0)))
 		}
 	})

@@ -63,6 +63,9 @@ func TestPlan(t *testing.T) {
 		{"no load", with(cluster(2, []int{0}, []int{0}), func(c *Cluster) {
 			c.Regions[0].History, c.Regions[1].History = history(0, 0), new(load.History)
 		}), "", false},
+		{"a new region beside others", with(cluster(2, []int{0}, []int{0}, []int{1}), func(c *Cluster) {
+			c.Regions[2].History = new(load.History)
+		}), "move 0: 0 → 1", false},
 		{"no nodes", cluster(0), "", false},
 		{"one node", cluster(1, four...), "", false},
 		{"all on one node", cluster(2, four...), "move 0: 0 → 1, move 1: 0 → 1", false},

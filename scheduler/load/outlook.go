@@ -21,8 +21,12 @@ const (
 // moment at the same point. So the sum of outlooks shows which regions are busy at the same time.
 type Outlook struct{ Write, Read [Points]float32 }
 
-// Outlook writes the outlook to o.
+// Outlook writes the outlook to o. A history without observations expects no load.
 func (h *History) Outlook(now int64, o *Outlook) {
+	if !h.Begun() {
+		*o = Outlook{}
+		return
+	}
 	pattern := h.errors.pattern(Hour)
 	h.write.outlook(now, pattern, &o.Write)
 	h.read.outlook(now, pattern, &o.Read)

@@ -6,25 +6,31 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv/internal/health"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// A risk is a notice, so the cluster stays healthy.
+// A risk is a notice, so the cluster stays healthy. The policy rules spreads the region.
 func TestRegionsInOneZoneAreANotice(t *testing.T) {
 	play(t, 0, noRepairs, func(t *testing.T, c *scenario) {
 		in := func(zone string) func(*datanode) { return func(n *datanode) { n.zone = zone } }
+		rules := func(mode metasrvpb.PolicyMode) {
+			must(c.library.Scheduler().ConfigureScheduler(c.ctx, &metasrvpb.ConfigureSchedulerRequest{Change: &metasrvpb.ConfigureSchedulerRequest_Policy{
+				Policy: &metasrvpb.PolicySetting{Policy: metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RULES, Mode: mode},
+			}}))(c)
+		}
+		rules(metasrvpb.PolicyMode_POLICY_MODE_OFF)
 		c.join(in("eu"))
 		c.join(in("eu"))
-		region := c.table("t", 1, 2)[0]
+		c.table("t", 1, 2)
 		if time.Sleep(waitLimit); len(c.verdict().Notices) > 0 {
 			t.Errorf("with one zone: %+v", c.verdict())
 		}
-		other := c.join(in("us"))
+		c.join(in("us"))
 		c.metricsHave("metasrv_cluster_notices 1", `metasrv_cluster_health{state="healthy"} 1`)
 		if v := c.verdict(); !contains(v.Notices[0], "all replicas of 1 region", "only in zone eu", "--to 3") {
 			t.Errorf("%+v", v)
 		}
-		_, followers, _ := c.roles(region)
-		c.run(migrate(region, followers[0].id, other.id))
+		rules(metasrvpb.PolicyMode_POLICY_MODE_AUTO)
 		c.metricsHave("metasrv_cluster_notices 0")
 	})
 }

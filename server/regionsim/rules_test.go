@@ -23,8 +23,6 @@ func TestViolatedRuleIsAProblem(t *testing.T) {
 		says(`"r" is violated by 2 regions`, "no live datanode has side=0", "rule remove r")
 		c.metricsHave(`metasrv_placement_rule_violations{rule="r"} 2`)
 		c.join(metered)
-		says("The policy rules corrects this")
-		c.run(drain(1))
 		c.metricsHave(`metasrv_placement_rule_violations{rule="r"} 0`, "metasrv_cluster_problems 0")
 	})
 }
