@@ -44,7 +44,7 @@ func (b *balancer) assess(m *moment, statuses []heartbeat.NodeStatus) {
 	maps.DeleteFunc(b.presence, func(id metasrv.NodeID, _ *presence) bool { return !registered[id] })
 	b.speeds.Keep(func(id metasrv.NodeID) bool { return registered[id] })
 	m.Capacities = usage.CapacitiesOf(reported)
-	m.Capacities.AtLeast(leastCapacity, reported)
+	m.AtLeast(leastCapacity, reported)
 
 	var live []metasrv.NodeID
 	for i, s := range datanodes {

@@ -31,8 +31,8 @@ type findings struct {
 	idle    bool
 	balance *metasrvpb.LoadBalance
 	barred  map[metasrv.NodeID]string
-	// plan is the last plan of the term, and loadPlan the last one that was about the load too. Both
-	// may be nil.
+	// plan is the last plan of the term, and loadPlan the last one that was about the load too.
+	// Both may be nil.
 	plan, loadPlan *planning
 }
 

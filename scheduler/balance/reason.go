@@ -67,9 +67,10 @@ func (p *plan) spread(l *part, from, to int) float64 {
 		}
 		live++
 		change := float32(0)
-		if i == from {
+		switch i {
+		case from:
 			change = -1 / n.capacity
-		} else if i == to {
+		case to:
 			change = 1 / n.capacity
 		}
 		for k, w := range p.weight[:load.Points] {

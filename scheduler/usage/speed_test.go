@@ -10,7 +10,7 @@ import (
 
 func TestSpeeds(t *testing.T) {
 	for name, test := range map[string]struct {
-		// load is that of all datanodes. The CPU usage of the first is first, and of the others others.
+		// load is that of all datanodes. first and others are their CPU usages.
 		load, first, others, want float64
 	}{
 		"the same other work":          {0.1, 0.32, 0.32, 1},
