@@ -62,7 +62,7 @@ func TestReadNamesTheCause(t *testing.T) {
 		{"no replica", change("[0,1]", "[]"), "regions[0].replicas is empty"},
 		{"unknown series", change(`"series":"one"`, `"series":"two"`), `regions[0].write or read names the series "two", which is not there`},
 		{"series without values", change("[1]", "[]"), `series "one" needs a step above 0, and values`},
-		{"unknown kind", change(`"add"`, `"Add"`), `the event at 60 has the kind "Add"; there are add, lose and slow`},
+		{"unknown kind", change(`"add"`, `"Add"`), `the event at 60 has the kind "Add"; there are add, lose, slow and restart`},
 		{"slow without factor", change(`"add"`, `"slow"`), "the event at 60 has the factor 0; it must be above 0"},
 		{"node is there", change(`"node":2`, `"node":1`), "the event at 60 adds node 1, which is there"},
 		{"node is not there", change(`"add"`, `"lose"`), "the event at 60 loses node 2, which is not there"},
