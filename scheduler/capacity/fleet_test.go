@@ -16,11 +16,9 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
-	"github.com/metasrv/metasrv/heartbeat"
 	"github.com/metasrv/metasrv/procedure"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
-	"github.com/metasrv/metasrv/router"
 	"github.com/metasrv/metasrv/scheduler/autoadmin"
 	"github.com/metasrv/metasrv/scheduler/control"
 	"github.com/metasrv/metasrv/scheduler/decision"
@@ -148,25 +146,7 @@ func (f *fleet) report(m *member, r *metasrvpb.HeartbeatRequest) {
 		r.NodeStat.Wcus += s.Wcus
 	}
 	m.told, f.highest = now, max(f.highest, r.NodeStat.CpuUsage)
-	if f.executing.end == nil {
-		return
-	}
-	for _, s := range r.RegionStats {
-		if s.Role != metasrvpb.ReplicaRole_REPLICA_ROLE_LEADER {
-			continue
-		}
-		all := &metasrvpb.InSyncChange{RegionId: s.RegionId, ReplicaId: s.ReplicaId, LeaderEpoch: s.LeaderEpoch, ConfVersion: s.ConfVersion}
-		learns := false
-		_ = router.Placements(f.View(), func(p heartbeat.Placement) {
-			if uint64(p.Report.Region) == s.RegionId {
-				all.InSyncReplicaIds = append(all.InSyncReplicaIds, uint64(p.Report.Replica))
-				learns = learns || p.Report.Role == metasrvpb.ReplicaRole_REPLICA_ROLE_LEARNER
-			}
-		})
-		if learns {
-			r.InSyncChanges = append(r.InSyncChanges, all)
-		}
-	}
+	f.Replicate(r)
 }
 
 // begin runs loops. The returned function ends them, and waits for them.

@@ -33,6 +33,8 @@ type Cluster struct {
 	// refused. It must be set before the loops start.
 	OnPropose func(state.Proposal) error
 	t         testing.TB
+	// cached has the replicas of the latest state that a heartbeat has read.
+	cached atomic.Pointer[placements]
 }
 
 // Propose executes a command.

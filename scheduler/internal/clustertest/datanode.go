@@ -11,7 +11,6 @@ import (
 	"github.com/metasrv/metasrv/heartbeat"
 	"github.com/metasrv/metasrv/heartbeat/digest"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
-	"github.com/metasrv/metasrv/router"
 )
 
 // Datanode is a datanode with a heartbeat stream. It has the replicas that the state places on it.
@@ -68,8 +67,14 @@ func (d *Datanode) ConnectTo(tracker *heartbeat.Tracker, dispatcher *heartbeat.D
 func (d *Datanode) ReplaceDisk(tracker *heartbeat.Tracker, dispatcher *heartbeat.Dispatcher) {
 	d.c.t.Helper()
 	time.Sleep(time.Minute)
-	d.info.RegistrationNonce++
 	d.info.StorageUuid += ", replaced"
+	d.Restart(tracker, dispatcher)
+}
+
+// Restart starts the datanode again as a new process, with the same disk.
+func (d *Datanode) Restart(tracker *heartbeat.Tracker, dispatcher *heartbeat.Dispatcher) {
+	d.c.t.Helper()
+	d.info.RegistrationNonce++
 	if err := d.ConnectTo(tracker, dispatcher); err != nil {
 		d.c.t.Fatalf("heartbeat of node %d: %v", d.id, err)
 	}
@@ -94,16 +99,18 @@ func (d *Datanode) TryBeat() (*metasrvpb.HeartbeatResponse, error) {
 	req := &metasrvpb.HeartbeatRequest{
 		Peer: peer(d.id), Node: proto.CloneOf(d.info), Sequence: d.sequence, FullReport: true,
 	}
-	if err := router.Placements(d.c.View(), func(p heartbeat.Placement) {
-		if p.Node != d.id || d.Lacks[p.Report.Replica] {
-			return
+	placed, err := d.c.placed()
+	if err != nil {
+		return nil, err
+	}
+	for _, p := range placed.onNode[d.id] {
+		if d.Lacks[p.Report.Replica] {
+			continue
 		}
 		req.RegionStats = append(req.RegionStats, &metasrvpb.RegionStat{
 			RegionId: uint64(p.Report.Region), ReplicaId: uint64(p.Report.Replica), Role: p.Report.Role,
 			LeaderEpoch: p.Report.LeaderEpoch, ConfVersion: p.Report.ConfVersion,
 		})
-	}); err != nil {
-		return nil, err
 	}
 	req.Digest = proto.Uint64(digest.Of(req.RegionStats))
 	d.reportGroup(req)
