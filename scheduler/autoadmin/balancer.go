@@ -30,6 +30,8 @@ type balancer struct {
 	// window is the time between two plans, and began the beginning of the term.
 	window time.Duration
 	began  time.Time
+	// assessed says that a round of this term has looked at the datanodes.
+	assessed bool
 
 	usage    *usage.Samples
 	speeds   *usage.Speeds

@@ -41,6 +41,7 @@ func (b *balancer) assess(m *moment, statuses []heartbeat.NodeStatus) {
 		}
 		datanodes, reported, registered[s.ID] = append(datanodes, s), append(reported, d), true
 	}
+	b.assessed = true
 	maps.DeleteFunc(b.presence, func(id metasrv.NodeID, _ *presence) bool { return !registered[id] })
 	b.speeds.Keep(func(id metasrv.NodeID) bool { return registered[id] })
 	m.Capacities = usage.CapacitiesOf(reported)
@@ -82,7 +83,7 @@ func (b *balancer) node(m *moment, s heartbeat.NodeStatus, d usage.Datanode, cap
 	}
 	n.Utilisation, n.Recent = utilisation(d.Used), utilisation(b.usage.Since(s.ID, m.now.Add(-b.window/5)))
 	if n.Recent > surging {
-		p.hot = m.now
+		p.surged = m.now
 	}
 	return n
 }
@@ -91,7 +92,7 @@ func (b *balancer) node(m *moment, s heartbeat.NodeStatus, d usage.Datanode, cap
 func (b *balancer) barred(m *moment, s heartbeat.NodeStatus) string {
 	p := b.presence[s.ID]
 	if p == nil {
-		p = &presence{}
+		p = newPresence(s.Record, !b.assessed, m.now)
 		b.presence[s.ID] = p
 	}
 	why := barred(s)

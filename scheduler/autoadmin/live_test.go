@@ -14,7 +14,6 @@ import (
 	"github.com/metasrv/metasrv/procedure"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
-	"github.com/metasrv/metasrv/router"
 	"github.com/metasrv/metasrv/scheduler/history"
 	"github.com/metasrv/metasrv/scheduler/internal/clustertest"
 )
@@ -30,10 +29,17 @@ type site struct {
 	change func(metasrv.NodeID, *metasrvpb.HeartbeatRequest)
 	// stalled says that copies don't end.
 	stalled bool
+	// joined has all datanodes, by id. world.nodes lacks the stopped ones.
+	joined map[metasrv.NodeID]*clustertest.Datanode
+	// behind has the datanodes whose replicas are not in sync.
+	behind []metasrv.NodeID
 }
 
-func newSite(t *testing.T, nodes int) *site {
-	s := &site{world: &world{Cluster: clustertest.New(t), t: t, past: history.NewStore()}}
+func newSite(t *testing.T, nodes int, recovers bool) *site {
+	s := &site{
+		world:  &world{Cluster: clustertest.New(t), t: t, past: history.NewStore(), recovers: recovers},
+		joined: map[metasrv.NodeID]*clustertest.Datanode{},
+	}
 	s.writes = func(metasrv.RegionID) float64 { return 0 }
 	s.cpu = func(_ metasrv.NodeID, served float64) float64 { return served }
 	s.change = func(metasrv.NodeID, *metasrvpb.HeartbeatRequest) {}
@@ -45,10 +51,10 @@ func newSite(t *testing.T, nodes int) *site {
 }
 
 func (s *site) join() {
-	id := metasrv.NodeID(len(s.nodes) + 1)
+	id := metasrv.NodeID(len(s.joined) + 1)
 	node := s.Connect(id, s.loop.Tracker, s.loop.Dispatcher)
 	node.OnReport = func(req *metasrvpb.HeartbeatRequest) { s.fill(id, req) }
-	s.nodes = append(s.nodes, node)
+	s.nodes, s.joined[id] = append(s.nodes, node), node
 }
 
 func (s *site) fill(id metasrv.NodeID, req *metasrvpb.HeartbeatRequest) {
@@ -56,20 +62,9 @@ func (s *site) fill(id metasrv.NodeID, req *metasrvpb.HeartbeatRequest) {
 	for _, r := range req.RegionStats {
 		r.ApproximateSize, r.Wcus = 10e9, uint64(math.Round(s.writes(metasrv.RegionID(r.RegionId))))
 		req.NodeStat.Wcus += r.Wcus
-		if s.stalled || r.Role != metasrvpb.ReplicaRole_REPLICA_ROLE_LEADER || procedure.OfRegion(s.View(), metasrv.RegionID(r.RegionId)) == 0 {
-			continue
-		}
-		all := &metasrvpb.InSyncChange{RegionId: r.RegionId, ReplicaId: r.ReplicaId, LeaderEpoch: r.LeaderEpoch, ConfVersion: r.ConfVersion}
-		learns := false
-		_ = router.Placements(s.View(), func(p heartbeat.Placement) {
-			if uint64(p.Report.Region) == r.RegionId {
-				all.InSyncReplicaIds = append(all.InSyncReplicaIds, uint64(p.Report.Replica))
-				learns = learns || p.Report.Role == metasrvpb.ReplicaRole_REPLICA_ROLE_LEARNER
-			}
-		})
-		if learns {
-			req.InSyncChanges = append(req.InSyncChanges, all)
-		}
+	}
+	if !s.stalled {
+		s.Replicate(req, s.behind...)
 	}
 	req.NodeStat.CpuUsage = min(1, s.cpu(id, float64(req.NodeStat.Wcus)/1000))
 	s.change(id, req)
@@ -125,7 +120,7 @@ func (s *site) drain(node uint64) {
 
 func live(t *testing.T, nodes int, test func(*testing.T, *site)) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newSite(t, nodes)
+		s := newSite(t, nodes, false)
 		defer func() { s.end() }()
 		test(t, s)
 	})
@@ -306,4 +301,30 @@ func TestLivePauseAndExclusion(t *testing.T) {
 			})
 		})
 	}
+}
+
+// An overbooked datanode gives replicas away as soon as another one has room, also outside the time
+// windows. No more replicas move than must.
+func TestLiveOverbookedDatanodeIsCorrected(t *testing.T) {
+	live(t, 2, func(t *testing.T, s *site) {
+		s.closeWindows()
+		s.reserving("large", 2, "900")
+		for _, name := range []string{"a", "b", "c", "d", "e"} {
+			s.reserving(name, 1, "300")
+		}
+		if s.pass(2 * time.Minute); len(s.decisions()) > 0 {
+			s.tell(4)
+			t.Fatal("there are decisions, although no datanode has room")
+		}
+		s.join()
+		s.pass(5 * time.Minute)
+		counts, err := s.loop.Placed.At(t.Context(), s.View())
+		if err != nil {
+			t.Fatal(err)
+		}
+		if counts[1].Reserved.WCUs != 900 || counts[2].Reserved.WCUs != 900 || len(s.moved()) != 2 {
+			s.tell(4)
+			t.Errorf("after %d moves, the nodes have %+v", len(s.moved()), counts)
+		}
+	})
 }

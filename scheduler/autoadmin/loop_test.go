@@ -1,6 +1,7 @@
 package autoadmin
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"sync/atomic"
@@ -17,6 +18,7 @@ import (
 	"github.com/metasrv/metasrv/router"
 	"github.com/metasrv/metasrv/scheduler/control"
 	"github.com/metasrv/metasrv/scheduler/decision"
+	"github.com/metasrv/metasrv/scheduler/failover"
 	"github.com/metasrv/metasrv/scheduler/history"
 	"github.com/metasrv/metasrv/scheduler/internal/clustertest"
 	"github.com/metasrv/metasrv/scheduler/internal/termtest"
@@ -30,6 +32,9 @@ const (
 	// regionLoad is what each region writes in a second, and nodeLimit what a node can write.
 	regionLoad = 100
 	nodeLimit  = 2000
+
+	// repairAfter is the default of --repair-after.
+	repairAfter = 10 * time.Minute
 )
 
 // world is a cluster whose datanodes serve a load, with a metasrv leader.
@@ -47,6 +52,8 @@ type world struct {
 	idle bool
 	// window is the time after which loads are balanced, or 0.
 	window time.Duration
+	// recovers says that the metasrv leader also replaces failed region leaders and lost replicas.
+	recovers bool
 }
 
 // newWorld returns a cluster with a metasrv leader and two datanodes. Node 1 has a table with some
@@ -74,11 +81,19 @@ func (w *world) lead() {
 	}
 	w.term++
 	w.SetTerm(w.term)
-	term := termtest.Begin(w.t, w, w.term, func(cfg *control.Config) { cfg.Flags.LoadWindow = w.window })
+	term := termtest.Begin(w.t, w, w.term, func(cfg *control.Config) {
+		if cfg.Flags.LoadWindow = w.window; w.recovers {
+			cfg.Flags.RepairAfter = repairAfter
+		}
+	})
 	m, h := moves.New(term), history.New(term, w.past)
 	w.loop = New(term, m, h, NewMetrics())
 	w.loop.MemoryShort = w.memoryShort.Load
-	w.end = termtest.Run(term, m.Run, h.Run, w.loop.Run)
+	loops := []func(context.Context){m.Run, h.Run, w.loop.Run}
+	if w.recovers {
+		loops = append(loops, failover.New(term, failover.NewMetrics()).Run)
+	}
+	w.end = termtest.Run(term, loops...)
 	for _, n := range w.nodes {
 		if err := n.ConnectTo(term.Tracker, term.Dispatcher); err != nil {
 			w.t.Fatal(err)
@@ -96,21 +111,8 @@ func (w *world) report(req *metasrvpb.HeartbeatRequest) {
 		s.ApproximateSize = 1 << 20
 		s.Wcus = regionLoad
 		req.NodeStat.Wcus += s.Wcus
-		if s.Role != metasrvpb.ReplicaRole_REPLICA_ROLE_LEADER {
-			continue
-		}
-		all := &metasrvpb.InSyncChange{RegionId: s.RegionId, ReplicaId: s.ReplicaId, LeaderEpoch: s.LeaderEpoch, ConfVersion: s.ConfVersion}
-		learns := false
-		_ = router.Placements(w.View(), func(p heartbeat.Placement) {
-			if uint64(p.Report.Region) == s.RegionId {
-				all.InSyncReplicaIds = append(all.InSyncReplicaIds, uint64(p.Report.Replica))
-				learns = learns || p.Report.Role == metasrvpb.ReplicaRole_REPLICA_ROLE_LEARNER
-			}
-		})
-		if learns {
-			req.InSyncChanges = append(req.InSyncChanges, all)
-		}
 	}
+	w.Replicate(req)
 	req.NodeStat.CpuUsage = 0.01 + float64(req.NodeStat.Wcus)/nodeLimit
 }
 
@@ -118,6 +120,7 @@ func (w *world) report(req *metasrvpb.HeartbeatRequest) {
 func (w *world) pass(d time.Duration) {
 	for end := time.Now().Add(d); time.Now().Before(end); {
 		time.Sleep(time.Second)
+		w.Advance(time.Second)
 		for _, n := range w.nodes {
 			_, _ = n.TryBeat() // the metasrv leader may have just changed
 		}

@@ -1,6 +1,10 @@
 package autoadmin
 
-import "time"
+import (
+	"time"
+
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+)
 
 const (
 	// steadyAfter is the time after its last return from which on a datanode counts as steady.
@@ -19,8 +23,19 @@ type presence struct {
 	// returned is when the node last came back. returns counts how often it has in a row.
 	returned time.Time
 	returns  int
-	// hot is when the node was last in need of relief.
-	hot time.Time
+	// surged is when the utilisation of the node was last above surging.
+	surged time.Time
+}
+
+// newPresence returns the presence of a node that this term sees for the first time. A node that
+// has registered before the term's first round may have restarted, which the term could not see. So
+// its registration counts as its return.
+func newPresence(record *storagepb.NodeRecord, firstRound bool, now time.Time) *presence {
+	p := &presence{incarnation: record.GetIncarnation()}
+	if at := record.GetRegisteredAtMs(); firstRound && at > 0 && !isFuture(at, now) {
+		p.returned = time.UnixMilli(at)
+	}
+	return p
 }
 
 // follow notes whether a node takes part. While settled is false, a node that has never taken part
@@ -30,7 +45,7 @@ func (p *presence) follow(now time.Time, present, settled bool, incarnation uint
 		p.away = p.seen || settled
 		return
 	}
-	if p.away || p.seen && incarnation != p.incarnation {
+	if p.away || incarnation != p.incarnation {
 		if now.Sub(p.returned) >= steadyAfter {
 			p.returns = 0
 		}

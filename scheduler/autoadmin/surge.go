@@ -21,12 +21,12 @@ const (
 
 // raiseSurges lets a plan expect the load of the last minutes where that is higher than the history
 // says. A history follows a new load within 40 minutes, which is too late for a node that is nearly
-// fully used. This is only for the regions of nodes that were hot lately, and for those that have
-// left them. So short peaks elsewhere move nothing.
+// fully used. This is only for the regions of nodes that were above 95 % lately, and for regions
+// that have left these nodes. So short peaks elsewhere move nothing.
 func (b *balancer) raiseSurges(m *moment, c *cluster, past history.Lent) {
 	since, surges := m.now.Add(-surgeWindows*b.window), make([]bool, len(c.Nodes))
 	for i, n := range m.nodes {
-		surges[i] = b.presence[metasrv.NodeID(n.ID)].hot.After(since)
+		surges[i] = b.presence[metasrv.NodeID(n.ID)].surged.After(since)
 	}
 	if !slices.Contains(surges, true) {
 		return
