@@ -153,3 +153,58 @@ func TestLiveNewDatanodeIsFilled(t *testing.T) {
 		}
 	})
 }
+
+// Data without any load reaches a new datanode, one replica in each plan. Then nothing moves.
+func TestLiveColdDataReachesANewDatanode(t *testing.T) {
+	for name, cpu := range map[string]float64{"1 % CPU": 0.01, "no CPU usage": 0} {
+		t.Run(name, func(t *testing.T) {
+			live(t, 2, func(t *testing.T, s *site) {
+				s.change, s.cpu = labelled, func(metasrv.NodeID, float64) float64 { return cpu }
+				s.spread("t", 6, 6)
+				s.pass(15 * time.Minute)
+				s.join()
+				if s.pass(20 * time.Minute); len(s.moved()) == 0 || len(s.moved()) > 2 {
+					t.Errorf("%d replicas have moved in 20 minutes, want 1 or 2. Status: %v", len(s.moved()), s.loop.Policies())
+				}
+				s.pass(time.Hour)
+				if got := s.replicas(); got[1] != 4 || got[2] != 4 || len(s.moved()) != 4 {
+					s.tell(8)
+					t.Errorf("after %d moves, the nodes have %v replicas", len(s.moved()), got)
+				}
+			})
+		})
+	}
+}
+
+// A datanode that needs three times the CPU time for the same load gives up its leaders. It keeps
+// them if other work uses its processors.
+func TestLiveSlowDatanodeGivesUpItsLeaders(t *testing.T) {
+	for name, test := range map[string]struct {
+		// Node 3 uses base + slope × load of its processors.
+		base, slope float64
+		want        []int
+	}{
+		"slow":       {0, 3, []int{6, 6, 0}},
+		"other work": {0.1, 1, []int{4, 4, 4}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			live(t, 3, func(_ *testing.T, s *site) {
+				s.writes = each(20)
+				s.cpu = func(id metasrv.NodeID, served float64) float64 {
+					if id == 3 {
+						return test.base + test.slope*served
+					}
+					return served
+				}
+				s.replicated()
+				s.pass(15 * time.Minute)
+				s.wantLeaders("after 15 minutes", test.want...)
+				before := len(s.decisions())
+				if s.pass(70 * time.Minute); len(s.decisions()) > before { // leaders rest for an hour
+					s.tell(20)
+					t.Errorf("%d more decisions were made", len(s.decisions())-before)
+				}
+			})
+		})
+	}
+}
