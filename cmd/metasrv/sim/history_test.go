@@ -22,9 +22,10 @@ func (c *cluster) regionLoad(t *testing.T, region uint64) *metasrvpb.GetLoadResp
 	return resp
 }
 
-// The past load outlives the metasrv leader that has recorded it, also if that member
-// restarts and leads again.
-func TestLoadOutlivesTheLeader(t *testing.T) {
+// withLoad runs a test on three members that have recorded the load of a region. before is that
+// load.
+func withLoad(t *testing.T, test func(t *testing.T, c *cluster, region uint64, before *metasrvpb.GetLoadResponse)) {
+	t.Helper()
 	s := calm(3, 3)
 	s.idle = 8 * time.Minute // the loads of regions are recorded after 10 minutes
 	inCluster(t, s, func(t *testing.T, c *cluster) {
@@ -42,6 +43,30 @@ func TestLoadOutlivesTheLeader(t *testing.T) {
 			t.Fatalf("the metasrv leader knows no load: %v", before)
 		}
 		node.Serve(0, 0)
+		test(t, c, region, before)
+	})
+}
+
+// wantLoad checks that the metasrv leader knows the same load of a region as before an event.
+func (c *cluster) wantLoad(t *testing.T, event string, region uint64, before *metasrvpb.GetLoadResponse) {
+	t.Helper()
+	after := c.regionLoad(t, region)
+	// A restarted member that leads at once first gets the past from its file and from the others.
+	for began := time.Now(); after.GetPresent() == nil && time.Since(began) < 10*time.Second; time.Sleep(100 * time.Millisecond) {
+		after = c.regionLoad(t, region)
+	}
+	if got, want := after.GetPresent().GetWcusPerSecond(), before.GetPresent().GetWcusPerSecond(); math.Abs(got/want-1) > 0.01 {
+		t.Errorf("after %s the load is %g, want %g", event, got, want)
+	}
+	if after.GetKnownSinceMs() != before.GetKnownSinceMs() {
+		t.Errorf("after %s the load is known since %d, want %d", event, after.GetKnownSinceMs(), before.GetKnownSinceMs())
+	}
+}
+
+// The past load outlives the metasrv leader that has recorded it, also if that member
+// restarts and leads again.
+func TestLoadOutlivesTheLeader(t *testing.T) {
+	withLoad(t, func(t *testing.T, c *cluster, region uint64, before *metasrvpb.GetLoadResponse) {
 		for range c.members {
 			time.Sleep(20 * time.Second)
 			i := c.leader(0)
@@ -50,17 +75,33 @@ func TestLoadOutlivesTheLeader(t *testing.T) {
 			c.crash(m)
 			c.start(i)
 			m.busy.Unlock()
-			after := c.regionLoad(t, region)
-			// A restarted member that leads at once first gets the past from the others.
-			for began := time.Now(); after.GetPresent() == nil && time.Since(began) < 10*time.Second; time.Sleep(100 * time.Millisecond) {
-				after = c.regionLoad(t, region)
-			}
-			if got, want := after.GetPresent().GetWcusPerSecond(), before.GetPresent().GetWcusPerSecond(); math.Abs(got/want-1) > 0.01 {
-				t.Errorf("after the crash of member %s the load is %g, want %g", m.id, got, want)
-			}
-			if after.GetKnownSinceMs() != before.GetKnownSinceMs() {
-				t.Errorf("after the crash of member %s the load is known since %d, want %d", m.id, after.GetKnownSinceMs(), before.GetKnownSinceMs())
-			}
+			c.wantLoad(t, "the crash of member "+m.id, region, before)
 		}
 	})
+}
+
+// The past load outlives a restart of all members. They save it when they stop, and once a minute.
+func TestLoadOutlivesAllMembers(t *testing.T) {
+	for event, test := range map[string]struct {
+		wait time.Duration
+		end  func(*cluster, *member)
+	}{
+		"a stop":  {0, (*cluster).stop},
+		"a crash": {time.Minute, (*cluster).crash},
+	} {
+		t.Run(event, func(t *testing.T) {
+			withLoad(t, func(t *testing.T, c *cluster, region uint64, before *metasrvpb.GetLoadResponse) {
+				time.Sleep(test.wait)
+				for _, m := range c.members {
+					m.busy.Lock()
+					test.end(c, m)
+				}
+				for i, m := range c.members {
+					c.start(i)
+					m.busy.Unlock()
+				}
+				c.wantLoad(t, event+" of all members", region, before)
+			})
+		})
+	}
 }
