@@ -10,7 +10,9 @@ import (
 	"github.com/metasrv/metasrv/heartbeat"
 	"github.com/metasrv/metasrv/internal/health"
 	"github.com/metasrv/metasrv/raftfsm/machine"
+	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/scheduler/control"
+	"github.com/metasrv/metasrv/scheduler/decision"
 	"github.com/metasrv/metasrv/scheduler/moves"
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
@@ -40,7 +42,7 @@ func (s *services) notices(now time.Time) (notices []string) {
 			notices = append(notices, health.TablesRenamed(names).String())
 		}
 		if r := t.risks.Load(); r != nil {
-			notices = append(notices, riskNotices(r)...)
+			notices = append(notices, riskNotices(r, s.node.View(), now)...)
 		}
 		nodes, _ := t.Tracker.Nodes(s.node.View(), now) // a damaged record fails each list of nodes
 		if nodes = slices.DeleteFunc(nodes, func(n heartbeat.NodeStatus) bool { return n.Implausible == "" }); len(nodes) > 0 {
@@ -149,9 +151,11 @@ func (s *services) risks(ctx context.Context, t *term) (observed.Risks, error) {
 	return index.Risks(ctx, nodes)
 }
 
-func riskNotices(r *observed.Risks) (notices []string) {
-	if r.OneZone > 0 {
-		notices = append(notices, health.RegionsInOneZone(r.OneZone, r.Region, r.Zone, r.From, r.To).String())
+// riskNotices returns the risks as notices, with remedies for the present settings.
+func riskNotices(r *observed.Risks, view state.View, now time.Time) (notices []string) {
+	if set, err := decision.SettingsOf(view); r.OneZone > 0 && err == nil { // the loops log the error
+		c := correctionOf(r.Table, set, now)
+		notices = append(notices, health.RegionsInOneZone(r.OneZone, r.Region, r.Zone, r.From, r.To, c).String())
 	}
 	if r.Undropped > 0 {
 		notices = append(notices, health.DropsWait(r.Undropped, r.Node).String())

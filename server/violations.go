@@ -70,18 +70,24 @@ func (v *violations) problems(view state.View, now time.Time) (problems []*metas
 	}
 	if worst != nil {
 		delete(others, worst.Rule)
-		c := correction(set, now)
-		if set.Excludes(worst.Table) {
-			c = health.CorrectionExcluded
-		}
+		c := correctionOf(worst.Table, set, now)
 		problems = append(problems, health.RuleViolated(worst.Rule, worst.Regions, worst.Region, worst.Obstacle, others, c).Of(health.KindViolatedRule, ""))
 	}
 	if n := len(v.overbooked); n > 0 {
-		problems = append(problems, health.NodesOverbooked(v.overbooked[0], n-1).Of(health.KindOverbooked, ""))
+		problems = append(problems, health.NodesOverbooked(v.overbooked[0], n-1, correction(set, now)).Of(health.KindOverbooked, ""))
 	}
 	return problems
 }
 
+// correctionOf says whether the policy rules corrects the regions of a table.
+func correctionOf(table metasrv.TableName, set decision.Settings, now time.Time) health.Correction {
+	if set.Excludes(table) {
+		return health.CorrectionExcluded
+	}
+	return correction(set, now)
+}
+
+// correction says whether the policy rules corrects tables that are not excluded.
 func correction(set decision.Settings, now time.Time) health.Correction {
 	switch mode := set.Mode(metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RULES); {
 	case mode == metasrvpb.PolicyMode_POLICY_MODE_OFF:

@@ -18,11 +18,15 @@ func TestRemediesOfViolationsFollowTheSettings(t *testing.T) {
 		rules:      []observed.Violation{{Rule: "removed", Regions: 1}, {Rule: "a", Regions: 2}, {Rule: "b", Regions: 3}},
 		overbooked: []metasrv.NodeID{7},
 	}
+	risks := &observed.Risks{OneZone: 1, Zone: "eu", From: 1, To: 3}
 	want := func(command string) {
 		t.Helper()
 		p := v.problems(m.node.View(), time.Now())
-		if len(p) != 2 || !contains(p[0].Text, `"a" is violated by 2 regions`, `Also violated: "b" by 3 regions`, command) || !contains(p[1].Text, "node 7", "region migrate REGION --from 7") {
+		if len(p) != 2 || !contains(p[0].Text, `"a" is violated by 2 regions`, `Also violated: "b" by 3 regions`, command) || !contains(p[1].Text, "node 7", command, "region migrate REGION --from 7") {
 			t.Errorf("%v, want %q", p, command)
+		}
+		if n := riskNotices(risks, m.node.View(), time.Now()); len(n) != 1 || !contains(n[0], "only in zone eu", command, "--from 1 --to 3") {
+			t.Errorf("%q, want %q", n, command)
 		}
 	}
 	set := func(mode metasrvpb.PolicyMode) {

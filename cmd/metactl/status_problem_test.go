@@ -74,19 +74,19 @@ func exampleProblems() map[string][]health.Problem {
 			health.OtherAtNodeAddress(1, "10.0.0.4:4001", true, 101, "node 7 has this address", 0),
 			health.OtherAtNodeAddress(1, "10.0.0.4:4001", false, 101, "node 7 has this address", 2),
 		},
-		"RegionsInOneZone": {health.RegionsInOneZone(2, 1024<<32, "eu", 1, 3)},
-		"SchedulerPaused":  {health.SchedulerPaused(time.Time{}, ""), health.SchedulerPaused(time.Unix(1, 0), "load test")},
-		"PolicySetBack":    {health.PolicySetBack("capacity", "the platform answered 410 Gone")},
-		"DropsWait":        {health.DropsWait(2, 7)},
-		"Waiting":          {health.Waiting("m1", founders), health.Waiting("m4", add)},
-		"Starting":         {health.Starting()},
-		"TakingOver":       {health.TakingOver("m1")},
-		"NodesOverbooked":  {health.NodesOverbooked(1, 2)},
-		"DiskFull":         {health.DiskFull("the disk of member m2 is full")},
-		"LeaseWait":        {health.LeaseWait("regions that node 3 leads wait until 14:05:10 UTC for its last lease")},
+		"SchedulerPaused": {health.SchedulerPaused(time.Time{}, ""), health.SchedulerPaused(time.Unix(1, 0), "load test")},
+		"PolicySetBack":   {health.PolicySetBack("capacity", "the platform answered 410 Gone")},
+		"DropsWait":       {health.DropsWait(2, 7)},
+		"Waiting":         {health.Waiting("m1", founders), health.Waiting("m4", add)},
+		"Starting":        {health.Starting()},
+		"TakingOver":      {health.TakingOver("m1")},
+		"DiskFull":        {health.DiskFull("the disk of member m2 is full")},
+		"LeaseWait":       {health.LeaseWait("regions that node 3 leads wait until 14:05:10 UTC for its last lease")},
 	}
 	for c := range health.CorrectionExcluded + 1 {
 		all["RuleViolated"] = append(all["RuleViolated"], health.RuleViolated("eu", 2, 1024<<32, "", nil, c), health.RuleViolated("eu", 2, 1024<<32, "no live datanode has zone=eu", nil, c))
+		all["NodesOverbooked"] = append(all["NodesOverbooked"], health.NodesOverbooked(1, 2, c))
+		all["RegionsInOneZone"] = append(all["RegionsInOneZone"], health.RegionsInOneZone(2, 1024<<32, "eu", 1, 3, c))
 	}
 	for refusal := range health.NotAMember + 1 {
 		for _, id := range []string{"m2", ""} {

@@ -194,10 +194,10 @@ func OtherAtNodeAddress(node metasrv.NodeID, addr string, down bool, caller meta
 
 // RegionsInOneZone is about regions that would be lost with one zone. region is one of them. It has
 // a replica on the node from, and the node to is in another zone.
-func RegionsInOneZone(n uint64, region metasrv.RegionID, zone string, from, to metasrv.NodeID) Problem {
+func RegionsInOneZone(n uint64, region metasrv.RegionID, zone string, from, to metasrv.NodeID, c Correction) Problem {
 	return Problem{
 		fmt.Sprintf("all replicas of %s are in one zone, although there are datanodes in others. For example, region %s is only in zone %s", plural(n, "region"), region, zone),
-		fmt.Sprintf("Look at its replicas: metactl region get %s. Then move one to another zone, for example: metactl region migrate %s --from %d --to %d", region, region, from, to),
+		fmt.Sprintf("%s. To move a replica yourself: metactl region migrate %s --from %d --to %d", c.remedy(), region, from, to),
 	}
 }
 

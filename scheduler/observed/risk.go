@@ -18,10 +18,11 @@ import (
 // Risks has what needs no action now, but should not last.
 type Risks struct {
 	// OneZone counts the regions with several replicas that are all in one zone, although live
-	// datanodes are in others. Region is one of them, and Zone its zone. From has its last replica,
-	// and To is a live datanode in another zone.
+	// datanodes are in others. Region is one of them, with its Table and Zone. From has its last
+	// replica, and To is a live datanode in another zone.
 	OneZone  uint64
 	Region   metasrv.RegionID
+	Table    metasrv.TableName
 	Zone     string
 	From, To metasrv.NodeID
 	// Undropped counts the dropped tables that wait for a datanode that is down. Node is one of
@@ -57,8 +58,15 @@ func (x *Index) Risks(ctx context.Context, nodes []heartbeat.NodeStatus) (r Risk
 			r.addRegion(region, zones)
 		}
 	}
+	if r.OneZone == 0 {
+		return r, nil
+	}
+	table, err := catalog.Stored(x.View, r.Region.Table())
+	if err != nil {
+		return r, err
+	}
 	delete(open, r.Zone)
-	r.To = slices.Min(slices.Collect(maps.Values(open)))
+	r.Table, r.To = table.Name, slices.Min(slices.Collect(maps.Values(open)))
 	return r, nil
 }
 

@@ -27,7 +27,7 @@ func TestRegionsInOneZoneAreANotice(t *testing.T) {
 		}
 		c.join(in("us"))
 		c.metricsHave("metasrv_cluster_notices 1", `metasrv_cluster_health{state="healthy"} 1`)
-		if v := c.verdict(); !contains(v.Notices[0], "all replicas of 1 region", "only in zone eu", "--to 3") {
+		if v := c.verdict(); !contains(v.Notices[0], "all replicas of 1 region", "only in zone eu", "set rules auto", "--to 3") {
 			t.Errorf("%+v", v)
 		}
 		rules(metasrvpb.PolicyMode_POLICY_MODE_AUTO)
