@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"fmt"
 	"log/slog"
 	"net"
@@ -142,6 +143,8 @@ type Config struct {
 	Network peernet.Network
 	// Listen opens the ports for clients. The default is TCP.
 	Listen func(addr string) (net.Listener, error)
+	// DialPlatform opens the connections to PlatformURL. The default is TCP.
+	DialPlatform func(ctx context.Context, addr string) (net.Conn, error)
 	// Timing has the intervals of raft. The default is raftfsm.DefaultTiming.
 	Timing raftfsm.Timing
 	// Log says how much of the raft log is kept. The default is logstore.DefaultRetention.
@@ -230,6 +233,9 @@ func (c *Config) platform() (*capacity.Platform, error) {
 		return nil, wrong("platform-secret-file", "%s %v", c.PlatformSecretFile, err)
 	}
 	p := capacity.NewPlatform(c.PlatformURL, secret)
+	if c.DialPlatform != nil {
+		p.DialWith(c.DialPlatform)
+	}
 	if file := c.PlatformAuthorizationFile; file != "" {
 		p.Authorization = func() (string, error) { return readAuthorization(file) }
 		if _, err := p.Authorization(); err != nil {

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -87,6 +88,14 @@ func NewPlatform(url string, secret []byte) *Platform {
 		// Another address has to be set by the operator.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}}
+}
+
+// DialWith replaces TCP and the proxies of the environment. Call it before the first event.
+func (p *Platform) DialWith(dial func(ctx context.Context, addr string) (net.Conn, error)) {
+	p.client.Transport = &http.Transport{
+		DisableKeepAlives: true,
+		DialContext:       func(ctx context.Context, _, addr string) (net.Conn, error) { return dial(ctx, addr) },
+	}
 }
 
 // sign returns the signature of an event by the rules of Standard Webhooks.

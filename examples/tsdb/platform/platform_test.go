@@ -54,15 +54,15 @@ func (f *fakeDatanodes) remove(_ context.Context, id uint64, _ string) error {
 
 // startMetasrv starts a member that sends its advice to a platform, and that asks for certificates
 // and roles. It also returns the client of an admin.
-func startMetasrv(t *testing.T, platform string, ca *certstest.CA, changes ...func(*server.Config)) (*server.Server, *client.Client) {
+func startMetasrv(t *testing.T, platform string, ca *certstest.CA, changes ...func(*server.Config, *client.Config)) (*server.Server, *client.Client) {
 	t.Helper()
-	cfg := server.Default()
+	cfg, admin := server.Default(), client.Config{TLS: ca.Client("admin", "admin")}
 	cfg.TLS, cfg.Auth = ca.Member("m1"), true
 	cfg.NodeID, cfg.DataDir, cfg.Logger = "m1", t.TempDir(), slog.New(slog.DiscardHandler)
 	cfg.GRPCAddr, cfg.RaftAddr, cfg.HTTPAddr = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
 	cfg.PlatformURL, cfg.PlatformSecretFile = platform, writeSecret(t)
 	for _, change := range changes {
-		change(&cfg)
+		change(&cfg, &admin)
 	}
 	m, err := server.Start(cfg)
 	if err != nil {
@@ -74,12 +74,23 @@ func startMetasrv(t *testing.T, platform string, ca *certstest.CA, changes ...fu
 	if err := m.WaitReady(ctx); err != nil {
 		t.Fatal(err)
 	}
-	c, err := client.New(client.Config{Endpoints: []string{m.GRPCAddr()}, TLS: ca.Client("admin", "admin")})
+	admin.Endpoints = []string{m.GRPCAddr()}
+	c, err := client.New(admin)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = c.Close() })
 	return m, c
+}
+
+// receiverOf returns the receiver of a platform with some datanodes. It has no scheduler yet.
+func receiverOf(t *testing.T, nodes datanodes) *receiver {
+	t.Helper()
+	secret, err := parseSecret(secretText)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return &receiver{ctx: t.Context(), secret: secret, datanodes: nodes, log: slog.New(slog.DiscardHandler), seen: map[uint64]bool{}}
 }
 
 // writeSecret returns a file with the secret.
@@ -156,12 +167,8 @@ func record(ctx context.Context, t *testing.T, m *server.Server, decisions ...*m
 // A member of metasrv sends its decisions to the platform, which executes them and reports that.
 func TestPlatformFollowsAdvice(t *testing.T) {
 	t.Parallel()
-	secret, err := parseSecret(secretText)
-	if err != nil {
-		t.Fatal(err)
-	}
 	nodes := &fakeDatanodes{}
-	r := &receiver{ctx: t.Context(), secret: secret, datanodes: nodes, log: slog.New(slog.DiscardHandler), seen: map[uint64]bool{}}
+	r := receiverOf(t, nodes)
 	platform := httptest.NewServer(r)
 	defer platform.Close()
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -59,12 +58,9 @@ func (f *fakeScheduler) outcomes() (all []metasrvpb.DecisionOutcome) {
 
 func newReceiver(t *testing.T, kind metasrvpb.DecisionKind, nodes datanodes) (*receiver, *fakeScheduler) {
 	t.Helper()
-	secret, err := parseSecret(secretText)
-	if err != nil {
-		t.Fatal(err)
-	}
-	s := &fakeScheduler{decision: &metasrvpb.Decision{DecisionId: 12, Kind: kind, FromNodeId: 4}}
-	return &receiver{ctx: t.Context(), secret: secret, scheduler: s, datanodes: nodes, log: slog.New(slog.DiscardHandler), seen: map[uint64]bool{}}, s
+	r, s := receiverOf(t, nodes), &fakeScheduler{decision: &metasrvpb.Decision{DecisionId: 12, Kind: kind, FromNodeId: 4}}
+	r.scheduler = s
+	return r, s
 }
 
 const (

@@ -3,14 +3,16 @@ package main
 import (
 	"context"
 	"fmt"
-	"log/slog"
+	"net/http"
 	"net/http/httptest"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/metasrv/metasrv/certs/certstest"
@@ -18,6 +20,7 @@ import (
 	"github.com/metasrv/metasrv/client/clienttest"
 	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm/memnet"
 	"github.com/metasrv/metasrv/server"
 )
 
@@ -70,21 +73,28 @@ func (d *idleDatanode) createTable(ctx context.Context, t *testing.T, c *client.
 }
 
 // metasrv itself advises to remove the last of four idle datanodes, sends the event, and checks the
-// advice again when the platform accepts it. The test waits until a minute of load is recorded.
-func TestRemovalIsDelivered(t *testing.T) {
-	if testing.Short() {
-		t.Skip("waits for the next full minute")
-	}
-	t.Parallel()
-	secret, err := parseSecret(secretText)
+// advice again when the platform accepts it. That needs a minute of recorded load, so the time and
+// the network are simulated.
+func TestRemovalIsDelivered(t *testing.T) { synctest.Test(t, removalIsDelivered) }
+
+func removalIsDelivered(t *testing.T) {
+	const platformAddr = "127.0.0.1:80"
+	host := new(memnet.Net).Host(platformAddr)
+	listener, err := host.Listen(platformAddr)
 	if err != nil {
 		t.Fatal(err)
 	}
 	nodes := &fakeDatanodes{}
-	r := &receiver{ctx: t.Context(), secret: secret, datanodes: nodes, log: slog.New(slog.DiscardHandler), seen: map[uint64]bool{}}
-	platform := httptest.NewServer(r)
+	r := receiverOf(t, nodes)
+	platform := &httptest.Server{Listener: listener, Config: &http.Server{Handler: r, ReadHeaderTimeout: time.Minute}}
+	platform.Start()
 	defer platform.Close()
-	_, c := startMetasrv(t, platform.URL, certstest.New(t), func(cfg *server.Config) { cfg.LoadWindow = 10 * time.Second })
+	_, c := startMetasrv(t, platform.URL, certstest.New(t), func(cfg *server.Config, admin *client.Config) {
+		cfg.LoadWindow = 10 * time.Second
+		cfg.GRPCAddr, cfg.RaftAddr, cfg.HTTPAddr = "127.0.0.1:3002", "127.0.0.1:3003", "127.0.0.1:3004"
+		cfg.Network, cfg.Listen, cfg.DialPlatform = host, host.Listen, host.Dial
+		admin.DialOptions = []grpc.DialOption{grpc.WithContextDialer(host.Dial)}
+	})
 	r.scheduler = c.Scheduler()
 
 	var datanodes sync.WaitGroup
