@@ -14,6 +14,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/scheduler/balance"
 	"github.com/metasrv/metasrv/scheduler/decision"
+	"github.com/metasrv/metasrv/scheduler/internal/termtest"
 )
 
 func (w *world) review(id uint64, approve bool) {
@@ -76,6 +77,7 @@ func TestApprovedDecisionOutlivesSilence(t *testing.T) {
 
 // Advice to split a region isn't repeated at once after a person has rejected it.
 func TestRejectedAdviceToSplit(t *testing.T) {
+	termtest.SkipUnderRace(t)
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 1)
 		defer func() { w.end() }()

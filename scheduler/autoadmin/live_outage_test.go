@@ -12,6 +12,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/router"
 	"github.com/metasrv/metasrv/scheduler/internal/clustertest"
+	"github.com/metasrv/metasrv/scheduler/internal/termtest"
 )
 
 // catchUp is how long the replicas of a restarted datanode take to be in sync.
@@ -113,6 +114,9 @@ func TestLiveLeadersAreEvenAfterARollingRestart(t *testing.T) {
 		"an election in each restart":    {age: 11 * time.Minute, pause: 30 * time.Second, electsDuring: true},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if test.age > time.Minute {
+				termtest.SkipUnderRace(t)
+			}
 			liveWithRecovery(t, 3, func(_ *testing.T, s *site) {
 				s.writes, s.change = each(20), reading
 				s.replicated()
@@ -136,6 +140,7 @@ func TestLiveLeadersAreEvenAfterARollingRestart(t *testing.T) {
 
 // A datanode that restarts again and again gets leaders back twice, and then not until it stays.
 func TestLiveFlappingDatanodeGetsNoLeaders(t *testing.T) {
+	termtest.SkipUnderRace(t)
 	liveWithRecovery(t, 3, func(t *testing.T, s *site) {
 		s.writes = each(20)
 		s.replicated()

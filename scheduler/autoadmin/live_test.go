@@ -16,6 +16,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/scheduler/history"
 	"github.com/metasrv/metasrv/scheduler/internal/clustertest"
+	"github.com/metasrv/metasrv/scheduler/internal/termtest"
 )
 
 // site is a world with any number of datanodes. Each can serve 1000 RCU/s and 1000 WCU/s.
@@ -136,6 +137,7 @@ func (s *site) mode(p metasrvpb.SchedulerPolicy) metasrvpb.PolicyMode {
 
 // An approved move is checked again when it begins.
 func TestLiveApprovedMoveIsCheckedAgain(t *testing.T) {
+	termtest.SkipUnderRace(t)
 	for name, meanwhile := range map[string]func(*site){
 		"the disk of the target is 99 % full": func(s *site) {
 			s.change = func(id metasrv.NodeID, req *metasrvpb.HeartbeatRequest) {
@@ -230,6 +232,7 @@ func (s *site) reserving(name string, node metasrv.NodeID, wcus string) {
 
 // What is reserved counts as used, even if the table is idle.
 func TestLiveReservedIsNotGivenTwice(t *testing.T) {
+	termtest.SkipUnderRace(t)
 	live(t, 2, func(t *testing.T, s *site) {
 		s.reserving("idle", 2, "900")
 		for _, name := range []string{"a", "b", "c", "d"} {
@@ -255,6 +258,7 @@ func TestLiveReservedIsNotGivenTwice(t *testing.T) {
 
 // One heartbeat with a counter that has wrapped around moves nothing.
 func TestLiveOneWrongCounter(t *testing.T) {
+	termtest.SkipUnderRace(t)
 	live(t, 4, func(t *testing.T, s *site) {
 		s.writes = each(40)
 		s.spread("t", 12, 12, 12, 12)
@@ -275,6 +279,7 @@ func TestLiveOneWrongCounter(t *testing.T) {
 
 // Nothing moves while the scheduler is paused or the table is excluded. Afterwards replicas move.
 func TestLivePauseAndExclusion(t *testing.T) {
+	termtest.SkipUnderRace(t)
 	table := clustertest.Name("t")
 	for name, change := range map[string][2]*storagepb.ConfigureScheduler{
 		"pause": {

@@ -203,7 +203,7 @@ func TestBalanceWithShortWindows(t *testing.T) {
 // Whenever the metasrv leader changes, each decision is executed once at most, and the cluster
 // becomes even.
 func TestLeaderChangesBetweenAnyTwoSteps(t *testing.T) {
-	if testing.Short() {
+	if testing.Short() || termtest.Race {
 		synctest.Test(t, func(t *testing.T) {
 			if !changeAfter(t, 3) {
 				t.Error("a move took only 3 steps")
@@ -282,6 +282,7 @@ func (w *world) check(after string) {
 
 // A decision that only advises waits for a person. It is checked again before it is executed.
 func TestAdvice(t *testing.T) {
+	termtest.SkipUnderRace(t)
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 4)
 		defer func() { w.end() }()
@@ -318,6 +319,7 @@ func TestAdvice(t *testing.T) {
 
 // Nothing moves while the cluster reports no load, is halted, or lacks the memory for a plan.
 func TestNothingMoves(t *testing.T) {
+	termtest.SkipUnderRace(t)
 	for name, change := range map[string]func(*world){
 		"no load": func(w *world) { w.idle = true },
 		"maintenance": func(w *world) {

@@ -7,6 +7,7 @@ import (
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/scheduler/decision"
+	"github.com/metasrv/metasrv/scheduler/internal/termtest"
 )
 
 // recordAhead records advice to add a datanode by a clock that is a day ahead.
@@ -20,6 +21,7 @@ func (p *plant) recordAhead(state metasrvpb.DecisionState, edit func(d *metasrvp
 
 // Waits that began by a clock that was a day ahead take their usual time.
 func TestClockWasAhead(t *testing.T) {
+	termtest.SkipUnderRace(t)
 	t.Run("rest", func(t *testing.T) {
 		withPlant(t, auto, 3, 2700, func(_ *testing.T, p *plant) {
 			p.recordAhead(admitted, func(*metasrvpb.Decision, int64) {})

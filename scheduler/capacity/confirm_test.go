@@ -9,6 +9,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/scheduler/internal/termtest"
 )
 
 const accepted = metasrvpb.DecisionOutcome_DECISION_OUTCOME_ACCEPTED
@@ -16,6 +17,7 @@ const accepted = metasrvpb.DecisionOutcome_DECISION_OUTCOME_ACCEPTED
 // An event may wait in a queue of the platform. Until the platform accepts it, the loop withdraws
 // advice that doesn't hold.
 func TestSafeAdviceCanBeWithdrawn(t *testing.T) {
+	termtest.SkipUnderRace(t)
 	for says, change := range map[string]func(*plant){
 		"turned off":            func(p *plant) { p.setMode(off) },
 		"only advises now":      func(p *plant) { p.setMode(advising) },

@@ -4,10 +4,13 @@ import (
 	"net/http"
 	"testing"
 	"time"
+
+	"github.com/metasrv/metasrv/scheduler/internal/termtest"
 )
 
 // The sender of a CloudEvents webhook must observe Retry-After. So does the next metasrv leader.
 func TestSafeAdviceObservesRetryAfter(t *testing.T) {
+	termtest.SkipUnderRace(t)
 	withPlant(t, auto, 3, 2700, func(_ *testing.T, p *plant) {
 		p.answer, p.retryAfter = http.StatusTooManyRequests, "3600"
 		p.pass(30 * time.Minute)
@@ -22,6 +25,7 @@ func TestSafeAdviceObservesRetryAfter(t *testing.T) {
 
 // After 410 Gone, nothing is sent until a person asks for it.
 func TestGonePlatformGetsNoMoreEvents(t *testing.T) {
+	termtest.SkipUnderRace(t)
 	withPlant(t, auto, 3, 2700, func(_ *testing.T, p *plant) {
 		p.answer = http.StatusGone
 		p.pass(time.Hour)

@@ -8,11 +8,13 @@ import (
 
 	"github.com/metasrv/metasrv"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/scheduler/internal/termtest"
 )
 
 // The datanodes report no capacity, and the CPU usage of a machine that others keep busy. So no new
 // datanode helps, and the policy falls back to advise long before the maximum.
 func TestSafeAdviceEnds(t *testing.T) {
+	termtest.SkipUnderRace(t)
 	withPlant(t, auto, 3, 600, func(_ *testing.T, p *plant) {
 		p.change = func(_ metasrv.NodeID, r *metasrvpb.HeartbeatRequest) {
 			r.Node.Capacity, r.NodeStat.CpuUsage = nil, 0.85
@@ -29,6 +31,7 @@ func TestSafeAdviceEnds(t *testing.T) {
 
 // Each datanode helps, but the load needs many of them.
 func TestMaximumOfDatanodes(t *testing.T) {
+	termtest.SkipUnderRace(t)
 	withPlant(t, auto, 3, 9000, func(_ *testing.T, p *plant) {
 		p.obey(3 * time.Hour)
 		p.wantSent(add, add, add)
@@ -41,6 +44,7 @@ func TestMaximumOfDatanodes(t *testing.T) {
 }
 
 func TestMinimumOfDatanodes(t *testing.T) {
+	termtest.SkipUnderRace(t)
 	withPlant(t, auto, 3, 300, func(_ *testing.T, p *plant) {
 		p.limit(&metasrvpb.SchedulerLimits{MinDatanodes: proto.Uint32(5)})
 		p.obey(2 * time.Hour)

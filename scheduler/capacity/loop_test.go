@@ -247,6 +247,7 @@ func (f *fake) propose(kind metasrvpb.DecisionKind, node uint64) {
 // A new metasrv leader knows little about the datanodes. So it looks at them first, and only then
 // withdraws advice or gives some.
 func TestNewLeaderWatchesFirst(t *testing.T) {
+	termtest.SkipUnderRace(t)
 	if testing.Short() {
 		t.Skip("skipped with -short: it simulates a long time")
 	}
@@ -301,6 +302,7 @@ func TestAdviceWithADeadDatanode(t *testing.T) {
 
 // Whoever approves advice later gets the present forecast, and so does the platform.
 func TestAdviceIsKeptUpToDate(t *testing.T) {
+	termtest.SkipUnderRace(t)
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake(t, metasrvpb.PolicyMode_POLICY_MODE_UNSPECIFIED)
 		f.lead(true)

@@ -6,11 +6,13 @@ import (
 
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/scheduler/history"
+	"github.com/metasrv/metasrv/scheduler/internal/termtest"
 )
 
 // After a long stop of all members, advice waits until half an hour of loads is recorded. A short
 // stop delays nothing.
 func TestNoAdviceFromAStaleHistory(t *testing.T) {
+	termtest.SkipUnderRace(t)
 	for _, test := range []struct {
 		stopped time.Duration
 		writes  float32

@@ -50,3 +50,12 @@ func Run(term *control.Term, loops ...func(context.Context)) (end func()) {
 		<-ended
 	}
 }
+
+// SkipUnderRace skips a test that simulates a long time, if the race detector is on. The detector
+// makes each simulated hour take seconds. Shorter tests must run the same loops.
+func SkipUnderRace(t testing.TB) {
+	t.Helper()
+	if Race {
+		t.Skip("skipped under the race detector: shorter tests run the same loops")
+	}
+}
