@@ -183,30 +183,40 @@ func TestLiveColdDataReachesANewDatanode(t *testing.T) {
 	}
 }
 
-// A datanode that needs three times the CPU time for the same load gives up its leaders. It keeps
-// them if other work uses its processors.
+// A datanode that needs three times the CPU time for the same load gives up its leaders, also if
+// it is so large that the load is even. It keeps them if other work uses its processors.
 func TestLiveSlowDatanodeGivesUpItsLeaders(t *testing.T) {
 	termtest.SkipUnderRace(t)
 	for name, test := range map[string]struct {
-		// Node 3 uses base + slope × load of its processors.
+		// Node 3 has size times the capacity. It uses base + slope × load ÷ capacity of its CPU.
+		size        uint64
 		base, slope float64
+		within      time.Duration
 		want        []int
 	}{
-		"slow":       {0, 3, []int{6, 6, 0}},
-		"other work": {0.1, 1, []int{4, 4, 4}},
+		"slow": {1, 0, 3, 15 * time.Minute, []int{6, 6, 0}},
+		// It gets leaders for its size before its speed is known, and they rest for an hour.
+		"large and slow": {3, 0, 3, 75 * time.Minute, []int{6, 6, 0}},
+		"other work":     {1, 0.1, 1, 15 * time.Minute, []int{4, 4, 4}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			live(t, 3, func(_ *testing.T, s *site) {
-				s.writes = each(20)
+				s.writes = each(20 * float64(test.size))
 				s.cpu = func(id metasrv.NodeID, served float64) float64 {
 					if id == 3 {
-						return test.base + test.slope*served
+						return test.base + test.slope*served/float64(test.size)
 					}
 					return served
 				}
+				s.change = func(id metasrv.NodeID, req *metasrvpb.HeartbeatRequest) {
+					if id == 3 {
+						req.Node.Capacity.RcusPerSecond *= test.size
+						req.Node.Capacity.WcusPerSecond *= test.size
+					}
+				}
 				s.replicated()
-				s.pass(15 * time.Minute)
-				s.wantLeaders("after 15 minutes", test.want...)
+				s.pass(test.within)
+				s.wantLeaders("after "+test.within.String(), test.want...)
 				before := len(s.decisions())
 				if s.pass(70 * time.Minute); len(s.decisions()) > before { // leaders rest for an hour
 					s.tell(20)
