@@ -192,7 +192,7 @@ func (d *Loop) repair(seen *planner, region *storagepb.RegionRecord, wanted int)
 			return spec
 		}
 	}
-	if there < wanted {
+	if len(region.Replicas) < wanted { // a replica that waits for its move will be replaced
 		if to, err := d.choose(seen, region, 0, &repairing{copies: d.copiesOf(seen, region)}); err == nil {
 			return &storagepb.ProcedureSpec{
 				Kind: metasrvpb.ProcedureKind_PROCEDURE_KIND_ADD_REPLICA, RegionId: region.RegionId, TargetNodeId: to,

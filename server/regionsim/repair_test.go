@@ -148,3 +148,25 @@ func TestTableIsRepairedWhileItWaitsForMoreNodes(t *testing.T) {
 		c.whole(regions, 4, 0)
 	})
 }
+
+// A replica that waits for its move is not missing. If another one were added on a less busy node,
+// the region would keep a replica too many.
+func TestRepairThatWaitsAddsNoReplica(t *testing.T) {
+	s := &schedule{latency: time.Millisecond, timeouts: repairing, constraints: constraints{zones: []string{"b", "b", "a", "a", "a", "a", "a"}}}
+	for _, problem := range problemsOf(t, s, 7, func(t *testing.T, c *scenario) {
+		regions := c.table("t", 16, 2)
+		c.written(regions...)
+		c.bringDown(c.node(1))
+		for _, region := range regions {
+			c.eventually("the replica has left node 1", func() bool {
+				l := c.layout(region)
+				return len(l.others) == 0 && !slices.Contains(l.inSync, 1)
+			})
+			if l := c.layout(region); len(l.inSync) != 2 || l.inSync[0] != 2 {
+				t.Errorf("region %d is on nodes %v, want node 2 and one node of zone a", region, l.inSync)
+			}
+		}
+	}) {
+		t.Error(problem)
+	}
+}
