@@ -167,3 +167,22 @@ func TestAddressOfARunningDatanodeIsRefused(t *testing.T) {
 		c.eventually("the second datanode is live", func() bool { return c.stats().GetLiveNodes() == 1 })
 	})
 }
+
+// Below cluster version 4, a region leader doesn't learn the new address of its follower. Without a
+// spare node, only the upgrade gets the follower in sync.
+func TestUpgradeAnnouncesAnEarlierChangeOfAddress(t *testing.T) {
+	s := &schedule{latency: time.Millisecond, timeouts: defaults, version: 3}
+	for _, problem := range problemsOf(t, s, 2, func(_ *testing.T, c *scenario) {
+		region := c.table("t", 1, 2)[0]
+		_, followers, _ := c.roles(region)
+		moved := followers[0]
+		c.fallBehind(region, moved)
+		moved.kill()
+		moved.change(func() { moved.stalled, moved.port = false, 2 })
+		moved.start()
+		c.registered(moved)
+		c.checkHealed()
+	}) {
+		t.Error(problem)
+	}
+}

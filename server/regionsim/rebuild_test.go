@@ -150,6 +150,9 @@ func (c *cluster) heal() {
 			f.undrain(n)
 		}
 	}
+	if c.hasOldAddress() { // regions learn new addresses only from cluster version 4 on
+		f.upgrade()
+	}
 	if c.restored.IsZero() {
 		return
 	}
@@ -157,6 +160,25 @@ func (c *cluster) heal() {
 	for began := time.Now(); !f.endQuarantine(true) && time.Since(began) < time.Hour; {
 		c.pause(time.Minute)
 	}
+}
+
+// hasOldAddress reports whether a region leader knows a follower by an address that it has left.
+func (c *cluster) hasOldAddress() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, n := range c.nodes {
+		if n.process == nil || n.group != "" {
+			continue
+		}
+		for _, l := range n.process.led {
+			for _, f := range l.followers {
+				if to := c.node(f.node); to.process != nil && f.addr != to.process.addr {
+					return true
+				}
+			}
+		}
+	}
+	return false
 }
 
 // checkHealed waits until each region with a complete replica is written, has all replicas that the
