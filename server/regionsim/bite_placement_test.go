@@ -74,3 +74,28 @@ func TestPlacementChecksBite(t *testing.T) {
 		})
 	}
 }
+
+// These scenarios show that the checks of placement accept what metasrv does right.
+func TestPlacementChecksAccept(t *testing.T) {
+	for name, play := range map[string]func(*scenario, *fault){
+		// The replicas are planned in one round, and any command may be executed first.
+		"a round uses up the last capacity": func(c *scenario, _ *fault) {
+			c.table("t", 3, 1, reserving(catalog.OptionRCUs, 210))
+			c.join(c.equip)
+			time.Sleep(time.Second)
+			c.run(setReplicas("t", 2))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := &schedule{latency: time.Millisecond, timeouts: noRepairs, constraints: constraints{zones: []string{"a", "b", "c"}}}
+			for _, problem := range problemsOf(t, s, 3, func(_ *testing.T, c *scenario) {
+				c.watchPlacement()
+				time.Sleep(together + time.Second)
+				play(c, &fault{cluster: c.cluster})
+				time.Sleep(time.Second)
+			}) {
+				t.Error(problem)
+			}
+		})
+	}
+}

@@ -19,9 +19,11 @@ func (n *datanode) isSteady() bool { return n.isAble(0) && time.Since(n.disturbe
 // checkNewReplica checks the target of a procedure that copies a replica. c.mu is held.
 //
 //   - Only the repair of a region's last copy may use a forbidden node, if there is no other.
-//   - A decision overbooks no node. Repairs and drains do so only if no node has capacity left.
+//   - A decision overbooks no node. Repairs and drains do so only if no node has capacity left
+//     beside the other copies of the same round.
 //   - The copy is within the limits.
-func (c *cluster) checkNewReplica(spec *storagepb.ProcedureSpec, before, earlier state.View) {
+func (c *cluster) checkNewReplica(spec *storagepb.ProcedureSpec, ch choice, earlier state.View) {
+	before := ch.before
 	p, id, to := readPlan(before), spec.GetRegionId(), c.node(spec.GetTargetNodeId())
 	t, region := p.region(id)
 	others := slices.DeleteFunc(c.candidates(t.rules, before, earlier), func(node uint64) bool { return slices.Contains(nodesOf(region), node) })
@@ -36,7 +38,7 @@ func (c *cluster) checkNewReplica(spec *storagepb.ProcedureSpec, before, earlier
 	if reserved := p.promised[to.id].Plus(t.each); to.isOverbooked(reserved, t.each) {
 		// The load of a node also uses its capacity, but clients only write.
 		roomy := slices.DeleteFunc(others, func(node uint64) bool {
-			return t.each.WCUs > 0 || slices.ContainsFunc([]*plan{p, readPlan(earlier)}, func(p *plan) bool {
+			return t.each.WCUs > 0 || slices.ContainsFunc([]*plan{p, readPlan(earlier), readPlan(ch.round)}, func(p *plan) bool {
 				return c.node(node).isOverbooked(p.promised[node].Plus(t.each), t.each)
 			})
 		})

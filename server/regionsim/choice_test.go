@@ -17,6 +17,10 @@ import (
 type choice struct {
 	command       proto.Message
 	before, after state.View
+	// at is the time of the command. The commands of one round have the same time, and are executed
+	// in any order. round is the state after the last of them.
+	at    time.Time
+	round state.View
 }
 
 func isChoice(command proto.Message) bool {
@@ -27,11 +31,25 @@ func isChoice(command proto.Message) bool {
 	return false
 }
 
-// takeChoices returns the choices since its previous call, and the present state.
+// addChoice records a command that has just been executed. q.mu is held.
+func (q *quorum) addChoice(command proto.Message, before state.View) {
+	now, after := time.Now(), q.state.View()
+	q.choices = append(q.choices, choice{command: proto.Clone(command), before: before, after: after, at: now})
+	for i := len(q.choices) - 1; i >= 0 && q.choices[i].at.Equal(now); i-- {
+		q.choices[i].round = after
+	}
+}
+
+// takeChoices returns the choices since its previous call, and the state before all later choices.
+// It leaves the choices of this instant, because their round may not be complete.
 func (q *quorum) takeChoices() ([]choice, state.View) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	choices := q.choices
+	if i := slices.IndexFunc(choices, func(ch choice) bool { return ch.at.Equal(time.Now()) }); i >= 0 {
+		q.choices = choices[i:]
+		return choices[:i], choices[i].before
+	}
 	q.choices = nil
 	return choices, q.state.View()
 }
@@ -108,7 +126,7 @@ func (c *cluster) checkChoice(ch choice, earlier state.View) {
 	case *storagepb.CreateProcedure:
 		switch spec := command.GetSpec(); spec.GetKind() {
 		case metasrvpb.ProcedureKind_PROCEDURE_KIND_MIGRATE_REGION, metasrvpb.ProcedureKind_PROCEDURE_KIND_ADD_REPLICA:
-			c.checkNewReplica(spec, ch.before, earlier)
+			c.checkNewReplica(spec, ch, earlier)
 		case metasrvpb.ProcedureKind_PROCEDURE_KIND_TRANSFER_LEADER:
 			if spec.GetParentId() != 0 {
 				c.checkNewLeader(spec.GetRegionId(), spec.GetTargetNodeId(), ch.before, earlier)

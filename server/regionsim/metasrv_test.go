@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/metasrv/metasrv"
@@ -88,7 +87,7 @@ func (q *quorum) propose(ctx context.Context, m *member, p state.Proposal) (stat
 	version := before.ClusterVersion()
 	result, err := q.state.Propose(ctx, p)
 	if err == nil && isChoice(p.Payload) {
-		q.choices = append(q.choices, choice{proto.Clone(p.Payload), before, q.state.View()})
+		q.addChoice(p.Payload, before)
 	}
 	for _, r := range released.All() {
 		if r.Version >= version && !errors.Is(err, metasrv.ErrClusterVersion) && r.Lacks(p.Payload) != "" {
