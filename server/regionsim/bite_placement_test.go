@@ -85,6 +85,19 @@ func TestPlacementChecksAccept(t *testing.T) {
 			time.Sleep(time.Second)
 			c.run(setReplicas("t", 2))
 		},
+		// The member is cut off for too short a time to hand over, but during a search for
+		// violations.
+		"the metasrv leader hears no datanode": func(c *scenario, f *fault) {
+			c.configure(beginMaintenance("the violation stays"))
+			leader := c.leaderOf(c.table("t", 1, 3)[0])
+			f.putRule(&metasrvpb.PlacementRule{Name: "r", Leaders: true, Forbid: map[string]string{"zone": leader.zone}})
+			time.Sleep(time.Until(c.quorum.heardFrom().Add(time.Minute - 5*time.Second)))
+			member, _ := c.leader()
+			c.cutOffMember(member.record.GetGrpcAddr())
+			time.Sleep(6 * time.Second)
+			c.cutOffMember("")
+			time.Sleep(time.Minute)
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := &schedule{latency: time.Millisecond, timeouts: noRepairs, constraints: constraints{zones: []string{"a", "b", "c"}}}

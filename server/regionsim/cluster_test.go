@@ -59,6 +59,8 @@ type cluster struct {
 	severed map[[2]uint64]bool
 	// cutOff is the client address of a member that no datanode reaches, or "".
 	cutOff string
+	// unreached is the last time at which that member was seen to be the metasrv leader.
+	unreached time.Time
 	// neverShrink is set if region leaders never ask to remove a replica from an in-sync set.
 	neverShrink bool
 	regions     []*region

@@ -23,7 +23,11 @@ const (
 // watchSets follows the in-sync sets and the nodes until the cluster ends.
 func (c *cluster) watchSets() {
 	for c.pause(100 * time.Millisecond) {
+		leader, _ := c.leader()
 		c.mu.Lock()
+		if c.cutOff == leader.record.GetGrpcAddr() {
+			c.unreached = time.Now()
+		}
 		for _, n := range c.nodes {
 			if !n.isAble(0) || len(n.process.opens) > 0 {
 				n.disturbed = time.Now()

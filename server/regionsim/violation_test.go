@@ -109,8 +109,9 @@ func (c *cluster) violates(v state.View, region *storagepb.RegionRecord, rule *m
 	fitting := slices.DeleteFunc(slices.Clone(nodes), func(id uint64) bool { return !c.node(id).fits(rule) })
 	switch label := rule.GetSpread(); {
 	case rule.GetLeaders():
-		return !slices.Contains(fitting, leaderIn(region)) &&
-			(len(fitting) == 0 || slices.ContainsFunc(fitting, func(id uint64) bool { return c.node(id).isSteady() }))
+		// All nodes are silent for a metasrv leader that is cut off from them.
+		heard := func(id uint64) bool { return c.node(id).isSteady() && time.Since(c.unreached) > together }
+		return !slices.Contains(fitting, leaderIn(region)) && (len(fitting) == 0 || slices.ContainsFunc(fitting, heard))
 	case label != "":
 		return c.values(label, nodes) < min(len(nodes), c.values(label, c.candidates(all, v)))
 	}
