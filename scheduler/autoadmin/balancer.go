@@ -130,7 +130,9 @@ func (b *balancer) decide(m *moment, what scope, c *cluster, lim *limits, past h
 	case held || a.waits:
 		b.next = m.now.Add(b.window / 10)
 	}
-	if held && a.began > 0 {
+	// A node that has returned can lead only when its replicas have caught up.
+	catchesUp := c.awaited > 0 && m.now.Sub(time.Unix(c.awaited, 0)) < b.window
+	if held && a.began > 0 || catchesUp {
 		b.alert = m.now.Add(alertFor)
 	}
 	return wanted, a

@@ -32,6 +32,9 @@ type cluster struct {
 	storages []uint64
 	// now is the time of the plan, in Unix seconds.
 	now int64
+	// awaited is the latest return of a node with a replica of a region that isn't settled, in Unix
+	// seconds, or 0.
+	awaited int64
 	// replicas is memory for the replicas of the next regions.
 	replicas []int
 }
@@ -156,6 +159,9 @@ func (c *cluster) add(view state.View, route router.StoredRoute, histories []*lo
 		r.Replicas, r.Fixed = c.replicas[first:len(c.replicas):len(c.replicas)], excluded || !l.Settled
 		for i, n := range r.Replicas {
 			r.Fixed = r.Fixed || l.Storages[i] != c.storages[n] // the node has another disk now
+			if !l.Settled && c.Nodes[n].Live {
+				c.awaited = max(c.awaited, c.Nodes[n].Returned)
+			}
 		}
 		if len(r.Replicas) < wanted {
 			r.Moved = c.now // a move would delay the repair
