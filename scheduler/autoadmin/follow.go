@@ -194,5 +194,14 @@ func (l *Loop) presentLimits(m *moment) (*limits, error) {
 	if err != nil {
 		return nil, err
 	}
-	return l.limits(m, budget, decision.Latest(m.view, decision.Filter{}, 0))
+	lim, err := l.limits(m, budget, decision.Latest(m.view, decision.Filter{}, 0))
+	if err != nil {
+		return nil, err
+	}
+	lim.unopened = func(id metasrv.RegionID, node uint64) bool {
+		region, _ := m.seen.Region(id) // the start of the procedure reports the error
+		replica := observed.ReplicaOn(region, node)
+		return replica != nil && !l.Tracker.Has(metasrv.NodeID(node), id, metasrv.ReplicaID(replica.ReplicaId))
+	}
+	return lim, nil
 }

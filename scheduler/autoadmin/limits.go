@@ -23,6 +23,8 @@ type limits struct {
 	returned map[metasrv.NodeID]time.Time
 	// busy has the procedure that changes a region.
 	busy map[metasrv.RegionID]uint64
+	// unopened reports whether a node has not opened its replica of a region. It may be nil.
+	unopened func(region metasrv.RegionID, node uint64) bool
 	// changed has the last changes of regions.
 	changed lastChanges
 	// setbacks has the regions that stay because a decision about them came to nothing.
@@ -61,6 +63,8 @@ func (l *limits) wait(d *metasrvpb.Decision, urgent bool) string {
 		return fmt.Sprintf("the next time window for changes begins at %s", date(l.now.Add(l.OpensIn(l.now))))
 	case l.busy[region] != 0:
 		return fmt.Sprintf("procedure %d is changing region %s", l.busy[region], region)
+	case !moves && l.unopened != nil && l.unopened(region, d.ToNodeId):
+		return fmt.Sprintf("node %d has not opened its replica of region %s", d.ToNodeId, region)
 	case rests && moves && l.now.Sub(last.moved) < l.MoveRest():
 		return fmt.Sprintf("region %s rests until %s, because a replica has moved", region, clock(last.moved.Add(l.MoveRest())))
 	case rests && !moves && l.now.Sub(last.led) < l.LeaderRest() && l.returned[metasrv.NodeID(d.ToNodeId)].Unix() < last.led.Unix():

@@ -1,6 +1,7 @@
 package regionsim
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -48,4 +49,28 @@ func TestLeadersStayAwayFromADrainedNode(t *testing.T) {
 		c.cancel(id)
 		c.within(20*time.Second, "node 3 leads a third of the regions", func() bool { return c.ledBy(regions)[3] == 3 })
 	})
+}
+
+// The replicas of a datanode stay in sync for some seconds after its restart. A rule must not make
+// one of them lead before it is open.
+func TestRuleWaitsForAnOpenReplica(t *testing.T) {
+	for _, ahead := range []time.Duration{time.Second, 3 * time.Second} {
+		t.Run(ahead.String(), func(t *testing.T) {
+			play(t, 2, noRepairs, func(t *testing.T, c *scenario) {
+				region := c.table("t", 1, 2)[0]
+				_, followers, _ := c.roles(region)
+				next := followers[0]
+				round := c.quorum.heardFrom().Add(30 * time.Second)
+				time.Sleep(time.Until(round.Add(-ahead)))
+				open := next.restartClosed()
+				c.setRule(true, fmt.Sprint(next.id%2))
+				time.Sleep(15 * time.Second)
+				if all := c.procedures(&metasrvpb.ListProceduresRequest{Ended: true}); len(all) > 0 {
+					t.Errorf("while the replica is closed: %v", all)
+				}
+				open()
+				c.eventually("the follower leads", func() bool { return c.leaderOf(region) == next })
+			})
+		})
+	}
 }
