@@ -16,7 +16,7 @@ import (
 const (
 	// leadWeight is how much more the writes of a region load its leader, which also answers the
 	// clients and sends the data to the followers.
-	leadWeight = 0.1
+	leadWeight = 0.03
 	// hearFor is how long a new metasrv leader corrects nothing.
 	hearFor = 2 * samplePeriod
 	// alertFor is how long each round looks for corrections after a change of the nodes or of the
@@ -50,6 +50,7 @@ type balancer struct {
 	auto map[metasrvpb.SchedulerPolicy]time.Time
 	// measured is the time of the last search for decisions to measure.
 	measured time.Time
+	unrest   unrest
 }
 
 func newBalancer(window time.Duration, now time.Time) balancer {

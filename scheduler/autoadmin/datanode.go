@@ -62,6 +62,9 @@ func (b *balancer) assess(m *moment, statuses []heartbeat.NodeStatus) {
 	for i := range m.nodes {
 		if n := &m.nodes[i]; n.Live {
 			n.Capacity, n.Speed, speeds = n.Capacity*all, speeds[0], speeds[1:]
+			if m.Basis == usage.Reported { // no node is planned beyond what it states
+				n.Speed = min(n.Speed, 1/all)
+			}
 		}
 	}
 }
@@ -81,8 +84,10 @@ func (b *balancer) node(m *moment, s heartbeat.NodeStatus, d usage.Datanode, cap
 	utilisation := func(used usage.Measured) float64 {
 		return max(m.Load(used.Reads, used.Writes)/capacity, float64(used.CPU))
 	}
-	n.Utilisation, n.Recent = utilisation(d.Used), utilisation(b.usage.Since(s.ID, m.now.Add(-b.window/5)))
-	if n.Recent > surging {
+	recent := b.usage.Since(s.ID, m.now.Add(-b.window/5))
+	n.Utilisation, n.Recent = utilisation(d.Used), utilisation(recent)
+	// The load has to explain a surge. Otherwise noise in the CPU usage would move regions.
+	if served := m.Load(recent.Reads, recent.Writes); n.Recent > surging && max(served/capacity, b.speeds.Needs(s.ID, served)) > surging {
 		p.surged = m.now
 	}
 	return n

@@ -16,9 +16,9 @@ const (
 	measureAfter = load.Window*time.Second + time.Minute
 	// measureUntil is how long after its end an effect can be measured.
 	measureUntil = 2 * measureAfter
-	// visible is the smallest promise that can be judged. Smaller ones are lost among the usual
-	// changes of the load.
-	visible = 0.02
+	// A promise can be judged from leastVisible on, and from beyondDoubt standard deviations of the
+	// usual changes of the load.
+	leastVisible, beyondDoubt = 0.02, 3
 	// judged is how many of its last decisions a policy is judged by. If at least failures of them
 	// have failed, the policy may only advise.
 	judged, failures = 8, 5
@@ -44,9 +44,9 @@ func shift(d *metasrvpb.Decision, node uint64) float64 {
 }
 
 // effectOf compares the measured load with the promise. Other decisions that were executed in the
-// same time have changed the nodes too, so their promises count. ok is false if the effect can't be
-// judged.
-func effectOf(d *metasrvpb.Decision, all []*metasrvpb.Decision) (e effect, ok bool) {
+// same time have changed the nodes too, so their promises count. ok is false if the effect is
+// unknown, or the promise below visible.
+func effectOf(d *metasrvpb.Decision, all []*metasrvpb.Decision, visible float64) (e effect, ok bool) {
 	if d.Measured == nil || d.Before == nil || d.Expected == nil {
 		return e, false
 	}
@@ -82,18 +82,18 @@ func isUrgent(d *metasrvpb.Decision) bool { return !isForLoad(d) }
 
 // disappointing returns why a policy shouldn't go on by itself, or "". all has the last decisions,
 // the latest first. Only those since a time count.
-func disappointing(policy metasrvpb.SchedulerPolicy, all []*metasrvpb.Decision, since time.Time) string {
+func disappointing(policy metasrvpb.SchedulerPolicy, all []*metasrvpb.Decision, since time.Time, visible float64) string {
 	n, bad := 0, 0
 	var sum effect
 	last := int64(math.MaxInt64)
 	for _, d := range all {
-		if d.Policy != policy || d.DecidedAtMs < since.UnixMilli() || !isForLoad(d) || math.Abs(shift(d, d.FromNodeId)) < visible/10 {
+		if d.Policy != policy || d.DecidedAtMs < since.UnixMilli() || !isForLoad(d) || math.Abs(shift(d, d.FromNodeId)) < leastVisible/10 {
 			continue
 		}
 		if d.EndedAtMs > last {
 			continue // one change of the load would count against both
 		}
-		e, ok := effectOf(d, all)
+		e, ok := effectOf(d, all, visible)
 		if !ok {
 			continue
 		}

@@ -41,7 +41,7 @@ func TestEffect(t *testing.T) {
 		{"another one much later", moved(at, 0.56, 0.24), []*metasrvpb.Decision{moved(at.Add(time.Hour), 0, 0)}, true, false},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			e, ok := effectOf(test.d, append(test.others, test.d))
+			e, ok := effectOf(test.d, append(test.others, test.d), leastVisible)
 			if ok != test.ok || ok && e.failed() != test.failed {
 				t.Errorf("effect %+v, %t", e, ok)
 			}
@@ -74,18 +74,18 @@ func TestDisappointingPolicy(t *testing.T) {
 		{"six of eight", list(2, 6), long, true},
 		{"bad ones before a person chose auto", list(0, 8), at.Add(-3 * time.Hour), false},
 	} {
-		if why := disappointing(balancePolicy, test.all, test.since); (why != "") != test.want {
+		if why := disappointing(balancePolicy, test.all, test.since, leastVisible); (why != "") != test.want {
 			t.Errorf("%s: %q", test.name, why)
 		}
 	}
-	if disappointing(reliefPolicy, list(0, 8), long) != "" {
+	if disappointing(reliefPolicy, list(0, 8), long, leastVisible) != "" {
 		t.Error("a policy is judged by the decisions of another one")
 	}
 	fromFullDisk := list(0, 8)
 	for _, d := range fromFullDisk {
 		d.Policy = reliefPolicy
 	}
-	if why := disappointing(reliefPolicy, fromFullDisk, long); why != "" {
+	if why := disappointing(reliefPolicy, fromFullDisk, long, leastVisible); why != "" {
 		t.Errorf("moves away from a full disk are judged by the load: %s", why)
 	}
 }

@@ -174,7 +174,7 @@ func TestBalance(t *testing.T) {
 			}
 			if d.Measured == nil {
 				t.Errorf("the effect of a decision was not measured: %v", d)
-			} else if e, ok := effectOf(d, w.decisions()); !ok || e.failed() {
+			} else if e, ok := effectOf(d, w.decisions(), leastVisible); !ok || e.failed() {
 				t.Errorf("the effect was %+v (%t): %v", e, ok, d)
 			}
 		}

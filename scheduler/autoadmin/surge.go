@@ -3,6 +3,7 @@ package autoadmin
 import (
 	"cmp"
 	"slices"
+	"time"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat"
@@ -19,26 +20,30 @@ const (
 	watchedNodes, watchedRegions = 10, 200
 )
 
-// raiseSurges lets a plan expect the load of the last minutes where that is higher than the history
-// says. A history follows a new load within 40 minutes, which is too late for a node that is nearly
-// fully used. This is only for the regions of nodes that were above 95 % lately, and for regions
-// that have left these nodes. So short peaks elsewhere move nothing.
+// raiseSurges lets a plan expect a load that is higher than the history says. A history follows a
+// new load within 40 minutes, which is too late for a node that is nearly fully used. This is only
+// for the regions of nodes that have surged lately, and for those that may have left them. The load
+// must have lasted since then, so later peaks move nothing.
 func (b *balancer) raiseSurges(m *moment, c *cluster, past history.Lent) {
-	since, surges := m.now.Add(-surgeWindows*b.window), make([]bool, len(c.Nodes))
+	earliest, surged := m.now.Add(-surgeWindows*b.window).Unix(), make([]int64, len(c.Nodes))
 	for i, n := range m.nodes {
-		surges[i] = b.presence[metasrv.NodeID(n.ID)].surged.After(since)
+		surged[i] = unix(b.presence[metasrv.NodeID(n.ID)].surged)
 	}
-	if !slices.Contains(surges, true) {
+	if len(surged) == 0 || slices.Max(surged) <= earliest {
 		return
 	}
 	for i := range c.Regions {
 		r := &c.Regions[i]
-		if r.Led <= since.Unix() && !slices.ContainsFunc(r.Replicas, func(n int) bool { return surges[n] }) {
+		last := r.Led
+		for _, n := range r.Replicas {
+			last = max(last, surged[n])
+		}
+		if last <= earliest || !r.History.Begun() {
 			continue
 		}
-		if recent, known := past.Recent(c.regionID(i), m.now); known && r.History.Begun() {
+		if sustained, known := past.Sustained(c.regionID(i), time.Unix(last, 0).Add(-b.window/5), m.now); known {
 			raised := *r.History
-			raised.Raise(recent)
+			raised.Raise(sustained)
 			r.History = &raised
 		}
 	}

@@ -82,7 +82,7 @@ func (p *plan) evenLoad() {
 		p.held = p.held || waits
 		m, t := moves[0], p.bestTransfer()
 		switch {
-		case m != nil && (t == nil || m.gain >= t.gain):
+		case m != nil && (t == nil || m.gain >= leadFirst*t.gain):
 			d := Decision{Op: Move, Region: m.region, From: m.from, To: m.to, Others: m.others(moves[1:], t)}
 			p.take(p.explain(d, &m.part), &m.part)
 		case t != nil:

@@ -45,7 +45,9 @@ func (p *Planner) Decide(now int64, c *Cluster) []Decision {
 	}
 	plan := newPlan(now, c)
 	decisions, held := plan.decide()
-	p.begun, p.planned, p.pause, p.last = true, now, p.part(period), plan.assessment()
+	p.begun, p.planned, p.last = true, now, plan.assessment()
+	// The next plan comes right after the next observation of the histories.
+	p.pause = p.part(period) - max(0, now-p.part(recording))%p.part(period)
 	if held {
 		p.Hasten()
 	}

@@ -10,6 +10,8 @@ const (
 	hotNode   = 0.85
 	// heldPeriod is for plans that wait for copies to end.
 	heldPeriod = 60
+	// recording is the time after the end of a period in which the histories get its loads.
+	recording = 15
 )
 
 // What a plan may do.
@@ -66,10 +68,13 @@ const (
 	crowdedWeight = 4
 	// A move has a price for the replica and one for its data. Both are parts of what a node has on
 	// average: to move all replicas of a node costs movePrice + dataPrice, however many they are.
-	movePrice = 0.035
-	dataPrice = 0.066
+	movePrice = 0.0455
+	dataPrice = 0.0528
 	// leadPrice is the same for changes of leaders.
 	leadPrice = 0.026
+	// leadFirst is how many times the gain of the best change of a leader a move must have to come
+	// before it. After the change, the move is often not needed.
+	leadFirst = 1.3
 	// usedDiskPrice is what a completely used disk costs a node that may get a replica for another
 	// reason than its load: as much as a load 30 % above the mean.
 	usedDiskPrice = 0.1

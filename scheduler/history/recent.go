@@ -8,21 +8,28 @@ import (
 	"github.com/metasrv/metasrv/scheduler/load"
 )
 
-// Recent returns the mean load of a region in the last two minutes. It is only known of the busiest
-// regions, and of those that were named to Watch.
-func (l Lent) Recent(id metasrv.RegionID, now time.Time) (mean load.Load, known bool) {
+// Sustained returns the load that a region has had in each minute since a time, and at least in the
+// last two. It is only known of the busiest regions, and of those that were named to Watch.
+func (l Lent) Sustained(id metasrv.RegionID, since, now time.Time) (least load.Load, known bool) {
 	l.store.mu.Lock()
 	defer l.store.mu.Unlock()
 	b := l.store.busy[id]
-	if b == nil || b.Last < minute || b.Last > now.Unix() || b.Last < now.Unix()-3*minute {
-		return mean, false
+	if b == nil || b.Last > now.Unix() || b.Last < now.Unix()-3*minute {
+		return least, false
 	}
 	size := int64(len(b.Minutes))
-	last, known := b.Minutes[b.Last/minute%size].Mean.Load()
-	if before, also := b.Minutes[(b.Last/minute-1)%size].Mean.Load(); known && also {
-		return load.Load{Read: (last.Read + before.Read) / 2, Write: (last.Write + before.Write) / 2}, true
+	for back := range min(size, b.Last/minute, max(2, (b.Last-since.Unix())/minute)) {
+		mean, recorded := b.Minutes[(b.Last/minute-back)%size].Mean.Load()
+		switch {
+		case !recorded:
+			return least, known
+		case known:
+			least = load.Load{Read: min(least.Read, mean.Read), Write: min(least.Write, mean.Write)}
+		default:
+			least, known = mean, true
+		}
 	}
-	return last, known
+	return least, known
 }
 
 // Watch has the minutes of some regions recorded until the window ends, also if they haven't been

@@ -22,7 +22,7 @@ func TestWatch(t *testing.T) {
 			past := c.loop.Lend()
 			defer past.Return()
 			for number := range uint32(4) {
-				got, known := past.Recent(metasrv.NewRegionID(table, number), time.Now())
+				got, known := past.Sustained(metasrv.NewRegionID(table, number), time.Now(), time.Now())
 				if known != slices.Contains(numbers, number) || known && !near(got, l, 0.05) {
 					t.Errorf("at %s, region %d has the load %v (%t), want %v for the regions %v", time.Now().Format(time.TimeOnly), number, got, known, l, numbers)
 				}

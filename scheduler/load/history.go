@@ -60,10 +60,21 @@ func (h *History) Refresh(l Load) {
 	approach(&h.read.present, l.Read, presentWeight)
 }
 
-// Raise makes the present load at least as high as a load.
+// Raise makes a load the present one, if it is above the present load and all samples. Outlooks
+// have the lower peaks already.
 func (h *History) Raise(l Load) {
-	h.write.present = newHalf(max(h.write.present.float(), l.Write))
-	h.read.present = newHalf(max(h.read.present.float(), l.Read))
+	h.write.raise(l.Write)
+	h.read.raise(l.Read)
+}
+
+func (t *track) raise(x float32) {
+	highest := t.present.float()
+	for _, s := range &t.samples {
+		highest = max(highest, s.float())
+	}
+	if x > highest {
+		t.present = newHalf(x)
+	}
 }
 
 // fill lets the history begin as if the load had always been x.

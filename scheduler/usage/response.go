@@ -15,6 +15,8 @@ const (
 	baseDrift, slopeDrift = 0.0003, 0.002
 	// saturated is the CPU usage from which on more load doesn't show.
 	saturated = 0.97
+	// leastShown lets a slope that is much too high fall again.
+	leastShown = 0.2
 	// surpriseWeight is the weight of a period in the mean error.
 	surpriseWeight = 0.25
 )
@@ -44,12 +46,13 @@ func (r *response) rescale(factor float64) {
 
 // observe adds the mean load of a period, relative to the capacity, with the mean CPU usage.
 func (r *response) observe(load, cpu float64) {
-	expected := r.base + r.slope*load
+	needed := r.base + r.slope*load
+	noise := 0.015 + 0.07*min(1, needed)
+	expected, shown := measurable(needed, noise)
 	miss := cpu - expected
 	if cpu >= saturated && miss < 0 {
 		return
 	}
-	noise := 0.015 + 0.07*min(1, expected)
 	r.baseVariance += baseDrift * baseDrift
 	r.slopeVariance += slopeDrift * slopeDrift * r.slope * r.slope
 	if r.surprise += (miss - r.surprise) * surpriseWeight; math.Abs(r.surprise) > 1.5*noise {
@@ -62,8 +65,8 @@ func (r *response) observe(load, cpu float64) {
 		}
 		r.surprise = 0
 	}
-	ofBase, ofSlope := r.baseVariance+load*r.covariance, r.covariance+load*r.slopeVariance
-	total := ofBase + load*ofSlope + noise*noise
+	ofBase, ofSlope := shown*(r.baseVariance+load*r.covariance), shown*(r.covariance+load*r.slopeVariance)
+	total := shown*(ofBase+load*ofSlope) + noise*noise
 	r.base, r.slope = r.base+miss*ofBase/total, r.slope+miss*ofSlope/total
 	r.baseVariance -= ofBase * ofBase / total
 	r.covariance -= ofBase * ofSlope / total
@@ -71,4 +74,13 @@ func (r *response) observe(load, cpu float64) {
 
 	base := min(max(r.base, 0), largestBase)
 	r.base, r.slope = base, max(leastSlope, r.slope+(base-r.base)*r.covariance/r.baseVariance)
+}
+
+// measurable returns the mean CPU usage of a datanode whose need varies around a mean. It can't use
+// more than all cores, so only a part of a higher need is shown. Without this, a datanode near its
+// limit would look fast, and would get even more load.
+func measurable(needed, deviation float64) (usage, shown float64) {
+	z := (needed - 1) / deviation
+	above, density := math.Erfc(-z/math.Sqrt2)/2, math.Exp(-z*z/2)/math.Sqrt(2*math.Pi)
+	return needed - deviation*(z*above+density), max(leastShown, 1-above)
 }

@@ -60,6 +60,16 @@ func (s *Speeds) Add(id metasrv.NodeID, now time.Time, load, capacity, cpu float
 	}
 }
 
+// Needs returns the CPU usage that a datanode needs for a load, or 0 if it is unknown. It is free
+// of the noise of single measurements.
+func (s *Speeds) Needs(id metasrv.NodeID, load float64) float64 {
+	n := s.of[id]
+	if n == nil {
+		return 0
+	}
+	return n.base + n.slope*load/n.capacity
+}
+
 // Keep forgets the datanodes that are not registered any more.
 func (s *Speeds) Keep(registered func(metasrv.NodeID) bool) {
 	maps.DeleteFunc(s.of, func(id metasrv.NodeID, _ *tracked) bool { return !registered(id) })

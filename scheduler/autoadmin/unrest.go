@@ -1,0 +1,49 @@
+package autoadmin
+
+import (
+	"math"
+	"time"
+
+	"github.com/metasrv/metasrv/scheduler/balance"
+)
+
+// unrestWindows is about how many measurements an unrest remembers.
+const unrestWindows = 24
+
+// unrest measures how much the differences between nodes change in the time after which an effect
+// is measured. Most of that is the load's own doing, so a smaller effect can't be seen.
+type unrest struct {
+	at time.Time
+	// used has the utilisation of the live nodes at that time.
+	used map[uint64]float64
+	// variance is the mean square by which the difference of two nodes has changed, in count times.
+	variance, count float64
+}
+
+// follow takes a measurement if one is due.
+func (u *unrest) follow(now time.Time, nodes []balance.Node) {
+	if now.Sub(u.at).Abs() < measureAfter {
+		return
+	}
+	used := make(map[uint64]float64, len(nodes))
+	sum, squares, n := 0.0, 0.0, 0.0
+	for _, node := range nodes {
+		if !node.Live {
+			continue
+		}
+		used[node.ID] = node.Utilisation
+		if before, known := u.used[node.ID]; known {
+			change := node.Utilisation - before
+			sum, squares, n = sum+change, squares+change*change, n+1
+		}
+	}
+	if u.at, u.used = now, used; n > 1 {
+		u.count = min(u.count+1, unrestWindows)
+		u.variance += (2*(squares-sum*sum/n)/(n-1) - u.variance) / u.count
+	}
+}
+
+// visible returns the smallest promise that can be judged.
+func (u *unrest) visible() float64 {
+	return max(leastVisible, beyondDoubt*math.Sqrt(max(0, u.variance)))
+}
