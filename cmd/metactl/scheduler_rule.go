@@ -66,8 +66,8 @@ or a catalog. Policy "rules" moves replicas and region leaders to follow it.
 	cmd.Flags().StringVar(&catalog, "catalog", "", "`NAME` only regions of this catalog")
 	cmd.MarkFlagsMutuallyExclusive("table", "schema", "catalog")
 	cmd.Flags().BoolVar(&rule.Leaders, "leaders", false, "only region leaders")
-	cmd.Flags().StringToStringVar(&rule.Require, "require", nil, "`LABEL=VALUE,…` labels that the datanodes must have")
-	cmd.Flags().StringToStringVar(&rule.Forbid, "forbid", nil, "`LABEL=VALUE,…` labels that the datanodes must not have")
+	addLabelsFlag(cmd.Flags(), &rule.Require, "require", "`LABEL=VALUE,…` labels that the datanodes must have")
+	addLabelsFlag(cmd.Flags(), &rule.Forbid, "forbid", "`LABEL=VALUE,…` labels that the datanodes must not have")
 	cmd.Flags().StringVar(&rule.Spread, "spread", "", "`LABEL` put the replicas of a region on datanodes with different values of this label")
 	return cmd
 }
