@@ -3,7 +3,6 @@ package observed
 import (
 	"cmp"
 	"context"
-	"maps"
 	"slices"
 
 	"github.com/metasrv/metasrv"
@@ -13,13 +12,16 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/router"
+	"github.com/metasrv/metasrv/scheduler/decision"
+	"github.com/metasrv/metasrv/scheduler/placement"
 )
 
 // Risks has what needs no action now, but should not last.
 type Risks struct {
 	// OneZone counts the regions with several replicas that are all in one zone, although live
 	// datanodes are in others. Region is one of them, with its Table and Zone. From has its last
-	// replica, and To is a live datanode in another zone.
+	// replica, and To is a live datanode in another zone. Datanodes that the rules of a table
+	// forbid don't count.
 	OneZone  uint64
 	Region   metasrv.RegionID
 	Table    metasrv.TableName
@@ -34,16 +36,20 @@ type Risks struct {
 // Risks returns the risks in the index. nodes are the registered nodes. With several zones, it
 // reads all routes.
 func (x *Index) Risks(ctx context.Context, nodes []heartbeat.NodeStatus) (r Risks, err error) {
-	zones, down, open := map[uint64]string{}, map[uint64]bool{}, map[string]metasrv.NodeID{}
+	zones, down, open := map[uint64]string{}, map[uint64]bool{}, []heartbeat.NodeStatus{}
 	for _, n := range nodes {
 		zone := n.Record.GetInfo().GetLabels()["zone"]
 		zones[uint64(n.ID)], down[uint64(n.ID)] = zone, n.State == metasrvpb.NodeState_NODE_STATE_DOWN
 		if zone != "" && n.Role == metasrvpb.NodeRole_NODE_ROLE_DATANODE && n.State == metasrvpb.NodeState_NODE_STATE_LIVE &&
 			n.Record.GetDrain() == metasrvpb.NodeDrain_NODE_DRAIN_UNSPECIFIED && n.Record.GetInfo().GetGroup() == "" {
-			open[zone] = n.ID
+			open = append(open, n)
 		}
 	}
-	if err := r.addUndropped(x.View, down); err != nil || len(open) < 2 {
+	if err := r.addUndropped(x.View, down); err != nil || len(byZone(open, nil)) < 2 {
+		return r, err
+	}
+	settings, err := decision.SettingsOf(x.View)
+	if err != nil {
 		return r, err
 	}
 	route := &storagepb.RouteRecord{}
@@ -54,33 +60,63 @@ func (x *Index) Risks(ctx context.Context, nodes []heartbeat.NodeStatus) (r Risk
 		if err := stored.Decode(route); err != nil {
 			return r, err
 		}
-		for _, region := range route.GetRegions() {
-			r.addRegion(region, zones)
+		regions := slices.DeleteFunc(route.GetRegions(), func(region *storagepb.RegionRecord) bool { return onlyZone(region, zones) == "" })
+		if len(regions) == 0 {
+			continue
+		}
+		table, err := catalog.Stored(x.View, metasrv.RegionID(regions[0].GetRegionId()).Table())
+		if err != nil {
+			return r, err
+		}
+		targets := byZone(open, placement.Rules(settings.Rules).Of(table.Name))
+		for _, region := range regions {
+			r.addRegion(table.Name, region, onlyZone(region, zones), targets)
 		}
 	}
-	if r.OneZone == 0 {
-		return r, nil
-	}
-	table, err := catalog.Stored(x.View, r.Region.Table())
-	if err != nil {
-		return r, err
-	}
-	delete(open, r.Zone)
-	r.Table, r.To = table.Name, slices.Min(slices.Collect(maps.Values(open)))
 	return r, nil
 }
 
-func (r *Risks) addRegion(region *storagepb.RegionRecord, zones map[uint64]string) {
+// byZone returns the first node of each zone that may have replicas by some rules.
+func byZone(nodes []heartbeat.NodeStatus, rules []placement.Rule) map[string]metasrv.NodeID {
+	first := map[string]metasrv.NodeID{}
+	for _, n := range nodes {
+		labels := n.Record.GetInfo().GetLabels()
+		_, found := first[labels["zone"]]
+		if !found && !slices.ContainsFunc(rules, func(r placement.Rule) bool { return !r.Leaders && !r.Fits(labels) }) {
+			first[labels["zone"]] = n.ID
+		}
+	}
+	return first
+}
+
+// onlyZone returns the zone of a region with several replicas if all are in it, or "".
+func onlyZone(region *storagepb.RegionRecord, zones map[uint64]string) string {
 	replicas := region.GetReplicas()
 	if len(replicas) < 2 {
-		return
+		return ""
 	}
 	zone := zones[replicas[0].GetNodeId()]
-	if zone == "" || slices.ContainsFunc(replicas, func(other *storagepb.ReplicaRecord) bool { return zones[other.GetNodeId()] != zone }) {
+	if slices.ContainsFunc(replicas, func(other *storagepb.ReplicaRecord) bool { return zones[other.GetNodeId()] != zone }) {
+		return ""
+	}
+	return zone
+}
+
+// addRegion counts a region in one zone, if targets has a node in another zone.
+func (r *Risks) addRegion(table metasrv.TableName, region *storagepb.RegionRecord, zone string, targets map[string]metasrv.NodeID) {
+	to := metasrv.NodeID(0)
+	for other, node := range targets {
+		if other != zone && (to == 0 || node < to) {
+			to = node
+		}
+	}
+	if to == 0 {
 		return
 	}
 	if r.OneZone++; r.OneZone == 1 {
-		r.Region, r.Zone, r.From = metasrv.RegionID(region.GetRegionId()), zone, metasrv.NodeID(replicas[len(replicas)-1].GetNodeId())
+		replicas := region.GetReplicas()
+		r.Table, r.Region, r.Zone = table, metasrv.RegionID(region.GetRegionId()), zone
+		r.From, r.To = metasrv.NodeID(replicas[len(replicas)-1].GetNodeId()), to
 	}
 }
 

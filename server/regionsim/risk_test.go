@@ -30,6 +30,15 @@ func TestRegionsInOneZoneAreANotice(t *testing.T) {
 		if v := c.verdict(); !contains(v.Notices[0], "all replicas of 1 region", "only in zone eu", "set rules auto", "--to 3") {
 			t.Errorf("%+v", v)
 		}
+		configure := func(req *metasrvpb.ConfigureSchedulerRequest) {
+			must(c.library.Scheduler().ConfigureScheduler(c.ctx, req))(c)
+		}
+		configure(&metasrvpb.ConfigureSchedulerRequest{Change: &metasrvpb.ConfigureSchedulerRequest_Rule{
+			Rule: &metasrvpb.PlacementRule{Name: "eu", Require: map[string]string{"zone": "eu"}},
+		}})
+		c.metricsHave("metasrv_cluster_notices 0") // a rule allows no other zone
+		configure(&metasrvpb.ConfigureSchedulerRequest{Change: &metasrvpb.ConfigureSchedulerRequest_RemoveRule{RemoveRule: "eu"}})
+		c.metricsHave("metasrv_cluster_notices 1")
 		rules(metasrvpb.PolicyMode_POLICY_MODE_AUTO)
 		c.metricsHave("metasrv_cluster_notices 0")
 	})
