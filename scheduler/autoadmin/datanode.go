@@ -81,14 +81,22 @@ func (b *balancer) node(m *moment, s heartbeat.NodeStatus, d usage.Datanode, cap
 	if !n.Live {
 		return n
 	}
-	utilisation := func(used usage.Measured) float64 {
-		return max(m.Load(used.Reads, used.Writes)/capacity, float64(used.CPU))
+	// A capacity by the processors is that of an average node, so it says nothing about this one.
+	part := func(used usage.Measured) float64 {
+		if m.Basis == usage.Processors {
+			return 0
+		}
+		return m.Load(used.Reads, used.Writes) / capacity
 	}
 	recent := b.usage.Since(s.ID, m.now.Add(-b.window/5))
-	n.Utilisation, n.Recent = utilisation(d.Used), utilisation(recent)
+	n.Utilisation, n.Recent = max(part(d.Used), float64(d.Used.CPU)), max(part(recent), float64(recent.CPU))
 	// The load has to explain a surge. Otherwise noise in the CPU usage would move regions.
-	if served := m.Load(recent.Reads, recent.Writes); n.Recent > surging && max(served/capacity, b.speeds.Needs(s.ID, served)) > surging {
+	explained := max(part(recent), b.speeds.Needs(s.ID, m.Load(recent.Reads, recent.Writes)))
+	if explained > surging && n.Recent > surging {
 		p.surged = m.now
+	}
+	if part(recent) > surging {
+		p.overloaded = m.now
 	}
 	return n
 }

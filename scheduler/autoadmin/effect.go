@@ -19,6 +19,8 @@ const (
 	// A promise can be judged from leastVisible on, and from beyondDoubt standard deviations of the
 	// usual changes of the load.
 	leastVisible, beyondDoubt = 0.02, 3
+	// alwaysVisible keeps a policy from hiding behind the changes that it causes.
+	alwaysVisible = 0.3
 	// judged is how many of its last decisions a policy is judged by. If at least failures of them
 	// have failed, the policy may only advise.
 	judged, failures = 8, 5

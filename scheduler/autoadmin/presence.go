@@ -23,8 +23,9 @@ type presence struct {
 	// returned is when the node last came back. returns counts how often it has in a row.
 	returned time.Time
 	returns  int
-	// surged is when the utilisation of the node was last above surging.
-	surged time.Time
+	// surged is when the utilisation of the node was last above surging, and overloaded when its
+	// load alone was.
+	surged, overloaded time.Time
 }
 
 // newPresence returns the presence of a node that this term sees for the first time. A node that
@@ -41,6 +42,9 @@ func newPresence(record *storagepb.NodeRecord, firstRound bool, now time.Time) *
 // follow notes whether a node takes part. While settled is false, a node that has never taken part
 // may only be unheard.
 func (p *presence) follow(now time.Time, present, settled bool, incarnation uint64) {
+	if isFuture(p.returned.UnixMilli(), now) { // the clock was ahead
+		p.returned, p.returns = time.Time{}, 0
+	}
 	if !present {
 		p.away = p.seen || settled
 		return

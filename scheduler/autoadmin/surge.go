@@ -23,25 +23,28 @@ const (
 // raiseSurges lets a plan expect a load that is higher than the history says. A history follows a
 // new load within 40 minutes, which is too late for a node that is nearly fully used. This is only
 // for the regions of nodes that have surged lately, and for those that may have left them. The load
-// must have lasted since then, so later peaks move nothing.
+// must have lasted since then, so later peaks move nothing. Plans allow for the peaks of the past,
+// so those only count while they overload a node.
 func (b *balancer) raiseSurges(m *moment, c *cluster, past history.Lent) {
 	earliest, surged := m.now.Add(-surgeWindows*b.window).Unix(), make([]int64, len(c.Nodes))
+	overloaded := make([]bool, len(c.Nodes))
 	for i, n := range m.nodes {
-		surged[i] = unix(b.presence[metasrv.NodeID(n.ID)].surged)
+		p := b.presence[metasrv.NodeID(n.ID)]
+		surged[i], overloaded[i] = unix(p.surged), m.now.Sub(p.overloaded) < b.window/10
 	}
 	if len(surged) == 0 || slices.Max(surged) <= earliest {
 		return
 	}
 	for i := range c.Regions {
 		r := &c.Regions[i]
-		last := r.Led
+		last, urgent := r.Led, false
 		for _, n := range r.Replicas {
-			last = max(last, surged[n])
+			last, urgent = max(last, surged[n]), urgent || overloaded[n]
 		}
 		if last <= earliest || !r.History.Begun() {
 			continue
 		}
-		if sustained, known := past.Sustained(c.regionID(i), time.Unix(last, 0).Add(-b.window/5), m.now); known {
+		if sustained, known := past.Sustained(c.regionID(i), time.Unix(last, 0).Add(-b.window/5), m.now); known && (urgent || r.History.Exceeds(sustained)) {
 			raised := *r.History
 			raised.Raise(sustained)
 			r.History = &raised

@@ -45,5 +45,5 @@ func (u *unrest) follow(now time.Time, nodes []balance.Node) {
 
 // visible returns the smallest promise that can be judged.
 func (u *unrest) visible() float64 {
-	return max(leastVisible, beyondDoubt*math.Sqrt(max(0, u.variance)))
+	return min(max(leastVisible, beyondDoubt*math.Sqrt(max(0, u.variance))), alwaysVisible)
 }

@@ -200,15 +200,15 @@ func TestPlanner(t *testing.T) {
 			t.Errorf("%s: plans at %v, want %v", what, times, want)
 		}
 	}
-	check("usually", 0, 1500, 0, 600, 1200)
+	check("usually, right after each observation", 300, 1500, 300, 620, 1220)
 	p.Hasten()
 	p.Hasten()
-	check("with changes that wait", 1220, 2000, 1260, 1860)
-	check("after the clock was set back", 100, 800, 100, 700)
+	check("with changes that wait", 1240, 2000, 1280, 1820)
+	check("after the clock was set back", 100, 800, 100, 620)
 	p = Planner{Period: 200}
-	check("more often", 0, 500, 0, 200, 400)
+	check("more often", 100, 500, 100, 220, 420)
 	p.Hasten()
-	check("more often, with changes that wait", 420, 700, 420, 620)
+	check("more often, with changes that wait", 440, 700, 440, 620)
 	p = Planner{}
 	c.Nodes[0].Utilisation = 0.9
 	check("with a hot node", 0, 500, 0, 180, 360)

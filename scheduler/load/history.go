@@ -60,21 +60,20 @@ func (h *History) Refresh(l Load) {
 	approach(&h.read.present, l.Read, presentWeight)
 }
 
-// Raise makes a load the present one, if it is above the present load and all samples. Outlooks
-// have the lower peaks already.
+// Raise makes the present load at least as high as a load.
 func (h *History) Raise(l Load) {
-	h.write.raise(l.Write)
-	h.read.raise(l.Read)
+	h.write.present = newHalf(max(h.write.present.float(), l.Write))
+	h.read.present = newHalf(max(h.read.present.float(), l.Read))
 }
 
-func (t *track) raise(x float32) {
-	highest := t.present.float()
-	for _, s := range &t.samples {
-		highest = max(highest, s.float())
+// Exceeds reports whether a load is above all samples of the past.
+func (h *History) Exceeds(l Load) bool {
+	for i := range samples {
+		if h.write.samples[i].float()+h.read.samples[i].float() >= l.sum() {
+			return false
+		}
 	}
-	if x > highest {
-		t.present = newHalf(x)
-	}
+	return true
 }
 
 // fill lets the history begin as if the load had always been x.

@@ -47,6 +47,11 @@ func (s *Scenario) check() error {
 		case r.Leaders && r.Spread != "":
 			return fmt.Errorf("rules[%d] has leaders and spread, but a region has only one leader", i)
 		}
+		for _, table := range r.Tables {
+			if !slices.ContainsFunc(s.Regions, func(r Region) bool { return r.Table == table }) {
+				return fmt.Errorf("rules[%d].tables has table %d, which has no regions", i, table)
+			}
+		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.Series)) {
 		series := s.Series[name]

@@ -56,12 +56,25 @@ func TestPublishedFigures(t *testing.T) {
 	}
 }
 
+var firstNine = []string{"01-steady", "02-daily", "03-burst", "04-hot-table", "05-unequal", "06-add", "07-lose", "08-growth", "09-slow"}
+
+// The bars are 1.1 times the CV and 1.5 times the moves that exact figures of the nodes allow.
+func TestBarsOfPublishedScenariosWithRealNodes(t *testing.T) {
+	var results []*Result
+	for _, name := range firstNine {
+		r := balanced(realistic(published(t, name)))
+		if results = append(results, r); r.SetBack != "" {
+			t.Errorf("%s: %s", name, r.SetBack)
+		}
+	}
+	f := average(results)
+	checkBars(t, bar{"CV", f.CV, 1.1 * 0.064}, bar{"moves", float64(f.Moves), 1.5 * 96}, bar{"returns", float64(f.Returns), 0})
+}
+
 // The bars are parts of what TiKV's PD reaches in the same scenarios.
 func TestBarsOfPublishedScenarios(t *testing.T) {
 	var results []*Result
-	for _, name := range []string{
-		"01-steady", "02-daily", "03-burst", "04-hot-table", "05-unequal", "06-add", "07-lose", "08-growth", "09-slow",
-	} {
+	for _, name := range firstNine {
 		r := balanced(published(t, name))
 		if name == "06-add" && (r.AfterEvent < 0 || r.AfterEvent > 30) {
 			t.Errorf("even %d minutes after a node was added", r.AfterEvent)

@@ -2,6 +2,7 @@ package usage
 
 import (
 	"math"
+	"math/rand/v2"
 	"testing"
 	"time"
 
@@ -29,5 +30,19 @@ func TestSpeeds(t *testing.T) {
 		if got, _ := s.Compare(ids); math.Abs(got[0]/test.want-1) > 0.1 || got[1] != 1 || got[2] != 1 {
 			t.Errorf("%s: the speeds are %.2f, want %g for the first", name, got, test.want)
 		}
+	}
+}
+
+// The CPU usage of a busy datanode stops at 100 %. That doesn't make it faster than the others.
+func TestSaturatedDatanodeIsNotFast(t *testing.T) {
+	s, ids, r := NewSpeeds(time.Minute), []metasrv.NodeID{1, 2, 3}, rand.New(rand.NewPCG(1, 1))
+	for minute := range int64(5 * 24 * 60) {
+		for i, mean := range []float64{0.9, 0.45, 0.45} {
+			load := mean * (1 + 0.25*math.Sin(float64(minute)/200))
+			s.Add(ids[i], time.Unix(60*minute, 0), 1000*load, 1000, min(1, (0.18+load)*(1+0.1*r.NormFloat64())))
+		}
+	}
+	if got, _ := s.Compare(ids); got[0] > 1.25 {
+		t.Errorf("the speeds are %.2f", got)
 	}
 }

@@ -1,0 +1,17 @@
+package autoadmin
+
+import (
+	"testing"
+	"time"
+
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+)
+
+func TestReturnByAClockThatWasAhead(t *testing.T) {
+	now := time.Unix(1_700_000_000, 0)
+	ahead := now.Add(24 * time.Hour)
+	p := newPresence(&storagepb.NodeRecord{RegisteredAtMs: ahead.UnixMilli()}, true, ahead)
+	if p.follow(now, true, true, 0); p.returned.After(now) {
+		t.Errorf("at %s, the node has returned at %s", now, p.returned)
+	}
+}
