@@ -19,17 +19,22 @@ const (
 	leastShown = 0.2
 	// surpriseWeight is the weight of a period in the mean error.
 	surpriseWeight = 0.25
+	// A period is an outlier if its error is above outlying standard deviations. Up to
+	// ignoredOutliers of them in a row are a burst of other work, such as a compaction.
+	outlying, ignoredOutliers = 3, 4
 )
 
 // response is a Kalman filter for the line on which the CPU usage of a datanode rises with its
-// load: base + slope × load ÷ capacity. A constant load doesn't tell base and slope apart, and the
-// filter knows that.
+// load: base + slope × load ÷ capacity. A constant load doesn't tell base and slope apart, and
+// the filter knows that.
 type response struct {
 	base, slope float64
 	// baseVariance, slopeVariance and covariance say how uncertain both are.
 	baseVariance, slopeVariance, covariance float64
 	// surprise is the mean error of the last periods. If it is large, the speed has changed.
 	surprise float64
+	// outliers is the number of outliers in a row.
+	outliers int
 }
 
 func newResponse() response {
@@ -50,7 +55,7 @@ func (r *response) observe(load, cpu float64) {
 	noise := 0.015 + 0.07*min(1, needed)
 	expected, shown := measurable(needed, noise)
 	miss := cpu - expected
-	if cpu >= saturated && miss < 0 {
+	if cpu >= saturated && miss < 0 || r.ignores(load, miss, noise) {
 		return
 	}
 	r.baseVariance += baseDrift * baseDrift
@@ -74,6 +79,17 @@ func (r *response) observe(load, cpu float64) {
 
 	base := min(max(r.base, 0), largestBase)
 	r.base, r.slope = base, max(leastSlope, r.slope+(base-r.base)*r.covariance/r.baseVariance)
+}
+
+// ignores counts the outliers in a row, and reports whether a period is one of the first.
+func (r *response) ignores(load, miss, noise float64) bool {
+	variance := r.baseVariance + 2*load*r.covariance + load*load*r.slopeVariance + noise*noise
+	if miss*miss <= outlying*outlying*variance {
+		r.outliers = 0
+		return false
+	}
+	r.outliers++
+	return r.outliers <= ignoredOutliers
 }
 
 // measurable returns the mean CPU usage of a datanode whose need varies around a mean. It can't use

@@ -46,3 +46,28 @@ func TestSaturatedDatanodeIsNotFast(t *testing.T) {
 		t.Errorf("the speeds are %.2f", got)
 	}
 }
+
+// Other work, such as a compaction, makes a datanode slow only if it lasts.
+func TestBurstOfOtherWork(t *testing.T) {
+	for _, load := range []float64{0.05, 0.15, 0.4} {
+		for _, minutes := range []int64{1, 2, 4, 20} {
+			s, ids, slowest := NewSpeeds(time.Minute), []metasrv.NodeID{1, 2, 3}, 1.0
+			for minute := range int64(120) {
+				for _, id := range ids {
+					cpu := 0.05 + load
+					if id == 1 && minute >= 60 && minute < 60+minutes {
+						cpu = 0.95
+					}
+					s.Add(id, time.Unix(60*minute, 0), 1000*load, 1000, cpu)
+				}
+				got, _ := s.Compare(ids)
+				if slowest = min(slowest, got[0]); minute == 119 && got[0] < 0.9 {
+					t.Errorf("load %g, a burst of %d minutes: the speed stays at %.2f", load, minutes, got[0])
+				}
+			}
+			if lasts := minutes == 20; !lasts && slowest < 1 || lasts && load > 0.1 && slowest > 0.55 {
+				t.Errorf("load %g, a burst of %d minutes: the lowest speed is %.2f", load, minutes, slowest)
+			}
+		}
+	}
+}
