@@ -37,6 +37,13 @@ type limits struct {
 type setback struct {
 	until    time.Time
 	rejected bool
+	// urgentUntil is the same for urgent changes. Only an urgent decision holds them back.
+	urgentUntil time.Time
+}
+
+// holds reports whether a change has to wait.
+func (s setback) holds(now time.Time, urgent bool) bool {
+	return now.Before(s.urgentUntil) || !urgent && now.Before(s.until)
 }
 
 // reason says for people why the region stays.
@@ -69,7 +76,7 @@ func (l *limits) wait(d *metasrvpb.Decision, urgent bool) string {
 		return fmt.Sprintf("region %s rests until %s, because a replica has moved", region, clock(last.moved.Add(l.MoveRest())))
 	case rests && !moves && l.now.Sub(last.led) < l.LeaderRest() && l.returned[metasrv.NodeID(d.ToNodeId)].Unix() < last.led.Unix():
 		return fmt.Sprintf("the leader of region %s rests until %s, because it has changed", region, clock(last.led.Add(l.LeaderRest())))
-	case l.now.Before(l.setbacks[region].until):
+	case l.setbacks[region].holds(l.now, urgent):
 		return l.setbacks[region].reason(region)
 	}
 	return ""
@@ -149,7 +156,15 @@ func (b *balancer) limits(m *moment, budget *copies.Budget, latest decisions) (*
 // stay has a region stay for some time after the end of a decision about it.
 func (l *limits) stay(d *metasrvpb.Decision, rest time.Duration) {
 	id, until := metasrv.RegionID(d.RegionId), time.UnixMilli(d.EndedAtMs).Add(rest)
-	if until.After(l.now) && until.After(l.setbacks[id].until) {
-		l.setbacks[id] = setback{until, d.State == metasrvpb.DecisionState_DECISION_STATE_REJECTED}
+	if !until.After(l.now) {
+		return
 	}
+	s := l.setbacks[id]
+	if until.After(s.until) {
+		s.until, s.rejected = until, d.State == metasrvpb.DecisionState_DECISION_STATE_REJECTED
+	}
+	if isUrgent(d) && until.After(s.urgentUntil) {
+		s.urgentUntil = until
+	}
+	l.setbacks[id] = s
 }
