@@ -48,6 +48,9 @@ func (s *services) notices(now time.Time) (notices []string) {
 		if nodes = slices.DeleteFunc(nodes, func(n heartbeat.NodeStatus) bool { return n.Implausible == "" }); len(nodes) > 0 {
 			notices = append(notices, health.ReportsImplausible(nodes[0].ID, nodes[0].Implausible, len(nodes)-1).String())
 		}
+		if flapping := t.scheduler.Flapping(); len(flapping) > 0 {
+			notices = append(notices, health.NodesFlap(flapping[0], len(flapping)-1).String())
+		}
 		if p := t.progress.Load(); p != nil && p.longest.For > standstillLimit {
 			notices = append(notices, health.ProcedureStandsStill(p.longest.ProcedureID, p.longest.For).String())
 		}

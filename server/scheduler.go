@@ -29,6 +29,8 @@ type schedulerLoop interface {
 	// Stays returns what holds a region where it is, for people. It leaves out what package explain
 	// finds in the state.
 	Stays(metasrv.RegionID) []string
+	// Flapping returns the datanodes that have come back several times lately.
+	Flapping() []metasrv.NodeID
 }
 
 // schedulerService implements the Scheduler service.

@@ -78,6 +78,8 @@ func (fakeLoop) Policies() []*metasrvpb.PolicyStatus {
 
 func (fakeLoop) Balance() *metasrvpb.LoadBalance { return &metasrvpb.LoadBalance{Spread: 0.5} }
 
+func (fakeLoop) Flapping() []metasrv.NodeID { return nil }
+
 func (fakeLoop) Stays(id metasrv.RegionID) []string {
 	return []string{"no change of " + id.String() + " is worth its price"}
 }

@@ -74,7 +74,7 @@ func (v *violations) problems(view state.View, now time.Time) (problems []*metas
 		problems = append(problems, health.RuleViolated(worst.Rule, worst.Regions, worst.Region, worst.Obstacle, others, c).Of(health.KindViolatedRule, ""))
 	}
 	if n := len(v.overbooked); n > 0 {
-		problems = append(problems, health.NodesOverbooked(v.overbooked[0], n-1, correction(set, now)).Of(health.KindOverbooked, ""))
+		problems = append(problems, health.NodesOverbooked(v.overbooked[0], n-1, correction(set, now), len(set.ExcludedTables) > 0).Of(health.KindOverbooked, ""))
 	}
 	return problems
 }

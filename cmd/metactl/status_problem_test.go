@@ -76,6 +76,7 @@ func exampleProblems() map[string][]health.Problem {
 		},
 		"SchedulerPaused": {health.SchedulerPaused(time.Time{}, ""), health.SchedulerPaused(time.Unix(1, 0), "load test")},
 		"PolicySetBack":   {health.PolicySetBack("capacity", "the platform answered 410 Gone")},
+		"NodesFlap":       {health.NodesFlap(3, 0), health.NodesFlap(3, 2)},
 		"DropsWait":       {health.DropsWait(2, 7)},
 		"Waiting":         {health.Waiting("m1", founders), health.Waiting("m4", add)},
 		"Starting":        {health.Starting()},
@@ -85,7 +86,7 @@ func exampleProblems() map[string][]health.Problem {
 	}
 	for c := range health.CorrectionExcluded + 1 {
 		all["RuleViolated"] = append(all["RuleViolated"], health.RuleViolated("eu", 2, 1024<<32, "", nil, c), health.RuleViolated("eu", 2, 1024<<32, "no live datanode has zone=eu", nil, c))
-		all["NodesOverbooked"] = append(all["NodesOverbooked"], health.NodesOverbooked(1, 2, c))
+		all["NodesOverbooked"] = append(all["NodesOverbooked"], health.NodesOverbooked(1, 2, c, false), health.NodesOverbooked(1, 0, c, true))
 		all["RegionsInOneZone"] = append(all["RegionsInOneZone"], health.RegionsInOneZone(2, 1024<<32, "eu", 1, 3, c))
 	}
 	for refusal := range health.NotAMember + 1 {

@@ -57,11 +57,15 @@ func RuleViolated(rule string, n uint64, region metasrv.RegionID, obstacle strin
 }
 
 // NodesOverbooked is about a datanode on which tables reserve more than its capacity. more counts
-// further such datanodes.
-func NodesOverbooked(node metasrv.NodeID, more int, c Correction) Problem {
+// further such datanodes. someExcluded says that tables are excluded from moves.
+func NodesOverbooked(node metasrv.NodeID, more int, c Correction, someExcluded bool) Problem {
 	text := fmt.Sprintf("tables reserve more throughput on node %d than it can serve", node)
 	if more > 0 {
 		text += ". The same holds for " + plural(uint64(more), "more node")
 	}
-	return Problem{text, fmt.Sprintf("%s. Add a datanode if none has capacity left. To move a replica yourself: metactl region migrate REGION --from %d", c.remedy(), node)}
+	remedy := c.remedy()
+	if someExcluded {
+		remedy += ". Excluded tables stay. To let one move: metactl scheduler include TABLE"
+	}
+	return Problem{text, fmt.Sprintf("%s. Add a datanode if none has capacity left. To move a replica yourself: metactl region migrate REGION --from %d", remedy, node)}
 }

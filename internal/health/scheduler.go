@@ -3,6 +3,8 @@ package health
 import (
 	"fmt"
 	"time"
+
+	"github.com/metasrv/metasrv"
 )
 
 // SchedulerPaused is about a pause of the scheduler. end is zero if the pause lasts until it is
@@ -25,4 +27,15 @@ func PolicySetBack(policy, reason string) Problem {
 		fmt.Sprintf("Look at its decisions: metactl decision list --policy %[1]s. When the cause is gone: metactl scheduler set %[1]s auto. "+
 			"To leave it so: metactl scheduler set %[1]s advise", policy),
 	}
+}
+
+// NodesFlap is about a datanode that has come back several times lately. more counts further such
+// datanodes.
+func NodesFlap(node metasrv.NodeID, more int) Problem {
+	text := fmt.Sprintf("node %d has come back several times within an hour, so no policy moves its regions or gives it region leaders", node)
+	if more > 0 {
+		text += ". The same holds for " + plural(uint64(more), "more node")
+	}
+	return Problem{text, fmt.Sprintf("This ends when it has stayed for 2 to 32 minutes. Look for the cause in its log. "+
+		"If it goes on, move its replicas away: metactl node drain %d", node)}
 }

@@ -50,7 +50,7 @@ type balancer struct {
 	auto map[metasrvpb.SchedulerPolicy]time.Time
 	// measured is the time of the last search for decisions to measure.
 	measured time.Time
-	unrest   unrest
+	noise    noise
 }
 
 func newBalancer(window time.Duration, now time.Time) balancer {
@@ -112,7 +112,7 @@ func (b *balancer) due(m *moment, loadKnown bool) scope {
 // decide plans for a cluster with all its regions, and applies the modes and the limits.
 func (b *balancer) decide(m *moment, what scope, c *cluster, lim *limits, past history.Lent) (wanted []proposal, a admission) {
 	b.prepare(m, c, lim)
-	b.raiseSurges(m, c, past)
+	b.raiseSpikes(m, c, past)
 	var decisions []balance.Decision
 	held := false
 	if what == everything {
@@ -153,9 +153,10 @@ func (b *balancer) prepare(m *moment, c *cluster, lim *limits) {
 			r.Moved, r.Led, r.Manual = max(r.Moved, unix(last.moved)), unix(last.led), unix(last.manual)
 		}
 	}
-	for id := range lim.setbacks {
-		if i := c.region(id); i >= 0 {
-			c.Regions[i].Fixed = true
+	for id, s := range lim.setbacks {
+		if i := c.region(id); i >= 0 { // a region that rests changes only urgently
+			r := &c.Regions[i]
+			r.Fixed, r.Moved, r.Led = r.Fixed || s.holds(m.now, true), m.now.Unix(), m.now.Unix()
 		}
 	}
 	for _, id := range lim.unsplit {

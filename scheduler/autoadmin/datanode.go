@@ -1,9 +1,11 @@
 package autoadmin
 
 import (
+	"cmp"
 	"hash/maphash"
 	"maps"
 	"math"
+	"slices"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat"
@@ -14,9 +16,8 @@ import (
 	"github.com/metasrv/metasrv/scheduler/usage"
 )
 
-// leastCapacity is the lowest mean capacity that is assumed of datanodes that state none, in
-// capacity units per second. Otherwise a cluster with a few requests would look busy.
-const leastCapacity = 100
+// sameSize is the largest ratio of the speeds of two machines of one kind.
+const sameSize = 1.3
 
 // assess adds the datanodes to a moment, with their capacities, speeds and utilisation.
 func (b *balancer) assess(m *moment, statuses []heartbeat.NodeStatus) {
@@ -45,7 +46,7 @@ func (b *balancer) assess(m *moment, statuses []heartbeat.NodeStatus) {
 	maps.DeleteFunc(b.presence, func(id metasrv.NodeID, _ *presence) bool { return !registered[id] })
 	b.speeds.Keep(func(id metasrv.NodeID) bool { return registered[id] })
 	m.Capacities = usage.CapacitiesOf(reported)
-	m.AtLeast(leastCapacity, reported)
+	m.AtLeast(usage.LeastCapacity, reported)
 
 	var live []metasrv.NodeID
 	for i, s := range datanodes {
@@ -66,6 +67,29 @@ func (b *balancer) assess(m *moment, statuses []heartbeat.NodeStatus) {
 				n.Speed = min(n.Speed, 1/all)
 			}
 		}
+	}
+	if !m.Sized {
+		sizeBySpeed(m.nodes)
+	}
+}
+
+// sizeBySpeed is for nodes that say nothing of their size. If several of them are about equally
+// slow, they are smaller machines and not faulty ones. So they keep their part of the leaders.
+func sizeBySpeed(nodes []balance.Node) {
+	var slower []*balance.Node
+	for i := range nodes {
+		if n := &nodes[i]; n.Live && n.Speed < 1 {
+			slower = append(slower, n)
+		}
+	}
+	slices.SortFunc(slower, func(a, b *balance.Node) int { return cmp.Compare(a.Speed, b.Speed) })
+	likePrevious := false
+	for i, n := range slower {
+		likeNext := i+1 < len(slower) && slower[i+1].Speed <= sameSize*n.Speed
+		if likePrevious || likeNext {
+			n.Capacity, n.Speed = n.Capacity*n.Speed, 1
+		}
+		likePrevious = likeNext
 	}
 }
 
@@ -90,12 +114,12 @@ func (b *balancer) node(m *moment, s heartbeat.NodeStatus, d usage.Datanode, cap
 	}
 	recent := b.usage.Since(s.ID, m.now.Add(-b.window/5))
 	n.Utilisation, n.Recent = max(part(d.Used), float64(d.Used.CPU)), max(part(recent), float64(recent.CPU))
-	// The load has to explain a surge. Otherwise noise in the CPU usage would move regions.
+	// The load has to explain a spike. Otherwise noise in the CPU usage would move regions.
 	explained := max(part(recent), b.speeds.Needs(s.ID, m.Load(recent.Reads, recent.Writes)))
-	if explained > surging && n.Recent > surging {
-		p.surged = m.now
+	if explained > spikeLevel && n.Recent > spikeLevel {
+		p.spiked = m.now
 	}
-	if part(recent) > surging {
+	if part(recent) > spikeLevel {
 		p.overloaded = m.now
 	}
 	return n

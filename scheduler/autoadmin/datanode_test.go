@@ -128,3 +128,33 @@ func TestAssessNotesReturns(t *testing.T) {
 		t.Errorf("after 3 minutes and the removal of node 5, node 4 is %+v, and %d nodes are remembered", m.nodes[3], len(r.presence))
 	}
 }
+
+// Among datanodes that state no size, one slow datanode is faulty, and several are smaller.
+func TestAssessTellsSmallNodesFromSlowOnes(t *testing.T) {
+	for name, test := range map[string]struct {
+		cores uint32
+		cpu   []float64
+		slow  int
+	}{
+		"one":             {0, []float64{0.3, 0.3, 0.3, 0.3, 0.75}, 1},
+		"two of a kind":   {0, []float64{0.3, 0.3, 0.3, 0.7, 0.75}, 0},
+		"two with cores":  {4, []float64{0.3, 0.3, 0.3, 0.7, 0.75}, 2},
+		"two and another": {0, []float64{0.3, 0.3, 0.3, 0.3, 0.55, 0.55, 0.9}, 1},
+	} {
+		var nodes []heartbeat.NodeStatus
+		for i, cpu := range test.cpu {
+			nodes = append(nodes, status(metasrv.NodeID(i+1), 300, func(s *heartbeat.NodeStatus) {
+				s.Record.Info.Capacity, s.Stat.CpuUsage = &metasrvpb.Capacity{CpuCores: test.cores}, cpu
+			}))
+		}
+		m, slow := newRounds().pass(time.Hour, nodes...), 0
+		for _, n := range m.nodes {
+			if n.Speed < 1 {
+				slow++
+			}
+		}
+		if first, last := m.nodes[0], m.nodes[len(nodes)-1]; slow != test.slow || last.Capacity*last.Speed > first.Capacity/2 {
+			t.Errorf("%s: want %d slow nodes, and the last one half as strong at most: %+v", name, test.slow, m.nodes)
+		}
+	}
+}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/heartbeat/digest"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/router"
@@ -138,6 +139,27 @@ func TestLiveLeadersAreEvenAfterARollingRestart(t *testing.T) {
 	}
 }
 
+// A restarted datanode gets its part of the leaders from the replicas that it has opened.
+func TestLiveUnopenedReplicasDelayNoOthers(t *testing.T) {
+	termtest.SkipUnderRace(t)
+	liveWithRecovery(t, 2, func(_ *testing.T, s *site) {
+		s.writes = each(20)
+		slow := s.CreateTable("slow", 4, 1, 2)
+		s.CreateTable("quick", 4, 2, 1)
+		s.pass(time.Minute)
+		s.fail(2)
+		s.change = func(id metasrv.NodeID, req *metasrvpb.HeartbeatRequest) {
+			req.RegionStats = slices.DeleteFunc(req.RegionStats, func(r *metasrvpb.RegionStat) bool {
+				return id == 2 && metasrv.RegionID(r.RegionId).Table() == slow
+			})
+			req.Digest = new(digest.Of(req.RegionStats))
+		}
+		s.start(2)
+		s.pass(20*time.Second - catchUp)
+		s.wantLeaders("20 s after the restart", 4, 4)
+	})
+}
+
 // A datanode that restarts again and again gets leaders back twice, and then not until it stays.
 func TestLiveFlappingDatanodeGetsNoLeaders(t *testing.T) {
 	termtest.SkipUnderRace(t)
@@ -155,10 +177,16 @@ func TestLiveFlappingDatanodeGetsNoLeaders(t *testing.T) {
 		if want := []int{4, 4, 0, 0, 0, 0}; !slices.Equal(led, want) {
 			t.Errorf("a minute after each restart, node 3 has led %v regions, want %v", led, want)
 		}
+		if got := s.loop.Flapping(); !slices.Equal(got, []metasrv.NodeID{3}) {
+			t.Errorf("the nodes %v are flapping", got)
+		}
 		s.pass(14 * time.Minute)
 		s.wantLeaders("15 minutes after the sixth restart", 6, 6, 0)
 		s.pass(2 * time.Minute)
 		s.wantLeaders("17 minutes after the sixth restart", 4, 4, 4)
+		if got := s.loop.Flapping(); len(got) > 0 {
+			t.Errorf("the nodes %v are still flapping", got)
+		}
 	})
 }
 

@@ -43,7 +43,7 @@ func (b *balancer) measure(m *moment, latest decisions) (due []*metasrvpb.Decisi
 		return nil, 0, "", nil
 	}
 	b.measured = m.now
-	b.unrest.follow(m.now, m.nodes)
+	b.noise.follow(m.now, m.nodes)
 	var last []*metasrvpb.Decision
 	for d, err := range latest {
 		if err != nil {
@@ -67,7 +67,7 @@ func (b *balancer) measure(m *moment, latest decisions) (due []*metasrvpb.Decisi
 	}
 	for _, policy := range policies {
 		if since, auto := b.auto[policy]; auto && len(due) > 0 {
-			if why := disappointing(policy, last, since, b.unrest.visible()); why != "" {
+			if why := disappointing(policy, last, since, b.noise.visible()); why != "" {
 				return due, policy, why, nil
 			}
 		}

@@ -23,9 +23,9 @@ type presence struct {
 	// returned is when the node last came back. returns counts how often it has in a row.
 	returned time.Time
 	returns  int
-	// surged is when the utilisation of the node was last above surging, and overloaded when its
+	// spiked is when the utilisation of the node was last above spikeLevel, and overloaded when its
 	// load alone was.
-	surged, overloaded time.Time
+	spiked, overloaded time.Time
 }
 
 // newPresence returns the presence of a node that this term sees for the first time. A node that

@@ -213,3 +213,17 @@ func appendNew(list []string, text string) []string {
 	}
 	return append(list, text)
 }
+
+// Flapping returns the datanodes that get nothing because they have come back several times lately,
+// sorted by id.
+func (l *Loop) Flapping() (nodes []metasrv.NodeID) {
+	if f := l.found.Load(); f != nil {
+		for id, why := range f.barred {
+			if why == flapping {
+				nodes = append(nodes, id)
+			}
+		}
+	}
+	slices.Sort(nodes)
+	return nodes
+}

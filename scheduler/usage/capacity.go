@@ -8,6 +8,10 @@ import (
 // nor the use of their processors.
 const assumed = 0.25
 
+// LeastCapacity is the lowest mean capacity to assume of datanodes that state none, in capacity
+// units per second. Otherwise a cluster with a few requests would look busy.
+const LeastCapacity = 100
+
 // Datanode is what the capacity of a datanode is estimated from.
 type Datanode struct {
 	// Absent says that the datanode doesn't count, because it takes no load from others.
@@ -53,6 +57,8 @@ type Capacities struct {
 	Basis       Basis
 	// Missing is what is missing to know the capacities, for people. It is "" if they are known.
 	Missing string
+	// Sized says that the capacities rest on what each datanode states: its capacity or its cores.
+	Sized bool
 	// Idle says that no datanode serves a load.
 	Idle bool
 }
@@ -90,6 +96,7 @@ func CapacitiesOf(nodes []Datanode) Capacities {
 	default:
 		c.Basis = Assumed
 	}
+	c.Sized = c.Basis == Reported || c.Basis == Processors && counted
 	size := func(n Datanode) float64 {
 		if counted {
 			return n.Cores

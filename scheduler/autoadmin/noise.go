@@ -7,12 +7,12 @@ import (
 	"github.com/metasrv/metasrv/scheduler/balance"
 )
 
-// unrestWindows is about how many measurements an unrest remembers.
-const unrestWindows = 24
+// noiseWindows is about how many measurements a noise remembers.
+const noiseWindows = 24
 
-// unrest measures how much the differences between nodes change in the time after which an effect
-// is measured. Most of that is the load's own doing, so a smaller effect can't be seen.
-type unrest struct {
+// noise measures how much the differences between nodes change in the time after which an effect is
+// measured. Most of that is the load's own doing, so a smaller effect can't be seen.
+type noise struct {
 	at time.Time
 	// used has the utilisation of the live nodes at that time.
 	used map[uint64]float64
@@ -21,7 +21,7 @@ type unrest struct {
 }
 
 // follow takes a measurement if one is due.
-func (u *unrest) follow(now time.Time, nodes []balance.Node) {
+func (u *noise) follow(now time.Time, nodes []balance.Node) {
 	if now.Sub(u.at).Abs() < measureAfter {
 		return
 	}
@@ -38,12 +38,12 @@ func (u *unrest) follow(now time.Time, nodes []balance.Node) {
 		}
 	}
 	if u.at, u.used = now, used; n > 1 {
-		u.count = min(u.count+1, unrestWindows)
+		u.count = min(u.count+1, noiseWindows)
 		u.variance += (2*(squares-sum*sum/n)/(n-1) - u.variance) / u.count
 	}
 }
 
 // visible returns the smallest promise that can be judged.
-func (u *unrest) visible() float64 {
+func (u *noise) visible() float64 {
 	return min(max(leastVisible, beyondDoubt*math.Sqrt(max(0, u.variance))), alwaysVisible)
 }

@@ -15,7 +15,7 @@ func TestVisiblePromise(t *testing.T) {
 		"one node swings":           {0.05, 0, 0.15},
 		"one node swings widely":    {0.4, 0, alwaysVisible},
 	} {
-		var u unrest
+		var u noise
 		for i := range 10 {
 			high := float64(i % 2)
 			u.follow(time.Unix(0, 0).Add(time.Duration(i)*measureAfter), []balance.Node{

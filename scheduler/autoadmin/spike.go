@@ -12,34 +12,34 @@ import (
 )
 
 const (
-	// surging is the utilisation in the last minutes above which a node can't wait for the history.
-	surging = 0.95
-	// surgeWindows is the number of windows after which the histories show most of a new load.
-	surgeWindows = 6
+	// spikeLevel is the utilisation in the last minutes above which a node can't wait for a history.
+	spikeLevel = 0.95
+	// spikeWindows is the number of windows after which the histories show most of a new load.
+	spikeWindows = 6
 	// The busiest watchedRegions of the hottest watchedNodes are watched.
 	watchedNodes, watchedRegions = 10, 200
 )
 
-// raiseSurges lets a plan expect a load that is higher than the history says. A history follows a
+// raiseSpikes lets a plan expect a load that is higher than the history says. A history follows a
 // new load within 40 minutes, which is too late for a node that is nearly fully used. This is only
-// for the regions of nodes that have surged lately, and for those that may have left them. The load
+// for the regions of nodes with a load spike lately, and for those that may have left them. The load
 // must have lasted since then, so later peaks move nothing. Plans allow for the peaks of the past,
 // so those only count while they overload a node.
-func (b *balancer) raiseSurges(m *moment, c *cluster, past history.Lent) {
-	earliest, surged := m.now.Add(-surgeWindows*b.window).Unix(), make([]int64, len(c.Nodes))
+func (b *balancer) raiseSpikes(m *moment, c *cluster, past history.Lent) {
+	earliest, spiked := m.now.Add(-spikeWindows*b.window).Unix(), make([]int64, len(c.Nodes))
 	overloaded := make([]bool, len(c.Nodes))
 	for i, n := range m.nodes {
 		p := b.presence[metasrv.NodeID(n.ID)]
-		surged[i], overloaded[i] = unix(p.surged), m.now.Sub(p.overloaded) < b.window/10
+		spiked[i], overloaded[i] = unix(p.spiked), m.now.Sub(p.overloaded) < b.window/10
 	}
-	if len(surged) == 0 || slices.Max(surged) <= earliest {
+	if len(spiked) == 0 || slices.Max(spiked) <= earliest {
 		return
 	}
 	for i := range c.Regions {
 		r := &c.Regions[i]
 		last, urgent := r.Led, false
 		for _, n := range r.Replicas {
-			last, urgent = max(last, surged[n]), urgent || overloaded[n]
+			last, urgent = max(last, spiked[n]), urgent || overloaded[n]
 		}
 		if last <= earliest || !r.History.Begun() {
 			continue
