@@ -3,6 +3,7 @@ package scheduler
 import (
 	"cmp"
 	"slices"
+	"strconv"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/scheduler/placement"
@@ -72,6 +73,14 @@ func (p Policy) Place(nodes []NodeLoad, req Request) ([][]Assignment, error) {
 	return t.assignments(), nil
 }
 
+// needs says for people how many datanodes the replicas of a region need.
+func needs(replicas int) string {
+	if replicas == 1 {
+		return "a region needs a datanode"
+	}
+	return strconv.Itoa(replicas) + " replicas a region need as many datanodes"
+}
+
 // admit returns the nodes that can be chosen, and the number of replicas for each region.
 func admit(s *search, req Request) ([]offer, int, error) {
 	all, found := s.offers(placement.Hard, req.AllowLegacy, nil)
@@ -88,13 +97,11 @@ func admit(s *search, req Request) ([]offer, int, error) {
 	switch {
 	case usable >= replicas:
 	case usable+found.unknown >= replicas:
-		return nil, 0, metasrv.ErrNodesNotHeard.With("%d replicas a region need as many datanodes, and the metasrv leader is new: %s",
-			replicas, &found)
+		return nil, 0, metasrv.ErrNodesNotHeard.With("%s, and the metasrv leader is new: %s", needs(replicas), &found)
 	case found.live == 0:
 		return nil, 0, metasrv.ErrNoLiveDatanode.With("no live datanode: %s", &found)
 	default:
-		return nil, 0, metasrv.ErrTooFewDatanodes.With("%d replicas a region need as many datanodes, %d can be chosen: %s",
-			replicas, usable, &found)
+		return nil, 0, metasrv.ErrTooFewDatanodes.With("%s, %d can be chosen: %s", needs(replicas), usable, &found)
 	}
 	var tight []offer
 	fit := slices.DeleteFunc(all, func(o offer) bool {

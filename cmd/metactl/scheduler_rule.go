@@ -3,6 +3,8 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
+	"maps"
 	"slices"
 	"strings"
 
@@ -58,7 +60,12 @@ or a catalog. Policy "rules" moves replicas and region leaders to follow it.
 			if rule.TableName, err = a.scope(table, schema, catalog); err != nil {
 				return err
 			}
-			return a.configureScheduler(cmd.Context(), &metasrvpb.ConfigureSchedulerRequest{Change: &metasrvpb.ConfigureSchedulerRequest_Rule{Rule: rule}}, placementRules)
+			req := &metasrvpb.ConfigureSchedulerRequest{Change: &metasrvpb.ConfigureSchedulerRequest_Rule{Rule: rule}}
+			if err := a.configureScheduler(cmd.Context(), req, placementRules); err != nil {
+				return err
+			}
+			a.warnOfUnknownNames(cmd.Context(), rule)
+			return nil
 		},
 	}
 	cmd.Flags().StringVar(&table, "table", "", "`NAME` only regions of this table")
@@ -70,6 +77,47 @@ or a catalog. Policy "rules" moves replicas and region leaders to follow it.
 	addLabelsFlag(cmd.Flags(), &rule.Forbid, "forbid", "`LABEL=VALUE,…` labels that the datanodes must not have")
 	cmd.Flags().StringVar(&rule.Spread, "spread", "", "`LABEL` put the replicas of a region on datanodes with different values of this label")
 	return cmd
+}
+
+// warnOfUnknownNames warns of a table or a label that doesn't exist. It may be misspelt, but a rule
+// may also come before its table and its datanodes.
+func (a *app) warnOfUnknownNames(ctx context.Context, rule *metasrvpb.PlacementRule) {
+	_ = a.connected(ctx, func(ctx context.Context, c *client.Client) error { // the rule is set in any case
+		if rule.GetTableName().GetTableName() != "" {
+			_, err := c.Catalog().GetTable(ctx, &metasrvpb.GetTableRequest{TableName: rule.TableName})
+			if errors.Is(err, metasrv.ErrTableNotFound) || errors.Is(err, metasrv.ErrSchemaNotFound) || errors.Is(err, metasrv.ErrCatalogNotFound) {
+				a.err.printf("metactl: warning: there is no table %s; the rule waits for one of that name\n", scopeText(rule.TableName))
+			}
+		}
+		resp, err := c.Cluster().ListNodes(ctx, &metasrvpb.ListNodesRequest{Role: metasrvpb.NodeRole_NODE_ROLE_DATANODE, Limit: 1000})
+		if err != nil || resp.GetNextPageToken() != "" {
+			return err
+		}
+		for _, label := range unknownLabels(rule, resp.GetNodes()) {
+			a.err.printf("metactl: warning: no datanode has the label %s; see: metactl node get ID\n", label)
+		}
+		return nil
+	})
+}
+
+// unknownLabels returns the labels of a rule that none of some nodes has.
+func unknownLabels(rule *metasrvpb.PlacementRule, nodes []*metasrvpb.Node) []string {
+	unknown := map[string]bool{}
+	for _, labels := range []map[string]string{rule.Require, rule.Forbid} {
+		for name, value := range labels {
+			unknown[name+"="+value] = true
+		}
+	}
+	if rule.Spread != "" {
+		unknown[rule.Spread] = true
+	}
+	for _, n := range nodes {
+		for name, value := range n.GetInfo().GetLabels() {
+			delete(unknown, name)
+			delete(unknown, name+"="+value)
+		}
+	}
+	return slices.Sorted(maps.Keys(unknown))
 }
 
 // scope returns the names of what a rule is about. It returns nil for all regions.

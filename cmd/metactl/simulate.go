@@ -75,9 +75,9 @@ func (a *app) simulate(file string, flags simulation) error {
 	results := make([]*simulate.Result, len(policies))
 	for i, name := range policies {
 		results[i] = play(scenario, name)
-		if why := results[i].SetBack; why != "" {
-			a.err.printf("metactl: warning: %s\n", why)
-		}
+	}
+	for _, warning := range simulationWarnings(scenario, policies[0], results[0]) {
+		a.err.printf("metactl: warning: %s\n", warning)
 	}
 	if flags.plot != "" {
 		if err := writeFile(flags.plot, func(w io.Writer) error { return results[0].Plot(w, scenario) }); err != nil {
@@ -93,6 +93,25 @@ func (a *app) simulate(file string, flags simulation) error {
 		}
 	}
 	return a.showFigures(scenario.Name, policies, results)
+}
+
+// simulationWarnings returns what the figures of a policy don't show.
+func simulationWarnings(s *simulate.Scenario, policy string, r *simulate.Result) (warnings []string) {
+	for _, e := range s.Events {
+		if e.At >= s.Duration {
+			warnings = append(warnings, fmt.Sprintf("the event at %d doesn't happen, because the scenario ends at %d", e.At, s.Duration))
+		}
+	}
+	if r.SetBack != "" {
+		warnings = append(warnings, r.SetBack)
+	}
+	for i, regions := range r.Violations {
+		if regions > 0 {
+			warnings = append(warnings, fmt.Sprintf("with the policy %s, the rule %q is violated by %s in the end",
+				policy, s.Rules[i].Name, plural(uint64(regions), "region")))
+		}
+	}
+	return warnings
 }
 
 // readScenario reads a scenario from a file. Its errors name the file.

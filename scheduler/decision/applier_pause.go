@@ -54,7 +54,7 @@ func exclude(tx state.Tx, s *metasrvpb.SchedulerSettings, n *metasrvpb.TableName
 func include(s *metasrvpb.SchedulerSettings, n *metasrvpb.TableName) error {
 	i := excludedAt(s, catalog.NameOf(n))
 	if i < 0 {
-		return metasrv.InvalidArgument("include_table", "is %s, which is not excluded; see: metactl scheduler status", catalog.NameOf(n))
+		return metasrv.InvalidArgument("include_table", "table %s is not excluded; see: metactl scheduler status", catalog.NameOf(n))
 	}
 	s.ExcludedTables = slices.Delete(s.ExcludedTables, i, i+1)
 	return nil

@@ -256,7 +256,7 @@ func validateRule(r *metasrvpb.PlacementRule) error {
 	case r.Spread != "" && r.Require[r.Spread] != "":
 		return metasrv.InvalidArgument("rule.spread", "is %q, but the rule requires one value of this label", r.Spread)
 	case len(r.Require)+len(r.Forbid) == 0 && r.Spread == "":
-		return metasrv.InvalidArgument("rule", "says nothing; it needs at least one of require, forbid and spread")
+		return metasrv.InvalidArgument("rule", "a rule needs at least one of require, forbid and spread")
 	}
 	return nil
 }

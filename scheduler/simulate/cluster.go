@@ -5,6 +5,7 @@ import (
 
 	"github.com/metasrv/metasrv/scheduler/balance"
 	"github.com/metasrv/metasrv/scheduler/load"
+	"github.com/metasrv/metasrv/scheduler/placement"
 )
 
 // cluster is the state of the simulated cluster.
@@ -142,4 +143,21 @@ func (c *cluster) possible(d balance.Decision) bool {
 		return there && d.From == replicas[0] && d.From != d.To
 	}
 	return false
+}
+
+// violations returns the number of regions that violate each rule.
+func (c *cluster) violations() []int {
+	nodes := make([]placement.Node, len(c.known.Nodes))
+	for i, n := range c.known.Nodes {
+		nodes[i] = placement.Node{Labels: n.Labels, Available: n.Live}
+	}
+	places, counts := placement.New(nodes, c.known.Rules), make([]int, len(c.known.Rules))
+	for _, r := range c.known.Regions {
+		for _, rule := range r.Rules {
+			if len(r.Replicas) > 0 && places.ViolatedRule(&placement.Region{Rules: r.Rules, Replicas: r.Replicas}, rule) != 0 {
+				counts[rule]++
+			}
+		}
+	}
+	return counts
 }

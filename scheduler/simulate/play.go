@@ -14,6 +14,8 @@ type Result struct {
 	Utilisation [][]float32
 	// SetBack says why a policy of the scheduler could only advise from some time on, or is "".
 	SetBack string
+	// Violations has the number of regions that violate each of the scenario's rules in the end.
+	Violations []int
 }
 
 // Play runs a scenario with a policy that sees the cluster as it is. Without a policy, nothing
@@ -64,7 +66,7 @@ func (p *play) run(policy Policy, observe func(at int64)) *Result {
 	for at := int64(0); at < s.Duration; at += s.Step {
 		p.step(at)
 	}
-	return &Result{Figures: p.gauge.figures(s), Log: p.log, Utilisation: p.gauge.utilisation}
+	return &Result{Figures: p.gauge.figures(s), Log: p.log, Utilisation: p.gauge.utilisation, Violations: p.violations()}
 }
 
 func (p *play) step(at int64) {

@@ -7,8 +7,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"reflect"
 	"strings"
 )
+
+// byteOrderMark is what editors on Windows write at the beginning of a file.
+const byteOrderMark = "\ufeff"
 
 // Read reads a scenario as JSON, which may be gzipped. The error names what is wrong with it.
 func Read(r io.Reader) (*Scenario, error) {
@@ -27,6 +31,9 @@ func decode(r io.Reader) (*Scenario, error) {
 			return nil, err
 		}
 		content = bufio.NewReader(unpacked)
+	}
+	if mark, _ := content.Peek(len(byteOrderMark)); string(mark) == byteOrderMark {
+		_, _ = content.Discard(len(mark)) // it is buffered
 	}
 	d := json.NewDecoder(content)
 	d.DisallowUnknownFields()
@@ -60,7 +67,27 @@ func describe(err error) error {
 	case isType && wrong.Field == "":
 		return fmt.Errorf("it has a JSON %s in place of a scenario", wrong.Value)
 	case isType:
-		return fmt.Errorf("%s can't be a JSON %s", wrong.Field, wrong.Value)
+		return fmt.Errorf("%s can't be a JSON %s; it must be %s", wrong.Field, wrong.Value, shapeOf(wrong.Type))
 	}
 	return errors.New(strings.TrimPrefix(err.Error(), "json: "))
+}
+
+// shapeOf says how JSON writes a type.
+func shapeOf(t reflect.Type) string {
+	switch t.Kind() {
+	case reflect.Map:
+		return `an object, such as {"name": value}`
+	case reflect.Struct:
+		return "an object"
+	case reflect.Slice:
+		return "an array"
+	case reflect.String:
+		return "a string"
+	case reflect.Bool:
+		return "true or false"
+	case reflect.Float64:
+		return "a number"
+	default:
+		return "a whole number"
+	}
 }

@@ -18,7 +18,7 @@ func TestRead(t *testing.T) {
 	z := gzip.NewWriter(&packed)
 	z.Write([]byte(small))
 	z.Close()
-	for _, content := range []string{small, packed.String()} {
+	for _, content := range []string{small, packed.String(), "\ufeff" + small} {
 		s, err := Read(strings.NewReader(content))
 		if err != nil {
 			t.Fatal(err)
@@ -49,7 +49,9 @@ func TestReadNamesTheCause(t *testing.T) {
 		{"null", "null", "it has null in place of a scenario"},
 		{"two scenarios", small + small, "something follows the scenario"},
 		{"unknown field", change(`"step":60`, `"stepp":60`), `unknown field "stepp"`},
-		{"wrong type", change(`"mb":10`, `"mb":"10"`), "regions.mb can't be a JSON string"},
+		{"wrong type", change(`"mb":10`, `"mb":"10"`), "regions.mb can't be a JSON string; it must be a number"},
+		{"labels as text", change(`"capacity":100`, `"capacity":100,"labels":"zone=a"`), `nodes.labels can't be a JSON string; it must be an object, such as {"name": value}`},
+		{"a step with a fraction", change(`"step":60`, `"step":0.5`), "step can't be a JSON number 0.5; it must be a whole number"},
 		{"step 0", change(`"step":60`, `"step":0`), "step is 0; it must be above 0"},
 		{"no duration", change(`"duration":600,`, ""), "duration is 0; it must be at least one step"},
 		{"too long", change(`"duration":600`, `"duration":60000000000`), "duration and history have more than 1000000 steps"},

@@ -86,7 +86,7 @@ func TestNearlyIdleClusterStays(t *testing.T) {
 	}
 }
 
-func TestSurgeIsRelievedWithinMinutes(t *testing.T) {
+func TestLoadSpikeIsRelievedWithinMinutes(t *testing.T) {
 	// The second time, the history has samples of the same load.
 	for name, earlier := range map[string]float64{"the first time": 0, "the second time": 1} {
 		s := constant(4, 80, inTurn(24, 1, 4)...)
@@ -97,9 +97,9 @@ func TestSurgeIsRelievedWithinMinutes(t *testing.T) {
 			at := int64(i)*60 - s.History
 			values[i] = bit(at >= begin) + earlier*bit(at > -30*hour && at < -27*hour)
 		}
-		s.Series["surge"] = Series{Step: 60, Values: values}
+		s.Series["spike"] = Series{Step: 60, Values: values}
 		for i := 0; i < len(s.Regions); i += 4 {
-			s.Regions[i].Write = append(s.Regions[i].Write, Part{Series: "surge", Shift: float64(s.History), Scale: 85})
+			s.Regions[i].Write = append(s.Regions[i].Write, Part{Series: "spike", Shift: float64(s.History), Scale: 85})
 		}
 		if r, _, _ := outcome(t, s); r.Utilisation[begin/60+5][0] > hot {
 			t.Errorf("%s: after 5 minutes, the nodes are at %.2f", name, r.Utilisation[begin/60+5])
@@ -148,7 +148,11 @@ func TestRulesAndZonesAreFollowed(t *testing.T) {
 		s.Nodes[i].Labels = map[string]string{"zone": zone}
 	}
 	s.Rules = []Rule{{Name: "not in c", Forbid: map[string]string{"zone": "c"}}}
-	if _, replicas, _ := outcome(t, s); replicas[2] != 6 || replicas[3] != 0 {
-		t.Errorf("the nodes have %v replicas", replicas)
+	if r, replicas, _ := outcome(t, s); replicas[2] != 6 || replicas[3] != 0 || r.Violations[0] != 0 {
+		t.Errorf("the nodes have %v replicas, and %v regions violate the rule", replicas, r.Violations)
+	}
+	s.Rules[0].Forbid["zone"] = "a"
+	if r := Play(s, nil); r.Violations[0] != 6 {
+		t.Errorf("without moves, %v regions violate the rule", r.Violations)
 	}
 }
