@@ -276,7 +276,7 @@ func (d *demo) report(before span, moments []moment) error {
 // reportReplay prints the spreads of the cluster and of its replay. It returns an error if they
 // differ too much.
 func (d *demo) reportReplay(ctx context.Context, p phases) error {
-	spreads, err := d.replay.compare(ctx, &d.served, &d.usages, p)
+	spreads, err := d.replay.compare(ctx, &d.served, p)
 	if err != nil {
 		return err
 	}

@@ -109,9 +109,11 @@ type phases struct{ before, balancing, balanced span }
 // compare plays the recording, and returns two spreads:
 //
 //   - The spread of the served load before the balancing checks the recording.
-//   - The spread of the utilisation after as many load windows of balancing checks the policy. Each
-//     scheduler evens out the utilisation that it sees. In the cluster, that includes the CPU.
-func (r *replay) compare(ctx context.Context, served, used *usages, p phases) ([]comparison, error) {
+//   - The same after as many load windows of balancing checks the policy.
+//
+// The CPU usage is not compared. The simulator's spread is that of the load, and a scenario doesn't
+// record that a write takes more CPU time on a datanode with fewer writes.
+func (r *replay) compare(ctx context.Context, served *usages, p phases) ([]comparison, error) {
 	still, err := r.spread(ctx, "none", 0)
 	if err != nil {
 		return nil, err
@@ -119,7 +121,7 @@ func (r *replay) compare(ctx context.Context, served, used *usages, p phases) ([
 	balanced, err := r.spread(ctx, "balance", p.balancing.end.Sub(p.balancing.begin))
 	return []comparison{
 		{"served load, before", spread(served.mean(last(p.before))), still},
-		{"utilisation, balanced", spread(used.mean(p.balanced)), balanced},
+		{"served load, balanced", spread(served.mean(p.balanced)), balanced},
 	}, err
 }
 

@@ -54,7 +54,7 @@ func TestReplayIsCompared(t *testing.T) {
 		for second, used := range map[int][]float64{50: c.before, 100: {0, 1}, 170: c.balanced} {
 			u.add(start.Add(time.Duration(second)*time.Second), nodesUsing(used...), utilisation)
 		}
-		spreads, err := r.compare(t.Context(), &u, &u, phases{seconds(0, 60), seconds(60, 150), seconds(150, 180)})
+		spreads, err := r.compare(t.Context(), &u, phases{seconds(0, 60), seconds(60, 150), seconds(150, 180)})
 		if err != nil {
 			t.Fatal(err)
 		}
