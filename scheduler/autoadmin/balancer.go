@@ -55,7 +55,7 @@ type balancer struct {
 
 func newBalancer(window time.Duration, now time.Time) balancer {
 	return balancer{
-		window: window, began: now, usage: usage.NewSamples(window), speeds: usage.NewSpeeds(window / 10),
+		window: window, began: now, usage: usage.NewSamples(window), speeds: usage.NewSpeeds(),
 		presence: map[metasrv.NodeID]*presence{}, planner: balance.Planner{Period: int64(window / time.Second)},
 		changed: lastChanges{}, auto: map[metasrvpb.SchedulerPolicy]time.Time{},
 	}

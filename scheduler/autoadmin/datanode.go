@@ -56,9 +56,10 @@ func (b *balancer) assess(m *moment, statuses []heartbeat.NodeStatus) {
 		}
 		live = append(live, s.ID)
 		if copies[s.ID] == 0 {
-			b.speeds.Add(s.ID, m.now, m.Load(float32(s.ReadLoad), float32(s.Rates.WCUs)), n.Capacity, s.Stat.GetCpuUsage())
+			b.speeds.Add(s.ID, m.Load(float32(s.ReadLoad), float32(s.Rates.WCUs)), n.Capacity, s.Stat.GetCpuUsage())
 		}
 	}
+	b.speeds.Learn(m.now)
 	speeds, all := b.speeds.Compare(live)
 	for i := range m.nodes {
 		if n := &m.nodes[i]; n.Live {

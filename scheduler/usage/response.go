@@ -10,6 +10,7 @@ const (
 	// slopeDoubt is the standard deviation of the first slope, which is 1.
 	slopeDoubt = 3
 	leastSlope = 0.02
+	leastUsage = 0.001
 	// baseDrift and slopeDrift are the standard deviations by which both change in a period. That
 	// of the slope is relative.
 	baseDrift, slopeDrift = 0.0003, 0.002
@@ -44,20 +45,32 @@ func newResponse() response {
 // doubt returns the standard deviation of the slope.
 func (r *response) doubt() float64 { return math.Sqrt(max(0, r.slopeVariance)) }
 
+// at returns the CPU usage for a load.
+func (r *response) at(load float64) float64 { return max(leastUsage, r.base+r.slope*load) }
+
+// deviation returns the standard deviation by which a measurement at a load may miss the line.
+func (r *response) deviation(load, level float64) float64 {
+	line := max(0, r.baseVariance+2*load*r.covariance+load*load*r.slopeVariance)
+	return math.Hypot(level*math.Sqrt(line), noiseAt(level*r.at(load)))
+}
+
+// noiseAt returns the standard deviation of the measurements of a CPU usage.
+func noiseAt(usage float64) float64 { return 0.015 + 0.07*min(1, usage) }
+
 // rescale keeps the line when the capacity changes by a factor.
 func (r *response) rescale(factor float64) {
 	r.slope, r.covariance, r.slopeVariance = r.slope*factor, r.covariance*factor, r.slopeVariance*factor*factor
 }
 
-// observe adds the mean load of a period, relative to the capacity, with the mean CPU usage.
-func (r *response) observe(load, cpu float64) {
-	needed := r.base + r.slope*load
-	noise := 0.015 + 0.07*min(1, needed)
-	expected, shown := measurable(needed, noise)
-	miss := cpu - expected
-	if cpu >= saturated && miss < 0 || r.ignores(load, miss, noise) {
+// observe adds the mean load of a period, relative to the capacity, with the mean CPU usage. All
+// datanodes need level times as much as their lines say.
+func (r *response) observe(load, cpu, level float64) {
+	needed := level * r.at(load)
+	expected, shown := measurable(needed, noiseAt(needed))
+	if cpu >= saturated && cpu < expected || r.ignores((cpu-expected)/r.deviation(load, level)) {
 		return
 	}
+	miss, noise := (cpu-expected)/level, noiseAt(needed)/level
 	r.baseVariance += baseDrift * baseDrift
 	r.slopeVariance += slopeDrift * slopeDrift * r.slope * r.slope
 	if r.surprise += (miss - r.surprise) * surpriseWeight; math.Abs(r.surprise) > 1.5*noise {
@@ -82,9 +95,8 @@ func (r *response) observe(load, cpu float64) {
 }
 
 // ignores counts the outliers in a row, and reports whether a period is one of the first.
-func (r *response) ignores(load, miss, noise float64) bool {
-	variance := r.baseVariance + 2*load*r.covariance + load*load*r.slopeVariance + noise*noise
-	if miss*miss <= outlying*outlying*variance {
+func (r *response) ignores(deviations float64) bool {
+	if math.Abs(deviations) <= outlying {
 		r.outliers = 0
 		return false
 	}

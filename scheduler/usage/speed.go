@@ -11,18 +11,32 @@ import (
 )
 
 const (
+	// period is the time of whose means the estimator learns. Shorter ones are too noisy.
+	period = time.Minute
 	// A datanode differs from the others from differs on, and until it is within alike again.
 	differs, alike = 0.1, 0.05
 	// slowest and fastest limit a speed. Others are wrong measurements.
 	slowest, fastest = 0.1, 10
+	// usualWeight is the weight of a period in the usual load and the usual level.
+	usualWeight = 0.2
+	// fewestForLevel is the number of datanodes from which on one of them can't change the level.
+	fewestForLevel = 3
+	// levelDoubt is the drift from which on the level changes.
+	levelDoubt = 3
 )
 
 // Speeds estimates how fast each datanode is, relative to the others. It compares how their CPU
 // usage rises with their load. So the CPU usage of other work doesn't make a datanode slow, and
 // neither does a capacity that all datanodes overstate.
 type Speeds struct {
-	period time.Duration
-	of     map[metasrv.NodeID]*tracked
+	of map[metasrv.NodeID]*tracked
+	// since is the beginning of the present period.
+	since time.Time
+	// level is the factor by which all datanodes need more CPU than their lines say, and usualLevel
+	// its mean in the last periods. It changes with the kind of work, which makes no datanode slow.
+	level, usualLevel float64
+	// drift is by how many standard errors the median datanode has missed its line lately.
+	drift float64
 }
 
 // tracked is a datanode whose speed is estimated.
@@ -30,34 +44,76 @@ type tracked struct {
 	response
 	// capacity is what the loads in response are relative to.
 	capacity float64
-	// load and cpu are the sums of count samples since a time.
+	// load and cpu are the sums of the count samples in the present period.
 	load, cpu, count float64
-	since            time.Time
-	differs          bool
+	// usual is the load of the last periods, relative to the capacity.
+	usual   float64
+	differs bool
 }
 
-// NewSpeeds returns an estimator that learns from the means of a period, such as a minute.
-func NewSpeeds(period time.Duration) *Speeds {
-	return &Speeds{period: period, of: map[metasrv.NodeID]*tracked{}}
+// NewSpeeds returns an estimator that knows no datanode yet.
+func NewSpeeds() *Speeds {
+	return &Speeds{of: map[metasrv.NodeID]*tracked{}, level: 1, usualLevel: 1}
 }
 
 // Add adds a sample of a datanode that copies no replicas. load and capacity have the same unit.
 // cpu is the used part of all cores, or 0 if it is unknown.
-func (s *Speeds) Add(id metasrv.NodeID, now time.Time, load, capacity, cpu float64) {
+func (s *Speeds) Add(id metasrv.NodeID, load, capacity, cpu float64) {
 	if cpu <= 0 || capacity <= 0 {
 		return
 	}
 	n := s.of[id]
 	if n == nil {
-		n = &tracked{response: newResponse(), capacity: capacity, since: now}
+		n = &tracked{response: newResponse(), capacity: capacity}
 		s.of[id] = n
 	}
 	n.rescale(capacity / n.capacity)
 	n.capacity, n.load, n.cpu, n.count = capacity, n.load+load, n.cpu+cpu, n.count+1
-	if now.Sub(n.since).Abs() >= s.period {
-		n.observe(n.load/n.count/capacity, n.cpu/n.count)
-		n.load, n.cpu, n.count, n.since = 0, 0, 0, now
+}
+
+// Learn learns from the samples, if a period has ended. Call it after each round of samples.
+func (s *Speeds) Learn(now time.Time) {
+	if now.Sub(s.since).Abs() < period {
+		return
 	}
+	s.since = now
+	s.followLevel()
+	for _, n := range s.of {
+		if n.count > 0 {
+			load, cpu := n.means()
+			n.observe(load, cpu, s.level)
+			n.usual += (load - n.usual) * usualWeight
+			n.load, n.cpu, n.count = 0, 0, 0
+		}
+	}
+}
+
+// means returns the load of the present period, relative to the capacity, and its CPU usage.
+func (n *tracked) means() (load, cpu float64) { return n.load / n.count / n.capacity, n.cpu / n.count }
+
+// followLevel changes the level if most datanodes miss their lines in the same direction, and by
+// more than chance explains. Their lines would follow such a change at different times.
+func (s *Speeds) followLevel() {
+	var ratios, deviations []float64
+	for _, n := range s.of {
+		if load, cpu := n.means(); n.count > 0 && cpu < saturated {
+			expected := s.level * n.at(load)
+			ratios, deviations = append(ratios, cpu/expected), append(deviations, (cpu-expected)/n.deviation(load, s.level))
+		}
+	}
+	if len(ratios) >= fewestForLevel {
+		s.drift = (s.drift + middle(deviations)*math.Sqrt(float64(len(ratios)))) / 2
+		if math.Abs(s.drift) > levelDoubt {
+			s.level, s.drift = s.level*middle(ratios), 0
+		}
+	}
+	s.usualLevel += (s.level - s.usualLevel) * usualWeight
+}
+
+// middle sorts values, and returns their median.
+func middle(values []float64) float64 {
+	slices.Sort(values)
+	return (values[(len(values)-1)/2] + values[len(values)/2]) / 2
 }
 
 // Needs returns the CPU usage that a datanode needs for a load, or 0 if it is unknown. It is free
@@ -67,7 +123,7 @@ func (s *Speeds) Needs(id metasrv.NodeID, load float64) float64 {
 	if n == nil {
 		return 0
 	}
-	return n.base + n.slope*load/n.capacity
+	return s.usualLevel * n.at(load/n.capacity)
 }
 
 // Keep forgets the datanodes that are not registered any more.
@@ -93,13 +149,23 @@ func (s *Speeds) Compare(ids []metasrv.NodeID) (speeds []float64, all float64) {
 		if n.differs {
 			n.differs = difference > max(alike*median.slope, doubt/2)
 		} else {
-			n.differs = difference > max(differs*median.slope, 2*doubt)
+			n.differs = difference > max(differs*median.slope, 2*doubt) && n.confirms(median)
 		}
 		if n.differs {
 			speeds[i] = min(max(median.slope/n.slope, slowest), fastest)
 		}
 	}
-	return speeds, 1 / max(1, median.slope-3*median.doubt())
+	return speeds, 1 / max(1, s.usualLevel*(median.slope-3*median.doubt()))
+}
+
+// confirms reports whether the CPU usage at the usual load differs from that of another datanode in
+// the same direction as the slope. Noise tilts a line around that point: it trades base for slope.
+func (n *tracked) confirms(other *tracked) bool {
+	ratio := n.at(n.usual) / other.at(n.usual)
+	if n.slope < other.slope {
+		ratio = 1 / ratio
+	}
+	return ratio > 1+differs
 }
 
 // median returns the datanode with the median slope, among those whose slope is known best. It
