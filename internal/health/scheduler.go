@@ -32,7 +32,7 @@ func PolicySetBack(policy, reason string) Problem {
 // NodesFlap is about a datanode that has come back several times lately. more counts further such
 // datanodes.
 func NodesFlap(node metasrv.NodeID, more int) Problem {
-	text := fmt.Sprintf("node %d has come back several times within an hour, so no policy moves its regions or gives it region leaders", node)
+	text := fmt.Sprintf("node %d has come back several times in a row, so no policy moves its regions or gives it region leaders", node)
 	if more > 0 {
 		text += ". The same holds for " + plural(uint64(more), "more node")
 	}

@@ -113,6 +113,12 @@ func (b *balancer) due(m *moment, loadKnown bool) scope {
 func (b *balancer) decide(m *moment, what scope, c *cluster, lim *limits, past history.Lent) (wanted []proposal, a admission) {
 	b.prepare(m, c, lim)
 	b.raiseSpikes(m, c, past)
+	for id, s := range lim.setbacks {
+		if i := c.region(id); i >= 0 { // a region that rests changes only urgently
+			r := &c.Regions[i]
+			r.Fixed, r.Moved, r.Led = r.Fixed || s.holds(m.now, true), m.now.Unix(), m.now.Unix()
+		}
+	}
 	var decisions []balance.Decision
 	held := false
 	if what == everything {
@@ -151,12 +157,6 @@ func (b *balancer) prepare(m *moment, c *cluster, lim *limits) {
 		} else if i := c.region(id); i >= 0 {
 			r := &c.Regions[i]
 			r.Moved, r.Led, r.Manual = max(r.Moved, unix(last.moved)), unix(last.led), unix(last.manual)
-		}
-	}
-	for id, s := range lim.setbacks {
-		if i := c.region(id); i >= 0 { // a region that rests changes only urgently
-			r := &c.Regions[i]
-			r.Fixed, r.Moved, r.Led = r.Fixed || s.holds(m.now, true), m.now.Unix(), m.now.Unix()
 		}
 	}
 	for _, id := range lim.unsplit {

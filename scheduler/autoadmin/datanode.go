@@ -70,13 +70,14 @@ func (b *balancer) assess(m *moment, statuses []heartbeat.NodeStatus) {
 		}
 	}
 	if !m.Sized {
-		sizeBySpeed(m.nodes)
+		b.sizeBySpeed(m.nodes)
 	}
 }
 
 // sizeBySpeed is for nodes that say nothing of their size. If several of them are about equally
-// slow, they are smaller machines and not faulty ones. So they keep their part of the leaders.
-func sizeBySpeed(nodes []balance.Node) {
+// slow, they are smaller machines and not faulty ones. So they keep their part of the leaders,
+// also while the others of their size are away.
+func (b *balancer) sizeBySpeed(nodes []balance.Node) {
 	var slower []*balance.Node
 	for i := range nodes {
 		if n := &nodes[i]; n.Live && n.Speed < 1 {
@@ -87,7 +88,11 @@ func sizeBySpeed(nodes []balance.Node) {
 	likePrevious := false
 	for i, n := range slower {
 		likeNext := i+1 < len(slower) && slower[i+1].Speed <= sameSize*n.Speed
+		p := b.presence[metasrv.NodeID(n.ID)]
 		if likePrevious || likeNext {
+			p.size = n.Speed
+		}
+		if p.size > 0 && p.size <= sameSize*n.Speed {
 			n.Capacity, n.Speed = n.Capacity*n.Speed, 1
 		}
 		likePrevious = likeNext

@@ -147,9 +147,14 @@ func TestAssessTellsSmallNodesFromSlowOnes(t *testing.T) {
 				s.Record.Info.Capacity, s.Stat.CpuUsage = &metasrvpb.Capacity{CpuCores: test.cores}, cpu
 			}))
 		}
-		m, slow := newRounds().pass(time.Hour, nodes...), 0
+		r, slow := newRounds(), 0
+		m := r.pass(time.Hour, nodes...)
+		if test.slow == 0 { // one of the small nodes restarts
+			nodes[3].State = metasrvpb.NodeState_NODE_STATE_DOWN
+			m = r.pass(time.Minute, nodes...)
+		}
 		for _, n := range m.nodes {
-			if n.Speed < 1 {
+			if n.Live && n.Speed < 1 {
 				slow++
 			}
 		}

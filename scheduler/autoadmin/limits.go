@@ -37,7 +37,7 @@ type limits struct {
 type setback struct {
 	until    time.Time
 	rejected bool
-	// urgentUntil is the same for urgent changes. Only an urgent decision holds them back.
+	// urgentUntil is the same for urgent changes. A decision of balance doesn't hold them back.
 	urgentUntil time.Time
 }
 
@@ -163,7 +163,7 @@ func (l *limits) stay(d *metasrvpb.Decision, rest time.Duration) {
 	if until.After(s.until) {
 		s.until, s.rejected = until, d.State == metasrvpb.DecisionState_DECISION_STATE_REJECTED
 	}
-	if isUrgent(d) && until.After(s.urgentUntil) {
+	if d.Policy != metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_BALANCE && until.After(s.urgentUntil) {
 		s.urgentUntil = until
 	}
 	l.setbacks[id] = s

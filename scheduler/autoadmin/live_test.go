@@ -337,13 +337,16 @@ func TestLiveOverbookedDatanodeIsCorrected(t *testing.T) {
 // A change for the load that came to nothing doesn't keep a region where a rule forbids it.
 func TestLiveRuleIsFollowedAfterASetback(t *testing.T) {
 	for _, state := range []metasrvpb.DecisionState{metasrvpb.DecisionState_DECISION_STATE_FAILED, metasrvpb.DecisionState_DECISION_STATE_REJECTED} {
-		for policy, want := range map[metasrvpb.SchedulerPolicy]int{balancePolicy: 0, metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RULES: 1} {
+		for policy, want := range map[metasrvpb.SchedulerPolicy]int{
+			balancePolicy: 0, metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RULES: 1, metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RELIEF: 1,
+		} {
 			live(t, 2, func(t *testing.T, s *site) {
 				s.change = labelled
 				region, now := metasrv.NewRegionID(s.spread("t", 1), 0), time.Now().UnixMilli()
 				s.Must(storagepb.CommandKind_COMMAND_KIND_RECORD_DECISIONS, &storagepb.RecordDecisions{Decisions: []*metasrvpb.Decision{{
 					Policy: policy, Kind: metasrvpb.DecisionKind_DECISION_KIND_MOVE_REPLICA, State: state,
 					RegionId: uint64(region), FromNodeId: 1, ToNodeId: 2, DecidedAtMs: now, EndedAtMs: now,
+					Before: &metasrvpb.LoadBalance{FromUtilisation: 0.9},
 				}}})
 				s.configure(&storagepb.ConfigureScheduler{Change: &storagepb.ConfigureScheduler_Rule{
 					Rule: &metasrvpb.PlacementRule{Name: "old-host", Forbid: map[string]string{"host": "h1"}},

@@ -26,6 +26,8 @@ type presence struct {
 	// spiked is when the utilisation of the node was last above spikeLevel, and overloaded when its
 	// load alone was.
 	spiked, overloaded time.Time
+	// size is the speed with which the node was last found to be a smaller machine, or 0.
+	size float64
 }
 
 // newPresence returns the presence of a node that this term sees for the first time. A node that

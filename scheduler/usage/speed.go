@@ -73,6 +73,9 @@ func (s *Speeds) Add(id metasrv.NodeID, load, capacity, cpu float64) {
 
 // Learn learns from the samples, if a period has ended. Call it after each round of samples.
 func (s *Speeds) Learn(now time.Time) {
+	if s.since.IsZero() {
+		s.since = now
+	}
 	if now.Sub(s.since).Abs() < period {
 		return
 	}
@@ -93,10 +96,11 @@ func (n *tracked) means() (load, cpu float64) { return n.load / n.count / n.capa
 
 // followLevel changes the level if most datanodes miss their lines in the same direction, and by
 // more than chance explains. Their lines would follow such a change at different times.
+// Datanodes with nearly no load don't count, because the cause is other work there.
 func (s *Speeds) followLevel() {
 	var ratios, deviations []float64
 	for _, n := range s.of {
-		if load, cpu := n.means(); n.count > 0 && cpu < saturated {
+		if load, cpu := n.means(); n.count > 0 && cpu < saturated && n.slope*load >= baseDoubt {
 			expected := s.level * n.at(load)
 			ratios, deviations = append(ratios, cpu/expected), append(deviations, (cpu-expected)/n.deviation(load, s.level))
 		}
@@ -104,7 +108,7 @@ func (s *Speeds) followLevel() {
 	if len(ratios) >= fewestForLevel {
 		s.drift = (s.drift + middle(deviations)*math.Sqrt(float64(len(ratios)))) / 2
 		if math.Abs(s.drift) > levelDoubt {
-			s.level, s.drift = s.level*middle(ratios), 0
+			s.level, s.drift = min(max(s.level*middle(ratios), slowest), fastest), 0
 		}
 	}
 	s.usualLevel += (s.level - s.usualLevel) * usualWeight

@@ -95,3 +95,18 @@ func TestCommonChangeIsNoSpeed(t *testing.T) {
 		}
 	}
 }
+
+// A compaction on all datanodes doesn't make a nearly idle cluster look busy.
+func TestBurstOnAllDatanodes(t *testing.T) {
+	s, ids := NewSpeeds(), []metasrv.NodeID{1, 2, 3}
+	for minute := range int64(604) {
+		load := 0.05 + 0.3*float64(minute%2)*float64(1-minute/590)
+		for _, id := range ids {
+			s.Add(id, 1000*load, 1000, 0.05+load+0.85*float64(minute/600))
+		}
+		s.Learn(time.Unix(60*minute, 0))
+	}
+	if speeds, all := s.Compare(ids); all < 1 || slices.Min(speeds) < 1 {
+		t.Errorf("the speeds are %.2f, and all can serve %.2f of their capacity", speeds, all)
+	}
+}
