@@ -32,8 +32,8 @@ type cluster struct {
 	storages []uint64
 	// now is the time of the plan, in Unix seconds.
 	now int64
-	// awaited is the latest return of a node with a replica of a region that isn't settled, in Unix
-	// seconds, or 0.
+	// awaited is the latest return of a node with a replica that isn't open, or whose region isn't
+	// settled, in Unix seconds, or 0.
 	awaited int64
 	// replicas is memory for the replicas of the next regions.
 	replicas []int
@@ -170,16 +170,20 @@ func (c *cluster) add(view state.View, route router.StoredRoute, histories []*lo
 	})
 }
 
-// measure adds what the nodes report of their replicas: the sizes, and who answers reads.
+// measure adds what the nodes report of their replicas: whether they are open, their sizes, and
+// who answers reads.
 func (c *cluster) measure(ctx context.Context, t *heartbeat.Tracker) error {
 	// ledReads has the reads that leaders answer less those that followers answer, by table.
 	ledReads := map[metasrv.TableID]int64{}
 	var reports []heartbeat.RegionReport
-	for _, n := range c.Nodes {
+	// A node without any report may only be unheard in this term.
+	reporting, opened := make([]bool, len(c.Nodes)), make([]uint16, len(c.Regions))
+	for position, n := range c.Nodes {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
 		reports = t.AppendRegions(reports[:0], metasrv.NodeID(n.ID))
+		reporting[position] = len(reports) > 0
 		var table placedTable
 		reads := int64(0)
 		for _, r := range reports {
@@ -199,10 +203,14 @@ func (c *cluster) measure(ctx context.Context, t *heartbeat.Tracker) error {
 			if number := int(r.Region.Number()); number < table.regions {
 				region := &c.Regions[table.first+number]
 				region.MB = max(region.MB, float64(r.Size)/1e6)
+				if k := slices.Index(region.Replicas, position); k >= 0 {
+					opened[table.first+number] |= 1 << k
+				}
 			}
 		}
 		ledReads[table.id] += reads
 	}
+	c.noteUnopened(reporting, opened)
 	for _, table := range c.tables {
 		if ledReads[table.id] >= 0 {
 			continue
@@ -213,4 +221,18 @@ func (c *cluster) measure(ctx context.Context, t *heartbeat.Tracker) error {
 		}
 	}
 	return nil
+}
+
+// noteUnopened marks the replicas that reporting nodes have not opened. opened has a bit for each
+// reported replica of each region.
+func (c *cluster) noteUnopened(reporting []bool, opened []uint16) {
+	for i := range c.Regions {
+		r := &c.Regions[i]
+		for k, n := range r.Replicas {
+			if opened[i]&(1<<k) == 0 && reporting[n] && c.Nodes[n].Live {
+				r.Unopened |= 1 << k
+				c.awaited = max(c.awaited, c.Nodes[n].Returned)
+			}
+		}
+	}
 }

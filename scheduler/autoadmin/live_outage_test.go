@@ -155,8 +155,8 @@ func TestLiveUnopenedReplicasDelayNoOthers(t *testing.T) {
 			req.Digest = new(digest.Of(req.RegionStats))
 		}
 		s.start(2)
-		s.pass(20*time.Second - catchUp)
-		s.wantLeaders("20 s after the restart", 4, 4)
+		s.pass(12*time.Second - catchUp)
+		s.wantLeaders("12 s after the restart", 4, 4)
 	})
 }
 

@@ -95,6 +95,9 @@ type Region struct {
 	FollowerReads bool
 	// Fixed means that nothing of the region may change now.
 	Fixed bool
+	// Unopened has a bit for each position in Replicas whose node has not opened the replica yet.
+	// Such a replica can't lead.
+	Unopened uint16
 	// MB is the size of a replica.
 	MB float64
 	// Moved is when a replica moved last, and Led when the leader changed last, in Unix seconds.

@@ -41,6 +41,11 @@ func (p *plan) checkLead(r *Region, to int) placement.Verdict {
 	return p.places.Check(&placement.Region{Rules: r.Rules, Replicas: r.Replicas}, placement.Lead(to))
 }
 
+// opened reports whether a node has opened its replica of a region.
+func (r *Region) opened(node int) bool {
+	return r.Unopened == 0 || r.Unopened&(1<<slices.Index(r.Replicas, node)) == 0
+}
+
 // takes reports whether a node may get a replica of a region at all.
 func (p *plan) takes(r *Region, node int) bool {
 	return p.cluster.Nodes[node].Live && !slices.Contains(r.Replicas, node)

@@ -91,7 +91,7 @@ func (p *plan) spreadLeader(region int, gap float64, dearest float32) {
 
 // mayLead reports whether a follower may lead for another reason than a rule.
 func (p *plan) mayLead(r *Region, node int) bool {
-	return !p.cluster.Nodes[node].tooSlow() && p.checkLead(r, node).Violates == 0
+	return !p.cluster.Nodes[node].tooSlow() && r.opened(node) && p.checkLead(r, node).Violates == 0
 }
 
 // mayTransfer reports whether both nodes have fewer changes of leaders in this plan than a limit.

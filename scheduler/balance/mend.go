@@ -59,6 +59,10 @@ func (p *plan) mendLeader(region int) bool {
 	if len(followers) == 0 {
 		return false
 	}
+	if followers = slices.DeleteFunc(followers, func(n int) bool { return !r.opened(n) }); len(followers) == 0 {
+		p.busy[region], p.held = true, true
+		return true
+	}
 	from, to := r.Replicas[0], slices.MinFunc(followers, func(a, b int) int {
 		return cmp.Or(cmp.Compare(p.nodes[a].peak, p.nodes[b].peak), cmp.Compare(p.nodes[a].leaders, p.nodes[b].leaders))
 	})
