@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// spikeLevel is the utilisation in the last minutes above which a node can't wait for a history.
+	// spikeLevel is the recent utilisation above which a node can't wait for the history.
 	spikeLevel = 0.95
 	// spikeWindows is the number of windows after which the histories show most of a new load.
 	spikeWindows = 6
@@ -22,9 +22,9 @@ const (
 
 // raiseSpikes lets a plan expect a load that is higher than the history says. A history follows a
 // new load within 40 minutes, which is too late for a node that is nearly fully used. This is only
-// for the regions of nodes with a load spike lately, and for those that may have left them. The load
-// must have lasted since then, so later peaks move nothing. Plans allow for the peaks of the past,
-// so those only count while they overload a node.
+// for the regions of nodes with a load spike lately, and for those that may have left them. The
+// load must have lasted since then, so later peaks move nothing. Plans allow for the peaks of the
+// past, so those only count while they overload a node.
 func (b *balancer) raiseSpikes(m *moment, c *cluster, past history.Lent) {
 	earliest, spiked := m.now.Add(-spikeWindows*b.window).Unix(), make([]int64, len(c.Nodes))
 	overloaded := make([]bool, len(c.Nodes))
