@@ -78,10 +78,18 @@ func (fakeLoop) Policies() []*metasrvpb.PolicyStatus {
 
 func (fakeLoop) Balance() *metasrvpb.LoadBalance { return &metasrvpb.LoadBalance{Spread: 0.5} }
 
-func (fakeLoop) Flapping() []metasrv.NodeID { return nil }
+func (fakeLoop) Flapping() []metasrv.NodeID { return []metasrv.NodeID{3, 5} }
 
 func (fakeLoop) Stays(id metasrv.RegionID) []string {
 	return []string{"no change of " + id.String() + " is worth its price"}
+}
+
+func TestFlappingDatanodesAreANotice(t *testing.T) {
+	m := startLeader(t)
+	m.services.term.Load().scheduler = fakeLoop{}
+	if n := m.services.notices(time.Now()); len(n) != 1 || !contains(n[0], "node 3 has come back", "1 more node", "metactl node drain 3") {
+		t.Errorf("the notices are %q", n)
+	}
 }
 
 // GetScheduler has the settings of the state, with defaults, and what the loop of the metasrv

@@ -37,7 +37,7 @@ type limits struct {
 type setback struct {
 	until    time.Time
 	rejected bool
-	// urgentUntil is the same for urgent changes. A decision of balance doesn't hold them back.
+	// urgentUntil is like until, for urgent changes. Decisions of the policy balance don't set it.
 	urgentUntil time.Time
 }
 

@@ -7,7 +7,7 @@ import (
 	"github.com/metasrv/metasrv/scheduler/balance"
 )
 
-// noiseWindows is about how many measurements a noise remembers.
+// noiseWindows is about how many measurements the estimate of the noise averages.
 const noiseWindows = 24
 
 // noise measures how much the differences between nodes change in the time after which an effect is

@@ -20,9 +20,9 @@ const (
 	leastShown = 0.2
 	// surpriseWeight is the weight of a period in the mean error.
 	surpriseWeight = 0.25
-	// A period is an outlier if its error is above outlying standard deviations. Up to
+	// A period is an outlier if its error is above outlierThreshold standard deviations. Up to
 	// ignoredOutliers of them in a row are a burst of other work, such as a compaction.
-	outlying, ignoredOutliers = 3, 4
+	outlierThreshold, ignoredOutliers = 3, 4
 )
 
 // response is a Kalman filter for the line on which the CPU usage of a datanode rises with its
@@ -62,8 +62,8 @@ func (r *response) rescale(factor float64) {
 	r.slope, r.covariance, r.slopeVariance = r.slope*factor, r.covariance*factor, r.slopeVariance*factor*factor
 }
 
-// observe adds the mean load of a period, relative to the capacity, with the mean CPU usage. All
-// datanodes need level times as much as their lines say.
+// observe adds the mean load of a period, relative to the capacity, with the mean CPU usage. level
+// is the common factor of all datanodes.
 func (r *response) observe(load, cpu, level float64) {
 	needed := level * r.at(load)
 	expected, shown := measurable(needed, noiseAt(needed))
@@ -96,7 +96,7 @@ func (r *response) observe(load, cpu, level float64) {
 
 // ignores counts the outliers in a row, and reports whether a period is one of the first.
 func (r *response) ignores(deviations float64) bool {
-	if math.Abs(deviations) <= outlying {
+	if math.Abs(deviations) <= outlierThreshold {
 		r.outliers = 0
 		return false
 	}

@@ -11,18 +11,18 @@ import (
 )
 
 const (
-	// period is the time of whose means the estimator learns. Shorter ones are too noisy.
+	// period is the time over which samples are averaged. Shorter periods are too noisy.
 	period = time.Minute
 	// A datanode differs from the others from differs on, and until it is within alike again.
 	differs, alike = 0.1, 0.05
 	// slowest and fastest limit a speed. Others are wrong measurements.
 	slowest, fastest = 0.1, 10
-	// usualWeight is the weight of a period in the usual load and the usual level.
-	usualWeight = 0.2
-	// fewestForLevel is the number of datanodes from which on one of them can't change the level.
+	// smoothing is the weight of the last period in the moving averages of load and level.
+	smoothing = 0.2
+	// fewestForLevel is how many datanodes a change of the level needs, so that none decides alone.
 	fewestForLevel = 3
-	// levelDoubt is the drift from which on the level changes.
-	levelDoubt = 3
+	// driftThreshold is the drift above which the level changes.
+	driftThreshold = 3
 )
 
 // Speeds estimates how fast each datanode is, relative to the others. It compares how their CPU
@@ -32,9 +32,9 @@ type Speeds struct {
 	of map[metasrv.NodeID]*tracked
 	// since is the beginning of the present period.
 	since time.Time
-	// level is the factor by which all datanodes need more CPU than their lines say, and usualLevel
-	// its mean in the last periods. It changes with the kind of work, which makes no datanode slow.
-	level, usualLevel float64
+	// level is a common factor of the CPU usage of all datanodes, and meanLevel its moving average.
+	// It changes with the workload, which makes no datanode slow.
+	level, meanLevel float64
 	// drift is by how many standard errors the median datanode has missed its line lately.
 	drift float64
 }
@@ -46,14 +46,14 @@ type tracked struct {
 	capacity float64
 	// load and cpu are the sums of the count samples in the present period.
 	load, cpu, count float64
-	// usual is the load of the last periods, relative to the capacity.
-	usual   float64
-	differs bool
+	// meanLoad is the moving average of the load, relative to the capacity.
+	meanLoad float64
+	differs  bool
 }
 
 // NewSpeeds returns an estimator that knows no datanode yet.
 func NewSpeeds() *Speeds {
-	return &Speeds{of: map[metasrv.NodeID]*tracked{}, level: 1, usualLevel: 1}
+	return &Speeds{of: map[metasrv.NodeID]*tracked{}, level: 1, meanLevel: 1}
 }
 
 // Add adds a sample of a datanode that copies no replicas. load and capacity have the same unit.
@@ -85,7 +85,7 @@ func (s *Speeds) Learn(now time.Time) {
 		if n.count > 0 {
 			load, cpu := n.means()
 			n.observe(load, cpu, s.level)
-			n.usual += (load - n.usual) * usualWeight
+			n.meanLoad += (load - n.meanLoad) * smoothing
 			n.load, n.cpu, n.count = 0, 0, 0
 		}
 	}
@@ -106,16 +106,16 @@ func (s *Speeds) followLevel() {
 		}
 	}
 	if len(ratios) >= fewestForLevel {
-		s.drift = (s.drift + middle(deviations)*math.Sqrt(float64(len(ratios)))) / 2
-		if math.Abs(s.drift) > levelDoubt {
-			s.level, s.drift = min(max(s.level*middle(ratios), slowest), fastest), 0
+		s.drift = (s.drift + medianOf(deviations)*math.Sqrt(float64(len(ratios)))) / 2
+		if math.Abs(s.drift) > driftThreshold {
+			s.level, s.drift = min(max(s.level*medianOf(ratios), slowest), fastest), 0
 		}
 	}
-	s.usualLevel += (s.level - s.usualLevel) * usualWeight
+	s.meanLevel += (s.level - s.meanLevel) * smoothing
 }
 
-// middle sorts values, and returns their median.
-func middle(values []float64) float64 {
+// medianOf sorts values, and returns their median.
+func medianOf(values []float64) float64 {
 	slices.Sort(values)
 	return (values[(len(values)-1)/2] + values[len(values)/2]) / 2
 }
@@ -127,7 +127,7 @@ func (s *Speeds) Needs(id metasrv.NodeID, load float64) float64 {
 	if n == nil {
 		return 0
 	}
-	return s.usualLevel * n.at(load/n.capacity)
+	return s.meanLevel * n.at(load/n.capacity)
 }
 
 // Keep forgets the datanodes that are not registered any more.
@@ -159,13 +159,13 @@ func (s *Speeds) Compare(ids []metasrv.NodeID) (speeds []float64, all float64) {
 			speeds[i] = min(max(median.slope/n.slope, slowest), fastest)
 		}
 	}
-	return speeds, 1 / max(1, s.usualLevel*(median.slope-3*median.doubt()))
+	return speeds, 1 / max(1, s.meanLevel*(median.slope-3*median.doubt()))
 }
 
-// confirms reports whether the CPU usage at the usual load differs from that of another datanode in
+// confirms reports whether the CPU usage at the mean load differs from that of another datanode in
 // the same direction as the slope. Noise tilts a line around that point: it trades base for slope.
 func (n *tracked) confirms(other *tracked) bool {
-	ratio := n.at(n.usual) / other.at(n.usual)
+	ratio := n.at(n.meanLoad) / other.at(n.meanLoad)
 	if n.slope < other.slope {
 		ratio = 1 / ratio
 	}

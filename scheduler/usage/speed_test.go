@@ -110,3 +110,16 @@ func TestBurstOnAllDatanodes(t *testing.T) {
 		t.Errorf("the speeds are %.2f, and all can serve %.2f of their capacity", speeds, all)
 	}
 }
+
+// A steeper line with a lower base is no lower speed while the CPU usage is the same.
+func TestTiltedLineIsNoSpeed(t *testing.T) {
+	for base, want := range map[float64]float64{0: 1, 0.1: 0.75} {
+		s := NewSpeeds()
+		for id, line := range []response{{base: base, slope: 2}, {base: 0.1, slope: 1.5}, {base: 0.1, slope: 1.5}} {
+			s.of[metasrv.NodeID(id)] = &tracked{response: line, meanLoad: 0.2}
+		}
+		if got, _ := s.Compare([]metasrv.NodeID{0, 1, 2}); got[0] != want {
+			t.Errorf("with the base %g, the speeds are %.2f, want %g for the first", base, got, want)
+		}
+	}
+}
