@@ -47,7 +47,9 @@ type Accepted struct {
 	// Conn is the connection of the network. Close closes it at once, and does not wait until the
 	// client accepts a farewell.
 	net.Conn
-	config func() *tls.Config
+	// tracked is Conn, with its concrete type.
+	tracked *Conn
+	config  func() *tls.Config
 	// refuse is called for a client that does not encrypt. If it is nil, such clients are served.
 	refuse func(plain net.Conn) error
 
@@ -60,7 +62,7 @@ type Accepted struct {
 // Accept returns the server's side of conn. It asks for a config when the client begins to encrypt.
 // If refuse is nil, clients may send plaintext.
 func Accept(conn net.Conn, config func() *tls.Config, refuse func(plain net.Conn) error) *Accepted {
-	return &Accepted{Conn: conn, config: config, refuse: refuse}
+	return Listener{Config: config, Refuse: refuse}.wrap(conn)
 }
 
 // Listener accepts connections whose clients decide whether they are encrypted.
@@ -70,6 +72,8 @@ type Listener struct {
 	Config func() *tls.Config
 	// Refuse is called for clients that do not encrypt. If it is nil, such clients are served.
 	Refuse func(plain net.Conn) error
+	// Store, if set, reports refused certificates and checks the open connections: see Conn.
+	Store *Store
 }
 
 // Accept returns the next connection, which is an *Accepted.
@@ -78,7 +82,12 @@ func (l Listener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return Accept(conn, l.Config, l.Refuse), nil
+	return l.wrap(conn), nil
+}
+
+func (l Listener) wrap(conn net.Conn) *Accepted {
+	tracked := l.Store.Incoming(conn)
+	return &Accepted{Conn: tracked, tracked: tracked, config: l.Config, refuse: l.Refuse}
 }
 
 func (a *Accepted) begin() error {
@@ -88,8 +97,9 @@ func (a *Accepted) begin() error {
 		case err != nil:
 			a.err = err
 		case encrypted:
-			inner := tls.Server(conn, a.config())
-			a.inner, a.err = inner, inner.Handshake()
+			config := a.config().Clone()
+			inner := tls.Server(conn, config)
+			a.inner, a.err = inner, a.tracked.Handshake(config, inner.Handshake)
 		case a.refuse != nil:
 			a.err = a.refuse(conn)
 		default:

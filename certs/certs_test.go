@@ -251,3 +251,13 @@ func TestValidity(t *testing.T) {
 		t.Errorf("a chain ends at %s, no CA at %s", own.Until, ca.Until)
 	}
 }
+
+// An intermediate in the file of the trusted CAs is not hidden by a root that ends later.
+func TestValidityOfTrustedIntermediate(t *testing.T) {
+	ca := certstest.NewCompany(t, "root").Intermediate("issuing", 24*time.Hour)
+	files := ca.Sign(certstest.Template("m1", "member", certstest.Year))
+	certstest.Write(t, files.TrustedCA, ca.PEM())
+	if _, cas := certstest.Open(t, files).Validity(); !cas.EndsSoon(time.Now()) {
+		t.Errorf("the CAs end at %s", cas.Until)
+	}
+}

@@ -4,11 +4,14 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
 	"net"
+	"strings"
 	"syscall"
+	"time"
 )
 
 // Dialer opens encrypted connections.
@@ -22,6 +25,8 @@ type Dialer struct {
 	Role string
 	// AllowPlaintext opens a plaintext connection if the server does not encrypt.
 	AllowPlaintext bool
+	// AlsoTrusted has further CAs, or certificates of servers, that the dialer trusts.
+	AlsoTrusted []*x509.Certificate
 }
 
 // HandshakeError means that a server was reached, but that no encrypted connection came about.
@@ -51,10 +56,15 @@ func (d Dialer) DialContext(ctx context.Context, addr string) (net.Conn, error) 
 	}
 	config := d.Store.ClientOf(cmp.Or(d.Role, RoleMember), host)
 	config.NextProtos = d.Protocols
-	conn := tls.Client(raw, config)
-	err = conn.HandshakeContext(ctx)
+	tracked := d.Store.Outgoing(raw)
+	if len(d.AlsoTrusted) > 0 {
+		// The files of the store don't say whether such a server is trusted.
+		config.RootCAs, tracked.store = extended(config.RootCAs, d.AlsoTrusted), nil
+	}
+	conn := tls.Client(tracked, config)
+	err = tracked.Handshake(config, func() error { return conn.HandshakeContext(ctx) })
 	if err == nil {
-		return &dialled{Conn: conn, alerts: WithAlerts(conn), raw: raw}, nil
+		return &dialled{Conn: conn, alerts: WithAlerts(conn), raw: tracked, addr: addr, own: d.Store.Certificate()}, nil
 	}
 	_ = raw.Close()
 	switch err = Explain(err); {
@@ -63,8 +73,40 @@ func (d Dialer) DialContext(ctx context.Context, addr string) (net.Conn, error) 
 	case d.AllowPlaintext && errors.Is(err, ErrPlaintext):
 		return d.Dial(ctx, addr)
 	}
+	if failed, is := errors.AsType[*tls.CertificateVerificationError](err); is {
+		err = untrustedError{failed}
+	}
 	return nil, &HandshakeError{addr, err}
 }
+
+// extended returns a copy of a pool with more certificates. nil stands for the CAs of the system.
+func extended(pool *x509.CertPool, more []*x509.Certificate) *x509.CertPool {
+	if pool == nil {
+		pool, _ = x509.SystemCertPool() // nil if the system has none
+	}
+	pool = cmp.Or(pool, x509.NewCertPool()).Clone()
+	for _, cert := range more {
+		pool.AddCert(cert)
+	}
+	return pool
+}
+
+// untrustedError names the certificate of a server that the client has refused.
+type untrustedError struct {
+	failed *tls.CertificateVerificationError
+}
+
+func (e untrustedError) Error() string {
+	why := e.failed.Err
+	if invalid, is := errors.AsType[x509.CertificateInvalidError](why); is && invalid.Reason == x509.Expired {
+		// The detail has the present time, so each attempt would look like a new error.
+		invalid.Detail = fmt.Sprintf("%q is valid from %s to %s", NameOf(invalid.Cert), invalid.Cert.NotBefore.Format(time.RFC3339), invalid.Cert.NotAfter.Format(time.RFC3339))
+		why = invalid
+	}
+	return fmt.Sprintf("it has a %s that can't be accepted: %v", Describe(e.failed.UnverifiedCertificates[0]), why)
+}
+
+func (e untrustedError) Unwrap() error { return e.failed }
 
 // Explain returns the error of a client's handshake with its cause in words. A server that does not
 // encrypt answers with other bytes, or closes the connection. For such a server, the error is
@@ -84,10 +126,41 @@ func Explain(err error) error {
 type dialled struct {
 	*tls.Conn
 	alerts, raw net.Conn
+	addr        string
+	// own is the certificate of the client, or nil.
+	own *x509.Certificate
+}
+
+// Read reads data.
+func (c *dialled) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	return n, c.explain(err)
 }
 
 // Write writes data.
-func (c *dialled) Write(b []byte) (int, error) { return c.alerts.Write(b) }
+func (c *dialled) Write(b []byte) (int, error) {
+	n, err := c.alerts.Write(b)
+	return n, c.explain(err)
+}
+
+// explain names the own certificate if the server has refused it. An alert has no text, so explain
+// adds the likely cause.
+func (c *dialled) explain(err error) error {
+	if err == nil || c.own == nil || !IsAlert(err) || !strings.Contains(err.Error(), "certificate") {
+		return err
+	}
+	cause := ""
+	switch {
+	case !strings.HasSuffix(err.Error(), "bad certificate"):
+	case !hasUsage(c.own, x509.ExtKeyUsageClientAuth):
+		cause = ", which lacks the extended key usage clientAuth"
+	case RoleOf(c.own) == "":
+		cause = ", which names no role, and whose name may not be allowed there"
+	default:
+		cause = ", whose name or role may not be allowed there"
+	}
+	return &HandshakeError{c.addr, fmt.Errorf("it refuses the %s%s: %w", Describe(c.own), cause, err)}
+}
 
 // Close closes the connection.
 func (c *dialled) Close() error { return c.raw.Close() }

@@ -46,9 +46,11 @@ func withoutPrefix(prefix string, values []string) []string {
 }
 
 // ForServers reports whether a certificate may be the certificate of a server.
-func ForServers(cert *x509.Certificate) bool {
+func ForServers(cert *x509.Certificate) bool { return hasUsage(cert, x509.ExtKeyUsageServerAuth) }
+
+func hasUsage(cert *x509.Certificate, usage x509.ExtKeyUsage) bool {
 	unrestricted := len(cert.ExtKeyUsage) == 0 && len(cert.UnknownExtKeyUsage) == 0
-	return unrestricted || slices.Contains(cert.ExtKeyUsage, x509.ExtKeyUsageServerAuth) || slices.Contains(cert.ExtKeyUsage, x509.ExtKeyUsageAny)
+	return unrestricted || slices.Contains(cert.ExtKeyUsage, usage) || slices.Contains(cert.ExtKeyUsage, x509.ExtKeyUsageAny)
 }
 
 // CheckRole returns an error if the owner of a certificate does not have a role. A member's

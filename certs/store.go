@@ -1,12 +1,15 @@
 package certs
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"log/slog"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -37,10 +40,13 @@ type Store struct {
 	log   *slog.Logger
 
 	// seen is what CheckRevoked has used last.
-	seen atomic.Pointer[seen]
+	seen     atomic.Pointer[seen]
+	open     openConns
+	refusals refusals
 
 	mu sync.Mutex
-	// content was read when the files had the versions. It is kept while newer files are invalid.
+	// content was read when the files had the versions. Each part of it is kept while its
+	// newer files are invalid.
 	content  *content
 	versions []os.FileInfo
 	// complaint is the last error that was logged.
@@ -55,6 +61,8 @@ type content struct {
 	// cert is nil without Files.Cert. cas is nil without Files.TrustedCA.
 	cert *tls.Certificate
 	cas  *x509.CertPool
+	// chain and caList have the certificates in cert and in cas.
+	chain, caList []*x509.Certificate
 	// revoked is nil without Files.CRL.
 	revoked revocations
 	// certValid is when cert is valid, and casValid when the CAs are.
@@ -76,7 +84,7 @@ func OpenChecked(files Files, check func(*x509.Certificate) error, log *slog.Log
 	if err != nil {
 		return nil, err
 	}
-	if s.content, err = files.read(check); err != nil {
+	if s.content, err = files.read(content{}, check); err != nil {
 		return nil, err
 	}
 	s.versions = versions
@@ -129,11 +137,10 @@ func (s *Store) current() *content {
 	if err == nil && same(versions, s.versions) {
 		return s.content
 	}
-	var next *content
-	if err == nil {
-		next, err = s.files.read(s.check)
-	}
-	if err != nil {
+	// A revocation must not wait for a certificate and a key that match.
+	next, readErr := s.files.read(*s.content, s.check)
+	s.content = next
+	if err = cmp.Or(readErr, err); err != nil {
 		// A certificate and its key can't be replaced at the same time, so they may not match yet.
 		if err.Error() != s.complaint {
 			s.complaint = err.Error()
@@ -141,7 +148,7 @@ func (s *Store) current() *content {
 		}
 		return s.content
 	}
-	s.content, s.versions, s.complaint = next, versions, ""
+	s.versions, s.complaint = versions, ""
 	s.log.Info("read the changed certificate files", "cert", s.files.Cert, "trusted_ca", s.files.TrustedCA)
 	return next
 }
@@ -179,42 +186,77 @@ func same(a, b []os.FileInfo) bool {
 	return true
 }
 
-func (f Files) read(check func(*x509.Certificate) error) (*content, error) {
-	c := &content{}
-	if (f.Cert == "") != (f.Key == "") {
-		return nil, errors.New("a certificate and its key are needed together")
-	}
-	if f.Cert != "" {
-		cert, err := tls.LoadX509KeyPair(f.Cert, f.Key)
-		if err != nil {
-			return nil, fmt.Errorf("certificate %s with key %s: %w", f.Cert, f.Key, err)
-		}
-		c.cert = &cert
-		if c.certValid, err = validityOf(&cert); err != nil {
-			return nil, fmt.Errorf("certificate %s: %w", f.Cert, err)
-		}
-		if check != nil {
-			if err := check(cert.Leaf); err != nil {
-				return nil, fmt.Errorf("certificate %s: %w", f.Cert, err)
-			}
-		}
-	}
-	if f.TrustedCA != "" {
-		text, err := os.ReadFile(f.TrustedCA)
-		if err != nil {
-			return nil, err
-		}
-		c.cas = x509.NewCertPool()
-		if !c.cas.AppendCertsFromPEM(text) {
-			return nil, fmt.Errorf("%s has no certificate of a CA in the PEM format", f.TrustedCA)
-		}
-		c.casValid = lastValidity(text)
-	}
-	if f.CRL != "" {
-		var err error
-		if c.revoked, err = readRevocations(f.CRL); err != nil {
-			return nil, err
-		}
-	}
-	return c, nil
+// read returns c with the content of the files. The own certificate, the CAs and the revocation
+// lists are independent: after an error, only the part at fault stays as it is in c.
+func (f Files) read(c content, check func(*x509.Certificate) error) (*content, error) {
+	err := errors.Join(c.readOwn(f, check), c.readCAs(f.TrustedCA), c.readCRL(f.CRL))
+	c.certValid, c.casValid = validityOf(c.chain), c.validityOfCAs()
+	return &c, err
 }
+
+func (c *content) readOwn(f Files, check func(*x509.Certificate) error) error {
+	if (f.Cert == "") != (f.Key == "") {
+		return errors.New("a certificate and its key are needed together")
+	}
+	if f.Cert == "" {
+		return nil
+	}
+	cert, err := tls.LoadX509KeyPair(f.Cert, f.Key)
+	if err != nil {
+		return fmt.Errorf("certificate %s with key %s: %w", f.Cert, f.Key, err)
+	}
+	chain, err := x509.ParseCertificates(slices.Concat(cert.Certificate...))
+	if err == nil && check != nil {
+		err = check(chain[0])
+	}
+	if err != nil {
+		return fmt.Errorf("certificate %s: %w", f.Cert, err)
+	}
+	c.cert, c.chain = &cert, chain
+	return nil
+}
+
+// readCAs reads the trusted CAs. Like x509.CertPool, it skips what is no certificate.
+func (c *content) readCAs(path string) error {
+	if path == "" {
+		return nil
+	}
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return err
+	}
+	var cas []*x509.Certificate
+	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+		if ca, err := x509.ParseCertificate(block.Bytes); err == nil && block.Type == "CERTIFICATE" {
+			cas = append(cas, ca)
+		}
+	}
+	if len(cas) == 0 {
+		return fmt.Errorf("%s has no certificate of a CA in the PEM format", path)
+	}
+	// Open connections are verified again whenever there is a new pool.
+	if pool := poolOf(cas); !pool.Equal(c.cas) {
+		c.cas, c.caList = pool, cas
+	}
+	return nil
+}
+
+func (c *content) readCRL(path string) error {
+	if path == "" {
+		return nil
+	}
+	revoked, err := readRevocations(path)
+	if err == nil {
+		c.revoked = revoked
+	}
+	return err
+}
+
+// Certificate returns the own certificate, or nil if there is none.
+func (s *Store) Certificate() *x509.Certificate { return leafOf(s.current().chain) }
+
+// CAs returns the certificates in Files.TrustedCA. They must not be modified.
+func (s *Store) CAs() []*x509.Certificate { return s.current().caList }
+
+// Revoked returns the number of certificates in Files.CRL.
+func (s *Store) Revoked() int { return len(s.current().revoked) }

@@ -1,20 +1,33 @@
 package certs
 
 import (
-	"crypto/tls"
 	"crypto/x509"
-	"encoding/pem"
+	"slices"
 	"time"
 )
 
 // Validity is the time in which certificates are valid. It is zero if there are none.
 type Validity struct{ From, Until time.Time }
 
+// renewTime is the longest time before its end at which a certificate ends soon.
+const renewTime = 14 * 24 * time.Hour
+
+// EndsSoon reports whether v ends within 14 days, and four fifths of it have passed. Certificates
+// that live for hours are renewed late, so the days alone would always warn.
+func (v Validity) EndsSoon(now time.Time) bool {
+	left := v.Until.Sub(now)
+	return !v.Until.IsZero() && left < renewTime && left < v.Until.Sub(v.From)/5
+}
+
+// ValidityOf returns when a certificate is valid.
+func ValidityOf(cert *x509.Certificate) Validity { return Validity{cert.NotBefore, cert.NotAfter} }
+
 // Validity returns when the own certificate and the trusted CAs are valid. It reads the files again
 // if they have changed.
 //
-// The own certificate ends with the first certificate of its chain. If there are several CAs, the
-// one that ends last counts, because a file may still have a CA that was replaced.
+// The own certificate ends with the first certificate of its chain. Of the CAs that it depends on,
+// the one that ends first counts. If it depends on none of the trusted CAs, the one that ends last
+// counts, because a file may still have a CA that was replaced.
 func (s *Store) Validity() (own, cas Validity) {
 	c := s.current()
 	return c.certValid, c.casValid
@@ -43,13 +56,9 @@ func (s *Store) warnIfInvalid(now time.Time) {
 	s.log.Error("this certificate has expired, so others refuse it: renew it", "cert", s.files.Cert, "until", v.Until)
 }
 
-// validityOf returns when the whole chain of a certificate is valid.
-func validityOf(cert *tls.Certificate) (v Validity, err error) {
-	for i, der := range cert.Certificate {
-		c, err := x509.ParseCertificate(der)
-		if err != nil {
-			return Validity{}, err
-		}
+// validityOf returns when all certificates of a chain are valid.
+func validityOf(chain []*x509.Certificate) (v Validity) {
+	for i, c := range chain {
 		if i == 0 || c.NotBefore.After(v.From) {
 			v.From = c.NotBefore
 		}
@@ -57,19 +66,17 @@ func validityOf(cert *tls.Certificate) (v Validity, err error) {
 			v.Until = c.NotAfter
 		}
 	}
-	return v, nil
+	return v
 }
 
-// lastValidity returns when the certificate that ends last is valid. text has certificates in the
-// PEM format. Like x509.CertPool, it skips what is no certificate.
-func lastValidity(text []byte) (v Validity) {
-	for {
-		var block *pem.Block
-		if block, text = pem.Decode(text); block == nil {
-			return v
-		}
-		if c, err := x509.ParseCertificate(block.Bytes); err == nil && c.NotAfter.After(v.Until) {
-			v = Validity{From: c.NotBefore, Until: c.NotAfter}
-		}
+// validityOfCAs returns the second result of Store.Validity.
+func (c *content) validityOfCAs() Validity {
+	if c.cas == nil {
+		return Validity{}
 	}
+	byEnd := func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) }
+	if chains, err := c.verify(c.chain, c.certValid.From); err == nil && len(longestLived(chains)) > 1 {
+		return ValidityOf(slices.MinFunc(longestLived(chains)[1:], byEnd))
+	}
+	return ValidityOf(slices.MaxFunc(c.caList, byEnd))
 }

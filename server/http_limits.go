@@ -1,7 +1,6 @@
 package server
 
 import (
-	"crypto/tls"
 	"net"
 	"net/http"
 	"slices"
@@ -60,11 +59,7 @@ func (h *httpConns) note(conn net.Conn, state http.ConnState) {
 		return
 	}
 	if h.conns = append(h.conns, conn); len(h.conns) > h.most {
-		oldest := h.conns[0]
-		if encrypted, is := oldest.(*tls.Conn); is {
-			oldest = encrypted.NetConn() // closing the TLS connection would wait for its caller
-		}
-		_ = oldest.Close()
+		_ = h.conns[0].Close()
 		h.conns = slices.Delete(h.conns, 0, 1)
 	}
 }

@@ -26,12 +26,16 @@ type client struct {
 }
 
 // ClientHandshake encrypts a connection. authority is the address that was dialled.
-func (c client) ClientHandshake(ctx context.Context, authority string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+func (c client) ClientHandshake(ctx context.Context, authority string, raw net.Conn) (conn net.Conn, info credentials.AuthInfo, err error) {
 	host, _, err := net.SplitHostPort(authority)
 	if err != nil {
 		host = authority
 	}
-	conn, info, err := credentials.NewTLS(c.store.Client(host)).ClientHandshake(ctx, authority, raw)
+	tracked, config := c.store.Outgoing(raw), c.store.Client(host)
+	err = tracked.Handshake(config, func() error {
+		conn, info, err = credentials.NewTLS(config).ClientHandshake(ctx, authority, tracked)
+		return err
+	})
 	if err != nil {
 		return nil, nil, certs.Explain(err)
 	}
@@ -73,7 +77,13 @@ func (s *server) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, 
 	case err != nil:
 		return nil, nil, err
 	case encrypted:
-		return credentials.NewTLS(s.store.Server()).ServerHandshake(conn)
+		var info credentials.AuthInfo
+		tracked, config := s.store.Incoming(conn), s.store.Server()
+		err = tracked.Handshake(config, func() error {
+			conn, info, err = credentials.NewTLS(config).ServerHandshake(tracked)
+			return err
+		})
+		return conn, info, err
 	case s.allowPlaintext:
 		return insecure.NewCredentials().ServerHandshake(conn)
 	}

@@ -4,7 +4,7 @@ package web
 
 import (
 	"context"
-	"crypto/tls"
+	"io"
 	"net"
 	"net/http"
 
@@ -13,17 +13,35 @@ import (
 
 // Serve answers encrypted requests until the server is closed.
 func Serve(server *http.Server, l net.Listener, store *certs.Store) error {
-	return server.Serve(tls.NewListener(l, certs.PerConnection(store.ServerIfGiven)))
+	return serve(server, l, store, refusePlaintext)
 }
 
-// ServeEither is like Serve, but clients decide whether they encrypt. It replaces the ConnContext
-// of the server.
+// ServeEither is like Serve, but clients decide whether they encrypt.
 func ServeEither(server *http.Server, l net.Listener, store *certs.Store) error {
+	return serve(server, l, store, nil)
+}
+
+// refusePlaintext responds as an HTTPS server of package http does.
+func refusePlaintext(plain net.Conn) error {
+	_, _ = plain.Read(make([]byte, 1))     // the byte that was peeked
+	_, _ = plain.Read(make([]byte, 4<<10)) // with an unread request, Close could discard the response
+	_, _ = io.WriteString(plain, "HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server.\n")
+	return certs.ErrPlaintext
+}
+
+func serve(server *http.Server, l net.Listener, store *certs.Store, refuse func(net.Conn) error) error {
 	type connKey struct{}
+	outer := server.ConnContext
 	server.ConnContext = func(ctx context.Context, conn net.Conn) context.Context {
+		if outer != nil {
+			ctx = outer(ctx, conn)
+		}
 		return context.WithValue(ctx, connKey{}, conn)
 	}
 	next := server.Handler
+	if next == nil {
+		next = http.DefaultServeMux
+	}
 	server.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		// The server of package http knows only the state of a *tls.Conn.
 		if conn, is := r.Context().Value(connKey{}).(*certs.Accepted); is {
@@ -31,7 +49,7 @@ func ServeEither(server *http.Server, l net.Listener, store *certs.Store) error 
 		}
 		next.ServeHTTP(w, r)
 	})
-	return server.Serve(certs.Listener{Listener: l, Config: store.ServerIfGiven})
+	return server.Serve(certs.Listener{Listener: l, Config: store.ServerIfGiven, Refuse: refuse, Store: store})
 }
 
 // NeedCertificate returns a handler that refuses requests without a client certificate. isOpen

@@ -1,0 +1,100 @@
+package certstest
+
+import (
+	"cmp"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/pem"
+	"net"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/metasrv/metasrv/certs"
+)
+
+// Company is a CA that signs any template, as the CA of a company or a service mesh does.
+type Company struct {
+	t    testing.TB
+	cert *x509.Certificate
+	key  *ecdsa.PrivateKey
+	// root is the root CA, and chain has the intermediates up to it, in the PEM format.
+	root, chain []byte
+}
+
+// Template returns a certificate for servers and clients on loopback. It is valid from a year ago
+// for the time left. role may be empty.
+func Template(name, role string, left time.Duration) *x509.Certificate {
+	c := &x509.Certificate{
+		Subject: pkix.Name{CommonName: name}, NotBefore: time.Now().Add(-Year), NotAfter: time.Now().Add(left), IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
+	}
+	if role != "" {
+		c.Subject.Organization = []string{certs.RolePrefix + role}
+	}
+	return c
+}
+
+// Year is a time left with which no certificate ends soon.
+const Year = 365 * 24 * time.Hour
+
+// NewCompany creates a root CA.
+func NewCompany(t testing.TB, name string) *Company {
+	t.Helper()
+	c := (&Company{t: t}).Intermediate(name, 10*Year)
+	c.root, c.chain = c.chain, nil
+	return c
+}
+
+// Intermediate creates a CA below c.
+func (c *Company) Intermediate(name string, left time.Duration) *Company {
+	c.t.Helper()
+	template := Template(name, "", left)
+	template.IsCA, template.BasicConstraintsValid = true, true
+	return c.sign(template)
+}
+
+// Sign writes a certificate with its intermediates, its key and the root CA to a new folder.
+func (c *Company) Sign(template *x509.Certificate) certs.Files {
+	c.t.Helper()
+	signed, dir := c.sign(template), c.t.TempDir()
+	key, err := x509.MarshalPKCS8PrivateKey(signed.key)
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	files := certs.Files{Cert: filepath.Join(dir, "tls.crt"), Key: filepath.Join(dir, "tls.key"), TrustedCA: filepath.Join(dir, "ca.crt")}
+	Write(c.t, files.Cert, signed.chain)
+	Write(c.t, files.Key, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key}))
+	Write(c.t, files.TrustedCA, c.root)
+	return files
+}
+
+// PEM returns the certificate of c, and those of the CAs above it.
+func (c *Company) PEM() []byte { return slices.Concat(c.chain, c.root) }
+
+func (c *Company) sign(template *x509.Certificate) *Company {
+	c.t.Helper()
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	der, err := x509.CreateCertificate(rand.Reader, template, cmp.Or(c.cert, template), key.Public(), cmp.Or(c.key, key))
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	cert, err := x509.ParseCertificate(der)
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	return &Company{t: c.t, cert: cert, key: key, root: c.root, chain: append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), c.chain...)}
+}
+
+// Replace gives files the certificate and the key of next.
+func Replace(t testing.TB, files, next certs.Files) {
+	t.Helper()
+	Copy(t, files.Cert, next.Cert)
+	Copy(t, files.Key, next.Key)
+}

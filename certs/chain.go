@@ -1,0 +1,64 @@
+package certs
+
+import (
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+)
+
+// NameOf returns the name of a certificate's owner: the common name, or else the first URI or DNS
+// name.
+func NameOf(cert *x509.Certificate) string {
+	switch {
+	case cert.Subject.CommonName != "":
+		return cert.Subject.CommonName
+	case len(cert.URIs) > 0:
+		return cert.URIs[0].String()
+	case len(cert.DNSNames) > 0:
+		return cert.DNSNames[0]
+	}
+	return cert.Subject.String()
+}
+
+// Describe identifies a certificate for people. It bounds the names, which anybody can choose.
+func Describe(cert *x509.Certificate) string {
+	return fmt.Sprintf("certificate of %.128q (issuer %.64q, serial %.20X)", NameOf(cert), cert.Issuer.CommonName, cert.SerialNumber.Bytes())
+}
+
+// verify returns the chains from a certificate and its intermediates to the trusted CAs. If no
+// chain is valid now, it returns the chains that were valid at an earlier time.
+func (c *content) verify(presented []*x509.Certificate, earlier time.Time) ([][]*x509.Certificate, error) {
+	if len(presented) == 0 {
+		return nil, errors.New("there is no certificate")
+	}
+	options := x509.VerifyOptions{Roots: c.cas, Intermediates: poolOf(presented[1:]), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}}
+	if chains, err := presented[0].Verify(options); err == nil {
+		return chains, nil
+	}
+	options.CurrentTime = earlier
+	return presented[0].Verify(options)
+}
+
+// longestLived returns the chain that ends last. A certificate is accepted while it has any valid
+// chain.
+func longestLived(chains [][]*x509.Certificate) []*x509.Certificate {
+	return slices.MaxFunc(chains, func(a, b []*x509.Certificate) int { return validityOf(a).Until.Compare(validityOf(b).Until) })
+}
+
+func poolOf(certs []*x509.Certificate) *x509.CertPool {
+	pool := x509.NewCertPool()
+	for _, c := range certs {
+		pool.AddCert(c)
+	}
+	return pool
+}
+
+// leafOf returns the first certificate of a chain, or nil if the chain is empty.
+func leafOf(chain []*x509.Certificate) *x509.Certificate {
+	if len(chain) == 0 {
+		return nil
+	}
+	return chain[0]
+}

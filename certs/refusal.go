@@ -1,0 +1,148 @@
+package certs
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"maps"
+	"net"
+	"strings"
+	"sync"
+	"time"
+)
+
+const (
+	// In each logWindow, the log gets one line for each certificate and host, and at most maxLogged
+	// lines.
+	logWindow = time.Minute
+	maxLogged = 20
+	// expiredRetention is how long a refused, expired chain is remembered. It exceeds the longest
+	// backoff of gRPC clients.
+	expiredRetention = 3 * time.Minute
+)
+
+// Refusal describes an incoming connection that was refused or closed because of its certificate.
+type Refusal struct {
+	Conn net.Conn
+	// Cert is nil if the client has sent no certificate.
+	Cert *x509.Certificate
+	// Authentic says that a trusted CA has signed Cert. Otherwise its names may be invented.
+	Authentic bool
+	Err       error
+}
+
+// Subject says for people which certificate was refused.
+func (r Refusal) Subject() string {
+	if r.Cert == nil {
+		return "no certificate"
+	}
+	return Describe(r.Cert)
+}
+
+// refusals has what a store remembers of refused connections.
+type refusals struct {
+	mu     sync.Mutex
+	notify func(Refusal)
+	// logged has the keys of the lines since windowStart. suppressed counts the events since the
+	// last line.
+	logged      map[string]bool
+	windowStart time.Time
+	suppressed  int
+	// expired has the latest refusal of each owner of an authentic, expired chain.
+	expired map[string]expiredChain
+}
+
+type expiredChain struct {
+	chain     []*x509.Certificate
+	refusedAt time.Time
+}
+
+// OnRefusal makes the store call notify for each refusal. notify must not block.
+func (s *Store) OnRefusal(notify func(Refusal)) {
+	s.refusals.mu.Lock()
+	defer s.refusals.mu.Unlock()
+	s.refusals.notify = notify
+}
+
+// handshakeFailed reports an incoming handshake if it has failed because of a certificate.
+func (s *Store) handshakeFailed(c *Conn, err error) {
+	if failed, is := errors.AsType[*tls.CertificateVerificationError](err); is {
+		presented := failed.UnverifiedCertificates
+		chains, forged := c.own.verify(presented, validityOf(presented).From)
+		if forged == nil && c.own.revoked.check(nil, chains) == nil {
+			s.refusals.noteIfExpired(longestLived(chains), time.Now())
+		}
+		s.refuse(Refusal{Conn: c.Conn, Cert: leafOf(presented), Authentic: forged == nil, Err: failed.Err})
+		return
+	}
+	switch {
+	case !strings.Contains(err.Error(), "certificate"): // package tls has no types for these errors
+	case !IsAlert(err):
+		s.refuse(Refusal{Conn: c.Conn, Cert: leafOf(c.presented), Err: err})
+	default:
+		s.logRefusal("the other side of a connection refused the certificate of this process", Refusal{Conn: c.Conn, Cert: leafOf(c.own.chain), Err: err})
+	}
+}
+
+func (s *Store) refuse(r Refusal) {
+	s.logRefusal("refused a certificate", r)
+	s.refusals.mu.Lock()
+	notify := s.refusals.notify
+	s.refusals.mu.Unlock()
+	if notify != nil {
+		notify(r)
+	}
+}
+
+func (s *Store) logRefusal(message string, r Refusal) {
+	remote := r.Conn.RemoteAddr().String()
+	host, _, _ := net.SplitHostPort(remote)
+	if suppressed, allowed := s.refusals.allowLine(host+" "+r.Subject(), time.Now()); allowed {
+		s.log.Warn(message, "cert", r.Subject(), "error", r.Err, "remote_addr", remote, "local_addr", r.Conn.LocalAddr().String(), "suppressed", suppressed)
+	}
+}
+
+// allowLine reports whether an event may be logged, and how many events were suppressed before it.
+func (r *refusals) allowLine(key string, now time.Time) (suppressed int, allowed bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if now.Sub(r.windowStart) >= logWindow {
+		r.logged, r.windowStart = map[string]bool{}, now
+	}
+	if r.logged[key] || len(r.logged) >= maxLogged {
+		r.suppressed++
+		return 0, false
+	}
+	r.logged[key] = true
+	suppressed, r.suppressed = r.suppressed, 0
+	return suppressed, true
+}
+
+func (r *refusals) noteIfExpired(chain []*x509.Certificate, now time.Time) {
+	if !now.After(validityOf(chain).Until) {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.expired == nil {
+		r.expired = map[string]expiredChain{}
+	}
+	r.expired[NameOf(chain[0])] = expiredChain{chain, now}
+}
+
+// forget removes the expired chain of the owner of an accepted certificate.
+func (r *refusals) forget(accepted *x509.Certificate) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	delete(r.expired, NameOf(accepted))
+}
+
+func (r *refusals) expiredChains(now time.Time) (chains [][]*x509.Certificate) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	maps.DeleteFunc(r.expired, func(_ string, e expiredChain) bool { return now.Sub(e.refusedAt) > expiredRetention })
+	for _, e := range r.expired {
+		chains = append(chains, e.chain)
+	}
+	return chains
+}
