@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"os"
 	"sync"
 	"time"
 
@@ -37,13 +38,23 @@ type Client struct {
 	mu     sync.Mutex
 	idle   map[string][]net.Conn
 	closed bool
+	// tlsFailures has the addresses whose latest request has failed because of TLS.
+	tlsFailures map[string]tlsFailure
 }
+
+type tlsFailure struct {
+	err error
+	at  time.Time
+}
+
+// tlsFailureAge is how long a failure counts if later requests only time out.
+const tlsFailureAge = 10 * time.Second
 
 const maxIdle = 2
 
 // NewClient returns a client that opens connections with dial. timeout limits each request.
 func NewClient(dial func(ctx context.Context, addr string) (net.Conn, error), timeout time.Duration) *Client {
-	return &Client{dial: dial, timeout: timeout, idle: make(map[string][]net.Conn)}
+	return &Client{dial: dial, timeout: timeout, idle: make(map[string][]net.Conn), tlsFailures: make(map[string]tlsFailure)}
 }
 
 // Ask sends a request to the member at a raft address, and returns the response. If the member
@@ -59,13 +70,31 @@ func (c *Client) AskWithin(ctx context.Context, timeout time.Duration, addr stri
 	response, err := c.send(ctx, addr, request)
 	switch {
 	case err != nil:
-		return nil, err
 	case response.Error == ErrNeedsTLS.Error():
-		return nil, ErrNeedsTLS
+		response, err = nil, ErrNeedsTLS
 	case response.Error != "":
-		return nil, errors.New(response.Error)
+		response, err = nil, errors.New(response.Error)
 	}
-	return response, nil
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	switch {
+	case Distrusted(err):
+		c.tlsFailures[addr] = tlsFailure{err, time.Now()}
+	case err == nil, ctx.Err() == nil && !errors.Is(err, os.ErrDeadlineExceeded) && !errors.Is(err, context.DeadlineExceeded):
+		delete(c.tlsFailures, addr)
+	}
+	return response, err
+}
+
+// TLSError returns the error of the latest request to an address if Distrusted is true for it.
+// Otherwise it returns nil.
+func (c *Client) TLSError(addr string) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if f := c.tlsFailures[addr]; time.Since(f.at) < tlsFailureAge {
+		return f.err
+	}
+	return nil
 }
 
 // send returns the response to a request. If an idle connection is broken, send repeats the request

@@ -24,6 +24,10 @@ type TLS struct {
 	// for a running cluster that is switched to TLS member by member.
 	AllowPlaintext bool
 	Logger         *slog.Logger
+	// Members returns the raft addresses of the other members. It may be nil. See checkMember.
+	Members func(ctx context.Context) []string
+
+	allowed atomic.Pointer[Allowed]
 
 	// complained is when a refused connection was last logged, in Unix nanoseconds.
 	complained atomic.Int64
@@ -40,7 +44,7 @@ func (t *TLS) Listen(addr string) (net.Listener, error) {
 	if t.AllowPlaintext {
 		refuse = nil
 	}
-	return certs.Listener{Listener: l, Config: t.config, Refuse: refuse}, nil
+	return certs.Listener{Listener: l, Config: t.config, Refuse: refuse, Store: t.Certs}, nil
 }
 
 // Dial connects to the raft address of a member.
@@ -55,19 +59,9 @@ func (t *TLS) Dial(ctx context.Context, addr string) (net.Conn, error) {
 func (t *TLS) config() *tls.Config {
 	config := t.Certs.Server()
 	if config.ClientAuth == tls.RequireAndVerifyClientCert {
-		config.VerifyConnection = checkMember
+		config.VerifyConnection = func(s tls.ConnectionState) error { return t.checkMember(s.PeerCertificates[0]) }
 	}
 	return config
-}
-
-// checkMember returns an error for a certificate that can't be the certificate of a member.
-// Members, clients and datanodes may have certificates of the same CA.
-func checkMember(s tls.ConnectionState) error {
-	cert := s.PeerCertificates[0]
-	if !certs.ForServers(cert) {
-		return fmt.Errorf("the certificate of %q is for a client, not for a member", cert.Subject.CommonName)
-	}
-	return certs.CheckRole(cert, certs.RoleMember)
 }
 
 // ErrNeedsTLS is the answer to a member that does not encrypt.

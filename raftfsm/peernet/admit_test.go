@@ -1,0 +1,91 @@
+package peernet
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"net"
+	"net/url"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/metasrv/metasrv/certs"
+	"github.com/metasrv/metasrv/certs/certstest"
+	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
+	"github.com/metasrv/metasrv/raftfsm/memnet"
+)
+
+// All certificates are from one CA, and valid for the host of the members.
+func TestWhichCertificatesAreMembers(t *testing.T) {
+	const spiffe = "spiffe://example.org/ns/db/sa/metasrv"
+	ca := certstest.NewCompany(t, "company")
+	cert := func(name, role string) certs.Files {
+		template := certstest.Template(name, role, time.Hour)
+		if u, _ := url.Parse(name); u.Scheme != "" {
+			template.Subject.CommonName, template.URIs = "", []*url.URL{u}
+		}
+		return ca.Sign(template)
+	}
+	network := func(files certs.Files) *TLS {
+		return &TLS{Network: TCP{}, Certs: certstest.Open(t, files), Logger: slog.New(slog.DiscardHandler)}
+	}
+	withRole, without, m3 := cert("m1", "member"), cert("m1", ""), cert("m3", "")
+	_, addrOfM3 := startMux(t, network(m3))
+	names := Allowed{CommonNames: []string{"m1", "m2"}, URIs: []string{spiffe}}
+	for name, test := range map[string]struct {
+		own, peer certs.Files
+		allowed   Allowed
+		served    bool
+	}{
+		"role":                                   {withRole, cert("m2", "member"), Allowed{}, true},
+		"no role":                                {withRole, cert("grafana", ""), Allowed{}, false},
+		"no role, SPIFFE":                        {withRole, cert(spiffe, ""), Allowed{}, false},
+		"no role, but a member serves with it":   {withRole, m3, Allowed{}, true},
+		"no role, and only the name of a member": {withRole, cert("m3", ""), Allowed{}, false},
+		"neither roles nor names":                {without, cert("grafana", ""), Allowed{}, true},
+		"allowed name":                           {without, cert("m2", ""), names, true},
+		"allowed name beside a role":             {withRole, cert("m2", ""), names, true},
+		"allowed URI":                            {without, cert(spiffe, ""), names, true},
+		"other URI":                              {without, cert(spiffe+"2", ""), names, false},
+		"other name":                             {without, cert("m22", ""), names, false},
+		"other name with the role":               {withRole, cert("m9", "member"), names, false},
+		"allowed name of a datanode":             {without, cert("m2", "datanode"), names, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			own := network(test.own)
+			own.Members = func(context.Context) []string { return []string{addrOfM3} }
+			own.Allow(test.allowed)
+			_, addr := startMux(t, own)
+			from, _ := startMux(t, network(test.peer))
+			peerErr, raftErr := talk(t, from, addr)
+			if (peerErr == nil) != test.served || (raftErr == nil) != test.served || Distrusted(peerErr) == test.served {
+				t.Errorf("peer protocol: %v; raft: %v; want served %t", peerErr, raftErr, test.served)
+			}
+		})
+	}
+}
+
+// A member that removes a CA neither answers the owners of its certificates, nor sends to them.
+func TestRemovedCAEndsConnectionsOfMembers(t *testing.T) {
+	for i, side := range []string{"the dialling member", "the accepting member"} {
+		t.Run(side, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				ca, host := certstest.NewCompany(t, "old"), new(memnet.Net).Host("127.0.0.1")
+				files := []certs.Files{ca.Sign(certstest.Template("m1", "member", time.Hour)), ca.Sign(certstest.Template("m2", "member", time.Hour))}
+				_, addr := startMux(t, &TLS{Network: host, Certs: certstest.Open(t, files[1])})
+				from := &TLS{Network: host, Certs: certstest.Open(t, files[0])}
+				peers := NewClient(func(ctx context.Context, addr string) (net.Conn, error) { return DialPeer(ctx, from, addr) }, time.Minute)
+				defer peers.Close()
+				if _, err := peers.Ask(t.Context(), addr, &peerpb.Request{}); err != nil {
+					t.Fatal(err)
+				}
+				certstest.Write(t, files[i].TrustedCA, certstest.NewCompany(t, "new").PEM())
+				time.Sleep(1100 * time.Millisecond)
+				if _, err := peers.Ask(t.Context(), addr, &peerpb.Request{}); !Distrusted(err) || !errors.Is(peers.TLSError(addr), err) {
+					t.Errorf("after the change: %v; remembered: %v", err, peers.TLSError(addr))
+				}
+			})
+		})
+	}
+}
