@@ -204,6 +204,8 @@ var (
 	ErrTokenExists      = define(KindAlreadyExists, "TOKEN_ALREADY_EXISTS")
 	// ErrTooManyTokens: the maximum number of tokens exists.
 	ErrTooManyTokens = define(KindResourceExhausted, "TOO_MANY_TOKENS")
+	// ErrAuthDisabled: the request needs a metasrv leader that runs with --auth.
+	ErrAuthDisabled = define(KindFailedPrecondition, "AUTH_DISABLED")
 
 	// ErrNotLeader: only the metasrv leader can execute the request.
 	ErrNotLeader = define(KindFailedPrecondition, "NOT_LEADER")

@@ -17,6 +17,8 @@ type Caller struct {
 	Node metasrv.NodeID
 	// Proof says how the caller has proven who it is.
 	Proof metasrvpb.Proof
+	// Identity is Token.identity of the caller's token. It is empty unless the token replaces one.
+	Identity string
 }
 
 // String returns a text for people, such as "ann (operator)".

@@ -81,10 +81,12 @@ var methods = map[string]rule{
 	"GET /v1/health":    {readers, refusals},
 	"GET /debug/pprof/": {operators, always},
 
-	metasrvpb.Auth_CreateToken_FullMethodName: {admins, always},
-	metasrvpb.Auth_ListTokens_FullMethodName:  {admins, refusals},
-	metasrvpb.Auth_RevokeToken_FullMethodName: {admins, always},
-	metasrvpb.Audit_ListCalls_FullMethodName:  {operators, refusals},
+	metasrvpb.Auth_CreateToken_FullMethodName:   {admins, always},
+	metasrvpb.Auth_ListTokens_FullMethodName:    {admins, refusals},
+	metasrvpb.Auth_RevokeToken_FullMethodName:   {admins, always},
+	metasrvpb.Auth_ConfirmTokens_FullMethodName: {admins, always},
+	metasrvpb.Auth_RequireAuth_FullMethodName:   {admins, always},
+	metasrvpb.Audit_ListCalls_FullMethodName:    {operators, refusals},
 
 	// ActsAs checks as which node the caller registers.
 	metasrvpb.Heartbeat_Heartbeat_FullMethodName: {nodes, refusals},

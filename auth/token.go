@@ -20,14 +20,25 @@ const (
 	maxTokens = 10_000
 	// commandVersion is the command version that introduced the commands of this package.
 	commandVersion = 3
+	// identityVersion introduced replaced and restored tokens, and required authentication.
+	identityVersion = 4
 )
 
 // NewApplier returns the applier for tokens.
 func NewApplier() state.Applier {
 	return state.NewApplier(
-		state.On(storagepb.CommandKind_COMMAND_KIND_CREATE_TOKEN, createToken).Since(commandVersion),
+		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_CREATE_TOKEN, createToken).Since(commandVersion), createNeeds),
 		state.On(storagepb.CommandKind_COMMAND_KIND_REVOKE_TOKEN, revokeToken).Since(commandVersion),
+		state.On(storagepb.CommandKind_COMMAND_KIND_CONFIRM_TOKENS, confirmTokens).Since(identityVersion),
+		state.On(storagepb.CommandKind_COMMAND_KIND_REQUIRE_AUTH, requireAuth).Since(identityVersion),
 	)
+}
+
+func createNeeds(cmd *storagepb.CreateToken) uint32 {
+	if t := cmd.GetToken(); cmd.GetReplaces() != "" || t.GetIdentity() != "" || t.GetConfirmedRestoreMs() != 0 {
+		return identityVersion
+	}
+	return 0
 }
 
 // Hash returns the hash under which a token is stored. Tokens are random, so they need no salt.
@@ -61,6 +72,9 @@ func createToken(tx state.Tx, cmd *storagepb.CreateToken) (*storagepb.TokenResul
 	if err := Validate(cmd.GetHash(), t); err != nil {
 		return nil, err
 	}
+	if err := inheritIdentity(tx, t, cmd.GetReplaces()); err != nil {
+		return nil, err
+	}
 	var expired []string
 	count := 0
 	for key, other := range tokens(tx) {
@@ -81,8 +95,27 @@ func createToken(tx state.Tx, cmd *storagepb.CreateToken) (*storagepb.TokenResul
 	for _, key := range expired {
 		tx.Delete(key)
 	}
+	t.ConfirmedRestoreMs = state.RestoredAt(tx) // 0 before identityVersion
 	tx.Put(tokenKey(cmd.GetHash()), state.Encode(t))
 	return &storagepb.TokenResult{Token: t}, nil
+}
+
+// inheritIdentity gives t the identity of the token that it replaces, if there is one.
+func inheritIdentity(v state.View, t *metasrvpb.Token, replaces string) error {
+	if replaces == "" {
+		return nil
+	}
+	for old := range Tokens(v) {
+		if old.GetName() != replaces {
+			continue
+		}
+		if old.GetRole() != t.GetRole() || old.GetNodeId() != t.GetNodeId() {
+			return metasrv.InvalidArgument("replaces", "the token %q has another role or node than the new token", replaces)
+		}
+		t.Identity = callerOf(old).Owner().GetName()
+		return nil
+	}
+	return metasrv.ErrTokenNotFound.With("there is no token %q to replace", replaces)
 }
 
 func revokeToken(tx state.Tx, cmd *storagepb.RevokeToken) (*storagepb.TokenResult, error) {
@@ -114,18 +147,37 @@ func Tokens(v state.View) iter.Seq[*metasrvpb.Token] {
 // Lookup returns the caller that has a token. It returns ErrUnauthenticated if the token is unknown
 // or expired. now is the wall time in milliseconds.
 func Lookup(v state.View, token string, nowMs int64) (Caller, error) {
-	value, known := v.Get(tokenKey(Hash(token)))
+	t, err := Find(v, Hash(token))
+	if err != nil {
+		return Caller{}, err
+	}
+	return Authenticate(t, nowMs)
+}
+
+// Find returns the token with a hash, even if it has expired. It returns ErrUnauthenticated if
+// there is none.
+func Find(v state.View, hash []byte) (*metasrvpb.Token, error) {
+	value, known := v.Get(tokenKey(hash))
 	if !known {
-		return Caller{}, metasrv.ErrUnauthenticated.With("the token is unknown or was revoked")
+		return nil, metasrv.ErrUnauthenticated.With("the token is unknown or was revoked")
 	}
 	t := &metasrvpb.Token{}
 	if err := state.Decode(value, t); err != nil {
-		return Caller{}, metasrv.ErrInternal.With("the record of a token: %v", err)
+		return nil, metasrv.ErrInternal.With("the record of a token: %v", err)
 	}
+	return t, nil
+}
+
+// Authenticate returns the caller that has a token, or ErrUnauthenticated if the token has expired.
+func Authenticate(t *metasrvpb.Token, nowMs int64) (Caller, error) {
 	if Expired(t, nowMs) {
 		return Caller{}, metasrv.ErrUnauthenticated.With("the token %q has expired", t.GetName())
 	}
-	return Caller{Name: t.GetName(), Role: t.GetRole(), Node: metasrv.NodeID(t.GetNodeId()), Proof: metasrvpb.Proof_PROOF_TOKEN}, nil
+	return callerOf(t), nil
+}
+
+func callerOf(t *metasrvpb.Token) Caller {
+	return Caller{Name: t.GetName(), Role: t.GetRole(), Node: metasrv.NodeID(t.GetNodeId()), Proof: metasrvpb.Proof_PROOF_TOKEN, Identity: t.GetIdentity()}
 }
 
 func tokenKey(hash []byte) string { return TokenPrefix + hex.EncodeToString(hash) }

@@ -114,10 +114,12 @@ var methods = map[string]methodKind{
 	metasrvpb.Scheduler_ReportDecision_FullMethodName:     write,
 	metasrvpb.Scheduler_ExplainRegion_FullMethodName:      read,
 
-	metasrvpb.Auth_CreateToken_FullMethodName: write,
-	metasrvpb.Auth_ListTokens_FullMethodName:  read,
-	metasrvpb.Auth_RevokeToken_FullMethodName: write,
-	metasrvpb.Audit_ListCalls_FullMethodName:  read,
+	metasrvpb.Auth_CreateToken_FullMethodName:   write,
+	metasrvpb.Auth_ListTokens_FullMethodName:    read,
+	metasrvpb.Auth_RevokeToken_FullMethodName:   write,
+	metasrvpb.Auth_ConfirmTokens_FullMethodName: write,
+	metasrvpb.Auth_RequireAuth_FullMethodName:   write,
+	metasrvpb.Audit_ListCalls_FullMethodName:    read,
 
 	metasrvpb.Maintenance_Snapshot_FullMethodName: stream,
 	metasrvpb.Maintenance_Debug_FullMethodName:    stream,

@@ -8,15 +8,25 @@ import (
 // commandVersion is the command version that introduced the commands of this package.
 const commandVersion = 2
 
+// OwnersSince is the command version from which holders can have owners.
+const OwnersSince = 4
+
 // NewApplier returns the applier for holders and claims.
 func NewApplier() state.Applier {
 	return state.NewApplier(
-		state.On(storagepb.CommandKind_COMMAND_KIND_OPEN_HOLDER, openHolder).Since(commandVersion),
+		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_OPEN_HOLDER, openHolder).Since(commandVersion), ownerNeeds[*storagepb.OpenHolder]),
 		state.On(storagepb.CommandKind_COMMAND_KIND_KEEP_HOLDER, keepHolder).Since(commandVersion),
 		state.On(storagepb.CommandKind_COMMAND_KIND_CLOSE_HOLDER, closeHolder).Since(commandVersion),
-		state.On(storagepb.CommandKind_COMMAND_KIND_CLAIM, claim).Since(commandVersion),
+		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_CLAIM, claim).Since(commandVersion), ownerNeeds[*storagepb.Claim]),
 		state.On(storagepb.CommandKind_COMMAND_KIND_WITHDRAW, withdraw).Since(commandVersion),
 		state.On(storagepb.CommandKind_COMMAND_KIND_PROCLAIM, proclaim).Since(commandVersion),
 		state.On(storagepb.CommandKind_COMMAND_KIND_EXPIRE_HOLDERS, expireHolders).Since(commandVersion),
 	)
+}
+
+func ownerNeeds[C interface{ GetOwner() *storagepb.Owner }](cmd C) uint32 {
+	if cmd.GetOwner() != nil {
+		return OwnersSince
+	}
+	return 0
 }

@@ -53,7 +53,7 @@ func validateClaim(cmd *storagepb.Claim) error {
 // claimant returns the holder of a new claim. If the command names no holder, claimant creates one.
 func claimant(tx state.Tx, cmd *storagepb.Claim) (uint64, error) {
 	if cmd.Holder == 0 {
-		holder, _, err := addHolder(tx, &storagepb.HolderRecord{TtlMs: cmd.TtlMs, Name: cmd.HolderName, OfClaim: true})
+		holder, _, err := addHolder(tx, &storagepb.HolderRecord{TtlMs: cmd.TtlMs, Name: cmd.HolderName, OfClaim: true, Owner: cmd.Owner})
 		return holder, err
 	}
 	if _, err := Holder(tx, cmd.Holder); err != nil {

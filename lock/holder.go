@@ -9,7 +9,7 @@ import (
 )
 
 func openHolder(tx state.Tx, cmd *storagepb.OpenHolder) (*storagepb.HolderResult, error) {
-	holder, record, err := addHolder(tx, &storagepb.HolderRecord{TtlMs: cmd.TtlMs, Name: cmd.Name})
+	holder, record, err := addHolder(tx, &storagepb.HolderRecord{TtlMs: cmd.TtlMs, Name: cmd.Name, Owner: cmd.Owner})
 	if err != nil {
 		return nil, err
 	}

@@ -26,6 +26,9 @@ func Holder(v state.View, holder uint64) (*storagepb.HolderRecord, error) {
 	return record, nil
 }
 
+// WasOpened reports whether the id of a holder has been given out. Ids are never used again.
+func WasOpened(v state.View, holder uint64) bool { return holder < state.Peek(v, holderSequenceKey, 1) }
+
 // Holders returns all holders with their ids, in the order of the ids.
 func Holders(v state.View) iter.Seq2[uint64, *storagepb.HolderRecord] {
 	return func(yield func(uint64, *storagepb.HolderRecord) bool) {

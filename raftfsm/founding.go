@@ -84,6 +84,9 @@ var errLostData = errors.New("the data of this member is lost")
 func (n *Node) judgeFounder(s Server, answer *peerpb.HistoryResponse) (waiting string, err error) {
 	switch {
 	case answer == nil:
+		if cause := n.tlsError(s.RaftAddr); cause != nil {
+			return fmt.Sprintf("TLS with %s fails: %v", s.ID, cause), nil
+		}
 		return fmt.Sprintf("%s at %s does not answer", s.ID, s.RaftAddr), nil
 	case answer.GetMemberId() != s.ID:
 		return fmt.Sprintf("%s is the address of member %q, not of %s", s.RaftAddr, answer.GetMemberId(), s.ID), nil

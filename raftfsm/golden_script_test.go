@@ -74,6 +74,7 @@ func goldenScript() []goldenEntry {
 	goldenAddresses(g)
 	goldenMemberPlan(g)
 	goldenSchedulerControls(g)
+	goldenIdentities(g)
 	return g.entries
 }
 

@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"github.com/metasrv/metasrv/auth"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -130,4 +131,24 @@ func goldenSchedulerControls(g *goldenLog) {
 	}
 	g.add(advice(0, 0, metasrvpb.DecisionState_DECISION_STATE_ADMITTED), advice(4, 1, metasrvpb.DecisionState_DECISION_STATE_RUNNING))
 	g.add(cmd(storagepb.CommandKind_COMMAND_KIND_REVIEW_DECISION, &storagepb.ReviewDecision{DecisionId: 4, Reviewer: "ann", WallTimeMs: 8}))
+}
+
+// goldenIdentities has the owners of holders, the replaced and the restored tokens, and the
+// required authentication, which version 4 added.
+func goldenIdentities(g *goldenLog) {
+	token := func(name, replaces string, role metasrvpb.Role) *storagepb.Command {
+		return cmd(storagepb.CommandKind_COMMAND_KIND_CREATE_TOKEN, &storagepb.CreateToken{
+			Hash: auth.Hash(name), Replaces: replaces, Token: &metasrvpb.Token{Name: name, Role: role},
+		})
+	}
+	require := func(required bool) *storagepb.Command {
+		return cmd(storagepb.CommandKind_COMMAND_KIND_REQUIRE_AUTH, &storagepb.RequireAuth{Required: required})
+	}
+	g.add(token("fe-1", "", auth.Frontend), token("fe-2", "fe-1", auth.Frontend), token("fe-3", "fe-2", auth.Frontend))
+	g.add(token("fe-4", "none", auth.Frontend), token("fe-4", "fe-3", auth.Admin)) // both are refused
+	g.add(cmd(storagepb.CommandKind_COMMAND_KIND_CONFIRM_TOKENS, &storagepb.ConfirmTokens{}), require(true), require(true), require(false))
+	owner := &storagepb.Owner{Name: "fe-1", Role: auth.Frontend, Token: true}
+	g.add(cmd(storagepb.CommandKind_COMMAND_KIND_OPEN_HOLDER, &storagepb.OpenHolder{TtlMs: 9000, Owner: owner}),
+		cmd(storagepb.CommandKind_COMMAND_KIND_CLAIM, &storagepb.Claim{Kind: storagepb.ClaimKind_CLAIM_KIND_LOCK, Name: []byte("owned"), TtlMs: 9000, Owner: owner}))
+	g.add(cmd(storagepb.CommandKind_COMMAND_KIND_KEEP_HOLDER, &storagepb.KeepHolder{Holder: 5}), cmd(storagepb.CommandKind_COMMAND_KIND_CLOSE_HOLDER, &storagepb.CloseHolder{Holder: 5}))
 }

@@ -47,7 +47,7 @@ func (n *Node) isOtherCluster(id uint64) bool {
 // askHistory asks the member at an address for its history. It returns nil if there is no answer.
 func (n *Node) askHistory(ctx context.Context, addr string) *peerpb.HistoryResponse {
 	response, err := n.peers.Ask(ctx, addr, &peerpb.Request{
-		Request: &peerpb.Request_History{History: &peerpb.HistoryRequest{MemberId: n.cfg.MemberID, Nonce: n.file.Nonce}},
+		Request: &peerpb.Request_History{History: &peerpb.HistoryRequest{MemberId: n.cfg.MemberID, Nonce: n.file.Nonce, RaftAddr: n.raftAddr()}},
 	})
 	if err != nil {
 		return nil
@@ -73,6 +73,9 @@ func (n *Node) answerHistory(r *peerpb.HistoryRequest) *peerpb.HistoryResponse {
 	select {
 	case <-n.started: // raft may know a newer configuration
 		configuration = n.configuration()
+		if err := n.tlsError(r.GetRaftAddr()); err != nil {
+			response.TlsError = err.Error()
+		}
 	default:
 	}
 	if s, found := findServer(configuration, r.GetMemberId()); found {

@@ -54,11 +54,15 @@ func (n *Node) tryJoin(ctx context.Context) (waiting string, err error) {
 	ask := n.acquaintances()
 	waiting = fmt.Sprintf("a cluster to add it as member %s. Run: metactl member add %s --raft-addr %s",
 		n.cfg.MemberID, n.cfg.MemberID, n.raftAddr())
+	heard := false // from the metasrv leader
 	for i := 0; i < len(ask); i++ {
 		response, err := n.peers.Ask(ctx, ask[i], &peerpb.Request{Request: &peerpb.Request_Join{
 			Join: &peerpb.JoinRequest{MemberId: n.cfg.MemberID, RaftAddr: n.raftAddr()},
 		}})
 		if err != nil {
+			if cause := n.tlsError(ask[i]); cause != nil && !heard {
+				waiting = "a connection to its cluster: " + cause.Error()
+			}
 			continue
 		}
 		join := response.GetJoin()
@@ -68,6 +72,7 @@ func (n *Node) tryJoin(ctx context.Context) (waiting string, err error) {
 				ask = append(ask, leader)
 			}
 		case peerpb.Standing_STANDING_STRANGER:
+			heard = true
 			waiting = fmt.Sprintf("cluster %d to add it as member %s. Run: metactl member add %s --raft-addr %s",
 				join.GetClusterId(), n.cfg.MemberID, n.cfg.MemberID, n.raftAddr())
 			if addr := join.GetRaftAddr(); addr != "" {

@@ -158,6 +158,9 @@ func (n *Node) errLost(known string, others []Server) error {
 	at, all := make([]string, len(others)), []string{n.cfg.MemberID + "=" + n.raftAddr()}
 	for i, s := range others {
 		at[i] = s.ID + " at " + s.RaftAddr
+		if cause := n.tlsError(s.RaftAddr); cause != nil {
+			at[i] += " (" + cause.Error() + ")"
+		}
 		all = append(all, s.ID+"=HOST:PORT")
 	}
 	return fmt.Errorf("member %s was at %s, but advertises the address %s, and no other member answers where this one knows it: %s. "+

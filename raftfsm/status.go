@@ -56,6 +56,8 @@ type Status struct {
 	// Strangers are the processes that this member reaches instead of other members. They must not
 	// be modified.
 	Strangers []Stranger
+	// TLSFailures are the members that this member can't talk to because of TLS.
+	TLSFailures []TLSFailure
 	// LeaderPriority is Config.LeaderPriority.
 	LeaderPriority uint32
 	// MissingVoters is how many voters the cluster lacks since it was restored or recovered.
@@ -106,6 +108,7 @@ func (n *Node) Status() Status {
 	if strangers := n.strangers.Load(); strangers != nil {
 		s.Strangers = *strangers
 	}
+	s.TLSFailures = n.tlsFailures()
 	s.MissingVoters = missingVoters(machine.Plan(&n.fsm.current), n.configuration())
 	s.ConfigurationIndex = n.ConfigurationIndex()
 	if waiting := n.waiting.Load(); waiting != nil {

@@ -59,6 +59,9 @@ type Found struct {
 	Members []Member
 	// LogStore is the log format of the member, which must be started with it.
 	LogStore logstore.Kind
+	// Warnings are for the person who restores or recovers the state. The package that knows the
+	// meaning of the state adds them.
+	Warnings []string
 }
 
 // ReadSnapshot returns the state in a snapshot.

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -35,7 +36,7 @@ const (
 	tokenPatience = time.Second
 )
 
-// gate checks the callers of a member. A nil gate lets everybody pass, which is the default.
+// gate checks the callers of a member.
 type gate struct {
 	services *services
 	// opened is closed when services has a node.
@@ -44,14 +45,19 @@ type gate struct {
 	certs *certs.Store
 	// bootstrapFile has the bootstrap token. It is empty if there is none.
 	bootstrapFile string
+	// authenticates says that callers need a role (--auth).
+	authenticates bool
+	// shut says that the member serves no client, because it lacks --auth and the cluster requires
+	// authentication.
+	shut atomic.Bool
+	// tokens has the tokens in use that expire.
+	tokens tokenUses
 }
 
-// newGate returns the gate of a member, or nil if the member doesn't check its callers.
+// newGate returns the gate of a member.
 func newGate(cfg *Config, s *services, opened <-chan struct{}) (*gate, error) {
-	if !cfg.Auth {
-		return nil, nil
-	}
-	g := &gate{services: s, opened: opened, certs: s.certificates["client"], bootstrapFile: cfg.BootstrapTokenFile}
+	g := &gate{services: s, opened: opened, certs: s.certificates["client"], bootstrapFile: cfg.BootstrapTokenFile, authenticates: cfg.Auth}
+	g.tokens.byHash = map[string]*tokenUse{}
 	if _, err := g.bootstrapToken(); err != nil {
 		return nil, wrong("bootstrap-token-file", "%v", err)
 	}
@@ -68,10 +74,7 @@ type credential struct {
 
 // credentialOf returns the credential of a gRPC call.
 func credentialOf(ctx context.Context) credential {
-	var c credential
-	if md, ok := metadata.FromIncomingContext(ctx); ok {
-		c.authorization = md.Get(authorizationKey)
-	}
+	c := credential{authorization: metadata.ValueFromIncomingContext(ctx, authorizationKey)}
 	if p, ok := peer.FromContext(ctx); ok {
 		if info, ok := p.AuthInfo.(credentials.TLSInfo); ok {
 			c.tls = &info.State
@@ -81,10 +84,18 @@ func credentialOf(ctx context.Context) credential {
 }
 
 // admit returns the caller of a method. It returns ErrUnauthenticated if the caller is unknown, and
-// ErrPermissionDenied if the caller's role may not call the method.
+// ErrPermissionDenied if the caller's role may not call the method. A nil gate admits everybody.
 func (g *gate) admit(ctx context.Context, method string, sent credential) (auth.Caller, error) {
 	if g == nil || auth.Open(method) {
 		return auth.Caller{}, nil
+	}
+	if sent.tls != nil {
+		if err := g.certs.CheckRevoked(sent.tls.VerifiedChains); err != nil {
+			return auth.Caller{}, metasrv.ErrUnauthenticated.With("%v", err)
+		}
+	}
+	if !g.authenticates {
+		return auth.Caller{}, g.checkOpen()
 	}
 	caller, err := g.identify(ctx, sent)
 	if err != nil {
@@ -96,9 +107,6 @@ func (g *gate) admit(ctx context.Context, method string, sent credential) (auth.
 // admitAgain returns an error if the caller of a waiting gRPC call may no longer call the method,
 // for example because its token was revoked.
 func (g *gate) admitAgain(ctx context.Context) error {
-	if g == nil {
-		return nil
-	}
 	fullMethod, _ := grpc.Method(ctx)
 	method, _ := nativeMethod(fullMethod)
 	_, err := g.admit(ctx, method, credentialOf(ctx))
@@ -116,9 +124,6 @@ func (g *gate) identify(ctx context.Context, sent credential) (auth.Caller, erro
 	}
 	if sent.tls == nil || len(sent.tls.VerifiedChains) == 0 {
 		return auth.Caller{}, metasrv.ErrUnauthenticated.With("this cluster needs a token, or a client certificate that names a role")
-	}
-	if err := g.certs.CheckRevoked(sent.tls.VerifiedChains); err != nil {
-		return auth.Caller{}, metasrv.ErrUnauthenticated.With("%v", err)
 	}
 	cert := sent.tls.VerifiedChains[0][0]
 	caller, named, err := auth.FromCertificate(cert.Subject.CommonName, certs.RolesOf(cert), certs.NodesOf(cert))
@@ -138,7 +143,7 @@ func (g *gate) bearer(ctx context.Context, token string) (auth.Caller, error) {
 		opened = true
 		var caller auth.Caller
 		err := error(metasrv.ErrUnauthenticated)
-		g.services.node.Glance(func(v state.View) { caller, err = auth.Lookup(v, token, wallTime()) })
+		g.services.node.Glance(func(v state.View) { caller, err = g.tokens.lookup(v, token) })
 		if err == nil {
 			return caller, nil
 		}
@@ -156,7 +161,7 @@ func (g *gate) bearer(ctx context.Context, token string) (auth.Caller, error) {
 	if err != nil {
 		return auth.Caller{}, metasrv.ErrNotReady.With("member %s does not know the token, and can't ask the metasrv leader: %v", g.services.memberID, err)
 	}
-	return auth.Lookup(view, token, wallTime())
+	return g.tokens.lookup(view, token)
 }
 
 // bootstrapToken returns the content of the bootstrap file, or "" if there is no file. The file is
@@ -186,6 +191,22 @@ func (g *gate) isBootstrap(token string) bool {
 		g.services.log.Warn("the bootstrap token can't be used", "error", err)
 	}
 	return want != "" && subtle.ConstantTimeCompare([]byte(want), []byte(token)) == 1
+}
+
+// authenticatedCall is what the interceptor and the handler of a unary call share.
+type authenticatedCall struct {
+	caller auth.Caller
+	// otherOwner is set by a handler that acts on the lock holder of another identity. Such a call
+	// is always audited.
+	otherOwner string
+}
+
+type callKey struct{}
+
+// callOf returns the call of a context. It returns nil without --auth.
+func callOf(ctx context.Context) *authenticatedCall {
+	c, _ := ctx.Value(callKey{}).(*authenticatedCall)
+	return c
 }
 
 // withToken adds the token of an incoming call to the calls that ctx sends.

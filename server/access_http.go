@@ -16,8 +16,7 @@ func (httpAddr) Network() string  { return "tcp" }
 func (a httpAddr) String() string { return string(a) }
 
 // protect returns a handler that answers only callers with a role for an HTTP method, such as "GET
-// /metrics". Others get 401, 403, or 503 if this member can't check their token now. Without a
-// gate, all callers are answered.
+// /metrics". Others get 401, 403, or 503 if this member can't check their token now.
 func (s *services) protect(method string, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		caller, err := s.gate.admit(r.Context(), method, credential{authorization: r.Header.Values(authorizationKey), tls: r.TLS})

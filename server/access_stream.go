@@ -9,9 +9,6 @@ import (
 // serve serves a stream if its caller may call the method. It checks the caller again with each
 // message. So a stream ends soon after its token was revoked or has expired.
 func (g *gate) serve(srv any, ss grpc.ServerStream, method string, handler grpc.StreamHandler) error {
-	if g == nil {
-		return handler(srv, ss)
-	}
 	s := &checkedStream{ServerStream: ss, gate: g, method: method, sent: credentialOf(ss.Context())}
 	if _, err := g.admit(ss.Context(), method, s.sent); err != nil {
 		return err
@@ -37,7 +34,7 @@ func (s *checkedStream) RecvMsg(m any) error {
 	if err != nil {
 		return err
 	}
-	if beat, is := m.(*metasrvpb.HeartbeatRequest); is {
+	if beat, is := m.(*metasrvpb.HeartbeatRequest); is && s.gate.authenticates {
 		err = caller.ActsAs(beat, !s.named)
 		s.named = s.named || beat.GetPeer() != nil
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/metasrv/metasrv/audit"
 	"github.com/metasrv/metasrv/audit/trail"
 	"github.com/metasrv/metasrv/auth"
+	"github.com/metasrv/metasrv/certs"
 	"github.com/metasrv/metasrv/internal/tokentext"
 	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
@@ -101,12 +102,17 @@ func (s *services) audit(ctx context.Context, method string, caller auth.Caller,
 	}
 	refused := err != nil && (errors.Is(err, metasrv.ErrPermissionDenied) || errors.Is(err, metasrv.ErrUnauthenticated))
 	audited, bulk := auth.Audits(method, caller.Role)
+	owned := ""
+	if c := callOf(ctx); c != nil && c.otherOwner != "" {
+		// A node whose token was replaced may use its holder all the time.
+		audited, bulk, owned = true, !audited, " of "+c.otherOwner
+	}
 	if !refused && (!audited || isPostponed(err)) {
 		return
 	}
 	c := &metasrvpb.AuditedCall{
 		TimeMs: wallTime(), Who: caller.Name, Role: caller.Role, Proof: caller.Proof, Address: addressOf(ctx), Method: auth.ShortName(method),
-		Object: tokentext.Hide(objectOf(req)), Reason: tokentext.Hide(reasonOf(req)), Outcome: audit.OK,
+		Object: tokentext.Hide(objectOf(req) + owned), Reason: tokentext.Hide(reasonOf(req)), Outcome: audit.OK,
 	}
 	if r, ok := req.(interface {
 		GetHeader() *metasrvpb.RequestHeader
@@ -123,6 +129,22 @@ func (s *services) audit(ctx context.Context, method string, caller auth.Caller,
 		ctx, cancel := context.WithTimeout(ctx, auditPatience)
 		defer cancel()
 		record.Wait(ctx)
+	}
+}
+
+// auditRefusals records the certificates that the ports refuse. The trail bounds their rate.
+func (s *services) auditRefusals() {
+	for port, store := range s.certificates {
+		store.OnRefusal(func(r certs.Refusal) {
+			c := &metasrvpb.AuditedCall{
+				TimeMs: wallTime(), Address: hostOf(r.Conn.RemoteAddr().String()), Method: "TLS/" + port,
+				Object: r.Subject(), Outcome: metasrv.ErrUnauthenticated.Reason, Error: r.Err.Error(),
+			}
+			if r.Authentic {
+				c.Who = certs.NameOf(r.Cert)
+			}
+			s.trail.Add(c, true)
+		})
 	}
 }
 

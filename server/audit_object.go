@@ -19,7 +19,11 @@ import (
 func objectOf(req any) string {
 	switch r := req.(type) {
 	case *metasrvpb.CreateTokenRequest:
-		return "token " + r.GetName() + " with the role " + auth.NameOf(r.GetRole()) + onlyNode(r.GetNodeId())
+		return "token " + r.GetName() + " with the role " + auth.NameOf(r.GetRole()) + onlyNode(r.GetNodeId()) + when(r.GetReplaces() != "", "replaces "+r.GetReplaces())
+	case *metasrvpb.ConfirmTokensRequest:
+		return "restored tokens"
+	case *metasrvpb.RequireAuthRequest:
+		return fmt.Sprintf("authentication required: %t", r.GetRequired())
 	case *metasrvpb.RevokeTokenRequest:
 		return "token " + r.GetName()
 	case *metasrvpb.ConfigureRequest:
@@ -110,6 +114,9 @@ func dataObject(req any) string {
 		return fmt.Sprintf("%d or %d operations", len(r.GetSuccess()), len(r.GetFailure()))
 	case *metasrvpb.OpenHolderRequest:
 		return "holder " + r.GetName()
+	case *metasrvpb.UnlockRequest:
+		holder, name, _ := claimOfUnlock(r)
+		return fmt.Sprintf("%s, holder %d", keyText(name), holder)
 	case interface{ GetHolder() uint64 }:
 		if named, ok := r.(interface{ GetName() []byte }); ok {
 			return fmt.Sprintf("%s, holder %d", keyText(named.GetName()), r.GetHolder())

@@ -6,6 +6,9 @@ import (
 	"math"
 	"slices"
 
+	"github.com/metasrv/metasrv/internal/health"
+	"github.com/metasrv/metasrv/raftfsm/state"
+
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/auth"
 	"github.com/metasrv/metasrv/internal/tokentext"
@@ -23,6 +26,9 @@ func (s authService) CreateToken(ctx context.Context, req *metasrvpb.CreateToken
 	if tokentext.Find(req.GetName()) != "" {
 		return nil, metasrv.InvalidArgument("name", "is a token, but names are not secret; choose a name for the caller, such as ann")
 	}
+	if tokentext.Find(req.GetReplaces()) != "" {
+		return nil, metasrv.InvalidArgument("replaces", "is a token, not the name of one")
+	}
 	now := wallTime()
 	if req.GetTtlMs() > uint64(math.MaxInt64-now) { //nolint:gosec // positive
 		return nil, metasrv.InvalidArgument("ttl_ms", "is too long; 0 means that the token doesn't expire")
@@ -36,7 +42,7 @@ func (s authService) CreateToken(ctx context.Context, req *metasrvpb.CreateToken
 	}
 	var result storagepb.TokenResult
 	h, err := s.execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_CREATE_TOKEN,
-		&storagepb.CreateToken{Hash: req.GetHash(), Token: token}, &result)
+		&storagepb.CreateToken{Hash: req.GetHash(), Token: token, Replaces: req.GetReplaces()}, &result)
 	if err != nil {
 		return nil, err
 	}
@@ -87,6 +93,23 @@ func (s authService) RevokeToken(ctx context.Context, req *metasrvpb.RevokeToken
 		return nil, err
 	}
 	return &metasrvpb.RevokeTokenResponse{Header: h, Token: result.GetToken()}, nil
+}
+
+func (s authService) ConfirmTokens(ctx context.Context, req *metasrvpb.ConfirmTokensRequest) (*metasrvpb.ConfirmTokensResponse, error) {
+	var result storagepb.ConfirmTokensResult
+	h, err := s.execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_CONFIRM_TOKENS, &storagepb.ConfirmTokens{}, &result)
+	if err != nil {
+		return nil, err
+	}
+	return &metasrvpb.ConfirmTokensResponse{Header: h, Confirmed: result.GetConfirmed()}, nil
+}
+
+// restoredTokenNotices returns a notice if the state has restored tokens that nobody has confirmed.
+func restoredTokenNotices(v state.View) []string {
+	if callers := auth.Unconfirmed(v, wallTime()); len(callers) > 0 {
+		return []string{health.TokensRestored(each(callers, auth.Caller.String)).String()}
+	}
+	return nil
 }
 
 // tokenInPlaceOfName returns the error for a request that has a token in place of the token's name.

@@ -50,6 +50,7 @@ func (s *services) status(ctx context.Context) *metasrvpb.StatusResponse {
 		LeaderPriority: &status.LeaderPriority,
 
 		DiskFreeBytes: status.DiskFreeBytes,
+		Security:      s.settings(),
 	}
 	if t := s.tracker(); t != nil && s.requireLeader() == nil {
 		view := s.node.View()

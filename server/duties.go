@@ -88,6 +88,10 @@ func (d *duties) run(ctx context.Context, l raftfsm.Leadership) error {
 	case <-ctx.Done():
 		return nil
 	}
+	if d.gate.refresh(); d.gate.shut.Load() {
+		d.yieldToAuth(ctx)
+		return nil
+	}
 	begun, err := control.Begin(ctx, control.Config{
 		Node: d.node, Flags: d.flags, Placed: d.placed, Counters: &d.beats.Counters,
 		Logger: d.log.With("term", l.Term, "member", d.memberID),

@@ -2,8 +2,12 @@ package server
 
 import (
 	"context"
+	"crypto/x509"
+	"slices"
 	"sync"
 	"time"
+
+	"google.golang.org/grpc/status"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/keepalive"
@@ -12,6 +16,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/raftfsm"
 )
 
 const (
@@ -49,7 +54,7 @@ func (i *interceptor) forward(ctx context.Context, fullMethod string, req any, r
 	if !ok {
 		return nil, refusal
 	}
-	if i.gate != nil && len(credentialOf(ctx).authorization) == 0 {
+	if i.gate.authenticates && len(credentialOf(ctx).authorization) == 0 {
 		return nil, metasrv.ErrUnauthenticated.With("member %s forwards this request to the metasrv leader, but can't forward a certificate: send a token", i.memberID)
 	}
 	method, _ := nativeMethod(fullMethod)
@@ -68,7 +73,7 @@ func (i *interceptor) forward(ctx context.Context, fullMethod string, req any, r
 	case err == nil:
 		return resp, nil
 	case leader.Addr == nil:
-		return nil, refusal
+		return nil, metasrv.ErrNotLeader.With("%v; the request can't be forwarded: %s", refusal, status.Convert(err).Message())
 	}
 	return nil, metasrv.ErrOutcomeUnknown.With("the request may have been executed or not: the metasrv leader at %s gave no answer: %v",
 		leader.Addr, err)
@@ -81,7 +86,7 @@ func (i *interceptor) leaderConn(ctx context.Context) (*grpc.ClientConn, error) 
 	for {
 		record, ok := i.node.Leader()
 		if ok && record.GetId() != i.memberID && record.GetGrpcAddr() != "" {
-			return i.forwarder.to(record.GetGrpcAddr())
+			return i.forwarder.to(record.GetGrpcAddr(), i.leaderTrust)
 		}
 		select {
 		case <-time.After(leaderPause):
@@ -93,13 +98,30 @@ func (i *interceptor) leaderConn(ctx context.Context) (*grpc.ClientConn, error) 
 	}
 }
 
-func (f *forwarder) to(addr string) (*grpc.ClientConn, error) {
+// leaderTrust returns what identifies the gRPC port of the metasrv leader if clients have no
+// certificates, and so no flag names its CA. The leader reports its certificate on the raft port.
+// For leaders of earlier releases, the CAs of the members count, too.
+func (s *services) leaderTrust(ctx context.Context) (trusted []*x509.Certificate) {
+	if s.settings().GetClientCertificates() {
+		return nil
+	}
+	if peers := s.certificates["peer"]; peers != nil {
+		trusted = slices.Clone(peers.CAs())
+	}
+	leader, _ := s.node.Leader()
+	if cert, err := x509.ParseCertificate(s.reportOf(ctx, raftfsm.Member{Record: leader}).GetCertificate()); err == nil {
+		trusted = append(trusted, cert)
+	}
+	return trusted
+}
+
+func (f *forwarder) to(addr string, trusted func(context.Context) []*x509.Certificate) (*grpc.ClientConn, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.addr == addr {
 		return f.conn, nil
 	}
-	target, options := f.security.dialMember(addr)
+	target, options := f.security.dialMember(addr, trusted)
 	conn, err := grpc.NewClient(target, append(append(options, f.tracing...), grpc.WithNoProxy(),
 		grpc.WithDisableServiceConfig(), // gRPC would ask DNS for a service config
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxResponseBytes)),

@@ -28,6 +28,9 @@ func (s electionService) Campaign(ctx context.Context, req *metasrvpb.CampaignRe
 	if req.GetHolder() == 0 {
 		return nil, metasrv.InvalidArgument("holder", "is 0: a candidate is a holder, made by Lock.OpenHolder")
 	}
+	if err := s.checkOwner(ctx, req.GetHolder(), claimsWithHolder); err != nil {
+		return nil, err
+	}
 	if err := s.awaitRoom(ctx, electionKind, req.GetName(), req.GetHolder(), req.GetValue()); err != nil {
 		return nil, err
 	}
@@ -50,6 +53,9 @@ func (s electionService) Campaign(ctx context.Context, req *metasrvpb.CampaignRe
 }
 
 func (s electionService) Proclaim(ctx context.Context, req *metasrvpb.ProclaimRequest) (*metasrvpb.ProclaimResponse, error) {
+	if err := s.checkOwner(ctx, req.GetHolder(), usesHolder); err != nil {
+		return nil, err
+	}
 	h, err := s.execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_PROCLAIM, &storagepb.Proclaim{
 		Kind: electionKind, Name: req.GetName(), Holder: req.GetHolder(), FencingToken: req.GetFencingToken(), Value: req.GetValue(),
 	}, &storagepb.ClaimResult{})
@@ -60,8 +66,7 @@ func (s electionService) Proclaim(ctx context.Context, req *metasrvpb.ProclaimRe
 }
 
 func (s electionService) Resign(ctx context.Context, req *metasrvpb.ResignRequest) (*metasrvpb.ResignResponse, error) {
-	h, err := s.execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_WITHDRAW,
-		&storagepb.Withdraw{Kind: electionKind, Name: req.GetName(), Holder: req.GetHolder()}, &storagepb.ClaimResult{})
+	h, err := s.withdraw(ctx, req.GetHeader(), &storagepb.Withdraw{Kind: electionKind, Name: req.GetName(), Holder: req.GetHolder()})
 	if err != nil {
 		return nil, err
 	}

@@ -21,7 +21,6 @@ import (
 	"github.com/metasrv/metasrv/certs/certstest"
 	"github.com/metasrv/metasrv/certs/rpc"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
-	"github.com/metasrv/metasrv/raftfsm/memnet"
 )
 
 // waitLimit is the longest time that a test waits for a condition. Only a failing test waits so
@@ -103,11 +102,7 @@ func startLeader(t *testing.T, change ...func(*Config)) *testMemberServer {
 func simulateLeader(t *testing.T, test func(*testing.T, *testMemberServer), change ...func(*Config)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		host := new(memnet.Net).Host("127.0.0.1")
-		m := startLeader(t, append(change, func(c *Config) {
-			c.GRPCAddr, c.RaftAddr, c.HTTPAddr = "127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"
-			c.Network, c.Listen = host, host.Listen
-		})...)
+		m := startLeader(t, append(change, inMemory)...)
 		synctest.Wait() // the duties note the time at their start, before a test advances it
 		test(t, m)
 	})

@@ -64,6 +64,9 @@ func (s *Server) readiness() []check {
 		checks[2].err = fmt.Errorf("no metasrv leader is known (raft is %s in term %d); a majority of the members must reach each other",
 			status.State, status.Term)
 	}
+	if err := s.services.gate.checkOpen(); err != nil {
+		checks = append(checks, check{"auth", err})
+	}
 	return checks
 }
 
@@ -99,6 +102,7 @@ func (s *Server) watchHealth(ctx context.Context) error {
 	ticker := time.NewTicker(healthPeriod)
 	defer ticker.Stop()
 	for {
+		s.services.gate.refresh()
 		s.services.announcer.update(s.services.node.Members)
 		s.health.SetServingStatus("", serves(passed(s.readiness())))
 		s.health.SetServingStatus(leaderService, serves(s.services.requireLeader() == nil))

@@ -38,6 +38,9 @@ type interceptor struct {
 func (i *interceptor) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 	started := time.Now()
 	method, early := nativeMethod(info.FullMethod)
+	if i.gate.authenticates {
+		ctx = context.WithValue(ctx, callKey{}, &authenticatedCall{})
+	}
 	resp, caller, err := i.answer(ctx, method, early, req, handler)
 	forwarded := early && errors.Is(err, metasrv.ErrNotLeader)
 	if forwarded {
@@ -75,6 +78,9 @@ func (i *interceptor) answer(
 	defer end()
 	if caller, err = i.admitCaller(ctx, method); err != nil {
 		return nil, caller, err
+	}
+	if c := callOf(ctx); c != nil {
+		c.caller = caller
 	}
 	if access, ours := accessOf(method); ours {
 		if err := i.admit(access, early, req); err != nil {

@@ -34,6 +34,11 @@ func (s lockService) Lock(ctx context.Context, req *metasrvpb.LockRequest) (*met
 	if err != nil {
 		return nil, err
 	}
+	if req.GetHolder() == 0 {
+		command.Owner = s.newOwner(ctx)
+	} else if err := s.checkOwner(ctx, req.GetHolder(), claimsWithHolder); err != nil {
+		return nil, err
+	}
 	var result storagepb.ClaimResult
 	h, err := s.execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_CLAIM, command, &result)
 	if err != nil {
@@ -86,8 +91,7 @@ func (s lockService) Unlock(ctx context.Context, req *metasrvpb.UnlockRequest) (
 	if err != nil {
 		return nil, err
 	}
-	h, err := s.execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_WITHDRAW,
-		&storagepb.Withdraw{Kind: lockKind, Name: name, Holder: holder}, &storagepb.ClaimResult{})
+	h, err := s.withdraw(ctx, req.GetHeader(), &storagepb.Withdraw{Kind: lockKind, Name: name, Holder: holder})
 	if err != nil {
 		return nil, err
 	}
@@ -100,7 +104,7 @@ func (s lockService) OpenHolder(ctx context.Context, req *metasrvpb.OpenHolderRe
 	}
 	var result storagepb.HolderResult
 	h, err := s.execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_OPEN_HOLDER,
-		&storagepb.OpenHolder{TtlMs: req.GetTtlMs(), Name: req.GetName()}, &result)
+		&storagepb.OpenHolder{TtlMs: req.GetTtlMs(), Name: req.GetName(), Owner: s.newOwner(ctx)}, &result)
 	if err != nil {
 		return nil, err
 	}
@@ -108,6 +112,9 @@ func (s lockService) OpenHolder(ctx context.Context, req *metasrvpb.OpenHolderRe
 }
 
 func (s lockService) KeepHolder(ctx context.Context, req *metasrvpb.KeepHolderRequest) (*metasrvpb.KeepHolderResponse, error) {
+	if err := s.checkOwner(ctx, req.GetHolder(), renewsHolder); err != nil {
+		return nil, err
+	}
 	h, record, err := s.renewHolder(ctx, req.GetHeader(), req.GetHolder())
 	if err != nil {
 		return nil, err
@@ -116,6 +123,9 @@ func (s lockService) KeepHolder(ctx context.Context, req *metasrvpb.KeepHolderRe
 }
 
 func (s lockService) CloseHolder(ctx context.Context, req *metasrvpb.CloseHolderRequest) (*metasrvpb.CloseHolderResponse, error) {
+	if err := s.checkOwner(ctx, req.GetHolder(), closesHolder); err != nil {
+		return &metasrvpb.CloseHolderResponse{Header: revision(s.node.View())}, ignoreUnknownHolder(err)
+	}
 	h, err := s.execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_CLOSE_HOLDER,
 		&storagepb.CloseHolder{Holder: req.GetHolder()}, &storagepb.HolderResult{})
 	if err != nil {
@@ -166,6 +176,9 @@ func (s lockService) namedClaims(view reading, named lock.Named) *metasrvpb.Name
 		shown := &metasrvpb.HolderClaim{Holder: c.GetHolder(), FencingToken: c.GetFencingToken(), Value: c.GetValue()}
 		if holder, err := lock.Holder(view, c.GetHolder()); err == nil {
 			shown.HolderName, shown.TtlMs = holder.GetName(), holder.GetTtlMs()
+			if owner := holder.GetOwner(); owner != nil {
+				shown.Owner = &owner.Name
+			}
 		}
 		if leads {
 			now := uint64(leadership.Now())

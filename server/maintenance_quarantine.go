@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/auth"
 	"github.com/metasrv/metasrv/heartbeat"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -33,6 +34,9 @@ func (s maintenanceService) Quarantine(ctx context.Context, req *metasrvpb.Quara
 		return nil, s.notLeader()
 	}
 	resp := &metasrvpb.QuarantineResponse{Header: revision(view)}
+	if n := len(auth.Unconfirmed(view, wallTime())); n > 0 {
+		resp.RestoredTokens = new(uint64(n))
+	}
 	if q := quarantined(view); q != nil {
 		resp.Quarantined, resp.Origin, resp.SinceMs = true, q.GetOrigin(), q.GetSinceMs()
 	}

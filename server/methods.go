@@ -109,10 +109,12 @@ var methods = map[string]access{
 	metasrvpb.Scheduler_ReportDecision_FullMethodName:     accessWrite,
 	metasrvpb.Scheduler_ExplainRegion_FullMethodName:      accessRead,
 
-	metasrvpb.Auth_CreateToken_FullMethodName: accessWrite,
-	metasrvpb.Auth_ListTokens_FullMethodName:  accessRead,
-	metasrvpb.Auth_RevokeToken_FullMethodName: accessWrite,
-	metasrvpb.Audit_ListCalls_FullMethodName:  accessRead,
+	metasrvpb.Auth_CreateToken_FullMethodName:   accessWrite,
+	metasrvpb.Auth_ListTokens_FullMethodName:    accessRead,
+	metasrvpb.Auth_RevokeToken_FullMethodName:   accessWrite,
+	metasrvpb.Auth_ConfirmTokens_FullMethodName: accessWrite,
+	metasrvpb.Auth_RequireAuth_FullMethodName:   accessWrite,
+	metasrvpb.Audit_ListCalls_FullMethodName:    accessRead,
 
 	metasrvpb.Maintenance_Snapshot_FullMethodName:           accessRead,
 	metasrvpb.Maintenance_Hash_FullMethodName:               accessAny,

@@ -26,9 +26,6 @@ const (
 	// is longer.
 	riskPeriod = 15 * time.Second
 	riskCost   = 50
-	// A certificate that ends within renewTime, and has used up four fifths of its life, is a
-	// notice.
-	renewTime = 14 * 24 * time.Hour
 )
 
 // notices says what somebody should look at although the cluster works. Only the metasrv leader
@@ -61,6 +58,7 @@ func (s *services) notices(now time.Time) (notices []string) {
 	if lost, missing := stillLost(plan, s.node.Members()), s.node.Status().MissingVoters; missing > 0 && len(lost) > 0 && !plan.GetRecovered() {
 		notices = append(notices, health.MembersMissing(missing, lost, "restore").String())
 	}
+	notices = slices.Concat(notices, s.memberSettings().Notices(), restoredTokenNotices(s.node.View()), s.expiryNotices(now))
 	told := endingCertificates(s.certificates, s.memberID, now)
 	for _, m := range s.node.Members() {
 		told = append(told, m.Notices...)
@@ -80,10 +78,10 @@ func endingCertificates(stores map[string]*certs.Store, member string, now time.
 	own, cas := map[time.Time][]string{}, map[time.Time][]string{}
 	for _, port := range slices.Sorted(maps.Keys(stores)) {
 		cert, ca := stores[port].Validity()
-		if endsSoon(cert, now) {
+		if cert.EndsSoon(now) {
 			own[cert.Until] = append(own[cert.Until], port)
 		}
-		if endsSoon(ca, now) {
+		if ca.EndsSoon(now) {
 			cas[ca.Until] = append(cas[ca.Until], port)
 		}
 	}
@@ -94,11 +92,6 @@ func endingCertificates(stores map[string]*certs.Store, member string, now time.
 		notices = append(notices, health.CAEnds(cas[end], end).String())
 	}
 	return notices
-}
-
-func endsSoon(v certs.Validity, now time.Time) bool {
-	left := v.Until.Sub(now)
-	return !v.Until.IsZero() && left < renewTime && left < v.Until.Sub(v.From)/5
 }
 
 // progress says how the running procedures get on.

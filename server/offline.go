@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv/audit"
+	"github.com/metasrv/metasrv/auth"
 	"github.com/metasrv/metasrv/backup"
 	"github.com/metasrv/metasrv/catalog"
 	"github.com/metasrv/metasrv/config"
@@ -47,7 +48,8 @@ func RestoreFrom(cfg *Config, r io.Reader, file string) (found raftfsm.Found, er
 	if err := errors.Join(cfg.validateOffline(), validateLongest(cfg.LongestLease)); err != nil {
 		return found, err
 	}
-	adopting, err := cfg.adopting()
+	var warnings []string
+	adopting, err := cfg.adopting(&warnings)
 	if err != nil {
 		return found, err
 	}
@@ -55,6 +57,7 @@ func RestoreFrom(cfg *Config, r io.Reader, file string) (found raftfsm.Found, er
 	if err != nil {
 		return found, fmt.Errorf("restore %s: %w", file, err)
 	}
+	found.Warnings = warnings
 	return found, cfg.claimDataDir()
 }
 
@@ -64,13 +67,15 @@ func Rebuild(cfg *Config, clusterID uint64) (found raftfsm.Found, err error) {
 	if err := errors.Join(cfg.validateOffline(), validateLongest(cfg.LongestLease)); err != nil {
 		return found, err
 	}
-	adopting, err := cfg.adopting()
+	var warnings []string
+	adopting, err := cfg.adopting(&warnings)
 	if err != nil {
 		return found, err
 	}
 	if found, err = adopting.Rebuild(clusterID, "rebuilt without a backup"); err != nil {
 		return found, fmt.Errorf("rebuild cluster %d: %w", clusterID, err)
 	}
+	found.Warnings = warnings
 	return found, cfg.claimDataDir()
 }
 
@@ -101,7 +106,8 @@ func Recover(cfg *Config, confirm func(raftfsm.Found) error) (found raftfsm.Foun
 		return found, "", err
 	}
 	defer func() { err = errors.Join(err, dir.close()) }()
-	adopting, err := cfg.adopting()
+	var warnings []string
+	adopting, err := cfg.adopting(&warnings)
 	if err != nil {
 		return found, "", err
 	}
@@ -109,6 +115,7 @@ func Recover(cfg *Config, confirm func(raftfsm.Found) error) (found raftfsm.Foun
 	if err != nil {
 		return found, kept, fmt.Errorf("recover member %s in %s: %w", cfg.NodeID, cfg.DataDir, err)
 	}
+	found.Warnings = warnings
 	return found, kept, nil
 }
 
@@ -179,14 +186,20 @@ func (c *Config) offline() offline.Member {
 }
 
 // adopting returns the settings to begin a new incarnation of a cluster. Members that still run are
-// asked first, with the certificates of PeerTLS.
-func (c *Config) adopting() (offline.Member, error) {
+// asked first, with the certificates of PeerTLS. The last restore hook sets warnings.
+func (c *Config) adopting(warnings *[]string) (offline.Member, error) {
 	o := c.offline()
 	var err error
 	if o.Network, err = c.peerNetwork(peernet.TCP{}); err != nil {
 		return o, err
 	}
-	o.Adopters = Adopters(c.LongestLease)
+	o.Adopters = append(Adopters(c.LongestLease), func(tx state.Tx) error {
+		*warnings = restoredTokenNotices(tx)
+		if auth.Required(tx) {
+			*warnings = append(*warnings, "the cluster requires authentication. Start the member with --auth, or it serves no client")
+		}
+		return nil
+	})
 	return o, nil
 }
 

@@ -1,6 +1,8 @@
 package server
 
 import (
+	"cmp"
+	"context"
 	"slices"
 	"time"
 
@@ -20,9 +22,24 @@ func (s *Server) Report(r *peerpb.MemberReport) {
 	}
 	v := &s.services.visitors
 	r.Problems, r.Unreachable = s.services.ownProblems(s.services.node.Status()), len(v.missing()) > 0
+	r.Security, r.Expiries = s.securitySettings(), soonest(s.services.callerCredentials(time.Now()), time.Now())
+	if s.security != nil {
+		r.Certificate = s.security.certs.Certificate().Raw
+	}
 	if _, leads := s.services.node.Leadership(); !leads {
 		r.SearchingNodeIds = v.searching(time.Now())
 	}
+}
+
+// reportOf returns the report of another member, and asks for it if m has none. It returns nil if
+// the member doesn't answer in time.
+func (s *services) reportOf(ctx context.Context, m raftfsm.Member) *peerpb.MemberReport {
+	node, can := s.node.(memberAsker)
+	if m.Report != nil || !can {
+		return m.Report
+	}
+	response, _ := node.AskMember(ctx, m.Record.GetId(), &peerpb.Request{Request: &peerpb.Request_Term{Term: &peerpb.TermRequest{Readiness: true}}})
+	return response.GetTerm().GetReport()
 }
 
 // ownProblems returns what this member finds wrong with itself, and with the addresses of the
@@ -37,6 +54,13 @@ func (s *services) ownProblems(status raftfsm.Status) (problems []*metasrvpb.Pro
 	}
 	for _, other := range status.Strangers {
 		problems = append(problems, health.OtherAtAddress(other.At.ID, other.At.RaftAddr, other.ID, other.Cluster).Of(health.KindWrongAddress, other.At.ID))
+	}
+	for _, f := range status.TLSFailures {
+		other := cmp.Or(f.Member.ID, f.Member.RaftAddr)
+		problems = append(problems, health.PeerTLSFails(s.memberID, other, f.Err).Of(health.KindPeerTLS, other))
+	}
+	if s.gate.shut.Load() {
+		add(health.KindAuthMissing, health.AuthMissing(s.memberID))
 	}
 	switch missing := s.visitors.missing(); {
 	case len(missing) == 0:

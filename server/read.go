@@ -67,12 +67,13 @@ func (s *services) readBehind(
 	default:
 		return r, metasrv.InvalidArgument("header.read_level", "%d is not a read level", h.GetReadLevel())
 	}
-	if r.Revision() >= h.GetMinRevision() {
-		return r, nil
+	if r.Revision() < h.GetMinRevision() {
+		var err error
+		if r.View, err = s.waitRevision(ctx, h.GetMinRevision()); err != nil {
+			return r, err
+		}
 	}
-	var err error
-	r.View, err = s.waitRevision(ctx, h.GetMinRevision())
-	return r, err
+	return r, s.gate.checkView(r.View)
 }
 
 // level returns the read level of a request. Without an explicit level, a request with a

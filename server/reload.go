@@ -21,6 +21,8 @@ var reloads = map[string]func(s *Server, next *Config){
 			node.SetLeaderPriority(*cmp.Or(next.LeaderPriority, new(uint32(raftfsm.DefaultLeaderPriority))))
 		}
 	},
+	"peer-cert-allowed-cn":       reloadAllowed,
+	"peer-cert-allowed-uri":      reloadAllowed,
 	"max-connections":            reloadLimits,
 	"max-connections-per-client": reloadLimits,
 	"max-concurrent-streams":     func(s *Server, next *Config) { s.grpc.setStreams(next.Limits.ConcurrentStreams) },
@@ -32,6 +34,12 @@ var reloads = map[string]func(s *Server, next *Config){
 }
 
 func reloadLimits(s *Server, next *Config) { s.limiter.set(next.Limits) }
+
+func reloadAllowed(s *Server, next *Config) {
+	if network, ok := s.cfg.Network.(*peernet.TLS); ok {
+		network.Allow(next.PeerAllowed)
+	}
+}
 
 // certificateFiles has the options that name files for TLS.
 var certificateFiles = map[string]func(*Config) string{

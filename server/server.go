@@ -22,6 +22,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/raftfsm/peernet"
 	"github.com/metasrv/metasrv/scheduler/autoadmin"
 	"github.com/metasrv/metasrv/scheduler/control"
 	"github.com/metasrv/metasrv/scheduler/creation"
@@ -114,6 +115,10 @@ func start(cfg Config, open nodeOpener) (_ *Server, err error) {
 	}
 	s.cfg.Network = cfg.Network
 	s.services.certificates = certificatesOf(s.security, cfg.Network)
+	s.services.settings = s.securitySettings
+	if peers, encrypts := cfg.Network.(*peernet.TLS); encrypts {
+		peers.Members = s.peerAddrs
+	}
 	if s.services.gate, err = newGate(&cfg, s.services, s.duties.opened); err != nil {
 		return nil, err
 	}
@@ -142,6 +147,7 @@ func start(cfg Config, open nodeOpener) (_ *Server, err error) {
 	s.services.debugged = &debugged{logLines: cfg.LogLines, settings: cfg.Settings, metrics: s.registry, dataDir: cfg.DataDir}
 	if s.services.trail = startTrail(&cfg, auditLog, s.services, s.duties.opened); s.services.trail != nil {
 		s.services.trail.Register(s.registry)
+		s.services.auditRefusals()
 	}
 	s.judge, s.synced = &judge{services: s.services, ready: s.ready.Load}, newSyncHistogram()
 	s.http = newHTTP(s.live, s.readiness, s.judge, s.registry, s.services)
@@ -164,11 +170,12 @@ func (s *Server) serve() {
 	s.services.hub = newHub(s.services.node)
 	s.services.placed = observed.NewCounter(s.services.node)
 	s.services.placer = creation.NewPlacer(s.services.placed, s.services.node)
+	s.services.gate.refresh()
 	close(s.duties.opened)
 	s.registry.MustRegister(newNodeCollector(s.services.node, func() bool { return passed(s.readiness()) }),
 		certificateCollector(s.services.certificates), s.synced, s.duties.metrics, s.duties.load, s.duties.backups, s.judge)
 	s.services.beats.register(s.registry)
-	s.registry.MustRegister(schedulerCollector{s.services})
+	s.registry.MustRegister(schedulerCollector{s.services}, securityCollector{s.services})
 	s.health = health.NewServer()
 	s.health.SetServingStatus("", healthpb.HealthCheckResponse_NOT_SERVING)
 	s.health.SetServingStatus(leaderService, healthpb.HealthCheckResponse_NOT_SERVING)

@@ -69,8 +69,10 @@ type services struct {
 	answers *answers
 	// surveys limits the calls that look at the whole cluster.
 	surveys surveys
-	// gate checks the callers. It is nil without --auth.
+	// gate checks the callers.
 	gate *gate
+	// settings returns the present security settings of this member.
+	settings func() *metasrvpb.SecuritySettings
 	// trail records who has called what. It is nil without --auth and --audit-log.
 	trail *trail.Trail
 	// debugged is for Maintenance.Debug.

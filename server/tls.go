@@ -9,6 +9,9 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"net/url"
+	"slices"
+	"strings"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
@@ -17,6 +20,7 @@ import (
 	"github.com/metasrv/metasrv/certs"
 	"github.com/metasrv/metasrv/certs/rpc"
 	"github.com/metasrv/metasrv/certs/web"
+	"github.com/metasrv/metasrv/raftfsm"
 	"github.com/metasrv/metasrv/raftfsm/peernet"
 )
 
@@ -34,12 +38,34 @@ func (c *Config) validateTLS() error {
 	errs := []error{
 		validateFiles("", c.TLS, c.ClientCertAuth),
 		validateFiles("peer-", c.PeerTLS, c.PeerClientCertAuth),
+		c.validateAllowed(),
 	}
 	if c.TLS.CRL != "" && c.TLS.TrustedCA == "" {
 		errs = append(errs, wrong("client-crl-file", "needs --trusted-ca-file; without it, clients have no certificates"))
 	}
 	if c.AllowPlaintext && c.TLS.IsZero() && c.PeerTLS.IsZero() {
 		errs = append(errs, wrong("allow-plaintext", "needs --cert-file or --peer-cert-file; without them, all connections are plaintext"))
+	}
+	return errors.Join(errs...)
+}
+
+// validateAllowed checks the names that the certificates of other members need.
+func (c *Config) validateAllowed() error {
+	var errs []error
+	check := func(flag string, names []string) {
+		if len(names) > 0 && c.PeerTLS.TrustedCA == "" {
+			errs = append(errs, wrong(flag, "needs --peer-trusted-ca-file; without it, other members have no certificates"))
+		}
+		if slices.Contains(names, "") {
+			errs = append(errs, wrong(flag, "has an empty name"))
+		}
+	}
+	check("peer-cert-allowed-cn", c.PeerAllowed.CommonNames)
+	check("peer-cert-allowed-uri", c.PeerAllowed.URIs)
+	for _, name := range c.PeerAllowed.URIs {
+		if u, err := url.Parse(name); name != "" && (err != nil || u.Scheme == "" || strings.Contains(name, "*")) {
+			errs = append(errs, wrong("peer-cert-allowed-uri", "%q is not a whole URI, such as spiffe://example.org/ns/db/sa/metasrv", name))
+		}
 	}
 	return errors.Join(errs...)
 }
@@ -99,7 +125,31 @@ func (c *Config) peerNetwork(plain peernet.Network) (peernet.Network, error) {
 	if err != nil {
 		return nil, wrong("peer-cert-file", "%v", err)
 	}
-	return &peernet.TLS{Network: plain, Certs: store, AllowPlaintext: c.AllowPlaintext, Logger: c.Logger}, nil
+	encrypted := &peernet.TLS{Network: plain, Certs: store, AllowPlaintext: c.AllowPlaintext, Logger: c.Logger}
+	encrypted.Allow(c.PeerAllowed)
+	return encrypted, nil
+}
+
+// peerAddrs returns the raft addresses of the other members, or of --initial-cluster while this
+// member has no cluster. It waits until the node is open.
+func (s *Server) peerAddrs(ctx context.Context) (addrs []string) {
+	select {
+	case <-s.duties.opened:
+	case <-ctx.Done():
+		return nil
+	}
+	known := each(s.services.node.Members(), func(m raftfsm.Member) raftfsm.Server {
+		return raftfsm.Server{ID: m.Record.GetId(), RaftAddr: m.Record.GetRaftAddr()}
+	})
+	if len(known) == 0 {
+		known = s.cfg.InitialCluster
+	}
+	for _, m := range known {
+		if m.ID != s.cfg.NodeID {
+			addrs = append(addrs, m.RaftAddr)
+		}
+	}
+	return addrs
 }
 
 // grpcOptions returns the options of the gRPC server.
@@ -116,7 +166,6 @@ func (s *security) serveHTTP(server *http.Server, l net.Listener) error {
 	if s == nil {
 		return server.Serve(l)
 	}
-	// The server logs each failed handshake, and port scanners cause many.
 	server.ErrorLog = slog.NewLogLogger(s.log.Handler(), slog.LevelDebug)
 	if s.allowPlaintext {
 		return web.ServeEither(server, l, s.certs)
@@ -137,15 +186,16 @@ func (s *security) serveProfiler(server *http.Server, l net.Listener) error {
 }
 
 // dialMember returns the target and the options to connect to the gRPC port of another member.
-func (s *security) dialMember(addr string) (target string, options []grpc.DialOption) {
+// trusted returns further certificates to trust for that member.
+func (s *security) dialMember(addr string, trusted func(context.Context) []*x509.Certificate) (target string, options []grpc.DialOption) {
 	options = []grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials())}
 	if s == nil {
 		return "passthrough:///" + addr, options // resolves a name at each dial
 	}
 	// The dialer encrypts. Unlike the credentials of gRPC, it can also do without, for members that
 	// have no TLS yet.
-	d := certs.Dialer{Store: s.certs, Protocols: []string{"h2"}, AllowPlaintext: s.allowPlaintext, Dial: peernet.TCP{}.Dial}
 	return "passthrough:///" + addr, append(options, grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) {
+		d := certs.Dialer{Store: s.certs, Protocols: []string{"h2"}, AllowPlaintext: s.allowPlaintext, Dial: peernet.TCP{}.Dial, AlsoTrusted: trusted(ctx)}
 		return d.DialContext(ctx, addr)
 	}))
 }

@@ -167,6 +167,9 @@ func TestValidateTLS(t *testing.T) {
 		{"no certificate", func(c *Config) { c.PeerTLS.TrustedCA = "a" }, "--peer-cert-file"},
 		{"revoked certificates without a CA", func(c *Config) { c.TLS = certs.Files{Cert: "c", Key: "k", CRL: "r"} }, "--client-crl-file"},
 		{"no CA", func(c *Config) { c.PeerTLS, c.PeerClientCertAuth = certs.Files{Cert: "c", Key: "k"}, true }, "--peer-trusted-ca-file"},
+		{"names without a CA", func(c *Config) { c.PeerAllowed.CommonNames = []string{"m1"} }, "needs --peer-trusted-ca-file"},
+		{"an empty name", func(c *Config) { c.PeerTLS, c.PeerAllowed.CommonNames = full, []string{""} }, "has an empty name"},
+		{"a pattern", func(c *Config) { c.PeerTLS, c.PeerAllowed.URIs = full, []string{"spiffe://a/*"} }, "is not a whole URI"},
 		{"plaintext only", func(c *Config) { c.AllowPlaintext = true }, "--allow-plaintext"},
 	} {
 		t.Run(test.name, func(t *testing.T) {

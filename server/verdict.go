@@ -126,6 +126,8 @@ func (s *services) unjudged(ctx context.Context, err error) health.Cluster {
 	switch {
 	case own.GetLeader() != nil:
 		c.Faults = append(c.Faults, health.TakingOver(own.GetLeader().GetId()))
+	case health.OnlyTLSFails(own):
+		c.Faults = append(c.Faults, health.NoLeaderWithoutTLS())
 	case own.GetWaitsFor() != "":
 		c.Faults = append(c.Faults, health.Waiting(s.memberID, own.GetWaitsFor()))
 	default:

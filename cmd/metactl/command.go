@@ -134,7 +134,7 @@ func (a *app) run(ctx context.Context, args []string, getenv func(string) string
 
 func (a *app) command(getenv func(string) string) *cobra.Command {
 	root := group("metactl", "Look at a metasrv cluster, and change it",
-		a.statusCommand(), a.hashCommand(), a.sessionCommand(), a.memberCommand(), a.tokenCommand(), a.auditCommand(), a.snapshotCommand(), a.backupCommand(), a.quarantineCommand(), a.maintenanceCommand(), a.configCommand(), a.nodeCommand(), a.regionCommand(), a.procedureCommand(), a.decisionCommand(getenv), a.schedulerCommand(),
+		a.statusCommand(), a.hashCommand(), a.sessionCommand(), a.memberCommand(), a.authCommand(), a.tokenCommand(), a.auditCommand(), a.snapshotCommand(), a.backupCommand(), a.quarantineCommand(), a.maintenanceCommand(), a.configCommand(), a.nodeCommand(), a.regionCommand(), a.procedureCommand(), a.decisionCommand(getenv), a.schedulerCommand(),
 		a.catalogCommand(), a.schemaCommand(), a.tableCommand(), a.kvCommand(), a.lockCommand(), a.electionCommand(), a.groupCommand(), a.topCommand(), a.benchCommand(), a.simulateCommand(), a.scenarioCommand(), a.certCommand(), a.debugCommand())
 	root.AddCommand(hints()...)
 	root.Long = `metactl shows the state of a metasrv cluster, and changes it.

@@ -23,6 +23,7 @@ var examples = map[string]string{
 
 	"quarantine show": "metactl quarantine show", "quarantine end": "metactl quarantine end 4830896148323016013",
 	"maintenance off": "metactl maintenance off", "maintenance status": "metactl maintenance status",
+	"auth status": "metactl auth status", "auth require": "metactl auth require", "token confirm": "metactl token confirm",
 	"token list": "metactl token list", "token revoke": "metactl token revoke ann",
 	"config get": "metactl config get",
 

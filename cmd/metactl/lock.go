@@ -21,7 +21,7 @@ func (a *app) lockCommand() *cobra.Command {
 		Use: "break NAME", Args: args(cobra.ExactArgs(1), "the name of a lock"),
 		Short: "Take a lock away from its holder",
 		Long: `Takes a lock away from its holder, and all other locks and elections of this holder. The client that has waited longest gets
-the lock.
+the lock. With --auth, this needs the role operator, unless you own the holder.
 
 The former holder may not notice at once, and may go on as if it had the lock. So the resource behind the lock must refuse
 the lower fencing token. A holder that has failed loses its locks automatically, after its time to live.`,
@@ -96,7 +96,11 @@ func claimRow(name []byte, claim *metasrvpb.HolderClaim, election bool) []string
 	if claim.AgeMs > 0 {
 		since = span(millis(claim.AgeMs))
 	}
-	row := []string{strconv.Quote(string(name)), number(claim.Holder), cmp.Or(claim.HolderName, "-"), token, since, span(millis(claim.TtlMs))}
+	who := cmp.Or(claim.HolderName, "-")
+	if claim.GetOwner() != "" {
+		who += " (owner " + claim.GetOwner() + ")"
+	}
+	row := []string{strconv.Quote(string(name)), number(claim.Holder), who, token, since, span(millis(claim.TtlMs))}
 	if election {
 		row = append(row, strconv.Quote(string(claim.Value)))
 	}

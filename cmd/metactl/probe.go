@@ -216,6 +216,7 @@ func causeOf(err error) cause {
 		part string
 		cause
 	}{
+		{health.LacksAuth, cause{refusing, health.LacksAuth + ": restart it with --auth", health.MemberLacksAuth}},
 		{"has no TLS", cause{foreign, "has no TLS: leave --cacert, --cert and --key out", health.NeedsPlaintext}},
 		{"certificate required", cause{refusing, "asks for a certificate: use --cert and --key", health.NeedsCertificate}},
 		{"expired certificate", cause{refusing, "says that the certificate of --cert has expired or is not valid yet: renew it, or compare the clocks", health.CallerExpired}},

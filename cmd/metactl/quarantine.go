@@ -128,6 +128,9 @@ func (a *app) showQuarantine(ctx context.Context, c *client.Client) error {
 		foot: func(w *printer, last *metasrvpb.QuarantineResponse) {
 			cluster := last.Header.GetClusterId()
 			showRestored(w, last.Report)
+			if n := last.GetRestoredTokens(); n > 0 {
+				w.printf("\nNo admin has confirmed %s, which may have been revoked after the backup. See: metactl token confirm --help\n", plural(n, "restored token"))
+			}
 			if last.Quarantined {
 				showHeard(w, last.Report)
 			}

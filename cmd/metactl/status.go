@@ -190,7 +190,7 @@ func clusterOf(answers []answer, members []*metasrvpb.Member) health.Cluster {
 			continue
 		}
 		c.Members = append(c.Members, health.Member{ID: m.GetId(), Voter: m.GetVoter(), NonVoter: !m.GetVoter()})
-		if m.GetGrpcAddr() == "" { // so metactl could not ask it
+		if m.GetGrpcAddr() == "" && !health.Explains(c.Leader.GetProblems(), m.GetId()) { // so metactl could not ask it
 			c.Faults = append(c.Faults, health.MemberUnknown(m.GetId()))
 		}
 	}
@@ -235,6 +235,7 @@ func unanswered(answers []answer, led bool) (faults []health.Problem) {
 			continue
 		}
 		switch {
+		case led && health.IsShut(leaderOf(answers).status.GetProblems(), a.id): // the leader names it
 		case a.id == "" && led:
 			faults = append(faults, health.EndpointUnknown(a.failure(), working))
 		case a.contact().speaks():
@@ -252,6 +253,9 @@ func unanswered(answers []answer, led bool) (faults []health.Problem) {
 
 // leaderless says why no metasrv leader has answered.
 func leaderless(answers []answer) health.Problem {
+	if namedLeader(answers) == "" && slices.ContainsFunc(answers, func(a answer) bool { return health.OnlyTLSFails(a.status) }) {
+		return health.NoLeaderWithoutTLS()
+	}
 	if first := waitingMember(answers); first != nil {
 		return health.Waiting(first.id, first.status.WaitsFor)
 	}

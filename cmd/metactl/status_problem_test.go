@@ -89,6 +89,16 @@ func exampleProblems() map[string][]health.Problem {
 		all["NodesOverbooked"] = append(all["NodesOverbooked"], health.NodesOverbooked(1, 2, c, false), health.NodesOverbooked(1, 0, c, true))
 		all["RegionsInOneZone"] = append(all["RegionsInOneZone"], health.RegionsInOneZone(2, 1024<<32, "eu", 1, 3, c))
 	}
+	all["AuthMissing"], all["NoLeaderWithoutTLS"] = []health.Problem{health.AuthMissing("m2")}, []health.Problem{health.NoLeaderWithoutTLS()}
+	all["TokensRestored"] = []health.Problem{health.TokensRestored([]string{"ann (admin)"})}
+	all["SettingsDiffer"] = []health.Problem{health.SettingsDiffer(health.MemberSettings{"m1": {Auth: true}, "m2": {}})}
+	all["AnyCertificateIsMember"] = []health.Problem{health.AnyCertificateIsMember([]string{"m1"})}
+	for _, cause := range []string{"needs TLS", "expired", "unknown authority", "may not be allowed", "is valid for"} {
+		all["PeerTLSFails"] = append(all["PeerTLSFails"], health.PeerTLSFails("m1", "m2", errors.New(cause)))
+	}
+	for _, kind := range health.CredentialKinds() {
+		all["CredentialExpires"] = append(all["CredentialExpires"], health.CredentialExpires(health.Expiry{Kind: kind, Name: "dn7", Role: "datanode", Node: 7}, time.Time{}))
+	}
 	for refusal := range health.NotAMember + 1 {
 		for _, id := range []string{"m2", ""} {
 			all["CallerRefused"] = append(all["CallerRefused"], health.CallerRefused(id, "10.0.0.2:3002 refuses", refusal))

@@ -18,11 +18,18 @@ func (a *app) tokenCommand() *cobra.Command {
 		Short: "List tokens with their roles, and when they expire",
 		RunE:  func(cmd *cobra.Command, _ []string) error { return a.connected(cmd.Context(), a.listTokens) },
 	}
-	return group("token", "Tokens of callers, and their roles", a.tokenCreateCommand(), list, a.tokenRevokeCommand())
+	confirm := &cobra.Command{
+		Use: "confirm", Args: noArgs(),
+		Short: "Confirm the tokens of a restored state",
+		Long: `A restored or recovered state has the tokens of its time, also tokens that were revoked later. "metactl status" has a notice
+until each of them is revoked or confirmed. Look at "metactl token list" first, and revoke again what was revoked.`,
+		RunE: func(cmd *cobra.Command, _ []string) error { return a.connected(cmd.Context(), a.confirmTokens) },
+	}
+	return group("token", "Tokens of callers, and their roles", a.tokenCreateCommand(), list, a.tokenRevokeCommand(), confirm)
 }
 
 func (a *app) tokenCreateCommand() *cobra.Command {
-	var name, role string
+	var name, role, replaces string
 	var ttl time.Duration
 	var node uint64
 	cmd := &cobra.Command{
@@ -48,7 +55,7 @@ ROLE is one of these:
 			case ttl < 0 || ttl > 0 && ttl < time.Millisecond:
 				return usagef("--ttl is %s; it must be above zero, or 0 for a token that doesn't expire", ttl)
 			}
-			req := &metasrvpb.CreateTokenRequest{Name: name, Role: r, NodeId: node, TtlMs: uint64(ttl.Milliseconds())} //nolint:gosec // not negative
+			req := &metasrvpb.CreateTokenRequest{Name: name, Role: r, NodeId: node, Replaces: replaces, TtlMs: uint64(ttl.Milliseconds())} //nolint:gosec // not negative
 			return a.connected(cmd.Context(), func(ctx context.Context, c *client.Client) error { return a.createToken(ctx, c, req) })
 		},
 	}
@@ -58,6 +65,7 @@ ROLE is one of these:
 	flags.StringVar(&name, "name", "", "`NAME` name of the caller, unique among the tokens (required)")
 	flags.DurationVar(&ttl, "ttl", 0, "`TIME` time until the token expires, such as 720h; 0: never")
 	flags.Uint64Var(&node, "node", 0, "`ID` the only node as which the caller may send heartbeats, for the role datanode (default any)")
+	flags.StringVar(&replaces, "replaces", "", "`NAME` token whose locks the new token shares; it stays valid until you revoke it")
 	return cmd
 }
 
@@ -99,9 +107,19 @@ func (a *app) listTokens(ctx context.Context, c *client.Client) error {
 			until := date(t.ExpiresMs)
 			if auth.Expired(t, time.Now().UnixMilli()) {
 				until += " (expired)"
+			} else if t.ConfirmedRestoreMs != resp.Header.GetClusterRestoredAtMs() {
+				until += " (restored, not confirmed)"
 			}
 			g.row(t.Name, auth.NameOf(t.Role), node, date(t.CreatedMs), until)
 		}
 		g.end()
 	})
+}
+
+func (a *app) confirmTokens(ctx context.Context, c *client.Client) error {
+	resp, err := metasrvpb.NewAuthClient(c).ConfirmTokens(ctx, &metasrvpb.ConfirmTokensRequest{})
+	if err != nil {
+		return err
+	}
+	return a.show(resp, func(w *printer) { w.printf("confirmed %s\n", plural(resp.Confirmed, "restored token")) })
 }

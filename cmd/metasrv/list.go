@@ -34,3 +34,16 @@ func (l *commaList) Replace(items []string) error {
 
 // GetSlice returns the items.
 func (l *commaList) GetSlice() []string { return *l }
+
+// nameList is a commaList whose flag may be repeated. It ignores spaces around the names.
+type nameList struct{ *commaList }
+
+// Set adds the names in a list.
+func (l nameList) Set(s string) error {
+	for name := range strings.SplitSeq(s, ",") {
+		if name = strings.TrimSpace(name); name != "" {
+			*l.commaList = append(*l.commaList, name)
+		}
+	}
+	return nil
+}

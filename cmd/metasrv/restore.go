@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/metasrv/metasrv/cmd/internal/cli"
 	"github.com/metasrv/metasrv/heartbeat"
 	"github.com/metasrv/metasrv/raftfsm"
 	"github.com/metasrv/metasrv/raftfsm/logstore"
@@ -140,6 +141,9 @@ func withNewFolder(cmd *cobra.Command, create func(out io.Writer, cfg *server.Co
 
 // printNext prints the next steps for a member that begins a new incarnation of its cluster.
 func printNext(out io.Writer, cfg *server.Config, found raftfsm.Found, from *sources) {
+	for _, warning := range found.Warnings {
+		_, _ = fmt.Fprintf(out, "\nWarning: %s\n", cli.Plain(warning))
+	}
 	start := "metasrv server"
 	if from.path != "" {
 		start += " --config " + from.path

@@ -8,7 +8,7 @@ import (
 )
 
 // registerTLS adds the flags for encrypted connections. They have the names and the meaning that
-// they have in etcd, except --allow-plaintext.
+// they have in etcd, except --allow-plaintext and --peer-cert-allowed-uri.
 func registerTLS(flags *pflag.FlagSet, cfg *server.Config) {
 	flags.StringVar(&cfg.TLS.Cert, "cert-file", "", "`FILE` certificate for the gRPC and the HTTP port, which turns TLS on (default plaintext)")
 	flags.StringVar(&cfg.TLS.Key, "key-file", "", "`FILE` private key of --cert-file")
@@ -17,6 +17,9 @@ func registerTLS(flags *pflag.FlagSet, cfg *server.Config) {
 	flags.BoolVar(&cfg.ClientCertAuth, "client-cert-auth", false, "refuse clients without a certificate; needs --trusted-ca-file")
 	registerPeerFiles(flags, &cfg.PeerTLS)
 	flags.BoolVar(&cfg.PeerClientCertAuth, "peer-client-cert-auth", false, "refuse members without a certificate; needs --peer-trusted-ca-file")
+	flags.Var(nameList{(*commaList)(&cfg.PeerAllowed.CommonNames)}, "peer-cert-allowed-cn",
+		"`NAMES` common names of the certificates of all members, with commas; other certificates are refused at the raft port")
+	flags.Var(nameList{(*commaList)(&cfg.PeerAllowed.URIs)}, "peer-cert-allowed-uri", "`URIS` like --peer-cert-allowed-cn, for URI names such as SPIFFE IDs")
 	flags.BoolVar(&cfg.AllowPlaintext, "allow-plaintext", false,
 		"also allow connections without TLS, while a running cluster is switched to TLS member by member")
 }

@@ -21,6 +21,8 @@ const (
 	MemberExpired
 	// OtherHosts means that the certificate of the member lacks the host of the endpoint.
 	OtherHosts
+	// MemberLacksAuth means that the member runs without --auth, which the cluster requires.
+	MemberLacksAuth
 	// NotAMember means that another program answers at the endpoint.
 	NotAMember
 )
@@ -45,6 +47,8 @@ func CallerRefused(id, failure string, why Refusal) Problem {
 		help = "To renew it: " + renew + ". Then copy the files to the member"
 	case OtherHosts:
 		help = "Name all hosts of the member: " + renew + " --host HOSTS. Then copy the files to the member"
+	case MemberLacksAuth:
+		help = "Add --auth to its settings, and restart it on its machine: " + restartMember
 	case NotAMember:
 		help = "Name the gRPC address of a member: " + askAt("HOST:PORT")
 	}

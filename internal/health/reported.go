@@ -25,6 +25,8 @@ const (
 	KindViolatedRule   = "violated_rule"
 	KindOverbooked     = "overbooked_node"
 	KindNodeAddress    = "wrong_node_address"
+	KindPeerTLS        = "peer_tls"
+	KindAuthMissing    = "auth_missing"
 )
 
 // Of returns the problem as a member reports it. member is empty for a problem of the cluster.
@@ -55,7 +57,13 @@ func KeepsEntries(problems []*metasrvpb.Problem, member string) bool {
 // Explains reports whether the problems say why a member seems to be silent or deaf. The usual
 // advice would be wrong then.
 func Explains(problems []*metasrvpb.Problem, member string) bool {
-	return KeepsEntries(problems, member) || has(problems, KindWrongAddress, member) || has(problems, KindSlowDisk, member)
+	return KeepsEntries(problems, member) || has(problems, KindWrongAddress, member) || has(problems, KindSlowDisk, member) ||
+		has(problems, KindPeerTLS, member)
+}
+
+// IsShut reports whether the problems say that a member serves no client, because it lacks --auth.
+func IsShut(problems []*metasrvpb.Problem, member string) bool {
+	return has(problems, KindAuthMissing, member)
 }
 
 func has(problems []*metasrvpb.Problem, kind, member string) bool {

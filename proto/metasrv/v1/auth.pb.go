@@ -96,7 +96,13 @@ type Token struct {
 	// Wall time of the creation, in milliseconds since 1970.
 	CreatedMs int64 `protobuf:"varint,4,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
 	// Wall time from which the token is refused. 0: never.
-	ExpiresMs     int64 `protobuf:"varint,5,opt,name=expires_ms,json=expiresMs,proto3" json:"expires_ms,omitempty"`
+	ExpiresMs int64 `protobuf:"varint,5,opt,name=expires_ms,json=expiresMs,proto3" json:"expires_ms,omitempty"`
+	// ResponseHeader.cluster_restored_at_ms when the token was created or confirmed. If the header has
+	// another value, the token is unconfirmed: it is valid, but may have been revoked after a backup.
+	ConfirmedRestoreMs uint64 `protobuf:"varint,6,opt,name=confirmed_restore_ms,json=confirmedRestoreMs,proto3" json:"confirmed_restore_ms,omitempty"`
+	// Name of the first token that this token replaces, directly or not. Tokens with one identity own
+	// the same lock holders. Empty: the identity is the token's own name.
+	Identity      string `protobuf:"bytes,7,opt,name=identity,proto3" json:"identity,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -166,6 +172,20 @@ func (x *Token) GetExpiresMs() int64 {
 	return 0
 }
 
+func (x *Token) GetConfirmedRestoreMs() uint64 {
+	if x != nil {
+		return x.ConfirmedRestoreMs
+	}
+	return 0
+}
+
+func (x *Token) GetIdentity() string {
+	if x != nil {
+		return x.Identity
+	}
+	return ""
+}
+
 type CreateTokenRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Header *RequestHeader         `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
@@ -176,7 +196,10 @@ type CreateTokenRequest struct {
 	// See Token.
 	NodeId uint64 `protobuf:"varint,5,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	// Time until the token expires. 0: never.
-	TtlMs         uint64 `protobuf:"varint,6,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
+	TtlMs uint64 `protobuf:"varint,6,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
+	// Name of a token with the same role and node, whose identity the new token gets. That token
+	// stays valid until it is revoked.
+	Replaces      string `protobuf:"bytes,7,opt,name=replaces,proto3" json:"replaces,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -251,6 +274,13 @@ func (x *CreateTokenRequest) GetTtlMs() uint64 {
 		return x.TtlMs
 	}
 	return 0
+}
+
+func (x *CreateTokenRequest) GetReplaces() string {
+	if x != nil {
+		return x.Replaces
+	}
+	return ""
 }
 
 type CreateTokenResponse struct {
@@ -534,12 +564,206 @@ func (x *RevokeTokenResponse) GetToken() *Token {
 	return nil
 }
 
+type ConfirmTokensRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Header        *RequestHeader         `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ConfirmTokensRequest) Reset() {
+	*x = ConfirmTokensRequest{}
+	mi := &file_metasrv_v1_auth_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConfirmTokensRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConfirmTokensRequest) ProtoMessage() {}
+
+func (x *ConfirmTokensRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_auth_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConfirmTokensRequest.ProtoReflect.Descriptor instead.
+func (*ConfirmTokensRequest) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_auth_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *ConfirmTokensRequest) GetHeader() *RequestHeader {
+	if x != nil {
+		return x.Header
+	}
+	return nil
+}
+
+type ConfirmTokensResponse struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Header *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
+	// Number of tokens that were not confirmed before.
+	Confirmed     uint64 `protobuf:"varint,2,opt,name=confirmed,proto3" json:"confirmed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ConfirmTokensResponse) Reset() {
+	*x = ConfirmTokensResponse{}
+	mi := &file_metasrv_v1_auth_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConfirmTokensResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConfirmTokensResponse) ProtoMessage() {}
+
+func (x *ConfirmTokensResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_auth_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConfirmTokensResponse.ProtoReflect.Descriptor instead.
+func (*ConfirmTokensResponse) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_auth_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *ConfirmTokensResponse) GetHeader() *ResponseHeader {
+	if x != nil {
+		return x.Header
+	}
+	return nil
+}
+
+func (x *ConfirmTokensResponse) GetConfirmed() uint64 {
+	if x != nil {
+		return x.Confirmed
+	}
+	return 0
+}
+
+type RequireAuthRequest struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Header *RequestHeader         `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
+	// Must be set.
+	Required      *bool `protobuf:"varint,2,opt,name=required,proto3,oneof" json:"required,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RequireAuthRequest) Reset() {
+	*x = RequireAuthRequest{}
+	mi := &file_metasrv_v1_auth_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RequireAuthRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RequireAuthRequest) ProtoMessage() {}
+
+func (x *RequireAuthRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_auth_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RequireAuthRequest.ProtoReflect.Descriptor instead.
+func (*RequireAuthRequest) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_auth_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *RequireAuthRequest) GetHeader() *RequestHeader {
+	if x != nil {
+		return x.Header
+	}
+	return nil
+}
+
+func (x *RequireAuthRequest) GetRequired() bool {
+	if x != nil && x.Required != nil {
+		return *x.Required
+	}
+	return false
+}
+
+type RequireAuthResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Header        *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RequireAuthResponse) Reset() {
+	*x = RequireAuthResponse{}
+	mi := &file_metasrv_v1_auth_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RequireAuthResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RequireAuthResponse) ProtoMessage() {}
+
+func (x *RequireAuthResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_auth_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RequireAuthResponse.ProtoReflect.Descriptor instead.
+func (*RequireAuthResponse) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_auth_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *RequireAuthResponse) GetHeader() *ResponseHeader {
+	if x != nil {
+		return x.Header
+	}
+	return nil
+}
+
 var File_metasrv_v1_auth_proto protoreflect.FileDescriptor
 
 const file_metasrv_v1_auth_proto_rawDesc = "" +
 	"\n" +
 	"\x15metasrv/v1/auth.proto\x12\n" +
-	"metasrv.v1\x1a\x17metasrv/v1/header.proto\"\x98\x01\n" +
+	"metasrv.v1\x1a\x17metasrv/v1/header.proto\"\xe6\x01\n" +
 	"\x05Token\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12$\n" +
 	"\x04role\x18\x02 \x01(\x0e2\x10.metasrv.v1.RoleR\x04role\x12\x17\n" +
@@ -547,14 +771,17 @@ const file_metasrv_v1_auth_proto_rawDesc = "" +
 	"\n" +
 	"created_ms\x18\x04 \x01(\x03R\tcreatedMs\x12\x1d\n" +
 	"\n" +
-	"expires_ms\x18\x05 \x01(\x03R\texpiresMs\"\xc5\x01\n" +
+	"expires_ms\x18\x05 \x01(\x03R\texpiresMs\x120\n" +
+	"\x14confirmed_restore_ms\x18\x06 \x01(\x04R\x12confirmedRestoreMs\x12\x1a\n" +
+	"\bidentity\x18\a \x01(\tR\bidentity\"\xe1\x01\n" +
 	"\x12CreateTokenRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x12\x12\n" +
 	"\x04hash\x18\x02 \x01(\fR\x04hash\x12\x12\n" +
 	"\x04name\x18\x03 \x01(\tR\x04name\x12$\n" +
 	"\x04role\x18\x04 \x01(\x0e2\x10.metasrv.v1.RoleR\x04role\x12\x17\n" +
 	"\anode_id\x18\x05 \x01(\x04R\x06nodeId\x12\x15\n" +
-	"\x06ttl_ms\x18\x06 \x01(\x04R\x05ttlMs\"r\n" +
+	"\x06ttl_ms\x18\x06 \x01(\x04R\x05ttlMs\x12\x1a\n" +
+	"\breplaces\x18\a \x01(\tR\breplaces\"r\n" +
 	"\x13CreateTokenResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x12'\n" +
 	"\x05token\x18\x02 \x01(\v2\x11.metasrv.v1.TokenR\x05token\"{\n" +
@@ -572,7 +799,18 @@ const file_metasrv_v1_auth_proto_rawDesc = "" +
 	"\x04name\x18\x02 \x01(\tR\x04name\"r\n" +
 	"\x13RevokeTokenResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x12'\n" +
-	"\x05token\x18\x02 \x01(\v2\x11.metasrv.v1.TokenR\x05token*v\n" +
+	"\x05token\x18\x02 \x01(\v2\x11.metasrv.v1.TokenR\x05token\"I\n" +
+	"\x14ConfirmTokensRequest\x121\n" +
+	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\"i\n" +
+	"\x15ConfirmTokensResponse\x122\n" +
+	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x12\x1c\n" +
+	"\tconfirmed\x18\x02 \x01(\x04R\tconfirmed\"u\n" +
+	"\x12RequireAuthRequest\x121\n" +
+	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x12\x1f\n" +
+	"\brequired\x18\x02 \x01(\bH\x00R\brequired\x88\x01\x01B\v\n" +
+	"\t_required\"I\n" +
+	"\x13RequireAuthResponse\x122\n" +
+	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header*v\n" +
 	"\x04Role\x12\x14\n" +
 	"\x10ROLE_UNSPECIFIED\x10\x00\x12\x0e\n" +
 	"\n" +
@@ -580,12 +818,14 @@ const file_metasrv_v1_auth_proto_rawDesc = "" +
 	"\rROLE_OPERATOR\x10\x02\x12\x11\n" +
 	"\rROLE_FRONTEND\x10\x03\x12\x11\n" +
 	"\rROLE_DATANODE\x10\x04\x12\x0f\n" +
-	"\vROLE_READER\x10\x052\xf3\x01\n" +
+	"\vROLE_READER\x10\x052\x99\x03\n" +
 	"\x04Auth\x12N\n" +
 	"\vCreateToken\x12\x1e.metasrv.v1.CreateTokenRequest\x1a\x1f.metasrv.v1.CreateTokenResponse\x12K\n" +
 	"\n" +
 	"ListTokens\x12\x1d.metasrv.v1.ListTokensRequest\x1a\x1e.metasrv.v1.ListTokensResponse\x12N\n" +
-	"\vRevokeToken\x12\x1e.metasrv.v1.RevokeTokenRequest\x1a\x1f.metasrv.v1.RevokeTokenResponseB7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
+	"\vRevokeToken\x12\x1e.metasrv.v1.RevokeTokenRequest\x1a\x1f.metasrv.v1.RevokeTokenResponse\x12T\n" +
+	"\rConfirmTokens\x12 .metasrv.v1.ConfirmTokensRequest\x1a!.metasrv.v1.ConfirmTokensResponse\x12N\n" +
+	"\vRequireAuth\x12\x1e.metasrv.v1.RequireAuthRequest\x1a\x1f.metasrv.v1.RequireAuthResponseB7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
 
 var (
 	file_metasrv_v1_auth_proto_rawDescOnce sync.Once
@@ -600,42 +840,54 @@ func file_metasrv_v1_auth_proto_rawDescGZIP() []byte {
 }
 
 var file_metasrv_v1_auth_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_metasrv_v1_auth_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_metasrv_v1_auth_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_metasrv_v1_auth_proto_goTypes = []any{
-	(Role)(0),                   // 0: metasrv.v1.Role
-	(*Token)(nil),               // 1: metasrv.v1.Token
-	(*CreateTokenRequest)(nil),  // 2: metasrv.v1.CreateTokenRequest
-	(*CreateTokenResponse)(nil), // 3: metasrv.v1.CreateTokenResponse
-	(*ListTokensRequest)(nil),   // 4: metasrv.v1.ListTokensRequest
-	(*ListTokensResponse)(nil),  // 5: metasrv.v1.ListTokensResponse
-	(*RevokeTokenRequest)(nil),  // 6: metasrv.v1.RevokeTokenRequest
-	(*RevokeTokenResponse)(nil), // 7: metasrv.v1.RevokeTokenResponse
-	(*RequestHeader)(nil),       // 8: metasrv.v1.RequestHeader
-	(*ResponseHeader)(nil),      // 9: metasrv.v1.ResponseHeader
+	(Role)(0),                     // 0: metasrv.v1.Role
+	(*Token)(nil),                 // 1: metasrv.v1.Token
+	(*CreateTokenRequest)(nil),    // 2: metasrv.v1.CreateTokenRequest
+	(*CreateTokenResponse)(nil),   // 3: metasrv.v1.CreateTokenResponse
+	(*ListTokensRequest)(nil),     // 4: metasrv.v1.ListTokensRequest
+	(*ListTokensResponse)(nil),    // 5: metasrv.v1.ListTokensResponse
+	(*RevokeTokenRequest)(nil),    // 6: metasrv.v1.RevokeTokenRequest
+	(*RevokeTokenResponse)(nil),   // 7: metasrv.v1.RevokeTokenResponse
+	(*ConfirmTokensRequest)(nil),  // 8: metasrv.v1.ConfirmTokensRequest
+	(*ConfirmTokensResponse)(nil), // 9: metasrv.v1.ConfirmTokensResponse
+	(*RequireAuthRequest)(nil),    // 10: metasrv.v1.RequireAuthRequest
+	(*RequireAuthResponse)(nil),   // 11: metasrv.v1.RequireAuthResponse
+	(*RequestHeader)(nil),         // 12: metasrv.v1.RequestHeader
+	(*ResponseHeader)(nil),        // 13: metasrv.v1.ResponseHeader
 }
 var file_metasrv_v1_auth_proto_depIdxs = []int32{
 	0,  // 0: metasrv.v1.Token.role:type_name -> metasrv.v1.Role
-	8,  // 1: metasrv.v1.CreateTokenRequest.header:type_name -> metasrv.v1.RequestHeader
+	12, // 1: metasrv.v1.CreateTokenRequest.header:type_name -> metasrv.v1.RequestHeader
 	0,  // 2: metasrv.v1.CreateTokenRequest.role:type_name -> metasrv.v1.Role
-	9,  // 3: metasrv.v1.CreateTokenResponse.header:type_name -> metasrv.v1.ResponseHeader
+	13, // 3: metasrv.v1.CreateTokenResponse.header:type_name -> metasrv.v1.ResponseHeader
 	1,  // 4: metasrv.v1.CreateTokenResponse.token:type_name -> metasrv.v1.Token
-	8,  // 5: metasrv.v1.ListTokensRequest.header:type_name -> metasrv.v1.RequestHeader
-	9,  // 6: metasrv.v1.ListTokensResponse.header:type_name -> metasrv.v1.ResponseHeader
+	12, // 5: metasrv.v1.ListTokensRequest.header:type_name -> metasrv.v1.RequestHeader
+	13, // 6: metasrv.v1.ListTokensResponse.header:type_name -> metasrv.v1.ResponseHeader
 	1,  // 7: metasrv.v1.ListTokensResponse.tokens:type_name -> metasrv.v1.Token
-	8,  // 8: metasrv.v1.RevokeTokenRequest.header:type_name -> metasrv.v1.RequestHeader
-	9,  // 9: metasrv.v1.RevokeTokenResponse.header:type_name -> metasrv.v1.ResponseHeader
+	12, // 8: metasrv.v1.RevokeTokenRequest.header:type_name -> metasrv.v1.RequestHeader
+	13, // 9: metasrv.v1.RevokeTokenResponse.header:type_name -> metasrv.v1.ResponseHeader
 	1,  // 10: metasrv.v1.RevokeTokenResponse.token:type_name -> metasrv.v1.Token
-	2,  // 11: metasrv.v1.Auth.CreateToken:input_type -> metasrv.v1.CreateTokenRequest
-	4,  // 12: metasrv.v1.Auth.ListTokens:input_type -> metasrv.v1.ListTokensRequest
-	6,  // 13: metasrv.v1.Auth.RevokeToken:input_type -> metasrv.v1.RevokeTokenRequest
-	3,  // 14: metasrv.v1.Auth.CreateToken:output_type -> metasrv.v1.CreateTokenResponse
-	5,  // 15: metasrv.v1.Auth.ListTokens:output_type -> metasrv.v1.ListTokensResponse
-	7,  // 16: metasrv.v1.Auth.RevokeToken:output_type -> metasrv.v1.RevokeTokenResponse
-	14, // [14:17] is the sub-list for method output_type
-	11, // [11:14] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	12, // 11: metasrv.v1.ConfirmTokensRequest.header:type_name -> metasrv.v1.RequestHeader
+	13, // 12: metasrv.v1.ConfirmTokensResponse.header:type_name -> metasrv.v1.ResponseHeader
+	12, // 13: metasrv.v1.RequireAuthRequest.header:type_name -> metasrv.v1.RequestHeader
+	13, // 14: metasrv.v1.RequireAuthResponse.header:type_name -> metasrv.v1.ResponseHeader
+	2,  // 15: metasrv.v1.Auth.CreateToken:input_type -> metasrv.v1.CreateTokenRequest
+	4,  // 16: metasrv.v1.Auth.ListTokens:input_type -> metasrv.v1.ListTokensRequest
+	6,  // 17: metasrv.v1.Auth.RevokeToken:input_type -> metasrv.v1.RevokeTokenRequest
+	8,  // 18: metasrv.v1.Auth.ConfirmTokens:input_type -> metasrv.v1.ConfirmTokensRequest
+	10, // 19: metasrv.v1.Auth.RequireAuth:input_type -> metasrv.v1.RequireAuthRequest
+	3,  // 20: metasrv.v1.Auth.CreateToken:output_type -> metasrv.v1.CreateTokenResponse
+	5,  // 21: metasrv.v1.Auth.ListTokens:output_type -> metasrv.v1.ListTokensResponse
+	7,  // 22: metasrv.v1.Auth.RevokeToken:output_type -> metasrv.v1.RevokeTokenResponse
+	9,  // 23: metasrv.v1.Auth.ConfirmTokens:output_type -> metasrv.v1.ConfirmTokensResponse
+	11, // 24: metasrv.v1.Auth.RequireAuth:output_type -> metasrv.v1.RequireAuthResponse
+	20, // [20:25] is the sub-list for method output_type
+	15, // [15:20] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_v1_auth_proto_init() }
@@ -644,13 +896,14 @@ func file_metasrv_v1_auth_proto_init() {
 		return
 	}
 	file_metasrv_v1_header_proto_init()
+	file_metasrv_v1_auth_proto_msgTypes[9].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_v1_auth_proto_rawDesc), len(file_metasrv_v1_auth_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   7,
+			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -19,9 +19,11 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Auth_CreateToken_FullMethodName = "/metasrv.v1.Auth/CreateToken"
-	Auth_ListTokens_FullMethodName  = "/metasrv.v1.Auth/ListTokens"
-	Auth_RevokeToken_FullMethodName = "/metasrv.v1.Auth/RevokeToken"
+	Auth_CreateToken_FullMethodName   = "/metasrv.v1.Auth/CreateToken"
+	Auth_ListTokens_FullMethodName    = "/metasrv.v1.Auth/ListTokens"
+	Auth_RevokeToken_FullMethodName   = "/metasrv.v1.Auth/RevokeToken"
+	Auth_ConfirmTokens_FullMethodName = "/metasrv.v1.Auth/ConfirmTokens"
+	Auth_RequireAuth_FullMethodName   = "/metasrv.v1.Auth/RequireAuth"
 )
 
 // AuthClient is the client API for Auth service.
@@ -40,6 +42,12 @@ type AuthClient interface {
 	ListTokens(ctx context.Context, in *ListTokensRequest, opts ...grpc.CallOption) (*ListTokensResponse, error)
 	// RevokeToken removes a token. The error is TOKEN_NOT_FOUND if there is no such token.
 	RevokeToken(ctx context.Context, in *RevokeTokenRequest, opts ...grpc.CallOption) (*RevokeTokenResponse, error)
+	// ConfirmTokens confirms all tokens of a restored state.
+	ConfirmTokens(ctx context.Context, in *ConfirmTokensRequest, opts ...grpc.CallOption) (*ConfirmTokensResponse, error)
+	// RequireAuth stores whether the cluster requires authentication. If it does, a member without
+	// --auth refuses all clients with NOT_READY. The error is AUTH_DISABLED if the metasrv leader
+	// runs without --auth.
+	RequireAuth(ctx context.Context, in *RequireAuthRequest, opts ...grpc.CallOption) (*RequireAuthResponse, error)
 }
 
 type authClient struct {
@@ -80,6 +88,26 @@ func (c *authClient) RevokeToken(ctx context.Context, in *RevokeTokenRequest, op
 	return out, nil
 }
 
+func (c *authClient) ConfirmTokens(ctx context.Context, in *ConfirmTokensRequest, opts ...grpc.CallOption) (*ConfirmTokensResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ConfirmTokensResponse)
+	err := c.cc.Invoke(ctx, Auth_ConfirmTokens_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *authClient) RequireAuth(ctx context.Context, in *RequireAuthRequest, opts ...grpc.CallOption) (*RequireAuthResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RequireAuthResponse)
+	err := c.cc.Invoke(ctx, Auth_RequireAuth_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // AuthServer is the server API for Auth service.
 // All implementations must embed UnimplementedAuthServer
 // for forward compatibility.
@@ -96,6 +124,12 @@ type AuthServer interface {
 	ListTokens(context.Context, *ListTokensRequest) (*ListTokensResponse, error)
 	// RevokeToken removes a token. The error is TOKEN_NOT_FOUND if there is no such token.
 	RevokeToken(context.Context, *RevokeTokenRequest) (*RevokeTokenResponse, error)
+	// ConfirmTokens confirms all tokens of a restored state.
+	ConfirmTokens(context.Context, *ConfirmTokensRequest) (*ConfirmTokensResponse, error)
+	// RequireAuth stores whether the cluster requires authentication. If it does, a member without
+	// --auth refuses all clients with NOT_READY. The error is AUTH_DISABLED if the metasrv leader
+	// runs without --auth.
+	RequireAuth(context.Context, *RequireAuthRequest) (*RequireAuthResponse, error)
 	mustEmbedUnimplementedAuthServer()
 }
 
@@ -114,6 +148,12 @@ func (UnimplementedAuthServer) ListTokens(context.Context, *ListTokensRequest) (
 }
 func (UnimplementedAuthServer) RevokeToken(context.Context, *RevokeTokenRequest) (*RevokeTokenResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RevokeToken not implemented")
+}
+func (UnimplementedAuthServer) ConfirmTokens(context.Context, *ConfirmTokensRequest) (*ConfirmTokensResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ConfirmTokens not implemented")
+}
+func (UnimplementedAuthServer) RequireAuth(context.Context, *RequireAuthRequest) (*RequireAuthResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RequireAuth not implemented")
 }
 func (UnimplementedAuthServer) mustEmbedUnimplementedAuthServer() {}
 func (UnimplementedAuthServer) testEmbeddedByValue()              {}
@@ -190,6 +230,42 @@ func _Auth_RevokeToken_Handler(srv interface{}, ctx context.Context, dec func(in
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Auth_ConfirmTokens_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ConfirmTokensRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AuthServer).ConfirmTokens(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Auth_ConfirmTokens_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AuthServer).ConfirmTokens(ctx, req.(*ConfirmTokensRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Auth_RequireAuth_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RequireAuthRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AuthServer).RequireAuth(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Auth_RequireAuth_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AuthServer).RequireAuth(ctx, req.(*RequireAuthRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Auth_ServiceDesc is the grpc.ServiceDesc for Auth service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -208,6 +284,14 @@ var Auth_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RevokeToken",
 			Handler:    _Auth_RevokeToken_Handler,
+		},
+		{
+			MethodName: "ConfirmTokens",
+			Handler:    _Auth_ConfirmTokens_Handler,
+		},
+		{
+			MethodName: "RequireAuth",
+			Handler:    _Auth_RequireAuth_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

@@ -323,8 +323,10 @@ type StatusResponse struct {
 	Process uint64 `protobuf:"fixed64,40,opt,name=process,proto3" json:"process,omitempty"`
 	// The member's --leader-priority. Absent in earlier releases.
 	LeaderPriority *uint32 `protobuf:"varint,41,opt,name=leader_priority,json=leaderPriority,proto3,oneof" json:"leader_priority,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Absent in earlier releases.
+	Security      *SecuritySettings `protobuf:"bytes,42,opt,name=security,proto3" json:"security,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StatusResponse) Reset() {
@@ -532,6 +534,131 @@ func (x *StatusResponse) GetLeaderPriority() uint32 {
 	return 0
 }
 
+func (x *StatusResponse) GetSecurity() *SecuritySettings {
+	if x != nil {
+		return x.Security
+	}
+	return nil
+}
+
+// SecuritySettings says how a member protects its ports. All members should have the same settings.
+type SecuritySettings struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// --auth: callers need a role.
+	Auth bool `protobuf:"varint,1,opt,name=auth,proto3" json:"auth,omitempty"`
+	// --cert-file: the gRPC and the HTTP port encrypt.
+	Tls bool `protobuf:"varint,2,opt,name=tls,proto3" json:"tls,omitempty"`
+	// --trusted-ca-file: clients need a certificate.
+	ClientCertificates bool `protobuf:"varint,3,opt,name=client_certificates,json=clientCertificates,proto3" json:"client_certificates,omitempty"`
+	// Number of certificates in --client-crl-file. Absent without that flag.
+	RevokedCertificates *uint64 `protobuf:"varint,4,opt,name=revoked_certificates,json=revokedCertificates,proto3,oneof" json:"revoked_certificates,omitempty"`
+	// --peer-cert-file: the raft port encrypts.
+	PeerTls bool `protobuf:"varint,5,opt,name=peer_tls,json=peerTls,proto3" json:"peer_tls,omitempty"`
+	// --peer-trusted-ca-file: other members need a certificate.
+	PeerCertificates bool `protobuf:"varint,6,opt,name=peer_certificates,json=peerCertificates,proto3" json:"peer_certificates,omitempty"`
+	// The certificates of other members need the role member, or an allowed name.
+	PeerIdentity bool `protobuf:"varint,7,opt,name=peer_identity,json=peerIdentity,proto3" json:"peer_identity,omitempty"`
+	// --allow-plaintext.
+	AllowPlaintext bool `protobuf:"varint,8,opt,name=allow_plaintext,json=allowPlaintext,proto3" json:"allow_plaintext,omitempty"`
+	// By the member's state, the cluster requires authentication: see Auth.RequireAuth.
+	AuthRequired  bool `protobuf:"varint,9,opt,name=auth_required,json=authRequired,proto3" json:"auth_required,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SecuritySettings) Reset() {
+	*x = SecuritySettings{}
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SecuritySettings) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SecuritySettings) ProtoMessage() {}
+
+func (x *SecuritySettings) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SecuritySettings.ProtoReflect.Descriptor instead.
+func (*SecuritySettings) Descriptor() ([]byte, []int) {
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *SecuritySettings) GetAuth() bool {
+	if x != nil {
+		return x.Auth
+	}
+	return false
+}
+
+func (x *SecuritySettings) GetTls() bool {
+	if x != nil {
+		return x.Tls
+	}
+	return false
+}
+
+func (x *SecuritySettings) GetClientCertificates() bool {
+	if x != nil {
+		return x.ClientCertificates
+	}
+	return false
+}
+
+func (x *SecuritySettings) GetRevokedCertificates() uint64 {
+	if x != nil && x.RevokedCertificates != nil {
+		return *x.RevokedCertificates
+	}
+	return 0
+}
+
+func (x *SecuritySettings) GetPeerTls() bool {
+	if x != nil {
+		return x.PeerTls
+	}
+	return false
+}
+
+func (x *SecuritySettings) GetPeerCertificates() bool {
+	if x != nil {
+		return x.PeerCertificates
+	}
+	return false
+}
+
+func (x *SecuritySettings) GetPeerIdentity() bool {
+	if x != nil {
+		return x.PeerIdentity
+	}
+	return false
+}
+
+func (x *SecuritySettings) GetAllowPlaintext() bool {
+	if x != nil {
+		return x.AllowPlaintext
+	}
+	return false
+}
+
+func (x *SecuritySettings) GetAuthRequired() bool {
+	if x != nil {
+		return x.AuthRequired
+	}
+	return false
+}
+
 // Problem is something that is wrong with a cluster.
 type Problem struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -547,7 +674,7 @@ type Problem struct {
 
 func (x *Problem) Reset() {
 	*x = Problem{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[2]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -559,7 +686,7 @@ func (x *Problem) String() string {
 func (*Problem) ProtoMessage() {}
 
 func (x *Problem) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[2]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -572,7 +699,7 @@ func (x *Problem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Problem.ProtoReflect.Descriptor instead.
 func (*Problem) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{2}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Problem) GetKind() string {
@@ -605,7 +732,7 @@ type ListMembersRequest struct {
 
 func (x *ListMembersRequest) Reset() {
 	*x = ListMembersRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[3]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -617,7 +744,7 @@ func (x *ListMembersRequest) String() string {
 func (*ListMembersRequest) ProtoMessage() {}
 
 func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[3]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -630,7 +757,7 @@ func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersRequest.ProtoReflect.Descriptor instead.
 func (*ListMembersRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{3}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ListMembersRequest) GetHeader() *RequestHeader {
@@ -654,7 +781,7 @@ type ListMembersResponse struct {
 
 func (x *ListMembersResponse) Reset() {
 	*x = ListMembersResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[4]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -666,7 +793,7 @@ func (x *ListMembersResponse) String() string {
 func (*ListMembersResponse) ProtoMessage() {}
 
 func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[4]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -679,7 +806,7 @@ func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersResponse.ProtoReflect.Descriptor instead.
 func (*ListMembersResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{4}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ListMembersResponse) GetHeader() *ResponseHeader {
@@ -761,7 +888,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[5]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -773,7 +900,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[5]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -786,7 +913,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{5}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Node) GetPeer() *Peer {
@@ -979,7 +1106,7 @@ type ListNodesRequest struct {
 
 func (x *ListNodesRequest) Reset() {
 	*x = ListNodesRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[6]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -991,7 +1118,7 @@ func (x *ListNodesRequest) String() string {
 func (*ListNodesRequest) ProtoMessage() {}
 
 func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[6]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1004,7 +1131,7 @@ func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesRequest.ProtoReflect.Descriptor instead.
 func (*ListNodesRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{6}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ListNodesRequest) GetHeader() *RequestHeader {
@@ -1049,7 +1176,7 @@ type ListNodesResponse struct {
 
 func (x *ListNodesResponse) Reset() {
 	*x = ListNodesResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[7]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1061,7 +1188,7 @@ func (x *ListNodesResponse) String() string {
 func (*ListNodesResponse) ProtoMessage() {}
 
 func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[7]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1074,7 +1201,7 @@ func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesResponse.ProtoReflect.Descriptor instead.
 func (*ListNodesResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{7}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ListNodesResponse) GetHeader() *ResponseHeader {
@@ -1108,7 +1235,7 @@ type GetNodeRequest struct {
 
 func (x *GetNodeRequest) Reset() {
 	*x = GetNodeRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[8]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1120,7 +1247,7 @@ func (x *GetNodeRequest) String() string {
 func (*GetNodeRequest) ProtoMessage() {}
 
 func (x *GetNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[8]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1133,7 +1260,7 @@ func (x *GetNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetNodeRequest.ProtoReflect.Descriptor instead.
 func (*GetNodeRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{8}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *GetNodeRequest) GetHeader() *RequestHeader {
@@ -1160,7 +1287,7 @@ type GetNodeResponse struct {
 
 func (x *GetNodeResponse) Reset() {
 	*x = GetNodeResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[9]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1172,7 +1299,7 @@ func (x *GetNodeResponse) String() string {
 func (*GetNodeResponse) ProtoMessage() {}
 
 func (x *GetNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[9]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1185,7 +1312,7 @@ func (x *GetNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetNodeResponse.ProtoReflect.Descriptor instead.
 func (*GetNodeResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{9}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *GetNodeResponse) GetHeader() *ResponseHeader {
@@ -1221,7 +1348,7 @@ type Replica struct {
 
 func (x *Replica) Reset() {
 	*x = Replica{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[10]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1233,7 +1360,7 @@ func (x *Replica) String() string {
 func (*Replica) ProtoMessage() {}
 
 func (x *Replica) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[10]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1246,7 +1373,7 @@ func (x *Replica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replica.ProtoReflect.Descriptor instead.
 func (*Replica) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{10}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Replica) GetReplicaId() uint64 {
@@ -1312,7 +1439,7 @@ type RegionInfo struct {
 
 func (x *RegionInfo) Reset() {
 	*x = RegionInfo{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[11]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1324,7 +1451,7 @@ func (x *RegionInfo) String() string {
 func (*RegionInfo) ProtoMessage() {}
 
 func (x *RegionInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[11]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1337,7 +1464,7 @@ func (x *RegionInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegionInfo.ProtoReflect.Descriptor instead.
 func (*RegionInfo) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{11}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *RegionInfo) GetRegionId() uint64 {
@@ -1423,7 +1550,7 @@ type ListRegionsRequest struct {
 
 func (x *ListRegionsRequest) Reset() {
 	*x = ListRegionsRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[12]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1435,7 +1562,7 @@ func (x *ListRegionsRequest) String() string {
 func (*ListRegionsRequest) ProtoMessage() {}
 
 func (x *ListRegionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[12]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1448,7 +1575,7 @@ func (x *ListRegionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRegionsRequest.ProtoReflect.Descriptor instead.
 func (*ListRegionsRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{12}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ListRegionsRequest) GetHeader() *RequestHeader {
@@ -1507,7 +1634,7 @@ type ListRegionsResponse struct {
 
 func (x *ListRegionsResponse) Reset() {
 	*x = ListRegionsResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[13]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1519,7 +1646,7 @@ func (x *ListRegionsResponse) String() string {
 func (*ListRegionsResponse) ProtoMessage() {}
 
 func (x *ListRegionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[13]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1532,7 +1659,7 @@ func (x *ListRegionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRegionsResponse.ProtoReflect.Descriptor instead.
 func (*ListRegionsResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{13}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ListRegionsResponse) GetHeader() *ResponseHeader {
@@ -1566,7 +1693,7 @@ type GetRegionRequest struct {
 
 func (x *GetRegionRequest) Reset() {
 	*x = GetRegionRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[14]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1578,7 +1705,7 @@ func (x *GetRegionRequest) String() string {
 func (*GetRegionRequest) ProtoMessage() {}
 
 func (x *GetRegionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[14]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1591,7 +1718,7 @@ func (x *GetRegionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRegionRequest.ProtoReflect.Descriptor instead.
 func (*GetRegionRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{14}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *GetRegionRequest) GetHeader() *RequestHeader {
@@ -1620,7 +1747,7 @@ type GetRegionResponse struct {
 
 func (x *GetRegionResponse) Reset() {
 	*x = GetRegionResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[15]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1632,7 +1759,7 @@ func (x *GetRegionResponse) String() string {
 func (*GetRegionResponse) ProtoMessage() {}
 
 func (x *GetRegionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[15]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1645,7 +1772,7 @@ func (x *GetRegionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRegionResponse.ProtoReflect.Descriptor instead.
 func (*GetRegionResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{15}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *GetRegionResponse) GetHeader() *ResponseHeader {
@@ -1678,7 +1805,7 @@ type StatsRequest struct {
 
 func (x *StatsRequest) Reset() {
 	*x = StatsRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[16]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1690,7 +1817,7 @@ func (x *StatsRequest) String() string {
 func (*StatsRequest) ProtoMessage() {}
 
 func (x *StatsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[16]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1703,7 +1830,7 @@ func (x *StatsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatsRequest.ProtoReflect.Descriptor instead.
 func (*StatsRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{16}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *StatsRequest) GetHeader() *RequestHeader {
@@ -1752,7 +1879,7 @@ type StatsResponse struct {
 
 func (x *StatsResponse) Reset() {
 	*x = StatsResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[17]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1764,7 +1891,7 @@ func (x *StatsResponse) String() string {
 func (*StatsResponse) ProtoMessage() {}
 
 func (x *StatsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[17]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1777,7 +1904,7 @@ func (x *StatsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatsResponse.ProtoReflect.Descriptor instead.
 func (*StatsResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{17}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *StatsResponse) GetHeader() *ResponseHeader {
@@ -1924,7 +2051,7 @@ type RegionRemedy struct {
 
 func (x *RegionRemedy) Reset() {
 	*x = RegionRemedy{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[18]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1936,7 +2063,7 @@ func (x *RegionRemedy) String() string {
 func (*RegionRemedy) ProtoMessage() {}
 
 func (x *RegionRemedy) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[18]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1949,7 +2076,7 @@ func (x *RegionRemedy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegionRemedy.ProtoReflect.Descriptor instead.
 func (*RegionRemedy) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{18}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *RegionRemedy) GetStep() RegionStep {
@@ -1996,7 +2123,7 @@ type OpenSessionRequest struct {
 
 func (x *OpenSessionRequest) Reset() {
 	*x = OpenSessionRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[19]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2008,7 +2135,7 @@ func (x *OpenSessionRequest) String() string {
 func (*OpenSessionRequest) ProtoMessage() {}
 
 func (x *OpenSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[19]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2021,7 +2148,7 @@ func (x *OpenSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSessionRequest.ProtoReflect.Descriptor instead.
 func (*OpenSessionRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{19}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *OpenSessionRequest) GetHeader() *RequestHeader {
@@ -2041,7 +2168,7 @@ type OpenSessionResponse struct {
 
 func (x *OpenSessionResponse) Reset() {
 	*x = OpenSessionResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[20]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2053,7 +2180,7 @@ func (x *OpenSessionResponse) String() string {
 func (*OpenSessionResponse) ProtoMessage() {}
 
 func (x *OpenSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[20]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2066,7 +2193,7 @@ func (x *OpenSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSessionResponse.ProtoReflect.Descriptor instead.
 func (*OpenSessionResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{20}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *OpenSessionResponse) GetHeader() *ResponseHeader {
@@ -2093,7 +2220,7 @@ type CloseSessionRequest struct {
 
 func (x *CloseSessionRequest) Reset() {
 	*x = CloseSessionRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[21]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2105,7 +2232,7 @@ func (x *CloseSessionRequest) String() string {
 func (*CloseSessionRequest) ProtoMessage() {}
 
 func (x *CloseSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[21]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2118,7 +2245,7 @@ func (x *CloseSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSessionRequest.ProtoReflect.Descriptor instead.
 func (*CloseSessionRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{21}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *CloseSessionRequest) GetHeader() *RequestHeader {
@@ -2144,7 +2271,7 @@ type CloseSessionResponse struct {
 
 func (x *CloseSessionResponse) Reset() {
 	*x = CloseSessionResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[22]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2156,7 +2283,7 @@ func (x *CloseSessionResponse) String() string {
 func (*CloseSessionResponse) ProtoMessage() {}
 
 func (x *CloseSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[22]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2169,7 +2296,7 @@ func (x *CloseSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSessionResponse.ProtoReflect.Descriptor instead.
 func (*CloseSessionResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{22}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *CloseSessionResponse) GetHeader() *ResponseHeader {
@@ -2195,7 +2322,7 @@ type WatchNodesRequest struct {
 
 func (x *WatchNodesRequest) Reset() {
 	*x = WatchNodesRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[23]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2207,7 +2334,7 @@ func (x *WatchNodesRequest) String() string {
 func (*WatchNodesRequest) ProtoMessage() {}
 
 func (x *WatchNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[23]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2220,7 +2347,7 @@ func (x *WatchNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchNodesRequest.ProtoReflect.Descriptor instead.
 func (*WatchNodesRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{23}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *WatchNodesRequest) GetHeader() *RequestHeader {
@@ -2265,7 +2392,7 @@ type WatchNodesResponse struct {
 
 func (x *WatchNodesResponse) Reset() {
 	*x = WatchNodesResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[24]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2277,7 +2404,7 @@ func (x *WatchNodesResponse) String() string {
 func (*WatchNodesResponse) ProtoMessage() {}
 
 func (x *WatchNodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[24]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2290,7 +2417,7 @@ func (x *WatchNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchNodesResponse.ProtoReflect.Descriptor instead.
 func (*WatchNodesResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{24}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *WatchNodesResponse) GetHeader() *ResponseHeader {
@@ -2329,7 +2456,7 @@ type NodeEvent struct {
 
 func (x *NodeEvent) Reset() {
 	*x = NodeEvent{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[25]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2341,7 +2468,7 @@ func (x *NodeEvent) String() string {
 func (*NodeEvent) ProtoMessage() {}
 
 func (x *NodeEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[25]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2354,7 +2481,7 @@ func (x *NodeEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeEvent.ProtoReflect.Descriptor instead.
 func (*NodeEvent) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{25}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *NodeEvent) GetRevision() uint64 {
@@ -2429,7 +2556,7 @@ type ClusterConfig struct {
 
 func (x *ClusterConfig) Reset() {
 	*x = ClusterConfig{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[26]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2441,7 +2568,7 @@ func (x *ClusterConfig) String() string {
 func (*ClusterConfig) ProtoMessage() {}
 
 func (x *ClusterConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[26]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2454,7 +2581,7 @@ func (x *ClusterConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterConfig.ProtoReflect.Descriptor instead.
 func (*ClusterConfig) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{26}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ClusterConfig) GetMaintenance() *MaintenanceMode {
@@ -2504,7 +2631,7 @@ type MaintenanceMode struct {
 
 func (x *MaintenanceMode) Reset() {
 	*x = MaintenanceMode{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[27]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2516,7 +2643,7 @@ func (x *MaintenanceMode) String() string {
 func (*MaintenanceMode) ProtoMessage() {}
 
 func (x *MaintenanceMode) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[27]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2529,7 +2656,7 @@ func (x *MaintenanceMode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MaintenanceMode.ProtoReflect.Descriptor instead.
 func (*MaintenanceMode) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{27}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *MaintenanceMode) GetReason() string {
@@ -2555,7 +2682,7 @@ type GetConfigRequest struct {
 
 func (x *GetConfigRequest) Reset() {
 	*x = GetConfigRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[28]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2567,7 +2694,7 @@ func (x *GetConfigRequest) String() string {
 func (*GetConfigRequest) ProtoMessage() {}
 
 func (x *GetConfigRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[28]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2580,7 +2707,7 @@ func (x *GetConfigRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConfigRequest.ProtoReflect.Descriptor instead.
 func (*GetConfigRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{28}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *GetConfigRequest) GetHeader() *RequestHeader {
@@ -2602,7 +2729,7 @@ type GetConfigResponse struct {
 
 func (x *GetConfigResponse) Reset() {
 	*x = GetConfigResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[29]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2614,7 +2741,7 @@ func (x *GetConfigResponse) String() string {
 func (*GetConfigResponse) ProtoMessage() {}
 
 func (x *GetConfigResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[29]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2627,7 +2754,7 @@ func (x *GetConfigResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConfigResponse.ProtoReflect.Descriptor instead.
 func (*GetConfigResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{29}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *GetConfigResponse) GetHeader() *ResponseHeader {
@@ -2666,7 +2793,7 @@ type FailoverStatus struct {
 
 func (x *FailoverStatus) Reset() {
 	*x = FailoverStatus{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[30]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2678,7 +2805,7 @@ func (x *FailoverStatus) String() string {
 func (*FailoverStatus) ProtoMessage() {}
 
 func (x *FailoverStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[30]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2691,7 +2818,7 @@ func (x *FailoverStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailoverStatus.ProtoReflect.Descriptor instead.
 func (*FailoverStatus) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{30}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *FailoverStatus) GetPaused() string {
@@ -2732,7 +2859,7 @@ type ConfigureRequest struct {
 
 func (x *ConfigureRequest) Reset() {
 	*x = ConfigureRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[31]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2744,7 +2871,7 @@ func (x *ConfigureRequest) String() string {
 func (*ConfigureRequest) ProtoMessage() {}
 
 func (x *ConfigureRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[31]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2757,7 +2884,7 @@ func (x *ConfigureRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureRequest.ProtoReflect.Descriptor instead.
 func (*ConfigureRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{31}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ConfigureRequest) GetHeader() *RequestHeader {
@@ -2867,7 +2994,7 @@ type EndMaintenance struct {
 
 func (x *EndMaintenance) Reset() {
 	*x = EndMaintenance{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[32]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2879,7 +3006,7 @@ func (x *EndMaintenance) String() string {
 func (*EndMaintenance) ProtoMessage() {}
 
 func (x *EndMaintenance) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[32]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2892,7 +3019,7 @@ func (x *EndMaintenance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndMaintenance.ProtoReflect.Descriptor instead.
 func (*EndMaintenance) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{32}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{33}
 }
 
 type ConfigureResponse struct {
@@ -2905,7 +3032,7 @@ type ConfigureResponse struct {
 
 func (x *ConfigureResponse) Reset() {
 	*x = ConfigureResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[33]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2917,7 +3044,7 @@ func (x *ConfigureResponse) String() string {
 func (*ConfigureResponse) ProtoMessage() {}
 
 func (x *ConfigureResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[33]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2930,7 +3057,7 @@ func (x *ConfigureResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureResponse.ProtoReflect.Descriptor instead.
 func (*ConfigureResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{33}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ConfigureResponse) GetHeader() *ResponseHeader {
@@ -2960,7 +3087,7 @@ type ListGroupsRequest struct {
 
 func (x *ListGroupsRequest) Reset() {
 	*x = ListGroupsRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[34]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2972,7 +3099,7 @@ func (x *ListGroupsRequest) String() string {
 func (*ListGroupsRequest) ProtoMessage() {}
 
 func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[34]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2985,7 +3112,7 @@ func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsRequest.ProtoReflect.Descriptor instead.
 func (*ListGroupsRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{34}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ListGroupsRequest) GetHeader() *RequestHeader {
@@ -3023,7 +3150,7 @@ type ListGroupsResponse struct {
 
 func (x *ListGroupsResponse) Reset() {
 	*x = ListGroupsResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[35]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3035,7 +3162,7 @@ func (x *ListGroupsResponse) String() string {
 func (*ListGroupsResponse) ProtoMessage() {}
 
 func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[35]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3048,7 +3175,7 @@ func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsResponse.ProtoReflect.Descriptor instead.
 func (*ListGroupsResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{35}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ListGroupsResponse) GetHeader() *ResponseHeader {
@@ -3091,7 +3218,7 @@ type GroupInfo struct {
 
 func (x *GroupInfo) Reset() {
 	*x = GroupInfo{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[36]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3103,7 +3230,7 @@ func (x *GroupInfo) String() string {
 func (*GroupInfo) ProtoMessage() {}
 
 func (x *GroupInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[36]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3116,7 +3243,7 @@ func (x *GroupInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupInfo.ProtoReflect.Descriptor instead.
 func (*GroupInfo) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{36}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *GroupInfo) GetStatus() *GroupStatus {
@@ -3169,7 +3296,7 @@ type ElectGroupWriterRequest struct {
 
 func (x *ElectGroupWriterRequest) Reset() {
 	*x = ElectGroupWriterRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[37]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3181,7 +3308,7 @@ func (x *ElectGroupWriterRequest) String() string {
 func (*ElectGroupWriterRequest) ProtoMessage() {}
 
 func (x *ElectGroupWriterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[37]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3194,7 +3321,7 @@ func (x *ElectGroupWriterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectGroupWriterRequest.ProtoReflect.Descriptor instead.
 func (*ElectGroupWriterRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{37}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ElectGroupWriterRequest) GetHeader() *RequestHeader {
@@ -3235,7 +3362,7 @@ type ElectGroupWriterResponse struct {
 
 func (x *ElectGroupWriterResponse) Reset() {
 	*x = ElectGroupWriterResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[38]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3247,7 +3374,7 @@ func (x *ElectGroupWriterResponse) String() string {
 func (*ElectGroupWriterResponse) ProtoMessage() {}
 
 func (x *ElectGroupWriterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[38]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3260,7 +3387,7 @@ func (x *ElectGroupWriterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectGroupWriterResponse.ProtoReflect.Descriptor instead.
 func (*ElectGroupWriterResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{38}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ElectGroupWriterResponse) GetHeader() *ResponseHeader {
@@ -3303,7 +3430,7 @@ type GetLoadRequest struct {
 
 func (x *GetLoadRequest) Reset() {
 	*x = GetLoadRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[39]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3315,7 +3442,7 @@ func (x *GetLoadRequest) String() string {
 func (*GetLoadRequest) ProtoMessage() {}
 
 func (x *GetLoadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[39]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3328,7 +3455,7 @@ func (x *GetLoadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLoadRequest.ProtoReflect.Descriptor instead.
 func (*GetLoadRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{39}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *GetLoadRequest) GetHeader() *RequestHeader {
@@ -3441,7 +3568,7 @@ type GetLoadResponse struct {
 
 func (x *GetLoadResponse) Reset() {
 	*x = GetLoadResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[40]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3453,7 +3580,7 @@ func (x *GetLoadResponse) String() string {
 func (*GetLoadResponse) ProtoMessage() {}
 
 func (x *GetLoadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[40]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3466,7 +3593,7 @@ func (x *GetLoadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLoadResponse.ProtoReflect.Descriptor instead.
 func (*GetLoadResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{40}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *GetLoadResponse) GetHeader() *ResponseHeader {
@@ -3538,7 +3665,7 @@ type LoadRate struct {
 
 func (x *LoadRate) Reset() {
 	*x = LoadRate{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[41]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3550,7 +3677,7 @@ func (x *LoadRate) String() string {
 func (*LoadRate) ProtoMessage() {}
 
 func (x *LoadRate) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[41]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3563,7 +3690,7 @@ func (x *LoadRate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadRate.ProtoReflect.Descriptor instead.
 func (*LoadRate) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{41}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *LoadRate) GetRcusPerSecond() float64 {
@@ -3597,7 +3724,7 @@ type LoadInterval struct {
 
 func (x *LoadInterval) Reset() {
 	*x = LoadInterval{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[42]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3609,7 +3736,7 @@ func (x *LoadInterval) String() string {
 func (*LoadInterval) ProtoMessage() {}
 
 func (x *LoadInterval) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[42]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3622,7 +3749,7 @@ func (x *LoadInterval) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadInterval.ProtoReflect.Descriptor instead.
 func (*LoadInterval) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{42}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *LoadInterval) GetStartMs() int64 {
@@ -3672,7 +3799,7 @@ type LoadForecast struct {
 
 func (x *LoadForecast) Reset() {
 	*x = LoadForecast{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[43]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3684,7 +3811,7 @@ func (x *LoadForecast) String() string {
 func (*LoadForecast) ProtoMessage() {}
 
 func (x *LoadForecast) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[43]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3697,7 +3824,7 @@ func (x *LoadForecast) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadForecast.ProtoReflect.Descriptor instead.
 func (*LoadForecast) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{43}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *LoadForecast) GetAheadMs() uint64 {
@@ -3741,7 +3868,7 @@ type ListLoadsRequest struct {
 
 func (x *ListLoadsRequest) Reset() {
 	*x = ListLoadsRequest{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[44]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3753,7 +3880,7 @@ func (x *ListLoadsRequest) String() string {
 func (*ListLoadsRequest) ProtoMessage() {}
 
 func (x *ListLoadsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[44]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3766,7 +3893,7 @@ func (x *ListLoadsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLoadsRequest.ProtoReflect.Descriptor instead.
 func (*ListLoadsRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{44}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ListLoadsRequest) GetHeader() *RequestHeader {
@@ -3804,7 +3931,7 @@ type ListLoadsResponse struct {
 
 func (x *ListLoadsResponse) Reset() {
 	*x = ListLoadsResponse{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[45]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3816,7 +3943,7 @@ func (x *ListLoadsResponse) String() string {
 func (*ListLoadsResponse) ProtoMessage() {}
 
 func (x *ListLoadsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[45]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3829,7 +3956,7 @@ func (x *ListLoadsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLoadsResponse.ProtoReflect.Descriptor instead.
 func (*ListLoadsResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{45}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ListLoadsResponse) GetHeader() *ResponseHeader {
@@ -3874,7 +4001,7 @@ type RegionLoads struct {
 
 func (x *RegionLoads) Reset() {
 	*x = RegionLoads{}
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[46]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3886,7 +4013,7 @@ func (x *RegionLoads) String() string {
 func (*RegionLoads) ProtoMessage() {}
 
 func (x *RegionLoads) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_v1_cluster_proto_msgTypes[46]
+	mi := &file_metasrv_v1_cluster_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3899,7 +4026,7 @@ func (x *RegionLoads) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegionLoads.ProtoReflect.Descriptor instead.
 func (*RegionLoads) Descriptor() ([]byte, []int) {
-	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{46}
+	return file_metasrv_v1_cluster_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *RegionLoads) GetRegionId() uint64 {
@@ -3951,7 +4078,7 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\x18metasrv/v1/cluster.proto\x12\n" +
 	"metasrv.v1\x1a\x17metasrv/v1/header.proto\x1a\x1ametasrv/v1/heartbeat.proto\x1a\x1ametasrv/v1/procedure.proto\x1a\x16metasrv/v1/table.proto\"B\n" +
 	"\rStatusRequest\x121\n" +
-	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\"\x9b\a\n" +
+	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\"\xd5\a\n" +
 	"\x0eStatusResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x12*\n" +
 	"\x06member\x18\x02 \x01(\v2\x12.metasrv.v1.MemberR\x06member\x12*\n" +
@@ -3980,8 +4107,20 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\x0forphaned_tables\x18& \x01(\x04R\x0eorphanedTables\x12/\n" +
 	"\bproblems\x18' \x03(\v2\x13.metasrv.v1.ProblemR\bproblems\x12\x18\n" +
 	"\aprocess\x18( \x01(\x06R\aprocess\x12,\n" +
-	"\x0fleader_priority\x18) \x01(\rH\x00R\x0eleaderPriority\x88\x01\x01B\x12\n" +
-	"\x10_leader_priority\"I\n" +
+	"\x0fleader_priority\x18) \x01(\rH\x00R\x0eleaderPriority\x88\x01\x01\x128\n" +
+	"\bsecurity\x18* \x01(\v2\x1c.metasrv.v1.SecuritySettingsR\bsecurityB\x12\n" +
+	"\x10_leader_priority\"\xf5\x02\n" +
+	"\x10SecuritySettings\x12\x12\n" +
+	"\x04auth\x18\x01 \x01(\bR\x04auth\x12\x10\n" +
+	"\x03tls\x18\x02 \x01(\bR\x03tls\x12/\n" +
+	"\x13client_certificates\x18\x03 \x01(\bR\x12clientCertificates\x126\n" +
+	"\x14revoked_certificates\x18\x04 \x01(\x04H\x00R\x13revokedCertificates\x88\x01\x01\x12\x19\n" +
+	"\bpeer_tls\x18\x05 \x01(\bR\apeerTls\x12+\n" +
+	"\x11peer_certificates\x18\x06 \x01(\bR\x10peerCertificates\x12#\n" +
+	"\rpeer_identity\x18\a \x01(\bR\fpeerIdentity\x12'\n" +
+	"\x0fallow_plaintext\x18\b \x01(\bR\x0eallowPlaintext\x12#\n" +
+	"\rauth_required\x18\t \x01(\bR\fauthRequiredB\x17\n" +
+	"\x15_revoked_certificates\"I\n" +
 	"\aProblem\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x16\n" +
 	"\x06member\x18\x02 \x01(\tR\x06member\x12\x12\n" +
@@ -4301,215 +4440,217 @@ func file_metasrv_v1_cluster_proto_rawDescGZIP() []byte {
 }
 
 var file_metasrv_v1_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_metasrv_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 47)
+var file_metasrv_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 48)
 var file_metasrv_v1_cluster_proto_goTypes = []any{
 	(NodeState)(0),                   // 0: metasrv.v1.NodeState
 	(NodeDrain)(0),                   // 1: metasrv.v1.NodeDrain
 	(RegionStep)(0),                  // 2: metasrv.v1.RegionStep
 	(*StatusRequest)(nil),            // 3: metasrv.v1.StatusRequest
 	(*StatusResponse)(nil),           // 4: metasrv.v1.StatusResponse
-	(*Problem)(nil),                  // 5: metasrv.v1.Problem
-	(*ListMembersRequest)(nil),       // 6: metasrv.v1.ListMembersRequest
-	(*ListMembersResponse)(nil),      // 7: metasrv.v1.ListMembersResponse
-	(*Node)(nil),                     // 8: metasrv.v1.Node
-	(*ListNodesRequest)(nil),         // 9: metasrv.v1.ListNodesRequest
-	(*ListNodesResponse)(nil),        // 10: metasrv.v1.ListNodesResponse
-	(*GetNodeRequest)(nil),           // 11: metasrv.v1.GetNodeRequest
-	(*GetNodeResponse)(nil),          // 12: metasrv.v1.GetNodeResponse
-	(*Replica)(nil),                  // 13: metasrv.v1.Replica
-	(*RegionInfo)(nil),               // 14: metasrv.v1.RegionInfo
-	(*ListRegionsRequest)(nil),       // 15: metasrv.v1.ListRegionsRequest
-	(*ListRegionsResponse)(nil),      // 16: metasrv.v1.ListRegionsResponse
-	(*GetRegionRequest)(nil),         // 17: metasrv.v1.GetRegionRequest
-	(*GetRegionResponse)(nil),        // 18: metasrv.v1.GetRegionResponse
-	(*StatsRequest)(nil),             // 19: metasrv.v1.StatsRequest
-	(*StatsResponse)(nil),            // 20: metasrv.v1.StatsResponse
-	(*RegionRemedy)(nil),             // 21: metasrv.v1.RegionRemedy
-	(*OpenSessionRequest)(nil),       // 22: metasrv.v1.OpenSessionRequest
-	(*OpenSessionResponse)(nil),      // 23: metasrv.v1.OpenSessionResponse
-	(*CloseSessionRequest)(nil),      // 24: metasrv.v1.CloseSessionRequest
-	(*CloseSessionResponse)(nil),     // 25: metasrv.v1.CloseSessionResponse
-	(*WatchNodesRequest)(nil),        // 26: metasrv.v1.WatchNodesRequest
-	(*WatchNodesResponse)(nil),       // 27: metasrv.v1.WatchNodesResponse
-	(*NodeEvent)(nil),                // 28: metasrv.v1.NodeEvent
-	(*ClusterConfig)(nil),            // 29: metasrv.v1.ClusterConfig
-	(*MaintenanceMode)(nil),          // 30: metasrv.v1.MaintenanceMode
-	(*GetConfigRequest)(nil),         // 31: metasrv.v1.GetConfigRequest
-	(*GetConfigResponse)(nil),        // 32: metasrv.v1.GetConfigResponse
-	(*FailoverStatus)(nil),           // 33: metasrv.v1.FailoverStatus
-	(*ConfigureRequest)(nil),         // 34: metasrv.v1.ConfigureRequest
-	(*EndMaintenance)(nil),           // 35: metasrv.v1.EndMaintenance
-	(*ConfigureResponse)(nil),        // 36: metasrv.v1.ConfigureResponse
-	(*ListGroupsRequest)(nil),        // 37: metasrv.v1.ListGroupsRequest
-	(*ListGroupsResponse)(nil),       // 38: metasrv.v1.ListGroupsResponse
-	(*GroupInfo)(nil),                // 39: metasrv.v1.GroupInfo
-	(*ElectGroupWriterRequest)(nil),  // 40: metasrv.v1.ElectGroupWriterRequest
-	(*ElectGroupWriterResponse)(nil), // 41: metasrv.v1.ElectGroupWriterResponse
-	(*GetLoadRequest)(nil),           // 42: metasrv.v1.GetLoadRequest
-	(*GetLoadResponse)(nil),          // 43: metasrv.v1.GetLoadResponse
-	(*LoadRate)(nil),                 // 44: metasrv.v1.LoadRate
-	(*LoadInterval)(nil),             // 45: metasrv.v1.LoadInterval
-	(*LoadForecast)(nil),             // 46: metasrv.v1.LoadForecast
-	(*ListLoadsRequest)(nil),         // 47: metasrv.v1.ListLoadsRequest
-	(*ListLoadsResponse)(nil),        // 48: metasrv.v1.ListLoadsResponse
-	(*RegionLoads)(nil),              // 49: metasrv.v1.RegionLoads
-	(*RequestHeader)(nil),            // 50: metasrv.v1.RequestHeader
-	(*ResponseHeader)(nil),           // 51: metasrv.v1.ResponseHeader
-	(*Member)(nil),                   // 52: metasrv.v1.Member
-	(*Peer)(nil),                     // 53: metasrv.v1.Peer
-	(*NodeInfo)(nil),                 // 54: metasrv.v1.NodeInfo
-	(*NodeStat)(nil),                 // 55: metasrv.v1.NodeStat
-	(*ReplicaStat)(nil),              // 56: metasrv.v1.ReplicaStat
-	(NodeRole)(0),                    // 57: metasrv.v1.NodeRole
-	(ReplicaRole)(0),                 // 58: metasrv.v1.ReplicaRole
-	(*RegionStat)(nil),               // 59: metasrv.v1.RegionStat
-	(*TableName)(nil),                // 60: metasrv.v1.TableName
-	(TableState)(0),                  // 61: metasrv.v1.TableState
-	(*Procedure)(nil),                // 62: metasrv.v1.Procedure
-	(*GroupStatus)(nil),              // 63: metasrv.v1.GroupStatus
-	(*StartProcedureRequest)(nil),    // 64: metasrv.v1.StartProcedureRequest
-	(*ListProceduresRequest)(nil),    // 65: metasrv.v1.ListProceduresRequest
-	(*GetProcedureRequest)(nil),      // 66: metasrv.v1.GetProcedureRequest
-	(*CancelProcedureRequest)(nil),   // 67: metasrv.v1.CancelProcedureRequest
-	(*UndrainNodeRequest)(nil),       // 68: metasrv.v1.UndrainNodeRequest
-	(*StartProcedureResponse)(nil),   // 69: metasrv.v1.StartProcedureResponse
-	(*ListProceduresResponse)(nil),   // 70: metasrv.v1.ListProceduresResponse
-	(*GetProcedureResponse)(nil),     // 71: metasrv.v1.GetProcedureResponse
-	(*CancelProcedureResponse)(nil),  // 72: metasrv.v1.CancelProcedureResponse
-	(*UndrainNodeResponse)(nil),      // 73: metasrv.v1.UndrainNodeResponse
+	(*SecuritySettings)(nil),         // 5: metasrv.v1.SecuritySettings
+	(*Problem)(nil),                  // 6: metasrv.v1.Problem
+	(*ListMembersRequest)(nil),       // 7: metasrv.v1.ListMembersRequest
+	(*ListMembersResponse)(nil),      // 8: metasrv.v1.ListMembersResponse
+	(*Node)(nil),                     // 9: metasrv.v1.Node
+	(*ListNodesRequest)(nil),         // 10: metasrv.v1.ListNodesRequest
+	(*ListNodesResponse)(nil),        // 11: metasrv.v1.ListNodesResponse
+	(*GetNodeRequest)(nil),           // 12: metasrv.v1.GetNodeRequest
+	(*GetNodeResponse)(nil),          // 13: metasrv.v1.GetNodeResponse
+	(*Replica)(nil),                  // 14: metasrv.v1.Replica
+	(*RegionInfo)(nil),               // 15: metasrv.v1.RegionInfo
+	(*ListRegionsRequest)(nil),       // 16: metasrv.v1.ListRegionsRequest
+	(*ListRegionsResponse)(nil),      // 17: metasrv.v1.ListRegionsResponse
+	(*GetRegionRequest)(nil),         // 18: metasrv.v1.GetRegionRequest
+	(*GetRegionResponse)(nil),        // 19: metasrv.v1.GetRegionResponse
+	(*StatsRequest)(nil),             // 20: metasrv.v1.StatsRequest
+	(*StatsResponse)(nil),            // 21: metasrv.v1.StatsResponse
+	(*RegionRemedy)(nil),             // 22: metasrv.v1.RegionRemedy
+	(*OpenSessionRequest)(nil),       // 23: metasrv.v1.OpenSessionRequest
+	(*OpenSessionResponse)(nil),      // 24: metasrv.v1.OpenSessionResponse
+	(*CloseSessionRequest)(nil),      // 25: metasrv.v1.CloseSessionRequest
+	(*CloseSessionResponse)(nil),     // 26: metasrv.v1.CloseSessionResponse
+	(*WatchNodesRequest)(nil),        // 27: metasrv.v1.WatchNodesRequest
+	(*WatchNodesResponse)(nil),       // 28: metasrv.v1.WatchNodesResponse
+	(*NodeEvent)(nil),                // 29: metasrv.v1.NodeEvent
+	(*ClusterConfig)(nil),            // 30: metasrv.v1.ClusterConfig
+	(*MaintenanceMode)(nil),          // 31: metasrv.v1.MaintenanceMode
+	(*GetConfigRequest)(nil),         // 32: metasrv.v1.GetConfigRequest
+	(*GetConfigResponse)(nil),        // 33: metasrv.v1.GetConfigResponse
+	(*FailoverStatus)(nil),           // 34: metasrv.v1.FailoverStatus
+	(*ConfigureRequest)(nil),         // 35: metasrv.v1.ConfigureRequest
+	(*EndMaintenance)(nil),           // 36: metasrv.v1.EndMaintenance
+	(*ConfigureResponse)(nil),        // 37: metasrv.v1.ConfigureResponse
+	(*ListGroupsRequest)(nil),        // 38: metasrv.v1.ListGroupsRequest
+	(*ListGroupsResponse)(nil),       // 39: metasrv.v1.ListGroupsResponse
+	(*GroupInfo)(nil),                // 40: metasrv.v1.GroupInfo
+	(*ElectGroupWriterRequest)(nil),  // 41: metasrv.v1.ElectGroupWriterRequest
+	(*ElectGroupWriterResponse)(nil), // 42: metasrv.v1.ElectGroupWriterResponse
+	(*GetLoadRequest)(nil),           // 43: metasrv.v1.GetLoadRequest
+	(*GetLoadResponse)(nil),          // 44: metasrv.v1.GetLoadResponse
+	(*LoadRate)(nil),                 // 45: metasrv.v1.LoadRate
+	(*LoadInterval)(nil),             // 46: metasrv.v1.LoadInterval
+	(*LoadForecast)(nil),             // 47: metasrv.v1.LoadForecast
+	(*ListLoadsRequest)(nil),         // 48: metasrv.v1.ListLoadsRequest
+	(*ListLoadsResponse)(nil),        // 49: metasrv.v1.ListLoadsResponse
+	(*RegionLoads)(nil),              // 50: metasrv.v1.RegionLoads
+	(*RequestHeader)(nil),            // 51: metasrv.v1.RequestHeader
+	(*ResponseHeader)(nil),           // 52: metasrv.v1.ResponseHeader
+	(*Member)(nil),                   // 53: metasrv.v1.Member
+	(*Peer)(nil),                     // 54: metasrv.v1.Peer
+	(*NodeInfo)(nil),                 // 55: metasrv.v1.NodeInfo
+	(*NodeStat)(nil),                 // 56: metasrv.v1.NodeStat
+	(*ReplicaStat)(nil),              // 57: metasrv.v1.ReplicaStat
+	(NodeRole)(0),                    // 58: metasrv.v1.NodeRole
+	(ReplicaRole)(0),                 // 59: metasrv.v1.ReplicaRole
+	(*RegionStat)(nil),               // 60: metasrv.v1.RegionStat
+	(*TableName)(nil),                // 61: metasrv.v1.TableName
+	(TableState)(0),                  // 62: metasrv.v1.TableState
+	(*Procedure)(nil),                // 63: metasrv.v1.Procedure
+	(*GroupStatus)(nil),              // 64: metasrv.v1.GroupStatus
+	(*StartProcedureRequest)(nil),    // 65: metasrv.v1.StartProcedureRequest
+	(*ListProceduresRequest)(nil),    // 66: metasrv.v1.ListProceduresRequest
+	(*GetProcedureRequest)(nil),      // 67: metasrv.v1.GetProcedureRequest
+	(*CancelProcedureRequest)(nil),   // 68: metasrv.v1.CancelProcedureRequest
+	(*UndrainNodeRequest)(nil),       // 69: metasrv.v1.UndrainNodeRequest
+	(*StartProcedureResponse)(nil),   // 70: metasrv.v1.StartProcedureResponse
+	(*ListProceduresResponse)(nil),   // 71: metasrv.v1.ListProceduresResponse
+	(*GetProcedureResponse)(nil),     // 72: metasrv.v1.GetProcedureResponse
+	(*CancelProcedureResponse)(nil),  // 73: metasrv.v1.CancelProcedureResponse
+	(*UndrainNodeResponse)(nil),      // 74: metasrv.v1.UndrainNodeResponse
 }
 var file_metasrv_v1_cluster_proto_depIdxs = []int32{
-	50,  // 0: metasrv.v1.StatusRequest.header:type_name -> metasrv.v1.RequestHeader
-	51,  // 1: metasrv.v1.StatusResponse.header:type_name -> metasrv.v1.ResponseHeader
-	52,  // 2: metasrv.v1.StatusResponse.member:type_name -> metasrv.v1.Member
-	52,  // 3: metasrv.v1.StatusResponse.leader:type_name -> metasrv.v1.Member
-	5,   // 4: metasrv.v1.StatusResponse.problems:type_name -> metasrv.v1.Problem
-	50,  // 5: metasrv.v1.ListMembersRequest.header:type_name -> metasrv.v1.RequestHeader
-	51,  // 6: metasrv.v1.ListMembersResponse.header:type_name -> metasrv.v1.ResponseHeader
-	52,  // 7: metasrv.v1.ListMembersResponse.members:type_name -> metasrv.v1.Member
-	53,  // 8: metasrv.v1.Node.peer:type_name -> metasrv.v1.Peer
-	54,  // 9: metasrv.v1.Node.info:type_name -> metasrv.v1.NodeInfo
-	0,   // 10: metasrv.v1.Node.state:type_name -> metasrv.v1.NodeState
-	55,  // 11: metasrv.v1.Node.stat:type_name -> metasrv.v1.NodeStat
-	1,   // 12: metasrv.v1.Node.drain:type_name -> metasrv.v1.NodeDrain
-	56,  // 13: metasrv.v1.Node.replica_stats:type_name -> metasrv.v1.ReplicaStat
-	50,  // 14: metasrv.v1.ListNodesRequest.header:type_name -> metasrv.v1.RequestHeader
-	57,  // 15: metasrv.v1.ListNodesRequest.role:type_name -> metasrv.v1.NodeRole
-	51,  // 16: metasrv.v1.ListNodesResponse.header:type_name -> metasrv.v1.ResponseHeader
-	8,   // 17: metasrv.v1.ListNodesResponse.nodes:type_name -> metasrv.v1.Node
-	50,  // 18: metasrv.v1.GetNodeRequest.header:type_name -> metasrv.v1.RequestHeader
-	51,  // 19: metasrv.v1.GetNodeResponse.header:type_name -> metasrv.v1.ResponseHeader
-	8,   // 20: metasrv.v1.GetNodeResponse.node:type_name -> metasrv.v1.Node
-	53,  // 21: metasrv.v1.Replica.peer:type_name -> metasrv.v1.Peer
-	58,  // 22: metasrv.v1.Replica.role:type_name -> metasrv.v1.ReplicaRole
-	59,  // 23: metasrv.v1.Replica.stat:type_name -> metasrv.v1.RegionStat
-	60,  // 24: metasrv.v1.RegionInfo.table_name:type_name -> metasrv.v1.TableName
-	61,  // 25: metasrv.v1.RegionInfo.table_state:type_name -> metasrv.v1.TableState
-	13,  // 26: metasrv.v1.RegionInfo.replicas:type_name -> metasrv.v1.Replica
-	50,  // 27: metasrv.v1.ListRegionsRequest.header:type_name -> metasrv.v1.RequestHeader
-	60,  // 28: metasrv.v1.ListRegionsRequest.table_name:type_name -> metasrv.v1.TableName
-	51,  // 29: metasrv.v1.ListRegionsResponse.header:type_name -> metasrv.v1.ResponseHeader
-	14,  // 30: metasrv.v1.ListRegionsResponse.regions:type_name -> metasrv.v1.RegionInfo
-	50,  // 31: metasrv.v1.GetRegionRequest.header:type_name -> metasrv.v1.RequestHeader
-	51,  // 32: metasrv.v1.GetRegionResponse.header:type_name -> metasrv.v1.ResponseHeader
-	14,  // 33: metasrv.v1.GetRegionResponse.region:type_name -> metasrv.v1.RegionInfo
-	62,  // 34: metasrv.v1.GetRegionResponse.procedure:type_name -> metasrv.v1.Procedure
-	50,  // 35: metasrv.v1.StatsRequest.header:type_name -> metasrv.v1.RequestHeader
-	51,  // 36: metasrv.v1.StatsResponse.header:type_name -> metasrv.v1.ResponseHeader
-	21,  // 37: metasrv.v1.StatsResponse.lost_remedy:type_name -> metasrv.v1.RegionRemedy
-	21,  // 38: metasrv.v1.StatsResponse.unserved_remedy:type_name -> metasrv.v1.RegionRemedy
-	21,  // 39: metasrv.v1.StatsResponse.short_remedy:type_name -> metasrv.v1.RegionRemedy
-	2,   // 40: metasrv.v1.RegionRemedy.step:type_name -> metasrv.v1.RegionStep
-	50,  // 41: metasrv.v1.OpenSessionRequest.header:type_name -> metasrv.v1.RequestHeader
-	51,  // 42: metasrv.v1.OpenSessionResponse.header:type_name -> metasrv.v1.ResponseHeader
-	50,  // 43: metasrv.v1.CloseSessionRequest.header:type_name -> metasrv.v1.RequestHeader
-	51,  // 44: metasrv.v1.CloseSessionResponse.header:type_name -> metasrv.v1.ResponseHeader
-	50,  // 45: metasrv.v1.WatchNodesRequest.header:type_name -> metasrv.v1.RequestHeader
-	57,  // 46: metasrv.v1.WatchNodesRequest.role:type_name -> metasrv.v1.NodeRole
-	51,  // 47: metasrv.v1.WatchNodesResponse.header:type_name -> metasrv.v1.ResponseHeader
-	28,  // 48: metasrv.v1.WatchNodesResponse.events:type_name -> metasrv.v1.NodeEvent
-	8,   // 49: metasrv.v1.NodeEvent.registered:type_name -> metasrv.v1.Node
-	8,   // 50: metasrv.v1.NodeEvent.removed:type_name -> metasrv.v1.Node
-	30,  // 51: metasrv.v1.ClusterConfig.maintenance:type_name -> metasrv.v1.MaintenanceMode
-	50,  // 52: metasrv.v1.GetConfigRequest.header:type_name -> metasrv.v1.RequestHeader
-	51,  // 53: metasrv.v1.GetConfigResponse.header:type_name -> metasrv.v1.ResponseHeader
-	29,  // 54: metasrv.v1.GetConfigResponse.config:type_name -> metasrv.v1.ClusterConfig
-	33,  // 55: metasrv.v1.GetConfigResponse.failover:type_name -> metasrv.v1.FailoverStatus
-	50,  // 56: metasrv.v1.ConfigureRequest.header:type_name -> metasrv.v1.RequestHeader
-	30,  // 57: metasrv.v1.ConfigureRequest.begin_maintenance:type_name -> metasrv.v1.MaintenanceMode
-	35,  // 58: metasrv.v1.ConfigureRequest.end_maintenance:type_name -> metasrv.v1.EndMaintenance
-	51,  // 59: metasrv.v1.ConfigureResponse.header:type_name -> metasrv.v1.ResponseHeader
-	29,  // 60: metasrv.v1.ConfigureResponse.config:type_name -> metasrv.v1.ClusterConfig
-	50,  // 61: metasrv.v1.ListGroupsRequest.header:type_name -> metasrv.v1.RequestHeader
-	51,  // 62: metasrv.v1.ListGroupsResponse.header:type_name -> metasrv.v1.ResponseHeader
-	39,  // 63: metasrv.v1.ListGroupsResponse.groups:type_name -> metasrv.v1.GroupInfo
-	63,  // 64: metasrv.v1.GroupInfo.status:type_name -> metasrv.v1.GroupStatus
-	53,  // 65: metasrv.v1.GroupInfo.successor:type_name -> metasrv.v1.Peer
-	50,  // 66: metasrv.v1.ElectGroupWriterRequest.header:type_name -> metasrv.v1.RequestHeader
-	51,  // 67: metasrv.v1.ElectGroupWriterResponse.header:type_name -> metasrv.v1.ResponseHeader
-	39,  // 68: metasrv.v1.ElectGroupWriterResponse.group:type_name -> metasrv.v1.GroupInfo
-	50,  // 69: metasrv.v1.GetLoadRequest.header:type_name -> metasrv.v1.RequestHeader
-	60,  // 70: metasrv.v1.GetLoadRequest.table_name:type_name -> metasrv.v1.TableName
-	51,  // 71: metasrv.v1.GetLoadResponse.header:type_name -> metasrv.v1.ResponseHeader
-	45,  // 72: metasrv.v1.GetLoadResponse.minutes:type_name -> metasrv.v1.LoadInterval
-	45,  // 73: metasrv.v1.GetLoadResponse.hours:type_name -> metasrv.v1.LoadInterval
-	45,  // 74: metasrv.v1.GetLoadResponse.samples:type_name -> metasrv.v1.LoadInterval
-	44,  // 75: metasrv.v1.GetLoadResponse.present:type_name -> metasrv.v1.LoadRate
-	46,  // 76: metasrv.v1.GetLoadResponse.forecasts:type_name -> metasrv.v1.LoadForecast
-	45,  // 77: metasrv.v1.GetLoadResponse.intervals:type_name -> metasrv.v1.LoadInterval
-	44,  // 78: metasrv.v1.LoadInterval.mean:type_name -> metasrv.v1.LoadRate
-	44,  // 79: metasrv.v1.LoadInterval.peak:type_name -> metasrv.v1.LoadRate
-	44,  // 80: metasrv.v1.LoadForecast.load:type_name -> metasrv.v1.LoadRate
-	50,  // 81: metasrv.v1.ListLoadsRequest.header:type_name -> metasrv.v1.RequestHeader
-	51,  // 82: metasrv.v1.ListLoadsResponse.header:type_name -> metasrv.v1.ResponseHeader
-	49,  // 83: metasrv.v1.ListLoadsResponse.regions:type_name -> metasrv.v1.RegionLoads
-	3,   // 84: metasrv.v1.Cluster.Status:input_type -> metasrv.v1.StatusRequest
-	6,   // 85: metasrv.v1.Cluster.ListMembers:input_type -> metasrv.v1.ListMembersRequest
-	9,   // 86: metasrv.v1.Cluster.ListNodes:input_type -> metasrv.v1.ListNodesRequest
-	11,  // 87: metasrv.v1.Cluster.GetNode:input_type -> metasrv.v1.GetNodeRequest
-	15,  // 88: metasrv.v1.Cluster.ListRegions:input_type -> metasrv.v1.ListRegionsRequest
-	19,  // 89: metasrv.v1.Cluster.Stats:input_type -> metasrv.v1.StatsRequest
-	22,  // 90: metasrv.v1.Cluster.OpenSession:input_type -> metasrv.v1.OpenSessionRequest
-	24,  // 91: metasrv.v1.Cluster.CloseSession:input_type -> metasrv.v1.CloseSessionRequest
-	26,  // 92: metasrv.v1.Cluster.WatchNodes:input_type -> metasrv.v1.WatchNodesRequest
-	17,  // 93: metasrv.v1.Cluster.GetRegion:input_type -> metasrv.v1.GetRegionRequest
-	64,  // 94: metasrv.v1.Cluster.StartProcedure:input_type -> metasrv.v1.StartProcedureRequest
-	65,  // 95: metasrv.v1.Cluster.ListProcedures:input_type -> metasrv.v1.ListProceduresRequest
-	66,  // 96: metasrv.v1.Cluster.GetProcedure:input_type -> metasrv.v1.GetProcedureRequest
-	67,  // 97: metasrv.v1.Cluster.CancelProcedure:input_type -> metasrv.v1.CancelProcedureRequest
-	68,  // 98: metasrv.v1.Cluster.UndrainNode:input_type -> metasrv.v1.UndrainNodeRequest
-	31,  // 99: metasrv.v1.Cluster.GetConfig:input_type -> metasrv.v1.GetConfigRequest
-	34,  // 100: metasrv.v1.Cluster.Configure:input_type -> metasrv.v1.ConfigureRequest
-	37,  // 101: metasrv.v1.Cluster.ListGroups:input_type -> metasrv.v1.ListGroupsRequest
-	40,  // 102: metasrv.v1.Cluster.ElectGroupWriter:input_type -> metasrv.v1.ElectGroupWriterRequest
-	42,  // 103: metasrv.v1.Cluster.GetLoad:input_type -> metasrv.v1.GetLoadRequest
-	47,  // 104: metasrv.v1.Cluster.ListLoads:input_type -> metasrv.v1.ListLoadsRequest
-	4,   // 105: metasrv.v1.Cluster.Status:output_type -> metasrv.v1.StatusResponse
-	7,   // 106: metasrv.v1.Cluster.ListMembers:output_type -> metasrv.v1.ListMembersResponse
-	10,  // 107: metasrv.v1.Cluster.ListNodes:output_type -> metasrv.v1.ListNodesResponse
-	12,  // 108: metasrv.v1.Cluster.GetNode:output_type -> metasrv.v1.GetNodeResponse
-	16,  // 109: metasrv.v1.Cluster.ListRegions:output_type -> metasrv.v1.ListRegionsResponse
-	20,  // 110: metasrv.v1.Cluster.Stats:output_type -> metasrv.v1.StatsResponse
-	23,  // 111: metasrv.v1.Cluster.OpenSession:output_type -> metasrv.v1.OpenSessionResponse
-	25,  // 112: metasrv.v1.Cluster.CloseSession:output_type -> metasrv.v1.CloseSessionResponse
-	27,  // 113: metasrv.v1.Cluster.WatchNodes:output_type -> metasrv.v1.WatchNodesResponse
-	18,  // 114: metasrv.v1.Cluster.GetRegion:output_type -> metasrv.v1.GetRegionResponse
-	69,  // 115: metasrv.v1.Cluster.StartProcedure:output_type -> metasrv.v1.StartProcedureResponse
-	70,  // 116: metasrv.v1.Cluster.ListProcedures:output_type -> metasrv.v1.ListProceduresResponse
-	71,  // 117: metasrv.v1.Cluster.GetProcedure:output_type -> metasrv.v1.GetProcedureResponse
-	72,  // 118: metasrv.v1.Cluster.CancelProcedure:output_type -> metasrv.v1.CancelProcedureResponse
-	73,  // 119: metasrv.v1.Cluster.UndrainNode:output_type -> metasrv.v1.UndrainNodeResponse
-	32,  // 120: metasrv.v1.Cluster.GetConfig:output_type -> metasrv.v1.GetConfigResponse
-	36,  // 121: metasrv.v1.Cluster.Configure:output_type -> metasrv.v1.ConfigureResponse
-	38,  // 122: metasrv.v1.Cluster.ListGroups:output_type -> metasrv.v1.ListGroupsResponse
-	41,  // 123: metasrv.v1.Cluster.ElectGroupWriter:output_type -> metasrv.v1.ElectGroupWriterResponse
-	43,  // 124: metasrv.v1.Cluster.GetLoad:output_type -> metasrv.v1.GetLoadResponse
-	48,  // 125: metasrv.v1.Cluster.ListLoads:output_type -> metasrv.v1.ListLoadsResponse
-	105, // [105:126] is the sub-list for method output_type
-	84,  // [84:105] is the sub-list for method input_type
-	84,  // [84:84] is the sub-list for extension type_name
-	84,  // [84:84] is the sub-list for extension extendee
-	0,   // [0:84] is the sub-list for field type_name
+	51,  // 0: metasrv.v1.StatusRequest.header:type_name -> metasrv.v1.RequestHeader
+	52,  // 1: metasrv.v1.StatusResponse.header:type_name -> metasrv.v1.ResponseHeader
+	53,  // 2: metasrv.v1.StatusResponse.member:type_name -> metasrv.v1.Member
+	53,  // 3: metasrv.v1.StatusResponse.leader:type_name -> metasrv.v1.Member
+	6,   // 4: metasrv.v1.StatusResponse.problems:type_name -> metasrv.v1.Problem
+	5,   // 5: metasrv.v1.StatusResponse.security:type_name -> metasrv.v1.SecuritySettings
+	51,  // 6: metasrv.v1.ListMembersRequest.header:type_name -> metasrv.v1.RequestHeader
+	52,  // 7: metasrv.v1.ListMembersResponse.header:type_name -> metasrv.v1.ResponseHeader
+	53,  // 8: metasrv.v1.ListMembersResponse.members:type_name -> metasrv.v1.Member
+	54,  // 9: metasrv.v1.Node.peer:type_name -> metasrv.v1.Peer
+	55,  // 10: metasrv.v1.Node.info:type_name -> metasrv.v1.NodeInfo
+	0,   // 11: metasrv.v1.Node.state:type_name -> metasrv.v1.NodeState
+	56,  // 12: metasrv.v1.Node.stat:type_name -> metasrv.v1.NodeStat
+	1,   // 13: metasrv.v1.Node.drain:type_name -> metasrv.v1.NodeDrain
+	57,  // 14: metasrv.v1.Node.replica_stats:type_name -> metasrv.v1.ReplicaStat
+	51,  // 15: metasrv.v1.ListNodesRequest.header:type_name -> metasrv.v1.RequestHeader
+	58,  // 16: metasrv.v1.ListNodesRequest.role:type_name -> metasrv.v1.NodeRole
+	52,  // 17: metasrv.v1.ListNodesResponse.header:type_name -> metasrv.v1.ResponseHeader
+	9,   // 18: metasrv.v1.ListNodesResponse.nodes:type_name -> metasrv.v1.Node
+	51,  // 19: metasrv.v1.GetNodeRequest.header:type_name -> metasrv.v1.RequestHeader
+	52,  // 20: metasrv.v1.GetNodeResponse.header:type_name -> metasrv.v1.ResponseHeader
+	9,   // 21: metasrv.v1.GetNodeResponse.node:type_name -> metasrv.v1.Node
+	54,  // 22: metasrv.v1.Replica.peer:type_name -> metasrv.v1.Peer
+	59,  // 23: metasrv.v1.Replica.role:type_name -> metasrv.v1.ReplicaRole
+	60,  // 24: metasrv.v1.Replica.stat:type_name -> metasrv.v1.RegionStat
+	61,  // 25: metasrv.v1.RegionInfo.table_name:type_name -> metasrv.v1.TableName
+	62,  // 26: metasrv.v1.RegionInfo.table_state:type_name -> metasrv.v1.TableState
+	14,  // 27: metasrv.v1.RegionInfo.replicas:type_name -> metasrv.v1.Replica
+	51,  // 28: metasrv.v1.ListRegionsRequest.header:type_name -> metasrv.v1.RequestHeader
+	61,  // 29: metasrv.v1.ListRegionsRequest.table_name:type_name -> metasrv.v1.TableName
+	52,  // 30: metasrv.v1.ListRegionsResponse.header:type_name -> metasrv.v1.ResponseHeader
+	15,  // 31: metasrv.v1.ListRegionsResponse.regions:type_name -> metasrv.v1.RegionInfo
+	51,  // 32: metasrv.v1.GetRegionRequest.header:type_name -> metasrv.v1.RequestHeader
+	52,  // 33: metasrv.v1.GetRegionResponse.header:type_name -> metasrv.v1.ResponseHeader
+	15,  // 34: metasrv.v1.GetRegionResponse.region:type_name -> metasrv.v1.RegionInfo
+	63,  // 35: metasrv.v1.GetRegionResponse.procedure:type_name -> metasrv.v1.Procedure
+	51,  // 36: metasrv.v1.StatsRequest.header:type_name -> metasrv.v1.RequestHeader
+	52,  // 37: metasrv.v1.StatsResponse.header:type_name -> metasrv.v1.ResponseHeader
+	22,  // 38: metasrv.v1.StatsResponse.lost_remedy:type_name -> metasrv.v1.RegionRemedy
+	22,  // 39: metasrv.v1.StatsResponse.unserved_remedy:type_name -> metasrv.v1.RegionRemedy
+	22,  // 40: metasrv.v1.StatsResponse.short_remedy:type_name -> metasrv.v1.RegionRemedy
+	2,   // 41: metasrv.v1.RegionRemedy.step:type_name -> metasrv.v1.RegionStep
+	51,  // 42: metasrv.v1.OpenSessionRequest.header:type_name -> metasrv.v1.RequestHeader
+	52,  // 43: metasrv.v1.OpenSessionResponse.header:type_name -> metasrv.v1.ResponseHeader
+	51,  // 44: metasrv.v1.CloseSessionRequest.header:type_name -> metasrv.v1.RequestHeader
+	52,  // 45: metasrv.v1.CloseSessionResponse.header:type_name -> metasrv.v1.ResponseHeader
+	51,  // 46: metasrv.v1.WatchNodesRequest.header:type_name -> metasrv.v1.RequestHeader
+	58,  // 47: metasrv.v1.WatchNodesRequest.role:type_name -> metasrv.v1.NodeRole
+	52,  // 48: metasrv.v1.WatchNodesResponse.header:type_name -> metasrv.v1.ResponseHeader
+	29,  // 49: metasrv.v1.WatchNodesResponse.events:type_name -> metasrv.v1.NodeEvent
+	9,   // 50: metasrv.v1.NodeEvent.registered:type_name -> metasrv.v1.Node
+	9,   // 51: metasrv.v1.NodeEvent.removed:type_name -> metasrv.v1.Node
+	31,  // 52: metasrv.v1.ClusterConfig.maintenance:type_name -> metasrv.v1.MaintenanceMode
+	51,  // 53: metasrv.v1.GetConfigRequest.header:type_name -> metasrv.v1.RequestHeader
+	52,  // 54: metasrv.v1.GetConfigResponse.header:type_name -> metasrv.v1.ResponseHeader
+	30,  // 55: metasrv.v1.GetConfigResponse.config:type_name -> metasrv.v1.ClusterConfig
+	34,  // 56: metasrv.v1.GetConfigResponse.failover:type_name -> metasrv.v1.FailoverStatus
+	51,  // 57: metasrv.v1.ConfigureRequest.header:type_name -> metasrv.v1.RequestHeader
+	31,  // 58: metasrv.v1.ConfigureRequest.begin_maintenance:type_name -> metasrv.v1.MaintenanceMode
+	36,  // 59: metasrv.v1.ConfigureRequest.end_maintenance:type_name -> metasrv.v1.EndMaintenance
+	52,  // 60: metasrv.v1.ConfigureResponse.header:type_name -> metasrv.v1.ResponseHeader
+	30,  // 61: metasrv.v1.ConfigureResponse.config:type_name -> metasrv.v1.ClusterConfig
+	51,  // 62: metasrv.v1.ListGroupsRequest.header:type_name -> metasrv.v1.RequestHeader
+	52,  // 63: metasrv.v1.ListGroupsResponse.header:type_name -> metasrv.v1.ResponseHeader
+	40,  // 64: metasrv.v1.ListGroupsResponse.groups:type_name -> metasrv.v1.GroupInfo
+	64,  // 65: metasrv.v1.GroupInfo.status:type_name -> metasrv.v1.GroupStatus
+	54,  // 66: metasrv.v1.GroupInfo.successor:type_name -> metasrv.v1.Peer
+	51,  // 67: metasrv.v1.ElectGroupWriterRequest.header:type_name -> metasrv.v1.RequestHeader
+	52,  // 68: metasrv.v1.ElectGroupWriterResponse.header:type_name -> metasrv.v1.ResponseHeader
+	40,  // 69: metasrv.v1.ElectGroupWriterResponse.group:type_name -> metasrv.v1.GroupInfo
+	51,  // 70: metasrv.v1.GetLoadRequest.header:type_name -> metasrv.v1.RequestHeader
+	61,  // 71: metasrv.v1.GetLoadRequest.table_name:type_name -> metasrv.v1.TableName
+	52,  // 72: metasrv.v1.GetLoadResponse.header:type_name -> metasrv.v1.ResponseHeader
+	46,  // 73: metasrv.v1.GetLoadResponse.minutes:type_name -> metasrv.v1.LoadInterval
+	46,  // 74: metasrv.v1.GetLoadResponse.hours:type_name -> metasrv.v1.LoadInterval
+	46,  // 75: metasrv.v1.GetLoadResponse.samples:type_name -> metasrv.v1.LoadInterval
+	45,  // 76: metasrv.v1.GetLoadResponse.present:type_name -> metasrv.v1.LoadRate
+	47,  // 77: metasrv.v1.GetLoadResponse.forecasts:type_name -> metasrv.v1.LoadForecast
+	46,  // 78: metasrv.v1.GetLoadResponse.intervals:type_name -> metasrv.v1.LoadInterval
+	45,  // 79: metasrv.v1.LoadInterval.mean:type_name -> metasrv.v1.LoadRate
+	45,  // 80: metasrv.v1.LoadInterval.peak:type_name -> metasrv.v1.LoadRate
+	45,  // 81: metasrv.v1.LoadForecast.load:type_name -> metasrv.v1.LoadRate
+	51,  // 82: metasrv.v1.ListLoadsRequest.header:type_name -> metasrv.v1.RequestHeader
+	52,  // 83: metasrv.v1.ListLoadsResponse.header:type_name -> metasrv.v1.ResponseHeader
+	50,  // 84: metasrv.v1.ListLoadsResponse.regions:type_name -> metasrv.v1.RegionLoads
+	3,   // 85: metasrv.v1.Cluster.Status:input_type -> metasrv.v1.StatusRequest
+	7,   // 86: metasrv.v1.Cluster.ListMembers:input_type -> metasrv.v1.ListMembersRequest
+	10,  // 87: metasrv.v1.Cluster.ListNodes:input_type -> metasrv.v1.ListNodesRequest
+	12,  // 88: metasrv.v1.Cluster.GetNode:input_type -> metasrv.v1.GetNodeRequest
+	16,  // 89: metasrv.v1.Cluster.ListRegions:input_type -> metasrv.v1.ListRegionsRequest
+	20,  // 90: metasrv.v1.Cluster.Stats:input_type -> metasrv.v1.StatsRequest
+	23,  // 91: metasrv.v1.Cluster.OpenSession:input_type -> metasrv.v1.OpenSessionRequest
+	25,  // 92: metasrv.v1.Cluster.CloseSession:input_type -> metasrv.v1.CloseSessionRequest
+	27,  // 93: metasrv.v1.Cluster.WatchNodes:input_type -> metasrv.v1.WatchNodesRequest
+	18,  // 94: metasrv.v1.Cluster.GetRegion:input_type -> metasrv.v1.GetRegionRequest
+	65,  // 95: metasrv.v1.Cluster.StartProcedure:input_type -> metasrv.v1.StartProcedureRequest
+	66,  // 96: metasrv.v1.Cluster.ListProcedures:input_type -> metasrv.v1.ListProceduresRequest
+	67,  // 97: metasrv.v1.Cluster.GetProcedure:input_type -> metasrv.v1.GetProcedureRequest
+	68,  // 98: metasrv.v1.Cluster.CancelProcedure:input_type -> metasrv.v1.CancelProcedureRequest
+	69,  // 99: metasrv.v1.Cluster.UndrainNode:input_type -> metasrv.v1.UndrainNodeRequest
+	32,  // 100: metasrv.v1.Cluster.GetConfig:input_type -> metasrv.v1.GetConfigRequest
+	35,  // 101: metasrv.v1.Cluster.Configure:input_type -> metasrv.v1.ConfigureRequest
+	38,  // 102: metasrv.v1.Cluster.ListGroups:input_type -> metasrv.v1.ListGroupsRequest
+	41,  // 103: metasrv.v1.Cluster.ElectGroupWriter:input_type -> metasrv.v1.ElectGroupWriterRequest
+	43,  // 104: metasrv.v1.Cluster.GetLoad:input_type -> metasrv.v1.GetLoadRequest
+	48,  // 105: metasrv.v1.Cluster.ListLoads:input_type -> metasrv.v1.ListLoadsRequest
+	4,   // 106: metasrv.v1.Cluster.Status:output_type -> metasrv.v1.StatusResponse
+	8,   // 107: metasrv.v1.Cluster.ListMembers:output_type -> metasrv.v1.ListMembersResponse
+	11,  // 108: metasrv.v1.Cluster.ListNodes:output_type -> metasrv.v1.ListNodesResponse
+	13,  // 109: metasrv.v1.Cluster.GetNode:output_type -> metasrv.v1.GetNodeResponse
+	17,  // 110: metasrv.v1.Cluster.ListRegions:output_type -> metasrv.v1.ListRegionsResponse
+	21,  // 111: metasrv.v1.Cluster.Stats:output_type -> metasrv.v1.StatsResponse
+	24,  // 112: metasrv.v1.Cluster.OpenSession:output_type -> metasrv.v1.OpenSessionResponse
+	26,  // 113: metasrv.v1.Cluster.CloseSession:output_type -> metasrv.v1.CloseSessionResponse
+	28,  // 114: metasrv.v1.Cluster.WatchNodes:output_type -> metasrv.v1.WatchNodesResponse
+	19,  // 115: metasrv.v1.Cluster.GetRegion:output_type -> metasrv.v1.GetRegionResponse
+	70,  // 116: metasrv.v1.Cluster.StartProcedure:output_type -> metasrv.v1.StartProcedureResponse
+	71,  // 117: metasrv.v1.Cluster.ListProcedures:output_type -> metasrv.v1.ListProceduresResponse
+	72,  // 118: metasrv.v1.Cluster.GetProcedure:output_type -> metasrv.v1.GetProcedureResponse
+	73,  // 119: metasrv.v1.Cluster.CancelProcedure:output_type -> metasrv.v1.CancelProcedureResponse
+	74,  // 120: metasrv.v1.Cluster.UndrainNode:output_type -> metasrv.v1.UndrainNodeResponse
+	33,  // 121: metasrv.v1.Cluster.GetConfig:output_type -> metasrv.v1.GetConfigResponse
+	37,  // 122: metasrv.v1.Cluster.Configure:output_type -> metasrv.v1.ConfigureResponse
+	39,  // 123: metasrv.v1.Cluster.ListGroups:output_type -> metasrv.v1.ListGroupsResponse
+	42,  // 124: metasrv.v1.Cluster.ElectGroupWriter:output_type -> metasrv.v1.ElectGroupWriterResponse
+	44,  // 125: metasrv.v1.Cluster.GetLoad:output_type -> metasrv.v1.GetLoadResponse
+	49,  // 126: metasrv.v1.Cluster.ListLoads:output_type -> metasrv.v1.ListLoadsResponse
+	106, // [106:127] is the sub-list for method output_type
+	85,  // [85:106] is the sub-list for method input_type
+	85,  // [85:85] is the sub-list for extension type_name
+	85,  // [85:85] is the sub-list for extension extendee
+	0,   // [0:85] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_v1_cluster_proto_init() }
@@ -4522,31 +4663,32 @@ func file_metasrv_v1_cluster_proto_init() {
 	file_metasrv_v1_procedure_proto_init()
 	file_metasrv_v1_table_proto_init()
 	file_metasrv_v1_cluster_proto_msgTypes[1].OneofWrappers = []any{}
-	file_metasrv_v1_cluster_proto_msgTypes[17].OneofWrappers = []any{}
-	file_metasrv_v1_cluster_proto_msgTypes[25].OneofWrappers = []any{
+	file_metasrv_v1_cluster_proto_msgTypes[2].OneofWrappers = []any{}
+	file_metasrv_v1_cluster_proto_msgTypes[18].OneofWrappers = []any{}
+	file_metasrv_v1_cluster_proto_msgTypes[26].OneofWrappers = []any{
 		(*NodeEvent_Registered)(nil),
 		(*NodeEvent_Removed)(nil),
 	}
-	file_metasrv_v1_cluster_proto_msgTypes[31].OneofWrappers = []any{
+	file_metasrv_v1_cluster_proto_msgTypes[32].OneofWrappers = []any{
 		(*ConfigureRequest_BeginMaintenance)(nil),
 		(*ConfigureRequest_EndMaintenance)(nil),
 		(*ConfigureRequest_MaxFailedPercent)(nil),
 		(*ConfigureRequest_LeaseMs)(nil),
 		(*ConfigureRequest_RepairAfterMs)(nil),
 	}
-	file_metasrv_v1_cluster_proto_msgTypes[39].OneofWrappers = []any{
+	file_metasrv_v1_cluster_proto_msgTypes[40].OneofWrappers = []any{
 		(*GetLoadRequest_NodeId)(nil),
 		(*GetLoadRequest_RegionId)(nil),
 		(*GetLoadRequest_TableName)(nil),
 	}
-	file_metasrv_v1_cluster_proto_msgTypes[43].OneofWrappers = []any{}
+	file_metasrv_v1_cluster_proto_msgTypes[44].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_v1_cluster_proto_rawDesc), len(file_metasrv_v1_cluster_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   47,
+			NumMessages:   48,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -820,7 +820,9 @@ type HolderClaim struct {
 	// The proclaimed value. Only in elections.
 	Value []byte `protobuf:"bytes,5,opt,name=value,proto3" json:"value,omitempty"`
 	// Time since the claim was made.
-	AgeMs         uint64 `protobuf:"varint,6,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`
+	AgeMs uint64 `protobuf:"varint,6,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`
+	// Name of the token or certificate that has opened the holder. Absent if it has no owner.
+	Owner         *string `protobuf:"bytes,7,opt,name=owner,proto3,oneof" json:"owner,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -897,6 +899,13 @@ func (x *HolderClaim) GetAgeMs() uint64 {
 	return 0
 }
 
+func (x *HolderClaim) GetOwner() string {
+	if x != nil && x.Owner != nil {
+		return *x.Owner
+	}
+	return ""
+}
+
 var File_metasrv_v1_lock_proto protoreflect.FileDescriptor
 
 const file_metasrv_v1_lock_proto_rawDesc = "" +
@@ -955,7 +964,7 @@ const file_metasrv_v1_lock_proto_rawDesc = "" +
 	"\x0fnext_page_token\x18\x14 \x01(\tR\rnextPageToken\"R\n" +
 	"\vNamedClaims\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12/\n" +
-	"\x06claims\x18\x02 \x03(\v2\x17.metasrv.v1.HolderClaimR\x06claims\"\xaf\x01\n" +
+	"\x06claims\x18\x02 \x03(\v2\x17.metasrv.v1.HolderClaimR\x06claims\"\xd4\x01\n" +
 	"\vHolderClaim\x12\x16\n" +
 	"\x06holder\x18\x01 \x01(\x04R\x06holder\x12\x1f\n" +
 	"\vholder_name\x18\x02 \x01(\tR\n" +
@@ -963,7 +972,9 @@ const file_metasrv_v1_lock_proto_rawDesc = "" +
 	"\x06ttl_ms\x18\x03 \x01(\x04R\x05ttlMs\x12#\n" +
 	"\rfencing_token\x18\x04 \x01(\x04R\ffencingToken\x12\x14\n" +
 	"\x05value\x18\x05 \x01(\fR\x05value\x12\x15\n" +
-	"\x06age_ms\x18\x06 \x01(\x04R\x05ageMs2\xb6\x03\n" +
+	"\x06age_ms\x18\x06 \x01(\x04R\x05ageMs\x12\x19\n" +
+	"\x05owner\x18\a \x01(\tH\x00R\x05owner\x88\x01\x01B\b\n" +
+	"\x06_owner2\xb6\x03\n" +
 	"\x04Lock\x129\n" +
 	"\x04Lock\x12\x17.metasrv.v1.LockRequest\x1a\x18.metasrv.v1.LockResponse\x12?\n" +
 	"\x06Unlock\x12\x19.metasrv.v1.UnlockRequest\x1a\x1a.metasrv.v1.UnlockResponse\x12K\n" +
@@ -1045,6 +1056,7 @@ func file_metasrv_v1_lock_proto_init() {
 		return
 	}
 	file_metasrv_v1_header_proto_init()
+	file_metasrv_v1_lock_proto_msgTypes[13].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -1398,9 +1398,11 @@ type QuarantineResponse struct {
 	NextPageToken string `protobuf:"bytes,20,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	// What has become of the tables since the latest restore, also after the quarantine. Only on the
 	// last page.
-	Report        *RestoreReport `protobuf:"bytes,21,opt,name=report,proto3" json:"report,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Report *RestoreReport `protobuf:"bytes,21,opt,name=report,proto3" json:"report,omitempty"`
+	// Number of valid, unconfirmed tokens: see Token. Absent if there are none.
+	RestoredTokens *uint64 `protobuf:"varint,22,opt,name=restored_tokens,json=restoredTokens,proto3,oneof" json:"restored_tokens,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *QuarantineResponse) Reset() {
@@ -1487,6 +1489,13 @@ func (x *QuarantineResponse) GetReport() *RestoreReport {
 		return x.Report
 	}
 	return nil
+}
+
+func (x *QuarantineResponse) GetRestoredTokens() uint64 {
+	if x != nil && x.RestoredTokens != nil {
+		return *x.RestoredTokens
+	}
+	return 0
 }
 
 // RestoreReport says how the tables of a restored state compare with the reports of the datanodes.
@@ -2155,7 +2164,7 @@ const file_metasrv_v1_maintenance_proto_rawDesc = "" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x12\x14\n" +
 	"\x05limit\x18\x14 \x01(\rR\x05limit\x12\x1d\n" +
 	"\n" +
-	"page_token\x18\x15 \x01(\tR\tpageToken\"\xd1\x02\n" +
+	"page_token\x18\x15 \x01(\tR\tpageToken\"\x93\x03\n" +
 	"\x12QuarantineResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x12 \n" +
 	"\vquarantined\x18\x02 \x01(\bR\vquarantined\x12\x16\n" +
@@ -2164,7 +2173,9 @@ const file_metasrv_v1_maintenance_proto_rawDesc = "" +
 	"\aunknown\x18\x05 \x03(\v2\x1a.metasrv.v1.UnknownReplicaR\aunknown\x12!\n" +
 	"\fsilent_nodes\x18\x06 \x03(\x04R\vsilentNodes\x12&\n" +
 	"\x0fnext_page_token\x18\x14 \x01(\tR\rnextPageToken\x121\n" +
-	"\x06report\x18\x15 \x01(\v2\x19.metasrv.v1.RestoreReportR\x06report\"\xb8\x02\n" +
+	"\x06report\x18\x15 \x01(\v2\x19.metasrv.v1.RestoreReportR\x06report\x12,\n" +
+	"\x0frestored_tokens\x18\x16 \x01(\x04H\x00R\x0erestoredTokens\x88\x01\x01B\x12\n" +
+	"\x10_restored_tokens\"\xb8\x02\n" +
 	"\rRestoreReport\x121\n" +
 	"\x06tables\x18\x01 \x03(\v2\x19.metasrv.v1.RestoredTableR\x06tables\x12%\n" +
 	"\x0eomitted_tables\x18\x02 \x01(\x04R\romittedTables\x12'\n" +
@@ -2360,6 +2371,7 @@ func file_metasrv_v1_maintenance_proto_init() {
 	}
 	file_metasrv_v1_header_proto_init()
 	file_metasrv_v1_table_proto_init()
+	file_metasrv_v1_maintenance_proto_msgTypes[21].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

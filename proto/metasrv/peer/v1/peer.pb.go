@@ -635,7 +635,12 @@ type MemberReport struct {
 	// 0 stands for all clients that are not nodes.
 	SearchingNodeIds []uint64 `protobuf:"varint,5,rep,packed,name=searching_node_ids,json=searchingNodeIds,proto3" json:"searching_node_ids,omitempty"`
 	// Nodes don't reach the member's client port.
-	Unreachable   bool `protobuf:"varint,6,opt,name=unreachable,proto3" json:"unreachable,omitempty"`
+	Unreachable bool                 `protobuf:"varint,6,opt,name=unreachable,proto3" json:"unreachable,omitempty"`
+	Security    *v1.SecuritySettings `protobuf:"bytes,7,opt,name=security,proto3" json:"security,omitempty"`
+	// The certificate of the member's gRPC port, in the DER format. Empty without TLS.
+	Certificate []byte `protobuf:"bytes,8,opt,name=certificate,proto3" json:"certificate,omitempty"`
+	// The credentials of the member's callers that expire soon, at most 20 of each kind.
+	Expiries      []*Expiry `protobuf:"bytes,9,rep,name=expiries,proto3" json:"expiries,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -712,6 +717,108 @@ func (x *MemberReport) GetUnreachable() bool {
 	return false
 }
 
+func (x *MemberReport) GetSecurity() *v1.SecuritySettings {
+	if x != nil {
+		return x.Security
+	}
+	return nil
+}
+
+func (x *MemberReport) GetCertificate() []byte {
+	if x != nil {
+		return x.Certificate
+	}
+	return nil
+}
+
+func (x *MemberReport) GetExpiries() []*Expiry {
+	if x != nil {
+		return x.Expiries
+	}
+	return nil
+}
+
+// Expiry says when a credential of a caller expires.
+type Expiry struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// token, certificate, or ca for a CA in the chain of a certificate.
+	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	// Name of the token, of the certificate's owner, or of the CA.
+	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// Wall time of the expiry, in milliseconds since 1970.
+	ExpiresMs int64 `protobuf:"varint,3,opt,name=expires_ms,json=expiresMs,proto3" json:"expires_ms,omitempty"`
+	// The role and the node of a token.
+	Role          v1.Role `protobuf:"varint,4,opt,name=role,proto3,enum=metasrv.v1.Role" json:"role,omitempty"`
+	NodeId        uint64  `protobuf:"varint,5,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Expiry) Reset() {
+	*x = Expiry{}
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Expiry) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Expiry) ProtoMessage() {}
+
+func (x *Expiry) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Expiry.ProtoReflect.Descriptor instead.
+func (*Expiry) Descriptor() ([]byte, []int) {
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *Expiry) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *Expiry) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Expiry) GetExpiresMs() int64 {
+	if x != nil {
+		return x.ExpiresMs
+	}
+	return 0
+}
+
+func (x *Expiry) GetRole() v1.Role {
+	if x != nil {
+		return x.Role
+	}
+	return v1.Role(0)
+}
+
+func (x *Expiry) GetNodeId() uint64 {
+	if x != nil {
+		return x.NodeId
+	}
+	return 0
+}
+
 // TransferRequest asks the metasrv leader to hand the leadership over.
 type TransferRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -725,7 +832,7 @@ type TransferRequest struct {
 
 func (x *TransferRequest) Reset() {
 	*x = TransferRequest{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[5]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -737,7 +844,7 @@ func (x *TransferRequest) String() string {
 func (*TransferRequest) ProtoMessage() {}
 
 func (x *TransferRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[5]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -750,7 +857,7 @@ func (x *TransferRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferRequest.ProtoReflect.Descriptor instead.
 func (*TransferRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{5}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *TransferRequest) GetId() string {
@@ -781,7 +888,7 @@ type TransferResponse struct {
 
 func (x *TransferResponse) Reset() {
 	*x = TransferResponse{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[6]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -793,7 +900,7 @@ func (x *TransferResponse) String() string {
 func (*TransferResponse) ProtoMessage() {}
 
 func (x *TransferResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[6]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -806,7 +913,7 @@ func (x *TransferResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferResponse.ProtoReflect.Descriptor instead.
 func (*TransferResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{6}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *TransferResponse) GetId() string {
@@ -840,7 +947,7 @@ type PublishRequest struct {
 
 func (x *PublishRequest) Reset() {
 	*x = PublishRequest{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[7]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -852,7 +959,7 @@ func (x *PublishRequest) String() string {
 func (*PublishRequest) ProtoMessage() {}
 
 func (x *PublishRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[7]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -865,7 +972,7 @@ func (x *PublishRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishRequest.ProtoReflect.Descriptor instead.
 func (*PublishRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{7}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *PublishRequest) GetMember() *v11.MemberRecord {
@@ -884,14 +991,16 @@ type HistoryRequest struct {
 	// Random number that the sender's data folder got when it was new. It identifies founders.
 	Nonce uint64 `protobuf:"varint,2,opt,name=nonce,proto3" json:"nonce,omitempty"`
 	// Set if the sender looks for a copy of itself at an address that it has left.
-	Process       *Process `protobuf:"bytes,3,opt,name=process,proto3" json:"process,omitempty"`
+	Process *Process `protobuf:"bytes,3,opt,name=process,proto3" json:"process,omitempty"`
+	// Raft address of the sender.
+	RaftAddr      string `protobuf:"bytes,4,opt,name=raft_addr,json=raftAddr,proto3" json:"raft_addr,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *HistoryRequest) Reset() {
 	*x = HistoryRequest{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[8]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -903,7 +1012,7 @@ func (x *HistoryRequest) String() string {
 func (*HistoryRequest) ProtoMessage() {}
 
 func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[8]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -916,7 +1025,7 @@ func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryRequest.ProtoReflect.Descriptor instead.
 func (*HistoryRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{8}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *HistoryRequest) GetMemberId() string {
@@ -940,6 +1049,13 @@ func (x *HistoryRequest) GetProcess() *Process {
 	return nil
 }
 
+func (x *HistoryRequest) GetRaftAddr() string {
+	if x != nil {
+		return x.RaftAddr
+	}
+	return ""
+}
+
 // Process is a running process of a member.
 type Process struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -955,7 +1071,7 @@ type Process struct {
 
 func (x *Process) Reset() {
 	*x = Process{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[9]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -967,7 +1083,7 @@ func (x *Process) String() string {
 func (*Process) ProtoMessage() {}
 
 func (x *Process) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[9]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -980,7 +1096,7 @@ func (x *Process) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Process.ProtoReflect.Descriptor instead.
 func (*Process) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{9}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Process) GetId() uint64 {
@@ -1040,14 +1156,16 @@ type HistoryResponse struct {
 	// Process.id of the member that answers.
 	Process uint64 `protobuf:"fixed64,13,opt,name=process,proto3" json:"process,omitempty"`
 	// Entries that the member knows to be committed: the first and the last one of its latest terms.
-	Committed     []*LogPosition `protobuf:"bytes,14,rep,name=committed,proto3" json:"committed,omitempty"`
+	Committed []*LogPosition `protobuf:"bytes,14,rep,name=committed,proto3" json:"committed,omitempty"`
+	// Why the member's own requests to the sender fail because of TLS, for people. Empty if they don't.
+	TlsError      string `protobuf:"bytes,15,opt,name=tls_error,json=tlsError,proto3" json:"tls_error,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *HistoryResponse) Reset() {
 	*x = HistoryResponse{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[10]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1059,7 +1177,7 @@ func (x *HistoryResponse) String() string {
 func (*HistoryResponse) ProtoMessage() {}
 
 func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[10]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1072,7 +1190,7 @@ func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryResponse.ProtoReflect.Descriptor instead.
 func (*HistoryResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{10}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *HistoryResponse) GetKnown() bool {
@@ -1173,6 +1291,13 @@ func (x *HistoryResponse) GetCommitted() []*LogPosition {
 	return nil
 }
 
+func (x *HistoryResponse) GetTlsError() string {
+	if x != nil {
+		return x.TlsError
+	}
+	return ""
+}
+
 // LogPosition names an entry of the raft log.
 type LogPosition struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1184,7 +1309,7 @@ type LogPosition struct {
 
 func (x *LogPosition) Reset() {
 	*x = LogPosition{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[11]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1196,7 +1321,7 @@ func (x *LogPosition) String() string {
 func (*LogPosition) ProtoMessage() {}
 
 func (x *LogPosition) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[11]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1209,7 +1334,7 @@ func (x *LogPosition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogPosition.ProtoReflect.Descriptor instead.
 func (*LogPosition) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{11}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *LogPosition) GetIndex() uint64 {
@@ -1238,7 +1363,7 @@ type HistoryMember struct {
 
 func (x *HistoryMember) Reset() {
 	*x = HistoryMember{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[12]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1250,7 +1375,7 @@ func (x *HistoryMember) String() string {
 func (*HistoryMember) ProtoMessage() {}
 
 func (x *HistoryMember) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[12]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1263,7 +1388,7 @@ func (x *HistoryMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryMember.ProtoReflect.Descriptor instead.
 func (*HistoryMember) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{12}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *HistoryMember) GetId() string {
@@ -1299,7 +1424,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[13]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1311,7 +1436,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[13]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1324,7 +1449,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{13}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *JoinRequest) GetMemberId() string {
@@ -1358,7 +1483,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[14]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1370,7 +1495,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[14]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1383,7 +1508,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{14}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *JoinResponse) GetStanding() Standing {
@@ -1431,7 +1556,7 @@ type BarrierRequest struct {
 
 func (x *BarrierRequest) Reset() {
 	*x = BarrierRequest{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[15]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1443,7 +1568,7 @@ func (x *BarrierRequest) String() string {
 func (*BarrierRequest) ProtoMessage() {}
 
 func (x *BarrierRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[15]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1456,7 +1581,7 @@ func (x *BarrierRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BarrierRequest.ProtoReflect.Descriptor instead.
 func (*BarrierRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{15}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{16}
 }
 
 // BarrierResponse answers BarrierRequest.
@@ -1470,7 +1595,7 @@ type BarrierResponse struct {
 
 func (x *BarrierResponse) Reset() {
 	*x = BarrierResponse{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[16]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1482,7 +1607,7 @@ func (x *BarrierResponse) String() string {
 func (*BarrierResponse) ProtoMessage() {}
 
 func (x *BarrierResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[16]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1495,7 +1620,7 @@ func (x *BarrierResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BarrierResponse.ProtoReflect.Descriptor instead.
 func (*BarrierResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{16}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *BarrierResponse) GetIndex() uint64 {
@@ -1514,7 +1639,7 @@ type HashesRequest struct {
 
 func (x *HashesRequest) Reset() {
 	*x = HashesRequest{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[17]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1526,7 +1651,7 @@ func (x *HashesRequest) String() string {
 func (*HashesRequest) ProtoMessage() {}
 
 func (x *HashesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[17]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1539,7 +1664,7 @@ func (x *HashesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashesRequest.ProtoReflect.Descriptor instead.
 func (*HashesRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{17}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{18}
 }
 
 // HashesResponse answers HashesRequest.
@@ -1555,7 +1680,7 @@ type HashesResponse struct {
 
 func (x *HashesResponse) Reset() {
 	*x = HashesResponse{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[18]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1567,7 +1692,7 @@ func (x *HashesResponse) String() string {
 func (*HashesResponse) ProtoMessage() {}
 
 func (x *HashesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[18]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1580,7 +1705,7 @@ func (x *HashesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashesResponse.ProtoReflect.Descriptor instead.
 func (*HashesResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{18}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *HashesResponse) GetHashes() []*StateHash {
@@ -1608,7 +1733,7 @@ type StateHash struct {
 
 func (x *StateHash) Reset() {
 	*x = StateHash{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[19]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1620,7 +1745,7 @@ func (x *StateHash) String() string {
 func (*StateHash) ProtoMessage() {}
 
 func (x *StateHash) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[19]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1633,7 +1758,7 @@ func (x *StateHash) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateHash.ProtoReflect.Descriptor instead.
 func (*StateHash) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{19}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *StateHash) GetIndex() uint64 {
@@ -1664,7 +1789,7 @@ type LoadsRequest struct {
 
 func (x *LoadsRequest) Reset() {
 	*x = LoadsRequest{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[20]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1676,7 +1801,7 @@ func (x *LoadsRequest) String() string {
 func (*LoadsRequest) ProtoMessage() {}
 
 func (x *LoadsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[20]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1689,7 +1814,7 @@ func (x *LoadsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadsRequest.ProtoReflect.Descriptor instead.
 func (*LoadsRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{20}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *LoadsRequest) GetAfter() uint64 {
@@ -1726,7 +1851,7 @@ type LoadsResponse struct {
 
 func (x *LoadsResponse) Reset() {
 	*x = LoadsResponse{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[21]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1738,7 +1863,7 @@ func (x *LoadsResponse) String() string {
 func (*LoadsResponse) ProtoMessage() {}
 
 func (x *LoadsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[21]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1751,7 +1876,7 @@ func (x *LoadsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadsResponse.ProtoReflect.Descriptor instead.
 func (*LoadsResponse) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{21}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *LoadsResponse) GetRecords() []*LoadRecord {
@@ -1810,7 +1935,7 @@ type LoadRecord struct {
 
 func (x *LoadRecord) Reset() {
 	*x = LoadRecord{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[22]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1822,7 +1947,7 @@ func (x *LoadRecord) String() string {
 func (*LoadRecord) ProtoMessage() {}
 
 func (x *LoadRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[22]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1835,7 +1960,7 @@ func (x *LoadRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadRecord.ProtoReflect.Descriptor instead.
 func (*LoadRecord) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{22}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *LoadRecord) GetNumber() uint64 {
@@ -1925,7 +2050,7 @@ type MinuteLoads struct {
 
 func (x *MinuteLoads) Reset() {
 	*x = MinuteLoads{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[23]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1937,7 +2062,7 @@ func (x *MinuteLoads) String() string {
 func (*MinuteLoads) ProtoMessage() {}
 
 func (x *MinuteLoads) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[23]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1950,7 +2075,7 @@ func (x *MinuteLoads) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MinuteLoads.ProtoReflect.Descriptor instead.
 func (*MinuteLoads) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{23}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *MinuteLoads) GetNodeIds() []uint64 {
@@ -1995,7 +2120,7 @@ type TableLoads struct {
 
 func (x *TableLoads) Reset() {
 	*x = TableLoads{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[24]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2007,7 +2132,7 @@ func (x *TableLoads) String() string {
 func (*TableLoads) ProtoMessage() {}
 
 func (x *TableLoads) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[24]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2020,7 +2145,7 @@ func (x *TableLoads) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableLoads.ProtoReflect.Descriptor instead.
 func (*TableLoads) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{24}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *TableLoads) GetTableIds() []uint64 {
@@ -2062,7 +2187,7 @@ type WindowEnd struct {
 
 func (x *WindowEnd) Reset() {
 	*x = WindowEnd{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[25]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2074,7 +2199,7 @@ func (x *WindowEnd) String() string {
 func (*WindowEnd) ProtoMessage() {}
 
 func (x *WindowEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[25]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2087,7 +2212,7 @@ func (x *WindowEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WindowEnd.ProtoReflect.Descriptor instead.
 func (*WindowEnd) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{25}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *WindowEnd) GetNodeIds() []uint64 {
@@ -2122,7 +2247,7 @@ type LoadKey struct {
 
 func (x *LoadKey) Reset() {
 	*x = LoadKey{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[26]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2134,7 +2259,7 @@ func (x *LoadKey) String() string {
 func (*LoadKey) ProtoMessage() {}
 
 func (x *LoadKey) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[26]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2147,7 +2272,7 @@ func (x *LoadKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadKey.ProtoReflect.Descriptor instead.
 func (*LoadKey) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{26}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *LoadKey) GetKind() LoadKind {
@@ -2182,7 +2307,7 @@ type LoadHistory struct {
 
 func (x *LoadHistory) Reset() {
 	*x = LoadHistory{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[27]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2194,7 +2319,7 @@ func (x *LoadHistory) String() string {
 func (*LoadHistory) ProtoMessage() {}
 
 func (x *LoadHistory) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[27]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2207,7 +2332,7 @@ func (x *LoadHistory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadHistory.ProtoReflect.Descriptor instead.
 func (*LoadHistory) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{27}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *LoadHistory) GetKey() *LoadKey {
@@ -2256,7 +2381,7 @@ type AuditRequest struct {
 
 func (x *AuditRequest) Reset() {
 	*x = AuditRequest{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[28]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2268,7 +2393,7 @@ func (x *AuditRequest) String() string {
 func (*AuditRequest) ProtoMessage() {}
 
 func (x *AuditRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[28]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2281,7 +2406,7 @@ func (x *AuditRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditRequest.ProtoReflect.Descriptor instead.
 func (*AuditRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{28}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *AuditRequest) GetRecord() *v11.RecordCalls {
@@ -2295,7 +2420,7 @@ var File_metasrv_peer_v1_peer_proto protoreflect.FileDescriptor
 
 const file_metasrv_peer_v1_peer_proto_rawDesc = "" +
 	"\n" +
-	"\x1ametasrv/peer/v1/peer.proto\x12\x0fmetasrv.peer.v1\x1a\x1emetasrv/storage/v1/audit.proto\x1a\x1fmetasrv/storage/v1/system.proto\x1a\x18metasrv/v1/cluster.proto\"\xec\x04\n" +
+	"\x1ametasrv/peer/v1/peer.proto\x12\x0fmetasrv.peer.v1\x1a\x1emetasrv/storage/v1/audit.proto\x1a\x1fmetasrv/storage/v1/system.proto\x1a\x15metasrv/v1/auth.proto\x1a\x18metasrv/v1/cluster.proto\"\xec\x04\n" +
 	"\aRequest\x122\n" +
 	"\x04term\x18\x01 \x01(\v2\x1c.metasrv.peer.v1.TermRequestH\x00R\x04term\x12;\n" +
 	"\apublish\x18\x02 \x01(\v2\x1f.metasrv.peer.v1.PublishRequestH\x00R\apublish\x12;\n" +
@@ -2331,14 +2456,24 @@ const file_metasrv_peer_v1_peer_proto_rawDesc = "" +
 	"\bdisk_out\x18\x05 \x01(\bR\adiskOut\x12\x1b\n" +
 	"\tnot_ready\x18\x06 \x01(\tR\bnotReady\x12\x18\n" +
 	"\anotices\x18\a \x03(\tR\anotices\x125\n" +
-	"\x06report\x18\b \x01(\v2\x1d.metasrv.peer.v1.MemberReportR\x06report\"\xf8\x01\n" +
+	"\x06report\x18\b \x01(\v2\x1d.metasrv.peer.v1.MemberReportR\x06report\"\x89\x03\n" +
 	"\fMemberReport\x12'\n" +
 	"\x0fleader_priority\x18\x01 \x01(\rR\x0eleaderPriority\x12$\n" +
 	"\x0ewrite_times_us\x18\x02 \x03(\x04R\fwriteTimesUs\x12\x18\n" +
 	"\ayielded\x18\x03 \x01(\bR\ayielded\x12/\n" +
 	"\bproblems\x18\x04 \x03(\v2\x13.metasrv.v1.ProblemR\bproblems\x12,\n" +
 	"\x12searching_node_ids\x18\x05 \x03(\x04R\x10searchingNodeIds\x12 \n" +
-	"\vunreachable\x18\x06 \x01(\bR\vunreachable\"5\n" +
+	"\vunreachable\x18\x06 \x01(\bR\vunreachable\x128\n" +
+	"\bsecurity\x18\a \x01(\v2\x1c.metasrv.v1.SecuritySettingsR\bsecurity\x12 \n" +
+	"\vcertificate\x18\b \x01(\fR\vcertificate\x123\n" +
+	"\bexpiries\x18\t \x03(\v2\x17.metasrv.peer.v1.ExpiryR\bexpiries\"\x8e\x01\n" +
+	"\x06Expiry\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1d\n" +
+	"\n" +
+	"expires_ms\x18\x03 \x01(\x03R\texpiresMs\x12$\n" +
+	"\x04role\x18\x04 \x01(\x0e2\x10.metasrv.v1.RoleR\x04role\x12\x17\n" +
+	"\anode_id\x18\x05 \x01(\x04R\x06nodeId\"5\n" +
 	"\x0fTransferRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\"T\n" +
@@ -2347,17 +2482,18 @@ const file_metasrv_peer_v1_peer_proto_rawDesc = "" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x18\n" +
 	"\amessage\x18\x03 \x01(\tR\amessage\"J\n" +
 	"\x0ePublishRequest\x128\n" +
-	"\x06member\x18\x01 \x01(\v2 .metasrv.storage.v1.MemberRecordR\x06member\"w\n" +
+	"\x06member\x18\x01 \x01(\v2 .metasrv.storage.v1.MemberRecordR\x06member\"\x94\x01\n" +
 	"\x0eHistoryRequest\x12\x1b\n" +
 	"\tmember_id\x18\x01 \x01(\tR\bmemberId\x12\x14\n" +
 	"\x05nonce\x18\x02 \x01(\x04R\x05nonce\x122\n" +
-	"\aprocess\x18\x03 \x01(\v2\x18.metasrv.peer.v1.ProcessR\aprocess\"w\n" +
+	"\aprocess\x18\x03 \x01(\v2\x18.metasrv.peer.v1.ProcessR\aprocess\x12\x1b\n" +
+	"\traft_addr\x18\x04 \x01(\tR\braftAddr\"w\n" +
 	"\aProcess\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x06R\x02id\x12\x1b\n" +
 	"\traft_addr\x18\x02 \x01(\tR\braftAddr\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x03 \x01(\x06R\tclusterId\x12 \n" +
-	"\vincarnation\x18\x04 \x01(\x06R\vincarnation\"\xe6\x03\n" +
+	"\vincarnation\x18\x04 \x01(\x06R\vincarnation\"\x83\x04\n" +
 	"\x0fHistoryResponse\x12\x14\n" +
 	"\x05known\x18\x01 \x01(\bR\x05known\x12\x18\n" +
 	"\aremoved\x18\x02 \x01(\bR\aremoved\x12\x1b\n" +
@@ -2376,7 +2512,8 @@ const file_metasrv_peer_v1_peer_proto_rawDesc = "" +
 	"\ffounded_with\x18\v \x01(\bR\vfoundedWith\x128\n" +
 	"\amembers\x18\f \x03(\v2\x1e.metasrv.peer.v1.HistoryMemberR\amembers\x12\x18\n" +
 	"\aprocess\x18\r \x01(\x06R\aprocess\x12:\n" +
-	"\tcommitted\x18\x0e \x03(\v2\x1c.metasrv.peer.v1.LogPositionR\tcommitted\"7\n" +
+	"\tcommitted\x18\x0e \x03(\v2\x1c.metasrv.peer.v1.LogPositionR\tcommitted\x12\x1b\n" +
+	"\ttls_error\x18\x0f \x01(\tR\btlsError\"7\n" +
 	"\vLogPosition\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\"R\n" +
@@ -2477,82 +2614,88 @@ func file_metasrv_peer_v1_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_metasrv_peer_v1_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_metasrv_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
+var file_metasrv_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
 var file_metasrv_peer_v1_peer_proto_goTypes = []any{
-	(Standing)(0),            // 0: metasrv.peer.v1.Standing
-	(LoadKind)(0),            // 1: metasrv.peer.v1.LoadKind
-	(*Request)(nil),          // 2: metasrv.peer.v1.Request
-	(*Response)(nil),         // 3: metasrv.peer.v1.Response
-	(*TermRequest)(nil),      // 4: metasrv.peer.v1.TermRequest
-	(*TermResponse)(nil),     // 5: metasrv.peer.v1.TermResponse
-	(*MemberReport)(nil),     // 6: metasrv.peer.v1.MemberReport
-	(*TransferRequest)(nil),  // 7: metasrv.peer.v1.TransferRequest
-	(*TransferResponse)(nil), // 8: metasrv.peer.v1.TransferResponse
-	(*PublishRequest)(nil),   // 9: metasrv.peer.v1.PublishRequest
-	(*HistoryRequest)(nil),   // 10: metasrv.peer.v1.HistoryRequest
-	(*Process)(nil),          // 11: metasrv.peer.v1.Process
-	(*HistoryResponse)(nil),  // 12: metasrv.peer.v1.HistoryResponse
-	(*LogPosition)(nil),      // 13: metasrv.peer.v1.LogPosition
-	(*HistoryMember)(nil),    // 14: metasrv.peer.v1.HistoryMember
-	(*JoinRequest)(nil),      // 15: metasrv.peer.v1.JoinRequest
-	(*JoinResponse)(nil),     // 16: metasrv.peer.v1.JoinResponse
-	(*BarrierRequest)(nil),   // 17: metasrv.peer.v1.BarrierRequest
-	(*BarrierResponse)(nil),  // 18: metasrv.peer.v1.BarrierResponse
-	(*HashesRequest)(nil),    // 19: metasrv.peer.v1.HashesRequest
-	(*HashesResponse)(nil),   // 20: metasrv.peer.v1.HashesResponse
-	(*StateHash)(nil),        // 21: metasrv.peer.v1.StateHash
-	(*LoadsRequest)(nil),     // 22: metasrv.peer.v1.LoadsRequest
-	(*LoadsResponse)(nil),    // 23: metasrv.peer.v1.LoadsResponse
-	(*LoadRecord)(nil),       // 24: metasrv.peer.v1.LoadRecord
-	(*MinuteLoads)(nil),      // 25: metasrv.peer.v1.MinuteLoads
-	(*TableLoads)(nil),       // 26: metasrv.peer.v1.TableLoads
-	(*WindowEnd)(nil),        // 27: metasrv.peer.v1.WindowEnd
-	(*LoadKey)(nil),          // 28: metasrv.peer.v1.LoadKey
-	(*LoadHistory)(nil),      // 29: metasrv.peer.v1.LoadHistory
-	(*AuditRequest)(nil),     // 30: metasrv.peer.v1.AuditRequest
-	(*v1.Problem)(nil),       // 31: metasrv.v1.Problem
-	(*v11.MemberRecord)(nil), // 32: metasrv.storage.v1.MemberRecord
-	(*v11.RecordCalls)(nil),  // 33: metasrv.storage.v1.RecordCalls
+	(Standing)(0),               // 0: metasrv.peer.v1.Standing
+	(LoadKind)(0),               // 1: metasrv.peer.v1.LoadKind
+	(*Request)(nil),             // 2: metasrv.peer.v1.Request
+	(*Response)(nil),            // 3: metasrv.peer.v1.Response
+	(*TermRequest)(nil),         // 4: metasrv.peer.v1.TermRequest
+	(*TermResponse)(nil),        // 5: metasrv.peer.v1.TermResponse
+	(*MemberReport)(nil),        // 6: metasrv.peer.v1.MemberReport
+	(*Expiry)(nil),              // 7: metasrv.peer.v1.Expiry
+	(*TransferRequest)(nil),     // 8: metasrv.peer.v1.TransferRequest
+	(*TransferResponse)(nil),    // 9: metasrv.peer.v1.TransferResponse
+	(*PublishRequest)(nil),      // 10: metasrv.peer.v1.PublishRequest
+	(*HistoryRequest)(nil),      // 11: metasrv.peer.v1.HistoryRequest
+	(*Process)(nil),             // 12: metasrv.peer.v1.Process
+	(*HistoryResponse)(nil),     // 13: metasrv.peer.v1.HistoryResponse
+	(*LogPosition)(nil),         // 14: metasrv.peer.v1.LogPosition
+	(*HistoryMember)(nil),       // 15: metasrv.peer.v1.HistoryMember
+	(*JoinRequest)(nil),         // 16: metasrv.peer.v1.JoinRequest
+	(*JoinResponse)(nil),        // 17: metasrv.peer.v1.JoinResponse
+	(*BarrierRequest)(nil),      // 18: metasrv.peer.v1.BarrierRequest
+	(*BarrierResponse)(nil),     // 19: metasrv.peer.v1.BarrierResponse
+	(*HashesRequest)(nil),       // 20: metasrv.peer.v1.HashesRequest
+	(*HashesResponse)(nil),      // 21: metasrv.peer.v1.HashesResponse
+	(*StateHash)(nil),           // 22: metasrv.peer.v1.StateHash
+	(*LoadsRequest)(nil),        // 23: metasrv.peer.v1.LoadsRequest
+	(*LoadsResponse)(nil),       // 24: metasrv.peer.v1.LoadsResponse
+	(*LoadRecord)(nil),          // 25: metasrv.peer.v1.LoadRecord
+	(*MinuteLoads)(nil),         // 26: metasrv.peer.v1.MinuteLoads
+	(*TableLoads)(nil),          // 27: metasrv.peer.v1.TableLoads
+	(*WindowEnd)(nil),           // 28: metasrv.peer.v1.WindowEnd
+	(*LoadKey)(nil),             // 29: metasrv.peer.v1.LoadKey
+	(*LoadHistory)(nil),         // 30: metasrv.peer.v1.LoadHistory
+	(*AuditRequest)(nil),        // 31: metasrv.peer.v1.AuditRequest
+	(*v1.Problem)(nil),          // 32: metasrv.v1.Problem
+	(*v1.SecuritySettings)(nil), // 33: metasrv.v1.SecuritySettings
+	(v1.Role)(0),                // 34: metasrv.v1.Role
+	(*v11.MemberRecord)(nil),    // 35: metasrv.storage.v1.MemberRecord
+	(*v11.RecordCalls)(nil),     // 36: metasrv.storage.v1.RecordCalls
 }
 var file_metasrv_peer_v1_peer_proto_depIdxs = []int32{
 	4,  // 0: metasrv.peer.v1.Request.term:type_name -> metasrv.peer.v1.TermRequest
-	9,  // 1: metasrv.peer.v1.Request.publish:type_name -> metasrv.peer.v1.PublishRequest
-	10, // 2: metasrv.peer.v1.Request.history:type_name -> metasrv.peer.v1.HistoryRequest
-	17, // 3: metasrv.peer.v1.Request.barrier:type_name -> metasrv.peer.v1.BarrierRequest
-	19, // 4: metasrv.peer.v1.Request.hashes:type_name -> metasrv.peer.v1.HashesRequest
-	15, // 5: metasrv.peer.v1.Request.join:type_name -> metasrv.peer.v1.JoinRequest
-	22, // 6: metasrv.peer.v1.Request.loads:type_name -> metasrv.peer.v1.LoadsRequest
-	30, // 7: metasrv.peer.v1.Request.audit:type_name -> metasrv.peer.v1.AuditRequest
-	7,  // 8: metasrv.peer.v1.Request.transfer:type_name -> metasrv.peer.v1.TransferRequest
+	10, // 1: metasrv.peer.v1.Request.publish:type_name -> metasrv.peer.v1.PublishRequest
+	11, // 2: metasrv.peer.v1.Request.history:type_name -> metasrv.peer.v1.HistoryRequest
+	18, // 3: metasrv.peer.v1.Request.barrier:type_name -> metasrv.peer.v1.BarrierRequest
+	20, // 4: metasrv.peer.v1.Request.hashes:type_name -> metasrv.peer.v1.HashesRequest
+	16, // 5: metasrv.peer.v1.Request.join:type_name -> metasrv.peer.v1.JoinRequest
+	23, // 6: metasrv.peer.v1.Request.loads:type_name -> metasrv.peer.v1.LoadsRequest
+	31, // 7: metasrv.peer.v1.Request.audit:type_name -> metasrv.peer.v1.AuditRequest
+	8,  // 8: metasrv.peer.v1.Request.transfer:type_name -> metasrv.peer.v1.TransferRequest
 	5,  // 9: metasrv.peer.v1.Response.term:type_name -> metasrv.peer.v1.TermResponse
-	12, // 10: metasrv.peer.v1.Response.history:type_name -> metasrv.peer.v1.HistoryResponse
-	18, // 11: metasrv.peer.v1.Response.barrier:type_name -> metasrv.peer.v1.BarrierResponse
-	20, // 12: metasrv.peer.v1.Response.hashes:type_name -> metasrv.peer.v1.HashesResponse
-	16, // 13: metasrv.peer.v1.Response.join:type_name -> metasrv.peer.v1.JoinResponse
-	23, // 14: metasrv.peer.v1.Response.loads:type_name -> metasrv.peer.v1.LoadsResponse
-	8,  // 15: metasrv.peer.v1.Response.transfer:type_name -> metasrv.peer.v1.TransferResponse
+	13, // 10: metasrv.peer.v1.Response.history:type_name -> metasrv.peer.v1.HistoryResponse
+	19, // 11: metasrv.peer.v1.Response.barrier:type_name -> metasrv.peer.v1.BarrierResponse
+	21, // 12: metasrv.peer.v1.Response.hashes:type_name -> metasrv.peer.v1.HashesResponse
+	17, // 13: metasrv.peer.v1.Response.join:type_name -> metasrv.peer.v1.JoinResponse
+	24, // 14: metasrv.peer.v1.Response.loads:type_name -> metasrv.peer.v1.LoadsResponse
+	9,  // 15: metasrv.peer.v1.Response.transfer:type_name -> metasrv.peer.v1.TransferResponse
 	6,  // 16: metasrv.peer.v1.TermResponse.report:type_name -> metasrv.peer.v1.MemberReport
-	31, // 17: metasrv.peer.v1.MemberReport.problems:type_name -> metasrv.v1.Problem
-	32, // 18: metasrv.peer.v1.PublishRequest.member:type_name -> metasrv.storage.v1.MemberRecord
-	11, // 19: metasrv.peer.v1.HistoryRequest.process:type_name -> metasrv.peer.v1.Process
-	14, // 20: metasrv.peer.v1.HistoryResponse.members:type_name -> metasrv.peer.v1.HistoryMember
-	13, // 21: metasrv.peer.v1.HistoryResponse.committed:type_name -> metasrv.peer.v1.LogPosition
-	0,  // 22: metasrv.peer.v1.JoinResponse.standing:type_name -> metasrv.peer.v1.Standing
-	21, // 23: metasrv.peer.v1.HashesResponse.hashes:type_name -> metasrv.peer.v1.StateHash
-	28, // 24: metasrv.peer.v1.LoadsRequest.copy_after:type_name -> metasrv.peer.v1.LoadKey
-	24, // 25: metasrv.peer.v1.LoadsResponse.records:type_name -> metasrv.peer.v1.LoadRecord
-	29, // 26: metasrv.peer.v1.LoadsResponse.histories:type_name -> metasrv.peer.v1.LoadHistory
-	25, // 27: metasrv.peer.v1.LoadRecord.minute:type_name -> metasrv.peer.v1.MinuteLoads
-	26, // 28: metasrv.peer.v1.LoadRecord.tables:type_name -> metasrv.peer.v1.TableLoads
-	27, // 29: metasrv.peer.v1.LoadRecord.window_end:type_name -> metasrv.peer.v1.WindowEnd
-	1,  // 30: metasrv.peer.v1.LoadKey.kind:type_name -> metasrv.peer.v1.LoadKind
-	28, // 31: metasrv.peer.v1.LoadHistory.key:type_name -> metasrv.peer.v1.LoadKey
-	33, // 32: metasrv.peer.v1.AuditRequest.record:type_name -> metasrv.storage.v1.RecordCalls
-	33, // [33:33] is the sub-list for method output_type
-	33, // [33:33] is the sub-list for method input_type
-	33, // [33:33] is the sub-list for extension type_name
-	33, // [33:33] is the sub-list for extension extendee
-	0,  // [0:33] is the sub-list for field type_name
+	32, // 17: metasrv.peer.v1.MemberReport.problems:type_name -> metasrv.v1.Problem
+	33, // 18: metasrv.peer.v1.MemberReport.security:type_name -> metasrv.v1.SecuritySettings
+	7,  // 19: metasrv.peer.v1.MemberReport.expiries:type_name -> metasrv.peer.v1.Expiry
+	34, // 20: metasrv.peer.v1.Expiry.role:type_name -> metasrv.v1.Role
+	35, // 21: metasrv.peer.v1.PublishRequest.member:type_name -> metasrv.storage.v1.MemberRecord
+	12, // 22: metasrv.peer.v1.HistoryRequest.process:type_name -> metasrv.peer.v1.Process
+	15, // 23: metasrv.peer.v1.HistoryResponse.members:type_name -> metasrv.peer.v1.HistoryMember
+	14, // 24: metasrv.peer.v1.HistoryResponse.committed:type_name -> metasrv.peer.v1.LogPosition
+	0,  // 25: metasrv.peer.v1.JoinResponse.standing:type_name -> metasrv.peer.v1.Standing
+	22, // 26: metasrv.peer.v1.HashesResponse.hashes:type_name -> metasrv.peer.v1.StateHash
+	29, // 27: metasrv.peer.v1.LoadsRequest.copy_after:type_name -> metasrv.peer.v1.LoadKey
+	25, // 28: metasrv.peer.v1.LoadsResponse.records:type_name -> metasrv.peer.v1.LoadRecord
+	30, // 29: metasrv.peer.v1.LoadsResponse.histories:type_name -> metasrv.peer.v1.LoadHistory
+	26, // 30: metasrv.peer.v1.LoadRecord.minute:type_name -> metasrv.peer.v1.MinuteLoads
+	27, // 31: metasrv.peer.v1.LoadRecord.tables:type_name -> metasrv.peer.v1.TableLoads
+	28, // 32: metasrv.peer.v1.LoadRecord.window_end:type_name -> metasrv.peer.v1.WindowEnd
+	1,  // 33: metasrv.peer.v1.LoadKey.kind:type_name -> metasrv.peer.v1.LoadKind
+	29, // 34: metasrv.peer.v1.LoadHistory.key:type_name -> metasrv.peer.v1.LoadKey
+	36, // 35: metasrv.peer.v1.AuditRequest.record:type_name -> metasrv.storage.v1.RecordCalls
+	36, // [36:36] is the sub-list for method output_type
+	36, // [36:36] is the sub-list for method input_type
+	36, // [36:36] is the sub-list for extension type_name
+	36, // [36:36] is the sub-list for extension extendee
+	0,  // [0:36] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_peer_v1_peer_proto_init() }
@@ -2571,7 +2714,7 @@ func file_metasrv_peer_v1_peer_proto_init() {
 		(*Request_Audit)(nil),
 		(*Request_Transfer)(nil),
 	}
-	file_metasrv_peer_v1_peer_proto_msgTypes[22].OneofWrappers = []any{
+	file_metasrv_peer_v1_peer_proto_msgTypes[23].OneofWrappers = []any{
 		(*LoadRecord_Minute)(nil),
 		(*LoadRecord_Tables)(nil),
 		(*LoadRecord_WindowEnd)(nil),
@@ -2582,7 +2725,7 @@ func file_metasrv_peer_v1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_peer_v1_peer_proto_rawDesc), len(file_metasrv_peer_v1_peer_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   29,
+			NumMessages:   30,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

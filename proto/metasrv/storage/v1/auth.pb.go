@@ -26,8 +26,10 @@ const (
 type CreateToken struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// SHA-256 of the token.
-	Hash          []byte    `protobuf:"bytes,1,opt,name=hash,proto3" json:"hash,omitempty"`
-	Token         *v1.Token `protobuf:"bytes,2,opt,name=token,proto3" json:"token,omitempty"`
+	Hash  []byte    `protobuf:"bytes,1,opt,name=hash,proto3" json:"hash,omitempty"`
+	Token *v1.Token `protobuf:"bytes,2,opt,name=token,proto3" json:"token,omitempty"`
+	// Name of the token whose identity the new token gets.
+	Replaces      string `protobuf:"bytes,3,opt,name=replaces,proto3" json:"replaces,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -74,6 +76,13 @@ func (x *CreateToken) GetToken() *v1.Token {
 		return x.Token
 	}
 	return nil
+}
+
+func (x *CreateToken) GetReplaces() string {
+	if x != nil {
+		return x.Replaces
+	}
+	return ""
 }
 
 // RevokeToken removes the token with a name.
@@ -166,18 +175,227 @@ func (x *TokenResult) GetToken() *v1.Token {
 	return nil
 }
 
+// ConfirmTokens confirms all tokens of a restored state.
+type ConfirmTokens struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ConfirmTokens) Reset() {
+	*x = ConfirmTokens{}
+	mi := &file_metasrv_storage_v1_auth_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConfirmTokens) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConfirmTokens) ProtoMessage() {}
+
+func (x *ConfirmTokens) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_storage_v1_auth_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConfirmTokens.ProtoReflect.Descriptor instead.
+func (*ConfirmTokens) Descriptor() ([]byte, []int) {
+	return file_metasrv_storage_v1_auth_proto_rawDescGZIP(), []int{3}
+}
+
+// ConfirmTokensResult answers ConfirmTokens.
+type ConfirmTokensResult struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Confirmed     uint64                 `protobuf:"varint,1,opt,name=confirmed,proto3" json:"confirmed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ConfirmTokensResult) Reset() {
+	*x = ConfirmTokensResult{}
+	mi := &file_metasrv_storage_v1_auth_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConfirmTokensResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConfirmTokensResult) ProtoMessage() {}
+
+func (x *ConfirmTokensResult) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_storage_v1_auth_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConfirmTokensResult.ProtoReflect.Descriptor instead.
+func (*ConfirmTokensResult) Descriptor() ([]byte, []int) {
+	return file_metasrv_storage_v1_auth_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *ConfirmTokensResult) GetConfirmed() uint64 {
+	if x != nil {
+		return x.Confirmed
+	}
+	return 0
+}
+
+// RequireAuth stores whether the cluster requires authentication. It is its own result.
+type RequireAuth struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Required      bool                   `protobuf:"varint,1,opt,name=required,proto3" json:"required,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RequireAuth) Reset() {
+	*x = RequireAuth{}
+	mi := &file_metasrv_storage_v1_auth_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RequireAuth) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RequireAuth) ProtoMessage() {}
+
+func (x *RequireAuth) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_storage_v1_auth_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RequireAuth.ProtoReflect.Descriptor instead.
+func (*RequireAuth) Descriptor() ([]byte, []int) {
+	return file_metasrv_storage_v1_auth_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *RequireAuth) GetRequired() bool {
+	if x != nil {
+		return x.Required
+	}
+	return false
+}
+
+// Owner is the identity of an authenticated caller.
+type Owner struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The common name of a certificate, or the identity of a token.
+	Name   string  `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Role   v1.Role `protobuf:"varint,2,opt,name=role,proto3,enum=metasrv.v1.Role" json:"role,omitempty"`
+	NodeId uint64  `protobuf:"varint,3,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// The caller had a token of the state.
+	Token         bool `protobuf:"varint,4,opt,name=token,proto3" json:"token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Owner) Reset() {
+	*x = Owner{}
+	mi := &file_metasrv_storage_v1_auth_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Owner) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Owner) ProtoMessage() {}
+
+func (x *Owner) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_storage_v1_auth_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Owner.ProtoReflect.Descriptor instead.
+func (*Owner) Descriptor() ([]byte, []int) {
+	return file_metasrv_storage_v1_auth_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *Owner) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Owner) GetRole() v1.Role {
+	if x != nil {
+		return x.Role
+	}
+	return v1.Role(0)
+}
+
+func (x *Owner) GetNodeId() uint64 {
+	if x != nil {
+		return x.NodeId
+	}
+	return 0
+}
+
+func (x *Owner) GetToken() bool {
+	if x != nil {
+		return x.Token
+	}
+	return false
+}
+
 var File_metasrv_storage_v1_auth_proto protoreflect.FileDescriptor
 
 const file_metasrv_storage_v1_auth_proto_rawDesc = "" +
 	"\n" +
-	"\x1dmetasrv/storage/v1/auth.proto\x12\x12metasrv.storage.v1\x1a\x15metasrv/v1/auth.proto\"J\n" +
+	"\x1dmetasrv/storage/v1/auth.proto\x12\x12metasrv.storage.v1\x1a\x15metasrv/v1/auth.proto\"f\n" +
 	"\vCreateToken\x12\x12\n" +
 	"\x04hash\x18\x01 \x01(\fR\x04hash\x12'\n" +
-	"\x05token\x18\x02 \x01(\v2\x11.metasrv.v1.TokenR\x05token\"!\n" +
+	"\x05token\x18\x02 \x01(\v2\x11.metasrv.v1.TokenR\x05token\x12\x1a\n" +
+	"\breplaces\x18\x03 \x01(\tR\breplaces\"!\n" +
 	"\vRevokeToken\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"6\n" +
 	"\vTokenResult\x12'\n" +
-	"\x05token\x18\x01 \x01(\v2\x11.metasrv.v1.TokenR\x05tokenB?Z=github.com/metasrv/metasrv/proto/metasrv/storage/v1;storagepbb\x06proto3"
+	"\x05token\x18\x01 \x01(\v2\x11.metasrv.v1.TokenR\x05token\"\x0f\n" +
+	"\rConfirmTokens\"3\n" +
+	"\x13ConfirmTokensResult\x12\x1c\n" +
+	"\tconfirmed\x18\x01 \x01(\x04R\tconfirmed\")\n" +
+	"\vRequireAuth\x12\x1a\n" +
+	"\brequired\x18\x01 \x01(\bR\brequired\"p\n" +
+	"\x05Owner\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12$\n" +
+	"\x04role\x18\x02 \x01(\x0e2\x10.metasrv.v1.RoleR\x04role\x12\x17\n" +
+	"\anode_id\x18\x03 \x01(\x04R\x06nodeId\x12\x14\n" +
+	"\x05token\x18\x04 \x01(\bR\x05tokenB?Z=github.com/metasrv/metasrv/proto/metasrv/storage/v1;storagepbb\x06proto3"
 
 var (
 	file_metasrv_storage_v1_auth_proto_rawDescOnce sync.Once
@@ -191,21 +409,27 @@ func file_metasrv_storage_v1_auth_proto_rawDescGZIP() []byte {
 	return file_metasrv_storage_v1_auth_proto_rawDescData
 }
 
-var file_metasrv_storage_v1_auth_proto_msgTypes = make([]protoimpl.MessageInfo, 3)
+var file_metasrv_storage_v1_auth_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
 var file_metasrv_storage_v1_auth_proto_goTypes = []any{
-	(*CreateToken)(nil), // 0: metasrv.storage.v1.CreateToken
-	(*RevokeToken)(nil), // 1: metasrv.storage.v1.RevokeToken
-	(*TokenResult)(nil), // 2: metasrv.storage.v1.TokenResult
-	(*v1.Token)(nil),    // 3: metasrv.v1.Token
+	(*CreateToken)(nil),         // 0: metasrv.storage.v1.CreateToken
+	(*RevokeToken)(nil),         // 1: metasrv.storage.v1.RevokeToken
+	(*TokenResult)(nil),         // 2: metasrv.storage.v1.TokenResult
+	(*ConfirmTokens)(nil),       // 3: metasrv.storage.v1.ConfirmTokens
+	(*ConfirmTokensResult)(nil), // 4: metasrv.storage.v1.ConfirmTokensResult
+	(*RequireAuth)(nil),         // 5: metasrv.storage.v1.RequireAuth
+	(*Owner)(nil),               // 6: metasrv.storage.v1.Owner
+	(*v1.Token)(nil),            // 7: metasrv.v1.Token
+	(v1.Role)(0),                // 8: metasrv.v1.Role
 }
 var file_metasrv_storage_v1_auth_proto_depIdxs = []int32{
-	3, // 0: metasrv.storage.v1.CreateToken.token:type_name -> metasrv.v1.Token
-	3, // 1: metasrv.storage.v1.TokenResult.token:type_name -> metasrv.v1.Token
-	2, // [2:2] is the sub-list for method output_type
-	2, // [2:2] is the sub-list for method input_type
-	2, // [2:2] is the sub-list for extension type_name
-	2, // [2:2] is the sub-list for extension extendee
-	0, // [0:2] is the sub-list for field type_name
+	7, // 0: metasrv.storage.v1.CreateToken.token:type_name -> metasrv.v1.Token
+	7, // 1: metasrv.storage.v1.TokenResult.token:type_name -> metasrv.v1.Token
+	8, // 2: metasrv.storage.v1.Owner.role:type_name -> metasrv.v1.Role
+	3, // [3:3] is the sub-list for method output_type
+	3, // [3:3] is the sub-list for method input_type
+	3, // [3:3] is the sub-list for extension type_name
+	3, // [3:3] is the sub-list for extension extendee
+	0, // [0:3] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_storage_v1_auth_proto_init() }
@@ -219,7 +443,7 @@ func file_metasrv_storage_v1_auth_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_storage_v1_auth_proto_rawDesc), len(file_metasrv_storage_v1_auth_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   3,
+			NumMessages:   7,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -85,8 +85,10 @@ const (
 	CommandKind_COMMAND_KIND_CONFIGURE_SCHEDULER CommandKind = 113
 	CommandKind_COMMAND_KIND_REVIEW_DECISION     CommandKind = 114
 	// auth
-	CommandKind_COMMAND_KIND_CREATE_TOKEN CommandKind = 128
-	CommandKind_COMMAND_KIND_REVOKE_TOKEN CommandKind = 129
+	CommandKind_COMMAND_KIND_CREATE_TOKEN   CommandKind = 128
+	CommandKind_COMMAND_KIND_REVOKE_TOKEN   CommandKind = 129
+	CommandKind_COMMAND_KIND_CONFIRM_TOKENS CommandKind = 130
+	CommandKind_COMMAND_KIND_REQUIRE_AUTH   CommandKind = 131
 	// audit
 	CommandKind_COMMAND_KIND_RECORD_CALLS CommandKind = 136
 )
@@ -146,6 +148,8 @@ var (
 		114: "COMMAND_KIND_REVIEW_DECISION",
 		128: "COMMAND_KIND_CREATE_TOKEN",
 		129: "COMMAND_KIND_REVOKE_TOKEN",
+		130: "COMMAND_KIND_CONFIRM_TOKENS",
+		131: "COMMAND_KIND_REQUIRE_AUTH",
 		136: "COMMAND_KIND_RECORD_CALLS",
 	}
 	CommandKind_value = map[string]int32{
@@ -201,6 +205,8 @@ var (
 		"COMMAND_KIND_REVIEW_DECISION":     114,
 		"COMMAND_KIND_CREATE_TOKEN":        128,
 		"COMMAND_KIND_REVOKE_TOKEN":        129,
+		"COMMAND_KIND_CONFIRM_TOKENS":      130,
+		"COMMAND_KIND_REQUIRE_AUTH":        131,
 		"COMMAND_KIND_RECORD_CALLS":        136,
 	}
 )
@@ -603,7 +609,7 @@ const file_metasrv_storage_v1_entry_proto_rawDesc = "" +
 	"\aRefusal\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x14\n" +
-	"\x05field\x18\x03 \x01(\tR\x05field*\x9d\r\n" +
+	"\x05field\x18\x03 \x01(\tR\x05field*\xdf\r\n" +
 	"\vCommandKind\x12\x1c\n" +
 	"\x18COMMAND_KIND_UNSPECIFIED\x10\x00\x12#\n" +
 	"\x1fCOMMAND_KIND_LEADER_ESTABLISHED\x10\x01\x12\x1f\n" +
@@ -657,7 +663,9 @@ const file_metasrv_storage_v1_entry_proto_rawDesc = "" +
 	" COMMAND_KIND_CONFIGURE_SCHEDULER\x10q\x12 \n" +
 	"\x1cCOMMAND_KIND_REVIEW_DECISION\x10r\x12\x1e\n" +
 	"\x19COMMAND_KIND_CREATE_TOKEN\x10\x80\x01\x12\x1e\n" +
-	"\x19COMMAND_KIND_REVOKE_TOKEN\x10\x81\x01\x12\x1e\n" +
+	"\x19COMMAND_KIND_REVOKE_TOKEN\x10\x81\x01\x12 \n" +
+	"\x1bCOMMAND_KIND_CONFIRM_TOKENS\x10\x82\x01\x12\x1e\n" +
+	"\x19COMMAND_KIND_REQUIRE_AUTH\x10\x83\x01\x12\x1e\n" +
 	"\x19COMMAND_KIND_RECORD_CALLS\x10\x88\x01B?Z=github.com/metasrv/metasrv/proto/metasrv/storage/v1;storagepbb\x06proto3"
 
 var (

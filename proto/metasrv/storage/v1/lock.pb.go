@@ -80,7 +80,9 @@ type HolderRecord struct {
 	// Name of the client, for people.
 	Name string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
 	// True if a claim created the holder. The holder then ends with the claim.
-	OfClaim       bool `protobuf:"varint,4,opt,name=of_claim,json=ofClaim,proto3" json:"of_claim,omitempty"`
+	OfClaim bool `protobuf:"varint,4,opt,name=of_claim,json=ofClaim,proto3" json:"of_claim,omitempty"`
+	// Who has opened the holder. Absent without --auth, and before cluster version 4.
+	Owner         *Owner `protobuf:"bytes,5,opt,name=owner,proto3" json:"owner,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -141,6 +143,13 @@ func (x *HolderRecord) GetOfClaim() bool {
 		return x.OfClaim
 	}
 	return false
+}
+
+func (x *HolderRecord) GetOwner() *Owner {
+	if x != nil {
+		return x.Owner
+	}
+	return nil
 }
 
 // ClaimsRecord has the claims on a name in order. The first claim has the name.
@@ -266,6 +275,7 @@ type OpenHolder struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	TtlMs         uint64                 `protobuf:"varint,1,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
 	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Owner         *Owner                 `protobuf:"bytes,3,opt,name=owner,proto3" json:"owner,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -312,6 +322,13 @@ func (x *OpenHolder) GetName() string {
 		return x.Name
 	}
 	return ""
+}
+
+func (x *OpenHolder) GetOwner() *Owner {
+	if x != nil {
+		return x.Owner
+	}
+	return nil
 }
 
 // KeepHolder renews a holder.
@@ -418,7 +435,9 @@ type Claim struct {
 	// Name of the new holder, for people.
 	HolderName string `protobuf:"bytes,6,opt,name=holder_name,json=holderName,proto3" json:"holder_name,omitempty"`
 	// Refuse the claim if another one is first.
-	NoWait        bool `protobuf:"varint,7,opt,name=no_wait,json=noWait,proto3" json:"no_wait,omitempty"`
+	NoWait bool `protobuf:"varint,7,opt,name=no_wait,json=noWait,proto3" json:"no_wait,omitempty"`
+	// Owner of the new holder.
+	Owner         *Owner `protobuf:"bytes,8,opt,name=owner,proto3" json:"owner,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -500,6 +519,13 @@ func (x *Claim) GetNoWait() bool {
 		return x.NoWait
 	}
 	return false
+}
+
+func (x *Claim) GetOwner() *Owner {
+	if x != nil {
+		return x.Owner
+	}
+	return nil
 }
 
 // Withdraw removes a claim.
@@ -897,28 +923,30 @@ var File_metasrv_storage_v1_lock_proto protoreflect.FileDescriptor
 
 const file_metasrv_storage_v1_lock_proto_rawDesc = "" +
 	"\n" +
-	"\x1dmetasrv/storage/v1/lock.proto\x12\x12metasrv.storage.v1\"x\n" +
+	"\x1dmetasrv/storage/v1/lock.proto\x12\x12metasrv.storage.v1\x1a\x1dmetasrv/storage/v1/auth.proto\"\xa9\x01\n" +
 	"\fHolderRecord\x12\x15\n" +
 	"\x06ttl_ms\x18\x01 \x01(\x04R\x05ttlMs\x12\"\n" +
 	"\rrenewed_at_ms\x18\x02 \x01(\x04R\vrenewedAtMs\x12\x12\n" +
 	"\x04name\x18\x03 \x01(\tR\x04name\x12\x19\n" +
-	"\bof_claim\x18\x04 \x01(\bR\aofClaim\"G\n" +
+	"\bof_claim\x18\x04 \x01(\bR\aofClaim\x12/\n" +
+	"\x05owner\x18\x05 \x01(\v2\x19.metasrv.storage.v1.OwnerR\x05owner\"G\n" +
 	"\fClaimsRecord\x127\n" +
 	"\x06claims\x18\x01 \x03(\v2\x1f.metasrv.storage.v1.ClaimRecordR\x06claims\"\x84\x01\n" +
 	"\vClaimRecord\x12\x16\n" +
 	"\x06holder\x18\x01 \x01(\x04R\x06holder\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\"\n" +
 	"\rclaimed_at_ms\x18\x03 \x01(\x04R\vclaimedAtMs\x12#\n" +
-	"\rfencing_token\x18\x04 \x01(\x04R\ffencingToken\"7\n" +
+	"\rfencing_token\x18\x04 \x01(\x04R\ffencingToken\"h\n" +
 	"\n" +
 	"OpenHolder\x12\x15\n" +
 	"\x06ttl_ms\x18\x01 \x01(\x04R\x05ttlMs\x12\x12\n" +
-	"\x04name\x18\x02 \x01(\tR\x04name\"$\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12/\n" +
+	"\x05owner\x18\x03 \x01(\v2\x19.metasrv.storage.v1.OwnerR\x05owner\"$\n" +
 	"\n" +
 	"KeepHolder\x12\x16\n" +
 	"\x06holder\x18\x01 \x01(\x04R\x06holder\"%\n" +
 	"\vCloseHolder\x12\x16\n" +
-	"\x06holder\x18\x01 \x01(\x04R\x06holder\"\xcd\x01\n" +
+	"\x06holder\x18\x01 \x01(\x04R\x06holder\"\xfe\x01\n" +
 	"\x05Claim\x121\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1d.metasrv.storage.v1.ClaimKindR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\fR\x04name\x12\x16\n" +
@@ -927,7 +955,8 @@ const file_metasrv_storage_v1_lock_proto_rawDesc = "" +
 	"\x06ttl_ms\x18\x05 \x01(\x04R\x05ttlMs\x12\x1f\n" +
 	"\vholder_name\x18\x06 \x01(\tR\n" +
 	"holderName\x12\x17\n" +
-	"\ano_wait\x18\a \x01(\bR\x06noWait\"i\n" +
+	"\ano_wait\x18\a \x01(\bR\x06noWait\x12/\n" +
+	"\x05owner\x18\b \x01(\v2\x19.metasrv.storage.v1.OwnerR\x05owner\"i\n" +
 	"\bWithdraw\x121\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1d.metasrv.storage.v1.ClaimKindR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\fR\x04name\x12\x16\n" +
@@ -986,20 +1015,24 @@ var file_metasrv_storage_v1_lock_proto_goTypes = []any{
 	(*HolderResult)(nil),        // 12: metasrv.storage.v1.HolderResult
 	(*ClaimResult)(nil),         // 13: metasrv.storage.v1.ClaimResult
 	(*ExpireHoldersResult)(nil), // 14: metasrv.storage.v1.ExpireHoldersResult
+	(*Owner)(nil),               // 15: metasrv.storage.v1.Owner
 }
 var file_metasrv_storage_v1_lock_proto_depIdxs = []int32{
-	3,  // 0: metasrv.storage.v1.ClaimsRecord.claims:type_name -> metasrv.storage.v1.ClaimRecord
-	0,  // 1: metasrv.storage.v1.Claim.kind:type_name -> metasrv.storage.v1.ClaimKind
-	0,  // 2: metasrv.storage.v1.Withdraw.kind:type_name -> metasrv.storage.v1.ClaimKind
-	0,  // 3: metasrv.storage.v1.Proclaim.kind:type_name -> metasrv.storage.v1.ClaimKind
-	11, // 4: metasrv.storage.v1.ExpireHolders.holders:type_name -> metasrv.storage.v1.HolderUse
-	1,  // 5: metasrv.storage.v1.HolderResult.record:type_name -> metasrv.storage.v1.HolderRecord
-	3,  // 6: metasrv.storage.v1.ClaimResult.claim:type_name -> metasrv.storage.v1.ClaimRecord
-	7,  // [7:7] is the sub-list for method output_type
-	7,  // [7:7] is the sub-list for method input_type
-	7,  // [7:7] is the sub-list for extension type_name
-	7,  // [7:7] is the sub-list for extension extendee
-	0,  // [0:7] is the sub-list for field type_name
+	15, // 0: metasrv.storage.v1.HolderRecord.owner:type_name -> metasrv.storage.v1.Owner
+	3,  // 1: metasrv.storage.v1.ClaimsRecord.claims:type_name -> metasrv.storage.v1.ClaimRecord
+	15, // 2: metasrv.storage.v1.OpenHolder.owner:type_name -> metasrv.storage.v1.Owner
+	0,  // 3: metasrv.storage.v1.Claim.kind:type_name -> metasrv.storage.v1.ClaimKind
+	15, // 4: metasrv.storage.v1.Claim.owner:type_name -> metasrv.storage.v1.Owner
+	0,  // 5: metasrv.storage.v1.Withdraw.kind:type_name -> metasrv.storage.v1.ClaimKind
+	0,  // 6: metasrv.storage.v1.Proclaim.kind:type_name -> metasrv.storage.v1.ClaimKind
+	11, // 7: metasrv.storage.v1.ExpireHolders.holders:type_name -> metasrv.storage.v1.HolderUse
+	1,  // 8: metasrv.storage.v1.HolderResult.record:type_name -> metasrv.storage.v1.HolderRecord
+	3,  // 9: metasrv.storage.v1.ClaimResult.claim:type_name -> metasrv.storage.v1.ClaimRecord
+	10, // [10:10] is the sub-list for method output_type
+	10, // [10:10] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_storage_v1_lock_proto_init() }
@@ -1007,6 +1040,7 @@ func file_metasrv_storage_v1_lock_proto_init() {
 	if File_metasrv_storage_v1_lock_proto != nil {
 		return
 	}
+	file_metasrv_storage_v1_auth_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

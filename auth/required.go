@@ -1,0 +1,26 @@
+package auth
+
+import (
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	"github.com/metasrv/metasrv/raftfsm/state"
+)
+
+// requiredKey exists while the cluster requires authentication.
+const requiredKey = "auth/required"
+
+// Required reports whether the cluster requires authentication.
+func Required(v state.View) bool {
+	_, required := v.Get(requiredKey)
+	return required
+}
+
+func requireAuth(tx state.Tx, cmd *storagepb.RequireAuth) (*storagepb.RequireAuth, error) {
+	switch {
+	case cmd.GetRequired() == Required(tx):
+	case cmd.GetRequired():
+		tx.Put(requiredKey, state.Encode(cmd))
+	default:
+		tx.Delete(requiredKey)
+	}
+	return cmd, nil
+}

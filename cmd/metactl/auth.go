@@ -1,0 +1,85 @@
+package main
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/spf13/cobra"
+
+	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/internal/health"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+func (a *app) authCommand() *cobra.Command {
+	status := &cobra.Command{
+		Use: "status", Args: noArgs(),
+		Short: "Show the security settings of each member, and whether authentication is required",
+		RunE:  func(cmd *cobra.Command, _ []string) error { return a.authStatus(cmd.Context()) },
+	}
+	var off bool
+	require := &cobra.Command{
+		Use: "require", Args: noArgs(),
+		Short: "Keep members without --auth from serving clients",
+		Long: `Stores in the cluster that authentication is required. A member that runs without --auth then serves no client, and hands the
+metasrv leadership over. It still votes. Only an admin may call this, and the metasrv leader must run with --auth.`,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return a.connected(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+				resp, err := metasrvpb.NewAuthClient(c).RequireAuth(ctx, &metasrvpb.RequireAuthRequest{Required: new(!off)})
+				if err != nil {
+					return err
+				}
+				return a.show(resp, func(w *printer) { printRequired(w, !off) })
+			})
+		},
+	}
+	require.Flags().BoolVar(&off, "off", false, "let members without --auth serve clients again")
+	return group("auth", "Security settings of the members", status, require)
+}
+
+func printRequired(w *printer, required bool) {
+	if required {
+		w.printf("authentication is required: a member without --auth serves no client\n")
+		return
+	}
+	w.printf("authentication is not required: a member without --auth serves every client\n")
+}
+
+// authStatus shows a column of settings for each member. The JSON output is the one of status.
+func (a *app) authStatus(ctx context.Context) error {
+	found, err := a.checkCluster(ctx)
+	if err != nil {
+		return err
+	}
+	if a.format == formatJSON {
+		return a.statusJSON(found.verdict, found.answers, nil)
+	}
+	return a.print(func(w *printer) {
+		columns := []string{"SETTING"}
+		for _, m := range found.answers {
+			columns = append(columns, cmp.Or(m.id, m.endpoint))
+		}
+		g := newGrid(w, columns...)
+		for _, setting := range health.Settings() {
+			row := []string{"--" + setting.Flag}
+			for _, m := range found.answers {
+				value := "unknown"
+				if set := m.status.GetSecurity(); set != nil {
+					value = setting.Value(set)
+				}
+				row = append(row, value)
+			}
+			g.row(row...)
+		}
+		g.end()
+		w.printf("\n")
+		for _, m := range found.answers {
+			if m.err != nil {
+				w.printf("%s\n", m.failure())
+			}
+		}
+		if known := cmp.Or(leaderOf(found.answers), &found.answers[0]); known.err == nil {
+			printRequired(w, known.status.GetSecurity().GetAuthRequired())
+		}
+	})
+}

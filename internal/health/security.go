@@ -1,0 +1,137 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+// LacksAuth is the predicate with which a member refuses all clients. Callers recognise it.
+const LacksAuth = "serves no client, because it runs without --auth and the cluster requires authentication"
+
+// AuthMissing is about a member that serves no client, because it lacks --auth.
+func AuthMissing(id string) Problem {
+	return CallerRefused(id, "member "+id+" "+LacksAuth, MemberLacksAuth)
+}
+
+// PeerTLSFails is about a member whose requests to another member fail because of TLS.
+func PeerTLSFails(from, to string, cause error) Problem {
+	says := func(part string) bool { return strings.Contains(cause.Error(), part) }
+	owner, checker := to, from // of the refused certificate
+	if says("remote error") {
+		owner, checker = from, to
+	}
+	renew := "metactl cert create-member " + owner + " --renew"
+	if strings.Contains(owner, ":") { // only its address is known
+		renew = "metactl cert create-member ID --renew"
+	}
+	const noRestart = ". Members read changed files without a restart"
+	var help string
+	switch {
+	case says("is not encrypted"), says("needs TLS"):
+		help = fmt.Sprintf("Give both the same --peer-… flags: %s. If a proxy has closed the connection, look whether %s runs", restartMember, to)
+	case says("expired"):
+		help = "Compare the clocks, or renew the certificate: " + renew + noRestart
+	case says("authority"):
+		help = fmt.Sprintf("Add its CA to --peer-trusted-ca-file of %s, or create it again with the CA of the cluster: %s", checker, renew) + noRestart
+	case says("may not be allowed"):
+		help = fmt.Sprintf("The log of %s has the reason. Name all members in its --peer-cert-allowed-cn or --peer-cert-allowed-uri, and restart it: %s", checker, restartMember)
+	default:
+		help = "Create it again, for all hosts of the member: " + renew + " --host HOSTS" + noRestart
+	}
+	return Problem{fmt.Sprintf("TLS from member %s to %s fails: %v", from, to, cause), help}
+}
+
+// NoLeaderWithoutTLS is about a cluster that has no metasrv leader while TLS between members fails.
+func NoLeaderWithoutTLS() Problem {
+	return Problem{
+		"the cluster has no metasrv leader, and TLS between its members fails",
+		"Keep their data folders. Correct the other problems, then wait: " + awaitElection,
+	}
+}
+
+// FailsTLS reports whether the problems say that TLS between members fails.
+func FailsTLS(problems []*metasrvpb.Problem) bool {
+	return slices.ContainsFunc(problems, func(p *metasrvpb.Problem) bool { return p.GetKind() == KindPeerTLS })
+}
+
+// OnlyTLSFails reports whether a member has problems with TLS, and waits for no member to start.
+func OnlyTLSFails(s *metasrvpb.StatusResponse) bool {
+	return FailsTLS(s.GetProblems()) && !strings.Contains(s.GetWaitsFor(), "does not answer")
+}
+
+// TokensRestored is about tokens of a restored state that no admin has confirmed.
+func TokensRestored(callers []string) Problem {
+	n := uint64(len(callers))
+	return Problem{
+		fmt.Sprintf("%s of the restored state %s valid, even if revoked after the backup: %s", plural(n, "token"), is(n), firstNames(callers)),
+		"As an admin, look at them: metactl token list. Revoke again what was revoked: metactl token revoke NAME. Then confirm the others: metactl token confirm",
+	}
+}
+
+// firstNames returns the beginning of a list for people.
+func firstNames(names []string) string {
+	const shown = 5
+	if len(names) > shown {
+		return strings.Join(names[:shown], ", ") + " and more"
+	}
+	return strings.Join(names, ", ")
+}
+
+// The kinds of the credentials of callers. They are also labels of metrics.
+const (
+	CredentialToken       = "token"
+	CredentialCertificate = "certificate"
+	// CredentialCA is an intermediate or root CA in the chain of a certificate.
+	CredentialCA = "ca"
+)
+
+// CredentialKinds returns all kinds of credentials.
+func CredentialKinds() []string {
+	return []string{CredentialCA, CredentialCertificate, CredentialToken}
+}
+
+// Expiry describes the credential of a kind that expires first.
+type Expiry struct {
+	Kind, Name string
+	At         time.Time
+	// Role and Node describe a token.
+	Role string
+	Node uint64
+	// Others has the names of further credentials of the kind that expire soon.
+	Others []string
+}
+
+// CredentialExpires is about credentials of callers that expire soon, or have expired.
+func CredentialExpires(e Expiry, now time.Time) Problem {
+	when, expired := " expires at "+endTime(e.At), e.At.Before(now)
+	if expired {
+		when = " has expired at " + endTime(e.At)
+	}
+	if len(e.Others) > 0 {
+		when += ", followed by " + firstNames(e.Others)
+	}
+	switch e.Kind {
+	case CredentialCA:
+		return Problem{
+			fmt.Sprintf("the CA %q in the certificate chain of callers%s. From then on, these callers can't connect again", e.Name, when),
+			"Renew that CA and replace the chains, or give the callers certificates of another CA: metactl cert create-client NAME --renew",
+		}
+	case CredentialCertificate:
+		return Problem{
+			fmt.Sprintf("the certificate of the caller %q%s. From then on, the caller can't connect again", e.Name, when),
+			fmt.Sprintf("Renew it, and copy the files to the caller: metactl cert create-client %s --renew. If this stays afterwards, restart the caller", e.Name),
+		}
+	}
+	help := "Write a new token to the caller's token file: metactl token create --name NEW-NAME --ttl 8760h --role " + e.Role
+	if e.Node != 0 {
+		help += fmt.Sprintf(" --node %d", e.Node)
+	}
+	if !expired {
+		help += fmt.Sprintf(" --replaces %s. Then: metactl token revoke %s", e.Name, e.Name)
+	}
+	return Problem{fmt.Sprintf("the token %q, which a caller uses,%s", e.Name, when), help}
+}

@@ -1,0 +1,97 @@
+package health
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+// Setting is a security setting that all members should share.
+type Setting struct {
+	// Flag is the name of the flag of metasrv server.
+	Flag string
+	// Value returns the setting of a member for people.
+	Value func(*metasrvpb.SecuritySettings) string
+}
+
+// Settings returns all security settings.
+func Settings() []Setting {
+	type set = *metasrvpb.SecuritySettings
+	onOff := func(flag string, on func(set) bool) Setting {
+		return Setting{flag, func(s set) string {
+			if on(s) {
+				return "on"
+			}
+			return "off"
+		}}
+	}
+	return []Setting{
+		onOff("auth", set.GetAuth), onOff("cert-file", set.GetTls), onOff("trusted-ca-file", set.GetClientCertificates),
+		{"client-crl-file", func(s set) string {
+			if s.RevokedCertificates == nil {
+				return "off"
+			}
+			return fmt.Sprintf("on (%d revoked)", s.GetRevokedCertificates())
+		}},
+		onOff("peer-cert-file", set.GetPeerTls), onOff("peer-trusted-ca-file", set.GetPeerCertificates), onOff("allow-plaintext", set.GetAllowPlaintext),
+	}
+}
+
+// MemberSettings has the security settings of members, by their ids.
+type MemberSettings map[string]*metasrvpb.SecuritySettings
+
+// byValue returns the sorted ids of the members with each value of a setting.
+func (all MemberSettings) byValue(s Setting) map[string][]string {
+	ids := map[string][]string{}
+	for _, id := range slices.Sorted(maps.Keys(all)) {
+		ids[s.Value(all[id])] = append(ids[s.Value(all[id])], id)
+	}
+	return ids
+}
+
+// Differences returns the settings that differ between the members.
+func (all MemberSettings) Differences() []Setting {
+	return slices.DeleteFunc(Settings(), func(s Setting) bool { return len(all.byValue(s)) < 2 })
+}
+
+// Notices returns the notices about differences, and about raft ports that admit other workloads.
+func (all MemberSettings) Notices() (notices []string) {
+	if len(all.Differences()) > 0 {
+		notices = append(notices, SettingsDiffer(all).String())
+	}
+	open := slices.DeleteFunc(slices.Sorted(maps.Keys(all)), func(id string) bool { return !all[id].GetPeerCertificates() || all[id].GetPeerIdentity() })
+	if len(open) > 0 {
+		notices = append(notices, AnyCertificateIsMember(open).String())
+	}
+	return notices
+}
+
+// SettingsDiffer is about members with different security settings.
+func SettingsDiffer(all MemberSettings) Problem {
+	var differences []string
+	help := "Give all members the same settings and files, and restart each changed member: " + restartMember
+	for _, s := range all.Differences() {
+		var values []string
+		ids := all.byValue(s)
+		for _, value := range slices.Sorted(maps.Keys(ids)) {
+			values = append(values, value+" at "+strings.Join(ids[value], ", "))
+		}
+		differences = append(differences, "--"+s.Flag+" is "+strings.Join(values, " but "))
+		if s.Flag == "auth" {
+			help += ". To keep members without --auth from serving clients: metactl auth require"
+		}
+	}
+	return Problem{"the security settings of the members differ, and callers can choose the weakest member: " + strings.Join(differences, "; "), help}
+}
+
+// AnyCertificateIsMember is about members that can't tell other members from the other owners of a
+// certificate of their CA.
+func AnyCertificateIsMember(ids []string) Problem {
+	return Problem{
+		fmt.Sprintf("the raft port of %s accepts any certificate of its CA as a member, so other workloads of that CA can read and change everything", strings.Join(ids, ", ")),
+		"Give the members certificates with the organization metasrv:member. Or name them in --peer-cert-allowed-cn or --peer-cert-allowed-uri, and restart each: " + restartMember,
+	}
+}

@@ -1,0 +1,85 @@
+package server
+
+import (
+	"context"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/auth"
+	"github.com/metasrv/metasrv/internal/health"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm/state"
+	"github.com/metasrv/metasrv/scheduler/control"
+)
+
+// RequireAuth stores whether the cluster requires authentication. Only a metasrv leader with --auth
+// turns that on. So an admin has a working credential, and at least one member serves.
+func (s authService) RequireAuth(ctx context.Context, req *metasrvpb.RequireAuthRequest) (*metasrvpb.RequireAuthResponse, error) {
+	switch {
+	case req.Required == nil:
+		return nil, metasrv.InvalidArgument("required", "is missing")
+	case req.GetRequired() && !s.gate.authenticates:
+		return nil, metasrv.ErrAuthDisabled.With("the metasrv leader %s runs without --auth, so it can't know that an admin asks; restart it with --auth first", s.memberID)
+	}
+	h, err := s.execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_REQUIRE_AUTH, &storagepb.RequireAuth{Required: req.GetRequired()}, &storagepb.RequireAuth{})
+	if err != nil {
+		return nil, err
+	}
+	return &metasrvpb.RequireAuthResponse{Header: h}, nil
+}
+
+// refresh reads from the state whether this member may serve clients. The result is cached, so that
+// requests don't compete with commands for the state.
+func (g *gate) refresh() {
+	if g.authenticates {
+		return
+	}
+	var shuts bool
+	g.services.node.Glance(func(v state.View) {
+		required := auth.Required(v)
+		shuts = !g.shut.Swap(required) && required
+	})
+	if shuts {
+		g.services.log.Error("this member serves no client, because the cluster requires authentication: restart it with --auth")
+	}
+}
+
+// checkOpen returns ErrNotReady if this member may serve no client. Clients then ask another one.
+func (g *gate) checkOpen() error {
+	if g.shut.Load() {
+		return g.errShut()
+	}
+	return nil
+}
+
+// checkView is checkOpen for a read, which may have waited for a newer state than refresh has seen.
+func (g *gate) checkView(v state.View) error {
+	if !g.authenticates && auth.Required(v) {
+		return g.errShut()
+	}
+	return nil
+}
+
+func (g *gate) errShut() error {
+	return metasrv.ErrNotReady.With("member %s %s", g.services.memberID, health.LacksAuth)
+}
+
+// yieldToAuth takes the place of the duties on a metasrv leader that may serve no client. It gets
+// no heartbeats, so the duties would take all nodes for failed. It hands the leadership over to a
+// voter with --auth, and returns when ctx ends.
+func (s *services) yieldToAuth(ctx context.Context) {
+	for ok := true; ok; ok = control.Pause(ctx, reachPeriod) {
+		for _, m := range s.node.Members() {
+			if m.Leader || !m.Voter || m.Silent > 0 || !s.reportOf(ctx, m).GetSecurity().GetAuth() || ctx.Err() != nil {
+				continue
+			}
+			s.log.Warn("this member hands the metasrv leadership over, because it runs without --auth", "to", m.Record.GetId())
+			bounded, cancel := context.WithTimeout(ctx, handOverTime)
+			_, err := s.node.TransferLeadership(bounded, m.Record.GetId())
+			cancel()
+			if err != nil && ctx.Err() == nil {
+				s.log.Warn("the metasrv leadership was not handed over", "error", err)
+			}
+		}
+	}
+}

@@ -1,0 +1,160 @@
+package server
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/metasrv/metasrv/auth"
+	"github.com/metasrv/metasrv/certs"
+	"github.com/metasrv/metasrv/internal/health"
+	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm/state"
+)
+
+const (
+	// tokenUseAge is how long a token counts as in use after its last call.
+	tokenUseAge = 3 * time.Minute
+	// maxExpiries limits the credentials of each kind in the report of a member.
+	maxExpiries = 20
+)
+
+// callerCredential is a token or a certificate on which a caller depends.
+type callerCredential struct {
+	// kind is one of health.CredentialKinds.
+	kind, name string
+	certs.Validity
+	// token is nil for certificates.
+	token *metasrvpb.Token
+}
+
+// tokenUses has the tokens with an expiry that callers have sent lately.
+type tokenUses struct {
+	mu sync.Mutex
+	// byHash is pruned once in each tokenUseAge.
+	byHash map[string]*tokenUse
+	pruned time.Time
+}
+
+type tokenUse struct {
+	token *metasrvpb.Token
+	at    time.Time
+}
+
+// lookup is like auth.Lookup, and records the use of the token.
+func (u *tokenUses) lookup(v state.View, secret string) (auth.Caller, error) {
+	hash, now := auth.Hash(secret), time.Now()
+	token, err := auth.Find(v, hash)
+	if err != nil || token.GetExpiresMs() != 0 {
+		u.note(hash, token, now)
+	}
+	if err != nil {
+		return auth.Caller{}, err
+	}
+	return auth.Authenticate(token, now.UnixMilli())
+}
+
+// note records a use. token is nil if the state lacks it, which may drop expired tokens.
+func (u *tokenUses) note(hash []byte, token *metasrvpb.Token, now time.Time) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if now.Sub(u.pruned) > tokenUseAge {
+		maps.DeleteFunc(u.byHash, func(_ string, use *tokenUse) bool { return now.Sub(use.at) > tokenUseAge })
+		u.pruned = now
+	}
+	switch use := u.byHash[string(hash)]; {
+	case use != nil:
+		use.token, use.at = cmp.Or(token, use.token), now
+	case token != nil:
+		u.byHash[string(hash)] = &tokenUse{token, now}
+	}
+}
+
+// list returns the tokens in use. It omits tokens that were revoked before their expiry.
+func (u *tokenUses) list(node state.Viewer, now time.Time) (all []callerCredential) {
+	used := map[string]*metasrvpb.Token{}
+	u.mu.Lock()
+	for hash, use := range u.byHash {
+		if now.Sub(use.at) <= tokenUseAge {
+			used[hash] = use.token
+		}
+	}
+	u.mu.Unlock()
+	view := sync.OnceValue(node.View)
+	for hash, t := range used {
+		if _, err := auth.Find(view(), []byte(hash)); err != nil && !auth.Expired(t, now.UnixMilli()) {
+			u.mu.Lock()
+			delete(u.byHash, hash)
+			u.mu.Unlock()
+			continue
+		}
+		all = append(all, callerCredential{health.CredentialToken, t.GetName(), certs.Validity{From: time.UnixMilli(t.GetCreatedMs()), Until: time.UnixMilli(t.GetExpiresMs())}, t})
+	}
+	return all
+}
+
+// callerCredentials returns the credentials of this member's callers, sorted by their expiry.
+func (s *services) callerCredentials(now time.Time) []callerCredential {
+	all := s.gate.tokens.list(s.node, now)
+	if store := s.certificates["client"]; store != nil {
+		_, ownCA := store.Validity()
+		seen := map[callerCredential]bool{}
+		for _, chain := range store.Clients() {
+			for i, cert := range chain {
+				c := callerCredential{kind: health.CredentialCA, name: certs.NameOf(cert), Validity: certs.ValidityOf(cert)}
+				if i == 0 {
+					c.kind = health.CredentialCertificate
+				}
+				// Members and their CA have notices and metrics of their own.
+				if !seen[c] && certs.RoleOf(cert) != certs.RoleMember && (i == 0 || c.Validity != ownCA) {
+					all, seen[c] = append(all, c), true
+				}
+			}
+		}
+	}
+	slices.SortFunc(all, func(a, b callerCredential) int { return cmp.Or(a.Until.Compare(b.Until), cmp.Compare(a.name, b.name)) })
+	return all
+}
+
+// soonest returns the first maxExpiries credentials of each kind that expire soon.
+func soonest(all []callerCredential, now time.Time) (expiries []*peerpb.Expiry) {
+	count := map[string]int{}
+	for _, c := range all {
+		if c.EndsSoon(now) && count[c.kind] < maxExpiries {
+			count[c.kind]++
+			expiries = append(expiries, &peerpb.Expiry{
+				Kind: c.kind, Name: strings.ToValidUTF8(c.name, "?"), ExpiresMs: c.Until.UnixMilli(), Role: c.token.GetRole(), NodeId: c.token.GetNodeId(),
+			})
+		}
+	}
+	return expiries
+}
+
+// expiryNotices returns a notice for each kind of credential that expires soon at any member.
+func (s *services) expiryNotices(now time.Time) (notices []string) {
+	all := soonest(s.callerCredentials(now), now)
+	for _, m := range s.node.Members() {
+		all = append(all, m.Report.GetExpiries()...)
+	}
+	slices.SortStableFunc(all, func(a, b *peerpb.Expiry) int { return cmp.Compare(a.GetExpiresMs(), b.GetExpiresMs()) })
+	for _, kind := range health.CredentialKinds() {
+		var e health.Expiry
+		for _, c := range all {
+			switch {
+			case c.GetKind() != kind:
+			case e.Kind == "":
+				e = health.Expiry{Kind: kind, Name: c.GetName(), At: time.UnixMilli(c.GetExpiresMs()), Role: auth.NameOf(c.GetRole()), Node: c.GetNodeId()}
+			case c.GetName() != e.Name && !slices.Contains(e.Others, c.GetName()):
+				e.Others = append(e.Others, c.GetName())
+			}
+		}
+		if e.Kind != "" {
+			notices = append(notices, health.CredentialExpires(e, now).String())
+		}
+	}
+	return notices
+}

@@ -1,0 +1,38 @@
+package server
+
+import (
+	"github.com/metasrv/metasrv/auth"
+	"github.com/metasrv/metasrv/internal/health"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm/peernet"
+	"github.com/metasrv/metasrv/raftfsm/state"
+)
+
+// securitySettings returns how this member protects its ports at present.
+func (s *Server) securitySettings() *metasrvpb.SecuritySettings {
+	c := &s.cfg
+	set := &metasrvpb.SecuritySettings{
+		Auth: c.Auth, Tls: c.TLS.Cert != "", ClientCertificates: c.TLS.TrustedCA != "",
+		PeerTls: c.PeerTLS.Cert != "", PeerCertificates: c.PeerTLS.TrustedCA != "", AllowPlaintext: c.AllowPlaintext,
+	}
+	s.services.node.Glance(func(v state.View) { set.AuthRequired = auth.Required(v) })
+	if c.TLS.CRL != "" {
+		set.RevokedCertificates = new(uint64(s.security.certs.Revoked())) //nolint:gosec // a length
+	}
+	if peers, encrypts := c.Network.(*peernet.TLS); encrypts && set.PeerCertificates {
+		set.PeerIdentity = peers.IdentifiesMembers()
+	}
+	return set
+}
+
+// memberSettings returns the settings of the members that report them. Only the metasrv leader
+// knows the settings of other members.
+func (s *services) memberSettings() health.MemberSettings {
+	all := health.MemberSettings{s.memberID: s.settings()}
+	for _, m := range s.node.Members() {
+		if set := m.Report.GetSecurity(); set != nil {
+			all[m.Record.GetId()] = set
+		}
+	}
+	return all
+}
