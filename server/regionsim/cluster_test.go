@@ -12,9 +12,9 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/metasrv/metasrv/certs"
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/heartbeat"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
@@ -52,6 +52,9 @@ type cluster struct {
 	// broken is the name of the guard that the datanodes lack, or "" for none.
 	broken string
 	constraints
+	// pki is nil without TLS and roles. lacksAuth is a member that starts without --auth.
+	pki       *pki
+	lacksAuth string
 
 	// mu guards the fields below, the datanodes and their disks. It must not be held during a wait.
 	mu      sync.Mutex
@@ -91,6 +94,10 @@ func newCluster(ctx context.Context, t *testing.T, s *schedule) *cluster {
 	c.quorum.unknown = func(release string, field protoreflect.FullName) {
 		t.Errorf("seed %d: members of %s stop at %s", s.seed, release, field)
 	}
+	if s.secured {
+		c.pki, c.lacksAuth = newPKI(t), s.lacksAuth
+		c.work.Go(c.changeCAs)
+	}
 	c.members = []*member{c.startMember(0), c.startMember(1)}
 	c.work.Go(c.transferLeaderships)
 	var err error
@@ -122,6 +129,11 @@ func (c *cluster) startMember(i int) *member {
 	cfg.Network, cfg.Listen = host, host.Listen
 	cfg.SuspectAfter, cfg.DownAfter, cfg.RepairAfter = c.timeouts.suspectAfter, c.timeouts.downAfter, c.timeouts.repairAfter
 	cfg.LoadWindow = cmp.Or(c.loadWindow, cfg.LoadWindow)
+	if c.pki != nil {
+		c.pki.replacing.Lock()
+		defer c.pki.replacing.Unlock()
+		cfg.TLS, cfg.Auth = c.pki.files[certs.RoleMember], cfg.NodeID != c.lacksAuth
+	}
 	m := &member{
 		Node: c.quorum.node(), quorum: c.quorum, host: host, done: make(chan struct{}),
 		record: &storagepb.MemberRecord{Id: cfg.NodeID, GrpcAddr: cfg.GRPCAddr, HttpAddr: cfg.HTTPAddr, RaftAddr: cfg.RaftAddr, CommandVersion: machine.EntryVersion},
@@ -151,7 +163,7 @@ func (c *cluster) clientConfig(host *memnet.Host) client.Config {
 	cfg := client.Config{
 		Logger: logger(), AttemptTimeout: 500 * time.Millisecond, MaxBackoff: 200 * time.Millisecond,
 		DialOptions: []grpc.DialOption{
-			grpc.WithTransportCredentials(insecure.NewCredentials()),
+			grpc.WithTransportCredentials(c.pki.credentials("admin")),
 			grpc.WithContextDialer(host.Dial),
 			grpc.WithConnectParams(grpc.ConnectParams{
 				Backoff:           backoff.Config{BaseDelay: 20 * time.Millisecond, Multiplier: 1.5, MaxDelay: 200 * time.Millisecond},

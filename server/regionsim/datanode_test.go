@@ -243,7 +243,7 @@ func (p *process) awake() error {
 // connect creates the client and the heartbeat task.
 func (p *process) connect() {
 	dial := p.n.c.clientConfig(p.host)
-	dial.DialOptions = append(dial.DialOptions, grpc.WithStreamInterceptor(p.n.tap))
+	dial.DialOptions = append(dial.DialOptions, grpc.WithStreamInterceptor(p.n.tap), grpc.WithTransportCredentials(p.n.c.pki.credentials("datanode")))
 	var err error
 	if p.library, err = client.New(dial); err != nil {
 		panic(err)

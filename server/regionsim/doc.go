@@ -15,6 +15,8 @@
 // Two of three schedules also have zones, and events of the kinds rules, reserve and wrong-reports.
 // These events come from their own random stream, and have numbers from 100 on.
 //
+// One of eight schedules runs with TLS and roles, and changes its CA every minute.
+//
 // A new feature adds its faults to kinds.
 //
 // The package also has the tests of failover, leases and procedures. Each of them is a scenario, in

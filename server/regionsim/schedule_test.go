@@ -32,6 +32,9 @@ type schedule struct {
 	releasedNodes bool
 	// loadWindow is set if the datanodes report their load, and the balancer acts on it this often.
 	loadWindow time.Duration
+	// secured turns TLS and roles on, except for --auth of the member lacksAuth.
+	secured   bool
+	lacksAuth string
 	// timeouts are those of the members.
 	timeouts
 	constraints
@@ -63,7 +66,7 @@ func newSchedule(seed uint64, chosen []kind) *schedule {
 		kinds = chosen
 	}
 	r := rand.New(rand.NewPCG(seed, 0)) //nolint:gosec // the seed must give the same numbers again
-	s := &schedule{seed: seed, nodes: 4 + r.IntN(4), timeouts: defaults}
+	s := &schedule{seed: seed, nodes: 4 + r.IntN(4), timeouts: defaults, secured: seed%8 == 2}
 	s.latency = []time.Duration{time.Millisecond, 30 * time.Millisecond}[r.IntN(2)]
 	s.version, s.releasedNodes = []uint32{0, 0, 2, 3}[r.IntN(4)], r.IntN(4) == 0
 	s.loadWindow = []time.Duration{0, 10 * time.Second}[r.IntN(2)]

@@ -3,8 +3,6 @@ package e2e
 import (
 	"context"
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -62,11 +60,7 @@ const bootstrapToken = "a-bootstrap-token-for-tests-only"
 // those of an admin. It also returns the addresses of the profilers.
 func newSecuredCluster(t *testing.T, ca *certstest.CA) (c *cluster, profilers []string) {
 	t.Helper()
-	bootstrap := filepath.Join(t.TempDir(), "bootstrap")
-	if err := os.WriteFile(bootstrap, []byte(bootstrapToken), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	c, profilers = prepareCluster(t, t.TempDir(), "--auth", "--bootstrap-token-file", bootstrap), freeAddrs(t, 3)
+	c, profilers = prepareCluster(t, t.TempDir(), "--auth", "--bootstrap-token-file", writeBootstrap(t)), freeAddrs(t, 3)
 	admin := rpc.Client(certstest.Open(t, ca.Client("admin", "admin")))
 	for i, m := range c.members {
 		files := ca.Member(m.id)

@@ -1,0 +1,104 @@
+package regionsim
+
+import (
+	"fmt"
+	"net"
+	"sync"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/metasrv/metasrv/certs"
+	"github.com/metasrv/metasrv/certs/certstest"
+	"github.com/metasrv/metasrv/certs/rpc"
+	"github.com/metasrv/metasrv/internal/health"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+// pki has the certificates of a secured cluster, by role.
+type pki struct {
+	t     *testing.T
+	ca    *certstest.Company
+	files map[string]certs.Files
+	// replacing keeps a process from starting with a certificate and a key that don't match.
+	replacing sync.Mutex
+}
+
+func newPKI(t *testing.T) *pki {
+	p := &pki{t: t, ca: certstest.NewCompany(t, "ca"), files: map[string]certs.Files{}}
+	for _, role := range []string{certs.RoleMember, "admin", "datanode"} {
+		p.files[role] = p.issue(role)
+	}
+	return p
+}
+
+func (p *pki) issue(role string) certs.Files {
+	template := certstest.Template(role, role, certstest.Year)
+	template.IPAddresses = []net.IP{net.IPv4(10, 0, 0, 1), net.IPv4(10, 0, 0, 2)}
+	return p.ca.Sign(template)
+}
+
+// credentials returns the credentials of a client with a role. A nil pki means plaintext.
+func (p *pki) credentials(role string) credentials.TransportCredentials {
+	if p == nil {
+		return insecure.NewCredentials()
+	}
+	p.replacing.Lock()
+	defer p.replacing.Unlock()
+	return rpc.Client(certstest.Open(p.t, p.files[role]))
+}
+
+// changeCAs repeats the three steps of a change of the CA until the cluster ends.
+func (c *cluster) changeCAs() {
+	p := c.pki
+	for {
+		old := p.ca
+		p.ca = certstest.NewCompany(p.t, "ca")
+		for _, step := range []func(role string){
+			func(role string) { certstest.Write(p.t, p.files[role].TrustedCA, append(old.PEM(), p.ca.PEM()...)) },
+			func(role string) { certstest.Replace(p.t, p.files[role], p.issue(role)) },
+			func(role string) { certstest.Write(p.t, p.files[role].TrustedCA, p.ca.PEM()) },
+		} {
+			if !c.pause(20 * time.Second) {
+				return
+			}
+			p.replacing.Lock()
+			for role := range p.files {
+				step(role)
+			}
+			p.replacing.Unlock()
+		}
+		c.note("the CA has changed")
+	}
+}
+
+// Neither a change of the CA nor a leader that may serve no client costs a failover. The required
+// authentication outlives a restore.
+func TestSecurityCostsNoFailover(t *testing.T) {
+	s := &schedule{latency: time.Millisecond, timeouts: noRepairs, secured: true, lacksAuth: "m2"}
+	for _, problem := range problemsOf(t, s, 3, func(t *testing.T, c *scenario) {
+		region := c.table("t", 1, 3)[0]
+		leader := c.leaderOf(region)
+		status := func() string {
+			return fmt.Sprint(metasrvpb.NewClusterClient(c.conns[endpoints[0]]).Status(c.ctx, &metasrvpb.StatusRequest{}))
+		}
+		c.eventually("the difference is a notice", func() bool { return contains(status(), "--auth is off at m2 but on at m1") })
+		must(metasrvpb.NewAuthClient(c.library).RequireAuth(c.ctx, &metasrvpb.RequireAuthRequest{Required: new(true)}))(c)
+		began := time.Now()
+		time.Sleep(time.Millisecond) // so that the next terms begin later
+		c.quorum.transfers <- c.members[0]
+		c.within(lease, "m2 hands the leadership back", func() bool { return c.members[0].leads() && c.quorum.heardFrom().After(began) })
+		time.Sleep(time.Second / 3) // connections close at whole seconds, and leaderOf doesn't retry
+		for range 150 {
+			if time.Sleep(time.Second); c.leaderOf(region) != leader {
+				t.Fatalf("the region has another leader after %s", time.Since(began))
+			}
+		}
+		c.restore(c.backUp(), time.Second)
+		c.eventually("m2 still serves nobody", func() bool { return contains(status(), health.KindAuthMissing) })
+	}) {
+		t.Error(problem)
+	}
+}
