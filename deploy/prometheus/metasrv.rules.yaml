@@ -303,6 +303,27 @@ groups:
           description: The {{ $labels.certificate }} certificate for the {{ $labels.port }} port at {{ $labels.instance }} ends in {{ $value | humanizeDuration }}.
           runbook_url: https://github.com/metasrv/metasrv/blob/main/docs/alerts.md#metasrvcertificateends
 
+      - alert: MetasrvCallerCredentialExpires
+        expr: max by (cluster, namespace, job, kind) (metasrv_caller_credentials_expiring) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: The credentials of callers expire soon.
+          description: A {{ $labels.kind }} on which callers of {{ $labels.job }} depend expires soon, or has expired. metactl status names it.
+          runbook_url: https://github.com/metasrv/metasrv/blob/main/docs/alerts.md#metasrvcallercredentialexpires
+
+      # A switch member by member takes some minutes. A change of the leader must not restart the wait.
+      - alert: MetasrvSecuritySettingsDiffer
+        expr: max by (cluster, namespace, job, setting) (max_over_time(metasrv_security_setting_differs[2m])) == 1
+        for: 30m
+        labels:
+          severity: '{{ if eq $labels.setting "auth" }}critical{{ else }}warning{{ end }}'
+        annotations:
+          summary: The members have different security settings.
+          description: The members of {{ $labels.job }} differ in --{{ $labels.setting }}, and callers can choose the weakest member.
+          runbook_url: https://github.com/metasrv/metasrv/blob/main/docs/alerts.md#metasrvsecuritysettingsdiffer
+
       - alert: MetasrvAuditNotWritten
         expr: increase(metasrv_audit_failures_total[5m]) > 0
         for: 10m

@@ -468,3 +468,28 @@ tests:
               description: "Regions of metasrv violate the placement rule eu."
               runbook_url: https://github.com/metasrv/metasrv/blob/main/docs/alerts.md#metasrvruleviolated
       - {alertname: MetasrvRuleViolated, eval_time: 38m, exp_alerts: []}
+
+  - name: a switch of the security settings has no alert, but a lasting difference has one
+    interval: 1m
+    input_series:
+      - {series: 'metasrv_security_setting_differs{job="metasrv", instance="m1", setting="auth"}', values: '1x60'}
+      - {series: 'metasrv_security_setting_differs{job="metasrv", instance="m1", setting="cert-file"}', values: '0x20 1x20 0x18'}
+      - {series: 'metasrv_caller_credentials_expiring{job="metasrv", instance="m1", kind="token"}', values: '3x60'}
+      - {series: 'metasrv_caller_credentials_expiring{job="metasrv", instance="m1", kind="ca"}', values: '0x60'}
+    alert_rule_test:
+      - alertname: MetasrvSecuritySettingsDiffer
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: metasrv, setting: auth}
+            exp_annotations:
+              summary: The members have different security settings.
+              description: "The members of metasrv differ in --auth, and callers can choose the weakest member."
+              runbook_url: https://github.com/metasrv/metasrv/blob/main/docs/alerts.md#metasrvsecuritysettingsdiffer
+      - alertname: MetasrvCallerCredentialExpires
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: metasrv, kind: token}
+            exp_annotations:
+              summary: The credentials of callers expire soon.
+              description: "A token on which callers of metasrv depend expires soon, or has expired. metactl status names it."
+              runbook_url: https://github.com/metasrv/metasrv/blob/main/docs/alerts.md#metasrvcallercredentialexpires
