@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -10,11 +9,13 @@ import (
 	"net/url"
 	"os"
 	"path"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
+	"github.com/minio/minio-go/v7/pkg/s3utils"
 
 	"github.com/metasrv/metasrv/raftfsm/snapshot"
 )
@@ -26,12 +27,12 @@ const (
 	// attempts is how often a request is sent before it fails.
 	attempts = 3
 
-	// removalTime limits the removal of an unfinished backup.
+	// removalTime limits each request that discards a failed backup.
 	removalTime = 10 * time.Second
-	// maxCopy is a little less than the limit of AWS S3 for one copy, which is 5 GiB.
-	maxCopy = 4 << 30
-
-	contentType = "application/octet-stream"
+	// failedSuffix follows the name of a failed backup in the name of its marker object.
+	failedSuffix = ".failed"
+	// maxBuffered is the size of the largest upload that may be held in memory as a whole.
+	maxBuffered = 16 << 20
 )
 
 // bucket keeps backups as objects in an S3-compatible store.
@@ -41,8 +42,6 @@ type bucket struct {
 	bucket string
 	// prefix is empty, or ends with a slash.
 	prefix string
-	// maxCopy is the number of bytes that the store copies at once.
-	maxCopy int64
 }
 
 // openBucket returns the store at a location such as s3://bucket/prefix. Its endpoint, region and
@@ -64,97 +63,106 @@ func openBucket(location string, o Options) (*bucket, error) {
 	if err != nil || endpoint.Host == "" || endpoint.Scheme != "http" && endpoint.Scheme != "https" {
 		return nil, fmt.Errorf("AWS_ENDPOINT_URL is %q; write a URL such as https://s3.example.org", address)
 	}
-	transport, err := newTransport(endpoint.Scheme == "https")
-	if err != nil {
-		return nil, err
-	}
 	client, err := minio.New(endpoint.Host, &minio.Options{
 		Creds:  credentials.NewChainCredentials([]credentials.Provider{&credentials.EnvAWS{}, &credentials.FileAWSCredentials{}}),
 		Secure: endpoint.Scheme == "https", Region: cmp.Or(os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION")),
-		MaxRetries: attempts, Transport: transport,
+		MaxRetries: attempts,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", location, err)
 	}
-	return &bucket{Options: o, client: client, bucket: name, prefix: prefix, maxCopy: maxCopy}, nil
+	return &bucket{Options: o, client: client, bucket: name, prefix: prefix}, nil
 }
 
 func (b *bucket) String() string { return bucketScheme + path.Join(b.bucket, b.prefix) }
 
-// Save uploads to a temporary object of this writer, checks it, and has the store copy it to its
-// name.
-func (b *bucket) Save(ctx context.Context, name Name, s snapshot.Snapshot, moved func()) (info Info, err error) {
+// Save verifies the state, uploads it under its name, and reads it again. S3 shows an object only
+// when its upload is complete. There is no temporary object, because a versioned bucket would keep
+// it.
+func (b *bucket) Save(ctx context.Context, name Name, s snapshot.Snapshot, moved func()) (Info, error) {
 	if err := b.authorized(); err != nil {
-		return info, err
+		return Info{}, err
 	}
-	part := b.prefix + name.part(b.Writer)
-	defer func() {
-		err = b.explain(err)
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), removalTime)
-		defer cancel()
-		_ = b.remove(ctx, part) // otherwise, the next backup of this member replaces it
-	}()
-	// If this member was killed during an upload, the parts would take space for ever. An error is
-	// ignored, because some credentials don't allow listing the parts.
-	_ = b.client.RemoveIncompleteUpload(ctx, b.bucket, part)
-	if err := b.upload(ctx, part, s, moved); err != nil {
-		return info, err
+	if err := stream(ctx, s, moved, func(r io.Reader) error { _, err := Verify(r); return err }); err != nil {
+		return Info{}, fmt.Errorf("verify the state before its upload: %w", err)
 	}
-	object, err := b.client.GetObject(ctx, b.bucket, part, minio.GetObjectOptions{})
+	b.removeLeftovers(ctx, name)
+	if err := stream(ctx, s, moved, func(r io.Reader) error { return b.put(ctx, name.String(), r, s.Size()) }); err != nil {
+		return Info{}, b.explain(err)
+	}
+	info, err := b.check(ctx, name, moved)
 	if err != nil {
-		return info, err
+		return info, errors.Join(b.explain(err), b.discard(ctx, name))
 	}
-	defer func() { _ = object.Close() }() // it was only read
-	if info, err = checkSaved(interruptibleReader{ctx, object, moved}, name); err != nil {
-		return info, err
-	}
-	return info, b.copy(ctx, part, b.prefix+name.String(), info.Bytes)
+	return info, nil
 }
 
-// copy has the store copy an object, and checks the size of the copy.
-func (b *bucket) copy(ctx context.Context, from, to string, size int64) error {
-	source, target := minio.CopySrcOptions{Bucket: b.bucket, Object: from}, minio.CopyDestOptions{Bucket: b.bucket, Object: to}
-	var err error
-	if size <= b.maxCopy {
-		_, err = b.client.CopyObject(ctx, target, source)
-	} else {
-		target.PartSize = uint64(b.maxCopy) //nolint:gosec // positive
-		_, err = b.client.ComposeObject(ctx, target, source)
-	}
-	if err != nil {
-		return err
-	}
-	copied, err := b.client.StatObject(ctx, b.bucket, to, minio.StatObjectOptions{})
-	if err == nil && copied.Size != size {
-		err = errors.Join(fmt.Errorf("the store has copied %d of %d bytes", copied.Size, size), b.remove(ctx, to))
-	}
-	return err
-}
-
-// mostBuffered is the largest state that is uploaded from memory. Then the client tries again after
-// an error of the store, which it can't do with a stream. Larger states have parts with that size.
-const mostBuffered = 16 << 20
-
-func (b *bucket) upload(ctx context.Context, object string, s snapshot.Snapshot, moved func()) error {
-	if s.Size() <= mostBuffered {
-		var whole bytes.Buffer
-		if err := s.Write(&whole); err != nil {
-			return err
-		}
-		_, err := b.client.PutObject(ctx, b.bucket, object, bytes.NewReader(whole.Bytes()), int64(whole.Len()),
-			minio.PutObjectOptions{ContentType: contentType})
-		return err
-	}
+// stream calls read with the encoded snapshot, and returns the error of read.
+func stream(ctx context.Context, s snapshot.Snapshot, moved func(), read func(io.Reader) error) error {
 	r, w := io.Pipe()
 	written := make(chan struct{})
 	go func() {
 		defer close(written)
 		_ = w.CloseWithError(s.Write(interruptible{ctx, w, moved})) // never fails
 	}()
-	_, err := b.client.PutObject(ctx, b.bucket, object, r, s.Size(), minio.PutObjectOptions{ContentType: contentType})
+	err := read(r)
 	_ = r.Close() // never fails, and ends the writer
 	<-written
 	return err
+}
+
+// put uploads an object with a checksum in each request, as Object Lock requires. The client
+// buffers one part at a time, so it can retry a request.
+func (b *bucket) put(ctx context.Context, file string, r io.Reader, size int64) error {
+	// The client sends no parts to Google Cloud Storage, and would buffer the whole object.
+	checksum := size <= maxBuffered || !s3utils.IsGoogleEndpoint(*b.client.EndpointURL())
+	_, err := b.client.PutObject(ctx, b.bucket, b.prefix+file, r, size,
+		minio.PutObjectOptions{ContentType: "application/octet-stream", SendContentMd5: checksum})
+	return err
+}
+
+func (b *bucket) check(ctx context.Context, name Name, moved func()) (Info, error) {
+	object, err := b.client.GetObject(ctx, b.bucket, b.prefix+name.String(), minio.GetObjectOptions{})
+	if err != nil {
+		return Info{}, err
+	}
+	defer func() { _ = object.Close() }() // it was only read
+	return checkSaved(interruptibleReader{ctx, object, moved}, name)
+}
+
+// discard removes a backup that did not pass its check, even if ctx has ended. If the store
+// refuses, discard writes a marker object that hides the backup from List.
+func (b *bucket) discard(ctx context.Context, name Name) error {
+	removing, cancel := context.WithTimeout(context.WithoutCancel(ctx), removalTime)
+	defer cancel()
+	refusal := b.remove(removing, name.String())
+	if refusal == nil {
+		return nil
+	}
+	marking, cancel := context.WithTimeout(context.WithoutCancel(ctx), removalTime)
+	defer cancel()
+	note := strings.NewReader("This backup did not pass its check. Don't restore it.\n")
+	if err := b.put(marking, name.String()+failedSuffix, note, note.Size()); err != nil {
+		return fmt.Errorf("%s is still listed as a backup; remove it yourself: %w", name, errors.Join(refusal, err))
+	}
+	return fmt.Errorf("%s can't be removed, and is marked as failed: %w", name, refusal)
+}
+
+// removeLeftovers aborts the incomplete uploads of the cluster that began before next. It also
+// removes this writer's temporary object from an earlier release. Errors are ignored, because a
+// backup doesn't need the permissions for these requests.
+func (b *bucket) removeLeftovers(ctx context.Context, next Name) {
+	part := next.part(b.Writer)
+	for upload := range b.client.ListIncompleteUploads(ctx, b.bucket, b.prefix+namePrefix, true) {
+		file := strings.TrimPrefix(upload.Key, b.prefix)
+		if name, is := ParseName(file); file == part || is && name.sameCluster(next) && name.Time.Before(next.Time) {
+			_ = minio.Core{Client: b.client}.AbortMultipartUpload(ctx, b.bucket, upload.Key, upload.UploadID)
+		}
+	}
+	// A versioned bucket adds a delete marker even if the object doesn't exist.
+	if _, err := b.client.StatObject(ctx, b.bucket, b.prefix+part, minio.StatObjectOptions{}); err == nil {
+		_ = b.remove(ctx, part)
+	}
 }
 
 func (b *bucket) List(ctx context.Context) ([]File, error) {
@@ -164,11 +172,16 @@ func (b *bucket) List(ctx context.Context) ([]File, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // ends the listing after an error
 	var files []File
+	failed := map[Name]bool{}
 	for object := range b.client.ListObjects(ctx, b.bucket, minio.ListObjectsOptions{Prefix: b.prefix + namePrefix}) {
 		if object.Err != nil {
 			return nil, b.explain(object.Err)
 		}
-		if name, is := ParseName(strings.TrimPrefix(object.Key, b.prefix)); is {
+		file, isMarker := strings.CutSuffix(strings.TrimPrefix(object.Key, b.prefix), failedSuffix)
+		switch name, is := ParseName(file); {
+		case is && isMarker:
+			failed[name] = true
+		case is:
 			files = append(files, File{name, object.Size})
 		}
 	}
@@ -176,7 +189,7 @@ func (b *bucket) List(ctx context.Context) ([]File, error) {
 	if err := context.Cause(ctx); err != nil {
 		return nil, err
 	}
-	return sorted(files), nil
+	return sorted(slices.DeleteFunc(files, func(f File) bool { return failed[f.Name] })), nil
 }
 
 func (b *bucket) Open(ctx context.Context, name Name) (io.ReadCloser, error) {
@@ -197,13 +210,14 @@ func (b *bucket) open(ctx context.Context, file string) (io.ReadCloser, error) {
 	return object, nil
 }
 
-// Remove removes a backup. The store reports no error for an object that is gone.
+// Remove removes a backup. The store reports no error for an object that is gone. A versioned
+// bucket only gets a delete marker: its lifecycle rules decide how long the version stays.
 func (b *bucket) Remove(ctx context.Context, name Name) error {
-	return b.explain(b.remove(ctx, b.prefix+name.String()))
+	return b.explain(b.remove(ctx, name.String()))
 }
 
-func (b *bucket) remove(ctx context.Context, object string) error {
-	return b.client.RemoveObject(ctx, b.bucket, object, minio.RemoveObjectOptions{})
+func (b *bucket) remove(ctx context.Context, file string) error {
+	return b.client.RemoveObject(ctx, b.bucket, b.prefix+file, minio.RemoveObjectOptions{})
 }
 
 // authorized returns an error if there are no credentials. Without them, requests would be sent as

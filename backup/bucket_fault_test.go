@@ -4,21 +4,14 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"fmt"
-	"io"
-	"net"
 	"net/http"
-	"net/http/httptest"
-	"strconv"
+	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/johannesboyne/gofakes3"
 	"github.com/minio/minio-go/v7"
-
-	"github.com/metasrv/metasrv/raftfsm/memnet"
 )
 
 func openBucketOf(t *testing.T) *bucket {
@@ -32,125 +25,12 @@ func openBucketOf(t *testing.T) *bucket {
 
 func isCopy(r *http.Request) bool { return r.Header.Get("X-Amz-Copy-Source") != "" }
 
-// A store may answer a copy of a large object only after minutes.
-func TestSlowCopyInABucket(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var network memnet.Net
-		listener, err := network.Host("s3:80").Listen("s3:80")
-		if err != nil {
-			t.Fatal(err)
-		}
-		fake, _ := newS3(t)
-		server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if isCopy(r) {
-				select {
-				case <-time.After(5 * time.Minute):
-				case <-r.Context().Done():
-					return
-				}
-			}
-			fake.ServeHTTP(w, r)
-		})}
-		ended := make(chan error)
-		go func() { ended <- server.Serve(listener) }()
-		setS3(t, "http://s3:80")
-		original := minio.DefaultTransport
-		defer func() { minio.DefaultTransport = original }()
-		minio.DefaultTransport = func(secure bool) (*http.Transport, error) {
-			transport, err := original(secure)
-			if err == nil {
-				transport.DialContext = func(ctx context.Context, _, addr string) (net.Conn, error) { return network.Host("m1").Dial(ctx, addr) }
-				transport.DisableKeepAlives = true // so that no goroutine is left
-			}
-			return transport, err
-		}
-
-		name := Name{ClusterID: testCluster, Time: time.Now().UTC(), Revision: 5}
-		if info, err := openBucketOf(t).Save(t.Context(), name, stateAt(5), nil); err != nil || info.Revision != 5 {
-			t.Errorf("saved %+v: %v", info, err)
-		}
-		if err := server.Close(); err != nil {
-			t.Error(err)
-		}
-		<-ended
-	})
-}
-
-// The store loses a part of the backup when it copies it to its name.
-func TestHalfCopyInABucket(t *testing.T) {
-	fake, _ := newS3(t)
-	startS3(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if !isCopy(r) {
-			fake.ServeHTTP(w, r)
-			return
-		}
-		half := httptest.NewRequest(http.MethodPut, r.URL.Path, strings.NewReader("half"))
-		half.Header.Set("Content-Length", "4")
-		fake.ServeHTTP(httptest.NewRecorder(), half)
-		_, _ = io.WriteString(w, `<CopyObjectResult><ETag>"x"</ETag></CopyObjectResult>`)
-	}))
-	store := openBucketOf(t)
-	if _, err := store.Save(t.Context(), Name{ClusterID: testCluster, Time: time.Unix(1_800_000_000, 0).UTC(), Revision: 5}, stateAt(5), nil); err == nil ||
-		!strings.Contains(err.Error(), "has copied 4 of") {
-		t.Errorf("saved half a backup: %v", err)
-	}
-	if files, err := store.List(t.Context()); err != nil || len(files) > 0 {
-		t.Errorf("the bucket has %v, %v", files, err)
-	}
-}
-
-// copyPart answers a request to copy a part of an object, which the fake server can't do.
-func copyPart(fake http.Handler, w http.ResponseWriter, r *http.Request) {
-	ask := func(method, path string, body io.Reader, header ...string) *httptest.ResponseRecorder {
-		request, answer := httptest.NewRequest(method, path, body), httptest.NewRecorder()
-		for i := 0; i < len(header); i += 2 {
-			request.Header.Set(header[i], header[i+1])
-		}
-		fake.ServeHTTP(answer, request)
-		return answer
-	}
-	source := "/" + strings.TrimPrefix(r.Header.Get("X-Amz-Copy-Source"), "/")
-	part := ask(http.MethodGet, source, nil, "Range", r.Header.Get("X-Amz-Copy-Source-Range")).Body
-	stored := ask(http.MethodPut, r.URL.String(), part, "Content-Length", strconv.Itoa(part.Len()))
-	_, _ = fmt.Fprintf(w, "<CopyPartResult><ETag>%s</ETag></CopyPartResult>", stored.Header().Get("ETag"))
-}
-
-// A store copies an object of more than 5 GiB only in parts.
-func TestLargeCopyInABucket(t *testing.T) {
-	fake, _ := newS3(t)
-	parts := 0
-	startS3(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if !isCopy(r) {
-			fake.ServeHTTP(w, r)
-			return
-		}
-		parts++
-		copyPart(fake, w, r)
-	}))
-	store := openBucketOf(t)
-	store.maxCopy = 8 << 20
-	name := Name{ClusterID: testCluster, Time: time.Unix(1_800_000_000, 0).UTC(), Revision: 5}
-	saved, err := store.Save(t.Context(), name, stateOf(5, 12<<20), nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	file, err := store.Open(t.Context(), name)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = file.Close() }() // it was only read
-	if read, err := Verify(file); err != nil || read != saved || parts != 2 {
-		t.Errorf("saved %+v in %d parts, and read %+v: %v", saved, parts, read, err)
-	}
-}
-
-// Another member becomes the metasrv leader while a backup is checked. Lists of backups don't have
-// the unfinished one, so it would take space unnoticed.
+// Another member becomes the metasrv leader while a backup is checked.
 func TestInterruptedBackupLeavesNothing(t *testing.T) {
 	fake, backend := newS3(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	startS3(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.Method == http.MethodGet && strings.HasSuffix(r.URL.Path, ".part") {
+		if r.Method == http.MethodGet && strings.HasSuffix(r.URL.Path, nameSuffix) {
 			cancel()
 		}
 		fake.ServeHTTP(w, r)
@@ -173,8 +53,11 @@ func TestAbandonedUploadIsRemoved(t *testing.T) {
 	store := openBucketOf(t)
 	name := Name{ClusterID: testCluster, Time: time.Unix(1_800_000_000, 0).UTC(), Revision: 5}
 	core := minio.Core{Client: store.client}
-	for _, writer := range []string{"m1", "m2"} {
-		if _, err := core.NewMultipartUpload(t.Context(), "backups", "prod/"+name.part(writer), minio.PutObjectOptions{}); err != nil {
+	later, foreign := name, nameAt(4)
+	later.Time, foreign.Incarnation = name.Time.Add(time.Second), 1
+	want := []string{foreign.String(), later.String(), name.part("m2")}
+	for _, file := range append([]string{nameAt(4).String(), name.part("m1")}, want...) {
+		if _, err := core.NewMultipartUpload(t.Context(), "backups", "prod/"+file, minio.PutObjectOptions{}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -183,10 +66,10 @@ func TestAbandonedUploadIsRemoved(t *testing.T) {
 	}
 	var left []string
 	for upload := range store.client.ListIncompleteUploads(t.Context(), "backups", "prod/", true) {
-		left = append(left, upload.Key)
+		left = append(left, strings.TrimPrefix(upload.Key, "prod/"))
 	}
-	if want := "prod/" + name.part("m2"); len(left) != 1 || left[0] != want {
-		t.Errorf("there are unfinished uploads %v, want only %s of another member", left, want)
+	if !slices.Equal(left, want) {
+		t.Errorf("there are unfinished uploads %v, want %v", left, want)
 	}
 }
 

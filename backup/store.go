@@ -11,7 +11,7 @@ import (
 
 // Store keeps backups. Several members may use one store at the same time.
 type Store interface {
-	// Save writes a backup and reads it again. The backup gets its name only if Verify accepts it.
+	// Save writes a backup and reads it again. The store keeps it only if Verify accepts it.
 	// moved is called after each piece of data that was written or read. It may be nil.
 	Save(ctx context.Context, name Name, s snapshot.Snapshot, moved func()) (Info, error)
 	// List returns all backups, the oldest first. Other files don't count.
