@@ -2,7 +2,6 @@ package backup
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -18,6 +17,9 @@ const (
 	// longestSilence is how long a store may neither take nor return data. The length of a whole
 	// backup has no limit, because it depends on the size of the state.
 	longestSilence = 15 * time.Minute
+	// retentionTimeout limits the removal of old backups. It is shorter than longestSilence, so
+	// slow removals don't fail a backup.
+	retentionTimeout = 10 * time.Minute
 	// retryAfter is the time between two attempts while backups fail.
 	retryAfter = 5 * time.Minute
 	// overdueAfter is how long the first attempt of a schedule may run before old backups are
@@ -213,15 +215,22 @@ func nameOf(state *storagepb.ImageMeta) Name {
 // removeOld removes the oldest backups of the cluster. It keeps the one that was saved just now,
 // whatever the times of the others are.
 func (s *Schedule) removeOld(ctx context.Context, saved Name) error {
+	ctx, cancel := context.WithTimeout(ctx, retentionTimeout)
+	defer cancel()
 	files, err := s.Store.List(ctx)
 	if err != nil {
 		return err
 	}
 	var errs []error
 	for _, f := range surplus(ofCluster(files, saved), saved, s.Retain) {
-		errs = append(errs, s.Store.Remove(ctx, f.Name))
+		if err := s.Store.Remove(ctx, f.Name); err != nil {
+			errs = append(errs, fmt.Errorf("%s: %w", f, err))
+		}
 	}
-	return errors.Join(errs...)
+	if len(errs) > 0 {
+		return fmt.Errorf("%d left, such as %w", len(errs), errs[0])
+	}
+	return nil
 }
 
 // ofCluster returns the backups of the same incarnation of the same cluster as name, in the same
