@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/url"
 	"os"
 	"path"
 	"slices"
@@ -23,7 +22,6 @@ import (
 const (
 	// bucketScheme is the beginning of locations in an S3-compatible store.
 	bucketScheme = "s3://"
-	defaultS3    = "https://s3.amazonaws.com"
 	// attempts is how often a request is sent before it fails.
 	attempts = 3
 
@@ -38,8 +36,9 @@ const (
 // bucket keeps backups as objects in an S3-compatible store.
 type bucket struct {
 	Options
-	client *minio.Client
-	bucket string
+	client   *minio.Client
+	endpoint endpoint
+	bucket   string
 	// prefix is empty, or ends with a slash.
 	prefix string
 }
@@ -58,20 +57,19 @@ func openBucket(location string, o Options) (*bucket, error) {
 	if prefix = strings.Trim(prefix, "/"); prefix != "" {
 		prefix += "/"
 	}
-	address := cmp.Or(os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"), defaultS3)
-	endpoint, err := url.Parse(address)
-	if err != nil || endpoint.Host == "" || endpoint.Scheme != "http" && endpoint.Scheme != "https" {
-		return nil, fmt.Errorf("AWS_ENDPOINT_URL is %q; write a URL such as https://s3.example.org", address)
+	endpoint, err := endpointFromEnv()
+	if err != nil {
+		return nil, err
 	}
-	client, err := minio.New(endpoint.Host, &minio.Options{
+	client, err := minio.New(endpoint.url.Host, &minio.Options{
 		Creds:  credentials.NewChainCredentials([]credentials.Provider{&credentials.EnvAWS{}, &credentials.FileAWSCredentials{}}),
-		Secure: endpoint.Scheme == "https", Region: cmp.Or(os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION")),
+		Secure: endpoint.url.Scheme == "https", Region: cmp.Or(os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION")),
 		MaxRetries: attempts,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", location, err)
 	}
-	return &bucket{Options: o, client: client, bucket: name, prefix: prefix}, nil
+	return &bucket{Options: o, client: client, endpoint: endpoint, bucket: name, prefix: prefix}, nil
 }
 
 func (b *bucket) String() string { return bucketScheme + path.Join(b.bucket, b.prefix) }
@@ -80,7 +78,7 @@ func (b *bucket) String() string { return bucketScheme + path.Join(b.bucket, b.p
 // when its upload is complete. There is no temporary object, because a versioned bucket would keep
 // it.
 func (b *bucket) Save(ctx context.Context, name Name, s snapshot.Snapshot, moved func()) (Info, error) {
-	if err := b.authorized(); err != nil {
+	if err := b.usable(); err != nil {
 		return Info{}, err
 	}
 	if err := stream(ctx, s, moved, func(r io.Reader) error { _, err := Verify(r); return err }); err != nil {
@@ -166,7 +164,7 @@ func (b *bucket) removeLeftovers(ctx context.Context, next Name) {
 }
 
 func (b *bucket) List(ctx context.Context) ([]File, error) {
-	if err := b.authorized(); err != nil {
+	if err := b.usable(); err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithCancel(ctx)
@@ -197,7 +195,7 @@ func (b *bucket) Open(ctx context.Context, name Name) (io.ReadCloser, error) {
 }
 
 func (b *bucket) open(ctx context.Context, file string) (io.ReadCloser, error) {
-	if err := b.authorized(); err != nil {
+	if err := b.usable(); err != nil {
 		return nil, err
 	}
 	object, err := b.client.GetObject(ctx, b.bucket, b.prefix+file, minio.GetObjectOptions{})
@@ -213,20 +211,14 @@ func (b *bucket) open(ctx context.Context, file string) (io.ReadCloser, error) {
 // Remove removes a backup. The store reports no error for an object that is gone. A versioned
 // bucket only gets a delete marker: its lifecycle rules decide how long the version stays.
 func (b *bucket) Remove(ctx context.Context, name Name) error {
+	if err := b.usable(); err != nil {
+		return err
+	}
 	return b.explain(b.remove(ctx, name.String()))
 }
 
 func (b *bucket) remove(ctx context.Context, file string) error {
 	return b.client.RemoveObject(ctx, b.bucket, b.prefix+file, minio.RemoveObjectOptions{})
-}
-
-// authorized returns an error if there are no credentials. Without them, requests would be sent as
-// those of an unknown person.
-func (b *bucket) authorized() error {
-	if c, err := b.client.GetCreds(); err != nil || c.AccessKeyID == "" {
-		return fmt.Errorf("there are no credentials for %s: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or name a file in AWS_SHARED_CREDENTIALS_FILE", b)
-	}
-	return nil
 }
 
 // explain adds to an error where it happened, and what the operator can do.

@@ -1,0 +1,92 @@
+package backup
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/url"
+	"os"
+	"strings"
+
+	"github.com/minio/minio-go/v7/pkg/credentials"
+)
+
+const defaultS3 = "https://s3.amazonaws.com"
+
+// endpoint is the URL of a store. Errors never quote the whole URL, because it may have a secret.
+type endpoint struct {
+	url *url.URL
+	// variable is the environment variable that sets the URL.
+	variable string
+}
+
+func endpointFromEnv() (endpoint, error) {
+	variable := "AWS_ENDPOINT_URL_S3"
+	if os.Getenv(variable) == "" {
+		variable = "AWS_ENDPOINT_URL"
+	}
+	u, err := url.Parse(cmp.Or(os.Getenv(variable), defaultS3))
+	if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
+		return endpoint{}, fmt.Errorf("%s is not an HTTP or HTTPS URL; write a URL such as https://s3.example.org", variable)
+	}
+	return endpoint{u, variable}, nil
+}
+
+// check returns an error if the URL has a part that the client would drop. The path may be the name
+// of the bucket, because requests go to that bucket anyway.
+func (e endpoint) check(bucket string) error {
+	switch path := strings.Trim(e.url.Path, "/"); {
+	case e.url.User != nil:
+		return fmt.Errorf("%s has a user name or a password; move them to AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY", e.variable)
+	case e.url.RawQuery != "" || e.url.Fragment != "":
+		return fmt.Errorf("%s has a query or a fragment, which is not supported; write %s://%s", e.variable, e.url.Scheme, e.url.Host)
+	case path != "" && path != bucket:
+		return fmt.Errorf("%s has the path %q, which is not supported; write %s://%s, and name the bucket and the prefix in s3://BUCKET/PREFIX",
+			e.variable, e.url.Path, e.url.Scheme, e.url.Host)
+	}
+	return nil
+}
+
+// usable returns an error if the endpoint or the credentials are wrong. Each operation checks this
+// and Open doesn't, so these mistakes don't prevent the start of a member.
+func (b *bucket) usable() error {
+	if err := b.endpoint.check(b.bucket); err != nil {
+		return err
+	}
+	c, err := b.client.GetCreds()
+	switch profile := os.Getenv("AWS_PROFILE"); {
+	case err != nil:
+		return fmt.Errorf("credentials for %s: %w", b, err)
+	case c.AccessKeyID != "" && c.SecretAccessKey != "":
+		return nil
+	case c.AccessKeyID != "" || c.SecretAccessKey != "":
+		return fmt.Errorf("the credentials for %s are incomplete: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY are needed together", b)
+	case profile != "":
+		return fmt.Errorf("%s: AWS_PROFILE is %q: %w", b, profile, profileError(profile))
+	}
+	return fmt.Errorf("there are no credentials for %s: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or name a file in AWS_SHARED_CREDENTIALS_FILE. "+
+		"AWS_PROFILE is not set, and the default profile can't be used: %w", b, profileError("default"))
+}
+
+// profileError returns why a profile gives no credentials. The credential chain discards this
+// error.
+func profileError(profile string) error {
+	keys := cmp.Or(os.Getenv("AWS_SHARED_CREDENTIALS_FILE"), "~/.aws/credentials")
+	config := cmp.Or(os.Getenv("AWS_CONFIG_FILE"), "~/.aws/config")
+	_, err := (&credentials.FileAWSCredentials{Profile: profile}).RetrieveWithCredContext(nil)
+	switch _, unreadable := errors.AsType[*fs.PathError](err); {
+	case err == nil:
+		return errors.New("the profile has no aws_access_key_id and aws_secret_access_key")
+	case unreadable:
+		return err
+	case err.Error() == fmt.Sprintf("section %q does not exist", profile):
+		return fmt.Errorf("the profile is in neither %s nor %s; its heading must be [%s] in the first file, or [profile %[3]s] in the second", keys, config, profile)
+	}
+	// A syntax error goes on to quote the line, which may have the secret key.
+	reason := err.Error()
+	if i := strings.IndexAny(reason, `:"`); i > 0 {
+		reason = reason[:i]
+	}
+	return fmt.Errorf("%s; check the profile in %s and %s", strings.TrimSpace(reason), keys, config)
+}
