@@ -2,7 +2,6 @@ package certs
 
 import (
 	"crypto/x509"
-	"encoding/pem"
 	"fmt"
 	"math/big"
 	"os"
@@ -22,31 +21,19 @@ func revocationOf(issuer []byte, serial *big.Int) revocation {
 	return revocation{string(issuer), string(serial.Bytes())}
 }
 
-// readRevocations reads a file with lists in the PEM format, or with one list in the DER format.
+// readRevocations reads a file with lists in the PEM or the DER format.
 // The lists count as long as they are in the file, also after their next update was due.
 func readRevocations(path string) (revocations, error) {
 	text, err := os.ReadFile(path)
 	if err != nil {
 		return nil, err
 	}
-	lists := [][]byte{text}
-	if block, rest := pem.Decode(text); block != nil {
-		lists = nil
-		for ; block != nil; block, rest = pem.Decode(rest) {
-			if block.Type == "X509 CRL" {
-				lists = append(lists, block.Bytes)
-			}
-		}
-	}
-	if len(lists) == 0 {
-		return nil, fmt.Errorf("%s has no certificate revocation list", path)
+	lists, err := ParseRevocationLists(text)
+	if err != nil {
+		return nil, fmt.Errorf("%s has no valid certificate revocation list: %w", path, err)
 	}
 	revoked := revocations{}
-	for _, der := range lists {
-		list, err := x509.ParseRevocationList(der)
-		if err != nil {
-			return nil, fmt.Errorf("%s has no valid certificate revocation list: %w", path, err)
-		}
+	for _, list := range lists {
 		for _, entry := range list.RevokedCertificateEntries {
 			revoked[revocationOf(list.RawIssuer, entry.SerialNumber)] = struct{}{}
 		}

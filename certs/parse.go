@@ -1,0 +1,94 @@
+package certs
+
+import (
+	"bytes"
+	"crypto/x509"
+	"encoding/asn1"
+	"encoding/pem"
+	"errors"
+	"slices"
+	"strings"
+)
+
+// PEMBlocks returns the PEM blocks whose type ends with kind, such as "PRIVATE KEY". It skips other
+// text, and the byte order marks of files that were saved on Windows.
+func PEMBlocks(text []byte, kind string) (blocks []*pem.Block) {
+	text = bytes.ReplaceAll(text, []byte("\ufeff"), nil)
+	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+		if strings.HasSuffix(block.Type, kind) {
+			blocks = append(blocks, block)
+		}
+	}
+	return blocks
+}
+
+// ParseCertificates returns the certificates in PEM text. It returns an error if the first
+// certificate is missing or invalid. Like x509.CertPool, it skips other invalid certificates.
+func ParseCertificates(text []byte) (all []*x509.Certificate, err error) {
+	for i, block := range PEMBlocks(text, "CERTIFICATE") {
+		if cert, err := x509.ParseCertificate(block.Bytes); err == nil {
+			all = append(all, cert)
+		} else if i == 0 {
+			return nil, err
+		}
+	}
+	if len(all) == 0 {
+		return nil, errors.New("found no certificate in the PEM format")
+	}
+	return all, nil
+}
+
+// derSequence is the first byte of a revocation list in the DER format.
+const derSequence = 0x30
+
+// ParseRevocationLists returns the certificate revocation lists in a PEM or DER file, of version 1
+// or 2. It returns an error if there is no list, or if a list is damaged. It checks no signature.
+func ParseRevocationLists(text []byte) (lists []*x509.RevocationList, err error) {
+	blocks := PEMBlocks(text, "X509 CRL")
+	// Package pem skips a damaged block, which would make its certificates valid again.
+	if len(blocks) < bytes.Count(text, []byte("-----BEGIN X509 CRL")) {
+		return nil, errors.New("a PEM block is damaged or incomplete")
+	}
+	for _, block := range blocks {
+		list, err := parseRevocationList(block.Bytes)
+		if err != nil {
+			return nil, err
+		}
+		lists = append(lists, list)
+	}
+	for len(blocks) == 0 && len(text) > 0 && text[0] == derSequence {
+		list, err := parseRevocationList(text)
+		if err != nil {
+			return nil, err
+		}
+		lists, text = append(lists, list), bytes.TrimLeft(text[len(list.Raw):], " \r\n")
+	}
+	if len(lists) == 0 {
+		return nil, errors.New("found no list in the PEM or the DER format")
+	}
+	return lists, nil
+}
+
+// parseRevocationList parses the list at the start of der. openssl writes version 1 unless a list
+// has extensions, and package x509 refuses that version. It only lacks the version field, so a copy
+// with that field is parsed. The result has the original bytes, which the signature covers.
+func parseRevocationList(der []byte) (*x509.RevocationList, error) {
+	var signed struct{ Content, Algorithm, Signature asn1.RawValue }
+	rest, err := asn1.Unmarshal(der, &signed)
+	content := signed.Content
+	if err != nil || bytes.HasPrefix(content.Bytes, []byte{asn1.TagInteger}) {
+		return x509.ParseRevocationList(der)
+	}
+	version2 := []byte{asn1.TagInteger, 1, 1}
+	signed.Content.FullBytes, signed.Content.Bytes = nil, slices.Concat(version2, content.Bytes)
+	converted, err := asn1.Marshal(signed)
+	if err != nil {
+		return nil, err
+	}
+	list, err := x509.ParseRevocationList(converted)
+	if err != nil {
+		return nil, err
+	}
+	list.Raw, list.RawTBSRevocationList = der[:len(der)-len(rest)], content.FullBytes
+	return list, nil
+}
