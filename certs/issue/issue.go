@@ -26,6 +26,8 @@ type CA struct {
 	Pair
 	cert *x509.Certificate
 	key  crypto.Signer
+	// bundle has all certificates in Cert. chain has cert, and then its issuers in bundle.
+	bundle, chain []*x509.Certificate
 }
 
 // Roles are the roles that a client certificate may name.
@@ -52,31 +54,6 @@ func NewCA(name string, valid time.Duration) (*CA, error) {
 		return nil, err
 	}
 	return ParseCA(pair)
-}
-
-// ParseCA returns the CA with a certificate and a key.
-func ParseCA(pair Pair) (*CA, error) {
-	certBlock, _ := pem.Decode(pair.Cert)
-	keyBlock, _ := pem.Decode(pair.Key)
-	if certBlock == nil || keyBlock == nil {
-		return nil, errors.New("the certificate or the key of the CA is not in the PEM format")
-	}
-	cert, err := x509.ParseCertificate(certBlock.Bytes)
-	if err != nil {
-		return nil, fmt.Errorf("certificate of the CA: %w", err)
-	}
-	parsed, err := x509.ParsePKCS8PrivateKey(keyBlock.Bytes)
-	if err != nil {
-		return nil, fmt.Errorf("key of the CA: %w", err)
-	}
-	key, ok := parsed.(crypto.Signer)
-	switch public, comparesKeys := cert.PublicKey.(interface{ Equal(crypto.PublicKey) bool }); {
-	case !cert.IsCA:
-		return nil, fmt.Errorf("the certificate of %q is not the certificate of a CA", cert.Subject.CommonName)
-	case !ok || !comparesKeys || !public.Equal(key.Public()):
-		return nil, errors.New("the key does not belong to the certificate of the CA")
-	}
-	return &CA{Pair: pair, cert: cert, key: key}, nil
 }
 
 // Member returns a certificate for a member. Others reach the member at hosts, which are names or
@@ -166,8 +143,8 @@ func create(template *x509.Certificate, valid time.Duration, ca *CA) (Pair, erro
 	parent, signer := template, crypto.Signer(key)
 	if ca != nil {
 		parent, signer = ca.cert, ca.key
-		if template.NotAfter.After(parent.NotAfter) { // it would end with its CA anyway
-			template.NotAfter = parent.NotAfter
+		if err := ca.limit(template, now); err != nil {
+			return Pair{}, err
 		}
 	}
 	// Without a serial number, CreateCertificate chooses a random one.
@@ -179,8 +156,18 @@ func create(template *x509.Certificate, valid time.Duration, ca *CA) (Pair, erro
 	if err != nil {
 		return Pair{}, err
 	}
-	return Pair{
-		Cert: pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert}),
-		Key:  pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: encoded}),
-	}, nil
+	pair := Pair{Cert: encode(certType, cert), Key: encode("PRIVATE KEY", encoded)}
+	if ca != nil {
+		if pair.Cert, err = ca.withChain(cert); err != nil {
+			return Pair{}, err
+		}
+	}
+	return pair, nil
+}
+
+// certType and crlType are the PEM types of a certificate and of a certificate revocation list.
+const certType, crlType = "CERTIFICATE", "X509 CRL"
+
+func encode(kind string, der []byte) []byte {
+	return pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der})
 }

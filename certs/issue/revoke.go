@@ -1,9 +1,13 @@
 package issue
 
 import (
+	"bytes"
+	"cmp"
 	"crypto/rand"
+	"crypto/sha256"
 	"crypto/x509"
-	"encoding/pem"
+	"crypto/x509/pkix"
+	"encoding/asn1"
 	"errors"
 	"fmt"
 	"math/big"
@@ -13,24 +17,26 @@ import (
 	"github.com/metasrv/metasrv/certs"
 )
 
-// crlType is the type of a certificate revocation list in the PEM format.
-const crlType = "X509 CRL"
-
-// Revoke returns a certificate revocation list with the certificates of an earlier list and one
-// more. All of them are in the PEM format. Without an earlier list, earlier is nil. If cert is nil,
-// nothing is added. CAs and members can't be revoked.
+// Revoke returns a certificate revocation list with the certificates of the earlier lists and one
+// more, in the PEM format. earlier is nil, or a file for certs.ParseRevocationLists. Its lists of
+// other CAs follow the new list unchanged. If cert is nil, nothing is added. CAs and members can't
+// be revoked.
 func (ca *CA) Revoke(earlier, cert []byte) ([]byte, error) {
 	now := time.Now()
+	if err := checkExpiry(ca.cert, now); err != nil {
+		return nil, err
+	}
 	// An end of the list would only cause alarms, because a revoked certificate stays revoked.
 	list := &x509.RevocationList{Number: big.NewInt(1), ThisUpdate: now.Add(-clockSkew), NextUpdate: ca.cert.NotAfter}
-	if earlier != nil {
-		last, err := ca.parseRevocations(earlier)
-		if err != nil {
-			return nil, err
-		}
-		list.RevokedCertificateEntries = last.RevokedCertificateEntries
-		if last.Number != nil {
-			list.Number.Add(list.Number, last.Number)
+	own, foreign, err := ca.splitLists(earlier)
+	if err != nil {
+		return nil, err
+	}
+	var entries []x509.RevocationListEntry
+	for _, last := range own {
+		entries = append(entries, last.RevokedCertificateEntries...)
+		if last.Number != nil && last.Number.Cmp(list.Number) >= 0 {
+			list.Number.Add(last.Number, big.NewInt(1))
 		}
 	}
 	if cert != nil {
@@ -38,46 +44,82 @@ func (ca *CA) Revoke(earlier, cert []byte) ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
-		if !slices.ContainsFunc(list.RevokedCertificateEntries, func(e x509.RevocationListEntry) bool { return e.SerialNumber.Cmp(serial) == 0 }) {
-			list.RevokedCertificateEntries = append(list.RevokedCertificateEntries, x509.RevocationListEntry{SerialNumber: serial, RevocationTime: now})
-		}
+		entries = append(entries, x509.RevocationListEntry{SerialNumber: serial, RevocationTime: now})
 	}
-	der, err := x509.CreateRevocationList(rand.Reader, list, ca.cert, ca.key)
+	list.RevokedCertificateEntries = merge(entries)
+	der, err := x509.CreateRevocationList(rand.Reader, list, ca.listIssuer(), ca.key)
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("the CA %q can't sign the list: %w", ca.cert.Subject.CommonName, err)
 	}
-	return pem.EncodeToMemory(&pem.Block{Type: crlType, Bytes: der}), nil
+	return append(encode(crlType, der), foreign...), nil
 }
 
-func (ca *CA) parseRevocations(text []byte) (*x509.RevocationList, error) {
-	block, _ := pem.Decode(text)
-	if block == nil || block.Type != crlType {
-		return nil, errors.New("the earlier certificate revocation list is not in the PEM format")
+// splitLists returns the lists of this CA, and the other lists in the PEM format. If no CA of the
+// bundle has signed any list, the file is probably from another cluster, which is an error.
+func (ca *CA) splitLists(text []byte) (own []*x509.RevocationList, foreign []byte, err error) {
+	if text == nil {
+		return nil, nil, nil
 	}
-	list, err := x509.ParseRevocationList(block.Bytes)
-	if err == nil {
-		err = list.CheckSignatureFrom(ca.cert)
-	}
+	lists, err := certs.ParseRevocationLists(text)
 	if err != nil {
-		return nil, fmt.Errorf("the earlier certificate revocation list is not from this CA: %w", err)
+		return nil, nil, fmt.Errorf("the earlier certificate revocation list can't be read: %w", err)
 	}
-	return list, nil
+	known := false
+	for _, list := range lists {
+		signedBy := func(c *x509.Certificate) bool {
+			return bytes.Equal(list.RawIssuer, c.RawSubject) && c.CheckSignature(list.SignatureAlgorithm, list.RawTBSRevocationList, list.Signature) == nil
+		}
+		known = known || slices.ContainsFunc(ca.bundle, signedBy)
+		if signedBy(ca.cert) {
+			own = append(own, list)
+		} else {
+			foreign = append(foreign, encode(crlType, list.Raw)...)
+		}
+	}
+	if !known {
+		return nil, nil, errors.New("the earlier certificate revocation list is not from this CA")
+	}
+	return own, foreign, nil
+}
+
+// merge returns the first entry for each serial number, ready to be signed with its extensions.
+func merge(entries []x509.RevocationListEntry) (merged []x509.RevocationListEntry) {
+	// Package x509 writes this extension itself, from ReasonCode.
+	isReason := func(e pkix.Extension) bool { return e.Id.Equal(asn1.ObjectIdentifier{2, 5, 29, 21}) }
+	seen := map[string]bool{}
+	for _, entry := range entries {
+		if serial := entry.SerialNumber.String(); !seen[serial] {
+			seen[serial] = true
+			entry.ExtraExtensions = slices.DeleteFunc(slices.Clone(entry.Extensions), isReason)
+			merged = append(merged, entry)
+		}
+	}
+	return merged
+}
+
+// listIssuer returns the certificate of the CA with the extensions that x509.CreateRevocationList
+// requires. A certificate without a key usage may sign anything.
+func (ca *CA) listIssuer() *x509.Certificate {
+	issuer := *ca.cert
+	issuer.KeyUsage = cmp.Or(issuer.KeyUsage, x509.KeyUsageCRLSign)
+	if len(issuer.SubjectKeyId) == 0 {
+		id := sha256.Sum256(issuer.RawSubjectPublicKeyInfo)
+		issuer.SubjectKeyId = id[:]
+	}
+	return &issuer
 }
 
 // serialOf returns the serial number of a client's certificate that this CA has signed.
 func (ca *CA) serialOf(text []byte) (*big.Int, error) {
-	block, _ := pem.Decode(text)
-	if block == nil {
-		return nil, errors.New("the certificate is not in the PEM format")
+	chain, err := certs.ParseCertificates(text)
+	if err != nil {
+		return nil, err
 	}
-	cert, err := x509.ParseCertificate(block.Bytes)
-	if err == nil && cert.IsCA {
+	cert := chain[0]
+	if isCA(cert) {
 		return nil, fmt.Errorf("%q is a CA, and members would refuse all certificates that it has signed. Change the CA instead", cert.Subject.CommonName)
 	}
-	if err == nil {
-		err = cert.CheckSignatureFrom(ca.cert)
-	}
-	if err != nil {
+	if err := cert.CheckSignatureFrom(ca.cert); err != nil {
 		return nil, fmt.Errorf("the certificate is not from this CA: %w", err)
 	}
 	if isMember(cert) {

@@ -1,8 +1,6 @@
 package main
 
 import (
-	"crypto/x509"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -36,14 +34,11 @@ func (c *certFlags) earlier(name string) (certOwner, error) {
 	if err != nil {
 		return certOwner{}, err
 	}
-	block, _ := pem.Decode(text)
-	if block == nil {
-		return certOwner{}, fmt.Errorf("%s has no certificate in the PEM format", path)
-	}
-	cert, err := x509.ParseCertificate(block.Bytes)
+	chain, err := certs.ParseCertificates(text)
 	if err != nil {
 		return certOwner{}, fmt.Errorf("%s: %w", path, err)
 	}
+	cert := chain[0]
 	owner := certOwner{hosts: cert.DNSNames}
 	for _, ip := range cert.IPAddresses {
 		owner.hosts = append(owner.hosts, ip.String())

@@ -19,6 +19,7 @@ func (a *app) revokeCertCommand() *cobra.Command {
 		Short: "Refuse the certificate of a client: add NAME.crt to " + revokedFile,
 		Long: `Adds the certificate NAME.crt to the certificate revocation list ` + revokedFile + `. Members that have this file as --client-crl-file
 refuse the certificate. They notice a changed file without a restart. Without a name, the command creates an empty list.
+An existing file may come from openssl. Its entries and its lists of other CAs are kept.
 
 Revoke a certificate before you replace it with --renew. Afterwards, NAME.crt is the new one.
 
