@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"crypto/x509"
 	"errors"
 	"io/fs"
 	"os"
@@ -12,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/certs"
 	"github.com/metasrv/metasrv/certs/issue"
 )
 
@@ -38,7 +40,10 @@ func (a *app) certCommand() *cobra.Command {
 	cmd.Long = `Creates the files for encrypted connections. These commands need no cluster.
 
 The CA signs all other certificates. Keep ca.key in a safe place, away from the machines of the cluster: whoever has it can
-act as any member or client. Each machine needs ca.crt, and the certificate and the key of its own process.`
+act as any member or client. Each machine needs ca.crt, and the certificate and the key of its own process.
+
+To use an existing CA, save it as ca.crt and ca.key in the PEM format. The key must not be encrypted. For an intermediate CA,
+add its issuers to ca.crt. No certificate is valid for longer than this chain.`
 	cmd.Example = `  metactl cert create-ca
   metactl cert create-member m1 --host 10.0.0.1
   metactl cert create-member m2 --host 10.0.0.2
@@ -227,11 +232,32 @@ func (c *certFlags) write(name string, pair issue.Pair) error {
 			return usagef("%s exists; nothing was changed", path)
 		}
 	}
+	chain, err := certs.ParseCertificates(pair.Cert)
+	if err != nil {
+		return err
+	}
 	if err := errors.Join(replaceFile(key, pair.Key, 0o600), replaceFile(cert, pair.Cert, 0o644)); err != nil {
 		return err
 	}
-	c.app.out.printf("wrote %s and %s, valid for %s\n", cert, key, plural(uint64(c.days), "day")) //nolint:gosec // never negative
+	c.app.out.printf("wrote %s and %s, valid for %s\n", cert, key, certValidity(chain[0], c.days, time.Now()))
 	return nil
+}
+
+// certValidity says how long a new certificate is valid. Its CA may allow fewer days than wanted.
+func certValidity(cert *x509.Certificate, wanted int, now time.Time) string {
+	// The extra minute covers the time since the certificate was signed.
+	daysFrom := func(t time.Time) int { return int((cert.NotAfter.Sub(t) + time.Minute) / day) }
+	text := "less than a day"
+	if days := min(daysFrom(now), daysFrom(cert.NotBefore)); days > 0 {
+		text = plural(uint64(days), "day")
+	}
+	if cert.NotBefore.After(now) {
+		text += " from " + date(cert.NotBefore.UnixMilli())
+	}
+	if daysFrom(now) < wanted {
+		text += ", until its CA expires at " + date(cert.NotAfter.UnixMilli())
+	}
+	return text
 }
 
 // replaceFile writes a file, so that it is complete at any time.
