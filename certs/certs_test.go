@@ -261,3 +261,17 @@ func TestValidityOfTrustedIntermediate(t *testing.T) {
 		t.Errorf("the CAs end at %s", cas.Until)
 	}
 }
+
+func TestFilesSavedOnWindows(t *testing.T) {
+	files := certstest.New(t).Member("m1")
+	for _, path := range []string{files.Cert, files.Key, files.TrustedCA} {
+		text, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		certstest.Write(t, path, []byte("\ufeff"+strings.ReplaceAll(string(text), "\n", "\r\n")))
+	}
+	if s := certstest.Open(t, files); certs.NameOf(s.Certificate()) != "m1" || len(s.CAs()) != 1 {
+		t.Errorf("read %s and %d CAs", certs.Describe(s.Certificate()), len(s.CAs()))
+	}
+}

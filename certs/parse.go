@@ -13,14 +13,15 @@ import (
 // PEMBlocks returns the PEM blocks whose type ends with kind, such as "PRIVATE KEY". It skips other
 // text, and the byte order marks of files that were saved on Windows.
 func PEMBlocks(text []byte, kind string) (blocks []*pem.Block) {
-	text = bytes.ReplaceAll(text, []byte("\ufeff"), nil)
-	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+	for block, rest := pem.Decode(withoutBOM(text)); block != nil; block, rest = pem.Decode(rest) {
 		if strings.HasSuffix(block.Type, kind) {
 			blocks = append(blocks, block)
 		}
 	}
 	return blocks
 }
+
+func withoutBOM(text []byte) []byte { return bytes.ReplaceAll(text, []byte("\ufeff"), nil) }
 
 // ParseCertificates returns the certificates in PEM text. It returns an error if the first
 // certificate is missing or invalid. Like x509.CertPool, it skips other invalid certificates.

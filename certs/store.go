@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -201,7 +200,7 @@ func (c *content) readOwn(f Files, check func(*x509.Certificate) error) error {
 	if f.Cert == "" {
 		return nil
 	}
-	cert, err := tls.LoadX509KeyPair(f.Cert, f.Key)
+	cert, err := loadKeyPair(f.Cert, f.Key)
 	if err != nil {
 		return fmt.Errorf("certificate %s with key %s: %w", f.Cert, f.Key, err)
 	}
@@ -216,6 +215,16 @@ func (c *content) readOwn(f Files, check func(*x509.Certificate) error) error {
 	return nil
 }
 
+// loadKeyPair is like tls.LoadX509KeyPair, but ignores byte order marks.
+func loadKeyPair(certFile, keyFile string) (tls.Certificate, error) {
+	cert, certErr := os.ReadFile(certFile)
+	key, keyErr := os.ReadFile(keyFile)
+	if err := cmp.Or(certErr, keyErr); err != nil {
+		return tls.Certificate{}, err
+	}
+	return tls.X509KeyPair(withoutBOM(cert), withoutBOM(key))
+}
+
 // readCAs reads the trusted CAs. Like x509.CertPool, it skips what is no certificate.
 func (c *content) readCAs(path string) error {
 	if path == "" {
@@ -226,7 +235,7 @@ func (c *content) readCAs(path string) error {
 		return err
 	}
 	var cas []*x509.Certificate
-	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+	for _, block := range PEMBlocks(text, "CERTIFICATE") {
 		if ca, err := x509.ParseCertificate(block.Bytes); err == nil && block.Type == "CERTIFICATE" {
 			cas = append(cas, ca)
 		}
