@@ -83,7 +83,7 @@ func (t *TLS) servedByMember(cert *x509.Certificate) bool {
 	var served atomic.Bool
 	var dials sync.WaitGroup
 	for _, addr := range t.Members(ctx) {
-		if host, _, _ := net.SplitHostPort(addr); cert.VerifyHostname(host) != nil {
+		if host, _, err := net.SplitHostPort(addr); err != nil || cert.VerifyHostname(host) != nil {
 			continue
 		}
 		dials.Go(func() {

@@ -79,8 +79,13 @@ func (c *cluster) changeCAs() {
 func TestSecurityCostsNoFailover(t *testing.T) {
 	s := &schedule{latency: time.Millisecond, timeouts: noRepairs, secured: true, lacksAuth: "m2"}
 	for _, problem := range problemsOf(t, s, 3, func(t *testing.T, c *scenario) {
-		region := c.table("t", 1, 3)[0]
-		leader := c.leaderOf(region)
+		c.table("t", 1, 3)
+		epoch := func() uint64 {
+			c.mu.Lock()
+			defer c.mu.Unlock()
+			return c.regions[0].record().LeaderEpoch
+		}
+		before := epoch()
 		status := func() string {
 			return fmt.Sprint(metasrvpb.NewClusterClient(c.conns[endpoints[0]]).Status(c.ctx, &metasrvpb.StatusRequest{}))
 		}
@@ -90,11 +95,8 @@ func TestSecurityCostsNoFailover(t *testing.T) {
 		time.Sleep(time.Millisecond) // so that the next terms begin later
 		c.quorum.transfers <- c.members[0]
 		c.within(lease, "m2 hands the leadership back", func() bool { return c.members[0].leads() && c.quorum.heardFrom().After(began) })
-		time.Sleep(time.Second / 3) // connections close at whole seconds, and leaderOf doesn't retry
-		for range 150 {
-			if time.Sleep(time.Second); c.leaderOf(region) != leader {
-				t.Fatalf("the region has another leader after %s", time.Since(began))
-			}
+		if time.Sleep(150 * time.Second); epoch() != before {
+			t.Fatalf("the leader epoch of the region was %d, and is %d", before, epoch())
 		}
 		c.restore(c.backUp(), time.Second)
 		c.eventually("m2 still serves nobody", func() bool { return contains(status(), health.KindAuthMissing) })
