@@ -1,6 +1,7 @@
 package issue
 
 import (
+	"cmp"
 	"crypto"
 	"crypto/ecdsa"
 	"crypto/elliptic"
@@ -28,6 +29,16 @@ type CA struct {
 	key  crypto.Signer
 	// bundle has all certificates in Cert. chain has cert, and then its issuers in bundle.
 	bundle, chain []*x509.Certificate
+	// renewed is nil unless the CA is a result of Renewing.
+	renewed *x509.Certificate
+}
+
+// Renewing returns a CA whose certificates keep the common name and the URI names of an earlier
+// certificate, because lists of allowed names may have them. earlier may be nil.
+func (ca *CA) Renewing(earlier *x509.Certificate) *CA {
+	renewing := *ca
+	renewing.renewed = earlier
+	return &renewing
 }
 
 // Roles are the roles that a client certificate may name.
@@ -143,6 +154,9 @@ func create(template *x509.Certificate, valid time.Duration, ca *CA) (Pair, erro
 	parent, signer := template, crypto.Signer(key)
 	if ca != nil {
 		parent, signer = ca.cert, ca.key
+		if old := ca.renewed; old != nil {
+			template.Subject.CommonName, template.URIs = cmp.Or(old.Subject.CommonName, template.Subject.CommonName), old.URIs
+		}
 		if err := ca.limit(template, now); err != nil {
 			return Pair{}, err
 		}

@@ -32,6 +32,8 @@ type certFlags struct {
 	dir   string
 	days  int
 	renew bool
+	// renewed is the certificate that --renew replaces, once earlier has read it.
+	renewed *x509.Certificate
 }
 
 func (a *app) certCommand() *cobra.Command {
@@ -169,7 +171,7 @@ others reach them. Loopback is always included.`,
 }
 
 func (c *certFlags) registerRenew(cmd *cobra.Command) {
-	cmd.Flags().BoolVar(&c.renew, "renew", false, "replace an earlier certificate, and keep its hosts and its role unless others are named; running processes notice the change")
+	cmd.Flags().BoolVar(&c.renew, "renew", false, "replace an earlier certificate, and keep its names; also its hosts and its role unless others are named; running processes notice the change")
 }
 
 func (c *certFlags) valid() (time.Duration, error) {
@@ -192,7 +194,7 @@ func (c *certFlags) sign(name string, create func(ca *issue.CA, valid time.Durat
 	if err != nil {
 		return err
 	}
-	pair, err := create(ca, valid)
+	pair, err := create(ca.Renewing(c.renewed), valid)
 	if err != nil {
 		return usagef("%v", err)
 	}
@@ -206,6 +208,9 @@ func (c *certFlags) ca() (*issue.CA, error) {
 	cert, key := c.paths("ca")
 	if pair.Cert, err = os.ReadFile(cert); err == nil {
 		pair.Key, err = os.ReadFile(key)
+	}
+	if errors.Is(err, fs.ErrNotExist) && c.renew {
+		return nil, usagef("%v. Name the folder with ca.crt and ca.key in --dir, or have the CA that has issued the certificate renew it", err)
 	}
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, usagef("%v. Create the CA first: metactl cert create-ca --dir %s", err, c.dir)

@@ -39,6 +39,7 @@ func (c *certFlags) earlier(name string) (certOwner, error) {
 		return certOwner{}, fmt.Errorf("%s: %w", path, err)
 	}
 	cert := chain[0]
+	c.renewed = cert
 	owner := certOwner{hosts: cert.DNSNames}
 	for _, ip := range cert.IPAddresses {
 		owner.hosts = append(owner.hosts, ip.String())

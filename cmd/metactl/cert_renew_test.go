@@ -2,9 +2,15 @@ package main
 
 import (
 	"fmt"
+	"net/url"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/metasrv/metasrv/certs"
+	"github.com/metasrv/metasrv/certs/certstest"
 )
 
 // A renewed certificate is for the same hosts or for the same role, unless others are named.
@@ -55,5 +61,21 @@ func TestRenewedCertificateSaysTheSame(t *testing.T) {
 	create("create-member", "m1", "--host", "10.0.0.2", "--renew")
 	if got := says("dn7") + says("m1"); got != "{[] false reader 0}{[10.0.0.2 127.0.0.1 ::1 localhost] true  0}" {
 		t.Errorf("with other names, the certificates are for %s", got)
+	}
+}
+
+// Lists of allowed names must still match a renewed certificate of another tool.
+func TestRenewKeepsNames(t *testing.T) {
+	dir, template := t.TempDir(), certstest.Template("m1.example", "", time.Hour)
+	template.URIs = []*url.URL{{Scheme: "spiffe", Host: "acme", Path: "/m1"}}
+	files := certs.Files{Cert: filepath.Join(dir, "m1.crt"), Key: filepath.Join(dir, "m1.key")}
+	certstest.Replace(t, files, certstest.NewCompany(t, "acme").Sign(template))
+	for _, command := range []string{"cert create-ca", "cert create-member m1 --renew"} {
+		if _, says, code := runApp(t, append(strings.Fields(command), "--dir", dir)...); code != 0 {
+			t.Fatal(says)
+		}
+	}
+	if c := certstest.Open(t, files).Certificate(); c.Issuer.CommonName == "acme" || fmt.Sprint(c.Subject.CommonName, c.URIs) != "m1.example[spiffe://acme/m1]" {
+		t.Errorf("renewed to the %s with %v", certs.Describe(c), c.URIs)
 	}
 }
