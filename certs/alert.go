@@ -3,6 +3,7 @@ package certs
 import (
 	"errors"
 	"net"
+	"sync/atomic"
 	"time"
 )
 
@@ -12,16 +13,38 @@ const alertTime = 100 * time.Millisecond
 // alerted is the client's side of an encrypted connection. With TLS 1.3, the handshake of a client
 // succeeds before the server checks its certificate. The next write may then fail only because the
 // connection was closed. The alert that gives the reason can still be read.
-type alerted struct{ net.Conn }
+type alerted struct {
+	net.Conn
+	// accepted is set once the server has sent data. Until then, a reader holds reading. Unlike the
+	// mutex in package tls, a channel lets simulated time advance.
+	accepted atomic.Bool
+	reading  chan struct{}
+}
 
 // WithAlerts returns the connection with better errors. If the server refuses the certificate of
 // the client, the error of a write says so.
-func WithAlerts(encrypted net.Conn) net.Conn { return alerted{encrypted} }
+func WithAlerts(encrypted net.Conn) net.Conn {
+	return &alerted{Conn: encrypted, reading: make(chan struct{}, 1)}
+}
+
+// Read reads data.
+func (a *alerted) Read(b []byte) (int, error) {
+	if a.accepted.Load() {
+		return a.Conn.Read(b)
+	}
+	a.reading <- struct{}{}
+	defer func() { <-a.reading }()
+	n, err := a.Conn.Read(b)
+	if n > 0 {
+		a.accepted.Store(true)
+	}
+	return n, err
+}
 
 // Write writes data. After an error, the connection can't be used.
-func (a alerted) Write(b []byte) (int, error) {
+func (a *alerted) Write(b []byte) (int, error) {
 	n, err := a.Conn.Write(b)
-	if err == nil || errors.Is(err, net.ErrClosed) {
+	if err == nil || a.accepted.Load() || errors.Is(err, net.ErrClosed) {
 		return n, err
 	}
 	_ = a.SetReadDeadline(time.Now().Add(alertTime))

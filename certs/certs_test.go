@@ -4,11 +4,13 @@ import (
 	"bytes"
 	"context"
 	"crypto/tls"
+	"errors"
 	"io"
 	"log/slog"
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -274,4 +276,28 @@ func TestFilesSavedOnWindows(t *testing.T) {
 	if s := certstest.Open(t, files); certs.NameOf(s.Certificate()) != "m1" || len(s.CAs()) != 1 {
 		t.Errorf("read %s and %d CAs", certs.Describe(s.Certificate()), len(s.CAs()))
 	}
+}
+
+// Neither a change that was rolled back nor an interrupted copy changes the trusted CAs.
+func TestFailedChangeOfTheCAs(t *testing.T) {
+	files, other := certstest.New(t).Member("m1"), certstest.NewCompany(t, "other").PEM()
+	store := certstest.Open(t, files)
+	want := func(name string) {
+		t.Helper()
+		if cas := store.CAs(); len(cas) != 1 || certs.NameOf(cas[0]) != name {
+			t.Errorf("trusts the %s, want only %q", certs.Describe(cas[0]), name)
+		}
+	}
+	rename := func(from, to string) {
+		if err := errors.Join(os.Rename(files.Key+from, files.Key+to), os.Rename(files.TrustedCA+from, files.TrustedCA+to)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	rename("", ".bak")
+	certstest.Write(t, files.TrustedCA, other)
+	want("other")
+	rename(".bak", "")
+	want("test")
+	certstest.Write(t, files.TrustedCA, slices.Concat(other, other[:100]))
+	want("test")
 }

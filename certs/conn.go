@@ -1,6 +1,7 @@
 package certs
 
 import (
+	"bytes"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -31,6 +32,8 @@ type Conn struct {
 	net.Conn
 	store    *Store
 	accepted bool
+	// showsRenewal closes the connection for a renewed own certificate: see Outgoing.
+	showsRenewal bool
 
 	// own is the content of the store when the handshake began. presented has the certificates of
 	// the other side, and verifiedAt is when they were verified.
@@ -49,8 +52,10 @@ type Conn struct {
 // Incoming returns a Conn for an accepted connection. The store may be nil.
 func (s *Store) Incoming(raw net.Conn) *Conn { return &Conn{Conn: raw, store: s, accepted: true} }
 
-// Outgoing returns a Conn for a dialled connection.
-func (s *Store) Outgoing(raw net.Conn) *Conn { return &Conn{Conn: raw, store: s} }
+// Outgoing returns a Conn for the connection of a client. A server sees a renewed certificate only
+// in a handshake, and would warn of the old one. So the store also closes this connection if its
+// own certificate ends soon and has been renewed.
+func (s *Store) Outgoing(raw net.Conn) *Conn { return &Conn{Conn: raw, store: s, showsRenewal: true} }
 
 // Handshake calls run, which makes a TLS handshake on c with config. It modifies config. If an
 // incoming handshake fails because of a certificate, the store reports a Refusal.
@@ -114,8 +119,7 @@ func (c *Conn) recheck(files *content, now time.Time) error {
 	case now.Sub(c.revokedAt) >= revokedGrace:
 		return err
 	}
-	// The server sees a renewed certificate only in a handshake, and would warn of the old one.
-	if !c.accepted && files.renews(c.own, now) {
+	if c.showsRenewal && files.renews(c.own, now) && now.Before(validityOf(longestLived(*c.chains.Load())).Until) {
 		return errRenewed
 	}
 	return nil
@@ -126,7 +130,16 @@ func (c *content) renews(old *content, now time.Time) bool {
 	if !c.certValid.Until.After(old.certValid.Until) || now.Before(c.certValid.From) || now.After(c.certValid.Until) {
 		return false
 	}
-	return slices.ContainsFunc(old.chain, func(cert *x509.Certificate) bool { return ValidityOf(cert).EndsSoon(now) })
+	if !slices.ContainsFunc(old.chain, func(cert *x509.Certificate) bool { return ValidityOf(cert).EndsSoon(now) }) {
+		return false
+	}
+	// A wrong certificate must not cost a working connection.
+	next, last := c.chain[0], old.chain[0]
+	if RoleOf(next) != RoleOf(last) || !slices.Equal(NodesOf(next), NodesOf(last)) || !hasUsage(next, x509.ExtKeyUsageClientAuth) {
+		return false
+	}
+	_, err := c.verify(c.chain, now)
+	return err == nil || len(next.AuthorityKeyId) > 0 && bytes.Equal(next.AuthorityKeyId, last.AuthorityKeyId) && len(c.chain) == len(old.chain)
 }
 
 // openConns has the open connections of a store.

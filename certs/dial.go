@@ -56,7 +56,7 @@ func (d Dialer) DialContext(ctx context.Context, addr string) (net.Conn, error) 
 	}
 	config := d.Store.ClientOf(cmp.Or(d.Role, RoleMember), host)
 	config.NextProtos = d.Protocols
-	tracked := d.Store.Outgoing(raw)
+	tracked := &Conn{Conn: raw, store: d.Store}
 	if len(d.AlsoTrusted) > 0 {
 		// The files of the store don't say whether such a server is trusted.
 		config.RootCAs, tracked.store = extended(config.RootCAs, d.AlsoTrusted), nil
@@ -133,7 +133,7 @@ type dialled struct {
 
 // Read reads data.
 func (c *dialled) Read(b []byte) (int, error) {
-	n, err := c.Conn.Read(b)
+	n, err := c.alerts.Read(b)
 	return n, c.explain(err)
 }
 

@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
+	"fmt"
 	"maps"
 	"net"
 	"strings"
@@ -48,6 +49,9 @@ type refusals struct {
 	logged      map[string]bool
 	windowStart time.Time
 	suppressed  int
+	// last describes the latest connection that has failed because of a certificate, at lastAt.
+	last   string
+	lastAt time.Time
 	// expired has the latest refusal of each owner of an authentic, expired chain.
 	expired map[string]expiredChain
 }
@@ -62,6 +66,17 @@ func (s *Store) OnRefusal(notify func(Refusal)) {
 	s.refusals.mu.Lock()
 	defer s.refusals.mu.Unlock()
 	s.refusals.notify = notify
+}
+
+// LastRefusal describes the latest incoming connection on which either side has refused a
+// certificate. It returns "" if there was none in the last minute.
+func (s *Store) LastRefusal() string {
+	s.refusals.mu.Lock()
+	defer s.refusals.mu.Unlock()
+	if time.Since(s.refusals.lastAt) > logWindow {
+		return ""
+	}
+	return strings.ToValidUTF8(s.refusals.last, "?")
 }
 
 // handshakeFailed reports an incoming handshake if it has failed because of a certificate.
@@ -97,6 +112,9 @@ func (s *Store) refuse(r Refusal) {
 func (s *Store) logRefusal(message string, r Refusal) {
 	remote := r.Conn.RemoteAddr().String()
 	host, _, _ := net.SplitHostPort(remote)
+	s.refusals.mu.Lock()
+	s.refusals.last, s.refusals.lastAt = fmt.Sprintf("from %s: %s: %s: %.300v", host, message, r.Subject(), r.Err), time.Now()
+	s.refusals.mu.Unlock()
 	if suppressed, allowed := s.refusals.allowLine(host+" "+r.Subject(), time.Now()); allowed {
 		s.log.Warn(message, "cert", r.Subject(), "error", r.Err, "remote_addr", remote, "local_addr", r.Conn.LocalAddr().String(), "suppressed", suppressed)
 	}

@@ -1,6 +1,7 @@
 package certs
 
 import (
+	"bytes"
 	"cmp"
 	"crypto/tls"
 	"crypto/x509"
@@ -48,8 +49,10 @@ type Store struct {
 	// newer files are invalid.
 	content  *content
 	versions []os.FileInfo
-	// complaint is the last error that was logged.
+	// complaint is the last error that was logged. While there is one, unchanged files are read
+	// again from retryAt on, because their permissions may have been corrected.
 	complaint string
+	retryAt   time.Time
 	// warned is when the log last said that the own certificate is not valid. It is zero while the
 	// certificate is valid.
 	warned time.Time
@@ -132,14 +135,20 @@ func (s *Store) current() *content {
 	defer func() { s.warnIfInvalid(time.Now()) }()
 	// The versions are older than the content, so a change while the files are read is noticed on
 	// the next call.
-	versions, err := s.files.stat()
-	if err == nil && same(versions, s.versions) {
+	versions, _ := s.files.stat() // read has the same error
+	if same(versions, s.versions) && (s.complaint == "" || time.Now().Before(s.retryAt)) {
 		return s.content
 	}
 	// A revocation must not wait for a certificate and a key that match.
-	next, readErr := s.files.read(*s.content, s.check)
-	s.content = next
-	if err = cmp.Or(readErr, err); err != nil {
+	next, err := s.files.read(*s.content, s.check)
+	for revoked := range s.content.revoked {
+		if _, still := next.revoked[revoked]; !still {
+			s.log.Warn("the changed revocation list lacks certificates that were revoked; they are accepted again", "crl", s.files.CRL)
+			break
+		}
+	}
+	s.content, s.versions, s.retryAt = next, versions, time.Now().Add(recheckPeriod)
+	if err != nil {
 		// A certificate and its key can't be replaced at the same time, so they may not match yet.
 		if err.Error() != s.complaint {
 			s.complaint = err.Error()
@@ -147,7 +156,7 @@ func (s *Store) current() *content {
 		}
 		return s.content
 	}
-	s.versions, s.complaint = versions, ""
+	s.complaint = ""
 	s.log.Info("read the changed certificate files", "cert", s.files.Cert, "trusted_ca", s.files.TrustedCA)
 	return next
 }
@@ -162,22 +171,22 @@ func (f Files) names() []string {
 	return names
 }
 
-func (f Files) stat() ([]os.FileInfo, error) {
-	var infos []os.FileInfo
+// stat returns the versions of the files. The version of a missing file is nil.
+func (f Files) stat() (infos []os.FileInfo, first error) {
 	for _, name := range f.names() {
 		info, err := os.Stat(name)
-		if err != nil {
-			return nil, err
-		}
-		infos = append(infos, info)
+		infos, first = append(infos, info), cmp.Or(first, err)
 	}
-	return infos, nil
+	return infos, first
 }
 
 // same reports whether files have not changed. Kubernetes replaces files without changing their
 // names, sizes or even times.
 func same(a, b []os.FileInfo) bool {
 	for i := range a {
+		if a[i] == nil && b[i] == nil {
+			continue
+		}
 		if !os.SameFile(a[i], b[i]) || !a[i].ModTime().Equal(b[i].ModTime()) || a[i].Size() != b[i].Size() {
 			return false
 		}
@@ -242,6 +251,10 @@ func (c *content) readCAs(path string) error {
 	}
 	if len(cas) == 0 {
 		return fmt.Errorf("%s has no certificate of a CA in the PEM format", path)
+	}
+	// An interrupted copy must not close the connections of the CA that it has cut off.
+	if c.cas != nil && len(PEMBlocks(text, "CERTIFICATE")) < bytes.Count(text, []byte("-----BEGIN CERTIFICATE-")) {
+		return fmt.Errorf("%s has a PEM block that is damaged or incomplete", path)
 	}
 	// Open connections are verified again whenever there is a new pool.
 	if pool := poolOf(cas); !pool.Equal(c.cas) {

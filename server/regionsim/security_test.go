@@ -70,7 +70,12 @@ func (c *cluster) changeCAs() {
 			}
 			p.replacing.Unlock()
 		}
-		c.note("the CA has changed")
+		c.mu.Lock()
+		c.event("the CA has changed")
+		for _, n := range c.nodes {
+			n.reported = time.Time{} // metasrv drops the reports about a node that connects again
+		}
+		c.mu.Unlock()
 	}
 }
 
