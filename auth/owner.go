@@ -24,13 +24,13 @@ func (c Caller) resembles(owner *storagepb.Owner) bool {
 	return owner.GetToken() && c.Proof == metasrvpb.Proof_PROOF_TOKEN && c.Role == owner.GetRole() && uint64(c.Node) == owner.GetNodeId()
 }
 
-// Lends reports whether any node may renew the holders of an owner, and add claims to them. Admins
-// and operators may open a holder for a node.
+// Lends reports whether any node may add claims to the holders of an owner. Admins and operators
+// may open a holder for a node. The node can't renew it, or it could keep locks that it can't end.
 func Lends(owner *storagepb.Owner) bool { return operators.Has(owner.GetRole()) }
 
 // MayRenew reports whether the caller may renew a holder of an owner.
 func (c Caller) MayRenew(owner *storagepb.Owner) bool {
-	return c.Is(owner) || operators.Has(c.Role) || c.resembles(owner) || Lends(owner)
+	return c.Is(owner) || operators.Has(c.Role) || c.resembles(owner)
 }
 
 // MayUse reports whether the caller may close a holder of an owner, or change its claims. If the

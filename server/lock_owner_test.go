@@ -75,7 +75,7 @@ func TestHolderBelongsToItsOwner(t *testing.T) {
 		{"fe1", "", "fe1", allHolderCalls},
 		{"fe1", "", "dn1", ""},
 		{"dn1", "", "dn2", ""},
-		{"ann", "", "fe1", "KeepHolder Lock Campaign"},
+		{"ann", "", "fe1", "Lock Campaign"},
 		{"fe1", "", "ann", allHolderCalls},
 		{"fe1", "", "fe2", "KeepHolder"},
 		{"fe1", "", "fe1b", allHolderCalls},
