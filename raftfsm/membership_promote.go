@@ -74,10 +74,10 @@ func (n *Node) awaitCaughtUp(ctx context.Context, s raft.Server) error {
 		case <-time.After(promotePause):
 		case <-ctx.Done():
 			if cause := n.tlsError(string(s.Address)); cause != nil {
-				return metasrv.ErrMemberNotCaughtUp.With("TLS with member %s fails: %v. Correct its --peer-… files, then try again", s.ID, cause)
+				return metasrv.ErrMemberNotCaughtUp.With("TLS with member %s fails: %v. For the next step, see: metactl status", s.ID, cause)
 			}
 			if cause := last.GetTlsError(); cause != "" {
-				return metasrv.ErrMemberNotCaughtUp.With("member %s can't connect to the metasrv leader: %s. Correct its --peer-… files, then try again", s.ID, cause)
+				return metasrv.ErrMemberNotCaughtUp.With("member %s can't connect to the metasrv leader: %s. For the next step, see: metactl status", s.ID, cause)
 			}
 			return errNotCaughtUp(s, last, goal)
 		}

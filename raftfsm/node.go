@@ -66,6 +66,8 @@ type Node struct {
 	opened  time.Time
 	// strangers is the result of the latest check of the standing, or nil.
 	strangers atomic.Pointer[[]Stranger]
+	// reportedAddrs has Status.ReportedAddrs from the same check, or nil.
+	reportedAddrs atomic.Pointer[[]string]
 
 	mux   *peernet.Mux
 	trans *transport.Transport

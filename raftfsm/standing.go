@@ -53,9 +53,15 @@ func (n *Node) watchStanding(ctx context.Context) {
 func (n *Node) checkStanding(ctx context.Context) error {
 	witnesses := n.witnesses()
 	var strangers []Stranger
+	var reported []string
 	for i, answer := range n.askHistories(ctx, witnesses) {
 		if err := n.judgeStanding(answer); err != nil {
 			return err
+		}
+		for _, m := range answer.GetMembers() {
+			if answer.GetClusterId() == n.identity().Cluster && answer.GetAppliedIndex() > n.fsm.current.index() {
+				reported = append(reported, m.GetRaftAddr())
+			}
 		}
 		if s := witnesses[i]; answer != nil && s.ID != "" && n.isStranger(s, answer) {
 			stranger := Stranger{At: s, ID: answer.GetMemberId()}
@@ -66,6 +72,7 @@ func (n *Node) checkStanding(ctx context.Context) error {
 		}
 	}
 	n.strangers.Store(&strangers)
+	n.reportedAddrs.Store(&reported)
 	return nil
 }
 

@@ -56,6 +56,9 @@ type Status struct {
 	// Strangers are the processes that this member reaches instead of other members. They must not
 	// be modified.
 	Strangers []Stranger
+	// ReportedAddrs are the raft addresses of all members, according to the members that have a
+	// newer state. They must not be modified.
+	ReportedAddrs []string
 	// TLSFailures are the members that this member can't talk to because of TLS.
 	TLSFailures []TLSFailure
 	// LeaderPriority is Config.LeaderPriority.
@@ -107,6 +110,9 @@ func (n *Node) Status() Status {
 	s.Process, s.Twin, s.LeaderPriority = n.process, n.twinAddr(), n.priority.Load()
 	if strangers := n.strangers.Load(); strangers != nil {
 		s.Strangers = *strangers
+	}
+	if reported := n.reportedAddrs.Load(); reported != nil {
+		s.ReportedAddrs = *reported
 	}
 	s.TLSFailures = n.tlsFailures()
 	s.MissingVoters = missingVoters(machine.Plan(&n.fsm.current), n.configuration())

@@ -128,6 +128,7 @@ func soonest(all []callerCredential, now time.Time) (expiries []*peerpb.Expiry) 
 			count[c.kind]++
 			expiries = append(expiries, &peerpb.Expiry{
 				Kind: c.kind, Name: strings.ToValidUTF8(c.name, "?"), ExpiresMs: c.Until.UnixMilli(), Role: c.token.GetRole(), NodeId: c.token.GetNodeId(),
+				TtlMs: c.token.GetExpiresMs() - c.token.GetCreatedMs(),
 			})
 		}
 	}
@@ -148,6 +149,7 @@ func (s *services) expiryNotices(now time.Time) (notices []string) {
 			case c.GetKind() != kind:
 			case e.Kind == "":
 				e = health.Expiry{Kind: kind, Name: c.GetName(), At: time.UnixMilli(c.GetExpiresMs()), Role: auth.NameOf(c.GetRole()), Node: c.GetNodeId()}
+				e.TTL = time.Duration(c.GetTtlMs()) * time.Millisecond
 			case c.GetName() != e.Name && !slices.Contains(e.Others, c.GetName()):
 				e.Others = append(e.Others, c.GetName())
 			}

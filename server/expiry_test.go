@@ -115,3 +115,47 @@ func TestTokensOfCallersExpire(t *testing.T) {
 		m.wantNotice(t)
 	}, checked)
 }
+
+// A client keeps its connection after a renewal if a new connection would fail.
+func TestRenewalCostsNoWorkingConnection(t *testing.T) {
+	for _, fault := range []string{"other CA", "no role", "the member has expired"} {
+		t.Run(fault, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				ca := certstest.NewCompany(t, "root")
+				issuer, role, left := ca, "datanode", certstest.Year
+				switch fault {
+				case "other CA":
+					issuer = certstest.NewCompany(t, "root")
+				case "no role":
+					role = ""
+				default:
+					left = time.Second
+				}
+				files := ca.Sign(certstest.Template("dn1", "datanode", time.Hour))
+				conn := startLeader(t, inMemory, func(c *Config) { c.TLS, c.Auth = ca.Sign(certstest.Template("m1", "member", left)), true }).dialWith(t, files)
+				for range 3 {
+					if err := askStatus(timeout(t), conn); err != nil {
+						t.Fatal(err)
+					}
+					time.Sleep(recheckTime)
+					certstest.Replace(t, files, issuer.Sign(certstest.Template("dn1", role, certstest.Year)))
+				}
+			})
+		})
+	}
+}
+
+// The usual advice for a silent datanode is to start it. So the status adds that TLS fails.
+func TestRefusedCertificateIsNamedWhileNodesAreSilent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ca := certstest.New(t)
+		own, node := ca.Member("m1"), ca.Client("dn1", "datanode")
+		own.CRL = ca.Revoke(node)
+		m := startLeader(t, inMemory, func(c *Config) { c.TLS, c.SuspectAfter = own, 5*time.Second })
+		m.addDatanode(t, 1)
+		m.dialWith(t, node).Connect()
+		m.wantNotice(t)
+		time.Sleep(10 * time.Second)
+		m.wantNotice(t, "nodes are silent", `"dn1" was revoked`)
+	})
+}

@@ -9,6 +9,7 @@ import (
 	"github.com/metasrv/metasrv/certs"
 	"github.com/metasrv/metasrv/heartbeat"
 	"github.com/metasrv/metasrv/internal/health"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/machine"
 	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/scheduler/control"
@@ -42,6 +43,11 @@ func (s *services) notices(now time.Time) (notices []string) {
 			notices = append(notices, riskNotices(r, s.node.View(), now)...)
 		}
 		nodes, _ := t.Tracker.Nodes(s.node.View(), now) // a damaged record fails each list of nodes
+		if store := s.certificates["client"]; store != nil && slices.ContainsFunc(nodes, func(n heartbeat.NodeStatus) bool { return n.State != metasrvpb.NodeState_NODE_STATE_LIVE }) {
+			if refusal := store.LastRefusal(); refusal != "" {
+				notices = append(notices, health.NodesMayBeRefused(s.memberID, refusal).String())
+			}
+		}
 		if nodes = slices.DeleteFunc(nodes, func(n heartbeat.NodeStatus) bool { return n.Implausible == "" }); len(nodes) > 0 {
 			notices = append(notices, health.ReportsImplausible(nodes[0].ID, nodes[0].Implausible, len(nodes)-1).String())
 		}

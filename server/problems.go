@@ -1,7 +1,6 @@
 package server
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -55,10 +54,7 @@ func (s *services) ownProblems(status raftfsm.Status) (problems []*metasrvpb.Pro
 	for _, other := range status.Strangers {
 		problems = append(problems, health.OtherAtAddress(other.At.ID, other.At.RaftAddr, other.ID, other.Cluster).Of(health.KindWrongAddress, other.At.ID))
 	}
-	for _, f := range status.TLSFailures {
-		other := cmp.Or(f.Member.ID, f.Member.RaftAddr)
-		problems = append(problems, health.PeerTLSFails(s.memberID, other, f.Err).Of(health.KindPeerTLS, other))
-	}
+	problems = append(problems, s.tlsProblems(status.TLSFailures)...)
 	if s.gate.shut.Load() {
 		add(health.KindAuthMissing, health.AuthMissing(s.memberID))
 	}

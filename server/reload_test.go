@@ -135,3 +135,16 @@ func TestReloadChangesStreamsOfNewConnections(t *testing.T) {
 		t.Error("the limit of the first connection has changed")
 	}
 }
+
+func TestReloadAllowedNames(t *testing.T) {
+	m := startLeader(t, func(c *Config) {
+		c.PeerTLS = certstest.NewCompany(t, "ca").Sign(certstest.Template("m1", "", certstest.Year))
+	})
+	for _, names := range [][]string{{"m1"}, nil} {
+		next := m.cfg
+		next.PeerAllowed.CommonNames = names
+		if err := m.Reload(&next); err != nil || m.securitySettings().GetPeerIdentity() != (names != nil) {
+			t.Errorf("with the names %q: %v, %v", names, m.securitySettings(), err)
+		}
+	}
+}

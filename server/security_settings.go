@@ -1,7 +1,14 @@
 package server
 
 import (
+	"crypto/sha256"
+	"crypto/x509"
+	"encoding/hex"
+	"slices"
+	"strings"
+
 	"github.com/metasrv/metasrv/auth"
+	"github.com/metasrv/metasrv/certs"
 	"github.com/metasrv/metasrv/internal/health"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/peernet"
@@ -16,13 +23,24 @@ func (s *Server) securitySettings() *metasrvpb.SecuritySettings {
 		PeerTls: c.PeerTLS.Cert != "", PeerCertificates: c.PeerTLS.TrustedCA != "", AllowPlaintext: c.AllowPlaintext,
 	}
 	s.services.node.Glance(func(v state.View) { set.AuthRequired = auth.Required(v) })
+	if set.ClientCertificates {
+		set.ClientCas = digestOfCAs(s.security.certs)
+	}
 	if c.TLS.CRL != "" {
 		set.RevokedCertificates = new(uint64(s.security.certs.Revoked())) //nolint:gosec // a length
 	}
 	if peers, encrypts := c.Network.(*peernet.TLS); encrypts && set.PeerCertificates {
-		set.PeerIdentity = peers.IdentifiesMembers()
+		set.PeerIdentity, set.PeerCas = peers.IdentifiesMembers(), digestOfCAs(peers.Certs)
 	}
 	return set
+}
+
+// digestOfCAs returns a short digest of the trusted CAs, whatever their order is.
+func digestOfCAs(store *certs.Store) string {
+	cas := each(store.CAs(), func(ca *x509.Certificate) string { return string(ca.Raw) })
+	slices.Sort(cas)
+	sum := sha256.Sum256([]byte(strings.Join(slices.Compact(cas), "")))
+	return hex.EncodeToString(sum[:4])
 }
 
 // memberSettings returns the settings of the members that report them. Only the metasrv leader

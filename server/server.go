@@ -188,6 +188,7 @@ func (s *Server) serve() {
 	s.background.Go(func() error { return s.services.hub.run(s.failed) })
 	s.background.Go(func() error { return s.watchHealth(s.failed) })
 	s.background.Go(func() error { return s.compareFlags(s.failed) })
+	s.background.Go(func() error { return s.probePeers(s.failed) })
 	s.background.Go(func() error { return s.watchNode(s.failed) })
 	s.background.Go(func() error { return s.services.followLoads(s.failed) })
 	s.background.Go(func() error {

@@ -17,6 +17,7 @@ import (
 	"github.com/metasrv/metasrv/heartbeat"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm"
 	"github.com/metasrv/metasrv/raftfsm/machine"
 	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/router"
@@ -81,6 +82,8 @@ type services struct {
 	backups *backup.Schedule
 	// certificates has the certificates of this member, by the port that uses them.
 	certificates map[string]*certs.Store
+	// failedProbes is the latest result of probePeers, or nil.
+	failedProbes atomic.Pointer[[]raftfsm.TLSFailure]
 	// visitors has the nodes that reach this member.
 	visitors visitors
 	// announcer tells clients of changes of the members.

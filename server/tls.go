@@ -20,7 +20,6 @@ import (
 	"github.com/metasrv/metasrv/certs"
 	"github.com/metasrv/metasrv/certs/rpc"
 	"github.com/metasrv/metasrv/certs/web"
-	"github.com/metasrv/metasrv/raftfsm"
 	"github.com/metasrv/metasrv/raftfsm/peernet"
 )
 
@@ -128,28 +127,6 @@ func (c *Config) peerNetwork(plain peernet.Network) (peernet.Network, error) {
 	encrypted := &peernet.TLS{Network: plain, Certs: store, AllowPlaintext: c.AllowPlaintext, Logger: c.Logger}
 	encrypted.Allow(c.PeerAllowed)
 	return encrypted, nil
-}
-
-// peerAddrs returns the raft addresses of the other members, or of --initial-cluster while this
-// member has no cluster. It waits until the node is open.
-func (s *Server) peerAddrs(ctx context.Context) (addrs []string) {
-	select {
-	case <-s.duties.opened:
-	case <-ctx.Done():
-		return nil
-	}
-	known := each(s.services.node.Members(), func(m raftfsm.Member) raftfsm.Server {
-		return raftfsm.Server{ID: m.Record.GetId(), RaftAddr: m.Record.GetRaftAddr()}
-	})
-	if len(known) == 0 {
-		known = s.cfg.InitialCluster
-	}
-	for _, m := range known {
-		if m.ID != s.cfg.NodeID {
-			addrs = append(addrs, m.RaftAddr)
-		}
-	}
-	return addrs
 }
 
 // grpcOptions returns the options of the gRPC server.

@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/metasrv/metasrv/internal/health"
+
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -80,6 +82,9 @@ func (a *app) explain(ctx context.Context, err error) plainText {
 	}
 	if interrupted(ctx, err) {
 		return "interrupted: a change may have been made or not"
+	}
+	if s := status.Convert(err); s.Code() == codes.Unimplemented && strings.Contains(s.Message(), "unknown method") {
+		return textf("%s\nThe member runs an earlier release. Upgrade all members first.", s.Message())
 	}
 	domain, isDomain := errors.AsType[*metasrv.Error](err)
 	inTime := !errors.Is(err, context.DeadlineExceeded)
@@ -241,6 +246,10 @@ func explainUnreachable(answers []answer) plainText {
 	if !slices.ContainsFunc(answers, func(a answer) bool { return a.contact() != refusing }) {
 		if slices.ContainsFunc(answers, func(a answer) bool { return status.Code(a.err) != codes.Unavailable }) {
 			return "no member accepts this caller\n" + said(answers) + plainText(advice[metasrv.ErrUnauthenticated.Reason])
+		}
+		ofMembers := []health.Refusal{health.MemberLacksAuth, health.MemberExpired}
+		if !slices.ContainsFunc(answers, func(a answer) bool { return !slices.Contains(ofMembers, causeOf(a.err).refusal) }) {
+			return "no member can serve clients\n" + said(answers) + "Correct that on the machines of the members."
 		}
 		return "no member can be reached with these certificates\n" + said(answers) + "The certificates come from --cacert, --cert and --key, or METACTL_CACERT, METACTL_CERT and METACTL_KEY."
 	}

@@ -253,7 +253,8 @@ func unanswered(answers []answer, led bool) (faults []health.Problem) {
 
 // leaderless says why no metasrv leader has answered.
 func leaderless(answers []answer) health.Problem {
-	if namedLeader(answers) == "" && slices.ContainsFunc(answers, func(a answer) bool { return health.OnlyTLSFails(a.status) }) {
+	running := slices.DeleteFunc(slices.Clone(answers), func(a answer) bool { return a.err != nil && !a.contact().speaks() })
+	if namedLeader(answers) == "" && 2*len(running) > len(answers) && slices.ContainsFunc(answers, func(a answer) bool { return health.OnlyTLSFails(a.status) }) {
 		return health.NoLeaderWithoutTLS()
 	}
 	if first := waitingMember(answers); first != nil {

@@ -77,6 +77,9 @@ func (a *app) createToken(ctx context.Context, c *client.Client, req *metasrvpb.
 	if err != nil {
 		return err
 	}
+	if req.Replaces != "" && resp.Token.GetIdentity() == "" {
+		a.err.printf("The metasrv leader runs an earlier release, and has ignored --replaces.\n")
+	}
 	if a.format == formatJSON {
 		described, err := toJSON(resp.Token)
 		if err != nil {

@@ -32,13 +32,14 @@ func PeerTLSFails(from, to string, cause error) Problem {
 	var help string
 	switch {
 	case says("is not encrypted"), says("needs TLS"):
-		help = fmt.Sprintf("Give both the same --peer-… flags: %s. If a proxy has closed the connection, look whether %s runs", restartMember, to)
+		help = "Give both the same --peer-… flags, and restart the changed member: " + restartMember
 	case says("expired"):
 		help = "Compare the clocks, or renew the certificate: " + renew + noRestart
 	case says("authority"):
-		help = fmt.Sprintf("Add its CA to --peer-trusted-ca-file of %s, or create it again with the CA of the cluster: %s", checker, renew) + noRestart
+		help = fmt.Sprintf("Append its intermediates to its file, add its CA to --peer-trusted-ca-file of %s, or create it again with the CA of the cluster: %s", checker, renew) + noRestart
 	case says("may not be allowed"):
-		help = fmt.Sprintf("The log of %s has the reason. Name all members in its --peer-cert-allowed-cn or --peer-cert-allowed-uri, and restart it: %s", checker, restartMember)
+		help = fmt.Sprintf("The log of %s has the reason. Add a name of this certificate to its peer-cert-allowed-cn or peer-cert-allowed-uri, "+
+			"and reload its configuration file: systemctl reload metasrv", checker)
 	default:
 		help = "Create it again, for all hosts of the member: " + renew + " --host HOSTS" + noRestart
 	}
@@ -61,6 +62,14 @@ func FailsTLS(problems []*metasrvpb.Problem) bool {
 // OnlyTLSFails reports whether a member has problems with TLS, and waits for no member to start.
 func OnlyTLSFails(s *metasrvpb.StatusResponse) bool {
 	return FailsTLS(s.GetProblems()) && !strings.Contains(s.GetWaitsFor(), "does not answer")
+}
+
+// NodesMayBeRefused is about connections that fail because of certificates while nodes are silent.
+func NodesMayBeRefused(member, refusal string) Problem {
+	return Problem{
+		fmt.Sprintf("nodes are silent, and TLS connections to member %s fail, such as one %s", member, refusal),
+		"If a silent node runs, give it the present CA and a new certificate: metactl cert create-client NAME --renew",
+	}
 }
 
 // TokensRestored is about tokens of a restored state that no admin has confirmed.
@@ -98,7 +107,8 @@ func CredentialKinds() []string {
 type Expiry struct {
 	Kind, Name string
 	At         time.Time
-	// Role and Node describe a token.
+	// Role, Node and TTL describe a token.
+	TTL  time.Duration
 	Role string
 	Node uint64
 	// Others has the names of further credentials of the kind that expire soon.
@@ -126,12 +136,12 @@ func CredentialExpires(e Expiry, now time.Time) Problem {
 			fmt.Sprintf("Renew it, and copy the files to the caller: metactl cert create-client %s --renew. If this stays afterwards, restart the caller", e.Name),
 		}
 	}
-	help := "Write a new token to the caller's token file: metactl token create --name NEW-NAME --ttl 8760h --role " + e.Role
+	help := "Write a new token to the caller's token file: metactl token create --name NEW-NAME --ttl " + e.TTL.String() + " --role " + e.Role
 	if e.Node != 0 {
 		help += fmt.Sprintf(" --node %d", e.Node)
 	}
 	if !expired {
 		help += fmt.Sprintf(" --replaces %s. Then: metactl token revoke %s", e.Name, e.Name)
 	}
-	return Problem{fmt.Sprintf("the token %q, which a caller uses,%s", e.Name, when), help}
+	return Problem{fmt.Sprintf("the token %q, which a caller has used in the last minutes,%s", e.Name, when), help}
 }

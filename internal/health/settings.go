@@ -28,15 +28,23 @@ func Settings() []Setting {
 			return "off"
 		}}
 	}
+	cas := func(flag string, digest func(set) string) Setting {
+		return Setting{flag, func(s set) string {
+			if digest(s) == "" {
+				return "off"
+			}
+			return "on (CAs " + digest(s) + ")"
+		}}
+	}
 	return []Setting{
-		onOff("auth", set.GetAuth), onOff("cert-file", set.GetTls), onOff("trusted-ca-file", set.GetClientCertificates),
+		onOff("auth", set.GetAuth), onOff("cert-file", set.GetTls), cas("trusted-ca-file", set.GetClientCas),
 		{"client-crl-file", func(s set) string {
 			if s.RevokedCertificates == nil {
 				return "off"
 			}
 			return fmt.Sprintf("on (%d revoked)", s.GetRevokedCertificates())
 		}},
-		onOff("peer-cert-file", set.GetPeerTls), onOff("peer-trusted-ca-file", set.GetPeerCertificates), onOff("allow-plaintext", set.GetAllowPlaintext),
+		onOff("peer-cert-file", set.GetPeerTls), cas("peer-trusted-ca-file", set.GetPeerCas), onOff("allow-plaintext", set.GetAllowPlaintext),
 	}
 }
 
@@ -72,7 +80,7 @@ func (all MemberSettings) Notices() (notices []string) {
 // SettingsDiffer is about members with different security settings.
 func SettingsDiffer(all MemberSettings) Problem {
 	var differences []string
-	help := "Give all members the same settings and files, and restart each changed member: " + restartMember
+	help := "Give all members the same files and flags. After a change of its flags, restart a member: " + restartMember
 	for _, s := range all.Differences() {
 		var values []string
 		ids := all.byValue(s)
@@ -80,11 +88,11 @@ func SettingsDiffer(all MemberSettings) Problem {
 			values = append(values, value+" at "+strings.Join(ids[value], ", "))
 		}
 		differences = append(differences, "--"+s.Flag+" is "+strings.Join(values, " but "))
-		if s.Flag == "auth" {
-			help += ". To keep members without --auth from serving clients: metactl auth require"
+		if s.Flag == "auth" && !all[ids["on"][0]].GetAuthRequired() {
+			help += ". A member without --auth opens the whole cluster. To keep it from serving clients: metactl auth require"
 		}
 	}
-	return Problem{"the security settings of the members differ, and callers can choose the weakest member: " + strings.Join(differences, "; "), help}
+	return Problem{"the security settings of the members differ: " + strings.Join(differences, "; "), help}
 }
 
 // AnyCertificateIsMember is about members that can't tell other members from the other owners of a

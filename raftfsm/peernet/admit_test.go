@@ -89,3 +89,24 @@ func TestRemovedCAEndsConnectionsOfMembers(t *testing.T) {
 		})
 	}
 }
+
+// A proxy whose member is down closes connections, as a member without TLS does.
+func TestProbeTellsAProxyFromAPlaintextMember(t *testing.T) {
+	proxy, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer proxy.Close()
+	go func() {
+		for conn, err := proxy.Accept(); err == nil; conn, err = proxy.Accept() {
+			_ = conn.Close()
+		}
+	}()
+	own := &TLS{Network: TCP{}, Certs: certstest.Open(t, certstest.New(t).Member("m1"))}
+	if err := own.Probe(t.Context(), proxy.Addr().String()); err != nil {
+		t.Errorf("the proxy: %v", err)
+	}
+	if _, plain := startMux(t, TCP{}); !errors.Is(own.Probe(t.Context(), plain), certs.ErrPlaintext) {
+		t.Error("the member without TLS is not named")
+	}
+}

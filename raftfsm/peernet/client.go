@@ -78,7 +78,7 @@ func (c *Client) AskWithin(ctx context.Context, timeout time.Duration, addr stri
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch {
-	case Distrusted(err):
+	case isTLSFailure(err):
 		c.tlsFailures[addr] = tlsFailure{err, time.Now()}
 	case err == nil, ctx.Err() == nil && !errors.Is(err, os.ErrDeadlineExceeded) && !errors.Is(err, context.DeadlineExceeded):
 		delete(c.tlsFailures, addr)
@@ -86,7 +86,7 @@ func (c *Client) AskWithin(ctx context.Context, timeout time.Duration, addr stri
 	return response, err
 }
 
-// TLSError returns the error of the latest request to an address if Distrusted is true for it.
+// TLSError returns the error of the latest request to an address if it has failed because of TLS.
 // Otherwise it returns nil.
 func (c *Client) TLSError(addr string) error {
 	c.mu.Lock()

@@ -51,10 +51,39 @@ func (t *TLS) Listen(addr string) (net.Listener, error) {
 func (t *TLS) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	conn, err := certs.Dialer{Store: t.Certs, Dial: t.Network.Dial, AllowPlaintext: t.AllowPlaintext}.DialContext(ctx, addr)
 	if errors.Is(err, certs.ErrPlaintext) {
+		if probe(ctx, t.Network, addr) != nil {
+			return nil, fmt.Errorf("%w; %w", err, errNoMember)
+		}
 		return nil, fmt.Errorf("%w. Start that member with --peer-cert-file, or meanwhile this one with --allow-plaintext", err)
 	}
 	return conn, err
 }
+
+// errNoMember marks a failed handshake that may have nothing to do with TLS. A proxy closes
+// connections in the same way if its member is down.
+var errNoMember = errors.New("no member answers there without TLS either")
+
+// probeTimeout limits a probe.
+const probeTimeout = 2 * time.Second
+
+// probe sends a request that every member answers, on a new connection.
+func probe(ctx context.Context, network Network, addr string) error {
+	c := NewClient(func(ctx context.Context, addr string) (net.Conn, error) { return DialPeer(ctx, network, addr) }, probeTimeout)
+	defer c.Close()
+	_, err := c.Ask(ctx, addr, &peerpb.Request{Request: &peerpb.Request_History{History: &peerpb.HistoryRequest{}}})
+	return err
+}
+
+// Probe returns why a new connection to a member fails because of TLS, or nil.
+func (t *TLS) Probe(ctx context.Context, addr string) error {
+	if err := probe(ctx, t, addr); isTLSFailure(err) {
+		return err
+	}
+	return nil
+}
+
+// isTLSFailure is like Distrusted, but false if the member may be down.
+func isTLSFailure(err error) bool { return Distrusted(err) && !errors.Is(err, errNoMember) }
 
 func (t *TLS) config() *tls.Config {
 	config := t.Certs.Server()

@@ -96,6 +96,9 @@ func TestFaultyCertificateOfAMemberIsNamed(t *testing.T) {
 			c.awaitOutput("status", name, why, "!systemctl start", "!member add")
 			certstest.Replace(t, files, good("m3"))
 			c.awaitOutput("status", "healthy")
+
+			certstest.Replace(t, files, wrong) // the open connections still work
+			c.awaitOutput("status", "degraded", name, why)
 		})
 	}
 }
@@ -120,6 +123,30 @@ func TestCertificatesWithAndWithoutTheRole(t *testing.T) {
 		caller{files: ca.Sign(certstest.Template("grafana", "", certstest.Year))}.callRaft(t, m.raft)
 	}
 	c.awaitOutput("audit", "grafana", "TLS/peer", "UNAUTHENTICATED")
+}
+
+// A member with the role follows a leader without it that has joined while the member was down.
+func TestLeaderWithoutTheRoleJoinedMeanwhile(t *testing.T) {
+	t.Parallel()
+	ca, c := certstest.NewCompany(t, "company"), prepareCluster(t, t.TempDir())
+	flags := func(id, role string) []string {
+		return peerFlags(ca.Sign(certstest.Template(id, role, certstest.Year)))
+	}
+	for i, role := range []string{"member", "", ""} {
+		c.members[i].args = flags(c.members[i].id, role)
+	}
+	c.startAll()
+	c.awaitOutput("status", "healthy")
+	c.kill(c.members[0])
+	m4 := c.newcomer("m4")
+	m4.args = flags("m4", "")
+	c.start(m4)
+	c.connect(m4)
+	for _, command := range []string{"add m4 --raft-addr " + m4.raft, "promote m4", "transfer-leader m4"} {
+		c.awaitOutput("member "+command, "!metactl:")
+	}
+	c.start(c.members[0])
+	c.awaitOutput("status", "healthy")
 }
 
 // The CA is changed as docs/tls.md says, while a client writes. Its last step closes all
@@ -153,6 +180,9 @@ func TestChangeOfTheCA(t *testing.T) {
 	conn.Connect()
 	w := startWriter(t, cl)
 	c.awaitOutput(status, `the certificate of the caller "eve" expires`)
+	own := c.members[0].args[len(c.members[0].args)-1]
+	certstest.Write(t, own, append(next.PEM(), old.PEM()...))
+	c.awaitOutput(status, "--trusted-ca-file is on (CAs ", "at m2, m3")
 	for _, step := range []func(certs.Files){
 		func(f certs.Files) { certstest.Write(t, f.TrustedCA, append(old.PEM(), next.PEM()...)) },
 		func(f certs.Files) { certstest.Replace(t, f, renewals[f]) },
@@ -161,6 +191,7 @@ func TestChangeOfTheCA(t *testing.T) {
 		for f := range renewals {
 			step(f)
 		}
+		c.awaitOutput(status, "healthy", "!differ")
 	}
 	c.awaitOutput(status, "healthy", "!notice")
 	w.end(t, cl)

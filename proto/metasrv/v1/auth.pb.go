@@ -97,8 +97,8 @@ type Token struct {
 	CreatedMs int64 `protobuf:"varint,4,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
 	// Wall time from which the token is refused. 0: never.
 	ExpiresMs int64 `protobuf:"varint,5,opt,name=expires_ms,json=expiresMs,proto3" json:"expires_ms,omitempty"`
-	// ResponseHeader.cluster_restored_at_ms when the token was created or confirmed. If the header has
-	// another value, the token is unconfirmed: it is valid, but may have been revoked after a backup.
+	// ResponseHeader.cluster_restored_at_ms when the token was created or confirmed. If the header
+	// has another value, the token is unconfirmed: valid, but perhaps revoked after the backup.
 	ConfirmedRestoreMs uint64 `protobuf:"varint,6,opt,name=confirmed_restore_ms,json=confirmedRestoreMs,proto3" json:"confirmed_restore_ms,omitempty"`
 	// Name of the first token that this token replaces, directly or not. Tokens with one identity own
 	// the same lock holders. Empty: the identity is the token's own name.

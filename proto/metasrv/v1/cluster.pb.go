@@ -561,7 +561,10 @@ type SecuritySettings struct {
 	// --allow-plaintext.
 	AllowPlaintext bool `protobuf:"varint,8,opt,name=allow_plaintext,json=allowPlaintext,proto3" json:"allow_plaintext,omitempty"`
 	// By the member's state, the cluster requires authentication: see Auth.RequireAuth.
-	AuthRequired  bool `protobuf:"varint,9,opt,name=auth_required,json=authRequired,proto3" json:"auth_required,omitempty"`
+	AuthRequired bool `protobuf:"varint,9,opt,name=auth_required,json=authRequired,proto3" json:"auth_required,omitempty"`
+	// Short digests of the CAs in --trusted-ca-file and --peer-trusted-ca-file, to compare members.
+	ClientCas     string `protobuf:"bytes,10,opt,name=client_cas,json=clientCas,proto3" json:"client_cas,omitempty"`
+	PeerCas       string `protobuf:"bytes,11,opt,name=peer_cas,json=peerCas,proto3" json:"peer_cas,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -657,6 +660,20 @@ func (x *SecuritySettings) GetAuthRequired() bool {
 		return x.AuthRequired
 	}
 	return false
+}
+
+func (x *SecuritySettings) GetClientCas() string {
+	if x != nil {
+		return x.ClientCas
+	}
+	return ""
+}
+
+func (x *SecuritySettings) GetPeerCas() string {
+	if x != nil {
+		return x.PeerCas
+	}
+	return ""
 }
 
 // Problem is something that is wrong with a cluster.
@@ -4109,7 +4126,7 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\aprocess\x18( \x01(\x06R\aprocess\x12,\n" +
 	"\x0fleader_priority\x18) \x01(\rH\x00R\x0eleaderPriority\x88\x01\x01\x128\n" +
 	"\bsecurity\x18* \x01(\v2\x1c.metasrv.v1.SecuritySettingsR\bsecurityB\x12\n" +
-	"\x10_leader_priority\"\xf5\x02\n" +
+	"\x10_leader_priority\"\xaf\x03\n" +
 	"\x10SecuritySettings\x12\x12\n" +
 	"\x04auth\x18\x01 \x01(\bR\x04auth\x12\x10\n" +
 	"\x03tls\x18\x02 \x01(\bR\x03tls\x12/\n" +
@@ -4119,7 +4136,11 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\x11peer_certificates\x18\x06 \x01(\bR\x10peerCertificates\x12#\n" +
 	"\rpeer_identity\x18\a \x01(\bR\fpeerIdentity\x12'\n" +
 	"\x0fallow_plaintext\x18\b \x01(\bR\x0eallowPlaintext\x12#\n" +
-	"\rauth_required\x18\t \x01(\bR\fauthRequiredB\x17\n" +
+	"\rauth_required\x18\t \x01(\bR\fauthRequired\x12\x1d\n" +
+	"\n" +
+	"client_cas\x18\n" +
+	" \x01(\tR\tclientCas\x12\x19\n" +
+	"\bpeer_cas\x18\v \x01(\tR\apeerCasB\x17\n" +
 	"\x15_revoked_certificates\"I\n" +
 	"\aProblem\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x16\n" +

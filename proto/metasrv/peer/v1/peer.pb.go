@@ -747,9 +747,10 @@ type Expiry struct {
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	// Wall time of the expiry, in milliseconds since 1970.
 	ExpiresMs int64 `protobuf:"varint,3,opt,name=expires_ms,json=expiresMs,proto3" json:"expires_ms,omitempty"`
-	// The role and the node of a token.
+	// The role, the node and the time to live of a token.
 	Role          v1.Role `protobuf:"varint,4,opt,name=role,proto3,enum=metasrv.v1.Role" json:"role,omitempty"`
 	NodeId        uint64  `protobuf:"varint,5,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	TtlMs         int64   `protobuf:"varint,6,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -815,6 +816,13 @@ func (x *Expiry) GetRole() v1.Role {
 func (x *Expiry) GetNodeId() uint64 {
 	if x != nil {
 		return x.NodeId
+	}
+	return 0
+}
+
+func (x *Expiry) GetTtlMs() int64 {
+	if x != nil {
+		return x.TtlMs
 	}
 	return 0
 }
@@ -1157,7 +1165,7 @@ type HistoryResponse struct {
 	Process uint64 `protobuf:"fixed64,13,opt,name=process,proto3" json:"process,omitempty"`
 	// Entries that the member knows to be committed: the first and the last one of its latest terms.
 	Committed []*LogPosition `protobuf:"bytes,14,rep,name=committed,proto3" json:"committed,omitempty"`
-	// Why the member's own requests to the sender fail because of TLS, for people. Empty if they don't.
+	// Why the member's own requests to the sender fail because of TLS, for people, or empty.
 	TlsError      string `protobuf:"bytes,15,opt,name=tls_error,json=tlsError,proto3" json:"tls_error,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2466,14 +2474,15 @@ const file_metasrv_peer_v1_peer_proto_rawDesc = "" +
 	"\vunreachable\x18\x06 \x01(\bR\vunreachable\x128\n" +
 	"\bsecurity\x18\a \x01(\v2\x1c.metasrv.v1.SecuritySettingsR\bsecurity\x12 \n" +
 	"\vcertificate\x18\b \x01(\fR\vcertificate\x123\n" +
-	"\bexpiries\x18\t \x03(\v2\x17.metasrv.peer.v1.ExpiryR\bexpiries\"\x8e\x01\n" +
+	"\bexpiries\x18\t \x03(\v2\x17.metasrv.peer.v1.ExpiryR\bexpiries\"\xa5\x01\n" +
 	"\x06Expiry\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1d\n" +
 	"\n" +
 	"expires_ms\x18\x03 \x01(\x03R\texpiresMs\x12$\n" +
 	"\x04role\x18\x04 \x01(\x0e2\x10.metasrv.v1.RoleR\x04role\x12\x17\n" +
-	"\anode_id\x18\x05 \x01(\x04R\x06nodeId\"5\n" +
+	"\anode_id\x18\x05 \x01(\x04R\x06nodeId\x12\x15\n" +
+	"\x06ttl_ms\x18\x06 \x01(\x03R\x05ttlMs\"5\n" +
 	"\x0fTransferRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\"T\n" +
