@@ -56,6 +56,9 @@ type Status struct {
 	// Strangers are the processes that this member reaches instead of other members. They must not
 	// be modified.
 	Strangers []Stranger
+	// Peers are the other members, at their addresses in the raft configuration. A published record
+	// may have an older address. A member without a cluster knows only addresses, and no ids.
+	Peers []Server
 	// ReportedAddrs are the raft addresses of all members, according to the members that have a
 	// newer state. They must not be modified.
 	ReportedAddrs []string
@@ -114,7 +117,8 @@ func (n *Node) Status() Status {
 	if reported := n.reportedAddrs.Load(); reported != nil {
 		s.ReportedAddrs = *reported
 	}
-	s.TLSFailures = n.tlsFailures()
+	s.Peers = n.witnesses()
+	s.TLSFailures = n.tlsFailures(s.Peers)
 	s.MissingVoters = missingVoters(machine.Plan(&n.fsm.current), n.configuration())
 	s.ConfigurationIndex = n.ConfigurationIndex()
 	if waiting := n.waiting.Load(); waiting != nil {

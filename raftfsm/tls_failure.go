@@ -17,8 +17,8 @@ type TLSFailure struct {
 }
 
 // tlsFailures returns the members whose latest request has failed because of TLS.
-func (n *Node) tlsFailures() (failures []TLSFailure) {
-	for _, s := range n.witnesses() {
+func (n *Node) tlsFailures(peers []Server) (failures []TLSFailure) {
+	for _, s := range peers {
 		err := n.tlsError(s.RaftAddr)
 		if err == nil {
 			continue

@@ -21,19 +21,10 @@ func (s *Server) peerAddrs(ctx context.Context) (addrs []string) {
 	case <-ctx.Done():
 		return nil
 	}
-	known := each(s.services.node.Members(), func(m raftfsm.Member) raftfsm.Server {
-		return raftfsm.Server{ID: m.Record.GetId(), RaftAddr: m.Record.GetRaftAddr()}
-	})
-	if len(known) == 0 {
-		known = s.cfg.InitialCluster
-	}
-	for _, m := range known {
-		if m.ID != s.cfg.NodeID {
-			addrs = append(addrs, m.RaftAddr)
-		}
-	}
+	status := s.services.node.Status()
+	addrs = each(status.Peers, func(p raftfsm.Server) string { return p.RaftAddr })
 	// This member may have been down while the present metasrv leader joined or moved.
-	addrs = append(addrs, s.services.node.Status().ReportedAddrs...)
+	addrs = append(addrs, status.ReportedAddrs...)
 	slices.Sort(addrs)
 	return slices.Compact(addrs)
 }
@@ -47,9 +38,8 @@ func (s *Server) probePeers(ctx context.Context) error {
 	peers, encrypts := s.cfg.Network.(*peernet.TLS)
 	for encrypts && control.Pause(ctx, probePeriod) {
 		var failures []raftfsm.TLSFailure
-		for _, m := range s.services.node.Members() {
-			other := raftfsm.Server{ID: m.Record.GetId(), RaftAddr: m.Record.GetRaftAddr()}
-			if other.ID == s.cfg.NodeID {
+		for _, other := range s.services.node.Status().Peers {
+			if other.ID == "" {
 				continue
 			}
 			if err := peers.Probe(ctx, other.RaftAddr); err != nil {

@@ -149,6 +149,23 @@ func TestLeaderWithoutTheRoleJoinedMeanwhile(t *testing.T) {
 	c.awaitOutput("status", "healthy")
 }
 
+// Members with the role accept a member without it at a new address, which it has not published.
+func TestMemberWithoutTheRoleMoves(t *testing.T) {
+	t.Parallel()
+	ca, c := certstest.NewCompany(t, "company"), prepareCluster(t, t.TempDir())
+	for i, role := range []string{"member", "member", ""} {
+		c.members[i].args = peerFlags(ca.Sign(certstest.Template(c.members[i].id, role, certstest.Year)))
+	}
+	c.startAll()
+	c.awaitOutput("status", "healthy")
+	m3 := c.members[2]
+	c.kill(m3)
+	m3.raft = freeAddrs(t, 1)[0]
+	c.awaitOutput("member update m3 --raft-addr "+m3.raft, "!metactl:")
+	c.start(m3)
+	c.awaitOutput("status", "healthy")
+}
+
 // The CA is changed as docs/tls.md says, while a client writes. Its last step closes all
 // connections, because they began with the old certificates.
 func TestChangeOfTheCA(t *testing.T) {
