@@ -48,7 +48,12 @@ func (a *alerted) Write(b []byte) (int, error) {
 		return n, err
 	}
 	_ = a.SetReadDeadline(time.Now().Add(alertTime))
-	if _, why := a.Read(make([]byte, 1)); IsAlert(why) {
+	a.reading <- struct{}{}
+	defer func() { <-a.reading }()
+	if a.accepted.Load() { // the reader has got data meanwhile, and reads on without the channel
+		return n, err
+	}
+	if _, why := a.Conn.Read(make([]byte, 1)); IsAlert(why) {
 		return n, why
 	}
 	return n, err
