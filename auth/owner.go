@@ -18,28 +18,28 @@ func (c Caller) Is(owner *storagepb.Owner) bool {
 	return cmp.Or(c.Identity, c.Name) == owner.GetName() && c.Role == owner.GetRole() && uint64(c.Node) == owner.GetNodeId()
 }
 
-// resembles reports whether the caller and an owner have tokens with the same role and node. They
+// sameScope reports whether the caller and an owner have tokens with the same role and node. They
 // may be one client, whose token file has got a token with another name.
-func (c Caller) resembles(owner *storagepb.Owner) bool {
+func (c Caller) sameScope(owner *storagepb.Owner) bool {
 	return owner.GetToken() && c.Proof == metasrvpb.Proof_PROOF_TOKEN && c.Role == owner.GetRole() && uint64(c.Node) == owner.GetNodeId()
 }
 
-// Lends reports whether any node may add claims to the holders of an owner. Admins and operators
-// may open a holder for a node. The node can't renew it, or it could keep locks that it can't end.
-func Lends(owner *storagepb.Owner) bool { return operators.Has(owner.GetRole()) }
+// Delegates reports whether any node may add claims to the holders of an owner. Admins and
+// operators may open a holder for a node. They renew it themselves, and release its locks.
+func Delegates(owner *storagepb.Owner) bool { return operators.Has(owner.GetRole()) }
 
 // MayRenew reports whether the caller may renew a holder of an owner.
 func (c Caller) MayRenew(owner *storagepb.Owner) bool {
-	return c.Is(owner) || operators.Has(c.Role) || c.resembles(owner)
+	return c.Is(owner) || operators.Has(c.Role) || c.sameScope(owner)
 }
 
 // MayUse reports whether the caller may close a holder of an owner, or change its claims. If the
-// owner has no valid token left, the callers that resemble it take its place.
+// owner has no valid token left, tokens with the same role and node take its place.
 func (c Caller) MayUse(v state.View, owner *storagepb.Owner, nowMs int64) bool {
 	switch {
 	case c.Is(owner), operators.Has(c.Role):
 		return true
-	case !c.resembles(owner):
+	case !c.sameScope(owner):
 		return false
 	}
 	for t := range Tokens(v) {

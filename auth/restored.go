@@ -27,6 +27,9 @@ func confirmTokens(tx state.Tx, _ *storagepb.ConfirmTokens) (*storagepb.ConfirmT
 // powerful roles come first.
 func Unconfirmed(v state.View, nowMs int64) (callers []Caller) {
 	restore := state.RestoredAt(v)
+	if restore == 0 {
+		return nil
+	}
 	for t := range Tokens(v) {
 		if t.GetConfirmedRestoreMs() != restore && !Expired(t, nowMs) {
 			callers = append(callers, callerOf(t))

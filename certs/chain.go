@@ -44,7 +44,7 @@ func (c *content) verify(presented []*x509.Certificate, earlier time.Time) ([][]
 // longestLived returns the chain that ends last. A certificate is accepted while it has any valid
 // chain.
 func longestLived(chains [][]*x509.Certificate) []*x509.Certificate {
-	return slices.MaxFunc(chains, func(a, b []*x509.Certificate) int { return validityOf(a).Until.Compare(validityOf(b).Until) })
+	return slices.MaxFunc(chains, func(a, b []*x509.Certificate) int { return chainValidity(a).Until.Compare(chainValidity(b).Until) })
 }
 
 func poolOf(certs []*x509.Certificate) *x509.CertPool {

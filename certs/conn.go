@@ -32,8 +32,8 @@ type Conn struct {
 	net.Conn
 	store    *Store
 	accepted bool
-	// showsRenewal closes the connection for a renewed own certificate: see Outgoing.
-	showsRenewal bool
+	// closeOnRenewal closes the connection for a renewed own certificate: see Outgoing.
+	closeOnRenewal bool
 
 	// own is the content of the store when the handshake began. presented has the certificates of
 	// the other side, and verifiedAt is when they were verified.
@@ -55,7 +55,7 @@ func (s *Store) Incoming(raw net.Conn) *Conn { return &Conn{Conn: raw, store: s,
 // Outgoing returns a Conn for the connection of a client. A server sees a renewed certificate only
 // in a handshake, and would warn of the old one. So the store also closes this connection if its
 // own certificate ends soon and has been renewed.
-func (s *Store) Outgoing(raw net.Conn) *Conn { return &Conn{Conn: raw, store: s, showsRenewal: true} }
+func (s *Store) Outgoing(raw net.Conn) *Conn { return &Conn{Conn: raw, store: s, closeOnRenewal: true} }
 
 // Handshake calls run, which makes a TLS handshake on c with config. It modifies config. If an
 // incoming handshake fails because of a certificate, the store reports a Refusal.
@@ -119,7 +119,7 @@ func (c *Conn) recheck(files *content, now time.Time) error {
 	case now.Sub(c.revokedAt) >= revokedGrace:
 		return err
 	}
-	if c.showsRenewal && files.renews(c.own, now) && now.Before(validityOf(longestLived(*c.chains.Load())).Until) {
+	if c.closeOnRenewal && files.renews(c.own, now) && now.Before(chainValidity(longestLived(*c.chains.Load())).Until) {
 		return errRenewed
 	}
 	return nil

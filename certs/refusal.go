@@ -83,7 +83,7 @@ func (s *Store) LastRefusal() string {
 func (s *Store) handshakeFailed(c *Conn, err error) {
 	if failed, is := errors.AsType[*tls.CertificateVerificationError](err); is {
 		presented := failed.UnverifiedCertificates
-		chains, forged := c.own.verify(presented, validityOf(presented).From)
+		chains, forged := c.own.verify(presented, chainValidity(presented).From)
 		if forged == nil && c.own.revoked.check(nil, chains) == nil {
 			s.refusals.noteIfExpired(longestLived(chains), time.Now())
 		}
@@ -137,7 +137,7 @@ func (r *refusals) allowLine(key string, now time.Time) (suppressed int, allowed
 }
 
 func (r *refusals) noteIfExpired(chain []*x509.Certificate, now time.Time) {
-	if !now.After(validityOf(chain).Until) {
+	if !now.After(chainValidity(chain).Until) {
 		return
 	}
 	r.mu.Lock()

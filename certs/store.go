@@ -198,7 +198,7 @@ func same(a, b []os.FileInfo) bool {
 // lists are independent: after an error, only the part at fault stays as it is in c.
 func (f Files) read(c content, check func(*x509.Certificate) error) (*content, error) {
 	err := errors.Join(c.readOwn(f, check), c.readCAs(f.TrustedCA), c.readCRL(f.CRL))
-	c.certValid, c.casValid = validityOf(c.chain), c.validityOfCAs()
+	c.certValid, c.casValid = chainValidity(c.chain), c.validityOfCAs()
 	return &c, err
 }
 

@@ -56,8 +56,8 @@ func (s *Store) warnIfInvalid(now time.Time) {
 	s.log.Error("this certificate has expired, so others refuse it: renew it", "cert", s.files.Cert, "until", v.Until)
 }
 
-// validityOf returns when all certificates of a chain are valid.
-func validityOf(chain []*x509.Certificate) (v Validity) {
+// chainValidity returns when all certificates of a chain are valid.
+func chainValidity(chain []*x509.Certificate) (v Validity) {
 	for i, c := range chain {
 		if i == 0 || c.NotBefore.After(v.From) {
 			v.From = c.NotBefore

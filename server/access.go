@@ -47,9 +47,9 @@ type gate struct {
 	bootstrapFile string
 	// authenticates says that callers need a role (--auth).
 	authenticates bool
-	// shut says that the member serves no client, because it lacks --auth and the cluster requires
-	// authentication.
-	shut atomic.Bool
+	// authMissing says that the member serves no client, because it lacks --auth and the cluster
+	// requires authentication.
+	authMissing atomic.Bool
 	// tokens has the tokens in use that expire.
 	tokens tokenUses
 }
@@ -95,7 +95,7 @@ func (g *gate) admit(ctx context.Context, method string, sent credential) (auth.
 		}
 	}
 	if !g.authenticates {
-		return auth.Caller{}, g.checkOpen()
+		return auth.Caller{}, g.checkServing()
 	}
 	caller, err := g.identify(ctx, sent)
 	if err != nil {

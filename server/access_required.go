@@ -34,52 +34,47 @@ func (g *gate) refresh() {
 	if g.authenticates {
 		return
 	}
-	var shuts bool
+	var began bool
 	g.services.node.Glance(func(v state.View) {
 		required := auth.Required(v)
-		shuts = !g.shut.Swap(required) && required
+		began = !g.authMissing.Swap(required) && required
 	})
-	if shuts {
+	if began {
 		g.services.log.Error("this member serves no client, because the cluster requires authentication: restart it with --auth")
 	}
 }
 
-// checkOpen returns ErrNotReady if this member may serve no client. Clients then ask another one.
-func (g *gate) checkOpen() error {
-	if g.shut.Load() {
-		return g.errShut()
+// checkServing returns ErrNotReady if this member may serve no client, so that clients fail over.
+func (g *gate) checkServing() error {
+	if g.authMissing.Load() {
+		return g.errAuthMissing()
 	}
 	return nil
 }
 
-// checkView is checkOpen for a read, which may have waited for a newer state than refresh has seen.
+// checkView is checkServing for a read, whose state may be newer than the cached result.
 func (g *gate) checkView(v state.View) error {
 	if !g.authenticates && auth.Required(v) {
-		return g.errShut()
+		return g.errAuthMissing()
 	}
 	return nil
 }
 
-func (g *gate) errShut() error {
+func (g *gate) errAuthMissing() error {
 	return metasrv.ErrNotReady.With("member %s %s", g.services.memberID, health.LacksAuth)
 }
 
-// yieldToAuth takes the place of the duties on a metasrv leader that may serve no client. It gets
+// stepDown takes the place of the duties on a metasrv leader that may serve no client. It gets
 // no heartbeats, so the duties would take all nodes for failed. It hands the leadership over to a
 // voter with --auth, and returns when ctx ends.
-func (s *services) yieldToAuth(ctx context.Context) {
+func (s *services) stepDown(ctx context.Context) {
 	for ok := true; ok; ok = control.Pause(ctx, reachPeriod) {
 		for _, m := range s.node.Members() {
 			if m.Leader || !m.Voter || m.Silent > 0 || !s.reportOf(ctx, m).GetSecurity().GetAuth() || ctx.Err() != nil {
 				continue
 			}
 			s.log.Warn("this member hands the metasrv leadership over, because it runs without --auth", "to", m.Record.GetId())
-			bounded, cancel := context.WithTimeout(ctx, handOverTime)
-			_, err := s.node.TransferLeadership(bounded, m.Record.GetId())
-			cancel()
-			if err != nil && ctx.Err() == nil {
-				s.log.Warn("the metasrv leadership was not handed over", "error", err)
-			}
+			s.tryTransfer(ctx, s.log, m.Record.GetId())
 		}
 	}
 }

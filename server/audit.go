@@ -104,7 +104,7 @@ func (s *services) audit(ctx context.Context, method string, caller auth.Caller,
 	audited, bulk := auth.Audits(method, caller.Role)
 	owned := ""
 	if c := callOf(ctx); c != nil && c.otherOwner != "" {
-		// A node whose token was replaced may use its holder all the time.
+		// Each call of an operator gets a record. Calls of nodes may be frequent, and are counted.
 		audited, bulk, owned = true, !audited, " of "+c.otherOwner
 	}
 	if !refused && (!audited || isPostponed(err)) {

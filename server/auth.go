@@ -6,14 +6,13 @@ import (
 	"math"
 	"slices"
 
-	"github.com/metasrv/metasrv/internal/health"
-	"github.com/metasrv/metasrv/raftfsm/state"
-
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/auth"
+	"github.com/metasrv/metasrv/internal/health"
 	"github.com/metasrv/metasrv/internal/tokentext"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
 // authService implements the Auth service with package auth.

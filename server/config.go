@@ -68,7 +68,7 @@ type Config struct {
 	// if TrustedCA is set. With ClientCertAuth or PeerClientCertAuth, TrustedCA must be set.
 	TLS, PeerTLS                       certs.Files
 	ClientCertAuth, PeerClientCertAuth bool
-	// PeerAllowed has the names of which the certificate of another member needs one. Without
+	// PeerAllowed is the allowlist of names for the certificates of other members. Without
 	// names, the certificate needs the role member if the certificate in PeerTLS has that role.
 	PeerAllowed peernet.Allowed
 	// AllowPlaintext also allows connections without TLS, while a running cluster is switched to

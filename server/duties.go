@@ -88,8 +88,8 @@ func (d *duties) run(ctx context.Context, l raftfsm.Leadership) error {
 	case <-ctx.Done():
 		return nil
 	}
-	if d.gate.refresh(); d.gate.shut.Load() {
-		d.yieldToAuth(ctx)
+	if d.gate.refresh(); d.gate.authMissing.Load() {
+		d.stepDown(ctx)
 		return nil
 	}
 	begun, err := control.Begin(ctx, control.Config{

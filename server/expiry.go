@@ -58,7 +58,7 @@ func (u *tokenUses) lookup(v state.View, secret string) (auth.Caller, error) {
 	return auth.Authenticate(token, now.UnixMilli())
 }
 
-// note records a use. token is nil if the state lacks it, which may drop expired tokens.
+// note records a use. token is nil if the state lacks it, as after its expiry.
 func (u *tokenUses) note(hash []byte, token *metasrvpb.Token, now time.Time) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -120,8 +120,8 @@ func (s *services) callerCredentials(now time.Time) []callerCredential {
 	return all
 }
 
-// soonest returns the first maxExpiries credentials of each kind that expire soon.
-func soonest(all []callerCredential, now time.Time) (expiries []*peerpb.Expiry) {
+// expiringSoon returns the first maxExpiries credentials of each kind that expire soon.
+func expiringSoon(all []callerCredential, now time.Time) (expiries []*peerpb.Expiry) {
 	count := map[string]int{}
 	for _, c := range all {
 		if c.EndsSoon(now) && count[c.kind] < maxExpiries {
@@ -137,7 +137,7 @@ func soonest(all []callerCredential, now time.Time) (expiries []*peerpb.Expiry) 
 
 // expiryNotices returns a notice for each kind of credential that expires soon at any member.
 func (s *services) expiryNotices(now time.Time) (notices []string) {
-	all := soonest(s.callerCredentials(now), now)
+	all := expiringSoon(s.callerCredentials(now), now)
 	for _, m := range s.node.Members() {
 		all = append(all, m.Report.GetExpiries()...)
 	}

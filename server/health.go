@@ -64,7 +64,7 @@ func (s *Server) readiness() []check {
 		checks[2].err = fmt.Errorf("no metasrv leader is known (raft is %s in term %d); a majority of the members must reach each other",
 			status.State, status.Term)
 	}
-	if err := s.services.gate.checkOpen(); err != nil {
+	if err := s.services.gate.checkServing(); err != nil {
 		checks = append(checks, check{"auth", err})
 	}
 	return checks

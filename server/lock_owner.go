@@ -57,7 +57,7 @@ func (s *services) checkOwner(ctx context.Context, holder uint64, action holderA
 		return nil
 	}
 	name := auth.Caller{Name: owner.GetName(), Role: owner.GetRole()}
-	if lent := action == claimsWithHolder && auth.Lends(owner); !lent && !c.caller.MayUse(view, owner, wallTime()) {
+	if delegated := action == claimsWithHolder && auth.Delegates(owner); !delegated && !c.caller.MayUse(view, owner, wallTime()) {
 		return metasrv.ErrPermissionDenied.With("%s may not %s holder %d, which belongs to %s; that needs the role admin or operator", c.caller, action, holder, name)
 	}
 	c.otherOwner = name.String()

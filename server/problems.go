@@ -21,7 +21,7 @@ func (s *Server) Report(r *peerpb.MemberReport) {
 	}
 	v := &s.services.visitors
 	r.Problems, r.Unreachable = s.services.ownProblems(s.services.node.Status()), len(v.missing()) > 0
-	r.Security, r.Expiries = s.securitySettings(), soonest(s.services.callerCredentials(time.Now()), time.Now())
+	r.Security, r.Expiries = s.securitySettings(), expiringSoon(s.services.callerCredentials(time.Now()), time.Now())
 	if s.security != nil {
 		r.Certificate = s.security.certs.Certificate().Raw
 	}
@@ -55,7 +55,7 @@ func (s *services) ownProblems(status raftfsm.Status) (problems []*metasrvpb.Pro
 		problems = append(problems, health.OtherAtAddress(other.At.ID, other.At.RaftAddr, other.ID, other.Cluster).Of(health.KindWrongAddress, other.At.ID))
 	}
 	problems = append(problems, s.tlsProblems(status.TLSFailures)...)
-	if s.gate.shut.Load() {
+	if s.gate.authMissing.Load() {
 		add(health.KindAuthMissing, health.AuthMissing(s.memberID))
 	}
 	switch missing := s.visitors.missing(); {

@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"log/slog"
 	"maps"
 	"slices"
 	"sync"
@@ -102,12 +103,20 @@ func (s *services) watchReach(ctx context.Context, t *term) {
 			continue
 		}
 		t.Log.Warn("this member hands the metasrv leadership over, because its clients reach only other members", "to", r.better, "nodes", len(withoutClients(r.stranded)))
-		bounded, cancel := context.WithTimeout(ctx, handOverTime)
-		_, err := s.node.TransferLeadership(bounded, r.better)
-		cancel()
-		if err != nil && ctx.Err() == nil {
-			t.Log.Warn("the metasrv leadership was not handed over", "error", err)
+		if !s.tryTransfer(ctx, t.Log, r.better) {
 			control.Pause(ctx, strandedPause)
 		}
 	}
+}
+
+// tryTransfer transfers the leadership to a member, and reports whether that has worked. It logs a
+// failure.
+func (s *services) tryTransfer(ctx context.Context, log *slog.Logger, to string) bool {
+	bounded, cancel := context.WithTimeout(ctx, handOverTime)
+	defer cancel()
+	_, err := s.node.TransferLeadership(bounded, to)
+	if err != nil && ctx.Err() == nil {
+		log.Warn("the metasrv leadership was not handed over", "error", err)
+	}
+	return err == nil
 }

@@ -127,7 +127,7 @@ func (s *services) unjudged(ctx context.Context, err error) health.Cluster {
 	case own.GetLeader() != nil:
 		c.Faults = append(c.Faults, health.TakingOver(own.GetLeader().GetId()))
 	case health.OnlyTLSFails(own):
-		c.Faults = append(c.Faults, health.NoLeaderWithoutTLS())
+		c.Faults = append(c.Faults, health.TLSPreventsElection())
 	case own.GetWaitsFor() != "":
 		c.Faults = append(c.Faults, health.Waiting(s.memberID, own.GetWaitsFor()))
 	default:

@@ -10,13 +10,12 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/metasrv/metasrv/internal/health"
-
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/cmd/internal/cli"
+	"github.com/metasrv/metasrv/internal/health"
 	"github.com/metasrv/metasrv/raftfsm/snapshot"
 )
 

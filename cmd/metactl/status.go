@@ -235,7 +235,7 @@ func unanswered(answers []answer, led bool) (faults []health.Problem) {
 			continue
 		}
 		switch {
-		case led && health.IsShut(leaderOf(answers).status.GetProblems(), a.id): // the leader names it
+		case led && health.IsAuthMissing(leaderOf(answers).status.GetProblems(), a.id): // the leader names it
 		case a.id == "" && led:
 			faults = append(faults, health.EndpointUnknown(a.failure(), working))
 		case a.contact().speaks():
@@ -255,7 +255,7 @@ func unanswered(answers []answer, led bool) (faults []health.Problem) {
 func leaderless(answers []answer) health.Problem {
 	running := slices.DeleteFunc(slices.Clone(answers), func(a answer) bool { return a.err != nil && !a.contact().speaks() })
 	if namedLeader(answers) == "" && 2*len(running) > len(answers) && slices.ContainsFunc(answers, func(a answer) bool { return health.OnlyTLSFails(a.status) }) {
-		return health.NoLeaderWithoutTLS()
+		return health.TLSPreventsElection()
 	}
 	if first := waitingMember(answers); first != nil {
 		return health.Waiting(first.id, first.status.WaitsFor)

@@ -89,7 +89,7 @@ func exampleProblems() map[string][]health.Problem {
 		all["NodesOverbooked"] = append(all["NodesOverbooked"], health.NodesOverbooked(1, 2, c, false), health.NodesOverbooked(1, 0, c, true))
 		all["RegionsInOneZone"] = append(all["RegionsInOneZone"], health.RegionsInOneZone(2, 1024<<32, "eu", 1, 3, c))
 	}
-	all["AuthMissing"], all["NoLeaderWithoutTLS"] = []health.Problem{health.AuthMissing("m2")}, []health.Problem{health.NoLeaderWithoutTLS()}
+	all["AuthMissing"], all["TLSPreventsElection"] = []health.Problem{health.AuthMissing("m2")}, []health.Problem{health.TLSPreventsElection()}
 	all["NodesMayBeRefused"] = []health.Problem{health.NodesMayBeRefused("m1", "from 10.0.0.7")}
 	all["TokensRestored"] = []health.Problem{health.TokensRestored([]string{"ann (admin)"})}
 	all["SettingsDiffer"] = []health.Problem{health.SettingsDiffer(health.MemberSettings{"m1": {Auth: true}, "m2": {}})}

@@ -104,7 +104,7 @@ func (c *Cluster) unready() (problems []Problem) {
 	}
 	for _, m := range c.Members {
 		switch s := m.Status; {
-		case s.GetWaitsFor() != "" && FailsTLS(s.GetProblems()), has(c.Leader.GetProblems(), KindPeerTLS, m.ID), IsShut(c.Leader.GetProblems(), m.ID): // that problem says so
+		case s.GetWaitsFor() != "" && hasTLSProblem(s.GetProblems()), has(c.Leader.GetProblems(), KindPeerTLS, m.ID), IsAuthMissing(c.Leader.GetProblems(), m.ID): // that problem says so
 		case s.GetWaitsFor() != "":
 			problems = append(problems, MemberWaits(m.ID, s.GetWaitsFor()))
 		case s.GetLeader() == nil || s.GetDiskFull() != "" || KeepsEntries(s.GetProblems(), m.ID): // another problem says so

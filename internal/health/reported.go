@@ -61,8 +61,8 @@ func Explains(problems []*metasrvpb.Problem, member string) bool {
 		has(problems, KindPeerTLS, member)
 }
 
-// IsShut reports whether the problems say that a member serves no client, because it lacks --auth.
-func IsShut(problems []*metasrvpb.Problem, member string) bool {
+// IsAuthMissing reports whether the problems say that a member lacks a required --auth.
+func IsAuthMissing(problems []*metasrvpb.Problem, member string) bool {
 	return has(problems, KindAuthMissing, member)
 }
 

@@ -9,7 +9,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// LacksAuth is the predicate with which a member refuses all clients. Callers recognise it.
+// LacksAuth is the error text of a member that lacks a required --auth. metactl matches it.
 const LacksAuth = "serves no client, because it runs without --auth and the cluster requires authentication"
 
 // AuthMissing is about a member that serves no client, because it lacks --auth.
@@ -46,22 +46,22 @@ func PeerTLSFails(from, to string, cause error) Problem {
 	return Problem{fmt.Sprintf("TLS from member %s to %s fails: %v", from, to, cause), help}
 }
 
-// NoLeaderWithoutTLS is about a cluster that has no metasrv leader while TLS between members fails.
-func NoLeaderWithoutTLS() Problem {
+// TLSPreventsElection is about a cluster without a metasrv leader, in which peer TLS fails.
+func TLSPreventsElection() Problem {
 	return Problem{
 		"the cluster has no metasrv leader, and TLS between its members fails",
 		"Keep their data folders. Correct the other problems, then wait: " + awaitElection,
 	}
 }
 
-// FailsTLS reports whether the problems say that TLS between members fails.
-func FailsTLS(problems []*metasrvpb.Problem) bool {
+// hasTLSProblem reports whether the problems say that TLS between members fails.
+func hasTLSProblem(problems []*metasrvpb.Problem) bool {
 	return slices.ContainsFunc(problems, func(p *metasrvpb.Problem) bool { return p.GetKind() == KindPeerTLS })
 }
 
 // OnlyTLSFails reports whether a member has problems with TLS, and waits for no member to start.
 func OnlyTLSFails(s *metasrvpb.StatusResponse) bool {
-	return FailsTLS(s.GetProblems()) && !strings.Contains(s.GetWaitsFor(), "does not answer")
+	return hasTLSProblem(s.GetProblems()) && !strings.Contains(s.GetWaitsFor(), "does not answer")
 }
 
 // NodesMayBeRefused is about connections that fail because of certificates while nodes are silent.

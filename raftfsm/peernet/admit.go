@@ -15,8 +15,8 @@ import (
 	"github.com/metasrv/metasrv/certs"
 )
 
-// callbackTimeout limits the check whether a member serves with a certificate.
-const callbackTimeout = 2 * time.Second
+// dialBackTimeout limits the check whether a member serves with a certificate.
+const dialBackTimeout = 2 * time.Second
 
 // Allowed has the names that identify the certificates of members. A certificate needs one of them.
 type Allowed struct {
@@ -78,7 +78,7 @@ func (t *TLS) servedByMember(cert *x509.Certificate) bool {
 	if t.Members == nil {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), callbackTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), dialBackTimeout)
 	defer cancel()
 	var served atomic.Bool
 	var dials sync.WaitGroup
