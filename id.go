@@ -29,7 +29,7 @@ func NewRegionID(table TableID, number uint32) RegionID {
 func (id RegionID) Table() TableID { return TableID(id >> 32) }
 
 // Number returns the region's number in its table.
-func (id RegionID) Number() uint32 { return uint32(id) } //nolint:gosec // only the lower half is needed
+func (id RegionID) Number() uint32 { return uint32(id) }
 
 // String returns the id for people: "1024/3" is region 3 of table 1024.
 func (id RegionID) String() string {

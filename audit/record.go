@@ -81,5 +81,5 @@ func Latest(v state.View, f Filter, before Place) iter.Seq2[*metasrvpb.AuditedCa
 func placeOf(value []byte) Place {
 	id, _ := state.Field(value, 1)
 	ms, _ := state.Field(value, 2)
-	return Place{int64(ms), id} //nolint:gosec // as protobuf does
+	return Place{int64(ms), id}
 }

@@ -79,7 +79,7 @@ func TestLongListOfABucket(t *testing.T) {
 	startS3(t, fake)
 	const count = 1100
 	for i := range uint64(count) {
-		name := Name{ClusterID: testCluster, Time: time.Unix(1_800_000_000+int64(i), 0), Revision: i} //nolint:gosec // small
+		name := Name{ClusterID: testCluster, Time: time.Unix(1_800_000_000+int64(i), 0), Revision: i}
 		if _, err := backend.PutObject("backups", "prod/"+name.String(), nil, bytes.NewReader(nil), 0, nil); err != nil {
 			t.Fatal(err)
 		}

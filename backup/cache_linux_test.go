@@ -41,7 +41,7 @@ func needCountedReads(t *testing.T, dir string) {
 	if err := file.Sync(); err != nil {
 		t.Fatal(err)
 	}
-	if err := unix.Fadvise(int(file.Fd()), 0, 0, unix.FADV_DONTNEED); err != nil { //nolint:gosec // a file descriptor
+	if err := unix.Fadvise(int(file.Fd()), 0, 0, unix.FADV_DONTNEED); err != nil {
 		t.Skipf("%s can't drop a file from memory: %v", dir, err)
 	}
 	before := readFromDisks(t)

@@ -63,7 +63,7 @@ func (f *folder) hasSpace(needed int64) error {
 	if f.withData() {
 		leave *= besideData
 	}
-	if free < uint64(needed)+leave { //nolint:gosec // never negative
+	if free < uint64(needed)+leave {
 		return fmt.Errorf("%s has %d MiB of free space, but the backup needs %d MiB, and %d MiB must stay free: make space",
 			f.dir, free>>20, needed>>20+1, leave>>20)
 	}
@@ -85,7 +85,7 @@ func (f *folder) withData() bool {
 const syncStep = 8 << 20
 
 func write(ctx context.Context, path string, s snapshot.Snapshot, moved func()) error {
-	file, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600) //nolint:gosec // the operator chose the folder
+	file, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
@@ -109,7 +109,7 @@ func (s *syncing) Write(p []byte) (int, error) {
 }
 
 func (f *folder) check(ctx context.Context, path string, name Name, moved func()) (Info, error) {
-	file, err := os.Open(path) //nolint:gosec // the operator chose the folder
+	file, err := os.Open(path)
 	if err != nil {
 		return Info{}, err
 	}

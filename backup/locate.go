@@ -121,7 +121,7 @@ func isSnapshot(file string) bool {
 	if info, err := os.Stat(file); err != nil || !info.Mode().IsRegular() {
 		return false
 	}
-	f, err := os.Open(file) //nolint:gosec // the operator chose the folder
+	f, err := os.Open(file)
 	if err != nil {
 		return false
 	}

@@ -72,7 +72,7 @@ func readStored(key string, value []byte) (StoredTable, error) {
 		case recordNameField:
 			table.Name, err = readName(b)
 		case recordStateField:
-			table.State = metasrvpb.TableState(n) //nolint:gosec // an enum
+			table.State = metasrvpb.TableState(n)
 		default:
 			err = errEnough // state.Encode writes fields in the order of their numbers
 		}

@@ -28,7 +28,7 @@ type Throughput struct{ RCUs, WCUs uint64 }
 
 // ForEach returns what each of some regions reserves, rounded up.
 func (t Throughput) ForEach(regions int) Throughput {
-	n := uint64(max(1, regions)) //nolint:gosec // above 0
+	n := uint64(max(1, regions))
 	return Throughput{RCUs: (t.RCUs + n - 1) / n, WCUs: (t.WCUs + n - 1) / n}
 }
 

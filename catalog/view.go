@@ -127,7 +127,7 @@ func TableValue(v state.View, id metasrv.TableID) []byte {
 // reads no other field.
 func StateIn(value []byte) metasrvpb.TableState {
 	s, _ := state.Field(value, recordStateField)
-	return metasrvpb.TableState(s) //nolint:gosec // an enum
+	return metasrvpb.TableState(s)
 }
 
 // HasRanges reports whether a table's stored record has a range rule.

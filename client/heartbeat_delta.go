@@ -62,7 +62,7 @@ func (d *deltas) fill(request *metasrvpb.HeartbeatRequest, stats []*metasrvpb.Re
 		if d.sent == nil {
 			// Many nodes may send their first list at the same time. A random offset spreads the
 			// next ones.
-			d.every -= rand.N(fullEvery / 2) //nolint:gosec // spreads load, guards nothing
+			d.every -= rand.N(fullEvery / 2)
 		}
 		d.begin(len(stats))
 		full = true

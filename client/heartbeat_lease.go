@@ -38,7 +38,7 @@ func (s *heartbeatStream) takeLease(response *metasrvpb.HeartbeatResponse) {
 
 // upToAnHour converts milliseconds to a duration of at most one hour.
 func upToAnHour(ms uint64) time.Duration {
-	return time.Duration(min(ms, uint64(time.Hour/time.Millisecond))) * time.Millisecond //nolint:gosec // at most an hour
+	return time.Duration(min(ms, uint64(time.Hour/time.Millisecond))) * time.Millisecond
 }
 
 // ticket returns the ticket of an answered request and discards earlier tickets. Responses arrive

@@ -168,7 +168,7 @@ func (s *heartbeatStream) share() float64 {
 	if s.sequence > 1 {
 		return 1
 	}
-	return max(rand.Float64(), 1.0/wakeGap) //nolint:gosec // spreads load, guards nothing
+	return max(rand.Float64(), 1.0/wakeGap)
 }
 
 // beat sends one heartbeat.

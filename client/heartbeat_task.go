@@ -174,7 +174,7 @@ func NewHeartbeatTask(c *Client, cfg HeartbeatConfig) *HeartbeatTask {
 		info = proto.CloneOf(cfg.NodeInfo)
 	}
 	for info.RegistrationNonce == 0 {
-		info.RegistrationNonce = rand.Uint64() //nolint:gosec // tells processes apart, guards nothing
+		info.RegistrationNonce = rand.Uint64()
 	}
 	info.KeepsLeases = cfg.Keeper != nil || cfg.GroupKeeper != nil
 	cfg.NodeInfo = info
@@ -326,5 +326,5 @@ func (t *HeartbeatTask) currentInterval() time.Duration {
 
 // nowMillis returns the time for report intervals, in ms since 1970. It never goes back.
 func (t *HeartbeatTask) nowMillis() uint64 {
-	return uint64(t.began.UnixMilli() + time.Since(t.began).Milliseconds()) //nolint:gosec // after 1970
+	return uint64(t.began.UnixMilli() + time.Since(t.began).Milliseconds())
 }

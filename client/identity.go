@@ -136,7 +136,7 @@ func (c *Client) checkIncarnation(ctx context.Context, member string) error {
 	defer cancel()
 	answer, err := c.listMembers(ctx, member)
 	if err != nil {
-		return nil //nolint:nilerr // the caller returns the refusal
+		return nil // the caller returns the refusal
 	}
 	return c.identities.observe(member, answer)
 }

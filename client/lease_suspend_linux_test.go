@@ -28,7 +28,7 @@ func TestSuspendedProcess(t *testing.T) {
 	if testing.Short() {
 		t.Skip("skipped with -short: it starts a process")
 	}
-	child := exec.Command(os.Args[0], "-test.run", "^TestSuspendedProcess$") //nolint:gosec // this test itself
+	child := exec.Command(os.Args[0], "-test.run", "^TestSuspendedProcess$")
 	child.Env = append(os.Environ(), suspended+"=1")
 	in, err := child.StdinPipe()
 	if err != nil {

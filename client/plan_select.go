@@ -33,7 +33,7 @@ func PlanSelect(r *TableRoute, conditions []partition.Condition, preference Pref
 	var tasks []ReadTask
 	for _, i := range r.prune(conditions) {
 		region := &r.Regions[i]
-		endpoints := region.endpoints(preference, turn+uint64(i)) //nolint:gosec // i is not negative
+		endpoints := region.endpoints(preference, turn+uint64(i))
 		if len(endpoints) == 0 {
 			return nil, ErrRegionUnavailable.With("region %s of table %s has no replica that can be read", region.ID, r.Name)
 		}

@@ -68,7 +68,7 @@ func (r *refresh) start(f func()) {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		if !r.stopped {
-			r.next.Reset(period/2 + rand.N(period)) //nolint:gosec // spreads load, guards nothing
+			r.next.Reset(period/2 + rand.N(period))
 			period = min(2*period, refreshPeriod)
 		}
 	})

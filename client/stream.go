@@ -73,7 +73,7 @@ func (s *plainStream) RecvMsg(m any) error {
 // Until the first response, the stream is opened again after errors that a retry may cure.
 type watchStream struct {
 	client *Client
-	ctx    context.Context //nolint:containedctx // a grpc.ClientStream has one
+	ctx    context.Context
 	done   func()
 	desc   *grpc.StreamDesc
 	method string

@@ -13,7 +13,7 @@ type threadClock int32
 // makes of a thread.
 func newThreadClock() threadClock {
 	const ofThread, cpuTime = 4, 2
-	return threadClock(^unix.Gettid()<<3 | ofThread | cpuTime) //nolint:gosec // fits, by definition
+	return threadClock(^unix.Gettid()<<3 | ofThread | cpuTime)
 }
 
 // now returns the CPU time that the thread has used. On a kernel without such clocks, it returns

@@ -148,7 +148,7 @@ func (r *ReplicaCounter) take() capacityUnits {
 		units.ccus = uint64(whole)
 	}
 	if queries := r.queries.Load(); queries > 0 {
-		units.queries = uint32(queries) //nolint:gosec // not that many
+		units.queries = uint32(queries)
 		r.list()
 	}
 	return units
@@ -156,7 +156,7 @@ func (r *ReplicaCounter) take() capacityUnits {
 
 // unitsOf returns how many units of a size have room for some bytes. It is at least 1.
 func unitsOf(bytes, unit int) uint64 {
-	return uint64(max(1, (bytes+unit-1)/unit)) //nolint:gosec // positive
+	return uint64(max(1, (bytes+unit-1)/unit))
 }
 
 // measuredQuery is a query that runs on one thread.

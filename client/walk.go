@@ -137,7 +137,7 @@ func (w *walk) backoff() time.Duration {
 		pause = time.Duration(p)
 	}
 	w.failures++
-	return pause/2 + rand.N(pause/2+1) //nolint:gosec // spreads load, guards nothing
+	return pause/2 + rand.N(pause/2+1)
 }
 
 // restart clears the record of failures after the target has answered.

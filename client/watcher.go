@@ -137,7 +137,7 @@ func (f follower[E, M]) run(ctx context.Context, start uint64, c *Client) error 
 		}
 		c.cfg.Logger.Debug("a watch was interrupted", "revision", at.start, "error", err)
 		// Half of the pause is random, because all watchers lose a member at the same time.
-		if !pause(ctx, wait/2+rand.N(wait/2)) { //nolint:gosec // spreads load, guards nothing
+		if !pause(ctx, wait/2+rand.N(wait/2)) {
 			<-ctx.Done()
 			return context.Cause(ctx)
 		}

@@ -134,7 +134,7 @@ func (s *Session) answer(b beat) *metasrvpb.HeartbeatResponse {
 	resp := &metasrvpb.HeartbeatResponse{
 		Sequence:            b.sequence,
 		Incarnation:         s.record.Incarnation,
-		HeartbeatIntervalMs: uint64(s.cfg.Tracker.cfg.Interval.Milliseconds()), //nolint:gosec // validated
+		HeartbeatIntervalMs: uint64(s.cfg.Tracker.cfg.Interval.Milliseconds()),
 		CopyBytesPerSecond:  s.cfg.Tracker.CopyLimit(s.NodeID()),
 	}
 	if b.digested {
@@ -151,7 +151,7 @@ func (s *Session) addDecision(resp *metasrvpb.HeartbeatResponse, d decision) {
 	if d.presumed {
 		resp.Digest, resp.FullReportWanted = &s.last.said, d.full
 	}
-	resp.LeaseMs = uint64(d.lease / time.Millisecond) //nolint:gosec // validated
+	resp.LeaseMs = uint64(d.lease / time.Millisecond)
 	resp.Ungranted = d.ungranted
 }
 

@@ -220,7 +220,7 @@ func (t *Tracker) group(s *stream, viewer state.Viewer, behind state.View, b bea
 	status := groupStatus(view, g)
 	if t.grantsWriter(h, record, g, b) {
 		lease = t.bounded(lease)
-		status.LeaseMs = uint64(lease / time.Millisecond) //nolint:gosec // validated
+		status.LeaseMs = uint64(lease / time.Millisecond)
 		h.hold(b, lease)
 	}
 	return status, nil

@@ -202,7 +202,7 @@ func (t *Tracker) grant(h *heard, b beat, lease time.Duration) []*metasrvpb.Repl
 		}
 	}
 	t.counters.Refused.Add(uint64(refused))
-	t.counters.Withheld.Add(uint64(len(ungranted) - refused)) //nolint:gosec // not negative
+	t.counters.Withheld.Add(uint64(len(ungranted) - refused))
 	h.hold(b, lease)
 	return ungranted
 }

@@ -21,7 +21,7 @@ func (u Units) plus(v Units) Units {
 }
 
 func addCapped(a, b uint32) uint32 {
-	return uint32(min(uint64(a)+uint64(b), math.MaxUint32)) //nolint:gosec // bounded
+	return uint32(min(uint64(a)+uint64(b), math.MaxUint32))
 }
 
 // readLoad is the weight of a compute unit in the read load of a node.

@@ -54,7 +54,7 @@ func (c Config) period(iv *metasrvpb.TimeInterval, lastEnd uint64, elapsed time.
 		a.BadPeriods++
 		end = 0
 	default:
-		said := time.Duration(end-start) * time.Millisecond //nolint:gosec // at most maxPeriod
+		said := time.Duration(end-start) * time.Millisecond
 		if elapsed > 0 && said > elapsed+c.SuspectAfter {
 			a.BadPeriods++
 			break

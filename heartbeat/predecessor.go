@@ -131,7 +131,7 @@ func errTaken(record *storagepb.NodeRecord, otherStorage bool) error {
 // session continue.
 func (s *Session) queue(ctx context.Context, id metasrv.NodeID) error {
 	first, _ := s.cfg.Tracker.newcomers.LoadOrStore(id, make(chan struct{}, 1))
-	turn := first.(chan struct{}) //nolint:forcetypeassert // nothing else is in the map
+	turn := first.(chan struct{})
 	select {
 	case turn <- struct{}{}:
 		s.turn = turn

@@ -95,11 +95,11 @@ func reportOf(s *metasrvpb.RegionStat) RegionReport {
 		LogSequence: s.GetLogSequence(),
 		Size:        s.GetApproximateSize(),
 		Rows:        s.GetApproximateRows(),
-		RCUs:        uint32(min(s.GetRcus(), math.MaxUint32)), //nolint:gosec // bounded
-		WCUs:        uint32(min(s.GetWcus(), math.MaxUint32)), //nolint:gosec // bounded
-		CCUs:        uint32(min(s.GetCcus(), math.MaxUint32)), //nolint:gosec // bounded
+		RCUs:        uint32(min(s.GetRcus(), math.MaxUint32)),
+		WCUs:        uint32(min(s.GetWcus(), math.MaxUint32)),
+		CCUs:        uint32(min(s.GetCcus(), math.MaxUint32)),
 		Role:        s.GetRole(),
-		Queries:     uint16(min(s.GetQueries(), math.MaxUint16)), //nolint:gosec // bounded
+		Queries:     uint16(min(s.GetQueries(), math.MaxUint16)),
 		Demoted:     s.GetDemoted(),
 		Peers:       peersOf(s),
 	}
@@ -136,7 +136,7 @@ func (d *delta) changed(was, now RegionReport) RegionReport {
 		d.came(now)
 	}
 	reads := d.readLoad.of(uint64(now.RCUs), uint64(now.CCUs))
-	now.served = was.served.plus(Units{RCUs: uint32(reads), WCUs: now.WCUs}) //nolint:gosec // bounded
+	now.served = was.served.plus(Units{RCUs: uint32(reads), WCUs: now.WCUs})
 	now.agreed = was.agreed && was.Leads() && now.Leads() && was.LeaderEpoch == now.LeaderEpoch
 	return now
 }

@@ -48,7 +48,7 @@ func (c *crowd) stats(node int) []*metasrvpb.RegionStat {
 // beat returns a heartbeat with the full report of a node. The first node is 1.
 func (c *crowd) beat(node int, sequence, nonce uint64) *metasrvpb.HeartbeatRequest {
 	req := leaseBeat(sequence, c.stats(node)...)
-	req.Peer, req.Node.RegistrationNonce = peer(uint64(node)), nonce //nolint:gosec // not negative
+	req.Peer, req.Node.RegistrationNonce = peer(uint64(node)), nonce
 	return req
 }
 
@@ -70,7 +70,7 @@ func (r crowdRules) Placements(_ state.View, f func(Placement)) error {
 	for node := 1; node <= r.crowd.nodes; node++ {
 		for _, s := range r.crowd.stats(node) {
 			f(Placement{
-				Table: metasrv.RegionID(s.RegionId).Table(), Node: metasrv.NodeID(node), Exact: true, Report: reportOf(s), //nolint:gosec // not negative
+				Table: metasrv.RegionID(s.RegionId).Table(), Node: metasrv.NodeID(node), Exact: true, Report: reportOf(s),
 			})
 		}
 	}

@@ -148,7 +148,7 @@ func Each(v state.View, r Range, o Options, f func(Pair) error) (more bool, err 
 		switch {
 		case err != nil:
 			return false, err
-		case o.Limit > 0 && count == o.Limit, o.PageBytes > 0 && uint64(size) >= o.PageBytes: //nolint:gosec // sizes are positive
+		case o.Limit > 0 && count == o.Limit, o.PageBytes > 0 && uint64(size) >= o.PageBytes:
 			return true, nil
 		}
 		if o.KeysOnly {

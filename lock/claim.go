@@ -168,7 +168,7 @@ func resultAt(claims line, at int) (*storagepb.ClaimResult, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &storagepb.ClaimResult{Claim: claim, Ahead: uint64(at)}, nil //nolint:gosec // an index
+	return &storagepb.ClaimResult{Claim: claim, Ahead: uint64(at)}, nil
 }
 
 func putCount(tx state.Tx, n uint64) { tx.Put(holderCountKey, binary.BigEndian.AppendUint64(nil, n)) }

@@ -149,7 +149,7 @@ func Plan(r *storagepb.ProcedureRecord, v View) Decision {
 	}
 	limit := state.LeaderTime(r.StepTimeoutMs)
 	if since := state.LeaderTime(r.StepSinceMs); d.Step == nil && limit > 0 && v.Now > since+limit {
-		return p.rollBack("given up after waiting %s for %s", time.Duration(r.StepTimeoutMs)*time.Millisecond, d.Waiting) //nolint:gosec // hours
+		return p.rollBack("given up after waiting %s for %s", time.Duration(r.StepTimeoutMs)*time.Millisecond, d.Waiting)
 	}
 	return d
 }
@@ -187,7 +187,7 @@ func (p planner) step(to metasrvpb.ProcedureStep, change *storagepb.RegionChange
 	}
 	return Decision{Step: &storagepb.StepProcedure{
 		Id: p.r.Id, Version: p.r.Version, State: p.r.State, Step: to, Change: change,
-		StepTimeoutMs: uint64(p.v.Limits.Of(to).Milliseconds()), //nolint:gosec // never negative
+		StepTimeoutMs: uint64(p.v.Limits.Of(to).Milliseconds()),
 	}}
 }
 

@@ -138,7 +138,7 @@ func (n *Node) withTermStart(l committedList, p logPosition) committedList {
 		return entry.Term
 	}
 	from := min(l.last().index, p.index)
-	first := from + uint64(sort.Search(int(p.index-from), func(i int) bool { return termAt(from+uint64(i)) == p.term })) //nolint:gosec // lengths of a log
+	first := from + uint64(sort.Search(int(p.index-from), func(i int) bool { return termAt(from+uint64(i)) == p.term }))
 	if term := termAt(first - 1); term != 0 {
 		l = l.with(logPosition{first - 1, term})
 	}

@@ -100,7 +100,7 @@ func TestLeaderKnowsTheConditionOfVoters(t *testing.T) {
 				free[i].Store(1 << 30)
 				cfg.MinFreeDisk = 256 << 20
 				cfg.freeSpace = func(string) (uint64, error) { return free[i].Load(), nil }
-				cfg.NotReady = func() string { return strings.Repeat("late", int(late[i].Load())) } //nolint:gosec // 0 or 1
+				cfg.NotReady = func() string { return strings.Repeat("late", int(late[i].Load())) }
 				cfg.Notices = func() []string { return []string{cfg.MemberID} }
 			}
 		})

@@ -90,12 +90,12 @@ func claimFolder(path string) (*os.File, error) {
 	if err := os.MkdirAll(path, 0o700); err != nil {
 		return nil, err
 	}
-	dir, err := os.Open(path) //nolint:gosec // a folder in the data folder
+	dir, err := os.Open(path)
 	if err != nil {
 		return nil, err
 	}
 	// Some network drives can't lock folders.
-	if err := syscall.Flock(int(dir.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); errors.Is(err, syscall.EWOULDBLOCK) { //nolint:gosec // a file descriptor
+	if err := syscall.Flock(int(dir.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); errors.Is(err, syscall.EWOULDBLOCK) {
 		return nil, errors.Join(fmt.Errorf("another restore is running in %s", filepath.Dir(path)), dir.Close())
 	}
 	names, err := dir.Readdirnames(0)
@@ -122,7 +122,7 @@ func removeLeftovers(dir string) error {
 		return err
 	}
 	path := logstore.LockPath(dir, kind)
-	log, err := os.OpenFile(path, os.O_RDWR, 0) //nolint:gosec // a file of the data folder; some file systems lock only what is open for writes
+	log, err := os.OpenFile(path, os.O_RDWR, 0)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil // opening the log reports the problem
 	}
@@ -130,7 +130,7 @@ func removeLeftovers(dir string) error {
 		return err
 	}
 	defer func() { _ = log.Close() }()
-	switch err := syscall.Flock(int(log.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); { //nolint:gosec // a file descriptor
+	switch err := syscall.Flock(int(log.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); {
 	case errors.Is(err, syscall.EWOULDBLOCK):
 		return nil
 	case err != nil:

@@ -85,10 +85,10 @@ func (n *Node) noteWrite(w logstore.Write) {
 func checkLost(logPath, imagePath string) error {
 	log, err := os.Stat(logPath)
 	if err != nil || log.Size() > 0 {
-		return nil //nolint:nilerr // Reconcile finds a missing log by the index of the image
+		return nil // Reconcile finds a missing log by the index of the image
 	}
 	if _, err := os.Stat(imagePath); err != nil {
-		return nil //nolint:nilerr // the member ended while it created its files
+		return nil // the member ended while it created its files
 	}
 	return disk.Damaged(logPath, "it is empty")
 }

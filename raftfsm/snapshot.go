@@ -10,7 +10,7 @@ func (n *Node) Snapshot() snapshot.Snapshot { return snapshotOf(n.fsm.current.Lo
 
 func snapshotOf(a *applied) snapshot.Snapshot {
 	meta := a.meta()
-	meta.Keys = uint64(a.view.Len()) //nolint:gosec // never negative
+	meta.Keys = uint64(a.view.Len())
 	meta.ClusterVersion = a.view.Position().Version
 	cluster := machine.Cluster(a.view)
 	meta.ClusterId, meta.ClusterIncarnation = cluster.GetClusterId(), cluster.GetIncarnation()

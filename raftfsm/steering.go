@@ -197,7 +197,7 @@ func (n *Node) contenders() contenders {
 func contenderOf(id string, r *peerpb.MemberReport) contender {
 	c := contender{id: id, priority: priorityOf(r), yielded: r.GetYielded()}
 	for _, us := range r.GetWriteTimesUs() {
-		c.writes = append(c.writes, time.Duration(us)*time.Microsecond) //nolint:gosec // seconds
+		c.writes = append(c.writes, time.Duration(us)*time.Microsecond)
 	}
 	return c
 }
@@ -213,7 +213,7 @@ func priorityOf(r *peerpb.MemberReport) uint32 {
 func (n *Node) ownReport() *peerpb.MemberReport {
 	r := &peerpb.MemberReport{LeaderPriority: n.priority.Load()}
 	for _, took := range n.writes.latest() {
-		r.WriteTimesUs = append(r.WriteTimesUs, uint64(took.Microseconds())) //nolint:gosec // never negative
+		r.WriteTimesUs = append(r.WriteTimesUs, uint64(took.Microseconds()))
 	}
 	if n.cfg.Report != nil {
 		n.cfg.Report(r)

@@ -56,7 +56,7 @@ func (n *Node) proposeTraced(ctx context.Context, proposal *state.Proposal) (res
 	if err != nil {
 		return state.Result{}, err
 	}
-	span.SetAttributes(attribute.Int64("metasrv.entry.index", int64(b.stages.index)), //nolint:gosec // an index stays far below 2^63
+	span.SetAttributes(attribute.Int64("metasrv.entry.index", int64(b.stages.index)),
 		attribute.Int("metasrv.entry.commands", b.commands), attribute.Int("metasrv.entry.bytes", len(b.entry)))
 	return b.outcome.Result(place)
 }

@@ -85,9 +85,9 @@ func (a *answer) appendRoute(b []byte, r *encodedRoute) []byte {
 	b = append(b, make([]byte, room)...)
 	b = a.appendRegions(b, r)
 	length := len(b) - start - room
-	n := protowire.SizeVarint(uint64(length)) //nolint:gosec // never negative
+	n := protowire.SizeVarint(uint64(length))
 	copy(b[start+n:], b[start+room:])
-	protowire.AppendVarint(b[start:start], uint64(length)) //nolint:gosec // never negative
+	protowire.AppendVarint(b[start:start], uint64(length))
 	return b[:start+n+length]
 }
 
@@ -95,7 +95,7 @@ func (a *answer) appendRoute(b []byte, r *encodedRoute) []byte {
 // route.
 func (a *answer) numberedAlike(r *encodedRoute) bool {
 	for i, id := range r.nodes {
-		if a.nodes.index(id) != uint64(i) { //nolint:gosec // never negative
+		if a.nodes.index(id) != uint64(i) {
 			return false
 		}
 	}
@@ -155,7 +155,7 @@ func (a *answer) appendRegion(b []byte, r *encodedRoute, region []byte) []byte {
 	if len(packed) > 0 {
 		length += 1 + protowire.SizeBytes(len(packed))
 	}
-	b = protowire.AppendVarint(b, uint64(length)) //nolint:gosec // never negative
+	b = protowire.AppendVarint(b, uint64(length))
 	b = append(b, region[:head]...)
 	if leader != 0 {
 		b = protowire.AppendTag(b, leaderPeerField, protowire.VarintType)
@@ -185,7 +185,7 @@ func (d *dictionary) index(id metasrv.NodeID) uint64 {
 	} else {
 		for i, have := range d.ids {
 			if have == id {
-				return uint64(i) //nolint:gosec // never negative
+				return uint64(i)
 			}
 		}
 	}
@@ -194,7 +194,7 @@ func (d *dictionary) index(id metasrv.NodeID) uint64 {
 	if d.byID == nil && len(d.ids) > manyNodes {
 		d.byID = make(map[metasrv.NodeID]uint64, 2*len(d.ids))
 		for i, id := range d.ids {
-			d.byID[id] = uint64(i) //nolint:gosec // never negative
+			d.byID[id] = uint64(i)
 		}
 	}
 	if d.byID != nil {

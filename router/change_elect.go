@@ -116,7 +116,7 @@ func (r regionChange) checkGroup(elected *storagepb.ReplicaRecord, next metasrv.
 	}
 	leader, err := r.replica(r.region.LeaderReplicaId)
 	if err != nil {
-		return nil //nolint:nilerr // the region has no leader
+		return nil // the region has no leader
 	}
 	if present, ok := r.registered(metasrv.NodeID(leader.NodeId)); ok && present.Group != next.Group {
 		return metasrv.ErrNodeNotInGroup.With("the leader of region %s is on node %d, which is not in group %q of node %d",
@@ -130,7 +130,7 @@ func (r regionChange) checkGroup(elected *storagepb.ReplicaRecord, next metasrv.
 func (r regionChange) checkLeader() error {
 	leader, err := r.replica(r.region.LeaderReplicaId)
 	if err != nil {
-		return nil //nolint:nilerr // the region has no leader
+		return nil // the region has no leader
 	}
 	present, ok := r.registered(metasrv.NodeID(leader.NodeId))
 	if ok && !present.KeepsLeases && !isLost(leader, present, ok) {

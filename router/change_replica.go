@@ -73,7 +73,7 @@ func (r regionChange) complete(replica *storagepb.ReplicaRecord) bool {
 // called before the first replica is added or removed, because the number is then lost.
 func (r regionChange) rememberWanted() {
 	if r.route.Replicas == 0 {
-		r.route.Replicas = uint32(len(r.region.Replicas)) //nolint:gosec // at most MaxReplicas
+		r.route.Replicas = uint32(len(r.region.Replicas))
 	}
 }
 
@@ -106,5 +106,5 @@ func Wanted(route *storagepb.RouteRecord) uint32 {
 	for _, region := range route.Regions {
 		most = max(most, len(region.Replicas))
 	}
-	return uint32(most) //nolint:gosec // at most MaxReplicas
+	return uint32(most)
 }

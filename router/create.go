@@ -126,12 +126,12 @@ func plan(tx state.Tx, route *storagepb.RouteRecord, table metasrv.TableID, plan
 	for _, p := range planned {
 		count += len(p.Replicas)
 	}
-	next := state.Take(tx, sequenceKey, firstReplicaID, uint64(count)) //nolint:gosec // never negative
+	next := state.Take(tx, sequenceKey, firstReplicaID, uint64(count))
 	var regionSlab wire.Slab[storagepb.RegionRecord]
 	var replicaSlab wire.Slab[storagepb.ReplicaRecord]
 	regions := regionSlab.Take(route.Regions, len(planned), 1)
 	for i, p := range planned {
-		number := uint32(i) //nolint:gosec // checkPlan bounds it
+		number := uint32(i)
 		replicas := replicaSlab.Take(regions[i].Replicas, len(p.Replicas), len(planned)-i)
 		for j, planned := range p.Replicas {
 			*replicas[j] = storagepb.ReplicaRecord{ReplicaId: next, NodeId: planned.NodeId, PlannedIncarnation: planned.Incarnation}

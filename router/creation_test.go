@@ -45,14 +45,14 @@ func drawRecord(t *rapid.T) router.Record {
 	}
 	for i := range rapid.IntRange(0, 3).Draw(t, "regions") {
 		region := &storagepb.RegionRecord{
-			RegionId: number.Draw(t, "region"), PartitionNumber: uint32(i), LeaderEpoch: number.Draw(t, "epoch"), //nolint:gosec // a small number
+			RegionId: number.Draw(t, "region"), PartitionNumber: uint32(i), LeaderEpoch: number.Draw(t, "epoch"),
 			ConfVersion: number.Draw(t, "conf"), LeaderReplicaId: rapid.Uint64Max(5).Draw(t, "leader"),
 		}
 		if rapid.Bool().Draw(t, "opaque") {
 			region.Partition = &metasrvpb.Partition{ColumnList: [][]byte{{1}, make([]byte, 200)}}
 		}
 		for j := range rapid.IntRange(0, 90).Draw(t, "replicas") {
-			region.Replicas = append(region.Replicas, &storagepb.ReplicaRecord{ //nolint:gosec // a small number
+			region.Replicas = append(region.Replicas, &storagepb.ReplicaRecord{
 				ReplicaId: uint64(j), NodeId: 1 + rapid.Uint64Max(80).Draw(t, "node"),
 				Learner: rapid.Bool().Draw(t, "learner"), InSync: rapid.Bool().Draw(t, "in sync"),
 			})

@@ -26,7 +26,7 @@ type Layout struct {
 // Wanted returns how many replicas each region should have. 0 means as many as it has.
 func (r StoredRoute) Wanted() int {
 	n, _ := state.Field(r.Value, wantedField)
-	return int(n) //nolint:gosec // a small number
+	return int(n)
 }
 
 // Layouts calls f for each region of the route. f must not keep the lists. Layouts reads only the

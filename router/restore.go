@@ -230,7 +230,7 @@ func (r *restoration) routeOfDefinition() (*storagepb.RouteRecord, error) {
 	}
 	route := &storagepb.RouteRecord{TableId: uint64(r.id), Replicas: r.cmd.Replicas}
 	for i, region := range r.cmd.Regions {
-		number := uint32(i) //nolint:gosec // at most MaxRegions
+		number := uint32(i)
 		route.Regions = append(route.Regions, &storagepb.RegionRecord{
 			RegionId: uint64(metasrv.NewRegionID(r.id, number)), PartitionNumber: number, Replicas: region.Replicas,
 		})

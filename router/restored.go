@@ -141,7 +141,7 @@ func putRestored(tx state.Tx, record *storagepb.RestoredTable) {
 	tx.Put(state.IDKey(restoredPrefix, record.TableId), state.Encode(record))
 }
 
-func restoredAt(v state.View) int64 { return int64(state.RestoredAt(v)) } //nolint:gosec // a time
+func restoredAt(v state.View) int64 { return int64(state.RestoredAt(v)) }
 
 func gapsOf(v state.View) (*storagepb.RestoreGaps, error) {
 	gaps := &storagepb.RestoreGaps{}

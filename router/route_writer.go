@@ -120,11 +120,11 @@ func (w *routeWriter) open(field protowire.Number) (start int) {
 
 func (w *routeWriter) close(start int) {
 	n := len(w.b) - start
-	if more := protowire.SizeVarint(uint64(n)) - 1; more > 0 { //nolint:gosec // never negative
+	if more := protowire.SizeVarint(uint64(n)) - 1; more > 0 {
 		w.b = append(w.b, make([]byte, more)...)
 		copy(w.b[start+more:], w.b[start:start+n])
 	}
-	protowire.AppendVarint(w.b[:start-1], uint64(n)) //nolint:gosec // never negative
+	protowire.AppendVarint(w.b[:start-1], uint64(n))
 }
 
 func (w *routeWriter) region(r *storagepb.RegionRecord) {

@@ -48,7 +48,7 @@ func TestAnyCluster(t *testing.T) {
 		}
 		regions, err := p.Place(nodes, req)
 		shuffled := append([]NodeLoad(nil), nodes...)
-		rand.New(rand.NewPCG(rapid.Uint64().Draw(t, "shuffle"), 0)).Shuffle(len(shuffled), func(i, j int) { //nolint:gosec // drawn by rapid
+		rand.New(rand.NewPCG(rapid.Uint64().Draw(t, "shuffle"), 0)).Shuffle(len(shuffled), func(i, j int) {
 			shuffled[i], shuffled[j] = shuffled[j], shuffled[i]
 		})
 		again, errAgain := p.Place(shuffled, req)

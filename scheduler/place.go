@@ -155,7 +155,7 @@ type node struct {
 
 func newTable(p Policy, d domains, chosen []offer, req Request, replicas int) *table {
 	t := &table{policy: p, replicas: replicas, regions: make([][]*node, req.Regions), nodes: make([]*node, len(chosen)), domains: d}
-	first := int(req.Rotation % uint64(len(chosen))) //nolint:gosec // below the number of nodes
+	first := int(req.Rotation % uint64(len(chosen)))
 	candidates, in := make([]node, len(chosen)), make([]int, 0, len(chosen)*len(d.levels))
 	zones := map[string]int{}
 	var sizes []int

@@ -24,7 +24,7 @@ func rankings(nodes []*node, groups int) []ranking {
 }
 
 // take removes and returns the best node.
-func (r *ranking) take() *node { return heap.Pop(r).(*node) } //nolint:forcetypeassert // the heap has only nodes
+func (r *ranking) take() *node { return heap.Pop(r).(*node) }
 
 func (r *ranking) add(n *node) { heap.Push(r, n) }
 
@@ -43,7 +43,7 @@ func (r ranking) Less(i, j int) bool {
 func (r ranking) Swap(i, j int) { r[i], r[j] = r[j], r[i] }
 
 // Push implements heap.Interface.
-func (r *ranking) Push(n any) { *r = append(*r, n.(*node)) } //nolint:forcetypeassert // the heap has only nodes
+func (r *ranking) Push(n any) { *r = append(*r, n.(*node)) }
 
 // Pop implements heap.Interface.
 func (r *ranking) Pop() any {

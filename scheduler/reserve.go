@@ -29,7 +29,7 @@ func (r *Request) room(n *NodeLoad) int {
 	if r.ReservedWCUs > 0 && n.WCUsPerSecond > 0 {
 		room = min(room, n.freeWCUs()/r.ReservedWCUs)
 	}
-	return int(room) //nolint:gosec // at most MaxInt32
+	return int(room)
 }
 
 // freeRCUs and freeWCUs return the capacity that a table can still reserve on the node. It is 0 if
@@ -182,7 +182,7 @@ func (t *table) roomiest(used []int, left int, ample []ranking, scarce []byRoom)
 type byRoom struct{ ranking }
 
 // take removes and returns the node with the most room.
-func (r *byRoom) take() *node { return heap.Pop(r).(*node) } //nolint:forcetypeassert // the heap has only nodes
+func (r *byRoom) take() *node { return heap.Pop(r).(*node) }
 
 // Less implements heap.Interface.
 func (r byRoom) Less(i, j int) bool {

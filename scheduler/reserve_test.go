@@ -72,7 +72,7 @@ func TestReservationsFit(t *testing.T) {
 		room := 0
 		for i := range nodes {
 			free := rapid.IntRange(0, 9).Draw(t, "free")
-			nodes[i].ReservedRCUs = 1000 - 100*uint64(free) //nolint:gosec // never negative
+			nodes[i].ReservedRCUs = 1000 - 100*uint64(free)
 			nodes[i].Zone = rapid.SampledFrom([]string{"a", "b", "c"}).Draw(t, "zone")
 			room += min(free, req.Regions)
 		}
@@ -86,7 +86,7 @@ func TestReservationsFit(t *testing.T) {
 		checkRegions(t, nodes, regions, req)
 		replicas, _ := counts(regions)
 		for _, n := range nodes {
-			if n.ReservedRCUs+100*uint64(replicas[n.ID]) > n.RCUsPerSecond { //nolint:gosec // never negative
+			if n.ReservedRCUs+100*uint64(replicas[n.ID]) > n.RCUsPerSecond {
 				t.Fatalf("%d replicas on node %d, where %d RCU/s were reserved", replicas[n.ID], n.ID, n.ReservedRCUs)
 			}
 		}

@@ -33,7 +33,7 @@ func callEmpty(ctx context.Context, conn *grpc.ClientConn, fullMethod string) *s
 		return nil
 	}
 	e := resp.GetHeader().GetError()
-	return status.New(codes.Code(e.GetCode()), e.GetErrMsg()) //nolint:gosec // not negative
+	return status.New(codes.Code(e.GetCode()), e.GetErrMsg())
 }
 
 // Each registered method refuses a caller without a token, and each role that its row lacks. The

@@ -21,7 +21,7 @@ const maxCheckAnswer = 64 << 10
 // others is alive.
 func CheckAlive(ctx context.Context, dataDir string) error {
 	name := filepath.Join(dataDir, lockName)
-	content, err := os.ReadFile(name) //nolint:gosec // the operator chose the folder
+	content, err := os.ReadFile(name)
 	if errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("no member has started on the data folder %s", dataDir)
 	}
@@ -36,7 +36,7 @@ func CheckAlive(ctx context.Context, dataDir string) error {
 		DisableKeepAlives: true,
 		// The certificate is for the names by which others know the member. The probes of
 		// Kubernetes don't check it, either. Nothing secret is sent.
-		TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, //nolint:gosec // see above
+		TLSClientConfig: &tls.Config{InsecureSkipVerify: true},
 	}
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, lock.http+"/livez", http.NoBody)
 	if err != nil {

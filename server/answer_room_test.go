@@ -45,7 +45,7 @@ func acceptCaller(t *testing.T, l callerListener) *callerConn {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = conn.Close() })
-	return conn.(*callerConn) //nolint:forcetypeassert // callerListener returns nothing else
+	return conn.(*callerConn)
 }
 
 // When late answers take too much memory, no more connections are closed than necessary. The end of

@@ -60,7 +60,7 @@ func (c *Config) openAuditLog() (trail.Log, error) {
 	case auditToLog:
 		return trail.ToLogger(c.Logger), nil
 	}
-	log, err := trail.OpenFile(trail.FileConfig{Path: c.AuditLog, MaxMiB: int(c.AuditLogMaxSize >> 20), MaxFiles: c.AuditLogMaxFiles}) //nolint:gosec // checked
+	log, err := trail.OpenFile(trail.FileConfig{Path: c.AuditLog, MaxMiB: int(c.AuditLogMaxSize >> 20), MaxFiles: c.AuditLogMaxFiles})
 	if err != nil {
 		return nil, wrong("audit-log", "%v", err)
 	}

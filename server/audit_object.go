@@ -214,7 +214,7 @@ func when(set bool, text string) string {
 	return " (" + text + ")"
 }
 
-func millis(ms uint64) string { return (time.Duration(ms) * time.Millisecond).String() } //nolint:gosec // for display
+func millis(ms uint64) string { return (time.Duration(ms) * time.Millisecond).String() }
 
 func plainName(value, prefix string) string {
 	return strings.ToLower(strings.TrimPrefix(value, prefix))

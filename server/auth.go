@@ -29,12 +29,12 @@ func (s authService) CreateToken(ctx context.Context, req *metasrvpb.CreateToken
 		return nil, metasrv.InvalidArgument("replaces", "is a token, not the name of one")
 	}
 	now := wallTime()
-	if req.GetTtlMs() > uint64(math.MaxInt64-now) { //nolint:gosec // positive
+	if req.GetTtlMs() > uint64(math.MaxInt64-now) {
 		return nil, metasrv.InvalidArgument("ttl_ms", "is too long; 0 means that the token doesn't expire")
 	}
 	token := &metasrvpb.Token{Name: req.GetName(), Role: req.GetRole(), NodeId: req.GetNodeId(), CreatedMs: now}
 	if req.GetTtlMs() > 0 {
-		token.ExpiresMs = now + int64(req.GetTtlMs()) //nolint:gosec // checked above
+		token.ExpiresMs = now + int64(req.GetTtlMs())
 	}
 	if err := auth.Validate(req.GetHash(), token); err != nil {
 		return nil, err

@@ -51,7 +51,7 @@ func savedNow(t *testing.T, store backup.Store, m *testMemberServer) (name backu
 func writeBackup(t *testing.T, s snapshot.Snapshot) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "backup.snap")
-	file, err := os.Create(path) //nolint:gosec // a folder of the test
+	file, err := os.Create(path)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -64,7 +64,7 @@ func writeBackup(t *testing.T, s snapshot.Snapshot) string {
 // recordsIn returns the records in a backup.
 func recordsIn(t *testing.T, path string) map[string][]byte {
 	t.Helper()
-	file, err := os.Open(path) //nolint:gosec // a folder of the test
+	file, err := os.Open(path)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -248,7 +248,7 @@ func (c *callers) connOf(call context.Context) *callerConn {
 	if !open {
 		return nil
 	}
-	return conn.(*callerConn) //nolint:forcetypeassert // the map has only *callerConn values
+	return conn.(*callerConn)
 }
 
 // whenGone calls f when the connection of a call has ended. If it has ended already, whenGone calls

@@ -36,7 +36,7 @@ func (s *services) status(ctx context.Context) *metasrvpb.StatusResponse {
 		AppliedIndex:   status.AppliedIndex,
 		FlushedIndex:   status.FlushedIndex,
 		ImageBytes:     status.ImageBytes,
-		UptimeMs:       uint64(time.Since(s.started).Milliseconds()), //nolint:gosec // never negative
+		UptimeMs:       uint64(time.Since(s.started).Milliseconds()),
 		LeaderReady:    s.requireLeader() == nil,
 		ClusterVersion: status.ClusterVersion,
 		Split:          status.Split,
@@ -89,7 +89,7 @@ func (s *services) members() []*metasrvpb.Member {
 	for _, m := range s.node.Members() {
 		member := memberOf(m.Record)
 		member.Voter, member.Leader = m.Voter, m.Leader
-		member.SilentMs = uint64(m.Silent.Milliseconds()) //nolint:gosec // never negative
+		member.SilentMs = uint64(m.Silent.Milliseconds())
 		members = append(members, member)
 	}
 	slices.SortFunc(members, func(a, b *metasrvpb.Member) int { return cmp.Compare(a.GetId(), b.GetId()) })

@@ -29,7 +29,7 @@ func (s clusterService) GetConfig(ctx context.Context, req *metasrvpb.GetConfigR
 	}
 	found := t.failover.Status()
 	resp.Failover = &metasrvpb.FailoverStatus{
-		Paused: s.pausedWhy(view), RegionsWithoutLeader: uint64(found.Sum()), //nolint:gosec // never negative
+		Paused: s.pausedWhy(view), RegionsWithoutLeader: uint64(found.Sum()),
 		FailedNodeIds: each(found.Failed, func(id metasrv.NodeID) uint64 { return uint64(id) }),
 	}
 	return resp, nil

@@ -119,7 +119,7 @@ func (s *services) groupProblems(view state.View) (problems []string) {
 
 // leftOf returns the milliseconds from now until end, or 0 if end has passed.
 func leftOf(end, now time.Time) uint64 {
-	return uint64(max(0, end.Sub(now).Milliseconds())) //nolint:gosec // not negative
+	return uint64(max(0, end.Sub(now).Milliseconds()))
 }
 
 // ElectGroupWriter gives a group another writer. It may return before the new writer writes. The

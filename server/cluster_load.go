@@ -73,8 +73,8 @@ func showSpans(known history.Report, req *metasrvpb.GetLoadRequest, now time.Tim
 	}
 	resolution := min(req.GetResolutionMs(), uint64(longestInterval.Milliseconds()))
 	var shown []*metasrvpb.LoadInterval
-	for _, s := range known.Spans(begin/1000, (end+999)/1000, int64(resolution/1000)) { //nolint:gosec // bounded
-		i := &metasrvpb.LoadInterval{StartMs: s.Start * 1000, Mean: showRate(s.Mean), LengthMs: uint64(s.Length) * 1000} //nolint:gosec // positive
+	for _, s := range known.Spans(begin/1000, (end+999)/1000, int64(resolution/1000)) {
+		i := &metasrvpb.LoadInterval{StartMs: s.Start * 1000, Mean: showRate(s.Mean), LengthMs: uint64(s.Length) * 1000}
 		if s.Peaked {
 			i.Peak = showRate(s.Peak)
 		}
@@ -122,7 +122,7 @@ func (s clusterService) ListLoads(ctx context.Context, req *metasrvpb.ListLoadsR
 func showPast(r history.RegionPast) *metasrvpb.RegionLoads {
 	shown := &metasrvpb.RegionLoads{
 		RegionId: uint64(r.Region), StartMs: r.Start * 1000,
-		StepMs: uint64(r.Step) * 1000, LengthMs: uint64(r.Length) * 1000, //nolint:gosec // positive
+		StepMs: uint64(r.Step) * 1000, LengthMs: uint64(r.Length) * 1000,
 	}
 	for _, l := range r.Means {
 		shown.RcusPerSecond = append(shown.RcusPerSecond, l.Read)
@@ -142,7 +142,7 @@ func showLoad(resp *metasrvpb.GetLoadResponse, r history.Report) {
 	}
 	for _, f := range r.Forecasts {
 		forecast := &metasrvpb.LoadForecast{
-			AheadMs: uint64(f.Ahead.Milliseconds()), //nolint:gosec // positive
+			AheadMs: uint64(f.Ahead.Milliseconds()),
 			Load:    showRate(f.Load), DailyPattern: f.Pattern,
 		}
 		if f.Tested {

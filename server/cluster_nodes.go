@@ -105,7 +105,7 @@ func showNodeIn(p observed.Counts, status heartbeat.NodeStatus) *metasrvpb.Node 
 		Info:               status.Record.GetInfo(),
 		Incarnation:        status.Record.GetIncarnation(),
 		State:              status.State,
-		LastHeartbeatAgeMs: uint64(status.Age.Milliseconds()), //nolint:gosec // never negative
+		LastHeartbeatAgeMs: uint64(status.Age.Milliseconds()),
 		Stat:               status.Stat,
 		Legacy:             status.Record.GetLegacy(),
 		Drain:              status.Record.GetDrain(),
@@ -114,14 +114,14 @@ func showNodeIn(p observed.Counts, status heartbeat.NodeStatus) *metasrvpb.Node 
 		RegisteredAtMs:     status.Record.GetRegisteredAtMs(),
 		IsLeader:           status.Group.Leads,
 		ReplicaStats:       status.Group.Followers,
-		ReportedReplicas:   uint32(status.Replicas), //nolint:gosec // never negative
+		ReportedReplicas:   uint32(status.Replicas),
 		RcusPerSecond:      status.Rates.RCUs,
 		WcusPerSecond:      status.Rates.WCUs,
 		CcusPerSecond:      status.Rates.CCUs,
 	}
 	node.EarlierStorageUuids = heartbeat.EarlierStorages(status.Record)
 	n := p[uint64(status.ID)]
-	node.Replicas, node.RegionLeaders = uint32(n.Replicas), uint32(n.Leaders) //nolint:gosec // never negative
+	node.Replicas, node.RegionLeaders = uint32(n.Replicas), uint32(n.Leaders)
 	node.ReservedRcusPerSecond, node.ReservedWcusPerSecond = n.Reserved.RCUs, n.Reserved.WCUs
 	return node
 }
@@ -165,7 +165,7 @@ func (s clusterService) Stats(ctx context.Context, req *metasrvpb.StatsRequest) 
 	resp.UnservedRegions, resp.LostRegions, resp.ShortRegions = unserved.Regions, unserved.Lost, unserved.Short
 	resp.LostRemedy, resp.UnservedRemedy, resp.ShortRemedy = unserved.ForLost.Best(), unserved.ForWaiting.Best(), unserved.ForShort.Best()
 	if unserved.Fewest >= 0 {
-		resp.DatanodeFailures = proto.Uint32(uint32(max(0, unserved.Fewest-1))) //nolint:gosec // a small number
+		resp.DatanodeFailures = proto.Uint32(uint32(max(0, unserved.Fewest-1)))
 	}
 	for _, status := range statuses {
 		switch status.State {

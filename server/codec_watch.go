@@ -36,9 +36,9 @@ func encodeWatch(m *metasrvpb.WatchResponse) (mem.BufferSlice, bool) {
 	w := pieces{last: head}
 	for _, e := range m.GetEvents() {
 		kv, prev := fieldsOf(e.GetKv()), fieldsOf(e.GetPrevKv())
-		kind := protowire.AppendVarint(protowire.AppendTag(nil, typeField, protowire.VarintType), uint64(e.GetType())) //nolint:gosec // not negative
+		kind := protowire.AppendVarint(protowire.AppendTag(nil, typeField, protowire.VarintType), uint64(e.GetType()))
 		size := len(kind) + pairLength(kvField, e.GetKv(), kv) + pairLength(prevField, e.GetPrevKv(), prev)
-		w.last = protowire.AppendVarint(protowire.AppendTag(w.last, eventsField, protowire.BytesType), uint64(size)) //nolint:gosec // not negative
+		w.last = protowire.AppendVarint(protowire.AppendTag(w.last, eventsField, protowire.BytesType), uint64(size))
 		w.last = append(w.last, kind...)
 		w.addPair(kvField, e.GetKv(), kv)
 		w.addPair(prevField, e.GetPrevKv(), prev)
@@ -92,7 +92,7 @@ func (w *pieces) addPair(field protowire.Number, p *metasrvpb.KeyValue, fields [
 		return
 	}
 	value := p.GetValue()
-	w.last = protowire.AppendVarint(protowire.AppendTag(w.last, field, protowire.BytesType), uint64(len(fields)+len(value))) //nolint:gosec // not negative
+	w.last = protowire.AppendVarint(protowire.AppendTag(w.last, field, protowire.BytesType), uint64(len(fields)+len(value)))
 	w.last = append(w.last, fields...)
 	if len(value) <= copied {
 		w.last = append(w.last, value...)

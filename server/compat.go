@@ -95,7 +95,7 @@ func earlyCode(s *status.Status) int32 {
 	if s.Code() <= codes.Unknown { // the early protocol uses these numbers for other errors
 		return int32(codes.Internal)
 	}
-	return int32(s.Code()) //nolint:gosec // codes are below 17
+	return int32(s.Code())
 }
 
 // earlyServices lists the RPCs of the early public protocol that metasrv serves.

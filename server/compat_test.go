@@ -74,7 +74,7 @@ func TestEarlyTableIsPublicAtOnce(t *testing.T) {
 		t.Errorf("table info came back as %q", route.GetTable().GetTableSchema())
 	}
 	m.early(t, "Router/Create", &metasrvpb.CreateRequest{Header: h, TableName: tableName("t")}, &again)
-	if e := again.GetHeader().GetError(); codes.Code(e.GetCode()) != codes.AlreadyExists { //nolint:gosec // a code
+	if e := again.GetHeader().GetError(); codes.Code(e.GetCode()) != codes.AlreadyExists {
 		t.Errorf("second Create: %v", e)
 	}
 }

@@ -250,7 +250,7 @@ func (c *Config) platform() (*capacity.Platform, error) {
 
 // readAuthorization returns the header Authorization for the platform.
 func readAuthorization(file string) (string, error) {
-	text, err := os.ReadFile(file) //nolint:gosec // the operator names the file
+	text, err := os.ReadFile(file)
 	if err != nil {
 		return "", wrong("platform-authorization-file", "%v", err)
 	}

@@ -53,7 +53,7 @@ func openDataDir(path, memberID string) (*dataDir, error) {
 			return nil, wrong("data-dir", "create the folder: %v", err)
 		}
 		name := filepath.Join(path, lockName)
-		d.lock, err = os.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o600) //nolint:gosec // the operator chose the folder
+		d.lock, err = os.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o600)
 		if err != nil {
 			return nil, wrong("data-dir", "%s can't be written: %v", path, err)
 		}
@@ -84,7 +84,7 @@ func (d *dataDir) locked() bool {
 }
 
 func takeLock(lock *os.File, path, memberID string) error {
-	flockErr := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB) //nolint:gosec // a descriptor fits
+	flockErr := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
 	content, err := io.ReadAll(lock)
 	if err != nil {
 		return wrong("data-dir", "read %s: %v", lock.Name(), err)

@@ -91,7 +91,7 @@ func (s maintenanceService) Debug(req *metasrvpb.DebugRequest, stream grpc.Serve
 	if ms := req.GetProfileMs(); ms > uint64(maxProfile.Milliseconds()) {
 		return metasrv.InvalidArgument("profile_ms", "is %d; a profile takes at most %s", ms, maxProfile)
 	}
-	long := time.Duration(req.GetProfileMs()) * time.Millisecond //nolint:gosec // at most maxProfile
+	long := time.Duration(req.GetProfileMs()) * time.Millisecond
 	leave, err := s.enterSurvey(stream.Context(), streamsAtOnce)
 	if err != nil {
 		return err

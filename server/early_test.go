@@ -153,7 +153,7 @@ func TestLargeEarlyRouteKeepsItsTurn(t *testing.T) {
 		}
 		for _, table := range resp.GetTableRoutes() {
 			for number, r := range table.GetRegionRoutes() {
-				if r.GetRegion().GetId() != uint64(number) || len(r.GetFollowerPeerIndexes()) > 0 || r.GetLeaderPeerIndex() >= uint64(len(resp.GetPeers())) { //nolint:gosec // small
+				if r.GetRegion().GetId() != uint64(number) || len(r.GetFollowerPeerIndexes()) > 0 || r.GetLeaderPeerIndex() >= uint64(len(resp.GetPeers())) {
 					t.Fatalf("region %d of a table is %v", number, r)
 				}
 			}

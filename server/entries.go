@@ -61,7 +61,7 @@ func newAnswers() *answers { return answersWithin(debug.SetMemoryLimit(-1)) }
 func answersWithin(limit int64) *answers {
 	return &answers{
 		most: int(max(within(limit, mostAnswer), leastLimit)), page: 2 << 20,
-		short: heap.Short, large: largeAnswer, turn: make(chan struct{}, 1), mostWaiting: int32(within(limit, waitingBytes) / largeAnswer), //nolint:gosec // at most 32
+		short: heap.Short, large: largeAnswer, turn: make(chan struct{}, 1), mostWaiting: int32(within(limit, waitingBytes) / largeAnswer),
 		memory: semaphore.NewWeighted(within(limit, answerRoom)), late: late{most: int(within(limit, lateBytes))}, taking: takingTime,
 	}
 }

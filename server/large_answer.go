@@ -87,7 +87,7 @@ func (a *answers) drop(resp proto.Message) {
 		return
 	}
 	if done, tracked := a.made.Load(weak.Make(&encoded[0])); tracked {
-		done.(func())() //nolint:forcetypeassert // the map has only functions
+		done.(func())()
 	}
 }
 

@@ -261,7 +261,7 @@ func TestRefusedHeartbeatsKeepNoConnection(t *testing.T) {
 		c, kept := m.limiter.callers, false
 		c.mu.Lock()
 		for _, conn := range c.open.Range {
-			kept = kept || conn.(*callerConn).beats //nolint:forcetypeassert // the map has only *callerConn values
+			kept = kept || conn.(*callerConn).beats
 		}
 		c.mu.Unlock()
 		if kept != test.want {

@@ -92,7 +92,7 @@ func (s *Server) readLoads(ctx context.Context, origin history.Origin) error {
 	if !info.Mode().IsRegular() {
 		return errors.New("it is not a file")
 	}
-	file, err := os.Open(path) //nolint:gosec // a file of the data folder
+	file, err := os.Open(path)
 	if err != nil {
 		return err
 	}
@@ -111,7 +111,7 @@ func (s *Server) saveLoads(ctx context.Context, origin history.Origin, pause tim
 		return nil
 	}
 	part := filepath.Join(s.cfg.DataDir, loadsPart)
-	file, err := os.OpenFile(part, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600) //nolint:gosec // a file of the data folder
+	file, err := os.OpenFile(part, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err
 	}
@@ -128,7 +128,7 @@ func (s *Server) saveLoads(ctx context.Context, origin history.Origin, pause tim
 
 // gentleWriter writes a file, and leaves time and space on the disk for the raft log.
 type gentleWriter struct {
-	ctx     context.Context //nolint:containedctx // the life of one save
+	ctx     context.Context
 	file    *os.File
 	pause   time.Duration
 	reserve uint64

@@ -57,7 +57,7 @@ func (s lockService) Lock(ctx context.Context, req *metasrvpb.LockRequest) (*met
 					defer s.stop.leave()
 				}
 			}
-			wait.renew = time.Duration(command.GetTtlMs()) * time.Millisecond / 3 //nolint:gosec // at most lock.MaxTTL
+			wait.renew = time.Duration(command.GetTtlMs()) * time.Millisecond / 3
 			defer wait.end(ctx)
 		}
 		if claim, err = wait.untilHeld(ctx); err != nil {

@@ -26,7 +26,7 @@ func (s maintenanceService) Snapshot(req *metasrvpb.SnapshotRequest, stream grpc
 	snap := s.node.Snapshot()
 	first := &metasrvpb.SnapshotResponse{
 		Header:     &metasrvpb.ResponseHeader{Revision: snap.Meta.GetRevision()},
-		TotalBytes: uint64(snap.Size()), //nolint:gosec // never negative
+		TotalBytes: uint64(snap.Size()),
 	}
 	if err := stream.Send(first); err != nil {
 		return err

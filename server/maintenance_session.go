@@ -38,8 +38,8 @@ func (s maintenanceService) Sessions(ctx context.Context, req *metasrvpb.Session
 	now := leadership.Now()
 	resp := &metasrvpb.SessionsResponse{
 		Header:          revision(view),
-		TtlMs:           uint64(machine.SessionTTL(view, now).Milliseconds()),      //nolint:gosec // never negative
-		ConfiguredTtlMs: uint64(machine.ConfiguredSessionTTL(view).Milliseconds()), //nolint:gosec // never negative
+		TtlMs:           uint64(machine.SessionTTL(view, now).Milliseconds()),
+		ConfiguredTtlMs: uint64(machine.ConfiguredSessionTTL(view).Milliseconds()),
 		Open:            machine.CountSessions(view),
 	}
 	if req.GetLimit() == 0 {
@@ -73,7 +73,7 @@ func (s maintenanceService) ConfigureSessions(
 ) (*metasrvpb.ConfigureSessionsResponse, error) {
 	if ttl := req.GetTtlMs(); ttl < uint64(minSessionTTL.Milliseconds()) || ttl > uint64(maxSessionTTL.Milliseconds()) {
 		return nil, metasrv.InvalidArgument("ttl_ms", "sessions can be forgotten from %s to %s after their last use, not %s",
-			minSessionTTL, maxSessionTTL, time.Duration(ttl)*time.Millisecond) //nolint:gosec // a wrong number only affects the message
+			minSessionTTL, maxSessionTTL, time.Duration(ttl)*time.Millisecond)
 	}
 	h, err := s.execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SESSIONS,
 		&storagepb.ConfigureSessions{TtlMs: req.GetTtlMs()}, &storagepb.SessionConfig{})

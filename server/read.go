@@ -28,7 +28,7 @@ type reading struct {
 func (s reading) header() *metasrvpb.ResponseHeader {
 	h := revision(s.View)
 	if s.ageKnown {
-		h.AgeMs = proto.Uint64(uint64((s.age + time.Millisecond - 1).Milliseconds())) //nolint:gosec // never negative
+		h.AgeMs = proto.Uint64(uint64((s.age + time.Millisecond - 1).Milliseconds()))
 	}
 	return h
 }

@@ -39,7 +39,7 @@ type memoryRoom struct {
 
 // set changes the limit. 0 means no limit. Requests that have their memory keep it.
 func (m *requestMemory) set(bytes uint64) {
-	next := &memoryRoom{bytes: int64(bytes)} //nolint:gosec // Limits.validate bounds it
+	next := &memoryRoom{bytes: int64(bytes)}
 	if now := m.room.Load(); now != nil && now.bytes == next.bytes {
 		return
 	}

@@ -58,7 +58,7 @@ func TestRequestsOfEmptyEntriesAreRefused(t *testing.T) {
 // Requests that grow when they are decoded must wait for that memory. Others must not.
 func TestHeavyRequestsWaitForMemory(t *testing.T) {
 	m := startLeader(t, func(c *Config) { c.Limits = DefaultLimits() })
-	all, err := m.limiter.decoded.take(t.Context(), int(DefaultLimits().RequestMemory)) //nolint:gosec // 32 MiB
+	all, err := m.limiter.decoded.take(t.Context(), int(DefaultLimits().RequestMemory))
 	if err != nil {
 		t.Fatal(err)
 	}

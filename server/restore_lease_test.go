@@ -18,7 +18,7 @@ func TestRestoredClusterWaitsForLeasesThatItDoesNotKnow(t *testing.T) {
 	t.Parallel()
 	before := startReal(t, testConfig(t))
 	backup := filepath.Join(t.TempDir(), "backup.snap")
-	file, err := os.Create(backup) //nolint:gosec // a folder of the test
+	file, err := os.Create(backup)
 	if err != nil {
 		t.Fatal(err)
 	}

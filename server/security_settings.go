@@ -27,7 +27,7 @@ func (s *Server) securitySettings() *metasrvpb.SecuritySettings {
 		set.ClientCas = digestOfCAs(s.security.certs)
 	}
 	if c.TLS.CRL != "" {
-		set.RevokedCertificates = new(uint64(s.security.certs.Revoked())) //nolint:gosec // a length
+		set.RevokedCertificates = new(uint64(s.security.certs.Revoked()))
 	}
 	if peers, encrypts := c.Network.(*peernet.TLS); encrypts && set.PeerCertificates {
 		set.PeerIdentity, set.PeerCas = peers.IdentifiesMembers(), digestOfCAs(peers.Certs)

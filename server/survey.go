@@ -46,7 +46,7 @@ func (s *surveys) enter(ctx context.Context, method string, most int) (leave fun
 	if !ok {
 		known, _ = s.queues.LoadOrStore(method, &surveyQueue{running: make(chan struct{}, most)})
 	}
-	q := known.(*surveyQueue) //nolint:forcetypeassert // the map has only queues
+	q := known.(*surveyQueue)
 	defer q.waiting.Add(-1)
 	if q.waiting.Add(1) > waitingSurveys {
 		return nil, metasrv.ErrOverloaded.With("%d other calls of this method wait already: try again later", waitingSurveys)

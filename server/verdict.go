@@ -66,7 +66,7 @@ func (j *judge) get() (*judgement, error) {
 	if err != nil {
 		return nil, err
 	}
-	return found.(*judgement), nil //nolint:forcetypeassert // judge returns it
+	return found.(*judgement), nil
 }
 
 // judge works out a new verdict.

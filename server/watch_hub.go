@@ -174,7 +174,7 @@ func (h *hub) dispatchOne(r *state.Revision) {
 			w.collected = append(w.collected, r.Changes[i])
 		})
 	}
-	h.changed.Add(uint64(size)) //nolint:gosec // sizes are positive
+	h.changed.Add(uint64(size))
 	for _, w := range concerned {
 		w.push(state.Revision{Number: r.Number, Changes: w.collected})
 		w.collected = nil

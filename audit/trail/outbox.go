@@ -66,7 +66,7 @@ func (o *outbox) add(c *metasrvpb.AuditedCall) uint64 {
 func (o *outbox) remove(n int) {
 	clear(o.waiting[:n])
 	o.waiting = o.waiting[n:]
-	o.first += uint64(n) //nolint:gosec // not negative
+	o.first += uint64(n)
 }
 
 // run delivers calls until ctx ends.
@@ -82,7 +82,7 @@ func (o *outbox) run(ctx context.Context) {
 			continue
 		}
 		delivered, err := o.deliver(ctx, first, calls)
-		o.finish(first+uint64(delivered), err) //nolint:gosec // not negative
+		o.finish(first+uint64(delivered), err)
 		if err == nil {
 			pause = firstPause
 			continue
@@ -108,7 +108,7 @@ func (o *outbox) finish(next uint64, err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if next > o.first {
-		o.remove(int(next - o.first)) //nolint:gosec // at most mostTogether
+		o.remove(int(next - o.first))
 	}
 	switch {
 	case err != nil:

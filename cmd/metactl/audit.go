@@ -87,7 +87,7 @@ func cutDays(s string) (int, bool) {
 		return 0, false
 	}
 	days, err := strconv.ParseUint(s[:len(s)-1], 10, 16)
-	return int(days), err == nil //nolint:gosec // 16 bits
+	return int(days), err == nil
 }
 
 func (a *app) listCalls(ctx context.Context, c *client.Client, req *metasrvpb.ListCallsRequest) error {
@@ -106,7 +106,7 @@ func (a *app) listCalls(ctx context.Context, c *client.Client, req *metasrvpb.Li
 			if err != nil || left == 0 {
 				return page, err
 			}
-			if left -= uint32(len(page.Calls)); left == 0 { //nolint:gosec // at most the limit
+			if left -= uint32(len(page.Calls)); left == 0 {
 				more, page.NextPageToken = page.NextPageToken != "", ""
 			}
 			return page, nil

@@ -87,7 +87,7 @@ func (a *app) listBackups(ctx context.Context, location string) error {
 	}
 	g := newGrid(a.out, "TIME", "CLUSTER", "REVISION", "SIZE", "FILE")
 	for _, s := range saved {
-		g.row(date(s.Time.UnixMilli()), number(s.ClusterID), number(s.Revision), size(uint64(s.Bytes)), s.File) //nolint:gosec // never negative
+		g.row(date(s.Time.UnixMilli()), number(s.ClusterID), number(s.Revision), size(uint64(s.Bytes)), s.File)
 	}
 	g.end()
 	return nil

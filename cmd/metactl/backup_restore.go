@@ -75,7 +75,7 @@ func (a *app) restoreBackup(ctx context.Context, source string, flags []string) 
 		folder := cmp.Or(strings.TrimSuffix(source, filepath.Base(source)), ".")
 		return fmt.Errorf("%w\nOther backups: metactl backup list %s", err, folder)
 	}
-	cmd := exec.CommandContext(ctx, program, append([]string{"restore", source}, flags...)...) //nolint:gosec // the operator's own program
+	cmd := exec.CommandContext(ctx, program, append([]string{"restore", source}, flags...)...)
 	var out, failure bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &failure
 	if err := cmd.Run(); err != nil {

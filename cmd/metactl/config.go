@@ -60,7 +60,7 @@ func timeSpan(value string) (time.Duration, error) {
 	return d, nil
 }
 
-func inMilliseconds(d time.Duration) uint64 { return uint64(d.Milliseconds()) } //nolint:gosec // checked
+func inMilliseconds(d time.Duration) uint64 { return uint64(d.Milliseconds()) }
 
 func (a *app) configCommand() *cobra.Command {
 	get := &cobra.Command{
@@ -106,7 +106,7 @@ func (a *app) showConfig(ctx context.Context, c *client.Client) error {
 	if err != nil {
 		return err
 	}
-	span := func(ms uint64) time.Duration { return time.Duration(ms) * time.Millisecond } //nolint:gosec // metasrv limits it
+	span := func(ms uint64) time.Duration { return time.Duration(ms) * time.Millisecond }
 	return a.show(resp, func(w *printer) {
 		set := resp.GetConfig()
 		w.printf("max-failed-percent  %d\n", set.GetMaxFailedPercent())

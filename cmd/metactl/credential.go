@@ -68,7 +68,7 @@ func (c *credential) readOnce() error {
 		return nil
 	}
 	if info, err := os.Stat(c.file); err != nil || info.Mode().IsRegular() || info.IsDir() {
-		return nil //nolint:nilerr // the client library names the fault of the file
+		return nil // the client library names the fault of the file
 	}
 	text, err := os.ReadFile(c.file)
 	if err != nil {

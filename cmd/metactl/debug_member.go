@@ -34,9 +34,9 @@ func (a *app) collectMember(ctx context.Context, b *bundle, folder string, from 
 		b.add(folder+"/member", string(source), nil, string(reason))
 		return textf("%s: %s", source, reason)
 	case failed > 0:
-		return textf("%s: %s, %d of them missing", source, plural(uint64(files), "file"), failed) //nolint:gosec // never negative
+		return textf("%s: %s, %d of them missing", source, plural(uint64(files), "file"), failed)
 	}
-	return textf("%s: %s", source, plural(uint64(files), "file")) //nolint:gosec // never negative
+	return textf("%s: %s", source, plural(uint64(files), "file"))
 }
 
 // receiveFiles calls add for each file that a member sends. It gives up if nothing arrives for
@@ -49,7 +49,7 @@ func (a *app) receiveFiles(ctx context.Context, endpoint string, long time.Durat
 	defer conn.Close()
 	ctx, moved, cancel := stallContext(ctx, a.timeout+long)
 	defer cancel()
-	stream, err := metasrvpb.NewMaintenanceClient(conn).Debug(ctx, &metasrvpb.DebugRequest{ProfileMs: uint64(long.Milliseconds())}) //nolint:gosec // never negative
+	stream, err := metasrvpb.NewMaintenanceClient(conn).Debug(ctx, &metasrvpb.DebugRequest{ProfileMs: uint64(long.Milliseconds())})
 	if err != nil {
 		return err
 	}

@@ -21,7 +21,7 @@ func (f fakeAudit) ListCalls(_ context.Context, r *metasrvpb.ListCallsRequest) (
 		return nil, err
 	}
 	call := func(id uint64, who string, role metasrvpb.Role, method, object, outcome string) *metasrvpb.AuditedCall {
-		ms := fakeCreated + int64(id)*1000 //nolint:gosec // small
+		ms := fakeCreated + int64(id)*1000
 		return &metasrvpb.AuditedCall{
 			Id: id, TimeMs: ms, FirstMs: ms, Who: who, Role: role, Proof: metasrvpb.Proof_PROOF_TOKEN, Address: "10.0.0.7",
 			Method: method, Object: object, Outcome: outcome, Member: "m1", Count: 1,

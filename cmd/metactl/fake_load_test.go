@@ -53,14 +53,14 @@ func (m *fakeMember) GetLoad(_ context.Context, r *metasrvpb.GetLoadRequest) (*m
 	if r.FromMs != nil {
 		resp.Minutes, resp.Hours, resp.Samples = nil, nil, nil
 		for _, i := range past(time.Hour, 3) {
-			i.LengthMs, i.Peak = uint64(time.Hour.Milliseconds()), at(now) //nolint:gosec // positive
+			i.LengthMs, i.Peak = uint64(time.Hour.Milliseconds()), at(now)
 			resp.Intervals = append(resp.Intervals, i)
 		}
 	}
 	resp.Present = at(now)
 	for i := range 24 {
 		ahead := time.Duration(i+1) * time.Hour
-		f := &metasrvpb.LoadForecast{AheadMs: uint64(ahead.Milliseconds()), Load: at(now + ahead), DailyPattern: pattern} //nolint:gosec // a day
+		f := &metasrvpb.LoadForecast{AheadMs: uint64(ahead.Milliseconds()), Load: at(now + ahead), DailyPattern: pattern}
 		if ahead < 12*time.Hour || pattern {
 			f.Error = proto.Float64(0.12)
 		}

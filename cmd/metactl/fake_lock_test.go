@@ -22,7 +22,7 @@ func (f fakeLocks) ListLocks(_ context.Context, r *metasrvpb.ListLocksRequest) (
 	next, _ := strconv.Atoi(r.PageToken)
 	for ; next < 5 && len(resp.Names) < min(2, int(r.Limit)); next++ {
 		resp.Names = append(resp.Names, &metasrvpb.NamedClaims{Name: fmt.Appendf(nil, "job-%d", next), Claims: []*metasrvpb.HolderClaim{
-			{Holder: 7, HolderName: "worker", FencingToken: uint64(100 + next), TtlMs: 10_000, AgeMs: 61_000}, //nolint:gosec // small
+			{Holder: 7, HolderName: "worker", FencingToken: uint64(100 + next), TtlMs: 10_000, AgeMs: 61_000},
 		}})
 	}
 	if next < 5 {

@@ -14,7 +14,7 @@ import (
 
 // Hash answers like a member. Each member has executed one entry less than the member before it.
 func (f fakeMaintenance) Hash(context.Context, *metasrvpb.HashRequest) (*metasrvpb.HashResponse, error) {
-	index := uint64(1200 - f.index) //nolint:gosec // small
+	index := uint64(1200 - f.index)
 	resp := &metasrvpb.HashResponse{
 		Present: &metasrvpb.StateHash{Index: index, Hash: index}, Build: "v0.1.0/1", ComparedIndex: 1024,
 		Earlier: []*metasrvpb.StateHash{{Index: 768, Hash: 0x768}, {Index: 1024, Hash: 0x1024}},

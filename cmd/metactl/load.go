@@ -50,7 +50,7 @@ func (f *pastFlags) set(req *metasrvpb.GetLoadRequest, now time.Time) error {
 		req.FromMs = proto.Int64(now.Add(-f.last).UnixMilli())
 	}
 	if f.resolution > 0 {
-		req.ResolutionMs = proto.Uint64(uint64(f.resolution.Milliseconds())) //nolint:gosec // not negative
+		req.ResolutionMs = proto.Uint64(uint64(f.resolution.Milliseconds()))
 	}
 	return nil
 }
@@ -141,7 +141,7 @@ func pastOf(resp *metasrvpb.GetLoadResponse) []*metasrvpb.LoadInterval {
 	}{{resp.Samples, sampleLength}, {resp.Hours, time.Hour}, {resp.Minutes, time.Minute}} {
 		for _, i := range list.intervals {
 			i = proto.CloneOf(i)
-			i.LengthMs = uint64(list.length.Milliseconds()) //nolint:gosec // positive
+			i.LengthMs = uint64(list.length.Milliseconds())
 			all = append(all, i)
 		}
 	}
@@ -184,7 +184,7 @@ type chart struct {
 func charts(past []*metasrvpb.LoadInterval, chosen bool) []chart {
 	if chosen && len(past) > 0 {
 		last := past[len(past)-1]
-		length := millis(uint64(last.StartMs-past[0].StartMs) + last.LengthMs) //nolint:gosec // sorted
+		length := millis(uint64(last.StartMs-past[0].StartMs) + last.LengthMs)
 		step := length / 60
 		for _, i := range past {
 			step = max(step, millis(i.LengthMs))
@@ -208,7 +208,7 @@ func charts(past []*metasrvpb.LoadInterval, chosen bool) []chart {
 func loadCharts(w *printer, resp *metasrvpb.GetLoadResponse, past []chart) {
 	var ahead []*metasrvpb.LoadInterval
 	for _, f := range resp.Forecasts {
-		ahead = append(ahead, &metasrvpb.LoadInterval{StartMs: int64(f.AheadMs), Mean: f.Load}) //nolint:gosec // a day
+		ahead = append(ahead, &metasrvpb.LoadInterval{StartMs: int64(f.AheadMs), Mean: f.Load})
 	}
 	g := newGrid(w, "LOAD", "CHART", "LOWEST", "MEAN", "HIGHEST", "PEAK")
 	for _, c := range append(past, chart{"next 24 hours", ahead, time.Hour, 24}) {

@@ -66,7 +66,7 @@ func (a *app) listClaims(ctx context.Context, c *client.Client, request *metasrv
 			if err != nil {
 				return nil, err
 			}
-			if request.Limit -= uint32(len(page.Names)); request.Limit == 0 { //nolint:gosec // at most the limit
+			if request.Limit -= uint32(len(page.Names)); request.Limit == 0 {
 				page.NextPageToken = ""
 			}
 			return page, nil

@@ -43,6 +43,6 @@ func main() {
 
 // terminalSize returns the size of the output terminal, or false if the output is no terminal.
 func terminalSize() (width, height int, terminal bool) {
-	width, height, err := term.GetSize(int(os.Stdout.Fd())) //nolint:gosec // a file descriptor
+	width, height, err := term.GetSize(int(os.Stdout.Fd()))
 	return width, height, err == nil && width > 0 && height > 0
 }

@@ -83,7 +83,7 @@ func (a *app) recordScenario(ctx context.Context, c *client.Client, w io.Writer)
 			if err != nil {
 				return err
 			}
-			past.Start, past.Step, past.Length = known.GetStartMs()/1000, int64(known.GetStepMs()/1000), int64(known.GetLengthMs()/1000) //nolint:gosec // a week
+			past.Start, past.Step, past.Length = known.GetStartMs()/1000, int64(known.GetStepMs()/1000), int64(known.GetLengthMs()/1000)
 			past.Read, past.Write = known.GetRcusPerSecond(), nodes.Weigh(known.GetWcusPerSecond())
 			recorder.Add(past)
 			rules.Add(past.Table, r.TableName)
@@ -123,7 +123,7 @@ func (a *app) recordRules(ctx context.Context, c *client.Client) (*simulate.Reco
 // pastOfRegion returns a region without its load. positions has the positions of the nodes.
 func pastOfRegion(r *metasrvpb.RegionInfo, positions map[uint64]int) simulate.RegionPast {
 	var past simulate.RegionPast
-	past.Table = int(metasrv.RegionID(r.RegionId).Table()) //nolint:gosec // any number will do
+	past.Table = int(metasrv.RegionID(r.RegionId).Table())
 	for _, replica := range r.Replicas {
 		node, known := positions[replica.GetPeer().GetId()]
 		if !known {

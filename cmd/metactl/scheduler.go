@@ -179,7 +179,7 @@ func (a *app) schedulerSetCommand() *cobra.Command {
 	var b strings.Builder
 	b.WriteString("Chooses what a policy may do. Running changes go on.\n\n")
 	for n, name := range schedulerPolicies() {
-		b.WriteString(string(textf("%-9s %s\n", name+":", policyAims[metasrvpb.SchedulerPolicy(n+1)]))) //nolint:gosec // a few policies
+		b.WriteString(string(textf("%-9s %s\n", name+":", policyAims[metasrvpb.SchedulerPolicy(n+1)])))
 	}
 	b.WriteString("\noff:     it decides nothing\nadvise:  its decisions wait for a person: metactl decision approve ID\n" +
 		"auto:    its decisions are executed at once\ndefault: auto for balance, relief and rules, advise for split and capacity")

@@ -70,7 +70,7 @@ func parseWindow(s string) (*metasrvpb.TimeWindow, error) {
 			return nil, wrong
 		}
 		for ; ; day = (day + 1) % len(weekdays) {
-			if n := uint32(day); !slices.Contains(window.Weekdays, n) { //nolint:gosec // 0 to 6
+			if n := uint32(day); !slices.Contains(window.Weekdays, n) {
 				window.Weekdays = append(window.Weekdays, n)
 			}
 			if day == until {
@@ -90,7 +90,7 @@ func parseMinute(s string) (uint32, error) {
 		return 0, nil
 	}
 	t, err := time.Parse("15:04", s)
-	return uint32(t.Hour()*60 + t.Minute()), err //nolint:gosec // below a day
+	return uint32(t.Hour()*60 + t.Minute()), err
 }
 
 // windowText returns a time window in the form of parseWindow, with the time zone.

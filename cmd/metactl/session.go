@@ -48,7 +48,7 @@ func (a *app) listSessions(ctx context.Context, c *client.Client, limit uint32) 
 			if err != nil {
 				return nil, err
 			}
-			if limit -= uint32(len(page.Sessions)); limit == 0 { //nolint:gosec // at most the limit
+			if limit -= uint32(len(page.Sessions)); limit == 0 {
 				page.NextPageToken = ""
 			}
 			return page, nil

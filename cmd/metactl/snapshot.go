@@ -123,7 +123,7 @@ func (a *app) streamSnapshot(ctx context.Context) error {
 	if err := cmp.Or(<-received, err); err != nil {
 		return err
 	}
-	a.err.printf("saved revision %d of cluster %d: %s, %s, verified\n", info.Revision, info.ClusterID, plural(info.Keys, "key"), size(uint64(info.Bytes))) //nolint:gosec // never negative
+	a.err.printf("saved revision %d of cluster %d: %s, %s, verified\n", info.Revision, info.ClusterID, plural(info.Keys, "key"), size(uint64(info.Bytes)))
 	return nil
 }
 
@@ -134,7 +134,7 @@ func replaceable(path string) error {
 	info, err := os.Stat(path)
 	switch {
 	case err != nil:
-		return nil //nolint:nilerr // creating the file reports whether the folder is missing or unreadable
+		return nil // creating the file reports whether the folder is missing or unreadable
 	case info.IsDir():
 		return usagef("%s is a folder; name a file in it", path)
 	case !info.Mode().IsRegular():
@@ -148,9 +148,9 @@ func replaceable(path string) error {
 func (a *app) confirmReplacement(path string) error {
 	info, err := os.Stat(path)
 	if err != nil || !a.interactive {
-		return nil //nolint:nilerr // there is no file
+		return nil // there is no file
 	}
-	a.err.printf("%s exists: %s, of %s.\nType yes to replace it: ", path, size(uint64(info.Size())), date(info.ModTime().UnixMilli())) //nolint:gosec // never negative
+	a.err.printf("%s exists: %s, of %s.\nType yes to replace it: ", path, size(uint64(info.Size())), date(info.ModTime().UnixMilli()))
 	return a.confirm("yes", path+" was not replaced")
 }
 

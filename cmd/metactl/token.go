@@ -55,7 +55,7 @@ ROLE is one of these:
 			case ttl < 0 || ttl > 0 && ttl < time.Millisecond:
 				return usagef("--ttl is %s; it must be above zero, or 0 for a token that doesn't expire", ttl)
 			}
-			req := &metasrvpb.CreateTokenRequest{Name: name, Role: r, NodeId: node, Replaces: replaces, TtlMs: uint64(ttl.Milliseconds())} //nolint:gosec // not negative
+			req := &metasrvpb.CreateTokenRequest{Name: name, Role: r, NodeId: node, Replaces: replaces, TtlMs: uint64(ttl.Milliseconds())}
 			return a.connected(cmd.Context(), func(ctx context.Context, c *client.Client) error { return a.createToken(ctx, c, req) })
 		},
 	}

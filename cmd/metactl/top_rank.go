@@ -119,7 +119,7 @@ func more(n int, noun string) string {
 	if n == 0 {
 		return ""
 	}
-	return fmt.Sprintf("… and %s", plural(uint64(n), "more "+noun)) //nolint:gosec // never negative
+	return fmt.Sprintf("… and %s", plural(uint64(n), "more "+noun))
 }
 
 func (l *topLoad) summary() string {

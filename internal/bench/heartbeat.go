@@ -83,7 +83,7 @@ func (h *Heartbeat) plan(o *Options) (workload, error) {
 // tableCount returns how many tables are needed to give each node its replicas.
 func (h *Heartbeat) tableCount() uint64 {
 	perTable := uint64(h.RegionsPerTable) * uint64(h.Replicas)
-	return (uint64(h.Nodes)*uint64(h.ReplicasPerNode) + perTable - 1) / perTable //nolint:gosec // not negative
+	return (uint64(h.Nodes)*uint64(h.ReplicasPerNode) + perTable - 1) / perTable
 }
 
 // run creates the tables, starts the heartbeats of the nodes, and measures.

@@ -27,7 +27,7 @@ func leaderFigures(before, after map[string]memberUse) []loadgen.Figure {
 
 // figures returns the figures that a person wants to see besides the latency.
 func (h *Heartbeat) figures(f beatFigures, before, after client.KeeperStats, d time.Duration) []loadgen.Figure {
-	lost := after.Lapses - before.Lapses + uint64(after.Lapsed) //nolint:gosec // not negative
+	lost := after.Lapses - before.Lapses + uint64(after.Lapsed)
 	return []loadgen.Figure{
 		{Name: "regions_led", Value: float64(after.Led)},
 		{Name: "leases_lost", Value: float64(lost)},

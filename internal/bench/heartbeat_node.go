@@ -151,7 +151,7 @@ func (n *beatingNode) collect(context.Context) (client.HeartbeatReport, error) {
 		r.LogEpoch, r.LogSequence = r.LeaderEpoch, r.LogSequence+wcusABeat
 	}
 	return client.HeartbeatReport{
-		NodeStat:    &metasrvpb.NodeStat{RegionNum: uint64(len(n.replicas)), Wcus: uint64(count)}, //nolint:gosec // not negative
+		NodeStat:    &metasrvpb.NodeStat{RegionNum: uint64(len(n.replicas)), Wcus: uint64(count)},
 		RegionStats: n.replicas,
 	}, nil
 }
@@ -270,7 +270,7 @@ func (s *measuredStream) RecvMsg(m any) error {
 	resp := m.(*metasrvpb.HeartbeatResponse)
 	s.node.takeAnswer(resp)
 	if interval := s.node.bench.Interval; interval > 0 {
-		resp.HeartbeatIntervalMs = uint64(interval.Milliseconds()) //nolint:gosec // not negative
+		resp.HeartbeatIntervalMs = uint64(interval.Milliseconds())
 	}
 	return nil
 }

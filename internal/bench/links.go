@@ -27,7 +27,7 @@ type links struct {
 	conns    int
 	timeout  time.Duration
 
-	ctx     context.Context //nolint:containedctx // the context of the measurement
+	ctx     context.Context
 	stop    context.CancelFunc
 	helpers sync.WaitGroup
 	current atomic.Pointer[link]
@@ -42,7 +42,7 @@ type links struct {
 type link struct {
 	names []string
 	conns []*grpc.ClientConn
-	ctx   context.Context //nolint:containedctx // ends with the link, and with it calls that hang
+	ctx   context.Context
 	end   context.CancelFunc
 
 	mu sync.Mutex

@@ -28,7 +28,7 @@ func nodeName(id uint64) string {
 	return fmt.Sprintf("metactl-bench-%d.invalid:4001", id-firstNode+1)
 }
 
-func nodeID(i int) uint64 { return uint64(firstNode + i) } //nolint:gosec // a small number
+func nodeID(i int) uint64 { return uint64(firstNode + i) }
 
 // nodeInfo returns the registration data of a simulated datanode. The nonce depends only on
 // the id. So metasrv takes all measurements for the same process.

@@ -55,7 +55,7 @@ func (r *Route) prepare(ctx context.Context, c *client.Client, o *Options) error
 	for range max(routeRequests/r.TablesPerCall, 64) {
 		req := &metasrvpb.RouteRequest{Header: o.readHeader()}
 		for range r.TablesPerCall {
-			req.TableNames = append(req.TableNames, tables[rand.IntN(len(tables))].GetTableName()) //nolint:gosec // a load, no secret
+			req.TableNames = append(req.TableNames, tables[rand.IntN(len(tables))].GetTableName())
 		}
 		b, err := proto.Marshal(req)
 		if err != nil {

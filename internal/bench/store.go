@@ -125,5 +125,5 @@ func templateOf(request proto.Message, key []byte) (*loadgen.Template, error) {
 
 // randomOf returns the random number generator of a client.
 func randomOf(client int) *rand.Rand {
-	return rand.New(rand.NewPCG(rand.Uint64(), uint64(client))) //nolint:gosec // a load, no secret
+	return rand.New(rand.NewPCG(rand.Uint64(), uint64(client)))
 }

@@ -31,7 +31,7 @@ type Watch struct {
 }
 
 func (w *Watch) plan(o *Options) (workload, error) {
-	w.Keys, w.timeout = uint64(o.Clients), o.Timeout //nolint:gosec // not negative
+	w.Keys, w.timeout = uint64(o.Clients), o.Timeout
 	if w.Watches < 1 {
 		return workload{}, wrong("--watches is %d; it must be at least 1", w.Watches)
 	}
@@ -151,7 +151,7 @@ var errNotSeen = errors.New("the watch did not show the change in time")
 
 func (w *Watch) operation(l *links, client int) loadgen.Op {
 	request := &metasrvpb.PutRequest{
-		Key: w.names().Append(nil, uint64(client)), Value: loadgen.RandomValue(w.ValueSize), //nolint:gosec // not negative
+		Key: w.names().Append(nil, uint64(client)), Value: loadgen.RandomValue(w.ValueSize),
 	}
 	return func(ctx context.Context, _ uint64) error {
 		conn, linkCtx, done := l.conn(client)

@@ -61,7 +61,7 @@ func Look(folders ...string) System {
 		s.MemoryLimitBytes = limit
 	}
 	if limit := debug.SetMemoryLimit(-1); limit < math.MaxInt64 {
-		s.GoMemoryLimitBytes = uint64(limit) //nolint:gosec // never negative
+		s.GoMemoryLimitBytes = uint64(limit)
 	}
 	if info, ok := debug.ReadBuildInfo(); ok {
 		s.Build["version"] = info.Main.Version
@@ -87,6 +87,6 @@ func diskOf(folder string) Disk {
 	if err := syscall.Statfs(folder, &st); err != nil {
 		return Disk{Folder: folder, Error: err.Error()}
 	}
-	block := uint64(st.Bsize) //nolint:gosec // a block size is positive
+	block := uint64(st.Bsize)
 	return Disk{Folder: folder, TotalBytes: st.Blocks * block, FreeBytes: st.Bavail * block}
 }

@@ -140,7 +140,7 @@ func (f fence) takeOut(dir string) (overlay string, err error) {
 	if err != nil {
 		return "", err
 	}
-	source, err := os.ReadFile(path) //nolint:gosec // a name from the table
+	source, err := os.ReadFile(path)
 	if err != nil {
 		return "", err
 	}
@@ -162,7 +162,7 @@ func (f fence) takeOut(dir string) (overlay string, err error) {
 // run runs the test and returns its output. The error is nil if the test passes.
 func (f fence) run(ctx context.Context, flags ...string) ([]byte, error) {
 	args := append([]string{"test", "-timeout", "3m", "-run", "^" + f.test + "$"}, flags...)
-	command := exec.CommandContext(ctx, "go", append(args, f.pkg)...) //nolint:gosec // names from the table
+	command := exec.CommandContext(ctx, "go", append(args, f.pkg)...)
 	command.Dir = f.module
 	command.Env = append(os.Environ(), f.env...)
 	return command.CombinedOutput()

@@ -70,7 +70,7 @@ func Judge(c Cluster) Verdict {
 		v.Problems = append(v.Problems, p.String())
 	}
 	if c.Stats != nil {
-		v.DatanodeFailures = c.Stats.DatanodeFailures //nolint:protogetter // nil means unknown
+		v.DatanodeFailures = c.Stats.DatanodeFailures
 	}
 	switch {
 	case !c.Leader.GetLeaderReady() || c.Leader.GetDiskFull() != "" || c.Leader.GetSplit() != "":
@@ -189,7 +189,7 @@ func (v Verdict) String() string {
 	if v.State == Unavailable {
 		return string(v.State)
 	}
-	text := fmt.Sprintf("%s; %s", v.State, mayFail(uint64(v.MemberFailures), "more member")) //nolint:gosec // never negative
+	text := fmt.Sprintf("%s; %s", v.State, mayFail(uint64(v.MemberFailures), "more member"))
 	if v.DatanodeFailures != nil {
 		text += ", and " + mayFail(uint64(*v.DatanodeFailures), "more datanode")
 	}

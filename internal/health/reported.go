@@ -162,7 +162,7 @@ func MembersOnLoopback(ids []string, addr string) Problem {
 // MembersMissing is about voters that a cluster lacks since an event, which is a restore or a
 // recovery. lost has their former ids.
 func MembersMissing(missing int, lost []string, event string) Problem {
-	n := uint64(missing) //nolint:gosec // never negative
+	n := uint64(missing)
 	return Problem{
 		fmt.Sprintf("%s %s missing since the %s, in which the cluster lost %s", plural(n, "member"), is(n), event, strings.Join(lost, ", ")),
 		"Start each new member with an empty folder, and add it: metactl member add NEW-ID --raft-addr HOST:PORT --promote. " +

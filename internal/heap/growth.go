@@ -22,7 +22,7 @@ func growthOf(live uint64) int {
 	if live == 0 || live >= collectAt {
 		return minGrowth
 	}
-	return int(min(max((collectAt-live)*100/live, minGrowth), maxGrowth)) //nolint:gosec // at most maxGrowth
+	return int(min(max((collectAt-live)*100/live, minGrowth), maxGrowth))
 }
 
 // pace sets how far a heap with this number of live bytes may grow before garbage is collected.

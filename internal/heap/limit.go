@@ -39,7 +39,7 @@ func (h *Heap) keepWithin(counted uint64) {
 	if h.limit == 0 {
 		return
 	}
-	uncounted := anonymous() - int64(counted) //nolint:gosec // sizes of memory
+	uncounted := anonymous() - int64(counted)
 	next := h.limit - min(max(uncounted, 0), h.limit/4)
 	if next < h.limited-limitStep || next > h.limited+limitStep {
 		h.limited = next

@@ -31,7 +31,7 @@ func TestLimitOfMemoryIsKept(t *testing.T) {
 	if testing.Short() {
 		t.Skip("skipped with -short: it starts a process")
 	}
-	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v") //nolint:gosec // this test itself
+	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v")
 	cmd.Env = append(os.Environ(), limitedEnv+"="+newCgroup(t, 128<<20))
 	out, err := cmd.CombinedOutput()
 	if err != nil {

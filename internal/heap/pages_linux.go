@@ -78,6 +78,6 @@ func (p *pages) short(held uint64) bool {
 }
 
 func (p part) advise(advice int) bool {
-	_, _, errno := unix.Syscall(unix.SYS_MADVISE, p.from, p.size, uintptr(advice)) //nolint:gosec // a small constant
+	_, _, errno := unix.Syscall(unix.SYS_MADVISE, p.from, p.size, uintptr(advice))
 	return errno == 0
 }

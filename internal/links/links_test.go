@@ -116,7 +116,7 @@ func TestConnectionsWithTheSameLocalPort(t *testing.T) {
 	dialer := net.Dialer{
 		LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)},
 		Control: func(_, _ string, raw syscall.RawConn) (err error) {
-			reuse := func(fd uintptr) { err = syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_REUSEADDR, 1) } //nolint:gosec // a descriptor
+			reuse := func(fd uintptr) { err = syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_REUSEADDR, 1) }
 			if failed := raw.Control(reuse); failed != nil {
 				return failed
 			}

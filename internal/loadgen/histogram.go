@@ -66,7 +66,7 @@ func (h *Histogram) Mean() time.Duration {
 	if h.count == 0 {
 		return 0
 	}
-	return h.sum / time.Duration(h.count) //nolint:gosec // a count of operations
+	return h.sum / time.Duration(h.count)
 }
 
 // Quantile returns the duration that the share q of all durations doesn't exceed. For example, q is
@@ -116,12 +116,12 @@ func (h *Histogram) Bars() []Bar {
 }
 
 func bucketOf(d time.Duration) int {
-	v := uint64(min(max(d, 0), longest)) //nolint:gosec // not negative
+	v := uint64(min(max(d, 0), longest))
 	if v < subBuckets {
-		return int(v) //nolint:gosec // below subBuckets
+		return int(v)
 	}
 	shift := bits.Len64(v) - subBits - 1
-	return shift*subBuckets + int(v>>shift) //nolint:gosec // below 2*subBuckets
+	return shift*subBuckets + int(v>>shift)
 }
 
 // upperBound returns the longest duration in a bucket.

@@ -123,7 +123,7 @@ func (rawCodec) Unmarshal(data mem.BufferSlice, v any) error {
 func RandomValue(size int) []byte {
 	value := make([]byte, size)
 	for i := range value {
-		value[i] = byte(rand.Uint32()) | 0x80 //nolint:gosec // a load, no secret
+		value[i] = byte(rand.Uint32()) | 0x80
 	}
 	return value
 }

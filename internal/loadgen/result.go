@@ -147,7 +147,7 @@ func (r *Report) Text() string {
 		most = max(most, bar.Count)
 	}
 	for _, bar := range r.bars {
-		fmt.Fprintf(&b, "  up to %10s %10d %s\n", bar.UpTo, bar.Count, strings.Repeat("▇", int(bar.Count*barWidth/most))) //nolint:gosec // at most barWidth
+		fmt.Fprintf(&b, "  up to %10s %10d %s\n", bar.UpTo, bar.Count, strings.Repeat("▇", int(bar.Count*barWidth/most)))
 	}
 	for _, f := range r.Figures {
 		fmt.Fprintf(&b, "%s: %s\n", strings.ReplaceAll(f.Name, "_", " "), strconv.FormatFloat(roundTo3(f.Value), 'f', -1, 64))

@@ -28,7 +28,7 @@ var reserved struct {
 func Free(n int) ([]string, error) {
 	addrs := make([]string, 0, n)
 	for tries := 0; len(addrs) < n; tries++ {
-		port := first + rand.IntN(count) //nolint:gosec // any port will do
+		port := first + rand.IntN(count)
 		if err := reserve(port); err == nil {
 			addrs = append(addrs, addr(port))
 		} else if tries > 100*n {

@@ -54,7 +54,7 @@ func Check(path string, buckets ...string) error {
 
 // readMapped calls check with the bytes of a file, unless the file is empty.
 func readMapped(path string, check func(data []byte) error) error {
-	file, err := os.Open(path) //nolint:gosec // a file of the data folder
+	file, err := os.Open(path)
 	if err != nil {
 		return err
 	}
@@ -63,7 +63,7 @@ func readMapped(path string, check func(data []byte) error) error {
 	if err != nil || info.Size() == 0 {
 		return err
 	}
-	data, err := syscall.Mmap(int(file.Fd()), 0, int(info.Size()), syscall.PROT_READ, syscall.MAP_SHARED) //nolint:gosec // a descriptor fits
+	data, err := syscall.Mmap(int(file.Fd()), 0, int(info.Size()), syscall.PROT_READ, syscall.MAP_SHARED)
 	if err != nil {
 		return fmt.Errorf("read %s: %w", path, err)
 	}
@@ -74,7 +74,7 @@ func readMapped(path string, check func(data []byte) error) error {
 // unfinished reports whether a power cut interrupted the creation of a file. A new file has four
 // pages, and some of them are missing. Such a file has had no transaction.
 func unfinished(data []byte) bool {
-	size, n := uint64(os.Getpagesize()), uint64(len(data)) //nolint:gosec // positive
+	size, n := uint64(os.Getpagesize()), uint64(len(data))
 	if n%size != 0 || n > 4*size {
 		return false
 	}
@@ -306,7 +306,7 @@ func (c *checker) element(flags uint32, key, value []byte, depth int, names *[]s
 
 // part returns size bytes of a page. They begin pos bytes after from.
 func part(data []byte, from int, pos, size uint32) ([]byte, error) {
-	start := uint64(from) + uint64(pos) //nolint:gosec // a place in a page
+	start := uint64(from) + uint64(pos)
 	end := start + uint64(size)
 	if end > uint64(len(data)) {
 		return nil, fmt.Errorf("it ends at byte %d, but its page has only %d bytes", end, len(data))

@@ -9,5 +9,5 @@ import (
 // DropCache removes a synced file from the memory of the system. So the next reader sees what the
 // disk has.
 func DropCache(f *os.File) {
-	_ = unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED) //nolint:gosec // a file descriptor; some file systems can't do it
+	_ = unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED)
 }

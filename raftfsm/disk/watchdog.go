@@ -79,7 +79,7 @@ func (w *Watchdog) Begin(what string, extra time.Duration) *Call {
 	c := &Call{dog: w, what: what, limit: w.limit + extra}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	c.due = w.ticks + 1 + uint64(c.limit/(w.limit/watchdogTicks)) //nolint:gosec // neither is negative
+	c.due = w.ticks + 1 + uint64(c.limit/(w.limit/watchdogTicks))
 	w.calls[c] = struct{}{}
 	return c
 }

@@ -16,7 +16,7 @@ const dropStep = 1024
 
 // dropTime returns how long a disk may take to drop entries, in addition to the limit of any call.
 func dropTime(entries uint64) time.Duration {
-	return time.Duration(entries) * time.Millisecond //nolint:gosec // a log is no longer than some hundred thousand entries
+	return time.Duration(entries) * time.Millisecond
 }
 
 // DeleteRange drops entries at one end of the log. At the front, these are entries that the image

@@ -27,7 +27,7 @@ const MinEntries = minTrailing
 // RetainEntries returns a retention that keeps n entries. For a smaller n the checks are more
 // frequent, because entries that are written between two checks stay too.
 func RetainEntries(n uint64) Retention {
-	interval := max(time.Duration(min(n, 100_000))*30*time.Second/100_000, time.Second) //nolint:gosec // is small
+	interval := max(time.Duration(min(n, 100_000))*30*time.Second/100_000, time.Second)
 	return Retention{Trailing: n, Bytes: 1 << 30, Threshold: n / 2, Interval: interval}
 }
 

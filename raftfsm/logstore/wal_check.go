@@ -53,7 +53,7 @@ frames:
 		case segment.FrameEntry:
 			next.entries++
 		case segment.FrameIndex:
-			next.indexStart = uint64(offset) + walFrameHead //nolint:gosec // a place in a file
+			next.indexStart = uint64(offset) + walFrameHead
 		case segment.FrameCommit:
 			if crc32.Checksum(data[t.end:offset], castagnoli) != n {
 				break frames
@@ -144,7 +144,7 @@ func crcBack(state uint32) uint32 {
 // entries begin with the same byte.
 var crcLast = func() (last [256]uint8) {
 	for i, entry := range castagnoli {
-		last[entry>>24] = uint8(i) //nolint:gosec // below 256
+		last[entry>>24] = uint8(i)
 	}
 	return last
 }()

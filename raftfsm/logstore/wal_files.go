@@ -54,11 +54,11 @@ func (f *walFiles) createEmpty(dir, name string, size uint64) (types.WritableFil
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	file, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600) //nolint:gosec // a file of the data folder
+	file, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
 		return nil, err
 	}
-	if err := errors.Join(file.Truncate(int64(size)), file.Close()); err != nil { //nolint:gosec // the size of a segment
+	if err := errors.Join(file.Truncate(int64(size)), file.Close()); err != nil {
 		return nil, err
 	}
 	return f.OpenWriter(dir, name)

@@ -179,7 +179,7 @@ func withNextSegment(list types.PersistentState, tail walTail) types.PersistentS
 
 // loadTail reads the last segment.
 func loadTail(path string) (tail walTail, size int64, err error) {
-	file, err := os.Open(path) //nolint:gosec // a file of the data folder
+	file, err := os.Open(path)
 	if err != nil {
 		return walTail{}, 0, err
 	}
@@ -244,7 +244,7 @@ func nextData(file *os.File, from, size int64) (begin, end int64) {
 // checkEnded checks the length and the index of a full segment. raft-wal finds entries by the
 // index. The entries have their own checksums, which are checked when they are read.
 func checkEnded(path string, info types.SegmentInfo) error {
-	file, err := os.Open(path) //nolint:gosec // a file of the data folder
+	file, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return disk.Damaged(path, "it is missing. It had the entries %d to %d", info.MinIndex, info.MaxIndex)
 	}
@@ -256,7 +256,7 @@ func checkEnded(path string, info types.SegmentInfo) error {
 	if info.MaxIndex < info.BaseIndex || info.IndexStart < walFileHead+walFrameHead {
 		return disk.Damaged(path, "its record can't be right: %d entries, and an index at byte %d", entries, info.IndexStart)
 	}
-	reader := io.NewSectionReader(file, int64(info.IndexStart)-walFrameHead, 1<<32) //nolint:gosec // a place in a file
+	reader := io.NewSectionReader(file, int64(info.IndexStart)-walFrameHead, 1<<32)
 	err = checkIndex(reader, info.IndexStart, entries)
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		err = errors.New("the end of the file is missing")

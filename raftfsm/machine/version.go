@@ -88,7 +88,7 @@ const clusterVersionField = 10
 func recordedVersion(v Getter) uint32 {
 	record, _ := v.Get(clusterKey)
 	version, _ := state.Field(record, clusterVersionField)
-	return max(uint32(version), FirstVersion) //nolint:gosec // the field is a uint32
+	return max(uint32(version), FirstVersion)
 }
 
 // CommandVersion returns the highest command version that a member knows, according to its record.

@@ -70,7 +70,7 @@ func (s Snapshot) Write(w io.Writer) error {
 	sum := crc32.New(castagnoli)
 	out := bufio.NewWriterSize(io.MultiWriter(w, sum), 256<<10)
 	encoded := state.Encode(s.Meta)
-	header := binary.BigEndian.AppendUint32([]byte(magic), uint32(len(encoded))) //nolint:gosec // far below 4 GiB
+	header := binary.BigEndian.AppendUint32([]byte(magic), uint32(len(encoded)))
 	if _, err := out.Write(append(header, encoded...)); err != nil {
 		return err
 	}
@@ -180,7 +180,7 @@ func readItem(r *summingReader) ([]byte, error) {
 	item := make([]byte, 0, min(length, itemStep))
 	for have := uint64(0); have < length; have = uint64(len(item)) {
 		step := min(length-have, itemStep)
-		item = slices.Grow(item, int(step))[:have+step] //nolint:gosec // at most itemStep
+		item = slices.Grow(item, int(step))[:have+step]
 		if _, err := io.ReadFull(r, item[have:]); err != nil {
 			return nil, fmt.Errorf("%w: it ends early (%w)", ErrDamaged, err)
 		}

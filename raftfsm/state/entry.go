@@ -34,7 +34,7 @@ func decodeEntry(b []byte, m *storagepb.Entry) bool {
 
 func decodeCommand(b []byte, m *storagepb.Command) bool {
 	r := wire.Read(b)
-	m.Kind = storagepb.CommandKind(r.Varint(1)) //nolint:gosec // as protobuf does
+	m.Kind = storagepb.CommandKind(r.Varint(1))
 	m.Payload = r.Bytes(2)
 	if id := r.Bytes(3); id != nil {
 		m.Id = &storagepb.CommandId{}
@@ -88,7 +88,7 @@ func (p Prepared) Append(entry []byte) []byte {
 		entry = append(entry, make([]byte, EntryHeaderRoom)...)
 	}
 	entry = wire.AppendHead(entry, 4, size)
-	entry = wire.AppendVarint(entry, 1, uint64(p.proposal.Kind)) //nolint:gosec // as protobuf does
+	entry = wire.AppendVarint(entry, 1, uint64(p.proposal.Kind))
 	switch {
 	case p.payloadSize == 0:
 	case p.byHand != nil:
@@ -107,7 +107,7 @@ func (p Prepared) Append(entry []byte) []byte {
 
 // commandSize returns the size of a command without its tag and length.
 func commandSize(p *Proposal, payloadSize int) int {
-	n := wire.SizeVarint(uint64(p.Kind)) + wire.SizeVarint(p.PlannedTerm) //nolint:gosec // as protobuf does
+	n := wire.SizeVarint(uint64(p.Kind)) + wire.SizeVarint(p.PlannedTerm)
 	if payloadSize > 0 {
 		n += wire.SizeMessage(payloadSize)
 	}

@@ -15,7 +15,7 @@ import (
 func entriesOf(first uint64, terms ...uint64) []*raft.Log {
 	var entries []*raft.Log
 	for i, term := range terms {
-		entries = append(entries, &raft.Log{Index: first + uint64(i), Term: term}) //nolint:gosec // never negative
+		entries = append(entries, &raft.Log{Index: first + uint64(i), Term: term})
 	}
 	return entries
 }

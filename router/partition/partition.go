@@ -68,7 +68,7 @@ func (p *Partitioner) hold(i int, v Value) (Value, error) {
 func (p *Partitioner) find(row []Value) int {
 	switch {
 	case p.partitions > 0:
-		return int(hash(row) % uint64(p.partitions)) //nolint:gosec // both are below MaxPartitions
+		return int(hash(row) % uint64(p.partitions))
 	case len(p.bounds) > 0:
 		return sort.Search(len(p.bounds), func(i int) bool { return compareRows(row, p.bounds[i]) < 0 })
 	}

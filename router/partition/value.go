@@ -67,7 +67,7 @@ func Bool(b bool) Value {
 }
 
 // Int64 returns a signed integer.
-func Int64(i int64) Value { return Value{kind: kindInt64, bits: uint64(i)} } //nolint:gosec // kept bit for bit
+func Int64(i int64) Value { return Value{kind: kindInt64, bits: uint64(i)} }
 
 // Uint64 returns an unsigned integer.
 func Uint64(u uint64) Value { return Value{kind: kindUint64, bits: u} }
@@ -82,7 +82,7 @@ func String(s string) Value { return Value{kind: kindString, str: s} }
 func Bytes(b []byte) Value { return Value{kind: kindBytes, str: string(b)} }
 
 // Timestamp returns a time given in nanoseconds since 1970-01-01 UTC.
-func Timestamp(ns int64) Value { return Value{kind: kindTimestamp, bits: uint64(ns)} } //nolint:gosec // kept bit for bit
+func Timestamp(ns int64) Value { return Value{kind: kindTimestamp, bits: uint64(ns)} }
 
 // IsNull reports whether the value is NULL.
 func (v Value) IsNull() bool { return v.kind == kindNull }
@@ -91,7 +91,7 @@ func (v Value) IsNull() bool { return v.kind == kindNull }
 func (v Value) IsMaxValue() bool { return v.kind == kindMax }
 
 func (v Value) bool() bool     { return v.bits != 0 }
-func (v Value) int() int64     { return int64(v.bits) } //nolint:gosec // kept bit for bit
+func (v Value) int() int64     { return int64(v.bits) }
 func (v Value) float() float64 { return math.Float64frombits(v.bits) }
 func (v Value) isNaN() bool    { return v.kind == kindFloat64 && math.IsNaN(v.float()) }
 func (v Value) isNumber() bool {

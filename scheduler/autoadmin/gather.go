@@ -64,7 +64,7 @@ func (c *cluster) addTable(id metasrv.TableID, regions int, rules []int, histori
 	first := len(c.Regions)
 	c.tables = append(c.tables, placedTable{id: id, first: first, regions: regions})
 	for i := range regions {
-		r := balance.Region{Table: int(id), Fixed: true, History: &noHistory, Rules: rules} //nolint:gosec // a sequence
+		r := balance.Region{Table: int(id), Fixed: true, History: &noHistory, Rules: rules}
 		if i < len(histories) && histories[i].Begun() {
 			r.History = histories[i]
 		}
@@ -88,7 +88,7 @@ func (c *cluster) regionID(position int) metasrv.RegionID {
 	if !ok {
 		i--
 	}
-	return metasrv.NewRegionID(c.tables[i].id, uint32(position-c.tables[i].first)) //nolint:gosec // it was a uint32
+	return metasrv.NewRegionID(c.tables[i].id, uint32(position-c.tables[i].first))
 }
 
 // node returns the position of a node.

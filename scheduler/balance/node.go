@@ -34,7 +34,7 @@ func (r *Region) demand(o *load.Outlook, writes, reads float32) (v vector) {
 		sum += v[k]
 	}
 	// The multiplier is that of Fibonacci hashing.
-	hash := uint64(r.Table) * 0x9E3779B97F4A7C15 //nolint:gosec // only a hash
+	hash := uint64(r.Table) * 0x9E3779B97F4A7C15
 	if hash>>63 == 0 {
 		sum = -sum
 	}

@@ -21,7 +21,7 @@ var standard = TimesOf(decision.WithDefaults(&storagepb.SchedulerRecord{Settings
 func nodes(count int, past, present float64, ahead ...float64) []Node {
 	all := make([]Node, count)
 	for i := range all {
-		n := Node{ID: metasrv.NodeID(i + 1), Capacity: 1000, Load: present / float64(count), Speed: 1, Past: map[int64]float64{}} //nolint:gosec // small
+		n := Node{ID: metasrv.NodeID(i + 1), Capacity: 1000, Load: present / float64(count), Speed: 1, Past: map[int64]float64{}}
 		for len(n.Ahead) < 24 {
 			n.Ahead = append(n.Ahead, ahead[min(len(n.Ahead), len(ahead)-1)]/float64(count))
 		}

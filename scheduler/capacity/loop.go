@@ -97,7 +97,7 @@ func (l *Loop) Status() *metasrvpb.PolicyStatus {
 
 // note updates the status. wanted is the number of pieces of advice if there was a plan.
 func (l *Loop) note(wanted int) {
-	s := &metasrvpb.PolicyStatus{Policy: policy, Wanted: uint32(wanted), HeldBack: slices.Clone(l.heldBack)} //nolint:gosec // at most 3
+	s := &metasrvpb.PolicyStatus{Policy: policy, Wanted: uint32(wanted), HeldBack: slices.Clone(l.heldBack)}
 	if !l.planned.IsZero() {
 		s.PlannedAtMs = l.planned.UnixMilli()
 	}

@@ -93,7 +93,7 @@ func (l *Loop) holdBack(ctx context.Context, set decision.Settings, a Advice, ea
 func (l *Loop) advise(ctx context.Context, set decision.Settings, a Advice, now time.Time) error {
 	d := &metasrvpb.Decision{
 		Policy: policy, Kind: a.Kind, State: proposed, FromNodeId: uint64(a.Node),
-		Datanodes: uint32(sizeOf(l.found.statuses)), //nolint:gosec // a count
+		Datanodes: uint32(sizeOf(l.found.statuses)),
 	}
 	a.describe(d, now)
 	if l.admits(set) {

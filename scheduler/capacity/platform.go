@@ -164,7 +164,7 @@ func (r *refusal) Error() string {
 func retryAfter(h http.Header, now time.Time) time.Duration {
 	value := strings.TrimSpace(h.Get("Retry-After"))
 	if seconds, err := strconv.ParseUint(value, 10, 32); err == nil || errors.Is(err, strconv.ErrRange) {
-		return min(time.Duration(seconds)*time.Second, longestRetryAfter) //nolint:gosec // 32 bits
+		return min(time.Duration(seconds)*time.Second, longestRetryAfter)
 	}
 	at, err := http.ParseTime(value)
 	if err != nil {

@@ -29,7 +29,7 @@ func TestRetryAfterHeader(t *testing.T) {
 func TestAuthorization(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusUnauthorized)
-		_, _ = io.WriteString(w, "unknown: "+r.Header.Get("Authorization")) //nolint:gosec // no browser reads it
+		_, _ = io.WriteString(w, "unknown: "+r.Header.Get("Authorization"))
 	}))
 	defer server.Close()
 	p := NewPlatform(server.URL, testSecret(t))

@@ -65,12 +65,12 @@ func (f Flags) SettingsOf(c *storagepb.ClusterConfig) Settings {
 }
 
 func milliseconds(ms uint64) time.Duration {
-	return time.Duration(ms) * time.Millisecond //nolint:gosec // the applier limits the value
+	return time.Duration(ms) * time.Millisecond
 }
 
 // InMilliseconds converts a duration to milliseconds, the unit of the protocol.
 func InMilliseconds(d time.Duration) uint64 {
-	return uint64(d.Milliseconds()) //nolint:gosec // never negative
+	return uint64(d.Milliseconds())
 }
 
 // tracking returns the configuration of a tracker. If a lease ended before the next heartbeat,

@@ -51,7 +51,7 @@ func TestSettingsFollowTheState(t *testing.T) {
 					}
 				default:
 					if ms := node.Beat().GetLeaseMs(); ms > 0 {
-						leased = time.Now().Add(time.Duration(ms) * time.Millisecond) //nolint:gosec // a lease
+						leased = time.Now().Add(time.Duration(ms) * time.Millisecond)
 					}
 				}
 				number++

@@ -26,7 +26,7 @@ func start(t *testing.T, nodes int, test func(t *testing.T, c *clustertest.Clust
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t)
 		term := termtest.Begin(t, c, 1)
-		for id := range metasrv.NodeID(nodes) { //nolint:gosec // few
+		for id := range metasrv.NodeID(nodes) {
 			c.Connect(id+1, term.Tracker, term.Dispatcher)
 		}
 		test(t, c, New(term, NewPlacer(term.Placed, c)))

@@ -181,6 +181,6 @@ func trim(tx state.Tx, latest uint64) {
 
 // add changes a counter.
 func add(tx state.Tx, key string, by int) {
-	n := state.Peek(tx, key, 0) + uint64(by) //nolint:gosec // wraps around when it subtracts
+	n := state.Peek(tx, key, 0) + uint64(by)
 	tx.Put(key, binary.BigEndian.AppendUint64(nil, n))
 }

@@ -15,7 +15,7 @@ const MaxExcludedTables = 1000
 
 func setPause(r *storagepb.SchedulerRecord, p *metasrvpb.SchedulerPause, now state.LeaderTime) error {
 	switch {
-	case p.GetDurationMs() > uint64(MaxRest.Milliseconds()): //nolint:gosec // positive
+	case p.GetDurationMs() > uint64(MaxRest.Milliseconds()):
 		return metasrv.InvalidArgument("pause.duration_ms", "is %d; it can be at most %d (30 days), or 0 for a pause without an end",
 			p.GetDurationMs(), MaxRest.Milliseconds())
 	case len(p.GetReason()) > MaxTextBytes:

@@ -134,7 +134,7 @@ func setLimits(s *metasrvpb.SchedulerSettings, l *metasrvpb.SchedulerLimits) err
 		{"add_node_rest_ms", l.GetAddNodeRestMs(), time.Millisecond, MaxRest, DefaultAddNodeRest},
 		{"remove_node_rest_ms", l.GetRemoveNodeRestMs(), time.Millisecond, MaxRest, DefaultRemoveNodeRest},
 	} {
-		if t.ms != 0 && (t.ms < uint64(t.shortest.Milliseconds()) || t.ms > uint64(t.longest.Milliseconds())) { //nolint:gosec // positive
+		if t.ms != 0 && (t.ms < uint64(t.shortest.Milliseconds()) || t.ms > uint64(t.longest.Milliseconds())) {
 			return metasrv.InvalidArgument("limits."+t.field, "is %d; it can be %d to %d (%s), or 0 for the default, %s",
 				t.ms, t.shortest.Milliseconds(), t.longest.Milliseconds(), t.longest, t.standard)
 		}

@@ -72,9 +72,9 @@ func (f Filter) matches(value []byte) bool {
 	err := state.EachField(value, func(number protowire.Number, varint uint64, _ []byte) error {
 		switch number {
 		case 2:
-			policy = policy || varint == uint64(f.Policy) //nolint:gosec // as protobuf does
+			policy = policy || varint == uint64(f.Policy)
 		case 4:
-			decisionState = decisionState || varint == uint64(f.State) //nolint:gosec // as protobuf does
+			decisionState = decisionState || varint == uint64(f.State)
 		case 6:
 			region = region || varint == uint64(f.Region)
 		case 8, 9:
@@ -149,11 +149,11 @@ func Count(v state.View) Counts {
 		for _, value := range v.Ascend(prefix[0], prefix[1]) {
 			policy, _ := state.Field(value, 2)
 			decisionState, _ := state.Field(value, 4)
-			p := metasrvpb.SchedulerPolicy(policy) //nolint:gosec // as protobuf does
+			p := metasrvpb.SchedulerPolicy(policy)
 			if counts[p] == nil {
 				counts[p] = map[metasrvpb.DecisionState]uint32{}
 			}
-			counts[p][metasrvpb.DecisionState(decisionState)]++ //nolint:gosec // as protobuf does
+			counts[p][metasrvpb.DecisionState(decisionState)]++
 		}
 	}
 	return counts

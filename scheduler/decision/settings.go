@@ -83,7 +83,7 @@ func WithDefaults(r *storagepb.SchedulerRecord) Settings {
 		{&s.AddNodeRestMs, DefaultAddNodeRest}, {&s.RemoveNodeRestMs, DefaultRemoveNodeRest},
 	} {
 		if *t.of == 0 {
-			*t.of = uint64(t.standard.Milliseconds()) //nolint:gosec // positive
+			*t.of = uint64(t.standard.Milliseconds())
 		}
 	}
 	return s
@@ -129,7 +129,7 @@ func (s Settings) AddNodeRest() time.Duration { return milliseconds(s.AddNodeRes
 func (s Settings) RemoveNodeRest() time.Duration { return milliseconds(s.RemoveNodeRestMs) }
 
 func milliseconds(ms uint64) time.Duration {
-	return time.Duration(ms) * time.Millisecond //nolint:gosec // the applier limits the value
+	return time.Duration(ms) * time.Millisecond
 }
 
 // PauseEnd returns when the pause ends. It is zero if the pause lasts until it is ended.
@@ -173,7 +173,7 @@ func (s Settings) OpensIn(now time.Time) time.Duration {
 		// The window of yesterday may still be open. The next one begins within a week.
 		for day := -1; day <= 7; day++ {
 			date := midnight.AddDate(0, 0, day)
-			if len(w.Weekdays) > 0 && !slices.Contains(w.Weekdays, uint32(date.Weekday())) { //nolint:gosec // 0 to 6
+			if len(w.Weekdays) > 0 && !slices.Contains(w.Weekdays, uint32(date.Weekday())) {
 				continue
 			}
 			begin, end := date.Add(minutes(w.BeginMinute)), date.Add(minutes(w.EndMinute))

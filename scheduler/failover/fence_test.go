@@ -40,7 +40,7 @@ func start(t *testing.T, nodes int, test func(t *testing.T, c *cluster)) {
 				c.f.Tracker.Attend()
 			}
 		}()
-		for id := range metasrv.NodeID(nodes) { //nolint:gosec // few
+		for id := range metasrv.NodeID(nodes) {
 			c.nodes[id+1] = c.Connect(id+1, c.f.Tracker, c.f.Dispatcher)
 		}
 		test(t, c)

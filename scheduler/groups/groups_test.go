@@ -88,7 +88,7 @@ func (c *cluster) beat(d time.Duration, nodes ...metasrv.NodeID) {
 					c.Errorf("node %d gets a lease, and node %d has one for another %s", id, other, left)
 				}
 			}
-			c.leased[id] = time.Now().Add(time.Duration(ms) * time.Millisecond) //nolint:gosec // a lease
+			c.leased[id] = time.Now().Add(time.Duration(ms) * time.Millisecond)
 		}
 		time.Sleep(time.Second)
 	}

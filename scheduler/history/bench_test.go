@@ -22,7 +22,7 @@ func BenchmarkRecordAMillionRegions(b *testing.B) {
 		c.Register(id)
 	}
 	for i := range tables {
-		c.CreateTable(fmt.Sprint("t", i), regions, metasrv.NodeID(i%nodes+1)) //nolint:gosec // small
+		c.CreateTable(fmt.Sprint("t", i), regions, metasrv.NodeID(i%nodes+1))
 	}
 	for id := metasrv.NodeID(1); id <= nodes; id++ {
 		c.Connect(id, term.Tracker, term.Dispatcher)

@@ -27,8 +27,8 @@ type nodeContent struct {
 
 func (n *node) encode(id metasrv.NodeID) *peerpb.LoadHistory {
 	c := nodeContent{
-		Window: n.window, Minutes: uint32(len(n.minutes)), Hours: uint32(len(n.hours)), //nolint:gosec // at most 168
-		Counted: uint32(n.counted), Samples: n.past.samples, Expected: n.expected, //nolint:gosec // at most 60
+		Window: n.window, Minutes: uint32(len(n.minutes)), Hours: uint32(len(n.hours)),
+		Counted: uint32(n.counted), Samples: n.past.samples, Expected: n.expected,
 	}
 	_, _ = n.past.AppendBinary(c.Past[:0])
 	return history(peerpb.LoadKind_LOAD_KIND_NODE, uint64(id), n.number, n.since, encode(&c, n.minutes, n.hours))
@@ -60,7 +60,7 @@ func (t *table) encode(id metasrv.TableID) *peerpb.LoadHistory {
 	for i := range t.histories {
 		content, _ = t.histories[i].AppendBinary(content)
 	}
-	content = binary.LittleEndian.AppendUint64(append(content, t.samples...), uint64(t.observed)) //nolint:gosec // decode converts it back
+	content = binary.LittleEndian.AppendUint64(append(content, t.samples...), uint64(t.observed))
 	return history(peerpb.LoadKind_LOAD_KIND_TABLE, uint64(id), t.number, t.since, content)
 }
 
@@ -79,7 +79,7 @@ func (t *table) decode(content []byte) error {
 		content = content[load.EncodedBytes:]
 	}
 	copy(t.samples, content)
-	t.observed = int64(binary.LittleEndian.Uint64(content[regions:])) //nolint:gosec // it was converted by encode
+	t.observed = int64(binary.LittleEndian.Uint64(content[regions:]))
 	return nil
 }
 

@@ -216,7 +216,7 @@ func TestForeignRecords(t *testing.T) {
 		{Part: &peerpb.LoadRecord_Tables{Tables: &peerpb.TableLoads{TableIds: []uint64{1, 2}, Regions: []uint32{1}, Loads: make([]byte, 8)}}},
 		{},
 	} {
-		part.Number, part.End = uint64(i+1), int64(i+1)*load.Window //nolint:gosec // small
+		part.Number, part.End = uint64(i+1), int64(i+1)*load.Window
 		s.apply(part)
 	}
 	if got := len(s.nodes) + len(s.tables) + len(s.busy); got != 2 || s.latest() != 4 {
@@ -339,7 +339,7 @@ func TestMalformedResponses(t *testing.T) {
 		s, asked := NewStore(), 0
 		err := s.catchUp(t.Context(), func(context.Context, *peerpb.LoadsRequest) (*peerpb.LoadsResponse, error) {
 			if asked++; asked > 10 {
-				return nil, nil //nolint:nilnil // an empty response
+				return nil, nil // an empty response
 			}
 			return response, nil
 		})

@@ -15,13 +15,13 @@ import (
 func recordLoads(s *Store, window int, tables map[metasrv.TableID][]load.Packed) {
 	record := &peerpb.TableLoads{}
 	for id, loads := range tables {
-		record.TableIds, record.Regions = append(record.TableIds, uint64(id)), append(record.Regions, uint32(len(loads))) //nolint:gosec // a small number
+		record.TableIds, record.Regions = append(record.TableIds, uint64(id)), append(record.Regions, uint32(len(loads)))
 		for _, l := range loads {
 			record.Loads = binary.LittleEndian.AppendUint32(record.Loads, uint32(l))
 		}
 	}
 	s.apply(&peerpb.LoadRecord{
-		Number: uint64(window), End: int64(window) * load.Window, Part: &peerpb.LoadRecord_Tables{Tables: record}, //nolint:gosec // positive
+		Number: uint64(window), End: int64(window) * load.Window, Part: &peerpb.LoadRecord_Tables{Tables: record},
 	})
 }
 
@@ -62,7 +62,7 @@ func heapBytes() int64 {
 	runtime.GC()
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
-	return int64(m.HeapAlloc) //nolint:gosec // not that large
+	return int64(m.HeapAlloc)
 }
 
 // A region has the same history whether its table was idle at first or not, and other idle tables

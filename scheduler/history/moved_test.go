@@ -15,7 +15,7 @@ func windows(s *Store, count int, writes ...float32) {
 	for range count {
 		end, w := max(s.observed, 100*24*hour)+load.Window, &peerpb.WindowEnd{}
 		for i, l := range writes {
-			id := uint64(i + 1) //nolint:gosec // small
+			id := uint64(i + 1)
 			w.NodeIds, w.NodeLoads = append(w.NodeIds, id), append(w.NodeLoads, 0, l)
 			if l == 0 {
 				w.EmptiedNodeIds = append(w.EmptiedNodeIds, id)

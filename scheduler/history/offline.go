@@ -43,7 +43,7 @@ func (o *Offline) Add(begin, end int64, rates func(metasrv.RegionID) heartbeat.R
 	o.taken += time.Duration(end-begin) * time.Second
 	for id, regions := range o.tables {
 		for i := range regions {
-			r, sum := rates(metasrv.NewRegionID(id, uint32(i))), &regions[i] //nolint:gosec // it is a number of regions
+			r, sum := rates(metasrv.NewRegionID(id, uint32(i))), &regions[i]
 			*sum = served{rcus: sum.rcus + r.RCUs*seconds, wcus: sum.wcus + r.WCUs*seconds, reported: true}
 		}
 	}

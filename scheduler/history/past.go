@@ -45,7 +45,7 @@ func (s *Store) pastOf(id metasrv.TableID, now time.Time) []RegionPast {
 	}
 	var regions []RegionPast
 	for i := range t.histories {
-		region := metasrv.NewRegionID(id, uint32(i)) //nolint:gosec // at most 4096
+		region := metasrv.NewRegionID(id, uint32(i))
 		past := RegionPast{Region: region, Step: sampleStep, Length: load.Window}
 		for _, sample := range t.histories[i].Samples(s.observed, int(t.samples[i])) {
 			past.add(sample.Start, sample.Load)

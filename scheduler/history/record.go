@@ -58,7 +58,7 @@ func (l *Loop) recordRegions(ctx context.Context, at int64, tables map[metasrv.T
 			return
 		}
 		part.TableIds = append(part.TableIds, uint64(id))
-		part.Regions = append(part.Regions, uint32(len(regions))) //nolint:gosec // at most 4096
+		part.Regions = append(part.Regions, uint32(len(regions)))
 		for _, r := range regions {
 			p := load.Unknown
 			if r.reported {

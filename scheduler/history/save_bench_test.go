@@ -14,9 +14,9 @@ import (
 // storeWithLoad returns a store with 1,000 nodes and tables whose regions all have a load.
 func storeWithLoad(tables, regions uint64) *Store {
 	s, p := NewStore(), load.Pack(load.Load{Write: 10})
-	loads, last := &peerpb.TableLoads{Loads: bytes.Repeat(encode(p), int(tables*regions))}, &peerpb.MinuteLoads{} //nolint:gosec // a million
+	loads, last := &peerpb.TableLoads{Loads: bytes.Repeat(encode(p), int(tables*regions))}, &peerpb.MinuteLoads{}
 	for id := range tables {
-		loads.TableIds, loads.Regions = append(loads.TableIds, id+1), append(loads.Regions, uint32(regions)) //nolint:gosec // small
+		loads.TableIds, loads.Regions = append(loads.TableIds, id+1), append(loads.Regions, uint32(regions))
 	}
 	for i := range uint64(busiest) {
 		last.RegionIds, last.RegionLoads = append(last.RegionIds, (i/regions+1)<<32|i%regions), append(last.RegionLoads, encode(p, p)...)

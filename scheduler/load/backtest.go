@@ -105,5 +105,5 @@ func follow(mean uint8, relative float32) uint8 {
 	case change < 0:
 		change = (change - errorSteps + 1) / errorSteps
 	}
-	return uint8(max(1, int(mean)+change)) //nolint:gosec // between two values of uint8
+	return uint8(max(1, int(mean)+change))
 }

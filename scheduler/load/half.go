@@ -15,7 +15,7 @@ const (
 
 func newHalf(x float32) half {
 	bits := (math.Float32bits(max(x, 0)) + 1<<(droppedBits-1)) >> droppedBits
-	return half(min(max(bits, bias)-bias, math.MaxUint16)) //nolint:gosec // at most MaxUint16
+	return half(min(max(bits, bias)-bias, math.MaxUint16))
 }
 
 func (h half) float() float32 {

@@ -17,5 +17,5 @@ func (p Packed) Load() (Load, bool) {
 	if p == Unknown {
 		return Load{}, false
 	}
-	return Load{Write: half(p >> 16).float(), Read: half(p).float()}, true //nolint:gosec // each half is 16 bits
+	return Load{Write: half(p >> 16).float(), Read: half(p).float()}, true
 }

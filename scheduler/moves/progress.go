@@ -27,7 +27,7 @@ func (s *planner) showProgress(r *storagepb.ProcedureRecord, p *metasrvpb.Proced
 	p.AgeMs, p.StepAgeMs = now-min(now, r.CreatedAtMs), now-min(now, r.StepSinceMs)
 	if wall := s.Now.UnixMilli(); r.StartedWallMs > 0 && wall > r.StartedWallMs {
 		// A new metasrv leader continues from the time of the last command, which may be days old.
-		p.AgeMs = max(p.AgeMs, uint64(wall-r.StartedWallMs)) //nolint:gosec // above zero
+		p.AgeMs = max(p.AgeMs, uint64(wall-r.StartedWallMs))
 	}
 	if r.StepTimeoutMs > p.StepAgeMs {
 		p.StepTimeoutMs = r.StepTimeoutMs - p.StepAgeMs
@@ -45,12 +45,12 @@ func (s *planner) showProgress(r *storagepb.ProcedureRecord, p *metasrvpb.Proced
 	}
 	view := s.procedure(region, false)
 	p.WaitingFor = s.withLease(r, procedure.Plan(r, view).Waiting)
-	lease := uint64(s.Tracker.Config().Lease.Milliseconds()) //nolint:gosec // positive
+	lease := uint64(s.Tracker.Config().Lease.Milliseconds())
 	switch r.Step {
 	case metasrvpb.ProcedureStep_PROCEDURE_STEP_CATCH_UP:
 		done := s.copied(region, r.TargetReplicaId)
 		p.ProgressPermille = done * 9 / 10
-		p.ExpectedEndMs = s.loop.forecasts.end(r.Id, uint64(r.Step), uint64(done), uint64(1000-done), p.StepAgeMs, lease) //nolint:gosec // an enum
+		p.ExpectedEndMs = s.loop.forecasts.end(r.Id, uint64(r.Step), uint64(done), uint64(1000-done), p.StepAgeMs, lease)
 	case metasrvpb.ProcedureStep_PROCEDURE_STEP_DEMOTE, metasrvpb.ProcedureStep_PROCEDURE_STEP_AWAIT_DEMOTION:
 		p.ProgressPermille, p.ExpectedEndMs = 900, remaining(lease, p.StepAgeMs)
 	case metasrvpb.ProcedureStep_PROCEDURE_STEP_AWAIT_PROMOTION, metasrvpb.ProcedureStep_PROCEDURE_STEP_REMOVE:
@@ -75,7 +75,7 @@ func (s *planner) copied(region *storagepb.RegionRecord, replica uint64) uint32 
 	if all == 0 {
 		return 0
 	}
-	return uint32(min(999, have*1000/all)) //nolint:gosec // bounded
+	return uint32(min(999, have*1000/all))
 }
 
 // showMoves sets the progress of a procedure that moves several replicas.
@@ -87,9 +87,9 @@ func (s *planner) showMoves(r *storagepb.ProcedureRecord, p *metasrvpb.Procedure
 	p.WaitingFor = s.withLease(r, s.movesWaitFor(r, left))
 	total := max(int(r.Total), left)
 	if done := total - left; total > 0 {
-		p.ProgressPermille = uint32(done * 1000 / total) //nolint:gosec // bounded
+		p.ProgressPermille = uint32(done * 1000 / total)
 		if _, waits := s.loop.waits.Load(r.Id); !waits {
-			p.ExpectedEndMs = s.loop.forecasts.end(r.Id, uint64(r.Step), uint64(done), uint64(left), p.AgeMs, 0) //nolint:gosec // counts
+			p.ExpectedEndMs = s.loop.forecasts.end(r.Id, uint64(r.Step), uint64(done), uint64(left), p.AgeMs, 0)
 		}
 	}
 	return nil

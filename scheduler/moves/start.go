@@ -37,8 +37,8 @@ func (s *planner) create(spec *storagepb.ProcedureSpec, target uint64) (*storage
 	limits := s.limits()
 	total, err := s.toMove(spec)
 	return &storagepb.CreateProcedure{
-		Spec: spec, Step: step, StepTimeoutMs: uint64(limits.Of(step).Milliseconds()), //nolint:gosec // never negative
-		TargetReplicaId: target, Total: uint32(total), WallTimeMs: time.Now().UnixMilli(), //nolint:gosec // a count
+		Spec: spec, Step: step, StepTimeoutMs: uint64(limits.Of(step).Milliseconds()),
+		TargetReplicaId: target, Total: uint32(total), WallTimeMs: time.Now().UnixMilli(),
 	}, err
 }
 

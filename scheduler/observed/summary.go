@@ -43,7 +43,7 @@ type nodeMark uint16
 // high bits.
 func markOf(node metasrv.NodeID) nodeMark {
 	const goldenRatio = 0x9e3779b97f4a7c15
-	return nodeMark(uint64(node) * goldenRatio >> 48) //nolint:gosec // 16 bits are left
+	return nodeMark(uint64(node) * goldenRatio >> 48)
 }
 
 // markSet is a set of marks.
@@ -80,7 +80,7 @@ func (x *summaries) add(route router.StoredRoute) error {
 	for _, m := range x.marks {
 		x.marked.remove(m)
 	}
-	s.nodes, s.fewest = slices.Clone(x.marks), int16(fewest) //nolint:gosec // at most MaxInt16
+	s.nodes, s.fewest = slices.Clone(x.marks), int16(fewest)
 	s.settled = s.settled && s.regions > 0 && fewest >= route.Wanted()
 	x.tables.Load(route.Table, s) // like Set, but faster for ascending ids
 	return err

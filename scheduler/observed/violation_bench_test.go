@@ -29,7 +29,7 @@ func BenchmarkViolations(b *testing.B) {
 				zone := []string{"a", "b"}[i/(nodes/2)]
 				loads[i] = scheduler.NodeLoad{ID: i + 1, State: metasrvpb.NodeState_NODE_STATE_LIVE, Zone: zone, Labels: map[string]string{"zone": zone}}
 			}
-			for i := range metasrv.NodeID(all / regions) { //nolint:gosec // positive
+			for i := range metasrv.NodeID(all / regions) {
 				c.CreateTable(fmt.Sprint("t", i), regions, i%(nodes/2)+1, (i+7)%(nodes/2)+1)
 			}
 			index, err := NewCounter(c).Index(b.Context())

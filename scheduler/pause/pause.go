@@ -51,7 +51,7 @@ func correction(set decision.Settings, now time.Time, leaderNow state.LeaderTime
 	switch {
 	case left <= 0 || leftMs == 0:
 		return &storagepb.ConfigureScheduler{Version: set.Version, Change: &storagepb.ConfigureScheduler_Resume{Resume: true}}
-	case left > time.Duration(leftMs)*time.Millisecond+clockSkew: //nolint:gosec // the applier limits the duration
+	case left > time.Duration(leftMs)*time.Millisecond+clockSkew:
 		return &storagepb.ConfigureScheduler{Version: set.Version, Change: &storagepb.ConfigureScheduler_Pause{Pause: &metasrvpb.SchedulerPause{
 			SinceMs: now.UnixMilli(), DurationMs: leftMs, Reason: p.Reason,
 		}}}

@@ -32,7 +32,7 @@ func TestPauseEndsOnTime(t *testing.T) {
 			c.SetTerm(1)
 			term := termtest.Begin(t, c, 1)
 			c.Must(storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SCHEDULER, &storagepb.ConfigureScheduler{Change: &storagepb.ConfigureScheduler_Pause{
-				Pause: &metasrvpb.SchedulerPause{SinceMs: time.Now().Add(test.ahead).UnixMilli(), DurationMs: uint64(test.length.Milliseconds())}, //nolint:gosec // positive
+				Pause: &metasrvpb.SchedulerPause{SinceMs: time.Now().Add(test.ahead).UnixMilli(), DurationMs: uint64(test.length.Milliseconds())},
 			}})
 			pass := func(d time.Duration) decision.Settings {
 				for range d / time.Second {

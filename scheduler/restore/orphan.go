@@ -78,7 +78,7 @@ func define(adopt *storagepb.RestoreTable, definition *metasrvpb.Table, replicas
 		return "its definition doesn't fit its replicas"
 	}
 	adopt.Definition = definition
-	for number := range uint32(count) { //nolint:gosec // at most router.MaxRegions
+	for number := range uint32(count) {
 		adopt.Regions = append(adopt.Regions, &storagepb.RegionRecord{RegionId: uint64(metasrv.NewRegionID(metasrv.TableID(adopt.TableId), number))})
 	}
 	byRegion := make([][]replica, count)
@@ -112,7 +112,7 @@ func wantedReplicas(byRegion [][]replica) uint32 {
 		return 1
 	}
 	slices.Sort(counts)
-	return uint32(min(counts[len(counts)/2], router.MaxReplicas)) //nolint:gosec // bounded
+	return uint32(min(counts[len(counts)/2], router.MaxReplicas))
 }
 
 // extent describes the data of some replicas for people.

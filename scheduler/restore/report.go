@@ -45,7 +45,7 @@ func (l *Loop) Report(ctx context.Context, view state.View, limit int) (*metasrv
 	for _, f := range findings {
 		switch f.state {
 		case waiting:
-			report.WaitingRegions += uint64(f.regions) //nolint:gosec // never negative
+			report.WaitingRegions += uint64(f.regions)
 		case orphaned:
 			report.OrphanedTables++
 		}
@@ -61,7 +61,7 @@ func (l *Loop) Report(ctx context.Context, view state.View, limit int) (*metasrv
 		}
 		report.Tables = append(report.Tables, table)
 	}
-	report.OmittedTables = uint64(len(ids) - len(report.Tables)) //nolint:gosec // never negative
+	report.OmittedTables = uint64(len(ids) - len(report.Tables))
 	return report, l.eachGroup(view, false, func(g *storagepb.GroupRecord, plan heartbeat.GroupPlan) error {
 		if plan.Problem != "" {
 			report.WaitingGroups = append(report.WaitingGroups, fmt.Sprintf("group %s: %s", g.Name, plan.Problem))
@@ -130,22 +130,22 @@ func (s *scan) show(id metasrv.TableID, state metasrvpb.RestoredTableState, f *f
 	shown := &metasrvpb.RestoredTable{
 		TableId: uint64(id), TableName: outcome.DroppedTable.GetName(), State: state, CreatedLater: outcome.NewlyAdopted || outcome.Discarded,
 		ChangedRegions: outcome.ChangedRegions, AdoptedReplicas: outcome.AdoptedReplicas, ForcedRegions: outcome.ForcedRegions,
-		WantedName: outcome.WantedName, Regions: uint32(len(outcome.DroppedRoute.GetRegions())), //nolint:gosec // at most router.MaxRegions
+		WantedName: outcome.WantedName, Regions: uint32(len(outcome.DroppedRoute.GetRegions())),
 	}
 	table, err := catalog.GetTable(s.view, id)
 	switch {
 	case f != nil && f.unknown:
 		shown.TableName, shown.CreatedLater = f.name, shown.CreatedLater || outcome.DroppedTable == nil
 	case err == nil && !outcome.Discarded:
-		shown.TableName, shown.Regions = table.Name, uint32(router.Stored(s.view, id).Regions()) //nolint:gosec // at most router.MaxRegions
+		shown.TableName, shown.Regions = table.Name, uint32(router.Stored(s.view, id).Regions())
 	case err != nil && !errors.Is(err, metasrv.ErrTableNotFound):
 		return nil, err
 	}
 	switch {
 	case state == waiting && !s.due:
-		shown.WaitingRegions, shown.WaitsFor = uint32(f.regions), "the first reports of the datanodes, which take a few seconds" //nolint:gosec // as above
+		shown.WaitingRegions, shown.WaitsFor = uint32(f.regions), "the first reports of the datanodes, which take a few seconds"
 	case state == waiting, state == orphaned:
-		shown.WaitingRegions, shown.WaitsFor, shown.WouldLose = uint32(f.regions), f.waitsFor, f.wouldLose //nolint:gosec // as above
+		shown.WaitingRegions, shown.WaitsFor, shown.WouldLose = uint32(f.regions), f.waitsFor, f.wouldLose
 		if f.blockers != nil {
 			shown.WaitsFor = f.blockers.text(s)
 		}

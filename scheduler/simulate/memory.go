@@ -41,7 +41,7 @@ func newMemory(s *Scenario) *memory {
 	for k, number := range m.numbers {
 		m.tables, sizes[tableID(k)] = append(m.tables, byNumber[number]), len(byNumber[number])
 		for n, i := range byNumber[number] {
-			m.ids[i] = metasrv.NewRegionID(tableID(k), uint32(n)) //nolint:gosec // it is a position
+			m.ids[i] = metasrv.NewRegionID(tableID(k), uint32(n))
 		}
 	}
 	m.recorder = history.NewOffline(m.store, sizes)
@@ -49,7 +49,7 @@ func newMemory(s *Scenario) *memory {
 }
 
 func tableID(position int) metasrv.TableID {
-	return metasrv.FirstTableID + metasrv.TableID(position) //nolint:gosec // it is a position
+	return metasrv.FirstTableID + metasrv.TableID(position)
 }
 
 // unitOf returns the number of capacity units that a load of 1 stands for. Nodes state their

@@ -41,7 +41,7 @@ func newProduction(p *play) *production {
 		}
 	}
 	live := &production{play: p, scheduler: autoadmin.NewOffline(p.memory.store, rules, p.memory.time(-p.scenario.History))}
-	live.noise = rand.New(rand.NewPCG(1, 1)) //nolint:gosec // the same scenario has the same noise
+	live.noise = rand.New(rand.NewPCG(1, 1))
 	for _, n := range p.scenario.Nodes {
 		capacity := &metasrvpb.Capacity{DiskBytes: uint64(n.DiskMB * 1e6)}
 		if !n.Unstated {
@@ -97,7 +97,7 @@ func (p *production) decide(at int64, _ *balance.Cluster) (decided []balance.Dec
 		if d.Kind == metasrvpb.DecisionKind_DECISION_KIND_TRANSFER_LEADER {
 			op = balance.Lead
 		}
-		from, to := int(d.FromNodeId), int(d.ToNodeId) //nolint:gosec // they are positions
+		from, to := int(d.FromNodeId), int(d.ToNodeId)
 		decided = append(decided, balance.Decision{Op: op, Region: p.memory.region(metasrv.RegionID(d.RegionId)), From: from, To: to, Why: d.Reason})
 	}
 	return decided

@@ -43,7 +43,7 @@ type cluster struct {
 	// library is the client of operators and frontends.
 	library *client.Client
 	began   time.Time
-	ctx     context.Context //nolint:containedctx // lasts as long as the cluster
+	ctx     context.Context
 	work    sync.WaitGroup
 	// leading is held while the metasrv leader changes.
 	leading chan struct{}

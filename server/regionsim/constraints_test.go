@@ -29,7 +29,7 @@ type constraints struct {
 // constrain adds constraints and events of the extra kinds to two of three schedules. It has its
 // own stream of random numbers, and its events have no pauses. So the other events stay the same.
 func (s *schedule) constrain(extras []kind) {
-	r := rand.New(rand.NewPCG(s.seed, 2)) //nolint:gosec // the seed must give the same numbers again
+	r := rand.New(rand.NewPCG(s.seed, 2))
 	if len(extras) == 0 || r.IntN(3) == 0 {
 		return
 	}

@@ -116,7 +116,7 @@ type process struct {
 	writer *client.GroupKeeper
 	addr   string
 	task   *client.HeartbeatTask
-	ctx    context.Context //nolint:containedctx // lasts as long as the process
+	ctx    context.Context
 	stop   context.CancelFunc
 	work   sync.WaitGroup
 	// opens has the time at which each replica will be open, by region. led has the regions that

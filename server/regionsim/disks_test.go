@@ -291,7 +291,7 @@ func (f *fault) setBack(n *datanode, old *disk) {
 	for _, region := range resp.GetRegions() {
 		for _, r := range region.GetReplicas() {
 			if r.GetPeer().GetId() == n.id {
-				heard[region.GetRegionId()] = int(r.GetStat().GetApproximateRows()) //nolint:gosec // small
+				heard[region.GetRegionId()] = int(r.GetStat().GetApproximateRows())
 			}
 		}
 	}

@@ -34,7 +34,7 @@ func (c *cluster) noteLease() {
 	if err != nil {
 		panic(err)
 	}
-	length := cmp.Or(time.Duration(settings.GetLeaseMs())*time.Millisecond, heartbeat.DefaultConfig().Lease) //nolint:gosec // hours at most
+	length := cmp.Or(time.Duration(settings.GetLeaseMs())*time.Millisecond, heartbeat.DefaultConfig().Lease)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.leases = append(c.leases, leaseSetting{length: length, since: time.Now()})
@@ -55,7 +55,7 @@ func (c *cluster) longestLease() time.Duration {
 		panic(err)
 	}
 	longest := time.Duration(0)
-	named := heartbeat.HeldFor(time.Duration(settings.GetLongestLeaseMs()) * time.Millisecond) //nolint:gosec // hours at most
+	named := heartbeat.HeldFor(time.Duration(settings.GetLongestLeaseMs()) * time.Millisecond)
 	if time.Since(c.quorum.heardFrom()) < named {
 		longest = named
 	}
@@ -196,7 +196,7 @@ func (c *cluster) halted() bool {
 func (c *cluster) describe(g *region) string {
 	record := g.record()
 	text := fmt.Sprintf("epoch %d, configuration %d, demoting %t", record.GetLeaderEpoch(), record.GetConfVersion(), record.GetDemoting())
-	replicas := slices.SortedFunc(slices.Values(record.GetReplicas()), func(a, b *storagepb.ReplicaRecord) int { return int(a.GetNodeId()) - int(b.GetNodeId()) }) //nolint:gosec // small
+	replicas := slices.SortedFunc(slices.Values(record.GetReplicas()), func(a, b *storagepb.ReplicaRecord) int { return int(a.GetNodeId()) - int(b.GetNodeId()) })
 	for _, r := range replicas {
 		n := c.node(r.GetNodeId())
 		text += fmt.Sprintf("; replica %d on node %d (leader %t, in sync %t, complete %t, able %t",

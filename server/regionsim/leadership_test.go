@@ -334,7 +334,7 @@ func (l *leadership) states() []*metasrvpb.ReplicaState {
 	for _, id := range l.order {
 		f := l.followers[id]
 		state := &metasrvpb.ReplicaState{
-			ReplicaId: id, LogSequence: uint64(f.confirmed), CaughtUp: f.known && f.confirmed >= l.committed, //nolint:gosec // a length
+			ReplicaId: id, LogSequence: uint64(f.confirmed), CaughtUp: f.known && f.confirmed >= l.committed,
 		}
 		if f.confirmed > 0 && f.confirmed <= len(l.r.log) {
 			state.LogEpoch = l.r.log[f.confirmed-1].epoch

@@ -67,7 +67,7 @@ func (q *quorum) node() *memory.Node {
 func (q *quorum) replace(view *machine.View) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.state, q.advanced = memory.From(view, server.Appliers()...), time.Duration(view.Position().Now)*time.Millisecond //nolint:gosec // hours
+	q.state, q.advanced = memory.From(view, server.Appliers()...), time.Duration(view.Position().Now)*time.Millisecond
 }
 
 // View returns the present state.
@@ -114,7 +114,7 @@ func (q *quorum) lead(m *member) error {
 		return fmt.Errorf("establish term %d: %w", term, err)
 	}
 	m.begin(raftfsm.Leadership{Term: term, Now: func() state.LeaderTime {
-		return state.LeaderTime(time.Since(q.began).Milliseconds()) //nolint:gosec // never negative
+		return state.LeaderTime(time.Since(q.began).Milliseconds())
 	}})
 	return nil
 }

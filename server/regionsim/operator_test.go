@@ -114,7 +114,7 @@ func (f *fault) transfer() {
 
 func (f *fault) setReplicas() {
 	f.mu.Lock()
-	name, replicas := f.tables[f.random.IntN(len(f.tables))], uint32(1+f.random.IntN(4)) //nolint:gosec // small
+	name, replicas := f.tables[f.random.IntN(len(f.tables))], uint32(1+f.random.IntN(4))
 	f.mu.Unlock()
 	f.run(fmt.Sprintf("set table %s to %d replicas", name, replicas), setReplicas(name, replicas))
 }
@@ -215,12 +215,12 @@ func (f *fault) setRepairAfter() {
 
 func (f *fault) repairAfter(after time.Duration) {
 	f.configure(fmt.Sprintf("rebuild replicas after %s", after), &metasrvpb.ConfigureRequest{
-		Change: &metasrvpb.ConfigureRequest_RepairAfterMs{RepairAfterMs: uint64(after.Milliseconds())}, //nolint:gosec // never negative
+		Change: &metasrvpb.ConfigureRequest_RepairAfterMs{RepairAfterMs: uint64(after.Milliseconds())},
 	})
 }
 
 func (f *fault) setMaxFailed() {
-	f.setPercent(uint32(20 + f.random.IntN(81))) //nolint:gosec // small
+	f.setPercent(uint32(20 + f.random.IntN(81)))
 }
 
 func (f *fault) setPercent(percent uint32) {

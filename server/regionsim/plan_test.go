@@ -44,7 +44,7 @@ func readPlan(v state.View) *plan {
 		regions := record.Route.GetRegions()
 		part := func(option string) uint64 {
 			units, _ := strconv.ParseUint(record.Table.GetSchema().GetOptions()[option], 10, 64) // 0 without the option
-			return units / uint64(max(1, len(regions)))                                          //nolint:gosec // a count
+			return units / uint64(max(1, len(regions)))
 		}
 		t := plannedTable{record, rules.of(record.Table.GetName()), catalog.Throughput{RCUs: part(catalog.OptionRCUs), WCUs: part(catalog.OptionWCUs)}}
 		p.tables = append(p.tables, t)

@@ -60,7 +60,7 @@ func (c *cluster) checkRebuilt() {
 	if err != nil {
 		panic(err)
 	}
-	after := time.Duration(settings.GetRepairAfterMs()) * time.Millisecond //nolint:gosec // bounded where it is set
+	after := time.Duration(settings.GetRepairAfterMs()) * time.Millisecond
 	c.mu.Lock()
 	halted := c.halted()
 	silent, all := 0, 0

@@ -138,7 +138,7 @@ func TestRestoredGroupGoesOnWithANewNode(t *testing.T) {
 // unleasedTable creates a table with one region and one row on the given nodes, which keep no
 // region leases. Such nodes store no configuration.
 func (c *scenario) unleasedTable(nodes ...*datanode) (region uint64) {
-	replicas := uint32(len(nodes)) //nolint:gosec // small
+	replicas := uint32(len(nodes))
 	if nodes[0].group != "" {
 		replicas = 0
 	}

@@ -65,7 +65,7 @@ func newSchedule(seed uint64, chosen []kind) *schedule {
 	if len(kinds) == 0 {
 		kinds = chosen
 	}
-	r := rand.New(rand.NewPCG(seed, 0)) //nolint:gosec // the seed must give the same numbers again
+	r := rand.New(rand.NewPCG(seed, 0))
 	s := &schedule{seed: seed, nodes: 4 + r.IntN(4), timeouts: defaults, secured: seed%8 == 2}
 	s.latency = []time.Duration{time.Millisecond, 30 * time.Millisecond}[r.IntN(2)]
 	s.version, s.releasedNodes = []uint32{0, 0, 2, 3}[r.IntN(4)], r.IntN(4) == 0
@@ -74,7 +74,7 @@ func newSchedule(seed uint64, chosen []kind) *schedule {
 		s.rates = append(s.rates, 0.96+0.06*r.Float64())
 	}
 	for range 2 {
-		s.tables = append(s.tables, 1+uint32(r.IntN(3))) //nolint:gosec // small
+		s.tables = append(s.tables, 1+uint32(r.IntN(3)))
 	}
 	s.tables = append(s.tables, 3)
 	var drawn []kind
@@ -139,7 +139,7 @@ func (c *cluster) disturb(s *schedule) {
 		if e.number < firstExtra { // extra events must not change which backup a restore draws
 			c.backUp()
 		}
-		r := rand.New(rand.NewPCG(e.seed, 1)) //nolint:gosec // the seed must give the same numbers again
+		r := rand.New(rand.NewPCG(e.seed, 1))
 		longest := []time.Duration{2 * time.Second, 15 * time.Second, 2 * repairAfter}[r.IntN(3)]
 		f := &fault{cluster: c, random: r, lasts: time.Duration(r.Int64N(int64(longest))), stays: r.IntN(5) == 0}
 		if e.kind.alone {

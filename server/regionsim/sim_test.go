@@ -53,7 +53,7 @@ func TestRegions(t *testing.T) {
 	if one, replay := seed.Replay(t); replay {
 		first, count = one, 1
 	}
-	began, limit := time.Now(), time.Duration(number(t, "SECONDS_LIMIT", 0))*time.Second //nolint:gosec // small
+	began, limit := time.Now(), time.Duration(number(t, "SECONDS_LIMIT", 0))*time.Second
 	chosen := kindsNamed(os.Getenv("KINDS"))
 	var simulated time.Duration
 	done := uint64(0)

@@ -136,7 +136,7 @@ func forget(t *testing.T, cache, version string) {
 		folder := filepath.Join(cache, path+"@"+version)
 		_ = filepath.WalkDir(folder, func(name string, d os.DirEntry, err error) error {
 			if err == nil && d.IsDir() {
-				err = os.Chmod(name, 0o700) //nolint:gosec // a folder that is removed next
+				err = os.Chmod(name, 0o700)
 			}
 			return err
 		})

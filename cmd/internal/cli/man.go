@@ -27,7 +27,7 @@ func manCommand() *cobra.Command {
 // writeManual writes the manual pages of a program, such as metactl-node-list.1. Their date is that
 // of the source, so that two builds of one commit have the same pages.
 func writeManual(root *cobra.Command, folder string) error {
-	if err := os.MkdirAll(folder, 0o755); err != nil { //nolint:gosec // manuals are for everybody
+	if err := os.MkdirAll(folder, 0o755); err != nil {
 		return err
 	}
 	header := &doc.GenManHeader{Section: "1", Source: root.Name() + " " + Version(), Manual: "metasrv"}
@@ -56,7 +56,7 @@ func writePages(cmd *cobra.Command, header doc.GenManHeader, folder string) erro
 	}
 	text := flagInPage.ReplaceAll(page.Bytes(), []byte(".TP\n$1 \\fI$2\\fP\n$3"))
 	name := strings.ReplaceAll(cmd.CommandPath(), " ", "-") + "." + header.Section
-	if err := os.WriteFile(filepath.Join(folder, name), text, 0o644); err != nil { //nolint:gosec // for everybody
+	if err := os.WriteFile(filepath.Join(folder, name), text, 0o644); err != nil {
 		return err
 	}
 	for _, sub := range cmd.Commands() {

@@ -50,7 +50,7 @@ func (f *Fault) Unwrap() error { return f.Err }
 // Read reads a file. The faults are joined into one error. The file then has the settings that
 // could be read.
 func Read(path string) (*File, error) {
-	content, err := os.ReadFile(path) //nolint:gosec // the operator chose the file
+	content, err := os.ReadFile(path)
 	if err != nil {
 		return &File{Path: path}, err
 	}

@@ -203,7 +203,7 @@ func hangingPort(c *cluster, datanode bool) finding {
 }
 
 func slowLeaderDisk(c *cluster) finding {
-	c.addSlowDisks(rand.New(rand.NewPCG(1, 1))) //nolint:gosec // a seed that can be repeated
+	c.addSlowDisks(rand.New(rand.NewPCG(1, 1)))
 	c.startAll()
 	slow := c.leader()
 	if slow.disk.unavailable.Load() {

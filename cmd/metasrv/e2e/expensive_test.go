@@ -336,7 +336,7 @@ func (e expensive) register(ctx context.Context) error {
 			ctx, cancel := context.WithCancel(ctx)
 			stream, err := metasrvpb.NewHeartbeatClient(e.conn).Heartbeat(ctx)
 			if err == nil {
-				id := uint64(1_000_000 + 10*i + n) //nolint:gosec // a small number
+				id := uint64(1_000_000 + 10*i + n)
 				err = stream.Send(&metasrvpb.HeartbeatRequest{
 					Peer: &metasrvpb.Peer{Id: id, Addr: fmt.Sprintf("127.0.0.1:%d", 10_000+id%10_000)}, Sequence: 1,
 					Node: &metasrvpb.NodeInfo{Role: metasrvpb.NodeRole_NODE_ROLE_DATANODE, StorageUuid: fmt.Sprint(id), RegistrationNonce: id, KeepsLeases: true},
@@ -374,7 +374,7 @@ func (e expensive) dribble(ctx context.Context) error {
 	return each(20*e.scale, func(int) error {
 		conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", e.m.http)
 		if err != nil {
-			return nil //nolint:nilerr // the member may refuse the connection
+			return nil // the member may refuse the connection
 		}
 		defer func() { _ = conn.Close() }()
 		_, err = fmt.Fprintf(conn, "POST /v1/health HTTP/1.1\r\nHost: m\r\nContent-Length: 1000000\r\n\r\n")

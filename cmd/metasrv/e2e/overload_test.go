@@ -213,7 +213,7 @@ func longestSilence(ctx context.Context, t *testing.T, cl *client.Client) (stop 
 				t.Errorf("list the datanodes: %v", err)
 			}
 			for _, n := range resp.GetNodes() {
-				longest = max(longest, time.Duration(n.GetLastHeartbeatAgeMs())*time.Millisecond) //nolint:gosec // a short time
+				longest = max(longest, time.Duration(n.GetLastHeartbeatAgeMs())*time.Millisecond)
 			}
 			time.Sleep(20 * time.Millisecond)
 		}

@@ -144,7 +144,7 @@ func earlyError(response []byte) (codes.Code, string) {
 	if proto.Unmarshal(encoded, header) != nil {
 		return codes.OK, ""
 	}
-	return codes.Code(header.GetError().GetCode()), header.GetError().GetErrMsg() //nolint:gosec // such a code
+	return codes.Code(header.GetError().GetCode()), header.GetError().GetErrMsg()
 }
 
 // callPaths calls the HTTP paths of a member and of its profiler.

@@ -59,7 +59,7 @@ func (d *slowDisk) start(t *testing.T, cmd *exec.Cmd) error {
 	if err != nil {
 		return err
 	}
-	near, far := os.NewFile(uintptr(pair[0]), "near"), os.NewFile(uintptr(pair[1]), "far") //nolint:gosec // descriptors
+	near, far := os.NewFile(uintptr(pair[0]), "near"), os.NewFile(uintptr(pair[1]), "far")
 	defer func() { _ = near.Close() }()
 	cmd.Args = append([]string{self, cmd.Path}, cmd.Args[1:]...)
 	cmd.Path = self
@@ -79,7 +79,7 @@ func (d *slowDisk) start(t *testing.T, cmd *exec.Cmd) error {
 		if !d.unavailable.Swap(true) {
 			t.Logf("no disk can be slow here: %v", err)
 		}
-		return nil //nolint:nilerr // the process runs, its disk is as fast as it can
+		return nil // the process runs, its disk is as fast as it can
 	}
 	go d.answer(questions) // ends with the process
 	return nil
@@ -124,7 +124,7 @@ const goOn = 1
 func (d *slowDisk) answer(questions int) {
 	defer func() { _ = unix.Close(questions) }()
 	for {
-		ready := []unix.PollFd{{Fd: int32(questions), Events: unix.POLLIN}} //nolint:gosec // a descriptor
+		ready := []unix.PollFd{{Fd: int32(questions), Events: unix.POLLIN}}
 		if _, err := unix.Poll(ready, -1); err != nil && !errors.Is(err, unix.EINTR) {
 			return
 		}
@@ -139,7 +139,7 @@ func (d *slowDisk) answer(questions int) {
 			control(questions, unix.SECCOMP_IOCTL_NOTIF_SEND, unsafe.Pointer(&reply{id: q[0], flags: goOn}))
 			continue
 		}
-		random := rand.New(rand.NewPCG(d.seed, uint64(d.delayed.Add(1)))) //nolint:gosec // a seed that can be repeated
+		random := rand.New(rand.NewPCG(d.seed, uint64(d.delayed.Add(1))))
 		wait := minSync + time.Duration(random.Int64N(int64(maxSync-minSync)))
 		own, err := unix.Dup(questions)
 		if err != nil {
@@ -153,7 +153,7 @@ func (d *slowDisk) answer(questions int) {
 }
 
 func control(fd int, request uintptr, argument unsafe.Pointer) syscall.Errno {
-	_, _, errno := unix.Syscall(unix.SYS_IOCTL, uintptr(fd), request, uintptr(argument)) //nolint:gosec // a descriptor
+	_, _, errno := unix.Syscall(unix.SYS_IOCTL, uintptr(fd), request, uintptr(argument))
 	return errno
 }
 
@@ -187,7 +187,7 @@ func installFilter() (int, error) {
 		{Code: unix.BPF_RET | unix.BPF_K, K: unix.SECCOMP_RET_USER_NOTIF},
 		{Code: unix.BPF_RET | unix.BPF_K, K: unix.SECCOMP_RET_ALLOW},
 	}
-	program := unix.SockFprog{Len: uint16(len(filter)), Filter: &filter[0]} //nolint:gosec // five
+	program := unix.SockFprog{Len: uint16(len(filter)), Filter: &filter[0]}
 	if err := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err != nil {
 		return 0, fmt.Errorf("give up rights: %w", err)
 	}
@@ -196,5 +196,5 @@ func installFilter() (int, error) {
 	if errno != 0 {
 		return 0, fmt.Errorf("install a seccomp filter: %w", errno)
 	}
-	return int(fd), nil //nolint:gosec // a descriptor
+	return int(fd), nil
 }

@@ -74,7 +74,7 @@ func newSoak(t *testing.T) *soak {
 	if d, err := time.ParseDuration(os.Getenv("DURATION")); err == nil {
 		s.duration = d
 	}
-	s.random = rand.New(rand.NewPCG(s.seed, 0)) //nolint:gosec // a seed that can be repeated
+	s.random = rand.New(rand.NewPCG(s.seed, 0))
 	s.links = newLinks(t, s.members)
 	s.lives = make([]atomic.Int64, len(s.members))
 	s.addSlowDisks(s.random)
@@ -126,7 +126,7 @@ func (s *soak) begin(i int) {
 func (s *soak) round(number int) *linear.Report {
 	var history linear.History
 	load := &workload.Config{
-		Seed: s.seed + uint64(number), History: &history, Client: s.library, //nolint:gosec // rounds are few
+		Seed: s.seed + uint64(number), History: &history, Client: s.library,
 		Workers: 8, Pause: 60 * time.Millisecond, Timeout: 3 * time.Second, Attempt: 600 * time.Millisecond,
 		TableWorkers: 1, Incarnation: s.nodes, SessionTTL: raftfsm.DefaultSessionTTL,
 	}

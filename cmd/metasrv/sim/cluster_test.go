@@ -96,7 +96,7 @@ func newCluster(t *testing.T, s schedule, dir string) *cluster {
 	c := &cluster{t: t, dir: dir, schedule: s, began: time.Now(), ended: make(chan struct{}), transferring: make(lock, 1), crashing: make(lock, 1)}
 	c.operator = newOperator(c)
 	for i, usual := range s.disks {
-		m := &member{ip: fmt.Sprintf("10.0.0.%d", i+1), port: 2, busy: make(lock, 1), disk: newDisk(s.seed, uint64(i), usual)} //nolint:gosec // never negative
+		m := &member{ip: fmt.Sprintf("10.0.0.%d", i+1), port: 2, busy: make(lock, 1), disk: newDisk(s.seed, uint64(i), usual)}
 		c.members = append(c.members, m)
 		m.conn = c.dial(m.grpc())
 	}
@@ -186,7 +186,7 @@ func (c *cluster) start(i int) {
 	cfg.Timing, cfg.Log, cfg.LogStore = c.schedule.timing[i], c.schedule.retention, c.schedule.logStore
 	cfg.SessionTTL = c.schedule.sessionTTL
 	if c.schedule.ranked {
-		cfg.LeaderPriority = new(uint32(i % 3)) //nolint:gosec // small
+		cfg.LeaderPriority = new(uint32(i % 3))
 	}
 	if c.schedule.large {
 		cfg.LogCacheBytes = 1

@@ -44,7 +44,7 @@ const (
 
 func newDisk(seed, machine uint64, usual diskTimes) *disk {
 	return &disk{
-		usual: usual, random: rand.New(rand.NewPCG(seed, 100+machine)), //nolint:gosec // a seed that can be repeated
+		usual: usual, random: rand.New(rand.NewPCG(seed, 100+machine)),
 		full: map[logstore.CallKind]int{},
 	}
 }

@@ -40,7 +40,7 @@ func TestFullDiskCostsNoLiveHolderItsLock(t *testing.T) {
 		if err := syscall.Statfs(c.dir, &disk); err != nil {
 			t.Fatal(err)
 		}
-		free := disk.Bavail * uint64(disk.Bsize) //nolint:gosec // a block size is positive
+		free := disk.Bavail * uint64(disk.Bsize)
 		// fill sets the free space that members need, and how many writes their logs refuse.
 		fill := func(minFree uint64, refusals int) {
 			for _, m := range c.members {

@@ -18,7 +18,7 @@ func (c *cluster) replace(t *testing.T, old *member, free int) {
 		m.busy.Lock()
 		defer m.busy.Unlock()
 	}
-	r := rand.New(rand.NewPCG(c.schedule.seed, 0)) //nolint:gosec // a seed that can be repeated
+	r := rand.New(rand.NewPCG(c.schedule.seed, 0))
 	for _, step := range []func() error{
 		func() error { return c.operator.add(t.Context(), r, free) },
 		func() error { return c.operator.promote(t.Context(), r, c.members[free]) },

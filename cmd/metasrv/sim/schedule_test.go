@@ -61,7 +61,7 @@ type schedule struct {
 const shortTTL = time.Second
 
 func newSchedule(seed uint64) schedule {
-	r := rand.New(rand.NewPCG(seed, 0)) //nolint:gosec // a seed that can be repeated
+	r := rand.New(rand.NewPCG(seed, 0))
 	s := schedule{seed: seed, founders: 3, duration: 3 * time.Second, calm: 500 * time.Millisecond, retention: logstore.DefaultRetention(), leader: -1}
 	s.sessionTTL = []time.Duration{raftfsm.DefaultSessionTTL, raftfsm.DefaultSessionTTL, shortTTL}[r.IntN(3)]
 	s.logStore = logstore.Bolt
@@ -146,7 +146,7 @@ func (c *cluster) setLinks() {
 
 // disturb makes faults until ctx ends, and waits until they are undone.
 func (c *cluster) disturb(ctx context.Context) {
-	r := rand.New(rand.NewPCG(c.schedule.seed, 1)) //nolint:gosec // a seed that can be repeated
+	r := rand.New(rand.NewPCG(c.schedule.seed, 1))
 	var faults sync.WaitGroup
 	defer faults.Wait()
 	for {
@@ -161,7 +161,7 @@ func (c *cluster) disturb(ctx context.Context) {
 			lasts += 600 * time.Millisecond
 		}
 		other, leader := r.IntN(len(c.members)-1), r.IntN(2) == 0 || kind.deposes || kind.leads // the metasrv leader is chosen more often
-		f := fault{c: c, ctx: ctx, lasts: lasts, random: rand.New(rand.NewPCG(r.Uint64(), 2))}  //nolint:gosec // a seed that can be repeated
+		f := fault{c: c, ctx: ctx, lasts: lasts, random: rand.New(rand.NewPCG(r.Uint64(), 2))}
 		select {
 		case <-time.After(pause):
 		case <-ctx.Done():
@@ -196,7 +196,7 @@ type fault struct {
 	i       int
 	m, peer *member
 	random  *rand.Rand
-	ctx     context.Context //nolint:containedctx // the context of the schedule
+	ctx     context.Context
 	lasts   time.Duration
 }
 

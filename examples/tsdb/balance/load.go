@@ -57,7 +57,7 @@ func (l *load) heat(table int) {
 func (l *load) run(ctx context.Context) {
 	var writing sync.WaitGroup
 	defer writing.Wait()
-	random := rand.New(rand.NewPCG(1, 2)) //nolint:gosec // spreads the load
+	random := rand.New(rand.NewPCG(1, 2))
 	writers, next := newWriters(), time.Now()
 	for {
 		next = next.Add(time.Duration(random.ExpFloat64() / l.perSecond * float64(time.Second)))

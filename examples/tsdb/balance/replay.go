@@ -35,7 +35,7 @@ type replay struct {
 // runner returns a function that runs a program and returns its output.
 func runner(program string) func(context.Context, ...string) ([]byte, error) {
 	return func(ctx context.Context, args ...string) ([]byte, error) {
-		out, err := exec.CommandContext(ctx, program, args...).Output() //nolint:gosec // named by a flag
+		out, err := exec.CommandContext(ctx, program, args...).Output()
 		if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 			err = fmt.Errorf("%s %s: %w: %s", filepath.Base(program), args[0], err, exit.Stderr)
 		}

@@ -55,7 +55,7 @@ func (c *chaos) metactl(ctx context.Context, program string, args ...string) err
 // command runs a program that may call the cluster. Its error has the output.
 func (c *chaos) command(ctx context.Context, program string, args ...string) error {
 	var out strings.Builder
-	cmd := exec.CommandContext(ctx, program, args...) //nolint:gosec // a program of the cluster
+	cmd := exec.CommandContext(ctx, program, args...)
 	cmd.Stdout, cmd.Stderr = &out, &out
 	err := cmd.Start()
 	if err == nil {

@@ -66,7 +66,7 @@ func newFaults(c *chaos) *faults {
 		f.restores,
 	} {
 		l.faults = keep(l.faults, c.only)
-		l.random = rand.New(rand.NewPCG(c.seed, uint64(i))) //nolint:gosec // a seed that can be repeated
+		l.random = rand.New(rand.NewPCG(c.seed, uint64(i)))
 		if len(l.faults) > 0 && l != f.calms && l != f.restores {
 			f.lanes = append(f.lanes, l)
 		}

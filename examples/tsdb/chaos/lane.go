@@ -58,7 +58,7 @@ func (f *faults) run(ctx context.Context, storm int, l *lane) {
 func (f *faults) try(ctx context.Context, l *lane, fault fault) bool {
 	// Each fault has its own random generator. So the random numbers that it uses don't change the
 	// faults after it.
-	r := rand.New(rand.NewPCG(l.random.Uint64(), 0)) //nolint:gosec // a seed that can be repeated
+	r := rand.New(rand.NewPCG(l.random.Uint64(), 0))
 	what := f.makeOne(ctx, l, fault, r)
 	if what == "" {
 		return false

@@ -94,7 +94,7 @@ func (l *load) writeLatest(ctx context.Context, w int) {
 // write repeatedly calls one with the index of a frontend. After an error, it switches to the next
 // frontend.
 func (l *load) write(ctx context.Context, w int, one func(random *rand.Rand, frontend int) error) {
-	random := rand.New(rand.NewPCG(uint64(w), 1)) //nolint:gosec // spreads the load
+	random := rand.New(rand.NewPCG(uint64(w), 1))
 	at := w % len(l.frontends)
 	for sleep(ctx, spread(random, l.writePause)) {
 		if err := one(random, at); err != nil {
@@ -131,7 +131,7 @@ func (l *load) note(failure string) { l.lastFailure.Store(&failure) }
 
 // read runs one reader until ctx ends.
 func (l *load) read(ctx context.Context, r int) {
-	random := rand.New(rand.NewPCG(uint64(r), 2)) //nolint:gosec // spreads the load
+	random := rand.New(rand.NewPCG(uint64(r), 2))
 	for sleep(ctx, spread(random, readPause)) {
 		w, frontend := random.IntN(writers), random.IntN(len(l.frontends))
 		var wrong, err error

@@ -54,7 +54,7 @@ func (w *writes) batch(ctx context.Context) error {
 	var body strings.Builder
 	at := time.Now()
 	for i := range batchRows {
-		line(&body, rand.IntN(hosts), i, at.Add(time.Duration(i)*time.Microsecond)) //nolint:gosec // spreads the load
+		line(&body, rand.IntN(hosts), i, at.Add(time.Duration(i)*time.Microsecond))
 	}
 	return w.send(ctx, body.String())
 }
@@ -106,7 +106,7 @@ func reader(db *sql.DB) func(context.Context) error {
 		var count int
 		var busy sql.NullFloat64
 		query := fmt.Sprintf("SELECT count(*), avg(busy) FROM cpu WHERE host = 'h%d' AND ts >= '%s' AND ts < '%s'",
-			rand.IntN(hosts), from, to) //nolint:gosec // spreads the load
+			rand.IntN(hosts), from, to)
 		if err := db.QueryRowContext(ctx, query).Scan(&count, &busy); err != nil {
 			return err
 		}

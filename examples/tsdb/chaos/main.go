@@ -136,7 +136,7 @@ func run(args []string, stdout, stderr io.Writer) int {
 		return 2
 	}
 	if c.seed == 0 {
-		c.seed = uint64(time.Now().UnixNano() % 1e9) //nolint:gosec // any seed will do
+		c.seed = uint64(time.Now().UnixNano() % 1e9)
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()

@@ -53,7 +53,7 @@ func newRecord() *record {
 func (r *record) update(path string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	file, err := os.Open(path) //nolint:gosec // our own file name
+	file, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}

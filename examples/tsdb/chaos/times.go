@@ -162,7 +162,7 @@ func (t *times) failover(ctx context.Context) error {
 			return err
 		}
 		// Wait for a random part of a heartbeat interval.
-		sleep(ctx, time.Duration(rand.Int64N(int64(time.Second)))) //nolint:gosec // any moment will do
+		sleep(ctx, time.Duration(rand.Int64N(int64(time.Second))))
 		victim.Process.Kill()
 		elected := t.awaitElections(ctx, victim.ID)
 		gone, err := t.probe(ctx, n+1)
@@ -246,7 +246,7 @@ func (t *times) drain(ctx context.Context) error {
 		clients.Go(func() {
 			for sleep(writing, 10*time.Millisecond) {
 				began := time.Now()
-				_, err := t.db.ExecContext(ctx, fmt.Sprintf("INSERT INTO timed VALUES (%d, 1)", rand.IntN(timedRegions))) //nolint:gosec // spreads the load
+				_, err := t.db.ExecContext(ctx, fmt.Sprintf("INSERT INTO timed VALUES (%d, 1)", rand.IntN(timedRegions)))
 				mu.Lock()
 				writes, slowest, failed = writes+1, max(slowest, time.Since(began)), errors.Join(failed, err)
 				mu.Unlock()

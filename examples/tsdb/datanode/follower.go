@@ -40,7 +40,7 @@ type follower struct {
 	id uint64
 	// backlog is the end of the log when the leader learned of the replica.
 	backlog uint64
-	ctx     context.Context //nolint:containedctx // the life of the goroutine
+	ctx     context.Context
 	stop    context.CancelFunc
 
 	// l.mu guards the fields below.

@@ -273,7 +273,7 @@ func (s *Service) dropInstructed(ctx context.Context, d *metasrvpb.DropRegion) e
 // of the region exists, absent returns the error other.
 func (s *Service) absent(d *metasrvpb.DropRegion, other error) error {
 	if _, err := s.store.Replica(metasrv.RegionID(d.GetRegionId())); err != nil {
-		return nil //nolint:nilerr // it is gone
+		return nil // it is gone
 	}
 	return other
 }

@@ -35,9 +35,9 @@ type journal struct {
 // openJournal opens a file for appending. If path is empty, it returns nil, which records nothing.
 func openJournal(path string) (*journal, error) {
 	if path == "" {
-		return nil, nil //nolint:nilnil // a nil journal records nothing
+		return nil, nil // a nil journal records nothing
 	}
-	file, err := os.OpenFile(path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600) //nolint:gosec // the operator names the file
+	file, err := os.OpenFile(path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("journal: %w", err)
 	}

@@ -23,7 +23,7 @@ type leadership struct {
 	epoch  uint64
 	// start is the last log position before the epoch.
 	start uint64
-	ctx   context.Context //nolint:containedctx // the life of the leadership, for the goroutines that send to followers
+	ctx   context.Context
 	stop  context.CancelFunc
 
 	mu sync.Mutex

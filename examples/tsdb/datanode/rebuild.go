@@ -96,7 +96,7 @@ func (f *follower) copyTo(peer *metasrvpb.Peer, path string) (err error) {
 	if err != nil {
 		return err
 	}
-	file, err := os.Open(path) //nolint:gosec // our own file name
+	file, err := os.Open(path)
 	if err != nil {
 		return err
 	}

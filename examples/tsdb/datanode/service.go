@@ -64,7 +64,7 @@ type Service struct {
 	ours atomic.Bool
 
 	// ctx ends the replication. work counts the replication goroutines.
-	ctx  context.Context //nolint:containedctx // the life of the service, which is longer than a request
+	ctx  context.Context
 	stop context.CancelFunc
 	work sync.WaitGroup
 	// copies limits how many copies of replicas are sent at the same time.

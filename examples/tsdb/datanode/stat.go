@@ -146,7 +146,7 @@ type machine struct {
 
 func newMachine(ctx context.Context, folder string, slow *processor.Processor) *machine {
 	m := &machine{folder: folder, processor: slow}
-	if p, err := process.NewProcessWithContext(ctx, int32(os.Getpid())); err == nil { //nolint:gosec // a pid fits
+	if p, err := process.NewProcessWithContext(ctx, int32(os.Getpid())); err == nil {
 		m.process = p
 	}
 	m.fill(ctx, &metasrvpb.NodeStat{}) // start the interval for the first rates
@@ -202,7 +202,7 @@ func capacity(ctx context.Context, folder string, speed float64) *metasrvpb.Capa
 		c.MemoryBytes = m.Total
 	}
 	if n, err := cpu.CountsWithContext(ctx, true); err == nil {
-		c.CpuCores = uint32(max(0, n)) //nolint:gosec // a small number
+		c.CpuCores = uint32(max(0, n))
 	}
 	cores := cmp.Or(speed, float64(c.CpuCores))
 	c.RcusPerSecond, c.WcusPerSecond = uint64(readsPerCore*cores), uint64(writesPerCore*cores)

@@ -50,7 +50,7 @@ const (
 
 // letFleetFollow lets metasrv change the number of datanodes by their load, within minutes.
 func (d *demo) letFleetFollow(ctx context.Context) error {
-	ms := func(d time.Duration) *uint64 { return proto.Uint64(uint64(d.Milliseconds())) } //nolint:gosec // positive
+	ms := func(d time.Duration) *uint64 { return proto.Uint64(uint64(d.Milliseconds())) }
 	for _, change := range []*metasrvpb.ConfigureSchedulerRequest{
 		{Change: &metasrvpb.ConfigureSchedulerRequest_Limits{Limits: &metasrvpb.SchedulerLimits{
 			AddNodeAheadMs: ms(nodeAhead), RemoveNodePastMs: ms(nodePast), AddNodeRestMs: ms(addRest), RemoveNodeRestMs: ms(removeRest),

@@ -73,7 +73,7 @@ func (f *fleet) create(ctx context.Context, count uint64, log *slog.Logger) erro
 	var starting sync.WaitGroup
 	for i := range errs {
 		starting.Go(func() {
-			id := uint64(i) + 1 //nolint:gosec // never negative
+			id := uint64(i) + 1
 			if errs[i] = f.start(ctx, id); errs[i] != nil {
 				log.Error("a new datanode could not be started", "node_id", id, "error", errs[i])
 			}

@@ -88,7 +88,7 @@ func newFleet(t *testing.T, f *fakeMetasrv) *fleet {
 	}
 	bin := filepath.Join(f.dir, "tsdb")
 	script := "#!/bin/sh\nwhile [ \"$1\" != --data-dir ]; do shift; done\nmkdir -p \"$2\"\nexec sleep 600\n"
-	if err := os.WriteFile(bin, []byte(script), 0o700); err != nil { //nolint:gosec // it is a program
+	if err := os.WriteFile(bin, []byte(script), 0o700); err != nil {
 		t.Fatal(err)
 	}
 	nodes := &fleet{metasrv: f, cluster: local.Cluster{Dir: f.dir, Bin: local.Binaries{TSDB: bin}}}
@@ -159,7 +159,7 @@ func TestDatanodeRemovedByAnOperator(t *testing.T) {
 // A datanode that ends before it is live fails at once, with the reason. Nothing of it runs later.
 func TestDatanodeThatFailsToStart(t *testing.T) {
 	nodes := newFleet(t, &fakeMetasrv{dir: t.TempDir()})
-	if err := os.WriteFile(nodes.cluster.Bin.TSDB, []byte("#!/bin/sh\necho the disk is broken\nexit 1\n"), 0o700); err != nil { //nolint:gosec // it is a program
+	if err := os.WriteFile(nodes.cluster.Bin.TSDB, []byte("#!/bin/sh\necho the disk is broken\nexit 1\n"), 0o700); err != nil {
 		t.Fatal(err)
 	}
 	if err := nodes.start(t.Context(), 1001); err == nil || !strings.Contains(err.Error(), "the disk is broken") {

@@ -47,7 +47,7 @@ func TestBrokenDatanodeDoesNotStopTheOthers(t *testing.T) {
 	}
 	nodes := newFleet(t, f)
 	script := "#!/bin/sh\n[ \"$3\" = 2 ] && [ -e " + broken + " ] && exit 1\nexec sleep 600\n"
-	if err := os.WriteFile(nodes.cluster.Bin.TSDB, []byte(script), 0o700); err != nil { //nolint:gosec // it is a program
+	if err := os.WriteFile(nodes.cluster.Bin.TSDB, []byte(script), 0o700); err != nil {
 		t.Fatal(err)
 	}
 	if err := nodes.startAll(t.Context(), 2, log); err != nil {

@@ -180,7 +180,7 @@ func (s *spool) add(d *disk, record []byte) bool {
 // open creates a temporary file and removes its name at once, so that nothing is left after a
 // crash.
 func (s *spool) open(d *disk) bool {
-	s.limit = min(s.limit, int64(d.free()/spooledShare)) //nolint:gosec // far smaller
+	s.limit = min(s.limit, int64(d.free()/spooledShare))
 	file, err := os.CreateTemp(d.folder, "region-answer-*"+unfinished)
 	if err != nil {
 		return false

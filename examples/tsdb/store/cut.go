@@ -26,7 +26,7 @@ func (r *Replica) cut(ctx context.Context, tx *sql.Tx, s *State, to uint64) erro
 			return err
 		}
 	}
-	seq := int64(to) //nolint:gosec // a log position
+	seq := int64(to)
 	for _, table := range []string{"log", "writes"} {
 		if _, err := tx.ExecContext(ctx, "DELETE FROM "+table+" WHERE seq > ?", seq); err != nil {
 			return err
@@ -43,7 +43,7 @@ func (r *Replica) cut(ctx context.Context, tx *sql.Tx, s *State, to uint64) erro
 
 // undo undoes the last write.
 func (r *Replica) undo(ctx context.Context, tx *sql.Tx, s *State) error {
-	seq := int64(s.StoredSeq) //nolint:gosec // a log position
+	seq := int64(s.StoredSeq)
 	var data []byte
 	err := tx.QueryRowContext(ctx, "SELECT rows FROM log WHERE seq = ?", seq).Scan(&data)
 	if errors.Is(err, sql.ErrNoRows) {
@@ -94,7 +94,7 @@ func (r *Replica) rememberRows(ctx context.Context, tx *sql.Tx, seq uint64, rows
 		}
 		_, err := tx.ExecContext(ctx, "INSERT OR IGNORE INTO undo SELECT ?, "+r.table.names("d.")+
 			" FROM (VALUES "+values+") AS v CROSS JOIN data AS d ON "+strings.Join(on, " AND "),
-			append([]any{int64(seq)}, keys...)...) //nolint:gosec // a log position
+			append([]any{int64(seq)}, keys...)...)
 		return err
 	})
 }

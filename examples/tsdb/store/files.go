@@ -33,7 +33,7 @@ func defaultOpen() int {
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil {
 		return mostOpen / handlesPerFile
 	}
-	return max(1, int(min(mostOpen, uint64(limit.Cur)/handlesPerFile))) //nolint:gosec,unconvert // bounded; signed on some systems
+	return max(1, int(min(mostOpen, uint64(limit.Cur)/handlesPerFile))) //nolint:unconvert // bounded; signed on some systems
 }
 
 // file is an open SQLite file. It has one connection for writes, and a pool of connections for
@@ -123,7 +123,7 @@ func (o *openFiles) touch(r *Replica) error {
 	}
 	var idle []*Replica
 	for e := o.order.Back(); e != nil && len(o.place)-len(idle) > o.max; e = e.Prev() {
-		idle = append(idle, e.Value.(*Replica)) //nolint:forcetypeassert // the list has no other type
+		idle = append(idle, e.Value.(*Replica))
 	}
 	o.mu.Unlock()
 	var errs []error

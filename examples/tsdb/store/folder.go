@@ -64,7 +64,7 @@ func openFolder(path string, node metasrv.NodeID) (_ *folder, err error) {
 		}
 	}()
 	f := &folder{path: path, lock: lock}
-	data, err := os.ReadFile(filepath.Join(path, ownerFile)) //nolint:gosec // the operator names the folder
+	data, err := os.ReadFile(filepath.Join(path, ownerFile))
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return f, f.claim(node)
@@ -86,11 +86,11 @@ func openFolder(path string, node metasrv.NodeID) (_ *folder, err error) {
 }
 
 func lockPath(path string) (*os.File, error) {
-	lock, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o600) //nolint:gosec // the operator names the folder
+	lock, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("data folder: %w", err)
 	}
-	err = syscall.Flock(int(lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB) //nolint:gosec // a file descriptor is a small number
+	err = syscall.Flock(int(lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
 	if err == nil {
 		return lock, nil
 	}
@@ -135,7 +135,7 @@ func (f *folder) setOwner(o owner) error {
 }
 
 func writeSynced(path string, data []byte) error {
-	file, err := os.OpenFile(path, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600) //nolint:gosec // our own file name
+	file, err := os.OpenFile(path, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
@@ -229,6 +229,6 @@ func parseFileName(name string) (metasrv.RegionID, metasrv.ReplicaID, bool) {
 	if _, err := fmt.Sscanf(name, "region-%d-%d-%d.db", &table, &number, &replica); err != nil {
 		return 0, 0, false
 	}
-	region := metasrv.NewRegionID(metasrv.TableID(table), uint32(number)) //nolint:gosec // compared below
+	region := metasrv.NewRegionID(metasrv.TableID(table), uint32(number))
 	return region, metasrv.ReplicaID(replica), fileName(region, metasrv.ReplicaID(replica)) == name
 }

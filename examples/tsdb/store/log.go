@@ -32,14 +32,14 @@ type Position struct{ Epoch, Seq uint64 }
 
 // addRecord appends a record to the log and updates the state. The rows are already stored.
 func addRecord(ctx context.Context, tx *sql.Tx, s *State, record *tsdbpb.LogRecord, keep bool) error {
-	seq := int64(record.GetSeq()) //nolint:gosec // a log position
+	seq := int64(record.GetSeq())
 	// A write id may still be known here although the region leader has forgotten it and has stored
 	// the write again. The leader forgets ids after each of its own groups.
 	if _, err := tx.ExecContext(ctx, "INSERT OR REPLACE INTO writes VALUES (?, ?)", seq, record.GetWriteId()); err != nil {
 		return err
 	}
 	if record.GetEpoch() != s.LogEpoch {
-		if _, err := tx.ExecContext(ctx, "INSERT INTO epochs VALUES (?, ?)", seq, int64(record.GetEpoch())); err != nil { //nolint:gosec // below 2^63
+		if _, err := tx.ExecContext(ctx, "INSERT INTO epochs VALUES (?, ?)", seq, int64(record.GetEpoch())); err != nil {
 			return err
 		}
 	}
@@ -49,7 +49,7 @@ func addRecord(ctx context.Context, tx *sql.Tx, s *State, record *tsdbpb.LogReco
 			return err
 		}
 		if _, err := tx.ExecContext(ctx, "INSERT INTO log VALUES (?, ?, ?, ?)",
-			seq, int64(record.GetEpoch()), record.GetWriteId(), data); err != nil { //nolint:gosec // below 2^63
+			seq, int64(record.GetEpoch()), record.GetWriteId(), data); err != nil {
 			return err
 		}
 		s.LogBytes += uint64(len(data))
@@ -65,7 +65,7 @@ func addRecord(ctx context.Context, tx *sql.Tx, s *State, record *tsdbpb.LogReco
 // and committed writes beyond the limits of the log.
 func (r *Replica) forget(ctx context.Context, tx *sql.Tx, before State, s *State) error {
 	if s.Committed > before.Committed && r.table.keyed() {
-		if _, err := tx.ExecContext(ctx, "DELETE FROM undo WHERE seq <= ?", int64(s.Committed)); err != nil { //nolint:gosec // a log position
+		if _, err := tx.ExecContext(ctx, "DELETE FROM undo WHERE seq <= ?", int64(s.Committed)); err != nil {
 			return err
 		}
 	}
@@ -76,7 +76,7 @@ func (r *Replica) forget(ctx context.Context, tx *sql.Tx, before State, s *State
 	}
 	if s.LogFirst > before.LogFirst {
 		// Some new writes were not kept, so the log before them is useless.
-		_, err := tx.ExecContext(ctx, "DELETE FROM log WHERE seq < ?", int64(s.LogFirst)) //nolint:gosec // a log position
+		_, err := tx.ExecContext(ctx, "DELETE FROM log WHERE seq < ?", int64(s.LogFirst))
 		return err
 	}
 	return r.trim(ctx, tx, s)
@@ -94,7 +94,7 @@ func (r *Replica) trim(ctx context.Context, tx *sql.Tx, s *State) error {
 	if s.LogFirst > s.StoredSeq || s.LogFirst > last || !long(1) { // the slack makes deletions rare
 		return nil
 	}
-	rows, err := tx.QueryContext(ctx, "SELECT seq, length(rows) FROM log WHERE seq <= ? ORDER BY seq", int64(last)) //nolint:gosec // a log position
+	rows, err := tx.QueryContext(ctx, "SELECT seq, length(rows) FROM log WHERE seq <= ? ORDER BY seq", int64(last))
 	if err != nil {
 		return err
 	}
@@ -104,13 +104,13 @@ func (r *Replica) trim(ctx context.Context, tx *sql.Tx, s *State) error {
 		if err := rows.Scan(&seq, &size); err != nil {
 			return err
 		}
-		s.LogFirst = uint64(seq) + 1                        //nolint:gosec // a log position
-		s.LogBytes -= min(s.LogBytes, uint64(max(0, size))) //nolint:gosec // not negative
+		s.LogFirst = uint64(seq) + 1
+		s.LogBytes -= min(s.LogBytes, uint64(max(0, size)))
 	}
 	if err := errors.Join(rows.Err(), rows.Close()); err != nil {
 		return err
 	}
-	_, err = tx.ExecContext(ctx, "DELETE FROM log WHERE seq < ?", int64(s.LogFirst)) //nolint:gosec // a log position
+	_, err = tx.ExecContext(ctx, "DELETE FROM log WHERE seq < ?", int64(s.LogFirst))
 	return err
 }
 
@@ -130,7 +130,7 @@ func epochAt(ctx context.Context, q querier, seq uint64) (uint64, error) {
 func commonAt(ctx context.Context, q querier, p Position) (Position, error) {
 	var first, epoch int64
 	err := q.QueryRowContext(ctx, "SELECT first_seq, epoch FROM epochs WHERE first_seq <= ? AND epoch <= ? ORDER BY first_seq DESC LIMIT 1",
-		int64(p.Seq), int64(p.Epoch)).Scan(&first, &epoch) //nolint:gosec // below 2^63
+		int64(p.Seq), int64(p.Epoch)).Scan(&first, &epoch)
 	if errors.Is(err, sql.ErrNoRows) {
 		return Position{}, nil
 	}
@@ -141,9 +141,9 @@ func commonAt(ctx context.Context, q querier, p Position) (Position, error) {
 	if err := q.QueryRowContext(ctx, "SELECT min(first_seq) FROM epochs WHERE first_seq > ?", first).Scan(&next); err != nil {
 		return Position{}, err
 	}
-	found := Position{Epoch: uint64(epoch), Seq: p.Seq} //nolint:gosec // below 2^63
+	found := Position{Epoch: uint64(epoch), Seq: p.Seq}
 	if next.Valid {
-		found.Seq = min(found.Seq, uint64(next.Int64)-1) //nolint:gosec // a log position
+		found.Seq = min(found.Seq, uint64(next.Int64)-1)
 	}
 	return found, nil
 }
@@ -176,7 +176,7 @@ func (r *Replica) Log(ctx context.Context, first uint64, maxBytes int) (records 
 		}
 		previous = Position{Epoch: epoch, Seq: first - 1}
 		rows, err := f.reader.QueryContext(ctx, "SELECT seq, epoch, write_id, rows FROM log WHERE seq >= ? ORDER BY seq LIMIT ?",
-			int64(first), MaxLogRecords) //nolint:gosec // a log position
+			int64(first), MaxLogRecords)
 		if err != nil {
 			return err
 		}
@@ -206,7 +206,7 @@ func scanRecord(rows *sql.Rows) (*tsdbpb.LogRecord, int, error) {
 	if err := rows.Scan(&seq, &epoch, &record.WriteId, &data); err != nil {
 		return nil, 0, err
 	}
-	record.Seq, record.Epoch = uint64(seq), uint64(epoch) //nolint:gosec // below 2^63
+	record.Seq, record.Epoch = uint64(seq), uint64(epoch)
 	if err := proto.Unmarshal(data, record.GetRows()); err != nil {
 		return nil, 0, fmt.Errorf("%w: record %d: %w", ErrDamaged, seq, err)
 	}

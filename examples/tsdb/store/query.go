@@ -234,7 +234,7 @@ func (r *Replica) Rows(ctx context.Context) (uint64, error) {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		r.uncounted -= uncounted
-		r.state.Rows = uint64(n) + r.uncounted //nolint:gosec // not negative
+		r.state.Rows = uint64(n) + r.uncounted
 		r.counted = time.Now()
 		rows = r.state.Rows
 		return nil

@@ -61,7 +61,7 @@ func (t *table) querySQL(q *tsdbpb.QueryRequest) (string, []any, []*metasrvpb.Co
 	}
 	if limit := q.GetLimit(); limit > 0 {
 		sql.WriteString(" LIMIT ?")
-		args = append(args, int64(min(limit, math.MaxInt64))) //nolint:gosec // bounded
+		args = append(args, int64(min(limit, math.MaxInt64)))
 	}
 	return sql.String(), args, columns, nil
 }

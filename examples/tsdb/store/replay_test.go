@@ -172,7 +172,7 @@ func TestLogsAgree(t *testing.T) {
 	for _, schema := range []*metasrvpb.TableSchema{keyed(), {Columns: keyed().GetColumns(), TimeIndex: "t"}} {
 		t.Run(fmt.Sprintf("key of %d columns", len(schema.GetPrimaryKey())), func(t *testing.T) {
 			t.Parallel()
-			w := &logWorld{t: t, random: rand.New(rand.NewPCG(seed, 1)), schema: schema, epoch: 2} //nolint:gosec // a test
+			w := &logWorld{t: t, random: rand.New(rand.NewPCG(seed, 1)), schema: schema, epoch: 2}
 			for i := range 3 {
 				w.folders = append(w.folders, t.TempDir())
 				s := open(t, w.folders[i])

@@ -46,7 +46,7 @@ type Replica struct {
 	// retired means that no new uses of the replica may begin. life is then cancelled, which ends
 	// running queries. unused is closed when the last use has ended. serveAgain reverses all this.
 	retired bool
-	life    context.Context //nolint:containedctx // cancels the running queries of several callers
+	life    context.Context
 	end     context.CancelFunc
 	unused  chan struct{}
 }
@@ -92,7 +92,7 @@ func (r *Replica) Size() uint64 {
 	var sum uint64
 	for _, suffix := range append([]string{""}, sqliteSuffixes...) {
 		if info, err := os.Stat(r.path() + suffix); err == nil {
-			sum += uint64(max(0, info.Size())) //nolint:gosec // not negative
+			sum += uint64(max(0, info.Size()))
 		}
 	}
 	return sum

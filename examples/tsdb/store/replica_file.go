@@ -80,7 +80,7 @@ func writeNewFile(ctx context.Context, path string, d *tsdbpb.CreateRegionReques
 		}
 	}
 	for key, value := range map[string]any{
-		"format": fileFormat, "region_id": int64(d.GetRoute().GetRegionId()), //nolint:gosec // converted back when read
+		"format": fileFormat, "region_id": int64(d.GetRoute().GetRegionId()),
 	} {
 		if _, err := tx.ExecContext(ctx, "INSERT INTO meta VALUES (?, ?)", key, value); err != nil {
 			return err
@@ -113,7 +113,7 @@ func writeIdentity(ctx context.Context, tx *sql.Tx, d *tsdbpb.CreateRegionReques
 		return err
 	}
 	_, err = tx.ExecContext(ctx, "INSERT OR REPLACE INTO meta VALUES ('replica_id', ?), ('definition', ?)",
-		int64(d.GetRoute().GetReplicaId()), string(text)) //nolint:gosec // converted back when read
+		int64(d.GetRoute().GetReplicaId()), string(text))
 	return err
 }
 
@@ -137,7 +137,7 @@ func checkMerged(path string) error {
 // empty file as a new database and write to it.
 func checkHeader(path string) error {
 	const magic = "SQLite format 3\x00"
-	f, err := os.Open(path) //nolint:gosec // our own file name
+	f, err := os.Open(path)
 	if err != nil {
 		return err
 	}
@@ -195,9 +195,9 @@ func (r *Replica) load(ctx context.Context) error {
 		if err := checkDefinition(d); err != nil {
 			return fmt.Errorf("%w: its definition is wrong: %w", ErrDamaged, err)
 		}
-		if uint64(region) != uint64(r.region) || uint64(id) != uint64(r.id) || //nolint:gosec // converted back
+		if uint64(region) != uint64(r.region) || uint64(id) != uint64(r.id) ||
 			d.GetRoute().GetRegionId() != uint64(r.region) || d.GetRoute().GetReplicaId() != uint64(r.id) {
-			return fmt.Errorf("%w: it holds replica %d of region %s", ErrDamaged, id, metasrv.RegionID(region)) //nolint:gosec // converted back
+			return fmt.Errorf("%w: it holds replica %d of region %s", ErrDamaged, id, metasrv.RegionID(region))
 		}
 		t, err := newTable(d.GetSchema())
 		if err != nil {

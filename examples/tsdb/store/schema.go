@@ -125,7 +125,7 @@ func toSQL(v any) any {
 		}
 		return int64(0)
 	case uint64:
-		return int64(x ^ 1<<63) //nolint:gosec // the wraparound is intended
+		return int64(x ^ 1<<63)
 	case []byte:
 		if x == nil {
 			return []byte{}
@@ -146,7 +146,7 @@ func fromSQL(v any, t metasrvpb.DataType) (any, error) {
 		}
 	case metasrvpb.DataType_DATA_TYPE_UINT64:
 		if x, ok := v.(int64); ok {
-			return uint64(x) ^ 1<<63, nil //nolint:gosec // the wraparound is intended
+			return uint64(x) ^ 1<<63, nil
 		}
 	case metasrvpb.DataType_DATA_TYPE_BYTES:
 		if x, ok := v.([]byte); ok && x == nil {

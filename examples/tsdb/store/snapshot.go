@@ -64,7 +64,7 @@ type Receiving struct {
 // Receive begins a copy. The caller must call Discard, even after Install.
 func (s *Store) Receive(r *Replica) (*Receiving, error) {
 	path := fmt.Sprintf("%s.received-%d%s", r.path(), copies.Add(1), unfinished)
-	file, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600) //nolint:gosec // our own file name
+	file, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("copy of region %s: %w", r.region, err)
 	}
@@ -121,7 +121,7 @@ func (c *Receiving) checkFile(ctx context.Context) (err error) {
 		return err
 	}
 	region, _ := meta["region_id"].(int64)
-	if uint64(region) != uint64(c.replica.region) { //nolint:gosec // converted back
+	if uint64(region) != uint64(c.replica.region) {
 		return fmt.Errorf("%w: it is of region %d", ErrDamaged, region)
 	}
 	return checkFormat(meta)
@@ -213,7 +213,7 @@ func (c *Receiving) rewrite(ctx context.Context, epoch uint64) (err error) {
 // read the missing part of the last page as zeros.
 func checkLength(path string) error {
 	const pageSizeAt, pagesAt, headerSize = 16, 28, 100
-	f, err := os.Open(path) //nolint:gosec // our own file name
+	f, err := os.Open(path)
 	if err != nil {
 		return err
 	}
@@ -256,7 +256,7 @@ func (c *Receiving) rename() error {
 	if err := errors.Join(checkMerged(path), checkMerged(c.path)); err != nil {
 		return err
 	}
-	file, err := os.OpenFile(c.path, os.O_RDWR, 0) //nolint:gosec // our own file name
+	file, err := os.OpenFile(c.path, os.O_RDWR, 0)
 	if err != nil {
 		return err
 	}

@@ -54,7 +54,7 @@ func (c *copied) snapshot(t *testing.T) []byte {
 	if err != nil {
 		t.Fatal(err)
 	}
-	data, err := os.ReadFile(path) //nolint:gosec // =
+	data, err := os.ReadFile(path)
 	if err := errors.Join(err, os.Remove(path)); err != nil {
 		t.Fatal(err)
 	}
@@ -90,7 +90,7 @@ func (c *copied) install(ctx context.Context, t *testing.T, data []byte) error {
 // must accept the rest of the leader's log.
 func (c *copied) expect(t *testing.T, writes int) {
 	t.Helper()
-	if got := c.follower.State().StoredSeq; got != uint64(writes) { //nolint:gosec // =
+	if got := c.follower.State().StoredSeq; got != uint64(writes) {
 		t.Errorf("%d writes, want %d", got, writes)
 	}
 	if got := query(t, c.follower, &tsdbpb.QueryRequest{}); len(got) != writes {

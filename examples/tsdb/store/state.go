@@ -180,9 +180,9 @@ func readState(ctx context.Context, q querier) (State, error) {
 		}
 	}
 	s := State{
-		LeaderEpoch: uint64(n[0]), ConfVersion: uint64(n[1]), Role: metasrvpb.ReplicaRole(n[2]), Demoted: demoted, //nolint:gosec // checked
-		EpochStart: uint64(n[3]), LogEpoch: uint64(n[4]), StoredSeq: uint64(n[5]), Committed: uint64(n[6]), //nolint:gosec // checked
-		LogFirst: uint64(n[7]), LogBytes: uint64(n[8]), Rows: uint64(n[9]), Config: &metasrvpb.RegionConfig{}, //nolint:gosec // checked
+		LeaderEpoch: uint64(n[0]), ConfVersion: uint64(n[1]), Role: metasrvpb.ReplicaRole(n[2]), Demoted: demoted,
+		EpochStart: uint64(n[3]), LogEpoch: uint64(n[4]), StoredSeq: uint64(n[5]), Committed: uint64(n[6]),
+		LogFirst: uint64(n[7]), LogBytes: uint64(n[8]), Rows: uint64(n[9]), Config: &metasrvpb.RegionConfig{},
 	}
 	if err := proto.Unmarshal(config, s.Config); err != nil {
 		return State{}, fmt.Errorf("%w: its configuration can't be read: %w", ErrDamaged, err)
@@ -198,7 +198,6 @@ func writeState(ctx context.Context, tx *sql.Tx, s State) error {
 	if config == nil {
 		config = []byte{}
 	}
-	//nolint:gosec // below 2^63
 	_, err = tx.ExecContext(ctx, `INSERT OR REPLACE INTO state (id, leader_epoch, conf_version, role, demoted, epoch_start, log_epoch,
 		stored_seq, committed_seq, log_first, log_bytes, rows, config) VALUES (1, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)`,
 		int64(s.LeaderEpoch), int64(s.ConfVersion), int64(s.Role), s.Demoted, int64(s.EpochStart), int64(s.LogEpoch),

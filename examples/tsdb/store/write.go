@@ -82,7 +82,7 @@ func (r *Replica) appendOne(ctx context.Context, tx *sql.Tx, s *State, w Write, 
 	var stored int64
 	err := tx.QueryRowContext(ctx, "SELECT seq FROM writes WHERE write_id = ?", w.ID).Scan(&stored)
 	if err == nil {
-		return uint64(stored), nil //nolint:gosec // a log position
+		return uint64(stored), nil
 	}
 	if !errors.Is(err, sql.ErrNoRows) {
 		return 0, err
@@ -161,7 +161,7 @@ func (r *Replica) insertRows(ctx context.Context, tx *sql.Tx, rows *tsdbpb.RowBa
 		if err != nil {
 			return 0, err
 		}
-		stored += uint64(max(0, n)) //nolint:gosec // not negative
+		stored += uint64(max(0, n))
 	}
 	return stored, nil
 }

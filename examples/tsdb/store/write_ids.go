@@ -70,7 +70,7 @@ func (r *Replica) forgetIDs(ctx context.Context, tx *sql.Tx, stored, added uint6
 	if err := tx.QueryRowContext(ctx, "SELECT min(seq) FROM writes").Scan(&first); err != nil || !first.Valid {
 		return err
 	}
-	upTo := min(old, uint64(first.Int64)+2*added+100)                               //nolint:gosec // a log position
-	_, err := tx.ExecContext(ctx, "DELETE FROM writes WHERE seq <= ?", int64(upTo)) //nolint:gosec // a log position
+	upTo := min(old, uint64(first.Int64)+2*added+100)
+	_, err := tx.ExecContext(ctx, "DELETE FROM writes WHERE seq <= ?", int64(upTo))
 	return err
 }

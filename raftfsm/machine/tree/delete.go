@@ -88,7 +88,7 @@ func (t *Map) join(p *page, i int) {
 
 // fill replaces the content of a page.
 func (p *page) fill(keys []string, values [][]byte, children []*page) {
-	p.n = int32(copy(p.keys[:], keys)) //nolint:gosec // at most pageKeys
+	p.n = int32(copy(p.keys[:], keys))
 	copy(p.values[:], values)
 	if p.children != nil {
 		clear(p.children[copy(p.children[:], children):])

@@ -104,7 +104,7 @@ func (t *Map) split(p *page, middle int) *split {
 		copy(right.children[:], p.children[from:])
 		clear(p.children[from:])
 	}
-	right.n = int32(copy(right.keys[:], p.keys[from:])) //nolint:gosec // at most pageKeys
+	right.n = int32(copy(right.keys[:], p.keys[from:]))
 	copy(right.values[:], p.values[from:])
 	p.truncate(middle)
 	right.refresh()
@@ -115,7 +115,7 @@ func (t *Map) split(p *page, middle int) *split {
 func (p *page) truncate(n int) {
 	clear(p.keys[n:])
 	clear(p.values[n:])
-	p.n = int32(n) //nolint:gosec // at most pageKeys
+	p.n = int32(n)
 	p.refresh()
 }
 

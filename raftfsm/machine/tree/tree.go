@@ -203,7 +203,7 @@ func bigEndian(s string) uint64 {
 func (p *page) refresh() {
 	p.skip = 0
 	if p.n > 0 {
-		p.skip = int32(common(p.keys[0], p.keys[p.n-1])) //nolint:gosec // keys are short
+		p.skip = int32(common(p.keys[0], p.keys[p.n-1]))
 	}
 	for i := range p.n {
 		p.heads[i] = headOf(p.keys[i], int(p.skip))

@@ -119,12 +119,12 @@ func (c *Cluster) create(name string, placed [][]metasrv.NodeID) metasrv.TableID
 	c.t.Helper()
 	regions := len(placed)
 	command := &storagepb.CreateTable{
-		Name: Name(name), CreationToken: 1, CreationTimeoutMs: 60_000, Commit: true, Replicas: uint32(len(placed[0])), //nolint:gosec // few
+		Name: Name(name), CreationToken: 1, CreationTimeoutMs: 60_000, Commit: true, Replicas: uint32(len(placed[0])),
 		Schema: &metasrvpb.TableSchema{Columns: []*metasrvpb.Column{{Name: "host"}}},
 	}
 	if regions > 1 {
 		command.PartitionRule = &metasrvpb.PartitionRule{Rule: &metasrvpb.PartitionRule_Hash{
-			Hash: &metasrvpb.HashRule{Columns: []string{"host"}, Partitions: uint32(regions)}, //nolint:gosec // few
+			Hash: &metasrvpb.HashRule{Columns: []string{"host"}, Partitions: uint32(regions)},
 		}}
 	}
 	for _, nodes := range placed {

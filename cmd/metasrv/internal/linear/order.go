@@ -162,15 +162,15 @@ func byRevision(ops []Op) []Op {
 			at, _ := slices.BinarySearchFunc(known, op.Call, func(o Op, t int64) int { return int(o.Return - t) })
 			op.Call, op.Return = 0, math.MaxInt64
 			if at > 0 {
-				op.Call = 2*int64(reached[at-1]) + 2 //nolint:gosec // revisions are small
+				op.Call = 2*int64(reached[at-1]) + 2
 			}
 		case op.Revision == 0:
 			continue
 		case madeRevision(&op):
-			op.Call = 2 * int64(op.Revision) //nolint:gosec // revisions are small
+			op.Call = 2 * int64(op.Revision)
 			op.Return = op.Call
 		default:
-			op.Call = 2*int64(op.Revision) + 1 //nolint:gosec // revisions are small
+			op.Call = 2*int64(op.Revision) + 1
 			op.Return = op.Call
 		}
 		out = append(out, op)

@@ -81,7 +81,7 @@ type worker struct {
 
 func (c *Config) worker(id int) *worker {
 	return &worker{
-		Config: c, id: id, random: rand.New(rand.NewPCG(c.Seed, uint64(id))), //nolint:gosec // a seed that can be repeated
+		Config: c, id: id, random: rand.New(rand.NewPCG(c.Seed, uint64(id))),
 		known: map[string]linear.KVState{},
 	}
 }

@@ -206,7 +206,7 @@ const (
 // backoffOf returns how long to wait before retry n, counted from 1.
 func backoffOf(n int) time.Duration {
 	d := min(maxBackoff, minBackoff<<min(n, 10))
-	return d/2 + rand.N(d/2) //nolint:gosec // jitter, not a secret
+	return d/2 + rand.N(d/2)
 }
 
 // pause waits before retry n, counted from 1. If ctx ends first, it returns the cause.

@@ -96,7 +96,7 @@ func (c *Cluster) createReplicas(
 	if err != nil {
 		return nil, err
 	}
-	deadline := time.Duration(plan.GetCreationDeadlineMs()) * time.Millisecond //nolint:gosec // minutes
+	deadline := time.Duration(plan.GetCreationDeadlineMs()) * time.Millisecond
 	ctx, cancel := context.WithTimeout(ctx, max(deadline/2, deadline-commitTime))
 	defer cancel()
 	var mu sync.Mutex

@@ -51,7 +51,7 @@ func (r *Reservation) Grow(bytes int) error {
 	}
 	if m.reserved+counted-r.counted > limit {
 		m.log.warn("writes are refused: those in progress occupy the memory for writes", "reserved_bytes", m.reserved)
-		return &OverloadedError{memoryPause + rand.N(memoryPause)} //nolint:gosec // jitter, not a secret
+		return &OverloadedError{memoryPause + rand.N(memoryPause)}
 	}
 	m.reserved += counted - r.counted
 	r.bytes, r.counted = r.bytes+bytes, counted

@@ -76,7 +76,7 @@ func retryDelay(err error) time.Duration {
 	for _, d := range status.Convert(err).Details() {
 		if info, ok := d.(*errdetails.RetryInfo); ok {
 			delay := info.GetRetryDelay().AsDuration()
-			return delay/2 + rand.N(delay+1) //nolint:gosec // jitter, not a secret
+			return delay/2 + rand.N(delay+1)
 		}
 	}
 	return 0

@@ -61,7 +61,7 @@ func (c *Cluster) Overloaded(ctx context.Context, bytes int, sample ...Insert) e
 	}
 	groups, err := c.routes.SplitInsert(ctx, whole)
 	if err != nil {
-		return nil //nolint:nilerr // the write itself reports the error
+		return nil // the write itself reports the error
 	}
 	demands := make([]demand, len(groups))
 	for i, g := range groups {

@@ -35,7 +35,7 @@ func swallowing(t *testing.T) string {
 		t.Fatal(err)
 	}
 	var shortened error
-	if err := raw.Control(func(fd uintptr) { shortened = syscall.Listen(int(fd), 0) }); err != nil || shortened != nil { //nolint:gosec // a small number
+	if err := raw.Control(func(fd uintptr) { shortened = syscall.Listen(int(fd), 0) }); err != nil || shortened != nil {
 		t.Fatal(err, shortened)
 	}
 	for range 10 {

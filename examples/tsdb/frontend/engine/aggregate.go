@@ -23,12 +23,12 @@ func aggregating(name string, of func(sql.Expression) sql.Aggregation) sql.Funct
 
 // FunctionName implements sql.FunctionExpression.
 func (a *aggregate) FunctionName() string {
-	return a.Aggregation.(sql.FunctionExpression).FunctionName() //nolint:forcetypeassert // all aggregates are functions
+	return a.Aggregation.(sql.FunctionExpression).FunctionName()
 }
 
 // Description implements sql.FunctionExpression.
 func (a *aggregate) Description() string {
-	return a.Aggregation.(sql.FunctionExpression).Description() //nolint:forcetypeassert // all aggregates are functions
+	return a.Aggregation.(sql.FunctionExpression).Description()
 }
 
 // Type implements sql.Expression.
@@ -52,17 +52,17 @@ func (a *aggregate) WithChildren(children ...sql.Expression) (sql.Expression, er
 	if err != nil {
 		return nil, err
 	}
-	return &aggregate{e.(sql.Aggregation)}, nil //nolint:forcetypeassert // an aggregate returns an aggregate
+	return &aggregate{e.(sql.Aggregation)}, nil
 }
 
 // WithId implements sql.IdExpression.
 func (a *aggregate) WithId(id sql.ColumnId) sql.IdExpression {
-	return &aggregate{a.Aggregation.WithId(id).(sql.Aggregation)} //nolint:forcetypeassert // an aggregate returns an aggregate
+	return &aggregate{a.Aggregation.WithId(id).(sql.Aggregation)}
 }
 
 // WithWindow implements sql.WindowAdaptableExpression.
 func (a *aggregate) WithWindow(w *sql.WindowDefinition) sql.WindowAdaptableExpression {
-	return &aggregate{a.Aggregation.WithWindow(w).(sql.Aggregation)} //nolint:forcetypeassert // an aggregate returns an aggregate
+	return &aggregate{a.Aggregation.WithWindow(w).(sql.Aggregation)}
 }
 
 // NewWindowFunction implements sql.WindowAdaptableExpression.

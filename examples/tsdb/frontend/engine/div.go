@@ -31,7 +31,7 @@ func (d *intDiv) WithChildren(children ...sql.Expression) (sql.Expression, error
 	if err != nil {
 		return nil, err
 	}
-	return &intDiv{e.(*expression.IntDiv)}, nil //nolint:forcetypeassert // WithChildren returns this type
+	return &intDiv{e.(*expression.IntDiv)}, nil
 }
 
 // Eval implements sql.Expression.

@@ -62,7 +62,7 @@ type inSubquery struct {
 }
 
 func newInSubquery(e *plan.InSubquery) (sql.Expression, error) {
-	query := e.RightChild.(*plan.Subquery) //nolint:forcetypeassert // inSubqueryOf has checked the type
+	query := e.RightChild.(*plan.Subquery)
 	value := expression.NewGetField(0, query.Type(), "value", true)
 	o, err := operandsOf(e.LeftChild, value)
 	if err != nil {
@@ -83,12 +83,12 @@ func (in *inSubquery) WithChildren(children ...sql.Expression) (sql.Expression, 
 	if err != nil {
 		return nil, err
 	}
-	return newInSubquery(e.(*plan.InSubquery)) //nolint:forcetypeassert // WithChildren returns this type
+	return newInSubquery(e.(*plan.InSubquery))
 }
 
 // Eval implements sql.Expression.
 func (in *inSubquery) Eval(ctx *sql.Context, row sql.Row) (any, error) {
-	values, err := in.RightChild.(*plan.Subquery).EvalMultiple(ctx, row) //nolint:forcetypeassert // newInSubquery has checked the type
+	values, err := in.RightChild.(*plan.Subquery).EvalMultiple(ctx, row)
 	if err != nil || len(values) == 0 {
 		return false, err
 	}

@@ -52,11 +52,11 @@ func escapedComments(show *plan.ShowCreateTable, resolved *plan.ResolvedTable, t
 	if err != nil {
 		return nil, err
 	}
-	with, err = with.(*plan.ShowCreateTable).WithTargetSchema(escaped.Schema()) //nolint:forcetypeassert // WithChildren returns this type
+	with, err = with.(*plan.ShowCreateTable).WithTargetSchema(escaped.Schema())
 	if err != nil {
 		return nil, err
 	}
-	return with.(*plan.ShowCreateTable), nil //nolint:forcetypeassert // WithTargetSchema returns this type
+	return with.(*plan.ShowCreateTable), nil
 }
 
 func (t *table) withEscapedComments() *table {

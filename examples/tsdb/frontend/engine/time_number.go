@@ -59,8 +59,8 @@ type timeNumber struct {
 func newTimeNumber(e sql.Expression) *timeNumber {
 	n := &timeNumber{UnaryExpression: expression.UnaryExpression{Child: e}, typ: types.Int64}
 	if t, ok := e.Type().(sql.DatetimeType); ok && !types.IsDateType(t) && t.Precision() > 0 {
-		n.scale = int32(t.Precision())                                //nolint:gosec // at most 6
-		n.typ = types.MustCreateDecimalType(20, uint8(t.Precision())) //nolint:gosec // at most 6
+		n.scale = int32(t.Precision())
+		n.typ = types.MustCreateDecimalType(20, uint8(t.Precision()))
 	}
 	return n
 }
@@ -91,7 +91,7 @@ func (n *timeNumber) Eval(ctx *sql.Context, row sql.Row) (any, error) {
 		if err != nil {
 			return nil, err
 		}
-		at = converted.(time.Time) //nolint:forcetypeassert // the type converts to time.Time
+		at = converted.(time.Time)
 	}
 	year, month, day := at.Date()
 	digits := int64(year*10_000 + int(month)*100 + day)

@@ -31,7 +31,7 @@ func (c *Cluster) UseTLS() error {
 	}
 	for _, args := range commands {
 		args = append(append([]string{"cert"}, args...), "--dir", dir)
-		if out, err := exec.Command(c.Bin.Metactl, args...).CombinedOutput(); err != nil { //nolint:gosec // the program that the caller names
+		if out, err := exec.Command(c.Bin.Metactl, args...).CombinedOutput(); err != nil {
 			return fmt.Errorf("metactl %v: %w\n%s", args, err, out)
 		}
 	}

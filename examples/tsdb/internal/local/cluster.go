@@ -75,12 +75,12 @@ func New(dir string, bin Binaries, size Size) (*Cluster, error) {
 		c.Members = append(c.Members, m)
 	}
 	for i := range size.Datanodes {
-		d := &Datanode{ID: uint64(i + 1), Addr: take(), Dir: filepath.Join(dir, fmt.Sprintf("datanode-%d", i+1))} //nolint:gosec // a small number
+		d := &Datanode{ID: uint64(i + 1), Addr: take(), Dir: filepath.Join(dir, fmt.Sprintf("datanode-%d", i+1))}
 		d.Dial = d.Addr
 		c.Datanodes = append(c.Datanodes, d)
 	}
 	for i := range size.Frontends {
-		c.Frontends = append(c.Frontends, &Frontend{ID: uint64(firstFrontend + i), MySQL: take(), HTTP: take()}) //nolint:gosec // a small number
+		c.Frontends = append(c.Frontends, &Frontend{ID: uint64(firstFrontend + i), MySQL: take(), HTTP: take()})
 	}
 	return c, nil
 }

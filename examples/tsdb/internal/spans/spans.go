@@ -85,7 +85,7 @@ func serveStream(service any, stream grpc.ServerStream, info *grpc.StreamServerI
 // tracedStream is a stream whose context has a span.
 type tracedStream struct {
 	grpc.ServerStream
-	ctx context.Context //nolint:containedctx // the context of the stream
+	ctx context.Context
 }
 
 // Context implements grpc.ServerStream.

@@ -21,7 +21,7 @@ func (m *RouteRecord) WireSize() (int, bool) {
 	}
 	s.Varint(uint64(m.Replicas))
 	s.Add(wire.SizeBool(m.UncleanFailover))
-	s.Varint(uint64(m.Storage)) //nolint:gosec // as protobuf does
+	s.Varint(uint64(m.Storage))
 	return s.Size()
 }
 
@@ -63,7 +63,7 @@ func (m *RouteRecord) AppendWire(b []byte) []byte {
 	}
 	b = wire.AppendVarint(b, 4, uint64(m.Replicas))
 	b = wire.AppendBool(b, 5, m.UncleanFailover)
-	return wire.AppendVarint(b, 6, uint64(m.Storage)) //nolint:gosec // as protobuf does
+	return wire.AppendVarint(b, 6, uint64(m.Storage))
 }
 
 func (m *RegionRecord) append(b []byte) []byte {
@@ -99,16 +99,16 @@ func (m *RouteRecord) DecodeWire(b []byte) bool {
 			return false
 		}
 	}
-	m.Replicas = uint32(r.Varint(4)) //nolint:gosec // as protobuf does
+	m.Replicas = uint32(r.Varint(4))
 	m.UncleanFailover = r.Bool(5)
-	m.Storage = metasrvpb.StorageKind(r.Varint(6)) //nolint:gosec // as protobuf does
+	m.Storage = metasrvpb.StorageKind(r.Varint(6))
 	return r.Done()
 }
 
 func (m *RegionRecord) decode(b []byte, replicas *wire.Slab[ReplicaRecord], lists int) bool {
 	r := wire.Read(b)
 	m.RegionId = r.Varint(1)
-	m.PartitionNumber = uint32(r.Varint(2)) //nolint:gosec // as protobuf does
+	m.PartitionNumber = uint32(r.Varint(2))
 	m.Partition = wire.Message(&r, 3, m.Partition)
 	m.LeaderEpoch = r.Varint(4)
 	m.ConfVersion = r.Varint(5)

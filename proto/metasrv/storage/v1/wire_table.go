@@ -22,7 +22,7 @@ func (m *CreateTable) WireSize() (int, bool) {
 	}
 	s.Varint(m.CreationToken)
 	s.Varint(m.CreationTimeoutMs)
-	s.Varint(uint64(m.WallTimeMs)) //nolint:gosec // as protobuf does
+	s.Varint(uint64(m.WallTimeMs))
 	s.Add(wire.SizeBool(m.Commit))
 	s.Varint(uint64(m.Replicas))
 	s.Add(wire.SizeBool(m.UncleanFailover))
@@ -66,7 +66,7 @@ func (m *CreateTable) AppendWire(b []byte) []byte {
 	}
 	b = wire.AppendVarint(b, 6, m.CreationToken)
 	b = wire.AppendVarint(b, 7, m.CreationTimeoutMs)
-	b = wire.AppendVarint(b, 8, uint64(m.WallTimeMs)) //nolint:gosec // as protobuf does
+	b = wire.AppendVarint(b, 8, uint64(m.WallTimeMs))
 	b = wire.AppendBool(b, 9, m.Commit)
 	b = wire.AppendVarint(b, 10, uint64(m.Replicas))
 	return wire.AppendBool(b, 11, m.UncleanFailover)
@@ -89,9 +89,9 @@ func (m *CreateTable) DecodeWire(b []byte) bool {
 	}
 	m.CreationToken = r.Varint(6)
 	m.CreationTimeoutMs = r.Varint(7)
-	m.WallTimeMs = int64(r.Varint(8)) //nolint:gosec // as protobuf does
+	m.WallTimeMs = int64(r.Varint(8))
 	m.Commit = r.Bool(9)
-	m.Replicas = uint32(r.Varint(10)) //nolint:gosec // as protobuf does
+	m.Replicas = uint32(r.Varint(10))
 	m.UncleanFailover = r.Bool(11)
 	return r.Done()
 }

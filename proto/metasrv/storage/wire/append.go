@@ -42,7 +42,7 @@ func AppendBool(b []byte, field protowire.Number, v bool) []byte {
 
 // AppendHead appends the tag and length of a message field. The caller appends the message itself.
 func AppendHead(b []byte, field protowire.Number, size int) []byte {
-	return protowire.AppendVarint(protowire.AppendTag(b, field, protowire.BytesType), uint64(size)) //nolint:gosec // never negative
+	return protowire.AppendVarint(protowire.AppendTag(b, field, protowire.BytesType), uint64(size))
 }
 
 // AppendMessage appends a message field, encoded by protobuf. It appends nothing if m is nil.
