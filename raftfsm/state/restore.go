@@ -66,3 +66,7 @@ func Skip(tx Tx, key string, first, last uint64) {
 		Raise(tx, key, first, last+1-next)
 	}
 }
+
+// RestoreHook adjusts the records of one package in a state that was restored or recovered. For
+// example, it raises id sequences beyond the ids that the lost changes may have used.
+type RestoreHook = func(Tx) error
