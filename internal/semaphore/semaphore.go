@@ -1,0 +1,82 @@
+// Package semaphore provides a weighted semaphore with a bounded queue and a bounded wait. It is
+// for admission control: an overloaded member refuses work early, and its callers retry.
+package semaphore
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+)
+
+// ErrBusy means that the queue is full, or that the wait has timed out.
+var ErrBusy = errors.New("the semaphore is busy")
+
+// Limits bound a semaphore.
+type Limits struct {
+	// Capacity is the total weight that callers may hold.
+	Capacity int64
+	// MaxWaiting is the length of the queue. 0 means no limit.
+	MaxWaiting int64
+	// Timeout limits each wait. With a timeout, a caller also waits at most half of the time until
+	// its deadline, so that the other half is left for its work. 0 means no limit.
+	Timeout time.Duration
+}
+
+// Semaphore serves its callers in the order of their arrival.
+type Semaphore struct {
+	limits   Limits
+	weighted *semaphore.Weighted
+	waiting  atomic.Int64
+}
+
+// New returns a semaphore whose whole capacity is free.
+func New(limits Limits) *Semaphore {
+	return &Semaphore{limits: limits, weighted: semaphore.NewWeighted(limits.Capacity)}
+}
+
+// Acquire waits for a weight, which must not exceed the capacity. It returns ErrBusy if a limit is
+// reached, and the cause of ctx if ctx ends during the wait.
+func (s *Semaphore) Acquire(ctx context.Context, weight int64) error {
+	if s.weighted.TryAcquire(weight) {
+		return nil
+	}
+	defer s.waiting.Add(-1)
+	if n := s.waiting.Add(1); s.limits.MaxWaiting > 0 && n > s.limits.MaxWaiting {
+		return ErrBusy
+	}
+	return s.Wait(ctx, weight)
+}
+
+// Wait is like Acquire, but the caller doesn't count towards the length of the queue.
+func (s *Semaphore) Wait(ctx context.Context, weight int64) error {
+	if s.weighted.TryAcquire(weight) {
+		return nil
+	}
+	if timeout := s.limits.Timeout; timeout > 0 {
+		if deadline, ok := ctx.Deadline(); ok {
+			timeout = min(timeout, time.Until(deadline)/2)
+		}
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeoutCause(ctx, timeout, ErrBusy)
+		defer cancel()
+	}
+	if s.weighted.Acquire(ctx, weight) != nil {
+		return context.Cause(ctx)
+	}
+	return nil
+}
+
+// TryAcquire acquires a weight if that needs no wait, and reports whether it has.
+func (s *Semaphore) TryAcquire(weight int64) bool { return s.weighted.TryAcquire(weight) }
+
+// Release returns an acquired weight, or a part of it.
+func (s *Semaphore) Release(weight int64) { s.weighted.Release(weight) }
+
+// Limits returns the limits of the semaphore.
+func (s *Semaphore) Limits() Limits { return s.limits }
+
+// Waiting returns the number of callers that wait in Acquire.
+func (s *Semaphore) Waiting() int64 { return s.waiting.Load() }
