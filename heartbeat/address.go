@@ -3,14 +3,31 @@ package heartbeat
 import (
 	"context"
 	"net"
+	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 	"unicode"
 
 	"github.com/metasrv/metasrv"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm/state"
 )
+
+// addressBook knows which datanode runs at each address, and which addresses lead to the wrong
+// node.
+type addressBook struct {
+	cfg      *termConfig
+	nodes    *nodeTable
+	records  *recordCache
+	liveness *failureDetector
+
+	// streams maps each address to the open *stream of its datanode.
+	streams sync.Map
+	wrong   wrongAddresses
+}
 
 // checkAddr returns ErrInvalidArgument if other machines can't dial the address of a datanode.
 func checkAddr(node metasrv.NodeID, addr string) error {
@@ -35,28 +52,57 @@ func checkAddr(node metasrv.NodeID, addr string) error {
 // ErrInvalidArgument if one does, because requests for one of the two would reach the other. A
 // datanode may take the address of one that has ended. Nodes of the early public protocol are
 // exempt, because they may be frontends.
-func (s *Session) awaitAddress(ctx context.Context, arrived time.Time, cmd *storagepb.RegisterNode) error {
+func (a *addressBook) awaitAddress(ctx context.Context, arrived time.Time, cmd *storagepb.RegisterNode) error {
 	peer := cmd.GetPeer()
-	found, _ := s.cfg.Tracker.addresses.Load(peer.GetAddr())
+	found, _ := a.streams.Load(peer.GetAddr())
 	holder, held := found.(*stream)
 	if !held || cmd.GetLegacy() || uint64(holder.id) == peer.GetId() {
 		return nil
 	}
-	runs, err := s.cfg.Tracker.isRunning(ctx, holder.id, holder.incarnation, arrived, false)
-	if still, _ := s.cfg.Tracker.addresses.Load(peer.GetAddr()); runs && still == found {
+	runs, err := a.liveness.isRunning(ctx, holder.id, holder.incarnation, arrived, false)
+	if still, _ := a.streams.Load(peer.GetAddr()); runs && still == found {
 		return metasrv.InvalidArgument("peer.addr", "%s is the address of node %d, which is running. Advertise the address at which other nodes reach node %d",
 			peer.GetAddr(), holder.id, peer.GetId())
 	}
 	return err
 }
 
+// hold records that the datanode of a stream runs at an address.
+func (a *addressBook) hold(addr string, s *stream) { a.streams.Store(addr, s) }
+
+// release reverses hold, unless another stream has taken the address since.
+func (a *addressBook) release(addr string, s *stream) { a.streams.CompareAndDelete(addr, s) }
+
 // holdAddress records that the session's datanode runs at its registered address.
 func (s *Session) holdAddress() {
 	s.releaseAddress()
 	if s.isCompared() {
 		s.addr = s.peer.GetAddr()
-		s.cfg.Tracker.addresses.Store(s.addr, s.stream)
+		s.cfg.Tracker.addresses.hold(s.addr, s.stream)
 	}
 }
 
-func (s *Session) releaseAddress() { s.cfg.Tracker.addresses.CompareAndDelete(s.addr, s.stream) }
+func (s *Session) releaseAddress() { s.cfg.Tracker.addresses.release(s.addr, s.stream) }
+
+// Unannounced implements [Tracker.Unannounced].
+func (a *addressBook) Unannounced(v state.View) ([]*storagepb.NodeRecord, error) {
+	records, err := a.records.all(v)
+	return slices.DeleteFunc(records, func(r *storagepb.NodeRecord) bool { return !IsUnannounced(r) }), err
+}
+
+// SharedAddress implements [Tracker.SharedAddress].
+func (a *addressBook) SharedAddress(v state.View, now time.Time) (addr string, nodes []metasrv.NodeID) {
+	records, _ := a.records.all(v) // a damaged record fails each list of nodes
+	first := make(map[string]metasrv.NodeID, len(records))
+	for _, record := range records {
+		id, addr := metasrv.NodeID(record.GetPeer().GetId()), record.GetPeer().GetAddr()
+		if RoleOf(record) != metasrvpb.NodeRole_NODE_ROLE_DATANODE || record.GetLegacy() || !a.liveness.holds(id, now) {
+			continue
+		}
+		if other, taken := first[addr]; taken {
+			return addr, []metasrv.NodeID{other, id}
+		}
+		first[addr] = id
+	}
+	return "", nil
+}

@@ -34,9 +34,6 @@ type accord struct {
 	past map[metasrv.ReplicaID]succession.Watermark
 	// promoted is when the node last began to lead a region that it was told to lead.
 	promoted time.Time
-	refusals refusals
-	// withheld has the regions that get no lease.
-	withheld map[metasrv.RegionID]withheld
 }
 
 // compareTime limits how long the tables of one node are compared in one turn, so that other nodes
@@ -116,27 +113,6 @@ func (h *heard) wake() {
 	case h.stream.wake <- struct{}{}:
 	default:
 	}
-}
-
-// mustCompare reports whether any table must be compared.
-func (t *Tracker) mustCompare(s *stream) bool {
-	s.node.mu.Lock()
-	defer s.node.mu.Unlock()
-	return s.node.everything || len(s.node.dirty) > 0
-}
-
-// dirty reports whether single tables are marked to be compared.
-func (t *Tracker) dirty(s *stream) bool {
-	s.node.mu.Lock()
-	defer s.node.mu.Unlock()
-	return len(s.node.dirty) > 0
-}
-
-// unfinished reports whether any table must be compared, or still differs.
-func (t *Tracker) unfinished(s *stream) bool {
-	s.node.mu.Lock()
-	defer s.node.mu.Unlock()
-	return s.node.everything || len(s.node.dirty) > 0 || len(s.node.differences) > 0
 }
 
 // markLater marks the tables in later to be compared. h.mu is held.

@@ -15,14 +15,14 @@ import (
 // asks for, the instructions that are not done yet, and a lease.
 func (s *Session) respond(ctx context.Context, b beat, req *metasrvpb.HeartbeatRequest) (resp *metasrvpb.HeartbeatResponse, err error) {
 	resp = s.answer(b)
-	resp.Describe = s.cfg.Tracker.questions(s.stream)
+	resp.Describe = s.stream.questions()
 	if resp.InSyncResults, err = s.changeInSync(ctx, req.GetInSyncChanges()); err != nil {
 		return nil, err
 	}
 	if resp.Group, err = s.group(ctx, b, true); err != nil {
 		return nil, err
 	}
-	if !b.complete && !b.unlisted || !s.isCompared() || !s.keepsLeases() && !s.cfg.Tracker.unfinished(s.stream) {
+	if !b.complete && !b.unlisted || !s.isCompared() || !s.keepsLeases() && !s.stream.unfinished() {
 		return resp, nil
 	}
 	d, ok, err := s.agree(ctx, b)
@@ -58,7 +58,7 @@ func (s *Session) respond(ctx context.Context, b beat, req *metasrvpb.HeartbeatR
 //     that has lost its leadership can't confirm anything.
 func (s *Session) agree(ctx context.Context, b beat) (d decision, ok bool, err error) {
 	// A node that waits longer than a heartbeat interval for its answer would doubt its stream.
-	ctx, cancel := context.WithTimeoutCause(ctx, s.cfg.Tracker.cfg.Interval, errLate)
+	ctx, cancel := context.WithTimeoutCause(ctx, s.cfg.Tracker.cfg.initial.Interval, errLate)
 	defer cancel()
 	d, err = s.decide(ctx, b)
 	if err == nil {
@@ -90,7 +90,7 @@ func endsStream(err error) bool {
 
 // decide makes the decision behind a barrier.
 func (s *Session) decide(ctx context.Context, b beat) (decision, error) {
-	lease := s.cfg.Tracker.lease()
+	lease := s.cfg.Tracker.cfg.lease()
 	view, err := s.cfg.Barrier.Barrier(ctx)
 	if err != nil {
 		return decision{}, err
@@ -106,7 +106,7 @@ func (s *Session) decide(ctx context.Context, b beat) (decision, error) {
 		if err := s.cfg.Turns.Take(ctx); err != nil {
 			return decision{}, err
 		}
-		d, err = s.cfg.Tracker.decide(s.stream, s.cfg.Dispatcher.rules, s.cfg.Viewer, view, b, d)
+		d, err = s.cfg.Tracker.reconciler.decide(s.stream, s.cfg.Dispatcher.rules, s.cfg.Viewer, view, b, d)
 		s.cfg.Turns.Give()
 		if err != nil || !d.unfinished {
 			return d, err
@@ -134,7 +134,7 @@ func (s *Session) answer(b beat) *metasrvpb.HeartbeatResponse {
 	resp := &metasrvpb.HeartbeatResponse{
 		Sequence:            b.sequence,
 		Incarnation:         s.record.Incarnation,
-		HeartbeatIntervalMs: uint64(s.cfg.Tracker.cfg.Interval.Milliseconds()),
+		HeartbeatIntervalMs: uint64(s.cfg.Tracker.cfg.initial.Interval.Milliseconds()),
 		CopyBytesPerSecond:  s.cfg.Tracker.CopyLimit(s.NodeID()),
 	}
 	if b.digested {

@@ -23,10 +23,8 @@ type attention struct {
 	since time.Time
 }
 
-// Attend signals that this process is not paused. After the first call, it must be called every
-// AttentionPeriod.
-func (t *Tracker) Attend() {
-	a := &t.attention
+// Attend implements [Tracker.Attend].
+func (a *attention) Attend() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.wake()
@@ -42,8 +40,7 @@ func (a *attention) wake() {
 
 // listening returns the end of the last pause, or the start of the tracker. Silence before that
 // time says nothing about a node. The first call after a pause detects the pause.
-func (t *Tracker) listening() time.Time {
-	a := &t.attention
+func (a *attention) listening() time.Time {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.wake()
@@ -52,6 +49,6 @@ func (t *Tracker) listening() time.Time {
 
 // silence returns how long a node has been silent since heard. Only time in which the tracker
 // listened counts.
-func (t *Tracker) silence(heard, now time.Time) time.Duration {
-	return max(0, min(now.Sub(heard), now.Sub(t.listening())))
+func (a *attention) silence(heard, now time.Time) time.Duration {
+	return max(0, min(now.Sub(heard), now.Sub(a.listening())))
 }

@@ -27,7 +27,7 @@ func TestPauseIsNobodysSilence(t *testing.T) {
 			if err != nil || status.State != want {
 				t.Errorf("the node is %v, want %v: %v", status.State, want, err)
 			}
-			if silent := c.tracker.Silence(status, now) >= c.tracker.cfg.Doubtful(); silent != failed {
+			if silent := c.tracker.Silence(status, now) >= c.tracker.cfg.initial.Doubtful(); silent != failed {
 				t.Errorf("it is silent for %v", c.tracker.Silence(status, now))
 			}
 		}

@@ -49,21 +49,21 @@ func hasReport(req *metasrvpb.HeartbeatRequest) bool {
 // observe records a heartbeat that arrived on a stream at now. The tracker keeps the request's
 // NodeStat. observe returns ErrStreamReplaced or ErrStaleIncarnation if the stream is not the
 // node's present one.
-func (t *Tracker) observe(now time.Time, s *stream, lease leaseKind, req *metasrvpb.HeartbeatRequest) (beat, error) {
-	t.counters.Beats.Add(1)
-	t.counters.Lines.Add(uint64(len(req.GetRegionStats())))
+func (rs *reportStore) observe(now time.Time, s *stream, lease leaseKind, req *metasrvpb.HeartbeatRequest) (beat, error) {
+	rs.counters.Beats.Add(1)
+	rs.counters.Lines.Add(uint64(len(req.GetRegionStats())))
 	h := s.node
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if err := h.counts(s); err != nil {
 		return beat{}, err
 	}
-	if !h.beaten || now.After(h.lastBeat) {
-		h.lastBeat, h.beaten = now, true
+	if !h.arrivals.beaten || now.After(h.arrivals.lastBeat) {
+		h.arrivals.lastBeat, h.arrivals.beaten = now, true
 	}
-	t.note(h, now)
-	if lease == noLease || h.leasable.IsZero() {
-		h.leasable = h.lastBeat
+	rs.liveness.note(h, now)
+	if lease == noLease || h.arrivals.leasable.IsZero() {
+		h.arrivals.leasable = h.arrivals.lastBeat
 	}
 	b := beat{arrived: now, sequence: req.GetSequence(), digested: req.Digest != nil, said: req.GetDigest()}
 	if repeated := s.number(req.GetSequence(), &h.anomalies); repeated {
@@ -72,17 +72,17 @@ func (t *Tracker) observe(now time.Time, s *stream, lease leaseKind, req *metasr
 	}
 	h.replaceLease(req.GetLeaseSequence())
 	b.group = h.group.take(req)
-	if req.GetNode() != nil || h.readLoad == 0 {
-		h.readLoad = readLoadOf(req.GetNode().GetCapacity())
-		h.screen.capacity = req.GetNode().GetCapacity()
+	if req.GetNode() != nil || h.load.readLoad == 0 {
+		h.load.readLoad = readLoadOf(req.GetNode().GetCapacity())
+		h.load.screen.capacity = req.GetNode().GetCapacity()
 	}
 	// The early public protocol has only full lists.
 	full := req.GetFullReport() || s.legacy
 	b.unlisted = b.digested && b.said != 0 && !full && len(h.reports)+len(req.GetRegionStats()) == 0
 	if !b.unlisted || req.GetNodeStat() != nil {
-		if wrong := h.report(t.cfg, now, req, full); wrong != "" {
-			t.counters.Implausible.Add(1)
-			if h.screen.mayLog(now) {
+		if wrong := h.report(rs.cfg.initial, now, req, full); wrong != "" {
+			rs.counters.Implausible.Add(1)
+			if h.load.screen.mayLog(now) {
 				b.implausible = wrong
 			}
 		}
@@ -91,56 +91,41 @@ func (t *Tracker) observe(now time.Time, s *stream, lease leaseKind, req *metasr
 	b.digest = h.digest
 	b.agreed = b.digested && req.GetDigest() == h.digest
 	if b.digested && !b.agreed && !b.unlisted {
-		t.counters.Mismatches.Add(1)
+		rs.counters.Mismatches.Add(1)
 	}
 	b.complete = b.agreed || full && !b.digested
 	if b.agreed || b.unlisted || lease == groupLease && hasReport(req) {
-		h.leasable = h.lastBeat
+		h.arrivals.leasable = h.arrivals.lastBeat
 	}
 	return b, nil
-}
-
-// number checks a sequence number, and reports whether it has arrived before. The early public
-// protocol has no sequence numbers, which is 0 here.
-func (s *stream) number(sequence uint64, a *Anomalies) (repeated bool) {
-	switch {
-	case sequence == 0:
-		return false
-	case sequence <= s.sequence:
-		a.SequenceRepeats++
-		return true
-	}
-	a.SequenceGaps += sequence - s.sequence - 1
-	s.sequence = sequence
-	return false
 }
 
 // report records the statistics in a heartbeat, without the implausible ones. It returns one of
 // those in words, or "".
 func (h *heard) report(cfg Config, now time.Time, req *metasrvpb.HeartbeatRequest, full bool) (wrong string) {
 	var elapsed time.Duration
-	if !h.lastReport.IsZero() {
-		elapsed = now.Sub(h.lastReport)
+	if !h.load.lastReport.IsZero() {
+		elapsed = now.Sub(h.load.lastReport)
 	}
-	h.lastReport = now
-	h.period, h.periodEnd = cfg.period(req.GetReportInterval(), h.periodEnd, elapsed, &h.anomalies)
-	wrong = h.screen.clean(req, cmp.Or(h.period, cfg.Interval), h.stat, h.reports, now)
+	h.load.lastReport = now
+	h.load.period, h.load.periodEnd = cfg.period(req.GetReportInterval(), h.load.periodEnd, elapsed, &h.anomalies)
+	wrong = h.load.screen.clean(req, cmp.Or(h.load.period, cfg.Interval), h.load.stat, h.reports, now)
 	if stat := req.GetNodeStat(); stat != nil {
-		h.stat = stat
-		h.rates = Rates{
-			RCUs: perSecond(stat.Rcus, h.period), WCUs: perSecond(stat.Wcus, h.period), CCUs: perSecond(stat.Ccus, h.period),
+		h.load.stat = stat
+		h.load.rates = Rates{
+			RCUs: perSecond(stat.Rcus, h.load.period), WCUs: perSecond(stat.Wcus, h.load.period), CCUs: perSecond(stat.Ccus, h.load.period),
 		}
-		reads := h.readLoad.of(stat.Rcus, stat.Ccus)
-		h.reads = perSecond(reads, h.period)
+		reads := h.load.readLoad.of(stat.Rcus, stat.Ccus)
+		h.load.reads = perSecond(reads, h.load.period)
 		if elapsed > 0 {
-			h.served.add(reads, stat.Wcus, Rates{RCUs: h.reads, WCUs: h.rates.WCUs})
+			h.load.served.add(reads, stat.Wcus, Rates{RCUs: h.load.reads, WCUs: h.load.rates.WCUs})
 		}
 	}
 	var d delta
 	if full {
-		h.reports, d = h.reports.replace(req.GetRegionStats(), h.readLoad)
+		h.reports, d = h.reports.replace(req.GetRegionStats(), h.load.readLoad)
 	} else {
-		h.reports, d = h.reports.update(req.GetRegionStats(), req.GetRemovedReplicas(), h.readLoad)
+		h.reports, d = h.reports.update(req.GetRegionStats(), req.GetRemovedReplicas(), h.load.readLoad)
 	}
 	h.digest += d.digest
 	if !h.everything {

@@ -2,9 +2,15 @@ package heartbeat
 
 import (
 	"maps"
+	"sync/atomic"
 
 	"github.com/metasrv/metasrv"
 )
+
+// copyLimitStore holds the bandwidth limits for copying replicas.
+type copyLimitStore struct {
+	limits atomic.Pointer[copyLimits] // nil before LimitCopies
+}
 
 // copyLimits has the arguments of LimitCopies. It is never modified.
 type copyLimits struct {
@@ -12,19 +18,17 @@ type copyLimits struct {
 	others uint64
 }
 
-// LimitCopies sets how many bytes per second each node may send to fill new replicas. others is the
-// limit of the nodes that are not in byNode. 0 means no limit. The call replaces all earlier
-// limits, and each node gets its limit with the next answer. The caller keeps byNode.
-func (t *Tracker) LimitCopies(byNode map[metasrv.NodeID]uint64, others uint64) {
-	if was := t.copyLimits.Load(); was != nil && was.others == others && maps.Equal(was.byNode, byNode) {
+// LimitCopies implements [Tracker.LimitCopies].
+func (s *copyLimitStore) LimitCopies(byNode map[metasrv.NodeID]uint64, others uint64) {
+	if was := s.limits.Load(); was != nil && was.others == others && maps.Equal(was.byNode, byNode) {
 		return
 	}
-	t.copyLimits.Store(&copyLimits{byNode: maps.Clone(byNode), others: others})
+	s.limits.Store(&copyLimits{byNode: maps.Clone(byNode), others: others})
 }
 
-// CopyLimit returns the limit that LimitCopies has set for a node, in bytes per second, or 0.
-func (t *Tracker) CopyLimit(node metasrv.NodeID) uint64 {
-	limits := t.copyLimits.Load()
+// CopyLimit implements [Tracker.CopyLimit].
+func (s *copyLimitStore) CopyLimit(node metasrv.NodeID) uint64 {
+	limits := s.limits.Load()
 	if limits == nil {
 		return 0
 	}

@@ -23,7 +23,3 @@ type Counters struct {
 	// counts region leaders that got no lease, because their leadership was being taken away.
 	Refused, Withheld atomic.Uint64
 }
-
-// CountIn sets the counters, which outlast the tracker's term. It must be called before any other
-// method.
-func (t *Tracker) CountIn(c *Counters) { t.counters = c }

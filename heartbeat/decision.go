@@ -11,6 +11,15 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
+// reconciler compares a node's reports with the replicated state, and grants the node's lease.
+type reconciler struct {
+	cfg      *termConfig
+	records  *recordCache
+	counters *Counters
+
+	fullReports fullReportLimiter
+}
+
 // maxInstructions is the highest number of instructions in one answer. Later answers have the rest.
 const maxInstructions = 1024
 
@@ -45,7 +54,7 @@ type decision struct {
 // For the first call, before has only the length of the lease. If compareTime isn't enough, decide
 // grants nothing and sets unfinished. The caller then passes the returned decision to the next
 // call, which also compares the tables that were marked in between.
-func (t *Tracker) decide(s *stream, rules Rules, viewer state.Viewer, behind state.View, b beat, before decision) (decision, error) {
+func (rc *reconciler) decide(s *stream, rules Rules, viewer state.Viewer, behind state.View, b beat, before decision) (decision, error) {
 	h := s.node
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -56,7 +65,7 @@ func (t *Tracker) decide(s *stream, rules Rules, viewer state.Viewer, behind sta
 	if behind.Revision() > view.Revision() {
 		view = behind
 	}
-	record, err := t.records.one(view, s.id)
+	record, err := rc.records.one(view, s.id)
 	if err != nil {
 		return decision{}, err
 	}
@@ -65,7 +74,7 @@ func (t *Tracker) decide(s *stream, rules Rules, viewer state.Viewer, behind sta
 	}
 	by := Reporter{Node: s.id, StorageGeneration: record.StorageGeneration, KeepsLeases: keepsLeases(record)}
 	out := before
-	out.lease = t.bounded(out.lease)
+	out.lease = rc.cfg.bounded(out.lease)
 	if !out.unfinished {
 		h.markLater() // the comparison for an earlier heartbeat may have stopped halfway
 	}
@@ -75,9 +84,9 @@ func (t *Tracker) decide(s *stream, rules Rules, viewer state.Viewer, behind sta
 		if out.granted = h.presumed; out.granted {
 			out.presumed = true
 			h.forgetAbsences() // the digest says that the node has all its replicas
-			t.counters.Presumed.Add(1)
-			out.full = t.mayAsk(b.arrived, h.expected.count)
-			t.grant(h, b, out.lease)
+			rc.counters.Presumed.Add(1)
+			out.full = rc.fullReports.mayAsk(b.arrived, h.expected.count)
+			rc.grant(h, b, out.lease)
 		}
 		return out, nil
 	}
@@ -93,8 +102,8 @@ func (t *Tracker) decide(s *stream, rules Rules, viewer state.Viewer, behind sta
 	}
 	if by.KeepsLeases && b.agreed {
 		out.granted = true
-		t.counters.Grants.Add(1)
-		out.ungranted = t.grant(h, b, out.lease)
+		rc.counters.Grants.Add(1)
+		out.ungranted = rc.grant(h, b, out.lease)
 	}
 	return out, nil
 }

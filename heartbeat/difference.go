@@ -36,20 +36,6 @@ type absence struct {
 	leased time.Time
 }
 
-// restartPatience is the divisor for the time for which earlier processes of a node lacked a
-// replica. This time counts less, because each process needs time to open its replicas. It must
-// count, because a node that restarts again and again would never open them.
-const restartPatience = 10
-
-// lasts returns how long a node has lacked a replica, as of its last heartbeat. Pauses of this
-// process don't count.
-func (t *Tracker) lasts(a absence, lastBeat time.Time) time.Duration {
-	if a.since.IsZero() {
-		return 0
-	}
-	return max(t.silence(a.since, lastBeat), t.silence(a.first, lastBeat)/restartPatience)
-}
-
 // noteLease records the end of the last lease that was granted before the absences began.
 func (d *difference) noteLease(end time.Time) {
 	if d == nil {

@@ -18,7 +18,9 @@ import (
 // reports are compared again. It reads the change feed. At the start, and after it has missed
 // changes, it marks all tables.
 type Dispatcher struct {
-	tracker *Tracker
+	cfg     *termConfig
+	nodes   *nodeTable
+	records *recordCache
 	rules   Rules
 	viewer  state.Viewer
 	feed    state.Feed
@@ -33,7 +35,7 @@ type Dispatcher struct {
 
 // NewDispatcher returns the dispatcher of a tracker. It is idle until Run or the first heartbeat.
 func NewDispatcher(t *Tracker, rules Rules, viewer state.Viewer, feed state.Feed) *Dispatcher {
-	return &Dispatcher{tracker: t, rules: rules, viewer: viewer, feed: feed}
+	return &Dispatcher{cfg: &t.cfg, nodes: &t.nodes, records: &t.records, rules: rules, viewer: viewer, feed: feed}
 }
 
 // Run follows the changes of the state until ctx ends, and then returns nil. While it runs, nodes
@@ -124,11 +126,11 @@ func (d *Dispatcher) mark(present func() state.View, changes []state.Change) err
 		if err != nil {
 			return fmt.Errorf("key %s has no node id", changes[i].Key)
 		}
-		d.tracker.touch(metasrv.NodeID(node), (*heard).markAll)
+		d.nodes.touch(metasrv.NodeID(node), (*heard).markAll)
 	}
 	return d.rules.Concerns(present, changes, func(table metasrv.TableID, nodes []metasrv.NodeID) {
 		for _, node := range nodes {
-			d.tracker.touch(node, func(h *heard) { h.markTable(table) })
+			d.nodes.touch(node, func(h *heard) { h.markTable(table) })
 		}
 	})
 }
@@ -141,7 +143,7 @@ func (d *Dispatcher) markGroup(c *state.Change) error {
 			return err
 		}
 		for _, m := range g.Members {
-			d.tracker.touch(metasrv.NodeID(m.NodeId), (*heard).markGroup)
+			d.nodes.touch(metasrv.NodeID(m.NodeId), (*heard).markGroup)
 		}
 	}
 	return nil
@@ -150,33 +152,23 @@ func (d *Dispatcher) markGroup(c *state.Change) error {
 // markEverything marks all tables at all nodes. d.mu is held.
 func (d *Dispatcher) markEverything() error {
 	view := d.viewer.View()
-	expected, base, err := d.tracker.expectations(d.rules, view)
+	expected, base, err := d.expectations(d.rules, view)
 	if err != nil {
 		return err
 	}
 	for node := range expected {
-		d.tracker.getOrAdd(node)
+		d.nodes.getOrAdd(node)
 	}
-	d.tracker.expect(expected)
+	d.expect(expected)
 	d.bases = append(d.bases, base)
 	d.revision.Store(view.Revision())
 	d.begun = true
 	return nil
 }
 
-// touch calls change for a node, whether the node was heard or not.
-func (t *Tracker) touch(node metasrv.NodeID, change func(*heard)) {
-	h := t.getOrAdd(node)
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	change(h)
-}
-
 // expect marks all tables at all known nodes, with what the state expects of each.
-func (t *Tracker) expect(expected map[metasrv.NodeID]*expectation) {
-	t.mu.RLock()
-	defer t.mu.RUnlock()
-	for node, h := range t.nodes {
+func (d *Dispatcher) expect(expected map[metasrv.NodeID]*expectation) {
+	for node, h := range d.nodes.all {
 		h.mu.Lock()
 		h.expect(expected[node])
 		h.mu.Unlock()

@@ -116,8 +116,8 @@ func (e *expectation) without(rules Rules, node metasrv.NodeID, dirty map[metasr
 }
 
 // expectations returns the expectation for each node on which the state places replicas.
-func (t *Tracker) expectations(rules Rules, view state.View) (map[metasrv.NodeID]*expectation, *base, error) {
-	records, err := t.records.all(view)
+func (d *Dispatcher) expectations(rules Rules, view state.View) (map[metasrv.NodeID]*expectation, *base, error) {
+	records, err := d.records.all(view)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -128,7 +128,7 @@ func (t *Tracker) expectations(rules Rules, view state.View) (map[metasrv.NodeID
 			generations[metasrv.NodeID(r.GetPeer().GetId())] = r.GetStorageGeneration()
 		}
 	}
-	b := &base{view: view, until: time.Now().Add(t.cfg.Grace)}
+	b := &base{view: view, until: time.Now().Add(d.cfg.initial.Grace)}
 	all := make(map[metasrv.NodeID]*expectation, len(records))
 	err = rules.Placements(view, func(p Placement) {
 		e := all[p.Node]
@@ -189,14 +189,20 @@ func (h *heard) presumes(by Reporter, b beat) bool {
 // replicas per second.
 const linesASecond = 250_000
 
+// fullReportLimiter limits the rate at which nodes are asked for full reports.
+type fullReportLimiter struct {
+	mu   sync.Mutex
+	next time.Time // the earliest time for the next request
+}
+
 // mayAsk reports whether a node with this number of replicas may be asked for a full report now.
 // Full reports of all nodes at once would keep a new metasrv leader from answering.
-func (t *Tracker) mayAsk(now time.Time, replicas int) bool {
-	t.askMu.Lock()
-	defer t.askMu.Unlock()
-	if now.Before(t.askAt) {
+func (l *fullReportLimiter) mayAsk(now time.Time, replicas int) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if now.Before(l.next) {
 		return false
 	}
-	t.askAt = now.Add(time.Duration(replicas) * time.Second / linesASecond)
+	l.next = now.Add(time.Duration(replicas) * time.Second / linesASecond)
 	return true
 }

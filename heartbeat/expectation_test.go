@@ -232,7 +232,7 @@ func TestSettleFindsTheDifference(t *testing.T) {
 func TestPushAsksForTheList(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, s := takenOver(t)
-		c.tracker.mayAsk(time.Now(), 10*linesASecond)
+		c.tracker.reconciler.fullReports.mayAsk(time.Now(), 10*linesASecond)
 		if resp := mustBeat(t, s, unlisted(1, tables()...)); resp.GetLeaseMs() == 0 || resp.GetFullReportWanted() {
 			t.Fatalf("answered %v, want a lease, and not to be asked before its turn", resp)
 		}
@@ -285,7 +285,7 @@ func TestFullReportsInTurn(t *testing.T) {
 	}
 	asked := 0
 	for i := range 1000 { // during one second, 1,000 nodes with 1,000 replicas each
-		if tracker.mayAsk(start.Add(time.Duration(i)*time.Millisecond), 1000) {
+		if tracker.reconciler.fullReports.mayAsk(start.Add(time.Duration(i)*time.Millisecond), 1000) {
 			asked++
 		}
 	}

@@ -1,6 +1,7 @@
 package heartbeat
 
 import (
+	"sync"
 	"time"
 
 	"github.com/metasrv/metasrv"
@@ -8,6 +9,18 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
+
+// registrar admits the registrations of nodes, and removes nodes that have been silent for long.
+type registrar struct {
+	nodes    *nodeTable
+	records  *recordCache
+	liveness *failureDetector
+
+	room room
+	// newcomers has a channel for each node, used as a lock. The new process that holds it may
+	// replace the node's previous process. See Session.queue.
+	newcomers sync.Map
+}
 
 const (
 	// ForgetSince is the command version from which registrations can be forgotten.
@@ -40,18 +53,16 @@ func isForgettable(record *storagepb.NodeRecord) bool {
 	return record.GetInfo().GetGroup() == "" && record.Drain == metasrvpb.NodeDrain_NODE_DRAIN_UNSPECIFIED
 }
 
-// Forgettable returns nodes that have been silent in this term for at least the given time. It
-// returns at most as many as one command can forget. leaveOut must return true for nodes that have
-// replicas or will get some.
-func (t *Tracker) Forgettable(v state.View, now time.Time, silence time.Duration, leaveOut func(metasrv.NodeID) bool) ([]*storagepb.SilentNode, error) {
-	records, err := t.records.all(v)
+// Forgettable implements [Tracker.Forgettable].
+func (r *registrar) Forgettable(v state.View, now time.Time, silence time.Duration, leaveOut func(metasrv.NodeID) bool) ([]*storagepb.SilentNode, error) {
+	records, err := r.records.all(v)
 	if err != nil {
 		return nil, err
 	}
 	var silent []*storagepb.SilentNode
 	for _, record := range records {
 		id := metasrv.NodeID(record.GetPeer().GetId())
-		if !isForgettable(record) || t.silenceOf(id, now) < silence || leaveOut(id) {
+		if !isForgettable(record) || r.liveness.silenceOf(id, now) < silence || leaveOut(id) {
 			continue
 		}
 		silent = append(silent, &storagepb.SilentNode{NodeId: uint64(id), Incarnation: record.Incarnation})
@@ -62,18 +73,16 @@ func (t *Tracker) Forgettable(v state.View, now time.Time, silence time.Duration
 	return silent, nil
 }
 
-// Bar keeps nodes from connecting until Admit is called. It returns the nodes that are still
-// silent, and doesn't bar the others. Otherwise a node could connect while it is being forgotten,
-// get replicas, and then lose its registration.
-func (t *Tracker) Bar(nodes []*storagepb.SilentNode, now time.Time, silence time.Duration) []*storagepb.SilentNode {
+// Bar implements [Tracker.Bar].
+func (r *registrar) Bar(nodes []*storagepb.SilentNode, now time.Time, silence time.Duration) []*storagepb.SilentNode {
 	var silent []*storagepb.SilentNode
 	for _, n := range nodes {
 		id := metasrv.NodeID(n.NodeId)
-		t.barred.Store(id, true)
+		r.nodes.bar(id)
 		// A connecting node checks barred while it holds its mutex. So either the node is refused,
 		// or silenceOf sees its stream.
-		if t.silenceOf(id, now) < silence {
-			t.barred.Delete(id)
+		if r.liveness.silenceOf(id, now) < silence {
+			r.nodes.unbar(id)
 			continue
 		}
 		silent = append(silent, n)
@@ -81,53 +90,25 @@ func (t *Tracker) Bar(nodes []*storagepb.SilentNode, now time.Time, silence time
 	return silent
 }
 
-// Admit allows barred nodes to connect again. The result of the ForgetNodes command must be applied
-// on this member before Admit is called.
-func (t *Tracker) Admit(nodes []*storagepb.SilentNode) {
+// Admit implements [Tracker.Admit].
+func (r *registrar) Admit(nodes []*storagepb.SilentNode) {
 	for _, n := range nodes {
-		t.barred.Delete(metasrv.NodeID(n.NodeId))
+		r.nodes.unbar(metasrv.NodeID(n.NodeId))
 	}
 }
 
-// silenceOf returns how long a node has been silent in this term. It returns 0 while the node has a
-// stream.
-func (t *Tracker) silenceOf(id metasrv.NodeID, now time.Time) time.Duration {
-	h := t.get(id)
-	if h == nil {
-		return t.silence(t.started, now)
-	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	switch {
-	case h.stream != nil:
-		return 0
-	case !h.beaten:
-		return t.silence(t.started, now)
-	}
-	return t.silence(h.lastBeat, now)
-}
-
-// Forget removes the tracker's data about nodes whose registrations are gone.
-func (t *Tracker) Forget(v state.View, nodes []*storagepb.SilentNode) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for _, n := range nodes {
-		id := metasrv.NodeID(n.NodeId)
-		if Value(v, id) != nil {
-			continue
+// Forget implements [Tracker.Forget].
+func (r *registrar) Forget(v state.View, nodes []*storagepb.SilentNode) {
+	r.nodes.remove(func(yield func(metasrv.NodeID) bool) {
+		for _, n := range nodes {
+			id := metasrv.NodeID(n.NodeId)
+			if Value(v, id) != nil {
+				continue
+			}
+			r.records.drop(nodeKey(id))
+			if !yield(id) {
+				return
+			}
 		}
-		t.records.drop(nodeKey(id))
-		if h := t.nodes[id]; h != nil && h.drop() {
-			delete(t.nodes, id)
-		}
-	}
-}
-
-// drop marks this value as dropped, so that the node can't connect to it. It returns false if the
-// node is connected.
-func (h *heard) drop() bool {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.dropped = h.stream == nil
-	return h.dropped
+	})
 }

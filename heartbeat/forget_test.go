@@ -18,21 +18,21 @@ func TestNodeThatConnectsWhileItIsForgottenIsKnown(t *testing.T) {
 	unregistered := memory.New(NewApplier()).View()
 	for id := metasrv.NodeID(1); id <= 500; id++ {
 		silent := []*storagepb.SilentNode{{NodeId: uint64(id)}}
-		tracker.getOrAdd(id)
-		tracker.barred.Store(id, true)
+		tracker.nodes.getOrAdd(id)
+		tracker.nodes.barred.Store(id, true)
 		refused, connected := make(chan struct{}), make(chan *stream)
 		go func() {
-			s, err := tracker.connect(id, 1, false)
+			s, err := tracker.nodes.connect(id, 1, false)
 			close(refused)
 			for err != nil {
-				s, err = tracker.connect(id, 1, false)
+				s, err = tracker.nodes.connect(id, 1, false)
 			}
 			connected <- s
 		}()
 		<-refused
 		tracker.Forget(unregistered, silent)
 		tracker.Admit(silent)
-		if s := <-connected; tracker.get(id) != s.node {
+		if s := <-connected; tracker.nodes.get(id) != s.node {
 			t.Fatalf("node %d is connected, and the tracker does not know it", id)
 		}
 	}

@@ -110,7 +110,7 @@ func (m *leaseModel) arrive(s *modelStream) {
 
 // again has metasrv answer the last request of a stream again, as Push does.
 func (m *leaseModel) again(s *modelStream) {
-	if s.term != m.term || s.session.last.sequence == 0 || m.c.tracker.mustCompare(s.session.stream) {
+	if s.term != m.term || s.session.last.sequence == 0 || s.session.stream.mustCompare() {
 		return
 	}
 	if d, ok, err := s.session.agree(m.t.Context(), s.session.last); err == nil && ok {

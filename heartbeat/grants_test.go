@@ -173,7 +173,7 @@ func TestOnlyPresentLeases(t *testing.T) {
 		b.sequence = 3
 		wantLease(t, mustBeat(t, s, holding(3, 2)))
 		want("the node has replaced it", true)
-		d, err := c.tracker.decide(s.stream, c.rules, c, c.Node.View(), b, decision{lease: time.Hour})
+		d, err := c.tracker.reconciler.decide(s.stream, c.rules, c, c.Node.View(), b, decision{lease: time.Hour})
 		if err != nil || d.lease != 3*time.Second {
 			t.Errorf("a lease of %s is granted, %v", d.lease, err)
 		}

@@ -102,7 +102,7 @@ func (e *Elections) step(ctx context.Context, view state.View, g *storagepb.Grou
 func (e *Elections) plan(view state.View, g *storagepb.GroupRecord, kept *election) (GroupPlan, error) {
 	now := time.Now()
 	seen, err := e.tracker.GroupView(view, g, now)
-	seen.Known, seen.Paused, seen.Quarantined = e.tracker.silence(kept.since, now), e.paused, e.Quarantined
+	seen.Known, seen.Paused, seen.Quarantined = e.tracker.pauses.silence(kept.since, now), e.paused, e.Quarantined
 	return seen.Plan(e.tracker.Config()), err
 }
 

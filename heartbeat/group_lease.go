@@ -102,20 +102,18 @@ func (g *groupSide) compare(record *storagepb.GroupRecord, node uint64, now time
 	}
 }
 
-// WithholdWriter keeps a node from getting the lease of a writer until ReleaseWriter is called. It
-// returns the end of the last lease that the node may have. Withhold does the same for a region.
-func (t *Tracker) WithholdWriter(node metasrv.NodeID) time.Time {
-	h := t.getOrAdd(node)
+// WithholdWriter implements [Tracker.WithholdWriter].
+func (m *leaseManager) WithholdWriter(node metasrv.NodeID) time.Time {
+	h := m.nodes.getOrAdd(node)
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.group.withheld++
 	return h.grants.end()
 }
 
-// ReleaseWriter reverses one WithholdWriter. Before it is called, the outcome of the election must
-// be applied on this member, because leases depend on the member's present state.
-func (t *Tracker) ReleaseWriter(node metasrv.NodeID) {
-	h := t.getOrAdd(node)
+// ReleaseWriter implements [Tracker.ReleaseWriter].
+func (m *leaseManager) ReleaseWriter(node metasrv.NodeID) {
+	h := m.nodes.getOrAdd(node)
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.group.withheld--
@@ -129,7 +127,7 @@ func (h *heard) markGroup() {
 }
 
 // groupNews reports whether a node's group has changed since the node was told about it.
-func (t *Tracker) groupNews(s *stream) bool {
+func (s *stream) groupNews() bool {
 	s.node.mu.Lock()
 	defer s.node.mu.Unlock()
 	return s.node.group.news
@@ -143,7 +141,7 @@ func (g *groupSide) unsettled() bool { return g.proposed > 0 || g.lost > g.settl
 // the caller must call end, and say whether the outcome is known. A known outcome also settles all
 // earlier changes, because they can't be executed after it. beginChange returns ErrStreamReplaced
 // or ErrStaleIncarnation if a later stream has taken over.
-func (t *Tracker) beginChange(s *stream) (end func(known bool), err error) {
+func (s *stream) beginChange() (end func(known bool), err error) {
 	h := s.node
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -166,12 +164,12 @@ func (t *Tracker) beginChange(s *stream) (end func(known bool), err error) {
 
 // loseChange records that a change of a writer's group has an unknown outcome. The node gets no
 // lease until a later change has an outcome.
-func (t *Tracker) loseChange(writer metasrv.NodeID) {
-	t.touch(writer, func(h *heard) { h.group.lost++ })
+func (m *leaseManager) loseChange(writer metasrv.NodeID) {
+	m.nodes.touch(writer, func(h *heard) { h.group.lost++ })
 }
 
 // unsettled reports whether the outcome of a change that the node asked for is unknown.
-func (t *Tracker) unsettled(s *stream) bool {
+func (s *stream) unsettled() bool {
 	s.node.mu.Lock()
 	defer s.node.mu.Unlock()
 	return s.node.group.unsettled()
@@ -183,7 +181,7 @@ func (t *Tracker) unsettled(s *stream) bool {
 // there is no lease, or it sees the end of the lease (rule 17). behind must be the state of a
 // barrier that began after the request arrived. The member's own state is used if it is newer. The
 // status is nil if the node is in no group, or must not act on it yet.
-func (t *Tracker) group(s *stream, viewer state.Viewer, behind state.View, b beat, lease time.Duration) (*metasrvpb.GroupStatus, error) {
+func (rc *reconciler) group(s *stream, viewer state.Viewer, behind state.View, b beat, lease time.Duration) (*metasrvpb.GroupStatus, error) {
 	h := s.node
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -194,7 +192,7 @@ func (t *Tracker) group(s *stream, viewer state.Viewer, behind state.View, b bea
 	if behind.Revision() > view.Revision() {
 		view = behind
 	}
-	record, err := t.records.one(view, s.id)
+	record, err := rc.records.one(view, s.id)
 	if err != nil {
 		return nil, err
 	}
@@ -218,8 +216,8 @@ func (t *Tracker) group(s *stream, viewer state.Viewer, behind state.View, b bea
 		return nil, nil // as the writer, it would make its followers discard the writes that it lacks
 	}
 	status := groupStatus(view, g)
-	if t.grantsWriter(h, record, g, b) {
-		lease = t.bounded(lease)
+	if h.grantsWriter(record, g, b) {
+		lease = rc.cfg.bounded(lease)
 		status.LeaseMs = uint64(lease / time.Millisecond)
 		h.hold(b, lease)
 	}
@@ -231,7 +229,7 @@ func (t *Tracker) group(s *stream, viewer state.Viewer, behind state.View, b bea
 // The process must have known the group's version once in this epoch. Then it knows all growth of
 // the in-sync set that it has asked for since. All other changes make the set smaller. A new
 // process may not know what its predecessor asked for.
-func (t *Tracker) grantsWriter(h *heard, record *storagepb.NodeRecord, g *storagepb.GroupRecord, b beat) bool {
+func (h *heard) grantsWriter(record *storagepb.NodeRecord, g *storagepb.GroupRecord, b beat) bool {
 	if !canWrite(record) || !isWriter(g, record.Peer.Id) || h.group.withheld > 0 || !b.group.Leads || b.group.Epoch != g.Epoch {
 		return false
 	}

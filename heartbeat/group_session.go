@@ -24,7 +24,7 @@ func (s *Session) group(ctx context.Context, b beat, asks bool) (*metasrvpb.Grou
 	if !s.inGroup() || b.repeated {
 		return nil, nil
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, s.cfg.Tracker.cfg.Interval, errLate)
+	ctx, cancel := context.WithTimeoutCause(ctx, s.cfg.Tracker.cfg.initial.Interval, errLate)
 	defer cancel()
 	status, err := s.decideGroup(ctx, b, asks)
 	switch {
@@ -43,7 +43,7 @@ func (s *Session) decideGroup(ctx context.Context, b beat, asks bool) (*metasrvp
 			return nil, err
 		}
 	}
-	lease := s.cfg.Tracker.lease()
+	lease := s.cfg.Tracker.cfg.lease()
 	view, err := s.cfg.Barrier.Barrier(ctx)
 	if err != nil {
 		return nil, err
@@ -51,7 +51,7 @@ func (s *Session) decideGroup(ctx context.Context, b beat, asks bool) (*metasrvp
 	if err := s.cfg.Dispatcher.reach(ctx, view); err != nil {
 		return nil, err
 	}
-	status, err := s.cfg.Tracker.group(s.stream, s.cfg.Viewer, view, b, lease)
+	status, err := s.cfg.Tracker.reconciler.group(s.stream, s.cfg.Viewer, view, b, lease)
 	if status != nil {
 		s.logClaim(b, status)
 	}
@@ -68,12 +68,12 @@ func (s *Session) changeGroupInSync(ctx context.Context, b beat) error {
 	if err != nil {
 		return err
 	}
-	unsettled := s.cfg.Tracker.unsettled(s.stream)
+	unsettled := s.stream.unsettled()
 	wanted, differs := inSyncOf(g, uint64(s.stream.id), b.group)
 	if !unsettled && (!differs || b.group.Version != g.Version || b.group.Epoch != g.Epoch || !isWriter(g, uint64(s.stream.id))) {
 		return nil
 	}
-	end, err := s.cfg.Tracker.beginChange(s.stream)
+	end, err := s.stream.beginChange()
 	if err != nil {
 		return err
 	}
@@ -141,7 +141,7 @@ func (s *Session) holdWriter(cmd *storagepb.RegisterNode) (release func(error)) 
 	}
 	return func(err error) {
 		if errors.Is(err, metasrv.ErrOutcomeUnknown) && cmd.UnleasedGroupVersion != 0 {
-			s.cfg.Tracker.loseChange(writer) // the command may still be executed
+			s.cfg.Tracker.leases.loseChange(writer) // the command may still be executed
 		}
 		s.cfg.Tracker.ReleaseWriter(writer)
 	}
@@ -159,7 +159,7 @@ func (s *Session) logClaim(b beat, status *metasrvpb.GroupStatus) {
 
 // pushGroup tells the node about its group if the group has changed.
 func (s *Session) pushGroup(ctx context.Context) (*metasrvpb.HeartbeatResponse, error) {
-	if !s.cfg.Tracker.groupNews(s.stream) {
+	if !s.stream.groupNews() {
 		return nil, nil
 	}
 	status, err := s.group(ctx, s.last, false)

@@ -215,7 +215,7 @@ func TestInSyncSetOfUnknownOutcome(t *testing.T) {
 		if status := again.beat(1, 4, true); status != nil {
 			t.Fatalf("told %v", status)
 		}
-		c.tracker.touch(1, (*heard).markGroup)
+		c.tracker.nodes.touch(1, (*heard).markGroup)
 		if resp, err := again.s.Push(t.Context()); resp != nil || err != nil {
 			t.Fatalf("pushed %v, %v", resp, err)
 		}

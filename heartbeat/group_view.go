@@ -11,12 +11,12 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// GroupView returns a group as it is at now. The caller sets Known and Paused.
-func (t *Tracker) GroupView(v state.View, g *storagepb.GroupRecord, now time.Time) (GroupView, error) {
-	view := GroupView{Group: g, Due: now.After(t.ReportsDue()), Leased: g.WriterNodeId != 0 && now.Before(t.LeaseEnd(metasrv.NodeID(g.WriterNodeId)))}
+// GroupView implements [Tracker.GroupView].
+func (r *statusReader) GroupView(v state.View, g *storagepb.GroupRecord, now time.Time) (GroupView, error) {
+	view := GroupView{Group: g, Due: now.After(r.cfg.ReportsDue()), Leased: g.WriterNodeId != 0 && now.Before(r.leases.LeaseEnd(metasrv.NodeID(g.WriterNodeId)))}
 	for _, m := range g.Members {
-		member := GroupMember{ID: metasrv.NodeID(m.NodeId), InSync: m.InSync, Silence: t.silence(t.started, now)}
-		status, err := t.Node(v, member.ID, now)
+		member := GroupMember{ID: metasrv.NodeID(m.NodeId), InSync: m.InSync, Silence: r.pauses.silence(r.cfg.started, now)}
+		status, err := r.Node(v, member.ID, now)
 		switch {
 		case errors.Is(err, metasrv.ErrNodeNotFound):
 		case err != nil:
@@ -26,9 +26,9 @@ func (t *Tracker) GroupView(v state.View, g *storagepb.GroupRecord, now time.Tim
 			member.Incarnation = metasrv.Incarnation(status.Record.GetIncarnation())
 			member.State, member.Report = status.State, status.Group
 			member.Draining = status.Record.GetDrain() != metasrvpb.NodeDrain_NODE_DRAIN_UNSPECIFIED
-			member.Silence = t.Silence(status, now)
-			member.Unreporting, member.Avoided = status.Heard && status.Age < t.cfg.SuspectAfter && status.Unreported > status.Age, status.Unable != ""
-			t.judge(&member, now)
+			member.Silence = r.liveness.Silence(status, now)
+			member.Unreporting, member.Avoided = status.Heard && status.Age < r.cfg.initial.SuspectAfter && status.Unreported > status.Age, status.Unable != ""
+			r.judge(&member, now)
 			if m.CompleteStorageGeneration != nil {
 				member.Storage = EarlierStorage(status.Record, *m.CompleteStorageGeneration)
 			}
@@ -43,11 +43,11 @@ func (t *Tracker) GroupView(v state.View, g *storagepb.GroupRecord, now time.Tim
 }
 
 // judge sets SetBack, Unable and Final of a member.
-func (t *Tracker) judge(m *GroupMember, now time.Time) {
-	patience := t.Patience(m.ID, succession.LeadLeases*t.lease(), now)
-	t.touch(m.ID, func(h *heard) {
-		m.SetBack, m.Final = h.group.setBack, h.group.reported && t.isFinal(h, now)
-		m.Unable = !h.group.unled.IsZero() && t.silence(h.group.unled, h.lastBeat) >= patience
+func (r *statusReader) judge(m *GroupMember, now time.Time) {
+	patience := r.failures.Patience(m.ID, succession.LeadLeases*r.cfg.lease(), now)
+	r.nodes.touch(m.ID, func(h *heard) {
+		m.SetBack, m.Final = h.group.setBack, h.group.reported && r.liveness.isFinal(h, now)
+		m.Unable = !h.group.unled.IsZero() && r.pauses.silence(h.group.unled, h.arrivals.lastBeat) >= patience
 	})
 }
 

@@ -8,6 +8,21 @@ import (
 	"github.com/metasrv/metasrv/heartbeat/succession"
 )
 
+// failureLog records the instructions that failed on live nodes, so that the scheduler backs off
+// from these nodes.
+type failureLog struct {
+	nodes *nodeTable
+}
+
+// nodeFailures has the recent failures of one node. The node's mutex guards it.
+type nodeFailures struct {
+	inability inability
+	unreached time.Time // when a caller last reported that it could not reach the node
+	// unfit has the replicas that failed to lead, and the times until which they are not elected.
+	unfit    map[metasrv.ReplicaID]unfitness
+	refusals refusals
+}
+
 const (
 	// firstAvoidance is how long a node is avoided after it failed at an instruction. Each further
 	// failure doubles the time, up to longestAvoidance.
@@ -61,43 +76,39 @@ func (i *inability) failures(now time.Time) int {
 // maxDoublings is how often a time is doubled at most.
 const maxDoublings = 6
 
-// NoteInability records that a node failed at an instruction, and why. Other nodes are preferred
-// for some time, and then the node gets another chance. NoteInability returns the end of that time,
-// and whether the time began now.
-func (t *Tracker) NoteInability(node metasrv.NodeID, why string, now time.Time) (until time.Time, began bool) {
-	h := t.getOrAdd(node)
+// NoteInability implements [Tracker.NoteInability].
+func (l *failureLog) NoteInability(node metasrv.NodeID, why string, now time.Time) (until time.Time, began bool) {
+	h := l.nodes.getOrAdd(node)
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	began = h.inability.note(why, now)
-	return h.inability.until, began
+	began = h.failures.inability.note(why, now)
+	return h.failures.inability.until, began
 }
 
 // creationPause is how long a node gets no new replica after it failed to create one, even if no
 // other node can take the replica. A restart ends the pause, because the disk may be repaired.
 const creationPause = time.Minute
 
-// NoteFailedCreation records that a node failed to create a replica.
-func (t *Tracker) NoteFailedCreation(node metasrv.NodeID, now time.Time) {
-	h := t.getOrAdd(node)
+// NoteFailedCreation implements [Tracker.NoteFailedCreation].
+func (l *failureLog) NoteFailedCreation(node metasrv.NodeID, now time.Time) {
+	h := l.nodes.getOrAdd(node)
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.inability.refused = now
+	h.failures.inability.refused = now
 }
 
 // unreachedFor is how long NoteUnreached is remembered.
 const unreachedFor = 10 * time.Minute
 
-// NoteUnreached records that a caller could not reach a node, although the node sends heartbeats.
-// The record is for people. The node isn't avoided, because the caller's own network may be at
-// fault.
-func (t *Tracker) NoteUnreached(node metasrv.NodeID, now time.Time) {
-	h := t.get(node)
+// NoteUnreached implements [Tracker.NoteUnreached].
+func (l *failureLog) NoteUnreached(node metasrv.NodeID, now time.Time) {
+	h := l.nodes.get(node)
 	if h == nil {
 		return
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.unreached = now
+	h.failures.unreached = now
 }
 
 // unfitFor is how long a replica is not elected again after it failed to lead.
@@ -120,40 +131,37 @@ func (h *heard) endOf(replica metasrv.ReplicaID) succession.Log {
 	return succession.Log{}
 }
 
-// NoteUnfit records that a replica was elected, but its node could not lead with it.
-func (t *Tracker) NoteUnfit(node metasrv.NodeID, replica metasrv.ReplicaID, now time.Time) {
-	h := t.getOrAdd(node)
+// NoteUnfit implements [Tracker.NoteUnfit].
+func (l *failureLog) NoteUnfit(node metasrv.NodeID, replica metasrv.ReplicaID, now time.Time) {
+	h := l.nodes.getOrAdd(node)
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	maps.DeleteFunc(h.unfit, func(_ metasrv.ReplicaID, u unfitness) bool { return !now.Before(u.until) })
-	if h.unfit == nil {
-		h.unfit = map[metasrv.ReplicaID]unfitness{}
+	maps.DeleteFunc(h.failures.unfit, func(_ metasrv.ReplicaID, u unfitness) bool { return !now.Before(u.until) })
+	if h.failures.unfit == nil {
+		h.failures.unfit = map[metasrv.ReplicaID]unfitness{}
 	}
-	h.unfit[replica] = unfitness{until: now.Add(unfitFor), end: h.endOf(replica)}
+	h.failures.unfit[replica] = unfitness{until: now.Add(unfitFor), end: h.endOf(replica)}
 }
 
-// Unfit reports whether a replica failed to lead within the last minute, and has received no rows
-// since. A replica fails to lead if its disk was set back. When another region leader has sent the
-// missing rows, the replica can lead again.
-func (t *Tracker) Unfit(node metasrv.NodeID, replica metasrv.ReplicaID, now time.Time) bool {
-	h := t.get(node)
+// Unfit implements [Tracker.Unfit].
+func (l *failureLog) Unfit(node metasrv.NodeID, replica metasrv.ReplicaID, now time.Time) bool {
+	h := l.nodes.get(node)
 	if h == nil {
 		return false
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	u := h.unfit[replica]
+	u := h.failures.unfit[replica]
 	return now.Before(u.until) && h.endOf(replica).Compare(u.end) <= 0
 }
 
-// Patience returns how long a node may take for an instruction. The base is doubled for each recent
-// failure except the present one, because the node may need more time than others.
-func (t *Tracker) Patience(node metasrv.NodeID, base time.Duration, now time.Time) time.Duration {
-	h := t.get(node)
+// Patience implements [Tracker.Patience].
+func (l *failureLog) Patience(node metasrv.NodeID, base time.Duration, now time.Time) time.Duration {
+	h := l.nodes.get(node)
 	if h == nil {
 		return base
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return base << h.inability.failures(now)
+	return base << h.failures.inability.failures(now)
 }

@@ -9,6 +9,12 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
+// inventoryCollector collects the tables that datanodes store, to rebuild routes after a restore.
+type inventoryCollector struct {
+	nodes    *nodeTable
+	liveness *failureDetector
+}
+
 // maxQuestions is the highest number of tables that one answer asks a node to describe.
 const maxQuestions = 256
 
@@ -69,7 +75,7 @@ func (s *inventory) take(req *metasrvpb.HeartbeatRequest, lines reports) {
 }
 
 // questions returns the tables that the node of a stream should describe next.
-func (t *Tracker) questions(s *stream) (list []*metasrvpb.DescribeTable) {
+func (s *stream) questions() (list []*metasrvpb.DescribeTable) {
 	s.node.mu.Lock()
 	defer s.node.mu.Unlock()
 	for table, definition := range s.node.inventory.asked {
@@ -78,19 +84,6 @@ func (t *Tracker) questions(s *stream) (list []*metasrvpb.DescribeTable) {
 		}
 	}
 	return list
-}
-
-// ReportsDue returns the time by which each running node has reported to this metasrv leader, and
-// has stopped writing under earlier leases of the present length.
-func (t *Tracker) ReportsDue() time.Time {
-	return t.started.Add(max(HeldFor(t.cfg.Lease), firstBeats*t.cfg.Interval) + 2*t.cfg.Interval)
-}
-
-// isFinal reports whether a node is live, and has reported after the last write that an earlier
-// metasrv leader can have allowed. A report is collected before it arrives, so one interval is
-// added. h.mu is held.
-func (t *Tracker) isFinal(h *heard, now time.Time) bool {
-	return h.leasable.After(h.inventory.inherited.Add(t.cfg.Interval)) && now.Before(t.failsAt(h, t.listening()))
 }
 
 // Inventory is the list of a node's tables.
@@ -106,16 +99,15 @@ type Inventory struct {
 	Tables, Kept []metasrv.TableID
 }
 
-// Inventory returns the tables of a node. It returns false if the node's present process has not
-// listed its replicas yet.
-func (t *Tracker) Inventory(node metasrv.NodeID, now time.Time) (Inventory, bool) {
-	h := t.get(node)
+// Inventory implements [Tracker.Inventory].
+func (c *inventoryCollector) Inventory(node metasrv.NodeID, now time.Time) (Inventory, bool) {
+	h := c.nodes.get(node)
 	if h == nil {
 		return Inventory{}, false
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	found := Inventory{Incarnation: h.incarnation, Since: h.inventory.listed, Final: t.isFinal(h, now), Kept: h.kept()}
+	found := Inventory{Incarnation: h.incarnation, Since: h.inventory.listed, Final: c.liveness.isFinal(h, now), Kept: h.kept()}
 	for _, r := range h.reports {
 		if n := len(found.Tables); n == 0 || found.Tables[n-1] != r.Region.Table() {
 			found.Tables = append(found.Tables, r.Region.Table())
@@ -140,15 +132,12 @@ type Listing struct {
 	Empty, Kept bool
 }
 
-// Listings returns the nodes that have listed their replicas. It omits nodes that say that their
-// list is incomplete.
-func (t *Tracker) Listings() map[metasrv.NodeID]Listing {
-	t.mu.RLock()
-	defer t.mu.RUnlock()
-	listed := make(map[metasrv.NodeID]Listing, len(t.nodes))
-	for id, h := range t.nodes {
+// Listings implements [Tracker.Listings].
+func (c *inventoryCollector) Listings() map[metasrv.NodeID]Listing {
+	listed := make(map[metasrv.NodeID]Listing, c.nodes.len())
+	for id, h := range c.nodes.all {
 		h.mu.Lock()
-		if !h.inventory.listed.IsZero() && h.stat.GetUnlistedReplicas() == 0 {
+		if !h.inventory.listed.IsZero() && h.load.stat.GetUnlistedReplicas() == 0 {
 			listed[id] = Listing{Empty: len(h.reports) == 0, Kept: len(h.kept()) > 0}
 		}
 		h.mu.Unlock()
@@ -165,10 +154,9 @@ type TableReport struct {
 	Describes   bool
 }
 
-// Table returns what a process of a node has said about a table. It returns false if the node has
-// another process by now.
-func (t *Tracker) Table(node metasrv.NodeID, process metasrv.Incarnation, table metasrv.TableID) (TableReport, bool) {
-	h := t.getOrAdd(node)
+// Table implements [Tracker.Table].
+func (c *inventoryCollector) Table(node metasrv.NodeID, process metasrv.Incarnation, table metasrv.TableID) (TableReport, bool) {
+	h := c.nodes.getOrAdd(node)
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return TableReport{
@@ -176,10 +164,9 @@ func (t *Tracker) Table(node metasrv.NodeID, process metasrv.Incarnation, table 
 	}, h.incarnation == process
 }
 
-// AskDescription has a node asked to describe a table, with the next answer to a heartbeat. An
-// answer that has arrived meanwhile stays. definition asks for the definition of the table, too.
-func (t *Tracker) AskDescription(node metasrv.NodeID, table metasrv.TableID, definition bool) {
-	t.touch(node, func(h *heard) {
+// AskDescription implements [Tracker.AskDescription].
+func (c *inventoryCollector) AskDescription(node metasrv.NodeID, table metasrv.TableID, definition bool) {
+	c.nodes.touch(node, func(h *heard) {
 		if h.descriptionOf(table) != nil {
 			return
 		}
@@ -190,11 +177,9 @@ func (t *Tracker) AskDescription(node metasrv.NodeID, table metasrv.TableID, def
 	})
 }
 
-// KeepDescriptions drops the descriptions of all tables for which needed returns false.
-func (t *Tracker) KeepDescriptions(needed func(metasrv.TableID) bool) {
-	t.mu.RLock()
-	defer t.mu.RUnlock()
-	for _, h := range t.nodes {
+// KeepDescriptions implements [Tracker.KeepDescriptions].
+func (c *inventoryCollector) KeepDescriptions(needed func(metasrv.TableID) bool) {
+	for _, h := range c.nodes.all {
 		h.mu.Lock()
 		maps.DeleteFunc(h.inventory.asked, func(table metasrv.TableID, _ bool) bool { return !needed(table) })
 		maps.DeleteFunc(h.inventory.described, func(table metasrv.TableID, _ description) bool { return !needed(table) })

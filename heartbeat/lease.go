@@ -8,6 +8,14 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
+// leaseManager withholds leases before elections, and reports when leases end. The reconciler
+// grants them.
+type leaseManager struct {
+	cfg      *termConfig
+	nodes    *nodeTable
+	liveness *failureDetector
+}
+
 // leaseMargin is the divisor for the safety margin of a lease. metasrv counts a lease as valid for
 // 1/20 longer than the node does, because their clocks may run apart.
 const leaseMargin = 20
@@ -19,30 +27,9 @@ func HeldFor(lease time.Duration) time.Duration { return lease + lease/leaseMarg
 // hold the lease for it.
 func (c Config) longestHeldFor() time.Duration { return HeldFor(max(c.Lease, c.Longest)) }
 
-// SetLease changes the length of new leases. longest is the length of the longest lease that may
-// still run, or 0 if that is lease. After SetLease has returned, every new lease has at most the
-// new length. SetLease doesn't change how long the tracker waits for the leases of earlier metasrv
-// leaders.
-func (t *Tracker) SetLease(lease, longest time.Duration) {
-	cfg := t.cfg
-	cfg.Lease, cfg.Longest = lease, longest
-	t.present.Store(&cfg)
-}
-
-// lease returns the length of a new lease. The caller must read it before its barrier begins. The
-// barrier proves that there was no later metasrv leader at that time. So every successor knows this
-// length when it takes over.
-func (t *Tracker) lease() time.Duration { return t.present.Load().Lease }
-
-// Withhold keeps a region of a node out of all new leases until Release is called. It returns when
-// the last lease ends that may cover the region, by this member's monotonic clock. Before that
-// time, no other replica may be elected. Each call needs a Release of its own.
-//
-// To take a leadership away, call Withhold, wait until the returned time, and propose the election.
-// Call Release when the outcome is applied on this member, or when it is certain that there is
-// none.
-func (t *Tracker) Withhold(node metasrv.NodeID, region metasrv.RegionID) time.Time {
-	h := t.getOrAdd(node)
+// Withhold implements [Tracker.Withhold].
+func (m *leaseManager) Withhold(node metasrv.NodeID, region metasrv.RegionID) time.Time {
+	h := m.nodes.getOrAdd(node)
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.withheld == nil {
@@ -79,10 +66,9 @@ type withheld struct {
 	until time.Time
 }
 
-// WithheldUntil returns the end of the last lease that covers a withheld region. That may be
-// earlier than Withhold said, because the node may have replaced its lease by a shorter one.
-func (t *Tracker) WithheldUntil(node metasrv.NodeID, region metasrv.RegionID) time.Time {
-	h := t.getOrAdd(node)
+// WithheldUntil implements [Tracker.WithheldUntil].
+func (m *leaseManager) WithheldUntil(node metasrv.NodeID, region metasrv.RegionID) time.Time {
+	h := m.nodes.getOrAdd(node)
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if w, is := h.withheld[region]; is {
@@ -91,10 +77,9 @@ func (t *Tracker) WithheldUntil(node metasrv.NodeID, region metasrv.RegionID) ti
 	return h.grants.end()
 }
 
-// Release reverses one Withhold. Before it is called, the outcome of the election must be applied
-// on this member. The region is compared with that state before the next lease.
-func (t *Tracker) Release(node metasrv.NodeID, region metasrv.RegionID) {
-	h := t.getOrAdd(node)
+// Release implements [Tracker.Release].
+func (m *leaseManager) Release(node metasrv.NodeID, region metasrv.RegionID) {
+	h := m.nodes.getOrAdd(node)
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	w := h.withheld[region]
@@ -107,12 +92,10 @@ func (t *Tracker) Release(node metasrv.NodeID, region metasrv.RegionID) {
 	h.markTable(region.Table())
 }
 
-// Withheld returns the number of withheld regions.
-func (t *Tracker) Withheld() int {
-	t.mu.RLock()
-	defer t.mu.RUnlock()
+// Withheld implements [Tracker.Withheld].
+func (m *leaseManager) Withheld() int {
 	n := 0
-	for _, h := range t.nodes {
+	for _, h := range m.nodes.all {
 		h.mu.Lock()
 		n += len(h.withheld)
 		h.mu.Unlock()
@@ -120,39 +103,31 @@ func (t *Tracker) Withheld() int {
 	return n
 }
 
-// LeaseEnd returns the end of a node's last lease, whichever regions the lease covers, by this
-// member's monotonic clock. It includes leases of earlier metasrv leaders, until the node reports
-// that it has replaced them.
-func (t *Tracker) LeaseEnd(node metasrv.NodeID) time.Time {
-	h := t.get(node)
+// LeaseEnd implements [Tracker.LeaseEnd].
+func (m *leaseManager) LeaseEnd(node metasrv.NodeID) time.Time {
+	h := m.nodes.get(node)
 	if h == nil {
-		return t.PredecessorsEnd()
+		return m.cfg.PredecessorsEnd()
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.grants.end()
 }
 
-// PredecessorsEnd returns the end of the last lease that earlier metasrv leaders may have granted.
-func (t *Tracker) PredecessorsEnd() time.Time { return t.started.Add(t.cfg.longestHeldFor()) }
-
-// OnlyPresentLeases reports whether no node can hold a longer lease than the leases that are
-// granted now. Then a later metasrv leader needn't wait for a longer lease.
-func (t *Tracker) OnlyPresentLeases() bool {
-	if time.Now().Before(t.PredecessorsEnd()) {
+// OnlyPresentLeases implements [Tracker.OnlyPresentLeases].
+func (m *leaseManager) OnlyPresentLeases() bool {
+	if time.Now().Before(m.cfg.PredecessorsEnd()) {
 		return false // an unheard or removed node may have a longer lease
 	}
 	last := time.Time{}
-	t.mu.RLock()
-	for _, h := range t.nodes {
+	for _, h := range m.nodes.all {
 		h.mu.Lock()
 		if end := h.grants.end(); end.After(last) {
 			last = end
 		}
 		h.mu.Unlock()
 	}
-	t.mu.RUnlock()
-	return !last.After(time.Now().Add(HeldFor(t.lease())))
+	return !last.After(time.Now().Add(HeldFor(m.cfg.lease())))
 }
 
 // isOn records the storage of the process that opened the stream s. It does nothing if the node has
@@ -188,7 +163,7 @@ func (h *heard) replaceLease(by uint64) {
 //
 // h.mu must be held from before the comparison until grant returns. So a concurrent Withhold either
 // comes first, and the lease leaves the region out, or it sees the end of the lease.
-func (t *Tracker) grant(h *heard, b beat, lease time.Duration) []*metasrvpb.ReplicaRef {
+func (rc *reconciler) grant(h *heard, b beat, lease time.Duration) []*metasrvpb.ReplicaRef {
 	var ungranted []*metasrvpb.ReplicaRef
 	for _, d := range h.differences {
 		ungranted = append(ungranted, d.refused...)
@@ -201,8 +176,8 @@ func (t *Tracker) grant(h *heard, b beat, lease time.Duration) []*metasrvpb.Repl
 			}
 		}
 	}
-	t.counters.Refused.Add(uint64(refused))
-	t.counters.Withheld.Add(uint64(len(ungranted) - refused))
+	rc.counters.Refused.Add(uint64(refused))
+	rc.counters.Withheld.Add(uint64(len(ungranted) - refused))
 	h.hold(b, lease)
 	return ungranted
 }
@@ -211,11 +186,6 @@ func (t *Tracker) grant(h *heard, b beat, lease time.Duration) []*metasrvpb.Repl
 func (h *heard) hold(b beat, lease time.Duration) {
 	h.grants.add(b.sequence, b.arrived.Add(HeldFor(lease)))
 }
-
-// bounded returns the length of a lease whose length was read before the barrier. If SetLease has
-// made leases shorter since, the lease becomes shorter, too. That is safe, because a successor that
-// waits for the longer lease also waits for the shorter one. h.mu is held.
-func (t *Tracker) bounded(lease time.Duration) time.Duration { return min(lease, t.lease()) }
 
 func refOf(r RegionReport) *metasrvpb.ReplicaRef {
 	return &metasrvpb.ReplicaRef{RegionId: uint64(r.Region), ReplicaId: uint64(r.Replica)}

@@ -19,16 +19,15 @@ type LeaseWait struct {
 	Silent bool
 }
 
-// WaitFor returns the lease for whose end a region of a node waits, and whether there is one. A
-// region waits if its node is silent, or if the region is being taken away from the node.
-func (t *Tracker) WaitFor(node metasrv.NodeID, region metasrv.RegionID, now time.Time) (LeaseWait, bool) {
-	h := t.get(node)
+// WaitFor implements [Tracker.WaitFor].
+func (m *leaseManager) WaitFor(node metasrv.NodeID, region metasrv.RegionID, now time.Time) (LeaseWait, bool) {
+	h := m.nodes.get(node)
 	if h == nil {
-		h = t.unheard()
+		h = m.nodes.unheard()
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	w := LeaseWait{Node: node, Until: h.grants.end(), Silent: t.isSilent(h, now)}
+	w := LeaseWait{Node: node, Until: h.grants.end(), Silent: m.liveness.isSilent(h, now)}
 	if withheld, is := h.withheld[region]; is {
 		w.Until = withheld.until
 	} else if !w.Silent {
@@ -37,38 +36,24 @@ func (t *Tracker) WaitFor(node metasrv.NodeID, region metasrv.RegionID, now time
 	return w, w.Until.After(now)
 }
 
-// MayWait returns the regions of a node for which WaitFor may return a lease. If silent is true,
-// WaitFor may return a lease for any region of the node.
-func (t *Tracker) MayWait(node metasrv.NodeID, now time.Time) (withheld []metasrv.RegionID, silent bool) {
-	h := t.get(node)
+// MayWait implements [Tracker.MayWait].
+func (m *leaseManager) MayWait(node metasrv.NodeID, now time.Time) (withheld []metasrv.RegionID, silent bool) {
+	h := m.nodes.get(node)
 	if h == nil {
-		h = t.unheard()
+		h = m.nodes.unheard()
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return slices.Collect(maps.Keys(h.withheld)), t.isSilent(h, now)
+	return slices.Collect(maps.Keys(h.withheld)), m.liveness.isSilent(h, now)
 }
 
-// isSilent reports whether a node has been silent for at least SuspectAfter. h.mu is held.
-func (t *Tracker) isSilent(h *heard, now time.Time) bool {
-	last := t.started
-	if h.beaten {
-		last = h.leasable
-	}
-	return t.silence(last, now) >= t.cfg.SuspectAfter
-}
-
-// LongWaits returns the leases for which metasrv waits, at most one for each node, sorted by node.
-// It includes all leases of silent nodes. For regions that are being taken from live nodes, it
-// includes only waits of more than DownAfter.
-func (t *Tracker) LongWaits(now time.Time) []LeaseWait {
+// LongWaits implements [Tracker.LongWaits].
+func (m *leaseManager) LongWaits(now time.Time) []LeaseWait {
 	var waits []LeaseWait
-	soon := now.Add(t.cfg.DownAfter)
-	t.mu.RLock()
-	defer t.mu.RUnlock()
-	for id, h := range t.nodes {
+	soon := now.Add(m.cfg.initial.DownAfter)
+	for id, h := range m.nodes.all {
 		h.mu.Lock()
-		w := LeaseWait{Node: id, Silent: !h.frontend && t.isSilent(h, now)}
+		w := LeaseWait{Node: id, Silent: !h.frontend && m.liveness.isSilent(h, now)}
 		if w.Silent {
 			w.Until = h.grants.end()
 		}

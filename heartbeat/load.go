@@ -9,6 +9,30 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
+// loadMeter collects the capacity units that nodes and regions have served.
+type loadMeter struct {
+	nodes *nodeTable
+}
+
+// nodeLoad has the load stats that a node has reported. The node's mutex guards it.
+type nodeLoad struct {
+	lastReport time.Time
+	// period is the interval that the last report covers. periodEnd is its end in ms, by the node's
+	// clock.
+	period    time.Duration
+	periodEnd uint64
+	stat      *metasrvpb.NodeStat
+	rates     Rates
+	reads     float64 // rate of read units with the compute units included
+	readLoad  readLoad
+	served    served // since the last call of TakeNodeUnits
+	// samples has the replicas in the last call of SampleRegions, sorted. sampled is the time of
+	// the node's last report before it.
+	samples []sample
+	sampled time.Time
+	screen  screen
+}
+
 // Units counts capacity units. Compute units are included as read units: see readLoad.
 type Units struct {
 	// RCUs counts read units, and WCUs counts write units. Their maximum is 2^32-1.
@@ -85,17 +109,13 @@ func (s *served) add(rcus, wcus uint64, rates Rates) {
 	s.peak = Rates{RCUs: max(s.peak.RCUs, rates.RCUs), WCUs: max(s.peak.WCUs, rates.WCUs)}
 }
 
-// TakeNodeUnits returns what each datanode has served since the last call. Datanodes without a
-// report since then are left out. So is the first report of each process, because it may cover time
-// before the last call.
-func (t *Tracker) TakeNodeUnits() []NodeUnits {
-	t.mu.RLock()
-	defer t.mu.RUnlock()
-	all := make([]NodeUnits, 0, len(t.nodes))
-	for id, h := range t.nodes {
+// TakeNodeUnits implements [Tracker.TakeNodeUnits].
+func (m *loadMeter) TakeNodeUnits() []NodeUnits {
+	all := make([]NodeUnits, 0, m.nodes.len())
+	for id, h := range m.nodes.all {
 		h.mu.Lock()
-		s, frontend := h.served, h.frontend
-		h.served = served{}
+		s, frontend := h.load.served, h.frontend
+		h.load.served = served{}
 		h.mu.Unlock()
 		if s.reports > 0 && !frontend {
 			all = append(all, NodeUnits{Node: id, RCUs: s.rcus, WCUs: s.wcus, Peak: s.peak})
@@ -104,20 +124,18 @@ func (t *Tracker) TakeNodeUnits() []NodeUnits {
 	return all
 }
 
-// TakeRegionUnits appends to dst what each replica of a node has served since the last call for the
-// node, sorted by region. The first report of each replica is left out. If the node has sent no
-// report since the given time, it appends nothing.
-func (t *Tracker) TakeRegionUnits(dst []RegionUnits, node metasrv.NodeID, since time.Time) []RegionUnits {
-	h := t.get(node)
+// TakeRegionUnits implements [Tracker.TakeRegionUnits].
+func (m *loadMeter) TakeRegionUnits(dst []RegionUnits, node metasrv.NodeID, since time.Time) []RegionUnits {
+	h := m.nodes.get(node)
 	if h == nil {
 		return dst
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if !h.lastReport.After(since) {
+	if !h.load.lastReport.After(since) {
 		return dst
 	}
-	samples := h.samples
+	samples := h.load.samples
 	for i := range h.reports {
 		r := &h.reports[i]
 		dst = append(dst, RegionUnits{Region: r.Region, Units: r.served})

@@ -1,7 +1,6 @@
 package heartbeat
 
 import (
-	"slices"
 	"time"
 
 	"github.com/metasrv/metasrv"
@@ -9,6 +8,17 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
+
+// statusReader combines the stored records of nodes and groups with their in-memory state.
+type statusReader struct {
+	cfg      *termConfig
+	pauses   *attention
+	nodes    *nodeTable
+	records  *recordCache
+	liveness *failureDetector
+	leases   *leaseManager
+	failures *failureLog
+}
 
 // Rates has capacity units per second, over the last report interval.
 type Rates struct {
@@ -55,89 +65,64 @@ type NodeStatus struct {
 	Retry bool
 }
 
-// Nodes returns the status at now of all nodes that are registered in the view, sorted by id.
-func (t *Tracker) Nodes(v state.View, now time.Time) ([]NodeStatus, error) {
-	records, err := t.records.all(v)
+// Nodes implements [Tracker.Nodes].
+func (r *statusReader) Nodes(v state.View, now time.Time) ([]NodeStatus, error) {
+	records, err := r.records.all(v)
 	if err != nil {
 		return nil, err
 	}
 	statuses := make([]NodeStatus, len(records))
 	for i, record := range records {
-		t.fill(&statuses[i], record, now)
+		r.fill(&statuses[i], record, now)
 	}
 	return statuses, nil
 }
 
-// Unannounced returns the records for which IsUnannounced is true. They must not be modified.
-func (t *Tracker) Unannounced(v state.View) ([]*storagepb.NodeRecord, error) {
-	records, err := t.records.all(v)
-	return slices.DeleteFunc(records, func(r *storagepb.NodeRecord) bool { return !IsUnannounced(r) }), err
-}
-
-// SharedAddress returns an address that several live datanodes advertise, and two of them. It
-// returns "" if there is none. Such nodes are refused if they register one after the other: see
-// awaitAddress.
-func (t *Tracker) SharedAddress(v state.View, now time.Time) (addr string, nodes []metasrv.NodeID) {
-	records, _ := t.records.all(v) // a damaged record fails each list of nodes
-	first := make(map[string]metasrv.NodeID, len(records))
-	for _, record := range records {
-		id, addr := metasrv.NodeID(record.GetPeer().GetId()), record.GetPeer().GetAddr()
-		if RoleOf(record) != metasrvpb.NodeRole_NODE_ROLE_DATANODE || record.GetLegacy() || !t.holds(id, now) {
-			continue
-		}
-		if other, taken := first[addr]; taken {
-			return addr, []metasrv.NodeID{other, id}
-		}
-		first[addr] = id
-	}
-	return "", nil
-}
-
-// Node returns the status at now of one registered node, or ErrNodeNotFound.
-func (t *Tracker) Node(v state.View, id metasrv.NodeID, now time.Time) (NodeStatus, error) {
-	record, err := t.records.one(v, id)
+// Node implements [Tracker.Node].
+func (r *statusReader) Node(v state.View, id metasrv.NodeID, now time.Time) (NodeStatus, error) {
+	record, err := r.records.one(v, id)
 	if err != nil {
 		return NodeStatus{}, err
 	}
 	var status NodeStatus
-	t.fill(&status, record, now)
+	r.fill(&status, record, now)
 	return status, nil
 }
 
-func (t *Tracker) fill(s *NodeStatus, record *storagepb.NodeRecord, now time.Time) {
+func (r *statusReader) fill(s *NodeStatus, record *storagepb.NodeRecord, now time.Time) {
 	s.ID = metasrv.NodeID(record.GetPeer().GetId())
 	s.Record = record
 	s.Role = RoleOf(record)
-	h := t.get(s.ID)
+	h := r.nodes.get(s.ID)
 	if h == nil {
-		s.State = t.stateOf(false, t.silence(t.started, now)-patience(record))
+		s.State = r.liveness.stateOf(false, r.pauses.silence(r.cfg.started, now)-patience(record))
 		return
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if !h.beaten {
-		s.State = t.stateOf(false, t.silence(t.started, now)-patience(record))
+	if !h.arrivals.beaten {
+		s.State = r.liveness.stateOf(false, r.pauses.silence(r.cfg.started, now)-patience(record))
 		return
 	}
 	s.Heard = true
-	s.Age = max(0, now.Sub(h.lastBeat))
-	s.Unreported = max(s.Age, now.Sub(h.leasable))
-	s.State = t.stateOf(true, t.silence(h.leasable, now)-patience(record))
-	if s.State == metasrvpb.NodeState_NODE_STATE_LIVE && t.suspects(h, now) {
+	s.Age = max(0, now.Sub(h.arrivals.lastBeat))
+	s.Unreported = max(s.Age, now.Sub(h.arrivals.leasable))
+	s.State = r.liveness.stateOf(true, r.pauses.silence(h.arrivals.leasable, now)-patience(record))
+	if s.State == metasrvpb.NodeState_NODE_STATE_LIVE && r.liveness.suspects(h, now) {
 		s.State = metasrvpb.NodeState_NODE_STATE_SUSPECT
 	}
-	s.Stat = h.stat
-	s.Rates = h.rates
-	s.ReadLoad = h.reads
-	s.Period = h.period
+	s.Stat = h.load.stat
+	s.Rates = h.load.rates
+	s.ReadLoad = h.load.reads
+	s.Period = h.load.period
 	s.Replicas = len(h.reports)
 	s.Anomalies = h.anomalies
 	s.Group = h.group.GroupReport
-	s.Unable = h.inability.at(now)
-	s.Implausible = h.screen.complaint(now)
-	s.Retry = now.Sub(h.inability.refused) >= creationPause
-	if now.Sub(h.unreached) < unreachedFor {
-		s.Unreached = h.unreached
+	s.Unable = h.failures.inability.at(now)
+	s.Implausible = h.load.screen.complaint(now)
+	s.Retry = now.Sub(h.failures.inability.refused) >= creationPause
+	if now.Sub(h.failures.unreached) < unreachedFor {
+		s.Unreached = h.failures.unreached
 	}
 }
 
@@ -150,18 +135,4 @@ func patience(record *storagepb.NodeRecord) time.Duration {
 		return earlyPatience
 	}
 	return 0
-}
-
-// stateOf returns the state of a node by its silence. For a node that wasn't heard, the silence
-// counts from the beginning of the term.
-func (t *Tracker) stateOf(heard bool, silence time.Duration) metasrvpb.NodeState {
-	switch {
-	case !heard && silence < t.cfg.Grace:
-		return metasrvpb.NodeState_NODE_STATE_UNKNOWN
-	case !heard || silence >= t.cfg.DownAfter:
-		return metasrvpb.NodeState_NODE_STATE_DOWN
-	case silence >= t.cfg.SuspectAfter:
-		return metasrvpb.NodeState_NODE_STATE_SUSPECT
-	}
-	return metasrvpb.NodeState_NODE_STATE_LIVE
 }

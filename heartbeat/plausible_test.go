@@ -63,7 +63,7 @@ func (r *reporter) send(beats int, each uint64, changes ...func(*metasrvpb.Heart
 	return status
 }
 
-func (r *reporter) dropped() uint64 { return r.tracker.counters.Implausible.Load() }
+func (r *reporter) dropped() uint64 { return r.tracker.reports.counters.Implausible.Load() }
 
 func TestOneWrongCounterIsDropped(t *testing.T) {
 	counters := map[string]func(*metasrvpb.HeartbeatRequest, uint64){

@@ -37,27 +37,27 @@ const (
 
 // presence returns whether the registered process of a node is still running, for a new process
 // that connected at arrived.
-func (t *Tracker) presence(id metasrv.NodeID, incarnation metasrv.Incarnation, arrived, now time.Time) presence {
-	missed := missedBeats * t.cfg.Interval
-	h := t.get(id)
+func (f *failureDetector) presence(id metasrv.NodeID, incarnation metasrv.Incarnation, arrived, now time.Time) presence {
+	missed := missedBeats * f.cfg.initial.Interval
+	h := f.nodes.get(id)
 	if h == nil {
-		return goneAfter(missed, t.silence(t.started, now))
+		return goneAfter(missed, f.pauses.silence(f.cfg.started, now))
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	last := h.lastBeat
-	if h.connected.After(last) {
-		last = h.connected
+	last := h.arrivals.lastBeat
+	if h.arrivals.connected.After(last) {
+		last = h.arrivals.connected
 	}
 	switch {
-	case !h.beaten || h.incarnation < incarnation: // not heard in this term; it may still connect
-		return goneAfter(missed, t.silence(t.started, now))
+	case !h.arrivals.beaten || h.incarnation < incarnation: // not heard in this term; it may still connect
+		return goneAfter(missed, f.pauses.silence(f.cfg.started, now))
 	case h.stream == nil:
 		return gone
 	case last.After(arrived):
 		return present
 	}
-	return goneAfter(missed, t.silence(last, now))
+	return goneAfter(missed, f.pauses.silence(last, now))
 }
 
 func goneAfter(limit, silence time.Duration) presence {
@@ -71,7 +71,7 @@ func goneAfter(limit, silence time.Duration) presence {
 func (h *heard) connectedAt(now time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.connected = now
+	h.arrivals.connected = now
 }
 
 // replace returns when this session's process may replace the registered process of its node, given
@@ -82,7 +82,7 @@ func (h *heard) connectedAt(now time.Time) {
 // as long as the registered process counts as live, even after two missed heartbeats.
 func (s *Session) replace(ctx context.Context, arrived time.Time, record *storagepb.NodeRecord, otherStorage bool) error {
 	id, incarnation := metasrv.NodeID(record.GetPeer().GetId()), metasrv.Incarnation(record.GetIncarnation())
-	runs, err := s.cfg.Tracker.isRunning(ctx, id, incarnation, arrived, otherStorage)
+	runs, err := s.cfg.Tracker.liveness.isRunning(ctx, id, incarnation, arrived, otherStorage)
 	if runs {
 		return errTaken(record, otherStorage)
 	}
@@ -91,25 +91,25 @@ func (s *Session) replace(ctx context.Context, arrived time.Time, record *storag
 
 // isRunning waits until it is known whether a process of a node has outlived the time arrived. With
 // patient, the process isn't gone while it counts as live.
-func (t *Tracker) isRunning(ctx context.Context, id metasrv.NodeID, incarnation metasrv.Incarnation, arrived time.Time, patient bool) (bool, error) {
+func (f *failureDetector) isRunning(ctx context.Context, id metasrv.NodeID, incarnation metasrv.Incarnation, arrived time.Time, patient bool) (bool, error) {
 	var beaten time.Time // when the process was first found to be present
 	for {
 		now := time.Now()
-		switch t.presence(id, incarnation, arrived, now) {
+		switch f.presence(id, incarnation, arrived, now) {
 		case gone:
-			if !patient || !t.holds(id, now) {
+			if !patient || !f.holds(id, now) {
 				return false, nil
 			}
 		case present:
 			if beaten.IsZero() {
 				beaten = now
 			}
-			if now.Sub(beaten) >= t.cfg.Interval/lastBeatShare {
+			if now.Sub(beaten) >= f.cfg.initial.Interval/lastBeatShare {
 				return true, nil
 			}
 		}
 		select {
-		case <-time.After(t.cfg.Interval / presenceChecks):
+		case <-time.After(f.cfg.initial.Interval / presenceChecks):
 		case <-ctx.Done():
 			return false, context.Cause(ctx)
 		}
@@ -127,11 +127,16 @@ func errTaken(record *storagepb.NodeRecord, otherStorage bool) error {
 		record.GetPeer().GetId(), record.GetPeer().GetAddr(), storage)
 }
 
+// takeoverLock returns the channel that serializes the new processes of a node.
+func (r *registrar) takeoverLock(id metasrv.NodeID) chan struct{} {
+	lock, _ := r.newcomers.LoadOrStore(id, make(chan struct{}, 1))
+	return lock.(chan struct{})
+}
+
 // queue waits until no other session is replacing the process of a node. leaveQueue lets the next
 // session continue.
 func (s *Session) queue(ctx context.Context, id metasrv.NodeID) error {
-	first, _ := s.cfg.Tracker.newcomers.LoadOrStore(id, make(chan struct{}, 1))
-	turn := first.(chan struct{})
+	turn := s.cfg.Tracker.registrar.takeoverLock(id)
 	select {
 	case turn <- struct{}{}:
 		s.turn = turn

@@ -34,10 +34,10 @@ func (s *Session) Push(ctx context.Context) (*metasrvpb.HeartbeatResponse, error
 	if s.inGroup() {
 		return s.pushGroup(ctx)
 	}
-	if !s.keepsLeases() || !s.cfg.Tracker.mustCompare(s.stream) {
+	if !s.keepsLeases() || !s.stream.mustCompare() {
 		return nil, nil
 	}
-	if s.last.unlisted && s.cfg.Tracker.dirty(s.stream) {
+	if s.last.unlisted && s.stream.dirty() {
 		// The comparison needs the list of replicas, so ask for it.
 		return s.answer(s.last), nil
 	}

@@ -27,7 +27,7 @@ func (h *heard) unexpected() bool {
 // renew computes expectations for all nodes that need them, if the stream's node is one of many. It
 // must be called after reach.
 func (d *Dispatcher) renew(ctx context.Context, s *stream, turns *Turns) error {
-	if !d.tracker.manyUnexpected(s.node) {
+	if !d.manyUnexpected(s.node) {
 		return nil
 	}
 	if err := turns.Take(ctx); err != nil {
@@ -36,14 +36,14 @@ func (d *Dispatcher) renew(ctx context.Context, s *stream, turns *Turns) error {
 	defer turns.Give()
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if !d.tracker.manyUnexpected(s.node) { // the pass for another node has included this one
+	if !d.manyUnexpected(s.node) { // the pass for another node has included this one
 		return nil
 	}
 	// The view has all changes that were marked before, so their marks can be removed. Later
 	// changes may be missing in the view, and stay marked.
-	marked := d.tracker.takeMarked()
+	marked := d.takeMarked()
 	view := d.viewer.View()
-	expected, base, err := d.tracker.expectations(d.rules, view)
+	expected, base, err := d.expectations(d.rules, view)
 	if err == nil {
 		d.bases = append(d.bases, base)
 	}
@@ -54,17 +54,15 @@ func (d *Dispatcher) renew(ctx context.Context, s *stream, turns *Turns) error {
 }
 
 // manyUnexpected reports whether a node needs an expectation, and enough other nodes need one too.
-func (t *Tracker) manyUnexpected(node *heard) bool {
+func (d *Dispatcher) manyUnexpected(node *heard) bool {
 	node.mu.Lock()
 	unexpected := node.unexpected()
 	node.mu.Unlock()
 	if !unexpected {
 		return false
 	}
-	t.mu.RLock()
-	defer t.mu.RUnlock()
 	n := 0
-	for _, h := range t.nodes {
+	for _, h := range d.nodes.all {
 		h.mu.Lock()
 		if h.unexpected() {
 			n++
@@ -86,11 +84,9 @@ type markedNode struct {
 }
 
 // takeMarked removes and returns the table marks of the nodes that need expectations.
-func (t *Tracker) takeMarked() marked {
-	t.mu.RLock()
-	defer t.mu.RUnlock()
+func (d *Dispatcher) takeMarked() marked {
 	taken := marked{}
-	for id, h := range t.nodes {
+	for id, h := range d.nodes.all {
 		h.mu.Lock()
 		if h.unexpected() {
 			taken[h] = markedNode{id, h.dirty}

@@ -63,10 +63,10 @@ func (r *room) admit(v state.View, now time.Time, id metasrv.NodeID, before []by
 	return nil
 }
 
-// IsCrowded reports whether half of the room for registrations is taken.
-func (t *Tracker) IsCrowded(v state.View, now time.Time) bool {
-	t.room.mu.Lock()
-	defer t.room.mu.Unlock()
-	t.room.count(v, now)
-	return t.room.nodes >= MaxNodes/2 || t.room.bytes >= MaxNodeBytes/2
+// IsCrowded implements [Tracker.IsCrowded].
+func (r *registrar) IsCrowded(v state.View, now time.Time) bool {
+	r.room.mu.Lock()
+	defer r.room.mu.Unlock()
+	r.room.count(v, now)
+	return r.room.nodes >= MaxNodes/2 || r.room.bytes >= MaxNodeBytes/2
 }

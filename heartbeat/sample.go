@@ -2,7 +2,6 @@ package heartbeat
 
 import (
 	"cmp"
-	"maps"
 	"math"
 	"slices"
 	"time"
@@ -29,16 +28,9 @@ func (s sample) is(r *RegionReport) bool { return s.region == r.Region && s.repl
 // since returns the units that were counted after an earlier count. The counts may have wrapped.
 func (u Units) since(before Units) Units { return Units{u.RCUs - before.RCUs, u.WCUs - before.WCUs} }
 
-// SampleRegions returns what regions have served since the last call, in the order of the regions.
-// They must be sorted. A region that was not in the last call isn't known yet. SampleRegions and
-// TakeRegionUnits don't affect each other.
-//
-// The reads of a region are the sum of its replicas, and the writes are those of the replica with
-// the most.
-func (t *Tracker) SampleRegions(regions []metasrv.RegionID) []RegionRates {
-	t.mu.RLock()
-	nodes := slices.Collect(maps.Values(t.nodes))
-	t.mu.RUnlock()
+// SampleRegions implements [Tracker.SampleRegions].
+func (m *loadMeter) SampleRegions(regions []metasrv.RegionID) []RegionRates {
+	nodes := m.nodes.list()
 	rates := make([]RegionRates, len(regions))
 	for _, h := range nodes {
 		h.sample(regions, rates)
@@ -51,13 +43,13 @@ func (t *Tracker) SampleRegions(regions []metasrv.RegionID) []RegionRates {
 func (h *heard) sample(regions []metasrv.RegionID, rates []RegionRates) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if !h.lastReport.After(h.sampled) {
+	if !h.load.lastReport.After(h.load.sampled) {
 		return
 	}
-	length := h.lastReport.Sub(h.sampled)
-	h.sampled = h.lastReport
-	before, reports, first := h.samples, h.reports, 0
-	h.samples = nil
+	length := h.load.lastReport.Sub(h.load.sampled)
+	h.load.sampled = h.load.lastReport
+	before, reports, first := h.load.samples, h.reports, 0
+	h.load.samples = nil
 	for len(reports) > 0 && first < len(regions) {
 		r := &reports[0]
 		if r.Region > regions[first] {
@@ -73,7 +65,7 @@ func (h *heard) sample(regions []metasrv.RegionID, rates []RegionRates) {
 		if before = from(before, r.Region, r.Replica); len(before) > 0 && before[0].is(r) {
 			rates[first].add(r.served.since(before[0].units), length)
 		}
-		h.samples = append(h.samples, sample{r.Region, r.Replica, r.served})
+		h.load.samples = append(h.load.samples, sample{r.Region, r.Replica, r.served})
 		reports = reports[1:]
 	}
 }

@@ -103,13 +103,13 @@ func (s *Session) HandleBeat(ctx context.Context, req *metasrvpb.HeartbeatReques
 	if b.implausible != "" {
 		s.log.Warn("node reported implausible figures, which were dropped", "example", b.implausible)
 	}
-	s.cfg.Tracker.noteReplies(s.stream, req.GetInstructionReplies())
+	s.stream.noteReplies(req.GetInstructionReplies())
 	s.logReplies(req.GetInstructionReplies())
 	if reports := req.GetWrongAddresses(); len(reports) > 0 {
-		s.cfg.Tracker.noteWrongAddresses(s.cfg.Viewer.View(), arrived, s.NodeID(), reports)
+		s.cfg.Tracker.addresses.noteWrongAddresses(s.cfg.Viewer.View(), arrived, s.NodeID(), reports)
 	}
 	if s.superseded(arrived, req) {
-		s.cfg.Tracker.counters.Superseded.Add(1)
+		s.cfg.Tracker.reports.counters.Superseded.Add(1)
 		return nil, nil
 	}
 	defer func() { s.answered = time.Now() }()
@@ -122,7 +122,7 @@ func (s *Session) observe(ctx context.Context, arrived time.Time, req *metasrvpb
 		return beat{}, err
 	}
 	defer s.cfg.Turns.Give()
-	return s.cfg.Tracker.observe(arrived, s.stream, s.leaseKind(), req)
+	return s.cfg.Tracker.reports.observe(arrived, s.stream, s.leaseKind(), req)
 }
 
 // superseded reports whether a request may stay without an answer, because a newer request has
@@ -134,7 +134,7 @@ func (s *Session) observe(ctx context.Context, arrived time.Time, req *metasrvpb
 // answer.
 func (s *Session) superseded(arrived time.Time, req *metasrvpb.HeartbeatRequest) bool {
 	return s.cfg.Newer != nil && req.GetSequence() > 0 && len(req.GetInSyncChanges()) == 0 && !s.inGroup() &&
-		arrived.Sub(s.answered) < s.cfg.Tracker.cfg.Interval && s.cfg.Newer()
+		arrived.Sub(s.answered) < s.cfg.Tracker.cfg.initial.Interval && s.cfg.Newer()
 }
 
 // Replaced returns a channel that is closed when another stream replaces this one. The stream can
@@ -154,7 +154,7 @@ func (s *Session) NodeID() metasrv.NodeID { return metasrv.NodeID(s.peer.GetId()
 func (s *Session) Close() {
 	if s.stream != nil {
 		s.releaseAddress()
-		s.cfg.Tracker.disconnect(s.stream)
+		s.stream.disconnect()
 	}
 }
 
@@ -265,13 +265,13 @@ func (s *Session) propose(ctx context.Context, arrived time.Time, value []byte, 
 		if err := checkAddr(id, addr); err != nil {
 			return nil, err
 		}
-		if err := s.awaitAddress(ctx, arrived, cmd); err != nil {
+		if err := s.cfg.Tracker.addresses.awaitAddress(ctx, arrived, cmd); err != nil {
 			return nil, err
 		}
 	}
 	storageChanged := fresh && hasOtherStorage(record, cmd)
 	// A session that is already connected doesn't wait in replace, so it is refused here.
-	if storageChanged && s.stream != nil && s.cfg.Tracker.holds(id, arrived) {
+	if storageChanged && s.stream != nil && s.cfg.Tracker.liveness.holds(id, arrived) {
 		return nil, errTaken(record, storageChanged)
 	}
 	if fresh && record != nil && s.stream == nil {
@@ -286,7 +286,7 @@ func (s *Session) propose(ctx context.Context, arrived time.Time, value []byte, 
 			return nil, err
 		}
 	}
-	if err := s.cfg.Tracker.room.admit(s.cfg.Viewer.View(), arrived, id, value, proto.Size(next)); err != nil {
+	if err := s.cfg.Tracker.registrar.room.admit(s.cfg.Viewer.View(), arrived, id, value, proto.Size(next)); err != nil {
 		return nil, err
 	}
 	return s.commit(ctx, record, cmd, storageChanged)
@@ -345,12 +345,12 @@ func (s *Session) warnOfOtherStorage(id metasrv.NodeID, before, now *storagepb.N
 	s.cfg.Logger.Warn(message,
 		"node_id", uint64(id), "incarnation", now.GetIncarnation(), "addr", now.GetPeer().GetAddr(),
 		"storage_uuid", now.GetInfo().GetStorageUuid(), "storage_uuid_before", storageOf(before),
-		"replicas_last_reported", s.cfg.Tracker.replicas(id))
+		"replicas_last_reported", s.cfg.Tracker.reports.replicas(id))
 }
 
 func (s *Session) connect(id metasrv.NodeID, record *storagepb.NodeRecord) error {
 	previous := s.stream
-	connected, err := s.cfg.Tracker.connect(id, metasrv.Incarnation(record.Incarnation), record.Legacy)
+	connected, err := s.cfg.Tracker.nodes.connect(id, metasrv.Incarnation(record.Incarnation), record.Legacy)
 	if err != nil {
 		return err
 	}

@@ -1,104 +1,38 @@
 package heartbeat
 
 import (
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/metasrv/metasrv"
-	"github.com/metasrv/metasrv/heartbeat/phi"
-	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
 // Tracker has the latest reports of all nodes, as the metasrv leader of one term received them. It
 // is empty at the start of each term, and safe for concurrent use. Its methods take the time from
 // the caller, who must use a monotonic clock.
+//
+// Tracker is a facade: each method calls the component that implements it.
 type Tracker struct {
-	// cfg is the configuration at the beginning of the term. present is the configuration now. They
-	// differ only in the lengths of leases.
-	cfg     Config
-	present atomic.Pointer[Config]
-	term    uint64
-	started time.Time
+	term uint64
 
-	mu    sync.RWMutex // guards the map, but not its values
-	nodes map[metasrv.NodeID]*heard
-
-	records  recordCache
-	room     room
-	counters *Counters
-
-	attention      attention
-	wrongAddresses wrongAddresses
-	copyLimits     atomic.Pointer[copyLimits] // nil before LimitCopies
-
-	// newcomers has a channel for each node, used as a lock. The new process that holds it may
-	// replace the node's previous process. See Session.queue.
-	newcomers sync.Map
-	// addresses has the open *stream of a datanode for each address: see awaitAddress.
-	addresses sync.Map
-	// barred has the nodes that are being forgotten: see Bar.
-	barred sync.Map
-
-	askMu sync.Mutex
-	askAt time.Time // the earliest time at which mayAsk allows the next full report
-}
-
-// heard is what the metasrv leader knows about one node in this term.
-type heard struct {
-	mu sync.Mutex
-
-	// dropped says that Forget has taken this value out of the tracker. Nobody may connect to it.
-	dropped     bool
-	incarnation metasrv.Incarnation
-	frontend    bool      // it serves no region
-	stream      *stream   // the last one opened, nil if it was closed
-	connected   time.Time // when the last stream was opened
-	lastBeat    time.Time
-	beaten      bool
-	// leasable is the arrival of the last heartbeat that could get a lease. Heartbeats without a
-	// valid report don't count, so a node whose reports fail is treated as silent.
-	leasable   time.Time
-	lastReport time.Time
-	periodEnd  uint64
-	period     time.Duration
-	stat       *metasrvpb.NodeStat
-	rates      Rates
-	reads      float64 // rate of read units with the compute units included
-	readLoad   readLoad
-	served     served // since the last call of TakeNodeUnits
-	reports    reports
-	// samples has the replicas in the last call of SampleRegions, sorted. sampled is the time of
-	// the node's last report before it.
-	samples []sample
-	sampled time.Time
-	// found is the index of the last report that Region returned.
-	found     int
-	anomalies Anomalies
-	screen    screen
-	group     groupSide
-	inventory inventory
-	inability inability
-	unreached time.Time // when a caller last said that it could not reach the node
-	// unfit has the replicas that failed to lead, and the times until which they are not elected.
-	unfit  map[metasrv.ReplicaID]unfitness
-	grants grants
-	// history has the arrivals of scheduled heartbeats. noted is the last of them.
-	history phi.History
-	noted   time.Time
-
-	accord
-}
-
-// stream identifies one open stream.
-type stream struct {
-	id          metasrv.NodeID
-	incarnation metasrv.Incarnation
-	legacy      bool
-	node        *heard
-	sequence    uint64        // of the last heartbeat, guarded by node.mu
-	replaced    chan struct{} // closed when another stream replaces this one
-	wake        chan struct{} // has a token when there is something to compare
+	// Each component may refer to the components above it. None refers to the Tracker.
+	cfg         termConfig
+	pauses      attention
+	nodes       nodeTable
+	records     recordCache
+	liveness    failureDetector
+	leases      leaseManager
+	reconciler  reconciler
+	reports     reportStore
+	replicas    replicaMonitor
+	load        loadMeter
+	failures    failureLog
+	inventories inventoryCollector
+	status      statusReader
+	addresses   addressBook
+	registrar   registrar
+	copyLimits  copyLimitStore
 }
 
 // NewTracker returns an empty tracker for a term in which this member leads since now. The lengths
@@ -107,198 +41,330 @@ func NewTracker(cfg Config, term uint64, now time.Time) (*Tracker, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
-	t := &Tracker{cfg: cfg, term: term, started: now, nodes: map[metasrv.NodeID]*heard{}, counters: &Counters{}, attention: attention{since: now}}
-	t.present.Store(&cfg)
+	t := &Tracker{term: term, cfg: termConfig{initial: cfg, started: now}, pauses: attention{since: now}}
+	t.cfg.current.Store(&cfg)
+	t.nodes = nodeTable{cfg: &t.cfg, byID: map[metasrv.NodeID]*heard{}}
+	t.liveness = failureDetector{cfg: &t.cfg, pauses: &t.pauses, nodes: &t.nodes}
+	t.leases = leaseManager{cfg: &t.cfg, nodes: &t.nodes, liveness: &t.liveness}
+	t.reconciler = reconciler{cfg: &t.cfg, records: &t.records}
+	t.reports = reportStore{cfg: &t.cfg, nodes: &t.nodes, liveness: &t.liveness}
+	t.replicas = replicaMonitor{cfg: &t.cfg, pauses: &t.pauses, nodes: &t.nodes, liveness: &t.liveness}
+	t.load = loadMeter{nodes: &t.nodes}
+	t.failures = failureLog{nodes: &t.nodes}
+	t.inventories = inventoryCollector{nodes: &t.nodes, liveness: &t.liveness}
+	t.status = statusReader{cfg: &t.cfg, pauses: &t.pauses, nodes: &t.nodes, records: &t.records, liveness: &t.liveness, leases: &t.leases, failures: &t.failures}
+	t.addresses = addressBook{cfg: &t.cfg, nodes: &t.nodes, records: &t.records, liveness: &t.liveness}
+	t.registrar = registrar{nodes: &t.nodes, records: &t.records, liveness: &t.liveness}
+	t.CountIn(&Counters{})
 	return t, nil
 }
+
+// CountIn sets the counters, which outlast the tracker's term. It must be called before any other
+// method.
+func (t *Tracker) CountIn(c *Counters) { t.reports.counters, t.reconciler.counters = c, c }
 
 // Term returns the term of the tracker.
 func (t *Tracker) Term() uint64 { return t.term }
 
 // Config returns the present configuration.
-func (t *Tracker) Config() Config { return *t.present.Load() }
+func (t *Tracker) Config() Config { return t.cfg.Config() }
+
+// SetLease changes the length of new leases. longest is the length of the longest lease that may
+// still run, or 0 if that is lease. After SetLease has returned, every new lease has at most the
+// new length. SetLease doesn't change how long the tracker waits for the leases of earlier metasrv
+// leaders.
+func (t *Tracker) SetLease(lease, longest time.Duration) { t.cfg.SetLease(lease, longest) }
+
+// PredecessorsEnd returns the end of the last lease that earlier metasrv leaders may have granted.
+func (t *Tracker) PredecessorsEnd() time.Time { return t.cfg.PredecessorsEnd() }
+
+// ReportsDue returns the time by which each running node has reported to this metasrv leader, and
+// has stopped writing under earlier leases of the present length.
+func (t *Tracker) ReportsDue() time.Time { return t.cfg.ReportsDue() }
+
+// Attend signals that this process is not paused. After the first call, it must be called every
+// AttentionPeriod.
+func (t *Tracker) Attend() { t.pauses.Attend() }
+
+// Failed returns the datanodes that have failed at now. Such a node has been silent for longer than
+// a lease, and all its leases have ended, including those of earlier metasrv leaders. next is the
+// earliest time at which another node fails if it stays silent, or the zero time.
+//
+// Failed includes only datanodes that have replicas or were heard in this term. It also includes
+// nodes that keep no leases.
+func (t *Tracker) Failed(now time.Time) (failed []metasrv.NodeID, next time.Time) {
+	return t.liveness.Failed(now)
+}
+
+// HasFailed reports whether one node has failed, as Failed defines it.
+func (t *Tracker) HasFailed(node metasrv.NodeID, now time.Time) bool {
+	return t.liveness.HasFailed(node, now)
+}
+
+// Silence returns how long a node has been silent, or has sent heartbeats without a report. The
+// status must have been taken at now. If the node wasn't heard, its silence began with the term.
+// Pauses of this process don't count.
+func (t *Tracker) Silence(s NodeStatus, now time.Time) time.Duration {
+	return t.liveness.Silence(s, now)
+}
+
+// Withhold keeps a region of a node out of all new leases until Release is called. It returns when
+// the last lease ends that may cover the region, by this member's monotonic clock. Before that
+// time, no other replica may be elected. Each call needs a Release of its own.
+//
+// To take a leadership away, call Withhold, wait until the returned time, and propose the election.
+// Call Release when the outcome is applied on this member, or when it is certain that there is
+// none.
+func (t *Tracker) Withhold(node metasrv.NodeID, region metasrv.RegionID) time.Time {
+	return t.leases.Withhold(node, region)
+}
+
+// WithheldUntil returns the end of the last lease that covers a withheld region. That may be
+// earlier than Withhold said, because the node may have replaced its lease by a shorter one.
+func (t *Tracker) WithheldUntil(node metasrv.NodeID, region metasrv.RegionID) time.Time {
+	return t.leases.WithheldUntil(node, region)
+}
+
+// Release reverses one Withhold. Before it is called, the outcome of the election must be applied
+// on this member. The region is compared with that state before the next lease.
+func (t *Tracker) Release(node metasrv.NodeID, region metasrv.RegionID) {
+	t.leases.Release(node, region)
+}
+
+// Withheld returns the number of withheld regions.
+func (t *Tracker) Withheld() int { return t.leases.Withheld() }
+
+// WithholdWriter keeps a node from getting the lease of a writer until ReleaseWriter is called. It
+// returns the end of the last lease that the node may have. Withhold does the same for a region.
+func (t *Tracker) WithholdWriter(node metasrv.NodeID) time.Time { return t.leases.WithholdWriter(node) }
+
+// ReleaseWriter reverses one WithholdWriter. Before it is called, the outcome of the election must
+// be applied on this member, because leases depend on the member's present state.
+func (t *Tracker) ReleaseWriter(node metasrv.NodeID) { t.leases.ReleaseWriter(node) }
+
+// LeaseEnd returns the end of a node's last lease, whichever regions the lease covers, by this
+// member's monotonic clock. It includes leases of earlier metasrv leaders, until the node reports
+// that it has replaced them.
+func (t *Tracker) LeaseEnd(node metasrv.NodeID) time.Time { return t.leases.LeaseEnd(node) }
+
+// OnlyPresentLeases reports whether no node can hold a longer lease than the leases that are
+// granted now. Then a later metasrv leader needn't wait for a longer lease.
+func (t *Tracker) OnlyPresentLeases() bool { return t.leases.OnlyPresentLeases() }
+
+// WaitFor returns the lease for whose end a region of a node waits, and whether there is one. A
+// region waits if its node is silent, or if the region is being taken away from the node.
+func (t *Tracker) WaitFor(node metasrv.NodeID, region metasrv.RegionID, now time.Time) (LeaseWait, bool) {
+	return t.leases.WaitFor(node, region, now)
+}
+
+// MayWait returns the regions of a node for which WaitFor may return a lease. If silent is true,
+// WaitFor may return a lease for any region of the node.
+func (t *Tracker) MayWait(node metasrv.NodeID, now time.Time) (withheld []metasrv.RegionID, silent bool) {
+	return t.leases.MayWait(node, now)
+}
+
+// LongWaits returns the leases for which metasrv waits, at most one for each node, sorted by node.
+// It includes all leases of silent nodes. For regions that are being taken from live nodes, it
+// includes only waits of more than DownAfter.
+func (t *Tracker) LongWaits(now time.Time) []LeaseWait { return t.leases.LongWaits(now) }
 
 // Region returns the latest report of a node about a replica, and whether there is one.
 func (t *Tracker) Region(node metasrv.NodeID, region metasrv.RegionID, replica metasrv.ReplicaID) (RegionReport, bool) {
-	h := t.get(node)
-	if h == nil {
-		return RegionReport{}, false
-	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	// Lists ask for the replicas of a node in order, so try the next report first.
-	if next := h.found + 1; next < len(h.reports) && h.reports[next].Region == region && h.reports[next].Replica == replica {
-		h.found = next
-		return h.reports[next], true
-	}
-	i := h.reports.find(region, replica)
-	if i < 0 {
-		return RegionReport{}, false
-	}
-	h.found = i
-	return h.reports[i], true
+	return t.reports.Region(node, region, replica)
 }
 
 // AppendRegions appends the latest reports of a node to dst, sorted by region, and returns the
 // result.
 func (t *Tracker) AppendRegions(dst []RegionReport, node metasrv.NodeID) []RegionReport {
-	h := t.get(node)
-	if h == nil {
-		return dst
-	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return append(dst, h.reports...)
+	return t.reports.AppendRegions(dst, node)
+}
+
+// Has reports whether the present process of a node has confirmed in this term that it has a
+// replica. The process does so by a report of the replica, or by the expected digest.
+func (t *Tracker) Has(node metasrv.NodeID, region metasrv.RegionID, replica metasrv.ReplicaID) bool {
+	return t.reports.Has(node, region, replica)
 }
 
 // Anomalies returns the sums over all nodes.
-func (t *Tracker) Anomalies() Anomalies {
-	t.mu.RLock()
-	defer t.mu.RUnlock()
-	var sum Anomalies
-	for _, h := range t.nodes {
-		h.mu.Lock()
-		sum.add(h.anomalies)
-		h.mu.Unlock()
-	}
-	return sum
+func (t *Tracker) Anomalies() Anomalies { return t.reports.Anomalies() }
+
+// Absent returns the replicas that their nodes lack, although the replicas lead or are in sync in
+// the state. A replica on other storage, or one that was set back, is included at once. Any other
+// is included when the node has lacked it for a lease, although it was told to open it. Nodes that
+// have not sent a heartbeat in this term are left out.
+func (t *Tracker) Absent() []NodeAbsence { return t.replicas.Absent() }
+
+// Unopened is like Absent, but a replica that a process has lacked from its first report on is
+// included at once.
+func (t *Tracker) Unopened() []NodeAbsence { return t.replicas.Unopened() }
+
+// Unled returns the regions that nodes are told to lead, but don't lead. Failed nodes are left out,
+// because they get no instructions.
+func (t *Tracker) Unled() []UnledRegion { return t.replicas.Unled() }
+
+// HandedOver returns the regions that nodes report as led while they are being handed over.
+func (t *Tracker) HandedOver() []metasrv.RegionID { return t.replicas.HandedOver() }
+
+// TakeNodeUnits returns what each datanode has served since the last call. Datanodes without a
+// report since then are left out. So is the first report of each process, because it may cover time
+// before the last call.
+func (t *Tracker) TakeNodeUnits() []NodeUnits { return t.load.TakeNodeUnits() }
+
+// TakeRegionUnits appends to dst what each replica of a node has served since the last call for the
+// node, sorted by region. The first report of each replica is left out. If the node has sent no
+// report since the given time, it appends nothing.
+func (t *Tracker) TakeRegionUnits(dst []RegionUnits, node metasrv.NodeID, since time.Time) []RegionUnits {
+	return t.load.TakeRegionUnits(dst, node, since)
 }
 
-func (t *Tracker) get(id metasrv.NodeID) *heard {
-	t.mu.RLock()
-	defer t.mu.RUnlock()
-	return t.nodes[id]
+// SampleRegions returns what regions have served since the last call, in the order of the regions.
+// They must be sorted. A region that was not in the last call isn't known yet. SampleRegions and
+// TakeRegionUnits don't affect each other.
+//
+// The reads of a region are the sum of its replicas, and the writes are those of the replica with
+// the most.
+func (t *Tracker) SampleRegions(regions []metasrv.RegionID) []RegionRates {
+	return t.load.SampleRegions(regions)
 }
 
-func (t *Tracker) getOrAdd(id metasrv.NodeID) *heard {
-	if h := t.get(id); h != nil {
-		return h
-	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	h := t.nodes[id]
-	if h == nil {
-		h = t.unheard()
-		t.nodes[id] = h
-	}
-	return h
+// NoteInability records that a node failed at an instruction, and why. Other nodes are preferred
+// for some time, and then the node gets another chance. NoteInability returns the end of that time,
+// and whether the time began now.
+func (t *Tracker) NoteInability(node metasrv.NodeID, why string, now time.Time) (until time.Time, began bool) {
+	return t.failures.NoteInability(node, why, now)
 }
 
-// lock is like getOrAdd. It returns the value with its mutex held, and never one that Forget drops.
-func (t *Tracker) lock(id metasrv.NodeID) *heard {
-	for {
-		h := t.getOrAdd(id)
-		h.mu.Lock()
-		if !h.dropped {
-			return h
-		}
-		h.mu.Unlock()
-	}
+// NoteFailedCreation records that a node failed to create a replica.
+func (t *Tracker) NoteFailedCreation(node metasrv.NodeID, now time.Time) {
+	t.failures.NoteFailedCreation(node, now)
 }
 
-// unheard returns the initial value for a node that wasn't heard.
-func (t *Tracker) unheard() *heard {
-	return &heard{grants: grantsUntil(t.PredecessorsEnd()), inventory: inventory{inherited: t.PredecessorsEnd()}}
+// NoteUnreached records that a caller could not reach a node, although the node sends heartbeats.
+// The record is for people. The node isn't avoided, because the caller's own network may be at
+// fault.
+func (t *Tracker) NoteUnreached(node metasrv.NodeID, now time.Time) {
+	t.failures.NoteUnreached(node, now)
 }
 
-// holds reports whether the present process of a node has an open stream and is live.
-func (t *Tracker) holds(id metasrv.NodeID, now time.Time) bool {
-	h := t.get(id)
-	if h == nil {
-		return false
-	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.stream != nil && h.beaten &&
-		t.stateOf(true, t.silence(h.lastBeat, now)) == metasrvpb.NodeState_NODE_STATE_LIVE
+// NoteUnfit records that a replica was elected, but its node could not lead with it.
+func (t *Tracker) NoteUnfit(node metasrv.NodeID, replica metasrv.ReplicaID, now time.Time) {
+	t.failures.NoteUnfit(node, replica, now)
 }
 
-// replicas returns the number of replicas in the latest reports of a node.
-func (t *Tracker) replicas(id metasrv.NodeID) int {
-	h := t.get(id)
-	if h == nil {
-		return 0
-	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return len(h.reports)
+// Unfit reports whether a replica failed to lead within the last minute, and has received no rows
+// since. A replica fails to lead if its disk was set back. When another region leader has sent the
+// missing rows, the replica can lead again.
+func (t *Tracker) Unfit(node metasrv.NodeID, replica metasrv.ReplicaID, now time.Time) bool {
+	return t.failures.Unfit(node, replica, now)
 }
 
-// connect makes a new stream the present one of its node. It returns ErrStaleIncarnation if a later
-// process of the node has connected.
-func (t *Tracker) connect(id metasrv.NodeID, incarnation metasrv.Incarnation, legacy bool) (*stream, error) {
-	h := t.lock(id)
-	defer h.mu.Unlock()
-	if incarnation < h.incarnation {
-		return nil, errStale(id, incarnation, h.incarnation)
-	}
-	if _, is := t.barred.Load(id); is {
-		return nil, metasrv.ErrNotReady.With("node %d is being forgotten, because it was silent for a long time", id)
-	}
-	if h.stream != nil {
-		close(h.stream.replaced)
-	}
-	if incarnation > h.incarnation {
-		// Reports of another process say nothing about this one.
-		h.incarnation = incarnation
-		h.lastReport, h.periodEnd, h.period = time.Time{}, 0, 0
-		h.stat, h.rates = nil, Rates{}
-		h.history.Forget()
-		h.group.forget()
-		h.forgetReports()
-	}
-	h.grants.begin()
-	h.stream = &stream{
-		id: id, incarnation: incarnation, legacy: legacy, node: h,
-		replaced: make(chan struct{}), wake: make(chan struct{}, 1),
-	}
-	return h.stream, nil
+// Patience returns how long a node may take for an instruction. The base is doubled for each recent
+// failure except the present one, because the node may need more time than others.
+func (t *Tracker) Patience(node metasrv.NodeID, base time.Duration, now time.Time) time.Duration {
+	return t.failures.Patience(node, base, now)
 }
 
-// disconnect removes a stream that ended.
-func (t *Tracker) disconnect(s *stream) {
-	s.node.mu.Lock()
-	defer s.node.mu.Unlock()
-	if s.node.stream == s {
-		s.node.stream = nil
-	}
+// Refusal returns the error with which a node last failed at an instruction for a replica, or "" if
+// there is none.
+func (t *Tracker) Refusal(node metasrv.NodeID, replica metasrv.ReplicaID) string {
+	return t.failures.Refusal(node, replica)
 }
 
-// forgetReports removes the reports of the node's previous process, and marks their tables to be
-// compared. h.mu is held.
-func (h *heard) forgetReports() {
-	for _, r := range h.reports {
-		h.addDirty(r.Region.Table())
-	}
-	h.forgetAbsences() // they count from the first heartbeat of the new process
-	h.remember()
-	h.inventory = inventory{inherited: h.inventory.inherited}
-	h.inability.refused = time.Time{}
-	h.reports, h.digest, h.everything, h.presumed, h.refusals = nil, 0, true, false, nil
+// SettledRefusal returns the same as Refusal, but only after the node has failed more than once.
+func (t *Tracker) SettledRefusal(node metasrv.NodeID, region metasrv.RegionID, replica metasrv.ReplicaID) string {
+	return t.failures.SettledRefusal(node, region, replica)
 }
 
-// forgetAbsences makes all absences begin with the next comparison. h.mu is held.
-func (h *heard) forgetAbsences() {
-	for _, d := range h.differences {
-		for i := range d.absent {
-			d.absent[i].since = time.Time{}
-		}
-	}
+// Inventory returns the tables of a node. It returns false if the node's present process has not
+// listed its replicas yet.
+func (t *Tracker) Inventory(node metasrv.NodeID, now time.Time) (Inventory, bool) {
+	return t.inventories.Inventory(node, now)
 }
 
-// counts returns nil if a stream is the present one of its node, and otherwise ErrStreamReplaced or
-// ErrStaleIncarnation. h.mu is held.
-func (h *heard) counts(s *stream) error {
-	switch {
-	case s.incarnation < h.incarnation:
-		return errStale(s.id, s.incarnation, h.incarnation)
-	case h.stream != s:
-		return metasrv.ErrStreamReplaced.With("node %d has opened a newer stream", s.id)
-	}
-	return nil
+// Listings returns the nodes that have listed their replicas. It omits nodes that say that their
+// list is incomplete.
+func (t *Tracker) Listings() map[metasrv.NodeID]Listing { return t.inventories.Listings() }
+
+// Table returns what a process of a node has said about a table. It returns false if the node has
+// another process by now.
+func (t *Tracker) Table(node metasrv.NodeID, process metasrv.Incarnation, table metasrv.TableID) (TableReport, bool) {
+	return t.inventories.Table(node, process, table)
 }
 
-func errStale(id metasrv.NodeID, incarnation, present metasrv.Incarnation) error {
-	return metasrv.ErrStaleIncarnation.With("incarnation %d of node %d has ended, because another process has registered as incarnation %d",
-		incarnation, id, present)
+// AskDescription has a node asked to describe a table, with the next answer to a heartbeat. An
+// answer that has arrived meanwhile stays. definition asks for the definition of the table, too.
+func (t *Tracker) AskDescription(node metasrv.NodeID, table metasrv.TableID, definition bool) {
+	t.inventories.AskDescription(node, table, definition)
 }
+
+// KeepDescriptions drops the descriptions of all tables for which needed returns false.
+func (t *Tracker) KeepDescriptions(needed func(metasrv.TableID) bool) {
+	t.inventories.KeepDescriptions(needed)
+}
+
+// Nodes returns the status at now of all nodes that are registered in the view, sorted by id.
+func (t *Tracker) Nodes(v state.View, now time.Time) ([]NodeStatus, error) {
+	return t.status.Nodes(v, now)
+}
+
+// Node returns the status at now of one registered node, or ErrNodeNotFound.
+func (t *Tracker) Node(v state.View, id metasrv.NodeID, now time.Time) (NodeStatus, error) {
+	return t.status.Node(v, id, now)
+}
+
+// GroupView returns a group as it is at now. The caller sets Known and Paused.
+func (t *Tracker) GroupView(v state.View, g *storagepb.GroupRecord, now time.Time) (GroupView, error) {
+	return t.status.GroupView(v, g, now)
+}
+
+// Unannounced returns the records for which IsUnannounced is true. They must not be modified.
+func (t *Tracker) Unannounced(v state.View) ([]*storagepb.NodeRecord, error) {
+	return t.addresses.Unannounced(v)
+}
+
+// SharedAddress returns an address that several live datanodes advertise, and two of them. It
+// returns "" if there is none. Such nodes are refused if they register one after the other: see
+// awaitAddress.
+func (t *Tracker) SharedAddress(v state.View, now time.Time) (addr string, nodes []metasrv.NodeID) {
+	return t.addresses.SharedAddress(v, now)
+}
+
+// WrongAddresses returns the datanodes at whose addresses other nodes have answered lately, sorted
+// by id.
+func (t *Tracker) WrongAddresses(v state.View, now time.Time) (reports []WrongAddress) {
+	return t.addresses.WrongAddresses(v, now)
+}
+
+// IsCrowded reports whether half of the room for registrations is taken.
+func (t *Tracker) IsCrowded(v state.View, now time.Time) bool { return t.registrar.IsCrowded(v, now) }
+
+// Forgettable returns nodes that have been silent in this term for at least the given time. It
+// returns at most as many as one command can forget. leaveOut must return true for nodes that have
+// replicas or will get some.
+func (t *Tracker) Forgettable(v state.View, now time.Time, silence time.Duration, leaveOut func(metasrv.NodeID) bool) ([]*storagepb.SilentNode, error) {
+	return t.registrar.Forgettable(v, now, silence, leaveOut)
+}
+
+// Bar keeps nodes from connecting until Admit is called. It returns the nodes that are still
+// silent, and doesn't bar the others. Otherwise a node could connect while it is being forgotten,
+// get replicas, and then lose its registration.
+func (t *Tracker) Bar(nodes []*storagepb.SilentNode, now time.Time, silence time.Duration) []*storagepb.SilentNode {
+	return t.registrar.Bar(nodes, now, silence)
+}
+
+// Admit allows barred nodes to connect again. The result of the ForgetNodes command must be applied
+// on this member before Admit is called.
+func (t *Tracker) Admit(nodes []*storagepb.SilentNode) { t.registrar.Admit(nodes) }
+
+// Forget removes the tracker's data about nodes whose registrations are gone.
+func (t *Tracker) Forget(v state.View, nodes []*storagepb.SilentNode) { t.registrar.Forget(v, nodes) }
+
+// LimitCopies sets how many bytes per second each node may send to fill new replicas. others is the
+// limit of the nodes that are not in byNode. 0 means no limit. The call replaces all earlier
+// limits, and each node gets its limit with the next answer. The caller keeps byNode.
+func (t *Tracker) LimitCopies(byNode map[metasrv.NodeID]uint64, others uint64) {
+	t.copyLimits.LimitCopies(byNode, others)
+}
+
+// CopyLimit returns the limit that LimitCopies has set for a node, in bytes per second, or 0.
+func (t *Tracker) CopyLimit(node metasrv.NodeID) uint64 { return t.copyLimits.CopyLimit(node) }

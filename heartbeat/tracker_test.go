@@ -34,7 +34,7 @@ func newTracker(t testing.TB) *Tracker {
 
 func mustConnect(t testing.TB, tracker *Tracker, id metasrv.NodeID, incarnation metasrv.Incarnation) *stream {
 	t.Helper()
-	s, err := tracker.connect(id, incarnation, false)
+	s, err := tracker.nodes.connect(id, incarnation, false)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -43,7 +43,7 @@ func mustConnect(t testing.TB, tracker *Tracker, id metasrv.NodeID, incarnation 
 
 func mustObserve(t testing.TB, tracker *Tracker, after time.Duration, s *stream, req *metasrvpb.HeartbeatRequest) {
 	t.Helper()
-	if _, err := tracker.observe(start.Add(after), s, noLease, req); err != nil {
+	if _, err := tracker.reports.observe(start.Add(after), s, noLease, req); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -142,10 +142,10 @@ func TestStreams(t *testing.T) {
 	default:
 		t.Error("the first stream isn't told that it is replaced")
 	}
-	if _, err := tracker.observe(start, first, noLease, &metasrvpb.HeartbeatRequest{}); !errors.Is(err, metasrv.ErrStreamReplaced) {
+	if _, err := tracker.reports.observe(start, first, noLease, &metasrvpb.HeartbeatRequest{}); !errors.Is(err, metasrv.ErrStreamReplaced) {
 		t.Errorf("beat on a replaced stream: %v", err)
 	}
-	tracker.disconnect(first)
+	first.disconnect()
 	mustObserve(t, tracker, 0, second, &metasrvpb.HeartbeatRequest{})
 	if got := tracker.AppendRegions(nil, 1); len(got) != 2 {
 		t.Errorf("the process's report is lost with its stream: %v", got)
@@ -155,10 +155,10 @@ func TestStreams(t *testing.T) {
 	if got := tracker.AppendRegions(nil, 1); len(got) != 0 {
 		t.Errorf("the report of another process is kept: %v", got)
 	}
-	if _, err := tracker.observe(start, second, noLease, &metasrvpb.HeartbeatRequest{}); !errors.Is(err, metasrv.ErrStaleIncarnation) {
+	if _, err := tracker.reports.observe(start, second, noLease, &metasrvpb.HeartbeatRequest{}); !errors.Is(err, metasrv.ErrStaleIncarnation) {
 		t.Errorf("beat of a stale incarnation: %v", err)
 	}
-	if _, err := tracker.connect(1, 5, false); !errors.Is(err, metasrv.ErrStaleIncarnation) {
+	if _, err := tracker.nodes.connect(1, 5, false); !errors.Is(err, metasrv.ErrStaleIncarnation) {
 		t.Errorf("stream of a stale incarnation: %v", err)
 	}
 	mustObserve(t, tracker, 0, third, &metasrvpb.HeartbeatRequest{})
@@ -171,15 +171,15 @@ func TestSequences(t *testing.T) {
 		mustObserve(t, tracker, time.Duration(i)*time.Second, s, &metasrvpb.HeartbeatRequest{
 			Sequence: sequence, NodeStat: &metasrvpb.NodeStat{Rcus: sequence},
 		})
-		if i == 4 && s.node.stat.Rcus != 5 {
-			t.Errorf("an old beat's statistics replaced newer ones: %v", s.node.stat)
+		if i == 4 && s.node.load.stat.Rcus != 5 {
+			t.Errorf("an old beat's statistics replaced newer ones: %v", s.node.load.stat)
 		}
 	}
 	want := Anomalies{SequenceGaps: 2, SequenceRepeats: 2}
 	if got := tracker.Anomalies(); got != want {
 		t.Errorf("counted %+v, want %+v", got, want)
 	}
-	if got := s.node.lastBeat; !got.Equal(start.Add(6 * time.Second)) {
+	if got := s.node.arrivals.lastBeat; !got.Equal(start.Add(6 * time.Second)) {
 		t.Errorf("last beat %v", got)
 	}
 }
@@ -203,7 +203,7 @@ func TestRates(t *testing.T) {
 			ReportInterval: &metasrvpb.TimeInterval{StartTimestampMillis: c.start, EndTimestampMillis: c.end},
 			NodeStat:       &metasrvpb.NodeStat{Rcus: c.rcus, Wcus: 2 * c.rcus},
 		})
-		if got := s.node.rates; got != (Rates{RCUs: c.want, WCUs: 2 * c.want}) {
+		if got := s.node.load.rates; got != (Rates{RCUs: c.want, WCUs: 2 * c.want}) {
 			t.Errorf("beat %d: %+v, want %v", i, got, c.want)
 		}
 	}
@@ -232,7 +232,7 @@ func TestRegion(t *testing.T) {
 			t.Errorf("%+v: found %+v", missing, got)
 		}
 	}
-	legacy, err := tracker.connect(2, 2, true)
+	legacy, err := tracker.nodes.connect(2, 2, true)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -147,7 +147,7 @@ func TestBacklogIsNotJudgedBeatByBeat(t *testing.T) {
 		newer := false
 		s.cfg.Newer = func() bool { return newer }
 		wantLease(t, mustBeat(t, s, leaseBeat(2, led()...)))
-		grants := func() uint64 { return c.tracker.counters.Grants.Load() }
+		grants := func() uint64 { return c.tracker.reports.counters.Grants.Load() }
 		granted, barriers := grants(), c.barriers
 
 		newer = true
@@ -158,8 +158,8 @@ func TestBacklogIsNotJudgedBeatByBeat(t *testing.T) {
 				t.Fatalf("answered %v", resp)
 			}
 		}
-		if grants() != granted || c.barriers != barriers || c.tracker.counters.Superseded.Load() != 3 {
-			t.Errorf("%d leases, %d barriers, %d superseded", grants()-granted, c.barriers-barriers, c.tracker.counters.Superseded.Load())
+		if grants() != granted || c.barriers != barriers || c.tracker.reports.counters.Superseded.Load() != 3 {
+			t.Errorf("%d leases, %d barriers, %d superseded", grants()-granted, c.barriers-barriers, c.tracker.reports.counters.Superseded.Load())
 		}
 		if r, ok := c.tracker.Region(1, region0, 1); !ok || r.LeaderEpoch != 7 {
 			t.Errorf("what the last of them reported was not taken: %+v", r)
@@ -169,7 +169,7 @@ func TestBacklogIsNotJudgedBeatByBeat(t *testing.T) {
 		if resp := mustBeat(t, s, asking); len(resp.GetInSyncResults()) != 1 {
 			t.Errorf("what it asked for was answered %v", resp)
 		}
-		time.Sleep(c.tracker.cfg.Interval)
+		time.Sleep(c.tracker.cfg.initial.Interval)
 		if resp := mustBeat(t, s, leaseBeat(7, changed...)); resp.GetSequence() != 7 {
 			t.Errorf("nothing was answered for an interval, then %v", resp)
 		}
@@ -224,7 +224,7 @@ func testManyNewProcessesAreJudgedTogether(t *testing.T) {
 	if len(c.rules.compared) > 0 {
 		t.Errorf("tables %v were compared one by one", c.rules.compared)
 	}
-	if d := c.tracker.counters.Mismatches.Load(); d != 0 {
+	if d := c.tracker.reports.counters.Mismatches.Load(); d != 0 {
 		t.Errorf("%d digests were not as known", d)
 	}
 }
@@ -283,7 +283,7 @@ func TestMarksBetweenTurnsCount(t *testing.T) {
 		s.stream.node.mu.Unlock()
 		c.tracker.Withhold(1, region0)
 		decide := func(before decision) decision {
-			d, err := c.tracker.decide(s.stream, c.rules, c, c.View(), s.last, before)
+			d, err := c.tracker.reconciler.decide(s.stream, c.rules, c, c.View(), s.last, before)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -46,8 +46,8 @@ type wrongAddresses struct {
 }
 
 // noteWrongAddresses records the reports in a heartbeat of the node caller.
-func (t *Tracker) noteWrongAddresses(v state.View, now time.Time, caller metasrv.NodeID, reports []*metasrvpb.WrongAddress) {
-	w := &t.wrongAddresses
+func (a *addressBook) noteWrongAddresses(v state.View, now time.Time, caller metasrv.NodeID, reports []*metasrvpb.WrongAddress) {
+	w := &a.wrong
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.byNode == nil {
@@ -55,7 +55,7 @@ func (t *Tracker) noteWrongAddresses(v state.View, now time.Time, caller metasrv
 	}
 	for _, r := range reports[:min(len(reports), maxWrongAddresses)] {
 		report := WrongAddress{Node: metasrv.NodeID(r.GetPeer().GetId()), Addr: r.GetPeer().GetAddr(), Caller: caller, Refusal: printable(r.GetError()), at: now}
-		if t.applies(v, report) {
+		if a.applies(v, report) {
 			w.byNode[report.Node] = report
 		}
 	}
@@ -64,32 +64,31 @@ func (t *Tracker) noteWrongAddresses(v state.View, now time.Time, caller metasrv
 // applies reports whether a report is about the present address and stream of its datanode. A
 // report may be two intervals old when it arrives. So it can't be trusted just after the datanode
 // has connected.
-func (t *Tracker) applies(v state.View, report WrongAddress) bool {
-	if record, err := t.records.one(v, report.Node); err != nil || record.GetPeer().GetAddr() != report.Addr {
+func (a *addressBook) applies(v state.View, report WrongAddress) bool {
+	if record, err := a.records.one(v, report.Node); err != nil || record.GetPeer().GetAddr() != report.Addr {
 		return false
 	}
-	h := t.get(report.Node)
+	h := a.nodes.get(report.Node)
 	if h == nil {
 		return true
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return report.at.Sub(h.connected) > 2*t.cfg.Interval
+	return report.at.Sub(h.arrivals.connected) > 2*a.cfg.initial.Interval
 }
 
-// WrongAddresses returns the datanodes at whose addresses other nodes have answered lately, sorted
-// by id.
-func (t *Tracker) WrongAddresses(v state.View, now time.Time) (reports []WrongAddress) {
-	w := &t.wrongAddresses
+// WrongAddresses implements [Tracker.WrongAddresses].
+func (a *addressBook) WrongAddresses(v state.View, now time.Time) (reports []WrongAddress) {
+	w := &a.wrong
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for id, report := range w.byNode {
-		report.Down = !t.holds(id, now)
+		report.Down = !a.liveness.holds(id, now)
 		ttl := liveReportTTL
 		if report.Down {
 			ttl = downReportTTL
 		}
-		if now.Sub(report.at) > ttl || !t.applies(v, report) {
+		if now.Sub(report.at) > ttl || !a.applies(v, report) {
 			delete(w.byNode, id)
 			continue
 		}
