@@ -48,10 +48,10 @@ func checkAddr(node metasrv.NodeID, addr string) error {
 	return nil
 }
 
-// awaitAddress returns when no other datanode runs at the address of a registration. It returns
+// awaitAddress waits until no other datanode runs at the address of a registration. It returns
 // ErrInvalidArgument if one does, because requests for one of the two would reach the other. A
-// datanode may take the address of one that has ended. Nodes of the early public protocol are
-// exempt, because they may be frontends.
+// datanode may take the address of one that has ended. Nodes of the GreptimeDB protocol are exempt,
+// because they may be frontends.
 func (a *addressBook) awaitAddress(ctx context.Context, arrived time.Time, cmd *storagepb.RegisterNode) error {
 	peer := cmd.GetPeer()
 	found, _ := a.streams.Load(peer.GetAddr())
@@ -96,7 +96,7 @@ func (a *addressBook) SharedAddress(v state.View, now time.Time) (addr string, n
 	first := make(map[string]metasrv.NodeID, len(records))
 	for _, record := range records {
 		id, addr := metasrv.NodeID(record.GetPeer().GetId()), record.GetPeer().GetAddr()
-		if RoleOf(record) != metasrvpb.NodeRole_NODE_ROLE_DATANODE || record.GetLegacy() || !a.liveness.holds(id, now) {
+		if RoleOf(record) != metasrvpb.NodeRole_NODE_ROLE_DATANODE || record.GetLegacy() || !a.liveness.isConnectedAndLive(id, now) {
 			continue
 		}
 		if other, taken := first[addr]; taken {

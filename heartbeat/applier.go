@@ -29,9 +29,9 @@ func NewApplier() state.Applier {
 		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_REGISTER_NODE, registerNode),
 			func(cmd *storagepb.RegisterNode) uint32 {
 				if cmd.GetUnleasedGroupVersion() != 0 {
-					return completeSince
+					return completeStorageSince
 				}
-				return infoNeeds(cmd.GetInfo())
+				return minVersionFor(cmd.GetInfo())
 			}),
 		state.On(storagepb.CommandKind_COMMAND_KIND_SET_NODE_STATE, setNodeState).Since(leasesSince),
 		state.On(storagepb.CommandKind_COMMAND_KIND_CHANGE_GROUP, changeGroup).Since(leasesSince),
@@ -40,9 +40,9 @@ func NewApplier() state.Applier {
 	)
 }
 
-// infoNeeds returns the command version that has all fields of a node's information, or 0 for the
+// minVersionFor returns the lowest command version that knows all fields set in info, or 0 for the
 // first version.
-func infoNeeds(info *metasrvpb.NodeInfo) uint32 {
+func minVersionFor(info *metasrvpb.NodeInfo) uint32 {
 	switch {
 	case info.GetCapacity().GetCcusPerSecond() != 0:
 		return computeSince
@@ -52,10 +52,10 @@ func infoNeeds(info *metasrvpb.NodeInfo) uint32 {
 	return 0
 }
 
-// recordable returns the part of info that may be recorded at a cluster version, because members of
-// older builds stop at unknown fields. The rest is recorded after the version has risen.
-func recordable(info *metasrvpb.NodeInfo, version uint32) *metasrvpb.NodeInfo {
-	if infoNeeds(info) <= version {
+// infoForVersion returns the part of info that may be recorded at a cluster version, because
+// members of older builds stop at unknown fields. The rest is recorded after the version has risen.
+func infoForVersion(info *metasrvpb.NodeInfo, version uint32) *metasrvpb.NodeInfo {
+	if minVersionFor(info) <= version {
 		return info
 	}
 	info = proto.CloneOf(info)
@@ -76,7 +76,7 @@ func registerNode(tx state.Tx, cmd *storagepb.RegisterNode) (*storagepb.Register
 	if err := checkRemoved(tx, id); err != nil {
 		return nil, err
 	}
-	record, err := read(tx, id)
+	record, err := readNode(tx, id)
 	if err != nil {
 		return nil, err
 	}
@@ -97,14 +97,14 @@ func registerNode(tx state.Tx, cmd *storagepb.RegisterNode) (*storagepb.Register
 	return &storagepb.RegisterNodeResult{Node: next}, nil
 }
 
-// register returns the new record of a node, given its present record or nil. If nothing changes,
-// it returns the present record itself. If fresh is true, the caller must assign a new incarnation.
+// register returns the new record of a node, given its current record or nil. If nothing changes,
+// it returns the current record itself. If fresh is true, the caller must assign a new incarnation.
 //
 // A process without an incarnation is recognized by its nonce. So it can repeat a registration
-// whose answer was lost. This works only for the process that registered last. Once another process
-// has registered, the repeated registration counts as a new process.
+// whose response was lost. This works only for the process that registered last. Once another
+// process has registered, the repeated registration counts as a new process.
 func register(record *storagepb.NodeRecord, cmd *storagepb.RegisterNode, version uint32) (next *storagepb.NodeRecord, fresh bool, err error) {
-	if err := validate(record, cmd); err != nil {
+	if err := validateRegistration(record, cmd); err != nil {
 		return nil, false, err
 	}
 	next = &storagepb.NodeRecord{
@@ -112,7 +112,7 @@ func register(record *storagepb.NodeRecord, cmd *storagepb.RegisterNode, version
 		AddressState: record.GetAddressState(),
 	}
 	if record == nil {
-		return next, true, stale(cmd, 0)
+		return next, true, checkNoIncarnation(cmd, 0)
 	}
 	if version >= leasesSince {
 		recordStorage(next, record, version)
@@ -122,7 +122,7 @@ func register(record *storagepb.NodeRecord, cmd *storagepb.RegisterNode, version
 		fresh = !record.Legacy || record.Peer.GetAddr() != cmd.Peer.Addr
 	case cmd.Incarnation != 0:
 		if record.Legacy || cmd.Incarnation != record.Incarnation {
-			return nil, false, stale(cmd, record.Incarnation)
+			return nil, false, checkNoIncarnation(cmd, record.Incarnation)
 		}
 	default:
 		nonce := cmd.GetInfo().GetRegistrationNonce()
@@ -142,9 +142,9 @@ func register(record *storagepb.NodeRecord, cmd *storagepb.RegisterNode, version
 	return next, false, nil
 }
 
-// stale returns ErrStaleIncarnation for a command that names an incarnation, and nil for a command
-// that names none. recorded is the incarnation in the node's record, or 0.
-func stale(cmd *storagepb.RegisterNode, recorded uint64) error {
+// checkNoIncarnation returns ErrStaleIncarnation for a command that names an incarnation, and nil
+// for a command that names none. recorded is the incarnation in the node's record, or 0.
+func checkNoIncarnation(cmd *storagepb.RegisterNode, recorded uint64) error {
 	switch {
 	case cmd.Incarnation == 0:
 		return nil
@@ -160,9 +160,9 @@ func stale(cmd *storagepb.RegisterNode, recorded uint64) error {
 		cmd.Incarnation, cmd.Peer.Id, recorded)
 }
 
-// validate returns ErrInvalidArgument for an invalid registration. The error names the field of the
-// heartbeat.
-func validate(record *storagepb.NodeRecord, cmd *storagepb.RegisterNode) error {
+// validateRegistration returns ErrInvalidArgument for an invalid registration. The error names the
+// field of the heartbeat.
+func validateRegistration(record *storagepb.NodeRecord, cmd *storagepb.RegisterNode) error {
 	peer := cmd.GetPeer()
 	switch {
 	case peer.GetId() == 0:

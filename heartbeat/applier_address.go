@@ -35,7 +35,7 @@ func IsUnannounced(record *storagepb.NodeRecord) bool {
 func confirmAddresses(tx state.Tx, cmd *storagepb.ConfirmAddresses) (*emptypb.Empty, error) {
 	for _, a := range cmd.Addresses {
 		id := metasrv.NodeID(a.GetPeer().GetId())
-		record, err := read(tx, id)
+		record, err := readNode(tx, id)
 		if err != nil {
 			return nil, err
 		}

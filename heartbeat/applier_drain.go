@@ -14,7 +14,7 @@ func setNodeState(tx state.Tx, cmd *storagepb.SetNodeState) (*storagepb.Register
 	if _, err := SetDrain(tx, id, cmd.Drain); err != nil {
 		return nil, err
 	}
-	record, err := read(tx, id)
+	record, err := readNode(tx, id)
 	return &storagepb.RegisterNodeResult{Node: record}, err
 }
 
@@ -32,8 +32,8 @@ func SetDrain(tx state.Tx, id metasrv.NodeID, drain metasrvpb.NodeDrain) (before
 	return before, nil
 }
 
-// Remove deletes the registration of a node, as part of another command, and reserves its id for
-// ever. It returns ErrNodeNotFound if the node is not registered.
+// Remove deletes the registration of a node, as part of another command, and reserves its id
+// forever. It returns ErrNodeNotFound if the node is not registered.
 func Remove(tx state.Tx, id metasrv.NodeID) error {
 	record, err := Node(tx, id)
 	if err != nil {

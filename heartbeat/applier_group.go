@@ -64,7 +64,7 @@ func electWriter(tx state.Tx, g *storagepb.GroupRecord, cmd *storagepb.ElectWrit
 		}
 	case cmd.Failed && before != nil:
 		before.InSync = false
-	case before != nil && g.WriterStorageGeneration != nil && tx.ClusterVersion() >= completeSince:
+	case before != nil && g.WriterStorageGeneration != nil && tx.ClusterVersion() >= completeStorageSince:
 		before.CompleteStorageGeneration = g.WriterStorageGeneration
 	}
 	member.InSync = true
@@ -81,7 +81,7 @@ func electable(tx state.Tx, g *storagepb.GroupRecord, node, incarnation uint64) 
 	if member == nil {
 		return nil, metasrv.ErrNodeNotInGroup.With("node %d is not in group %q", node, g.Name)
 	}
-	record, err := read(tx, metasrv.NodeID(node))
+	record, err := readNode(tx, metasrv.NodeID(node))
 	switch {
 	case err != nil:
 		return nil, metasrv.ErrInternal.With("%v", err)
@@ -111,15 +111,15 @@ func handOver(tx state.Tx, g *storagepb.GroupRecord, cmd *storagepb.HandOverGrou
 }
 
 // setGroupInSync replaces the in-sync set by the one that the writer asks for. The writer is about
-// to write, so earlier storages of members stop being complete.
+// to write, so the earlier storages of members will lack writes.
 func setGroupInSync(tx state.Tx, g *storagepb.GroupRecord, cmd *storagepb.SetGroupInSync) (changed bool, err error) {
 	writer := metasrv.NodeID(g.WriterNodeId)
-	present, ok := Registration(tx, writer)
+	current, ok := Registration(tx, writer)
 	switch {
 	case !ok:
 		return false, metasrv.ErrNodeNotFound.With("node %d, the writer of group %q, is not registered", writer, g.Name)
-	case uint64(present.Incarnation) != cmd.Incarnation:
-		return false, errStale(writer, metasrv.Incarnation(cmd.Incarnation), present.Incarnation)
+	case uint64(current.Incarnation) != cmd.Incarnation:
+		return false, errStale(writer, metasrv.Incarnation(cmd.Incarnation), current.Incarnation)
 	case g.SuccessorNodeId != 0:
 		return false, metasrv.ErrGroupChanged.With("group %q is being handed over to node %d", g.Name, g.SuccessorNodeId)
 	case !slices.Contains(cmd.NodeIds, uint64(writer)), !memberOf(g, uint64(writer)).GetInSync():

@@ -17,7 +17,7 @@ const (
 	maxStorageUUID = 128
 )
 
-// recordStorage sets the storage in the next record of a node, given the present record. A
+// recordStorage sets the storage in the next record of a node, given the current record. A
 // registration without a storage changes nothing, because an older build may run on the same disk.
 func recordStorage(next, record *storagepb.NodeRecord, version uint32) {
 	next.StorageGeneration, next.EarlierStorages = record.StorageGeneration, record.EarlierStorages
@@ -34,8 +34,8 @@ func recordStorage(next, record *storagepb.NodeRecord, version uint32) {
 }
 
 // replaceStorage returns the storage generation and the earlier storages of a node that changes
-// from the storage known to the storage named. A storage that the node had before gets its earlier
-// generation. Any other storage gets a new generation.
+// from the storage UUID known to the UUID named. A storage that the node had before gets its
+// earlier generation. Any other storage gets a new generation.
 func replaceStorage(record *storagepb.NodeRecord, known, named string) (generation uint64, earlier []*storagepb.StorageRecord) {
 	generation = record.StorageGeneration
 	found := false

@@ -11,23 +11,25 @@ import (
 type beat struct {
 	arrived  time.Time
 	sequence uint64
-	// complete says that the tracker knows all replicas that the node had when it sent the request.
+	// complete is true if the tracker knows all replicas that the node had when it sent the
+	// request.
 	complete bool
-	// agreed says that the node's digest equals the digest of the tracker's reports.
-	agreed bool
-	// digested says that the request has a digest. said is that digest.
-	digested bool
-	said     uint64
-	// unlisted says that the request has only a digest, and that this metasrv leader has no list of
-	// the node's replicas.
-	unlisted bool
+	// digestMatches is true if the node's digest equals the digest of the tracker's reports.
+	digestMatches bool
+	// hasDigest is true if the request has a digest, which is in nodeDigest.
+	hasDigest  bool
+	nodeDigest uint64
+	// digestOnly is true if the request has only a digest, and that this metasrv leader has no list
+	// of the node's replicas.
+	digestOnly bool
 	// digest is the digest of the tracker's reports.
 	digest uint64
-	// repeated says that a request with this sequence number, or a higher one, has arrived before.
-	repeated bool
+	// duplicate is true if a request with this sequence number, or a higher one, has arrived
+	// before.
+	duplicate bool
 	// group is the node's report about its group.
 	group GroupReport
-	// implausible names a figure that was dropped, if a log line about it is due.
+	// implausible describes a dropped value that should be logged, or is "".
 	implausible string
 }
 
@@ -48,88 +50,88 @@ func hasReport(req *metasrvpb.HeartbeatRequest) bool {
 
 // observe records a heartbeat that arrived on a stream at now. The tracker keeps the request's
 // NodeStat. observe returns ErrStreamReplaced or ErrStaleIncarnation if the stream is not the
-// node's present one.
+// node's current one.
 func (rs *reportStore) observe(now time.Time, s *stream, lease leaseKind, req *metasrvpb.HeartbeatRequest) (beat, error) {
 	rs.counters.Beats.Add(1)
 	rs.counters.Lines.Add(uint64(len(req.GetRegionStats())))
-	h := s.node
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if err := h.counts(s); err != nil {
+	ns := s.node
+	ns.mu.Lock()
+	defer ns.mu.Unlock()
+	if err := ns.checkStream(s); err != nil {
 		return beat{}, err
 	}
-	if !h.arrivals.beaten || now.After(h.arrivals.lastBeat) {
-		h.arrivals.lastBeat, h.arrivals.beaten = now, true
+	if !ns.arrivals.received || now.After(ns.arrivals.lastBeat) {
+		ns.arrivals.lastBeat, ns.arrivals.received = now, true
 	}
-	rs.liveness.note(h, now)
-	if lease == noLease || h.arrivals.leasable.IsZero() {
-		h.arrivals.leasable = h.arrivals.lastBeat
+	rs.liveness.recordArrival(ns, now)
+	if lease == noLease || ns.arrivals.lastValidBeat.IsZero() {
+		ns.arrivals.lastValidBeat = ns.arrivals.lastBeat
 	}
-	b := beat{arrived: now, sequence: req.GetSequence(), digested: req.Digest != nil, said: req.GetDigest()}
-	if repeated := s.number(req.GetSequence(), &h.anomalies); repeated {
-		b.digest, b.repeated = h.digest, true
+	b := beat{arrived: now, sequence: req.GetSequence(), hasDigest: req.Digest != nil, nodeDigest: req.GetDigest()}
+	if repeated := s.checkSequence(req.GetSequence(), &ns.anomalies); repeated {
+		b.digest, b.duplicate = ns.digest, true
 		return b, nil
 	}
-	h.replaceLease(req.GetLeaseSequence())
-	b.group = h.group.take(req)
-	if req.GetNode() != nil || h.load.readLoad == 0 {
-		h.load.readLoad = readLoadOf(req.GetNode().GetCapacity())
-		h.load.screen.capacity = req.GetNode().GetCapacity()
+	ns.replaceLease(req.GetLeaseSequence())
+	b.group = ns.group.record(req)
+	if req.GetNode() != nil || ns.load.computeWeight == 0 {
+		ns.load.computeWeight = computeWeightOf(req.GetNode().GetCapacity())
+		ns.load.filter.capacity = req.GetNode().GetCapacity()
 	}
-	// The early public protocol has only full lists.
+	// The GreptimeDB protocol has only full lists.
 	full := req.GetFullReport() || s.legacy
-	b.unlisted = b.digested && b.said != 0 && !full && len(h.reports)+len(req.GetRegionStats()) == 0
-	if !b.unlisted || req.GetNodeStat() != nil {
-		if wrong := h.report(rs.cfg.initial, now, req, full); wrong != "" {
+	b.digestOnly = b.hasDigest && b.nodeDigest != 0 && !full && len(ns.reports)+len(req.GetRegionStats()) == 0
+	if !b.digestOnly || req.GetNodeStat() != nil {
+		if wrong := ns.recordStats(rs.cfg.initial, now, req, full); wrong != "" {
 			rs.counters.Implausible.Add(1)
-			if h.load.screen.mayLog(now) {
+			if ns.load.filter.mayLog(now) {
 				b.implausible = wrong
 			}
 		}
 	}
-	h.inventory.take(req, h.reports)
-	b.digest = h.digest
-	b.agreed = b.digested && req.GetDigest() == h.digest
-	if b.digested && !b.agreed && !b.unlisted {
+	ns.inventory.record(req, ns.reports)
+	b.digest = ns.digest
+	b.digestMatches = b.hasDigest && req.GetDigest() == ns.digest
+	if b.hasDigest && !b.digestMatches && !b.digestOnly {
 		rs.counters.Mismatches.Add(1)
 	}
-	b.complete = b.agreed || full && !b.digested
-	if b.agreed || b.unlisted || lease == groupLease && hasReport(req) {
-		h.arrivals.leasable = h.arrivals.lastBeat
+	b.complete = b.digestMatches || full && !b.hasDigest
+	if b.digestMatches || b.digestOnly || lease == groupLease && hasReport(req) {
+		ns.arrivals.lastValidBeat = ns.arrivals.lastBeat
 	}
 	return b, nil
 }
 
-// report records the statistics in a heartbeat, without the implausible ones. It returns one of
-// those in words, or "".
-func (h *heard) report(cfg Config, now time.Time, req *metasrvpb.HeartbeatRequest, full bool) (wrong string) {
+// recordStats records the statistics in a heartbeat, without the implausible ones. It returns a
+// description of one implausible value, or "".
+func (ns *nodeState) recordStats(cfg Config, now time.Time, req *metasrvpb.HeartbeatRequest, full bool) (wrong string) {
 	var elapsed time.Duration
-	if !h.load.lastReport.IsZero() {
-		elapsed = now.Sub(h.load.lastReport)
+	if !ns.load.lastReport.IsZero() {
+		elapsed = now.Sub(ns.load.lastReport)
 	}
-	h.load.lastReport = now
-	h.load.period, h.load.periodEnd = cfg.period(req.GetReportInterval(), h.load.periodEnd, elapsed, &h.anomalies)
-	wrong = h.load.screen.clean(req, cmp.Or(h.load.period, cfg.Interval), h.load.stat, h.reports, now)
+	ns.load.lastReport = now
+	ns.load.period, ns.load.periodEnd = cfg.period(req.GetReportInterval(), ns.load.periodEnd, elapsed, &ns.anomalies)
+	wrong = ns.load.filter.clean(req, cmp.Or(ns.load.period, cfg.Interval), ns.load.stat, ns.reports, now)
 	if stat := req.GetNodeStat(); stat != nil {
-		h.load.stat = stat
-		h.load.rates = Rates{
-			RCUs: perSecond(stat.Rcus, h.load.period), WCUs: perSecond(stat.Wcus, h.load.period), CCUs: perSecond(stat.Ccus, h.load.period),
+		ns.load.stat = stat
+		ns.load.rates = Rates{
+			RCUs: perSecond(stat.Rcus, ns.load.period), WCUs: perSecond(stat.Wcus, ns.load.period), CCUs: perSecond(stat.Ccus, ns.load.period),
 		}
-		reads := h.load.readLoad.of(stat.Rcus, stat.Ccus)
-		h.load.reads = perSecond(reads, h.load.period)
+		reads := ns.load.computeWeight.readLoad(stat.Rcus, stat.Ccus)
+		ns.load.reads = perSecond(reads, ns.load.period)
 		if elapsed > 0 {
-			h.load.served.add(reads, stat.Wcus, Rates{RCUs: h.load.reads, WCUs: h.load.rates.WCUs})
+			ns.load.served.add(reads, stat.Wcus, Rates{RCUs: ns.load.reads, WCUs: ns.load.rates.WCUs})
 		}
 	}
 	var d delta
 	if full {
-		h.reports, d = h.reports.replace(req.GetRegionStats(), h.load.readLoad)
+		ns.reports, d = ns.reports.replace(req.GetRegionStats(), ns.load.computeWeight)
 	} else {
-		h.reports, d = h.reports.update(req.GetRegionStats(), req.GetRemovedReplicas(), h.load.readLoad)
+		ns.reports, d = ns.reports.update(req.GetRegionStats(), req.GetRemovedReplicas(), ns.load.computeWeight)
 	}
-	h.digest += d.digest
-	if !h.everything {
-		h.addDirty(d.tables...)
+	ns.digest += d.digest
+	if !ns.compareAll {
+		ns.addDirty(d.tables...)
 	}
 	return wrong
 }

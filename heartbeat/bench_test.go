@@ -10,7 +10,7 @@ import (
 )
 
 // BenchmarkHandleBeat handles one heartbeat of a node with 1,000 replicas, from the encoded request
-// to the encoded answer. A million replicas cost a thousand times as much.
+// to the encoded response. A million replicas cost a thousand times as much.
 func BenchmarkHandleBeat(b *testing.B) {
 	const rounds = 20
 	for _, bench := range []struct {

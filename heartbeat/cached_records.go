@@ -26,7 +26,7 @@ func (c *recordCache) all(v state.View) ([]*storagepb.NodeRecord, error) {
 	defer c.mu.Unlock()
 	records := make([]*storagepb.NodeRecord, 0, len(c.entries))
 	for key, value := range v.Ascend(NodePrefix, nodeEnd) {
-		record, err := c.of(key, value)
+		record, err := c.decode(key, value)
 		if err != nil {
 			return nil, err
 		}
@@ -35,8 +35,8 @@ func (c *recordCache) all(v state.View) ([]*storagepb.NodeRecord, error) {
 	return records, nil
 }
 
-// one returns the record of one node, or ErrNodeNotFound.
-func (c *recordCache) one(v state.View, id metasrv.NodeID) (*storagepb.NodeRecord, error) {
+// get returns the record of one node, or ErrNodeNotFound.
+func (c *recordCache) get(v state.View, id metasrv.NodeID) (*storagepb.NodeRecord, error) {
 	key := nodeKey(id)
 	value, ok := v.Get(key)
 	if !ok {
@@ -44,7 +44,7 @@ func (c *recordCache) one(v state.View, id metasrv.NodeID) (*storagepb.NodeRecor
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.of(key, value)
+	return c.decode(key, value)
 }
 
 // drop removes the record of a key from the cache.
@@ -54,12 +54,12 @@ func (c *recordCache) drop(key string) {
 	delete(c.entries, key)
 }
 
-// of returns the record for a key and its stored value. c.mu is held.
-func (c *recordCache) of(key string, value []byte) (*storagepb.NodeRecord, error) {
+// decode returns the record for a key and its stored value. c.mu is held.
+func (c *recordCache) decode(key string, value []byte) (*storagepb.NodeRecord, error) {
 	if cached, ok := c.entries[key]; ok && bytes.Equal(cached.value, value) {
 		return cached.record, nil
 	}
-	record, err := decode(key, value)
+	record, err := decodeNode(key, value)
 	if err != nil {
 		return nil, err
 	}

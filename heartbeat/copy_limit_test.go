@@ -7,7 +7,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-func TestAnswersHaveTheLimitOfCopies(t *testing.T) {
+func TestResponsesHaveTheLimitOfCopies(t *testing.T) {
 	c := newCluster(t)
 	s := c.session(t)
 	if got := mustBeat(t, s, firstBeat(1, 77)).GetCopyBytesPerSecond(); got != 0 {

@@ -20,27 +20,28 @@ type reconciler struct {
 	fullReports fullReportLimiter
 }
 
-// maxInstructions is the highest number of instructions in one answer. Later answers have the rest.
+// maxInstructions is the highest number of instructions in one response. Later responses have the
+// rest.
 const maxInstructions = 1024
 
-// decision is the content of an answer to a heartbeat.
+// decision is the content of a response to a heartbeat.
 type decision struct {
-	// granted says that the node gets a lease, of the length lease. It covers all regions that the
+	// granted is true if the node gets a lease, of the length lease. It covers all regions that the
 	// node reports as led, except ungranted.
 	granted   bool
 	lease     time.Duration
 	ungranted []*metasrvpb.ReplicaRef
-	// presumed says that the lease rests on the digest alone, because the node has not listed its
-	// replicas yet. full asks the node for that list.
-	presumed, full bool
-	// payload has the instructions that are not done yet, up to maxInstructions. news has the
-	// instructions that are new in this decision.
-	payload, news [][]byte
-	// changed says that this answer differs from the previous one.
+	// digestOnly is true if the lease is based on the digest alone, because the node has not listed
+	// its replicas yet. wantsFullReport asks the node for that list.
+	digestOnly, wantsFullReport bool
+	// payload has the instructions that are not done yet, up to maxInstructions. newInstructions
+	// has the instructions that are new in this decision.
+	payload, newInstructions [][]byte
+	// changed is true if this response differs from the previous one.
 	changed bool
 	// gone lists the dropped replicas whose removal must be confirmed.
 	gone []*storagepb.DroppedReplica
-	// unfinished says that the time was too short to compare all tables.
+	// unfinished is true if the time was too short to compare all tables.
 	unfinished bool
 }
 
@@ -51,68 +52,68 @@ type decision struct {
 // marked more tables since. So decide reads the member's own state, which has all changes that are
 // marked.
 //
-// For the first call, before has only the length of the lease. If compareTime isn't enough, decide
-// grants nothing and sets unfinished. The caller then passes the returned decision to the next
-// call, which also compares the tables that were marked in between.
-func (rc *reconciler) decide(s *stream, rules Rules, viewer state.Viewer, behind state.View, b beat, before decision) (decision, error) {
-	h := s.node
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if err := h.counts(s); err != nil {
+// For the first call, before has only the length of the lease. If maxCompareTime isn't enough,
+// decide grants nothing and sets unfinished. The caller then passes the returned decision to the
+// next call, which also compares the tables that were marked in between.
+func (rc *reconciler) decide(s *stream, rules Rules, viewer state.Viewer, barrierView state.View, b beat, before decision) (decision, error) {
+	ns := s.node
+	ns.mu.Lock()
+	defer ns.mu.Unlock()
+	if err := ns.checkStream(s); err != nil {
 		return decision{}, err
 	}
 	view := viewer.View()
-	if behind.Revision() > view.Revision() {
-		view = behind
+	if barrierView.Revision() > view.Revision() {
+		view = barrierView
 	}
-	record, err := rc.records.one(view, s.id)
+	record, err := rc.records.get(view, s.id)
 	if err != nil {
 		return decision{}, err
 	}
-	if present := metasrv.Incarnation(record.Incarnation); present > s.incarnation {
-		return decision{}, errStale(s.id, s.incarnation, present)
+	if current := metasrv.Incarnation(record.Incarnation); current > s.incarnation {
+		return decision{}, errStale(s.id, s.incarnation, current)
 	}
 	by := Reporter{Node: s.id, StorageGeneration: record.StorageGeneration, KeepsLeases: keepsLeases(record)}
 	out := before
-	out.lease = rc.cfg.bounded(out.lease)
+	out.lease = rc.cfg.capLease(out.lease)
 	if !out.unfinished {
-		h.markLater() // the comparison for an earlier heartbeat may have stopped halfway
+		ns.markRechecks() // the comparison for an earlier heartbeat may have stopped halfway
 	}
 	out.unfinished = false
-	h.presumed = h.presumes(by, b)
-	if b.unlisted {
-		if out.granted = h.presumed; out.granted {
-			out.presumed = true
-			h.forgetAbsences() // the digest says that the node has all its replicas
+	ns.digestOnly = ns.matchesDigest(by, b)
+	if b.digestOnly {
+		if out.granted = ns.digestOnly; out.granted {
+			out.digestOnly = true
+			ns.resetAbsences() // the digest says that the node has all its replicas
 			rc.counters.Presumed.Add(1)
-			out.full = rc.fullReports.mayAsk(b.arrived, h.expected.count)
-			rc.grant(h, b, out.lease)
+			out.wantsFullReport = rc.fullReports.allow(b.arrived, ns.expected.count)
+			rc.grant(ns, b, out.lease)
 		}
 		return out, nil
 	}
-	if err := h.compareTables(rules, view, by, b.arrived, &out); err != nil {
+	if err := ns.compareTables(rules, view, by, b.arrived, &out); err != nil {
 		return decision{}, err
 	}
 	if out.unfinished {
 		return out, nil
 	}
-	out.payload = h.payload()
-	if b.complete && h.inventory.listed.IsZero() {
-		h.inventory.listed = b.arrived
+	out.payload = ns.pendingInstructions()
+	if b.complete && ns.inventory.listedAt.IsZero() {
+		ns.inventory.listedAt = b.arrived
 	}
-	if by.KeepsLeases && b.agreed {
+	if by.KeepsLeases && b.digestMatches {
 		out.granted = true
 		rc.counters.Grants.Add(1)
-		out.ungranted = rc.grant(h, b, out.lease)
+		out.ungranted = rc.grant(ns, b, out.lease)
 	}
 	return out, nil
 }
 
-// payload returns at most maxInstructions of the instructions that are not done. If there are more,
-// the choice varies, because Go iterates over maps in random order.
-func (h *heard) payload() [][]byte {
+// pendingInstructions returns at most maxInstructions of the instructions that are not done. If
+// there are more, the choice varies, because Go iterates over maps in random order.
+func (ns *nodeState) pendingInstructions() [][]byte {
 	var payload [][]byte
-	for _, d := range h.differences {
+	for _, d := range ns.differences {
 		payload = append(payload, d.payload...)
 		if len(payload) >= maxInstructions {
 			payload = payload[:maxInstructions]

@@ -16,24 +16,23 @@ type difference struct {
 	payload [][]byte
 	// refused lists the replicas that are reported as region leaders, but get no lease.
 	refused []*metasrvpb.ReplicaRef
-	// absent lists the replicas that the node lacks, or doesn't lead with as it should.
+	// absent lists the replicas that the node lacks, or that don't lead as instructed.
 	absent []absence
 	// demoting lists the regions that the node leads and is handing over.
 	demoting []metasrv.RegionID
-	// kept is Agreement.Kept.
+	// kept is true if the node has replicas that the state may lack only because of a restore.
 	kept bool
 }
 
 // absence is an Absence with the time at which it began.
 type absence struct {
 	Absence
-	// since is the arrival of the first heartbeat of the node's present process without the
-	// replica. It is zero before that heartbeat. first is the arrival of the first heartbeat of any
-	// process without the replica, since the node last had it.
+	// since is when the node's current process first sent a heartbeat without the replica, or zero.
+	// first is the same time for any process of the node.
 	since, first time.Time
-	// leased is the end of the last lease that was granted before since. Later leases don't cover
+	// leaseEnd is the end of the last lease that was granted before since. Later leases don't cover
 	// the replica, because a lease covers only the regions that its request reports as led.
-	leased time.Time
+	leaseEnd time.Time
 }
 
 // noteLease records the end of the last lease that was granted before the absences began.
@@ -42,12 +41,12 @@ func (d *difference) noteLease(end time.Time) {
 		return
 	}
 	for i := range d.absent {
-		d.absent[i].leased = end
+		d.absent[i].leaseEnd = end
 	}
 }
 
-// carry copies the times at which absences began from the previous difference.
-func (d *difference) carry(was *difference) {
+// inheritTimes copies the times at which absences began from the previous difference.
+func (d *difference) inheritTimes(was *difference) {
 	if d == nil || was == nil {
 		return
 	}
@@ -62,7 +61,7 @@ func (d *difference) carry(was *difference) {
 		}
 		d.absent[i].first = before.first
 		if !before.since.IsZero() {
-			d.absent[i].since, d.absent[i].leased = before.since, before.leased
+			d.absent[i].since, d.absent[i].leaseEnd = before.since, before.leaseEnd
 		}
 	}
 }
@@ -77,53 +76,54 @@ func (d *difference) equal(o *difference) bool {
 		})
 }
 
-// record records the result of comparing one table, and adds what is new to out. h.mu is held.
-func (h *heard) record(table metasrv.TableID, lines reports, a *Agreement, arrived time.Time, out *decision) {
-	was, now := h.differences[table], differenceOf(lines, a, arrived)
-	now.noteLease(h.grants.end())
-	now.carry(was)
-	h.notePromotions(was, lines, a.Standings, arrived)
+// recordComparison records the result of comparing one table, and adds what is new to out. ns.mu is
+// held.
+func (ns *nodeState) recordComparison(table metasrv.TableID, replicas reports, a *Agreement, arrived time.Time, out *decision) {
+	was, now := ns.differences[table], differenceOf(replicas, a, arrived)
+	now.noteLease(ns.grants.end())
+	now.inheritTimes(was)
+	ns.notePromotions(was, replicas, a.Standings, arrived)
 	if !was.equal(now) {
 		out.changed = true
-		out.news = append(out.news, fresh(was, now)...)
+		out.newInstructions = append(out.newInstructions, addedInstructions(was, now)...)
 	}
 	if now == nil {
-		delete(h.differences, table)
-		h.forgetRefusals(table)
+		delete(ns.differences, table)
+		ns.forgetRefusals(table)
 	} else {
-		if h.differences == nil {
-			h.differences = make(map[metasrv.TableID]*difference)
+		if ns.differences == nil {
+			ns.differences = make(map[metasrv.TableID]*difference)
 		}
-		h.differences[table] = now
+		ns.differences[table] = now
 	}
 	out.gone = append(out.gone, a.Gone...)
 	if len(a.Gone) > 0 || a.Waits {
 		// Compare the table again until the confirmation is applied, or the wait is over.
-		h.later = append(h.later, table)
+		ns.recheck = append(ns.recheck, table)
 	}
 }
 
-// differenceOf returns the difference in one table, or nil if there is none. It also records for
-// which replicas this process has agreed with the state.
+// differenceOf returns the difference in one table, or nil if there is none. It also sets agreed in
+// the reports of the leaders that match the state.
 //
 // A region leader with an outdated configuration keeps its lease if its process has agreed with the
 // state before, in this epoch. Such a process knows all growth of the in-sync set that it has asked
 // for, and waits for the new replicas. All other changes of the configuration make the set smaller.
 // A new process may not know what its predecessor asked for. So it gets no lease before it knows
-// the present set.
-func differenceOf(lines reports, a *Agreement, arrived time.Time) *difference {
+// the current set.
+func differenceOf(replicas reports, a *Agreement, arrived time.Time) *difference {
 	d := &difference{demoting: a.Demoting, kept: a.Kept}
 	for i, standing := range a.Standings {
 		switch {
 		case standing == Leading:
-			lines[i].agreed = true
-		case standing == Outdated && !lines[i].agreed:
-			d.refused = append(d.refused, refOf(lines[i]))
+			replicas[i].agreed = true
+		case standing == Outdated && !replicas[i].agreed:
+			d.refused = append(d.refused, refOf(replicas[i]))
 			d.absent = append(d.absent, absence{
-				Absence: Absence{Region: lines[i].Region, Replica: lines[i].Replica, Unled: lines[i].LeaderEpoch}, since: arrived, first: arrived,
+				Absence: Absence{Region: replicas[i].Region, Replica: replicas[i].Replica, Unled: replicas[i].LeaderEpoch}, since: arrived, first: arrived,
 			})
 		case standing == Refused:
-			d.refused = append(d.refused, refOf(lines[i]))
+			d.refused = append(d.refused, refOf(replicas[i]))
 		}
 	}
 	for _, instruction := range a.Instructions {
@@ -138,8 +138,8 @@ func differenceOf(lines reports, a *Agreement, arrived time.Time) *difference {
 	return d
 }
 
-// fresh returns the instructions that the previous difference didn't have.
-func fresh(was, now *difference) [][]byte {
+// addedInstructions returns the instructions that the previous difference didn't have.
+func addedInstructions(was, now *difference) [][]byte {
 	if now == nil {
 		return nil
 	}

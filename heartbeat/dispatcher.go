@@ -30,7 +30,7 @@ type Dispatcher struct {
 	revision atomic.Uint64
 	begun    bool
 	// bases has the states from which expectations were computed, the oldest first.
-	bases []*base
+	bases []*baseView
 }
 
 // NewDispatcher returns the dispatcher of a tracker. It is idle until Run or the first heartbeat.
@@ -50,7 +50,7 @@ func (d *Dispatcher) Run(ctx context.Context) error {
 			return nil
 		}
 		d.mu.Lock()
-		err = d.take(revisions, err)
+		err = d.processRevisions(revisions, err)
 		d.mu.Unlock()
 		if err != nil {
 			return err
@@ -67,8 +67,8 @@ func (d *Dispatcher) begin() error {
 	return d.markEverything()
 }
 
-// reach returns when all changes up to the revision of a view are marked.
-func (d *Dispatcher) reach(ctx context.Context, v state.View) error {
+// catchUp waits until the dispatcher has processed all changes up to the revision of v.
+func (d *Dispatcher) catchUp(ctx context.Context, v state.View) error {
 	if d.revision.Load() >= v.Revision() && v.Revision() > 0 {
 		return nil
 	}
@@ -81,15 +81,16 @@ func (d *Dispatcher) reach(ctx context.Context, v state.View) error {
 	}
 	for d.revision.Load() < v.Revision() {
 		revisions, err := d.feed.Read(ctx, d.revision.Load()+1)
-		if err := d.take(revisions, err); err != nil {
+		if err := d.processRevisions(revisions, err); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// take marks the changes of some revisions. err is the error from reading them. d.mu is held.
-func (d *Dispatcher) take(revisions []state.Revision, err error) error {
+// processRevisions marks the tables that the revisions have changed. err is the error from reading
+// them. d.mu is held.
+func (d *Dispatcher) processRevisions(revisions []state.Revision, err error) error {
 	if errors.Is(err, metasrv.ErrCompacted) {
 		return d.markEverything()
 	}
@@ -97,12 +98,12 @@ func (d *Dispatcher) take(revisions []state.Revision, err error) error {
 		return err
 	}
 	d.expire(time.Now())
-	present := sync.OnceValue(d.viewer.View)
+	current := sync.OnceValue(d.viewer.View)
 	for i := range revisions {
 		if revisions[i].Number <= d.revision.Load() {
 			continue
 		}
-		if err := d.mark(present, revisions[i].Changes); err != nil {
+		if err := d.mark(current, revisions[i].Changes); err != nil {
 			return fmt.Errorf("revision %d: %w", revisions[i].Number, err)
 		}
 		d.revision.Store(revisions[i].Number)
@@ -111,7 +112,7 @@ func (d *Dispatcher) take(revisions []state.Revision, err error) error {
 }
 
 // mark marks the nodes and tables that the changes of one revision concern.
-func (d *Dispatcher) mark(present func() state.View, changes []state.Change) error {
+func (d *Dispatcher) mark(current func() state.View, changes []state.Change) error {
 	for i := range changes {
 		if strings.HasPrefix(changes[i].Key, GroupPrefix) {
 			if err := d.markGroup(&changes[i]); err != nil {
@@ -126,11 +127,11 @@ func (d *Dispatcher) mark(present func() state.View, changes []state.Change) err
 		if err != nil {
 			return fmt.Errorf("key %s has no node id", changes[i].Key)
 		}
-		d.nodes.touch(metasrv.NodeID(node), (*heard).markAll)
+		d.nodes.update(metasrv.NodeID(node), (*nodeState).markAll)
 	}
-	return d.rules.Concerns(present, changes, func(table metasrv.TableID, nodes []metasrv.NodeID) {
+	return d.rules.Concerns(current, changes, func(table metasrv.TableID, nodes []metasrv.NodeID) {
 		for _, node := range nodes {
-			d.nodes.touch(node, func(h *heard) { h.markTable(table) })
+			d.nodes.update(node, func(ns *nodeState) { ns.markTable(table) })
 		}
 	})
 }
@@ -143,7 +144,7 @@ func (d *Dispatcher) markGroup(c *state.Change) error {
 			return err
 		}
 		for _, m := range g.Members {
-			d.nodes.touch(metasrv.NodeID(m.NodeId), (*heard).markGroup)
+			d.nodes.update(metasrv.NodeID(m.NodeId), (*nodeState).markGroup)
 		}
 	}
 	return nil
@@ -168,9 +169,9 @@ func (d *Dispatcher) markEverything() error {
 
 // expect marks all tables at all known nodes, with what the state expects of each.
 func (d *Dispatcher) expect(expected map[metasrv.NodeID]*expectation) {
-	for node, h := range d.nodes.all {
-		h.mu.Lock()
-		h.expect(expected[node])
-		h.mu.Unlock()
+	for node, ns := range d.nodes.all {
+		ns.mu.Lock()
+		ns.expect(expected[node])
+		ns.mu.Unlock()
 	}
 }

@@ -20,7 +20,7 @@ func TestChangesThatConcernNobodyTakeNoView(t *testing.T) {
 	next := c.dispatcher.revision.Load() + 1
 	c.dispatcher.mu.Lock()
 	defer c.dispatcher.mu.Unlock()
-	err := c.dispatcher.take([]state.Revision{{Number: next, Changes: []state.Change{{Key: "kv/a", Value: []byte("1")}}}}, nil)
+	err := c.dispatcher.processRevisions([]state.Revision{{Number: next, Changes: []state.Change{{Key: "kv/a", Value: []byte("1")}}}}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -6,7 +6,7 @@
 //
 // The latest reports are in the memory of the metasrv leader, for one term. Tracker holds the last
 // report of each node, and derives from the node's silence whether it is live. Session handles the
-// heartbeats of one stream. It registers the node, passes the report to the Tracker, and answers
+// heartbeats of one stream. It registers the node, passes the report to the Tracker, and responds
 // with a lease and with instructions. The instructions follow from the replicated state. The
 // Dispatcher finds the tables that have changed there.
 //

@@ -13,29 +13,30 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-var regionOfOther = metasrv.NewRegionID(1025, 0)
+var otherTableRegion = metasrv.NewRegionID(1025, 0)
 
-// tables returns reports about regions of two tables. Replicas 1, 2 and 3 lead them in epoch 1.
-func tables() []*metasrvpb.RegionStat {
-	third := proto.CloneOf(led()[0])
-	third.RegionId, third.ReplicaId = uint64(regionOfOther), 3
-	return append(led(), third)
+// twoTableStats returns reports about regions of two tables. Replicas 1, 2 and 3 lead them in epoch
+// 1.
+func twoTableStats() []*metasrvpb.RegionStat {
+	third := proto.CloneOf(leaderStats()[0])
+	third.RegionId, third.ReplicaId = uint64(otherTableRegion), 3
+	return append(leaderStats(), third)
 }
 
-// takenOver returns a cluster with a new metasrv leader. Node 1 was registered before, and leads
-// the regions of tables.
-func takenOver(t *testing.T) (*cluster, *Session) {
+// clusterAfterLeaderChange returns a cluster with a new metasrv leader. Node 1 was registered
+// before, and leads the regions of tables.
+func clusterAfterLeaderChange(t *testing.T) (*cluster, *Session) {
 	c := newCluster(t)
-	c.rules.agree, c.rules.exact = byState, true
-	c.set(t, elect(region0, 1, 1, 1), elect(region1, 2, 1, 1), elect(regionOfOther, 3, 1, 1))
-	mustBeat(t, c.session(t), leaseBeat(1, tables()...))
+	c.rules.agree, c.rules.exact = agreeByState, true
+	c.set(t, elect(regionA, 1, 1, 1), elect(regionB, 2, 1, 1), elect(otherTableRegion, 3, 1, 1))
+	mustBeat(t, c.session(t), leaseBeat(1, twoTableStats()...))
 	c.lead(t, 2)
 	c.rules.compared = nil
 	return c, c.session(t)
 }
 
-// unlisted returns a heartbeat with only the digest of the node's replicas.
-func unlisted(sequence uint64, stats ...*metasrvpb.RegionStat) *metasrvpb.HeartbeatRequest {
+// digestOnlyBeat returns a heartbeat with only the digest of the node's replicas.
+func digestOnlyBeat(sequence uint64, stats ...*metasrvpb.RegionStat) *metasrvpb.HeartbeatRequest {
 	req := leaseBeat(sequence, stats...)
 	req.FullReport, req.RegionStats = false, nil
 	return req
@@ -64,68 +65,68 @@ func wantAsked(t *testing.T, resp *metasrvpb.HeartbeatResponse) {
 // replicas.
 func TestDigestIsEnough(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, s := takenOver(t)
-		resp := mustBeat(t, s, unlisted(1, tables()...))
+		c, s := clusterAfterLeaderChange(t)
+		resp := mustBeat(t, s, digestOnlyBeat(1, twoTableStats()...))
 		wantLease(t, resp)
-		if resp.GetDigest() != digest.Of(tables()) || !resp.GetFullReportWanted() {
+		if resp.GetDigest() != digest.Of(twoTableStats()) || !resp.GetFullReportWanted() {
 			t.Errorf("answered %v", resp)
 		}
 		if end := c.tracker.LeaseEnd(1); time.Until(end) < held-time.Second {
 			t.Errorf("the lease ends in %s", time.Until(end))
 		}
 		// The whole list agrees with the expectation, and is known from then on.
-		wantLease(t, mustBeat(t, s, leaseBeat(2, tables()...)))
+		wantLease(t, mustBeat(t, s, leaseBeat(2, twoTableStats()...)))
 		wantCompared(t, c)
-		c.set(t, elect(region0, 9, 2, 2))
-		wantLease(t, mustBeat(t, s, unlisted(3, tables()...)), 1)
+		c.set(t, elect(regionA, 9, 2, 2))
+		wantLease(t, mustBeat(t, s, digestOnlyBeat(3, twoTableStats()...)), 1)
 		wantCompared(t, c, 1024)
 		// The comparison of the whole list counts as agreement with this process.
-		c.set(t, elect(region0, 1, 1, 2))
-		wantLease(t, mustBeat(t, s, unlisted(4, tables()...)))
+		c.set(t, elect(regionA, 1, 1, 2))
+		wantLease(t, mustBeat(t, s, digestOnlyBeat(4, twoTableStats()...)))
 	})
 }
 
-// Has rests on the digest until the table changes, and then on the list. It is false for the
+// Has is based on the digest until the table changes, and then on the list. It is false for the
 // replicas of an earlier process.
 func TestHas(t *testing.T) { synctest.Test(t, testHas) }
 
 func testHas(t *testing.T) {
-	c, s := takenOver(t)
+	c, s := clusterAfterLeaderChange(t)
 	want := func(of string, region metasrv.RegionID, replica metasrv.ReplicaID, has bool) {
 		t.Helper()
 		if got := c.tracker.Has(1, region, replica); got != has {
 			t.Errorf("%s: has replica %d: %t", of, replica, got)
 		}
 	}
-	want("nothing", region0, 1, false)
-	mustBeat(t, s, unlisted(1, tables()...))
-	want("the digest", region0, 1, true)
-	c.set(t, elect(regionOfOther, 4, 2, 2))
-	mustReach(t, c)
-	want("the digest, and another table has changed", region0, 1, true)
-	want("the digest, and the table has changed", regionOfOther, 3, false)
-	mustBeat(t, s, leaseBeat(2, led()[0]))
-	want("the list", region0, 1, true)
-	want("the list without it", region1, 2, false)
+	want("nothing", regionA, 1, false)
+	mustBeat(t, s, digestOnlyBeat(1, twoTableStats()...))
+	want("the digest", regionA, 1, true)
+	c.set(t, elect(otherTableRegion, 4, 2, 2))
+	mustCatchUp(t, c)
+	want("the digest, and another table has changed", regionA, 1, true)
+	want("the digest, and the table has changed", otherTableRegion, 3, false)
+	mustBeat(t, s, leaseBeat(2, leaderStats()[0]))
+	want("the list", regionA, 1, true)
+	want("the list without it", regionB, 2, false)
 	mustBeat(t, s, leaseBeat(3))
-	want("an empty list", region0, 1, false)
-	mustBeat(t, s, leaseBeat(4, led()...))
+	want("an empty list", regionA, 1, false)
+	mustBeat(t, s, leaseBeat(4, leaderStats()...))
 	next := leaseBeat(1)
 	next.Node.RegistrationNonce, next.Digest, next.FullReport = 2, nil, false
 	mustBeat(t, c.session(t), next)
-	want("another process", region0, 1, false)
-	want("the early public protocol", region0, 0, false)
+	want("another process", regionA, 1, false)
+	want("the early public protocol", regionA, 0, false)
 }
 
 // The time for which a process lacks a replica counts from its own first heartbeat, whatever the
 // previous process lacked.
-func TestAbsenceIsThatOfOneProcess(t *testing.T) {
+func TestAbsenceIsTimedPerProcess(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
 		c.rules.agree = func(_ state.View, _ Reporter, _ metasrv.TableID, report []RegionReport) (Agreement, error) {
 			a := leadingAll(report)
 			if len(report) == 1 {
-				a.Absent = []Absence{{Region: region1, Replica: 2}}
+				a.Absent = []Absence{{Region: regionB, Replica: 2}}
 			}
 			return a, nil
 		}
@@ -133,7 +134,7 @@ func TestAbsenceIsThatOfOneProcess(t *testing.T) {
 			t.Helper()
 			s := c.session(t)
 			for i := range uint64(3) {
-				req := leaseBeat(i+1, led()[0])
+				req := leaseBeat(i+1, leaderStats()[0])
 				req.Node.RegistrationNonce = nonce
 				mustBeat(t, s, req)
 				if found := c.tracker.Absent(); len(found) != 0 {
@@ -147,7 +148,7 @@ func TestAbsenceIsThatOfOneProcess(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		beats(2)
 		s := c.session(t)
-		req := leaseBeat(1, led()[0])
+		req := leaseBeat(1, leaderStats()[0])
 		req.Node.RegistrationNonce = 2
 		mustBeat(t, s, req)
 		if found := c.tracker.Absent(); len(found) != 1 || found[0].Replica != 2 {
@@ -161,53 +162,53 @@ func TestDigestIsNotEnough(t *testing.T) {
 		"another epoch": func(_ *testing.T, _ *cluster, stats []*metasrvpb.RegionStat) { stats[0].LeaderEpoch = 2 },
 		"demoted":       func(_ *testing.T, _ *cluster, stats []*metasrvpb.RegionStat) { stats[0].Demoted = true },
 		"elected since": func(t *testing.T, c *cluster, _ []*metasrvpb.RegionStat) {
-			mustReach(t, c)
-			c.set(t, elect(region0, 9, 2, 2))
+			mustCatchUp(t, c)
+			c.set(t, elect(regionA, 9, 2, 2))
 		},
-		"withheld": func(_ *testing.T, c *cluster, _ []*metasrvpb.RegionStat) { c.tracker.Withhold(1, region0) },
+		"withheld": func(_ *testing.T, c *cluster, _ []*metasrvpb.RegionStat) { c.tracker.Withhold(1, regionA) },
 		"released": func(t *testing.T, c *cluster, _ []*metasrvpb.RegionStat) {
-			mustReach(t, c)
-			c.tracker.Withhold(1, region0)
-			c.tracker.Release(1, region0)
+			mustCatchUp(t, c)
+			c.tracker.Withhold(1, regionA)
+			c.tracker.Release(1, regionA)
 		},
 		"inexact": func(_ *testing.T, c *cluster, _ []*metasrvpb.RegionStat) { c.rules.exact = false },
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c, s := takenOver(t)
-				stats := tables()
+				c, s := clusterAfterLeaderChange(t)
+				stats := twoTableStats()
 				change(t, c, stats)
-				wantAsked(t, mustBeat(t, s, unlisted(1, stats...)))
+				wantAsked(t, mustBeat(t, s, digestOnlyBeat(1, stats...)))
 			})
 		})
 	}
 }
 
-// mustReach starts the dispatcher.
-func mustReach(t *testing.T, c *cluster) {
+// mustCatchUp starts the dispatcher.
+func mustCatchUp(t *testing.T, c *cluster) {
 	t.Helper()
-	if err := c.dispatcher.reach(t.Context(), c.View()); err != nil {
+	if err := c.dispatcher.catchUp(t.Context(), c.View()); err != nil {
 		t.Fatal(err)
 	}
 }
 
 // If tables have changed since the beginning of the term, only these are compared. If the old state
 // is released, all tables are compared.
-func TestSettleButForChanges(t *testing.T) {
+func TestExpectationSkipsChangedTables(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, s := takenOver(t)
-		mustReach(t, c)
-		c.set(t, elect(region0, 1, 2, 2))
-		stats := tables()
+		c, s := clusterAfterLeaderChange(t)
+		mustCatchUp(t, c)
+		c.set(t, elect(regionA, 1, 2, 2))
+		stats := twoTableStats()
 		stats[0].LeaderEpoch, stats[0].ConfVersion = 2, 2
 		wantLease(t, mustBeat(t, s, leaseBeat(1, stats...)))
 		wantCompared(t, c, 1024)
 
-		c, s = takenOver(t)
-		mustReach(t, c)
+		c, s = clusterAfterLeaderChange(t)
+		mustCatchUp(t, c)
 		c.dispatcher.expire(time.Now().Add(time.Hour))
-		c.set(t, elect(region0, 9, 2, 2))
-		wantLease(t, mustBeat(t, s, leaseBeat(1, tables()...)), 1)
+		c.set(t, elect(regionA, 9, 2, 2))
+		wantLease(t, mustBeat(t, s, leaseBeat(1, twoTableStats()...)), 1)
 		if len(c.rules.compared) != 2 {
 			t.Errorf("compared tables %v", c.rules.compared)
 		}
@@ -215,10 +216,10 @@ func TestSettleButForChanges(t *testing.T) {
 }
 
 // A replica whose report differs from the state is found among others that agree.
-func TestSettleFindsTheDifference(t *testing.T) {
+func TestExpectationFindsTheDifference(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, s := takenOver(t)
-		stats := tables()
+		c, s := clusterAfterLeaderChange(t)
+		stats := twoTableStats()
 		stats[2].LeaderEpoch = 7
 		resp := mustBeat(t, s, leaseBeat(1, stats...))
 		wantLease(t, resp, 3)
@@ -231,16 +232,16 @@ func TestSettleFindsTheDifference(t *testing.T) {
 // A change concerns a node that has not been asked for its list yet.
 func TestPushAsksForTheList(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, s := takenOver(t)
-		c.tracker.reconciler.fullReports.mayAsk(time.Now(), 10*linesASecond)
-		if resp := mustBeat(t, s, unlisted(1, tables()...)); resp.GetLeaseMs() == 0 || resp.GetFullReportWanted() {
+		c, s := clusterAfterLeaderChange(t)
+		c.tracker.reconciler.fullReports.allow(time.Now(), 10*fullReportRate)
+		if resp := mustBeat(t, s, digestOnlyBeat(1, twoTableStats()...)); resp.GetLeaseMs() == 0 || resp.GetFullReportWanted() {
 			t.Fatalf("answered %v, want a lease, and not to be asked before its turn", resp)
 		}
 		if resp, err := s.Push(t.Context()); resp != nil || err != nil {
 			t.Fatalf("pushed %v, %v", resp, err)
 		}
-		c.set(t, elect(region0, 9, 2, 2))
-		mustReach(t, c)
+		c.set(t, elect(regionA, 9, 2, 2))
+		mustCatchUp(t, c)
 		resp, err := s.Push(t.Context())
 		if err != nil || !resp.GetFullReportWanted() || resp.GetLeaseMs() != 0 {
 			t.Fatalf("pushed %v, %v", resp, err)
@@ -254,17 +255,17 @@ func TestLostReplicasAreNotExpected(t *testing.T) { synctest.Test(t, testLostRep
 func testLostReplicasAreNotExpected(t *testing.T) {
 	disks := []string{"disk", "other disk"} // by generation
 	for placed := range disks {
-		c, _ := takenOver(t)
+		c, _ := clusterAfterLeaderChange(t)
 		c.rules.generation = uint64(placed)
 		for i, disk := range []int{1, 0, 1} {
 			nonce := uint64(i + 2)
-			req := leaseBeat(1, tables()...)
+			req := leaseBeat(1, twoTableStats()...)
 			req.Node.StorageUuid, req.Node.RegistrationNonce = disks[disk], nonce
 			s := c.session(t)
 			mustBeat(t, s, req)
 			s.Close()
 			c.lead(t, uint64(i+3))
-			again := unlisted(1, tables()...)
+			again := digestOnlyBeat(1, twoTableStats()...)
 			again.Node.StorageUuid, again.Node.RegistrationNonce = disks[disk], nonce
 			s = c.session(t)
 			if resp := mustBeat(t, s, again); disk == placed {
@@ -278,18 +279,18 @@ func testLostReplicasAreNotExpected(t *testing.T) {
 }
 
 // Full reports that aren't urgent are requested one after the other.
-func TestFullReportsInTurn(t *testing.T) {
+func TestFullReportsAreRateLimited(t *testing.T) {
 	tracker, err := NewTracker(DefaultConfig(), 1, start)
 	if err != nil {
 		t.Fatal(err)
 	}
 	asked := 0
 	for i := range 1000 { // during one second, 1,000 nodes with 1,000 replicas each
-		if tracker.reconciler.fullReports.mayAsk(start.Add(time.Duration(i)*time.Millisecond), 1000) {
+		if tracker.reconciler.fullReports.allow(start.Add(time.Duration(i)*time.Millisecond), 1000) {
 			asked++
 		}
 	}
-	if asked != linesASecond/1000 {
+	if asked != fullReportRate/1000 {
 		t.Errorf("%d nodes were asked in a second", asked)
 	}
 }

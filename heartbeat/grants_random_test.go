@@ -18,11 +18,11 @@ import (
 )
 
 // leaseModel models a node and its metasrv leaders. Messages arrive late, on several streams. The
-// node's processes hold their leases as long as is possible with clocks that run apart by 5 %.
+// node's processes hold their leases as long as is possible with clocks that drift by 5 %.
 type leaseModel struct {
 	t *testing.T
 	c *cluster
-	// processes may all be running. The last one is the present process of the node. The others
+	// processes may all be running. The last one is the current process of the node. The others
 	// have other storage.
 	processes []*modelProcess
 	streams   []*modelStream
@@ -38,7 +38,7 @@ type modelProcess struct {
 	info           *metasrvpb.NodeInfo
 	number, leased int
 	until          map[uint64]time.Time // by region
-	// lacks says that the process has not opened region1.
+	// lacks is true if the process has not opened regionB.
 	lacks  bool
 	stream *modelStream
 }
@@ -47,12 +47,12 @@ type modelStream struct {
 	process *modelProcess
 	term    uint64
 	session *Session
-	// requests are on their way to metasrv, and answers on their way back.
-	requests []*metasrvpb.HeartbeatRequest
-	answers  []*metasrvpb.HeartbeatResponse
-	sequence uint64
-	leased   uint64
-	sent     map[uint64]modelSent
+	// requests are on their way to metasrv, and responses on their way back.
+	requests  []*metasrvpb.HeartbeatRequest
+	responses []*metasrvpb.HeartbeatResponse
+	sequence  uint64
+	leased    uint64
+	sent      map[uint64]modelSent
 }
 
 type modelSent struct {
@@ -64,7 +64,7 @@ type modelSent struct {
 
 func (m *leaseModel) node() *modelProcess { return m.processes[len(m.processes)-1] }
 
-// open opens another stream from the node to the present metasrv leader, and abandons the previous
+// open opens another stream from the node to the current metasrv leader, and abandons the previous
 // stream.
 func (m *leaseModel) open() {
 	s := &modelStream{process: m.node(), term: m.term, session: m.c.session(m.t), sent: map[uint64]modelSent{}}
@@ -77,7 +77,7 @@ func (m *leaseModel) beat() {
 	s := p.stream
 	s.sequence++
 	p.number++
-	stats := led()
+	stats := leaderStats()
 	if p.lacks {
 		stats = stats[:1]
 	}
@@ -87,8 +87,9 @@ func (m *leaseModel) beat() {
 	s.requests = append(s.requests, req)
 }
 
-// arrive has metasrv answer the next request of a stream. A deposed leader doesn't answer.
-func (m *leaseModel) arrive(s *modelStream) {
+// deliverRequest delivers the next request of a stream to metasrv. A deposed leader doesn't
+// respond.
+func (m *leaseModel) deliverRequest(s *modelStream) {
 	if len(s.requests) == 0 {
 		return
 	}
@@ -100,7 +101,7 @@ func (m *leaseModel) arrive(s *modelStream) {
 	resp, err := s.session.HandleBeat(m.t.Context(), req)
 	switch {
 	case err == nil:
-		s.answers = append(s.answers, resp)
+		s.responses = append(s.responses, resp)
 	case errors.Is(err, metasrv.ErrStreamReplaced), errors.Is(err, metasrv.ErrStaleIncarnation), errors.Is(err, metasrv.ErrNodeIDTaken):
 		s.term = 0
 	default:
@@ -108,25 +109,26 @@ func (m *leaseModel) arrive(s *modelStream) {
 	}
 }
 
-// again has metasrv answer the last request of a stream again, as Push does.
-func (m *leaseModel) again(s *modelStream) {
+// push responds to the last request of a stream again, as Push does.
+func (m *leaseModel) push(s *modelStream) {
 	if s.term != m.term || s.session.last.sequence == 0 || s.session.stream.mustCompare() {
 		return
 	}
-	if d, ok, err := s.session.agree(m.t.Context(), s.session.last); err == nil && ok {
-		resp := s.session.answer(s.session.last)
+	if d, ok, err := s.session.reconcile(m.t.Context(), s.session.last); err == nil && ok {
+		resp := s.session.newResponse(s.session.last)
 		s.session.addDecision(resp, d)
-		s.answers = append(s.answers, resp)
+		s.responses = append(s.responses, resp)
 	}
 }
 
-// take has a process take the next answer of a stream, even if it has abandoned the stream.
-func (m *leaseModel) take(s *modelStream) {
-	if len(s.answers) == 0 {
+// deliverResponse delivers the next response of a stream to its process, even if the process has
+// abandoned the stream.
+func (m *leaseModel) deliverResponse(s *modelStream) {
+	if len(s.responses) == 0 {
 		return
 	}
-	resp := s.answers[0]
-	s.answers = s.answers[1:]
+	resp := s.responses[0]
+	s.responses = s.responses[1:]
 	p, sent := s.process, s.sent[resp.GetSequence()]
 	if resp.GetLeaseMs() == 0 || sent.number < p.leased {
 		return
@@ -140,7 +142,7 @@ func (m *leaseModel) take(s *modelStream) {
 	for _, r := range resp.GetUngranted() {
 		delete(covered, r.GetRegionId())
 	}
-	for _, r := range led() {
+	for _, r := range leaderStats() {
 		if before := p.until[r.RegionId]; covered[r.RegionId] || until.Before(before) {
 			p.until[r.RegionId] = until
 		}
@@ -157,7 +159,7 @@ func (m *leaseModel) start(storage string, lacks bool) {
 	m.open()
 }
 
-func (m *leaseModel) set(lease time.Duration) {
+func (m *leaseModel) setLease(lease time.Duration) {
 	m.longest = max(m.lease, m.longest)
 	m.lease = lease
 	if m.longest <= lease {
@@ -168,7 +170,7 @@ func (m *leaseModel) set(lease time.Duration) {
 
 // settle removes the record of longer leases from the state if metasrv finds that none are left.
 func (m *leaseModel) settle() {
-	if m.c.tracker.OnlyPresentLeases() {
+	if m.c.tracker.OnlyCurrentLeases() {
 		m.longest = 0
 		m.c.tracker.SetLease(m.lease, 0)
 	}
@@ -184,22 +186,22 @@ func (m *leaseModel) takeOver() {
 	m.open()
 }
 
-func (m *leaseModel) mark() {
+func (m *leaseModel) toggleWithhold() {
 	if m.withheld = !m.withheld; m.withheld {
-		m.c.tracker.Withhold(1, region1)
+		m.c.tracker.Withhold(1, regionB)
 	} else {
-		m.c.tracker.Release(1, region1)
+		m.c.tracker.Release(1, regionB)
 	}
 }
 
-// forgotten returns an error if a process holds a lease for which metasrv doesn't wait.
-func (m *leaseModel) forgotten() error {
+// checkLeasesTracked returns an error if a process holds a lease for which metasrv doesn't wait.
+func (m *leaseModel) checkLeasesTracked() error {
 	now := time.Now()
 	for _, p := range m.processes {
 		for region, until := range p.until {
 			bound := m.c.tracker.LeaseEnd(1)
-			if m.withheld && region == uint64(region1) {
-				bound = m.c.tracker.WithheldUntil(1, region1)
+			if m.withheld && region == uint64(regionB) {
+				bound = m.c.tracker.WithheldUntil(1, regionB)
 			}
 			if until.After(now) && until.After(bound) {
 				return fmt.Errorf("a process on %s holds region %s for %s, and metasrv waits for %s",
@@ -216,26 +218,26 @@ var modelSteps = map[string]struct {
 	do    func(m *leaseModel, n int)
 }{
 	"a beat":          {8, func(m *leaseModel, _ int) { m.beat() }},
-	"an arrival":      {10, func(m *leaseModel, n int) { m.arrive(m.recent(n)) }},
-	"an answer":       {8, func(m *leaseModel, n int) { m.take(m.recent(n)) }},
-	"a second answer": {2, func(m *leaseModel, n int) { m.again(m.recent(n)) }},
+	"an arrival":      {10, func(m *leaseModel, n int) { m.deliverRequest(m.recentStream(n)) }},
+	"an answer":       {8, func(m *leaseModel, n int) { m.deliverResponse(m.recentStream(n)) }},
+	"a second answer": {2, func(m *leaseModel, n int) { m.push(m.recentStream(n)) }},
 	"an exchange": {6, func(m *leaseModel, _ int) {
 		s := m.node().stream
-		for m.beat(); len(s.requests) > 0; m.arrive(s) {
+		for m.beat(); len(s.requests) > 0; m.deliverRequest(s) {
 		}
-		for len(s.answers) > 0 {
-			m.take(s)
+		for len(s.responses) > 0 {
+			m.deliverResponse(s)
 		}
 	}},
 	"a while":           {4, func(_ *leaseModel, n int) { time.Sleep(time.Duration(n+1) * 700 * time.Millisecond) }},
-	"a long lease":      {3, func(m *leaseModel, _ int) { m.set(time.Hour) }},
-	"a short lease":     {4, func(m *leaseModel, n int) { m.set(time.Duration(n+2) * time.Second) }},
+	"a long lease":      {3, func(m *leaseModel, _ int) { m.setLease(time.Hour) }},
+	"a short lease":     {4, func(m *leaseModel, n int) { m.setLease(time.Duration(n+2) * time.Second) }},
 	"a settlement":      {3, func(m *leaseModel, _ int) { m.settle() }},
 	"another stream":    {2, func(m *leaseModel, _ int) { m.open() }},
 	"a restart":         {1, func(m *leaseModel, n int) { m.start(m.node().info.StorageUuid, n%2 == 1) }},
 	"some disk":         {2, func(m *leaseModel, n int) { m.start(fmt.Sprint("disk", n%3), n > 3) }},
 	"a takeover":        {3, func(m *leaseModel, _ int) { m.takeOver() }},
-	"a mark":            {2, func(m *leaseModel, _ int) { m.mark() }},
+	"a mark":            {2, func(m *leaseModel, _ int) { m.toggleWithhold() }},
 	"an opening":        {2, func(m *leaseModel, _ int) { m.node().lacks = !m.node().lacks }},
 	"more than an hour": {1, func(_ *leaseModel, _ int) { time.Sleep(2 * time.Hour) }},
 }
@@ -251,8 +253,8 @@ func drawSteps(r *rapid.T) []modelStep {
 	}), 60, 100).Draw(r, "steps")
 }
 
-// recent returns one of the last streams, usually the present one.
-func (m *leaseModel) recent(n int) *modelStream {
+// recentStream returns one of the last streams, usually the current one.
+func (m *leaseModel) recentStream(n int) *modelStream {
 	return m.streams[len(m.streams)-1-max(0, n-4)%len(m.streams)]
 }
 
@@ -268,13 +270,13 @@ func TestNoLeaseIsForgotten(t *testing.T) {
 		steps := drawSteps(r)
 		var wrong error
 		synctest.Test(t, func(t *testing.T) {
-			c, _ := leased(t)
-			c.rules.agree = lacking
+			c, _ := clusterWithLease(t)
+			c.rules.agree = agreeWithAbsence
 			m := &leaseModel{t: t, c: c, term: 1, lease: 3 * time.Second}
 			m.start("disk0", false)
 			for _, s := range steps {
 				modelSteps[s.name].do(m, s.n)
-				if wrong = m.forgotten(); wrong != nil {
+				if wrong = m.checkLeasesTracked(); wrong != nil {
 					return
 				}
 			}

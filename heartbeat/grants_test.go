@@ -11,9 +11,9 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// holding returns a heartbeat that names the request for which the node holds its lease.
-func holding(sequence, leased uint64) *metasrvpb.HeartbeatRequest {
-	return &metasrvpb.HeartbeatRequest{Sequence: sequence, LeaseSequence: leased, Digest: proto.Uint64(digest.Of(led()))}
+// beatWithLease returns a heartbeat that names the request for which the node holds its lease.
+func beatWithLease(sequence, leased uint64) *metasrvpb.HeartbeatRequest {
+	return &metasrvpb.HeartbeatRequest{Sequence: sequence, LeaseSequence: leased, Digest: proto.Uint64(digest.Of(leaderStats()))}
 }
 
 // wantEnd checks how long it takes until the last lease of node 1 ends.
@@ -29,26 +29,26 @@ const (
 	seconds = 3 * time.Second  // how long a lease of 3 s may be held, rounded
 )
 
-// longLeased is like leased, but the node has a lease of one hour. New leases last 3 s.
-func longLeased(t *testing.T) (*cluster, *Session) {
-	c, s := leased(t)
+// clusterWithLongLease is like leased, but the node has a lease of one hour. New leases last 3 s.
+func clusterWithLongLease(t *testing.T) (*cluster, *Session) {
+	c, s := clusterWithLease(t)
 	c.tracker.SetLease(time.Hour, 0)
 	time.Sleep(time.Minute)
-	mustBeat(t, s, leaseBeat(1, led()...))
+	mustBeat(t, s, leaseBeat(1, leaderStats()...))
 	c.tracker.SetLease(3*time.Second, time.Hour)
 	return c, s
 }
 
-// When a node reports that it has replaced a lease of one hour, metasrv waits only for the present
+// When a node reports that it has replaced a lease of one hour, metasrv waits only for the current
 // lease.
 func TestLeaseIsReplacedByAShorterOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, s := longLeased(t)
-		wantLease(t, mustBeat(t, s, holding(2, 1)))
+		c, s := clusterWithLongLease(t)
+		wantLease(t, mustBeat(t, s, beatWithLease(2, 1)))
 		c.wantEnd(t, "while the answer is under way", hours)
-		wantLease(t, mustBeat(t, s, holding(3, 1)))
+		wantLease(t, mustBeat(t, s, beatWithLease(3, 1)))
 		c.wantEnd(t, "while the node hasn't taken the answer", hours)
-		wantLease(t, mustBeat(t, s, holding(4, 2)))
+		wantLease(t, mustBeat(t, s, beatWithLease(4, 2)))
 		c.wantEnd(t, "when the node has taken the answer", seconds)
 		if now := time.Now(); c.tracker.HasFailed(1, now.Add(held-time.Millisecond)) || !c.tracker.HasFailed(1, now.Add(held)) {
 			t.Error("a node that falls silent has not failed after its lease")
@@ -56,9 +56,9 @@ func TestLeaseIsReplacedByAShorterOne(t *testing.T) {
 		// Leases become longer again. Leases for later requests than the one that the node names
 		// still count.
 		c.tracker.SetLease(time.Hour, 0)
-		mustBeat(t, s, holding(5, 4))
+		mustBeat(t, s, beatWithLease(5, 4))
 		c.tracker.SetLease(3*time.Second, time.Hour)
-		mustBeat(t, s, holding(6, 4))
+		mustBeat(t, s, beatWithLease(6, 4))
 		c.wantEnd(t, "with a long one under way", hours)
 	})
 }
@@ -67,10 +67,10 @@ func TestLeaseIsReplacedByAShorterOne(t *testing.T) {
 // waits for it.
 func TestNodeThatKeepsTheLongestLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, s := longLeased(t)
+		c, s := clusterWithLongLease(t)
 		for sequence := range uint64(10) {
 			time.Sleep(time.Second)
-			wantLease(t, mustBeat(t, s, holding(sequence+2, 0)))
+			wantLease(t, mustBeat(t, s, beatWithLease(sequence+2, 0)))
 		}
 		c.wantEnd(t, "of a node that names no lease", hours-10*time.Second)
 	})
@@ -91,13 +91,13 @@ func TestLeasesOfAnotherProcess(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c, _ := longLeased(t)
+				c, _ := clusterWithLongLease(t)
 				time.Sleep(20 * time.Second)
-				s, first := c.session(t), leaseBeat(1, led()...)
+				s, first := c.session(t), leaseBeat(1, leaderStats()...)
 				tt.change(first.Node)
 				wantLease(t, mustBeat(t, s, first))
 				c.wantEnd(t, "before it has taken a lease", hours-20*time.Second)
-				wantLease(t, mustBeat(t, s, holding(2, 1)))
+				wantLease(t, mustBeat(t, s, beatWithLease(2, 1)))
 				c.wantEnd(t, "then", tt.left)
 				// A later metasrv leader doesn't know when the storage was replaced.
 				cfg := DefaultConfig()
@@ -106,7 +106,7 @@ func TestLeasesOfAnotherProcess(t *testing.T) {
 				s = c.session(t)
 				wantLease(t, mustBeat(t, s, first))
 				c.wantEnd(t, "after a takeover", hours)
-				wantLease(t, mustBeat(t, s, holding(2, 1)))
+				wantLease(t, mustBeat(t, s, beatWithLease(2, 1)))
 				if tt.left != seconds {
 					tt.left = hours
 				}
@@ -120,21 +120,21 @@ func TestLeasesOfAnotherProcess(t *testing.T) {
 // with the new one at the latest.
 func TestWithheldRegionEndsWithTheShorterLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, s := longLeased(t)
+		c, s := clusterWithLongLease(t)
 		want := func(when string, left time.Duration) {
 			t.Helper()
-			if got := time.Until(c.tracker.WithheldUntil(1, region1)).Round(time.Second); got != left {
+			if got := time.Until(c.tracker.WithheldUntil(1, regionB)).Round(time.Second); got != left {
 				t.Errorf("%s the region's last lease ends in %s, want %s", when, got, left)
 			}
 		}
-		c.tracker.Withhold(1, region1)
-		wantLease(t, mustBeat(t, s, holding(2, 1)), 2)
+		c.tracker.Withhold(1, regionB)
+		wantLease(t, mustBeat(t, s, beatWithLease(2, 1)), 2)
 		want("before the answer was taken", hours)
 		time.Sleep(time.Second)
-		wantLease(t, mustBeat(t, s, holding(3, 2)), 2)
+		wantLease(t, mustBeat(t, s, beatWithLease(3, 2)), 2)
 		want("then", seconds-time.Second)
 		time.Sleep(time.Second)
-		wantLease(t, mustBeat(t, s, holding(4, 3)), 2)
+		wantLease(t, mustBeat(t, s, beatWithLease(4, 3)), 2)
 		want("though the node has a newer lease for other regions,", seconds-2*time.Second)
 	})
 }
@@ -142,36 +142,36 @@ func TestWithheldRegionEndsWithTheShorterLease(t *testing.T) {
 // A group's writer has one lease, too.
 func TestLeaseOfWriterIsReplaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, nodes := elected(t)
+		c, nodes := clusterWithWriter(t)
 		c.tracker.SetLease(time.Hour, 0)
 		nodes[0].beat(1, 4, true)
 		c.tracker.SetLease(3*time.Second, time.Hour)
 		wantGrant(t, nodes[0].beat(1, 4, true), true)
 		c.wantEnd(t, "before the answer was taken", hours)
-		said := nodes[0].request(1, 4, true)
-		said.LeaseSequence = said.Sequence - 1
-		mustBeat(t, nodes[0].s, said)
+		reported := nodes[0].request(1, 4, true)
+		reported.LeaseSequence = reported.Sequence - 1
+		mustBeat(t, nodes[0].s, reported)
 		c.wantEnd(t, "then", seconds)
 	})
 }
 
-// Rule 5: OnlyPresentLeases is true only if no node can hold a longer lease, including nodes that
+// Rule 5: OnlyCurrentLeases is true only if no node can hold a longer lease, including nodes that
 // weren't heard.
-func TestOnlyPresentLeases(t *testing.T) {
+func TestOnlyCurrentLeases(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, s := longLeased(t)
+		c, s := clusterWithLongLease(t)
 		want := func(when string, only bool) {
 			t.Helper()
-			if got := c.tracker.OnlyPresentLeases(); got != only {
+			if got := c.tracker.OnlyCurrentLeases(); got != only {
 				t.Errorf("%s: only present leases %t, want %t", when, got, only)
 			}
 		}
-		wantLease(t, mustBeat(t, s, holding(2, 1)))
+		wantLease(t, mustBeat(t, s, beatWithLease(2, 1)))
 		want("a long lease runs", false)
 		// This heartbeat is in progress. Its lease length was read before leases became shorter.
 		b := s.last
 		b.sequence = 3
-		wantLease(t, mustBeat(t, s, holding(3, 2)))
+		wantLease(t, mustBeat(t, s, beatWithLease(3, 2)))
 		want("the node has replaced it", true)
 		d, err := c.tracker.reconciler.decide(s.stream, c.rules, c, c.Node.View(), b, decision{lease: time.Hour})
 		if err != nil || d.lease != 3*time.Second {
@@ -183,8 +183,8 @@ func TestOnlyPresentLeases(t *testing.T) {
 		cfg.Longest = time.Hour
 		c.leadWith(t, cfg, 2)
 		s = c.session(t)
-		wantLease(t, mustBeat(t, s, leaseBeat(1, led()...)))
-		wantLease(t, mustBeat(t, s, holding(2, 1)))
+		wantLease(t, mustBeat(t, s, leaseBeat(1, leaderStats()...)))
+		wantLease(t, mustBeat(t, s, beatWithLease(2, 1)))
 		want("others may not have been heard", false)
 		time.Sleep(hours)
 		want("leases of before the takeover have ended", true)
@@ -196,16 +196,16 @@ func TestOnlyPresentLeases(t *testing.T) {
 func TestLeasesWhenStorageIsBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
-		c.rules.agree = byState
-		c.set(t, elect(region0, 1, 1, 1), elect(region1, 2, 1, 1))
+		c.rules.agree = agreeByState
+		c.set(t, elect(regionA, 1, 1, 1), elect(regionB, 2, 1, 1))
 		start := func(nonce uint64, storage string) {
 			t.Helper()
-			s, first := c.session(t), leaseBeat(1, led()...)
+			s, first := c.session(t), leaseBeat(1, leaderStats()...)
 			first.Node.RegistrationNonce, first.Node.StorageUuid = nonce, storage
 			if resp := mustBeat(t, s, first); resp.GetLeaseMs() == 0 {
 				t.Fatalf("no lease on %s: %v", storage, resp)
 			}
-			mustBeat(t, s, holding(2, 1))
+			mustBeat(t, s, beatWithLease(2, 1))
 		}
 		start(1, "disk")
 		time.Sleep(20 * time.Second)

@@ -18,11 +18,11 @@ type Elections struct {
 	log      *slog.Logger
 	groups   map[string]*election
 	paused   string
-	// Quarantined says that nobody has confirmed a restored state. Hold then elects writers only
+	// Quarantined is true if nobody has confirmed a restored state. Hold then elects writers only
 	// for the groups that wait after the restore.
 	Quarantined bool
-	// planned is called between planning and withholding, if it is set. Tests use it.
-	planned func()
+	// afterPlan is called between planning and withholding, if it is set. Tests use it.
+	afterPlan func()
 }
 
 // election is the state of one group between two calls of Hold.
@@ -33,8 +33,8 @@ type election struct {
 	// version is the version of the group for which the proposal was made.
 	withheld []metasrv.NodeID
 	version  uint64
-	// fresh says that an elected writer has not begun to write yet.
-	fresh bool
+	// awaitsWriter is true if an elected writer has not begun to write yet.
+	awaitsWriter bool
 }
 
 // NewElections returns the elections for the tracker's term.
@@ -42,7 +42,7 @@ func NewElections(t *Tracker, proposer state.Proposer, log *slog.Logger) *Electi
 	return &Elections{tracker: t, proposer: proposer, log: log, groups: make(map[string]*election)}
 }
 
-// Hold checks all groups and elects writers where they are needed. view must be the present state
+// Hold checks all groups and elects writers where they are needed. view must be the current state
 // of this member. Failed elections are tried again at the next call. An error means that the state
 // can't be read. If paused isn't empty, no failed writer is replaced, and paused is the reason.
 func (e *Elections) Hold(ctx context.Context, view state.View, paused string) error {
@@ -79,13 +79,13 @@ func (e *Elections) step(ctx context.Context, view state.View, g *storagepb.Grou
 		}
 	}
 	if plan.Elect == 0 {
-		return e.settle(ctx, view, g, kept)
+		return e.shrinkInSync(ctx, view, g, kept)
 	}
 	if g.WriterNodeId != 0 {
 		// Withhold the lease first, and then look at its end (rule 17). A heartbeat may have got a
 		// lease since the first plan.
-		if e.planned != nil {
-			e.planned()
+		if e.afterPlan != nil {
+			e.afterPlan()
 		}
 		writer := metasrv.NodeID(g.WriterNodeId)
 		e.tracker.WithholdWriter(writer)
@@ -102,7 +102,7 @@ func (e *Elections) step(ctx context.Context, view state.View, g *storagepb.Grou
 func (e *Elections) plan(view state.View, g *storagepb.GroupRecord, kept *election) (GroupPlan, error) {
 	now := time.Now()
 	seen, err := e.tracker.GroupView(view, g, now)
-	seen.Known, seen.Paused, seen.Quarantined = e.tracker.pauses.silence(kept.since, now), e.paused, e.Quarantined
+	seen.Known, seen.Paused, seen.Quarantined = e.tracker.pauses.elapsed(kept.since, now), e.paused, e.Quarantined
 	return seen.Plan(e.tracker.Config()), err
 }
 
@@ -110,10 +110,10 @@ func (e *Elections) plan(view state.View, g *storagepb.GroupRecord, kept *electi
 // lease.
 func (e *Elections) elect(ctx context.Context, g *storagepb.GroupRecord, kept *election, plan GroupPlan) {
 	if plan.Unable {
-		e.tracker.NoteInability(metasrv.NodeID(g.WriterNodeId), "it was told to write for its group, and does not", time.Now())
+		e.tracker.NoteFailure(metasrv.NodeID(g.WriterNodeId), "it was told to write for its group, and does not", time.Now())
 	}
 	err := e.propose(ctx, plan.Command(g))
-	kept.fresh = true
+	kept.awaitsWriter = true
 	if !errors.Is(err, metasrv.ErrOutcomeUnknown) {
 		e.release(kept)
 	}
@@ -134,10 +134,10 @@ func (p GroupPlan) Command(g *storagepb.GroupRecord) *storagepb.ChangeGroup {
 	}}}
 }
 
-// settle takes failed nodes out of the in-sync set, once an elected writer has begun to write.
-// Until then they stay, because the writer may never begin.
-func (e *Elections) settle(ctx context.Context, view state.View, g *storagepb.GroupRecord, kept *election) error {
-	if !kept.fresh {
+// shrinkInSync takes failed nodes out of the in-sync set, once an elected writer has begun to
+// write. Until then they stay, because the writer may never begin.
+func (e *Elections) shrinkInSync(ctx context.Context, view state.View, g *storagepb.GroupRecord, kept *election) error {
+	if !kept.awaitsWriter {
 		return nil
 	}
 	now := time.Now()
@@ -159,7 +159,7 @@ func (e *Elections) settle(ctx context.Context, view state.View, g *storagepb.Gr
 	if leaves {
 		err = e.propose(ctx, &storagepb.ChangeGroup{Name: g.Name, Version: g.Version, Change: &storagepb.ChangeGroup_SetInSync{SetInSync: set}})
 	}
-	kept.fresh = errors.Is(err, metasrv.ErrGroupChanged) // after other errors, the writer asks by itself
+	kept.awaitsWriter = errors.Is(err, metasrv.ErrGroupChanged) // after other errors, the writer asks by itself
 	return nil
 }
 

@@ -13,7 +13,7 @@ import (
 
 // GroupReport is the latest report of a node about its group.
 type GroupReport struct {
-	// Leads says that the node reports itself as the writer. Nodes of the early public protocol do
+	// Leads is true if the node reports itself as the writer. Nodes of the GreptimeDB protocol do
 	// so without an election.
 	Leads bool
 	// Epoch and Version are the latest that the node knows, or 0 if it hasn't reported any.
@@ -35,211 +35,210 @@ func (r GroupReport) progress() succession.Progress {
 	return succession.Progress{Epoch: r.Epoch, Leads: r.Leads, Log: r.Log(), HasRows: r.Log() != succession.Log{}}
 }
 
-// groupSide is what the metasrv leader knows about a node as a member of its group. The node's
-// mutex guards it.
-type groupSide struct {
+// groupState is the state of a node as a member of its group. The node's mutex guards it.
+type groupState struct {
 	GroupReport
-	// reported says that the present process has sent a report.
+	// reported is true if the current process has sent a report.
 	reported bool
-	// agreedEpoch is the last epoch in which this process has known the present version of the
+	// agreedEpoch is the last epoch in which this process has known the current version of the
 	// group.
 	agreedEpoch uint64
 	// withheld counts the calls of WithholdWriter without a ReleaseWriter.
 	withheld int
-	// proposed counts the changes of the in-sync set whose proposals are running. lost counts the
-	// changes whose outcome stayed unknown. settled is how many of the lost changes can't be
-	// executed any more.
-	proposed, lost, settled int
-	// news says that the group has changed since the node was last told about it.
-	news bool
-	// past is the end of the log under an earlier process of the node, or nil. setBack says that
-	// the present process has less.
-	past    *succession.Watermark
-	setBack bool
-	// unled is when the node was first told in vain to write. It is zero while it does as told.
-	unled time.Time
+	// proposed counts the in-sync changes that are being proposed. unknown counts the changes whose
+	// outcome stayed unknown, and resolved counts how many of these can't be applied any more.
+	proposed, unknown, resolved int
+	// changed is true if the group has changed since the node was last told about it.
+	changed bool
+	// watermark is the end of the log under an earlier process of the node, or nil. setBack is true
+	// if the current process has less.
+	watermark *succession.Watermark
+	setBack   bool
+	// notWritingSince is when the node was first instructed to write and didn't. It is zero while
+	// the node follows its instructions.
+	notWritingSince time.Time
 }
 
-// take records the group's part of a request.
-func (g *groupSide) take(req *metasrvpb.HeartbeatRequest) GroupReport {
+// record records the group's part of a request.
+func (g *groupState) record(req *metasrvpb.HeartbeatRequest) GroupReport {
 	if !hasReport(req) {
 		return GroupReport{}
 	}
-	said := req.GetGroup()
+	reported := req.GetGroup()
 	g.reported = true
 	g.GroupReport = GroupReport{
-		Leads: req.GetIsLeader(), Epoch: said.GetEpoch(), Version: said.GetVersion(),
-		LogEpoch: said.GetLogEpoch(), LogSequence: said.GetLogSequence(), Followers: req.GetReplicaStats(),
+		Leads: req.GetIsLeader(), Epoch: reported.GetEpoch(), Version: reported.GetVersion(),
+		LogEpoch: reported.GetLogEpoch(), LogSequence: reported.GetLogSequence(), Followers: req.GetReplicaStats(),
 	}
-	if g.setBack = g.past != nil && g.past.SetBack(g.progress()); !g.setBack {
-		g.past = nil
+	if g.setBack = g.watermark != nil && g.watermark.SetBack(g.progress()); !g.setBack {
+		g.watermark = nil
 	}
 	return g.GroupReport
 }
 
 // forget removes the report of the node's previous process. Withheld leases and running proposals
 // stay.
-func (g *groupSide) forget() {
+func (g *groupState) forget() {
 	if g.Log() != (succession.Log{}) {
-		g.past = cmp.Or(g.past, &succession.Watermark{})
-		g.past.Raise(g.progress())
+		g.watermark = cmp.Or(g.watermark, &succession.Watermark{})
+		g.watermark.Raise(g.progress())
 	}
 	g.GroupReport, g.reported, g.agreedEpoch = GroupReport{}, false, 0
 }
 
 // compare compares the node's report with the record of its group.
-func (g *groupSide) compare(record *storagepb.GroupRecord, node uint64, now time.Time) {
+func (g *groupState) compare(record *storagepb.GroupRecord, node uint64, now time.Time) {
 	m := memberOf(record, node)
 	mayReturn := m != nil && m.CompleteStorageGeneration != nil || record.WriterNodeId == node && record.WriterStorageGeneration != nil
 	if !m.GetInSync() && !mayReturn {
-		g.past, g.setBack = nil, false // it gets in sync only when the writer has sent it all writes
+		g.watermark, g.setBack = nil, false // it gets in sync only when the writer has sent it all writes
 	}
 	switch {
 	case !isWriter(record, node) || g.Leads && g.Epoch == record.Epoch:
-		g.unled = time.Time{}
-	case g.unled.IsZero():
-		g.unled = now
+		g.notWritingSince = time.Time{}
+	case g.notWritingSince.IsZero():
+		g.notWritingSince = now
 	}
 }
 
 // WithholdWriter implements [Tracker.WithholdWriter].
 func (m *leaseManager) WithholdWriter(node metasrv.NodeID) time.Time {
-	h := m.nodes.getOrAdd(node)
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.group.withheld++
-	return h.grants.end()
+	ns := m.nodes.getOrAdd(node)
+	ns.mu.Lock()
+	defer ns.mu.Unlock()
+	ns.group.withheld++
+	return ns.grants.end()
 }
 
 // ReleaseWriter implements [Tracker.ReleaseWriter].
 func (m *leaseManager) ReleaseWriter(node metasrv.NodeID) {
-	h := m.nodes.getOrAdd(node)
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.group.withheld--
-	h.markGroup()
+	ns := m.nodes.getOrAdd(node)
+	ns.mu.Lock()
+	defer ns.mu.Unlock()
+	ns.group.withheld--
+	ns.markGroup()
 }
 
 // markGroup marks the group as changed, and wakes the node's stream.
-func (h *heard) markGroup() {
-	h.group.news = true
-	h.wake()
+func (ns *nodeState) markGroup() {
+	ns.group.changed = true
+	ns.wake()
 }
 
-// groupNews reports whether a node's group has changed since the node was told about it.
-func (s *stream) groupNews() bool {
+// groupChanged reports whether a node's group has changed since the node was told about it.
+func (s *stream) groupChanged() bool {
 	s.node.mu.Lock()
 	defer s.node.mu.Unlock()
-	return s.node.group.news
+	return s.node.group.changed
 }
 
-// unsettled reports whether a change of the in-sync set may still be executed although its outcome
-// is unknown.
-func (g *groupSide) unsettled() bool { return g.proposed > 0 || g.lost > g.settled }
+// hasPendingChange reports whether a change of the in-sync set may still be executed although its
+// outcome is unknown.
+func (g *groupState) hasPendingChange() bool { return g.proposed > 0 || g.unknown > g.resolved }
 
 // beginChange records that a change of the in-sync set is about to be proposed. After the proposal,
 // the caller must call end, and say whether the outcome is known. A known outcome also settles all
 // earlier changes, because they can't be executed after it. beginChange returns ErrStreamReplaced
 // or ErrStaleIncarnation if a later stream has taken over.
 func (s *stream) beginChange() (end func(known bool), err error) {
-	h := s.node
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if err := h.counts(s); err != nil {
+	ns := s.node
+	ns.mu.Lock()
+	defer ns.mu.Unlock()
+	if err := ns.checkStream(s); err != nil {
 		return nil, err
 	}
-	h.group.proposed++
-	before := h.group.lost
+	ns.group.proposed++
+	before := ns.group.unknown
 	return func(known bool) {
-		h.mu.Lock()
-		defer h.mu.Unlock()
-		h.group.proposed--
+		ns.mu.Lock()
+		defer ns.mu.Unlock()
+		ns.group.proposed--
 		if known {
-			h.group.settled = max(h.group.settled, before)
+			ns.group.resolved = max(ns.group.resolved, before)
 		} else {
-			h.group.lost++
+			ns.group.unknown++
 		}
 	}, nil
 }
 
-// loseChange records that a change of a writer's group has an unknown outcome. The node gets no
-// lease until a later change has an outcome.
-func (m *leaseManager) loseChange(writer metasrv.NodeID) {
-	m.nodes.touch(writer, func(h *heard) { h.group.lost++ })
+// noteUnknownOutcome records that a change of a writer's group has an unknown outcome. The node
+// gets no lease until a later change has an outcome.
+func (m *leaseManager) noteUnknownOutcome(writer metasrv.NodeID) {
+	m.nodes.update(writer, func(ns *nodeState) { ns.group.unknown++ })
 }
 
-// unsettled reports whether the outcome of a change that the node asked for is unknown.
-func (s *stream) unsettled() bool {
+// hasPendingChange reports whether the outcome of a change that the node asked for is unknown.
+func (s *stream) hasPendingChange() bool {
 	s.node.mu.Lock()
 	defer s.node.mu.Unlock()
-	return s.node.group.unsettled()
+	return s.node.group.hasPendingChange()
 }
 
-// group returns what a node is told about its group, with a lease if the node is the writer.
+// decideGroup returns the group status to send to a node, with a lease if the node is the writer.
 //
 // It holds the node's mutex all the time. So a concurrent WithholdWriter either comes first, and
 // there is no lease, or it sees the end of the lease (rule 17). behind must be the state of a
 // barrier that began after the request arrived. The member's own state is used if it is newer. The
 // status is nil if the node is in no group, or must not act on it yet.
-func (rc *reconciler) group(s *stream, viewer state.Viewer, behind state.View, b beat, lease time.Duration) (*metasrvpb.GroupStatus, error) {
-	h := s.node
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if err := h.counts(s); err != nil {
+func (rc *reconciler) decideGroup(s *stream, viewer state.Viewer, barrierView state.View, b beat, lease time.Duration) (*metasrvpb.GroupStatus, error) {
+	ns := s.node
+	ns.mu.Lock()
+	defer ns.mu.Unlock()
+	if err := ns.checkStream(s); err != nil {
 		return nil, err
 	}
 	view := viewer.View()
-	if behind.Revision() > view.Revision() {
-		view = behind
+	if barrierView.Revision() > view.Revision() {
+		view = barrierView
 	}
-	record, err := rc.records.one(view, s.id)
+	record, err := rc.records.get(view, s.id)
 	if err != nil {
 		return nil, err
 	}
-	if present := metasrv.Incarnation(record.Incarnation); present > s.incarnation {
-		return nil, errStale(s.id, s.incarnation, present)
+	if current := metasrv.Incarnation(record.Incarnation); current > s.incarnation {
+		return nil, errStale(s.id, s.incarnation, current)
 	}
-	if record.GetInfo().GetGroup() == "" || h.group.unsettled() {
-		h.group.news = false
+	if record.GetInfo().GetGroup() == "" || ns.group.hasPendingChange() {
+		ns.group.changed = false
 		return nil, nil
 	}
 	g, err := Group(view, record.Info.Group)
 	if err != nil {
 		return nil, err
 	}
-	h.group.news = false
+	ns.group.changed = false
 	if g.Restored {
 		return nil, nil // the node would take the new epoch, and stop reporting its own
 	}
-	h.group.compare(g, uint64(s.id), b.arrived)
-	if h.group.setBack && isWriter(g, uint64(s.id)) {
+	ns.group.compare(g, uint64(s.id), b.arrived)
+	if ns.group.setBack && isWriter(g, uint64(s.id)) {
 		return nil, nil // as the writer, it would make its followers discard the writes that it lacks
 	}
 	status := groupStatus(view, g)
-	if h.grantsWriter(record, g, b) {
-		lease = rc.cfg.bounded(lease)
+	if ns.grantsWriter(record, g, b) {
+		lease = rc.cfg.capLease(lease)
 		status.LeaseMs = uint64(lease / time.Millisecond)
-		h.hold(b, lease)
+		ns.recordLease(b, lease)
 	}
 	return status, nil
 }
 
-// grantsWriter reports whether a request gets the lease of a writer. h.mu is held.
+// grantsWriter reports whether a request gets the lease of a writer. ns.mu is held.
 //
-// The process must have known the group's version once in this epoch. Then it knows all growth of
-// the in-sync set that it has asked for since. All other changes make the set smaller. A new
-// process may not know what its predecessor asked for.
-func (h *heard) grantsWriter(record *storagepb.NodeRecord, g *storagepb.GroupRecord, b beat) bool {
-	if !canWrite(record) || !isWriter(g, record.Peer.Id) || h.group.withheld > 0 || !b.group.Leads || b.group.Epoch != g.Epoch {
+// The process must have reported the group's current version at least once in this epoch. After
+// that, the in-sync set grows only at its own request, so it knows every member of the set. A new
+// process may not know what its predecessor requested.
+func (ns *nodeState) grantsWriter(record *storagepb.NodeRecord, g *storagepb.GroupRecord, b beat) bool {
+	if !canWrite(record) || !isWriter(g, record.Peer.Id) || ns.group.withheld > 0 || !b.group.Leads || b.group.Epoch != g.Epoch {
 		return false
 	}
 	if awaitsStorage(g) {
 		return false
 	}
 	if b.group.Version == g.Version {
-		h.group.agreedEpoch = g.Epoch
+		ns.group.agreedEpoch = g.Epoch
 	}
-	return h.group.agreedEpoch == g.Epoch
+	return ns.group.agreedEpoch == g.Epoch
 }
 
 // isWriter reports whether a node is the group's writer, and may write.

@@ -16,26 +16,27 @@ import (
 type GroupMember struct {
 	ID     metasrv.NodeID
 	InSync bool
-	// Registered says that the node is registered. Otherwise the fields below are unknown, except
+	// Registered is true if the node is registered. Otherwise the fields below are unknown, except
 	// Silence.
 	Registered  bool
 	Incarnation metasrv.Incarnation
-	// CanWrite says that the node writes only under leases, so it can be elected.
+	// CanWrite is true if the node writes only under leases, so it can be elected.
 	CanWrite bool
 	State    metasrvpb.NodeState
-	// Draining says that the node is being drained. It is elected only if no other member can be.
+	// Draining is true if the node is being drained. It is elected only if no other member can be.
 	Draining bool
 	// Silence is the result of Tracker.Silence.
 	Silence time.Duration
 	Report  GroupReport
-	// Unreporting says that the node's heartbeats have no report.
+	// Unreporting is true if the node's heartbeats have no report.
 	Unreporting bool
-	// SetBack says that the node's log is shorter than under its earlier process.
+	// SetBack is true if the node's log is shorter than under its earlier process.
 	SetBack bool
-	// Unable says that the node is the writer, but has not begun to write for too long. Avoided
-	// says that the node has recently failed in this way.
+	// Unable is true if the node is the writer, but has not begun to write for too long. Avoided is
+	// true if the node has recently failed in this way.
 	Unable, Avoided bool
-	// Final is Inventory.Final.
+	// Final is true if the node is live, and no lease of an earlier metasrv leader still lets it
+	// write.
 	Final bool
 	// Storage names the storage with which the node would be in sync again, if there is one.
 	Storage string
@@ -53,17 +54,17 @@ type GroupPlan struct {
 	// Elect is the node to make the writer, or 0.
 	Elect       metasrv.NodeID
 	Incarnation metasrv.Incarnation
-	// Failed says that the present writer leaves the in-sync set with the election.
+	// Failed is true if the current writer leaves the in-sync set with the election.
 	Failed bool
-	// Unclean says that the elected node is not in sync. Unable says that the present writer is
+	// Unclean is true if the elected node is not in sync. Unable is true if the current writer is
 	// live, but doesn't write.
 	Unclean, Unable bool
-	// Reason says, for people, why there is an election.
+	// Reason explains to operators why there is an election.
 	Reason string
-	// Problem says, for people, why nobody can be elected although the group needs a writer.
+	// Problem explains to operators why nobody can be elected although the group needs a writer.
 	Problem string
-	// Waits says, for people, why another writer is needed. It is set while the lease of the
-	// present writer lasts.
+	// Waits explains to operators why another writer is needed. It is set while the lease of the
+	// current writer lasts.
 	Waits string
 }
 
@@ -72,20 +73,20 @@ type GroupView struct {
 	Group *storagepb.GroupRecord
 	// Members has the members of the record, in the same order.
 	Members []GroupMember
-	// Leased says that the last lease of the writer may not have ended.
+	// Leased is true if the last lease of the writer may not have ended.
 	Leased bool
 	// Known is how long this metasrv leader has known the group, without its own pauses. A new
 	// metasrv leader first waits for the nodes' reports.
 	Known time.Duration
-	// Paused says, for people, why a failed writer must not be replaced now. It is empty if it may
-	// be.
+	// Paused explains to operators why a failed writer must not be replaced now. It is empty if it
+	// may be.
 	Paused string
 	// WriterStorage names the storage with which the writer would be in sync again, if there is
 	// one.
 	WriterStorage string
-	// Due says that all running nodes have reported: see Tracker.ReportsDue. AcceptLoss lets a
-	// restored group go on without its silent nodes. Quarantined says that nobody has confirmed the
-	// restored state.
+	// Due is true if all running nodes have reported: see Tracker.ReportsDue. AcceptLoss lets a
+	// restored group go on without its silent nodes. Quarantined is true if nobody has confirmed
+	// the restored state.
 	Due, AcceptLoss, Quarantined bool
 }
 
@@ -99,7 +100,7 @@ func (v GroupView) Plan(c Config) GroupPlan {
 	case g.Restored && (v.Quarantined || !v.Due):
 		return GroupPlan{} // it seems new, but a node with writes may still report
 	case g.Epoch == 0:
-		return p.first(v.Known)
+		return p.firstElection(v.Known)
 	case g.SuccessorNodeId != 0:
 		return p.handOver()
 	}
@@ -122,14 +123,14 @@ func (p groupPlanner) member(id uint64) GroupMember {
 	return GroupMember{}
 }
 
-// first elects the first writer of a group. Nobody knows yet which nodes are in sync. A node that
-// reports itself as the writer has been the writer since before the group used metasrv, so it is
-// preferred. Otherwise all nodes first get time to report, and then the longest log wins.
-func (p groupPlanner) first(known time.Duration) GroupPlan {
+// firstElection elects the first writer of a group. Nobody knows yet which nodes are in sync. A
+// node that reports itself as the writer has been the writer since before the group used metasrv,
+// so it is preferred. Otherwise all nodes first get time to report, and then the longest log wins.
+func (p groupPlanner) firstElection(known time.Duration) GroupPlan {
 	chosen, ok := p.choose(func(m GroupMember) bool { return true })
 	switch {
 	case !ok:
-		return GroupPlan{Problem: p.nobody("has no writer yet")}
+		return GroupPlan{Problem: p.noCandidateMessage("has no writer yet")}
 	case !chosen.Report.Leads && known < firstElectionBeats*p.Interval:
 		return GroupPlan{}
 	}
@@ -171,7 +172,7 @@ func (p groupPlanner) stopped(writer GroupMember) bool {
 	return writer.Registered && !r.Leads && r.Epoch == p.group.Epoch && r.Version >= p.group.Version
 }
 
-// replace elects another writer if the present one has failed and its lease has ended (rule 17).
+// replace elects another writer if the current one has failed and its lease has ended (rule 17).
 func (p groupPlanner) replace() GroupPlan {
 	writer := p.member(p.group.WriterNodeId)
 	why := ""
@@ -204,10 +205,10 @@ func (p groupPlanner) replace() GroupPlan {
 	}
 	next := succession.Next(p.members, p.replica, false)
 	unable := p.replica(writer).Condition == succession.Unable
-	// Without Avoided, two nodes that can't write would replace each other for ever.
+	// Without Avoided, two nodes that can't write would replace each other forever.
 	chosen, ok := p.choose(func(m GroupMember) bool { return hasMember(next.Candidates, m.ID) && (!unable || !m.Avoided) })
 	if !ok {
-		return GroupPlan{Problem: p.nobody(why) + p.storages()}
+		return GroupPlan{Problem: p.noCandidateMessage(why) + p.storageAdvice()}
 	}
 	return GroupPlan{Elect: chosen.ID, Incarnation: chosen.Incarnation, Failed: hasMember(next.Failed, writer.ID), Unable: unable, Reason: why}
 }
@@ -236,8 +237,8 @@ func hasMember(members []GroupMember, id metasrv.NodeID) bool {
 	return slices.ContainsFunc(members, func(m GroupMember) bool { return m.ID == id })
 }
 
-// storages returns the advice to bring back a storage with all writes, or "" if there is none.
-func (p groupPlanner) storages() string {
+// storageAdvice returns the advice to bring back a storage with all writes, or "" if there is none.
+func (p groupPlanner) storageAdvice() string {
 	for _, m := range p.members {
 		if m.Storage != "" {
 			return fmt.Sprintf(": start node %d with storage %s again", m.ID, m.Storage)
@@ -278,7 +279,7 @@ func (p groupPlanner) restored(due, acceptLoss bool) GroupPlan {
 		return GroupPlan{Problem: "its nodes are being compared after the restore"}
 	case len(heard) == 0, len(silent) > 0 && !acceptLoss:
 		return GroupPlan{Problem: fmt.Sprintf("nodes %v may have newer writes, but have reported none since the restore%s; see: metactl quarantine show",
-			slices.Compact(slices.Sorted(slices.Values(silent))), p.storages())}
+			slices.Compact(slices.Sorted(slices.Values(silent))), p.storageAdvice())}
 	}
 	newest := slices.MaxFunc(heard, func(a, b GroupMember) int {
 		return cmp.Or(
@@ -331,8 +332,8 @@ func compareBools(a, b bool) int {
 	return -1
 }
 
-// nobody returns the message that no member can be elected.
-func (p groupPlanner) nobody(why string) string {
+// noCandidateMessage returns the message that no member can be elected.
+func (p groupPlanner) noCandidateMessage(why string) string {
 	if p.group.Epoch == 0 {
 		return why + ", and none of its nodes is live and keeps leases"
 	}

@@ -18,8 +18,9 @@ const (
 	nodeDown = metasrvpb.NodeState_NODE_STATE_DOWN
 )
 
-// three returns nodes 1, 2 and 3. They are live and in sync, and their logs are equally long.
-func three(change ...func(m []GroupMember)) []GroupMember {
+// threeMembers returns nodes 1, 2 and 3. They are live and in sync, and their logs are equally
+// long.
+func threeMembers(change ...func(m []GroupMember)) []GroupMember {
 	var members []GroupMember
 	for id := range metasrv.NodeID(3) {
 		members = append(members, GroupMember{
@@ -48,68 +49,69 @@ func TestGroupPlan(t *testing.T) {
 		elect   metasrv.NodeID
 		failed  bool
 		problem string
-		// waits says that another writer is needed, but the lease of the present one has not ended.
+		// waits is true if another writer is needed, but the lease of the current one has not
+		// ended.
 		waits bool
 	}{
-		"all is well":                  {members: three()},
-		"silent, still leads":          {members: three(silent(0)), leased: true, waits: true},
-		"suspected, still leads":       {members: three(func(m []GroupMember) { m[0].Silence = 3 * time.Second }), leased: true, waits: true},
-		"silent for less":              {members: three(func(m []GroupMember) { m[0].Silence = held })},
-		"failed":                       {members: three(silent(0)), elect: 2},
-		"failed, in maintenance":       {members: three(silent(0)), paused: "disks", problem: "disks"},
-		"handing over, in maintenance": {group: &storagepb.GroupRecord{SuccessorNodeId: 3}, members: three(), paused: "disks", elect: 3},
-		"most advanced":                {members: three(silent(0), func(m []GroupMember) { m[2].Report.LogSequence++ }), elect: 3},
-		"later epoch, shorter log": {members: three(silent(0), func(m []GroupMember) {
+		"all is well":                  {members: threeMembers()},
+		"silent, still leads":          {members: threeMembers(silent(0)), leased: true, waits: true},
+		"suspected, still leads":       {members: threeMembers(func(m []GroupMember) { m[0].Silence = 3 * time.Second }), leased: true, waits: true},
+		"silent for less":              {members: threeMembers(func(m []GroupMember) { m[0].Silence = held })},
+		"failed":                       {members: threeMembers(silent(0)), elect: 2},
+		"failed, in maintenance":       {members: threeMembers(silent(0)), paused: "disks", problem: "disks"},
+		"handing over, in maintenance": {group: &storagepb.GroupRecord{SuccessorNodeId: 3}, members: threeMembers(), paused: "disks", elect: 3},
+		"most advanced":                {members: threeMembers(silent(0), func(m []GroupMember) { m[2].Report.LogSequence++ }), elect: 3},
+		"later epoch, shorter log": {members: threeMembers(silent(0), func(m []GroupMember) {
 			m[1].Report.LogSequence, m[2].Report.LogEpoch, m[2].Report.LogSequence = 99, 5, 1
 		}), elect: 3},
-		"not in sync": {members: three(silent(0), func(m []GroupMember) { m[1].InSync = false }), elect: 3},
-		"not live":    {members: three(silent(0), silent(1)), elect: 3},
+		"not in sync": {members: threeMembers(silent(0), func(m []GroupMember) { m[1].InSync = false }), elect: 3},
+		"not live":    {members: threeMembers(silent(0), silent(1)), elect: 3},
 		"keeps no leases": {
-			members: three(silent(0), func(m []GroupMember) { m[1].CanWrite = false }), elect: 3,
+			members: threeMembers(silent(0), func(m []GroupMember) { m[1].CanWrite = false }), elect: 3,
 		},
-		"claims don't count": {members: three(silent(0), func(m []GroupMember) { m[2].Report.Leads = true }), elect: 2},
+		"claims don't count": {members: threeMembers(silent(0), func(m []GroupMember) { m[2].Report.Leads = true }), elect: 2},
 		"nobody is left": {
-			members: three(silent(0), silent(1), func(m []GroupMember) { m[2].InSync = false }), problem: "none of the other nodes in sync",
+			members: threeMembers(silent(0), silent(1), func(m []GroupMember) { m[2].InSync = false }), problem: "none of the other nodes in sync",
 		},
 		"writer keeps no leases any more": {
-			members: three(silent(0), func(m []GroupMember) { m[0].CanWrite = false }), problem: "nobody can take over",
+			members: threeMembers(silent(0), func(m []GroupMember) { m[0].CanWrite = false }), problem: "nobody can take over",
 		},
-		"writer lost its storage":         {members: three(func(m []GroupMember) { m[0].InSync = false }), elect: 2},
-		"writer lost its storage, leased": {members: three(func(m []GroupMember) { m[0].InSync = false }), leased: true, waits: true},
-		"writer was removed":              {members: three(func(m []GroupMember) { m[0] = GroupMember{ID: 1, InSync: true} }), elect: 2, failed: true},
-		"writer was set back":             {members: three(func(m []GroupMember) { m[0].SetBack = true }), elect: 2, failed: true},
-		"follower was set back":           {members: three(silent(0), func(m []GroupMember) { m[1].SetBack = true }), elect: 3},
-		"writer is unable":                {members: three(func(m []GroupMember) { m[0].Unable = true }), elect: 2},
+		"writer lost its storage":         {members: threeMembers(func(m []GroupMember) { m[0].InSync = false }), elect: 2},
+		"writer lost its storage, leased": {members: threeMembers(func(m []GroupMember) { m[0].InSync = false }), leased: true, waits: true},
+		"writer was removed":              {members: threeMembers(func(m []GroupMember) { m[0] = GroupMember{ID: 1, InSync: true} }), elect: 2, failed: true},
+		"writer was set back":             {members: threeMembers(func(m []GroupMember) { m[0].SetBack = true }), elect: 2, failed: true},
+		"follower was set back":           {members: threeMembers(silent(0), func(m []GroupMember) { m[1].SetBack = true }), elect: 3},
+		"writer is unable":                {members: threeMembers(func(m []GroupMember) { m[0].Unable = true }), elect: 2},
 		"all were unable": {
-			members: three(func(m []GroupMember) { m[0].Unable, m[1].Avoided, m[2].Avoided = true, true, true }), problem: "told to write",
+			members: threeMembers(func(m []GroupMember) { m[0].Unable, m[1].Avoided, m[2].Avoided = true, true, true }), problem: "told to write",
 		},
-		"writer has left":                           {members: three()[1:], elect: 2},
-		"writer has left, leased":                   {members: three()[1:], leased: true, waits: true},
-		"handing over":                              {group: &storagepb.GroupRecord{SuccessorNodeId: 3}, members: three(), leased: true},
-		"handing over, lease ended":                 {group: &storagepb.GroupRecord{SuccessorNodeId: 3}, members: three(), elect: 3},
-		"handing over, writer failed":               {group: &storagepb.GroupRecord{SuccessorNodeId: 3}, members: three(silent(0)), elect: 3},
-		"handing over, successor is down":           {group: &storagepb.GroupRecord{SuccessorNodeId: 3}, members: three(silent(2)), leased: true, elect: 1},
-		"handing over, successor was not heard yet": {group: &storagepb.GroupRecord{SuccessorNodeId: 3}, members: three(func(m []GroupMember) { m[2].State = metasrvpb.NodeState_NODE_STATE_UNKNOWN }), leased: true},
-		"handing over, both are down":               {group: &storagepb.GroupRecord{SuccessorNodeId: 3}, members: three(silent(0), silent(2)), elect: 2},
-		"handing over, successor has left":          {group: &storagepb.GroupRecord{SuccessorNodeId: 1}, members: three()[:2], leased: true, elect: 1},
-		"handing over, successor lost data":         {group: &storagepb.GroupRecord{SuccessorNodeId: 3}, members: three(func(m []GroupMember) { m[2].InSync = false }), leased: true, elect: 1},
+		"writer has left":                           {members: threeMembers()[1:], elect: 2},
+		"writer has left, leased":                   {members: threeMembers()[1:], leased: true, waits: true},
+		"handing over":                              {group: &storagepb.GroupRecord{SuccessorNodeId: 3}, members: threeMembers(), leased: true},
+		"handing over, lease ended":                 {group: &storagepb.GroupRecord{SuccessorNodeId: 3}, members: threeMembers(), elect: 3},
+		"handing over, writer failed":               {group: &storagepb.GroupRecord{SuccessorNodeId: 3}, members: threeMembers(silent(0)), elect: 3},
+		"handing over, successor is down":           {group: &storagepb.GroupRecord{SuccessorNodeId: 3}, members: threeMembers(silent(2)), leased: true, elect: 1},
+		"handing over, successor was not heard yet": {group: &storagepb.GroupRecord{SuccessorNodeId: 3}, members: threeMembers(func(m []GroupMember) { m[2].State = metasrvpb.NodeState_NODE_STATE_UNKNOWN }), leased: true},
+		"handing over, both are down":               {group: &storagepb.GroupRecord{SuccessorNodeId: 3}, members: threeMembers(silent(0), silent(2)), elect: 2},
+		"handing over, successor has left":          {group: &storagepb.GroupRecord{SuccessorNodeId: 1}, members: threeMembers()[:2], leased: true, elect: 1},
+		"handing over, successor lost data":         {group: &storagepb.GroupRecord{SuccessorNodeId: 3}, members: threeMembers(func(m []GroupMember) { m[2].InSync = false }), leased: true, elect: 1},
 		"handing over, writer has stopped": {
-			group: &storagepb.GroupRecord{SuccessorNodeId: 3}, members: three(func(m []GroupMember) { m[0].Report.Leads = false }), leased: true, elect: 3,
+			group: &storagepb.GroupRecord{SuccessorNodeId: 3}, members: threeMembers(func(m []GroupMember) { m[0].Report.Leads = false }), leased: true, elect: 3,
 		},
 		"handing over, writer had stopped before it knew": {
 			group: &storagepb.GroupRecord{SuccessorNodeId: 3}, leased: true,
-			members: three(func(m []GroupMember) { m[0].Report.Leads, m[0].Report.Version = false, 8 }),
+			members: threeMembers(func(m []GroupMember) { m[0].Report.Leads, m[0].Report.Version = false, 8 }),
 		},
 		"first, one says it is the writer": {
-			group: &storagepb.GroupRecord{Epoch: 0}, members: three(func(m []GroupMember) { m[0].Report.Leads, m[2].Report.Leads = false, true }), elect: 3,
+			group: &storagepb.GroupRecord{Epoch: 0}, members: threeMembers(func(m []GroupMember) { m[0].Report.Leads, m[2].Report.Leads = false, true }), elect: 3,
 		},
-		"first, too early": {group: &storagepb.GroupRecord{Epoch: 0}, members: three(func(m []GroupMember) { m[0].Report.Leads = false }), known: 2 * time.Second},
+		"first, too early": {group: &storagepb.GroupRecord{Epoch: 0}, members: threeMembers(func(m []GroupMember) { m[0].Report.Leads = false }), known: 2 * time.Second},
 		"first": {
 			group: &storagepb.GroupRecord{Epoch: 0}, known: 3 * time.Second, elect: 2,
-			members: three(func(m []GroupMember) { m[0].Report.Leads, m[1].Report.LogSequence, m[1].InSync = false, 51, false }),
+			members: threeMembers(func(m []GroupMember) { m[0].Report.Leads, m[1].Report.LogSequence, m[1].InSync = false, 51, false }),
 		},
 		"first, nobody can": {
-			group: &storagepb.GroupRecord{Epoch: 0}, members: three(silent(0), silent(1), silent(2)), known: time.Minute, problem: "no writer yet",
+			group: &storagepb.GroupRecord{Epoch: 0}, members: threeMembers(silent(0), silent(1), silent(2)), known: time.Minute, problem: "no writer yet",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -136,14 +138,14 @@ func TestGroupPlan(t *testing.T) {
 // Rules 5, 17: a dead writer is replaced after its lease has ended, also by a new metasrv leader.
 func TestDeadWriterIsReplaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, nodes := elected(t)
+		c, nodes := clusterWithWriter(t)
 		wantGrant(t, nodes[0].beat(1, 4, true), true)
 		wantGrant(t, nodes[0].beat(1, 4, true, 2), true)
 		hold := func(e *Elections) string {
 			if err := e.Hold(t.Context(), c.Node.View(), ""); err != nil {
 				t.Fatal(err)
 			}
-			return shape(t, c.Node.View())
+			return describeGroup(t, c.Node.View())
 		}
 		const before, after = "e1 v5 w1 s0: 1* 2* 3", "e2 v6 w2 s0: 1* 2* 3"
 		e := NewElections(c.tracker, c, slog.New(slog.DiscardHandler))
@@ -182,20 +184,20 @@ func TestDeadWriterIsReplaced(t *testing.T) {
 // The election must notice that lease.
 func TestElectionLooksAgainAtTheLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, nodes := elected(t)
+		c, nodes := clusterWithWriter(t)
 		wantGrant(t, nodes[0].beat(1, 4, true), true)
 		wantGrant(t, nodes[0].beat(1, 4, true, 2), true)
 		time.Sleep(held + time.Millisecond)
 		nodes[1].beat(1, 5, false)
 		e := NewElections(c.tracker, c, slog.New(slog.DiscardHandler))
 		stale := c.Node.View()
-		// The plan rests on a state in which the writer is silent. Its heartbeat arrives before the
-		// lease is withheld.
-		e.planned = func() { nodes[0].beat(1, 5, true, 2) }
+		// The plan is based on a state in which the writer is silent. Its heartbeat arrives before
+		// the lease is withheld.
+		e.afterPlan = func() { nodes[0].beat(1, 5, true, 2) }
 		if err := e.Hold(t.Context(), stale, ""); err != nil {
 			t.Fatal(err)
 		}
-		if got := shape(t, c.Node.View()); got != "e1 v5 w1 s0: 1* 2* 3" {
+		if got := describeGroup(t, c.Node.View()); got != "e1 v5 w1 s0: 1* 2* 3" {
 			t.Fatal(got)
 		}
 		wantGrant(t, nodes[0].beat(1, 5, true, 2), true) // the lease is no longer withheld
@@ -205,7 +207,7 @@ func TestElectionLooksAgainAtTheLease(t *testing.T) {
 // Rule 17: a deposed writer gets no lease until the outcome of the election is known.
 func TestNoLeaseDuringAnElection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, nodes := elected(t)
+		c, nodes := clusterWithWriter(t)
 		wantGrant(t, nodes[0].beat(1, 4, true), true)
 		wantGrant(t, nodes[0].beat(1, 4, true, 2), true)
 		time.Sleep(held + time.Millisecond)
@@ -222,10 +224,10 @@ func TestNoLeaseDuringAnElection(t *testing.T) {
 		wantGrant(t, nodes[0].beat(1, 5, true, 2), false)
 		// The proposal was not executed. It can't be any more, because another change was.
 		c.propose = nil
-		if _, err := change(t, c, handing(5, 2)); err != nil {
+		if _, err := change(t, c, handOverChange(5, 2)); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := change(t, c, electing(6, 1)); err != nil {
+		if _, err := change(t, c, electChange(6, 1)); err != nil {
 			t.Fatal(err)
 		}
 		if err := e.Hold(t.Context(), c.Node.View(), ""); err != nil {
@@ -247,7 +249,7 @@ func TestPlanOfARestoredGroup(t *testing.T) {
 		"it runs on an empty disk": {func(m *GroupMember) { m.Report = GroupReport{} }, 0},
 		"it keeps no leases":       {func(m *GroupMember) { m.CanWrite, m.Report = false, GroupReport{} }, 1},
 	} {
-		members := three(func(m []GroupMember) { m[0].Final, m[1].Final, m[2].Final = true, true, true })
+		members := threeMembers(func(m []GroupMember) { m[0].Final, m[1].Final, m[2].Final = true, true, true })
 		test.third(&members[2])
 		view := GroupView{Group: &storagepb.GroupRecord{Epoch: 9, WriterNodeId: 1, Restored: true}, Members: members, Due: true}
 		if plan := view.Plan(DefaultConfig()); plan.Elect != test.elect || test.elect == 0 && !strings.Contains(plan.Problem, "nodes [3]") {

@@ -15,30 +15,30 @@ import (
 // inGroup reports whether the node is in a group.
 func (s *Session) inGroup() bool { return s.isCompared() && s.record.GetInfo().GetGroup() != "" }
 
-// group returns the group's part of the answer to a heartbeat. asks says that changes which this
-// heartbeat asks for have not been proposed yet.
+// groupResponse returns the group's part of the response to a heartbeat. If proposeChanges is true,
+// it first proposes the in-sync set that the heartbeat requests.
 //
 // It returns nil if there was no decision in time, or if the outcome of a change that the writer
 // asked for is unknown. The node then keeps what it knows, and the next heartbeat asks again.
-func (s *Session) group(ctx context.Context, b beat, asks bool) (*metasrvpb.GroupStatus, error) {
-	if !s.inGroup() || b.repeated {
+func (s *Session) groupResponse(ctx context.Context, b beat, proposeChanges bool) (*metasrvpb.GroupStatus, error) {
+	if !s.inGroup() || b.duplicate {
 		return nil, nil
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, s.cfg.Tracker.cfg.initial.Interval, errLate)
+	ctx, cancel := context.WithTimeoutCause(ctx, s.cfg.Tracker.cfg.initial.Interval, errDecisionTimeout)
 	defer cancel()
-	status, err := s.decideGroup(ctx, b, asks)
+	status, err := s.decideGroup(ctx, b, proposeChanges)
 	switch {
 	case err == nil:
 		return status, nil
-	case ctx.Err() != nil && !errors.Is(context.Cause(ctx), errLate), endsStream(err):
+	case ctx.Err() != nil && !errors.Is(context.Cause(ctx), errDecisionTimeout), endsStream(err):
 		return nil, err
 	}
 	s.log.Warn("the status of the group will be decided at the next heartbeat", "group", s.record.GetInfo().GetGroup(), "error", err)
 	return nil, nil
 }
 
-func (s *Session) decideGroup(ctx context.Context, b beat, asks bool) (*metasrvpb.GroupStatus, error) {
-	if asks {
+func (s *Session) decideGroup(ctx context.Context, b beat, proposeChanges bool) (*metasrvpb.GroupStatus, error) {
+	if proposeChanges {
 		if err := s.changeGroupInSync(ctx, b); err != nil {
 			return nil, err
 		}
@@ -48,12 +48,12 @@ func (s *Session) decideGroup(ctx context.Context, b beat, asks bool) (*metasrvp
 	if err != nil {
 		return nil, err
 	}
-	if err := s.cfg.Dispatcher.reach(ctx, view); err != nil {
+	if err := s.cfg.Dispatcher.catchUp(ctx, view); err != nil {
 		return nil, err
 	}
-	status, err := s.cfg.Tracker.reconciler.group(s.stream, s.cfg.Viewer, view, b, lease)
+	status, err := s.cfg.Tracker.reconciler.decideGroup(s.stream, s.cfg.Viewer, view, b, lease)
 	if status != nil {
-		s.logClaim(b, status)
+		s.warnOfUnelectedWriter(b, status)
 	}
 	return status, err
 }
@@ -68,7 +68,7 @@ func (s *Session) changeGroupInSync(ctx context.Context, b beat) error {
 	if err != nil {
 		return err
 	}
-	unsettled := s.stream.unsettled()
+	unsettled := s.stream.hasPendingChange()
 	wanted, differs := inSyncOf(g, uint64(s.stream.id), b.group)
 	if !unsettled && (!differs || b.group.Version != g.Version || b.group.Epoch != g.Epoch || !isWriter(g, uint64(s.stream.id))) {
 		return nil
@@ -84,7 +84,7 @@ func (s *Session) changeGroupInSync(ctx context.Context, b beat) error {
 		}},
 		PlannedTerm: s.cfg.Tracker.term,
 	})
-	known := err == nil || settles(err)
+	known := err == nil || isDefiniteRefusal(err)
 	end(known)
 	if !known {
 		return err
@@ -95,8 +95,8 @@ func (s *Session) changeGroupInSync(ctx context.Context, b beat) error {
 	return nil
 }
 
-// settles reports whether an error is the outcome of a CHANGE_GROUP command in the log.
-func settles(err error) bool {
+// isDefiniteRefusal reports whether an error is the outcome of a CHANGE_GROUP command in the log.
+func isDefiniteRefusal(err error) bool {
 	for _, refusal := range []error{
 		metasrv.ErrGroupChanged, metasrv.ErrGroupNotFound, metasrv.ErrNodeNotInGroup, metasrv.ErrNodeNotFound,
 		metasrv.ErrStaleIncarnation, metasrv.ErrInvalidArgument,
@@ -127,13 +127,14 @@ func inSyncOf(g *storagepb.GroupRecord, writer uint64, r GroupReport) (wanted []
 	return wanted, differs
 }
 
-// holdWriter prepares the registration of a group member with other storage. If no writer of the
-// group has a lease, the command says so, and none gets one until release has the outcome.
-func (s *Session) holdWriter(cmd *storagepb.RegisterNode) (release func(error)) {
+// withholdGroupLease prepares the registration of a group member with other storage. It withholds
+// the writer's lease until release is called with the outcome. If the lease has already ended, it
+// records that in cmd.
+func (s *Session) withholdGroupLease(cmd *storagepb.RegisterNode) (release func(error)) {
 	view := s.cfg.Viewer.View()
 	g, err := Group(view, cmd.GetInfo().GetGroup())
 	writer := metasrv.NodeID(g.GetWriterNodeId())
-	if err != nil || writer == 0 || view.ClusterVersion() < completeSince {
+	if err != nil || writer == 0 || view.ClusterVersion() < completeStorageSince {
 		return func(error) {}
 	}
 	if s.cfg.Tracker.WithholdWriter(writer).Before(time.Now()) {
@@ -141,14 +142,15 @@ func (s *Session) holdWriter(cmd *storagepb.RegisterNode) (release func(error)) 
 	}
 	return func(err error) {
 		if errors.Is(err, metasrv.ErrOutcomeUnknown) && cmd.UnleasedGroupVersion != 0 {
-			s.cfg.Tracker.leases.loseChange(writer) // the command may still be executed
+			s.cfg.Tracker.leases.noteUnknownOutcome(writer) // the command may still be executed
 		}
 		s.cfg.Tracker.ReleaseWriter(writer)
 	}
 }
 
-// logClaim warns, once for each epoch, if a node that wasn't elected reports itself as the writer.
-func (s *Session) logClaim(b beat, status *metasrvpb.GroupStatus) {
+// warnOfUnelectedWriter warns, once for each epoch, if a node that wasn't elected reports itself as
+// the writer.
+func (s *Session) warnOfUnelectedWriter(b beat, status *metasrvpb.GroupStatus) {
 	if !b.group.Leads || status.GetWriter().GetId() == uint64(s.stream.id) || s.warnedEpoch == status.GetEpoch()+1 {
 		return
 	}
@@ -159,14 +161,14 @@ func (s *Session) logClaim(b beat, status *metasrvpb.GroupStatus) {
 
 // pushGroup tells the node about its group if the group has changed.
 func (s *Session) pushGroup(ctx context.Context) (*metasrvpb.HeartbeatResponse, error) {
-	if !s.stream.groupNews() {
+	if !s.stream.groupChanged() {
 		return nil, nil
 	}
-	status, err := s.group(ctx, s.last, false)
+	status, err := s.groupResponse(ctx, s.last, false)
 	if err != nil || status == nil {
 		return nil, err
 	}
-	resp := s.answer(s.last)
+	resp := s.newResponse(s.last)
 	resp.Group = status
 	return resp, nil
 }

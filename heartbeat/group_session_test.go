@@ -55,12 +55,12 @@ func (n *groupNode) beat(epoch, version uint64, leads bool, inSync ...uint64) *m
 	return resp.GetGroup()
 }
 
-// elected returns a cluster with nodes 1, 2 and 3 in group g. The writer is node 1, in epoch 1 and
-// version 4.
-func elected(t testing.TB) (*cluster, []*groupNode) {
+// clusterWithWriter returns a cluster with nodes 1, 2 and 3 in group g. The writer is node 1, in
+// epoch 1 and version 4.
+func clusterWithWriter(t testing.TB) (*cluster, []*groupNode) {
 	c := newCluster(t)
 	nodes := []*groupNode{c.groupNode(t, 1), c.groupNode(t, 2), c.groupNode(t, 3)}
-	if _, err := change(t, c, electing(3, 1)); err != nil {
+	if _, err := change(t, c, electChange(3, 1)); err != nil {
 		t.Fatal(err)
 	}
 	return c, nodes
@@ -77,7 +77,7 @@ func wantGrant(t testing.TB, status *metasrvpb.GroupStatus, granted bool) {
 // lease must not be withheld.
 func TestWriterLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, nodes := elected(t)
+		c, nodes := clusterWithWriter(t)
 		time.Sleep(time.Second)
 		before := c.tracker.LeaseEnd(1)
 		wantGrant(t, nodes[0].beat(0, 0, false), false)
@@ -111,14 +111,14 @@ func TestWriterLease(t *testing.T) {
 	})
 }
 
-// Rule 17: a lease rests on a state with everything that was committed when the request arrived.
+// Rule 17: a lease is based on a state with everything that was committed when the request arrived.
 func TestWriterGrantRestsOnBarrier(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, nodes := elected(t)
+		c, nodes := clusterWithWriter(t)
 		nodes[0].beat(1, 4, true)
 		wantGrant(t, nodes[0].beat(1, 4, true, 2), true)
 		c.barrier = func(ctx context.Context) (state.View, error) {
-			if _, err := change(t, c.Node, handing(5, 2)); err != nil {
+			if _, err := change(t, c.Node, handOverChange(5, 2)); err != nil {
 				t.Error(err)
 			}
 			return c.Node.Barrier(ctx)
@@ -138,7 +138,7 @@ func TestWriterGrantRestsOnBarrier(t *testing.T) {
 // Rule 5: the length of a writer's lease is read before the barrier, as for regions.
 func TestLengthOfWritersLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, nodes := elected(t)
+		c, nodes := clusterWithWriter(t)
 		nodes[0].beat(1, 4, true)
 		c.tracker.SetLease(2*time.Second, 3*time.Second)
 		c.barrier = func(ctx context.Context) (state.View, error) {
@@ -159,13 +159,13 @@ func TestSuccessorOfAProcessMustKnowTheInSyncSet(t *testing.T) {
 }
 
 func testSuccessorOfAProcessMustKnowTheInSyncSet(t *testing.T) {
-	c, nodes := elected(t)
+	c, nodes := clusterWithWriter(t)
 	wantGrant(t, nodes[0].beat(1, 4, true), true)
 	wantGrant(t, nodes[0].beat(1, 4, true, 2), true) // asks for node 2, which leads to version 5
 	wantGrant(t, nodes[0].beat(1, 4, true, 2), true) // this process knows what it has asked for
 	again := &groupNode{t: t, s: c.session(t), id: 1, nonce: 77}
 	wantGrant(t, again.beat(1, 4, true), false)
-	if got := shape(t, c.Node.View()); got != "e1 v5 w1 s0: 1* 2* 3" {
+	if got := describeGroup(t, c.Node.View()); got != "e1 v5 w1 s0: 1* 2* 3" {
 		t.Fatal(got)
 	}
 	wantGrant(t, again.beat(1, 5, true, 2), true)
@@ -173,10 +173,10 @@ func testSuccessorOfAProcessMustKnowTheInSyncSet(t *testing.T) {
 
 func TestWriterAsksForTheInSyncSet(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, nodes := elected(t)
+		c, nodes := clusterWithWriter(t)
 		want := func(shapeWanted string) {
 			t.Helper()
-			if got := shape(t, c.Node.View()); got != shapeWanted {
+			if got := describeGroup(t, c.Node.View()); got != shapeWanted {
 				t.Fatalf("%s, want %s", got, shapeWanted)
 			}
 		}
@@ -184,7 +184,7 @@ func TestWriterAsksForTheInSyncSet(t *testing.T) {
 		want("e1 v4 w1 s0: 1* 2 3")
 		nodes[0].beat(1, 4, true, 2, 3, 99)
 		want("e1 v5 w1 s0: 1* 2* 3*")
-		nodes[0].beat(1, 4, true, 2) // the request is refused, because the node doesn't know the present version
+		nodes[0].beat(1, 4, true, 2) // the request is refused, because the node doesn't know the current version
 		want("e1 v5 w1 s0: 1* 2* 3*")
 		learner := nodes[0].request(1, 5, true, 2, 3)
 		learner.ReplicaStats[1].IsLearner = true
@@ -194,10 +194,10 @@ func TestWriterAsksForTheInSyncSet(t *testing.T) {
 }
 
 // If the outcome of a change is unknown, the in-sync set may still grow. The writer must get no
-// answer about its group until a later command in the log was executed.
+// response about its group until a later command in the log was executed.
 func TestInSyncSetOfUnknownOutcome(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, nodes := elected(t)
+		c, nodes := clusterWithWriter(t)
 		late := state.Proposal{}
 		c.propose = func(p state.Proposal) error {
 			late = p
@@ -210,12 +210,12 @@ func TestInSyncSetOfUnknownOutcome(t *testing.T) {
 		if status := nodes[0].beat(1, 4, true); status != nil {
 			t.Fatalf("told %v", status)
 		}
-		// A second stream of the process gets no answer either, and no changes are pushed.
+		// A second stream of the process gets no response either, and no changes are pushed.
 		again := &groupNode{t: t, s: c.session(t), id: 1, nonce: 1}
 		if status := again.beat(1, 4, true); status != nil {
 			t.Fatalf("told %v", status)
 		}
-		c.tracker.nodes.touch(1, (*heard).markGroup)
+		c.tracker.nodes.update(1, (*nodeState).markGroup)
 		if resp, err := again.s.Push(t.Context()); resp != nil || err != nil {
 			t.Fatalf("pushed %v, %v", resp, err)
 		}
@@ -234,8 +234,8 @@ func TestInSyncSetOfUnknownOutcome(t *testing.T) {
 // All nodes are told about a change at once.
 func TestGroupIsPushed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, nodes := elected(t)
-		if err := c.dispatcher.reach(t.Context(), c.Node.View()); err != nil {
+		c, nodes := clusterWithWriter(t)
+		if err := c.dispatcher.catchUp(t.Context(), c.Node.View()); err != nil {
 			t.Fatal(err)
 		}
 		for _, n := range nodes {

@@ -48,7 +48,7 @@ func TestMemberWhoseStorageIsBack(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			cmd := electing(g.Version, node)
+			cmd := electChange(g.Version, node)
 			cmd.GetElect().Unclean = unclean
 			if _, err := change(t, n, cmd); err != nil {
 				t.Fatal(err)
@@ -92,10 +92,10 @@ func TestMemberWhoseStorageIsBack(t *testing.T) {
 			n := memory.NewAt(tc.version, NewApplier())
 			writer := join(t, n, 1, "s1", "g")
 			join(t, n, 2, "s2", "g")
-			if _, err := change(t, n, electing(2, 1)); err != nil {
+			if _, err := change(t, n, electChange(2, 1)); err != nil {
 				t.Fatal(err)
 			}
-			if _, err := change(t, n, syncing(3, writer.Incarnation, tc.inSync...)); err != nil {
+			if _, err := change(t, n, inSyncChange(3, writer.Incarnation, tc.inSync...)); err != nil {
 				t.Fatal(err)
 			}
 			for i, s := range tc.steps {

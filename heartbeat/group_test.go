@@ -41,23 +41,23 @@ func change(t testing.TB, n state.Proposer, cmd *storagepb.ChangeGroup) (*storag
 	return result.Group, nil
 }
 
-func electing(version, node uint64) *storagepb.ChangeGroup {
+func electChange(version, node uint64) *storagepb.ChangeGroup {
 	return &storagepb.ChangeGroup{Name: "g", Version: version, Change: &storagepb.ChangeGroup_Elect{Elect: &storagepb.ElectWriter{NodeId: node}}}
 }
 
-func handing(version, node uint64) *storagepb.ChangeGroup {
+func handOverChange(version, node uint64) *storagepb.ChangeGroup {
 	return &storagepb.ChangeGroup{Name: "g", Version: version, Change: &storagepb.ChangeGroup_HandOver{HandOver: &storagepb.HandOverGroup{NodeId: node}}}
 }
 
-func syncing(version, incarnation uint64, nodes ...uint64) *storagepb.ChangeGroup {
+func inSyncChange(version, incarnation uint64, nodes ...uint64) *storagepb.ChangeGroup {
 	return &storagepb.ChangeGroup{Name: "g", Version: version, Change: &storagepb.ChangeGroup_SetInSync{
 		SetInSync: &storagepb.SetGroupInSync{NodeIds: nodes, Incarnation: incarnation},
 	}}
 }
 
-// shape returns the epoch, version, writer, successor and members of the group. A * marks members
-// in sync.
-func shape(t testing.TB, v state.View) string {
+// describeGroup returns the epoch, version, writer, successor and members of the group. A * marks
+// members in sync.
+func describeGroup(t testing.TB, v state.View) string {
 	t.Helper()
 	g, err := Group(v, "g")
 	if err != nil {
@@ -77,7 +77,7 @@ func TestGroupChanges(t *testing.T) {
 	n := memory.New(NewApplier())
 	step := func(want string, err, wantErr error) {
 		t.Helper()
-		if got := shape(t, n.View()); got != want || !errors.Is(err, wantErr) {
+		if got := describeGroup(t, n.View()); got != want || !errors.Is(err, wantErr) {
 			t.Fatalf("%s, %v; want %s, %v", got, err, want, wantErr)
 		}
 	}
@@ -93,32 +93,32 @@ func TestGroupChanges(t *testing.T) {
 	join(t, n, 3, "s3", "g")
 	step("e0 v3 w0 s0: 1 2 3", nil, nil)
 
-	do(electing(2, 1), "e0 v3 w0 s0: 1 2 3", metasrv.ErrGroupChanged)
-	do(electing(3, 9), "e0 v3 w0 s0: 1 2 3", metasrv.ErrNodeNotInGroup)
-	do(electing(3, 1), "e1 v4 w1 s0: 1* 2 3", nil)
-	do(electing(3, 1), "e1 v4 w1 s0: 1* 2 3", metasrv.ErrGroupChanged)
-	do(electing(4, 2), "e1 v4 w1 s0: 1* 2 3", metasrv.ErrNodeNotInSync)
-	do(handing(4, 2), "e1 v4 w1 s0: 1* 2 3", metasrv.ErrNodeNotInSync)
+	do(electChange(2, 1), "e0 v3 w0 s0: 1 2 3", metasrv.ErrGroupChanged)
+	do(electChange(3, 9), "e0 v3 w0 s0: 1 2 3", metasrv.ErrNodeNotInGroup)
+	do(electChange(3, 1), "e1 v4 w1 s0: 1* 2 3", nil)
+	do(electChange(3, 1), "e1 v4 w1 s0: 1* 2 3", metasrv.ErrGroupChanged)
+	do(electChange(4, 2), "e1 v4 w1 s0: 1* 2 3", metasrv.ErrNodeNotInSync)
+	do(handOverChange(4, 2), "e1 v4 w1 s0: 1* 2 3", metasrv.ErrNodeNotInSync)
 
 	i := first.Incarnation
-	do(syncing(4, i+1, 1, 2), "e1 v4 w1 s0: 1* 2 3", metasrv.ErrStaleIncarnation)
-	do(syncing(4, i, 2), "e1 v4 w1 s0: 1* 2 3", metasrv.ErrInvalidArgument)
-	do(syncing(4, i, 1, 9), "e1 v4 w1 s0: 1* 2 3", metasrv.ErrNodeNotInGroup)
-	do(syncing(4, i, 1, 2, 3), "e1 v5 w1 s0: 1* 2* 3*", nil)
-	do(syncing(5, i, 1, 2, 3), "e1 v5 w1 s0: 1* 2* 3*", nil)
+	do(inSyncChange(4, i+1, 1, 2), "e1 v4 w1 s0: 1* 2 3", metasrv.ErrStaleIncarnation)
+	do(inSyncChange(4, i, 2), "e1 v4 w1 s0: 1* 2 3", metasrv.ErrInvalidArgument)
+	do(inSyncChange(4, i, 1, 9), "e1 v4 w1 s0: 1* 2 3", metasrv.ErrNodeNotInGroup)
+	do(inSyncChange(4, i, 1, 2, 3), "e1 v5 w1 s0: 1* 2* 3*", nil)
+	do(inSyncChange(5, i, 1, 2, 3), "e1 v5 w1 s0: 1* 2* 3*", nil)
 
 	// Rule 21: a member that comes back with other storage is not in sync.
 	join(t, n, 3, "other", "g")
 	step("e1 v6 w1 s0: 1* 2* 3", nil, nil)
 
-	do(handing(6, 2), "e1 v7 w1 s2: 1* 2* 3", nil)
-	do(handing(7, 2), "e1 v7 w1 s2: 1* 2* 3", nil)
-	do(syncing(7, i, 1), "e1 v7 w1 s2: 1* 2* 3", metasrv.ErrGroupChanged)
-	do(electing(7, 2), "e2 v8 w2 s0: 1* 2* 3", nil)
-	failed := electing(8, 1)
+	do(handOverChange(6, 2), "e1 v7 w1 s2: 1* 2* 3", nil)
+	do(handOverChange(7, 2), "e1 v7 w1 s2: 1* 2* 3", nil)
+	do(inSyncChange(7, i, 1), "e1 v7 w1 s2: 1* 2* 3", metasrv.ErrGroupChanged)
+	do(electChange(7, 2), "e2 v8 w2 s0: 1* 2* 3", nil)
+	failed := electChange(8, 1)
 	failed.GetElect().Failed = true
 	do(failed, "e3 v9 w1 s0: 1* 2 3", nil)
-	unclean := electing(9, 3)
+	unclean := electChange(9, 3)
 	unclean.GetElect().Unclean = true
 	do(unclean, "e4 v10 w3 s0: 1 2 3*", nil)
 
@@ -128,8 +128,8 @@ func TestGroupChanges(t *testing.T) {
 	join(t, n, 1, "s1", "")
 	join(t, n, 2, "s2", "")
 	step("e4 v13 w3 s0:", nil, nil)
-	if h, err := Group(n.View(), "h"); err != nil || len(h.Members) != 1 {
-		t.Errorf("group h is %v, %v", h, err)
+	if ns, err := Group(n.View(), "h"); err != nil || len(ns.Members) != 1 {
+		t.Errorf("group h is %v, %v", ns, err)
 	}
 }
 
@@ -143,21 +143,21 @@ func TestOnlyNodesThatKeepLeasesAreElected(t *testing.T) {
 		if _, err := registerCommand(t, n, &storagepb.RegisterNode{Peer: peer(id), Info: info}); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := change(t, n, electing(id, id)); !errors.Is(err, metasrv.ErrNodeKeepsNoLease) && !errors.Is(err, metasrv.ErrGroupChanged) {
+		if _, err := change(t, n, electChange(id, id)); !errors.Is(err, metasrv.ErrNodeKeepsNoLease) && !errors.Is(err, metasrv.ErrGroupChanged) {
 			t.Errorf("node %d: %v", id, err)
 		}
 	}
-	if _, err := change(t, n, electing(2, 1)); !errors.Is(err, metasrv.ErrNodeKeepsNoLease) {
+	if _, err := change(t, n, electChange(2, 1)); !errors.Is(err, metasrv.ErrNodeKeepsNoLease) {
 		t.Error(err)
 	}
-	if _, err := change(t, n, electing(2, 2)); !errors.Is(err, metasrv.ErrNodeKeepsNoLease) {
+	if _, err := change(t, n, electChange(2, 2)); !errors.Is(err, metasrv.ErrNodeKeepsNoLease) {
 		t.Error(err)
 	}
-	// A node of the early public protocol leaves the group of the previous process with its id.
+	// A node of the GreptimeDB protocol leaves the group of the previous process with its id.
 	if _, err := registerCommand(t, n, &storagepb.RegisterNode{Peer: peer(1), Legacy: true}); err != nil {
 		t.Fatal(err)
 	}
-	if got := shape(t, n.View()); got != "e0 v3 w0 s0: 2" {
+	if got := describeGroup(t, n.View()); got != "e0 v3 w0 s0: 2" {
 		t.Error(got)
 	}
 }
@@ -192,7 +192,7 @@ func TestGroupsNeedTheirVersion(t *testing.T) {
 	if resp.GetGroup() != nil || AnyGroup(c.Node.View()) {
 		t.Errorf("answered %v", resp)
 	}
-	if _, err := change(t, c.Node, electing(1, 1)); !errors.Is(err, metasrv.ErrClusterVersion) {
+	if _, err := change(t, c.Node, electChange(1, 1)); !errors.Is(err, metasrv.ErrClusterVersion) {
 		t.Error(err)
 	}
 }

@@ -15,7 +15,7 @@ import (
 func (r *statusReader) GroupView(v state.View, g *storagepb.GroupRecord, now time.Time) (GroupView, error) {
 	view := GroupView{Group: g, Due: now.After(r.cfg.ReportsDue()), Leased: g.WriterNodeId != 0 && now.Before(r.leases.LeaseEnd(metasrv.NodeID(g.WriterNodeId)))}
 	for _, m := range g.Members {
-		member := GroupMember{ID: metasrv.NodeID(m.NodeId), InSync: m.InSync, Silence: r.pauses.silence(r.cfg.started, now)}
+		member := GroupMember{ID: metasrv.NodeID(m.NodeId), InSync: m.InSync, Silence: r.pauses.elapsed(r.cfg.started, now)}
 		status, err := r.Node(v, member.ID, now)
 		switch {
 		case errors.Is(err, metasrv.ErrNodeNotFound):
@@ -28,7 +28,7 @@ func (r *statusReader) GroupView(v state.View, g *storagepb.GroupRecord, now tim
 			member.Draining = status.Record.GetDrain() != metasrvpb.NodeDrain_NODE_DRAIN_UNSPECIFIED
 			member.Silence = r.liveness.Silence(status, now)
 			member.Unreporting, member.Avoided = status.Heard && status.Age < r.cfg.initial.SuspectAfter && status.Unreported > status.Age, status.Unable != ""
-			r.judge(&member, now)
+			r.fillConditions(&member, now)
 			if m.CompleteStorageGeneration != nil {
 				member.Storage = EarlierStorage(status.Record, *m.CompleteStorageGeneration)
 			}
@@ -42,19 +42,19 @@ func (r *statusReader) GroupView(v state.View, g *storagepb.GroupRecord, now tim
 	return view, nil
 }
 
-// judge sets SetBack, Unable and Final of a member.
-func (r *statusReader) judge(m *GroupMember, now time.Time) {
-	patience := r.failures.Patience(m.ID, succession.LeadLeases*r.cfg.lease(), now)
-	r.nodes.touch(m.ID, func(h *heard) {
-		m.SetBack, m.Final = h.group.setBack, h.group.reported && r.liveness.isFinal(h, now)
-		m.Unable = !h.group.unled.IsZero() && r.pauses.silence(h.group.unled, h.arrivals.lastBeat) >= patience
+// evaluate sets SetBack, Unable and Final of a member.
+func (r *statusReader) fillConditions(m *GroupMember, now time.Time) {
+	timeout := r.failures.InstructionTimeout(m.ID, succession.LeadLeases*r.cfg.lease(), now)
+	r.nodes.update(m.ID, func(ns *nodeState) {
+		m.SetBack, m.Final = ns.group.setBack, ns.group.reported && r.liveness.isFinal(ns, now)
+		m.Unable = !ns.group.notWritingSince.IsZero() && r.pauses.elapsed(ns.group.notWritingSince, ns.arrivals.lastBeat) >= timeout
 	})
 }
 
 // Status returns the status of the group for display, without lease_ms.
 func (v GroupView) Status(view state.View) *metasrvpb.GroupStatus { return groupStatus(view, v.Group) }
 
-// Writing reports whether the writer has confirmed that it writes in the present epoch.
+// Writing reports whether the writer has confirmed that it writes in the current epoch.
 func (v GroupView) Writing() bool {
 	for _, m := range v.Members {
 		if uint64(m.ID) == v.Group.WriterNodeId {

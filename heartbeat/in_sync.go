@@ -17,7 +17,7 @@ func (s *Session) changeInSync(ctx context.Context, changes []*metasrvpb.InSyncC
 	if len(changes) == 0 || !s.keepsLeases() {
 		return nil, nil
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, s.cfg.Tracker.cfg.initial.Interval, errLate)
+	ctx, cancel := context.WithTimeoutCause(ctx, s.cfg.Tracker.cfg.initial.Interval, errDecisionTimeout)
 	defer cancel()
 	cmd := &storagepb.ChangeRegions{}
 	for _, c := range changes {

@@ -15,32 +15,34 @@ type inventoryCollector struct {
 	liveness *failureDetector
 }
 
-// maxQuestions is the highest number of tables that one answer asks a node to describe.
-const maxQuestions = 256
+// maxDescribeRequests is the highest number of tables that one response asks a node to describe.
+const maxDescribeRequests = 256
 
-// inventory is what the present process of a node has said about its data, for the comparison after
-// a restore. The node's mutex guards it.
+// inventory is what the current process of a node has reported about its tables, to rebuild routes
+// after a restore. The node's mutex guards it.
 type inventory struct {
-	// inherited is the end of the last lease of an earlier metasrv leader that the node may hold.
-	inherited time.Time
-	// listed is the arrival of the first full list of the node's replicas that was compared with
+	// inheritedLeaseEnd is the end of the last lease of an earlier metasrv leader that the node may
+	// hold.
+	inheritedLeaseEnd time.Time
+	// listedAt is the arrival of the first full list of the node's replicas that was compared with
 	// the state, or zero.
-	listed    time.Time
+	listedAt  time.Time
 	describes bool
 	// asked has the tables that the node should describe, and whether their definitions are needed.
 	asked     map[metasrv.TableID]bool
 	described map[metasrv.TableID]description
 }
 
-// description is what a node has said about a table, while it had read that many of its replicas.
+// description is a node's description of a table, and the number of replicas that the node had
+// opened when it sent the description.
 type description struct {
-	said     *metasrvpb.TableDescription
+	table    *metasrvpb.TableDescription
 	replicas int
 }
 
-// countOpened returns the number of replicas that their node has read. Only they have an epoch.
-func countOpened(lines reports) (n int) {
-	for _, line := range lines {
+// countOpened returns the number of replicas that the node has opened. Only these have an epoch.
+func countOpened(replicas reports) (n int) {
+	for _, line := range replicas {
 		if line.LeaderEpoch != 0 {
 			n++
 		}
@@ -49,17 +51,17 @@ func countOpened(lines reports) (n int) {
 }
 
 // descriptionOf returns the description of a table, or nil if the node has opened or dropped
-// replicas since. h.mu is held.
-func (h *heard) descriptionOf(table metasrv.TableID) *metasrvpb.TableDescription {
-	if d, ok := h.inventory.described[table]; ok && d.replicas == countOpened(h.reports.table(table)) {
-		return d.said
+// replicas since. ns.mu is held.
+func (ns *nodeState) descriptionOf(table metasrv.TableID) *metasrvpb.TableDescription {
+	if d, ok := ns.inventory.described[table]; ok && d.replicas == countOpened(ns.reports.table(table)) {
+		return d.table
 	}
 	return nil
 }
 
-// take records the descriptions in a request, which has brought the node's reports up to date. It
-// ignores those that nobody has asked for.
-func (s *inventory) take(req *metasrvpb.HeartbeatRequest, lines reports) {
+// record stores the requested descriptions in a heartbeat, and ignores all others. replicas must
+// already include the heartbeat.
+func (s *inventory) record(req *metasrvpb.HeartbeatRequest, replicas reports) {
 	s.describes = s.describes || req.GetDescribes()
 	for _, d := range req.GetDescriptions() {
 		table := metasrv.TableID(d.GetTableId())
@@ -69,17 +71,17 @@ func (s *inventory) take(req *metasrvpb.HeartbeatRequest, lines reports) {
 		if s.described == nil {
 			s.described = map[metasrv.TableID]description{}
 		}
-		s.described[table] = description{d, countOpened(lines.table(table))}
+		s.described[table] = description{d, countOpened(replicas.table(table))}
 		delete(s.asked, table)
 	}
 }
 
-// questions returns the tables that the node of a stream should describe next.
-func (s *stream) questions() (list []*metasrvpb.DescribeTable) {
+// describeRequests returns the tables that the node of a stream should describe next.
+func (s *stream) describeRequests() (list []*metasrvpb.DescribeTable) {
 	s.node.mu.Lock()
 	defer s.node.mu.Unlock()
 	for table, definition := range s.node.inventory.asked {
-		if list = append(list, &metasrvpb.DescribeTable{TableId: uint64(table), Definition: definition}); len(list) == maxQuestions {
+		if list = append(list, &metasrvpb.DescribeTable{TableId: uint64(table), Definition: definition}); len(list) == maxDescribeRequests {
 			break
 		}
 	}
@@ -92,7 +94,7 @@ type Inventory struct {
 	Incarnation metasrv.Incarnation
 	// Since is when the process has first listed its replicas to this metasrv leader.
 	Since time.Time
-	// Final says that the node is live, and that no earlier lease lets it change its replicas.
+	// Final is true if the node is live, and that no earlier lease lets it change its replicas.
 	Final bool
 	// Tables has the tables of which the node reports replicas. Kept has those among them with
 	// replicas that the state may lack only because of a restore.
@@ -101,24 +103,24 @@ type Inventory struct {
 
 // Inventory implements [Tracker.Inventory].
 func (c *inventoryCollector) Inventory(node metasrv.NodeID, now time.Time) (Inventory, bool) {
-	h := c.nodes.get(node)
-	if h == nil {
+	ns := c.nodes.get(node)
+	if ns == nil {
 		return Inventory{}, false
 	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	found := Inventory{Incarnation: h.incarnation, Since: h.inventory.listed, Final: c.liveness.isFinal(h, now), Kept: h.kept()}
-	for _, r := range h.reports {
+	ns.mu.Lock()
+	defer ns.mu.Unlock()
+	found := Inventory{Incarnation: ns.incarnation, Since: ns.inventory.listedAt, Final: c.liveness.isFinal(ns, now), Kept: ns.keptTables()}
+	for _, r := range ns.reports {
 		if n := len(found.Tables); n == 0 || found.Tables[n-1] != r.Region.Table() {
 			found.Tables = append(found.Tables, r.Region.Table())
 		}
 	}
-	return found, !h.inventory.listed.IsZero()
+	return found, !ns.inventory.listedAt.IsZero()
 }
 
-// kept returns the tables whose last comparison has set Agreement.Kept. h.mu is held.
-func (h *heard) kept() (tables []metasrv.TableID) {
-	for table, d := range h.differences {
+// keptTables returns the tables whose last comparison has set Agreement.Kept. ns.mu is held.
+func (ns *nodeState) keptTables() (tables []metasrv.TableID) {
+	for table, d := range ns.differences {
 		if d.kept {
 			tables = append(tables, table)
 		}
@@ -126,63 +128,63 @@ func (h *heard) kept() (tables []metasrv.TableID) {
 	return tables
 }
 
-// Listing sums up the list of a node's replicas.
+// Listing summarizes the list of a node's replicas.
 type Listing struct {
-	// Empty says that the list has no replicas. Kept says that Inventory.Kept has a table.
+	// Empty is true if the list has no replicas. Kept is true if Inventory.Kept has a table.
 	Empty, Kept bool
 }
 
 // Listings implements [Tracker.Listings].
 func (c *inventoryCollector) Listings() map[metasrv.NodeID]Listing {
 	listed := make(map[metasrv.NodeID]Listing, c.nodes.len())
-	for id, h := range c.nodes.all {
-		h.mu.Lock()
-		if !h.inventory.listed.IsZero() && h.load.stat.GetUnlistedReplicas() == 0 {
-			listed[id] = Listing{Empty: len(h.reports) == 0, Kept: len(h.kept()) > 0}
+	for id, ns := range c.nodes.all {
+		ns.mu.Lock()
+		if !ns.inventory.listedAt.IsZero() && ns.load.stat.GetUnlistedReplicas() == 0 {
+			listed[id] = Listing{Empty: len(ns.reports) == 0, Kept: len(ns.keptTables()) > 0}
 		}
-		h.mu.Unlock()
+		ns.mu.Unlock()
 	}
 	return listed
 }
 
-// TableReport is what a node has said about one table.
+// TableReport is what a node has reported about one table.
 type TableReport struct {
 	Replicas []RegionReport
-	// Description is shared and must not be modified. It is nil until the node has answered
-	// AskDescription. Describes says that the node will answer.
+	// Description is shared and must not be modified. It is nil until the node has responded
+	// AskDescription. Describes is true if the node will respond.
 	Description *metasrvpb.TableDescription
 	Describes   bool
 }
 
 // Table implements [Tracker.Table].
 func (c *inventoryCollector) Table(node metasrv.NodeID, process metasrv.Incarnation, table metasrv.TableID) (TableReport, bool) {
-	h := c.nodes.getOrAdd(node)
-	h.mu.Lock()
-	defer h.mu.Unlock()
+	ns := c.nodes.getOrAdd(node)
+	ns.mu.Lock()
+	defer ns.mu.Unlock()
 	return TableReport{
-		Replicas: slices.Clone(h.reports.table(table)), Description: h.descriptionOf(table), Describes: h.inventory.describes,
-	}, h.incarnation == process
+		Replicas: slices.Clone(ns.reports.table(table)), Description: ns.descriptionOf(table), Describes: ns.inventory.describes,
+	}, ns.incarnation == process
 }
 
 // AskDescription implements [Tracker.AskDescription].
 func (c *inventoryCollector) AskDescription(node metasrv.NodeID, table metasrv.TableID, definition bool) {
-	c.nodes.touch(node, func(h *heard) {
-		if h.descriptionOf(table) != nil {
+	c.nodes.update(node, func(ns *nodeState) {
+		if ns.descriptionOf(table) != nil {
 			return
 		}
-		if h.inventory.asked == nil {
-			h.inventory.asked = map[metasrv.TableID]bool{}
+		if ns.inventory.asked == nil {
+			ns.inventory.asked = map[metasrv.TableID]bool{}
 		}
-		h.inventory.asked[table] = definition
+		ns.inventory.asked[table] = definition
 	})
 }
 
 // KeepDescriptions implements [Tracker.KeepDescriptions].
 func (c *inventoryCollector) KeepDescriptions(needed func(metasrv.TableID) bool) {
-	for _, h := range c.nodes.all {
-		h.mu.Lock()
-		maps.DeleteFunc(h.inventory.asked, func(table metasrv.TableID, _ bool) bool { return !needed(table) })
-		maps.DeleteFunc(h.inventory.described, func(table metasrv.TableID, _ description) bool { return !needed(table) })
-		h.mu.Unlock()
+	for _, ns := range c.nodes.all {
+		ns.mu.Lock()
+		maps.DeleteFunc(ns.inventory.asked, func(table metasrv.TableID, _ bool) bool { return !needed(table) })
+		maps.DeleteFunc(ns.inventory.described, func(table metasrv.TableID, _ description) bool { return !needed(table) })
+		ns.mu.Unlock()
 	}
 }

@@ -17,144 +17,144 @@ type leaseManager struct {
 }
 
 // leaseMargin is the divisor for the safety margin of a lease. metasrv counts a lease as valid for
-// 1/20 longer than the node does, because their clocks may run apart.
+// 1/20 longer than the node does, because their clocks may drift.
 const leaseMargin = 20
 
-// HeldFor returns how long after the arrival of a request its node may hold the lease for it.
+// HeldFor returns the length of a lease plus the margin for clock drift. metasrv counts this time
+// from the arrival of the request.
 func HeldFor(lease time.Duration) time.Duration { return lease + lease/leaseMargin }
 
-// longestHeldFor returns the longest time after the arrival of any request for which its node may
-// hold the lease for it.
+// longestHeldFor returns HeldFor of the longest lease that may still be valid.
 func (c Config) longestHeldFor() time.Duration { return HeldFor(max(c.Lease, c.Longest)) }
 
 // Withhold implements [Tracker.Withhold].
 func (m *leaseManager) Withhold(node metasrv.NodeID, region metasrv.RegionID) time.Time {
-	h := m.nodes.getOrAdd(node)
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.withheld == nil {
-		h.withheld = make(map[metasrv.RegionID]withheld)
+	ns := m.nodes.getOrAdd(node)
+	ns.mu.Lock()
+	defer ns.mu.Unlock()
+	if ns.withheld == nil {
+		ns.withheld = make(map[metasrv.RegionID]withheldRegion)
 	}
-	w := h.withheld[region]
-	if w.marks++; w.marks == 1 {
-		w.until = h.leasedUntil(region)
+	w := ns.withheld[region]
+	if w.refs++; w.refs == 1 {
+		w.until = ns.leasedUntil(region)
 	}
-	h.withheld[region] = w
+	ns.withheld[region] = w
 	return w.until
 }
 
-// leasedUntil returns the end of the last lease that may cover a region. If the node's present
+// leasedUntil returns the end of the last lease that may cover a region. If the node's current
 // process lacks the region, leases that were granted after its first report don't cover the region.
-// So the region needn't wait until the leases of the node's other regions end. h.mu is held.
-func (h *heard) leasedUntil(region metasrv.RegionID) time.Time {
-	end := h.grants.end()
-	if d := h.differences[region.Table()]; d != nil && len(h.reports.region(region)) == 0 {
+// So the region needn't wait until the leases of the node's other regions end. ns.mu is held.
+func (ns *nodeState) leasedUntil(region metasrv.RegionID) time.Time {
+	end := ns.grants.end()
+	if d := ns.differences[region.Table()]; d != nil && len(ns.reports.region(region)) == 0 {
 		for _, a := range d.absent {
-			if a.Region == region && a.Unled == 0 && !a.since.IsZero() && a.leased.Before(end) {
-				return a.leased
+			if a.Region == region && a.Unled == 0 && !a.since.IsZero() && a.leaseEnd.Before(end) {
+				return a.leaseEnd
 			}
 		}
 	}
 	return end
 }
 
-// withheld is a region that gets no lease.
-type withheld struct {
-	// marks counts the calls of Withhold without a Release.
-	marks int
+// withheldRegion is a region that gets no lease.
+type withheldRegion struct {
+	// refs counts the calls of Withhold without a Release.
+	refs int
 	// until is the end of the last lease that covers the region.
 	until time.Time
 }
 
 // WithheldUntil implements [Tracker.WithheldUntil].
 func (m *leaseManager) WithheldUntil(node metasrv.NodeID, region metasrv.RegionID) time.Time {
-	h := m.nodes.getOrAdd(node)
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if w, is := h.withheld[region]; is {
+	ns := m.nodes.getOrAdd(node)
+	ns.mu.Lock()
+	defer ns.mu.Unlock()
+	if w, is := ns.withheld[region]; is {
 		return w.until
 	}
-	return h.grants.end()
+	return ns.grants.end()
 }
 
 // Release implements [Tracker.Release].
 func (m *leaseManager) Release(node metasrv.NodeID, region metasrv.RegionID) {
-	h := m.nodes.getOrAdd(node)
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	w := h.withheld[region]
-	w.marks--
-	h.withheld[region] = w
-	if w.marks <= 0 {
-		delete(h.withheld, region)
+	ns := m.nodes.getOrAdd(node)
+	ns.mu.Lock()
+	defer ns.mu.Unlock()
+	w := ns.withheld[region]
+	w.refs--
+	ns.withheld[region] = w
+	if w.refs <= 0 {
+		delete(ns.withheld, region)
 	}
 	// The barrier of a heartbeat in progress may have begun before the outcome was committed.
-	h.markTable(region.Table())
+	ns.markTable(region.Table())
 }
 
 // Withheld implements [Tracker.Withheld].
 func (m *leaseManager) Withheld() int {
 	n := 0
-	for _, h := range m.nodes.all {
-		h.mu.Lock()
-		n += len(h.withheld)
-		h.mu.Unlock()
+	for _, ns := range m.nodes.all {
+		ns.mu.Lock()
+		n += len(ns.withheld)
+		ns.mu.Unlock()
 	}
 	return n
 }
 
 // LeaseEnd implements [Tracker.LeaseEnd].
 func (m *leaseManager) LeaseEnd(node metasrv.NodeID) time.Time {
-	h := m.nodes.get(node)
-	if h == nil {
+	ns := m.nodes.get(node)
+	if ns == nil {
 		return m.cfg.PredecessorsEnd()
 	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.grants.end()
+	ns.mu.Lock()
+	defer ns.mu.Unlock()
+	return ns.grants.end()
 }
 
-// OnlyPresentLeases implements [Tracker.OnlyPresentLeases].
-func (m *leaseManager) OnlyPresentLeases() bool {
+// OnlyCurrentLeases implements [Tracker.OnlyCurrentLeases].
+func (m *leaseManager) OnlyCurrentLeases() bool {
 	if time.Now().Before(m.cfg.PredecessorsEnd()) {
 		return false // an unheard or removed node may have a longer lease
 	}
 	last := time.Time{}
-	for _, h := range m.nodes.all {
-		h.mu.Lock()
-		if end := h.grants.end(); end.After(last) {
+	for _, ns := range m.nodes.all {
+		ns.mu.Lock()
+		if end := ns.grants.end(); end.After(last) {
 			last = end
 		}
-		h.mu.Unlock()
+		ns.mu.Unlock()
 	}
 	return !last.After(time.Now().Add(HeldFor(m.cfg.lease())))
 }
 
-// isOn records the storage of the process that opened the stream s. It does nothing if the node has
-// a newer stream, which may belong to a process on other storage.
-func (h *heard) isOn(s *stream, record *storagepb.NodeRecord) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.stream == s {
-		h.grants.move(record.StorageGeneration, record.StorageGeneration > 0 || len(record.EarlierStorages) > 0)
+// setStorage records the storage of the process that opened the stream s. It does nothing if the
+// node has a newer stream, which may belong to a process on other storage.
+func (ns *nodeState) setStorage(s *stream, record *storagepb.NodeRecord) {
+	ns.mu.Lock()
+	defer ns.mu.Unlock()
+	if ns.stream == s {
+		ns.grants.setStorage(record.StorageGeneration, record.StorageGeneration > 0 || len(record.EarlierStorages) > 0)
 	}
 }
 
-// replaceLease records which lease a node holds. by is the request of its present stream for which
-// it got the lease, or 0 for none. h.mu is held.
-func (h *heard) replaceLease(by uint64) {
+// replaceLease records which lease a node holds. by is the sequence number of the request that
+// obtained the lease, or 0 for none. ns.mu is held.
+func (ns *nodeState) replaceLease(by uint64) {
 	if by == 0 {
 		return
 	}
-	h.grants.replaced(by)
-	end := h.grants.end()
-	if end.Before(h.inventory.inherited) {
-		h.inventory.inherited = end
+	ns.grants.dropBefore(by)
+	end := ns.grants.end()
+	if end.Before(ns.inventory.inheritedLeaseEnd) {
+		ns.inventory.inheritedLeaseEnd = end
 	}
-	for region, w := range h.withheld {
+	for region, w := range ns.withheld {
 		if end.Before(w.until) {
 			w.until = end
-			h.withheld[region] = w
+			ns.withheld[region] = w
 		}
 	}
 }
@@ -163,14 +163,14 @@ func (h *heard) replaceLease(by uint64) {
 //
 // h.mu must be held from before the comparison until grant returns. So a concurrent Withhold either
 // comes first, and the lease leaves the region out, or it sees the end of the lease.
-func (rc *reconciler) grant(h *heard, b beat, lease time.Duration) []*metasrvpb.ReplicaRef {
+func (rc *reconciler) grant(ns *nodeState, b beat, lease time.Duration) []*metasrvpb.ReplicaRef {
 	var ungranted []*metasrvpb.ReplicaRef
-	for _, d := range h.differences {
+	for _, d := range ns.differences {
 		ungranted = append(ungranted, d.refused...)
 	}
 	refused := len(ungranted)
-	for region := range h.withheld {
-		for _, r := range h.reports.region(region) {
+	for region := range ns.withheld {
+		for _, r := range ns.reports.region(region) {
 			if r.Leads() {
 				ungranted = append(ungranted, refOf(r))
 			}
@@ -178,13 +178,13 @@ func (rc *reconciler) grant(h *heard, b beat, lease time.Duration) []*metasrvpb.
 	}
 	rc.counters.Refused.Add(uint64(refused))
 	rc.counters.Withheld.Add(uint64(len(ungranted) - refused))
-	h.hold(b, lease)
+	ns.recordLease(b, lease)
 	return ungranted
 }
 
-// hold records a lease for a request. h.mu is held.
-func (h *heard) hold(b beat, lease time.Duration) {
-	h.grants.add(b.sequence, b.arrived.Add(HeldFor(lease)))
+// recordLease records a lease for a request. ns.mu is held.
+func (ns *nodeState) recordLease(b beat, lease time.Duration) {
+	ns.grants.add(b.sequence, b.arrived.Add(HeldFor(lease)))
 }
 
 func refOf(r RegionReport) *metasrvpb.ReplicaRef {

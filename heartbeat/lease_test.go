@@ -28,16 +28,16 @@ func leaseBeat(sequence uint64, stats ...*metasrvpb.RegionStat) *metasrvpb.Heart
 	return req
 }
 
-var region0, region1 = metasrv.NewRegionID(1024, 0), metasrv.NewRegionID(1024, 1)
+var regionA, regionB = metasrv.NewRegionID(1024, 0), metasrv.NewRegionID(1024, 1)
 
-// led returns reports about two regions. Replicas 1 and 2 lead them in epoch 1.
-func led() []*metasrvpb.RegionStat { return regionStats(2) }
+// leaderStats returns reports about two regions. Replicas 1 and 2 lead them in epoch 1.
+func leaderStats() []*metasrvpb.RegionStat { return regionStats(2) }
 
-// leased returns a cluster in which node 1 leads the regions of led.
-func leased(t testing.TB) (*cluster, *Session) {
+// clusterWithLease returns a cluster in which node 1 leads the regions of led.
+func clusterWithLease(t testing.TB) (*cluster, *Session) {
 	c := newCluster(t)
-	c.rules.agree = byState
-	c.set(t, elect(region0, 1, 1, 1), elect(region1, 2, 1, 1))
+	c.rules.agree = agreeByState
+	c.set(t, elect(regionA, 1, 1, 1), elect(regionB, 2, 1, 1))
 	return c, c.session(t)
 }
 
@@ -55,11 +55,11 @@ func wantLease(t testing.TB, resp *metasrvpb.HeartbeatResponse, ungranted ...uin
 
 func TestGrant(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, s := leased(t)
+		c, s := clusterWithLease(t)
 		time.Sleep(time.Second)
-		resp := mustBeat(t, s, leaseBeat(1, led()...))
+		resp := mustBeat(t, s, leaseBeat(1, leaderStats()...))
 		wantLease(t, resp)
-		if resp.GetSequence() != 1 || resp.GetDigest() != digest.Of(led()) || resp.GetFullReportWanted() {
+		if resp.GetSequence() != 1 || resp.GetDigest() != digest.Of(leaderStats()) || resp.GetFullReportWanted() {
 			t.Errorf("answered %v", resp)
 		}
 		if got := c.tracker.LeaseEnd(1); !got.Equal(time.Now().Add(held)) {
@@ -67,7 +67,7 @@ func TestGrant(t *testing.T) {
 		}
 		// Later heartbeats contain only changes.
 		time.Sleep(time.Second)
-		wantLease(t, mustBeat(t, s, &metasrvpb.HeartbeatRequest{Sequence: 2, Digest: proto.Uint64(digest.Of(led()))}))
+		wantLease(t, mustBeat(t, s, &metasrvpb.HeartbeatRequest{Sequence: 2, Digest: proto.Uint64(digest.Of(leaderStats()))}))
 		if got := c.tracker.LeaseEnd(1); !got.Equal(time.Now().Add(held)) {
 			t.Errorf("the lease ends in %s", time.Until(got))
 		}
@@ -84,9 +84,9 @@ func TestNoGrant(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c, s := leased(t)
+				c, s := clusterWithLease(t)
 				before := c.tracker.LeaseEnd(1)
-				req := leaseBeat(1, led()...)
+				req := leaseBeat(1, leaderStats()...)
 				change(req)
 				resp := mustBeat(t, s, req)
 				if resp.GetLeaseMs() != 0 || !c.tracker.LeaseEnd(1).Equal(before) {
@@ -104,13 +104,13 @@ func TestNoGrant(t *testing.T) {
 // The node must first send a full report.
 func TestDigestMismatch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		_, s := leased(t)
-		wantLease(t, mustBeat(t, s, leaseBeat(1, led()...)))
-		changed := led()
+		_, s := clusterWithLease(t)
+		wantLease(t, mustBeat(t, s, leaseBeat(1, leaderStats()...)))
+		changed := leaderStats()
 		changed[1].LeaderEpoch = 2
 		// The report of the change was lost.
 		partial := &metasrvpb.HeartbeatRequest{Sequence: 2, Digest: proto.Uint64(digest.Of(changed))}
-		if resp := mustBeat(t, s, partial); resp.GetLeaseMs() != 0 || !resp.GetFullReportWanted() || resp.GetDigest() != digest.Of(led()) {
+		if resp := mustBeat(t, s, partial); resp.GetLeaseMs() != 0 || !resp.GetFullReportWanted() || resp.GetDigest() != digest.Of(leaderStats()) {
 			t.Errorf("answered %v", resp)
 		}
 		wantLease(t, mustBeat(t, s, leaseBeat(3, changed...)), 2)
@@ -121,15 +121,15 @@ func TestDigestMismatch(t *testing.T) {
 // its barriers fail.
 func TestDeposedLeaderGrantsNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, s := leased(t)
-		wantLease(t, mustBeat(t, s, leaseBeat(1, led()...)))
+		c, s := clusterWithLease(t)
+		wantLease(t, mustBeat(t, s, leaseBeat(1, leaderStats()...)))
 		end := c.tracker.LeaseEnd(1)
 		c.barrier = func(context.Context) (state.View, error) { return nil, metasrv.ErrNotReady }
-		if resp := mustBeat(t, s, leaseBeat(2, led()...)); resp.GetLeaseMs() != 0 {
+		if resp := mustBeat(t, s, leaseBeat(2, leaderStats()...)); resp.GetLeaseMs() != 0 {
 			t.Errorf("granted %d ms without a barrier", resp.GetLeaseMs())
 		}
 		c.barrier = func(context.Context) (state.View, error) { return nil, metasrv.ErrNotLeader }
-		if _, err := s.HandleBeat(t.Context(), leaseBeat(3, led()...)); !errors.Is(err, metasrv.ErrNotLeader) {
+		if _, err := s.HandleBeat(t.Context(), leaseBeat(3, leaderStats()...)); !errors.Is(err, metasrv.ErrNotLeader) {
 			t.Errorf("the stream goes on: %v", err)
 		}
 		if !c.tracker.LeaseEnd(1).Equal(end) {
@@ -138,52 +138,53 @@ func TestDeposedLeaderGrantsNothing(t *testing.T) {
 	})
 }
 
-// Rule 17: the barrier begins after the request has arrived, and the lease rests on the state
+// Rule 17: the barrier begins after the request has arrived, and the lease is based on the state
 // behind it.
 func TestGrantRestsOnBarrier(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, s := leased(t)
-		wantLease(t, mustBeat(t, s, leaseBeat(1, led()...)))
+		c, s := clusterWithLease(t)
+		wantLease(t, mustBeat(t, s, leaseBeat(1, leaderStats()...)))
 		c.barrier = func(ctx context.Context) (state.View, error) {
-			c.set(t, elect(region1, 99, 2, 2))
+			c.set(t, elect(regionB, 99, 2, 2))
 			return c.Node.Barrier(ctx)
 		}
-		wantLease(t, mustBeat(t, s, leaseBeat(2, led()...)), 2)
+		wantLease(t, mustBeat(t, s, leaseBeat(2, leaderStats()...)), 2)
 	})
 }
 
 // Rule 17: from Withhold until Release, a region gets no lease.
 func TestWithhold(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, s := leased(t)
+		c, s := clusterWithLease(t)
 		time.Sleep(time.Second)
-		wantLease(t, mustBeat(t, s, leaseBeat(1, led()...)))
+		wantLease(t, mustBeat(t, s, leaseBeat(1, leaderStats()...)))
 		granted := time.Now()
 		time.Sleep(time.Second)
 		var end time.Time
 		c.barrier = func(ctx context.Context) (state.View, error) {
-			end = c.tracker.Withhold(1, region1)
+			end = c.tracker.Withhold(1, regionB)
 			return c.Node.Barrier(ctx)
 		}
-		wantLease(t, mustBeat(t, s, leaseBeat(2, led()...)), 2)
+		wantLease(t, mustBeat(t, s, leaseBeat(2, leaderStats()...)), 2)
 		if !end.Equal(granted.Add(held)) {
 			t.Errorf("the last grant ends in %s", time.Until(end))
 		}
 		c.barrier = nil
 		// Each Withhold needs its own Release.
-		c.tracker.Withhold(1, region1)
-		c.tracker.Release(1, region1)
-		wantLease(t, mustBeat(t, s, leaseBeat(3, led()...)), 2)
-		c.tracker.Release(1, region1)
-		wantLease(t, mustBeat(t, s, leaseBeat(4, led()...)))
+		c.tracker.Withhold(1, regionB)
+		c.tracker.Release(1, regionB)
+		wantLease(t, mustBeat(t, s, leaseBeat(3, leaderStats()...)), 2)
+		c.tracker.Release(1, regionB)
+		wantLease(t, mustBeat(t, s, leaseBeat(4, leaderStats()...)))
 	})
 }
 
-// lacking compares as byState does, and finds region1 absent if it is not in the report.
-func lacking(v state.View, by Reporter, id metasrv.TableID, report []RegionReport) (Agreement, error) {
-	a, err := byState(v, by, id, report)
+// agreeWithAbsence compares as agreeByState does, and finds regionB absent if it is not in the
+// report.
+func agreeWithAbsence(v state.View, by Reporter, id metasrv.TableID, report []RegionReport) (Agreement, error) {
+	a, err := agreeByState(v, by, id, report)
 	if len(report) == 1 {
-		a.Absent = []Absence{{Region: region1, Replica: 2}}
+		a.Absent = []Absence{{Region: regionB, Replica: 2}}
 	}
 	return a, err
 }
@@ -191,9 +192,9 @@ func lacking(v state.View, by Reporter, id metasrv.TableID, report []RegionRepor
 // A region that a restarted node has not opened waits only for the leases of the earlier process.
 func TestAbsentRegionWaitsForEarlierLeasesOnly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, s := leased(t)
-		c.rules.agree = lacking
-		wantLease(t, mustBeat(t, s, leaseBeat(1, led()...)))
+		c, s := clusterWithLease(t)
+		c.rules.agree = agreeWithAbsence
+		wantLease(t, mustBeat(t, s, leaseBeat(1, leaderStats()...)))
 		last := time.Now().Add(held)
 		s.Close()
 		s = c.session(t)
@@ -209,16 +210,16 @@ func TestAbsentRegionWaitsForEarlierLeasesOnly(t *testing.T) {
 			return c.tracker.Withhold(1, region)
 		}
 		for i := range uint64(3) {
-			beat(i+1, led()[0])
-			if end := withheld(region1); !end.Equal(last) {
+			beat(i+1, leaderStats()[0])
+			if end := withheld(regionB); !end.Equal(last) {
 				t.Errorf("after %d heartbeats without the region, it waits %s after the last lease for it", i+1, end.Sub(last))
 			}
-			if end, want := withheld(region0), time.Now().Add(held); !end.Equal(want) {
+			if end, want := withheld(regionA), time.Now().Add(held); !end.Equal(want) {
 				t.Errorf("the region that the node leads is withheld until %s, want %s", end, want)
 			}
 		}
-		beat(4, led()...)
-		if end, want := withheld(region1), time.Now().Add(held); !end.Equal(want) {
+		beat(4, leaderStats()...)
+		if end, want := withheld(regionB), time.Now().Add(held); !end.Equal(want) {
 			t.Errorf("the region is led again, and withheld until %s, want %s", end, want)
 		}
 	})
@@ -227,56 +228,56 @@ func TestAbsentRegionWaitsForEarlierLeasesOnly(t *testing.T) {
 // Rule 17: if a lease is granted during a Withhold, there are two possible results. Either the
 // lease leaves the region out, or Withhold returns the end of the lease.
 func TestGrantAndWithholdAreOrdered(t *testing.T) {
-	c, s := leased(t)
-	mustBeat(t, s, leaseBeat(1, led()...))
+	c, s := clusterWithLease(t)
+	mustBeat(t, s, leaseBeat(1, leaderStats()...))
 	for i := range uint64(200) {
 		told := make(chan time.Time, 1)
 		c.rules.agree = func(v state.View, by Reporter, id metasrv.TableID, r []RegionReport) (Agreement, error) {
-			go func() { told <- c.tracker.Withhold(1, region1) }()
+			go func() { told <- c.tracker.Withhold(1, regionB) }()
 			time.Sleep(50 * time.Microsecond) // until Withhold waits for the mutex
-			return byState(v, by, id, r)
+			return agreeByState(v, by, id, r)
 		}
-		c.set(t, elect(region0, 1, 1, 1)) // marks the table
+		c.set(t, elect(regionA, 1, 1, 1)) // marks the table
 		sent := time.Now()
-		resp := mustBeat(t, s, leaseBeat(i+2, led()...))
+		resp := mustBeat(t, s, leaseBeat(i+2, leaderStats()...))
 		end := <-told
 		if covered := len(resp.GetUngranted()) == 0; covered && end.Before(sent.Add(held)) {
 			t.Fatal("a grant covers a region whose taker was told of an earlier end")
 		}
-		c.rules.agree = byState
-		c.tracker.Release(1, region1)
-		mustBeat(t, s, &metasrvpb.HeartbeatRequest{Digest: proto.Uint64(digest.Of(led()))})
+		c.rules.agree = agreeByState
+		c.tracker.Release(1, regionB)
+		mustBeat(t, s, &metasrvpb.HeartbeatRequest{Digest: proto.Uint64(digest.Of(leaderStats()))})
 	}
 }
 
 // Rule 17: after Release, the outcome also counts for heartbeats whose barrier began before it was
 // committed.
-func TestReleaseHasTheOutcomeJudged(t *testing.T) {
+func TestReleaseHasTheOutcomeCompared(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, s := leased(t)
-		wantLease(t, mustBeat(t, s, leaseBeat(1, led()...)))
+		c, s := clusterWithLease(t)
+		wantLease(t, mustBeat(t, s, leaseBeat(1, leaderStats()...)))
 		c.barrier = func(ctx context.Context) (state.View, error) {
 			before, err := c.Node.Barrier(ctx)
-			c.tracker.Withhold(1, region1)
-			c.set(t, elect(region1, 99, 2, 2))
-			c.tracker.Release(1, region1)
+			c.tracker.Withhold(1, regionB)
+			c.set(t, elect(regionB, 99, 2, 2))
+			c.tracker.Release(1, regionB)
 			return before, err
 		}
-		wantLease(t, mustBeat(t, s, leaseBeat(2, led()...)), 2)
+		wantLease(t, mustBeat(t, s, leaseBeat(2, leaderStats()...)), 2)
 	})
 }
 
 // Rule 5: a new metasrv leader doesn't know the leases that its predecessor granted.
 func TestNewLeaderWaitsOneLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, s := leased(t)
-		wantLease(t, mustBeat(t, s, leaseBeat(1, led()...)))
+		c, s := clusterWithLease(t)
+		wantLease(t, mustBeat(t, s, leaseBeat(1, leaderStats()...)))
 		time.Sleep(10 * time.Second)
 		c.lead(t, 2)
 		takeover := time.Now()
 		time.Sleep(time.Second)
 		for name, end := range map[string]time.Time{
-			"LeaseEnd": c.tracker.LeaseEnd(1), "Withhold": c.tracker.Withhold(1, region0), "LeaseEnd of a node withheld": c.tracker.LeaseEnd(1),
+			"LeaseEnd": c.tracker.LeaseEnd(1), "Withhold": c.tracker.Withhold(1, regionA), "LeaseEnd of a node withheld": c.tracker.LeaseEnd(1),
 		} {
 			if !end.Equal(takeover.Add(held)) {
 				t.Errorf("%s: the leases of the term before end %s after the takeover, want %s", name, end.Sub(takeover), held)
@@ -289,13 +290,13 @@ func TestNewLeaderWaitsOneLease(t *testing.T) {
 // last lease has ended.
 func TestLeaseIsChanged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, s := leased(t)
+		c, s := clusterWithLease(t)
 		time.Sleep(4 * time.Second)
-		wantLease(t, mustBeat(t, s, leaseBeat(1, led()...)))
+		wantLease(t, mustBeat(t, s, leaseBeat(1, leaderStats()...)))
 		long := time.Now().Add(held)
 		c.tracker.SetLease(time.Second, 3*time.Second)
 		time.Sleep(time.Second)
-		again := &metasrvpb.HeartbeatRequest{Sequence: 2, Digest: proto.Uint64(digest.Of(led()))}
+		again := &metasrvpb.HeartbeatRequest{Sequence: 2, Digest: proto.Uint64(digest.Of(leaderStats()))}
 		if resp := mustBeat(t, s, again); resp.GetLeaseMs() != 1000 {
 			t.Errorf("granted %d ms", resp.GetLeaseMs())
 		}
@@ -314,17 +315,17 @@ func TestLeaseIsChanged(t *testing.T) {
 	})
 }
 
-// Rule 5: a deposed metasrv leader may apply its successor's settings before it answers. So the
+// Rule 5: a deposed metasrv leader may apply its successor's settings before it responds. So the
 // length of a lease must be read before the barrier, because the successor knows that length.
 func TestLengthOfLeaseIsFromBeforeTheBarrier(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, s := leased(t)
+		c, s := clusterWithLease(t)
 		c.barrier = func(ctx context.Context) (state.View, error) {
 			view, err := c.Node.Barrier(ctx)
 			c.tracker.SetLease(time.Hour, 0)
 			return view, err
 		}
-		wantLease(t, mustBeat(t, s, leaseBeat(1, led()...)))
+		wantLease(t, mustBeat(t, s, leaseBeat(1, leaderStats()...)))
 		if left := time.Until(c.tracker.LeaseEnd(1)); left > held {
 			t.Errorf("a lease is recorded that ends in %s", left)
 		}
@@ -344,7 +345,7 @@ func TestNewLeaderWaitsForTheLongestLease(t *testing.T) {
 		if end := tracker.LeaseEnd(2); !end.Equal(start.Add(held)) {
 			t.Errorf("the leases of the terms before end %s after the takeover, want %s", end.Sub(start), held)
 		}
-		if end := tracker.Withhold(1, region0); !end.Equal(start.Add(held)) {
+		if end := tracker.Withhold(1, regionA); !end.Equal(start.Add(held)) {
 			t.Errorf("the leases of the terms before end %s after the takeover, want %s", end.Sub(start), held)
 		}
 		tracker.SetLease(time.Second, 0)
@@ -353,13 +354,13 @@ func TestNewLeaderWaitsForTheLongestLease(t *testing.T) {
 
 func TestDemotingIsRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, s := leased(t)
+		c, s := clusterWithLease(t)
 		c.set(t, &storagepb.RegionChange{
-			RegionId: uint64(region1), LeaderEpoch: 1, ConfVersion: 2, Change: &storagepb.RegionChange_BeginDemotion{BeginDemotion: &storagepb.BeginDemotion{}},
+			RegionId: uint64(regionB), LeaderEpoch: 1, ConfVersion: 2, Change: &storagepb.RegionChange_BeginDemotion{BeginDemotion: &storagepb.BeginDemotion{}},
 		})
-		resp := mustBeat(t, s, leaseBeat(1, led()...))
+		resp := mustBeat(t, s, leaseBeat(1, leaderStats()...))
 		wantLease(t, resp, 2)
-		demoted := led()
+		demoted := leaderStats()
 		demoted[1].Demoted = true
 		wantLease(t, mustBeat(t, s, leaseBeat(2, demoted...)))
 		if len(resp.GetPayload()) != 1 {
@@ -373,19 +374,19 @@ func TestDemotingIsRefused(t *testing.T) {
 func TestOutdatedConfiguration(t *testing.T) { synctest.Test(t, testOutdatedConfiguration) }
 
 func testOutdatedConfiguration(t *testing.T) {
-	c, s := leased(t)
-	wantLease(t, mustBeat(t, s, leaseBeat(1, led()...)))
-	c.set(t, elect(region1, 2, 1, 2))
-	wantLease(t, mustBeat(t, s, leaseBeat(2, led()...)))
-	idle := led()
+	c, s := clusterWithLease(t)
+	wantLease(t, mustBeat(t, s, leaseBeat(1, leaderStats()...)))
+	c.set(t, elect(regionB, 2, 1, 2))
+	wantLease(t, mustBeat(t, s, leaseBeat(2, leaderStats()...)))
+	idle := leaderStats()
 	idle[1].Role = metasrvpb.ReplicaRole_REPLICA_ROLE_FOLLOWER
 	wantLease(t, mustBeat(t, s, leaseBeat(3, idle...)))
-	wantLease(t, mustBeat(t, s, leaseBeat(4, led()...)), 2)
+	wantLease(t, mustBeat(t, s, leaseBeat(4, leaderStats()...)), 2)
 
-	known := led()
+	known := leaderStats()
 	known[1].ConfVersion = 2
 	wantLease(t, mustBeat(t, s, leaseBeat(5, known...)))
-	restarted := leaseBeat(1, led()...)
+	restarted := leaseBeat(1, leaderStats()...)
 	restarted.Node.RegistrationNonce = 2
 	wantLease(t, mustBeat(t, c.session(t), restarted), 2)
 }
@@ -394,15 +395,15 @@ func testOutdatedConfiguration(t *testing.T) {
 // process.
 func TestReplacedProcessGetsNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, s := leased(t)
-		wantLease(t, mustBeat(t, s, leaseBeat(1, led()...)))
+		c, s := clusterWithLease(t)
+		wantLease(t, mustBeat(t, s, leaseBeat(1, leaderStats()...)))
 		c.barrier = func(ctx context.Context) (state.View, error) {
 			if _, err := registerCommand(t, c.Node, &storagepb.RegisterNode{Peer: peer(1), Info: info(2)}); err != nil {
 				t.Fatal(err)
 			}
 			return c.Node.Barrier(ctx)
 		}
-		if resp, err := s.HandleBeat(t.Context(), leaseBeat(2, led()...)); !errors.Is(err, metasrv.ErrStaleIncarnation) {
+		if resp, err := s.HandleBeat(t.Context(), leaseBeat(2, leaderStats()...)); !errors.Is(err, metasrv.ErrStaleIncarnation) {
 			t.Errorf("answered %v, %v", resp, err)
 		}
 	})
@@ -412,8 +413,8 @@ func TestReplacedProcessGetsNothing(t *testing.T) {
 // the same request.
 func TestPush(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, s := leased(t)
-		created := append(led(), regionStats(9)[8])
+		c, s := clusterWithLease(t)
+		created := append(leaderStats(), regionStats(9)[8])
 		resp := mustBeat(t, s, leaseBeat(1, created...))
 		wantLease(t, resp, 9)
 		end := c.tracker.LeaseEnd(1)
@@ -438,7 +439,7 @@ func TestPush(t *testing.T) {
 		if again, err := s.Push(t.Context()); again != nil || err != nil {
 			t.Errorf("pushed again: %v, %v", again, err)
 		}
-		c.set(t, elect(region0, 99, 2, 2))
+		c.set(t, elect(regionA, 99, 2, 2))
 		<-s.Wake()
 		pushed, err = s.Push(t.Context())
 		if err != nil || len(pushed.GetPayload()) != 1 {
@@ -454,11 +455,11 @@ func TestPush(t *testing.T) {
 
 func TestInSyncChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, s := leased(t)
-		req := leaseBeat(1, led()...)
-		req.InSyncChanges = []*metasrvpb.InSyncChange{{RegionId: uint64(region1), ReplicaId: 2, LeaderEpoch: 1, ConfVersion: 1, InSyncReplicaIds: []uint64{2, 3}}}
+		c, s := clusterWithLease(t)
+		req := leaseBeat(1, leaderStats()...)
+		req.InSyncChanges = []*metasrvpb.InSyncChange{{RegionId: uint64(regionB), ReplicaId: 2, LeaderEpoch: 1, ConfVersion: 1, InSyncReplicaIds: []uint64{2, 3}}}
 		resp := mustBeat(t, s, req)
-		want := &metasrvpb.InSyncResult{RegionId: uint64(region1), ReplicaId: 2, LeaderEpoch: 1, ConfVersion: 2, InSyncReplicaIds: []uint64{2, 3}}
+		want := &metasrvpb.InSyncResult{RegionId: uint64(regionB), ReplicaId: 2, LeaderEpoch: 1, ConfVersion: 2, InSyncReplicaIds: []uint64{2, 3}}
 		if len(resp.InSyncResults) != 1 || !proto.Equal(resp.InSyncResults[0], want) {
 			t.Errorf("answered %v, want %v", resp.InSyncResults, want)
 		}
@@ -467,7 +468,7 @@ func TestInSyncChange(t *testing.T) {
 			t.Errorf("asked for %v in term %d", asked, last.PlannedTerm)
 		}
 		c.SetTerm(3)
-		again := leaseBeat(2, led()...)
+		again := leaseBeat(2, leaderStats()...)
 		again.InSyncChanges = req.InSyncChanges
 		if _, err := s.HandleBeat(t.Context(), again); !errors.Is(err, metasrv.ErrStaleTerm) {
 			t.Errorf("in another term: %v", err)
@@ -475,8 +476,8 @@ func TestInSyncChange(t *testing.T) {
 	})
 }
 
-// The answer to a node with many replicas is small if nothing has changed.
-func TestUnchangedAnswerIsSmall(t *testing.T) {
+// The response to a node with many replicas is small if nothing has changed.
+func TestUnchangedResponseIsSmall(t *testing.T) {
 	const limit = 100
 	c := newCluster(t)
 	s := c.session(t)

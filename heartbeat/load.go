@@ -19,21 +19,21 @@ type nodeLoad struct {
 	lastReport time.Time
 	// period is the interval that the last report covers. periodEnd is its end in ms, by the node's
 	// clock.
-	period    time.Duration
-	periodEnd uint64
-	stat      *metasrvpb.NodeStat
-	rates     Rates
-	reads     float64 // rate of read units with the compute units included
-	readLoad  readLoad
-	served    served // since the last call of TakeNodeUnits
+	period        time.Duration
+	periodEnd     uint64
+	stat          *metasrvpb.NodeStat
+	rates         Rates
+	reads         float64 // rate of read units with the compute units included
+	computeWeight computeWeight
+	served        servedUnits // since the last call of TakeNodeUnits
 	// samples has the replicas in the last call of SampleRegions, sorted. sampled is the time of
 	// the node's last report before it.
 	samples []sample
 	sampled time.Time
-	screen  screen
+	filter  statsFilter
 }
 
-// Units counts capacity units. Compute units are included as read units: see readLoad.
+// Units counts capacity units. Compute units are included as read units: see computeWeight.
 type Units struct {
 	// RCUs counts read units, and WCUs counts write units. Their maximum is 2^32-1.
 	RCUs, WCUs uint32
@@ -48,18 +48,17 @@ func addCapped(a, b uint32) uint32 {
 	return uint32(min(uint64(a)+uint64(b), math.MaxUint32))
 }
 
-// readLoad is the weight of a compute unit in the read load of a node.
-type readLoad float64
+// computeWeight is the weight of a compute unit in the read load of a node.
+type computeWeight float64
 
-// readLoadOf returns the weight for a node with a capacity. The node can serve as many compute
-// units in a second as read units with the same weight. If it doesn't say how many, the weight is
-// 1.
-func readLoadOf(c *metasrvpb.Capacity) readLoad {
+// computeWeightOf returns a node's read capacity divided by its compute capacity, or 1 if one of
+// them is unknown.
+func computeWeightOf(c *metasrvpb.Capacity) computeWeight {
 	ccus := ccusOf(c)
 	if ccus == 0 || c.GetRcusPerSecond() == 0 {
 		return 1
 	}
-	return readLoad(float64(c.GetRcusPerSecond()) / float64(ccus))
+	return computeWeight(float64(c.GetRcusPerSecond()) / float64(ccus))
 }
 
 // ccusOf returns the compute units that a node can serve in a second, or 0 if that is unknown.
@@ -67,16 +66,16 @@ func ccusOf(c *metasrvpb.Capacity) uint64 {
 	return cmp.Or(c.GetCcusPerSecond(), 1000*uint64(c.GetCpuCores()))
 }
 
-// of returns the read load in read units. Each read takes CPU time too, so the larger part counts,
-// and not the sum.
-func (w readLoad) of(rcus, ccus uint64) uint64 {
+// readLoad returns the read load in read units. Each read takes CPU time too, so the larger part
+// counts, and not the sum.
+func (w computeWeight) readLoad(rcus, ccus uint64) uint64 {
 	return max(rcus, uint64(min(float64(w)*float64(ccus), math.MaxUint32)))
 }
 
 // ReadLoad returns the read load of a node with a capacity, from its rates of read units and of
 // compute units. The result is in read units per second, like NodeStatus.ReadLoad.
 func ReadLoad(c *metasrvpb.Capacity, rcus, ccus float64) float64 {
-	return max(rcus, float64(readLoadOf(c))*ccus)
+	return max(rcus, float64(computeWeightOf(c))*ccus)
 }
 
 // RegionUnits has the capacity units that one replica of a region has served.
@@ -94,15 +93,15 @@ type NodeUnits struct {
 	Peak Rates
 }
 
-// served sums up the reports of a node.
-type served struct {
+// servedUnits sums the capacity units in a node's reports.
+type servedUnits struct {
 	reports    int
 	rcus, wcus uint64
 	peak       Rates
 }
 
 // add adds a report with the rates of its interval.
-func (s *served) add(rcus, wcus uint64, rates Rates) {
+func (s *servedUnits) add(rcus, wcus uint64, rates Rates) {
 	s.reports++
 	s.rcus += rcus
 	s.wcus += wcus
@@ -112,11 +111,11 @@ func (s *served) add(rcus, wcus uint64, rates Rates) {
 // TakeNodeUnits implements [Tracker.TakeNodeUnits].
 func (m *loadMeter) TakeNodeUnits() []NodeUnits {
 	all := make([]NodeUnits, 0, m.nodes.len())
-	for id, h := range m.nodes.all {
-		h.mu.Lock()
-		s, frontend := h.load.served, h.frontend
-		h.load.served = served{}
-		h.mu.Unlock()
+	for id, ns := range m.nodes.all {
+		ns.mu.Lock()
+		s, frontend := ns.load.served, ns.frontend
+		ns.load.served = servedUnits{}
+		ns.mu.Unlock()
 		if s.reports > 0 && !frontend {
 			all = append(all, NodeUnits{Node: id, RCUs: s.rcus, WCUs: s.wcus, Peak: s.peak})
 		}
@@ -126,21 +125,21 @@ func (m *loadMeter) TakeNodeUnits() []NodeUnits {
 
 // TakeRegionUnits implements [Tracker.TakeRegionUnits].
 func (m *loadMeter) TakeRegionUnits(dst []RegionUnits, node metasrv.NodeID, since time.Time) []RegionUnits {
-	h := m.nodes.get(node)
-	if h == nil {
+	ns := m.nodes.get(node)
+	if ns == nil {
 		return dst
 	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if !h.load.lastReport.After(since) {
+	ns.mu.Lock()
+	defer ns.mu.Unlock()
+	if !ns.load.lastReport.After(since) {
 		return dst
 	}
-	samples := h.load.samples
-	for i := range h.reports {
-		r := &h.reports[i]
+	samples := ns.load.samples
+	for i := range ns.reports {
+		r := &ns.reports[i]
 		dst = append(dst, RegionUnits{Region: r.Region, Units: r.served})
-		if samples = from(samples, r.Region, r.Replica); len(samples) > 0 && samples[0].is(r) {
-			samples[0].units = samples[0].units.since(r.served)
+		if samples = seekSample(samples, r.Region, r.Replica); len(samples) > 0 && samples[0].is(r) {
+			samples[0].units = samples[0].units.minus(r.served)
 		}
 		r.served = Units{}
 	}

@@ -119,7 +119,7 @@ func TestCapacityIsKnownAfterLeaderChange(t *testing.T) {
 	}
 }
 
-// Placement compares the present reads of a node with its forecast, so both must be weighted.
+// Placement compares the current reads of a node with its forecast, so both must be weighted.
 func TestStatusHasTheReadLoad(t *testing.T) {
 	n := memory.New(NewApplier())
 	if _, err := registerCommand(t, n, &storagepb.RegisterNode{Peer: peer(1), Info: info(1)}); err != nil {

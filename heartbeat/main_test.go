@@ -79,7 +79,7 @@ func regionKey(id uint64) string { return fmt.Sprintf("region/%016x", id) }
 // state.
 type fakeRules struct {
 	agree func(v state.View, by Reporter, table metasrv.TableID, report []RegionReport) (Agreement, error)
-	// exact says that the digest of a node's replicas can be compared with the state.
+	// exact is true if the digest of a node's replicas can be compared with the state.
 	exact bool
 	// generation is the storage generation of the replicas.
 	generation uint64
@@ -145,9 +145,9 @@ func leadingAll(report []RegionReport) Agreement {
 	return a
 }
 
-// byState compares the reported leaders with the records of their regions, and tells the others to
-// stop.
-func byState(v state.View, by Reporter, _ metasrv.TableID, report []RegionReport) (Agreement, error) {
+// agreeByState compares the reported leaders with the records of their regions, and tells the
+// others to stop.
+func agreeByState(v state.View, by Reporter, _ metasrv.TableID, report []RegionReport) (Agreement, error) {
 	a := Agreement{Standings: make([]Standing, len(report))}
 	for i, r := range report {
 		if !r.Leads() {

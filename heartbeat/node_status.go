@@ -12,7 +12,7 @@ import (
 // statusReader combines the stored records of nodes and groups with their in-memory state.
 type statusReader struct {
 	cfg      *termConfig
-	pauses   *attention
+	pauses   *pauseDetector
 	nodes    *nodeTable
 	records  *recordCache
 	liveness *failureDetector
@@ -32,7 +32,7 @@ type NodeStatus struct {
 	Record *storagepb.NodeRecord
 	Role   metasrvpb.NodeRole
 	State  metasrvpb.NodeState
-	// Heard says that a heartbeat has arrived in this term. Otherwise the fields below are zero.
+	// Heard is true if a heartbeat has arrived in this term. Otherwise the fields below are zero.
 	Heard bool
 	// Age is the time since the last heartbeat.
 	Age time.Duration
@@ -55,12 +55,12 @@ type NodeStatus struct {
 	// Unreached is the last time at which a caller could not reach the node. It is zero if that was
 	// more than 10 minutes ago.
 	Unreached time.Time
-	// Unable says why the node is avoided, or is "" if it isn't. See Tracker.NoteInability.
+	// Unable says why the node is avoided, or is "" if it isn't. See Tracker.NoteFailure.
 	Unable string
-	// Implausible names the latest wrong figure of a node that keeps sending wrong reports.
+	// Implausible names the latest wrong value of a node that keeps sending wrong reports.
 	// Otherwise it is "".
 	Implausible string
-	// Retry says that the node hasn't failed to create a replica within the last minute. If the
+	// Retry is true if the node hasn't failed to create a replica within the last minute. If the
 	// node is avoided, it may get a replica that no other node can take.
 	Retry bool
 }
@@ -80,7 +80,7 @@ func (r *statusReader) Nodes(v state.View, now time.Time) ([]NodeStatus, error) 
 
 // Node implements [Tracker.Node].
 func (r *statusReader) Node(v state.View, id metasrv.NodeID, now time.Time) (NodeStatus, error) {
-	record, err := r.records.one(v, id)
+	record, err := r.records.get(v, id)
 	if err != nil {
 		return NodeStatus{}, err
 	}
@@ -93,46 +93,46 @@ func (r *statusReader) fill(s *NodeStatus, record *storagepb.NodeRecord, now tim
 	s.ID = metasrv.NodeID(record.GetPeer().GetId())
 	s.Record = record
 	s.Role = RoleOf(record)
-	h := r.nodes.get(s.ID)
-	if h == nil {
-		s.State = r.liveness.stateOf(false, r.pauses.silence(r.cfg.started, now)-patience(record))
+	ns := r.nodes.get(s.ID)
+	if ns == nil {
+		s.State = r.liveness.stateOf(false, r.pauses.elapsed(r.cfg.started, now)-extraGrace(record))
 		return
 	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if !h.arrivals.beaten {
-		s.State = r.liveness.stateOf(false, r.pauses.silence(r.cfg.started, now)-patience(record))
+	ns.mu.Lock()
+	defer ns.mu.Unlock()
+	if !ns.arrivals.received {
+		s.State = r.liveness.stateOf(false, r.pauses.elapsed(r.cfg.started, now)-extraGrace(record))
 		return
 	}
 	s.Heard = true
-	s.Age = max(0, now.Sub(h.arrivals.lastBeat))
-	s.Unreported = max(s.Age, now.Sub(h.arrivals.leasable))
-	s.State = r.liveness.stateOf(true, r.pauses.silence(h.arrivals.leasable, now)-patience(record))
-	if s.State == metasrvpb.NodeState_NODE_STATE_LIVE && r.liveness.suspects(h, now) {
+	s.Age = max(0, now.Sub(ns.arrivals.lastBeat))
+	s.Unreported = max(s.Age, now.Sub(ns.arrivals.lastValidBeat))
+	s.State = r.liveness.stateOf(true, r.pauses.elapsed(ns.arrivals.lastValidBeat, now)-extraGrace(record))
+	if s.State == metasrvpb.NodeState_NODE_STATE_LIVE && r.liveness.suspects(ns, now) {
 		s.State = metasrvpb.NodeState_NODE_STATE_SUSPECT
 	}
-	s.Stat = h.load.stat
-	s.Rates = h.load.rates
-	s.ReadLoad = h.load.reads
-	s.Period = h.load.period
-	s.Replicas = len(h.reports)
-	s.Anomalies = h.anomalies
-	s.Group = h.group.GroupReport
-	s.Unable = h.failures.inability.at(now)
-	s.Implausible = h.load.screen.complaint(now)
-	s.Retry = now.Sub(h.failures.inability.refused) >= creationPause
-	if now.Sub(h.failures.unreached) < unreachedFor {
-		s.Unreached = h.failures.unreached
+	s.Stat = ns.load.stat
+	s.Rates = ns.load.rates
+	s.ReadLoad = ns.load.reads
+	s.Period = ns.load.period
+	s.Replicas = len(ns.reports)
+	s.Anomalies = ns.anomalies
+	s.Group = ns.group.GroupReport
+	s.Unable = ns.failures.backoff.reasonAt(now)
+	s.Implausible = ns.load.filter.persistentFault(now)
+	s.Retry = now.Sub(ns.failures.backoff.creationFailedAt) >= creationPause
+	if now.Sub(ns.failures.unreached) < unreachedTTL {
+		s.Unreached = ns.failures.unreached
 	}
 }
 
-// earlyPatience is added to the allowed silence of nodes of the early public protocol. They send a
+// greptimeGrace extends the liveness timeouts for nodes of the GreptimeDB protocol. They send a
 // heartbeat every 5 s and must stay live for 15 s.
-const earlyPatience = 12 * time.Second
+const greptimeGrace = 12 * time.Second
 
-func patience(record *storagepb.NodeRecord) time.Duration {
+func extraGrace(record *storagepb.NodeRecord) time.Duration {
 	if record.GetLegacy() {
-		return earlyPatience
+		return greptimeGrace
 	}
 	return 0
 }

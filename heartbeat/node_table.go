@@ -15,101 +15,101 @@ type nodeTable struct {
 	cfg *termConfig
 
 	mu   sync.RWMutex // guards the map, but not its values
-	byID map[metasrv.NodeID]*heard
+	byID map[metasrv.NodeID]*nodeState
 	// barred has the ids of the nodes that must not connect: see Tracker.Bar.
 	barred sync.Map
 }
 
-func (t *nodeTable) get(id metasrv.NodeID) *heard {
+func (t *nodeTable) get(id metasrv.NodeID) *nodeState {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	return t.byID[id]
 }
 
-func (t *nodeTable) getOrAdd(id metasrv.NodeID) *heard {
-	if h := t.get(id); h != nil {
-		return h
+func (t *nodeTable) getOrAdd(id metasrv.NodeID) *nodeState {
+	if ns := t.get(id); ns != nil {
+		return ns
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	h := t.byID[id]
-	if h == nil {
-		h = t.unheard()
-		t.byID[id] = h
+	ns := t.byID[id]
+	if ns == nil {
+		ns = t.newNode()
+		t.byID[id] = ns
 	}
-	return h
+	return ns
 }
 
-// lock is like getOrAdd. It returns the value with its mutex held, and never one that Forget drops.
-func (t *nodeTable) lock(id metasrv.NodeID) *heard {
+// lock is like getOrAdd, but returns the node with its mutex held. It never returns a removed node.
+func (t *nodeTable) lock(id metasrv.NodeID) *nodeState {
 	for {
-		h := t.getOrAdd(id)
-		h.mu.Lock()
-		if !h.dropped {
-			return h
+		ns := t.getOrAdd(id)
+		ns.mu.Lock()
+		if !ns.dropped {
+			return ns
 		}
-		h.mu.Unlock()
+		ns.mu.Unlock()
 	}
 }
 
-// unheard returns the initial value for a node that wasn't heard.
-func (t *nodeTable) unheard() *heard {
-	return &heard{grants: grantsUntil(t.cfg.PredecessorsEnd()), inventory: inventory{inherited: t.cfg.PredecessorsEnd()}}
+// newNode returns the initial state of a node that has sent no heartbeat in this term.
+func (t *nodeTable) newNode() *nodeState {
+	return &nodeState{grants: grantsUntil(t.cfg.PredecessorsEnd()), inventory: inventory{inheritedLeaseEnd: t.cfg.PredecessorsEnd()}}
 }
 
-// connect makes a new stream the present one of its node. It returns ErrStaleIncarnation if a later
+// connect makes a new stream the current one of its node. It returns ErrStaleIncarnation if a later
 // process of the node has connected.
 func (t *nodeTable) connect(id metasrv.NodeID, incarnation metasrv.Incarnation, legacy bool) (*stream, error) {
-	h := t.lock(id)
-	defer h.mu.Unlock()
-	if incarnation < h.incarnation {
-		return nil, errStale(id, incarnation, h.incarnation)
+	ns := t.lock(id)
+	defer ns.mu.Unlock()
+	if incarnation < ns.incarnation {
+		return nil, errStale(id, incarnation, ns.incarnation)
 	}
 	if _, is := t.barred.Load(id); is {
 		return nil, metasrv.ErrNotReady.With("node %d is being forgotten, because it was silent for a long time", id)
 	}
-	if h.stream != nil {
-		close(h.stream.replaced)
+	if ns.stream != nil {
+		close(ns.stream.replaced)
 	}
-	if incarnation > h.incarnation {
+	if incarnation > ns.incarnation {
 		// Reports of another process say nothing about this one.
-		h.incarnation = incarnation
-		h.load.lastReport, h.load.periodEnd, h.load.period = time.Time{}, 0, 0
-		h.load.stat, h.load.rates = nil, Rates{}
-		h.arrivals.history.Forget()
-		h.group.forget()
-		h.forgetReports()
+		ns.incarnation = incarnation
+		ns.load.lastReport, ns.load.periodEnd, ns.load.period = time.Time{}, 0, 0
+		ns.load.stat, ns.load.rates = nil, Rates{}
+		ns.arrivals.history.Forget()
+		ns.group.forget()
+		ns.forgetReports()
 	}
-	h.grants.begin()
-	h.stream = &stream{
-		id: id, incarnation: incarnation, legacy: legacy, node: h,
+	ns.grants.startStream()
+	ns.stream = &stream{
+		id: id, incarnation: incarnation, legacy: legacy, node: ns,
 		replaced: make(chan struct{}), wake: make(chan struct{}, 1),
 	}
-	return h.stream, nil
+	return ns.stream, nil
 }
 
-// touch calls change for a node, whether the node was heard or not.
-func (t *nodeTable) touch(node metasrv.NodeID, change func(*heard)) {
-	h := t.getOrAdd(node)
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	change(h)
+// update calls change with the node's mutex held. It adds the node if it is unknown.
+func (t *nodeTable) update(node metasrv.NodeID, change func(*nodeState)) {
+	ns := t.getOrAdd(node)
+	ns.mu.Lock()
+	defer ns.mu.Unlock()
+	change(ns)
 }
 
 // all iterates over the nodes, with the table locked for reading. The loop must not call other
 // methods of the table.
-func (t *nodeTable) all(yield func(metasrv.NodeID, *heard) bool) {
+func (t *nodeTable) all(yield func(metasrv.NodeID, *nodeState) bool) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	for id, h := range t.byID {
-		if !yield(id, h) {
+	for id, ns := range t.byID {
+		if !yield(id, ns) {
 			return
 		}
 	}
 }
 
 // list returns all nodes, for loops that take too long to keep the table locked.
-func (t *nodeTable) list() []*heard {
+func (t *nodeTable) list() []*nodeState {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	return slices.Collect(maps.Values(t.byID))
@@ -131,17 +131,17 @@ func (t *nodeTable) remove(ids iter.Seq[metasrv.NodeID]) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for id := range ids {
-		if h := t.byID[id]; h != nil && h.drop() {
+		if ns := t.byID[id]; ns != nil && ns.drop() {
 			delete(t.byID, id)
 		}
 	}
 }
 
-// drop marks this value as dropped, so that the node can't connect to it. It returns false if the
-// node is connected.
-func (h *heard) drop() bool {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.dropped = h.stream == nil
-	return h.dropped
+// drop marks the node as removed from the table, so that no stream can connect to it. It returns
+// false if the node is connected.
+func (ns *nodeState) drop() bool {
+	ns.mu.Lock()
+	defer ns.mu.Unlock()
+	ns.dropped = ns.stream == nil
+	return ns.dropped
 }

@@ -6,7 +6,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// maxPeriod is the longest report interval that is believed. A longer one comes from a clock that
+// maxPeriod is the longest report interval that is accepted. A longer one comes from a clock that
 // was set, or from a start time that is missing.
 const maxPeriod = 24 * time.Hour
 
@@ -42,7 +42,7 @@ func (a *Anomalies) add(b Anomalies) {
 // whether its counters arrived sends them again, with a longer interval. So the rate stays right.
 //
 // The node's clock may be set at any time. So an interval that is much longer than elapsed is not
-// believed. Very short intervals count as a quarter of the heartbeat interval. Otherwise a single
+// accepted. Very short intervals count as a quarter of the heartbeat interval. Otherwise a single
 // write within 1 ms would look like 1,000 writes a second.
 func (c Config) period(iv *metasrvpb.TimeInterval, lastEnd uint64, elapsed time.Duration, a *Anomalies) (length time.Duration, end uint64) {
 	start, end := iv.GetStartTimestampMillis(), iv.GetEndTimestampMillis()
@@ -54,12 +54,12 @@ func (c Config) period(iv *metasrvpb.TimeInterval, lastEnd uint64, elapsed time.
 		a.BadPeriods++
 		end = 0
 	default:
-		said := time.Duration(end-start) * time.Millisecond
-		if elapsed > 0 && said > elapsed+c.SuspectAfter {
+		reported := time.Duration(end-start) * time.Millisecond
+		if elapsed > 0 && reported > elapsed+c.SuspectAfter {
 			a.BadPeriods++
 			break
 		}
-		length = said
+		length = reported
 		slack := uint64(c.Interval.Milliseconds()) / 10
 		switch {
 		case lastEnd == 0:

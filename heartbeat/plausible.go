@@ -15,11 +15,11 @@ const (
 	// maxBytes and maxRows are more than any node or replica has, and maxQueries is more than any
 	// node executes at once.
 	maxBytes, maxRows, maxQueries = 1 << 54, 1 << 56, 1 << 24
-	// overshoot is the factor by which the usage of the CPU or the disk may exceed all of it.
+	// overshoot is the factor by which the reported CPU or disk usage may exceed the capacity.
 	// Measurements are inexact, and a disk may have grown.
 	overshoot = 2
 
-	// A node keeps sending wrong reports if manyDrops were dropped, each within dropMemory of the
+	// A node is listed as faulty after manyDrops wrong reports, each within dropMemory of the
 	// previous one.
 	manyDrops, dropMemory = 10, 10 * time.Minute
 	// dropLogPeriod is the minimum time between two log lines about the wrong reports of a node.
@@ -44,9 +44,9 @@ var unitKinds = [...]unitKind{
 // unitCounts has numbers of RCUs, WCUs and CCUs.
 type unitCounts [len(unitKinds)]uint64
 
-// screen removes implausible figures from the heartbeats of one node, before anything reads them.
-// It changes nothing on which liveness, leases or the list of replicas depend.
-type screen struct {
+// statsFilter removes implausible stats from the heartbeats of one node, before anything reads
+// them. It changes nothing on which liveness, leases or the list of replicas depend.
+type statsFilter struct {
 	capacity *metasrvpb.Capacity
 	rates    [len(unitKinds)]rateFilter
 	// period is the time that the previous report covered.
@@ -54,17 +54,17 @@ type screen struct {
 	// wrongCPUs counts the latest reports in a row that had a wrong CPU usage.
 	wrongCPUs int
 
-	// drops counts the reports with wrong figures since the last gap of dropMemory. The latest one
-	// arrived at droppedAt, and example names one of its figures.
+	// drops counts the reports with wrong stats since the last gap of dropMemory. The latest one
+	// arrived at droppedAt, and example describes one of its wrong values.
 	drops     int
 	droppedAt time.Time
 	example   string
 	loggedAt  time.Time
 }
 
-// clean replaces the implausible figures in a request by the previous ones, which are in stat and
-// known. It returns one of the wrong figures in words, or "" if there is none.
-func (c *screen) clean(req *metasrvpb.HeartbeatRequest, period time.Duration, stat *metasrvpb.NodeStat, known reports, now time.Time) string {
+// clean replaces the implausible stats in a request by the previous ones, which are in stat and
+// known. It returns a description of one wrong value, or "" if there is none.
+func (c *statsFilter) clean(req *metasrvpb.HeartbeatRequest, period time.Duration, stat *metasrvpb.NodeStat, known reports, now time.Time) string {
 	sums, wrong := cleanReplicas(req.GetRegionStats(), known)
 	wrong = cmp.Or(c.cleanCounters(req, sums, period, known, now), c.cleanGauges(req.GetNodeStat(), stat), wrong)
 	c.period = period
@@ -79,7 +79,7 @@ func (c *screen) clean(req *metasrvpb.HeartbeatRequest, period time.Duration, st
 }
 
 // cleanReplicas replaces wrong gauges of replicas. It returns the sums of their counters, which
-// stop at the largest number.
+// saturate at 2^64-1.
 func cleanReplicas(stats []*metasrvpb.RegionStat, known reports) (sums unitCounts, wrong string) {
 	add := func(sum, n uint64) uint64 { return sum + min(n, math.MaxUint64-sum) }
 	for _, s := range stats {
@@ -98,9 +98,9 @@ func cleanReplicas(stats []*metasrvpb.RegionStat, known reports) (sums unitCount
 	return sums, wrong
 }
 
-// cleanCounters limits the counters of each kind whose rate isn't believed to their previous rates.
+// cleanCounters limits the counters of each kind whose rate isn't accepted to their previous rates.
 // With 0 in their place, the node would look idle and attract load.
-func (c *screen) cleanCounters(req *metasrvpb.HeartbeatRequest, sums unitCounts, period time.Duration, known reports, now time.Time) (wrong string) {
+func (c *statsFilter) cleanCounters(req *metasrvpb.HeartbeatRequest, sums unitCounts, period time.Duration, known reports, now time.Time) (wrong string) {
 	stat := req.GetNodeStat()
 	if stat == nil && len(req.GetRegionStats()) == 0 {
 		return "" // the heartbeat has no counters
@@ -127,7 +127,7 @@ func (c *screen) cleanCounters(req *metasrvpb.HeartbeatRequest, sums unitCounts,
 }
 
 // cleanGauges replaces the wrong gauges of a node. Both arguments may be nil.
-func (c *screen) cleanGauges(stat, before *metasrvpb.NodeStat) (wrong string) {
+func (c *statsFilter) cleanGauges(stat, before *metasrvpb.NodeStat) (wrong string) {
 	if stat == nil {
 		return ""
 	}
@@ -162,7 +162,7 @@ func (c *screen) cleanGauges(stat, before *metasrvpb.NodeStat) (wrong string) {
 	wrong = fmt.Sprintf("a CPU usage of %g, which must be from 0 to 1", stat.CpuUsage)
 	stat.CpuUsage = before.GetCpuUsage()
 	if c.wrongCPUs++; c.wrongCPUs >= confirmations {
-		stat.CpuUsage = 0 // unknown: an old usage doesn't belong to the present load
+		stat.CpuUsage = 0 // unknown: an old usage doesn't belong to the current load
 	}
 	return wrong
 }
@@ -181,11 +181,11 @@ func replaceAbove[T uint32 | uint64](value *T, limit, by T) bool {
 
 // previous returns the last report of the replica that stat describes, or the zero report.
 func (r reports) previous(stat *metasrvpb.RegionStat) RegionReport {
-	return r.of(metasrv.RegionID(stat.GetRegionId()), metasrv.ReplicaID(stat.GetReplicaId()))
+	return r.get(metasrv.RegionID(stat.GetRegionId()), metasrv.ReplicaID(stat.GetReplicaId()))
 }
 
 // mayLog reports whether a log line about a wrong report is due, and records that it is written.
-func (c *screen) mayLog(now time.Time) bool {
+func (c *statsFilter) mayLog(now time.Time) bool {
 	if now.Sub(c.loggedAt) < dropLogPeriod {
 		return false
 	}
@@ -193,8 +193,8 @@ func (c *screen) mayLog(now time.Time) bool {
 	return true
 }
 
-// complaint returns the latest wrong figure of a node that keeps sending wrong reports, or "".
-func (c *screen) complaint(now time.Time) string {
+// persistentFault returns the latest wrong value of a node that keeps sending wrong reports, or "".
+func (c *statsFilter) persistentFault(now time.Time) string {
 	if c.drops < manyDrops || now.Sub(c.droppedAt) > dropMemory {
 		return ""
 	}

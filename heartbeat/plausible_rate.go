@@ -15,27 +15,27 @@ const (
 	jumpFactor, freeCapacities, freeRate = 5, 2, 1000
 	// peakHalfLife is how fast the recent peak decays.
 	peakHalfLife = time.Hour
-	// confirmations is the number of jumps that confirm each other.
+	// confirmations is the number of jumps after which a higher rate is accepted.
 	confirmations = 3
 	// burstGap is the longest time between bursts that confirm each other.
 	burstGap = 15 * time.Minute
 	// A burst is at most burstCapacities times the capacity. If there is no capacity, it is at most
 	// burstJumps times the smallest jump.
 	burstCapacities, burstJumps = 10, 100
-	// maxCapacities is how far a node can understate its capacity.
+	// maxCapacities is the highest accepted rate, as a multiple of the node's declared capacity.
 	maxCapacities = 100
 )
 
-// rateFilter decides which rates of one kind of capacity unit are believed of a node. A wrong
-// counter and the beginning of a real load look alike. So a jump is believed when it lasts, or when
+// rateFilter decides which rates of one kind of capacity unit are accepted from a node. A wrong
+// counter and the beginning of a real load look alike. So a jump is accepted when it lasts, or when
 // it recurs as a burst.
 type rateFilter struct {
-	// peak is the highest believed rate, decayed until the time at. latest is the last believed
+	// peak is the highest accepted rate, decayed until the time at. latest is the last accepted
 	// rate.
 	peak, latest float64
 	at           time.Time
-	// believed counts the believed rates, up to 2.
-	believed uint8
+	// accepted counts the accepted rates, up to 2.
+	accepted uint8
 	// recent has a bit for each of the last eight reports, which is set for an unconfirmed jump.
 	recent uint8
 	// jumps has the latest unconfirmed jumps, the newest first.
@@ -47,7 +47,7 @@ type jump struct {
 	at   time.Time
 }
 
-// admit reports whether a count of units in a period is believed. capacity is in units per second,
+// admit reports whether a count of units in a period is accepted. capacity is in units per second,
 // or 0 if it is unknown.
 func (f *rateFilter) admit(count uint64, period time.Duration, capacity float64, now time.Time) bool {
 	rate := perSecond(count, period)
@@ -64,20 +64,20 @@ func (f *rateFilter) admit(count uint64, period time.Duration, capacity float64,
 	if capacity > 0 {
 		limit, burst = max(jumpFactor*f.peak, freeCapacities*capacity), burstCapacities*capacity
 	}
-	// The first report has nothing to be compared with. It is in no sum of units.
-	first := f.believed == 0 && (capacity == 0 || rate <= burst)
+	// The first report has nothing to be compared with. It is not added to the served units.
+	first := f.accepted == 0 && (capacity == 0 || rate <= burst)
 	if rate > limit && !first && !f.confirms(jump{rate, now}, burst) {
 		return false
 	}
-	if f.believed == 1 {
-		f.peak = 0 // the first report vouches only for the second
+	if f.accepted == 1 {
+		f.peak = 0 // the first rate was unchecked, so it must not remain the peak
 	}
-	f.peak, f.latest, f.believed = max(f.peak, rate), rate, min(f.believed+1, 2)
+	f.peak, f.latest, f.accepted = max(f.peak, rate), rate, min(f.accepted+1, 2)
 	return true
 }
 
 // confirms records a jump, and reports whether earlier jumps confirm it. burst is the highest rate
-// that is believed without lasting.
+// that is accepted without lasting.
 func (f *rateFilter) confirms(j jump, burst float64) bool {
 	f.recent |= 1
 	copy(f.jumps[1:], f.jumps[:])

@@ -39,7 +39,7 @@ func newReporter(t *testing.T, capacity *metasrvpb.Capacity) *reporter {
 	return r
 }
 
-// send sends heartbeats in which each replica has served each units of each kind.
+// send sends heartbeats in which each replica has served the given number of units of each kind.
 func (r *reporter) send(beats int, each uint64, changes ...func(*metasrvpb.HeartbeatRequest)) NodeStatus {
 	r.t.Helper()
 	for range beats {
@@ -113,7 +113,7 @@ func TestOneWrongCounterIsDropped(t *testing.T) {
 	}
 }
 
-func TestGaugeThatIsNoQuantityIsDropped(t *testing.T) {
+func TestGaugeWithInvalidValueIsDropped(t *testing.T) {
 	for name, set := range map[string]func(*metasrvpb.NodeStat, float64){
 		"CPU usage":    func(s *metasrvpb.NodeStat, v float64) { s.CpuUsage = v },
 		"load average": func(s *metasrvpb.NodeStat, v float64) { s.Load = v },
@@ -133,7 +133,7 @@ func TestGaugeThatIsNoQuantityIsDropped(t *testing.T) {
 	}
 }
 
-func TestLastingLoadIsBelieved(t *testing.T) {
+func TestLastingLoadIsAccepted(t *testing.T) {
 	for kind, capacity := range capacities {
 		for _, each := range []uint64{250, 500, 2500, 25_000} {
 			t.Run(fmt.Sprintf("%s/%d", kind, 4*each), func(t *testing.T) {
@@ -151,7 +151,7 @@ func TestLastingLoadIsBelieved(t *testing.T) {
 }
 
 // A client writes a batch once a minute.
-func TestRegularBurstsAreBelieved(t *testing.T) {
+func TestRegularBurstsAreAccepted(t *testing.T) {
 	for kind, capacity := range capacities {
 		t.Run(kind, func(t *testing.T) {
 			r := newReporter(t, capacity)
@@ -238,8 +238,8 @@ func TestWrongGaugesAreDropped(t *testing.T) {
 func TestWrongReportGetsItsLeaseAndIsLoggedOnce(t *testing.T) {
 	c := newCluster(t)
 	s := c.session(t)
-	var lines strings.Builder
-	s.cfg.Logger = slog.New(slog.NewTextHandler(&lines, nil))
+	var replicas strings.Builder
+	s.cfg.Logger = slog.New(slog.NewTextHandler(&replicas, nil))
 	for sequence := range uint64(5) {
 		req := leaseBeat(sequence+1, regionStats(3)...)
 		req.RegionStats[0].Wcus = math.MaxUint64
@@ -247,7 +247,7 @@ func TestWrongReportGetsItsLeaseAndIsLoggedOnce(t *testing.T) {
 			t.Fatalf("the answer is %v", resp)
 		}
 	}
-	if got := lines.String(); strings.Count(got, `implausible figures, which were dropped" node_id=1`) != 1 {
+	if got := replicas.String(); strings.Count(got, `implausible figures, which were dropped" node_id=1`) != 1 {
 		t.Errorf("the log has:\n%s", got)
 	}
 }

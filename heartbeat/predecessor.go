@@ -17,70 +17,70 @@ const (
 	// missedBeats is the number of heartbeats that the registered process must miss to count as
 	// gone.
 	missedBeats = 2
-	// presenceChecks is how often a new process checks the registered process, per heartbeat
+	// pollsPerInterval is how often a new process checks the registered process, per heartbeat
 	// interval.
-	presenceChecks = 20
-	// lastBeatShare is the divisor for the time for which the registered process's stream must stay
-	// open after a heartbeat: 1/4 of an interval. The last heartbeat of a killed process may be
-	// handled after the first one of the new process.
+	pollsPerInterval = 20
+	// lastBeatShare divides the heartbeat interval. The registered process counts as running if its
+	// stream stays open for that long after a heartbeat. The last heartbeat of a killed process may
+	// be handled after the first one of the new process.
 	lastBeatShare = 4
 )
 
-// presence says whether the registered process of a node is still running.
-type presence int
+// processState says whether the registered process of a node is still running.
+type processState int
 
 const (
-	undecided presence = iota // wait for the next heartbeat
-	present
-	gone
+	processUnknown processState = iota // wait for the next heartbeat
+	processRunning
+	processGone
 )
 
-// presence returns whether the registered process of a node is still running, for a new process
+// processState returns whether the registered process of a node is still running, for a new process
 // that connected at arrived.
-func (f *failureDetector) presence(id metasrv.NodeID, incarnation metasrv.Incarnation, arrived, now time.Time) presence {
+func (f *failureDetector) processState(id metasrv.NodeID, incarnation metasrv.Incarnation, arrived, now time.Time) processState {
 	missed := missedBeats * f.cfg.initial.Interval
-	h := f.nodes.get(id)
-	if h == nil {
-		return goneAfter(missed, f.pauses.silence(f.cfg.started, now))
+	ns := f.nodes.get(id)
+	if ns == nil {
+		return goneAfter(missed, f.pauses.elapsed(f.cfg.started, now))
 	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	last := h.arrivals.lastBeat
-	if h.arrivals.connected.After(last) {
-		last = h.arrivals.connected
+	ns.mu.Lock()
+	defer ns.mu.Unlock()
+	last := ns.arrivals.lastBeat
+	if ns.arrivals.connected.After(last) {
+		last = ns.arrivals.connected
 	}
 	switch {
-	case !h.arrivals.beaten || h.incarnation < incarnation: // not heard in this term; it may still connect
-		return goneAfter(missed, f.pauses.silence(f.cfg.started, now))
-	case h.stream == nil:
-		return gone
+	case !ns.arrivals.received || ns.incarnation < incarnation: // not heard in this term; it may still connect
+		return goneAfter(missed, f.pauses.elapsed(f.cfg.started, now))
+	case ns.stream == nil:
+		return processGone
 	case last.After(arrived):
-		return present
+		return processRunning
 	}
-	return goneAfter(missed, f.pauses.silence(last, now))
+	return goneAfter(missed, f.pauses.elapsed(last, now))
 }
 
-func goneAfter(limit, silence time.Duration) presence {
+func goneAfter(limit, silence time.Duration) processState {
 	if silence >= limit {
-		return gone
+		return processGone
 	}
-	return undecided
+	return processUnknown
 }
 
-// connectedAt records when a stream was opened.
-func (h *heard) connectedAt(now time.Time) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.arrivals.connected = now
+// setConnectTime records when a stream was opened.
+func (ns *nodeState) setConnectTime(now time.Time) {
+	ns.mu.Lock()
+	defer ns.mu.Unlock()
+	ns.arrivals.connected = now
 }
 
-// replace returns when this session's process may replace the registered process of its node, given
-// the node's record. It returns ErrNodeIDTaken if the registered process sends heartbeats. New
-// processes call it one after the other, so the second one finds the first one registered.
+// awaitTakeover waits until this session's process may replace the process in the node's record. It
+// returns ErrNodeIDTaken if the registered process sends heartbeats. New processes call it one
+// after the other, so the second one finds the first one registered.
 //
 // A process with other storage makes the node's replicas unavailable. So such a process waits
 // as long as the registered process counts as live, even after two missed heartbeats.
-func (s *Session) replace(ctx context.Context, arrived time.Time, record *storagepb.NodeRecord, otherStorage bool) error {
+func (s *Session) awaitTakeover(ctx context.Context, arrived time.Time, record *storagepb.NodeRecord, otherStorage bool) error {
 	id, incarnation := metasrv.NodeID(record.GetPeer().GetId()), metasrv.Incarnation(record.GetIncarnation())
 	runs, err := s.cfg.Tracker.liveness.isRunning(ctx, id, incarnation, arrived, otherStorage)
 	if runs {
@@ -89,27 +89,27 @@ func (s *Session) replace(ctx context.Context, arrived time.Time, record *storag
 	return err
 }
 
-// isRunning waits until it is known whether a process of a node has outlived the time arrived. With
-// patient, the process isn't gone while it counts as live.
-func (f *failureDetector) isRunning(ctx context.Context, id metasrv.NodeID, incarnation metasrv.Incarnation, arrived time.Time, patient bool) (bool, error) {
-	var beaten time.Time // when the process was first found to be present
+// isRunning waits until it is known whether a process still ran after the time arrived. If
+// waitWhileLive is true, missed heartbeats are not enough: the node must also stop being LIVE.
+func (f *failureDetector) isRunning(ctx context.Context, id metasrv.NodeID, incarnation metasrv.Incarnation, arrived time.Time, waitWhileLive bool) (bool, error) {
+	var seenAt time.Time // when the process was first seen running
 	for {
 		now := time.Now()
-		switch f.presence(id, incarnation, arrived, now) {
-		case gone:
-			if !patient || !f.holds(id, now) {
+		switch f.processState(id, incarnation, arrived, now) {
+		case processGone:
+			if !waitWhileLive || !f.isConnectedAndLive(id, now) {
 				return false, nil
 			}
-		case present:
-			if beaten.IsZero() {
-				beaten = now
+		case processRunning:
+			if seenAt.IsZero() {
+				seenAt = now
 			}
-			if now.Sub(beaten) >= f.cfg.initial.Interval/lastBeatShare {
+			if now.Sub(seenAt) >= f.cfg.initial.Interval/lastBeatShare {
 				return true, nil
 			}
 		}
 		select {
-		case <-time.After(f.cfg.initial.Interval / presenceChecks):
+		case <-time.After(f.cfg.initial.Interval / pollsPerInterval):
 		case <-ctx.Done():
 			return false, context.Cause(ctx)
 		}
@@ -129,27 +129,27 @@ func errTaken(record *storagepb.NodeRecord, otherStorage bool) error {
 
 // takeoverLock returns the channel that serializes the new processes of a node.
 func (r *registrar) takeoverLock(id metasrv.NodeID) chan struct{} {
-	lock, _ := r.newcomers.LoadOrStore(id, make(chan struct{}, 1))
+	lock, _ := r.takeoverLocks.LoadOrStore(id, make(chan struct{}, 1))
 	return lock.(chan struct{})
 }
 
-// queue waits until no other session is replacing the process of a node. leaveQueue lets the next
-// session continue.
-func (s *Session) queue(ctx context.Context, id metasrv.NodeID) error {
-	turn := s.cfg.Tracker.registrar.takeoverLock(id)
+// lockTakeover waits until no other session is replacing the process of a node. unlockTakeover lets
+// the next session continue.
+func (s *Session) lockTakeover(ctx context.Context, id metasrv.NodeID) error {
+	lock := s.cfg.Tracker.registrar.takeoverLock(id)
 	select {
-	case turn <- struct{}{}:
-		s.turn = turn
+	case lock <- struct{}{}:
+		s.takeoverLock = lock
 		return nil
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
 }
 
-// leaveQueue lets the next new process continue, because this one was registered or refused.
-func (s *Session) leaveQueue() {
-	if s.turn != nil {
-		<-s.turn
-		s.turn = nil
+// unlockTakeover lets the next new process continue, because this one was registered or refused.
+func (s *Session) unlockTakeover() {
+	if s.takeoverLock != nil {
+		<-s.takeoverLock
+		s.takeoverLock = nil
 	}
 }

@@ -96,7 +96,7 @@ func TestNewcomerWaitsForItsPredecessor(t *testing.T) {
 }
 
 // If two processes wait for a silent one, only one of them replaces it.
-func TestOneOfTwoNewcomersIsTaken(t *testing.T) {
+func TestOneOfTwoNewcomersIsAccepted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
 		mustBeat(t, c.session(t), firstBeat(1, 1))
@@ -109,7 +109,7 @@ func TestOneOfTwoNewcomersIsTaken(t *testing.T) {
 			}()
 		}
 		taken, refused := <-errs, <-errs
-		if taken != nil { // the refused process may get its answer first
+		if taken != nil { // the refused process may get its response first
 			taken, refused = refused, taken
 		}
 		if taken != nil || !errors.Is(refused, metasrv.ErrNodeIDTaken) {
@@ -132,7 +132,7 @@ func TestLastBeatOfAPredecessorRefusesNobody(t *testing.T) {
 			_, err := next.HandleBeat(t.Context(), firstBeat(1, 2))
 			ended <- err
 		}()
-		pause := time.Second / presenceChecks
+		pause := time.Second / pollsPerInterval
 		time.Sleep(pause - time.Millisecond)
 		mustBeat(t, old, &metasrvpb.HeartbeatRequest{Sequence: 2})
 		time.Sleep(2 * time.Millisecond) // the new process checks the old one

@@ -15,7 +15,7 @@ import (
 
 // Node returns the record of a registered node, or ErrNodeNotFound.
 func Node(v state.View, id metasrv.NodeID) (*storagepb.NodeRecord, error) {
-	record, err := read(v, id)
+	record, err := readNode(v, id)
 	if err == nil && record == nil {
 		return nil, metasrv.ErrNodeNotFound.With("node %d is not registered", id)
 	}
@@ -65,7 +65,7 @@ func Nodes(v state.View) ([]*storagepb.NodeRecord, error) {
 func EachNode(v state.View) iter.Seq2[*storagepb.NodeRecord, error] {
 	return func(yield func(*storagepb.NodeRecord, error) bool) {
 		for key, value := range v.Ascend(NodePrefix, nodeEnd) {
-			if record, err := decode(key, value); !yield(record, err) || err != nil {
+			if record, err := decodeNode(key, value); !yield(record, err) || err != nil {
 				return
 			}
 		}
@@ -79,12 +79,12 @@ func Changed(c *state.Change) (before, after *storagepb.NodeRecord, ok bool, err
 		return nil, nil, false, nil
 	}
 	if c.Prev != nil {
-		if before, err = decode(c.Key, c.Prev); err != nil {
+		if before, err = decodeNode(c.Key, c.Prev); err != nil {
 			return nil, nil, true, err
 		}
 	}
 	if c.Value != nil {
-		after, err = decode(c.Key, c.Value)
+		after, err = decodeNode(c.Key, c.Value)
 	}
 	return before, after, true, err
 }
@@ -147,17 +147,17 @@ func roleName(role metasrvpb.NodeRole) string {
 	return "datanode"
 }
 
-// read returns the record of a node, or nil if it is not registered.
-func read(v state.View, id metasrv.NodeID) (*storagepb.NodeRecord, error) {
+// readNode returns the record of a node, or nil if it is not registered.
+func readNode(v state.View, id metasrv.NodeID) (*storagepb.NodeRecord, error) {
 	key := nodeKey(id)
 	value, ok := v.Get(key)
 	if !ok {
 		return nil, nil
 	}
-	return decode(key, value)
+	return decodeNode(key, value)
 }
 
-func decode(key string, value []byte) (*storagepb.NodeRecord, error) {
+func decodeNode(key string, value []byte) (*storagepb.NodeRecord, error) {
 	record := &storagepb.NodeRecord{}
 	if err := state.Decode(value, record); err != nil {
 		return nil, fmt.Errorf("%s: %w", key, err)

@@ -15,8 +15,9 @@ import (
 // maxGroupName is the longest name of a group, in bytes.
 const maxGroupName = 128
 
-// completeSince is the command version that introduced the complete storages of members.
-const completeSince = 4
+// completeStorageSince is the command version that introduced
+// GroupMemberRecord.complete_storage_generation.
+const completeStorageSince = 4
 
 // Group returns the record of a group, or ErrGroupNotFound.
 func Group(v state.View, name string) (*storagepb.GroupRecord, error) {
@@ -128,7 +129,7 @@ func joinGroup(tx state.Tx, name string, node *storagepb.NodeRecord, unleased ui
 // replaceMemberStorage records that a member has other storage. The member isn't in sync there
 // (rule 21). It is in sync again when it comes back with its earlier storage, if no write can have
 // been acknowledged since. That holds for the writer itself, and for any member while no writer has
-// a lease. unleased says that none has one now.
+// a lease. unleased is true if none has one now.
 func replaceMemberStorage(g *storagepb.GroupRecord, m *storagepb.GroupMemberRecord, generation uint64, version uint32, unleased bool) {
 	before, wasInSync := m.StorageGeneration, m.InSync
 	m.StorageGeneration, m.InSync = generation, false
@@ -146,7 +147,8 @@ func replaceMemberStorage(g *storagepb.GroupRecord, m *storagepb.GroupMemberReco
 	}
 }
 
-// awaitsStorage reports whether a member of a group may come back with a complete storage.
+// awaitsStorage reports whether a member of a group may come back with a storage that has all
+// acknowledged writes.
 func awaitsStorage(g *storagepb.GroupRecord) bool {
 	return slices.ContainsFunc(g.Members, func(m *storagepb.GroupMemberRecord) bool { return m.CompleteStorageGeneration != nil })
 }

@@ -10,7 +10,7 @@ import (
 // instructed.
 type replicaMonitor struct {
 	cfg      *termConfig
-	pauses   *attention
+	pauses   *pauseDetector
 	nodes    *nodeTable
 	liveness *failureDetector
 }
@@ -34,20 +34,20 @@ func (m *replicaMonitor) Unopened() []NodeAbsence { return m.absent(true) }
 func (m *replicaMonitor) absent(unopened bool) []NodeAbsence {
 	var found []NodeAbsence
 	lease := m.cfg.lease()
-	for id, h := range m.nodes.all {
-		h.mu.Lock()
-		for _, d := range h.differences {
+	for id, ns := range m.nodes.all {
+		ns.mu.Lock()
+		for _, d := range ns.differences {
 			for _, a := range d.absent {
 				if a.Unled != 0 || a.since.IsZero() {
-					continue // the node has the replica, or its present process has not reported yet
+					continue // the node has the replica, or its current process has not reported yet
 				}
-				lasts := m.lasts(a, h.arrivals.lastBeat)
-				if a.Lost || a.SetBack || lasts >= lease || unopened && !a.since.After(h.inventory.listed) {
+				lasts := m.absentFor(a, ns.arrivals.lastBeat)
+				if a.Lost || a.SetBack || lasts >= lease || unopened && !a.since.After(ns.inventory.listedAt) {
 					found = append(found, NodeAbsence{Node: id, Absence: a.Absence, Since: a.since, For: lasts})
 				}
 			}
 		}
-		h.mu.Unlock()
+		ns.mu.Unlock()
 	}
 	return found
 }
@@ -55,28 +55,28 @@ func (m *replicaMonitor) absent(unopened bool) []NodeAbsence {
 // HandedOver implements [Tracker.HandedOver].
 func (m *replicaMonitor) HandedOver() []metasrv.RegionID {
 	var found []metasrv.RegionID
-	for _, h := range m.nodes.all {
-		h.mu.Lock()
-		for _, d := range h.differences {
+	for _, ns := range m.nodes.all {
+		ns.mu.Lock()
+		for _, d := range ns.differences {
 			found = append(found, d.demoting...)
 		}
-		h.mu.Unlock()
+		ns.mu.Unlock()
 	}
 	return found
 }
 
-// restartPatience is the divisor for the time for which earlier processes of a node lacked a
-// replica. This time counts less, because each process needs time to open its replicas. It must
-// count, because a node that restarts again and again would never open them.
-const restartPatience = 10
+// restartDiscount divides the time for which earlier processes of a node lacked a replica. This
+// time counts less, because each process needs time to open its replicas. It must count, because a
+// node that restarts again and again would never open them.
+const restartDiscount = 10
 
-// lasts returns how long a node has lacked a replica, as of its last heartbeat. Pauses of this
+// absentFor returns how long a node has lacked a replica, as of its last heartbeat. Pauses of this
 // process don't count.
-func (m *replicaMonitor) lasts(a absence, lastBeat time.Time) time.Duration {
+func (m *replicaMonitor) absentFor(a absence, lastBeat time.Time) time.Duration {
 	if a.since.IsZero() {
 		return 0
 	}
-	return max(m.pauses.silence(a.since, lastBeat), m.pauses.silence(a.first, lastBeat)/restartPatience)
+	return max(m.pauses.elapsed(a.since, lastBeat), m.pauses.elapsed(a.first, lastBeat)/restartDiscount)
 }
 
 // UnledRegion is a region without a leader, although its leader's node sends heartbeats and has the
@@ -97,36 +97,36 @@ type UnledRegion struct {
 // Unled implements [Tracker.Unled].
 func (m *replicaMonitor) Unled() []UnledRegion {
 	var found []UnledRegion
-	now, since := time.Now(), m.pauses.listening()
-	for id, h := range m.nodes.all {
-		h.mu.Lock()
-		if !now.Before(m.liveness.failsAt(h, since)) {
-			h.mu.Unlock()
+	now, since := time.Now(), m.pauses.lastResume()
+	for id, ns := range m.nodes.all {
+		ns.mu.Lock()
+		if !now.Before(m.liveness.failsAt(ns, since)) {
+			ns.mu.Unlock()
 			continue
 		}
-		for _, d := range h.differences {
+		for _, d := range ns.differences {
 			for _, a := range d.absent {
 				if a.Unled == 0 || a.since.IsZero() {
 					continue
 				}
-				lasts := min(m.lasts(a, h.arrivals.lastBeat), m.pauses.silence(h.promoted, h.arrivals.lastBeat))
-				found = append(found, UnledRegion{id, a.Region, a.Replica, lasts, h.settledRefusal(a.Region, a.Replica)})
+				lasts := min(m.absentFor(a, ns.arrivals.lastBeat), m.pauses.elapsed(ns.lastPromotion, ns.arrivals.lastBeat))
+				found = append(found, UnledRegion{id, a.Region, a.Replica, lasts, ns.persistentRefusal(a.Region, a.Replica)})
 			}
 		}
-		h.mu.Unlock()
+		ns.mu.Unlock()
 	}
 	return found
 }
 
 // notePromotions records when a node last began to lead a region that it was told to lead. h.mu is
 // held.
-func (h *heard) notePromotions(was *difference, lines reports, standings []Standing, arrived time.Time) {
+func (ns *nodeState) notePromotions(was *difference, replicas reports, standings []Standing, arrived time.Time) {
 	if was == nil {
 		return
 	}
 	for _, a := range was.absent {
-		if i, is := lines.search(a.Region, a.Replica); is && a.Unled != 0 && standings[i] == Leading {
-			h.promoted = arrived
+		if i, is := replicas.search(a.Region, a.Replica); is && a.Unled != 0 && standings[i] == Leading {
+			ns.lastPromotion = arrived
 		}
 	}
 }

@@ -31,10 +31,10 @@ type RegionReport struct {
 	Queries uint16
 	// Peers is the sum of PeerHash of the other replicas that a region leader reports.
 	Peers uint16
-	// Demoted says that the replica led its region and has been told to stop.
+	// Demoted is true if the replica led its region and has been told to stop.
 	Demoted bool
-	// agreed says that the node's present process has agreed with the state about the replica, in
-	// its present role and epoch, in this term.
+	// agreed is true if the node's current process has agreed with the state about the replica, in
+	// its current role and epoch, in this term.
 	agreed bool
 	// served has the capacity units since the last call of TakeRegionUnits.
 	served Units
@@ -76,7 +76,7 @@ func (r RegionReport) sum() uint64 {
 	}.Sum()
 }
 
-// agreesWith reports whether two reports have the same facts for a lease.
+// agreesWith reports whether two reports have the same epoch, configuration and role.
 func (r RegionReport) agreesWith(o RegionReport) bool {
 	return r.LeaderEpoch == o.LeaderEpoch && r.ConfVersion == o.ConfVersion && r.Role == o.Role && r.Demoted == o.Demoted
 }
@@ -110,8 +110,8 @@ type reports []RegionReport
 
 // delta is how a heartbeat has changed the reports of its node.
 type delta struct {
-	// readLoad is the weight of the node's compute units.
-	readLoad readLoad
+	// computeWeight is the weight of the node's compute units.
+	computeWeight computeWeight
 	// digest is the change of the digest.
 	digest uint64
 	// tables lists the tables with a replica that was added or removed, or has changed in a fact on
@@ -119,12 +119,12 @@ type delta struct {
 	tables []metasrv.TableID
 }
 
-func (d *delta) came(r RegionReport) {
+func (d *delta) added(r RegionReport) {
 	d.digest += r.sum()
 	d.touch(r.Region)
 }
 
-func (d *delta) went(r RegionReport) {
+func (d *delta) removed(r RegionReport) {
 	d.digest -= r.sum()
 	d.touch(r.Region)
 }
@@ -132,10 +132,10 @@ func (d *delta) went(r RegionReport) {
 // changed records a new report of a known replica, and returns the report to keep.
 func (d *delta) changed(was, now RegionReport) RegionReport {
 	if !was.agreesWith(now) {
-		d.went(was)
-		d.came(now)
+		d.removed(was)
+		d.added(now)
 	}
-	reads := d.readLoad.of(uint64(now.RCUs), uint64(now.CCUs))
+	reads := d.computeWeight.readLoad(uint64(now.RCUs), uint64(now.CCUs))
 	now.served = was.served.plus(Units{RCUs: uint32(reads), WCUs: now.WCUs})
 	now.agreed = was.agreed && was.Leads() && now.Leads() && was.LeaderEpoch == now.LeaderEpoch
 	return now
@@ -148,25 +148,25 @@ func (d *delta) touch(region metasrv.RegionID) {
 	}
 }
 
-// scratch is a pool of lists for sorting reports.
-var scratch = sync.Pool{New: func() any { return new(reports) }}
+// reportsPool is a pool of lists for sorting reports.
+var reportsPool = sync.Pool{New: func() any { return new(reports) }}
 
 // replace applies a full list of replicas. It changes the reports in place, because there may be
 // many heartbeats a second with a thousand replicas each.
-func (r reports) replace(stats []*metasrvpb.RegionStat, w readLoad) (reports, delta) {
-	list := scratch.Get().(*reports)
-	defer scratch.Put(list)
+func (r reports) replace(stats []*metasrvpb.RegionStat, w computeWeight) (reports, delta) {
+	list := reportsPool.Get().(*reports)
+	defer reportsPool.Put(list)
 	next := (*list)[:0]
 	for _, s := range stats {
 		next = append(next, reportOf(s))
 	}
 	next = next.sorted()
 	*list = next
-	d := delta{readLoad: w}
+	d := delta{computeWeight: w}
 	i := 0
 	for j := range next {
 		for i < len(r) && r[i].compare(next[j]) < 0 {
-			d.went(r[i])
+			d.removed(r[i])
 			i++
 		}
 		if i < len(r) && r[i].compare(next[j]) == 0 {
@@ -174,10 +174,10 @@ func (r reports) replace(stats []*metasrvpb.RegionStat, w readLoad) (reports, de
 			i++
 			continue
 		}
-		d.came(next[j])
+		d.added(next[j])
 	}
 	for ; i < len(r); i++ {
-		d.went(r[i])
+		d.removed(r[i])
 	}
 	if cap(r) > 64 && cap(r) > 4*len(next) {
 		r = make(reports, 0, len(next))
@@ -186,8 +186,8 @@ func (r reports) replace(stats []*metasrvpb.RegionStat, w readLoad) (reports, de
 }
 
 // update applies the replicas that have changed or are gone.
-func (r reports) update(stats []*metasrvpb.RegionStat, removed []*metasrvpb.ReplicaRef, w readLoad) (reports, delta) {
-	d := delta{readLoad: w}
+func (r reports) update(stats []*metasrvpb.RegionStat, removed []*metasrvpb.ReplicaRef, w computeWeight) (reports, delta) {
+	d := delta{computeWeight: w}
 	known := len(r)
 	for _, s := range stats {
 		report := reportOf(s)
@@ -198,22 +198,22 @@ func (r reports) update(stats []*metasrvpb.RegionStat, removed []*metasrvpb.Repl
 		r = append(r, report)
 	}
 	if len(r) > known {
-		r = r.take(known, &d)
+		r = r.mergeNew(known, &d)
 	}
 	for _, ref := range removed {
 		if i, ok := r.search(metasrv.RegionID(ref.GetRegionId()), metasrv.ReplicaID(ref.GetReplicaId())); ok {
-			d.went(r[i])
+			d.removed(r[i])
 			r = slices.Delete(r, i, i+1)
 		}
 	}
 	return r, d
 }
 
-// take sorts the new reports, which start at index known, into the others.
-func (r reports) take(known int, d *delta) reports {
+// mergeNew sorts the new reports, which start at index known, into the others.
+func (r reports) mergeNew(known int, d *delta) reports {
 	fresh := r[known:].sorted()
 	for _, report := range fresh {
-		d.came(report)
+		d.added(report)
 	}
 	return r[:known+len(fresh)].sorted()
 }
@@ -244,8 +244,8 @@ func (r reports) region(id metasrv.RegionID) reports {
 	return r[from:to]
 }
 
-// find returns the index of the report of a replica, or -1. Nodes of the early public protocol
-// don't know replica ids, so their report of the region counts for the replica.
+// find returns the index of the report of a replica, or -1. Nodes of the GreptimeDB protocol don't
+// know replica ids, so their report of the region counts for the replica.
 func (r reports) find(region metasrv.RegionID, replica metasrv.ReplicaID) int {
 	for _, id := range []metasrv.ReplicaID{replica, 0} {
 		if i, ok := r.search(region, id); ok {
@@ -255,8 +255,8 @@ func (r reports) find(region metasrv.RegionID, replica metasrv.ReplicaID) int {
 	return -1
 }
 
-// of returns the report of a replica, or the zero report.
-func (r reports) of(region metasrv.RegionID, replica metasrv.ReplicaID) RegionReport {
+// get returns the report of a replica, or the zero report.
+func (r reports) get(region metasrv.RegionID, replica metasrv.ReplicaID) RegionReport {
 	if i := r.find(region, replica); i >= 0 {
 		return r[i]
 	}

@@ -14,70 +14,70 @@ type reportStore struct {
 
 // Region implements [Tracker.Region].
 func (rs *reportStore) Region(node metasrv.NodeID, region metasrv.RegionID, replica metasrv.ReplicaID) (RegionReport, bool) {
-	h := rs.nodes.get(node)
-	if h == nil {
+	ns := rs.nodes.get(node)
+	if ns == nil {
 		return RegionReport{}, false
 	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
+	ns.mu.Lock()
+	defer ns.mu.Unlock()
 	// Lists ask for the replicas of a node in order, so try the next report first.
-	if next := h.found + 1; next < len(h.reports) && h.reports[next].Region == region && h.reports[next].Replica == replica {
-		h.found = next
-		return h.reports[next], true
+	if next := ns.reportCursor + 1; next < len(ns.reports) && ns.reports[next].Region == region && ns.reports[next].Replica == replica {
+		ns.reportCursor = next
+		return ns.reports[next], true
 	}
-	i := h.reports.find(region, replica)
+	i := ns.reports.find(region, replica)
 	if i < 0 {
 		return RegionReport{}, false
 	}
-	h.found = i
-	return h.reports[i], true
+	ns.reportCursor = i
+	return ns.reports[i], true
 }
 
 // AppendRegions implements [Tracker.AppendRegions].
 func (rs *reportStore) AppendRegions(dst []RegionReport, node metasrv.NodeID) []RegionReport {
-	h := rs.nodes.get(node)
-	if h == nil {
+	ns := rs.nodes.get(node)
+	if ns == nil {
 		return dst
 	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return append(dst, h.reports...)
+	ns.mu.Lock()
+	defer ns.mu.Unlock()
+	return append(dst, ns.reports...)
 }
 
 // Anomalies implements [Tracker.Anomalies].
 func (rs *reportStore) Anomalies() Anomalies {
 	var sum Anomalies
-	for _, h := range rs.nodes.all {
-		h.mu.Lock()
-		sum.add(h.anomalies)
-		h.mu.Unlock()
+	for _, ns := range rs.nodes.all {
+		ns.mu.Lock()
+		sum.add(ns.anomalies)
+		ns.mu.Unlock()
 	}
 	return sum
 }
 
 // replicas returns the number of replicas in the latest reports of a node.
 func (rs *reportStore) replicas(id metasrv.NodeID) int {
-	h := rs.nodes.get(id)
-	if h == nil {
+	ns := rs.nodes.get(id)
+	if ns == nil {
 		return 0
 	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return len(h.reports)
+	ns.mu.Lock()
+	defer ns.mu.Unlock()
+	return len(ns.reports)
 }
 
 // Has implements [Tracker.Has].
 func (rs *reportStore) Has(node metasrv.NodeID, region metasrv.RegionID, replica metasrv.ReplicaID) bool {
-	h := rs.nodes.get(node)
-	if h == nil {
+	ns := rs.nodes.get(node)
+	if ns == nil {
 		return false
 	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.presumed && len(h.reports) == 0 {
-		_, changed := h.dirty[region.Table()]
+	ns.mu.Lock()
+	defer ns.mu.Unlock()
+	if ns.digestOnly && len(ns.reports) == 0 {
+		_, changed := ns.dirty[region.Table()]
 		return !changed
 	}
-	_, reported := h.reports.search(region, replica)
+	_, reported := ns.reports.search(region, replica)
 	return reported
 }

@@ -18,9 +18,9 @@ type Rules interface {
 	// Concerns calls f for each table that must be compared again after the changes of one
 	// revision. nodes are the nodes that have or had replicas of the table. f must not keep nodes.
 	//
-	// present returns a state at or after the changes. It is called only if a state is needed,
+	// current returns a state at or after the changes. It is called only if a state is needed,
 	// because a view costs copy-on-write pages.
-	Concerns(present func() state.View, changes []state.Change, f func(table metasrv.TableID, nodes []metasrv.NodeID)) error
+	Concerns(current func() state.View, changes []state.Change, f func(table metasrv.TableID, nodes []metasrv.NodeID)) error
 	// Agree compares a node's report of one table with the state. The state must be at least as new
 	// as the report. So the caller must read it after a barrier that began after the report
 	// arrived.
@@ -44,7 +44,7 @@ type Standing uint8
 const (
 	// Idle replicas need no lease, because they report that they don't lead.
 	Idle Standing = iota
-	// Leading replicas report that they lead, and the state agrees. They know the present
+	// Leading replicas report that they lead, and the state agrees. They know the current
 	// configuration of their region.
 	Leading
 	// Outdated replicas also lead by their report and by the state. But they know an older
@@ -65,7 +65,7 @@ type Agreement struct {
 	// for a ConfirmDropped command.
 	Gone []*storagepb.DroppedReplica
 	// Absent has replicas that lead or are in sync in the state. Their node doesn't have them, or
-	// doesn't lead with them.
+	// they don't lead as instructed.
 	Absent []Absence
 	// Demoting has the regions that the node leads and is handing over.
 	Demoting []metasrv.RegionID
@@ -76,7 +76,7 @@ type Agreement struct {
 	Kept bool
 }
 
-// Absence is a replica that its node doesn't have, or doesn't lead with.
+// Absence is a replica that its node doesn't have, or that doesn't lead as instructed.
 type Absence struct {
 	Region  metasrv.RegionID
 	Replica metasrv.ReplicaID

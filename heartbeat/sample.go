@@ -12,7 +12,7 @@ import (
 // RegionRates has the capacity units per second that a region has served.
 type RegionRates struct {
 	Rates
-	// Reported says that the rates are known.
+	// Reported is true if the rates are known.
 	Reported bool
 }
 
@@ -25,31 +25,31 @@ type sample struct {
 
 func (s sample) is(r *RegionReport) bool { return s.region == r.Region && s.replica == r.Replica }
 
-// since returns the units that were counted after an earlier count. The counts may have wrapped.
-func (u Units) since(before Units) Units { return Units{u.RCUs - before.RCUs, u.WCUs - before.WCUs} }
+// minus returns the units that were counted after an earlier count. The counts may have wrapped.
+func (u Units) minus(before Units) Units { return Units{u.RCUs - before.RCUs, u.WCUs - before.WCUs} }
 
 // SampleRegions implements [Tracker.SampleRegions].
 func (m *loadMeter) SampleRegions(regions []metasrv.RegionID) []RegionRates {
 	nodes := m.nodes.list()
 	rates := make([]RegionRates, len(regions))
-	for _, h := range nodes {
-		h.sample(regions, rates)
+	for _, ns := range nodes {
+		ns.sample(regions, rates)
 	}
 	return rates
 }
 
 // sample adds what the node's replicas have served since the last call. The time is counted from
 // report to report, because each report has the units since the previous one.
-func (h *heard) sample(regions []metasrv.RegionID, rates []RegionRates) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if !h.load.lastReport.After(h.load.sampled) {
+func (ns *nodeState) sample(regions []metasrv.RegionID, rates []RegionRates) {
+	ns.mu.Lock()
+	defer ns.mu.Unlock()
+	if !ns.load.lastReport.After(ns.load.sampled) {
 		return
 	}
-	length := h.load.lastReport.Sub(h.load.sampled)
-	h.load.sampled = h.load.lastReport
-	before, reports, first := h.load.samples, h.reports, 0
-	h.load.samples = nil
+	length := ns.load.lastReport.Sub(ns.load.sampled)
+	ns.load.sampled = ns.load.lastReport
+	before, reports, first := ns.load.samples, ns.reports, 0
+	ns.load.samples = nil
 	for len(reports) > 0 && first < len(regions) {
 		r := &reports[0]
 		if r.Region > regions[first] {
@@ -62,10 +62,10 @@ func (h *heard) sample(regions []metasrv.RegionID, rates []RegionRates) {
 			reports = reports[skipped:]
 			continue
 		}
-		if before = from(before, r.Region, r.Replica); len(before) > 0 && before[0].is(r) {
-			rates[first].add(r.served.since(before[0].units), length)
+		if before = seekSample(before, r.Region, r.Replica); len(before) > 0 && before[0].is(r) {
+			rates[first].add(r.served.minus(before[0].units), length)
 		}
-		h.load.samples = append(h.load.samples, sample{r.Region, r.Replica, r.served})
+		ns.load.samples = append(ns.load.samples, sample{r.Region, r.Replica, r.served})
 		reports = reports[1:]
 	}
 }
@@ -80,8 +80,8 @@ func (r *RegionRates) add(u Units, in time.Duration) {
 	r.WCUs = max(r.WCUs, perSecond(uint64(u.WCUs), in))
 }
 
-// from returns the samples from a replica on.
-func from(samples []sample, region metasrv.RegionID, replica metasrv.ReplicaID) []sample {
+// seekSample returns the samples that sort at or after a replica.
+func seekSample(samples []sample, region metasrv.RegionID, replica metasrv.ReplicaID) []sample {
 	for i, s := range samples {
 		if cmp.Or(cmp.Compare(s.region, region), cmp.Compare(s.replica, replica)) >= 0 {
 			return samples[i:]

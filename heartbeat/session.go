@@ -24,8 +24,8 @@ type SessionConfig struct {
 	// Dispatcher is the dispatcher of the Tracker.
 	Dispatcher *Dispatcher
 	Logger     *slog.Logger
-	// Turns are shared by all sessions of the member.
-	Turns *Turns
+	// Turns limits the concurrent work on heartbeats. All sessions of the member share it.
+	Turns *Slots
 	// Newer reports whether a newer request of the stream has arrived. If it is nil, there never is
 	// one.
 	Newer func() bool
@@ -36,11 +36,11 @@ type Session struct {
 	cfg SessionConfig
 	log *slog.Logger
 
-	// These fields have the node's latest information about itself. said is nil if the node speaks
-	// only the early public protocol. info is the part of said that is recorded.
-	peer *metasrvpb.Peer
-	said *metasrvpb.NodeInfo
-	info *metasrvpb.NodeInfo
+	// These fields have the node's latest information about itself. reportedInfo is nil if the node
+	// speaks only the GreptimeDB protocol. info is the part of reportedInfo that is recorded.
+	peer         *metasrvpb.Peer
+	reportedInfo *metasrvpb.NodeInfo
+	info         *metasrvpb.NodeInfo
 
 	// record and value are the node's record after its registration by this stream, decoded and
 	// encoded. They are nil before.
@@ -49,17 +49,18 @@ type Session struct {
 	stream *stream
 	// addr is the address that the stream has in Tracker.addresses, or "".
 	addr string
-	// forgotten is the incarnation that the process had before its registration was forgotten or
-	// lost in a restore, or 0.
-	forgotten uint64
-	// turn is set while this session may replace the process of its node. See queue.
-	turn chan struct{}
+	// lostIncarnation is the incarnation that the process had before its registration was forgotten
+	// or lost in a restore, or 0.
+	lostIncarnation uint64
+	// takeoverLock is held while this session may replace the process of its node. See
+	// lockTakeover.
+	takeoverLock chan struct{}
 
-	// last is the latest heartbeat. answered is the time at which the latest answer was ready.
-	last     beat
-	answered time.Time
-	// warnedEpoch is 1 + the epoch of the node's group for which logClaim has logged a warning, or
-	// 0.
+	// last is the latest heartbeat. respondedAt is the time at which the latest response was ready.
+	last        beat
+	respondedAt time.Time
+	// warnedEpoch is 1 + the epoch of the node's group for which warnOfUnelectedWriter has logged a
+	// warning, or 0.
 	warnedEpoch uint64
 	// failures is the number of failed instructions since logReplies has logged a line, at the time
 	// failuresLogged.
@@ -73,7 +74,7 @@ func NewSession(cfg SessionConfig) *Session {
 }
 
 // HandleBeat handles a heartbeat. It registers the node if necessary, takes the report, and returns
-// the answer without its header. The answer is nil if the heartbeat needs none. The heartbeat
+// the response without its header. The response is nil if the heartbeat needs none. The heartbeat
 // counts as arrived when HandleBeat is called. The session keeps the request, so the caller must
 // not use it afterwards.
 //
@@ -87,21 +88,21 @@ func NewSession(cfg SessionConfig) *Session {
 //   - ErrStreamReplaced: the process has opened another stream.
 //   - ErrNotLeader, ErrNotReady, ErrOverloaded, ErrOutcomeUnknown: the registration could not be
 //     proposed, or this member doesn't lead.
-//   - ErrTooManyNodes: there is no room for another registration.
+//   - ErrTooManyNodes: the registration would exceed MaxNodes or MaxNodeBytes.
 func (s *Session) HandleBeat(ctx context.Context, req *metasrvpb.HeartbeatRequest) (*metasrvpb.HeartbeatResponse, error) {
 	arrived := time.Now()
-	defer s.leaveQueue()
+	defer s.unlockTakeover()
 	if err := s.register(ctx, arrived, req); err != nil {
 		return nil, err
 	}
 	b, err := s.observe(ctx, arrived, req)
-	s.leaveQueue()
+	s.unlockTakeover()
 	if err != nil {
 		return nil, err
 	}
 	s.last = b
 	if b.implausible != "" {
-		s.log.Warn("node reported implausible figures, which were dropped", "example", b.implausible)
+		s.log.Warn("node reported implausible stats, which were dropped", "example", b.implausible)
 	}
 	s.stream.noteReplies(req.GetInstructionReplies())
 	s.logReplies(req.GetInstructionReplies())
@@ -112,29 +113,29 @@ func (s *Session) HandleBeat(ctx context.Context, req *metasrvpb.HeartbeatReques
 		s.cfg.Tracker.reports.counters.Superseded.Add(1)
 		return nil, nil
 	}
-	defer func() { s.answered = time.Now() }()
+	defer func() { s.respondedAt = time.Now() }()
 	return s.respond(ctx, b, req)
 }
 
-// observe passes a heartbeat to the tracker, during a turn.
+// observe passes a heartbeat to the tracker, while it holds a slot.
 func (s *Session) observe(ctx context.Context, arrived time.Time, req *metasrvpb.HeartbeatRequest) (beat, error) {
-	if err := s.cfg.Turns.Take(ctx); err != nil {
+	if err := s.cfg.Turns.Acquire(ctx); err != nil {
 		return beat{}, err
 	}
-	defer s.cfg.Turns.Give()
+	defer s.cfg.Turns.Release()
 	return s.cfg.Tracker.reports.observe(arrived, s.stream, s.leaseKind(), req)
 }
 
-// superseded reports whether a request may stay without an answer, because a newer request has
-// arrived. The answer to the newer one serves both, and its lease lasts longer. So after a pause of
-// the process, the backlog isn't compared one by one.
+// superseded reports whether a request may stay without a response, because a newer request has
+// arrived. The response to the newer one serves both, and its lease lasts longer. So after a pause
+// of the process, the backlog isn't compared one by one.
 //
-// An interval after the last answer, the next request is answered. Otherwise a slow member would
-// answer none. Requests for changes of in-sync sets, and requests of group members, always get an
-// answer.
+// An interval after the last response, the next request is served. Otherwise a slow member would
+// never respond. Requests for changes of in-sync sets, and requests of group members, always get a
+// response.
 func (s *Session) superseded(arrived time.Time, req *metasrvpb.HeartbeatRequest) bool {
 	return s.cfg.Newer != nil && req.GetSequence() > 0 && len(req.GetInSyncChanges()) == 0 && !s.inGroup() &&
-		arrived.Sub(s.answered) < s.cfg.Tracker.cfg.initial.Interval && s.cfg.Newer()
+		arrived.Sub(s.respondedAt) < s.cfg.Tracker.cfg.initial.Interval && s.cfg.Newer()
 }
 
 // Replaced returns a channel that is closed when another stream replaces this one. The stream can
@@ -159,14 +160,14 @@ func (s *Session) Close() {
 }
 
 // register makes sure that the node's record has the information in the heartbeat, and that this
-// stream is the node's present one. It proposes a command only if the record differs.
+// stream is the node's current one. It proposes a command only if the record differs.
 func (s *Session) register(ctx context.Context, arrived time.Time, req *metasrvpb.HeartbeatRequest) error {
 	cmd, err := s.registration(arrived, req)
 	if err != nil {
 		return err
 	}
-	view, said := s.cfg.Viewer.View(), cmd.Info
-	cmd.Info = recordable(said, view.ClusterVersion())
+	view, reported := s.cfg.Viewer.View(), cmd.Info
+	cmd.Info = infoForVersion(reported, view.ClusterVersion())
 	id := metasrv.NodeID(cmd.GetPeer().GetId())
 	value, _ := view.Get(nodeKey(id))
 	if s.stream != nil && bytes.Equal(value, s.value) && s.sameAsRecorded(cmd) {
@@ -181,7 +182,7 @@ func (s *Session) register(ctx context.Context, arrived time.Time, req *metasrvp
 			return err
 		}
 	}
-	s.peer, s.info, s.said = cmd.Peer, cmd.Info, said
+	s.peer, s.info, s.reportedInfo = cmd.Peer, cmd.Info, reported
 	s.record, s.value = record, state.Encode(record)
 	s.holdAddress()
 	return nil
@@ -203,14 +204,14 @@ func (s *Session) registration(arrived time.Time, req *metasrvpb.HeartbeatReques
 		return nil, metasrv.InvalidArgument("peer.id", "must not change from %d to %d on one stream", s.peer.Id, cmd.Peer.Id)
 	}
 	if cmd.Info == nil {
-		cmd.Info = s.said
+		cmd.Info = s.reportedInfo
 	}
 	cmd.Legacy = cmd.Info == nil
 	switch {
 	case s.stream.legacy:
 		cmd.Incarnation = 0
-	case cmd.Incarnation == 0, cmd.Incarnation == s.forgotten:
-		// The request was sent before the answer to the first heartbeat arrived.
+	case cmd.Incarnation == 0, cmd.Incarnation == s.lostIncarnation:
+		// The request was sent before the response to the first heartbeat arrived.
 		cmd.Incarnation = s.record.Incarnation
 	}
 	return cmd, nil
@@ -226,7 +227,7 @@ func (s *Session) sameAsRecorded(cmd *storagepb.RegisterNode) bool {
 
 // propose registers the node as the command says, and returns the new record. value is the node's
 // record in the local state, which may be old. An old record does no harm, because incarnations
-// only rise: what is outdated there is outdated for ever.
+// only rise: what is outdated there is outdated forever.
 func (s *Session) propose(ctx context.Context, arrived time.Time, value []byte, cmd *storagepb.RegisterNode) (*storagepb.NodeRecord, error) {
 	id := metasrv.NodeID(cmd.GetPeer().GetId())
 	var record *storagepb.NodeRecord
@@ -237,11 +238,11 @@ func (s *Session) propose(ctx context.Context, arrived time.Time, value []byte, 
 		if s.stream == nil && cmd.GetInfo().GetRole() == metasrvpb.NodeRole_NODE_ROLE_FRONTEND {
 			// The frontend was silent until it was forgotten. It may register again, because it
 			// serves no regions.
-			s.forgotten, cmd.Incarnation = cmd.Incarnation, 0
+			s.lostIncarnation, cmd.Incarnation = cmd.Incarnation, 0
 		}
 	} else {
 		var err error
-		if record, err = decode(nodeKey(id), value); err != nil {
+		if record, err = decodeNode(nodeKey(id), value); err != nil {
 			return nil, err
 		}
 		// Another process has taken the id. This one must not become a new process while its stream
@@ -251,7 +252,7 @@ func (s *Session) propose(ctx context.Context, arrived time.Time, value []byte, 
 		}
 	}
 	if s.stream == nil && lostInRestore(s.cfg.Viewer.View(), record, cmd) {
-		s.forgotten, cmd.Incarnation = cmd.Incarnation, 0
+		s.lostIncarnation, cmd.Incarnation = cmd.Incarnation, 0
 	}
 	next, fresh, err := register(record, cmd, s.cfg.Viewer.View().ClusterVersion())
 	if err != nil {
@@ -270,39 +271,39 @@ func (s *Session) propose(ctx context.Context, arrived time.Time, value []byte, 
 		}
 	}
 	storageChanged := fresh && hasOtherStorage(record, cmd)
-	// A session that is already connected doesn't wait in replace, so it is refused here.
-	if storageChanged && s.stream != nil && s.cfg.Tracker.liveness.holds(id, arrived) {
+	// A session that is already connected doesn't wait in awaitTakeover, so it is refused here.
+	if storageChanged && s.stream != nil && s.cfg.Tracker.liveness.isConnectedAndLive(id, arrived) {
 		return nil, errTaken(record, storageChanged)
 	}
 	if fresh && record != nil && s.stream == nil {
-		if s.turn == nil {
-			if err := s.queue(ctx, id); err != nil {
+		if s.takeoverLock == nil {
+			if err := s.lockTakeover(ctx, id); err != nil {
 				return nil, err
 			}
 			value, _ = s.cfg.Viewer.View().Get(nodeKey(id)) // another new process may have been faster
 			return s.propose(ctx, arrived, value, cmd)
 		}
-		if err := s.replace(ctx, arrived, record, storageChanged); err != nil {
+		if err := s.awaitTakeover(ctx, arrived, record, storageChanged); err != nil {
 			return nil, err
 		}
 	}
-	if err := s.cfg.Tracker.registrar.room.admit(s.cfg.Viewer.View(), arrived, id, value, proto.Size(next)); err != nil {
+	if err := s.cfg.Tracker.registrar.quota.admit(s.cfg.Viewer.View(), arrived, id, value, proto.Size(next)); err != nil {
 		return nil, err
 	}
 	return s.commit(ctx, record, cmd, storageChanged)
 }
 
-// commit executes a registration, and returns the new record. record is the present one, or nil.
+// commit executes a registration, and returns the new record. record is the current one, or nil.
 func (s *Session) commit(ctx context.Context, record *storagepb.NodeRecord, cmd *storagepb.RegisterNode, storageChanged bool) (_ *storagepb.NodeRecord, err error) {
 	id := metasrv.NodeID(cmd.GetPeer().GetId())
 	if storageChanged {
-		release := s.holdWriter(cmd)
+		release := s.withholdGroupLease(cmd)
 		defer func() { release(err) }()
 	}
 	proposal := state.Proposal{Kind: storagepb.CommandKind_COMMAND_KIND_REGISTER_NODE, Payload: cmd}
 	if record != nil {
-		// As a duty, it is executed while writes of clients are refused. Failover goes on then, and
-		// takes the regions of a node that can't come back.
+		// With a planned term, the command is applied even while client writes are refused.
+		// Failover continues then, so a node that could not register again would lose its regions.
 		proposal.PlannedTerm = s.cfg.Tracker.term
 	}
 	out, err := s.cfg.Proposer.Propose(ctx, proposal)
@@ -356,9 +357,9 @@ func (s *Session) connect(id metasrv.NodeID, record *storagepb.NodeRecord) error
 	}
 	s.releaseAddress()
 	s.stream = connected
-	connected.node.isFrontend(RoleOf(record) == metasrvpb.NodeRole_NODE_ROLE_FRONTEND)
-	connected.node.isOn(connected, record)
-	connected.node.connectedAt(time.Now())
+	connected.node.setFrontend(RoleOf(record) == metasrvpb.NodeRole_NODE_ROLE_FRONTEND)
+	connected.node.setStorage(connected, record)
+	connected.node.setConnectTime(time.Now())
 	s.log = s.cfg.Logger.With("node_id", uint64(id), "incarnation", record.Incarnation, "term", s.cfg.Tracker.term)
 	if previous == nil {
 		s.log.Info("node connected", "role", roleName(RoleOf(record)), "addr", record.GetPeer().GetAddr(), "legacy", record.Legacy)

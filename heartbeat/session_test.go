@@ -33,7 +33,7 @@ func TestFirstBeatRegisters(t *testing.T) {
 		t.Errorf("node %d, proposals %v", s.NodeID(), c.proposed)
 	}
 
-	// The second heartbeat may have been sent before the answer arrived.
+	// The second heartbeat may have been sent before the response arrived.
 	mustBeat(t, s, &metasrvpb.HeartbeatRequest{Peer: peer(1), Sequence: 2})
 	mustBeat(t, s, &metasrvpb.HeartbeatRequest{Sequence: 3, Incarnation: 1})
 	mustBeat(t, s, &metasrvpb.HeartbeatRequest{Sequence: 4, Incarnation: 1, Node: info(77)})
@@ -148,53 +148,53 @@ func TestNodeIDTaken(t *testing.T) {
 	}
 	for _, step := range []struct {
 		name     string
-		present  *metasrvpb.HeartbeatRequest
-		before   func(present *Session)
+		current  *metasrvpb.HeartbeatRequest
+		before   func(current *Session)
 		newcomer *metasrvpb.HeartbeatRequest
-		// If taken is set, the present process sends a heartbeat while the newcomer waits. If
+		// If taken is set, the current process sends a heartbeat while the newcomer waits. If
 		// closes is set, its stream ends then.
 		taken, closes bool
 		warned        bool
 	}{
-		{name: "live", present: on(1, "a"), newcomer: on(2, "b"), taken: true},
-		{name: "live, the newcomer names no storage", present: on(1, "a"), newcomer: on(2, ""), taken: true},
+		{name: "live", current: on(1, "a"), newcomer: on(2, "b"), taken: true},
+		{name: "live, the newcomer names no storage", current: on(1, "a"), newcomer: on(2, ""), taken: true},
 		{
-			name: "live, the newcomer speaks the early public protocol", present: on(1, "a"),
+			name: "live, the newcomer speaks the early public protocol", current: on(1, "a"),
 			newcomer: &metasrvpb.HeartbeatRequest{Peer: peer(1)}, taken: true,
 		},
-		{name: "late but live", present: on(1, "a"), before: func(*Session) { time.Sleep(2 * time.Second) }, newcomer: on(2, "b"), taken: true},
-		{name: "same storage", present: on(1, "a"), newcomer: on(2, "a")},
-		{name: "unknown storage", present: on(1, ""), newcomer: on(2, "b")},
-		{name: "same process", present: on(1, "a"), newcomer: on(1, "b")},
-		{name: "gone", present: on(1, "a"), before: func(s *Session) { s.Close() }, newcomer: on(2, "b"), warned: true},
-		{name: "killed, its stream ends late", present: on(1, "a"), newcomer: on(2, "b"), closes: true, warned: true},
-		{name: "killed, its stream stays open", present: on(1, "a"), newcomer: on(2, "b"), warned: true},
-		{name: "silent", present: on(1, "a"), before: func(*Session) { time.Sleep(3 * time.Second) }, newcomer: on(2, "b"), warned: true},
+		{name: "late but live", current: on(1, "a"), before: func(*Session) { time.Sleep(2 * time.Second) }, newcomer: on(2, "b"), taken: true},
+		{name: "same storage", current: on(1, "a"), newcomer: on(2, "a")},
+		{name: "unknown storage", current: on(1, ""), newcomer: on(2, "b")},
+		{name: "same process", current: on(1, "a"), newcomer: on(1, "b")},
+		{name: "gone", current: on(1, "a"), before: func(s *Session) { s.Close() }, newcomer: on(2, "b"), warned: true},
+		{name: "killed, its stream ends late", current: on(1, "a"), newcomer: on(2, "b"), closes: true, warned: true},
+		{name: "killed, its stream stays open", current: on(1, "a"), newcomer: on(2, "b"), warned: true},
+		{name: "silent", current: on(1, "a"), before: func(*Session) { time.Sleep(3 * time.Second) }, newcomer: on(2, "b"), warned: true},
 	} {
 		t.Run(step.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := newCluster(t)
 				var log bytes.Buffer
 				c.logger = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))
-				present, newcomer := c.session(t), c.session(t)
-				step.present.RegionStats = regionStats(3)
-				mustBeat(t, present, step.present)
+				current, newcomer := c.session(t), c.session(t)
+				step.current.RegionStats = regionStats(3)
+				mustBeat(t, current, step.current)
 				if step.before != nil {
-					step.before(present)
+					step.before(current)
 				}
-				answer := make(chan error)
+				response := make(chan error)
 				go func() {
 					_, err := newcomer.HandleBeat(t.Context(), step.newcomer)
-					answer <- err
+					response <- err
 				}()
 				time.Sleep(100 * time.Millisecond)
 				switch {
 				case step.taken:
-					mustBeat(t, present, &metasrvpb.HeartbeatRequest{Sequence: 2, Incarnation: 1})
+					mustBeat(t, current, &metasrvpb.HeartbeatRequest{Sequence: 2, Incarnation: 1})
 				case step.closes:
-					present.Close()
+					current.Close()
 				}
-				err := <-answer
+				err := <-response
 				if !step.taken {
 					if err != nil {
 						t.Fatal(err)
@@ -210,7 +210,7 @@ func TestNodeIDTaken(t *testing.T) {
 				if !errors.Is(err, metasrv.ErrNodeIDTaken) || err.Error() != want {
 					t.Errorf("got %v", err)
 				}
-				mustBeat(t, present, &metasrvpb.HeartbeatRequest{Sequence: 3, Incarnation: 1})
+				mustBeat(t, current, &metasrvpb.HeartbeatRequest{Sequence: 3, Incarnation: 1})
 			})
 		})
 	}
@@ -252,15 +252,15 @@ func TestFailuresAreLoggedRarely(t *testing.T) {
 			}})
 			time.Sleep(time.Second)
 		}
-		lines := strings.Split(strings.TrimSpace(log.String()), "\n")
-		if len(lines) != 3 || !strings.Contains(lines[0], "failed=1 region_id=7 replica_id=8") || !strings.Contains(lines[2], "failed=10 ") {
+		replicas := strings.Split(strings.TrimSpace(log.String()), "\n")
+		if len(replicas) != 3 || !strings.Contains(replicas[0], "failed=1 region_id=7 replica_id=8") || !strings.Contains(replicas[2], "failed=10 ") {
 			t.Errorf("21 seconds of failures are logged as\n%s", log.String())
 		}
 	})
 }
 
 // TestStaleByRecordAlone checks a process whose successor is registered in the state, but never got
-// its answer.
+// its response.
 func TestStaleByRecordAlone(t *testing.T) {
 	c := newCluster(t)
 	old := c.session(t)

@@ -9,10 +9,10 @@ type stream struct {
 	id          metasrv.NodeID
 	incarnation metasrv.Incarnation
 	legacy      bool
-	node        *heard
+	node        *nodeState
 	sequence    uint64        // of the last heartbeat, guarded by node.mu
 	replaced    chan struct{} // closed when another stream replaces this one
-	wake        chan struct{} // has a token when there is something to compare
+	wake        chan struct{} // signaled when there is something to compare
 }
 
 // disconnect removes a stream that ended.
@@ -24,9 +24,9 @@ func (s *stream) disconnect() {
 	}
 }
 
-// number checks a sequence number, and reports whether it has arrived before. The early public
+// checkSequence checks a sequence number, and reports whether it has arrived before. The GreptimeDB
 // protocol has no sequence numbers, which is 0 here.
-func (s *stream) number(sequence uint64, a *Anomalies) (repeated bool) {
+func (s *stream) checkSequence(sequence uint64, a *Anomalies) (repeated bool) {
 	switch {
 	case sequence == 0:
 		return false
@@ -43,19 +43,19 @@ func (s *stream) number(sequence uint64, a *Anomalies) (repeated bool) {
 func (s *stream) mustCompare() bool {
 	s.node.mu.Lock()
 	defer s.node.mu.Unlock()
-	return s.node.everything || len(s.node.dirty) > 0
+	return s.node.compareAll || len(s.node.dirty) > 0
 }
 
-// dirty reports whether single tables are marked to be compared.
-func (s *stream) dirty() bool {
+// hasDirtyTables reports whether single tables are marked to be compared.
+func (s *stream) hasDirtyTables() bool {
 	s.node.mu.Lock()
 	defer s.node.mu.Unlock()
 	return len(s.node.dirty) > 0
 }
 
-// unfinished reports whether any table must be compared, or still differs.
-func (s *stream) unfinished() bool {
+// needsReconcile reports whether any table must be compared, or still differs.
+func (s *stream) needsReconcile() bool {
 	s.node.mu.Lock()
 	defer s.node.mu.Unlock()
-	return s.node.everything || len(s.node.dirty) > 0 || len(s.node.differences) > 0
+	return s.node.compareAll || len(s.node.dirty) > 0 || len(s.node.differences) > 0
 }

@@ -25,19 +25,19 @@ func (c *termConfig) SetLease(lease, longest time.Duration) {
 }
 
 // lease returns the length of a new lease. The caller must read it before its barrier begins. The
-// barrier proves that there was no later metasrv leader at that time. So every successor knows this
-// length when it takes over.
+// barrier confirms that there was no later metasrv leader at that time. So every successor knows
+// this length when it takes over.
 func (c *termConfig) lease() time.Duration { return c.current.Load().Lease }
 
-// bounded returns the length of a lease whose length was read before the barrier. If SetLease has
-// made leases shorter since, the lease becomes shorter, too. That is safe, because a successor that
-// waits for the longer lease also waits for the shorter one. h.mu is held.
-func (c *termConfig) bounded(lease time.Duration) time.Duration { return min(lease, c.lease()) }
+// capLease limits a lease length that was read before the barrier to the current length. If
+// SetLease has made leases shorter since, the lease becomes shorter, too. That is safe, because a
+// successor that waits for the longer lease also waits for the shorter one. ns.mu is held.
+func (c *termConfig) capLease(lease time.Duration) time.Duration { return min(lease, c.lease()) }
 
 // PredecessorsEnd implements [Tracker.PredecessorsEnd].
 func (c *termConfig) PredecessorsEnd() time.Time { return c.started.Add(c.initial.longestHeldFor()) }
 
 // ReportsDue implements [Tracker.ReportsDue].
 func (c *termConfig) ReportsDue() time.Time {
-	return c.started.Add(max(HeldFor(c.initial.Lease), firstBeats*c.initial.Interval) + 2*c.initial.Interval)
+	return c.started.Add(max(HeldFor(c.initial.Lease), graceBeats*c.initial.Interval) + 2*c.initial.Interval)
 }

@@ -18,7 +18,7 @@ type Tracker struct {
 
 	// Each component may refer to the components above it. None refers to the Tracker.
 	cfg         termConfig
-	pauses      attention
+	pauses      pauseDetector
 	nodes       nodeTable
 	records     recordCache
 	liveness    failureDetector
@@ -41,9 +41,9 @@ func NewTracker(cfg Config, term uint64, now time.Time) (*Tracker, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
-	t := &Tracker{term: term, cfg: termConfig{initial: cfg, started: now}, pauses: attention{since: now}}
+	t := &Tracker{term: term, cfg: termConfig{initial: cfg, started: now}, pauses: pauseDetector{resumed: now}}
 	t.cfg.current.Store(&cfg)
-	t.nodes = nodeTable{cfg: &t.cfg, byID: map[metasrv.NodeID]*heard{}}
+	t.nodes = nodeTable{cfg: &t.cfg, byID: map[metasrv.NodeID]*nodeState{}}
 	t.liveness = failureDetector{cfg: &t.cfg, pauses: &t.pauses, nodes: &t.nodes}
 	t.leases = leaseManager{cfg: &t.cfg, nodes: &t.nodes, liveness: &t.liveness}
 	t.reconciler = reconciler{cfg: &t.cfg, records: &t.records}
@@ -66,7 +66,7 @@ func (t *Tracker) CountIn(c *Counters) { t.reports.counters, t.reconciler.counte
 // Term returns the term of the tracker.
 func (t *Tracker) Term() uint64 { return t.term }
 
-// Config returns the present configuration.
+// Config returns the current configuration.
 func (t *Tracker) Config() Config { return t.cfg.Config() }
 
 // SetLease changes the length of new leases. longest is the length of the longest lease that may
@@ -79,12 +79,12 @@ func (t *Tracker) SetLease(lease, longest time.Duration) { t.cfg.SetLease(lease,
 func (t *Tracker) PredecessorsEnd() time.Time { return t.cfg.PredecessorsEnd() }
 
 // ReportsDue returns the time by which each running node has reported to this metasrv leader, and
-// has stopped writing under earlier leases of the present length.
+// has stopped writing under earlier leases of the current length.
 func (t *Tracker) ReportsDue() time.Time { return t.cfg.ReportsDue() }
 
-// Attend signals that this process is not paused. After the first call, it must be called every
-// AttentionPeriod.
-func (t *Tracker) Attend() { t.pauses.Attend() }
+// Tick signals that this process is not paused. After the first call, it must be called every
+// TickInterval.
+func (t *Tracker) Tick() { t.pauses.Tick() }
 
 // Failed returns the datanodes that have failed at now. Such a node has been silent for longer than
 // a lease, and all its leases have ended, including those of earlier metasrv leaders. next is the
@@ -139,7 +139,7 @@ func (t *Tracker) Withheld() int { return t.leases.Withheld() }
 func (t *Tracker) WithholdWriter(node metasrv.NodeID) time.Time { return t.leases.WithholdWriter(node) }
 
 // ReleaseWriter reverses one WithholdWriter. Before it is called, the outcome of the election must
-// be applied on this member, because leases depend on the member's present state.
+// be applied on this member, because leases depend on the member's current state.
 func (t *Tracker) ReleaseWriter(node metasrv.NodeID) { t.leases.ReleaseWriter(node) }
 
 // LeaseEnd returns the end of a node's last lease, whichever regions the lease covers, by this
@@ -147,9 +147,9 @@ func (t *Tracker) ReleaseWriter(node metasrv.NodeID) { t.leases.ReleaseWriter(no
 // that it has replaced them.
 func (t *Tracker) LeaseEnd(node metasrv.NodeID) time.Time { return t.leases.LeaseEnd(node) }
 
-// OnlyPresentLeases reports whether no node can hold a longer lease than the leases that are
+// OnlyCurrentLeases reports whether no node can hold a longer lease than the leases that are
 // granted now. Then a later metasrv leader needn't wait for a longer lease.
-func (t *Tracker) OnlyPresentLeases() bool { return t.leases.OnlyPresentLeases() }
+func (t *Tracker) OnlyCurrentLeases() bool { return t.leases.OnlyCurrentLeases() }
 
 // WaitFor returns the lease for whose end a region of a node waits, and whether there is one. A
 // region waits if its node is silent, or if the region is being taken away from the node.
@@ -179,7 +179,7 @@ func (t *Tracker) AppendRegions(dst []RegionReport, node metasrv.NodeID) []Regio
 	return t.reports.AppendRegions(dst, node)
 }
 
-// Has reports whether the present process of a node has confirmed in this term that it has a
+// Has reports whether the current process of a node has confirmed in this term that it has a
 // replica. The process does so by a report of the replica, or by the expected digest.
 func (t *Tracker) Has(node metasrv.NodeID, region metasrv.RegionID, replica metasrv.ReplicaID) bool {
 	return t.reports.Has(node, region, replica)
@@ -221,17 +221,16 @@ func (t *Tracker) TakeRegionUnits(dst []RegionUnits, node metasrv.NodeID, since 
 // They must be sorted. A region that was not in the last call isn't known yet. SampleRegions and
 // TakeRegionUnits don't affect each other.
 //
-// The reads of a region are the sum of its replicas, and the writes are those of the replica with
-// the most.
+// The read rate of a region is the sum over its replicas, and the write rate is their maximum.
 func (t *Tracker) SampleRegions(regions []metasrv.RegionID) []RegionRates {
 	return t.load.SampleRegions(regions)
 }
 
-// NoteInability records that a node failed at an instruction, and why. Other nodes are preferred
-// for some time, and then the node gets another chance. NoteInability returns the end of that time,
+// NoteFailure records that a node failed at an instruction, and why. Other nodes are preferred
+// for some time, and then the node gets another chance. NoteFailure returns the end of that time,
 // and whether the time began now.
-func (t *Tracker) NoteInability(node metasrv.NodeID, why string, now time.Time) (until time.Time, began bool) {
-	return t.failures.NoteInability(node, why, now)
+func (t *Tracker) NoteFailure(node metasrv.NodeID, why string, now time.Time) (until time.Time, began bool) {
+	return t.failures.NoteFailure(node, why, now)
 }
 
 // NoteFailedCreation records that a node failed to create a replica.
@@ -240,8 +239,8 @@ func (t *Tracker) NoteFailedCreation(node metasrv.NodeID, now time.Time) {
 }
 
 // NoteUnreached records that a caller could not reach a node, although the node sends heartbeats.
-// The record is for people. The node isn't avoided, because the caller's own network may be at
-// fault.
+// The record is only shown to operators. The node isn't avoided, because the caller's own network
+// may be at fault.
 func (t *Tracker) NoteUnreached(node metasrv.NodeID, now time.Time) {
 	t.failures.NoteUnreached(node, now)
 }
@@ -258,10 +257,10 @@ func (t *Tracker) Unfit(node metasrv.NodeID, replica metasrv.ReplicaID, now time
 	return t.failures.Unfit(node, replica, now)
 }
 
-// Patience returns how long a node may take for an instruction. The base is doubled for each recent
-// failure except the present one, because the node may need more time than others.
-func (t *Tracker) Patience(node metasrv.NodeID, base time.Duration, now time.Time) time.Duration {
-	return t.failures.Patience(node, base, now)
+// InstructionTimeout returns how long a node may take for an instruction. The base is doubled for
+// each recent failure except the current one, because the node may need more time than others.
+func (t *Tracker) InstructionTimeout(node metasrv.NodeID, base time.Duration, now time.Time) time.Duration {
+	return t.failures.InstructionTimeout(node, base, now)
 }
 
 // Refusal returns the error with which a node last failed at an instruction for a replica, or "" if
@@ -275,7 +274,7 @@ func (t *Tracker) SettledRefusal(node metasrv.NodeID, region metasrv.RegionID, r
 	return t.failures.SettledRefusal(node, region, replica)
 }
 
-// Inventory returns the tables of a node. It returns false if the node's present process has not
+// Inventory returns the tables of a node. It returns false if the node's current process has not
 // listed its replicas yet.
 func (t *Tracker) Inventory(node metasrv.NodeID, now time.Time) (Inventory, bool) {
 	return t.inventories.Inventory(node, now)
@@ -285,14 +284,15 @@ func (t *Tracker) Inventory(node metasrv.NodeID, now time.Time) (Inventory, bool
 // list is incomplete.
 func (t *Tracker) Listings() map[metasrv.NodeID]Listing { return t.inventories.Listings() }
 
-// Table returns what a process of a node has said about a table. It returns false if the node has
-// another process by now.
+// Table returns what a process of a node has reported about a table. It returns false if the node
+// has restarted since.
 func (t *Tracker) Table(node metasrv.NodeID, process metasrv.Incarnation, table metasrv.TableID) (TableReport, bool) {
 	return t.inventories.Table(node, process, table)
 }
 
-// AskDescription has a node asked to describe a table, with the next answer to a heartbeat. An
-// answer that has arrived meanwhile stays. definition asks for the definition of the table, too.
+// AskDescription asks a node to describe a table, in the next heartbeat response. It does nothing
+// if the description has already arrived. If definition is true, it also asks for the table's
+// definition.
 func (t *Tracker) AskDescription(node metasrv.NodeID, table metasrv.TableID, definition bool) {
 	t.inventories.AskDescription(node, table, definition)
 }
@@ -329,13 +329,13 @@ func (t *Tracker) SharedAddress(v state.View, now time.Time) (addr string, nodes
 	return t.addresses.SharedAddress(v, now)
 }
 
-// WrongAddresses returns the datanodes at whose addresses other nodes have answered lately, sorted
+// WrongAddresses returns the datanodes at whose addresses other nodes have responded lately, sorted
 // by id.
 func (t *Tracker) WrongAddresses(v state.View, now time.Time) (reports []WrongAddress) {
 	return t.addresses.WrongAddresses(v, now)
 }
 
-// IsCrowded reports whether half of the room for registrations is taken.
+// IsCrowded reports whether the registrations have reached half of MaxNodes or MaxNodeBytes.
 func (t *Tracker) IsCrowded(v state.View, now time.Time) bool { return t.registrar.IsCrowded(v, now) }
 
 // Forgettable returns nodes that have been silent in this term for at least the given time. It
@@ -361,7 +361,7 @@ func (t *Tracker) Forget(v state.View, nodes []*storagepb.SilentNode) { t.regist
 
 // LimitCopies sets how many bytes per second each node may send to fill new replicas. others is the
 // limit of the nodes that are not in byNode. 0 means no limit. The call replaces all earlier
-// limits, and each node gets its limit with the next answer. The caller keeps byNode.
+// limits, and each node gets its limit with the next response. The caller keeps byNode.
 func (t *Tracker) LimitCopies(byNode map[metasrv.NodeID]uint64, others uint64) {
 	t.copyLimits.LimitCopies(byNode, others)
 }

@@ -93,8 +93,8 @@ func TestStates(t *testing.T) {
 	}
 }
 
-// Nodes of the early public protocol send a heartbeat every 5 s, and must stay live for 15 s.
-func TestEarlyNodesBeatSlowly(t *testing.T) {
+// Nodes of the GreptimeDB protocol send a heartbeat every 5 s, and must stay live for 15 s.
+func TestGreptimeNodesBeatSlowly(t *testing.T) {
 	n := memory.New(NewApplier())
 	if _, err := registerCommand(t, n, &storagepb.RegisterNode{Peer: peer(1), Legacy: true}); err != nil {
 		t.Fatal(err)

@@ -26,7 +26,7 @@ const (
 	maxWrongAddresses, maxWrongText = 16, 200
 )
 
-// WrongAddress says that requests for a datanode reach another node.
+// WrongAddress is true if requests for a datanode reach another node.
 type WrongAddress struct {
 	Node metasrv.NodeID
 	Addr string
@@ -55,26 +55,26 @@ func (a *addressBook) noteWrongAddresses(v state.View, now time.Time, caller met
 	}
 	for _, r := range reports[:min(len(reports), maxWrongAddresses)] {
 		report := WrongAddress{Node: metasrv.NodeID(r.GetPeer().GetId()), Addr: r.GetPeer().GetAddr(), Caller: caller, Refusal: printable(r.GetError()), at: now}
-		if a.applies(v, report) {
+		if a.isCurrent(v, report) {
 			w.byNode[report.Node] = report
 		}
 	}
 }
 
-// applies reports whether a report is about the present address and stream of its datanode. A
+// isCurrent reports whether a report is about the current address and stream of its datanode. A
 // report may be two intervals old when it arrives. So it can't be trusted just after the datanode
 // has connected.
-func (a *addressBook) applies(v state.View, report WrongAddress) bool {
-	if record, err := a.records.one(v, report.Node); err != nil || record.GetPeer().GetAddr() != report.Addr {
+func (a *addressBook) isCurrent(v state.View, report WrongAddress) bool {
+	if record, err := a.records.get(v, report.Node); err != nil || record.GetPeer().GetAddr() != report.Addr {
 		return false
 	}
-	h := a.nodes.get(report.Node)
-	if h == nil {
+	ns := a.nodes.get(report.Node)
+	if ns == nil {
 		return true
 	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return report.at.Sub(h.arrivals.connected) > 2*a.cfg.initial.Interval
+	ns.mu.Lock()
+	defer ns.mu.Unlock()
+	return report.at.Sub(ns.arrivals.connected) > 2*a.cfg.initial.Interval
 }
 
 // WrongAddresses implements [Tracker.WrongAddresses].
@@ -83,12 +83,12 @@ func (a *addressBook) WrongAddresses(v state.View, now time.Time) (reports []Wro
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for id, report := range w.byNode {
-		report.Down = !a.liveness.holds(id, now)
+		report.Down = !a.liveness.isConnectedAndLive(id, now)
 		ttl := liveReportTTL
 		if report.Down {
 			ttl = downReportTTL
 		}
-		if now.Sub(report.at) > ttl || !a.applies(v, report) {
+		if now.Sub(report.at) > ttl || !a.isCurrent(v, report) {
 			delete(w.byNode, id)
 			continue
 		}

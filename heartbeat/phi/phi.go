@@ -9,10 +9,10 @@ import (
 )
 
 const (
-	// size is the number of intervals that are remembered.
-	size = 64
-	// enough is the number of intervals that Phi needs.
-	enough = 16
+	// windowSize is the number of intervals that are remembered.
+	windowSize = 64
+	// minIntervals is the number of intervals that Phi needs.
+	minIntervals = 16
 	// maxPhi is the highest result of Phi. Higher numbers would mean nothing.
 	maxPhi = 100
 )
@@ -20,7 +20,7 @@ const (
 // History has the last intervals between arrivals. Its zero value is empty.
 type History struct {
 	// intervals are in seconds.
-	intervals   [size]float32
+	intervals   [windowSize]float32
 	count, next int
 	last        time.Time
 }
@@ -32,13 +32,13 @@ func (h *History) Arrive(at time.Time) {
 			return
 		}
 		h.intervals[h.next] = float32(at.Sub(h.last).Seconds())
-		h.next = (h.next + 1) % size
-		h.count = min(h.count+1, size)
+		h.next = (h.next + 1) % windowSize
+		h.count = min(h.count+1, windowSize)
 	}
 	h.last = at
 }
 
-// Resume records an arrival without its interval, because nobody listened before it.
+// Resume records an arrival without its interval, because the receiver was paused before it.
 func (h *History) Resume(at time.Time) { h.last = at }
 
 // Forget removes all intervals.
@@ -49,14 +49,14 @@ func (h *History) Forget() { *h = History{} }
 // stay as they were. Phi never falls while nothing arrives. known is false if there are too few
 // intervals.
 //
-// least is the smallest standard deviation that is assumed, because arrivals don't stay perfectly
-// regular.
-func (h *History) Phi(now time.Time, least time.Duration) (phi float64, known bool) {
-	if h.count < enough {
+// minDeviation is the smallest standard deviation that is assumed, because arrivals don't stay
+// perfectly regular.
+func (h *History) Phi(now time.Time, minDeviation time.Duration) (phi float64, known bool) {
+	if h.count < minIntervals {
 		return 0, false
 	}
-	mean, deviation := h.moments()
-	deviation = max(deviation, least.Seconds())
+	mean, deviation := h.meanAndDeviation()
+	deviation = max(deviation, minDeviation.Seconds())
 	if deviation <= 0 {
 		return 0, false
 	}
@@ -68,8 +68,8 @@ func (h *History) Phi(now time.Time, least time.Duration) (phi float64, known bo
 	return min(max(0, -math.Log10(tail)), maxPhi), true
 }
 
-// moments returns the mean and the standard deviation of the intervals.
-func (h *History) moments() (mean, deviation float64) {
+// meanAndDeviation returns the mean and the standard deviation of the intervals.
+func (h *History) meanAndDeviation() (mean, deviation float64) {
 	for _, d := range h.intervals[:h.count] {
 		mean += float64(d)
 	}

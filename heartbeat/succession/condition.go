@@ -1,6 +1,6 @@
 package succession
 
-// Condition says whether a replica can serve its region at present. It is not part of the state.
+// Condition says whether a replica can serve its region now. It is not part of the state.
 type Condition uint8
 
 const (

@@ -16,7 +16,7 @@ func (l Log) Compare(o Log) int {
 
 // Progress is what a node reports about the data of a replica.
 type Progress struct {
-	// Epoch is the latest epoch that the replica knows. Leads says that it leads in this epoch.
+	// Epoch is the latest epoch that the replica knows. Leads is true if it leads in this epoch.
 	Epoch uint64
 	Leads bool
 	Log   Log

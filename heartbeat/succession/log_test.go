@@ -9,7 +9,7 @@ func TestWatermark(t *testing.T) {
 	leading := func(p Progress) Progress { p.Leads = true; return p }
 	for name, test := range map[string]struct {
 		was Progress
-		// now has successive reports. The result is that of the last one.
+		// now has successive reports. The test checks the result for the last report.
 		now     []Progress
 		setBack bool
 	}{
@@ -32,7 +32,7 @@ func TestWatermark(t *testing.T) {
 		if setBack != test.setBack {
 			t.Errorf("%s: set back: %t", name, setBack)
 		}
-		// The next process finds the same.
+		// The result is the same after another restart.
 		last := test.now[len(test.now)-1]
 		if w.Raise(last); w.SetBack(last) != test.setBack {
 			t.Errorf("%s: after a restart, set back: %t", name, !test.setBack)

@@ -44,12 +44,12 @@ var fences = []fence{
 	{
 		name:   "a region that is being taken away is in no grant",
 		module: ".", file: "heartbeat/lease.go", pkg: "./heartbeat", test: "TestWithhold",
-		with: "range h.withheld {\n\t\tfor _, r", without: "range map[metasrv.RegionID]withheld(nil) {\n\t\tfor _, r",
+		with: "range ns.withheld {\n\t\tfor _, r", without: "range map[metasrv.RegionID]withheldRegion(nil) {\n\t\tfor _, r",
 	},
 	{
 		name:   "a lease is waited for until its node has replaced it",
 		module: ".", file: "heartbeat/grants.go", pkg: "./heartbeat", test: "TestLeaseIsReplacedByAShorterOne",
-		with: "g.of[0].sequence < by", without: "true",
+		with: "g.leases[0].sequence < by", without: "true",
 	},
 	{
 		name:   "metasrv waits longer for the end of a lease than its node counts",

@@ -27,7 +27,7 @@ var searched = []fence{
 	},
 	{
 		name: "a follower whose log has shrunk is not in sync",
-		file: "heartbeat/past.go", with: "if r.Log() == (succession.Log{}) {", without: "if !r.Leads() || r.Log() == (succession.Log{}) {",
+		file: "heartbeat/watermark.go", with: "if r.Log() == (succession.Log{}) {", without: "if !r.Leads() || r.Log() == (succession.Log{}) {",
 	},
 }
 

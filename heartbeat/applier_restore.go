@@ -6,13 +6,14 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Adopt raises the incarnations of nodes, and the epochs and versions of groups. They must exceed
-// all numbers that were assigned after the state was copied, because nodes ignore lower numbers
-// than they already know.
+// RestoreHook raises the incarnations of nodes, and the epochs and versions of groups. They must
+// exceed all numbers that were assigned after the state was copied, because nodes ignore lower
+// numbers than they already know.
 //
-// A group may have had other writers since. So no member is in sync until their logs have been
-// compared. Meanwhile each member has its storage of the backup as its complete one.
-func Adopt(tx state.Tx) error {
+// A group may have had other writers since the backup. So no member is in sync until the logs have
+// been compared. Until then, the storage that a member had in the backup is recorded as having all
+// its writes.
+func RestoreHook(tx state.Tx) error {
 	state.IDs.Raise(tx, incarnationKey, firstIncarnation)
 	for g, err := range Groups(tx) {
 		if err != nil {

@@ -15,9 +15,9 @@ import (
 
 // registerUntilRefused registers nodes with ids from first on until one is refused. It returns how
 // many were accepted.
-func (c *cluster) registerUntilRefused(t *testing.T, first uint64, info *metasrvpb.NodeInfo, most int) int {
+func (c *cluster) registerUntilRefused(t *testing.T, first uint64, info *metasrvpb.NodeInfo, peak int) int {
 	t.Helper()
-	for n := range most + 1 {
+	for n := range peak + 1 {
 		s := c.session(t)
 		_, err := s.HandleBeat(t.Context(), &metasrvpb.HeartbeatRequest{Peer: peer(first + uint64(n)), Node: info, Sequence: 1})
 		s.Close()
@@ -28,7 +28,7 @@ func (c *cluster) registerUntilRefused(t *testing.T, first uint64, info *metasrv
 			t.Fatal(err)
 		}
 	}
-	t.Fatalf("more than %d nodes are registered", most)
+	t.Fatalf("more than %d nodes are registered", peak)
 	return 0
 }
 
@@ -40,16 +40,16 @@ func TestRegistrationsAreBounded(t *testing.T) {
 		mustBeat(t, c.session(t), firstBeat(1, 77))
 		large := info(1)
 		large.Labels["note"] = strings.Repeat("x", 60<<10)
-		const most = MaxNodeBytes / (60 << 10)
-		if n := c.registerUntilRefused(t, 1000, large, most); n < most*9/10 {
-			t.Errorf("%d nodes of 60 KiB are registered, want about %d", n, most)
+		const peak = MaxNodeBytes / (60 << 10)
+		if n := c.registerUntilRefused(t, 1000, large, peak); n < peak*9/10 {
+			t.Errorf("%d nodes of 60 KiB are registered, want about %d", n, peak)
 		}
 		if !c.tracker.IsCrowded(c.View(), time.Now()) {
 			t.Error("that is not crowded")
 		}
 		mustBeat(t, c.session(t), firstBeat(1, 78))
 		c.lead(t, 2)
-		if n := c.registerUntilRefused(t, 10_000, large, most); n > 1 {
+		if n := c.registerUntilRefused(t, 10_000, large, peak); n > 1 {
 			t.Errorf("another metasrv leader registers %d more", n)
 		}
 	})
@@ -60,7 +60,7 @@ func TestNumberOfNodesIsBounded(t *testing.T) {
 		c := newCluster(t)
 		mustBeat(t, c.session(t), firstBeat(1, 77))
 		const left = 10
-		c.tracker.registrar.room.nodes, c.tracker.registrar.room.counted = MaxNodes-left, time.Now().Add(time.Hour)
+		c.tracker.registrar.quota.nodes, c.tracker.registrar.quota.counted = MaxNodes-left, time.Now().Add(time.Hour)
 		if n := c.registerUntilRefused(t, 2, info(1), left); n != left {
 			t.Errorf("%d more nodes are registered, want %d", n, left)
 		}
@@ -127,7 +127,7 @@ func TestForgottenFrontendIsRegisteredAgain(t *testing.T) {
 	if now <= before {
 		t.Errorf("incarnation %d follows %d", now, before)
 	}
-	// This request was sent before the answer to the first heartbeat arrived.
+	// This request was sent before the response to the first heartbeat arrived.
 	mustBeat(t, again, &metasrvpb.HeartbeatRequest{Sequence: 2, Incarnation: before})
 	mustBeat(t, again, &metasrvpb.HeartbeatRequest{Sequence: 3, Incarnation: now})
 }

@@ -18,33 +18,33 @@ func (r RegionReport) progress() succession.Progress {
 	return succession.Progress{Epoch: r.LeaderEpoch, Leads: r.Leads(), Log: r.Log(), HasRows: r.Rows > 0}
 }
 
-// remember records the ends of the replicas' logs, to compare the next process of the node with
-// them (rule 21). h.mu is held.
-func (h *heard) remember() {
-	for _, r := range h.reports {
+// saveWatermarks records the ends of the replicas' logs, to compare the next process of the node
+// with them (rule 21). ns.mu is held.
+func (ns *nodeState) saveWatermarks() {
+	for _, r := range ns.reports {
 		if r.Log() == (succession.Log{}) {
 			continue
 		}
-		if h.past == nil {
-			h.past = make(map[metasrv.ReplicaID]succession.Watermark)
+		if ns.watermarks == nil {
+			ns.watermarks = make(map[metasrv.ReplicaID]succession.Watermark)
 		}
-		w := h.past[r.Replica]
+		w := ns.watermarks[r.Replica]
 		w.Raise(r.progress())
-		h.past[r.Replica] = w
+		ns.watermarks[r.Replica] = w
 	}
 }
 
-// compareWithPast finds the in-sync replicas of one table whose logs are shorter than under an
+// checkWatermarks finds the in-sync replicas of one table whose logs are shorter than under an
 // earlier process of the node. They are neither promoted nor leased, and failover takes them out of
-// the in-sync set. h.mu is held.
-func (h *heard) compareWithPast(rules Rules, view state.View, table metasrv.TableID, lines reports, a *Agreement) error {
+// the in-sync set. ns.mu is held.
+func (ns *nodeState) checkWatermarks(rules Rules, view state.View, table metasrv.TableID, replicas reports, a *Agreement) error {
 	var shorter map[metasrv.ReplicaID]succession.Watermark
-	for _, line := range lines {
-		w, known := h.past[line.Replica]
+	for _, line := range replicas {
+		w, known := ns.watermarks[line.Replica]
 		if !known || line.LeaderEpoch == 0 { // without an epoch, the process has not read the replica yet
 			continue
 		}
-		delete(h.past, line.Replica)
+		delete(ns.watermarks, line.Replica)
 		if w.SetBack(line.progress()) {
 			if shorter == nil {
 				shorter = map[metasrv.ReplicaID]succession.Watermark{}
@@ -58,15 +58,15 @@ func (h *heard) compareWithPast(rules Rules, view state.View, table metasrv.Tabl
 	// Any other replica gets in sync only when its leader has sent it all writes.
 	return rules.PlacementsOf(view, table, func(p Placement) {
 		if w, is := shorter[p.Report.Replica]; is && !p.OutOfSync {
-			h.past[p.Report.Replica] = w
-			a.setBack(lines, p.Report.Region, p.Report.Replica)
+			ns.watermarks[p.Report.Replica] = w
+			a.setBack(replicas, p.Report.Region, p.Report.Replica)
 		}
 	})
 }
 
 // setBack keeps a reported replica from leading, and lists it as absent.
-func (a *Agreement) setBack(lines reports, region metasrv.RegionID, replica metasrv.ReplicaID) {
-	if i, _ := lines.search(region, replica); lines[i].Leads() {
+func (a *Agreement) setBack(replicas reports, region metasrv.RegionID, replica metasrv.ReplicaID) {
+	if i, _ := replicas.search(region, replica); replicas[i].Leads() {
 		a.Standings[i] = Refused
 	}
 	a.Instructions = slices.DeleteFunc(a.Instructions, func(i *metasrvpb.Instruction) bool {
@@ -74,5 +74,5 @@ func (a *Agreement) setBack(lines reports, region metasrv.RegionID, replica meta
 	})
 	a.Absent = slices.DeleteFunc(a.Absent, func(absent Absence) bool { return absent.Replica == replica })
 	a.Absent = append(a.Absent, Absence{Region: region, Replica: replica, SetBack: true})
-	a.Waits = true // a log that grows marks no table
+	a.Waits = true // the table is not marked dirty when the log grows, so poll it
 }

@@ -14,24 +14,24 @@ import (
 const (
 	MaxNodes     = 20_000
 	MaxNodeBytes = 64 << 20
-	// grownBytes is how much an existing record may always grow, so that a registered node can come
-	// back.
-	grownBytes = 1 << 10
-	// roomPeriod is how long a count of the records is used.
-	roomPeriod = time.Second
+	// freeGrowthBytes is how much an existing record may always grow, so that a registered node can
+	// come back.
+	freeGrowthBytes = 1 << 10
+	// recountInterval is how long the count of the records is cached.
+	recountInterval = time.Second
 )
 
-// room has the number and size of all node records, including the records admitted since the last
-// count.
-type room struct {
+// registrationQuota enforces MaxNodes and MaxNodeBytes. It counts the stored node records, plus the
+// records admitted since the last count.
+type registrationQuota struct {
 	mu           sync.Mutex
 	counted      time.Time
 	nodes, bytes int
 }
 
 // count counts the records again if the last count is too old. r.mu is held.
-func (r *room) count(v state.View, now time.Time) {
-	if !r.counted.IsZero() && now.Sub(r.counted) < roomPeriod {
+func (r *registrationQuota) count(v state.View, now time.Time) {
+	if !r.counted.IsZero() && now.Sub(r.counted) < recountInterval {
 		return
 	}
 	r.counted, r.nodes, r.bytes = now, 0, 0
@@ -41,13 +41,13 @@ func (r *room) count(v state.View, now time.Time) {
 	}
 }
 
-// admit returns ErrTooManyNodes if there is no room for a record of size bytes, which replaces the
-// record before.
-func (r *room) admit(v state.View, now time.Time, id metasrv.NodeID, before []byte, size int) error {
+// admit returns ErrTooManyNodes if a record of size bytes would exceed the quota. before is the
+// record that it replaces, or nil.
+func (r *registrationQuota) admit(v state.View, now time.Time, id metasrv.NodeID, before []byte, size int) error {
 	grown, nodes := size-len(before), 0
 	if before == nil {
 		nodes = 1
-	} else if grown <= grownBytes {
+	} else if grown <= freeGrowthBytes {
 		return nil
 	}
 	r.mu.Lock()
@@ -65,8 +65,8 @@ func (r *room) admit(v state.View, now time.Time, id metasrv.NodeID, before []by
 
 // IsCrowded implements [Tracker.IsCrowded].
 func (r *registrar) IsCrowded(v state.View, now time.Time) bool {
-	r.room.mu.Lock()
-	defer r.room.mu.Unlock()
-	r.room.count(v, now)
-	return r.room.nodes >= MaxNodes/2 || r.room.bytes >= MaxNodeBytes/2
+	r.quota.mu.Lock()
+	defer r.quota.mu.Unlock()
+	r.quota.count(v, now)
+	return r.quota.nodes >= MaxNodes/2 || r.quota.bytes >= MaxNodeBytes/2
 }

@@ -14,7 +14,7 @@ import (
 // replica gets no lease and is replaced.
 func TestLeaderThatWasSetBack(t *testing.T) {
 	at := func(epoch, sequence uint64) []*metasrvpb.RegionStat {
-		stats := led()
+		stats := leaderStats()
 		stats[1].LogEpoch, stats[1].LogSequence = epoch, sequence
 		return stats
 	}
@@ -35,7 +35,7 @@ func TestLeaderThatWasSetBack(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c, s := leased(t)
+				c, s := clusterWithLease(t)
 				wantLease(t, mustBeat(t, s, leaseBeat(1, at(2, 90)...)))
 				wantLease(t, mustBeat(t, s, leaseBeat(2, at(2, 100)...)))
 				s.Close()
@@ -50,7 +50,7 @@ func TestLeaderThatWasSetBack(t *testing.T) {
 					return
 				}
 				wantLease(t, resp, 2)
-				if len(absent) != 1 || !absent[0].SetBack || absent[0].Region != region1 || absent[0].Replica != 2 {
+				if len(absent) != 1 || !absent[0].SetBack || absent[0].Region != regionB || absent[0].Replica != 2 {
 					t.Errorf("to be replaced are %v", absent)
 				}
 				// A new process of the node gets no lease either. After another election it gets
@@ -58,7 +58,7 @@ func TestLeaderThatWasSetBack(t *testing.T) {
 				again.Close()
 				third := c.session(t)
 				wantLease(t, mustBeat(t, third, process(3, test.now)), 2)
-				c.set(t, elect(region1, 2, 2, 2))
+				c.set(t, elect(regionB, 2, 2, 2))
 				next := test.now
 				next[1].LeaderEpoch, next[1].ConfVersion = 2, 2
 				req := leaseBeat(2, next...)
@@ -70,13 +70,15 @@ func TestLeaderThatWasSetBack(t *testing.T) {
 }
 
 // An expectation has no ends of logs. So even if a list agrees with the expectation, each table is
-// compared by itself.
-func TestPastIsComparedWithLists(t *testing.T) { synctest.Test(t, testPastIsComparedWithLists) }
+// compared individually.
+func TestWatermarksAreComparedWithLists(t *testing.T) {
+	synctest.Test(t, testWatermarksAreComparedWithLists)
+}
 
-func testPastIsComparedWithLists(t *testing.T) {
-	c, s := leased(t)
+func testWatermarksAreComparedWithLists(t *testing.T) {
+	c, s := clusterWithLease(t)
 	c.rules.exact = true
-	stats := led()
+	stats := leaderStats()
 	stats[1].LogEpoch, stats[1].LogSequence = 2, 100
 	wantLease(t, mustBeat(t, s, leaseBeat(1, stats...)))
 	stats[1].LogSequence = 99

@@ -57,7 +57,7 @@ func decodeDrops(t *testing.T, resp *metasrvpb.HeartbeatResponse) []*metasrvpb.D
 	return drops
 }
 
-// TestDropsAreRepeated checks that an instruction comes with every answer until the report no
+// TestDropsAreRepeated checks that an instruction comes with every response until the report no
 // longer shows the replica.
 func TestDropsAreRepeated(t *testing.T) {
 	c := newCluster(t)
@@ -146,9 +146,9 @@ func TestConfirmationIsTriedAgain(t *testing.T) {
 	}
 }
 
-// TestWhatWaitsIsJudgedAgain checks that a waiting table is compared with each heartbeat, although
-// neither the report nor the table has changed.
-func TestWhatWaitsIsJudgedAgain(t *testing.T) {
+// TestWaitingTableIsComparedAgain checks that a waiting table is compared with each heartbeat,
+// although neither the report nor the table has changed.
+func TestWaitingTableIsComparedAgain(t *testing.T) {
 	c := newCluster(t)
 	c.rules.agree = func(_ state.View, _ Reporter, _ metasrv.TableID, report []RegionReport) (Agreement, error) {
 		return Agreement{Standings: make([]Standing, len(report)), Waits: true}, nil
@@ -198,9 +198,9 @@ func TestOnlyCompleteReportsOfDatanodesCount(t *testing.T) {
 	}
 }
 
-// TestUnchangedIsNotJudgedAgain checks that only tables are compared whose report or state has
+// TestUnchangedIsNotComparedAgain checks that only tables are compared whose report or state has
 // changed.
-func TestUnchangedIsNotJudgedAgain(t *testing.T) {
+func TestUnchangedIsNotComparedAgain(t *testing.T) {
 	c := newCluster(t)
 	s := c.session(t)
 	grown, counted := regionStats(17), regionStats(17)
@@ -224,7 +224,7 @@ func TestUnchangedIsNotJudgedAgain(t *testing.T) {
 		c.rules.compared = nil
 		if step.change != nil {
 			c.set(t, step.change)
-			if err := c.dispatcher.reach(t.Context(), c.View()); err != nil {
+			if err := c.dispatcher.catchUp(t.Context(), c.View()); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -245,13 +245,13 @@ func TestMissedChanges(t *testing.T) {
 	c := newCluster(t)
 	s := c.session(t)
 	mustBeat(t, s, report(1, regionStats(16)))
-	feed := &forgetful{Feed: c.Node}
+	feed := &compactedFeed{Feed: c.Node}
 	c.dispatcher.feed = feed
 	feed.forgotten = true
 	c.set(t, elect(metasrv.NewRegionID(1030, 0), 99, 1, 1))
 	c.rules.compared = nil
 	c.dispatcher.mu.Lock()
-	err := c.dispatcher.take(feed.Read(t.Context(), 1))
+	err := c.dispatcher.processRevisions(feed.Read(t.Context(), 1))
 	c.dispatcher.mu.Unlock()
 	if err != nil {
 		t.Fatal(err)
@@ -263,12 +263,12 @@ func TestMissedChanges(t *testing.T) {
 	}
 }
 
-type forgetful struct {
+type compactedFeed struct {
 	state.Feed
 	forgotten bool
 }
 
-func (f *forgetful) Read(ctx context.Context, from uint64) ([]state.Revision, error) {
+func (f *compactedFeed) Read(ctx context.Context, from uint64) ([]state.Revision, error) {
 	if f.forgotten {
 		return nil, metasrv.ErrCompacted.With("it is forgotten")
 	}
@@ -293,7 +293,7 @@ func TestFailingBarrier(t *testing.T) {
 	}
 }
 
-// TestHangingBarrier checks that the node still gets an answer, and counts as heard.
+// TestHangingBarrier checks that the node still gets a response, and counts as heard.
 func TestHangingBarrier(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)

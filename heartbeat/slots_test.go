@@ -14,29 +14,29 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// crowd is a metasrv leader with many nodes. Each node leads a region of its own table.
-type crowd struct {
+// largeCluster is a metasrv leader with many nodes. Each node leads a region of its own table.
+type largeCluster struct {
 	*cluster
 	nodes int
-	// lines is the number of replicas that a node reports.
-	lines uint32
+	// replicas is the number of replicas that a node reports.
+	replicas uint32
 }
 
-func newCrowd(t testing.TB, nodes int, lines uint32) *crowd {
-	c := &crowd{cluster: newCluster(t), nodes: nodes, lines: lines}
+func newLargeCluster(t testing.TB, nodes int, replicas uint32) *largeCluster {
+	c := &largeCluster{cluster: newCluster(t), nodes: nodes, replicas: replicas}
 	c.begin(t, 1)
 	return c
 }
 
 // begin begins a term.
-func (c *crowd) begin(t testing.TB, term uint64) {
+func (c *largeCluster) begin(t testing.TB, term uint64) {
 	c.lead(t, term)
-	c.dispatcher = NewDispatcher(c.tracker, crowdRules{c.rules, c}, c, c)
+	c.dispatcher = NewDispatcher(c.tracker, largeClusterRules{c.rules, c}, c, c)
 }
 
-func (c *crowd) stats(node int) []*metasrvpb.RegionStat {
+func (c *largeCluster) stats(node int) []*metasrvpb.RegionStat {
 	var stats []*metasrvpb.RegionStat
-	for i := range c.lines {
+	for i := range c.replicas {
 		stats = append(stats, &metasrvpb.RegionStat{
 			RegionId: uint64(metasrv.NewRegionID(metasrv.TableID(1024+node), i)), ReplicaId: uint64(node)<<32 + uint64(i) + 1,
 			LeaderEpoch: 1, ConfVersion: 1, Role: metasrvpb.ReplicaRole_REPLICA_ROLE_LEADER,
@@ -46,27 +46,27 @@ func (c *crowd) stats(node int) []*metasrvpb.RegionStat {
 }
 
 // beat returns a heartbeat with the full report of a node. The first node is 1.
-func (c *crowd) beat(node int, sequence, nonce uint64) *metasrvpb.HeartbeatRequest {
+func (c *largeCluster) beat(node int, sequence, nonce uint64) *metasrvpb.HeartbeatRequest {
 	req := leaseBeat(sequence, c.stats(node)...)
 	req.Peer, req.Node.RegistrationNonce = peer(uint64(node)), nonce
 	return req
 }
 
-func (c *crowd) session(t testing.TB, turns *Turns) *Session {
+func (c *largeCluster) session(t testing.TB, slots *Slots) *Session {
 	s := NewSession(SessionConfig{
-		Tracker: c.tracker, Proposer: c, Viewer: c, Barrier: c.Node, Dispatcher: c.dispatcher, Logger: c.logger, Turns: turns,
+		Tracker: c.tracker, Proposer: c, Viewer: c, Barrier: c.Node, Dispatcher: c.dispatcher, Logger: c.logger, Turns: slots,
 	})
 	t.Cleanup(s.Close)
 	return s
 }
 
-// crowdRules place on each node the replicas that it reports.
-type crowdRules struct {
+// largeClusterRules place on each node the replicas that it reports.
+type largeClusterRules struct {
 	*fakeRules
-	crowd *crowd
+	crowd *largeCluster
 }
 
-func (r crowdRules) Placements(_ state.View, f func(Placement)) error {
+func (r largeClusterRules) Placements(_ state.View, f func(Placement)) error {
 	for node := 1; node <= r.crowd.nodes; node++ {
 		for _, s := range r.crowd.stats(node) {
 			f(Placement{
@@ -78,23 +78,23 @@ func (r crowdRules) Placements(_ state.View, f func(Placement)) error {
 }
 
 // However many heartbeats arrive at once, only as many are compared at the same time as there are
-// turns. Each heartbeat gets an answer.
-func TestTurnsBoundJudging(t *testing.T) {
+// slots. Each heartbeat gets a response.
+func TestSlotsBoundComparisons(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const nodes, turns = 50, 2
-		c := newCrowd(t, nodes, 1)
-		var comparing, most atomic.Int32
+		const nodes, slots = 50, 2
+		c := newLargeCluster(t, nodes, 1)
+		var comparing, peak atomic.Int32
 		c.rules.agree = func(_ state.View, _ Reporter, _ metasrv.TableID, report []RegionReport) (Agreement, error) {
 			now := comparing.Add(1)
-			for m := most.Load(); now > m && !most.CompareAndSwap(m, now); m = most.Load() {
+			for m := peak.Load(); now > m && !peak.CompareAndSwap(m, now); m = peak.Load() {
 			}
 			time.Sleep(time.Millisecond) // until all others wait
 			comparing.Add(-1)
 			return leadingAll(report), nil
 		}
-		rules := countless{crowdRules{c.rules, c}}
+		rules := statelessRules{largeClusterRules{c.rules, c}}
 		c.dispatcher = NewDispatcher(c.tracker, rules, c, c)
-		shared := NewTurns(turns)
+		shared := NewSlots(slots)
 		var beating sync.WaitGroup
 		for node := 1; node <= nodes; node++ {
 			s := c.session(t, shared)
@@ -106,52 +106,52 @@ func TestTurnsBoundJudging(t *testing.T) {
 			})
 		}
 		beating.Wait()
-		if most.Load() != turns {
-			t.Errorf("%d beats were compared at once, there are %d turns", most.Load(), turns)
+		if peak.Load() != slots {
+			t.Errorf("%d beats were compared at once, there are %d turns", peak.Load(), slots)
 		}
 	})
 }
 
-// countless doesn't record the comparisons, and has no expectations.
-type countless struct{ crowdRules }
+// statelessRules doesn't record the comparisons, and has no expectations.
+type statelessRules struct{ largeClusterRules }
 
-func (countless) Placements(state.View, func(Placement)) error { return nil }
+func (statelessRules) Placements(state.View, func(Placement)) error { return nil }
 
-func (r countless) Agree(v state.View, by Reporter, table metasrv.TableID, report []RegionReport) (Agreement, error) {
+func (r statelessRules) Agree(v state.View, by Reporter, table metasrv.TableID, report []RegionReport) (Agreement, error) {
 	return r.agree(v, by, table, report)
 }
 
-// A goroutine whose context ends stops waiting, and takes no turn from others.
-func TestTurnIsNotWaitedForForever(t *testing.T) {
-	turns := NewTurns(1)
-	if err := turns.Take(t.Context()); err != nil {
+// A goroutine whose context ends stops waiting, and takes no slot from others.
+func TestSlotIsNotWaitedForForever(t *testing.T) {
+	slots := NewSlots(1)
+	if err := slots.Acquire(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancelCause(t.Context())
 	gone := errors.New("gone")
 	cancel(gone)
-	if err := turns.Take(ctx); !errors.Is(err, gone) {
+	if err := slots.Acquire(ctx); !errors.Is(err, gone) {
 		t.Errorf("got %v", err)
 	}
-	turns.Give()
-	if err := turns.Take(t.Context()); err != nil {
+	slots.Release()
+	if err := slots.Acquire(t.Context()); err != nil {
 		t.Error(err)
 	}
 }
 
-// Only the newest of several waiting heartbeats is compared. But one gets an answer in each
+// Only the newest of several waiting heartbeats is compared. But one gets a response in each
 // interval, and so does every heartbeat that asks for an outcome.
-func TestBacklogIsNotJudgedBeatByBeat(t *testing.T) {
+func TestBacklogIsNotComparedBeatByBeat(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, s := leased(t)
+		c, s := clusterWithLease(t)
 		newer := false
 		s.cfg.Newer = func() bool { return newer }
-		wantLease(t, mustBeat(t, s, leaseBeat(2, led()...)))
+		wantLease(t, mustBeat(t, s, leaseBeat(2, leaderStats()...)))
 		grants := func() uint64 { return c.tracker.reports.counters.Grants.Load() }
 		granted, barriers := grants(), c.barriers
 
 		newer = true
-		changed := led()
+		changed := leaderStats()
 		changed[0].LeaderEpoch = 7
 		for sequence := range uint64(3) {
 			if resp := mustBeat(t, s, leaseBeat(3+sequence, changed...)); resp != nil {
@@ -161,11 +161,11 @@ func TestBacklogIsNotJudgedBeatByBeat(t *testing.T) {
 		if grants() != granted || c.barriers != barriers || c.tracker.reports.counters.Superseded.Load() != 3 {
 			t.Errorf("%d leases, %d barriers, %d superseded", grants()-granted, c.barriers-barriers, c.tracker.reports.counters.Superseded.Load())
 		}
-		if r, ok := c.tracker.Region(1, region0, 1); !ok || r.LeaderEpoch != 7 {
+		if r, ok := c.tracker.Region(1, regionA, 1); !ok || r.LeaderEpoch != 7 {
 			t.Errorf("what the last of them reported was not taken: %+v", r)
 		}
 		asking := leaseBeat(6, changed...)
-		asking.InSyncChanges = []*metasrvpb.InSyncChange{{RegionId: uint64(region0), ReplicaId: 1, LeaderEpoch: 7, ConfVersion: 1}}
+		asking.InSyncChanges = []*metasrvpb.InSyncChange{{RegionId: uint64(regionA), ReplicaId: 1, LeaderEpoch: 7, ConfVersion: 1}}
 		if resp := mustBeat(t, s, asking); len(resp.GetInSyncResults()) != 1 {
 			t.Errorf("what it asked for was answered %v", resp)
 		}
@@ -173,7 +173,8 @@ func TestBacklogIsNotJudgedBeatByBeat(t *testing.T) {
 		if resp := mustBeat(t, s, leaseBeat(7, changed...)); resp.GetSequence() != 7 {
 			t.Errorf("nothing was answered for an interval, then %v", resp)
 		}
-		// An answer that takes a whole interval must not make the next heartbeat wait for one, too.
+		// A response that takes a whole interval must not make the next heartbeat wait for one,
+		// too.
 		c.barrier = func(ctx context.Context) (state.View, error) {
 			<-ctx.Done()
 			return nil, ctx.Err()
@@ -185,26 +186,26 @@ func TestBacklogIsNotJudgedBeatByBeat(t *testing.T) {
 			t.Errorf("after a slow answer, the backlog was answered %v", resp)
 		}
 		newer, c.barrier = false, nil
-		if resp := mustBeat(t, s, leaseBeat(10, led()...)); resp.GetSequence() != 10 || resp.GetLeaseMs() == 0 {
+		if resp := mustBeat(t, s, leaseBeat(10, leaderStats()...)); resp.GetSequence() != 10 || resp.GetLeaseMs() == 0 {
 			t.Errorf("the newest was answered %v", resp)
 		}
 	})
 }
 
 // If many nodes register at once, they are compared in one pass over the state.
-func TestManyNewProcessesAreJudgedTogether(t *testing.T) {
-	synctest.Test(t, testManyNewProcessesAreJudgedTogether)
+func TestManyNewProcessesAreComparedTogether(t *testing.T) {
+	synctest.Test(t, testManyNewProcessesAreComparedTogether)
 }
 
-func testManyNewProcessesAreJudgedTogether(t *testing.T) {
-	const nodes = renewFrom
-	c := newCrowd(t, nodes, renewLines)
+func testManyNewProcessesAreComparedTogether(t *testing.T) {
+	const nodes = minBatchNodes
+	c := newLargeCluster(t, nodes, minBatchReplicas)
 	sessions := make([]*Session, nodes)
 	for i := range sessions {
 		mustBeat(t, c.session(t, nil), c.beat(i+1, 1, 1))
 		sessions[i] = c.session(t, nil)
 	}
-	c.barrier = func(context.Context) (state.View, error) { return nil, errLate }
+	c.barrier = func(context.Context) (state.View, error) { return nil, errDecisionTimeout }
 	for i, s := range sessions { // registered again, and not compared yet
 		s.cfg.Barrier = c
 		mustBeat(t, s, c.beat(i+1, 1, 2))
@@ -212,7 +213,7 @@ func testManyNewProcessesAreJudgedTogether(t *testing.T) {
 	c.rules.compared = nil
 	for i, s := range sessions {
 		s.cfg.Barrier = c.Node
-		if err := c.dispatcher.reach(t.Context(), c.View()); err != nil {
+		if err := c.dispatcher.catchUp(t.Context(), c.View()); err != nil {
 			t.Fatal(err)
 		}
 		req := c.beat(i+1, 2, 2)
@@ -229,9 +230,9 @@ func testManyNewProcessesAreJudgedTogether(t *testing.T) {
 	}
 }
 
-// A node with many tables gives its turn away in between, and gets its lease when all tables are
+// A node with many tables releases its slot in between, and gets its lease when all tables are
 // compared.
-func TestLongJudgementsTakeSeveralTurns(t *testing.T) {
+func TestLongComparisonsTakeSeveralSlices(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const tables = 20
 		c := newCluster(t)
@@ -239,11 +240,11 @@ func TestLongJudgementsTakeSeveralTurns(t *testing.T) {
 		c.rules.agree = func(_ state.View, by Reporter, _ metasrv.TableID, report []RegionReport) (Agreement, error) {
 			if by.Node == 1 {
 				compared.Add(1)
-				time.Sleep(compareTime / 2)
+				time.Sleep(maxCompareTime / 2)
 			}
 			return leadingAll(report), nil
 		}
-		shared := NewTurns(1)
+		shared := NewSlots(1)
 		long, short := c.session(t), c.session(t)
 		long.cfg.Turns, short.cfg.Turns = shared, shared
 		long.cfg.Barrier, short.cfg.Barrier = c.Node, c.Node // the cluster's Barrier counts its calls, without a lock
@@ -253,7 +254,7 @@ func TestLongJudgementsTakeSeveralTurns(t *testing.T) {
 		})
 		synctest.Wait()
 		beating.Go(func() {
-			req := leaseBeat(1, led()...)
+			req := leaseBeat(1, leaderStats()...)
 			req.Peer = peer(2)
 			wantLease(t, mustBeat(t, short, req))
 			before.Store(compared.Load())
@@ -265,23 +266,23 @@ func TestLongJudgementsTakeSeveralTurns(t *testing.T) {
 	})
 }
 
-// A table that is marked between two turns is compared before the lease is granted, even if it was
-// already compared.
-func TestMarksBetweenTurnsCount(t *testing.T) {
+// A table that is marked between two time slices is compared before the lease is granted, even if
+// it was already compared.
+func TestMarksBetweenSlicesCount(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, s := leased(t)
-		mustBeat(t, s, leaseBeat(2, tables()...))
-		c.set(t, elect(regionOfOther, 3, 1, 1))
-		mustReach(t, c)
+		c, s := clusterWithLease(t)
+		mustBeat(t, s, leaseBeat(2, twoTableStats()...))
+		c.set(t, elect(otherTableRegion, 3, 1, 1))
+		mustCatchUp(t, c)
 		agree := c.rules.agree
 		c.rules.agree = func(v state.View, by Reporter, table metasrv.TableID, report []RegionReport) (Agreement, error) {
-			time.Sleep(compareTime)
+			time.Sleep(maxCompareTime)
 			return agree(v, by, table, report)
 		}
 		s.stream.node.mu.Lock()
 		s.stream.node.dirtyAll()
 		s.stream.node.mu.Unlock()
-		c.tracker.Withhold(1, region0)
+		c.tracker.Withhold(1, regionA)
 		decide := func(before decision) decision {
 			d, err := c.tracker.reconciler.decide(s.stream, c.rules, c, c.View(), s.last, before)
 			if err != nil {
@@ -294,10 +295,10 @@ func TestMarksBetweenTurnsCount(t *testing.T) {
 		if !d.unfinished || d.granted || len(c.rules.compared) != 1 {
 			t.Fatalf("after tables %v: %+v", c.rules.compared, d)
 		}
-		// The leader of region 0 changes and its withholding ends, whichever table was compared
+		// The leader of regionA changes and its withholding ends, whichever table was compared
 		// first.
-		c.set(t, elect(region0, 9, 2, 2))
-		c.tracker.Release(1, region0)
+		c.set(t, elect(regionA, 9, 2, 2))
+		c.tracker.Release(1, regionA)
 		for d.unfinished {
 			d = decide(d)
 		}
@@ -307,12 +308,12 @@ func TestMarksBetweenTurnsCount(t *testing.T) {
 	})
 }
 
-// A waiting table is compared once for each heartbeat, even if that takes several turns.
-func TestTablesThatWaitAreJudgedOnceABeat(t *testing.T) {
+// A waiting table is compared once for each heartbeat, even if that takes several time slices.
+func TestTablesThatWaitAreComparedOnceABeat(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, s := leased(t)
+		c, s := clusterWithLease(t)
 		c.rules.agree = func(_ state.View, _ Reporter, _ metasrv.TableID, report []RegionReport) (Agreement, error) {
-			time.Sleep(compareTime)
+			time.Sleep(maxCompareTime)
 			a := leadingAll(report)
 			a.Waits = true
 			return a, nil

@@ -25,7 +25,7 @@ func toldToLead(_ state.View, _ Reporter, _ metasrv.TableID, report []RegionRepo
 }
 
 func followers() []*metasrvpb.RegionStat {
-	stats := led()
+	stats := leaderStats()
 	for _, s := range stats {
 		s.Role = metasrvpb.ReplicaRole_REPLICA_ROLE_FOLLOWER
 	}
@@ -57,7 +57,7 @@ func TestUnled(t *testing.T) {
 			t.Fatalf("unled are %+v, want replica 2 from now on", found)
 		}
 		// One failure may be temporary. The second one counts until the node leads.
-		reply := &metasrvpb.InstructionReply{RegionId: uint64(region1), ReplicaId: 2, Error: strings.Repeat("é", 1000)}
+		reply := &metasrvpb.InstructionReply{RegionId: uint64(regionB), ReplicaId: 2, Error: strings.Repeat("é", 1000)}
 		if found = beat(4, stats, reply); found[0].Refusal != "" {
 			t.Errorf("one failure counts as lasting: %+v", found)
 		}
@@ -77,7 +77,7 @@ func TestReplicaIsAbsentOverManyProcesses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
 		c.rules.agree = func(state.View, Reporter, metasrv.TableID, []RegionReport) (Agreement, error) {
-			return Agreement{Absent: []Absence{{Region: region1, Replica: 2}}}, nil
+			return Agreement{Absent: []Absence{{Region: regionB, Replica: 2}}}, nil
 		}
 		for nonce := uint64(1); len(c.tracker.Absent()) == 0; nonce++ {
 			if nonce > 100 {
@@ -85,7 +85,7 @@ func TestReplicaIsAbsentOverManyProcesses(t *testing.T) {
 			}
 			s := c.session(t)
 			for sequence := range uint64(2) {
-				req := leaseBeat(sequence+1, led()[0])
+				req := leaseBeat(sequence+1, leaderStats()[0])
 				req.Node.RegistrationNonce = nonce
 				mustBeat(t, s, req)
 				time.Sleep(time.Second)
@@ -95,26 +95,26 @@ func TestReplicaIsAbsentOverManyProcesses(t *testing.T) {
 	})
 }
 
-func TestInability(t *testing.T) {
-	var i inability
+func TestBackoff(t *testing.T) {
+	var i backoff
 	now := time.Now()
 	for _, want := range []time.Duration{time.Minute, 2 * time.Minute, 4 * time.Minute} {
-		i.note("full disk", now)
-		i.note("the same failure", now.Add(time.Second))
-		if i.at(now.Add(want-1)) != "full disk" || i.at(now.Add(want)) != "" {
+		i.recordFailure("full disk", now)
+		i.recordFailure("the same failure", now.Add(time.Second))
+		if i.reasonAt(now.Add(want-1)) != "full disk" || i.reasonAt(now.Add(want)) != "" {
 			t.Errorf("avoided until %s, want %s", i.until.Sub(now), want)
 		}
 		now = i.until
 	}
 	for range 100 {
 		now = i.until
-		i.note("full disk", now)
+		i.recordFailure("full disk", now)
 	}
-	if longest := i.until.Sub(now); longest != longestAvoidance {
+	if longest := i.until.Sub(now); longest != maxBackoff {
 		t.Errorf("avoided for %s after 100 failures", longest)
 	}
-	now = i.until.Add(2 * longestAvoidance)
-	if i.note("again", now); i.until.Sub(now) != firstAvoidance {
+	now = i.until.Add(2 * maxBackoff)
+	if i.recordFailure("again", now); i.until.Sub(now) != minBackoff {
 		t.Errorf("avoided for %s after two good hours", i.until.Sub(now))
 	}
 }
@@ -132,7 +132,7 @@ func TestUnfit(t *testing.T) {
 	replica := metasrv.ReplicaID(regionStats(1)[0].ReplicaId)
 	report(5)
 	tracker.NoteUnfit(1, replica, start)
-	if !tracker.Unfit(1, replica, start) || tracker.Unfit(1, replica+1, start) || tracker.Unfit(1, replica, start.Add(unfitFor)) {
+	if !tracker.Unfit(1, replica, start) || tracker.Unfit(1, replica+1, start) || tracker.Unfit(1, replica, start.Add(electionBackoffTime)) {
 		t.Error("a replica must be unfit for a minute after it failed to lead, and no other replica")
 	}
 	report(5)

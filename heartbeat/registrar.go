@@ -16,10 +16,10 @@ type registrar struct {
 	records  *recordCache
 	liveness *failureDetector
 
-	room room
-	// newcomers has a channel for each node, used as a lock. The new process that holds it may
-	// replace the node's previous process. See Session.queue.
-	newcomers sync.Map
+	quota registrationQuota
+	// takeoverLocks has a channel for each node, used as a lock. The new process that holds it may
+	// replace the node's previous process. See Session.lockTakeover.
+	takeoverLocks sync.Map
 }
 
 const (
@@ -35,7 +35,7 @@ func forgetNodes(tx state.Tx, cmd *storagepb.ForgetNodes) (*storagepb.ForgetNode
 	result := &storagepb.ForgetNodesResult{}
 	for _, n := range cmd.Nodes {
 		id := metasrv.NodeID(n.NodeId)
-		record, err := read(tx, id)
+		record, err := readNode(tx, id)
 		if err != nil {
 			return nil, err
 		}

@@ -9,24 +9,24 @@ import (
 
 // Refusal implements [Tracker.Refusal].
 func (l *failureLog) Refusal(node metasrv.NodeID, replica metasrv.ReplicaID) string {
-	h := l.nodes.get(node)
-	if h == nil {
+	ns := l.nodes.get(node)
+	if ns == nil {
 		return ""
 	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.failures.refusals[replica].why
+	ns.mu.Lock()
+	defer ns.mu.Unlock()
+	return ns.failures.refusals[replica].why
 }
 
 // SettledRefusal implements [Tracker.SettledRefusal].
 func (l *failureLog) SettledRefusal(node metasrv.NodeID, region metasrv.RegionID, replica metasrv.ReplicaID) string {
-	h := l.nodes.get(node)
-	if h == nil {
+	ns := l.nodes.get(node)
+	if ns == nil {
 		return ""
 	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.settledRefusal(region, replica)
+	ns.mu.Lock()
+	defer ns.mu.Unlock()
+	return ns.persistentRefusal(region, replica)
 }
 
 const (
@@ -34,9 +34,9 @@ const (
 	maxRefusals = 1024
 	// maxRefusalBytes is the length to which the error of a failed instruction is cut.
 	maxRefusalBytes = 200
-	// settledRefusals is how often a node must fail at an instruction before the failure counts as
-	// lasting. metasrv repeats the instruction with each answer.
-	settledRefusals = 2
+	// minPersistentRefusals is how often a node must fail at an instruction before the failure
+	// counts as lasting. metasrv repeats the instruction with each response.
+	minPersistentRefusals = 2
 )
 
 // refusals has the instructions that failed on a node, by replica.
@@ -51,12 +51,12 @@ type refusal struct {
 	epoch, conf uint64
 }
 
-// settledRefusal returns why a node can't execute its instruction for a replica, or "" if the next
-// attempt may succeed. h.mu is held.
-func (h *heard) settledRefusal(region metasrv.RegionID, replica metasrv.ReplicaID) string {
-	found := h.failures.refusals[replica]
-	report := h.reports.of(region, replica)
-	if found.times < settledRefusals || found.epoch != report.LeaderEpoch || found.conf != report.ConfVersion {
+// persistentRefusal returns why a node can't execute its instruction for a replica, or "" if the
+// next attempt may succeed. ns.mu is held.
+func (ns *nodeState) persistentRefusal(region metasrv.RegionID, replica metasrv.ReplicaID) string {
+	found := ns.failures.refusals[replica]
+	report := ns.reports.get(region, replica)
+	if found.times < minPersistentRefusals || found.epoch != report.LeaderEpoch || found.conf != report.ConfVersion {
 		return ""
 	}
 	return found.why
@@ -67,41 +67,41 @@ func (s *stream) noteReplies(replies []*metasrvpb.InstructionReply) {
 	if len(replies) == 0 {
 		return
 	}
-	h := s.node
-	h.mu.Lock()
-	defer h.mu.Unlock()
+	ns := s.node
+	ns.mu.Lock()
+	defer ns.mu.Unlock()
 	for _, reply := range replies {
 		id := metasrv.ReplicaID(reply.GetReplicaId())
-		known, is := h.failures.refusals[id]
-		if reply.GetError() == "" || id == 0 || !is && len(h.failures.refusals) >= maxRefusals {
+		known, is := ns.failures.refusals[id]
+		if reply.GetError() == "" || id == 0 || !is && len(ns.failures.refusals) >= maxRefusals {
 			continue
 		}
-		if h.failures.refusals == nil {
-			h.failures.refusals = refusals{}
+		if ns.failures.refusals == nil {
+			ns.failures.refusals = refusals{}
 		}
 		region := metasrv.RegionID(reply.GetRegionId())
-		report := h.reports.of(region, id)
+		report := ns.reports.get(region, id)
 		if known.epoch != report.LeaderEpoch || known.conf != report.ConfVersion {
 			known.times = 0
 		}
-		h.failures.refusals[id] = refusal{
-			region: region, why: shortened(reply.GetError()), times: known.times + 1, epoch: report.LeaderEpoch, conf: report.ConfVersion,
+		ns.failures.refusals[id] = refusal{
+			region: region, why: truncateRefusal(reply.GetError()), times: known.times + 1, epoch: report.LeaderEpoch, conf: report.ConfVersion,
 		}
 	}
 }
 
-func shortened(text string) string {
+func truncateRefusal(text string) string {
 	if len(text) <= maxRefusalBytes {
 		return text
 	}
 	return strings.ToValidUTF8(text[:maxRefusalBytes], "") + "…"
 }
 
-// forgetRefusals removes the failures for a table that now agrees with the state. h.mu is held.
-func (h *heard) forgetRefusals(table metasrv.TableID) {
-	for id, r := range h.failures.refusals {
+// forgetRefusals removes the failures for a table that now agrees with the state. ns.mu is held.
+func (ns *nodeState) forgetRefusals(table metasrv.TableID) {
+	for id, r := range ns.failures.refusals {
 		if r.region.Table() == table {
-			delete(h.failures.refusals, id)
+			delete(ns.failures.refusals, id)
 		}
 	}
 }

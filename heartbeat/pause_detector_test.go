@@ -13,7 +13,7 @@ import (
 
 // After a pause of its own, a metasrv leader considers no node failed, suspect or down. Each node
 // has time to be heard from the end of the pause on.
-func TestPauseIsNobodysSilence(t *testing.T) {
+func TestPauseDoesNotCountAsSilence(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
 		mustBeat(t, c.session(t), firstBeat(1, 1))
@@ -31,35 +31,35 @@ func TestPauseIsNobodysSilence(t *testing.T) {
 				t.Errorf("it is silent for %v", c.tracker.Silence(status, now))
 			}
 		}
-		c.attend(time.Second)
+		c.tickFor(time.Second)
 		time.Sleep(15 * time.Second)
 		check(false, live) // the first call after the pause detects it
-		c.attend(2 * time.Second)
+		c.tickFor(2 * time.Second)
 		check(false, live)
-		c.attend(2 * time.Second)
+		c.tickFor(2 * time.Second)
 		check(true, suspect) // the node had time to be heard
-		c.attend(7 * time.Second)
+		c.tickFor(7 * time.Second)
 		check(true, down)
 	})
 }
 
-// attend calls Attend at its interval for a duration.
-func (c *cluster) attend(d time.Duration) {
-	for begin := time.Now(); time.Since(begin) < d; time.Sleep(AttentionPeriod) {
-		c.tracker.Attend()
+// tickFor calls Tick at its interval for a duration.
+func (c *cluster) tickFor(d time.Duration) {
+	for begin := time.Now(); time.Since(begin) < d; time.Sleep(TickInterval) {
+		c.tracker.Tick()
 	}
 }
 
 // A group keeps its writer if the metasrv leader is paused for 10 s and stays the leader. The
 // writer's heartbeats are read shortly after the pause.
-func TestPauseCostsNoGroupItsWriter(t *testing.T) {
+func TestPauseKeepsGroupWriter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, nodes := elected(t)
+		c, nodes := clusterWithWriter(t)
 		wantGrant(t, nodes[0].beat(1, 4, true), true)
 		wantGrant(t, nodes[0].beat(1, 4, true, 2), true)
 		e := NewElections(c.tracker, c, slog.New(slog.DiscardHandler))
 		for range 5 {
-			c.attend(time.Second)
+			c.tickFor(time.Second)
 			wantGrant(t, nodes[0].beat(1, 5, true, 2), true)
 			nodes[1].beat(1, 5, false)
 			nodes[2].beat(1, 5, false)
@@ -69,15 +69,15 @@ func TestPauseCostsNoGroupItsWriter(t *testing.T) {
 			if err := e.Hold(t.Context(), c.Node.View(), ""); err != nil {
 				t.Fatal(err)
 			}
-			if got := shape(t, c.Node.View()); got != want {
+			if got := describeGroup(t, c.Node.View()); got != want {
 				t.Errorf("the group is %s, want %s", got, want)
 			}
 		}
-		present := shape(t, c.Node.View())
+		current := describeGroup(t, c.Node.View())
 		time.Sleep(10 * time.Second)
-		hold(present)
+		hold(current)
 		// The others are heard, and the writer had time to be heard.
-		c.attend(held)
+		c.tickFor(held)
 		nodes[1].beat(1, 5, false)
 		hold("e2 v6 w2 s0: 1* 2* 3")
 	})
@@ -85,10 +85,10 @@ func TestPauseCostsNoGroupItsWriter(t *testing.T) {
 
 // A pause of a new metasrv leader doesn't shorten the time in which the nodes of a group can report
 // who writes.
-func TestPauseCostsNobodyTheFirstElection(t *testing.T) {
+func TestPauseDelaysFirstElection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
-		c.attend(time.Second)
+		c.tickFor(time.Second)
 		e := NewElections(c.tracker, c, slog.New(slog.DiscardHandler))
 		n := c.groupNode(t, 1)
 		for _, step := range []struct {
@@ -97,13 +97,13 @@ func TestPauseCostsNobodyTheFirstElection(t *testing.T) {
 		}{
 			{func() {}, "e0 v1 w0 s0: 1"},
 			{func() { time.Sleep(10 * time.Second) }, "e0 v1 w0 s0: 1"},
-			{func() { c.attend(3 * time.Second); n.beat(0, 0, false) }, "e1 v2 w1 s0: 1*"},
+			{func() { c.tickFor(3 * time.Second); n.beat(0, 0, false) }, "e1 v2 w1 s0: 1*"},
 		} {
 			step.wait()
 			if err := e.Hold(t.Context(), c.Node.View(), ""); err != nil {
 				t.Fatal(err)
 			}
-			if got := shape(t, c.Node.View()); got != step.want {
+			if got := describeGroup(t, c.Node.View()); got != step.want {
 				t.Errorf("the group is %s, want %s", got, step.want)
 			}
 		}
@@ -123,9 +123,9 @@ func TestPauseMakesNoReplicaAbsent(t *testing.T) {
 			}
 			return a, nil
 		}
-		c.set(t, elect(region0, 1, 1, 1))
+		c.set(t, elect(regionA, 1, 1, 1))
 		s := c.session(t)
-		c.attend(time.Second)
+		c.tickFor(time.Second)
 		want := func(sequence uint64, absent int) {
 			t.Helper()
 			mustBeat(t, s, leaseBeat(sequence))
@@ -136,9 +136,9 @@ func TestPauseMakesNoReplicaAbsent(t *testing.T) {
 		want(1, 0)
 		time.Sleep(10 * time.Second)
 		want(2, 0)
-		c.attend(2 * time.Second)
+		c.tickFor(2 * time.Second)
 		want(3, 0)
-		c.attend(time.Second)
+		c.tickFor(time.Second)
 		want(4, 1)
 	})
 }
@@ -151,12 +151,12 @@ func TestPauseIsNotInTheHistory(t *testing.T) {
 		s := c.session(t)
 		mustBeat(t, s, firstBeat(1, 1))
 		for range 20 {
-			c.attend(time.Second)
+			c.tickFor(time.Second)
 			mustBeat(t, s, &metasrvpb.HeartbeatRequest{})
 		}
 		want := func(after time.Duration, want metasrvpb.NodeState) {
 			t.Helper()
-			c.attend(after)
+			c.tickFor(after)
 			if status, err := c.tracker.Node(c.View(), 1, time.Now()); err != nil || status.State != want {
 				t.Errorf("the node is %v, want %v: %v", status.State, want, err)
 			}

@@ -11,21 +11,21 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// respond returns the answer to a heartbeat without its header. It has the outcomes that the node
-// asks for, the instructions that are not done yet, and a lease.
+// respond returns the response to a heartbeat, without its header. It has the results of the
+// requested in-sync changes, the pending instructions, and a lease.
 func (s *Session) respond(ctx context.Context, b beat, req *metasrvpb.HeartbeatRequest) (resp *metasrvpb.HeartbeatResponse, err error) {
-	resp = s.answer(b)
-	resp.Describe = s.stream.questions()
+	resp = s.newResponse(b)
+	resp.Describe = s.stream.describeRequests()
 	if resp.InSyncResults, err = s.changeInSync(ctx, req.GetInSyncChanges()); err != nil {
 		return nil, err
 	}
-	if resp.Group, err = s.group(ctx, b, true); err != nil {
+	if resp.Group, err = s.groupResponse(ctx, b, true); err != nil {
 		return nil, err
 	}
-	if !b.complete && !b.unlisted || !s.isCompared() || !s.keepsLeases() && !s.stream.unfinished() {
+	if !b.complete && !b.digestOnly || !s.isCompared() || !s.keepsLeases() && !s.stream.needsReconcile() {
 		return resp, nil
 	}
-	d, ok, err := s.agree(ctx, b)
+	d, ok, err := s.reconcile(ctx, b)
 	if err != nil {
 		return nil, err
 	}
@@ -36,8 +36,8 @@ func (s *Session) respond(ctx context.Context, b beat, req *metasrvpb.HeartbeatR
 	return resp, nil
 }
 
-// agree compares the node's report with the state, grants a lease, and confirms which replicas the
-// node has dropped. If the decision must wait for a later heartbeat, ok is false.
+// reconcile compares the node's report with the state, grants a lease, and confirms which replicas
+// the node has dropped. If the decision must wait for a later heartbeat, ok is false.
 //
 // The barrier begins after the report has arrived. LEASES.md explains what that means for leases.
 // Dropping replicas (rule 25) is safe for these reasons:
@@ -56,19 +56,20 @@ func (s *Session) respond(ctx context.Context, b beat, req *metasrvpb.HeartbeatR
 //     configuration, and the node refuses them if its own are newer.
 //   - A confirmation names this term and the incarnation that sent the report. So a metasrv leader
 //     that has lost its leadership can't confirm anything.
-func (s *Session) agree(ctx context.Context, b beat) (d decision, ok bool, err error) {
-	// A node that waits longer than a heartbeat interval for its answer would doubt its stream.
-	ctx, cancel := context.WithTimeoutCause(ctx, s.cfg.Tracker.cfg.initial.Interval, errLate)
+func (s *Session) reconcile(ctx context.Context, b beat) (d decision, ok bool, err error) {
+	// A node that waits longer than a heartbeat interval for its response would suspect that its
+	// stream is broken.
+	ctx, cancel := context.WithTimeoutCause(ctx, s.cfg.Tracker.cfg.initial.Interval, errDecisionTimeout)
 	defer cancel()
 	d, err = s.decide(ctx, b)
 	if err == nil {
-		err = s.confirm(ctx, d.gone)
+		err = s.confirmDropped(ctx, d.gone)
 		ok = true
 	}
 	switch {
 	case err == nil:
 		return d, true, nil
-	case ctx.Err() != nil && !errors.Is(context.Cause(ctx), errLate), endsStream(err):
+	case ctx.Err() != nil && !errors.Is(context.Cause(ctx), errDecisionTimeout), endsStream(err):
 		return decision{}, false, err
 	}
 	// The next heartbeat leads to the same decision.
@@ -76,7 +77,7 @@ func (s *Session) agree(ctx context.Context, b beat) (d decision, ok bool, err e
 	return d, ok, nil
 }
 
-var errLate = errors.New("no decision before the next heartbeat is due")
+var errDecisionTimeout = errors.New("no decision before the next heartbeat is due")
 
 // endsStream reports whether the stream must end after an error.
 func endsStream(err error) bool {
@@ -88,34 +89,34 @@ func endsStream(err error) bool {
 	return false
 }
 
-// decide makes the decision behind a barrier.
+// decide waits for a read barrier, and then computes the node's lease and instructions.
 func (s *Session) decide(ctx context.Context, b beat) (decision, error) {
 	lease := s.cfg.Tracker.cfg.lease()
 	view, err := s.cfg.Barrier.Barrier(ctx)
 	if err != nil {
 		return decision{}, err
 	}
-	if err := s.cfg.Dispatcher.reach(ctx, view); err != nil {
+	if err := s.cfg.Dispatcher.catchUp(ctx, view); err != nil {
 		return decision{}, err
 	}
-	if err := s.cfg.Dispatcher.renew(ctx, s.stream, s.cfg.Turns); err != nil {
+	if err := s.cfg.Dispatcher.batchExpectations(ctx, s.stream, s.cfg.Turns); err != nil {
 		return decision{}, err
 	}
 	d := decision{lease: lease}
 	for {
-		if err := s.cfg.Turns.Take(ctx); err != nil {
+		if err := s.cfg.Turns.Acquire(ctx); err != nil {
 			return decision{}, err
 		}
 		d, err = s.cfg.Tracker.reconciler.decide(s.stream, s.cfg.Dispatcher.rules, s.cfg.Viewer, view, b, d)
-		s.cfg.Turns.Give()
+		s.cfg.Turns.Release()
 		if err != nil || !d.unfinished {
 			return d, err
 		}
 	}
 }
 
-// confirm proposes to record that replicas are gone.
-func (s *Session) confirm(ctx context.Context, gone []*storagepb.DroppedReplica) error {
+// confirmDropped proposes to record that replicas are gone.
+func (s *Session) confirmDropped(ctx context.Context, gone []*storagepb.DroppedReplica) error {
 	if len(gone) == 0 {
 		return nil
 	}
@@ -129,17 +130,17 @@ func (s *Session) confirm(ctx context.Context, gone []*storagepb.DroppedReplica)
 	return err
 }
 
-// answer returns the answer to a heartbeat, without a decision.
-func (s *Session) answer(b beat) *metasrvpb.HeartbeatResponse {
+// newResponse returns the response to a heartbeat, without a lease or instructions.
+func (s *Session) newResponse(b beat) *metasrvpb.HeartbeatResponse {
 	resp := &metasrvpb.HeartbeatResponse{
 		Sequence:            b.sequence,
 		Incarnation:         s.record.Incarnation,
 		HeartbeatIntervalMs: uint64(s.cfg.Tracker.cfg.initial.Interval.Milliseconds()),
 		CopyBytesPerSecond:  s.cfg.Tracker.CopyLimit(s.NodeID()),
 	}
-	if b.digested {
+	if b.hasDigest {
 		resp.Digest = &b.digest
-		resp.FullReportWanted = !b.agreed
+		resp.FullReportWanted = !b.digestMatches
 	}
 	return resp
 }
@@ -148,8 +149,8 @@ func (s *Session) addDecision(resp *metasrvpb.HeartbeatResponse, d decision) {
 	if !d.granted {
 		return
 	}
-	if d.presumed {
-		resp.Digest, resp.FullReportWanted = &s.last.said, d.full
+	if d.digestOnly {
+		resp.Digest, resp.FullReportWanted = &s.last.nodeDigest, d.wantsFullReport
 	}
 	resp.LeaseMs = uint64(d.lease / time.Millisecond)
 	resp.Ungranted = d.ungranted
@@ -175,17 +176,17 @@ func (s *Session) leaseKind() leaseKind {
 // keepsLeases reports whether a node has leases for single regions. The nodes of a group don't: the
 // group's writer gets one lease for the whole node.
 func keepsLeases(record *storagepb.NodeRecord) bool {
-	return namesLeases(record) && record.GetInfo().GetGroup() == ""
+	return usesLeases(record) && record.GetInfo().GetGroup() == ""
 }
 
 // canWrite reports whether a node can be the writer of its group.
 func canWrite(record *storagepb.NodeRecord) bool {
-	return namesLeases(record) && record.GetInfo().GetGroup() != "" && !record.GetLegacy()
+	return usesLeases(record) && record.GetInfo().GetGroup() != "" && !record.GetLegacy()
 }
 
-// namesLeases reports whether a node writes only under leases. Such a node must name its storage.
+// usesLeases reports whether a node writes only under leases. Such a node must name its storage.
 // Only one process at a time can use a storage, so a new process needn't wait for the leases of the
 // previous one.
-func namesLeases(record *storagepb.NodeRecord) bool {
+func usesLeases(record *storagepb.NodeRecord) bool {
 	return record.GetInfo().GetKeepsLeases() && record.GetInfo().GetStorageUuid() != ""
 }

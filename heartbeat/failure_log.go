@@ -1,0 +1,168 @@
+package heartbeat
+
+import (
+	"maps"
+	"time"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/heartbeat/succession"
+)
+
+// failureLog records the instructions that failed on live nodes, so that the scheduler backs off
+// from these nodes.
+type failureLog struct {
+	nodes *nodeTable
+}
+
+// nodeFailures has the recent failures of one node. The node's mutex guards it.
+type nodeFailures struct {
+	backoff   backoff
+	unreached time.Time // when a caller last reported that it could not reach the node
+	// electionBackoffs has the replicas that failed to lead, and the times until which they are not
+	// elected.
+	electionBackoffs map[metasrv.ReplicaID]electionBackoff
+	refusals         refusals
+}
+
+const (
+	// minBackoff is how long the scheduler avoids a node after an instruction failed on it. Each
+	// further failure doubles the time, up to maxBackoff.
+	minBackoff = time.Minute
+	maxBackoff = time.Hour
+)
+
+// backoff records that a live node failed at an instruction, such as leading a region or creating
+// a replica. Its disk may be full, read-only or broken. The record outlives the node's process, and
+// ends with the term.
+type backoff struct {
+	reason string
+	until  time.Time
+	times  int
+	// creationFailedAt is when the node's current process last failed to create a replica.
+	creationFailedAt time.Time
+}
+
+// reasonAt returns why the node is avoided at now, or "" if it isn't.
+func (b *backoff) reasonAt(now time.Time) string {
+	if now.Before(b.until) {
+		return b.reason
+	}
+	return ""
+}
+
+// recordFailure records a failure, and reports whether it starts a new backoff period. Failures
+// while the node is already avoided don't count.
+func (b *backoff) recordFailure(why string, now time.Time) (began bool) {
+	if now.Before(b.until) {
+		return false
+	}
+	b.times = b.failures(now)
+	b.reason, b.until = why, now.Add(min(minBackoff<<b.times, maxBackoff))
+	b.times = min(b.times+1, maxDoublings)
+	return true
+}
+
+// failures returns how many earlier failures count at now, without the failure for which the node
+// is avoided. It returns 0 if the node hasn't failed for longer than maxBackoff.
+func (b *backoff) failures(now time.Time) int {
+	switch {
+	case now.Before(b.until):
+		return b.times - 1
+	case now.Sub(b.until) > maxBackoff:
+		return 0
+	}
+	return b.times
+}
+
+// maxDoublings limits how often backoffs and timeouts are doubled.
+const maxDoublings = 6
+
+// NoteFailure implements [Tracker.NoteFailure].
+func (l *failureLog) NoteFailure(node metasrv.NodeID, why string, now time.Time) (until time.Time, began bool) {
+	ns := l.nodes.getOrAdd(node)
+	ns.mu.Lock()
+	defer ns.mu.Unlock()
+	began = ns.failures.backoff.recordFailure(why, now)
+	return ns.failures.backoff.until, began
+}
+
+// creationPause is how long a node gets no new replica after it failed to create one, even if no
+// other node can take the replica. A restart ends the pause, because the disk may be repaired.
+const creationPause = time.Minute
+
+// NoteFailedCreation implements [Tracker.NoteFailedCreation].
+func (l *failureLog) NoteFailedCreation(node metasrv.NodeID, now time.Time) {
+	ns := l.nodes.getOrAdd(node)
+	ns.mu.Lock()
+	defer ns.mu.Unlock()
+	ns.failures.backoff.creationFailedAt = now
+}
+
+// unreachedTTL is how long a node is shown as unreachable after NoteUnreached.
+const unreachedTTL = 10 * time.Minute
+
+// NoteUnreached implements [Tracker.NoteUnreached].
+func (l *failureLog) NoteUnreached(node metasrv.NodeID, now time.Time) {
+	ns := l.nodes.get(node)
+	if ns == nil {
+		return
+	}
+	ns.mu.Lock()
+	defer ns.mu.Unlock()
+	ns.failures.unreached = now
+}
+
+// electionBackoffTime is how long a replica is not elected again after it failed to lead.
+const electionBackoffTime = time.Minute
+
+// electionBackoff is the time until which a replica is not elected, and the end of its log when it
+// failed to lead.
+type electionBackoff struct {
+	until time.Time
+	end   succession.Log
+}
+
+// logPosition returns the end of a replica's log, as the node last reported it. ns.mu is held.
+func (ns *nodeState) logPosition(replica metasrv.ReplicaID) succession.Log {
+	for _, r := range ns.reports {
+		if r.Replica == replica {
+			return r.Log()
+		}
+	}
+	return succession.Log{}
+}
+
+// NoteUnfit implements [Tracker.NoteUnfit].
+func (l *failureLog) NoteUnfit(node metasrv.NodeID, replica metasrv.ReplicaID, now time.Time) {
+	ns := l.nodes.getOrAdd(node)
+	ns.mu.Lock()
+	defer ns.mu.Unlock()
+	maps.DeleteFunc(ns.failures.electionBackoffs, func(_ metasrv.ReplicaID, u electionBackoff) bool { return !now.Before(u.until) })
+	if ns.failures.electionBackoffs == nil {
+		ns.failures.electionBackoffs = map[metasrv.ReplicaID]electionBackoff{}
+	}
+	ns.failures.electionBackoffs[replica] = electionBackoff{until: now.Add(electionBackoffTime), end: ns.logPosition(replica)}
+}
+
+// Unfit implements [Tracker.Unfit].
+func (l *failureLog) Unfit(node metasrv.NodeID, replica metasrv.ReplicaID, now time.Time) bool {
+	ns := l.nodes.get(node)
+	if ns == nil {
+		return false
+	}
+	ns.mu.Lock()
+	defer ns.mu.Unlock()
+	u := ns.failures.electionBackoffs[replica]
+	return now.Before(u.until) && ns.logPosition(replica).Compare(u.end) <= 0
+}
+
+// InstructionTimeout implements [Tracker.InstructionTimeout].
+func (l *failureLog) InstructionTimeout(node metasrv.NodeID, base time.Duration, now time.Time) time.Duration {
+	ns := l.nodes.get(node)
+	if ns == nil {
+		return base
+	}
+	ns.mu.Lock()
+	defer ns.mu.Unlock()
+	return base << ns.failures.backoff.failures(now)
+}
