@@ -102,7 +102,7 @@ func TestRegister(t *testing.T) {
 			t.Fatal(err)
 		}
 		if diff := cmp.Diff(got, read, protocmp.Transform()); diff != "" {
-			t.Fatalf("%s: answered and stored differ:\n%s", step.name, diff)
+			t.Fatalf("%s: responded and stored differ:\n%s", step.name, diff)
 		}
 	}
 

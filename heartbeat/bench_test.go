@@ -27,7 +27,7 @@ func BenchmarkHandleBeat(b *testing.B) {
 		b.Run(bench.name, func(b *testing.B) {
 			c := newCluster(b)
 			s := c.session(b)
-			stats := regionStats(1000)
+			stats := sortedStats(1000)
 			mustBeat(b, s, leaseBeat(1, stats...))
 			req := &metasrvpb.HeartbeatRequest{
 				Peer: peer(1), FullReport: bench.full, Sequence: 1,

@@ -65,8 +65,8 @@ func TestDropsAreRepeated(t *testing.T) {
 	s := c.session(t)
 	stats := regionStats(2)
 	want := []*metasrvpb.DropRegion{
-		{RegionId: stats[0].RegionId, ReplicaId: 1, LeaderEpoch: 1, ConfVersion: 1},
 		{RegionId: stats[1].RegionId, ReplicaId: 2, LeaderEpoch: 1, ConfVersion: 1},
+		{RegionId: stats[0].RegionId, ReplicaId: 1, LeaderEpoch: 1, ConfVersion: 1},
 	}
 	for sequence := range uint64(3) {
 		resp := mustBeat(t, s, report(sequence+1, stats))
@@ -91,7 +91,7 @@ func TestBarrierDecides(t *testing.T) {
 	local := c.View().Revision()
 	// The member is behind. The barrier brings the command that creates the replicas.
 	c.barrier = func(ctx context.Context) (state.View, error) {
-		c.set(t, elect(metasrv.NewRegionID(1024, 0), 1, 1, 1))
+		c.set(t, elect(regionAt(1024, 0), 1, 1, 1))
 		return c.Node.Barrier(ctx)
 	}
 	c.rules.agree = func(v state.View, by Reporter, id metasrv.TableID, r []RegionReport) (Agreement, error) {
@@ -109,7 +109,7 @@ func TestBarrierDecides(t *testing.T) {
 func TestConfirmation(t *testing.T) {
 	c := newCluster(t)
 	c.rules.agree = confirmOne
-	c.set(t, elect(metasrv.NewRegionID(1024, 0), 1, 1, 1))
+	c.set(t, elect(regionAt(1024, 0), 1, 1, 1))
 	s := c.session(t)
 	mustBeat(t, s, report(1, nil))
 	want := &storagepb.ConfirmDropped{NodeId: 1, Incarnation: 1, Replicas: []*storagepb.DroppedReplica{{RegionId: 3, ReplicaId: 4}}}
@@ -130,14 +130,14 @@ func TestConfirmation(t *testing.T) {
 func TestConfirmationIsTriedAgain(t *testing.T) {
 	c := newCluster(t)
 	c.rules.agree = confirmOne
-	c.set(t, elect(metasrv.NewRegionID(1024, 0), 1, 1, 1))
+	c.set(t, elect(regionAt(1024, 0), 1, 1, 1))
 	s := c.session(t)
 	mustBeat(t, s, firstBeat(1, 1))
 	c.confirmer.applied = nil
 	c.rules.agree = func(_ state.View, _ Reporter, _ metasrv.TableID, _ []RegionReport) (Agreement, error) {
 		return Agreement{Gone: []*storagepb.DroppedReplica{{RegionId: 3, ReplicaId: 4}}}, nil
 	}
-	c.set(t, elect(metasrv.NewRegionID(1024, 0), 1, 1, 2))
+	c.set(t, elect(regionAt(1024, 0), 1, 1, 2))
 	for sequence := range uint64(3) {
 		mustBeat(t, s, report(sequence+2, nil))
 	}
@@ -218,7 +218,7 @@ func TestUnchangedIsNotComparedAgain(t *testing.T) {
 		{"a replica more", grown, nil, []metasrv.TableID{1026}},
 		{"counters", counted, nil, nil},
 		{"another epoch", risen, nil, []metasrv.TableID{1025}},
-		{"the state", risen, elect(metasrv.NewRegionID(1024, 1), 2, 1, 1), []metasrv.TableID{1024}},
+		{"the state", risen, elect(regionAt(1024, 1), 2, 1, 1), []metasrv.TableID{1024}},
 		{"a replica less", risen[:16], nil, []metasrv.TableID{1026}},
 	} {
 		c.rules.compared = nil
@@ -248,7 +248,7 @@ func TestMissedChanges(t *testing.T) {
 	feed := &compactedFeed{Feed: c.Node}
 	c.dispatcher.feed = feed
 	feed.forgotten = true
-	c.set(t, elect(metasrv.NewRegionID(1030, 0), 99, 1, 1))
+	c.set(t, elect(regionAt(1030, 0), 99, 1, 1))
 	c.rules.compared = nil
 	c.dispatcher.mu.Lock()
 	err := c.dispatcher.processRevisions(feed.Read(t.Context(), 1))
@@ -305,7 +305,7 @@ func TestHangingBarrier(t *testing.T) {
 		began := time.Now()
 		resp := mustBeat(t, c.session(t), report(1, regionStats(2)))
 		if took := time.Since(began); took != time.Second || len(resp.Payload) != 0 {
-			t.Errorf("answered after %v: %v", took, resp)
+			t.Errorf("responded after %v: %v", took, resp)
 		}
 		if nodes, err := c.tracker.Nodes(c.View(), time.Now()); err != nil || nodes[0].State != live {
 			t.Errorf("%v, %v", nodes, err)

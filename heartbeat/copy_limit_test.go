@@ -29,7 +29,7 @@ func TestResponsesHaveTheLimitOfCopies(t *testing.T) {
 		clear(byNode) // the caller keeps the map
 		resp := mustBeat(t, s, &metasrvpb.HeartbeatRequest{Sequence: uint64(i + 2), Incarnation: 1})
 		if got, repeated := resp.GetCopyBytesPerSecond(), s.Repeat().GetCopyBytesPerSecond(); got != step.want || repeated != step.want {
-			t.Errorf("%+v: the answer has %d, and the repeated answer %d", step, got, repeated)
+			t.Errorf("%+v: the response has %d, and the repeated got %d", step, got, repeated)
 		}
 	}
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-var otherTableRegion = metasrv.NewRegionID(1025, 0)
+var otherTableRegion = regionAt(1025, 0)
 
 // twoTableStats returns reports about regions of two tables. Replicas 1, 2 and 3 lead them in epoch
 // 1.
@@ -57,7 +57,7 @@ func wantCompared(t *testing.T, c *cluster, want ...metasrv.TableID) {
 func wantAsked(t *testing.T, resp *metasrvpb.HeartbeatResponse) {
 	t.Helper()
 	if resp.GetLeaseMs() != 0 || !resp.GetFullReportWanted() || resp.GetDigest() != 0 {
-		t.Fatalf("answered %v, want to be asked for a full report, and no lease", resp)
+		t.Fatalf("got %v, want to be asked for a full report, and no lease", resp)
 	}
 }
 
@@ -69,7 +69,7 @@ func TestDigestIsEnough(t *testing.T) {
 		resp := mustBeat(t, s, digestOnlyBeat(1, twoTableStats()...))
 		wantLease(t, resp)
 		if resp.GetDigest() != digest.Of(twoTableStats()) || !resp.GetFullReportWanted() {
-			t.Errorf("answered %v", resp)
+			t.Errorf("got %v", resp)
 		}
 		if end := c.tracker.LeaseEnd(1); time.Until(end) < held-time.Second {
 			t.Errorf("the lease ends in %s", time.Until(end))
@@ -115,7 +115,7 @@ func testHas(t *testing.T) {
 	next.Node.RegistrationNonce, next.Digest, next.FullReport = 2, nil, false
 	mustBeat(t, c.session(t), next)
 	want("another process", regionA, 1, false)
-	want("the early public protocol", regionA, 0, false)
+	want("the GreptimeDB protocol", regionA, 0, false)
 }
 
 // The time for which a process lacks a replica counts from its own first heartbeat, whatever the
@@ -224,7 +224,7 @@ func TestExpectationFindsTheDifference(t *testing.T) {
 		resp := mustBeat(t, s, leaseBeat(1, stats...))
 		wantLease(t, resp, 3)
 		if len(c.rules.compared) != 2 || len(resp.GetPayload()) != 1 {
-			t.Errorf("compared tables %v, answered %v", c.rules.compared, resp)
+			t.Errorf("compared tables %v, got %v", c.rules.compared, resp)
 		}
 	})
 }
@@ -235,7 +235,7 @@ func TestPushAsksForTheList(t *testing.T) {
 		c, s := clusterAfterLeaderChange(t)
 		c.tracker.reconciler.fullReports.allow(time.Now(), 10*fullReportRate)
 		if resp := mustBeat(t, s, digestOnlyBeat(1, twoTableStats()...)); resp.GetLeaseMs() == 0 || resp.GetFullReportWanted() {
-			t.Fatalf("answered %v, want a lease, and not to be asked before its turn", resp)
+			t.Fatalf("got %v, want a lease, and not to be asked yet", resp)
 		}
 		if resp, err := s.Push(t.Context()); resp != nil || err != nil {
 			t.Fatalf("pushed %v, %v", resp, err)

@@ -217,10 +217,10 @@ var modelSteps = map[string]struct {
 	often int
 	do    func(m *leaseModel, n int)
 }{
-	"a beat":          {8, func(m *leaseModel, _ int) { m.beat() }},
-	"an arrival":      {10, func(m *leaseModel, n int) { m.deliverRequest(m.recentStream(n)) }},
-	"an answer":       {8, func(m *leaseModel, n int) { m.deliverResponse(m.recentStream(n)) }},
-	"a second answer": {2, func(m *leaseModel, n int) { m.push(m.recentStream(n)) }},
+	"a beat":            {8, func(m *leaseModel, _ int) { m.beat() }},
+	"an arrival":        {10, func(m *leaseModel, n int) { m.deliverRequest(m.recentStream(n)) }},
+	"a response":        {8, func(m *leaseModel, n int) { m.deliverResponse(m.recentStream(n)) }},
+	"a second response": {2, func(m *leaseModel, n int) { m.push(m.recentStream(n)) }},
 	"an exchange": {6, func(m *leaseModel, _ int) {
 		s := m.node().stream
 		for m.beat(); len(s.requests) > 0; m.deliverRequest(s) {

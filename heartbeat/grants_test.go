@@ -45,11 +45,11 @@ func TestLeaseIsReplacedByAShorterOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, s := clusterWithLongLease(t)
 		wantLease(t, mustBeat(t, s, beatWithLease(2, 1)))
-		c.wantEnd(t, "while the answer is under way", hours)
+		c.wantEnd(t, "while the response is under way", hours)
 		wantLease(t, mustBeat(t, s, beatWithLease(3, 1)))
-		c.wantEnd(t, "while the node hasn't taken the answer", hours)
+		c.wantEnd(t, "while the node hasn't taken the response", hours)
 		wantLease(t, mustBeat(t, s, beatWithLease(4, 2)))
-		c.wantEnd(t, "when the node has taken the answer", seconds)
+		c.wantEnd(t, "when the node has taken the response", seconds)
 		if now := time.Now(); c.tracker.HasFailed(1, now.Add(held-time.Millisecond)) || !c.tracker.HasFailed(1, now.Add(held)) {
 			t.Error("a node that falls silent has not failed after its lease")
 		}
@@ -129,7 +129,7 @@ func TestWithheldRegionEndsWithTheShorterLease(t *testing.T) {
 		}
 		c.tracker.Withhold(1, regionB)
 		wantLease(t, mustBeat(t, s, beatWithLease(2, 1)), 2)
-		want("before the answer was taken", hours)
+		want("before the response was taken", hours)
 		time.Sleep(time.Second)
 		wantLease(t, mustBeat(t, s, beatWithLease(3, 2)), 2)
 		want("then", seconds-time.Second)
@@ -147,7 +147,7 @@ func TestLeaseOfWriterIsReplaced(t *testing.T) {
 		nodes[0].beat(1, 4, true)
 		c.tracker.SetLease(3*time.Second, time.Hour)
 		wantGrant(t, nodes[0].beat(1, 4, true), true)
-		c.wantEnd(t, "before the answer was taken", hours)
+		c.wantEnd(t, "before the response was taken", hours)
 		reported := nodes[0].request(1, 4, true)
 		reported.LeaseSequence = reported.Sequence - 1
 		mustBeat(t, nodes[0].s, reported)
@@ -163,7 +163,7 @@ func TestOnlyCurrentLeases(t *testing.T) {
 		want := func(when string, only bool) {
 			t.Helper()
 			if got := c.tracker.OnlyCurrentLeases(); got != only {
-				t.Errorf("%s: only present leases %t, want %t", when, got, only)
+				t.Errorf("%s: only current leases %t, want %t", when, got, only)
 			}
 		}
 		wantLease(t, mustBeat(t, s, beatWithLease(2, 1)))
@@ -177,7 +177,7 @@ func TestOnlyCurrentLeases(t *testing.T) {
 		if err != nil || d.lease != 3*time.Second {
 			t.Errorf("a lease of %s is granted, %v", d.lease, err)
 		}
-		want("a request of before the change was answered", true)
+		want("a request of before the change was served", true)
 
 		cfg := DefaultConfig()
 		cfg.Longest = time.Hour

@@ -190,7 +190,7 @@ func TestGroupsNeedTheirVersion(t *testing.T) {
 	req.Node = member(1, "s", "g")
 	resp := mustBeat(t, s, req)
 	if resp.GetGroup() != nil || AnyGroup(c.Node.View()) {
-		t.Errorf("answered %v", resp)
+		t.Errorf("got %v", resp)
 	}
 	if _, err := change(t, c.Node, electChange(1, 1)); !errors.Is(err, metasrv.ErrClusterVersion) {
 		t.Error(err)

@@ -28,7 +28,7 @@ func leaseBeat(sequence uint64, stats ...*metasrvpb.RegionStat) *metasrvpb.Heart
 	return req
 }
 
-var regionA, regionB = metasrv.NewRegionID(1024, 0), metasrv.NewRegionID(1024, 1)
+var regionA, regionB = regionAt(1024, 0), regionAt(1024, 1)
 
 // leaderStats returns reports about two regions. Replicas 1 and 2 lead them in epoch 1.
 func leaderStats() []*metasrvpb.RegionStat { return regionStats(2) }
@@ -60,7 +60,7 @@ func TestGrant(t *testing.T) {
 		resp := mustBeat(t, s, leaseBeat(1, leaderStats()...))
 		wantLease(t, resp)
 		if resp.GetSequence() != 1 || resp.GetDigest() != digest.Of(leaderStats()) || resp.GetFullReportWanted() {
-			t.Errorf("answered %v", resp)
+			t.Errorf("got %v", resp)
 		}
 		if got := c.tracker.LeaseEnd(1); !got.Equal(time.Now().Add(held)) {
 			t.Errorf("the lease ends in %s", time.Until(got))
@@ -111,7 +111,7 @@ func TestDigestMismatch(t *testing.T) {
 		// The report of the change was lost.
 		partial := &metasrvpb.HeartbeatRequest{Sequence: 2, Digest: proto.Uint64(digest.Of(changed))}
 		if resp := mustBeat(t, s, partial); resp.GetLeaseMs() != 0 || !resp.GetFullReportWanted() || resp.GetDigest() != digest.Of(leaderStats()) {
-			t.Errorf("answered %v", resp)
+			t.Errorf("got %v", resp)
 		}
 		wantLease(t, mustBeat(t, s, leaseBeat(3, changed...)), 2)
 	})
@@ -404,7 +404,7 @@ func TestReplacedProcessGetsNothing(t *testing.T) {
 			return c.Node.Barrier(ctx)
 		}
 		if resp, err := s.HandleBeat(t.Context(), leaseBeat(2, leaderStats()...)); !errors.Is(err, metasrv.ErrStaleIncarnation) {
-			t.Errorf("answered %v, %v", resp, err)
+			t.Errorf("got %v, %v", resp, err)
 		}
 	})
 }
@@ -426,7 +426,7 @@ func TestPush(t *testing.T) {
 			<-s.Wake()
 		}
 		time.Sleep(time.Second)
-		c.set(t, elect(metasrv.NewRegionID(1025, 0), 9, 1, 1))
+		c.set(t, elect(regionAt(1025, 0), 9, 1, 1))
 		<-s.Wake()
 		pushed, err := s.Push(t.Context())
 		if err != nil {
@@ -461,7 +461,7 @@ func TestInSyncChange(t *testing.T) {
 		resp := mustBeat(t, s, req)
 		want := &metasrvpb.InSyncResult{RegionId: uint64(regionB), ReplicaId: 2, LeaderEpoch: 1, ConfVersion: 2, InSyncReplicaIds: []uint64{2, 3}}
 		if len(resp.InSyncResults) != 1 || !proto.Equal(resp.InSyncResults[0], want) {
-			t.Errorf("answered %v, want %v", resp.InSyncResults, want)
+			t.Errorf("got %v, want %v", resp.InSyncResults, want)
 		}
 		last := c.proposed[len(c.proposed)-1]
 		if asked := c.regions.asked; len(asked) != 1 || asked[0].GetSetInSync().GetIncarnation() != 1 || last.PlannedTerm != 1 {
@@ -487,6 +487,6 @@ func TestUnchangedResponseIsSmall(t *testing.T) {
 	resp := mustBeat(t, s, &metasrvpb.HeartbeatRequest{Sequence: 2, Digest: proto.Uint64(digest.Of(stats))})
 	wantLease(t, resp)
 	if size := proto.Size(resp); size > limit || len(c.rules.compared) > 0 {
-		t.Errorf("an answer of %d bytes, at most %d are meant; %d tables were compared", size, limit, len(c.rules.compared))
+		t.Errorf("a response of %d bytes, at most %d are meant; %d tables were compared", size, limit, len(c.rules.compared))
 	}
 }

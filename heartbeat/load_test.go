@@ -1,6 +1,7 @@
 package heartbeat
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -8,6 +9,11 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/memory"
 )
+
+// unitsAt returns the units of the region at a position of table 1024.
+func unitsAt(units []RegionUnits, position int) RegionUnits {
+	return units[slices.IndexFunc(units, func(u RegionUnits) bool { return u.Region == regionAt(1024, position) })]
+}
 
 // Each capacity unit is counted once, however often a node reports, and also if a report lists only
 // some of the replicas.
@@ -37,8 +43,8 @@ func TestUnitsAreTakenOnce(t *testing.T) {
 		if len(units) != len(regions) {
 			t.Fatalf("%s, regions have served %+v, want %v", when, units, regions)
 		}
-		for i, u := range units {
-			if u.RCUs != regions[i] {
+		for i := range regions {
+			if u := unitsAt(units, i); u.RCUs != regions[i] {
 				t.Errorf("%s, region %s has served %d RCUs, want %d", when, u.Region, u.RCUs, regions[i])
 			}
 		}
@@ -54,8 +60,8 @@ func TestUnitsAreTakenOnce(t *testing.T) {
 	for second := range time.Duration(100) {
 		report((5+second)*time.Second, false, maxRate)
 	}
-	if units := tracker.TakeRegionUnits(nil, 1, start); units[0].RCUs != 1<<32-1 {
-		t.Errorf("the count wraps: %d", units[0].RCUs)
+	if u := unitsAt(tracker.TakeRegionUnits(nil, 1, start), 0); u.RCUs != 1<<32-1 {
+		t.Errorf("the count wraps: %d", u.RCUs)
 	}
 }
 

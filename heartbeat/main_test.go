@@ -1,9 +1,11 @@
 package heartbeat
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -296,11 +298,26 @@ func mustBeat(t testing.TB, s *Session, req *metasrvpb.HeartbeatRequest) *metasr
 	return resp
 }
 
+// regionAt returns the region at a position of a table with eight regions. The numbers have gaps
+// and are out of order, as after splits and merges.
+func regionAt(table metasrv.TableID, position int) metasrv.RegionID {
+	numbers := [...]uint32{7, 2, 40, 0, 1 << 20, 11, 9, 300}
+	return metasrv.NewRegionID(table, numbers[position])
+}
+
+// sortedStats is like regionStats, but sorted by region.
+func sortedStats(n int) []*metasrvpb.RegionStat {
+	stats := regionStats(n)
+	slices.SortFunc(stats, func(a, b *metasrvpb.RegionStat) int { return cmp.Compare(a.RegionId, b.RegionId) })
+	return stats
+}
+
+// regionStats returns the reports of n region leaders, in the order of their positions.
 func regionStats(n int) []*metasrvpb.RegionStat {
 	stats := make([]*metasrvpb.RegionStat, n)
 	for i := range stats {
 		stats[i] = &metasrvpb.RegionStat{
-			RegionId: uint64(metasrv.NewRegionID(metasrv.TableID(1024+i/8), uint32(i%8))), ReplicaId: uint64(i + 1),
+			RegionId: uint64(regionAt(metasrv.TableID(1024+i/8), i%8)), ReplicaId: uint64(i + 1),
 			Rcus: 10, Wcus: 20, ApproximateSize: 1 << 20, LeaderEpoch: 1, ConfVersion: 1,
 			Role:      metasrvpb.ReplicaRole_REPLICA_ROLE_LEADER,
 			TableName: &metasrvpb.TableName{CatalogName: "c", SchemaName: "s", TableName: "t"},

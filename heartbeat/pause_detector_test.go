@@ -119,7 +119,7 @@ func TestPauseMakesNoReplicaAbsent(t *testing.T) {
 		c.rules.agree = func(_ state.View, _ Reporter, table metasrv.TableID, report []RegionReport) (Agreement, error) {
 			a := leadingAll(report)
 			if len(report) == 0 {
-				a.Absent = []Absence{{Region: metasrv.NewRegionID(table, 0), Replica: 1}}
+				a.Absent = []Absence{{Region: regionAt(table, 0), Replica: 1}}
 			}
 			return a, nil
 		}

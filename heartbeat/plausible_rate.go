@@ -77,7 +77,7 @@ func (f *rateFilter) admit(count uint64, period time.Duration, capacity float64,
 }
 
 // confirms records a jump, and reports whether earlier jumps confirm it. burst is the highest rate
-// that is accepted without lasting.
+// that is accepted for a short burst.
 func (f *rateFilter) confirms(j jump, burst float64) bool {
 	f.recent |= 1
 	copy(f.jumps[1:], f.jumps[:])

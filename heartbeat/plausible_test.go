@@ -238,16 +238,16 @@ func TestWrongGaugesAreDropped(t *testing.T) {
 func TestWrongReportGetsItsLeaseAndIsLoggedOnce(t *testing.T) {
 	c := newCluster(t)
 	s := c.session(t)
-	var replicas strings.Builder
-	s.cfg.Logger = slog.New(slog.NewTextHandler(&replicas, nil))
+	var logs strings.Builder
+	s.cfg.Logger = slog.New(slog.NewTextHandler(&logs, nil))
 	for sequence := range uint64(5) {
 		req := leaseBeat(sequence+1, regionStats(3)...)
 		req.RegionStats[0].Wcus = math.MaxUint64
 		if resp := mustBeat(t, s, req); resp.GetLeaseMs() == 0 || resp.GetFullReportWanted() || len(resp.GetUngranted()) > 0 {
-			t.Fatalf("the answer is %v", resp)
+			t.Fatalf("the response is %v", resp)
 		}
 	}
-	if got := replicas.String(); strings.Count(got, `implausible figures, which were dropped" node_id=1`) != 1 {
+	if got := logs.String(); strings.Count(got, `implausible stats, which were dropped" node_id=1`) != 1 {
 		t.Errorf("the log has:\n%s", got)
 	}
 }

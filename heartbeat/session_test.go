@@ -56,7 +56,7 @@ func TestReconnectIsNotProposed(t *testing.T) {
 	mustBeat(t, c.session(t), firstBeat(1, 77))
 	for name, req := range map[string]*metasrvpb.HeartbeatRequest{
 		"with its incarnation":   {Peer: peer(1), Node: info(77), Incarnation: 1, Sequence: 1},
-		"the answer got lost":    {Peer: peer(1), Node: info(77), Sequence: 1},
+		"the response got lost":  {Peer: peer(1), Node: info(77), Sequence: 1},
 		"without saying a nonce": {Peer: peer(1), Node: info(0), Incarnation: 1, Sequence: 1},
 	} {
 		if resp := mustBeat(t, c.session(t), req); resp.Incarnation != 1 {
@@ -252,8 +252,8 @@ func TestFailuresAreLoggedRarely(t *testing.T) {
 			}})
 			time.Sleep(time.Second)
 		}
-		replicas := strings.Split(strings.TrimSpace(log.String()), "\n")
-		if len(replicas) != 3 || !strings.Contains(replicas[0], "failed=1 region_id=7 replica_id=8") || !strings.Contains(replicas[2], "failed=10 ") {
+		lines := strings.Split(strings.TrimSpace(log.String()), "\n")
+		if len(lines) != 3 || !strings.Contains(lines[0], "failed=1 region_id=7 replica_id=8") || !strings.Contains(lines[2], "failed=10 ") {
 			t.Errorf("21 seconds of failures are logged as\n%s", log.String())
 		}
 	})
@@ -298,7 +298,7 @@ func testLegacyNode(t *testing.T) {
 	mustBeat(t, s, req())
 	mustBeat(t, c.session(t), req())
 	if len(c.proposed) != 1 || len(c.rules.compared) != 0 || len(resp.Payload) != 0 {
-		t.Errorf("%d proposals, %d compared, answer %v", len(c.proposed), len(c.rules.compared), resp)
+		t.Errorf("%d proposals, %d compared, got %v", len(c.proposed), len(c.rules.compared), resp)
 	}
 	nodes, err := c.tracker.Nodes(c.View(), time.Now())
 	if err != nil || !nodes[0].Record.Legacy || nodes[0].Role != metasrvpb.NodeRole_NODE_ROLE_DATANODE || nodes[0].Replicas != 3 {

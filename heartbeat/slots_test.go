@@ -107,7 +107,7 @@ func TestSlotsBoundComparisons(t *testing.T) {
 		}
 		beating.Wait()
 		if peak.Load() != slots {
-			t.Errorf("%d beats were compared at once, there are %d turns", peak.Load(), slots)
+			t.Errorf("%d beats were compared at once, there are %d slots", peak.Load(), slots)
 		}
 	})
 }
@@ -155,7 +155,7 @@ func TestBacklogIsNotComparedBeatByBeat(t *testing.T) {
 		changed[0].LeaderEpoch = 7
 		for sequence := range uint64(3) {
 			if resp := mustBeat(t, s, leaseBeat(3+sequence, changed...)); resp != nil {
-				t.Fatalf("answered %v", resp)
+				t.Fatalf("got %v", resp)
 			}
 		}
 		if grants() != granted || c.barriers != barriers || c.tracker.reports.counters.Superseded.Load() != 3 {
@@ -167,11 +167,11 @@ func TestBacklogIsNotComparedBeatByBeat(t *testing.T) {
 		asking := leaseBeat(6, changed...)
 		asking.InSyncChanges = []*metasrvpb.InSyncChange{{RegionId: uint64(regionA), ReplicaId: 1, LeaderEpoch: 7, ConfVersion: 1}}
 		if resp := mustBeat(t, s, asking); len(resp.GetInSyncResults()) != 1 {
-			t.Errorf("what it asked for was answered %v", resp)
+			t.Errorf("what it asked for got %v", resp)
 		}
 		time.Sleep(c.tracker.cfg.initial.Interval)
 		if resp := mustBeat(t, s, leaseBeat(7, changed...)); resp.GetSequence() != 7 {
-			t.Errorf("nothing was answered for an interval, then %v", resp)
+			t.Errorf("nothing was served for an interval, then %v", resp)
 		}
 		// A response that takes a whole interval must not make the next heartbeat wait for one,
 		// too.
@@ -183,11 +183,11 @@ func TestBacklogIsNotComparedBeatByBeat(t *testing.T) {
 		mustBeat(t, s, leaseBeat(8, changed...))
 		newer = true
 		if resp := mustBeat(t, s, leaseBeat(9, changed...)); resp != nil {
-			t.Errorf("after a slow answer, the backlog was answered %v", resp)
+			t.Errorf("after a slow response, the backlog got %v", resp)
 		}
 		newer, c.barrier = false, nil
 		if resp := mustBeat(t, s, leaseBeat(10, leaderStats()...)); resp.GetSequence() != 10 || resp.GetLeaseMs() == 0 {
-			t.Errorf("the newest was answered %v", resp)
+			t.Errorf("the newest got %v", resp)
 		}
 	})
 }
@@ -219,7 +219,7 @@ func testManyNewProcessesAreComparedTogether(t *testing.T) {
 		req := c.beat(i+1, 2, 2)
 		req.FullReport, req.RegionStats = false, nil
 		if resp := mustBeat(t, s, req); resp.GetLeaseMs() == 0 || len(resp.GetUngranted()) > 0 {
-			t.Fatalf("node %d was answered %v", i+1, resp)
+			t.Fatalf("node %d got %v", i+1, resp)
 		}
 	}
 	if len(c.rules.compared) > 0 {

@@ -86,7 +86,7 @@ func testWatermarksAreComparedWithLists(t *testing.T) {
 	first := leaseBeat(1)
 	first.Node.RegistrationNonce, first.FullReport, first.Digest = 2, false, proto.Uint64(digest.Of(stats))
 	if resp := mustBeat(t, again, first); resp.GetLeaseMs() != 0 || !resp.GetFullReportWanted() {
-		t.Errorf("without a list answered %v", resp)
+		t.Errorf("without a list got %v", resp)
 	}
 	for sequence := range uint64(2) {
 		list := leaseBeat(sequence+2, stats...)
