@@ -189,8 +189,38 @@ linters:
           deny: *own
         disk:
           list-mode: lax
-          files: ["${config-path}/raftfsm/{disk,boltfile,internal}/**"]
+          files: ["${config-path}/raftfsm/{disk,boltfile,internal/broken,internal/disktest}/**"]
           allow: [github.com/metasrv/metasrv/raftfsm/disk, github.com/metasrv/metasrv/internal/seed]
+          deny: *own
+        raftfsm-clock:
+          list-mode: lax
+          files: ["${config-path}/raftfsm/internal/clock/**"]
+          deny: *own
+        raftfsm-statecheck:
+          list-mode: lax
+          files: ["${config-path}/raftfsm/internal/statecheck/**"]
+          allow: [github.com/metasrv/metasrv/proto/metasrv/storage]
+          deny: *own
+        raftfsm-checkpoint:
+          list-mode: lax
+          files: ["${config-path}/raftfsm/internal/checkpoint/**", "!$test"]
+          allow:
+            - github.com/metasrv/metasrv/proto/metasrv/storage
+            - github.com/metasrv/metasrv/raftfsm/boltfile
+            - github.com/metasrv/metasrv/raftfsm/disk
+            - github.com/metasrv/metasrv/raftfsm/machine
+            - github.com/metasrv/metasrv/raftfsm/snapshot
+            - github.com/metasrv/metasrv/raftfsm/state
+          deny: *own
+        raftfsm-fsm:
+          list-mode: lax
+          files: ["${config-path}/raftfsm/internal/fsm/**", "!$test"]
+          allow:
+            - github.com/metasrv/metasrv/proto/metasrv/storage
+            - github.com/metasrv/metasrv/raftfsm/disk
+            - github.com/metasrv/metasrv/raftfsm/internal
+            - github.com/metasrv/metasrv/raftfsm/machine
+            - github.com/metasrv/metasrv/raftfsm/state
           deny: *own
         logstore:
           list-mode: lax
@@ -198,7 +228,8 @@ linters:
           allow:
             - github.com/metasrv/metasrv/raftfsm/disk
             - github.com/metasrv/metasrv/raftfsm/boltfile
-            - github.com/metasrv/metasrv/raftfsm/internal
+            - github.com/metasrv/metasrv/raftfsm/internal/broken
+            - github.com/metasrv/metasrv/raftfsm/internal/disktest
             - github.com/metasrv/metasrv/internal/seed
           deny: *own
         peernet:
@@ -212,7 +243,7 @@ linters:
           allow:
             - github.com/metasrv/metasrv/raftfsm/transport
             - github.com/metasrv/metasrv/raftfsm/disk
-            - github.com/metasrv/metasrv/raftfsm/internal
+            - github.com/metasrv/metasrv/raftfsm/internal/broken
             - github.com/metasrv/metasrv/raftfsm/logstore
             - github.com/metasrv/metasrv/raftfsm/peernet
           deny: *own

@@ -109,7 +109,7 @@ func replacedLog(t *testing.T) {
 	}
 	from := old.raft.LastIndex()
 	for i := range 40 {
-		entry := &storagepb.Entry{Version: old.fsm.current.position().Version, Term: old.raft.CurrentTerm(), Commands: []*storagepb.Command{{
+		entry := &storagepb.Entry{Version: old.fsm.Applied.Position().Version, Term: old.raft.CurrentTerm(), Commands: []*storagepb.Command{{
 			Kind: storagepb.CommandKind_COMMAND_KIND_PUT, Payload: state.Encode(&storagepb.Put{Key: []byte("old" + key(i)), Value: []byte("v")}),
 		}}}
 		_ = old.raft.Apply(state.Encode(entry), time.Second)

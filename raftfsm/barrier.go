@@ -9,6 +9,7 @@ import (
 	"github.com/metasrv/metasrv"
 	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
 	"github.com/metasrv/metasrv/raftfsm/internal/broken"
+	"github.com/metasrv/metasrv/raftfsm/internal/clock"
 	"github.com/metasrv/metasrv/raftfsm/machine"
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
@@ -70,7 +71,7 @@ func (n *Node) await(ctx context.Context, r *round) error {
 	if r.err != nil {
 		return r.err
 	}
-	if err := n.fsm.current.awaitPosition(ctx, func(p *machine.Position) bool { return p.Index >= r.index }); err != nil {
+	if err := n.fsm.Applied.AwaitPosition(ctx, func(p *machine.Position) bool { return p.Index >= r.index }); err != nil {
 		return err
 	}
 	n.fresh.note(&r.began)
@@ -82,7 +83,7 @@ func (n *Node) await(ctx context.Context, r *round) error {
 type round struct {
 	done chan struct{}
 	// The other fields may be read once done is closed.
-	began moment
+	began clock.Instant
 	index uint64
 	err   error
 }
@@ -135,7 +136,7 @@ func (rs *rounds) run(exchange func(*round)) {
 		if r == nil {
 			return
 		}
-		r.began = thisMoment()
+		r.began = clock.Now()
 		exchange(r)
 		close(r.done)
 	}
@@ -187,7 +188,7 @@ func (n *Node) askLeader(r *round) {
 // already. await may not do that: the round may serve only other members, or its callers may have
 // given up.
 func (n *Node) noteFresh(r *round) {
-	if n.fsm.current.index() >= r.index {
+	if n.fsm.Applied.Index() >= r.index {
 		n.fresh.note(&r.began)
 	}
 }

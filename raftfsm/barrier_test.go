@@ -205,7 +205,7 @@ func TestLeaderTimeContinues(t *testing.T) {
 		if _, err := put(t.Context(), n, "x", "1"); err != nil {
 			t.Fatal(err)
 		}
-		before := n.fsm.current.Load().view.Position().Now
+		before := n.fsm.Applied.Load().View.Position().Now
 		if before < 30 || before > state.LeaderTime(time.Hour.Milliseconds()) {
 			t.Errorf("the state's leader time is %d ms", before)
 		}

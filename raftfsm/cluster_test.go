@@ -195,3 +195,11 @@ func within(t *testing.T, d time.Duration) context.Context {
 }
 
 func key(i int) string { return fmt.Sprintf("k%05d", i) }
+
+func contentOf(v state.View) map[string]string {
+	all := map[string]string{}
+	for key, value := range v.Ascend("", "") {
+		all[key] = string(value)
+	}
+	return all
+}

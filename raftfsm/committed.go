@@ -97,12 +97,12 @@ func (n *Node) readCommitted() {
 	content, _ := os.ReadFile(n.committedPath()) // earlier releases don't write the file
 	list := decodeCommitted(content, n.file.Nonce)
 	n.committed.list.Store(&list)
-	n.committed.doubtful.Store(n.fsm.current.index())
+	n.committed.doubtful.Store(n.fsm.Applied.Index())
 }
 
 // knownCommitted returns the positions in the file, and the position of the state.
 func (n *Node) knownCommitted() (committedList, logPosition) {
-	pos := n.fsm.current.position()
+	pos := n.fsm.Applied.Position()
 	return *n.committed.list.Load(), logPosition{pos.Index, pos.Term}
 }
 
@@ -116,7 +116,7 @@ func (n *Node) recordCommitted(ctx context.Context) {
 	defer func() { _ = file.Close() }() // the file may be lost anyway
 	for ended := false; !ended; sleep(ctx, committedPause) {
 		list := *n.committed.list.Load()
-		ended = n.fsm.current.awaitPosition(ctx, func(p *machine.Position) bool { return p.Index > list.last().index }) != nil || ctx.Err() != nil
+		ended = n.fsm.Applied.AwaitPosition(ctx, func(p *machine.Position) bool { return p.Index > list.last().index }) != nil || ctx.Err() != nil
 		_, now := n.knownCommitted()
 		if now.term != list.last().term && !ended {
 			list = n.withTermStart(list, now)

@@ -29,7 +29,7 @@ type conflict struct {
 // committed. The member follows no leader and answers no linearizable reads then.
 func (n *Node) Conflict() error {
 	c := n.conflict.Load()
-	if c == nil || n.fsm.current.index() > c.committed { // a later leader had the entries
+	if c == nil || n.fsm.Applied.Index() > c.committed { // a later leader had the entries
 		return nil
 	}
 	return c.err

@@ -123,7 +123,7 @@ func writeToCrash(t *testing.T, c *cluster, random *rand.Rand, acknowledged func
 		acknowledged(i)
 		switch random.IntN(10) {
 		case 0:
-			if err := flushing(n.flusher.flush); err != nil {
+			if err := flushing(n.fsm.Checkpoints.Flush); err != nil {
 				t.Fatal(err)
 			}
 		case 1:

@@ -39,7 +39,7 @@ func stoppedMember(t *testing.T, kind logstore.Kind) (*cluster, string, map[stri
 		if i == 300 {
 			eventually(t, "the log is shortened", func() bool {
 				first, err := n.store.FirstIndex()
-				return err == nil && first > 1 && n.flusher.flushed.Load() > 100
+				return err == nil && first > 1 && n.fsm.Checkpoints.Index() > 100
 			})
 		}
 	}
@@ -57,8 +57,8 @@ func reopen(dir string, kind logstore.Kind) (_ state.View, err error) {
 	defer n.cancel()
 	n.failed = make(chan struct{})
 	defer func() {
-		if n.flusher != nil {
-			err = errors.Join(err, n.flusher.close(true))
+		if n.fsm != nil {
+			err = errors.Join(err, n.fsm.Checkpoints.Close(true))
 		}
 		if n.store != nil {
 			err = errors.Join(err, n.store.Close())
@@ -71,7 +71,7 @@ func reopen(dir string, kind logstore.Kind) (_ state.View, err error) {
 	if err != nil {
 		return nil, err
 	}
-	for i := n.fsm.current.Load().index() + 1; i <= last; i++ {
+	for i := n.fsm.Applied.Load().Index() + 1; i <= last; i++ {
 		var entry raft.Log
 		if err := n.store.GetLog(i, &entry); err != nil {
 			return nil, err

@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/raftfsm/internal/checkpoint"
 	"github.com/metasrv/metasrv/raftfsm/logstore"
 )
 
@@ -145,8 +146,8 @@ func awaitClosedFiles(t *testing.T, n *Node) {
 	t.Helper()
 	n.wg.Wait()
 	eventually(t, "the files are closed at last", func() bool {
-		img, err := openImage(imagePath(n.cfg.DataDir))
-		return err == nil && img.close() == nil
+		img, err := checkpoint.Open(checkpoint.Path(n.cfg.DataDir))
+		return err == nil && img.Close() == nil
 	})
 }
 
@@ -177,12 +178,4 @@ func TestHangingDiskDoesNotHoldClose(t *testing.T) {
 		close(hanging)
 		awaitClosedFiles(t, n)
 	})
-}
-
-// A flush may take as long as its size requires, even for more than 9 GB. If the limit overflowed,
-// a healthy member would end.
-func TestLargeFlushesGetMoreTime(t *testing.T) {
-	if limit := flushTime(3_000_000, 0); limit < 45*time.Minute || limit > 50*time.Minute {
-		t.Errorf("the flush of 3 million keys may take %s", limit)
-	}
 }

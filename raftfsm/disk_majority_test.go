@@ -12,6 +12,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/raftfsm/disk"
+	"github.com/metasrv/metasrv/raftfsm/internal/disktest"
 )
 
 func TestShortageOfAMajority(t *testing.T) {
@@ -191,7 +192,7 @@ func TestShortageIsKnownWhereNobodyLeads(t *testing.T) {
 func TestFullDisksOfBothFollowers(t *testing.T) { onEachLog(t, fullDisksOfBothFollowers) }
 
 func fullDisksOfBothFollowers(t *testing.T, keepLog func(*Config)) {
-	disk := smallDisk(t, 64<<20)
+	disk := disktest.SmallDisk(t, 64<<20)
 	const roomy = 0
 	c := newCluster(t, 3, func(c *cluster) {
 		c.timing.Flush = 50 * time.Millisecond
@@ -208,7 +209,7 @@ func fullDisksOfBothFollowers(t *testing.T, keepLog func(*Config)) {
 		_, leader = c.leader()
 		return err == nil && leader == c.nodes[roomy]
 	})
-	empty := fill(t, disk, 128<<10)
+	empty := disktest.Fill(t, disk, 128<<10)
 	value := strings.Repeat("x", 256<<10) // a WAL segment reserves its space when it is created
 	acknowledged, i := map[string]bool{}, 0
 	write := func(n *Node) error {

@@ -2,65 +2,20 @@ package raftfsm
 
 import (
 	"errors"
-	"fmt"
 	"maps"
 	"os"
 	"path/filepath"
 	"strings"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/raftfsm/disk"
+	"github.com/metasrv/metasrv/raftfsm/internal/disktest"
 	"github.com/metasrv/metasrv/raftfsm/logstore"
 )
-
-// smallDisk creates a file system of some bytes and returns its folder. The folder is reachable
-// only by an open file descriptor. So the file system disappears with the process, even if the
-// process is killed. The test is skipped if it may not mount file systems.
-func smallDisk(t *testing.T, size int) string {
-	t.Helper()
-	dir := t.TempDir()
-	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, fmt.Sprintf("size=%d", size)); err != nil {
-		t.Skipf("no small file system: %v", err)
-	}
-	root, err := os.Open(dir)
-	if err := errors.Join(err, syscall.Unmount(dir, syscall.MNT_DETACH)); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = root.Close() })
-	return fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), root.Fd())
-}
-
-// fill uses all space of a folder except for some bytes. The returned function frees the space.
-func fill(t *testing.T, dir string, leave int) (empty func()) {
-	t.Helper()
-	path := filepath.Join(dir, "ballast")
-	file, err := os.Create(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = file.Close() }()
-	for {
-		free, err := disk.FreeSpace(dir)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if free <= uint64(leave) {
-			return func() {
-				if err := os.Remove(path); err != nil {
-					t.Error(err)
-				}
-			}
-		}
-		if _, err := file.Write(make([]byte, min(64<<10, int(free)-leave))); err != nil {
-			t.Fatal(err)
-		}
-	}
-}
 
 // clusterOnDisks starts three members. free has the free bytes on their disks, which are a gigabyte
 // at first.
@@ -171,14 +126,14 @@ func onEachLog(t *testing.T, test func(t *testing.T, keepLog func(*Config))) {
 func TestFullDiskOfTheOnlyMember(t *testing.T) { onEachLog(t, fullDiskOfTheOnlyMember) }
 
 func fullDiskOfTheOnlyMember(t *testing.T, keepLog func(*Config)) {
-	disk := smallDisk(t, 64<<20)
+	disk := disktest.SmallDisk(t, 64<<20)
 	c := newCluster(t, 1, func(c *cluster) {
 		c.dir = disk
 		c.timing.Flush = 50 * time.Millisecond
 		c.configure = func(_ int, cfg *Config) { keepLog(cfg) }
 	})
 	_, n := c.leader()
-	empty := fill(t, disk, 256<<10)
+	empty := disktest.Fill(t, disk, 256<<10)
 	acknowledged := map[string]string{}
 	value := strings.Repeat("x", 4<<10)
 	write := func(i int) error {
@@ -208,7 +163,7 @@ func fullDiskOfTheOnlyMember(t *testing.T, keepLog func(*Config)) {
 	t.Logf("%d of %d writes were taken before the disk was full", len(acknowledged), i)
 	empty()
 	eventually(t, "writes go on without a restart", func() bool { i++; return write(i) == nil })
-	eventually(t, "the image is written again", func() bool { return n.flusher.flushed.Load() > 0 && n.Status().DiskFull == nil })
+	eventually(t, "the image is written again", func() bool { return n.fsm.Checkpoints.Index() > 0 && n.Status().DiskFull == nil })
 	c.stop(0)
 	n = c.start(0)
 	c.leader()
@@ -254,7 +209,7 @@ func TestLeaderWithoutSpaceHandsOver(t *testing.T) {
 func TestFullDiskOfALeader(t *testing.T) { onEachLog(t, fullDiskOfALeader) }
 
 func fullDiskOfALeader(t *testing.T, keepLog func(*Config)) {
-	disk := smallDisk(t, 64<<20)
+	disk := disktest.SmallDisk(t, 64<<20)
 	const small = 0
 	c := newCluster(t, 3, func(c *cluster) {
 		c.timing.Flush = 50 * time.Millisecond
@@ -271,7 +226,7 @@ func fullDiskOfALeader(t *testing.T, keepLog func(*Config)) {
 		_, leader = c.leader()
 		return err == nil && leader == c.nodes[small]
 	})
-	empty := fill(t, disk, 128<<10)
+	empty := disktest.Fill(t, disk, 128<<10)
 	value := strings.Repeat("x", 8<<10)
 	acknowledged := map[string]bool{}
 	i, elsewhere := 0, 0
@@ -309,7 +264,7 @@ func fullDiskOfALeader(t *testing.T, keepLog func(*Config)) {
 func TestFullDiskOfAFollower(t *testing.T) { onEachLog(t, fullDiskOfAFollower) }
 
 func fullDiskOfAFollower(t *testing.T, keepLog func(*Config)) {
-	disk := smallDisk(t, 64<<20)
+	disk := disktest.SmallDisk(t, 64<<20)
 	const small = 2
 	c := newCluster(t, 3, func(c *cluster) {
 		c.timing.Flush = 50 * time.Millisecond
@@ -328,7 +283,7 @@ func fullDiskOfAFollower(t *testing.T, keepLog func(*Config)) {
 	}
 	follower := c.nodes[small]
 	eventually(t, "the follower follows", func() bool { return follower.Status().CaughtUp })
-	empty := fill(t, disk, 128<<10)
+	empty := disktest.Fill(t, disk, 128<<10)
 	value := strings.Repeat("x", 8<<10)
 	n := 0
 	for ; follower.Status().DiskFull == nil || n < 300; n++ {
@@ -366,12 +321,10 @@ func TestMemberClosesWhileAnEntryWaitsForSpace(t *testing.T) {
 		at, leader := c.leader()
 		full := (at + 1) % 3
 		follower := c.nodes[full]
-		follower.fsm.mu.Lock()
-		follower.flusher.timing.FlushBytes = 1000
-		follower.fsm.mu.Unlock()
+		follower.fsm.Checkpoints.SetFlushBytes(1000)
 		free[full].Store(0)
 		eventually(t, "the follower sees that its disk is full", follower.disk.Out)
-		for i := 0; !follower.flusher.holdEntries.Load(); i++ {
+		for i := 0; !follower.fsm.Checkpoints.HoldsEntries(); i++ {
 			mustPut(t, leader, key(i))
 		}
 		mustPut(t, leader, "waits")
@@ -391,36 +344,6 @@ func TestMemberClosesWhileAnEntryWaitsForSpace(t *testing.T) {
 		}
 		c.nodes[full] = nil
 	})
-}
-
-// If a checkpoint finds no space, the next checkpoint contains its keys.
-func TestFlushOnAFullDiskKeepsItsKeys(t *testing.T) {
-	dir := smallDisk(t, 16<<20)
-	b := newBenchIn(t, dir)
-	b.flusher.disk = disk.NewSpace("a", dir, 0, testLogger())
-	b.put("first", "1")
-	if err := b.flusher.flush(); err != nil {
-		t.Fatal(err)
-	}
-	empty := fill(t, dir, 64<<10)
-	for i := range 100 {
-		b.put(key(i), strings.Repeat("x", 4<<10))
-	}
-	if err := b.flusher.flush(); !errors.Is(err, metasrv.ErrDiskFull) {
-		t.Fatalf("flushed with %v; want ErrDiskFull", err)
-	}
-	b.put("last", "1")
-	empty()
-	if err := b.flusher.flush(); err != nil {
-		t.Fatalf("with space: %v", err)
-	}
-	a, err := b.flusher.image.load()
-	if err != nil || a.index() != b.index || !maps.Equal(contentOf(a.view), contentOf(b.current.latest().view)) {
-		t.Errorf("the image of index %d lacks something: %v", b.index, err)
-	}
-	if err := b.flusher.close(false); err != nil {
-		t.Fatal(err)
-	}
 }
 
 // shortSegment is a segment size in bytes that makes segments end often.

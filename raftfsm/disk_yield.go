@@ -91,7 +91,7 @@ func (n *Node) stepDownWithoutSpace(ctx context.Context) {
 func (n *Node) stepDown(ctx context.Context) {
 	for n.raft.State() == raft.Leader && ctx.Err() == nil {
 		// The entry has no commands, so it does no harm if the disk has space again.
-		next := &storagepb.Entry{Version: n.fsm.current.position().Version, Term: n.raft.CurrentTerm()}
+		next := &storagepb.Entry{Version: n.fsm.Applied.Position().Version, Term: n.raft.CurrentTerm()}
 		err := n.awaitFuture(ctx, n.raft.Apply(state.Encode(next), enqueueTimeout))
 		n.transfers.note(err, time.Now())
 		if err == nil {
@@ -106,7 +106,7 @@ func (n *Node) stepDown(ctx context.Context) {
 // waits for the execution of that entry.
 func (n *Node) compactWhileRefused(ctx context.Context) {
 	for n.store.IsWriting() && ctx.Err() == nil && n.Err() == nil {
-		_ = n.flusher.flushTo(n.fsm.current.index())
+		_ = n.fsm.Checkpoints.FlushTo(n.fsm.Applied.Index())
 		flushed, _ := n.store.Kept()
 		first, err := n.store.FirstIndex()
 		last, err2 := n.store.LastIndex()

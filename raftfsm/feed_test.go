@@ -13,6 +13,7 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/kv"
 	"github.com/metasrv/metasrv/raftfsm/logstore"
+	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
 // feedFollower keeps a copy of the keys of a member. It uses the member's feed, as a watch does.
@@ -127,4 +128,15 @@ func TestFeedAcrossASnapshotInstall(t *testing.T) {
 			t.Error("no snapshot was installed")
 		}
 	})
+}
+
+// pairsOf returns the pairs of a state, with the values that users see.
+func pairsOf(v state.View) map[string]string {
+	all := contentOf(v)
+	for key := range all {
+		if name, ok := strings.CutPrefix(key, "kv/"); ok {
+			all[key] = get(v, name)
+		}
+	}
+	return all
 }

@@ -10,28 +10,23 @@ import (
 	"syscall"
 
 	"github.com/metasrv/metasrv/raftfsm/disk"
+	"github.com/metasrv/metasrv/raftfsm/internal/checkpoint"
 	"github.com/metasrv/metasrv/raftfsm/logstore"
 )
 
-// The names in a data folder. Package logstore has the names of the log.
+// The names in a data folder. Packages logstore and checkpoint name their own files.
 const (
-	imageName   = "state.db"
-	installName = "install.db" // an image that is being received, see snapshotStore
-	compactName = "compact.db" // an image that is being written anew, see compact.go
-
 	memberFileName = "member.json"
 	committedName  = "committed"
 )
 
-func imagePath(dir string) string { return filepath.Join(dir, imageName) }
-
 // fileNames lists everything that a member keeps in its data folder. A restore or a recovery
 // replaces all of it.
-var fileNames = []string{imageName, logstore.BoltName, logstore.WALName, memberFileName, installName, compactName, committedName}
+var fileNames = []string{checkpoint.FileName, logstore.BoltName, logstore.WALName, memberFileName, checkpoint.InstallName, checkpoint.CompactName, committedName}
 
 // memberNames are the names by which a folder with data of a member is recognized. Other programs
 // have a folder "wal", too.
-var memberNames = []string{memberFileName, logstore.BoltName, imageName, restoringFolder, swappedFolder}
+var memberNames = []string{memberFileName, logstore.BoltName, checkpoint.FileName, restoringFolder, swappedFolder}
 
 // HasMember reports whether a data folder has files of a member, even if some of them are missing.
 // It returns true if that can't be found out.
@@ -136,7 +131,7 @@ func removeLeftovers(dir string) error {
 	case err != nil:
 		return fmt.Errorf("lock %s: %w", path, err)
 	}
-	return errors.Join(os.RemoveAll(filepath.Join(dir, installName)), os.RemoveAll(filepath.Join(dir, compactName)), os.RemoveAll(filepath.Join(dir, recoveryPart)))
+	return errors.Join(os.RemoveAll(filepath.Join(dir, checkpoint.InstallName)), os.RemoveAll(filepath.Join(dir, checkpoint.CompactName)), os.RemoveAll(filepath.Join(dir, recoveryPart)))
 }
 
 // checkWhole returns an error if a restore or a recovery was interrupted. Then files may be

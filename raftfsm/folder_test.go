@@ -9,6 +9,8 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/metasrv/metasrv/raftfsm/internal/checkpoint"
+	"github.com/metasrv/metasrv/raftfsm/internal/disktest"
 	"github.com/metasrv/metasrv/raftfsm/logstore"
 )
 
@@ -57,11 +59,11 @@ func TestLeftoversAreRemovedAtAStart(t *testing.T) {
 				c := newCluster(t, 1, setUp)
 				_, leader := c.leader()
 				mustPut(t, leader, "k")
-				received := filepath.Join(c.folder(0), installName)
+				received := filepath.Join(c.folder(0), checkpoint.InstallName)
 				leave := func() {
 					t.Helper()
 					part := filepath.Join(c.folder(0), recoveryPart)
-					if err := errors.Join(os.MkdirAll(part, 0o700), os.WriteFile(filepath.Join(part, imageName), []byte("part"), 0o600),
+					if err := errors.Join(os.MkdirAll(part, 0o700), os.WriteFile(filepath.Join(part, checkpoint.FileName), []byte("part"), 0o600),
 						os.WriteFile(received, []byte("part"), 0o600)); err != nil {
 						t.Fatal(err)
 					}
@@ -74,18 +76,18 @@ func TestLeftoversAreRemovedAtAStart(t *testing.T) {
 					t.Errorf("the member that runs has lost what it receives: %v", err)
 				}
 				c.stop(0)
-				full := filepath.Join(smallDisk(t, 128<<20), "member")
+				full := filepath.Join(disktest.SmallDisk(t, 128<<20), "member")
 				if err := os.CopyFS(full, os.DirFS(c.folder(0))); err != nil {
 					t.Fatal(err)
 				}
 				for _, folder := range []string{c.folder(0), full} {
 					if folder == full {
-						fill(t, filepath.Dir(full), 0)
+						disktest.Fill(t, filepath.Dir(full), 0)
 					}
 					c.configure = func(_ int, cfg *Config) { cfg.DataDir, cfg.LogStore = folder, kind }
 					n := c.start(0)
 					eventually(t, "the state is there", func() bool { return get(n.View(), "k") == "v" })
-					for _, name := range []string{installName, recoveryPart} {
+					for _, name := range []string{checkpoint.InstallName, recoveryPart} {
 						if _, err := os.Stat(filepath.Join(folder, name)); !errors.Is(err, os.ErrNotExist) {
 							t.Errorf("%s is still in %s: %v", name, folder, err)
 						}

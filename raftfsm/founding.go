@@ -145,7 +145,7 @@ func (n *Node) found(ctx context.Context, cluster uint64, nonces map[string]uint
 // resetHalfFounding prepares raft to found the cluster again. It returns false if no founding was
 // interrupted.
 func (n *Node) resetHalfFounding() (bool, error) {
-	if len(n.file.Founders) == 0 || n.fsm.current.index() > 0 {
+	if len(n.file.Founders) == 0 || n.fsm.Applied.Index() > 0 {
 		return false, nil
 	}
 	last, err := n.store.LastIndex()
@@ -163,7 +163,7 @@ func (n *Node) resetHalfFounding() (bool, error) {
 
 // finishFounding does the work of tryFound for a member whose founding was interrupted.
 func (n *Node) finishFounding(ctx context.Context) (waiting string, err error) {
-	if last, err := n.store.LastIndex(); err != nil || last > 0 || n.fsm.current.index() > 0 {
+	if last, err := n.store.LastIndex(); err != nil || last > 0 || n.fsm.Applied.Index() > 0 {
 		return "", err // the metasrv leader has sent it the log or the state
 	}
 	var ids []string

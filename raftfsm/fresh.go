@@ -4,15 +4,17 @@ import (
 	"context"
 	"sync/atomic"
 	"time"
+
+	"github.com/metasrv/metasrv/raftfsm/internal/clock"
 )
 
 // freshness records up to which moment the state is complete.
 type freshness struct {
-	complete atomic.Pointer[moment]
+	complete atomic.Pointer[clock.Instant]
 }
 
 // note records that the state contains every command that was acknowledged before a moment.
-func (f *freshness) note(at *moment) {
+func (f *freshness) note(at *clock.Instant) {
 	for {
 		old := f.complete.Load()
 		if old != nil && !at.After(old.Time) || f.complete.CompareAndSwap(old, at) {
@@ -22,18 +24,18 @@ func (f *freshness) note(at *moment) {
 }
 
 // age returns how long ago the state was complete, at most. It returns false if that is not known.
-func (f *freshness) age(now moment) (time.Duration, bool) {
+func (f *freshness) age(now clock.Instant) (time.Duration, bool) {
 	complete := f.complete.Load()
 	if complete == nil {
 		return 0, false
 	}
-	return now.since(*complete), true
+	return now.Since(*complete), true
 }
 
 // Age returns an upper bound for how old a state is that View returns after the call. The state
 // contains every command that was acknowledged longer ago than that. Age returns false if this
 // member has reached no metasrv leader since it started.
-func (n *Node) Age() (time.Duration, bool) { return n.fresh.age(thisMoment()) }
+func (n *Node) Age() (time.Duration, bool) { return n.fresh.age(clock.Now()) }
 
 // refresh regularly finds out how current the state is. So the age of stale reads stays small even
 // if there are no linearizable reads.

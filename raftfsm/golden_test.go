@@ -29,6 +29,7 @@ import (
 	"github.com/metasrv/metasrv/lock"
 	"github.com/metasrv/metasrv/procedure"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	"github.com/metasrv/metasrv/raftfsm/internal/checkpoint"
 	"github.com/metasrv/metasrv/raftfsm/machine"
 	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/router"
@@ -266,12 +267,12 @@ func loadGoldenSnapshot(t *testing.T, dir string) *machine.View {
 		t.Fatal(err)
 	}
 	path := filepath.Join(t.TempDir(), "state.db")
-	img, err := openImage(path)
+	img, err := checkpoint.Open(path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	err = fillImage(img.db, bytes.NewReader(data), func(*storagepb.ImageMeta) error { return nil }, unwatched)
-	if err = errors.Join(err, img.close()); err != nil {
+	err = img.Fill(bytes.NewReader(data), func(*storagepb.ImageMeta) error { return nil }, checkpoint.Unwatched)
+	if err = errors.Join(err, img.Close()); err != nil {
 		t.Fatal(err)
 	}
 	return loadImage(t, path)
@@ -302,15 +303,15 @@ func loadGoldenImage(t *testing.T, dir string) *machine.View {
 
 func loadImage(t *testing.T, path string) *machine.View {
 	t.Helper()
-	img, err := openImage(path)
+	img, err := checkpoint.Open(path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	a, err := img.load()
-	if err = errors.Join(err, img.close()); err != nil {
+	a, err := img.Load()
+	if err = errors.Join(err, img.Close()); err != nil {
 		t.Fatal(err)
 	}
-	return a.view
+	return a.View
 }
 
 // writeGolden writes the files of a version that was not released.
@@ -325,11 +326,11 @@ func writeGolden(t *testing.T, dir string, entries []goldenEntry) {
 	results, final := replay(t, machine.New(goldenAppliers()...), entries, 0)
 	m := machine.New(goldenAppliers()...)
 	replay(t, m, entries[:len(entries)*3/4], 0)
-	middle := &applied{view: m.View(), configurationIndex: 1, configuration: raft.Configuration{Servers: []raft.Server{
+	middle := &checkpoint.State{View: m.View(), ConfigurationIndex: 1, Configuration: raft.Configuration{Servers: []raft.Server{
 		{Suffrage: raft.Voter, ID: "a", Address: "a:3003"}, {Suffrage: raft.Nonvoter, ID: "b", Address: "b:3003"},
 	}}}
 	var stream bytes.Buffer
-	if err := snapshotOf(middle).Write(&stream); err != nil {
+	if err := checkpoint.SnapshotOf(middle).Write(&stream); err != nil {
 		t.Fatal(err)
 	}
 	for name, content := range map[string]string{
@@ -340,15 +341,15 @@ func writeGolden(t *testing.T, dir string, entries []goldenEntry) {
 		}
 	}
 	path := filepath.Join(t.TempDir(), "state.db")
-	img, err := openImage(path)
+	img, err := checkpoint.Open(path)
 	if err != nil {
 		t.Fatal(err)
 	}
 	var keys []string
-	for key := range middle.view.Ascend("", "") {
+	for key := range middle.View.Ascend("", "") {
 		keys = append(keys, key)
 	}
-	if err = errors.Join(img.write(middle, keys), img.close()); err != nil {
+	if err = errors.Join(img.Write(middle, keys), img.Close()); err != nil {
 		t.Fatal(err)
 	}
 	data, err := os.ReadFile(path)

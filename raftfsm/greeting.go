@@ -18,7 +18,7 @@ func (n *Node) identity() peernet.Identity {
 		return *settled
 	}
 	var own peernet.Identity
-	if c := machine.Cluster(&n.fsm.current); c.GetClusterId() != 0 {
+	if c := machine.Cluster(&n.fsm.Applied); c.GetClusterId() != 0 {
 		own = peernet.Identity{Cluster: c.GetClusterId(), Incarnation: c.GetIncarnation()}
 	} else {
 		n.fileMu.Lock()

@@ -63,12 +63,13 @@ func (n *Node) answerHistory(r *peerpb.HistoryRequest) *peerpb.HistoryResponse {
 		n.noteTwin(r.GetProcess().GetRaftAddr())
 	}
 	var configuration raft.Configuration
-	n.fsm.current.glance(func(v state.View) {
+	n.fsm.Applied.Peek(func(v state.View) {
 		_, response.Known = machine.Member(v, r.GetMemberId())
 		_, response.Removed = machine.Removed(v, r.GetMemberId())
 		response.Generation = machine.Cluster(v).GetGeneration()
-		response.AppliedIndex = n.fsm.current.index()
-		configuration = n.movedMembers().in(n.fsm.current.taken.Load().configuration)
+		response.AppliedIndex = n.fsm.Applied.Index()
+		applied, _ := n.fsm.Applied.Configuration()
+		configuration = n.movedMembers().in(applied)
 	})
 	select {
 	case <-n.started: // raft may know a newer configuration

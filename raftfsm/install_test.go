@@ -1,7 +1,6 @@
 package raftfsm
 
 import (
-	"errors"
 	"math"
 	"os"
 	"path/filepath"
@@ -10,10 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/hashicorp/raft"
-
-	"github.com/metasrv/metasrv"
-	"github.com/metasrv/metasrv/raftfsm/disk"
+	"github.com/metasrv/metasrv/raftfsm/internal/disktest"
 )
 
 // A member without space for a snapshot keeps its state and goes on. It gets the snapshot when
@@ -27,11 +23,11 @@ func TestInstallOnAFullDisk(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		folder := filepath.Join(smallDisk(t, 64<<20), "member")
+		folder := filepath.Join(disktest.SmallDisk(t, 64<<20), "member")
 		if err := os.CopyFS(folder, os.DirFS(c.folder(behind))); err != nil {
 			t.Fatal(err)
 		}
-		empty := fill(t, filepath.Dir(folder), 3<<20)
+		empty := disktest.Fill(t, filepath.Dir(folder), 3<<20)
 		c.configure = func(i int, cfg *Config) {
 			if i == behind {
 				cfg.DataDir = folder
@@ -59,26 +55,6 @@ func TestInstallOnAFullDisk(t *testing.T) {
 		empty()
 		eventually(t, "the member gets the snapshot", func() bool { return get(n.View(), "large"+key(99)) == value })
 	})
-}
-
-// An install may find no space for even an empty file. The member treats that like any other failed
-// write: it refuses writes, and says so.
-func TestInstallWithoutSpaceForItsFile(t *testing.T) {
-	dir := smallDisk(t, 1<<20)
-	b := newBench(t)
-	b.flusher.disk = disk.NewSpace("a", dir, 0, testLogger())
-	store := &snapshotStore{fsm: b.fsm, flusher: b.flusher, dir: dir}
-	fill(t, dir, 0)
-	err := store.receive(strings.NewReader(""))
-	if !errors.Is(err, metasrv.ErrDiskFull) || !strings.Contains(err.Error(), "Writes then work again") || !b.flusher.disk.Out() {
-		t.Errorf("ended with %v, and the disk is full: %v", err, b.flusher.disk.Out())
-	}
-	if _, err := os.Stat(store.installPath()); !os.IsNotExist(err) {
-		t.Errorf("a part of the file is left: %v", err)
-	}
-	if err := b.flusher.close(false); err != nil {
-		t.Fatal(err)
-	}
 }
 
 // running cuts off a running follower until the follower needs a snapshot. Then it calls f and
@@ -121,82 +97,6 @@ func TestFailedSwapEndsTheMember(t *testing.T) {
 		}
 	})
 }
-
-// A received snapshot that can't be read, or is older than the state, changes nothing.
-func TestRefusedInstallChangesNothing(t *testing.T) {
-	b := newBench(t)
-	for range 10 {
-		b.putNext()
-	}
-	store := &snapshotStore{fsm: b.fsm, flusher: b.flusher, dir: t.TempDir()}
-	b.checkReceived, b.install = store.checkReceived, store.install
-	before := b.current.latest()
-	if err := os.WriteFile(store.installPath(), []byte(strings.Repeat("x", 1<<16)), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	// The first file is damaged. The second one is new and has index 0.
-	for _, want := range []string{"is damaged", "the snapshot has index 0"} {
-		if err := b.Restore(eofCloser{}); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("installed what is no snapshot, or an older one (error: %v)", err)
-		}
-		if _, err := os.Stat(store.installPath()); !os.IsNotExist(err) {
-			t.Errorf("it is still there: %v", err)
-		}
-	}
-	if b.current.latest() != before || b.failed {
-		t.Error("the state was replaced, or the member has failed")
-	}
-	b.putNext()
-	if err := b.flusher.close(false); err != nil {
-		t.Fatal(err)
-	}
-}
-
-// Raft continues from the index of a received snapshot, and gives up a local snapshot that was
-// begun before. Otherwise it would take a lower index for the latest snapshot, and be sent
-// snapshots without end.
-func TestRaftGoesOnFromTheInstalledIndex(t *testing.T) {
-	other, b := newBench(t), newBench(t)
-	for range 20 {
-		other.putNext()
-	}
-	b.putNext()
-	store := &snapshotStore{fsm: b.fsm, flusher: b.flusher, dir: filepath.Dir(b.path), log: testLogger()}
-	b.checkReceived, b.install, b.installed = store.checkReceived, store.install, func() {}
-	own, err := b.Snapshot()
-	if err != nil {
-		t.Fatal(err)
-	}
-	sink, err := store.Create(1, 20, 3, raft.Configuration{}, 1, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := snapshotOf(other.fsm.current.Load()).Write(sink); err != nil {
-		t.Fatal(err)
-	}
-	if err := sink.Close(); err != nil {
-		t.Fatal(err)
-	}
-	meta, source, err := store.Open(sink.ID())
-	if err != nil || meta.Index != 20 || meta.Term != 3 {
-		t.Fatalf("raft goes on from %+v, %v; want index 20 of term 3", meta, err)
-	}
-	if err := b.Restore(source); err != nil {
-		t.Fatal(err)
-	}
-	if err := own.Persist(nil); !errors.Is(err, errReplaced) {
-		t.Errorf("the member's own snapshot of index 1 was finished after the install: %v", err)
-	}
-	for _, b := range []*bench{other, b} {
-		if err := b.flusher.close(false); err != nil {
-			t.Fatal(err)
-		}
-	}
-}
-
-type eofCloser struct{ eof }
-
-func (eofCloser) Close() error { return nil }
 
 // A member ends if its disk hangs while it receives a snapshot, as it does for its log. It could
 // not even vote.

@@ -112,7 +112,7 @@ func (n *Node) answerJoin(ctx context.Context, r *peerpb.JoinRequest) *peerpb.Jo
 	response := &peerpb.JoinResponse{
 		Standing: peerpb.Standing_STANDING_ASK_LEADER, ClusterId: own.Cluster, Incarnation: own.Incarnation,
 	}
-	if _, gone := machine.Removed(&n.fsm.current, r.GetMemberId()); gone {
+	if _, gone := machine.Removed(&n.fsm.Applied, r.GetMemberId()); gone {
 		response.Standing = peerpb.Standing_STANDING_REMOVED
 		return response
 	}

@@ -13,6 +13,7 @@ import (
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	"github.com/metasrv/metasrv/raftfsm/disk"
 	"github.com/metasrv/metasrv/raftfsm/internal/broken"
+	"github.com/metasrv/metasrv/raftfsm/internal/fsm"
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
@@ -113,7 +114,7 @@ func (n *Node) establish(ctx context.Context) (Leadership, error) {
 	for {
 		term := n.raft.CurrentTerm()
 		entry := state.Encode(&storagepb.Entry{
-			Version: n.fsm.current.position().Version,
+			Version: n.fsm.Applied.Position().Version,
 			Term:    term,
 			Commands: []*storagepb.Command{{
 				Kind: storagepb.CommandKind_COMMAND_KIND_LEADER_ESTABLISHED,
@@ -128,16 +129,16 @@ func (n *Node) establish(ctx context.Context) (Leadership, error) {
 		if err != nil {
 			return Leadership{}, err
 		}
-		result, ok := future.Response().(entryResult)
+		result, ok := future.Response().(fsm.Result)
 		switch {
 		case !ok:
 			return Leadership{}, errors.New("raft answered without a result")
-		case result.err != nil:
-			return Leadership{}, result.err
-		case result.term != term:
+		case result.Err != nil:
+			return Leadership{}, result.Err
+		case result.Term != term:
 			continue // the leadership was lost and won again in between
 		}
-		base, since := n.fsm.current.position().Now, time.Now()
+		base, since := n.fsm.Applied.Position().Now, time.Now()
 		if broken.Has("clock") {
 			base += state.LeaderTime(time.Hour.Milliseconds()) // the wall clock of this member may be wrong by that much
 		}

@@ -217,32 +217,9 @@ func handsOverWithoutSpace(t *testing.T, vain bool) {
 func (c *cluster) awaitQuiet(leader *Node) {
 	c.t.Helper()
 	eventually(c.t, "all members are known", func() bool {
-		return leader.fsm.current.position().Version == leader.cfg.CommandVersion && !slices.ContainsFunc(c.servers, func(s Server) bool { _, ok := leader.publishedMember(s.ID); return !ok })
+		return leader.fsm.Applied.Position().Version == leader.cfg.CommandVersion && !slices.ContainsFunc(c.servers, func(s Server) bool { _, ok := leader.publishedMember(s.ID); return !ok })
 	})
 }
 
 // refuse returns the error of a write to a full disk.
 func refuse() error { return &fs.PathError{Op: "write", Path: "raft.db", Err: syscall.ENOSPC} }
-
-// If this member can't write an entry, it executes neither that entry nor any later one.
-func TestUnwrittenEntryIsNotExecuted(t *testing.T) {
-	b := newBench(t)
-	b.put("a", "1")
-	b.awaitDurable = func(index uint64) error {
-		if index == 2 {
-			return logstore.ErrStopping
-		}
-		return nil
-	}
-	for index := uint64(2); index <= 3; index++ {
-		if result := b.Apply(&raft.Log{Index: index, Term: 3, Data: entryOf()}).(entryResult); !errors.Is(result.err, metasrv.ErrOutcomeUnknown) {
-			t.Errorf("entry %d was executed (error: %v)", index, result.err)
-		}
-	}
-	if err := b.flusher.close(false); err != nil {
-		t.Error(err)
-	}
-	if index := b.current.index(); index != 1 {
-		t.Errorf("the state is that of entry %d, want 1", index)
-	}
-}

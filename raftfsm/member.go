@@ -76,10 +76,10 @@ func (n *Node) Leader() (*storagepb.MemberRecord, bool) {
 }
 
 // ClusterID returns the id of the cluster, or 0 while this member doesn't know it.
-func (n *Node) ClusterID() uint64 { return machine.ClusterID(&n.fsm.current) }
+func (n *Node) ClusterID() uint64 { return machine.ClusterID(&n.fsm.Applied) }
 
 func (n *Node) publishedMember(id string) (*storagepb.MemberRecord, bool) {
-	return machine.Member(&n.fsm.current, id)
+	return machine.Member(&n.fsm.Applied, id)
 }
 
 // publishMember keeps the record of this member in the replicated state. So every member can tell

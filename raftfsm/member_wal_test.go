@@ -71,7 +71,7 @@ func TestFlushRecordsTheEndOfWAL(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := n.flusher.flush(); err != nil {
+		if err := n.fsm.Checkpoints.Flush(); err != nil {
 			t.Fatal(err)
 		}
 		killed := disktest.CopyFolder(t, c.folder(0))

@@ -21,7 +21,10 @@ type Change struct {
 }
 
 // ConfigurationIndex returns the index of the members' configuration that this member has applied.
-func (n *Node) ConfigurationIndex() uint64 { return n.fsm.current.taken.Load().configurationIndex }
+func (n *Node) ConfigurationIndex() uint64 {
+	_, index := n.fsm.Applied.Configuration()
+	return index
+}
 
 // AddMember adds a member as a non-voter, and returns the index of the configuration with it. It
 // changes nothing if the member is there already.
@@ -36,7 +39,7 @@ func (n *Node) AddMember(ctx context.Context, server Server, change Change) (uin
 		return 0, err
 	}
 	defer unlock()
-	if version := n.fsm.current.position().Version; change.Promote && version < machine.PlanSince {
+	if version := n.fsm.Applied.Position().Version; change.Promote && version < machine.PlanSince {
 		return 0, metasrv.ErrClusterVersion.With("a member can be promoted automatically only when all members are upgraded: that needs cluster version %d, and this is %d. "+
 			"Add the member without --promote, and then run: metactl member promote %s", machine.PlanSince, version, server.ID)
 	}
@@ -50,7 +53,7 @@ func (n *Node) AddMember(ctx context.Context, server Server, change Change) (uin
 // add adds a member as a non-voter, unless it is there already.
 func (c *configuration) add(ctx context.Context, server Server, change Change) (uint64, error) {
 	n := c.n
-	if gone, was := machine.Removed(&n.fsm.current, server.ID); was {
+	if gone, was := machine.Removed(&n.fsm.Applied, server.ID); was {
 		return 0, metasrv.ErrMemberRemoved.With("member %s was removed on %s, and its id can't be used again. Choose a new id",
 			gone.Id, time.UnixMilli(gone.RemovedAtMs).UTC().Format("2006-01-02 15:04:05Z"))
 	}

@@ -46,8 +46,8 @@ func (n *Node) configure(ctx context.Context) (*configuration, func(), error) {
 	}
 	// Use the applied configuration, because raft doesn't tell the index of its latest one. If
 	// another change is in progress, raft refuses a change that is bound to this index.
-	a := n.fsm.current.taken.Load()
-	return &configuration{n: n, servers: n.movedMembers().in(a.configuration), index: a.configurationIndex}, unlock, nil
+	servers, index := n.fsm.Applied.Configuration()
+	return &configuration{n: n, servers: n.movedMembers().in(servers), index: index}, unlock, nil
 }
 
 func (c *configuration) member(id string) (raft.Server, error) {

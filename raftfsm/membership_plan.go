@@ -18,7 +18,7 @@ const planPeriod = 500 * time.Millisecond
 
 // editPlan changes the plan of the members. It proposes nothing if the plan stays the same.
 func (c *configuration) editPlan(ctx context.Context, edit func(*storagepb.MemberPlan)) error {
-	before := machine.Plan(&c.n.fsm.current)
+	before := machine.Plan(&c.n.fsm.Applied)
 	plan := proto.CloneOf(before)
 	if edit(plan); proto.Equal(plan, before) {
 		return nil
@@ -40,7 +40,7 @@ func (c *configuration) planPromotion(ctx context.Context, id string) error {
 // followPlan promotes the members of the plan, and removes from it what is done, until ctx ends.
 func (n *Node) followPlan(ctx context.Context) {
 	for sleep(ctx, planPeriod); ctx.Err() == nil; sleep(ctx, planPeriod) {
-		plan := machine.Plan(&n.fsm.current)
+		plan := machine.Plan(&n.fsm.Applied)
 		for _, id := range plan.GetPromote() {
 			// A promotion keeps other changes waiting, so it begins only for a member that is
 			// ready.

@@ -37,12 +37,12 @@ func (n *Node) RemoveMember(ctx context.Context, id string, allowed Removal, cha
 	defer unlock()
 	s, err := c.member(id)
 	if err != nil {
-		if slices.Contains(machine.Plan(&n.fsm.current).GetLost(), id) { // the cluster is to go on without a replacement
+		if slices.Contains(machine.Plan(&n.fsm.Applied).GetLost(), id) { // the cluster is to go on without a replacement
 			return c.index, c.editPlan(ctx, func(plan *storagepb.MemberPlan) {
 				plan.Lost = slices.DeleteFunc(plan.Lost, func(lost string) bool { return lost == id })
 			})
 		}
-		if _, was := machine.Removed(&n.fsm.current, id); was {
+		if _, was := machine.Removed(&n.fsm.Applied, id); was {
 			return c.index, nil
 		}
 		if record, published := n.publishedMember(id); published {

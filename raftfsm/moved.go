@@ -109,7 +109,7 @@ func (n *Node) forgetMoved() error {
 	if !n.caughtUp.Load() {
 		return nil
 	}
-	configuration := n.fsm.current.taken.Load().configuration
+	configuration, _ := n.fsm.Applied.Configuration()
 	return n.keepMoved(func(m movedMembers) movedMembers { return m.remaining(configuration) })
 }
 
@@ -168,7 +168,8 @@ func (n *Node) configureOne(ctx context.Context, id string, moved movedMember) e
 		return err
 	}
 	defer unlock()
-	s, found := findServer(n.fsm.current.taken.Load().configuration, id)
+	applied, _ := n.fsm.Applied.Configuration()
+	s, found := findServer(applied, id)
 	if !found || !slices.Contains(moved.From, string(s.Address)) {
 		return nil
 	}

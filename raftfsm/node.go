@@ -15,10 +15,14 @@ import (
 	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	"github.com/metasrv/metasrv/raftfsm/disk"
+	"github.com/metasrv/metasrv/raftfsm/internal/checkpoint"
+	"github.com/metasrv/metasrv/raftfsm/internal/fsm"
+	"github.com/metasrv/metasrv/raftfsm/internal/statecheck"
 	"github.com/metasrv/metasrv/raftfsm/logstore"
 	"github.com/metasrv/metasrv/raftfsm/machine"
 	"github.com/metasrv/metasrv/raftfsm/peernet"
 	"github.com/metasrv/metasrv/raftfsm/raftlog"
+	"github.com/metasrv/metasrv/raftfsm/snapshot"
 	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/raftfsm/transport"
 )
@@ -34,12 +38,11 @@ func (t Timing) messageTimeout() time.Duration {
 
 // Node is one member of the cluster.
 type Node struct {
-	cfg     Config
-	log     *slog.Logger
-	raft    *raft.Raft
-	fsm     *fsm
-	flusher *flusher
-	store   *logstore.Store
+	cfg   Config
+	log   *slog.Logger
+	raft  *raft.Raft
+	fsm   *fsm.FSM
+	store *logstore.Store
 	// logCache is a cache in front of store. Raft reads and writes the log through both.
 	logCache *logstore.Cache
 	// lastWrite is the latest write of entries to the disk.
@@ -140,12 +143,8 @@ type Node struct {
 	asking  sync.WaitGroup
 	futures futures
 
-	caughtUp atomic.Bool
-	// split says how the states of members differ if no majority agrees on one. It is nil
-	// otherwise. compared is the latest index at which this member had the same state as another
-	// one.
-	split      atomic.Pointer[split]
-	compared   atomic.Uint64
+	caughtUp   atomic.Bool
+	stateCheck *statecheck.Checker
 	failOnce   sync.Once
 	failure    error
 	failed     chan struct{}
@@ -169,6 +168,7 @@ func Open(cfg Config) (*Node, error) {
 		ctx: ctx, cancel: cancel, started: make(chan struct{}), failed: make(chan struct{}),
 		knock: make(chan struct{}, 1), changing: make(chan struct{}, 1), process: randomID(), opened: time.Now(),
 	}
+	n.stateCheck = statecheck.NewChecker(n.log)
 	n.priority.Store(*cfg.LeaderPriority)
 	n.down, n.setDown = context.WithCancel(context.Background())
 	n.watch = disk.NewWatchdog(cfg.Timing.DiskTimeout, n.fail)
@@ -227,7 +227,7 @@ func (n *Node) open() error {
 	}
 	close(n.started)
 	n.trans.SetMembers(n.feeds, n.isNonvoter)
-	n.flusher.start()
+	n.fsm.Checkpoints.Start()
 	n.asking.Go(func() { n.runLeadership(n.ctx, notify) })
 	n.asking.Go(func() { n.proposer.run(n.ctx, n.commit) })
 	n.wg.Go(func() { n.publishMember(n.ctx) })
@@ -246,11 +246,6 @@ func (n *Node) open() error {
 	n.wg.Go(func() { n.recordCommitted(n.ctx) })
 	n.wg.Go(func() { n.watchTwin(n.ctx) })
 	return nil
-}
-
-func (n *Node) snapshots() *snapshotStore {
-	return &snapshotStore{fsm: n.fsm, flusher: n.flusher, dir: n.cfg.DataDir, log: n.log, checkVersion: n.checkVersion,
-		checkSender: n.checkSnapshotSender, beforeInstallCall: n.cfg.beforeInstallCall}
 }
 
 func (n *Node) raftConfig(logger *raftlog.Logger, notify chan bool) *raft.Config {
@@ -273,9 +268,9 @@ func (n *Node) raftConfig(logger *raftlog.Logger, notify chan bool) *raft.Config
 // startRaft starts raft. Then a member without data founds or joins its cluster, and a member with
 // data checks its address.
 func (n *Node) startRaft(c *raft.Config) error {
-	n.store.SetKept(func() (uint64, uint64) { return n.flusher.flushed.Load(), n.fsm.current.index() })
-	n.fsm.installed, n.fsm.awaitDurable = n.store.ExpectReset, n.store.AwaitDurable
-	snapshots := n.snapshots()
+	n.store.SetKept(func() (uint64, uint64) { return n.fsm.Checkpoints.Index(), n.fsm.Applied.Index() })
+	n.fsm.Attach(fsm.RaftHooks{AwaitDurable: n.store.AwaitDurable, CheckSender: n.checkSnapshotSender, Installed: n.store.ExpectReset})
+	snapshots := n.fsm.Snapshots()
 	exists, err := raft.HasExistingState(n.store, n.store, snapshots)
 	if err != nil {
 		return fmt.Errorf("read %s: %w", n.cfg.DataDir, err)
@@ -330,30 +325,30 @@ func (n *Node) newRaft(c *raft.Config, snapshots raft.SnapshotStore) (r *raft.Ra
 }
 
 // View returns the state of this member, however old it is.
-func (n *Node) View() state.View { return n.fsm.current.Load().view }
+func (n *Node) View() state.View { return n.fsm.Applied.Load().View }
 
 // Glance calls use with the present state, between two entries. It is for frequent reads: after
 // View the machine copies each page before it changes the page, and after Glance it doesn't.
 // Entries wait for use, so use must end within microseconds. It must not keep any part of the
 // state.
-func (n *Node) Glance(use func(state.View)) { n.fsm.current.glance(use) }
+func (n *Node) Glance(use func(state.View)) { n.fsm.Applied.Peek(use) }
 
 // WaitRevision waits until the state of this member has reached a revision, and returns the state.
 func (n *Node) WaitRevision(ctx context.Context, revision uint64) (state.View, error) {
-	a, err := n.fsm.current.wait(ctx, func(p *machine.Position) bool { return p.Revision >= revision })
+	a, err := n.fsm.Applied.Wait(ctx, func(p *machine.Position) bool { return p.Revision >= revision })
 	if err != nil {
 		return nil, err
 	}
-	return a.view, nil
+	return a.View, nil
 }
 
 // Read returns the changes of whole revisions, see state.Feed.
 func (n *Node) Read(ctx context.Context, from uint64) ([]state.Revision, error) {
-	return n.fsm.feed.Read(ctx, from)
+	return n.fsm.Feed.Read(ctx, from)
 }
 
 // Remembered returns the oldest revision in the feed, and the memory that the feed uses in bytes.
-func (n *Node) Remembered() (oldest uint64, bytes int) { return n.fsm.feed.Remembered() }
+func (n *Node) Remembered() (oldest uint64, bytes int) { return n.fsm.Feed.Remembered() }
 
 // fail records why the member can't go on. The process must end.
 func (n *Node) fail(err error) {
@@ -402,3 +397,6 @@ func (n *Node) memberRecord(server raft.Server) *storagepb.MemberRecord {
 	}
 	return &storagepb.MemberRecord{Id: string(server.ID), RaftAddr: string(server.Address)}
 }
+
+// Snapshot returns the present state of this member, for a backup.
+func (n *Node) Snapshot() snapshot.Snapshot { return checkpoint.SnapshotOf(n.fsm.Applied.Load()) }

@@ -48,7 +48,7 @@ func (n *Node) Resign(ctx context.Context) {
 // command of its term is in the state.
 func (n *Node) hasSuccessor() bool {
 	_, leader := n.raft.LeaderWithID()
-	return leader != "" && string(leader) != n.cfg.MemberID && n.fsm.current.position().Term >= n.raft.CurrentTerm()
+	return leader != "" && string(leader) != n.cfg.MemberID && n.fsm.Applied.Position().Term >= n.raft.CurrentTerm()
 }
 
 // resign hands the leadership over if this member is the metasrv leader. So the cluster need not
@@ -135,8 +135,8 @@ func (n *Node) releaseAll() error {
 	n.asks.end()
 	n.voterLinks.close()
 	n.leaderLink.Close()
-	if n.flusher != nil {
-		errs = append(errs, n.flusher.close(n.Err() != nil))
+	if n.fsm != nil {
+		errs = append(errs, n.fsm.Checkpoints.Close(n.Err() != nil))
 	}
 	if n.store != nil {
 		errs = append(errs, n.store.Close())

@@ -18,7 +18,7 @@ func testResignWaitsForTheSuccessor(t *testing.T) {
 	if !ok || record.GetId() == c.servers[i].ID || record.GetGrpcAddr() == "" {
 		t.Fatalf("after it resigned, %s knows %v as the metasrv leader", c.servers[i].ID, record)
 	}
-	if term := old.fsm.current.position().Term; term < old.raft.CurrentTerm() {
+	if term := old.fsm.Applied.Position().Term; term < old.raft.CurrentTerm() {
 		t.Errorf("the successor of term %d has not taken over, the state is of term %d", old.raft.CurrentTerm(), term)
 	}
 }

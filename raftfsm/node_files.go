@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 
 	"github.com/metasrv/metasrv/raftfsm/disk"
+	"github.com/metasrv/metasrv/raftfsm/internal/checkpoint"
+	"github.com/metasrv/metasrv/raftfsm/internal/fsm"
 	"github.com/metasrv/metasrv/raftfsm/logstore"
 	"github.com/metasrv/metasrv/raftfsm/raftlog"
 )
@@ -28,32 +30,31 @@ func (n *Node) openStores() error {
 		return err
 	}
 	n.store = store
-	img, err := openImage(imagePath(n.cfg.DataDir))
+	img, err := checkpoint.Open(checkpoint.Path(n.cfg.DataDir))
 	if err != nil {
 		return err
 	}
-	from, err := img.load()
+	from, err := img.Load()
 	if err != nil {
-		return errors.Join(err, img.close())
+		return errors.Join(err, img.Close())
 	}
-	if err := n.checkVersion(from.view.Position().Version); err != nil {
-		return errors.Join(err, img.close())
+	if err := n.checkVersion(from.View.Position().Version); err != nil {
+		return errors.Join(err, img.Close())
 	}
-	if err := store.Reconcile(from.index(), from.view.Position().Term); err != nil {
-		return errors.Join(err, img.close())
+	if err := store.Reconcile(from.Index(), from.View.Position().Term); err != nil {
+		return errors.Join(err, img.Close())
 	}
 	// The files must be durable before the member promises anything.
 	if err := errors.Join(disk.SyncDir(n.cfg.DataDir), disk.SyncDir(filepath.Dir(n.cfg.DataDir))); err != nil {
-		return errors.Join(err, img.close())
+		return errors.Join(err, img.Close())
 	}
-	n.fsm = newFSM(from, n.cfg.Appliers, store, n.fail)
-	n.fsm.machine.Know(n.cfg.CommandVersion)
-	n.flusher = newFlusher(n.fsm, img, n.cfg.Timing, n.fail)
-	n.flusher.watch, n.flusher.disk, n.flusher.makeWrite, n.flusher.afterCheckpoint = n.watch, n.disk, n.cfg.Disk, store.NoteEnd
-	n.flusher.closing, n.flusher.log = n.ctx.Done(), n.log
-	store.SetPins(logstore.NewPins(n.cfg.Log.Bytes, n.fsm.entryBytes.Load, n.disk))
-	snapshots := n.snapshots()
-	n.fsm.checkReceived, n.fsm.install = snapshots.checkReceived, snapshots.install
+	n.fsm = fsm.New(fsm.Config{
+		Dir: n.cfg.DataDir, Appliers: n.cfg.Appliers, CommandVersion: n.cfg.CommandVersion, CheckVersion: n.checkVersion,
+		Limits: fsm.Limits{Flush: n.cfg.Timing.Flush, FlushBytes: n.cfg.Timing.FlushBytes, FlushReplay: n.cfg.Timing.FlushReplay},
+		Log:    store, AfterCheckpoint: store.NoteEnd, Logger: n.log, Fail: n.fail, Closing: n.ctx.Done(),
+		Watchdog: n.watch, Space: n.disk, WrapWrite: n.cfg.Disk, BeforeInstallCall: n.cfg.beforeInstallCall,
+	}, img, from)
+	store.SetPins(logstore.NewPins(n.cfg.Log.Bytes, n.fsm.EntryBytes, n.disk))
 	return nil
 }
 
@@ -64,7 +65,7 @@ func (n *Node) openLog() (*logstore.Store, error) {
 		Wrap: n.cfg.wrapLog, WAL: n.cfg.wal,
 	}
 	if c.Kind == logstore.Bolt {
-		if err := checkLost(logstore.Path(n.cfg.DataDir, c.Kind), imagePath(n.cfg.DataDir)); err != nil {
+		if err := checkLost(logstore.Path(n.cfg.DataDir, c.Kind), checkpoint.Path(n.cfg.DataDir)); err != nil {
 			return nil, err
 		}
 	}

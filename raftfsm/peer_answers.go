@@ -31,7 +31,7 @@ func (n *Node) answerPeer(ctx context.Context, request *peerpb.Request) *peerpb.
 	switch r := request.Request.(type) {
 	case *peerpb.Request_Term:
 		answer := &peerpb.TermResponse{
-			Term: n.raft.CurrentTerm(), AppliedIndex: n.fsm.current.index(),
+			Term: n.raft.CurrentTerm(), AppliedIndex: n.fsm.Applied.Index(),
 			HasSpace: n.disk.Ample(), DiskLow: n.disk.Level() != disk.Enough, DiskOut: n.disk.Out(),
 		}
 		if r.Term.GetReadiness() && n.cfg.NotReady != nil {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/raftfsm/internal/broken"
+	"github.com/metasrv/metasrv/raftfsm/internal/fsm"
 	"github.com/metasrv/metasrv/raftfsm/machine"
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
@@ -182,7 +183,7 @@ func (n *Node) propose(ctx context.Context, proposal *state.Proposal) (*batch, i
 	if err := n.requireFlushed(*proposal); err != nil {
 		return nil, 0, err
 	}
-	if err := n.requireAgreement(proposal.Kind); err != nil {
+	if err := n.stateCheck.RequireAgreement(proposal.Kind); err != nil {
 		return nil, 0, err
 	}
 	if err := n.checkKnown(proposal); err != nil {
@@ -206,11 +207,11 @@ func (n *Node) propose(ctx context.Context, proposal *state.Proposal) (*batch, i
 // requireFlushed returns ErrOverloaded for commands of clients while the image lags too far behind.
 // Duties go on.
 func (n *Node) requireFlushed(proposal state.Proposal) error {
-	if proposal.PlannedTerm != 0 || !n.flusher.refuseClients.Load() {
+	if proposal.PlannedTerm != 0 || !n.fsm.Checkpoints.Overloaded() {
 		return nil
 	}
 	return metasrv.ErrOverloaded.With("the disk of member %s is too slow: "+
-		"%d MB of changes are waiting to be written to state.db. Try again later", n.cfg.MemberID, n.flusher.refuseAt()>>20)
+		"%d MB of changes are waiting to be written to state.db. Try again later", n.cfg.MemberID, n.fsm.Checkpoints.OverloadBytes()>>20)
 }
 
 // commit writes a batch to the log as one entry, and waits until the entry is executed.
@@ -224,24 +225,23 @@ func (n *Node) commit(b *batch) {
 	case <-n.abandon: // the signal was meant for an earlier entry
 	default:
 	}
-	future := n.raft.Apply(state.FinishEntry(b.entry, n.fsm.current.position().Version, l.Term, l.Now()), enqueueTimeout)
+	future := n.raft.Apply(state.FinishEntry(b.entry, n.fsm.Applied.Position().Version, l.Term, l.Now()), enqueueTimeout)
 	err := n.awaitEntry(future)
 	n.transfers.note(err, time.Now())
 	if err != nil {
 		b.err = proposeError(err)
 		return
 	}
-	result, ok := future.Response().(entryResult)
+	result, ok := future.Response().(fsm.Result)
 	switch {
 	case !ok:
 		b.err = metasrv.ErrOutcomeUnknown.With("raft answered without a result")
-	case result.err != nil:
-		b.err = result.err
+	case result.Err != nil:
+		b.err = result.Err
 	default:
-		b.outcome = result.outcome
-		result.stages.begun = b.stages.begun
-		b.stages = result.stages
-		if w := n.lastWrite.Load(); w != nil && w.First <= b.stages.index && b.stages.index <= w.Last {
+		b.outcome = result.Outcome
+		b.stages.entry = result.Times
+		if w := n.lastWrite.Load(); w != nil && w.First <= result.Times.Index && result.Times.Index <= w.Last {
 			b.stages.write = *w
 		}
 	}

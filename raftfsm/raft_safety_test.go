@@ -164,8 +164,8 @@ func TestInstallBeforeTheEndOfTheLogEndsTheMember(t *testing.T) {
 		case <-time.After(30 * time.Second):
 			t.Fatal("installs go on without end")
 		}
-		if err := n.Err(); !strings.Contains(err.Error(), "Start it again") || n.fsm.installs.Load() != 1 {
-			t.Errorf("ended after %d installs with %v", n.fsm.installs.Load(), err)
+		if err := n.Err(); !strings.Contains(err.Error(), "Start it again") || n.fsm.Installs() != 1 {
+			t.Errorf("ended after %d installs with %v", n.fsm.Installs(), err)
 		}
 		_ = n.Close(context.Background())
 		n = c.start(at)

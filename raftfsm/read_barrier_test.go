@@ -88,13 +88,13 @@ func TestLooksThatRepeatTakeNoView(t *testing.T) {
 		c := newCluster(t, 3, unrefreshed)
 		ctx := within(t, time.Minute)
 		for _, n := range c.followers() {
-			n.fsm.current.reads.Store(0)
+			n.fsm.Applied.ResetLoads()
 			retry(ctx, t, func() error { return n.confirm(ctx) })
 			if _, known := n.Age(); !known {
 				t.Error("a member that has asked the metasrv leader doesn't know how old its state is")
 			}
 			n.answerHistory(&peerpb.HistoryRequest{MemberId: "x"})
-			if n.fsm.current.reads.Load() > 0 {
+			if n.fsm.Applied.ResetLoads() {
 				t.Error("a look that repeats took a view")
 			}
 		}
@@ -226,7 +226,7 @@ func TestReadBarrierWaitsForItsOwnState(t *testing.T) {
 		_, leader := c.leader()
 		n := c.followers()[0]
 		ctx := within(t, 30*time.Second)
-		n.flusher.holdEntries.Store(true) // its state doesn't change until the next checkpoint
+		n.fsm.Checkpoints.HoldEntries() // its state doesn't change until the next checkpoint
 		if _, err := put(ctx, leader, "x", "1"); err != nil {
 			t.Fatal(err)
 		}
@@ -236,7 +236,7 @@ func TestReadBarrierWaitsForItsOwnState(t *testing.T) {
 		if !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("a barrier on a state that lacks the write returned %v, %v", view, err)
 		}
-		if err := n.flusher.flush(); err != nil {
+		if err := n.fsm.Checkpoints.Flush(); err != nil {
 			t.Fatal(err)
 		}
 		if view, err = n.ReadBarrier(ctx); err != nil || get(view, "x") != "1" {

@@ -21,7 +21,7 @@ func (n *Node) keepLog(ctx context.Context) {
 	}
 	ticker := time.NewTicker(retentionPeriod)
 	defer ticker.Stop()
-	index, bytes := n.fsm.current.index(), n.fsm.entryBytes.Load()
+	index, bytes := n.fsm.Applied.Index(), n.fsm.EntryBytes()
 	var usual uint64
 	trailing := n.cfg.Log.Trailing
 	for {
@@ -30,7 +30,7 @@ func (n *Node) keepLog(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		nowIndex, nowBytes := n.fsm.current.index(), n.fsm.entryBytes.Load()
+		nowIndex, nowBytes := n.fsm.Applied.Index(), n.fsm.EntryBytes()
 		entries, written := nowIndex-index, nowBytes-bytes
 		index, bytes = nowIndex, nowBytes
 		if entries == 0 || written == 0 {

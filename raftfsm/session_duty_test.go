@@ -67,7 +67,7 @@ func TestLeaderExpiresSessions(t *testing.T) {
 		for _, n := range c.nodes {
 			eventually(t, "the session is forgotten on every member", func() bool { return !isOpen(n.View(), silent) })
 		}
-		if now, passed := leader.fsm.current.position().Now, time.Since(founded); time.Duration(now)*time.Millisecond > passed {
+		if now, passed := leader.fsm.Applied.Position().Now, time.Since(founded); time.Duration(now)*time.Millisecond > passed {
 			t.Errorf("leader time is %d ms after %s", now, passed)
 		}
 	})

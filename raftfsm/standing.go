@@ -59,7 +59,7 @@ func (n *Node) checkStanding(ctx context.Context) error {
 			return err
 		}
 		for _, m := range answer.GetMembers() {
-			if answer.GetClusterId() == n.identity().Cluster && answer.GetAppliedIndex() > n.fsm.current.index() {
+			if answer.GetClusterId() == n.identity().Cluster && answer.GetAppliedIndex() > n.fsm.Applied.Index() {
 				reported = append(reported, m.GetRaftAddr())
 			}
 		}
@@ -110,7 +110,7 @@ func (n *Node) judgeStanding(answer *peerpb.HistoryResponse) error {
 	case answer.GetClusterId() == 0 || answer.GetClusterId() != own.Cluster:
 		return nil
 	case answer.GetIncarnation() != own.Incarnation:
-		if answer.GetGeneration() <= machine.Cluster(&n.fsm.current).GetGeneration() {
+		if answer.GetGeneration() <= machine.Cluster(&n.fsm.Applied).GetGeneration() {
 			return nil
 		}
 		return EndedError(fmt.Sprintf("member %s says that cluster %d was restored or recovered without member %s, so the state of this member is outdated. "+

@@ -87,28 +87,28 @@ type Status struct {
 
 // Status returns the present status of this member.
 func (n *Node) Status() Status {
-	pos := n.fsm.current.position()
+	pos := n.fsm.Applied.Position()
 	s := Status{
 		Term:           n.raft.CurrentTerm(),
 		AppliedIndex:   pos.Index,
-		FlushedIndex:   n.flusher.flushed.Load(),
+		FlushedIndex:   n.fsm.Checkpoints.Index(),
 		Revision:       pos.Revision,
-		ImageBytes:     n.flusher.size.Load(),
+		ImageBytes:     n.fsm.Checkpoints.Size(),
 		State:          n.raft.State().String(),
 		ClusterID:      n.ClusterID(),
 		ClusterVersion: pos.Version, CommandVersion: n.cfg.CommandVersion,
-		ComparedIndex: n.compared.Load(), Split: n.Split(),
+		ComparedIndex: n.stateCheck.ComparedIndex(), Split: n.Split(),
 		CaughtUp: n.caughtUp.Load(),
 
 		DiskFreeBytes: n.disk.FreeBytes(),
 		DiskFull:      cmp.Or(n.disk.Full(disk.Low), n.majoritySpace.full(disk.Low)),
 		DiskOut:       n.disk.Out(),
 	}
-	_, s.FeedBytes = n.fsm.feed.Remembered()
+	_, s.FeedBytes = n.fsm.Feed.Remembered()
 	s.LogCacheEntries, s.LogCacheBytes = n.logCache.Size()
-	cluster := machine.Cluster(&n.fsm.current)
+	cluster := machine.Cluster(&n.fsm.Applied)
 	s.Incarnation, s.Generation, s.Quarantined = cluster.GetIncarnation(), cluster.GetGeneration(), cluster.GetQuarantine() != nil
-	s.RestoredAtMs = state.RestoredAt(&n.fsm.current)
+	s.RestoredAtMs = state.RestoredAt(&n.fsm.Applied)
 	s.ClaimedBy, s.Conflict = n.claimedBy(), n.Conflict()
 	s.Process, s.Twin, s.LeaderPriority = n.process, n.twinAddr(), n.priority.Load()
 	if strangers := n.strangers.Load(); strangers != nil {
@@ -119,7 +119,7 @@ func (n *Node) Status() Status {
 	}
 	s.Peers = n.witnesses()
 	s.TLSFailures = n.tlsFailures(s.Peers)
-	s.MissingVoters = missingVoters(machine.Plan(&n.fsm.current), n.configuration())
+	s.MissingVoters = missingVoters(machine.Plan(&n.fsm.Applied), n.configuration())
 	s.ConfigurationIndex = n.ConfigurationIndex()
 	if waiting := n.waiting.Load(); waiting != nil {
 		s.Waiting = *waiting
@@ -140,7 +140,7 @@ func (n *Node) noteCaughtUp(ctx context.Context) {
 	defer ticker.Stop()
 	var goal uint64 // 0 until the metasrv leader has answered
 	for {
-		if _, leads := n.Leadership(); leads || goal > 0 && n.fsm.current.index() >= goal {
+		if _, leads := n.Leadership(); leads || goal > 0 && n.fsm.Applied.Index() >= goal {
 			n.caughtUp.Store(true)
 			return
 		}

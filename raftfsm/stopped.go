@@ -17,9 +17,9 @@ import (
 
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	"github.com/metasrv/metasrv/raftfsm/disk"
+	"github.com/metasrv/metasrv/raftfsm/internal/checkpoint"
 	"github.com/metasrv/metasrv/raftfsm/logstore"
 	"github.com/metasrv/metasrv/raftfsm/machine"
-	"github.com/metasrv/metasrv/raftfsm/snapshot"
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
@@ -39,7 +39,7 @@ type Stopped struct {
 // Saved is the state of a cluster, as a snapshot or a stopped member has it.
 type Saved struct {
 	Found
-	state *applied
+	state *checkpoint.State
 }
 
 // Found describes the data that an offline command has found, before it changes anything.
@@ -66,7 +66,7 @@ type Found struct {
 
 // ReadSnapshot returns the state in a snapshot.
 func ReadSnapshot(r io.Reader) (*Saved, error) {
-	a, err := readState(r)
+	a, err := checkpoint.ReadSnapshot(r)
 	if err != nil {
 		return nil, err
 	}
@@ -75,36 +75,8 @@ func ReadSnapshot(r io.Reader) (*Saved, error) {
 
 // Lost returns the state of a cluster of which nothing is left but its id.
 func Lost(clusterID uint64) *Saved {
-	a := &applied{view: machine.Lost(clusterID)}
+	a := &checkpoint.State{View: machine.Lost(clusterID)}
 	return &Saved{foundIn(a), a}
-}
-
-// readState returns the state in a snapshot.
-func readState(r io.Reader) (*applied, error) {
-	var meta *storagepb.ImageMeta
-	var err error
-	read := machine.NewView(machine.Position{}, func(yield func(string, []byte) bool) {
-		err = snapshot.Read(r, func(m *storagepb.ImageMeta) error { meta = m; return nil }, func(key, value []byte) error {
-			if !yield(string(key), value) {
-				return errors.New("not reached")
-			}
-			return nil
-		})
-	})
-	if err != nil {
-		return nil, err
-	}
-	if need := read.ClusterVersion(); need > machine.EntryVersion {
-		return nil, &machine.TooOldError{Need: need, Known: machine.EntryVersion}
-	}
-	a := &applied{
-		view:          read.At(machine.PositionOf(meta)),
-		configuration: configurationOf(meta), configurationIndex: meta.ConfigurationIndex,
-	}
-	if err := machine.CheckHash(meta, a.view.Hash()); err != nil {
-		return nil, fmt.Errorf("%w: %w", snapshot.ErrDamaged, err)
-	}
-	return a, nil
 }
 
 // Create creates the files of a member that begins another incarnation of a cluster alone. The data
@@ -190,8 +162,8 @@ func (o Stopped) withStores(do func(*Node) error) (err error) {
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	defer n.cancel()
 	defer func() {
-		if n.flusher != nil {
-			err = errors.Join(err, n.flusher.close(true))
+		if n.fsm != nil {
+			err = errors.Join(err, n.fsm.Checkpoints.Close(true))
 		}
 		if n.store != nil {
 			err = errors.Join(err, n.store.Close())
@@ -222,8 +194,8 @@ func (o Stopped) Read() (saved *Saved, err error) {
 	return saved, nil
 }
 
-func (n *Node) replay() (a *applied, found Found, err error) {
-	from := n.fsm.current.index()
+func (n *Node) replay() (a *checkpoint.State, found Found, err error) {
+	from := n.fsm.Applied.Index()
 	last, err := n.store.LastIndex()
 	if err != nil {
 		return nil, found, err
@@ -238,16 +210,16 @@ func (n *Node) replay() (a *applied, found Found, err error) {
 	if err := n.Err(); err != nil {
 		return nil, found, err
 	}
-	a = n.fsm.current.Load()
+	a = n.fsm.Applied.Load()
 	found = foundIn(a)
 	found.LastAt, found.Replayed = entry.AppendedAt, max(last, from)-from
 	term, err := n.store.GetUint64(logstore.KeyCurrentTerm)
 	if err != nil {
 		return nil, found, err
 	}
-	pos := a.view.Position()
+	pos := a.View.Position()
 	pos.Index, pos.Term = max(pos.Index, last), max(pos.Term, term)
-	return &applied{view: a.view.At(pos), configuration: a.configuration, configurationIndex: a.configurationIndex}, found, nil
+	return &checkpoint.State{View: a.View.At(pos), Configuration: a.Configuration, ConfigurationIndex: a.ConfigurationIndex}, found, nil
 }
 
 // replayEntry reads an entry of the log and executes it.
@@ -264,14 +236,14 @@ func (n *Node) replayEntry(index uint64, entry *raft.Log) error {
 	return nil
 }
 
-func foundIn(a *applied) Found {
-	pos, cluster := a.view.Position(), machine.Cluster(a.view)
+func foundIn(a *checkpoint.State) Found {
+	pos, cluster := a.View.Position(), machine.Cluster(a.View)
 	found := Found{
 		ClusterID: cluster.GetClusterId(), Generation: cluster.GetGeneration(),
-		Index: pos.Index, Term: pos.Term, Revision: pos.Revision, Keys: a.view.Len(),
+		Index: pos.Index, Term: pos.Term, Revision: pos.Revision, Keys: a.View.Len(),
 	}
-	for _, s := range a.configuration.Servers {
-		record, known := machine.Member(a.view, string(s.ID))
+	for _, s := range a.Configuration.Servers {
+		record, known := machine.Member(a.View, string(s.ID))
 		if !known {
 			record = &storagepb.MemberRecord{Id: string(s.ID), RaftAddr: string(s.Address)}
 		}
@@ -282,9 +254,9 @@ func foundIn(a *applied) Found {
 
 // begin writes a folder with which another incarnation of the cluster begins. It sets the remaining
 // fields of adoption.
-func (o Stopped) begin(dir string, from *applied, adoption machine.Adoption) error {
+func (o Stopped) begin(dir string, from *checkpoint.State, adoption machine.Adoption) error {
 	adoption.Incarnation, adoption.Member = randomID(), o.MemberID
-	for _, s := range from.configuration.Servers {
+	for _, s := range from.Configuration.Servers {
 		if isVoter(s) {
 			adoption.Voters = append(adoption.Voters, string(s.ID))
 		}
@@ -295,21 +267,21 @@ func (o Stopped) begin(dir string, from *applied, adoption machine.Adoption) err
 	now := time.Now()
 	defer time.Sleep(time.Until(now.Truncate(tick).Add(tick)))
 	adoption.WallTimeMs = now.UnixMilli()
-	view, err := machine.Adopt(from.view, adoption)
+	view, err := machine.Adopt(from.View, adoption)
 	if err != nil {
 		return err
 	}
 	pos := view.Position()
-	a := &applied{
-		view: view, configurationIndex: pos.Index,
-		configuration: raft.Configuration{Servers: []raft.Server{{
+	a := &checkpoint.State{
+		View: view, ConfigurationIndex: pos.Index,
+		Configuration: raft.Configuration{Servers: []raft.Server{{
 			Suffrage: raft.Voter, ID: raft.ServerID(o.MemberID), Address: raft.ServerAddress(o.RaftAddr),
 		}}},
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
-	if err := writeImage(imagePath(dir), a, unwatched); err != nil {
+	if err := checkpoint.Create(checkpoint.Path(dir), a, checkpoint.Unwatched); err != nil {
 		return err
 	}
 	if err := o.writeTerm(dir, pos.Term); err != nil {
@@ -321,24 +293,6 @@ func (o Stopped) begin(dir string, from *applied, adoption machine.Adoption) err
 	}
 	file.ClusterID, file.Incarnation = machine.ClusterID(view), adoption.Incarnation
 	return errors.Join(file.save(), disk.SyncDir(filepath.Dir(dir)))
-}
-
-// writeImage writes a state to a new image. watched makes the calls to the disk.
-func writeImage(path string, a *applied, watched func(what string, bytes int64, call func() error) error) error {
-	img, err := openImage(path)
-	if err != nil {
-		return err
-	}
-	r, w := io.Pipe()
-	written := make(chan struct{})
-	go func() {
-		defer close(written)
-		w.CloseWithError(snapshotOf(a).Write(w))
-	}()
-	err = fillImage(img.db, r, func(*storagepb.ImageMeta) error { return nil }, watched)
-	_ = r.Close()
-	<-written
-	return errors.Join(err, img.close())
 }
 
 // writeTerm creates a log without entries, for a member that has seen a term.

@@ -45,12 +45,12 @@ func (o Stopped) SetAddresses(change func(known []Server) ([]AddressChange, erro
 // loggedConfigurations returns the configuration of the image, and the configurations in the log
 // after it.
 func (n *Node) loggedConfigurations() ([]raft.Configuration, error) {
-	known := []raft.Configuration{n.fsm.current.Load().configuration}
+	known := []raft.Configuration{n.fsm.Applied.Load().Configuration}
 	last, err := n.store.LastIndex()
 	if err != nil {
 		return nil, err
 	}
-	for i := n.fsm.current.index() + 1; i <= last; i++ {
+	for i := n.fsm.Applied.Index() + 1; i <= last; i++ {
 		var entry raft.Log
 		if err := n.store.GetLog(i, &entry); err != nil {
 			return nil, err

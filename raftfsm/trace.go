@@ -10,6 +10,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/raftfsm/internal/fsm"
 	"github.com/metasrv/metasrv/raftfsm/logstore"
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
@@ -17,17 +18,12 @@ import (
 // stages has the times at which an entry of this metasrv leader reached the stages of a write. The
 // fields of stages that it did not reach are zero.
 type stages struct {
-	index uint64
+	entry fsm.EntryTimes
 	// begun is when raft got the entry.
 	begun time.Time
 	// write is the write to this member's own disk. It is zero if the member has written another
 	// entry since.
 	write logstore.Write
-	// committed is when raft knew that a majority has the entry. Raft counts this member's own disk
-	// as if its write had ended at once.
-	committed time.Time
-	// executing and executed are the begin and the end of the entry's execution on this member.
-	executing, executed time.Time
 }
 
 // proposeTraced is like Propose, but adds spans to the trace of ctx. Requests in one batch share
@@ -56,7 +52,7 @@ func (n *Node) proposeTraced(ctx context.Context, proposal *state.Proposal) (res
 	if err != nil {
 		return state.Result{}, err
 	}
-	span.SetAttributes(attribute.Int64("metasrv.entry.index", int64(b.stages.index)),
+	span.SetAttributes(attribute.Int64("metasrv.entry.index", int64(b.stages.entry.Index)),
 		attribute.Int("metasrv.entry.commands", b.commands), attribute.Int("metasrv.entry.bytes", len(b.entry)))
 	return b.outcome.Result(place)
 }
@@ -73,8 +69,8 @@ func (s *stages) since(proposed time.Time) []stage {
 	return []stage{
 		{"raft.wait", proposed, s.begun},
 		{"raft.log_write", s.write.Began, s.write.Began.Add(s.write.Took)},
-		{"raft.replicate", s.begun, s.committed},
-		{"raft.execute", s.executing, s.executed},
+		{"raft.replicate", s.begun, s.entry.Committed},
+		{"raft.execute", s.entry.Executing, s.entry.Executed},
 	}
 }
 

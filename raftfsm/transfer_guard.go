@@ -101,7 +101,7 @@ func (n *Node) proposeNothing() <-chan error {
 		answer <- err
 		return answer
 	}
-	entry := &storagepb.Entry{Version: n.fsm.current.position().Version, Term: n.raft.CurrentTerm()}
+	entry := &storagepb.Entry{Version: n.fsm.Applied.Position().Version, Term: n.raft.CurrentTerm()}
 	return n.answer(n.raft.Apply(state.Encode(entry), n.cfg.Timing.Election))
 }
 

@@ -26,13 +26,13 @@ const versionInterval = 100 * time.Millisecond
 func (n *Node) raiseVersion(ctx context.Context, l Leadership) {
 	ticker := time.NewTicker(versionInterval)
 	defer ticker.Stop()
-	for n.fsm.current.position().Version < n.cfg.CommandVersion {
+	for n.fsm.Applied.Position().Version < n.cfg.CommandVersion {
 		select {
 		case <-ticker.C:
 		case <-ctx.Done():
 			return
 		}
-		from, to := n.fsm.current.position().Version, n.commonVersion()
+		from, to := n.fsm.Applied.Position().Version, n.commonVersion()
 		if to <= from {
 			continue
 		}
@@ -60,7 +60,7 @@ func (n *Node) commonVersion() uint32 {
 // moments of a cluster, or after the last upgrade.
 func (n *Node) checkKnown(p *state.Proposal) error {
 	kind := p.Kind
-	present, since := n.fsm.current.position().Version, n.fsm.machine.Needs(kind, p.Payload)
+	present, since := n.fsm.Applied.Position().Version, n.fsm.RequiredVersion(p)
 	switch {
 	case since == 0:
 		return metasrv.ErrClusterVersion.With("%s is unknown to this version of metasrv", kind)
@@ -105,7 +105,7 @@ func (n *Node) checkVersion(cluster uint32) error {
 
 // checkMember returns an error if a member that publishes its record is too old for the cluster.
 func (n *Node) checkMember(member *storagepb.MemberRecord) error {
-	present := n.fsm.current.position().Version
+	present := n.fsm.Applied.Position().Version
 	if known := machine.CommandVersion(member); known < present {
 		return fmt.Errorf("member %s can't take part in the cluster: %w", member.GetId(), &machine.TooOldError{Need: present, Known: known})
 	}

@@ -1,17 +1,19 @@
 package raftfsm
 
 import (
-	"bytes"
 	"errors"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/hashicorp/raft"
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/metasrv/metasrv"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	"github.com/metasrv/metasrv/raftfsm/internal/checkpoint"
+	"github.com/metasrv/metasrv/raftfsm/internal/fsm"
 	"github.com/metasrv/metasrv/raftfsm/logstore"
 	"github.com/metasrv/metasrv/raftfsm/machine"
 	"github.com/metasrv/metasrv/raftfsm/state"
@@ -142,23 +144,35 @@ func oldMemberEndsAtLaterEntries(t *testing.T) {
 	// Simulate an image that has never seen the later version: the member is empty and gets
 	// everything from the leader.
 	versions[behind] = 1
-	bench := newBench(t)
-	bench.machine.Know(1)
 	var failure error
-	bench.fail = func(err error) { failure = err }
-	store := &snapshotStore{fsm: bench.fsm, flusher: bench.flusher, dir: t.TempDir(), checkVersion: (&Node{cfg: c.config(behind)}).checkVersion}
-	var stream bytes.Buffer
-	if err := leader.Snapshot().Write(&stream); err != nil {
+	old := openEmptyFSM(t, fsm.Config{CommandVersion: 1, CheckVersion: (&Node{cfg: c.config(behind)}).checkVersion, Fail: func(err error) { failure = err }})
+	sink, err := old.Snapshots().Create(1, leader.Status().AppliedIndex, 1, raft.Configuration{}, 1, nil)
+	if err != nil {
 		t.Fatal(err)
 	}
-	err := store.receive(&stream)
+	err = errors.Join(leader.Snapshot().Write(sink), sink.Close())
 	if tooOld, ok := errors.AsType[*machine.TooOldError](err); !ok || tooOld.Need != 2 || failure == nil {
 		t.Errorf("a snapshot of version 2: %v, the member failed with %v", err, failure)
 	}
-	if err := bench.flusher.close(false); err != nil {
+	if err := old.Checkpoints.Close(false); err != nil {
 		t.Fatal(err)
 	}
 	if err := leader.acceptMember(within(t, time.Second), &storagepb.MemberRecord{Id: c.servers[behind].ID, RaftAddr: c.servers[behind].RaftAddr}); err == nil || !strings.Contains(err.Error(), "it needs command version 2") {
 		t.Errorf("the leader took the record of a member that is too old (error: %v)", err)
 	}
+}
+
+// openEmptyFSM returns an FSM on a new folder.
+func openEmptyFSM(t *testing.T, c fsm.Config) *fsm.FSM {
+	t.Helper()
+	c.Dir = t.TempDir()
+	file, err := checkpoint.Open(checkpoint.Path(c.Dir))
+	if err != nil {
+		t.Fatal(err)
+	}
+	empty, err := file.Load()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return fsm.New(c, file, empty)
 }

@@ -1,0 +1,8 @@
+//go:build !linux
+
+package clock
+
+import "time"
+
+// suspended returns zeros, because this system doesn't tell how long the machine was suspended.
+func suspended() (lower, upper time.Duration) { return 0, 0 }

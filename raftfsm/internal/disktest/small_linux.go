@@ -1,0 +1,56 @@
+package disktest
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"syscall"
+	"testing"
+
+	"github.com/metasrv/metasrv/raftfsm/disk"
+)
+
+// SmallDisk creates a file system of some bytes and returns its folder. The folder is reachable
+// only by an open file descriptor. So the file system disappears with the process, even if the
+// process is killed. The test is skipped if it may not mount file systems.
+func SmallDisk(t *testing.T, size int) string {
+	t.Helper()
+	dir := t.TempDir()
+	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, fmt.Sprintf("size=%d", size)); err != nil {
+		t.Skipf("no small file system: %v", err)
+	}
+	root, err := os.Open(dir)
+	if err := errors.Join(err, syscall.Unmount(dir, syscall.MNT_DETACH)); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = root.Close() })
+	return fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), root.Fd())
+}
+
+// Fill uses all space of a folder except for some bytes. The returned function frees the space.
+func Fill(t *testing.T, dir string, leave int) (empty func()) {
+	t.Helper()
+	path := filepath.Join(dir, "ballast")
+	file, err := os.Create(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = file.Close() }()
+	for {
+		free, err := disk.FreeSpace(dir)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if free <= uint64(leave) {
+			return func() {
+				if err := os.Remove(path); err != nil {
+					t.Error(err)
+				}
+			}
+		}
+		if _, err := file.Write(make([]byte, min(64<<10, int(free)-leave))); err != nil {
+			t.Fatal(err)
+		}
+	}
+}

@@ -1,0 +1,299 @@
+package fsm
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/raftfsm/disk"
+	"github.com/metasrv/metasrv/raftfsm/internal/broken"
+	"github.com/metasrv/metasrv/raftfsm/internal/checkpoint"
+)
+
+var errStopped = errors.New("the checkpointer has stopped")
+
+// Checkpointer writes the state to the image in the background, one checkpoint at a time. A checkpoint
+// is due after some time, after some volume of entries, and after a burst of writes. The image is
+// not needed for durability, which the log provides. It limits how much of the log must be kept,
+// and replayed at a start.
+type Checkpointer struct {
+	fsm *FSM
+	// limits says when a checkpoint is due.
+	limits   Limits
+	fail     func(error)
+	log      *slog.Logger
+	watchdog *disk.Watchdog
+	disk     *disk.Space
+	// wrapWrite is Config.WrapWrite.
+	wrapWrite func(write func() error) error
+	// afterCheckpoint, if not nil, is called after each checkpoint that was written.
+	afterCheckpoint func()
+	// closing is closed as soon as the member begins to close. nil means never.
+	closing <-chan struct{}
+
+	// mu is held while a checkpoint is written.
+	mu   disk.Lock
+	file *checkpoint.File
+	// peak is the size of the largest state that the image has had, in bytes.
+	peak  int64
+	gauge sizeGauge
+	// err is the reason why a checkpoint failed, if it leaves unknown what is on the disk. Then no
+	// further checkpoint is written: a failed sync may have lost pages, and no later checkpoint has
+	// the keys of the failed one. A full disk doesn't set err.
+	err error
+	// failed is closed when err is set.
+	failed chan struct{}
+	// flushed is the index of the image. size is the size of the image on disk, in bytes.
+	flushed atomic.Uint64
+	size    atomic.Int64
+
+	// unflushedBytes is the size in bytes of the entries that the image lacks.
+	unflushedBytes atomic.Int64
+	wake           chan struct{}
+	stop           chan struct{}
+	stopped        sync.WaitGroup
+	// refuseClients is set when lacking reaches OverloadBytes, and holdEntries when it reaches holdAt.
+	// The next checkpoint resets both.
+	refuseClients, holdEntries atomic.Bool
+	// room is closed and replaced when a checkpoint is taken. Then waiting entries may go on.
+	resumeMu sync.Mutex
+	resume   chan struct{}
+}
+
+func newCheckpointer(f *FSM, img *checkpoint.File, limits Limits, fail func(error)) *Checkpointer {
+	cp := &Checkpointer{
+		fsm: f, file: img, limits: limits, fail: fail, wrapWrite: atOnce, log: slog.New(slog.DiscardHandler), peak: img.Size() / steadyFactor,
+		mu:   disk.NewLock(),
+		wake: make(chan struct{}, 1), stop: make(chan struct{}), resume: make(chan struct{}), failed: make(chan struct{}),
+	}
+	cp.flushed.Store(f.Applied.Index())
+	cp.size.Store(img.Size())
+	f.Checkpoints = cp
+	return cp
+}
+
+// Index returns the index of the checkpoint on the disk.
+func (cp *Checkpointer) Index() uint64 { return cp.flushed.Load() }
+
+// Size returns the size of the checkpoint file in bytes.
+func (cp *Checkpointer) Size() int64 { return cp.size.Load() }
+
+// Overloaded reports whether the checkpoint lags so far behind that client writes must be refused.
+func (cp *Checkpointer) Overloaded() bool { return cp.refuseClients.Load() }
+
+// Start starts the goroutine that writes checkpoints.
+func (cp *Checkpointer) Start() { cp.stopped.Go(cp.run) }
+
+func (cp *Checkpointer) run() {
+	look := time.NewTicker(min(flushCheckInterval, cp.limits.Flush))
+	defer look.Stop()
+	pace := flushSchedule{interval: cp.limits.Flush, lastDue: time.Now()}
+	for {
+		select {
+		case now := <-look.C:
+			if !pace.due(int(cp.unflushedBytes.Load()), now) {
+				continue
+			}
+		case <-cp.wake:
+			pace.lastDue = time.Now()
+		case <-cp.stop:
+			return
+		}
+		if cp.disk.Out() {
+			pace.retrySoon()
+			continue
+		}
+		switch err := cp.Flush(); {
+		case errors.Is(err, metasrv.ErrDiskFull):
+			pace.retrySoon()
+		case err != nil:
+			cp.fail(err)
+			return
+		}
+	}
+}
+
+// OverloadBytes returns how many bytes of entries the image may lack before the metasrv leader refuses
+// the writes of clients. Clients may retry them later. The limit is larger than one checkpoint,
+// because entries that arrive while a checkpoint is written wait for the next checkpoint.
+func (cp *Checkpointer) OverloadBytes() int { return cp.limits.FlushBytes + cp.limits.FlushBytes/2 }
+
+// holdAt returns how many bytes of entries the image may lack before further entries wait, on any
+// member.
+func (cp *Checkpointer) holdAt() int { return 2 * cp.limits.FlushBytes }
+
+// setUnflushed records what the image lacks, and wakes the checkpointer if that is too much.
+func (cp *Checkpointer) setUnflushed(u unflushed) {
+	cp.unflushedBytes.Store(int64(u.bytes))
+	if !u.exceeds(cp.limits) {
+		return
+	}
+	cp.refuseClients.Store(u.bytes >= cp.OverloadBytes())
+	if u.bytes >= cp.holdAt() {
+		cp.holdEntries.Store(true)
+	}
+	select {
+	case cp.wake <- struct{}{}:
+	default:
+	}
+}
+
+// throttle waits while holdEntries is set. It is called before entries are executed, and so limits
+// the memory of unflushed changes. Between OverloadBytes and holdAt, only commands of duties are
+// accepted.
+func (cp *Checkpointer) throttle() {
+	for cp.holdEntries.Load() {
+		cp.resumeMu.Lock()
+		room := cp.resume
+		cp.resumeMu.Unlock()
+		if !cp.holdEntries.Load() {
+			return
+		}
+		select {
+		case <-room:
+		case <-cp.failed: // no further checkpoint is taken, and the member is about to end
+			return
+		case <-cp.closing: // cp.stop would be too late: it is closed after raft has ended, and raft waits for this entry
+			return
+		}
+	}
+}
+
+// Flush writes one checkpoint. If it returns ErrDiskFull, the image is unchanged, and the next
+// checkpoint has the keys of this one. Any other error is final.
+func (cp *Checkpointer) Flush() error {
+	wrote, err := cp.writeCheckpoint()
+	if wrote && cp.afterCheckpoint != nil {
+		cp.afterCheckpoint()
+	}
+	return err
+}
+
+// writeCheckpoint writes one checkpoint, and reports whether it wrote one.
+func (cp *Checkpointer) writeCheckpoint() (bool, error) {
+	cp.mu.Lock()
+	defer cp.mu.Unlock()
+	if cp.err != nil {
+		return false, cp.err
+	}
+	a, keys, work := cp.fsm.takeDirty()
+	cp.resumeEntries()
+	if a.Index() == cp.flushed.Load() {
+		return false, nil
+	}
+	if err := cp.write(a, keys, work); err != nil {
+		return false, err
+	}
+	cp.flushed.Store(a.Index())
+	if !cp.isClosing() {
+		if cp.err = cp.compactIfShrunk(a, len(keys)); cp.err != nil {
+			close(cp.failed)
+		}
+	}
+	cp.size.Store(cp.file.Size())
+	return true, cp.err
+}
+
+// checkpointToWrite returns the checkpoint itself. In a build with the fault "cut", it returns a
+// checkpoint with the right index, but with the values of the current state.
+func (cp *Checkpointer) checkpointToWrite(s *checkpoint.State) *checkpoint.State {
+	if !broken.Has("cut") {
+		return s
+	}
+	return &checkpoint.State{
+		View:               cp.fsm.Applied.Load().View.At(s.View.Position()),
+		Configuration:      s.Configuration,
+		ConfigurationIndex: s.ConfigurationIndex,
+	}
+}
+
+// write writes a checkpoint to the disk.
+func (cp *Checkpointer) write(a *checkpoint.State, keys []string, work unflushed) error {
+	path := cp.file.Path()
+	call := cp.watchdog.Begin("the flush to "+path, flushTimeout(len(keys), work.bytes))
+	err := cp.wrapWrite(func() error { return cp.file.Write(cp.checkpointToWrite(a), keys) })
+	call.End()
+	switch {
+	case err == nil:
+		return nil
+	case disk.IsFull(err):
+		cp.disk.RanOut()
+		cp.fsm.restoreDirty(keys, work)
+		return fmt.Errorf("write %s at index %d: %w", path, a.Index(), cp.disk.FullError())
+	}
+	cp.err = fmt.Errorf("write %s at index %d: %w", path, a.Index(), err)
+	close(cp.failed)
+	return cp.err
+}
+
+// flushTimeout returns how much longer than other calls to the disk a flush may take. It allows for
+// the bytes of the entries and one page for each key.
+func flushTimeout(keys, bytes int) time.Duration {
+	const pageBytes = 4 << 10
+	return disk.WriteTime(int64(keys*pageBytes + bytes))
+}
+
+// resumeEntries lets entries go on that wait for the image.
+func (cp *Checkpointer) resumeEntries() {
+	cp.refuseClients.Store(false)
+	cp.holdEntries.Store(false)
+	cp.resumeMu.Lock()
+	defer cp.resumeMu.Unlock()
+	close(cp.resume)
+	cp.resume = make(chan struct{})
+}
+
+// FlushTo writes checkpoints until the image has reached an index.
+func (cp *Checkpointer) FlushTo(index uint64) error {
+	for cp.flushed.Load() < index {
+		select {
+		case <-cp.stop:
+			return errStopped
+		default:
+		}
+		err := cp.Flush()
+		if errors.Is(err, metasrv.ErrDiskFull) {
+			return err
+		}
+		if err != nil {
+			cp.fail(err)
+			return err
+		}
+	}
+	return nil
+}
+
+// replace calls swap, which exchanges the image file and returns the new image with its index. No
+// checkpoint is written meanwhile.
+func (cp *Checkpointer) replace(swap func(old *checkpoint.File) (*checkpoint.File, uint64, error)) error {
+	cp.mu.Lock()
+	defer cp.mu.Unlock()
+	img, index, err := swap(cp.file)
+	if err != nil {
+		return err
+	}
+	cp.file, cp.peak = img, 0
+	cp.flushed.Store(index)
+	cp.size.Store(img.Size())
+	return nil
+}
+
+// Close ends the loop, writes a last checkpoint unless the member has failed, and closes the image.
+func (cp *Checkpointer) Close(failed bool) error {
+	close(cp.stop)
+	cp.stopped.Wait()
+	var err error
+	if !failed {
+		err = cp.Flush()
+	}
+	if errors.Is(err, metasrv.ErrDiskFull) {
+		err = nil // the log has the entries that the image lacks
+	}
+	cp.mu.Lock()
+	defer cp.mu.Unlock()
+	return errors.Join(err, cp.file.Close())
+}

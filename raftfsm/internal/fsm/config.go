@@ -1,0 +1,79 @@
+package fsm
+
+import (
+	"log/slog"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/metasrv/metasrv/raftfsm/disk"
+	"github.com/metasrv/metasrv/raftfsm/internal/checkpoint"
+	"github.com/metasrv/metasrv/raftfsm/state"
+)
+
+// Config has what an FSM needs from its member.
+type Config struct {
+	// Dir is the data folder.
+	Dir      string
+	Appliers []state.Applier
+	// CommandVersion is the highest command version that the member knows. CheckVersion returns an
+	// error for a cluster version that the member doesn't know.
+	CommandVersion uint32
+	CheckVersion   func(cluster uint32) error
+	Log            raft.LogStore
+	Limits         Limits
+	Logger         *slog.Logger
+	// Fail is called when the member can't go on.
+	Fail func(error)
+	// Closing is closed as soon as the member begins to close.
+	Closing  <-chan struct{}
+	Watchdog *disk.Watchdog
+	Space    *disk.Space
+	// AfterCheckpoint, if set, is called after each checkpoint that was written.
+	AfterCheckpoint func()
+	// WrapWrite and BeforeInstallCall, if set, let tests simulate disks that are slow or hang.
+	WrapWrite         func(write func() error) error
+	BeforeInstallCall func(what string)
+}
+
+// Limits says when a checkpoint is due. raftfsm.Timing documents the fields.
+type Limits struct {
+	Flush       time.Duration
+	FlushBytes  int
+	FlushReplay time.Duration
+}
+
+// New returns an FSM that continues from the state that was loaded from file. The FSM owns the file
+// until Checkpoints.Close. Checkpoints are written after Checkpoints.Start.
+func New(c Config, file *checkpoint.File, from *checkpoint.State) *FSM {
+	f := newFSM(from, c.Appliers, c.Log, c.Fail)
+	f.machine.Know(c.CommandVersion)
+	cp := newCheckpointer(f, file, c.Limits, c.Fail)
+	cp.watchdog, cp.disk, cp.afterCheckpoint, cp.closing, cp.log = c.Watchdog, c.Space, c.AfterCheckpoint, c.Closing, c.Logger
+	if c.WrapWrite != nil {
+		cp.wrapWrite = c.WrapWrite
+	}
+	f.snapshots = &snapshotStore{fsm: f, checkpointer: cp, dir: c.Dir, log: c.Logger, checkVersion: c.CheckVersion, beforeInstallCall: c.BeforeInstallCall}
+	return f
+}
+
+// RaftHooks are the functions that an FSM needs only while raft runs.
+type RaftHooks struct {
+	// AwaitDurable waits until an entry is on this member's disk.
+	AwaitDurable func(index uint64) error
+	// CheckSender returns an error if the metasrv leader must not replace the state by a snapshot.
+	CheckSender func(index uint64) error
+	// Installed is called when a snapshot has replaced the state.
+	Installed func()
+}
+
+// Attach sets the hooks. It must be called before raft starts.
+func (f *FSM) Attach(h RaftHooks) {
+	f.awaitDurable, f.installed, f.snapshots.checkSender = h.AwaitDurable, h.Installed, h.CheckSender
+}
+
+// Snapshots returns the snapshot store for raft.
+func (f *FSM) Snapshots() raft.SnapshotStore { return f.snapshots }
+
+// atOnce is the default of Config.WrapWrite.
+func atOnce(write func() error) error { return write() }

@@ -1,0 +1,141 @@
+package fsm
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	"github.com/metasrv/metasrv/raftfsm/disk"
+	"github.com/metasrv/metasrv/raftfsm/internal/checkpoint"
+)
+
+// receive writes a snapshot to the install file. It removes the file if the snapshot is not
+// complete.
+func (s *snapshotStore) receive(r io.Reader) error {
+	img, err := s.createInstall()
+	if err == nil {
+		err = img.Fill(r, s.checkMeta, s.watched)
+		err = errors.Join(err, s.watched("the close of "+s.installPath(), 0, img.Close))
+	}
+	if err == nil {
+		return nil
+	}
+	if disk.IsFull(err) {
+		s.checkpointer.disk.RanOut()
+		err = s.checkpointer.disk.FullError()
+	}
+	return errors.Join(fmt.Errorf("receive snapshot: %w", err), s.removeInstall())
+}
+
+// createInstall creates the file for a received snapshot.
+func (s *snapshotStore) createInstall() (img *checkpoint.File, err error) {
+	if err := s.removeInstall(); err != nil {
+		return nil, err
+	}
+	err = s.watched("the creation of "+s.installPath(), 0, func() error {
+		img, err = checkpoint.Open(s.installPath())
+		return err
+	})
+	return img, err
+}
+
+// removeInstall removes the install file if there is one.
+func (s *snapshotStore) removeInstall() error {
+	path := s.installPath()
+	err := s.watched("the removal of "+path, sizeOf(path), func() error { return os.Remove(path) })
+	if errors.Is(err, os.ErrNotExist) {
+		return nil
+	}
+	return err
+}
+
+// watched makes a call to the disk that reads or writes a number of bytes. If the call doesn't
+// return in time, the member ends, because everything else waits for the call, even votes.
+func (s *snapshotStore) watched(what string, bytes int64, call func() error) error {
+	return s.checkpointer.watched(what, bytes, func() error {
+		if s.beforeInstallCall != nil {
+			s.beforeInstallCall(what)
+		}
+		return call()
+	})
+}
+
+// sizeOf returns the size of a file, or 0 if there is none.
+func sizeOf(path string) int64 {
+	info, err := os.Stat(path)
+	if err != nil {
+		return 0
+	}
+	return info.Size()
+}
+
+// checkMeta refuses the snapshot of a cluster whose version this build doesn't know, before its pairs
+// are read. Then the member must end. Otherwise the metasrv leader would send the snapshot again
+// and again.
+func (s *snapshotStore) checkMeta(meta *storagepb.ImageMeta) error {
+	if s.checkVersion == nil {
+		return nil
+	}
+	err := s.checkVersion(meta.ClusterVersion)
+	if err != nil {
+		s.fsm.fail(err)
+	}
+	return err
+}
+
+// receivedMeta returns the meta record of the received snapshot.
+func (s *snapshotStore) receivedMeta() (meta *storagepb.ImageMeta, err error) {
+	path := s.installPath()
+	err = s.watched("a read of "+path, sizeOf(path), func() error {
+		img, err := checkpoint.Open(path)
+		if err != nil {
+			return err
+		}
+		meta, err = img.Meta()
+		return errors.Join(err, img.Close())
+	})
+	return meta, err
+}
+
+// checkReceived checks the received file before the install, and removes the file if it can't be
+// installed. It refuses a snapshot that is older than the state. That can happen, because entries
+// may have been executed since the snapshot arrived.
+func (s *snapshotStore) checkReceived() error {
+	meta, err := s.receivedMeta()
+	if have := s.fsm.Applied.Index(); err == nil && meta.Index < have {
+		err = fmt.Errorf("the snapshot has index %d, but this member has applied the entries up to %d", meta.Index, have)
+	}
+	if err != nil {
+		return errors.Join(err, s.removeInstall())
+	}
+	return nil
+}
+
+// install replaces the image by the received file, and loads it. After an error the member must
+// end, because it is unknown which of the two files is in place.
+func (s *snapshotStore) install(old *checkpoint.File) (img *checkpoint.File, a *checkpoint.State, err error) {
+	path := s.installPath()
+	err = s.watched("the install of "+path, sizeOf(path), func() error {
+		img, a, err = s.swap(old)
+		return err
+	})
+	if err != nil {
+		return nil, nil, err
+	}
+	s.log.Info("installed snapshot", "index", a.Index(), "revision", a.View.Revision())
+	return img, a, nil
+}
+
+func (s *snapshotStore) swap(old *checkpoint.File) (*checkpoint.File, *checkpoint.State, error) {
+	img, err := checkpoint.Replace(old, s.installPath())
+	if err != nil {
+		return nil, nil, err
+	}
+	a, err := img.Load()
+	if err != nil {
+		return nil, nil, errors.Join(err, img.Close())
+	}
+	return img, a, nil
+}

@@ -1,0 +1,82 @@
+// Package statecheck detects members whose states have diverged.
+//
+// Members that have executed the same entries have the same state, unless their hardware or metasrv
+// has a fault. Each member compares its own state hashes with the hashes of all others. A member
+// that a majority contradicts must stop, because it would serve wrong data. If no majority agrees
+// (a split), the right state is unknown. Then the cluster refuses writes, but serves reads.
+//
+// The caller fetches the hashes of the other members.
+package statecheck
+
+import (
+	"errors"
+	"log/slog"
+	"sync/atomic"
+
+	"github.com/metasrv/metasrv"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+)
+
+// Checker keeps the result of a member's comparisons. One goroutine calls Compare and Reset. Any
+// goroutine may call the other methods.
+type Checker struct {
+	log *slog.Logger
+	// split is nil unless the states differ and no majority agrees on one.
+	split         atomic.Pointer[split]
+	comparedIndex atomic.Uint64
+}
+
+// NewChecker returns a Checker that logs the beginning and the end of each split.
+func NewChecker(log *slog.Logger) *Checker { return &Checker{log: log} }
+
+// Compare compares this member with the others. voters is the number of all voters, including
+// voters without a report. Compare returns an error if a majority contradicts this member.
+func (c *Checker) Compare(self Report, others []Report, voters int) error {
+	result := compare(self, others, voters)
+	if result.compared > 0 {
+		c.comparedIndex.Store(result.compared)
+	}
+	if result.outvoted != "" {
+		return errors.New(result.outvoted)
+	}
+	c.setSplit(result.splitAfter(c.split.Load(), voters))
+	return nil
+}
+
+// Reset ends a split, for a member that can't compare itself with others.
+func (c *Checker) Reset() { c.setSplit(nil) }
+
+// ComparedIndex returns the latest index at which another member had the same state, or 0.
+func (c *Checker) ComparedIndex() uint64 { return c.comparedIndex.Load() }
+
+// Split says how the members' states differ if no majority agrees on one. Otherwise it returns "".
+func (c *Checker) Split() string {
+	if s := c.split.Load(); s != nil {
+		return s.cause
+	}
+	return ""
+}
+
+// setSplit refuses writes if s is not nil, and allows them otherwise.
+func (c *Checker) setSplit(s *split) {
+	was := c.split.Swap(s)
+	switch {
+	case s == nil && was != nil:
+		c.log.Info("a majority of the members agrees on the state again, so writes are accepted")
+	case s != nil && was == nil:
+		c.log.Error("writes are refused, because the members have different states and no majority agrees on one. Keep all data folders. Save a snapshot of each "+
+			"member, find out which one is right, and restore it", "cause", s.cause)
+	}
+}
+
+// RequireAgreement returns ErrStatesDiffer while nobody can tell which member has the right state.
+// It still allows changes of the members' records, because an operator repairs the cluster by
+// removing and adding members.
+func (c *Checker) RequireAgreement(kind storagepb.CommandKind) error {
+	split := c.Split()
+	if split == "" || kind == storagepb.CommandKind_COMMAND_KIND_REMOVE_MEMBER || kind == storagepb.CommandKind_COMMAND_KIND_PUBLISH_MEMBER {
+		return nil
+	}
+	return metasrv.ErrStatesDiffer.With("writes are refused, but reads still work: %s. Keep all data folders. Save a snapshot of each member, "+
+		"find out which one is right, and restore it", split)
+}
