@@ -32,13 +32,13 @@ func sentSnapshot(t *testing.T, leader *Node) snapshotOnItsWay {
 	}
 	return snapshotOnItsWay{data: data, req: raft.InstallSnapshotRequest{
 		RPCHeader:       raft.RPCHeader{ProtocolVersion: raftProtocol, ID: []byte(leader.cfg.MemberID), Addr: []byte(leader.cfg.RaftAddr)},
-		SnapshotVersion: meta.Version, Term: leader.raft.CurrentTerm(), LastLogIndex: meta.Index, LastLogTerm: meta.Term,
+		SnapshotVersion: meta.Version, Term: leader.group.raft.CurrentTerm(), LastLogIndex: meta.Index, LastLogTerm: meta.Term,
 		Size: meta.Size, Configuration: raft.EncodeConfiguration(meta.Configuration), ConfigurationIndex: meta.ConfigurationIndex,
 	}}
 }
 
 func (s snapshotOnItsWay) arrive(from *Node, to Server) error {
-	return from.trans.NetworkTransport.InstallSnapshot(raft.ServerID(to.ID), peernet.Target(raft.ServerID(to.ID), raft.ServerAddress(to.RaftAddr)), &s.req,
+	return from.group.trans.NetworkTransport.InstallSnapshot(raft.ServerID(to.ID), peernet.Target(raft.ServerID(to.ID), raft.ServerAddress(to.RaftAddr)), &s.req,
 		&raft.InstallSnapshotResponse{}, bytes.NewReader(s.data))
 }
 

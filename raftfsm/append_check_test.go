@@ -34,7 +34,7 @@ func unfinishedWrite(t *testing.T) {
 		c.configure = func(i int, cfg *Config) {
 			cfg.LogDisk = func(call logstore.Call, do func() error) error {
 				if takes := firstOfTerm[i].Load(); takes > 0 && call.Kind == logstore.WriteNoop {
-					if n := c.running()[i]; n != nil && n.raft.State() == raft.Leader {
+					if n := c.running()[i]; n != nil && n.group.raft.State() == raft.Leader {
 						time.Sleep(time.Duration(takes))
 					}
 				}
@@ -57,7 +57,7 @@ func unfinishedWrite(t *testing.T) {
 	if !errors.Is(err, metasrv.ErrOutcomeUnknown) {
 		t.Fatalf("a write was acknowledged without a majority (error: %v)", err)
 	}
-	eventually(t, "the old leader steps down", func() bool { return old.raft.State() != raft.Leader })
+	eventually(t, "the old leader steps down", func() bool { return old.group.raft.State() != raft.Leader })
 	next := old
 	eventually(t, "another member leads", func() bool {
 		_, next = c.leader()
@@ -107,17 +107,17 @@ func replacedLog(t *testing.T) {
 		both(c.net.Hold, a, i)
 		both(c.net.Hold, b, i)
 	}
-	from := old.raft.LastIndex()
+	from := old.group.raft.LastIndex()
 	for i := range 40 {
-		entry := &storagepb.Entry{Version: old.fsm.Applied.Position().Version, Term: old.raft.CurrentTerm(), Commands: []*storagepb.Command{{
+		entry := &storagepb.Entry{Version: old.fsm.Applied.Position().Version, Term: old.group.raft.CurrentTerm(), Commands: []*storagepb.Command{{
 			Kind: storagepb.CommandKind_COMMAND_KIND_PUT, Payload: state.Encode(&storagepb.Put{Key: []byte("old" + key(i)), Value: []byte("v")}),
 		}}}
-		_ = old.raft.Apply(state.Encode(entry), time.Second)
+		_ = old.group.raft.Apply(state.Encode(entry), time.Second)
 	}
 	eventually(t, "the old leader has written the entries", func() bool {
-		return old.raft.LastIndex() >= from+40 && !old.store.IsWriting()
+		return old.group.raft.LastIndex() >= from+40 && !old.storage.store.IsWriting()
 	})
-	old.logCache.Clear()
+	old.group.logCache.Clear()
 	disks[a].read.Store(int64(40 * time.Millisecond))
 	both(c.net.Release, a, b)
 	leaderOf := func(members []int) (leader *Node) {

@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"slices"
 	"sort"
-	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -82,57 +81,49 @@ func decodeCommitted(b []byte, nonce uint64) (l committedList) {
 	return l
 }
 
-// committedFile has the content of the file.
-type committedFile struct {
-	list atomic.Pointer[committedList]
-	// doubtful is the index of the latest snapshot or image that was loaded. Up to it, the log may
-	// still have entries that were never committed.
-	doubtful atomic.Uint64
-}
+func (cg *commitGuard) path() string { return filepath.Join(cg.dataDir, committedName) }
 
-func (n *Node) committedPath() string { return filepath.Join(n.cfg.DataDir, committedName) }
-
-// readCommitted reads the file. It must be called before raft starts.
-func (n *Node) readCommitted() {
-	content, _ := os.ReadFile(n.committedPath()) // earlier releases don't write the file
-	list := decodeCommitted(content, n.file.Nonce)
-	n.committed.list.Store(&list)
-	n.committed.doubtful.Store(n.fsm.Applied.Index())
+// load reads the file. It must be called before raft starts.
+func (cg *commitGuard) load() {
+	content, _ := os.ReadFile(cg.path()) // earlier releases don't write the file
+	list := decodeCommitted(content, cg.file.Nonce)
+	cg.positions.Store(&list)
+	cg.snapshotIndex.Store(cg.applied.Index())
 }
 
 // knownCommitted returns the positions in the file, and the position of the state.
-func (n *Node) knownCommitted() (committedList, logPosition) {
-	pos := n.fsm.Applied.Position()
-	return *n.committed.list.Load(), logPosition{pos.Index, pos.Term}
+func (cg *commitGuard) knownCommitted() (committedList, logPosition) {
+	pos := cg.applied.Position()
+	return *cg.positions.Load(), logPosition{pos.Index, pos.Term}
 }
 
-// recordCommitted writes the file whenever entries were executed, until ctx ends.
-func (n *Node) recordCommitted(ctx context.Context) {
-	file, err := os.OpenFile(n.committedPath(), os.O_CREATE|os.O_WRONLY, 0o600)
+// run writes the file whenever entries were executed, until ctx ends.
+func (cg *commitGuard) run(ctx context.Context) {
+	file, err := os.OpenFile(cg.path(), os.O_CREATE|os.O_WRONLY, 0o600)
 	if err != nil {
-		n.log.Warn("after a restart, this member won't know which of its latest entries are committed", "error", err)
+		cg.log.Warn("after a restart, this member won't know which of its latest entries are committed", "error", err)
 		return
 	}
 	defer func() { _ = file.Close() }() // the file may be lost anyway
 	for ended := false; !ended; sleep(ctx, committedPause) {
-		list := *n.committed.list.Load()
-		ended = n.fsm.Applied.AwaitPosition(ctx, func(p *machine.Position) bool { return p.Index > list.last().index }) != nil || ctx.Err() != nil
-		_, now := n.knownCommitted()
+		list := *cg.positions.Load()
+		ended = cg.applied.AwaitPosition(ctx, func(p *machine.Position) bool { return p.Index > list.last().index }) != nil || ctx.Err() != nil
+		_, now := cg.knownCommitted()
 		if now.term != list.last().term && !ended {
-			list = n.withTermStart(list, now)
+			list = cg.withTermStart(list, now)
 		}
 		list = list.with(now)
-		n.committed.list.Store(&list)
-		_, _ = file.WriteAt(list.encode(n.file.Nonce), 0) // a full disk is reported elsewhere
+		cg.positions.Store(&list)
+		_, _ = file.WriteAt(list.encode(cg.file.Nonce), 0) // a full disk is reported elsewhere
 	}
 }
 
 // withTermStart adds the first entry of the term of p to a list, and the entry before it, as far as
 // the log has them.
-func (n *Node) withTermStart(l committedList, p logPosition) committedList {
+func (cg *commitGuard) withTermStart(l committedList, p logPosition) committedList {
 	termAt := func(index uint64) uint64 {
 		var entry raft.Log
-		if index <= n.committed.doubtful.Load() || n.store.GetLog(index, &entry) != nil {
+		if index <= cg.snapshotIndex.Load() || cg.store.GetLog(index, &entry) != nil {
 			return 0 // the entry is unknown
 		}
 		return entry.Term

@@ -4,11 +4,15 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
+	"sync/atomic"
 
 	"github.com/hashicorp/raft"
 
 	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
+	"github.com/metasrv/metasrv/raftfsm/internal/fsm"
+	"github.com/metasrv/metasrv/raftfsm/logstore"
 )
 
 // A member whose disk is set back to an earlier image forgets entries that it has acknowledged. It
@@ -25,18 +29,38 @@ type conflict struct {
 	err       error
 }
 
-// Conflict returns an error if the metasrv leader lacks entries that this member knows to be
-// committed. The member follows no leader and answers no linearizable reads then.
-func (n *Node) Conflict() error {
-	c := n.conflict.Load()
-	if c == nil || n.fsm.Applied.Index() > c.committed { // a later leader had the entries
+// commitGuard refuses a metasrv leader whose log contradicts committed entries.
+type commitGuard struct {
+	id      string
+	dataDir string
+	log     *slog.Logger
+	applied *fsm.Applied
+	store   *logstore.Store
+	file    *memberFile
+	life    *lifecycle
+	group   *raftGroup
+	peers   *peerClient
+
+	// positions has the content of the file "committed".
+	positions atomic.Pointer[committedList]
+	// snapshotIndex is the index of the latest snapshot or checkpoint that was loaded. Up to it, the
+	// log may still have entries that were never committed.
+	snapshotIndex atomic.Uint64
+	// conflict is set after a metasrv leader has contradicted a committed entry.
+	conflict atomic.Pointer[conflict]
+}
+
+// conflictError implements Node.Conflict.
+func (cg *commitGuard) conflictError() error {
+	c := cg.conflict.Load()
+	if c == nil || cg.applied.Index() > c.committed { // a later leader had the entries
 		return nil
 	}
 	return c.err
 }
 
 // checkLeaderLog returns an error if a request of a metasrv leader must not reach raft.
-func (n *Node) checkLeaderLog(rpc raft.RPC) error {
+func (cg *commitGuard) checkLeaderLog(rpc raft.RPC) error {
 	switch req := rpc.Command.(type) {
 	case *raft.AppendEntriesRequest:
 		positions := make([]logPosition, 0, 1+len(req.Entries))
@@ -44,73 +68,73 @@ func (n *Node) checkLeaderLog(rpc raft.RPC) error {
 		for _, entry := range req.Entries {
 			positions = append(positions, logPosition{entry.Index, entry.Term})
 		}
-		if err := n.checkPositions(string(req.ID), req.Term, positions); err != nil {
+		if err := cg.checkPositions(string(req.ID), req.Term, positions); err != nil {
 			return err
 		}
-		return n.checkCommands(req)
+		return cg.checkCommands(req)
 	case *raft.InstallSnapshotRequest:
-		return n.checkPositions(string(req.ID), req.Term, []logPosition{{req.LastLogIndex, req.LastLogTerm}})
+		return cg.checkPositions(string(req.ID), req.Term, []logPosition{{req.LastLogIndex, req.LastLogTerm}})
 	}
 	return nil
 }
 
 // checkPositions returns an error if entries in the log of the leader of a term contradict
 // committed entries, or have done so before.
-func (n *Node) checkPositions(leader string, term uint64, positions []logPosition) error {
-	if c := n.conflict.Load(); c != nil && c.term == term {
+func (cg *commitGuard) checkPositions(leader string, term uint64, positions []logPosition) error {
+	if c := cg.conflict.Load(); c != nil && c.term == term {
 		return c.err
 	}
-	list, applied := n.knownCommitted()
+	list, applied := cg.knownCommitted()
 	i := slices.IndexFunc(positions, func(p logPosition) bool {
 		return p.index > 0 && (applied.contradicts(p) || slices.ContainsFunc(list, p.contradicts))
 	})
 	if i < 0 {
 		return nil
 	}
-	return n.refuseLeader(leader, term, positions[i])
+	return cg.refuseLeader(leader, term, positions[i])
 }
 
 // checkCommands returns an error if a leader sends another command for the position of a committed
 // entry. A member that is set back also forgets its vote, so a term may have had two leaders. Raft
 // would treat the two entries as equal.
-func (n *Node) checkCommands(req *raft.AppendEntriesRequest) error {
-	committed := n.lastCommitted()
+func (cg *commitGuard) checkCommands(req *raft.AppendEntriesRequest) error {
+	committed := cg.lastCommitted()
 	for _, sent := range req.Entries {
 		if sent.Index > committed {
 			break
 		}
 		var own raft.Log
 		// Only commands are compared, because each founder writes its first configuration itself.
-		if sent.Type == raft.LogCommand && n.store.GetLog(sent.Index, &own) == nil && own.Term == sent.Term && !bytes.Equal(own.Data, sent.Data) {
-			return n.refuseLeader(string(req.ID), req.Term, logPosition{sent.Index, sent.Term})
+		if sent.Type == raft.LogCommand && cg.store.GetLog(sent.Index, &own) == nil && own.Term == sent.Term && !bytes.Equal(own.Data, sent.Data) {
+			return cg.refuseLeader(string(req.ID), req.Term, logPosition{sent.Index, sent.Term})
 		}
 	}
 	return nil
 }
 
 // lastCommitted returns the last index that this member knows to be committed.
-func (n *Node) lastCommitted() uint64 {
-	list, applied := n.knownCommitted()
+func (cg *commitGuard) lastCommitted() uint64 {
+	list, applied := cg.knownCommitted()
 	return max(list.last().index, applied.index)
 }
 
 // refuseLeader records that the leader of a term has an entry that conflicts with committed ones.
 // It returns the error for the leader, or nil if raft refuses the leader anyway.
-func (n *Node) refuseLeader(leader string, term uint64, entry logPosition) error {
+func (cg *commitGuard) refuseLeader(leader string, term uint64, entry logPosition) error {
 	select {
-	case <-n.started:
+	case <-cg.life.started:
 	default:
 		return errors.New("this member is starting")
 	}
-	if term < n.raft.CurrentTerm() {
+	if term < cg.group.raft.CurrentTerm() {
 		return nil // a deposed leader may have entries that were never committed, and raft refuses it
 	}
-	committed := n.lastCommitted()
+	committed := cg.lastCommitted()
 	c := &conflict{term: term, committed: committed, err: fmt.Errorf(
 		"member %s has committed entries, up to entry %d, that the other members have lost, perhaps because a disk was set back to an earlier image. "+
-			"It keeps them, and follows no metasrv leader that lacks them", n.cfg.MemberID, committed)}
-	n.conflict.Store(c)
-	n.log.Error("the metasrv leader lacks committed entries: keep all data folders, and run metactl status", "problem", c.err,
+			"It keeps them, and follows no metasrv leader that lacks them", cg.id, committed)}
+	cg.conflict.Store(c)
+	cg.log.Error("the metasrv leader lacks committed entries: keep all data folders, and run metactl status", "problem", c.err,
 		"leader", leader, "term", term, "index", entry.index, "term_of_entry", entry.term)
 	return c.err
 }
@@ -118,19 +142,19 @@ func (n *Node) refuseLeader(leader string, term uint64, entry logPosition) error
 // checkSnapshotSender returns an error if the metasrv leader must not replace the state of this
 // member by a snapshot at an index. A snapshot doesn't show which entries it contains, so the
 // leader is asked.
-func (n *Node) checkSnapshotSender(index uint64) error {
-	n.committed.doubtful.Store(max(index, n.committed.doubtful.Load()))
-	if list, applied := n.knownCommitted(); len(list) == 0 && applied.index == 0 {
+func (cg *commitGuard) checkSnapshotSender(index uint64) error {
+	cg.snapshotIndex.Store(max(index, cg.snapshotIndex.Load()))
+	if list, applied := cg.knownCommitted(); len(list) == 0 && applied.index == 0 {
 		return nil
 	}
 	select {
-	case <-n.started:
-	case <-n.ctx.Done():
-		return n.ctx.Err()
+	case <-cg.life.started:
+	case <-cg.life.ctx.Done():
+		return cg.life.ctx.Err()
 	}
-	term := n.raft.CurrentTerm()
-	addr, id := n.raft.LeaderWithID()
-	answer := n.askHistories(n.ctx, []Server{{ID: string(id), RaftAddr: string(addr)}})[0]
+	term := cg.group.raft.CurrentTerm()
+	addr, id := cg.group.raft.LeaderWithID()
+	answer := cg.peers.askHistories(cg.life.ctx, []Server{{ID: string(id), RaftAddr: string(addr)}})[0]
 	if answer == nil || answer.GetMemberId() != string(id) {
 		return fmt.Errorf("the metasrv leader %s doesn't answer at %s, so its snapshot can't be compared with the committed entries", id, addr)
 	}
@@ -138,12 +162,12 @@ func (n *Node) checkSnapshotSender(index uint64) error {
 	for _, p := range answer.GetCommitted() {
 		positions = append(positions, logPosition{p.GetIndex(), p.GetTerm()})
 	}
-	return n.checkPositions(string(id), term, positions)
+	return cg.checkPositions(string(id), term, positions)
 }
 
 // committedPositions returns the committed entries for a HistoryResponse.
-func (n *Node) committedPositions() (positions []*peerpb.LogPosition) {
-	for _, p := range *n.committed.list.Load() {
+func (cg *commitGuard) committedPositions() (positions []*peerpb.LogPosition) {
+	for _, p := range *cg.positions.Load() {
 		positions = append(positions, &peerpb.LogPosition{Index: p.index, Term: p.term})
 	}
 	return positions

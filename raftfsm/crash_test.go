@@ -127,7 +127,7 @@ func writeToCrash(t *testing.T, c *cluster, random *rand.Rand, acknowledged func
 				t.Fatal(err)
 			}
 		case 1:
-			if err := n.raft.Snapshot().Error(); err != nil { // flushes, and shortens the log
+			if err := n.group.raft.Snapshot().Error(); err != nil { // flushes, and shortens the log
 				t.Fatal(err)
 			}
 		}

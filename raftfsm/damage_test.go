@@ -38,13 +38,13 @@ func stoppedMember(t *testing.T, kind logstore.Kind) (*cluster, string, map[stri
 		}
 		if i == 300 {
 			eventually(t, "the log is shortened", func() bool {
-				first, err := n.store.FirstIndex()
+				first, err := n.storage.store.FirstIndex()
 				return err == nil && first > 1 && n.fsm.Checkpoints.Index() > 100
 			})
 		}
 	}
 	want := contentOf(n.View())
-	n.fail(errors.New("ended without a last flush"))
+	n.life.fail(errors.New("ended without a last flush"))
 	_ = n.Close(context.Background())
 	c.nodes[0] = nil
 	return c, c.folder(0), want
@@ -52,35 +52,27 @@ func stoppedMember(t *testing.T, kind logstore.Kind) (*cluster, string, map[stri
 
 // reopen reads the log and the image like a member that starts, and replays the log.
 func reopen(dir string, kind logstore.Kind) (_ state.View, err error) {
-	n := &Node{cfg: Config{DataDir: dir, LogStore: kind, wal: logstore.WALOptions{SegmentBytes: shortSegment}, CommandVersion: machine.EntryVersion, Appliers: []state.Applier{kv.NewApplier()}, Timing: Timing{Flush: time.Hour, FlushBytes: 1 << 30}}, log: testLogger()}
-	n.ctx, n.cancel = context.WithCancel(context.Background())
-	defer n.cancel()
-	n.failed = make(chan struct{})
-	defer func() {
-		if n.fsm != nil {
-			err = errors.Join(err, n.fsm.Checkpoints.Close(true))
-		}
-		if n.store != nil {
-			err = errors.Join(err, n.store.Close())
-		}
-	}()
-	if err := n.openStores(); err != nil {
+	cfg := Config{DataDir: dir, LogStore: kind, wal: logstore.WALOptions{SegmentBytes: shortSegment}, CommandVersion: machine.EntryVersion, Appliers: []state.Applier{kv.NewApplier()}, Timing: Timing{Flush: time.Hour, FlushBytes: 1 << 30}}
+	st := &storage{cfg: &cfg, log: testLogger(), life: newLifecycle(testLogger())}
+	defer st.life.cancel()
+	defer func() { err = errors.Join(err, st.close(true)) }()
+	if err := st.open(); err != nil {
 		return nil, err
 	}
-	last, err := n.store.LastIndex()
+	last, err := st.store.LastIndex()
 	if err != nil {
 		return nil, err
 	}
-	for i := n.fsm.Applied.Load().Index() + 1; i <= last; i++ {
+	for i := st.fsm.Applied.Load().Index() + 1; i <= last; i++ {
 		var entry raft.Log
-		if err := n.store.GetLog(i, &entry); err != nil {
+		if err := st.store.GetLog(i, &entry); err != nil {
 			return nil, err
 		}
 		if entry.Type == raft.LogCommand {
-			n.fsm.Apply(&entry)
+			st.fsm.Apply(&entry)
 		}
 	}
-	return n.View(), n.Err()
+	return st.fsm.Applied.Load().View, st.life.err()
 }
 
 // If any byte in the files of a member changes, the damage is found or changes nothing. It never

@@ -144,7 +144,7 @@ func TestHangingDiskEndsTheMember(t *testing.T) {
 // awaitClosedFiles waits for the work that remains after the Close of a member whose disk hung.
 func awaitClosedFiles(t *testing.T, n *Node) {
 	t.Helper()
-	n.wg.Wait()
+	n.life.wg.Wait()
 	eventually(t, "the files are closed at last", func() bool {
 		img, err := checkpoint.Open(checkpoint.Path(n.cfg.DataDir))
 		return err == nil && img.Close() == nil

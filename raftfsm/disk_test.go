@@ -85,7 +85,7 @@ func TestWritesAreRefusedBelowTheFloor(t *testing.T) {
 			t.Errorf("a read without space: %v", err)
 		}
 		free[at].Store(1 << 30) // first, because the metasrv leader would hand over if it saw the space of the others before its own
-		eventually(t, "the metasrv leader has space", func() bool { return leader.disk.Full(disk.Low) == nil })
+		eventually(t, "the metasrv leader has space", func() bool { return leader.storage.disk.Full(disk.Low) == nil })
 		setAll(1 << 30)
 		eventually(t, "writes go on", func() bool {
 			_, err := put(within(t, time.Minute), leader, "after", "v")
@@ -323,7 +323,7 @@ func TestMemberClosesWhileAnEntryWaitsForSpace(t *testing.T) {
 		follower := c.nodes[full]
 		follower.fsm.Checkpoints.SetFlushBytes(1000)
 		free[full].Store(0)
-		eventually(t, "the follower sees that its disk is full", follower.disk.Out)
+		eventually(t, "the follower sees that its disk is full", follower.storage.disk.Out)
 		for i := 0; !follower.fsm.Checkpoints.HoldsEntries(); i++ {
 			mustPut(t, leader, key(i))
 		}
@@ -339,7 +339,7 @@ func TestMemberClosesWhileAnEntryWaitsForSpace(t *testing.T) {
 		case <-time.After(time.Minute):
 			t.Error("it doesn't close")
 			free[full].Store(1 << 30)
-			follower.disk.Look(time.Now())
+			follower.storage.disk.Look(time.Now())
 			<-closed
 		}
 		c.nodes[full] = nil

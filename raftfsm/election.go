@@ -2,9 +2,13 @@ package raftfsm
 
 import (
 	"context"
+	"log/slog"
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/metasrv/metasrv/raftfsm/disk"
+	"github.com/metasrv/metasrv/raftfsm/peernet"
 )
 
 // A member stores its vote on disk before it sends the vote, which takes several syncs. On a slow
@@ -16,38 +20,40 @@ import (
 // with even slower disks could not keep the metasrv leader that they elect.
 const maxElectionFactor = 8
 
-// noteVote adapts the time of elections to the time that another member needed for its vote.
-func (n *Node) noteVote(took time.Duration) {
-	usual := n.cfg.Timing.Election
+// elections adapts the election timeout to slow disks, and starts an election at once when the
+// leader's process has exited.
+type elections struct {
+	id       string
+	timing   Timing
+	network  peernet.Network
+	log      *slog.Logger
+	disk     *disk.Space
+	self     *localMember
+	group    *raftGroup
+	steering *steering
+}
+
+// observeVote adapts the time of elections to the time that another member needed for its vote.
+func (el *elections) observeVote(took time.Duration) {
+	usual := el.timing.Election
 	if took > usual {
-		n.log.Warn("a vote took longer than an election may take, probably because of a slow disk, so the next election gets more time",
+		el.log.Warn("a vote took longer than an election may take, probably because of a slow disk, so the next election gets more time",
 			"vote", took, "election", usual)
 	}
-	n.reload(func(c *raft.ReloadableConfig) {
-		if _, leader := n.raft.LeaderWithID(); leader == "" {
+	el.group.reload(func(c *raft.ReloadableConfig) {
+		if _, leader := el.group.raft.LeaderWithID(); leader == "" {
 			c.ElectionTimeout = min(max(2*took, usual), maxElectionFactor*usual)
 		}
 	})
 }
 
-// resetElections restores the configured time of elections after an election was won. It runs until
+// resetTimeout restores the configured time of elections after an election was won. It runs until
 // ctx ends.
-func (n *Node) resetElections(ctx context.Context) {
+func (el *elections) resetTimeout(ctx context.Context) {
 	for ctx.Err() == nil {
-		if _, leader := n.raft.LeaderWithID(); leader != "" && n.raft.ReloadableConfig().ElectionTimeout != n.cfg.Timing.Election {
-			n.reload(func(c *raft.ReloadableConfig) { c.ElectionTimeout = n.cfg.Timing.Election })
+		if _, leader := el.group.raft.LeaderWithID(); leader != "" && el.group.raft.ReloadableConfig().ElectionTimeout != el.timing.Election {
+			el.group.reload(func(c *raft.ReloadableConfig) { c.ElectionTimeout = el.timing.Election })
 		}
 		sleep(ctx, time.Second)
-	}
-}
-
-// reload changes the part of raft's configuration that may change while raft runs.
-func (n *Node) reload(change func(*raft.ReloadableConfig)) {
-	n.reloading.Lock()
-	defer n.reloading.Unlock()
-	c := n.raft.ReloadableConfig()
-	change(&c)
-	if err := n.raft.ReloadConfig(c); err != nil {
-		n.log.Warn("raft has refused a new election timeout", "error", err)
 	}
 }

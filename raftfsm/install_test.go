@@ -64,13 +64,13 @@ func running(t *testing.T, f func(c *cluster, at int)) *Node {
 	c, leader, behind := lagging(t)
 	n := c.start(behind)
 	eventually(t, "it has caught up", func() bool {
-		return get(n.View(), key(199)) == "v" && leader.store.Pins().Before() == math.MaxUint64
+		return get(n.View(), key(199)) == "v" && leader.storage.store.Pins().Before() == math.MaxUint64
 	})
 	c.net.Cut(c.servers[behind].RaftAddr)
 	at := n.Status().AppliedIndex
 	eventually(t, "the log is shortened", func() bool {
 		mustPut(t, leader, "more")
-		first, err := leader.store.FirstIndex()
+		first, err := leader.storage.store.FirstIndex()
 		return err == nil && first > at+10
 	})
 	f(c, behind)

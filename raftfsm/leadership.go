@@ -7,11 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/hashicorp/raft"
-
-	"github.com/metasrv/metasrv"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
-	"github.com/metasrv/metasrv/raftfsm/disk"
 	"github.com/metasrv/metasrv/raftfsm/internal/broken"
 	"github.com/metasrv/metasrv/raftfsm/internal/fsm"
 	"github.com/metasrv/metasrv/raftfsm/state"
@@ -64,24 +60,23 @@ func (n *Node) lead(ctx context.Context) (end func()) {
 		if !ok {
 			return
 		}
-		n.leading.Store(&l)
-		defer n.leading.Store(nil)
-		n.notifyLeading()
+		n.leader.beginTerm(l)
+		defer n.leader.endTerm()
 		n.log.Info("took over as metasrv leader", "term", l.Term)
 		var own sync.WaitGroup
 		defer own.Wait()
-		own.Go(func() { n.expireSessions(ctx, l) })
-		own.Go(func() { n.raiseVersion(ctx, l) })
-		own.Go(func() { n.followPlan(ctx) })
-		own.Go(func() { n.steer(ctx) })
+		own.Go(func() { n.duties.expireSessions(ctx, l) })
+		own.Go(func() { n.duties.raiseVersion(ctx, l) })
+		own.Go(func() { n.members.followPlan(ctx) })
+		own.Go(func() { n.steering.run(ctx) })
 		if err := n.cfg.Duties(ctx, l); err != nil && ctx.Err() == nil {
-			n.fail(err)
+			n.life.fail(err)
 		}
 		<-ctx.Done()
 		n.log.Info("no longer metasrv leader", "term", l.Term)
 	}()
 	return func() {
-		n.leading.Store(nil) // at once: the duties take a moment to end
+		n.leader.endTerm() // at once: the duties take a moment to end
 		cancel()
 		<-done
 	}
@@ -112,20 +107,20 @@ func (n *Node) takeOver(ctx context.Context) (Leadership, bool) {
 // everything that was committed in earlier terms.
 func (n *Node) establish(ctx context.Context) (Leadership, error) {
 	for {
-		term := n.raft.CurrentTerm()
+		term := n.group.raft.CurrentTerm()
 		entry := state.Encode(&storagepb.Entry{
 			Version: n.fsm.Applied.Position().Version,
 			Term:    term,
 			Commands: []*storagepb.Command{{
 				Kind: storagepb.CommandKind_COMMAND_KIND_LEADER_ESTABLISHED,
 				Payload: state.Encode(&storagepb.LeaderEstablished{
-					Term: term, Member: n.record(), ProposedClusterId: cmp.Or(n.identity().Cluster, randomID()),
+					Term: term, Member: n.self.record(), ProposedClusterId: cmp.Or(n.self.identity().Cluster, randomID()),
 				}),
 			}},
 		})
-		future := n.raft.Apply(entry, establishTimeout)
-		err := n.awaitFuture(ctx, future)
-		n.transfers.note(err, time.Now())
+		future := n.group.raft.Apply(entry, establishTimeout)
+		err := n.life.awaitFuture(ctx, future)
+		n.transferGuard.note(err, time.Now())
 		if err != nil {
 			return Leadership{}, err
 		}
@@ -148,54 +143,30 @@ func (n *Node) establish(ctx context.Context) (Leadership, error) {
 	}
 }
 
-// Leadership returns this member's term as the metasrv leader. It returns false if this member is
-// not the metasrv leader, or has not taken over yet.
-func (n *Node) Leadership() (Leadership, bool) {
-	if l := n.leading.Load(); l != nil {
-		return *l, true
-	}
-	return Leadership{}, false
-}
-
-// awaitLeadership returns nil if this member is the metasrv leader. It waits while the member takes
-// over.
-func (n *Node) awaitLeadership(ctx context.Context) error {
-	if n.leading.Load() != nil {
-		return nil
-	}
-	for {
-		n.leadingMu.Lock()
-		changed := n.leadingChanged
-		n.leadingMu.Unlock()
-		if n.leading.Load() != nil {
-			return nil
-		}
-		if n.raft.State() != raft.Leader {
-			return metasrv.ErrNotLeader.With("member %s is not the metasrv leader", n.cfg.MemberID)
-		}
-		if err := n.majoritySpace.full(disk.Out); err != nil { // LeaderEstablished needs space too
-			return err
-		}
-		select {
-		case <-changed:
-		case <-time.After(n.cfg.Timing.LeaderLease): // check again whether raft still treats this member as the leader
-		case <-ctx.Done():
-			return metasrv.ErrNotReady.With("member %s is taking over as metasrv leader", n.cfg.MemberID)
-		}
-	}
-}
-
-func (n *Node) notifyLeading() {
-	n.leadingMu.Lock()
-	defer n.leadingMu.Unlock()
-	close(n.leadingChanged)
-	n.leadingChanged = make(chan struct{})
-}
-
 // sleep returns after d, or when ctx ends.
 func sleep(ctx context.Context, d time.Duration) {
 	select {
 	case <-time.After(d):
 	case <-ctx.Done():
 	}
+}
+
+// Leadership returns this member's term as the metasrv leader. It returns false if this member is
+// not the metasrv leader, or has not taken over yet.
+func (n *Node) Leadership() (Leadership, bool) { return n.leader.current() }
+
+// Resign hands the leadership over if this member is the metasrv leader. It returns when this
+// member knows that its successor has taken over, or when there is no successor in time. The member
+// then follows, so it can tell clients which member leads.
+func (n *Node) Resign(ctx context.Context) { n.transfer.resignAndWait(ctx) }
+
+// SetLeaderPriority changes Config.LeaderPriority while the member runs.
+func (n *Node) SetLeaderPriority(priority uint32) { n.steering.setPriority(priority) }
+
+// TransferLeadership makes another voter the metasrv leader, and returns the id of the new leader.
+// If id is empty, it chooses the best successor. The new leader may be another member than
+// requested, if the members elected it at the same moment. TransferLeadership returns
+// ErrNotTransferred if the leadership stayed here or came back, or if no member has it yet.
+func (n *Node) TransferLeadership(ctx context.Context, id string) (string, error) {
+	return n.members.transferLeadership(ctx, id)
 }

@@ -43,7 +43,7 @@ func TestDamagedRecordEndsTheMember(t *testing.T) {
 		}
 		bad := c.start(at)
 		eventually(t, "the member with the damaged record leads", func() bool {
-			_ = c.nodes[third].raft.LeadershipTransferToServer(raft.ServerID(bad.cfg.MemberID), raft.ServerAddress(bad.cfg.RaftAddr)).Error()
+			_ = c.nodes[third].group.raft.LeadershipTransferToServer(raft.ServerID(bad.cfg.MemberID), raft.ServerAddress(bad.cfg.RaftAddr)).Error()
 			_, leads := bad.Leadership()
 			return leads
 		})
@@ -91,7 +91,7 @@ func TestDamagedLogIsRefusedAtTheStart(t *testing.T) {
 				for i := range 40 {
 					mustPut(t, n, key(i))
 				}
-				n.fail(errors.New("ended without a last flush"))
+				n.life.fail(errors.New("ended without a last flush"))
 				_ = n.Close(context.Background())
 				c.nodes[0] = nil
 				db := rawLog(t, c.folder(0))

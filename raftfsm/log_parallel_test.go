@@ -54,7 +54,7 @@ func leaderWritesWhileItsFollowersDo(t *testing.T) {
 		answered <- err
 	}()
 	time.Sleep(time.Second) // simulated; long enough for a follower to learn several times what is committed
-	if index := leader.raft.CommitIndex(); leader.commitIndex() >= index {
+	if index := leader.group.raft.CommitIndex(); leader.group.commitIndex() >= index {
 		t.Errorf("entry %d is not committed by the follower while the metasrv leader writes it", index)
 	}
 	select {
@@ -183,7 +183,7 @@ func handsOverWithoutSpace(t *testing.T, vain bool) {
 		return refuse()
 	}
 	logs[at].before.Store(&full)
-	leader.trans.BeforeTimeoutNow = sync.OnceFunc(func() {
+	leader.group.trans.BeforeTimeoutNow = sync.OnceFunc(func() {
 		close(writing)
 		time.Sleep(100 * time.Millisecond)
 		if vain {
@@ -197,12 +197,12 @@ func handsOverWithoutSpace(t *testing.T, vain bool) {
 		answered <- err
 	}()
 	time.Sleep(50 * time.Millisecond)
-	_ = leader.raft.LeadershipTransferToServer(raft.ServerID(to.ID), raft.ServerAddress(to.RaftAddr)).Error()
+	_ = leader.group.raft.LeadershipTransferToServer(raft.ServerID(to.ID), raft.ServerAddress(to.RaftAddr)).Error()
 	if err := <-answered; !errors.Is(err, metasrv.ErrOutcomeUnknown) {
 		t.Errorf("the answer is %v", err)
 	}
 	time.Sleep(2 * transferPause)
-	if leader.raft.State() == raft.Leader {
+	if leader.group.raft.State() == raft.Leader {
 		t.Error("it still leads")
 	}
 	time.Sleep(5 * time.Second)
@@ -217,7 +217,7 @@ func handsOverWithoutSpace(t *testing.T, vain bool) {
 func (c *cluster) awaitQuiet(leader *Node) {
 	c.t.Helper()
 	eventually(c.t, "all members are known", func() bool {
-		return leader.fsm.Applied.Position().Version == leader.cfg.CommandVersion && !slices.ContainsFunc(c.servers, func(s Server) bool { _, ok := leader.publishedMember(s.ID); return !ok })
+		return leader.fsm.Applied.Position().Version == leader.cfg.CommandVersion && !slices.ContainsFunc(c.servers, func(s Server) bool { _, ok := leader.group.publishedMember(s.ID); return !ok })
 	})
 }
 

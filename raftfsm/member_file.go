@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"sync"
 
 	"github.com/metasrv/metasrv/raftfsm/disk"
 )
@@ -16,6 +17,8 @@ import (
 // the image, and is always replaced as a whole.
 type memberFile struct {
 	path string
+	// mu guards the fields that change while the member runs.
+	mu sync.Mutex
 
 	// Nonce is a random number that identifies this folder. A folder that replaces it has another
 	// nonce. Nonce doesn't change once the member is open.
@@ -73,12 +76,19 @@ func (f *memberFile) save() error {
 	return disk.SyncDir(filepath.Dir(f.path))
 }
 
-// editFile changes the member's file.
-func (n *Node) editFile(change func(*memberFile)) error {
-	n.fileMu.Lock()
-	defer n.fileMu.Unlock()
-	change(n.file)
-	return n.file.save()
+// edit changes the fields, and saves the file.
+func (f *memberFile) edit(change func(*memberFile)) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	change(f)
+	return f.save()
+}
+
+// view calls read while no edit is in progress.
+func (f *memberFile) view(read func(*memberFile)) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	read(f)
 }
 
 // randomID returns a random number that is practically unique. It is never 0, which means none.

@@ -46,7 +46,7 @@ func TestPublishTakesOnlyWhatItKnows(t *testing.T) {
 				t.Error(n.Err())
 			}
 		}
-		if record, _ := leader.publishedMember(other.ID); record.GetGrpcAddr() != "new:1" {
+		if record, _ := leader.group.publishedMember(other.ID); record.GetGrpcAddr() != "new:1" {
 			t.Errorf("the record is %v", record)
 		}
 	})
@@ -66,7 +66,7 @@ func TestRecordIsPublishedOnceToAnOlderVersion(t *testing.T) {
 		}
 		c.start(newer)
 		eventually(t, "its record is there", func() bool {
-			record, _ := leader.publishedMember(c.servers[newer].ID)
+			record, _ := leader.group.publishedMember(c.servers[newer].ID)
 			return record.GetHttpAddr() == "new:1"
 		})
 		time.Sleep(10 * publishInterval)
@@ -87,7 +87,7 @@ func TestMemberWithoutItsDataIsRefused(t *testing.T) {
 		for _, n := range c.nodes {
 			eventually(t, "every member knows every other", func() bool {
 				for _, s := range c.servers {
-					if _, ok := n.publishedMember(s.ID); !ok {
+					if _, ok := n.group.publishedMember(s.ID); !ok {
 						return false
 					}
 				}
@@ -181,10 +181,10 @@ func TestStrangerAtAnAddressIsNotHeard(t *testing.T) {
 		at, leader := c.leader()
 		b, third := (at+1)%3, (at+2)%3
 		eventually(t, "the other members answer", func() bool {
-			return len(leader.askHashes(t.Context(), leader.configuration().Servers)) == 2
+			return len(leader.hashes.askHashes(t.Context(), leader.group.configuration().Servers)) == 2
 		})
-		others, need := othersToAsk(leader.voters(), leader.cfg.MemberID)
-		term := leader.raft.CurrentTerm()
+		others, need := othersToAsk(leader.group.voters(), leader.cfg.MemberID)
+		term := leader.group.raft.CurrentTerm()
 		c.stop(b)
 		c.stop(third)
 		cfg := c.config(b)
@@ -195,18 +195,18 @@ func TestStrangerAtAnAddressIsNotHeard(t *testing.T) {
 		}
 		c.nodes[b] = stranger
 		eventually(t, "the other cluster has a leader", func() bool { _, leads := stranger.Leadership(); return leads })
-		term = max(term, stranger.raft.CurrentTerm()) // the term would count as a confirmation
-		if err := leader.fullProof(within(t, 10*time.Second), others, need, term); !errors.Is(err, metasrv.ErrNotReady) {
+		term = max(term, stranger.group.raft.CurrentTerm()) // the term would count as a confirmation
+		if err := leader.readIndex.confirmWithAll(within(t, 10*time.Second), others, need, term); !errors.Is(err, metasrv.ErrNotReady) {
 			t.Errorf("a member of another cluster has confirmed the leadership (error: %v)", err)
 		}
-		if reports := leader.askHashes(t.Context(), leader.configuration().Servers); len(reports) != 0 {
+		if reports := leader.hashes.askHashes(t.Context(), leader.group.configuration().Servers); len(reports) != 0 {
 			t.Errorf("a member of another cluster was compared with: %v", reports)
 		}
-		_, err = leader.peers.Ask(t.Context(), cfg.RaftAddr, leader.barrierRequest(cfg.MemberID))
+		_, err = leader.peers.client.Ask(t.Context(), cfg.RaftAddr, leader.readIndex.barrierRequest(cfg.MemberID))
 		if err == nil || !strings.Contains(err.Error(), "belongs to cluster") {
 			t.Errorf("a member of another cluster was asked for a barrier: %v", err)
 		}
-		_, err = stranger.peers.Ask(t.Context(), cfg.RaftAddr, stranger.barrierRequest("x"))
+		_, err = stranger.peers.client.Ask(t.Context(), cfg.RaftAddr, stranger.readIndex.barrierRequest("x"))
 		if err == nil || !strings.Contains(err.Error(), "this is member") {
 			t.Errorf("another member than the one that was asked answers: %v", err)
 		}

@@ -67,7 +67,7 @@ func TestFlushRecordsTheEndOfWAL(t *testing.T) {
 		c := newCluster(t, 1, withWAL)
 		_, n := c.leader()
 		mustPut(t, n, "a")
-		last, err := n.store.LastIndex()
+		last, err := n.storage.store.LastIndex()
 		if err != nil {
 			t.Fatal(err)
 		}

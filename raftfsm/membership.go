@@ -2,11 +2,17 @@ package raftfsm
 
 import (
 	"context"
+	"log/slog"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/metasrv/metasrv"
+	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
+	"github.com/metasrv/metasrv/raftfsm/disk"
+	"github.com/metasrv/metasrv/raftfsm/internal/fsm"
+	"github.com/metasrv/metasrv/raftfsm/logstore"
 	"github.com/metasrv/metasrv/raftfsm/machine"
 )
 
@@ -20,31 +26,44 @@ type Change struct {
 	Promote bool
 }
 
-// ConfigurationIndex returns the index of the members' configuration that this member has applied.
-func (n *Node) ConfigurationIndex() uint64 {
-	_, index := n.fsm.Applied.Configuration()
-	return index
+// membership makes membership changes, one at a time, and keeps the members' records in the state.
+type membership struct {
+	id        string
+	log       *slog.Logger
+	applied   *fsm.Applied
+	store     *logstore.Store
+	disk      *disk.Space
+	propose   proposeFunc
+	life      *lifecycle
+	self      *localMember
+	overrides *addressOverrides
+	group     *raftGroup
+	peers     *peerClient
+	monitor   *memberMonitor
+	leader    *leaderState
+	versions  *versionGate
+	transfer  *leaderTransfer
+
+	// changing is a lock. It holds a value during a membership change or a leadership transfer.
+	changing chan struct{}
+	// unexpectedJoin is the last join request of a member that the cluster does not expect at its
+	// address.
+	unexpectedJoin atomic.Pointer[peerpb.JoinRequest]
 }
 
-// AddMember adds a member as a non-voter, and returns the index of the configuration with it. It
-// changes nothing if the member is there already.
-//
-// It returns ErrMemberRemoved if the id was used before, and ErrMemberExists if another member has
-// the id or the address. It returns ErrInvalidArgument if the wrong member answers at the address.
-// Like the other membership changes, it also returns the errors of Propose. Only the metasrv leader
-// makes membership changes.
-func (n *Node) AddMember(ctx context.Context, server Server, change Change) (uint64, error) {
-	c, unlock, err := n.configure(ctx)
+// add implements Node.AddMember.
+func (ms *membership) add(ctx context.Context, server Server, change Change) (uint64, error) {
+	c, unlock, err := ms.begin(ctx)
 	if err != nil {
 		return 0, err
 	}
 	defer unlock()
-	if version := n.fsm.Applied.Position().Version; change.Promote && version < machine.PlanSince {
+	if version := ms.applied.Position().Version; change.Promote && version < machine.PlanSince {
 		return 0, metasrv.ErrClusterVersion.With("a member can be promoted automatically only when all members are upgraded: that needs cluster version %d, and this is %d. "+
 			"Add the member without --promote, and then run: metactl member promote %s", machine.PlanSince, version, server.ID)
 	}
 	index, err := c.add(ctx, server, change)
-	if s, _ := findServer(n.configuration(), server.ID); err == nil && change.Promote && !isVoter(s) {
+	if s, _ := findServer(ms.group.configuration(), server.ID); err == nil && change.Promote && !isVoter(s) {
 		err = c.planPromotion(ctx, server.ID)
 	}
 	return index, err
@@ -52,13 +71,12 @@ func (n *Node) AddMember(ctx context.Context, server Server, change Change) (uin
 
 // add adds a member as a non-voter, unless it is there already.
 func (c *configuration) add(ctx context.Context, server Server, change Change) (uint64, error) {
-	n := c.n
-	if gone, was := machine.Removed(&n.fsm.Applied, server.ID); was {
+	if gone, was := machine.Removed(c.members.applied, server.ID); was {
 		return 0, metasrv.ErrMemberRemoved.With("member %s was removed on %s, and its id can't be used again. Choose a new id",
 			gone.Id, time.UnixMilli(gone.RemovedAtMs).UTC().Format("2006-01-02 15:04:05Z"))
 	}
 	s, found := findServer(c.servers, server.ID)
-	if _, published := n.publishedMember(server.ID); published && !found {
+	if _, published := c.members.group.publishedMember(server.ID); published && !found {
 		return 0, metasrv.ErrMemberRemoved.With("member %s was just removed, and its id can't be used again. Choose a new id", server.ID)
 	}
 	if found {
@@ -71,8 +89,8 @@ func (c *configuration) add(ctx context.Context, server Server, change Change) (
 	if err := c.checkFree(server); err != nil {
 		return 0, err
 	}
-	if answer := n.askHistory(ctx, server.RaftAddr); answer != nil {
-		own := n.identity()
+	if answer := c.members.peers.askHistory(ctx, server.RaftAddr); answer != nil {
+		own := c.members.self.identity()
 		switch {
 		case answer.GetMemberId() != server.ID:
 			return 0, metasrv.InvalidArgument("raft_addr", "%s is the address of member %s, not of %s", server.RaftAddr, answer.GetMemberId(), server.ID)
@@ -82,13 +100,13 @@ func (c *configuration) add(ctx context.Context, server Server, change Change) (
 		}
 	}
 	return c.change(ctx, change, func(prev uint64) raft.IndexFuture {
-		return n.raft.AddNonvoter(raft.ServerID(server.ID), raft.ServerAddress(server.RaftAddr), prev, configureTimeout)
+		return c.members.group.raft.AddNonvoter(raft.ServerID(server.ID), raft.ServerAddress(server.RaftAddr), prev, configureTimeout)
 	})
 }
 
-// UpdateMember changes the address at which the other members dial a member.
-func (n *Node) UpdateMember(ctx context.Context, server Server, change Change) (uint64, error) {
-	c, unlock, err := n.configure(ctx)
+// update implements Node.UpdateMember.
+func (ms *membership) update(ctx context.Context, server Server, change Change) (uint64, error) {
+	c, unlock, err := ms.begin(ctx)
 	if err != nil {
 		return 0, err
 	}
@@ -103,33 +121,53 @@ func (n *Node) UpdateMember(ctx context.Context, server Server, change Change) (
 	if err := c.checkFree(server); err != nil {
 		return 0, err
 	}
-	if server.ID == n.cfg.MemberID && len(n.voters()) > 1 { // the only voter can't hand the leadership over
-		return 0, n.handOver(ctx, c, change, "changes its address")
+	if server.ID == ms.id && len(ms.group.voters()) > 1 { // the only voter can't hand the leadership over
+		return 0, ms.handOver(ctx, c, change, "changes its address")
 	}
-	index, err := c.change(ctx, change, func(prev uint64) raft.IndexFuture { return n.setAddress(s, server.RaftAddr, prev) })
+	index, err := c.change(ctx, change, func(prev uint64) raft.IndexFuture { return ms.setAddress(s, server.RaftAddr, prev) })
 	if err != nil {
 		return 0, err
 	}
-	return index, n.forgetMove(server)
+	return index, ms.overrides.forgetMove(server)
 }
 
 // setAddress makes raft change the address of a member. A voter remains a voter, and a non-voter
 // remains a non-voter.
-func (n *Node) setAddress(s raft.Server, addr string, prev uint64) raft.IndexFuture {
+func (ms *membership) setAddress(s raft.Server, addr string, prev uint64) raft.IndexFuture {
 	if isVoter(s) {
-		return n.raft.AddVoter(s.ID, raft.ServerAddress(addr), prev, configureTimeout)
+		return ms.group.raft.AddVoter(s.ID, raft.ServerAddress(addr), prev, configureTimeout)
 	}
-	return n.raft.AddNonvoter(s.ID, raft.ServerAddress(addr), prev, configureTimeout)
+	return ms.group.raft.AddNonvoter(s.ID, raft.ServerAddress(addr), prev, configureTimeout)
 }
 
 // handOver transfers the leadership to another member, because a metasrv leader doesn't make a
 // change to itself. The returned error says what the next metasrv leader does.
-func (n *Node) handOver(ctx context.Context, c *configuration, change Change, next string) error {
+func (ms *membership) handOver(ctx context.Context, c *configuration, change Change, next string) error {
 	if err := c.check(change); err != nil {
 		return err
 	}
-	if err := n.transferTo(ctx, c, ""); err != nil {
+	if err := ms.transfer.handOver(ctx, c, ""); err != nil {
 		return err
 	}
-	return metasrv.ErrNotLeader.With("member %s has handed over the metasrv leadership, and the next metasrv leader %s", n.cfg.MemberID, next)
+	return metasrv.ErrNotLeader.With("member %s has handed over the metasrv leadership, and the next metasrv leader %s", ms.id, next)
+}
+
+// recordUnexpectedJoin remembers a refused join request, for a hint in the error of AddMember.
+func (ms *membership) recordUnexpectedJoin(r *peerpb.JoinRequest) { ms.unexpectedJoin.Store(r) }
+
+// transferLeadership implements Node.TransferLeadership.
+func (ms *membership) transferLeadership(ctx context.Context, id string) (string, error) {
+	c, unlock, err := ms.begin(ctx)
+	if err != nil {
+		return "", err
+	}
+	defer unlock()
+	if id == ms.id {
+		return id, nil
+	}
+	term := ms.group.raft.CurrentTerm()
+	if err := ms.transfer.handOver(ctx, c, id); err != nil {
+		return "", err
+	}
+	return ms.transfer.awaitSuccessor(ctx, term)
 }

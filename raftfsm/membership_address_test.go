@@ -19,7 +19,7 @@ func TestGRPCAddressIsNoRaftAddress(t *testing.T) {
 		ctx := within(t, time.Minute)
 		eventually(t, "the members have published their addresses", func() bool {
 			for _, s := range c.servers {
-				if _, published := leader.publishedMember(s.ID); !published {
+				if _, published := leader.group.publishedMember(s.ID); !published {
 					return false
 				}
 			}

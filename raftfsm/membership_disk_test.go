@@ -14,7 +14,7 @@ import (
 // memberIDs returns the ids of the members that a member knows.
 func memberIDs(n *Node) []string {
 	var ids []string
-	for _, s := range n.configuration().Servers {
+	for _, s := range n.group.configuration().Servers {
 		ids = append(ids, string(s.ID))
 	}
 	slices.Sort(ids)

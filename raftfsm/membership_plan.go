@@ -18,13 +18,13 @@ const planPeriod = 500 * time.Millisecond
 
 // editPlan changes the plan of the members. It proposes nothing if the plan stays the same.
 func (c *configuration) editPlan(ctx context.Context, edit func(*storagepb.MemberPlan)) error {
-	before := machine.Plan(&c.n.fsm.Applied)
+	before := machine.Plan(c.members.applied)
 	plan := proto.CloneOf(before)
 	if edit(plan); proto.Equal(plan, before) {
 		return nil
 	}
-	l, _ := c.n.Leadership()
-	_, err := c.n.Propose(ctx, state.Proposal{Kind: storagepb.CommandKind_COMMAND_KIND_PLAN_MEMBERS, Payload: plan, PlannedTerm: l.Term})
+	l, _ := c.members.leader.current()
+	_, err := c.members.propose(ctx, state.Proposal{Kind: storagepb.CommandKind_COMMAND_KIND_PLAN_MEMBERS, Payload: plan, PlannedTerm: l.Term})
 	return err
 }
 
@@ -38,39 +38,39 @@ func (c *configuration) planPromotion(ctx context.Context, id string) error {
 }
 
 // followPlan promotes the members of the plan, and removes from it what is done, until ctx ends.
-func (n *Node) followPlan(ctx context.Context) {
+func (ms *membership) followPlan(ctx context.Context) {
 	for sleep(ctx, planPeriod); ctx.Err() == nil; sleep(ctx, planPeriod) {
-		plan := machine.Plan(&n.fsm.Applied)
+		plan := machine.Plan(ms.applied)
 		for _, id := range plan.GetPromote() {
 			// A promotion keeps other changes waiting, so it begins only for a member that is
 			// ready.
-			if r := n.reports.of(raft.ServerID(id)); r.isReady() && !r.voter {
-				n.promotePlanned(ctx, id)
+			if r := ms.monitor.reportOf(raft.ServerID(id)); r.isReady() && !r.voter {
+				ms.promotePlanned(ctx, id)
 			}
 		}
-		if rest := remainingPlan(proto.CloneOf(plan), n.configuration()); proto.Equal(rest, plan) {
+		if rest := remainingPlan(proto.CloneOf(plan), ms.group.configuration()); proto.Equal(rest, plan) {
 			continue
 		}
-		if err := n.prunePlan(ctx); err != nil && ctx.Err() == nil {
-			n.log.Debug("the plan of the members is not up to date yet", "error", err)
+		if err := ms.prunePlan(ctx); err != nil && ctx.Err() == nil {
+			ms.log.Debug("the plan of the members is not up to date yet", "error", err)
 		}
 	}
 }
 
-func (n *Node) promotePlanned(ctx context.Context, id string) {
-	if !n.isNonvoter(raft.ServerID(id)) {
+func (ms *membership) promotePlanned(ctx context.Context, id string) {
+	if !ms.group.isNonvoter(raft.ServerID(id)) {
 		return
 	}
-	index, err := n.PromoteMember(ctx, id, Change{})
+	index, err := ms.promote(ctx, id, Change{})
 	if err != nil {
-		n.log.Debug("a member can't be promoted yet", "promoted", id, "error", err)
+		ms.log.Debug("a member can't be promoted yet", "promoted", id, "error", err)
 		return
 	}
-	n.log.Info("member promoted to a voter, because it has caught up", "promoted", id, "index", index)
+	ms.log.Info("member promoted to a voter, because it has caught up", "promoted", id, "index", index)
 }
 
-func (n *Node) prunePlan(ctx context.Context) error {
-	c, unlock, err := n.configure(ctx)
+func (ms *membership) prunePlan(ctx context.Context) error {
+	c, unlock, err := ms.begin(ctx)
 	if err != nil {
 		return err
 	}

@@ -20,7 +20,7 @@ func TestMemberIsPromotedAsPlanned(t *testing.T) {
 			_, err := leader.AddMember(within(t, time.Minute), Server{ID: "d", RaftAddr: "d:3003"}, Change{Promote: true})
 			return err == nil
 		})
-		if time.Sleep(5 * time.Second); len(leader.voters()) != 3 {
+		if time.Sleep(5 * time.Second); len(leader.group.voters()) != 3 {
 			t.Fatal("a member that doesn't run was promoted")
 		}
 		c.stop(at)
@@ -28,12 +28,12 @@ func TestMemberIsPromotedAsPlanned(t *testing.T) {
 		c.start(at)
 		c.join("d")
 		eventually(t, "member d votes, and the plan is empty", func() bool {
-			return len(leader.voters()) == 4 && len(machine.Plan(leader.View()).GetPromote()) == 0
+			return len(leader.group.voters()) == 4 && len(machine.Plan(leader.View()).GetPromote()) == 0
 		})
 		if _, err := leader.AddMember(within(t, time.Minute), c.servers[c.join("e")], Change{}); err != nil {
 			t.Fatal(err)
 		}
-		if time.Sleep(5 * time.Second); len(leader.voters()) != 4 {
+		if time.Sleep(5 * time.Second); len(leader.group.voters()) != 4 {
 			t.Error("a member was promoted that was added without a plan")
 		}
 	})

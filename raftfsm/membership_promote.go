@@ -17,10 +17,9 @@ const (
 	promotePause = 50 * time.Millisecond
 )
 
-// PromoteMember makes a non-voter a voter if it has caught up. Otherwise it returns
-// ErrMemberNotCaughtUp, which says how far the member is behind.
-func (n *Node) PromoteMember(ctx context.Context, id string, change Change) (uint64, error) {
-	c, unlock, err := n.configure(ctx)
+// promote implements Node.PromoteMember.
+func (ms *membership) promote(ctx context.Context, id string, change Change) (uint64, error) {
+	c, unlock, err := ms.begin(ctx)
 	if err != nil {
 		return 0, err
 	}
@@ -32,48 +31,48 @@ func (n *Node) PromoteMember(ctx context.Context, id string, change Change) (uin
 	case isVoter(s):
 		return c.index, nil
 	}
-	if err := n.awaitCaughtUp(ctx, s); err != nil {
+	if err := ms.awaitCaughtUp(ctx, s); err != nil {
 		return 0, err
 	}
-	if err := n.checkSpaceOf(ctx, s); err != nil {
+	if err := ms.checkSpaceOf(ctx, s); err != nil {
 		return 0, err
 	}
 	return c.change(ctx, change, func(prev uint64) raft.IndexFuture {
-		return n.raft.AddVoter(s.ID, s.Address, prev, configureTimeout)
+		return ms.group.raft.AddVoter(s.ID, s.Address, prev, configureTimeout)
 	})
 }
 
 // awaitCaughtUp returns nil as soon as the state of a non-voter has every entry that was committed
 // at the call. The member's record must be published, too. If the member loses its data later, the
 // record shows the others that it had data.
-func (n *Node) awaitCaughtUp(ctx context.Context, s raft.Server) error {
+func (ms *membership) awaitCaughtUp(ctx context.Context, s raft.Server) error {
 	timeout := promoteTimeout
 	if deadline, ok := ctx.Deadline(); ok { // the answer must come before the caller has given up
 		timeout = min(timeout, time.Until(deadline)/2)
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	goal := n.commitIndex()
+	goal := ms.group.commitIndex()
 	var last *peerpb.HistoryResponse
 	for {
-		answer := n.askHistory(ctx, string(s.Address))
+		answer := ms.peers.askHistory(ctx, string(s.Address))
 		if ctx.Err() == nil { // otherwise the end of the wait has interrupted the request
 			last = answer
 		}
-		_, published := n.publishedMember(string(s.ID))
+		_, published := ms.group.publishedMember(string(s.ID))
 		switch {
 		case answer != nil && answer.GetMemberId() != string(s.ID):
 			return metasrv.ErrMemberNotCaughtUp.With("%s is the address of member %s, not of %s", s.Address, answer.GetMemberId(), s.ID)
-		case answer.GetClusterId() != 0 && answer.GetClusterId() != n.identity().Cluster:
+		case answer.GetClusterId() != 0 && answer.GetClusterId() != ms.self.identity().Cluster:
 			return metasrv.ErrMemberNotCaughtUp.With("member %s at %s belongs to cluster %d, but this is cluster %d. Start the member with an empty data folder "+
-				"and --initial-cluster-state existing", s.ID, s.Address, answer.GetClusterId(), n.identity().Cluster)
+				"and --initial-cluster-state existing", s.ID, s.Address, answer.GetClusterId(), ms.self.identity().Cluster)
 		case answer != nil && answer.GetAppliedIndex() >= goal && published:
 			return nil
 		}
 		select {
 		case <-time.After(promotePause):
 		case <-ctx.Done():
-			if cause := n.tlsError(string(s.Address)); cause != nil {
+			if cause := ms.peers.tlsError(string(s.Address)); cause != nil {
 				return metasrv.ErrMemberNotCaughtUp.With("TLS with member %s fails: %v. For the next step, see: metactl status", s.ID, cause)
 			}
 			if cause := last.GetTlsError(); cause != "" {

@@ -2,7 +2,6 @@ package raftfsm
 
 import (
 	"context"
-	"slices"
 	"strings"
 
 	"github.com/hashicorp/raft"
@@ -14,7 +13,7 @@ import (
 // A membership change must leave a majority of voters that answer and have disk space.
 
 // checkQuorumWithout returns an error if the cluster could not go on without a voter.
-func (n *Node) checkQuorumWithout(ctx context.Context, c *configuration, without raft.Server, allowed Removal) error {
+func (ms *membership) checkQuorumWithout(ctx context.Context, c *configuration, without raft.Server, allowed Removal) error {
 	var remaining []Server
 	for _, s := range c.servers.Servers {
 		if isVoter(s) && s.ID != without.ID {
@@ -24,7 +23,7 @@ func (n *Node) checkQuorumWithout(ctx context.Context, c *configuration, without
 	if len(remaining) == 0 {
 		return metasrv.ErrQuorumAtRisk.With("member %s is the only voter. Promote another member first", without.ID)
 	}
-	if len(remaining) == minVoters-1 && !allowed.Shrink && n.works(ctx, without) {
+	if len(remaining) == minVoters-1 && !allowed.Shrink && ms.isReachable(ctx, without) {
 		return metasrv.ErrQuorumAtRisk.With("without member %s the cluster has %d voters, and the loss of one more stops writes. "+
 			"Add and promote another member first, or allow it with --shrink", without.ID, len(remaining))
 	}
@@ -32,14 +31,14 @@ func (n *Node) checkQuorumWithout(ctx context.Context, c *configuration, without
 		return nil
 	}
 	var silent []string
-	for i, answer := range n.askHistories(ctx, remaining) {
-		if remaining[i].ID != n.cfg.MemberID && (answer.GetMemberId() != remaining[i].ID || answer.GetClusterId() != n.identity().Cluster) {
+	for i, answer := range ms.peers.askHistories(ctx, remaining) {
+		if remaining[i].ID != ms.id && (answer.GetMemberId() != remaining[i].ID || answer.GetClusterId() != ms.self.identity().Cluster) {
 			silent = append(silent, remaining[i].ID)
 		}
 	}
 	live, need := len(remaining)-len(silent), len(remaining)/2+1
 	if live >= need {
-		return n.checkSpaceWithout(ctx, without, need)
+		return ms.checkSpaceWithout(ctx, without, need)
 	}
 	return metasrv.ErrQuorumAtRisk.With("without member %s the cluster has %d voters and needs %d of them, but only %d answer (silent: %s). "+
 		"Writes would stop. Start the silent members again, or remove one of them first", without.ID, len(remaining), need, live, strings.Join(silent, ", "))
@@ -47,16 +46,16 @@ func (n *Node) checkQuorumWithout(ctx context.Context, c *configuration, without
 
 // checkSpaceWithout returns an error if fewer than need of the other voters have disk space. Then
 // writes would stop without the voter.
-func (n *Node) checkSpaceWithout(ctx context.Context, without raft.Server, need int) error {
-	voters := n.voters()
-	answers := n.askMembers(ctx, voters, false)
+func (ms *membership) checkSpaceWithout(ctx context.Context, without raft.Server, need int) error {
+	voters := ms.group.voters()
+	answers := ms.peers.askMembers(ctx, voters, false)
 	able, full := 0, []string{}
 	for _, s := range voters {
 		if s.ID == without.ID {
 			continue
 		}
-		space := n.disk.Level()
-		if string(s.ID) != n.cfg.MemberID {
+		space := ms.disk.Level()
+		if string(s.ID) != ms.id {
 			answer := answers[s.ID]
 			if answer == nil {
 				continue
@@ -77,33 +76,19 @@ func (n *Node) checkSpaceWithout(ctx context.Context, without raft.Server, need 
 }
 
 // checkSpaceOf returns ErrDiskFull if the disk of a member is full.
-func (n *Node) checkSpaceOf(ctx context.Context, s raft.Server) error {
-	response, err := n.peers.Ask(ctx, string(s.Address), n.termRequest(string(s.ID)))
+func (ms *membership) checkSpaceOf(ctx context.Context, s raft.Server) error {
+	response, err := ms.peers.client.Ask(ctx, string(s.Address), ms.peers.termRequest(string(s.ID)))
 	if err == nil && toldSpace(response.GetTerm()) != disk.Enough {
 		return metasrv.ErrDiskFull.With("the disk of member %s is full, and writes would wait for it if it voted. Free some space there first", s.ID)
 	}
 	return nil
 }
 
-// works reports whether a server answers as a member of this cluster.
-func (n *Node) works(ctx context.Context, s raft.Server) bool {
-	if string(s.ID) == n.cfg.MemberID {
+// isReachable reports whether a server answers as a member of this cluster.
+func (ms *membership) isReachable(ctx context.Context, s raft.Server) bool {
+	if string(s.ID) == ms.id {
 		return true
 	}
-	answer := n.askHistory(ctx, string(s.Address))
-	return answer.GetMemberId() == string(s.ID) && answer.GetClusterId() == n.identity().Cluster
-}
-
-// feeds reports whether this member leads in the given term, and whether id is a member of the
-// cluster.
-func (n *Node) feeds(id raft.ServerID, term uint64) bool {
-	if n.raft.State() != raft.Leader || n.raft.CurrentTerm() != term {
-		return false
-	}
-	return slices.ContainsFunc(n.configuration().Servers, func(s raft.Server) bool { return s.ID == id })
-}
-
-// isNonvoter reports whether a member belongs to the cluster and doesn't vote.
-func (n *Node) isNonvoter(id raft.ServerID) bool {
-	return slices.ContainsFunc(n.configuration().Servers, func(s raft.Server) bool { return s.ID == id && !isVoter(s) })
+	answer := ms.peers.askHistory(ctx, string(s.Address))
+	return answer.GetMemberId() == string(s.ID) && answer.GetClusterId() == ms.self.identity().Cluster
 }

@@ -3,11 +3,13 @@ package raftfsm
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/hashicorp/raft"
 
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	"github.com/metasrv/metasrv/raftfsm/machine"
+	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
 // Removal says which checks the removal of a member skips.
@@ -23,30 +25,25 @@ type Removal struct {
 // (hashicorp/consul#5922).
 const minVoters = 3
 
-// RemoveMember removes a member for ever. A metasrv leader doesn't remove itself: it hands the
-// leadership over and returns ErrNotLeader, so that the next metasrv leader can remove it.
-//
-// RemoveMember returns ErrQuorumAtRisk if no majority of the remaining voters answers and has disk
-// space. It returns the same error if the cluster would fall below minVoters. Removal can allow
-// both. The last voter is never removed.
-func (n *Node) RemoveMember(ctx context.Context, id string, allowed Removal, change Change) (uint64, error) {
-	c, unlock, err := n.configure(ctx)
+// remove implements Node.RemoveMember.
+func (ms *membership) remove(ctx context.Context, id string, allowed Removal, change Change) (uint64, error) {
+	c, unlock, err := ms.begin(ctx)
 	if err != nil {
 		return 0, err
 	}
 	defer unlock()
 	s, err := c.member(id)
 	if err != nil {
-		if slices.Contains(machine.Plan(&n.fsm.Applied).GetLost(), id) { // the cluster is to go on without a replacement
+		if slices.Contains(machine.Plan(ms.applied).GetLost(), id) { // the cluster is to go on without a replacement
 			return c.index, c.editPlan(ctx, func(plan *storagepb.MemberPlan) {
 				plan.Lost = slices.DeleteFunc(plan.Lost, func(lost string) bool { return lost == id })
 			})
 		}
-		if _, was := machine.Removed(&n.fsm.Applied, id); was {
+		if _, was := machine.Removed(ms.applied, id); was {
 			return c.index, nil
 		}
-		if record, published := n.publishedMember(id); published {
-			return c.index, n.forget(ctx, id, record.GetRaftAddr(), 0)
+		if record, published := ms.group.publishedMember(id); published {
+			return c.index, ms.recordRemoval(ctx, id, record.GetRaftAddr(), 0)
 		}
 		return 0, err
 	}
@@ -54,20 +51,20 @@ func (n *Node) RemoveMember(ctx context.Context, id string, allowed Removal, cha
 		return 0, err
 	}
 	if isVoter(s) {
-		if err := n.checkQuorumWithout(ctx, c, s, allowed); err != nil {
+		if err := ms.checkQuorumWithout(ctx, c, s, allowed); err != nil {
 			return 0, err
 		}
 	}
-	if id == n.cfg.MemberID {
-		return 0, n.handOver(ctx, c, change, "removes it")
+	if id == ms.id {
+		return 0, ms.handOver(ctx, c, change, "removes it")
 	}
 	index, err := c.remove(ctx, s, change)
 	if err != nil {
 		return 0, err
 	}
-	if err := n.forget(ctx, id, string(s.Address), 0); err != nil {
+	if err := ms.recordRemoval(ctx, id, string(s.Address), 0); err != nil {
 		// The member is removed all the same, and the metasrv leader writes the record later.
-		n.log.Warn("a member was removed, but its removal is not recorded yet", "removed", id, "error", err)
+		ms.log.Warn("a member was removed, but its removal is not recorded yet", "removed", id, "error", err)
 	}
 	return index, nil
 }
@@ -80,13 +77,42 @@ func (c *configuration) remove(ctx context.Context, s raft.Server, change Change
 	if err := c.check(change); err != nil {
 		return 0, err
 	}
-	if _, published := c.n.publishedMember(string(s.ID)); !published && isVoter(s) {
-		l, _ := c.n.Leadership()
-		if err := c.n.recordMember(ctx, c.n.memberRecord(s), l.Term); err != nil {
+	if _, published := c.members.group.publishedMember(string(s.ID)); !published && isVoter(s) {
+		l, _ := c.members.leader.current()
+		if err := c.members.storeRecord(ctx, c.members.group.memberRecord(s), l.Term); err != nil {
 			return 0, err
 		}
 	}
 	return c.change(ctx, change, func(prev uint64) raft.IndexFuture {
-		return c.n.raft.RemoveServer(s.ID, prev, configureTimeout)
+		return c.members.group.raft.RemoveServer(s.ID, prev, configureTimeout)
 	})
+}
+
+// recordPendingRemovals records removals that are not recorded yet. A removal lacks its record if the
+// metasrv leader ended between the two steps.
+func (ms *membership) recordPendingRemovals(ctx context.Context, l Leadership) {
+	// Read the records before the configuration. A member publishes its record after it was added.
+	// So if the configuration lacks a member that has a record, the member was removed.
+	var records []*storagepb.MemberRecord
+	ms.applied.Peek(func(v state.View) { records = machine.Members(v) })
+	configuration := ms.group.configuration()
+	for _, record := range records {
+		if _, member := findServer(configuration, record.GetId()); member {
+			continue
+		}
+		if err := ms.recordRemoval(ctx, record.GetId(), record.GetRaftAddr(), l.Term); err != nil {
+			ms.log.Warn("the removal of a member is not recorded yet", "removed", record.GetId(), "error", err)
+		}
+	}
+}
+
+// recordRemoval records that a member was removed. term is the term in which that was decided, or 0 for
+// any.
+func (ms *membership) recordRemoval(ctx context.Context, id, raftAddr string, term uint64) error {
+	_, err := ms.propose(ctx, state.Proposal{
+		Kind:        storagepb.CommandKind_COMMAND_KIND_REMOVE_MEMBER,
+		Payload:     &storagepb.RemoveMember{Id: id, RaftAddr: raftAddr, WallTimeMs: time.Now().UnixMilli()},
+		PlannedTerm: term,
+	})
+	return err
 }

@@ -204,7 +204,7 @@ func TestRemovalOfAnUnpublishedVoterIsRemembered(t *testing.T) {
 		gone := c.servers[(at+1)%3]
 		c.stop((at + 1) % 3) // before its first publishInterval has passed
 		ctx := within(t, time.Minute)
-		configuration, unlock, err := leader.configure(ctx)
+		configuration, unlock, err := leader.members.begin(ctx)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -234,7 +234,7 @@ func TestChangesWaitForEachOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		_, leader := c.leader()
-		_, unlock, err := leader.configure(within(t, time.Minute))
+		_, unlock, err := leader.members.begin(within(t, time.Minute))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -276,11 +276,11 @@ func TestTransferEndsWithoutSuccessor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		_, leader := c.leader()
-		term := leader.raft.CurrentTerm()
-		if _, err := leader.awaitSuccessor(within(t, time.Hour), term-1); !errors.Is(err, metasrv.ErrNotTransferred) || !strings.Contains(err.Error(), "elected again") {
+		term := leader.group.raft.CurrentTerm()
+		if _, err := leader.transfer.awaitSuccessor(within(t, time.Hour), term-1); !errors.Is(err, metasrv.ErrNotTransferred) || !strings.Contains(err.Error(), "elected again") {
 			t.Errorf("elected again: %v", err)
 		}
-		if _, err := leader.awaitSuccessor(within(t, time.Hour), term); !errors.Is(err, metasrv.ErrNotTransferred) || !strings.Contains(err.Error(), "no other member") {
+		if _, err := leader.transfer.awaitSuccessor(within(t, time.Hour), term); !errors.Is(err, metasrv.ErrNotTransferred) || !strings.Contains(err.Error(), "no other member") {
 			t.Errorf("nobody else leads: %v", err)
 		}
 	})
@@ -312,7 +312,7 @@ func TestRefusedChangeCostsNoLeadership(t *testing.T) {
 		c := newCluster(t, 3)
 		at, leader := c.leader()
 		ctx := within(t, time.Minute)
-		term := leader.raft.CurrentTerm()
+		term := leader.group.raft.CurrentTerm()
 		self, other, stale := c.servers[at], c.servers[(at+1)%3], Change{At: leader.ConfigurationIndex() + 1}
 		if _, err := leader.RemoveMember(ctx, self.ID, Removal{Shrink: true}, stale); !errors.Is(err, metasrv.ErrConfigurationChanged) {
 			t.Errorf("removed on a configuration that is not there: %v", err)
@@ -365,10 +365,10 @@ func TestRemovalIsRemembered(t *testing.T) {
 		c := newCluster(t, 3)
 		at, leader := c.leader()
 		gone := c.servers[(at+1)%3]
-		eventually(t, "its record is there", func() bool { _, ok := leader.publishedMember(gone.ID); return ok })
+		eventually(t, "its record is there", func() bool { _, ok := leader.group.publishedMember(gone.ID); return ok })
 		c.stop((at + 1) % 3)
-		s, _ := findServer(leader.configuration(), gone.ID)
-		if err := leader.raft.RemoveServer(s.ID, 0, time.Minute).Error(); err != nil {
+		s, _ := findServer(leader.group.configuration(), gone.ID)
+		if err := leader.group.raft.RemoveServer(s.ID, 0, time.Minute).Error(); err != nil {
 			t.Fatal(err)
 		}
 		eventually(t, "the id is remembered", func() bool {
@@ -383,7 +383,7 @@ func TestChangesOfMembersWaitAsLongAsTheirRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		_, n := c.leader()
-		_, unlock, err := n.configure(within(t, 10*time.Second))
+		_, unlock, err := n.members.begin(within(t, 10*time.Second))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -427,12 +427,12 @@ func TestMemberRemovedBeforeItWasFedEnds(t *testing.T) {
 		if _, err := leader.AddMember(ctx, c.servers[d], Change{}); err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, "it is let in", func() bool { return c.nodes[d].admitted.Load() })
+		eventually(t, "it is let in", func() bool { return c.nodes[d].bootstrap.admitted.Load() })
 		if _, err := leader.RemoveMember(ctx, "d", Removal{}, Change{}); err != nil {
 			t.Fatal(err)
 		}
 		eventually(t, "the removed member ends", func() bool { return c.nodes[d].Err() != nil })
-		if n := len(c.nodes[d].configuration().Servers); n != 0 {
+		if n := len(c.nodes[d].group.configuration().Servers); n != 0 {
 			t.Fatalf("it knows %d members by raft, the test is for one that was not fed", n)
 		}
 		if err := c.nodes[d].Err(); !strings.Contains(err.Error(), "was removed from the cluster") {

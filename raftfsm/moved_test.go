@@ -31,7 +31,7 @@ func (c *cluster) stopAll() []Server {
 func (c *cluster) settled() bool {
 	for _, n := range c.nodes {
 		for _, s := range c.servers {
-			at, found := findServer(n.raft.GetConfiguration().Configuration(), s.ID)
+			at, found := findServer(n.group.raft.GetConfiguration().Configuration(), s.ID)
 			if !found || string(at.Address) != s.RaftAddr || !isVoter(at) {
 				return false
 			}

@@ -5,72 +5,29 @@ import (
 	"errors"
 	"sync"
 	"time"
-
-	"github.com/hashicorp/raft"
 )
 
 // Close ends the member. If it is the metasrv leader, it hands the leadership over first. Then
 // Close writes the image and closes the files. ctx limits only the hand-over.
 func (n *Node) Close(ctx context.Context) error {
 	n.closeOnce.Do(func() {
-		n.resign(ctx)
-		n.raftLogger.Stop()
-		n.cancel()
+		n.transfer.resign(ctx)
+		n.group.logger.Stop()
+		n.life.cancel()
 		n.closeErr = n.release()
 	})
 	return n.closeErr
-}
-
-const (
-	// successorLimit limits how long Resign waits for the successor. An election takes
-	// milliseconds, or a few election timeouts.
-	successorLimit = 2 * time.Second
-	// successorPause is the time between two checks for a successor.
-	successorPause = time.Millisecond
-)
-
-// Resign hands the leadership over if this member is the metasrv leader. It returns when this
-// member knows that its successor has taken over, or when there is no successor in time. The member
-// then follows, so it can tell clients which member leads.
-func (n *Node) Resign(ctx context.Context) {
-	if n.Err() != nil || n.raft.State() != raft.Leader {
-		return
-	}
-	n.resign(ctx)
-	ctx, cancel := context.WithTimeout(ctx, successorLimit)
-	defer cancel()
-	for ctx.Err() == nil && n.raft.State() != raft.Leader && !n.hasSuccessor() {
-		sleep(ctx, successorPause)
-	}
-}
-
-// hasSuccessor reports whether another member has taken over as the metasrv leader: the first
-// command of its term is in the state.
-func (n *Node) hasSuccessor() bool {
-	_, leader := n.raft.LeaderWithID()
-	return leader != "" && string(leader) != n.cfg.MemberID && n.fsm.Applied.Position().Term >= n.raft.CurrentTerm()
-}
-
-// resign hands the leadership over if this member is the metasrv leader. So the cluster need not
-// wait for an election.
-func (n *Node) resign(ctx context.Context) {
-	if ctx.Err() != nil || n.Err() != nil || n.raft.State() != raft.Leader || len(n.voters()) < 2 {
-		return
-	}
-	if err := n.transferToAny(ctx); err != nil {
-		n.log.Info("the metasrv leadership was not handed over, so the other members hold an election", "error", err)
-	}
 }
 
 // leaveWhenFailed closes all connections to the other members when this member has failed.
 // Otherwise its heartbeats would prevent an election until the process ends.
 func (n *Node) leaveWhenFailed() {
 	select {
-	case <-n.failed:
-		n.raftLogger.Stop()
-		n.mux.Shut()
-		n.setDown()
-	case <-n.ctx.Done():
+	case <-n.life.failed:
+		n.group.logger.Stop()
+		n.group.mux.Shut()
+		n.life.setDown()
+	case <-n.life.ctx.Done():
 	}
 }
 
@@ -82,10 +39,10 @@ const failedCloseLimit = 2 * time.Second
 // failedCloseLimit, and the end of the process does the rest.
 func (n *Node) release() error {
 	// The calls that close the files may hang, too. They need a new context for the watchdog,
-	// because n.ctx has ended.
+	// because n.life.ctx has ended.
 	ctx, cancel := context.WithCancel(context.Background())
 	var watching sync.WaitGroup
-	watching.Go(func() { n.watch.Run(ctx) })
+	watching.Go(func() { n.storage.watchdog.Run(ctx) })
 	defer watching.Wait()
 	defer cancel()
 
@@ -94,7 +51,7 @@ func (n *Node) release() error {
 	select {
 	case err := <-released:
 		return err
-	case <-n.failed:
+	case <-n.life.failed:
 	}
 	select {
 	case err := <-released:
@@ -107,39 +64,23 @@ func (n *Node) release() error {
 // releaseAll closes everything in the reverse order of open.
 func (n *Node) releaseAll() error {
 	var errs []error
-	if n.raft != nil {
-		n.awaitAnswers()
-		stopped := n.raft.Shutdown()
+	if n.group != nil && n.group.raft != nil {
+		n.life.drainFutures()
+		stopped := n.group.raft.Shutdown()
 		// Without these two calls, raft would wait for members that don't answer.
-		n.trans.Release()
-		n.mux.Shut()
+		n.group.trans.Release()
+		n.group.mux.Shut()
 		errs = append(errs, stopped.Error())
 	}
-	n.setDown()
-	n.asking.Wait()
-	n.wg.Wait()
-	if n.peers != nil {
-		n.peers.Close()
+	n.life.setDown()
+	n.life.raftCallers.Wait()
+	n.life.wg.Wait()
+	if n.group != nil {
+		n.peers.client.Close()
+		n.group.trans.CloseStreams()
+		errs = append(errs, n.group.trans.Close(), n.group.mux.Close())
+		n.group.trans.Wait()
+		n.readIndex.close()
 	}
-	if n.trans != nil {
-		n.trans.CloseStreams()
-		errs = append(errs, n.trans.Close())
-	}
-	if n.mux != nil {
-		errs = append(errs, n.mux.Close())
-	}
-	if n.trans != nil {
-		n.trans.Wait()
-	}
-	n.rounds.end()
-	n.asks.end()
-	n.voterLinks.close()
-	n.leaderLink.Close()
-	if n.fsm != nil {
-		errs = append(errs, n.fsm.Checkpoints.Close(n.Err() != nil))
-	}
-	if n.store != nil {
-		errs = append(errs, n.store.Close())
-	}
-	return errors.Join(errs...)
+	return errors.Join(append(errs, n.storage.close(n.Err() != nil))...)
 }

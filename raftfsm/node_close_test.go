@@ -18,8 +18,8 @@ func testResignWaitsForTheSuccessor(t *testing.T) {
 	if !ok || record.GetId() == c.servers[i].ID || record.GetGrpcAddr() == "" {
 		t.Fatalf("after it resigned, %s knows %v as the metasrv leader", c.servers[i].ID, record)
 	}
-	if term := old.fsm.Applied.Position().Term; term < old.raft.CurrentTerm() {
-		t.Errorf("the successor of term %d has not taken over, the state is of term %d", old.raft.CurrentTerm(), term)
+	if term := old.fsm.Applied.Position().Term; term < old.group.raft.CurrentTerm() {
+		t.Errorf("the successor of term %d has not taken over, the state is of term %d", old.group.raft.CurrentTerm(), term)
 	}
 }
 
@@ -30,13 +30,13 @@ func testResignWithoutSuccessor(t *testing.T) {
 	alone := newCluster(t, 1)
 	_, n := alone.leader()
 	n.Resign(t.Context())
-	if n.raft.State() != raft.Leader {
-		t.Errorf("the only member is %s after it resigned", n.raft.State())
+	if n.group.raft.State() != raft.Leader {
+		t.Errorf("the only member is %s after it resigned", n.group.raft.State())
 	}
 	c := newCluster(t, 2)
 	i, leader := c.leader()
 	c.nodes[1-i].Resign(t.Context())
-	if leader.raft.State() != raft.Leader {
+	if leader.group.raft.State() != raft.Leader {
 		t.Error("a follower resigned, and the metasrv leader leads no more")
 	}
 }

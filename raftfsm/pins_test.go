@@ -52,7 +52,7 @@ func TestLogOutlastsTheTransferOfASnapshot(t *testing.T) {
 			}
 		}
 		first := func() uint64 {
-			index, err := leader.store.FirstIndex()
+			index, err := leader.storage.store.FirstIndex()
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -10,6 +10,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/raftfsm/disk"
 	"github.com/metasrv/metasrv/raftfsm/internal/broken"
 	"github.com/metasrv/metasrv/raftfsm/internal/fsm"
 	"github.com/metasrv/metasrv/raftfsm/machine"
@@ -174,10 +175,10 @@ func (n *Node) Propose(ctx context.Context, proposal state.Proposal) (state.Resu
 // propose executes a command in a batch. It returns the batch and the command's place in it. After
 // an error, the batch is nil unless the batch itself has failed.
 func (n *Node) propose(ctx context.Context, proposal *state.Proposal) (*batch, int, error) {
-	if err := n.awaitLeadership(ctx); err != nil {
+	if err := n.leader.await(ctx); err != nil {
 		return nil, 0, err
 	}
-	if err := n.requireSpace(*proposal); err != nil {
+	if err := n.monitor.requireSpace(*proposal); err != nil {
 		return nil, 0, err
 	}
 	if err := n.requireFlushed(*proposal); err != nil {
@@ -186,7 +187,7 @@ func (n *Node) propose(ctx context.Context, proposal *state.Proposal) (*batch, i
 	if err := n.stateCheck.RequireAgreement(proposal.Kind); err != nil {
 		return nil, 0, err
 	}
-	if err := n.checkKnown(proposal); err != nil {
+	if err := n.versions.checkProposal(proposal); err != nil {
 		return nil, 0, err
 	}
 	if broken.Has("once") {
@@ -222,12 +223,12 @@ func (n *Node) commit(b *batch) {
 		return
 	}
 	select {
-	case <-n.abandon: // the signal was meant for an earlier entry
+	case <-n.diskWatch.abandoned(): // the signal was meant for an earlier entry
 	default:
 	}
-	future := n.raft.Apply(state.FinishEntry(b.entry, n.fsm.Applied.Position().Version, l.Term, l.Now()), enqueueTimeout)
+	future := n.group.raft.Apply(state.FinishEntry(b.entry, n.fsm.Applied.Position().Version, l.Term, l.Now()), enqueueTimeout)
 	err := n.awaitEntry(future)
-	n.transfers.note(err, time.Now())
+	n.transferGuard.note(err, time.Now())
 	if err != nil {
 		b.err = proposeError(err)
 		return
@@ -241,7 +242,7 @@ func (n *Node) commit(b *batch) {
 	default:
 		b.outcome = result.Outcome
 		b.stages.entry = result.Times
-		if w := n.lastWrite.Load(); w != nil && w.First <= result.Times.Index && result.Times.Index <= w.Last {
+		if w := n.storage.latestWrite(); w != nil && w.First <= result.Times.Index && result.Times.Index <= w.Last {
 			b.stages.write = *w
 		}
 	}
@@ -251,19 +252,13 @@ func (n *Node) commit(b *batch) {
 // executed for now.
 func (n *Node) awaitEntry(future raft.Future) error {
 	select {
-	case err := <-n.answer(future):
+	case err := <-n.life.futureDone(future):
 		return err
-	case <-n.abandon:
-		return n.errNotWrittenHere()
-	case <-n.down.Done():
-		return n.down.Err()
+	case <-n.diskWatch.abandoned():
+		return errNotWrittenHere(n.storage.disk)
+	case <-n.life.down.Done():
+		return n.life.down.Err()
 	}
-}
-
-// errNotWrittenHere returns the error for an entry that the disk of this member has refused. It
-// contains ErrDiskFull as text only: the error itself would mean that no member has the entry.
-func (n *Node) errNotWrittenHere() error {
-	return errors.New("other members may have written the request, but this metasrv leader has not: " + n.disk.FullError().Error())
 }
 
 // proposeError converts an error of raft to an error that says whether the command may still be
@@ -280,4 +275,10 @@ func proposeError(err error) error {
 	// After other errors the entry may be in the log of a majority. Examples are ErrLeadershipLost,
 	// ErrRaftShutdown and ErrAbortedByRestore.
 	return metasrv.ErrOutcomeUnknown.With("%v", err)
+}
+
+// errNotWrittenHere returns the error for an entry that the disk of this member has refused. It
+// contains ErrDiskFull as text only: the error itself would mean that no member has the entry.
+func errNotWrittenHere(space *disk.Space) error {
+	return errors.New("other members may have written the request, but this metasrv leader has not: " + space.FullError().Error())
 }

@@ -63,7 +63,7 @@ func lagging(t *testing.T, options ...func(*cluster)) (c *cluster, leader *Node,
 		mustPut(t, leader, key(i))
 	}
 	eventually(t, "the log is shortened", func() bool {
-		first, err := leader.store.FirstIndex()
+		first, err := leader.storage.store.FirstIndex()
 		return err == nil && first > 100
 	})
 	return c, leader, behind
@@ -82,10 +82,10 @@ func TestInstallLeavesNoGapInTheLog(t *testing.T) {
 			if err := n.Err(); err != nil {
 				t.Fatal(err)
 			}
-			first, err := n.store.FirstIndex()
+			first, err := n.storage.store.FirstIndex()
 			return err == nil && first > 0
 		})
-		eventually(t, "the log has no gap", func() bool { return wholeLog(t, n.store) })
+		eventually(t, "the log has no gap", func() bool { return wholeLog(t, n.storage.store) })
 	})
 }
 
@@ -150,7 +150,7 @@ func TestInstallBeforeTheEndOfTheLogEndsTheMember(t *testing.T) {
 			mustPut(t, leader, key(i))
 		}
 		eventually(t, "the log is shortened", func() bool {
-			first, err := leader.store.FirstIndex()
+			first, err := leader.storage.store.FirstIndex()
 			return err == nil && first > 100
 		})
 		// The next metasrv leader compares the logs again.
@@ -181,8 +181,8 @@ func TestTransferToAPausedMember(t *testing.T) {
 		at, leader := c.leader()
 		mustPut(t, leader, "before")
 		to := c.servers[(at+1)%3]
-		leader.trans.BeforeTimeoutNow = func() { c.net.Hold(leader.cfg.RaftAddr, to.RaftAddr) }
-		future := leader.raft.LeadershipTransferToServer(raft.ServerID(to.ID), raft.ServerAddress(to.RaftAddr))
+		leader.group.trans.BeforeTimeoutNow = func() { c.net.Hold(leader.cfg.RaftAddr, to.RaftAddr) }
+		future := leader.group.raft.LeadershipTransferToServer(raft.ServerID(to.ID), raft.ServerAddress(to.RaftAddr))
 		if err := future.Error(); err == nil {
 			t.Error("the leadership was handed over to a member that does not answer")
 		}
@@ -211,8 +211,8 @@ func TestTransferToASilentMemberEndsTheLeader(t *testing.T) {
 		mustPut(t, leader, "before")
 		silent := make(chan struct{})
 		other := c.nodes[(at+1)%3]
-		leader.trans.BeforeTimeoutNow = func() { <-silent }
-		future := leader.raft.LeadershipTransferToServer(raft.ServerID(other.cfg.MemberID), raft.ServerAddress(other.cfg.RaftAddr))
+		leader.group.trans.BeforeTimeoutNow = func() { <-silent }
+		future := leader.group.raft.LeadershipTransferToServer(raft.ServerID(other.cfg.MemberID), raft.ServerAddress(other.cfg.RaftAddr))
 		for leader.Err() == nil {
 			if _, err := put(within(t, time.Second), leader, "during", "v"); err == nil {
 				break
@@ -255,11 +255,11 @@ func TestDutiesOfTermsDoNotOverlap(t *testing.T) {
 		lead := func(n *Node) {
 			eventually(t, "the leadership is handed over", func() bool {
 				for _, from := range c.nodes {
-					if from != n && from.raft.State() == raft.Leader {
-						_ = from.raft.LeadershipTransferToServer(raft.ServerID(n.cfg.MemberID), raft.ServerAddress(n.cfg.RaftAddr)).Error()
+					if from != n && from.group.raft.State() == raft.Leader {
+						_ = from.group.raft.LeadershipTransferToServer(raft.ServerID(n.cfg.MemberID), raft.ServerAddress(n.cfg.RaftAddr)).Error()
 					}
 				}
-				return n.raft.State() == raft.Leader
+				return n.group.raft.State() == raft.Leader
 			})
 		}
 		c.leader()

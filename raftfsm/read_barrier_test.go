@@ -29,9 +29,9 @@ func (c *cluster) calm() {
 	c.t.Helper()
 	c.leader()
 	for _, n := range c.nodes {
-		r := n.raft.ReloadableConfig()
+		r := n.group.raft.ReloadableConfig()
 		r.HeartbeatTimeout, r.ElectionTimeout = time.Minute, time.Minute
-		if err := n.raft.ReloadConfig(r); err != nil {
+		if err := n.group.raft.ReloadConfig(r); err != nil {
 			c.t.Fatal(err)
 		}
 	}
@@ -47,7 +47,7 @@ func (c *cluster) followers() []*Node {
 			continue
 		}
 		eventually(c.t, "each follower knows the metasrv leader", func() bool {
-			_, id := n.raft.LeaderWithID()
+			_, id := n.group.raft.LeaderWithID()
 			return id != ""
 		})
 		nodes = append(nodes, n)
@@ -89,7 +89,7 @@ func TestLooksThatRepeatTakeNoView(t *testing.T) {
 		ctx := within(t, time.Minute)
 		for _, n := range c.followers() {
 			n.fsm.Applied.ResetLoads()
-			retry(ctx, t, func() error { return n.confirm(ctx) })
+			retry(ctx, t, func() error { return n.readIndex.confirm(ctx) })
 			if _, known := n.Age(); !known {
 				t.Error("a member that has asked the metasrv leader doesn't know how old its state is")
 			}
@@ -140,9 +140,9 @@ type gate struct {
 // release lets them arrive.
 func hold(n *Node) (asked <-chan struct{}, release func()) {
 	g := &gate{held: make(chan struct{}), asked: make(chan struct{}, 64)}
-	n.leaderLink.Close()
-	n.leaderLink.Client = peernet.NewClient(func(ctx context.Context, addr string) (net.Conn, error) {
-		conn, err := n.mux.DialPeer(ctx, addr)
+	n.readIndex.leaderLink.Close()
+	n.readIndex.leaderLink.Client = peernet.NewClient(func(ctx context.Context, addr string) (net.Conn, error) {
+		conn, err := n.group.mux.DialPeer(ctx, addr)
 		if err != nil {
 			return nil, err
 		}
@@ -199,9 +199,9 @@ func TestReadBarrierAsksAfterItsCall(t *testing.T) {
 			go read(late)
 		}
 		eventually(t, "the late ones wait", func() bool {
-			n.asks.mu.Lock()
-			defer n.asks.mu.Unlock()
-			return n.asks.next != nil
+			n.readIndex.followerRounds.mu.Lock()
+			defer n.readIndex.followerRounds.mu.Unlock()
+			return n.readIndex.followerRounds.next != nil
 		})
 		release()
 		if a := <-early; a.err != nil {
@@ -255,7 +255,7 @@ func TestReadBarrierWaitsForTheTakeOver(t *testing.T) {
 		if _, err := n.ReadBarrier(within(t, 10*time.Second)); err != nil {
 			t.Fatal(err)
 		}
-		l := leader.leading.Swap(nil) // as between the election and the take-over
+		l := leader.leader.term.Swap(nil) // as between the election and the take-over
 		// The answer of the metasrv leader may come after the timeout of the exchange.
 		eventually(t, "the member says why it can't read", func() bool {
 			_, err := n.ReadBarrier(within(t, 10*time.Second))
@@ -264,8 +264,7 @@ func TestReadBarrierWaitsForTheTakeOver(t *testing.T) {
 			}
 			return strings.Contains(err.Error(), "is taking over")
 		})
-		leader.leading.Store(l)
-		leader.notifyLeading()
+		leader.leader.beginTerm(*l)
 		eventually(t, "barriers after the take-over", func() bool {
 			_, err := n.ReadBarrier(within(t, 10*time.Second))
 			return err == nil

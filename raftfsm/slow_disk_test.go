@@ -89,7 +89,7 @@ func TestBusyDisksKeepTheirLeader(t *testing.T) {
 		})
 		_, leader := c.leader()
 		c.awaitQuiet(leader)
-		term := leader.raft.CurrentTerm()
+		term := leader.group.raft.CurrentTerm()
 		for i := range disks {
 			disks[i].write.Store(int64(2 * time.Second))
 		}
@@ -98,8 +98,8 @@ func TestBusyDisksKeepTheirLeader(t *testing.T) {
 				t.Errorf("put %d: %v", i, err)
 			}
 		}
-		if now := leader.raft.CurrentTerm(); now != term || leader.raft.State() != raft.Leader {
-			t.Errorf("the metasrv leader of term %d is %s in term %d", term, leader.raft.State(), now)
+		if now := leader.group.raft.CurrentTerm(); now != term || leader.group.raft.State() != raft.Leader {
+			t.Errorf("the metasrv leader of term %d is %s in term %d", term, leader.group.raft.State(), now)
 		}
 		for i := range disks {
 			disks[i].write.Store(0)
@@ -121,7 +121,7 @@ func TestSlowWriteIsSentOnce(t *testing.T) {
 		sent := func() (messages uint64) {
 			for i, s := range c.servers {
 				if i != at {
-					messages += leader.trans.Progress(raft.ServerID(s.ID)).Sent
+					messages += leader.group.trans.Progress(raft.ServerID(s.ID)).Sent
 				}
 			}
 			return messages
@@ -177,7 +177,7 @@ func TestLargeWritesOnSlowDisks(t *testing.T) {
 		})
 		_, leader := c.leader()
 		c.awaitQuiet(leader)
-		term := leader.raft.CurrentTerm()
+		term := leader.group.raft.CurrentTerm()
 		for i := range disks {
 			disks[i].write.Store(int64(writeTime))
 		}
@@ -219,8 +219,8 @@ func TestLargeWritesOnSlowDisks(t *testing.T) {
 
 		t.Logf("%d writes were stored with %d syncs of three members, and %d refused; longest call %s, of a small write %s",
 			stored, syncs, refused, longest, longestSmall)
-		if now := leader.raft.CurrentTerm(); now != term || leader.raft.State() != raft.Leader {
-			t.Errorf("the metasrv leader of term %d is %s in term %d", term, leader.raft.State(), now)
+		if now := leader.group.raft.CurrentTerm(); now != term || leader.group.raft.State() != raft.Leader {
+			t.Errorf("the metasrv leader of term %d is %s in term %d", term, leader.group.raft.State(), now)
 		}
 		if stored < 2*syncs/3 || refused == 0 {
 			t.Errorf("%d writes were stored with %d syncs of three members, and %d refused", stored, syncs, refused)
@@ -246,13 +246,13 @@ func TestDeposedLeaderSendsNoHeartbeats(t *testing.T) {
 		for i := range 60 {
 			mustPut(t, leader, key(i))
 		}
-		leader.logCache.Clear()
+		leader.group.logCache.Clear()
 		disks[at].read.Store(int64(time.Second))
-		had := c.nodes[lags].raft.LastIndex()
+		had := c.nodes[lags].group.raft.LastIndex()
 		c.net.Heal(c.servers[lags].RaftAddr)
-		eventually(t, "the member is fed", func() bool { return c.nodes[lags].raft.LastIndex() > had })
+		eventually(t, "the member is fed", func() bool { return c.nodes[lags].group.raft.LastIndex() > had })
 		time.Sleep(time.Second / 2)
-		if leader.raft.State() != raft.Leader {
+		if leader.group.raft.State() != raft.Leader {
 			t.Fatal("the leadership was lost too early")
 		}
 		disks[at].full.Store(true)

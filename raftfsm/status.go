@@ -2,7 +2,6 @@ package raftfsm
 
 import (
 	"cmp"
-	"context"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -89,82 +88,59 @@ type Status struct {
 func (n *Node) Status() Status {
 	pos := n.fsm.Applied.Position()
 	s := Status{
-		Term:           n.raft.CurrentTerm(),
+		Term:           n.group.raft.CurrentTerm(),
 		AppliedIndex:   pos.Index,
 		FlushedIndex:   n.fsm.Checkpoints.Index(),
 		Revision:       pos.Revision,
 		ImageBytes:     n.fsm.Checkpoints.Size(),
-		State:          n.raft.State().String(),
+		State:          n.group.raft.State().String(),
 		ClusterID:      n.ClusterID(),
 		ClusterVersion: pos.Version, CommandVersion: n.cfg.CommandVersion,
 		ComparedIndex: n.stateCheck.ComparedIndex(), Split: n.Split(),
-		CaughtUp: n.caughtUp.Load(),
+		CaughtUp: n.catchUp.isDone(),
 
-		DiskFreeBytes: n.disk.FreeBytes(),
-		DiskFull:      cmp.Or(n.disk.Full(disk.Low), n.majoritySpace.full(disk.Low)),
-		DiskOut:       n.disk.Out(),
+		DiskFreeBytes: n.storage.disk.FreeBytes(),
+		DiskFull:      cmp.Or(n.storage.disk.Full(disk.Low), n.monitor.majorityFull(disk.Low)),
+		DiskOut:       n.storage.disk.Out(),
 	}
 	_, s.FeedBytes = n.fsm.Feed.Remembered()
-	s.LogCacheEntries, s.LogCacheBytes = n.logCache.Size()
+	s.LogCacheEntries, s.LogCacheBytes = n.group.logCache.Size()
 	cluster := machine.Cluster(&n.fsm.Applied)
 	s.Incarnation, s.Generation, s.Quarantined = cluster.GetIncarnation(), cluster.GetGeneration(), cluster.GetQuarantine() != nil
 	s.RestoredAtMs = state.RestoredAt(&n.fsm.Applied)
-	s.ClaimedBy, s.Conflict = n.claimedBy(), n.Conflict()
-	s.Process, s.Twin, s.LeaderPriority = n.process, n.twinAddr(), n.priority.Load()
-	if strangers := n.strangers.Load(); strangers != nil {
-		s.Strangers = *strangers
-	}
-	if reported := n.reportedAddrs.Load(); reported != nil {
-		s.ReportedAddrs = *reported
-	}
-	s.Peers = n.witnesses()
-	s.TLSFailures = n.tlsFailures(s.Peers)
-	s.MissingVoters = missingVoters(machine.Plan(&n.fsm.Applied), n.configuration())
+	s.ClaimedBy, s.Conflict = n.handshake.claimedBy(), n.Conflict()
+	s.Process, s.Twin, s.LeaderPriority = n.duplicates.processID, n.duplicates.duplicateAddr(), n.steering.leaderPriority()
+	s.Strangers, s.ReportedAddrs = n.removedCheck.findings()
+	s.Peers = n.bootstrap.knownPeers()
+	s.TLSFailures = n.peers.tlsFailures(s.Peers)
+	s.MissingVoters = missingVoters(machine.Plan(&n.fsm.Applied), n.group.configuration())
 	s.ConfigurationIndex = n.ConfigurationIndex()
-	if waiting := n.waiting.Load(); waiting != nil {
-		s.Waiting = *waiting
-	}
+	s.Waiting = n.bootstrap.waitingFor()
 	if s.State != raft.Leader.String() {
-		s.LastContact = n.raft.LastContact()
+		s.LastContact = n.group.raft.LastContact()
 	}
 	return s
 }
 
-// catchUpInterval is how often a member that has started checks whether it has caught up.
-const catchUpInterval = 100 * time.Millisecond
-
-// noteCaughtUp sets caughtUp once this member has caught up. Its goal is the index of the metasrv
-// leader's state at the first answer after the start.
-func (n *Node) noteCaughtUp(ctx context.Context) {
-	ticker := time.NewTicker(catchUpInterval)
-	defer ticker.Stop()
-	var goal uint64 // 0 until the metasrv leader has answered
-	for {
-		if _, leads := n.Leadership(); leads || goal > 0 && n.fsm.Applied.Index() >= goal {
-			n.caughtUp.Store(true)
-			return
-		}
-		select {
-		case <-ticker.C:
-		case <-ctx.Done():
-			return
-		}
-		if goal == 0 {
-			goal = n.askLeaderIndex(ctx)
-		}
+// valueOf returns *p, or the zero value if p is nil.
+func valueOf[T any](p *T) (value T) {
+	if p != nil {
+		value = *p
 	}
+	return value
 }
 
-// askLeaderIndex returns the index of the metasrv leader's state. It returns 0 if no other member
-// leads, or if the metasrv leader doesn't answer.
-func (n *Node) askLeaderIndex(ctx context.Context) uint64 {
-	addr, leader := n.raft.LeaderWithID()
-	if leader == "" || string(leader) == n.cfg.MemberID {
-		return 0
-	}
-	response, err := n.peers.Ask(ctx, string(addr), n.termRequest(string(leader)))
-	if err != nil {
-		return 0
-	}
-	return response.GetTerm().GetAppliedIndex()
-}
+// Conflict returns an error if the metasrv leader lacks entries that this member knows to be
+// committed. The member follows no leader and answers no linearizable reads then.
+func (n *Node) Conflict() error { return n.commitGuard.conflictError() }
+
+// Hashes returns the hashes of the present state and of some earlier states.
+func (n *Node) Hashes() Hashes { return n.hashes.local() }
+
+// Split says how the members' states differ if no majority agrees on one. Otherwise it returns "".
+func (n *Node) Split() string { return n.stateCheck.Split() }
+
+// Shortage returns ErrDiskFull if no majority has space left. Only the metasrv leader finds that
+// out, and members that know no metasrv leader. The shortage may be the reason why there is no
+// leader.
+func (n *Node) Shortage() error { return n.monitor.majorityFull(disk.Out) }

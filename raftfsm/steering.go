@@ -3,7 +3,9 @@ package raftfsm
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -140,52 +142,75 @@ func (c *contender) precedes(other *contender) bool {
 	return c.priority > other.priority
 }
 
-// steer hands the leadership over whenever another member is clearly better, until ctx ends.
-func (n *Node) steer(ctx context.Context) {
-	defer n.judged.Store(nil)
+// steering moves the leadership to a member with a faster disk or a higher priority.
+type steering struct {
+	id                 string
+	timing             Timing
+	extendReport       func(*peerpb.MemberReport)
+	log                *slog.Logger
+	writes             *writeTimer
+	transferLeadership transferFunc
+	life               *lifecycle
+	group              *raftGroup
+	monitor            *memberMonitor
+	leader             *leaderState
+
+	// opened is when the member started.
+	opened time.Time
+	// priority is Config.LeaderPriority.
+	priority atomic.Uint32
+	// yieldedAt is when this member last gave up the leadership because of its own fault, or nil.
+	yieldedAt atomic.Pointer[time.Time]
+	// latest is the result of the last evaluation. It is nil unless this member leads.
+	latest atomic.Pointer[contenders]
+}
+
+// run hands the leadership over whenever another member is clearly better, until ctx ends.
+func (sr *steering) run(ctx context.Context) {
+	defer sr.latest.Store(nil)
 	var all contenders
 	var probe <-chan error
 	var probed time.Time
 	for sleep(ctx, steerPeriod); ctx.Err() == nil; sleep(ctx, steerPeriod) {
-		now, judged := time.Now(), n.contenders()
+		now, judged := time.Now(), sr.listCandidates()
 		doubtful := judged.judge(all, now)
 		all = judged
-		n.judged.Store(&judged)
+		sr.latest.Store(&judged)
 		if id, why := all.better(now); id != "" {
-			n.giveWay(ctx, id, why, all[0].isSlow(now))
+			sr.yieldTo(ctx, id, why, all[0].isSlow(now))
 			continue
 		}
 		// Without writes, a member would be judged by its last ones for ever.
 		stale := now.Sub(probed) >= probePeriod && slices.ContainsFunc(all, func(c contender) bool { return c.isSlow(now) })
 		if (doubtful || stale) && (probe == nil || len(probe) > 0) {
-			probe, probed = n.proposeNothing(), now
+			probe, probed = sr.leader.proposeEmpty(), now
 		}
 	}
 }
 
-// giveWay hands the leadership over to a member. unfit says that this member is at fault.
-func (n *Node) giveWay(ctx context.Context, id, why string, unfit bool) {
+// yieldTo hands the leadership over to a member. unfit says that this member is at fault.
+func (sr *steering) yieldTo(ctx context.Context, id, why string, unfit bool) {
 	if unfit {
-		n.noteYielded()
+		sr.markYielded()
 	}
-	n.log.Warn("this member hands the metasrv leadership over, because "+why, "to", id)
-	bounded, cancel := context.WithTimeout(ctx, yieldTimeout+4*n.writes.latest().longest())
+	sr.log.Warn("this member hands the metasrv leadership over, because "+why, "to", id)
+	bounded, cancel := context.WithTimeout(ctx, yieldTimeout+4*sr.writes.latest().longest())
 	defer cancel()
-	if _, err := n.TransferLeadership(bounded, id); err != nil && ctx.Err() == nil {
-		n.log.Warn("the metasrv leadership was not handed over", "error", err)
+	if _, err := sr.transferLeadership(bounded, id); err != nil && ctx.Err() == nil {
+		sr.log.Warn("the metasrv leadership was not handed over", "error", err)
 		sleep(ctx, steerPause)
 	}
 }
 
-// contenders returns the members by their latest reports.
-func (n *Node) contenders() contenders {
-	all := contenders{contenderOf(n.cfg.MemberID, n.ownReport())}
+// listCandidates returns the members by their latest reports.
+func (sr *steering) listCandidates() contenders {
+	all := contenders{contenderOf(sr.id, sr.ownReport())}
 	all[0].voter = true
-	for _, s := range n.configuration().Servers {
-		if string(s.ID) == n.cfg.MemberID {
+	for _, s := range sr.group.configuration().Servers {
+		if string(s.ID) == sr.id {
 			continue
 		}
-		r := n.reports.of(s.ID)
+		r := sr.monitor.reportOf(s.ID)
 		c := contenderOf(string(s.ID), r.fresh())
 		c.voter = isVoter(s)
 		c.able = c.voter && r.isReady() && r.ample && !r.report.GetUnreachable()
@@ -210,28 +235,28 @@ func priorityOf(r *peerpb.MemberReport) uint32 {
 }
 
 // ownReport returns what this member tells the metasrv leader about itself.
-func (n *Node) ownReport() *peerpb.MemberReport {
-	r := &peerpb.MemberReport{LeaderPriority: n.priority.Load()}
-	for _, took := range n.writes.latest() {
+func (sr *steering) ownReport() *peerpb.MemberReport {
+	r := &peerpb.MemberReport{LeaderPriority: sr.priority.Load()}
+	for _, took := range sr.writes.latest() {
 		r.WriteTimesUs = append(r.WriteTimesUs, uint64(took.Microseconds()))
 	}
-	if n.cfg.Report != nil {
-		n.cfg.Report(r)
+	if sr.extendReport != nil {
+		sr.extendReport(r)
 	}
 	if r.Unreachable {
-		n.noteYielded()
+		sr.markYielded()
 	}
-	yielded := n.yielded.Load()
+	yielded := sr.yieldedAt.Load()
 	r.Yielded = yielded != nil && time.Since(*yielded) < yieldedLasts
 	return r
 }
 
-func (n *Node) noteYielded() { n.yielded.Store(new(time.Now())) }
+func (sr *steering) markYielded() { sr.yieldedAt.Store(new(time.Now())) }
 
 // slowDisk returns how long the writes of a member take if its disk is clearly slower than the
 // others, or else 0. Only the metasrv leader knows it.
-func (n *Node) slowDisk(id raft.ServerID) time.Duration {
-	if all := n.judged.Load(); all != nil {
+func (sr *steering) slowDisk(id raft.ServerID) time.Duration {
+	if all := sr.latest.Load(); all != nil {
 		for _, c := range *all {
 			if c.id == string(id) && c.isSlow(time.Now()) {
 				return slices.Min(c.writes)
@@ -241,19 +266,21 @@ func (n *Node) slowDisk(id raft.ServerID) time.Duration {
 	return 0
 }
 
-// SetLeaderPriority changes Config.LeaderPriority while the member runs.
-func (n *Node) SetLeaderPriority(priority uint32) { n.priority.Store(priority) }
+// setPriority implements Node.SetLeaderPriority.
+func (sr *steering) setPriority(priority uint32) { sr.priority.Store(priority) }
 
-// letsOthersStand reports whether this member must not stand for election yet, because its priority
+// delaysElection reports whether this member must not stand for election yet, because its priority
 // is 0.
-func (n *Node) letsOthersStand() bool {
-	if n.priority.Load() != 0 {
+func (sr *steering) delaysElection() bool {
+	if sr.priority.Load() != 0 {
 		return false
 	}
 	select {
-	case <-n.started:
+	case <-sr.life.started:
 	default:
 		return true
 	}
-	return min(time.Since(n.opened), time.Since(n.raft.LastContact())) < lastResortDelay*n.cfg.Timing.Heartbeat
+	return min(time.Since(sr.opened), time.Since(sr.group.raft.LastContact())) < lastResortDelay*sr.timing.Heartbeat
 }
+
+func (sr *steering) leaderPriority() uint32 { return sr.priority.Load() }

@@ -2,7 +2,6 @@ package raftfsm
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -153,26 +152,18 @@ func (o Stopped) logKind() (logstore.Kind, error) {
 	return kind, err
 }
 
-// withStores calls do with a node whose files are open, but that does not run.
-func (o Stopped) withStores(do func(*Node) error) (err error) {
+// withStores calls do with the open files of the member.
+func (o Stopped) withStores(do func(*storage) error) (err error) {
 	cfg := Config{MemberID: o.MemberID, DataDir: o.DataDir, Appliers: o.Appliers, LogStore: o.LogStore, Member: &storagepb.MemberRecord{RaftAddr: o.RaftAddr}}
 	cfg.setDefaults()
 	cfg.Timing.FlushBytes = math.MaxInt / 2 // no entry waits for a flush, because nobody flushes here
-	n := &Node{cfg: cfg, log: cfg.Logger, failed: make(chan struct{})}
-	n.ctx, n.cancel = context.WithCancel(context.Background())
-	defer n.cancel()
-	defer func() {
-		if n.fsm != nil {
-			err = errors.Join(err, n.fsm.Checkpoints.Close(true))
-		}
-		if n.store != nil {
-			err = errors.Join(err, n.store.Close())
-		}
-	}()
-	if err := n.openStores(); err != nil {
+	st := &storage{cfg: &cfg, log: cfg.Logger, life: newLifecycle(cfg.Logger)}
+	defer st.life.cancel()
+	defer func() { err = errors.Join(err, st.close(true)) }()
+	if err := st.open(); err != nil {
 		return err
 	}
-	return do(n)
+	return do(st)
 }
 
 // Read returns the state of the member after all entries in its log. The new incarnation of the
@@ -182,8 +173,8 @@ func (o Stopped) Read() (saved *Saved, err error) {
 	if o.LogStore, err = o.logKind(); err != nil {
 		return nil, err
 	}
-	err = o.withStores(func(n *Node) error {
-		a, found, err := n.replay()
+	err = o.withStores(func(st *storage) error {
+		a, found, err := st.replay()
 		found.LogStore = o.LogStore
 		saved = &Saved{found, a}
 		return err
@@ -194,26 +185,26 @@ func (o Stopped) Read() (saved *Saved, err error) {
 	return saved, nil
 }
 
-func (n *Node) replay() (a *checkpoint.State, found Found, err error) {
-	from := n.fsm.Applied.Index()
-	last, err := n.store.LastIndex()
+func (st *storage) replay() (a *checkpoint.State, found Found, err error) {
+	from := st.fsm.Applied.Index()
+	last, err := st.store.LastIndex()
 	if err != nil {
 		return nil, found, err
 	}
 	var entry raft.Log
-	for i := from + 1; i <= last && n.Err() == nil; i++ {
+	for i := from + 1; i <= last && st.life.err() == nil; i++ {
 		entry = raft.Log{}
-		if err := n.replayEntry(i, &entry); err != nil {
+		if err := st.replayEntry(i, &entry); err != nil {
 			return nil, found, err
 		}
 	}
-	if err := n.Err(); err != nil {
+	if err := st.life.err(); err != nil {
 		return nil, found, err
 	}
-	a = n.fsm.Applied.Load()
+	a = st.fsm.Applied.Load()
 	found = foundIn(a)
 	found.LastAt, found.Replayed = entry.AppendedAt, max(last, from)-from
-	term, err := n.store.GetUint64(logstore.KeyCurrentTerm)
+	term, err := st.store.GetUint64(logstore.KeyCurrentTerm)
 	if err != nil {
 		return nil, found, err
 	}
@@ -223,15 +214,15 @@ func (n *Node) replay() (a *checkpoint.State, found Found, err error) {
 }
 
 // replayEntry reads an entry of the log and executes it.
-func (n *Node) replayEntry(index uint64, entry *raft.Log) error {
-	if err := n.store.GetLog(index, entry); err != nil {
+func (st *storage) replayEntry(index uint64, entry *raft.Log) error {
+	if err := st.store.GetLog(index, entry); err != nil {
 		return err
 	}
 	switch entry.Type {
 	case raft.LogCommand:
-		n.fsm.Apply(entry)
+		st.fsm.Apply(entry)
 	case raft.LogConfiguration:
-		n.fsm.StoreConfiguration(index, raft.DecodeConfiguration(entry.Data))
+		st.fsm.StoreConfiguration(index, raft.DecodeConfiguration(entry.Data))
 	}
 	return nil
 }

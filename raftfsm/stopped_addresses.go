@@ -13,14 +13,14 @@ type AddressChange struct {
 }
 
 // SetAddresses tells the member where it reaches the members of its cluster from its next start on.
-// Neither the log nor the state is changed: see movedMembers. change gets the members of the
+// Neither the log nor the state is changed: see current. change gets the members of the
 // cluster, as this member knows them, and returns their new addresses.
 func (o Stopped) SetAddresses(change func(known []Server) ([]AddressChange, error)) (err error) {
 	if o.LogStore, err = o.logKind(); err != nil {
 		return err
 	}
-	return o.withStores(func(n *Node) error {
-		known, err := n.loggedConfigurations()
+	return o.withStores(func(st *storage) error {
+		known, err := st.loggedConfigurations()
 		if err != nil {
 			return err
 		}
@@ -38,21 +38,21 @@ func (o Stopped) SetAddresses(change func(known []Server) ([]AddressChange, erro
 				moved[c.ID] = movedMember{From: addressesOf(known, c.ID, c.To), To: c.To}
 			}
 		}
-		return n.editFile(func(f *memberFile) { f.Moved = moved })
+		return st.file.edit(func(f *memberFile) { f.Moved = moved })
 	})
 }
 
 // loggedConfigurations returns the configuration of the image, and the configurations in the log
 // after it.
-func (n *Node) loggedConfigurations() ([]raft.Configuration, error) {
-	known := []raft.Configuration{n.fsm.Applied.Load().Configuration}
-	last, err := n.store.LastIndex()
+func (st *storage) loggedConfigurations() ([]raft.Configuration, error) {
+	known := []raft.Configuration{st.fsm.Applied.Load().Configuration}
+	last, err := st.store.LastIndex()
 	if err != nil {
 		return nil, err
 	}
-	for i := n.fsm.Applied.Index() + 1; i <= last; i++ {
+	for i := st.fsm.Applied.Index() + 1; i <= last; i++ {
 		var entry raft.Log
-		if err := n.store.GetLog(i, &entry); err != nil {
+		if err := st.store.GetLog(i, &entry); err != nil {
 			return nil, err
 		}
 		if entry.Type == raft.LogConfiguration {

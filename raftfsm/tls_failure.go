@@ -17,14 +17,14 @@ type TLSFailure struct {
 }
 
 // tlsFailures returns the members whose latest request has failed because of TLS.
-func (n *Node) tlsFailures(peers []Server) (failures []TLSFailure) {
+func (pc *peerClient) tlsFailures(peers []Server) (failures []TLSFailure) {
 	for _, s := range peers {
-		err := n.tlsError(s.RaftAddr)
+		err := pc.tlsError(s.RaftAddr)
 		if err == nil {
 			continue
 		}
-		if i := slices.IndexFunc(n.cfg.InitialCluster, func(f Server) bool { return f.RaftAddr == s.RaftAddr }); s.ID == "" && i >= 0 {
-			s = n.cfg.InitialCluster[i]
+		if i := slices.IndexFunc(pc.initialCluster, func(f Server) bool { return f.RaftAddr == s.RaftAddr }); s.ID == "" && i >= 0 {
+			s = pc.initialCluster[i]
 		}
 		failures = append(failures, TLSFailure{s, err})
 	}
@@ -32,10 +32,10 @@ func (n *Node) tlsFailures(peers []Server) (failures []TLSFailure) {
 }
 
 // tlsError returns why the latest request to an address has failed because of TLS, or nil.
-func (n *Node) tlsError(addr string) error {
-	err := n.peers.TLSError(addr)
+func (pc *peerClient) tlsError(addr string) error {
+	err := pc.client.TLSError(addr)
 	if errors.Is(err, peernet.ErrNeedsTLS) {
-		return fmt.Errorf("%s tells %s: %w", addr, n.cfg.MemberID, err)
+		return fmt.Errorf("%s tells %s: %w", addr, pc.id, err)
 	}
 	return err
 }

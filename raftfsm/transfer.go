@@ -2,11 +2,13 @@ package raftfsm
 
 import (
 	"context"
+	"log/slog"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/raftfsm/internal/fsm"
 )
 
 const (
@@ -17,44 +19,39 @@ const (
 	successorTimeout = 10 * time.Second
 )
 
-// TransferLeadership makes another voter the metasrv leader, and returns the id of the new leader.
-// If id is empty, it chooses the best successor. The new leader may be another member than
-// requested, if the members elected it at the same moment. TransferLeadership returns
-// ErrNotTransferred if the leadership stayed here or came back, or if no member has it yet.
-func (n *Node) TransferLeadership(ctx context.Context, id string) (string, error) {
-	c, unlock, err := n.configure(ctx)
-	if err != nil {
-		return "", err
-	}
-	defer unlock()
-	if id == n.cfg.MemberID {
-		return id, nil
-	}
-	term := n.raft.CurrentTerm()
-	if err := n.transferTo(ctx, c, id); err != nil {
-		return "", err
-	}
-	return n.awaitSuccessor(ctx, term)
+// leaderTransfer chooses a successor, and transfers the leadership to it.
+type leaderTransfer struct {
+	id       string
+	timing   Timing
+	log      *slog.Logger
+	applied  *fsm.Applied
+	writes   *writeTimer
+	life     *lifecycle
+	group    *raftGroup
+	peers    *peerClient
+	monitor  *memberMonitor
+	leader   *leaderState
+	steering *steering
 }
 
-// transferTo hands the leadership over. It returns when the duties of this member's term have
+// handOver hands the leadership over. It returns when the duties of this member's term have
 // ended.
-func (n *Node) transferTo(ctx context.Context, c *configuration, id string) error {
-	term := n.raft.CurrentTerm()
-	if err := n.transferToOne(ctx, c, id); err != nil {
+func (lt *leaderTransfer) handOver(ctx context.Context, c *configuration, id string) error {
+	term := lt.group.raft.CurrentTerm()
+	if err := lt.toMember(ctx, c, id); err != nil {
 		return err
 	}
 	// The duties end a moment later than raft's leadership.
-	for l := n.leading.Load(); l != nil && l.Term <= term && ctx.Err() == nil; l = n.leading.Load() {
+	for l, leads := lt.leader.current(); leads && l.Term <= term && ctx.Err() == nil; l, leads = lt.leader.current() {
 		sleep(ctx, transferPause)
 	}
 	return nil
 }
 
-// transferToOne hands the leadership over to the member with an id, or to any voter if id is empty.
-func (n *Node) transferToOne(ctx context.Context, c *configuration, id string) error {
+// toMember hands the leadership over to the member with an id, or to any voter if id is empty.
+func (lt *leaderTransfer) toMember(ctx context.Context, c *configuration, id string) error {
 	if id == "" {
-		return n.transferToAny(ctx)
+		return lt.toBestVoter(ctx)
 	}
 	s, missing := c.member(id)
 	switch {
@@ -62,33 +59,72 @@ func (n *Node) transferToOne(ctx context.Context, c *configuration, id string) e
 		return missing
 	case !isVoter(s):
 		return metasrv.ErrNotTransferred.With("member %s does not vote. Promote it first", id)
-	case n.askHistory(ctx, string(s.Address)).GetMemberId() != id:
+	case lt.peers.askHistory(ctx, string(s.Address)).GetMemberId() != id:
 		return metasrv.ErrNotTransferred.With("member %s does not answer at %s", id, s.Address)
 	}
-	if err := n.tryTransfer(ctx, s); err != nil {
-		return n.errNotTransferred(err)
+	if err := lt.try(ctx, s); err != nil {
+		return lt.errNotTransferred(err)
 	}
 	return nil
 }
 
-func (n *Node) errNotTransferred(cause error) error {
-	return metasrv.ErrNotTransferred.With("member %s is still the metasrv leader: %v", n.cfg.MemberID, cause)
+func (lt *leaderTransfer) errNotTransferred(cause error) error {
+	return metasrv.ErrNotTransferred.With("member %s is still the metasrv leader: %v", lt.id, cause)
 }
 
 // awaitSuccessor returns the id of the next metasrv leader, after this member has handed over its
 // leadership of a term. This member may be elected again, if the target fails at that moment or its
 // votes are lost.
-func (n *Node) awaitSuccessor(ctx context.Context, term uint64) (string, error) {
+func (lt *leaderTransfer) awaitSuccessor(ctx context.Context, term uint64) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, successorTimeout)
 	defer cancel()
 	for ctx.Err() == nil {
-		if _, leader := n.raft.LeaderWithID(); leader != "" && string(leader) != n.cfg.MemberID {
+		if _, leader := lt.group.raft.LeaderWithID(); leader != "" && string(leader) != lt.id {
 			return string(leader), nil
 		}
-		if now := n.raft.CurrentTerm(); now > term && n.raft.State() == raft.Leader {
-			return "", metasrv.ErrNotTransferred.With("member %s handed over the metasrv leadership, but was elected again, in term %d", n.cfg.MemberID, now)
+		if now := lt.group.raft.CurrentTerm(); now > term && lt.group.raft.State() == raft.Leader {
+			return "", metasrv.ErrNotTransferred.With("member %s handed over the metasrv leadership, but was elected again, in term %d", lt.id, now)
 		}
 		sleep(ctx, transferPause)
 	}
-	return "", metasrv.ErrNotTransferred.With("member %s handed over the metasrv leadership, but no other member has taken over yet", n.cfg.MemberID)
+	return "", metasrv.ErrNotTransferred.With("member %s handed over the metasrv leadership, but no other member has taken over yet", lt.id)
+}
+
+const (
+	// successorLimit limits how long Resign waits for the successor. An election takes
+	// milliseconds, or a few election timeouts.
+	successorLimit = 2 * time.Second
+	// successorPause is the time between two checks for a successor.
+	successorPause = time.Millisecond
+)
+
+// resignAndWait implements Node.Resign.
+func (lt *leaderTransfer) resignAndWait(ctx context.Context) {
+	if lt.life.err() != nil || lt.group.raft.State() != raft.Leader {
+		return
+	}
+	lt.resign(ctx)
+	ctx, cancel := context.WithTimeout(ctx, successorLimit)
+	defer cancel()
+	for ctx.Err() == nil && lt.group.raft.State() != raft.Leader && !lt.hasSuccessor() {
+		sleep(ctx, successorPause)
+	}
+}
+
+// hasSuccessor reports whether another member has taken over as the metasrv leader: the first
+// command of its term is in the state.
+func (lt *leaderTransfer) hasSuccessor() bool {
+	_, leader := lt.group.raft.LeaderWithID()
+	return leader != "" && string(leader) != lt.id && lt.applied.Position().Term >= lt.group.raft.CurrentTerm()
+}
+
+// resign hands the leadership over if this member is the metasrv leader. So the cluster need not
+// wait for an election.
+func (lt *leaderTransfer) resign(ctx context.Context) {
+	if ctx.Err() != nil || lt.life.err() != nil || lt.group.raft.State() != raft.Leader || len(lt.group.voters()) < 2 {
+		return
+	}
+	if err := lt.toBestVoter(ctx); err != nil {
+		lt.log.Info("the metasrv leadership was not handed over, so the other members hold an election", "error", err)
+	}
 }

@@ -8,10 +8,6 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-
-	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
-	"github.com/metasrv/metasrv/raftfsm/disk"
-	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
 const (
@@ -92,24 +88,4 @@ func (g *transferGuard) run(ctx context.Context) {
 			return
 		}
 	}
-}
-
-// proposeNothing proposes an entry without commands. The channel gets the answer of raft.
-func (n *Node) proposeNothing() <-chan error {
-	if err := n.lackOfSpace(); err != nil {
-		answer := make(chan error, 1)
-		answer <- err
-		return answer
-	}
-	entry := &storagepb.Entry{Version: n.fsm.Applied.Position().Version, Term: n.raft.CurrentTerm()}
-	return n.answer(n.raft.Apply(state.Encode(entry), n.cfg.Timing.Election))
-}
-
-// lackOfSpace returns ErrDiskFull if there may be no space for an entry. A metasrv leader that
-// can't write an entry loses its leadership.
-func (n *Node) lackOfSpace() error {
-	if err := n.disk.Full(disk.Low); err != nil {
-		return err
-	}
-	return n.majoritySpace.full(disk.Low)
 }

@@ -15,13 +15,13 @@ const requestTimeout = readyTimeout + successorTimeout
 // RequestTransfer is like TransferLeadership, but works on any member. A follower asks the metasrv
 // leader through the raft port, so it works while clients don't reach the leader.
 func (n *Node) RequestTransfer(ctx context.Context, id string) (string, error) {
-	term := n.raft.CurrentTerm()
-	addr, leader := n.raft.LeaderWithID()
+	term := n.group.raft.CurrentTerm()
+	addr, leader := n.group.raft.LeaderWithID()
 	if leader == "" || string(leader) == n.cfg.MemberID {
 		return n.TransferLeadership(ctx, id)
 	}
-	request := n.addressed(string(leader), &peerpb.Request{Request: &peerpb.Request_Transfer{Transfer: &peerpb.TransferRequest{Id: id, Term: term}}})
-	response, err := n.peers.AskWithin(ctx, requestTimeout+time.Second, string(addr), request)
+	request := n.self.withRecipient(string(leader), &peerpb.Request{Request: &peerpb.Request_Transfer{Transfer: &peerpb.TransferRequest{Id: id, Term: term}}})
+	response, err := n.peers.client.AskWithin(ctx, requestTimeout+time.Second, string(addr), request)
 	switch answer := response.GetTransfer(); {
 	case err != nil && err.Error() == unknownRequest:
 		return "", metasrv.ErrNotLeader.With("member %s is not the metasrv leader, and the leader %s runs a release that must be asked itself", n.cfg.MemberID, leader)
@@ -40,7 +40,7 @@ func (n *Node) answerTransfer(ctx context.Context, r *peerpb.TransferRequest) *p
 	defer cancel()
 	var id string
 	err := error(metasrv.ErrNotLeader.With("member %s is no longer the metasrv leader of term %d", n.cfg.MemberID, r.GetTerm()))
-	if n.raft.CurrentTerm() == r.GetTerm() {
+	if n.group.raft.CurrentTerm() == r.GetTerm() {
 		id, err = n.TransferLeadership(ctx, r.GetId())
 	}
 	if err == nil {

@@ -32,18 +32,18 @@ const (
 	readyPause = 2 * time.Millisecond
 )
 
-// transferToAny hands the leadership over to the first successor that accepts it.
-func (n *Node) transferToAny(ctx context.Context) error {
-	voters := n.voters()
-	if others, _ := othersToAsk(voters, n.cfg.MemberID); len(others) == 0 {
-		return metasrv.ErrNotTransferred.With("member %s is the only voter, so nobody can take over the metasrv leadership", n.cfg.MemberID)
+// toBestVoter hands the leadership over to the first successor that accepts it.
+func (lt *leaderTransfer) toBestVoter(ctx context.Context) error {
+	voters := lt.group.voters()
+	if others, _ := othersToAsk(voters, lt.id); len(others) == 0 {
+		return metasrv.ErrNotTransferred.With("member %s is the only voter, so nobody can take over the metasrv leadership", lt.id)
 	}
-	bounded, cancel := context.WithTimeout(ctx, n.cfg.Timing.PeerTimeout/4)
-	answers := n.askMembers(bounded, voters, true)
+	bounded, cancel := context.WithTimeout(ctx, lt.timing.PeerTimeout/4)
+	answers := lt.peers.askMembers(bounded, voters, true)
 	cancel()
 	var failures []string
-	for _, s := range n.successors(voters, answers) {
-		err := n.tryTransfer(ctx, s)
+	for _, s := range lt.successors(voters, answers) {
+		err := lt.try(ctx, s)
 		if err == nil {
 			return nil
 		}
@@ -53,16 +53,16 @@ func (n *Node) transferToAny(ctx context.Context) error {
 		}
 	}
 	if len(failures) == 0 {
-		return n.errNotTransferred(errors.New("no other voter answers and has free disk space"))
+		return lt.errNotTransferred(errors.New("no other voter answers and has free disk space"))
 	}
-	return n.errNotTransferred(errors.New(strings.Join(failures, "; ")))
+	return lt.errNotTransferred(errors.New(strings.Join(failures, "; ")))
 }
 
 // successors returns the voters that may become the metasrv leader, according to their answers. The
 // voter with the highest priority comes first, then the one that has applied most. Voters with a
 // drawback come last. Voters whose disk is nearly
 // full are left out, unless all disks are nearly full.
-func (n *Node) successors(voters []raft.Server, answers map[raft.ServerID]*peerpb.TermResponse) []raft.Server {
+func (lt *leaderTransfer) successors(voters []raft.Server, answers map[raft.ServerID]*peerpb.TermResponse) []raft.Server {
 	able := func(has func(*peerpb.TermResponse) bool) (able []raft.Server) {
 		for _, s := range voters {
 			if answer := answers[s.ID]; answer != nil && has(answer) {
@@ -77,36 +77,36 @@ func (n *Node) successors(voters []raft.Server, answers map[raft.ServerID]*peerp
 	}
 	slices.SortStableFunc(chosen, func(a, b raft.Server) int {
 		x, y := answers[a.ID], answers[b.ID]
-		return cmp.Or(cmp.Compare(n.drawback(a.ID, x), n.drawback(b.ID, y)),
+		return cmp.Or(cmp.Compare(lt.penalty(a.ID, x), lt.penalty(b.ID, y)),
 			cmp.Compare(priorityOf(y.GetReport()), priorityOf(x.GetReport())), cmp.Compare(y.GetAppliedIndex(), x.GetAppliedIndex()))
 	})
 	return chosen
 }
 
-// drawback returns how badly a voter would lead. 0 means that nothing is known against it.
-func (n *Node) drawback(id raft.ServerID, answer *peerpb.TermResponse) int {
-	p, r := n.trans.Progress(id), answer.GetReport()
+// penalty returns how badly a voter would lead. 0 means that nothing is known against it.
+func (lt *leaderTransfer) penalty(id raft.ServerID, answer *peerpb.TermResponse) int {
+	p, r := lt.group.trans.Progress(id), answer.GetReport()
 	switch {
 	case r.GetUnreachable():
 		return 4
-	case max(p.Took, p.PendingFor()) > n.cfg.Timing.Election, answer.GetNotReady() != "":
+	case max(p.Took, p.PendingFor()) > lt.timing.Election, answer.GetNotReady() != "":
 		return 3
 	case priorityOf(r) == 0:
 		return 2
-	case r.GetYielded(), n.slowDisk(id) > 0:
+	case r.GetYielded(), lt.steering.slowDisk(id) > 0:
 		return 1
 	}
 	return 0
 }
 
-// tryTransfer hands the leadership over to a member once that member is ready. It also returns nil
+// try hands the leadership over to a member once that member is ready. It also returns nil
 // if another member has become the metasrv leader meanwhile.
-func (n *Node) tryTransfer(ctx context.Context, to raft.Server) error {
-	err := n.awaitReady(ctx, to.ID)
+func (lt *leaderTransfer) try(ctx context.Context, to raft.Server) error {
+	err := lt.awaitReady(ctx, to.ID)
 	if err == nil {
-		err = n.awaitFuture(ctx, n.raft.LeadershipTransferToServer(to.ID, to.Address))
+		err = lt.life.awaitFuture(ctx, lt.group.raft.LeadershipTransferToServer(to.ID, to.Address))
 	}
-	if n.raft.State() != raft.Leader {
+	if lt.group.raft.State() != raft.Leader {
 		return nil
 	}
 	return err
@@ -115,23 +115,23 @@ func (n *Node) tryTransfer(ctx context.Context, to raft.Server) error {
 // awaitReady returns nil once a member has stored the log of this member. The member must also have
 // just stored entries in less time than an election timeout. A slower member could not win an
 // election in time.
-func (n *Node) awaitReady(ctx context.Context, id raft.ServerID) error {
-	goal, before := n.raft.LastIndex(), n.trans.Progress(id).Sent
-	began, limit := time.Now(), n.cfg.Timing.Election
+func (lt *leaderTransfer) awaitReady(ctx context.Context, id raft.ServerID) error {
+	goal, before := lt.group.raft.LastIndex(), lt.group.trans.Progress(id).Sent
+	began, limit := time.Now(), lt.timing.Election
 	var proposed <-chan error
-	writable := n.lackOfSpace() == nil
+	writable := lt.monitor.checkEntrySpace() == nil
 	if writable {
-		proposed = n.proposeNothing() // otherwise there may be no entry to store
+		proposed = lt.leader.proposeEmpty() // otherwise there may be no entry to store
 	}
 	for {
-		p := n.trans.Progress(id)
+		p := lt.group.trans.Progress(id)
 		shown := p.Stored.Number > before
 		switch {
 		case p.PendingFor() > limit, shown && p.Took > limit:
 			return fmt.Errorf("member %s needs more than %s to store entries, so it can't take over. Check its disk and network, or choose another member", id, limit)
 		case p.Stored.Last >= goal && (shown || !writable):
 			return nil
-		case time.Since(began) > readyTimeout+2*n.writes.latest().longest(): // an entry is sent after the previous write
+		case time.Since(began) > readyTimeout+2*lt.writes.latest().longest(): // an entry is sent after the previous write
 			return fmt.Errorf("member %s has stored only entry %d of %d. Try again when it has caught up", id, p.Stored.Last, goal)
 		}
 		select {
@@ -140,7 +140,7 @@ func (n *Node) awaitReady(ctx context.Context, id raft.ServerID) error {
 			// The previous transfer has not ended yet, or raft waits for the disk of this member.
 			if errors.Is(err, raft.ErrLeadershipTransferInProgress) || errors.Is(err, raft.ErrEnqueueTimeout) {
 				sleep(ctx, transferPause)
-				proposed = n.proposeNothing()
+				proposed = lt.leader.proposeEmpty()
 			} else if err != nil {
 				return err
 			}

@@ -74,7 +74,7 @@ func TestTransferToAMemberThatFallsSilent(t *testing.T) {
 		at, leader := c.leader()
 		mustPut(t, leader, "before")
 		to := c.servers[(at+1)%3]
-		leader.trans.BeforeTimeoutNow = func() { c.net.Hold(leader.cfg.RaftAddr, to.RaftAddr) }
+		leader.group.trans.BeforeTimeoutNow = func() { c.net.Hold(leader.cfg.RaftAddr, to.RaftAddr) }
 		refused := make(chan time.Duration)
 		go func() { refused <- longestRefusal(t, c, 5*time.Second) }()
 		if _, err := leader.TransferLeadership(within(t, time.Minute), to.ID); !errors.Is(err, metasrv.ErrNotTransferred) {
@@ -103,8 +103,8 @@ func TestLeadershipGoesToAMemberThatCanLead(t *testing.T) {
 			return err
 		},
 		"close": func(t *testing.T, leader *Node) error {
-			leader.resign(within(t, time.Minute))
-			if leader.raft.State() == raft.Leader {
+			leader.transfer.resign(within(t, time.Minute))
+			if leader.group.raft.State() == raft.Leader {
 				return errors.New("the member has kept the leadership")
 			}
 			return nil
@@ -128,7 +128,7 @@ func TestLeadershipGoesToAMemberThatCanLead(t *testing.T) {
 					t.Error(err)
 				}
 				eventually(t, "member c or d leads", func() bool {
-					return c.nodes[2].raft.State() == raft.Leader || c.nodes[3].raft.State() == raft.Leader
+					return c.nodes[2].group.raft.State() == raft.Leader || c.nodes[3].group.raft.State() == raft.Leader
 				})
 				delays[1].Store(0)
 			})

@@ -1,13 +1,12 @@
 package raftfsm
 
 import (
-	"context"
 	"fmt"
 	"strings"
-	"time"
 
 	"github.com/metasrv/metasrv"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	"github.com/metasrv/metasrv/raftfsm/internal/fsm"
 	"github.com/metasrv/metasrv/raftfsm/machine"
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
@@ -18,56 +17,38 @@ import (
 // can be upgraded one after the other. Until the last member is upgraded, each one can go back to
 // its earlier build.
 
-// versionInterval is how often the metasrv leader checks whether the cluster version can rise.
-const versionInterval = 100 * time.Millisecond
-
-// raiseVersion raises the cluster version to the highest version that all members know, until the
-// term ends.
-func (n *Node) raiseVersion(ctx context.Context, l Leadership) {
-	ticker := time.NewTicker(versionInterval)
-	defer ticker.Stop()
-	for n.fsm.Applied.Position().Version < n.cfg.CommandVersion {
-		select {
-		case <-ticker.C:
-		case <-ctx.Done():
-			return
-		}
-		from, to := n.fsm.Applied.Position().Version, n.commonVersion()
-		if to <= from {
-			continue
-		}
-		if n.duty(ctx, l, storagepb.CommandKind_COMMAND_KIND_SET_CLUSTER_VERSION,
-			&storagepb.SetClusterVersion{From: from, Version: to}) {
-			n.log.Info("every member knows a later command version, so the cluster uses it from now on", "from", from, "version", to)
-		}
-	}
+// versionGate refuses commands and members that don't fit the cluster version.
+type versionGate struct {
+	commandVersion uint32
+	fsm            *fsm.FSM
+	group          *raftGroup
 }
 
 // commonVersion returns the highest command version that every member of the raft configuration
 // knows, by the records that they have published. A member without a record counts as knowing only
 // the first version.
-func (n *Node) commonVersion() uint32 {
-	version := n.cfg.CommandVersion
-	for _, server := range n.configuration().Servers {
-		record, _ := n.publishedMember(string(server.ID))
+func (vg *versionGate) commonVersion() uint32 {
+	version := vg.commandVersion
+	for _, server := range vg.group.configuration().Servers {
+		record, _ := vg.group.publishedMember(string(server.ID))
 		version = min(version, machine.CommandVersion(record))
 	}
 	return version
 }
 
-// checkKnown returns ErrClusterVersion if a member doesn't know a kind of command yet, or something
+// checkProposal returns ErrClusterVersion if a member doesn't know a kind of command yet, or something
 // in its payload. It returns ErrNotReady if the cluster version is about to rise: in the first
 // moments of a cluster, or after the last upgrade.
-func (n *Node) checkKnown(p *state.Proposal) error {
+func (vg *versionGate) checkProposal(p *state.Proposal) error {
 	kind := p.Kind
-	present, since := n.fsm.Applied.Position().Version, n.fsm.RequiredVersion(p)
+	present, since := vg.fsm.Applied.Position().Version, vg.fsm.RequiredVersion(p)
 	switch {
 	case since == 0:
 		return metasrv.ErrClusterVersion.With("%s is unknown to this version of metasrv", kind)
 	case since <= present:
 		return nil
 	}
-	below, silent := n.membersBelow(since)
+	below, silent := vg.membersBelow(since)
 	if len(below) == 0 {
 		return metasrv.ErrNotReady.With("%s needs cluster version %d. The cluster has version %d, and will rise to the needed version%s", kind, since, present, silent)
 	}
@@ -77,10 +58,10 @@ func (n *Node) checkKnown(p *state.Proposal) error {
 
 // membersBelow returns the members that don't know a version. silent is the part of an error
 // message that names the members that have not published their version yet.
-func (n *Node) membersBelow(version uint32) (below []string, silent string) {
+func (vg *versionGate) membersBelow(version uint32) (below []string, silent string) {
 	var names []string
-	for _, server := range n.configuration().Servers {
-		record, published := n.publishedMember(string(server.ID))
+	for _, server := range vg.group.configuration().Servers {
+		record, published := vg.group.publishedMember(string(server.ID))
 		switch {
 		case !published:
 			names = append(names, string(server.ID))
@@ -95,17 +76,17 @@ func (n *Node) membersBelow(version uint32) (below []string, silent string) {
 }
 
 // checkVersion returns an error if this build is too old for a cluster version.
-func (n *Node) checkVersion(cluster uint32) error {
-	if cluster <= n.cfg.CommandVersion {
+func (c *Config) checkVersion(cluster uint32) error {
+	if cluster <= c.CommandVersion {
 		return nil
 	}
-	return fmt.Errorf("member %s can't take part in the cluster: %w", n.cfg.MemberID,
-		&machine.TooOldError{Need: cluster, Known: n.cfg.CommandVersion})
+	return fmt.Errorf("member %s can't take part in the cluster: %w", c.MemberID,
+		&machine.TooOldError{Need: cluster, Known: c.CommandVersion})
 }
 
 // checkMember returns an error if a member that publishes its record is too old for the cluster.
-func (n *Node) checkMember(member *storagepb.MemberRecord) error {
-	present := n.fsm.Applied.Position().Version
+func (vg *versionGate) checkMember(member *storagepb.MemberRecord) error {
+	present := vg.fsm.Applied.Position().Version
 	if known := machine.CommandVersion(member); known < present {
 		return fmt.Errorf("member %s can't take part in the cluster: %w", member.GetId(), &machine.TooOldError{Need: present, Known: known})
 	}

@@ -145,7 +145,7 @@ func oldMemberEndsAtLaterEntries(t *testing.T) {
 	// everything from the leader.
 	versions[behind] = 1
 	var failure error
-	old := openEmptyFSM(t, fsm.Config{CommandVersion: 1, CheckVersion: (&Node{cfg: c.config(behind)}).checkVersion, Fail: func(err error) { failure = err }})
+	old := openEmptyFSM(t, fsm.Config{CommandVersion: 1, CheckVersion: new(c.config(behind)).checkVersion, Fail: func(err error) { failure = err }})
 	sink, err := old.Snapshots().Create(1, leader.Status().AppliedIndex, 1, raft.Configuration{}, 1, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -157,7 +157,7 @@ func oldMemberEndsAtLaterEntries(t *testing.T) {
 	if err := old.Checkpoints.Close(false); err != nil {
 		t.Fatal(err)
 	}
-	if err := leader.acceptMember(within(t, time.Second), &storagepb.MemberRecord{Id: c.servers[behind].ID, RaftAddr: c.servers[behind].RaftAddr}); err == nil || !strings.Contains(err.Error(), "it needs command version 2") {
+	if err := leader.members.acceptRecord(within(t, time.Second), &storagepb.MemberRecord{Id: c.servers[behind].ID, RaftAddr: c.servers[behind].RaftAddr}); err == nil || !strings.Contains(err.Error(), "it needs command version 2") {
 		t.Errorf("the leader took the record of a member that is too old (error: %v)", err)
 	}
 }

@@ -25,7 +25,7 @@ func TestRestartedMemberIsAskedForItsVote(t *testing.T) {
 		c.start(restarted)
 		time.Sleep(time.Second)
 		to := c.servers[restarted]
-		err := leader.trans.RequestPreVote(raft.ServerID(to.ID), raft.ServerAddress(to.RaftAddr),
+		err := leader.group.trans.RequestPreVote(raft.ServerID(to.ID), raft.ServerAddress(to.RaftAddr),
 			&raft.RequestPreVoteRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raftProtocol, ID: []byte(leader.cfg.MemberID)}}, &raft.RequestPreVoteResponse{})
 		if err != nil {
 			t.Errorf("the member was not asked: %v", err)

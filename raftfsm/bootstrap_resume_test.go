@@ -1,0 +1,146 @@
+package raftfsm
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/raftfsm/internal/disktest"
+	"github.com/metasrv/metasrv/raftfsm/logstore"
+)
+
+// countedLog counts the writes to a log. fail may return an error for each of them.
+type countedLog struct {
+	logstore.DB
+	writes atomic.Int32
+	fail   func(write int32) error
+}
+
+func (c *countedLog) StoreLogs(logs []*raft.Log) error {
+	if err := c.fail(c.writes.Add(1)); err != nil {
+		return err
+	}
+	return c.DB.StoreLogs(logs)
+}
+
+func (c *countedLog) Set(key, value []byte) error {
+	if err := c.fail(c.writes.Add(1)); err != nil {
+		return err
+	}
+	return c.DB.Set(key, value)
+}
+
+// At a first start, any write may find no space or be the last one of the process. The next start
+// finishes the founding, with one founder or three.
+func TestInterruptedFoundingIsFinished(t *testing.T) {
+	for _, founders := range []int{1, 3} {
+		for _, store := range []logstore.Kind{logstore.Bolt, logstore.WAL} {
+			for name, fault := range map[string]error{"full": refuse(), "broken": syscall.EIO} {
+				for write := int32(1); write <= 5; write++ {
+					t.Run(fmt.Sprintf("%d %s %s %d", founders, store, name, write), func(t *testing.T) {
+						synctest.Test(t, func(t *testing.T) { interruptedFounding(t, founders, store, fault, write) })
+					})
+				}
+			}
+		}
+	}
+}
+
+func interruptedFounding(t *testing.T, founders int, store logstore.Kind, fault error, write int32) {
+	c := &cluster{t: t, dir: disktest.MemoryDir(t), nodes: make([]*Node, founders), founders: founders, timing: DefaultTiming()}
+	for i := range founders {
+		id := string(rune('a' + i))
+		c.servers = append(c.servers, Server{ID: id, RaftAddr: id + ":3003"})
+	}
+	var first []*Node
+	for i := range founders {
+		cfg := c.config(i)
+		cfg.LogStore, cfg.wal.SegmentBytes = store, shortSegment
+		cfg.wrapLog = func(db logstore.DB) logstore.DB {
+			return &countedLog{DB: db, fail: func(n int32) error {
+				if n == write {
+					return fault
+				}
+				return nil
+			}}
+		}
+		n, err := Open(cfg)
+		switch {
+		case err == nil:
+			first = append(first, n)
+		case !errors.Is(err, metasrv.ErrDiskFull) && !strings.Contains(err.Error(), fault.Error()):
+			t.Errorf("the first start ended with %v", err)
+		}
+	}
+	time.Sleep(time.Second)
+	for _, n := range first {
+		_ = n.Close(context.Background())
+	}
+	c.configure = func(_ int, cfg *Config) { cfg.LogStore, cfg.wal.SegmentBytes = store, shortSegment }
+	for i := range founders {
+		c.start(i)
+	}
+	defer func() {
+		for i := range c.nodes {
+			c.stop(i)
+		}
+	}()
+	_, leader := c.leader()
+	mustPut(t, leader, "x")
+	for _, n := range c.nodes {
+		eventually(t, "all members follow", func() bool { return get(n.View(), "x") == "v" })
+	}
+}
+
+// Two of three founders start, and the founding of one of them was interrupted. The cluster accepts
+// that founder as it is.
+func TestHalfFoundedMemberIsFed(t *testing.T) {
+	for name, state := range map[string]ClusterState{"with the flags of the first start": ClusterNew, "with those of a later one": ClusterExisting} {
+		t.Run(name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { halfFoundedIsFed(t, state) }) })
+	}
+}
+
+func halfFoundedIsFed(t *testing.T, state ClusterState) {
+	c := newCluster(t, 3)
+	_, leader := c.leader()
+	mustPut(t, leader, "x")
+	nonce, founders := c.nodes[2].storage.file.Nonce, c.nodes[2].storage.file.Founders
+	for i := range c.nodes {
+		c.stop(i)
+	}
+	c.unfound(2, nonce)
+	// In this folder the founding has written its term, but not the first entry.
+	file, err := openMemberFile(c.folder(2))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := file.edit(func(f *memberFile) { f.Founders, f.ClusterID = founders, foundedID(founders) }); err != nil {
+		t.Fatal(err)
+	}
+	log := openLogIn(t, c.folder(2))
+	_, err = log.Claim(nonce)
+	if err := errors.Join(err, log.SetUint64(logstore.KeyCurrentTerm, 1), log.Close()); err != nil {
+		t.Fatal(err)
+	}
+	c.configure = func(_ int, cfg *Config) {
+		cfg.InitialClusterState = state
+		if state == ClusterExisting {
+			cfg.InitialCluster = nil
+		}
+	}
+	c.start(2)
+	c.start(0) // b stays away
+	_, leader = c.leader()
+	mustPut(t, leader, "after")
+	eventually(t, "the half founded member follows", func() bool { return get(c.nodes[2].View(), "after") == "v" })
+	eventually(t, "the member waits for nothing", func() bool { return c.nodes[2].Status().Waiting == "" })
+}

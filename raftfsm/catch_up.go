@@ -1,0 +1,62 @@
+package raftfsm
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"github.com/metasrv/metasrv/raftfsm/internal/fsm"
+)
+
+// catchUpInterval is how often a member that has started checks whether it has caught up.
+const catchUpInterval = 100 * time.Millisecond
+
+// catchUp detects when a member that has started has caught up with the metasrv leader.
+type catchUp struct {
+	id      string
+	applied *fsm.Applied
+	group   *raftGroup
+	peers   *peerClient
+	leader  *leaderState
+
+	done atomic.Bool
+}
+
+// isDone reports whether the member has caught up once since its start.
+func (cu *catchUp) isDone() bool { return cu.done.Load() }
+
+// run sets done once this member has caught up. Its goal is the index of the metasrv
+// leader's state at the first answer after the start.
+func (cu *catchUp) run(ctx context.Context) {
+	ticker := time.NewTicker(catchUpInterval)
+	defer ticker.Stop()
+	var goal uint64 // 0 until the metasrv leader has answered
+	for {
+		if _, leads := cu.leader.current(); leads || goal > 0 && cu.applied.Index() >= goal {
+			cu.done.Store(true)
+			return
+		}
+		select {
+		case <-ticker.C:
+		case <-ctx.Done():
+			return
+		}
+		if goal == 0 {
+			goal = cu.askLeaderIndex(ctx)
+		}
+	}
+}
+
+// askLeaderIndex returns the index of the metasrv leader's state. It returns 0 if no other member
+// leads, or if the metasrv leader doesn't answer.
+func (cu *catchUp) askLeaderIndex(ctx context.Context) uint64 {
+	addr, leader := cu.group.raft.LeaderWithID()
+	if leader == "" || string(leader) == cu.id {
+		return 0
+	}
+	response, err := cu.peers.client.Ask(ctx, string(addr), cu.peers.termRequest(string(leader)))
+	if err != nil {
+		return 0
+	}
+	return response.GetTerm().GetAppliedIndex()
+}

@@ -1,0 +1,101 @@
+package raftfsm
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"sync/atomic"
+	"time"
+
+	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
+	"github.com/metasrv/metasrv/raftfsm/peernet"
+)
+
+// The only member of a cluster needs nobody's vote. So a copy of its data folder would run as the
+// same cluster beside it. A copy looks like a member that has moved, so such a member asks the
+// address that it has left. If the original answers at the start, the copy doesn't start. If the
+// original comes back later, both report it, because neither knows which one has the right writes.
+
+const (
+	// twinPeriod is the time between two looks at the address that a member has left.
+	twinPeriod = 10 * time.Second
+	// twinLasts is how long a copy counts after its last sign of life.
+	twinLasts = 3 * twinPeriod
+)
+
+// twin is another process of this member.
+type twin struct {
+	raftAddr string
+	seen     time.Time
+}
+
+// duplicateCheck detects a second process of this member, which runs on a copy of its data folder.
+type duplicateCheck struct {
+	id      string
+	dataDir string
+	log     *slog.Logger
+	file    *memberFile
+	life    *lifecycle
+	self    *localMember
+	peers   *peerClient
+
+	// processID is a random number that identifies this process. It never changes.
+	processID uint64
+	latest    atomic.Pointer[twin]
+}
+
+// checkOriginal returns an error if another process of this member runs at an address.
+func (dc *duplicateCheck) checkOriginal(addr string) error {
+	if !dc.probe(dc.life.ctx, addr, nil) {
+		return nil
+	}
+	return fmt.Errorf("member %s of cluster %d already runs at %s, so %s is a copy of its data folder. Two copies would accept different writes. "+
+		"To move the member, stop the other process first, and copy its folder again. To add a member, start it with an id of its own, "+
+		"an empty folder and --initial-cluster-state existing, and run: metactl member add NEW-ID --raft-addr %s --promote",
+		dc.id, dc.self.identity().Cluster, addr, dc.dataDir, dc.self.raftAddr())
+}
+
+// probe reports whether another process of this member answers at an address. If own is set,
+// that process learns of this one.
+func (dc *duplicateCheck) probe(ctx context.Context, addr string, own *peerpb.Process) bool {
+	defer dc.peers.client.Forget(addr)
+	response, _ := dc.peers.client.Ask(ctx, addr, &peerpb.Request{Request: &peerpb.Request_History{
+		History: &peerpb.HistoryRequest{MemberId: dc.id, Nonce: dc.file.Nonce, Process: own},
+	}})
+	h := response.GetHistory() // nil without an answer
+	return h != nil && dc.isDuplicate(h.GetMemberId(), &peerpb.Process{Id: h.GetProcess(), ClusterId: h.GetClusterId(), Incarnation: h.GetIncarnation()})
+}
+
+// isDuplicate reports whether a process of the member with an id is another process of this member.
+func (dc *duplicateCheck) isDuplicate(id string, p *peerpb.Process) bool {
+	return id == dc.id && p.GetId() != dc.processID && p.GetClusterId() != 0 &&
+		dc.self.identity() == peernet.Identity{Cluster: p.GetClusterId(), Incarnation: p.GetIncarnation()}
+}
+
+// run asks the address that this member has left for another process of it, until ctx ends.
+func (dc *duplicateCheck) run(ctx context.Context) {
+	var left string
+	dc.file.view(func(f *memberFile) { left = f.Left })
+	for ; left != "" && ctx.Err() == nil; sleep(ctx, twinPeriod) {
+		own := dc.self.identity()
+		if dc.probe(ctx, left, &peerpb.Process{Id: dc.processID, RaftAddr: dc.self.raftAddr(), ClusterId: own.Cluster, Incarnation: own.Incarnation}) {
+			dc.record(left)
+		}
+	}
+}
+
+// record records that another process of this member runs at an address.
+func (dc *duplicateCheck) record(addr string) {
+	if dc.duplicateAddr() == "" {
+		dc.log.Error("a copy of this member runs as the same cluster: stop one of the two", "raft_addr_of_copy", addr)
+	}
+	dc.latest.Store(&twin{addr, time.Now()})
+}
+
+// duplicateAddr returns the raft address of another process of this member, or "" if none is known.
+func (dc *duplicateCheck) duplicateAddr() string {
+	if t := dc.latest.Load(); t != nil && time.Since(t.seen) < twinLasts {
+		return t.raftAddr
+	}
+	return ""
+}

@@ -1,0 +1,112 @@
+package raftfsm
+
+import (
+	"fmt"
+	"log/slog"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/metasrv/metasrv/raftfsm/peernet"
+)
+
+// addresseeSince is the command version of the first release that understands Greeting.To.
+const addresseeSince = 3
+
+// handshake creates and checks the first message of each raft connection.
+type handshake struct {
+	id        string
+	dataDir   string
+	log       *slog.Logger
+	life      *lifecycle
+	self      *localMember
+	group     *raftGroup
+	bootstrap *bootstrap
+
+	// claim is the last handshake of another cluster that lists this member as one of its own.
+	claim atomic.Pointer[claim]
+}
+
+// header returns the greeting of this member.
+func (hs *handshake) header() peernet.Greeting {
+	return peernet.Greeting{Identity: hs.self.identity(), Addr: hs.self.raftAddr()}
+}
+
+// headerFor returns the greeting for a connection to another member.
+func (hs *handshake) headerFor(id string) peernet.Greeting {
+	g := hs.header()
+	if !hs.mayPredateRecipient(id) {
+		g.To = id
+	}
+	return g
+}
+
+// mayPredateRecipient reports whether a member that is being added may run an earlier release,
+// which dials the address in the greeting to join. Such a member has no vote.
+func (hs *handshake) mayPredateRecipient(id string) bool {
+	select {
+	case <-hs.life.started:
+	default:
+		return false
+	}
+	record, _ := hs.group.publishedMember(id)
+	return record.GetCommandVersion() < addresseeSince && hs.group.isNonvoter(raft.ServerID(id))
+}
+
+// admit returns an error if the member that dials must not speak raft to this member. There are
+// three reasons:
+//
+//   - It looks for another member, because a name resolves to the wrong address. Raft would count
+//     the vote of this member twice, or a candidate's own vote.
+//   - It is part of another cluster, or of another incarnation of this cluster.
+//   - This member has not been admitted yet. It may have lost its data, and must not vote again
+//     then. Raft can't tell it from a new member.
+func (hs *handshake) admit(g peernet.Greeting) error {
+	own := hs.self.identity()
+	if own.Cluster != 0 && g.Cluster != 0 && own != g.Identity {
+		if own.Cluster != g.Cluster && g.To == hs.id {
+			hs.recordClaim(g)
+		}
+		return fmt.Errorf("%s belongs to cluster %d (incarnation %016x), but this member belongs to cluster %d (incarnation %016x)",
+			g.Addr, g.Cluster, g.Incarnation, own.Cluster, own.Incarnation)
+	}
+	if g.To != "" && g.To != hs.id {
+		return fmt.Errorf("%s wants to reach member %s, but this is member %s", g.Addr, g.To, hs.id)
+	}
+	if !hs.bootstrap.isAdmitted() {
+		hs.bootstrap.recordCaller(g.Addr)
+		return fmt.Errorf("%s sends raft messages to this member, which has not joined a cluster yet", g.Addr)
+	}
+	return nil
+}
+
+// claimLasts is how long a claim counts after the last greeting of the other cluster.
+const claimLasts = 30 * time.Second
+
+// claim is a greeting of another cluster that dials this member as one of its own.
+type claim struct {
+	peernet.Greeting
+	at time.Time
+}
+
+// recordClaim records a greeting of another cluster. It logs the first greeting of a series.
+func (hs *handshake) recordClaim(g peernet.Greeting) {
+	before := hs.claim.Swap(&claim{g, time.Now()})
+	if before == nil || before.Cluster != g.Cluster || time.Since(before.at) >= claimLasts {
+		hs.log.Error("this member is also listed as a member of another cluster", "problem", hs.claimedBy())
+	}
+}
+
+// claimedBy says which other cluster dials this member as one of its own, and what to do. It
+// returns "" if there is none.
+func (hs *handshake) claimedBy() string {
+	c := hs.claim.Load()
+	if c == nil || time.Since(c.at) >= claimLasts {
+		return ""
+	}
+	return fmt.Sprintf("member %s works in cluster %d, but cluster %d also lists it as a member and connects to it (from %s). "+
+		"Check that %s is the right data folder, and that its volume is mounted. If not, stop this member and start it with the right folder. "+
+		"If the right data is lost, stop this member and replace it: run metactl member remove %s on cluster %d. If cluster %d is no longer used, stop its members",
+		hs.id, hs.self.identity().Cluster, c.Cluster, c.Addr, hs.dataDir, hs.id, c.Cluster, c.Cluster)
+}

@@ -1,0 +1,139 @@
+package raftfsm
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
+	"github.com/metasrv/metasrv/raftfsm/internal/fsm"
+	"github.com/metasrv/metasrv/raftfsm/internal/statecheck"
+)
+
+// hashExchange exchanges state hashes with the other members, for package statecheck to compare.
+type hashExchange struct {
+	cfg         *Config
+	fsm         *fsm.FSM
+	checker     *statecheck.Checker
+	life        *lifecycle
+	self        *localMember
+	group       *raftGroup
+	peers       *peerClient
+	commitGuard *commitGuard
+}
+
+// run regularly compares this member's states with the states of the others, until ctx
+// ends.
+func (hx *hashExchange) run(ctx context.Context) {
+	for {
+		hx.compareOnce(ctx)
+		select {
+		case <-time.After(hx.cfg.Timing.Compare):
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+func (hx *hashExchange) compareOnce(ctx context.Context) {
+	servers := hx.group.configuration().Servers
+	if len(servers) < 2 || hx.commitGuard.conflictError() != nil { // a member with a conflict must stay, to report it
+		hx.checker.Reset()
+		return
+	}
+	// Ask the others first. By the time that this member looks at its own hashes, it may have
+	// reached the indexes of the others.
+	others := hx.askHashes(ctx, servers)
+	self := statecheck.Report{Member: hx.cfg.MemberID, Build: hx.build(), Hashes: hx.fsm.Hashes()}
+	voters := 0
+	for _, s := range servers {
+		if isVoter(s) {
+			voters++
+			self.Voter = self.Voter || string(s.ID) == self.Member
+		}
+	}
+	if err := hx.checker.Compare(self, others, voters); err != nil {
+		hx.life.fail(fmt.Errorf("%w. This member would answer wrongly, so it stops. The cause is a fault in its hardware or in metasrv, "+
+			"or a member was started on an older copy of its disk. "+
+			"Keep its data folder %s, to find the cause. To replace the member, run metactl member remove %s, and add a new member with a "+
+			"new id and an empty data folder", err, hx.cfg.DataDir, hx.cfg.MemberID))
+	}
+}
+
+// Hashes has the hashes of a member's states.
+type Hashes struct {
+	// Index is the index of the present state. Hash is its hash.
+	Index, Hash uint64
+	// Earlier has the hashes of earlier states, by index.
+	Earlier map[uint64]uint64
+	// Build names the program. Only members that run the same program are sure to have the same
+	// hashes.
+	Build string
+}
+
+// local implements Node.Hashes.
+func (hx *hashExchange) local() Hashes {
+	latest := hx.fsm.Hashes()
+	h := Hashes{Earlier: make(map[uint64]uint64, len(latest)), Build: hx.build()}
+	for _, l := range latest {
+		if l.Index >= h.Index {
+			h.Index, h.Hash = l.Index, l.Sum
+		}
+		h.Earlier[l.Index] = l.Sum
+	}
+	delete(h.Earlier, h.Index)
+	return h
+}
+
+// askHashes asks the other members for the hashes of their states. The result omits members that
+// don't answer.
+func (hx *hashExchange) askHashes(ctx context.Context, servers []raft.Server) []statecheck.Report {
+	answers := make(chan statecheck.Report, len(servers))
+	asked := 0
+	for _, s := range servers {
+		if string(s.ID) == hx.cfg.MemberID {
+			continue
+		}
+		asked++
+		hx.life.wg.Go(func() { answers <- hx.askHash(ctx, s) })
+	}
+	var reports []statecheck.Report
+	for range asked {
+		if r := <-answers; r.Member != "" {
+			reports = append(reports, r)
+		}
+	}
+	return reports
+}
+
+// askHash asks a member for the hashes of its states. It returns the zero value if the member
+// doesn't answer.
+func (hx *hashExchange) askHash(ctx context.Context, s raft.Server) statecheck.Report {
+	request := hx.self.withRecipient(string(s.ID), &peerpb.Request{Request: &peerpb.Request_Hashes{Hashes: &peerpb.HashesRequest{}}})
+	response, err := hx.peers.client.Ask(ctx, string(s.Address), request)
+	if err != nil || response.GetHashes() == nil {
+		return statecheck.Report{}
+	}
+	report := statecheck.Report{Member: string(s.ID), Voter: isVoter(s), Build: response.GetHashes().GetBuild()}
+	for _, h := range response.GetHashes().GetHashes() {
+		report.Hashes = append(report.Hashes, statecheck.Hash{Index: h.GetIndex(), Sum: h.GetHash()})
+	}
+	return report
+}
+
+// serve returns the hashes of this member's states to another member.
+func (hx *hashExchange) serve() *peerpb.Response {
+	response := &peerpb.HashesResponse{Build: hx.build()}
+	for _, h := range hx.fsm.Hashes() {
+		response.Hashes = append(response.Hashes, &peerpb.StateHash{Index: h.Index, Hash: h.Sum})
+	}
+	return &peerpb.Response{Hashes: response}
+}
+
+// build names the program that this member runs. Another program may keep different records for the
+// same commands.
+func (hx *hashExchange) build() string {
+	return fmt.Sprintf("%s/%d", hx.cfg.Member.GetVersion(), hx.cfg.CommandVersion)
+}

@@ -1,0 +1,128 @@
+package raftfsm
+
+import (
+	"cmp"
+	"fmt"
+	"sync/atomic"
+
+	"google.golang.org/protobuf/proto"
+
+	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	"github.com/metasrv/metasrv/raftfsm/internal/fsm"
+	"github.com/metasrv/metasrv/raftfsm/machine"
+	"github.com/metasrv/metasrv/raftfsm/peernet"
+)
+
+// localMember knows the identity of this member: its cluster, its record and its address.
+type localMember struct {
+	cfg     *Config
+	applied *fsm.Applied
+	file    *memberFile
+
+	// listenAddr is the address of the raft port, as the listener reports it.
+	listenAddr string
+	// cachedIdentity is nil until the member belongs to a cluster.
+	cachedIdentity atomic.Pointer[peernet.Identity]
+	// ownRecord is Config.Member with the address that acceptAddress has accepted, or nil.
+	ownRecord atomic.Pointer[storagepb.MemberRecord]
+}
+
+// record returns the record that this member publishes about itself.
+func (lm *localMember) record() *storagepb.MemberRecord {
+	return cmp.Or(lm.ownRecord.Load(), lm.cfg.Member)
+}
+
+// raftAddr returns the address at which the other members dial this one.
+func (lm *localMember) raftAddr() string { return lm.record().GetRaftAddr() }
+
+// acceptAddress reports whether known, the address at which the cluster knows this member, is its
+// own address. If it is, the member advertises it from now on. The address may differ from the
+// configured address. If an earlier release has founded the cluster, the cluster has an IP address
+// where the member was given a host name.
+func (lm *localMember) acceptAddress(known string) bool {
+	if known == lm.raftAddr() {
+		return true
+	}
+	given := lm.cfg.Member.GetRaftAddr()
+	listensThere := given == lm.cfg.RaftAddr && known == lm.listenAddr
+	if known != given && !listensThere {
+		return false
+	}
+	adopted := proto.CloneOf(lm.record())
+	adopted.RaftAddr = known
+	lm.ownRecord.Store(adopted)
+	return true
+}
+
+// replaceAdvice returns what the operator can do if a member has lost its data.
+func replaceAdvice(id, raftAddr string) string {
+	return fmt.Sprintf("Put its latest data folder back, not an older copy. If that folder is lost, replace the member: metactl member remove %s; then %s", id, joinAdvice(raftAddr))
+}
+
+// joinAdvice returns the two commands that bring a new member into a cluster.
+func joinAdvice(raftAddr string) string {
+	return fmt.Sprintf("metactl member add NEW-ID --raft-addr %s; metasrv server --member-id NEW-ID --data-dir EMPTY-FOLDER --initial-cluster-state existing …",
+		raftAddr)
+}
+
+// errDataLost returns the error for a member that has taken part in the cluster and has lost its
+// data. howTo says what the operator can do.
+func (lm *localMember) errDataLost(witness, howTo string) error {
+	return fmt.Errorf("%s is empty, but member %s says that member %s has taken part in the cluster. So its data is lost, and it must not vote again. %s",
+		lm.cfg.DataDir, witness, lm.cfg.MemberID, howTo)
+}
+
+// identity returns the cluster that this member is part of, and which incarnation of the cluster.
+// The result is cached once it is known, because a running member never changes to another cluster
+// or incarnation.
+func (lm *localMember) identity() peernet.Identity {
+	if settled := lm.cachedIdentity.Load(); settled != nil {
+		return *settled
+	}
+	var own peernet.Identity
+	if c := machine.Cluster(lm.applied); c.GetClusterId() != 0 {
+		own = peernet.Identity{Cluster: c.GetClusterId(), Incarnation: c.GetIncarnation()}
+	} else {
+		lm.file.view(func(f *memberFile) { own = peernet.Identity{Cluster: f.ClusterID, Incarnation: f.Incarnation} })
+	}
+	if own.Cluster != 0 {
+		lm.cachedIdentity.Store(&own)
+	}
+	return own
+}
+
+// withRecipient adds the identity of this member's cluster and the id of the addressee to a request.
+func (lm *localMember) withRecipient(to string, request *peerpb.Request) *peerpb.Request {
+	own := lm.identity()
+	request.ClusterId, request.Incarnation, request.To = own.Cluster, own.Incarnation, to
+	return request
+}
+
+// checkRecipient returns an error if a request is not for this member. Answers of another cluster
+// would mislead the sender: it would use the term to prove its leadership, the index for a barrier,
+// and the hashes to judge its state.
+func (lm *localMember) checkRecipient(r *peerpb.Request) error {
+	if r.GetTo() != "" && r.GetTo() != lm.cfg.MemberID {
+		return fmt.Errorf("this is member %s, not %s", lm.cfg.MemberID, r.GetTo())
+	}
+	asks, own := peernet.Identity{Cluster: r.GetClusterId(), Incarnation: r.GetIncarnation()}, lm.identity()
+	if asks.Cluster != 0 && own.Cluster != 0 && asks != own {
+		return fmt.Errorf("member %s belongs to cluster %d (incarnation %016x), not to cluster %d (incarnation %016x)",
+			lm.cfg.MemberID, own.Cluster, own.Incarnation, asks.Cluster, asks.Incarnation)
+	}
+	return nil
+}
+
+// isOtherCluster reports whether this member is known to be in another cluster than one with an id.
+func (lm *localMember) isOtherCluster(id uint64) bool {
+	own := lm.identity().Cluster
+	return own != 0 && id != 0 && id != own
+}
+
+// errRemoved returns the error for a member that was removed from the cluster.
+func (lm *localMember) errRemoved(witness string) error {
+	return EndedError(fmt.Sprintf("member %s was removed from the cluster (says member %s), and its id can't be used again. "+
+		"Its data folder %s is no longer needed. To run a new member on this machine: %s",
+		lm.cfg.MemberID, witness, lm.cfg.DataDir, joinAdvice(lm.raftAddr())))
+}

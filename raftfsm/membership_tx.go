@@ -1,0 +1,157 @@
+package raftfsm
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/raftfsm/disk"
+	"github.com/metasrv/metasrv/raftfsm/machine"
+)
+
+const (
+	// configureTimeout limits the wait for raft's queue, but not the wait for the commit.
+	configureTimeout = 5 * time.Second
+	// refusedCheck is how often awaitChange checks whether the disk has refused the entry.
+	refusedCheck = 50 * time.Millisecond
+)
+
+// configuration is the configuration of members that this member has applied. From configure until
+// its unlock function is called, nobody else changes the members here.
+type configuration struct {
+	members *membership
+	servers raft.Configuration
+	index   uint64
+}
+
+// begin begins a membership change, and returns a function that ends it. Only the metasrv
+// leader makes these changes, one at a time.
+func (ms *membership) begin(ctx context.Context) (*configuration, func(), error) {
+	if err := ms.leader.await(ctx); err != nil {
+		return nil, nil, err
+	}
+	select {
+	case ms.changing <- struct{}{}:
+	case <-ctx.Done():
+		return nil, nil, metasrv.ErrNotReady.With("member %s is still making another change of the members, or handing over the metasrv leadership. Try again", ms.id)
+	}
+	unlock := func() { <-ms.changing }
+	if err := ms.leader.await(ctx); err != nil { // the leadership may have been handed over meanwhile
+		unlock()
+		return nil, nil, err
+	}
+	// Use the applied configuration, because raft doesn't tell the index of its latest one. If
+	// another change is in progress, raft refuses a change that is bound to this index.
+	servers, index := ms.applied.Configuration()
+	return &configuration{members: ms, servers: ms.overrides.current().in(servers), index: index}, unlock, nil
+}
+
+func (c *configuration) member(id string) (raft.Server, error) {
+	if s, found := findServer(c.servers, id); found {
+		return s, nil
+	}
+	return raft.Server{}, metasrv.ErrMemberNotFound.With("there is no member %q", id)
+}
+
+// checkFree returns an error if another member has the address, or if it is the address of a gRPC
+// or HTTP port.
+func (c *configuration) checkFree(server Server) error {
+	for _, s := range c.servers.Servers {
+		if string(s.Address) == server.RaftAddr && string(s.ID) != server.ID {
+			return metasrv.ErrMemberExists.With("member %s already has the address %s", s.ID, s.Address)
+		}
+	}
+	for _, m := range machine.Members(c.members.applied.Load().View) {
+		port := "gRPC"
+		switch server.RaftAddr {
+		case m.GetGrpcAddr():
+		case m.GetHttpAddr():
+			port = "HTTP"
+		default:
+			continue
+		}
+		right := "as in its --raft-addr or --advertise-raft-addr"
+		if asks := c.members.unexpectedJoin.Load(); asks.GetMemberId() == server.ID {
+			right = "which is " + asks.GetRaftAddr()
+		}
+		return metasrv.InvalidArgument("raft_addr", "%s is the %s address of member %s. Name the raft address of member %s, %s",
+			server.RaftAddr, port, m.GetId(), server.ID, right)
+	}
+	return nil
+}
+
+// check returns ErrConfigurationChanged if a change was decided on another configuration.
+func (c *configuration) check(change Change) error {
+	if change.At == 0 || change.At == c.index {
+		return nil
+	}
+	return metasrv.ErrConfigurationChanged.With("the members have changed: they are now at configuration %d, and the request is for configuration %d. Check them with metactl member list",
+		c.index, change.At)
+}
+
+// checkSpace returns ErrDiskFull if this member, or a majority, has no space for the entry of a
+// change.
+func (c *configuration) checkSpace() error {
+	if err := c.members.disk.Full(disk.Out); err != nil {
+		return err
+	}
+	return c.members.monitor.majorityFull(disk.Out)
+}
+
+// change changes exactly this configuration. It returns an error if raft has another one.
+func (c *configuration) change(ctx context.Context, change Change, start func(prev uint64) raft.IndexFuture) (uint64, error) {
+	if err := c.check(change); err != nil {
+		return 0, err
+	}
+	if err := c.checkSpace(); err != nil {
+		return 0, err
+	}
+	future := start(c.index)
+	if err := c.members.awaitChange(ctx, future); err != nil {
+		if ctx.Err() != nil {
+			return 0, metasrv.ErrOutcomeUnknown.With("the request ended while the change was being written: %v", context.Cause(ctx))
+		}
+		if now := c.members.group.configurationIndex(); now != c.index && c.members.group.raft.State() == raft.Leader {
+			return 0, metasrv.ErrConfigurationChanged.With("the members have changed meanwhile (configuration %d, now %d): %v", c.index, now, err)
+		}
+		return 0, proposeError(fmt.Errorf("change the members: %w", err))
+	}
+	return future.Index(), nil
+}
+
+// awaitChange waits until a membership change is made. It returns earlier if the disk has refused
+// the entry. This member then steps down, and raft answers only once there is space.
+func (ms *membership) awaitChange(ctx context.Context, future raft.Future) error {
+	answer := ms.life.futureDone(future)
+	ticker := time.NewTicker(refusedCheck)
+	defer ticker.Stop()
+	for {
+		select {
+		case err := <-answer:
+			return err
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-ms.life.down.Done():
+			return cmp.Or(ms.life.err(), ms.life.down.Err())
+		case <-ticker.C:
+			if ms.store.IsRefused() {
+				return errNotWrittenHere(ms.disk)
+			}
+		}
+	}
+}
+
+func findServer(c raft.Configuration, id string) (raft.Server, bool) {
+	for _, s := range c.Servers {
+		if string(s.ID) == id {
+			return s, true
+		}
+	}
+	return raft.Server{}, false
+}
+
+func isVoter(s raft.Server) bool { return s.Suffrage == raft.Voter }

@@ -1,0 +1,170 @@
+package raftfsm
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
+	"github.com/metasrv/metasrv/raftfsm/disk"
+)
+
+// patientLooks is the number of unanswered checks in a row after which a voter counts as silent.
+const patientLooks = 3
+
+// memberReport is what a member has last said of itself.
+type memberReport struct {
+	id    string
+	voter bool
+	level disk.Level
+	// missed is the number of checks in a row that the member has not answered.
+	missed int
+	// notReady is why clients should not use the member.
+	notReady string
+	// notices are what somebody should look at there.
+	notices []string
+	// ample says that the member has disk space to spare.
+	ample bool
+	// answered says that the member has answered at all. report is nil if it runs an earlier
+	// release.
+	answered bool
+	report   *peerpb.MemberReport
+}
+
+// isReady reports whether the member has just answered that it is ready.
+func (r memberReport) isReady() bool { return r.answered && r.missed == 0 && r.notReady == "" }
+
+// fresh returns the member's report, or nil if the member is silent.
+func (r memberReport) fresh() *peerpb.MemberReport {
+	if r.missed >= patientLooks {
+		return nil
+	}
+	return r.report
+}
+
+// memberMonitor polls the other members for their health and disk space. It has no data while
+// another member leads.
+type memberMonitor struct {
+	id     string
+	timing Timing
+	log    *slog.Logger
+	disk   *disk.Space
+	group  *raftGroup
+	peers  *peerClient
+
+	// reports has the last reports of the other members. It is nil unless this member leads.
+	reports atomic.Pointer[map[raft.ServerID]memberReport]
+	// shortage is nil while a majority of the voters has enough disk space.
+	shortage atomic.Pointer[shortage]
+	silences silences
+}
+
+// reportOf returns the last report of another member. It is empty if there is none.
+func (mm *memberMonitor) reportOf(id raft.ServerID) memberReport {
+	if latest := mm.reports.Load(); latest != nil {
+		return (*latest)[id]
+	}
+	return memberReport{}
+}
+
+// run asks the members for their reports while this member leads, or knows no metasrv
+// leader. It runs until ctx ends.
+func (mm *memberMonitor) run(ctx context.Context) {
+	ticker := time.NewTicker(disk.LookInterval)
+	defer ticker.Stop()
+	known := map[raft.ServerID]*memberReport{}
+	for {
+		select {
+		case <-ticker.C:
+		case <-ctx.Done():
+			return
+		}
+		if _, leader := mm.group.raft.LeaderWithID(); leader != "" && string(leader) != mm.id {
+			mm.shortage.Store(nil)
+			mm.reports.Store(nil)
+			clear(known)
+			continue
+		}
+		bounded, cancel := context.WithTimeout(ctx, disk.LookInterval)
+		reports := mm.poll(bounded, known)
+		cancel()
+		if ctx.Err() == nil {
+			mm.setShortage(shortageOf(ofVoters(reports)))
+			mm.setReports(reports)
+		}
+	}
+}
+
+// poll asks the members for their reports. Only the metasrv leader asks non-voters. A member
+// that doesn't answer keeps its last report.
+func (mm *memberMonitor) poll(ctx context.Context, known map[raft.ServerID]*memberReport) []memberReport {
+	asked, leads := mm.group.voters(), mm.group.raft.State() == raft.Leader
+	if leads {
+		asked = mm.group.configuration().Servers
+	}
+	// Without a leader, the members aren't ready. A new leader must not remember that.
+	answers := mm.peers.askMembers(ctx, asked, leads)
+	var reports []memberReport
+	for _, s := range asked {
+		v := known[s.ID]
+		if v == nil {
+			v = &memberReport{id: string(s.ID)}
+			known[s.ID] = v
+		}
+		v.voter = isVoter(s)
+		answer, answered := answers[s.ID]
+		switch {
+		case v.id == mm.id:
+			v.level = mm.disk.Level()
+		case answered:
+			v.level, v.missed = toldSpace(answer), 0
+			v.notReady, v.notices = answer.GetNotReady(), answer.GetNotices()
+			v.ample, v.answered, v.report = answer.GetHasSpace(), leads, answer.GetReport()
+		default:
+			v.missed++
+		}
+		reports = append(reports, *v)
+	}
+	return reports
+}
+
+// ofVoters returns the reports of the members that vote.
+func ofVoters(reports []memberReport) []memberReport {
+	return slices.DeleteFunc(slices.Clone(reports), func(r memberReport) bool { return !r.voter })
+}
+
+// setReports keeps the reports of the other members while this member leads.
+func (mm *memberMonitor) setReports(reports []memberReport) {
+	if mm.group.raft.State() != raft.Leader {
+		mm.reports.Store(nil)
+		return
+	}
+	others := make(map[raft.ServerID]memberReport, len(reports))
+	for _, v := range reports {
+		if v.id != mm.id {
+			others[raft.ServerID(v.id)] = v
+		}
+	}
+	mm.reports.Store(&others)
+}
+
+// silentFor returns how long a member has not responded to raft's heartbeats, or 0.
+func (mm *memberMonitor) silentFor(id raft.ServerID) time.Duration {
+	return mm.silences.of(id, mm.timing.Heartbeat)
+}
+
+// observeRaft subscribes to raft's heartbeat failures.
+func (mm *memberMonitor) observeRaft() { mm.silences.watch(mm.group.raft) }
+
+// checkEntrySpace returns ErrDiskFull if there may be no space for an entry. A metasrv leader that
+// can't write an entry loses its leadership.
+func (mm *memberMonitor) checkEntrySpace() error {
+	if err := mm.disk.Full(disk.Low); err != nil {
+		return err
+	}
+	return mm.majorityFull(disk.Low)
+}

@@ -1,0 +1,81 @@
+package raftfsm
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/hashicorp/raft"
+
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	"github.com/metasrv/metasrv/raftfsm/disk"
+	"github.com/metasrv/metasrv/raftfsm/machine"
+)
+
+// Members returns the members of the cluster, as this member knows them, sorted by id.
+func (n *Node) Members() []Member {
+	_, leader := n.group.raft.LeaderWithID()
+	var members []Member
+	for _, s := range n.group.configuration().Servers {
+		told := n.monitor.reportOf(s.ID)
+		members = append(members, Member{
+			Record:   n.group.memberRecord(s),
+			Voter:    isVoter(s),
+			Leader:   s.ID == leader,
+			Silent:   n.monitor.silentFor(s.ID),
+			DiskFull: told.level != disk.Enough, NotReady: told.notReady, Notices: told.notices,
+			Report: told.fresh(), SlowWrites: n.steering.slowDisk(s.ID),
+		})
+	}
+	slices.SortFunc(members, func(a, b Member) int { return strings.Compare(a.Record.Id, b.Record.Id) })
+	return members
+}
+
+// Leader returns the metasrv leader, as this member knows it, or false if there is none. The leader
+// publishes its client address when it takes over. Until this member has applied that, the record
+// lacks the address.
+func (n *Node) Leader() (*storagepb.MemberRecord, bool) {
+	addr, id := n.group.raft.LeaderWithID()
+	if id == "" {
+		return nil, false
+	}
+	return n.group.memberRecord(raft.Server{ID: id, Address: addr}), true
+}
+
+// ClusterID returns the id of the cluster, or 0 while this member doesn't know it.
+func (n *Node) ClusterID() uint64 { return machine.ClusterID(&n.fsm.Applied) }
+
+// ConfigurationIndex returns the index of the members' configuration that this member has applied.
+func (n *Node) ConfigurationIndex() uint64 { return n.group.configurationIndex() }
+
+// AddMember adds a member as a non-voter, and returns the index of the configuration with it. It
+// changes nothing if the member is there already.
+//
+// It returns ErrMemberRemoved if the id was used before, and ErrMemberExists if another member has
+// the id or the address. It returns ErrInvalidArgument if the wrong member answers at the address.
+// Like the other membership changes, it also returns the errors of Propose. Only the metasrv leader
+// makes membership changes.
+func (n *Node) AddMember(ctx context.Context, server Server, change Change) (uint64, error) {
+	return n.members.add(ctx, server, change)
+}
+
+// UpdateMember changes the address at which the other members dial a member.
+func (n *Node) UpdateMember(ctx context.Context, server Server, change Change) (uint64, error) {
+	return n.members.update(ctx, server, change)
+}
+
+// PromoteMember makes a non-voter a voter if it has caught up. Otherwise it returns
+// ErrMemberNotCaughtUp, which says how far the member is behind.
+func (n *Node) PromoteMember(ctx context.Context, id string, change Change) (uint64, error) {
+	return n.members.promote(ctx, id, change)
+}
+
+// RemoveMember removes a member for ever. A metasrv leader doesn't remove itself: it hands the
+// leadership over and returns ErrNotLeader, so that the next metasrv leader can remove it.
+//
+// RemoveMember returns ErrQuorumAtRisk if no majority of the remaining voters answers and has disk
+// space. It returns the same error if the cluster would fall below minVoters. Removal can allow
+// both. The last voter is never removed.
+func (n *Node) RemoveMember(ctx context.Context, id string, allowed Removal, change Change) (uint64, error) {
+	return n.members.remove(ctx, id, allowed, change)
+}

@@ -1,0 +1,166 @@
+package raftfsm
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
+	"github.com/metasrv/metasrv/raftfsm/disk"
+	"github.com/metasrv/metasrv/raftfsm/machine"
+	"github.com/metasrv/metasrv/raftfsm/peernet"
+	"github.com/metasrv/metasrv/raftfsm/state"
+)
+
+func (n *Node) servePeer(conn net.Conn) { peernet.Answer(n.life.ctx, conn, n.answerPeer) }
+
+// answerPeer answers a request of another member.
+func (n *Node) answerPeer(ctx context.Context, request *peerpb.Request) *peerpb.Response {
+	if r := request.GetHistory(); r != nil {
+		// Answer this request even while raft doesn't run yet: members that start together ask each
+		// other.
+		return &peerpb.Response{History: n.answerHistory(r)}
+	}
+	select {
+	case <-n.life.started:
+	case <-ctx.Done():
+		return &peerpb.Response{Error: "this member is stopping"}
+	}
+	if err := n.self.checkRecipient(request); err != nil {
+		return &peerpb.Response{Error: err.Error()}
+	}
+	switch r := request.Request.(type) {
+	case *peerpb.Request_Term:
+		answer := &peerpb.TermResponse{
+			Term: n.group.raft.CurrentTerm(), AppliedIndex: n.fsm.Applied.Index(),
+			HasSpace: n.storage.disk.Ample(), DiskLow: n.storage.disk.Level() != disk.Enough, DiskOut: n.storage.disk.Out(),
+		}
+		if r.Term.GetReadiness() && n.cfg.NotReady != nil {
+			answer.NotReady = n.cfg.NotReady()
+		}
+		if r.Term.GetReadiness() && n.cfg.Notices != nil {
+			answer.Notices = n.cfg.Notices()
+		}
+		if r.Term.GetReadiness() {
+			answer.Report = n.steering.ownReport()
+		}
+		return &peerpb.Response{Term: answer}
+	case *peerpb.Request_Transfer:
+		return &peerpb.Response{Transfer: n.answerTransfer(ctx, r.Transfer)}
+	case *peerpb.Request_Barrier:
+		return n.readIndex.serveFollower(ctx)
+	case *peerpb.Request_Hashes:
+		return n.hashes.serve()
+	case *peerpb.Request_Join:
+		ctx, cancel := context.WithTimeout(ctx, n.cfg.Timing.PeerTimeout)
+		defer cancel()
+		return &peerpb.Response{Join: n.answerJoin(ctx, r.Join)}
+	case *peerpb.Request_Publish:
+		ctx, cancel := context.WithTimeout(ctx, n.cfg.Timing.PeerTimeout)
+		defer cancel()
+		if err := n.members.acceptRecord(ctx, r.Publish.GetMember()); err != nil {
+			return &peerpb.Response{Error: err.Error()}
+		}
+		return &peerpb.Response{}
+	}
+	if n.cfg.AnswerPeer != nil {
+		if response := n.cfg.AnswerPeer(request); response != nil {
+			return response
+		}
+	}
+	return &peerpb.Response{Error: unknownRequest}
+}
+
+// unknownRequest is the answer of all releases to a request of a later release.
+const unknownRequest = "this version of metasrv does not know the request"
+
+// copyTimeout limits a request for histories of loads. Their response may take long on a slow link.
+const copyTimeout = 20 * time.Second
+
+// AskMember sends a request to another member, whose Config.AnswerPeer answers it.
+func (n *Node) AskMember(ctx context.Context, id string, request *peerpb.Request) (*peerpb.Response, error) {
+	timeout := n.cfg.Timing.PeerTimeout
+	if request.GetLoads().GetCopyAfter() != nil {
+		timeout = max(timeout, copyTimeout) // the member has just answered another request
+	}
+	for _, s := range n.group.configuration().Servers {
+		if string(s.ID) == id && id != n.cfg.MemberID {
+			return n.peers.client.AskWithin(ctx, timeout, string(s.Address), n.self.withRecipient(id, request))
+		}
+	}
+	return nil, fmt.Errorf("this member knows no other member %q", id)
+}
+
+// answerJoin says whether a member without data may take part. Only the metasrv leader may say yes,
+// and only after a barrier. Other members may not know yet that the cluster has promoted the member
+// that asks. It may have voted since its promotion, and then lost its data.
+func (n *Node) answerJoin(ctx context.Context, r *peerpb.JoinRequest) *peerpb.JoinResponse {
+	own := n.self.identity()
+	response := &peerpb.JoinResponse{
+		Standing: peerpb.Standing_STANDING_ASK_LEADER, ClusterId: own.Cluster, Incarnation: own.Incarnation,
+	}
+	if _, gone := machine.Removed(&n.fsm.Applied, r.GetMemberId()); gone {
+		response.Standing = peerpb.Standing_STANDING_REMOVED
+		return response
+	}
+	view, err := n.Barrier(ctx)
+	if err != nil {
+		if addr, id := n.group.raft.LeaderWithID(); string(id) != n.cfg.MemberID {
+			response.LeaderRaftAddr = string(addr)
+		}
+		return response
+	}
+	server, found := findServer(n.group.configuration(), r.GetMemberId())
+	_, published := machine.Member(view, r.GetMemberId())
+	_, gone := machine.Removed(view, r.GetMemberId())
+	response.RaftAddr = string(server.Address)
+	switch {
+	case gone:
+		response.Standing = peerpb.Standing_STANDING_REMOVED
+	case published, found && server.Suffrage != raft.Nonvoter:
+		response.Standing = peerpb.Standing_STANDING_DATA_LOST
+	case !found, response.RaftAddr != r.GetRaftAddr():
+		response.Standing = peerpb.Standing_STANDING_STRANGER
+		n.members.recordUnexpectedJoin(r)
+	default:
+		response.Standing = peerpb.Standing_STANDING_ADDED
+	}
+	return response
+}
+
+// answerHistory returns the history of this member to another member.
+func (n *Node) answerHistory(r *peerpb.HistoryRequest) *peerpb.HistoryResponse {
+	own := n.self.identity()
+	response := &peerpb.HistoryResponse{MemberId: n.cfg.MemberID, ClusterId: own.Cluster, Incarnation: own.Incarnation, Process: n.duplicates.processID, Committed: n.commitGuard.committedPositions()}
+	if n.duplicates.isDuplicate(r.GetMemberId(), r.GetProcess()) {
+		n.duplicates.record(r.GetProcess().GetRaftAddr())
+	}
+	var configuration raft.Configuration
+	n.fsm.Applied.Peek(func(v state.View) {
+		_, response.Known = machine.Member(v, r.GetMemberId())
+		_, response.Removed = machine.Removed(v, r.GetMemberId())
+		response.Generation = machine.Cluster(v).GetGeneration()
+		response.AppliedIndex = n.fsm.Applied.Index()
+		applied, _ := n.fsm.Applied.Configuration()
+		configuration = n.overrides.current().in(applied)
+	})
+	select {
+	case <-n.life.started: // raft may know a newer configuration
+		configuration = n.group.configuration()
+		if err := n.peers.tlsError(r.GetRaftAddr()); err != nil {
+			response.TlsError = err.Error()
+		}
+	default:
+	}
+	if s, found := findServer(configuration, r.GetMemberId()); found {
+		response.RaftAddr = string(s.Address)
+	}
+	for _, s := range configuration.Servers {
+		response.Members = append(response.Members, &peerpb.HistoryMember{Id: string(s.ID), RaftAddr: string(s.Address), Voter: isVoter(s)})
+	}
+	n.bootstrap.addToHistory(r, response)
+	return response
+}

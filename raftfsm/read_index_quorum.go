@@ -1,0 +1,137 @@
+package raftfsm
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/raftfsm/peernet"
+)
+
+// quickTimeout limits a quick proof. After it, all voters are asked.
+const quickTimeout = 50 * time.Millisecond
+
+// voterLinks are the connections over which a metasrv leader asks the voters for their terms. Only
+// the goroutine of readIndex.leaderRounds uses them.
+type voterLinks struct {
+	links map[raft.ServerID]*peernet.Link
+	// order has the voters that formed the majority in the last full proof, the fastest first.
+	// Asking only these voters is cheapest.
+	order []raft.ServerID
+}
+
+// confirmLeadership returns nil if a majority of the voters answers now that it is in no newer term. A
+// newer leader would have moved a majority to its term. So there was no newer leader at the time of
+// the call. raft.VerifyLeader is no such proof, because it counts answers to earlier messages. Only
+// the goroutine of readIndex.leaderRounds calls confirmLeadership.
+func (ri *readIndex) confirmLeadership(ctx context.Context, term uint64) error {
+	if ri.group.raft.State() != raft.Leader || ri.group.raft.CurrentTerm() != term {
+		return metasrv.ErrNotLeader.With("member %s is no longer the metasrv leader of term %d", ri.id, term)
+	}
+	others, need := othersToAsk(ri.group.voters(), ri.id)
+	if need == 0 || ri.confirmWithFastest(ctx, others, need, term) {
+		return nil
+	}
+	return ri.confirmWithAll(ctx, others, need, term)
+}
+
+// othersToAsk returns the voters other than this member. need is how many of them are needed for a
+// majority of all voters. This member counts towards the majority if it votes. It may not vote if
+// it is about to be removed.
+func othersToAsk(voters []raft.Server, self string) (others []raft.Server, need int) {
+	need = len(voters)/2 + 1
+	for _, s := range voters {
+		if string(s.ID) == self {
+			need--
+			continue
+		}
+		others = append(others, s)
+	}
+	return others, need
+}
+
+// confirmWithFastest asks only as many voters as are needed, over open connections. If it returns false,
+// nothing is proved: one of the voters is slow, gone or in a newer term.
+func (ri *readIndex) confirmWithFastest(ctx context.Context, voters []raft.Server, need int, term uint64) bool {
+	asked := ri.fastestFirst(voters)[:need]
+	deadline := time.Now().Add(min(quickTimeout, ri.timing.PeerTimeout))
+	sent := 0
+	for _, v := range asked {
+		if ri.voterLinks.link(ri.peers.client, v.ID).Send(ctx, string(v.Address), deadline, ri.peers.termRequest(string(v.ID))) != nil {
+			break
+		}
+		sent++
+	}
+	// Read every answer that is on its way. Otherwise the next proof would take it for the answer
+	// to its own request.
+	agreed := 0
+	for _, v := range asked[:sent] {
+		response, err := ri.voterLinks.link(ri.peers.client, v.ID).Receive()
+		if err == nil && response.GetTerm().GetTerm() > 0 && response.GetTerm().GetTerm() <= term {
+			agreed++
+		}
+	}
+	return agreed == need
+}
+
+// fastestFirst sorts voters by voterLinks.order, and returns them.
+func (ri *readIndex) fastestFirst(voters []raft.Server) []raft.Server {
+	rank := func(s raft.Server) int {
+		if i := slices.Index(ri.voterLinks.order, s.ID); i >= 0 {
+			return i
+		}
+		return len(ri.voterLinks.order)
+	}
+	slices.SortStableFunc(voters, func(a, b raft.Server) int { return rank(a) - rank(b) })
+	return voters
+}
+
+// confirmWithAll asks all other voters at once. need of them must agree.
+func (ri *readIndex) confirmWithAll(ctx context.Context, voters []raft.Server, need int, term uint64) error {
+	ctx, cancel := context.WithTimeout(ctx, ri.timing.PeerTimeout)
+	defer cancel()
+	type answer struct {
+		id   raft.ServerID
+		term uint64
+	}
+	answers := make(chan answer, len(voters))
+	for _, v := range voters {
+		ri.leaderRounds.wg.Go(func() { answers <- answer{v.ID, ri.peers.askTerm(ctx, v)} })
+	}
+	var order []raft.ServerID
+	agreed := 0
+	for range voters {
+		switch a := <-answers; {
+		case a.term == 0: // no answer
+		case a.term > term:
+			return metasrv.ErrNotLeader.With("member %s was the metasrv leader of term %d, but it is now term %d", ri.id, term, a.term)
+		default:
+			order = append(order, a.id)
+			if agreed++; agreed >= need {
+				ri.voterLinks.order = order
+				return nil
+			}
+		}
+	}
+	return metasrv.ErrNotReady.With("member %s can't reach a majority of the members", ri.id)
+}
+
+func (v *voterLinks) link(client *peernet.Client, id raft.ServerID) *peernet.Link {
+	if v.links == nil {
+		v.links = make(map[raft.ServerID]*peernet.Link)
+	}
+	if v.links[id] == nil {
+		v.links[id] = &peernet.Link{Client: client}
+	}
+	return v.links[id]
+}
+
+func (v *voterLinks) close() {
+	for _, l := range v.links {
+		l.Close()
+	}
+	v.links = nil
+}

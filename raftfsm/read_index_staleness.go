@@ -1,0 +1,59 @@
+package raftfsm
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"github.com/metasrv/metasrv/raftfsm/internal/clock"
+)
+
+// freshness records up to which moment the state is complete.
+type freshness struct {
+	complete atomic.Pointer[clock.Instant]
+}
+
+// note records that the state contains every command that was acknowledged before a moment.
+func (f *freshness) note(at *clock.Instant) {
+	for {
+		old := f.complete.Load()
+		if old != nil && !at.After(old.Time) || f.complete.CompareAndSwap(old, at) {
+			return
+		}
+	}
+}
+
+// age returns how long ago the state was complete, at most. It returns false if that is not known.
+func (f *freshness) age(now clock.Instant) (time.Duration, bool) {
+	complete := f.complete.Load()
+	if complete == nil {
+		return 0, false
+	}
+	return now.Since(*complete), true
+}
+
+// staleness implements Node.Age.
+func (ri *readIndex) staleness() (time.Duration, bool) { return ri.fresh.age(clock.Now()) }
+
+// refresh regularly finds out how current the state is. So the age of stale reads stays small even
+// if there are no linearizable reads.
+func (ri *readIndex) refresh(ctx context.Context) {
+	interval := ri.timing.Fresh
+	if interval == 0 {
+		return
+	}
+	ticker := time.NewTicker(interval)
+	defer ticker.Stop()
+	for {
+		if age, known := ri.staleness(); !known || age >= interval/2 {
+			bounded, cancel := context.WithTimeout(ctx, interval)
+			_ = ri.confirm(bounded) // confirm records the moment; without an answer the age grows
+			cancel()
+		}
+		select {
+		case <-ticker.C:
+		case <-ctx.Done():
+			return
+		}
+	}
+}

@@ -1,0 +1,164 @@
+package raftfsm
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/metasrv/metasrv/raftfsm/internal/fsm"
+)
+
+// movedInterval is how often a member checks whether the configuration has the new addresses.
+const movedInterval = time.Second
+
+// relocation checks this member's address at the start, and commits the new addresses of moved
+// members to raft's configuration.
+type relocation struct {
+	id         string
+	dataDir    string
+	log        *slog.Logger
+	applied    *fsm.Applied
+	life       *lifecycle
+	storage    *storage
+	self       *localMember
+	overrides  *addressOverrides
+	group      *raftGroup
+	peers      *peerClient
+	leader     *leaderState
+	catchUp    *catchUp
+	members    *membership
+	bootstrap  *bootstrap
+	duplicates *duplicateCheck
+}
+
+// moveSingle notes that the only member of a cluster has another address than the configuration,
+// from. Members that are added later dial the address in the configuration.
+func (rl *relocation) moveSingle(from string) error {
+	if err := rl.duplicates.checkOriginal(from); err != nil {
+		return err
+	}
+	known, err := rl.storage.loggedConfigurations()
+	if err != nil {
+		return err
+	}
+	id, to := rl.id, rl.self.raftAddr()
+	moved := movedMembers{id: {From: addressesOf(known, id, to), To: to}}
+	return rl.overrides.setOwnMove(moved, from)
+}
+
+// run writes the new addresses of moved members to the configuration, and then forgets
+// these members.
+func (rl *relocation) run(ctx context.Context) {
+	silent := make(map[string]bool) // members whose silence was logged already
+	for len(rl.overrides.current()) > 0 && ctx.Err() == nil {
+		if _, leads := rl.leader.current(); leads {
+			rl.commitAddresses(ctx, silent)
+		}
+		if err := rl.pruneOverrides(); err != nil {
+			rl.log.Warn("the earlier addresses of members could not be removed yet", "error", err)
+		}
+		sleep(ctx, movedInterval)
+	}
+}
+
+// pruneOverrides forgets the moved members whose new addresses, or later ones, are committed. It does
+// nothing until this member has caught up. Before that, its state may have an earlier
+// configuration, or none.
+func (rl *relocation) pruneOverrides() error {
+	if !rl.catchUp.isDone() {
+		return nil
+	}
+	configuration, _ := rl.applied.Configuration()
+	return rl.overrides.retain(func(m movedMembers) movedMembers { return m.remaining(configuration) })
+}
+
+// commitAddresses changes the configuration for each moved member that answers at its new address.
+// The change fails while the configuration has that address for another member, which must be
+// changed first. Only the metasrv leader calls commitAddresses.
+func (rl *relocation) commitAddresses(ctx context.Context, silent map[string]bool) {
+	for id, moved := range rl.overrides.current() {
+		if id != rl.id && rl.peers.askHistory(ctx, moved.To).GetMemberId() != id {
+			if !silent[id] {
+				rl.log.Warn("a member does not answer at its new address. If the address is wrong, correct it: metactl member update",
+					"moved", id, "raft_addr", moved.To)
+			}
+			silent[id] = true
+			continue
+		}
+		if err := rl.commitAddress(ctx, id, moved); err != nil {
+			rl.log.Debug("the new address of a member is not committed yet", "moved", id, "raft_addr", moved.To, "error", err)
+		}
+	}
+}
+
+func (rl *relocation) commitAddress(ctx context.Context, id string, moved movedMember) error {
+	ctx, cancel := context.WithTimeout(ctx, configureTimeout)
+	defer cancel()
+	c, unlock, err := rl.members.begin(ctx)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	applied, _ := rl.applied.Configuration()
+	s, found := findServer(applied, id)
+	if !found || !slices.Contains(moved.From, string(s.Address)) {
+		return nil
+	}
+	_, err = c.change(ctx, Change{}, func(prev uint64) raft.IndexFuture { return rl.members.setAddress(s, moved.To, prev) })
+	if err == nil {
+		rl.log.Info("raft address of a moved member changed", "moved", id, "from", string(s.Address), "raft_addr", moved.To)
+	}
+	return err
+}
+
+// checkAddress returns an error if the other members dial this member at another address than it
+// advertises.
+func (rl *relocation) checkAddress() error {
+	configuration := rl.group.configuration()
+	own, found := findServer(configuration, rl.id)
+	if !found || rl.self.acceptAddress(string(own.Address)) {
+		return nil
+	}
+	if len(configuration.Servers) < 2 {
+		return rl.moveSingle(string(own.Address))
+	}
+	others := rl.bootstrap.knownPeers()
+	answered := false
+	for _, answer := range rl.peers.askHistories(rl.life.ctx, others) {
+		if answer.GetClusterId() != rl.self.identity().Cluster || answer.GetMemberId() == rl.id {
+			continue // no answer, another cluster, or this member itself at another one's old address
+		}
+		if answer.GetRaftAddr() == rl.self.raftAddr() {
+			return nil // the address was changed while this member was down
+		}
+		answered = true
+	}
+	if !answered {
+		return rl.errPeersUnreachable(string(own.Address), others)
+	}
+	return fmt.Errorf("the cluster knows member %s at %s, but the member advertises the address %s. Start it with the address that the cluster knows, "+
+		"or change the address in the cluster first: metactl member update %s --raft-addr %s",
+		own.ID, own.Address, rl.self.raftAddr(), own.ID, rl.self.raftAddr())
+}
+
+// errPeersUnreachable returns the error for a member with a new address that finds none of the others. known is
+// its address in the configuration.
+func (rl *relocation) errPeersUnreachable(known string, others []Server) error {
+	at, all := make([]string, len(others)), []string{rl.id + "=" + rl.self.raftAddr()}
+	for i, s := range others {
+		at[i] = s.ID + " at " + s.RaftAddr
+		if cause := rl.peers.tlsError(s.RaftAddr); cause != nil {
+			at[i] += " (" + cause.Error() + ")"
+		}
+		all = append(all, s.ID+"=HOST:PORT")
+	}
+	return fmt.Errorf("member %s was at %s, but advertises the address %s, and no other member answers where this one knows it: %s. "+
+		"If the others have new addresses, too, tell this member all of them: metasrv set-addresses --member-id %s --data-dir %s --members %s. "+
+		"Otherwise start the others first, or this member at its earlier address",
+		rl.id, known, rl.self.raftAddr(), strings.Join(at, ", "), rl.id, rl.dataDir, strings.Join(all, ","))
+}

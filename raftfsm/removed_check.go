@@ -1,0 +1,125 @@
+package raftfsm
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
+	"github.com/metasrv/metasrv/raftfsm/internal/fsm"
+	"github.com/metasrv/metasrv/raftfsm/machine"
+)
+
+// standingInterval is how often a member asks the others whether it is still a member of the
+// cluster. A removed member has to ask, because nobody speaks to it.
+const standingInterval = 2 * time.Second
+
+// EndedError says why a member must not run again: its cluster goes on without it.
+type EndedError string
+
+func (e EndedError) Error() string { return string(e) }
+
+// removedCheck stops a member that was removed, or whose cluster was restored without it.
+type removedCheck struct {
+	id        string
+	applied   *fsm.Applied
+	file      *memberFile
+	life      *lifecycle
+	self      *localMember
+	peers     *peerClient
+	leader    *leaderState
+	members   *membership
+	bootstrap *bootstrap
+
+	// strangers and reportedAddrs are results of the latest check, or nil.
+	strangers     atomic.Pointer[[]Stranger]
+	reportedAddrs atomic.Pointer[[]string]
+}
+
+// run ends this member when the cluster goes on without it. On the metasrv leader, it
+// also makes sure that the ids of removed members are recorded.
+func (rc *removedCheck) run(ctx context.Context) {
+	ticker := time.NewTicker(standingInterval)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ticker.C:
+		case <-ctx.Done():
+			return
+		}
+		if !rc.bootstrap.isAdmitted() {
+			continue
+		}
+		if l, leads := rc.leader.current(); leads {
+			rc.members.recordPendingRemovals(ctx, l)
+		}
+		if err := rc.check(ctx); err != nil {
+			if failed := rc.file.edit(func(f *memberFile) { f.Ended = err.Error() }); failed != nil {
+				err = errors.Join(err, failed)
+			}
+			rc.life.fail(err)
+			return
+		}
+	}
+}
+
+// check returns an error if another member says that the cluster goes on without this one.
+func (rc *removedCheck) check(ctx context.Context) error {
+	witnesses := rc.bootstrap.knownPeers()
+	var strangers []Stranger
+	var reported []string
+	for i, answer := range rc.peers.askHistories(ctx, witnesses) {
+		if err := rc.checkResponse(answer); err != nil {
+			return err
+		}
+		for _, m := range answer.GetMembers() {
+			if answer.GetClusterId() == rc.self.identity().Cluster && answer.GetAppliedIndex() > rc.applied.Index() {
+				reported = append(reported, m.GetRaftAddr())
+			}
+		}
+		if s := witnesses[i]; answer != nil && s.ID != "" && rc.peers.isWrongMember(s, answer) {
+			stranger := Stranger{At: s, ID: answer.GetMemberId()}
+			if rc.self.isOtherCluster(answer.GetClusterId()) {
+				stranger.Cluster = answer.GetClusterId()
+			}
+			strangers = append(strangers, stranger)
+		}
+	}
+	rc.strangers.Store(&strangers)
+	rc.reportedAddrs.Store(&reported)
+	return nil
+}
+
+// Stranger is a process that answers at the raft address of another member.
+type Stranger struct {
+	// At is the member that should answer.
+	At Server
+	// ID is the member id of the process. Cluster is its cluster if that is another one, or else 0.
+	ID      string
+	Cluster uint64
+}
+
+func (rc *removedCheck) checkResponse(answer *peerpb.HistoryResponse) error {
+	own, witness := rc.self.identity(), answer.GetMemberId()
+	switch {
+	case answer.GetClusterId() == 0 || answer.GetClusterId() != own.Cluster:
+		return nil
+	case answer.GetIncarnation() != own.Incarnation:
+		if answer.GetGeneration() <= machine.Cluster(rc.applied).GetGeneration() {
+			return nil
+		}
+		return EndedError(fmt.Sprintf("member %s says that cluster %d was restored or recovered without member %s, so the state of this member is outdated. "+
+			"Keep its data folder until you are sure that no data is missing. Then add a new member: %s",
+			witness, own.Cluster, rc.id, joinAdvice(rc.self.raftAddr())))
+	case answer.GetRemoved():
+		return rc.self.errRemoved(witness)
+	}
+	return nil
+}
+
+// findings returns Status.Strangers and Status.ReportedAddrs.
+func (rc *removedCheck) findings() ([]Stranger, []string) {
+	return valueOf(rc.strangers.Load()), valueOf(rc.reportedAddrs.Load())
+}

@@ -1,0 +1,188 @@
+package raftfsm
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+
+	"github.com/metasrv/metasrv/raftfsm/disk"
+	"github.com/metasrv/metasrv/raftfsm/internal/checkpoint"
+	"github.com/metasrv/metasrv/raftfsm/internal/fsm"
+	"github.com/metasrv/metasrv/raftfsm/logstore"
+	"github.com/metasrv/metasrv/raftfsm/raftlog"
+)
+
+// storage has the open files of a member: the member file, the log, and the FSM with its
+// checkpoint. Offline commands use it without a Node.
+type storage struct {
+	cfg  *Config
+	log  *slog.Logger
+	life *lifecycle
+
+	// watchdog and disk are nil for offline commands.
+	watchdog *disk.Watchdog
+	disk     *disk.Space
+	// open sets file, store and fsm.
+	file  *memberFile
+	store *logstore.Store
+	fsm   *fsm.FSM
+	// lastWrite is the latest write of entries to the disk.
+	lastWrite atomic.Pointer[logstore.Write]
+	writes    writeTimer
+}
+
+// newStorage returns the storage of a running member. It opens no file yet.
+func newStorage(cfg *Config, log *slog.Logger, life *lifecycle) *storage {
+	space := disk.NewSpace(cfg.MemberID, cfg.DataDir, cfg.MinFreeDisk, log)
+	space.Gone = life.fail
+	if cfg.freeSpace != nil {
+		space.Free = cfg.freeSpace
+	}
+	return &storage{cfg: cfg, log: log, life: life, disk: space, watchdog: disk.NewWatchdog(cfg.Timing.DiskTimeout, life.fail)}
+}
+
+// open opens the files of the member, and checks that they belong together. Then it creates
+// the fsm and its flusher.
+func (st *storage) open() error {
+	if err := checkKinds(st.cfg.DataDir); err != nil {
+		return err
+	}
+	if err := removeLeftovers(st.cfg.DataDir); err != nil {
+		return err
+	}
+	if err := st.readMemberFile(); err != nil {
+		return err
+	}
+	store, err := st.openLog()
+	if err != nil {
+		return err
+	}
+	st.store = store
+	img, err := checkpoint.Open(checkpoint.Path(st.cfg.DataDir))
+	if err != nil {
+		return err
+	}
+	from, err := img.Load()
+	if err != nil {
+		return errors.Join(err, img.Close())
+	}
+	if err := st.cfg.checkVersion(from.View.Position().Version); err != nil {
+		return errors.Join(err, img.Close())
+	}
+	if err := store.Reconcile(from.Index(), from.View.Position().Term); err != nil {
+		return errors.Join(err, img.Close())
+	}
+	// The files must be durable before the member promises anything.
+	if err := errors.Join(disk.SyncDir(st.cfg.DataDir), disk.SyncDir(filepath.Dir(st.cfg.DataDir))); err != nil {
+		return errors.Join(err, img.Close())
+	}
+	st.fsm = fsm.New(fsm.Config{
+		Dir: st.cfg.DataDir, Appliers: st.cfg.Appliers, CommandVersion: st.cfg.CommandVersion, CheckVersion: st.cfg.checkVersion,
+		Limits: fsm.Limits{Flush: st.cfg.Timing.Flush, FlushBytes: st.cfg.Timing.FlushBytes, FlushReplay: st.cfg.Timing.FlushReplay},
+		Log:    store, AfterCheckpoint: store.NoteEnd, Logger: st.log, Fail: st.life.fail, Closing: st.life.ctx.Done(),
+		Watchdog: st.watchdog, Space: st.disk, WrapWrite: st.cfg.Disk, BeforeInstallCall: st.cfg.beforeInstallCall,
+	}, img, from)
+	store.SetPins(logstore.NewPins(st.cfg.Log.Bytes, st.fsm.EntryBytes, st.disk))
+	return nil
+}
+
+func (st *storage) openLog() (*logstore.Store, error) {
+	c := logstore.Config{
+		Kind: cmp.Or(st.cfg.LogStore, logstore.Bolt), Fail: st.life.fail, Logger: raftlog.New(st.log),
+		Watchdog: st.watchdog, Space: st.disk, Write: st.cfg.Disk, Synced: st.recordWrite, Stop: st.life.ctx.Done(),
+		Wrap: st.cfg.wrapLog, WAL: st.cfg.wal,
+	}
+	if c.Kind == logstore.Bolt {
+		if err := checkLost(logstore.Path(st.cfg.DataDir, c.Kind), checkpoint.Path(st.cfg.DataDir)); err != nil {
+			return nil, err
+		}
+	}
+	return logstore.Open(st.cfg.DataDir, c)
+}
+
+// recordWrite records a write of entries to this member's disk.
+func (st *storage) recordWrite(w logstore.Write) {
+	st.lastWrite.Store(&w)
+	st.writes.note(w)
+	if st.cfg.LogSynced != nil {
+		st.cfg.LogSynced(w.Took)
+	}
+}
+
+// checkLost returns an error if the log is an empty file although there is an image. A member
+// writes its log before its first image, so the log must have lost its data.
+func checkLost(logPath, imagePath string) error {
+	log, err := os.Stat(logPath)
+	if err != nil || log.Size() > 0 {
+		return nil // Reconcile finds a missing log by the index of the image
+	}
+	if _, err := os.Stat(imagePath); err != nil {
+		return nil // the member ended while it created its files
+	}
+	return disk.Damaged(logPath, "it is empty")
+}
+
+// readMemberFile reads the member file, and checks whether the member may go on.
+func (st *storage) readMemberFile() error {
+	_, hadLog, err := logstore.Find(st.cfg.DataDir)
+	if err != nil {
+		return err
+	}
+	if st.file, err = openMemberFile(st.cfg.DataDir); err != nil {
+		return err
+	}
+	if st.file.Ended != "" {
+		return EndedError(st.file.Ended)
+	}
+	return st.checkLogExists(hadLog)
+}
+
+func exists(path string) (bool, error) {
+	_, err := os.Stat(path)
+	if errors.Is(err, os.ErrNotExist) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+// claimLog returns an error if the log belongs to another folder. Such a log has the votes of
+// another member, or of this member in another incarnation. If member.json was lost, the folder
+// adopts the nonce in its log.
+func (st *storage) claimLog() error {
+	owner, err := st.store.Claim(st.file.Nonce)
+	switch {
+	case err != nil || owner == st.file.Nonce:
+		return err
+	case len(st.file.Founders) == 0 && st.file.ClusterID == 0: // member.json was lost
+		return st.file.edit(func(f *memberFile) { f.Nonce = owner })
+	}
+	return disk.Damaged(st.store.Path(), "it belongs to another member, or to an earlier data folder of this member. "+
+		"With this log, the member would not know its own votes. Put the right log back, if you still have it")
+}
+
+// checkLogExists returns an error if a member has founded its cluster before, but has no log.
+func (st *storage) checkLogExists(hadLog bool) error {
+	if len(st.file.Founders) > 0 && !hadLog {
+		return fmt.Errorf("%s says that member %s has founded its cluster, but its log is missing. Without its log, the member must not vote again. %s",
+			st.file.path, st.cfg.MemberID, replaceAdvice(st.cfg.MemberID, st.cfg.Member.GetRaftAddr()))
+	}
+	return nil
+}
+
+// close closes the files that are open. It writes a last checkpoint unless skipCheckpoint is set.
+func (st *storage) close(skipCheckpoint bool) (err error) {
+	if st.fsm != nil {
+		err = st.fsm.Checkpoints.Close(skipCheckpoint)
+	}
+	if st.store != nil {
+		err = errors.Join(err, st.store.Close())
+	}
+	return err
+}
+
+// latestWrite returns the latest write of entries to the disk, or nil.
+func (st *storage) latestWrite() *logstore.Write { return st.lastWrite.Load() }
