@@ -250,7 +250,7 @@ linters:
         raftfsm:
           list-mode: lax
           files: ["${config-path}/raftfsm/*.go", "!$test"]
-          allow: [github.com/metasrv/metasrv/raftfsm, github.com/metasrv/metasrv/proto/metasrv]
+          allow: [github.com/metasrv/metasrv/raftfsm, github.com/metasrv/metasrv/proto/metasrv, github.com/metasrv/metasrv/internal/semaphore]
           deny: *own
 
         offline:

@@ -4,9 +4,8 @@ import (
 	"context"
 	"time"
 
-	"golang.org/x/sync/semaphore"
-
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/semaphore"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
@@ -18,7 +17,7 @@ import (
 //   - a command whose caller has given up is not written, because it would take the place of a
 //     command whose caller still waits;
 //   - callers learn in time that there are too many large commands.
-type largeCommands struct{ room *semaphore.Weighted }
+type largeCommands struct{ budget *semaphore.Semaphore }
 
 const (
 	// largeCommand is the size in bytes from which on a command is large.
@@ -31,34 +30,27 @@ const (
 	largePatience = 5 * time.Second
 )
 
-func newLargeCommands() largeCommands { return largeCommands{semaphore.NewWeighted(largeRoom)} }
+func newLargeCommands() largeCommands {
+	return largeCommands{semaphore.New(semaphore.Limits{Capacity: largeRoom, Timeout: largePatience})}
+}
 
-// enter waits until there is room for a command. It returns the room to pass to leave, which is 0
+// acquire waits until a command fits into the budget. It returns the bytes to pass to release, which is 0
 // for small commands, for duties of the metasrv leader, and for audit records. If the wait is too
-// long, enter returns ErrOverloaded.
-func (l largeCommands) enter(ctx context.Context, proposal *state.Proposal, size int) (int64, error) {
+// long, acquire returns ErrOverloaded.
+func (l largeCommands) acquire(ctx context.Context, proposal *state.Proposal, size int) (int64, error) {
 	if size < largeCommand || proposal.PlannedTerm != 0 || proposal.Kind == storagepb.CommandKind_COMMAND_KIND_RECORD_CALLS {
 		return 0, nil
 	}
-	room := min(int64(size), largeRoom)
-	if l.room.TryAcquire(room) {
-		return room, nil
-	}
-	patience := largePatience
-	if deadline, limited := ctx.Deadline(); limited {
-		patience = min(patience, time.Until(deadline)/2)
-	}
-	patient, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	if l.room.Acquire(patient, room) != nil {
+	bytes := min(int64(size), largeRoom)
+	if l.budget.Acquire(ctx, bytes) != nil {
 		return 0, metasrv.ErrOverloaded.With("the disks of the members are too slow for so many large writes. Try again later")
 	}
-	return room, nil
+	return bytes, nil
 }
 
-// leave returns the room of commands that no longer wait for an entry.
-func (l largeCommands) leave(room int64) {
-	if room > 0 {
-		l.room.Release(room)
+// release frees the bytes of commands that no longer wait for an entry.
+func (l largeCommands) release(bytes int64) {
+	if bytes > 0 {
+		l.budget.Release(bytes)
 	}
 }

@@ -34,7 +34,7 @@ type batch struct {
 	// entry is the encoding of the commands, see state.Prepared.
 	entry    []byte
 	commands int
-	// large is the room that the large commands have taken.
+	// large is the number of bytes that the batch holds in largeCommands.
 	large int64
 	// done is closed when the batch is executed or has failed. All its requests wait for that.
 	done chan struct{}
@@ -79,7 +79,7 @@ func (p *proposer) add(ctx context.Context, proposal *state.Proposal) (*batch, i
 	if size > maxCommandBytes {
 		return nil, 0, metasrv.InvalidArgument("", "the request has %d bytes, at most %d are allowed", size, maxCommandBytes)
 	}
-	large, err := p.large.enter(ctx, proposal, size)
+	large, err := p.large.acquire(ctx, proposal, size)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -87,10 +87,10 @@ func (p *proposer) add(ctx context.Context, proposal *state.Proposal) (*batch, i
 	defer p.mu.Unlock()
 	switch {
 	case p.closed:
-		p.large.leave(large)
+		p.large.release(large)
 		return nil, 0, metasrv.ErrNotReady.With("this member is stopping")
 	case p.bytes+size > maxQueuedBytes:
-		p.large.leave(large)
+		p.large.release(large)
 		return nil, 0, metasrv.ErrOverloaded.With("%d bytes of requests are waiting to be written. Try again later", p.bytes)
 	}
 	var open *batch
@@ -126,7 +126,7 @@ func (p *proposer) next() *batch {
 	p.queue = p.queue[1:]
 	p.waiting -= b.commands
 	p.bytes -= len(b.entry) - state.EntryHeaderRoom
-	p.large.leave(b.large)
+	p.large.release(b.large)
 	// Allow for a little more than in this batch.
 	p.usual = min(len(b.entry)*5/4, gatherBytes)
 	return b
