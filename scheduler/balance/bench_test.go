@@ -7,12 +7,12 @@ import (
 	"github.com/metasrv/metasrv/scheduler/load"
 )
 
-// large returns a cluster of 1,000 nodes and 1,000,000 regions with two replicas.
-func large() *Cluster {
+// largeCluster returns a cluster of 1,000 nodes and 1,000,000 regions with two replicas.
+func largeCluster() *Cluster {
 	const nodes, regions = 1000, 1_000_000
 	c := cluster(nodes)
 	r := rand.New(rand.NewPCG(1, 2))
-	// 100 loads, as there is no time to make a million.
+	// The regions share 100 histories, because a million would take too long to build.
 	kinds := make([]load.History, 100)
 	for i := range kinds {
 		for k := range int64(50) {
@@ -34,7 +34,7 @@ func large() *Cluster {
 }
 
 func BenchmarkPlan(b *testing.B) {
-	c := large()
+	c := largeCluster()
 	b.ReportAllocs()
 	for b.Loop() {
 		decisions, _ := Plan(now+51*13*load.Window, c)

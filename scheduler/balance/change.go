@@ -6,69 +6,70 @@ import (
 	"github.com/metasrv/metasrv/scheduler/load"
 )
 
-// move is a replica that may move.
-type move struct {
+// moveCandidate is a possible move of a replica to another node.
+type moveCandidate struct {
 	region, from int
-	part         part
+	delta        loadDelta
 	price        float32
 	// relief is how much the objective falls if the replica leaves the node from. costs is how much
-	// the objective rises if a node gets the replica, for each node of the focus.
+	// the objective rises if a node gets the replica, for each node in plan.focus.
 	relief float32
 	costs  []float32
-	// to is the best target, and gain what the move there gains beyond its price.
+	// to is the best target node, and gain is the gain of that move minus its price.
 	to   int
 	gain float32
 }
 
-// worth is what decides between two moves. Nodes have few copies at once, so this evens the load
-// sooner than the largest gain would.
-func (m *move) worth() float32 { return m.gain / m.price }
+// gainPerPrice ranks moves. A node runs few copies at once, so this order balances the load sooner
+// than the order by absolute gain.
+func (m *moveCandidate) gainPerPrice() float32 { return m.gain / m.price }
 
-// transfer is a follower that may lead.
-type transfer struct {
+// leaderCandidate is a possible leader transfer to a follower.
+type leaderCandidate struct {
 	region, from, to int
-	// part goes from the old leader to the new one. It can be negative if followers answer reads.
-	part part
-	// gain is what the transfer gains beyond its price.
+	// delta is the load that goes from the old leader to the new leader. It can be negative if
+	// followers serve reads.
+	delta loadDelta
+	// gain is the gain of the transfer minus its price.
 	gain float32
 }
 
-// list lists the changes between the nodes of the focus. A region with a replica on a lost node
-// waits until it is repaired.
-func (p *plan) list() {
+// listCandidates lists the possible moves and leader transfers between the nodes in p.focus. It
+// skips regions with a replica on a lost node.
+func (p *plan) listCandidates() {
 	in := make([]bool, len(p.nodes))
 	for _, n := range p.focus {
 		in[n] = true
 	}
-	moves, leads := newShortlist[move](len(p.nodes)), newShortlist[transfer](len(p.nodes))
+	moves, leads := newShortlist[moveCandidate](len(p.nodes)), newShortlist[leaderCandidate](len(p.nodes))
 	var o load.Outlook
-	for i, step := p.sample(); i < len(p.cluster.Regions); i += step {
+	for i, step := p.sampleRegions(); i < len(p.cluster.Regions); i += step {
 		r := &p.cluster.Regions[i]
 		if !p.changeable(i, in) {
 			continue
 		}
 		r.History.Outlook(p.now, &o)
 		for k, n := range r.Replicas {
-			if in[n] && !p.moveRests(r, k) {
+			if in[n] && !p.inMoveCooldown(r, k) {
 				p.addMove(moves, i, k, &o)
 			}
-			if k > 0 && (in[n] || in[r.Replicas[0]]) && !p.leadRests(r, n) && p.mayLead(r, n) {
+			if k > 0 && (in[n] || in[r.Replicas[0]]) && !p.inLeaderCooldown(r, n) && p.mayLead(r, n) {
 				p.addTransfer(leads, i, n, &o, in)
 			}
 		}
 	}
-	p.moves, p.leads = moves.best(), leads.best()
+	p.moves, p.transfers = moves.best(), leads.best()
 }
 
-// sample returns the first region to look at, and the distance to the next one. A plan looks at all
-// regions, unless very many have a replica in the focus. Then each plan looks at others.
-func (p *plan) sample() (first, step int) {
-	near := min(len(p.cluster.Regions), int(float32(len(p.focus))*p.replicas))
-	step = 1 + near/lookedAt
-	return int(p.now / heldPeriod % int64(step)), step
+// sampleRegions returns the first region to examine, and the stride. A plan examines all regions,
+// unless very many have a replica on the nodes in p.focus. Then each plan takes another sample.
+func (p *plan) sampleRegions() (first, step int) {
+	near := min(len(p.cluster.Regions), int(float32(len(p.focus))*p.meanReplicas))
+	step = 1 + near/maxExaminedRegions
+	return int(p.now / deferredPeriod % int64(step)), step
 }
 
-// changeable reports whether a region may change now, and has a replica in the focus.
+// changeable reports whether a region may change now, and has a replica on a node in p.focus.
 func (p *plan) changeable(region int, in []bool) bool {
 	if p.busy[region] {
 		return false
@@ -83,7 +84,7 @@ func (p *plan) changeable(region int, in []bool) bool {
 	return near
 }
 
-func (p *plan) addMove(to *shortlist[move], region, replica int, o *load.Outlook) {
+func (p *plan) addMove(to *shortlist[moveCandidate], region, replica int, o *load.Outlook) {
 	m := p.newMove(region, replica, o)
 	if !to.admits(m.from, m.gain) {
 		return
@@ -93,58 +94,58 @@ func (p *plan) addMove(to *shortlist[move], region, replica int, o *load.Outlook
 	to.add(m.from, m.gain, &listed)
 }
 
-// newMove returns a move whose costs are in p.costs.
-func (p *plan) newMove(region, replica int, o *load.Outlook) move {
+// newMove returns the candidate for a replica. Its costs share the buffer p.costs.
+func (p *plan) newMove(region, replica int, o *load.Outlook) moveCandidate {
 	r := &p.cluster.Regions[region]
-	l := p.cluster.demand(r, replica, o)
-	m := move{region: region, from: r.Replicas[replica], part: newPart(&l), price: p.movePrice(r), costs: p.costs}
-	m.relief = -p.cost(&p.nodes[m.from], &m.part, -1)
+	l := p.cluster.replicaLoad(r, replica, o)
+	m := moveCandidate{region: region, from: r.Replicas[replica], delta: newLoadDelta(&l), price: p.movePrice(r), costs: p.costs}
+	m.relief = -p.cost(&p.nodes[m.from], &m.delta, -1)
 	for k, n := range p.focus {
-		m.costs[k] = p.cost(&p.nodes[n], &m.part, 1)
+		m.costs[k] = p.cost(&p.nodes[n], &m.delta, 1)
 	}
-	m.aim(p)
+	m.chooseTarget(p)
 	return m
 }
 
-// rate calculates the gain again after the load of two nodes has changed.
-func (m *move) rate(p *plan, a, b int) {
+// updateGain calculates the gain again after the load of two nodes has changed.
+func (m *moveCandidate) updateGain(p *plan, a, b int) {
 	if p.busy[m.region] {
 		return
 	}
 	if m.from == a || m.from == b {
-		m.relief = -p.cost(&p.nodes[m.from], &m.part, -1)
+		m.relief = -p.cost(&p.nodes[m.from], &m.delta, -1)
 	}
 	for k, n := range p.focus {
 		if n == a || n == b {
-			m.costs[k] = p.cost(&p.nodes[n], &m.part, 1)
+			m.costs[k] = p.cost(&p.nodes[n], &m.delta, 1)
 		}
 	}
-	m.aim(p)
+	m.chooseTarget(p)
 }
 
-// aim chooses the best target.
-func (m *move) aim(p *plan) {
+// chooseTarget sets m.to to the node with the highest gain.
+func (m *moveCandidate) chooseTarget(p *plan) {
 	m.gain = 0
 	for k, n := range p.focus {
-		if gain := m.relief - m.costs[k] - m.price; gain > m.gain && p.mayGet(&p.cluster.Regions[m.region], m.from, n) {
+		if gain := m.relief - m.costs[k] - m.price; gain > m.gain && p.mayMoveTo(&p.cluster.Regions[m.region], m.from, n) {
 			m.gain, m.to = gain, n
 		}
 	}
 }
 
-// mayGet reports whether the replica on from may move to a node, for another reason than a
-// violation. A node that is too slow to lead gets no leader of a region that has followers.
-func (p *plan) mayGet(r *Region, from, to int) bool {
+// mayMoveTo reports whether the replica on from may move to a node for the sake of balance. A node
+// that is too slow to lead gets no leader of a region that has followers.
+func (p *plan) mayMoveTo(r *Region, from, to int) bool {
 	if n := &p.cluster.Nodes[to]; n.Unproven || from == r.Replicas[0] && len(r.Replicas) > 1 && n.tooSlow() {
 		return false
 	}
-	return p.takes(r, to) && p.checkMove(r, from, to).Violates == 0
+	return p.acceptsReplica(r, to) && p.checkMove(r, from, to).Violates == 0
 }
 
-func (p *plan) addTransfer(all *shortlist[transfer], region, to int, o *load.Outlook, in []bool) {
+func (p *plan) addTransfer(all *shortlist[leaderCandidate], region, to int, o *load.Outlook, in []bool) {
 	t := p.newTransfer(region, to, o)
 	gives, gets := t.from, t.to
-	if soon(&t.part.load) < 0 {
+	if forecastMean(&t.delta.load) < 0 {
 		gives, gets = gets, gives
 	}
 	node := gets
@@ -157,39 +158,39 @@ func (p *plan) addTransfer(all *shortlist[transfer], region, to int, o *load.Out
 	}
 }
 
-// transferOf returns the transfer by which a follower leads.
-func (p *plan) transferOf(region, to int) transfer {
+// transferOf returns the candidate that makes the follower on the node to the leader.
+func (p *plan) transferOf(region, to int) leaderCandidate {
 	var o load.Outlook
 	p.cluster.Regions[region].History.Outlook(p.now, &o)
 	return p.newTransfer(region, to, &o)
 }
 
-func (p *plan) newTransfer(region, to int, o *load.Outlook) transfer {
+func (p *plan) newTransfer(region, to int, o *load.Outlook) leaderCandidate {
 	r := &p.cluster.Regions[region]
-	l := r.demand(o, p.cluster.writes()*float32(p.cluster.LeadWeight), float32(r.ReadShare(0)-r.ReadShare(1)))
-	t := transfer{region: region, from: r.Replicas[0], to: to, part: newPart(&l)}
-	t.rate(p, t.from, to)
+	l := r.weightedLoad(o, p.cluster.writeWeight()*float32(p.cluster.LeadWeight), float32(r.ReadShare(0)-r.ReadShare(1)))
+	t := leaderCandidate{region: region, from: r.Replicas[0], to: to, delta: newLoadDelta(&l)}
+	t.updateGain(p, t.from, to)
 	return t
 }
 
-// movePrice is what the move of a replica must gain to be worth it.
+// movePrice returns the minimum gain that justifies moving a replica of r.
 func (p *plan) movePrice(r *Region) float32 {
-	return movePrice/p.replicas + dataPrice*float32(r.MB)/p.mb
+	return movePrice/p.meanReplicas + dataPrice*float32(r.MB)/p.meanMB
 }
 
-// leadPrice is what a transfer must gain to be worth it.
-func (p *plan) leadPrice() float32 { return leadPrice / p.replicas }
+// leadPrice returns the minimum gain that justifies a leader transfer.
+func (p *plan) leadPrice() float32 { return leadPrice / p.meanReplicas }
 
-// rate calculates the gain again after the load of two nodes has changed.
-func (t *transfer) rate(p *plan, a, b int) {
+// updateGain calculates the gain again after the load of two nodes has changed.
+func (t *leaderCandidate) updateGain(p *plan, a, b int) {
 	if t.from == a || t.from == b || t.to == a || t.to == b {
-		t.gain = -p.shiftCost(t.from, t.to, &t.part) - p.leadPrice()
+		t.gain = -p.shiftCost(t.from, t.to, &t.delta) - p.leadPrice()
 	}
 }
 
 // bestMoves returns the moves that gain most for their price, the best first. waits means that a
 // move must wait until copies have ended.
-func (p *plan) bestMoves() (best [1 + alternatives]*move, waits bool) {
+func (p *plan) bestMoves() (best [1 + maxAlternatives]*moveCandidate, waits bool) {
 	for _, m := range p.moves {
 		switch {
 		case p.busy[m.region] || m.gain <= 0:
@@ -199,7 +200,7 @@ func (p *plan) bestMoves() (best [1 + alternatives]*move, waits bool) {
 			continue
 		}
 		for i, b := range best {
-			if b == nil || m.worth() > b.worth() {
+			if b == nil || m.gainPerPrice() > b.gainPerPrice() {
 				best[i], m = m, b
 			}
 			if m == nil {
@@ -211,9 +212,9 @@ func (p *plan) bestMoves() (best [1 + alternatives]*move, waits bool) {
 }
 
 // bestTransfer returns the best transfer of a leader, or nil.
-func (p *plan) bestTransfer() (best *transfer) {
-	for _, t := range p.leads {
-		if p.mayTransfer(t.from, t.to, leadsAtOnce) && !p.busy[t.region] && t.gain > 0 && (best == nil || t.gain > best.gain) {
+func (p *plan) bestTransfer() (best *leaderCandidate) {
+	for _, t := range p.transfers {
+		if p.mayTransfer(t.from, t.to, maxLoadTransfers) && !p.busy[t.region] && t.gain > 0 && (best == nil || t.gain > best.gain) {
 			best = t
 		}
 	}

@@ -7,49 +7,50 @@ import (
 	"github.com/metasrv/metasrv/scheduler/placement"
 )
 
-// Cluster is what is known at one moment. Nodes and regions are named by their positions.
+// Cluster is the input of a plan: a snapshot of nodes and regions. Both are identified by their
+// slice indexes.
 type Cluster struct {
 	Nodes   []Node
 	Regions []Region
 	// Rules are the placement rules. Each region names those that apply to it.
 	Rules []Rule
-	// Splits lets a plan name regions that are too much for a whole node. Such regions don't move
-	// because of their load.
+	// Splits enables advice to split regions whose load is too high for any node. Load balancing
+	// doesn't move such regions.
 	Splits bool
 	// IgnoreFullDisks makes a plan leave replicas on disks that are too full.
 	IgnoreFullDisks bool
 	// IgnoreViolations makes a plan leave regions that violate rules, failure domains or
 	// reservations. It still adds no violation.
 	IgnoreViolations bool
-	// IgnoreLoad makes a plan change nothing because of the load, which may be unknown. It still
-	// relieves full disks, corrects violations, and evens the numbers of leaders.
+	// IgnoreLoad turns load balancing off, for example while the load is unknown. A plan still
+	// relieves full disks, fixes violations, and balances leader counts.
 	IgnoreLoad bool
-	// Pending are the decisions that are being executed, also those of others.
+	// Pending has the changes in progress, including changes that the balancer did not start.
 	Pending []Decision
-	// WriteWeight is the load of a write capacity unit, if a read capacity unit loads a node with
-	// 1. 0 means 1.
+	// WriteWeight is the load of a write capacity unit, relative to a read capacity unit. 0 means
+	// 1.
 	WriteWeight float64
-	// LeadWeight is how much more the writes of a region load its leader than a follower, relative
-	// to their mean.
+	// LeadWeight is the extra write load of a region leader over a follower, as a fraction of the
+	// mean write load of the replicas.
 	LeadWeight float64
 	Limits     Limits
 }
 
-// Limits say what may change at once. 0 means the default.
+// Limits bounds the rate of changes. A field that is 0 has its default.
 type Limits struct {
-	// Copies is the number of copies from and to a node at the same time.
+	// Copies is the maximum number of concurrent replica copies from and to a node.
 	Copies int
-	// MoveRest is how long a region rests after a replica has moved, and LeadRest after its leader
-	// has changed, in seconds.
+	// MoveRest is the cooldown of a region after a replica move, and LeadRest the cooldown after a
+	// leader transfer, in seconds.
 	MoveRest, LeadRest int64
 }
 
 func (l Limits) withDefaults() Limits {
-	return Limits{Copies: cmp.Or(l.Copies, copiesAtOnce), MoveRest: cmp.Or(l.MoveRest, moveRest), LeadRest: cmp.Or(l.LeadRest, leadRest)}
+	return Limits{Copies: cmp.Or(l.Copies, defaultMaxCopies), MoveRest: cmp.Or(l.MoveRest, defaultMoveCooldown), LeadRest: cmp.Or(l.LeadRest, defaultLeaderCooldown)}
 }
 
-// writes returns the weight of writes.
-func (c *Cluster) writes() float32 {
+// writeWeight returns WriteWeight, or its default.
+func (c *Cluster) writeWeight() float32 {
 	if c.WriteWeight == 0 {
 		return 1
 	}
@@ -58,12 +59,12 @@ func (c *Cluster) writes() float32 {
 
 // Node is a datanode.
 type Node struct {
-	// ID is the name of the node in reasons.
+	// ID identifies the node in the reasons of decisions.
 	ID uint64
 	// Live means that the node serves its replicas. Nodes that are not live are left alone.
 	Live bool
-	// Capacity is the load at which the node should be fully used, in read capacity units for each
-	// second. Nothing moves to or from a node without a capacity because of its load.
+	// Capacity is the load at which the node should be fully used, in read capacity units per
+	// second. Load balancing ignores a node without a capacity.
 	Capacity float64
 	// Speed is what the node can serve, relative to Capacity. It is below 1 if the node is slower
 	// than the others, or disturbed. 0 means unknown.
@@ -73,7 +74,8 @@ type Node struct {
 	Utilisation, Recent float64
 	// Returned is when the node came back after a restart or an outage, in Unix seconds, or 0.
 	Returned int64
-	// Unproven means that the node may fail again. It only gets replicas that have to move.
+	// Unproven means that the node has recovered recently and may fail again. It only gets replicas
+	// that have to move.
 	Unproven bool
 	// Throughput is the capacity that reservations are compared with, or 0 if it is unknown.
 	Throughput placement.Throughput
@@ -87,13 +89,13 @@ type Node struct {
 
 // Region is a region with its replicas.
 type Region struct {
-	// Table is any number that the regions of a table share.
+	// Table identifies the region's table. Any number that is unique to the table will do.
 	Table int
 	// Replicas are the nodes with a replica. The first one leads.
 	Replicas []int
-	// FollowerReads means that the followers answer the reads, if there are any.
+	// FollowerReads means that the followers serve the reads, if there are any.
 	FollowerReads bool
-	// Fixed means that nothing of the region may change now.
+	// Fixed means that the plan must not change the region.
 	Fixed bool
 	// Unopened has a bit for each position in Replicas whose node has not opened the replica yet.
 	// Such a replica can't lead.
@@ -102,8 +104,8 @@ type Region struct {
 	MB float64
 	// Moved is when a replica moved last, and Led when the leader changed last, in Unix seconds.
 	Moved, Led int64
-	// Manual is when a person moved a replica last, or 0. While the region rests after that, it
-	// doesn't move for the sake of failure domains.
+	// Manual is when an operator last moved a replica, or 0. During the cooldown after that move,
+	// the region doesn't move for the sake of failure domains.
 	Manual int64
 	// Reserved is the throughput that each replica reserves.
 	Reserved placement.Throughput
@@ -117,7 +119,7 @@ type Region struct {
 // Rule says where replicas or region leaders should be, by the labels of nodes.
 type Rule = placement.Rule
 
-// ReadShare returns the part of the region's reads that a replica answers.
+// ReadShare returns the fraction of the region's reads that a replica serves.
 func (r *Region) ReadShare(replica int) float64 {
 	followers := len(r.Replicas) - 1
 	leader := replica == 0

@@ -15,8 +15,9 @@ func (c *Cluster) constraints() *placement.Cluster {
 	return placement.New(nodes, c.Rules)
 }
 
-// placed returns a region in the form of package placement, with the load of one of its replicas.
-func (r *Region) placed(replica int) placement.Region {
+// forPlacement returns a region in the form of package placement, with the load of one of its
+// replicas.
+func (r *Region) forPlacement(replica int) placement.Region {
 	now := r.History.Present()
 	return placement.Region{
 		Rules: r.Rules, Replicas: r.Replicas, Size: r.MB, Reserved: r.Reserved,
@@ -24,21 +25,22 @@ func (r *Region) placed(replica int) placement.Region {
 	}
 }
 
-// book adds the throughput of a replica to a node. With the sign -1 it takes it away.
-func (p *plan) book(r *Region, replica, node int, sign float64) {
-	n, placed := &p.places.Nodes[node], r.placed(replica)
+// addThroughput adds the reserved and used throughput of a replica to a node. With sign -1, it
+// subtracts them.
+func (p *plan) addThroughput(r *Region, replica, node int, sign float64) {
+	n, placed := &p.constraints.Nodes[node], r.forPlacement(replica)
 	n.Reserved, n.Used = n.Reserved.Plus(sign, r.Reserved), n.Used.Plus(sign, r.Reserved.Max(placed.Load))
 }
 
-// checkMove says what it means if the replica on from moves to a node.
+// checkMove returns the constraints that a replica move would violate or fix.
 func (p *plan) checkMove(r *Region, from, to int) placement.Verdict {
-	placed := r.placed(slices.Index(r.Replicas, from))
-	return p.places.Check(&placed, placement.Move(from, to))
+	placed := r.forPlacement(slices.Index(r.Replicas, from))
+	return p.constraints.Check(&placed, placement.Move(from, to))
 }
 
-// checkLead says what it means if a follower leads.
+// checkLead returns the constraints that a leader transfer would violate or fix.
 func (p *plan) checkLead(r *Region, to int) placement.Verdict {
-	return p.places.Check(&placement.Region{Rules: r.Rules, Replicas: r.Replicas}, placement.Lead(to))
+	return p.constraints.Check(&placement.Region{Rules: r.Rules, Replicas: r.Replicas}, placement.Lead(to))
 }
 
 // opened reports whether a node has opened its replica of a region.
@@ -46,24 +48,25 @@ func (r *Region) opened(node int) bool {
 	return r.Unopened == 0 || r.Unopened&(1<<slices.Index(r.Replicas, node)) == 0
 }
 
-// takes reports whether a node may get a replica of a region at all.
-func (p *plan) takes(r *Region, node int) bool {
+// acceptsReplica reports whether a node is live and has no replica of the region.
+func (p *plan) acceptsReplica(r *Region, node int) bool {
 	return p.cluster.Nodes[node].Live && !slices.Contains(r.Replicas, node)
 }
 
-// waits reports whether a region has a replica on a lost node. It waits until it is repaired.
-func (p *plan) waits(r *Region) bool {
+// needsRepair reports whether a region has a replica on a lost node. Such a region doesn't move
+// until it is repaired.
+func (p *plan) needsRepair(r *Region) bool {
 	return slices.ContainsFunc(r.Replicas, func(n int) bool { return !p.cluster.Nodes[n].Live })
 }
 
-// moveRests reports whether a replica of a region has to stay where it is.
-func (p *plan) moveRests(r *Region, replica int) bool {
+// inMoveCooldown reports whether a replica may not move yet, because its region changed recently.
+func (p *plan) inMoveCooldown(r *Region, replica int) bool {
 	return p.now-r.Moved <= p.limits.MoveRest || replica == 0 && p.now-r.Led <= p.limits.LeadRest
 }
 
-// leadRests reports whether a follower has to wait before it leads. A node that has returned since
-// the last change needn't wait, because it has lost its leaders by no decision.
-func (p *plan) leadRests(r *Region, to int) bool {
+// inLeaderCooldown reports whether the leader changed too recently for a transfer to the node to. A
+// node that has returned since then is exempt, because it lost its leaders by a failure.
+func (p *plan) inLeaderCooldown(r *Region, to int) bool {
 	returned := p.cluster.Nodes[to].Returned
 	return p.now-r.Led <= p.limits.LeadRest && (returned == 0 || returned < r.Led)
 }

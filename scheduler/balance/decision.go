@@ -4,26 +4,26 @@ import "slices"
 
 // The kinds of decisions.
 const (
-	// Move moves the replica on From to To. A leader that moves leads on there.
+	// Move moves the replica on From to To. A leader replica remains the leader.
 	Move = "move"
 	// Lead makes the replica on To the leader, in place of the one on From.
 	Lead = "lead"
 	// Add copies a replica from the leader to To, in place of the one on the lost node From.
 	Add = "add"
-	// Split is advice to split the region, because it is too much for any node. From and To are the
-	// node that it loads most. Advice that still stands belongs into Cluster.Pending.
+	// Split is advice to split the region, because its load is too high for any node. From and To
+	// both name the region's busiest node. Callers list open advice in Cluster.Pending.
 	Split = "split"
 )
 
 // The policies behind decisions.
 const (
-	// PolicyBalance uses all nodes evenly.
+	// PolicyBalance spreads load, leaders and data evenly over the nodes.
 	PolicyBalance = ""
 	// PolicyRelief moves replicas away from nodes whose disks are nearly full.
 	PolicyRelief = "relief"
 	// PolicyRules corrects violated placement rules, failure domains and reservations.
 	PolicyRules = "rules"
-	// PolicySplit names regions that are too much for a whole node.
+	// PolicySplit advises splitting regions whose load is too high for any node.
 	PolicySplit = "split"
 )
 
@@ -35,14 +35,14 @@ type Decision struct {
 	From, To int
 	// Why is the reason, for people.
 	Why string
-	// Before and After are the expected use of the nodes without the change, and with it. Only
-	// decisions of Plan have them.
+	// Before and After are the expected utilisation of the nodes without the change, and with it.
+	// Only decisions of Plan have them.
 	Before, After Use
-	// Others are the best other changes that were compared.
+	// Others has the best alternatives that the plan rejected.
 	Others []Alternative
 }
 
-// Use says how evenly nodes are used.
+// Use describes the expected utilisation of the nodes.
 type Use struct {
 	// From, To and Mean are the utilisation of the decision's nodes and of all nodes, in the next
 	// two hours. 1 means fully used.
@@ -56,12 +56,12 @@ type Alternative struct {
 	Op       string
 	Region   int
 	From, To int
-	// Worth is what the change is worth, relative to the decision. It is at most 1.
+	// Worth is the score of the alternative, relative to the chosen decision. It is at most 1.
 	Worth float64
 }
 
-// after returns a region as it is when the decision is executed.
-func (d Decision) after(r Region) Region {
+// applyTo returns a copy of r with the decision applied.
+func (d Decision) applyTo(r Region) Region {
 	r.Replicas = slices.Clone(r.Replicas)
 	switch d.Op {
 	case Move:
@@ -78,8 +78,9 @@ func (d Decision) after(r Region) Region {
 	return r
 }
 
-// ends returns the nodes that copy data for the decision, if any.
-func (d Decision) ends(r *Region) []int {
+// copyNodes returns the source and the target node of the decision's copy, or nil if it copies no
+// data.
+func (d Decision) copyNodes(r *Region) []int {
 	switch {
 	case d.Op == Move:
 		return []int{d.From, d.To}

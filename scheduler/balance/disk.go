@@ -11,41 +11,41 @@ import (
 // disk is the disk of a node in a plan, in MB.
 type disk struct {
 	size, used float64
-	// comes and goes are the data of replicas that are being copied to the node and away from it.
-	comes, goes float64
+	// incoming and outgoing are the sizes of the replicas that are moving to and from the node.
+	incoming, outgoing float64
 }
 
-// later returns the used part of the disk after the copies.
-func (d *disk) later() float64 { return d.used + d.comes - d.goes }
+// usedAfterMoves returns the used space after all planned moves.
+func (d *disk) usedAfterMoves() float64 { return d.used + d.incoming - d.outgoing }
 
 // excess returns how much is to be moved away. It is 0 if the disk isn't too full.
 func (d *disk) excess() float64 {
 	if d.size <= 0 {
 		return 0
 	}
-	return max(0, d.later()-fullDisk*d.size)
+	return max(0, d.usedAfterMoves()-fullDisk*d.size)
 }
 
-// share returns the used part of the disk, or 0 if it is unknown.
-func (d *disk) share() float64 {
+// usedFraction returns the used fraction of the disk, or 0 if it is unknown.
+func (d *disk) usedFraction() float64 {
 	if d.size <= 0 {
 		return 0
 	}
-	return (d.used + d.comes) / d.size
+	return (d.used + d.incoming) / d.size
 }
 
-// occupy counts the data of a region that is copied from one node to another. A change of the
-// leader copies nothing.
-func (p *plan) occupy(region, from, to int) {
+// reserveDisk accounts for the disk space of a replica that moves between two nodes. A leader
+// transfer needs none.
+func (p *plan) reserveDisk(region, from, to int) {
 	if r := &p.cluster.Regions[region]; !slices.Contains(r.Replicas, to) {
-		p.nodes[from].disk.goes += r.MB
-		p.nodes[to].disk.comes += r.MB
-		p.places.Nodes[to].DiskUsed += r.MB // data that goes away is still there meanwhile
+		p.nodes[from].disk.outgoing += r.MB
+		p.nodes[to].disk.incoming += r.MB
+		p.constraints.Nodes[to].DiskUsed += r.MB // the source frees its space only after the move
 	}
 }
 
-// relieve moves replicas away from nodes whose disks are too full, the fullest first.
-func (p *plan) relieve() {
+// relieveFullDisks moves replicas away from nodes whose disks are too full, the fullest first.
+func (p *plan) relieveFullDisks() {
 	if p.cluster.IgnoreFullDisks {
 		return
 	}
@@ -58,11 +58,11 @@ func (p *plan) relieve() {
 	if len(full) == 0 {
 		return
 	}
-	slices.SortStableFunc(full, func(a, b int) int { return cmp.Compare(p.nodes[b].disk.share(), p.nodes[a].disk.share()) })
+	slices.SortStableFunc(full, func(a, b int) int { return cmp.Compare(p.nodes[b].disk.usedFraction(), p.nodes[a].disk.usedFraction()) })
 	regions := make([][]int, len(p.nodes)) // the regions that can move, by node
 	for i := range p.cluster.Regions {
 		r := &p.cluster.Regions[i]
-		if p.busy[i] || r.MB <= 0 || p.waits(r) {
+		if p.busy[i] || r.MB <= 0 || p.needsRepair(r) {
 			continue
 		}
 		for _, n := range r.Replicas {
@@ -76,23 +76,23 @@ func (p *plan) relieve() {
 	}
 }
 
-// relieveNode moves regions away from a node until its disk isn't too full, or until the node has
-// enough copies. Large replicas free the disk with few copies. Smaller ones follow if none of the
-// large ones can go.
+// relieveNode moves regions away from a node until its disk isn't too full, or until the node
+// reaches its limit of concurrent copies. Large replicas free the disk with few copies. Smaller
+// ones follow if none of the large ones can go.
 func (p *plan) relieveNode(n int, regions []int) {
 	slices.SortStableFunc(regions, func(a, b int) int { return cmp.Compare(p.cluster.Regions[b].MB, p.cluster.Regions[a].MB) })
 	d, waits := &p.nodes[n].disk, false
 	for d.excess() > 0 && !waits {
 		regions = slices.DeleteFunc(regions, func(i int) bool { return p.busy[i] })
-		some := regions[:min(candidates, len(regions))]
+		some := regions[:min(maxCandidates, len(regions))]
 		if len(some) == 0 {
 			p.problems = append(p.problems, Problem{PolicyRelief, fmt.Sprintf(
-				"the disk of node %d is %.0f %% full, above %.0f %%, and no replica can move to another node", p.id(n), 100*d.share(), 100*fullDisk)})
+				"the disk of node %d is %.0f %% full, above %.0f %%, and no replica can move to another node", p.nodeID(n), 100*d.usedFraction(), 100*fullDisk)})
 			return
 		}
 		best := target{}
 		for _, i := range some {
-			t, later := p.target(i, n, func(_ int, v placement.Verdict, _ *part) bool { return v.Violates == 0 })
+			t, later := p.bestTarget(i, n, func(_ int, v placement.Verdict, _ *loadDelta) bool { return v.Violates == 0 })
 			waits = waits || later
 			if t.better(&best) {
 				best = t
@@ -103,9 +103,9 @@ func (p *plan) relieveNode(n int, regions []int) {
 			continue
 		}
 		waits = false
-		p.moveTo(&best, PolicyRelief, fmt.Sprintf(
+		p.decideMove(&best, PolicyRelief, fmt.Sprintf(
 			"the disk of node %d is %.0f %% full, above %.0f %%; the disk of node %d is %.0f %% full; the replica has %.0f MB",
-			p.id(n), 100*d.share(), 100*fullDisk, p.id(best.to), 100*p.nodes[best.to].disk.share(), p.cluster.Regions[best.region].MB))
+			p.nodeID(n), 100*d.usedFraction(), 100*fullDisk, p.nodeID(best.to), 100*p.nodes[best.to].disk.usedFraction(), p.cluster.Regions[best.region].MB))
 	}
-	p.held = p.held || waits
+	p.deferred = p.deferred || waits
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/metasrv/metasrv/scheduler/placement"
 )
 
-// plan is the search for decisions at one moment.
+// plan is the state of one planning run.
 type plan struct {
 	objective
 
@@ -15,87 +15,89 @@ type plan struct {
 	cluster *Cluster
 	limits  Limits
 	nodes   []node
-	// replicas and mb are what a live node has on average.
-	replicas, mb float32
-	// busy are the regions that are being changed.
+	// meanReplicas and meanMB are the replica count and the data size of an average live node.
+	meanReplicas, meanMB float32
+	// busy marks the regions that this plan must not change any further.
 	busy []bool
-	// focus are the nodes that may get or give load.
-	focus []int
-	moves []*move
-	leads []*transfer
-	// places has the constraints of placement, with the decisions so far.
-	places *placement.Cluster
-	// heavy are the regions that are too much for any node. largest is the largest capacity of a
-	// live node.
-	heavy   map[*Region]heavy
-	largest float32
-	// idle means that no node has enough load to move anything for it.
+	// focus has the nodes that load balancing considers: the most and the least loaded ones.
+	focus     []int
+	moves     []*moveCandidate
+	transfers []*leaderCandidate
+	// constraints checks placement constraints. It includes the decisions so far.
+	constraints *placement.Cluster
+	// heavy has the regions whose load is too high for any node. maxCapacity is the largest
+	// capacity of a live node.
+	heavy       map[*Region]heavyReplica
+	maxCapacity float32
+	// idle means that all nodes have too little load for load balancing.
 	idle bool
-	// costs is memory for the costs of one move.
+	// costs is a reusable buffer for the costs of one move.
 	costs []float32
 
 	decisions []Decision
-	// held means that other changes wait until these have ended.
-	held     bool
+	// deferred means that further changes must wait until the planned ones have ended.
+	deferred bool
 	problems []Problem
 }
 
-// Plan returns the changes that are worth their price, the best first. held means that others wait
-// until copies have ended.
-func Plan(now int64, c *Cluster) (decisions []Decision, held bool) { return newPlan(now, c).decide() }
+// Plan returns the changes whose gain exceeds their price, the best first. deferred means that
+// further changes must wait until running copies have ended.
+func Plan(now int64, c *Cluster) (decisions []Decision, deferred bool) {
+	return newPlan(now, c).decide()
+}
 
 // newPlan returns a plan that has relieved full disks and corrected violations, and has compared
-// all changes that may even the load.
+// all changes that may balance the load.
 func newPlan(now int64, c *Cluster) *plan {
 	p := &plan{
-		now: now, cluster: c, limits: c.Limits.withDefaults(), places: c.constraints(), heavy: map[*Region]heavy{},
+		now: now, cluster: c, limits: c.Limits.withDefaults(), constraints: c.constraints(), heavy: map[*Region]heavyReplica{},
 		nodes: make([]node, len(c.Nodes)), busy: make([]bool, len(c.Regions)),
 	}
-	p.expect()
-	p.weigh()
-	p.relieve()
-	p.mend()
+	p.computeNodeLoads()
+	p.initObjective()
+	p.relieveFullDisks()
+	p.fixViolations()
 	p.adviseSplits(true)
-	p.choose()
+	p.chooseFocus()
 	if !c.IgnoreLoad && !p.idle {
-		p.list()
+		p.listCandidates()
 	}
 	return p
 }
 
-// decide evens the load, then the numbers of leaders, and then the disks.
-func (p *plan) decide() (decisions []Decision, held bool) {
-	p.evenLoad()
+// decide balances the load, then the leader counts, and then the disk usage.
+func (p *plan) decide() (decisions []Decision, deferred bool) {
+	p.balanceLoad()
 	p.adviseSplits(false)
-	p.moves, p.leads = nil, nil
+	p.moves, p.transfers = nil, nil
 	p.spreadLeaders()
-	if !p.cluster.IgnoreLoad && !p.held {
-		p.evenDisks()
+	if !p.cluster.IgnoreLoad && !p.deferred {
+		p.balanceDisks()
 	}
-	return p.decisions, p.held
+	return p.decisions, p.deferred
 }
 
-// evenLoad takes the best change, until none is worth its price.
-func (p *plan) evenLoad() {
+// balanceLoad repeatedly picks the best change, until no gain exceeds its price.
+func (p *plan) balanceLoad() {
 	for {
 		moves, waits := p.bestMoves()
-		p.held = p.held || waits
+		p.deferred = p.deferred || waits
 		m, t := moves[0], p.bestTransfer()
 		switch {
-		case m != nil && (t == nil || m.gain >= leadFirst*t.gain):
-			d := Decision{Op: Move, Region: m.region, From: m.from, To: m.to, Others: m.others(moves[1:], t)}
-			p.take(p.explain(d, &m.part), &m.part)
+		case m != nil && (t == nil || m.gain >= transferPreference*t.gain):
+			d := Decision{Op: Move, Region: m.region, From: m.from, To: m.to, Others: m.alternatives(moves[1:], t)}
+			p.addDecision(p.explain(d, &m.delta), &m.delta)
 		case t != nil:
-			d := Decision{Op: Lead, Region: t.region, From: t.from, To: t.to, Others: t.others(m)}
-			p.take(p.explain(d, &t.part), &t.part)
+			d := Decision{Op: Lead, Region: t.region, From: t.from, To: t.to, Others: t.alternatives(m)}
+			p.addDecision(p.explain(d, &t.delta), &t.delta)
 		default:
 			return
 		}
 	}
 }
 
-// choose sets the focus: the fullest and the emptiest nodes.
-func (p *plan) choose() {
+// chooseFocus sets p.focus to the most and the least loaded nodes.
+func (p *plan) chooseFocus() {
 	above := make([]float32, len(p.nodes))
 	for i := range p.nodes {
 		if !p.nodes[i].live {
@@ -103,19 +105,19 @@ func (p *plan) choose() {
 		}
 		p.focus = append(p.focus, i)
 		for k, w := range &p.weight {
-			above[i] += w * p.even[k] * p.nodes[i].above[k]
+			above[i] += w * p.evenUtilisation[k] * p.nodes[i].deviation[k]
 		}
 	}
-	if len(p.focus) > 2*focus {
+	if len(p.focus) > 2*focusNodes {
 		slices.SortStableFunc(p.focus, func(a, b int) int { return cmp.Compare(above[a], above[b]) })
-		p.focus = slices.Delete(p.focus, focus, len(p.focus)-focus)
+		p.focus = slices.Delete(p.focus, focusNodes, len(p.focus)-focusNodes)
 	}
 	p.costs = make([]float32, len(p.focus))
 }
 
-// take adds a decision by which a load goes from its first node to the other one. It rates the
-// other changes again.
-func (p *plan) take(d Decision, load *part) {
+// addDecision adds d to the plan, and shifts its load from d.From to d.To. It then updates the
+// gains of the remaining candidates.
+func (p *plan) addDecision(d Decision, load *loadDelta) {
 	r, from, to := &p.cluster.Regions[d.Region], d.From, d.To
 	p.decisions, p.busy[d.Region] = append(p.decisions, d), true
 	if r.Replicas[0] == from {
@@ -123,27 +125,27 @@ func (p *plan) take(d Decision, load *part) {
 		p.nodes[to].leaders++
 	}
 	if d.Op == Lead {
-		p.nodes[from].leads++
-		p.nodes[to].leads++
+		p.nodes[from].transfers++
+		p.nodes[to].transfers++
 	} else {
 		p.nodes[from].copies++
 		p.nodes[to].copies++
-		p.nodes[from].fair -= 1 / float64(len(r.Replicas))
-		p.nodes[to].fair += 1 / float64(len(r.Replicas))
-		p.occupy(d.Region, from, to)
-		p.book(r, slices.Index(r.Replicas, from), from, -1)
-		p.book(r, slices.Index(r.Replicas, from), to, 1)
+		p.nodes[from].fairLeaders -= 1 / float64(len(r.Replicas))
+		p.nodes[to].fairLeaders += 1 / float64(len(r.Replicas))
+		p.reserveDisk(d.Region, from, to)
+		p.addThroughput(r, slices.Index(r.Replicas, from), from, -1)
+		p.addThroughput(r, slices.Index(r.Replicas, from), to, 1)
 	}
 	for k, l := range &load.load {
 		p.nodes[from].load[k] -= l
 		p.nodes[to].load[k] += l
 	}
-	p.nodes[from].update(&p.even)
-	p.nodes[to].update(&p.even)
+	p.nodes[from].update(&p.evenUtilisation)
+	p.nodes[to].update(&p.evenUtilisation)
 	for _, m := range p.moves {
-		m.rate(p, from, to)
+		m.updateGain(p, from, to)
 	}
-	for _, t := range p.leads {
-		t.rate(p, from, to)
+	for _, t := range p.transfers {
+		t.updateGain(p, from, to)
 	}
 }

@@ -17,7 +17,7 @@ import (
 
 const now = 10 * 24 * 3600
 
-// history is a load that has always been the same.
+// history returns the history of a constant load.
 func history(write, read float32) *load.History {
 	h := new(load.History)
 	h.Observe(now, load.Load{Write: write, Read: read})
@@ -54,10 +54,10 @@ func TestPlan(t *testing.T) {
 	with := func(c *Cluster, change func(*Cluster)) *Cluster { change(c); return c }
 	four := [][]int{{0}, {0}, {0}, {0}}
 	for _, test := range []struct {
-		name    string
-		cluster *Cluster
-		want    string
-		held    bool
+		name     string
+		cluster  *Cluster
+		want     string
+		deferred bool
 	}{
 		{"even load", cluster(2, []int{0}, []int{1}), "", false},
 		{"no load", with(cluster(2, []int{0}, []int{0}), func(c *Cluster) {
@@ -75,10 +75,10 @@ func TestPlan(t *testing.T) {
 		}), "move 0: 0 → 1", false},
 		{"the other node is lost", with(cluster(2, four...), func(c *Cluster) { c.Nodes[1].Live = false }), "", false},
 		{"the region rests", with(cluster(2, []int{0}, []int{0}), func(c *Cluster) {
-			c.Regions[0].Moved = now - moveRest
+			c.Regions[0].Moved = now - defaultMoveCooldown
 		}), "move 1: 0 → 1", false},
 		{"it rests shorter by the limits", with(cluster(2, []int{0}, []int{0}), func(c *Cluster) {
-			c.Regions[0].Moved, c.Limits.MoveRest = now-moveRest, 60
+			c.Regions[0].Moved, c.Limits.MoveRest = now-defaultMoveCooldown, 60
 		}), "move 0: 0 → 1", false},
 		{"more copies by the limits", with(cluster(2, append(four, []int{0}, []int{0})...), func(c *Cluster) { c.Limits.Copies = 3 }),
 			"move 0: 0 → 1, move 1: 0 → 1, move 2: 0 → 1", false},
@@ -98,9 +98,9 @@ func TestPlan(t *testing.T) {
 		{"followers answer reads", reads(cluster(2, []int{0, 1}, []int{0, 1}), true), "lead 0: 0 → 1", false},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			decisions, held := Plan(now, test.cluster)
-			if got := texts(decisions); got != test.want || held != test.held {
-				t.Errorf("got  %s, held %t\nwant %s, held %t", got, held, test.want, test.held)
+			decisions, deferred := Plan(now, test.cluster)
+			if got := texts(decisions); got != test.want || deferred != test.deferred {
+				t.Errorf("got  %s, held %t\nwant %s, held %t", got, deferred, test.want, test.deferred)
 			}
 		})
 	}
@@ -118,8 +118,8 @@ func TestReason(t *testing.T) {
 	}
 }
 
-// random returns a cluster in any condition.
-func random(t *rapid.T) *Cluster {
+// randomCluster returns a cluster in a random state.
+func randomCluster(t *rapid.T) *Cluster {
 	r := rand.New(rand.NewPCG(rapid.Uint64().Draw(t, "seed"), 1))
 	c := cluster(2 + r.IntN(40))
 	for i := range c.Nodes {
@@ -141,7 +141,7 @@ func random(t *rapid.T) *Cluster {
 
 func TestDecisionsAreAdmitted(t *testing.T) {
 	property.Check(t, func(t *rapid.T) {
-		c := random(t)
+		c := randomCluster(t)
 		decisions, _ := Plan(now, c)
 		busy, copies := map[int]bool{}, make([]int, len(c.Nodes))
 		for _, d := range c.Pending {
@@ -159,14 +159,14 @@ func TestDecisionsAreAdmitted(t *testing.T) {
 				t.Errorf("%v: a node is lost", d)
 			case !slices.Contains(r.Replicas, d.From) || slices.Contains(r.Replicas, d.To) != (d.Op == Lead):
 				t.Errorf("%v is impossible for %v", d, r.Replicas)
-			case d.Op == Move && now-r.Moved <= moveRest, leads && now-r.Led <= leadRest:
+			case d.Op == Move && now-r.Moved <= defaultMoveCooldown, leads && now-r.Led <= defaultLeaderCooldown:
 				t.Errorf("%v: the region rests", d)
 			}
 			busy[d.Region] = true
 			if d.Op == Move {
 				copies[d.From]++
 				copies[d.To]++
-				if copies[d.From] > copiesAtOnce || copies[d.To] > copiesAtOnce {
+				if copies[d.From] > defaultMaxCopies || copies[d.To] > defaultMaxCopies {
 					t.Errorf("%v: too many copies", d)
 				}
 			}
@@ -176,7 +176,7 @@ func TestDecisionsAreAdmitted(t *testing.T) {
 
 func TestSameInputSameDecisions(t *testing.T) {
 	property.Check(t, func(t *rapid.T) {
-		c := random(t)
+		c := randomCluster(t)
 		first, _ := Plan(now, c)
 		if second, _ := Plan(now, c); !reflect.DeepEqual(first, second) {
 			t.Errorf("first %v\nthen  %v", first, second)
@@ -214,7 +214,7 @@ func TestPlanner(t *testing.T) {
 	check("with a hot node", 0, 500, 0, 180, 360)
 }
 
-func TestFigures(t *testing.T) {
+func TestExpectedUtilisation(t *testing.T) {
 	c := cluster(2, []int{0}, []int{0}, []int{0}, []int{0})
 	decisions, _ := Plan(now, c)
 	if len(decisions) != 2 {
@@ -231,7 +231,7 @@ func TestFigures(t *testing.T) {
 	if want := (Use{From: 0.3, To: 0.1, Mean: 0.2, Spread: 0.5}); !near(d.After, want) || !near(decisions[1].Before, want) {
 		t.Errorf("between the moves: %+v and %+v, want %+v", d.After, decisions[1].Before, want)
 	}
-	if len(d.Others) != alternatives || d.Others[0].Region == d.Region || d.Others[0].Worth != 1 {
+	if len(d.Others) != maxAlternatives || d.Others[0].Region == d.Region || d.Others[0].Worth != 1 {
 		t.Errorf("alternatives: %+v", d.Others)
 	}
 }
@@ -273,26 +273,26 @@ func TestRate(t *testing.T) {
 	}
 }
 
-// A plan looks at a part of very many regions, and the next plans look at the others.
+// With very many regions, a plan examines a sample, and later plans examine the other regions.
 func TestSample(t *testing.T) {
 	if testing.Short() {
 		t.Skip("skipped with -short: it plans for very many regions")
 	}
-	const regions = 3 * lookedAt
+	const regions = 3 * maxExaminedRegions
 	h := history(1, 0)
 	c := cluster(2)
 	for i := range regions {
 		c.Regions = append(c.Regions, Region{Replicas: []int{0, 1}[i%2 : i%2+1], MB: 1, History: h})
 	}
 	seen := 0
-	for at := int64(now); at < now+10*heldPeriod; at += heldPeriod {
+	for at := int64(now); at < now+10*deferredPeriod; at += deferredPeriod {
 		p := newPlan(at, c)
-		first, step := p.sample()
+		first, step := p.sampleRegions()
 		if first >= step {
 			t.Fatalf("the sample begins at %d, with steps of %d", first, step)
 		}
 		seen |= 1 << first
-		if looked := regions / step; looked > lookedAt || looked < lookedAt/2 {
+		if looked := regions / step; looked > maxExaminedRegions || looked < maxExaminedRegions/2 {
 			t.Errorf("a plan looks at %d regions", looked)
 		}
 		if seen == 1<<step-1 {

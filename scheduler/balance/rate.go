@@ -2,26 +2,26 @@ package balance
 
 import "github.com/metasrv/metasrv/scheduler/load"
 
-// Rating says what a change of a region is worth.
+// Rating is the score of a possible change of a region.
 type Rating struct {
 	Op       string
 	From, To int
-	// Gain is what the change gains, relative to its price. A change above 1 is worth its price.
+	// Gain is the gain of the change divided by its price. Above 1, the change pays off.
 	Gain float64
 }
 
-// Assessment is what a plan has found about the nodes. It can rate changes that the plan didn't
-// choose. Any number of goroutines may use it.
+// Assessment holds the node loads that a plan has computed. It can rate changes that the plan
+// didn't choose. Any number of goroutines may use it.
 type Assessment struct{ plan plan }
 
 // Assessment returns the assessment of the last plan, or nil if there was none.
 func (p *Planner) Assessment() *Assessment { return p.last }
 
-// Idle reports whether the nodes have too little load to move anything for it.
+// Idle reports whether the nodes have too little load for load balancing.
 func (a *Assessment) Idle() bool { return a.plan.idle }
 
-// Rate returns the best change of a region. Resting times and other limits don't count. It returns
-// false if no change is possible. The nodes of the region have their positions in the plan.
+// Rate returns the best change of a region. It ignores cooldowns and other limits. It returns false
+// if no change is possible. r.Replicas must use the node indexes of the plan.
 func (a *Assessment) Rate(now int64, r Region) (best Rating, ok bool) {
 	plan := a.plan
 	cluster := *a.plan.cluster
@@ -42,7 +42,7 @@ func (a *Assessment) Rate(now int64, r Region) (best Rating, ok bool) {
 	for k, n := range r.Replicas {
 		m := plan.newMove(0, k, &o)
 		for i, to := range plan.focus {
-			if plan.mayGet(&r, n, to) {
+			if plan.mayMoveTo(&r, n, to) {
 				consider(Rating{Op: Move, From: n, To: to, Gain: float64((m.relief - m.costs[i]) / m.price)})
 			}
 		}
@@ -57,8 +57,8 @@ func (a *Assessment) Rate(now int64, r Region) (best Rating, ok bool) {
 // assessment returns what Rate needs of a plan, without the regions.
 func (p *plan) assessment() *Assessment {
 	return &Assessment{plan{
-		objective: p.objective, nodes: p.nodes, replicas: p.replicas, mb: p.mb, focus: p.focus,
+		objective: p.objective, nodes: p.nodes, meanReplicas: p.meanReplicas, meanMB: p.meanMB, focus: p.focus,
 		cluster: &Cluster{Nodes: p.cluster.Nodes, WriteWeight: p.cluster.WriteWeight, LeadWeight: p.cluster.LeadWeight},
-		limits:  p.limits, places: p.places, problems: p.problems, idle: p.idle,
+		limits:  p.limits, constraints: p.constraints, problems: p.problems, idle: p.idle,
 	}}
 }

@@ -8,43 +8,44 @@ import (
 	"github.com/metasrv/metasrv/scheduler/load"
 )
 
-// explain adds the reason to a decision, before the load goes from one node to the other.
-func (p *plan) explain(d Decision, l *part) Decision {
-	d = p.withUse(d, l)
+// explain adds the reason to a decision. Call it before addDecision shifts the load.
+func (p *plan) explain(d Decision, l *loadDelta) Decision {
+	d = p.withUtilisation(d, l)
 	gives, gets, before, after := d.From, d.To, d.Before, d.After
-	if soon(&l.load) < 0 { // followers answer the reads, so the new leader gives load
+	if forecastMean(&l.load) < 0 { // followers serve the reads, so the new leader loses load
 		gives, gets = gets, gives
 		before.From, before.To, after.From, after.To = before.To, before.From, after.To, after.From
 	}
 	var b strings.Builder
 	fmt.Fprintf(&b, "in the next 2 hours node %d is expected at %.0f %%, node %d at %.0f %%, the mean at %.0f %%",
-		p.id(gives), 100*before.From, p.id(gets), 100*before.To, 100*before.Mean)
+		p.nodeID(gives), 100*before.From, p.nodeID(gets), 100*before.To, 100*before.Mean)
 	for _, n := range []int{gives, gets} {
 		if speed := p.cluster.Nodes[n].speed(); speed < 1 {
-			fmt.Fprintf(&b, "; node %d has only %.0f %% of its capacity", p.id(n), 100*speed)
+			fmt.Fprintf(&b, "; node %d has only %.0f %% of its capacity", p.nodeID(n), 100*speed)
 		}
 	}
 	fmt.Fprintf(&b, "; this takes %.1f %% from node %d and lowers the spread from %.4f to %.4f; best of %d changes",
-		100*(before.From-after.From), p.id(gives), before.Spread, after.Spread, len(p.moves)*(len(p.focus)-1)+len(p.leads))
+		100*(before.From-after.From), p.nodeID(gives), before.Spread, after.Spread, len(p.moves)*(len(p.focus)-1)+len(p.transfers))
 	d.Why = b.String()
 	return d
 }
 
-// withUse adds the expected use of the nodes to a decision, if their capacities are known.
-func (p *plan) withUse(d Decision, l *part) Decision {
+// withUtilisation adds the expected utilisation of the nodes to a decision, if their capacities are
+// known.
+func (p *plan) withUtilisation(d Decision, l *loadDelta) Decision {
 	if p.nodes[d.From].live && p.nodes[d.To].live {
-		d.Before, d.After = p.use(d, &part{}), p.use(d, l)
+		d.Before, d.After = p.utilisationAfter(d, &loadDelta{}), p.utilisationAfter(d, l)
 	}
 	return d
 }
 
-// use returns the expected use of the nodes of a decision, after a load has gone from the first one
-// to the other.
-func (p *plan) use(d Decision, l *part) Use {
+// utilisationAfter returns the expected utilisation after the load l has shifted from d.From to
+// d.To.
+func (p *plan) utilisationAfter(d Decision, l *loadDelta) Use {
 	from, to := &p.nodes[d.From], &p.nodes[d.To]
 	return Use{
-		From: float64((soon(&from.load) - soon(&l.load)) / from.capacity), To: float64((soon(&to.load) + soon(&l.load)) / to.capacity),
-		Mean: float64(soon(&p.even)), Spread: p.spread(l, d.From, d.To),
+		From: float64((forecastMean(&from.load) - forecastMean(&l.load)) / from.capacity), To: float64((forecastMean(&to.load) + forecastMean(&l.load)) / to.capacity),
+		Mean: float64(forecastMean(&p.evenUtilisation)), Spread: p.spread(l, d.From, d.To),
 	}
 }
 
@@ -58,7 +59,7 @@ func mean(values []float32) float32 {
 
 // spread returns the expected coefficient of variation of the nodes' utilisation, after a load has
 // gone from one node to another.
-func (p *plan) spread(l *part, from, to int) float64 {
+func (p *plan) spread(l *loadDelta, from, to int) float64 {
 	sum, live := 0.0, 0.0
 	for i := range p.nodes {
 		n := &p.nodes[i]
@@ -74,7 +75,7 @@ func (p *plan) spread(l *part, from, to int) float64 {
 			change = 1 / n.capacity
 		}
 		for k, w := range p.weight[:load.Points] {
-			above := n.above[k]
+			above := n.deviation[k]
 			if change != 0 {
 				above += change * l.load[k]
 			}

@@ -25,8 +25,8 @@ func label(c *Cluster, labels ...string) *Cluster {
 	return c
 }
 
-// under lets rules apply to all regions of a cluster.
-func under(c *Cluster, rules ...Rule) *Cluster {
+// applyRules applies rules to all regions of a cluster.
+func applyRules(c *Cluster, rules ...Rule) *Cluster {
 	var all []int
 	for i := range rules {
 		all = append(all, i)
@@ -57,20 +57,20 @@ func TestRules(t *testing.T) {
 		want    string
 		problem string
 	}{
-		{"a follower in the zone leads", under(label(cluster(3, []int{1, 0}), "zone=a", "zone=b", "zone=c"), leadersInA), "lead 0: 1 → 0", ""},
-		{"the leader moves into the zone", under(label(cluster(3, []int{1, 2}), "zone=a", "zone=b", "zone=c"), leadersInA), "move 0: 1 → 0", ""},
-		{"the leader is in the zone", under(label(cluster(3, []int{0, 2}), "zone=a", "zone=b", "zone=c"), leadersInA), "", ""},
-		{"no node is in the zone", under(label(cluster(2, []int{0, 1}), "zone=b", "zone=c"), leadersInA), "",
+		{"a follower in the zone leads", applyRules(label(cluster(3, []int{1, 0}), "zone=a", "zone=b", "zone=c"), leadersInA), "lead 0: 1 → 0", ""},
+		{"the leader moves into the zone", applyRules(label(cluster(3, []int{1, 2}), "zone=a", "zone=b", "zone=c"), leadersInA), "move 0: 1 → 0", ""},
+		{"the leader is in the zone", applyRules(label(cluster(3, []int{0, 2}), "zone=a", "zone=b", "zone=c"), leadersInA), "", ""},
+		{"no node is in the zone", applyRules(label(cluster(2, []int{0, 1}), "zone=b", "zone=c"), leadersInA), "",
 			`rules: 1 region can't follow the rule "near": no live datanode has zone=a`},
-		{"a replica leaves a host", under(label(cluster(3, []int{1, 0}), "", "host=h", ""), notOnH), "move 0: 1 → 2", ""},
-		{"a replica can't leave a host", under(label(cluster(2, []int{0, 1}), "", "host=h"), notOnH), "",
+		{"a replica leaves a host", applyRules(label(cluster(3, []int{1, 0}), "", "host=h", ""), notOnH), "move 0: 1 → 2", ""},
+		{"a replica can't leave a host", applyRules(label(cluster(2, []int{0, 1}), "", "host=h"), notOnH), "",
 			`rules: 1 region can't follow the rule "not h": 2 replicas need as many live datanodes with not host=h, but there are only 1`},
-		{"replicas are spread", under(label(cluster(3, []int{0, 1}), "zone=a", "zone=a", "zone=b"), spread), "move 0: 0 → 2", ""},
-		{"replicas are spread as far as there are zones", under(label(cluster(3, []int{0, 1, 2}), "zone=a", "zone=a", "zone=b"), spread), "",
+		{"replicas are spread", applyRules(label(cluster(3, []int{0, 1}), "zone=a", "zone=a", "zone=b"), spread), "move 0: 0 → 2", ""},
+		{"replicas are spread as far as there are zones", applyRules(label(cluster(3, []int{0, 1, 2}), "zone=a", "zone=a", "zone=b"), spread), "",
 			`rules: 1 region can't follow the rule "zones": too few values of the label zone (the live datanodes that it allows have 2)`},
-		{"one zone", under(label(cluster(2, []int{0, 1}), "zone=a", "zone=a"), spread), "",
+		{"one zone", applyRules(label(cluster(2, []int{0, 1}), "zone=a", "zone=a"), spread), "",
 			`rules: 1 region can't follow the rule "zones": too few values of the label zone (the live datanodes that it allows have 1)`},
-		{"rules contradict each other", under(label(cluster(2, []int{1}), "zone=a host=h", "zone=b"), leadersInA, notOnH), "",
+		{"rules contradict each other", applyRules(label(cluster(2, []int{1}), "zone=a host=h", "zone=b"), leadersInA, notOnH), "",
 			`rules: 1 region can't follow the rule "near": the datanodes that it allows have no room, have a replica already, or break another rule`},
 	} {
 		t.Run(test.name, func(t *testing.T) {
@@ -118,11 +118,11 @@ func TestDisks(t *testing.T) {
 	}
 	pending := func(c *Cluster, d Decision) *Cluster { c.Pending = []Decision{d}; return c }
 	for _, test := range []struct {
-		name    string
-		cluster *Cluster
-		want    string
-		held    bool
-		problem string
+		name     string
+		cluster  *Cluster
+		want     string
+		deferred bool
+		problem  string
 	}{
 		{"room", disks(cluster(2, []int{0}, []int{0}), 2000, 7400), "move 0: 0 → 1", false, ""},
 		{"no room for another replica", disks(cluster(2, []int{0}, []int{0}), 2000, 7600), "", false, ""},
@@ -135,9 +135,9 @@ func TestDisks(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			var p Planner
 			decisions := p.Decide(now, test.cluster)
-			held := p.pause == heldPeriod
-			if got := texts(decisions); got != test.want || held != test.held || problems(&p) != test.problem {
-				t.Errorf("got  %s, held %t; %s\nwant %s, held %t; %s", got, held, problems(&p), test.want, test.held, test.problem)
+			deferred := p.interval == deferredPeriod
+			if got := texts(decisions); got != test.want || deferred != test.deferred || problems(&p) != test.problem {
+				t.Errorf("got  %s, held %t; %s\nwant %s, held %t; %s", got, deferred, problems(&p), test.want, test.deferred, test.problem)
 			}
 		})
 	}
@@ -166,14 +166,14 @@ func TestRegionThatIsTooMuchForANode(t *testing.T) {
 	}
 }
 
-// labelled returns a cluster in any condition with labels, rules and disks.
+// labelled returns a random cluster with labels, rules and disks.
 func labelled(t *rapid.T) *Cluster {
-	c := random(t)
+	c := randomCluster(t)
 	r := rand.New(rand.NewPCG(rapid.Uint64().Draw(t, "labels"), 2))
-	labels := func(most int) map[string]string {
+	labels := func(maxMB int) map[string]string {
 		all := map[string]string{}
 		for _, name := range []string{"zone", "rack", "host"} {
-			if r.IntN(3) < most {
+			if r.IntN(3) < maxMB {
 				all[name] = fmt.Sprint(r.IntN(4))
 			}
 		}
@@ -203,8 +203,8 @@ func labelled(t *rapid.T) *Cluster {
 	return c
 }
 
-// holds reports whether replicas follow a rule to the letter.
-func holds(c *Cluster, rule *Rule, replicas []int) bool {
+// satisfiesRule reports whether replicas strictly satisfy a rule.
+func satisfiesRule(c *Cluster, rule *Rule, replicas []int) bool {
 	if rule.Leaders {
 		replicas = replicas[:1]
 	}
@@ -242,7 +242,7 @@ func domainsOf(c *Cluster, replicas []int) (zones, racks, hosts int) {
 }
 
 // No plan may break a rule that held, fill a disk, or lower the number of failure domains because
-// of load. Rules must come to rest.
+// of load. Repeated plans must converge.
 func TestPlansBreakNothing(t *testing.T) {
 	property.Check(t, func(t *rapid.T) {
 		c := labelled(t)
@@ -255,17 +255,17 @@ func TestPlansBreakNothing(t *testing.T) {
 			mended := false
 			for _, d := range decisions {
 				r := &c.Regions[d.Region]
-				after := d.after(*r)
-				// Rules that spread give way to those that ask for labels.
+				after := d.applyTo(*r)
+				// Label rules take precedence over spread rules.
 				forbidden := slices.ContainsFunc(r.Rules, func(i int) bool {
-					return !c.Rules[i].Leaders && !holds(c, &Rule{Require: c.Rules[i].Require, Forbid: c.Rules[i].Forbid}, r.Replicas)
+					return !c.Rules[i].Leaders && !satisfiesRule(c, &Rule{Require: c.Rules[i].Require, Forbid: c.Rules[i].Forbid}, r.Replicas)
 				})
 				for _, i := range r.Rules {
 					rule := c.Rules[i]
 					if forbidden {
 						rule.Spread = ""
 					}
-					if holds(c, &rule, r.Replicas) && !holds(c, &rule, after.Replicas) {
+					if satisfiesRule(c, &rule, r.Replicas) && !satisfiesRule(c, &rule, after.Replicas) {
 						t.Fatalf("%+v breaks the rule %+v: %v → %v", d, rule, r.Replicas, after.Replicas)
 					}
 				}
@@ -286,7 +286,7 @@ func TestPlansBreakNothing(t *testing.T) {
 					c.Nodes[d.From].DiskUsedMB -= c.Regions[d.Region].MB
 					c.Nodes[d.To].DiskUsedMB += c.Regions[d.Region].MB
 				}
-				c.Regions[d.Region] = d.after(c.Regions[d.Region])
+				c.Regions[d.Region] = d.applyTo(c.Regions[d.Region])
 			}
 			c.Pending = nil
 			if !mended && round > 0 {

@@ -5,77 +5,80 @@ import "github.com/metasrv/metasrv/scheduler/placement"
 // When to plan, in seconds.
 const (
 	period = 600
-	// hotPeriod is for clusters with a node above hotNode.
-	hotPeriod = 180
-	hotNode   = 0.85
-	// heldPeriod is for plans that wait for copies to end.
-	heldPeriod = 60
-	// recording is the time after the end of a period in which the histories get its loads.
-	recording = 15
+	// hotPeriod applies while a node's utilisation is above hotUtilisation.
+	hotPeriod      = 180
+	hotUtilisation = 0.85
+	// deferredPeriod applies while changes wait for copies to end.
+	deferredPeriod = 60
+	// historyDelay is how long after the end of a period its loads reach the load histories.
+	historyDelay = 15
 )
 
-// What a plan may do.
+// The limits and thresholds of a plan.
 const (
-	// copiesAtOnce, moveRest and leadRest are the defaults of Limits. The rest of the leader is
-	// above an hour, so that nothing goes back within an hour.
-	copiesAtOnce = 2
-	moveRest     = 4 * 3600
-	leadRest     = 3600
-	// leadsAtOnce is the number of changes of leaders from and to a node in one plan, because of
-	// the load. handoversAtOnce is the same for other reasons.
-	leadsAtOnce     = 8
-	handoversAtOnce = 64
-	// unevenLeaders is the part of its leaders that a node may have too many.
-	unevenLeaders = 0.1
-	// tooSlow is the speed up to which a node gives up its leaders.
-	tooSlow = 0.55
-	// idle is the utilisation below which differences hardly count. Nothing moves because of the
-	// load while all nodes are below it.
-	idle = 0.05
-	// focus is how many of the fullest and how many of the emptiest nodes a plan looks at.
-	focus = 16
-	// candidates is how many moves from each of these nodes a plan compares again after each
-	// decision, and how many changes of leaders.
-	candidates = 64
-	// fullDisk is the used part of a disk above which a node gets no replicas, and gives some.
+	// These are the defaults of Limits. The leader cooldown keeps a transfer from being reversed
+	// within an hour.
+	defaultMaxCopies      = 2
+	defaultMoveCooldown   = 4 * 3600
+	defaultLeaderCooldown = 3600
+	// maxLoadTransfers limits the leader transfers from and to a node that one plan makes for load
+	// balancing. maxTransfers is the limit for other reasons.
+	maxLoadTransfers = 8
+	maxTransfers     = 64
+	// leaderTolerance is the fraction by which a node may exceed its fair share of leaders.
+	leaderTolerance = 0.1
+	// minLeaderSpeed is the speed up to which a node gives up its leaders.
+	minLeaderSpeed = 0.55
+	// idleUtilisation is the utilisation below which differences hardly count. Nothing moves
+	// because of the load while all nodes are below it.
+	idleUtilisation = 0.05
+	// focusNodes is how many of the most loaded nodes a plan considers, and how many of the least
+	// loaded.
+	focusNodes = 16
+	// maxCandidates is how many moves, and how many leader transfers, a plan keeps as candidates
+	// for each of these nodes.
+	maxCandidates = 64
+	// fullDisk is the disk usage above which a node gets no replicas, and some of its replicas move
+	// away.
 	fullDisk = placement.NearlyFull
-	// Two disks are evened if their used parts differ by unevenDisks of the mean, and if
-	// leastUnevenMB can move. A replica is cold up to coldLoad of the mean load of a MB. Replicas
-	// below smallReplica of the used disk follow each other without a pause.
-	unevenDisks   = 0.15
-	leastUnevenMB = 500
-	coldLoad      = 0.25
-	smallReplica  = 0.002
-	// tooHeavy is the part of the largest node above which a region should be split.
-	tooHeavy = 0.8
-	// lookedAt is about how many regions with a replica in the focus a plan looks at.
-	lookedAt = 100_000
-	// alternatives is how many other moves a decision names.
-	alternatives = 2
+	// Two disks are balanced if their usage differs by diskTolerance of the mean, and if
+	// minImbalanceMB can move. A replica is cold up to coldLoad of the mean load per MB. Replicas
+	// below smallReplica of the used space move one after another without a pause.
+	diskTolerance  = 0.15
+	minImbalanceMB = 500
+	coldLoad       = 0.25
+	smallReplica   = 0.002
+	// splitThreshold is the load above which a region should be split, as a fraction of the largest
+	// node's capacity.
+	splitThreshold = 0.8
+	// maxExaminedRegions is about how many regions a plan examines on the nodes in plan.focus.
+	maxExaminedRegions = 100_000
+	// maxAlternatives is how many other moves a decision names.
+	maxAlternatives = 2
 )
 
-// The objective, and what a change must gain to be worth it. The unit is the squared deviation of
-// one node from the mean utilisation, relative to that mean: a node that is 10 % above it counts
-// 0.01.
+// The weights of the objective function, and the prices of changes. A price is the minimum gain
+// that justifies a change. The unit is the squared deviation of one node from the mean utilisation,
+// relative to that mean: a node that is 10 % above it counts 0.01.
 const (
-	// pastWeight is the weight of the loads of the past. The rest is for the forecast.
-	pastWeight = 0.7
-	// tableWeight is the weight of uneven parts of a table. It is the variance of a table's load,
-	// relative to its square, that the past doesn't show.
+	// historyWeight is the weight of the load history. The forecast has the remaining weight.
+	historyWeight = 0.7
+	// tableWeight is the weight of a table's imbalance over the nodes. It stands for the relative
+	// variance of a table's load that the load history doesn't show.
 	tableWeight = 0.3
-	// crowded is the utilisation above which a node counts more, and crowdedWeight how much more.
-	crowded       = 0.8
-	crowdedWeight = 4
-	// A move has a price for the replica and one for its data. Both are parts of what a node has on
-	// average: to move all replicas of a node costs movePrice + dataPrice, however many they are.
+	// Utilisation above overloadThreshold has an extra penalty, with the weight overloadWeight.
+	overloadThreshold = 0.8
+	overloadWeight    = 4
+	// A move has a price for the replica and one for its data. Both are relative to an average
+	// node: to move all replicas of a node costs movePrice + dataPrice, however many they are.
 	movePrice = 0.0455
 	dataPrice = 0.0528
-	// leadPrice is the same for changes of leaders.
+	// leadPrice is the equivalent of movePrice for leader transfers.
 	leadPrice = 0.026
-	// leadFirst is how many times the gain of the best change of a leader a move must have to come
-	// before it. After the change, the move is often not needed.
-	leadFirst = 1.3
-	// usedDiskPrice is what a completely used disk costs a node that may get a replica for another
-	// reason than its load: as much as a load 30 % above the mean.
+	// transferPreference is the factor by which a move's gain must exceed the best leader
+	// transfer's gain to come first. A transfer often makes the move unnecessary.
+	transferPreference = 1.3
+	// usedDiskPrice is the penalty for a full disk on the target of a move that isn't for load
+	// balancing. It equals the cost of a load 30 % above the mean.
 	usedDiskPrice = 0.1
 )

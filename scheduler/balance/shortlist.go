@@ -9,8 +9,8 @@ import (
 // shortlist collects the best changes of each node. It never keeps many more than it returns.
 type shortlist[T any] struct {
 	changes []candidate[T]
-	// least is the lowest gain that a change of each node needs.
-	least []float32
+	// minGain is, for each node, the gain that a change must exceed to enter the list.
+	minGain []float32
 }
 
 type candidate[T any] struct {
@@ -20,18 +20,18 @@ type candidate[T any] struct {
 }
 
 func newShortlist[T any](nodes int) *shortlist[T] {
-	s := &shortlist[T]{least: make([]float32, nodes)}
-	for i := range s.least {
-		s.least[i] = -math.MaxFloat32
+	s := &shortlist[T]{minGain: make([]float32, nodes)}
+	for i := range s.minGain {
+		s.minGain[i] = -math.MaxFloat32
 	}
 	return s
 }
 
 // admits reports whether a change of a node with this gain may be among the best.
-func (s *shortlist[T]) admits(node int, gain float32) bool { return gain > s.least[node] }
+func (s *shortlist[T]) admits(node int, gain float32) bool { return gain > s.minGain[node] }
 
 func (s *shortlist[T]) add(node int, gain float32, change *T) {
-	if s.changes = append(s.changes, candidate[T]{node, gain, change}); len(s.changes) >= 4*focus*candidates {
+	if s.changes = append(s.changes, candidate[T]{node, gain, change}); len(s.changes) >= 4*focusNodes*maxCandidates {
 		s.trim()
 	}
 }
@@ -39,12 +39,12 @@ func (s *shortlist[T]) add(node int, gain float32, change *T) {
 // trim keeps the best changes of each node, the best first.
 func (s *shortlist[T]) trim() {
 	slices.SortStableFunc(s.changes, func(a, b candidate[T]) int { return cmp.Compare(b.gain, a.gain) })
-	chosen := make([]int, len(s.least))
+	chosen := make([]int, len(s.minGain))
 	s.changes = slices.DeleteFunc(s.changes, func(c candidate[T]) bool {
-		if chosen[c.node]++; chosen[c.node] == candidates {
-			s.least[c.node] = c.gain
+		if chosen[c.node]++; chosen[c.node] == maxCandidates {
+			s.minGain[c.node] = c.gain
 		}
-		return chosen[c.node] > candidates
+		return chosen[c.node] > maxCandidates
 	})
 }
 

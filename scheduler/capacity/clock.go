@@ -7,20 +7,20 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// clockSkew is by how much the clocks of members may differ without a correction.
-const clockSkew = time.Minute
+// maxClockSkew is by how much the clocks of members may differ without a correction.
+const maxClockSkew = time.Minute
 
 // correctTimes replaces times of decisions that are in the future by now. Such times are from a
-// clock that was ahead. So a rest or a timeout takes its own length at most from now on.
+// clock that was ahead. So no cooldown or timeout lasts longer than configured.
 func (l *Loop) correctTimes(ctx context.Context, view state.View, now time.Time) error {
-	all, err := latest(view)
+	all, err := latestDecisions(view)
 	if err != nil {
 		return err
 	}
 	for _, d := range all {
 		ahead := int64(0)
 		for _, at := range []*int64{&d.DecidedAtMs, &d.StartedAtMs, &d.EndedAtMs} {
-			if by := *at - now.UnixMilli(); by > clockSkew.Milliseconds() {
+			if by := *at - now.UnixMilli(); by > maxClockSkew.Milliseconds() {
 				*at, ahead = now.UnixMilli(), max(ahead, by)
 			}
 		}

@@ -11,7 +11,7 @@ import (
 )
 
 // recordAhead records advice to add a datanode by a clock that is a day ahead.
-func (p *plant) recordAhead(state metasrvpb.DecisionState, edit func(d *metasrvpb.Decision, ms int64)) {
+func (p *evenCluster) recordAhead(state metasrvpb.DecisionState, edit func(d *metasrvpb.Decision, ms int64)) {
 	p.t.Helper()
 	ms := time.Now().Add(24 * time.Hour).UnixMilli()
 	d := &metasrvpb.Decision{Policy: policy, Kind: add, State: state, DecidedAtMs: ms, NeededAtMs: ms}
@@ -19,27 +19,27 @@ func (p *plant) recordAhead(state metasrvpb.DecisionState, edit func(d *metasrvp
 	p.Must(storagepb.CommandKind_COMMAND_KIND_RECORD_DECISIONS, &storagepb.RecordDecisions{Decisions: []*metasrvpb.Decision{d}})
 }
 
-// Waits that began by a clock that was a day ahead take their usual time.
+// Cooldowns and timeouts keep their length if they began while the clock was a day ahead.
 func TestClockWasAhead(t *testing.T) {
 	termtest.SkipUnderRace(t)
 	t.Run("rest", func(t *testing.T) {
-		withPlant(t, auto, 3, 2700, func(_ *testing.T, p *plant) {
+		withEvenCluster(t, auto, 3, 2700, func(_ *testing.T, p *evenCluster) {
 			p.recordAhead(admitted, func(*metasrvpb.Decision, int64) {})
 			d := p.decisions()[0]
 			d.State, d.StartedAtMs, d.EndedAtMs = done, d.DecidedAtMs, d.DecidedAtMs
 			p.Must(storagepb.CommandKind_COMMAND_KIND_RECORD_DECISIONS, &storagepb.RecordDecisions{Decisions: []*metasrvpb.Decision{d}})
-			p.pass(decision.DefaultAddNodeRest - time.Minute)
+			p.advanceTime(decision.DefaultAddNodeRest - time.Minute)
 			p.wantSent()
-			p.pass(firstPlan)
+			p.advanceTime(firstPlan)
 			p.wantSent(add)
 		})
 	})
 	t.Run("Retry-After", func(t *testing.T) {
-		withPlant(t, auto, 3, 2700, func(_ *testing.T, p *plant) {
+		withEvenCluster(t, auto, 3, 2700, func(_ *testing.T, p *evenCluster) {
 			p.recordAhead(admitted, func(d *metasrvpb.Decision, ms int64) { d.RetryAtMs = ms + time.Hour.Milliseconds() })
-			p.pass(59 * time.Minute)
+			p.advanceTime(59 * time.Minute)
 			p.wantSent()
-			p.pass(2 * time.Minute)
+			p.advanceTime(2 * time.Minute)
 			p.wantSent(add)
 		})
 	})

@@ -10,10 +10,10 @@ import (
 	"github.com/metasrv/metasrv/scheduler/decision"
 )
 
-// Confirm checks advice that the platform is about to accept, by the present datanodes, regions and
-// settings. If the advice doesn't hold, Confirm withdraws it and returns true. The caller must then
-// read the decision again. It returns ErrDecisionNotAdmitted if the advice has to wait. Any
-// goroutine may call it.
+// Confirm checks advice that the platform is about to accept against the current datanodes, regions
+// and settings. If the advice is no longer valid, Confirm withdraws it and returns true. The caller
+// must then read the decision again. It returns ErrDecisionNotAdmitted if the advice has to wait.
+// Any goroutine may call it.
 func (l *Loop) Confirm(ctx context.Context, d *metasrvpb.Decision) (withdrawn bool, err error) {
 	if d.Policy != policy || d.State == proposed || !withdrawable(d) {
 		return false, nil
@@ -25,7 +25,7 @@ func (l *Loop) Confirm(ctx context.Context, d *metasrvpb.Decision) (withdrawn bo
 	}
 	v, err := l.check(ctx, view, set, d, now)
 	switch {
-	case err != nil || v == verdict{}:
+	case err != nil || v == checkResult{}:
 		return false, err
 	case v.objection == "" && d.State == admitted:
 		return false, metasrv.ErrDecisionNotAdmitted.With("decision %d must not be executed yet: %s", d.DecisionId, v.delay)
@@ -36,31 +36,32 @@ func (l *Loop) Confirm(ctx context.Context, d *metasrvpb.Decision) (withdrawn bo
 	return true, l.end(ctx, d, expired, v.objection, now)
 }
 
-// verdict says whether advice may be followed now. The zero verdict allows it.
-type verdict struct {
+// checkResult says whether advice may be followed now. The zero verdict allows it.
+type checkResult struct {
 	// objection is why the advice must be withdrawn. delay is why it has to wait.
 	objection, delay string
 }
 
-// check judges a decision by a new look at the datanodes. For a removal, it also reads all routes.
-func (l *Loop) check(ctx context.Context, view state.View, set decision.Settings, d *metasrvpb.Decision, now time.Time) (v verdict, err error) {
+// check validates a decision against the current state of the datanodes. For a removal, it also
+// reads all routes.
+func (l *Loop) check(ctx context.Context, view state.View, set decision.Settings, d *metasrvpb.Decision, now time.Time) (v checkResult, err error) {
 	statuses, err := l.Tracker.Nodes(view, now)
 	if err != nil {
 		return v, err
 	}
 	o := l.assess(now, TimesOf(set), statuses)
-	if err := l.addDemands(ctx, view, set, &o, now); err != nil {
+	if err := l.addRequirements(ctx, view, set, &o, now); err != nil {
 		return v, err
 	}
-	v = verdict{objection: l.objection(o, set, d, now), delay: l.delay(view, o, set, d, now)}
-	if v == (verdict{}) && d.Kind == remove {
-		v.objection, err = l.needed(ctx, set, o, metasrv.NodeID(d.FromNodeId))
+	v = checkResult{objection: l.withdrawReason(o, set, d, now), delay: l.delayReason(view, o, set, d, now)}
+	if v == (checkResult{}) && d.Kind == remove {
+		v.objection, err = l.whyNeeded(ctx, set, o, metasrv.NodeID(d.FromNodeId))
 	}
 	return v, err
 }
 
-// delay returns why a decision can't begin now, or "".
-func (l *Loop) delay(view state.View, o observed, set decision.Settings, d *metasrvpb.Decision, now time.Time) string {
+// delayReason returns why a decision can't begin now, or "".
+func (l *Loop) delayReason(view state.View, o observation, set decision.Settings, d *metasrvpb.Decision, now time.Time) string {
 	switch {
 	case set.Paused(now) != "":
 		return set.Paused(now)

@@ -15,24 +15,24 @@ import (
 const accepted = metasrvpb.DecisionOutcome_DECISION_OUTCOME_ACCEPTED
 
 // An event may wait in a queue of the platform. Until the platform accepts it, the loop withdraws
-// advice that doesn't hold.
+// obsolete advice.
 func TestSafeAdviceCanBeWithdrawn(t *testing.T) {
 	termtest.SkipUnderRace(t)
-	for says, change := range map[string]func(*plant){
-		"turned off":            func(p *plant) { p.setMode(off) },
-		"only advises now":      func(p *plant) { p.setMode(advising) },
-		"was paused":            func(p *plant) { p.pause(0) },
-		"forecast have changed": func(p *plant) { p.writes = 2400 },
-		"a datanode is silent":  func(p *plant) { p.killLast() },
-		"it wants 4 replicas":   func(p *plant) { p.CreateTable("t", 1, 1, 2, 3, 4) },
+	for says, change := range map[string]func(*evenCluster){
+		"turned off":            func(p *evenCluster) { p.setMode(off) },
+		"only advises now":      func(p *evenCluster) { p.setMode(advising) },
+		"was paused":            func(p *evenCluster) { p.pause(0) },
+		"forecast have changed": func(p *evenCluster) { p.writes = 2400 },
+		"a datanode is silent":  func(p *evenCluster) { p.killLast() },
+		"it wants 4 replicas":   func(p *evenCluster) { p.CreateTable("t", 1, 1, 2, 3, 4) },
 	} {
 		t.Run(says, func(t *testing.T) {
-			withPlant(t, auto, 4, 400, func(t *testing.T, p *plant) {
-				p.answer = http.StatusAccepted
-				p.pass(firstPlan)
+			withEvenCluster(t, auto, 4, 400, func(t *testing.T, p *evenCluster) {
+				p.status = http.StatusAccepted
+				p.advanceTime(firstPlan)
 				p.wantLatest(running, "without node 1")
 				change(p)
-				p.pass(firstPlan)
+				p.advanceTime(firstPlan)
 				all := p.decisions()
 				d := all[len(all)-1]
 				if d.State != expired || !strings.Contains(d.Note, says) {
@@ -49,20 +49,20 @@ func TestSafeAdviceCanBeWithdrawn(t *testing.T) {
 
 // The platform may be half-way through advice that it has accepted.
 func TestAcceptedAdviceStays(t *testing.T) {
-	withPlant(t, auto, 4, 400, func(_ *testing.T, p *plant) {
-		p.pass(firstPlan)
+	withEvenCluster(t, auto, 4, 400, func(_ *testing.T, p *evenCluster) {
+		p.advanceTime(firstPlan)
 		p.reported(p.wantLatest(running, "without node 1"), accepted)
 		p.pause(0)
 		p.setMode(off)
-		p.pass(firstPlan)
+		p.advanceTime(firstPlan)
 		p.wantLatest(running, "without node 1")
 	})
 }
 
 // Confirm sees changes that the loop has not seen yet.
 func TestConfirm(t *testing.T) {
-	withPlant(t, auto, 4, 400, func(t *testing.T, p *plant) {
-		p.pass(firstPlan)
+	withEvenCluster(t, auto, 4, 400, func(t *testing.T, p *evenCluster) {
+		p.advanceTime(firstPlan)
 		d := p.wantLatest(running, "without node 1")
 		if withdrawn, err := p.loop.Confirm(t.Context(), d); withdrawn || err != nil {
 			t.Errorf("nothing has changed: withdrawn %t, %v", withdrawn, err)

@@ -24,12 +24,12 @@ func ordinalOf(record *storagepb.NodeRecord) int {
 	return n + 1
 }
 
-// sizeOf returns how many datanodes must run: all that are not drained, and all before them in
-// their set.
-func sizeOf(statuses []heartbeat.NodeStatus) int {
+// clusterSize returns how many datanodes must run: the number that are not drained or, with
+// ordinals, the highest position among them.
+func clusterSize(statuses []heartbeat.NodeStatus) int {
 	count, last := 0, 0
 	for _, s := range statuses {
-		if counts(s.Record) && s.Record.GetDrain() != metasrvpb.NodeDrain_NODE_DRAIN_DRAINED {
+		if isManaged(s.Record) && s.Record.GetDrain() != metasrvpb.NodeDrain_NODE_DRAIN_DRAINED {
 			count, last = count+1, max(last, ordinalOf(s.Record))
 		}
 	}
@@ -39,7 +39,7 @@ func sizeOf(statuses []heartbeat.NodeStatus) int {
 	return count
 }
 
-// Numbers are numbers of datanodes. Nodes of groups don't count.
+// Numbers has the target sizes of the cluster, in datanodes. Nodes of groups don't count.
 type Numbers struct {
 	// Wanted is the number for an autoscaler. It rises with advice that needs no review any more,
 	// and falls only when a datanode is drained.
@@ -54,11 +54,11 @@ func Count(view state.View, statuses []heartbeat.NodeStatus, now time.Time) (Num
 	if err != nil {
 		return Numbers{}, err
 	}
-	open, err := decisions(decision.Open(view))
+	open, err := ownDecisions(decision.Open(view))
 	if err != nil {
 		return Numbers{}, err
 	}
-	size := sizeOf(statuses)
+	size := clusterSize(statuses)
 	n := Numbers{Wanted: size, Advised: size}
 	for _, d := range open {
 		_, finished := progress(view, statuses, d)
@@ -69,7 +69,7 @@ func Count(view state.View, statuses []heartbeat.NodeStatus, now time.Time) (Num
 		case d.Kind == add:
 			n.Advised++
 			cleared := set.Paused(now) == "" && (d.State != proposed || set.Mode(policy) == auto)
-			// Without the earlier number, each datanode that joins would raise the wanted number.
+			// d.Datanodes must be known, or each datanode that joins would raise the wanted number.
 			if d.Datanodes != 0 && (cleared || !withdrawable(d)) {
 				n.Wanted++
 			}

@@ -13,7 +13,7 @@ import (
 	"github.com/metasrv/metasrv/scheduler/moves"
 )
 
-func (p *plant) wantCount(wanted, advised int) {
+func (p *evenCluster) wantCount(wanted, advised int) {
 	p.t.Helper()
 	statuses, err := p.term.Tracker.Nodes(p.View(), time.Now())
 	if err != nil {
@@ -26,20 +26,20 @@ func (p *plant) wantCount(wanted, advised int) {
 
 // An autoscaler starts one datanode for the advice to add one, and reports nothing.
 func TestWantedNumberRises(t *testing.T) {
-	withPlant(t, advising, 3, 2400, func(_ *testing.T, p *plant) {
+	withEvenCluster(t, advising, 3, 2400, func(_ *testing.T, p *evenCluster) {
 		p.takeOver(false)
-		p.pass(firstPlan)
+		p.advanceTime(firstPlan)
 		p.wantCount(3, 4)
 		p.setMode(auto)
 		p.wantCount(4, 4)
 		p.pause(60_000)
 		p.wantCount(3, 4)
-		p.pass(2 * time.Minute)
+		p.advanceTime(2 * time.Minute)
 		p.wantCount(4, 4)
 		p.join()
-		p.pass(time.Second)
+		p.advanceTime(time.Second)
 		p.wantCount(4, 4)
-		p.pass(2 * time.Minute)
+		p.advanceTime(2 * time.Minute)
 		p.wantLatest(done, "changed as advised")
 		p.wantCount(4, 4)
 	})
@@ -47,21 +47,21 @@ func TestWantedNumberRises(t *testing.T) {
 
 // A StatefulSet removes its last pod. The wanted number falls when that datanode is drained.
 func TestWantedNumberFalls(t *testing.T) {
-	withPlant(t, auto, 4, 400, func(t *testing.T, p *plant) {
+	withEvenCluster(t, auto, 4, 400, func(t *testing.T, p *evenCluster) {
 		p.change = func(id metasrv.NodeID, r *metasrvpb.HeartbeatRequest) {
 			r.Node.Labels = map[string]string{OrdinalLabel: strconv.FormatUint(uint64(id-1), 10)}
 		}
 		p.takeOver(false)
-		p.pass(firstPlan)
+		p.advanceTime(firstPlan)
 		p.wantLatest(proposed, "without node 4")
 		p.wantCount(4, 3)
 		p.Must(storagepb.CommandKind_COMMAND_KIND_CREATE_PROCEDURE, &storagepb.CreateProcedure{
 			Spec: &storagepb.ProcedureSpec{Kind: metasrvpb.ProcedureKind_PROCEDURE_KIND_DRAIN_NODE, NodeId: 4},
 		})
-		p.pass(2 * time.Minute)
+		p.advanceTime(2 * time.Minute)
 		p.wantCount(4, 3)
 		defer termtest.Run(p.term, moves.New(p.term).Run)()
-		p.pass(2 * time.Minute)
+		p.advanceTime(2 * time.Minute)
 		p.wantCount(3, 3)
 		p.wantLatest(done, "changed as advised")
 	})
@@ -77,7 +77,7 @@ func TestSizeOfASet(t *testing.T) {
 	}
 	for _, step := range []struct{ drained, want int }{{2, 4}, {3, 2}} {
 		statuses[step.drained].Record.Drain = metasrvpb.NodeDrain_NODE_DRAIN_DRAINED
-		if got := sizeOf(statuses); got != step.want {
+		if got := clusterSize(statuses); got != step.want {
 			t.Errorf("after the drain of ordinal %d, the size is %d, want %d", step.drained, got, step.want)
 		}
 	}

@@ -6,12 +6,12 @@ import (
 	"time"
 )
 
-// add returns the advice to add a datanode, whatever the maximum is.
-func (c Cluster) add(now time.Time, t total, times Times, slack float64) (Advice, bool) {
-	if a, ok := c.addForLoad(now, t, times.Ahead, fullAbove-slack); ok {
+// adviseAdd returns the advice to add a datanode. It ignores c.Max.
+func (c Cluster) adviseAdd(now time.Time, t totals, times Times, slack float64) (Advice, bool) {
+	if a, ok := c.addForLoad(now, t, times.Ahead, addThreshold-slack); ok {
 		return a, true
 	}
-	if used := c.diskUse(); used > addForDisks-slack {
+	if used := c.diskUse(); used > addDiskThreshold-slack {
 		return Advice{
 			Kind: add, Cause: byDisks, Needed: now, Before: used, After: t.withOneMore(used),
 			Why: fmt.Sprintf("the disks of %d datanodes are filled to %.0f %% on average", t.count, 100*used),
@@ -19,7 +19,7 @@ func (c Cluster) add(now time.Time, t total, times Times, slack float64) (Advice
 	}
 	used := t.utilisation(t.load)
 	a := Advice{Kind: add, Cause: byNumber, Needed: now, Before: used, After: t.withOneMore(used)}
-	switch count := t.count + c.Silent + len(c.Dead); { // these come back, or are replaced
+	switch count := t.count + c.Silent + len(c.Dead); { // silent and dead nodes return or are replaced
 	case count < c.Min:
 		a.Why = fmt.Sprintf("there are %d datanodes, and the minimum is %d", count, c.Min)
 	case count < c.Replicas:
@@ -32,7 +32,7 @@ func (c Cluster) add(now time.Time, t total, times Times, slack float64) (Advice
 
 // addForLoad returns the advice to add a datanode if the mean utilisation is above a limit now, or
 // will be soon.
-func (c Cluster) addForLoad(now time.Time, t total, soon time.Duration, limit float64) (Advice, bool) {
+func (c Cluster) addForLoad(now time.Time, t totals, soon time.Duration, limit float64) (Advice, bool) {
 	if c.Unmeasured || c.Rough {
 		return Advice{}, false
 	}
@@ -49,7 +49,7 @@ func (c Cluster) addForLoad(now time.Time, t total, soon time.Duration, limit fl
 	return Advice{
 		Kind: add, Cause: byLoad, Needed: needed, Before: peak, After: t.withOneMore(peak),
 		Why: fmt.Sprintf("the mean utilisation of %d datanodes is expected to reach %.0f %% in the next %s, and is above %.0f %% from %s on",
-			t.count, 100*peak, inWords(soon), 100*limit, needed.UTC().Format("2006-01-02 15:04Z")),
+			t.count, 100*peak, formatDuration(soon), 100*limit, needed.UTC().Format("2006-01-02 15:04Z")),
 	}, true
 }
 

@@ -9,9 +9,9 @@ import (
 	"github.com/metasrv/metasrv"
 )
 
-// remove returns the advice to remove a datanode, if the others can serve the load.
-func (c Cluster) remove(t total, times Times, slack float64, only metasrv.NodeID) (Advice, bool) {
-	if c.Unheard || c.Changed || c.Unmeasured || t.count <= cmp.Or(c.Min, fewest) || len(t.past) < times.needed() || len(t.ahead) < 24 {
+// adviseRemove returns the advice to remove a datanode, if the others can serve the load.
+func (c Cluster) adviseRemove(t totals, times Times, slack float64, only metasrv.NodeID) (Advice, bool) {
+	if c.Unheard || c.Changed || c.Unmeasured || t.count <= cmp.Or(c.Min, defaultMinDatanodes) || len(t.history) < times.minSamples() || len(t.ahead) < 24 {
 		return Advice{}, false
 	}
 	candidates := slices.DeleteFunc(c.removable(), func(n Node) bool { return only != 0 && n.ID != only })
@@ -21,31 +21,31 @@ func (c Cluster) remove(t total, times Times, slack float64, only metasrv.NodeID
 	n := slices.MinFunc(candidates, func(a, b Node) int {
 		return cmp.Or(cmp.Compare(a.Load, b.Load), cmp.Compare(a.DiskUsed, b.DiskUsed), cmp.Compare(a.ID, b.ID))
 	})
-	// What counts for adding a datanode counts here too. So none is removed that is soon needed.
-	load := max(highest(t.past), t.peak(max(times.Past, times.Ahead)))
+	// Include the horizon for adding a datanode, so that none is removed that is soon needed.
+	load := max(maxLoad(t.history), t.peak(max(times.Past, times.Ahead)))
 	left := t.capacity - n.Capacity
 	a := Advice{Kind: remove, Cause: byLoad, Node: n.ID, Before: load / t.capacity, After: load / left}
 	a.Why = fmt.Sprintf("without node %d, the mean utilisation of the other %d datanodes stays at %.0f %% at most, according to the last %s and the forecast",
-		n.ID, t.count-1, 100*a.After, inWords(time.Duration(len(t.past))*times.unit()))
-	limit := emptyBelow
+		n.ID, t.count-1, 100*a.After, formatDuration(time.Duration(len(t.history))*times.resolution()))
+	limit := removeThreshold
 	if c.Max != 0 && t.count > c.Max {
-		limit, a.Cause = fullAbove-slack, byNumber
+		limit, a.Cause = addThreshold-slack, byNumber
 		a.Why = fmt.Sprintf("there are %d datanodes, and the maximum is %d; %s", t.count, c.Max, a.Why)
 	}
-	return a, a.After < limit+slack && max(highest(t.peaks), t.latest)/left < peakBelow+slack && c.diskAllows(n)
+	return a, a.After < limit+slack && max(maxLoad(t.peaks), t.latest)/left < removePeakThreshold+slack && c.diskAllows(n)
 }
 
-// removable returns the datanodes of which one may be removed. If there are ordinals, only the last
-// datanode can leave. Otherwise they are the datanodes of the largest zones, so that the replicas
-// can still be spread over the zones.
+// removable returns the candidates for removal. If there are ordinals, only the last datanode can
+// leave. Otherwise they are the datanodes of the largest zones, so that the replicas can still be
+// spread over the zones.
 func (c Cluster) removable() []Node {
 	staying := slices.DeleteFunc(slices.Clone(c.Nodes), func(n Node) bool { return n.Leaving })
-	zones, most, last := map[string]int{}, 0, 0
+	zones, largest, last := map[string]int{}, 0, 0
 	for _, n := range staying {
 		zones[n.Zone]++
-		most, last = max(most, zones[n.Zone]), max(last, n.Ordinal)
+		largest, last = max(largest, zones[n.Zone]), max(last, n.Ordinal)
 	}
-	return slices.DeleteFunc(staying, func(n Node) bool { return n.Ordinal != last || last == 0 && zones[n.Zone] != most })
+	return slices.DeleteFunc(staying, func(n Node) bool { return n.Ordinal != last || last == 0 && zones[n.Zone] != largest })
 }
 
 // diskAllows reports whether the disks of the other datanodes can take the data of all.
@@ -61,5 +61,5 @@ func (c Cluster) diskAllows(without Node) bool {
 		}
 		size += n.DiskBytes
 	}
-	return float64(used) < fullDisk*float64(size)
+	return float64(used) < removeDiskThreshold*float64(size)
 }

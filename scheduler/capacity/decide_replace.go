@@ -7,8 +7,8 @@ import (
 	"github.com/metasrv/metasrv"
 )
 
-// replace returns the advice to replace a dead datanode, one that fails, or the slowest one.
-func (c Cluster) replace(now time.Time, t total, only metasrv.NodeID) (Advice, bool) {
+// adviseReplace returns the advice to replace a dead datanode, one that fails, or the slowest one.
+func (c Cluster) adviseReplace(now time.Time, t totals, only metasrv.NodeID) (Advice, bool) {
 	used := t.utilisation(t.load)
 	for _, n := range c.Dead {
 		if (only == 0 || n.ID == only) && (c.Max == 0 || t.count < c.Max) {
@@ -21,7 +21,7 @@ func (c Cluster) replace(now time.Time, t total, only metasrv.NodeID) (Advice, b
 	var worst *Node
 	for i := range c.Nodes {
 		n := &c.Nodes[i]
-		if n.Leaving || only != 0 && n.ID != only || n.FailingFor < failingFor && n.SlowFor < slowFor {
+		if n.Leaving || only != 0 && n.ID != only || n.FailingFor < replaceFailingAfter && n.SlowFor < replaceSlowAfter {
 			continue
 		}
 		if worst == nil || n.FailingFor > worst.FailingFor || n.FailingFor == worst.FailingFor && n.Speed < worst.Speed {
@@ -32,7 +32,7 @@ func (c Cluster) replace(now time.Time, t total, only metasrv.NodeID) (Advice, b
 		return Advice{}, false
 	}
 	a := Advice{Kind: replace, Cause: byFault, Node: worst.ID, Needed: now, Before: used, After: used}
-	if worst.FailingFor >= failingFor {
+	if worst.FailingFor >= replaceFailingAfter {
 		a.Why = fmt.Sprintf("node %d has failed at its instructions for %s: %s", worst.ID, worst.FailingFor.Truncate(time.Minute), worst.Failing)
 		return a, true
 	}

@@ -14,11 +14,11 @@ import (
 
 var noon = time.Date(2026, 3, 2, 12, 0, 0, 0, time.UTC)
 
-// standard has the default times.
-var standard = TimesOf(decision.WithDefaults(&storagepb.SchedulerRecord{Settings: &metasrvpb.SchedulerSettings{}}))
+// defaultTimes has the default times.
+var defaultTimes = TimesOf(decision.WithDefaults(&storagepb.SchedulerRecord{Settings: &metasrvpb.SchedulerSettings{}}))
 
 // nodes returns datanodes that can each serve 1000 units/s. They share the loads evenly.
-func nodes(count int, past, present float64, ahead ...float64) []Node {
+func nodes(count int, intervals, present float64, ahead ...float64) []Node {
 	all := make([]Node, count)
 	for i := range all {
 		n := Node{ID: metasrv.NodeID(i + 1), Capacity: 1000, Load: present / float64(count), Speed: 1, Past: map[int64]float64{}}
@@ -26,7 +26,7 @@ func nodes(count int, past, present float64, ahead ...float64) []Node {
 			n.Ahead = append(n.Ahead, ahead[min(len(n.Ahead), len(ahead)-1)]/float64(count))
 		}
 		for hour := range int64(72) {
-			n.Past[hour] = past / float64(count)
+			n.Past[hour] = intervals / float64(count)
 		}
 		all[i] = n
 	}
@@ -91,7 +91,7 @@ func TestDecide(t *testing.T) {
 		})}},
 		{name: "nothing known", Cluster: Cluster{}},
 	} {
-		got := Decide(noon, test.Cluster, standard)
+		got := Decide(noon, test.Cluster, defaultTimes)
 		if test.want == 0 {
 			if len(got) > 0 {
 				t.Errorf("%s: %+v, want no advice", test.name, got)
@@ -113,7 +113,7 @@ func TestAdviceDoesNotUndoItself(t *testing.T) {
 	for load := 100.0; load < 20_000; load *= 1.07 {
 		count, last := 12, metasrvpb.DecisionKind(0)
 		for range 40 {
-			advice := Decide(noon, Cluster{Nodes: nodes(count, load, load, load)}, standard)
+			advice := Decide(noon, Cluster{Nodes: nodes(count, load, load, load)}, defaultTimes)
 			if len(advice) == 0 {
 				break
 			}
@@ -132,23 +132,23 @@ func TestAdviceDoesNotUndoItself(t *testing.T) {
 }
 
 // Advice that waits is kept while the load changes a little, and withdrawn after that.
-func TestRenew(t *testing.T) {
+func TestReevaluate(t *testing.T) {
 	for _, test := range []struct {
 		load        float64
 		add, remove bool
 	}{{3100, true, false}, {2900, true, false}, {2700, false, false}, {1700, false, false}, {1600, false, true}, {1400, false, true}} {
 		c := Cluster{Nodes: nodes(4, test.load, test.load, test.load)}
-		if _, got := renew(noon, c, standard, add, 0); got != test.add {
+		if _, got := reevaluate(noon, c, defaultTimes, add, 0); got != test.add {
 			t.Errorf("load %.0f: to add a datanode holds: %v", test.load, got)
 		}
-		if _, got := renew(noon, c, standard, remove, 4); got != test.remove {
+		if _, got := reevaluate(noon, c, defaultTimes, remove, 4); got != test.remove {
 			t.Errorf("load %.0f: to remove a datanode holds: %v", test.load, got)
 		}
 	}
 }
 
-// Each piece of advice that waits is judged by its own datanode.
-func TestRenewForItsDatanode(t *testing.T) {
+// Pending advice is reevaluated for the datanode that it names.
+func TestReevaluateForItsDatanode(t *testing.T) {
 	c := Cluster{Nodes: changed(nodes(6, 2300, 2300, 2300), func(n []Node) {
 		n[0].Speed, n[0].SlowFor = 0.3, 24*time.Hour
 		n[1].Speed, n[1].SlowFor = 0.4, 24*time.Hour
@@ -163,14 +163,14 @@ func TestRenewForItsDatanode(t *testing.T) {
 		{replace, 1, true}, {replace, 2, true}, {replace, 3, false}, {replace, 9, false},
 		{remove, 1, true}, {remove, 3, true}, {remove, 4, false}, {remove, 5, false}, {remove, 9, false},
 	} {
-		if _, got := renew(noon, c, standard, test.kind, test.node); got != test.want {
+		if _, got := reevaluate(noon, c, defaultTimes, test.kind, test.node); got != test.want {
 			t.Errorf("%s of node %d holds: %v", test.kind, test.node, got)
 		}
 	}
 }
 
-// Advice to remove a datanode that nobody has answered doesn't keep a broken one in place.
-func TestFits(t *testing.T) {
+// Unreviewed advice to remove a datanode doesn't block the replacement of a broken datanode.
+func TestCompatibleWithOpen(t *testing.T) {
 	for _, test := range []struct {
 		kind, open metasrvpb.DecisionKind
 		state      metasrvpb.DecisionState
@@ -180,13 +180,13 @@ func TestFits(t *testing.T) {
 		{replace, replace, proposed, false}, {replace, add, running, true},
 		{remove, replace, proposed, false}, {remove, add, running, false}, {add, remove, running, true}, {add, add, proposed, false},
 	} {
-		if got := fits(test.kind, []*metasrvpb.Decision{{Kind: test.open, State: test.state}}); got != test.want {
+		if got := compatibleWithOpen(test.kind, []*metasrvpb.Decision{{Kind: test.open, State: test.state}}); got != test.want {
 			t.Errorf("%s beside %s, which is %s: %v", test.kind, test.open, test.state, got)
 		}
 	}
 }
 
-func TestRested(t *testing.T) {
+func TestCooldownOver(t *testing.T) {
 	const (
 		done     = metasrvpb.DecisionState_DECISION_STATE_DONE
 		rejected = metasrvpb.DecisionState_DECISION_STATE_REJECTED
@@ -203,7 +203,7 @@ func TestRested(t *testing.T) {
 	} {
 		d := &metasrvpb.Decision{Kind: test.earlier, State: test.state, EndedAtMs: noon.UnixMilli()}
 		waits := []time.Duration{0, 29 * time.Minute, 30 * time.Minute, 5 * time.Hour, 6 * time.Hour, 23 * time.Hour, 24 * time.Hour, 167 * time.Hour, 168 * time.Hour}
-		i := slices.IndexFunc(waits, func(wait time.Duration) bool { return standard.rested(noon.Add(wait), test.kind, d) })
+		i := slices.IndexFunc(waits, func(wait time.Duration) bool { return defaultTimes.cooldownOver(noon.Add(wait), test.kind, d) })
 		if waits[i] != test.want {
 			t.Errorf("%s after %s, which is %s: after %s, want %s", test.kind, test.earlier, test.state, waits[i], test.want)
 		}

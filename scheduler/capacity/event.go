@@ -11,29 +11,29 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// advice is the data of an event. docs/platform.md describes it.
-type advice struct {
+// eventData is the data of an event. docs/platform.md describes it.
+type eventData struct {
 	ClusterID  uint64 `json:"cluster_id,string"`
 	DecisionID uint64 `json:"decision_id,string"`
 	// NodeID is the datanode to remove or to replace.
 	NodeID   uint64     `json:"node_id,omitempty,string"`
 	NeededAt *time.Time `json:"needed_at,omitempty"`
 	Reason   string     `json:"reason"`
-	// Utilisation is the highest mean utilisation of the datanodes that was looked at, and Expected
-	// is the same after the change.
-	Utilisation float64  `json:"utilisation"`
-	Expected    float64  `json:"expected_utilisation"`
-	Forecast    []moment `json:"forecast"`
+	// Utilisation is the peak of the datanodes' mean utilisation, and Expected is that peak after
+	// the change.
+	Utilisation float64         `json:"utilisation"`
+	Expected    float64         `json:"expected_utilisation"`
+	Forecast    []forecastPoint `json:"forecast"`
 }
 
-// moment has the mean utilisation that is expected at a time.
-type moment struct {
+// forecastPoint has the mean utilisation that is expected at a time.
+type forecastPoint struct {
 	At          time.Time `json:"at"`
 	Utilisation float64   `json:"utilisation"`
 }
 
-// types has the type of the event for each kind of decision.
-var types = map[metasrvpb.DecisionKind]string{
+// eventTypes has the type of the event for each kind of decision.
+var eventTypes = map[metasrvpb.DecisionKind]string{
 	add: "metasrv.datanode.add", remove: "metasrv.datanode.remove", replace: "metasrv.datanode.replace",
 }
 
@@ -43,21 +43,21 @@ func eventID(cluster, decision uint64) string { return fmt.Sprintf("%d-%d", clus
 // encode returns the event for a decision as JSON. The same decision gives the same event.
 func encode(cluster uint64, d *metasrvpb.Decision) ([]byte, error) {
 	decided := time.UnixMilli(d.DecidedAtMs).UTC()
-	data := advice{
+	data := eventData{
 		ClusterID: cluster, DecisionID: d.DecisionId, NodeID: d.FromNodeId, Reason: d.Reason,
-		Utilisation: round(d.GetBefore().GetMeanUtilisation()), Expected: round(d.GetExpected().GetMeanUtilisation()), Forecast: []moment{},
+		Utilisation: round(d.GetBefore().GetMeanUtilisation()), Expected: round(d.GetExpected().GetMeanUtilisation()), Forecast: []forecastPoint{},
 	}
 	if d.NeededAtMs != 0 {
 		needed := time.UnixMilli(d.NeededAtMs).UTC()
 		data.NeededAt = &needed
 	}
 	for hours, u := range d.Forecast {
-		data.Forecast = append(data.Forecast, moment{decided.Add(time.Duration(hours) * time.Hour), round(u)})
+		data.Forecast = append(data.Forecast, forecastPoint{decided.Add(time.Duration(hours) * time.Hour), round(u)})
 	}
 	e := event.New()
 	e.SetID(eventID(cluster, d.DecisionId))
 	e.SetSource(fmt.Sprintf("/metasrv/clusters/%d", cluster))
-	e.SetType(types[d.Kind])
+	e.SetType(eventTypes[d.Kind])
 	e.SetTime(decided)
 	if d.FromNodeId != 0 {
 		e.SetSubject(fmt.Sprintf("datanodes/%d", d.FromNodeId))

@@ -22,10 +22,10 @@ import (
 // startsWithin is how long the platform takes to start a datanode.
 const startsWithin = 5 * time.Minute
 
-// order is an event that the platform has got.
-type order struct {
+// receivedEvent is an event that the platform has received.
+type receivedEvent struct {
 	kind string
-	advice
+	eventData
 }
 
 // servePlatform starts the platform on a host of a simulated network. It returns how metasrv
@@ -51,12 +51,12 @@ func (f *fleet) servePlatform() *Platform {
 func (f *fleet) receive(w http.ResponseWriter, r *http.Request) {
 	body, err := io.ReadAll(r.Body)
 	var e event.Event
-	o := order{}
+	o := receivedEvent{}
 	if err == nil {
 		err = e.UnmarshalJSON(body)
 	}
 	if err == nil {
-		err = e.DataAs(&o.advice)
+		err = e.DataAs(&o.eventData)
 	}
 	if err != nil || r.Header.Get("webhook-signature") != sign(testSecret(f.t), e.ID(), r.Header.Get("webhook-timestamp"), body) {
 		f.t.Errorf("event %s has a wrong signature, or can't be read: %v", e.ID(), err)
@@ -69,12 +69,12 @@ func (f *fleet) receive(w http.ResponseWriter, r *http.Request) {
 }
 
 // follow does what metasrv has advised, and reports it.
-func (f *fleet) follow(o order) {
+func (f *fleet) follow(o receivedEvent) {
 	f.t.Helper()
-	f.tell("decision %d, %s: %s", o.DecisionID, o.kind, o.Reason)
+	f.logf("decision %d, %s: %s", o.DecisionID, o.kind, o.Reason)
 	f.reported(o.DecisionID, metasrvpb.DecisionOutcome_DECISION_OUTCOME_ACCEPTED)
 	before, highest := len(f.nodes), f.highest
-	if o.kind == types[add] {
+	if o.kind == eventTypes[add] {
 		for ready := time.Now().Add(startsWithin); time.Now().Before(ready); {
 			f.beat()
 		}
@@ -85,7 +85,7 @@ func (f *fleet) follow(o order) {
 		f.execute(&metasrvpb.StartProcedureRequest{Procedure: &metasrvpb.StartProcedureRequest_RemoveNode{RemoveNode: &metasrvpb.RemoveNode{NodeId: o.NodeID}}})
 	}
 	f.reported(o.DecisionID, metasrvpb.DecisionOutcome_DECISION_OUTCOME_DONE)
-	f.tell("there are %d datanodes now. The busiest of the %d before was used to %.0f %% at most", len(f.nodes), before, 100*highest)
+	f.logf("there are %d datanodes now. The busiest of the %d before was used to %.0f %% at most", len(f.nodes), before, 100*highest)
 	if highest > 0.9 {
 		f.t.Errorf("a datanode was used to %.0f %%", 100*highest)
 	}
@@ -125,12 +125,12 @@ func (f *fleet) reported(id uint64, outcome metasrvpb.DecisionOutcome) {
 		if err != nil {
 			f.t.Fatal(err)
 		}
-		news, err := Report(d, &metasrvpb.ReportDecisionRequest{DecisionId: id, Outcome: outcome, Reporter: "platform"}, time.Now())
+		changed, err := Report(d, &metasrvpb.ReportDecisionRequest{DecisionId: id, Outcome: outcome, Reporter: "platform"}, time.Now())
 		if err != nil {
 			f.t.Fatalf("decision %d: %v", id, err)
 		}
 		var stored storagepb.RecordDecisionsResult
-		if !news {
+		if !changed {
 			return
 		}
 		if err := f.Must(storagepb.CommandKind_COMMAND_KIND_RECORD_DECISIONS, &storagepb.RecordDecisions{Decisions: []*metasrvpb.Decision{d}}).Decode(&stored); err != nil {

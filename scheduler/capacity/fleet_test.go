@@ -54,13 +54,13 @@ type fleet struct {
 	began time.Time
 	term  *control.Term
 	moves *moves.Loop
-	nodes []*member
+	nodes []*fleetNode
 	// executing executes procedures, and balancing moves regions to new datanodes.
-	executing, balancing part
-	// busy says that a procedure was running at the last heartbeats.
+	executing, balancing onDemandLoop
+	// busy reports whether a procedure was running at the last heartbeats.
 	busy bool
 	// advised has the events that the platform has got and not followed yet.
-	advised chan order
+	advised chan receivedEvent
 	// sizes has the numbers of datanodes that the cluster had, one after the other.
 	sizes []int
 	// changed is the time of the last change of the datanodes. highest is the highest utilisation
@@ -69,17 +69,17 @@ type fleet struct {
 	highest float64
 }
 
-// part is a loop that runs only at times. end is nil while it doesn't run.
-type part struct {
+// onDemandLoop is a loop that runs only while it has work. end is nil while it doesn't run.
+type onDemandLoop struct {
 	run func(context.Context)
 	end func()
 }
 
-// member is a datanode of the fleet. told is the time of its last heartbeat.
-type member struct {
+// fleetNode is a datanode of the fleet. lastBeat is the time of its last heartbeat.
+type fleetNode struct {
 	*clustertest.Datanode
-	id   metasrv.NodeID
-	told time.Time
+	id       metasrv.NodeID
+	lastBeat time.Time
 }
 
 // load returns the load of the whole cluster. At night, it is half of the load at noon.
@@ -89,8 +89,8 @@ func (f *fleet) load(now time.Time) float64 {
 	return (quiet + part*(busiest-quiet)) * (0.75 - 0.25*math.Cos(2*math.Pi*since.Hours()/24))
 }
 
-// tell logs what happens, with the simulated time and the load.
-func (f *fleet) tell(format string, args ...any) {
+// logf logs what happens, with the simulated time and the load.
+func (f *fleet) logf(format string, args ...any) {
 	f.t.Helper()
 	now := time.Now()
 	f.t.Logf("day %2d, %s, %4.0f WCU/s: %s", 1+now.Sub(f.began)/day, now.UTC().Format("15:04"), f.load(now), fmt.Sprintf(format, args...))
@@ -98,7 +98,7 @@ func (f *fleet) tell(format string, args ...any) {
 
 func newFleet(t *testing.T) *fleet {
 	t.Helper()
-	f := &fleet{Cluster: clustertest.New(t), t: t, began: time.Now(), advised: make(chan order, 1)}
+	f := &fleet{Cluster: clustertest.New(t), t: t, began: time.Now(), advised: make(chan receivedEvent, 1)}
 	f.Must(storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SCHEDULER, &storagepb.ConfigureScheduler{
 		Change: &storagepb.ConfigureScheduler_Policy{Policy: &metasrvpb.PolicySetting{Policy: policy, Mode: metasrvpb.PolicyMode_POLICY_MODE_AUTO}},
 	})
@@ -106,18 +106,18 @@ func newFleet(t *testing.T) *fleet {
 		beats := &cfg.Flags.Beats
 		beats.SuspectAfter, beats.DownAfter, beats.Grace, beats.SuspectPhi = 5*time.Minute, 10*time.Minute, 10*time.Minute, 0
 	})
-	for id := metasrv.NodeID(1); id <= fewest; id++ {
+	for id := metasrv.NodeID(1); id <= defaultMinDatanodes; id++ {
 		f.join(id)
 	}
-	for i := range metasrv.NodeID(fewest) {
-		f.CreateTable(fmt.Sprintf("t%d", i), regions/fewest, 1+i, 1+(i+1)%fewest)
+	for i := range metasrv.NodeID(defaultMinDatanodes) {
+		f.CreateTable(fmt.Sprintf("t%d", i), regions/defaultMinDatanodes, 1+i, 1+(i+1)%defaultMinDatanodes)
 	}
 	return f
 }
 
 // join connects a new datanode.
 func (f *fleet) join(id metasrv.NodeID) {
-	m := &member{id: id, told: time.Now(), Datanode: f.Connect(id, f.term.Tracker, f.term.Dispatcher)}
+	m := &fleetNode{id: id, lastBeat: time.Now(), Datanode: f.Connect(id, f.term.Tracker, f.term.Dispatcher)}
 	m.OnReport = func(r *metasrvpb.HeartbeatRequest) { f.report(m, r) }
 	f.nodes = append(f.nodes, m)
 	f.resized()
@@ -125,7 +125,7 @@ func (f *fleet) join(id metasrv.NodeID) {
 
 // leave ends a datanode.
 func (f *fleet) leave(id metasrv.NodeID) {
-	i := slices.IndexFunc(f.nodes, func(m *member) bool { return m.id == id })
+	i := slices.IndexFunc(f.nodes, func(m *fleetNode) bool { return m.id == id })
 	f.nodes[i].Disconnect()
 	f.nodes = slices.Delete(f.nodes, i, i+1)
 	f.resized()
@@ -137,15 +137,15 @@ func (f *fleet) resized() {
 
 // report adds the load since the last heartbeat to a report. Each replica has the same part of it.
 // New replicas have all rows at once.
-func (f *fleet) report(m *member, r *metasrvpb.HeartbeatRequest) {
+func (f *fleet) report(m *fleetNode, r *metasrvpb.HeartbeatRequest) {
 	now := time.Now()
 	each := f.load(now) / regions / copies
 	r.NodeStat = &metasrvpb.NodeStat{CpuUsage: 0.01 + each*float64(len(r.RegionStats))/nodeLimit}
 	for _, s := range r.RegionStats {
-		s.ApproximateSize, s.Wcus = 1<<30, uint64(math.Round(each*now.Sub(m.told).Seconds()))
+		s.ApproximateSize, s.Wcus = 1<<30, uint64(math.Round(each*now.Sub(m.lastBeat).Seconds()))
 		r.NodeStat.Wcus += s.Wcus
 	}
-	m.told, f.highest = now, max(f.highest, r.NodeStat.CpuUsage)
+	m.lastBeat, f.highest = now, max(f.highest, r.NodeStat.CpuUsage)
 	f.Replicate(r)
 }
 
@@ -162,8 +162,8 @@ func (f *fleet) begin(loops ...func(context.Context)) (end func()) {
 	}
 }
 
-// keep starts or ends a loop if it should run, or shouldn't any more.
-func (f *fleet) keep(p *part, runs bool) {
+// setRunning starts or stops a loop.
+func (f *fleet) setRunning(p *onDemandLoop, runs bool) {
 	switch {
 	case runs && p.end == nil:
 		p.end = f.begin(p.run)
@@ -179,8 +179,8 @@ func (f *fleet) beat() {
 	now := time.Now()
 	pause := now.Add(30 * time.Second).Truncate(time.Minute).Add(30 * time.Second).Sub(now)
 	busy := procedure.AnyRunning(f.View())
-	f.keep(&f.executing, busy || f.busy) // it has to clean up after the last procedure
-	f.keep(&f.balancing, busy || now.Sub(f.changed) < balancedWithin)
+	f.setRunning(&f.executing, busy || f.busy) // it has to clean up after the last procedure
+	f.setRunning(&f.balancing, busy || now.Sub(f.changed) < balancedWithin)
 	if f.busy = busy; busy {
 		pause = time.Second
 	}
@@ -198,19 +198,19 @@ func TestFleetFollowsTheLoad(t *testing.T) {
 		t.Skip("skipped with -short: it simulates 18 days")
 	}
 	synctest.Test(t, func(t *testing.T) {
-		defer debug.SetGCPercent(debug.SetGCPercent(400)) // there is much garbage, and little else
+		defer debug.SetGCPercent(debug.SetGCPercent(400)) // much garbage, and a small live heap
 		f := newFleet(t)
-		past := history.New(f.term, history.NewStore())
+		intervals := history.New(f.term, history.NewStore())
 		f.moves = moves.New(f.term)
 		f.executing.run = f.moves.Run
-		f.balancing.run = autoadmin.New(f.term, f.moves, past, autoadmin.NewMetrics()).Run
-		advising := New(f.term, past.Node, f.servePlatform())
-		end := f.begin(past.Run, advising.Run, func(ctx context.Context) {
+		f.balancing.run = autoadmin.New(f.term, f.moves, intervals, autoadmin.NewMetrics()).Run
+		advising := New(f.term, intervals.Node, f.servePlatform())
+		end := f.begin(intervals.Run, advising.Run, func(ctx context.Context) {
 			if err := f.term.Dispatcher.Run(ctx); err != nil {
 				t.Error(err)
 			}
 		})
-		f.tell("there are %d datanodes", len(f.nodes))
+		f.logf("there are %d datanodes", len(f.nodes))
 		for time.Since(f.began) < 18*day {
 			f.beat()
 			select {
@@ -219,10 +219,10 @@ func TestFleetFollowsTheLoad(t *testing.T) {
 			default:
 			}
 		}
-		f.tell("there are %d datanodes", len(f.nodes))
+		f.logf("there are %d datanodes", len(f.nodes))
 		end()
-		f.keep(&f.executing, false)
-		f.keep(&f.balancing, false)
+		f.setRunning(&f.executing, false)
+		f.setRunning(&f.balancing, false)
 		if want := []int{1, 2, 3, 4, 5, 4, 3}; !slices.Equal(f.sizes, want) {
 			t.Errorf("the numbers of datanodes were %v, want %v", f.sizes, want)
 		}

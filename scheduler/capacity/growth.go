@@ -12,31 +12,31 @@ import (
 )
 
 const (
-	// Added datanodes are judged together when there are at least fewestJudged, and when they
-	// should have lowered the utilisation by the part leastPromise. Chance does less.
-	fewestJudged = 3
-	leastPromise = 0.2
-	// leastKept is the part of their promise that they must keep.
-	leastKept = 1.0 / 3
+	// The effect of added datanodes is evaluated once there are minEvaluated of them, and they
+	// should have lowered the utilisation by the fraction minExpectedDrop. Noise is smaller.
+	minEvaluated    = 3
+	minExpectedDrop = 0.2
+	// minAchievedFraction is the fraction of the expected drop that must be measured.
+	minAchievedFraction = 1.0 / 3
 
-	raiseMaximum = "metactl scheduler limits --max-datanodes N"
+	raiseMaximumCommand = "metactl scheduler limits --max-datanodes N"
 )
 
-// atMaximum returns a text for people if only the maximum prevents the advice to add a datanode.
+// atMaximum returns a message if only the maximum prevents the advice to add a datanode.
 func atMaximum(now time.Time, c Cluster, t Times) []string {
 	s := sum(c.Nodes)
 	if c.Max == 0 || s.count < c.Max {
 		return nil
 	}
-	a, wanted := c.add(now, s, t, 0)
+	a, wanted := c.adviseAdd(now, s, t, 0)
 	if !wanted {
 		return nil
 	}
-	return []string{fmt.Sprintf("%s, but the maximum is %d datanodes; to allow more: %s", a.Why, c.Max, raiseMaximum)}
+	return []string{fmt.Sprintf("%s, but the maximum is %d datanodes; to allow more: %s", a.Why, c.Max, raiseMaximumCommand)}
 }
 
-// hasDoubled reports whether advice of the last day has added half of count datanodes, and at least
-// three.
+// hasDoubled reports whether at least half of the count datanodes, and at least three, were added
+// on advice within the last day.
 func hasDoubled(count int, earlier []*metasrvpb.Decision, now time.Time) bool {
 	added := 0
 	for _, d := range earlier {
@@ -44,19 +44,19 @@ func hasDoubled(count int, earlier []*metasrvpb.Decision, now time.Time) bool {
 			added++
 		}
 	}
-	return added >= max(fewest, count-added)
+	return added >= max(defaultMinDatanodes, count-added)
 }
 
-// judge measures the effect of the last added datanode, once its rest is over. It sets the policy
-// back if the last datanodes have not helped. The measurements are in the decisions, so the next
-// metasrv leader goes on with them.
-func (l *Loop) judge(ctx context.Context, now time.Time) error {
+// evaluateGrowth measures the effect of the last added datanode after its cooldown. It demotes the
+// policy to advice only if the last datanodes have not helped. The measurements are stored in the
+// decisions, so the next metasrv leader can use them.
+func (l *Loop) evaluateGrowth(ctx context.Context, now time.Time) error {
 	view := l.View()
 	set, err := decision.SettingsOf(view)
 	if err != nil {
 		return err
 	}
-	all, err := latest(view)
+	all, err := latestDecisions(view)
 	if err != nil {
 		return err
 	}
@@ -65,16 +65,16 @@ func (l *Loop) judge(ctx context.Context, now time.Time) error {
 		return nil
 	}
 	last, t := changes[0], TimesOf(set)
-	if last.Kind != add || last.Measured != nil || !t.rested(now, add, last) || l.found.Unmeasured && causeOf(last) == byLoad {
+	if last.Kind != add || last.Measured != nil || !t.cooldownOver(now, add, last) || l.lastSample.Unmeasured && causeOf(last) == byLoad {
 		return nil
 	}
-	s := sum(l.found.Nodes)
+	s := sum(l.lastSample.Nodes)
 	last.Measured = &metasrvpb.LoadBalance{MeanUtilisation: s.utilisation(s.peak(t.Ahead))}
 	if last.Cause == byDisks {
-		last.Measured.MeanUtilisation = l.found.diskUse()
+		last.Measured.MeanUtilisation = l.lastSample.diskUse()
 	}
-	if why := futile(changes); why != "" && set.Mode(policy) == auto {
-		if err := l.setBack(ctx, set, why); err != nil {
+	if why := whyIneffective(changes); why != "" && set.Mode(policy) == auto {
+		if err := l.demotePolicy(ctx, set, why); err != nil {
 			return err
 		}
 	}
@@ -84,23 +84,23 @@ func (l *Loop) judge(ctx context.Context, now time.Time) error {
 // causeOf returns the cause of advice. Before cluster version 4, it is the load.
 func causeOf(d *metasrvpb.Decision) metasrvpb.AdviceCause { return cmp.Or(d.Cause, byLoad) }
 
-// futile returns why adding datanodes doesn't help, or "". changes has the executed decisions, the
-// latest first. Only a series counts in which no datanode has ended the need for the next one. So a
-// cluster whose load grows from day to day is never set back.
-func futile(changes []*metasrvpb.Decision) string {
+// whyIneffective returns why adding datanodes doesn't help, or "". changes has the executed
+// decisions, the latest first. Only consecutive additions count after which the utilisation stayed
+// above the threshold. So load that grows from day to day never demotes the policy.
+func whyIneffective(changes []*metasrvpb.Decision) string {
 	cause, now := causeOf(changes[0]), changes[0].GetMeasured().GetMeanUtilisation()
-	limit, what := fullAbove, "mean utilisation"
+	limit, what := addThreshold, "mean utilisation"
 	if cause == byDisks {
-		limit, what = addForDisks, "use of the disks"
+		limit, what = addDiskThreshold, "use of the disks"
 	}
-	left := 1.0 // the part of the utilisation that should be left
+	left := 1.0 // the expected remaining fraction of the utilisation
 	for i, d := range changes {
 		before := d.GetBefore().GetMeanUtilisation()
 		if d.Kind != add || cause == byNumber || causeOf(d) != cause || d.GetMeasured().GetMeanUtilisation() <= limit || before == 0 {
 			break
 		}
 		left *= d.GetExpected().GetMeanUtilisation() / before
-		if i+1 >= fewestJudged && 1-left >= leastPromise && before-now < leastKept*before*(1-left) {
+		if i+1 >= minEvaluated && 1-left >= minExpectedDrop && before-now < minAchievedFraction*before*(1-left) {
 			return fmt.Sprintf("the last %d added datanodes should have lowered the %s from %.0f %% to %.0f %%, but it is %.0f %%",
 				i+1, what, 100*before, 100*before*left, 100*now)
 		}

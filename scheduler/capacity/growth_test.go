@@ -15,14 +15,14 @@ import (
 // datanode helps, and the policy falls back to advise long before the maximum.
 func TestSafeAdviceEnds(t *testing.T) {
 	termtest.SkipUnderRace(t)
-	withPlant(t, auto, 3, 600, func(_ *testing.T, p *plant) {
+	withEvenCluster(t, auto, 3, 600, func(_ *testing.T, p *evenCluster) {
 		p.change = func(_ metasrv.NodeID, r *metasrvpb.HeartbeatRequest) {
 			r.Node.Capacity, r.NodeStat.CpuUsage = nil, 0.85
 		}
 		p.limit(&metasrvpb.SchedulerLimits{MaxDatanodes: proto.Uint32(100)})
-		p.obey(time.Hour)
+		p.followAdvice(time.Hour)
 		p.takeOver(true) // the next metasrv leader goes on with the measurements
-		p.obey(3 * time.Hour)
+		p.followAdvice(3 * time.Hour)
 		p.wantSent(add, add, add)
 		p.wantSetBack("the last 3 added datanodes")
 		p.wantLatest(proposed, "mean utilisation of 6 datanodes")
@@ -32,12 +32,12 @@ func TestSafeAdviceEnds(t *testing.T) {
 // Each datanode helps, but the load needs many of them.
 func TestMaximumOfDatanodes(t *testing.T) {
 	termtest.SkipUnderRace(t)
-	withPlant(t, auto, 3, 9000, func(_ *testing.T, p *plant) {
-		p.obey(3 * time.Hour)
+	withEvenCluster(t, auto, 3, 9000, func(_ *testing.T, p *evenCluster) {
+		p.followAdvice(3 * time.Hour)
 		p.wantSent(add, add, add)
 		p.wantHeldBack("has doubled within a day, to 6")
 		p.limit(&metasrvpb.SchedulerLimits{MaxDatanodes: proto.Uint32(7)})
-		p.obey(2 * time.Hour)
+		p.followAdvice(2 * time.Hour)
 		p.wantSent(add, add, add, add)
 		p.wantHeldBack("the maximum is 7 datanodes")
 	})
@@ -45,9 +45,9 @@ func TestMaximumOfDatanodes(t *testing.T) {
 
 func TestMinimumOfDatanodes(t *testing.T) {
 	termtest.SkipUnderRace(t)
-	withPlant(t, auto, 3, 300, func(_ *testing.T, p *plant) {
+	withEvenCluster(t, auto, 3, 300, func(_ *testing.T, p *evenCluster) {
 		p.limit(&metasrvpb.SchedulerLimits{MinDatanodes: proto.Uint32(5)})
-		p.obey(2 * time.Hour)
+		p.followAdvice(2 * time.Hour)
 		p.wantSent(add, add)
 		p.wantLatest(done, "there are 4 datanodes, and the minimum is 5")
 	})

@@ -25,55 +25,55 @@ import (
 const (
 	// period is the time between two rounds.
 	period = 5 * time.Second
-	// reportWithin is how long the platform may take to execute a decision.
-	reportWithin = 48 * time.Hour
+	// executionTimeout is how long the platform may take to execute a decision.
+	executionTimeout = 48 * time.Hour
 
 	policy = metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_CAPACITY
 	off    = metasrvpb.PolicyMode_POLICY_MODE_OFF
 	auto   = metasrvpb.PolicyMode_POLICY_MODE_AUTO
 )
 
-// Loop advises the platform in one term.
+// Loop advises the platform during one term of the metasrv leader.
 type Loop struct {
 	*control.Term
-	// report returns the history of a datanode.
-	report func(metasrv.NodeID, time.Time) history.Report
-	// platform gets the events. nil: there is none, and advice is only recorded.
+	// loadHistory returns the history of a datanode.
+	loadHistory func(metasrv.NodeID, time.Time) history.Report
+	// platform receives the events. If it is nil, advice is only recorded.
 	platform *Platform
-	// began is the beginning of the term.
-	began  time.Time
-	status atomic.Pointer[metasrvpb.PolicyStatus]
+	// termStart is the beginning of the term.
+	termStart time.Time
+	status    atomic.Pointer[metasrvpb.PolicyStatus]
 	// replicas is the highest number of replicas that a table wanted at the last plan.
 	replicas atomic.Int64
 
-	// mu protects what the samples have shown. It is never held while the platform is called,
-	// because the platform may report before it answers.
-	mu     sync.Mutex
-	usage  *usage.Samples
-	seen   map[metasrv.NodeID]*watched
-	scale  scale
-	roster roster
+	// mu protects the sampled state below. It is never held while the platform is called, because
+	// the platform may call back before it responds.
+	mu      sync.Mutex
+	usage   *usage.Samples
+	health  map[metasrv.NodeID]*nodeHealth
+	scale   capacityScale
+	changes nodeChanges
 
 	// Only the goroutine of Run uses the fields below.
-	sampled time.Time
-	found   observed
-	planned time.Time
-	// heldBack is why the last plan has not given some advice.
+	sampledAt  time.Time
+	lastSample observation
+	plannedAt  time.Time
+	// heldBack has the reasons why the last plan withheld advice.
 	heldBack []string
-	attempts map[uint64]attempt
-	// quiet is the time before which the platform wants no event.
-	quiet time.Time
+	attempts map[uint64]retryState
+	// retryNotBefore is the time before which the platform wants no event.
+	retryNotBefore time.Time
 }
 
 // New returns the loop of a term. platform may be nil.
 func New(t *control.Term, report func(metasrv.NodeID, time.Time) history.Report, platform *Platform) *Loop {
 	return &Loop{
-		Term: t, report: report, platform: platform, began: time.Now(), usage: usage.NewSamples(t.LoadWindow()),
-		seen: map[metasrv.NodeID]*watched{}, attempts: map[uint64]attempt{},
+		Term: t, loadHistory: report, platform: platform, termStart: time.Now(), usage: usage.NewSamples(t.LoadWindow()),
+		health: map[metasrv.NodeID]*nodeHealth{}, attempts: map[uint64]retryState{},
 	}
 }
 
-// samplePeriod is the time between two looks at the datanodes: a minute, or less with a shorter
+// samplePeriod is the time between two samples of the datanodes: a minute, or less with a shorter
 // --load-window.
 func (l *Loop) samplePeriod() time.Duration { return max(period, l.LoadWindow()/10) }
 
@@ -87,7 +87,7 @@ func (l *Loop) Run(ctx context.Context) {
 }
 
 // Status returns the last plan of the policy, and why there is no advice. The mode and the numbers
-// of decisions are missing.
+// of decisions are not set.
 func (l *Loop) Status() *metasrvpb.PolicyStatus {
 	if s := l.status.Load(); s != nil {
 		return proto.CloneOf(s)
@@ -95,14 +95,14 @@ func (l *Loop) Status() *metasrvpb.PolicyStatus {
 	return &metasrvpb.PolicyStatus{Policy: policy}
 }
 
-// note updates the status. wanted is the number of pieces of advice if there was a plan.
-func (l *Loop) note(wanted int) {
+// updateStatus publishes the status. wanted is the number of changes that the last plan wanted.
+func (l *Loop) updateStatus(wanted int) {
 	s := &metasrvpb.PolicyStatus{Policy: policy, Wanted: uint32(wanted), HeldBack: slices.Clone(l.heldBack)}
-	if !l.planned.IsZero() {
-		s.PlannedAtMs = l.planned.UnixMilli()
+	if !l.plannedAt.IsZero() {
+		s.PlannedAtMs = l.plannedAt.UnixMilli()
 	}
-	if l.found.unknown != "" {
-		s.HeldBack = append(s.HeldBack, l.found.unknown)
+	if l.lastSample.unknown != "" {
+		s.HeldBack = append(s.HeldBack, l.lastSample.unknown)
 	}
 	if l.platform == nil {
 		s.HeldBack = append(s.HeldBack, "the metasrv leader has no --platform-url, so the platform gets no advice")
@@ -116,7 +116,7 @@ func (l *Loop) round(ctx context.Context, now time.Time) error {
 	if err != nil {
 		return err
 	}
-	if now.Sub(l.sampled) >= l.samplePeriod() {
+	if now.Sub(l.sampledAt) >= l.samplePeriod() {
 		if err := l.sample(ctx, view, set, now); err != nil {
 			return err
 		}
@@ -125,15 +125,15 @@ func (l *Loop) round(ctx context.Context, now time.Time) error {
 	if view.ClusterVersion() < decision.Since || l.Paused(view) != "" {
 		return nil
 	}
-	open, err := l.follow(ctx, view, set, now)
-	if err != nil || l.found.unsettled || set.Mode(policy) == off || set.Paused(now) != "" || now.Sub(l.planned) < l.LoadWindow() {
+	open, err := l.advanceAll(ctx, view, set, now)
+	if err != nil || l.lastSample.unsettled || set.Mode(policy) == off || set.Paused(now) != "" || now.Sub(l.plannedAt) < l.LoadWindow() {
 		return err
 	}
-	l.planned = now
+	l.plannedAt = now
 	return l.plan(ctx, open, now)
 }
 
-// sample looks at the datanodes, and corrects the times of decisions.
+// sample takes a sample of the datanodes, and corrects the times of decisions.
 func (l *Loop) sample(ctx context.Context, view state.View, set decision.Settings, now time.Time) error {
 	statuses, err := l.Tracker.Nodes(view, now)
 	if err != nil {
@@ -143,10 +143,10 @@ func (l *Loop) sample(ctx context.Context, view state.View, set decision.Setting
 	if err != nil {
 		return err
 	}
-	l.found, l.sampled = l.observe(now, TimesOf(set), statuses, copies), now
-	l.note(int(l.Status().Wanted))
-	if err := l.addDemands(ctx, view, set, &l.found, now); err != nil {
-		l.found.unsettled = true
+	l.lastSample, l.sampledAt = l.observe(now, TimesOf(set), statuses, copies), now
+	l.updateStatus(int(l.Status().Wanted))
+	if err := l.addRequirements(ctx, view, set, &l.lastSample, now); err != nil {
+		l.lastSample.unsettled = true
 		return err
 	}
 	return l.correctTimes(ctx, view, now)
@@ -167,9 +167,9 @@ func copiesOf(view state.View) (map[metasrv.NodeID]int, error) {
 	return copies, nil
 }
 
-// storable returns the beginning of a text in valid UTF-8. The state refuses decisions that are too
+// sanitizeText truncates a text and makes it valid UTF-8. The state refuses decisions that are too
 // large, and can't encode other bytes.
-func storable(text string) string {
+func sanitizeText(text string) string {
 	text = strings.ToValidUTF8(text, "?")
 	return strings.ToValidUTF8(text[:min(len(text), decision.MaxTextBytes)], "")
 }
@@ -182,24 +182,24 @@ func (l *Loop) record(ctx context.Context, d *metasrvpb.Decision) error {
 	return l.Propose(ctx, storagepb.CommandKind_COMMAND_KIND_RECORD_DECISIONS, &storagepb.RecordDecisions{Decisions: []*metasrvpb.Decision{d}})
 }
 
-// end gives a decision its outcome.
+// end records the final state of a decision.
 func (l *Loop) end(ctx context.Context, d *metasrvpb.Decision, outcome metasrvpb.DecisionState, why string, now time.Time) error {
-	d.State, d.Note, d.EndedAtMs, d.AwaitsAcceptance = outcome, storable(why), now.UnixMilli(), false
+	d.State, d.Note, d.EndedAtMs, d.AwaitsAcceptance = outcome, sanitizeText(why), now.UnixMilli(), false
 	l.Log.Info("advice about datanodes has ended", "decision", d.DecisionId, "state", outcome.String(), "reason", why)
 	return l.record(ctx, d)
 }
 
-// setBack makes the policy advise only.
-func (l *Loop) setBack(ctx context.Context, set decision.Settings, why string) error {
-	err := l.Propose(ctx, storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SCHEDULER, set.SetBack(l.View(), policy, storable(why)))
+// demotePolicy switches the policy from automatic mode to advice only.
+func (l *Loop) demotePolicy(ctx context.Context, set decision.Settings, why string) error {
+	err := l.Propose(ctx, storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SCHEDULER, set.SetBack(l.View(), policy, sanitizeText(why)))
 	if err == nil {
 		l.Log.Warn("a policy of the scheduler only advises now", "policy", "capacity", "reason", why)
 	}
 	return err
 }
 
-// decisions returns the decisions of the policy that an iteration has.
-func decisions(all iter.Seq2[*metasrvpb.Decision, error]) (own []*metasrvpb.Decision, err error) {
+// ownDecisions returns the decisions in all that belong to the capacity policy.
+func ownDecisions(all iter.Seq2[*metasrvpb.Decision, error]) (own []*metasrvpb.Decision, err error) {
 	for d, err := range all {
 		if err != nil {
 			return nil, err
@@ -211,7 +211,7 @@ func decisions(all iter.Seq2[*metasrvpb.Decision, error]) (own []*metasrvpb.Deci
 	return own, nil
 }
 
-// latest returns all known decisions of the policy, the latest first.
-func latest(view state.View) ([]*metasrvpb.Decision, error) {
-	return decisions(decision.Latest(view, decision.Filter{Policy: policy}, 0))
+// latestDecisions returns all known decisions of the policy, the latest first.
+func latestDecisions(view state.View) ([]*metasrvpb.Decision, error) {
+	return ownDecisions(decision.Latest(view, decision.Filter{Policy: policy}, 0))
 }

@@ -23,19 +23,19 @@ import (
 	"github.com/metasrv/metasrv/scheduler/load"
 )
 
-// firstWatch is how long a new metasrv leader gives no advice.
-const firstWatch = load.Window * time.Second
+// warmUp is how long a new metasrv leader gives no advice.
+const warmUp = load.Window * time.Second
 
 // fake is a cluster of three datanodes with a platform. Their processors are used to 60 %, by 100
 // writes a second.
 type fake struct {
 	*clustertest.Cluster
 	t *testing.T
-	// rise is the load that is expected, relative to the present one.
+	// rise is the load that is expected, relative to the current one.
 	rise float32
-	// answer is the status that the platform answers. got has the ids of the events, and at their
-	// times.
-	answer int
+	// status is the HTTP status of the platform's responses. got has the ids of the received
+	// events, and at has their times.
+	status int
 	got    []string
 	at     []time.Time
 	// broken is the error of each request, or nil.
@@ -46,7 +46,8 @@ type fake struct {
 	nodes  []*clustertest.Datanode
 }
 
-// RoundTrip gives a request to the platform, without a network, which has no simulated time.
+// RoundTrip passes a request directly to the platform, because real sockets don't run in simulated
+// time.
 func (f *fake) RoundTrip(r *http.Request) (*http.Response, error) {
 	var e struct{ ID string }
 	if err := json.NewDecoder(r.Body).Decode(&e); err != nil {
@@ -57,7 +58,7 @@ func (f *fake) RoundTrip(r *http.Request) (*http.Response, error) {
 		return nil, f.broken
 	}
 	w := httptest.NewRecorder()
-	w.WriteHeader(f.answer)
+	w.WriteHeader(f.status)
 	return w.Result(), nil
 }
 
@@ -71,7 +72,7 @@ func (f *fake) report(metasrv.NodeID, time.Time) history.Report {
 
 func newFake(t *testing.T, mode metasrvpb.PolicyMode) *fake {
 	t.Helper()
-	f := &fake{Cluster: clustertest.New(t), t: t, rise: 1.5, answer: http.StatusNoContent}
+	f := &fake{Cluster: clustertest.New(t), t: t, rise: 1.5, status: http.StatusNoContent}
 	f.Must(storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SCHEDULER, &storagepb.ConfigureScheduler{
 		Change: &storagepb.ConfigureScheduler_Policy{Policy: &metasrvpb.PolicySetting{Policy: policy, Mode: mode}},
 	})
@@ -103,8 +104,8 @@ func (f *fake) lead(withPlatform bool) {
 	f.end = termtest.Run(term, f.loop.Run)
 }
 
-// pass lets time pass, with heartbeats.
-func (f *fake) pass(d time.Duration) {
+// advanceTime lets time pass, with heartbeats.
+func (f *fake) advanceTime(d time.Duration) {
 	f.t.Helper()
 	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(time.Second) {
 		for _, n := range f.nodes {
@@ -126,8 +127,8 @@ func (f *fake) decisions() (all []*metasrvpb.Decision) {
 	return all
 }
 
-// only returns the only decision.
-func (f *fake) only(want metasrvpb.DecisionState) *metasrvpb.Decision {
+// onlyDecision returns the only decision.
+func (f *fake) onlyDecision(want metasrvpb.DecisionState) *metasrvpb.Decision {
 	f.t.Helper()
 	all := f.decisions()
 	if len(all) != 1 || all[0].State != want || all[0].Kind != add {
@@ -144,15 +145,15 @@ func (f *fake) reported(d *metasrvpb.Decision, outcome metasrvpb.DecisionOutcome
 	f.Must(storagepb.CommandKind_COMMAND_KIND_RECORD_DECISIONS, &storagepb.RecordDecisions{Decisions: []*metasrvpb.Decision{d}})
 }
 
-// An event is sent with growing pauses until the platform acknowledges it, also by the next metasrv
-// leader, and always with the same id. Further advice rests.
+// An event is sent with backoff until the platform acknowledges it, also by the next metasrv
+// leader, and always with the same id. Further advice waits for the cooldown.
 func TestDelivery(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake(t, metasrvpb.PolicyMode_POLICY_MODE_AUTO)
-		f.answer = http.StatusServiceUnavailable
+		f.status = http.StatusServiceUnavailable
 		f.lead(true)
-		f.pass(firstWatch + 2*time.Minute)
-		d := f.only(admitted)
+		f.advanceTime(warmUp + 2*time.Minute)
+		d := f.onlyDecision(admitted)
 		if d.Note == "" || d.NeededAtMs == 0 || len(d.Forecast) != 25 {
 			t.Errorf("the decision is %v", d)
 		}
@@ -161,21 +162,21 @@ func TestDelivery(t *testing.T) {
 		}
 		f.end()
 		f.lead(true)
-		f.answer = http.StatusNoContent
-		f.pass(time.Minute)
-		d = f.only(running)
+		f.status = http.StatusNoContent
+		f.advanceTime(time.Minute)
+		d = f.onlyDecision(running)
 		sent := len(f.got)
 		if ids := slices.Compact(slices.Clone(f.got)); len(ids) != 1 {
 			t.Errorf("the ids of the events are %v, want one", ids)
 		}
-		f.pass(20 * time.Minute)
+		f.advanceTime(20 * time.Minute)
 		if len(f.got) != sent {
 			t.Errorf("%d events were sent after the acknowledgement", len(f.got)-sent)
 		}
 		f.reported(d, metasrvpb.DecisionOutcome_DECISION_OUTCOME_DONE)
-		f.pass(decision.DefaultAddNodeRest - time.Minute)
-		f.only(done)
-		f.pass(firstWatch + 2*time.Minute)
+		f.advanceTime(decision.DefaultAddNodeRest - time.Minute)
+		f.onlyDecision(done)
+		f.advanceTime(warmUp + 2*time.Minute)
 		if all := f.decisions(); len(all) != 2 {
 			t.Errorf("after the rest, the decisions are %v, want another one", all)
 		}
@@ -189,8 +190,8 @@ func TestNoteOfAFailedDelivery(t *testing.T) {
 		f := newFake(t, metasrvpb.PolicyMode_POLICY_MODE_AUTO)
 		f.broken = errors.New("ferm\xe9 " + strings.Repeat("é", decision.MaxBytes))
 		f.lead(true)
-		f.pass(firstWatch + 2*time.Minute)
-		if d := f.only(admitted); !strings.Contains(d.Note, "ferm? éé") || len(d.Note) > decision.MaxTextBytes || !utf8.ValidString(d.Note) {
+		f.advanceTime(warmUp + 2*time.Minute)
+		if d := f.onlyDecision(admitted); !strings.Contains(d.Note, "ferm? éé") || len(d.Note) > decision.MaxTextBytes || !utf8.ValidString(d.Note) {
 			t.Errorf("the note is %q", d.Note)
 		}
 		f.end()
@@ -202,24 +203,24 @@ func TestAdviceWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake(t, metasrvpb.PolicyMode_POLICY_MODE_UNSPECIFIED)
 		f.lead(true)
-		f.pass(firstWatch + 2*time.Minute)
-		d := f.only(proposed)
+		f.advanceTime(warmUp + 2*time.Minute)
+		d := f.onlyDecision(proposed)
 		if len(f.got) != 0 {
 			t.Fatalf("events %v were sent without a review", f.got)
 		}
 		f.Must(storagepb.CommandKind_COMMAND_KIND_REVIEW_DECISION, &storagepb.ReviewDecision{DecisionId: d.DecisionId, Approve: true, Reviewer: "ann"})
-		f.pass(time.Minute)
-		f.only(running)
+		f.advanceTime(time.Minute)
+		f.onlyDecision(running)
 		f.end()
 	})
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake(t, metasrvpb.PolicyMode_POLICY_MODE_AUTO)
 		f.lead(false)
-		f.pass(firstWatch + 2*time.Minute)
-		f.only(proposed)
+		f.advanceTime(warmUp + 2*time.Minute)
+		f.onlyDecision(proposed)
 		f.rise = 1 // the load isn't expected to rise any more
-		f.pass(2 * time.Minute)
-		f.only(expired)
+		f.advanceTime(2 * time.Minute)
+		f.onlyDecision(expired)
 		if s := f.loop.Status(); s.PlannedAtMs == 0 || s.Wanted != 1 || len(s.HeldBack) != 1 {
 			t.Errorf("the status is %v, want a plan, and that there is no platform", s)
 		}
@@ -228,7 +229,7 @@ func TestAdviceWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake(t, metasrvpb.PolicyMode_POLICY_MODE_OFF)
 		f.lead(true)
-		f.pass(firstWatch + 2*time.Minute)
+		f.advanceTime(warmUp + 2*time.Minute)
 		if all := f.decisions(); len(all) != 0 {
 			t.Errorf("the policy is off, and has decided %v", all)
 		}
@@ -255,17 +256,17 @@ func TestNewLeaderWatchesFirst(t *testing.T) {
 		kind metasrvpb.DecisionKind
 		node uint64
 		kept time.Duration
-	}{{add, 0, firstWatch}, {replace, 2, slowFor}} {
+	}{{add, 0, warmUp}, {replace, 2, replaceSlowAfter}} {
 		synctest.Test(t, func(t *testing.T) {
 			f := newFake(t, metasrvpb.PolicyMode_POLICY_MODE_UNSPECIFIED)
 			f.rise = 1
 			f.propose(test.kind, test.node)
 			f.lead(true)
-			f.pass(test.kept - time.Minute)
+			f.advanceTime(test.kept - time.Minute)
 			if all := f.decisions(); len(all) != 1 || all[0].State != proposed {
 				t.Errorf("after %s, the decisions are %v", test.kept-time.Minute, all)
 			}
-			f.pass(3 * time.Minute)
+			f.advanceTime(3 * time.Minute)
 			if all := f.decisions(); len(all) != 1 || all[0].State != expired {
 				t.Errorf("after %s, the decisions are %v, want an expired one", test.kept+2*time.Minute, all)
 			}
@@ -275,7 +276,7 @@ func TestNewLeaderWatchesFirst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake(t, metasrvpb.PolicyMode_POLICY_MODE_UNSPECIFIED)
 		f.lead(true)
-		f.pass(firstWatch - time.Minute)
+		f.advanceTime(warmUp - time.Minute)
 		if all := f.decisions(); len(all) != 0 || len(f.loop.Status().HeldBack) != 1 {
 			t.Errorf("the decisions are %v, the status is %v", all, f.loop.Status())
 		}
@@ -289,28 +290,28 @@ func TestAdviceWithADeadDatanode(t *testing.T) {
 		f := newFake(t, metasrvpb.PolicyMode_POLICY_MODE_UNSPECIFIED)
 		f.rise = 1
 		f.lead(true)
-		f.pass(time.Minute)
+		f.advanceTime(time.Minute)
 		f.end()
 		f.nodes[2].Disconnect()
 		f.nodes, f.rise = f.nodes[:2], 1.5
 		f.lead(true)
-		f.pass(firstWatch + 2*time.Minute)
-		f.only(proposed)
+		f.advanceTime(warmUp + 2*time.Minute)
+		f.onlyDecision(proposed)
 		f.end()
 	})
 }
 
-// Whoever approves advice later gets the present forecast, and so does the platform.
+// Pending advice keeps a current forecast, for the reviewer and for the platform.
 func TestAdviceIsKeptUpToDate(t *testing.T) {
 	termtest.SkipUnderRace(t)
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake(t, metasrvpb.PolicyMode_POLICY_MODE_UNSPECIFIED)
 		f.lead(true)
-		f.pass(firstWatch + 2*time.Minute)
-		old := f.only(proposed)
+		f.advanceTime(warmUp + 2*time.Minute)
+		old := f.onlyDecision(proposed)
 		f.rise = 1.6
-		f.pass(time.Hour)
-		d := f.only(proposed)
+		f.advanceTime(time.Hour)
+		d := f.onlyDecision(proposed)
 		if len(d.Forecast) != 25 || math.Abs(d.Forecast[1]-0.96) > 0.001 || math.Abs(d.Before.MeanUtilisation-0.96) > 0.001 ||
 			d.Expected.MeanUtilisation <= old.Expected.MeanUtilisation || !strings.Contains(d.Reason, "96 %") {
 			t.Errorf("the decision is %v, want a forecast of 96 %%", d)
@@ -318,7 +319,7 @@ func TestAdviceIsKeptUpToDate(t *testing.T) {
 		if late := time.Since(time.UnixMilli(d.NeededAtMs)); late > 0 {
 			t.Errorf("the datanode was needed %s ago, but will be within an hour", late)
 		}
-		if age := time.Since(time.UnixMilli(d.DecidedAtMs)); age > firstWatch+time.Minute {
+		if age := time.Since(time.UnixMilli(d.DecidedAtMs)); age > warmUp+time.Minute {
 			t.Errorf("the forecast begins %s ago", age)
 		}
 		f.end()
@@ -345,13 +346,13 @@ func TestReport(t *testing.T) {
 	} {
 		d := removal()
 		d.State = test.before
-		news, err := Report(d, &metasrvpb.ReportDecisionRequest{Outcome: test.outcome, Reporter: "platform"}, noon)
+		changed, err := Report(d, &metasrvpb.ReportDecisionRequest{Outcome: test.outcome, Reporter: "platform"}, noon)
 		reason := ""
 		if e, ok := err.(*metasrv.Error); ok { //nolint:errorlint // Report returns it directly
 			reason = e.Reason
 		}
-		if d.State != test.after || reason != test.reason || news != (test.before != test.after) {
-			t.Errorf("%s, reported %s: %s, news %v, %v; want %s, %q", test.before, test.outcome, d.State, news, err, test.after, test.reason)
+		if d.State != test.after || reason != test.reason || changed != (test.before != test.after) {
+			t.Errorf("%s, reported %s: %s, news %v, %v; want %s, %q", test.before, test.outcome, d.State, changed, err, test.after, test.reason)
 		}
 		if decision.HasEnded(test.after) && test.before != test.after && d.EndedAtMs != noon.UnixMilli() {
 			t.Errorf("%s, reported %s: ended at %d", test.before, test.outcome, d.EndedAtMs)

@@ -13,15 +13,15 @@ import (
 	"github.com/metasrv/metasrv/scheduler/placement"
 )
 
-// needed returns why the regions need a datanode, or "" if it can be removed. It reads each route
-// once.
-func (l *Loop) needed(ctx context.Context, set decision.Settings, o observed, id metasrv.NodeID) (string, error) {
+// whyNeeded returns why the regions need a datanode, or "" if it can be removed. It reads each
+// route once.
+func (l *Loop) whyNeeded(ctx context.Context, set decision.Settings, o observation, id metasrv.NodeID) (string, error) {
 	view := l.View()
 	placed, err := l.Placed.At(ctx, view)
 	if err != nil {
 		return "", err
 	}
-	t := &trial{view: view, set: set, id: id, positions: map[metasrv.NodeID]int{}, sizes: map[metasrv.RegionID]float64{}, tried: map[string]bool{}}
+	t := &removalTrial{view: view, set: set, id: id, positions: map[metasrv.NodeID]int{}, sizes: map[metasrv.RegionID]float64{}, tried: map[string]bool{}}
 	var bare, nodes []placement.Node
 	for i, s := range o.statuses {
 		info, reserved := s.Record.GetInfo(), throughputOf(placed[uint64(s.ID)].Reserved)
@@ -44,15 +44,15 @@ func (l *Loop) needed(ctx context.Context, set decision.Settings, o observed, id
 		if err != nil {
 			return "", err
 		}
-		if why, err := t.try(route); why != "" || err != nil {
+		if why, err := t.tryTable(route); why != "" || err != nil {
 			return why, err
 		}
 	}
 	return "", nil
 }
 
-// trial plays the removal of a datanode, table by table.
-type trial struct {
+// removalTrial simulates the removal of a datanode, table by table.
+type removalTrial struct {
 	view state.View
 	set  decision.Settings
 	// id is the datanode that is removed, and leaving its position.
@@ -60,8 +60,8 @@ type trial struct {
 	leaving   int
 	positions map[metasrv.NodeID]int
 	loads     []Node
-	// labels has the datanodes without disks and throughputs. cluster has these too, and changes
-	// with each replica that moves.
+	// labels models the datanodes by their labels only. cluster also has disks and throughputs, and
+	// is updated with each simulated move.
 	labels, cluster *placement.Cluster
 	// sizes has the sizes of the replicas that move, in bytes.
 	sizes map[metasrv.RegionID]float64
@@ -71,9 +71,9 @@ type trial struct {
 	next int
 }
 
-// try returns why a table needs the datanode, or "".
-func (t *trial) try(route router.StoredRoute) (string, error) {
-	wanted, moving, regions, err := t.read(route)
+// tryTable returns why a table needs the datanode, or "".
+func (t *removalTrial) tryTable(route router.StoredRoute) (string, error) {
+	wanted, moving, regions, err := t.readRoute(route)
 	if err != nil || wanted == 0 {
 		return "", err
 	}
@@ -82,7 +82,7 @@ func (t *trial) try(route router.StoredRoute) (string, error) {
 		return "", err
 	}
 	rules := placement.Rules(t.set.Rules).Positions(table.Name)
-	why := t.lacks(rules, wanted)
+	why := t.unmetConstraint(rules, wanted)
 	if why == "" && len(moving) > 0 && t.set.Excludes(table.Name) {
 		why = "the table is excluded from moves"
 	}
@@ -97,9 +97,10 @@ func (t *trial) try(route router.StoredRoute) (string, error) {
 	return fmt.Sprintf("table %s needs node %d: %s", table.Name, t.id, why), nil
 }
 
-// read returns the wanted number of replicas of a table as router.Wanted does, the regions with a
-// replica on the datanode, and the number of all regions. wanted is 0 for the table of a group.
-func (t *trial) read(route router.StoredRoute) (wanted int, moving []placement.Region, regions int, err error) {
+// readRoute returns the wanted number of replicas of a table as router.Wanted does, the regions
+// with a replica on the datanode, and the number of all regions. wanted is 0 for the table of a
+// group.
+func (t *removalTrial) readRoute(route router.StoredRoute) (wanted int, moving []placement.Region, regions int, err error) {
 	counted := false
 	err = route.Layouts(func(l router.Layout) {
 		regions, wanted = regions+1, max(wanted, len(l.Nodes))
@@ -125,9 +126,9 @@ func (t *trial) read(route router.StoredRoute) (wanted int, moving []placement.R
 	return wanted, moving, regions, err
 }
 
-// lacks returns what a region with some rules and replicas would lack without the datanode, or "".
-// It doesn't matter where the region is, because it may not have reached its place yet.
-func (t *trial) lacks(rules []int, wanted int) string {
+// unmetConstraint returns which constraint a region with these rules and this replica count can
+// meet only with the datanode, or "". It ignores the current placement, which may still change.
+func (t *removalTrial) unmetConstraint(rules []int, wanted int) string {
 	key := fmt.Sprint(rules, wanted)
 	if t.tried[key] {
 		return ""
@@ -147,16 +148,16 @@ func (t *trial) lacks(rules []int, wanted int) string {
 
 // place returns a new region on the best datanodes other than except. It has fewer replicas than
 // wanted if too few datanodes may have one.
-func (t *trial) place(rules []int, wanted, except int) *placement.Region {
+func (t *removalTrial) place(rules []int, wanted, except int) *placement.Region {
 	r := &placement.Region{Rules: rules}
 	for range wanted {
-		best, least := -1, placement.Constraints(0)
+		best, minViolated := -1, placement.Constraints(0)
 		for i, n := range t.labels.Nodes {
 			if i == except || !n.Available || slices.Contains(r.Replicas, i) {
 				continue
 			}
-			if v := t.labels.Check(r, placement.Add(i)).Violates; !v.Has(placement.Hard) && (best < 0 || v < least) {
-				best, least = i, v
+			if v := t.labels.Check(r, placement.Add(i)).Violates; !v.Has(placement.Hard) && (best < 0 || v < minViolated) {
+				best, minViolated = i, v
 			}
 		}
 		if best < 0 {
@@ -169,7 +170,7 @@ func (t *trial) place(rules []int, wanted, except int) *placement.Region {
 
 // overloads reports whether the datanodes that a rule allows would be too busy without the
 // datanode. The mean of the whole cluster doesn't show that.
-func (t *trial) overloads(rule int) bool {
+func (t *removalTrial) overloads(rule int) bool {
 	if !t.labels.Fits(rule, t.leaving) {
 		return false
 	}
@@ -181,13 +182,13 @@ func (t *trial) overloads(rule int) bool {
 		allowed[i].Leaving = allowed[i].Leaving || allowed[i].ID == t.id
 	}
 	s := sum(allowed)
-	return max(highest(s.past), s.peak(decision.MaxNodeAhead)) > fullAbove*s.capacity || highest(s.peaks) > peakBelow*s.capacity
+	return max(maxLoad(s.history), s.peak(decision.MaxNodeAhead)) > addThreshold*s.capacity || maxLoad(s.peaks) > removePeakThreshold*s.capacity
 }
 
 // move gives the datanode's replica of a region to another datanode. It returns why none can take
 // the replica, or "". A replica with a reservation goes where the most capacity is left.
-func (t *trial) move(r *placement.Region) string {
-	nodes, best, least := t.cluster.Nodes, -1, placement.Constraints(0)
+func (t *removalTrial) move(r *placement.Region) string {
+	nodes, best, minViolated := t.cluster.Nodes, -1, placement.Constraints(0)
 	free := func(i int) float64 {
 		left := nodes[i].Capacity.Plus(-1, nodes[i].Used)
 		return left.RCUs*r.Reserved.RCUs + left.WCUs*r.Reserved.WCUs
@@ -197,20 +198,21 @@ func (t *trial) move(r *placement.Region) string {
 		if !nodes[i].Available || slices.Contains(r.Replicas, i) {
 			continue
 		}
-		// Another replica can lead, and lacks has checked that there is a datanode for it.
+		// Another replica can lead, and unmetConstraint has checked that there is a datanode for
+		// it.
 		v := t.cluster.Check(r, placement.Move(t.leaving, i)).Violates &^ placement.LeaderRules
-		if best < 0 || v < least || v == least && free(i) > free(best) {
-			best, least = i, v
+		if best < 0 || v < minViolated || v == minViolated && free(i) > free(best) {
+			best, minViolated = i, v
 		}
-		if least == 0 && r.Reserved == (placement.Throughput{}) {
+		if minViolated == 0 && r.Reserved == (placement.Throughput{}) {
 			break
 		}
 	}
 	switch {
 	case best < 0:
 		return "all other datanodes have a replica of one of its regions"
-	case least != 0:
-		return "even the best other datanode can't take a replica, because " + least.String()
+	case minViolated != 0:
+		return "even the best other datanode can't take a replica, because " + minViolated.String()
 	}
 	to := &nodes[best]
 	to.DiskUsed, to.Reserved, to.Used = to.DiskUsed+r.Size, to.Reserved.Plus(1, r.Reserved), to.Used.Plus(1, r.Reserved)

@@ -30,7 +30,7 @@ func newWatcher() *watcher {
 	return w
 }
 
-// live returns the status of a datanode that serves writes by a part of its processors.
+// live returns the status of a datanode that has a write load and a CPU usage.
 func live(id metasrv.NodeID, writes, cpu float64) heartbeat.NodeStatus {
 	return heartbeat.NodeStatus{
 		ID: id, State: metasrvpb.NodeState_NODE_STATE_LIVE, Heard: true, Stat: &metasrvpb.NodeStat{CpuUsage: cpu}, Rates: heartbeat.Rates{WCUs: writes},
@@ -38,18 +38,18 @@ func live(id metasrv.NodeID, writes, cpu float64) heartbeat.NodeStatus {
 	}
 }
 
-// look returns what is known after some time with the same statuses.
-func (w *watcher) look(d time.Duration, statuses ...heartbeat.NodeStatus) (o observed) {
+// observeFor samples the same statuses for some time, and returns the last observation.
+func (w *watcher) observeFor(d time.Duration, statuses ...heartbeat.NodeStatus) (o observation) {
 	for end := w.now.Add(d); w.now.Before(end); {
 		w.now = w.now.Add(w.samplePeriod())
-		o = w.observe(w.now, standard, statuses, w.copies)
+		o = w.observe(w.now, defaultTimes, statuses, w.copies)
 	}
 	return o
 }
 
 // replaced returns the datanode that should be replaced, or 0.
-func (w *watcher) replaced(o observed) metasrv.NodeID {
-	for _, a := range Decide(w.now, o.Cluster, standard) {
+func (w *watcher) replaced(o observation) metasrv.NodeID {
+	for _, a := range Decide(w.now, o.Cluster, defaultTimes) {
 		if a.Kind == replace {
 			return a.Node
 		}
@@ -57,7 +57,7 @@ func (w *watcher) replaced(o observed) metasrv.NodeID {
 	return 0
 }
 
-func wantUtilisation(t *testing.T, o observed, want float64) {
+func wantUtilisation(t *testing.T, o observation, want float64) {
 	t.Helper()
 	if s := sum(o.Nodes); math.Abs(s.forecast()[1]-want) > 0.02 {
 		t.Errorf("the expected utilisation is %.2f, want %.2f", s.forecast()[1], want)
@@ -67,23 +67,23 @@ func wantUtilisation(t *testing.T, o observed, want float64) {
 // Datanodes are slow in comparison with the others only. What all of them report may be wrong.
 func TestSlowDatanode(t *testing.T) {
 	w := newWatcher()
-	o := w.look(12*time.Hour, live(1, 300, 0.75), live(2, 320, 0.8), live(3, 280, 0.7))
+	o := w.observeFor(12*time.Hour, live(1, 300, 0.75), live(2, 320, 0.8), live(3, 280, 0.7))
 	if id := w.replaced(o); id != 0 {
 		t.Errorf("node %d is to be replaced, but all are equally slow", id)
 	}
 	wantUtilisation(t, o, 1) // 400 units/s by machines that can serve 400
 	slowest := []heartbeat.NodeStatus{live(1, 300, 0.75), live(2, 100, 0.8), live(3, 280, 0.7)}
-	if id := w.replaced(w.look(5*time.Hour, slowest...)); id != 0 {
+	if id := w.replaced(w.observeFor(5*time.Hour, slowest...)); id != 0 {
 		t.Errorf("node %d is to be replaced after 5 hours", id)
 	}
-	if id := w.replaced(w.look(2*time.Hour, slowest...)); id != 2 {
+	if id := w.replaced(w.observeFor(2*time.Hour, slowest...)); id != 2 {
 		t.Errorf("node %d is to be replaced after 7 hours, want 2", id)
 	}
-	// Idle processors say nothing.
-	if id := w.replaced(w.look(8*time.Hour, live(1, 3, 0.01), live(2, 1, 0.01), live(3, 2, 0.01))); id != 2 {
+	// The speed can't be measured on an idle CPU.
+	if id := w.replaced(w.observeFor(8*time.Hour, live(1, 3, 0.01), live(2, 1, 0.01), live(3, 2, 0.01))); id != 2 {
 		t.Errorf("node %d is to be replaced after an idle night, want 2", id)
 	}
-	if id := w.replaced(w.look(time.Hour, live(1, 300, 0.75), live(2, 320, 0.8), live(3, 280, 0.7))); id != 0 {
+	if id := w.replaced(w.observeFor(time.Hour, live(1, 300, 0.75), live(2, 320, 0.8), live(3, 280, 0.7))); id != 0 {
 		t.Errorf("node %d is to be replaced, but it is as fast as the others again", id)
 	}
 }
@@ -92,41 +92,41 @@ func TestSlowDatanode(t *testing.T) {
 func TestCopiesSlowNoDatanode(t *testing.T) {
 	w := newWatcher()
 	w.copies = map[metasrv.NodeID]int{2: 1}
-	if id := w.replaced(w.look(7*time.Hour, live(1, 400, 0.4), live(2, 100, 0.8), live(3, 400, 0.4))); id != 0 {
+	if id := w.replaced(w.observeFor(7*time.Hour, live(1, 400, 0.4), live(2, 100, 0.8), live(3, 400, 0.4))); id != 0 {
 		t.Errorf("node %d is to be replaced, but it copies replicas", id)
 	}
 }
 
-// Work of some minutes, such as a compaction, changes neither the past nor the future.
+// Work of some minutes, such as a compaction, changes neither the load history nor the forecast.
 func TestCompactionIsNoLoad(t *testing.T) {
 	w := newWatcher()
-	wantUtilisation(t, w.look(time.Hour, live(1, 400, 0.4), live(2, 400, 0.4), live(3, 400, 0.4)), 0.4)
-	wantUtilisation(t, w.look(15*time.Minute, live(1, 400, 0.9), live(2, 400, 0.4), live(3, 400, 0.4)), 0.4)
-	wantUtilisation(t, w.look(15*time.Minute, live(1, 400, 0.9), live(2, 400, 0.9), live(3, 400, 0.9)), 0.4)
+	wantUtilisation(t, w.observeFor(time.Hour, live(1, 400, 0.4), live(2, 400, 0.4), live(3, 400, 0.4)), 0.4)
+	wantUtilisation(t, w.observeFor(15*time.Minute, live(1, 400, 0.9), live(2, 400, 0.4), live(3, 400, 0.4)), 0.4)
+	wantUtilisation(t, w.observeFor(15*time.Minute, live(1, 400, 0.9), live(2, 400, 0.9), live(3, 400, 0.9)), 0.4)
 }
 
-// Only the time counts in which a datanode was there, and was slow or failed.
+// Time in which a datanode was absent doesn't count as slow or failing.
 func TestTimeOfAnAbsentDatanode(t *testing.T) {
 	w := newWatcher()
 	fast, slower := []heartbeat.NodeStatus{live(1, 400, 0.4), live(3, 400, 0.4), live(4, 400, 0.4)}, live(2, 100, 0.8)
-	w.look(4*time.Hour, append(fast, slower)...)
-	w.look(4*time.Hour, fast...)
-	if id := w.replaced(w.look(4*time.Hour, append(fast, slower)...)); id != 0 {
+	w.observeFor(4*time.Hour, append(fast, slower)...)
+	w.observeFor(4*time.Hour, fast...)
+	if id := w.replaced(w.observeFor(4*time.Hour, append(fast, slower)...)); id != 0 {
 		t.Errorf("node %d is to be replaced, but it was slow for 4 hours only since it came back", id)
 	}
 
 	w = newWatcher()
 	failing, fine := live(2, 400, 0.4), live(2, 400, 0.4)
 	failing.Unable = "input/output error"
-	var o observed
+	var o observation
 	for range 3 {
-		w.look(10*time.Minute, append(fast, failing)...)
-		o = w.look(90*time.Minute, append(fast, fine)...)
+		w.observeFor(10*time.Minute, append(fast, failing)...)
+		o = w.observeFor(90*time.Minute, append(fast, fine)...)
 	}
 	if id := w.replaced(o); id != 0 {
 		t.Errorf("node %d is to be replaced, but it has failed for 30 minutes only", id)
 	}
-	if id := w.replaced(w.look(40*time.Minute, append(fast, failing)...)); id != 2 {
+	if id := w.replaced(w.observeFor(40*time.Minute, append(fast, failing)...)); id != 2 {
 		t.Errorf("node %d is to be replaced after 70 minutes of failures, want 2", id)
 	}
 }
@@ -135,22 +135,22 @@ func TestTimeOfAnAbsentDatanode(t *testing.T) {
 // because nothing is balanced.
 func TestEmptyDatanodeHoldsNothingBack(t *testing.T) {
 	w := newWatcher()
-	report := w.report
-	w.report = func(id metasrv.NodeID, now time.Time) history.Report {
+	report := w.loadHistory
+	w.loadHistory = func(id metasrv.NodeID, now time.Time) history.Report {
 		if id == 4 {
 			return history.Report{}
 		}
 		return report(id, now)
 	}
-	w.began = noon.Add(-time.Hour)
+	w.termStart = noon.Add(-time.Hour)
 	empty := live(4, 0, 0.01)
-	o := w.look(time.Hour, live(1, 400, 0.4), live(2, 400, 0.4), live(3, 400, 0.4), empty)
+	o := w.observeFor(time.Hour, live(1, 400, 0.4), live(2, 400, 0.4), live(3, 400, 0.4), empty)
 	if o.unknown != "" {
 		t.Errorf("there is no advice, because %s", o.unknown)
 	}
 	wantUtilisation(t, o, 0.3)
 	empty.Replicas = 1
-	if o := w.look(time.Minute, live(1, 400, 0.4), live(2, 400, 0.4), live(3, 400, 0.4), empty); o.unknown == "" {
+	if o := w.observeFor(time.Minute, live(1, 400, 0.4), live(2, 400, 0.4), live(3, 400, 0.4), empty); o.unknown == "" {
 		t.Error("there is advice, but nobody knows the load of a replica")
 	}
 }

@@ -11,13 +11,13 @@ import (
 	"github.com/metasrv/metasrv/scheduler/decision"
 )
 
-// plan judges the last added datanode, and updates the open advice. Then it records the most urgent
-// advice that is not open yet and has rested.
+// plan evaluates the last added datanode, and updates the open advice. Then it records the most
+// urgent advice that is neither open nor in its cooldown.
 func (l *Loop) plan(ctx context.Context, open []*metasrvpb.Decision, now time.Time) error {
 	if err := l.countReplicas(ctx); err != nil {
 		return err
 	}
-	if err := l.judge(ctx, now); err != nil {
+	if err := l.evaluateGrowth(ctx, now); err != nil {
 		return err
 	}
 	view := l.View()
@@ -30,18 +30,18 @@ func (l *Loop) plan(ctx context.Context, open []*metasrvpb.Decision, now time.Ti
 			return err
 		}
 	}
-	earlier, err := latest(view)
+	earlier, err := latestDecisions(view)
 	if err != nil {
 		return err
 	}
-	wanted := Decide(now, l.found.Cluster, TimesOf(set))
-	l.heldBack = atMaximum(now, l.found.Cluster, TimesOf(set))
-	defer l.note(len(wanted))
+	wanted := Decide(now, l.lastSample.Cluster, TimesOf(set))
+	l.heldBack = atMaximum(now, l.lastSample.Cluster, TimesOf(set))
+	defer l.updateStatus(len(wanted))
 	for _, a := range wanted {
-		if !fits(a.Kind, open) || TimesOf(set).resting(now, a, earlier) {
+		if !compatibleWithOpen(a.Kind, open) || TimesOf(set).inCooldown(now, a, earlier) {
 			continue
 		}
-		why, err := l.holdBack(ctx, set, a, earlier, now)
+		why, err := l.withholdReason(ctx, set, a, earlier, now)
 		if err != nil {
 			return err
 		}
@@ -54,15 +54,15 @@ func (l *Loop) plan(ctx context.Context, open []*metasrvpb.Decision, now time.Ti
 }
 
 // update withdraws the advice to remove a datanode that has become needed. Advice that waits for a
-// review gets the present forecast.
+// review gets the current forecast.
 func (l *Loop) update(ctx context.Context, set decision.Settings, d *metasrvpb.Decision, now time.Time) error {
 	node := metasrv.NodeID(d.FromNodeId)
-	a, ok := renew(now, l.found.Cluster, TimesOf(set), d.Kind, node)
+	a, ok := reevaluate(now, l.lastSample.Cluster, TimesOf(set), d.Kind, node)
 	if !ok || !withdrawable(d) {
 		return nil
 	}
 	if d.Kind == remove {
-		why, err := l.needed(ctx, set, l.found, node)
+		why, err := l.whyNeeded(ctx, set, l.lastSample, node)
 		if err != nil {
 			return err
 		}
@@ -73,18 +73,18 @@ func (l *Loop) update(ctx context.Context, set decision.Settings, d *metasrvpb.D
 	if d.State != proposed {
 		return nil
 	}
-	a.describe(d, now)
+	a.writeTo(d, now)
 	return l.record(ctx, d)
 }
 
-// holdBack returns why advice must not be given, or "".
-func (l *Loop) holdBack(ctx context.Context, set decision.Settings, a Advice, earlier []*metasrvpb.Decision, now time.Time) (string, error) {
-	count := sum(l.found.Nodes).count
+// withholdReason returns why advice must not be given, or "".
+func (l *Loop) withholdReason(ctx context.Context, set decision.Settings, a Advice, earlier []*metasrvpb.Decision, now time.Time) (string, error) {
+	count := sum(l.lastSample.Nodes).count
 	switch {
 	case a.Kind == remove:
-		return l.needed(ctx, set, l.found, a.Node)
+		return l.whyNeeded(ctx, set, l.lastSample, a.Node)
 	case a.Kind == add && set.Mode(policy) == auto && set.MaxDatanodes == 0 && count >= int(set.MinDatanodes) && hasDoubled(count, earlier, now):
-		return fmt.Sprintf("the number of datanodes has doubled within a day, to %d; to allow more: %s", count, raiseMaximum), nil
+		return fmt.Sprintf("the number of datanodes has doubled within a day, to %d; to allow more: %s", count, raiseMaximumCommand), nil
 	}
 	return "", nil
 }
@@ -93,29 +93,29 @@ func (l *Loop) holdBack(ctx context.Context, set decision.Settings, a Advice, ea
 func (l *Loop) advise(ctx context.Context, set decision.Settings, a Advice, now time.Time) error {
 	d := &metasrvpb.Decision{
 		Policy: policy, Kind: a.Kind, State: proposed, FromNodeId: uint64(a.Node),
-		Datanodes: uint32(sizeOf(l.found.statuses)),
+		Datanodes: uint32(clusterSize(l.lastSample.statuses)),
 	}
-	a.describe(d, now)
-	if l.admits(set) {
+	a.writeTo(d, now)
+	if l.autoAdmits(set) {
 		d.State = admitted
 	}
-	l.Log.Info("the cluster needs other datanodes", "kind", types[a.Kind], "node_id", uint64(a.Node), "reason", a.Why)
+	l.Log.Info("the cluster needs other datanodes", "kind", eventTypes[a.Kind], "node_id", uint64(a.Node), "reason", a.Why)
 	return l.record(ctx, d)
 }
 
-// describe writes advice that was given at now to its decision. The forecast begins at that time.
-func (a Advice) describe(d *metasrvpb.Decision, now time.Time) {
-	d.Reason, d.Cause, d.DecidedAtMs, d.Forecast, d.NeededAtMs = storable(a.Why), a.Cause, now.UnixMilli(), a.Forecast, 0
+// writeTo writes advice that was given at now to its decision. The forecast begins at that time.
+func (a Advice) writeTo(d *metasrvpb.Decision, now time.Time) {
+	d.Reason, d.Cause, d.DecidedAtMs, d.Forecast, d.NeededAtMs = sanitizeText(a.Why), a.Cause, now.UnixMilli(), a.Forecast, 0
 	d.Before, d.Expected = &metasrvpb.LoadBalance{MeanUtilisation: a.Before}, &metasrvpb.LoadBalance{MeanUtilisation: a.After}
 	if !a.Needed.IsZero() {
 		d.NeededAtMs = a.Needed.UnixMilli()
 	}
 }
 
-// fits reports whether advice of a kind may be given beside the open decisions. To add a datanode
-// may be urgent while another one is drained. A removal that waits for a review delays no
-// replacement.
-func fits(kind metasrvpb.DecisionKind, open []*metasrvpb.Decision) bool {
+// compatibleWithOpen reports whether advice of a kind may be given beside the open decisions. To
+// add a datanode may be urgent while another one is drained. A removal that waits for a review
+// delays no replacement.
+func compatibleWithOpen(kind metasrvpb.DecisionKind, open []*metasrvpb.Decision) bool {
 	return !slices.ContainsFunc(open, func(d *metasrvpb.Decision) bool {
 		return !decision.HasEnded(d.State) && (d.Kind == kind || kind == remove || kind == replace && d.Kind == remove && d.State != proposed)
 	})

@@ -18,19 +18,19 @@ import (
 )
 
 const (
-	// answerWithin is how long the platform may take to acknowledge an event.
-	answerWithin = 10 * time.Second
-	// longestRetryAfter is the longest time for which a Retry-After header stops the events.
-	longestRetryAfter = 6 * time.Hour
-	// quoted is how much of a refusal is shown, in bytes.
-	quoted = 200
-	// secretPrefix marks a secret, as Standard Webhooks has it.
+	// responseTimeout is how long the platform may take to acknowledge an event.
+	responseTimeout = 10 * time.Second
+	// maxRetryAfter is the longest time for which a Retry-After header stops the events.
+	maxRetryAfter = 6 * time.Hour
+	// maxQuotedBytes is how much of the body of an error response is shown.
+	maxQuotedBytes = 200
+	// secretPrefix is the prefix of a secret in the Standard Webhooks specification.
 	secretPrefix           = "whsec_"
 	minSecret, maxSecret   = 24, 64
 	cloudEventsContentType = "application/cloudevents+json"
 )
 
-// Platform is the address of the platform that runs the datanodes.
+// Platform is the webhook client for the platform that runs the datanodes.
 type Platform struct {
 	// Authorization returns the value of the header Authorization, for each attempt. It may be nil,
 	// and must be set before the first event.
@@ -84,13 +84,14 @@ func NewPlatform(url string, secret []byte) *Platform {
 	transport := http.DefaultTransport.(*http.Transport).Clone()
 	transport.DisableKeepAlives = true // events are rare
 	return &Platform{url: url, secret: secret, client: &http.Client{
-		Transport: transport, Timeout: answerWithin,
-		// Another address has to be set by the operator.
+		Transport: transport, Timeout: responseTimeout,
+		// Don't follow redirects: only the operator may change the address.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}}
 }
 
-// DialWith replaces TCP and the proxies of the environment. Call it before the first event.
+// DialWith sets the dialer, and disables the proxies of the environment. Call it before the first
+// event.
 func (p *Platform) DialWith(dial func(ctx context.Context, addr string) (net.Conn, error)) {
 	p.client.Transport = &http.Transport{
 		DisableKeepAlives: true,
@@ -105,8 +106,8 @@ func sign(secret []byte, id, timestamp string, body []byte) string {
 	return "v1," + base64.StdEncoding.EncodeToString(mac.Sum(nil))
 }
 
-// send sends an event. It returns nil if the platform has acknowledged it, and a *refusal if it has
-// answered otherwise.
+// send sends an event. It returns nil if the platform has acknowledged it, and a *responseError for
+// any other response.
 func (p *Platform) send(ctx context.Context, id string, body []byte, now time.Time) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, p.url, bytes.NewReader(body))
 	if err != nil {
@@ -134,7 +135,7 @@ func (p *Platform) send(ctx context.Context, id string, body []byte, now time.Ti
 		return err
 	}
 	defer func() { _ = resp.Body.Close() }()
-	body, _ = io.ReadAll(io.LimitReader(resp.Body, int64(quoted+len(credentials)))) // only for people
+	body, _ = io.ReadAll(io.LimitReader(resp.Body, int64(maxQuotedBytes+len(credentials)))) // only for the error message
 	if resp.StatusCode/100 == 2 {
 		return nil
 	}
@@ -142,29 +143,29 @@ func (p *Platform) send(ctx context.Context, id string, body []byte, now time.Ti
 	if credentials != "" { // every reader of decisions sees the text
 		text = strings.ReplaceAll(text, credentials, strings.Repeat("*", len(credentials)))
 	}
-	text = strings.TrimSpace(strings.ToValidUTF8(text[:min(len(text), quoted)], "?"))
-	return &refusal{status: resp.StatusCode, text: text, wait: retryAfter(resp.Header, now)}
+	text = strings.TrimSpace(strings.ToValidUTF8(text[:min(len(text), maxQuotedBytes)], "?"))
+	return &responseError{status: resp.StatusCode, text: text, wait: retryAfter(resp.Header, now)}
 }
 
-// refusal is an answer of the platform that doesn't acknowledge an event.
-type refusal struct {
+// responseError is a response of the platform that doesn't acknowledge an event.
+type responseError struct {
 	status int
 	text   string
-	// wait is how long the platform wants no further event.
+	// wait is the delay from the Retry-After header.
 	wait time.Duration
 }
 
-// Error leaves out the status line of the answer, which may have any bytes and any length.
-func (r *refusal) Error() string {
+// Error leaves out the status line of the response, which may have any bytes and any length.
+func (r *responseError) Error() string {
 	return fmt.Sprintf("it answered %d %s: %s", r.status, http.StatusText(r.status), r.text)
 }
 
-// retryAfter returns the time in the header Retry-After, up to longestRetryAfter. It returns 0 if
-// there is no valid header. A date counts from the Date of the answer, because clocks differ.
+// retryAfter returns the time in the header Retry-After, up to maxRetryAfter. It returns 0 if
+// there is no valid header. A date counts from the Date of the response, because clocks differ.
 func retryAfter(h http.Header, now time.Time) time.Duration {
 	value := strings.TrimSpace(h.Get("Retry-After"))
 	if seconds, err := strconv.ParseUint(value, 10, 32); err == nil || errors.Is(err, strconv.ErrRange) {
-		return min(time.Duration(seconds)*time.Second, longestRetryAfter)
+		return min(time.Duration(seconds)*time.Second, maxRetryAfter)
 	}
 	at, err := http.ParseTime(value)
 	if err != nil {
@@ -173,5 +174,5 @@ func retryAfter(h http.Header, now time.Time) time.Duration {
 	if sent, err := http.ParseTime(h.Get("Date")); err == nil {
 		now = sent
 	}
-	return max(0, min(at.Sub(now), longestRetryAfter))
+	return max(0, min(at.Sub(now), maxRetryAfter))
 }

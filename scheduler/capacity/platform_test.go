@@ -68,7 +68,7 @@ func TestSend(t *testing.T) {
 			t.Errorf("the headers are %v, want signature %s", r.Header, want)
 		}
 		if answer == 0 {
-			panic(http.ErrAbortHandler) // ends the connection without an answer
+			panic(http.ErrAbortHandler) // ends the connection without a response
 		}
 		w.Header().Set("Location", "/elsewhere")
 		w.WriteHeader(answer)

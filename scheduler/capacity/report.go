@@ -19,10 +19,10 @@ const (
 	expired  = metasrvpb.DecisionState_DECISION_STATE_EXPIRED
 )
 
-// Report changes a decision by what the platform reports about it, and returns whether that is
-// news. It returns ErrDecisionEnded if the platform must not execute the decision any more, and
+// Report applies the platform's report to a decision, and returns whether the decision changed. It
+// returns ErrDecisionEnded if the platform must not execute the decision any more, and
 // ErrDecisionNotAdmitted if it must not do so yet. Loop.Confirm checks the advice itself.
-func Report(d *metasrvpb.Decision, r *metasrvpb.ReportDecisionRequest, now time.Time) (news bool, err error) {
+func Report(d *metasrvpb.Decision, r *metasrvpb.ReportDecisionRequest, now time.Time) (changed bool, err error) {
 	if n := len(r.GetReporter()); n == 0 || n > decision.MaxTextBytes {
 		return false, metasrv.InvalidArgument("reporter", "has %d bytes, but must have 1 to %d: name who reports", n, decision.MaxTextBytes)
 	}

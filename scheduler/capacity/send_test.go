@@ -16,7 +16,7 @@ func TestRetryAfterHeader(t *testing.T) {
 		want        time.Duration
 	}{
 		{"120", "", 2 * time.Minute}, {date(time.Hour), "", time.Hour}, {date(25 * time.Hour), date(24 * time.Hour), time.Hour},
-		{"86400", "", longestRetryAfter}, {"99999999999999999999", "", longestRetryAfter},
+		{"86400", "", maxRetryAfter}, {"99999999999999999999", "", maxRetryAfter},
 		{"", "", 0}, {"-5", "", 0}, {"soon", "", 0}, {date(-time.Hour), "", 0},
 	} {
 		if got := retryAfter(http.Header{"Retry-After": {test.value}, "Date": {test.date}}, noon); got != test.want {

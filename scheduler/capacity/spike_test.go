@@ -19,10 +19,10 @@ import (
 func TestOneWrongCounterAddsNoDatanodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t)
-		past := history.New(f.term, history.NewStore())
+		intervals := history.New(f.term, history.NewStore())
 		f.moves = moves.New(f.term)
 		f.executing.run, f.balancing.run = func(context.Context) {}, func(context.Context) {}
-		end := f.begin(past.Run, New(f.term, past.Node, f.servePlatform()).Run)
+		end := f.begin(intervals.Run, New(f.term, intervals.Node, f.servePlatform()).Run)
 		first, wrong := f.nodes[0], time.Now().Add(time.Hour)
 		first.OnReport = func(r *metasrvpb.HeartbeatRequest) {
 			if f.report(first, r); !wrong.IsZero() && time.Now().After(wrong) {
@@ -38,9 +38,9 @@ func TestOneWrongCounterAddsNoDatanodes(t *testing.T) {
 			}
 		}
 		end()
-		f.keep(&f.executing, false)
-		f.keep(&f.balancing, false)
-		if len(f.nodes) > fewest {
+		f.setRunning(&f.executing, false)
+		f.setRunning(&f.balancing, false)
+		if len(f.nodes) > defaultMinDatanodes {
 			t.Errorf("a day later there are %d datanodes", len(f.nodes))
 		}
 	})

@@ -19,7 +19,7 @@ func TestNoAdviceFromAStaleHistory(t *testing.T) {
 		kind    metasrvpb.DecisionKind
 		stale   bool
 	}{{6 * time.Hour, 3600, add, true}, {6 * time.Hour, 400, remove, true}, {5 * time.Minute, 3600, add, false}} {
-		withPlant(t, auto, 4, test.writes, func(_ *testing.T, p *plant) {
+		withEvenCluster(t, auto, 4, test.writes, func(_ *testing.T, p *evenCluster) {
 			started := time.Now()
 			p.edit = func(r *history.Report, now time.Time) {
 				r.Since = r.Hours[0].Start
@@ -30,11 +30,11 @@ func TestNoAdviceFromAStaleHistory(t *testing.T) {
 				}
 			}
 			if test.stale {
-				p.pass(29 * time.Minute)
+				p.advanceTime(29 * time.Minute)
 				p.wantSent()
 				p.wantHeldBack("out of date")
 			}
-			p.pass(firstPlan)
+			p.advanceTime(firstPlan)
 			p.wantSent(test.kind)
 		})
 	}

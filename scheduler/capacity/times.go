@@ -7,18 +7,18 @@ import (
 	"github.com/metasrv/metasrv/scheduler/decision"
 )
 
-// youngest is how much of the past must be known before a datanode is removed, unless Times.Past is
+// minHistory is how much load history is needed before a datanode is removed, unless Times.Past is
 // shorter.
-const youngest = 48 * time.Hour
+const minHistory = 48 * time.Hour
 
-// Times says for which times loads and changes count.
+// Times has the time horizons and the cooldowns of the policy.
 type Times struct {
-	// Ahead is how far ahead the expected load counts for adding a datanode. Past is how much of
-	// the past counts for removing one. The forecast then counts for the longer of both times, but
+	// Ahead is how far ahead the expected load counts for adding a datanode. Past is how much load
+	// history counts for removing one. The forecast then counts for the longer of both times, but
 	// for a day at most.
 	Ahead, Past time.Duration
-	// AddRest is how long a new datanode may take to get its part of the load. RemoveRest is how
-	// long after a change another datanode is removed or replaced.
+	// AddRest is the cooldown before a datanode is added, in which a new datanode gets its share of
+	// the load. RemoveRest is the cooldown before a datanode is removed or replaced.
 	AddRest, RemoveRest time.Duration
 }
 
@@ -27,20 +27,20 @@ func TimesOf(s decision.Settings) Times {
 	return Times{Ahead: s.AddNodeAhead(), Past: s.RemoveNodePast(), AddRest: s.AddNodeRest(), RemoveRest: s.RemoveNodeRest()}
 }
 
-// unit is the length of the means in Node.Past: minutes are remembered for an hour, and hours for a
-// week.
-func (t Times) unit() time.Duration {
+// resolution returns the interval of the values in Node.Past: minutes are remembered for an hour,
+// and hours for a week.
+func (t Times) resolution() time.Duration {
 	if t.Past <= time.Hour {
 		return time.Minute
 	}
 	return time.Hour
 }
 
-// needed is the number of means that must be known before a datanode is removed.
-func (t Times) needed() int { return int(min(youngest, t.Past) / t.unit()) }
+// minSamples returns how many values of the load history are needed before a datanode is removed.
+func (t Times) minSamples() int { return int(min(minHistory, t.Past) / t.resolution()) }
 
-// inWords returns a time for people.
-func inWords(d time.Duration) string {
+// formatDuration formats a duration for messages, such as "3 hours".
+func formatDuration(d time.Duration) string {
 	switch {
 	case d >= 48*time.Hour:
 		return fmt.Sprintf("%.0f days", d.Hours()/24)

@@ -9,8 +9,8 @@ import (
 	"github.com/metasrv/metasrv/scheduler/load"
 )
 
-// With short times, a datanode is removed soon after the load has gone. What is forecast for later
-// counts neither for that nor for another datanode.
+// With short times, a datanode is removed soon after the load has gone. The forecast beyond the
+// horizon neither prevents that nor adds a datanode.
 func TestShortTimes(t *testing.T) {
 	short := Times{Ahead: time.Minute, Past: 2 * time.Minute, AddRest: 20 * time.Second, RemoveRest: time.Minute}
 	for _, test := range []struct {
@@ -24,8 +24,8 @@ func TestShortTimes(t *testing.T) {
 		{"idle for a minute", []float32{900, 900, 900, 100}, 100, short, 0},
 		{"known for a minute", []float32{100}, 100, short, 0},
 		{"idle, but busy later", []float32{900, 900, 100, 100}, 900, short, remove},
-		{"idle, with the usual times", []float32{900, 900, 100, 100}, 100, standard, 0},
-		{"busy later, with the usual times", []float32{900, 900, 100, 100}, 900, standard, add},
+		{"idle, with the usual times", []float32{900, 900, 100, 100}, 100, defaultTimes, 0},
+		{"busy later, with the usual times", []float32{900, 900, 100, 100}, 900, defaultTimes, add},
 	} {
 		var c Cluster
 		for id := range 4 {
@@ -39,7 +39,7 @@ func TestShortTimes(t *testing.T) {
 			}
 			n := nodes(id+1, 0, 0, 0)[id]
 			n.Ahead = nil
-			n.expect(r, noon.Add(5*time.Second), test.times, func(l load.Load) float64 { return float64(l.Write) })
+			n.setLoads(r, noon.Add(5*time.Second), test.times, func(l load.Load) float64 { return float64(l.Write) })
 			c.Nodes = append(c.Nodes, n)
 		}
 		got := metasrvpb.DecisionKind(0)
@@ -86,11 +86,11 @@ func TestPartsOfHoursAhead(t *testing.T) {
 }
 
 // A person who has rejected advice isn't asked again soon, however short the times are.
-func TestRestAfterARejection(t *testing.T) {
+func TestCooldownAfterARejection(t *testing.T) {
 	short := Times{Ahead: time.Minute, Past: time.Minute, AddRest: time.Minute, RemoveRest: time.Minute}
 	for _, kind := range []metasrvpb.DecisionKind{add, remove, replace} {
 		d := &metasrvpb.Decision{Kind: kind, State: metasrvpb.DecisionState_DECISION_STATE_REJECTED, EndedAtMs: noon.UnixMilli()}
-		if short.rested(noon.Add(5*time.Hour), kind, d) || !short.rested(noon.Add(6*time.Hour), kind, d) {
+		if short.cooldownOver(noon.Add(5*time.Hour), kind, d) || !short.cooldownOver(noon.Add(6*time.Hour), kind, d) {
 			t.Errorf("%s doesn't rest for 6 hours", kind)
 		}
 	}

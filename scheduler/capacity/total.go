@@ -2,21 +2,21 @@ package capacity
 
 import "time"
 
-// total has the sums of all datanodes.
-type total struct {
-	// capacity and count are those of the datanodes that stay.
+// totals has the loads and capacities of all datanodes, summed up.
+type totals struct {
+	// capacity and count exclude the datanodes that are leaving.
 	capacity float64
 	count    int
 	load     float64
 	ahead    []float64
-	past     map[int64]float64
+	history  map[int64]float64
 	// peaks and latest are the sums of Node.Peaks and Node.Latest.
 	peaks  map[int64]float64
 	latest float64
 }
 
-func sum(nodes []Node) total {
-	t := total{past: map[int64]float64{}, peaks: map[int64]float64{}}
+func sum(nodes []Node) totals {
+	t := totals{history: map[int64]float64{}, peaks: map[int64]float64{}}
 	for _, n := range nodes {
 		if !n.Leaving {
 			t.capacity += n.Capacity
@@ -30,7 +30,7 @@ func sum(nodes []Node) total {
 			t.ahead[i] += l
 		}
 		for hour, l := range n.Past {
-			t.past[hour] += l
+			t.history[hour] += l
 		}
 		for hour, l := range n.Peaks {
 			t.peaks[hour] += l
@@ -41,7 +41,7 @@ func sum(nodes []Node) total {
 }
 
 // forecast returns the mean utilisation now and in the next hours.
-func (t total) forecast() []float64 {
+func (t totals) forecast() []float64 {
 	all := []float64{t.load / t.capacity}
 	for _, l := range t.ahead {
 		all = append(all, l/t.capacity)
@@ -51,7 +51,7 @@ func (t total) forecast() []float64 {
 
 // peak returns the highest load that is expected between now and some time ahead. The load is
 // linear between two hours.
-func (t total) peak(ahead time.Duration) float64 {
+func (t totals) peak(ahead time.Duration) float64 {
 	before, peak := t.load, t.load
 	for i, l := range t.ahead {
 		part := min(1, ahead.Hours()-float64(i))
@@ -65,7 +65,7 @@ func (t total) peak(ahead time.Duration) float64 {
 }
 
 // utilisation returns the mean utilisation of the datanodes at a load, or 0 if it is unknown.
-func (t total) utilisation(load float64) float64 {
+func (t totals) utilisation(load float64) float64 {
 	if t.capacity == 0 {
 		return 0
 	}
@@ -73,14 +73,14 @@ func (t total) utilisation(load float64) float64 {
 }
 
 // withOneMore returns what becomes of a mean utilisation if an average datanode is added.
-func (t total) withOneMore(utilisation float64) float64 {
+func (t totals) withOneMore(utilisation float64) float64 {
 	return utilisation * float64(t.count) / float64(t.count+1)
 }
 
-// highest returns the highest of some loads, or 0.
-func highest(loads map[int64]float64) (most float64) {
+// maxLoad returns the highest of some loads, or 0.
+func maxLoad(loads map[int64]float64) (largest float64) {
 	for _, l := range loads {
-		most = max(most, l)
+		largest = max(largest, l)
 	}
-	return most
+	return largest
 }

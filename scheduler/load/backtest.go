@@ -25,43 +25,44 @@ func HorizonOf(ahead int64) Horizon {
 }
 
 const (
-	// errorUnit is the error that 1 means in a backtest, relative to the mean load.
+	// errorUnit is the unit of the errors in a backtest, relative to the mean load.
 	errorUnit = 1.0 / 64
-	// errorSteps says how slowly an error follows: a new one weighs 1/8.
+	// errorSteps smooths the mean error: a new error has the weight 1/8.
 	errorSteps = 8
 )
 
-// backtest has the mean errors of the forecasts with the profile and without, for each horizon. 0
-// is the error of a History without observations.
-type backtest [horizons]struct{ usual, flat uint8 }
+// backtest has the mean errors of the forecasts with the daily profile (seasonal) and without it
+// (flat), for each horizon. 0 is the error of a History without observations.
+type backtest [horizons]struct{ seasonal, flat uint8 }
 
-func (e *backtest) begun() bool { return e[0].usual > 0 }
+func (e *backtest) initialised() bool { return e[0].seasonal > 0 }
 
-// begin sets all errors to 25 %.
-func (e *backtest) begin() {
+// reset sets all errors to 25 %.
+func (e *backtest) reset() {
 	for i := range e {
-		e[i].usual, e[i].flat = 16, 16
+		e[i].seasonal, e[i].flat = 16, 16
 	}
 }
 
-// pattern returns the weight of the profile in a forecast. It falls with the fourth power of the
-// error, so that the better forecast decides.
-func (e *backtest) pattern(h Horizon) float32 {
-	usual, flat := float32(e[h].usual), float32(e[h].flat)
-	usual, flat = usual*usual*usual*usual, flat*flat*flat*flat
-	return flat / (usual + flat)
+// profileWeight returns the weight of the daily profile in a forecast. It falls with the fourth
+// power of the error, so that the better forecast decides.
+func (e *backtest) profileWeight(h Horizon) float32 {
+	seasonal, flat := float32(e[h].seasonal), float32(e[h].flat)
+	seasonal, flat = seasonal*seasonal*seasonal*seasonal, flat*flat*flat*flat
+	return flat / (seasonal + flat)
 }
 
 // Error returns the mean error of the forecasts, relative to the mean load, and whether the load
 // has a daily pattern that makes them better.
 func (h *History) Error(ahead Horizon) (relative float64, pattern bool) {
 	e := h.errors[ahead]
-	return float64(min(e.usual, e.flat)) * errorUnit, e.usual < e.flat
+	return float64(min(e.seasonal, e.flat)) * errorUnit, e.seasonal < e.flat
 }
 
-// test compares an observation with what the history forecasts for it from an earlier sample. Only
-// the first observation of an hour is tested, because the later ones are already in the profile.
-func (h *History) test(number int64, actual float32) {
+// runBacktest compares an observation with what the history forecasts for it from an earlier
+// sample. Only the first observation of an hour is tested, because the later ones are already in
+// the profile.
+func (h *History) runBacktest(number int64, actual float32) {
 	if wrap(number*Window, hour) != 0 {
 		return
 	}
@@ -71,22 +72,23 @@ func (h *History) test(number int64, actual float32) {
 		if ahead = number - sample*stride; ahead < 1*hour/Window/2 {
 			continue // too near for a forecast
 		}
-		left := fadedAfter(ahead * Window)
+		left := decayAfter(ahead * Window)
 		forecast := func(pattern float32) float32 {
-			return h.write.since(sample, number, write, left, pattern) + h.read.since(sample, number, read, left, pattern)
+			return h.write.forecastFrom(sample, number, write, left, pattern) + h.read.forecastFrom(sample, number, read, left, pattern)
 		}
 		if write+read > 0 {
 			e := &h.errors[horizon]
-			e.usual = follow(e.usual, (forecast(1)-actual)/(write+read))
-			e.flat = follow(e.flat, (forecast(0)-actual)/(write+read))
+			e.seasonal = smoothError(e.seasonal, (forecast(1)-actual)/(write+read))
+			e.flat = smoothError(e.flat, (forecast(0)-actual)/(write+read))
 		}
 	}
 }
 
-// since returns what is forecast for an observation from a sample.
-func (t *track) since(sample, number int64, mean, left, pattern float32) float32 {
+// forecastFrom returns the forecast for the observation with a number, starting from an earlier
+// sample.
+func (t *series) forecastFrom(sample, number int64, mean, left, pattern float32) float32 {
 	from := t.samples[wrap(sample, samples)].float()
-	return t.mix(from, sample*stride*Window, number*Window, mean, left, pattern)
+	return t.blendForecasts(from, sample*stride*Window, number*Window, mean, left, pattern)
 }
 
 // nearest returns the multiple of unit that is nearest to n, divided by unit.
@@ -95,8 +97,8 @@ func nearest(n, unit int64) int64 {
 	return (n - wrap(n, unit)) / unit
 }
 
-// follow moves a mean error towards a new one, by at least one unit.
-func follow(mean uint8, relative float32) uint8 {
+// smoothError moves a mean error towards a new one, by at least one unit.
+func smoothError(mean uint8, relative float32) uint8 {
 	x := int(min(math.MaxUint8, math.Abs(float64(relative))/errorUnit))
 	change := x - int(mean)
 	switch {

@@ -11,62 +11,62 @@ const (
 	hours  = 24
 	hour   = 3600
 
-	// presentWeight is the weight of a new observation in the present load. So the present load is
+	// currentWeight is the weight of a new observation in the current load. So the current load is
 	// the mean of about the last 40 minutes, and decisions don't follow short peaks.
-	presentWeight = 0.25
+	currentWeight = 0.25
 	// profileWeight is the weight of a new observation in its hour of the profile. An hour has six
 	// observations, which together weigh about 40 %.
 	profileWeight = 0.08
 )
 
-// Load is what a region does for its clients.
+// Load is the write and read load of a region, in capacity units per second.
 type Load struct{ Write, Read float32 }
 
 func (l Load) sum() float32 { return l.Write + l.Read }
 
-// History is what is known of the load of a region. The zero value knows nothing.
+// History is the load history of a region. The zero value is an empty history.
 type History struct {
-	write, read track
+	write, read series
 	errors      backtest
 }
 
 // Begun reports whether the history has an observation.
-func (h *History) Begun() bool { return h.errors.begun() }
+func (h *History) Begun() bool { return h.errors.initialised() }
 
-// track is the history of the writes or of the reads.
-type track struct {
-	samples [samples]half
-	profile [hours]half
-	present half
+// series is the history of the writes or of the reads.
+type series struct {
+	samples [samples]float16
+	profile [hours]float16
+	current float16
 }
 
 // Observe adds the mean load in the Window that ended at a time. Call it once for each Window.
 func (h *History) Observe(at int64, l Load) {
 	number := at/Window - 1
-	if !h.errors.begun() {
-		h.errors.begin()
-		h.write.fill(newHalf(l.Write))
-		h.read.fill(newHalf(l.Read))
+	if !h.errors.initialised() {
+		h.errors.reset()
+		h.write.fill(newFloat16(l.Write))
+		h.read.fill(newFloat16(l.Read))
 	}
-	h.test(number, l.sum())
+	h.runBacktest(number, l.sum())
 	h.write.observe(number, l.Write)
 	h.read.observe(number, l.Read)
 }
 
-// Refresh moves the present load towards a load that was measured within a Window. Its weight is
+// Refresh moves the current load towards a load that was measured within a Window. Its weight is
 // that of an observation.
 func (h *History) Refresh(l Load) {
-	approach(&h.write.present, l.Write, presentWeight)
-	approach(&h.read.present, l.Read, presentWeight)
+	updateMean(&h.write.current, l.Write, currentWeight)
+	updateMean(&h.read.current, l.Read, currentWeight)
 }
 
-// Raise makes the present load at least as high as a load.
+// Raise raises the current load to at least l.
 func (h *History) Raise(l Load) {
-	h.write.present = newHalf(max(h.write.present.float(), l.Write))
-	h.read.present = newHalf(max(h.read.present.float(), l.Read))
+	h.write.current = newFloat16(max(h.write.current.float(), l.Write))
+	h.read.current = newFloat16(max(h.read.current.float(), l.Read))
 }
 
-// Exceeds reports whether a load is above all samples of the past.
+// Exceeds reports whether a load is above all samples in the history.
 func (h *History) Exceeds(l Load) bool {
 	for i := range samples {
 		if h.write.samples[i].float()+h.read.samples[i].float() >= l.sum() {
@@ -76,9 +76,9 @@ func (h *History) Exceeds(l Load) bool {
 	return true
 }
 
-// fill lets the history begin as if the load had always been x.
-func (t *track) fill(x half) {
-	t.present = x
+// fill initialises the history as if the load had always been x.
+func (t *series) fill(x float16) {
+	t.current = x
 	for i := range t.samples {
 		t.samples[i] = x
 	}
@@ -87,18 +87,18 @@ func (t *track) fill(x half) {
 	}
 }
 
-func (t *track) observe(number int64, x float32) {
-	approach(&t.present, x, presentWeight)
-	approach(&t.profile[wrap(number*Window/hour, hours)], x, profileWeight)
+func (t *series) observe(number int64, x float32) {
+	updateMean(&t.current, x, currentWeight)
+	updateMean(&t.profile[wrap(number*Window/hour, hours)], x, profileWeight)
 	if wrap(number, stride) == 0 {
-		t.samples[wrap(number/stride, samples)] = newHalf(x)
+		t.samples[wrap(number/stride, samples)] = newFloat16(x)
 	}
 }
 
-// approach moves a mean towards a new value.
-func approach(mean *half, x, weight float32) {
+// updateMean moves a mean towards a new value.
+func updateMean(mean *float16, x, weight float32) {
 	old := mean.float()
-	*mean = newHalf(old + (x-old)*weight)
+	*mean = newFloat16(old + (x-old)*weight)
 }
 
 // wrap returns n modulo size. It is never negative.

@@ -31,19 +31,19 @@ func TestHistoryIsSmall(t *testing.T) {
 	}
 }
 
-func TestHalf(t *testing.T) {
+func TestFloat16(t *testing.T) {
 	property.Check(t, func(t *rapid.T) {
 		x := rapid.Float32Range(1e-5, 1e12).Draw(t, "x")
-		if got := newHalf(x).float(); math.Abs(float64(got/x-1)) > 0.0005 {
+		if got := newFloat16(x).float(); math.Abs(float64(got/x-1)) > 0.0005 {
 			t.Errorf("%g is stored as %g", x, got)
 		}
 	})
 	for x, want := range map[float32]float32{0: 0, -1: 0, 1: 1, 1000: 1000, 1e-30: 0} {
-		if got := newHalf(x).float(); got != want {
+		if got := newFloat16(x).float(); got != want {
 			t.Errorf("%g is stored as %g, want %g", x, got, want)
 		}
 	}
-	if huge := newHalf(math.MaxFloat32).float(); huge < 1e13 {
+	if huge := newFloat16(math.MaxFloat32).float(); huge < 1e13 {
 		t.Errorf("the largest load is stored as %g", huge)
 	}
 }
@@ -65,7 +65,6 @@ func TestForecastOfADailyLoad(t *testing.T) {
 	}
 }
 
-// A load that jumps at random times has no pattern.
 // The clock may be set back by days. Then the forecasts are as good as before.
 func TestForecastAfterTheClockWasSetBack(t *testing.T) {
 	var h History
@@ -102,7 +101,7 @@ func TestForecastWithoutPattern(t *testing.T) {
 	}
 }
 
-// The outlook has the level of the present, also if the load has only begun.
+// The outlook is scaled to the current load, even if the load has only begun.
 func TestOutlookOfANewLoad(t *testing.T) {
 	var h History
 	now := int64(5 * day)
@@ -146,7 +145,7 @@ func BenchmarkOutlook(b *testing.B) {
 	}
 }
 
-// A copy of a history goes on like the original.
+// A decoded history behaves like the original.
 func TestEncodedHistory(t *testing.T) {
 	var h, decoded History
 	replay(&h, 5*day+7*hour, daily)

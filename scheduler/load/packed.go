@@ -8,8 +8,8 @@ const Unknown = ^Packed(0)
 
 // Pack returns a load in four bytes.
 func Pack(l Load) Packed {
-	// The largest half stands for Unknown.
-	return Packed(min(newHalf(l.Write), ^half(0)-1))<<16 | Packed(min(newHalf(l.Read), ^half(0)-1))
+	// The largest float16 stands for Unknown.
+	return Packed(min(newFloat16(l.Write), ^float16(0)-1))<<16 | Packed(min(newFloat16(l.Read), ^float16(0)-1))
 }
 
 // Load returns the load, and false if it is Unknown.
@@ -17,5 +17,5 @@ func (p Packed) Load() (Load, bool) {
 	if p == Unknown {
 		return Load{}, false
 	}
-	return Load{Write: half(p >> 16).float(), Read: half(p).float()}, true
+	return Load{Write: float16(p >> 16).float(), Read: float16(p).float()}, true
 }

@@ -13,7 +13,7 @@ import (
 
 func balanced(s *Scenario) *Result { return PlayProduction(s) }
 
-// average returns the mean figures of some results.
+// average returns the mean stats of some results.
 func average(results []*Result) (f Figures) {
 	n := float64(len(results))
 	for _, r := range results {
@@ -41,19 +41,19 @@ func avoidablyHot(results ...*Result) float64 {
 					live = append(live, float64(u))
 				}
 			}
-			steps = append(steps, bit(slices.Max(live) > hot && mean(live) <= 0.75))
+			steps = append(steps, bit(slices.Max(live) > hotUtilisation && mean(live) <= 0.75))
 		}
 	}
 	return mean(steps)
 }
 
-// bar is an upper limit for a figure.
-type bar struct {
+// threshold is an upper limit for one of the stats.
+type threshold struct {
 	name       string
 	got, limit float64
 }
 
-func checkBars(t *testing.T, bars ...bar) {
+func checkThresholds(t *testing.T, bars ...threshold) {
 	t.Helper()
 	for _, b := range bars {
 		report := t.Errorf
@@ -64,20 +64,21 @@ func checkBars(t *testing.T, bars ...bar) {
 	}
 }
 
-// checked balances a generated scenario, and checks the bars that hold for each scenario.
-func checked(t *testing.T, s *Scenario) *Result {
+// playAndCheck balances a generated scenario, and checks the thresholds that hold for each
+// scenario.
+func playAndCheck(t *testing.T, s *Scenario) *Result {
 	t.Helper()
 	r := balanced(s)
-	if r.CV > even || r.Returns > 0 || r.Refused > 0 || min(r.Settle, r.AfterEvent) == never || max(r.Settle, r.AfterEvent) > 30 {
+	if r.CV > evenCV || r.Returns > 0 || r.Refused > 0 || min(r.Settle, r.AfterEvent) == never || max(r.Settle, r.AfterEvent) > 30 {
 		t.Errorf("%s: %v, %d returns, even after %d minutes, and %d minutes after the event; "+
 			"want a CV up to %g, no refusals or returns, and an even load within 30 minutes",
-			s.Name, r.Figures, r.Returns, r.Settle, r.AfterEvent, even)
+			s.Name, r.Figures, r.Returns, r.Settle, r.AfterEvent, evenCV)
 	}
 	return r
 }
 
-// The bars must hold for any seed, so most of them are for means of several scenarios. Those bars
-// are about five standard deviations above the figures of the balancer.
+// The thresholds must hold for any seed, so most apply to means of several scenarios. They are
+// about five standard deviations above the balancer's results.
 func TestBarsOfGeneratedScenarios(t *testing.T) {
 	skipUnderRace(t)
 	const samples = 3
@@ -85,29 +86,29 @@ func TestBarsOfGeneratedScenarios(t *testing.T) {
 	var all, still, counted []*Result
 	for _, kind := range kinds {
 		if testing.Short() {
-			checked(t, generated(kind, 6, first))
+			playAndCheck(t, generated(kind, 6, first))
 			continue
 		}
 		for i := range uint64(samples) {
 			s := generated(kind, 6, first+i)
-			all = append(all, checked(t, s))
+			all = append(all, playAndCheck(t, s))
 			s.History = 0 // the baselines don't read it
 			still, counted = append(still, Play(s, nil)), append(counted, Play(s, Count))
 		}
-		checkBars(t, bar{"CV of " + kind, average(all[len(all)-samples:]).CV, 0.067})
+		checkThresholds(t, threshold{"CV of " + kind, average(all[len(all)-samples:]).CV, 0.067})
 	}
 	if testing.Short() {
 		return
 	}
 	f, none, count := average(all), average(still), average(counted)
-	checkBars(t,
-		bar{"CV", f.CV, 0.048},
-		bar{"CV relative to none", f.CV / none.CV, 0.2},
-		bar{"CV relative to count", f.CV / count.CV, 0.25},
-		bar{"avoidable time above 90 %", avoidablyHot(all...), 0.005},
-		bar{"p99 of the busiest node relative to count", f.PeakP99 / count.PeakP99, 0.81},
-		bar{"moves", float64(f.Moves), 31},
-		bar{"leader changes", float64(f.Leads), 62},
+	checkThresholds(t,
+		threshold{"CV", f.CV, 0.048},
+		threshold{"CV relative to none", f.CV / none.CV, 0.2},
+		threshold{"CV relative to count", f.CV / count.CV, 0.25},
+		threshold{"avoidable time above 90 %", avoidablyHot(all...), 0.005},
+		threshold{"p99 of the busiest node relative to count", f.PeakP99 / count.PeakP99, 0.81},
+		threshold{"moves", float64(f.Moves), 31},
+		threshold{"leader changes", float64(f.Leads), 62},
 	)
 }
 
@@ -119,12 +120,12 @@ func TestBarsOfManyNodes(t *testing.T) {
 	skipUnderRace(t)
 	for _, nodes := range []int{30, 100} {
 		t.Run(fmt.Sprint(nodes), func(t *testing.T) {
-			r := checked(t, generated("steady", nodes, seed.One(t)))
-			checkBars(t,
-				bar{"CV", r.CV, even},
-				bar{"time above 90 %", r.Hot, 0.02},
-				bar{"moves for each node", float64(r.Moves) / float64(nodes), 13},
-				bar{"leader changes for each node", float64(r.Leads) / float64(nodes), 17},
+			r := playAndCheck(t, generated("steady", nodes, seed.One(t)))
+			checkThresholds(t,
+				threshold{"CV", r.CV, evenCV},
+				threshold{"time above 90 %", r.Hot, 0.02},
+				threshold{"moves for each node", float64(r.Moves) / float64(nodes), 13},
+				threshold{"leader changes for each node", float64(r.Leads) / float64(nodes), 17},
 			)
 		})
 	}
@@ -142,9 +143,9 @@ func TestEvenLoadStays(t *testing.T) {
 	}
 }
 
-// spelled returns a scenario with the same loads, in which each value belongs to one moment. From a
-// time on, the loads are others.
-func spelled(s *Scenario, until int64) *Scenario {
+// withExplicitLoads returns a scenario with the same loads as explicit series, one value for each
+// step. The loads differ from a given time on.
+func withExplicitLoads(s *Scenario, until int64) *Scenario {
 	r := rand.New(rand.NewPCG(1, 1))
 	changed := *s
 	changed.Series, changed.Regions = map[string]Series{}, slices.Clone(s.Regions)
@@ -179,8 +180,8 @@ func TestNoLoadFromTheFuture(t *testing.T) {
 		}
 		return log[:after]
 	}
-	want := decided(spelled(s, s.Duration))
-	if got := decided(spelled(s, until)); !reflect.DeepEqual(got, want) {
+	want := decided(withExplicitLoads(s, s.Duration))
+	if got := decided(withExplicitLoads(s, until)); !reflect.DeepEqual(got, want) {
 		t.Errorf("the decisions before %d depend on later loads:\ngot  %v\nwant %v", until, got, want)
 	}
 }

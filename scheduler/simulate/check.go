@@ -7,7 +7,7 @@ import (
 	"slices"
 )
 
-// maxSteps limits how many steps a scenario has, with its history. Each step keeps its figures.
+// maxSteps limits how many steps a scenario has, with its history. Each step keeps its stats.
 const maxSteps = 1_000_000
 
 // check returns an error that names the first wrong value.
@@ -92,7 +92,7 @@ func (s *Scenario) checkRegion(r *Region) error {
 	return nil
 }
 
-// checkEvents also checks that a node is live at each moment.
+// checkEvents validates the events, and checks that at least one node is live at all times.
 func (s *Scenario) checkEvents() error {
 	live := make([]bool, len(s.Nodes))
 	for i, n := range s.Nodes {
@@ -101,7 +101,7 @@ func (s *Scenario) checkEvents() error {
 	if !slices.Contains(live, true) {
 		return fmt.Errorf("nodes has no node that is there at the beginning")
 	}
-	back := map[int]int64{} // the ends of restarts
+	back := map[int]int64{} // when each restarting node is back
 	for _, e := range byTime(s.Events) {
 		for node, at := range back {
 			if at <= e.At {

@@ -12,13 +12,13 @@ const (
 	countMoves = 2
 )
 
-// Count is a policy that knows no load. It keeps the numbers of replicas and of leaders even, and
-// shows what balancing by load is worth.
+// Count is a policy that ignores the load. It keeps the numbers of replicas and of leaders even,
+// and is the baseline for load balancing.
 func Count(at int64, c *balance.Cluster) []balance.Decision {
 	if at%countPeriod != 0 {
 		return nil
 	}
-	t := newTally(c)
+	t := newNodeCounts(c)
 	var decided []balance.Decision
 	for range countMoves {
 		if d, ok := t.move(); ok {
@@ -34,16 +34,16 @@ func Count(at int64, c *balance.Cluster) []balance.Decision {
 	}
 }
 
-// tally has the numbers of replicas and leaders of each node.
-type tally struct {
+// nodeCounts has the numbers of replicas and leaders of each node.
+type nodeCounts struct {
 	cluster           *balance.Cluster
 	live              []int
 	replicas, leaders []int
 	busy              []bool
 }
 
-func newTally(c *balance.Cluster) *tally {
-	t := &tally{
+func newNodeCounts(c *balance.Cluster) *nodeCounts {
+	t := &nodeCounts{
 		cluster: c, replicas: make([]int, len(c.Nodes)), leaders: make([]int, len(c.Nodes)), busy: make([]bool, len(c.Regions)),
 	}
 	for i, n := range c.Nodes {
@@ -71,8 +71,8 @@ func newTally(c *balance.Cluster) *tally {
 	return t
 }
 
-// move finds a region for the node with the fewest replicas on the node with the most.
-func (t *tally) move() (balance.Decision, bool) {
+// move picks a replica to move from the node with the most replicas to the node with the fewest.
+func (t *nodeCounts) move() (balance.Decision, bool) {
 	byReplicas := func(a, b int) int { return t.replicas[a] - t.replicas[b] }
 	from, to := slices.MaxFunc(t.live, byReplicas), slices.MinFunc(t.live, byReplicas)
 	if t.replicas[from]-t.replicas[to] < 2 {
@@ -90,7 +90,7 @@ func (t *tally) move() (balance.Decision, bool) {
 }
 
 // lead finds a region whose follower is on a node with fewer leaders.
-func (t *tally) lead() (balance.Decision, bool) {
+func (t *nodeCounts) lead() (balance.Decision, bool) {
 	for i, r := range t.cluster.Regions {
 		for _, to := range r.Replicas[min(1, len(r.Replicas)):] {
 			if !t.busy[i] && t.leaders[r.Replicas[0]]-t.leaders[to] >= 2 {

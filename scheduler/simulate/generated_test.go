@@ -47,7 +47,7 @@ func generated(kind string, nodes int, seed uint64) *Scenario {
 		region.Read = parts(r, table, i/5, load)
 		s.Regions = append(s.Regions, region)
 	}
-	// The nodes are used by half.
+	// The nodes are at 50 % utilisation.
 	for i := range s.Regions {
 		for _, p := range [][]Part{s.Regions[i].Write, s.Regions[i].Read} {
 			for k := range p {

@@ -5,11 +5,11 @@ import "math"
 // Load is what a region does for its clients, in load units.
 type Load struct{ Write, Read float64 }
 
-// curve is a load over time: the sum of its parts, but never below 0.
-type curve []wave
+// curve is a load over time: the sum of its components, but never below 0.
+type curve []component
 
-// wave is a part with its series.
-type wave struct {
+// component is a Part with the values of its series.
+type component struct {
 	values []float64
 	step   float64
 	shift  float64
@@ -20,7 +20,7 @@ func newCurve(parts []Part, series map[string]Series) curve {
 	c := make(curve, len(parts))
 	for i, p := range parts {
 		s := series[p.Series]
-		c[i] = wave{values: s.Values, step: s.Step, shift: p.Shift, scale: p.Scale}
+		c[i] = component{values: s.Values, step: s.Step, shift: p.Shift, scale: p.Scale}
 	}
 	return c
 }
@@ -33,20 +33,20 @@ func (c curve) at(t int64) float64 {
 	return max(0, sum)
 }
 
-func (w *wave) at(t float64) float64 {
+func (w *component) at(t float64) float64 {
 	n := float64(len(w.values))
 	position := (t + w.shift) / w.step
 	position -= n * math.Floor(position/n)
-	whole := int(position)
-	if whole >= len(w.values) { // by rounding
-		whole = 0
+	index := int(position)
+	if index >= len(w.values) { // by rounding
+		index = 0
 	}
-	next := whole + 1
+	next := index + 1
 	if next == len(w.values) {
 		next = 0
 	}
-	value := w.values[whole]
-	return w.scale * (value + (position-float64(whole))*(w.values[next]-value))
+	value := w.values[index]
+	return w.scale * (value + (position-float64(index))*(w.values[next]-value))
 }
 
 // loads calculates the loads of all regions.
@@ -60,7 +60,7 @@ func newLoads(s *Scenario) loads {
 	return l
 }
 
-// at writes the load of each region at a time to to.
+// at stores the load of each region at the time t in the slice to.
 func (l loads) at(t int64, to []Load) {
 	for i := range to {
 		to[i] = Load{Write: l.write[i].at(t), Read: l.read[i].at(t)}

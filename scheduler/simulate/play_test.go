@@ -7,8 +7,8 @@ import (
 	"github.com/metasrv/metasrv/scheduler/balance"
 )
 
-// worked is a small scenario whose figures can be calculated by hand.
-func worked() *Scenario {
+// workedExample returns a small scenario whose stats can be calculated by hand.
+func workedExample() *Scenario {
 	constant := func(load float64) []Part { return []Part{{Series: "one", Scale: load}} }
 	return &Scenario{
 		Step: 60, History: 3600, Duration: 7200, CopyMBps: 50, CopyCost: 0.6,
@@ -23,7 +23,7 @@ func worked() *Scenario {
 	}
 }
 
-// script is a policy that decides what a log says.
+// script returns a policy that replays the decisions of a log.
 func script(log ...Entry) Policy {
 	return func(at int64, _ *balance.Cluster) (decided []balance.Decision) {
 		for _, e := range log {
@@ -68,7 +68,7 @@ func TestWorkedExample(t *testing.T) {
 		},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			if got := Play(worked(), script(test.log...)).String(); got != test.want {
+			if got := Play(workedExample(), script(test.log...)).String(); got != test.want {
 				t.Errorf("got  %s\nwant %s", got, test.want)
 			}
 		})
@@ -77,7 +77,7 @@ func TestWorkedExample(t *testing.T) {
 
 // Two copies to one node get half of its bandwidth each.
 func TestCopiesShareBandwidth(t *testing.T) {
-	s := worked()
+	s := workedExample()
 	s.Regions[0].MB, s.Regions[1].MB = 3000, 3000
 	r := Play(s, script(
 		Entry{Op: "move", Region: 0, From: 0, To: 2}, Entry{Op: "move", Region: 1, From: 1, To: 2},
@@ -90,7 +90,7 @@ func TestCopiesShareBandwidth(t *testing.T) {
 }
 
 func TestLostNode(t *testing.T) {
-	s := worked()
+	s := workedExample()
 	s.Events = []Event{{At: 600, Kind: EventLose, Node: 0}}
 	r := Play(s, nil)
 	want := []Entry{

@@ -14,17 +14,17 @@ import (
 	"github.com/metasrv/metasrv/scheduler/balance"
 )
 
-// production has the scheduler of the metasrv leader decide. The scheduler gets what heartbeats
-// would tell it, and nothing else.
+// production is the policy that runs the scheduler of the metasrv leader. The scheduler sees only
+// what heartbeats would report.
 type production struct {
-	*play
+	*simulation
 	scheduler *autoadmin.Offline
 	// records has the registration of each node.
 	records []*storagepb.NodeRecord
 	noise   *rand.Rand
 }
 
-func newProduction(p *play) *production {
+func newProduction(p *simulation) *production {
 	var rules []*metasrvpb.PlacementRule
 	for _, r := range p.scenario.Rules {
 		names := []*metasrvpb.TableName{nil}
@@ -40,12 +40,12 @@ func newProduction(p *play) *production {
 			})
 		}
 	}
-	live := &production{play: p, scheduler: autoadmin.NewOffline(p.memory.store, rules, p.memory.time(-p.scenario.History))}
+	live := &production{simulation: p, scheduler: autoadmin.NewOffline(p.histories.store, rules, p.histories.time(-p.scenario.History))}
 	live.noise = rand.New(rand.NewPCG(1, 1))
 	for _, n := range p.scenario.Nodes {
 		capacity := &metasrvpb.Capacity{DiskBytes: uint64(n.DiskMB * 1e6)}
 		if !n.Unstated {
-			capacity.RcusPerSecond = uint64(math.Round(n.Capacity * p.memory.unit))
+			capacity.RcusPerSecond = uint64(math.Round(n.Capacity * p.histories.unit))
 			capacity.WcusPerSecond = capacity.RcusPerSecond
 		}
 		live.records = append(live.records, &storagepb.NodeRecord{Info: &metasrvpb.NodeInfo{KeepsLeases: true, Labels: n.Labels, Capacity: capacity}})
@@ -56,7 +56,7 @@ func newProduction(p *play) *production {
 // heartbeats returns what the nodes report in this step.
 func (p *production) heartbeats() []heartbeat.NodeStatus {
 	all := make([]heartbeat.NodeStatus, len(p.records))
-	for i, n := range p.known.Nodes {
+	for i, n := range p.visible.Nodes {
 		s := &all[i]
 		s.ID, s.Record, s.State = metasrv.NodeID(n.ID), p.records[i], metasrvpb.NodeState_NODE_STATE_UNSPECIFIED
 		if !n.Live {
@@ -66,7 +66,7 @@ func (p *production) heartbeats() []heartbeat.NodeStatus {
 		cpu := (p.scenario.Nodes[i].BaseCPU + n.Utilisation) * (1 + p.scenario.Noise*p.noise.NormFloat64())
 		s.State, s.Heard = metasrvpb.NodeState_NODE_STATE_LIVE, true
 		s.Stat = &metasrvpb.NodeStat{CpuUsage: min(max(cpu, 0), 1), DiskUsedBytes: uint64(n.DiskUsedMB * 1e6)}
-		s.Rates = heartbeat.Rates{RCUs: p.served[i].Read * p.memory.unit, WCUs: p.served[i].Write * p.memory.unit}
+		s.Rates = heartbeat.Rates{RCUs: p.served[i].Read * p.histories.unit, WCUs: p.served[i].Write * p.histories.unit}
 		s.ReadLoad = s.Rates.RCUs
 	}
 	return all
@@ -74,7 +74,7 @@ func (p *production) heartbeats() []heartbeat.NodeStatus {
 
 // observe lets the scheduler see a step before the time 0.
 func (p *production) observe(at int64) {
-	p.scheduler.Observe(p.memory.time(at+p.scenario.Step), p.heartbeats())
+	p.scheduler.Observe(p.histories.time(at+p.scenario.Step), p.heartbeats())
 }
 
 // decide is a Policy. The scheduler's time is the end of the step, because it has seen its loads.
@@ -83,7 +83,7 @@ func (p *production) decide(at int64, _ *balance.Cluster) (decided []balance.Dec
 	for _, c := range p.copies {
 		spec := &storagepb.ProcedureSpec{
 			Kind: metasrvpb.ProcedureKind_PROCEDURE_KIND_MIGRATE_REGION, Automatic: true,
-			RegionId: uint64(p.memory.ids[c.Region]), NodeId: p.known.Nodes[c.source].ID, TargetNodeId: p.known.Nodes[c.To].ID,
+			RegionId: uint64(p.histories.ids[c.Region]), NodeId: p.visible.Nodes[c.source].ID, TargetNodeId: p.visible.Nodes[c.To].ID,
 		}
 		if c.Op == balance.Add {
 			spec.Kind = metasrvpb.ProcedureKind_PROCEDURE_KIND_ADD_REPLICA
@@ -92,13 +92,13 @@ func (p *production) decide(at int64, _ *balance.Cluster) (decided []balance.Dec
 			ProcedureRecord: &storagepb.ProcedureRecord{Id: spec.RegionId, Spec: spec}, Leader: metasrv.NodeID(spec.NodeId),
 		})
 	}
-	for _, d := range p.scheduler.Round(p.memory.time(at+p.scenario.Step), p.heartbeats(), running, p.tables) {
+	for _, d := range p.scheduler.Round(p.histories.time(at+p.scenario.Step), p.heartbeats(), running, p.tables) {
 		op := balance.Move
 		if d.Kind == metasrvpb.DecisionKind_DECISION_KIND_TRANSFER_LEADER {
 			op = balance.Lead
 		}
 		from, to := int(d.FromNodeId), int(d.ToNodeId)
-		decided = append(decided, balance.Decision{Op: op, Region: p.memory.region(metasrv.RegionID(d.RegionId)), From: from, To: to, Why: d.Reason})
+		decided = append(decided, balance.Decision{Op: op, Region: p.histories.region(metasrv.RegionID(d.RegionId)), From: from, To: to, Why: d.Reason})
 	}
 	return decided
 }
@@ -106,14 +106,14 @@ func (p *production) decide(at int64, _ *balance.Cluster) (decided []balance.Dec
 // tables yields the tables with their regions as they are now.
 func (p *production) tables(yield func(autoadmin.Table) bool) {
 	var regions []balance.Region
-	for k, positions := range p.memory.tables {
+	for k, positions := range p.histories.tables {
 		regions = regions[:0]
 		for _, i := range positions {
-			r := p.known.Regions[i]
-			r.Fixed = len(r.Replicas) == 0 || slices.ContainsFunc(p.lost, func(l loss) bool { return l.region == i })
+			r := p.visible.Regions[i]
+			r.Fixed = len(r.Replicas) == 0 || slices.ContainsFunc(p.lost, func(l lostReplica) bool { return l.region == i })
 			regions = append(regions, r)
 		}
-		if !yield(autoadmin.Table{ID: tableID(k), Name: metasrv.TableName{Table: strconv.Itoa(p.memory.numbers[k])}, Regions: regions}) {
+		if !yield(autoadmin.Table{ID: tableID(k), Name: metasrv.TableName{Table: strconv.Itoa(p.histories.numbers[k])}, Regions: regions}) {
 			return
 		}
 	}

@@ -28,9 +28,9 @@ func published(t *testing.T, name string) *Scenario {
 	return s
 }
 
-// The published figures of scenarios in which nothing moves. 07-lose is not here, because they
-// depend on where its replicas were rebuilt.
-func TestPublishedFigures(t *testing.T) {
+// The published stats of scenarios in which nothing moves. 07-lose is not here, because they depend
+// on where its replicas were rebuilt.
+func TestPublishedStats(t *testing.T) {
 	for name, want := range map[string]string{
 		"01-steady":    "0.241 0.351 0.71 0.97 3.03 1 -1 0",
 		"02-daily":     "0.340 0.416 0.98 1.17 70.58 155 -1 0",
@@ -45,7 +45,7 @@ func TestPublishedFigures(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := published(t, name)
-			s.History = 0 // nobody asks for it
+			s.History = 0 // no policy reads it
 			f := Play(s, nil).Figures
 			got := fmt.Sprintf("%.3f %.3f %.2f %.2f %.2f %.0f %d %d",
 				f.CV, f.MaxCV, f.PeakP50, f.PeakP99, f.Hot*100, f.Overload, f.Settle, f.AfterEvent)
@@ -58,7 +58,7 @@ func TestPublishedFigures(t *testing.T) {
 
 var firstNine = []string{"01-steady", "02-daily", "03-burst", "04-hot-table", "05-unequal", "06-add", "07-lose", "08-growth", "09-slow"}
 
-// The bars are 1.1 times the CV and 1.5 times the moves that exact figures of the nodes allow.
+// The thresholds are 1.1 times the CV and 1.5 times the moves that exact node measurements allow.
 func TestBarsOfPublishedScenariosWithRealNodes(t *testing.T) {
 	var results []*Result
 	for _, name := range firstNine {
@@ -68,10 +68,10 @@ func TestBarsOfPublishedScenariosWithRealNodes(t *testing.T) {
 		}
 	}
 	f := average(results)
-	checkBars(t, bar{"CV", f.CV, 1.1 * 0.064}, bar{"moves", float64(f.Moves), 1.5 * 96}, bar{"returns", float64(f.Returns), 0})
+	checkThresholds(t, threshold{"CV", f.CV, 1.1 * 0.064}, threshold{"moves", float64(f.Moves), 1.5 * 96}, threshold{"returns", float64(f.Returns), 0})
 }
 
-// The bars are parts of what TiKV's PD reaches in the same scenarios.
+// The thresholds are fractions of the results of TiKV's PD in the same scenarios.
 func TestBarsOfPublishedScenarios(t *testing.T) {
 	var results []*Result
 	for _, name := range firstNine {

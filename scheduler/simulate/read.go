@@ -18,7 +18,7 @@ const byteOrderMark = "\ufeff"
 func Read(r io.Reader) (*Scenario, error) {
 	s, err := decode(r)
 	if err != nil {
-		return nil, describe(err)
+		return nil, describeError(err)
 	}
 	return s, s.check()
 }
@@ -53,8 +53,8 @@ func decode(r io.Reader) (*Scenario, error) {
 	return s, nil
 }
 
-// describe says what an error of the decoders means for the person who wrote the file.
-func describe(err error) error {
+// describeError rewords a decoding error for the author of the file.
+func describeError(err error) error {
 	syntax, isSyntax := errors.AsType[*json.SyntaxError](err)
 	wrong, isType := errors.AsType[*json.UnmarshalTypeError](err)
 	switch {
@@ -67,13 +67,13 @@ func describe(err error) error {
 	case isType && wrong.Field == "":
 		return fmt.Errorf("it has a JSON %s in place of a scenario", wrong.Value)
 	case isType:
-		return fmt.Errorf("%s can't be a JSON %s; it must be %s", wrong.Field, wrong.Value, shapeOf(wrong.Type))
+		return fmt.Errorf("%s can't be a JSON %s; it must be %s", wrong.Field, wrong.Value, jsonTypeName(wrong.Type))
 	}
 	return errors.New(strings.TrimPrefix(err.Error(), "json: "))
 }
 
-// shapeOf says how JSON writes a type.
-func shapeOf(t reflect.Type) string {
+// jsonTypeName names the JSON type for a Go type.
+func jsonTypeName(t reflect.Type) string {
 	switch t.Kind() {
 	case reflect.Map:
 		return `an object, such as {"name": value}`

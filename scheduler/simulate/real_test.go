@@ -28,8 +28,8 @@ func constant(nodes int, load float64, regions ...[]int) *Scenario {
 	return s
 }
 
-// inTurn returns regions whose replicas are on the first nodes in turn.
-func inTurn(regions, replicas, nodes int) [][]int {
+// roundRobin returns regions whose replicas are placed round-robin on the first nodes.
+func roundRobin(regions, replicas, nodes int) [][]int {
 	all := make([][]int, regions)
 	for i := range all {
 		for k := range replicas {
@@ -70,7 +70,7 @@ func outcome(t *testing.T, s *Scenario) (r *Result, replicas, leaders []int) {
 
 func TestNewNodeIsFilledAndAllComeToRest(t *testing.T) {
 	for _, unstated := range []bool{false, true} {
-		s := realistic(constant(4, 30, inTurn(48, 1, 3)...))
+		s := realistic(constant(4, 30, roundRobin(48, 1, 3)...))
 		for i := range s.Nodes {
 			s.Nodes[i].Unstated = unstated
 		}
@@ -81,7 +81,7 @@ func TestNewNodeIsFilledAndAllComeToRest(t *testing.T) {
 }
 
 func TestNearlyIdleClusterStays(t *testing.T) {
-	if r, _, _ := outcome(t, realistic(constant(4, 1, inTurn(24, 1, 2)...))); r.Moves > 0 {
+	if r, _, _ := outcome(t, realistic(constant(4, 1, roundRobin(24, 1, 2)...))); r.Moves > 0 {
 		t.Errorf("%d moves", r.Moves)
 	}
 }
@@ -89,7 +89,7 @@ func TestNearlyIdleClusterStays(t *testing.T) {
 func TestLoadSpikeIsRelievedWithinMinutes(t *testing.T) {
 	// The second time, the history has samples of the same load.
 	for name, earlier := range map[string]float64{"the first time": 0, "the second time": 1} {
-		s := constant(4, 80, inTurn(24, 1, 4)...)
+		s := constant(4, 80, roundRobin(24, 1, 4)...)
 		s.History, s.Duration = 2*testDay, hour
 		values := make([]float64, (s.History+s.Duration)/60)
 		const begin = 30 * 60
@@ -101,7 +101,7 @@ func TestLoadSpikeIsRelievedWithinMinutes(t *testing.T) {
 		for i := 0; i < len(s.Regions); i += 4 {
 			s.Regions[i].Write = append(s.Regions[i].Write, Part{Series: "spike", Shift: float64(s.History), Scale: 85})
 		}
-		if r, _, _ := outcome(t, s); r.Utilisation[begin/60+5][0] > hot {
+		if r, _, _ := outcome(t, s); r.Utilisation[begin/60+5][0] > hotUtilisation {
 			t.Errorf("%s: after 5 minutes, the nodes are at %.2f", name, r.Utilisation[begin/60+5])
 		}
 	}
@@ -114,7 +114,7 @@ func TestTwoHeavyRegionsPart(t *testing.T) {
 }
 
 func TestLeadersAreEvenAfterARollingRestart(t *testing.T) {
-	s := realistic(constant(3, 20, inTurn(12, 3, 3)...))
+	s := realistic(constant(3, 20, roundRobin(12, 3, 3)...))
 	for n := range s.Nodes {
 		s.Events = append(s.Events, Event{At: int64(n+1) * 180, Kind: EventRestart, Node: n, For: 60})
 	}
@@ -125,7 +125,7 @@ func TestLeadersAreEvenAfterARollingRestart(t *testing.T) {
 }
 
 func TestColdDataReachesAnEmptyDisk(t *testing.T) {
-	s := constant(3, 0, inTurn(12, 1, 2)...)
+	s := constant(3, 0, roundRobin(12, 1, 2)...)
 	for i := range s.Nodes {
 		s.Nodes[i].DiskMB = 20_000
 	}
@@ -135,7 +135,7 @@ func TestColdDataReachesAnEmptyDisk(t *testing.T) {
 }
 
 func TestSlowNodeGivesUpItsLeaders(t *testing.T) {
-	s := constant(3, 30, inTurn(12, 3, 3)...)
+	s := constant(3, 30, roundRobin(12, 3, 3)...)
 	s.Events = []Event{{At: 600, Kind: EventSlow, Node: 2, Factor: 0.45}}
 	if _, _, leaders := outcome(t, s); leaders[2] > 0 {
 		t.Errorf("the nodes lead %v regions", leaders)

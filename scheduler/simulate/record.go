@@ -10,21 +10,21 @@ import (
 	"strconv"
 )
 
-// Recorder writes the past of a real cluster as a scenario. It writes the loads of each region at
-// once, so its memory doesn't depend on the length of the past.
+// Recorder writes the load history of a real cluster as a scenario. It writes the loads of each
+// region at once, so its memory doesn't depend on the length of the history.
 type Recorder struct {
 	w       *bufio.Writer
-	regions []recorded
+	regions []recordedRegion
 	series  int
-	// first and last are the beginning and the end of what is known, in Unix seconds.
+	// first and last are the beginning and the end of the load history, in Unix seconds.
 	first, last int64
 	// loads has the load of each node in each hour since 1970.
 	loads []map[int64]float64
-	// filled says of each node that it has a replica.
-	filled []bool
+	// hasReplica marks the nodes that have a replica.
+	hasReplica []bool
 }
 
-// RegionPast is the past of a region with its present place.
+// RegionPast is the load history of a region, with its current placement.
 type RegionPast struct {
 	// Region has neither Write nor Read.
 	Region
@@ -35,15 +35,15 @@ type RegionPast struct {
 	Write, Read []float32
 }
 
-// recorded is a region without its loads. middle is the time of the first load.
-type recorded struct {
+// recordedRegion is a region without its loads. middle is the time of the first load.
+type recordedRegion struct {
 	Region
 	middle float64
 }
 
 // NewRecorder returns a recorder for a cluster with a number of nodes.
 func NewRecorder(w io.Writer, nodes int) *Recorder {
-	r := &Recorder{w: bufio.NewWriter(w), first: math.MaxInt64, loads: make([]map[int64]float64, nodes), filled: make([]bool, nodes)}
+	r := &Recorder{w: bufio.NewWriter(w), first: math.MaxInt64, loads: make([]map[int64]float64, nodes), hasReplica: make([]bool, nodes)}
 	for i := range r.loads {
 		r.loads[i] = map[int64]float64{}
 	}
@@ -56,14 +56,14 @@ func (r *Recorder) print(text string) { _, _ = r.w.WriteString(text) }
 
 // Add adds a region.
 func (r *Recorder) Add(p RegionPast) {
-	region := recorded{Region: p.Region, middle: float64(p.Start) + float64(p.Length)/2}
+	region := recordedRegion{Region: p.Region, middle: float64(p.Start) + float64(p.Length)/2}
 	if n := int64(len(p.Write)); n > 0 {
 		r.first, r.last = min(r.first, p.Start), max(r.last, p.Start+(n-1)*p.Step+p.Length)
 		region.Write, region.Read = r.addSeries(p.Step, p.Write), r.addSeries(p.Step, p.Read)
 		r.addLoads(p)
 	}
 	for _, node := range p.Replicas {
-		r.filled[node] = true
+		r.hasReplica[node] = true
 	}
 	r.regions = append(r.regions, region)
 }
@@ -115,22 +115,23 @@ func (r *Recorder) addLoads(p RegionPast) {
 }
 
 const (
-	// recordedDay is the part of the past that is played, if so much is known. The policy knows the
-	// time before it.
-	recordedDay = 24 * 3600
-	// recordedLeast is the shortest history and the shortest duration. A shorter past is repeated,
-	// because a policy needs some load windows to act.
-	recordedLeast = 3600
-	// recordedUse is the utilisation in the busiest hour of a cluster without known capacities.
-	recordedUse = 0.7
-	// manyRegions is the number of regions from which the steps are longer.
+	// maxRecordedDuration is the longest part of the load history that is simulated. The policy
+	// gets the earlier part as its history.
+	maxRecordedDuration = 24 * 3600
+	// minRecordedDuration is the shortest history and the shortest duration. A shorter load history
+	// is repeated, because a policy needs some load windows to act.
+	minRecordedDuration = 3600
+	// assumedPeakUtilisation is the utilisation in the busiest hour of a cluster without known
+	// capacities.
+	assumedPeakUtilisation = 0.7
+	// Scenarios with more than manyRegions regions use longer time steps.
 	manyRegions = 10_000
 )
 
 // ErrNoPast means that no load is known.
 var ErrNoPast = errors.New("no load is known yet")
 
-// Recorded is what a scenario has of a cluster besides its regions.
+// Recorded has the parts of a recorded cluster other than its regions.
 type Recorded struct {
 	Name string
 	// Nodes has each node. A capacity of 0 is unknown. Such nodes get a capacity by which the
@@ -165,9 +166,9 @@ func (r *Recorder) Finish(c Recorded) error {
 	if len(r.regions) > manyRegions {
 		s.Step = 600
 	}
-	s.Duration = max(recordedLeast, min(recordedDay, (r.last-r.first)/2)/s.Step*s.Step)
+	s.Duration = max(minRecordedDuration, min(maxRecordedDuration, (r.last-r.first)/2)/s.Step*s.Step)
 	begin := r.last - s.Duration
-	s.History = max(recordedLeast, begin-r.first) / s.Step * s.Step
+	s.History = max(minRecordedDuration, begin-r.first) / s.Step * s.Step
 	r.print("},\n")
 	for _, field := range []struct {
 		name  string
@@ -175,18 +176,18 @@ func (r *Recorder) Finish(c Recorded) error {
 	}{
 		{"name", s.Name}, {"step", s.Step}, {"history", s.History}, {"duration", s.Duration}, {"copy_mbps", s.CopyMBps}, {"copy_cost", s.CopyCost},
 	} {
-		r.json(field.value, `"`+field.name+`":`, ",\n")
+		r.printJSON(field.value, `"`+field.name+`":`, ",\n")
 	}
 	if len(c.Rules) > 0 {
-		r.json(c.Rules, `"rules":`, ",\n")
+		r.printJSON(c.Rules, `"rules":`, ",\n")
 	}
 	r.print(`"nodes":[`)
 	for i, n := range c.Nodes {
 		if n.Capacity == 0 {
-			n.Capacity = max(1, busiest/recordedUse)
+			n.Capacity = max(1, busiest/assumedPeakUtilisation)
 		}
-		n.Absent = n.Absent && !r.filled[i]
-		r.json(n, separator(i), "")
+		n.Absent = n.Absent && !r.hasReplica[i]
+		r.printJSON(n, separator(i), "")
 	}
 	r.print("],\n\"regions\":[")
 	for i, region := range r.regions {
@@ -195,7 +196,7 @@ func (r *Recorder) Finish(c Recorded) error {
 				parts[k].Shift = float64(begin) - region.middle
 			}
 		}
-		r.json(region.Region, separator(i), "")
+		r.printJSON(region.Region, separator(i), "")
 	}
 	r.print("]}\n")
 	return r.w.Flush()
@@ -208,8 +209,8 @@ func separator(i int) string {
 	return ",\n"
 }
 
-// json writes a value between two texts.
-func (r *Recorder) json(value any, before, after string) {
+// printJSON writes a value between two texts.
+func (r *Recorder) printJSON(value any, before, after string) {
 	b, _ := json.Marshal(value) // numbers and strings only
 	r.print(before + string(b) + after)
 }

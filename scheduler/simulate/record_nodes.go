@@ -17,8 +17,8 @@ type RecordedNodes struct {
 	capacities usage.Capacities
 }
 
-// RecordNodes computes the capacities of datanodes. minutes returns the last minutes of a datanode,
-// and is only called if the capacities must be assumed. RecordNodes returns its errors.
+// RecordNodes computes the capacities of datanodes. minutes returns a datanode's recent load per
+// minute, and is only called if the capacities must be assumed. RecordNodes returns its errors.
 func RecordNodes(listed []*metasrvpb.Node, minutes func(node uint64) ([]*metasrvpb.LoadInterval, error)) (*RecordedNodes, error) {
 	r := &RecordedNodes{listed: listed}
 	// If the scheduler balances no datanode, the scenario shows what it would do with all of them.
@@ -34,12 +34,12 @@ func RecordNodes(listed []*metasrvpb.Node, minutes func(node uint64) ([]*metasrv
 	}
 	// Assumed capacities follow the load, which a single report doesn't show.
 	for i, n := range listed {
-		past, err := minutes(n.GetPeer().GetId())
+		recent, err := minutes(n.GetPeer().GetId())
 		if err != nil {
 			return nil, err
 		}
-		if len(past) > 0 {
-			r.usage[i].Used = meanOfWindow(past)
+		if len(recent) > 0 {
+			r.usage[i].Used = meanOfWindow(recent)
 		}
 	}
 	if r.capacities = usage.CapacitiesOf(r.usage); r.capacities.Basis != usage.Unknown {
@@ -85,7 +85,7 @@ func (r *RecordedNodes) Positions() map[uint64]int {
 	return positions
 }
 
-// Weigh returns write loads in read units.
+// Weigh converts write loads to read capacity units.
 func (r *RecordedNodes) Weigh(writes []float32) []float32 {
 	weighted := make([]float32, len(writes))
 	for i, w := range writes {

@@ -34,7 +34,7 @@ func TestRecorder(t *testing.T) {
 	if s.Duration != 24*hour || s.History != (hours-24)*hour || len(s.Nodes) != 3 || len(s.Regions) != 5 {
 		t.Errorf("the scenario has %d s after %d s, %d nodes and %d regions", s.Duration, s.History, len(s.Nodes), len(s.Regions))
 	}
-	if c := s.Nodes[0].Capacity; math.Abs(c/(4*180/recordedUse)-1) > 0.02 || s.Nodes[2].Capacity != 500 {
+	if c := s.Nodes[0].Capacity; math.Abs(c/(4*180/assumedPeakUtilisation)-1) > 0.02 || s.Nodes[2].Capacity != 500 {
 		t.Errorf("the capacities are %+v", s.Nodes)
 	}
 	curves, now := newLoads(s), make([]Load, len(s.Regions))
@@ -50,7 +50,7 @@ func TestRecorder(t *testing.T) {
 	}
 }
 
-func TestRecorderWithoutAPast(t *testing.T) {
+func TestRecorderWithoutHistory(t *testing.T) {
 	r := NewRecorder(&bytes.Buffer{}, 1)
 	r.Add(RegionPast{Region: Region{Replicas: []int{0}}})
 	if err := r.End("", []float64{1}); !errors.Is(err, ErrNoPast) {

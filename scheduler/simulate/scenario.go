@@ -36,7 +36,8 @@ type Node struct {
 	Absent bool `json:"absent,omitempty"`
 	// Unstated means that the node doesn't report its capacity.
 	Unstated bool `json:"unstated,omitempty"`
-	// BaseCPU is the CPU usage that the node reports beside its load. It doesn't count in figures.
+	// BaseCPU is the background CPU usage that the node reports on top of its load. The stats
+	// exclude it.
 	BaseCPU float64 `json:"base_cpu,omitempty"`
 	// Labels are what rules ask for. The labels zone, rack and host are failure domains.
 	Labels map[string]string `json:"labels,omitempty"`
@@ -51,11 +52,11 @@ type Rule struct {
 	Forbid  map[string]string `json:"forbid,omitempty"`
 	Spread  string            `json:"spread,omitempty"`
 	Leaders bool              `json:"leaders,omitempty"`
-	// Tables are the tables that the rule is about. Without any, it is about all.
+	// Tables are the tables to which the rule applies. Empty means all tables.
 	Tables []int `json:"tables,omitempty"`
 }
 
-// rulesOf returns the positions of the rules that are about a table.
+// rulesOf returns the positions of the rules that apply to a table.
 func (s *Scenario) rulesOf(table int) (positions []int) {
 	for i, r := range s.Rules {
 		if len(r.Tables) == 0 || slices.Contains(r.Tables, table) {
@@ -72,7 +73,7 @@ type Region struct {
 	MB float64 `json:"mb"`
 	// Grow is how many MB the region grows for each unit of write load in an hour.
 	Grow float64 `json:"grow"`
-	// FollowerReads means that the followers answer the reads, if there are any.
+	// FollowerReads means that the followers serve the reads, if there are any.
 	FollowerReads bool `json:"follower_reads,omitempty"`
 	// Replicas are the nodes with a replica. The first one leads.
 	Replicas []int  `json:"replicas"`
@@ -100,7 +101,8 @@ const (
 	EventAdd = "add"
 	// EventLose loses a node with its replicas.
 	EventLose = "lose"
-	// EventSlow changes the capacity of a node to its first capacity × Factor. Nobody is told.
+	// EventSlow changes the capacity of a node to its initial capacity × Factor. The node doesn't
+	// report the change.
 	EventSlow = "slow"
 	// EventRestart takes a node away for the time For. After more than 10 minutes it returns
 	// without replicas.

@@ -4,20 +4,20 @@ import (
 	"github.com/metasrv/metasrv/heartbeat"
 )
 
-// assumed is the mean utilisation that is assumed if the datanodes report neither their capacity
-// nor the use of their processors.
-const assumed = 0.25
+// assumedUtilisation is the mean utilisation that is assumed if the datanodes report neither their
+// capacity nor the use of their processors.
+const assumedUtilisation = 0.25
 
 // LeastCapacity is the lowest mean capacity to assume of datanodes that state none, in capacity
 // units per second. Otherwise a cluster with a few requests would look busy.
 const LeastCapacity = 100
 
-// Datanode is what the capacity of a datanode is estimated from.
+// Datanode has the inputs for estimating the capacity of a datanode.
 type Datanode struct {
 	// Absent says that the datanode doesn't count, because it takes no load from others.
 	Absent bool
-	// MaxReads and MaxWrites are what the datanode says that it can serve, in capacity units for
-	// each second. Cores is the number of its cores. 0: unknown.
+	// MaxReads and MaxWrites are the capacity that the datanode reports, in capacity units per
+	// second. Cores is the number of its cores. 0: unknown.
 	MaxReads, MaxWrites, Cores float64
 	// Used is what the datanode has measured lately, and Known says that there is such a
 	// measurement.
@@ -25,7 +25,7 @@ type Datanode struct {
 	Known bool
 }
 
-// Datanode returns what is known of a datanode.
+// Datanode returns the reported capacity and the mean measurements of a datanode.
 func (u *Samples) Datanode(s heartbeat.NodeStatus) Datanode {
 	c := s.Record.GetInfo().GetCapacity()
 	d := Datanode{MaxReads: float64(c.GetRcusPerSecond()), MaxWrites: float64(c.GetWcusPerSecond()), Cores: float64(c.GetCpuCores())}
@@ -33,7 +33,7 @@ func (u *Samples) Datanode(s heartbeat.NodeStatus) Datanode {
 	return d
 }
 
-// Basis says what capacities rest on.
+// Basis is the source of the capacities.
 type Basis int
 
 // The bases, the best one last.
@@ -42,7 +42,8 @@ const (
 	Unknown Basis = iota
 	// Assumed capacities are the same for all datanodes.
 	Assumed
-	// Processors means that all cores of the cluster can do the same.
+	// Processors capacities are estimated from the CPU usage, assuming that all cores are equally
+	// fast.
 	Processors
 	// Reported capacities are those that the datanodes report.
 	Reported
@@ -50,14 +51,15 @@ const (
 
 // Capacities are what the datanodes can serve.
 type Capacities struct {
-	// Of has the capacity of each datanode, in read units for each second.
+	// Of has the capacity of each datanode, in read units per second.
 	Of []float64
 	// WriteWeight is the load of a write unit, if a read unit is 1.
 	WriteWeight float64
 	Basis       Basis
-	// Missing is what is missing to know the capacities, for people. It is "" if they are known.
+	// Missing explains why the capacities are unknown. It is "" if they are known.
 	Missing string
-	// Sized says that the capacities rest on what each datanode states: its capacity or its cores.
+	// Sized says that the capacities are based on what each datanode states: its capacity or its
+	// cores.
 	Sized bool
 	// Idle says that no datanode serves a load.
 	Idle bool
@@ -116,31 +118,31 @@ func CapacitiesOf(nodes []Datanode) Capacities {
 		case c.Basis == Processors:
 			c.Of[i] = size(n) * load / busy
 		default:
-			c.Of[i] = load / count / assumed
+			c.Of[i] = load / count / assumedUtilisation
 		}
 	}
 	return c
 }
 
-// AtLeast raises estimated and unknown capacities, so that their mean is at least a load. nodes are
-// those of CapacitiesOf.
-func (c *Capacities) AtLeast(least float64, nodes []Datanode) {
+// AtLeast raises estimated and unknown capacities, so that their mean is at least minMean. nodes
+// must be the argument of CapacitiesOf.
+func (c *Capacities) AtLeast(minMean float64, nodes []Datanode) {
 	sum, count := 0.0, 0.0
 	for i, n := range nodes {
 		if !n.Absent {
 			sum, count = sum+c.Of[i], count+1
 		}
 	}
-	if c.Basis == Reported || sum >= least*count {
+	if c.Basis == Reported || sum >= minMean*count {
 		return
 	}
 	for i, n := range nodes {
 		switch {
 		case n.Absent:
 		case sum == 0:
-			c.Of[i] = least
+			c.Of[i] = minMean
 		default:
-			c.Of[i] *= least * count / sum
+			c.Of[i] *= minMean * count / sum
 		}
 	}
 }
@@ -150,8 +152,8 @@ func (c *Capacities) Load(reads, writes float32) float64 {
 	return float64(reads) + c.WriteWeight*float64(writes)
 }
 
-// Pace returns what a datanode serves, divided by what its processors measure. ok is false if it is
-// unknown. A slow or disturbed datanode has a lower pace than others.
+// Pace returns a datanode's load relative to its capacity, divided by its CPU usage. ok is false if
+// that is unknown. A slow datanode has a lower pace than others.
 func (c *Capacities) Pace(node int, m Measured) (pace float64, ok bool) {
 	if m.CPU == 0 || c.Of[node] == 0 {
 		return 1, false

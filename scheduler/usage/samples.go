@@ -9,9 +9,9 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// Measured is what a datanode measures.
+// Measured is the load and the CPU usage that a datanode reports.
 type Measured struct {
-	// Reads and Writes are in capacity units for each second. Reads include compute units, like the
+	// Reads and Writes are in capacity units per second. Reads include compute units, like the
 	// loads of regions.
 	Reads, Writes float32
 	// CPU is the used part of all cores. 0: unknown.
@@ -27,31 +27,31 @@ type sample struct {
 
 // Samples has the latest samples of each datanode.
 type Samples struct {
-	keep time.Duration
-	of   map[metasrv.NodeID][]sample
+	retention time.Duration
+	byNode    map[metasrv.NodeID][]sample
 }
 
-// NewSamples returns an empty Samples. Each sample is kept for a time.
+// NewSamples returns an empty Samples. Each sample is kept for the duration keep.
 func NewSamples(keep time.Duration) *Samples {
-	return &Samples{keep: keep, of: map[metasrv.NodeID][]sample{}}
+	return &Samples{retention: keep, byNode: map[metasrv.NodeID][]sample{}}
 }
 
 // Add adds a sample of each live node, and forgets old samples. copies has the number of copies
 // from and to each node.
 func (u *Samples) Add(now time.Time, statuses []heartbeat.NodeStatus, copies map[metasrv.NodeID]int) {
-	for id, samples := range u.of {
-		first := slices.IndexFunc(samples, func(s sample) bool { return now.Sub(s.at).Abs() < u.keep })
+	for id, samples := range u.byNode {
+		first := slices.IndexFunc(samples, func(s sample) bool { return now.Sub(s.at).Abs() < u.retention })
 		if first < 0 {
-			delete(u.of, id)
+			delete(u.byNode, id)
 			continue
 		}
-		u.of[id] = slices.Delete(samples, 0, first)
+		u.byNode[id] = slices.Delete(samples, 0, first)
 	}
 	for _, s := range statuses {
 		if s.Stat == nil || s.State != metasrvpb.NodeState_NODE_STATE_LIVE {
 			continue
 		}
-		u.of[s.ID] = append(u.of[s.ID], sample{
+		u.byNode[s.ID] = append(u.byNode[s.ID], sample{
 			at: now, Measured: Measured{Reads: float32(s.ReadLoad), Writes: float32(s.Rates.WCUs), CPU: float32(s.Stat.CpuUsage)},
 			copying: copies[s.ID] > 0,
 		})
@@ -72,8 +72,8 @@ func (u *Samples) Since(id metasrv.NodeID, after time.Time) Measured {
 
 func (u *Samples) mean(id metasrv.NodeID, counts func(*sample) bool) (mean Measured, ok bool) {
 	n := float32(0)
-	for i := range u.of[id] {
-		s := &u.of[id][i]
+	for i := range u.byNode[id] {
+		s := &u.byNode[id][i]
 		if !counts(s) {
 			continue
 		}

@@ -13,14 +13,16 @@ import (
 const (
 	// period is the time over which samples are averaged. Shorter periods are too noisy.
 	period = time.Minute
-	// A datanode differs from the others from differs on, and until it is within alike again.
-	differs, alike = 0.1, 0.05
-	// slowest and fastest limit a speed. Others are wrong measurements.
-	slowest, fastest = 0.1, 10
+	// A datanode's speed counts as different above differThreshold, until it falls below
+	// alikeThreshold again.
+	differThreshold, alikeThreshold = 0.1, 0.05
+	// minSpeed and maxSpeed bound a speed. Values outside them are measurement errors.
+	minSpeed, maxSpeed = 0.1, 10
 	// smoothing is the weight of the last period in the moving averages of load and level.
 	smoothing = 0.2
-	// fewestForLevel is how many datanodes a change of the level needs, so that none decides alone.
-	fewestForLevel = 3
+	// minNodesForLevel is the number of datanodes needed to change Speeds.level, so that no single
+	// datanode changes it.
+	minNodesForLevel = 3
 	// driftThreshold is the drift above which the level changes.
 	driftThreshold = 3
 )
@@ -29,22 +31,22 @@ const (
 // usage rises with their load. So the CPU usage of other work doesn't make a datanode slow, and
 // neither does a capacity that all datanodes overstate.
 type Speeds struct {
-	of map[metasrv.NodeID]*tracked
-	// since is the beginning of the present period.
-	since time.Time
+	byNode map[metasrv.NodeID]*nodeEstimate
+	// periodStart is the beginning of the current period.
+	periodStart time.Time
 	// level is a common factor of the CPU usage of all datanodes, and meanLevel its moving average.
 	// It changes with the workload, which makes no datanode slow.
 	level, meanLevel float64
-	// drift is by how many standard errors the median datanode has missed its line lately.
+	// drift is the recent deviation of the median datanode from its model, in standard errors.
 	drift float64
 }
 
-// tracked is a datanode whose speed is estimated.
-type tracked struct {
-	response
-	// capacity is what the loads in response are relative to.
+// nodeEstimate is a datanode whose speed is estimated.
+type nodeEstimate struct {
+	cpuModel
+	// capacity is what the loads in cpuModel are relative to.
 	capacity float64
-	// load and cpu are the sums of the count samples in the present period.
+	// load and cpu are the sums of the count samples in the current period.
 	load, cpu, count float64
 	// meanLoad is the moving average of the load, relative to the capacity.
 	meanLoad float64
@@ -53,7 +55,7 @@ type tracked struct {
 
 // NewSpeeds returns an estimator that knows no datanode yet.
 func NewSpeeds() *Speeds {
-	return &Speeds{of: map[metasrv.NodeID]*tracked{}, level: 1, meanLevel: 1}
+	return &Speeds{byNode: map[metasrv.NodeID]*nodeEstimate{}, level: 1, meanLevel: 1}
 }
 
 // Add adds a sample of a datanode that copies no replicas. load and capacity have the same unit.
@@ -62,26 +64,27 @@ func (s *Speeds) Add(id metasrv.NodeID, load, capacity, cpu float64) {
 	if cpu <= 0 || capacity <= 0 {
 		return
 	}
-	n := s.of[id]
+	n := s.byNode[id]
 	if n == nil {
-		n = &tracked{response: newResponse(), capacity: capacity}
-		s.of[id] = n
+		n = &nodeEstimate{cpuModel: newCPUModel(), capacity: capacity}
+		s.byNode[id] = n
 	}
 	n.rescale(capacity / n.capacity)
 	n.capacity, n.load, n.cpu, n.count = capacity, n.load+load, n.cpu+cpu, n.count+1
 }
 
-// Learn learns from the samples, if a period has ended. Call it after each round of samples.
+// Learn updates the estimates from the samples, if a period has ended. Call it after each round of
+// samples.
 func (s *Speeds) Learn(now time.Time) {
-	if s.since.IsZero() {
-		s.since = now
+	if s.periodStart.IsZero() {
+		s.periodStart = now
 	}
-	if now.Sub(s.since).Abs() < period {
+	if now.Sub(s.periodStart).Abs() < period {
 		return
 	}
-	s.since = now
-	s.followLevel()
-	for _, n := range s.of {
+	s.periodStart = now
+	s.updateLevel()
+	for _, n := range s.byNode {
 		if n.count > 0 {
 			load, cpu := n.means()
 			n.observe(load, cpu, s.level)
@@ -91,24 +94,26 @@ func (s *Speeds) Learn(now time.Time) {
 	}
 }
 
-// means returns the load of the present period, relative to the capacity, and its CPU usage.
-func (n *tracked) means() (load, cpu float64) { return n.load / n.count / n.capacity, n.cpu / n.count }
+// means returns the load of the current period, relative to the capacity, and its CPU usage.
+func (n *nodeEstimate) means() (load, cpu float64) {
+	return n.load / n.count / n.capacity, n.cpu / n.count
+}
 
-// followLevel changes the level if most datanodes miss their lines in the same direction, and by
-// more than chance explains. Their lines would follow such a change at different times.
-// Datanodes with nearly no load don't count, because the cause is other work there.
-func (s *Speeds) followLevel() {
+// updateLevel changes s.level if most datanodes deviate significantly from their models in the same
+// direction. Their models would adapt to such a change at different times. Nearly idle datanodes
+// don't count, because background work dominates there.
+func (s *Speeds) updateLevel() {
 	var ratios, deviations []float64
-	for _, n := range s.of {
-		if load, cpu := n.means(); n.count > 0 && cpu < saturated && n.slope*load >= baseDoubt {
-			expected := s.level * n.at(load)
+	for _, n := range s.byNode {
+		if load, cpu := n.means(); n.count > 0 && cpu < saturatedCPU && n.slope*load >= baseStdDev {
+			expected := s.level * n.usageAt(load)
 			ratios, deviations = append(ratios, cpu/expected), append(deviations, (cpu-expected)/n.deviation(load, s.level))
 		}
 	}
-	if len(ratios) >= fewestForLevel {
+	if len(ratios) >= minNodesForLevel {
 		s.drift = (s.drift + medianOf(deviations)*math.Sqrt(float64(len(ratios)))) / 2
 		if math.Abs(s.drift) > driftThreshold {
-			s.level, s.drift = min(max(s.level*medianOf(ratios), slowest), fastest), 0
+			s.level, s.drift = min(max(s.level*medianOf(ratios), minSpeed), maxSpeed), 0
 		}
 	}
 	s.meanLevel += (s.level - s.meanLevel) * smoothing
@@ -123,21 +128,21 @@ func medianOf(values []float64) float64 {
 // Needs returns the CPU usage that a datanode needs for a load, or 0 if it is unknown. It is free
 // of the noise of single measurements.
 func (s *Speeds) Needs(id metasrv.NodeID, load float64) float64 {
-	n := s.of[id]
+	n := s.byNode[id]
 	if n == nil {
 		return 0
 	}
-	return s.meanLevel * n.at(load/n.capacity)
+	return s.meanLevel * n.usageAt(load/n.capacity)
 }
 
 // Keep forgets the datanodes that are not registered any more.
 func (s *Speeds) Keep(registered func(metasrv.NodeID) bool) {
-	maps.DeleteFunc(s.of, func(id metasrv.NodeID, _ *tracked) bool { return !registered(id) })
+	maps.DeleteFunc(s.byNode, func(id metasrv.NodeID, _ *nodeEstimate) bool { return !registered(id) })
 }
 
 // Compare returns the speed of some datanodes, relative to their median. It is 1 unless the
-// measurements show a difference beyond doubt. all is the part of their capacity that the median
-// can serve, or 1 if it can serve more.
+// measurements show a significant difference. all is the fraction of its capacity that the median
+// datanode can serve, or 1 if it can serve more.
 func (s *Speeds) Compare(ids []metasrv.NodeID) (speeds []float64, all float64) {
 	speeds = slices.Repeat([]float64{1}, len(ids))
 	median := s.median(ids)
@@ -145,47 +150,48 @@ func (s *Speeds) Compare(ids []metasrv.NodeID) (speeds []float64, all float64) {
 		return speeds, 1
 	}
 	for i, id := range ids {
-		n := s.of[id]
+		n := s.byNode[id]
 		if n == nil {
 			continue
 		}
-		difference, doubt := math.Abs(n.slope-median.slope), max(n.doubt(), median.doubt())
+		difference, slopeStdDev := math.Abs(n.slope-median.slope), max(n.slopeStdDev(), median.slopeStdDev())
 		if n.differs {
-			n.differs = difference > max(alike*median.slope, doubt/2)
+			n.differs = difference > max(alikeThreshold*median.slope, slopeStdDev/2)
 		} else {
-			n.differs = difference > max(differs*median.slope, 2*doubt) && n.confirms(median)
+			n.differs = difference > max(differThreshold*median.slope, 2*slopeStdDev) && n.usageConfirmsSlope(median)
 		}
 		if n.differs {
-			speeds[i] = min(max(median.slope/n.slope, slowest), fastest)
+			speeds[i] = min(max(median.slope/n.slope, minSpeed), maxSpeed)
 		}
 	}
-	return speeds, 1 / max(1, s.meanLevel*(median.slope-3*median.doubt()))
+	return speeds, 1 / max(1, s.meanLevel*(median.slope-3*median.slopeStdDev()))
 }
 
-// confirms reports whether the CPU usage at the mean load differs from that of another datanode in
-// the same direction as the slope. Noise tilts a line around that point: it trades base for slope.
-func (n *tracked) confirms(other *tracked) bool {
-	ratio := n.at(n.meanLoad) / other.at(n.meanLoad)
+// usageConfirmsSlope reports whether the CPU usage at the mean load differs from that of another
+// datanode in the same direction as the slope. Noise tilts a line around that point: it trades base
+// for slope.
+func (n *nodeEstimate) usageConfirmsSlope(other *nodeEstimate) bool {
+	ratio := n.usageAt(n.meanLoad) / other.usageAt(n.meanLoad)
 	if n.slope < other.slope {
 		ratio = 1 / ratio
 	}
-	return ratio > 1+differs
+	return ratio > 1+differThreshold
 }
 
 // median returns the datanode with the median slope, among those whose slope is known best. It
 // returns nil if no datanode reports its CPU usage.
-func (s *Speeds) median(ids []metasrv.NodeID) *tracked {
-	var known []*tracked
-	least := math.Inf(1)
+func (s *Speeds) median(ids []metasrv.NodeID) *nodeEstimate {
+	var known []*nodeEstimate
+	minStdDev := math.Inf(1)
 	for _, id := range ids {
-		if n := s.of[id]; n != nil {
-			known, least = append(known, n), min(least, n.doubt())
+		if n := s.byNode[id]; n != nil {
+			known, minStdDev = append(known, n), min(minStdDev, n.slopeStdDev())
 		}
 	}
-	known = slices.DeleteFunc(known, func(n *tracked) bool { return n.doubt() > max(4*least, n.slope/4) })
+	known = slices.DeleteFunc(known, func(n *nodeEstimate) bool { return n.slopeStdDev() > max(4*minStdDev, n.slope/4) })
 	if len(known) == 0 {
 		return nil
 	}
-	slices.SortStableFunc(known, func(a, b *tracked) int { return cmp.Compare(a.slope, b.slope) })
+	slices.SortStableFunc(known, func(a, b *nodeEstimate) int { return cmp.Compare(a.slope, b.slope) })
 	return known[(len(known)-1)/2]
 }

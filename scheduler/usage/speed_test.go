@@ -111,12 +111,12 @@ func TestBurstOnAllDatanodes(t *testing.T) {
 	}
 }
 
-// A steeper line with a lower base is no lower speed while the CPU usage is the same.
+// A steeper slope with a lower base doesn't lower the speed while the CPU usage is the same.
 func TestTiltedLineIsNoSpeed(t *testing.T) {
 	for base, want := range map[float64]float64{0: 1, 0.1: 0.75} {
 		s := NewSpeeds()
-		for id, line := range []response{{base: base, slope: 2}, {base: 0.1, slope: 1.5}, {base: 0.1, slope: 1.5}} {
-			s.of[metasrv.NodeID(id)] = &tracked{response: line, meanLoad: 0.2}
+		for id, line := range []cpuModel{{base: base, slope: 2}, {base: 0.1, slope: 1.5}, {base: 0.1, slope: 1.5}} {
+			s.byNode[metasrv.NodeID(id)] = &nodeEstimate{cpuModel: line, meanLoad: 0.2}
 		}
 		if got, _ := s.Compare([]metasrv.NodeID{0, 1, 2}); got[0] != want {
 			t.Errorf("with the base %g, the speeds are %.2f, want %g for the first", base, got, want)

@@ -19,9 +19,9 @@ import (
 // unknownReplicas is the value of Loop.replicas before the first plan.
 const unknownReplicas = 0
 
-// addDemands adds what the settings and the tables ask of the number of datanodes. It drops the
-// dead datanodes that have been replaced.
-func (l *Loop) addDemands(ctx context.Context, view state.View, set decision.Settings, o *observed, now time.Time) error {
+// addRequirements adds to o what the settings and the tables require: limits, replica counts and
+// reservations. It drops the dead datanodes that have been replaced.
+func (l *Loop) addRequirements(ctx context.Context, view state.View, set decision.Settings, o *observation, now time.Time) error {
 	if err := o.dropReplaced(view, now); err != nil {
 		return err
 	}
@@ -48,25 +48,25 @@ func (l *Loop) addDemands(ctx context.Context, view state.View, set decision.Set
 	return nil
 }
 
-// countReplicas finds the highest number of replicas that a table wants. A table without a number
-// has no more replicas than there are datanodes, so its regions aren't read.
+// countReplicas finds the highest number of replicas that a table wants. A table without a
+// configured count has no more replicas than there are datanodes, so its regions aren't read.
 func (l *Loop) countReplicas(ctx context.Context) error {
-	view, most := l.View(), 1
+	view, largest := l.View(), 1
 	for route, err := range routes(ctx, view, router.StoredBehind(view, 0)) {
 		if err != nil {
 			return err
 		}
-		if wanted := route.Wanted(); wanted > most && !isOfGroup(view, route) {
-			most = wanted
+		if wanted := route.Wanted(); wanted > largest && !belongsToGroup(view, route) {
+			largest = wanted
 		}
 	}
-	l.replicas.Store(int64(most))
-	l.found.Replicas = most
+	l.replicas.Store(int64(largest))
+	l.lastSample.Replicas = largest
 	return nil
 }
 
-// isOfGroup reports whether a group of datanodes has the regions of a table.
-func isOfGroup(view state.View, route router.StoredRoute) bool {
+// belongsToGroup reports whether a group of datanodes has the regions of a table.
+func belongsToGroup(view state.View, route router.StoredRoute) bool {
 	node := metasrv.NodeID(0)
 	_ = route.Layouts(func(l router.Layout) { // the scan for a removal reports damaged routes
 		if node == 0 && len(l.Nodes) > 0 {
@@ -77,7 +77,8 @@ func isOfGroup(view state.View, route router.StoredRoute) bool {
 	return registration.Group != ""
 }
 
-// routes returns the routes of the tables that exist or are being created. It ends with ctx.
+// routes returns the routes of the tables that exist or are being created. It stops when ctx is
+// done.
 func routes(ctx context.Context, view state.View, all iter.Seq2[router.StoredRoute, error]) iter.Seq2[router.StoredRoute, error] {
 	return func(yield func(router.StoredRoute, error) bool) {
 		for route, err := range all {

@@ -3,17 +3,18 @@ package simulate
 import "slices"
 
 const (
-	quarter = 900 // of an hour, in seconds
-	hour    = 3600
-	// hot is the utilisation above which a node is hot.
-	hot = 0.9
-	// even is the coefficient of variation below which the load is even.
-	even = 0.1
-	// never is a number of minutes.
+	quarterHour = 900 // of an hour, in seconds
+	hour        = 3600
+	// hotUtilisation is the utilisation above which a node is hot.
+	hotUtilisation = 0.9
+	// evenCV is the coefficient of variation below which the load is even.
+	evenCV = 0.1
+	// never is reported in place of a number of minutes if the load never became even.
 	never = -1
 )
 
-// Figures say how evenly the nodes were used, and what that took. A time that never came is -1.
+// Figures describes how evenly the nodes were used, and how many changes that took. A time is -1 if
+// the load never became even.
 type Figures struct {
 	// CV is the coefficient of variation of the live nodes' utilisation: its mean, and its mean in
 	// the worst quarter of an hour.
@@ -22,7 +23,7 @@ type Figures struct {
 	// PeakP50 and PeakP99 are percentiles of the utilisation of the busiest node.
 	PeakP50 float64 `json:"peak_p50"`
 	PeakP99 float64 `json:"peak_p99"`
-	// Hot is the part of the time in which a node was above 90 %.
+	// Hot is the fraction of the time in which a node was above 90 %.
 	Hot float64 `json:"hot"`
 	// Overload is the utilisation above 100 %, summed over nodes and minutes.
 	Overload float64 `json:"overload"`
@@ -40,24 +41,24 @@ type Figures struct {
 	AfterEvent int `json:"after_event"`
 }
 
-// figures returns the figures of the whole scenario.
-func (g *gauge) figures(s *Scenario) Figures {
+// stats returns the stats of the whole scenario.
+func (g *collector) stats(s *Scenario) Figures {
 	f := g.Figures
 	f.Overload *= float64(s.Step) / 60
 	f.CV = mean(g.cv)
-	f.Settle = g.evenAfter(s, 0)
+	f.Settle = g.minutesUntilEven(s, 0)
 	for _, e := range byTime(s.Events) {
 		if (e.Kind == EventAdd || e.Kind == EventLose) && e.At < s.Duration {
-			f.AfterEvent = g.evenAfter(s, e.At)
+			f.AfterEvent = g.minutesUntilEven(s, e.At)
 			break
 		}
 	}
-	for _, cv := range g.quarters(s, 0) {
+	for _, cv := range g.quarterHourCVs(s, 0) {
 		f.MaxCV = max(f.MaxCV, cv)
 	}
 	above := 0
 	for _, u := range g.peak {
-		if u > hot {
+		if u > hotUtilisation {
 			above++
 		}
 	}
@@ -67,22 +68,23 @@ func (g *gauge) figures(s *Scenario) Figures {
 	return f
 }
 
-// quarters returns the mean coefficient of variation of each quarter of an hour from a time on.
-func (g *gauge) quarters(s *Scenario, from int64) (means []float64) {
-	steps := int(max(1, quarter/s.Step))
+// quarterHourCVs returns the mean coefficient of variation of each quarter of an hour from a time
+// on.
+func (g *collector) quarterHourCVs(s *Scenario, from int64) (means []float64) {
+	steps := int(max(1, quarterHour/s.Step))
 	for part := range slices.Chunk(g.cv[(from+s.Step-1)/s.Step:], steps) {
 		means = append(means, mean(part))
 	}
 	return means
 }
 
-// evenAfter returns how many minutes after a time the first even quarter of an hour began.
-func (g *gauge) evenAfter(s *Scenario, from int64) int {
-	i := slices.IndexFunc(g.quarters(s, from), func(cv float64) bool { return cv < even })
+// minutesUntilEven returns how many minutes after a time the first even quarter of an hour began.
+func (g *collector) minutesUntilEven(s *Scenario, from int64) int {
+	i := slices.IndexFunc(g.quarterHourCVs(s, from), func(cv float64) bool { return cv < evenCV })
 	if i < 0 {
 		return never
 	}
-	return int(int64(i) * max(quarter, s.Step) / 60)
+	return int(int64(i) * max(quarterHour, s.Step) / 60)
 }
 
 func mean(values []float64) float64 {

@@ -11,16 +11,16 @@ import (
 	"github.com/metasrv/metasrv/scheduler/history"
 )
 
-// cycle is a time after which the hours and the samples of a history are at the same places again,
-// in seconds. The time 0 of a scenario is a multiple of it, so policies can use either time.
-const cycle = 91 * 24 * hour
+// historyCycle is the common period of the ring buffers in a load history, in seconds. A scenario
+// starts at a multiple of it, so policies can use scenario time or Unix time.
+const historyCycle = 91 * 24 * hour
 
-// memory has the histories of the regions, in the store that a member has.
-type memory struct {
+// histories has the load histories of the regions, in the same kind of store that a member uses.
+type histories struct {
 	store    *history.Store
 	recorder *history.Offline
-	// zero is the time 0 of the scenario, in Unix seconds.
-	zero int64
+	// startUnix is the time 0 of the scenario, in Unix seconds.
+	startUnix int64
 	// unit is the number of capacity units in a load of 1.
 	unit float64
 	// numbers has the numbers of the scenario's tables, sorted. tables has the regions of each. The
@@ -31,8 +31,8 @@ type memory struct {
 	ids []metasrv.RegionID
 }
 
-func newMemory(s *Scenario) *memory {
-	m := &memory{store: history.NewStore(), unit: 1, zero: (s.History/cycle + 200) * cycle, ids: make([]metasrv.RegionID, len(s.Regions))}
+func newHistories(s *Scenario) *histories {
+	m := &histories{store: history.NewStore(), unit: 1, startUnix: (s.History/historyCycle + 200) * historyCycle, ids: make([]metasrv.RegionID, len(s.Regions))}
 	byNumber, sizes := map[int][]int{}, map[metasrv.TableID]int{}
 	for i, r := range s.Regions {
 		byNumber[r.Table] = append(byNumber[r.Table], i)
@@ -65,26 +65,26 @@ func unitOf(s *Scenario) float64 {
 }
 
 // region returns the position of a region in the scenario.
-func (m *memory) region(id metasrv.RegionID) int {
+func (m *histories) region(id metasrv.RegionID) int {
 	return m.tables[id.Table()-metasrv.FirstTableID][id.Number()]
 }
 
-// time returns a time of the scenario.
-func (m *memory) time(at int64) time.Time { return time.Unix(m.zero+at, 0) }
+// time converts seconds of the scenario to a time.Time.
+func (m *histories) time(at int64) time.Time { return time.Unix(m.startUnix+at, 0) }
 
 // add adds the loads of a step, and gives the regions their new histories.
-func (m *memory) add(at, step int64, loads []Load, regions []balance.Region) {
-	ended := m.recorder.Add(m.zero+at, m.zero+at+step, func(id metasrv.RegionID) heartbeat.Rates {
+func (m *histories) add(at, step int64, loads []Load, regions []balance.Region) {
+	ended := m.recorder.Add(m.startUnix+at, m.startUnix+at+step, func(id metasrv.RegionID) heartbeat.Rates {
 		l := loads[m.region(id)]
 		return heartbeat.Rates{RCUs: l.Read * m.unit, WCUs: l.Write * m.unit}
 	})
 	if !ended {
 		return
 	}
-	past := m.store.Lend()
-	defer past.Return()
+	recent := m.store.Lend()
+	defer recent.Return()
 	for k, table := range m.tables {
-		for n, h := range past.Table(tableID(k)) {
+		for n, h := range recent.Table(tableID(k)) {
 			regions[table[n]].History = h
 		}
 	}

@@ -23,11 +23,11 @@ import (
 const (
 	advising = metasrvpb.PolicyMode_POLICY_MODE_ADVISE
 	// firstPlan is a time within which a new metasrv leader plans once.
-	firstPlan = firstWatch + 5*time.Minute
+	firstPlan = warmUp + 5*time.Minute
 )
 
-// plant is a cluster whose datanodes share a load evenly, and have done so for a week.
-type plant struct {
+// evenCluster is a cluster whose datanodes share a load evenly, and have done so for a week.
+type evenCluster struct {
 	*fake
 	term *control.Term
 	// stop ends the loop.
@@ -36,23 +36,23 @@ type plant struct {
 	writes float32
 	// peak is the highest load of each hour, relative to the mean.
 	peak float32
-	// old is the number of datanodes that have a past. 0: all.
+	// old is the number of datanodes that have a load history. 0: all.
 	old metasrv.NodeID
 	// joined is the id of the latest datanode.
 	joined metasrv.NodeID
 	// change edits each heartbeat, and edit each history.
 	change func(metasrv.NodeID, *metasrvpb.HeartbeatRequest)
 	edit   func(*history.Report, time.Time)
-	// sent has the types of the events. retryAfter is a header of the answers.
+	// sent has the types of the events. retryAfter is a header of the responses.
 	sent       []string
 	retryAfter string
 }
 
-// withPlant runs a test in simulated time, with a loop that has a platform.
-func withPlant(t *testing.T, mode metasrvpb.PolicyMode, nodes int, writes float32, test func(*testing.T, *plant)) {
+// withEvenCluster runs a test in simulated time, with a loop that has a platform.
+func withEvenCluster(t *testing.T, mode metasrvpb.PolicyMode, nodes int, writes float32, test func(*testing.T, *evenCluster)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		p := &plant{
+		p := &evenCluster{
 			fake: newFake(t, mode), writes: writes, peak: 1, stop: func() {},
 			change: func(metasrv.NodeID, *metasrvpb.HeartbeatRequest) {}, edit: func(*history.Report, time.Time) {},
 		}
@@ -66,7 +66,7 @@ func withPlant(t *testing.T, mode metasrvpb.PolicyMode, nodes int, writes float3
 }
 
 // takeOver begins the term of the next metasrv leader.
-func (p *plant) takeOver(withPlatform bool) {
+func (p *evenCluster) takeOver(withPlatform bool) {
 	p.t.Helper()
 	p.stop()
 	p.fake.term++
@@ -82,12 +82,12 @@ func (p *plant) takeOver(withPlatform bool) {
 		platform = NewPlatform("http://platform.test", testSecret(p.t))
 		platform.client.Transport = p
 	}
-	p.loop = New(p.term, p.past, platform)
+	p.loop = New(p.term, p.intervals, platform)
 	p.stop = termtest.Run(p.term, p.loop.Run)
 }
 
 // RoundTrip gives a request to the platform.
-func (p *plant) RoundTrip(r *http.Request) (*http.Response, error) {
+func (p *evenCluster) RoundTrip(r *http.Request) (*http.Response, error) {
 	var e struct{ Type string }
 	if err := json.NewDecoder(r.Body).Decode(&e); err != nil {
 		p.t.Error(err)
@@ -95,11 +95,11 @@ func (p *plant) RoundTrip(r *http.Request) (*http.Response, error) {
 	p.sent = append(p.sent, e.Type)
 	w := httptest.NewRecorder()
 	w.Header().Set("Retry-After", p.retryAfter)
-	w.WriteHeader(p.answer)
+	w.WriteHeader(p.status)
 	return w.Result(), nil
 }
 
-func (p *plant) share(id metasrv.NodeID) float32 {
+func (p *evenCluster) share(id metasrv.NodeID) float32 {
 	switch {
 	case p.old == 0:
 		return p.writes / float32(len(p.nodes))
@@ -109,7 +109,7 @@ func (p *plant) share(id metasrv.NodeID) float32 {
 	return p.writes / float32(p.old)
 }
 
-func (p *plant) past(id metasrv.NodeID, now time.Time) history.Report {
+func (p *evenCluster) intervals(id metasrv.NodeID, now time.Time) history.Report {
 	if p.old != 0 && id > p.old {
 		return history.Report{}
 	}
@@ -123,7 +123,7 @@ func (p *plant) past(id metasrv.NodeID, now time.Time) history.Report {
 }
 
 // join starts another datanode.
-func (p *plant) join() {
+func (p *evenCluster) join() {
 	p.joined++
 	id := p.joined
 	n := p.Connect(id, p.term.Tracker, p.term.Dispatcher)
@@ -135,16 +135,16 @@ func (p *plant) join() {
 }
 
 // killLast ends the datanode with the highest id.
-func (p *plant) killLast() {
+func (p *evenCluster) killLast() {
 	last := len(p.nodes) - 1
 	p.nodes[last].Disconnect()
 	p.nodes = p.nodes[:last]
 }
 
-// obey lets time pass, and adds each datanode that the platform is asked for.
-func (p *plant) obey(d time.Duration) {
+// followAdvice lets time pass, and adds each datanode that the platform is asked for.
+func (p *evenCluster) followAdvice(d time.Duration) {
 	for range d / (5 * time.Minute) {
-		p.pass(5 * time.Minute)
+		p.advanceTime(5 * time.Minute)
 		if all := p.decisions(); len(all) > 0 && all[0].State == running && all[0].Kind == add {
 			p.join()
 			p.reported(all[0], metasrvpb.DecisionOutcome_DECISION_OUTCOME_DONE)
@@ -152,23 +152,23 @@ func (p *plant) obey(d time.Duration) {
 	}
 }
 
-func (p *plant) configure(c *storagepb.ConfigureScheduler) {
+func (p *evenCluster) configure(c *storagepb.ConfigureScheduler) {
 	p.t.Helper()
 	p.Must(storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SCHEDULER, c)
 }
 
-func (p *plant) limit(l *metasrvpb.SchedulerLimits) {
+func (p *evenCluster) limit(l *metasrvpb.SchedulerLimits) {
 	p.t.Helper()
 	p.configure(&storagepb.ConfigureScheduler{Change: &storagepb.ConfigureScheduler_Limits{Limits: l}})
 }
 
-func (p *plant) setMode(mode metasrvpb.PolicyMode) {
+func (p *evenCluster) setMode(mode metasrvpb.PolicyMode) {
 	p.t.Helper()
 	p.configure(&storagepb.ConfigureScheduler{Change: &storagepb.ConfigureScheduler_Policy{Policy: &metasrvpb.PolicySetting{Policy: policy, Mode: mode}}})
 }
 
 // pause pauses the scheduler. 0 means without an end.
-func (p *plant) pause(ms uint64) {
+func (p *evenCluster) pause(ms uint64) {
 	p.t.Helper()
 	p.configure(&storagepb.ConfigureScheduler{Change: &storagepb.ConfigureScheduler_Pause{
 		Pause: &metasrvpb.SchedulerPause{SinceMs: time.Now().UnixMilli(), DurationMs: ms},
@@ -176,11 +176,11 @@ func (p *plant) pause(ms uint64) {
 }
 
 // wantSent checks the kinds of all events so far.
-func (p *plant) wantSent(kinds ...metasrvpb.DecisionKind) {
+func (p *evenCluster) wantSent(kinds ...metasrvpb.DecisionKind) {
 	p.t.Helper()
 	var want []string
 	for _, kind := range kinds {
-		want = append(want, types[kind])
+		want = append(want, eventTypes[kind])
 	}
 	if !slices.Equal(p.sent, want) {
 		p.t.Fatalf("the platform has got %v, want %v\ndecisions: %v\nstatus: %v", p.sent, want, p.decisions(), p.loop.Status())
@@ -188,7 +188,7 @@ func (p *plant) wantSent(kinds ...metasrvpb.DecisionKind) {
 }
 
 // wantLatest checks the state of the latest decision, and a part of its reason or note.
-func (p *plant) wantLatest(state metasrvpb.DecisionState, says string) *metasrvpb.Decision {
+func (p *evenCluster) wantLatest(state metasrvpb.DecisionState, says string) *metasrvpb.Decision {
 	p.t.Helper()
 	all := p.decisions()
 	if len(all) == 0 || all[0].State != state || !strings.Contains(all[0].Reason+"\n"+all[0].Note, says) {
@@ -198,15 +198,15 @@ func (p *plant) wantLatest(state metasrvpb.DecisionState, says string) *metasrvp
 }
 
 // wantHeldBack checks that the status explains missing advice.
-func (p *plant) wantHeldBack(says string) {
+func (p *evenCluster) wantHeldBack(says string) {
 	p.t.Helper()
 	if s := p.loop.Status(); !strings.Contains(strings.Join(s.HeldBack, "\n"), says) {
 		p.t.Errorf("the status is %v, want %q", s, says)
 	}
 }
 
-// wantSetBack checks that metasrv has set the policy back, and a part of the reason.
-func (p *plant) wantSetBack(says string) {
+// wantSetBack checks that metasrv has demoted the policy, and a part of the reason.
+func (p *evenCluster) wantSetBack(says string) {
 	p.t.Helper()
 	set, err := decision.SettingsOf(p.View())
 	if err != nil || !slices.ContainsFunc(set.Policies, func(s *metasrvpb.PolicySetting) bool {

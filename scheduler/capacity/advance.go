@@ -11,19 +11,19 @@ import (
 	"github.com/metasrv/metasrv/scheduler/decision"
 )
 
-// follow takes each open decision of the policy one step further, and returns these decisions.
-func (l *Loop) follow(ctx context.Context, view state.View, set decision.Settings, now time.Time) ([]*metasrvpb.Decision, error) {
-	open, err := decisions(decision.Open(view))
+// advanceAll advances each open decision of the policy by one step, and returns these decisions.
+func (l *Loop) advanceAll(ctx context.Context, view state.View, set decision.Settings, now time.Time) ([]*metasrvpb.Decision, error) {
+	open, err := ownDecisions(decision.Open(view))
 	if err != nil {
 		return nil, err
 	}
 	for _, d := range open { // an earlier metasrv leader may have been told to wait
-		if at := time.UnixMilli(d.RetryAtMs); at.After(l.quiet) && at.Sub(now) <= longestRetryAfter {
-			l.quiet = now.Add(at.Sub(now))
+		if at := time.UnixMilli(d.RetryAtMs); at.After(l.retryNotBefore) && at.Sub(now) <= maxRetryAfter {
+			l.retryNotBefore = now.Add(at.Sub(now))
 		}
 	}
 	for _, d := range open {
-		if err := l.step(ctx, view, set, d, now); err != nil {
+		if err := l.advance(ctx, view, set, d, now); err != nil {
 			return nil, err
 		}
 		if d.State != admitted {
@@ -33,40 +33,41 @@ func (l *Loop) follow(ctx context.Context, view state.View, set decision.Setting
 	return open, nil
 }
 
-// step ends a decision that was followed or makes no sense any more, and sends an admitted one.
-func (l *Loop) step(ctx context.Context, view state.View, set decision.Settings, d *metasrvpb.Decision, now time.Time) error {
-	begun, finished := progress(view, l.found.statuses, d)
+// advance ends a decision that is executed or obsolete, and sends an admitted decision to the
+// platform.
+func (l *Loop) advance(ctx context.Context, view state.View, set decision.Settings, d *metasrvpb.Decision, now time.Time) error {
+	begun, finished := progress(view, l.lastSample.statuses, d)
 	switch {
 	case finished && l.platform == nil:
 		return l.end(ctx, d, done, "the datanodes have changed as advised", now)
-	case d.State == running && now.Sub(time.UnixMilli(d.StartedAtMs)) > reportWithin:
+	case d.State == running && now.Sub(time.UnixMilli(d.StartedAtMs)) > executionTimeout:
 		return l.end(ctx, d, failed, "the platform has not reported that it was executed", now)
 	case !withdrawable(d), begun && (d.State == running || l.platform == nil):
 		return nil
 	}
-	if why := l.objection(l.found, set, d, now); why != "" {
+	if why := l.withdrawReason(l.lastSample, set, d, now); why != "" {
 		return l.end(ctx, d, expired, why, now)
 	}
 	switch {
 	case d.State == admitted:
 		return l.deliver(ctx, view, set, d, now)
-	case d.State == proposed && l.admits(set) && set.Paused(now) == "" && !l.found.unsettled:
+	case d.State == proposed && l.autoAdmits(set) && set.Paused(now) == "" && !l.lastSample.unsettled:
 		d.State = admitted
 		return l.record(ctx, d)
 	}
 	return nil
 }
 
-// admits reports whether advice goes to the platform without a review.
-func (l *Loop) admits(set decision.Settings) bool {
+// autoAdmits reports whether advice goes to the platform without a review.
+func (l *Loop) autoAdmits(set decision.Settings) bool {
 	return set.Mode(policy) == auto && l.platform != nil
 }
 
-// progress reports whether somebody has begun and finished to follow advice, according to the
-// datanodes. Of a replacement, only its beginning can be seen.
+// progress reports whether the execution of advice has begun and finished, according to the state
+// of the datanodes. For a replacement, only the beginning is visible.
 func progress(view state.View, statuses []heartbeat.NodeStatus, d *metasrvpb.Decision) (begun, finished bool) {
 	if d.Kind == add {
-		joined := d.Datanodes != 0 && sizeOf(statuses) > int(d.Datanodes)
+		joined := d.Datanodes != 0 && clusterSize(statuses) > int(d.Datanodes)
 		return joined, joined
 	}
 	record, err := heartbeat.Node(view, metasrv.NodeID(d.FromNodeId))
@@ -77,8 +78,8 @@ func progress(view state.View, statuses []heartbeat.NodeStatus, d *metasrvpb.Dec
 	return gone || isLeaving(record), gone
 }
 
-// objection returns why a decision must be withdrawn, or "". It doesn't look at regions.
-func (l *Loop) objection(o observed, set decision.Settings, d *metasrvpb.Decision, now time.Time) string {
+// withdrawReason returns why a decision must be withdrawn, or "". It doesn't look at regions.
+func (l *Loop) withdrawReason(o observation, set decision.Settings, d *metasrvpb.Decision, now time.Time) string {
 	switch {
 	case set.Mode(policy) == off:
 		return "the policy was turned off"
@@ -88,33 +89,34 @@ func (l *Loop) objection(o observed, set decision.Settings, d *metasrvpb.Decisio
 		return "the scheduler was paused"
 	case d.Kind == add && set.MaxDatanodes != 0 && sum(o.Nodes).count >= int(set.MaxDatanodes):
 		return "the maximum of datanodes is reached"
-	case d.Kind == remove && d.State != proposed && o.Unheard && now.Sub(l.began) >= l.LoadWindow():
+	case d.Kind == remove && d.State != proposed && o.Unheard && now.Sub(l.termStart) >= l.LoadWindow():
 		return "a datanode is silent"
-	case !l.holds(o, d, TimesOf(set), now):
+	case !l.stillValid(o, d, TimesOf(set), now):
 		return "the datanodes or the forecast have changed since"
 	}
 	return ""
 }
 
-// holds reports whether a decision may still make sense. It does while too little is known.
-func (l *Loop) holds(o observed, d *metasrvpb.Decision, t Times, now time.Time) bool {
+// stillValid reports whether a decision still applies. It returns true while there is too little
+// data to tell.
+func (l *Loop) stillValid(o observation, d *metasrvpb.Decision, t Times, now time.Time) bool {
 	node := metasrv.NodeID(d.FromNodeId)
 	switch {
 	case d.Cause == byDeath: // a new metasrv leader doesn't know how long the silence has lasted
 		return o.isSilent(node)
 	case o.unsettled, o.Unmeasured && d.Cause != byDisks && d.Cause != byNumber:
 		return true
-	case d.Kind == replace && now.Sub(l.began) < slowFor:
-		return true // an earlier metasrv leader knew more
+	case d.Kind == replace && now.Sub(l.termStart) < replaceSlowAfter:
+		return true // this term is too short to confirm the fault
 	case d.Cause == byNumber && l.replicas.Load() == unknownReplicas:
 		return true
 	}
-	_, ok := renew(now, o.Cluster, t, d.Kind, node)
+	_, ok := reevaluate(now, o.Cluster, t, d.Kind, node)
 	return ok
 }
 
 // isSilent reports whether a datanode is registered, not drained, and not live.
-func (o observed) isSilent(id metasrv.NodeID) bool {
+func (o observation) isSilent(id metasrv.NodeID) bool {
 	for _, s := range o.statuses {
 		if s.ID == id {
 			return !isLive(s) && !isLeaving(s.Record)

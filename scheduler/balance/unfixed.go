@@ -7,35 +7,35 @@ import (
 	"github.com/metasrv/metasrv/scheduler/placement"
 )
 
-// unmet counts the regions that no change of a plan corrects.
-type unmet struct {
+// unfixedViolations counts the regions with violations that a plan can't fix.
+type unfixedViolations struct {
 	rules []unmetRule
-	// crowded counts the regions that use too few failure domains, and overbooked those on a node
-	// on which too much is reserved.
-	crowded, overbooked int
+	// tooFewDomains counts the regions that use too few failure domains. overbooked counts the
+	// regions on nodes whose reservations exceed their capacity.
+	tooFewDomains, overbooked int
 }
 
 type unmetRule struct {
 	*Rule
 	regions int
 	why     string
-	// obstacle is what keeps the regions of a table with so many replicas from following the rule.
+	// obstacle caches why the rule can't be met, for the last table and replica count.
 	obstacle        string
 	table, replicas int
 }
 
-func newUnmet(rules []Rule) *unmet {
-	u := &unmet{rules: make([]unmetRule, len(rules))}
+func newUnfixedViolations(rules []Rule) *unfixedViolations {
+	u := &unfixedViolations{rules: make([]unmetRule, len(rules))}
 	for i := range rules {
 		u.rules[i].Rule = &rules[i]
 	}
 	return u
 }
 
-// note notes a region that stays as it is.
-func (u *unmet) note(c *placement.Cluster, r *placement.Region, table int, violated placement.Constraints) {
+// add counts the violations of a region that the plan leaves unchanged.
+func (u *unfixedViolations) add(c *placement.Cluster, r *placement.Region, table int, violated placement.Constraints) {
 	if violated.Has(placement.Domains) {
-		u.crowded++
+		u.tooFewDomains++
 	}
 	if violated.Has(placement.Reservations) {
 		u.overbooked++
@@ -52,7 +52,7 @@ func (u *unmet) note(c *placement.Cluster, r *placement.Region, table int, viola
 	}
 }
 
-func (u *unmet) problems() (all []Problem) {
+func (u *unfixedViolations) problems() (all []Problem) {
 	add := func(count int, what string) {
 		switch {
 		case count == 1:
@@ -66,6 +66,6 @@ func (u *unmet) problems() (all []Problem) {
 		add(r.regions, fmt.Sprintf("can't follow the rule %q: %s", r.Name, why))
 	}
 	add(u.overbooked, "can't leave an overbooked datanode: no other datanode has enough capacity left")
-	add(u.crowded, "can't use more zones, racks or hosts yet: the datanodes there have just returned, are busy, or have no room")
+	add(u.tooFewDomains, "can't use more zones, racks or hosts yet: the datanodes there have just returned, are busy, or have no room")
 	return all
 }

@@ -7,27 +7,27 @@ import (
 	"github.com/metasrv/metasrv/scheduler/balance"
 )
 
-// gauge collects what the figures are made of.
-type gauge struct {
+// collector collects the measurements of each step for the stats.
+type collector struct {
 	Figures
 
 	// cv and peak have the coefficient of variation and the busiest node of each step.
 	cv, peak    []float64
 	utilisation [][]float32
-	// left is when replicas and leaders left their nodes.
-	left map[place]int64
+	// leftAt is when replicas and leaders left their nodes.
+	leftAt map[location]int64
 }
 
-// place is where a replica or a leader was.
-type place struct {
+// location is where a replica or a leader was.
+type location struct {
 	region, node int
 	leader       bool
 }
 
-func newGauge() gauge { return gauge{left: map[place]int64{}} }
+func newCollector() collector { return collector{leftAt: map[location]int64{}} }
 
-// read takes the utilisation of the nodes in one step.
-func (g *gauge) read(nodes []balance.Node) {
+// recordStep records the utilisation of the nodes in one step.
+func (g *collector) recordStep(nodes []balance.Node) {
 	var live []float64
 	row := make([]float32, len(nodes))
 	for i, n := range nodes {
@@ -55,13 +55,13 @@ func variation(values []float64) float64 {
 	return math.Sqrt(squares/float64(len(values))) / average
 }
 
-// count counts a decision that is about to be executed.
-func (g *gauge) count(at int64, r *balance.Region, d balance.Decision) {
-	back := r.Replicas[0] == d.From && g.returns(at, d, true)
+// countDecision counts a decision that is about to be executed.
+func (g *collector) countDecision(at int64, r *balance.Region, d balance.Decision) {
+	back := r.Replicas[0] == d.From && g.movesBack(at, d, true)
 	if d.Op == balance.Move {
 		g.Moves++
 		g.GB += r.MB / 1024
-		back = g.returns(at, d, false) || back
+		back = g.movesBack(at, d, false) || back
 	} else {
 		g.Leads++
 	}
@@ -70,10 +70,10 @@ func (g *gauge) count(at int64, r *balance.Region, d balance.Decision) {
 	}
 }
 
-// returns reports whether a replica or a leader goes back within an hour. It remembers where it
+// movesBack reports whether a replica or a leader goes back within an hour. It remembers where it
 // was.
-func (g *gauge) returns(at int64, d balance.Decision, leader bool) bool {
-	left, was := g.left[place{d.Region, d.To, leader}]
-	g.left[place{d.Region, d.From, leader}] = at
+func (g *collector) movesBack(at int64, d balance.Decision, leader bool) bool {
+	left, was := g.leftAt[location{d.Region, d.To, leader}]
+	g.leftAt[location{d.Region, d.From, leader}] = at
 	return was && at-left <= hour
 }

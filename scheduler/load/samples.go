@@ -14,16 +14,16 @@ type Sample struct {
 // observation have its load.
 func (h *History) Samples(before int64, n int) []Sample {
 	last := (before/Window - 1 - wrap(before/Window-1, stride)) / stride
-	past := make([]Sample, min(n, samples))
-	for i := range past {
-		number := last - int64(len(past)-1-i)
+	list := make([]Sample, min(n, samples))
+	for i := range list {
+		number := last - int64(len(list)-1-i)
 		place := wrap(number, samples)
-		past[i] = Sample{
+		list[i] = Sample{
 			Start: number * stride * Window,
 			Load:  Load{Write: h.write.samples[place].float(), Read: h.read.samples[place].float()},
 		}
 	}
-	return past
+	return list
 }
 
 // IsSample reports whether a History keeps the observation of the Window that ended at a time.
@@ -31,7 +31,7 @@ func IsSample(at int64) bool { return wrap(at/Window-1, stride) == 0 }
 
 // Present returns the mean load of about the last 40 minutes.
 func (h *History) Present() Load {
-	return Load{Write: h.write.present.float(), Read: h.read.present.float()}
+	return Load{Write: h.write.current.float(), Read: h.read.current.float()}
 }
 
 // Mean returns the mean load of the samples.

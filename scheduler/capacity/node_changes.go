@@ -7,19 +7,19 @@ import (
 	"github.com/metasrv/metasrv/heartbeat"
 )
 
-// roster remembers when datanodes have joined and left in this term, whoever has caused it.
-type roster struct {
+// nodeChanges remembers when datanodes have joined and left in this term, for any reason.
+type nodeChanges struct {
 	// staying has the datanodes that were neither drained nor being drained at the last sample. It
 	// is nil before the first sample.
 	staying      map[metasrv.NodeID]bool
 	joined, left time.Time
 }
 
-// note takes a sample.
-func (r *roster) note(statuses []heartbeat.NodeStatus, now time.Time) {
+// update records whether datanodes have joined or left since the last call.
+func (r *nodeChanges) update(statuses []heartbeat.NodeStatus, now time.Time) {
 	staying, known := map[metasrv.NodeID]bool{}, 0
 	for _, s := range statuses {
-		if !counts(s.Record) || isLeaving(s.Record) {
+		if !isManaged(s.Record) || isLeaving(s.Record) {
 			continue
 		}
 		if staying[s.ID] = true; r.staying[s.ID] {
@@ -35,9 +35,10 @@ func (r *roster) note(statuses []heartbeat.NodeStatus, now time.Time) {
 	r.staying = staying
 }
 
-// changed reports whether the datanodes have changed too recently for a removal. The load of a
-// datanode that has left is missing in the past. changed works on a copy, and so takes no sample.
-func (r roster) changed(statuses []heartbeat.NodeStatus, now time.Time, t Times) bool {
-	r.note(statuses, now)
+// changedRecently reports whether the datanodes have changed too recently for a removal. The load
+// history lacks the load of a datanode that has left. The receiver is a copy, so the call records
+// nothing.
+func (r nodeChanges) changedRecently(statuses []heartbeat.NodeStatus, now time.Time, t Times) bool {
+	r.update(statuses, now)
 	return now.Sub(r.joined) < t.RemoveRest || now.Sub(r.left) < max(t.RemoveRest, t.Past)
 }

@@ -1,0 +1,27 @@
+package load
+
+import "math"
+
+// float16 is a load in 16 bits, without a sign: 6 bits of exponent and 10 bits of fraction. It
+// holds loads from 10⁻⁶ to 10¹³ with an error of at most 0.05 %, and 0.
+type float16 uint16
+
+const (
+	fractionBits = 10
+	droppedBits  = 23 - fractionBits
+	// bias is the difference between the exponent biases of a float32 and a float16, shifted into
+	// place.
+	bias = (127 - 20) << fractionBits
+)
+
+func newFloat16(x float32) float16 {
+	bits := (math.Float32bits(max(x, 0)) + 1<<(droppedBits-1)) >> droppedBits
+	return float16(min(max(bits, bias)-bias, math.MaxUint16))
+}
+
+func (h float16) float() float32 {
+	if h == 0 {
+		return 0
+	}
+	return math.Float32frombits((uint32(h) + bias) << droppedBits)
+}

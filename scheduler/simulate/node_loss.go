@@ -1,0 +1,177 @@
+package simulate
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/metasrv/metasrv/scheduler/balance"
+	"github.com/metasrv/metasrv/scheduler/placement"
+)
+
+const (
+	// rebuildAfter is the time from the loss of a node until its replicas are rebuilt, in seconds.
+	rebuildAfter = 600
+	// maxRebuilds is the number of replicas that are rebuilt at the same time.
+	maxRebuilds = 8
+)
+
+// lostReplica is a replica of a lost node that is to be rebuilt.
+type lostReplica struct {
+	region, node int
+	after        int64
+}
+
+// loseNode takes a node away. It returns the leaders that take over, which lead at once. A region
+// whose only replica was on the node serves nothing from then on.
+func (c *cluster) loseNode(lost int, at int64) (elected []balance.Decision) {
+	c.visible.Nodes[lost].Live = false
+	c.abortCopies(lost, at)
+	constraints := c.constraints()
+	for i := range c.visible.Regions {
+		r := &c.visible.Regions[i]
+		k := slices.Index(r.Replicas, lost)
+		if k < 0 {
+			continue
+		}
+		r.Replicas = slices.Delete(r.Replicas, k, k+1)
+		if len(r.Replicas) == 0 {
+			continue
+		}
+		c.lost = append(c.lost, lostReplica{region: i, node: lost, after: at + rebuildAfter})
+		if k == 0 {
+			elected = append(elected, c.elect(constraints, i, lost, lossReason(lost))...)
+		}
+	}
+	return elected
+}
+
+// restart takes a node away for some time. It keeps its replicas, unless it stays away until they
+// are rebuilt. It returns the leaders that take over.
+func (c *cluster) restart(e Event, at int64) (elected []balance.Decision) {
+	if c.backAt[e.Node] = e.At + e.For; e.For > rebuildAfter {
+		return c.loseNode(e.Node, at)
+	}
+	c.visible.Nodes[e.Node].Live = false
+	c.abortCopies(e.Node, at)
+	constraints := c.constraints()
+	for i := range c.visible.Regions {
+		if replicas := c.visible.Regions[i].Replicas; len(replicas) > 0 && replicas[0] == e.Node {
+			elected = append(elected, c.elect(constraints, i, e.Node, fmt.Sprintf("node %d restarts", e.Node))...)
+		}
+	}
+	return elected
+}
+
+// finishRestarts ends the restarts that are over.
+func (c *cluster) finishRestarts(at int64) {
+	for node, back := range c.backAt {
+		if back <= at {
+			c.visible.Nodes[node].Live, c.visible.Nodes[node].Returned = true, at
+			c.starts[node]++
+			delete(c.backAt, node)
+		}
+	}
+}
+
+// elect makes a live replica the leader at once, if there is one.
+func (c *cluster) elect(constraints *placement.Cluster, region, from int, why string) []balance.Decision {
+	r := &c.visible.Regions[region]
+	live := slices.DeleteFunc(slices.Clone(r.Replicas), func(n int) bool { return !c.visible.Nodes[n].Live })
+	if len(live) == 0 {
+		return nil
+	}
+	setLeader(r, c.bestNode(live, func(n int) placement.Constraints {
+		return constraints.Violated(&placement.Region{Rules: r.Rules, Replicas: []int{n}}) & placement.LeaderRules
+	}))
+	return []balance.Decision{{Op: balance.Lead, Region: region, From: from, To: r.Replicas[0], Why: why}}
+}
+
+// constraints returns the current placement constraints.
+func (c *cluster) constraints() *placement.Cluster {
+	nodes := make([]placement.Node, len(c.visible.Nodes))
+	for i, n := range c.visible.Nodes {
+		nodes[i] = placement.Node{Labels: n.Labels, Available: n.Live, Disk: n.DiskMB, DiskUsed: n.DiskUsedMB}
+	}
+	return placement.New(nodes, c.visible.Rules)
+}
+
+// abortCopies ends the copies from and to a lost node. Replicas that were being rebuilt begin
+// again.
+func (c *cluster) abortCopies(lost int, at int64) {
+	c.copies = slices.DeleteFunc(c.copies, func(p replicaCopy) bool {
+		if p.source != lost && p.To != lost {
+			return false
+		}
+		c.endCopy(p)
+		if p.Op == balance.Add {
+			c.lost = append(c.lost, lostReplica{region: p.Region, node: p.From, after: at})
+		}
+		return true
+	})
+}
+
+// rebuild begins to copy the replicas of lost nodes to the nodes with the lowest utilisation.
+func (c *cluster) rebuild(at int64) (decided []balance.Decision) {
+	if len(c.lost) == 0 {
+		return nil
+	}
+	running, constraints := 0, c.constraints()
+	for _, p := range c.copies {
+		if p.Op == balance.Add {
+			running++
+		}
+	}
+	c.lost = slices.DeleteFunc(c.lost, func(l lostReplica) bool {
+		r := &c.visible.Regions[l.region]
+		if at < l.after || running == maxRebuilds || c.busy[l.region] || len(r.Replicas) == 0 || !c.visible.Nodes[r.Replicas[0]].Live {
+			return false
+		}
+		violates := func(n int) placement.Constraints {
+			return constraints.Check(&placement.Region{Rules: r.Rules, Replicas: r.Replicas, Size: r.MB}, placement.Add(n)).Violates
+		}
+		free := slices.DeleteFunc(c.nodesWithoutReplica(r), func(n int) bool {
+			return violates(n).Has(placement.DiskSpace) || violates(n).Has(placement.LabelRules) && len(r.Replicas) > 1
+		})
+		if len(free) == 0 {
+			return false
+		}
+		d := balance.Decision{Op: balance.Add, Region: l.region, From: l.node, To: c.bestNode(free, violates), Why: lossReason(l.node)}
+		c.beginCopy(d, r.Replicas[0])
+		decided = append(decided, d)
+		running++
+		return true
+	})
+	return decided
+}
+
+// nodesWithoutReplica returns the live nodes without a replica of a region.
+func (c *cluster) nodesWithoutReplica(r *balance.Region) (nodes []int) {
+	for i, n := range c.visible.Nodes {
+		if n.Live && !slices.Contains(r.Replicas, i) {
+			nodes = append(nodes, i)
+		}
+	}
+	return nodes
+}
+
+// bestNode returns the node with the lowest expected utilisation, among those that violate least.
+func (c *cluster) bestNode(nodes []int, violates func(node int) placement.Constraints) int {
+	return slices.MinFunc(nodes, func(a, b int) int {
+		return cmp.Or(cmp.Compare(violates(a), violates(b)), cmp.Compare(c.expectedUtilisation(a), c.expectedUtilisation(b)))
+	})
+}
+
+// expectedUtilisation returns the utilisation of a node, including the writes of the replicas that
+// are being copied to it.
+func (c *cluster) expectedUtilisation(node int) float64 {
+	u := c.visible.Nodes[node].Utilisation
+	for _, p := range c.copies {
+		if p.To == node {
+			u += c.loads[p.Region].Write / c.visible.Nodes[node].Capacity
+		}
+	}
+	return u
+}
+
+func lossReason(lost int) string { return fmt.Sprintf("node %d is lost", lost) }
