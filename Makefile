@@ -303,6 +303,10 @@ bench-quick: bench-tools ## Show in a minute or two that the comparison works; i
 bench-go: ## Run each benchmark of Go once, to show that it works
 	@$(call each-module,$(GO) test -p 1 -timeout 45m -run '^$$' -bench . -benchtime 1x $(PACKAGES))
 
+.PHONY: docs
+docs: ## Generate the tables of flags and metrics in docs/reference.md
+	$(GO) test ./cmd/metasrv -run '^TestReference$$' -update
+
 .PHONY: proto
 proto: ## Generate the Go code of the protocol
 	cd $(CURDIR)/proto && $(BUF) generate

@@ -80,18 +80,18 @@ func TestNamesInDocuments(t *testing.T) {
 	}
 }
 
-// README.md has the whole program that client/example_table_test.go compiles.
-func TestProgramInReadme(t *testing.T) {
+// docs/client.md has the whole program that client/example_table_test.go compiles.
+func TestProgramInGuide(t *testing.T) {
 	example := read(t, "client/example_table_test.go")
 	_, body, found := strings.Cut(example, "\nfunc createTable(")
-	if !found || !strings.Contains(read(t, "README.md"), "\nfunc createTable("+body+"```") {
-		t.Error("README.md doesn't have createTable as it is in client/example_table_test.go")
+	if !found || !strings.Contains(read(t, "docs/client.md"), "\nfunc createTable("+body+"```") {
+		t.Error("docs/client.md doesn't have createTable as it is in client/example_table_test.go")
 	}
 }
 
-// Members log the messages that docs/operations.md explains.
+// Members log the messages that docs/on-call.md explains.
 func TestLogMessagesInDocuments(t *testing.T) {
-	_, messages, _ := strings.Cut(read(t, "docs/operations.md"), "\n## Log messages\n")
+	_, messages, _ := strings.Cut(read(t, "docs/on-call.md"), "\n## Log messages\n")
 	messages, _, _ = strings.Cut(messages, "\n## ")
 	var code strings.Builder
 	for _, file := range files(t, ".go") {
@@ -108,12 +108,12 @@ func TestLogMessagesInDocuments(t *testing.T) {
 		for _, found := range inlineCode.FindAllString(cells[1], -1) {
 			rows++
 			if message := strings.TrimSuffix(strings.Trim(found, "`"), " …"); !strings.Contains(code.String(), `"`+message) {
-				t.Errorf("docs/operations.md: nobody logs %q", message)
+				t.Errorf("docs/on-call.md: nobody logs %q", message)
 			}
 		}
 	}
 	if rows == 0 {
-		t.Error("docs/operations.md has no table of log messages")
+		t.Error("docs/on-call.md has no table of log messages")
 	}
 }
 

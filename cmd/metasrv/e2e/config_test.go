@@ -9,11 +9,11 @@ import (
 	"testing"
 )
 
-// Three members found a cluster with the configuration in docs/operations.md. Each has its own name
+// Three members found a cluster with the configuration in docs/install.md. Each has its own name
 // and addresses, as the text says. The test also replaces the folder and the founders' addresses.
 func TestDocumentedConfiguration(t *testing.T) {
 	t.Parallel()
-	manual, err := os.ReadFile("../../../docs/operations.md")
+	manual, err := os.ReadFile("../../../docs/install.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -21,7 +21,7 @@ func TestDocumentedConfiguration(t *testing.T) {
 	_, section, _ = strings.Cut(section, "\n```toml\n")
 	documented, _, found := strings.Cut(section, "\n```\n")
 	if !found {
-		t.Fatal("docs/operations.md has no configuration for three members")
+		t.Fatal("docs/install.md has no configuration for three members")
 	}
 
 	dir := t.TempDir()
