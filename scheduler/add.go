@@ -17,8 +17,8 @@ type Addition struct {
 	// Leaves is the node whose replica will be removed after the addition, or 0 if there is none.
 	// The new replica may use the zone of this node.
 	Leaves metasrv.NodeID
-	// Busy has the nodes that get no replica now, because enough replicas are already being copied
-	// to them.
+	// Busy has the nodes that get no replica now, because they have reached their limit of
+	// concurrent copies.
 	Busy []metasrv.NodeID
 	// Table has the number of replicas of the region's table on each node.
 	Table map[metasrv.NodeID]int
@@ -37,7 +37,7 @@ type Addition struct {
 	LastCopy bool
 }
 
-// ErrBusy is a part of the error of Add if a node can take the replica later.
+// ErrBusy is wrapped in the error of Add if a node can take the replica later.
 var ErrBusy = errors.New("the best datanodes are busy")
 
 // Add chooses the node for one more replica of a region. It compares nodes first by the constraints
@@ -48,7 +48,7 @@ var ErrBusy = errors.New("the best datanodes are busy")
 // fewest violations are busy, the error is also ErrBusy. Like Place, Add returns
 // metasrv.ErrNodesNotHeard if the metasrv leader is new.
 func (p Policy) Add(nodes []NodeLoad, a Addition) (Assignment, error) {
-	s := newSearch(nodes, a.Rules)
+	s := newCandidateSearch(nodes, a.Rules)
 	chosen, err := s.best(a)
 	if err != nil {
 		return Assignment{}, err
@@ -57,21 +57,21 @@ func (p Policy) Add(nodes []NodeLoad, a Addition) (Assignment, error) {
 		p = policies[0]
 	}
 	d := s.domains()
-	t := newTable(p, d, chosen, Request{Regions: 1, Rotation: a.Rotation}, 1)
+	t := newTablePlacement(p, d, chosen, Request{Regions: 1, Rotation: a.Rotation}, 1)
 	for _, n := range t.nodes {
 		n.replicas = a.Table[n.load.ID]
 		n.score = p.score(n)
 	}
 	used := make([]int, d.count())
 	for _, position := range s.region.Replicas {
-		(&place{in: d.of(nil, position)}).addTo(used, 1)
+		(&location{domains: d.appendDomains(nil, position)}).addTo(used, 1)
 	}
 	best := slices.MinFunc(t.nodes, func(x, y *node) int { return t.compare(used, x, y) })
 	return Assignment{Node: best.load.ID, Incarnation: best.load.Incarnation}, nil
 }
 
 // best returns the nodes with the fewest violations that can get one more replica now.
-func (s *search) best(a Addition) ([]offer, error) {
+func (s *candidateSearch) best(a Addition) ([]candidate, error) {
 	s.region.Size, s.region.Reserved = float64(a.Bytes), placement.Throughput{RCUs: float64(a.ReservedRCUs), WCUs: float64(a.ReservedWCUs)}
 	empty := placement.Region{Rules: s.region.Rules}
 	barredLeader := func(position int) placement.Constraints {
@@ -86,21 +86,21 @@ func (s *search) best(a Addition) ([]offer, error) {
 	if a.LastCopy {
 		hard &^= placement.LabelRules
 	}
-	all, found := s.offers(hard, false, func(n *NodeLoad) bool { return slices.Contains(a.Have, n.ID) })
+	all, found := s.candidates(hard, false, func(n *NodeLoad) bool { return slices.Contains(a.Have, n.ID) })
 	if !slices.ContainsFunc(s.region.Replicas, func(position int) bool { return barredLeader(position) == 0 }) {
 		for i := range all {
 			all[i].violates |= barredLeader(all[i].position) // the new replica should be able to lead
 		}
 	}
 	if len(all) > 0 {
-		best := slices.MinFunc(all, offer.compare)
-		all = slices.DeleteFunc(all, func(o offer) bool { return o.compare(best) > 0 })
+		best := slices.MinFunc(all, candidate.compare)
+		all = slices.DeleteFunc(all, func(o candidate) bool { return o.compare(best) > 0 })
 	}
 	if found.unknown > 0 && (len(all) == 0 || all[0].violates.Has(placement.LabelRules)) {
 		return nil, metasrv.ErrNodesNotHeard.With("a replica needs another datanode, and the metasrv leader is new: %s", &found)
 	}
 	var busy []metasrv.NodeID
-	all = slices.DeleteFunc(all, func(o offer) bool {
+	all = slices.DeleteFunc(all, func(o candidate) bool {
 		if slices.Contains(a.Busy, o.ID) {
 			busy = append(busy, o.ID)
 			return true
@@ -112,23 +112,25 @@ func (s *search) best(a Addition) ([]offer, error) {
 	}
 	const text = "no datanode can take a replica beside those that have one (%s): of the others %s%s"
 	if len(busy) == 0 {
-		return nil, metasrv.ErrTooFewDatanodes.With(text, list(a.Have), &found, "")
+		return nil, metasrv.ErrTooFewDatanodes.With(text, formatNodes(a.Have), &found, "")
 	}
-	return nil, busyError{metasrv.ErrTooFewDatanodes.With(text, list(a.Have), &found, "; enough replicas are being copied from and to "+list(busy))}
+	return nil, busyError{metasrv.ErrTooFewDatanodes.With(text, formatNodes(a.Have), &found, "; enough replicas are being copied from and to "+formatNodes(busy))}
 }
 
-// compare compares two nodes by what speaks against them.
-func (o offer) compare(other offer) int {
+// compare orders two candidates, the better one first: by label rules, recent failures, and then
+// the other violations.
+func (o candidate) compare(other candidate) int {
 	return cmp.Or(cmp.Compare(o.violates&placement.LabelRules, other.violates&placement.LabelRules),
-		cmp.Compare(o.reluctance(), other.reluctance()), cmp.Compare(o.violates, other.violates))
+		cmp.Compare(o.retryPenalty(), other.retryPenalty()), cmp.Compare(o.violates, other.violates))
 }
 
-// reluctance is 0 for an able node, 1 for an unable one that may try again, and otherwise 2.
-func (o offer) reluctance() int {
+// retryPenalty is a sort key: 0 for a node without recent failures, 1 for a failed node that may be
+// retried, and otherwise 2.
+func (o candidate) retryPenalty() int {
 	if o.Unable && !o.Retry {
 		return 2
 	}
-	return o.inability()
+	return o.failurePenalty()
 }
 
 // busyError is an error that is also ErrBusy.
@@ -136,8 +138,8 @@ type busyError struct{ error }
 
 func (e busyError) Unwrap() []error { return []error{e.error, ErrBusy} }
 
-// list formats node ids for people: "node 1, node 2".
-func list(ids []metasrv.NodeID) string {
+// formatNodes formats node ids for messages: "node 1, node 2".
+func formatNodes(ids []metasrv.NodeID) string {
 	names := make([]string, len(ids))
 	for i, id := range ids {
 		names[i] = "node " + id.String()

@@ -31,8 +31,8 @@ func (n *NodeLoad) Placement() placement.Node {
 	}
 }
 
-// Constraints returns the nodes with the rules of a table, at the same positions. It also returns
-// a region of that table without replicas.
+// Constraints returns a placement.Cluster with the nodes, in the same order, and the rules of a
+// table. It also returns a region of that table without replicas.
 func Constraints(nodes []NodeLoad, rules []placement.Rule) (*placement.Cluster, placement.Region) {
 	all := make([]placement.Node, len(nodes))
 	for i := range nodes {
@@ -45,8 +45,8 @@ func Constraints(nodes []NodeLoad, rules []placement.Rule) (*placement.Cluster, 
 	return placement.New(all, rules), region
 }
 
-// offer is a live datanode that could get a replica.
-type offer struct {
+// candidate is a live datanode that could get a replica.
+type candidate struct {
 	*NodeLoad
 	// position is the position of the node among all registered nodes.
 	position int
@@ -54,11 +54,11 @@ type offer struct {
 	violates placement.Constraints
 }
 
-// tight reports whether the node is chosen only if there are not enough others.
-func (o offer) tight() bool { return o.Unable || o.violates.Has(placement.DiskRoom) }
+// isLastResort reports whether the node is chosen only if there are not enough others.
+func (o candidate) isLastResort() bool { return o.Unable || o.violates.Has(placement.DiskHeadroom) }
 
-// search is the search for the nodes of a table's replicas.
-type search struct {
+// candidateSearch finds the candidate nodes for the replicas of a table.
+type candidateSearch struct {
 	nodes   []NodeLoad
 	rules   []placement.Rule
 	cluster *placement.Cluster
@@ -66,26 +66,26 @@ type search struct {
 	region placement.Region
 }
 
-func newSearch(nodes []NodeLoad, rules []placement.Rule) *search {
-	s := &search{nodes: nodes, rules: rules}
+func newCandidateSearch(nodes []NodeLoad, rules []placement.Rule) *candidateSearch {
+	s := &candidateSearch{nodes: nodes, rules: rules}
 	s.cluster, s.region = Constraints(nodes, rules)
 	return s
 }
 
-func (s *search) domains() domains {
+func (s *candidateSearch) domains() domains {
 	return domains{levels: s.cluster.Levels(s.region.Rules), stride: 2 * len(s.nodes)}
 }
 
-// offers returns the datanodes whose violations are not among hard, sorted by id. It leaves out the
-// nodes for which skip returns true. skip may be nil.
-func (s *search) offers(hard placement.Constraints, allowLegacy bool, skip func(*NodeLoad) bool) (all []offer, c census) {
-	c.rules, all = s.rules, make([]offer, 0, len(s.nodes))
+// candidates returns the datanodes that violate none of the constraints in hard, sorted by id. It
+// leaves out the nodes for which skip returns true. skip may be nil.
+func (s *candidateSearch) candidates(hard placement.Constraints, allowLegacy bool, skip func(*NodeLoad) bool) (all []candidate, c nodeCounts) {
+	c.rules, all = s.rules, make([]candidate, 0, len(s.nodes))
 	for i := range s.nodes {
 		n := &s.nodes[i]
 		if n.Role == metasrvpb.NodeRole_NODE_ROLE_FRONTEND || n.Grouped || skip != nil && skip(n) || !c.countLive(n) {
 			continue
 		}
-		o := offer{NodeLoad: n, position: i, violates: s.cluster.Check(&s.region, placement.Add(i)).Violates}
+		o := candidate{NodeLoad: n, position: i, violates: s.cluster.Check(&s.region, placement.Add(i)).Violates}
 		switch barred := o.violates & hard; {
 		case n.Legacy && !allowLegacy:
 			c.legacy++
@@ -103,20 +103,20 @@ func (s *search) offers(hard placement.Constraints, allowLegacy bool, skip func(
 	return all, c
 }
 
-// census counts the datanodes, and the reasons why some can't be chosen.
-type census struct {
+// nodeCounts counts the datanodes, and the reasons why some can't be chosen.
+type nodeCounts struct {
 	registered, live, suspect, down, unknown, legacy, full, draining, unable, forbidden int
 	// rules are the rules of the table.
 	rules []placement.Rule
 }
 
 // countLive counts a datanode by its state, and reports whether it is live.
-func (c *census) countLive(n *NodeLoad) bool {
+func (c *nodeCounts) countLive(n *NodeLoad) bool {
 	c.registered++
 	switch n.State {
 	case metasrvpb.NodeState_NODE_STATE_LIVE:
 		c.live++
-		c.unable += n.inability()
+		c.unable += n.failurePenalty()
 		return true
 	case metasrvpb.NodeState_NODE_STATE_SUSPECT:
 		c.suspect++
@@ -128,8 +128,8 @@ func (c *census) countLive(n *NodeLoad) bool {
 	return false
 }
 
-// String returns the counts as a text for people, such as "3 registered: 1 live, 2 down".
-func (c *census) String() string {
+// String formats the counts for messages, such as "3 registered: 1 live, 2 down".
+func (c *nodeCounts) String() string {
 	if c.registered == 0 {
 		return "none is registered"
 	}
@@ -142,9 +142,9 @@ func (c *census) String() string {
 		{c.down, "down"},
 		{c.unknown, "not heard yet by the new metasrv leader"},
 		{c.full, "of the live with a full disk"},
-		{c.unable, "of the live avoided, for they could not do what they were told"},
+		{c.unable, "of the live avoided, because they failed to execute instructions"},
 		{c.draining, "of the live drained, or being drained"},
-		{c.legacy, "of the live speak only the early public protocol"},
+		{c.legacy, "of the live speak only the GreptimeDB protocol"},
 		{c.forbidden, "of the live forbidden by " + NameRules(c.rules)},
 	} {
 		if part.count > 0 {
@@ -154,7 +154,7 @@ func (c *census) String() string {
 	return fmt.Sprintf("%d registered: %s", c.registered, strings.Join(parts, ", "))
 }
 
-// NameRules names the rules that limit the nodes of replicas, for people.
+// NameRules names the rules that limit the nodes of replicas, for error messages.
 func NameRules(rules []placement.Rule) string {
 	var names []string
 	for _, r := range slices.DeleteFunc(slices.Clone(rules), func(r placement.Rule) bool { return r.Leaders || r.Asks() == "" }) {

@@ -5,14 +5,14 @@ import (
 	"encoding/binary"
 )
 
-// place says in which failure domains a node is.
-type place struct {
-	// in has the domain of the node at each level of placement.Cluster.Levels. Domains of different
-	// levels have different numbers.
-	in []int
-	// zone is a number for the node's zone, from 0.
+// location has the failure domains of a node.
+type location struct {
+	// domains has the domain of the node at each level of placement.Cluster.Levels. Domains of
+	// different levels have different numbers.
+	domains []int
+	// zone is the index of the node's zone.
 	zone int
-	// group is a number for all nodes that are equal for the choice of a region's next replica.
+	// group is shared by the nodes that have the same failure domains and leader rules.
 	group int
 }
 
@@ -23,38 +23,38 @@ type domains struct {
 	stride int
 }
 
-// count returns the lowest number above all domains.
+// count returns the upper bound of the domain numbers.
 func (d domains) count() int { return len(d.levels) * d.stride }
 
-// of appends the domains of the node at a position to a list.
-func (d domains) of(list []int, position int) []int {
+// appendDomains appends the domains of the node at a position to a list.
+func (d domains) appendDomains(list []int, position int) []int {
 	for i, level := range d.levels {
 		list = append(list, i*d.stride+level[position])
 	}
 	return list
 }
 
-// compare compares two places for one more replica of a region. used has the number of replicas
+// compare compares two locations for one more replica of a region. used has the number of replicas
 // that the region has in each domain.
-func (p *place) compare(other *place, used []int) int {
-	for i, d := range p.in {
-		if c := cmp.Compare(used[d], used[other.in[i]]); c != 0 {
+func (p *location) compare(other *location, used []int) int {
+	for i, d := range p.domains {
+		if c := cmp.Compare(used[d], used[other.domains[i]]); c != 0 {
 			return c
 		}
 	}
 	return 0
 }
 
-// addTo counts replicas in the domains of the place.
-func (p *place) addTo(used []int, replicas int) {
-	for _, d := range p.in {
+// addTo adds a number of replicas to the count of each of the location's domains.
+func (p *location) addTo(used []int, replicas int) {
+	for _, d := range p.domains {
 		used[d] += replicas
 	}
 }
 
-// group sets the groups of the nodes, and returns their number. A domain with a single node needs
-// no group, because a region doesn't use a node twice. domains is the number of domains.
-func group(nodes []*node, domains int) int {
+// assignGroups sets the groups of the nodes, and returns their number. A domain with a single node
+// needs no group, because a region doesn't use a node twice. domains is the number of domains.
+func assignGroups(nodes []*node, domains int) int {
 	sizes := make([]int, domains)
 	for _, n := range nodes {
 		n.addTo(sizes, 1)
@@ -63,7 +63,7 @@ func group(nodes []*node, domains int) int {
 	var key []byte
 	for _, n := range nodes {
 		key = binary.AppendVarint(binary.AppendVarint(key[:0], int64(n.zone)), int64(n.barredLeader))
-		for _, d := range n.in {
+		for _, d := range n.domains {
 			if sizes[d] == 1 {
 				d = -1
 			}

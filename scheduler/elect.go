@@ -33,8 +33,8 @@ func NewElector(nodes []NodeLoad) *Elector {
 	if len(list) == 0 {
 		return e
 	}
-	weigh(list)
-	measure(list)
+	computeWeights(list)
+	computeLoads(list)
 	e.average = max(1, leaders/int64(len(list)))
 	return e
 }
@@ -78,14 +78,14 @@ func canLead(s metasrvpb.NodeState) bool {
 
 // rank is the sort key of a node that could lead a region. The node with the lowest rank is chosen.
 type rank struct {
-	unfit int
+	penalty int
 	// violates has the rules that the node violates as the leader.
 	violates placement.Constraints
-	// near is the smallest failure domain that the node shares with the previous leader: 1 is the
-	// zone, 2 the rack, and 3 the host. It is 0 if they share none.
-	near int
-	cost int64
-	id   metasrv.NodeID
+	// sharedDomain is the smallest failure domain that the node shares with the previous leader: 1
+	// is the zone, 2 the rack, and 3 the host. It is 0 if they share none.
+	sharedDomain int
+	cost         int64
+	id           metasrv.NodeID
 }
 
 func (e *Elector) rank(n, from *node, rules []placement.Rule) rank {
@@ -95,17 +95,17 @@ func (e *Elector) rank(n, from *node, rules []placement.Rule) rank {
 		violates = c.Check(&region, placement.Add(0)).Violates & placement.AllRules
 	}
 	return rank{
-		violates: violates,
-		unfit:    unfit(n.load),
-		near:     nearness(n, from),
-		cost:     int64(n.leaders)*unit*unit/(n.model.weight*e.average) + n.model.load,
-		id:       n.load.ID,
+		violates:     violates,
+		penalty:      healthPenalty(n.load),
+		sharedDomain: sharedDomain(n, from),
+		cost:         int64(n.leaders)*unit*unit/(n.model.weight*e.average) + n.model.load,
+		id:           n.load.ID,
 	}
 }
 
-// unfit returns how unfit a node is to lead a region. A draining node is better than a node that
-// may not serve at all.
-func unfit(n *NodeLoad) int {
+// healthPenalty ranks a node as a region leader by its health, with 0 as the best. A draining node
+// is better than a node that may not serve at all.
+func healthPenalty(n *NodeLoad) int {
 	switch {
 	case n.Unable:
 		return 3
@@ -118,13 +118,13 @@ func unfit(n *NodeLoad) int {
 }
 
 func (r rank) compare(o rank) int {
-	return cmp.Or(cmp.Compare(r.unfit, o.unfit), cmp.Compare(r.violates, o.violates),
-		cmp.Compare(r.near, o.near), cmp.Compare(r.cost, o.cost), cmp.Compare(r.id, o.id))
+	return cmp.Or(cmp.Compare(r.penalty, o.penalty), cmp.Compare(r.violates, o.violates),
+		cmp.Compare(r.sharedDomain, o.sharedDomain), cmp.Compare(r.cost, o.cost), cmp.Compare(r.id, o.id))
 }
 
-// nearness returns the smallest failure domain that two nodes share, as in rank.near. A missing
+// sharedDomain returns the smallest failure domain that two nodes share, as in rank.near. A missing
 // label is never shared.
-func nearness(n, from *node) int {
+func sharedDomain(n, from *node) int {
 	if from == nil {
 		return 0
 	}

@@ -94,11 +94,11 @@ func TestEqualNodes(t *testing.T) {
 		p := drawPolicy(t)
 		zones := rapid.IntRange(1, 5).Draw(t, "zones")
 		size := rapid.IntRange(1, 4).Draw(t, "nodes a zone")
-		most := zones
+		maxFree := zones
 		if zones == 1 {
-			most = size
+			maxFree = size
 		}
-		replicas := rapid.IntRange(1, most).Draw(t, "replicas")
+		replicas := rapid.IntRange(1, maxFree).Draw(t, "replicas")
 		common := NodeLoad{
 			State: live, Measured: true, CPU: rapid.Float64Range(0, 1).Draw(t, "cpu"), CPUCores: 4,
 			Replicas: rapid.IntRange(0, 100).Draw(t, "have"), Leaders: rapid.IntRange(0, 100).Draw(t, "lead"),
@@ -167,11 +167,11 @@ func TestLeadersAreBest(t *testing.T) {
 		for i := range count {
 			nodes = append(nodes, &node{
 				index: i, load: &NodeLoad{Leaders: rapid.IntRange(0, 4).Draw(t, "have")},
-				model: model{weight: rapid.SampledFrom([]int64{unit, unit, 2 * unit}).Draw(t, "weight")},
+				model: scoreInputs{weight: rapid.SampledFrom([]int64{unit, unit, 2 * unit}).Draw(t, "weight")},
 			})
 		}
 		replicas := rapid.IntRange(1, count).Draw(t, "replicas")
-		tab := &table{nodes: nodes, replicas: replicas}
+		tab := &tablePlacement{nodes: nodes, replicas: replicas}
 		for range rapid.IntRange(1, 6).Draw(t, "regions") {
 			order := rapid.Permutation(nodes).Draw(t, "region")
 			tab.regions = append(tab.regions, append([]*node(nil), order[:replicas]...))
@@ -221,12 +221,12 @@ func TestEachReplicaGetsTheBestNode(t *testing.T) {
 		req := Request{
 			Regions: rapid.IntRange(1, 40).Draw(t, "regions"), Replicas: rapid.IntRange(1, 4).Draw(t, "replicas"), Rotation: rapid.Uint64().Draw(t, "rotation"),
 		}
-		s := newSearch(nodes, nil)
-		chosen, replicas, err := admit(s, req)
+		s := newCandidateSearch(nodes, nil)
+		chosen, replicas, err := eligibleNodes(s, req)
 		if err != nil {
 			return
 		}
-		tab, plain := newTable(p, s.domains(), chosen, req, replicas), newTable(p, s.domains(), chosen, req, replicas)
+		tab, plain := newTablePlacement(p, s.domains(), chosen, req, replicas), newTablePlacement(p, s.domains(), chosen, req, replicas)
 		tab.placeReplicas()
 		plain.search()
 		if got, want := tab.assignments(), plain.assignments(); !reflect.DeepEqual(got, want) {
@@ -236,17 +236,17 @@ func TestEachReplicaGetsTheBestNode(t *testing.T) {
 }
 
 // search gives the same result as placeReplicas, but without heaps.
-func (t *table) search() {
+func (t *tablePlacement) search() {
 	for i := range t.regions {
 		used := make([]int, t.domains.count())
 		for range t.replicas {
 			var best *node
 			for _, n := range t.nodes {
-				if !slices.Contains(t.regions[i], n) && n.room > 0 && (best == nil || t.compare(used, n, best) < 0) {
+				if !slices.Contains(t.regions[i], n) && n.freeSlots > 0 && (best == nil || t.compare(used, n, best) < 0) {
 					best = n
 				}
 			}
-			t.use(best, used)
+			t.assign(best, used)
 			best.score = t.policy.score(best)
 			t.regions[i] = append(t.regions[i], best)
 		}

@@ -12,7 +12,7 @@ import "slices"
 // long as this reduces the cost. In a chain, node a hands a region to node b, b hands another
 // region to c, and so on. Because the costs are convex, the result is optimal for the given
 // replicas.
-func (t *table) chooseLeaders() {
+func (t *tablePlacement) chooseLeaders() {
 	for _, region := range t.regions {
 		best := 0
 		for i, n := range region {
@@ -20,14 +20,14 @@ func (t *table) chooseLeaders() {
 				best = i
 			}
 		}
-		lead(region, best)
+		setLeader(region, best)
 		region[0].leaders++
 	}
 	h := t.holders()
 	for improved := true; improved; {
 		improved = false
 		for _, from := range h.nodes {
-			for from.leaders > 0 && t.handOn(from, h) {
+			for from.leaders > 0 && t.shiftLeader(from, h) {
 				improved = true
 			}
 		}
@@ -42,18 +42,18 @@ type holders struct {
 	led [][]int
 	// reached has the step with which the latest search reached each node. searches is the number
 	// of searches.
-	reached  []step
+	reached  []chainStep
 	searches int
 }
 
-// step is one step of a chain along which leaderships move.
-type step struct {
+// chainStep is one step of a chain along which leaderships move.
+type chainStep struct {
 	by     *node // the node that hands on the region
 	region int
 	search int
 }
 
-func (t *table) holders() *holders {
+func (t *tablePlacement) holders() *holders {
 	h := &holders{}
 	for _, region := range t.regions {
 		h.nodes = append(h.nodes, region...)
@@ -63,7 +63,7 @@ func (t *table) holders() *holders {
 	for i, n := range h.nodes {
 		n.holder = i
 	}
-	h.led, h.reached = make([][]int, len(h.nodes)), make([]step, len(h.nodes))
+	h.led, h.reached = make([][]int, len(h.nodes)), make([]chainStep, len(h.nodes))
 	for i, region := range t.regions {
 		h.led[region[0].holder] = append(h.led[region[0].holder], i)
 	}
@@ -79,9 +79,9 @@ func (n *node) leaderCost(leaders int) int64 {
 	return int64(n.barredLeader)*rulesFirst + (table+cluster)*unit/n.model.weight
 }
 
-// handOn takes one leadership from a node and moves it along a chain to the node with the lowest
-// cost. It returns false if no move reduces the cost.
-func (t *table) handOn(from *node, h *holders) bool {
+// shiftLeader takes one leadership from a node and moves it along a chain to the node with the
+// lowest cost. It returns false if no move reduces the cost.
+func (t *tablePlacement) shiftLeader(from *node, h *holders) bool {
 	cost := from.leaderCost(from.leaders - 1)
 	if !slices.ContainsFunc(h.nodes, func(n *node) bool { return n.leaderCost(n.leaders) < cost }) {
 		return false
@@ -95,7 +95,7 @@ func (t *table) handOn(from *node, h *holders) bool {
 				if h.reached[n.holder].search == h.searches {
 					continue
 				}
-				h.reached[n.holder] = step{by: queue[0], region: i, search: h.searches}
+				h.reached[n.holder] = chainStep{by: queue[0], region: i, search: h.searches}
 				queue = append(queue, n)
 				if cost := n.leaderCost(n.leaders); cost < bestCost {
 					best, bestCost = n, cost
@@ -110,7 +110,7 @@ func (t *table) handOn(from *node, h *holders) bool {
 	from.leaders--
 	for n := best; n != from; {
 		s := h.reached[n.holder]
-		lead(t.regions[s.region], slices.Index(t.regions[s.region], n))
+		setLeader(t.regions[s.region], slices.Index(t.regions[s.region], n))
 		h.led[n.holder] = append(h.led[n.holder], s.region)
 		i := slices.Index(h.led[s.by.holder], s.region)
 		h.led[s.by.holder] = slices.Delete(h.led[s.by.holder], i, i+1)
@@ -119,5 +119,5 @@ func (t *table) handOn(from *node, h *holders) bool {
 	return true
 }
 
-// lead moves the replica with index i to the front.
-func lead(region []*node, i int) { region[0], region[i] = region[i], region[0] }
+// setLeader moves the replica with index i to the front.
+func setLeader(region []*node, i int) { region[0], region[i] = region[i], region[0] }

@@ -13,7 +13,7 @@ type NodeLoad struct {
 	Role metasrvpb.NodeRole
 	// State is the state of the node. Place chooses only live nodes.
 	State metasrvpb.NodeState
-	// Legacy is true if the node supports only the early public protocol. See Request.AllowLegacy.
+	// Legacy is true if the node supports only the GreptimeDB protocol. See Request.AllowLegacy.
 	Legacy bool
 	// Grouped is true if the node belongs to a group that replicates by itself. Such a node is
 	// chosen together with its group and not separately.
@@ -50,7 +50,8 @@ type NodeLoad struct {
 	// as used, even if the tables are idle.
 	ReservedRCUs, ReservedWCUs uint64
 	// Arrived is the number of replicas whose load is not in the other fields yet, because they
-	// came to the node lately. They count as average replicas. It is below 0 if replicas have left.
+	// arrived on the node recently. They count as average replicas. It is below 0 if replicas have
+	// left.
 	Arrived float64
 	// CPU is the used share of all cores, from 0 to 1.
 	CPU float64
@@ -64,8 +65,9 @@ type NodeLoad struct {
 // diskUse returns the used share of the disk in thousandths, or 0 if it is unknown.
 func (n *NodeLoad) diskUse() int64 { return share(float64(n.DiskUsed), float64(n.DiskBytes)) }
 
-// inability returns 1 for a node that is unable, and 0 for any other node. It is a sort key.
-func (n *NodeLoad) inability() int {
+// failurePenalty is a sort key: 1 for a node that recently failed to execute instructions, and
+// otherwise 0.
+func (n *NodeLoad) failurePenalty() int {
 	if n.Unable {
 		return 1
 	}

@@ -19,7 +19,7 @@ type Request struct {
 	// Rotation changes the order of equal nodes, so that small tables don't all begin at the same
 	// node. Use a number that differs between tables, such as the next table id.
 	Rotation uint64
-	// AllowLegacy allows nodes that support only the early public protocol. Such nodes can't report
+	// AllowLegacy allows nodes that support only the GreptimeDB protocol. Such nodes can't report
 	// which incarnation created a replica, and can't execute instructions. So they are allowed only
 	// for tables that are PUBLIC at once. Clients of that protocol create such tables.
 	AllowLegacy bool
@@ -56,34 +56,34 @@ func (p Policy) Place(nodes []NodeLoad, req Request) ([][]Assignment, error) {
 	if req.Replicas < 0 {
 		return nil, metasrv.InvalidArgument("replicas", "%d is negative", req.Replicas)
 	}
-	s := newSearch(nodes, req.Rules)
-	chosen, replicas, err := admit(s, req)
+	s := newCandidateSearch(nodes, req.Rules)
+	chosen, replicas, err := eligibleNodes(s, req)
 	if err != nil {
 		return nil, err
 	}
 	if p.score == nil {
 		p = policies[0]
 	}
-	t := newTable(p, s.domains(), chosen, req, replicas)
+	t := newTablePlacement(p, s.domains(), chosen, req, replicas)
 	if !t.placeReplicas() {
-		t = newTable(p, s.domains(), chosen, req, replicas)
-		t.placeByRoom()
+		t = newTablePlacement(p, s.domains(), chosen, req, replicas)
+		t.placeByFreeCapacity()
 	}
 	t.chooseLeaders()
 	return t.assignments(), nil
 }
 
-// needs says for people how many datanodes the replicas of a region need.
-func needs(replicas int) string {
+// describeNeed says, for an error message, how many datanodes a region needs.
+func describeNeed(replicas int) string {
 	if replicas == 1 {
 		return "a region needs a datanode"
 	}
 	return strconv.Itoa(replicas) + " replicas a region need as many datanodes"
 }
 
-// admit returns the nodes that can be chosen, and the number of replicas for each region.
-func admit(s *search, req Request) ([]offer, int, error) {
-	all, found := s.offers(placement.Hard, req.AllowLegacy, nil)
+// eligibleNodes returns the nodes that can be chosen, and the number of replicas for each region.
+func eligibleNodes(s *candidateSearch, req Request) ([]candidate, int, error) {
+	all, found := s.candidates(placement.Hard, req.AllowLegacy, nil)
 	usable := len(all)
 	replicas := req.Replicas
 	if replicas == 0 {
@@ -97,36 +97,36 @@ func admit(s *search, req Request) ([]offer, int, error) {
 	switch {
 	case usable >= replicas:
 	case usable+found.unknown >= replicas:
-		return nil, 0, metasrv.ErrNodesNotHeard.With("%s, and the metasrv leader is new: %s", needs(replicas), &found)
+		return nil, 0, metasrv.ErrNodesNotHeard.With("%s, and the metasrv leader is new: %s", describeNeed(replicas), &found)
 	case found.live == 0:
 		return nil, 0, metasrv.ErrNoLiveDatanode.With("no live datanode: %s", &found)
 	default:
-		return nil, 0, metasrv.ErrTooFewDatanodes.With("%s, %d can be chosen: %s", needs(replicas), usable, &found)
+		return nil, 0, metasrv.ErrTooFewDatanodes.With("%s, %d can be chosen: %s", describeNeed(replicas), usable, &found)
 	}
-	var tight []offer
-	fit := slices.DeleteFunc(all, func(o offer) bool {
-		if o.tight() {
-			tight = append(tight, o)
+	var lastResort []candidate
+	fit := slices.DeleteFunc(all, func(o candidate) bool {
+		if o.isLastResort() {
+			lastResort = append(lastResort, o)
 		}
-		return o.tight()
+		return o.isLastResort()
 	})
 	if len(fit) < replicas {
-		slices.SortStableFunc(tight, func(a, b offer) int {
-			return cmp.Or(cmp.Compare(a.inability(), b.inability()), cmp.Compare(a.diskUse(), b.diskUse()))
+		slices.SortStableFunc(lastResort, func(a, b candidate) int {
+			return cmp.Or(cmp.Compare(a.failurePenalty(), b.failurePenalty()), cmp.Compare(a.diskUse(), b.diskUse()))
 		})
 		missing := replicas - len(fit)
-		fit, tight = append(fit, tight[:missing]...), tight[missing:]
+		fit, lastResort = append(fit, lastResort[:missing]...), lastResort[missing:]
 		sortByID(fit)
 	}
 	if req.reserves() {
-		fit, err := admitReserved(fit, tight, found, req, replicas)
+		fit, err := eligibleForReservation(fit, lastResort, found, req, replicas)
 		return fit, replicas, err
 	}
 	return fit, replicas, nil
 }
 
-// table is an unfinished placement.
-type table struct {
+// tablePlacement is the placement of a new table while it is being computed.
+type tablePlacement struct {
 	policy   Policy
 	nodes    []*node
 	zones    []int // replicas of this table in each zone
@@ -138,23 +138,23 @@ type table struct {
 
 // node is a datanode that can be chosen.
 type node struct {
-	load     *NodeLoad
-	rank     int // order among equal nodes
-	index    int
-	holder   int // index among the nodes with replicas of this table
-	place        // where the node is
-	zoneSize int
-	model    model
-	replicas int // replicas of this table
-	room     int // replicas of this table for which the node has capacity left
-	leaders  int // leaders of this table
+	load      *NodeLoad
+	rank      int // order among equal nodes
+	index     int
+	holder    int // index among the nodes with replicas of this table
+	location      // where the node is
+	zoneSize  int
+	model     scoreInputs
+	replicas  int // replicas of this table
+	freeSlots int // replicas of this table for which the node has capacity left
+	leaders   int // leaders of this table
 	// barredLeader is 1 if a rule doesn't let the node lead, and otherwise 0.
 	barredLeader int
 	score        int64 // the policy's score for one more replica; the lowest is the best
 }
 
-func newTable(p Policy, d domains, chosen []offer, req Request, replicas int) *table {
-	t := &table{policy: p, replicas: replicas, regions: make([][]*node, req.Regions), nodes: make([]*node, len(chosen)), domains: d}
+func newTablePlacement(p Policy, d domains, chosen []candidate, req Request, replicas int) *tablePlacement {
+	t := &tablePlacement{policy: p, replicas: replicas, regions: make([][]*node, req.Regions), nodes: make([]*node, len(chosen)), domains: d}
 	first := int(req.Rotation % uint64(len(chosen)))
 	candidates, in := make([]node, len(chosen)), make([]int, 0, len(chosen)*len(d.levels))
 	zones := map[string]int{}
@@ -165,20 +165,20 @@ func newTable(p Policy, d domains, chosen []offer, req Request, replicas int) *t
 			zone, zones[o.Zone], sizes = len(sizes), len(sizes), append(sizes, 0)
 		}
 		sizes[zone]++
-		in = d.of(in[len(in):], o.position)
+		in = d.appendDomains(in[len(in):], o.position)
 		candidates[i] = node{
-			load: o.NodeLoad, index: i, rank: (i - first + len(chosen)) % len(chosen), place: place{in: in, zone: zone}, room: req.room(o.NodeLoad),
+			load: o.NodeLoad, index: i, rank: (i - first + len(chosen)) % len(chosen), location: location{domains: in, zone: zone}, freeSlots: req.freeSlots(o.NodeLoad),
 		}
 		if o.violates.Has(placement.LeaderRules) {
 			candidates[i].barredLeader = 1
 		}
 		t.nodes[i] = &candidates[i]
 	}
-	t.zones, t.groups = make([]int, len(sizes)), group(t.nodes, d.count())
+	t.zones, t.groups = make([]int, len(sizes)), assignGroups(t.nodes, d.count())
 	for _, n := range t.nodes {
 		n.zoneSize = sizes[n.zone]
 	}
-	estimate(t.nodes, req.Regions*replicas)
+	computeModels(t.nodes, req.Regions*replicas)
 	for _, n := range t.nodes {
 		n.score = p.score(n)
 	}
@@ -189,8 +189,8 @@ func newTable(p Policy, d domains, chosen []offer, req Request, replicas int) *t
 // domains that the region already uses, then the policy's score, and then how much this table uses
 // each zone. There may be thousands of nodes, so the nodes of each group are in a heap with the
 // best node on top. It returns false if the nodes have not enough capacity left in this way.
-func (t *table) placeReplicas() bool {
-	groups := rankings(t.nodes, t.groups)
+func (t *tablePlacement) placeReplicas() bool {
+	groups := groupHeaps(t.nodes, t.groups)
 	used := make([]int, t.domains.count()) // replicas of the region in each domain
 	chosen := make([]*node, len(t.regions)*t.replicas)
 	for i := range t.regions {
@@ -205,15 +205,15 @@ func (t *table) placeReplicas() bool {
 			if best < 0 {
 				return false
 			}
-			n := groups[best].take()
-			t.use(n, used)
+			n := groups[best].popBest()
+			t.assign(n, used)
 			region[j] = n
 		}
 		// The nodes return to their heaps only now, so that a region does not use a node twice.
 		for _, n := range region {
 			n.addTo(used, -1)
 			n.score = t.policy.score(n)
-			if n.room > 0 {
+			if n.freeSlots > 0 {
 				groups[n.group].add(n)
 			}
 		}
@@ -222,25 +222,26 @@ func (t *table) placeReplicas() bool {
 	return true
 }
 
-// use counts a replica of a region on a node. used has the replicas of the region in each domain.
-func (t *table) use(n *node, used []int) {
+// assign counts a replica of a region on a node. used has the replicas of the region in each
+// domain.
+func (t *tablePlacement) assign(n *node, used []int) {
 	n.replicas++
-	n.room--
+	n.freeSlots--
 	t.zones[n.zone]++
 	n.addTo(used, 1)
 }
 
 // compareFor compares two nodes for the replica of a region with an index. The first replica is on
 // a node that may lead.
-func (t *table) compareFor(replica int, used []int, a, b *node) int {
+func (t *tablePlacement) compareFor(replica int, used []int, a, b *node) int {
 	if replica == 0 && a.barredLeader != b.barredLeader {
 		return a.barredLeader - b.barredLeader
 	}
 	return t.compare(used, a, b)
 }
 
-func (t *table) compare(used []int, a, b *node) int {
-	if c := a.compare(&b.place, used); c != 0 {
+func (t *tablePlacement) compare(used []int, a, b *node) int {
+	if c := a.compare(&b.location, used); c != 0 {
 		return c
 	}
 	if c := cmp.Compare(a.score, b.score); c != 0 {
@@ -255,7 +256,7 @@ func (t *table) compare(used []int, a, b *node) int {
 	return cmp.Compare(a.rank, b.rank)
 }
 
-func (t *table) assignments() [][]Assignment {
+func (t *tablePlacement) assignments() [][]Assignment {
 	out := make([][]Assignment, len(t.regions))
 	for i, region := range t.regions {
 		out[i] = make([]Assignment, len(region))
@@ -266,6 +267,6 @@ func (t *table) assignments() [][]Assignment {
 	return out
 }
 
-func sortByID(nodes []offer) {
-	slices.SortFunc(nodes, func(a, b offer) int { return cmp.Compare(a.ID, b.ID) })
+func sortByID(nodes []candidate) {
+	slices.SortFunc(nodes, func(a, b candidate) int { return cmp.Compare(a.ID, b.ID) })
 }

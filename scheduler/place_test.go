@@ -93,7 +93,7 @@ func TestRefused(t *testing.T) {
 		{name: "new leader, one heard, default replicas", nodes: join(in(live, 1), in(unknown, 2)), req: Request{Regions: 1}, err: metasrv.ErrNodesNotHeard},
 		{name: "new leader, too few at any rate", nodes: join(in(live, 1), in(unknown, 2)), req: Request{Regions: 1, Replicas: 3}, err: metasrv.ErrTooFewDatanodes},
 		{name: "full disks", nodes: with(in(live, 1, 2), 2, fullDisk), req: Request{Regions: 1, Replicas: 2}, err: metasrv.ErrTooFewDatanodes, says: "1 of the live with a full disk"},
-		{name: "legacy", nodes: with(in(live, 1, 2), 2, legacy), req: Request{Regions: 1, Replicas: 2}, err: metasrv.ErrTooFewDatanodes, says: "early public protocol"},
+		{name: "legacy", nodes: with(in(live, 1, 2), 2, legacy), req: Request{Regions: 1, Replicas: 2}, err: metasrv.ErrTooFewDatanodes, says: "GreptimeDB protocol"},
 		{name: "no region", nodes: in(live, 1), err: metasrv.ErrInvalidArgument, says: "regions"},
 		{name: "negative", nodes: in(live, 1), req: Request{Regions: 1, Replicas: -1}, err: metasrv.ErrInvalidArgument, says: "replicas"},
 	} {

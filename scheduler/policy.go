@@ -62,19 +62,19 @@ func (p Policy) Name() string { return p.name }
 // of floats depends on their order. Integers also make it easy to verify a score by hand.
 const unit = 1000
 
-// model has the inputs for the score of a node, in thousandths.
-type model struct {
+// scoreInputs has the inputs for the score of a node, in thousandths.
+type scoreInputs struct {
 	// weight is the node's capacity relative to the average.
 	weight int64
-	// fair is the node's fair share of this table's replicas, at least one replica.
-	fair int64
-	// crowd is the number of replicas that the cluster has on the node, relative to the average for
-	// the node's weight.
-	crowd int64
+	// fairShare is the node's fair share of this table's replicas, at least one replica.
+	fairShare int64
+	// replicaDensity is the number of replicas of all tables on the node, relative to the average
+	// for the node's weight.
+	replicaDensity int64
 	// load is how busy the node is: the average of the mean and the maximum over all dimensions.
 	load int64
-	// step is the estimated load of one more replica.
-	step int64
+	// replicaLoad is the estimated load of one more replica.
+	replicaLoad int64
 }
 
 // defaultScore returns the score for the default policy. A node with its fair share of the table
@@ -82,16 +82,16 @@ type model struct {
 // fully loaded. So a new, empty node gets at most about half more than its fair share of a table. A
 // busy node gets less than its share, and no replicas of a small table.
 func (n *node) defaultScore() int64 {
-	table := 2 * int64(n.replicas) * unit * unit / n.model.fair
-	return table + n.model.crowd + 2*n.model.load
+	table := 2 * int64(n.replicas) * unit * unit / n.model.fairShare
+	return table + n.model.replicaDensity + 2*n.model.load
 }
 
-func (n *node) loadScore() int64 { return n.model.load + int64(n.replicas)*n.model.step }
+func (n *node) loadScore() int64 { return n.model.load + int64(n.replicas)*n.model.replicaLoad }
 
-// estimate computes the models of all candidates, for a table with total replicas.
-func estimate(nodes []*node, total int) {
-	weigh(nodes)
-	measure(nodes)
+// computeModels computes the models of all candidates, for a table with total replicas.
+func computeModels(nodes []*node, total int) {
+	computeWeights(nodes)
+	computeLoads(nodes)
 	var weights, replicas, load int64
 	for _, n := range nodes {
 		weights += n.model.weight
@@ -100,23 +100,23 @@ func estimate(nodes []*node, total int) {
 	}
 	// If the cluster has few replicas, most of the measured load has other causes. So one replica
 	// counts as at most a tenth of a node.
-	step := min(max(unit/50, load/max(1, replicas)), unit/largestReplica)
+	step := min(max(unit/50, load/max(1, replicas)), unit/minReplicasPerNode)
 	if replicas == 0 {
 		step = unit / 50
 	}
 	for _, n := range nodes {
 		m := &n.model
-		m.fair = max(unit, int64(total)*unit*m.weight/weights)
-		m.step = step * unit / m.weight
+		m.fairShare = max(unit, int64(total)*unit*m.weight/weights)
+		m.replicaLoad = step * unit / m.weight
 		if replicas > 0 {
-			m.crowd = min(3*unit, int64(n.load.Replicas)*unit*weights/(replicas*m.weight))
+			m.replicaDensity = min(3*unit, int64(n.load.Replicas)*unit*weights/(replicas*m.weight))
 		}
 	}
 }
 
-// weigh computes the weights of the nodes from their capacities. It uses only the dimensions that
-// are known for all nodes.
-func weigh(nodes []*node) {
+// computeWeights computes the weights of the nodes from their capacities. It uses only the
+// dimensions that are known for all nodes.
+func computeWeights(nodes []*node) {
 	dimensions := [](func(*NodeLoad) float64){
 		func(l *NodeLoad) float64 { return float64(l.RCUsPerSecond) },
 		func(l *NodeLoad) float64 { return float64(l.WCUsPerSecond) },
@@ -152,10 +152,10 @@ func weigh(nodes []*node) {
 	}
 }
 
-// measure computes how busy each node is. It ignores dimensions whose capacity is not known for all
-// nodes, because a node must not look idle only because it reports less. A node without a report
-// gets the average load.
-func measure(nodes []*node) {
+// computeLoads computes how busy each node is. It ignores dimensions whose capacity is not known
+// for all nodes, because a node must not look idle only because it reports less. A node without a
+// report gets the average load.
+func computeLoads(nodes []*node) {
 	var measured, sum int64
 	for _, n := range nodes {
 		if n.load.Measured {
@@ -168,14 +168,14 @@ func measure(nodes []*node) {
 	counted := int64(0)
 	peaks := make([]int64, len(nodes))
 	for _, d := range dimensions {
-		if !knownOfAll(nodes, d.of) {
+		if !capacityKnownForAll(nodes, d.usage) {
 			continue
 		}
 		counted++
-		each := d.ofReplica(nodes)
+		each := d.meanReplicaLoad(nodes)
 		for i, n := range nodes {
-			used, capacity := d.of(n.load)
-			used += n.load.Arrived * min(each, capacity/largestReplica)
+			used, capacity := d.usage(n.load)
+			used += n.load.Arrived * min(each, capacity/minReplicasPerNode)
 			if d.reserved != nil {
 				used = max(used, d.reserved(n.load))
 			}
@@ -199,25 +199,25 @@ func measure(nodes []*node) {
 
 // dimension is a kind of load.
 type dimension struct {
-	of func(*NodeLoad) (used, capacity float64)
-	// grows means that the load of a new replica follows soon after the replica.
-	grows bool
-	// reserved returns what is reserved. It may be nil.
+	usage func(*NodeLoad) (used, capacity float64)
+	// growsWithReplicas means that a new replica soon adds to this kind of load.
+	growsWithReplicas bool
+	// reserved returns the reserved amount. It may be nil.
 	reserved func(*NodeLoad) float64
 }
 
 var dimensions = []dimension{
-	{of: func(l *NodeLoad) (float64, float64) { return l.CPU, 1 }, grows: true},
+	{usage: func(l *NodeLoad) (float64, float64) { return l.CPU, 1 }, growsWithReplicas: true},
 	{
-		of:       func(l *NodeLoad) (float64, float64) { return l.reads(), float64(l.RCUsPerSecond) },
-		reserved: func(l *NodeLoad) float64 { return float64(l.ReservedRCUs) }, grows: true,
+		usage:    func(l *NodeLoad) (float64, float64) { return l.reads(), float64(l.RCUsPerSecond) },
+		reserved: func(l *NodeLoad) float64 { return float64(l.ReservedRCUs) }, growsWithReplicas: true,
 	},
 	{
-		of:       func(l *NodeLoad) (float64, float64) { return l.writes(), float64(l.WCUsPerSecond) },
-		reserved: func(l *NodeLoad) float64 { return float64(l.ReservedWCUs) }, grows: true,
+		usage:    func(l *NodeLoad) (float64, float64) { return l.writes(), float64(l.WCUsPerSecond) },
+		reserved: func(l *NodeLoad) float64 { return float64(l.ReservedWCUs) }, growsWithReplicas: true,
 	},
-	{of: func(l *NodeLoad) (float64, float64) { return float64(l.MemoryUsed), float64(l.MemoryBytes) }},
-	{of: func(l *NodeLoad) (float64, float64) { return float64(l.DiskUsed), float64(l.DiskBytes) }},
+	{usage: func(l *NodeLoad) (float64, float64) { return float64(l.MemoryUsed), float64(l.MemoryBytes) }},
+	{usage: func(l *NodeLoad) (float64, float64) { return float64(l.DiskUsed), float64(l.DiskBytes) }},
 }
 
 // reads and writes return the rates that the node is expected to serve.
@@ -235,19 +235,20 @@ func (n *NodeLoad) writes() float64 {
 	return n.WCUs
 }
 
-// largestReplica is the part of a node for which one replica counts at most. If the cluster has few
+// One replica counts as at most 1/minReplicasPerNode of a node's capacity. If the cluster has few
 // replicas, most of the load has other causes.
-const largestReplica = 10
+const minReplicasPerNode = 10
 
-// ofReplica returns the mean load of a replica, or 0 if new replicas have none soon.
-func (d *dimension) ofReplica(nodes []*node) float64 {
-	if !d.grows {
+// meanReplicaLoad returns the mean load of a replica, or 0 if a new replica doesn't soon add to
+// this dimension.
+func (d *dimension) meanReplicaLoad(nodes []*node) float64 {
+	if !d.growsWithReplicas {
 		return 0
 	}
 	sum, replicas := 0.0, 0.0
 	for _, n := range nodes {
 		if n.load.Measured {
-			if used, _ := d.of(n.load); used > 0 { // not NaN
+			if used, _ := d.usage(n.load); used > 0 { // not NaN
 				sum += used
 			}
 			replicas += max(0, float64(n.load.Replicas)-n.load.Arrived)
@@ -256,7 +257,7 @@ func (d *dimension) ofReplica(nodes []*node) float64 {
 	return sum / max(1, replicas)
 }
 
-func knownOfAll(nodes []*node, dimension func(*NodeLoad) (used, capacity float64)) bool {
+func capacityKnownForAll(nodes []*node, dimension func(*NodeLoad) (used, capacity float64)) bool {
 	for _, n := range nodes {
 		if _, capacity := dimension(n.load); n.load.Measured && capacity <= 0 {
 			return false

@@ -14,31 +14,34 @@ import (
 // reserves reports whether the table reserves throughput.
 func (r *Request) reserves() bool { return r.ReservedRCUs > 0 || r.ReservedWCUs > 0 }
 
-// reports reports whether the node reports its capacity for all that the table reserves.
-func (r *Request) reports(n *NodeLoad) bool {
+// capacityKnown reports whether the node states a capacity for each kind of throughput that the
+// table reserves.
+func (r *Request) capacityKnown(n *NodeLoad) bool {
 	return (r.ReservedRCUs == 0 || n.RCUsPerSecond > 0) && (r.ReservedWCUs == 0 || n.WCUsPerSecond > 0)
 }
 
-// room returns for how many replicas the node has enough capacity left. A capacity that the node
-// doesn't report is no limit.
-func (r *Request) room(n *NodeLoad) int {
-	room := uint64(math.MaxInt32)
+// freeSlots returns for how many replicas the node has enough capacity left. A capacity that the
+// node doesn't report is no limit.
+func (r *Request) freeSlots(n *NodeLoad) int {
+	freeSlots := uint64(math.MaxInt32)
 	if r.ReservedRCUs > 0 && n.RCUsPerSecond > 0 {
-		room = min(room, n.freeRCUs()/r.ReservedRCUs)
+		freeSlots = min(freeSlots, n.freeRCUs()/r.ReservedRCUs)
 	}
 	if r.ReservedWCUs > 0 && n.WCUsPerSecond > 0 {
-		room = min(room, n.freeWCUs()/r.ReservedWCUs)
+		freeSlots = min(freeSlots, n.freeWCUs()/r.ReservedWCUs)
 	}
-	return int(room)
+	return int(freeSlots)
 }
 
 // freeRCUs and freeWCUs return the capacity that a table can still reserve on the node. It is 0 if
 // the node doesn't report its capacity.
-func (n *NodeLoad) freeRCUs() uint64 { return free(n.RCUsPerSecond, n.ReservedRCUs, n.reads()) }
+func (n *NodeLoad) freeRCUs() uint64 { return freeCapacity(n.RCUsPerSecond, n.ReservedRCUs, n.reads()) }
 
-func (n *NodeLoad) freeWCUs() uint64 { return free(n.WCUsPerSecond, n.ReservedWCUs, n.writes()) }
+func (n *NodeLoad) freeWCUs() uint64 {
+	return freeCapacity(n.WCUsPerSecond, n.ReservedWCUs, n.writes())
+}
 
-func free(capacity, reserved uint64, load float64) uint64 {
+func freeCapacity(capacity, reserved uint64, load float64) uint64 {
 	if load > 0 && load < float64(capacity) {
 		reserved = max(reserved, uint64(math.Ceil(load)))
 	} else if load > 0 {
@@ -47,25 +50,24 @@ func free(capacity, reserved uint64, load float64) uint64 {
 	return capacity - min(capacity, reserved)
 }
 
-// admitReserved returns the nodes with capacity left for the table. If they have not enough, it
-// adds tight nodes, and then nodes that report no capacity. Those can't keep the reservation, but
-// early clients and datanodes must go on working. There is an error if all together have not
-// enough.
-func admitReserved(fit, tight []offer, found census, req Request, replicas int) ([]offer, error) {
-	all := slices.Concat(fit, tight)
+// eligibleForReservation returns the nodes with capacity left for the table. If these are too few,
+// it adds the last-resort nodes, and then nodes that report no capacity. Such nodes can't guarantee
+// the reservation, but older clients and datanodes must keep working. It returns an error if all
+// nodes together lack the capacity.
+func eligibleForReservation(fit, lastResort []candidate, found nodeCounts, req Request, replicas int) ([]candidate, error) {
+	all := slices.Concat(fit, lastResort)
 	sortByID(all)
-	unreported := func(o offer) bool { return !req.reports(o.NodeLoad) }
-	for _, nodes := range [][]offer{
+	unreported := func(o candidate) bool { return !req.capacityKnown(o.NodeLoad) }
+	for _, nodes := range [][]candidate{
 		slices.DeleteFunc(slices.Clone(fit), unreported), slices.DeleteFunc(slices.Clone(all), unreported), fit, all,
 	} {
-		// Each region uses a node once. So a node with more room than regions counts for each
-		// region.
-		room := 0
+		// Each region uses a node once, so a node contributes at most one slot per region.
+		freeSlots := 0
 		for _, n := range nodes {
-			room += min(req.Regions, req.room(n.NodeLoad))
+			freeSlots += min(req.Regions, req.freeSlots(n.NodeLoad))
 		}
-		if room >= req.Regions*replicas {
-			return slices.DeleteFunc(slices.Clone(nodes), func(o offer) bool { return req.room(o.NodeLoad) == 0 }), nil
+		if freeSlots >= req.Regions*replicas {
+			return slices.DeleteFunc(slices.Clone(nodes), func(o candidate) bool { return req.freeSlots(o.NodeLoad) == 0 }), nil
 		}
 	}
 	err := metasrv.ErrTooFewDatanodes
@@ -73,22 +75,23 @@ func admitReserved(fit, tight []offer, found census, req Request, replicas int) 
 		err = metasrv.ErrNodesNotHeard
 	}
 	return nil, err.With("the datanodes have not enough capacity left: each of %s needs %s. %s",
-		count(req.Regions*replicas, "replica"), throughput(req.ReservedRCUs, req.ReservedWCUs), left(all, req))
+		pluralize(req.Regions*replicas, "replica"), formatThroughput(req.ReservedRCUs, req.ReservedWCUs), describeFreeCapacity(all, req))
 }
 
-// left says how much capacity is free on the nodes, of the kinds that the table reserves.
-func left(nodes []offer, req Request) string {
+// describeFreeCapacity says how much capacity is free on the nodes, of the kinds that the table
+// reserves.
+func describeFreeCapacity(nodes []candidate, req Request) string {
 	var parts []string
 	say := func(unit string, free func(*NodeLoad) uint64, capacity func(*NodeLoad) uint64) {
-		sum, total, most, silent := uint64(0), uint64(0), uint64(0), 0
+		sum, total, maxFree, silent := uint64(0), uint64(0), uint64(0), 0
 		for _, o := range nodes {
 			n := o.NodeLoad
-			sum, total, most = sum+free(n), total+capacity(n), max(most, free(n))
+			sum, total, maxFree = sum+free(n), total+capacity(n), max(maxFree, free(n))
 			if capacity(n) == 0 {
 				silent++
 			}
 		}
-		text := fmt.Sprintf("Free are %d of %d %s/s on %s, at most %d on one", sum, total, unit, count(len(nodes), "datanode"), most)
+		text := fmt.Sprintf("Free are %d of %d %s/s on %s, at most %d on one", sum, total, unit, pluralize(len(nodes), "datanode"), maxFree)
 		if silent > 0 {
 			text += fmt.Sprintf("; %d report no capacity for %s", silent, unit)
 		}
@@ -103,8 +106,8 @@ func left(nodes []offer, req Request) string {
 	return strings.Join(parts, ". ")
 }
 
-// throughput formats rates for people, such as "500 RCU/s and 20 WCU/s".
-func throughput(rcus, wcus uint64) string {
+// formatThroughput formats rates for messages, such as "500 RCU/s and 20 WCU/s".
+func formatThroughput(rcus, wcus uint64) string {
 	var parts []string
 	if rcus > 0 {
 		parts = append(parts, fmt.Sprintf("%d RCU/s", rcus))
@@ -115,20 +118,20 @@ func throughput(rcus, wcus uint64) string {
 	return strings.Join(parts, " and ")
 }
 
-func count(n int, what string) string {
+func pluralize(n int, what string) string {
 	if n == 1 {
 		return "1 " + what
 	}
 	return fmt.Sprintf("%d %ss", n, what)
 }
 
-// placeByRoom places each region on the nodes with the most capacity left. In contrast to
+// placeByFreeCapacity places each region on the nodes with the most capacity left. In contrast to
 // placeReplicas, it always finds nodes if there are enough. Zones decide only among equal nodes.
 //
-// A node with room for all regions that are left stays such a node. So each group has two heaps:
-// the nodes with that much room, and the others, which are ordered by their room.
-func (t *table) placeByRoom() {
-	ample, scarce := make([]ranking, t.groups), make([]byRoom, t.groups)
+// A node with free slots for all remaining regions keeps that property. So each group has two
+// heaps: one with these nodes, and one with the others, ordered by their free slots.
+func (t *tablePlacement) placeByFreeCapacity() {
+	ample, scarce := make([]nodeHeap, t.groups), make([]freeSlotsHeap, t.groups)
 	for _, n := range t.nodes {
 		heap.Push(&scarce[n.group], n)
 	}
@@ -136,18 +139,18 @@ func (t *table) placeByRoom() {
 	for i := range t.regions {
 		left := len(t.regions) - i
 		for g := range scarce {
-			for s := &scarce[g]; s.Len() > 0 && s.ranking[0].room >= left; {
-				ample[g].add(s.take())
+			for s := &scarce[g]; s.Len() > 0 && s.nodeHeap[0].freeSlots >= left; {
+				ample[g].add(s.popBest())
 			}
 		}
 		for range t.replicas {
-			best := t.roomiest(used, left, ample, scarce)
-			if best.room >= left {
-				ample[best.group].take()
+			best := t.bestByFreeCapacity(used, left, ample, scarce)
+			if best.freeSlots >= left {
+				ample[best.group].popBest()
 			} else {
-				scarce[best.group].take()
+				scarce[best.group].popBest()
 			}
-			t.use(best, used)
+			t.assign(best, used)
 			t.regions[i] = append(t.regions[i], best)
 		}
 		// The nodes return only now, so that a region does not use a node twice.
@@ -159,35 +162,35 @@ func (t *table) placeByRoom() {
 	}
 }
 
-// roomiest returns the best node for a replica of a region. left is the number of regions that are
-// left.
-func (t *table) roomiest(used []int, left int, ample []ranking, scarce []byRoom) (best *node) {
+// bestByFreeCapacity returns the best node for a replica of a region. left is the number of regions
+// that are left.
+func (t *tablePlacement) bestByFreeCapacity(used []int, left int, ample []nodeHeap, scarce []freeSlotsHeap) (best *node) {
 	for g := range ample {
 		nodes := ample[g]
 		if len(nodes) == 0 {
-			nodes = scarce[g].ranking
+			nodes = scarce[g].nodeHeap
 		}
 		if len(nodes) == 0 {
 			continue
 		}
 		n := nodes[0]
-		if best == nil || cmp.Or(cmp.Compare(min(best.room, left), min(n.room, left)), t.compare(used, n, best)) < 0 {
+		if best == nil || cmp.Or(cmp.Compare(min(best.freeSlots, left), min(n.freeSlots, left)), t.compare(used, n, best)) < 0 {
 			best = n
 		}
 	}
 	return best
 }
 
-// byRoom is a ranking with the node that has the most room on top.
-type byRoom struct{ ranking }
+// freeSlotsHeap is a heap with the node that has the most free slots on top.
+type freeSlotsHeap struct{ nodeHeap }
 
-// take removes and returns the node with the most room.
-func (r *byRoom) take() *node { return heap.Pop(r).(*node) }
+// popBest removes and returns the node with the most free slots.
+func (r *freeSlotsHeap) popBest() *node { return heap.Pop(r).(*node) }
 
 // Less implements heap.Interface.
-func (r byRoom) Less(i, j int) bool {
-	if a, b := r.ranking[i].room, r.ranking[j].room; a != b {
+func (r freeSlotsHeap) Less(i, j int) bool {
+	if a, b := r.nodeHeap[i].freeSlots, r.nodeHeap[j].freeSlots; a != b {
 		return a > b
 	}
-	return r.ranking.Less(i, j)
+	return r.nodeHeap.Less(i, j)
 }

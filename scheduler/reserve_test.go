@@ -69,16 +69,16 @@ func TestReservationsFit(t *testing.T) {
 	property.Check(t, func(t *rapid.T) {
 		req := Request{Regions: rapid.IntRange(1, 8).Draw(t, "regions"), Replicas: rapid.IntRange(1, 4).Draw(t, "replicas"), ReservedRCUs: 100}
 		nodes := in(live, 1, 2, 3, 4, 5, 6)
-		room := 0
+		freeSlots := 0
 		for i := range nodes {
 			free := rapid.IntRange(0, 9).Draw(t, "free")
 			nodes[i].ReservedRCUs = 1000 - 100*uint64(free)
 			nodes[i].Zone = rapid.SampledFrom([]string{"a", "b", "c"}).Draw(t, "zone")
-			room += min(free, req.Regions)
+			freeSlots += min(free, req.Regions)
 		}
 		regions, err := Policy{}.Place(nodes, req)
-		if possible := room >= req.Regions*req.Replicas; possible != (err == nil) || err != nil && !strings.Contains(err.Error(), "not enough capacity left") {
-			t.Fatalf("room for %d replicas: %v", room, err)
+		if possible := freeSlots >= req.Regions*req.Replicas; possible != (err == nil) || err != nil && !strings.Contains(err.Error(), "not enough capacity left") {
+			t.Fatalf("room for %d replicas: %v", freeSlots, err)
 		}
 		if err != nil {
 			return
@@ -93,7 +93,7 @@ func TestReservationsFit(t *testing.T) {
 	})
 }
 
-// What is expected of a node counts, not what it does at the moment.
+// The forecast load of a node counts, not its current load.
 func TestExpectedLoad(t *testing.T) {
 	for _, test := range []struct {
 		name   string
@@ -154,8 +154,8 @@ func TestAddWithReservedThroughput(t *testing.T) {
 	}
 }
 
-// byRoomSlowly does what placeByRoom does, but compares all nodes for each replica.
-func byRoomSlowly(t *table) {
+// byFreeCapacitySlowly does what placeByFreeCapacity does, but compares all nodes for each replica.
+func byFreeCapacitySlowly(t *tablePlacement) {
 	used := make([]int, t.domains.count())
 	for i := range t.regions {
 		clear(used)
@@ -163,10 +163,10 @@ func byRoomSlowly(t *table) {
 		nodes := slices.Clone(t.nodes)
 		for range t.replicas {
 			best := slices.MinFunc(nodes, func(a, b *node) int {
-				return cmp.Or(cmp.Compare(min(b.room, left), min(a.room, left)), t.compare(used, a, b))
+				return cmp.Or(cmp.Compare(min(b.freeSlots, left), min(a.freeSlots, left)), t.compare(used, a, b))
 			})
 			nodes = slices.DeleteFunc(nodes, func(n *node) bool { return n == best })
-			t.use(best, used)
+			t.assign(best, used)
 			best.score = t.policy.score(best)
 			t.regions[i] = append(t.regions[i], best)
 		}
@@ -174,13 +174,13 @@ func byRoomSlowly(t *table) {
 }
 
 // tableOn returns an empty placement of three replicas for each region, on all nodes.
-func tableOn(nodes []NodeLoad, req Request) *table {
-	s := newSearch(nodes, nil)
-	all, _ := s.offers(0, false, nil)
-	return newTable(policies[0], s.domains(), all, req, 3)
+func tableOn(nodes []NodeLoad, req Request) *tablePlacement {
+	s := newCandidateSearch(nodes, nil)
+	all, _ := s.candidates(0, false, nil)
+	return newTablePlacement(policies[0], s.domains(), all, req, 3)
 }
 
-func TestPlaceByRoom(t *testing.T) {
+func TestPlaceByFreeCapacity(t *testing.T) {
 	property.Check(t, func(t *rapid.T) {
 		req := Request{Regions: rapid.IntRange(1, 12).Draw(t, "regions"), ReservedRCUs: 100}
 		nodes := in(live, 1, 2, 3, 4, 5, 6, 7)
@@ -191,16 +191,16 @@ func TestPlaceByRoom(t *testing.T) {
 			n.Replicas = rapid.IntRange(0, 9).Draw(t, "replicas")
 		}
 		want, got := tableOn(nodes, req), tableOn(nodes, req)
-		byRoomSlowly(want)
-		got.placeByRoom()
+		byFreeCapacitySlowly(want)
+		got.placeByFreeCapacity()
 		if !reflect.DeepEqual(got.assignments(), want.assignments()) {
 			t.Fatalf("got %v, want %v", got.assignments(), want.assignments())
 		}
 	})
 }
 
-// Nodes without room for all regions have the largest reservations.
-func BenchmarkPlaceByRoom(b *testing.B) {
+// Nodes without capacity for all regions have the largest reservations.
+func BenchmarkPlaceByFreeCapacity(b *testing.B) {
 	ids := make([]metasrv.NodeID, 1000)
 	for i := range ids {
 		ids[i] = metasrv.NodeID(i + 1)
@@ -210,7 +210,7 @@ func BenchmarkPlaceByRoom(b *testing.B) {
 		nodes[i].Zone, nodes[i].ReservedRCUs = fmt.Sprint("zone", i%3), uint64(i%900)
 	}
 	for b.Loop() {
-		tableOn(nodes, Request{Regions: 4096, ReservedRCUs: 30}).placeByRoom()
+		tableOn(nodes, Request{Regions: 4096, ReservedRCUs: 30}).placeByFreeCapacity()
 	}
 }
 

@@ -33,13 +33,13 @@ func (p *plan) addThroughput(r *Region, replica, node int, sign float64) {
 }
 
 // checkMove returns the constraints that a replica move would violate or fix.
-func (p *plan) checkMove(r *Region, from, to int) placement.Verdict {
+func (p *plan) checkMove(r *Region, from, to int) placement.Effect {
 	placed := r.forPlacement(slices.Index(r.Replicas, from))
 	return p.constraints.Check(&placed, placement.Move(from, to))
 }
 
 // checkLead returns the constraints that a leader transfer would violate or fix.
-func (p *plan) checkLead(r *Region, to int) placement.Verdict {
+func (p *plan) checkLead(r *Region, to int) placement.Effect {
 	return p.constraints.Check(&placement.Region{Rules: r.Rules, Replicas: r.Replicas}, placement.Lead(to))
 }
 

@@ -92,7 +92,7 @@ func (p *plan) relieveNode(n int, regions []int) {
 		}
 		best := target{}
 		for _, i := range some {
-			t, later := p.bestTarget(i, n, func(_ int, v placement.Verdict, _ *loadDelta) bool { return v.Violates == 0 })
+			t, later := p.bestTarget(i, n, func(_ int, v placement.Effect, _ *loadDelta) bool { return v.Violates == 0 })
 			waits = waits || later
 			if t.better(&best) {
 				best = t

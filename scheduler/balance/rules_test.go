@@ -71,7 +71,7 @@ func TestRules(t *testing.T) {
 		{"one zone", applyRules(label(cluster(2, []int{0, 1}), "zone=a", "zone=a"), spread), "",
 			`rules: 1 region can't follow the rule "zones": too few values of the label zone (the live datanodes that it allows have 1)`},
 		{"rules contradict each other", applyRules(label(cluster(2, []int{1}), "zone=a host=h", "zone=b"), leadersInA, notOnH), "",
-			`rules: 1 region can't follow the rule "near": the datanodes that it allows have no room, have a replica already, or break another rule`},
+			`rules: 1 region can't follow the rule "near": the datanodes that it allows lack capacity, have a replica already, or break another rule`},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			var p Planner

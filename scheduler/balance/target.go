@@ -23,7 +23,7 @@ type target struct {
 	from, to int
 	// region is the region of the replica.
 	region int
-	effect placement.Verdict
+	effect placement.Effect
 	// cost is the rise of the objective, plus a penalty for the disk usage.
 	cost float32
 }
@@ -41,7 +41,7 @@ func (t *target) better(than *target) bool {
 
 // bestTarget returns the best node for the replica on from, among the nodes that wanted accepts.
 // waits means that there is one, but that copies must end first.
-func (p *plan) bestTarget(region, from int, wanted func(to int, v placement.Verdict, l *loadDelta) bool) (best target, waits bool) {
+func (p *plan) bestTarget(region, from int, wanted func(to int, v placement.Effect, l *loadDelta) bool) (best target, waits bool) {
 	r := &p.cluster.Regions[region]
 	l := p.deltaOf(r, slices.Index(r.Replicas, from))
 	for to := range p.nodes {

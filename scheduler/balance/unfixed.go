@@ -62,10 +62,10 @@ func (u *unfixedViolations) problems() (all []Problem) {
 		}
 	}
 	for _, r := range u.rules {
-		why := cmp.Or(r.why, "the datanodes that it allows have no room, have a replica already, or break another rule")
+		why := cmp.Or(r.why, "the datanodes that it allows lack capacity, have a replica already, or break another rule")
 		add(r.regions, fmt.Sprintf("can't follow the rule %q: %s", r.Name, why))
 	}
 	add(u.overbooked, "can't leave an overbooked datanode: no other datanode has enough capacity left")
-	add(u.tooFewDomains, "can't use more zones, racks or hosts yet: the datanodes there have just returned, are busy, or have no room")
+	add(u.tooFewDomains, "can't use more zones, racks or hosts yet: the datanodes there have just returned, are busy, or lack capacity")
 	return all
 }

@@ -80,7 +80,7 @@ func (p *plan) fixLeader(region int) bool {
 func (p *plan) fixReplicas(region int, violated placement.Constraints) bool {
 	best, waits := target{}, false
 	for _, n := range p.cluster.Regions[region].Replicas {
-		t, later := p.bestTarget(region, n, func(to int, v placement.Verdict, l *loadDelta) bool {
+		t, later := p.bestTarget(region, n, func(to int, v placement.Effect, l *loadDelta) bool {
 			corrects := v.Corrects & violated
 			return corrects&^placement.Domains != 0 || corrects != 0 && !p.cluster.Nodes[to].Unproven && !p.wouldOverload(to, l)
 		})

@@ -69,7 +69,7 @@ func (l *Loop) scheduleRetry(ctx context.Context, set decision.Settings, d *meta
 	}
 	if r.status == http.StatusGone {
 		l.retryNotBefore = now.Add(period) // the next round withdraws the other advice
-		if err := l.demotePolicy(ctx, set, "the platform answered 410 Gone, so --platform-url takes no more events"); err != nil {
+		if err := l.demotePolicy(ctx, set, "the platform responded with 410 Gone, so --platform-url takes no more events"); err != nil {
 			return err
 		}
 		return l.end(ctx, d, expired, note, now)

@@ -157,7 +157,7 @@ type responseError struct {
 
 // Error leaves out the status line of the response, which may have any bytes and any length.
 func (r *responseError) Error() string {
-	return fmt.Sprintf("it answered %d %s: %s", r.status, http.StatusText(r.status), r.text)
+	return fmt.Sprintf("it responded with %d %s: %s", r.status, http.StatusText(r.status), r.text)
 }
 
 // retryAfter returns the time in the header Retry-After, up to maxRetryAfter. It returns 0 if

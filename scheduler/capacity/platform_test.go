@@ -111,7 +111,7 @@ func TestLatin1Refusal(t *testing.T) {
 		served <- err
 	}()
 	err = NewPlatform("http://"+l.Addr().String(), testSecret(t)).send(t.Context(), "77-12", []byte("{}"), noon)
-	if want := "it answered 503 Service Unavailable: ferm?"; err == nil || err.Error() != want {
+	if want := "it responded with 503 Service Unavailable: ferm?"; err == nil || err.Error() != want {
 		t.Errorf("the error is %q, want %q", err, want)
 	}
 	_ = l.Close()

@@ -14,15 +14,15 @@ import (
 // createDefaults creates the settings of the cluster, the default catalog and the default schema if
 // they are missing. It retries after errors, and returns false if ctx ends first.
 func (t *Term) createDefaults(ctx context.Context) bool {
-	var said time.Time
+	var loggedAt time.Time
 	for {
 		err := t.createMissing(ctx)
 		if err == nil || ctx.Err() != nil {
 			return err == nil
 		}
-		if time.Since(said) >= time.Minute {
+		if time.Since(loggedAt) >= time.Minute {
 			t.Log.Warn("settings, default catalog and schema could not be created yet", "error", err)
-			said = time.Now()
+			loggedAt = time.Now()
 		}
 		if !Pause(ctx, RetryPause) {
 			return false

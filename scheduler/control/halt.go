@@ -22,7 +22,7 @@ const (
 type Halt struct {
 	// Kind is a short name for metrics.
 	Kind string
-	// Reason is a text for people.
+	// Reason is the human-readable explanation.
 	Reason string
 }
 

@@ -18,7 +18,7 @@ const settingsPeriod = 100 * time.Millisecond
 // configuredSince is the cluster version from which the state can have settings.
 const configuredSince = 2
 
-// Flags are the command line flags of this member for nodes.
+// Flags has this member's command line flags for heartbeats, repairs and load balancing.
 type Flags struct {
 	Beats       heartbeat.Config
 	RepairAfter time.Duration
@@ -73,9 +73,9 @@ func InMilliseconds(d time.Duration) uint64 {
 	return uint64(d.Milliseconds())
 }
 
-// tracking returns the configuration of a tracker. If a lease ended before the next heartbeat,
+// trackerConfig returns the configuration of a tracker. If a lease ended before the next heartbeat,
 // writes would stop. So short leases also shorten the heartbeat interval.
-func (f Flags) tracking(s Settings) heartbeat.Config {
+func (f Flags) trackerConfig(s Settings) heartbeat.Config {
 	cfg := f.Beats
 	cfg.Lease, cfg.Longest = s.Lease, s.longest
 	cfg.Interval = max(time.Millisecond, min(cfg.Interval, s.Lease/MinBeats))
@@ -86,7 +86,7 @@ func (f Flags) tracking(s Settings) heartbeat.Config {
 const MinBeats = 2
 
 // CheckRecorded returns ErrNotReady if the length of leases can't be changed yet, because the state
-// doesn't have the present one. t is nil on members that are not the metasrv leader. They don't
+// doesn't have the current length. t is nil on members that are not the metasrv leader. They don't
 // check it.
 func (t *Term) CheckRecorded() error {
 	if t != nil && !t.Settings().Recorded {
@@ -98,10 +98,10 @@ func (t *Term) CheckRecorded() error {
 
 // CheckLease returns ErrInvalidArgument if this member could not lead with leases of this length.
 func (f Flags) CheckLease(ms uint64) error {
-	least := max(config.MinLease, MinBeats*f.Beats.Interval)
-	if ms < InMilliseconds(least) || ms > InMilliseconds(config.MaxLease) {
+	minLease := max(config.MinLease, MinBeats*f.Beats.Interval)
+	if ms < InMilliseconds(minLease) || ms > InMilliseconds(config.MaxLease) {
 		return metasrv.InvalidArgument("lease_ms", "is %d ms; it can be %s (%d heartbeat intervals, or one lost heartbeat stops all writes "+
-			"on its node) to %s", ms, least, MinBeats, config.MaxLease)
+			"on its node) to %s", ms, minLease, MinBeats, config.MaxLease)
 	}
 	return nil
 }

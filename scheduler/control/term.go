@@ -28,7 +28,7 @@ type Node interface {
 	state.Proposer
 	state.Viewer
 	state.Feed
-	// Glance calls use with the present state, between two commands. use must not keep anything
+	// Glance calls use with the current state, between two commands. use must not keep anything
 	// from the view.
 	Glance(use func(state.View))
 }
@@ -55,8 +55,8 @@ type Term struct {
 	Dispatcher *heartbeat.Dispatcher
 	Placed     *observed.Counter
 	Log        *slog.Logger
-	// Expected returns the highest load that is forecast of a node for the next day, and whether it
-	// is known. It may be nil, and must be set before the loops start.
+	// Expected returns the highest load that is forecast for a node for the next day, and whether
+	// it is known. It may be nil, and must be set before the loops start.
 	Expected func(metasrv.NodeID) (load.Load, bool)
 
 	ctx      context.Context
@@ -79,7 +79,7 @@ func Begin(ctx context.Context, cfg Config, number uint64, now func() state.Lead
 		return nil, err
 	}
 	t.settings.Store(&set)
-	if t.Tracker, err = heartbeat.NewTracker(t.flags.tracking(set), number, time.Now()); err != nil {
+	if t.Tracker, err = heartbeat.NewTracker(t.flags.trackerConfig(set), number, time.Now()); err != nil {
 		return nil, err
 	}
 	t.Tracker.CountIn(cfg.Counters)
@@ -87,8 +87,8 @@ func Begin(ctx context.Context, cfg Config, number uint64, now func() state.Lead
 	return t, nil
 }
 
-// Expect adds the forecasts to the loads of nodes, which must have their numbers of replicas. Of a
-// node without replicas, only the present load counts.
+// Expect adds the forecasts to the loads of nodes, which must have their numbers of replicas. A
+// node without replicas gets no forecast.
 func (t *Term) Expect(loads []scheduler.NodeLoad) {
 	if t.Expected == nil {
 		return
@@ -103,7 +103,7 @@ func (t *Term) Expect(loads []scheduler.NodeLoad) {
 // Run runs the loops of the term until ctx ends, and returns when all of them have ended.
 func (t *Term) Run(ctx context.Context, loops ...func(context.Context)) {
 	var all sync.WaitGroup
-	for _, loop := range append([]func(context.Context){t.attend, t.dispatch, t.followSettings}, loops...) {
+	for _, loop := range append([]func(context.Context){t.detectPauses, t.dispatch, t.followSettings}, loops...) {
 		all.Go(func() { loop(ctx) })
 	}
 	all.Wait()
@@ -112,7 +112,7 @@ func (t *Term) Run(ctx context.Context, loops ...func(context.Context)) {
 // Context returns a context that ends with the term. Its cause is then the reason.
 func (t *Term) Context() context.Context { return t.ctx }
 
-// View returns the present state.
+// View returns the current state.
 func (t *Term) View() state.View { return t.Node.View() }
 
 // Observe returns an observation of the cluster as it is now.
@@ -145,8 +145,8 @@ func (t *Term) Avoid(node metasrv.NodeID, why string, now time.Time) {
 	}
 }
 
-// attend tells the tracker regularly that this process is not stalled.
-func (t *Term) attend(ctx context.Context) {
+// detectPauses regularly tells the tracker's pause detector that this process is running.
+func (t *Term) detectPauses(ctx context.Context) {
 	ticker := time.NewTicker(heartbeat.AttentionPeriod)
 	defer ticker.Stop()
 	for {
@@ -173,7 +173,7 @@ func (t *Term) dispatch(ctx context.Context) {
 	}
 }
 
-// Pause waits for a while. It returns false if ctx ends first.
+// Pause sleeps for d. It returns false if ctx ends first.
 func Pause(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-ctx.Done():

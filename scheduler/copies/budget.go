@@ -1,5 +1,5 @@
-// Package copies has the budget that all copies of replicas share: those of repairs, of drains and
-// of decisions. It refuses to choose nodes, and has no clock.
+// Package copies has the budget for replica copies, which repairs, drains and decisions share. It
+// chooses no nodes, and has no clock.
 package copies
 
 import (
@@ -11,34 +11,34 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// Budget says at one moment whether another copy may begin. The source of a copy is the node of the
-// region leader, which sends the data.
+// Budget decides whether another copy may begin. The source of a copy is the node of the region
+// leader, which sends the data.
 type Budget struct {
 	// RepairWaits says that a repair waits for the budget. Then only repairs begin.
 	RepairWaits bool
 
 	limits *metasrvpb.SchedulerSettings
-	// ends has the number of copies from and to each node, sources the number from each node, and
-	// all their number.
-	ends, sources map[metasrv.NodeID]int
-	all           int
-	// left is what the bandwidth allows, in bytes. It is negative while earlier copies use it up.
-	left float64
+	// byNode counts the copies from and to each node, bySource the copies from each node, and total
+	// all copies.
+	byNode, bySource map[metasrv.NodeID]int
+	total            int
+	// bytesLeft is the content of the bandwidth's token bucket. It is negative after an overdraft.
+	bytesLeft float64
 }
 
-// New returns a budget without copies. limits must have its defaults.
+// New returns a budget without copies. limits must have the defaults filled in.
 func New(limits *metasrvpb.SchedulerSettings, b *Bandwidth, now time.Time) *Budget {
-	return &Budget{limits: limits, ends: map[metasrv.NodeID]int{}, sources: map[metasrv.NodeID]int{}, left: b.at(now, limits.CopyBytesPerSecond)}
+	return &Budget{limits: limits, byNode: map[metasrv.NodeID]int{}, bySource: map[metasrv.NodeID]int{}, bytesLeft: b.refill(now, limits.CopyBytesPerSecond)}
 }
 
 // Add counts a copy. size is its size in bytes if it begins now, and 0 if it runs already.
 func (b *Budget) Add(source, target metasrv.NodeID, size uint64) {
-	b.all++
-	b.ends[source]++
-	b.ends[target]++
-	b.sources[source]++
+	b.total++
+	b.byNode[source]++
+	b.byNode[target]++
+	b.bySource[source]++
 	if b.limits.CopyBytesPerSecond > 0 {
-		b.left -= float64(size)
+		b.bytesLeft -= float64(size)
 	}
 }
 
@@ -48,35 +48,35 @@ func (b *Budget) Wait(nodes ...metasrv.NodeID) string {
 	if b.RepairWaits {
 		return "repairs come first, and wait for the limits of copies"
 	}
-	return b.wait(b.left < 0, nodes)
+	return b.waitReason(b.bytesLeft < 0, nodes)
 }
 
 // WaitToRepair is like Wait, for a repair. One repair may always use the bandwidth, because a large
 // copy that has failed would otherwise hold it up for hours.
 func (b *Budget) WaitToRepair(nodes ...metasrv.NodeID) string {
-	return b.wait(b.left < 0 && b.all > 0, nodes)
+	return b.waitReason(b.bytesLeft < 0 && b.total > 0, nodes)
 }
 
-func (b *Budget) wait(spent bool, nodes []metasrv.NodeID) string {
+func (b *Budget) waitReason(spent bool, nodes []metasrv.NodeID) string {
 	switch {
-	case b.limits.Copies > 0 && b.all >= int(b.limits.Copies):
+	case b.limits.Copies > 0 && b.total >= int(b.limits.Copies):
 		return fmt.Sprintf("%d copies are under way in the cluster, which is the limit", b.limits.Copies)
 	case spent:
 		return fmt.Sprintf("copies may transfer %d bytes a second, and have used that up", b.limits.CopyBytesPerSecond)
 	}
 	for _, node := range nodes {
-		if b.ends[node] >= int(b.limits.CopiesPerNode) {
+		if b.byNode[node] >= int(b.limits.CopiesPerNode) {
 			return fmt.Sprintf("%d copies from and to node %d are under way, which is the limit", b.limits.CopiesPerNode, node)
 		}
 	}
 	return ""
 }
 
-// Busy returns the nodes that can take part in no more copies, sorted by id. For a node that is
-// unsure, one copy to it is enough.
+// Busy returns the nodes that can take part in no more copies, sorted by id. A node for which
+// unsure returns true may receive only one copy at a time.
 func (b *Budget) Busy(unsure func(metasrv.NodeID) bool) (nodes []metasrv.NodeID) {
-	for node, n := range b.ends {
-		if n >= int(b.limits.CopiesPerNode) || n > b.sources[node] && unsure(node) {
+	for node, n := range b.byNode {
+		if n >= int(b.limits.CopiesPerNode) || n > b.bySource[node] && unsure(node) {
 			nodes = append(nodes, node)
 		}
 	}
@@ -92,31 +92,31 @@ func (b *Budget) Bandwidths() (bySource map[metasrv.NodeID]uint64, others uint64
 		return nil, 0
 	}
 	share := func(copies, of int) uint64 { return max(1, uint64(float64(limit)*float64(copies)/float64(of))) }
-	bySource = make(map[metasrv.NodeID]uint64, len(b.sources))
-	for node, n := range b.sources {
-		bySource[node] = share(n, b.all)
+	bySource = make(map[metasrv.NodeID]uint64, len(b.bySource))
+	for node, n := range b.bySource {
+		bySource[node] = share(n, b.total)
 	}
-	return bySource, share(1, b.all+1)
+	return bySource, share(1, b.total+1)
 }
 
 // Bandwidth is a token bucket for the bytes of copies. It keeps the average within the limit also
 // for datanodes that ignore their share. A copy may begin unless earlier ones have used up the
 // bucket. So a large region can move too, and the next copy waits longer.
 type Bandwidth struct {
-	filled time.Time
-	left   float64
+	refilledAt time.Time
+	bytesLeft  float64
 }
 
-// at returns the bytes in the bucket. It fills for at most a minute. perSecond is the limit in
-// bytes, and 0 means that there is none.
-func (b *Bandwidth) at(now time.Time, perSecond uint64) float64 {
+// refill refills the bucket and returns its bytes. The bucket holds a minute's worth at most.
+// perSecond is the limit in bytes, or 0 for none.
+func (b *Bandwidth) refill(now time.Time, perSecond uint64) float64 {
 	if perSecond == 0 {
-		b.left = 0
+		b.bytesLeft = 0
 	}
-	b.left = min(60*float64(perSecond), b.left+max(0, now.Sub(b.filled).Seconds())*float64(perSecond))
-	b.filled = now
-	return b.left
+	b.bytesLeft = min(60*float64(perSecond), b.bytesLeft+max(0, now.Sub(b.refilledAt).Seconds())*float64(perSecond))
+	b.refilledAt = now
+	return b.bytesLeft
 }
 
-// Spend takes the size of a copy that begins from the bucket.
-func (b *Bandwidth) Spend(bytes uint64) { b.left -= float64(bytes) }
+// Spend subtracts the size of a new copy from the bucket.
+func (b *Bandwidth) Spend(bytes uint64) { b.bytesLeft -= float64(bytes) }

@@ -32,7 +32,7 @@ func (l *Loop) Reserve(ctx context.Context, id metasrv.TableID, schema *metasrvp
 	}
 	route, err := router.Route(view, id)
 	if errors.Is(err, metasrv.ErrTableNotFound) {
-		return nothing, nil // the command will say so
+		return nothing, nil // the command will fail with that error
 	}
 	if err != nil {
 		return nil, err
@@ -47,7 +47,7 @@ func (l *Loop) Reserve(ctx context.Context, id metasrv.TableID, schema *metasrvp
 	}
 	return l.placer.place(ctx, view, l.Term, func(c *candidates) (observed.Counts, error) {
 		for i := range c.loads {
-			if err := admitMore(&c.loads[i], count[uint64(c.loads[i].ID)].Reserved); err != nil {
+			if err := checkExtraReservation(&c.loads[i], count[uint64(c.loads[i].ID)].Reserved); err != nil {
 				return nil, err
 			}
 		}
@@ -55,10 +55,10 @@ func (l *Loop) Reserve(ctx context.Context, id metasrv.TableID, schema *metasrvp
 	})
 }
 
-// admitMore returns ErrTooFewDatanodes if the tables on a node can't reserve more. What the node
-// does now doesn't count, because the load of the table is a part of it. A node that reports no
-// capacity admits everything, but can't keep the reservation.
-func admitMore(n *scheduler.NodeLoad, more catalog.Throughput) error {
+// checkExtraReservation returns ErrTooFewDatanodes if the tables on a node can't reserve more. The
+// node's current load doesn't count, because the load of the table is a part of it. A node that
+// reports no capacity admits everything, but can't keep the reservation.
+func checkExtraReservation(n *scheduler.NodeLoad, more catalog.Throughput) error {
 	for _, kind := range []struct {
 		unit                     string
 		more, reserved, capacity uint64

@@ -22,8 +22,8 @@ const abortPeriod = 200 * time.Millisecond
 // Loop plans the creations of one term, and aborts creations that nobody commits.
 type Loop struct {
 	*control.Term
-	placer *Placer
-	room   room
+	placer  *Placer
+	limiter limiter
 }
 
 // New returns the loop of a term.
@@ -43,24 +43,24 @@ func (l *Loop) Run(ctx context.Context) {
 		}
 		if now := time.Now(); now.Sub(counted) >= observed.ArrivalPeriod {
 			counted = now
-			l.count(ctx)
+			l.updateCounter(ctx)
 		}
-		l.room.beginCount()
+		l.limiter.beginCount()
 		pending := false
 		l.Node.Glance(func(v state.View) { pending = catalog.AnyPending(v) })
 		if !pending {
-			l.room.endCount(router.Unfinished{})
+			l.limiter.endCount(router.Unfinished{})
 			continue
 		}
 		view := l.View()
 		aborts, err := creations.PlanAborts(view, l.Now(), func(id metasrv.NodeID, i metasrv.Incarnation) (bool, string) {
-			return l.gone(view, id, i)
+			return l.isGone(view, id, i)
 		})
 		if err != nil {
-			l.Log.Error("creations could not be looked at", "error", err)
+			l.Log.Error("creations could not be checked", "error", err)
 			continue
 		}
-		l.room.endCount(creations.Unfinished())
+		l.limiter.endCount(creations.Unfinished())
 		if control.Quarantined(view) {
 			continue // the commit may be missing in the restored state
 		}
@@ -70,9 +70,9 @@ func (l *Loop) Run(ctx context.Context) {
 	}
 }
 
-// count uses the counter of replicas, which must be used once in each observed.ArrivalPeriod. Only
-// then it knows when replicas came to nodes.
-func (l *Loop) count(ctx context.Context) {
+// updateCounter updates the replica counter. It needs an update once in each observed.ArrivalPeriod
+// to know when replicas arrived on nodes.
+func (l *Loop) updateCounter(ctx context.Context) {
 	revision := uint64(0)
 	l.Node.Glance(func(v state.View) { revision = v.Revision() })
 	err := l.Placed.Use(ctx, revision, func(observed.Counts, observed.Arrived, uint64) error { return nil })
@@ -93,8 +93,8 @@ func (l *Loop) abort(ctx context.Context, a router.Abort) {
 	}
 }
 
-// gone reports whether an incarnation of a node can't come back. It also returns the reason.
-func (l *Loop) gone(view state.View, id metasrv.NodeID, incarnation metasrv.Incarnation) (bool, string) {
+// isGone reports whether an incarnation of a node can't come back. It also returns the reason.
+func (l *Loop) isGone(view state.View, id metasrv.NodeID, incarnation metasrv.Incarnation) (bool, string) {
 	status, err := l.Tracker.Node(view, id, time.Now())
 	switch {
 	case errors.Is(err, metasrv.ErrNodeNotFound):

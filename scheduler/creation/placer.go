@@ -19,8 +19,8 @@ const (
 	// Candidates are cached for 100 µs per node, at most 50 ms. Collecting them takes some hundred
 	// nanoseconds per node. With cached candidates, a creation may choose a node that has just
 	// become suspect, or use an old load.
-	candidatesForEach = 100 * time.Microsecond
-	candidatesForMost = 50 * time.Millisecond
+	cacheTTLPerNode = 100 * time.Microsecond
+	maxCacheTTL     = 50 * time.Millisecond
 )
 
 // Placer chooses the nodes of new tables. It also counts the replicas of unfinished creations,
@@ -30,7 +30,7 @@ type Placer struct {
 	node   state.Viewer
 
 	mu sync.Mutex
-	// reserved has what unfinished creations and changes of tables take.
+	// reserved has the replicas and the throughput of unfinished table creations and changes.
 	reserved   observed.Counts
 	candidates *candidates
 	// executed is the revision of the latest executed creation. Its replicas are no longer
@@ -58,14 +58,14 @@ func (p *Placer) place(
 	defer p.mu.Unlock()
 	var chosen observed.Counts
 	err = p.placed.Use(ctx, max(v.Revision(), p.executed), func(counted observed.Counts, arrived observed.Arrived, nodes uint64) error {
-		kept, err := p.survey(t, counted, promised, arrived, nodes)
+		cached, err := p.refreshCandidates(t, counted, promised, arrived, nodes)
 		if err != nil {
 			return err
 		}
-		if chosen, err = choose(p.candidates); err != nil && kept {
+		if chosen, err = choose(p.candidates); err != nil && cached {
 			// A missing node may have registered since the candidates were cached.
 			p.candidates = nil
-			if _, err := p.survey(t, counted, promised, arrived, nodes); err != nil {
+			if _, err := p.refreshCandidates(t, counted, promised, arrived, nodes); err != nil {
 				return err
 			}
 			chosen, err = choose(p.candidates)
@@ -84,12 +84,12 @@ func (p *Placer) place(
 	}, nil
 }
 
-// survey updates the candidates. It returns true if they were collected for an earlier placement.
-// promised has the reservations of moves that have just begun. p.mu is held.
-func (p *Placer) survey(t *control.Term, counted, promised observed.Counts, arrived observed.Arrived, nodes uint64) (kept bool, err error) {
+// refreshCandidates updates the candidates. It returns true if they came from the cache. promised
+// has the reservations of moves that have just begun. p.mu is held.
+func (p *Placer) refreshCandidates(t *control.Term, counted, promised observed.Counts, arrived observed.Arrived, nodes uint64) (cached bool, err error) {
 	now := time.Now()
-	if kept = p.candidates.serve(t.Tracker, nodes, now); !kept {
-		if p.candidates, err = gather(p.node.View(), t, counted, nodes, now); err != nil {
+	if cached = p.candidates.isValid(t.Tracker, nodes, now); !cached {
+		if p.candidates, err = gatherCandidates(p.node.View(), t, counted, nodes, now); err != nil {
 			return false, err
 		}
 	}
@@ -101,7 +101,7 @@ func (p *Placer) survey(t *control.Term, counted, promised observed.Counts, arri
 		load.ReservedRCUs, load.ReservedWCUs = reserved.RCUs, reserved.WCUs
 		load.Arrived = arrived[uint64(load.ID)] + float64(r.Replicas)
 	}
-	return kept, nil
+	return cached, nil
 }
 
 // countOf returns the chosen replicas by node. Each of them reserves a throughput.
@@ -128,13 +128,15 @@ type candidates struct {
 	loads []scheduler.NodeLoad
 
 	tracker *heartbeat.Tracker
-	// nodes is the revision of the latest change of a node record that the candidates include.
-	nodes uint64
-	until time.Time
+	// nodesRevision is the revision of the latest change of a node record that the candidates
+	// include.
+	nodesRevision uint64
+	expires       time.Time
 }
 
-// gather returns the candidates in a state. The forecasts depend on the replicas in counted.
-func gather(view state.View, t *control.Term, counted observed.Counts, nodes uint64, now time.Time) (*candidates, error) {
+// gatherCandidates returns the candidates in a state. The forecasts depend on the replicas in
+// counted.
+func gatherCandidates(view state.View, t *control.Term, counted observed.Counts, nodes uint64, now time.Time) (*candidates, error) {
 	statuses, err := t.Tracker.Nodes(view, now)
 	if err != nil {
 		return nil, err
@@ -142,14 +144,14 @@ func gather(view state.View, t *control.Term, counted observed.Counts, nodes uin
 	loads := counted.Loads(statuses)
 	t.Expect(loads)
 	return &candidates{
-		statuses: statuses, loads: loads, tracker: t.Tracker, nodes: nodes,
-		until: now.Add(min(time.Duration(len(statuses))*candidatesForEach, candidatesForMost)),
+		statuses: statuses, loads: loads, tracker: t.Tracker, nodesRevision: nodes,
+		expires: now.Add(min(time.Duration(len(statuses))*cacheTTLPerNode, maxCacheTTL)),
 	}, nil
 }
 
-// serve reports whether the cached candidates are still valid.
-func (c *candidates) serve(t *heartbeat.Tracker, nodes uint64, now time.Time) bool {
-	return c != nil && c.tracker == t && c.nodes == nodes && now.Before(c.until)
+// isValid reports whether the cached candidates are still valid.
+func (c *candidates) isValid(t *heartbeat.Tracker, nodes uint64, now time.Time) bool {
+	return c != nil && c.tracker == t && c.nodesRevision == nodes && now.Before(c.expires)
 }
 
 // without returns the candidates without the given nodes.

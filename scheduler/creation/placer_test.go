@@ -60,7 +60,7 @@ func (l *Loop) candidates(t *testing.T) *candidates {
 func TestCandidatesAreCached(t *testing.T) {
 	start(t, 3, func(t *testing.T, c *clustertest.Cluster, l *Loop) {
 		cached := l.candidates(t)
-		if got := time.Until(cached.until); got != 3*candidatesForEach {
+		if got := time.Until(cached.expires); got != 3*cacheTTLPerNode {
 			t.Errorf("3 nodes are cached for %s", got)
 		}
 		c.CreateTable("one", 2, 1, 2)
@@ -76,17 +76,17 @@ func TestCandidatesAreCached(t *testing.T) {
 			t.Errorf("%d nodes after one more registered, want 4", len(now.loads))
 		}
 		now := l.candidates(t)
-		if now.serve(now.tracker, now.nodes, now.until) {
+		if now.isValid(now.tracker, now.nodesRevision, now.expires) {
 			t.Error("they are used although their time is over")
 		}
-		if now.serve(nil, now.nodes, now.until.Add(-1)) {
+		if now.isValid(nil, now.nodesRevision, now.expires.Add(-1)) {
 			t.Error("they are used in another term")
 		}
 	})
 }
 
-// A placement may fail only with the present nodes, never with cached ones.
-func TestRefusalIsOfThePresentNodes(t *testing.T) {
+// A placement may fail only with the current nodes, never with cached ones.
+func TestRefusalIsOfTheCurrentNodes(t *testing.T) {
 	start(t, 2, func(t *testing.T, _ *clustertest.Cluster, l *Loop) {
 		cached := l.candidates(t)
 		missing := errors.New("a node is missing")
@@ -132,8 +132,8 @@ func TestCreationsUnderWayCount(t *testing.T) {
 func TestUnfinishedCreationsAreBounded(t *testing.T) {
 	start(t, 1, func(t *testing.T, c *clustertest.Cluster, l *Loop) {
 		for name, full := range map[string]router.Unfinished{"tables": {Tables: maxCreations}, "bytes": {Bytes: maxCreationBytes}} {
-			l.room.beginCount()
-			l.room.endCount(full)
+			l.limiter.beginCount()
+			l.limiter.endCount(full)
 			if _, _, err := plan(t, c, l, "t"); !errors.Is(err, metasrv.ErrTooManyCreations) {
 				t.Errorf("too many %s: %v", name, err)
 			}
@@ -141,8 +141,8 @@ func TestUnfinishedCreationsAreBounded(t *testing.T) {
 				t.Errorf("%d nodes have reservations for a creation that was refused", n)
 			}
 		}
-		l.room.beginCount()
-		l.room.endCount(router.Unfinished{})
+		l.limiter.beginCount()
+		l.limiter.endCount(router.Unfinished{})
 		if _, _, err := plan(t, c, l, "t"); err != nil {
 			t.Error(err)
 		}
@@ -164,20 +164,20 @@ func TestUncommittedCreationsAreAborted(t *testing.T) {
 			l.Run(ctx)
 		}
 		run()
-		if l.room.counted.Tables != 1 || l.room.admitted.Tables != 0 {
-			t.Errorf("counted are %+v, %+v", l.room.counted, l.room.admitted)
+		if l.limiter.counted.Tables != 1 || l.limiter.admitted.Tables != 0 {
+			t.Errorf("counted are %+v, %+v", l.limiter.counted, l.limiter.admitted)
 		}
 		c.Advance(time.Minute)
 		c.Quarantined.Store(true)
 		c.CreateTable("committed", 1, 1)
 		run()
-		if l.room.counted.Tables != 1 || l.room.admitted.Tables != 0 {
-			t.Errorf("in quarantine, counted are %+v, %+v, want the creation that was left behind", l.room.counted, l.room.admitted)
+		if l.limiter.counted.Tables != 1 || l.limiter.admitted.Tables != 0 {
+			t.Errorf("in quarantine, counted are %+v, %+v, want the creation that was left behind", l.limiter.counted, l.limiter.admitted)
 		}
 		c.Quarantined.Store(false)
 		run()
-		if l.room.counted.Tables != 0 {
-			t.Errorf("after the timeout, counted are %+v", l.room.counted)
+		if l.limiter.counted.Tables != 0 {
+			t.Errorf("after the timeout, counted are %+v", l.limiter.counted)
 		}
 	})
 }
@@ -233,7 +233,7 @@ func TestReservedThroughput(t *testing.T) {
 	})
 }
 
-// Early releases didn't check the options of a table. Such a table must stay alterable.
+// A table from an older release may have invalid options. Such a table must stay alterable.
 func TestInvalidThroughputCanStay(t *testing.T) {
 	start(t, 1, func(t *testing.T, c *clustertest.Cluster, l *Loop) {
 		command, done, err := l.Plan(t.Context(), c.View(), &metasrvpb.CreateRequest{TableName: clustertest.Name("t"), Schema: &metasrvpb.TableSchema{
@@ -266,7 +266,7 @@ func TestInvalidThroughputCanStay(t *testing.T) {
 }
 
 // A node that returns without replicas is free for new tables, whatever it has served before.
-func TestPastLoadOfEmptyNodes(t *testing.T) {
+func TestLoadHistoryOfEmptyNodes(t *testing.T) {
 	start(t, 3, func(t *testing.T, c *clustertest.Cluster, l *Loop) {
 		c.CreateTable("old", 8, 1, 2)
 		l.Expected = func(metasrv.NodeID) (load.Load, bool) { return load.Load{Read: 900}, true }

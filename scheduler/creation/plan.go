@@ -28,12 +28,12 @@ import (
 const defaultCreationTimeout = time.Minute
 
 // Plan checks a request, and returns the command that creates the table with its regions on live
-// nodes. early is true for callers of the early public protocol, which has no commit.
+// nodes. legacy is true for callers of the GreptimeDB protocol, which has no commit.
 //
 // The caller must call done with the revision of the creation, or with 0 if the creation has
 // failed. Until then, other creations take its replicas into account.
 func (l *Loop) Plan(
-	ctx context.Context, view state.View, req *metasrvpb.CreateRequest, early bool,
+	ctx context.Context, view state.View, req *metasrvpb.CreateRequest, legacy bool,
 ) (command *storagepb.CreateTable, done func(revision uint64), err error) {
 	regions, err := router.PlanRegions(req)
 	if err != nil {
@@ -57,7 +57,7 @@ func (l *Loop) Plan(
 	done, err = l.placer.place(ctx, view, l.Term, func(c *candidates) (_ observed.Counts, err error) {
 		statuses, loads := c.without(unreachable)
 		placed, err = placeTable(view, req.GetGroup(), statuses, loads, scheduler.Request{
-			Regions: len(regions), Replicas: int(req.GetReplicas()), Rotation: l.placer.rotation.Add(1), AllowLegacy: early,
+			Regions: len(regions), Replicas: int(req.GetReplicas()), Rotation: l.placer.rotation.Add(1), AllowLegacy: legacy,
 			ReservedRCUs: each.RCUs, ReservedWCUs: each.WCUs, Rules: rules,
 		})
 		return countOf(placed, each), err
@@ -68,13 +68,13 @@ func (l *Loop) Plan(
 	if err != nil {
 		return nil, nil, fmt.Errorf("place table %s: %w", catalog.NameOf(req.GetTableName()), err)
 	}
-	command = creation(req, regions, placed, early)
+	command = createCommand(req, regions, placed, legacy)
 	command.UncleanFailover = req.GetUncleanFailover()
 	if view.ClusterVersion() >= router.ChangesSince {
 		command.Replicas = req.GetReplicas() // older members don't know this field
 	}
 	if !command.Commit {
-		if err := l.room.admit(proto.Size(command)); err != nil {
+		if err := l.limiter.admit(proto.Size(command)); err != nil {
 			done(0)
 			return nil, nil, err
 		}
@@ -82,9 +82,9 @@ func (l *Loop) Plan(
 	return command, done, nil
 }
 
-// creation returns the command that creates a table with the placed regions.
-func creation(
-	req *metasrvpb.CreateRequest, regions []*storagepb.PlannedRegion, placed [][]scheduler.Assignment, early bool,
+// createCommand returns the command that creates a table with the placed regions.
+func createCommand(
+	req *metasrvpb.CreateRequest, regions []*storagepb.PlannedRegion, placed [][]scheduler.Assignment, legacy bool,
 ) *storagepb.CreateTable {
 	command := &storagepb.CreateTable{
 		Name:              req.GetTableName(),
@@ -94,7 +94,7 @@ func creation(
 		CreationToken:     newToken(),
 		CreationTimeoutMs: req.GetCreationTimeoutMs(),
 		WallTimeMs:        time.Now().UnixMilli(),
-		Commit:            early,
+		Commit:            legacy,
 	}
 	if command.CreationTimeoutMs == 0 {
 		command.CreationTimeoutMs = uint64(defaultCreationTimeout.Milliseconds())

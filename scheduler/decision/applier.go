@@ -19,12 +19,12 @@ const (
 	// Since is the command version that introduced decisions.
 	Since = 3
 	// ControlsSince is the command version that introduced pauses, excluded tables, the minimum and
-	// maximum of datanodes, the mark of a policy that was set back, and details of advice.
+	// maximum of datanodes, the mark of a demoted policy, and details of advice.
 	ControlsSince = 4
 	// MaxOpen is the largest number of open decisions. More are ignored.
 	MaxOpen = 1000
-	// MaxProposed is the number of open decisions above which new proposals are ignored. So there
-	// is room for decisions that need no review.
+	// MaxProposed is the number of open decisions above which new proposals are ignored. The rest
+	// of MaxOpen is for decisions that need no review.
 	MaxProposed = 500
 	// KeptEnded is the largest number of ended decisions that the state keeps.
 	KeptEnded = 10_000
@@ -40,14 +40,14 @@ const (
 // NewApplier returns the applier of decisions and of the settings of the scheduler.
 func NewApplier() state.Applier {
 	return state.NewApplier(
-		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_RECORD_DECISIONS, record).Since(Since), recordNeeds),
+		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_RECORD_DECISIONS, record).Since(Since), recordMinVersion),
 		state.On(storagepb.CommandKind_COMMAND_KIND_REVIEW_DECISION, review).Since(Since),
-		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SCHEDULER, configure).Since(Since), configureNeeds),
+		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SCHEDULER, configure).Since(Since), configureMinVersion),
 	)
 }
 
-// recordNeeds returns the command version that a RecordDecisions needs because of its fields.
-func recordNeeds(cmd *storagepb.RecordDecisions) uint32 {
+// recordMinVersion returns the command version that a RecordDecisions needs because of its fields.
+func recordMinVersion(cmd *storagepb.RecordDecisions) uint32 {
 	for _, d := range cmd.GetDecisions() {
 		if d.GetAwaitsAcceptance() || d.GetRetryAtMs() != 0 || d.GetDatanodes() != 0 || d.GetCause() != 0 {
 			return ControlsSince
@@ -78,7 +78,7 @@ func record(tx state.Tx, cmd *storagepb.RecordDecisions) (*storagepb.RecordDecis
 				return nil, err
 			}
 		}
-		if !follows(before, d) || before.DecisionId == 0 && open >= mostOpen(d.State) {
+		if !mayReplace(before, d) || before.DecisionId == 0 && open >= openLimit(d.State) {
 			result.Decisions = append(result.Decisions, &metasrvpb.Decision{})
 			continue
 		}
@@ -94,8 +94,8 @@ func record(tx state.Tx, cmd *storagepb.RecordDecisions) (*storagepb.RecordDecis
 	return result, nil
 }
 
-// mostOpen returns how many open decisions there may be after a new one in this state.
-func mostOpen(s metasrvpb.DecisionState) int {
+// openLimit returns how many open decisions there may be after a new one in this state.
+func openLimit(s metasrvpb.DecisionState) int {
 	switch {
 	case HasEnded(s):
 		return math.MaxInt
@@ -128,13 +128,13 @@ func validate(field string, d *metasrvpb.Decision) error {
 	return nil
 }
 
-// follows reports whether a decision may replace the stored one. before is nil if the decision is
-// unknown, and empty if it is new. An outcome never changes.
-func follows(before, d *metasrvpb.Decision) bool {
+// mayReplace reports whether a decision may replace the stored one. before is nil if the decision
+// is unknown, and empty if it is new. An outcome never changes.
+func mayReplace(before, d *metasrvpb.Decision) bool {
 	return before != nil && before.Version == d.Version && (before.State == 0 || !HasEnded(before.State) || before.State == d.State)
 }
 
-// put stores a new or changed decision. before is the state of the stored one, or 0.
+// put stores a new or changed decision. before is the state of the stored decision, or 0.
 func put(tx state.Tx, before metasrvpb.DecisionState, d *metasrvpb.Decision) {
 	if before != 0 {
 		remove(tx, keyOf(d.DecisionId, HasEnded(before)))
@@ -146,8 +146,8 @@ func put(tx state.Tx, before metasrvpb.DecisionState, d *metasrvpb.Decision) {
 		return
 	}
 	tx.Put(endedID(d.DecisionId), value)
-	add(tx, endedKey, 1)
-	add(tx, bytesKey, len(value))
+	addToCounter(tx, endedKey, 1)
+	addToCounter(tx, bytesKey, len(value))
 	trim(tx, d.DecisionId)
 }
 
@@ -156,8 +156,8 @@ func remove(tx state.Tx, key string) {
 	value, _ := tx.Get(key)
 	tx.Delete(key)
 	if strings.HasPrefix(key, endedPrefix) {
-		add(tx, endedKey, -1)
-		add(tx, bytesKey, -len(value))
+		addToCounter(tx, endedKey, -1)
+		addToCounter(tx, bytesKey, -len(value))
 	}
 }
 
@@ -179,8 +179,8 @@ func trim(tx state.Tx, latest uint64) {
 	}
 }
 
-// add changes a counter.
-func add(tx state.Tx, key string, by int) {
+// addToCounter changes a counter.
+func addToCounter(tx state.Tx, key string, by int) {
 	n := state.Peek(tx, key, 0) + uint64(by)
 	tx.Put(key, binary.BigEndian.AppendUint64(nil, n))
 }

@@ -42,7 +42,7 @@ func exclude(tx state.Tx, s *metasrvpb.SchedulerSettings, n *metasrvpb.TableName
 		return err
 	}
 	switch {
-	case excludedAt(s, name) >= 0:
+	case excludedIndex(s, name) >= 0:
 	case len(s.ExcludedTables) >= MaxExcludedTables:
 		return metasrv.InvalidArgument("exclude_table", "is one too many: %d tables are excluded, which is the maximum", MaxExcludedTables)
 	default:
@@ -52,7 +52,7 @@ func exclude(tx state.Tx, s *metasrvpb.SchedulerSettings, n *metasrvpb.TableName
 }
 
 func include(s *metasrvpb.SchedulerSettings, n *metasrvpb.TableName) error {
-	i := excludedAt(s, catalog.NameOf(n))
+	i := excludedIndex(s, catalog.NameOf(n))
 	if i < 0 {
 		return metasrv.InvalidArgument("include_table", "table %s is not excluded; see: metactl scheduler status", catalog.NameOf(n))
 	}
@@ -60,7 +60,7 @@ func include(s *metasrvpb.SchedulerSettings, n *metasrvpb.TableName) error {
 	return nil
 }
 
-// excludedAt returns the index of a table among the excluded tables, or -1.
-func excludedAt(s *metasrvpb.SchedulerSettings, name metasrv.TableName) int {
+// excludedIndex returns the index of a table among the excluded tables, or -1.
+func excludedIndex(s *metasrvpb.SchedulerSettings, name metasrv.TableName) int {
 	return slices.IndexFunc(s.GetExcludedTables(), func(n *metasrvpb.TableName) bool { return catalog.NameOf(n) == name })
 }

@@ -46,7 +46,7 @@ func End(tx state.Tx, r *storagepb.ProcedureRecord) error {
 	return nil
 }
 
-// shorten returns the beginning of a text, so that a decision stays small.
+// shorten truncates a text, so that a decision stays small.
 func shorten(text string) string {
 	for i := range text {
 		if i > MaxTextBytes {

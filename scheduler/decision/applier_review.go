@@ -32,9 +32,9 @@ func review(tx state.Tx, cmd *storagepb.ReviewDecision) (*storagepb.RecordDecisi
 		return &storagepb.RecordDecisionsResult{Decisions: []*metasrvpb.Decision{d}}, nil
 	case d.AwaitsAcceptance && !cmd.Approve: // the platform has not begun
 	case before == metasrvpb.DecisionState_DECISION_STATE_RUNNING:
-		return nil, metasrv.ErrDecisionEnded.With("decision %d is being executed%s", d.DecisionId, byProcedure(d))
+		return nil, metasrv.ErrDecisionEnded.With("decision %d is being executed%s", d.DecisionId, cancelHint(d))
 	case HasEnded(before):
-		return nil, metasrv.ErrDecisionEnded.With("decision %d can't be reviewed any more, because it %s", d.DecisionId, outcomes[before])
+		return nil, metasrv.ErrDecisionEnded.With("decision %d can't be reviewed any more, because it %s", d.DecisionId, outcomeTexts[before])
 	case before == after:
 		return nil, metasrv.ErrDecisionEnded.With("decision %d needs no approval: it is executed as soon as the limits allow it", d.DecisionId)
 	case cmd.Approve && d.Kind == metasrvpb.DecisionKind_DECISION_KIND_SPLIT_REGION:
@@ -49,16 +49,16 @@ func review(tx state.Tx, cmd *storagepb.ReviewDecision) (*storagepb.RecordDecisi
 	return &storagepb.RecordDecisionsResult{Decisions: []*metasrvpb.Decision{d}}, nil
 }
 
-// byProcedure says for people how to stop the execution of a decision.
-func byProcedure(d *metasrvpb.Decision) string {
+// cancelHint returns a hint on how to stop the execution of a decision.
+func cancelHint(d *metasrvpb.Decision) string {
 	if d.ProcedureId == 0 {
 		return ""
 	}
 	return fmt.Sprintf(" by procedure %d. To stop it: metactl procedure cancel %d", d.ProcedureId, d.ProcedureId)
 }
 
-// outcomes says for people how a decision has ended.
-var outcomes = map[metasrvpb.DecisionState]string{
+// outcomeTexts describes each final state, for error messages.
+var outcomeTexts = map[metasrvpb.DecisionState]string{
 	metasrvpb.DecisionState_DECISION_STATE_DONE:     "was executed",
 	metasrvpb.DecisionState_DECISION_STATE_FAILED:   "has failed",
 	metasrvpb.DecisionState_DECISION_STATE_REJECTED: "was rejected",

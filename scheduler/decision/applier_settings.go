@@ -32,8 +32,9 @@ const (
 	minutesPerDay = 24 * 60
 )
 
-// configureNeeds returns the command version that a ConfigureScheduler needs because of its fields.
-func configureNeeds(cmd *storagepb.ConfigureScheduler) uint32 {
+// configureMinVersion returns the command version that a ConfigureScheduler needs because of its
+// fields.
+func configureMinVersion(cmd *storagepb.ConfigureScheduler) uint32 {
 	switch change := cmd.GetChange().(type) {
 	case *storagepb.ConfigureScheduler_Pause, *storagepb.ConfigureScheduler_Resume,
 		*storagepb.ConfigureScheduler_ExcludeTable, *storagepb.ConfigureScheduler_IncludeTable:
@@ -82,7 +83,7 @@ func configure(tx state.Tx, cmd *storagepb.ConfigureScheduler) (*storagepb.Sched
 	case *storagepb.ConfigureScheduler_IncludeTable:
 		err = include(r.Settings, change.IncludeTable)
 	default:
-		// The text is a stored result of this command, so it stays as members of version 3 have it.
+		// The text is a stored result of this command, so it must match version 3.
 		err = metasrv.InvalidArgument("change", "is missing; it can be policy, limits, windows, rule or remove_rule")
 	}
 	if err != nil {
@@ -142,22 +143,22 @@ func setLimits(s *metasrvpb.SchedulerSettings, l *metasrvpb.SchedulerLimits) err
 	if err := setDatanodes(s, l); err != nil {
 		return err
 	}
-	set(&s.CopiesPerNode, l.CopiesPerNode)
-	set(&s.Copies, l.Copies)
-	set(&s.CopyBytesPerSecond, l.CopyBytesPerSecond)
-	set(&s.MoveRestMs, l.MoveRestMs)
-	set(&s.LeaderRestMs, l.LeaderRestMs)
-	set(&s.AddNodeAheadMs, l.AddNodeAheadMs)
-	set(&s.RemoveNodePastMs, l.RemoveNodePastMs)
-	set(&s.AddNodeRestMs, l.AddNodeRestMs)
-	set(&s.RemoveNodeRestMs, l.RemoveNodeRestMs)
+	setIfGiven(&s.CopiesPerNode, l.CopiesPerNode)
+	setIfGiven(&s.Copies, l.Copies)
+	setIfGiven(&s.CopyBytesPerSecond, l.CopyBytesPerSecond)
+	setIfGiven(&s.MoveRestMs, l.MoveRestMs)
+	setIfGiven(&s.LeaderRestMs, l.LeaderRestMs)
+	setIfGiven(&s.AddNodeAheadMs, l.AddNodeAheadMs)
+	setIfGiven(&s.RemoveNodePastMs, l.RemoveNodePastMs)
+	setIfGiven(&s.AddNodeRestMs, l.AddNodeRestMs)
+	setIfGiven(&s.RemoveNodeRestMs, l.RemoveNodeRestMs)
 	return nil
 }
 
 // setDatanodes sets the minimum and the maximum of datanodes.
 func setDatanodes(s *metasrvpb.SchedulerSettings, l *metasrvpb.SchedulerLimits) error {
-	set(&s.MinDatanodes, l.MinDatanodes)
-	set(&s.MaxDatanodes, l.MaxDatanodes)
+	setIfGiven(&s.MinDatanodes, l.MinDatanodes)
+	setIfGiven(&s.MaxDatanodes, l.MaxDatanodes)
 	switch {
 	case s.MinDatanodes > MaxDatanodes:
 		return metasrv.InvalidArgument("limits.min_datanodes", "is %d; it can be 1 to %d, or 0 for the default", s.MinDatanodes, MaxDatanodes)
@@ -171,7 +172,7 @@ func setDatanodes(s *metasrvpb.SchedulerSettings, l *metasrvpb.SchedulerLimits) 
 	return metasrv.InvalidArgument("limits.max_datanodes", "is %d, which is below the minimum, %d", s.MaxDatanodes, s.MinDatanodes)
 }
 
-func set[T any](field, value *T) {
+func setIfGiven[T any](field, value *T) {
 	if value != nil {
 		*field = *value
 	}

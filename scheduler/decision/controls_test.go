@@ -99,7 +99,7 @@ func TestRejectBeforeAcceptance(t *testing.T) {
 	}
 }
 
-// Members of version 3 get none of the later fields. A policy can be set back all the same.
+// Members of version 3 get none of the later fields. A policy can be demoted all the same.
 func TestControlsNeedVersion4(t *testing.T) {
 	c := cluster{memory.NewAt(decision.Since, decision.NewApplier()), t}
 	for _, cmd := range []*storagepb.ConfigureScheduler{

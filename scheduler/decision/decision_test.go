@@ -189,7 +189,7 @@ func TestRecord(t *testing.T) {
 	}
 }
 
-// Old outcomes make room for new ones. Open decisions are never forgotten.
+// The oldest ended decisions are evicted. Open decisions are never forgotten.
 func TestKeptDecisions(t *testing.T) {
 	c := newCluster(t)
 	first := c.record(newDecision(proposed))[0]
@@ -227,7 +227,8 @@ func TestKeptDecisions(t *testing.T) {
 	}
 }
 
-// Open decisions above MaxOpen are ignored. Proposals leave room for decisions that nobody reviews.
+// Open decisions above MaxOpen are ignored. Proposals leave capacity for decisions that nobody
+// reviews.
 func TestOpenDecisions(t *testing.T) {
 	c := newCluster(t)
 	add := func(state metasrvpb.DecisionState) (stored int) {
@@ -301,7 +302,7 @@ func TestLatest(t *testing.T) {
 	}
 }
 
-// People can approve what waits for them, and stop what has not begun.
+// Operators can approve proposed decisions, and reject decisions that have not begun.
 func TestReview(t *testing.T) {
 	c := newCluster(t)
 	c.record(newDecision(proposed), newDecision(proposed), newDecision(admitted), newDecision(running), newDecision(done))

@@ -21,7 +21,7 @@ func openID(id uint64) string { return state.IDKey(openPrefix, id) }
 
 func endedID(id uint64) string { return state.IDKey(endedPrefix, id) }
 
-// keyOf returns the key of a decision in a state.
+// keyOf returns the key of an open or an ended decision.
 func keyOf(id uint64, ended bool) string {
 	if ended {
 		return endedID(id)

@@ -59,7 +59,7 @@ type Filter struct {
 	Policy metasrvpb.SchedulerPolicy
 	State  metasrvpb.DecisionState
 	Region metasrv.RegionID
-	// Node selects decisions that take something from the datanode or give something to it.
+	// Node selects the decisions with this datanode as their source or target.
 	Node metasrv.NodeID
 }
 
@@ -85,8 +85,8 @@ func (f Filter) matches(value []byte) bool {
 	return err != nil || policy && decisionState && region && node // decode returns the error
 }
 
-// width is the number of ids that Latest looks at together.
-const width = 256
+// idBatchSize is the number of ids that Latest reads in one batch.
+const idBatchSize = 256
 
 // Latest returns the selected decisions with ids below before, the latest first. 0 means all ids.
 // The iteration stops after an error.
@@ -98,12 +98,12 @@ func Latest(v state.View, f Filter, before uint64) iter.Seq2[*metasrvpb.Decision
 		}
 		// A View can only ascend. So the ids are read in groups. A restored state has a large gap
 		// between two ids, so the groups grow while they are empty.
-		for ids := uint64(width); end > firstSequence; {
+		for ids := uint64(idBatchSize); end > firstSequence; {
 			from := end - min(end, ids)
 			found := between(v, f, from, end)
 			ids *= 2
 			if len(found) > 0 {
-				ids = width
+				ids = idBatchSize
 			}
 			for _, e := range found {
 				d, err := decode(e.key, e.value)
@@ -116,26 +116,26 @@ func Latest(v state.View, f Filter, before uint64) iter.Seq2[*metasrvpb.Decision
 	}
 }
 
-// stored is a decision as it is in the state.
-type stored struct {
+// storedDecision is a decision as it is in the state.
+type storedDecision struct {
 	key   string
 	value []byte
 }
 
 // id returns the part of the key by which decisions are sorted.
-func (s stored) id() string { return s.key[len(s.key)-16:] }
+func (s storedDecision) id() string { return s.key[len(s.key)-16:] }
 
 // between returns the selected decisions with from <= id < to, the latest first.
-func between(v state.View, f Filter, from, to uint64) []stored {
-	var found []stored
+func between(v state.View, f Filter, from, to uint64) []storedDecision {
+	var found []storedDecision
 	for _, ended := range [...]bool{false, true} {
 		for key, value := range v.Ascend(keyOf(from, ended), keyOf(to, ended)) {
 			if f.matches(value) {
-				found = append(found, stored{key, value})
+				found = append(found, storedDecision{key, value})
 			}
 		}
 	}
-	slices.SortFunc(found, func(a, b stored) int { return cmp.Compare(b.id(), a.id()) })
+	slices.SortFunc(found, func(a, b storedDecision) int { return cmp.Compare(b.id(), a.id()) })
 	return found
 }
 

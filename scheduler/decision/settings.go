@@ -23,7 +23,7 @@ const (
 	DefaultRemoveNodeRest = 24 * time.Hour
 )
 
-// policies has the default mode of each policy, in the order in which people see the policies.
+// policies has the default mode of each policy, in display order.
 var policies = []policyDefault{
 	{metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_BALANCE, metasrvpb.PolicyMode_POLICY_MODE_AUTO},
 	{metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RELIEF, metasrvpb.PolicyMode_POLICY_MODE_AUTO},
@@ -58,8 +58,8 @@ func SettingsOf(v interface {
 	return WithDefaults(r), nil
 }
 
-// WithDefaults returns the settings of a record, which it changes. Apply code must not call it,
-// because the defaults of members with another build may differ.
+// WithDefaults fills the defaults into a record, and returns its settings. Apply code must not call
+// it, because the defaults of members with another build may differ.
 func WithDefaults(r *storagepb.SchedulerRecord) Settings {
 	s := Settings{r.Settings, r.Version, state.LeaderTime(r.PausedAtMs)}
 	all := make([]*metasrvpb.PolicySetting, 0, len(policies))
@@ -101,31 +101,31 @@ func (s Settings) Mode(policy metasrvpb.SchedulerPolicy) metasrvpb.PolicyMode {
 	return metasrvpb.PolicyMode_POLICY_MODE_OFF
 }
 
-// SetBack returns the command by which metasrv makes a policy advise only. The command is refused
-// if the settings have changed since s was read from v.
+// SetBack returns the command that demotes a policy to advice only. The command is refused if the
+// settings have changed since s was read from v.
 func (s Settings) SetBack(v state.View, policy metasrvpb.SchedulerPolicy, why string) *storagepb.ConfigureScheduler {
 	return &storagepb.ConfigureScheduler{Version: s.Version, Change: &storagepb.ConfigureScheduler_Policy{Policy: &metasrvpb.PolicySetting{
 		Policy: policy, Mode: metasrvpb.PolicyMode_POLICY_MODE_ADVISE, Reason: why, SetBack: v.ClusterVersion() >= ControlsSince,
 	}}}
 }
 
-// MoveRest returns how long a region rests after a replica has moved.
+// MoveRest returns the cooldown of a region after a replica has moved.
 func (s Settings) MoveRest() time.Duration { return milliseconds(s.MoveRestMs) }
 
-// LeaderRest returns how long a region rests after its leader has changed.
+// LeaderRest returns the cooldown of a region after its leader has changed.
 func (s Settings) LeaderRest() time.Duration { return milliseconds(s.LeaderRestMs) }
 
 // AddNodeAhead returns how far ahead the expected load counts for adding a datanode.
 func (s Settings) AddNodeAhead() time.Duration { return milliseconds(s.AddNodeAheadMs) }
 
-// RemoveNodePast returns how much of the past counts for removing a datanode.
+// RemoveNodePast returns how much load history counts for removing a datanode.
 func (s Settings) RemoveNodePast() time.Duration { return milliseconds(s.RemoveNodePastMs) }
 
-// AddNodeRest returns how long after a change of the datanodes another one is added.
+// AddNodeRest returns the cooldown between a change of the datanodes and the next addition.
 func (s Settings) AddNodeRest() time.Duration { return milliseconds(s.AddNodeRestMs) }
 
-// RemoveNodeRest returns how long after a change of the datanodes another one is removed or
-// replaced.
+// RemoveNodeRest returns the cooldown between a change of the datanodes and the next removal or
+// replacement.
 func (s Settings) RemoveNodeRest() time.Duration { return milliseconds(s.RemoveNodeRestMs) }
 
 func milliseconds(ms uint64) time.Duration {
@@ -140,7 +140,7 @@ func (s Settings) PauseEnd() time.Time {
 	return time.UnixMilli(s.Pause.SinceMs).Add(milliseconds(s.Pause.DurationMs))
 }
 
-// Paused returns a text for people if the scheduler is paused at now. Otherwise it returns "".
+// Paused returns a message if the scheduler is paused at now. Otherwise it returns "".
 func (s Settings) Paused(now time.Time) string {
 	end := s.PauseEnd()
 	if s.GetPause() == nil || !end.IsZero() && !now.Before(end) {
@@ -158,10 +158,11 @@ func (s Settings) Paused(now time.Time) string {
 
 // Excludes reports whether no policy may move the replicas and region leaders of a table.
 func (s Settings) Excludes(table metasrv.TableName) bool {
-	return excludedAt(s.SchedulerSettings, table) >= 0
+	return excludedIndex(s.SchedulerSettings, table) >= 0
 }
 
-// OpensIn returns how long after now decisions may be executed, by the time windows. 0 means now.
+// OpensIn returns the time until the next time window for executing decisions opens, or 0 if
+// decisions may be executed now.
 func (s Settings) OpensIn(now time.Time) time.Duration {
 	if len(s.Windows) == 0 {
 		return 0

@@ -25,16 +25,16 @@ type Region struct {
 	Decisions []*metasrvpb.Decision
 	// Running is the id of the procedure that changes the region, or 0.
 	Running uint64
-	// Stays says what holds the region where it is. It is empty while a procedure changes the
+	// Stays has the reasons why the region doesn't move. It is empty while a procedure changes the
 	// region.
 	Stays []string
 }
 
-// history has what the state remembers of the changes of a region.
+// history has the recorded decisions and procedures of a region.
 type history struct {
 	settings  decision.Settings
 	decisions []*metasrvpb.Decision
-	// moved has the procedure that made each replica, and led the one that made it the leader.
+	// moved has the procedure that created each replica. led is the last leader transfer.
 	moved map[uint64]*storagepb.ProcedureRecord
 	led   *storagepb.ProcedureRecord
 }
@@ -65,7 +65,7 @@ func Of(v state.View, id metasrv.RegionID, now time.Time) (*Region, error) {
 		explained.Replicas = append(explained.Replicas, e)
 	}
 	if explained.Running == 0 {
-		explained.Stays = h.stays(now)
+		explained.Stays = h.stayReasons(now)
 	}
 	return explained, nil
 }
@@ -106,9 +106,9 @@ func (h *history) explain(r *storagepb.ReplicaRecord, leads bool) *metasrvpb.Rep
 	if r.GetLearner() {
 		e.Reason = "it is being copied here"
 	} else if p := h.moved[r.GetReplicaId()]; p != nil {
-		e.Reason, e.SinceMs = "came here by "+h.because(p), p.EndedWallMs
-	} else if d := h.last(metasrvpb.DecisionKind_DECISION_KIND_MOVE_REPLICA, r.GetNodeId()); d != nil {
-		e.Reason, e.SinceMs = "came here by "+ofDecision(d), d.EndedAtMs
+		e.Reason, e.SinceMs = "came here by "+h.describeProcedure(p), p.EndedWallMs
+	} else if d := h.lastExecuted(metasrvpb.DecisionKind_DECISION_KIND_MOVE_REPLICA, r.GetNodeId()); d != nil {
+		e.Reason, e.SinceMs = "came here by "+describeDecision(d), d.EndedAtMs
 	} else {
 		e.Reason = "no move is known: it is here since the table was created, or for longer than metasrv remembers"
 	}
@@ -116,19 +116,19 @@ func (h *history) explain(r *storagepb.ReplicaRecord, leads bool) *metasrvpb.Rep
 		return e
 	}
 	if h.led != nil && h.led.Spec.GetTargetNodeId() == r.GetNodeId() {
-		e.Reason += "; became the leader by " + h.because(h.led)
-	} else if d := h.last(metasrvpb.DecisionKind_DECISION_KIND_TRANSFER_LEADER, r.GetNodeId()); d != nil {
-		e.Reason += "; became the leader by " + ofDecision(d)
+		e.Reason += "; became the leader by " + h.describeProcedure(h.led)
+	} else if d := h.lastExecuted(metasrvpb.DecisionKind_DECISION_KIND_TRANSFER_LEADER, r.GetNodeId()); d != nil {
+		e.Reason += "; became the leader by " + describeDecision(d)
 	}
 	return e
 }
 
-// because describes a procedure and its reason.
-func (h *history) because(p *storagepb.ProcedureRecord) string {
+// describeProcedure describes a procedure and its reason.
+func (h *history) describeProcedure(p *storagepb.ProcedureRecord) string {
 	i := slices.IndexFunc(h.decisions, func(d *metasrvpb.Decision) bool { return d.DecisionId == p.Spec.GetDecisionId() })
 	switch {
 	case p.Spec.GetDecisionId() != 0 && i >= 0:
-		return ofDecision(h.decisions[i])
+		return describeDecision(h.decisions[i])
 	case p.Spec.GetParentId() != 0:
 		return fmt.Sprintf("procedure %d, a part of procedure %d%s", p.Id, p.Spec.ParentId, reason(p))
 	}
@@ -142,12 +142,12 @@ func reason(p *storagepb.ProcedureRecord) string {
 	return " (" + p.Spec.Reason + ")"
 }
 
-func ofDecision(d *metasrvpb.Decision) string {
+func describeDecision(d *metasrvpb.Decision) string {
 	return fmt.Sprintf("decision %d (%s)", d.DecisionId, d.Reason)
 }
 
-// last returns the latest decision of a kind that was executed in favour of a node, or nil.
-func (h *history) last(kind metasrvpb.DecisionKind, node uint64) *metasrvpb.Decision {
+// lastExecuted returns the latest executed decision of a kind whose target is node, or nil.
+func (h *history) lastExecuted(kind metasrvpb.DecisionKind, node uint64) *metasrvpb.Decision {
 	for _, d := range h.decisions {
 		if d.Kind == kind && d.ToNodeId == node && d.State == metasrvpb.DecisionState_DECISION_STATE_DONE {
 			return d
@@ -156,23 +156,23 @@ func (h *history) last(kind metasrvpb.DecisionKind, node uint64) *metasrvpb.Deci
 	return nil
 }
 
-// stays says what holds the region where it is.
-func (h *history) stays(now time.Time) []string {
+// stayReasons returns the reasons why the region doesn't move.
+func (h *history) stayReasons(now time.Time) []string {
 	var why []string
 	for _, d := range h.decisions {
 		switch d.State {
 		case metasrvpb.DecisionState_DECISION_STATE_PROPOSED:
 			why = append(why, fmt.Sprintf("decision %d waits for a review. To let it happen: metactl decision approve %d", d.DecisionId, d.DecisionId))
 		case metasrvpb.DecisionState_DECISION_STATE_ADMITTED:
-			why = append(why, h.waits(d, now))
+			why = append(why, h.waitReason(d, now))
 		}
 	}
-	moved, led := h.changed()
+	moved, led := h.lastChanges()
 	if until := moved.Add(h.settings.MoveRest()); !moved.IsZero() && until.After(now) {
-		why = append(why, "its replicas rest until "+clock(until)+" after the last move")
+		why = append(why, "its replicas rest until "+formatTime(until)+" after the last move")
 	}
 	if until := led.Add(h.settings.LeaderRest()); !led.IsZero() && until.After(now) {
-		why = append(why, "its leader rests until "+clock(until)+" after the last change")
+		why = append(why, "its leader rests until "+formatTime(until)+" after the last change")
 	}
 	for _, p := range []struct {
 		policy metasrvpb.SchedulerPolicy
@@ -189,20 +189,20 @@ func (h *history) stays(now time.Time) []string {
 	return why
 }
 
-// waits says why an admitted decision is not executed yet.
-func (h *history) waits(d *metasrvpb.Decision, now time.Time) string {
+// waitReason says why an admitted decision is not executed yet.
+func (h *history) waitReason(d *metasrvpb.Decision, now time.Time) string {
 	why := "the limits allow it"
 	if wait := h.settings.OpensIn(now); wait > 0 {
-		why = clock(now.Add(wait)) + ", when the next time window opens"
+		why = formatTime(now.Add(wait)) + ", when the next time window opens"
 	} else if d.Note != "" {
 		return fmt.Sprintf("decision %d waits: %s", d.DecisionId, d.Note)
 	}
 	return fmt.Sprintf("decision %d waits until %s", d.DecisionId, why)
 }
 
-// changed returns when a replica has moved last, and when the leader has changed last. The times
-// are zero if the state remembers no change.
-func (h *history) changed() (moved, led time.Time) {
+// lastChanges returns when a replica has moved last, and when the leader has changed last. The
+// times are zero if the state remembers no change.
+func (h *history) lastChanges() (moved, led time.Time) {
 	later := func(t *time.Time, ms int64) {
 		if at := time.UnixMilli(ms); ms != 0 && at.After(*t) {
 			*t = at
@@ -228,4 +228,4 @@ func (h *history) changed() (moved, led time.Time) {
 	return moved, led
 }
 
-func clock(t time.Time) string { return t.UTC().Format("2006-01-02 15:04 UTC") }
+func formatTime(t time.Time) string { return t.UTC().Format("2006-01-02 15:04 UTC") }

@@ -113,7 +113,7 @@ func TestReplicas(t *testing.T) {
 	}
 }
 
-// People see what holds a region, and how to let it go.
+// The explanation says why a region doesn't move, and how to change that.
 func TestStays(t *testing.T) {
 	c := newCluster(t)
 	if r := c.explain(now); len(r.Stays) != 0 {

@@ -38,7 +38,7 @@ func (f *Loop) elect(ctx context.Context, batch []takeover) (elected int, err er
 		ends := t.until
 		if ends.IsZero() {
 			ends = f.Tracker.Withhold(t.node, t.region())
-			defer f.unmark(ctx, t)
+			defer f.releaseAfterElection(ctx, t)
 		}
 		if time.Now().Before(ends) {
 			f.metrics.count(outcomeBack)
@@ -57,7 +57,7 @@ func (f *Loop) elect(ctx context.Context, batch []takeover) (elected int, err er
 	for i, r := range result.GetResults() {
 		if r.GetRefusal() == nil {
 			elected++
-			f.elected(proposed[i])
+			f.recordElection(proposed[i])
 			continue
 		}
 		f.metrics.count(outcomeRefused)
@@ -66,18 +66,18 @@ func (f *Loop) elect(ctx context.Context, batch []takeover) (elected int, err er
 	return elected, nil
 }
 
-// unmark releases a region after the result of its election is applied. If the term has ended, the
-// result is unknown. The next metasrv leader may apply the election while this member still answers
-// a heartbeat. So the region stays withheld until the tracker is dropped.
-func (f *Loop) unmark(ctx context.Context, t takeover) {
+// releaseAfterElection releases a region after the result of its election is applied. If the term
+// has ended, the result is unknown. The next metasrv leader may apply the election while this
+// member still responds to a heartbeat. So the region stays withheld until the tracker is dropped.
+func (f *Loop) releaseAfterElection(ctx context.Context, t takeover) {
 	if ctx.Err() == nil {
 		f.Tracker.Release(t.node, t.region())
 	}
 }
 
-// elected records the successful election of a new region leader.
-func (f *Loop) elected(t takeover) {
-	f.fresh.add(t)
+// recordElection records the successful election of a new region leader.
+func (f *Loop) recordElection(t takeover) {
+	f.pending.add(t)
 	change := t.change
 	if !change.GetElect().GetUnclean() {
 		f.metrics.count(outcomeElected)

@@ -68,7 +68,7 @@ func (c *cluster) region(id metasrv.TableID) *storagepb.RegionRecord {
 	return r.Route.GetRegions()[0]
 }
 
-// takeover returns the election of another leader, as if the present leader had failed.
+// takeover returns the election of another leader, as if the current leader had failed.
 func (c *cluster) takeover(id metasrv.TableID) takeover {
 	c.Helper()
 	region := c.region(id)

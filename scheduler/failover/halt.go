@@ -21,12 +21,12 @@ type Status struct {
 	Leaderless map[string]int
 }
 
-// storm returns a halt if many datanodes fell silent at about the same time. Then the network or
-// metasrv is more likely to have failed than the datanodes. Only datanodes with leases count.
+// detectStorm returns a halt if many datanodes fell silent at about the same time. Then the network
+// or metasrv is more likely to have failed than the datanodes. Only datanodes with leases count.
 //
-// gives reports whether another node could lead a region of a node. Nodes that have been silent for
-// longer, and have no such region, don't count.
-func storm(t *heartbeat.Tracker, statuses []heartbeat.NodeStatus, gives func(metasrv.NodeID) bool, maxPercent uint32, now time.Time) control.Halt {
+// canFailOver reports whether another node could lead a region of a node. Nodes that have been
+// silent for longer, and have no such region, don't count.
+func detectStorm(t *heartbeat.Tracker, statuses []heartbeat.NodeStatus, canFailOver func(metasrv.NodeID) bool, maxPercent uint32, now time.Time) control.Halt {
 	var silent []time.Duration
 	all, together := 0, t.Config().DownAfter
 	for _, s := range statuses {
@@ -36,14 +36,14 @@ func storm(t *heartbeat.Tracker, statuses []heartbeat.NodeStatus, gives func(met
 		silence := t.Silence(s, now)
 		doubtful := silence >= t.Config().Doubtful()
 		switch {
-		case doubtful && (!s.Heard || silence > together) && !gives(s.ID):
+		case doubtful && (!s.Heard || silence > together) && !canFailOver(s.ID):
 			continue // it has been silent for longer than the others, or since an unknown time
 		case doubtful:
 			silent = append(silent, silence)
 		}
 		all++
 	}
-	n := most(silent, together)
+	n := maxWithinSpan(silent, together)
 	if n < 2 || n*100 <= all*int(maxPercent) {
 		return control.Halt{}
 	}
@@ -51,8 +51,8 @@ func storm(t *heartbeat.Tracker, statuses []heartbeat.NodeStatus, gives func(met
 		"metasrv is at fault; bring them back, or, if they are lost, raise the limit with: metactl config set max-failed-percent %d", n, all, maxPercent, (n*100+all-1)/all)}
 }
 
-// most returns the largest number of times that lie within one span.
-func most(times []time.Duration, span time.Duration) int {
+// maxWithinSpan returns the largest number of times that lie within one span.
+func maxWithinSpan(times []time.Duration, span time.Duration) int {
 	slices.Sort(times)
 	found, first := 0, 0
 	for last := range times {
@@ -64,17 +64,17 @@ func most(times []time.Duration, span time.Duration) int {
 	return found
 }
 
-// settle returns the present halt, or the zero Halt if regions may be given to other nodes. It logs
-// each change.
-func (f *Loop) settle(plan *planner) (control.Halt, error) {
+// updateHalt returns the current halt, or the zero Halt if regions may be given to other nodes. It
+// logs each change.
+func (f *Loop) updateHalt(plan *planner) (control.Halt, error) {
 	p, c, err := control.Halted(plan.View)
 	if err != nil {
 		return control.Halt{}, err
 	}
 	if p.Kind == "" {
 		search := &successorSearch{planner: plan}
-		gives := func(node metasrv.NodeID) bool { return f.gives(search, node) }
-		p = storm(f.Tracker, plan.statuses, gives, c.GetMaxFailedPercent(), plan.Now)
+		canFailOver := func(node metasrv.NodeID) bool { return f.canFailOver(search, node) }
+		p = detectStorm(f.Tracker, plan.statuses, canFailOver, c.GetMaxFailedPercent(), plan.Now)
 	}
 	if p.Kind != f.halt.Kind {
 		switch p.Kind {
@@ -99,7 +99,7 @@ func (f *Loop) publish(failed []metasrv.NodeID) {
 			continue
 		}
 		found.Failed = append(found.Failed, node)
-		known := f.known[node]
+		known := f.scans[node]
 		switch {
 		case f.halt.Kind != "":
 			found.Leaderless[f.halt.Kind] += led
@@ -111,12 +111,12 @@ func (f *Loop) publish(failed []metasrv.NodeID) {
 	}
 	slices.Sort(found.Failed)
 	f.SetStorm(f.halt)
-	f.found.Store(found)
+	f.status.Store(found)
 }
 
 // Status returns the result of the latest round.
 func (f *Loop) Status() Status {
-	if found := f.found.Load(); found != nil {
+	if found := f.status.Load(); found != nil {
 		return *found
 	}
 	return Status{}

@@ -45,7 +45,7 @@ func (c *cluster) checkStorm(t *testing.T, read time.Duration) map[string]int {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if halt, err := c.f.settle(p); err != nil || halt.Kind != "" {
+	if halt, err := c.f.updateHalt(p); err != nil || halt.Kind != "" {
 		t.Errorf("no node could take over, but the halt is %v, %v", halt, err)
 	}
 	return view.count
@@ -68,13 +68,13 @@ func TestStormCheckReadsEachTableOnce(t *testing.T) {
 	})
 }
 
-// The result of the check lasts for givesPeriod after the end of the search. A search that takes
-// longer than the period would otherwise leave no time for elections.
+// The result of the check lasts for successorCacheTTL after the end of the search. A search that
+// takes longer than the period would otherwise leave no time for elections.
 func TestSlowStormCheckIsCached(t *testing.T) {
 	start(t, 3, func(t *testing.T, c *cluster) {
 		c.silence(t)
-		c.checkStorm(t, 2*givesPeriod)
-		time.Sleep(givesPeriod - time.Second)
+		c.checkStorm(t, 2*successorCacheTTL)
+		time.Sleep(successorCacheTTL - time.Second)
 		if reads := c.checkStorm(t, 0); len(reads) > 0 {
 			t.Errorf("before the end of the period, routes were read: %v", reads)
 		}

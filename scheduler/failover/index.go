@@ -12,21 +12,21 @@ import (
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
 
-// ledTables is an index of the tables in which each node leads regions. It exists only while a node
-// may be about to fail. So it is ready when the last lease of the node ends.
+// leaderIndex is an index of the tables in which each node leads regions. It exists only while a
+// node may be about to fail. So it is ready when the last lease of the node ends.
 //
-// Counting a million regions takes 0.2 s. After that, ledTables follows the changes of the state.
-// This takes 5 % of the processor time of a metasrv leader that creates many tables. So ledTables
+// Counting a million regions takes 0.2 s. After that, leaderIndex follows the changes of the state.
+// This takes 5 % of the processor time of a metasrv leader that creates many tables. So leaderIndex
 // is dropped while no node is silent.
 //
-// Tables that are not PUBLIC don't count, because no node serves them. ledTables is not safe for
+// Tables that are not PUBLIC don't count, because no node serves them. leaderIndex is not safe for
 // concurrent use.
-type ledTables struct {
+type leaderIndex struct {
 	source observed.Source
 	// counted has the encoded route of each table, as it was when the table was counted.
 	counted map[metasrv.TableID][]byte
 	// nodes has the regions that each node leads. It is nil before the first count.
-	nodes    map[metasrv.NodeID]*ledBy
+	nodes    map[metasrv.NodeID]*ledRegions
 	revision uint64
 	// changed has the nodes that lead regions in tables whose routes have changed. If recounted is
 	// true, any node may be affected.
@@ -34,8 +34,8 @@ type ledTables struct {
 	recounted bool
 }
 
-// ledBy has the number of regions that a node leads, and their tables, sorted by id.
-type ledBy struct {
+// ledRegions has the number of regions that a node leads, and their tables, sorted by id.
+type ledRegions struct {
 	regions int
 	tables  []ledTable
 }
@@ -47,7 +47,7 @@ type ledTable struct {
 
 // add adds a number of regions of a table. The number may be negative. It is fastest if tables are
 // added in the order of their ids.
-func (l *ledBy) add(id metasrv.TableID, regions int) {
+func (l *ledRegions) add(id metasrv.TableID, regions int) {
 	l.regions += regions
 	at := len(l.tables) - 1
 	if at < 0 || l.tables[at].id != id {
@@ -64,14 +64,14 @@ func (l *ledBy) add(id metasrv.TableID, regions int) {
 
 // takeChanged returns the nodes that lead regions in tables whose routes have changed since the
 // previous call. If all is true, any node may be affected.
-func (l *ledTables) takeChanged() (changed map[metasrv.NodeID]struct{}, all bool) {
+func (l *leaderIndex) takeChanged() (changed map[metasrv.NodeID]struct{}, all bool) {
 	changed, all = l.changed, l.recounted
 	l.changed, l.recounted = nil, false
 	return changed, all
 }
 
 // advance updates the index to the revision of a view or a later one.
-func (l *ledTables) advance(ctx context.Context, v state.View) error {
+func (l *leaderIndex) advance(ctx context.Context, v state.View) error {
 	if l.nodes == nil {
 		return l.recount(ctx, v)
 	}
@@ -89,18 +89,18 @@ func (l *ledTables) advance(ctx context.Context, v state.View) error {
 			return err
 		}
 		for _, r := range revisions {
-			if err := touch(touched, r.Changes); err != nil {
+			if err := addChangedTables(touched, r.Changes); err != nil {
 				return err
 			}
 			revision = r.Number
 		}
 	}
-	present := v
+	current := v
 	if revision > v.Revision() {
-		present = l.source.View()
+		current = l.source.View()
 	}
 	for table := range touched {
-		if err := l.set(table, router.PublicRoute(present, table)); err != nil {
+		if err := l.set(table, router.PublicRoute(current, table)); err != nil {
 			l.nodes = nil // the table is counted only in part
 			return err
 		}
@@ -109,8 +109,8 @@ func (l *ledTables) advance(ctx context.Context, v state.View) error {
 	return nil
 }
 
-// touch adds the tables that are affected by some changes.
-func touch(touched map[metasrv.TableID]struct{}, changes []state.Change) error {
+// addChangedTables adds the tables that are affected by some changes.
+func addChangedTables(touched map[metasrv.TableID]struct{}, changes []state.Change) error {
 	for _, c := range changes {
 		table, _, err := router.ChangedTable(c.Key)
 		if err != nil {
@@ -124,7 +124,7 @@ func touch(touched map[metasrv.TableID]struct{}, changes []state.Change) error {
 }
 
 // set replaces the counted route of a table. If route is nil, the table is removed.
-func (l *ledTables) set(table metasrv.TableID, route []byte) error {
+func (l *leaderIndex) set(table metasrv.TableID, route []byte) error {
 	err := errors.Join(l.add(table, l.counted[table], -1), l.add(table, route, 1))
 	if route == nil {
 		delete(l.counted, table)
@@ -135,8 +135,8 @@ func (l *ledTables) set(table metasrv.TableID, route []byte) error {
 }
 
 // recount counts all routes again. It stops when ctx ends, because the next term waits for it.
-func (l *ledTables) recount(ctx context.Context, v state.View) error {
-	l.nodes, l.changed, l.recounted = make(map[metasrv.NodeID]*ledBy), nil, true
+func (l *leaderIndex) recount(ctx context.Context, v state.View) error {
+	l.nodes, l.changed, l.recounted = make(map[metasrv.NodeID]*ledRegions), nil, true
 	l.counted = make(map[metasrv.TableID][]byte)
 	for key := range v.Ascend(router.RoutePrefix, router.RouteStop) {
 		table, err := router.TableOfRoute(key)
@@ -154,7 +154,7 @@ func (l *ledTables) recount(ctx context.Context, v state.View) error {
 
 // add adds the regions in an encoded route if times is 1, and removes them if times is -1. route
 // may be nil.
-func (l *ledTables) add(table metasrv.TableID, route []byte, times int) error {
+func (l *leaderIndex) add(table metasrv.TableID, route []byte, times int) error {
 	return router.ReplicasIn(route, func(node uint64, leads bool) {
 		if !leads {
 			return
@@ -168,7 +168,7 @@ func (l *ledTables) add(table metasrv.TableID, route []byte, times int) error {
 		}
 		by := l.nodes[id]
 		if by == nil {
-			by = &ledBy{}
+			by = &ledRegions{}
 			l.nodes[id] = by
 		}
 		if by.add(table, times); len(by.tables) == 0 {
@@ -178,13 +178,13 @@ func (l *ledTables) add(table metasrv.TableID, route []byte, times int) error {
 }
 
 // forget drops the index until the next call of advance.
-func (l *ledTables) forget() { l.nodes, l.changed, l.counted = nil, nil, nil }
+func (l *leaderIndex) forget() { l.nodes, l.changed, l.counted = nil, nil, nil }
 
 // leads reports whether a node leads a region.
-func (l *ledTables) leads(node metasrv.NodeID) bool { return l.nodes[node] != nil }
+func (l *leaderIndex) leads(node metasrv.NodeID) bool { return l.nodes[node] != nil }
 
 // count returns how many regions a node leads.
-func (l *ledTables) count(node metasrv.NodeID) int {
+func (l *leaderIndex) count(node metasrv.NodeID) int {
 	if by := l.nodes[node]; by != nil {
 		return by.regions
 	}
@@ -192,7 +192,7 @@ func (l *ledTables) count(node metasrv.NodeID) int {
 }
 
 // tables returns the tables in which a node leads regions, sorted by id.
-func (l *ledTables) tables(node metasrv.NodeID) []metasrv.TableID {
+func (l *leaderIndex) tables(node metasrv.NodeID) []metasrv.TableID {
 	by := l.nodes[node]
 	if by == nil {
 		return nil

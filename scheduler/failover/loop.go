@@ -18,34 +18,35 @@ const (
 	// roundPause. Raft and heartbeats need the same processors.
 	planTime   = 50 * time.Millisecond
 	roundPause = 10 * time.Millisecond
-	// surveyPeriod is the time between two rounds that check all nodes, even if no node has failed.
-	surveyPeriod = time.Second
+	// fullScanPeriod is the time between two rounds that check all nodes, even if no node has
+	// failed.
+	fullScanPeriod = time.Second
 )
 
 // Loop runs the failover of one term. Only one goroutine may use it, except for Status.
 type Loop struct {
 	*control.Term
 	metrics *Metrics
-	// found is the result of the latest round, or nil before the first round.
-	found atomic.Pointer[Status]
+	// status is the result of the latest round, or nil before the first round.
+	status atomic.Pointer[Status]
 
-	led ledTables
-	// known has the failed nodes that were scanned. failed has all failed nodes of the latest
+	led leaderIndex
+	// scans has the failed nodes that were scanned. failed has all failed nodes of the latest
 	// round.
-	known  map[metasrv.NodeID]*failedNode
+	scans  map[metasrv.NodeID]*failedNode
 	failed map[metasrv.NodeID]struct{}
-	// budget is planTime. planned is the part of it that the present round has used.
+	// budget is planTime. planned is the part of it that the current round has used.
 	budget, planned time.Duration
-	// halt is the halt of the latest round. survey is the time of the next round that checks all
-	// nodes.
-	halt   control.Halt
-	survey time.Time
-	// began is the time at which the term began.
-	began time.Time
-	// fresh has the elected leaders that may not lead yet.
-	fresh freshLeaders
-	// given caches whether other nodes could lead the regions of a silent node.
-	given given
+	// halt is the halt of the latest round. nextFullScan is the time of the next round that checks
+	// all nodes.
+	halt         control.Halt
+	nextFullScan time.Time
+	// termStart is the time at which the term began.
+	termStart time.Time
+	// pending has the elected leaders that may not lead yet.
+	pending pendingLeaders
+	// successorCache caches whether other nodes could lead the regions of a silent node.
+	successorCache successorCache
 	// waiting has the regions that are withheld from a live node until the node's lease ends.
 	waiting map[metasrv.RegionID]waitingRegion
 }
@@ -53,9 +54,9 @@ type Loop struct {
 // New returns the failover loop of a term.
 func New(t *control.Term, m *Metrics) *Loop {
 	return &Loop{
-		Term: t, metrics: m, led: ledTables{source: t.Node}, known: make(map[metasrv.NodeID]*failedNode),
-		budget: planTime, began: time.Now(),
-		fresh: freshLeaders{}, waiting: make(map[metasrv.RegionID]waitingRegion),
+		Term: t, metrics: m, led: leaderIndex{source: t.Node}, scans: make(map[metasrv.NodeID]*failedNode),
+		budget: planTime, termStart: time.Now(),
+		pending: pendingLeaders{}, waiting: make(map[metasrv.RegionID]waitingRegion),
 	}
 }
 
@@ -66,7 +67,7 @@ func (f *Loop) Run(ctx context.Context) {
 	for {
 		wait, err := f.round(ctx)
 		if err != nil && ctx.Err() == nil {
-			f.Log.Error("regions of failed nodes could not be looked at", "error", err)
+			f.Log.Error("regions of failed nodes could not be checked", "error", err)
 			wait = control.RetryPause
 		}
 		if !control.Pause(ctx, wait) {
@@ -80,33 +81,33 @@ func (f *Loop) round(ctx context.Context) (time.Duration, error) {
 	now := time.Now()
 	failed, next := f.Tracker.Failed(now)
 	wait := Period
-	if err := f.settleLeaders(ctx, now); err != nil {
+	if err := f.shrinkAfterElections(ctx, now); err != nil {
 		return 0, err
 	}
-	if len(f.fresh) > 0 {
-		wait = freshPeriod
+	if len(f.pending) > 0 {
+		wait = pendingLeaderPeriod
 	}
 	if !next.IsZero() {
 		wait = min(wait, max(0, next.Sub(now)))
 	}
 	doubtful := len(failed) > 0 || f.mayFail(next, now)
-	if !doubtful && now.Before(f.survey) {
+	if !doubtful && now.Before(f.nextFullScan) {
 		return wait, nil // returns without a view, because a view costs copy-on-write pages
 	}
-	if err := f.index(ctx, doubtful); err != nil {
+	if err := f.updateIndex(ctx, doubtful); err != nil {
 		return 0, err
 	}
-	due := f.due(failed, now)
-	if len(due) == 0 && now.Before(f.survey) {
+	due := f.dueForScan(failed, now)
+	if len(due) == 0 && now.Before(f.nextFullScan) {
 		return wait, nil
 	}
 	p, err := f.gather(ctx, f.View(), now)
 	if err != nil {
 		return 0, err
 	}
-	f.survey = now.Add(surveyPeriod)
+	f.nextFullScan = now.Add(fullScanPeriod)
 	if len(f.waiting) > 0 || len(p.Unled) > 0 {
-		f.survey = now.Add(Period)
+		f.nextFullScan = now.Add(Period)
 	}
 	more, err := f.act(ctx, p, due)
 	if err != nil {
@@ -115,7 +116,7 @@ func (f *Loop) round(ctx context.Context) (time.Duration, error) {
 	if more {
 		wait = min(wait, roundPause)
 	}
-	if err := f.index(ctx, doubtful); err != nil {
+	if err := f.updateIndex(ctx, doubtful); err != nil {
 		return 0, err
 	}
 	f.publish(failed)
@@ -127,12 +128,12 @@ func (f *Loop) round(ctx context.Context) (time.Duration, error) {
 // false. All nodes are reconnecting then, and need the processors.
 func (f *Loop) mayFail(next, now time.Time) bool {
 	return !next.IsZero() && next.Sub(now) <= f.Interval()+2*Period &&
-		now.Sub(f.began) > heartbeat.HeldFor(f.Settings().Lease)
+		now.Sub(f.termStart) > heartbeat.HeldFor(f.Settings().Lease)
 }
 
-// index updates the index of region leaders if a leader may have to be replaced. Otherwise it drops
-// the index.
-func (f *Loop) index(ctx context.Context, needed bool) error {
+// updateIndex updates the index of region leaders if a leader may have to be replaced. Otherwise it
+// drops the index.
+func (f *Loop) updateIndex(ctx context.Context, needed bool) error {
 	if !needed {
 		f.led.forget()
 		return nil
@@ -143,9 +144,9 @@ func (f *Loop) index(ctx context.Context, needed bool) error {
 // act gives the regions of failed nodes to other nodes, unless there is a halt. more is true if the
 // time of the round is used up and work is left.
 func (f *Loop) act(ctx context.Context, p *planner, due []metasrv.NodeID) (more bool, err error) {
-	halt, err := f.settle(p)
+	halt, err := f.updateHalt(p)
 	if err != nil || halt.Kind != "" {
-		f.letGo(nil)
+		f.releaseExcept(nil)
 		return false, err
 	}
 	f.planned = 0

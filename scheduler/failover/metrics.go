@@ -18,9 +18,9 @@ const (
 	outcomeShrunk  = "left_in_sync_set"
 )
 
-// Metrics counts the elections of all terms, and exports the status of the present term.
+// Metrics counts the elections of all terms, and exports the status of the current term.
 type Metrics struct {
-	// loop is the failover loop of the present term. It is nil if this member is not the metasrv
+	// loop is the failover loop of the current term. It is nil if this member is not the metasrv
 	// leader.
 	loop      atomic.Pointer[Loop]
 	elections *prometheus.CounterVec
@@ -90,7 +90,7 @@ func (m *Metrics) Collect(out chan<- prometheus.Metric) {
 	if f == nil {
 		return
 	}
-	found := f.found.Load()
+	found := f.status.Load()
 	if found == nil {
 		return
 	}

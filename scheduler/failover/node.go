@@ -14,19 +14,19 @@ import (
 )
 
 const (
-	// stuckPeriod is the first pause before a new scan of regions that no replica can lead.
-	stuckPeriod = time.Second
-	// longestStuck is the longest such pause. The pause doubles after each scan, because a scan of
-	// all routes of a node is expensive. If a failed node could help, its return ends the pause.
-	longestStuck = 30 * time.Second
+	// minRescanBackoff is the first pause before a new scan of regions that no replica can lead.
+	minRescanBackoff = time.Second
+	// maxRescanBackoff is the longest such pause. The pause doubles after each scan, because a scan
+	// of all routes of a node is expensive. If a failed node could help, its return ends the pause.
+	maxRescanBackoff = 30 * time.Second
 )
 
 // failedNode has the result of the scan of a failed node.
 type failedNode struct {
-	// again is the time of the next scan. pause is the pause before it, or zero until the first
-	// scan has ended.
-	again time.Time
-	pause time.Duration
+	// nextScan is the time of the next scan. backoff is the delay before it, or zero until the
+	// first scan has ended.
+	nextScan time.Time
+	backoff  time.Duration
 	// stuck counts the regions that no replica can lead, by reason.
 	stuck map[string]int
 	// waitsFor has the failed nodes that could lead some of these regions.
@@ -37,18 +37,18 @@ type failedNode struct {
 
 // scan goes through all regions that a failed node led. It may take several rounds.
 type scan struct {
-	began    time.Time
-	rest     []metasrv.TableID
-	elected  int
-	stuck    map[string]int
-	waitsFor map[metasrv.NodeID]struct{}
-	// hopeful is true if live nodes could lead some regions once they have reported them.
-	hopeful bool
+	began     time.Time
+	remaining []metasrv.TableID
+	elected   int
+	stuck     map[string]int
+	waitsFor  map[metasrv.NodeID]struct{}
+	// retrySoon is true if live nodes could lead some regions once they have reported them.
+	retrySoon bool
 }
 
-// due returns the failed nodes that lead regions and must be scanned now. Nodes whose first scan
-// has not ended come first.
-func (f *Loop) due(failed []metasrv.NodeID, now time.Time) []metasrv.NodeID {
+// dueForScan returns the failed nodes that lead regions and must be scanned now. Nodes whose first
+// scan has not ended come first.
+func (f *Loop) dueForScan(failed []metasrv.NodeID, now time.Time) []metasrv.NodeID {
 	before := f.failed
 	f.failed = make(map[metasrv.NodeID]struct{}, len(failed))
 	for _, node := range failed {
@@ -61,24 +61,24 @@ func (f *Loop) due(failed []metasrv.NodeID, now time.Time) []metasrv.NodeID {
 	for node := range before {
 		if _, still := f.failed[node]; !still {
 			back = append(back, node)
-			delete(f.known, node)
+			delete(f.scans, node)
 		}
 	}
 	changed, all := f.led.takeChanged()
-	for node, k := range f.known {
+	for node, k := range f.scans {
 		_, itself := changed[node]
 		if all || itself || slices.ContainsFunc(back, func(id metasrv.NodeID) bool { _, helps := k.waitsFor[id]; return helps }) {
-			k.helped()
+			k.resetBackoff()
 		}
 	}
 	var due []metasrv.NodeID
 	for _, node := range failed {
-		if k := f.known[node]; f.led.leads(node) && (k == nil || k.scan != nil || !now.Before(k.again)) {
+		if k := f.scans[node]; f.led.leads(node) && (k == nil || k.scan != nil || !now.Before(k.nextScan)) {
 			due = append(due, node)
 		}
 	}
 	seen := func(node metasrv.NodeID) int {
-		if k := f.known[node]; k != nil && k.pause > 0 {
+		if k := f.scans[node]; k != nil && k.backoff > 0 {
 			return 1
 		}
 		return 0
@@ -87,28 +87,29 @@ func (f *Loop) due(failed []metasrv.NodeID, now time.Time) []metasrv.NodeID {
 	return due
 }
 
-// helped makes the next scan of the node earlier, because something has changed that may help.
-func (k *failedNode) helped() {
+// resetBackoff brings the next scan of the node forward, after a change that may make an election
+// possible.
+func (k *failedNode) resetBackoff() {
 	if k.scan != nil {
-		k.scan.hopeful = true
+		k.scan.retrySoon = true
 	}
-	if k.pause > stuckPeriod {
-		k.again, k.pause = k.again.Add(stuckPeriod-k.pause), stuckPeriod
+	if k.backoff > minRescanBackoff {
+		k.nextScan, k.backoff = k.nextScan.Add(minRescanBackoff-k.backoff), minRescanBackoff
 	}
 }
 
 // replaceLeaders elects leaders for the regions that a node led. more is true if the time of the
 // round is used up and work is left.
 func (f *Loop) replaceLeaders(ctx context.Context, p *planner, node metasrv.NodeID) (more bool, err error) {
-	k := f.known[node]
+	k := f.scans[node]
 	if k == nil {
 		k = &failedNode{}
-		f.known[node] = k
+		f.scans[node] = k
 	}
-	if present, ok := p.Registration(node); ok && !present.KeepsLeases {
-		*k = failedNode{again: p.Now.Add(stuckPeriod), pause: stuckPeriod}
+	if current, ok := p.Registration(node); ok && !current.KeepsLeases {
+		*k = failedNode{nextScan: p.Now.Add(minRescanBackoff), backoff: minRescanBackoff}
 		why := router.StandstillUnleased // the node may still serve them
-		if present.Group != "" {
+		if current.Group != "" {
 			why = router.StandstillGroup // the next writer of the group will lead them
 		}
 		k.stuck = map[string]int{why: f.led.count(node)}
@@ -116,18 +117,18 @@ func (f *Loop) replaceLeaders(ctx context.Context, p *planner, node metasrv.Node
 	}
 	if k.scan == nil {
 		k.scan = &scan{
-			began: p.Now, rest: f.led.tables(node),
+			began: p.Now, remaining: f.led.tables(node),
 			stuck: map[string]int{}, waitsFor: map[metasrv.NodeID]struct{}{},
 		}
 	}
 	s := k.scan
 	var batch []takeover
-	for len(s.rest) > 0 && f.planned < f.budget {
+	for len(s.remaining) > 0 && f.planned < f.budget {
 		began := time.Now()
 		if batch, err = f.successors(p, node, s, batch); err != nil {
 			return false, err
 		}
-		s.rest = s.rest[1:]
+		s.remaining = s.remaining[1:]
 		f.planned += time.Since(began)
 		if len(batch) < router.MaxRegionChanges {
 			continue
@@ -140,16 +141,16 @@ func (f *Loop) replaceLeaders(ctx context.Context, p *planner, node metasrv.Node
 	if err := f.electAll(ctx, s, batch); err != nil {
 		return false, err
 	}
-	if len(s.rest) > 0 {
+	if len(s.remaining) > 0 {
 		return true, nil
 	}
-	f.scanned(k, node, p.Now)
+	f.finishScan(k, node, p.Now)
 	return false, nil
 }
 
 // successors adds the elections for the next table of a scan to batch.
 func (f *Loop) successors(p *planner, node metasrv.NodeID, s *scan, batch []takeover) ([]takeover, error) {
-	record, err := router.Outline(p.View, s.rest[0])
+	record, err := router.Outline(p.View, s.remaining[0])
 	if errors.Is(err, metasrv.ErrTableNotFound) {
 		return batch, nil // only PUBLIC tables are served
 	}
@@ -164,15 +165,15 @@ func (f *Loop) successors(p *planner, node metasrv.NodeID, s *scan, batch []take
 			batch = append(batch, t)
 		} else {
 			s.stuck[why]++
-			s.wait(p, record.Route, region)
+			s.recordAwaitedNodes(p, record.Route, region)
 		}
 	}
 	return batch, nil
 }
 
-// wait records which nodes could help a region that no replica can lead.
-func (l *scan) wait(p *planner, route *storagepb.RouteRecord, region *storagepb.RegionRecord) {
-	l.hopeful = l.hopeful || route.GetUncleanFailover() // allowed when the other nodes are down
+// recordAwaitedNodes records which nodes could help a region that no replica can lead.
+func (l *scan) recordAwaitedNodes(p *planner, route *storagepb.RouteRecord, region *storagepb.RegionRecord) {
+	l.retrySoon = l.retrySoon || route.GetUncleanFailover() // allowed when the other nodes are down
 	for _, r := range region.GetReplicas() {
 		node := metasrv.NodeID(r.GetNodeId())
 		switch {
@@ -180,7 +181,7 @@ func (l *scan) wait(p *planner, route *storagepb.RouteRecord, region *storagepb.
 		case p.Tracker.HasFailed(node, p.Now):
 			l.waitsFor[node] = struct{}{}
 		default:
-			l.hopeful = true
+			l.retrySoon = true
 		}
 	}
 }
@@ -197,14 +198,14 @@ func (f *Loop) electAll(ctx context.Context, s *scan, batch []takeover) error {
 	return nil
 }
 
-// scanned records the result of a complete scan.
-func (f *Loop) scanned(k *failedNode, node metasrv.NodeID, now time.Time) {
-	s, first := k.scan, k.pause == 0
-	pause := min(max(stuckPeriod, 2*k.pause), longestStuck)
-	if s.hopeful || s.elected > 0 {
-		pause = stuckPeriod
+// finishScan records the result of a complete scan.
+func (f *Loop) finishScan(k *failedNode, node metasrv.NodeID, now time.Time) {
+	s, first := k.scan, k.backoff == 0
+	pause := min(max(minRescanBackoff, 2*k.backoff), maxRescanBackoff)
+	if s.retrySoon || s.elected > 0 {
+		pause = minRescanBackoff
 	}
-	*k = failedNode{again: now.Add(pause), pause: pause, stuck: s.stuck, waitsFor: s.waitsFor}
+	*k = failedNode{nextScan: now.Add(pause), backoff: pause, stuck: s.stuck, waitsFor: s.waitsFor}
 	if s.elected > 0 || len(s.stuck) > 0 && first {
 		f.Log.Warn("a datanode has failed: others lead its regions, where that is possible", "node_id", uint64(node), "elected", s.elected,
 			"without_leader", max(0, f.led.count(node)-s.elected), "took", time.Since(s.began))

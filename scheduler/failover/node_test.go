@@ -35,7 +35,7 @@ func startStuck(t *testing.T, test func(t *testing.T, c *cluster)) {
 // scan scans node 1 if it is due. more is true if work is left.
 func (c *cluster) scan(now time.Time, failed ...metasrv.NodeID) (due, more bool) {
 	c.Helper()
-	if !slices.Contains(c.f.due(failed, now), 1) {
+	if !slices.Contains(c.f.dueForScan(failed, now), 1) {
 		return false, false
 	}
 	p, err := c.f.gather(c.Context(), c.View(), now)
@@ -54,7 +54,7 @@ func TestRoundIsBounded(t *testing.T) {
 	startStuck(t, func(t *testing.T, c *cluster) {
 		now := time.Now()
 		c.f.budget = 0
-		if due, more := c.scan(now, 1, 2); !due || !more || len(c.f.known[1].scan.rest) != 4 {
+		if due, more := c.scan(now, 1, 2); !due || !more || len(c.f.scans[1].scan.remaining) != 4 {
 			t.Errorf("without time, due %t, more %t", due, more)
 		}
 		c.f.budget = planTime
@@ -62,7 +62,7 @@ func TestRoundIsBounded(t *testing.T) {
 			t.Errorf("with time, due %t, more %t", due, more)
 		}
 		stuck := 0
-		for _, n := range c.f.known[1].stuck {
+		for _, n := range c.f.scans[1].stuck {
 			stuck += n
 		}
 		if led := c.f.led.count(1); stuck != led || led != 8 {
@@ -83,7 +83,7 @@ func TestStuckRegionsAreScannedSeldom(t *testing.T) {
 		grow := func(pauses ...time.Duration) {
 			t.Helper()
 			for _, pause := range pauses {
-				if got := c.f.known[1].pause; got != pause*time.Second {
+				if got := c.f.scans[1].backoff; got != pause*time.Second {
 					t.Fatalf("the pause is %s, want %d s", got, pause)
 				}
 				if now = now.Add(pause*time.Second - 1); due() {
@@ -99,7 +99,7 @@ func TestStuckRegionsAreScannedSeldom(t *testing.T) {
 		}
 		grow(1, 2, 4, 8, 16, 30, 30)
 
-		now = now.Add(stuckPeriod)
+		now = now.Add(minRescanBackoff)
 		if due, _ := c.scan(now, 1); !due {
 			t.Error("node 2 came back, and nobody looks whether it can lead what node 1 led")
 		}
@@ -115,12 +115,12 @@ func TestStuckRegionsAreScannedSeldom(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if now = now.Add(stuckPeriod); !due() {
+		if now = now.Add(minRescanBackoff); !due() {
 			t.Error("a route changed, and nobody looks whether that helps")
 		}
 
 		c.scan(now, 2)
-		if _, known := c.f.known[1]; known {
+		if _, known := c.f.scans[1]; known {
 			t.Error("the node is back, and taken for failed")
 		}
 	})
@@ -148,10 +148,10 @@ func TestRegionsThatWaitForAReportAreScannedOften(t *testing.T) {
 			if due, more := c.scan(now, 1); !due || more {
 				t.Fatalf("due %t, more %t", due, more)
 			}
-			if k := c.f.known[1]; k.pause != stuckPeriod || len(k.waitsFor) > 0 {
-				t.Errorf("the next scan is in %s and waits for %v", k.pause, k.waitsFor)
+			if k := c.f.scans[1]; k.backoff != minRescanBackoff || len(k.waitsFor) > 0 {
+				t.Errorf("the next scan is in %s and waits for %v", k.backoff, k.waitsFor)
 			}
-			now = now.Add(stuckPeriod)
+			now = now.Add(minRescanBackoff)
 		}
 	})
 }
@@ -169,11 +169,11 @@ func TestTablesThatAreDroppedAreNotLed(t *testing.T) {
 		if err := c.f.led.advance(t.Context(), c.View()); err != nil {
 			t.Fatal(err)
 		}
-		counted := ledTables{source: c}
+		counted := leaderIndex{source: c}
 		if err := counted.recount(t.Context(), c.View()); err != nil {
 			t.Fatal(err)
 		}
-		for name, led := range map[string]*ledTables{"followed": &c.f.led, "counted": &counted} {
+		for name, led := range map[string]*leaderIndex{"followed": &c.f.led, "counted": &counted} {
 			if led.leads(1) || led.leads(2) || led.count(1) != 0 || len(led.counted) != 0 {
 				t.Errorf("%s: led are %v, %v", name, led.nodes, led.counted)
 			}
@@ -203,7 +203,7 @@ func TestRegionsAreCountedBeforeANodeFails(t *testing.T) {
 			{"later", 2 * lease, time.Millisecond, true},
 			{"all are heard", 2 * lease, time.Hour, false},
 		} {
-			now := c.f.began.Add(tc.now)
+			now := c.f.termStart.Add(tc.now)
 			if got := c.f.mayFail(now.Add(tc.next), now); got != tc.expected {
 				t.Errorf("%s: %t", tc.name, got)
 			}
@@ -217,7 +217,7 @@ func TestNewLeaderCountsRegionsLater(t *testing.T) {
 		c.beat(time.Minute, 1)
 		young, old := New(c.f.Term, NewMetrics()), c.f
 		for !old.led.leads(1) {
-			young.began = time.Now()
+			young.termStart = time.Now()
 			for _, f := range []*Loop{young, old} {
 				if _, err := f.round(t.Context()); err != nil {
 					t.Fatal(err)
@@ -235,7 +235,7 @@ func TestNewLeaderCountsRegionsLater(t *testing.T) {
 }
 
 // Only times within the span must be counted together.
-func TestMost(t *testing.T) {
+func TestMaxWithinSpan(t *testing.T) {
 	for _, c := range []struct {
 		times []time.Duration
 		want  int
@@ -245,7 +245,7 @@ func TestMost(t *testing.T) {
 		{[]time.Duration{30, 5, 16, 27}, 2},
 		{[]time.Duration{100, 95, 90, 40, 3}, 3},
 	} {
-		if got := most(c.times, 10); got != c.want {
+		if got := maxWithinSpan(c.times, 10); got != c.want {
 			t.Errorf("%d of %v are within 10, want %d", got, c.times, c.want)
 		}
 	}

@@ -15,7 +15,7 @@ import (
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
 
-// repair changes regions on live nodes that can't continue in their present configuration:
+// repair changes regions on live nodes that can't continue in their current configuration:
 //
 //   - A follower that its node lacks leaves the in-sync set (rule 21).
 //   - A region leader is replaced if its node lacks it or can't lead with it.
@@ -28,13 +28,13 @@ func (f *Loop) repair(ctx context.Context, p *planner) error {
 	for _, u := range p.Unable {
 		wanted[u.Region] = true
 		f.Tracker.NoteUnfit(u.Node, u.Replica, p.Now)
-		f.Avoid(u.Node, inabilityToLead(u), p.Now)
+		f.Avoid(u.Node, leadFailureReason(u), p.Now)
 	}
 	for _, id := range f.Tracker.HandedOver() {
 		wanted[id] = true
 	}
-	f.letGo(wanted)
-	work, err := f.work(p, slices.Sorted(maps.Keys(wanted)))
+	f.releaseExcept(wanted)
+	work, err := f.planRepairs(p, slices.Sorted(maps.Keys(wanted)))
 	if err != nil {
 		return err
 	}
@@ -52,8 +52,8 @@ type repairs struct {
 	replace []takeover
 }
 
-// work plans the repairs of regions. The regions must be sorted by id.
-func (f *Loop) work(p *planner, regions []metasrv.RegionID) (repairs, error) {
+// planRepairs plans the repairs of regions. The regions must be sorted by id.
+func (f *Loop) planRepairs(p *planner, regions []metasrv.RegionID) (repairs, error) {
 	w := repairs{shrink: &storagepb.ChangeRegions{}}
 	var record router.Record
 	for i, id := range regions {
@@ -67,26 +67,26 @@ func (f *Loop) work(p *planner, regions []metasrv.RegionID) (repairs, error) {
 		if region == nil {
 			continue // the table is not PUBLIC any more
 		}
-		if change := p.shrunk(region); change != nil {
+		if change := p.withoutMissing(region); change != nil {
 			w.shrink.Changes = append(w.shrink.Changes, change)
 		} else if t, ok := f.replacement(p, record.Route, region); ok {
 			w.replace = append(w.replace, t)
 		}
 		if len(w.shrink.Changes) == router.MaxRegionChanges || len(w.replace) == router.MaxRegionChanges {
-			f.survey = p.Now // the next round repairs the rest
+			f.nextFullScan = p.Now // the next round repairs the rest
 			break
 		}
 	}
 	return w, nil
 }
 
-// shrunk returns the change that removes missing followers from the in-sync set of a region, or
-// nil. After the change, the region leader can acknowledge writes without them.
+// withoutMissing returns the change that removes missing followers from the in-sync set of a
+// region, or nil. After the change, the region leader can acknowledge writes without them.
 //
 // No follower leaves the set unless the leader serves, and has been heard since the follower went
 // missing. Otherwise both nodes may have failed together. The follower may then be the only replica
 // with all rows, and its node has not opened it yet.
-func (p *planner) shrunk(region *storagepb.RegionRecord) *storagepb.RegionChange {
+func (p *planner) withoutMissing(region *storagepb.RegionRecord) *storagepb.RegionChange {
 	if !p.IsLed(region) {
 		return nil
 	}
@@ -143,7 +143,7 @@ func (f *Loop) replacement(p *planner, route *storagepb.RouteRecord, region *sto
 	if !gone && (condition != router.Reachable || !region.GetDemoting() || procedure.OfRegion(p.View, id) != 0) {
 		return takeover{}, false
 	}
-	t := takeover{node: node, next: node, change: backTo(region)}
+	t := takeover{node: node, next: node, change: reelectLeader(region)}
 	if gone {
 		var ok bool
 		if t, _, ok = p.successor(route, region); !ok {
@@ -160,8 +160,8 @@ func (f *Loop) replacement(p *planner, route *storagepb.RouteRecord, region *sto
 	return t, !p.Now.Before(t.until)
 }
 
-// backTo returns the election of the present region leader, which ends a handover.
-func backTo(region *storagepb.RegionRecord) *storagepb.RegionChange {
+// reelectLeader returns the election of the current region leader, which ends a handover.
+func reelectLeader(region *storagepb.RegionRecord) *storagepb.RegionChange {
 	return &storagepb.RegionChange{
 		RegionId: region.GetRegionId(), LeaderEpoch: region.GetLeaderEpoch(), ConfVersion: region.GetConfVersion(),
 		Change: &storagepb.RegionChange_Elect{Elect: &storagepb.ElectReplica{ReplicaId: region.GetLeaderReplicaId()}},
@@ -195,8 +195,8 @@ func (f *Loop) release(id metasrv.RegionID) {
 	}
 }
 
-// letGo releases all waiting regions that are not in wanted.
-func (f *Loop) letGo(wanted map[metasrv.RegionID]bool) {
+// releaseExcept releases all waiting regions that are not in wanted.
+func (f *Loop) releaseExcept(wanted map[metasrv.RegionID]bool) {
 	for id := range f.waiting {
 		if !wanted[id] {
 			f.release(id)
@@ -204,8 +204,8 @@ func (f *Loop) letGo(wanted map[metasrv.RegionID]bool) {
 	}
 }
 
-// inabilityToLead returns a text for people that says why a node can't lead a region.
-func inabilityToLead(u heartbeat.UnledRegion) string {
+// leadFailureReason returns a message that says why a node can't lead a region.
+func leadFailureReason(u heartbeat.UnledRegion) string {
 	if u.Refusal != "" {
 		return fmt.Sprintf("it can't lead region %s: %s", u.Region, u.Refusal)
 	}

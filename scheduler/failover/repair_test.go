@@ -21,7 +21,7 @@ func TestFollowerStaysInSyncUnlessItsLeaderIsHeardLater(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			return p.shrunk(c.region(id)) != nil
+			return p.withoutMissing(c.region(id)) != nil
 		}
 		c.nodes[1].Beat()
 		c.nodes[2].Lacks[metasrv.ReplicaID(observed.ReplicaOn(c.region(id), 2).GetReplicaId())] = true

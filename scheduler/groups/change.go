@@ -18,7 +18,7 @@ type Propose func(context.Context, *storagepb.ChangeGroup) (*storagepb.GroupReco
 
 // ChangeWriter gives a group the writer that an operator asks for. If the group has a writer, this
 // begins a handover, and Elect completes it. Only a request that accepts the loss of writes has the
-// node elected at once. ChangeWriter then returns ErrNotGroupWriter while the present writer may
+// node elected at once. ChangeWriter then returns ErrNotGroupWriter while the current writer may
 // have a lease.
 func ChangeWriter(
 	ctx context.Context, t *control.Term, view state.View, req *metasrvpb.ElectGroupWriterRequest, propose Propose,
@@ -51,7 +51,7 @@ func ChangeWriter(
 	return replaceWriter(t, g, change, propose)
 }
 
-// replaceWriter elects another writer, unless the present writer may have a lease. As in every
+// replaceWriter elects another writer, unless the current writer may have a lease. As in every
 // election, it first withholds the lease, and then looks at its end (rule 17).
 //
 // The lease must be withheld until the outcome is known, even if the caller gives up. So the

@@ -24,15 +24,15 @@ func Elect(ctx context.Context, t *control.Term) {
 			return
 		case <-ticker.C:
 		}
-		there := false
-		t.Node.Glance(func(v state.View) { there = heartbeat.AnyGroup(v) })
-		if !there {
+		anyGroup := false
+		t.Node.Glance(func(v state.View) { anyGroup = heartbeat.AnyGroup(v) })
+		if !anyGroup {
 			continue
 		}
 		view := t.View()
 		elections.Quarantined = control.Quarantined(view)
 		if err := elections.Hold(ctx, view, t.Paused(view)); err != nil && ctx.Err() == nil {
-			t.Log.Error("groups could not be looked at", "error", err)
+			t.Log.Error("groups could not be checked", "error", err)
 		}
 	}
 }

@@ -203,7 +203,7 @@ func TestHaltedTermElectsNobody(t *testing.T) {
 }
 
 // An operator asks for another writer. metasrv must hand over if the operator doesn't accept the
-// loss of writes. Otherwise it must wait for the lease of the present writer.
+// loss of writes. Otherwise it must wait for the lease of the current writer.
 func TestOperatorChangesTheWriter(t *testing.T) {
 	start(t, func(c *cluster) {
 		c.beat(10*time.Second, 1, 2, 3)

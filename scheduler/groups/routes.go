@@ -19,11 +19,11 @@ import (
 
 // Follow makes the writers of groups the leaders of their regions, until ctx ends.
 func Follow(ctx context.Context, t *control.Term) {
-	f := &writerFollower{Term: t}
+	f := &routeSyncer{Term: t}
 	for ctx.Err() == nil {
 		err := f.advance(ctx)
 		if err == nil {
-			err = f.lead(ctx)
+			err = f.syncLeaders(ctx)
 		}
 		if err == nil || ctx.Err() != nil {
 			continue
@@ -33,8 +33,8 @@ func Follow(ctx context.Context, t *control.Term) {
 	}
 }
 
-// writerFollower tracks the tables with replicas on nodes of groups.
-type writerFollower struct {
+// routeSyncer tracks the tables with replicas on nodes of groups.
+type routeSyncer struct {
 	*control.Term
 
 	// revision is the revision up to which tables is complete. It is 0 before the first count.
@@ -45,25 +45,25 @@ type writerFollower struct {
 }
 
 // advance applies the changes of the state to tables. It waits for a change, unless due has tables.
-func (f *writerFollower) advance(ctx context.Context) error {
+func (f *routeSyncer) advance(ctx context.Context) error {
 	if f.tables == nil {
-		return f.count()
+		return f.scanRoutes()
 	}
 	if len(f.due) > 0 {
 		return nil
 	}
 	revisions, err := f.Node.Read(ctx, f.revision+1)
 	if errors.Is(err, metasrv.ErrCompacted) {
-		return f.count()
+		return f.scanRoutes()
 	}
 	if err != nil {
 		return err
 	}
 	var anyGroup bool
 	f.Node.Glance(func(v state.View) { anyGroup = heartbeat.AnyGroup(v) })
-	present := sync.OnceValue(f.View)
+	current := sync.OnceValue(f.View)
 	for _, r := range revisions {
-		if anew, err := f.change(present, anyGroup, r.Changes); err != nil || anew {
+		if rescan, err := f.applyChanges(current, anyGroup, r.Changes); err != nil || rescan {
 			f.tables = nil
 			return err
 		}
@@ -72,8 +72,9 @@ func (f *writerFollower) advance(ctx context.Context) error {
 	return nil
 }
 
-// count finds the tables again from all routes. If there are no groups, no table is on a group.
-func (f *writerFollower) count() error {
+// scanRoutes finds the tables again from all routes. If there are no groups, no table is on a
+// group.
+func (f *routeSyncer) scanRoutes() error {
 	view := f.View()
 	f.tables, f.due = make(map[metasrv.TableID]struct{}), make(map[metasrv.TableID]struct{})
 	f.revision = view.Revision()
@@ -90,22 +91,22 @@ func (f *writerFollower) count() error {
 
 // groupedIn returns a function that reports whether a node is in a group. The function looks up
 // each node only once.
-func groupedIn(present func() state.View) func(metasrv.NodeID) bool {
+func groupedIn(current func() state.View) func(metasrv.NodeID) bool {
 	known := make(map[metasrv.NodeID]bool)
 	return func(id metasrv.NodeID) bool {
 		in, ok := known[id]
 		if !ok {
-			in = heartbeat.RegistrationIn(heartbeat.Value(present(), id)).Group != ""
+			in = heartbeat.RegistrationIn(heartbeat.Value(current(), id)).Group != ""
 			known[id] = in
 		}
 		return in
 	}
 }
 
-// change applies the changes of one revision. It returns true if all routes must be counted again.
-// This happens when a node of a group registers or is removed. So tables can be ignored until there
-// is a group.
-func (f *writerFollower) change(present func() state.View, anyGroup bool, changes []state.Change) (anew bool, err error) {
+// applyChanges applies the changes of one revision. It returns true if all routes must be counted
+// again. This happens when a node of a group registers or is removed. So tables can be ignored
+// until there is a group.
+func (f *routeSyncer) applyChanges(current func() state.View, anyGroup bool, changes []state.Change) (rescan bool, err error) {
 	for i := range changes {
 		if strings.HasPrefix(changes[i].Key, heartbeat.GroupPrefix) {
 			for table := range f.tables {
@@ -120,8 +121,8 @@ func (f *writerFollower) change(present func() state.View, anyGroup bool, change
 	if !anyGroup {
 		return false, nil
 	}
-	grouped := groupedIn(present)
-	return false, router.Concerned(present, changes, func(table metasrv.TableID, nodes []metasrv.NodeID) {
+	grouped := groupedIn(current)
+	return false, router.Concerned(current, changes, func(table metasrv.TableID, nodes []metasrv.NodeID) {
 		if slices.ContainsFunc(nodes, grouped) {
 			f.tables[table], f.due[table] = struct{}{}, struct{}{}
 		} else {
@@ -130,8 +131,8 @@ func (f *writerFollower) change(present func() state.View, anyGroup bool, change
 	})
 }
 
-// lead makes the writers lead the regions of the tables in due.
-func (f *writerFollower) lead(ctx context.Context) error {
+// syncLeaders makes the writers lead the regions of the tables in due.
+func (f *routeSyncer) syncLeaders(ctx context.Context) error {
 	if len(f.due) == 0 {
 		return nil
 	}
@@ -164,7 +165,7 @@ func (f *writerFollower) lead(ctx context.Context) error {
 }
 
 // changeRegions executes the collected changes, and empties the command.
-func (f *writerFollower) changeRegions(ctx context.Context, cmd *storagepb.ChangeRegions) error {
+func (f *routeSyncer) changeRegions(ctx context.Context, cmd *storagepb.ChangeRegions) error {
 	err := f.Propose(ctx, storagepb.CommandKind_COMMAND_KIND_CHANGE_REGIONS, cmd)
 	if err != nil {
 		return err

@@ -10,10 +10,10 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Renew renews a holder in memory, after its renewal has failed with refusal. It does so only while
-// the log refuses the writes of clients. Holders still expire then, and a live holder must not lose
-// its locks. Renew returns the holder and the state that has it. If the renewal doesn't count, it
-// returns refusal.
+// Renew renews a holder in memory, after the replicated renewal has failed with the error refusal.
+// It does so only while the log refuses the writes of clients. Holders still expire then, and a
+// live holder must not lose its locks. Renew returns the holder and the state that has it. In all
+// other cases it returns refusal.
 func (l *Loop) Renew(
 	ctx context.Context, barrier state.Barrier, holder uint64, refusal error,
 ) (state.View, *storagepb.HolderRecord, error) {

@@ -55,11 +55,11 @@ func (c *constraints) position(node uint64) int {
 
 // check returns the verdict on a new replica on a node. leaves is the node of the replica that it
 // replaces, or 0. If leads is true, the node only gets the leadership.
-func (c *constraints) check(leaves, node uint64, leads bool) (placement.Verdict, error) {
+func (c *constraints) check(leaves, node uint64, leads bool) (placement.Effect, error) {
 	from, to := c.position(leaves), c.position(node)
 	switch {
 	case to < 0:
-		return placement.Verdict{}, metasrv.ErrNodeNotFound.With("node %d is not a registered datanode that keeps leases", node)
+		return placement.Effect{}, metasrv.ErrNodeNotFound.With("node %d is not a registered datanode that keeps leases", node)
 	case leads:
 		return c.Check(&c.region, placement.Lead(to)), nil
 	case from < 0:

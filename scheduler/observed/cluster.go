@@ -20,12 +20,12 @@ type Cluster struct {
 	// View is the replicated state.
 	View state.View
 	// Tracker has the reports of the nodes. It is nil on members that are not the metasrv leader.
-	// They don't know which nodes are silent.
+	// Such members don't know which nodes are silent.
 	Tracker *heartbeat.Tracker
 	Now     time.Time
 
-	// surveyed is true if Nodes has set the fields below.
-	surveyed bool
+	// nodesLoaded is true if Nodes has set the fields below.
+	nodesLoaded bool
 	// statuses has the registered nodes. nodes has the same nodes by id.
 	statuses []heartbeat.NodeStatus
 	nodes    map[metasrv.NodeID]heartbeat.NodeStatus
@@ -43,8 +43,8 @@ type Cluster struct {
 	// tables caches the routes of PUBLIC tables.
 	tables map[metasrv.TableID]*storagepb.RouteRecord
 	// decoded caches tables for several observations. Its records must not be modified.
-	decoded    *router.Decoded
-	nodesKnown map[metasrv.NodeID]procedure.Node
+	decoded        *router.Decoded
+	procedureNodes map[metasrv.NodeID]procedure.Node
 	// scheduling has the settings of the scheduler after the first call of Scheduling.
 	scheduling decision.Settings
 }
@@ -65,21 +65,21 @@ func New(view state.View, t *heartbeat.Tracker, decoded *router.Decoded, now tim
 	}
 	return &Cluster{
 		View: view, Tracker: t, Now: now, decoded: decoded,
-		tables: map[metasrv.TableID]*storagepb.RouteRecord{}, nodesKnown: map[metasrv.NodeID]procedure.Node{},
+		tables: map[metasrv.TableID]*storagepb.RouteRecord{}, procedureNodes: map[metasrv.NodeID]procedure.Node{},
 	}
 }
 
 // Nodes returns the registered nodes, sorted by id. The first call collects them, and later calls
 // return the same nodes.
 func (c *Cluster) Nodes() ([]heartbeat.NodeStatus, error) {
-	if c.surveyed {
+	if c.nodesLoaded {
 		return c.statuses, nil
 	}
 	statuses, err := Nodes(c.View, c.Tracker, c.Now)
 	if err != nil {
 		return nil, err
 	}
-	c.statuses, c.nodes, c.surveyed = statuses, make(map[metasrv.NodeID]heartbeat.NodeStatus, len(statuses)), true
+	c.statuses, c.nodes, c.nodesLoaded = statuses, make(map[metasrv.NodeID]heartbeat.NodeStatus, len(statuses)), true
 	for _, s := range statuses {
 		c.nodes[s.ID] = s
 	}
@@ -89,7 +89,7 @@ func (c *Cluster) Nodes() ([]heartbeat.NodeStatus, error) {
 			c.Absent[a.Replica] = a
 		}
 		c.Unled = c.Tracker.Unled()
-		c.Unable = unableOf(c.Tracker, c.Unled, c.Now)
+		c.Unable = failedToLead(c.Tracker, c.Unled, c.Now)
 	}
 	return statuses, nil
 }
@@ -142,7 +142,7 @@ func (c *Cluster) Used(id metasrv.TableID) bool {
 // list. Nodes must be called first.
 func (c *Cluster) With(view state.View) *Cluster {
 	own := New(view, c.Tracker, nil, c.Now)
-	own.surveyed, own.statuses, own.nodes = c.surveyed, c.statuses, c.nodes
+	own.nodesLoaded, own.statuses, own.nodes = c.nodesLoaded, c.statuses, c.nodes
 	own.Absent, own.Unled, own.Unable, own.known = c.Absent, c.Unled, c.Unable, c.known
 	return own
 }
@@ -313,7 +313,7 @@ func (c *Cluster) Region(id metasrv.RegionID) (*storagepb.RegionRecord, error) {
 
 // Node returns the data about a node that procedures need.
 func (c *Cluster) Node(id metasrv.NodeID) procedure.Node {
-	if n, known := c.nodesKnown[id]; known {
+	if n, known := c.procedureNodes[id]; known {
 		return n
 	}
 	n := procedure.Node{}
@@ -321,7 +321,7 @@ func (c *Cluster) Node(id metasrv.NodeID) procedure.Node {
 		n = nodeOf(status)
 		n.Unheard = n.Unheard && !c.Tracker.HasFailed(id, c.Now)
 	}
-	c.nodesKnown[id] = n
+	c.procedureNodes[id] = n
 	return n
 }
 
@@ -343,15 +343,15 @@ func nodeOf(status heartbeat.NodeStatus) procedure.Node {
 	}
 }
 
-// Lost reports whether the node of a replica has another storage than the replica is on.
+// Lost reports whether the node of a replica has replaced the storage that held the replica.
 func (c *Cluster) Lost(r *storagepb.ReplicaRecord) bool {
 	id := metasrv.NodeID(r.NodeId)
-	present, ok := c.Registration(id)
-	if c.known != nil && router.Lost(r, present, ok) {
+	current, ok := c.Registration(id)
+	if c.known != nil && router.Lost(r, current, ok) {
 		// The node may have got the storage of the replica after the call of Remember.
-		present, ok = heartbeat.Registration(c.View, id)
+		current, ok = heartbeat.Registration(c.View, id)
 	}
-	return router.Lost(r, present, ok)
+	return router.Lost(r, current, ok)
 }
 
 // Gone reports whether a replica is lost for good, because its node can't come back with the

@@ -76,15 +76,15 @@ type Counter struct {
 
 	mu sync.Mutex
 	// tally is the count at revision.
-	tally
+	routeCounts
 	revision uint64
 	arrivals arrivals
-	// nodes is the revision of the latest change of a node record.
-	nodes uint64
+	// nodesRevision is the revision of the latest change of a node record.
+	nodesRevision uint64
 }
 
-// tally is what a Counter knows about the routes of one revision.
-type tally struct {
+// routeCounts has the counts for the routes of one revision.
+type routeCounts struct {
 	// counted is nil before the first count.
 	counted Counts
 	// reserved has what each table reserves on its nodes. Most tables reserve nothing.
@@ -98,45 +98,45 @@ func NewCounter(source Source) *Counter { return &Counter{source: source} }
 // At returns the count at the revision of a view, or at a later revision.
 func (p *Counter) At(ctx context.Context, v state.View) (Counts, error) {
 	var counted Counts
-	err := p.Use(ctx, v.Revision(), func(present Counts, _ Arrived, _ uint64) error {
-		counted = maps.Clone(present)
+	err := p.Use(ctx, v.Revision(), func(current Counts, _ Arrived, _ uint64) error {
+		counted = maps.Clone(current)
 		return nil
 	})
 	return counted, err
 }
 
-// Use calls f with the count at a revision or a later one, and with the replicas that came lately.
-// nodes is the revision of the latest change of a node record. f must not keep the maps.
+// Use calls f with the count at a revision or a later one, and with the replicas that arrived
+// recently. nodes is the revision of the latest change of a node record. f must not keep the maps.
 func (p *Counter) Use(ctx context.Context, revision uint64, f func(counted Counts, arrived Arrived, nodes uint64) error) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if err := p.advance(ctx, revision); err != nil {
 		return err
 	}
-	return f(p.counted, p.arrivals.count, p.nodes)
+	return f(p.counted, p.arrivals.count, p.nodesRevision)
 }
 
 // advance updates the count to a revision or a later one. p.mu is held.
 func (p *Counter) advance(ctx context.Context, revision uint64) error {
-	if followed, err := p.follow(ctx, revision); followed || err != nil {
+	if followed, err := p.applyFeed(ctx, revision); followed || err != nil {
 		return err
 	}
 	return p.count(p.source.View())
 }
 
-// advanceToPresent updates the count to the present state, and returns that state. p.mu is held.
-func (p *Counter) advanceToPresent(ctx context.Context) (state.View, error) {
+// advanceToCurrent updates the count to the current state, and returns that state. p.mu is held.
+func (p *Counter) advanceToCurrent(ctx context.Context) (state.View, error) {
 	v := p.source.View()
-	if followed, err := p.follow(ctx, v.Revision()); followed || err != nil {
+	if followed, err := p.applyFeed(ctx, v.Revision()); followed || err != nil {
 		return v, err
 	}
 	return v, p.count(v)
 }
 
-// follow counts the changes up to a revision, and no later ones. It returns false if all routes
+// applyFeed counts the changes up to a revision, and no later ones. It returns false if all routes
 // must be counted instead. p.mu is held.
-func (p *Counter) follow(ctx context.Context, revision uint64) (bool, error) {
-	p.arrivals.begin(time.Now())
+func (p *Counter) applyFeed(ctx context.Context, revision uint64) (bool, error) {
+	p.arrivals.decay(time.Now())
 	if p.counted == nil {
 		return false, nil
 	}
@@ -153,12 +153,12 @@ func (p *Counter) follow(ctx context.Context, revision uint64) (bool, error) {
 			if r.Number > revision {
 				break
 			}
-			if err := p.change(r, touched); err != nil {
+			if err := p.applyRevision(r, touched); err != nil {
 				p.counted = nil // the revision is counted only in part
 				return false, err
 			}
 		}
-		if err := p.reserveAgain(touched); err != nil {
+		if err := p.recountReservations(touched); err != nil {
 			p.counted = nil
 			return false, err
 		}
@@ -166,12 +166,12 @@ func (p *Counter) follow(ctx context.Context, revision uint64) (bool, error) {
 	return true, nil
 }
 
-// change counts the changes of a revision. touched gets the tables whose reservations may have
-// changed.
-func (p *Counter) change(r state.Revision, touched map[metasrv.TableID]bool) error {
+// applyRevision counts the changes of a revision. touched gets the tables whose reservations may
+// have changed.
+func (p *Counter) applyRevision(r state.Revision, touched map[metasrv.TableID]bool) error {
 	for _, c := range r.Changes {
 		if strings.HasPrefix(c.Key, heartbeat.NodePrefix) {
-			p.nodes = r.Number
+			p.nodesRevision = r.Number
 		}
 		if id, is := catalog.TableOf(c.Key); is && (p.reserved[id] != nil || catalog.ThroughputIn(c.Value) != catalog.Throughput{}) {
 			touched[id] = true
@@ -206,7 +206,7 @@ func (p *Counter) count(v state.View) error {
 	if err != nil {
 		return err
 	}
-	p.tally, p.revision, p.nodes = all, v.Revision(), v.Revision()
+	p.routeCounts, p.revision, p.nodesRevision = all, v.Revision(), v.Revision()
 	return nil
 }
 
@@ -216,21 +216,21 @@ func CountAll(v state.View) (Counts, error) {
 	return all.counted, err
 }
 
-func countAll(v state.View) (tally, error) {
-	all := tally{reserved: map[metasrv.TableID]Counts{}, summaries: newSummaries()}
+func countAll(v state.View) (routeCounts, error) {
+	all := routeCounts{reserved: map[metasrv.TableID]Counts{}, summaries: newSummaries()}
 	for route, err := range router.StoredBehind(v, 0) {
 		if err == nil {
 			err = all.summaries.add(route)
 		}
 		if err != nil {
-			return tally{}, err
+			return routeCounts{}, err
 		}
 	}
 	all.counted = all.summaries.counts() // so each route is read only once
 	for id := range catalog.Reserving(v) {
 		reserved, err := reservedBy(v, id)
 		if err != nil {
-			return tally{}, err
+			return routeCounts{}, err
 		}
 		all.reserved[id] = reserved
 		all.counted.Add(reserved)

@@ -48,8 +48,8 @@ func TestCounterFollowsTheChanges(t *testing.T) {
 	check("after a gap in the changes")
 }
 
-// The first count must be of the present state, even if the caller has an older view.
-func TestFirstCountIsOfThePresentState(t *testing.T) {
+// The first count must be of the current state, even if the caller has an older view.
+func TestFirstCountIsOfTheCurrentState(t *testing.T) {
 	c := clustertest.New(t)
 	c.Register(1)
 	before := c.View()
@@ -116,10 +116,10 @@ func TestReservedThroughput(t *testing.T) {
 	check("with less", catalog.Throughput{RCUs: 30})
 
 	c.Register(3)
-	present, _ := heartbeat.Registration(c.View(), 3)
+	current, _ := heartbeat.Registration(c.View(), 3)
 	c.Must(storagepb.CommandKind_COMMAND_KIND_CHANGE_REGIONS, &storagepb.ChangeRegions{Changes: []*storagepb.RegionChange{{
 		RegionId: uint64(metasrv.NewRegionID(id, 1)), LeaderEpoch: 1, ConfVersion: 1,
-		Change: &storagepb.RegionChange_AddReplica{AddReplica: &storagepb.AddReplica{NodeId: 3, Incarnation: uint64(present.Incarnation)}},
+		Change: &storagepb.RegionChange_AddReplica{AddReplica: &storagepb.AddReplica{NodeId: 3, Incarnation: uint64(current.Incarnation)}},
 	}}})
 	check("with a replica on another node", catalog.Throughput{RCUs: 30})
 	if got, err := counter.At(t.Context(), c.View()); err != nil || got[3].Reserved != (catalog.Throughput{RCUs: 10}) {
@@ -129,7 +129,7 @@ func TestReservedThroughput(t *testing.T) {
 	check("after the drop", catalog.Throughput{})
 }
 
-// Replicas that came lately must be known, and count less with the time.
+// Recently arrived replicas must be counted, and the count must decay.
 func TestArrivals(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(t)
@@ -161,7 +161,7 @@ func TestArrivals(t *testing.T) {
 	})
 }
 
-// The forecasts of nodes include the compute units of queries, so the present load must, too.
+// The forecasts of nodes include the compute units of queries, so the current load must, too.
 func TestReadsIncludeQueries(t *testing.T) {
 	status := heartbeat.NodeStatus{Rates: heartbeat.Rates{RCUs: 100, CCUs: 30}, ReadLoad: 120}
 	if load := (Counts{}).Load(status); load.RCUs != 120 {

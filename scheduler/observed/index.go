@@ -27,7 +27,7 @@ type Index struct {
 	pending map[metasrv.TableID]bool
 }
 
-// Index returns the index of the present state. Searches of the index don't delay other users of
+// Index returns the index of the current state. Searches of the index don't delay other users of
 // the Counter.
 func (p *Counter) Index(ctx context.Context) (*Index, error) {
 	x, err := p.copyIndex(ctx)
@@ -47,7 +47,7 @@ func (p *Counter) Index(ctx context.Context) (*Index, error) {
 func (p *Counter) copyIndex(ctx context.Context) (*Index, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	v, err := p.advanceToPresent(ctx)
+	v, err := p.advanceToCurrent(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -61,7 +61,7 @@ func (x *Index) Totals() (regions uint64, fewest int) {
 	x.tables.Scan(func(id metasrv.TableID, table summary) bool {
 		if !x.pending[id] && table.regions > 0 {
 			regions += uint64(table.regions)
-			fewest = fewer(fewest, int(table.fewest))
+			fewest = minKnown(fewest, int(table.minReplicas))
 		}
 		return true
 	})
@@ -71,21 +71,21 @@ func (x *Index) Totals() (regions uint64, fewest int) {
 // OnNode returns the routes of the tables in any state that may have a replica on a node, even a
 // dropped one. Like router.StoredBehind, it begins after an id.
 func (x *Index) OnNode(node metasrv.NodeID, after metasrv.TableID) iter.Seq2[router.StoredRoute, error] {
-	mark := markOf(node)
+	hash := hashOf(node)
 	return x.routes(after, func(id metasrv.TableID, table summary) bool {
 		// A summary lacks dropped replicas, which only tables that are not PUBLIC can have.
-		return x.pending[id] || slices.Contains(table.nodes, mark)
+		return x.pending[id] || slices.Contains(table.nodes, hash)
 	})
 }
 
 // OnNodes returns the routes of the PUBLIC tables that may have a replica on one of the nodes.
 func (x *Index) OnNodes(nodes []metasrv.NodeID) iter.Seq2[router.StoredRoute, error] {
-	var marks markSet
+	var hashes hashSet
 	for _, node := range nodes {
-		marks.add(markOf(node))
+		hashes.add(hashOf(node))
 	}
 	return x.routes(0, func(id metasrv.TableID, table summary) bool {
-		return !x.pending[id] && slices.ContainsFunc(table.nodes, marks.has)
+		return !x.pending[id] && slices.ContainsFunc(table.nodes, hashes.has)
 	})
 }
 
@@ -95,9 +95,9 @@ func (x *Index) OnNodes(nodes []metasrv.NodeID) iter.Seq2[router.StoredRoute, er
 // In the other PUBLIC tables, each region has a leader and all its replicas. The replicas are in
 // sync, and their nodes serve them.
 func (x *Index) Doubtful(c *Cluster, after metasrv.TableID) iter.Seq2[router.StoredRoute, error] {
-	doubts := c.doubts(x.storages)
+	doubts := c.suspects(x.storages)
 	return x.routes(after, func(id metasrv.TableID, table summary) bool {
-		return !x.pending[id] && (!table.settled || doubts.concern(id, table))
+		return !x.pending[id] && (!table.settled || doubts.includes(id, table))
 	})
 }
 
@@ -110,24 +110,24 @@ func (x *Index) routes(after metasrv.TableID, selects func(metasrv.TableID, summ
 	}
 }
 
-// doubts has the tables and nodes that may have a problem although their routes are settled.
-type doubts struct {
+// suspects has the tables and nodes that may have a problem that their routes don't show.
+type suspects struct {
 	// tables has the tables in which a single replica or region may have a problem.
 	tables map[metasrv.TableID]bool
 	// nodes has the nodes on which all replicas may have a problem.
-	nodes markSet
+	nodes hashSet
 	// anyNode is false if nodes is empty.
 	anyNode bool
 }
 
-// concern reports whether a table may have one of the problems.
-func (d *doubts) concern(id metasrv.TableID, table summary) bool {
+// includes reports whether a table may have one of the problems.
+func (d *suspects) includes(id metasrv.TableID, table summary) bool {
 	return d.tables[id] || d.anyNode && slices.ContainsFunc(table.nodes, d.nodes.has)
 }
 
-// doubts returns the tables and nodes that may have a problem. It checks the given storages.
-func (c *Cluster) doubts(storages []nodeStorage) *doubts {
-	d := &doubts{tables: map[metasrv.TableID]bool{}}
+// suspects returns the tables and nodes that may have a problem. It checks the given storages.
+func (c *Cluster) suspects(storages []nodeStorage) *suspects {
+	d := &suspects{tables: map[metasrv.TableID]bool{}}
 	for _, absent := range c.Absent {
 		d.tables[absent.Region.Table()] = true
 	}
@@ -144,7 +144,7 @@ func (c *Cluster) doubts(storages []nodeStorage) *doubts {
 			}
 		}
 		if silent || !c.Condition(&storagepb.ReplicaRecord{NodeId: storage.node, StorageGeneration: storage.generation}).MayLead() {
-			d.nodes.add(markOf(node))
+			d.nodes.add(hashOf(node))
 			d.anyNode = true
 		}
 	}

@@ -82,7 +82,7 @@ func (w *watched) observe(tracker *heartbeat.Tracker) *Cluster {
 	return c
 }
 
-// index returns the index of the present state.
+// index returns the index of the current state.
 func index(t *testing.T, counter *Counter) *Index {
 	t.Helper()
 	x, err := counter.Index(t.Context())
@@ -138,10 +138,10 @@ func TestDroppedReplicasAreOnTheirNodes(t *testing.T) {
 		t.Fatal(err)
 	}
 	region := route.GetRegions()[0]
-	present, _ := heartbeat.Registration(c.View(), 1)
+	current, _ := heartbeat.Registration(c.View(), 1)
 	c.Must(storagepb.CommandKind_COMMAND_KIND_DROP_TABLE, &storagepb.DropTable{Name: clustertest.Name("old")})
 	c.Must(storagepb.CommandKind_COMMAND_KIND_CONFIRM_DROPPED, &storagepb.ConfirmDropped{
-		NodeId: 1, Incarnation: uint64(present.Incarnation),
+		NodeId: 1, Incarnation: uint64(current.Incarnation),
 		Replicas: []*storagepb.DroppedReplica{{RegionId: region.GetRegionId(), ReplicaId: region.GetLeaderReplicaId()}},
 	})
 	if got := tablesOf(index(t, NewCounter(c)).OnNode(1, 0)); !slices.Equal(got, []metasrv.TableID{id}) {
@@ -180,12 +180,12 @@ func (c changing) View() state.View {
 	return c.Source.View()
 }
 
-// Whatever happens to nodes and regions, the selected tables must give the same answers as all
+// Whatever happens to nodes and regions, the selected tables must give the same results as all
 // tables.
 func TestIndexMissesNothing(t *testing.T) {
-	step := rapid.Custom(func(t *rapid.T) mishap {
-		return mishap{
-			Kind: rapid.SampledFrom(mishapKinds).Draw(t, "kind"),
+	step := rapid.Custom(func(t *rapid.T) fault {
+		return fault{
+			Kind: rapid.SampledFrom(faultKinds).Draw(t, "kind"),
 			Node: metasrv.NodeID(rapid.Uint64Range(1, watchedNodes).Draw(t, "node")), Pick: rapid.IntRange(0, 11).Draw(t, "pick"),
 		}
 	})
@@ -195,7 +195,7 @@ func TestIndexMissesNothing(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			w := startWatched(t)
 			for i := 0; i < len(steps) && wrong == nil; i++ {
-				w.suffer(steps[i])
+				w.inject(steps[i])
 				// Members that are not the metasrv leader have no tracker.
 				wrong = errors.Join(w.compare(w.observe(w.tracker)), w.compare(w.observe(nil)))
 			}
@@ -206,19 +206,19 @@ func TestIndexMissesNothing(t *testing.T) {
 	})
 }
 
-// mishap is a random change of a cluster. Pick chooses a region or a number.
-type mishap struct {
+// fault is a random change of a cluster. Pick chooses a region or a number.
+type fault struct {
 	Kind string
 	Node metasrv.NodeID
 	Pick int
 }
 
-var mishapKinds = []string{
+var faultKinds = []string{
 	"create", "pass", "silence", "new disk", "lose replica", "never lead", "withhold", "drop table",
 	"demote", "shrink", "add replica", "remove replica", "forget changes",
 }
 
-func (w *watched) suffer(m mishap) {
+func (w *watched) inject(m fault) {
 	switch m.Kind {
 	case "create":
 		w.created++
@@ -247,17 +247,17 @@ func (w *watched) suffer(m mishap) {
 		w.counter.source = compacted{w}
 	default:
 		if regions := w.regions(); len(regions) > 0 {
-			w.harm(regions[m.Pick%len(regions)], m)
+			w.injectInRegion(regions[m.Pick%len(regions)], m)
 		}
 	}
 }
 
-// harm applies a mishap to a region.
-func (w *watched) harm(region *storagepb.RegionRecord, m mishap) {
+// injectInRegion applies a fault to a region.
+func (w *watched) injectInRegion(region *storagepb.RegionRecord, m fault) {
 	last := region.GetReplicas()[len(region.GetReplicas())-1]
 	incarnation := func(node metasrv.NodeID) uint64 {
-		present, _ := heartbeat.Registration(w.View(), node)
-		return uint64(present.Incarnation)
+		current, _ := heartbeat.Registration(w.View(), node)
+		return uint64(current.Incarnation)
 	}
 	change := &storagepb.RegionChange{RegionId: region.GetRegionId(), LeaderEpoch: region.GetLeaderEpoch(), ConfVersion: region.GetConfVersion()}
 	switch m.Kind {
@@ -297,7 +297,7 @@ func (w *watched) regions() (all []*storagepb.RegionRecord) {
 	return all
 }
 
-// compare returns an error if the index misses a table that changes an answer.
+// compare returns an error if the index misses a table that changes a result.
 func (w *watched) compare(c *Cluster) error {
 	x := index(w.t, w.counter)
 	doubtful := tablesOf(x.Doubtful(c, 0))

@@ -11,7 +11,7 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// ClockTime converts a time of the monotonic clock to a wall-clock time for people.
+// ClockTime formats a time of the monotonic clock as a wall-clock time for messages.
 func ClockTime(at, now time.Time) string {
 	return time.Now().Add(at.Sub(now)).UTC().Format("15:04:05 UTC")
 }
@@ -23,7 +23,7 @@ func (c *Cluster) LeaseWait(region *storagepb.RegionRecord) (heartbeat.LeaseWait
 	if c.Tracker == nil || node == 0 {
 		return heartbeat.LeaseWait{}, false
 	}
-	if present, registered := c.Registration(node); registered && !present.KeepsLeases && present.Group == "" {
+	if current, registered := c.Registration(node); registered && !current.KeepsLeases && current.Group == "" {
 		return heartbeat.LeaseWait{}, false
 	}
 	return c.Tracker.WaitFor(node, metasrv.RegionID(region.GetRegionId()), c.Now)

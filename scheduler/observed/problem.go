@@ -72,7 +72,7 @@ func NodeProblem(s heartbeat.NodeStatus, cfg heartbeat.Config) string {
 		found = append(found, s.Unable+"; other nodes are preferred for now")
 	}
 	if s.Implausible != "" {
-		found = append(found, "it keeps reporting implausible figures, such as "+s.Implausible+": look at its counters, and at the capacity that it states")
+		found = append(found, "it keeps reporting implausible stats, such as "+s.Implausible+": look at its counters, and at the capacity that it states")
 	}
 	if !s.Unreached.IsZero() {
 		found = append(found, fmt.Sprintf("a caller could not reach it at %s at %s UTC, and created a table without it: "+

@@ -10,8 +10,9 @@ import (
 	"github.com/metasrv/metasrv/router"
 )
 
-// Promised returns what the replicas will reserve that running procedures are about to add. A
-// Counter lacks these replicas, because no route has them yet. The Counts have only reservations.
+// Promised returns the throughput to reserve for the replicas that running procedures are about to
+// add. A Counter lacks these replicas, because no route has them yet. The Counts have only
+// reservations.
 func Promised(v state.View) (Counts, error) {
 	promised := Counts{}
 	for r, err := range procedure.Running(v) {

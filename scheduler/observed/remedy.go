@@ -42,9 +42,9 @@ func (s step) compare(other step) int {
 }
 
 // remedies counts the regions that each step helps.
-type remedies map[step]*helped
+type remedies map[step]*remedyCount
 
-type helped struct {
+type remedyCount struct {
 	regions uint64
 	// example is one of the regions.
 	example uint64
@@ -53,31 +53,31 @@ type helped struct {
 func (m remedies) add(region *storagepb.RegionRecord, s step) {
 	h := m[s]
 	if h == nil {
-		h = &helped{example: region.GetRegionId()}
+		h = &remedyCount{example: region.GetRegionId()}
 		m[s] = h
 	}
 	h.regions++
 }
 
-// Best returns the step that helps most regions, or nil if there are no regions. Of equal ones, it
-// returns the one that is easier, and then the one for the node with the lowest id.
+// Best returns the step that helps most regions, or nil if there are no regions. Ties go to the
+// easier step, and then to the lowest node id.
 func (m remedies) Best() *metasrvpb.RegionRemedy {
 	var best step
-	most := &helped{}
+	bestCount := &remedyCount{}
 	for s, h := range m {
-		if h.regions > most.regions || h.regions == most.regions && s.compare(best) < 0 {
-			best, most = s, h
+		if h.regions > bestCount.regions || h.regions == bestCount.regions && s.compare(best) < 0 {
+			best, bestCount = s, h
 		}
 	}
-	if most.regions == 0 {
+	if bestCount.regions == 0 {
 		return nil
 	}
-	return &metasrvpb.RegionRemedy{Step: best.kind, Regions: most.regions, RegionId: most.example, NodeId: best.node, StorageUuid: best.storage}
+	return &metasrvpb.RegionRemedy{Step: best.kind, Regions: bestCount.regions, RegionId: bestCount.example, NodeId: best.node, StorageUuid: best.storage}
 }
 
-// revive adds the steps after which a region can be written again. One of them is enough. If there
-// is no such step, revive adds the step fallback.
-func (u *Unserved) revive(m remedies, region *storagepb.RegionRecord, fallback metasrvpb.RegionStep) {
+// addRecoverySteps adds the steps after which a region can be written again. One of them is enough.
+// If there is no such step, it adds the step fallback.
+func (u *Unserved) addRecoverySteps(m remedies, region *storagepb.RegionRecord, fallback metasrvpb.RegionStep) {
 	found := false
 	for _, r := range region.GetReplicas() {
 		if !r.GetInSync() {
@@ -100,8 +100,8 @@ func (u *Unserved) revive(m remedies, region *storagepb.RegionRecord, fallback m
 	}
 }
 
-// complement adds the steps after which a region has more complete replicas.
-func (u *Unserved) complement(m remedies, region *storagepb.RegionRecord, wanted int) {
+// addReplicationSteps adds the steps after which a region has more complete replicas.
+func (u *Unserved) addReplicationSteps(m remedies, region *storagepb.RegionRecord, wanted int) {
 	for _, r := range region.GetReplicas() {
 		if !r.GetInSync() || !u.serves(r) {
 			m.add(region, u.stepFor(r))

@@ -12,7 +12,7 @@ import (
 	"github.com/metasrv/metasrv/scheduler/internal/clustertest"
 )
 
-// The step that helps most regions is the best one. Of equal ones, the easier one is.
+// The step that helps most regions is the best one. Ties go to the easier step.
 func TestBestRemedy(t *testing.T) {
 	const start, add = metasrvpb.RegionStep_REGION_STEP_START_NODE, metasrvpb.RegionStep_REGION_STEP_ADD_REPLICA
 	m := remedies{}
@@ -78,8 +78,8 @@ func TestStepForCondition(t *testing.T) {
 			test.arrange(c)
 			region := &storagepb.RegionRecord{Replicas: []*storagepb.ReplicaRecord{{ReplicaId: replica, NodeId: 2, InSync: test.short != move}}}
 			u, short, revived := c.Unserved(false), remedies{}, remedies{}
-			u.complement(short, region, 1)
-			u.revive(revived, region, fallback)
+			u.addReplicationSteps(short, region, 1)
+			u.addRecoverySteps(revived, region, fallback)
 			if got := short.Best().GetStep(); got != test.short {
 				t.Errorf("for a region that lacks it: %s, want %s", got, test.short)
 			}

@@ -34,10 +34,10 @@ func reservedBy(v state.View, id metasrv.TableID) (Counts, error) {
 	return reserved, nil
 }
 
-// reserveAgain counts what some tables reserve in the present state. That state may be later than
-// the revision of the count. Then the tables are counted again with the later revision. p.mu is
-// held.
-func (p *Counter) reserveAgain(tables map[metasrv.TableID]bool) error {
+// recountReservations counts what some tables reserve in the current state. That state may be later
+// than the revision of the count. Then the tables are counted again with the later revision. p.mu
+// is held.
+func (p *Counter) recountReservations(tables map[metasrv.TableID]bool) error {
 	if len(tables) == 0 {
 		return nil
 	}

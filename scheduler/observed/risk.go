@@ -16,7 +16,7 @@ import (
 	"github.com/metasrv/metasrv/scheduler/placement"
 )
 
-// Risks has what needs no action now, but should not last.
+// Risks has the conditions that need no immediate action, but should be fixed.
 type Risks struct {
 	// OneZone counts the regions with several replicas that are all in one zone, although live
 	// datanodes are in others. Region is one of them, with its Table and Zone. From has its last
@@ -76,7 +76,7 @@ func (x *Index) Risks(ctx context.Context, nodes []heartbeat.NodeStatus) (r Risk
 	return r, nil
 }
 
-// byZone returns the first node of each zone that may have replicas by some rules.
+// byZone returns the first node of each zone that the rules allow to have replicas.
 func byZone(nodes []heartbeat.NodeStatus, rules []placement.Rule) map[string]metasrv.NodeID {
 	first := map[string]metasrv.NodeID{}
 	for _, n := range nodes {

@@ -39,7 +39,7 @@ func LostReplicas(ctx context.Context, view state.View, record *storagepb.NodeRe
 		return 0, nil
 	}
 	id := metasrv.NodeID(record.GetPeer().GetId())
-	present, ok := heartbeat.Registration(view, id)
+	current, ok := heartbeat.Registration(view, id)
 	lost := uint32(0)
 	route := &storagepb.RouteRecord{}
 	for stored, err := range router.StoredBehind(view, 0) {
@@ -54,7 +54,7 @@ func LostReplicas(ctx context.Context, view state.View, record *storagepb.NodeRe
 		}
 		for _, region := range route.GetRegions() {
 			for _, r := range region.GetReplicas() {
-				if r.GetNodeId() == uint64(id) && router.Lost(r, present, ok) {
+				if r.GetNodeId() == uint64(id) && router.Lost(r, current, ok) {
 					lost++
 				}
 			}

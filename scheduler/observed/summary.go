@@ -15,9 +15,9 @@ type summaries struct {
 	tables *btree.Map[metasrv.TableID, summary]
 	// nodes has the nodes that have replicas.
 	nodes map[metasrv.NodeID]*nodeReplicas
-	// marks and marked are reused for the nodes of each route.
-	marks  []nodeMark
-	marked markSet
+	// hashes and seen are buffers for the nodes of one route.
+	hashes []nodeHash
+	seen   hashSet
 }
 
 // nodeStorage is a node with one of its storages.
@@ -25,35 +25,35 @@ type nodeStorage struct{ node, generation uint64 }
 
 // summary describes the route of a table.
 type summary struct {
-	// nodes has the marks of the nodes that have replicas.
-	nodes   []nodeMark
+	// nodes has the hashes of the nodes that have replicas.
+	nodes   []nodeHash
 	regions uint32
-	// fewest is the lowest number of replicas that a region has.
-	fewest int16
+	// minReplicas is the lowest number of replicas that a region has.
+	minReplicas int16
 	// settled says that each region is settled, and has as many replicas as the table wants. See
 	// router.Layout.
 	settled bool
 }
 
-// nodeMark is a short hash of a node id. If two nodes have the same mark, a search for one of them
+// nodeHash is a short hash of a node id. If two nodes have the same hash, a search for one of them
 // also finds the tables of the other.
-type nodeMark uint16
+type nodeHash uint16
 
-// markOf returns the mark of a node. The hash mixes all bits, because ids may differ only in their
+// hashOf returns the hash of a node. The hash mixes all bits, because ids may differ only in their
 // high bits.
-func markOf(node metasrv.NodeID) nodeMark {
+func hashOf(node metasrv.NodeID) nodeHash {
 	const goldenRatio = 0x9e3779b97f4a7c15
-	return nodeMark(uint64(node) * goldenRatio >> 48)
+	return nodeHash(uint64(node) * goldenRatio >> 48)
 }
 
-// markSet is a set of marks.
-type markSet [(math.MaxUint16 + 1) / 64]uint64
+// hashSet is a bit set of node hashes.
+type hashSet [(math.MaxUint16 + 1) / 64]uint64
 
-func (s *markSet) add(m nodeMark) { s[m/64] |= 1 << (m % 64) }
+func (s *hashSet) add(m nodeHash) { s[m/64] |= 1 << (m % 64) }
 
-func (s *markSet) remove(m nodeMark) { s[m/64] &^= 1 << (m % 64) }
+func (s *hashSet) remove(m nodeHash) { s[m/64] &^= 1 << (m % 64) }
 
-func (s *markSet) has(m nodeMark) bool { return s[m/64]&(1<<(m%64)) != 0 }
+func (s *hashSet) has(m nodeHash) bool { return s[m/64]&(1<<(m%64)) != 0 }
 
 func newSummaries() *summaries {
 	return &summaries{tables: &btree.Map[metasrv.TableID, summary]{}, nodes: map[metasrv.NodeID]*nodeReplicas{}}
@@ -65,22 +65,22 @@ func (x *summaries) add(route router.StoredRoute) error {
 		return nil
 	}
 	s, fewest := summary{settled: true}, math.MaxInt16
-	x.marks = x.marks[:0]
+	x.hashes = x.hashes[:0]
 	err := route.Layouts(func(l router.Layout) {
 		x.count(&l, 1)
 		s.regions++
 		s.settled, fewest = s.settled && l.Settled, min(fewest, len(l.Nodes))
 		for _, node := range l.Nodes {
-			if m := markOf(node); !x.marked.has(m) {
-				x.marked.add(m)
-				x.marks = append(x.marks, m)
+			if m := hashOf(node); !x.seen.has(m) {
+				x.seen.add(m)
+				x.hashes = append(x.hashes, m)
 			}
 		}
 	})
-	for _, m := range x.marks {
-		x.marked.remove(m)
+	for _, m := range x.hashes {
+		x.seen.remove(m)
 	}
-	s.nodes, s.fewest = slices.Clone(x.marks), int16(fewest)
+	s.nodes, s.minReplicas = slices.Clone(x.hashes), int16(fewest)
 	s.settled = s.settled && s.regions > 0 && fewest >= route.Wanted()
 	x.tables.Load(route.Table, s) // like Set, but faster for ascending ids
 	return err

@@ -9,10 +9,10 @@ import (
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 )
 
-// unableOf returns the unled regions whose nodes can't lead them, by the id of the replica that
+// failedToLead returns the unled regions whose nodes can't lead them, by the id of the replica that
 // should lead. Such a node has reported an error, or has taken too long. That time doubles with
-// each failure of the node: see Tracker.Patience.
-func unableOf(t *heartbeat.Tracker, unled []heartbeat.UnledRegion, now time.Time) map[metasrv.ReplicaID]heartbeat.UnledRegion {
+// each failure of the node.
+func failedToLead(t *heartbeat.Tracker, unled []heartbeat.UnledRegion, now time.Time) map[metasrv.ReplicaID]heartbeat.UnledRegion {
 	found := map[metasrv.ReplicaID]heartbeat.UnledRegion{}
 	for _, u := range unled {
 		if u.Refusal != "" || u.For >= t.Patience(u.Node, succession.LeadLeases*t.Config().Lease, now) {
@@ -22,8 +22,8 @@ func unableOf(t *heartbeat.Tracker, unled []heartbeat.UnledRegion, now time.Time
 	return found
 }
 
-// Impatient makes the observation name replicas that don't serve, although failover still waits for
-// them. That is for the health status. Nodes must be called first, and Tracker must be set.
+// Impatient also marks replicas as absent or unable whose failover timeout has not expired yet. The
+// health status uses it. Nodes must be called first, and Tracker must be set.
 func (c *Cluster) Impatient() {
 	for _, a := range c.Tracker.Unopened() {
 		c.Absent[a.Replica] = a

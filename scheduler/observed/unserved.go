@@ -41,13 +41,13 @@ func (c *Cluster) Unserved(paused bool) *Unserved {
 func (u *Unserved) Add(route *storagepb.RouteRecord) {
 	wanted := int(router.Wanted(route))
 	for _, region := range route.GetRegions() {
-		complete := u.complete(region)
-		u.Fewest = fewer(u.Fewest, complete)
+		complete := u.completeReplicas(region)
+		u.Fewest = minKnown(u.Fewest, complete)
 		leader := Replica(region, region.GetLeaderReplicaId())
 		if leader != nil && u.serves(leader) || u.hasSuccessor(route, region) {
 			if complete < wanted {
 				u.Short++
-				u.complement(u.ForShort, region, wanted)
+				u.addReplicationSteps(u.ForShort, region, wanted)
 			}
 			continue
 		}
@@ -58,28 +58,29 @@ func (u *Unserved) Add(route *storagepb.RouteRecord) {
 		}
 		if router.Standstill(region, u.condition) == router.StandstillLost {
 			u.Lost++
-			u.revive(u.ForLost, region, metasrvpb.RegionStep_REGION_STEP_RESTORE_TABLE)
+			u.addRecoverySteps(u.ForLost, region, metasrvpb.RegionStep_REGION_STEP_RESTORE_TABLE)
 			continue
 		}
-		u.revive(u.ForWaiting, region, metasrvpb.RegionStep_REGION_STEP_RESUME_FAILOVER)
+		u.addRecoverySteps(u.ForWaiting, region, metasrvpb.RegionStep_REGION_STEP_RESUME_FAILOVER)
 	}
 }
 
 // AddRest lowers Fewest for the tables that Index.Doubtful has left out. The argument comes from
 // Index.Totals, which also counts the doubtful tables. These tables can't make Fewest too low,
 // because Add counts at most the same number of replicas for them.
-func (u *Unserved) AddRest(fewest int) { u.Fewest = fewer(u.Fewest, fewest) }
+func (u *Unserved) AddRest(fewest int) { u.Fewest = minKnown(u.Fewest, fewest) }
 
-// fewer returns the lower of two numbers of replicas. -1 stands for no number.
-func fewer(a, b int) int {
+// minKnown returns the lower of two numbers of replicas. -1 stands for no number.
+func minKnown(a, b int) int {
 	if a < 0 || b < 0 {
 		return max(a, b)
 	}
 	return min(a, b)
 }
 
-// complete returns the number of replicas that have all rows and could serve the region now.
-func (u *Unserved) complete(region *storagepb.RegionRecord) int {
+// completeReplicas returns the number of replicas that have all rows and could serve the region
+// now.
+func (u *Unserved) completeReplicas(region *storagepb.RegionRecord) int {
 	n := 0
 	for _, r := range region.GetReplicas() {
 		if r.GetInSync() && u.serves(r) {
@@ -91,7 +92,7 @@ func (u *Unserved) complete(region *storagepb.RegionRecord) int {
 
 // serves reports whether a replica may serve its region as the leader.
 func (u *Unserved) serves(replica *storagepb.ReplicaRecord) bool {
-	return !u.isSingledOut(replica) && u.condition(replica).MayLead()
+	return !u.isAbsentOrUnable(replica) && u.condition(replica).MayLead()
 }
 
 // hasSuccessor reports whether failover can give a region to another replica now.
@@ -104,7 +105,7 @@ func (u *Unserved) hasSuccessor(route *storagepb.RouteRecord, region *storagepb.
 
 // condition returns the condition of a replica. It caches the result for each storage.
 func (u *Unserved) condition(replica *storagepb.ReplicaRecord) router.Condition {
-	if u.isSingledOut(replica) {
+	if u.isAbsentOrUnable(replica) {
 		return u.cluster.Condition(replica)
 	}
 	key := nodeStorage{replica.GetNodeId(), replica.GetStorageGeneration()}
@@ -116,7 +117,7 @@ func (u *Unserved) condition(replica *storagepb.ReplicaRecord) router.Condition 
 	return c
 }
 
-// isSingledOut reports whether a node lacks this replica, or can't lead with it.
-func (u *Unserved) isSingledOut(replica *storagepb.ReplicaRecord) bool {
+// isAbsentOrUnable reports whether a node lacks this replica, or can't lead with it.
+func (u *Unserved) isAbsentOrUnable(replica *storagepb.ReplicaRecord) bool {
 	return u.cluster.IsAbsent(replica) || u.cluster.IsUnable(replica)
 }

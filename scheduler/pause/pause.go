@@ -1,5 +1,5 @@
-// Package pause ends a pause of the scheduler on time, also if it began by a wrong clock. The
-// policies obey a pause by themselves: see decision.Settings.Paused.
+// Package pause ends a pause of the scheduler on time, even if the clock was wrong when it began.
+// The policies obey a pause by themselves: see decision.Settings.Paused.
 package pause
 
 import (
@@ -14,10 +14,10 @@ import (
 )
 
 const (
-	// period is the time between two looks at the pause.
+	// period is the time between two checks of the pause.
 	period = 5 * time.Second
-	// clockSkew is by how much the clocks of members may differ without a correction.
-	clockSkew = time.Minute
+	// maxClockSkew is by how much the clocks of members may differ without a correction.
+	maxClockSkew = time.Minute
 )
 
 // Run corrects the pause in the settings until ctx ends.
@@ -51,7 +51,7 @@ func correction(set decision.Settings, now time.Time, leaderNow state.LeaderTime
 	switch {
 	case left <= 0 || leftMs == 0:
 		return &storagepb.ConfigureScheduler{Version: set.Version, Change: &storagepb.ConfigureScheduler_Resume{Resume: true}}
-	case left > time.Duration(leftMs)*time.Millisecond+clockSkew:
+	case left > time.Duration(leftMs)*time.Millisecond+maxClockSkew:
 		return &storagepb.ConfigureScheduler{Version: set.Version, Change: &storagepb.ConfigureScheduler_Pause{Pause: &metasrvpb.SchedulerPause{
 			SinceMs: now.UnixMilli(), DurationMs: leftMs, Reason: p.Reason,
 		}}}

@@ -13,14 +13,15 @@ const none = -1
 // Add returns the change that adds a replica on a node. The first replica of a region leads.
 func Add(to int) Change { return Change{from: none, to: to} }
 
-// Move returns the change that moves a replica to another node. A leader that moves leads on.
+// Move returns the change that moves a replica to another node. A leader replica remains the
+// leader.
 func Move(from, to int) Change { return Change{from: from, to: to} }
 
 // Lead returns the change that lets a node lead.
 func Lead(to int) Change { return Change{from: none, to: to, leads: true} }
 
-// after appends the replicas of a region after the change to a list.
-func (ch Change) after(list, replicas []int) []int {
+// appendResult appends the replicas of a region after the change to a list.
+func (ch Change) appendResult(list, replicas []int) []int {
 	list = append(list, replicas...)
 	i := slices.Index(list, ch.from)
 	if ch.leads {
@@ -35,8 +36,8 @@ func (ch Change) after(list, replicas []int) []int {
 	return list
 }
 
-// Verdict is what a change means for the constraints of a region.
-type Verdict struct {
+// Effect is the effect of a change on the constraints of a region.
+type Effect struct {
 	// Violates has the constraints that the change violates, or violates by more replicas than
 	// before. A change without any is always allowed.
 	Violates Constraints
@@ -44,14 +45,15 @@ type Verdict struct {
 	Corrects Constraints
 }
 
-// Allowed reports whether metasrv may make the change by itself, although the region could stay as
-// it is. Only failure domains give way, and only to correct something more important.
-func (v Verdict) Allowed() bool {
+// Allowed reports whether metasrv may make the change when it is optional. It may violate only
+// failure domains, and only to fix a more important constraint.
+func (v Effect) Allowed() bool {
 	return v.Violates == 0 || v.Violates&^Domains == 0 && v.Corrects > v.Violates
 }
 
-// compare notes a constraint, by the number of replicas that violate it before and after a change.
-func (v *Verdict) compare(c Constraints, before, after int) {
+// record marks a constraint as violated or corrected, by the numbers of replicas that violate it
+// before and after a change.
+func (v *Effect) record(c Constraints, before, after int) {
 	switch {
 	case after > before:
 		v.Violates |= c
@@ -62,11 +64,11 @@ func (v *Verdict) compare(c Constraints, before, after int) {
 
 // Check says whether a node may get or lead a replica of a region.
 //
-// Each rule counts by itself. So changes without violations can't move a region for ever between
-// rules that contradict each other.
-func (c *Cluster) Check(r *Region, ch Change) (v Verdict) {
-	var room [8]int
-	after := ch.after(room[:0], r.Replicas)
+// Each rule is checked separately. So changes without violations can't move a region for ever
+// between rules that contradict each other.
+func (c *Cluster) Check(r *Region, ch Change) (v Effect) {
+	var buf [8]int
+	after := ch.appendResult(buf[:0], r.Replicas)
 	to := &c.Nodes[ch.to]
 	if to.Draining {
 		v.Violates |= NoDrain
@@ -74,28 +76,28 @@ func (c *Cluster) Check(r *Region, ch Change) (v Verdict) {
 	for _, i := range r.Rules {
 		rule := &c.rules[i]
 		if rule.Leaders {
-			v.compare(LeaderRules, rule.unfit(r.Replicas), rule.unfit(after))
+			v.record(LeaderRules, rule.misplaced(r.Replicas), rule.misplaced(after))
 		} else if !ch.leads {
-			v.compare(LabelRules, rule.unfit(r.Replicas), rule.unfit(after))
-			v.compare(SpreadRules, c.crowded(r, i, r.Replicas), c.crowded(r, i, after))
+			v.record(LabelRules, rule.misplaced(r.Replicas), rule.misplaced(after))
+			v.record(SpreadRules, c.spreadViolations(r, i, r.Replicas), c.spreadViolations(r, i, after))
 		}
 	}
 	if ch.leads {
 		return v
 	}
-	if c.forbidding(r.Rules, ch.to) >= 0 {
+	if c.forbiddingRule(r.Rules, ch.to) >= 0 {
 		v.Violates |= LabelRules // also if the replica leaves another forbidden node
 	}
 	for k, l := range c.domains {
 		before, then := len(r.Replicas)-l.distinct(r.Replicas), len(after)-l.distinct(after)
-		if v.compare(domainConstraints[k], before, then); then < before {
+		if v.record(domainConstraints[k], before, then); then < before {
 			break // another zone is worth more than racks, and another rack more than hosts
 		}
 	}
 	v.Violates |= to.checkDisk(r.Size) | to.checkThroughput(r)
 	if ch.from != none {
 		from := &c.Nodes[ch.from]
-		if !from.reports(r.Reserved) {
+		if !from.knowsCapacityFor(r.Reserved) {
 			v.Violates &^= KnownCapacity
 		}
 		if from.overbookedBy(r.Reserved) {
@@ -111,9 +113,9 @@ func (n *Node) checkDisk(size float64) Constraints {
 	}
 	switch {
 	case above(Full):
-		return DiskSpace | DiskRoom
+		return DiskSpace | DiskHeadroom
 	case above(NearlyFull):
-		return DiskRoom
+		return DiskHeadroom
 	}
 	return 0
 }
@@ -129,14 +131,14 @@ func (n *Node) checkThroughput(r *Region) Constraints {
 	case exceeds(n.Capacity.RCUs, n.Reserved.RCUs+r.Reserved.RCUs, n.Used.RCUs, need.RCUs),
 		exceeds(n.Capacity.WCUs, n.Reserved.WCUs+r.Reserved.WCUs, n.Used.WCUs, need.WCUs):
 		return Reservations
-	case !n.reports(r.Reserved):
+	case !n.knowsCapacityFor(r.Reserved):
 		return KnownCapacity
 	}
 	return 0
 }
 
-// unfit returns how many replicas are on nodes without the labels that the rule asks for.
-func (r *rule) unfit(replicas []int) (count int) {
+// misplaced returns how many replicas are on nodes without the labels that the rule asks for.
+func (r *rule) misplaced(replicas []int) (count int) {
 	if r.Leaders {
 		replicas = replicas[:min(1, len(replicas))]
 	}
@@ -148,9 +150,9 @@ func (r *rule) unfit(replicas []int) (count int) {
 	return count
 }
 
-// crowded returns how many replicas share the value of the label over which a rule spreads them. A
-// replica counts only if there is another value for it.
-func (c *Cluster) crowded(r *Region, rule int, replicas []int) int {
+// spreadViolations returns how many replicas share the value of the label over which a rule spreads
+// them. A replica counts only if there is another value for it.
+func (c *Cluster) spreadViolations(r *Region, rule int, replicas []int) int {
 	spread := c.rules[rule].spread
 	if spread == nil {
 		return 0
@@ -159,5 +161,5 @@ func (c *Cluster) crowded(r *Region, rule int, replicas []int) int {
 	if distinct == len(replicas) {
 		return 0
 	}
-	return max(0, min(len(replicas), c.choicesOf(r.Rules).values[rule])-distinct)
+	return max(0, min(len(replicas), c.spreadOptionsOf(r.Rules).values[rule])-distinct)
 }

@@ -16,18 +16,18 @@ func TestCheck(t *testing.T) {
 	for name, test := range map[string]struct {
 		replicas []int
 		change   Change
-		want     Verdict
+		want     Effect
 		allowed  bool
 	}{
-		"another zone":         {[]int{0}, Add(2), Verdict{}, true},
-		"the same zone":        {[]int{0}, Add(1), Verdict{Violates: Zones}, false},
-		"a forbidden zone":     {[]int{0}, Add(3), Verdict{Violates: LabelRules}, false},
-		"a drained node":       {[]int{0}, Add(4), Verdict{Violates: NoDrain}, false},
-		"a nearly full disk":   {[]int{0}, Add(5), Verdict{Violates: DiskRoom}, false},
-		"a full disk":          {[]int{0}, Add(6), Verdict{Violates: DiskRoom | DiskSpace}, false},
-		"a wrong leader":       {[]int{0, 2}, Lead(2), Verdict{Violates: LeaderRules}, false},
-		"the right leader":     {[]int{2, 0}, Lead(0), Verdict{Corrects: LeaderRules}, true},
-		"a rule before a zone": {[]int{0, 3}, Move(3, 1), Verdict{Violates: Zones, Corrects: LabelRules}, true},
+		"another zone":         {[]int{0}, Add(2), Effect{}, true},
+		"the same zone":        {[]int{0}, Add(1), Effect{Violates: Zones}, false},
+		"a forbidden zone":     {[]int{0}, Add(3), Effect{Violates: LabelRules}, false},
+		"a drained node":       {[]int{0}, Add(4), Effect{Violates: NoDrain}, false},
+		"a nearly full disk":   {[]int{0}, Add(5), Effect{Violates: DiskHeadroom}, false},
+		"a full disk":          {[]int{0}, Add(6), Effect{Violates: DiskHeadroom | DiskSpace}, false},
+		"a wrong leader":       {[]int{0, 2}, Lead(2), Effect{Violates: LeaderRules}, false},
+		"the right leader":     {[]int{2, 0}, Lead(0), Effect{Corrects: LeaderRules}, true},
+		"a rule before a zone": {[]int{0, 3}, Move(3, 1), Effect{Violates: Zones, Corrects: LabelRules}, true},
 	} {
 		got := c.Check(&Region{Rules: []int{0, 1}, Replicas: test.replicas, Size: 10}, test.change)
 		if got != test.want || got.Allowed() != test.allowed {

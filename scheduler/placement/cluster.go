@@ -8,7 +8,7 @@ import (
 // Throughput is a rate of reads and writes, in capacity units per second.
 type Throughput struct{ RCUs, WCUs float64 }
 
-// Plus returns the sum with a multiple of another throughput.
+// Plus returns t + times × more.
 func (t Throughput) Plus(times float64, more Throughput) Throughput {
 	return Throughput{t.RCUs + times*more.RCUs, t.WCUs + times*more.WCUs}
 }
@@ -23,7 +23,7 @@ type Node struct {
 	// Labels are what placement rules ask for. The labels zone, rack and host are failure domains.
 	Labels map[string]string
 	// Available says that the node could get replicas now. A region needn't use the failure domains
-	// of other nodes.
+	// of unavailable nodes.
 	Available bool
 	// Draining says that the node is drained, or being drained.
 	Draining bool
@@ -37,14 +37,14 @@ type Node struct {
 // Overbooked reports whether more is reserved on the node than it can serve.
 func (n *Node) Overbooked() bool { return n.overbookedBy(n.Reserved) }
 
-// overbookedBy reports whether a reservation is a part of what overbooks the node.
+// overbookedBy reports whether a reservation contributes to overbooking the node.
 func (n *Node) overbookedBy(r Throughput) bool {
 	return r.RCUs > 0 && n.Capacity.RCUs > 0 && n.Reserved.RCUs > n.Capacity.RCUs ||
 		r.WCUs > 0 && n.Capacity.WCUs > 0 && n.Reserved.WCUs > n.Capacity.WCUs
 }
 
-// reports reports whether the node states its capacity for all of a reservation.
-func (n *Node) reports(r Throughput) bool {
+// knowsCapacityFor reports whether the node states its capacity for each kind of throughput in r.
+func (n *Node) knowsCapacityFor(r Throughput) bool {
 	return (r.RCUs == 0 || n.Capacity.RCUs > 0) && (r.WCUs == 0 || n.Capacity.WCUs > 0)
 }
 
@@ -71,24 +71,24 @@ type Cluster struct {
 	domains []level
 
 	mu sync.Mutex
-	// choices has the results of choicesOf, by the rules of a region.
-	choices map[string]*choices
+	// options has the results of spreadOptionsOf, by the rules of a region.
+	options map[string]*spreadOptions
 }
 
-// rule is a Rule with what the nodes mean for it.
+// rule is a Rule, evaluated for each node.
 type rule struct {
 	*Rule
 	// fit says for each node whether it has the labels that the rule asks for.
 	fit []bool
-	// spread is empty if nothing is to be spread.
+	// spread has each node's value of the label Spread. It is nil if the rule has no such label.
 	spread level
 }
 
-// level has a number for each node. Nodes with the same number are in the same failure domain. The
+// level is one level of failure domains, such as racks. It has the domain number of each node. The
 // numbers are below twice the number of nodes.
 type level []int
 
-// New returns a cluster. It keeps both lists.
+// New returns a cluster. It doesn't copy the slices.
 func New(nodes []Node, rules []Rule) *Cluster {
 	c := &Cluster{Nodes: nodes, rules: make([]rule, len(rules))}
 	for i := range rules {
@@ -176,9 +176,9 @@ func (c *Cluster) Levels(rules []int) (levels [][]int) {
 	return levels
 }
 
-// choices says how far the replicas of a region can be spread, on the available nodes that its
-// rules allow.
-type choices struct {
+// spreadOptions says how far the replicas of a region can be spread, on the available nodes that
+// its rules allow.
+type spreadOptions struct {
 	// domains has the numbers of zones, racks and hosts. Only nodes with the label count. So
 	// replicas don't crowd onto a node whose labels were forgotten.
 	domains [len(domainLabels)]int
@@ -186,47 +186,47 @@ type choices struct {
 	values []int
 }
 
-func (c *Cluster) choicesOf(rules []int) *choices {
-	var room [32]byte
-	key := room[:0]
+func (c *Cluster) spreadOptionsOf(rules []int) *spreadOptions {
+	var buf [32]byte
+	key := buf[:0]
 	for _, i := range rules {
 		key = binary.AppendVarint(key, int64(i))
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if known := c.choices[string(key)]; known != nil {
+	if known := c.options[string(key)]; known != nil {
 		return known
 	}
-	found := &choices{values: make([]int, len(c.rules))}
+	found := &spreadOptions{values: make([]int, len(c.rules))}
 	for k, l := range c.domains {
-		found.domains[k] = c.count(l, rules, domainLabels[k])
+		found.domains[k] = c.countDomains(l, rules, domainLabels[k])
 	}
 	for _, i := range rules {
 		if spread := c.rules[i].spread; spread != nil {
-			found.values[i] = c.count(spread, rules, "")
+			found.values[i] = c.countDomains(spread, rules, "")
 		}
 	}
-	if c.choices == nil {
-		c.choices = map[string]*choices{}
+	if c.options == nil {
+		c.options = map[string]*spreadOptions{}
 	}
-	c.choices[string(key)] = found
+	c.options[string(key)] = found
 	return found
 }
 
-// count returns the number of domains with an available node that some rules allow. Unless label is
-// "", the node must have the label.
-func (c *Cluster) count(l level, rules []int, label string) int {
+// countDomains returns the number of domains with an available node that some rules allow. Unless
+// label is "", the node must have the label.
+func (c *Cluster) countDomains(l level, rules []int, label string) int {
 	seen := map[int]bool{}
 	for i := range c.Nodes {
-		if n := &c.Nodes[i]; n.Available && c.forbidding(rules, i) < 0 && (label == "" || n.Labels[label] != "") {
+		if n := &c.Nodes[i]; n.Available && c.forbiddingRule(rules, i) < 0 && (label == "" || n.Labels[label] != "") {
 			seen[l[i]] = true
 		}
 	}
 	return len(seen)
 }
 
-// forbidding returns the first of some rules that allows no replica on a node, or -1.
-func (c *Cluster) forbidding(rules []int, node int) int {
+// forbiddingRule returns the first of some rules that allows no replica on a node, or -1.
+func (c *Cluster) forbiddingRule(rules []int, node int) int {
 	for _, i := range rules {
 		if r := &c.rules[i]; !r.Leaders && !r.fit[node] {
 			return i

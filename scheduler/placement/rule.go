@@ -11,7 +11,7 @@ import (
 
 // Rule says where replicas or region leaders should be, by the labels of nodes.
 type Rule struct {
-	// Name is for people.
+	// Name identifies the rule in messages.
 	Name string
 	// Leaders limits the rule to region leaders. They can't be spread.
 	Leaders bool

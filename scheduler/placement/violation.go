@@ -9,7 +9,7 @@ func (c *Cluster) Violated(r *Region) (violated Constraints) {
 		violated |= c.ViolatedRule(r, i)
 	}
 	for k, l := range c.domains {
-		if distinct := l.distinct(r.Replicas); distinct < len(r.Replicas) && distinct < c.choicesOf(r.Rules).domains[k] {
+		if distinct := l.distinct(r.Replicas); distinct < len(r.Replicas) && distinct < c.spreadOptionsOf(r.Rules).domains[k] {
 			violated |= domainConstraints[k]
 		}
 	}
@@ -27,13 +27,13 @@ func (c *Cluster) Violated(r *Region) (violated Constraints) {
 // ViolatedRule is like Violated, for one of the region's rules.
 func (c *Cluster) ViolatedRule(r *Region, rule int) (violated Constraints) {
 	switch own := &c.rules[rule]; {
-	case own.unfit(r.Replicas) == 0:
+	case own.misplaced(r.Replicas) == 0:
 	case own.Leaders:
 		violated = LeaderRules
 	default:
 		violated = LabelRules
 	}
-	if c.crowded(r, rule, r.Replicas) > 0 {
+	if c.spreadViolations(r, rule, r.Replicas) > 0 {
 		violated |= SpreadRules
 	}
 	return violated
@@ -42,7 +42,7 @@ func (c *Cluster) ViolatedRule(r *Region, rule int) (violated Constraints) {
 // Fits reports whether a node has the labels that a rule asks for.
 func (c *Cluster) Fits(rule, node int) bool { return c.rules[rule].fit[node] }
 
-// Obstacle returns why a region can't follow one of its rules on the available nodes, for people.
+// Obstacle returns why a region can't follow one of its rules on the available nodes, as a message.
 // It returns "" if there are enough nodes with the right labels.
 func (c *Cluster) Obstacle(r *Region, rule int) string {
 	own := &c.rules[rule]
@@ -60,8 +60,8 @@ func (c *Cluster) Obstacle(r *Region, rule int) string {
 		return "no live datanode has " + own.Asks()
 	case fitting < needed && own.Asks() != "":
 		return fmt.Sprintf("%d replicas need as many live datanodes with %s, but there are only %d", needed, own.Asks(), fitting)
-	case own.spread != nil && c.choicesOf(r.Rules).values[rule] < len(r.Replicas):
-		return fmt.Sprintf("too few values of the label %s (the live datanodes that it allows have %d)", own.Spread, c.choicesOf(r.Rules).values[rule])
+	case own.spread != nil && c.spreadOptionsOf(r.Rules).values[rule] < len(r.Replicas):
+		return fmt.Sprintf("too few values of the label %s (the live datanodes that it allows have %d)", own.Spread, c.spreadOptionsOf(r.Rules).values[rule])
 	}
 	return ""
 }

@@ -22,7 +22,8 @@ import (
 const (
 	// announcePeriod is the time between two searches for new addresses.
 	announcePeriod = 500 * time.Millisecond
-	// announcePause is the pause after a full command. Each change costs each replica a write.
+	// announcePause is the pause after a command of the maximum size. Each change costs each
+	// replica a write.
 	announcePause = 100 * time.Millisecond
 )
 
@@ -70,12 +71,12 @@ func announce(ctx context.Context, t *control.Term, records []*storagepb.NodeRec
 			return err
 		}
 		for _, region := range route.GetRegions() {
-			if mayMisdial(region, states) {
+			if mayHaveStaleAddress(region, states) {
 				changes = append(changes, announcement(region))
 			}
 		}
 	}
-	if err := raise(ctx, t, changes); err != nil {
+	if err := raiseConfVersions(ctx, t, changes); err != nil {
 		return err
 	}
 	if len(changes) > 0 {
@@ -84,10 +85,10 @@ func announce(ctx context.Context, t *control.Term, records []*storagepb.NodeRec
 	return t.Propose(ctx, storagepb.CommandKind_COMMAND_KIND_CONFIRM_ADDRESSES, confirm)
 }
 
-// mayMisdial reports whether the replicas of a region may have an earlier address of one of the
-// nodes. Most nodes of earlier releases never had another address. So they count only if their
-// replica is out of sync. Otherwise an upgrade would change all regions.
-func mayMisdial(region *storagepb.RegionRecord, states map[uint64]storagepb.AddressState) bool {
+// mayHaveStaleAddress reports whether the replicas of a region may have an earlier address of one
+// of the nodes. Most nodes of earlier releases never had another address. So they count only if
+// their replica is out of sync. Otherwise an upgrade would change all regions.
+func mayHaveStaleAddress(region *storagepb.RegionRecord, states map[uint64]storagepb.AddressState) bool {
 	return len(region.GetReplicas()) > 1 && slices.ContainsFunc(region.GetReplicas(), func(r *storagepb.ReplicaRecord) bool {
 		s, concerned := states[r.GetNodeId()]
 		return concerned && (s == storagepb.AddressState_ADDRESS_STATE_CHANGED || !r.GetInSync())
@@ -101,10 +102,10 @@ func announcement(region *storagepb.RegionRecord) *storagepb.RegionChange {
 	}
 }
 
-// raise executes changes. If a region has changed meanwhile, it repeats the change: a region leader
-// learns the outcome of its own request without the addresses. Other refusals do no harm. The
-// region is gone then, or it waits after a restore and gets a new configuration anyway.
-func raise(ctx context.Context, t *control.Term, changes []*storagepb.RegionChange) error {
+// raiseConfVersions executes changes. If a region has changed meanwhile, it repeats the change: a
+// region leader learns the outcome of its own request without the addresses. Other refusals do no
+// harm. The region is gone then, or it waits after a restore and gets a new configuration anyway.
+func raiseConfVersions(ctx context.Context, t *control.Term, changes []*storagepb.RegionChange) error {
 	for len(changes) > 0 {
 		n := min(len(changes), router.MaxRegionChanges)
 		out, err := t.Node.Propose(ctx, state.Proposal{

@@ -53,7 +53,7 @@ func forgetSilent(ctx context.Context, t *control.Term, now time.Time) (forgotte
 		if t.Tracker.IsCrowded(view, now) {
 			silence = crowdedForgetAfter
 		}
-		silent, err := unused(ctx, t, view, now, silence)
+		silent, err := forgettableNodes(ctx, t, view, now, silence)
 		if err != nil || len(silent) == 0 {
 			return forgotten, err
 		}
@@ -65,12 +65,12 @@ func forgetSilent(ctx context.Context, t *control.Term, now time.Time) (forgotte
 	}
 }
 
-// unused returns nodes that have been silent for at least the given time and are not in use. It
-// returns at most as many as one command can forget.
-func unused(ctx context.Context, t *control.Term, view state.View, now time.Time, silence time.Duration) ([]*storagepb.SilentNode, error) {
+// forgettableNodes returns nodes that have been silent for at least the given time and are not in
+// use. It returns at most as many as one command can forget.
+func forgettableNodes(ctx context.Context, t *control.Term, view state.View, now time.Time, silence time.Duration) ([]*storagepb.SilentNode, error) {
 	// Most of the time no node is silent. Then the nodes in use needn't be counted.
-	nobody := func(metasrv.NodeID) bool { return false }
-	if silent, err := t.Tracker.Forgettable(view, now, silence, nobody); err != nil || len(silent) == 0 {
+	noneInUse := func(metasrv.NodeID) bool { return false }
+	if silent, err := t.Tracker.Forgettable(view, now, silence, noneInUse); err != nil || len(silent) == 0 {
 		return nil, err
 	}
 	used, err := inUse(ctx, t, view)

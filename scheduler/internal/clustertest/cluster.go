@@ -47,10 +47,10 @@ func (c *Cluster) Propose(ctx context.Context, p state.Proposal) (state.Result, 
 	return c.Node.Propose(ctx, p)
 }
 
-// Glance calls use with the present state.
+// Glance calls use with the current state.
 func (c *Cluster) Glance(use func(state.View)) { use(c.View()) }
 
-// View returns the present state.
+// View returns the current state.
 func (c *Cluster) View() state.View {
 	if c.Quarantined.Load() {
 		return memory.Quarantined(c.Node.View())
@@ -130,8 +130,8 @@ func (c *Cluster) create(name string, placed [][]metasrv.NodeID) metasrv.TableID
 	for _, nodes := range placed {
 		region := &storagepb.PlannedRegion{}
 		for _, id := range nodes {
-			present, _ := heartbeat.Registration(c.View(), id)
-			region.Replicas = append(region.Replicas, &storagepb.PlannedReplica{NodeId: uint64(id), Incarnation: uint64(present.Incarnation)})
+			current, _ := heartbeat.Registration(c.View(), id)
+			region.Replicas = append(region.Replicas, &storagepb.PlannedReplica{NodeId: uint64(id), Incarnation: uint64(current.Incarnation)})
 		}
 		command.Regions = append(command.Regions, region)
 	}

@@ -17,7 +17,7 @@ type placements struct {
 	ofRegion map[metasrv.RegionID][]heartbeat.Placement
 }
 
-// placed returns the replicas of the present state.
+// placed returns the replicas of the current state.
 func (c *Cluster) placed() (*placements, error) {
 	view := c.Node.View()
 	if p := c.cached.Load(); p != nil && p.view == view {

@@ -15,16 +15,16 @@ const (
 	maxCreationBytes = 128 << 20
 )
 
-// room limits the unfinished creations. The loop counts them in the state from time to time.
-type room struct {
+// limiter limits the unfinished creations. The loop counts them in the state from time to time.
+type limiter struct {
 	mu sync.Mutex
 	// counted is the result of the latest count. admitted has the creations that were admitted
 	// since the latest count began.
 	counted, admitted router.Unfinished
 }
 
-// admit returns ErrTooManyCreations if there is no room for another creation of size bytes.
-func (r *room) admit(size int) error {
+// admit returns ErrTooManyCreations if another creation of size bytes would exceed the limits.
+func (r *limiter) admit(size int) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	tables, bytes := r.counted.Tables+r.admitted.Tables, r.counted.Bytes+r.admitted.Bytes
@@ -39,7 +39,7 @@ func (r *room) admit(size int) error {
 
 // beginCount must be called before the creations in the state are counted. It adds the creations
 // that were admitted before to the previous result, which applies until the count ends.
-func (r *room) beginCount() {
+func (r *limiter) beginCount() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.counted.Tables += r.admitted.Tables
@@ -48,7 +48,7 @@ func (r *room) beginCount() {
 }
 
 // endCount sets the result of the count that began with the latest call of beginCount.
-func (r *room) endCount(counted router.Unfinished) {
+func (r *limiter) endCount(counted router.Unfinished) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.counted = counted

@@ -9,36 +9,37 @@ import (
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
 
-// givesPeriod is how long the results of gives are cached. gives may have to read all regions that
-// the silent nodes lead.
-const givesPeriod = 5 * time.Second
+// successorCacheTTL is how long the results of canFailOver are cached. It may have to read all
+// regions that the silent nodes lead.
+const successorCacheTTL = 5 * time.Second
 
-// given caches the results of gives. All results expire together, so one search renews them.
-type given struct {
+// successorCache caches the results of canFailOver. All results expire together, so one search
+// renews them.
+type successorCache struct {
 	nodes map[metasrv.NodeID]bool
 	until time.Time
 }
 
-// gives reports whether another node could lead one of the regions that this node leads.
-func (f *Loop) gives(s *successorSearch, node metasrv.NodeID) bool {
+// canFailOver reports whether another node could lead one of the regions that this node leads.
+func (f *Loop) canFailOver(s *successorSearch, node metasrv.NodeID) bool {
 	if !f.led.leads(node) {
 		return false
 	}
-	if !s.planner.Now.Before(f.given.until) {
-		f.given.nodes, s.renews = map[metasrv.NodeID]bool{}, true
+	if !s.planner.Now.Before(f.successorCache.until) {
+		f.successorCache.nodes, s.cacheExpired = map[metasrv.NodeID]bool{}, true
 	}
-	if known, is := f.given.nodes[node]; is {
+	if known, is := f.successorCache.nodes[node]; is {
 		return known
 	}
-	found, err := s.finds(node, f.led.tables(node))
+	found, err := s.hasSuccessor(node, f.led.tables(node))
 	if err != nil {
-		f.Log.Error("the regions of a silent node could not be looked at", "node_id", uint64(node), "error", err)
+		f.Log.Error("the regions of a silent node could not be checked", "node_id", uint64(node), "error", err)
 		found = true
 	}
-	f.given.nodes[node] = found
-	if s.renews {
+	f.successorCache.nodes[node] = found
+	if s.cacheExpired {
 		// The period begins after the search, so a slow search leaves time for elections.
-		f.given.until = time.Now().Add(givesPeriod)
+		f.successorCache.until = time.Now().Add(successorCacheTTL)
 	}
 	return found
 }
@@ -47,8 +48,8 @@ func (f *Loop) gives(s *successorSearch, node metasrv.NodeID) bool {
 // reads each table at most once, because many silent nodes may share a table.
 type successorSearch struct {
 	planner *planner
-	// renews says that the cache has expired in this round.
-	renews bool
+	// cacheExpired says that the cache has expired in this round.
+	cacheExpired bool
 	// cluster is the planner's observation, with the registrations and failures of the nodes at the
 	// start of the search. It is nil before the first table is read.
 	cluster *observed.Cluster
@@ -59,9 +60,9 @@ type successorSearch struct {
 	route storagepb.RouteRecord
 }
 
-// finds reports whether another node could lead a region of a node. tables has the tables in which
-// the node leads regions.
-func (s *successorSearch) finds(node metasrv.NodeID, tables []metasrv.TableID) (bool, error) {
+// hasSuccessor reports whether another node could lead a region of a node. tables has the tables in
+// which the node leads regions.
+func (s *successorSearch) hasSuccessor(node metasrv.NodeID, tables []metasrv.TableID) (bool, error) {
 	if s.cluster == nil {
 		s.cluster = s.planner.With(s.planner.View)
 		s.cluster.Remember()

@@ -15,40 +15,40 @@ import (
 )
 
 const (
-	// freshPeriod is the pause between rounds while some elected leaders don't lead yet.
-	freshPeriod = 20 * time.Millisecond
-	// freshTogether is how long a region waits for other regions of its table. After each change of
-	// a table, all its regions are compared with the reports of their nodes again.
-	freshTogether = 250 * time.Millisecond
-	// freshFor is how long failover watches an elected leader. After that, the leader itself asks
-	// for a smaller in-sync set.
-	freshFor = time.Minute
+	// pendingLeaderPeriod is the pause between rounds while some elected leaders don't lead yet.
+	pendingLeaderPeriod = 20 * time.Millisecond
+	// tableBatchDelay is how long a region waits for other regions of its table. After each change
+	// of a table, all its regions are compared with the reports of their nodes again.
+	tableBatchDelay = 250 * time.Millisecond
+	// pendingLeaderTimeout is how long failover watches an elected leader. After that, the leader
+	// itself asks for a smaller in-sync set.
+	pendingLeaderTimeout = time.Minute
 )
 
-// freshLeaders has the replicas that failover has elected, by region. An elected replica may turn
+// pendingLeaders has the replicas that failover has elected, by region. An elected replica may turn
 // out to be unable to lead. So replicas on failed nodes first stay in the in-sync set. They leave
 // the set when the elected replica leads. Until then, no write is acknowledged.
-type freshLeaders map[metasrv.RegionID]freshLeader
+type pendingLeaders map[metasrv.RegionID]pendingLeader
 
-type freshLeader struct {
+type pendingLeader struct {
 	node    metasrv.NodeID
 	replica metasrv.ReplicaID
 	epoch   uint64
 	until   time.Time
-	// leads is the time at which the replica was first seen to lead, or zero.
-	leads time.Time
+	// leadingSince is the time at which the replica was first seen to lead, or zero.
+	leadingSince time.Time
 }
 
-func (l freshLeaders) add(t takeover) {
-	l[t.region()] = freshLeader{
+func (l pendingLeaders) add(t takeover) {
+	l[t.region()] = pendingLeader{
 		node: t.next, replica: metasrv.ReplicaID(t.change.GetElect().GetReplicaId()), epoch: t.change.GetLeaderEpoch() + 1,
-		until: time.Now().Add(freshFor),
+		until: time.Now().Add(pendingLeaderTimeout),
 	}
 }
 
-// settleLeaders removes replicas on failed nodes from in-sync sets. It does so for regions whose
-// elected leaders have begun to lead.
-func (f *Loop) settleLeaders(ctx context.Context, now time.Time) error {
+// shrinkAfterElections removes replicas on failed nodes from in-sync sets. It does so for regions
+// whose elected leaders have begun to lead.
+func (f *Loop) shrinkAfterElections(ctx context.Context, now time.Time) error {
 	leading := f.leading(now)
 	if len(leading) == 0 {
 		return nil
@@ -62,9 +62,9 @@ func (f *Loop) settleLeaders(ctx context.Context, now time.Time) error {
 				return err
 			}
 		}
-		change := f.withoutFailed(view, observed.Region(record, id), f.fresh[id].epoch, now)
+		change := f.withoutFailed(view, observed.Region(record, id), f.pending[id].epoch, now)
 		if change == nil {
-			delete(f.fresh, id)
+			delete(f.pending, id)
 			continue
 		}
 		if command.Changes = append(command.Changes, change); len(command.Changes) == router.MaxRegionChanges {
@@ -82,16 +82,16 @@ func (f *Loop) settleLeaders(ctx context.Context, now time.Time) error {
 func (f *Loop) leading(now time.Time) []metasrv.RegionID {
 	var found []metasrv.RegionID
 	waits := map[metasrv.TableID]bool{}
-	for id, l := range f.fresh {
+	for id, l := range f.pending {
 		report, reported := f.Tracker.Region(l.node, id, l.replica)
 		switch {
 		case now.After(l.until), reported && report.LeaderEpoch > l.epoch:
-			delete(f.fresh, id)
+			delete(f.pending, id)
 		case !reported || report.LeaderEpoch < l.epoch || !report.Leads():
 			waits[id.Table()] = true
-		case l.leads.IsZero():
-			l.leads = now
-			f.fresh[id] = l
+		case l.leadingSince.IsZero():
+			l.leadingSince = now
+			f.pending[id] = l
 			fallthrough
 		default:
 			found = append(found, id)
@@ -99,7 +99,7 @@ func (f *Loop) leading(now time.Time) []metasrv.RegionID {
 	}
 	slices.Sort(found)
 	return slices.DeleteFunc(found, func(id metasrv.RegionID) bool {
-		return waits[id.Table()] && now.Sub(f.fresh[id].leads) < freshTogether
+		return waits[id.Table()] && now.Sub(f.pending[id].leadingSince) < tableBatchDelay
 	})
 }
 
@@ -116,8 +116,8 @@ func (f *Loop) withoutFailed(view state.View, region *storagepb.RegionRecord, ep
 			continue
 		}
 		node := metasrv.NodeID(r.GetNodeId())
-		present, registered := heartbeat.Registration(view, node)
-		gone := f.Tracker.HasFailed(node, now) || router.Lost(r, present, registered)
+		current, registered := heartbeat.Registration(view, node)
+		gone := f.Tracker.HasFailed(node, now) || router.Lost(r, current, registered)
 		if r.GetReplicaId() != region.GetLeaderReplicaId() && gone {
 			leaves = true
 			continue
