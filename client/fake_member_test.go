@@ -23,6 +23,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/testwait"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/memnet"
 )
@@ -345,17 +346,7 @@ func deadAddr(t *testing.T) string {
 	return l.Addr().String()
 }
 
-// eventually waits until ok returns true.
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	deadline := time.Now().Add(time.Minute)
-	for !ok() {
-		if time.Now().After(deadline) {
-			t.Fatalf("not in time: %s", what)
-		}
-		time.Sleep(time.Millisecond)
-	}
-}
+var eventually = testwait.Poller{Timeout: time.Minute, Interval: time.Millisecond}.Until
 
 func put(ctx context.Context, c *Client, key string) (*metasrvpb.PutResponse, error) {
 	return c.Store().Put(ctx, &metasrvpb.PutRequest{Key: []byte(key), Value: []byte("v")}, Once())

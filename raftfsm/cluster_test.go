@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/metasrv/metasrv/internal/testwait"
 	"github.com/metasrv/metasrv/kv"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	"github.com/metasrv/metasrv/raftfsm/internal/disktest"
@@ -156,15 +157,7 @@ func (c *cluster) leader() (int, *Node) {
 	return 0, nil
 }
 
-// eventually waits until a condition holds.
-func eventually(t *testing.T, what string, condition func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(30 * time.Second); !condition(); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("not within 30 s: %s", what)
-		}
-	}
-}
+var eventually = testwait.Poller{Timeout: 30 * time.Second, Interval: 10 * time.Millisecond}.Until
 
 func put(ctx context.Context, n state.Proposer, key, value string) (state.Result, error) {
 	return n.Propose(ctx, putProposal(key, value))

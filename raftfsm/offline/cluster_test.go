@@ -10,6 +10,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/metasrv/metasrv/internal/testwait"
 	"github.com/metasrv/metasrv/kv"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	"github.com/metasrv/metasrv/raftfsm"
@@ -138,15 +139,7 @@ func (c *cluster) put(key string) {
 	})
 }
 
-// eventually waits until a condition holds.
-func eventually(t *testing.T, what string, condition func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(30 * time.Second); !condition(); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("not within 30 s: %s", what)
-		}
-	}
-}
+var eventually = testwait.Poller{Timeout: 30 * time.Second, Interval: 10 * time.Millisecond}.Until
 
 func get(v state.View, key string) string {
 	pair, err := kv.Get(v, []byte(key))

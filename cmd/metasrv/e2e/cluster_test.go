@@ -17,6 +17,7 @@ import (
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/client/clienttest"
 	"github.com/metasrv/metasrv/internal/ports"
+	"github.com/metasrv/metasrv/internal/testwait"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -303,21 +304,7 @@ func (c *cluster) datanodes(cl *client.Client, n int) map[uint64]*clienttest.Dat
 	return nodes
 }
 
-// eventually waits until a condition holds. A costly condition, such as one that starts a process,
-// is tried less often, so that it leaves the processors to the members.
-func eventually(t *testing.T, what string, condition func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(waitLimit); ; {
-		began := time.Now()
-		if condition() {
-			return
-		}
-		if began.After(deadline) {
-			t.Fatalf("not within %s: %s", waitLimit, what)
-		}
-		time.Sleep(min(20*time.Millisecond+5*time.Since(began), 500*time.Millisecond))
-	}
-}
+var eventually = testwait.Poller{Timeout: waitLimit, Interval: 20 * time.Millisecond, MaxInterval: 500 * time.Millisecond}.Until
 
 // freeAddrs returns free addresses on loopback.
 func freeAddrs(t *testing.T, n int) []string {

@@ -1,7 +1,6 @@
 package datanode_test
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -20,6 +19,7 @@ import (
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/examples/tsdb/datanode"
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
+	"github.com/metasrv/metasrv/internal/testwait"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/server"
 )
@@ -92,21 +92,7 @@ func (n *node) awaitServing(t *testing.T) {
 	})
 }
 
-// eventually repeats done until it returns true. done may call servers.
-func eventually(t *testing.T, what string, done func() bool) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	ticker := time.NewTicker(20 * time.Millisecond)
-	defer ticker.Stop()
-	for !done() {
-		select {
-		case <-ctx.Done():
-			t.Fatalf("%s: %v", what, ctx.Err())
-		case <-ticker.C:
-		}
-	}
-}
+var eventually = testwait.Poller{Timeout: time.Minute, Interval: 20 * time.Millisecond}.Until
 
 func tableName(table string) *metasrvpb.TableName {
 	return &metasrvpb.TableName{CatalogName: "greptime", SchemaName: "public", TableName: table}

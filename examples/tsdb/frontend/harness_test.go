@@ -19,6 +19,7 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/certs/certstest"
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/internal/testwait"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/server"
 
@@ -251,11 +252,7 @@ func (s *system) live() int {
 
 func (s *system) eventually(what string, holds func() bool) {
 	s.t.Helper()
-	for deadline := time.Now().Add(waitLimit); !holds(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			s.t.Fatalf("did not happen within %s: %s", waitLimit, what)
-		}
-	}
+	testwait.Poller{Timeout: waitLimit, Interval: 5 * time.Millisecond}.Until(s.t, what, holds)
 }
 
 func (s *system) exec(statement string) {

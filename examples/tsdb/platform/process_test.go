@@ -24,6 +24,7 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/cluster"
 	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
 	"github.com/metasrv/metasrv/internal/ports"
+	"github.com/metasrv/metasrv/internal/testwait"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -95,17 +96,7 @@ func startPlatform(t *testing.T, dir, listen, endpoint string, ca *certstest.CA,
 	})
 }
 
-// await waits until a condition holds.
-func await(ctx context.Context, t *testing.T, what string, condition func() bool) {
-	t.Helper()
-	for !condition() {
-		select {
-		case <-ctx.Done():
-			t.Fatalf("%s: %v", what, ctx.Err())
-		case <-time.After(20 * time.Millisecond):
-		}
-	}
-}
+var eventually = testwait.Poller{Timeout: 3 * time.Minute, Interval: 20 * time.Millisecond}.Until
 
 // createRows creates a table whose regions are on all datanodes, and writes some rows.
 func createRows(ctx context.Context, t *testing.T, db *cluster.Cluster, rows int) *cluster.Table {
@@ -185,7 +176,7 @@ func TestDatanodeProcessIsRemoved(t *testing.T) {
 	m, c := startMetasrv(t, "http://"+listen[0], ca)
 	dir := t.TempDir()
 	startPlatform(t, dir, listen[0], m.GRPCAddr(), ca, c)
-	await(ctx, t, "three datanodes are live", func() bool { return local.LiveDatanodes(ctx, c) == 3 })
+	eventually(t, "three datanodes are live", func() bool { return local.LiveDatanodes(ctx, c) == 3 })
 	db := cluster.New(cluster.Config{Client: c})
 	defer func() { _ = db.Close() }()
 	table := createRows(ctx, t, db, rows)
@@ -197,14 +188,14 @@ func TestDatanodeProcessIsRemoved(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	await(ctx, t, "the platform listens", func() bool {
+	eventually(t, "the platform listens", func() bool {
 		conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", listen[0])
 		return err == nil && conn.Close() == nil
 	})
 	record(ctx, t, m, removal(removed))
 	sendRemoval(ctx, t, "http://"+listen[0], 1, removed)
 	var d *metasrvpb.Decision
-	await(ctx, t, "the decision has ended", func() bool {
+	eventually(t, "the decision has ended", func() bool {
 		resp, err := c.Scheduler().GetDecision(ctx, &metasrvpb.GetDecisionRequest{DecisionId: 1})
 		d = resp.GetDecision()
 		return err == nil && d.GetEndedAtMs() != 0

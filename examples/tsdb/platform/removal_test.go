@@ -109,7 +109,7 @@ func removalIsDelivered(t *testing.T) {
 			}
 		})
 		if id == 0 {
-			await(ctx, t, "the first datanode is live", func() bool { return local.LiveDatanodes(ctx, c) == 1 && d.Incarnation() != 0 })
+			eventually(t, "the first datanode is live", func() bool { return local.LiveDatanodes(ctx, c) == 1 && d.Incarnation() != 0 })
 			d.createTable(ctx, t, c)
 		}
 	}
@@ -126,7 +126,7 @@ func removalIsDelivered(t *testing.T) {
 		}
 	}
 	var d *metasrvpb.Decision
-	await(ctx, t, "the first decision has ended", func() bool {
+	eventually(t, "the first decision has ended", func() bool {
 		resp, err := c.Scheduler().GetDecision(ctx, &metasrvpb.GetDecisionRequest{DecisionId: 1})
 		d = resp.GetDecision()
 		return err == nil && d.GetEndedAtMs() != 0

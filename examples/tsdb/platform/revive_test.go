@@ -1,14 +1,12 @@
 package main
 
 import (
-	"context"
 	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 )
 
 // A datanode that has ended is started again, also if that fails at first. One that an operator has
@@ -53,9 +51,7 @@ func TestBrokenDatanodeDoesNotStopTheOthers(t *testing.T) {
 	if err := nodes.startAll(t.Context(), 2, log); err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	await(ctx, t, "datanode 2 ends", func() bool { return nodes.ended()[2] != nil })
+	eventually(t, "datanode 2 ends", func() bool { return nodes.ended()[2] != nil })
 	if all := nodes.ended(); len(all) != 1 {
 		t.Errorf("these datanodes have ended: %v", all)
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/internal/ports"
+	"github.com/metasrv/metasrv/internal/testwait"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm"
 	"github.com/metasrv/metasrv/server"
@@ -92,14 +93,7 @@ func output(t *testing.T, p *local.Process) string {
 	return string(text)
 }
 
-func eventually(t *testing.T, what string, holds func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(waitLimit); !holds(); time.Sleep(20 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("not within %s: %s", waitLimit, what)
-		}
-	}
-}
+var eventually = testwait.Poller{Timeout: waitLimit, Interval: 20 * time.Millisecond}.Until
 
 // isLive reports whether a node is live and has the given address.
 func isLive(t *testing.T, cl *client.Client, id uint64, addr string) bool {
