@@ -398,7 +398,7 @@ linters:
           deny: *own
         loadgen:
           list-mode: lax
-          files: ["${config-path}/internal/{diagnosis,links,loadgen,ports,tracing}/**", "!$test"]
+          files: ["${config-path}/internal/{diagnosis,links,loadgen,ports,proc,testwait,tracing}/**", "!$test"]
           deny: *own
         examples:
           list-mode: lax
@@ -412,6 +412,7 @@ linters:
             # Only the programs use them that start a cluster to test or to show it.
             - github.com/metasrv/metasrv/internal/links
             - github.com/metasrv/metasrv/internal/ports
+            - github.com/metasrv/metasrv/internal/proc
             # Only the programs send spans. An embedder sets a tracer provider of its own.
             - github.com/metasrv/metasrv/internal/tracing
           deny:

@@ -5,11 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"time"
 
 	"github.com/metasrv/metasrv/internal/loadgen"
 	"github.com/metasrv/metasrv/internal/ports"
+	"github.com/metasrv/metasrv/internal/proc"
 )
 
 // members is the number of processes in a cluster.
@@ -52,12 +54,12 @@ type cluster struct {
 	dir string
 	// client and peer have the addresses of each member.
 	client, peer []string
-	processes    []*process
+	processes    []*proc.Process
 }
 
 // newCluster starts a cluster in a new folder in dir, and waits until the cluster is ready.
 func newCluster(ctx context.Context, k kind, dir string) (*cluster, error) {
-	c := &cluster{kind: k, processes: make([]*process, members)}
+	c := &cluster{kind: k, processes: make([]*proc.Process, members)}
 	var err error
 	if c.dir, err = os.MkdirTemp(dir, k.name()+"-"); err != nil {
 		return nil, err
@@ -74,7 +76,7 @@ func newCluster(ctx context.Context, k kind, dir string) (*cluster, error) {
 		}
 	}
 	if _, err := c.awaitLeader(ctx); err != nil {
-		err = fmt.Errorf("%w; the last lines of its first member:\n%s", err, c.processes[0].tail())
+		err = fmt.Errorf("%w; the last lines of its first member:\n%s", err, c.processes[0].Tail())
 		c.end()
 		return nil, err
 	}
@@ -86,7 +88,7 @@ func (c *cluster) dataDir(i int) string { return filepath.Join(c.dir, c.member(i
 
 func (c *cluster) startMember(i int) error {
 	bin, args := c.command(c, i)
-	p, err := start(c.dir, c.member(i), bin, args...)
+	p, err := proc.Start(exec.Command(bin, args...), proc.Config{Dir: c.dir, Name: c.member(i)})
 	if err != nil {
 		return err
 	}
@@ -98,7 +100,7 @@ func (c *cluster) startMember(i int) error {
 func (c *cluster) end() {
 	for _, p := range c.processes {
 		if p != nil {
-			p.kill()
+			p.Kill()
 		}
 	}
 	_ = os.RemoveAll(c.dir)
@@ -129,7 +131,7 @@ func (c *cluster) awaitLeader(ctx context.Context) (int, error) {
 func (c *cluster) pids() []int {
 	var pids []int
 	for _, p := range c.processes {
-		pids = append(pids, p.pid())
+		pids = append(pids, p.PID())
 	}
 	return pids
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv/internal/loadgen"
+	"github.com/metasrv/metasrv/internal/proc"
 )
 
 // samplePeriod is the interval at which the CPU time of the servers is read. It limits the error at
@@ -42,7 +43,7 @@ func measure(ctx context.Context, pids []int, load func() (*loadgen.Report, erro
 func (m *meter) sample() bool {
 	var sum time.Duration
 	for _, pid := range m.pids {
-		t, ok := cpuTime(pid)
+		t, ok := proc.CPUTime(pid)
 		if !ok {
 			return false
 		}

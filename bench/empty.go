@@ -4,12 +4,14 @@ import (
 	"context"
 	"net"
 	"os"
+	"os/exec"
 
 	"google.golang.org/grpc"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/metasrv/metasrv/internal/loadgen"
 	"github.com/metasrv/metasrv/internal/ports"
+	"github.com/metasrv/metasrv/internal/proc"
 )
 
 // emptyCommand is the argument that makes this program a gRPC server without any function.
@@ -38,7 +40,7 @@ func serveEmpty(addr string) error {
 
 // emptyTarget is a server without any function. It shows the cost of gRPC alone on this machine.
 type emptyTarget struct {
-	process *process
+	process *proc.Process
 	addr    string
 }
 
@@ -51,7 +53,7 @@ func newEmptyTarget(dir string) (*emptyTarget, error) {
 	if err != nil {
 		return nil, err
 	}
-	p, err := start(dir, "empty", self, emptyCommand, addrs[0])
+	p, err := proc.Start(exec.Command(self, emptyCommand, addrs[0]), proc.Config{Dir: dir, Name: "empty"})
 	if err != nil {
 		return nil, err
 	}

@@ -87,7 +87,7 @@ func (w *steadyWriter) failover(ctx context.Context, c *cluster) (time.Duration,
 		return 0, err
 	}
 	killed := time.Now()
-	c.processes[i].kill()
+	c.processes[i].Kill()
 	w.waiting.Store(true)
 	var took time.Duration
 	select {

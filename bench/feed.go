@@ -13,6 +13,7 @@ import (
 
 	"github.com/metasrv/metasrv/internal/loadgen"
 	"github.com/metasrv/metasrv/internal/ports"
+	"github.com/metasrv/metasrv/internal/proc"
 )
 
 // These clients write while a new member receives the state. Their rate is limited, because a
@@ -73,8 +74,8 @@ func (c *comparison) addMember(ctx context.Context, cl *cluster) (time.Duration,
 	if out, err := add.CombinedOutput(); err != nil {
 		return 0, fmt.Errorf("member add: %w: %s", err, out)
 	}
-	p, err := start(cl.dir, id, c.metasrv, "server", "--node-id", id, "--data-dir", filepath.Join(cl.dir, id), "--grpc-addr", addrs[0],
-		"--raft-addr", addrs[1], "--http-addr", "127.0.0.1:0", "--initial-cluster-state", "existing")
+	p, err := proc.Start(exec.Command(c.metasrv, "server", "--node-id", id, "--data-dir", filepath.Join(cl.dir, id), "--grpc-addr", addrs[0],
+		"--raft-addr", addrs[1], "--http-addr", "127.0.0.1:0", "--initial-cluster-state", "existing"), proc.Config{Dir: cl.dir, Name: id})
 	if err != nil {
 		return 0, err
 	}

@@ -47,7 +47,7 @@ func (c *comparison) beats(ctx context.Context, cl *cluster, kill bool) error {
 				return
 			}
 			if leader, err := cl.awaitLeader(ctx); err == nil {
-				cl.processes[leader].kill()
+				cl.processes[leader].Kill()
 			}
 		}
 	}
@@ -59,7 +59,7 @@ func (c *comparison) beats(ctx context.Context, cl *cluster, kill bool) error {
 	f.add(r, 0)
 	c.say("%s%s", alone(what, f), figuresOf(r))
 	for i, m := range cl.memory()[:members] {
-		c.say("memory member=%d rss=%dMB anon=%dMB", i+1, m.resident>>20, m.anonymous>>20)
+		c.say("memory member=%d rss=%dMB anon=%dMB", i+1, m.Resident>>20, m.Anonymous>>20)
 	}
 	return nil
 }

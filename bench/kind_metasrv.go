@@ -14,6 +14,7 @@ import (
 
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/internal/loadgen"
+	"github.com/metasrv/metasrv/internal/proc"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -99,7 +100,7 @@ func reportWhile(cmd *exec.Cmd, measuring func()) (*loadgen.Report, error) {
 	says := &awaited{text: "measuring", call: measuring}
 	defer says.work.Wait()
 	cmd.Stdout, cmd.Stderr = &out, says
-	cmd.SysProcAttr = endWithParent()
+	proc.KillWithParent(cmd)
 	if err := cmd.Run(); err != nil {
 		return nil, fmt.Errorf("%s: %w: %s", strings.Join(cmd.Args, " "), err, says.all.String())
 	}

@@ -26,13 +26,13 @@ func (c *comparison) empty(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer target.process.kill()
+	defer target.process.Kill()
 	c.emptied = &figures{}
 	for range c.rounds {
 		if err := c.settle(ctx); err != nil {
 			return err
 		}
-		r, cpu, err := measure(ctx, []int{target.process.pid()}, func() (*loadgen.Report, error) {
+		r, cpu, err := measure(ctx, []int{target.process.PID()}, func() (*loadgen.Report, error) {
 			return target.load(ctx, c.load("empty", c.many()))
 		})
 		if err != nil {

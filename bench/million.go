@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/metasrv/metasrv/internal/loadgen"
+	"github.com/metasrv/metasrv/internal/proc"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -50,11 +51,11 @@ func (c *comparison) million(ctx context.Context) error {
 }
 
 // sayMemory prints how much more memory the members use than before, for each region.
-func (c *comparison) sayMemory(when string, cl *cluster, before []resident, regions uint64) {
-	perRegion := func(b, a uint64) float64 { return float64(a-min(a, b)) / float64(regions) }
+func (c *comparison) sayMemory(when string, cl *cluster, before []proc.Memory, regions uint64) {
+	perRegion := func(b, a int64) float64 { return float64(a-min(a, b)) / float64(regions) }
 	for i, now := range cl.memory()[:members] {
-		c.say("memory %s member=%d rss=%dMB anon=%dMB bytes_per_region: rss=%.0f anon=%.0f", when, i+1, now.resident>>20, now.anonymous>>20,
-			perRegion(before[i].resident, now.resident), perRegion(before[i].anonymous, now.anonymous))
+		c.say("memory %s member=%d rss=%dMB anon=%dMB bytes_per_region: rss=%.0f anon=%.0f", when, i+1, now.Resident>>20, now.Anonymous>>20,
+			perRegion(before[i].Resident, now.Resident), perRegion(before[i].Anonymous, now.Anonymous))
 	}
 }
 
@@ -67,27 +68,23 @@ func (c *comparison) quiet(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// resident is the memory that a member uses, in bytes.
-type resident struct{ resident, anonymous uint64 }
-
-func (c *cluster) memory() []resident {
-	var all []resident
+func (c *cluster) memory() []proc.Memory {
+	var all []proc.Memory
 	for _, p := range c.processes {
-		rss, anon, _ := memory(p.pid())
-		all = append(all, resident{rss, anon})
+		all = append(all, proc.MemoryOf(p.PID()))
 	}
 	return all
 }
 
 // restarts kills a follower, and then all members. It measures how soon a linearizable read is
 // answered.
-func (c *comparison) restarts(ctx context.Context, cl *cluster, before []resident, regions uint64) error {
+func (c *comparison) restarts(ctx context.Context, cl *cluster, before []proc.Memory, regions uint64) error {
 	leader, err := cl.awaitLeader(ctx)
 	if err != nil {
 		return err
 	}
 	follower := (leader + 1) % members
-	cl.processes[follower].kill()
+	cl.processes[follower].Kill()
 	began := time.Now()
 	if err := cl.startMember(follower); err != nil {
 		return err
@@ -98,10 +95,10 @@ func (c *comparison) restarts(ctx context.Context, cl *cluster, before []residen
 	c.say("restart of one member: first linearizable read on it after %s", time.Since(began).Round(time.Millisecond))
 	loadgen.Sleep(ctx, settleTime)
 	now := cl.memory()[follower]
-	c.say("memory after restart rss=%dMB anon=%dMB bytes_per_region: rss=%.0f anon=%.0f", now.resident>>20, now.anonymous>>20,
-		float64(now.resident-before[follower].resident)/float64(regions), float64(now.anonymous-before[follower].anonymous)/float64(regions))
+	c.say("memory after restart rss=%dMB anon=%dMB bytes_per_region: rss=%.0f anon=%.0f", now.Resident>>20, now.Anonymous>>20,
+		float64(now.Resident-before[follower].Resident)/float64(regions), float64(now.Anonymous-before[follower].Anonymous)/float64(regions))
 	for _, p := range cl.processes {
-		p.kill()
+		p.Kill()
 	}
 	began = time.Now()
 	for i := range members {

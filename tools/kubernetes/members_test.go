@@ -38,9 +38,9 @@ func TestReplaceALostVolume(t *testing.T) {
 	lost.stop()
 	c.loseVolume(t, lost)
 	c.start(ctx, t, lost)
-	<-lost.ended
-	if !strings.Contains(lost.log.String(), "its data is lost") {
-		t.Fatalf("the member without its data doesn't refuse to start:\n%s", lost.log.String())
+	<-lost.process.Done()
+	if !strings.Contains(lost.process.Output(), "its data is lost") {
+		t.Fatalf("the member without its data doesn't refuse to start:\n%s", lost.process.Output())
 	}
 	c.follow(ctx, t, "A lost volume")
 	c.waitHealthy(ctx, t, "metasrv-0", "metasrv-1b", "metasrv-2")

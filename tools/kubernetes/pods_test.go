@@ -14,6 +14,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/metasrv/metasrv/internal/ports"
+	"github.com/metasrv/metasrv/internal/proc"
 )
 
 // namespace is the namespace in the variables of the pods.
@@ -40,20 +41,12 @@ type pod struct {
 	container corev1.Container
 	own       *strings.Replacer
 	env       []string
-	log       *strings.Builder
-	// stop ends the process, and ended is closed when it has ended.
-	stop  func()
-	ended chan struct{}
+	process   *proc.Process
+	// stop interrupts the process, and waits until it has ended.
+	stop func()
 }
 
-func (p *pod) runs() bool {
-	select {
-	case <-p.ended:
-		return false
-	default:
-		return true
-	}
-}
+func (p *pod) runs() bool { return !p.process.Exited() }
 
 func newCluster(t *testing.T, m *manifests) *cluster {
 	t.Helper()
@@ -153,28 +146,24 @@ func (c *cluster) start(ctx context.Context, t *testing.T, p *pod) {
 	for _, arg := range container.Args {
 		cmd.Args = append(cmd.Args, own.Replace(c.local.Replace(expand(arg))))
 	}
-	log, ended := &strings.Builder{}, make(chan struct{})
-	cmd.Env, cmd.Stderr = p.env, log
+	cmd.Env = p.env
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
 	cmd.WaitDelay = time.Duration(*c.members.Spec.Template.Spec.TerminationGracePeriodSeconds) * time.Second
-	if err := cmd.Start(); err != nil {
+	process, err := proc.Start(cmd, proc.Config{Dir: t.TempDir(), Name: p.name})
+	if err != nil {
 		stop()
 		t.Fatal(err)
 	}
-	go func() {
-		_ = cmd.Wait()
-		close(ended)
-	}()
-	p.container, p.own, p.log, p.ended = container, own, log, ended
+	p.container, p.own, p.process = container, own, process
 	p.stop = func() {
 		stop()
-		<-ended
+		<-process.Done()
 	}
 	t.Cleanup(func() {
 		stop()
-		<-ended
-		if t.Failed() || strings.Contains(log.String(), "warning") {
-			t.Errorf("log of %s:\n%s", p.name, log.String())
+		<-process.Done()
+		if t.Failed() || strings.Contains(process.Output(), "warning") {
+			t.Errorf("log of %s:\n%s", p.name, process.Output())
 		}
 	})
 }

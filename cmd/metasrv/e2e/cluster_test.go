@@ -17,6 +17,7 @@ import (
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/client/clienttest"
 	"github.com/metasrv/metasrv/internal/ports"
+	"github.com/metasrv/metasrv/internal/proc"
 	"github.com/metasrv/metasrv/internal/testwait"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -30,13 +31,12 @@ const steady = "--election-timeout=10s"
 
 // member is one metasrv process.
 type member struct {
+	*proc.Process
 	id               string
 	grpc, raft, http string
 	// via is the address at which other members reach the raft port, or "" for the port itself.
 	via  string
 	dir  string
-	cmd  *exec.Cmd
-	done chan struct{}
 	conn *grpc.ClientConn
 	// disk can be made slow. It is nil if that isn't possible.
 	disk *slowDisk
@@ -167,40 +167,26 @@ func (c *cluster) start(m *member) {
 	if m.config != "" {
 		args = []string{"server", "--config", m.config}
 	}
-	log, err := os.OpenFile(m.dir+".log", os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	defer func() { _ = log.Close() }()
-	m.cmd = exec.Command(binary, args...)
+	cmd := exec.Command(binary, args...)
 	if m.group != "" { // the member reads its memory limit at its start
-		m.cmd = exec.Command("sh", append([]string{"-c", `echo $$ > "$0/cgroup.procs" && exec "$@"`, m.group, binary}, args...)...)
+		cmd = exec.Command("sh", append([]string{"-c", `echo $$ > "$0/cgroup.procs" && exec "$@"`, m.group, binary}, args...)...)
 	}
-	m.cmd.Stdout, m.cmd.Stderr = log, log
-	start := m.cmd.Start
+	cfg := proc.Config{Dir: filepath.Dir(m.dir), Name: filepath.Base(m.dir)}
 	if m.disk != nil {
-		start = func() error { return m.disk.start(c.t, m.cmd) }
+		cfg.Start = func() error { return m.disk.start(c.t, cmd) }
 	}
-	if err := start(); err != nil {
+	var err error
+	if m.Process, err = proc.Start(cmd, cfg); err != nil {
 		c.t.Fatal(err)
 	}
-	m.done = make(chan struct{})
-	go func() {
-		_ = m.cmd.Wait()
-		close(m.done)
-	}()
 }
 
 // kill ends a member with kill -9.
-func (c *cluster) kill(m *member) {
-	c.t.Helper()
-	_ = m.cmd.Process.Kill()
-	<-m.done
-}
+func (c *cluster) kill(m *member) { m.Kill() }
 
 func (c *cluster) end() {
 	for _, m := range c.members {
-		if m.cmd == nil { // the test has failed before it started the member
+		if m.Process == nil { // the test has failed before it started the member
 			continue
 		}
 		c.kill(m)

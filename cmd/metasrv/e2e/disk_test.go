@@ -80,7 +80,7 @@ func fullDisk(t *testing.T, store string, diskMiB int) {
 	eventually(t, "writes go on", func() bool { return put("after") == nil })
 	for _, m := range c.members {
 		select {
-		case <-m.done:
+		case <-m.Done():
 			t.Errorf("member %s has ended", m.id)
 		default:
 		}

@@ -56,7 +56,7 @@ func TestExpensiveRequests(t *testing.T) {
 	e.m = c.members[0]
 	e.m.knowsItsLimit(t)
 	e.fill(t)
-	filled := peakMemory(t, e.m.cmd.Process.Pid)
+	filled := peakMemory(t, e.m.PID())
 	conn, err := grpc.NewClient(e.m.grpc, grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(1<<30), grpc.MaxCallSendMsgSize(1<<30)))
 	if err != nil {
@@ -95,7 +95,7 @@ func TestExpensiveRequests(t *testing.T) {
 
 	honest.end(t)
 	e.check(t, cl, "after the requests")
-	t.Logf("peak memory %d MB, %d MB before the requests", peakMemory(t, e.m.cmd.Process.Pid)>>20, filled>>20)
+	t.Logf("peak memory %d MB, %d MB before the requests", peakMemory(t, e.m.PID())>>20, filled>>20)
 
 	c.kill(e.m)
 	began := time.Now()
@@ -114,15 +114,15 @@ func TestExpensiveRequests(t *testing.T) {
 	promote(t, cl, joined.id)
 	e.check(t, cl, "after another member has joined")
 	t.Logf("peak memory %d MB since the restart, %d MB of the member that got the state",
-		peakMemory(t, e.m.cmd.Process.Pid)>>20, peakMemory(t, joined.cmd.Process.Pid)>>20)
+		peakMemory(t, e.m.PID())>>20, peakMemory(t, joined.PID())>>20)
 }
 
 // check fails the test if the member has ended, or accepts no write.
 func (e expensive) check(t *testing.T, cl *client.Client, when string) {
 	t.Helper()
 	select {
-	case <-e.m.done:
-		t.Fatalf("%s, the member has ended: %v", when, e.m.cmd.ProcessState)
+	case <-e.m.Done():
+		t.Fatalf("%s, the member has ended: %v", when, e.m.State())
 	default:
 	}
 	if _, err := cl.Store().Put(t.Context(), &metasrvpb.PutRequest{Key: []byte("after"), Value: []byte("it")}); err != nil {

@@ -3,7 +3,6 @@ package e2e
 import (
 	"bufio"
 	"errors"
-	"fmt"
 	"io"
 	"os"
 	"os/exec"
@@ -12,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/metasrv/metasrv/internal/proc"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -72,7 +72,7 @@ func TestLargeClusterIsShown(t *testing.T) {
 					first = time.Since(began)
 				}
 				if lines%10_000 == 0 {
-					memory = max(memory, residentMemory(cmd.Process.Pid))
+					memory = max(memory, proc.MemoryOf(cmd.Process.Pid).Resident)
 				}
 			}
 			err = errors.Join(cmd.Wait(), ignoreEnd(err))
@@ -87,15 +87,6 @@ func TestLargeClusterIsShown(t *testing.T) {
 			}
 		})
 	}
-}
-
-// residentMemory returns the present resident size of a process in bytes, or 0 if it has ended. The
-// highest size that the system tells at the end includes the memory of the parent process.
-func residentMemory(pid int) int64 {
-	text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/statm", pid))
-	var size, resident int64
-	_, _ = fmt.Sscan(string(text), &size, &resident)
-	return resident * int64(os.Getpagesize())
 }
 
 func ignoreEnd(err error) error {

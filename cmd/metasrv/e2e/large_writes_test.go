@@ -102,7 +102,7 @@ func TestLargeWritesOnSlowDisks(t *testing.T) {
 	}
 	for _, m := range c.members {
 		const most = 600 << 20
-		peak := peakMemory(t, m.cmd.Process.Pid)
+		peak := peakMemory(t, m.PID())
 		t.Logf("%s needed %d MB", m.id, peak>>20)
 		if peak > most {
 			t.Errorf("%s needed %d MB, want at most %d", m.id, peak>>20, most>>20)

@@ -83,7 +83,7 @@ func TestMemberIsReplaced(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.start(lost)
-	<-lost.done
+	<-lost.Done()
 	if !strings.Contains(lost.log(t), "its data is lost, and it must not vote again") {
 		t.Errorf("a member without its data ended with\n%s", lastLines(lost.log(t), 3))
 	}
@@ -104,17 +104,17 @@ func TestMemberIsReplaced(t *testing.T) {
 	if _, err := cl.Maintenance().RemoveMember(t.Context(), &metasrvpb.RemoveMemberRequest{Id: leader.id, Shrink: true}); err != nil {
 		t.Fatal(err)
 	}
-	<-leader.done
+	<-leader.Done()
 	if !strings.Contains(leader.log(t), "was removed from the cluster") {
 		t.Errorf("a removed member ended with\n%s", lastLines(leader.log(t), 3))
 	}
 	const ended = 3 // the exit code after which systemd doesn't restart a member
-	if code := leader.cmd.ProcessState.ExitCode(); code != ended {
+	if code := leader.State().ExitCode(); code != ended {
 		t.Errorf("a removed member ended with the exit code %d, want %d", code, ended)
 	}
 	c.start(leader)
-	<-leader.done
-	if code := leader.cmd.ProcessState.ExitCode(); code != ended {
+	<-leader.Done()
+	if code := leader.State().ExitCode(); code != ended {
 		t.Errorf("the next start of a removed member ended with the exit code %d, want %d", code, ended)
 	}
 	w.end(t, cl)

@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/internal/proc"
 	"github.com/metasrv/metasrv/internal/seed"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -74,7 +75,7 @@ func TestOverload(t *testing.T) {
 	silence := longestSilence(ctx, t, cl)
 	answered, refused := load.send(ctx, t, conns, disk)
 	longest := silence()
-	peak := peakMemory(t, m.cmd.Process.Pid)
+	peak := peakMemory(t, m.PID())
 	t.Logf("%d connections, %d watches that read nothing, %d senders: %d requests answered and %d refused; "+
 		"peak memory %d MB, longest silence of a datanode %s",
 		load.connections, load.watches, load.requests, answered, refused, peak>>20, longest)
@@ -242,19 +243,9 @@ func overloadFactor(t *testing.T) int {
 // peakMemory returns the highest resident size of a process so far, in bytes.
 func peakMemory(t *testing.T, pid int) int64 {
 	t.Helper()
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
-	if err != nil {
-		t.Skipf("this system doesn't tell the memory of a process: %v", err)
+	peak := proc.MemoryOf(pid).Peak
+	if peak == 0 {
+		t.Skip("this system doesn't report the memory of the process")
 	}
-	for line := range strings.Lines(string(text)) {
-		if size, is := strings.CutPrefix(line, "VmHWM:"); is {
-			kb, err := strconv.ParseInt(strings.TrimSuffix(strings.TrimSpace(size), " kB"), 10, 64)
-			if err != nil {
-				t.Fatal(err)
-			}
-			return kb << 10
-		}
-	}
-	t.Fatalf("no VmHWM in %s", text)
-	return 0
+	return peak
 }

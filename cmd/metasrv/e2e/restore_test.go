@@ -181,7 +181,7 @@ func TestRecover(t *testing.T) {
 			continue
 		}
 		c.start(m)
-		<-m.done
+		<-m.Done()
 		if !strings.Contains(m.log(t), "was restored or recovered without member "+m.id) {
 			t.Errorf("%s came back and ended with\n%s", m.id, lastLines(m.log(t), 3))
 		}

@@ -119,7 +119,7 @@ func (s *soak) begin(i int) {
 	m := s.members[i]
 	s.lives[i].Add(1)
 	s.start(m)
-	s.links.Started(m.id, m.cmd.Process.Pid)
+	s.links.Started(m.id, m.PID())
 }
 
 // round lets clients work under faults, waits until the faults are over, and checks the history.
@@ -189,17 +189,17 @@ var soakFaults = []struct {
 		s.begin(i)
 	}},
 	{"SIGTERM", func(ctx context.Context, s *soak, i int, _ *member, lasts time.Duration) {
-		_ = s.members[i].cmd.Process.Signal(syscall.SIGTERM)
-		<-s.members[i].done
+		_ = s.members[i].Signal(syscall.SIGTERM)
+		<-s.members[i].Done()
 		sleep(ctx, lasts/4)
 		s.begin(i)
 	}},
 	{"SIGTERM of all", func(ctx context.Context, s *soak, _ int, _ *member, lasts time.Duration) {
 		for _, m := range s.members {
-			_ = m.cmd.Process.Signal(syscall.SIGTERM)
+			_ = m.Signal(syscall.SIGTERM)
 		}
 		for _, m := range s.members {
-			<-m.done
+			<-m.Done()
 		}
 		sleep(ctx, lasts/4)
 		for i := range s.members {
@@ -207,9 +207,9 @@ var soakFaults = []struct {
 		}
 	}},
 	{"SIGSTOP", func(ctx context.Context, s *soak, i int, _ *member, lasts time.Duration) {
-		_ = s.members[i].cmd.Process.Signal(syscall.SIGSTOP)
+		_ = s.members[i].Signal(syscall.SIGSTOP)
 		sleep(ctx, lasts)
-		_ = s.members[i].cmd.Process.Signal(syscall.SIGCONT)
+		_ = s.members[i].Signal(syscall.SIGCONT)
 	}},
 	{"links held", func(ctx context.Context, s *soak, i int, _ *member, lasts time.Duration) {
 		for _, other := range s.members {

@@ -31,10 +31,10 @@ func TestLeaderThatStopsHandsOverBeforeCallsEnd(t *testing.T) {
 	waiting := startWaiting(t, cl, old)
 	w, gaps := startWriter(t, cl), startGaps(t, cl)
 
-	_ = old.cmd.Process.Signal(syscall.SIGTERM)
+	_ = old.Signal(syscall.SIGTERM)
 	waiting.end(t, old)
-	<-old.done
-	if state := old.cmd.ProcessState; state.ExitCode() != 0 {
+	<-old.Done()
+	if state := old.State(); state.ExitCode() != 0 {
 		t.Errorf("the member ended with %s", state)
 	}
 	if next := c.leader(); next == old {
@@ -53,12 +53,12 @@ func TestLastMemberStopsWhileCallsWait(t *testing.T) {
 	waiting := startWaiting(t, c.client(), old)
 	for _, m := range c.members {
 		if m != old {
-			_ = m.cmd.Process.Signal(syscall.SIGSTOP) // the operating system still accepts connections
+			_ = m.Signal(syscall.SIGSTOP) // the operating system still accepts connections
 		}
 	}
-	_ = old.cmd.Process.Signal(syscall.SIGTERM)
+	_ = old.Signal(syscall.SIGTERM)
 	select {
-	case <-old.done:
+	case <-old.Done():
 	case <-time.After(waitLimit):
 		t.Fatal("the member does not end")
 	}

@@ -38,10 +38,10 @@ func (c *cluster) createCerts(dir string) (admin certs.Files) {
 // follows a metasrv leader, because the next member may stop only then.
 func (c *cluster) restart(m *member, args ...string) {
 	c.t.Helper()
-	if err := m.cmd.Process.Signal(syscall.SIGTERM); err != nil {
+	if err := m.Signal(syscall.SIGTERM); err != nil {
 		c.t.Fatal(err)
 	}
-	<-m.done
+	<-m.Done()
 	m.args = args
 	c.start(m)
 	eventually(c.t, m.id+" knows a metasrv leader", func() bool {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/internal/links"
+	"github.com/metasrv/metasrv/internal/proc"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 
 	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
@@ -70,7 +71,7 @@ type chaos struct {
 	// violations counts all violations, and wrongData the violations by rows or journals.
 	violations, wrongData int
 	// allowed has the processes that may end by themselves, with the reason.
-	allowed map[*local.Process]designedExit
+	allowed map[*proc.Process]designedExit
 }
 
 // violated reports a violation and ends the run.

@@ -3,7 +3,7 @@ package main
 import (
 	"regexp"
 
-	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
+	"github.com/metasrv/metasrv/internal/proc"
 )
 
 // designedExit is a reason for which a process ends by itself on purpose.
@@ -22,7 +22,7 @@ var (
 
 // started adds a process to the run. name is its name in package links. The run fails if the
 // process ends by itself, unless allowExit has allowed the reason.
-func (c *chaos) started(name string, p *local.Process) {
+func (c *chaos) started(name string, p *proc.Process) {
 	c.links.Started(name, p.PID())
 	c.watching.Go(func() {
 		if exit := p.Wait(); exit != nil && !c.isAllowed(p, exit) {
@@ -32,16 +32,16 @@ func (c *chaos) started(name string, p *local.Process) {
 }
 
 // allowExit lets a process end for one reason. Call it before the fault that gives the reason.
-func (c *chaos) allowExit(p *local.Process, reason designedExit) {
+func (c *chaos) allowExit(p *proc.Process, reason designedExit) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.allowed == nil {
-		c.allowed = map[*local.Process]designedExit{}
+		c.allowed = map[*proc.Process]designedExit{}
 	}
 	c.allowed[p] = reason
 }
 
-func (c *chaos) isAllowed(p *local.Process, exit *local.Exit) bool {
+func (c *chaos) isAllowed(p *proc.Process, exit *proc.Exit) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	reason, ok := c.allowed[p]

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
+	"github.com/metasrv/metasrv/internal/proc"
 )
 
 // fault is one way to disturb the cluster. make returns when the fault is undone, or when it has
@@ -79,7 +80,7 @@ func newFaults(c *chaos) *faults {
 // left out.
 func keep(all []fault, only string) []fault {
 	return slices.DeleteFunc(slices.Clone(all), func(f fault) bool {
-		return !local.CanFillDisk && named(f, fullDisks) || only != "" && !named(f, only)
+		return !proc.CanFillDisk && named(f, fullDisks) || only != "" && !named(f, only)
 	})
 }
 

@@ -88,7 +88,7 @@ func startPlatform(t *testing.T, dir, listen, endpoint string, ca *certstest.CA,
 	if err != nil {
 		t.Fatal(err)
 	}
-	p.Patience *= 3 // it stops its datanodes first
+	p.StopTimeout *= 3 // it stops its datanodes first
 	t.Cleanup(func() {
 		if err := p.Stop(); err != nil {
 			t.Error(err)

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/metasrv/metasrv/examples/tsdb/frontend"
-	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
+	"github.com/metasrv/metasrv/internal/proc"
 )
 
 // TestNodeIDIsTaken starts second processes with the id of a node: a frontend with the default id,
@@ -23,10 +23,10 @@ func TestNodeIDIsTaken(t *testing.T) {
 	m := startMember(t, memberConfig(t, "m1"))
 	cl := connect(t, m.GRPCAddr())
 	folder, clone := t.TempDir(), t.TempDir()
-	startFrontend := func(name, addr string) *local.Process {
+	startFrontend := func(name, addr string) *proc.Process {
 		return startTSDB(t, name, "frontend", "--metasrv", m.GRPCAddr(), "--mysql-listen", addr, "--http-listen", "127.0.0.1:0")
 	}
-	startDatanode := func(name, addr, dir string) *local.Process {
+	startDatanode := func(name, addr, dir string) *proc.Process {
 		return startTSDB(t, name, "datanode", "--node-id", "1", "--metasrv", m.GRPCAddr(), "--listen", addr, "--data-dir", dir)
 	}
 	addrs := freeAddrs(t, 6)
@@ -47,7 +47,7 @@ func TestNodeIDIsTaken(t *testing.T) {
 	const refusal = "another process runs as node %d, at %s. Start this process with a --node-id of its own"
 	endsWith(t, second, fmt.Sprintf(refusal, frontendID, addrs[0]))
 	endsWith(t, copied, fmt.Sprintf(refusal, datanodeID, addrs[1]))
-	for _, p := range []*local.Process{first, original} {
+	for _, p := range []*proc.Process{first, original} {
 		if err := p.Running(); err != nil {
 			t.Errorf("the first process did not go on: %v", err)
 		}

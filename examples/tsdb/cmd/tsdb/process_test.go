@@ -9,6 +9,7 @@ import (
 
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/internal/ports"
+	"github.com/metasrv/metasrv/internal/proc"
 	"github.com/metasrv/metasrv/internal/testwait"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm"
@@ -68,7 +69,7 @@ func connect(t *testing.T, endpoints ...string) *client.Client {
 }
 
 // startTSDB starts a process of tsdb. The test may end it earlier.
-func startTSDB(t *testing.T, name string, args ...string) *local.Process {
+func startTSDB(t *testing.T, name string, args ...string) *proc.Process {
 	t.Helper()
 	p, err := local.Start(t.TempDir(), name, os.Args[0], []string{runAsTSDB + "=1"}, args...)
 	if err != nil {
@@ -76,21 +77,12 @@ func startTSDB(t *testing.T, name string, args ...string) *local.Process {
 	}
 	t.Cleanup(func() {
 		if t.Failed() {
-			t.Logf("log of %s:\n%s", name, output(t, p))
+			t.Logf("log of %s:\n%s", name, p.Output())
 		}
 		p.Resume()
 		p.Kill()
 	})
 	return p
-}
-
-func output(t *testing.T, p *local.Process) string {
-	t.Helper()
-	text, err := os.ReadFile(p.Log)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return string(text)
 }
 
 var eventually = testwait.Poller{Timeout: waitLimit, Interval: 20 * time.Millisecond}.Until
@@ -103,10 +95,10 @@ func isLive(t *testing.T, cl *client.Client, id uint64, addr string) bool {
 }
 
 // endsWith waits until a process has ended by itself, and checks what it says.
-func endsWith(t *testing.T, p *local.Process, want string) {
+func endsWith(t *testing.T, p *proc.Process, want string) {
 	t.Helper()
-	eventually(t, p.Name+" ends", func() bool { return p.Running() != nil })
-	if text := output(t, p); !strings.Contains(text, want) {
+	eventually(t, p.Name+" ends", p.Exited)
+	if text := p.Output(); !strings.Contains(text, want) {
 		t.Errorf("%s ended with\n%s\nwant\n%s", p.Name, text, want)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/internal/proc"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/server"
 
@@ -45,7 +46,7 @@ func startDatabase(t *testing.T) *database {
 	return d
 }
 
-func (d *database) startDatanode(id uint64) *local.Process {
+func (d *database) startDatanode(id uint64) *proc.Process {
 	d.Helper()
 	name := fmt.Sprint("datanode-", id)
 	p := startTSDB(d.T, name, "datanode", "--node-id", fmt.Sprint(id), "--metasrv", d.cfg.GRPCAddr, "--listen", d.addrs[id], "--data-dir", filepath.Join(d.dir, name))

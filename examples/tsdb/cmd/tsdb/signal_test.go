@@ -1,9 +1,7 @@
 package main
 
 import (
-	"bufio"
-	"os"
-	"os/exec"
+	"errors"
 	"syscall"
 	"testing"
 )
@@ -18,26 +16,12 @@ func TestHangupEndsNoProcess(t *testing.T) {
 		t.Skip("starts a process")
 	}
 	t.Parallel()
-	cmd := exec.CommandContext(t.Context(), os.Args[0], "datanode",
-		"--node-id", "7", "--listen", "127.0.0.1:0", "--metasrv", "127.0.0.1:1", "--data-dir", t.TempDir())
-	cmd.Env = append(os.Environ(), runAsTSDB+"=1")
-	log, err := cmd.StderrPipe()
-	if err != nil {
-		t.Fatal(err)
+	p := startTSDB(t, "datanode", "datanode", "--node-id", "7", "--listen", "127.0.0.1:0", "--metasrv", "127.0.0.1:1", "--data-dir", t.TempDir())
+	eventually(t, "the datanode runs", func() bool { return p.Output() != "" })
+	if err := errors.Join(p.Signal(syscall.SIGHUP), p.Signal(syscall.SIGTERM)); err != nil {
+		t.Error(err)
 	}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	lines := bufio.NewScanner(log)
-	lines.Scan() // the datanode is running
-	for _, sig := range []syscall.Signal{syscall.SIGHUP, syscall.SIGTERM} {
-		if err := cmd.Process.Signal(sig); err != nil {
-			t.Errorf("%s: %v", sig, err)
-		}
-	}
-	for lines.Scan() {
-	}
-	if err := cmd.Wait(); err != nil {
-		t.Errorf("the datanode ended by itself: %v", err)
+	if state := p.State(); !state.Success() {
+		t.Errorf("the datanode ended by itself: %v", state)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/internal/ports"
+	"github.com/metasrv/metasrv/internal/proc"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -170,10 +172,17 @@ func (c *Cluster) StartFrontend(f *Frontend, args ...string) (err error) {
 	return err
 }
 
+// Start starts a program with additional environment variables. Its log is a file in dir.
+func Start(dir, name, bin string, environment []string, args ...string) (*proc.Process, error) {
+	cmd := exec.Command(bin, args...)
+	cmd.Env = append(os.Environ(), environment...)
+	return proc.Start(cmd, proc.Config{Dir: dir, Name: name, Pipe: true})
+}
+
 // Processes returns all started processes in the order in which Stop stops them.
-func (c *Cluster) Processes() []*Process {
-	var all []*Process
-	add := func(p *Process) {
+func (c *Cluster) Processes() []*proc.Process {
+	var all []*proc.Process
+	add := func(p *proc.Process) {
 		if p != nil {
 			all = append(all, p)
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/metasrv/metasrv/certs"
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/examples/tsdb/internal/security"
+	"github.com/metasrv/metasrv/internal/proc"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -31,7 +32,7 @@ type Member struct {
 	// Release is the path of a released metasrv that runs instead of the present one, or "".
 	Release string
 	// Process is the running process, or nil.
-	Process *Process
+	Process *proc.Process
 }
 
 // Datanode is a datanode of tsdb.
@@ -51,7 +52,7 @@ type Datanode struct {
 	Environment []string
 	// Release is the path of a released tsdb that runs instead of the present one, or "".
 	Release string
-	Process *Process
+	Process *proc.Process
 }
 
 // Frontend is a frontend of tsdb.
@@ -62,7 +63,7 @@ type Frontend struct {
 	TLS client.TLSFiles
 	// Release is as for a Datanode.
 	Release string
-	Process *Process
+	Process *proc.Process
 }
 
 // Status returns the member's status.

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 
 	"github.com/metasrv/metasrv/internal/ports"
+	"github.com/metasrv/metasrv/internal/proc"
 )
 
 // Platform is the process that runs the datanodes on the advice of metasrv, in place of
@@ -18,7 +19,7 @@ type Platform struct {
 	// Speed is the speed of each datanode. See Datanode.Speed.
 	Speed float64
 	// Process is the running process, or nil.
-	Process *Process
+	Process *proc.Process
 
 	addr, secretFile string
 }
@@ -57,6 +58,6 @@ func (c *Cluster) StartPlatform(datanodes int) (err error) {
 	if p.Process, err = Start(c.Dir, "platform", p.Bin, nil, args...); err != nil {
 		return err
 	}
-	p.Process.Patience = 3 * stopTimeout // it stops its datanodes first
+	p.Process.StopTimeout *= 3 // it stops its datanodes first
 	return nil
 }

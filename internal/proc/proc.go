@@ -1,4 +1,6 @@
-package local
+// Package proc runs servers as child processes, for tests, benchmarks and demonstrations. It writes
+// their output to log files, and reports their use of CPU and memory.
+package proc
 
 import (
 	"errors"
@@ -8,19 +10,20 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"strings"
 	"sync/atomic"
 	"syscall"
 	"time"
 )
 
-// Process is a started program of the cluster.
+// Process is a started child process.
 type Process struct {
 	Name string
 	// Log is the path of the file with the output of the process.
 	Log string
-	// Patience is how long Stop waits until it kills the process.
-	Patience time.Duration
+	// StopTimeout is how long Stop waits until it kills the process.
+	StopTimeout time.Duration
 
 	cmd  *exec.Cmd
 	done chan struct{}
@@ -50,8 +53,8 @@ func (e *Exit) Error() string {
 	return fmt.Sprintf("%s ended by itself (%s); its last lines:\n%s", e.Name, e.State, tail(e.Output))
 }
 
-// tail returns the last lines of an output. If stack traces have displaced the reason of a panic
-// from them, the reason comes first.
+// tail returns the last lines of an output. If a panic message precedes those lines, tail
+// includes it.
 func tail(output string) string {
 	lines := strings.Split(strings.TrimSpace(output), "\n")
 	last := strings.Join(lines[max(0, len(lines)-tailLines):], "\n")
@@ -61,10 +64,19 @@ func tail(output string) string {
 	return last
 }
 
-// Start starts a program with additional environment variables. The output is appended to a file in
-// dir. That works even while FillDisk keeps the process from writing to files.
-func Start(dir, name, bin string, environment []string, args ...string) (*Process, error) {
-	p := &Process{Name: name, Log: filepath.Join(dir, name+".log"), Patience: stopTimeout, done: make(chan struct{})}
+// Config says how to start a process.
+type Config struct {
+	// The output is appended to the file Name.log in the folder Dir.
+	Dir, Name string
+	// Pipe sends the output through this program, so that FillDisk doesn't affect the log.
+	Pipe bool
+	// Start, if set, is called in place of the command's Start method.
+	Start func() error
+}
+
+// Start starts a command. On Linux, the process is killed when this program ends.
+func Start(cmd *exec.Cmd, cfg Config) (*Process, error) {
+	p := &Process{Name: cfg.Name, Log: filepath.Join(cfg.Dir, cfg.Name+".log"), StopTimeout: 15 * time.Second, cmd: cmd, done: make(chan struct{})}
 	file, err := os.OpenFile(p.Log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return nil, err
@@ -72,31 +84,46 @@ func Start(dir, name, bin string, environment []string, args ...string) (*Proces
 	if p.logStart, err = file.Seek(0, io.SeekEnd); err != nil {
 		return nil, errors.Join(err, file.Close())
 	}
-	// With a writer that is not an *os.File, the process writes to a pipe, and this program writes
-	// the file.
-	output := struct{ io.Writer }{file}
-	p.cmd = exec.Command(bin, args...)
-	p.cmd.Stdout, p.cmd.Stderr = output, output
-	p.cmd.Env = append(os.Environ(), environment...)
-	endWithParent(p.cmd)
-	if err := p.cmd.Start(); err != nil {
-		_ = file.Close()
-		return nil, fmt.Errorf("start %s: %w", name, err)
+	cmd.Stdout = file
+	if cfg.Pipe { // package exec creates a pipe for a writer that is not an *os.File
+		cmd.Stdout = struct{ io.Writer }{file}
 	}
+	cmd.Stderr = cmd.Stdout
+	KillWithParent(cmd)
+	if cfg.Start == nil {
+		cfg.Start = cmd.Start
+	}
+	started := make(chan error)
 	go func() {
-		p.err = p.cmd.Wait()
+		// Linux kills the child when the thread that started it ends (golang/go#27505).
+		runtime.LockOSThread()
+		defer runtime.UnlockOSThread()
+		started <- cfg.Start()
+		p.err = cmd.Wait() // returns at once if the command didn't start
 		_ = file.Close()
 		close(p.done)
 	}()
+	if err := <-started; err != nil {
+		return nil, fmt.Errorf("start %s: %w", p.Name, err)
+	}
 	return p, nil
 }
 
 // PID returns the id of the process.
 func (p *Process) PID() int { return p.cmd.Process.Pid }
 
+// Done returns a channel that is closed when the process has ended.
+func (p *Process) Done() <-chan struct{} { return p.done }
+
+// State waits until the process has ended, and returns its exit status.
+func (p *Process) State() *os.ProcessState {
+	<-p.done
+	return p.cmd.ProcessState
+}
+
 // Running returns an error if the process has ended. The error has the last lines of its log.
 func (p *Process) Running() error {
-	if p.hasEnded() {
+	if p.Exited() {
 		return p.exit()
 	}
 	return nil
@@ -113,7 +140,7 @@ func (p *Process) Wait() *Exit {
 }
 
 func (p *Process) exit() *Exit {
-	return &Exit{Name: p.Name, State: p.cmd.ProcessState, Output: p.output()}
+	return &Exit{Name: p.Name, State: p.cmd.ProcessState, Output: p.Output()}
 }
 
 // endedBy reports whether a signal has ended the process.
@@ -122,8 +149,8 @@ func (p *Process) endedBy(signal syscall.Signal) bool {
 	return status.Signaled() && status.Signal() == signal
 }
 
-// output returns the part of the log that this process has written.
-func (p *Process) output() string {
+// Output returns the part of the log that this process has written.
+func (p *Process) Output() string {
 	text, err := os.ReadFile(p.Log)
 	if err != nil {
 		return err.Error()
@@ -131,9 +158,15 @@ func (p *Process) output() string {
 	return string(text[min(p.logStart, int64(len(text))):])
 }
 
+// Tail returns the last lines of the output.
+func (p *Process) Tail() string { return tail(p.Output()) }
+
+// Signal sends a signal to the process.
+func (p *Process) Signal(signal os.Signal) error { return p.cmd.Process.Signal(signal) }
+
 // Kill kills the process, like kill -9.
 func (p *Process) Kill() {
-	if p.hasEnded() {
+	if p.Exited() {
 		return
 	}
 	p.killed.Store(true)
@@ -141,7 +174,8 @@ func (p *Process) Kill() {
 	<-p.done
 }
 
-func (p *Process) hasEnded() bool {
+// Exited reports whether the process has ended.
+func (p *Process) Exited() bool {
 	select {
 	case <-p.done:
 		return true
@@ -156,12 +190,9 @@ func (p *Process) Pause() { _ = p.cmd.Process.Signal(syscall.SIGSTOP) }
 // Resume continues a paused process.
 func (p *Process) Resume() { _ = p.cmd.Process.Signal(syscall.SIGCONT) }
 
-// stopTimeout is the usual Patience.
-const stopTimeout = 15 * time.Second
-
-// Stop asks the process to end. It kills the process if it doesn't end within Patience.
+// Stop sends SIGTERM. It kills the process if it doesn't end within StopTimeout.
 func (p *Process) Stop() error {
-	if p.hasEnded() {
+	if p.Exited() {
 		return nil
 	}
 	p.stopped.Store(true)
@@ -170,11 +201,11 @@ func (p *Process) Stop() error {
 	case <-p.done:
 		// If the process was still starting, it may have ended by the signal itself.
 		if p.err != nil && !p.endedBy(syscall.SIGTERM) {
-			return fmt.Errorf("%s, asked to stop, ended with %w; its last lines:\n%s", p.Name, p.err, tail(p.output()))
+			return fmt.Errorf("%s, asked to stop, ended with %w; its last lines:\n%s", p.Name, p.err, p.Tail())
 		}
 		return nil
-	case <-time.After(p.Patience):
+	case <-time.After(p.StopTimeout):
 		p.Kill()
-		return fmt.Errorf("%s did not stop within %s", p.Name, p.Patience)
+		return fmt.Errorf("%s did not stop within %s", p.Name, p.StopTimeout)
 	}
 }
