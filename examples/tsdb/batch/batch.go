@@ -48,7 +48,7 @@ func (b *Builder) Append(values []any) error {
 		return metasrv.InvalidArgument("rows", "a row has %d values for %d columns", len(values), len(b.columns))
 	}
 	for i, v := range values {
-		if !fits(b.columns[i].GetType(), v) {
+		if !hasType(b.columns[i].GetType(), v) {
 			return metasrv.InvalidArgument("rows", "column %q is %s, not %T",
 				b.columns[i].GetName(), b.columns[i].GetType(), v)
 		}
@@ -68,7 +68,7 @@ func (b *Builder) Take() *tsdbpb.RowBatch {
 	return out
 }
 
-func fits(t metasrvpb.DataType, v any) bool {
+func hasType(t metasrvpb.DataType, v any) bool {
 	ok := v == nil
 	switch t {
 	case metasrvpb.DataType_DATA_TYPE_BOOL:
@@ -279,7 +279,7 @@ func Literal(v *metasrvpb.Value, t metasrvpb.DataType) (any, error) {
 			got = x.TimestampValue
 		}
 	}
-	if got == nil || !fits(t, got) {
+	if got == nil || !hasType(t, got) {
 		return nil, metasrv.InvalidArgument("filters", "%v is no literal of type %s", v, t)
 	}
 	return got, nil

@@ -269,8 +269,8 @@ func clusterID(t *testing.T, addr string) (id uint64) {
 	t.Helper()
 	c := startClient(t, addr)
 	eventually(t, "cluster id", func() bool {
-		answer, err := c.Heartbeat().AskLeader(t.Context(), &metasrvpb.AskLeaderRequest{})
-		id = answer.GetHeader().GetClusterId()
+		resp, err := c.Heartbeat().AskLeader(t.Context(), &metasrvpb.AskLeaderRequest{})
+		id = resp.GetHeader().GetClusterId()
 		return err == nil && id != 0
 	})
 	return id
@@ -316,8 +316,8 @@ func testClusterUnknown(t *testing.T) {
 		t.Errorf("status: %v, %v", s, err)
 	}
 	serves := func(service string) bool {
-		answer, _ := healthpb.NewHealthClient(nodes[0].conn).Check(t.Context(), &healthpb.HealthCheckRequest{Service: service})
-		return answer.GetStatus() == healthpb.HealthCheckResponse_SERVING
+		resp, _ := healthpb.NewHealthClient(nodes[0].conn).Check(t.Context(), &healthpb.HealthCheckRequest{Service: service})
+		return resp.GetStatus() == healthpb.HealthCheckResponse_SERVING
 	}
 	if process, service := serves(""), serves("tsdb.v1.Datanode"); !process || service {
 		t.Errorf("health checks: the process serves: %t, the service serves: %t; want only the process", process, service)

@@ -16,7 +16,7 @@ func TestOnlyTheBacklogOfALearnerIsLimited(t *testing.T) {
 	if lagging.isBacklog(5) || !learner.isBacklog(5) || learner.isBacklog(6) {
 		t.Errorf("limited: a follower %t, the backlog %t, a new write %t", lagging.isBacklog(5), learner.isBacklog(5), learner.isBacklog(6))
 	}
-	if learner.growing = true; learner.isBacklog(5) {
+	if learner.joining = true; learner.isBacklog(5) {
 		t.Error("a learner that writes wait for is limited")
 	}
 }

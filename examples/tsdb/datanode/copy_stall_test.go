@@ -50,7 +50,7 @@ func TestCopyToAHungDiskIsGivenUp(t *testing.T) {
 			}
 			defer server.Stop()
 			g := newLedRegion(t)
-			g.service.copyPatience = 100 * time.Millisecond
+			g.service.copyTimeout = 100 * time.Millisecond
 			g.lead()
 			path := filepath.Join(t.TempDir(), "copy")
 			if err := os.WriteFile(path, make([]byte, 2*copyBytes), 0o600); err != nil {

@@ -152,7 +152,7 @@ func testEmptyDisk(t *testing.T, role string) {
 	c.expect(want, stays, lost)
 }
 
-// hangs is a follower that needs a copy. Its gate shuts when the copy begins, as if the datanode
+// hangs is a follower that needs a copy. Its proxy blocks when the copy begins, as if the datanode
 // hung.
 type hangs struct {
 	tsdbpb.UnimplementedDatanodeServer

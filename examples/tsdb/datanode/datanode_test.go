@@ -626,7 +626,7 @@ func testNotRegistered(t *testing.T) {
 }
 
 // TestReadsNeedALease checks reads without a lease. Another leader may acknowledge rows meanwhile,
-// so the leader and its followers must first ask the in-sync replicas. They answer queries only if
+// so the leader and its followers must first ask the in-sync replicas. They serve queries only if
 // no in-sync replica knows a newer epoch.
 func TestReadsNeedALease(t *testing.T) { simulated(t, testReadsNeedALease) }
 

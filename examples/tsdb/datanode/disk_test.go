@@ -36,7 +36,7 @@ func testFullDiskIsNotReported(t *testing.T) {
 	if !errors.Is(err, store.ErrNoWrites) {
 		t.Errorf("a change on a full disk: %v, want ErrNoWrites", err)
 	}
-	if _, _, err := g.begin(); !errors.Is(err, store.ErrNoWrites) {
+	if _, _, err := g.beginWrite(); !errors.Is(err, store.ErrNoWrites) {
 		t.Errorf("a write on a full disk: %v, want ErrNoWrites", err)
 	}
 }
@@ -71,19 +71,19 @@ func testFullDiskRefusesInstructions(t *testing.T) {
 	}
 }
 
-// asking is a Registration that records the requested changes of in-sync sets.
-type asking struct {
+// changeRecorder is a Registration that records the requested changes of in-sync sets.
+type changeRecorder struct {
 	unregistered
 	changes []*metasrvpb.InSyncChange
 }
 
-func (a *asking) ChangeInSync(c *metasrvpb.InSyncChange) { a.changes = append(a.changes, c) }
+func (a *changeRecorder) ChangeInSync(c *metasrvpb.InSyncChange) { a.changes = append(a.changes, c) }
 
 // newLeaderOfOne returns a leadership whose replica 10 has one write. Replica 11 is its follower,
 // to which nothing is sent.
-func newLeaderOfOne(t *testing.T) (*leadership, *follower, *asking) {
+func newLeaderOfOne(t *testing.T) (*leadership, *follower, *changeRecorder) {
 	t.Helper()
-	g, asked := newLedRegion(t), &asking{}
+	g, asked := newLedRegion(t), &changeRecorder{}
 	g.service.registration = asked
 	g.lead()
 	l := g.leadership()
@@ -104,13 +104,13 @@ func testFullDiskKeepsFollowersInSync(t *testing.T) {
 	l, f, asked := newLeaderOfOne(t)
 	f.inSync = true
 	free := fulldisk.Fill(t)
-	l.review(2 * shrinkAfter)
+	l.reviewInSync(2 * shrinkAfter)
 	free()
 	if len(asked.changes) > 0 {
 		t.Fatalf("with a full disk, the leader asks for %v", asked.changes)
 	}
 	for deadline := time.Now().Add(time.Minute); len(asked.changes) == 0 && time.Now().Before(deadline); <-time.After(watchInterval) {
-		l.review(watchInterval)
+		l.reviewInSync(watchInterval)
 	}
 	if len(asked.changes) != 1 || !slices.Equal(asked.changes[0].GetInSyncReplicaIds(), []uint64{10}) {
 		t.Errorf("with space on its disk, the leader asks for %v, want replica 10 alone", asked.changes)
@@ -127,7 +127,7 @@ func testFullDiskBringsFollowersBack(t *testing.T) {
 	l, f, asked := newLeaderOfOne(t)
 	f.known, f.confirmed = true, 1
 	fulldisk.Fill(t)
-	l.review(2 * growAfter)
+	l.reviewInSync(2 * growAfter)
 	if err := l.region.replica.Change(t.Context(), func(*store.State) error { return nil }); !errors.Is(err, store.ErrNoWrites) {
 		t.Fatalf("a change on a full disk: %v, want ErrNoWrites", err)
 	}
@@ -142,7 +142,7 @@ func testFullDiskBringsFollowersBack(t *testing.T) {
 			t.Fatalf("OpenRegion on a full disk: %v, want ErrNoWrites", err)
 		}
 	}
-	l.review(watchInterval)
+	l.reviewInSync(watchInterval)
 	if last := asked.changes[len(asked.changes)-1]; last.GetConfVersion() != 7 || !slices.Equal(last.GetInSyncReplicaIds(), []uint64{10, 11}) {
 		t.Errorf("the leader last asked for %v, want replicas 10 and 11 at conf_version 7", last)
 	}

@@ -55,20 +55,20 @@ func toStatus(err error) error {
 		if !known {
 			code = codes.Internal
 		}
-		return detailed(status.New(code, err.Error()), e.Reason)
+		return withReason(status.New(code, err.Error()), e.Reason)
 	}
 	for _, row := range storeCodes {
 		if errors.Is(err, row.err) {
-			return detailed(status.New(row.code, err.Error()), row.reason)
+			return withReason(status.New(row.code, err.Error()), row.reason)
 		}
 	}
 	if s, ok := status.FromError(err); ok {
 		return s.Err()
 	}
-	return detailed(status.New(codes.Unavailable, err.Error()), "STORAGE_FAILED")
+	return withReason(status.New(codes.Unavailable, err.Error()), "STORAGE_FAILED")
 }
 
-func detailed(s *status.Status, reason string) error {
+func withReason(s *status.Status, reason string) error {
 	with, err := s.WithDetails(&errdetails.ErrorInfo{Reason: reason, Domain: routing.Domain})
 	if err != nil {
 		return s.Err()

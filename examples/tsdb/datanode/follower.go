@@ -22,9 +22,9 @@ const (
 	// a message is limited by the pace of earlier messages. The timeout may be long, because
 	// keepalive detects a process that hangs, and a slow follower leaves the in-sync set.
 	sendTimeout = 2 * time.Minute
-	// firstPause and longestPause are the limits for the retry backoff.
-	firstPause   = 50 * time.Millisecond
-	longestPause = time.Second
+	// minBackoff and maxBackoff are the limits for the retry backoff.
+	minBackoff = 50 * time.Millisecond
+	maxBackoff = time.Second
 )
 
 // errTooFarBehind means that the log no longer has the writes that a replica lacks.
@@ -45,11 +45,11 @@ type follower struct {
 
 	// l.mu guards the fields below.
 	peer *metasrvpb.Peer
-	// inSync means that the replica is in the committed in-sync set. growing means that the leader
+	// inSync means that the replica is in the committed in-sync set. joining means that the leader
 	// has asked metasrv to add the replica, and the outcome is unknown.
-	inSync, growing bool
-	// met means that the follower has reported in this leadership where its log ends.
-	met bool
+	inSync, joining bool
+	// reportedEnd means that the follower has reported in this leadership where its log ends.
+	reportedEnd bool
 	// known means that confirmed and position are valid. The follower has the leader's log up to
 	// confirmed. position is the epoch and the sequence number of that record.
 	known     bool
@@ -57,15 +57,15 @@ type follower struct {
 	position  store.Position
 	// err is the error of the last attempt to send, or nil.
 	err error
-	// late is for how long the follower has lacked writes without progress. rested is for how long
-	// no error has occurred.
-	late, rested time.Duration
-	// holds is the first log position that the follower needs after a copy. It is 0 if the follower
-	// needs none.
-	holds uint64
+	// stalledFor is how long the follower has lacked writes without progress. errorFreeFor is how
+	// long no error has occurred.
+	stalledFor, errorFreeFor time.Duration
+	// retainFrom is the first log position that the follower needs after a copy. It is 0 if the
+	// follower needs none.
+	retainFrom uint64
 
 	// pace limits the size of the next message to the follower.
-	pace pace
+	pace partSizer
 }
 
 func newFollower(l *leadership, id uint64) *follower {
@@ -75,7 +75,7 @@ func newFollower(l *leadership, id uint64) *follower {
 }
 
 // required reports whether a write must be on this replica before it is acknowledged. l.mu is held.
-func (f *follower) required() bool { return f.inSync || f.growing }
+func (f *follower) required() bool { return f.inSync || f.joining }
 
 // isComplete reports whether the replica has every write that may have been acknowledged, also by
 // an earlier leader. l.mu is held.
@@ -84,39 +84,40 @@ func (f *follower) isComplete() bool {
 }
 
 func (f *follower) start() {
-	if !f.l.region.service.begin(f.run) {
+	if !f.l.region.service.spawn(f.run) {
 		f.stop()
 	}
 }
 
 // run sends the log to the follower until the leadership ends or the replica is removed.
 func (f *follower) run() {
-	pause := firstPause
+	pause := minBackoff
 	for f.ctx.Err() == nil {
 		err := f.step()
 		if f.ctx.Err() != nil {
 			return
 		}
-		f.note(err)
+		f.recordResult(err)
 		if err == nil {
-			pause = firstPause
+			pause = minBackoff
 			continue
 		}
 		select {
 		case <-time.After(pause):
-			pause = min(2*pause, longestPause)
+			pause = min(2*pause, maxBackoff)
 		case <-f.ctx.Done():
 		}
 	}
 }
 
-// note records the result of a step. If the follower has a newer epoch, this leadership ends.
-func (f *follower) note(err error) {
+// recordResult records the result of a step. If the follower has a newer epoch, this leadership
+// ends.
+func (f *follower) recordResult(err error) {
 	l := f.l
 	l.mu.Lock()
 	f.err = err
 	if err != nil {
-		f.known, f.rested = false, 0
+		f.known, f.errorFreeFor = false, 0
 	}
 	l.mu.Unlock()
 	if e, ok := routing.FromError(err); ok && e.LeaderEpoch > l.epoch {
@@ -138,13 +139,13 @@ func (f *follower) step() error {
 	case !known && !f.isStored():
 		select {
 		case <-changed:
-		case <-time.After(longestPause):
+		case <-time.After(maxBackoff):
 			return errNotStored
 		case <-f.ctx.Done():
 		}
 		return nil
 	case !known:
-		return f.find(peer)
+		return f.findMatch(peer)
 	case next > last:
 		select {
 		case <-changed:
@@ -152,7 +153,7 @@ func (f *follower) step() error {
 		}
 		return nil
 	case !limited && recent != nil && recent.Previous.Seq+1 == next:
-		return f.confirm(f.send(peer, recent.Previous, recent.Records))
+		return f.applyResponse(f.send(peer, recent.Previous, recent.Records))
 	}
 	size := f.pace.size()
 	if limited {
@@ -168,7 +169,7 @@ func (f *follower) step() error {
 	if limited {
 		f.awaitLimit(records)
 	}
-	return f.confirm(f.send(peer, previous, records))
+	return f.applyResponse(f.send(peer, previous, records))
 }
 
 // isStored reports whether the leader's stored configuration has the replica. Until then the
@@ -178,14 +179,15 @@ func (f *follower) isStored() bool {
 	return slices.ContainsFunc(f.l.region.replica.State().Config.GetReplicas(), func(r *metasrvpb.ReplicaConfig) bool { return r.GetReplicaId() == f.id })
 }
 
-// doubt makes the leader ask the follower again where its log ends. l.mu is held.
-func (f *follower) doubt() {
+// resetProgress makes the leader ask the follower again where its log ends. l.mu is held.
+func (f *follower) resetProgress() {
 	f.known = false
 	f.l.broadcast()
 }
 
-// find searches for the last position that the follower's log and the leader's log have in common.
-func (f *follower) find(peer *metasrvpb.Peer) error {
+// findMatch searches for the last position that the follower's log and the leader's log have in
+// common.
+func (f *follower) findMatch(peer *metasrvpb.Peer) error {
 	at := f.l.region.replica.State().End()
 	for {
 		found, err := f.send(peer, at, nil)
@@ -193,7 +195,7 @@ func (f *follower) find(peer *metasrvpb.Peer) error {
 			return f.rebuild(peer, err)
 		}
 		if err != nil || found.matched {
-			return f.confirm(found, err)
+			return f.applyResponse(found, err)
 		}
 		next, err := f.l.region.replica.Common(f.ctx, found.hint)
 		if err != nil {
@@ -206,11 +208,11 @@ func (f *follower) find(peer *metasrvpb.Peer) error {
 	}
 }
 
-// sent is the answer of a follower to a message.
-type sent struct {
+// sendResult is the response of a follower to a message.
+type sendResult struct {
 	matched bool
-	// has is the end of the follower's log.
-	has store.Position
+	// logEnd is the end of the follower's log.
+	logEnd store.Position
 	// end is the position of the last record in the message. Without records, it is the position
 	// before the message.
 	end store.Position
@@ -219,10 +221,10 @@ type sent struct {
 }
 
 // send sends the records after a position to the follower and waits until they are stored.
-func (f *follower) send(peer *metasrvpb.Peer, previous store.Position, records []*tsdbpb.LogRecord) (sent, error) {
+func (f *follower) send(peer *metasrvpb.Peer, previous store.Position, records []*tsdbpb.LogRecord) (sendResult, error) {
 	c, err := f.l.region.service.peer(peer)
 	if err != nil {
-		return sent{}, err
+		return sendResult{}, err
 	}
 	ctx, cancel := context.WithTimeout(f.ctx, sendTimeout)
 	defer cancel()
@@ -232,17 +234,17 @@ func (f *follower) send(peer *metasrvpb.Peer, previous store.Position, records [
 		EpochStart: f.l.start, CommittedSeq: f.l.committedSeq(),
 	})
 	if len(records) > 0 && (err == nil || ctx.Err() != nil) {
-		f.pace.note(sizeOf(records), time.Since(began))
+		f.pace.observe(sizeOf(records), time.Since(began))
 	}
 	if err != nil {
-		return sent{}, err
+		return sendResult{}, err
 	}
 	end := previous
 	if n := len(records); n > 0 {
 		end = store.Position{Epoch: records[n-1].GetEpoch(), Seq: records[n-1].GetSeq()}
 	}
-	return sent{
-		matched: response.GetMatched(), end: end, has: store.Position{Epoch: response.GetEnd().GetEpoch(), Seq: response.GetEnd().GetSeq()},
+	return sendResult{
+		matched: response.GetMatched(), end: end, logEnd: store.Position{Epoch: response.GetEnd().GetEpoch(), Seq: response.GetEnd().GetSeq()},
 		hint: store.Position{Epoch: response.GetHint().GetEpoch(), Seq: response.GetHint().GetSeq()},
 	}, nil
 }
@@ -259,26 +261,26 @@ func (f *follower) route() *tsdbpb.Route {
 	return &tsdbpb.Route{RegionId: uint64(f.l.region.replica.Region()), ReplicaId: f.id, LeaderEpoch: f.l.epoch}
 }
 
-// confirm applies an answer. If the logs matched, the follower has the log up to the end of the
-// message.
-func (f *follower) confirm(answer sent, err error) error {
+// applyResponse applies a response. If the logs matched, the follower has the log up to the end of
+// the message.
+func (f *follower) applyResponse(resp sendResult, err error) error {
 	if err != nil {
 		return err
 	}
-	if err := f.l.checkDisk(f.id, answer.has); err != nil {
+	if err := f.l.checkNotRolledBack(f.id, resp.logEnd); err != nil {
 		return err
 	}
 	f.l.mu.Lock()
 	defer f.l.mu.Unlock()
-	f.met = f.met || answer.matched
-	if !answer.matched {
+	f.reportedEnd = f.reportedEnd || resp.matched
+	if !resp.matched {
 		f.known = false
 		return nil
 	}
-	f.known, f.confirmed, f.position, f.late = true, answer.end.Seq, answer.end, 0
-	if f.holds > 0 && f.isComplete() {
-		f.holds = 0
-		f.l.hold()
+	f.known, f.confirmed, f.position, f.stalledFor = true, resp.end.Seq, resp.end, 0
+	if f.retainFrom > 0 && f.isComplete() {
+		f.retainFrom = 0
+		f.l.retainLog()
 	}
 	f.l.commit()
 	f.l.broadcast()

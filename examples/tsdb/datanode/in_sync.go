@@ -20,15 +20,15 @@ const (
 	growAfter = 500 * time.Millisecond
 )
 
-// review asks metasrv to change the in-sync set if followers have stalled or have caught up. At
-// most one change is pending at a time. passed is the time since the last review.
-func (l *leadership) review(passed time.Duration) {
+// reviewInSync asks metasrv to change the in-sync set if followers have stalled or have caught up.
+// At most one change is pending at a time. passed is the time since the last review.
+func (l *leadership) reviewInSync(passed time.Duration) {
 	l.leased() // records a valid lease, so that reads work when metasrv is away later
 	s := l.region.service
 	// Removing a follower doesn't help a leader that can't store writes. The follower stays in the
 	// set, so that it can take over.
-	mayShrink := l.age(passed) && s.store.TryDisk() == nil
-	change := l.plan(mayShrink)
+	mayShrink := l.advanceTimers(passed) && s.store.TryDisk() == nil
+	change := l.planInSyncChange(mayShrink)
 	if change == nil {
 		return
 	}
@@ -37,32 +37,32 @@ func (l *leadership) review(passed time.Duration) {
 	s.registration.ChangeInSync(change)
 }
 
-// age adds the time that has passed to the timers of the followers. It reports whether an in-sync
-// follower has stalled, and no change is pending.
-func (l *leadership) age(passed time.Duration) (stalled bool) {
+// advanceTimers adds the time that has passed to the timers of the followers. It reports whether an
+// in-sync follower has stalled, and no change is pending.
+func (l *leadership) advanceTimers(passed time.Duration) (stalled bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, f := range l.followers {
-		f.rested += passed
+		f.errorFreeFor += passed
 		if f.known && f.confirmed >= l.last {
-			f.late = 0
+			f.stalledFor = 0
 		} else {
-			f.late += passed
+			f.stalledFor += passed
 		}
 		stalled = stalled || l.hasStalled(f)
 	}
-	return stalled && l.asked == nil
+	return stalled && l.pendingChange == nil
 }
 
 // hasStalled reports whether an in-sync follower has lacked a write for too long. l.mu is held.
 func (l *leadership) hasStalled(f *follower) bool {
-	return f.inSync && f.late > shrinkAfter+followTime(l.took)
+	return f.inSync && f.stalledFor > shrinkAfter+followTime(l.took)
 }
 
-// plan returns the change to request, or nil. A replica that is to join is required from now on. It
-// has every acknowledged write. Until the outcome is known, no write is acknowledged that the
-// replica lacks.
-func (l *leadership) plan(mayShrink bool) *metasrvpb.InSyncChange {
+// planInSyncChange returns the change to request, or nil. A replica that is to join is required
+// from now on. It has every acknowledged write. Until the outcome is known, no write is
+// acknowledged that the replica lacks.
+func (l *leadership) planInSyncChange(mayShrink bool) *metasrvpb.InSyncChange {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	set := []uint64{uint64(l.region.replica.ID())}
@@ -74,45 +74,45 @@ func (l *leadership) plan(mayShrink bool) *metasrvpb.InSyncChange {
 			shrinks = true
 		case f.inSync:
 			set = append(set, f.id)
-		case f.isComplete() && f.late < growAfter && f.rested > growAfter:
+		case f.isComplete() && f.stalledFor < growAfter && f.errorFreeFor > growAfter:
 			grows = append(grows, f)
 		}
 	}
-	if l.over != nil || l.asked != nil || !shrinks && len(grows) == 0 {
+	if l.endErr != nil || l.pendingChange != nil || !shrinks && len(grows) == 0 {
 		return nil
 	}
 	for _, f := range grows {
-		f.growing = true
+		f.joining = true
 		set = append(set, f.id)
 	}
 	slices.Sort(set)
-	l.asked = &metasrvpb.InSyncChange{
+	l.pendingChange = &metasrvpb.InSyncChange{
 		RegionId: uint64(l.region.replica.Region()), ReplicaId: uint64(l.region.replica.ID()), LeaderEpoch: l.epoch,
 		ConfVersion: l.config.GetConfVersion(), InSyncReplicaIds: set,
 	}
-	return l.asked
+	return l.pendingChange
 }
 
-// outcome applies the outcome of a requested change. It returns the new configuration, or nil if
-// the change was not made.
+// applyResult applies the outcome of a requested change. It returns the new configuration, or nil
+// if the change was not made.
 //
-// A refusal may answer a repeated request whose first copy succeeded. So outcome compares the
-// in-sync set that is in force now. If that is neither the old set nor the requested set, the next
-// instruction of metasrv has the configuration.
-func (l *leadership) outcome(result *metasrvpb.InSyncResult) *metasrvpb.RegionConfig {
+// A refusal may be the response to a repeated request whose first copy succeeded. So applyResult
+// compares the in-sync set that is in force now. If that is neither the old set nor the requested
+// set, the next instruction of metasrv has the configuration.
+func (l *leadership) applyResult(result *metasrvpb.InSyncResult) *metasrvpb.RegionConfig {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	asked := l.asked
-	if asked == nil || l.over != nil || result.GetLeaderEpoch() != l.epoch {
+	asked := l.pendingChange
+	if asked == nil || l.endErr != nil || result.GetLeaderEpoch() != l.epoch {
 		return nil
 	}
 	ids := slices.Sorted(slices.Values(result.GetInSyncReplicaIds()))
 	switch {
 	case result.GetConfVersion() == asked.GetConfVersion():
-		l.asked = nil
+		l.pendingChange = nil
 		for _, f := range l.followers {
-			f.growing = f.growing && slices.Contains(ids, f.id)
-			f.rested = -longestPause // wait before the next attempt
+			f.joining = f.joining && slices.Contains(ids, f.id)
+			f.errorFreeFor = -maxBackoff // wait before the next attempt
 		}
 		l.commit()
 		l.broadcast()
@@ -143,13 +143,13 @@ func (s *Service) inSyncResult(result *metasrvpb.InSyncResult) {
 	if result.GetRefused() != "" {
 		s.logger.Warn("another in-sync set was refused", "region_id", r.Region(), "replica_id", r.ID(), "reason", result.GetRefused())
 	}
-	config := l.outcome(result)
+	config := l.applyResult(result)
 	if config == nil {
 		return
 	}
 	l.configure(config)
-	s.begin(func() {
-		if err := s.keepConfig(s.ctx, r, config); err != nil && s.ctx.Err() == nil {
+	s.spawn(func() {
+		if err := s.persistConfig(s.ctx, r, config); err != nil && s.ctx.Err() == nil {
 			s.logger.Warn("configuration of a region was not stored, metasrv will name it again",
 				"region_id", r.Region(), "replica_id", r.ID(), "error", err)
 		}
@@ -157,9 +157,9 @@ func (s *Service) inSyncResult(result *metasrvpb.InSyncResult) {
 	})
 }
 
-// keepConfig makes a configuration durable if the replica leads in the epoch of the configuration,
-// and has no equal or newer configuration.
-func (s *Service) keepConfig(ctx context.Context, r *store.Replica, config *metasrvpb.RegionConfig) error {
+// persistConfig makes a configuration durable if the replica leads in the epoch of the
+// configuration, and has no equal or newer configuration.
+func (s *Service) persistConfig(ctx context.Context, r *store.Replica, config *metasrvpb.RegionConfig) error {
 	return r.Change(ctx, func(state *store.State) error {
 		if state.Leads() && state.LeaderEpoch == config.GetLeaderEpoch() && config.GetConfVersion() > state.ConfVersion {
 			state.ConfVersion, state.Config = config.GetConfVersion(), config

@@ -23,7 +23,7 @@ func TestFollowerLeavesSoonAfterASlowWrite(t *testing.T) {
 	l.followers[f.id] = f
 	l.mu.Unlock()
 	for passed := time.Duration(0); passed < 15*time.Second; passed += watchInterval {
-		if l.plan(l.age(watchInterval)) != nil {
+		if l.planInSyncChange(l.advanceTimers(watchInterval)) != nil {
 			return
 		}
 	}
@@ -32,7 +32,7 @@ func TestFollowerLeavesSoonAfterASlowWrite(t *testing.T) {
 
 // TestFollowersNeedWhatANewLeaderHas checks reads from a follower after an election. The new leader
 // doesn't know which of its writes were acknowledged. So the follower needs all of them before it
-// answers queries.
+// serves queries.
 func TestFollowersNeedWhatANewLeaderHas(t *testing.T) {
 	t.Parallel()
 	g := newLedRegion(t)
@@ -57,12 +57,12 @@ func TestFollowerJoinsOnlyWithInheritedWrites(t *testing.T) {
 	away.inSync = true
 	l.followers[11], l.followers[12] = away, behind
 	l.config = &metasrvpb.RegionConfig{Replicas: []*metasrvpb.ReplicaConfig{{ReplicaId: 12}}}
-	l.age(growAfter)
+	l.advanceTimers(growAfter)
 	for has := range uint64(2) {
-		if err := behind.confirm(sent{matched: true, end: store.Position{Epoch: 3, Seq: has}}, nil); err != nil {
+		if err := behind.applyResponse(sendResult{matched: true, end: store.Position{Epoch: 3, Seq: has}}, nil); err != nil {
 			t.Fatal(err)
 		}
-		joins, caughtUp := l.plan(l.age(watchInterval)) != nil, l.states()[0].GetCaughtUp()
+		joins, caughtUp := l.planInSyncChange(l.advanceTimers(watchInterval)) != nil, l.states()[0].GetCaughtUp()
 		if want := has == 1; joins != want || caughtUp != want {
 			t.Errorf("a follower with %d of 1 writes joins: %t, and has caught up: %t", has, joins, caughtUp)
 		}

@@ -20,7 +20,7 @@ const (
 // Repeating an instruction does no harm. Instruct refuses an instruction for another replica id. It
 // also refuses an instruction with an older (leader_epoch, conf_version) than the replica's.
 func (s *Service) Instruct(ctx context.Context, instruction *metasrvpb.Instruction) error {
-	if err := s.opened(); err != nil {
+	if err := s.checkOpen(); err != nil {
 		return err
 	}
 	switch i := instruction.GetInstruction().(type) {
@@ -44,8 +44,8 @@ func (s *Service) Instruct(ctx context.Context, instruction *metasrvpb.Instructi
 	return metasrv.InvalidArgument("instruction", "is none that this datanode knows")
 }
 
-// instructed returns the replica that an instruction names.
-func (s *Service) instructed(region, replica uint64) (*store.Replica, error) {
+// instructedReplica returns the replica that an instruction names.
+func (s *Service) instructedReplica(region, replica uint64) (*store.Replica, error) {
 	r, err := s.store.Replica(metasrv.RegionID(region))
 	switch {
 	case err != nil:
@@ -56,8 +56,8 @@ func (s *Service) instructed(region, replica uint64) (*store.Replica, error) {
 	return r, r.Damage()
 }
 
-// checkPair returns ErrStaleEpoch if an instruction is older than the state of the replica.
-func checkPair(state *store.State, epoch, conf uint64) error {
+// checkNotStale returns ErrStaleEpoch if an instruction is older than the state of the replica.
+func checkNotStale(state *store.State, epoch, conf uint64) error {
 	if state.Older(epoch, conf) {
 		return fmt.Errorf("%w: the instruction names leader_epoch %d, conf_version %d; the replica is at %d, %d",
 			store.ErrStaleEpoch, epoch, conf, state.LeaderEpoch, state.ConfVersion)
@@ -65,8 +65,8 @@ func checkPair(state *store.State, epoch, conf uint64) error {
 	return nil
 }
 
-// adopt stores a configuration and its epoch in a replica's state.
-func adopt(state *store.State, config *metasrvpb.RegionConfig) {
+// setConfig stores a configuration and its epoch in a replica's state.
+func setConfig(state *store.State, config *metasrvpb.RegionConfig) {
 	state.LeaderEpoch, state.ConfVersion, state.Config = config.GetLeaderEpoch(), config.GetConfVersion(), config
 }
 
@@ -75,7 +75,7 @@ func adopt(state *store.State, config *metasrvpb.RegionConfig) {
 // the writes that they have after that position.
 func (s *Service) promote(ctx context.Context, i *metasrvpb.PromoteRegion) error {
 	config := i.GetConfig()
-	r, err := s.instructed(config.GetRegionId(), i.GetReplicaId())
+	r, err := s.instructedReplica(config.GetRegionId(), i.GetReplicaId())
 	if err != nil {
 		return err
 	}
@@ -97,14 +97,14 @@ func (s *Service) promote(ctx context.Context, i *metasrvpb.PromoteRegion) error
 	}
 	defer g.storing.Release(1)
 	err = r.Change(ctx, func(state *store.State) error {
-		if err := checkPair(state, config.GetLeaderEpoch(), config.GetConfVersion()); err != nil {
+		if err := checkNotStale(state, config.GetLeaderEpoch(), config.GetConfVersion()); err != nil {
 			return err
 		}
 		if state.Role != leaderRole || config.GetLeaderEpoch() > state.LeaderEpoch {
 			state.Role, state.EpochStart = leaderRole, state.StoredSeq
 		}
 		state.Demoted = false
-		adopt(state, config)
+		setConfig(state, config)
 		return nil
 	})
 	if err != nil {
@@ -112,7 +112,7 @@ func (s *Service) promote(ctx context.Context, i *metasrvpb.PromoteRegion) error
 	}
 	g.lead()
 	if l := g.leadership(); l != nil && l.epoch == config.GetLeaderEpoch() {
-		l.vouch()
+		l.markInSyncKnown()
 	}
 	s.logger.Info("region led", "region_id", r.Region(), "replica_id", r.ID(),
 		"leader_epoch", config.GetLeaderEpoch(), "conf_version", config.GetConfVersion())
@@ -122,26 +122,26 @@ func (s *Service) promote(ctx context.Context, i *metasrvpb.PromoteRegion) error
 // demote ends a leadership. From then on, no write is acknowledged under it.
 func (s *Service) demote(ctx context.Context, i *metasrvpb.DemoteRegion) error {
 	config := i.GetConfig()
-	r, err := s.instructed(config.GetRegionId(), i.GetReplicaId())
+	r, err := s.instructedReplica(config.GetRegionId(), i.GetReplicaId())
 	if err != nil {
 		return err
 	}
 	state := r.State()
-	if err := checkPair(&state, config.GetLeaderEpoch(), config.GetConfVersion()); err != nil {
+	if err := checkNotStale(&state, config.GetLeaderEpoch(), config.GetConfVersion()); err != nil {
 		return err
 	}
 	g := s.region(r)
 	g.stopLeading(config.GetLeaderEpoch()+1, errHandedOver(g))
 	err = r.Change(ctx, func(state *store.State) error {
-		if err := checkPair(state, config.GetLeaderEpoch(), config.GetConfVersion()); err != nil {
+		if err := checkNotStale(state, config.GetLeaderEpoch(), config.GetConfVersion()); err != nil {
 			return err
 		}
 		if config.GetLeaderReplicaId() != i.GetReplicaId() {
-			adoptAsFollower(state, config, i.GetReplicaId())
+			setFollowerConfig(state, config, i.GetReplicaId())
 			return nil
 		}
 		state.Demoted = state.Role == leaderRole
-		adopt(state, config)
+		setConfig(state, config)
 		return nil
 	})
 	if err != nil {
@@ -152,23 +152,23 @@ func (s *Service) demote(ctx context.Context, i *metasrvpb.DemoteRegion) error {
 	return nil
 }
 
-// adoptAsFollower stores a configuration in a replica's state and makes the replica a follower or a
-// learner.
-func adoptAsFollower(state *store.State, config *metasrvpb.RegionConfig, replica uint64) {
+// setFollowerConfig stores a configuration in a replica's state and makes the replica a follower or
+// a learner.
+func setFollowerConfig(state *store.State, config *metasrvpb.RegionConfig, replica uint64) {
 	state.Role, state.Demoted = followerRole, false
 	for _, c := range config.GetReplicas() {
 		if c.GetReplicaId() == replica && c.GetLearner() {
 			state.Role = learnerRole
 		}
 	}
-	adopt(state, config)
+	setConfig(state, config)
 }
 
 // catchUp makes a replica follow the region leader of an epoch. The leader then sends it the
 // missing writes.
 func (s *Service) catchUp(ctx context.Context, i *metasrvpb.CatchUpRegion) error {
 	config := i.GetConfig()
-	r, err := s.instructed(config.GetRegionId(), i.GetReplicaId())
+	r, err := s.instructedReplica(config.GetRegionId(), i.GetReplicaId())
 	if err != nil {
 		return err
 	}
@@ -176,16 +176,16 @@ func (s *Service) catchUp(ctx context.Context, i *metasrvpb.CatchUpRegion) error
 		return metasrv.InvalidArgument("config.leader_replica_id", "is replica %d that is to follow", i.GetReplicaId())
 	}
 	state := r.State()
-	if err := checkPair(&state, config.GetLeaderEpoch(), config.GetConfVersion()); err != nil {
+	if err := checkNotStale(&state, config.GetLeaderEpoch(), config.GetConfVersion()); err != nil {
 		return err
 	}
 	g := s.region(r)
 	g.stopLeading(config.GetLeaderEpoch()+1, errHandedOver(g))
 	return r.Change(ctx, func(state *store.State) error {
-		if err := checkPair(state, config.GetLeaderEpoch(), config.GetConfVersion()); err != nil {
+		if err := checkNotStale(state, config.GetLeaderEpoch(), config.GetConfVersion()); err != nil {
 			return err
 		}
-		adoptAsFollower(state, config, i.GetReplicaId())
+		setFollowerConfig(state, config, i.GetReplicaId())
 		return nil
 	})
 }
@@ -197,7 +197,7 @@ func (s *Service) catchUp(ctx context.Context, i *metasrvpb.CatchUpRegion) error
 // follower into the in-sync set, which can then take over.
 func (s *Service) openRegion(i *metasrvpb.OpenRegion) error {
 	config := i.GetConfig()
-	r, err := s.instructed(config.GetRegionId(), i.GetReplicaId())
+	r, err := s.instructedReplica(config.GetRegionId(), i.GetReplicaId())
 	if err != nil {
 		return err
 	}
@@ -211,12 +211,12 @@ func (s *Service) openRegion(i *metasrvpb.OpenRegion) error {
 // closeRegion hides a replica. It is neither reported nor served until it is opened again. Its data
 // stays.
 func (s *Service) closeRegion(i *metasrvpb.CloseRegion) error {
-	r, err := s.instructed(i.GetRegionId(), i.GetReplicaId())
+	r, err := s.instructedReplica(i.GetRegionId(), i.GetReplicaId())
 	if err != nil {
 		return err
 	}
 	state := r.State()
-	if err := checkPair(&state, i.GetLeaderEpoch(), i.GetConfVersion()); err != nil {
+	if err := checkNotStale(&state, i.GetLeaderEpoch(), i.GetConfVersion()); err != nil {
 		return err
 	}
 	g := s.region(r)
@@ -228,7 +228,7 @@ func (s *Service) closeRegion(i *metasrvpb.CloseRegion) error {
 }
 
 func errClosed(r *store.Replica) error {
-	return invalid(r.Region(), nil, "the replica on this datanode is closed")
+	return invalidRoute(r.Region(), nil, "the replica on this datanode is closed")
 }
 
 func (s *Service) reopen(r *store.Replica) {
@@ -242,36 +242,36 @@ func (s *Service) reopen(r *store.Replica) {
 // flush moves the writes in SQLite's write-ahead log to the database file. They are already durable
 // in the log.
 func (s *Service) flush(ctx context.Context, i *metasrvpb.FlushRegion) error {
-	r, err := s.instructed(i.GetRegionId(), i.GetReplicaId())
+	r, err := s.instructedReplica(i.GetRegionId(), i.GetReplicaId())
 	if err != nil {
 		return err
 	}
 	state := r.State()
-	if err := checkPair(&state, i.GetLeaderEpoch(), i.GetConfVersion()); err != nil {
+	if err := checkNotStale(&state, i.GetLeaderEpoch(), i.GetConfVersion()); err != nil {
 		return err
 	}
 	return r.Flush(ctx)
 }
 
 func (s *Service) dropInstructed(ctx context.Context, d *metasrvpb.DropRegion) error {
-	r, err := s.instructed(d.GetRegionId(), d.GetReplicaId())
+	r, err := s.instructedReplica(d.GetRegionId(), d.GetReplicaId())
 	if err != nil && !errors.Is(err, store.ErrDamaged) && !errors.Is(err, store.ErrFormat) {
 		if errors.Is(err, store.ErrNotFound) && r == nil {
-			return s.absent(d, err)
+			return s.checkAlreadyDropped(d, err)
 		}
 		return err
 	}
 	state := r.State()
-	if err := checkPair(&state, d.GetLeaderEpoch(), d.GetConfVersion()); err != nil {
+	if err := checkNotStale(&state, d.GetLeaderEpoch(), d.GetConfVersion()); err != nil {
 		return err
 	}
 	_, err = s.drop(ctx, r.Region(), r.ID(), d.GetLeaderEpoch(), d.GetReason())
 	return err
 }
 
-// absent returns nil if there is no replica of the region that is to be dropped. If another replica
-// of the region exists, absent returns the error other.
-func (s *Service) absent(d *metasrvpb.DropRegion, other error) error {
+// checkAlreadyDropped returns nil if there is no replica of the region that is to be dropped. If
+// another replica of the region exists, absent returns the error other.
+func (s *Service) checkAlreadyDropped(d *metasrvpb.DropRegion, other error) error {
 	if _, err := s.store.Replica(metasrv.RegionID(d.GetRegionId())); err != nil {
 		return nil // it is gone
 	}

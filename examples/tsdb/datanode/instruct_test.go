@@ -48,8 +48,8 @@ func (n *node) replica(t *testing.T) *tsdbpb.ReplicaStatus {
 }
 
 // TestLateDrop (rule 22) moves a region away from a node and back as another replica. A late drop
-// of the former replica must not delete the present replica. This also holds if the drop has the
-// present epoch and configuration.
+// of the former replica must not delete the current replica. This also holds if the drop has the
+// current epoch and configuration.
 func TestLateDrop(t *testing.T) { simulated(t, testLateDrop) }
 
 func testLateDrop(t *testing.T) {
@@ -100,7 +100,7 @@ func (n *node) eventuallyDropped(t *testing.T, m *metasrvScript, replica uint64)
 	return dropped
 }
 
-// TestRestartedLeader checks that a restarted leader answers no reads before metasrv has confirmed
+// TestRestartedLeader checks that a restarted leader serves no reads before metasrv has confirmed
 // the in-sync set. The earlier process may have asked metasrv to add a replica, which may lead now.
 func TestRestartedLeader(t *testing.T) { simulated(t, testRestartedLeader) }
 

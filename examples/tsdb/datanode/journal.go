@@ -18,7 +18,7 @@ import (
 //	store region replica leader_epoch seq time
 //
 // An ack line is written before the acknowledgement is sent. A store line is written before the
-// region leader gets its answer. The fields are:
+// region leader gets its response. The fields are:
 //
 //   - leader_epoch is the epoch of the lease or of the sending leader. The lines of a replica are
 //     in the order of the events, so leader_epoch never falls.

@@ -41,17 +41,17 @@ type leadership struct {
 	// here.
 	recent *store.Appended
 	took   time.Duration
-	// asked is the requested change of the in-sync set. It is nil if no outcome is pending.
-	asked *metasrvpb.InSyncChange
-	// vouched means that metasrv has granted a lease to this leadership, or has sent it the
+	// pendingChange is the requested change of the in-sync set. It is nil if no outcome is pending.
+	pendingChange *metasrvpb.InSyncChange
+	// inSyncKnown means that metasrv has granted a lease to this leadership, or has sent it the
 	// configuration. Before that, the in-sync set is unknown, because an earlier process may have
 	// asked metasrv to add a replica.
-	vouched bool
+	inSyncKnown bool
 	// resumed means that an earlier process began the leadership, and some required followers have
 	// not reported yet where their logs end.
 	resumed bool
-	// over is the reason for the end of the leadership. It is nil while the leadership lasts.
-	over error
+	// endErr is the reason for the end of the leadership. It is nil while the leadership lasts.
+	endErr error
 }
 
 func newLeadership(g *region, s store.State) *leadership {
@@ -70,18 +70,18 @@ func (l *leadership) end(err error) {
 	l.stop()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.over == nil {
-		l.over = err
+	if l.endErr == nil {
+		l.endErr = err
 		l.region.replica.Hold(0)
 	}
 	l.broadcast()
 }
 
-// vouch records that metasrv has confirmed the in-sync set.
-func (l *leadership) vouch() {
+// markInSyncKnown records that metasrv has confirmed the in-sync set.
+func (l *leadership) markInSyncKnown() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.vouched = true
+	l.inSyncKnown = true
 }
 
 // leased reports whether a lease covers the leadership now.
@@ -90,7 +90,7 @@ func (l *leadership) leased() bool {
 	if err != nil || w.Epoch() != l.epoch {
 		return false
 	}
-	l.vouch()
+	l.markInSyncKnown()
 	return true
 }
 
@@ -104,38 +104,38 @@ func (l *leadership) broadcast() {
 func (l *leadership) configure(c *metasrvpb.RegionConfig) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.over != nil || c.GetConfVersion() < l.config.GetConfVersion() {
+	if l.endErr != nil || c.GetConfVersion() < l.config.GetConfVersion() {
 		return
 	}
 	l.config = c
 	// A newer configuration settles the pending change. metasrv has either made the change or will
 	// never make it.
-	known := l.asked != nil && c.GetConfVersion() > l.asked.GetConfVersion()
+	known := l.pendingChange != nil && c.GetConfVersion() > l.pendingChange.GetConfVersion()
 	if known {
-		l.asked = nil
+		l.pendingChange = nil
 	}
 	own := uint64(l.region.replica.ID())
-	present := map[uint64]bool{}
+	current := map[uint64]bool{}
 	for _, r := range c.GetReplicas() {
 		if r.GetReplicaId() == own {
 			continue
 		}
-		present[r.GetReplicaId()] = true
+		current[r.GetReplicaId()] = true
 		f := l.followers[r.GetReplicaId()]
 		if f == nil {
 			f = newFollower(l, r.GetReplicaId())
 			l.followers[r.GetReplicaId()] = f
 			f.start()
 		}
-		f.peer, f.inSync, f.growing = r.GetPeer(), r.GetInSync(), f.growing && !known
+		f.peer, f.inSync, f.joining = r.GetPeer(), r.GetInSync(), f.joining && !known
 	}
 	for id, f := range l.followers {
-		if !present[id] {
+		if !current[id] {
 			f.stop()
 			delete(l.followers, id)
 		}
 	}
-	l.hold()
+	l.retainLog()
 	l.commit()
 	l.broadcast()
 }
@@ -151,8 +151,8 @@ func (l *leadership) commit() {
 	l.committed = max(l.committed, lowest)
 }
 
-// keeps reports whether the log must be kept for followers.
-func (l *leadership) keeps() bool {
+// retainsLog reports whether the log must be kept for followers.
+func (l *leadership) retainsLog() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return len(l.followers) > 0
@@ -168,9 +168,9 @@ func (l *leadership) committedSeq() uint64 {
 // writes from before the leadership, because their outcome is unknown.
 func (l *leadership) acknowledgedSeq() uint64 { return max(l.committedSeq(), l.inherited) }
 
-// stored records that writes were stored here, and how long it took. It returns the last log
+// recordStored records that writes were stored here, and how long it took. It returns the last log
 // position of these writes.
-func (l *leadership) stored(out *store.Appended, took time.Duration) uint64 {
+func (l *leadership) recordStored(out *store.Appended, took time.Duration) uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	last := out.Previous.Seq + uint64(len(out.Records))
@@ -188,24 +188,24 @@ func (l *leadership) await(ctx context.Context, seq uint64, limit time.Duration)
 	defer cancel()
 	for {
 		l.mu.Lock()
-		over, done, changed := l.over, l.committed >= seq, l.changed
+		endErr, done, changed := l.endErr, l.committed >= seq, l.changed
 		l.mu.Unlock()
 		switch {
-		case over != nil:
-			return over
+		case endErr != nil:
+			return endErr
 		case done:
 			return nil
 		}
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			return l.laggards(seq)
+			return l.laggingError(seq)
 		}
 	}
 }
 
-// laggards returns an error that names the replicas that a write waits for.
-func (l *leadership) laggards(seq uint64) error {
+// laggingError returns an error that names the replicas that a write waits for.
+func (l *leadership) laggingError(seq uint64) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var late []string
@@ -213,13 +213,13 @@ func (l *leadership) laggards(seq uint64) error {
 		if !f.required() || f.confirmed >= seq {
 			continue
 		}
-		why := "it doesn't answer"
+		why := "it doesn't respond"
 		if f.err != nil {
 			why = f.err.Error()
 		}
 		late = append(late, fmt.Sprintf("follower replica %d on node %d at %s: %s", id, f.peer.GetId(), f.peer.GetAddr(), why))
 	}
-	return detailed(status.Newf(codes.Unavailable, "region %s: %s", l.region.replica.Region(), strings.Join(late, "; ")), "FOLLOWER_FAILED")
+	return withReason(status.Newf(codes.Unavailable, "region %s: %s", l.region.replica.Region(), strings.Join(late, "; ")), "FOLLOWER_FAILED")
 }
 
 // states returns the states of the followers for the heartbeat.

@@ -66,7 +66,7 @@ func checkLeftover(r *store.Replica, i *metasrvpb.AddLearner) error {
 	isNamed := slices.ContainsFunc(i.GetConfig().GetReplicas(), func(c *metasrvpb.ReplicaConfig) bool { return c.GetReplicaId() == uint64(r.ID()) })
 	if r.Damage() != nil && uint64(r.ID()) < i.GetReplicaId() && !isNamed {
 		state := r.State()
-		return checkPair(&state, i.GetConfig().GetLeaderEpoch(), i.GetConfig().GetConfVersion())
+		return checkNotStale(&state, i.GetConfig().GetLeaderEpoch(), i.GetConfig().GetConfVersion())
 	}
 	return fmt.Errorf("region %s: replica %s is here: %w", r.Region(), r.ID(), store.ErrExists)
 }
@@ -79,7 +79,7 @@ func checkLeftover(r *store.Replica, i *metasrvpb.AddLearner) error {
 func checkUnreadable(r *store.Replica, config *metasrvpb.RegionConfig) error {
 	state := r.State()
 	if state.LeaderEpoch == 0 || state.Role == learnerRole {
-		return checkPair(&state, config.GetLeaderEpoch(), config.GetConfVersion())
+		return checkNotStale(&state, config.GetLeaderEpoch(), config.GetConfVersion())
 	}
 	return r.Damage()
 }

@@ -332,7 +332,7 @@ func testTailIsTakenBack(t *testing.T) {
 }
 
 // TestInSyncSet checks that a hanging follower leaves the in-sync set and is not read. Then writes
-// continue. When the follower answers again, it gets the missing writes and returns to the set.
+// continue. When the follower responds again, it gets the missing writes and returns to the set.
 // TestFollowerLeavesSoonAfterASlowWrite checks how long the writes wait.
 func TestInSyncSet(t *testing.T) { simulated(t, testInSyncSet) }
 

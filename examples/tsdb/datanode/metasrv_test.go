@@ -23,7 +23,7 @@ import (
 // shortLease is the lease in tests that wait for its end.
 const shortLease = 1500 * time.Millisecond
 
-// metasrvScript is a fake metasrv member that answers heartbeats. Unlike a real member, it can
+// metasrvScript is a fake metasrv member that responds to heartbeats. Unlike a real member, it can
 // report any registration as stale and can drop replicas that it never placed.
 type metasrvScript struct {
 	metasrvpb.UnimplementedHeartbeatServer

@@ -55,8 +55,8 @@ type Config struct {
 	// OpenReplicas is how many unused replicas keep their file open. 0 means the default of
 	// store.Config.
 	OpenReplicas int
-	// Speed is the part of a core with which the datanode reads and writes rows. 0 means that it is
-	// as fast as the machine. See package processor.
+	// Speed is the fraction of a core with which the datanode reads and writes rows. 0 means that
+	// it is as fast as the machine. See package processor.
 	Speed float64
 	// Journal is a file for checks of a cluster. The node appends the writes that it acknowledges,
 	// and the writes that it stores for region leaders. If Journal is empty, there is no journal.
@@ -70,7 +70,7 @@ type Config struct {
 	Network Network
 	// LeaseClock replaces the clock of the machine for leases, in simulated time. It may be nil.
 	LeaseClock func() time.Duration
-	// OnListen is called with the address when the datanode answers requests. It may be nil.
+	// OnListen is called with the address when the datanode serves requests. It may be nil.
 	OnListen func(addr string)
 }
 
@@ -112,9 +112,9 @@ func (c Config) Security() (*security.Node, error) {
 	})
 }
 
-// reachedAt returns the address that others dial to reach a datanode. A host name stays a name,
-// because it may get another IP address later.
-func reachedAt(listen, listensOn string) string {
+// advertisedAddr returns the address that others dial to reach a datanode. A host name stays a
+// name, because it may get another IP address later.
+func advertisedAddr(listen, listensOn string) string {
 	host, _, err := net.SplitHostPort(listen)
 	_, port, failed := net.SplitHostPort(listensOn) // the port that was chosen for port 0
 	if err != nil || failed != nil || net.ParseIP(host) != nil {
@@ -148,7 +148,7 @@ func Run(ctx context.Context, c Config) (err error) {
 	defer func() { _ = listener.Close() }() // the server closes it too
 	n := &node{
 		config: c, security: own, keeper: client.NewRegionKeeper(), units: &client.UnitCounter{},
-		health: health.NewServer(), unbound: make(chan error, 1),
+		health: health.NewServer(), bindErr: make(chan error, 1),
 	}
 	n.health.SetServingStatus(tsdbpb.Datanode_ServiceDesc.ServiceName, healthpb.HealthCheckResponse_NOT_SERVING)
 	if c.LeaseClock != nil {
@@ -167,7 +167,7 @@ func Run(ctx context.Context, c Config) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, s.Close()) }()
-	c.Advertise = cmp.Or(c.Advertise, reachedAt(c.Listen, listener.Addr().String()))
+	c.Advertise = cmp.Or(c.Advertise, advertisedAddr(c.Listen, listener.Addr().String()))
 	c.Logger.Info("datanode starts", "address", listener.Addr().String(), "data_dir", s.Path(),
 		"advertise", c.Advertise, "metasrv", c.Metasrv, "cluster_id", s.ClusterID(), "storage_uuid", s.StorageUUID(), "replicas", len(s.Replicas()))
 	if s.IsNew() {
@@ -184,7 +184,7 @@ func Run(ctx context.Context, c Config) (err error) {
 	}
 	defer func() { err = errors.Join(err, cl.Close()) }()
 	n.config, n.store = c, s
-	n.task = client.NewHeartbeatTask(cl, n.heartbeats(ctx))
+	n.task = client.NewHeartbeatTask(cl, n.heartbeatConfig(ctx))
 	n.service, err = NewService(ServiceConfig{
 		Node: c.NodeID, Store: s, Registration: n.task, Keeper: n.keeper, Logger: c.Logger, Journal: c.Journal, Security: own,
 		Network: c.Network, ReportWrongNode: cl.ReportWrongNode, CopyLimiter: n.task.CopyLimiter(),
@@ -225,15 +225,15 @@ type node struct {
 	units    *client.UnitCounter
 	// processor is nil if the datanode is as fast as the machine.
 	processor *processor.Processor
-	// health answers health checks. The status for the empty service name is always SERVING. The
+	// health serves health checks. The status for the empty service name is always SERVING. The
 	// status for Datanode becomes SERVING when the folder is bound to the cluster.
 	health *health.Server
-	// unbound receives the error if the folder can't be bound to the cluster.
-	unbound chan error
+	// bindErr receives the error if the folder can't be bound to the cluster.
+	bindErr chan error
 }
 
-func (n *node) heartbeats(ctx context.Context) client.HeartbeatConfig {
-	gauges := newMachine(ctx, n.store.Path(), n.processor)
+func (n *node) heartbeatConfig(ctx context.Context) client.HeartbeatConfig {
+	gauges := newHostMetrics(ctx, n.store.Path(), n.processor)
 	labels := map[string]string{}
 	if n.config.Zone != "" {
 		labels["zone"] = n.config.Zone
@@ -274,7 +274,7 @@ func (n *node) bind() {
 	}
 	if err := n.store.BindCluster(id); err != nil {
 		select {
-		case n.unbound <- err:
+		case n.bindErr <- err:
 		default:
 		}
 		return
@@ -283,13 +283,13 @@ func (n *node) bind() {
 	n.health.SetServingStatus(tsdbpb.Datanode_ServiceDesc.ServiceName, healthpb.HealthCheckResponse_SERVING)
 }
 
-// serve answers requests and sends heartbeats until ctx ends or the heartbeats fail.
+// serve handles requests and sends heartbeats until ctx ends or the heartbeats fail.
 func (n *node) serve(ctx context.Context, listener net.Listener) error {
 	own := client.Addressee{Cluster: n.task.ClusterID, Node: n.config.NodeID}
 	server := grpc.NewServer(append(slices.Concat(n.security.ServerOptions(), spans.ServerOptions(), own.ServerOptions()),
 		grpc.MaxRecvMsgSize(maxMessage), grpc.MaxSendMsgSize(maxMessage),
 		// A client that hangs during a copy or a query would otherwise keep a file open for ever.
-		grpc.KeepaliveParams(keepalive.ServerParameters{Time: silenceLimit, Timeout: silenceLimit / 2}),
+		grpc.KeepaliveParams(keepalive.ServerParameters{Time: keepaliveTime, Timeout: keepaliveTime / 2}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}))...)
 	tsdbpb.RegisterDatanodeServer(server, n.service)
 	healthpb.RegisterHealthServer(server, n.health)
@@ -309,14 +309,14 @@ func (n *node) serve(ctx context.Context, listener net.Listener) error {
 	})
 	group.Go(func() error {
 		select {
-		case err := <-n.unbound:
+		case err := <-n.bindErr:
 			return err
 		case <-serving.Done():
 			return nil
 		}
 	})
 	group.Go(func() error {
-		// Heartbeats continue until the last request is answered, because the node is alive until
+		// Heartbeats continue until the last request has ended, because the node is alive until
 		// then.
 		<-serving.Done()
 		n.stop(server)

@@ -16,10 +16,10 @@ func TestSetBackLeaderGivesUp(t *testing.T) {
 	g := newLedRegion(t)
 	g.resume()
 	l := g.leadership()
-	if err := l.checkDisk(11, store.Position{Epoch: 2, Seq: 7}); err != nil || g.leadership() == nil {
+	if err := l.checkNotRolledBack(11, store.Position{Epoch: 2, Seq: 7}); err != nil || g.leadership() == nil {
 		t.Fatalf("a write of an earlier epoch, which the leader takes back: %v", err)
 	}
-	if err := l.checkDisk(11, store.Position{Epoch: 3, Seq: 7}); err == nil || !strings.Contains(err.Error(), "older copy") || g.leadership() != nil {
+	if err := l.checkNotRolledBack(11, store.Position{Epoch: 3, Seq: 7}); err == nil || !strings.Contains(err.Error(), "older copy") || g.leadership() != nil {
 		t.Fatalf("a follower has write 7 of this epoch, the leader has none: %v", err)
 	}
 	if stat := g.service.report().RegionStats[0]; !stat.GetDemoted() {

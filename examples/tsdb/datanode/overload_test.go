@@ -21,7 +21,7 @@ import (
 func TestOverloadIsRefusedAtOnce(t *testing.T) {
 	t.Parallel()
 	g := newLedRegion(t)
-	g.pace.note(1<<20, time.Second) // a slow disk: 1 MiB per second
+	g.pace.observe(1<<20, time.Second) // a slow disk: 1 MiB per second
 	b := batch.New(testTable.GetSchema().GetColumns())
 	if err := b.Append([]any{strings.Repeat("x", 100_000)}); err != nil {
 		t.Fatal(err)
@@ -31,7 +31,7 @@ func TestOverloadIsRefusedAtOnce(t *testing.T) {
 	accepted := 0
 	var refused error
 	for i := range 100 {
-		err := g.enqueue(&pendingWrite{left: t.Context().Done(), write: store.Write{ID: fmt.Append(nil, i), Rows: rows}, size: 100_000})
+		err := g.enqueue(&pendingWrite{callerDone: t.Context().Done(), write: store.Write{ID: fmt.Append(nil, i), Rows: rows}, size: 100_000})
 		if err == nil {
 			accepted++
 		} else {
@@ -53,7 +53,7 @@ func TestOverloadIsRefusedAtOnce(t *testing.T) {
 	}
 	groups := 0
 	for left := accepted; left > 0; groups++ {
-		group := g.next()
+		group := g.nextGroup()
 		if len(group) == 0 || len(group) > 6 {
 			t.Fatalf("a group has %d writes of 100 KB, want those of half a second", len(group))
 		}
@@ -72,7 +72,7 @@ func TestAbandonedWritesTakeNoPlace(t *testing.T) {
 	g.running = true // no goroutine handles the queue
 	left, giveUp := context.WithCancel(t.Context())
 	write := func(ctx context.Context) error {
-		return g.enqueue(&pendingWrite{left: ctx.Done(), size: 1 << 20, done: make(chan outcome, 1)})
+		return g.enqueue(&pendingWrite{callerDone: ctx.Done(), size: 1 << 20, done: make(chan outcome, 1)})
 	}
 	for write(left) == nil {
 	}

@@ -6,14 +6,14 @@ import (
 )
 
 const (
-	// partTime is the target time for one part of some work. Other work waits while a part is in
-	// progress.
+	// partTime is the target duration of one part: a group of writes, or a replication message.
+	// Other work waits while a part is in progress.
 	partTime = 500 * time.Millisecond
-	// leastPart and mostPart are the limits for the size of a part, in bytes.
-	leastPart = 64 << 10
-	mostPart  = 8 << 20
-	// firstRate is the assumed throughput before the first measurement, in bytes per second.
-	firstRate = 16 << 20
+	// minPartBytes and maxPartBytes are the limits for the size of a part, in bytes.
+	minPartBytes = 64 << 10
+	maxPartBytes = 8 << 20
+	// initialRate is the assumed throughput before the first measurement, in bytes per second.
+	initialRate = 16 << 20
 	// measuredParts is how many of the latest parts the estimates are based on.
 	measuredParts = 8
 	// probeEvery and probeDivisor make every fourth part a quarter as large. Only parts of
@@ -22,12 +22,13 @@ const (
 	probeDivisor = 4
 )
 
-// pace computes the size of the next part of some work from the time that earlier parts took. It
-// assumes that a part costs a fixed time, such as a disk sync, and a time for each byte.
+// partSizer adapts the size of the next part, a write group or a message, to the time that earlier
+// parts took. It assumes that a part costs a fixed time, such as a disk sync, and a time for each
+// byte.
 //
 // Both costs are estimated with the Theil-Sen method: the cost of a byte is the median of the
 // slopes between pairs of parts. So a few parts that were delayed by something else hardly matter.
-type pace struct {
+type partSizer struct {
 	// latest is a ring of the latest parts, and parts counts all parts.
 	latest [measuredParts]measuredPart
 	parts  int
@@ -41,31 +42,32 @@ type pace struct {
 // measuredPart has the size of a part and the time that it took, in seconds.
 type measuredPart struct{ bytes, took float64 }
 
-// room returns how many bytes can be handled within waitingTime, in parts of the current size.
-func (p *pace) room() int {
+// queueLimit returns how many bytes can be handled within maxQueueTime, in parts of the current
+// size.
+func (p *partSizer) queueLimit() int {
 	if p.parts == 0 {
-		return int(firstRate * waitingTime.Seconds())
+		return int(initialRate * maxQueueTime.Seconds())
 	}
 	size := float64(p.next)
-	return int(size / (p.fixed + size*p.perByte) * waitingTime.Seconds())
+	return int(size / (p.fixed + size*p.perByte) * maxQueueTime.Seconds())
 }
 
 // size returns the maximum size of the next part, in bytes.
-func (p *pace) size() int {
+func (p *partSizer) size() int {
 	switch {
 	case p.parts == 0:
-		return mostPart
+		return maxPartBytes
 	case p.parts%probeEvery == 0:
 		return p.next / probeDivisor
 	}
 	return p.next
 }
 
-// note records how long a part took, and computes the size of the next part.
-func (p *pace) note(bytes int, took time.Duration) {
+// observe records how long a part took, and computes the size of the next part.
+func (p *partSizer) observe(bytes int, took time.Duration) {
 	if p.parts == 0 {
-		p.perByte, p.next = 1.0/firstRate, mostPart
-		if bytes >= leastPart {
+		p.perByte, p.next = 1.0/initialRate, maxPartBytes
+		if bytes >= minPartBytes {
 			p.perByte = took.Seconds() / float64(bytes)
 		}
 	}
@@ -78,17 +80,17 @@ func (p *pace) note(bytes int, took time.Duration) {
 	// smaller parts, the throughput would fall, and each part would hardly take less time.
 	target := partTime.Seconds()
 	forBytes := max(target-p.fixed, min(p.fixed, target))
-	p.next = int(min(max(forBytes/p.perByte, leastPart), 2*float64(p.next), mostPart))
+	p.next = int(min(max(forBytes/p.perByte, minPartBytes), 2*float64(p.next), maxPartBytes))
 }
 
 // estimate updates fixed and perByte after the given part. If all of the latest parts have similar
 // sizes, perByte keeps its value.
-func (p *pace) estimate(last measuredPart) {
+func (p *partSizer) estimate(last measuredPart) {
 	latest := p.latest[:min(p.parts, measuredParts)]
-	var slopes, rests []float64
+	var slopes, intercepts []float64
 	for i, a := range latest {
 		for _, b := range latest[:i] {
-			if larger := max(a.bytes, b.bytes); larger >= leastPart/2 && min(a.bytes, b.bytes) < larger*3/4 {
+			if larger := max(a.bytes, b.bytes); larger >= minPartBytes/2 && min(a.bytes, b.bytes) < larger*3/4 {
 				slopes = append(slopes, (a.took-b.took)/(a.bytes-b.bytes))
 			}
 		}
@@ -97,12 +99,12 @@ func (p *pace) estimate(last measuredPart) {
 		p.perByte = median(slopes)
 	}
 	// The bytes of the last part can't have taken longer than the part itself.
-	const leastPerByte = 1e-10
-	p.perByte = min(max(p.perByte, leastPerByte), last.took/last.bytes)
+	const minPerByte = 1e-10
+	p.perByte = min(max(p.perByte, minPerByte), last.took/last.bytes)
 	for _, a := range latest {
-		rests = append(rests, a.took-a.bytes*p.perByte)
+		intercepts = append(intercepts, a.took-a.bytes*p.perByte)
 	}
-	p.fixed = max(0, median(rests))
+	p.fixed = max(0, median(intercepts))
 }
 
 // median returns the lower median of the values, which it sorts.

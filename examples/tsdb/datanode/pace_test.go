@@ -11,15 +11,15 @@ import (
 // TestPartsTakeAboutTheirTime checks that the size of the parts adapts until a part takes about
 // partTime.
 func TestPartsTakeAboutTheirTime(t *testing.T) {
-	var p pace
+	var p partSizer
 	for _, perSecond := range []int{1 << 20, 100 << 20, 4 << 20, 10 << 10} {
 		var took time.Duration
 		for range 20 {
 			took = time.Duration(p.size()) * time.Second / time.Duration(perSecond)
-			p.note(p.size(), took)
+			p.observe(p.size(), took)
 		}
-		least, most := leastPart*time.Second/time.Duration(perSecond), mostPart*time.Second/time.Duration(perSecond)
-		if want := min(max(partTime, least), most); took < want*9/10 || took > want*11/10 {
+		minSize, maxSize := minPartBytes*time.Second/time.Duration(perSecond), maxPartBytes*time.Second/time.Duration(perSecond)
+		if want := min(max(partTime, minSize), maxSize); took < want*9/10 || took > want*11/10 {
 			t.Errorf("at %d bytes/s a part of %d bytes takes %s, want %s", perSecond, p.size(), took, want)
 		}
 	}
@@ -30,23 +30,23 @@ func TestPartsTakeAboutTheirTime(t *testing.T) {
 // long. A low throughput must make them small.
 func TestPartsFollowTheDisk(t *testing.T) {
 	type disk struct {
-		sync        time.Duration
-		perSecond   int
-		least, most int // limits for the size of most parts
+		sync             time.Duration
+		perSecond        int
+		minSize, maxSize int // limits for the size of most parts
 	}
-	fast := disk{time.Millisecond, 200 << 20, mostPart, mostPart}
-	slowSync := disk{500 * time.Millisecond, 200 << 20, mostPart, mostPart}
-	verySlowSync := disk{2 * time.Second, 50 << 20, mostPart, mostPart}
+	fast := disk{time.Millisecond, 200 << 20, maxPartBytes, maxPartBytes}
+	slowSync := disk{500 * time.Millisecond, 200 << 20, maxPartBytes, maxPartBytes}
+	verySlowSync := disk{2 * time.Second, 50 << 20, maxPartBytes, maxPartBytes}
 	slow := disk{5 * time.Millisecond, 1 << 20, 400 << 10, 600 << 10}
-	verySlow := disk{5 * time.Millisecond, 50 << 10, leastPart, leastPart}
+	verySlow := disk{5 * time.Millisecond, 50 << 10, minPartBytes, minPartBytes}
 	both := disk{500 * time.Millisecond, 1 << 20, 400 << 10, 600 << 10}
 	disks := []disk{fast, slowSync, verySlowSync, slow, verySlow, both}
 	for i, before := range disks {
 		for k, after := range disks {
-			var p pace
+			var p partSizer
 			store := func(d disk) (size int) {
 				size = p.size()
-				p.note(size, d.sync+time.Duration(size)*time.Second/time.Duration(d.perSecond))
+				p.observe(size, d.sync+time.Duration(size)*time.Second/time.Duration(d.perSecond))
 				return size
 			}
 			for range 30 {
@@ -57,13 +57,13 @@ func TestPartsFollowTheDisk(t *testing.T) {
 			}
 			fitting := 0
 			for range 20 {
-				if size := store(after); size >= after.least && size <= after.most {
+				if size := store(after); size >= after.minSize && size <= after.maxSize {
 					fitting++
 				}
 			}
 			if fitting < 15 {
 				t.Errorf("from disk %d to %d: %d of 20 parts have %d to %d bytes, the next has %d",
-					i, k, fitting, after.least, after.most, p.size())
+					i, k, fitting, after.minSize, after.maxSize, p.size())
 			}
 		}
 	}
@@ -72,27 +72,27 @@ func TestPartsFollowTheDisk(t *testing.T) {
 // TestOnePauseKeepsPartsLarge checks that a single part that took long, for example because the
 // process was paused, doesn't make the next parts much smaller.
 func TestOnePauseKeepsPartsLarge(t *testing.T) {
-	var p pace
+	var p partSizer
 	for range 10 {
-		p.note(p.size(), 100*time.Millisecond)
+		p.observe(p.size(), 100*time.Millisecond)
 	}
-	p.note(p.size(), 20*time.Second)
+	p.observe(p.size(), 20*time.Second)
 	for range 4 {
-		if p.size() < mostPart/4 {
+		if p.size() < maxPartBytes/4 {
 			t.Errorf("after a pause the next part may have %d bytes", p.size())
 		}
-		p.note(p.size(), 100*time.Millisecond)
+		p.observe(p.size(), 100*time.Millisecond)
 	}
 }
 
 // TestSmallWritesDoNotSlowLargeOnes checks that small writes don't lower the measured rate. Their
 // time says nothing about the throughput of the disk.
 func TestSmallWritesDoNotSlowLargeOnes(t *testing.T) {
-	var p pace
-	p.note(mostPart, partTime/4)
+	var p partSizer
+	p.observe(maxPartBytes, partTime/4)
 	before := p.size()
 	for range 100 {
-		p.note(100, 10*time.Millisecond)
+		p.observe(100, 10*time.Millisecond)
 	}
 	if p.size() != before {
 		t.Errorf("after small writes the next part may have %d bytes, want %d", p.size(), before)
@@ -102,35 +102,35 @@ func TestSmallWritesDoNotSlowLargeOnes(t *testing.T) {
 // TestSmallWritesRecoverFromAPause checks that small writes are accepted again after a pause, for
 // example while a follower was away.
 func TestSmallWritesRecoverFromAPause(t *testing.T) {
-	var p pace
+	var p partSizer
 	for range 3 {
-		p.note(1000, 4*time.Second)
+		p.observe(1000, 4*time.Second)
 	}
 	for range 100 {
-		p.note(min(1000, p.room()), 5*time.Millisecond)
+		p.observe(min(1000, p.queueLimit()), 5*time.Millisecond)
 	}
-	if room := p.room(); room < leastPart {
-		t.Errorf("%d bytes of writes may wait, want %d at least", room, leastPart)
+	if room := p.queueLimit(); room < minPartBytes {
+		t.Errorf("%d bytes of writes may wait, want %d at least", room, minPartBytes)
 	}
 }
 
 // TestSmallWritesRecoverFromASlowGroup checks that small writes are accepted again after a slow
 // larger group. The fast small writes after it show that the disk is faster.
 func TestSmallWritesRecoverFromASlowGroup(t *testing.T) {
-	var p pace
-	p.note(leastPart, 20*time.Second)
+	var p partSizer
+	p.observe(minPartBytes, 20*time.Second)
 	for range 20 {
-		p.note(min(1000, p.room()), 5*time.Millisecond)
+		p.observe(min(1000, p.queueLimit()), 5*time.Millisecond)
 	}
-	if room := p.room(); room < leastPart {
-		t.Errorf("%d bytes of writes may wait, want %d at least", room, leastPart)
+	if room := p.queueLimit(); room < minPartBytes {
+		t.Errorf("%d bytes of writes may wait, want %d at least", room, minPartBytes)
 	}
 }
 
 // TestAnyHistoryIsForgotten checks that the estimates recover from any earlier parts, such as empty
 // ones, parts of the same size, and parts that took no time or an hour.
 func TestAnyHistoryIsForgotten(t *testing.T) {
-	sizes := []int{0, 1, 1000, leastPart, leastPart, mostPart, 64 << 20}
+	sizes := []int{0, 1, 1000, minPartBytes, minPartBytes, maxPartBytes, 64 << 20}
 	times := []time.Duration{0, time.Microsecond, 10 * time.Millisecond, 10 * time.Millisecond, 4 * time.Second, time.Hour}
 	first, count := seed.First(t), uint64(2000)
 	if one, ok := seed.Replay(t); ok {
@@ -138,24 +138,24 @@ func TestAnyHistoryIsForgotten(t *testing.T) {
 	}
 	for seed := first; seed < first+count; seed++ {
 		random := rand.New(rand.NewPCG(seed, 0))
-		var large, small pace
+		var large, small partSizer
 		for range random.IntN(12) {
 			bytes, took := sizes[random.IntN(len(sizes))], times[random.IntN(len(times))]
-			large.note(bytes, took)
-			small.note(bytes, took)
-			if size := large.size(); size < leastPart/probeDivisor || size > mostPart || large.room() < 0 {
-				t.Fatalf("seed %d: a part may have %d bytes, and %d bytes may wait", seed, size, large.room())
+			large.observe(bytes, took)
+			small.observe(bytes, took)
+			if size := large.size(); size < minPartBytes/probeDivisor || size > maxPartBytes || large.queueLimit() < 0 {
+				t.Fatalf("seed %d: a part may have %d bytes, and %d bytes may wait", seed, size, large.queueLimit())
 			}
 		}
 		for range 40 {
 			size := large.size()
-			large.note(size, 2*time.Millisecond+time.Duration(size)*time.Second/(50<<20))
-			small.note(min(1000, small.room()), 5*time.Millisecond)
+			large.observe(size, 2*time.Millisecond+time.Duration(size)*time.Second/(50<<20))
+			small.observe(min(1000, small.queueLimit()), 5*time.Millisecond)
 		}
-		if room := large.room(); room < 50<<20 || room > 200<<20 {
+		if room := large.queueLimit(); room < 50<<20 || room > 200<<20 {
 			t.Errorf("seed %d: %d bytes may wait for a disk that stores 50 MiB a second", seed, room)
 		}
-		if room := small.room(); room < leastPart {
+		if room := small.queueLimit(); room < minPartBytes {
 			t.Errorf("seed %d: %d bytes of small writes may wait", seed, room)
 		}
 	}

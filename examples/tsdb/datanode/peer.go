@@ -30,14 +30,14 @@ func (s *Service) newPeers(c ServiceConfig) *conns.Pool {
 			grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxMessage), grpc.MaxCallSendMsgSize(maxMessage)),
 			// A datanode that hangs doesn't close its connections. Without keepalive, a copy to it
 			// would occupy one of the maxCopies slots for ever.
-			grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: silenceLimit, Timeout: silenceLimit / 2}),
+			grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepaliveTime, Timeout: keepaliveTime / 2}),
 			// Writes fail while a follower is away, so its return must be noticed soon.
 			grpc.WithConnectParams(grpc.ConnectParams{
 				Backoff:           backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: time.Second},
 				MinConnectTimeout: 2 * time.Second,
 			}),
 		),
-		Opened: func(to conns.Node, c *grpc.ClientConn) { s.begin(func() { s.followConnection(to, c) }) },
+		Opened: func(to conns.Node, c *grpc.ClientConn) { s.spawn(func() { s.watchConnection(to, c) }) },
 	})
 }
 
@@ -53,10 +53,10 @@ func (s *Service) peer(p *metasrvpb.Peer) (tsdbpb.DatanodeClient, error) {
 	return tsdbpb.NewDatanodeClient(c), nil
 }
 
-// followConnection watches a connection. Whenever it is established, the region leaders on this
+// watchConnection watches a connection. Whenever it is established, the region leaders on this
 // node ask the followers at its other end where their logs end. Their process may have restarted on
 // an older copy of its disk, and in a region without writes nobody would notice.
-func (s *Service) followConnection(to conns.Node, c *grpc.ClientConn) {
+func (s *Service) watchConnection(to conns.Node, c *grpc.ClientConn) {
 	for state := c.GetState(); state != connectivity.Shutdown && c.WaitForStateChange(s.ctx, state); {
 		state = c.GetState()
 		switch state {
@@ -64,11 +64,11 @@ func (s *Service) followConnection(to conns.Node, c *grpc.ClientConn) {
 			if !s.followersAt(to, func(*follower) {}) {
 				continue
 			}
-			if present, err := s.peers.Get(to); err == nil {
-				present.Connect()
+			if current, err := s.peers.Get(to); err == nil {
+				current.Connect()
 			}
 		case connectivity.Ready:
-			s.followersAt(to, (*follower).doubt)
+			s.followersAt(to, (*follower).resetProgress)
 		}
 	}
 }

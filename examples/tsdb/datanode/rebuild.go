@@ -22,14 +22,14 @@ const (
 	copyBytes = 1 << 20
 	// maxCopies is how many copies a node sends at the same time.
 	maxCopies = 2
-	// defaultCopyPatience is how long a follower may take to accept the next part of a copy.
-	defaultCopyPatience = 2 * time.Minute
-	// leastCheckRate is the lowest rate at which a follower checks a copy, in bytes per second.
-	leastCheckRate = 1 << 20
+	// defaultCopyTimeout is how long a follower may take to accept the next part of a copy.
+	defaultCopyTimeout = 2 * time.Minute
+	// minCheckRate is the lowest rate at which a follower checks a copy, in bytes per second.
+	minCheckRate = 1 << 20
 )
 
-// errCopyStalls means that the follower accepts no more data. Its process answers, but its disk may
-// hang.
+// errCopyStalls means that the follower accepts no more data. Its process responds, but its disk
+// may hang.
 var errCopyStalls = errors.New("the follower takes nothing more of it")
 
 // rebuild replaces the follower's replica by a copy of the leader's replica. why is the reason. A
@@ -41,17 +41,17 @@ func (f *follower) rebuild(peer *metasrvpb.Peer, why error) error {
 	required := f.required()
 	if !required {
 		// Keep the log from here on until the follower has stored the part after the copy.
-		f.holds = l.committed + 1
-		l.hold()
+		f.retainFrom = l.committed + 1
+		l.retainLog()
 	}
 	l.mu.Unlock()
 	if required {
 		return why
 	}
 	s := l.region.service
-	slots := s.copies
+	slots := s.copySlots
 	if f.isLimited() {
-		slots = s.fills
+		slots = s.learnerCopySlots
 	}
 	select {
 	case slots <- struct{}{}:
@@ -71,21 +71,21 @@ func (f *follower) rebuild(peer *metasrvpb.Peer, why error) error {
 	}
 	s.logger.Info("replica was rebuilt", "region_id", r.Region(), "replica_id", f.id, "target_node_id", peer.GetId())
 	l.mu.Lock()
-	f.known = false // find locates the end of its log
+	f.known = false // findMatch locates the end of its log
 	l.mu.Unlock()
 	return nil
 }
 
-// hold keeps the part of the log that followers need after a copy. It does nothing after the end of
-// the leadership. l.mu is held.
-func (l *leadership) hold() {
-	if l.over != nil {
+// retainLog keeps the part of the log that followers need after a copy. It does nothing after the
+// end of the leadership. l.mu is held.
+func (l *leadership) retainLog() {
+	if l.endErr != nil {
 		return
 	}
 	from := uint64(0)
 	for _, f := range l.followers {
-		if f.holds > 0 && (from == 0 || f.holds < from) {
-			from = f.holds
+		if f.retainFrom > 0 && (from == 0 || f.retainFrom < from) {
+			from = f.retainFrom
 		}
 	}
 	l.region.replica.Hold(from)
@@ -103,8 +103,8 @@ func (f *follower) copyTo(peer *metasrvpb.Peer, path string) (err error) {
 	defer func() { err = errors.Join(err, file.Close()) }()
 	ctx, cancel := context.WithCancelCause(f.ctx)
 	defer cancel(nil)
-	patience := f.l.region.service.copyPatience
-	stalls := time.AfterFunc(patience, func() { cancel(errCopyStalls) })
+	timeout := f.l.region.service.copyTimeout
+	stalls := time.AfterFunc(timeout, func() { cancel(errCopyStalls) })
 	defer func() {
 		stalls.Stop()
 		if err != nil && errors.Is(context.Cause(ctx), errCopyStalls) {
@@ -127,14 +127,14 @@ func (f *follower) copyTo(peer *metasrvpb.Peer, path string) (err error) {
 			if err := limiter.Wait(ctx, len(part)); err != nil {
 				return err
 			}
-			stalls.Reset(patience)
+			stalls.Reset(timeout)
 			sent += len(part)
 			return stream.Send(&tsdbpb.InstallRequest{Data: part})
 		})
 	}
 	// After another error, the stream is cancelled, because the copy is incomplete.
 	if err == nil || errors.Is(err, io.EOF) {
-		stalls.Reset(patience + time.Duration(sent/leastCheckRate)*time.Second)
+		stalls.Reset(timeout + time.Duration(sent/minCheckRate)*time.Second)
 		_, err = stream.CloseAndRecv() // also returns the reason if the follower stopped receiving
 	}
 	return err
@@ -174,7 +174,7 @@ func (s *Service) Install(stream grpc.ClientStreamingServer[tsdbpb.InstallReques
 func (s *Service) install(
 	stream grpc.ClientStreamingServer[tsdbpb.InstallRequest, tsdbpb.InstallResponse], route *tsdbpb.Route,
 ) (end store.Position, err error) {
-	r, err := s.named(route)
+	r, err := s.lookUpReplica(route)
 	if err != nil {
 		return end, err
 	}
@@ -182,9 +182,9 @@ func (s *Service) install(
 	state := r.State()
 	switch {
 	case epoch < state.LeaderEpoch:
-		return end, invalid(region, r, "the copy is of an older leader_epoch")
+		return end, invalidRoute(region, r, "the copy is of an older leader_epoch")
 	case state.Leads() && epoch == state.LeaderEpoch:
-		return end, invalid(region, r, "the replica on this datanode is no follower")
+		return end, invalidRoute(region, r, "the replica on this datanode is no follower")
 	}
 	in, err := s.store.Receive(r)
 	if err != nil {
@@ -213,11 +213,11 @@ func (s *Service) install(
 	ctx, cancel := context.WithTimeout(stream.Context(), dropTimeout)
 	defer cancel()
 	fresh, err := in.Install(ctx, epoch)
-	if present, e := s.store.Replica(region); e == nil && present != r {
+	if current, e := s.store.Replica(region); e == nil && current != r {
 		s.forget(r)
 	}
 	if errors.Is(err, store.ErrStaleEpoch) {
-		return end, invalid(region, r, err.Error())
+		return end, invalidRoute(region, r, err.Error())
 	}
 	if err != nil {
 		return end, err

@@ -14,13 +14,13 @@ import (
 type region struct {
 	service *Service
 	replica *store.Replica
-	// measured is used only by the reports.
-	measured measured
+	// size caches the size of the replica. Only the heartbeat reports use it.
+	size cachedSize
 	// received is the size of an incoming copy. Reports include it, so that metasrv sees progress.
 	received atomic.Uint64
 
 	// reads lets concurrent queries share one check that the replica is complete.
-	reads rounds
+	reads checkBatcher
 
 	// storing is held while writes of the region leader are stored and written to the journal.
 	storing *semaphore.Weighted
@@ -33,13 +33,14 @@ type region struct {
 	waiting      []*pendingWrite
 	waitingBytes int
 	running      bool
-	// pace is the pace at which groups of writes are stored.
-	pace pace
+	// pace sizes the write groups by their measured duration.
+	pace partSizer
 	// closed means that the replica is neither served nor reported until it is opened again.
 	closed bool
-	// outdated is the last epoch in which the replica must not lead. outdatedWhy is the reason.
-	outdated    uint64
-	outdatedWhy error
+	// resignedEpoch is the last epoch in which the replica must not lead. resignReason is the
+	// reason.
+	resignedEpoch uint64
+	resignReason  error
 }
 
 // resume continues the leadership of an earlier process, in the same epoch.
@@ -54,7 +55,7 @@ func (g *region) leadAs(resumed bool) {
 	defer g.mu.Unlock()
 	// Read under the lock, so that an older state can't end a newer leadership.
 	s := g.replica.State()
-	if !s.Leads() || g.closed || s.LeaderEpoch <= g.outdated {
+	if !s.Leads() || g.closed || s.LeaderEpoch <= g.resignedEpoch {
 		return
 	}
 	if g.leading == nil || g.leading.epoch != s.LeaderEpoch {
@@ -89,10 +90,10 @@ func (g *region) leadership() *leadership {
 
 // errHandedOver returns the error for a replica that has lost the leadership.
 func errHandedOver(g *region) error {
-	return invalid(g.replica.Region(), g.replica, "the replica on this datanode leads the region no longer")
+	return invalidRoute(g.replica.Region(), g.replica, "the replica on this datanode leads the region no longer")
 }
 
-// watch reviews the regions that this node leads. Followers that don't answer leave the in-sync
+// watch reviews the regions that this node leads. Followers that don't respond leave the in-sync
 // set, and followers that have caught up return to it.
 func (s *Service) watch() {
 	ticker := time.NewTicker(watchInterval)
@@ -108,7 +109,7 @@ func (s *Service) watch() {
 			last = now
 			for _, g := range s.allRegions() {
 				if l := g.leadership(); l != nil {
-					l.review(passed)
+					l.reviewInSync(passed)
 				}
 			}
 		}

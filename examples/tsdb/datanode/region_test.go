@@ -101,13 +101,13 @@ func TestAbandonedWrites(t *testing.T) {
 	gone, leave := context.WithCancel(t.Context())
 	leave()
 	for id, ctx := range map[string]context.Context{"waits": t.Context(), "gone": gone, "gone too": gone} {
-		g.waiting = append(g.waiting, &pendingWrite{left: ctx.Done(), write: store.Write{ID: []byte(id)}})
+		g.waiting = append(g.waiting, &pendingWrite{callerDone: ctx.Done(), write: store.Write{ID: []byte(id)}})
 	}
-	if group := g.next(); len(group) != 1 || string(group[0].write.ID) != "waits" {
+	if group := g.nextGroup(); len(group) != 1 || string(group[0].write.ID) != "waits" {
 		t.Errorf("%d writes are stored, want the one that somebody waits for", len(group))
 	}
-	g.waiting = append(g.waiting, &pendingWrite{left: gone.Done()})
-	if group := g.next(); len(group) != 0 || len(g.waiting) != 0 || g.running {
+	g.waiting = append(g.waiting, &pendingWrite{callerDone: gone.Done()})
+	if group := g.nextGroup(); len(group) != 0 || len(g.waiting) != 0 || g.running {
 		t.Errorf("%d writes are stored, %d wait, running: %t; want none", len(group), len(g.waiting), g.running)
 	}
 }
@@ -123,8 +123,8 @@ func TestHeldLogIsLetGo(t *testing.T) {
 	hold := func(want uint64) {
 		t.Helper()
 		l.mu.Lock()
-		l.followers[f.id], f.holds = f, 5
-		l.hold()
+		l.followers[f.id], f.retainFrom = f, 5
+		l.retainLog()
 		l.mu.Unlock()
 		if held := g.replica.Held(); held != want {
 			t.Errorf("the log is held from place %d on, want %d", held, want)

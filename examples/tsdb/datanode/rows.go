@@ -48,7 +48,7 @@ const leadershipWait = 500 * time.Millisecond
 // and has a lease. Frontends may learn of an election before the new leader does. If the leader
 // refused their writes, all writers of the region would retry again and again.
 func (s *Service) awaitLeadership(ctx context.Context, route *tsdbpb.Route) {
-	r, err := s.named(route)
+	r, err := s.lookUpReplica(route)
 	if err != nil {
 		return
 	}
@@ -67,7 +67,7 @@ func (s *Service) awaitLeadership(ctx context.Context, route *tsdbpb.Route) {
 func (s *Service) Replicate(
 	ctx context.Context, request *tsdbpb.ReplicateRequest,
 ) (*tsdbpb.ReplicateResponse, error) {
-	r, err := s.named(request.GetRoute())
+	r, err := s.lookUpReplica(request.GetRoute())
 	if err != nil {
 		return nil, toStatus(err)
 	}
@@ -85,7 +85,7 @@ func (s *Service) Replicate(
 		Records:  request.GetRecords(), Committed: request.GetCommittedSeq(),
 	})
 	if errors.Is(err, store.ErrStaleEpoch) || errors.Is(err, store.ErrNotFound) {
-		return nil, toStatus(invalid(r.Region(), r, err.Error()))
+		return nil, toStatus(invalidRoute(r.Region(), r, err.Error()))
 	}
 	if err != nil {
 		return nil, toStatus(err)
@@ -117,7 +117,7 @@ func (s *Service) Query(request *tsdbpb.QueryRequest, stream grpc.ServerStreamin
 	if err != nil {
 		return toStatus(err)
 	}
-	if err := s.region(r).complete(stream.Context()); err != nil {
+	if err := s.region(r).confirmUpToDate(stream.Context()); err != nil {
 		return toStatus(err)
 	}
 	// The first row may take long. The header shows at once that the query was accepted.
@@ -128,7 +128,7 @@ func (s *Service) Query(request *tsdbpb.QueryRequest, stream grpc.ServerStreamin
 		return stream.Send(&tsdbpb.QueryResponse{Rows: rows})
 	})
 	if errors.Is(err, store.ErrNotFound) {
-		err = invalid(r.Region(), nil, "the replica is not on this datanode")
+		err = invalidRoute(r.Region(), nil, "the replica is not on this datanode")
 	}
 	return toStatus(err)
 }

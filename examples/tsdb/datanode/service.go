@@ -29,13 +29,13 @@ const (
 	// maxWrite is the largest write that a datanode accepts, in bytes.
 	maxWrite = 64 << 20
 	// maxMessage is the largest gRPC message that a datanode accepts or sends, in bytes. It leaves
-	// room for the other fields around the largest write.
+	// space for the other fields around the largest write.
 	maxMessage = maxWrite + 2<<20
 )
 
-// silenceLimit is how long a connection may be silent before a keepalive ping is sent. If there is
-// no answer within half of that time, the connection is closed.
-const silenceLimit = 10 * time.Second
+// keepaliveTime is how long a connection may be silent before a keepalive ping is sent. If there is
+// no response within half of that time, the connection is closed.
+const keepaliveTime = 10 * time.Second
 
 // dropTimeout is how long a drop waits for requests that use the replica.
 const dropTimeout = 5 * time.Second
@@ -60,21 +60,21 @@ type Service struct {
 	registration Registration
 	keeper       *client.RegionKeeper
 	journal      *journal
-	// ours reports whether the data is known to belong to the cluster of metasrv.
-	ours atomic.Bool
+	// clusterConfirmed reports whether the data is known to belong to the cluster of metasrv.
+	clusterConfirmed atomic.Bool
 
 	// ctx ends the replication. work counts the replication goroutines.
 	ctx  context.Context
 	stop context.CancelFunc
 	work sync.WaitGroup
-	// copies limits how many copies of replicas are sent at the same time.
-	copies chan struct{}
-	// fills does the same for learners. Their copies obey limiter, so followers must not wait for
-	// them.
-	fills   chan struct{}
-	limiter *client.CopyLimiter
-	// copyPatience is how long a follower may take to accept the next part of a copy.
-	copyPatience time.Duration
+	// copySlots limits how many copies of replicas are sent at the same time.
+	copySlots chan struct{}
+	// learnerCopySlots does the same for learners. Their copies are rate-limited, so followers must
+	// not queue behind them.
+	learnerCopySlots chan struct{}
+	limiter          *client.CopyLimiter
+	// copyTimeout is how long a follower may take to accept the next part of a copy.
+	copyTimeout time.Duration
 
 	mu      sync.Mutex
 	closed  bool
@@ -115,8 +115,8 @@ func NewService(c ServiceConfig) (*Service, error) {
 	ctx, stop := context.WithCancel(context.Background())
 	s := &Service{
 		node: c.Node, store: c.Store, logger: c.Logger, registration: c.Registration, keeper: c.Keeper, journal: j, security: c.Security,
-		ctx: ctx, stop: stop, copies: make(chan struct{}, maxCopies), copyPatience: defaultCopyPatience,
-		fills: make(chan struct{}, maxCopies), limiter: c.CopyLimiter, regions: map[*store.Replica]*region{},
+		ctx: ctx, stop: stop, copySlots: make(chan struct{}, maxCopies), copyTimeout: defaultCopyTimeout,
+		learnerCopySlots: make(chan struct{}, maxCopies), limiter: c.CopyLimiter, regions: map[*store.Replica]*region{},
 	}
 	s.peers = s.newPeers(c)
 	return s, nil
@@ -129,7 +129,7 @@ func NewService(c ServiceConfig) (*Service, error) {
 // Replicas that led their region continue to lead. They accept writes when metasrv grants a lease
 // for the epoch and the configuration that they remember.
 func (s *Service) Open() {
-	if s.ours.Swap(true) {
+	if s.clusterConfirmed.Swap(true) {
 		return
 	}
 	for _, r := range s.store.Replicas() {
@@ -137,14 +137,14 @@ func (s *Service) Open() {
 			s.region(r).resume()
 		}
 	}
-	s.begin(s.watch)
-	s.begin(s.watchDisk)
-	s.begin(s.countRows)
+	s.spawn(s.watch)
+	s.spawn(s.watchDisk)
+	s.spawn(s.countRows)
 }
 
-// opened returns ErrNotReady before Open.
-func (s *Service) opened() error {
-	if s.ours.Load() {
+// checkOpen returns ErrNotReady before Open.
+func (s *Service) checkOpen() error {
+	if s.clusterConfirmed.Load() {
 		return nil
 	}
 	return metasrv.ErrNotReady.With("node %s has not heard from metasrv yet whether its data belongs to this cluster", s.node)
@@ -166,12 +166,12 @@ func (s *Service) CreateRegion(
 	ctx context.Context, request *tsdbpb.CreateRegionRequest,
 ) (*tsdbpb.CreateRegionResponse, error) {
 	// Read the incarnation before the replica is created. A process that has been replaced must not
-	// answer with the newer incarnation.
+	// respond with the newer incarnation.
 	incarnation := s.registration.Incarnation()
 	if incarnation == 0 {
 		return nil, toStatus(metasrv.ErrNotReady.With("node %s is not registered with metasrv yet", s.node))
 	}
-	if err := s.opened(); err != nil {
+	if err := s.checkOpen(); err != nil {
 		return nil, toStatus(err)
 	}
 	if request.GetRole() == learnerRole {
@@ -203,7 +203,7 @@ func (s *Service) DropRegion(
 func (s *Service) drop(
 	ctx context.Context, id metasrv.RegionID, replica metasrv.ReplicaID, epoch uint64, reason string,
 ) (existed bool, err error) {
-	if err := s.opened(); err != nil {
+	if err := s.checkOpen(); err != nil {
 		return false, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, dropTimeout)
@@ -213,12 +213,12 @@ func (s *Service) drop(
 		return false, nil
 	}
 	if r.ID() == replica {
-		s.region(r).stopLeading(epoch+1, invalid(id, nil, "the replica on this datanode is being dropped"))
+		s.region(r).stopLeading(epoch+1, invalidRoute(id, nil, "the replica on this datanode is being dropped"))
 	}
 	existed, err = s.store.Drop(ctx, id, replica, epoch)
 	switch {
 	case errors.Is(err, store.ErrNotFound), errors.Is(err, store.ErrStaleEpoch):
-		return false, invalid(id, r, err.Error())
+		return false, invalidRoute(id, r, err.Error())
 	case err != nil:
 		return false, err
 	}
@@ -232,31 +232,31 @@ func (s *Service) drop(
 // replica returns the replica that a request names. It returns INVALID_ROUTE if the caller's route
 // doesn't match the replica.
 func (s *Service) replica(route *tsdbpb.Route) (*store.Replica, error) {
-	r, err := s.named(route)
+	r, err := s.lookUpReplica(route)
 	if err != nil {
 		return nil, err
 	}
 	if route.GetLeaderEpoch() != r.State().LeaderEpoch {
-		return nil, invalid(r.Region(), r, "the replica is at another leader_epoch")
+		return nil, invalidRoute(r.Region(), r, "the replica is at another leader_epoch")
 	}
 	if v := route.GetRouteVersion(); v != 0 && v < r.Definition().GetRoute().GetRouteVersion() {
-		return nil, invalid(r.Region(), r, "the route_version is older than the replica")
+		return nil, invalidRoute(r.Region(), r, "the route_version is older than the replica")
 	}
 	return r, nil
 }
 
-// named returns the replica that a request names, in any epoch.
-func (s *Service) named(route *tsdbpb.Route) (*store.Replica, error) {
-	if err := s.opened(); err != nil {
+// lookUpReplica returns the replica that a request names, in any epoch.
+func (s *Service) lookUpReplica(route *tsdbpb.Route) (*store.Replica, error) {
+	if err := s.checkOpen(); err != nil {
 		return nil, err
 	}
 	id := metasrv.RegionID(route.GetRegionId())
 	r, err := s.store.Replica(id)
 	if err != nil {
-		return nil, invalid(id, nil, "the replica is not on this datanode")
+		return nil, invalidRoute(id, nil, "the replica is not on this datanode")
 	}
 	if uint64(r.ID()) != route.GetReplicaId() {
-		return nil, invalid(id, r, "the replica on this datanode is another one")
+		return nil, invalidRoute(id, r, "the replica on this datanode is another one")
 	}
 	if err := r.Damage(); err != nil {
 		return nil, err
@@ -267,8 +267,9 @@ func (s *Service) named(route *tsdbpb.Route) (*store.Replica, error) {
 	return r, nil
 }
 
-// invalid returns an INVALID_ROUTE error. It describes the replica on this node, if there is one.
-func invalid(id metasrv.RegionID, r *store.Replica, message string) error {
+// invalidRoute returns an INVALID_ROUTE error. It describes the replica on this node, if there is
+// one.
+func invalidRoute(id metasrv.RegionID, r *store.Replica, message string) error {
 	e := &routing.Invalid{Message: message, Region: id}
 	if r != nil {
 		e.Replica = r.ID()
@@ -295,7 +296,7 @@ func (s *Service) region(r *store.Replica) *region {
 		return g
 	}
 	g := &region{service: s, replica: r, storing: semaphore.NewWeighted(1)}
-	if present, err := s.store.Replica(r.Region()); err == nil && present == r {
+	if current, err := s.store.Replica(r.Region()); err == nil && current == r {
 		s.regions[r] = g
 	}
 	return g

@@ -12,10 +12,10 @@ import (
 // positions that its followers have already used for other writes, and nobody would notice. So the
 // leader first asks its followers where their logs end.
 
-// checkDisk ends the leadership if a follower has a write of this epoch that the leader doesn't
-// have. A leader stores each write before it sends it, so the leader's data folder must be an older
-// copy.
-func (l *leadership) checkDisk(follower uint64, has store.Position) error {
+// checkNotRolledBack ends the leadership if a follower has a write of this epoch that the leader
+// doesn't have. A leader stores each write before it sends it, so the leader's data folder must be
+// an older copy.
+func (l *leadership) checkNotRolledBack(follower uint64, has store.Position) error {
 	own := l.region.replica.State().StoredSeq
 	if has.Epoch != l.epoch || has.Seq <= own {
 		return nil
@@ -24,15 +24,15 @@ func (l *leadership) checkDisk(follower uint64, has store.Position) error {
 		l.region.replica.Region(), own, follower, has.Seq)
 	l.region.service.logger.Error("the data folder was set back; another replica is to lead the region",
 		"region_id", l.region.replica.Region(), "replica_id", l.region.replica.ID(), "error", err)
-	l.region.giveUp(l.epoch, err)
+	l.region.resign(l.epoch, err)
 	return err
 }
 
-// giveUp ends the leadership of an epoch. The replica then refuses to lead in that epoch, and
+// resign ends the leadership of an epoch. The replica then refuses to lead in that epoch, and
 // metasrv elects another replica.
-func (g *region) giveUp(epoch uint64, err error) {
+func (g *region) resign(epoch uint64, err error) {
 	g.mu.Lock()
-	g.outdated, g.outdatedWhy = epoch, err
+	g.resignedEpoch, g.resignReason = epoch, err
 	g.mu.Unlock()
 	g.stopLeading(epoch+1, errHandedOver(g))
 	g.service.registration.Beat()
@@ -42,38 +42,38 @@ func (g *region) giveUp(epoch uint64, err error) {
 func (g *region) mayLead(epoch uint64) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if epoch <= g.outdated {
-		return g.outdatedWhy
+	if epoch <= g.resignedEpoch {
+		return g.resignReason
 	}
 	return nil
 }
 
-// meet waits until all required followers have reported where their logs end. It waits only if an
-// earlier process began the leadership.
-func (l *leadership) meet(ctx context.Context, limit time.Duration) error {
+// awaitLogEnds waits until all required followers have reported where their logs end. It waits only
+// if an earlier process began the leadership.
+func (l *leadership) awaitLogEnds(ctx context.Context, limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	for {
 		l.mu.Lock()
-		over, met, changed := l.over, !l.resumed, l.changed
+		endErr, met, changed := l.endErr, !l.resumed, l.changed
 		if !met {
 			met = true
 			for _, f := range l.followers {
-				met = met && (f.met || !f.required())
+				met = met && (f.reportedEnd || !f.required())
 			}
 			l.resumed = !met
 		}
 		l.mu.Unlock()
 		switch {
-		case over != nil:
-			return over
+		case endErr != nil:
+			return endErr
 		case met:
 			return nil
 		}
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			return l.laggards(l.region.replica.State().StoredSeq + 1)
+			return l.laggingError(l.region.replica.State().StoredSeq + 1)
 		}
 	}
 }

@@ -6,7 +6,7 @@ import (
 )
 
 // TestSetBackFollowerIsBroughtUp starts a follower on an older copy of its folder, in a region
-// without writes. The follower must get the missing writes. Before that, it must answer no query.
+// without writes. The follower must get the missing writes. Before that, it must serve no query.
 func TestSetBackFollowerIsBroughtUp(t *testing.T) { simulated(t, testSetBackFollowerIsBroughtUp) }
 
 func testSetBackFollowerIsBroughtUp(t *testing.T) {

@@ -30,8 +30,8 @@ const (
 	measureEvery = 500 * time.Millisecond
 )
 
-// measured caches the size of a replica, because reading the size takes system calls.
-type measured struct {
+// cachedSize caches the size of a replica, because reading the size takes system calls.
+type cachedSize struct {
 	at   time.Time
 	size uint64
 }
@@ -75,14 +75,14 @@ func (s *Service) report() client.HeartbeatReport {
 		if s.isClosed(r) {
 			continue
 		}
-		if now := time.Now(); now.Sub(began) < measureTime && now.Sub(g.measured.at) >= measureEvery {
-			g.measured = measured{at: now, size: r.Size()}
+		if now := time.Now(); now.Sub(began) < measureTime && now.Sub(g.size.at) >= measureEvery {
+			g.size = cachedSize{at: now, size: r.Size()}
 		}
 		d := r.Definition()
 		tables[r.Region().Table()] = true
 		stat := &metasrvpb.RegionStat{
 			RegionId: uint64(r.Region()), ReplicaId: uint64(r.ID()), TableName: d.GetTableName(),
-			ApproximateSize: g.measured.size + g.received.Load(),
+			ApproximateSize: g.size.size + g.received.Load(),
 		}
 		state := r.State() // one consistent copy
 		stat.ApproximateRows = state.Rows
@@ -100,7 +100,7 @@ func (s *Service) report() client.HeartbeatReport {
 
 // describe returns what a restored metasrv needs to rebuild the table and the route of a replica.
 func (s *Service) describe(region metasrv.RegionID, replica metasrv.ReplicaID) client.ReplicaDescription {
-	r, err := s.instructed(uint64(region), uint64(replica))
+	r, err := s.instructedReplica(uint64(region), uint64(replica))
 	if err != nil {
 		return client.ReplicaDescription{}
 	}
@@ -132,9 +132,9 @@ func (s *Service) Status(_ context.Context, _ *tsdbpb.StatusRequest) (*tsdbpb.St
 	return out, nil
 }
 
-// machine reads metrics of the machine and of this process. Metrics that the system doesn't provide
-// stay 0.
-type machine struct {
+// hostMetrics reads metrics of the machine and of this process. Metrics that the system doesn't
+// provide stay 0.
+type hostMetrics struct {
 	folder  string
 	process *process.Process
 	// processor is nil if the datanode uses the processors of the machine.
@@ -144,8 +144,8 @@ type machine struct {
 	written   uint64
 }
 
-func newMachine(ctx context.Context, folder string, slow *processor.Processor) *machine {
-	m := &machine{folder: folder, processor: slow}
+func newHostMetrics(ctx context.Context, folder string, slow *processor.Processor) *hostMetrics {
+	m := &hostMetrics{folder: folder, processor: slow}
 	if p, err := process.NewProcessWithContext(ctx, int32(os.Getpid())); err == nil {
 		m.process = p
 	}
@@ -154,7 +154,7 @@ func newMachine(ctx context.Context, folder string, slow *processor.Processor) *
 }
 
 // fill sets the machine metrics in stat. Rates are averages since the previous call.
-func (m *machine) fill(ctx context.Context, stat *metasrvpb.NodeStat) {
+func (m *hostMetrics) fill(ctx context.Context, stat *metasrvpb.NodeStat) {
 	if m.processor != nil {
 		stat.CpuUsage = m.processor.Usage()
 	} else if percent, err := cpu.PercentWithContext(ctx, 0, false); err == nil && len(percent) == 1 {

@@ -73,7 +73,7 @@ func inTime(t *testing.T, what string, do func()) {
 func TestManyRowsHoldUpNothing(t *testing.T) {
 	t.Parallel()
 	s := newTestService(t)
-	s.ours.Store(true)
+	s.clusterConfirmed.Store(true)
 	r := newEndlessReplica(t, s)
 	counted := make(chan error, 1)
 	go func() {
@@ -112,7 +112,7 @@ func TestSpeed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := processor.New(0.1)
 		stat := &metasrvpb.NodeStat{}
-		gauges := newMachine(t.Context(), t.TempDir(), p)
+		gauges := newHostMetrics(t.Context(), t.TempDir(), p)
 		work := p.Begin()
 		for sum, i := 0, 0; i < 10_000_000; i++ {
 			sum += i

@@ -14,14 +14,14 @@ var tracer = otel.Tracer("github.com/metasrv/metasrv/examples/tsdb/datanode")
 // stages has the times at which a group of writes reached the stages of a write. The fields of
 // stages that it did not reach are zero.
 type stages struct {
-	// storing and stored are when this region leader began to store the group, and when it had.
+	// storing and stored are when this region leader began and finished storing the group.
 	storing, stored time.Time
 	// replicated is when the wait for the followers ended.
 	replicated time.Time
 }
 
-// addTo adds a span for each stage to the trace of a write that began to wait at a time. All writes
-// of a group get spans with the same times.
+// addTo adds a span for each stage to the trace of a write that was queued at the time waited. All
+// writes of a group get spans with the same times.
 func (s stages) addTo(ctx context.Context, waited time.Time) {
 	if !trace.SpanFromContext(ctx).IsRecording() {
 		return

@@ -22,27 +22,27 @@ import (
 const (
 	// followTimeout is how long a group waits for the followers. The wait is longer if the leader
 	// took long to store the group. followTimeout is shorter than the timeout of a frontend, so the
-	// frontend learns which follower didn't answer.
+	// frontend learns which follower didn't respond.
 	followTimeout = 4 * time.Second
 	// followFactor is how many times longer than the leader a follower may take to store a group.
 	followFactor = 3
-	// mostFollowTime is the limit for this extra time. A slower follower leaves the in-sync set and
+	// maxFollowTime is the limit for this extra time. A slower follower leaves the in-sync set and
 	// returns later.
-	mostFollowTime = 10 * time.Second
-	// waitingTime limits the queue of writes by the time that it takes to store them. Further
+	maxFollowTime = 10 * time.Second
+	// maxQueueTime limits the queue of writes by the time that it takes to store them. Further
 	// writes are refused at once. Otherwise their callers would time out in the queue and retry.
-	waitingTime = 2 * time.Second
+	maxQueueTime = 2 * time.Second
 	// overloadPause is the retry delay that a refused write gets.
 	overloadPause = partTime
 )
 
 // pendingWrite is a write whose caller waits for its outcome.
 type pendingWrite struct {
-	// left is closed when the caller stops waiting.
-	left  <-chan struct{}
-	write store.Write
-	size  int
-	done  chan outcome
+	// callerDone is closed when the caller stops waiting.
+	callerDone <-chan struct{}
+	write      store.Write
+	size       int
+	done       chan outcome
 }
 
 type outcome struct {
@@ -54,11 +54,11 @@ type outcome struct {
 // write stores a write on all in-sync replicas. If ctx ends first, the outcome is unknown.
 func (g *region) write(ctx context.Context, w store.Write) (repeated bool, err error) {
 	// Check the lease early, so that a node without a lease refuses writes cheaply.
-	if _, _, err := g.begin(); err != nil {
+	if _, _, err := g.beginWrite(); err != nil {
 		return false, err
 	}
 	waited := time.Now()
-	p := &pendingWrite{left: ctx.Done(), write: w, size: proto.Size(w.Rows), done: make(chan outcome, 1)}
+	p := &pendingWrite{callerDone: ctx.Done(), write: w, size: proto.Size(w.Rows), done: make(chan outcome, 1)}
 	if err := g.enqueue(p); err != nil {
 		return false, err
 	}
@@ -74,14 +74,14 @@ func (g *region) write(ctx context.Context, w store.Write) (repeated bool, err e
 func (g *region) enqueue(p *pendingWrite) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.waitingBytes > g.pace.room() {
+	if g.waitingBytes > g.pace.queueLimit() {
 		g.dropAbandoned()
 	}
-	if g.waitingBytes > g.pace.room() {
+	if g.waitingBytes > g.pace.queueLimit() {
 		return errOverloaded(g.replica.Region())
 	}
 	if !g.running {
-		if !g.service.begin(g.run) {
+		if !g.service.spawn(g.run) {
 			return status.Error(codes.Unavailable, "the datanode is stopping")
 		}
 		g.running = true
@@ -100,8 +100,8 @@ func errOverloaded(region metasrv.RegionID) error {
 	return with.Err()
 }
 
-// begin runs fn in a goroutine that Close waits for. It returns false if the service is closed.
-func (s *Service) begin(fn func()) bool {
+// spawn runs fn in a goroutine that Close waits for. It returns false if the service is closed.
+func (s *Service) spawn(fn func()) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.closed {
@@ -113,18 +113,18 @@ func (s *Service) begin(fn func()) bool {
 // run handles the waiting writes in groups until the queue is empty.
 func (g *region) run() {
 	for {
-		group := g.next()
+		group := g.nextGroup()
 		if len(group) == 0 {
 			return
 		}
 		ctx, began := g.service.ctx, time.Now()
 		out, reached, err := g.handle(ctx, group)
 		if err != nil && ctx.Err() != nil && status.Code(err) == codes.Unknown {
-			err = detailed(status.Newf(codes.Unavailable, "region %s: %v", g.replica.Region(), err), "WRITE_INTERRUPTED")
+			err = withReason(status.Newf(codes.Unavailable, "region %s: %v", g.replica.Region(), err), "WRITE_INTERRUPTED")
 		}
 		// An immediate error says nothing about the speed of storing.
 		if took := time.Since(began); err == nil || took >= partTime {
-			g.note(group, took)
+			g.observeGroup(group, took)
 		}
 		for i, p := range group {
 			p.done <- outcome{repeated: err == nil && out.Seqs[i] <= out.Previous.Seq, err: err, stages: reached}
@@ -135,22 +135,22 @@ func (g *region) run() {
 // abandoned reports whether the caller has stopped waiting.
 func (p *pendingWrite) abandoned() bool {
 	select {
-	case <-p.left:
+	case <-p.callerDone:
 		return true
 	default:
 		return false
 	}
 }
 
-// note records how long a group took. The result limits the size of the next groups.
-func (g *region) note(group []*pendingWrite, took time.Duration) {
+// observeGroup records how long a group took. The result limits the size of the next groups.
+func (g *region) observeGroup(group []*pendingWrite, took time.Duration) {
 	bytes := 0
 	for _, p := range group {
 		bytes += p.size
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.pace.note(bytes, took)
+	g.pace.observe(bytes, took)
 }
 
 // dropAbandoned removes the writes whose callers have stopped waiting. While a follower stalls,
@@ -163,9 +163,9 @@ func (g *region) dropAbandoned() {
 	}
 }
 
-// next removes the next group from the queue. If the queue is empty, it returns an empty group and
-// marks run as ended.
-func (g *region) next() []*pendingWrite {
+// nextGroup removes the next group from the queue. If the queue is empty, it returns an empty group
+// and marks run as ended.
+func (g *region) nextGroup() []*pendingWrite {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.dropAbandoned()
@@ -180,11 +180,11 @@ func (g *region) next() []*pendingWrite {
 	return group
 }
 
-// begin returns the leadership and the lease under which a write may be stored now.
-func (g *region) begin() (*leadership, client.Write, error) {
+// beginWrite returns the leadership and the lease under which a write may be stored now.
+func (g *region) beginWrite() (*leadership, client.Write, error) {
 	l := g.leadership()
 	if l == nil {
-		return nil, client.Write{}, invalid(g.replica.Region(), g.replica, "the replica on this datanode is no region leader")
+		return nil, client.Write{}, invalidRoute(g.replica.Region(), g.replica, "the replica on this datanode is no region leader")
 	}
 	if err := g.service.store.Disk(); err != nil {
 		return nil, client.Write{}, fmt.Errorf("region %s: %w", g.replica.Region(), err)
@@ -208,11 +208,11 @@ func (g *region) begin() (*leadership, client.Write, error) {
 // leader alone. The leader stores the group before the followers do. Otherwise, after a crash, it
 // might reuse a log position that followers have already filled.
 func (g *region) handle(ctx context.Context, group []*pendingWrite) (_ *store.Appended, reached stages, _ error) {
-	l, lease, err := g.begin()
+	l, lease, err := g.beginWrite()
 	if err != nil {
 		return nil, reached, err
 	}
-	if err := l.meet(ctx, followTimeout); err != nil {
+	if err := l.awaitLogEnds(ctx, followTimeout); err != nil {
 		return nil, reached, err
 	}
 	if err := l.await(ctx, g.replica.State().StoredSeq, followTimeout); err != nil {
@@ -223,24 +223,24 @@ func (g *region) handle(ctx context.Context, group []*pendingWrite) (_ *store.Ap
 		writes[i] = p.write
 	}
 	reached.storing = time.Now()
-	out, err := g.replica.Append(ctx, lease.Epoch(), writes, l.keeps(), l.committedSeq())
+	out, err := g.replica.Append(ctx, lease.Epoch(), writes, l.retainsLog(), l.committedSeq())
 	reached.stored = time.Now()
 	switch {
 	case errors.Is(err, store.ErrNotFound):
-		return nil, reached, invalid(g.replica.Region(), nil, "the replica is not on this datanode")
+		return nil, reached, invalidRoute(g.replica.Region(), nil, "the replica is not on this datanode")
 	case errors.Is(err, store.ErrStaleEpoch):
 		return nil, reached, errHandedOver(g)
 	case err != nil:
 		return nil, reached, err
 	}
 	took := reached.stored.Sub(reached.storing)
-	last := l.stored(out, took)
+	last := l.recordStored(out, took)
 	err = l.await(ctx, last, followTimeout+followTime(took))
 	reached.replicated = time.Now()
 	if err != nil {
 		return nil, reached, err
 	}
-	if err := g.end(lease, out.Seqs, writes); err != nil {
+	if err := g.endWrite(lease, out.Seqs, writes); err != nil {
 		return nil, reached, err
 	}
 	return out, reached, nil
@@ -248,10 +248,10 @@ func (g *region) handle(ctx context.Context, group []*pendingWrite) (_ *store.Ap
 
 // followTime returns the extra time that a follower gets for a group. took is how long the leader
 // took to store the group.
-func followTime(took time.Duration) time.Duration { return min(followFactor*took, mostFollowTime) }
+func followTime(took time.Duration) time.Duration { return min(followFactor*took, maxFollowTime) }
 
-// end checks the lease for the last time and records the acknowledgements in the journal.
-func (g *region) end(lease client.Write, seqs []uint64, writes []store.Write) error {
+// endWrite checks the lease for the last time and records the acknowledgements in the journal.
+func (g *region) endWrite(lease client.Write, seqs []uint64, writes []store.Write) error {
 	g.mu.Lock() // entries of a later epoch must come later in the journal
 	defer g.mu.Unlock()
 	at := time.Now()

@@ -56,7 +56,7 @@ type Config struct {
 	// Timeout limits writes that are not acknowledged. The default is cluster.DefaultTimeout.
 	Timeout time.Duration
 	Logger  *slog.Logger
-	// OnListen is called with the addresses when the frontend answers requests. It may be nil.
+	// OnListen is called with the addresses when the frontend serves requests. It may be nil.
 	OnListen func(mysqlAddr, httpAddr string)
 }
 
@@ -154,7 +154,7 @@ type frontend struct {
 	task     *client.HeartbeatTask
 }
 
-// healthPath answers health checks.
+// healthPath is the HTTP path for health checks.
 const healthPath = "/health"
 
 // listen listens on an address. Errors name the flag that sets the address.
@@ -193,7 +193,7 @@ func handler(tables *cluster.Cluster, c Config) http.Handler {
 	return mux
 }
 
-// serve answers requests and sends heartbeats until ctx ends or one of these tasks fails.
+// serve handles requests and sends heartbeats until ctx ends or one of these tasks fails.
 func (f *frontend) serve(ctx context.Context, httpListener net.Listener) error {
 	background, end := context.WithCancel(context.WithoutCancel(ctx))
 	defer end()

@@ -9,23 +9,23 @@ import (
 	"time"
 )
 
-// Processor is like one core that works at a part of its speed. Work that begins while it is busy
-// waits for its turn. A nil *Processor slows nothing down. Its methods are safe for concurrent use.
+// Processor simulates one core at a fraction of its speed. Work that begins while it is busy is
+// queued. A nil *Processor slows nothing down. Its methods are safe for concurrent use.
 type Processor struct {
 	speed float64
 
 	mu sync.Mutex
-	// free is when the processor has done all work so far.
-	free time.Time
+	// busyUntil is when the processor has done all work so far.
+	busyUntil time.Time
 	// worked is the CPU time of the work since reported.
 	worked   time.Duration
 	reported time.Time
 }
 
-// New returns a processor with a part of the speed of a core, above 0 and up to 1.
+// New returns a processor with a fraction of the speed of a core, above 0 and up to 1.
 func New(speed float64) *Processor { return &Processor{speed: speed, reported: time.Now()} }
 
-// Usage returns for which part of the time the processor has worked since the previous call.
+// Usage returns the fraction of the time in which the processor was busy since the previous call.
 func (p *Processor) Usage() float64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -39,30 +39,30 @@ func (p *Processor) Usage() float64 {
 	return min(1, worked/could)
 }
 
-// Work is some work of one goroutine.
+// Work is a throttled section of one goroutine, from Begin to End.
 type Work struct {
-	of    *Processor
-	began time.Time
-	cpu   time.Duration
+	processor *Processor
+	began     time.Time
+	cpu       time.Duration
 }
 
-// Begin begins some work. The same goroutine must do it, and call End.
+// Begin starts a throttled section. The same goroutine must do the work, and call End.
 func (p *Processor) Begin() *Work {
 	if p == nil {
 		return nil
 	}
 	runtime.LockOSThread() // so that the CPU time of the thread is that of the work
-	return &Work{of: p, began: time.Now(), cpu: threadTime()}
+	return &Work{processor: p, began: time.Now(), cpu: threadTime()}
 }
 
 // Wait returns when the processor would have done the work so far, or when ctx ends. Call it
-// between the parts of long work, so that other work gets its turn.
+// between the parts of long work, so that other work can run.
 func (w *Work) Wait(ctx context.Context) {
 	if w == nil {
 		return
 	}
 	cpu := threadTime()
-	timer := time.NewTimer(time.Until(w.of.add(w.began, cpu-w.cpu)))
+	timer := time.NewTimer(time.Until(w.processor.add(w.began, cpu-w.cpu)))
 	defer timer.Stop()
 	select {
 	case <-timer.C:
@@ -84,10 +84,10 @@ func (w *Work) End(ctx context.Context) {
 func (p *Processor) add(began time.Time, cpu time.Duration) time.Time {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.free.Before(began) {
-		p.free = began
+	if p.busyUntil.Before(began) {
+		p.busyUntil = began
 	}
-	p.free = p.free.Add(time.Duration(float64(cpu) / p.speed))
+	p.busyUntil = p.busyUntil.Add(time.Duration(float64(cpu) / p.speed))
 	p.worked += cpu
-	return p.free
+	return p.busyUntil
 }

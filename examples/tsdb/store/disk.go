@@ -24,7 +24,7 @@ const (
 	diskCheckBytes = 1 << 20
 	// diskCheckPause is the minimum time between two checks.
 	diskCheckPause = time.Second
-	diskCheckFile  = "disk-check" + unfinished
+	diskCheckFile  = "disk-check" + tempSuffix
 )
 
 // disk tracks whether the disk of a data folder accepts writes. SQLite's errors don't tell the

@@ -19,16 +19,16 @@ func (r *Replica) InUse() bool {
 }
 
 // PauseQueries makes the store count the maximum number of queries as waiting for their readers.
-func (s *Store) PauseQueries() { s.paused.Store(pausedQueries) }
+func (s *Store) PauseQueries() { s.paused.Store(maxPausedQueries) }
 
-// OccupyTurns makes further queries of the replica wait until free is called.
-func (r *Replica) OccupyTurns() (free func()) {
-	for range runningQueries {
-		r.turns <- struct{}{}
+// OccupySlots makes further queries of the replica wait until free is called.
+func (r *Replica) OccupySlots() (free func()) {
+	for range maxRunningQueries {
+		r.querySlots <- struct{}{}
 	}
 	return func() {
-		for range runningQueries {
-			<-r.turns
+		for range maxRunningQueries {
+			<-r.querySlots
 		}
 	}
 }

@@ -12,13 +12,13 @@ import (
 )
 
 const (
-	// keptLog is the size to which SQLite truncates a longer write-ahead log, in bytes.
-	keptLog = 64 << 20
-	// runningQueries is how many queries a replica runs at the same time. Further queries wait.
-	runningQueries = 4
-	// mostOpen is the maximum for the default number of open replicas. Each open replica takes
-	// about 100 KB of memory.
-	mostOpen = 1024
+	// walSizeLimit is the size to which SQLite truncates a longer write-ahead log, in bytes.
+	walSizeLimit = 64 << 20
+	// maxRunningQueries is how many queries a replica runs at the same time. Further queries wait.
+	maxRunningQueries = 4
+	// maxOpenReplicas is the maximum for the default number of open replicas. Each open replica
+	// takes about 100 KB of memory.
+	maxOpenReplicas = 1024
 	// handlesPerFile is the number of file descriptors to reserve for each open replica. Both
 	// connections open the database file and the write-ahead log. One shared-memory index is open,
 	// too, and queries need more descriptors.
@@ -31,9 +31,9 @@ const (
 func defaultOpen() int {
 	var limit syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil {
-		return mostOpen / handlesPerFile
+		return maxOpenReplicas / handlesPerFile
 	}
-	return max(1, int(min(mostOpen, uint64(limit.Cur)/handlesPerFile))) //nolint:unconvert // bounded; signed on some systems
+	return max(1, int(min(maxOpenReplicas, uint64(limit.Cur)/handlesPerFile))) //nolint:unconvert // bounded; signed on some systems
 }
 
 // file is an open SQLite file. It has one connection for writes, and a pool of connections for
@@ -48,9 +48,9 @@ type file struct {
 // savepoint, SQLite copies each page before the page changes. That takes up to 4 kB for each row.
 const rowsInMemory = 2_500
 
-// keepSavepoint keeps savepoints of the next transaction in memory, unless they may become large.
+// setTempStore keeps savepoints of the next transaction in memory, unless they may become large.
 // On the disk, they would take a third of the time of a write.
-func (f *file) keepSavepoint(ctx context.Context, rows int) error {
+func (f *file) setTempStore(ctx context.Context, rows int) error {
 	spills, place := rows > rowsInMemory, "MEMORY"
 	if spills == f.spills {
 		return nil
@@ -79,7 +79,7 @@ func openFile(path string, create bool) (*file, error) {
 		q := url.Values{"mode": {mode}, "_pragma": append(pragmas, "busy_timeout(10000)"), "_txlock": {"immediate"}}
 		return (&url.URL{Scheme: "file", Path: path, RawQuery: q.Encode()}).String()
 	}
-	writer, err := sql.Open("sqlite", dsn("journal_mode(WAL)", "temp_store(MEMORY)", "synchronous(FULL)", "cache_size(-4096)", fmt.Sprintf("journal_size_limit(%d)", keptLog)))
+	writer, err := sql.Open("sqlite", dsn("journal_mode(WAL)", "temp_store(MEMORY)", "synchronous(FULL)", "cache_size(-4096)", fmt.Sprintf("journal_size_limit(%d)", walSizeLimit)))
 	if err != nil {
 		return nil, err
 	}
@@ -104,25 +104,25 @@ func (f *file) close() error {
 type openFiles struct {
 	max int
 
-	mu    sync.Mutex
-	order *list.List // of *Replica
-	place map[*Replica]*list.Element
+	mu       sync.Mutex
+	order    *list.List // of *Replica
+	elements map[*Replica]*list.Element
 }
 
 func newOpenFiles(limit int) *openFiles {
-	return &openFiles{max: limit, order: list.New(), place: map[*Replica]*list.Element{}}
+	return &openFiles{max: limit, order: list.New(), elements: map[*Replica]*list.Element{}}
 }
 
 // touch records a use of r. If too many files are open, it closes the least recently used files.
 func (o *openFiles) touch(r *Replica) error {
 	o.mu.Lock()
-	if e := o.place[r]; e != nil {
+	if e := o.elements[r]; e != nil {
 		o.order.MoveToFront(e)
 	} else {
-		o.place[r] = o.order.PushFront(r)
+		o.elements[r] = o.order.PushFront(r)
 	}
 	var idle []*Replica
-	for e := o.order.Back(); e != nil && len(o.place)-len(idle) > o.max; e = e.Prev() {
+	for e := o.order.Back(); e != nil && len(o.elements)-len(idle) > o.max; e = e.Prev() {
 		idle = append(idle, e.Value.(*Replica))
 	}
 	o.mu.Unlock()
@@ -139,8 +139,8 @@ func (o *openFiles) touch(r *Replica) error {
 func (o *openFiles) forget(r *Replica) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if e := o.place[r]; e != nil {
+	if e := o.elements[r]; e != nil {
 		o.order.Remove(e)
-		delete(o.place, r)
+		delete(o.elements, r)
 	}
 }

@@ -18,9 +18,9 @@ import (
 const (
 	lockFile  = "LOCK"
 	ownerFile = "node.json"
-	// unfinished is the suffix of temporary files. No caller knows of these files yet, so they can
+	// tempSuffix is the suffix of temporary files. No caller knows of these files yet, so they can
 	// be deleted after a crash.
-	unfinished = ".tmp"
+	tempSuffix = ".tmp"
 )
 
 // ErrLocked means that another process uses the data folder.
@@ -120,7 +120,7 @@ func (f *folder) setOwner(o owner) error {
 	if err != nil {
 		return err
 	}
-	temporary := filepath.Join(f.path, ownerFile+unfinished)
+	temporary := filepath.Join(f.path, ownerFile+tempSuffix)
 	if err := writeSynced(temporary, append(data, '\n')); err != nil {
 		return fmt.Errorf("data folder: %w", err)
 	}
@@ -158,9 +158,9 @@ func (f *folder) replicaFiles() ([]string, error) {
 	return names, nil
 }
 
-// sweep deletes leftovers of a crash. They are temporary files, and write-ahead logs whose database
-// file was deleted.
-func (f *folder) sweep() error {
+// removeLeftovers deletes leftovers of a crash. They are temporary files, and write-ahead logs
+// whose database file was deleted.
+func (f *folder) removeLeftovers() error {
 	entries, err := os.ReadDir(f.path)
 	if err != nil {
 		return fmt.Errorf("data folder: %w", err)
@@ -170,7 +170,7 @@ func (f *folder) sweep() error {
 		if !strings.HasPrefix(name, "region-") {
 			continue
 		}
-		leftover := strings.Contains(name, unfinished)
+		leftover := strings.Contains(name, tempSuffix)
 		for _, suffix := range sqliteSuffixes {
 			if main, ok := strings.CutSuffix(name, suffix); ok {
 				_, err := os.Stat(filepath.Join(f.path, main))

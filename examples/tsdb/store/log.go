@@ -61,9 +61,9 @@ func addRecord(ctx context.Context, tx *sql.Tx, s *State, record *tsdbpb.LogReco
 	return nil
 }
 
-// forget deletes old data of the log. It deletes the saved rows of committed writes, old write ids,
-// and committed writes beyond the limits of the log.
-func (r *Replica) forget(ctx context.Context, tx *sql.Tx, before State, s *State) error {
+// compactLog deletes old data of the log. It deletes the saved rows of committed writes, old write
+// ids, and committed writes beyond the limits of the log.
+func (r *Replica) compactLog(ctx context.Context, tx *sql.Tx, before State, s *State) error {
 	if s.Committed > before.Committed && r.table.keyed() {
 		if _, err := tx.ExecContext(ctx, "DELETE FROM undo WHERE seq <= ?", int64(s.Committed)); err != nil {
 			return err

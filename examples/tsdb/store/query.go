@@ -18,7 +18,7 @@ import (
 )
 
 const (
-	// rowsPerBatch and bytesPerBatch limit the size of one batch of an answer.
+	// rowsPerBatch and bytesPerBatch limit the size of one batch of a query result.
 	rowsPerBatch  = 4096
 	bytesPerBatch = 512 << 10
 )
@@ -27,12 +27,12 @@ const (
 // come from one snapshot. Query returns INVALID_ARGUMENT if a column is unknown or a literal has
 // the wrong type.
 //
-// yield may take long, because the answer is buffered. If the answer is too large for the buffers,
+// yield may take long, because the result is buffered. If the result is too large for the buffers,
 // SQLite can't empty its write-ahead log until yield returns.
 func (r *Replica) Query(ctx context.Context, q *tsdbpb.QueryRequest, yield func(*tsdbpb.RowBatch) error) (err error) {
 	caller := ctx
 	ctx, cancel := context.WithCancel(ctx)
-	a := newAnswer(r.store)
+	a := newResultBuffer(r.store)
 	var reading sync.WaitGroup
 	reading.Go(func() { a.end(r.read(ctx, q, a)) })
 	defer func() {
@@ -46,7 +46,7 @@ func (r *Replica) Query(ctx context.Context, q *tsdbpb.QueryRequest, yield func(
 			return fmt.Errorf("query region %s: %w: the replica was dropped or replaced meanwhile", r.region, ErrNotFound)
 		}
 		if rows != nil || !read {
-			r.units.Read(proto.Size(rows)) // an empty answer counts too
+			r.units.Read(proto.Size(rows)) // an empty result counts too
 		}
 		if rows == nil || err != nil {
 			return err
@@ -57,22 +57,22 @@ func (r *Replica) Query(ctx context.Context, q *tsdbpb.QueryRequest, yield func(
 	}
 }
 
-// read waits for a turn, runs a query and adds its rows to an answer. Only a running query holds an
-// operating system thread.
-func (r *Replica) read(ctx context.Context, q *tsdbpb.QueryRequest, a *answer) error {
+// read waits for a query slot, runs a query and adds its rows to a result buffer. Only a running
+// query holds an operating system thread.
+func (r *Replica) read(ctx context.Context, q *tsdbpb.QueryRequest, a *resultBuffer) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(r.lifetime(), cancel)()
-	t := turn{of: r.turns}
-	if err := t.take(ctx); err != nil {
+	t := querySlot{slots: r.querySlots}
+	if err := t.acquire(ctx); err != nil {
 		return fmt.Errorf("query region %s: %w", r.region, err)
 	}
-	defer t.give()
+	defer t.release()
 	return r.units.Query(func() error { return r.run(ctx, q, a, &t) })
 }
 
-// run runs a query that has its turn t.
-func (r *Replica) run(ctx context.Context, q *tsdbpb.QueryRequest, a *answer, t *turn) error {
+// run runs a query while it holds the slot t.
+func (r *Replica) run(ctx context.Context, q *tsdbpb.QueryRequest, a *resultBuffer, t *querySlot) error {
 	work := r.store.processor.Begin()
 	defer work.End(ctx)
 	return r.use(func(f *file) error {
@@ -90,25 +90,25 @@ func (r *Replica) run(ctx context.Context, q *tsdbpb.QueryRequest, a *answer, t 
 			if added, err := a.add(b); added || err != nil {
 				return err
 			}
-			// Let other queries run, because the reader of this answer may wait for one of them.
-			t.give()
-			if err := r.awaitRoom(ctx, a, b); err != nil {
+			// Let other queries run, because the reader of this result may wait for one of them.
+			t.release()
+			if err := r.awaitSpace(ctx, a, b); err != nil {
 				return err
 			}
-			return t.take(ctx)
+			return t.acquire(ctx)
 		})
 	})
 }
 
-// turn is the right to run a query.
-type turn struct {
-	of   chan struct{}
-	held bool
+// querySlot is a slot of the semaphore that limits concurrent queries.
+type querySlot struct {
+	slots chan struct{}
+	held  bool
 }
 
-func (t *turn) take(ctx context.Context) error {
+func (t *querySlot) acquire(ctx context.Context) error {
 	select {
-	case t.of <- struct{}{}:
+	case t.slots <- struct{}{}:
 		t.held = true
 		return nil
 	case <-ctx.Done():
@@ -116,45 +116,45 @@ func (t *turn) take(ctx context.Context) error {
 	}
 }
 
-func (t *turn) give() {
+func (t *querySlot) release() {
 	if t.held {
-		<-t.of
+		<-t.slots
 		t.held = false
 	}
 }
 
 const (
-	// heldLog is the limit for SQLite's write-ahead log, in bytes, while a query waits for its
-	// reader. If the log is longer and the reader has taken nothing for pausedReader, the query
-	// fails.
-	heldLog      = 256 << 20
-	pausedReader = 10 * time.Second
-	// pausedQueries limits how many queries of all replicas wait for their readers. Each of them
+	// maxPausedWALBytes is the limit for SQLite's write-ahead log, in bytes, while a query waits
+	// for its reader. If the log is longer and the reader has taken nothing for
+	// pausedReaderTimeout, the query fails.
+	maxPausedWALBytes   = 256 << 20
+	pausedReaderTimeout = 10 * time.Second
+	// maxPausedQueries limits how many queries of all replicas wait for their readers. Each of them
 	// keeps a file open.
-	pausedQueries = 64
+	maxPausedQueries = 64
 )
 
-// awaitRoom waits until there is room for more rows of an answer, and adds them.
-func (r *Replica) awaitRoom(ctx context.Context, a *answer, b *tsdbpb.RowBatch) error {
+// awaitSpace waits until the result buffer has space for more rows, and adds them.
+func (r *Replica) awaitSpace(ctx context.Context, a *resultBuffer, b *tsdbpb.RowBatch) error {
 	defer r.store.paused.Add(-1)
-	if r.store.paused.Add(1) > pausedQueries {
-		return metasrv.ErrNotReady.With("region %s: %d answers wait for their readers already, and there is no space for more: "+
-			"read faster, or ask for less", r.region, pausedQueries)
+	if r.store.paused.Add(1) > maxPausedQueries {
+		return metasrv.ErrNotReady.With("region %s: %d query results wait for their readers already, and there is no space for more: "+
+			"read faster, or ask for less", r.region, maxPausedQueries)
 	}
 	ticker := time.NewTicker(time.Second)
 	defer ticker.Stop()
 	since := time.Now()
 	for {
 		select {
-		case <-a.room:
+		case <-a.spaceFreed:
 			if added, err := a.add(b); added || err != nil {
 				return err
 			}
 			since = time.Now()
 		case now := <-ticker.C:
-			if now.Sub(since) > pausedReader && r.logSize() > heldLog {
-				return metasrv.ErrNotReady.With("region %s: nothing of the answer was taken for %s, while the region was written: "+
-					"read faster, or ask for less", r.region, pausedReader)
+			if now.Sub(since) > pausedReaderTimeout && r.logSize() > maxPausedWALBytes {
+				return metasrv.ErrNotReady.With("region %s: nothing of the result was read for %s, while the region was written: "+
+					"read faster, or ask for less", r.region, pausedReaderTimeout)
 			}
 		case <-ctx.Done():
 			return ctx.Err()

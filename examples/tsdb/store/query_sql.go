@@ -22,7 +22,7 @@ var operators = map[tsdbpb.Comparison]string{
 	tsdbpb.Comparison_COMPARISON_GE: ">=",
 }
 
-// querySQL returns the statement, its arguments and the columns of the answer. The statement never
+// querySQL returns the statement, its arguments and the columns of the result. The statement never
 // contains names or literals of the caller.
 func (t *table) querySQL(q *tsdbpb.QueryRequest) (string, []any, []*metasrvpb.Column, error) {
 	var columns []*metasrvpb.Column

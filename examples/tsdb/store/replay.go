@@ -46,10 +46,10 @@ func (r *Replica) Replay(ctx context.Context, t Tail) (matched bool, hint Positi
 		if err := follow(s, t.Epoch); err != nil {
 			return err
 		}
-		if err := r.cutTail(ctx, tx, s, t); err != nil {
+		if err := r.truncateStaleTail(ctx, tx, s, t); err != nil {
 			return err
 		}
-		matched, hint, err = agrees(ctx, tx, s, t.Previous)
+		matched, hint, err = matchesAt(ctx, tx, s, t.Previous)
 		if err != nil || !matched {
 			return err
 		}
@@ -67,7 +67,7 @@ func (r *Replica) Replay(ctx context.Context, t Tail) (matched bool, hint Positi
 	if err != nil {
 		return false, Position{}, fmt.Errorf("replicate region %s: %w", r.region, err)
 	}
-	if !learns { // what a new replica catches up with is a copy, and no load of clients
+	if !learns { // a learner's catch-up is a copy, and not client load
 		r.countWrites(fresh)
 	}
 	return matched, hint, nil
@@ -88,9 +88,9 @@ func follow(s *State, epoch uint64) error {
 	return nil
 }
 
-// cutTail undoes the writes after EpochStart if they are from an earlier epoch. For a delayed
-// request of the same leader, there is nothing to undo.
-func (r *Replica) cutTail(ctx context.Context, tx *sql.Tx, s *State, t Tail) error {
+// truncateStaleTail undoes the writes after EpochStart if they are from an earlier epoch. For a
+// delayed request of the same leader, there is nothing to undo.
+func (r *Replica) truncateStaleTail(ctx context.Context, tx *sql.Tx, s *State, t Tail) error {
 	if s.StoredSeq <= t.EpochStart {
 		return nil
 	}
@@ -98,12 +98,12 @@ func (r *Replica) cutTail(ctx context.Context, tx *sql.Tx, s *State, t Tail) err
 	if err != nil || epoch == t.Epoch {
 		return err
 	}
-	return r.cut(ctx, tx, s, t.EpochStart)
+	return r.truncateLog(ctx, tx, s, t.EpochStart)
 }
 
-// agrees reports whether the replica has the record at a position. If not, hint is where to search
-// next.
-func agrees(ctx context.Context, tx *sql.Tx, s *State, p Position) (matched bool, hint Position, err error) {
+// matchesAt reports whether the replica has the record at a position. If not, hint is where to
+// search next.
+func matchesAt(ctx context.Context, tx *sql.Tx, s *State, p Position) (matched bool, hint Position, err error) {
 	if p.Seq > s.StoredSeq {
 		return false, s.End(), nil
 	}
@@ -122,7 +122,7 @@ func (r *Replica) replayOne(ctx context.Context, tx *sql.Tx, s *State, record *t
 		if err != nil || epoch == record.GetEpoch() {
 			return err
 		}
-		if err := r.cut(ctx, tx, s, record.GetSeq()-1); err != nil {
+		if err := r.truncateLog(ctx, tx, s, record.GetSeq()-1); err != nil {
 			return err
 		}
 	}

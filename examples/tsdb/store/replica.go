@@ -30,9 +30,9 @@ type Replica struct {
 	// writing is held by the current write transaction. It also guards ages.
 	writing *semaphore.Weighted
 	ages    writeAges
-	// turns has a token for each running query.
-	turns chan struct{}
-	units *client.ReplicaCounter
+	// querySlots is a semaphore with a token for each running query.
+	querySlots chan struct{}
+	units      *client.ReplicaCounter
 	// held is the first log position that must be kept for a copy in progress, or 0.
 	held atomic.Uint64
 
@@ -54,7 +54,7 @@ type Replica struct {
 func newReplica(s *Store, region metasrv.RegionID, id metasrv.ReplicaID) *Replica {
 	r := &Replica{
 		store: s, region: region, id: id, name: fileName(region, id), unused: make(chan struct{}),
-		units: s.units.Replica(region, id), turns: make(chan struct{}, runningQueries), writing: semaphore.NewWeighted(1),
+		units: s.units.Replica(region, id), querySlots: make(chan struct{}, maxRunningQueries), writing: semaphore.NewWeighted(1),
 	}
 	r.life, r.end = context.WithCancel(context.Background())
 	return r

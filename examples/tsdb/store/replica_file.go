@@ -38,7 +38,7 @@ func (r *Replica) create(ctx context.Context, d *tsdbpb.CreateRegionRequest) err
 	if err != nil {
 		return err
 	}
-	temporary := r.path() + unfinished
+	temporary := r.path() + tempSuffix
 	for _, leftover := range append([]string{""}, sqliteSuffixes...) {
 		// Delete leftovers of a failed attempt; if that fails, the next step fails, too.
 		_ = os.Remove(temporary + leftover)

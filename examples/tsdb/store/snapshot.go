@@ -12,14 +12,14 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// copies numbers the temporary files of this process.
-var copies atomic.Uint64
+// tempFileCounter numbers the temporary files of this process.
+var tempFileCounter atomic.Uint64
 
 // Snapshot writes a consistent copy of the replica to the store's folder and returns its path. The
 // copy has the rows and the log. Writes continue meanwhile. The caller must delete the file. After
 // a crash, the next start deletes it.
 func (r *Replica) Snapshot(ctx context.Context) (path string, err error) {
-	path = fmt.Sprintf("%s.copy-%d%s", r.path(), copies.Add(1), unfinished)
+	path = fmt.Sprintf("%s.copy-%d%s", r.path(), tempFileCounter.Add(1), tempSuffix)
 	err = r.use(func(*file) error {
 		// Use a separate connection. The writer's connection would block all writes, and the
 		// readers' connections may not write.
@@ -57,13 +57,13 @@ type Receiving struct {
 	replica *Replica
 	path    string
 	file    *os.File
-	// lacks is how many committed writes of the replica the copy lacks.
-	lacks uint64
+	// missingWrites is how many committed writes of the replica the copy lacks.
+	missingWrites uint64
 }
 
 // Receive begins a copy. The caller must call Discard, even after Install.
 func (s *Store) Receive(r *Replica) (*Receiving, error) {
-	path := fmt.Sprintf("%s.received-%d%s", r.path(), copies.Add(1), unfinished)
+	path := fmt.Sprintf("%s.received-%d%s", r.path(), tempFileCounter.Add(1), tempSuffix)
 	file, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("copy of region %s: %w", r.region, err)
@@ -109,12 +109,12 @@ func (c *Receiving) checkFile(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, f.close()) }()
-	var verdict string
-	if err := f.writer.QueryRowContext(ctx, "PRAGMA quick_check(1)").Scan(&verdict); err != nil {
+	var result string
+	if err := f.writer.QueryRowContext(ctx, "PRAGMA quick_check(1)").Scan(&result); err != nil {
 		return err
 	}
-	if verdict != "ok" {
-		return fmt.Errorf("%w: %s", ErrDamaged, verdict)
+	if result != "ok" {
+		return fmt.Errorf("%w: %s", ErrDamaged, result)
 	}
 	meta, err := readMeta(ctx, f.writer)
 	if err != nil {
@@ -195,7 +195,7 @@ func (c *Receiving) rewrite(ctx context.Context, epoch uint64) (err error) {
 	if err != nil {
 		return err
 	}
-	c.lacks = own.Committed - min(own.Committed, common.Seq)
+	c.missingWrites = own.Committed - min(own.Committed, common.Seq)
 	state.ConfVersion, state.Config, state.Role, state.Demoted, state.EpochStart = own.ConfVersion, own.Config, own.Role, false, 0
 	if state.Role == metasrvpb.ReplicaRole_REPLICA_ROLE_LEADER {
 		state.Role = metasrvpb.ReplicaRole_REPLICA_ROLE_FOLLOWER
@@ -287,10 +287,10 @@ func (c *Receiving) keepFormer() error {
 	path := c.replica.path()
 	kept := path + superseded
 	// The first kept file has the most writes.
-	if _, err := os.Lstat(kept); c.lacks == 0 || err == nil {
+	if _, err := os.Lstat(kept); c.missingWrites == 0 || err == nil {
 		return nil
 	}
 	c.replica.store.logger.Error("the region leader lacks writes that were acknowledged: the replica follows it, and its former file is kept",
-		"region_id", c.replica.region, "replica_id", c.replica.id, "writes", c.lacks, "file", kept)
+		"region_id", c.replica.region, "replica_id", c.replica.id, "writes", c.missingWrites, "file", kept)
 	return os.Link(path, kept)
 }

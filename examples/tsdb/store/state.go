@@ -111,7 +111,7 @@ func (r *Replica) update(ctx context.Context, rows int, fn func(tx *sql.Tx, s *S
 	}
 	defer r.writing.Release(1)
 	return r.use(func(f *file) error {
-		if err := f.keepSavepoint(ctx, rows); err != nil {
+		if err := f.setTempStore(ctx, rows); err != nil {
 			return err
 		}
 		tx, err := f.writer.BeginTx(ctx, nil)
@@ -128,7 +128,7 @@ func (r *Replica) update(ctx context.Context, rows int, fn func(tx *sql.Tx, s *S
 		if err := fn(tx, &s); err != nil {
 			return err
 		}
-		if err := r.forget(ctx, tx, before, &s); err != nil {
+		if err := r.compactLog(ctx, tx, before, &s); err != nil {
 			return err
 		}
 		if err := writeState(ctx, tx, s); err != nil {

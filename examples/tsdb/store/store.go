@@ -28,8 +28,8 @@ type Config struct {
 	// MaxOpen is how many unused replicas keep their file open. The default depends on the
 	// process's limit of open files, and is at most 1,024.
 	MaxOpen int
-	// SpoolBytes limits the total size of the temporary files with answers for slow readers. The
-	// default is 1 GiB. The files also use at most a quarter of the free disk space.
+	// SpoolBytes limits the total size of the temporary files with query results for slow readers.
+	// The default is 1 GiB. The files also use at most a quarter of the free disk space.
 	SpoolBytes int64
 	// Units counts what the replicas serve. It may be nil.
 	Units *client.UnitCounter
@@ -48,7 +48,7 @@ type Store struct {
 	// units is never nil. processor may be nil.
 	units     *client.UnitCounter
 	processor *processor.Processor
-	// buffered counts the bytes of answers in memory. spooled counts the bytes of answers in
+	// buffered counts the bytes of query results in memory. spooled counts the bytes of results in
 	// temporary files, and spoolBytes is its limit.
 	buffered, spooled atomic.Int64
 	spoolBytes        int64
@@ -91,7 +91,7 @@ func Open(ctx context.Context, c Config) (*Store, error) {
 }
 
 func (s *Store) load(ctx context.Context) error {
-	if err := s.folder.sweep(); err != nil {
+	if err := s.folder.removeLeftovers(); err != nil {
 		return err
 	}
 	names, err := s.folder.replicaFiles()

@@ -10,12 +10,12 @@ import (
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
 )
 
-// TestWaitingQueriesHoldNoThreads checks that queries take an operating system thread only when it
-// is their turn. Thousands of waiting queries would otherwise reach Go's limit for threads.
+// TestWaitingQueriesHoldNoThreads checks that queries take an operating system thread only when
+// they have a slot. Thousands of waiting queries would otherwise reach Go's limit for threads.
 func TestWaitingQueriesHoldNoThreads(t *testing.T) {
 	const queries = 100
 	r := create(t, open(t, t.TempDir()), definition(keyed()))
-	free := r.OccupyTurns()
+	free := r.OccupySlots()
 	before := pprof.Lookup("threadcreate").Count()
 	var running sync.WaitGroup
 	for range queries {
@@ -37,7 +37,7 @@ func TestWaitingQueriesHoldNoThreads(t *testing.T) {
 	running.Wait()
 }
 
-// waiting returns the number of queries that wait for their turn.
+// waiting returns the number of queries that wait for a slot.
 func waiting(t *testing.T) int {
 	var stacks bytes.Buffer
 	if err := pprof.Lookup("goroutine").WriteTo(&stacks, 2); err != nil {

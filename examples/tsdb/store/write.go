@@ -71,7 +71,7 @@ func (r *Replica) Append(ctx context.Context, epoch uint64, writes []Write, keep
 	return out, nil
 }
 
-// countWrites counts new records as served.
+// countWrites adds new records to the replica's write capacity units.
 func (r *Replica) countWrites(records []*tsdbpb.LogRecord) {
 	for _, record := range records {
 		r.units.Wrote(proto.Size(record.GetRows()))
@@ -122,7 +122,7 @@ func (r *Replica) storeRows(ctx context.Context, tx *sql.Tx, record *tsdbpb.LogR
 		if _, err := tx.ExecContext(ctx, "ROLLBACK TO rows"); err != nil {
 			return err
 		}
-		if err := r.rememberRows(ctx, tx, record.GetSeq(), record.GetRows()); err != nil {
+		if err := r.saveUndoRows(ctx, tx, record.GetSeq(), record.GetRows()); err != nil {
 			return err
 		}
 		if _, err := r.insertRows(ctx, tx, record.GetRows(), replaceRows); err != nil {

@@ -7,13 +7,14 @@ import (
 )
 
 const (
-	// rememberedFor is how long a write id is remembered. Clients stop retrying long before that.
-	rememberedFor = 5 * time.Minute
-	// At least the last leastRemembered ids are remembered, however old they are. At most
-	// mostRemembered ids are remembered, however new they are. An id takes about 60 bytes in the
+	// writeIDRetention is how long a write id is remembered. Clients stop retrying long before
+	// that.
+	writeIDRetention = 5 * time.Minute
+	// At least the last minWriteIDs ids are remembered, however old they are. At most
+	// maxWriteIDs ids are remembered, however new they are. An id takes about 60 bytes in the
 	// replica's file.
-	leastRemembered = 1_000
-	mostRemembered  = 500_000
+	minWriteIDs = 1_000
+	maxWriteIDs = 500_000
 	// markEvery is the minimum time between two marks.
 	markEvery = 15 * time.Second
 )
@@ -35,17 +36,17 @@ func (a *writeAges) mark(now time.Time, stored uint64) {
 	}
 }
 
-// cut records that the writes after a log position are undone. New writes at these positions are
-// younger.
-func (a *writeAges) cut(to uint64) {
+// truncate records that the writes after a log position are undone. New writes at these positions
+// are younger.
+func (a *writeAges) truncate(to uint64) {
 	for i := range a.marks {
 		a.marks[i].seq = min(a.marks[i].seq, to)
 	}
 }
 
-// old returns the last log position whose write id may be forgotten.
-func (a *writeAges) old(now time.Time, stored uint64) uint64 {
-	isOld := func(m ageMark) bool { return now.Sub(m.at) >= rememberedFor }
+// lastExpired returns the last log position whose write id may be forgotten.
+func (a *writeAges) lastExpired(now time.Time, stored uint64) uint64 {
+	isOld := func(m ageMark) bool { return now.Sub(m.at) >= writeIDRetention }
 	for len(a.marks) > 1 && isOld(a.marks[1]) {
 		a.marks = a.marks[1:]
 	}
@@ -53,8 +54,8 @@ func (a *writeAges) old(now time.Time, stored uint64) uint64 {
 	if len(a.marks) > 0 && isOld(a.marks[0]) {
 		old = a.marks[0].seq
 	}
-	old = max(old, stored-min(stored, mostRemembered))
-	return min(old, stored-min(stored, leastRemembered))
+	old = max(old, stored-min(stored, maxWriteIDs))
+	return min(old, stored-min(stored, minWriteIDs))
 }
 
 // forgetIDs deletes old write ids. added is the number of new writes. Each call deletes at most
@@ -62,7 +63,7 @@ func (a *writeAges) old(now time.Time, stored uint64) uint64 {
 func (r *Replica) forgetIDs(ctx context.Context, tx *sql.Tx, stored, added uint64) error {
 	now := time.Now()
 	r.ages.mark(now, stored)
-	old := r.ages.old(now, stored)
+	old := r.ages.lastExpired(now, stored)
 	if old == 0 {
 		return nil
 	}

@@ -19,33 +19,33 @@ func TestWriteAges(t *testing.T) {
 		old    uint64
 	}{
 		{after: 0, stored: 100_000},
-		{after: rememberedFor - 1, stored: 150_000},
-		{after: rememberedFor, stored: 150_000, old: 100_000},
-		{after: rememberedFor + time.Second, stored: 400_000, old: 100_000},
-		{after: 2*rememberedFor - 2, stored: 700_000, old: 200_000},
-		{after: 2*rememberedFor - 1, stored: 700_000, old: 200_000},
-		{after: 2 * rememberedFor, stored: 700_000, old: 200_000},
-		{after: 2*rememberedFor + time.Minute, stored: 705_000, old: 205_000},
-		{after: 4 * rememberedFor, stored: 705_001, old: 704_001},
+		{after: writeIDRetention - 1, stored: 150_000},
+		{after: writeIDRetention, stored: 150_000, old: 100_000},
+		{after: writeIDRetention + time.Second, stored: 400_000, old: 100_000},
+		{after: 2*writeIDRetention - 2, stored: 700_000, old: 200_000},
+		{after: 2*writeIDRetention - 1, stored: 700_000, old: 200_000},
+		{after: 2 * writeIDRetention, stored: 700_000, old: 200_000},
+		{after: 2*writeIDRetention + time.Minute, stored: 705_000, old: 205_000},
+		{after: 4 * writeIDRetention, stored: 705_001, old: 704_001},
 		// New writes at the positions of undone writes are young.
-		{after: 4 * rememberedFor, stored: 705_001, cut: 600_000, old: 600_000},
-		{after: 4*rememberedFor + time.Minute, stored: 720_000, old: 600_000},
+		{after: 4 * writeIDRetention, stored: 705_001, cut: 600_000, old: 600_000},
+		{after: 4*writeIDRetention + time.Minute, stored: 720_000, old: 600_000},
 	}
 	for i, s := range steps {
 		if s.cut > 0 {
-			a.cut(s.cut)
+			a.truncate(s.cut)
 		}
 		a.mark(at(s.after), s.stored)
-		if got := a.old(at(s.after), s.stored); got != s.old {
+		if got := a.lastExpired(at(s.after), s.stored); got != s.old {
 			t.Errorf("step %d: %d, want %d", i, got, s.old)
 		}
 	}
 	for i := range uint64(100_000) {
-		now := at(10*rememberedFor + time.Duration(i)*time.Second)
+		now := at(10*writeIDRetention + time.Duration(i)*time.Second)
 		a.mark(now, 720_000+i)
-		a.old(now, 720_000+i)
+		a.lastExpired(now, 720_000+i)
 	}
-	if n := len(a.marks); n > int(rememberedFor/markEvery)+2 {
+	if n := len(a.marks); n > int(writeIDRetention/markEvery)+2 {
 		t.Errorf("%d marks are kept", n)
 	}
 }

@@ -25,21 +25,21 @@ type demand struct {
 	bytes  int
 }
 
-// enter gives the write a place in the queue of each region, in the order of the demands. The
-// caller must call leave for each place. If a queue is full, enter returns OverloadedError and no
-// places.
-func (a *admission) enter(demands ...demand) ([]*place, error) {
+// enter gives the write a ticket in the queue of each region, in the order of the demands. The
+// caller must call leave for each ticket. If a queue is full, enter returns OverloadedError and no
+// tickets.
+func (a *admission) enter(demands ...demand) ([]*ticket, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	now := time.Now()
 	if err := a.refusal(demands, now); err != nil {
 		return nil, err
 	}
-	places := make([]*place, len(demands))
+	tickets := make([]*ticket, len(demands))
 	for i, d := range demands {
-		places[i] = a.add(d, now)
+		tickets[i] = a.add(d, now)
 	}
-	return places, nil
+	return tickets, nil
 }
 
 // check returns OverloadedError if enter would return it.
@@ -54,7 +54,7 @@ func (a *admission) refusal(demands []demand, now time.Time) error {
 	var longest time.Duration
 	for _, d := range demands {
 		q := a.queues[d.region]
-		p := newPlace(q, d.bytes)
+		p := newTicket(q, d.bytes)
 		if q == nil || q.accepts(p) {
 			continue
 		}
@@ -69,14 +69,14 @@ func (a *admission) refusal(demands []demand, now time.Time) error {
 
 // join is like enter for one region, but never refuses. It is for rows of a write in progress that
 // now belong to another region.
-func (a *admission) join(d demand) *place {
+func (a *admission) join(d demand) *ticket {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.add(d, time.Now())
 }
 
-// add adds a place to the queue of a region. a.mu is held.
-func (a *admission) add(d demand, now time.Time) *place {
+// add adds a ticket to the queue of a region. a.mu is held.
+func (a *admission) add(d demand, now time.Time) *ticket {
 	q := a.queues[d.region]
 	if q == nil {
 		if a.queues == nil {
@@ -85,7 +85,7 @@ func (a *admission) add(d demand, now time.Time) *place {
 		q = &regionQueue{admission: a, region: d.region, measured: now, counted: now}
 		a.queues[d.region] = q
 	}
-	p := newPlace(q, d.bytes)
+	p := newTicket(q, d.bytes)
 	q.add(p)
 	return p
 }
@@ -94,7 +94,7 @@ func (a *admission) add(d demand, now time.Time) *place {
 func (a *admission) anyFull(bytes int) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	p := newPlace(nil, bytes)
+	p := newTicket(nil, bytes)
 	for _, q := range a.queues {
 		if !q.accepts(p) {
 			return true

@@ -39,7 +39,7 @@ type Config struct {
 	// another replica. The rows may take longer. The default is 2 s.
 	AnswerTimeout time.Duration
 	// RoutePatience is how long a scan waits for a current route from metasrv if the region leader
-	// doesn't answer. After that, the scan reads from a follower of the last known route. That
+	// doesn't respond. After that, the scan reads from a follower of the last known route. That
 	// follower may lack rows that were acknowledged since. The default is 3 s.
 	RoutePatience time.Duration
 	// SchemaAge is how long the list of schemas is cached. It is also how long the cluster
@@ -60,14 +60,14 @@ type Cluster struct {
 	// admission limits the writes in progress at each region, and memory the writes that the
 	// frontend holds.
 	admission admission
-	memory    memory
-	schemas   schemas
+	memory    memoryBudget
+	schemas   schemaCache
 	// spellings caches tables that were found by a name in another letter case.
-	spellings spellings
-	suspects  suspects
-	lost      lost
+	spellings   spellings
+	refreshes   routeRefreshes
+	unreachable unreachableCache
 	// silentUntil is a time in nanoseconds since 1970. Until then, scans wait only briefly for
-	// metasrv, because it has not answered recently.
+	// metasrv, because it has not responded recently.
 	silentUntil atomic.Int64
 	// background is the context for work that no caller waits for. end cancels it.
 	background context.Context
@@ -104,7 +104,7 @@ func New(cfg Config) *Cluster {
 		nodes:   newNodes(cfg.Security, conns.Config{Cluster: cfg.Client.ClusterID, OnWrongNode: cfg.Client.ReportWrongNode}),
 
 		admission: admission{log: overloadLog{logger: cfg.Logger}},
-		memory:    memory{log: overloadLog{logger: cfg.Logger}},
+		memory:    memoryBudget{log: overloadLog{logger: cfg.Logger}},
 	}
 }
 
@@ -115,7 +115,7 @@ func (c *Cluster) Run(ctx context.Context) error { return c.routes.Run(ctx) }
 // Close ends the background work and closes the connections to datanodes.
 func (c *Cluster) Close() error {
 	c.end()
-	c.schemas.questions.Wait()
+	c.schemas.calls.Wait()
 	return c.nodes.Close()
 }
 
@@ -135,7 +135,7 @@ func (c *Cluster) TableNames(ctx context.Context, schema string) ([]string, erro
 		CatalogName: metasrv.DefaultCatalog, SchemaName: schema, View: metasrvpb.TableView_TABLE_VIEW_NAME, Limit: namesPage,
 	})
 	if err != nil {
-		return nil, fmt.Errorf("list tables of %s: %w", schema, plain(err))
+		return nil, fmt.Errorf("list tables of %s: %w", schema, readable(err))
 	}
 	var names []string
 	for _, t := range resp.GetTables() {
@@ -152,7 +152,7 @@ func (c *Cluster) tableNamed(ctx context.Context, name metasrv.TableName) (*Tabl
 	}
 	r, err := c.routes.Get(ctx, name)
 	if err != nil {
-		return nil, plain(err)
+		return nil, readable(err)
 	}
 	return &Table{Name: r.Name, ID: r.ID, Schema: r.Schema, SchemaVersion: r.SchemaVersion}, nil
 }
@@ -171,7 +171,7 @@ func (c *Cluster) DropTable(ctx context.Context, name metasrv.TableName) error {
 	_, err := c.router.Delete(ctx, &metasrvpb.DeleteRequest{TableName: nameProto(name)})
 	c.routes.Invalidate(name, 0)
 	if err != nil {
-		return fmt.Errorf("drop table %s: %w", name, plain(err))
+		return fmt.Errorf("drop table %s: %w", name, readable(err))
 	}
 	return nil
 }
@@ -183,10 +183,10 @@ func (c *Cluster) route(ctx context.Context, t *Table) (*client.TableRoute, erro
 	if err != nil {
 		return nil, err
 	}
-	return r, same(t, r)
+	return r, checkSameTable(t, r)
 }
 
-func same(t *Table, r *client.TableRoute) error {
+func checkSameTable(t *Table, r *client.TableRoute) error {
 	if r.ID != t.ID || r.SchemaVersion != t.SchemaVersion {
 		return metasrv.ErrSchemaVersionChanged.With("table %s was changed since the statement began: repeat it", t.Name)
 	}

@@ -32,19 +32,19 @@ const (
 // the table. If a datanode can't be reached, CreateTable asks for another plan without it. After an
 // error, the table doesn't exist, or metasrv drops it at the creation deadline.
 func (c *Cluster) CreateTable(ctx context.Context, t *NewTable) error {
-	if err := c.checkFree(ctx, t.Name); err != nil {
+	if err := c.checkNameFree(ctx, t.Name); err != nil {
 		return err
 	}
-	without := c.findUnreachable(ctx, c.lost.list(), recheckTime)
+	without := c.findUnreachable(ctx, c.unreachable.list(), reconnectTimeout)
 	for {
 		plan, peers, err := c.plan(ctx, t, without)
 		if err != nil {
 			return without.explain(err)
 		}
-		if err := c.checkFirst(ctx, plan.GetTable().GetId(), t.Name); err != nil {
+		if err := c.checkNoEarlierName(ctx, plan.GetTable().GetId(), t.Name); err != nil {
 			return c.abort(ctx, t, plan, err)
 		}
-		found := c.findUnreachable(ctx, peers, reachTime)
+		found := c.findUnreachable(ctx, peers, connectTimeout)
 		if len(found) == 0 {
 			return c.create(ctx, t, plan, peers)
 		}
@@ -68,10 +68,10 @@ func (c *Cluster) plan(ctx context.Context, t *NewTable, without unreachable) (*
 		UnreachableNodeIds: without.ids(),
 	})
 	if err != nil {
-		return nil, nil, fmt.Errorf("create table %s: %w", t.Name, plain(err))
+		return nil, nil, fmt.Errorf("create table %s: %w", t.Name, readable(err))
 	}
 	if len(resp.GetTableRoutes()) != 1 {
-		return nil, nil, metasrv.ErrInternal.With("create table %s: answer has %d routes", t.Name, len(resp.GetTableRoutes()))
+		return nil, nil, metasrv.ErrInternal.With("create table %s: response has %d routes", t.Name, len(resp.GetTableRoutes()))
 	}
 	return resp.GetTableRoutes()[0], resp.GetPeers(), nil
 }

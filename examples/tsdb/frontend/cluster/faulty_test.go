@@ -36,8 +36,8 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 const (
 	// waitLimit is the timeout for everything that must succeed.
 	waitLimit = time.Minute
-	// shortTimeout is the timeout for everything that a test waits out. Other calls must be
-	// answered within it, also on a busy machine.
+	// shortTimeout is the timeout for everything that a test waits out. Other calls must complete
+	// within it, also on a busy machine.
 	shortTimeout = 10 * time.Second
 )
 
@@ -58,7 +58,7 @@ type script struct {
 	broken map[metasrv.RegionID]func(context.Context) error
 	// midway is an error that ends queries after their first batch.
 	midway error
-	// frozen makes queries wait without an answer until it is closed.
+	// frozen makes queries wait without a response until it is closed.
 	frozen   chan struct{}
 	writeIDs []string
 	rows     int
@@ -203,7 +203,7 @@ func connect(t *testing.T, m *server.Server, timeout time.Duration) *client.Clie
 	return c
 }
 
-// another returns another Cluster. The default for its client is the client of the bed.
+// another returns another Cluster. The default for its client is the client of the fixture.
 func (b *bed) another(t *testing.T, cfg cluster.Config) *cluster.Cluster {
 	t.Helper()
 	cfg.Client = cmp.Or(cfg.Client, b.client)
@@ -327,8 +327,8 @@ func TestCreateRepeats(t *testing.T) {
 	create(t, b, 4, 2) // the name is free at once
 }
 
-// TestWriteRepeats checks that a write is repeated with the same id if it was refused or not
-// answered. Rows of other regions are not sent again.
+// TestWriteRepeats checks that a write is repeated with the same id if it was refused or got no
+// response. Rows of other regions are not sent again.
 func TestWriteRepeats(t *testing.T) {
 	t.Parallel()
 	for name, fault := range map[string][]error{
@@ -489,8 +489,8 @@ func TestScanFallsBack(t *testing.T) {
 	}
 }
 
-// TestScanLeavesAFrozenDatanode checks a datanode that doesn't answer a query. The scan must read
-// another replica.
+// TestScanLeavesAFrozenDatanode checks a datanode that doesn't respond to a query. The scan must
+// read another replica.
 func TestScanLeavesAFrozenDatanode(t *testing.T) {
 	t.Parallel()
 	b := begin(t, 2)
@@ -556,7 +556,7 @@ func TestScanEndsWithItsContext(t *testing.T) {
 	}
 }
 
-// TestScanWaits checks that a scan retries while no replica answers.
+// TestScanWaits checks that a scan retries while no replica responds.
 func TestScanWaits(t *testing.T) {
 	t.Parallel()
 	b := begin(t, 1)
@@ -592,7 +592,7 @@ func TestScanClose(t *testing.T) {
 	iter.Close()
 }
 
-// TestMetasrvAway checks that known tables stay readable and writable while no member answers.
+// TestMetasrvAway checks that known tables stay readable and writable while no member responds.
 func TestMetasrvAway(t *testing.T) {
 	t.Parallel()
 	b := begin(t, 1)
@@ -654,12 +654,12 @@ func TestSchemasChangedHere(t *testing.T) {
 	t.Parallel()
 	b := begin(t, 0)
 	c := b.another(t, cluster.Config{SchemaAge: time.Hour})
-	for _, there := range []bool{false, true, false} {
-		if ok, err := hasSchema(c, "s"); ok != there || err != nil {
-			t.Errorf("want %t: %t, %v", there, ok, err)
+	for _, exists := range []bool{false, true, false} {
+		if ok, err := hasSchema(c, "s"); ok != exists || err != nil {
+			t.Errorf("want %t: %t, %v", exists, ok, err)
 		}
 		change := c.CreateSchema
-		if there {
+		if exists {
 			change = c.DropSchema
 		}
 		if err := change(t.Context(), "s"); err != nil {

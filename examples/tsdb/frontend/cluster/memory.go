@@ -10,19 +10,19 @@ const (
 	// writeMemory limits the size of all writes that the frontend holds, in bytes of their rows or
 	// of their line protocol. In memory, the rows need up to ten times as much.
 	writeMemory = 128 << 20
-	// mostReserved is the largest part of the limit that one write occupies. Otherwise, one huge
+	// maxReserved is the largest part of the limit that one write occupies. Otherwise, one huge
 	// statement would keep out all other writes.
-	mostReserved = 32 << 20
+	maxReserved = 32 << 20
 	// smallReserved is the maximum size of a write that may use all of the limit, in bytes. Larger
 	// writes leave a quarter of the limit to small writes.
 	smallReserved = 1 << 20
-	// memoryPause is the shortest retry delay of a write that has no room in memory. The longest
-	// delay is twice as long.
-	memoryPause = 2 * time.Second
+	// memoryRetryDelay is the shortest retry delay of a write that exceeds the memory budget. The
+	// longest delay is twice as long.
+	memoryRetryDelay = 2 * time.Second
 )
 
-// memory limits the memory for writes.
-type memory struct {
+// memoryBudget is the memory budget for writes.
+type memoryBudget struct {
 	log overloadLog
 
 	mu       sync.Mutex
@@ -31,7 +31,7 @@ type memory struct {
 
 // Reservation is the memory that one write occupies. The caller must call Release.
 type Reservation struct {
-	memory *memory
+	memory *memoryBudget
 	// bytes is the size of the write, and counted the part of it that counts for the limit.
 	bytes, counted int
 }
@@ -39,19 +39,19 @@ type Reservation struct {
 // Reserve returns an empty reservation for a write.
 func (c *Cluster) Reserve() *Reservation { return &Reservation{memory: &c.memory} }
 
-// Grow adds bytes to the size of the write. It returns OverloadedError at once if the other writes
-// leave no room for them.
+// Grow adds bytes to the size of the write. It returns OverloadedError at once if that would exceed
+// the memory budget.
 func (r *Reservation) Grow(bytes int) error {
 	m := r.memory
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	counted, limit := min(r.bytes+bytes, mostReserved), writeMemory
+	counted, limit := min(r.bytes+bytes, maxReserved), writeMemory
 	if counted > smallReserved {
 		limit = writeMemory * 3 / 4
 	}
 	if m.reserved+counted-r.counted > limit {
 		m.log.warn("writes are refused: those in progress occupy the memory for writes", "reserved_bytes", m.reserved)
-		return &OverloadedError{memoryPause + rand.N(memoryPause)}
+		return &OverloadedError{memoryRetryDelay + rand.N(memoryRetryDelay)}
 	}
 	m.reserved += counted - r.counted
 	r.bytes, r.counted = r.bytes+bytes, counted

@@ -2,7 +2,7 @@ package cluster
 
 import "testing"
 
-// TestMemoryForWrites checks that large writes leave room for small ones, and that a huge write
+// TestMemoryForWrites checks that large writes leave memory for small ones, and that a huge write
 // doesn't keep out all others.
 func TestMemoryForWrites(t *testing.T) {
 	var c Cluster

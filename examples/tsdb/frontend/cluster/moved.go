@@ -14,32 +14,33 @@ import (
 )
 
 // errMoved means that a call was cancelled because the region has another leader now.
-var errMoved = status.Error(codes.Unavailable, "no answer, and the region is led elsewhere by now")
+var errMoved = status.Error(codes.Unavailable, "no response, and the region has another leader")
 
-// suspectEvery is the minimum time between two reads of a suspect route. When a node fails, the
-// writers of all its regions suspect the same route again and again.
-const suspectEvery = 250 * time.Millisecond
+// minRefreshInterval is the minimum time between two reads of a suspect route. When a node fails,
+// the writers of all its regions suspect the same route again and again.
+const minRefreshInterval = 250 * time.Millisecond
 
-// suspects has the last time at which each route was suspect.
-type suspects struct {
+// routeRefreshes has the time at which each route was last refreshed after an error.
+type routeRefreshes struct {
 	mu   sync.Mutex
 	last map[metasrv.TableName]time.Time
 }
 
-// suspect reads the route of a table again, unless that was done less than suspectEvery ago.
-func (c *Cluster) suspect(name metasrv.TableName) {
+// refreshRoute reads the route of a table again, unless that was done less than minRefreshInterval
+// ago.
+func (c *Cluster) refreshRoute(name metasrv.TableName) {
 	now := time.Now()
-	c.suspects.mu.Lock()
-	defer c.suspects.mu.Unlock()
-	if now.Sub(c.suspects.last[name]) < suspectEvery {
+	c.refreshes.mu.Lock()
+	defer c.refreshes.mu.Unlock()
+	if now.Sub(c.refreshes.last[name]) < minRefreshInterval {
 		return
 	}
-	if c.suspects.last == nil {
-		c.suspects.last = map[metasrv.TableName]time.Time{}
+	if c.refreshes.last == nil {
+		c.refreshes.last = map[metasrv.TableName]time.Time{}
 	}
 	// Delete old entries, so that the map stays small.
-	maps.DeleteFunc(c.suspects.last, func(_ metasrv.TableName, at time.Time) bool { return now.Sub(at) >= suspectEvery })
-	c.suspects.last[name] = now
+	maps.DeleteFunc(c.refreshes.last, func(_ metasrv.TableName, at time.Time) bool { return now.Sub(at) >= minRefreshInterval })
+	c.refreshes.last[name] = now
 	c.routes.Invalidate(name, 0)
 }
 
@@ -75,12 +76,12 @@ func (c *Cluster) untilMoved(ctx context.Context, t *client.TableRoute, r *clien
 
 // pauseUnlessChanged waits before a retry. The wait ends early if the route of the table changes.
 func (c *Cluster) pauseUnlessChanged(ctx context.Context, pause time.Duration, t *client.TableRoute) error {
-	least := time.NewTimer(minBackoff / 2)
-	defer least.Stop()
+	minWait := time.NewTimer(minBackoff / 2)
+	defer minWait.Stop()
 	select {
 	case <-ctx.Done():
 		return context.Cause(ctx)
-	case <-least.C:
+	case <-minWait.C:
 	}
 	timer := time.NewTimer(pause)
 	defer timer.Stop()

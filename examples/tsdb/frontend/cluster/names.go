@@ -58,7 +58,7 @@ func (c *Cluster) Table(ctx context.Context, name metasrv.TableName) (*Table, er
 	}
 	t, err = c.tableNamed(ctx, exact)
 	if err == nil {
-		c.spellings.note(name, exact, c.cfg.SchemaAge)
+		c.spellings.put(name, exact, c.cfg.SchemaAge)
 	}
 	return t, err
 }
@@ -83,7 +83,7 @@ func (s *spellings) get(name metasrv.TableName) (exact metasrv.TableName, known 
 	return found.name, known && time.Now().Before(found.until)
 }
 
-func (s *spellings) note(name, exact metasrv.TableName, age time.Duration) {
+func (s *spellings) put(name, exact metasrv.TableName, age time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := time.Now()
@@ -114,9 +114,9 @@ func (c *Cluster) findTable(ctx context.Context, name metasrv.TableName) (metasr
 	return name, err
 }
 
-// checkFree returns an error if the schema has a table whose name differs from the new name only in
-// letter case.
-func (c *Cluster) checkFree(ctx context.Context, name metasrv.TableName) error {
+// checkNameFree returns an error if the schema has a table whose name differs from the new name
+// only in letter case.
+func (c *Cluster) checkNameFree(ctx context.Context, name metasrv.TableName) error {
 	exact, err := c.findTable(ctx, name)
 	if err == nil && exact != name {
 		err = metasrv.ErrTableExists.With("table %s: there is %s, and names that differ by case alone are the same", name, exact)
@@ -124,14 +124,15 @@ func (c *Cluster) checkFree(ctx context.Context, name metasrv.TableName) error {
 	return err
 }
 
-// checkFirst returns an error if an earlier table has a name that differs only in letter case. Two
-// concurrent creations may both pass checkFree. Then the table with the higher id fails here.
-func (c *Cluster) checkFirst(ctx context.Context, id uint64, name metasrv.TableName) error {
+// checkNoEarlierName returns an error if an earlier table has a name that differs only in letter
+// case. Two concurrent creations may both pass checkNameFree. Then the table with the higher id
+// fails here.
+func (c *Cluster) checkNoEarlierName(ctx context.Context, id uint64, name metasrv.TableName) error {
 	resp, err := c.cfg.Client.ListTables(ctx, &metasrvpb.ListTablesRequest{
 		CatalogName: name.Catalog, SchemaName: name.Schema, AllStates: true, View: metasrvpb.TableView_TABLE_VIEW_NAME, Limit: namesPage,
 	})
 	if err != nil {
-		return fmt.Errorf("list tables of %s: %w", name.Schema, plain(err))
+		return fmt.Errorf("list tables of %s: %w", name.Schema, readable(err))
 	}
 	for _, t := range resp.GetTables() {
 		other, state := t.GetTableName().GetTableName(), t.GetState()

@@ -21,8 +21,8 @@ import (
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
 )
 
-// maxMessage is the size limit for messages of datanodes, in bytes. It has room for the largest
-// possible row and some other rows.
+// maxMessage is the size limit for messages of datanodes, in bytes. It fits the largest possible
+// row and some other rows.
 const maxMessage = 66 << 20
 
 // attemptTimeout limits one unary call to a datanode, so that there is time for a retry.

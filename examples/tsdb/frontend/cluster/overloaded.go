@@ -14,7 +14,7 @@ import (
 // OverloadedError means that a write was refused and nothing was stored. It wraps
 // metasrv.ErrOverloaded.
 type OverloadedError struct {
-	// RetryAfter is the time after which the database probably has room for the write.
+	// RetryAfter is the time after which the database probably has capacity for the write.
 	RetryAfter time.Duration
 }
 
@@ -26,10 +26,10 @@ func (e *OverloadedError) Error() string {
 // Unwrap returns metasrv.ErrOverloaded.
 func (e *OverloadedError) Unwrap() error { return metasrv.ErrOverloaded }
 
-// overloadLogged is the minimum time between two log messages about refused writes.
-const overloadLogged = 10 * time.Second
+// overloadLogInterval is the minimum time between two log messages about refused writes.
+const overloadLogInterval = 10 * time.Second
 
-// overloadLog logs refused writes, but not each of them.
+// overloadLog logs refused writes, with a rate limit.
 type overloadLog struct {
 	logger *slog.Logger
 
@@ -40,7 +40,7 @@ type overloadLog struct {
 func (l *overloadLog) warn(text string, args ...any) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if now := time.Now(); l.logger != nil && now.Sub(l.last) > overloadLogged {
+	if now := time.Now(); l.logger != nil && now.Sub(l.last) > overloadLogInterval {
 		l.last = now
 		l.logger.Warn(text, args...)
 	}

@@ -10,14 +10,14 @@ import (
 	"github.com/metasrv/metasrv"
 )
 
-// enterOne takes a place for a write to one region.
-func enterOne(t *testing.T, a *admission, region metasrv.RegionID, bytes int) *place {
+// enterOne takes a ticket for a write to one region.
+func enterOne(t *testing.T, a *admission, region metasrv.RegionID, bytes int) *ticket {
 	t.Helper()
-	places, err := a.enter(demand{region, bytes})
+	tickets, err := a.enter(demand{region, bytes})
 	if err != nil {
 		t.Fatal(err)
 	}
-	return places[0]
+	return tickets[0]
 }
 
 // TestRefusalsSlowDown checks that the limit for requests falls while a datanode refuses some. It
@@ -25,32 +25,32 @@ func enterOne(t *testing.T, a *admission, region metasrv.RegionID, bytes int) *p
 func TestRefusalsSlowDown(t *testing.T) {
 	var a admission
 	q := enterOne(t, &a, 1, 1).queue
-	now, full := time.Now(), q.room()
+	now, full := time.Now(), q.inFlightLimit()
 	q.slowDown(now)
-	slower := q.room()
+	slower := q.inFlightLimit()
 	if slower >= full {
 		t.Errorf("%d bytes may be under way after a refusal, %d before", slower, full)
 	}
 	q.slowDown(now)
-	if q.room() != slower {
+	if q.inFlightLimit() != slower {
 		t.Error("refusals at the same time count more than once")
 	}
 	for i := range 100 {
 		q.slowDown(now.Add(time.Duration(i) * time.Second))
 	}
-	if q.room() != leastWindow {
-		t.Errorf("%d bytes may be under way after many refusals, want %d", q.room(), leastWindow)
+	if q.inFlightLimit() != minWindow {
+		t.Errorf("%d bytes may be under way after many refusals, want %d", q.inFlightLimit(), minWindow)
 	}
 	for range 100 {
-		q.note(1<<20, now)
+		q.recordStored(1<<20, now)
 	}
-	if q.room() != full {
-		t.Errorf("%d bytes may be under way after many writes, want %d", q.room(), full)
+	if q.inFlightLimit() != full {
+		t.Errorf("%d bytes may be under way after many writes, want %d", q.inFlightLimit(), full)
 	}
 }
 
-// TestLargeWritesTakeTurns checks that each of several large writes gets on, while only a part of
-// their requests is in progress. The measured rate must be the rate of the region.
+// TestLargeWritesTakeTurns checks that each of several large writes makes progress, while only a
+// part of their requests is in progress. The measured rate must be the rate of the region.
 func TestLargeWritesTakeTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const writes, requests, perSecond = 2, 30, 4 << 20
@@ -104,26 +104,26 @@ func TestSmallWritesOvertakeLargeOnes(t *testing.T) {
 	var a admission
 	const large, small = 1 << 20, 1 << 10
 	for {
-		places, err := a.enter(demand{1, large})
+		tickets, err := a.enter(demand{1, large})
 		if err != nil {
 			break
 		}
-		if p := places[0]; !p.queue.mustWait(p.request) {
+		if p := tickets[0]; !p.queue.mustWait(p.request) {
 			if err := p.begin(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
-	var admitted []*place
+	var admitted []*ticket
 	for {
-		places, err := a.enter(demand{1, small})
+		tickets, err := a.enter(demand{1, small})
 		if err != nil {
 			break
 		}
-		if err := places[0].begin(t.Context()); err != nil {
+		if err := tickets[0].begin(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		admitted = append(admitted, places[0])
+		admitted = append(admitted, tickets[0])
 	}
 	if n := len(admitted); n < 100 || n > 1000 {
 		t.Errorf("%d small writes were admitted beside large ones", n)
@@ -152,7 +152,7 @@ func TestManyRegionsShareTheLimits(t *testing.T) {
 			break
 		}
 	}
-	if total := writes * regions * each; total < leastUnderWay || total > 16<<20 {
+	if total := writes * regions * each; total < minInFlight || total > 16<<20 {
 		t.Errorf("writes of %d bytes were accepted, in %d writes", total, writes)
 	}
 }
@@ -161,11 +161,11 @@ func TestManyRegionsShareTheLimits(t *testing.T) {
 func TestGivingUpFreesThePlace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var a admission
-		first := enterOne(t, &a, 1, leastUnderWay)
+		first := enterOne(t, &a, 1, minInFlight)
 		if err := first.begin(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		second := enterOne(t, &a, 1, leastUnderWay)
+		second := enterOne(t, &a, 1, minInFlight)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if err := second.begin(ctx); !errors.Is(err, context.DeadlineExceeded) {
@@ -173,8 +173,8 @@ func TestGivingUpFreesThePlace(t *testing.T) {
 		}
 		second.leave()
 		first.end(0)
-		if q := first.queue; q.underWay != 0 || len(q.waiting) != 0 || q.writes != 1 {
-			t.Errorf("%d bytes are under way, %d requests wait, %d writes have a place", q.underWay, len(q.waiting), q.writes)
+		if q := first.queue; q.inFlight != 0 || len(q.waiting) != 0 || q.writes != 1 {
+			t.Errorf("%d bytes are under way, %d requests wait, %d writes have a place", q.inFlight, len(q.waiting), q.writes)
 		}
 		first.leave()
 	})
@@ -236,7 +236,7 @@ func TestOutageIsNotSlowness(t *testing.T) {
 					send()
 					store()
 				}
-				if rate := p.queue.assumedRate(); rate < firstRate || before > 0 && rate < perSecond*0.8 || rate > perSecond*1.2 {
+				if rate := p.queue.assumedRate(); rate < initialRate || before > 0 && rate < perSecond*0.8 || rate > perSecond*1.2 {
 					t.Errorf("after an outage, the region is taken to store %.0f bytes a second", rate)
 				}
 				p.leave()

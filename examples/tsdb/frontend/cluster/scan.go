@@ -72,7 +72,7 @@ func (s *scan) run(ctx context.Context, route *client.TableRoute, tasks []client
 		if reading.Err() != nil {
 			break
 		}
-		g.Go(func() error { return s.region(reading, route, task) })
+		g.Go(func() error { return s.readRegion(reading, route, task) })
 	}
 	s.err = g.Wait()
 	if s.err == nil {
@@ -94,7 +94,7 @@ func (s *scan) Next() ([]any, error) {
 	}
 	row := make([]any, len(s.query.Columns))
 	for j, c := range s.current.GetColumns() {
-		row[j] = stored(c.GetType(), batch.Value(c, s.next))
+		row[j] = storedValue(c.GetType(), batch.Value(c, s.next))
 	}
 	s.next++
 	return row, nil
@@ -106,17 +106,18 @@ func (s *scan) Close() {
 	<-s.done
 }
 
-// region reads one region. It first asks the region leader, which needs a lease to answer.
+// readRegion reads one region. It first asks the region leader, which needs a lease to serve the
+// query.
 //
 // A follower may have left the in-sync set since the route was read. So a follower is asked only
-// with a route that was read after the scan began. If metasrv doesn't answer, region uses the last
-// known route.
-func (s *scan) region(ctx context.Context, route *client.TableRoute, task client.ReadTask) error {
+// with a route that was read after the scan began. If metasrv doesn't respond, the scan uses the
+// last known route.
+func (s *scan) readRegion(ctx context.Context, route *client.TableRoute, task client.ReadTask) error {
 	begin, cancel := context.WithTimeout(ctx, s.c.cfg.Timeout)
 	defer cancel()
 	again, failed := true, error(client.ErrRegionUnavailable.With("region %s has no leader", task.Region.ID))
 	if task.Region.HasLeader() {
-		received, err := s.replica(ctx, route, task.Region, task.Region.Leader)
+		received, err := s.readReplica(ctx, route, task.Region, task.Region.Leader)
 		if again, failed = !received, err; failed == nil {
 			return nil
 		}
@@ -150,30 +151,30 @@ func (s *scan) region(ctx context.Context, route *client.TableRoute, task client
 
 // freshRoute reads the current route from metasrv.
 func (s *scan) freshRoute(ctx context.Context) (*client.TableRoute, error) {
-	patience := s.c.cfg.RoutePatience
+	timeout := s.c.cfg.RoutePatience
 	if time.Now().UnixNano() < s.c.silentUntil.Load() {
-		patience = shortPatience
+		timeout = shortRouteTimeout
 	}
-	asking, cancel := context.WithTimeout(ctx, patience)
+	asking, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	route, err := s.c.routes.Fresh(asking, s.table.Name)
 	if err == nil {
-		err = same(s.table, route)
+		err = checkSameTable(s.table, route)
 	}
 	switch {
 	case err == nil:
 		s.c.silentUntil.Store(0)
-	case asking.Err() != nil && ctx.Err() == nil && patience > shortPatience:
-		s.c.silentUntil.Store(time.Now().Add(silence).UnixNano())
+	case asking.Err() != nil && ctx.Err() == nil && timeout > shortRouteTimeout:
+		s.c.silentUntil.Store(time.Now().Add(shortTimeoutPeriod).UnixNano())
 	}
 	return route, err
 }
 
 const (
-	// silence is how long scans wait only briefly for metasrv after it has not answered.
-	// shortPatience is the length of such a brief wait.
-	silence       = 5 * time.Second
-	shortPatience = 100 * time.Millisecond
+	// shortTimeoutPeriod is how long scans wait only briefly for metasrv after it has not
+	// responded. shortRouteTimeout is the length of such a brief wait.
+	shortTimeoutPeriod = 5 * time.Second
+	shortRouteTimeout  = 100 * time.Millisecond
 )
 
 func regionOf(r *client.TableRoute, id metasrv.RegionID) *client.Region {
@@ -185,7 +186,7 @@ func regionOf(r *client.TableRoute, id metasrv.RegionID) *client.Region {
 	return nil
 }
 
-// anyReplica reads from the first replica that answers. again reports whether a retry may help.
+// anyReplica reads from the first replica that responds. again reports whether a retry may help.
 // That is the case if no replica has sent rows, and a replica refused the route or had a transient
 // error.
 func (s *scan) anyReplica(
@@ -193,7 +194,7 @@ func (s *scan) anyReplica(
 ) (again bool, err error) {
 	var errs []error
 	for _, e := range task.Endpoints {
-		received, err := s.replica(ctx, route, task.Region, e)
+		received, err := s.readReplica(ctx, route, task.Region, e)
 		if err == nil || received || ctx.Err() != nil {
 			return false, err
 		}
@@ -207,11 +208,11 @@ func (s *scan) anyReplica(
 	return again, errors.Join(errs...)
 }
 
-// errNoAnswer means that a datanode has not accepted a query in time.
-var errNoAnswer = status.Error(codes.Unavailable, "no answer in time")
+// errNoResponse means that a datanode has not accepted a query in time.
+var errNoResponse = status.Error(codes.Unavailable, "no response in time")
 
-// replica streams the rows of one replica. received reports whether the reader got any rows.
-func (s *scan) replica(
+// readReplica streams the rows of one replica. received reports whether the reader got any rows.
+func (s *scan) readReplica(
 	ctx context.Context, route *client.TableRoute, r *client.Region, e client.Endpoint,
 ) (received bool, err error) {
 	defer func() {
@@ -229,13 +230,13 @@ func (s *scan) replica(
 	for _, c := range s.query.Columns {
 		request.Columns = append(request.Columns, c.GetName())
 	}
-	limit := time.AfterFunc(s.c.cfg.AnswerTimeout, func() { cancel(errNoAnswer) })
+	limit := time.AfterFunc(s.c.cfg.AnswerTimeout, func() { cancel(errNoResponse) })
 	stream, err := node.Query(ctx, request)
 	if err == nil {
 		_, err = stream.Header()
 	}
 	if !limit.Stop() {
-		return false, errNoAnswer
+		return false, errNoResponse
 	}
 	if err != nil {
 		return false, err
@@ -269,11 +270,11 @@ func (s *scan) check(b *tsdbpb.RowBatch) error {
 		return err
 	}
 	if got, want := len(b.GetColumns()), len(s.query.Columns); got != want {
-		return fmt.Errorf("the answer has %d columns, %d were asked for", got, want)
+		return fmt.Errorf("the response has %d columns, %d were asked for", got, want)
 	}
 	for i, c := range s.query.Columns {
 		if got := b.GetColumns()[i]; got.GetName() != c.GetName() || got.GetType() != c.GetType() {
-			return fmt.Errorf("the answer has column %s %s in place of %s %s",
+			return fmt.Errorf("the response has column %s %s in place of %s %s",
 				got.GetName(), got.GetType(), c.GetName(), c.GetType())
 		}
 	}

@@ -12,37 +12,38 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// askAgainTimeout limits how long a statement waits for metasrv if there is an old list of schemas.
-const askAgainTimeout = 500 * time.Millisecond
+// schemaRefreshTimeout limits how long a statement waits for metasrv if there is an old list of
+// schemas.
+const schemaRefreshTimeout = 500 * time.Millisecond
 
-// schemas caches the list of schemas. The SQL engine needs the list for every statement. With the
-// cache, most statements don't wait for metasrv. Reads and writes of known tables continue while
-// metasrv is away.
-type schemas struct {
+// schemaCache caches the list of schemas. The SQL engine needs the list for every statement. With
+// the cache, most statements don't wait for metasrv. Reads and writes of known tables continue
+// while metasrv is away.
+type schemaCache struct {
 	mu    sync.Mutex
 	list  []string
 	known bool
-	// believedAt is when the list was read. If metasrv did not answer, it is when the old list was
-	// last accepted.
-	believedAt time.Time
+	// refreshedAt is when the list was read. If metasrv did not respond, it is when the old list
+	// was last accepted.
+	refreshedAt time.Time
 	// changes counts the schemas that were created or dropped by this Cluster. A list that was
 	// requested before a change is not cached.
 	changes int
-	// asking is the current call of ListSchemas, or nil.
-	asking *question
-	// questions has the goroutines that call ListSchemas.
-	questions sync.WaitGroup
+	// pending is the current call of ListSchemas, or nil.
+	pending *listCall
+	// calls has the goroutines that call ListSchemas.
+	calls sync.WaitGroup
 }
 
-// question is a call of ListSchemas. list and err are valid after done is closed.
-type question struct {
+// listCall is a call of ListSchemas. list and err are valid after done is closed.
+type listCall struct {
 	done chan struct{}
 	list []string
 	err  error
 }
 
 // Schemas returns the sorted names of the schemas. The list is at most Config.SchemaAge old. While
-// metasrv doesn't answer, the list may be older, and it is read again in the background. Callers
+// metasrv doesn't respond, the list may be older, and it is read again in the background. Callers
 // must not change the list.
 func (c *Cluster) Schemas(ctx context.Context) ([]string, error) {
 	list, known, q := c.knownSchemas()
@@ -51,7 +52,7 @@ func (c *Cluster) Schemas(ctx context.Context) ([]string, error) {
 	}
 	var late <-chan time.Time
 	if known {
-		timer := time.NewTimer(askAgainTimeout)
+		timer := time.NewTimer(schemaRefreshTimeout)
 		defer timer.Stop()
 		late = timer.C
 	}
@@ -64,35 +65,35 @@ func (c *Cluster) Schemas(ctx context.Context) ([]string, error) {
 		case q.err == nil:
 			return q.list, nil
 		case !known || !isTransient(q.err):
-			return nil, fmt.Errorf("list schemas: %w", plain(q.err))
+			return nil, fmt.Errorf("list schemas: %w", readable(q.err))
 		}
 	}
 	c.schemas.mu.Lock()
 	defer c.schemas.mu.Unlock()
-	c.schemas.believedAt = time.Now()
+	c.schemas.refreshedAt = time.Now()
 	return c.schemas.list, nil
 }
 
 // knownSchemas returns the cached list. If the list is too old or missing, it also returns the
 // current call of ListSchemas.
-func (c *Cluster) knownSchemas() (list []string, known bool, q *question) {
+func (c *Cluster) knownSchemas() (list []string, known bool, q *listCall) {
 	s := &c.schemas
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.known && time.Since(s.believedAt) < c.cfg.SchemaAge {
+	if s.known && time.Since(s.refreshedAt) < c.cfg.SchemaAge {
 		return s.list, true, nil
 	}
-	if s.asking == nil {
-		s.asking = &question{done: make(chan struct{})}
-		asked, changes := s.asking, s.changes
-		s.questions.Go(func() { c.askSchemas(asked, changes) })
+	if s.pending == nil {
+		s.pending = &listCall{done: make(chan struct{})}
+		asked, changes := s.pending, s.changes
+		s.calls.Go(func() { c.fetchSchemas(asked, changes) })
 	}
-	return s.list, s.known, s.asking
+	return s.list, s.known, s.pending
 }
 
-// askSchemas calls ListSchemas for a question. changes is the value of schemas.changes when the
-// question was asked.
-func (c *Cluster) askSchemas(q *question, changes int) {
+// fetchSchemas executes a call of ListSchemas. changes is the value of schemaCache.changes when the
+// call was created.
+func (c *Cluster) fetchSchemas(q *listCall, changes int) {
 	resp, err := c.catalog.ListSchemas(c.background, &metasrvpb.ListSchemasRequest{CatalogName: metasrv.DefaultCatalog})
 	if q.err = err; errors.Is(err, metasrv.ErrCatalogNotFound) {
 		q.err = nil // the catalog doesn't exist, so it has no schemas
@@ -103,28 +104,28 @@ func (c *Cluster) askSchemas(q *question, changes int) {
 	s := &c.schemas
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.asking == q {
-		s.asking = nil
+	if s.pending == q {
+		s.pending = nil
 	}
 	if q.err == nil && s.changes == changes {
-		s.list, s.known, s.believedAt = q.list, true, time.Now()
+		s.list, s.known, s.refreshedAt = q.list, true, time.Now()
 	}
 	close(q.done)
 }
 
-// changed updates the cache after this Cluster has created or dropped a schema. there reports
-// whether the schema exists now. If err is nil, changed updates the old list. In any case, the next
-// call of Schemas reads the list again.
-func (s *schemas) changed(schema string, there bool, err error) {
+// recordChange updates the cache after this Cluster has created or dropped a schema. exists reports
+// whether the schema exists now. If err is nil, it updates the old list. In any case, the next call
+// of Schemas reads the list again.
+func (s *schemaCache) recordChange(schema string, exists bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.changes++
-	s.believedAt, s.asking = time.Time{}, nil
+	s.refreshedAt, s.pending = time.Time{}, nil
 	if err != nil {
 		return
 	}
 	s.list = slices.DeleteFunc(slices.Clone(s.list), func(name string) bool { return name == schema })
-	if there {
+	if exists {
 		s.list = append(s.list, schema)
 		slices.Sort(s.list)
 	}
@@ -139,9 +140,9 @@ func (c *Cluster) CreateSchema(ctx context.Context, schema string) error {
 	_, err := c.catalog.CreateSchema(ctx, &metasrvpb.CreateSchemaRequest{
 		CatalogName: metasrv.DefaultCatalog, SchemaName: schema,
 	})
-	c.schemas.changed(schema, true, err)
+	c.schemas.recordChange(schema, true, err)
 	if err != nil {
-		return fmt.Errorf("create schema %s: %w", schema, plain(err))
+		return fmt.Errorf("create schema %s: %w", schema, readable(err))
 	}
 	return nil
 }
@@ -151,9 +152,9 @@ func (c *Cluster) DropSchema(ctx context.Context, schema string) error {
 	_, err := c.catalog.DropSchema(ctx, &metasrvpb.DropSchemaRequest{
 		CatalogName: metasrv.DefaultCatalog, SchemaName: schema,
 	})
-	c.schemas.changed(schema, false, err)
+	c.schemas.recordChange(schema, false, err)
 	if err != nil {
-		return fmt.Errorf("drop schema %s: %w", schema, plain(err))
+		return fmt.Errorf("drop schema %s: %w", schema, readable(err))
 	}
 	return nil
 }

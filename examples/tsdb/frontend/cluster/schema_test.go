@@ -12,7 +12,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// silentCatalog never answers.
+// silentCatalog never responds.
 type silentCatalog struct{ metasrvpb.CatalogClient }
 
 // ListSchemas implements metasrvpb.CatalogClient.

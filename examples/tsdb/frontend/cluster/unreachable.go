@@ -19,11 +19,11 @@ import (
 )
 
 const (
-	// reachTime is how long the creation of a table tries to connect to a datanode.
-	reachTime = 2 * time.Second
-	// recheckTime is how long it tries to connect to a datanode that an earlier creation could not
-	// reach.
-	recheckTime = 200 * time.Millisecond
+	// connectTimeout is how long the creation of a table tries to connect to a datanode.
+	connectTimeout = 2 * time.Second
+	// reconnectTimeout is how long it tries to connect to a datanode that an earlier creation could
+	// not reach.
+	reconnectTimeout = 200 * time.Millisecond
 )
 
 // unreachable maps the ids of unreachable datanodes to an explanation.
@@ -49,15 +49,15 @@ func (u unreachable) explain(err error) error {
 	return fmt.Errorf("%w; %s", err, u)
 }
 
-// lost remembers the datanodes that could not be reached. So later creations don't wait for them as
-// long again.
-type lost struct {
+// unreachableCache remembers the datanodes that could not be reached. So later creations don't wait
+// for them as long again.
+type unreachableCache struct {
 	mu    sync.Mutex
 	peers map[uint64]*metasrvpb.Peer
 }
 
 // update records which of the peers can't be reached.
-func (l *lost) update(peers []*metasrvpb.Peer, found unreachable) {
+func (l *unreachableCache) update(peers []*metasrvpb.Peer, found unreachable) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.peers == nil {
@@ -71,7 +71,7 @@ func (l *lost) update(peers []*metasrvpb.Peer, found unreachable) {
 	}
 }
 
-func (l *lost) list() []*metasrvpb.Peer {
+func (l *unreachableCache) list() []*metasrvpb.Peer {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.Collect(maps.Values(l.peers))
@@ -90,7 +90,7 @@ func (c *Cluster) findUnreachable(ctx context.Context, peers []*metasrvpb.Peer, 
 			if err := c.nodes.reach(attempts, conns.Of(p)); err != nil {
 				mu.Lock()
 				defer mu.Unlock()
-				found[p.GetId()] = fmt.Sprintf("datanode %d can't be reached at %s: %v", p.GetId(), p.GetAddr(), plain(err))
+				found[p.GetId()] = fmt.Sprintf("datanode %d can't be reached at %s: %v", p.GetId(), p.GetAddr(), readable(err))
 			}
 		})
 	}
@@ -98,7 +98,7 @@ func (c *Cluster) findUnreachable(ctx context.Context, peers []*metasrvpb.Peer, 
 	if ctx.Err() != nil { // the caller has given up, which says nothing about the datanodes
 		return unreachable{}
 	}
-	c.lost.update(peers, found)
+	c.unreachable.update(peers, found)
 	return found
 }
 
@@ -110,7 +110,8 @@ func (n nodes) reach(ctx context.Context, to conns.Node) error {
 		if err != nil {
 			return err
 		}
-		// Any answer proves the connection, even if the datanode doesn't know the health service.
+		// Any response shows that the connection works, even if the datanode doesn't know the
+		// health service.
 		_, err = healthpb.NewHealthClient(conn).Check(ctx, &healthpb.HealthCheckRequest{})
 		switch status.Code(err) {
 		case codes.Unavailable:

@@ -14,7 +14,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// silent returns an address that accepts connections and never answers, as a stopped process does.
+// silent returns an address that accepts connections and never responds, as a stopped process does.
 func silent(t *testing.T) net.Listener {
 	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
@@ -82,7 +82,7 @@ func TestTableIsCreatedWithoutUnreachableNodes(t *testing.T) {
 	b := begin(t, 2)
 	why := []string{
 		"datanode 3 can't be reached at " + registerUnreachable(t, b, 3, freeAddr(t)) + ": connection refused",
-		"datanode 4 can't be reached at " + registerUnreachable(t, b, 4, silent(t).Addr().String()) + ": no answer in time",
+		"datanode 4 can't be reached at " + registerUnreachable(t, b, 4, silent(t).Addr().String()) + ": no response in time",
 		"datanode 5 can't be reached at " + registerUnreachable(t, b, 5, swallowing(t)) + ": i/o timeout",
 	}
 	const first = 1024

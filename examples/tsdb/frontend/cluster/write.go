@@ -53,7 +53,7 @@ func (c *Cluster) Write(ctx context.Context, inserts ...Insert) error {
 	for i, g := range groups {
 		demands[i] = ws[g.Insert].demand(&g)
 	}
-	places, err := c.admission.enter(demands...)
+	tickets, err := c.admission.enter(demands...)
 	if err != nil {
 		return err
 	}
@@ -61,8 +61,8 @@ func (c *Cluster) Write(ctx context.Context, inserts ...Insert) error {
 	g.SetLimit(writeConcurrency)
 	for i := range groups {
 		g.Go(func() error {
-			defer places[i].leave()
-			return ws[groups[i].Insert].region(ctx, &groups[i], places[i])
+			defer tickets[i].leave()
+			return ws[groups[i].Insert].writeRegion(ctx, &groups[i], tickets[i])
 		})
 	}
 	return g.Wait()
@@ -110,9 +110,9 @@ func (w *write) demand(g *client.WriteGroup) demand {
 	return demand{g.Region.ID, w.rowBytes * len(g.Rows)}
 }
 
-// region writes the rows of one region in their order. So of two rows with the same primary key,
-// the later row is kept.
-func (w *write) region(ctx context.Context, g *client.WriteGroup, p *place) error {
+// writeRegion writes the rows of one region in their order. So of two rows with the same primary
+// key, the later row is kept.
+func (w *write) writeRegion(ctx context.Context, g *client.WriteGroup, p *ticket) error {
 	b := batch.New(w.in.Table.Schema.GetColumns())
 	var chunk []int
 	flush := func() error {
@@ -121,7 +121,7 @@ func (w *write) region(ctx context.Context, g *client.WriteGroup, p *place) erro
 		}
 		part := *g
 		part.Rows, chunk = chunk, nil
-		return w.chunk(ctx, &part, p, b.Take(), newWriteID())
+		return w.writeChunk(ctx, &part, p, b.Take(), newWriteID())
 	}
 	for _, i := range g.Rows {
 		if err := b.Append(wireRow(w.in.Rows[i])); err != nil {
@@ -144,24 +144,24 @@ func newWriteID() []byte {
 	return id[:]
 }
 
-// chunk writes rows of one region in one request. It retries with the same write id while that may
-// help. If the route has changed, it sends the rows according to the new route.
-func (w *write) chunk(ctx context.Context, g *client.WriteGroup, p *place, rows *tsdbpb.RowBatch, id []byte) error {
+// writeChunk writes rows of one region in one request. It retries with the same write id while that
+// may help. If the route has changed, it sends the rows according to the new route.
+func (w *write) writeChunk(ctx context.Context, g *client.WriteGroup, p *ticket, rows *tsdbpb.RowBatch, id []byte) error {
 	whole := ctx
 	ctx, cancel := context.WithTimeout(ctx, w.c.cfg.Timeout)
 	defer cancel()
-	trouble := writeTrouble{began: time.Now(), table: w.in.Table.Name, region: g.Region.ID}
+	attempts := writeErrors{began: time.Now(), table: w.in.Table.Name, region: g.Region.ID}
 	if err := p.begin(ctx); err != nil {
 		if whole.Err() != nil {
 			return err
 		}
-		trouble.last = errEarlierWrites
-		return trouble.failed(nil)
+		attempts.last = errEarlierWrites
+		return attempts.failed(nil)
 	}
 	stored := 0
 	defer func() { p.end(stored) }()
 	for attempt := 1; ; attempt++ {
-		if err := same(w.in.Table, g.Route); err != nil {
+		if err := checkSameTable(w.in.Table, g.Route); err != nil {
 			return err
 		}
 		err := w.send(ctx, g, rows, id)
@@ -174,30 +174,30 @@ func (w *write) chunk(ctx context.Context, g *client.WriteGroup, p *place, rows 
 			p.refused()
 		}
 		invalid, refused := routing.FromError(err)
-		err = trouble.add(ctx, g.Endpoint, err, refused)
+		err = attempts.add(ctx, g.Endpoint, err, refused)
 		switch {
 		case refused && isBehind(invalid, g): // the new leader will learn of its election soon
-		case refused && newer(invalid, g.Route) > 0:
-			w.c.routes.Invalidate(w.in.Table.Name, newer(invalid, g.Route))
+		case refused && newerRouteVersion(invalid, g.Route) > 0:
+			w.c.routes.Invalidate(w.in.Table.Name, newerRouteVersion(invalid, g.Route))
 		case refused:
-			w.c.suspect(w.in.Table.Name)
+			w.c.refreshRoute(w.in.Table.Name)
 		case !isTransient(err):
 			return fmt.Errorf("write to region %s of %s: %w", g.Region.ID, w.in.Table.Name, err)
 		case attempt%refetchEvery == 0:
-			w.c.suspect(w.in.Table.Name)
+			w.c.refreshRoute(w.in.Table.Name)
 		}
 		if w.c.pauseUnlessChanged(ctx, max(retryDelay(err), backoffOf(attempt)), g.Route) != nil {
-			return trouble.failed(nil)
+			return attempts.failed(nil)
 		}
 		groups, splitErr := w.c.split(ctx, []client.Insert{w.insert(g.Rows)})
 		switch {
 		case isOver(ctx): // then a split error is no error of metasrv
-			return trouble.failed(nil)
+			return attempts.failed(nil)
 		case splitErr != nil:
-			return trouble.failed(splitErr)
+			return attempts.failed(splitErr)
 		case len(groups) != 1:
-			p.end(0) // the rows wait for their turn in other queues
-			return w.regions(whole, g, groups)
+			p.end(0) // the rows wait in other queues
+			return w.writeRegions(whole, g, groups)
 		case !overloaded:
 			p.interrupted()
 		}
@@ -223,24 +223,24 @@ func isBehind(invalid *routing.Invalid, g *client.WriteGroup) bool {
 	return invalid.Replica == g.Endpoint.ReplicaID && invalid.LeaderEpoch < g.Region.LeaderEpoch
 }
 
-// newer returns the datanode's route version if it is newer than the refused route, and 0
-// otherwise.
-func newer(invalid *routing.Invalid, r *client.TableRoute) uint64 {
+// newerRouteVersion returns the datanode's route version if it is newer than the refused route, and
+// 0 otherwise.
+func newerRouteVersion(invalid *routing.Invalid, r *client.TableRoute) uint64 {
 	if invalid.RouteVersion > r.Version {
 		return invalid.RouteVersion
 	}
 	return 0
 }
 
-// regions writes the rows of a former region that has been split into several regions. The row
+// writeRegions writes the rows of a former region that has been split into several regions. The row
 // indexes in groups refer to of.Rows.
-func (w *write) regions(ctx context.Context, of *client.WriteGroup, groups []client.WriteGroup) error {
+func (w *write) writeRegions(ctx context.Context, of *client.WriteGroup, groups []client.WriteGroup) error {
 	for _, g := range groups {
 		for k, i := range g.Rows {
 			g.Rows[k] = of.Rows[i]
 		}
 		p := w.c.admission.join(w.demand(&g))
-		err := w.region(ctx, &g, p)
+		err := w.writeRegion(ctx, &g, p)
 		p.leave()
 		if err != nil {
 			return err
@@ -277,8 +277,8 @@ func wireRow(row []any) []any {
 	return wire
 }
 
-// stored converts a value of package batch to a stored value.
-func stored(t metasrvpb.DataType, v any) any {
+// storedValue converts a value of package batch to a stored value.
+func storedValue(t metasrvpb.DataType, v any) any {
 	if ns, ok := v.(int64); ok && t == metasrvpb.DataType_DATA_TYPE_TIMESTAMP {
 		return column.Timestamp(ns)
 	}

@@ -8,12 +8,11 @@ import (
 	"github.com/metasrv/metasrv/client"
 )
 
-// noRegion is the number in the id of a queue for writes whose region has no leader. The queue
-// belongs to a table.
+// noRegion is the region number of a table's queue for writes whose region has no leader.
 const noRegion = math.MaxUint32
 
-// splitInQueue is like split. While a region has no leader, the write has a place in a queue. So
-// the writes that wait for a region leader don't occupy all of the memory for writes.
+// splitInQueue is like split. While a region has no leader, the write waits in a queue. So the
+// writes that wait for a region leader don't occupy all of the memory for writes.
 func (c *Cluster) splitInQueue(ctx context.Context, ws []*write, inserts []client.Insert) ([]client.WriteGroup, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timeout)
 	defer cancel()
@@ -25,15 +24,15 @@ func (c *Cluster) splitInQueue(ctx context.Context, ws []*write, inserts []clien
 	for _, w := range ws {
 		bytes += w.rowBytes * len(w.in.Rows)
 	}
-	places, err := c.admission.enter(demand{metasrv.NewRegionID(ws[0].in.Table.ID, noRegion), bytes})
+	tickets, err := c.admission.enter(demand{metasrv.NewRegionID(ws[0].in.Table.ID, noRegion), bytes})
 	if err != nil {
 		return nil, err
 	}
-	defer places[0].leave()
+	defer tickets[0].leave()
 	return c.split(ctx, inserts)
 }
 
-// split groups rows by region. It retries while a region has no leader or metasrv doesn't answer.
+// split groups rows by region. It retries while a region has no leader or metasrv doesn't respond.
 func (c *Cluster) split(ctx context.Context, inserts []client.Insert) ([]client.WriteGroup, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timeout)
 	defer cancel()

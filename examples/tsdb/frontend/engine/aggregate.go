@@ -36,11 +36,11 @@ func (*aggregate) Type() sql.Type { return types.Float64 }
 
 // NewBuffer implements sql.Aggregation.
 func (a *aggregate) NewBuffer() (sql.AggregationBuffer, error) {
-	if !a.isWhole() {
+	if !a.isIntegerSum() {
 		return a.Aggregation.NewBuffer()
 	}
 	of, err := transform.Clone(a.Children()[0])
-	return &wholeSum{of: of}, err
+	return &integerSum{of: of}, err
 }
 
 // IsNullable implements sql.Expression. The result is NULL if no row has a value.
@@ -72,7 +72,7 @@ func (a *aggregate) NewWindowFunction() (sql.WindowFunction, error) {
 	if !isSum && !isAvg {
 		return a.Aggregation.NewWindowFunction()
 	}
-	f := &sumOver{value: a.Children()[0], average: isAvg, exact: a.isWhole(), framer: aggregation.NewUnboundedPrecedingToCurrentRowFramer()}
+	f := &sumOver{value: a.Children()[0], average: isAvg, exact: a.isIntegerSum(), framer: aggregation.NewUnboundedPrecedingToCurrentRowFramer()}
 	if w := a.Window(); w != nil && w.Frame != nil {
 		framer, err := w.Frame.NewFramer(w)
 		if err != nil {
@@ -92,10 +92,10 @@ type sumOver struct {
 	exact  bool
 	framer sql.WindowFramer
 
-	// summed is the frame whose values are in sum, whole and count.
+	// summed is the frame whose values are in sum, intSum and count.
 	summed sql.WindowInterval
 	sum    float64
-	whole  wholeSum
+	intSum integerSum
 	count  int
 	values []any // the values of the partition, which begins at start
 	start  int
@@ -120,7 +120,7 @@ func (s *sumOver) StartPartition(ctx *sql.Context, rows sql.WindowInterval, buf 
 }
 
 func (s *sumOver) restart(at int) {
-	s.summed, s.sum, s.whole, s.count = sql.WindowInterval{Start: at, End: at}, 0, wholeSum{}, 0
+	s.summed, s.sum, s.intSum, s.count = sql.WindowInterval{Start: at, End: at}, 0, integerSum{}, 0
 }
 
 // Compute implements sql.WindowFunction. If the frame has only grown, Compute adds the new values.
@@ -136,12 +136,12 @@ func (s *sumOver) Compute(_ *sql.Context, frame sql.WindowInterval, _ sql.Window
 			s.sum += f
 			s.count++
 		} else {
-			s.whole.add(v)
+			s.intSum.add(v)
 		}
 	}
 	switch {
 	case s.exact:
-		return s.whole.value()
+		return s.intSum.value()
 	case s.count == 0:
 		return nil
 	case s.average:
@@ -156,22 +156,22 @@ func (s *sumOver) DefaultFramer() sql.WindowFramer { return s.framer }
 // Dispose implements sql.Disposable.
 func (*sumOver) Dispose() {}
 
-// wholeSum is an exact sum of integers. Its value is nil if there are none. It is also the
+// integerSum is an exact sum of integers. Its value is nil if there are none. It is also the
 // aggregation buffer of a group.
-type wholeSum struct {
+type integerSum struct {
 	of    sql.Expression
 	sum   *big.Int
 	small int64 // added to sum before it overflows
 }
 
-func (s *wholeSum) add(v any) {
+func (s *integerSum) add(v any) {
 	if v == nil {
 		return
 	}
 	if s.sum == nil {
 		s.sum = new(big.Int)
 	}
-	const most = 1 << 62
+	const maxSmall = 1 << 62
 	switch v {
 	case true:
 		v = int64(1)
@@ -184,7 +184,7 @@ func (s *wholeSum) add(v any) {
 		s.sum.Add(s.sum, d.BigInt())
 		return
 	}
-	if i > most || i < -most || s.small > most || s.small < -most {
+	if i > maxSmall || i < -maxSmall || s.small > maxSmall || s.small < -maxSmall {
 		s.sum.Add(s.sum, big.NewInt(s.small))
 		s.sum.Add(s.sum, big.NewInt(i))
 		s.small = 0
@@ -193,7 +193,7 @@ func (s *wholeSum) add(v any) {
 	s.small += i
 }
 
-func (s *wholeSum) value() any {
+func (s *integerSum) value() any {
 	if s.sum == nil {
 		return nil
 	}
@@ -201,7 +201,7 @@ func (s *wholeSum) value() any {
 }
 
 // Update implements sql.AggregationBuffer.
-func (s *wholeSum) Update(ctx *sql.Context, row sql.Row) error {
+func (s *integerSum) Update(ctx *sql.Context, row sql.Row) error {
 	v, err := s.of.Eval(ctx, row)
 	if err == nil {
 		s.add(v)
@@ -210,7 +210,7 @@ func (s *wholeSum) Update(ctx *sql.Context, row sql.Row) error {
 }
 
 // Eval implements sql.AggregationBuffer.
-func (s *wholeSum) Eval(*sql.Context) (any, error) { return s.value(), nil }
+func (s *integerSum) Eval(*sql.Context) (any, error) { return s.value(), nil }
 
 // Dispose implements sql.Disposable.
-func (s *wholeSum) Dispose() { expression.Dispose(s.of) }
+func (s *integerSum) Dispose() { expression.Dispose(s.of) }

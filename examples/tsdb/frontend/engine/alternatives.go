@@ -7,13 +7,13 @@ import (
 	"github.com/dolthub/go-mysql-server/sql/types"
 )
 
-// manyAlternatives is the number of conditions in an OR from which shorten rewrites it.
+// An OR with at least manyAlternatives conditions is rewritten by rewriteLongOrs.
 const manyAlternatives = 16
 
-// shorten rewrites long ORs in a node. Tools may send queries with thousands of conditions joined
-// by OR. The engine would check them one by one for each row, and its expression tree would be as
-// deep as the number of conditions.
-func shorten(n sql.Node) (sql.Node, transform.TreeIdentity, error) {
+// rewriteLongOrs rewrites long ORs in a node. Tools may send queries with thousands of conditions
+// joined by OR. The engine would check them one by one for each row, and its expression tree would
+// be as deep as the number of conditions.
+func rewriteLongOrs(n sql.Node) (sql.Node, transform.TreeIdentity, error) {
 	with, ok := n.(sql.Expressioner)
 	if !ok {
 		return n, transform.SameTree, nil
@@ -81,7 +81,7 @@ func equalities(all []sql.Expression) []sql.Expression {
 		}
 		column, isColumn := equals.Left().(*expression.GetField)
 		value, isLiteral := equals.Right().(*expression.Literal)
-		if !isColumn || !isLiteral || !sameKind(column.Type(), value.Type()) || wraps(column.Type(), value) {
+		if !isColumn || !isLiteral || !sameKind(column.Type(), value.Type()) || mayWrapSign(column.Type(), value) {
 			rest = append(rest, e)
 			continue
 		}

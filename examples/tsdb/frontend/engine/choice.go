@@ -26,8 +26,8 @@ type choiceRule struct {
 	name string
 	// first is the index of the first argument that may be returned.
 	first int
-	// fewest and most are the limits for the number of arguments.
-	fewest, most int
+	// minArgs and maxArgs are the limits for the number of arguments.
+	minArgs, maxArgs int
 	// pick returns the chosen value before its conversion.
 	pick func(ctx *sql.Context, row sql.Row, c *choice) (any, error)
 	// compares means that the function compares its arguments.
@@ -44,8 +44,8 @@ const anyNumber = 1 << 16
 
 func (r *choiceRule) function() sql.Function {
 	return sql.FunctionN{Name: r.name, Fn: func(args ...sql.Expression) (sql.Expression, error) {
-		if len(args) < r.fewest || len(args) > r.most {
-			return nil, sql.ErrInvalidArgumentNumber.New(strings.ToUpper(r.name), r.fewest, len(args))
+		if len(args) < r.minArgs || len(args) > r.maxArgs {
+			return nil, sql.ErrInvalidArgumentNumber.New(strings.ToUpper(r.name), r.minArgs, len(args))
 		}
 		return r.choose(args)
 	}}

@@ -22,9 +22,10 @@ var commentOption = regexp.MustCompile(`(?:^|[\s,;])(([A-Za-z_-]+)\s*[=:]\s*[^\s
 // maxTypos is the maximum number of typos in a word that still counts as an option.
 const maxTypos = 2
 
-// misspelt returns an error if a comment has a misspelt option. Otherwise the option would count as
-// free text. For example, 'replica=3' would create a table with the default number of replicas.
-func misspelt(comment string) error {
+// checkOptionSpelling returns an error if a comment has a misspelt option. Otherwise the option
+// would count as free text. For example, 'replica=3' would create a table with the default number
+// of replicas.
+func checkOptionSpelling(comment string) error {
 	for _, m := range commentOption.FindAllStringSubmatch(comment, -1) {
 		written, key := m[1], strings.ToLower(strings.NewReplacer("_", "", "-", "").Replace(m[2]))
 		for _, option := range []struct {

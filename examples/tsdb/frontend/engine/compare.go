@@ -11,29 +11,29 @@ import (
 	"github.com/dolthub/go-mysql-server/sql/types"
 )
 
-// comparisons rewrites comparisons of values with different types, so that they follow MySQL.
-// Compared with a time, 20260802153000 is 2026-08-02 15:30:00. Compared with a time of day, '15:30'
-// is a time of day. Compared with a number, '1abc' is 1. Without the rewrite, the engine finds no
-// match, or treats the time as larger than any number.
-func comparisons(e sql.Expression) (sql.Expression, error) {
+// rewriteComparisons rewrites comparisons of values with different types, so that they follow
+// MySQL. Compared with a time, 20260802153000 is 2026-08-02 15:30:00. Compared with a time of day,
+// '15:30' is a time of day. Compared with a number, '1abc' is 1. Without the rewrite, the engine
+// finds no match, or treats the time as larger than any number.
+func rewriteComparisons(e sql.Expression) (sql.Expression, error) {
 	switch e := e.(type) {
 	case *expression.Between:
-		return between(e)
+		return rewriteBetween(e)
 	case *expression.InTuple:
-		return in(e)
+		return rewriteIn(e)
 	case *expression.Case:
-		return caseOf(e)
+		return rewriteCase(e)
 	case *plan.InSubquery:
 		return inSubqueryOf(e)
 	case *function.NullIf:
-		return nullIf(e)
+		return rewriteNullIf(e)
 	case expression.Comparer:
-		return compared(e)
+		return rewriteComparer(e)
 	}
 	return nil, nil
 }
 
-func compared(e expression.Comparer) (sql.Expression, error) {
+func rewriteComparer(e expression.Comparer) (sql.Expression, error) {
 	o, err := operandsOf(e.Left(), e.Right())
 	if !o.changed() || err != nil {
 		return nil, err
@@ -41,7 +41,7 @@ func compared(e expression.Comparer) (sql.Expression, error) {
 	return e.WithChildren(o.left, o.right)
 }
 
-func nullIf(e *function.NullIf) (sql.Expression, error) {
+func rewriteNullIf(e *function.NullIf) (sql.Expression, error) {
 	o, err := operandsOf(e.LeftChild, e.RightChild)
 	if !o.changed() || err != nil {
 		return nil, err
@@ -75,8 +75,8 @@ func operandsOf(a, b sql.Expression) (operands, error) {
 		}
 	}
 	var o operands
-	o.left, o.newLeft = like(b, a)
-	o.right, o.newRight = like(a, b)
+	o.left, o.newLeft = coerce(b, a)
+	o.right, o.newRight = coerce(a, b)
 	return o, nil
 }
 
@@ -94,9 +94,9 @@ func operandTuples(a, b expression.Tuple) (operands, error) {
 	return all, nil
 }
 
-// like converts value so that the engine can compare it with other. isNew reports whether the
+// coerce converts value so that the engine can compare it with other. isNew reports whether the
 // result is a new expression.
-func like(other, value sql.Expression) (_ sql.Expression, isNew bool) {
+func coerce(other, value sql.Expression) (_ sql.Expression, isNew bool) {
 	t, to := value.Type(), other.Type()
 	switch {
 	case types.IsTime(to) && types.IsNumber(t):
@@ -129,7 +129,7 @@ func mixesTimes(e sql.Expression) bool {
 			slices.ContainsFunc(values, func(e sql.Expression) bool { return types.IsNumber(e.Type()) })
 }
 
-func between(e *expression.Between) (sql.Expression, error) {
+func rewriteBetween(e *expression.Between) (sql.Expression, error) {
 	low, err := operandsOf(e.Val, e.Lower)
 	if err != nil {
 		return nil, err
@@ -146,9 +146,9 @@ func between(e *expression.Between) (sql.Expression, error) {
 	return expression.NewAnd(expression.NewGreaterThanOrEqual(low.left, low.right), expression.NewLessThanOrEqual(high.left, high.right)), nil
 }
 
-// in rewrites an IN whose values have different types. The left side may need a conversion for some
-// of the values. So in returns one IN for each type of the left side, joined by OR.
-func in(e *expression.InTuple) (sql.Expression, error) {
+// rewriteIn rewrites an IN whose values have different types. The left side may need a conversion
+// for some of the values. So it returns one IN for each type of the left side, joined by OR.
+func rewriteIn(e *expression.InTuple) (sql.Expression, error) {
 	values, ok := e.Right().(expression.Tuple)
 	if !ok {
 		return nil, nil
@@ -172,7 +172,7 @@ func in(e *expression.InTuple) (sql.Expression, error) {
 				at[key], lists = to, append(lists, list{left: o.left})
 			}
 		}
-		if wraps(o.left.Type(), o.right) {
+		if mayWrapSign(o.left.Type(), o.right) {
 			o.right, changed = expression.NewConvertWithLengthAndScale(o.right, expression.ConvertToDecimal, 20, 0), true
 		}
 		lists[to].values = append(lists[to].values, o.right)
@@ -193,9 +193,9 @@ func in(e *expression.InTuple) (sql.Expression, error) {
 	return all, nil
 }
 
-// wraps reports whether IN may confuse two different integers because only one side is unsigned.
-// For example, -1 would match the largest BIGINT UNSIGNED.
-func wraps(left sql.Type, value sql.Expression) bool {
+// mayWrapSign reports whether IN may confuse two different integers because only one side is
+// unsigned. For example, -1 would match the largest BIGINT UNSIGNED.
+func mayWrapSign(left sql.Type, value sql.Expression) bool {
 	if t := value.Type(); !types.IsInteger(left) || !types.IsInteger(t) || types.IsUnsigned(left) == types.IsUnsigned(t) {
 		return false
 	}
@@ -207,8 +207,8 @@ func wraps(left sql.Type, value sql.Expression) bool {
 	return !ok || i < 0
 }
 
-// caseOf rewrites CASE x WHEN y as CASE WHEN x = y if the comparison needs a conversion.
-func caseOf(e *expression.Case) (sql.Expression, error) {
+// rewriteCase rewrites CASE x WHEN y as CASE WHEN x = y if the comparison needs a conversion.
+func rewriteCase(e *expression.Case) (sql.Expression, error) {
 	if e.Expr == nil {
 		return nil, nil
 	}

@@ -94,7 +94,7 @@ func (d *database) newTable(
 	if err != nil {
 		return nil, err
 	}
-	if err := misspelt(clause.Comment); err != nil {
+	if err := checkOptionSpelling(clause.Comment); err != nil {
 		return nil, err
 	}
 	replicas, err := replicasOf(clause.Comment)

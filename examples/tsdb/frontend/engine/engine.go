@@ -27,7 +27,7 @@ const (
 	correctRule
 	pushDownRule
 	showPartitionsRule
-	anyRowsRule
+	clearMax1RowRule
 )
 
 // Server is a MySQL server.
@@ -54,13 +54,13 @@ type Encryption struct {
 func New(l net.Listener, store Store, encryption Encryption, logger *slog.Logger) (*Server, error) {
 	configureProcess(logger)
 	a := analyzer.NewBuilder(&provider{store}).
-		AddPreAnalyzeRule(refuseRule, refuse).
-		AddPreAnalyzeRule(correctRule, correct).
+		AddPreAnalyzeRule(refuseRule, refuseUnsupported).
+		AddPreAnalyzeRule(correctRule, applyCorrections).
 		AddPostAnalyzeRule(pushDownRule, pushDown).
 		AddPostAnalyzeRule(showPartitionsRule, showPartitions).
-		AddPostAnalyzeRule(anyRowsRule, anyRows).
+		AddPostAnalyzeRule(clearMax1RowRule, clearMax1Row).
 		Build()
-	a.ExecBuilder = rowexec.NewOverrideBuilder(groups{})
+	a.ExecBuilder = rowexec.NewOverrideBuilder(groupByBuilder{})
 	e := gms.New(a, &gms.Config{VersionPostfix: "tsdb"})
 	e.Parser = parser{e.Parser}
 	a.Parser = e.Parser

@@ -30,8 +30,8 @@ var engineErrors = []struct {
 	{"function '", "42000", erWrongParameterCount},
 }
 
-// states has the SQL states for error codes that the engine sends without a state.
-var states = map[int]string{
+// sqlStates has the SQL states for error codes that the engine sends without a state.
+var sqlStates = map[int]string{
 	mysql.ERBadNullError:        "23000",
 	mysql.ERBadFieldError:       "42S22",
 	mysql.ERDupEntry:            "23000",
@@ -42,9 +42,9 @@ var states = map[int]string{
 	mysql.ERFieldSpecifiedTwice: "42000",
 }
 
-// corrected replaces the code and the SQL state of an engine error by the code and the state that
-// MySQL uses.
-func corrected(err error) error {
+// withMySQLCode replaces the code and the SQL state of an engine error by the code and the state
+// that MySQL uses.
+func withMySQLCode(err error) error {
 	if err == nil {
 		return nil
 	}
@@ -56,7 +56,7 @@ func corrected(err error) error {
 		return mysql.NewSQLError(erInvalidGroupFunc, "HY000",
 			"Invalid use of group function: an aggregate can't be in WHERE, or in a window function. Use a subquery, or HAVING")
 	case e.Num != mysql.ERUnknownError:
-		if state := states[e.Num]; state != "" && e.State == mysql.SSUnknownSQLState {
+		if state := sqlStates[e.Num]; state != "" && e.State == mysql.SSUnknownSQLState {
 			return mysql.NewSQLError(e.Num, state, "%s", e.Message)
 		}
 		return err

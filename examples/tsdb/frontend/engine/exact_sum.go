@@ -69,7 +69,7 @@ func sumsIn(n sql.Node) map[sql.ColumnId]bool {
 		for _, e := range with.Expressions() {
 			switch e := e.(type) {
 			case *aggregate:
-				sums[e.Id()] = e.isWhole()
+				sums[e.Id()] = e.isIntegerSum()
 			case *expression.Alias:
 				f, ok := e.Child.(*expression.GetField)
 				sums[e.Id()] = ok && sums[f.Id()]
@@ -81,7 +81,7 @@ func sumsIn(n sql.Node) map[sql.ColumnId]bool {
 	return sums
 }
 
-func (a *aggregate) isWhole() bool {
+func (a *aggregate) isIntegerSum() bool {
 	_, ok := a.Aggregation.(*aggregation.Sum)
 	return ok && types.IsInteger(a.Children()[0].Type())
 }

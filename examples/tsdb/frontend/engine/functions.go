@@ -31,11 +31,11 @@ var functions = map[string]sql.Function{
 	"variance":     aggregating("variance", varPop),
 	"var_pop":      aggregating("var_pop", varPop),
 	"var_samp":     aggregating("var_samp", func(e sql.Expression) sql.Aggregation { return aggregation.NewVarSamp(e) }),
-	"if":           (&choiceRule{name: "if", first: 1, fewest: 3, most: 3, pick: pickIf}).function(),
-	"ifnull":       (&choiceRule{name: "ifnull", fewest: 2, most: 2, pick: pickFirst}).function(),
-	"coalesce":     (&choiceRule{name: "coalesce", fewest: 1, most: anyNumber, pick: pickFirst}).function(),
-	"greatest":     (&choiceRule{name: "greatest", fewest: 2, most: anyNumber, pick: pickExtreme(1), compares: true}).function(),
-	"least":        (&choiceRule{name: "least", fewest: 2, most: anyNumber, pick: pickExtreme(-1), compares: true}).function(),
+	"if":           (&choiceRule{name: "if", first: 1, minArgs: 3, maxArgs: 3, pick: pickIf}).function(),
+	"ifnull":       (&choiceRule{name: "ifnull", minArgs: 2, maxArgs: 2, pick: pickFirst}).function(),
+	"coalesce":     (&choiceRule{name: "coalesce", minArgs: 1, maxArgs: anyNumber, pick: pickFirst}).function(),
+	"greatest":     (&choiceRule{name: "greatest", minArgs: 2, maxArgs: anyNumber, pick: pickExtreme(1), compares: true}).function(),
+	"least":        (&choiceRule{name: "least", minArgs: 2, maxArgs: anyNumber, pick: pickExtreme(-1), compares: true}).function(),
 }
 
 func stdDevPop(e sql.Expression) sql.Aggregation { return aggregation.NewStdDevPop(e) }

@@ -6,23 +6,23 @@ import (
 	"github.com/dolthub/go-mysql-server/sql/rowexec"
 )
 
-// groups builds the row iterators for GROUP BY and aggregates. The engine's own iterator panics if
-// it is closed before the first row. That happens if a statement is killed at once, and the client
-// may then get the panic as the error.
-type groups struct {
+// groupByBuilder builds the row iterators for GROUP BY and aggregates. The engine's own iterator
+// panics if it is closed before the first row. That happens if a statement is killed at once, and
+// the client may then get the panic as the error.
+type groupByBuilder struct {
 	// own is the node whose iterator the engine is building.
 	own *plan.GroupBy
 }
 
-var _ sql.NodeExecBuilder = groups{}
+var _ sql.NodeExecBuilder = groupByBuilder{}
 
 // Build implements sql.NodeExecBuilder. It returns nil for nodes that the engine builds.
-func (g groups) Build(ctx *sql.Context, n sql.Node, row sql.Row) (sql.RowIter, error) {
+func (g groupByBuilder) Build(ctx *sql.Context, n sql.Node, row sql.Row) (sql.RowIter, error) {
 	group, is := n.(*plan.GroupBy)
 	if !is || group == g.own {
 		return nil, nil
 	}
-	iter, err := rowexec.NewOverrideBuilder(groups{own: group}).Build(ctx, group, row)
+	iter, err := rowexec.NewOverrideBuilder(groupByBuilder{own: group}).Build(ctx, group, row)
 	if err != nil {
 		return nil, err
 	}

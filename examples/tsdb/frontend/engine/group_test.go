@@ -15,7 +15,7 @@ import (
 func TestAggregateIsClosedUnread(t *testing.T) {
 	ctx := sql.NewEmptyContext()
 	count := plan.NewGroupBy([]sql.Expression{aggregation.NewCount(expression.NewLiteral(int64(1), types.Int64))}, nil, plan.NewResolvedDualTable())
-	iter, err := rowexec.NewOverrideBuilder(groups{}).Build(ctx, count, nil)
+	iter, err := rowexec.NewOverrideBuilder(groupByBuilder{}).Build(ctx, count, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

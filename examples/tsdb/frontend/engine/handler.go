@@ -84,7 +84,7 @@ func (h *handler) ComQuery(ctx context.Context, c *mysql.Conn, query string, cal
 	}
 	ctx, span := tracer.Start(ctx, statementSpan)
 	defer func() { endSpan(span, err) }()
-	return corrected(h.Handler.ComQuery(ctx, c, query, callback))
+	return withMySQLCode(h.Handler.ComQuery(ctx, c, query, callback))
 }
 
 // ComMultiQuery implements mysql.Handler. After an error, it returns no remaining statements. The
@@ -99,7 +99,7 @@ func (h *handler) ComMultiQuery(
 	defer func() { endSpan(span, err) }()
 	rest, err = h.Handler.ComMultiQuery(ctx, c, query, callback)
 	if err != nil {
-		return "", corrected(err)
+		return "", withMySQLCode(err)
 	}
 	return rest, nil
 }
@@ -112,7 +112,7 @@ func (h *handler) ComPrepare(
 		return nil, err
 	}
 	fields, err := h.Handler.ComPrepare(ctx, c, query, prepare)
-	return fields, corrected(err)
+	return fields, withMySQLCode(err)
 }
 
 // ComStmtExecute implements mysql.Handler.
@@ -121,5 +121,5 @@ func (h *handler) ComStmtExecute(
 ) (err error) {
 	ctx, span := tracer.Start(ctx, statementSpan)
 	defer func() { endSpan(span, err) }()
-	return corrected(h.Handler.ComStmtExecute(ctx, c, prepare, callback))
+	return withMySQLCode(h.Handler.ComStmtExecute(ctx, c, prepare, callback))
 }

@@ -21,21 +21,21 @@ func inSubqueryOf(e *plan.InSubquery) (sql.Expression, error) {
 	if tuple, ok := right.(types.TupleType); ok {
 		if of, ok := left.(types.TupleType); ok && len(of) == len(tuple) {
 			for i := range of {
-				if !alike(of[i], tuple[i]) {
+				if !comparesCorrectly(of[i], tuple[i]) {
 					return nil, notSupported("%s: column %d is compared with a value of another type: use a CAST", "IN (SELECT …)", i+1)
 				}
 			}
 		}
 		return nil, nil
 	}
-	if alike(left, right) || types.NumColumns(left) > 1 {
+	if comparesCorrectly(left, right) || types.NumColumns(left) > 1 {
 		return nil, nil
 	}
 	return newInSubquery(e)
 }
 
-// alike reports whether the engine compares values of these two types correctly.
-func alike(a, b sql.Type) bool {
+// comparesCorrectly reports whether the engine compares values of these two types correctly.
+func comparesCorrectly(a, b sql.Type) bool {
 	switch {
 	case a == types.Null || b == types.Null || types.IsDeferredType(a) || types.IsDeferredType(b):
 		return true

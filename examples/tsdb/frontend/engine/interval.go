@@ -8,9 +8,9 @@ import (
 	ast "github.com/dolthub/vitess/go/vt/sqlparser"
 )
 
-// intervals keeps fractions of a second in date arithmetic. The engine rounds the fraction in
-// INTERVAL 0.5 SECOND. In ts + INTERVAL 1 HOUR, it drops the fraction of ts.
-func intervals(e sql.Expression) (sql.Expression, error) {
+// rewriteIntervals keeps fractions of a second in date arithmetic. The engine rounds the fraction
+// in INTERVAL 0.5 SECOND. In ts + INTERVAL 1 HOUR, it drops the fraction of ts.
+func rewriteIntervals(e sql.Expression) (sql.Expression, error) {
 	switch e := e.(type) {
 	case *expression.Interval:
 		if t := e.Child.Type(); e.Unit == "SECOND" && (hasFraction(t) || types.IsTextOnly(t)) {

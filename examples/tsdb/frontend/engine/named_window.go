@@ -6,9 +6,9 @@ import (
 	ast "github.com/dolthub/vitess/go/vt/sqlparser"
 )
 
-// nameWindows replaces the names of windows by their definitions. For a function OVER w, the engine
-// would ignore the order of w and use the whole partition.
-func nameWindows(stmt ast.SQLNode) error {
+// inlineNamedWindows replaces the names of windows by their definitions. For a function OVER w, the
+// engine would ignore the order of w and use the whole partition.
+func inlineNamedWindows(stmt ast.SQLNode) error {
 	return ast.Walk(func(node ast.SQLNode) (bool, error) {
 		if s, ok := node.(*ast.Select); ok && s != nil {
 			return true, useWindows(s)

@@ -101,7 +101,7 @@ func prepare(stmt ast.Statement) error {
 	if why := refusedStatement(stmt); why != "" {
 		return refusal(why)
 	}
-	if err := nameWindows(stmt); err != nil {
+	if err := inlineNamedWindows(stmt); err != nil {
 		return err
 	}
 	switch s := stmt.(type) {

@@ -91,15 +91,15 @@ func (p pusher) conjunction(e sql.Expression) []cluster.Condition {
 		return append(p.compare(e.Val, e.Lower, tsdbpb.Comparison_COMPARISON_GE),
 			p.compare(e.Val, e.Upper, tsdbpb.Comparison_COMPARISON_LE)...)
 	case *expression.Equals:
-		return p.either(e.Left(), e.Right(), tsdbpb.Comparison_COMPARISON_EQ)
+		return p.compareEitherOrder(e.Left(), e.Right(), tsdbpb.Comparison_COMPARISON_EQ)
 	case *expression.LessThan:
-		return p.either(e.Left(), e.Right(), tsdbpb.Comparison_COMPARISON_LT)
+		return p.compareEitherOrder(e.Left(), e.Right(), tsdbpb.Comparison_COMPARISON_LT)
 	case *expression.LessThanOrEqual:
-		return p.either(e.Left(), e.Right(), tsdbpb.Comparison_COMPARISON_LE)
+		return p.compareEitherOrder(e.Left(), e.Right(), tsdbpb.Comparison_COMPARISON_LE)
 	case *expression.GreaterThan:
-		return p.either(e.Left(), e.Right(), tsdbpb.Comparison_COMPARISON_GT)
+		return p.compareEitherOrder(e.Left(), e.Right(), tsdbpb.Comparison_COMPARISON_GT)
 	case *expression.GreaterThanOrEqual:
-		return p.either(e.Left(), e.Right(), tsdbpb.Comparison_COMPARISON_GE)
+		return p.compareEitherOrder(e.Left(), e.Right(), tsdbpb.Comparison_COMPARISON_GE)
 	case *expression.IsNull:
 		return p.null(e.Child, tsdbpb.Comparison_COMPARISON_IS_NULL)
 	case *expression.Not:
@@ -133,8 +133,8 @@ func (p pusher) null(e sql.Expression, c tsdbpb.Comparison) []cluster.Condition 
 	return []cluster.Condition{{Column: col.GetName(), Comparison: c}}
 }
 
-// either converts a comparison of a column with a constant, in either order.
-func (p pusher) either(left, right sql.Expression, c tsdbpb.Comparison) []cluster.Condition {
+// compareEitherOrder converts a comparison of a column with a constant, in either order.
+func (p pusher) compareEitherOrder(left, right sql.Expression, c tsdbpb.Comparison) []cluster.Condition {
 	if _, _, ok := p.field(left); ok {
 		return p.compare(left, right, c)
 	}
@@ -167,7 +167,7 @@ func (p pusher) compare(left, right sql.Expression, c tsdbpb.Comparison) []clust
 	if col.GetType() == metasrvpb.DataType_DATA_TYPE_TIMESTAMP {
 		return timeConditions(p.ctx, col, t, v, c)
 	}
-	stored, ok := exact(col, t, v, right.Type())
+	stored, ok := storedConstant(col, t, v, right.Type())
 	if !ok {
 		return nil
 	}
@@ -257,9 +257,9 @@ func isConstant(e sql.Expression) bool {
 	return constant
 }
 
-// exact returns a constant in its stored form. ok is false if the datanodes would compare it in a
-// different way than the engine.
-func exact(col *metasrvpb.Column, t sql.Type, v any, vt sql.Type) (any, bool) {
+// storedConstant returns a constant in its stored form. ok is false if the datanodes would compare
+// it in a different way than the engine.
+func storedConstant(col *metasrvpb.Column, t sql.Type, v any, vt sql.Type) (any, bool) {
 	switch col.GetType() {
 	case metasrvpb.DataType_DATA_TYPE_BOOL:
 		if b, ok := v.(bool); ok {

@@ -22,8 +22,8 @@ type refusal string
 func (r refusal) Error() string { return refusalPrefix + string(r) }
 
 // refusedStatement returns the reason why a statement is not supported, or "". It checks only
-// statements that never reach the analyzer rule refuse, or that the engine would run in its own
-// way.
+// statements that never reach the analyzer rule refuseUnsupported, or that the engine would run in
+// its own way.
 func refusedStatement(stmt ast.Statement) string {
 	switch s := stmt.(type) {
 	case *ast.Begin, *ast.Savepoint, *ast.RollbackSavepoint, *ast.ReleaseSavepoint:
@@ -49,9 +49,9 @@ func refusedStatement(stmt ast.Statement) string {
 	return ""
 }
 
-// refuse is the analyzer rule that returns an error for unsupported statements. Otherwise the
-// engine would carry out some of them partially.
-func refuse(
+// refuseUnsupported is the analyzer rule that returns an error for unsupported statements.
+// Otherwise the engine would carry out some of them partially.
+func refuseUnsupported(
 	ctx *sql.Context, _ *analyzer.Analyzer, n sql.Node, _ *plan.Scope, _ analyzer.RuleSelector, _ *sql.QueryFlags,
 ) (sql.Node, transform.TreeIdentity, error) {
 	var err error

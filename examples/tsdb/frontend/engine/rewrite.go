@@ -12,11 +12,12 @@ import (
 // corrections has functions that replace expressions for which the engine computes a wrong value. A
 // function returns nil if it doesn't change the expression.
 var corrections = []func(sql.Expression) (sql.Expression, error){
-	keepLike, intervals, timesAsNumbers, castsToText, textsAsIntegers, exactDiv, comparisons, ordered, framed,
+	keepLike, rewriteIntervals, timesAsNumbers, castsToText, textsAsIntegers, exactDiv, rewriteComparisons, rewriteDecimalOrder, setDefaultFrame,
 }
 
-// correct is the analyzer rule that applies the corrections to a statement and its subqueries.
-func correct(
+// applyCorrections is the analyzer rule that applies the corrections to a statement and its
+// subqueries.
+func applyCorrections(
 	_ *sql.Context, _ *analyzer.Analyzer, n sql.Node, _ *plan.Scope, _ analyzer.RuleSelector, _ *sql.QueryFlags,
 ) (sql.Node, transform.TreeIdentity, error) {
 	n, same, err := correctNode(n)
@@ -29,7 +30,7 @@ func correct(
 
 func correctNode(n sql.Node) (sql.Node, transform.TreeIdentity, error) {
 	same := transform.SameTree
-	for _, change := range []func(sql.Node) (sql.Node, transform.TreeIdentity, error){limits, shorten} {
+	for _, change := range []func(sql.Node) (sql.Node, transform.TreeIdentity, error){capLimit, rewriteLongOrs} {
 		changed, unchanged, err := transform.NodeWithOpaque(n, change)
 		if err != nil {
 			return nil, transform.SameTree, err
@@ -44,9 +45,9 @@ func correctNode(n sql.Node) (sql.Node, transform.TreeIdentity, error) {
 // into an int64.
 const maxLimit = int64(1) << 62
 
-// limits lowers a LIMIT above maxLimit. To read all rows after an OFFSET, the MySQL manual suggests
-// the largest possible number as the limit.
-func limits(n sql.Node) (sql.Node, transform.TreeIdentity, error) {
+// capLimit lowers a LIMIT above maxLimit. To read all rows after an OFFSET, the MySQL manual
+// suggests the largest possible number as the limit.
+func capLimit(n sql.Node) (sql.Node, transform.TreeIdentity, error) {
 	limit, ok := n.(*plan.Limit)
 	if !ok {
 		return n, transform.SameTree, nil

@@ -122,12 +122,12 @@ func TestRollbackBehindAFailedWrite(t *testing.T) {
 	db.SetMaxOpenConns(1)
 	exec(t, db, "CREATE TABLE m (id INT PRIMARY KEY)")
 	store.mu.Lock()
-	store.writeErr = metasrv.ErrOutcomeUnknown.With("no answer")
+	store.writeErr = metasrv.ErrOutcomeUnknown.With("no response")
 	store.mu.Unlock()
-	execFails(t, db, "INSERT INTO m VALUES (1)", "no answer")
+	execFails(t, db, "INSERT INTO m VALUES (1)", "no response")
 	exec(t, db, "ROLLBACK")
 	exec(t, db, "SET autocommit=0")
-	execFails(t, db, "INSERT INTO m VALUES (1)", "no answer")
+	execFails(t, db, "INSERT INTO m VALUES (1)", "no response")
 	execFails(t, db, "ROLLBACK", "ROLLBACK can't take back")
 }
 

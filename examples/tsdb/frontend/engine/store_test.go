@@ -283,7 +283,7 @@ func compareStored(a, b any) int {
 	return cmp.Compare(a.(column.Timestamp), b.(column.Timestamp))
 }
 
-// stalledRows is the result of a datanode that doesn't answer.
+// stalledRows is the result of a datanode that doesn't respond.
 type stalledRows struct{ ctx context.Context }
 
 func (r *stalledRows) Next() ([]any, error) {

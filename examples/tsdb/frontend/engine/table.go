@@ -122,16 +122,16 @@ func (t *table) withConditions(conditions []cluster.Condition) *table {
 	return &p
 }
 
-// whole is the only partition that the engine sees. The store reads the regions of a table in
-// parallel.
-type whole struct{}
+// singlePartition is the only partition that the engine sees. The store reads the regions of a
+// table in parallel.
+type singlePartition struct{}
 
 // Key implements sql.Partition.
-func (whole) Key() []byte { return []byte("whole") }
+func (singlePartition) Key() []byte { return []byte("whole") }
 
 // Partitions implements sql.Table.
 func (t *table) Partitions(*sql.Context) (sql.PartitionIter, error) {
-	return sql.PartitionsToPartitionIter(whole{}), nil
+	return sql.PartitionsToPartitionIter(singlePartition{}), nil
 }
 
 // PartitionRows implements sql.Table.

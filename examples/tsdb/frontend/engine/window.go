@@ -12,10 +12,10 @@ import (
 	"github.com/shopspring/decimal"
 )
 
-// framed sets the default frame of MySQL for an aggregate over an ordered window. This frame ends
-// with the last row that has the same sort key as the current row. The engine's default frame ends
-// with the current row, or for MAX with the last row of the partition.
-func framed(e sql.Expression) (sql.Expression, error) {
+// setDefaultFrame sets the default frame of MySQL for an aggregate over an ordered window. This
+// frame ends with the last row that has the same sort key as the current row. The engine's default
+// frame ends with the current row, or for MAX with the last row of the partition.
+func setDefaultFrame(e sql.Expression) (sql.Expression, error) {
 	var a sql.WindowAdaptableExpression
 	switch e := e.(type) {
 	case sql.Aggregation:
@@ -45,9 +45,9 @@ func framed(e sql.Expression) (sql.Expression, error) {
 	return nil, nil
 }
 
-// ordered makes window functions compare DECIMAL sort keys by value. The engine compares pointers,
-// so RANK would never give two rows the same rank.
-func ordered(e sql.Expression) (sql.Expression, error) {
+// rewriteDecimalOrder makes window functions compare DECIMAL sort keys by value. The engine
+// compares pointers, so RANK would never give two rows the same rank.
+func rewriteDecimalOrder(e sql.Expression) (sql.Expression, error) {
 	a, ok := e.(sql.WindowAdaptableExpression)
 	if !ok || a.Window() == nil {
 		return nil, nil
@@ -56,9 +56,9 @@ func ordered(e sql.Expression) (sql.Expression, error) {
 	w.OrderBy = slices.Clone(w.OrderBy)
 	changed := false
 	for i, by := range w.OrderBy {
-		_, done := by.Column.(*digits)
+		_, done := by.Column.(*decimalSortKey)
 		if types.IsDecimal(by.Column.Type()) && !done {
-			w.OrderBy[i].Column, changed = &digits{expression.UnaryExpression{Child: by.Column}}, true
+			w.OrderBy[i].Column, changed = &decimalSortKey{expression.UnaryExpression{Child: by.Column}}, true
 		}
 	}
 	if !changed {
@@ -67,25 +67,25 @@ func ordered(e sql.Expression) (sql.Expression, error) {
 	return a.WithWindow(&w), nil
 }
 
-// digits converts a DECIMAL to text. The DECIMAL type still compares the text as a number.
-type digits struct{ expression.UnaryExpression }
+// decimalSortKey converts a DECIMAL to text. The DECIMAL type still compares the text as a number.
+type decimalSortKey struct{ expression.UnaryExpression }
 
 // String implements sql.Expression.
-func (d *digits) String() string { return d.Child.String() }
+func (d *decimalSortKey) String() string { return d.Child.String() }
 
 // Type implements sql.Expression.
-func (d *digits) Type() sql.Type { return d.Child.Type() }
+func (d *decimalSortKey) Type() sql.Type { return d.Child.Type() }
 
 // WithChildren implements sql.Expression.
-func (d *digits) WithChildren(children ...sql.Expression) (sql.Expression, error) {
+func (d *decimalSortKey) WithChildren(children ...sql.Expression) (sql.Expression, error) {
 	if len(children) != 1 {
 		return nil, sql.ErrInvalidChildrenNumber.New(d, len(children), 1)
 	}
-	return &digits{expression.UnaryExpression{Child: children[0]}}, nil
+	return &decimalSortKey{expression.UnaryExpression{Child: children[0]}}, nil
 }
 
 // Eval implements sql.Expression.
-func (d *digits) Eval(ctx *sql.Context, row sql.Row) (any, error) {
+func (d *decimalSortKey) Eval(ctx *sql.Context, row sql.Row) (any, error) {
 	v, err := d.Child.Eval(ctx, row)
 	if n, ok := v.(decimal.Decimal); ok {
 		return n.String(), err

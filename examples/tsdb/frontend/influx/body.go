@@ -15,15 +15,15 @@ import (
 // discardTime is how long the handler reads the rest of a body that it has refused.
 const discardTime = 5 * time.Second
 
-// patientReader reads from a connection. It limits how long the client may send nothing.
-type patientReader struct {
+// idleTimeoutReader reads from a connection. It limits how long the client may send nothing.
+type idleTimeoutReader struct {
 	from    io.Reader
 	conn    *http.ResponseController
 	timeout time.Duration
 }
 
 // Read implements io.Reader.
-func (p *patientReader) Read(b []byte) (int, error) {
+func (p *idleTimeoutReader) Read(b []byte) (int, error) {
 	_ = p.conn.SetReadDeadline(time.Now().Add(p.timeout)) // in tests, there may be no connection
 	return p.from.Read(b)
 }
@@ -56,7 +56,7 @@ func (h *Handler) body(w http.ResponseWriter, r *http.Request, reserved *cluster
 	conn := http.NewResponseController(w)
 	// Without a deadline, the server notices when the client closes the connection later.
 	defer func() { _ = conn.SetReadDeadline(time.Time{}) }()
-	sent := &patientReader{from: http.MaxBytesReader(w, r.Body, h.cfg.MaxBody), conn: conn, timeout: h.cfg.BodyTimeout}
+	sent := &idleTimeoutReader{from: http.MaxBytesReader(w, r.Body, h.cfg.MaxBody), conn: conn, timeout: h.cfg.BodyTimeout}
 	body, err := h.readAll(sent, encoding == "gzip", reserved)
 	if _, large := errors.AsType[*http.MaxBytesError](err); large || int64(len(body)) > h.cfg.MaxBody {
 		return nil, tooLarge

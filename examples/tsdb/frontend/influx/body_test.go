@@ -82,7 +82,7 @@ func TestManyLargeBodies(t *testing.T) {
 			_ = conn.Close()
 		}
 	}()
-	const refused = 3 // with less than eight bodies, there is room for small writes
+	const refused = 3 // with fewer than eight bodies, small writes still fit
 	for i := range refused {
 		select {
 		case resp := <-answers:
@@ -104,7 +104,7 @@ func TestManyLargeBodies(t *testing.T) {
 }
 
 // TestLargeBody checks that a body above the limit is refused before it arrives, if its length is
-// known. The answer says what to send instead.
+// known. The response says what to send instead.
 func TestLargeBody(t *testing.T) {
 	server := serve(t, Config{MaxBody: 10, BodyTimeout: time.Hour})
 	conn := upload(t, server, "/write", "identity", "cpu busy=1")
@@ -126,7 +126,7 @@ func TestLargeBody(t *testing.T) {
 	}
 }
 
-// TestBodyThatNeverEnds checks that a client that stops sending gets an answer. Then the server
+// TestBodyThatNeverEnds checks that a client that stops sending gets a response. Then the server
 // closes the connection, because it can't tell the rest of the body from another request.
 func TestBodyThatNeverEnds(t *testing.T) {
 	for name, c := range map[string]struct {

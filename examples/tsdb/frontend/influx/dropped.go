@@ -9,8 +9,8 @@ import (
 	"sync"
 )
 
-// namedLines is how many of the skipped lines the response names.
-const namedLines = 3
+// maxReportedLines is how many of the skipped lines the response names.
+const maxReportedLines = 3
 
 // lineError is the error of a line.
 type lineError struct {
@@ -57,7 +57,7 @@ func (d *droppedLines) err() error {
 	}
 	slices.SortFunc(d.lines, func(a, b *lineError) int { return a.line - b.line })
 	var named []string
-	for _, l := range d.lines[:min(namedLines, len(d.lines))] {
+	for _, l := range d.lines[:min(maxReportedLines, len(d.lines))] {
 		named = append(named, l.Error())
 	}
 	if more := len(d.lines) - len(named); more > 0 {

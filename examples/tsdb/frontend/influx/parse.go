@@ -39,7 +39,7 @@ func parse(body []byte, unit precision, now time.Time) ([]point, *droppedLines) 
 			if d, ok := errors.AsType[*lineprotocol.DecodeError](err); ok {
 				err = fmt.Errorf("at column %d: %w", d.Column, d.Err)
 			}
-			dropped.add([]point{p}, fmt.Errorf("%s: %w", begin(text), err))
+			dropped.add([]point{p}, fmt.Errorf("%s: %w", quoteLine(text), err))
 			continue
 		}
 		points = append(points, p)
@@ -70,15 +70,15 @@ func parseSample(body []byte, unit precision, now time.Time, parts int) []point 
 	return points
 }
 
-// namedText is the maximum length of the quoted line in an error, in bytes.
-const namedText = 80
+// maxQuotedBytes is the maximum length of the quoted line in an error, in bytes.
+const maxQuotedBytes = 80
 
-// begin returns the beginning of a line in quotes.
-func begin(line []byte) string {
-	if len(line) <= namedText {
+// quoteLine returns the beginning of a line in quotes.
+func quoteLine(line []byte) string {
+	if len(line) <= maxQuotedBytes {
 		return strconv.Quote(string(line))
 	}
-	return strconv.Quote(strings.ToValidUTF8(string(line[:namedText]), "") + "…")
+	return strconv.Quote(strings.ToValidUTF8(string(line[:maxQuotedBytes]), "") + "…")
 }
 
 // entries returns the lines of a body with their line numbers, counted from 1. It skips empty lines
@@ -197,18 +197,18 @@ func parseLine(text []byte, unit precision, now time.Time) (point, error) {
 
 // time returns the time of a point. If the point has no time, it returns now.
 func (u precision) time(d *lineprotocol.Decoder, now time.Time) (time.Time, error) {
-	if u.times == 1 {
+	if u.multiplier == 1 {
 		return d.Time(u.unit, now)
 	}
 	text, err := d.TimeBytes()
 	if err != nil || text == nil {
-		return now.Truncate(time.Duration(u.times) * time.Second), err
+		return now.Truncate(time.Duration(u.multiplier) * time.Second), err
 	}
 	n, err := strconv.ParseInt(string(text), 10, 64)
-	if err != nil || n > math.MaxInt64/u.times || n < math.MinInt64/u.times {
+	if err != nil || n > math.MaxInt64/u.multiplier || n < math.MinInt64/u.multiplier {
 		return time.Time{}, fmt.Errorf("%q is no time", text)
 	}
-	return time.Unix(n*u.times, 0).UTC(), nil
+	return time.Unix(n*u.multiplier, 0).UTC(), nil
 }
 
 // unique removes duplicate fields and keeps the last value, like InfluxDB. It returns an error for

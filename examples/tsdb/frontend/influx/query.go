@@ -33,12 +33,12 @@ type result struct {
 func (h *Handler) serveQuery(w http.ResponseWriter, r *http.Request) {
 	// The statement may be in the body. The server removes the deadline after the response.
 	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(h.cfg.BodyTimeout))
-	answered, err := h.query(r.Context(), r.FormValue("q"))
+	res, err := h.query(r.Context(), r.FormValue("q"))
 	if err != nil {
 		h.fail(w, r, err, failV1)
 		return
 	}
-	answer(w, http.StatusOK, map[string]any{"results": []result{answered}})
+	writeJSON(w, http.StatusOK, map[string]any{"results": []result{res}})
 }
 
 func (h *Handler) query(ctx context.Context, q string) (result, error) {

@@ -18,23 +18,23 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/column"
 )
 
-// rower converts points to rows of one table. It merges points with the same primary key into one
-// row. If both points have a value for a column, the later value is kept.
-type rower struct {
-	table *cluster.Table
-	types []sql.Type
-	time  int
-	key   []int
-	rows  [][]any
-	at    map[string]int
+// rowBuilder converts points to rows of one table. It merges points with the same primary key into
+// one row. If both points have a value for a column, the later value is kept.
+type rowBuilder struct {
+	table    *cluster.Table
+	types    []sql.Type
+	time     int
+	key      []int
+	rows     [][]any
+	rowByKey map[string]int
 }
 
-func newRower(t *cluster.Table) (*rower, error) {
+func newRowBuilder(t *cluster.Table) (*rowBuilder, error) {
 	at, err := timeIndex(t)
 	if err != nil {
 		return nil, err
 	}
-	r := &rower{table: t, time: at, at: map[string]int{}}
+	r := &rowBuilder{table: t, time: at, rowByKey: map[string]int{}}
 	for i, c := range t.Schema.GetColumns() {
 		r.types = append(r.types, column.ToSQL(c))
 		if slices.Contains(t.Schema.GetPrimaryKey(), c.GetName()) {
@@ -44,7 +44,7 @@ func newRower(t *cluster.Table) (*rower, error) {
 	return r, nil
 }
 
-func (r *rower) add(ctx context.Context, p point) error {
+func (r *rowBuilder) add(ctx context.Context, p point) error {
 	row := make([]any, len(r.types))
 	given := make([]bool, len(r.types))
 	for _, v := range p.values {
@@ -77,7 +77,7 @@ func (r *rower) add(ctx context.Context, p point) error {
 
 // fill checks the columns that a point leaves out. A missing tag in the primary key becomes the
 // empty string, like in InfluxDB. A missing value in another column that can't be NULL is an error.
-func (r *rower) fill(row []any, given []bool, i int, c *metasrvpb.Column) error {
+func (r *rowBuilder) fill(row []any, given []bool, i int, c *metasrvpb.Column) error {
 	isKey := slices.Contains(r.key, i)
 	switch {
 	case given[i] || c.GetNullable() && !isKey:
@@ -89,14 +89,14 @@ func (r *rower) fill(row []any, given []bool, i int, c *metasrvpb.Column) error 
 	return nil
 }
 
-func (r *rower) put(row []any, given []bool) {
+func (r *rowBuilder) put(row []any, given []bool) {
 	if len(r.key) > 0 {
 		var b strings.Builder
 		for _, i := range r.key {
 			s := fmt.Sprint(row[i])
 			fmt.Fprintf(&b, "%d:%s", len(s), s)
 		}
-		if at, ok := r.at[b.String()]; ok {
+		if at, ok := r.rowByKey[b.String()]; ok {
 			for i := range row {
 				if given[i] {
 					r.rows[at][i] = row[i]
@@ -104,7 +104,7 @@ func (r *rower) put(row []any, given []bool) {
 			}
 			return
 		}
-		r.at[b.String()] = len(r.rows)
+		r.rowByKey[b.String()] = len(r.rows)
 	}
 	r.rows = append(r.rows, row)
 }

@@ -101,11 +101,11 @@ func (h *Handler) points(ctx context.Context, schema string, body []byte, unit p
 	return points, dropped, nil
 }
 
-// sampled is the number of points that show which regions a write is for.
-const sampled = 64
+// samplePoints is the number of points that are sampled to find the regions of a write.
+const samplePoints = 64
 
 // sampleTime limits how long a frontend asks metasrv for the tables of these points. Meanwhile, the
-// body takes the place of another large body.
+// body holds a slot for parsing.
 const sampleTime = time.Second
 
 // overloaded returns cluster.OverloadedError if a region is full for its part of the body. The
@@ -116,21 +116,21 @@ func (h *Handler) overloaded(ctx context.Context, schema string, body []byte, un
 	}
 	ctx, cancel := context.WithTimeout(ctx, sampleTime)
 	defer cancel()
-	var sample []*rower
+	var sample []*rowBuilder
 	known := 0 // points for tables that exist
-	for _, p := range parseSample(body, unit, now, sampled) {
+	for _, p := range parseSample(body, unit, now, samplePoints) {
 		// Errors don't count here, because the write itself reports them.
 		t, err := h.store.Table(ctx, h.store.Name(schema, p.measurement))
 		if err != nil {
 			continue
 		}
-		if rows, err := rowerOf(t, &sample); err == nil {
+		if rows, err := rowBuilderOf(t, &sample); err == nil {
 			if rows.add(ctx, p) == nil {
 				known++
 			}
 		}
 	}
-	return h.store.Overloaded(ctx, len(body)*known/sampled, insertsOf(sample)...)
+	return h.store.Overloaded(ctx, len(body)*known/samplePoints, insertsOf(sample)...)
 }
 
 // databaseOf returns the database of a bucket. Clients of InfluxDB 1.8 append a retention policy to
@@ -143,9 +143,9 @@ func databaseOf(bucket string) string {
 // precision is the unit of the timestamps in a request body.
 type precision struct {
 	unit lineprotocol.Precision
-	// times converts the timestamps in the body to unit. It is 60 for minutes and 3600 for hours,
-	// because the library has no unit above a second. For all other units, it is 1.
-	times int64
+	// multiplier converts the timestamps in the body to unit. It is 60 for minutes and 3600 for
+	// hours, because the library has no unit above a second. For all other units, it is 1.
+	multiplier int64
 }
 
 func precisionOf(s string) (precision, error) {
@@ -194,7 +194,7 @@ func (h *Handler) inserts(
 		}
 		of[name] = append(of[name], p)
 	}
-	found := make([][]*rower, len(order))
+	found := make([][]*rowBuilder, len(order))
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(tableConcurrency)
 	for i, name := range order {
@@ -210,7 +210,7 @@ func (h *Handler) inserts(
 	return insertsOf(slices.Concat(found...)), nil
 }
 
-func insertsOf(tables []*rower) []cluster.Insert {
+func insertsOf(tables []*rowBuilder) []cluster.Insert {
 	var inserts []cluster.Insert
 	for _, r := range tables {
 		if len(r.rows) > 0 {
@@ -222,13 +222,13 @@ func insertsOf(tables []*rower) []cluster.Insert {
 
 // rows converts points whose measurements differ only in letter case. The points usually belong to
 // one table. They belong to several tables only if such tables exist already.
-func (h *Handler) rows(ctx context.Context, schema string, points []point, dropped *droppedLines) ([]*rower, error) {
+func (h *Handler) rows(ctx context.Context, schema string, points []point, dropped *droppedLines) ([]*rowBuilder, error) {
 	type target struct {
-		rows *rower
+		rows *rowBuilder
 		err  error // the error that applies to all points of the measurement
 	}
 	targets := map[string]target{}
-	var tables []*rower
+	var tables []*rowBuilder
 	for _, p := range points {
 		to, known := targets[p.measurement]
 		if !known {
@@ -236,7 +236,7 @@ func (h *Handler) rows(ctx context.Context, schema string, points []point, dropp
 			_, refused := errors.AsType[*measurementError](err)
 			switch {
 			case err == nil:
-				to.rows, to.err = rowerOf(t, &tables)
+				to.rows, to.err = rowBuilderOf(t, &tables)
 			case refused || errors.Is(err, metasrv.ErrInvalidArgument):
 				to.err = err
 			default:
@@ -255,14 +255,14 @@ func (h *Handler) rows(ctx context.Context, schema string, points []point, dropp
 	return tables, nil
 }
 
-// rowerOf returns the rower for a table. If the list has none, it adds a new rower.
-func rowerOf(t *cluster.Table, among *[]*rower) (*rower, error) {
+// rowBuilderOf returns the rowBuilder for a table. If the list has none, it adds one.
+func rowBuilderOf(t *cluster.Table, among *[]*rowBuilder) (*rowBuilder, error) {
 	for _, r := range *among {
 		if r.table.ID == t.ID {
 			return r, nil
 		}
 	}
-	r, err := newRower(t)
+	r, err := newRowBuilder(t)
 	if err == nil {
 		*among = append(*among, r)
 	}

@@ -26,9 +26,9 @@ func TestWhetherAFailedWriteMayBeStored(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		var trouble writeTrouble
-		_ = trouble.add(t.Context(), client.Endpoint{}, refusal.Err(), false)
-		if text := trouble.failed(nil).Error(); strings.Contains(text, "may have stored") != want {
+		var attempts writeErrors
+		_ = attempts.add(t.Context(), client.Endpoint{}, refusal.Err(), false)
+		if text := attempts.failed(nil).Error(); strings.Contains(text, "may have stored") != want {
 			t.Errorf("behind %s: %s; may be stored: %t", reason, text, want)
 		}
 	}
@@ -37,7 +37,7 @@ func TestWhetherAFailedWriteMayBeStored(t *testing.T) {
 // TestWriteWithoutConnectionIsNotStored checks the error of a write to a node that accepts no
 // connection in time. The node can't have stored the rows.
 func TestWriteWithoutConnectionIsNotStored(t *testing.T) {
-	silent, err := net.Listen("tcp", "127.0.0.1:0") // nobody answers there
+	silent, err := net.Listen("tcp", "127.0.0.1:0") // nobody responds there
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -54,9 +54,9 @@ func TestWriteWithoutConnectionIsNotStored(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
 	_, err = node.Write(ctx, &tsdbpb.WriteRequest{})
-	var trouble writeTrouble
-	_ = trouble.add(ctx, client.Endpoint{}, err, false)
-	if text := trouble.failed(nil).Error(); strings.Contains(text, "may have stored") {
+	var attempts writeErrors
+	_ = attempts.add(ctx, client.Endpoint{}, err, false)
+	if text := attempts.failed(nil).Error(); strings.Contains(text, "may have stored") {
 		t.Errorf("behind %v: %s", err, text)
 	}
 }

@@ -86,10 +86,10 @@ func (h *Handler) fail(w http.ResponseWriter, r *http.Request, err error, form f
 	if code >= http.StatusInternalServerError && !refused {
 		h.cfg.Logger.Warn("write failed", "path", r.URL.Path, "error", err)
 	}
-	answer(w, code, form(code, err))
+	writeJSON(w, code, form(code, err))
 }
 
-func answer(w http.ResponseWriter, status int, body any) {
+func writeJSON(w http.ResponseWriter, status int, body any) {
 	text, err := json.Marshal(body)
 	if err != nil {
 		status = http.StatusInternalServerError // no response has such a value

@@ -14,27 +14,27 @@ import (
 	"github.com/metasrv/metasrv/client"
 )
 
-// writeTrouble collects the errors of the attempts to write to one region.
-type writeTrouble struct {
+// writeErrors collects the errors of the attempts to write to one region.
+type writeErrors struct {
 	began  time.Time
 	table  metasrv.TableName
 	region metasrv.RegionID
 	// last is the last error that was not caused by the end of ctx.
 	last error
-	// reached means that a datanode may have stored rows without acknowledging them.
-	reached bool
+	// mayBeStored means that a datanode may have stored rows without acknowledging them.
+	mayBeStored bool
 }
 
-// errEarlierWrites is the trouble of rows that were never sent.
+// errEarlierWrites is the error for rows that were never sent.
 var errEarlierWrites = errors.New("earlier writes to the region have not ended")
 
 // add records the error of an attempt and returns it with the name of the node. refused means that
 // the datanode refused the write and stored nothing.
-func (t *writeTrouble) add(ctx context.Context, on client.Endpoint, err error, refused bool) error {
-	why := plain(err)
-	at := &plainError{fmt.Sprintf("node %s at %s: %s", on.NodeID, on.Addr,
+func (t *writeErrors) add(ctx context.Context, on client.Endpoint, err error, refused bool) error {
+	why := readable(err)
+	at := &readableError{fmt.Sprintf("node %s at %s: %s", on.NodeID, on.Addr,
 		strings.TrimPrefix(why.Error(), fmt.Sprintf("region %s: ", t.region))), why}
-	t.reached = t.reached || !refused && !notSent(err) && !notBegun(err)
+	t.mayBeStored = t.mayBeStored || !refused && !notSent(err) && !notBegun(err)
 	if t.last == nil || ctx.Err() == nil {
 		t.last = at
 	}
@@ -61,16 +61,16 @@ func reasonOf(err error) string {
 
 // failed returns the error of the write in one line. routeErr is the error that prevents another
 // attempt. It is nil if the time is over.
-func (t *writeTrouble) failed(routeErr error) error {
+func (t *writeErrors) failed(routeErr error) error {
 	text := fmt.Sprintf("region %s of %s takes no writes: %s", t.region, t.table, t.last)
 	var why error = metasrv.ErrOutcomeUnknown
 	if routeErr != nil {
 		why = routeErr
-		text = fmt.Sprintf("%s; then %s", text, plain(routeErr))
+		text = fmt.Sprintf("%s; then %s", text, readable(routeErr))
 	}
 	text += fmt.Sprintf(" (tried for %s)", time.Since(t.began).Round(100*time.Millisecond))
-	if t.reached {
+	if t.mayBeStored {
 		text += ", but may have stored the rows"
 	}
-	return &plainError{text, errors.Join(why, t.last)}
+	return &readableError{text, errors.Join(why, t.last)}
 }

@@ -9,15 +9,15 @@ import (
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
 )
 
-// TestMemoryOfManyAnswers checks that answers with paused readers use a limited amount of memory
-// together. No row may be lost.
-func TestMemoryOfManyAnswers(t *testing.T) {
+// TestMemoryOfManyResults checks that query results with paused readers use a limited amount of
+// memory together. No row may be lost.
+func TestMemoryOfManyResults(t *testing.T) {
 	t.Parallel()
 	s := &Store{disk: &disk{folder: t.TempDir(), logger: slog.New(slog.DiscardHandler)}, spoolBytes: defaultSpoolBytes}
 	body := strings.Repeat("x", 1<<20)
-	var answers []*answer
-	for range 2 * allAnswersMemory >> 20 {
-		a := newAnswer(s)
+	var answers []*resultBuffer
+	for range 2 * maxTotalResultMemory >> 20 {
+		a := newResultBuffer(s)
 		for row := range 2 {
 			b := &tsdbpb.RowBatch{RowCount: uint32(row) + 1, Columns: []*tsdbpb.ColumnValues{{Strings: []string{body[row*1000:]}}}}
 			if added, err := a.add(b); !added || err != nil {
@@ -27,11 +27,11 @@ func TestMemoryOfManyAnswers(t *testing.T) {
 		a.end(nil)
 		answers = append(answers, a)
 	}
-	if held := s.buffered.Load(); held > allAnswersMemory || held < allAnswersMemory/2 {
-		t.Errorf("%d answers have %d MiB in memory, want up to %d", len(answers), held>>20, allAnswersMemory>>20)
+	if held := s.buffered.Load(); held > maxTotalResultMemory || held < maxTotalResultMemory/2 {
+		t.Errorf("%d answers have %d MiB in memory, want up to %d", len(answers), held>>20, maxTotalResultMemory>>20)
 	}
 	for i, a := range answers {
-		if i%2 == 0 { // the other answers are closed early
+		if i%2 == 0 { // the other buffers are closed early
 			var rows []uint32
 			for b, err := a.take(t.Context()); b != nil || err != nil; b, err = a.take(t.Context()) {
 				if err != nil {

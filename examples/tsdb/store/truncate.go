@@ -13,14 +13,14 @@ import (
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
 )
 
-// cut undoes all writes after a log position, starting with the last write. It returns ErrDiverged
-// if one of the writes is committed, or if the log no longer has it. Then the replica needs a copy
-// of the region leader's replica.
-func (r *Replica) cut(ctx context.Context, tx *sql.Tx, s *State, to uint64) error {
+// truncateLog undoes all writes after a log position, starting with the last write. It returns
+// ErrDiverged if one of the writes is committed, or if the log no longer has it. Then the replica
+// needs a copy of the region leader's replica.
+func (r *Replica) truncateLog(ctx context.Context, tx *sql.Tx, s *State, to uint64) error {
 	if to < s.Committed {
 		return fmt.Errorf("%w: write %d is committed here, and the region leader doesn't have it", ErrDiverged, to+1)
 	}
-	r.ages.cut(to)
+	r.ages.truncate(to)
 	for s.StoredSeq > to {
 		if err := r.undo(ctx, tx, s); err != nil {
 			return err
@@ -85,8 +85,8 @@ func (r *Replica) undoKeyed(ctx context.Context, tx *sql.Tx, seq int64, rows *ts
 	return err
 }
 
-// rememberRows saves the rows that a write is about to replace, so that undo can restore them.
-func (r *Replica) rememberRows(ctx context.Context, tx *sql.Tx, seq uint64, rows *tsdbpb.RowBatch) error {
+// saveUndoRows saves the rows that a write is about to replace, so that undo can restore them.
+func (r *Replica) saveUndoRows(ctx context.Context, tx *sql.Tx, seq uint64, rows *tsdbpb.RowBatch) error {
 	return r.table.eachKeys(rows, func(values string, keys []any) error {
 		var on []string
 		for i, name := range r.table.key() {

@@ -13,10 +13,10 @@ func TestPlainConnectionErrors(t *testing.T) {
 		`connection error: desc = "transport: Error while dialing: dial tcp 127.0.0.1:1: connect: connection refused"`:                      "connection refused",
 		`connection error: desc = "transport: Error while dialing: no encrypted connection to h:1: the certificate of \"f\" names no role"`: `no encrypted connection to h:1: the certificate of "f" names no role`,
 		`connection error: desc = "error reading server preface: EOF"; if that datanode uses TLS, this process needs --cacert`:              "error reading server preface: EOF; if that datanode uses TLS, this process needs --cacert",
-		`connection error: desc = "error reading server preface: read tcp 127.0.0.1:1->127.0.0.1:2: use of closed network connection"`:      "no answer in time",
+		`connection error: desc = "error reading server preface: read tcp 127.0.0.1:1->127.0.0.1:2: use of closed network connection"`:      "no response in time",
 		"region 1024/0: no lease": "region 1024/0: no lease",
 	} {
-		if got := plain(status.Error(codes.Unavailable, text)).Error(); got != want {
+		if got := readable(status.Error(codes.Unavailable, text)).Error(); got != want {
 			t.Errorf("got %s\nwant %s", got, want)
 		}
 	}

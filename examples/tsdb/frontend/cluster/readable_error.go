@@ -39,17 +39,17 @@ func notSent(err error) bool {
 	return false
 }
 
-// plainError wraps an error and replaces its text.
-type plainError struct {
+// readableError wraps an error and replaces its text.
+type readableError struct {
 	text string
 	err  error
 }
 
 // Error implements error.
-func (e *plainError) Error() string { return e.text }
+func (e *readableError) Error() string { return e.text }
 
 // Unwrap returns the error whose text was replaced.
-func (e *plainError) Unwrap() error { return e.err }
+func (e *readableError) Unwrap() error { return e.err }
 
 // unquoted returns the reason in gRPC's text for a connection that can't be used, such as a wrong
 // certificate. It returns other texts as they are.
@@ -63,9 +63,9 @@ func unquoted(text string) string {
 	return strings.TrimPrefix(reason, "transport: Error while dialing: ") + rest[len(quoted):]
 }
 
-// plain returns an error whose text users understand without knowledge of gRPC. It doesn't change
-// errors from metasrv that explain a refusal.
-func plain(err error) error {
+// readable returns an error whose text users understand without knowledge of gRPC. It doesn't
+// change errors from metasrv that explain a refusal.
+func readable(err error) error {
 	if _, refused := errors.AsType[*metasrv.Error](err); refused {
 		return err
 	}
@@ -74,8 +74,8 @@ func plain(err error) error {
 		if _, tried, ok := strings.Cut(text, "; tried "); ok {
 			text = "tried " + tried
 		}
-		text = "metasrv does not answer: " + dialError.ReplaceAllString(text, "$1")
-		return &plainError{strings.Replace(err.Error(), call.Error(), text, 1), err}
+		text = "metasrv does not respond: " + dialError.ReplaceAllString(text, "$1")
+		return &readableError{strings.Replace(err.Error(), call.Error(), text, 1), err}
 	}
 	st, ok := status.FromError(err)
 	if !ok {
@@ -83,7 +83,7 @@ func plain(err error) error {
 	}
 	text := statusPrefix.ReplaceAllString(unquoted(dialError.ReplaceAllString(st.Message(), "$1")), "")
 	if st.Code() == codes.DeadlineExceeded || security.IsSilent(err) {
-		text = "no answer in time"
+		text = "no response in time"
 	}
-	return &plainError{text, err}
+	return &readableError{text, err}
 }

@@ -17,8 +17,8 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// documents returns a schema for rows of 100 KB. A few dozen of them exceed the memory limit of an
-// answer.
+// documents returns a schema for rows of 100 KB. A few dozen of them exceed the memory limit of a
+// query result.
 func documents() *metasrvpb.TableSchema {
 	return &metasrvpb.TableSchema{
 		Columns: []*metasrvpb.Column{column("id", typeInt), column("body", typeString)}, PrimaryKey: []string{"id"},
@@ -53,7 +53,7 @@ func pauseReaders(t *testing.T, r *store.Replica, count int, want string) *pause
 				}
 				for _, body := range b.GetColumns()[0].GetStrings() {
 					if !strings.HasPrefix(body, want) {
-						t.Errorf("the answer has a row of %q that was written after the query had begun", body[:1])
+						t.Errorf("the response has a row of %q that was written after the query had begun", body[:1])
 					}
 					rows++
 				}
@@ -119,7 +119,7 @@ func TestPausedReadersStopNobody(t *testing.T) {
 	}
 }
 
-// openWithoutSpools returns a store that keeps answers for slow readers only in memory.
+// openWithoutSpools returns a store that keeps results for slow readers only in memory.
 func openWithoutSpools(t *testing.T) *store.Store {
 	t.Helper()
 	s, err := store.Open(t.Context(), store.Config{Folder: t.TempDir(), NodeID: 1, SpoolBytes: 1})
@@ -135,7 +135,7 @@ func openWithoutSpools(t *testing.T) *store.Store {
 }
 
 // TestDropEndsQueries checks that dropping a replica ends its queries with ErrNotFound. Then the
-// caller knows that another replica may answer.
+// caller knows that another replica may serve the query.
 func TestDropEndsQueries(t *testing.T) {
 	t.Parallel()
 	s := openWithoutSpools(t)

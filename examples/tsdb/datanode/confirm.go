@@ -18,10 +18,10 @@ import (
 // confirmTimeout limits how long a query waits for other datanodes before it begins.
 const confirmTimeout = time.Second
 
-// complete returns nil if, at some moment after the call, the replica had every acknowledged row. A
-// process that was paused or disconnected must ask. Meanwhile its replica may have left the in-sync
-// set, or another replica may lead the region.
-func (g *region) complete(ctx context.Context) error {
+// confirmUpToDate returns nil if, at some moment after the call, the replica had every acknowledged
+// row. A process that was paused or disconnected must confirm that with the other replicas.
+// Meanwhile its replica may have left the in-sync set, or another replica may lead the region.
+func (g *region) confirmUpToDate(ctx context.Context) error {
 	return g.reads.join(ctx, g.service, func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
 		defer cancel()
@@ -33,21 +33,21 @@ func (g *region) complete(ctx context.Context) error {
 }
 
 // confirm returns nil if, at some moment after the call, only this leadership could acknowledge
-// writes. A valid lease proves it.
+// writes. A valid lease guarantees that.
 //
 // Without a lease, for example while metasrv is away, the leader asks the other in-sync replicas. A
 // new region leader would be one of them, and it would have a newer epoch. The leader can ask only
 // if it knows the in-sync set.
 func (l *leadership) confirm(ctx context.Context) error {
 	r := l.region.replica
-	if err := l.meet(ctx, confirmTimeout); err != nil {
+	if err := l.awaitLogEnds(ctx, confirmTimeout); err != nil {
 		return err
 	}
 	if l.leased() {
 		return nil
 	}
 	l.mu.Lock()
-	over, vouched := l.over, l.vouched
+	endErr, inSyncKnown := l.endErr, l.inSyncKnown
 	peers := map[uint64]*metasrvpb.Peer{}
 	for id, f := range l.followers {
 		if f.required() {
@@ -56,22 +56,22 @@ func (l *leadership) confirm(ctx context.Context) error {
 	}
 	l.mu.Unlock()
 	switch {
-	case over != nil:
-		return over
-	case !vouched:
-		return detailed(status.Newf(codes.Unavailable, "region %s: this node has had no lease of metasrv yet since it began to lead, so it can't "+
+	case endErr != nil:
+		return endErr
+	case !inSyncKnown:
+		return withReason(status.Newf(codes.Unavailable, "region %s: this node has had no lease of metasrv yet since it began to lead, so it can't "+
 			"know who is in sync", r.Region()), metasrv.ErrNoLease.Reason)
 	}
 	group, ctx := errgroup.WithContext(ctx)
 	for id, peer := range peers {
 		group.Go(func() error {
 			route := &tsdbpb.Route{RegionId: uint64(r.Region()), ReplicaId: id, LeaderEpoch: l.epoch}
-			_, err := l.region.service.ask(ctx, peer, &tsdbpb.ConfirmRequest{Route: route})
+			_, err := l.region.service.callConfirm(ctx, peer, &tsdbpb.ConfirmRequest{Route: route})
 			return err
 		})
 	}
 	if err := group.Wait(); err != nil {
-		return detailed(status.Newf(codes.Unavailable, "region %s: this node has no lease of metasrv at present, and can't tell without: %v",
+		return withReason(status.Newf(codes.Unavailable, "region %s: this node has no lease of metasrv, and can't confirm its leadership without one: %v",
 			r.Region(), err), metasrv.ErrNoLease.Reason)
 	}
 	return nil
@@ -82,21 +82,21 @@ func (g *region) askLeader(ctx context.Context) error {
 	r := g.replica
 	state := r.State()
 	if state.Role != followerRole || !state.InSync(r.ID()) {
-		return invalid(r.Region(), r, "the replica on this datanode is not in sync")
+		return invalidRoute(r.Region(), r, "the replica on this datanode is not in sync")
 	}
 	for _, c := range state.Config.GetReplicas() {
 		if c.GetReplicaId() == state.Config.GetLeaderReplicaId() && state.Config.GetLeaderEpoch() == state.LeaderEpoch {
-			answer, err := g.service.ask(ctx, c.GetPeer(), &tsdbpb.ConfirmRequest{
+			resp, err := g.service.callConfirm(ctx, c.GetPeer(), &tsdbpb.ConfirmRequest{
 				Route:           &tsdbpb.Route{RegionId: uint64(r.Region()), ReplicaId: c.GetReplicaId(), LeaderEpoch: state.LeaderEpoch},
 				ReaderReplicaId: uint64(r.ID()),
 			})
 			if err != nil {
 				return err
 			}
-			return g.checkEnd(answer.GetCommittedSeq())
+			return g.checkEnd(resp.GetCommittedSeq())
 		}
 	}
-	return detailed(status.Newf(codes.Unavailable, "region %s: this node does not know yet which node leads it in epoch %d",
+	return withReason(status.Newf(codes.Unavailable, "region %s: this node does not know yet which node leads it in epoch %d",
 		r.Region(), state.LeaderEpoch), "LEADER_UNKNOWN")
 }
 
@@ -105,27 +105,27 @@ func (g *region) askLeader(ctx context.Context) error {
 // noticed yet. Or a new region leader has not sent the write yet.
 func (g *region) checkEnd(committed uint64) error {
 	if stored := g.replica.State().StoredSeq; stored < committed {
-		return detailed(status.Newf(codes.Unavailable, "region %s: the replica on this datanode ends at write %d, and write %d may be "+
+		return withReason(status.Newf(codes.Unavailable, "region %s: the replica on this datanode ends at write %d, and write %d may be "+
 			"acknowledged: it is being brought up to date", g.replica.Region(), stored, committed), "SET_BACK")
 	}
 	return nil
 }
 
-func (s *Service) ask(ctx context.Context, peer *metasrvpb.Peer, request *tsdbpb.ConfirmRequest) (*tsdbpb.ConfirmResponse, error) {
+func (s *Service) callConfirm(ctx context.Context, peer *metasrvpb.Peer, request *tsdbpb.ConfirmRequest) (*tsdbpb.ConfirmResponse, error) {
 	c, err := s.peer(peer)
 	if err != nil {
 		return nil, err
 	}
-	answer, err := c.Confirm(ctx, request)
+	resp, err := c.Confirm(ctx, request)
 	if err != nil {
 		region, replica := metasrv.RegionID(request.GetRoute().GetRegionId()), request.GetRoute().GetReplicaId()
-		return nil, detailed(status.Newf(codes.Unavailable, "region %s: replica %d on node %d at %s: %s",
+		return nil, withReason(status.Newf(codes.Unavailable, "region %s: replica %d on node %d at %s: %s",
 			region, replica, peer.GetId(), peer.GetAddr(), status.Convert(err).Message()), "NOT_CONFIRMED")
 	}
-	return answer, nil
+	return resp, nil
 }
 
-// Confirm answers another datanode that is about to answer a query.
+// Confirm confirms the leader epoch for another datanode that is about to serve a query.
 func (s *Service) Confirm(ctx context.Context, request *tsdbpb.ConfirmRequest) (*tsdbpb.ConfirmResponse, error) {
 	r, err := s.replica(request.GetRoute())
 	if err != nil {
@@ -141,11 +141,11 @@ func (s *Service) Confirm(ctx context.Context, request *tsdbpb.ConfirmRequest) (
 	}
 	// Check the leadership first, then the in-sync set. Between the checks, the reader can only
 	// join the set.
-	if err := g.complete(ctx); err != nil {
+	if err := g.confirmUpToDate(ctx); err != nil {
 		return nil, toStatus(err)
 	}
 	if !l.requires(request.GetReaderReplicaId()) {
-		return nil, toStatus(invalid(r.Region(), r, fmt.Sprintf("replica %d is not in sync", request.GetReaderReplicaId())))
+		return nil, toStatus(invalidRoute(r.Region(), r, fmt.Sprintf("replica %d is not in sync", request.GetReaderReplicaId())))
 	}
 	return &tsdbpb.ConfirmResponse{CommittedSeq: l.acknowledgedSeq()}, nil
 }
@@ -156,12 +156,12 @@ func (l *leadership) requires(id uint64) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	f := l.followers[id]
-	return l.over == nil && f != nil && f.required()
+	return l.endErr == nil && f != nil && f.required()
 }
 
-// rounds lets concurrent callers share one answer. Each caller gets the answer of a round that
+// checkBatcher lets concurrent callers share one check. Each caller gets the result of a round that
 // begins after its call.
-type rounds struct {
+type checkBatcher struct {
 	mu      sync.Mutex
 	next    *round
 	running bool
@@ -173,14 +173,14 @@ type round struct {
 }
 
 // join waits for the next round and returns the error of ask.
-func (r *rounds) join(ctx context.Context, s *Service, ask func(context.Context) error) error {
+func (r *checkBatcher) join(ctx context.Context, s *Service, ask func(context.Context) error) error {
 	r.mu.Lock()
 	if r.next == nil {
 		r.next = &round{done: make(chan struct{})}
 	}
 	mine := r.next
 	if !r.running {
-		if !s.begin(func() { r.run(s.ctx, ask) }) {
+		if !s.spawn(func() { r.run(s.ctx, ask) }) {
 			r.mu.Unlock()
 			return status.Error(codes.Unavailable, "the datanode is stopping")
 		}
@@ -195,17 +195,17 @@ func (r *rounds) join(ctx context.Context, s *Service, ask func(context.Context)
 	}
 }
 
-func (r *rounds) run(ctx context.Context, ask func(context.Context) error) {
+func (r *checkBatcher) run(ctx context.Context, ask func(context.Context) error) {
 	for {
 		r.mu.Lock()
-		present := r.next
+		current := r.next
 		r.next = nil
-		r.running = present != nil
+		r.running = current != nil
 		r.mu.Unlock()
-		if present == nil {
+		if current == nil {
 			return
 		}
-		present.err = ask(ctx)
-		close(present.done)
+		current.err = ask(ctx)
+		close(current.done)
 	}
 }

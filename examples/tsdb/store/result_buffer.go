@@ -13,43 +13,44 @@ import (
 )
 
 const (
-	// answerMemory limits the memory for the waiting rows of one answer. allAnswersMemory limits
-	// the memory for all answers. Both are in bytes.
-	answerMemory      = 2 << 20
-	allAnswersMemory  = 64 << 20
-	defaultSpoolBytes = 1 << 30
-	// Answers may use 1/spooledShare of the free disk space.
+	// maxResultMemory limits the memory for the waiting rows of one query result.
+	// maxTotalResultMemory limits the memory for all results. Both are in bytes.
+	maxResultMemory      = 2 << 20
+	maxTotalResultMemory = 64 << 20
+	defaultSpoolBytes    = 1 << 30
+	// Query results may use 1/spooledShare of the free disk space.
 	spooledShare = 4
 )
 
-// answer is a queue of rows between a query and its reader. The rows wait in memory first, then in
-// a temporary file. So a query ends soon, even if its reader is slow.
-type answer struct {
+// resultBuffer is a queue of rows between a query and its reader. The rows wait in memory first,
+// then in a temporary file. So a query ends soon, even if its reader is slow.
+type resultBuffer struct {
 	store *Store
-	// ready signals that there are rows to take. room signals that there is room for more rows.
-	ready, room chan struct{}
+	// ready signals that there are rows to take. spaceFreed signals that there is space for more
+	// rows.
+	ready, spaceFreed chan struct{}
 
 	mu     sync.Mutex
 	memory []*tsdbpb.RowBatch
 	bytes  int // total size of memory
 	spool  spool
-	// ended means that no more rows will come. err is the error of the query, or nil if the answer
+	// ended means that no more rows will come. err is the error of the query, or nil if the result
 	// is complete.
 	ended bool
 	err   error
 }
 
-func newAnswer(s *Store) *answer {
-	return &answer{store: s, ready: make(chan struct{}, 1), room: make(chan struct{}, 1), spool: spool{used: &s.spooled, limit: s.spoolBytes}}
+func newResultBuffer(s *Store) *resultBuffer {
+	return &resultBuffer{store: s, ready: make(chan struct{}, 1), spaceFreed: make(chan struct{}, 1), spool: spool{used: &s.spooled, limit: s.spoolBytes}}
 }
 
-// add appends rows to the answer. It returns false if there is no room for them.
-func (a *answer) add(b *tsdbpb.RowBatch) (bool, error) {
+// add appends rows to the buffer. It returns false if they don't fit.
+func (a *resultBuffer) add(b *tsdbpb.RowBatch) (bool, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	defer notify(a.ready)
 	size := proto.Size(b)
-	if a.spool.isEmpty() && a.bytes+size <= answerMemory && a.store.buffered.Load()+int64(size) <= allAnswersMemory {
+	if a.spool.isEmpty() && a.bytes+size <= maxResultMemory && a.store.buffered.Load()+int64(size) <= maxTotalResultMemory {
 		a.hold(b, size)
 		return true, nil
 	}
@@ -63,25 +64,25 @@ func (a *answer) add(b *tsdbpb.RowBatch) (bool, error) {
 	if len(a.memory) > 0 || !a.spool.isEmpty() {
 		return false, nil
 	}
-	// An empty answer always accepts rows. Otherwise rows above the limits could never be read.
+	// An empty buffer always accepts rows. Otherwise rows above the limits could never be read.
 	a.hold(b, size)
 	return true, nil
 }
 
 // hold keeps rows in memory. a.mu is held.
-func (a *answer) hold(b *tsdbpb.RowBatch, size int) {
+func (a *resultBuffer) hold(b *tsdbpb.RowBatch, size int) {
 	a.memory = append(a.memory, b)
 	a.count(size)
 }
 
 // count adds bytes to the size of the rows in memory. bytes may be negative. a.mu is held.
-func (a *answer) count(bytes int) {
+func (a *resultBuffer) count(bytes int) {
 	a.bytes += bytes
 	a.store.buffered.Add(int64(bytes))
 }
 
 // end records that the query has ended, and its error.
-func (a *answer) end(err error) {
+func (a *resultBuffer) end(err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.ended, a.err = true, err
@@ -89,10 +90,10 @@ func (a *answer) end(err error) {
 }
 
 // take returns the next rows, or the error of the query. It returns nil after the last rows.
-func (a *answer) take(ctx context.Context) (*tsdbpb.RowBatch, error) {
+func (a *resultBuffer) take(ctx context.Context) (*tsdbpb.RowBatch, error) {
 	for {
 		if b, ended, err := a.next(); b != nil || ended {
-			notify(a.room)
+			notify(a.spaceFreed)
 			return b, err
 		}
 		select {
@@ -104,7 +105,7 @@ func (a *answer) take(ctx context.Context) (*tsdbpb.RowBatch, error) {
 }
 
 // next returns the next rows without waiting. ended means that no more rows will come.
-func (a *answer) next() (b *tsdbpb.RowBatch, ended bool, err error) {
+func (a *resultBuffer) next() (b *tsdbpb.RowBatch, ended bool, err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	switch {
@@ -124,13 +125,13 @@ func (a *answer) next() (b *tsdbpb.RowBatch, ended bool, err error) {
 		err = proto.Unmarshal(data, b)
 	}
 	if err != nil {
-		return nil, true, fmt.Errorf("read an answer from its temporary file: %w", err)
+		return nil, true, fmt.Errorf("read a query result from its temporary file: %w", err)
 	}
 	return b, false, nil
 }
 
 // close releases the rows that nobody has taken.
-func (a *answer) close() error {
+func (a *resultBuffer) close() error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.count(-a.bytes)
@@ -181,7 +182,7 @@ func (s *spool) add(d *disk, record []byte) bool {
 // crash.
 func (s *spool) open(d *disk) bool {
 	s.limit = min(s.limit, int64(d.free()/spooledShare))
-	file, err := os.CreateTemp(d.folder, "region-answer-*"+unfinished)
+	file, err := os.CreateTemp(d.folder, "region-answer-*"+tempSuffix)
 	if err != nil {
 		return false
 	}
