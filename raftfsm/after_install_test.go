@@ -14,13 +14,13 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/peernet"
 )
 
-// snapshotOnItsWay is a snapshot that a metasrv leader has sent. It may arrive at any time.
-type snapshotOnItsWay struct {
+// inFlightSnapshot is a snapshot that a metasrv leader has sent. It may arrive at any time.
+type inFlightSnapshot struct {
 	req  raft.InstallSnapshotRequest
 	data []byte
 }
 
-func sentSnapshot(t *testing.T, leader *Node) snapshotOnItsWay {
+func sentSnapshot(t *testing.T, leader *Node) inFlightSnapshot {
 	t.Helper()
 	meta, r, err := leader.fsm.Snapshots().Open("image")
 	if err != nil {
@@ -30,14 +30,14 @@ func sentSnapshot(t *testing.T, leader *Node) snapshotOnItsWay {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return snapshotOnItsWay{data: data, req: raft.InstallSnapshotRequest{
+	return inFlightSnapshot{data: data, req: raft.InstallSnapshotRequest{
 		RPCHeader:       raft.RPCHeader{ProtocolVersion: raftProtocol, ID: []byte(leader.cfg.MemberID), Addr: []byte(leader.cfg.RaftAddr)},
 		SnapshotVersion: meta.Version, Term: leader.group.raft.CurrentTerm(), LastLogIndex: meta.Index, LastLogTerm: meta.Term,
 		Size: meta.Size, Configuration: raft.EncodeConfiguration(meta.Configuration), ConfigurationIndex: meta.ConfigurationIndex,
 	}}
 }
 
-func (s snapshotOnItsWay) arrive(from *Node, to Server) error {
+func (s inFlightSnapshot) arrive(from *Node, to Server) error {
 	return from.group.trans.NetworkTransport.InstallSnapshot(raft.ServerID(to.ID), peernet.Target(raft.ServerID(to.ID), raft.ServerAddress(to.RaftAddr)), &s.req,
 		&raft.InstallSnapshotResponse{}, bytes.NewReader(s.data))
 }
@@ -72,7 +72,7 @@ func TestLateSnapshotDropsNoAcknowledgedEntry(t *testing.T) {
 	})
 }
 
-// After an install, a member continues from the log, even if its first writes fail or its answers
+// After an install, a member continues from the log, even if its first writes fail or its responses
 // are lost.
 func TestMemberGoesOnAfterAnInstall(t *testing.T) {
 	for _, store := range []logstore.Kind{logstore.Bolt, logstore.WAL} {
@@ -85,7 +85,7 @@ func TestMemberGoesOnAfterAnInstall(t *testing.T) {
 }
 
 func goesOnAfterInstall(t *testing.T, store logstore.Kind, lost bool) {
-	c, leader, behind := lagging(t, func(c *cluster) {
+	c, leader, behind := clusterWithLaggingMember(t, func(c *cluster) {
 		c.configure = func(_ int, cfg *Config) { cfg.LogStore, cfg.wal.SegmentBytes = store, shortSegment }
 	})
 	var log *faultyLog
@@ -133,7 +133,7 @@ func goesOnAfterInstall(t *testing.T, store logstore.Kind, lost bool) {
 // installs a snapshot once and then continues from the log, even during writes.
 func TestSlowInstallIsNotRepeated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, leader, behind := lagging(t)
+		c, leader, behind := clusterWithLaggingMember(t)
 		c.configure = func(_ int, cfg *Config) {
 			cfg.beforeInstallCall = func(string) { time.Sleep(6 * time.Second) }
 		}

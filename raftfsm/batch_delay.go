@@ -5,94 +5,94 @@ import (
 	"time"
 )
 
-// gathering delays the next entry of a busy member until the clients of the last entry have sent
-// their next commands. These clients were just answered. Without the delay, clients split into two
-// halves: the commands of one half are in the log while the other half waits. Then every entry has
-// half the possible size, at the same cost.
-type gathering struct {
-	// wanted is the number of waiting commands that ends the wait. It is 0 while there is no wait.
+// batchDelay delays the next entry of a busy member until the clients of the last entry have sent
+// their next commands. These clients have just received their responses. Without the delay, clients
+// split into two halves: the commands of one half are in the log while the other half waits. Then
+// every entry has half the possible size, at the same cost.
+type batchDelay struct {
+	// target is the number of waiting commands that ends the wait. It is 0 while there is no wait.
 	// proposer.mu guards it.
-	wanted int
-	// enough receives a value when wanted is reached.
-	enough chan struct{}
+	target int
+	// reached receives a value when target is reached.
+	reached chan struct{}
 
-	// waits schedules waits, which are worthwhile if clients come back. It belongs to the goroutine
-	// of proposer.run.
-	waits tries
+	// backoff makes waits rarer while they gain no commands. It belongs to the goroutine of
+	// proposer.run.
+	backoff skipBackoff
 }
 
-// Limits of a wait.
+// Limits for the delay of a batch.
 const (
-	// minGather is the lowest load at which a member waits. The load is the number of commands in
-	// the last entry, plus the number of waiting commands.
-	minGather = 16
-	// maxGather limits every wait. A wait also takes at most as long as the last entry took.
-	maxGather = 50 * time.Millisecond
-	// gatherBytes is the size of the waiting commands that ends the wait. A larger entry would not
-	// save much.
-	gatherBytes = 1 << 20
+	// minDelayCommands is the lowest load at which a member waits. The load is the number of
+	// commands in the last entry, plus the number of waiting commands.
+	minDelayCommands = 16
+	// maxBatchDelay limits every wait. A wait also takes at most as long as the last entry took.
+	maxBatchDelay = 50 * time.Millisecond
+	// delayEndBytes is the size of the waiting commands that ends the wait. A larger entry would
+	// not save much.
+	delayEndBytes = 1 << 20
 )
 
-// gather waits until almost all clients of the last entry have sent their next commands. last is
-// the number of commands in that entry. took is how long the entry took.
-func (p *proposer) gather(ctx context.Context, last int, took time.Duration) {
-	g := &p.gathering
+// delayBatch waits until almost all clients of the last entry have sent their next commands. last
+// is the number of commands in that entry. took is how long the entry took.
+func (p *proposer) delayBatch(ctx context.Context, last int, took time.Duration) {
+	g := &p.delay
 	p.mu.Lock()
 	before := p.waiting
 	wanted := min(before+last-(before+last)/16, maxBatchCommands)
-	if before+last < minGather || before >= wanted || p.bytes >= gatherBytes || !g.waits.due() {
+	if before+last < minDelayCommands || before >= wanted || p.bytes >= delayEndBytes || !g.backoff.due() {
 		p.mu.Unlock()
 		return
 	}
-	g.wanted = wanted
+	g.target = wanted
 	p.mu.Unlock()
-	g.wait(ctx, min(took, maxGather))
-	g.waits.judge(p.endGather()-before >= last/2)
+	g.wait(ctx, min(took, maxBatchDelay))
+	g.backoff.record(p.endDelay()-before >= last/2)
 }
 
-func (g *gathering) wait(ctx context.Context, limit time.Duration) {
+func (g *batchDelay) wait(ctx context.Context, limit time.Duration) {
 	timer := time.NewTimer(limit)
 	defer timer.Stop()
 	select {
-	case <-g.enough:
+	case <-g.reached:
 	case <-timer.C:
 	case <-ctx.Done():
 	}
 }
 
-// endGather ends a wait and returns the number of waiting commands.
-func (p *proposer) endGather() int {
+// endDelay ends a wait and returns the number of waiting commands.
+func (p *proposer) endDelay() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.gathering.wanted = 0
+	p.delay.target = 0
 	select {
-	case <-p.gathering.enough: // wanted was reached just when the time was over
+	case <-p.delay.reached: // the target was reached just at the timeout
 	default:
 	}
 	return p.waiting
 }
 
-// arrived ends the wait if enough commands or bytes wait. It is called when a command was added.
-// proposer.mu is held.
-func (g *gathering) arrived(waiting, bytes int) {
-	if g.wanted > 0 && (waiting >= g.wanted || bytes >= gatherBytes) {
-		g.wanted = 0
-		g.enough <- struct{}{}
+// commandAdded ends the wait if enough commands or bytes wait. It is called when a command was
+// added. proposer.mu is held.
+func (g *batchDelay) commandAdded(waiting, bytes int) {
+	if g.target > 0 && (waiting >= g.target || bytes >= delayEndBytes) {
+		g.target = 0
+		g.reached <- struct{}{}
 	}
 }
 
-// tries schedules attempts. They become rarer while they are in vain.
-type tries struct {
-	// skip is the number of occasions to skip before the next attempt. pause is the number of
-	// occasions that were skipped after the last attempt in vain.
-	skip, pause int
+// skipBackoff is an exponential backoff that counts skipped occasions instead of time.
+type skipBackoff struct {
+	// skip is the number of occasions to skip before the next attempt. lastSkip is the number of
+	// occasions that were skipped after the last failed attempt.
+	skip, lastSkip int
 }
 
-// maxPause is the largest number of occasions to skip between two attempts.
-const maxPause = 64
+// maxSkip is the largest number of occasions to skip between two attempts.
+const maxSkip = 64
 
 // due reports whether to make an attempt. It is called once at each occasion.
-func (t *tries) due() bool {
+func (t *skipBackoff) due() bool {
 	if t.skip > 0 {
 		t.skip--
 		return false
@@ -100,11 +100,11 @@ func (t *tries) due() bool {
 	return true
 }
 
-func (t *tries) judge(worthwhile bool) {
+func (t *skipBackoff) record(worthwhile bool) {
 	if worthwhile {
-		t.pause = 0
+		t.lastSkip = 0
 		return
 	}
-	t.pause = min(2*t.pause+1, maxPause)
-	t.skip = t.pause
+	t.lastSkip = min(2*t.lastSkip+1, maxSkip)
+	t.skip = t.lastSkip
 }

@@ -11,16 +11,16 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// entryTime is how long an entry takes in these tests. turnTime is how long a client needs before
+// entryTime is how long an entry takes in these tests. thinkTime is how long a client needs before
 // its next command.
 const (
 	entryTime = 10 * time.Millisecond
-	turnTime  = time.Millisecond
+	thinkTime = time.Millisecond
 )
 
-// gatherLoad runs senders for a second against a proposer whose entries take entryTime each. It
+// runBatchLoad runs senders for a second against a proposer whose entries take entryTime each. It
 // returns the size of each entry, and the total time between entries.
-func gatherLoad(t *testing.T, senders int, send func(ctx context.Context, propose func())) (sizes []int, delay time.Duration) {
+func runBatchLoad(t *testing.T, senders int, send func(ctx context.Context, propose func())) (sizes []int, delay time.Duration) {
 	t.Helper()
 	p := newProposer()
 	running, stop := context.WithCancel(t.Context())
@@ -55,17 +55,17 @@ func gatherLoad(t *testing.T, senders int, send func(ctx context.Context, propos
 	return sizes, delay
 }
 
-// turns returns a sender that sends its next command turnTime after the last answer. The clients
-// begin at different times.
-func turns() func(ctx context.Context, propose func()) {
+// closedLoopSender returns a sender that sends its next command thinkTime after the last response.
+// The clients begin at different times.
+func closedLoopSender() func(ctx context.Context, propose func()) {
 	var mu sync.Mutex
 	n := time.Duration(0)
 	return func(ctx context.Context, propose func()) {
 		mu.Lock()
 		n++
-		later := n * turnTime / 4
+		later := n * thinkTime / 4
 		mu.Unlock()
-		for time.Sleep(later); ctx.Err() == nil; time.Sleep(turnTime) {
+		for time.Sleep(later); ctx.Err() == nil; time.Sleep(thinkTime) {
 			propose()
 		}
 	}
@@ -81,7 +81,7 @@ func total(sizes []int) (sum int) {
 func TestClientsOfAnEntryAreGathered(t *testing.T) {
 	for _, clients := range []int{32, 64, 256} {
 		synctest.Test(t, func(t *testing.T) {
-			sizes, _ := gatherLoad(t, clients, turns())
+			sizes, _ := runBatchLoad(t, clients, closedLoopSender())
 			if len(sizes) < 50 {
 				t.Fatalf("%d entries in a second", len(sizes))
 			}
@@ -95,15 +95,16 @@ func TestClientsOfAnEntryAreGathered(t *testing.T) {
 
 func TestLoneClientIsNotDelayed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		sizes, delay := gatherLoad(t, 1, turns())
-		if len(sizes) < 85 || delay > time.Duration(len(sizes)+1)*turnTime {
+		sizes, delay := runBatchLoad(t, 1, closedLoopSender())
+		if len(sizes) < 85 || delay > time.Duration(len(sizes)+1)*thinkTime {
 			t.Errorf("%d entries, %v between them: %v", len(sizes), delay, sizes)
 		}
 	})
 }
 
-// byThemselves returns a sender that sends commands at fixed times, without waiting for answers.
-func byThemselves(period time.Duration) func(ctx context.Context, propose func()) {
+// openLoopSender returns a sender that sends commands at fixed times, without waiting for
+// responses.
+func openLoopSender(period time.Duration) func(ctx context.Context, propose func()) {
 	return func(ctx context.Context, propose func()) {
 		var under sync.WaitGroup
 		for ; ctx.Err() == nil; time.Sleep(period) {
@@ -115,17 +116,17 @@ func byThemselves(period time.Duration) func(ctx context.Context, propose func()
 
 func TestFewCommandsAreNotDelayed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		sizes, delay := gatherLoad(t, 1, byThemselves(2*turnTime))
+		sizes, delay := runBatchLoad(t, 1, openLoopSender(2*thinkTime))
 		if len(sizes) < 95 || delay > 0 {
 			t.Errorf("%d entries, %v between them: %v", len(sizes), delay, sizes)
 		}
 	})
 }
 
-// Commands that don't depend on answers wait for one more entry at most.
+// Commands that don't depend on responses wait for one more entry at most.
 func TestCommandsThatComeByThemselvesWaitForOneEntry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		sizes, delay := gatherLoad(t, 1, byThemselves(turnTime/4))
+		sizes, delay := runBatchLoad(t, 1, openLoopSender(thinkTime/4))
 		if len(sizes) < 40 || delay > time.Duration(len(sizes))*entryTime {
 			t.Errorf("%d entries, %v between them: %v", len(sizes), delay, sizes)
 		}
@@ -137,7 +138,7 @@ func TestClientsThatDoNotComeBackAreNotAwaited(t *testing.T) {
 		p := newProposer()
 		began := time.Now()
 		for range 200 {
-			p.gather(t.Context(), 100, entryTime)
+			p.delayBatch(t.Context(), 100, entryTime)
 		}
 		if waited := time.Since(began); waited > 10*entryTime {
 			t.Errorf("waited %v", waited)
@@ -148,13 +149,13 @@ func TestClientsThatDoNotComeBackAreNotAwaited(t *testing.T) {
 func TestFullEntryIsNotDelayed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newProposer()
-		large := &state.Proposal{Kind: storagepb.CommandKind_COMMAND_KIND_PUT, Payload: &storagepb.Put{Value: make([]byte, gatherBytes/2)}}
+		large := &state.Proposal{Kind: storagepb.CommandKind_COMMAND_KIND_PUT, Payload: &storagepb.Put{Value: make([]byte, delayEndBytes/2)}}
 		if _, _, err := p.add(t.Context(), large); err != nil {
 			t.Fatal(err)
 		}
 		var gathered sync.WaitGroup
 		began := time.Now()
-		gathered.Go(func() { p.gather(t.Context(), 100, entryTime) })
+		gathered.Go(func() { p.delayBatch(t.Context(), 100, entryTime) })
 		synctest.Wait()
 		if _, _, err := p.add(t.Context(), large); err != nil {
 			t.Fatal(err)
@@ -176,7 +177,7 @@ func TestEntryFullOfSmallCommandsIsNotDelayed(t *testing.T) {
 			}
 		}
 		began := time.Now()
-		p.gather(t.Context(), maxBatchCommands, entryTime)
+		p.delayBatch(t.Context(), maxBatchCommands, entryTime)
 		if waited := time.Since(began); waited > 0 {
 			t.Errorf("waited %v", waited)
 		}

@@ -14,10 +14,10 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/logstore"
 )
 
-// How often a member without data tries to found or join its cluster.
+// How often a member without data tries to bootstrap or join its cluster.
 const (
-	foundInterval = 100 * time.Millisecond
-	joinInterval  = 500 * time.Millisecond
+	bootstrapInterval = 100 * time.Millisecond
+	joinInterval      = 500 * time.Millisecond
 	// waitingLogInterval is how often such a member logs what it waits for.
 	waitingLogInterval = 10 * time.Second
 )
@@ -40,8 +40,8 @@ type bootstrap struct {
 	admitted atomic.Bool
 	// waiting says what a member without data waits for.
 	waiting atomic.Pointer[string]
-	// callerAddrs are the raft addresses of members that dialled this member before it was admitted.
-	// mu guards them, and wake signals each such attempt.
+	// callerAddrs are the raft addresses of members that dialled this member before it was
+	// admitted. mu guards them, and wake signals each such attempt.
 	mu          sync.Mutex
 	callerAddrs []string
 	wake        chan struct{}
@@ -49,18 +49,18 @@ type bootstrap struct {
 	singleSince time.Time
 }
 
-// start lets a member without data found or join the cluster that it is configured for. It returns
-// an error if the member must not take part. If the member can't enter yet, enter returns nil and
-// goes on in the background.
+// start lets a member without data bootstrap or join the cluster that it is configured for. It
+// returns an error if the member must not take part. If the member has to wait for other members,
+// start returns nil and goes on in the background.
 func (bs *bootstrap) start(ctx context.Context) error {
 	if bs.cfg.InitialClusterState == ClusterExisting {
 		return bs.startWith(ctx, bs.tryJoin, joinInterval)
 	}
-	return bs.startWith(ctx, bs.tryCreate, foundInterval)
+	return bs.startWith(ctx, bs.tryCreate, bootstrapInterval)
 }
 
-// startWith calls try once. If this member can't enter yet, startWith repeats the call in the
-// background.
+// startWith calls try once. If this member has to wait for other members, startWith repeats the
+// call in the background.
 func (bs *bootstrap) startWith(ctx context.Context, try func(context.Context) (string, error), interval time.Duration) error {
 	waiting, err := try(ctx)
 	if err != nil || waiting == "" {
@@ -73,14 +73,14 @@ func (bs *bootstrap) startWith(ctx context.Context, try func(context.Context) (s
 // retry calls try until the member takes part, try returns an error, or ctx ends. It
 // regularly logs what the member waits for.
 func (bs *bootstrap) retry(ctx context.Context, try func(context.Context) (string, error), interval time.Duration, waiting string) {
-	var said string
-	var saidAt time.Time
+	var logged string
+	var loggedAt time.Time
 	for {
 		now := waiting
 		bs.waiting.Store(&now)
-		if waiting != said || time.Since(saidAt) >= waitingLogInterval {
+		if waiting != logged || time.Since(loggedAt) >= waitingLogInterval {
 			bs.log.Info("this member waits", "for", waiting)
-			said, saidAt = waiting, time.Now()
+			logged, loggedAt = waiting, time.Now()
 		}
 		select {
 		case <-time.After(interval):
@@ -112,7 +112,7 @@ func (bs *bootstrap) prepare(hasData bool) (interrupted bool, err error) {
 	case bs.cfg.InitialClusterState == "":
 		err = ErrClusterStateNeeded
 	case bs.cfg.InitialClusterState == ClusterNew:
-		err = bs.cfg.validateFounders()
+		err = bs.cfg.validateInitialCluster()
 	}
 	bs.admitted.Store(hasData && err == nil)
 	return interrupted, err
@@ -120,7 +120,7 @@ func (bs *bootstrap) prepare(hasData bool) (interrupted bool, err error) {
 
 // resume is like start, but continues an interrupted bootstrap.
 func (bs *bootstrap) resume(ctx context.Context) error {
-	return bs.startWith(ctx, bs.tryResume, foundInterval)
+	return bs.startWith(ctx, bs.tryResume, bootstrapInterval)
 }
 
 // isAdmitted reports whether other members may send raft messages to this member.
@@ -133,20 +133,19 @@ func (bs *bootstrap) waitingFor() string { return valueOf(bs.waiting.Load()) }
 func (bs *bootstrap) addToHistory(r *peerpb.HistoryRequest, response *peerpb.HistoryResponse) {
 	bs.file.view(func(f *memberFile) {
 		switch {
-		case len(f.Founders) > 0:
-			nonce, founder := f.Founders[r.GetMemberId()]
-			response.ClusterId, response.Nonce = cmp.Or(response.ClusterId, f.ClusterID), f.Nonce // the cluster may have been founded just now
-			response.FoundedWith = founder && r.GetNonce() == nonce
-			response.Known = response.Known || founder && r.GetNonce() != nonce
+		case len(f.InitialNonces) > 0:
+			nonce, isInitial := f.InitialNonces[r.GetMemberId()]
+			response.ClusterId, response.Nonce = cmp.Or(response.ClusterId, f.ClusterID), f.Nonce // the cluster may have been bootstrapped just now
+			response.FoundedWith = isInitial && r.GetNonce() == nonce
+			response.Known = response.Known || isInitial && r.GetNonce() != nonce
 		case bs.cfg.InitialClusterState == ClusterNew && !bs.admitted.Load() && response.ClusterId == 0:
 			response.Nonce, response.Founders = f.Nonce, bs.initialMembers()
 		}
 	})
 }
 
-// knownPeers returns the members to ask, which are all other members. A member that was added but
-// has no state yet doesn't know them. It asks its acquaintances, because it may have been removed
-// already.
+// knownPeers returns all other members. A member that was added but has no state yet doesn't know
+// them. It uses seedAddrs, because it may have been removed already.
 func (bs *bootstrap) knownPeers() []Server {
 	var others []Server
 	servers := bs.group.configuration().Servers

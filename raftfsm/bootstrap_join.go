@@ -11,18 +11,18 @@ import (
 
 // A member without data joins a cluster when the metasrv leader says that the cluster has added it,
 // and that it is new. Until then it refuses raft, but remembers the addresses of members that dial
-// it ("knocks"). It asks these members, and the members of --initial-cluster, whether it was added.
+// it. It asks these members, and the members of --initial-cluster, whether it was added.
 
-// maxKnocks limits the number of addresses that a member without data remembers.
-const maxKnocks = 8
+// maxCallerAddrs limits the number of addresses that a member without data remembers.
+const maxCallerAddrs = 8
 
-// recordCaller records that a member of a cluster has tried to speak raft to this member. For a new
-// member, that is the first sign of its cluster.
+// recordCaller records that a member of a cluster has tried to send raft messages to this member.
+// For a new member, that is the first sign of its cluster.
 func (bs *bootstrap) recordCaller(addr string) {
 	bs.mu.Lock()
 	if addr != "" && !slices.Contains(bs.callerAddrs, addr) {
 		bs.callerAddrs = append(bs.callerAddrs, addr)
-		bs.callerAddrs = bs.callerAddrs[max(0, len(bs.callerAddrs)-maxKnocks):]
+		bs.callerAddrs = bs.callerAddrs[max(0, len(bs.callerAddrs)-maxCallerAddrs):]
 	}
 	bs.mu.Unlock()
 	select {
@@ -91,7 +91,7 @@ func (bs *bootstrap) tryJoin(ctx context.Context) (waiting string, err error) {
 	return waiting, nil
 }
 
-// join lets the members of the cluster speak raft to this member.
+// join lets the members of the cluster send raft messages to this member.
 func (bs *bootstrap) join(cluster peernet.Identity) error {
 	if err := bs.file.edit(func(f *memberFile) { f.ClusterID, f.Incarnation = cluster.Cluster, cluster.Incarnation }); err != nil {
 		return err

@@ -16,15 +16,16 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/logstore"
 )
 
-// A cluster is founded by all of its founders or not at all. Each founder asks all others, and
-// founds the cluster when every one has answered that it is new, too. From then on, each founder
-// knows the random number (nonce) in the folder of every other founder. If a founder's folder is
-// replaced later, it has another nonce, and the founder is refused. A founder also gives up if it
-// finds members of a cluster that it is not part of. The answers of a majority would not be enough:
-// the founder that doesn't answer may be the last one with data.
+// A bootstrap needs all initial members. Each initial member asks all others, and bootstraps the
+// cluster when every one has responded that it is new, too. From then on, each initial member knows
+// the random number (nonce) in the folder of every other initial member. If an initial member's
+// folder is replaced later, it has another nonce, and the initial member is refused. An initial
+// member also gives up if it finds members of a cluster that it is not part of. The responses of a
+// majority would not be enough: the initial member that doesn't respond may be the last one with
+// data.
 
-// tryCreate founds the cluster if every other founder is ready. Otherwise waiting says what is
-// missing.
+// tryCreate bootstraps the cluster if every other initial member is ready. Otherwise waiting says
+// what is missing.
 func (bs *bootstrap) tryCreate(ctx context.Context) (waiting string, err error) {
 	var others []Server
 	for _, s := range bs.cfg.InitialCluster {
@@ -39,11 +40,11 @@ func (bs *bootstrap) tryCreate(ctx context.Context) (waiting string, err error) 
 	}
 	nonces := map[string]uint64{bs.cfg.MemberID: bs.file.Nonce}
 	var missing []string
-	answers := bs.peers.askHistories(ctx, others)
-	for i, answer := range answers {
-		reason, err := bs.checkInitialMember(others[i], answer)
+	responses := bs.peers.askHistories(ctx, others)
+	for i, resp := range responses {
+		reason, err := bs.checkInitialMember(others[i], resp)
 		if errors.Is(err, errLostData) {
-			return "", bs.self.errDataLost(others[i].ID, bs.dataLossAdvice(others, answers))
+			return "", bs.self.errDataLost(others[i].ID, bs.dataLossAdvice(others, responses))
 		}
 		if err != nil {
 			return "", err
@@ -51,24 +52,24 @@ func (bs *bootstrap) tryCreate(ctx context.Context) (waiting string, err error) 
 		if reason != "" {
 			missing = append(missing, reason)
 		}
-		nonces[others[i].ID] = answer.GetNonce()
+		nonces[others[i].ID] = resp.GetNonce()
 	}
 	if len(missing) > 0 {
 		return "all founders of the new cluster: " + strings.Join(missing, "; "), nil
 	}
-	cluster := foundedID(nonces)
-	for i, answer := range answers {
-		if answer.GetFoundedWith() && answer.GetClusterId() != cluster {
-			return fmt.Sprintf("the earlier data folder of a founder. The folder was replaced after %s at %s had founded cluster %d. "+
-				"Put the earlier folder back, or correct --initial-cluster if it has changed since then", others[i].ID, others[i].RaftAddr, answer.GetClusterId()), nil
+	cluster := clusterIDFromNonces(nonces)
+	for i, resp := range responses {
+		if resp.GetFoundedWith() && resp.GetClusterId() != cluster {
+			return fmt.Sprintf("the earlier data folder of an initial member. The folder was replaced after %s at %s had bootstrapped cluster %d. "+
+				"Put the earlier folder back, or correct --initial-cluster if it has changed since then", others[i].ID, others[i].RaftAddr, resp.GetClusterId()), nil
 		}
 	}
 	return "", bs.createCluster(ctx, cluster, nonces)
 }
 
-// foundedID returns the id of the cluster that founders with these nonces found. So each founder
-// knows the id before the first entry.
-func foundedID(nonces map[string]uint64) uint64 {
+// clusterIDFromNonces returns the cluster id that follows from the nonces of the initial members.
+// So each initial member knows the id before the first entry.
+func clusterIDFromNonces(nonces map[string]uint64) uint64 {
 	id := xxhash.New()
 	for _, member := range slices.Sorted(maps.Keys(nonces)) {
 		_, _ = fmt.Fprintf(id, "%s=%x\n", member, nonces[member])
@@ -79,73 +80,73 @@ func foundedID(nonces map[string]uint64) uint64 {
 // errLostData says that this member has taken part in the cluster, and has lost its data.
 var errLostData = errors.New("the data of this member is lost")
 
-// checkInitialMember returns why another founder is not ready, or "" if it is ready. An error means that
-// this member must not found the cluster.
-func (bs *bootstrap) checkInitialMember(s Server, answer *peerpb.HistoryResponse) (waiting string, err error) {
+// checkInitialMember returns why another initial member is not ready, or "" if it is ready. An
+// error means that this member must not bootstrap the cluster.
+func (bs *bootstrap) checkInitialMember(s Server, resp *peerpb.HistoryResponse) (waiting string, err error) {
 	switch {
-	case answer == nil:
+	case resp == nil:
 		if cause := bs.peers.tlsError(s.RaftAddr); cause != nil {
 			return fmt.Sprintf("TLS with %s fails: %v", s.ID, cause), nil
 		}
 		return fmt.Sprintf("%s at %s does not answer", s.ID, s.RaftAddr), nil
-	case answer.GetMemberId() != s.ID:
-		return fmt.Sprintf("%s is the address of member %q, not of %s", s.RaftAddr, answer.GetMemberId(), s.ID), nil
-	case answer.GetFoundedWith():
+	case resp.GetMemberId() != s.ID:
+		return fmt.Sprintf("%s is the address of member %q, not of %s", s.RaftAddr, resp.GetMemberId(), s.ID), nil
+	case resp.GetFoundedWith():
 		return "", nil
-	case answer.GetRemoved():
+	case resp.GetRemoved():
 		return "", bs.self.errRemoved(s.ID)
-	case answer.GetKnown():
+	case resp.GetKnown():
 		return "", errLostData
-	case answer.GetClusterId() != 0:
-		return "", fmt.Errorf("%s is empty, and member %s was started to found a new cluster. But member %s at %s already belongs to cluster %d, "+
+	case resp.GetClusterId() != 0:
+		return "", fmt.Errorf("%s is empty, and member %s was started to bootstrap a new cluster. But member %s at %s already belongs to cluster %d, "+
 			"and a new cluster would not have its data. Add a new member to that cluster: %s",
-			bs.cfg.DataDir, bs.cfg.MemberID, s.ID, s.RaftAddr, answer.GetClusterId(), joinAdvice(bs.self.raftAddr()))
-	case answer.GetNonce() == 0:
+			bs.cfg.DataDir, bs.cfg.MemberID, s.ID, s.RaftAddr, resp.GetClusterId(), joinAdvice(bs.self.raftAddr()))
+	case resp.GetNonce() == 0:
 		return fmt.Sprintf("%s at %s was not started with --initial-cluster-state new", s.ID, s.RaftAddr), nil
-	case !slices.Equal(answer.GetFounders(), bs.initialMembers()):
-		return fmt.Sprintf("%s at %s was started with another --initial-cluster: %s", s.ID, s.RaftAddr, strings.Join(answer.GetFounders(), ",")), nil
+	case !slices.Equal(resp.GetFounders(), bs.initialMembers()):
+		return fmt.Sprintf("%s at %s was started with another --initial-cluster: %s", s.ID, s.RaftAddr, strings.Join(resp.GetFounders(), ",")), nil
 	}
 	return "", nil
 }
 
-// createCluster stores the nonces of the founders, and then makes raft create the cluster.
+// createCluster stores the nonces of the initial members, and then makes raft create the cluster.
 func (bs *bootstrap) createCluster(ctx context.Context, cluster uint64, nonces map[string]uint64) error {
-	if err := bs.file.edit(func(f *memberFile) { f.Founders, f.ClusterID = nonces, cluster }); err != nil {
+	if err := bs.file.edit(func(f *memberFile) { f.InitialNonces, f.ClusterID = nonces, cluster }); err != nil {
 		return err
 	}
-	bs.log.Info("founding the cluster", "members", len(nonces))
+	bs.log.Info("bootstrapping the cluster", "members", len(nonces))
 	var c raft.Configuration
 	for _, s := range bs.cfg.InitialCluster {
 		c.Servers = append(c.Servers, raft.Server{
 			Suffrage: raft.Voter, ID: raft.ServerID(s.ID), Address: raft.ServerAddress(s.RaftAddr),
 		})
 	}
-	err := bs.life.awaitFuture(ctx, call(func() error {
-		bs.store.SetFounding(true)
-		defer bs.store.SetFounding(false) // once raft has answered, because awaitFuture may return earlier
+	err := bs.life.awaitFuture(ctx, funcFuture(func() error {
+		bs.store.SetBootstrapping(true)
+		defer bs.store.SetBootstrapping(false) // once raft has responded, because awaitFuture may return earlier
 		return bs.group.raft.BootstrapCluster(c).Error()
 	}))
 	switch {
-	case errors.Is(err, raft.ErrCantBootstrap): // another founder was faster, and this member has its log
+	case errors.Is(err, raft.ErrCantBootstrap): // another initial member was faster, and this member has its log
 	case err != nil && bs.disk.Refusing() != nil:
-		return fmt.Errorf("found the cluster: %w", (*disk.Space)(nil).FullError()) // raft returns ErrDiskFull as text only
+		return fmt.Errorf("bootstrap the cluster: %w", (*disk.Space)(nil).FullError()) // raft returns ErrDiskFull as text only
 	case err != nil:
-		return fmt.Errorf("found the cluster: %w", err)
+		return fmt.Errorf("bootstrap the cluster: %w", err)
 	}
 	bs.admitted.Store(true)
 	return nil
 }
 
-// Raft founds a cluster with two writes: first term 1, then the first entry, which lists the
-// members. A member may end between the two writes, or find no space for the entry. It then knows
-// no members, and raft would never found the cluster again. Such a member finishes the founding at
-// its next start. Meanwhile it may take part: votes begin with term 2, so it has not voted yet. If
-// another founder got further, the metasrv leader sends this member the log.
+// Raft bootstraps a cluster with two writes: first term 1, then the first entry, which lists the
+// members. A member may stop between the two writes, or find no space for the entry. It then knows
+// no members, and raft would never bootstrap the cluster again. Such a member finishes the
+// bootstrap at its next start. Meanwhile it may take part: votes begin with term 2, so it has not
+// voted yet. If another initial member got further, the metasrv leader sends this member the log.
 
-// resetInterrupted prepares raft to found the cluster again. It returns false if no founding was
-// interrupted.
+// resetInterrupted prepares raft to bootstrap the cluster again. It returns false if no bootstrap
+// was interrupted.
 func (bs *bootstrap) resetInterrupted() (bool, error) {
-	if len(bs.file.Founders) == 0 || bs.applied.Index() > 0 {
+	if len(bs.file.InitialNonces) == 0 || bs.applied.Index() > 0 {
 		return false, nil
 	}
 	last, err := bs.store.LastIndex()
@@ -157,11 +158,11 @@ func (bs *bootstrap) resetInterrupted() (bool, error) {
 			return false, err
 		}
 	}
-	bs.log.Warn("the founding of the cluster was interrupted, and continues now")
+	bs.log.Warn("the bootstrap of the cluster was interrupted, and continues now")
 	return true, bs.store.SetUint64(logstore.KeyCurrentTerm, 0)
 }
 
-// tryResume does the work of tryCreate for a member whose founding was interrupted.
+// tryResume does the work of tryCreate for a member whose bootstrap was interrupted.
 func (bs *bootstrap) tryResume(ctx context.Context) (waiting string, err error) {
 	if last, err := bs.store.LastIndex(); err != nil || last > 0 || bs.applied.Index() > 0 {
 		return "", err // the metasrv leader has sent it the log or the state
@@ -171,9 +172,9 @@ func (bs *bootstrap) tryResume(ctx context.Context) (waiting string, err error) 
 		ids = append(ids, s.ID)
 	}
 	slices.Sort(ids)
-	if founders := slices.Sorted(maps.Keys(bs.file.Founders)); bs.cfg.validateFounders() != nil || !slices.Equal(ids, founders) {
-		return fmt.Sprintf("the metasrv leader, because the founding of the cluster was interrupted. If there is no metasrv leader, "+
-			"start this member with the --initial-cluster of its first start, which named %s", strings.Join(founders, ", ")), nil
+	if initialMembers := slices.Sorted(maps.Keys(bs.file.InitialNonces)); bs.cfg.validateInitialCluster() != nil || !slices.Equal(ids, initialMembers) {
+		return fmt.Sprintf("the metasrv leader, because the bootstrap of the cluster was interrupted. If there is no metasrv leader, "+
+			"start this member with the --initial-cluster of its first start, which named %s", strings.Join(initialMembers, ", ")), nil
 	}
 	return bs.tryCreate(ctx)
 }
@@ -192,11 +193,11 @@ func (bs *bootstrap) initialMembers() []string {
 
 // dataLossAdvice returns what the operator can do if this member has lost its data. A majority of
 // the members must agree to a replacement, so the advice depends on which of them have data.
-func (bs *bootstrap) dataLossAdvice(others []Server, answers []*peerpb.HistoryResponse) string {
+func (bs *bootstrap) dataLossAdvice(others []Server, responses []*peerpb.HistoryResponse) string {
 	all, have := []string{bs.cfg.MemberID}, []string{}
-	for i, answer := range answers {
+	for i, resp := range responses {
 		all = append(all, others[i].ID)
-		if answer.GetClusterId() != 0 {
+		if resp.GetClusterId() != 0 {
 			have = append(have, others[i].ID)
 		}
 	}

@@ -13,8 +13,9 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/peernet"
 )
 
-// Rule 1: all founders found a cluster together, as soon as the last of them has started.
-func TestFoundersWaitForEachOther(t *testing.T) {
+// Rule 1: all initial members bootstrap a cluster together, as soon as the last of them has
+// started.
+func TestInitialMembersWaitForEachOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		for i := range 3 {
@@ -28,7 +29,7 @@ func TestFoundersWaitForEachOther(t *testing.T) {
 		time.Sleep(time.Minute)
 		for i := range 2 {
 			if _, leads := c.nodes[i].Leadership(); leads || c.nodes[i].ClusterID() != 0 {
-				t.Errorf("member %s has founded a cluster without member c", c.servers[i].ID)
+				t.Errorf("member %s has bootstrapped a cluster without member c", c.servers[i].ID)
 			}
 			if w := c.nodes[i].Status().Waiting; !strings.Contains(w, "c at c:3003 does not answer") {
 				t.Errorf("member %s waits for %q", c.servers[i].ID, w)
@@ -38,7 +39,7 @@ func TestFoundersWaitForEachOther(t *testing.T) {
 		c.start(2)
 		c.leader()
 		if took := time.Since(began); took > 1500*time.Millisecond {
-			t.Errorf("the cluster was there %s after its last founder", took)
+			t.Errorf("the cluster was there %s after its last initial member", took)
 		}
 		eventually(t, "all are of one cluster", func() bool {
 			id := c.nodes[0].ClusterID()
@@ -47,14 +48,14 @@ func TestFoundersWaitForEachOther(t *testing.T) {
 	})
 }
 
-// A founder that was missing when the others began is admitted if its folder is still the folder
-// that they know.
-func TestFounderThatStoppedAtTheWrongMoment(t *testing.T) {
+// An initial member that was missing when the others began is admitted if its folder is still the
+// folder that they know.
+func TestInitialMemberThatMissedTheBootstrap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.leader()
 		c.stop(2)
-		c.unfound(2, c.nodes[0].storage.file.Founders["c"])
+		c.undoBootstrap(2, c.nodes[0].storage.file.InitialNonces["c"])
 		n := c.start(2)
 		eventually(t, "it follows the others", func() bool { return n.ClusterID() == c.nodes[0].ClusterID() })
 	})
@@ -97,9 +98,9 @@ func TestAdviceWhereNoMajorityHasData(t *testing.T) {
 	}
 }
 
-// unfound resets the folder of a stopped member to its content before the founding, which is only
-// the nonce.
-func (c *cluster) unfound(i int, nonce uint64) {
+// undoBootstrap resets the folder of a stopped member to its content before the bootstrap, which is
+// only the nonce.
+func (c *cluster) undoBootstrap(i int, nonce uint64) {
 	c.t.Helper()
 	if err := os.RemoveAll(c.folder(i)); err != nil {
 		c.t.Fatal(err)
@@ -117,28 +118,29 @@ func (c *cluster) unfound(i int, nonce uint64) {
 	}
 }
 
-// A late founder founds the same cluster as the others, or none. If the folder of another founder
-// was replaced meanwhile, the late founder waits until that folder is put back.
-func TestLateFounderFoundsNoOtherCluster(t *testing.T) {
+// A late initial member bootstraps the same cluster as the others, or none. If the folder of
+// another initial member was replaced meanwhile, the late initial member waits until that folder is
+// put back.
+func TestLateInitialMemberCreatesNoOtherCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.leader()
 		a := c.nodes[0]
 		c.stop(1)
 		c.stop(2)
-		c.unfound(2, a.storage.file.Founders["c"])
-		// Member b answers like a new member, because it has not heard yet that its data is lost.
+		c.undoBootstrap(2, a.storage.file.InitialNonces["c"])
+		// Member b responds like a new member, because it has not heard yet that its data is lost.
 		replaced := &peerpb.Response{History: &peerpb.HistoryResponse{MemberId: "b", Nonce: 1, Founders: a.bootstrap.initialMembers()}}
 		listener, err := c.net.Host("b:3003").Listen("b:3003")
 		if err != nil {
 			t.Fatal(err)
 		}
 		b := peernet.NewMux(c.net.Host("b:3003"), listener, "b:3003", func(conn net.Conn) {
-			peernet.Answer(t.Context(), conn, func(context.Context, *peerpb.Request) *peerpb.Response { return replaced })
+			peernet.Serve(t.Context(), conn, func(context.Context, *peerpb.Request) *peerpb.Response { return replaced })
 		}, openGateAt("b:3003"))
 		late := c.start(2)
-		eventually(t, "it waits or founds", func() bool { return late.Status().Waiting != "" || late.self.identity().Cluster != 0 })
-		if w := late.Status().Waiting; !strings.Contains(w, "the earlier data folder of a founder") {
+		eventually(t, "it waits or bootstraps", func() bool { return late.Status().Waiting != "" || late.self.identity().Cluster != 0 })
+		if w := late.Status().Waiting; !strings.Contains(w, "the earlier data folder of an initial member") {
 			t.Errorf("it waits for %q, and is of cluster %d, the others of %d", w, late.self.identity().Cluster, a.self.identity().Cluster)
 		}
 		if err := b.Close(); err != nil {
@@ -152,17 +154,17 @@ func TestLateFounderFoundsNoOtherCluster(t *testing.T) {
 	})
 }
 
-// Rule 1: a founder that has lost its data gives no vote. It waits while nobody can tell it about
-// the loss, and ends when somebody does.
-func TestFounderWithoutItsDataGivesNoVote(t *testing.T) {
+// Rule 1: an initial member that has lost its data gives no vote. It waits while nobody can tell it
+// about the loss, and ends when somebody does.
+func TestInitialMemberWithoutItsDataGivesNoVote(t *testing.T) {
 	for _, state := range []ClusterState{ClusterNew, ClusterExisting} {
 		t.Run(string(state), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { founderWithoutItsData(t, state) })
+			synctest.Test(t, func(t *testing.T) { initialMemberWithoutItsData(t, state) })
 		})
 	}
 }
 
-func founderWithoutItsData(t *testing.T, state ClusterState) {
+func initialMemberWithoutItsData(t *testing.T, state ClusterState) {
 	c := newCluster(t, 3)
 	at, leader := c.leader()
 	lost, behind := (at+1)%3, (at+2)%3
@@ -185,7 +187,7 @@ func founderWithoutItsData(t *testing.T, state ClusterState) {
 	time.Sleep(10 * time.Second)
 	n, err := Open(c.config(behind))
 	if state == ClusterNew {
-		// It learns of its loss as soon as the member that lags answers.
+		// It learns of its loss as soon as the member that lags responds.
 		eventually(t, "the empty member ends", func() bool { return empty.Err() != nil })
 	}
 	if err != nil {
@@ -218,22 +220,22 @@ func TestStrangersAreNotAdmitted(t *testing.T) {
 		own := n.self.identity()
 		for _, test := range []struct {
 			name    string
-			g       peernet.Greeting
+			g       peernet.Handshake
 			refusal string
 		}{
-			{"one of its own", peernet.Greeting{Identity: own, Addr: "b:3003"}, ""},
-			{"one that is new", peernet.Greeting{Addr: "b:3003"}, ""},
-			{"another cluster", peernet.Greeting{Identity: peernet.Identity{Cluster: own.Cluster + 1, Incarnation: 0}, Addr: "b:3003"}, "belongs to cluster"},
-			{"another incarnation", peernet.Greeting{Identity: peernet.Identity{Cluster: own.Cluster, Incarnation: 5}, Addr: "b:3003"}, "belongs to cluster"},
-			{"its own, for this member", peernet.Greeting{Identity: own, Addr: "b:3003", To: "a"}, ""},
-			{"its own, for another member", peernet.Greeting{Identity: own, Addr: "b:3003", To: "c"}, "wants to reach member c"},
+			{"one of its own", peernet.Handshake{Identity: own, Addr: "b:3003"}, ""},
+			{"one that is new", peernet.Handshake{Addr: "b:3003"}, ""},
+			{"another cluster", peernet.Handshake{Identity: peernet.Identity{Cluster: own.Cluster + 1, Incarnation: 0}, Addr: "b:3003"}, "belongs to cluster"},
+			{"another incarnation", peernet.Handshake{Identity: peernet.Identity{Cluster: own.Cluster, Incarnation: 5}, Addr: "b:3003"}, "belongs to cluster"},
+			{"its own, for this member", peernet.Handshake{Identity: own, Addr: "b:3003", To: "a"}, ""},
+			{"its own, for another member", peernet.Handshake{Identity: own, Addr: "b:3003", To: "c"}, "wants to reach member c"},
 		} {
 			if err := n.handshake.admit(test.g); (err == nil) != (test.refusal == "") || err != nil && !strings.Contains(err.Error(), test.refusal) {
 				t.Errorf("%s: %v", test.name, err)
 			}
 		}
 		// The member also closes refused connections on the network.
-		for _, g := range []peernet.Greeting{{Identity: own, Addr: "b:3003"}, {Identity: peernet.Identity{Cluster: own.Cluster + 1, Incarnation: 0}, Addr: "b:3003"}} {
+		for _, g := range []peernet.Handshake{{Identity: own, Addr: "b:3003"}, {Identity: peernet.Identity{Cluster: own.Cluster + 1, Incarnation: 0}, Addr: "b:3003"}} {
 			conn, err := c.net.Host("b:3003").Dial(t.Context(), "a:3003")
 			if err != nil {
 				t.Fatal(err)
@@ -253,5 +255,5 @@ func TestStrangersAreNotAdmitted(t *testing.T) {
 
 // openGateAt returns the gate of a member at an address. It admits every other member.
 func openGateAt(addr string) peernet.Gate {
-	return peernet.Gate{Greet: func(string) peernet.Greeting { return peernet.Greeting{Addr: addr} }, Admit: func(peernet.Greeting) error { return nil }}
+	return peernet.Gate{Greet: func(string) peernet.Handshake { return peernet.Handshake{Addr: addr} }, Admit: func(peernet.Handshake) error { return nil }}
 }

@@ -40,14 +40,14 @@ func (c *countedLog) Set(key, value []byte) error {
 }
 
 // At a first start, any write may find no space or be the last one of the process. The next start
-// finishes the founding, with one founder or three.
-func TestInterruptedFoundingIsFinished(t *testing.T) {
-	for _, founders := range []int{1, 3} {
+// finishes the bootstrap, with one initial member or three.
+func TestInterruptedBootstrapIsFinished(t *testing.T) {
+	for _, initialMembers := range []int{1, 3} {
 		for _, store := range []logstore.Kind{logstore.Bolt, logstore.WAL} {
 			for name, fault := range map[string]error{"full": refuse(), "broken": syscall.EIO} {
 				for write := int32(1); write <= 5; write++ {
-					t.Run(fmt.Sprintf("%d %s %s %d", founders, store, name, write), func(t *testing.T) {
-						synctest.Test(t, func(t *testing.T) { interruptedFounding(t, founders, store, fault, write) })
+					t.Run(fmt.Sprintf("%d %s %s %d", initialMembers, store, name, write), func(t *testing.T) {
+						synctest.Test(t, func(t *testing.T) { interruptedBootstrap(t, initialMembers, store, fault, write) })
 					})
 				}
 			}
@@ -55,14 +55,14 @@ func TestInterruptedFoundingIsFinished(t *testing.T) {
 	}
 }
 
-func interruptedFounding(t *testing.T, founders int, store logstore.Kind, fault error, write int32) {
-	c := &cluster{t: t, dir: disktest.MemoryDir(t), nodes: make([]*Node, founders), founders: founders, timing: DefaultTiming()}
-	for i := range founders {
+func interruptedBootstrap(t *testing.T, initialMembers int, store logstore.Kind, fault error, write int32) {
+	c := &cluster{t: t, dir: disktest.MemoryDir(t), nodes: make([]*Node, initialMembers), initialMembers: initialMembers, timing: DefaultTiming()}
+	for i := range initialMembers {
 		id := string(rune('a' + i))
 		c.servers = append(c.servers, Server{ID: id, RaftAddr: id + ":3003"})
 	}
 	var first []*Node
-	for i := range founders {
+	for i := range initialMembers {
 		cfg := c.config(i)
 		cfg.LogStore, cfg.wal.SegmentBytes = store, shortSegment
 		cfg.wrapLog = func(db logstore.DB) logstore.DB {
@@ -86,7 +86,7 @@ func interruptedFounding(t *testing.T, founders int, store logstore.Kind, fault 
 		_ = n.Close(context.Background())
 	}
 	c.configure = func(_ int, cfg *Config) { cfg.LogStore, cfg.wal.SegmentBytes = store, shortSegment }
-	for i := range founders {
+	for i := range initialMembers {
 		c.start(i)
 	}
 	defer func() {
@@ -101,29 +101,31 @@ func interruptedFounding(t *testing.T, founders int, store logstore.Kind, fault 
 	}
 }
 
-// Two of three founders start, and the founding of one of them was interrupted. The cluster accepts
-// that founder as it is.
-func TestHalfFoundedMemberIsFed(t *testing.T) {
+// Two of three initial members start, and the bootstrap of one of them was interrupted. The cluster
+// accepts that initial member as it is.
+func TestHalfBootstrappedMemberCatchesUp(t *testing.T) {
 	for name, state := range map[string]ClusterState{"with the flags of the first start": ClusterNew, "with those of a later one": ClusterExisting} {
-		t.Run(name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { halfFoundedIsFed(t, state) }) })
+		t.Run(name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { halfBootstrappedCatchesUp(t, state) }) })
 	}
 }
 
-func halfFoundedIsFed(t *testing.T, state ClusterState) {
+func halfBootstrappedCatchesUp(t *testing.T, state ClusterState) {
 	c := newCluster(t, 3)
 	_, leader := c.leader()
 	mustPut(t, leader, "x")
-	nonce, founders := c.nodes[2].storage.file.Nonce, c.nodes[2].storage.file.Founders
+	nonce, initialMembers := c.nodes[2].storage.file.Nonce, c.nodes[2].storage.file.InitialNonces
 	for i := range c.nodes {
 		c.stop(i)
 	}
-	c.unfound(2, nonce)
-	// In this folder the founding has written its term, but not the first entry.
+	c.undoBootstrap(2, nonce)
+	// In this folder the bootstrap has written its term, but not the first entry.
 	file, err := openMemberFile(c.folder(2))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := file.edit(func(f *memberFile) { f.Founders, f.ClusterID = founders, foundedID(founders) }); err != nil {
+	if err := file.edit(func(f *memberFile) {
+		f.InitialNonces, f.ClusterID = initialMembers, clusterIDFromNonces(initialMembers)
+	}); err != nil {
 		t.Fatal(err)
 	}
 	log := openLogIn(t, c.folder(2))
@@ -141,6 +143,6 @@ func halfFoundedIsFed(t *testing.T, state ClusterState) {
 	c.start(0) // b stays away
 	_, leader = c.leader()
 	mustPut(t, leader, "after")
-	eventually(t, "the half founded member follows", func() bool { return get(c.nodes[2].View(), "after") == "v" })
+	eventually(t, "the half bootstrapped member follows", func() bool { return get(c.nodes[2].View(), "after") == "v" })
 	eventually(t, "the member waits for nothing", func() bool { return c.nodes[2].Status().Waiting == "" })
 }

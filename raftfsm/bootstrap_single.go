@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// A member that founds a cluster alone has nobody to ask. Its data folder may be lost, or its
+// A member that bootstraps a cluster alone has nobody to ask. Its data folder may be lost, or its
 // volume may not be mounted, so it may have been part of a cluster before. The other members of
 // that cluster still dial it. So it waits a moment for them.
 
@@ -20,17 +20,17 @@ func (bs *bootstrap) checkSingle(ctx context.Context) (waiting string, err error
 		bs.singleSince = time.Now()
 	}
 	for _, addr := range bs.seedAddrs() {
-		answer := bs.peers.askHistory(ctx, addr)
+		resp := bs.peers.askHistory(ctx, addr)
 		switch {
-		case answer.GetKnown():
-			return "", bs.self.errDataLost(answer.GetMemberId(), replaceAdvice(bs.cfg.MemberID, bs.self.raftAddr()))
-		case answer.GetRaftAddr() != "":
-			return "", fmt.Errorf("member %s was started to found a new cluster, but cluster %d has already added it. Start it with --initial-cluster-state existing",
-				bs.cfg.MemberID, answer.GetClusterId())
+		case resp.GetKnown():
+			return "", bs.self.errDataLost(resp.GetMemberId(), replaceAdvice(bs.cfg.MemberID, bs.self.raftAddr()))
+		case resp.GetRaftAddr() != "":
+			return "", fmt.Errorf("member %s was started to bootstrap a new cluster, but cluster %d has already added it. Start it with --initial-cluster-state existing",
+				bs.cfg.MemberID, resp.GetClusterId())
 		}
 	}
 	if time.Since(bs.singleSince) < bs.cfg.AloneAfter {
-		return fmt.Sprintf("members that may already know this member. If none is found within %v, it founds the cluster", bs.cfg.AloneAfter), nil
+		return fmt.Sprintf("members that may already know this member. If none is found within %v, it bootstraps the cluster", bs.cfg.AloneAfter), nil
 	}
 	return "", nil
 }

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// alone restarts member a without its data, so that it founds a cluster alone.
-func (c *cluster) alone(after time.Duration) {
+// restartAsSingle restarts member a without its data, so that it bootstraps a cluster alone.
+func (c *cluster) restartAsSingle(after time.Duration) {
 	c.t.Helper()
 	c.stop(0)
 	if err := os.RemoveAll(c.folder(0)); err != nil {
@@ -22,27 +22,27 @@ func (c *cluster) alone(after time.Duration) {
 	}
 }
 
-// If a volume is not mounted, its member must not found a second cluster beside the others.
-func TestLostMemberFoundsNoClusterAlone(t *testing.T) {
+// If a volume is not mounted, its member must not bootstrap a second cluster beside the others.
+func TestLostMemberBootstrapsNoClusterAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		eventually(t, "all know the cluster", func() bool {
 			return c.nodes[0].ClusterID() != 0 && c.nodes[1].ClusterID() != 0 && c.nodes[2].ClusterID() != 0
 		})
-		c.alone(time.Minute)
+		c.restartAsSingle(time.Minute)
 		n := c.start(0)
 		eventually(t, "it ends", func() bool { return n.Err() != nil })
 		if says := n.Err().Error(); !strings.Contains(says, "has taken part in the cluster") || !strings.Contains(says, "metactl member remove a") {
 			t.Errorf("says %q", says)
 		}
 		if id := n.ClusterID(); id != 0 {
-			t.Errorf("it has founded cluster %d", id)
+			t.Errorf("it has bootstrapped cluster %d", id)
 		}
 	})
 }
 
-// If the other members start later, nothing can keep the member from founding a cluster. It then
-// reports the problem.
+// If the other members start later, nothing can keep the member from bootstrapping a cluster. It
+// then reports the problem.
 func TestMemberOfTwoClustersSaysSo(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
@@ -51,9 +51,9 @@ func TestMemberOfTwoClustersSaysSo(t *testing.T) {
 		})
 		c.stop(1)
 		c.stop(2)
-		c.alone(time.Millisecond)
+		c.restartAsSingle(time.Millisecond)
 		n := c.start(0)
-		eventually(t, "it has founded a cluster", func() bool { return n.ClusterID() != 0 })
+		eventually(t, "it has bootstrapped a cluster", func() bool { return n.ClusterID() != 0 })
 		if says := n.Status().ClaimedBy; says != "" {
 			t.Errorf("while no other member runs it says %q", says)
 		}

@@ -25,12 +25,12 @@ type catchUp struct {
 // isDone reports whether the member has caught up once since its start.
 func (cu *catchUp) isDone() bool { return cu.done.Load() }
 
-// run sets done once this member has caught up. Its goal is the index of the metasrv
-// leader's state at the first answer after the start.
+// run sets done once this member has caught up. Its goal is the index of the metasrv leader's state
+// at the first response after the start.
 func (cu *catchUp) run(ctx context.Context) {
 	ticker := time.NewTicker(catchUpInterval)
 	defer ticker.Stop()
-	var goal uint64 // 0 until the metasrv leader has answered
+	var goal uint64 // 0 until the metasrv leader has responded
 	for {
 		if _, leads := cu.leader.current(); leads || goal > 0 && cu.applied.Index() >= goal {
 			cu.done.Store(true)
@@ -48,7 +48,7 @@ func (cu *catchUp) run(ctx context.Context) {
 }
 
 // askLeaderIndex returns the index of the metasrv leader's state. It returns 0 if no other member
-// leads, or if the metasrv leader doesn't answer.
+// leads, or if the metasrv leader doesn't respond.
 func (cu *catchUp) askLeaderIndex(ctx context.Context) uint64 {
 	addr, leader := cu.group.raft.LeaderWithID()
 	if leader == "" || string(leader) == cu.id {

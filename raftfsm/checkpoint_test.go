@@ -14,9 +14,9 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Rule 12: while the image lags too far behind, the metasrv leader refuses commands of clients, but
-// not its duties. It accepts them again when the image has caught up.
-func TestClientsAreRefusedWhileTheImageLags(t *testing.T) {
+// Rule 12: while the checkpoint lags too far behind, the metasrv leader refuses commands of
+// clients, but not its duties. It accepts them again when the checkpoint has caught up.
+func TestClientsAreRefusedWhileTheCheckpointLags(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		_, n := c.leader()
@@ -43,7 +43,7 @@ func TestClientsAreRefusedWhileTheImageLags(t *testing.T) {
 	})
 }
 
-func TestImageShrinksWithItsState(t *testing.T) {
+func TestCheckpointShrinksWithItsState(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, func(c *cluster) { c.timing.Flush = time.Second })
 		_, n := c.leader()
@@ -67,19 +67,19 @@ func TestImageShrinksWithItsState(t *testing.T) {
 		first := fill()
 		full := fill()
 		if !os.SameFile(first, full) {
-			t.Error("the image was written anew, although its state has the same size")
+			t.Error("the checkpoint was written anew, although its state has the same size")
 		}
 		drop := &storagepb.DeleteRange{Key: []byte(key(1)), RangeEnd: []byte(key(99))}
 		if _, err := n.Propose(within(t, time.Minute), state.Proposal{Kind: storagepb.CommandKind_COMMAND_KIND_DELETE_RANGE, Payload: drop}); err != nil {
 			t.Fatal(err)
 		}
 		if small := checkpoint(); full.Size() < 30<<20 || small.Size() > 17<<20 { // bbolt grows a file in steps of 16 MiB
-			t.Errorf("the image has %d bytes, and had %d with 32 times the state", small.Size(), full.Size())
+			t.Errorf("the checkpoint has %d bytes, and had %d with 32 times the state", small.Size(), full.Size())
 		}
 		mustPut(t, n, "after")
 		c.stop(0)
 		if v := c.start(0).View(); get(v, key(0)) != value || get(v, key(1)) != "<absent>" || get(v, "after") == "<absent>" {
-			t.Error("the compacted image has another state")
+			t.Error("the compacted checkpoint has another state")
 		}
 	})
 }

@@ -35,13 +35,13 @@ type cluster struct {
 	log    logstore.Retention
 	// configure, if not nil, changes the configuration of a member.
 	configure func(i int, c *Config)
-	// founders is the number of servers that found the cluster. The others join it.
-	founders int
+	// initialMembers is the number of servers that bootstrap the cluster. The others join it.
+	initialMembers int
 }
 
 // newCluster starts members a, b, c, ….
 func newCluster(t *testing.T, size int, options ...func(*cluster)) *cluster {
-	c := &cluster{t: t, dir: disktest.MemoryDir(t), nodes: make([]*Node, size), founders: size, timing: DefaultTiming()}
+	c := &cluster{t: t, dir: disktest.MemoryDir(t), nodes: make([]*Node, size), initialMembers: size, timing: DefaultTiming()}
 	for i := range size {
 		id := string(rune('a' + i))
 		c.servers = append(c.servers, Server{ID: id, RaftAddr: id + ":3003"})
@@ -79,7 +79,7 @@ func (c *cluster) config(i int) Config {
 	cfg := Config{
 		MemberID: s.ID, DataDir: c.folder(i), RaftAddr: s.RaftAddr,
 		Member:         &storagepb.MemberRecord{RaftAddr: s.RaftAddr, GrpcAddr: s.ID + ":3002"},
-		InitialCluster: c.servers[:c.founders], InitialClusterState: c.clusterState(i),
+		InitialCluster: c.servers[:c.initialMembers], InitialClusterState: c.clusterState(i),
 		Appliers: []state.Applier{kv.NewApplier()},
 		Network:  c.net.Host(s.RaftAddr),
 		Logger:   testLogger(),
@@ -93,7 +93,7 @@ func (c *cluster) config(i int) Config {
 }
 
 func (c *cluster) clusterState(i int) ClusterState {
-	if i < c.founders {
+	if i < c.initialMembers {
 		return ClusterNew
 	}
 	return ClusterExisting

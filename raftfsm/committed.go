@@ -15,16 +15,16 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/machine"
 )
 
-// Raft keeps the commit index only in memory, and the image may be 40 seconds old. So a restarted
-// member would not know that its latest entries are committed. The file "committed" has positions
-// of committed entries: see conflict.go for their use. The file is never synced. Each position
-// stays true for ever, so an old or missing file only means that the member knows less.
+// Raft keeps the commit index only in memory, and the checkpoint may be 40 seconds old. So a
+// restarted member would not know that its latest entries are committed. The file "committed" has
+// positions of committed entries: see conflict.go for their use. The file is never synced. Each
+// position stays true forever, so an old or missing file only means that the member knows less.
 
 const (
 	// maxCommitted is the number of positions that are kept, two for each term.
 	maxCommitted = 64
-	// committedPause is the minimum time between two writes of the file.
-	committedPause = 5 * time.Millisecond
+	// committedInterval is the minimum time between two writes of the file.
+	committedInterval = 5 * time.Millisecond
 	// committedBytes is the size of the file: the nonce of the folder, the positions, a checksum.
 	committedBytes = 8 + 16*maxCommitted + 4
 )
@@ -105,7 +105,7 @@ func (cg *commitGuard) run(ctx context.Context) {
 		return
 	}
 	defer func() { _ = file.Close() }() // the file may be lost anyway
-	for ended := false; !ended; sleep(ctx, committedPause) {
+	for ended := false; !ended; sleep(ctx, committedInterval) {
 		list := *cg.positions.Load()
 		ended = cg.applied.AwaitPosition(ctx, func(p *machine.Position) bool { return p.Index > list.last().index }) != nil || ctx.Err() != nil
 		_, now := cg.knownCommitted()

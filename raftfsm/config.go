@@ -16,12 +16,12 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// ClusterState says whether a member without data founds a cluster or waits to be added to one.
+// ClusterState says whether a member without data bootstraps a cluster or waits to be added to one.
 type ClusterState string
 
 // The values of ClusterState.
 const (
-	// ClusterNew: a member without data founds the cluster together with the other members of
+	// ClusterNew: a member without data bootstraps the cluster together with the other members of
 	// InitialCluster.
 	ClusterNew ClusterState = "new"
 	// ClusterExisting: a member without data waits until the cluster adds it.
@@ -29,9 +29,9 @@ const (
 )
 
 // ErrClusterStateNeeded says that the member has no data, and that InitialClusterState is not set.
-// Founding a cluster is never the default: after a loss of data, it would discard commands that the
-// other members have acknowledged.
-var ErrClusterStateNeeded = errors.New("this member has no data: choose whether it founds a new cluster or waits to be added to an existing one")
+// Bootstrapping a cluster is never the default: after a loss of data, it would discard commands
+// that the other members have acknowledged.
+var ErrClusterStateNeeded = errors.New("this member has no data: choose whether it bootstraps a new cluster or waits to be added to an existing one")
 
 // Server is the id and the address of a member in the raft configuration.
 type Server struct {
@@ -41,9 +41,9 @@ type Server struct {
 
 // Config describes one member.
 type Config struct {
-	// MemberID names the member for ever. InitialCluster must contain it if the cluster is new.
+	// MemberID names the member forever. InitialCluster must contain it if the cluster is new.
 	MemberID string
-	// DataDir is the folder of the log and the image. Open creates it.
+	// DataDir is the folder of the log and the checkpoint. Open creates it.
 	DataDir string
 	// RaftAddr is the address to listen on for other members. Member has the address that they
 	// dial.
@@ -51,13 +51,13 @@ type Config struct {
 	// Member is the record that this member publishes about itself. Open sets its id and its
 	// command version.
 	Member *storagepb.MemberRecord
-	// InitialCluster lists the founding members. It is read only while the member has no data.
+	// InitialCluster lists the initial members. It is read only while the member has no data.
 	InitialCluster []Server
 	// InitialClusterState must be set if the member has no data. Otherwise Open returns
 	// ErrClusterStateNeeded.
 	InitialClusterState ClusterState
-	// AloneAfter is how long a member that founds a cluster alone waits for members of a cluster
-	// that still know it. 0 means that it founds the cluster at once.
+	// AloneAfter is how long a member that bootstraps a cluster alone waits for members of a
+	// cluster that still know it. 0 means that it bootstraps the cluster at once.
 	AloneAfter time.Duration
 	// Appliers execute the commands. No other member may share them, because they may reuse the
 	// memory of one command for the next.
@@ -66,21 +66,21 @@ type Config struct {
 	// when the leadership is lost. It is called again in the next term, but not before the previous
 	// call has returned. An error ends the node.
 	Duties func(ctx context.Context, l Leadership) error
-	// AnswerPeer, if set, answers requests of other members that are not about raft. It returns nil
-	// for a request that it doesn't know.
+	// AnswerPeer, if set, responds to requests of other members that are not about raft. It returns
+	// nil for a request that it doesn't know.
 	AnswerPeer func(*peerpb.Request) *peerpb.Response
 	// NotReady, if set, returns why clients should use another member, or "" if this one is ready.
 	// The metasrv leader asks each voter for it.
 	NotReady func() string
-	// Notices, if set, returns what somebody should look at on this member although it works. The
-	// metasrv leader asks each voter for it, too.
+	// Notices, if set, returns this member's warnings for an operator. The metasrv leader asks each
+	// voter for it, too.
 	Notices func() []string
 	// Report, if set, adds to the report that the metasrv leader gets: the problems of this member,
 	// and what it knows about nodes. It must not block.
 	Report func(*peerpb.MemberReport)
-	// LeaderPriority says how much this member should lead. The metasrv leader hands over to a fit
-	// voter with a higher priority. With 0, the member leads only if no other can. The default is
-	// DefaultLeaderPriority.
+	// LeaderPriority ranks this member as a candidate for the leadership. The metasrv leader hands
+	// over to an eligible voter with a higher priority. With 0, the member leads only if no other
+	// can. The default is DefaultLeaderPriority.
 	LeaderPriority *uint32
 	// Network connects the members. The default is TCP.
 	Network peernet.Network
@@ -97,8 +97,8 @@ type Config struct {
 	// MinFreeDisk is the free space in bytes on the disk of the data folder below which writes are
 	// refused. 0 means no limit.
 	MinFreeDisk uint64
-	// Disk, if set, is called for each write to the log and to the image. It must call write, and
-	// may wait before and after that. Tests use it to simulate slow disks.
+	// Disk, if set, is called for each write to the log and to the checkpoint. It must call write,
+	// and may wait before and after that. Tests use it to simulate slow disks.
 	Disk func(write func() error) error
 	// LogDisk, if set, is called for each call to the log. It must call do or return another error.
 	// Tests use it to simulate disks that refuse some writes or read slowly.
@@ -130,20 +130,20 @@ type Timing struct {
 	LeaderLease time.Duration
 	// PeerTimeout limits one exchange with another member.
 	PeerTimeout time.Duration
-	// Fresh is how often a member finds out how current its state is, if no linearizable read has
-	// shown it. Stale reads report this age. 0 means never.
+	// Fresh is how often a member measures the staleness of its state if there are no linearizable
+	// reads. Stale reads report this age. 0 means never.
 	Fresh time.Duration
-	// Flush is how long a change may wait until it is in the image on disk. It is durable in the
-	// log before.
+	// Flush is how long a change may wait until it is in the checkpoint on disk. It is durable in
+	// the log before.
 	Flush time.Duration
 	// FlushBytes and FlushReplay limit the entries that a killed member executes again at its next
-	// start. The image is written at once when the entries that it lacks reach FlushBytes, or when
-	// their execution took FlushReplay of processor time. FlushReplay of 0 means no limit.
+	// start. The checkpoint is written at once when the entries that it lacks reach FlushBytes, or
+	// when their execution took FlushReplay of processor time. FlushReplay of 0 means no limit.
 	FlushBytes  int
 	FlushReplay time.Duration
 	// Compare is how often members compare the hashes of their states.
 	Compare time.Duration
-	// DiskTimeout is how long a call to the disk may take. After that the member ends, so that the
+	// DiskTimeout is how long a call to the disk may take. After that the member stops, so that the
 	// other members go on without it. 0 means no limit. A flush may take longer, depending on its
 	// size.
 	DiskTimeout time.Duration
@@ -196,7 +196,7 @@ func (c *Config) setDefaults() {
 		c.LeaderPriority = new(uint32(DefaultLeaderPriority))
 	}
 	if c.Disk == nil {
-		c.Disk = atOnce
+		c.Disk = writeDirectly
 	}
 	if c.LogDisk != nil && c.wrapLog == nil {
 		c.wrapLog = logstore.Hook(c.LogDisk)
@@ -215,8 +215,8 @@ func (c *Config) setDefaults() {
 	}
 }
 
-// atOnce is the default of Config.Disk. It writes without delay.
-func atOnce(write func() error) error { return write() }
+// writeDirectly is the default of Config.Disk. It writes without delay.
+func writeDirectly(write func() error) error { return write() }
 
 // Validate returns an error that names the first field at fault.
 func (c *Config) Validate() error {
@@ -239,38 +239,38 @@ func (c *Config) Validate() error {
 	return nil
 }
 
-// FoundersError says why a member without data can't found the cluster that Config.InitialCluster
-// describes.
-type FoundersError struct {
-	// Problem is a sentence without its subject, which is the list of founders.
+// InitialClusterError says why a member without data can't bootstrap the cluster that
+// Config.InitialCluster describes.
+type InitialClusterError struct {
+	// Problem is a sentence without its subject, which is the list of initial members.
 	Problem string
 }
 
-func (e *FoundersError) Error() string { return "InitialCluster " + e.Problem }
+func (e *InitialClusterError) Error() string { return "InitialCluster " + e.Problem }
 
-func foundersError(format string, args ...any) error {
-	return &FoundersError{Problem: fmt.Sprintf(format, args...)}
+func initialClusterError(format string, args ...any) error {
+	return &InitialClusterError{Problem: fmt.Sprintf(format, args...)}
 }
 
-// validateFounders returns a FoundersError if this member can't found the cluster that
-// InitialCluster describes.
-func (c *Config) validateFounders() error {
+// validateInitialCluster returns a InitialClusterError if this member can't bootstrap the cluster
+// that InitialCluster describes.
+func (c *Config) validateInitialCluster() error {
 	ids, addrs := map[string]bool{}, map[string]bool{}
 	for _, s := range c.InitialCluster {
 		switch {
 		case s.ID == "" || s.RaftAddr == "":
-			return foundersError("has an entry without an id or an address: %q=%q", s.ID, s.RaftAddr)
+			return initialClusterError("has an entry without an id or an address: %q=%q", s.ID, s.RaftAddr)
 		case ids[s.ID]:
-			return foundersError("names member %q twice", s.ID)
+			return initialClusterError("names member %q twice", s.ID)
 		case addrs[s.RaftAddr]:
-			return foundersError("names address %s twice", s.RaftAddr)
+			return initialClusterError("names address %s twice", s.RaftAddr)
 		case s.ID == c.MemberID && s.RaftAddr != c.Member.RaftAddr:
-			return foundersError("has the address %s for this member %q, but the member advertises %s", s.RaftAddr, s.ID, c.Member.RaftAddr)
+			return initialClusterError("has the address %s for this member %q, but the member advertises %s", s.RaftAddr, s.ID, c.Member.RaftAddr)
 		}
 		ids[s.ID], addrs[s.RaftAddr] = true, true
 	}
 	if !ids[c.MemberID] {
-		return foundersError("doesn't name this member %q: add %s=%s", c.MemberID, c.MemberID, c.Member.RaftAddr)
+		return initialClusterError("doesn't name this member %q: add %s=%s", c.MemberID, c.MemberID, c.Member.RaftAddr)
 	}
 	return nil
 }

@@ -15,11 +15,12 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/logstore"
 )
 
-// A member whose disk is set back to an earlier image forgets entries that it has acknowledged. It
-// can then help to elect a metasrv leader that lacks committed entries. Raft can't notice that, and
-// would replace these entries on the members that still have them. So a member compares what a
-// leader sends with the entries that it knows to be committed. If they conflict, it refuses that
-// leader, keeps its log, and stays running to say so. An operator decides which history counts.
+// A member whose disk is rolled back to an older disk image forgets entries that it has
+// acknowledged. It can then help to elect a metasrv leader that lacks committed entries. Raft can't
+// notice that, and would replace these entries on the members that still have them. So a member
+// compares what a leader sends with the entries that it knows to be committed. If they conflict, it
+// refuses that leader, keeps its log, and stays running to say so. An operator decides which
+// history counts.
 
 // conflict says that the metasrv leader of a term lacks entries that are committed.
 type conflict struct {
@@ -43,8 +44,8 @@ type commitGuard struct {
 
 	// positions has the content of the file "committed".
 	positions atomic.Pointer[committedList]
-	// snapshotIndex is the index of the latest snapshot or checkpoint that was loaded. Up to it, the
-	// log may still have entries that were never committed.
+	// snapshotIndex is the index of the latest snapshot or checkpoint that was loaded. Up to it,
+	// the log may still have entries that were never committed.
 	snapshotIndex atomic.Uint64
 	// conflict is set after a metasrv leader has contradicted a committed entry.
 	conflict atomic.Pointer[conflict]
@@ -104,7 +105,8 @@ func (cg *commitGuard) checkCommands(req *raft.AppendEntriesRequest) error {
 			break
 		}
 		var own raft.Log
-		// Only commands are compared, because each founder writes its first configuration itself.
+		// Only commands are compared, because each initial member writes its first configuration
+		// itself.
 		if sent.Type == raft.LogCommand && cg.store.GetLog(sent.Index, &own) == nil && own.Term == sent.Term && !bytes.Equal(own.Data, sent.Data) {
 			return cg.refuseLeader(string(req.ID), req.Term, logPosition{sent.Index, sent.Term})
 		}
@@ -154,12 +156,12 @@ func (cg *commitGuard) checkSnapshotSender(index uint64) error {
 	}
 	term := cg.group.raft.CurrentTerm()
 	addr, id := cg.group.raft.LeaderWithID()
-	answer := cg.peers.askHistories(cg.life.ctx, []Server{{ID: string(id), RaftAddr: string(addr)}})[0]
-	if answer == nil || answer.GetMemberId() != string(id) {
+	resp := cg.peers.askHistories(cg.life.ctx, []Server{{ID: string(id), RaftAddr: string(addr)}})[0]
+	if resp == nil || resp.GetMemberId() != string(id) {
 		return fmt.Errorf("the metasrv leader %s doesn't answer at %s, so its snapshot can't be compared with the committed entries", id, addr)
 	}
 	var positions []logPosition
-	for _, p := range answer.GetCommitted() {
+	for _, p := range resp.GetCommitted() {
 		positions = append(positions, logPosition{p.GetIndex(), p.GetTerm()})
 	}
 	return cg.checkPositions(string(id), term, positions)

@@ -24,7 +24,8 @@ func TestMemberKeepsEntriesThatTheOthersHaveLost(t *testing.T) {
 	}
 }
 
-// keepsEntries lets the others write later keys. election says that there is one after the image.
+// keepsEntries lets the others write later keys. election says that there is one after the disk
+// image.
 func keepsEntries(t *testing.T, later int, election bool) {
 	c := newCluster(t, 3, withPriorities(2, 1, 1), func(c *cluster) {
 		c.timing.Flush = time.Second

@@ -174,26 +174,26 @@ func TestPowerCutAtAnyMomentOnWAL(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		type memberCut struct {
 			disktest.WALCut
-			from, to disktest.File // of the image
+			from, to disktest.File // of the checkpoint
 			acked    int
 		}
 		var (
-			random = disktest.Seed(t)
-			mu     sync.Mutex
-			cuts   []memberCut
-			acked  int
-			image  string
-			disk   *disktest.WALDisk
+			random         = disktest.Seed(t)
+			mu             sync.Mutex
+			cuts           []memberCut
+			acked          int
+			checkpointPath string
+			disk           *disktest.WALDisk
 		)
 		c := newCluster(t, 1, func(c *cluster) {
 			c.timing.Flush = time.Hour // only when the test asks
 			c.log = logstore.Retention{Trailing: 5, Threshold: 1 << 40, Interval: time.Hour}
 			folder := filepath.Join(c.dir, "a")
-			image = filepath.Join(folder, "state.db")
+			checkpointPath = filepath.Join(folder, "state.db")
 			disk = disktest.NewWALDisk(t, logstore.Path(folder, logstore.WAL), func(cut disktest.WALCut) {
 				mu.Lock()
 				defer mu.Unlock()
-				now := disktest.ReadFile(t, image)
+				now := disktest.ReadFile(t, checkpointPath)
 				cuts = append(cuts, memberCut{cut, now, now, acked})
 			})
 			c.configure = func(_ int, cfg *Config) {
@@ -205,9 +205,9 @@ func TestPowerCutAtAnyMomentOnWAL(t *testing.T) {
 			defer mu.Unlock()
 			acked = n
 		}, func(flush func() error) error {
-			cut := memberCut{WALCut: disk.Now("flush"), from: disktest.ReadFile(t, image), acked: acked}
+			cut := memberCut{WALCut: disk.Now("flush"), from: disktest.ReadFile(t, checkpointPath), acked: acked}
 			err := flush()
-			cut.to = disktest.ReadFile(t, image)
+			cut.to = disktest.ReadFile(t, checkpointPath)
 			mu.Lock()
 			defer mu.Unlock()
 			cuts = append(cuts, cut)

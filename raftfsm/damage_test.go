@@ -22,8 +22,8 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// stoppedMember returns the folder and the state of a member that has written log and image. The
-// member ended without a last flush.
+// stoppedMember returns the folder and the state of a member that has written log and checkpoint.
+// The member stopped without a last flush.
 func stoppedMember(t *testing.T, kind logstore.Kind) (*cluster, string, map[string]string) {
 	t.Helper()
 	c := newCluster(t, 1, func(c *cluster) {
@@ -50,7 +50,7 @@ func stoppedMember(t *testing.T, kind logstore.Kind) (*cluster, string, map[stri
 	return c, c.folder(0), want
 }
 
-// reopen reads the log and the image like a member that starts, and replays the log.
+// reopen reads the log and the checkpoint like a member that starts, and replays the log.
 func reopen(dir string, kind logstore.Kind) (_ state.View, err error) {
 	cfg := Config{DataDir: dir, LogStore: kind, wal: logstore.WALOptions{SegmentBytes: shortSegment}, CommandVersion: machine.EntryVersion, Appliers: []state.Applier{kv.NewApplier()}, Timing: Timing{Flush: time.Hour, FlushBytes: 1 << 30}}
 	st := &storage{cfg: &cfg, log: testLogger(), life: newLifecycle(testLogger())}

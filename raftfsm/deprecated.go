@@ -6,8 +6,8 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/peernet"
 )
 
-// This file keeps the former names of types and functions of other packages, for programs outside
-// this repository.
+// This file keeps the former names of types and functions, for programs outside this
+// repository.
 
 // ErrDamaged is disk.ErrDamaged.
 //
@@ -63,3 +63,8 @@ type (
 //
 // Deprecated: server.Node has this method, so it stays for programs that call it.
 func (n *Node) WhileMapped(func()) {}
+
+// FoundersError is the former name of InitialClusterError.
+//
+// Deprecated: Use InitialClusterError.
+type FoundersError = InitialClusterError

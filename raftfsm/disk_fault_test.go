@@ -84,8 +84,8 @@ func faultyCluster(t *testing.T, size int) (*cluster, []*faultyLog) {
 	}), logs
 }
 
-// A failed sync of the log ends the member at once, without another attempt. The other members have
-// the acknowledged writes.
+// A failed sync of the log stops the member at once, without another attempt. The other members
+// have the acknowledged writes.
 func TestFailedSyncEndsTheMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, logs := faultyCluster(t, 3)
@@ -146,8 +146,8 @@ func awaitClosedFiles(t *testing.T, n *Node) {
 	t.Helper()
 	n.life.wg.Wait()
 	eventually(t, "the files are closed at last", func() bool {
-		img, err := checkpoint.Open(checkpoint.Path(n.cfg.DataDir))
-		return err == nil && img.Close() == nil
+		file, err := checkpoint.Open(checkpoint.Path(n.cfg.DataDir))
+		return err == nil && file.Close() == nil
 	})
 }
 

@@ -30,8 +30,8 @@ func clusterOnDisks(t *testing.T, free *[3]atomic.Uint64) *cluster {
 	})
 }
 
-// If the folder of a member was removed, the member must end. Otherwise it would acknowledge writes
-// that nobody finds again.
+// If the folder of a member was removed, the member must stop. Otherwise it would acknowledge
+// writes that nobody finds again.
 func TestRemovedFolderEndsTheMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
@@ -45,14 +45,14 @@ func TestRemovedFolderEndsTheMember(t *testing.T) {
 			if !strings.Contains(n.Err().Error(), "was removed or renamed") {
 				t.Errorf("it ended with %v", n.Err())
 			}
-		case <-time.After(10 * disk.LookInterval):
+		case <-time.After(10 * disk.MeasureInterval):
 			t.Error("it goes on")
 		}
 	})
 }
 
 // If too little space is free, the metasrv leader refuses writes of clients, and names the full
-// disk. It still answers reads. Once there is space, it accepts writes again in the same term.
+// disk. It still serves reads. Once there is space, it accepts writes again in the same term.
 func TestWritesAreRefusedBelowTheFloor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var free [3]atomic.Uint64
@@ -163,7 +163,7 @@ func fullDiskOfTheOnlyMember(t *testing.T, keepLog func(*Config)) {
 	t.Logf("%d of %d writes were taken before the disk was full", len(acknowledged), i)
 	empty()
 	eventually(t, "writes go on without a restart", func() bool { i++; return write(i) == nil })
-	eventually(t, "the image is written again", func() bool { return n.fsm.Checkpoints.Index() > 0 && n.Status().DiskFull == nil })
+	eventually(t, "the checkpoint is written again", func() bool { return n.fsm.Checkpoints.Index() > 0 && n.Status().DiskFull == nil })
 	c.stop(0)
 	n = c.start(0)
 	c.leader()
@@ -187,7 +187,7 @@ func TestLeaderWithoutSpaceHandsOver(t *testing.T) {
 		eventually(t, "the shortage is seen", func() bool {
 			return leader.Status().DiskFull != nil && c.nodes[third].Status().DiskFull != nil
 		})
-		time.Sleep(10 * disk.LookInterval) // simulated
+		time.Sleep(10 * disk.MeasureInterval) // simulated
 		if now, _ := c.leader(); now != at {
 			t.Errorf("member %s hands over although no majority has space", c.servers[at].ID)
 		}
@@ -198,7 +198,7 @@ func TestLeaderWithoutSpaceHandsOver(t *testing.T) {
 			return now != at && err == nil
 		})
 		free[other].Store(1 << 30)
-		time.Sleep(10 * disk.LookInterval)
+		time.Sleep(10 * disk.MeasureInterval)
 		if now, _ := c.leader(); now == at {
 			t.Error("the member without space leads again")
 		}
@@ -312,7 +312,7 @@ func fullDiskOfAFollower(t *testing.T, keepLog func(*Config)) {
 	})
 }
 
-// A member whose disk is full can close although an entry waits for the image, which can't be
+// A member whose disk is full can close although an entry waits for the checkpoint, which can't be
 // written.
 func TestMemberClosesWhileAnEntryWaitsForSpace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -339,7 +339,7 @@ func TestMemberClosesWhileAnEntryWaitsForSpace(t *testing.T) {
 		case <-time.After(time.Minute):
 			t.Error("it doesn't close")
 			free[full].Store(1 << 30)
-			follower.storage.disk.Look(time.Now())
+			follower.storage.disk.Measure(time.Now())
 			<-closed
 		}
 		c.nodes[full] = nil

@@ -17,16 +17,16 @@ import (
 // A metasrv leader with a full disk refuses writes, so it hands the leadership over to a member
 // that can accept them. That requires a majority that has space without this member, because this
 // member may be unable to store its vote for the next leader. Without such a majority it stays the
-// leader and answers reads, because an election would change nothing.
+// leader and serves reads, because an election would change nothing.
 
-// yieldAfter is the number of checks in a row that must find the disk full. By then the other
-// members know whether their disks are full, too.
-const yieldAfter = 3
+// fullChecksBeforeTransfer is the number of checks in a row that must find the disk full. By then
+// the other members know whether their disks are full, too.
+const fullChecksBeforeTransfer = 3
 
-// yieldTimeout limits one attempt to hand over.
-const yieldTimeout = 10 * time.Second
+// autoTransferTimeout limits one attempt to hand over.
+const autoTransferTimeout = 10 * time.Second
 
-// diskWatch ends this member's leadership when its disk is full.
+// diskWatch stops this member's leadership when its disk is full.
 type diskWatch struct {
 	dataDir            string
 	log                *slog.Logger
@@ -45,9 +45,9 @@ type diskWatch struct {
 	abandon chan struct{}
 }
 
-// yieldWithoutSpace hands the leadership over while the disk is full, until ctx ends.
-func (dw *diskWatch) yieldWithoutSpace(ctx context.Context) {
-	ticker := time.NewTicker(disk.LookInterval)
+// transferWhenFull hands the leadership over while the disk is full, until ctx ends.
+func (dw *diskWatch) transferWhenFull(ctx context.Context) {
+	ticker := time.NewTicker(disk.MeasureInterval)
 	defer ticker.Stop()
 	for full := 0; ; {
 		select {
@@ -57,21 +57,21 @@ func (dw *diskWatch) yieldWithoutSpace(ctx context.Context) {
 		}
 		if _, leads := dw.leader.current(); !leads || dw.disk.Level() == disk.Enough {
 			full = 0
-		} else if full++; full >= yieldAfter {
-			dw.yieldOnce(ctx)
+		} else if full++; full >= fullChecksBeforeTransfer {
+			dw.transferOnce(ctx)
 		}
 	}
 }
 
-func (dw *diskWatch) yieldOnce(ctx context.Context) {
+func (dw *diskWatch) transferOnce(ctx context.Context) {
 	if !dw.majorityHasSpace(ctx) {
 		return
 	}
-	if dw.disk.Look(time.Now()); dw.disk.Level() == disk.Enough {
+	if dw.disk.Measure(time.Now()); dw.disk.Level() == disk.Enough {
 		return // all members got space at the same time
 	}
 	dw.log.Warn("the disk is full, so this member hands the metasrv leadership over to a member with free space", "data_dir", dw.dataDir)
-	bounded, cancel := context.WithTimeout(ctx, yieldTimeout)
+	bounded, cancel := context.WithTimeout(ctx, autoTransferTimeout)
 	defer cancel()
 	if _, err := dw.transferLeadership(bounded, ""); err != nil && ctx.Err() == nil {
 		dw.log.Warn("the metasrv leadership was not handed over", "error", err)
@@ -82,18 +82,18 @@ func (dw *diskWatch) yieldOnce(ctx context.Context) {
 func (dw *diskWatch) majorityHasSpace(ctx context.Context) bool {
 	voters := dw.group.voters()
 	able := 0
-	for _, answer := range dw.peers.askMembers(ctx, voters, false) {
-		if answer.GetHasSpace() {
+	for _, resp := range dw.peers.askMembers(ctx, voters, false) {
+		if resp.GetHasSpace() {
 			able++
 		}
 	}
 	return able > len(voters)/2
 }
 
-// stepDownWithoutSpace ends the leadership of this member whenever its disk has refused an entry
+// stepDownWhenRefused ends the leadership of this member whenever its disk has refused an entry
 // that the others may have written. It runs until ctx ends. This member executes nothing until its
 // disk has space again.
-func (dw *diskWatch) stepDownWithoutSpace(ctx context.Context) {
+func (dw *diskWatch) stepDownWhenRefused(ctx context.Context) {
 	for {
 		select {
 		case <-dw.store.Refusals():
@@ -115,15 +115,15 @@ func (dw *diskWatch) stepDown(ctx context.Context) {
 		// The entry has no commands, so it does no harm if the disk has space again.
 		next := &storagepb.Entry{Version: dw.applied.Position().Version, Term: dw.group.raft.CurrentTerm()}
 		err := dw.life.awaitFuture(ctx, dw.group.raft.Apply(state.Encode(next), enqueueTimeout))
-		dw.transferGuard.note(err, time.Now())
+		dw.transferGuard.record(err, time.Now())
 		if err == nil {
 			return
 		}
-		sleep(ctx, transferPause) // raft refuses entries while the leadership is handed over
+		sleep(ctx, transferPollInterval) // raft refuses entries while the leadership is handed over
 	}
 }
 
-// compactWhileRefused drops log entries that the image contains, until the refused entry is
+// compactWhileRefused drops log entries that the checkpoint contains, until the refused entry is
 // written. That may free the space for the entry. Raft's own compaction doesn't help, because it
 // waits for the execution of that entry.
 func (dw *diskWatch) compactWhileRefused(ctx context.Context) {
@@ -136,7 +136,7 @@ func (dw *diskWatch) compactWhileRefused(ctx context.Context) {
 		if err == nil && err2 == nil && 0 < first && first <= last {
 			_ = dw.store.DeleteRange(first, last)
 		}
-		sleep(ctx, 3*disk.LookInterval) // a refused write here delays the entry, too: leave it time for its next attempt
+		sleep(ctx, 3*disk.MeasureInterval) // a refused write here delays the entry, too: leave it time for its next attempt
 	}
 }
 

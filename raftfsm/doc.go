@@ -1,6 +1,6 @@
 // Package raftfsm is one member of the replicated state machine.
 //
-// A Node runs raft, executes the committed entries, and answers reads that are as fresh as asked
+// A Node runs raft, executes the committed entries, and serves reads that are as fresh as asked
 // for. It knows who the members are and who leads, and it calls the duties of the metasrv leader.
 // The rest of the program uses consensus through four interfaces, which Node implements:
 // state.Proposer, state.Barrier, state.Viewer and state.Feed.

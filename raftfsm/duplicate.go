@@ -13,18 +13,18 @@ import (
 
 // The only member of a cluster needs nobody's vote. So a copy of its data folder would run as the
 // same cluster beside it. A copy looks like a member that has moved, so such a member asks the
-// address that it has left. If the original answers at the start, the copy doesn't start. If the
+// address that it has left. If the original responds at the start, the copy doesn't start. If the
 // original comes back later, both report it, because neither knows which one has the right writes.
 
 const (
-	// twinPeriod is the time between two looks at the address that a member has left.
-	twinPeriod = 10 * time.Second
-	// twinLasts is how long a copy counts after its last sign of life.
-	twinLasts = 3 * twinPeriod
+	// duplicateCheckInterval is the time between two checks of the address that a member has left.
+	duplicateCheckInterval = 10 * time.Second
+	// duplicateTTL is how long a duplicate process is reported after the last contact.
+	duplicateTTL = 3 * duplicateCheckInterval
 )
 
-// twin is another process of this member.
-type twin struct {
+// duplicateProcess is another process of this member.
+type duplicateProcess struct {
 	raftAddr string
 	seen     time.Time
 }
@@ -41,7 +41,7 @@ type duplicateCheck struct {
 
 	// processID is a random number that identifies this process. It never changes.
 	processID uint64
-	latest    atomic.Pointer[twin]
+	latest    atomic.Pointer[duplicateProcess]
 }
 
 // checkOriginal returns an error if another process of this member runs at an address.
@@ -55,28 +55,28 @@ func (dc *duplicateCheck) checkOriginal(addr string) error {
 		dc.id, dc.self.identity().Cluster, addr, dc.dataDir, dc.self.raftAddr())
 }
 
-// probe reports whether another process of this member answers at an address. If own is set,
-// that process learns of this one.
+// probe reports whether another process of this member responds at an address. If own is set, that
+// process learns of this one.
 func (dc *duplicateCheck) probe(ctx context.Context, addr string, own *peerpb.Process) bool {
 	defer dc.peers.client.Forget(addr)
 	response, _ := dc.peers.client.Ask(ctx, addr, &peerpb.Request{Request: &peerpb.Request_History{
 		History: &peerpb.HistoryRequest{MemberId: dc.id, Nonce: dc.file.Nonce, Process: own},
 	}})
-	h := response.GetHistory() // nil without an answer
+	h := response.GetHistory() // nil without a response
 	return h != nil && dc.isDuplicate(h.GetMemberId(), &peerpb.Process{Id: h.GetProcess(), ClusterId: h.GetClusterId(), Incarnation: h.GetIncarnation()})
 }
 
-// isDuplicate reports whether a process of the member with an id is another process of this member.
+// isDuplicate reports whether p, which runs as the member id, is a second process of this member.
 func (dc *duplicateCheck) isDuplicate(id string, p *peerpb.Process) bool {
 	return id == dc.id && p.GetId() != dc.processID && p.GetClusterId() != 0 &&
 		dc.self.identity() == peernet.Identity{Cluster: p.GetClusterId(), Incarnation: p.GetIncarnation()}
 }
 
-// run asks the address that this member has left for another process of it, until ctx ends.
+// run probes this member's previous address for a duplicate process, until ctx ends.
 func (dc *duplicateCheck) run(ctx context.Context) {
 	var left string
-	dc.file.view(func(f *memberFile) { left = f.Left })
-	for ; left != "" && ctx.Err() == nil; sleep(ctx, twinPeriod) {
+	dc.file.view(func(f *memberFile) { left = f.PreviousAddr })
+	for ; left != "" && ctx.Err() == nil; sleep(ctx, duplicateCheckInterval) {
 		own := dc.self.identity()
 		if dc.probe(ctx, left, &peerpb.Process{Id: dc.processID, RaftAddr: dc.self.raftAddr(), ClusterId: own.Cluster, Incarnation: own.Incarnation}) {
 			dc.record(left)
@@ -89,12 +89,12 @@ func (dc *duplicateCheck) record(addr string) {
 	if dc.duplicateAddr() == "" {
 		dc.log.Error("a copy of this member runs as the same cluster: stop one of the two", "raft_addr_of_copy", addr)
 	}
-	dc.latest.Store(&twin{addr, time.Now()})
+	dc.latest.Store(&duplicateProcess{addr, time.Now()})
 }
 
 // duplicateAddr returns the raft address of another process of this member, or "" if none is known.
 func (dc *duplicateCheck) duplicateAddr() string {
-	if t := dc.latest.Load(); t != nil && time.Since(t.seen) < twinLasts {
+	if t := dc.latest.Load(); t != nil && time.Since(t.seen) < duplicateTTL {
 		return t.raftAddr
 	}
 	return ""

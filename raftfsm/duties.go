@@ -68,17 +68,17 @@ func (ld *leaderDuties) expireSessions(ctx context.Context, l Leadership) {
 	}
 }
 
-// dutyPause is the pause after a refused duty. The reason for the refusal, such as a full disk, may
-// last for hours.
-const dutyPause = time.Second
+// dutyRetryDelay is the pause after a refused duty. The reason for the refusal, such as a full
+// disk, may last for hours.
+const dutyRetryDelay = time.Second
 
-// execute executes a command that was planned in the term, and reports whether it succeeded. After a
-// failure, it logs the reason and returns after dutyPause.
+// execute executes a command that was planned in the term, and reports whether it succeeded. After
+// a failure, it logs the reason and returns after dutyRetryDelay.
 func (ld *leaderDuties) execute(ctx context.Context, l Leadership, kind storagepb.CommandKind, command proto.Message) bool {
 	_, err := ld.propose(ctx, state.Proposal{Kind: kind, Payload: command, PlannedTerm: l.Term})
 	if err != nil && ctx.Err() == nil {
 		ld.log.Warn("a duty of the metasrv leader has failed, and is tried again", "kind", kind, "error", err)
-		sleep(ctx, dutyPause)
+		sleep(ctx, dutyRetryDelay)
 	}
 	return err == nil
 }

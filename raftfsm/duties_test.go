@@ -43,11 +43,11 @@ func isOpen(v state.View, session uint64) bool {
 }
 
 // The metasrv leader forgets unused sessions on every member, and keeps sessions in use. The wall
-// clock doesn't matter. Leader time is the time that has passed since the cluster was founded,
+// clock doesn't matter. Leader time is the time that has passed since the cluster was bootstrapped,
 // however often the leader has changed.
 func TestLeaderExpiresSessions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		founded := time.Now()
+		bootstrapped := time.Now()
 		c := newCluster(t, 3, shortSessions)
 		_, leader := c.leader()
 		silent, used := openSession(t, leader), openSession(t, leader)
@@ -67,7 +67,7 @@ func TestLeaderExpiresSessions(t *testing.T) {
 		for _, n := range c.nodes {
 			eventually(t, "the session is forgotten on every member", func() bool { return !isOpen(n.View(), silent) })
 		}
-		if now, passed := leader.fsm.Applied.Position().Now, time.Since(founded); time.Duration(now)*time.Millisecond > passed {
+		if now, passed := leader.fsm.Applied.Position().Now, time.Since(bootstrapped); time.Duration(now)*time.Millisecond > passed {
 			t.Errorf("leader time is %d ms after %s", now, passed)
 		}
 	})
@@ -114,9 +114,9 @@ func TestRefusedDutyPauses(t *testing.T) {
 			}
 		})
 		c.leader()
-		time.Sleep(10 * dutyPause)                // of simulated time
+		time.Sleep(10 * dutyRetryDelay)           // of simulated time
 		if n := refused.Load(); n < 5 || n > 25 { // there are two duties
-			t.Errorf("refused %d times in %v", n, 10*dutyPause)
+			t.Errorf("refused %d times in %v", n, 10*dutyRetryDelay)
 		}
 	})
 }

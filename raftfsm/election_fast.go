@@ -18,14 +18,15 @@ import (
 //
 // Raft has no call that starts an election. But a leader hands over to a follower with a message
 // that makes the follower start an election (TimeoutNow). The other members then vote although they
-// have heard of a leader. Followers take turns by their ids, because simultaneous candidates split
-// the votes. An unnecessary election does no harm except for a pause.
+// have heard of a leader. Followers campaign one after the other, in the order of their ids,
+// because simultaneous candidates split the votes. An unnecessary election does no harm except for
+// a pause.
 
 // raftProtocol is the version of raft's messages that this build speaks.
 const raftProtocol = raft.ProtocolVersionMax
 
-// campaignOnLeaderExit starts an election whenever the process of the metasrv leader has ended. It runs until
-// ctx ends.
+// campaignOnLeaderExit starts an election whenever the process of the metasrv leader has ended. It
+// runs until ctx ends.
 func (el *elections) campaignOnLeaderExit(ctx context.Context) {
 	for {
 		select {
@@ -46,18 +47,18 @@ func (el *elections) campaignOnLeaderExit(ctx context.Context) {
 	}
 }
 
-// isLeaderGone waits for this member's turn. Then it reports whether a metasrv leader is gone and has no
-// successor.
+// isLeaderGone waits for a time that grows with campaignRank. Then it reports whether a metasrv
+// leader is gone and has no successor.
 func (el *elections) isLeaderGone(ctx context.Context, addr raft.ServerAddress, id raft.ServerID) bool {
-	turn := el.campaignRank(id)
-	if id == "" || turn < 0 || el.steering.leaderPriority() == 0 || !el.refusesConnections(ctx, addr) {
+	rank := el.campaignRank(id)
+	if id == "" || rank < 0 || el.steering.leaderPriority() == 0 || !el.refusesConnections(ctx, addr) {
 		return false
 	}
 	quiet := el.timing.Heartbeat / 4 // raft sends heartbeats after a tenth to a fifth of Timing.Heartbeat
 	select {
 	case <-ctx.Done():
 		return false
-	case <-time.After(quiet + time.Duration(turn)*el.timing.Heartbeat/2):
+	case <-time.After(quiet + time.Duration(rank)*el.timing.Heartbeat/2):
 	}
 	// There is no leader if the candidate before this member was not elected, for example because
 	// it lacked entries.
@@ -66,8 +67,8 @@ func (el *elections) isLeaderGone(ctx context.Context, addr raft.ServerAddress, 
 		el.disk.Refusing() == nil && el.refusesConnections(ctx, addr)
 }
 
-// campaignRank returns the position of this member among the voters without the metasrv leader, sorted
-// by id. It returns -1 if this member is not among them.
+// campaignRank returns the position of this member among the voters without the metasrv leader,
+// sorted by id. It returns -1 if this member is not among them.
 func (el *elections) campaignRank(leader raft.ServerID) int {
 	var ids []string
 	for _, v := range el.group.voters() {
@@ -79,8 +80,8 @@ func (el *elections) campaignRank(leader raft.ServerID) int {
 	return slices.Index(ids, el.id)
 }
 
-// refusesConnections reports whether the operating system at an address refuses connections, because no
-// process listens there. A missing answer is not a refusal.
+// refusesConnections reports whether the operating system at an address refuses connections,
+// because no process listens there. A missing response is not a refusal.
 func (el *elections) refusesConnections(ctx context.Context, addr raft.ServerAddress) bool {
 	ctx, cancel := context.WithTimeout(ctx, el.timing.Heartbeat/4)
 	defer cancel()

@@ -31,8 +31,8 @@ func endedLeaderIsSucceededAtOnce(t *testing.T) {
 	c.stop(i)
 	began := time.Now()
 	_, next := c.leader()
-	// Followers take their turns after 0.75 s and 2.25 s. An election by missing heartbeats would
-	// take 3 s to 6 s.
+	// Followers campaign after 0.75 s and 2.25 s. An election by missing heartbeats would take 3 s
+	// to 6 s.
 	if took := time.Since(began); took > 3*time.Second {
 		t.Errorf("succeeded after %v", took)
 	}
@@ -51,7 +51,7 @@ func TestSuccessorNamesWhoHasEnded(t *testing.T) {
 			c.configure = func(_ int, cfg *Config) { cfg.Logger = slog.New(slog.NewTextHandler(&out, nil)) }
 		})
 		i, old := c.leader()
-		first := 0 // the first member in turn
+		first := 0 // the first member to campaign
 		if i == 0 {
 			first = 1
 		}

@@ -101,7 +101,7 @@ func TestFeedAcrossASnapshotInstall(t *testing.T) {
 		write("before")
 		c.net.Cut(c.servers[behind].RaftAddr)
 		write("meanwhile")
-		eventually(t, "the metasrv leader drops what the image has", func() bool { return leader.Status().FlushedIndex > 250 })
+		eventually(t, "the metasrv leader drops what the checkpoint has", func() bool { return leader.Status().FlushedIndex > 250 })
 		write("again")
 		c.net.Heal(c.servers[behind].RaftAddr)
 		_, leader = c.leader()

@@ -24,23 +24,23 @@ const (
 // replaces all of it.
 var fileNames = []string{checkpoint.FileName, logstore.BoltName, logstore.WALName, memberFileName, checkpoint.InstallName, checkpoint.CompactName, committedName}
 
-// memberNames are the names by which a folder with data of a member is recognized. Other programs
+// markerNames are the names by which a folder with data of a member is recognized. Other programs
 // have a folder "wal", too.
-var memberNames = []string{memberFileName, logstore.BoltName, checkpoint.FileName, restoringFolder, swappedFolder}
+var markerNames = []string{memberFileName, logstore.BoltName, checkpoint.FileName, restoringFolder, recoveringFolder}
 
 // HasMember reports whether a data folder has files of a member, even if some of them are missing.
 // It returns true if that can't be found out.
 func HasMember(dir string) bool {
-	return slices.ContainsFunc(memberNames, func(name string) bool {
+	return slices.ContainsFunc(markerNames, func(name string) bool {
 		_, err := os.Lstat(filepath.Join(dir, name))
 		return !errors.Is(err, fs.ErrNotExist)
 	})
 }
 
-// checkKinds returns an error if something in the data folder has the wrong type, such as a folder
-// in place of a file. Container runtimes create a folder when they are told to mount a file that
-// doesn't exist. The error of the operating system would not explain that.
-func checkKinds(dir string) error {
+// checkFileTypes returns an error if something in the data folder has the wrong type, such as a
+// folder in place of a file. Container runtimes create a folder when they are told to mount a file
+// that doesn't exist. The error of the operating system would not explain that.
+func checkFileTypes(dir string) error {
 	for _, name := range fileNames {
 		path := filepath.Join(dir, name)
 		info, err := os.Stat(path)
@@ -56,13 +56,13 @@ func checkKinds(dir string) error {
 		}
 		if !is {
 			return fmt.Errorf("%s is %s, but must be %s, which the member creates itself. Remove what was put or mounted there. "+
-				"If the member has run before, put its own %s back", path, kindOf(info.Mode()), want, name)
+				"If the member has run before, put its own %s back", path, describeFileType(info.Mode()), want, name)
 		}
 	}
 	return nil
 }
 
-func kindOf(mode fs.FileMode) string {
+func describeFileType(mode fs.FileMode) string {
 	switch {
 	case mode.IsDir():
 		return "a folder"
@@ -75,13 +75,13 @@ func kindOf(mode fs.FileMode) string {
 // A data folder contains one of these folders until a restore or a recovery has moved all files to
 // their places.
 const (
-	restoringFolder = "restoring"
-	swappedFolder   = "recovering"
+	restoringFolder  = "restoring"
+	recoveringFolder = "recovering"
 )
 
-// claimFolder creates a folder for the files of a restore. It empties the folder of an interrupted
-// restore. While the returned file is open, other processes can't claim the folder.
-func claimFolder(path string) (*os.File, error) {
+// lockRestoreFolder creates a folder for the files of a restore. It empties the folder of an
+// interrupted restore. While the returned file is open, other processes can't lock the folder.
+func lockRestoreFolder(path string) (*os.File, error) {
 	if err := os.MkdirAll(path, 0o700); err != nil {
 		return nil, err
 	}
@@ -103,11 +103,11 @@ func claimFolder(path string) (*os.File, error) {
 	return dir, nil
 }
 
-// recoveryPart is the folder in which a recovery prepares its files before it moves any of them to
-// their places.
-const recoveryPart = swappedFolder + ".part"
+// recoveryTempFolder is the folder in which a recovery prepares its files before it moves any of
+// them to their places.
+const recoveryTempFolder = recoveringFolder + ".part"
 
-// removeLeftovers removes unfinished files of an earlier process: a partly written image, and
+// removeLeftovers removes unfinished files of an earlier process: a partly written checkpoint, and
 // the files of an interrupted recovery. The originals stay in place until a single rename, so
 // nothing needs the unfinished files. They are removed first, because opening the other files may
 // take space. If another process has locked the log, removeLeftovers removes nothing.
@@ -131,13 +131,13 @@ func removeLeftovers(dir string) error {
 	case err != nil:
 		return fmt.Errorf("lock %s: %w", path, err)
 	}
-	return errors.Join(os.RemoveAll(filepath.Join(dir, checkpoint.InstallName)), os.RemoveAll(filepath.Join(dir, checkpoint.CompactName)), os.RemoveAll(filepath.Join(dir, recoveryPart)))
+	return errors.Join(os.RemoveAll(filepath.Join(dir, checkpoint.InstallName)), os.RemoveAll(filepath.Join(dir, checkpoint.CompactName)), os.RemoveAll(filepath.Join(dir, recoveryTempFolder)))
 }
 
-// checkWhole returns an error if a restore or a recovery was interrupted. Then files may be
-// missing, or may belong to different incarnations of the cluster.
-func checkWhole(dir string) error {
-	restoring, swapped := filepath.Join(dir, restoringFolder), filepath.Join(dir, swappedFolder)
+// checkNoPendingRestore returns an error if a restore or a recovery was interrupted. Then files may
+// be missing, or may belong to different incarnations of the cluster.
+func checkNoPendingRestore(dir string) error {
+	restoring, swapped := filepath.Join(dir, restoringFolder), filepath.Join(dir, recoveringFolder)
 	switch there, err := exists(restoring); {
 	case err != nil:
 		return err
@@ -153,7 +153,7 @@ func checkWhole(dir string) error {
 
 // swapFiles moves the files in dir to kept, and the files in ready to dir.
 func swapFiles(dir, ready, kept string) error {
-	from := filepath.Join(dir, swappedFolder)
+	from := filepath.Join(dir, recoveringFolder)
 	if err := os.Mkdir(kept, 0o700); err != nil {
 		return err
 	}
@@ -167,7 +167,7 @@ func swapFiles(dir, ready, kept string) error {
 }
 
 // moveIn moves the files from a subfolder of dir to dir, and removes the subfolder. Until it is
-// removed, checkWhole returns an error.
+// removed, checkNoPendingRestore returns an error.
 func moveIn(dir, from string) error {
 	if err := moveFiles(from, dir); err != nil {
 		return err

@@ -21,7 +21,7 @@ func TestOtherThingsUnderTheNamesOfFilesAreRefused(t *testing.T) {
 		for _, name := range fileNames {
 			for _, kind := range []logstore.Kind{logstore.Bolt, logstore.WAL} {
 				c := newCluster(t, 0)
-				c.servers, c.founders = []Server{{ID: "a", RaftAddr: "a:3003"}}, 1
+				c.servers, c.initialMembers = []Server{{ID: "a", RaftAddr: "a:3003"}}, 1
 				path := filepath.Join(c.folder(0), name)
 				says := path + " is a folder, but must be a file"
 				if err := os.MkdirAll(path, 0o700); err != nil {
@@ -50,8 +50,8 @@ func TestOtherThingsUnderTheNamesOfFilesAreRefused(t *testing.T) {
 	})
 }
 
-// A start removes the unfinished files of an earlier process. Otherwise they would take space for
-// ever, and may even fill the disk.
+// A start removes the unfinished files of an earlier process. Otherwise they would take space
+// forever, and may even fill the disk.
 func TestLeftoversAreRemovedAtAStart(t *testing.T) {
 	for kind, setUp := range map[logstore.Kind]func(*cluster){logstore.Bolt: func(*cluster) {}, logstore.WAL: withWAL} {
 		t.Run(string(kind), func(t *testing.T) {
@@ -62,7 +62,7 @@ func TestLeftoversAreRemovedAtAStart(t *testing.T) {
 				received := filepath.Join(c.folder(0), checkpoint.InstallName)
 				leave := func() {
 					t.Helper()
-					part := filepath.Join(c.folder(0), recoveryPart)
+					part := filepath.Join(c.folder(0), recoveryTempFolder)
 					if err := errors.Join(os.MkdirAll(part, 0o700), os.WriteFile(filepath.Join(part, checkpoint.FileName), []byte("part"), 0o600),
 						os.WriteFile(received, []byte("part"), 0o600)); err != nil {
 						t.Fatal(err)
@@ -87,7 +87,7 @@ func TestLeftoversAreRemovedAtAStart(t *testing.T) {
 					c.configure = func(_ int, cfg *Config) { cfg.DataDir, cfg.LogStore = folder, kind }
 					n := c.start(0)
 					eventually(t, "the state is there", func() bool { return get(n.View(), "k") == "v" })
-					for _, name := range []string{checkpoint.InstallName, recoveryPart} {
+					for _, name := range []string{checkpoint.InstallName, recoveryTempFolder} {
 						if _, err := os.Stat(filepath.Join(folder, name)); !errors.Is(err, os.ErrNotExist) {
 							t.Errorf("%s is still in %s: %v", name, folder, err)
 						}

@@ -51,7 +51,7 @@ func planned(term uint64, c *storagepb.Command) *storagepb.Command {
 // a part, so that the rest stays the same.
 //
 // The text of a refusal may change. So the state must contain no refusal after three quarters of
-// the log, where the image is written, nor at its end.
+// the log, where the checkpoint is written, nor at its end.
 func goldenScript() []goldenEntry {
 	g := &goldenLog{term: 2}
 	goldenSystem(g)

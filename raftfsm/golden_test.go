@@ -36,9 +36,9 @@ import (
 	"github.com/metasrv/metasrv/scheduler/decision"
 )
 
-// Every version must read the files of all released versions, with the same meaning, for ever. Each
-// folder of testdata/golden has a log, a snapshot and a compressed image of one version. It also
-// has the results and the state that the log produced.
+// Every version must read the files of all released versions, with the same meaning, forever. Each
+// folder of testdata/golden has a log, a snapshot and a compressed checkpoint of one version. It
+// also has the results and the state that the log produced.
 const (
 	goldenRoot = "testdata/golden"
 	// goldenVersion is the folder of the version that is being developed. -update writes only this
@@ -67,7 +67,7 @@ func goldenAppliers() []state.Applier {
 }
 
 // The log of every version still produces its recorded results and state. It does so from the
-// beginning, and from the snapshot and the image of a state in between.
+// beginning, and from the snapshot and the checkpoint of a state in between.
 func TestGolden(t *testing.T) {
 	if *update {
 		writeGolden(t, filepath.Join(goldenRoot, goldenVersion), goldenScript())
@@ -82,7 +82,7 @@ func TestGolden(t *testing.T) {
 			results, final := replay(t, machine.New(goldenAppliers()...), entries, 0)
 			sameAsFile(t, filepath.Join(dir, "results.txt"), results)
 			sameAsFile(t, filepath.Join(dir, "state.txt"), describe(final))
-			for name, load := range map[string]func(*testing.T, string) *machine.View{"snapshot": loadGoldenSnapshot, "image": loadGoldenImage} {
+			for name, load := range map[string]func(*testing.T, string) *machine.View{"snapshot": loadGoldenSnapshot, "checkpoint": loadGoldenCheckpoint} {
 				m := machine.New(goldenAppliers()...)
 				middle := load(t, dir)
 				m.Reset(middle)
@@ -174,16 +174,16 @@ func replay(t *testing.T, m *machine.Machine, entries []goldenEntry, from uint64
 			if r.Refusal != nil {
 				fmt.Fprintf(&b, "refused %s %s\n", r.Refusal.Reason, r.Refusal.Field)
 			} else {
-				fmt.Fprintf(&b, "%x\n", withoutWords(t, e.entry.Commands[j].Kind, r.Payload))
+				fmt.Fprintf(&b, "%x\n", withoutMessages(t, e.entry.Commands[j].Kind, r.Payload))
 			}
 		}
 	}
 	return b.String(), m.View()
 }
 
-// withoutWords returns a result without the text of the refusals in it, because that text may
+// withoutMessages returns a result without the text of the refusals in it, because that text may
 // change.
-func withoutWords(t *testing.T, kind storagepb.CommandKind, payload []byte) []byte {
+func withoutMessages(t *testing.T, kind storagepb.CommandKind, payload []byte) []byte {
 	t.Helper()
 	if kind != storagepb.CommandKind_COMMAND_KIND_CHANGE_REGIONS {
 		return payload
@@ -267,19 +267,19 @@ func loadGoldenSnapshot(t *testing.T, dir string) *machine.View {
 		t.Fatal(err)
 	}
 	path := filepath.Join(t.TempDir(), "state.db")
-	img, err := checkpoint.Open(path)
+	file, err := checkpoint.Open(path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	err = img.Fill(bytes.NewReader(data), func(*storagepb.ImageMeta) error { return nil }, checkpoint.Unwatched)
-	if err = errors.Join(err, img.Close()); err != nil {
+	err = file.Fill(bytes.NewReader(data), func(*storagepb.ImageMeta) error { return nil }, checkpoint.Unwatched)
+	if err = errors.Join(err, file.Close()); err != nil {
 		t.Fatal(err)
 	}
-	return loadImage(t, path)
+	return loadCheckpoint(t, path)
 }
 
-// loadGoldenImage loads a copy of the image.
-func loadGoldenImage(t *testing.T, dir string) *machine.View {
+// loadGoldenCheckpoint loads a copy of the checkpoint.
+func loadGoldenCheckpoint(t *testing.T, dir string) *machine.View {
 	t.Helper()
 	packed, err := os.Open(filepath.Join(dir, "state.db.gz"))
 	if err != nil {
@@ -298,17 +298,17 @@ func loadGoldenImage(t *testing.T, dir string) *machine.View {
 	if err := os.WriteFile(path, data, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	return loadImage(t, path)
+	return loadCheckpoint(t, path)
 }
 
-func loadImage(t *testing.T, path string) *machine.View {
+func loadCheckpoint(t *testing.T, path string) *machine.View {
 	t.Helper()
-	img, err := checkpoint.Open(path)
+	file, err := checkpoint.Open(path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	a, err := img.Load()
-	if err = errors.Join(err, img.Close()); err != nil {
+	a, err := file.Load()
+	if err = errors.Join(err, file.Close()); err != nil {
 		t.Fatal(err)
 	}
 	return a.View
@@ -341,7 +341,7 @@ func writeGolden(t *testing.T, dir string, entries []goldenEntry) {
 		}
 	}
 	path := filepath.Join(t.TempDir(), "state.db")
-	img, err := checkpoint.Open(path)
+	file, err := checkpoint.Open(path)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -349,7 +349,7 @@ func writeGolden(t *testing.T, dir string, entries []goldenEntry) {
 	for key := range middle.View.Ascend("", "") {
 		keys = append(keys, key)
 	}
-	if err = errors.Join(img.Write(middle, keys), img.Close()); err != nil {
+	if err = errors.Join(file.Write(middle, keys), file.Close()); err != nil {
 		t.Fatal(err)
 	}
 	data, err := os.ReadFile(path)

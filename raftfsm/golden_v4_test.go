@@ -112,9 +112,9 @@ func goldenSchedulerControls(g *goldenLog) {
 		return configure(&storagepb.ConfigureScheduler{Change: &storagepb.ConfigureScheduler_ExcludeTable{ExcludeTable: goldenName(table)}})
 	}
 	include := configure(&storagepb.ConfigureScheduler{Change: &storagepb.ConfigureScheduler_IncludeTable{IncludeTable: goldenName("cpu")}})
-	datanodes := func(fewest, most uint32) *storagepb.Command {
+	datanodes := func(fewest, maxEntries uint32) *storagepb.Command {
 		return configure(&storagepb.ConfigureScheduler{Change: &storagepb.ConfigureScheduler_Limits{
-			Limits: &metasrvpb.SchedulerLimits{MinDatanodes: &fewest, MaxDatanodes: &most},
+			Limits: &metasrvpb.SchedulerLimits{MinDatanodes: &fewest, MaxDatanodes: &maxEntries},
 		}})
 	}
 	g.add(pause(0), resume(false), resume(true), pause(1<<40), pause(9000))  // the second and the fourth are refused

@@ -11,8 +11,8 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/peernet"
 )
 
-// addresseeSince is the command version of the first release that understands Greeting.To.
-const addresseeSince = 3
+// recipientSinceVersion is the command version of the first release that understands Handshake.To.
+const recipientSinceVersion = 3
 
 // handshake creates and checks the first message of each raft connection.
 type handshake struct {
@@ -25,16 +25,16 @@ type handshake struct {
 	bootstrap *bootstrap
 
 	// claim is the last handshake of another cluster that lists this member as one of its own.
-	claim atomic.Pointer[claim]
+	claim atomic.Pointer[foreignClaim]
 }
 
-// header returns the greeting of this member.
-func (hs *handshake) header() peernet.Greeting {
-	return peernet.Greeting{Identity: hs.self.identity(), Addr: hs.self.raftAddr()}
+// header returns the handshake of this member.
+func (hs *handshake) header() peernet.Handshake {
+	return peernet.Handshake{Identity: hs.self.identity(), Addr: hs.self.raftAddr()}
 }
 
-// headerFor returns the greeting for a connection to another member.
-func (hs *handshake) headerFor(id string) peernet.Greeting {
+// headerFor returns the handshake for a connection to another member.
+func (hs *handshake) headerFor(id string) peernet.Handshake {
 	g := hs.header()
 	if !hs.mayPredateRecipient(id) {
 		g.To = id
@@ -43,7 +43,7 @@ func (hs *handshake) headerFor(id string) peernet.Greeting {
 }
 
 // mayPredateRecipient reports whether a member that is being added may run an earlier release,
-// which dials the address in the greeting to join. Such a member has no vote.
+// which dials the address in the handshake to join. Such a member has no vote.
 func (hs *handshake) mayPredateRecipient(id string) bool {
 	select {
 	case <-hs.life.started:
@@ -51,18 +51,18 @@ func (hs *handshake) mayPredateRecipient(id string) bool {
 		return false
 	}
 	record, _ := hs.group.publishedMember(id)
-	return record.GetCommandVersion() < addresseeSince && hs.group.isNonvoter(raft.ServerID(id))
+	return record.GetCommandVersion() < recipientSinceVersion && hs.group.isNonvoter(raft.ServerID(id))
 }
 
-// admit returns an error if the member that dials must not speak raft to this member. There are
-// three reasons:
+// admit returns an error if the member that dials must not send raft messages to this member. There
+// are three reasons:
 //
 //   - It looks for another member, because a name resolves to the wrong address. Raft would count
 //     the vote of this member twice, or a candidate's own vote.
 //   - It is part of another cluster, or of another incarnation of this cluster.
 //   - This member has not been admitted yet. It may have lost its data, and must not vote again
 //     then. Raft can't tell it from a new member.
-func (hs *handshake) admit(g peernet.Greeting) error {
+func (hs *handshake) admit(g peernet.Handshake) error {
 	own := hs.self.identity()
 	if own.Cluster != 0 && g.Cluster != 0 && own != g.Identity {
 		if own.Cluster != g.Cluster && g.To == hs.id {
@@ -81,19 +81,19 @@ func (hs *handshake) admit(g peernet.Greeting) error {
 	return nil
 }
 
-// claimLasts is how long a claim counts after the last greeting of the other cluster.
-const claimLasts = 30 * time.Second
+// claimTTL is how long a foreignClaim is reported after the last handshake of the other cluster.
+const claimTTL = 30 * time.Second
 
-// claim is a greeting of another cluster that dials this member as one of its own.
-type claim struct {
-	peernet.Greeting
+// foreignClaim is a handshake of another cluster that dials this member as one of its own.
+type foreignClaim struct {
+	peernet.Handshake
 	at time.Time
 }
 
-// recordClaim records a greeting of another cluster. It logs the first greeting of a series.
-func (hs *handshake) recordClaim(g peernet.Greeting) {
-	before := hs.claim.Swap(&claim{g, time.Now()})
-	if before == nil || before.Cluster != g.Cluster || time.Since(before.at) >= claimLasts {
+// recordClaim records a handshake of another cluster. It logs the first handshake of a series.
+func (hs *handshake) recordClaim(g peernet.Handshake) {
+	before := hs.claim.Swap(&foreignClaim{g, time.Now()})
+	if before == nil || before.Cluster != g.Cluster || time.Since(before.at) >= claimTTL {
 		hs.log.Error("this member is also listed as a member of another cluster", "problem", hs.claimedBy())
 	}
 }
@@ -102,7 +102,7 @@ func (hs *handshake) recordClaim(g peernet.Greeting) {
 // returns "" if there is none.
 func (hs *handshake) claimedBy() string {
 	c := hs.claim.Load()
-	if c == nil || time.Since(c.at) >= claimLasts {
+	if c == nil || time.Since(c.at) >= claimTTL {
 		return ""
 	}
 	return fmt.Sprintf("member %s works in cluster %d, but cluster %d also lists it as a member and connects to it (from %s). "+

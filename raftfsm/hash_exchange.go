@@ -55,7 +55,7 @@ func (hx *hashExchange) compareOnce(ctx context.Context) {
 		}
 	}
 	if err := hx.checker.Compare(self, others, voters); err != nil {
-		hx.life.fail(fmt.Errorf("%w. This member would answer wrongly, so it stops. The cause is a fault in its hardware or in metasrv, "+
+		hx.life.fail(fmt.Errorf("%w. This member would serve wrong data, so it stops. The cause is a fault in its hardware or in metasrv, "+
 			"or a member was started on an older copy of its disk. "+
 			"Keep its data folder %s, to find the cause. To replace the member, run metactl member remove %s, and add a new member with a "+
 			"new id and an empty data folder", err, hx.cfg.DataDir, hx.cfg.MemberID))
@@ -64,7 +64,7 @@ func (hx *hashExchange) compareOnce(ctx context.Context) {
 
 // Hashes has the hashes of a member's states.
 type Hashes struct {
-	// Index is the index of the present state. Hash is its hash.
+	// Index is the index of the current state. Hash is its hash.
 	Index, Hash uint64
 	// Earlier has the hashes of earlier states, by index.
 	Earlier map[uint64]uint64
@@ -88,20 +88,20 @@ func (hx *hashExchange) local() Hashes {
 }
 
 // askHashes asks the other members for the hashes of their states. The result omits members that
-// don't answer.
+// don't respond.
 func (hx *hashExchange) askHashes(ctx context.Context, servers []raft.Server) []statecheck.Report {
-	answers := make(chan statecheck.Report, len(servers))
+	responses := make(chan statecheck.Report, len(servers))
 	asked := 0
 	for _, s := range servers {
 		if string(s.ID) == hx.cfg.MemberID {
 			continue
 		}
 		asked++
-		hx.life.wg.Go(func() { answers <- hx.askHash(ctx, s) })
+		hx.life.wg.Go(func() { responses <- hx.askHash(ctx, s) })
 	}
 	var reports []statecheck.Report
 	for range asked {
-		if r := <-answers; r.Member != "" {
+		if r := <-responses; r.Member != "" {
 			reports = append(reports, r)
 		}
 	}
@@ -109,7 +109,7 @@ func (hx *hashExchange) askHashes(ctx context.Context, servers []raft.Server) []
 }
 
 // askHash asks a member for the hashes of its states. It returns the zero value if the member
-// doesn't answer.
+// doesn't respond.
 func (hx *hashExchange) askHash(ctx context.Context, s raft.Server) statecheck.Report {
 	request := hx.self.withRecipient(string(s.ID), &peerpb.Request{Request: &peerpb.Request_Hashes{Hashes: &peerpb.HashesRequest{}}})
 	response, err := hx.peers.client.Ask(ctx, string(s.Address), request)

@@ -17,14 +17,14 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// faulty executes the commands of kv, but stores a wrong value under one key, as broken memory
-// would.
-type faulty struct {
+// corruptingApplier executes the commands of kv, but stores a wrong value under one key, as broken
+// memory would.
+type corruptingApplier struct {
 	state.Applier
 	value string
 }
 
-func (f faulty) Apply(tx state.Tx, kind storagepb.CommandKind, payload []byte) (proto.Message, error) {
+func (f corruptingApplier) Apply(tx state.Tx, kind storagepb.CommandKind, payload []byte) (proto.Message, error) {
 	result, err := f.Applier.Apply(tx, kind, payload)
 	if _, ok := tx.Get("kv/fault"); ok && err == nil {
 		tx.Put("kv/fault", []byte(f.value))
@@ -38,13 +38,13 @@ func withFaults(values map[int]string) func(*cluster) {
 		c.timing.Compare = 50 * time.Millisecond
 		c.configure = func(i int, cfg *Config) {
 			if value, ok := values[i]; ok {
-				cfg.Appliers = []state.Applier{faulty{kv.NewApplier(), value}}
+				cfg.Appliers = []state.Applier{corruptingApplier{kv.NewApplier(), value}}
 			}
 		}
 	}
 }
 
-// Rule 13: a member ends if a majority contradicts its state, and says what to do. The others go
+// Rule 13: a member stops if a majority contradicts its state, and says what to do. The others go
 // on.
 func TestMemberWithAnotherStateEnds(t *testing.T) {
 	for bad := range 3 { // one of them is the metasrv leader
@@ -79,7 +79,7 @@ func memberWithAnotherStateEnds(t *testing.T, bad int) {
 	}
 }
 
-// Rule 13: if no majority agrees on a state, writes stop, reads go on, and no member ends.
+// Rule 13: if no majority agrees on a state, writes stop, reads go on, and no member stops.
 func TestWritesStopWhereNoMajorityAgrees(t *testing.T) {
 	synctest.Test(t, writesStopWhereNoMajorityAgrees)
 }
@@ -117,7 +117,7 @@ func writesStopWhereNoMajorityAgrees(t *testing.T) {
 	if _, recorded := machine.Removed(leader.View(), gone); !recorded {
 		t.Errorf("that member %s was removed is not recorded", gone)
 	}
-	// A member that gets no answers has learned nothing new.
+	// A member that gets no responses has learned nothing new.
 	c.stop(1)
 	c.stop(2)
 	time.Sleep(10 * time.Second) // simulated: many comparisons
@@ -126,7 +126,7 @@ func writesStopWhereNoMajorityAgrees(t *testing.T) {
 	}
 }
 
-// Two members with different states wait for the third one to decide. Then the wrong member ends,
+// Two members with different states wait for the third one to decide. Then the wrong member stops,
 // and writes are allowed again.
 func TestThirdMemberDecides(t *testing.T) { synctest.Test(t, thirdMemberDecides) }
 

@@ -16,7 +16,7 @@ import (
 // there is space.
 func TestInstallOnAFullDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, leader, behind := lagging(t)
+		c, leader, behind := clusterWithLaggingMember(t)
 		value := strings.Repeat("x", 64<<10)
 		for i := range 100 {
 			if _, err := put(t.Context(), leader, "large"+key(i), value); err != nil {
@@ -57,11 +57,11 @@ func TestInstallOnAFullDisk(t *testing.T) {
 	})
 }
 
-// running cuts off a running follower until the follower needs a snapshot. Then it calls f and
-// reconnects the follower.
-func running(t *testing.T, f func(c *cluster, at int)) *Node {
+// forceSnapshotInstall cuts off a running follower until the follower needs a snapshot. Then it
+// calls f and reconnects the follower.
+func forceSnapshotInstall(t *testing.T, f func(c *cluster, at int)) *Node {
 	t.Helper()
-	c, leader, behind := lagging(t)
+	c, leader, behind := clusterWithLaggingMember(t)
 	n := c.start(behind)
 	eventually(t, "it has caught up", func() bool {
 		return get(n.View(), key(199)) == "v" && leader.storage.store.Pins().Before() == math.MaxUint64
@@ -78,16 +78,16 @@ func running(t *testing.T, f func(c *cluster, at int)) *Node {
 	return n
 }
 
-// If a snapshot can't durably replace the image, the member ends, because it is unknown which of
-// the two is in place.
+// If a snapshot can't durably replace the checkpoint, the member stops, because it is unknown which
+// of the two is in place.
 func TestFailedSwapEndsTheMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := running(t, func(c *cluster, at int) {
-			image := filepath.Join(c.folder(at), "state.db")
-			if err := os.Remove(image); err != nil {
+		n := forceSnapshotInstall(t, func(c *cluster, at int) {
+			checkpointPath := filepath.Join(c.folder(at), "state.db")
+			if err := os.Remove(checkpointPath); err != nil {
 				t.Fatal(err)
 			}
-			if err := os.MkdirAll(filepath.Join(image, "in the way"), 0o700); err != nil {
+			if err := os.MkdirAll(filepath.Join(checkpointPath, "in the way"), 0o700); err != nil {
 				t.Fatal(err)
 			}
 		})
@@ -98,7 +98,7 @@ func TestFailedSwapEndsTheMember(t *testing.T) {
 	})
 }
 
-// A member ends if its disk hangs while it receives a snapshot, as it does for its log. It could
+// A member stops if its disk hangs while it receives a snapshot, as it does for its log. It could
 // not even vote.
 func TestHangingDiskEndsAnInstall(t *testing.T) {
 	for _, call := range []string{"a write to", "the install of"} {
@@ -109,7 +109,7 @@ func TestHangingDiskEndsAnInstall(t *testing.T) {
 }
 
 func hangingInstall(t *testing.T, call string) {
-	c, _, behind := lagging(t)
+	c, _, behind := clusterWithLaggingMember(t)
 	hanging := make(chan struct{})
 	c.configure = func(i int, cfg *Config) {
 		if i == behind {

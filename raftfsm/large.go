@@ -20,28 +20,28 @@ import (
 type largeCommands struct{ budget *semaphore.Semaphore }
 
 const (
-	// largeCommand is the size in bytes from which on a command is large.
-	largeCommand = 64 << 10
-	// largeRoom is the size in bytes of the large commands that wait for the next entry. The entry
-	// has some more bytes for small commands.
-	largeRoom = maxBatchBytes - 512<<10
-	// largePatience limits the wait of a large command. It also waits for at most half of the
+	// largeCommandBytes is the size in bytes at which a command is large.
+	largeCommandBytes = 64 << 10
+	// largeBudgetBytes is the size in bytes of the large commands that wait for the next entry. The
+	// entry has some more bytes for small commands.
+	largeBudgetBytes = maxBatchBytes - 512<<10
+	// largeTimeout limits the wait of a large command. It also waits for at most half of the
 	// caller's time, so that the other half is left for the write.
-	largePatience = 5 * time.Second
+	largeTimeout = 5 * time.Second
 )
 
 func newLargeCommands() largeCommands {
-	return largeCommands{semaphore.New(semaphore.Limits{Capacity: largeRoom, Timeout: largePatience})}
+	return largeCommands{semaphore.New(semaphore.Limits{Capacity: largeBudgetBytes, Timeout: largeTimeout})}
 }
 
-// acquire waits until a command fits into the budget. It returns the bytes to pass to release, which is 0
-// for small commands, for duties of the metasrv leader, and for audit records. If the wait is too
-// long, acquire returns ErrOverloaded.
+// acquire waits until a command fits into the budget. It returns the bytes to pass to release,
+// which is 0 for small commands, for duties of the metasrv leader, and for audit records. If the
+// wait is too long, acquire returns ErrOverloaded.
 func (l largeCommands) acquire(ctx context.Context, proposal *state.Proposal, size int) (int64, error) {
-	if size < largeCommand || proposal.PlannedTerm != 0 || proposal.Kind == storagepb.CommandKind_COMMAND_KIND_RECORD_CALLS {
+	if size < largeCommandBytes || proposal.PlannedTerm != 0 || proposal.Kind == storagepb.CommandKind_COMMAND_KIND_RECORD_CALLS {
 		return 0, nil
 	}
-	bytes := min(int64(size), largeRoom)
+	bytes := min(int64(size), largeBudgetBytes)
 	if l.budget.Acquire(ctx, bytes) != nil {
 		return 0, metasrv.ErrOverloaded.With("the disks of the members are too slow for so many large writes. Try again later")
 	}

@@ -82,12 +82,12 @@ func (ls *leaderState) isLeader() bool { return ls.term.Load() != nil }
 // endTerm records that this member's term is over.
 func (ls *leaderState) endTerm() { ls.term.Store(nil) }
 
-// proposeEmpty proposes an entry without commands. The channel gets the answer of raft.
+// proposeEmpty proposes an entry without commands. The channel gets the response of raft.
 func (ls *leaderState) proposeEmpty() <-chan error {
 	if err := ls.monitor.checkEntrySpace(); err != nil {
-		answer := make(chan error, 1)
-		answer <- err
-		return answer
+		resp := make(chan error, 1)
+		resp <- err
+		return resp
 	}
 	entry := &storagepb.Entry{Version: ls.applied.Position().Version, Term: ls.group.raft.CurrentTerm()}
 	return ls.life.futureDone(ls.group.raft.Apply(state.Encode(entry), ls.timing.Election))

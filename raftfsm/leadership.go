@@ -21,8 +21,8 @@ type Leadership struct {
 	Now func() state.LeaderTime
 }
 
-// takeOverPause is the time between two attempts to take over.
-const takeOverPause = 100 * time.Millisecond
+// takeOverRetryDelay is the time between two attempts to take over.
+const takeOverRetryDelay = 100 * time.Millisecond
 
 // establishTimeout limits the wait for raft's queue, but not the wait for the commit.
 const establishTimeout = 5 * time.Second
@@ -87,7 +87,7 @@ func (n *Node) lead(ctx context.Context) (end func()) {
 // leader.
 func (n *Node) takeOver(ctx context.Context) (Leadership, bool) {
 	for {
-		l, err := n.establish(ctx)
+		l, err := n.establishTerm(ctx)
 		if err == nil {
 			return l, true
 		}
@@ -96,16 +96,16 @@ func (n *Node) takeOver(ctx context.Context) (Leadership, bool) {
 		}
 		n.log.Warn("could not take over as metasrv leader yet", "error", err)
 		select {
-		case <-time.After(takeOverPause):
+		case <-time.After(takeOverRetryDelay):
 		case <-ctx.Done():
 			return Leadership{}, false
 		}
 	}
 }
 
-// establish applies the first command of the term. When it returns, this member's state has
+// establishTerm applies the first command of the term. When it returns, this member's state has
 // everything that was committed in earlier terms.
-func (n *Node) establish(ctx context.Context) (Leadership, error) {
+func (n *Node) establishTerm(ctx context.Context) (Leadership, error) {
 	for {
 		term := n.group.raft.CurrentTerm()
 		entry := state.Encode(&storagepb.Entry{
@@ -120,14 +120,14 @@ func (n *Node) establish(ctx context.Context) (Leadership, error) {
 		})
 		future := n.group.raft.Apply(entry, establishTimeout)
 		err := n.life.awaitFuture(ctx, future)
-		n.transferGuard.note(err, time.Now())
+		n.transferGuard.record(err, time.Now())
 		if err != nil {
 			return Leadership{}, err
 		}
 		result, ok := future.Response().(fsm.Result)
 		switch {
 		case !ok:
-			return Leadership{}, errors.New("raft answered without a result")
+			return Leadership{}, errors.New("raft returned no result")
 		case result.Err != nil:
 			return Leadership{}, result.Err
 		case result.Term != term:

@@ -19,12 +19,13 @@ type lifecycle struct {
 	// ctx ends when the member closes.
 	ctx    context.Context
 	cancel context.CancelFunc
-	// down ends when raft has stopped or the member has failed. Raft completes no future after that.
+	// down ends when raft has stopped or the member has failed. Raft completes no future after
+	// that.
 	down    context.Context
 	setDown context.CancelFunc
 	// raftCallers tracks the goroutines that send requests to raft, and wg tracks all others.
 	raftCallers, wg sync.WaitGroup
-	futures         futures
+	futures         pendingFutures
 	// failed is closed after failure is set.
 	failed   chan struct{}
 	failure  error
@@ -38,7 +39,7 @@ func newLifecycle(log *slog.Logger) *lifecycle {
 	return lc
 }
 
-// awaitFuture waits until raft answers, ctx ends or raft has stopped, whichever is first.
+// awaitFuture waits until a future completes, ctx ends or raft has stopped, whichever is first.
 func (lc *lifecycle) awaitFuture(ctx context.Context, future raft.Future) error {
 	select {
 	case err := <-lc.futureDone(future):
@@ -50,11 +51,11 @@ func (lc *lifecycle) awaitFuture(ctx context.Context, future raft.Future) error 
 	}
 }
 
-// call is a raft.Future that calls a blocking function.
-type call func() error
+// funcFuture is a raft.Future that calls a blocking function.
+type funcFuture func() error
 
 // Error calls the function and returns its error.
-func (c call) Error() error { return c() }
+func (c funcFuture) Error() error { return c() }
 
 // futureDone returns a channel that gets the error of a future.
 func (lc *lifecycle) futureDone(future raft.Future) <-chan error {
@@ -67,54 +68,54 @@ func (lc *lifecycle) futureDone(future raft.Future) <-chan error {
 	return done
 }
 
-// answerLimit limits how long a closing node waits for answers of raft. A metasrv leader that
+// drainTimeout limits how long a closing node waits for pending futures. A metasrv leader that
 // reaches no majority gives up within LeaderLease.
-const answerLimit = 2 * time.Second
+const drainTimeout = 2 * time.Second
 
-// drainFutures waits until raft has answered all requests, but at most for answerLimit. It must be
-// called before raft stops, because raft may then leave requests without an answer.
+// drainFutures waits until all futures have completed, but at most for drainTimeout. It must be
+// called before raft stops, because raft may then never complete them.
 func (lc *lifecycle) drainFutures() {
-	answered := make(chan struct{})
+	responded := make(chan struct{})
 	go func() {
 		lc.raftCallers.Wait()
 		lc.futures.wait()
-		close(answered)
+		close(responded)
 	}()
 	select {
-	case <-answered:
-	case <-time.After(answerLimit):
+	case <-responded:
+	case <-time.After(drainTimeout):
 	}
 }
 
-// futures counts the requests that raft has not answered yet. Unlike with a sync.WaitGroup, new
+// pendingFutures counts the raft futures that have not completed. Unlike with a sync.WaitGroup, new
 // requests may begin during a wait.
-type futures struct {
-	mu   sync.Mutex
-	open int
-	// none is closed when open falls to 0.
-	none chan struct{}
+type pendingFutures struct {
+	mu    sync.Mutex
+	count int
+	// drained is closed when count falls to 0.
+	drained chan struct{}
 }
 
-func (f *futures) begin() {
+func (f *pendingFutures) begin() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.open++; f.open == 1 {
-		f.none = make(chan struct{})
+	if f.count++; f.count == 1 {
+		f.drained = make(chan struct{})
 	}
 }
 
-func (f *futures) end() {
+func (f *pendingFutures) end() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.open--; f.open == 0 {
-		close(f.none)
+	if f.count--; f.count == 0 {
+		close(f.drained)
 	}
 }
 
-// wait returns once raft has answered all requests.
-func (f *futures) wait() {
+// wait returns once all futures have completed.
+func (f *pendingFutures) wait() {
 	f.mu.Lock()
-	open, none := f.open, f.none
+	open, none := f.count, f.drained
 	f.mu.Unlock()
 	if open > 0 {
 		<-none

@@ -7,20 +7,20 @@ import (
 	"time"
 )
 
-// raftAnswer is a future with an answer.
-type raftAnswer struct{}
+// doneFuture is a future with a response.
+type doneFuture struct{}
 
-func (raftAnswer) Error() error { return nil }
+func (doneFuture) Error() error { return nil }
 
-// A closing member can wait for raft's answers although other goroutines still send requests.
-func TestAnswersAreAwaitedWhileCallersCome(t *testing.T) {
+// A closing member can wait for raft's responses although other goroutines still send requests.
+func TestFuturesAreDrainedDuringNewCalls(t *testing.T) {
 	n := &lifecycle{down: t.Context()}
 	ctx, stop := context.WithCancel(t.Context())
 	var callers sync.WaitGroup
 	for range 4 {
 		callers.Go(func() {
 			for ctx.Err() == nil {
-				_ = n.awaitFuture(ctx, raftAnswer{})
+				_ = n.awaitFuture(ctx, doneFuture{})
 			}
 		})
 	}

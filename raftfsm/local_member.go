@@ -36,10 +36,10 @@ func (lm *localMember) record() *storagepb.MemberRecord {
 // raftAddr returns the address at which the other members dial this one.
 func (lm *localMember) raftAddr() string { return lm.record().GetRaftAddr() }
 
-// acceptAddress reports whether known, the address at which the cluster knows this member, is its
-// own address. If it is, the member advertises it from now on. The address may differ from the
-// configured address. If an earlier release has founded the cluster, the cluster has an IP address
-// where the member was given a host name.
+// acceptAddress checks the address at which the cluster knows this member. It reports whether that
+// address is this member's own. If it is, the member advertises it from now on. The address may
+// differ from the configured address. If an earlier release has bootstrapped the cluster, the
+// cluster has an IP address where the member was given a host name.
 func (lm *localMember) acceptAddress(known string) bool {
 	if known == lm.raftAddr() {
 		return true
@@ -68,9 +68,9 @@ func joinAdvice(raftAddr string) string {
 
 // errDataLost returns the error for a member that has taken part in the cluster and has lost its
 // data. howTo says what the operator can do.
-func (lm *localMember) errDataLost(witness, howTo string) error {
+func (lm *localMember) errDataLost(reporter, howTo string) error {
 	return fmt.Errorf("%s is empty, but member %s says that member %s has taken part in the cluster. So its data is lost, and it must not vote again. %s",
-		lm.cfg.DataDir, witness, lm.cfg.MemberID, howTo)
+		lm.cfg.DataDir, reporter, lm.cfg.MemberID, howTo)
 }
 
 // identity returns the cluster that this member is part of, and which incarnation of the cluster.
@@ -92,16 +92,17 @@ func (lm *localMember) identity() peernet.Identity {
 	return own
 }
 
-// withRecipient adds the identity of this member's cluster and the id of the addressee to a request.
+// withRecipient adds the identity of this member's cluster and the id of the recipient to a
+// request.
 func (lm *localMember) withRecipient(to string, request *peerpb.Request) *peerpb.Request {
 	own := lm.identity()
 	request.ClusterId, request.Incarnation, request.To = own.Cluster, own.Incarnation, to
 	return request
 }
 
-// checkRecipient returns an error if a request is not for this member. Answers of another cluster
-// would mislead the sender: it would use the term to prove its leadership, the index for a barrier,
-// and the hashes to judge its state.
+// checkRecipient returns an error if a request is not for this member. Responses of another cluster
+// would mislead the sender: it would use the term to confirm its leadership, the index for a
+// barrier, and the hashes to check its state.
 func (lm *localMember) checkRecipient(r *peerpb.Request) error {
 	if r.GetTo() != "" && r.GetTo() != lm.cfg.MemberID {
 		return fmt.Errorf("this is member %s, not %s", lm.cfg.MemberID, r.GetTo())
@@ -114,15 +115,16 @@ func (lm *localMember) checkRecipient(r *peerpb.Request) error {
 	return nil
 }
 
-// isOtherCluster reports whether this member is known to be in another cluster than one with an id.
+// isOtherCluster reports whether id differs from the cluster id of this member. It returns false if
+// either id is unknown.
 func (lm *localMember) isOtherCluster(id uint64) bool {
 	own := lm.identity().Cluster
 	return own != 0 && id != 0 && id != own
 }
 
 // errRemoved returns the error for a member that was removed from the cluster.
-func (lm *localMember) errRemoved(witness string) error {
+func (lm *localMember) errRemoved(reporter string) error {
 	return EndedError(fmt.Sprintf("member %s was removed from the cluster (says member %s), and its id can't be used again. "+
 		"Its data folder %s is no longer needed. To run a new member on this machine: %s",
-		lm.cfg.MemberID, witness, lm.cfg.DataDir, joinAdvice(lm.raftAddr())))
+		lm.cfg.MemberID, reporter, lm.cfg.DataDir, joinAdvice(lm.raftAddr())))
 }

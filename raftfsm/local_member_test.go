@@ -74,13 +74,14 @@ func TestVoteIsThatOfTheMemberThatWasAsked(t *testing.T) {
 	})
 }
 
-// named is the network of a member that listens on a name that only its own machine can resolve.
-type named struct {
+// localNameNetwork is the network of a member that listens on a name that only its own machine can
+// resolve.
+type localNameNetwork struct {
 	peernet.Network
 	name, addr string
 }
 
-func (n named) Listen(addr string) (net.Listener, error) {
+func (n localNameNetwork) Listen(addr string) (net.Listener, error) {
 	if addr == n.name {
 		addr = n.addr
 	}
@@ -96,7 +97,7 @@ func TestFollowersReachALeaderThatWasStartedWithAName(t *testing.T) {
 			c.configure = func(i int, cfg *Config) {
 				if byName {
 					name := "machine-" + cfg.MemberID + ":3003"
-					cfg.Network = named{cfg.Network, name, cfg.RaftAddr}
+					cfg.Network = localNameNetwork{cfg.Network, name, cfg.RaftAddr}
 					cfg.RaftAddr, cfg.Member.RaftAddr = name, name
 				}
 			}
@@ -127,7 +128,7 @@ func TestMemberMovesWithItsName(t *testing.T) {
 		c := newCluster(t, 3, func(c *cluster) {
 			c.configure = func(i int, cfg *Config) {
 				if to := moved[cfg.RaftAddr]; to != "" {
-					cfg.Network = named{c.net.Host(to), cfg.RaftAddr, to}
+					cfg.Network = localNameNetwork{c.net.Host(to), cfg.RaftAddr, to}
 				}
 				resolvers[i] = &resolver{Network: cfg.Network, names: maps.Clone(moved)}
 				cfg.Network = resolvers[i]

@@ -20,7 +20,7 @@ import (
 )
 
 // If the disk returns a record with other content than was written, the record is never executed or
-// sent. The member ends.
+// sent. The member stops.
 func TestDamagedRecordEndsTheMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
@@ -61,8 +61,8 @@ func TestDamagedRecordEndsTheMember(t *testing.T) {
 	})
 }
 
-// If the log has a wrong or missing record after the image, the start is refused with an error, not
-// with a panic.
+// If the log has a wrong or missing record after the checkpoint, the start is refused with an
+// error, not with a panic.
 func TestDamagedLogIsRefusedAtTheStart(t *testing.T) {
 	for name, change := range map[string]func(db logstore.DB) error{
 		"entry 20 has the checksum": func(db logstore.DB) error {

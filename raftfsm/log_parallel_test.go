@@ -48,19 +48,19 @@ func leaderWritesWhileItsFollowersDo(t *testing.T) {
 	writing := make(chan error)
 	wait := func() error { return <-writing }
 	logs[at].before.Store(&wait)
-	answered := make(chan error, 1)
+	responded := make(chan error, 1)
 	go func() {
 		_, err := put(context.Background(), leader, "during", "v")
-		answered <- err
+		responded <- err
 	}()
 	time.Sleep(time.Second) // simulated; long enough for a follower to learn several times what is committed
 	if index := leader.group.raft.CommitIndex(); leader.group.commitIndex() >= index {
 		t.Errorf("entry %d is not committed by the follower while the metasrv leader writes it", index)
 	}
 	select {
-	case err := <-answered:
+	case err := <-responded:
 		t.Errorf("the put was answered with %v while the metasrv leader wrote its entry", err)
-		answered <- err
+		responded <- err
 	default:
 	}
 	for _, i := range []int{at, follower} {
@@ -70,7 +70,7 @@ func leaderWritesWhileItsFollowersDo(t *testing.T) {
 		}
 	}
 	writing <- syscall.EIO
-	if err := <-answered; !errors.Is(err, metasrv.ErrOutcomeUnknown) {
+	if err := <-responded; !errors.Is(err, metasrv.ErrOutcomeUnknown) {
 		t.Errorf("the put whose entry the metasrv leader has lost was answered with %v", err)
 	}
 	_ = leader.Close(context.Background())
@@ -91,19 +91,19 @@ func leaderWritesWhileItsFollowersDo(t *testing.T) {
 
 // A metasrv leader finds no space for an entry that the others have, although its disk seemed to
 // have some. Clients learn at once that the outcome is unknown, and another member leads. The old
-// leader follows it, even if the new leader overrules the entry.
+// leader follows it, even if the new leader truncates the entry.
 func TestLeaderFindsNoSpaceForAnEntryOfOthers(t *testing.T) {
-	for name, alone := range map[string]bool{"others have it": false, "overruled": true} {
-		t.Run(name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { leaderFindsNoSpace(t, alone) }) })
+	for name, restartAsSingle := range map[string]bool{"others have it": false, "overruled": true} {
+		t.Run(name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { leaderFindsNoSpace(t, restartAsSingle) }) })
 	}
 }
 
-func leaderFindsNoSpace(t *testing.T, alone bool) {
+func leaderFindsNoSpace(t *testing.T, restartAsSingle bool) {
 	var logs [3]*faultyLog
 	c := newCluster(t, 3, logsOf(&logs))
 	at, leader := c.leader()
 	c.awaitQuiet(leader)
-	if alone {
+	if restartAsSingle {
 		c.net.Cut(c.servers[at].RaftAddr)
 	}
 	full := refuse
@@ -127,7 +127,7 @@ func leaderFindsNoSpace(t *testing.T, alone bool) {
 	}
 	logs[at].before.Store(nil)
 	eventually(t, "the member has all entries", func() bool { return get(leader.View(), "after") == "v" })
-	if value := get(leader.View(), "during"); (value == "v") == alone {
+	if value := get(leader.View(), "during"); (value == "v") == restartAsSingle {
 		t.Errorf("during is %s", value)
 	}
 }
@@ -191,17 +191,17 @@ func handsOverWithoutSpace(t *testing.T, vain bool) {
 			c.net.Cut(to.RaftAddr)
 		}
 	})
-	answered := make(chan error, 1)
+	responded := make(chan error, 1)
 	go func() {
 		_, err := put(context.Background(), leader, "during", "v")
-		answered <- err
+		responded <- err
 	}()
 	time.Sleep(50 * time.Millisecond)
 	_ = leader.group.raft.LeadershipTransferToServer(raft.ServerID(to.ID), raft.ServerAddress(to.RaftAddr)).Error()
-	if err := <-answered; !errors.Is(err, metasrv.ErrOutcomeUnknown) {
+	if err := <-responded; !errors.Is(err, metasrv.ErrOutcomeUnknown) {
 		t.Errorf("the answer is %v", err)
 	}
-	time.Sleep(2 * transferPause)
+	time.Sleep(2 * transferPollInterval)
 	if leader.group.raft.State() == raft.Leader {
 		t.Error("it still leads")
 	}

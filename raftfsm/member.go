@@ -24,15 +24,14 @@ type Member struct {
 	Record *storagepb.MemberRecord
 	Voter  bool
 	Leader bool
-	// Silent is how long the member has not answered the metasrv leader, or 0 if it answers. Only
-	// the metasrv leader knows it.
+	// Silent is how long the member has not responded to the metasrv leader, or 0 if it responds.
+	// Only the metasrv leader knows it.
 	Silent time.Duration
 	// DiskFull says that another member refuses writes because of its disk space. NotReady is why
 	// clients should not use that member, or empty. Only the metasrv leader knows them.
 	DiskFull bool
 	NotReady string
-	// Notices are what another member reports although it works. Only the metasrv leader knows
-	// them.
+	// Notices are another member's warnings for an operator. Only the metasrv leader knows them.
 	Notices []string
 	// Report is the latest report of another member. It is nil if the member is silent, or runs an
 	// earlier release. It must not be modified. Only the metasrv leader knows it.
@@ -42,8 +41,8 @@ type Member struct {
 	SlowWrites time.Duration
 }
 
-// publishOwnRecord keeps the record of this member in the replicated state. So every member can tell
-// clients where the metasrv leader is.
+// publishOwnRecord keeps the record of this member in the replicated state. So every member can
+// tell clients where the metasrv leader is.
 func (ms *membership) publishOwnRecord(ctx context.Context) {
 	ticker := time.NewTicker(publishInterval)
 	defer ticker.Stop()

@@ -13,8 +13,8 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/disk"
 )
 
-// memberFile records how a member has entered its cluster. It is a small file beside the log and
-// the image, and is always replaced as a whole.
+// memberFile records how a member has bootstrapped or joined its cluster. It is a small file beside
+// the log and the checkpoint, and is always replaced as a whole.
 type memberFile struct {
 	path string
 	// mu guards the fields that change while the member runs.
@@ -23,19 +23,20 @@ type memberFile struct {
 	// Nonce is a random number that identifies this folder. A folder that replaces it has another
 	// nonce. Nonce doesn't change once the member is open.
 	Nonce uint64 `json:"nonce,string"`
-	// Founders has the nonces of all founders, by id. It is set when this member founds the
-	// cluster.
-	Founders map[string]uint64 `json:"founders,omitempty"`
-	// ClusterID and Incarnation identify the cluster that the member has founded or joined.
+	// InitialNonces has the nonces of all initial members, by id. It is set when this member
+	// bootstraps the cluster.
+	InitialNonces map[string]uint64 `json:"founders,omitempty"`
+	// ClusterID and Incarnation identify the cluster that the member has bootstrapped or joined.
 	ClusterID   uint64 `json:"cluster_id,string,omitempty"`
 	Incarnation uint64 `json:"incarnation,string,omitempty"`
 	// Moved has the members to which an operator has given new addresses while this member was
 	// stopped.
 	Moved movedMembers `json:"moved,omitempty"`
-	// Left is the raft address that the member had before it moved as the only one of its cluster.
-	Left string `json:"left,omitempty"`
-	// Ended says why the member must not run again.
-	Ended string `json:"ended,omitempty"`
+	// PreviousAddr is the raft address that the member had before it moved as the only one of its
+	// cluster.
+	PreviousAddr string `json:"left,omitempty"`
+	// EndReason says why the member must not run again.
+	EndReason string `json:"ended,omitempty"`
 }
 
 // openMemberFile reads the file, or creates it if there is none.

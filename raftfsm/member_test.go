@@ -18,14 +18,14 @@ import (
 )
 
 // The record of another member may have unknown fields, which must not stop this version. Records
-// of strangers are refused.
+// of non-members are refused.
 func TestPublishTakesOnlyWhatItKnows(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		at, leader := c.leader()
 		other := c.servers[(at+1)%3]
 		publish := func(member *storagepb.MemberRecord) *peerpb.Response {
-			return leader.answerPeer(within(t, 10*time.Second), &peerpb.Request{
+			return leader.handlePeerRequest(within(t, 10*time.Second), &peerpb.Request{
 				Request: &peerpb.Request_Publish{Publish: &peerpb.PublishRequest{Member: member}},
 			})
 		}
@@ -53,7 +53,7 @@ func TestPublishTakesOnlyWhatItKnows(t *testing.T) {
 }
 
 // A metasrv leader of an earlier version omits unknown fields of a member's record. The member must
-// not publish its record for ever.
+// not publish its record forever.
 func TestRecordIsPublishedOnceToAnOlderVersion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
@@ -162,7 +162,7 @@ func TestStateWithoutItsLogIsRefused(t *testing.T) {
 					_ = n.Close(context.Background())
 				}
 			}
-			// The next round tests a member that was added to a cluster, and has founded none.
+			// The next round tests a member that was added to a cluster, and has bootstrapped none.
 			if err := os.RemoveAll(filepath.Join(c.folder(0), memberFileName)); err != nil {
 				t.Fatal(err)
 			}
@@ -173,8 +173,8 @@ func TestStateWithoutItsLogIsRefused(t *testing.T) {
 	})
 }
 
-// A stranger may answer at the address of a member: a member of another cluster, or another member
-// of this one. Its term proves nothing, and its hashes are not compared.
+// The wrong process may respond at the address of a member: a member of another cluster, or another
+// member of this one. Its term proves nothing, and its hashes are not compared.
 func TestStrangerAtAnAddressIsNotHeard(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
@@ -214,7 +214,7 @@ func TestStrangerAtAnAddressIsNotHeard(t *testing.T) {
 }
 
 // A member that continues with its data ignores the settings for a new member.
-func TestFoundersCountForANewMemberOnly(t *testing.T) {
+func TestInitialClusterCountsForANewMemberOnly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.leader()
@@ -227,7 +227,7 @@ func TestFoundersCountForANewMemberOnly(t *testing.T) {
 		cfg := c.config(1)
 		cfg.DataDir = t.TempDir()
 		if _, err := Open(cfg); err == nil || !strings.Contains(err.Error(), `doesn't name this member "b"`) {
-			t.Errorf("a new member that is no founder started: %v", err)
+			t.Errorf("a new member that is no initial member started: %v", err)
 		}
 	})
 }

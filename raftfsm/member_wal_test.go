@@ -61,7 +61,7 @@ func TestClusterOnWAL(t *testing.T) {
 	})
 }
 
-// Each flush of the image records how far the log reaches. A log that ends before is refused.
+// Each flush of the checkpoint records how far the log reaches. A log that ends before is refused.
 func TestFlushRecordsTheEndOfWAL(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, withWAL)

@@ -18,7 +18,7 @@ import (
 
 // Change binds a membership change to the configuration that it was decided on.
 type Change struct {
-	// At is the index of that configuration, or 0 for any. If the present configuration has another
+	// At is the index of that configuration, or 0 for any. If the current configuration has another
 	// index, the change fails with ErrConfigurationChanged.
 	At uint64
 	// Promote is only for AddMember. It has the metasrv leader promote the member as soon as the
@@ -70,7 +70,7 @@ func (ms *membership) add(ctx context.Context, server Server, change Change) (ui
 }
 
 // add adds a member as a non-voter, unless it is there already.
-func (c *configuration) add(ctx context.Context, server Server, change Change) (uint64, error) {
+func (c *membershipTx) add(ctx context.Context, server Server, change Change) (uint64, error) {
 	if gone, was := machine.Removed(c.members.applied, server.ID); was {
 		return 0, metasrv.ErrMemberRemoved.With("member %s was removed on %s, and its id can't be used again. Choose a new id",
 			gone.Id, time.UnixMilli(gone.RemovedAtMs).UTC().Format("2006-01-02 15:04:05Z"))
@@ -86,20 +86,20 @@ func (c *configuration) add(ctx context.Context, server Server, change Change) (
 		return 0, metasrv.ErrMemberExists.With("member %s already exists, at %s. To change its address, run: metactl member update %s --raft-addr %s",
 			s.ID, s.Address, s.ID, server.RaftAddr)
 	}
-	if err := c.checkFree(server); err != nil {
+	if err := c.checkAddressFree(server); err != nil {
 		return 0, err
 	}
-	if answer := c.members.peers.askHistory(ctx, server.RaftAddr); answer != nil {
+	if resp := c.members.peers.askHistory(ctx, server.RaftAddr); resp != nil {
 		own := c.members.self.identity()
 		switch {
-		case answer.GetMemberId() != server.ID:
-			return 0, metasrv.InvalidArgument("raft_addr", "%s is the address of member %s, not of %s", server.RaftAddr, answer.GetMemberId(), server.ID)
-		case answer.GetClusterId() != 0 && answer.GetClusterId() != own.Cluster:
+		case resp.GetMemberId() != server.ID:
+			return 0, metasrv.InvalidArgument("raft_addr", "%s is the address of member %s, not of %s", server.RaftAddr, resp.GetMemberId(), server.ID)
+		case resp.GetClusterId() != 0 && resp.GetClusterId() != own.Cluster:
 			return 0, metasrv.InvalidArgument("raft_addr", "member %s at %s belongs to cluster %d, but this is cluster %d. Start the member with an empty data folder "+
-				"and --initial-cluster-state existing", server.ID, server.RaftAddr, answer.GetClusterId(), own.Cluster)
+				"and --initial-cluster-state existing", server.ID, server.RaftAddr, resp.GetClusterId(), own.Cluster)
 		}
 	}
-	return c.change(ctx, change, func(prev uint64) raft.IndexFuture {
+	return c.commit(ctx, change, func(prev uint64) raft.IndexFuture {
 		return c.members.group.raft.AddNonvoter(raft.ServerID(server.ID), raft.ServerAddress(server.RaftAddr), prev, configureTimeout)
 	})
 }
@@ -118,13 +118,13 @@ func (ms *membership) update(ctx context.Context, server Server, change Change) 
 	case string(s.Address) == server.RaftAddr:
 		return c.index, nil
 	}
-	if err := c.checkFree(server); err != nil {
+	if err := c.checkAddressFree(server); err != nil {
 		return 0, err
 	}
 	if server.ID == ms.id && len(ms.group.voters()) > 1 { // the only voter can't hand the leadership over
 		return 0, ms.handOver(ctx, c, change, "changes its address")
 	}
-	index, err := c.change(ctx, change, func(prev uint64) raft.IndexFuture { return ms.setAddress(s, server.RaftAddr, prev) })
+	index, err := c.commit(ctx, change, func(prev uint64) raft.IndexFuture { return ms.setAddress(s, server.RaftAddr, prev) })
 	if err != nil {
 		return 0, err
 	}
@@ -142,8 +142,8 @@ func (ms *membership) setAddress(s raft.Server, addr string, prev uint64) raft.I
 
 // handOver transfers the leadership to another member, because a metasrv leader doesn't make a
 // change to itself. The returned error says what the next metasrv leader does.
-func (ms *membership) handOver(ctx context.Context, c *configuration, change Change, next string) error {
-	if err := c.check(change); err != nil {
+func (ms *membership) handOver(ctx context.Context, c *membershipTx, change Change, next string) error {
+	if err := c.checkIndex(change); err != nil {
 		return err
 	}
 	if err := ms.transfer.handOver(ctx, c, ""); err != nil {

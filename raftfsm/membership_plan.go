@@ -13,11 +13,11 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// planPeriod is the time between two looks at the MemberPlan.
-const planPeriod = 500 * time.Millisecond
+// planInterval is the time between two checks of the MemberPlan.
+const planInterval = 500 * time.Millisecond
 
 // editPlan changes the plan of the members. It proposes nothing if the plan stays the same.
-func (c *configuration) editPlan(ctx context.Context, edit func(*storagepb.MemberPlan)) error {
+func (c *membershipTx) editPlan(ctx context.Context, edit func(*storagepb.MemberPlan)) error {
 	before := machine.Plan(c.members.applied)
 	plan := proto.CloneOf(before)
 	if edit(plan); proto.Equal(plan, before) {
@@ -29,7 +29,7 @@ func (c *configuration) editPlan(ctx context.Context, edit func(*storagepb.Membe
 }
 
 // planPromotion has the metasrv leader promote a member when it has caught up.
-func (c *configuration) planPromotion(ctx context.Context, id string) error {
+func (c *membershipTx) planPromotion(ctx context.Context, id string) error {
 	return c.editPlan(ctx, func(plan *storagepb.MemberPlan) {
 		if !slices.Contains(plan.Promote, id) {
 			plan.Promote = append(plan.Promote, id)
@@ -37,9 +37,10 @@ func (c *configuration) planPromotion(ctx context.Context, id string) error {
 	})
 }
 
-// followPlan promotes the members of the plan, and removes from it what is done, until ctx ends.
+// followPlan promotes the members of the plan, and removes finished items from the plan, until ctx
+// ends.
 func (ms *membership) followPlan(ctx context.Context) {
-	for sleep(ctx, planPeriod); ctx.Err() == nil; sleep(ctx, planPeriod) {
+	for sleep(ctx, planInterval); ctx.Err() == nil; sleep(ctx, planInterval) {
 		plan := machine.Plan(ms.applied)
 		for _, id := range plan.GetPromote() {
 			// A promotion keeps other changes waiting, so it begins only for a member that is
@@ -78,7 +79,8 @@ func (ms *membership) prunePlan(ctx context.Context) error {
 	return c.editPlan(ctx, func(plan *storagepb.MemberPlan) { remainingPlan(plan, c.servers) })
 }
 
-// remainingPlan removes from a plan what a configuration has reached, and returns the plan.
+// remainingPlan removes the items of a plan that a configuration already fulfils, and returns the
+// plan.
 func remainingPlan(plan *storagepb.MemberPlan, c raft.Configuration) *storagepb.MemberPlan {
 	plan.Promote = slices.DeleteFunc(plan.Promote, func(id string) bool {
 		s, member := findServer(c, id)

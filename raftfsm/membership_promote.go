@@ -13,8 +13,8 @@ import (
 const (
 	// promoteTimeout is how long a promotion waits for the member to catch up.
 	promoteTimeout = 3 * time.Second
-	// promotePause is the time between two checks whether the member has caught up.
-	promotePause = 50 * time.Millisecond
+	// promotePollInterval is the time between two checks whether the member has caught up.
+	promotePollInterval = 50 * time.Millisecond
 )
 
 // promote implements Node.PromoteMember.
@@ -37,7 +37,7 @@ func (ms *membership) promote(ctx context.Context, id string, change Change) (ui
 	if err := ms.checkSpaceOf(ctx, s); err != nil {
 		return 0, err
 	}
-	return c.change(ctx, change, func(prev uint64) raft.IndexFuture {
+	return c.commit(ctx, change, func(prev uint64) raft.IndexFuture {
 		return ms.group.raft.AddVoter(s.ID, s.Address, prev, configureTimeout)
 	})
 }
@@ -47,7 +47,7 @@ func (ms *membership) promote(ctx context.Context, id string, change Change) (ui
 // record shows the others that it had data.
 func (ms *membership) awaitCaughtUp(ctx context.Context, s raft.Server) error {
 	timeout := promoteTimeout
-	if deadline, ok := ctx.Deadline(); ok { // the answer must come before the caller has given up
+	if deadline, ok := ctx.Deadline(); ok { // the response must come before the caller has given up
 		timeout = min(timeout, time.Until(deadline)/2)
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
@@ -55,22 +55,22 @@ func (ms *membership) awaitCaughtUp(ctx context.Context, s raft.Server) error {
 	goal := ms.group.commitIndex()
 	var last *peerpb.HistoryResponse
 	for {
-		answer := ms.peers.askHistory(ctx, string(s.Address))
+		resp := ms.peers.askHistory(ctx, string(s.Address))
 		if ctx.Err() == nil { // otherwise the end of the wait has interrupted the request
-			last = answer
+			last = resp
 		}
 		_, published := ms.group.publishedMember(string(s.ID))
 		switch {
-		case answer != nil && answer.GetMemberId() != string(s.ID):
-			return metasrv.ErrMemberNotCaughtUp.With("%s is the address of member %s, not of %s", s.Address, answer.GetMemberId(), s.ID)
-		case answer.GetClusterId() != 0 && answer.GetClusterId() != ms.self.identity().Cluster:
+		case resp != nil && resp.GetMemberId() != string(s.ID):
+			return metasrv.ErrMemberNotCaughtUp.With("%s is the address of member %s, not of %s", s.Address, resp.GetMemberId(), s.ID)
+		case resp.GetClusterId() != 0 && resp.GetClusterId() != ms.self.identity().Cluster:
 			return metasrv.ErrMemberNotCaughtUp.With("member %s at %s belongs to cluster %d, but this is cluster %d. Start the member with an empty data folder "+
-				"and --initial-cluster-state existing", s.ID, s.Address, answer.GetClusterId(), ms.self.identity().Cluster)
-		case answer != nil && answer.GetAppliedIndex() >= goal && published:
+				"and --initial-cluster-state existing", s.ID, s.Address, resp.GetClusterId(), ms.self.identity().Cluster)
+		case resp != nil && resp.GetAppliedIndex() >= goal && published:
 			return nil
 		}
 		select {
-		case <-time.After(promotePause):
+		case <-time.After(promotePollInterval):
 		case <-ctx.Done():
 			if cause := ms.peers.tlsError(string(s.Address)); cause != nil {
 				return metasrv.ErrMemberNotCaughtUp.With("TLS with member %s fails: %v. For the next step, see: metactl status", s.ID, cause)
@@ -83,8 +83,8 @@ func (ms *membership) awaitCaughtUp(ctx context.Context, s raft.Server) error {
 	}
 }
 
-// errNotCaughtUp returns an error that says how far a member is behind. last is its last answer, or
-// nil.
+// errNotCaughtUp returns an error that says how far a member is behind. last is its last response,
+// or nil.
 func errNotCaughtUp(s raft.Server, last *peerpb.HistoryResponse, goal uint64) error {
 	if last == nil {
 		return metasrv.ErrMemberNotCaughtUp.With("member %s does not answer at its raft address %s. Start it, or correct the address "+

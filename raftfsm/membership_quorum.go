@@ -10,10 +10,10 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/disk"
 )
 
-// A membership change must leave a majority of voters that answer and have disk space.
+// A membership change must leave a majority of voters that respond and have disk space.
 
 // checkQuorumWithout returns an error if the cluster could not go on without a voter.
-func (ms *membership) checkQuorumWithout(ctx context.Context, c *configuration, without raft.Server, allowed Removal) error {
+func (ms *membership) checkQuorumWithout(ctx context.Context, c *membershipTx, without raft.Server, allowed Removal) error {
 	var remaining []Server
 	for _, s := range c.servers.Servers {
 		if isVoter(s) && s.ID != without.ID {
@@ -31,8 +31,8 @@ func (ms *membership) checkQuorumWithout(ctx context.Context, c *configuration, 
 		return nil
 	}
 	var silent []string
-	for i, answer := range ms.peers.askHistories(ctx, remaining) {
-		if remaining[i].ID != ms.id && (answer.GetMemberId() != remaining[i].ID || answer.GetClusterId() != ms.self.identity().Cluster) {
+	for i, resp := range ms.peers.askHistories(ctx, remaining) {
+		if remaining[i].ID != ms.id && (resp.GetMemberId() != remaining[i].ID || resp.GetClusterId() != ms.self.identity().Cluster) {
 			silent = append(silent, remaining[i].ID)
 		}
 	}
@@ -48,7 +48,7 @@ func (ms *membership) checkQuorumWithout(ctx context.Context, c *configuration, 
 // writes would stop without the voter.
 func (ms *membership) checkSpaceWithout(ctx context.Context, without raft.Server, need int) error {
 	voters := ms.group.voters()
-	answers := ms.peers.askMembers(ctx, voters, false)
+	responses := ms.peers.askMembers(ctx, voters, false)
 	able, full := 0, []string{}
 	for _, s := range voters {
 		if s.ID == without.ID {
@@ -56,11 +56,11 @@ func (ms *membership) checkSpaceWithout(ctx context.Context, without raft.Server
 		}
 		space := ms.disk.Level()
 		if string(s.ID) != ms.id {
-			answer := answers[s.ID]
-			if answer == nil {
+			resp := responses[s.ID]
+			if resp == nil {
 				continue
 			}
-			space = toldSpace(answer)
+			space = diskLevelOf(resp)
 		}
 		if space == disk.Enough {
 			able++
@@ -78,17 +78,17 @@ func (ms *membership) checkSpaceWithout(ctx context.Context, without raft.Server
 // checkSpaceOf returns ErrDiskFull if the disk of a member is full.
 func (ms *membership) checkSpaceOf(ctx context.Context, s raft.Server) error {
 	response, err := ms.peers.client.Ask(ctx, string(s.Address), ms.peers.termRequest(string(s.ID)))
-	if err == nil && toldSpace(response.GetTerm()) != disk.Enough {
+	if err == nil && diskLevelOf(response.GetTerm()) != disk.Enough {
 		return metasrv.ErrDiskFull.With("the disk of member %s is full, and writes would wait for it if it voted. Free some space there first", s.ID)
 	}
 	return nil
 }
 
-// isReachable reports whether a server answers as a member of this cluster.
+// isReachable reports whether a server responds as a member of this cluster.
 func (ms *membership) isReachable(ctx context.Context, s raft.Server) bool {
 	if string(s.ID) == ms.id {
 		return true
 	}
-	answer := ms.peers.askHistory(ctx, string(s.Address))
-	return answer.GetMemberId() == string(s.ID) && answer.GetClusterId() == ms.self.identity().Cluster
+	resp := ms.peers.askHistory(ctx, string(s.Address))
+	return resp.GetMemberId() == string(s.ID) && resp.GetClusterId() == ms.self.identity().Cluster
 }

@@ -14,7 +14,7 @@ import (
 
 // Removal says which checks the removal of a member skips.
 type Removal struct {
-	// Force skips the check whether enough of the remaining voters answer and have disk space.
+	// Force skips the check whether enough of the remaining voters respond and have disk space.
 	Force bool
 	// Shrink allows the removal of a working voter although fewer than minVoters remain.
 	Shrink bool
@@ -63,18 +63,18 @@ func (ms *membership) remove(ctx context.Context, id string, allowed Removal, ch
 		return 0, err
 	}
 	if err := ms.recordRemoval(ctx, id, string(s.Address), 0); err != nil {
-		// The member is removed all the same, and the metasrv leader writes the record later.
+		// The member is removed anyway, and the metasrv leader writes the record later.
 		ms.log.Warn("a member was removed, but its removal is not recorded yet", "removed", id, "error", err)
 	}
 	return index, nil
 }
 
 // remove removes a member from raft's configuration. The caller records the removal afterwards. If
-// this member ends before that, the next metasrv leader finds the record of the removed member, and
-// records its removal. So remove first stores a record of a voter that has not published one.
+// this member stops before that, the next metasrv leader finds the record of the removed member,
+// and records its removal. So remove first stores a record of a voter that has not published one.
 // Without it, a new member could get the id of a member that has voted.
-func (c *configuration) remove(ctx context.Context, s raft.Server, change Change) (uint64, error) {
-	if err := c.check(change); err != nil {
+func (c *membershipTx) remove(ctx context.Context, s raft.Server, change Change) (uint64, error) {
+	if err := c.checkIndex(change); err != nil {
 		return 0, err
 	}
 	if _, published := c.members.group.publishedMember(string(s.ID)); !published && isVoter(s) {
@@ -83,13 +83,13 @@ func (c *configuration) remove(ctx context.Context, s raft.Server, change Change
 			return 0, err
 		}
 	}
-	return c.change(ctx, change, func(prev uint64) raft.IndexFuture {
+	return c.commit(ctx, change, func(prev uint64) raft.IndexFuture {
 		return c.members.group.raft.RemoveServer(s.ID, prev, configureTimeout)
 	})
 }
 
-// recordPendingRemovals records removals that are not recorded yet. A removal lacks its record if the
-// metasrv leader ended between the two steps.
+// recordPendingRemovals records removals that are not recorded yet. A removal lacks its record if
+// the metasrv leader ended between the two steps.
 func (ms *membership) recordPendingRemovals(ctx context.Context, l Leadership) {
 	// Read the records before the configuration. A member publishes its record after it was added.
 	// So if the configuration lacks a member that has a record, the member was removed.
@@ -106,8 +106,8 @@ func (ms *membership) recordPendingRemovals(ctx context.Context, l Leadership) {
 	}
 }
 
-// recordRemoval records that a member was removed. term is the term in which that was decided, or 0 for
-// any.
+// recordRemoval records that a member was removed. term is the term in which that was decided, or 0
+// for any.
 func (ms *membership) recordRemoval(ctx context.Context, id, raftAddr string, term uint64) error {
 	_, err := ms.propose(ctx, state.Proposal{
 		Kind:        storagepb.CommandKind_COMMAND_KIND_REMOVE_MEMBER,

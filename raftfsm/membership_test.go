@@ -151,7 +151,7 @@ func TestRemovalKeepsAQuorum(t *testing.T) {
 	})
 }
 
-// A member that lags or doesn't answer doesn't become a voter.
+// A member that lags or doesn't respond doesn't become a voter.
 func TestPromotionWaitsForTheState(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
@@ -195,8 +195,8 @@ func TestPromotionWaitsForTheState(t *testing.T) {
 	})
 }
 
-// A voter may be removed before it has published its record. Its id is remembered all the same,
-// also if the metasrv leader ends before it records the removal.
+// A voter may be removed before it has published its record. Its id is remembered anyway, also if
+// the metasrv leader ends before it records the removal.
 func TestRemovalOfAnUnpublishedVoterIsRemembered(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
@@ -401,7 +401,7 @@ func TestChangesOfMembersWaitAsLongAsTheirRequests(t *testing.T) {
 
 // A member was added, and removed before it has stored anything of raft. It has no configuration
 // that names the others. It asks the members that it knows from joining, and ends.
-func TestMemberRemovedBeforeItWasFedEnds(t *testing.T) {
+func TestMemberRemovedBeforeItHadDataStops(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := make(chan struct{})
 		var opened atomic.Bool

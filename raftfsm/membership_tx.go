@@ -16,13 +16,13 @@ import (
 const (
 	// configureTimeout limits the wait for raft's queue, but not the wait for the commit.
 	configureTimeout = 5 * time.Second
-	// refusedCheck is how often awaitChange checks whether the disk has refused the entry.
-	refusedCheck = 50 * time.Millisecond
+	// refusedPollInterval is how often awaitChange checks whether the disk has refused the entry.
+	refusedPollInterval = 50 * time.Millisecond
 )
 
-// configuration is the configuration of members that this member has applied. From configure until
-// its unlock function is called, nobody else changes the members here.
-type configuration struct {
+// membershipTx is a membership change in progress, with the applied configuration that it is based
+// on. It holds the membership lock from membership.begin until the unlock function is called.
+type membershipTx struct {
 	members *membership
 	servers raft.Configuration
 	index   uint64
@@ -30,7 +30,7 @@ type configuration struct {
 
 // begin begins a membership change, and returns a function that ends it. Only the metasrv
 // leader makes these changes, one at a time.
-func (ms *membership) begin(ctx context.Context) (*configuration, func(), error) {
+func (ms *membership) begin(ctx context.Context) (*membershipTx, func(), error) {
 	if err := ms.leader.await(ctx); err != nil {
 		return nil, nil, err
 	}
@@ -47,19 +47,19 @@ func (ms *membership) begin(ctx context.Context) (*configuration, func(), error)
 	// Use the applied configuration, because raft doesn't tell the index of its latest one. If
 	// another change is in progress, raft refuses a change that is bound to this index.
 	servers, index := ms.applied.Configuration()
-	return &configuration{members: ms, servers: ms.overrides.current().in(servers), index: index}, unlock, nil
+	return &membershipTx{members: ms, servers: ms.overrides.current().applyTo(servers), index: index}, unlock, nil
 }
 
-func (c *configuration) member(id string) (raft.Server, error) {
+func (c *membershipTx) member(id string) (raft.Server, error) {
 	if s, found := findServer(c.servers, id); found {
 		return s, nil
 	}
 	return raft.Server{}, metasrv.ErrMemberNotFound.With("there is no member %q", id)
 }
 
-// checkFree returns an error if another member has the address, or if it is the address of a gRPC
-// or HTTP port.
-func (c *configuration) checkFree(server Server) error {
+// checkAddressFree returns an error if another member has the address, or if it is the address of a
+// gRPC or HTTP port.
+func (c *membershipTx) checkAddressFree(server Server) error {
 	for _, s := range c.servers.Servers {
 		if string(s.Address) == server.RaftAddr && string(s.ID) != server.ID {
 			return metasrv.ErrMemberExists.With("member %s already has the address %s", s.ID, s.Address)
@@ -84,8 +84,8 @@ func (c *configuration) checkFree(server Server) error {
 	return nil
 }
 
-// check returns ErrConfigurationChanged if a change was decided on another configuration.
-func (c *configuration) check(change Change) error {
+// checkIndex returns ErrConfigurationChanged if a change was decided on another configuration.
+func (c *membershipTx) checkIndex(change Change) error {
 	if change.At == 0 || change.At == c.index {
 		return nil
 	}
@@ -95,16 +95,17 @@ func (c *configuration) check(change Change) error {
 
 // checkSpace returns ErrDiskFull if this member, or a majority, has no space for the entry of a
 // change.
-func (c *configuration) checkSpace() error {
+func (c *membershipTx) checkSpace() error {
 	if err := c.members.disk.Full(disk.Out); err != nil {
 		return err
 	}
 	return c.members.monitor.majorityFull(disk.Out)
 }
 
-// change changes exactly this configuration. It returns an error if raft has another one.
-func (c *configuration) change(ctx context.Context, change Change, start func(prev uint64) raft.IndexFuture) (uint64, error) {
-	if err := c.check(change); err != nil {
+// commit submits the change to raft and waits for it. It fails if the configuration has changed
+// since begin.
+func (c *membershipTx) commit(ctx context.Context, change Change, start func(prev uint64) raft.IndexFuture) (uint64, error) {
+	if err := c.checkIndex(change); err != nil {
 		return 0, err
 	}
 	if err := c.checkSpace(); err != nil {
@@ -124,14 +125,14 @@ func (c *configuration) change(ctx context.Context, change Change, start func(pr
 }
 
 // awaitChange waits until a membership change is made. It returns earlier if the disk has refused
-// the entry. This member then steps down, and raft answers only once there is space.
+// the entry. This member then steps down, and raft responds only once there is space.
 func (ms *membership) awaitChange(ctx context.Context, future raft.Future) error {
-	answer := ms.life.futureDone(future)
-	ticker := time.NewTicker(refusedCheck)
+	resp := ms.life.futureDone(future)
+	ticker := time.NewTicker(refusedPollInterval)
 	defer ticker.Stop()
 	for {
 		select {
-		case err := <-answer:
+		case err := <-resp:
 			return err
 		case <-ctx.Done():
 			return ctx.Err()

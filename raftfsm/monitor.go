@@ -13,34 +13,34 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/disk"
 )
 
-// patientLooks is the number of unanswered checks in a row after which a voter counts as silent.
-const patientLooks = 3
+// maxMissedPolls is the number of failed polls in a row after which a voter counts as silent.
+const maxMissedPolls = 3
 
-// memberReport is what a member has last said of itself.
+// memberReport is the status that a member reported last.
 type memberReport struct {
-	id    string
-	voter bool
-	level disk.Level
-	// missed is the number of checks in a row that the member has not answered.
+	id        string
+	voter     bool
+	diskLevel disk.Level
+	// missed is the number of checks in a row that the member has not responded.
 	missed int
 	// notReady is why clients should not use the member.
 	notReady string
-	// notices are what somebody should look at there.
+	// notices are the member's warnings for an operator.
 	notices []string
-	// ample says that the member has disk space to spare.
-	ample bool
-	// answered says that the member has answered at all. report is nil if it runs an earlier
+	// hasSpareSpace says that the member has disk space to spare.
+	hasSpareSpace bool
+	// responded says that the member has responded at all. report is nil if it runs an earlier
 	// release.
-	answered bool
-	report   *peerpb.MemberReport
+	responded bool
+	report    *peerpb.MemberReport
 }
 
-// isReady reports whether the member has just answered that it is ready.
-func (r memberReport) isReady() bool { return r.answered && r.missed == 0 && r.notReady == "" }
+// isReady reports whether the member has just responded that it is ready.
+func (r memberReport) isReady() bool { return r.responded && r.missed == 0 && r.notReady == "" }
 
-// fresh returns the member's report, or nil if the member is silent.
-func (r memberReport) fresh() *peerpb.MemberReport {
-	if r.missed >= patientLooks {
+// current returns the member's report, or nil if the member is silent.
+func (r memberReport) current() *peerpb.MemberReport {
+	if r.missed >= maxMissedPolls {
 		return nil
 	}
 	return r.report
@@ -59,8 +59,8 @@ type memberMonitor struct {
 	// reports has the last reports of the other members. It is nil unless this member leads.
 	reports atomic.Pointer[map[raft.ServerID]memberReport]
 	// shortage is nil while a majority of the voters has enough disk space.
-	shortage atomic.Pointer[shortage]
-	silences silences
+	shortage   atomic.Pointer[diskShortage]
+	heartbeats heartbeatFailures
 }
 
 // reportOf returns the last report of another member. It is empty if there is none.
@@ -74,7 +74,7 @@ func (mm *memberMonitor) reportOf(id raft.ServerID) memberReport {
 // run asks the members for their reports while this member leads, or knows no metasrv
 // leader. It runs until ctx ends.
 func (mm *memberMonitor) run(ctx context.Context) {
-	ticker := time.NewTicker(disk.LookInterval)
+	ticker := time.NewTicker(disk.MeasureInterval)
 	defer ticker.Stop()
 	known := map[raft.ServerID]*memberReport{}
 	for {
@@ -89,25 +89,25 @@ func (mm *memberMonitor) run(ctx context.Context) {
 			clear(known)
 			continue
 		}
-		bounded, cancel := context.WithTimeout(ctx, disk.LookInterval)
+		bounded, cancel := context.WithTimeout(ctx, disk.MeasureInterval)
 		reports := mm.poll(bounded, known)
 		cancel()
 		if ctx.Err() == nil {
-			mm.setShortage(shortageOf(ofVoters(reports)))
+			mm.setShortage(shortageOf(voterReports(reports)))
 			mm.setReports(reports)
 		}
 	}
 }
 
-// poll asks the members for their reports. Only the metasrv leader asks non-voters. A member
-// that doesn't answer keeps its last report.
+// poll asks the members for their reports. Only the metasrv leader asks non-voters. A member that
+// doesn't respond keeps its last report.
 func (mm *memberMonitor) poll(ctx context.Context, known map[raft.ServerID]*memberReport) []memberReport {
 	asked, leads := mm.group.voters(), mm.group.raft.State() == raft.Leader
 	if leads {
 		asked = mm.group.configuration().Servers
 	}
 	// Without a leader, the members aren't ready. A new leader must not remember that.
-	answers := mm.peers.askMembers(ctx, asked, leads)
+	responses := mm.peers.askMembers(ctx, asked, leads)
 	var reports []memberReport
 	for _, s := range asked {
 		v := known[s.ID]
@@ -116,14 +116,14 @@ func (mm *memberMonitor) poll(ctx context.Context, known map[raft.ServerID]*memb
 			known[s.ID] = v
 		}
 		v.voter = isVoter(s)
-		answer, answered := answers[s.ID]
+		resp, responded := responses[s.ID]
 		switch {
 		case v.id == mm.id:
-			v.level = mm.disk.Level()
-		case answered:
-			v.level, v.missed = toldSpace(answer), 0
-			v.notReady, v.notices = answer.GetNotReady(), answer.GetNotices()
-			v.ample, v.answered, v.report = answer.GetHasSpace(), leads, answer.GetReport()
+			v.diskLevel = mm.disk.Level()
+		case responded:
+			v.diskLevel, v.missed = diskLevelOf(resp), 0
+			v.notReady, v.notices = resp.GetNotReady(), resp.GetNotices()
+			v.hasSpareSpace, v.responded, v.report = resp.GetHasSpace(), leads, resp.GetReport()
 		default:
 			v.missed++
 		}
@@ -132,8 +132,8 @@ func (mm *memberMonitor) poll(ctx context.Context, known map[raft.ServerID]*memb
 	return reports
 }
 
-// ofVoters returns the reports of the members that vote.
-func ofVoters(reports []memberReport) []memberReport {
+// voterReports returns the reports of the members that vote.
+func voterReports(reports []memberReport) []memberReport {
 	return slices.DeleteFunc(slices.Clone(reports), func(r memberReport) bool { return !r.voter })
 }
 
@@ -154,11 +154,11 @@ func (mm *memberMonitor) setReports(reports []memberReport) {
 
 // silentFor returns how long a member has not responded to raft's heartbeats, or 0.
 func (mm *memberMonitor) silentFor(id raft.ServerID) time.Duration {
-	return mm.silences.of(id, mm.timing.Heartbeat)
+	return mm.heartbeats.silentFor(id, mm.timing.Heartbeat)
 }
 
 // observeRaft subscribes to raft's heartbeat failures.
-func (mm *memberMonitor) observeRaft() { mm.silences.watch(mm.group.raft) }
+func (mm *memberMonitor) observeRaft() { mm.heartbeats.watch(mm.group.raft) }
 
 // checkEntrySpace returns ErrDiskFull if there may be no space for an entry. A metasrv leader that
 // can't write an entry loses its leadership.

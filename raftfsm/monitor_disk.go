@@ -15,14 +15,14 @@ import (
 // election before a majority has stored its votes. If the disks of too many members are full, both
 // wait for space, and nobody would know why. So the reports of the voters include their disk space.
 
-// shortage says that no majority has enough space, and why.
-type shortage struct {
+// diskShortage says that no majority has enough space, and why.
+type diskShortage struct {
 	level disk.Level
 	cause string
 }
 
-// majorityFull returns ErrDiskFull if the disk space of a majority is at level from or worse, and nil
-// otherwise.
+// majorityFull returns ErrDiskFull if the disk space of a majority is at level from or worse, and
+// nil otherwise.
 func (mm *memberMonitor) majorityFull(from disk.Level) error {
 	s := mm.shortage.Load()
 	if s == nil || s.level < from {
@@ -33,31 +33,31 @@ func (mm *memberMonitor) majorityFull(from disk.Level) error {
 
 // shortageOf returns the shortage of a majority, or nil if a majority has space. Silent members
 // alone are no shortage: if no disk is full, the problem is something else.
-func shortageOf(reports []memberReport) *shortage {
+func shortageOf(reports []memberReport) *diskShortage {
 	var causes, silent []string
-	with := map[disk.Level]int{} // the number of voters that answer, by their level
+	with := map[disk.Level]int{} // the number of voters that respond, by their level
 	for _, v := range reports {
-		if v.missed >= patientLooks {
+		if v.missed >= maxMissedPolls {
 			silent = append(silent, fmt.Sprintf("member %s does not answer", v.id))
 			continue
 		}
-		if v.level != disk.Enough {
+		if v.diskLevel != disk.Enough {
 			causes = append(causes, fmt.Sprintf("the disk of member %s is full", v.id))
 		}
-		with[v.level]++
+		with[v.diskLevel]++
 	}
 	need := len(reports)/2 + 1
 	if len(causes) == 0 || with[disk.Enough] >= need {
 		return nil
 	}
-	s := &shortage{level: disk.Out, cause: strings.Join(append(causes, silent...), ", ")}
+	s := &diskShortage{level: disk.Out, cause: strings.Join(append(causes, silent...), ", ")}
 	if with[disk.Enough]+with[disk.Low] >= need {
 		s.level = disk.Low
 	}
 	return s
 }
 
-func (mm *memberMonitor) setShortage(now *shortage) {
+func (mm *memberMonitor) setShortage(now *diskShortage) {
 	was := mm.shortage.Swap(now)
 	switch {
 	case was == nil && now != nil:
@@ -68,11 +68,11 @@ func (mm *memberMonitor) setShortage(now *shortage) {
 	}
 }
 
-func toldSpace(answer *peerpb.TermResponse) disk.Level {
+func diskLevelOf(resp *peerpb.TermResponse) disk.Level {
 	switch {
-	case answer.GetDiskOut():
+	case resp.GetDiskOut():
 		return disk.Out
-	case answer.GetDiskLow():
+	case resp.GetDiskLow():
 		return disk.Low
 	}
 	return disk.Enough

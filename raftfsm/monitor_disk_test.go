@@ -16,8 +16,8 @@ import (
 )
 
 func TestShortageOfAMajority(t *testing.T) {
-	enough, low, out := memberReport{id: "e"}, memberReport{id: "l", level: disk.Low}, memberReport{id: "o", level: disk.Out}
-	silent := memberReport{id: "s", missed: patientLooks}
+	enough, low, out := memberReport{id: "e"}, memberReport{id: "l", diskLevel: disk.Low}, memberReport{id: "o", diskLevel: disk.Out}
+	silent := memberReport{id: "s", missed: maxMissedPolls}
 	for _, c := range []struct {
 		reports []memberReport
 		want    disk.Level
@@ -33,7 +33,7 @@ func TestShortageOfAMajority(t *testing.T) {
 		{[]memberReport{enough, out}, disk.Out, "the disk of member o is full"},
 		{[]memberReport{enough, enough, out, out}, disk.Out, "the disk of member o is full, the disk of member o is full"},
 	} {
-		got := shortage{}
+		got := diskShortage{}
 		if s := shortageOf(c.reports); s != nil {
 			got = *s
 		}
@@ -58,7 +58,7 @@ func TestWritesAreRefusedWhereNoMajorityHasSpace(t *testing.T) {
 			return func() bool { return leader.monitor.majorityFull(from) != nil }
 		}
 		free[b].Store(100 << 20)
-		time.Sleep(3 * disk.LookInterval) // simulated
+		time.Sleep(3 * disk.MeasureInterval) // simulated
 		mustPut(t, leader, "one of three is full")
 		free[d].Store(100 << 20)
 		eventually(t, "the shortage is known", refused(disk.Low))

@@ -15,7 +15,7 @@ import (
 // file, not to the log, so the logs still agree. It dials the new addresses. The next metasrv
 // leader changes the configuration, and the members remove the addresses from their files.
 
-// movedMember is a member that has left its addresses in the log.
+// movedMember is a member whose address differs from its addresses in the log.
 type movedMember struct {
 	// From has the addresses in the log. There may be several: the configurations in a log may
 	// differ, and the latest one may be reverted.
@@ -23,7 +23,7 @@ type movedMember struct {
 	To   string   `json:"to"`
 }
 
-// current has the moved members by id. It is never modified.
+// movedMembers has the moved members by id. It is never modified.
 type movedMembers map[string]movedMember
 
 // addressOf returns the address at which to dial a member. configured is the member's address in
@@ -35,8 +35,8 @@ func (m movedMembers) addressOf(id raft.ServerID, configured raft.ServerAddress)
 	return configured
 }
 
-// in returns a configuration with the addresses at which to dial its members.
-func (m movedMembers) in(c raft.Configuration) raft.Configuration {
+// applyTo returns a configuration with the addresses at which to dial its members.
+func (m movedMembers) applyTo(c raft.Configuration) raft.Configuration {
 	if len(m) == 0 {
 		return c
 	}
@@ -76,7 +76,7 @@ func (ao *addressOverrides) current() movedMembers {
 
 // setOwnMove records that the only member of a cluster has moved away from an address.
 func (ao *addressOverrides) setOwnMove(moved movedMembers, from string) error {
-	if err := ao.file.edit(func(f *memberFile) { f.Moved, f.Left = moved, from }); err != nil {
+	if err := ao.file.edit(func(f *memberFile) { f.Moved, f.PreviousAddr = moved, from }); err != nil {
 		return err
 	}
 	ao.moved.Store(&moved)

@@ -26,9 +26,9 @@ func (c *cluster) stopAll() []Server {
 	return moved
 }
 
-// settled reports whether the configurations of all members have the addresses of c.servers, and no
-// member file has moved members.
-func (c *cluster) settled() bool {
+// addressesCommitted reports whether the configurations of all members have the addresses of
+// c.servers, and no member file has moved members.
+func (c *cluster) addressesCommitted() bool {
 	for _, n := range c.nodes {
 		for _, s := range c.servers {
 			at, found := findServer(n.group.raft.GetConfiguration().Configuration(), s.ID)
@@ -43,8 +43,8 @@ func (c *cluster) settled() bool {
 	return true
 }
 
-// tell tells a stopped member where the members are.
-func (c *cluster) tell(i int, members []Server) {
+// setAddresses tells a stopped member where the members are.
+func (c *cluster) setAddresses(i int, members []Server) {
 	c.t.Helper()
 	stopped := Stopped{MemberID: c.servers[i].ID, DataDir: c.folder(i), Appliers: []state.Applier{kv.NewApplier()}}
 	err := stopped.SetAddresses(func(known []Server) (changes []AddressChange, err error) {
@@ -73,7 +73,7 @@ func testMove(t *testing.T, kind logstore.Kind) {
 	}
 	moved := c.stopAll()
 	for i := range c.servers {
-		c.tell(i, moved)
+		c.setAddresses(i, moved)
 	}
 	c.servers = moved
 	for i := range c.servers {
@@ -84,7 +84,7 @@ func testMove(t *testing.T, kind logstore.Kind) {
 	if err != nil || get(view, "x") != "1" {
 		t.Errorf("after the move x is %s, %v", get(view, "x"), err)
 	}
-	eventually(t, "the configuration has the new addresses", c.settled)
+	eventually(t, "the configuration has the new addresses", c.addressesCommitted)
 	at, _ := c.leader()
 	c.stop(at) // the others must find each other, and the restarted member must find them
 	c.leader()
@@ -114,29 +114,29 @@ func TestMembersAreToldDifferentAddresses(t *testing.T) {
 		moved := c.stopAll()
 		wrong := slices.Clone(moved)
 		wrong[2].RaftAddr = "nowhere:3003"
-		c.tell(0, wrong)
-		c.tell(1, wrong)
+		c.setAddresses(0, wrong)
+		c.setAddresses(1, wrong)
 		c.servers = moved
 		advice := "no other member answers where this one knows it: a at a:3003, b at b:3003. If the others have new addresses, too, tell this member all of them: " +
 			"metasrv set-addresses --member-id c --data-dir " + c.folder(2) + " --members c=" + moved[2].RaftAddr + ",a=HOST:PORT,b=HOST:PORT"
 		if _, err := Open(c.config(2)); err == nil || !strings.Contains(err.Error(), advice) {
 			t.Errorf("a member that was told nothing starts at another address: %v", err)
 		}
-		c.tell(2, wrong)
+		c.setAddresses(2, wrong)
 		if _, err := Open(c.config(2)); err == nil || !strings.Contains(err.Error(), "nowhere:3003") {
 			t.Errorf("a member starts elsewhere than it was told: %v", err)
 		}
 		c.start(0)
 		c.start(1)
 		_, leader = c.leader()
-		c.tell(2, moved)
+		c.setAddresses(2, moved)
 		last := c.start(2)
 		eventually(t, "the metasrv leader is told the right address", func() bool { // works once no other member has the address
 			_, err := leader.UpdateMember(within(t, time.Minute), moved[2], Change{})
 			return err == nil
 		})
 		eventually(t, "the last member has caught up", func() bool { return last.Status().CaughtUp })
-		eventually(t, "the configuration has the new addresses", c.settled)
+		eventually(t, "the configuration has the new addresses", c.addressesCommitted)
 		if got := get(last.View(), "x"); got != "1" {
 			t.Errorf("after the move x is %s", got)
 		}
@@ -156,7 +156,7 @@ func TestMemberThatHasNotMoved(t *testing.T) {
 		wrong := slices.Clone(c.servers)
 		wrong[2].RaftAddr = "nowhere:3003"
 		for i := range 2 {
-			c.tell(i, wrong)
+			c.setAddresses(i, wrong)
 			c.start(i)
 		}
 		_, leader := c.leader()
@@ -180,7 +180,7 @@ func TestOnlyMemberMoves(t *testing.T) {
 			c.servers[0].RaftAddr = addr
 			c.start(0)
 			c.leader()
-			eventually(t, "the configuration has the address "+addr, c.settled)
+			eventually(t, "the configuration has the address "+addr, c.addressesCommitted)
 		}
 	})
 }

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// Close ends the member. If it is the metasrv leader, it hands the leadership over first. Then
-// Close writes the image and closes the files. ctx limits only the hand-over.
+// Close stops the member. If it is the metasrv leader, it hands the leadership over first. Then
+// Close writes the checkpoint and closes the files. ctx limits only the hand-over.
 func (n *Node) Close(ctx context.Context) error {
 	n.closeOnce.Do(func() {
 		n.transfer.resign(ctx)
@@ -19,9 +19,9 @@ func (n *Node) Close(ctx context.Context) error {
 	return n.closeErr
 }
 
-// leaveWhenFailed closes all connections to the other members when this member has failed.
+// disconnectOnFailure closes all connections to the other members when this member has failed.
 // Otherwise its heartbeats would prevent an election until the process ends.
-func (n *Node) leaveWhenFailed() {
+func (n *Node) disconnectOnFailure() {
 	select {
 	case <-n.life.failed:
 		n.group.logger.Stop()
@@ -31,12 +31,12 @@ func (n *Node) leaveWhenFailed() {
 	}
 }
 
-// failedCloseLimit is how long a failed member may take to close. Calls to a disk that hangs never
-// return.
-const failedCloseLimit = 2 * time.Second
+// failedCloseTimeout is how long a failed member may take to close. Calls to a disk that hangs
+// never return.
+const failedCloseTimeout = 2 * time.Second
 
 // release closes everything that open has opened. If the member has failed, release gives up after
-// failedCloseLimit, and the end of the process does the rest.
+// failedCloseTimeout, and the end of the process does the rest.
 func (n *Node) release() error {
 	// The calls that close the files may hang, too. They need a new context for the watchdog,
 	// because n.life.ctx has ended.
@@ -56,7 +56,7 @@ func (n *Node) release() error {
 	select {
 	case err := <-released:
 		return err
-	case <-time.After(failedCloseLimit):
+	case <-time.After(failedCloseTimeout):
 		return errors.New("the files of the member can't be closed, because a call to the disk has not returned")
 	}
 }
@@ -67,7 +67,7 @@ func (n *Node) releaseAll() error {
 	if n.group != nil && n.group.raft != nil {
 		n.life.drainFutures()
 		stopped := n.group.raft.Shutdown()
-		// Without these two calls, raft would wait for members that don't answer.
+		// Without these two calls, raft would wait for members that don't respond.
 		n.group.trans.Release()
 		n.group.mux.Shut()
 		errs = append(errs, stopped.Error())

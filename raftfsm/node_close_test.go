@@ -27,8 +27,8 @@ func testResignWaitsForTheSuccessor(t *testing.T) {
 func TestResignWithoutSuccessor(t *testing.T) { synctest.Test(t, testResignWithoutSuccessor) }
 
 func testResignWithoutSuccessor(t *testing.T) {
-	alone := newCluster(t, 1)
-	_, n := alone.leader()
+	restartAsSingle := newCluster(t, 1)
+	_, n := restartAsSingle.leader()
 	n.Resign(t.Context())
 	if n.group.raft.State() != raft.Leader {
 		t.Errorf("the only member is %s after it resigned", n.group.raft.State())

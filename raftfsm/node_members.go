@@ -17,14 +17,14 @@ func (n *Node) Members() []Member {
 	_, leader := n.group.raft.LeaderWithID()
 	var members []Member
 	for _, s := range n.group.configuration().Servers {
-		told := n.monitor.reportOf(s.ID)
+		reported := n.monitor.reportOf(s.ID)
 		members = append(members, Member{
 			Record:   n.group.memberRecord(s),
 			Voter:    isVoter(s),
 			Leader:   s.ID == leader,
 			Silent:   n.monitor.silentFor(s.ID),
-			DiskFull: told.level != disk.Enough, NotReady: told.notReady, Notices: told.notices,
-			Report: told.fresh(), SlowWrites: n.steering.slowDisk(s.ID),
+			DiskFull: reported.diskLevel != disk.Enough, NotReady: reported.notReady, Notices: reported.notices,
+			Report: reported.current(), SlowWrites: n.steering.slowDisk(s.ID),
 		})
 	}
 	slices.SortFunc(members, func(a, b Member) int { return strings.Compare(a.Record.Id, b.Record.Id) })
@@ -52,7 +52,7 @@ func (n *Node) ConfigurationIndex() uint64 { return n.group.configurationIndex()
 // changes nothing if the member is there already.
 //
 // It returns ErrMemberRemoved if the id was used before, and ErrMemberExists if another member has
-// the id or the address. It returns ErrInvalidArgument if the wrong member answers at the address.
+// the id or the address. It returns ErrInvalidArgument if the wrong member responds at the address.
 // Like the other membership changes, it also returns the errors of Propose. Only the metasrv leader
 // makes membership changes.
 func (n *Node) AddMember(ctx context.Context, server Server, change Change) (uint64, error) {
@@ -70,12 +70,12 @@ func (n *Node) PromoteMember(ctx context.Context, id string, change Change) (uin
 	return n.members.promote(ctx, id, change)
 }
 
-// RemoveMember removes a member for ever. A metasrv leader doesn't remove itself: it hands the
+// RemoveMember removes a member forever. A metasrv leader doesn't remove itself: it hands the
 // leadership over and returns ErrNotLeader, so that the next metasrv leader can remove it.
 //
-// RemoveMember returns ErrQuorumAtRisk if no majority of the remaining voters answers and has disk
-// space. It returns the same error if the cluster would fall below minVoters. Removal can allow
-// both. The last voter is never removed.
+// RemoveMember returns ErrQuorumAtRisk if no majority of the remaining voters is reachable and has
+// disk space. It returns the same error if the cluster would fall below minVoters. Removal can
+// allow both. The last voter is never removed.
 func (n *Node) RemoveMember(ctx context.Context, id string, allowed Removal, change Change) (uint64, error) {
 	return n.members.remove(ctx, id, allowed, change)
 }

@@ -20,10 +20,10 @@ func (n *Node) open() error {
 	if err := os.MkdirAll(n.cfg.DataDir, 0o700); err != nil {
 		return err
 	}
-	if err := checkWhole(n.cfg.DataDir); err != nil {
+	if err := checkNoPendingRestore(n.cfg.DataDir); err != nil {
 		return err
 	}
-	n.storage.disk.Look(time.Now())
+	n.storage.disk.Measure(time.Now())
 	n.life.wg.Go(func() { n.storage.watchdog.Run(n.life.ctx) })
 	n.life.wg.Go(func() { n.storage.disk.Run(n.life.ctx) })
 	if err := n.storage.open(); err != nil {
@@ -48,7 +48,7 @@ func (n *Node) open() error {
 	n.group.trans.Own, n.group.trans.Defers = n.self.raftAddr, n.steering.delaysElection
 	n.group.trans.SetCheck(n.commitGuard.checkLeaderLog)
 	n.group.trans.TimeoutNowLimit = n.cfg.Timing.Election / 2
-	n.life.wg.Go(n.leaveWhenFailed)
+	n.life.wg.Go(n.disconnectOnFailure)
 	// The channel is buffered, because raft waits until the channel has taken a change of
 	// leadership.
 	notify := make(chan bool, 64)
@@ -77,8 +77,8 @@ func (n *Node) startLoops(notify <-chan bool) {
 	raftCallers.Go(func() { n.relocation.run(ctx) })
 	others.Go(func() { n.elections.resetTimeout(ctx) })
 	raftCallers.Go(func() { n.transferGuard.run(ctx) })
-	raftCallers.Go(func() { n.diskWatch.yieldWithoutSpace(ctx) })
-	raftCallers.Go(func() { n.diskWatch.stepDownWithoutSpace(ctx) })
+	raftCallers.Go(func() { n.diskWatch.transferWhenFull(ctx) })
+	raftCallers.Go(func() { n.diskWatch.stepDownWhenRefused(ctx) })
 	others.Go(func() { n.monitor.run(ctx) })
 	others.Go(func() { n.commitGuard.run(ctx) })
 	others.Go(func() { n.duplicates.run(ctx) })
@@ -94,15 +94,15 @@ func (n *Node) raftConfig(logger *raftlog.Logger, notify chan bool) *raft.Config
 	c.TrailingLogs = n.cfg.Log.Trailing
 	c.SnapshotThreshold = n.cfg.Log.Threshold
 	c.SnapshotInterval = n.cfg.Log.Interval
-	c.NoSnapshotRestoreOnStart = true // the image is loaded already
+	c.NoSnapshotRestoreOnStart = true // the checkpoint is loaded already
 	c.NoLegacyTelemetry = true
 	c.NotifyCh = notify
 	c.Logger = logger
 	return c
 }
 
-// startRaft starts raft. Then a member without data founds or joins its cluster, and a member with
-// data checks its address.
+// startRaft starts raft. Then a member without data bootstraps or joins its cluster, and a member
+// with data checks its address.
 func (n *Node) startRaft(c *raft.Config) error {
 	n.storage.store.SetKept(func() (uint64, uint64) { return n.fsm.Checkpoints.Index(), n.fsm.Applied.Index() })
 	n.fsm.Attach(fsm.RaftHooks{AwaitDurable: n.storage.store.AwaitDurable, CheckSender: n.commitGuard.checkSnapshotSender, Installed: n.storage.store.ExpectReset})

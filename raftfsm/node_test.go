@@ -144,7 +144,7 @@ func TestLaggingMemberGetsASnapshot(t *testing.T) {
 		for i := range 300 {
 			mustPut(t, leader, key(i))
 		}
-		eventually(t, "the metasrv leader drops what the image has", func() bool {
+		eventually(t, "the metasrv leader drops what the checkpoint has", func() bool {
 			return leader.Status().FlushedIndex > 250
 		})
 		n := c.start(behind)

@@ -15,14 +15,14 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-func (n *Node) servePeer(conn net.Conn) { peernet.Answer(n.life.ctx, conn, n.answerPeer) }
+func (n *Node) servePeer(conn net.Conn) { peernet.Serve(n.life.ctx, conn, n.handlePeerRequest) }
 
-// answerPeer answers a request of another member.
-func (n *Node) answerPeer(ctx context.Context, request *peerpb.Request) *peerpb.Response {
+// handlePeerRequest responds to a request of another member.
+func (n *Node) handlePeerRequest(ctx context.Context, request *peerpb.Request) *peerpb.Response {
 	if r := request.GetHistory(); r != nil {
-		// Answer this request even while raft doesn't run yet: members that start together ask each
+		// Serve this request even while raft doesn't run yet: members that start together ask each
 		// other.
-		return &peerpb.Response{History: n.answerHistory(r)}
+		return &peerpb.Response{History: n.handleHistory(r)}
 	}
 	select {
 	case <-n.life.started:
@@ -34,22 +34,22 @@ func (n *Node) answerPeer(ctx context.Context, request *peerpb.Request) *peerpb.
 	}
 	switch r := request.Request.(type) {
 	case *peerpb.Request_Term:
-		answer := &peerpb.TermResponse{
+		resp := &peerpb.TermResponse{
 			Term: n.group.raft.CurrentTerm(), AppliedIndex: n.fsm.Applied.Index(),
 			HasSpace: n.storage.disk.Ample(), DiskLow: n.storage.disk.Level() != disk.Enough, DiskOut: n.storage.disk.Out(),
 		}
 		if r.Term.GetReadiness() && n.cfg.NotReady != nil {
-			answer.NotReady = n.cfg.NotReady()
+			resp.NotReady = n.cfg.NotReady()
 		}
 		if r.Term.GetReadiness() && n.cfg.Notices != nil {
-			answer.Notices = n.cfg.Notices()
+			resp.Notices = n.cfg.Notices()
 		}
 		if r.Term.GetReadiness() {
-			answer.Report = n.steering.ownReport()
+			resp.Report = n.steering.ownReport()
 		}
-		return &peerpb.Response{Term: answer}
+		return &peerpb.Response{Term: resp}
 	case *peerpb.Request_Transfer:
-		return &peerpb.Response{Transfer: n.answerTransfer(ctx, r.Transfer)}
+		return &peerpb.Response{Transfer: n.handleTransfer(ctx, r.Transfer)}
 	case *peerpb.Request_Barrier:
 		return n.readIndex.serveFollower(ctx)
 	case *peerpb.Request_Hashes:
@@ -57,7 +57,7 @@ func (n *Node) answerPeer(ctx context.Context, request *peerpb.Request) *peerpb.
 	case *peerpb.Request_Join:
 		ctx, cancel := context.WithTimeout(ctx, n.cfg.Timing.PeerTimeout)
 		defer cancel()
-		return &peerpb.Response{Join: n.answerJoin(ctx, r.Join)}
+		return &peerpb.Response{Join: n.handleJoin(ctx, r.Join)}
 	case *peerpb.Request_Publish:
 		ctx, cancel := context.WithTimeout(ctx, n.cfg.Timing.PeerTimeout)
 		defer cancel()
@@ -74,17 +74,18 @@ func (n *Node) answerPeer(ctx context.Context, request *peerpb.Request) *peerpb.
 	return &peerpb.Response{Error: unknownRequest}
 }
 
-// unknownRequest is the answer of all releases to a request of a later release.
+// unknownRequest is the response of all releases to a request of a later release.
 const unknownRequest = "this version of metasrv does not know the request"
 
-// copyTimeout limits a request for histories of loads. Their response may take long on a slow link.
-const copyTimeout = 20 * time.Second
+// loadHistoryTimeout limits a request for histories of loads. Their response may take long on a
+// slow link.
+const loadHistoryTimeout = 20 * time.Second
 
-// AskMember sends a request to another member, whose Config.AnswerPeer answers it.
+// AskMember sends a request to another member, whose Config.AnswerPeer responds to it.
 func (n *Node) AskMember(ctx context.Context, id string, request *peerpb.Request) (*peerpb.Response, error) {
 	timeout := n.cfg.Timing.PeerTimeout
 	if request.GetLoads().GetCopyAfter() != nil {
-		timeout = max(timeout, copyTimeout) // the member has just answered another request
+		timeout = max(timeout, loadHistoryTimeout) // the member has just responded to another request
 	}
 	for _, s := range n.group.configuration().Servers {
 		if string(s.ID) == id && id != n.cfg.MemberID {
@@ -94,10 +95,10 @@ func (n *Node) AskMember(ctx context.Context, id string, request *peerpb.Request
 	return nil, fmt.Errorf("this member knows no other member %q", id)
 }
 
-// answerJoin says whether a member without data may take part. Only the metasrv leader may say yes,
+// handleJoin says whether a member without data may take part. Only the metasrv leader may say yes,
 // and only after a barrier. Other members may not know yet that the cluster has promoted the member
 // that asks. It may have voted since its promotion, and then lost its data.
-func (n *Node) answerJoin(ctx context.Context, r *peerpb.JoinRequest) *peerpb.JoinResponse {
+func (n *Node) handleJoin(ctx context.Context, r *peerpb.JoinRequest) *peerpb.JoinResponse {
 	own := n.self.identity()
 	response := &peerpb.JoinResponse{
 		Standing: peerpb.Standing_STANDING_ASK_LEADER, ClusterId: own.Cluster, Incarnation: own.Incarnation,
@@ -131,8 +132,8 @@ func (n *Node) answerJoin(ctx context.Context, r *peerpb.JoinRequest) *peerpb.Jo
 	return response
 }
 
-// answerHistory returns the history of this member to another member.
-func (n *Node) answerHistory(r *peerpb.HistoryRequest) *peerpb.HistoryResponse {
+// handleHistory returns the history of this member to another member.
+func (n *Node) handleHistory(r *peerpb.HistoryRequest) *peerpb.HistoryResponse {
 	own := n.self.identity()
 	response := &peerpb.HistoryResponse{MemberId: n.cfg.MemberID, ClusterId: own.Cluster, Incarnation: own.Incarnation, Process: n.duplicates.processID, Committed: n.commitGuard.committedPositions()}
 	if n.duplicates.isDuplicate(r.GetMemberId(), r.GetProcess()) {
@@ -145,7 +146,7 @@ func (n *Node) answerHistory(r *peerpb.HistoryRequest) *peerpb.HistoryResponse {
 		response.Generation = machine.Cluster(v).GetGeneration()
 		response.AppliedIndex = n.fsm.Applied.Index()
 		applied, _ := n.fsm.Applied.Configuration()
-		configuration = n.overrides.current().in(applied)
+		configuration = n.overrides.current().applyTo(applied)
 	})
 	select {
 	case <-n.life.started: // raft may know a newer configuration

@@ -39,7 +39,7 @@ type batch struct {
 	// done is closed when the batch is executed or has failed. All its requests wait for that.
 	done chan struct{}
 	// stages, outcome and err are set before done is closed.
-	stages  stages
+	stages  writeStages
 	outcome machine.Outcome
 	err     error
 }
@@ -47,27 +47,27 @@ type batch struct {
 // proposer combines the commands of concurrent requests in one entry (group commit). Only one entry
 // is in progress at a time, and the next batch grows meanwhile. An idle member adds no delay.
 type proposer struct {
-	// mu guards the fields up to closed, and gathering.wanted.
+	// mu guards the fields up to closed, and delay.target.
 	mu    sync.Mutex
 	queue []*batch
 	// bytes and waiting are the size and the number of the commands in the queue.
 	bytes, waiting int
-	// usual is the initial capacity of a new batch, in bytes.
-	usual int
+	// batchCapacity is the initial capacity of a new batch, in bytes.
+	batchCapacity int
 	// closed means that no further command is accepted.
 	closed bool
 	// wake signals a new command.
-	wake      chan struct{}
-	gathering gathering
-	large     largeCommands
+	wake  chan struct{}
+	delay batchDelay
+	large largeCommands
 }
 
 func newProposer() *proposer {
-	return &proposer{wake: make(chan struct{}, 1), gathering: gathering{enough: make(chan struct{}, 1)}, large: newLargeCommands()}
+	return &proposer{wake: make(chan struct{}, 1), delay: batchDelay{reached: make(chan struct{}, 1)}, large: newLargeCommands()}
 }
 
 // add encodes a command and appends it to the open batch. It returns the batch and the command's
-// place in it. A large command may have to wait first.
+// position in it. A large command may have to wait first.
 func (p *proposer) add(ctx context.Context, proposal *state.Proposal) (*batch, int, error) {
 	// Refuse a command that another build could not decode. It would stop every member, and again
 	// after each restart.
@@ -98,7 +98,7 @@ func (p *proposer) add(ctx context.Context, proposal *state.Proposal) (*batch, i
 		open = p.queue[len(p.queue)-1]
 	}
 	if open == nil || open.commands == maxBatchCommands || len(open.entry)+size > maxBatchBytes {
-		open = &batch{entry: make([]byte, 0, max(p.usual, state.EntryHeaderRoom+size)), done: make(chan struct{})}
+		open = &batch{entry: make([]byte, 0, max(p.batchCapacity, state.EntryHeaderBytes+size)), done: make(chan struct{})}
 		p.queue = append(p.queue, open)
 	}
 	open.entry = command.Append(open.entry)
@@ -106,7 +106,7 @@ func (p *proposer) add(ctx context.Context, proposal *state.Proposal) (*batch, i
 	open.large += large
 	p.waiting++
 	p.bytes += size
-	p.gathering.arrived(p.waiting, p.bytes)
+	p.delay.commandAdded(p.waiting, p.bytes)
 	select {
 	case p.wake <- struct{}{}:
 	default:
@@ -125,10 +125,10 @@ func (p *proposer) next() *batch {
 	b := p.queue[0]
 	p.queue = p.queue[1:]
 	p.waiting -= b.commands
-	p.bytes -= len(b.entry) - state.EntryHeaderRoom
+	p.bytes -= len(b.entry) - state.EntryHeaderBytes
 	p.large.release(b.large)
 	// Allow for a little more than in this batch.
-	p.usual = min(len(b.entry)*5/4, gatherBytes)
+	p.batchCapacity = min(len(b.entry)*5/4, delayEndBytes)
 	return b
 }
 
@@ -148,7 +148,7 @@ func (p *proposer) run(ctx context.Context, commit func(*batch)) {
 		commit(b)
 		took := time.Since(began)
 		close(b.done)
-		p.gather(ctx, b.commands, took)
+		p.delayBatch(ctx, b.commands, took)
 	}
 	p.mu.Lock()
 	p.closed = true
@@ -165,15 +165,15 @@ func (n *Node) Propose(ctx context.Context, proposal state.Proposal) (state.Resu
 	if trace.SpanFromContext(ctx).IsRecording() {
 		return n.proposeTraced(ctx, &proposal)
 	}
-	b, place, err := n.propose(ctx, &proposal)
+	b, position, err := n.propose(ctx, &proposal)
 	if err != nil {
 		return state.Result{}, err
 	}
-	return b.outcome.Result(place)
+	return b.outcome.Result(position)
 }
 
-// propose executes a command in a batch. It returns the batch and the command's place in it. After
-// an error, the batch is nil unless the batch itself has failed.
+// propose executes a command in a batch. It returns the batch and the command's position in it.
+// After an error, the batch is nil unless the batch itself has failed.
 func (n *Node) propose(ctx context.Context, proposal *state.Proposal) (*batch, int, error) {
 	if err := n.leader.await(ctx); err != nil {
 		return nil, 0, err
@@ -193,20 +193,20 @@ func (n *Node) propose(ctx context.Context, proposal *state.Proposal) (*batch, i
 	if broken.Has("once") {
 		proposal.ID = nil
 	}
-	b, place, err := n.proposer.add(ctx, proposal)
+	b, position, err := n.proposer.add(ctx, proposal)
 	if err != nil {
 		return nil, 0, err
 	}
 	select {
 	case <-b.done:
-		return b, place, b.err
+		return b, position, b.err
 	case <-ctx.Done():
 		return nil, 0, metasrv.ErrOutcomeUnknown.With("the request ended while it was being written: %v", context.Cause(ctx))
 	}
 }
 
-// requireFlushed returns ErrOverloaded for commands of clients while the image lags too far behind.
-// Duties go on.
+// requireFlushed returns ErrOverloaded for commands of clients while the checkpoint lags too far
+// behind. Duties go on.
 func (n *Node) requireFlushed(proposal state.Proposal) error {
 	if proposal.PlannedTerm != 0 || !n.fsm.Checkpoints.Overloaded() {
 		return nil
@@ -228,7 +228,7 @@ func (n *Node) commit(b *batch) {
 	}
 	future := n.group.raft.Apply(state.FinishEntry(b.entry, n.fsm.Applied.Position().Version, l.Term, l.Now()), enqueueTimeout)
 	err := n.awaitEntry(future)
-	n.transferGuard.note(err, time.Now())
+	n.transferGuard.record(err, time.Now())
 	if err != nil {
 		b.err = proposeError(err)
 		return
@@ -236,7 +236,7 @@ func (n *Node) commit(b *batch) {
 	result, ok := future.Response().(fsm.Result)
 	switch {
 	case !ok:
-		b.err = metasrv.ErrOutcomeUnknown.With("raft answered without a result")
+		b.err = metasrv.ErrOutcomeUnknown.With("raft returned no result")
 	case result.Err != nil:
 		b.err = result.Err
 	default:

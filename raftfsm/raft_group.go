@@ -58,8 +58,8 @@ func (rg *raftGroup) configurationIndex() uint64 {
 	return index
 }
 
-// replicatesTo reports whether this member leads in the given term, and whether id is a member of the
-// cluster.
+// replicatesTo reports whether this member leads in the given term, and whether id is a member of
+// the cluster.
 func (rg *raftGroup) replicatesTo(id raft.ServerID, term uint64) bool {
 	if rg.raft.State() != raft.Leader || rg.raft.CurrentTerm() != term {
 		return false
@@ -79,7 +79,7 @@ func (rg *raftGroup) commitIndex() uint64 { return rg.store.Durable(rg.raft.Comm
 // configuration returns raft's latest configuration, with the addresses at which this member dials
 // the others.
 func (rg *raftGroup) configuration() raft.Configuration {
-	return rg.overrides.current().in(rg.raft.GetConfiguration().Configuration())
+	return rg.overrides.current().applyTo(rg.raft.GetConfiguration().Configuration())
 }
 
 // memberRecord returns the record that a member has published. Before that, the record has only the

@@ -45,9 +45,9 @@ func TestFollowerThatRefusedAppendsCatchesUp(t *testing.T) {
 	})
 }
 
-// lagging returns a cluster in which one member is stopped. That member, behind, needs a snapshot
-// when it starts.
-func lagging(t *testing.T, options ...func(*cluster)) (c *cluster, leader *Node, behind int) {
+// clusterWithLaggingMember returns a cluster in which one member is stopped. That member, behind,
+// needs a snapshot when it starts.
+func clusterWithLaggingMember(t *testing.T, options ...func(*cluster)) (c *cluster, leader *Node, behind int) {
 	t.Helper()
 	c = newCluster(t, 3, append(options, func(c *cluster) {
 		c.log = logstore.Retention{Trailing: 10, Threshold: 20, Interval: 20 * time.Millisecond}
@@ -73,7 +73,7 @@ func lagging(t *testing.T, options ...func(*cluster)) (c *cluster, leader *Node,
 // gap.
 func TestInstallLeavesNoGapInTheLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, leader, behind := lagging(t)
+		c, leader, behind := clusterWithLaggingMember(t)
 		n := c.start(behind)
 		mustPut(t, leader, "after")
 		eventually(t, "the member catches up", func() bool { return get(n.View(), "after") == "v" })
@@ -85,13 +85,13 @@ func TestInstallLeavesNoGapInTheLog(t *testing.T) {
 			first, err := n.storage.store.FirstIndex()
 			return err == nil && first > 0
 		})
-		eventually(t, "the log has no gap", func() bool { return wholeLog(t, n.storage.store) })
+		eventually(t, "the log has no gap", func() bool { return hasNoGaps(t, n.storage.store) })
 	})
 }
 
-// wholeLog reports whether the log has all entries between the first and the last. It returns false
-// if the log was shortened during the check.
-func wholeLog(t *testing.T, store *logstore.Store) bool {
+// hasNoGaps reports whether the log has all entries between the first and the last. It returns
+// false if the log was shortened during the check.
+func hasNoGaps(t *testing.T, store *logstore.Store) bool {
 	t.Helper()
 	bounds := func() (first, last uint64) {
 		first, err := store.FirstIndex()
@@ -117,7 +117,7 @@ func wholeLog(t *testing.T, store *logstore.Store) bool {
 	return true
 }
 
-// hashicorp/raft#697: raft still uses the old end of a log that was emptied. So a member ends if
+// hashicorp/raft#697: raft still uses the old end of a log that was emptied. So a member stops if
 // its log goes on after the installed snapshot, with entries that no other member has. A restart
 // solves the problem.
 func TestInstallBeforeTheEndOfTheLogEndsTheMember(t *testing.T) {
@@ -203,7 +203,7 @@ func TestTransferToAPausedMember(t *testing.T) {
 	})
 }
 
-// If raft itself starts the transfer and the target never answers, the metasrv leader ends.
+// If raft itself starts the transfer and the target never responds, the metasrv leader ends.
 func TestTransferToASilentMemberEndsTheLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
@@ -235,7 +235,7 @@ func TestTransferToASilentMemberEndsTheLeader(t *testing.T) {
 func TestDutiesOfTermsDoNotOverlap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		release := make(chan struct{})
-		var running, most, terms atomic.Int32
+		var running, maxEntries, terms atomic.Int32
 		c := newCluster(t, 3, func(c *cluster) {
 			c.configure = func(i int, cfg *Config) {
 				if i != 0 {
@@ -243,7 +243,7 @@ func TestDutiesOfTermsDoNotOverlap(t *testing.T) {
 				}
 				cfg.Duties = func(ctx context.Context, _ Leadership) error {
 					terms.Add(1)
-					most.Store(max(most.Load(), running.Add(1)))
+					maxEntries.Store(max(maxEntries.Load(), running.Add(1)))
 					<-ctx.Done()
 					<-release // a duty that takes long to end
 					running.Add(-1)
@@ -273,8 +273,8 @@ func TestDutiesOfTermsDoNotOverlap(t *testing.T) {
 		}
 		close(release)
 		eventually(t, "the duties of the next term run", func() bool { return terms.Load() > 1 })
-		if most.Load() != 1 {
-			t.Errorf("the duties of %d terms ran at once", most.Load())
+		if maxEntries.Load() != 1 {
+			t.Errorf("the duties of %d terms ran at once", maxEntries.Load())
 		}
 	})
 }

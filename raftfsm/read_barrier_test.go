@@ -15,11 +15,11 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/peernet"
 )
 
-// unrefreshed keeps members from requesting barriers by themselves.
-func unrefreshed(c *cluster) { c.timing.Fresh = 0 }
+// withoutRefresh keeps members from requesting barriers by themselves.
+func withoutRefresh(c *cluster) { c.timing.Fresh = 0 }
 
 // refused reports whether a barrier was refused because there is no known metasrv leader, or
-// because the leader can't prove its leadership.
+// because the leader can't confirm its leadership.
 func refused(err error) bool {
 	return errors.Is(err, metasrv.ErrNotReady) || errors.Is(err, metasrv.ErrNotLeader)
 }
@@ -83,9 +83,9 @@ func TestReadBarrierSeesAcknowledgedWrites(t *testing.T) {
 
 // Regular checks of the members take no view. After each view, the machine would copy every page
 // that it changes.
-func TestLooksThatRepeatTakeNoView(t *testing.T) {
+func TestPeriodicChecksTakeNoView(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 3, unrefreshed)
+		c := newCluster(t, 3, withoutRefresh)
 		ctx := within(t, time.Minute)
 		for _, n := range c.followers() {
 			n.fsm.Applied.ResetLoads()
@@ -93,7 +93,7 @@ func TestLooksThatRepeatTakeNoView(t *testing.T) {
 			if _, known := n.Age(); !known {
 				t.Error("a member that has asked the metasrv leader doesn't know how old its state is")
 			}
-			n.answerHistory(&peerpb.HistoryRequest{MemberId: "x"})
+			n.handleHistory(&peerpb.HistoryRequest{MemberId: "x"})
 			if n.fsm.Applied.ResetLoads() {
 				t.Error("a look that repeats took a view")
 			}
@@ -101,7 +101,7 @@ func TestLooksThatRepeatTakeNoView(t *testing.T) {
 	})
 }
 
-// retry repeats f until a metasrv leader has answered.
+// retry repeats f until a metasrv leader has responded.
 func retry(ctx context.Context, t *testing.T, f func() error) {
 	for {
 		err := f()
@@ -130,13 +130,13 @@ func (c *cluster) putAnywhere(ctx context.Context, key string) error {
 	return metasrv.ErrNotLeader
 }
 
-// gate lets a test hold back the answers that a member gets from the metasrv leader.
+// gate lets a test hold back the responses that a member gets from the metasrv leader.
 type gate struct {
 	held  chan struct{}
 	asked chan struct{}
 }
 
-// hold delays the answers of the metasrv leader to a member: they are sent, but don't arrive.
+// hold delays the responses of the metasrv leader to a member: they are sent, but don't arrive.
 // release lets them arrive.
 func hold(n *Node) (asked <-chan struct{}, release func()) {
 	g := &gate{held: make(chan struct{}), asked: make(chan struct{}, 64)}
@@ -165,11 +165,11 @@ func (c *gatedConn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// Rule 3 on a follower: an answer of the metasrv leader counts only for callers that waited when
-// the request was sent. Callers that come before the answer arrives share the next request.
+// Rule 3 on a follower: a response of the metasrv leader counts only for callers that waited when
+// the request was sent. Callers that come before the response arrives share the next request.
 func TestReadBarrierAsksAfterItsCall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 3, unrefreshed)
+		c := newCluster(t, 3, withoutRefresh)
 		_, leader := c.leader()
 		n := c.followers()[0]
 		ctx := within(t, 30*time.Second)
@@ -177,19 +177,19 @@ func TestReadBarrierAsksAfterItsCall(t *testing.T) {
 			t.Fatal(err)
 		}
 		asked, release := hold(n)
-		type answer struct {
+		type result struct {
 			x   string
 			err error
 		}
-		read := func(answers chan<- answer) {
+		read := func(responses chan<- result) {
 			view, err := n.ReadBarrier(ctx)
 			if err != nil {
-				answers <- answer{err: err}
+				responses <- result{err: err}
 				return
 			}
-			answers <- answer{x: get(view, "x")}
+			responses <- result{x: get(view, "x")}
 		}
-		early, late := make(chan answer, 1), make(chan answer, 8)
+		early, late := make(chan result, 1), make(chan result, 8)
 		go read(early)
 		<-asked
 		if _, err := put(ctx, leader, "x", "2"); err != nil {
@@ -218,11 +218,11 @@ func TestReadBarrierAsksAfterItsCall(t *testing.T) {
 	})
 }
 
-// A follower waits until its own state has the index. The answer of the metasrv leader alone is not
-// enough.
+// A follower waits until its own state has the index. The response of the metasrv leader alone is
+// not enough.
 func TestReadBarrierWaitsForItsOwnState(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 3, unrefreshed)
+		c := newCluster(t, 3, withoutRefresh)
 		_, leader := c.leader()
 		n := c.followers()[0]
 		ctx := within(t, 30*time.Second)
@@ -245,10 +245,10 @@ func TestReadBarrierWaitsForItsOwnState(t *testing.T) {
 	})
 }
 
-// Rule 2 for barriers of followers: the metasrv leader answers none before its term is established.
+// Rule 2 for barriers of followers: the metasrv leader serves none before its term is established.
 func TestReadBarrierWaitsForTheTakeOver(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 3, unrefreshed, func(c *cluster) { c.timing.PeerTimeout = 100 * time.Millisecond })
+		c := newCluster(t, 3, withoutRefresh, func(c *cluster) { c.timing.PeerTimeout = 100 * time.Millisecond })
 		c.calm()
 		_, leader := c.leader()
 		n := c.followers()[0]
@@ -256,7 +256,7 @@ func TestReadBarrierWaitsForTheTakeOver(t *testing.T) {
 			t.Fatal(err)
 		}
 		l := leader.leader.term.Swap(nil) // as between the election and the take-over
-		// The answer of the metasrv leader may come after the timeout of the exchange.
+		// The response of the metasrv leader may come after the timeout of the exchange.
 		eventually(t, "the member says why it can't read", func() bool {
 			_, err := n.ReadBarrier(within(t, 10*time.Second))
 			if !refused(err) {
@@ -272,11 +272,11 @@ func TestReadBarrierWaitsForTheTakeOver(t *testing.T) {
 	})
 }
 
-// A metasrv leader was deposed while it was cut off. It answers no barrier, neither its own nor one
+// A metasrv leader was deposed while it was cut off. It serves no barrier, neither its own nor one
 // of a member that still follows it.
-func TestDeposedLeaderAnswersNoBarrier(t *testing.T) {
+func TestDeposedLeaderServesNoBarrier(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 3, unrefreshed, func(c *cluster) { c.timing.PeerTimeout = 300 * time.Millisecond })
+		c := newCluster(t, 3, withoutRefresh, func(c *cluster) { c.timing.PeerTimeout = 300 * time.Millisecond })
 		c.calm()
 		at, leader := c.leader()
 		l, _ := leader.Leadership()
@@ -287,7 +287,7 @@ func TestDeposedLeaderAnswersNoBarrier(t *testing.T) {
 				terms[s.RaftAddr] = l.Term + 1 // as after an election of which the leader has not heard
 			}
 		}
-		answerTerms(leader, terms)
+		fakeTermResponses(leader, terms)
 		if _, err := leader.ReadBarrier(within(t, 10*time.Second)); !errors.Is(err, metasrv.ErrNotLeader) {
 			t.Errorf("barrier on a deposed leader: %v, want ErrNotLeader", err)
 		}
@@ -297,7 +297,7 @@ func TestDeposedLeaderAnswersNoBarrier(t *testing.T) {
 	})
 }
 
-// A member that is cut off from the metasrv leader answers no linearizable read, and reports that
+// A member that is cut off from the metasrv leader serves no linearizable read, and reports that
 // its state gets older.
 func TestCutOffMemberTellsItsAge(t *testing.T) { synctest.Test(t, cutOffMemberTellsItsAge) }
 
@@ -336,11 +336,11 @@ func cutOffMemberTellsItsAge(t *testing.T) {
 	})
 }
 
-// A proof first asks the voters that answered last time. If they stop, it must succeed without
-// them.
-func TestProofAsksOtherVotersWhenOneStops(t *testing.T) {
+// A leadership check first asks the voters that responded last time. If they stop, it must succeed
+// without them.
+func TestReadIndexAsksOtherVotersWhenOneStops(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 3, unrefreshed)
+		c := newCluster(t, 3, withoutRefresh)
 		c.calm()
 		_, leader := c.leader()
 		if _, err := leader.Barrier(within(t, 10*time.Second)); err != nil {

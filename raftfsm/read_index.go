@@ -30,10 +30,10 @@ type readIndex struct {
 	commitGuard *commitGuard
 
 	// A metasrv leader confirms its leadership in leaderRounds, over voterLinks.
-	leaderRounds rounds
+	leaderRounds readRounds
 	voterLinks   voterLinks
 	// A follower gets the read index in followerRounds, over leaderLink.
-	followerRounds rounds
+	followerRounds readRounds
 	leaderLink     peernet.Link
 	fresh          freshness
 }
@@ -57,7 +57,7 @@ func (ri *readIndex) confirmAsLeader(ctx context.Context) error {
 }
 
 // await waits until a round has ended and the state has reached its index.
-func (ri *readIndex) await(ctx context.Context, r *round) error {
+func (ri *readIndex) await(ctx context.Context, r *readRound) error {
 	select {
 	case <-r.done:
 	case <-ctx.Done():
@@ -69,13 +69,12 @@ func (ri *readIndex) await(ctx context.Context, r *round) error {
 	if err := ri.applied.AwaitPosition(ctx, func(p *machine.Position) bool { return p.Index >= r.index }); err != nil {
 		return err
 	}
-	ri.fresh.note(&r.began)
+	ri.fresh.record(&r.began)
 	return nil
 }
 
-// round is one exchange that finds the index that the state must reach. All callers that waited
-// when it began share it.
-type round struct {
+// readRound is one request for a read index. All callers that waited when it began share it.
+type readRound struct {
 	done chan struct{}
 	// The other fields may be read once done is closed.
 	began clock.Instant
@@ -83,27 +82,27 @@ type round struct {
 	err   error
 }
 
-// rounds runs one exchange at a time. Callers that come during an exchange share the next one.
-type rounds struct {
+// readRounds runs one readRound at a time. Callers that arrive during a round share the next round.
+type readRounds struct {
 	mu      sync.Mutex
 	running bool
-	next    *round
+	next    *readRound
 	// ended means that no further round begins.
 	ended bool
 	wg    sync.WaitGroup
 }
 
 // join returns a round that begins after the call.
-func (rs *rounds) join(exchange func(*round)) *round {
+func (rs *readRounds) join(exchange func(*readRound)) *readRound {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	if rs.ended {
-		r := &round{done: make(chan struct{}), err: metasrv.ErrNotReady.With("this member is stopping")}
+		r := &readRound{done: make(chan struct{}), err: metasrv.ErrNotReady.With("this member is stopping")}
 		close(r.done)
 		return r
 	}
 	if rs.next == nil {
-		rs.next = &round{done: make(chan struct{})}
+		rs.next = &readRound{done: make(chan struct{})}
 	}
 	r := rs.next
 	if !rs.running {
@@ -113,15 +112,15 @@ func (rs *rounds) join(exchange func(*round)) *round {
 	return r
 }
 
-// end refuses further rounds, and waits for the rounds that were joined.
-func (rs *rounds) end() {
+// close refuses further rounds, and waits for the rounds that were joined.
+func (rs *readRounds) close() {
 	rs.mu.Lock()
 	rs.ended = true
 	rs.mu.Unlock()
 	rs.wg.Wait()
 }
 
-func (rs *rounds) run(exchange func(*round)) {
+func (rs *readRounds) run(exchange func(*readRound)) {
 	for {
 		rs.mu.Lock()
 		r := rs.next
@@ -137,9 +136,10 @@ func (rs *rounds) run(exchange func(*round)) {
 	}
 }
 
-// runLeaderRound runs a round on the metasrv leader. It reads the commit index before the proof. Entries
-// that are committed later were not acknowledged before the round, so the round doesn't need them.
-func (ri *readIndex) runLeaderRound(r *round) {
+// runLeaderRound runs a round on the metasrv leader. It reads the commit index before the
+// leadership check. Entries that are committed later were not acknowledged before the round, so the
+// round doesn't need them.
+func (ri *readIndex) runLeaderRound(r *readRound) {
 	l, ok := ri.leader.current()
 	if !ok {
 		r.err = metasrv.ErrNotLeader.With("member %s is not the metasrv leader", ri.id)
@@ -155,7 +155,7 @@ func (ri *readIndex) runLeaderRound(r *round) {
 }
 
 // runFollowerRound runs a round on a follower.
-func (ri *readIndex) runFollowerRound(r *round) {
+func (ri *readIndex) runFollowerRound(r *readRound) {
 	if err := ri.commitGuard.conflictError(); err != nil { // an index of the leader's log means nothing here
 		r.err = metasrv.ErrNotReady.With("%v", err)
 		return
@@ -179,16 +179,16 @@ func (ri *readIndex) runFollowerRound(r *round) {
 	ri.markFresh(r)
 }
 
-// markFresh records that the state is complete up to a round, if the state has reached its index
-// already. await may not do that: the round may serve only other members, or its callers may have
-// given up.
-func (ri *readIndex) markFresh(r *round) {
+// markFresh records that the state was current at the start of a round, if the read index is
+// applied already. await may not do that: the round may serve only other members, or its callers
+// may have given up.
+func (ri *readIndex) markFresh(r *readRound) {
 	if ri.applied.Index() >= r.index {
-		ri.fresh.note(&r.began)
+		ri.fresh.record(&r.began)
 	}
 }
 
-// serveFollower answers a follower that asks for the index of a barrier. It waits while this member
+// serveFollower responds to a follower that asks for the read index. It waits while this member
 // takes over as metasrv leader, because its commit index may be old until then. The follower gives
 // up after PeerTimeout. serveFollower ends earlier, so that the follower learns why there is no
 // index.
@@ -202,7 +202,7 @@ func (ri *readIndex) serveFollower(ctx context.Context) *peerpb.Response {
 	select {
 	case <-r.done:
 	case <-ctx.Done():
-		return &peerpb.Response{Error: "the metasrv leader could not prove in time that it still leads"}
+		return &peerpb.Response{Error: "the metasrv leader could not confirm in time that it still leads"}
 	}
 	if r.err != nil {
 		return &peerpb.Response{Error: r.err.Error()}
@@ -216,8 +216,8 @@ func (ri *readIndex) barrierRequest(to string) *peerpb.Request {
 
 // close waits for the rounds in progress, and closes the connections.
 func (ri *readIndex) close() {
-	ri.leaderRounds.end()
-	ri.followerRounds.end()
+	ri.leaderRounds.close()
+	ri.followerRounds.close()
 	ri.voterLinks.close()
 	ri.leaderLink.Close()
 }

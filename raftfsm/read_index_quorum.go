@@ -11,22 +11,22 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/peernet"
 )
 
-// quickTimeout limits a quick proof. After it, all voters are asked.
-const quickTimeout = 50 * time.Millisecond
+// fastConfirmTimeout limits confirmWithFastest. After the timeout, all voters are asked.
+const fastConfirmTimeout = 50 * time.Millisecond
 
 // voterLinks are the connections over which a metasrv leader asks the voters for their terms. Only
 // the goroutine of readIndex.leaderRounds uses them.
 type voterLinks struct {
 	links map[raft.ServerID]*peernet.Link
-	// order has the voters that formed the majority in the last full proof, the fastest first.
+	// order has the voters that formed the majority in the last confirmWithAll, the fastest first.
 	// Asking only these voters is cheapest.
 	order []raft.ServerID
 }
 
-// confirmLeadership returns nil if a majority of the voters answers now that it is in no newer term. A
-// newer leader would have moved a majority to its term. So there was no newer leader at the time of
-// the call. raft.VerifyLeader is no such proof, because it counts answers to earlier messages. Only
-// the goroutine of readIndex.leaderRounds calls confirmLeadership.
+// confirmLeadership returns nil if a majority of the voters reports no newer term. A newer leader
+// would have moved a majority to its term. So there was no newer leader at the time of the call.
+// raft.VerifyLeader is not sufficient, because it counts responses to earlier messages. Only the
+// goroutine of readIndex.leaderRounds calls confirmLeadership.
 func (ri *readIndex) confirmLeadership(ctx context.Context, term uint64) error {
 	if ri.group.raft.State() != raft.Leader || ri.group.raft.CurrentTerm() != term {
 		return metasrv.ErrNotLeader.With("member %s is no longer the metasrv leader of term %d", ri.id, term)
@@ -53,11 +53,11 @@ func othersToAsk(voters []raft.Server, self string) (others []raft.Server, need 
 	return others, need
 }
 
-// confirmWithFastest asks only as many voters as are needed, over open connections. If it returns false,
-// nothing is proved: one of the voters is slow, gone or in a newer term.
+// confirmWithFastest asks only as many voters as are needed, over open connections. If it returns
+// false, the leadership is unconfirmed: one of the voters is slow, gone or in a newer term.
 func (ri *readIndex) confirmWithFastest(ctx context.Context, voters []raft.Server, need int, term uint64) bool {
 	asked := ri.fastestFirst(voters)[:need]
-	deadline := time.Now().Add(min(quickTimeout, ri.timing.PeerTimeout))
+	deadline := time.Now().Add(min(fastConfirmTimeout, ri.timing.PeerTimeout))
 	sent := 0
 	for _, v := range asked {
 		if ri.voterLinks.link(ri.peers.client, v.ID).Send(ctx, string(v.Address), deadline, ri.peers.termRequest(string(v.ID))) != nil {
@@ -65,8 +65,8 @@ func (ri *readIndex) confirmWithFastest(ctx context.Context, voters []raft.Serve
 		}
 		sent++
 	}
-	// Read every answer that is on its way. Otherwise the next proof would take it for the answer
-	// to its own request.
+	// Read every response that is on its way. Otherwise the next leadership check would take it for
+	// the response to its own request.
 	agreed := 0
 	for _, v := range asked[:sent] {
 		response, err := ri.voterLinks.link(ri.peers.client, v.ID).Receive()
@@ -93,19 +93,19 @@ func (ri *readIndex) fastestFirst(voters []raft.Server) []raft.Server {
 func (ri *readIndex) confirmWithAll(ctx context.Context, voters []raft.Server, need int, term uint64) error {
 	ctx, cancel := context.WithTimeout(ctx, ri.timing.PeerTimeout)
 	defer cancel()
-	type answer struct {
+	type result struct {
 		id   raft.ServerID
 		term uint64
 	}
-	answers := make(chan answer, len(voters))
+	responses := make(chan result, len(voters))
 	for _, v := range voters {
-		ri.leaderRounds.wg.Go(func() { answers <- answer{v.ID, ri.peers.askTerm(ctx, v)} })
+		ri.leaderRounds.wg.Go(func() { responses <- result{v.ID, ri.peers.askTerm(ctx, v)} })
 	}
 	var order []raft.ServerID
 	agreed := 0
 	for range voters {
-		switch a := <-answers; {
-		case a.term == 0: // no answer
+		switch a := <-responses; {
+		case a.term == 0: // no response
 		case a.term > term:
 			return metasrv.ErrNotLeader.With("member %s was the metasrv leader of term %d, but it is now term %d", ri.id, term, a.term)
 		default:

@@ -8,7 +8,7 @@ import (
 
 // The voters that a metasrv leader asks must suffice for a majority, even if the leader has no vote
 // itself.
-func TestProofAsksAMajority(t *testing.T) {
+func TestReadIndexAsksAMajority(t *testing.T) {
 	voters := func(ids ...raft.ServerID) (v []raft.Server) {
 		for _, id := range ids {
 			v = append(v, raft.Server{ID: id})

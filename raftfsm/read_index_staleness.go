@@ -8,24 +8,24 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/internal/clock"
 )
 
-// freshness records up to which moment the state is complete.
+// freshness records when the state was last confirmed to be current.
 type freshness struct {
-	complete atomic.Pointer[clock.Instant]
+	confirmedAt atomic.Pointer[clock.Instant]
 }
 
-// note records that the state contains every command that was acknowledged before a moment.
-func (f *freshness) note(at *clock.Instant) {
+// record records that the state contains every command that was acknowledged before a moment.
+func (f *freshness) record(at *clock.Instant) {
 	for {
-		old := f.complete.Load()
-		if old != nil && !at.After(old.Time) || f.complete.CompareAndSwap(old, at) {
+		old := f.confirmedAt.Load()
+		if old != nil && !at.After(old.Time) || f.confirmedAt.CompareAndSwap(old, at) {
 			return
 		}
 	}
 }
 
-// age returns how long ago the state was complete, at most. It returns false if that is not known.
+// age returns an upper bound for the staleness of the state. It returns false if that is not known.
 func (f *freshness) age(now clock.Instant) (time.Duration, bool) {
-	complete := f.complete.Load()
+	complete := f.confirmedAt.Load()
 	if complete == nil {
 		return 0, false
 	}
@@ -47,7 +47,7 @@ func (ri *readIndex) refresh(ctx context.Context) {
 	for {
 		if age, known := ri.staleness(); !known || age >= interval/2 {
 			bounded, cancel := context.WithTimeout(ctx, interval)
-			_ = ri.confirm(bounded) // confirm records the moment; without an answer the age grows
+			_ = ri.confirm(bounded) // confirm records the moment; without a response the age grows
 			cancel()
 		}
 		select {

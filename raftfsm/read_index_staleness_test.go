@@ -15,7 +15,7 @@ func TestAgeCountsSuspendedTime(t *testing.T) {
 	if _, known := f.age(began); known {
 		t.Error("an age is known before the first exchange")
 	}
-	f.note(&began)
+	f.record(&began)
 	for suspended, want := range map[time.Duration]time.Duration{
 		0: time.Second, time.Hour: time.Hour + time.Second,
 	} {

@@ -16,22 +16,22 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// answerTerms simulates the answers of the other members when a member asks for their terms. An
-// address without a term doesn't answer.
-func answerTerms(n *Node, terms map[string]uint64) {
-	n.readIndex.leaderRounds.wg.Wait() // members that the last proof did not wait for are still being asked
+// fakeTermResponses simulates the responses of the other members when a member asks for their
+// terms. An address without a term doesn't respond.
+func fakeTermResponses(n *Node, terms map[string]uint64) {
+	n.readIndex.leaderRounds.wg.Wait() // members that the last leadership check did not wait for are still being asked
 	n.readIndex.voterLinks.close()
 	n.peers.client.Close()
 	n.peers.client = peernet.NewClient(func(_ context.Context, addr string) (net.Conn, error) {
-		term, answers := terms[addr]
-		if !answers {
+		term, responses := terms[addr]
+		if !responses {
 			return nil, errors.New("unreachable")
 		}
 		near, far := net.Pipe()
 		n.life.wg.Go(func() {
 			defer context.AfterFunc(n.life.ctx, func() { _ = far.Close() })()
 			defer func() { _ = far.Close() }()
-			peernet.Answer(n.life.ctx, far, func(context.Context, *peerpb.Request) *peerpb.Response {
+			peernet.Serve(n.life.ctx, far, func(context.Context, *peerpb.Request) *peerpb.Response {
 				return &peerpb.Response{Term: &peerpb.TermResponse{Term: term}}
 			})
 		})
@@ -39,11 +39,11 @@ func answerTerms(n *Node, terms map[string]uint64) {
 	}, 200*time.Millisecond)
 }
 
-// Rule 3: answers to earlier messages prove nothing. A metasrv leader that was paused still
-// believes that it leads. Only the present terms of the voters show whether it does.
-func TestBarrierAsksForThePresentTerm(t *testing.T) {
+// Rule 3: responses to earlier messages prove nothing. A metasrv leader that was paused still
+// believes that it leads. Only the current terms of the voters show whether it does.
+func TestBarrierAsksForTheCurrentTerm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 3, unrefreshed)
+		c := newCluster(t, 3, withoutRefresh)
 		at, leader := c.leader()
 		l, _ := leader.Leadership()
 		b, d := c.servers[(at+1)%3].RaftAddr, c.servers[(at+2)%3].RaftAddr
@@ -59,7 +59,7 @@ func TestBarrierAsksForThePresentTerm(t *testing.T) {
 			{"one in a newer term, one silent", map[string]uint64{b: l.Term + 1}, metasrv.ErrNotLeader},
 			{"both silent", nil, metasrv.ErrNotReady},
 		} {
-			answerTerms(leader, test.terms)
+			fakeTermResponses(leader, test.terms)
 			if _, err := leader.Barrier(within(t, 5*time.Second)); !errors.Is(err, test.want) {
 				t.Errorf("%s: barrier: %v, want %v", test.name, err, test.want)
 			}
@@ -81,9 +81,9 @@ func TestBarrierWaitsForTheTakeOver(t *testing.T) {
 		if _, err := put(ctx, n, "x", "1"); !errors.Is(err, metasrv.ErrNotReady) {
 			t.Errorf("write before the take-over: %v, want ErrNotReady", err)
 		}
-		var late round // it was joined before the leadership ended
+		var late readRound // it was joined before the leadership ended
 		if n.readIndex.runLeaderRound(&late); !errors.Is(late.err, metasrv.ErrNotLeader) {
-			t.Errorf("proof without the leadership: %v, want ErrNotLeader", late.err)
+			t.Errorf("read index without the leadership: %v, want ErrNotLeader", late.err)
 		}
 		n.leader.beginTerm(*l)
 		if _, err := n.Barrier(t.Context()); err != nil {
@@ -126,10 +126,10 @@ func TestBarrierSeesAcknowledgedWrites(t *testing.T) {
 }
 
 func TestRoundsAreShared(t *testing.T) {
-	var rs rounds
+	var rs readRounds
 	begun, release := make(chan struct{}), make(chan struct{})
 	proofs := 0
-	prove := func(*round) {
+	prove := func(*readRound) {
 		proofs++
 		begun <- struct{}{}
 		<-release
@@ -153,18 +153,18 @@ func TestRoundsAreShared(t *testing.T) {
 // A member that closes waits for the rounds that have begun, even if callers keep asking for more.
 func TestRoundsEndWhileCallersCome(t *testing.T) {
 	for began := time.Now(); time.Since(began) < time.Second; {
-		var rs rounds
+		var rs readRounds
 		var callers sync.WaitGroup
 		var ended atomic.Bool
 		for range 4 {
 			callers.Go(func() {
 				for !ended.Load() {
-					<-rs.join(func(*round) {}).done
+					<-rs.join(func(*readRound) {}).done
 				}
 			})
 		}
-		<-rs.join(func(*round) {}).done
-		rs.end()
+		<-rs.join(func(*readRound) {}).done
+		rs.close()
 		ended.Store(true)
 		callers.Wait()
 	}

@@ -36,8 +36,8 @@ type relocation struct {
 	duplicates *duplicateCheck
 }
 
-// moveSingle notes that the only member of a cluster has another address than the configuration,
-// from. Members that are added later dial the address in the configuration.
+// moveSingle records that the only member of a cluster has moved away from its configured address.
+// Members that are added later dial the address in the configuration.
 func (rl *relocation) moveSingle(from string) error {
 	if err := rl.duplicates.checkOriginal(from); err != nil {
 		return err
@@ -66,8 +66,8 @@ func (rl *relocation) run(ctx context.Context) {
 	}
 }
 
-// pruneOverrides forgets the moved members whose new addresses, or later ones, are committed. It does
-// nothing until this member has caught up. Before that, its state may have an earlier
+// pruneOverrides forgets the moved members whose new addresses, or later ones, are committed. It
+// does nothing until this member has caught up. Before that, its state may have an earlier
 // configuration, or none.
 func (rl *relocation) pruneOverrides() error {
 	if !rl.catchUp.isDone() {
@@ -77,7 +77,7 @@ func (rl *relocation) pruneOverrides() error {
 	return rl.overrides.retain(func(m movedMembers) movedMembers { return m.remaining(configuration) })
 }
 
-// commitAddresses changes the configuration for each moved member that answers at its new address.
+// commitAddresses changes the configuration for each moved member that responds at its new address.
 // The change fails while the configuration has that address for another member, which must be
 // changed first. Only the metasrv leader calls commitAddresses.
 func (rl *relocation) commitAddresses(ctx context.Context, silent map[string]bool) {
@@ -109,7 +109,7 @@ func (rl *relocation) commitAddress(ctx context.Context, id string, moved movedM
 	if !found || !slices.Contains(moved.From, string(s.Address)) {
 		return nil
 	}
-	_, err = c.change(ctx, Change{}, func(prev uint64) raft.IndexFuture { return rl.members.setAddress(s, moved.To, prev) })
+	_, err = c.commit(ctx, Change{}, func(prev uint64) raft.IndexFuture { return rl.members.setAddress(s, moved.To, prev) })
 	if err == nil {
 		rl.log.Info("raft address of a moved member changed", "moved", id, "from", string(s.Address), "raft_addr", moved.To)
 	}
@@ -128,17 +128,17 @@ func (rl *relocation) checkAddress() error {
 		return rl.moveSingle(string(own.Address))
 	}
 	others := rl.bootstrap.knownPeers()
-	answered := false
-	for _, answer := range rl.peers.askHistories(rl.life.ctx, others) {
-		if answer.GetClusterId() != rl.self.identity().Cluster || answer.GetMemberId() == rl.id {
-			continue // no answer, another cluster, or this member itself at another one's old address
+	responded := false
+	for _, resp := range rl.peers.askHistories(rl.life.ctx, others) {
+		if resp.GetClusterId() != rl.self.identity().Cluster || resp.GetMemberId() == rl.id {
+			continue // no response, another cluster, or this member itself at another one's old address
 		}
-		if answer.GetRaftAddr() == rl.self.raftAddr() {
+		if resp.GetRaftAddr() == rl.self.raftAddr() {
 			return nil // the address was changed while this member was down
 		}
-		answered = true
+		responded = true
 	}
-	if !answered {
+	if !responded {
 		return rl.errPeersUnreachable(string(own.Address), others)
 	}
 	return fmt.Errorf("the cluster knows member %s at %s, but the member advertises the address %s. Start it with the address that the cluster knows, "+
@@ -146,8 +146,8 @@ func (rl *relocation) checkAddress() error {
 		own.ID, own.Address, rl.self.raftAddr(), own.ID, rl.self.raftAddr())
 }
 
-// errPeersUnreachable returns the error for a member with a new address that finds none of the others. known is
-// its address in the configuration.
+// errPeersUnreachable returns the error for a member with a new address that finds none of the
+// others. known is its address in the configuration.
 func (rl *relocation) errPeersUnreachable(known string, others []Server) error {
 	at, all := make([]string, len(others)), []string{rl.id + "=" + rl.self.raftAddr()}
 	for i, s := range others {

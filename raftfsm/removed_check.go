@@ -12,9 +12,9 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/machine"
 )
 
-// standingInterval is how often a member asks the others whether it is still a member of the
-// cluster. A removed member has to ask, because nobody speaks to it.
-const standingInterval = 2 * time.Second
+// removedCheckInterval is how often a member asks the others whether it is still a member of the
+// cluster. A removed member has to ask, because it gets no more raft messages.
+const removedCheckInterval = 2 * time.Second
 
 // EndedError says why a member must not run again: its cluster goes on without it.
 type EndedError string
@@ -38,10 +38,10 @@ type removedCheck struct {
 	reportedAddrs atomic.Pointer[[]string]
 }
 
-// run ends this member when the cluster goes on without it. On the metasrv leader, it
-// also makes sure that the ids of removed members are recorded.
+// run stops this member when the cluster goes on without it. On the metasrv leader, it also makes
+// sure that the ids of removed members are recorded.
 func (rc *removedCheck) run(ctx context.Context) {
-	ticker := time.NewTicker(standingInterval)
+	ticker := time.NewTicker(removedCheckInterval)
 	defer ticker.Stop()
 	for {
 		select {
@@ -56,7 +56,7 @@ func (rc *removedCheck) run(ctx context.Context) {
 			rc.members.recordPendingRemovals(ctx, l)
 		}
 		if err := rc.check(ctx); err != nil {
-			if failed := rc.file.edit(func(f *memberFile) { f.Ended = err.Error() }); failed != nil {
+			if failed := rc.file.edit(func(f *memberFile) { f.EndReason = err.Error() }); failed != nil {
 				err = errors.Join(err, failed)
 			}
 			rc.life.fail(err)
@@ -67,22 +67,22 @@ func (rc *removedCheck) run(ctx context.Context) {
 
 // check returns an error if another member says that the cluster goes on without this one.
 func (rc *removedCheck) check(ctx context.Context) error {
-	witnesses := rc.bootstrap.knownPeers()
+	peers := rc.bootstrap.knownPeers()
 	var strangers []Stranger
 	var reported []string
-	for i, answer := range rc.peers.askHistories(ctx, witnesses) {
-		if err := rc.checkResponse(answer); err != nil {
+	for i, resp := range rc.peers.askHistories(ctx, peers) {
+		if err := rc.checkResponse(resp); err != nil {
 			return err
 		}
-		for _, m := range answer.GetMembers() {
-			if answer.GetClusterId() == rc.self.identity().Cluster && answer.GetAppliedIndex() > rc.applied.Index() {
+		for _, m := range resp.GetMembers() {
+			if resp.GetClusterId() == rc.self.identity().Cluster && resp.GetAppliedIndex() > rc.applied.Index() {
 				reported = append(reported, m.GetRaftAddr())
 			}
 		}
-		if s := witnesses[i]; answer != nil && s.ID != "" && rc.peers.isWrongMember(s, answer) {
-			stranger := Stranger{At: s, ID: answer.GetMemberId()}
-			if rc.self.isOtherCluster(answer.GetClusterId()) {
-				stranger.Cluster = answer.GetClusterId()
+		if s := peers[i]; resp != nil && s.ID != "" && rc.peers.isWrongMember(s, resp) {
+			stranger := Stranger{At: s, ID: resp.GetMemberId()}
+			if rc.self.isOtherCluster(resp.GetClusterId()) {
+				stranger.Cluster = resp.GetClusterId()
 			}
 			strangers = append(strangers, stranger)
 		}
@@ -92,29 +92,29 @@ func (rc *removedCheck) check(ctx context.Context) error {
 	return nil
 }
 
-// Stranger is a process that answers at the raft address of another member.
+// Stranger is a process that responds at the raft address of another member.
 type Stranger struct {
-	// At is the member that should answer.
+	// At is the member that should respond.
 	At Server
 	// ID is the member id of the process. Cluster is its cluster if that is another one, or else 0.
 	ID      string
 	Cluster uint64
 }
 
-func (rc *removedCheck) checkResponse(answer *peerpb.HistoryResponse) error {
-	own, witness := rc.self.identity(), answer.GetMemberId()
+func (rc *removedCheck) checkResponse(resp *peerpb.HistoryResponse) error {
+	own, reporter := rc.self.identity(), resp.GetMemberId()
 	switch {
-	case answer.GetClusterId() == 0 || answer.GetClusterId() != own.Cluster:
+	case resp.GetClusterId() == 0 || resp.GetClusterId() != own.Cluster:
 		return nil
-	case answer.GetIncarnation() != own.Incarnation:
-		if answer.GetGeneration() <= machine.Cluster(rc.applied).GetGeneration() {
+	case resp.GetIncarnation() != own.Incarnation:
+		if resp.GetGeneration() <= machine.Cluster(rc.applied).GetGeneration() {
 			return nil
 		}
 		return EndedError(fmt.Sprintf("member %s says that cluster %d was restored or recovered without member %s, so the state of this member is outdated. "+
 			"Keep its data folder until you are sure that no data is missing. Then add a new member: %s",
-			witness, own.Cluster, rc.id, joinAdvice(rc.self.raftAddr())))
-	case answer.GetRemoved():
-		return rc.self.errRemoved(witness)
+			reporter, own.Cluster, rc.id, joinAdvice(rc.self.raftAddr())))
+	case resp.GetRemoved():
+		return rc.self.errRemoved(reporter)
 	}
 	return nil
 }

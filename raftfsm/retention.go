@@ -11,8 +11,8 @@ import (
 )
 
 // Raft limits its log by the number of entries. Under load, an entry has the commands of hundreds
-// of clients, and at other times the command of one. So run adjusts the number to the size of
-// the entries, and the size of the log stays limited.
+// of clients, and at other times the command of one. So logRetention adjusts the number to the size
+// of the entries, and the size of the log stays limited.
 
 // retentionPeriod is the time between two adjustments.
 const retentionPeriod = 5 * time.Second
@@ -51,11 +51,11 @@ func (lr *logRetention) run(ctx context.Context) {
 			usual = size
 		}
 		usual = (3*usual + size) / 4
-		most, threshold := lr.limits.ForSize(usual)
-		if most < trailing/4*5 && most > trailing/5*4 { // almost the current number
+		maxEntries, threshold := lr.limits.ForSize(usual)
+		if maxEntries < trailing/4*5 && maxEntries > trailing/5*4 { // almost the current number
 			continue
 		}
-		trailing = most
-		lr.group.reload(func(c *raft.ReloadableConfig) { c.TrailingLogs, c.SnapshotThreshold = most, threshold })
+		trailing = maxEntries
+		lr.group.reload(func(c *raft.ReloadableConfig) { c.TrailingLogs, c.SnapshotThreshold = maxEntries, threshold })
 	}
 }

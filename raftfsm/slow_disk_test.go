@@ -144,7 +144,7 @@ func TestSlowWriteIsSentOnce(t *testing.T) {
 
 // Clients send more large writes than slow disks can store. The metasrv leader keeps its
 // leadership, stores several writes with each sync, and stores no entry twice. Small writes go on
-// in between. Writes that are too many are refused long before their callers give up.
+// in between. Excess writes are refused long before their callers give up.
 func TestLargeWritesOnSlowDisks(t *testing.T) {
 	if testing.Short() {
 		t.Skip("skipped with -short: 100 clients write 1 MB each, again and again")

@@ -15,7 +15,7 @@ import (
 // the cluster again. It gets a snapshot later.
 func TestMemberDropsASnapshotThatStalls(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, leader, behind := lagging(t)
+		c, leader, behind := clusterWithLaggingMember(t)
 		for i := range 100 {
 			if _, err := put(within(t, time.Minute), leader, key(i), strings.Repeat("x", 64<<10)); err != nil {
 				t.Fatal(err)

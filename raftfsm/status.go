@@ -84,7 +84,7 @@ type Status struct {
 	LastContact time.Time
 }
 
-// Status returns the present status of this member.
+// Status returns the current status of this member.
 func (n *Node) Status() Status {
 	pos := n.fsm.Applied.Position()
 	s := Status{
@@ -131,10 +131,10 @@ func valueOf[T any](p *T) (value T) {
 }
 
 // Conflict returns an error if the metasrv leader lacks entries that this member knows to be
-// committed. The member follows no leader and answers no linearizable reads then.
+// committed. The member follows no leader and serves no linearizable reads then.
 func (n *Node) Conflict() error { return n.commitGuard.conflictError() }
 
-// Hashes returns the hashes of the present state and of some earlier states.
+// Hashes returns the hashes of the current state and of some earlier states.
 func (n *Node) Hashes() Hashes { return n.hashes.local() }
 
 // Split says how the members' states differ if no majority agrees on one. Otherwise it returns "".

@@ -17,9 +17,9 @@ import (
 // disk, and an operator may prefer some members. So the metasrv leader compares itself with the
 // others once a second, and hands over to a member that is clearly better.
 //
-// The leadership doesn't bounce. A disk counts as slow only beside much faster ones, a member must
-// have been fit for a while, and a member that has given way doesn't get the leadership back soon.
-// That matters if leading itself makes a disk slow, as a backup may.
+// The leadership doesn't flap. A disk counts as slow only compared with much faster disks, a member
+// must have been eligible for a while, and a member that has yielded the leadership doesn't get the
+// leadership back soon. That matters if leading itself makes a disk slow, as a backup may.
 
 // DefaultLeaderPriority is the priority of a member that sets none, or that runs an earlier
 // release.
@@ -29,48 +29,50 @@ const (
 	steerPeriod = time.Second
 	// slowAfter is how long a disk must look slow before it counts as slow.
 	slowAfter = 3 * time.Second
-	// fitAfter is how long a member must have been fit in this term before it gets the leadership
-	// because of its priority. A leader with priority 0 waits only for fitAfterLastResort.
-	fitAfter, fitAfterLastResort = 10 * time.Second, time.Second
-	// steerPause is the pause after a failed attempt to hand over, because an attempt may stall
-	// writes.
-	steerPause = 5 * time.Second
-	// yieldedLasts is how long a member reports that it has given way.
-	yieldedLasts = 5 * time.Minute
+	// eligibleAfter is how long a member must have been eligible in this term before it gets the
+	// leadership because of its priority. A leader with priority 0 waits only for
+	// eligibleAfterLastResort.
+	eligibleAfter, eligibleAfterLastResort = 10 * time.Second, time.Second
+	// steerRetryDelay is the pause after a failed attempt to hand over, because an attempt may
+	// stall writes.
+	steerRetryDelay = 5 * time.Second
+	// yieldCooldown is how long a member reports that it has yielded the leadership.
+	yieldCooldown = 5 * time.Minute
 	// probePeriod is the time between two empty entries that show whether a disk is still slow.
 	probePeriod = 10 * time.Second
-	// lastResortDelay is how long a member with priority 0 lets the others stand for election
-	// first, in multiples of Timing.Heartbeat. Raft makes a follower wait for up to three of them.
+	// lastResortDelay is how long a member with priority 0 lets the others start an election first,
+	// in multiples of Timing.Heartbeat. Raft makes a follower wait for up to three of them.
 	lastResortDelay = 6
 )
 
-// contender is a member as the metasrv leader judges it.
-type contender struct {
+// candidate is the metasrv leader's view of a member as a possible leader.
+type candidate struct {
 	id       string
 	voter    bool
 	priority uint32
 	writes   writeTimes
-	// able says that the member answers, votes, is ready, has disk space, and is reached by nodes.
-	able bool
-	// yielded says that the member has lately given way.
+	// eligible says that the member responds, votes, is ready, has disk space, and is reached by
+	// nodes.
+	eligible bool
+	// yielded says that the member has recently yielded the leadership.
 	yielded bool
-	// ableSince and slowSince are the times since which the member has been able, and since which
-	// its disk has looked slow. They are zero if it isn't, or doesn't.
-	ableSince, slowSince time.Time
+	// eligibleSince and slowSince are the times since which the member has been eligible, and since
+	// which its disk has looked slow. Each is zero while its condition is false.
+	eligibleSince, slowSince time.Time
 }
 
-func lasted(since, now time.Time, least time.Duration) bool {
-	return !since.IsZero() && now.Sub(since) >= least
+func hasLasted(since, now time.Time, minimum time.Duration) bool {
+	return !since.IsZero() && now.Sub(since) >= minimum
 }
 
-func (c *contender) isSlow(now time.Time) bool { return lasted(c.slowSince, now, slowAfter) }
+func (c *candidate) isSlow(now time.Time) bool { return hasLasted(c.slowSince, now, slowAfter) }
 
-// contenders has all members. The first one is the metasrv leader.
-type contenders []contender
+// candidates has all members. The first one is the metasrv leader.
+type candidates []candidate
 
-// judge sets the times of the members, given their times at the previous look. doubtful reports
-// whether the latest write of a disk was slow, although the disk doesn't count as slow yet.
-func (all contenders) judge(before contenders, now time.Time) (doubtful bool) {
+// evaluate sets eligibleSince and slowSince, continuing from the previous evaluation. suspect
+// reports whether the latest write of a disk was slow, although the disk doesn't count as slow yet.
+func (all candidates) evaluate(before candidates, now time.Time) (suspect bool) {
 	since := func(holds bool, was time.Time) time.Time {
 		switch {
 		case !holds:
@@ -81,20 +83,20 @@ func (all contenders) judge(before contenders, now time.Time) (doubtful bool) {
 		return was
 	}
 	for i := range all {
-		c, was := &all[i], contender{}
-		if j := slices.IndexFunc(before, func(b contender) bool { return b.id == c.id }); j >= 0 {
+		c, was := &all[i], candidate{}
+		if j := slices.IndexFunc(before, func(b candidate) bool { return b.id == c.id }); j >= 0 {
 			was = before[j]
 		}
-		others, majority := all.writesBeside(c.id)
-		c.ableSince = since(c.able, was.ableSince)
-		c.slowSince = since(len(c.writes) >= timedWrites && isSlow(slices.Min(c.writes), others, majority), was.slowSince)
-		doubtful = doubtful || len(c.writes) > 0 && !c.isSlow(now) && isSlow(c.writes[len(c.writes)-1], others, majority)
+		others, majority := all.writesExcept(c.id)
+		c.eligibleSince = since(c.eligible, was.eligibleSince)
+		c.slowSince = since(len(c.writes) >= writeSamples && isSlow(slices.Min(c.writes), others, majority), was.slowSince)
+		suspect = suspect || len(c.writes) > 0 && !c.isSlow(now) && isSlow(c.writes[len(c.writes)-1], others, majority)
 	}
-	return doubtful
+	return suspect
 }
 
-// writesBeside returns the writes of the voters without one member, and the size of a majority.
-func (all contenders) writesBeside(id string) (others []writeTimes, majority int) {
+// writesExcept returns the writes of the voters without one member, and the size of a majority.
+func (all candidates) writesExcept(id string) (others []writeTimes, majority int) {
 	voters := 0
 	for _, c := range all {
 		if !c.voter {
@@ -107,21 +109,21 @@ func (all contenders) writesBeside(id string) (others []writeTimes, majority int
 	return others, voters/2 + 1
 }
 
-// better returns the member to which the metasrv leader should hand over, and why. It returns "" if
-// the leader should stay.
-func (all contenders) better(now time.Time) (id, why string) {
+// betterLeader returns the member to which the metasrv leader should hand over, and why. It returns
+// "" if the leader should stay.
+func (all candidates) betterLeader(now time.Time) (id, why string) {
 	own := &all[0]
-	var best *contender
+	var best *candidate
 	for i := 1; i < len(all); i++ {
-		c, sound := &all[i], all[i].slowSince.IsZero()
+		c, fastDisk := &all[i], all[i].slowSince.IsZero()
 		switch {
-		case !c.able || c.priority == 0:
-		case best != nil && !c.precedes(best):
-		case own.priority == 0 && lasted(c.ableSince, now, fitAfterLastResort):
+		case !c.eligible || c.priority == 0:
+		case best != nil && !c.isBetterThan(best):
+		case own.priority == 0 && hasLasted(c.eligibleSince, now, eligibleAfterLastResort):
 			best, why = c, "its leader priority is 0"
-		case own.isSlow(now) && sound && !c.yielded:
+		case own.isSlow(now) && fastDisk && !c.yielded:
 			best, why = c, fmt.Sprintf("its disk needs %s for a write, much longer than the others", slices.Min(own.writes).Round(time.Millisecond))
-		case c.priority > own.priority && sound && !c.yielded && lasted(c.ableSince, now, fitAfter):
+		case c.priority > own.priority && fastDisk && !c.yielded && hasLasted(c.eligibleSince, now, eligibleAfter):
 			best, why = c, "another member has a higher leader priority"
 		}
 	}
@@ -131,10 +133,10 @@ func (all contenders) better(now time.Time) (id, why string) {
 	return best.id, why
 }
 
-// precedes reports whether c is a better successor than other.
-func (c *contender) precedes(other *contender) bool {
-	if sound := c.slowSince.IsZero(); sound != other.slowSince.IsZero() {
-		return sound
+// isBetterThan reports whether c is a better successor than other.
+func (c *candidate) isBetterThan(other *candidate) bool {
+	if fastDisk := c.slowSince.IsZero(); fastDisk != other.slowSince.IsZero() {
+		return fastDisk
 	}
 	if c.yielded != other.yielded {
 		return other.yielded
@@ -162,65 +164,65 @@ type steering struct {
 	// yieldedAt is when this member last gave up the leadership because of its own fault, or nil.
 	yieldedAt atomic.Pointer[time.Time]
 	// latest is the result of the last evaluation. It is nil unless this member leads.
-	latest atomic.Pointer[contenders]
+	latest atomic.Pointer[candidates]
 }
 
 // run hands the leadership over whenever another member is clearly better, until ctx ends.
 func (sr *steering) run(ctx context.Context) {
 	defer sr.latest.Store(nil)
-	var all contenders
+	var all candidates
 	var probe <-chan error
 	var probed time.Time
 	for sleep(ctx, steerPeriod); ctx.Err() == nil; sleep(ctx, steerPeriod) {
-		now, judged := time.Now(), sr.listCandidates()
-		doubtful := judged.judge(all, now)
-		all = judged
-		sr.latest.Store(&judged)
-		if id, why := all.better(now); id != "" {
+		now, evaluated := time.Now(), sr.listCandidates()
+		suspect := evaluated.evaluate(all, now)
+		all = evaluated
+		sr.latest.Store(&evaluated)
+		if id, why := all.betterLeader(now); id != "" {
 			sr.yieldTo(ctx, id, why, all[0].isSlow(now))
 			continue
 		}
-		// Without writes, a member would be judged by its last ones for ever.
-		stale := now.Sub(probed) >= probePeriod && slices.ContainsFunc(all, func(c contender) bool { return c.isSlow(now) })
-		if (doubtful || stale) && (probe == nil || len(probe) > 0) {
+		// Without writes, a disk would keep its last write times forever.
+		stale := now.Sub(probed) >= probePeriod && slices.ContainsFunc(all, func(c candidate) bool { return c.isSlow(now) })
+		if (suspect || stale) && (probe == nil || len(probe) > 0) {
 			probe, probed = sr.leader.proposeEmpty(), now
 		}
 	}
 }
 
-// yieldTo hands the leadership over to a member. unfit says that this member is at fault.
-func (sr *steering) yieldTo(ctx context.Context, id, why string, unfit bool) {
-	if unfit {
+// yieldTo hands the leadership over to a member. atFault says that this member is at fault.
+func (sr *steering) yieldTo(ctx context.Context, id, why string, atFault bool) {
+	if atFault {
 		sr.markYielded()
 	}
 	sr.log.Warn("this member hands the metasrv leadership over, because "+why, "to", id)
-	bounded, cancel := context.WithTimeout(ctx, yieldTimeout+4*sr.writes.latest().longest())
+	bounded, cancel := context.WithTimeout(ctx, autoTransferTimeout+4*sr.writes.latest().longest())
 	defer cancel()
 	if _, err := sr.transferLeadership(bounded, id); err != nil && ctx.Err() == nil {
 		sr.log.Warn("the metasrv leadership was not handed over", "error", err)
-		sleep(ctx, steerPause)
+		sleep(ctx, steerRetryDelay)
 	}
 }
 
-// listCandidates returns the members by their latest reports.
-func (sr *steering) listCandidates() contenders {
-	all := contenders{contenderOf(sr.id, sr.ownReport())}
+// listCandidates builds the candidates from the latest reports.
+func (sr *steering) listCandidates() candidates {
+	all := candidates{candidateOf(sr.id, sr.ownReport())}
 	all[0].voter = true
 	for _, s := range sr.group.configuration().Servers {
 		if string(s.ID) == sr.id {
 			continue
 		}
 		r := sr.monitor.reportOf(s.ID)
-		c := contenderOf(string(s.ID), r.fresh())
+		c := candidateOf(string(s.ID), r.current())
 		c.voter = isVoter(s)
-		c.able = c.voter && r.isReady() && r.ample && !r.report.GetUnreachable()
+		c.eligible = c.voter && r.isReady() && r.hasSpareSpace && !r.report.GetUnreachable()
 		all = append(all, c)
 	}
 	return all
 }
 
-func contenderOf(id string, r *peerpb.MemberReport) contender {
-	c := contender{id: id, priority: priorityOf(r), yielded: r.GetYielded()}
+func candidateOf(id string, r *peerpb.MemberReport) candidate {
+	c := candidate{id: id, priority: priorityOf(r), yielded: r.GetYielded()}
 	for _, us := range r.GetWriteTimesUs() {
 		c.writes = append(c.writes, time.Duration(us)*time.Microsecond)
 	}
@@ -247,7 +249,7 @@ func (sr *steering) ownReport() *peerpb.MemberReport {
 		sr.markYielded()
 	}
 	yielded := sr.yieldedAt.Load()
-	r.Yielded = yielded != nil && time.Since(*yielded) < yieldedLasts
+	r.Yielded = yielded != nil && time.Since(*yielded) < yieldCooldown
 	return r
 }
 
@@ -269,7 +271,7 @@ func (sr *steering) slowDisk(id raft.ServerID) time.Duration {
 // setPriority implements Node.SetLeaderPriority.
 func (sr *steering) setPriority(priority uint32) { sr.priority.Store(priority) }
 
-// delaysElection reports whether this member must not stand for election yet, because its priority
+// delaysElection reports whether this member must not start an election yet, because its priority
 // is 0.
 func (sr *steering) delaysElection() bool {
 	if sr.priority.Load() != 0 {

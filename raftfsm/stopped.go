@@ -35,7 +35,7 @@ type Stopped struct {
 	LogStore logstore.Kind
 }
 
-// Saved is the state of a cluster, as a snapshot or a stopped member has it.
+// Saved is a state that was read from a snapshot or from a stopped member.
 type Saved struct {
 	Found
 	state *checkpoint.State
@@ -48,8 +48,8 @@ type Found struct {
 	Index, Term, Revision uint64
 	// Keys is the number of keys in the state.
 	Keys int
-	// Replayed is the number of log entries after the image. The state includes all of them, even
-	// if no majority has stored some of them.
+	// Replayed is the number of log entries after the checkpoint. The state includes all of them,
+	// even if no majority has stored some of them.
 	Replayed uint64
 	// LastAt is when the last of these entries was written, by the clock of its metasrv leader. It
 	// is zero if that is not known.
@@ -69,35 +69,35 @@ func ReadSnapshot(r io.Reader) (*Saved, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Saved{foundIn(a), a}, nil
+	return &Saved{summarize(a), a}, nil
 }
 
-// Lost returns the state of a cluster of which nothing is left but its id.
+// Lost returns an empty state with a cluster id, for a cluster whose data is lost.
 func Lost(clusterID uint64) *Saved {
 	a := &checkpoint.State{View: machine.Lost(clusterID)}
-	return &Saved{foundIn(a), a}
+	return &Saved{summarize(a), a}
 }
 
-// Create creates the files of a member that begins another incarnation of a cluster alone. The data
-// folder must be absent or empty. adoption needs Origin, KeepIDs and Adopters.
-func (o Stopped) Create(from *Saved, adoption machine.Adoption) error {
+// Create restores a saved state as a new cluster with one member. The data folder must be absent or
+// empty. opts needs Origin, KeepIDs and Adopters.
+func (o Stopped) Create(from *Saved, opts machine.RestoreOptions) error {
 	if err := o.MustBeEmpty(); err != nil {
 		return err
 	}
 	// The folder itself must stay, because it may be a mount point or a link.
-	making := filepath.Join(o.DataDir, restoringFolder)
-	claimed, err := claimFolder(making)
+	tempDir := filepath.Join(o.DataDir, restoringFolder)
+	claimed, err := lockRestoreFolder(tempDir)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = claimed.Close() }() // nothing is written through it
-	if err := o.begin(making, from.state, adoption); err != nil {
-		return errors.Join(err, os.RemoveAll(making))
+	if err := o.writeIncarnation(tempDir, from.state, opts); err != nil {
+		return errors.Join(err, os.RemoveAll(tempDir))
 	}
 	if err := o.MustBeEmpty(); err != nil { // a member was started there meanwhile
-		return errors.Join(err, os.RemoveAll(making))
+		return errors.Join(err, os.RemoveAll(tempDir))
 	}
-	return errors.Join(moveIn(o.DataDir, making), disk.SyncDir(filepath.Dir(filepath.Clean(o.DataDir))))
+	return errors.Join(moveIn(o.DataDir, tempDir), disk.SyncDir(filepath.Dir(filepath.Clean(o.DataDir))))
 }
 
 // MustBeEmpty returns an error if the data folder is not empty. It accepts the entries of a new
@@ -122,27 +122,27 @@ func (o Stopped) MustBeEmpty() error {
 }
 
 // Replace is like Create, but for a member with data. It moves the old files to the folder kept.
-func (o Stopped) Replace(from *Saved, adoption machine.Adoption) (kept string, err error) {
+func (o Stopped) Replace(from *Saved, opts machine.RestoreOptions) (kept string, err error) {
 	o.LogStore = from.LogStore
 	// Remove the files of an interrupted call. That call had not moved any file yet.
-	making := filepath.Join(o.DataDir, recoveryPart)
-	if err := os.RemoveAll(making); err != nil {
+	tempDir := filepath.Join(o.DataDir, recoveryTempFolder)
+	if err := os.RemoveAll(tempDir); err != nil {
 		return "", err
 	}
-	if err := o.begin(making, from.state, adoption); err != nil {
-		return "", errors.Join(err, os.RemoveAll(making))
+	if err := o.writeIncarnation(tempDir, from.state, opts); err != nil {
+		return "", errors.Join(err, os.RemoveAll(tempDir))
 	}
 	kept = filepath.Join(o.DataDir, "before-recovery-"+time.Now().UTC().Format("20060102T150405Z"))
-	return kept, swapFiles(o.DataDir, making, kept)
+	return kept, swapFiles(o.DataDir, tempDir, kept)
 }
 
 // logKind returns the log format of the member. It returns an error if the folder doesn't belong to
 // a member, or is not complete.
 func (o Stopped) logKind() (logstore.Kind, error) {
-	if err := checkWhole(o.DataDir); err != nil {
+	if err := checkNoPendingRestore(o.DataDir); err != nil {
 		return "", err
 	}
-	if err := checkKinds(o.DataDir); err != nil {
+	if err := checkFileTypes(o.DataDir); err != nil {
 		return "", err
 	}
 	kind, there, err := logstore.Find(o.DataDir)
@@ -152,8 +152,8 @@ func (o Stopped) logKind() (logstore.Kind, error) {
 	return kind, err
 }
 
-// withStores calls do with the open files of the member.
-func (o Stopped) withStores(do func(*storage) error) (err error) {
+// withStorage calls do with the open files of the member.
+func (o Stopped) withStorage(do func(*storage) error) (err error) {
 	cfg := Config{MemberID: o.MemberID, DataDir: o.DataDir, Appliers: o.Appliers, LogStore: o.LogStore, Member: &storagepb.MemberRecord{RaftAddr: o.RaftAddr}}
 	cfg.setDefaults()
 	cfg.Timing.FlushBytes = math.MaxInt / 2 // no entry waits for a flush, because nobody flushes here
@@ -173,7 +173,7 @@ func (o Stopped) Read() (saved *Saved, err error) {
 	if o.LogStore, err = o.logKind(); err != nil {
 		return nil, err
 	}
-	err = o.withStores(func(st *storage) error {
+	err = o.withStorage(func(st *storage) error {
 		a, found, err := st.replay()
 		found.LogStore = o.LogStore
 		saved = &Saved{found, a}
@@ -202,7 +202,7 @@ func (st *storage) replay() (a *checkpoint.State, found Found, err error) {
 		return nil, found, err
 	}
 	a = st.fsm.Applied.Load()
-	found = foundIn(a)
+	found = summarize(a)
 	found.LastAt, found.Replayed = entry.AppendedAt, max(last, from)-from
 	term, err := st.store.GetUint64(logstore.KeyCurrentTerm)
 	if err != nil {
@@ -227,7 +227,7 @@ func (st *storage) replayEntry(index uint64, entry *raft.Log) error {
 	return nil
 }
 
-func foundIn(a *checkpoint.State) Found {
+func summarize(a *checkpoint.State) Found {
 	pos, cluster := a.View.Position(), machine.Cluster(a.View)
 	found := Found{
 		ClusterID: cluster.GetClusterId(), Generation: cluster.GetGeneration(),
@@ -243,22 +243,22 @@ func foundIn(a *checkpoint.State) Found {
 	return found
 }
 
-// begin writes a folder with which another incarnation of the cluster begins. It sets the remaining
-// fields of adoption.
-func (o Stopped) begin(dir string, from *checkpoint.State, adoption machine.Adoption) error {
-	adoption.Incarnation, adoption.Member = randomID(), o.MemberID
+// writeIncarnation writes the data folder for the first member of a new incarnation. It sets the
+// remaining fields of opts.
+func (o Stopped) writeIncarnation(dir string, from *checkpoint.State, opts machine.RestoreOptions) error {
+	opts.Incarnation, opts.Member = randomID(), o.MemberID
 	for _, s := range from.Configuration.Servers {
 		if isVoter(s) {
-			adoption.Voters = append(adoption.Voters, string(s.ID))
+			opts.Voters = append(opts.Voters, string(s.ID))
 		}
 	}
-	// No number may be given out before its time. Otherwise a restore that follows at once would
-	// continue from the same numbers.
+	// Ids continue from the wall time, so wait for the next tick before returning. Otherwise a
+	// restore that follows at once would continue from the same numbers.
 	const tick = time.Second / time.Duration(state.TableIDs)
 	now := time.Now()
 	defer time.Sleep(time.Until(now.Truncate(tick).Add(tick)))
-	adoption.WallTimeMs = now.UnixMilli()
-	view, err := machine.Adopt(from.View, adoption)
+	opts.WallTimeMs = now.UnixMilli()
+	view, err := machine.Restore(from.View, opts)
 	if err != nil {
 		return err
 	}
@@ -282,7 +282,7 @@ func (o Stopped) begin(dir string, from *checkpoint.State, adoption machine.Adop
 	if err != nil {
 		return err
 	}
-	file.ClusterID, file.Incarnation = machine.ClusterID(view), adoption.Incarnation
+	file.ClusterID, file.Incarnation = machine.ClusterID(view), opts.Incarnation
 	return errors.Join(file.save(), disk.SyncDir(filepath.Dir(dir)))
 }
 

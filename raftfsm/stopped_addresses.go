@@ -13,13 +13,13 @@ type AddressChange struct {
 }
 
 // SetAddresses tells the member where it reaches the members of its cluster from its next start on.
-// Neither the log nor the state is changed: see current. change gets the members of the
-// cluster, as this member knows them, and returns their new addresses.
+// Neither the log nor the state is changed: see moved.go. change gets the members of the cluster,
+// as this member knows them, and returns their new addresses.
 func (o Stopped) SetAddresses(change func(known []Server) ([]AddressChange, error)) (err error) {
 	if o.LogStore, err = o.logKind(); err != nil {
 		return err
 	}
-	return o.withStores(func(st *storage) error {
+	return o.withStorage(func(st *storage) error {
 		known, err := st.loggedConfigurations()
 		if err != nil {
 			return err
@@ -42,8 +42,8 @@ func (o Stopped) SetAddresses(change func(known []Server) ([]AddressChange, erro
 	})
 }
 
-// loggedConfigurations returns the configuration of the image, and the configurations in the log
-// after it.
+// loggedConfigurations returns the configuration of the checkpoint, and the configurations in the
+// log after it.
 func (st *storage) loggedConfigurations() ([]raft.Configuration, error) {
 	known := []raft.Configuration{st.fsm.Applied.Load().Configuration}
 	last, err := st.store.LastIndex()
@@ -65,11 +65,12 @@ func (st *storage) loggedConfigurations() ([]raft.Configuration, error) {
 	return known, nil
 }
 
-// addressesOf returns the addresses that configurations have for a member, except the address but.
-func addressesOf(known []raft.Configuration, id, but string) []string {
+// addressesOf returns the addresses that configurations have for a member, without the address
+// except.
+func addressesOf(known []raft.Configuration, id, except string) []string {
 	var addrs []string
 	for _, c := range known {
-		if s, found := findServer(c, id); found && string(s.Address) != but && !slices.Contains(addrs, string(s.Address)) {
+		if s, found := findServer(c, id); found && string(s.Address) != except && !slices.Contains(addrs, string(s.Address)) {
 			addrs = append(addrs, string(s.Address))
 		}
 	}

@@ -45,10 +45,10 @@ func newStorage(cfg *Config, log *slog.Logger, life *lifecycle) *storage {
 	return &storage{cfg: cfg, log: log, life: life, disk: space, watchdog: disk.NewWatchdog(cfg.Timing.DiskTimeout, life.fail)}
 }
 
-// open opens the files of the member, and checks that they belong together. Then it creates
-// the fsm and its flusher.
+// open opens the files of the member, and checks that they belong together. Then it creates the fsm
+// and its checkpointer.
 func (st *storage) open() error {
-	if err := checkKinds(st.cfg.DataDir); err != nil {
+	if err := checkFileTypes(st.cfg.DataDir); err != nil {
 		return err
 	}
 	if err := removeLeftovers(st.cfg.DataDir); err != nil {
@@ -62,30 +62,30 @@ func (st *storage) open() error {
 		return err
 	}
 	st.store = store
-	img, err := checkpoint.Open(checkpoint.Path(st.cfg.DataDir))
+	file, err := checkpoint.Open(checkpoint.Path(st.cfg.DataDir))
 	if err != nil {
 		return err
 	}
-	from, err := img.Load()
+	from, err := file.Load()
 	if err != nil {
-		return errors.Join(err, img.Close())
+		return errors.Join(err, file.Close())
 	}
 	if err := st.cfg.checkVersion(from.View.Position().Version); err != nil {
-		return errors.Join(err, img.Close())
+		return errors.Join(err, file.Close())
 	}
 	if err := store.Reconcile(from.Index(), from.View.Position().Term); err != nil {
-		return errors.Join(err, img.Close())
+		return errors.Join(err, file.Close())
 	}
 	// The files must be durable before the member promises anything.
 	if err := errors.Join(disk.SyncDir(st.cfg.DataDir), disk.SyncDir(filepath.Dir(st.cfg.DataDir))); err != nil {
-		return errors.Join(err, img.Close())
+		return errors.Join(err, file.Close())
 	}
 	st.fsm = fsm.New(fsm.Config{
 		Dir: st.cfg.DataDir, Appliers: st.cfg.Appliers, CommandVersion: st.cfg.CommandVersion, CheckVersion: st.cfg.checkVersion,
 		Limits: fsm.Limits{Flush: st.cfg.Timing.Flush, FlushBytes: st.cfg.Timing.FlushBytes, FlushReplay: st.cfg.Timing.FlushReplay},
 		Log:    store, AfterCheckpoint: store.NoteEnd, Logger: st.log, Fail: st.life.fail, Closing: st.life.ctx.Done(),
 		Watchdog: st.watchdog, Space: st.disk, WrapWrite: st.cfg.Disk, BeforeInstallCall: st.cfg.beforeInstallCall,
-	}, img, from)
+	}, file, from)
 	store.SetPins(logstore.NewPins(st.cfg.Log.Bytes, st.fsm.EntryBytes, st.disk))
 	return nil
 }
@@ -97,7 +97,7 @@ func (st *storage) openLog() (*logstore.Store, error) {
 		Wrap: st.cfg.wrapLog, WAL: st.cfg.wal,
 	}
 	if c.Kind == logstore.Bolt {
-		if err := checkLost(logstore.Path(st.cfg.DataDir, c.Kind), checkpoint.Path(st.cfg.DataDir)); err != nil {
+		if err := checkLogNotEmpty(logstore.Path(st.cfg.DataDir, c.Kind), checkpoint.Path(st.cfg.DataDir)); err != nil {
 			return nil, err
 		}
 	}
@@ -107,21 +107,21 @@ func (st *storage) openLog() (*logstore.Store, error) {
 // recordWrite records a write of entries to this member's disk.
 func (st *storage) recordWrite(w logstore.Write) {
 	st.lastWrite.Store(&w)
-	st.writes.note(w)
+	st.writes.record(w)
 	if st.cfg.LogSynced != nil {
 		st.cfg.LogSynced(w.Took)
 	}
 }
 
-// checkLost returns an error if the log is an empty file although there is an image. A member
-// writes its log before its first image, so the log must have lost its data.
-func checkLost(logPath, imagePath string) error {
+// checkLogNotEmpty returns an error if the log is an empty file although there is a checkpoint. A
+// member writes its log before its first checkpoint, so the log must have lost its data.
+func checkLogNotEmpty(logPath, imagePath string) error {
 	log, err := os.Stat(logPath)
 	if err != nil || log.Size() > 0 {
-		return nil // Reconcile finds a missing log by the index of the image
+		return nil // Reconcile finds a missing log by the index of the checkpoint
 	}
 	if _, err := os.Stat(imagePath); err != nil {
-		return nil // the member ended while it created its files
+		return nil // the member stopped while it created its files
 	}
 	return disk.Damaged(logPath, "it is empty")
 }
@@ -135,8 +135,8 @@ func (st *storage) readMemberFile() error {
 	if st.file, err = openMemberFile(st.cfg.DataDir); err != nil {
 		return err
 	}
-	if st.file.Ended != "" {
-		return EndedError(st.file.Ended)
+	if st.file.EndReason != "" {
+		return EndedError(st.file.EndReason)
 	}
 	return st.checkLogExists(hadLog)
 }
@@ -151,23 +151,23 @@ func exists(path string) (bool, error) {
 
 // claimLog returns an error if the log belongs to another folder. Such a log has the votes of
 // another member, or of this member in another incarnation. If member.json was lost, the folder
-// adopts the nonce in its log.
+// takes the nonce in its log.
 func (st *storage) claimLog() error {
 	owner, err := st.store.Claim(st.file.Nonce)
 	switch {
 	case err != nil || owner == st.file.Nonce:
 		return err
-	case len(st.file.Founders) == 0 && st.file.ClusterID == 0: // member.json was lost
+	case len(st.file.InitialNonces) == 0 && st.file.ClusterID == 0: // member.json was lost
 		return st.file.edit(func(f *memberFile) { f.Nonce = owner })
 	}
 	return disk.Damaged(st.store.Path(), "it belongs to another member, or to an earlier data folder of this member. "+
 		"With this log, the member would not know its own votes. Put the right log back, if you still have it")
 }
 
-// checkLogExists returns an error if a member has founded its cluster before, but has no log.
+// checkLogExists returns an error if a member has bootstrapped its cluster before, but has no log.
 func (st *storage) checkLogExists(hadLog bool) error {
-	if len(st.file.Founders) > 0 && !hadLog {
-		return fmt.Errorf("%s says that member %s has founded its cluster, but its log is missing. Without its log, the member must not vote again. %s",
+	if len(st.file.InitialNonces) > 0 && !hadLog {
+		return fmt.Errorf("%s says that member %s has bootstrapped its cluster, but its log is missing. Without its log, the member must not vote again. %s",
 			st.file.path, st.cfg.MemberID, replaceAdvice(st.cfg.MemberID, st.cfg.Member.GetRaftAddr()))
 	}
 	return nil

@@ -15,9 +15,9 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// stages has the times at which an entry of this metasrv leader reached the stages of a write. The
-// fields of stages that it did not reach are zero.
-type stages struct {
+// writeStages has the times at which an entry of this metasrv leader reached the stages of a write.
+// The fields of stages that it did not reach are zero.
+type writeStages struct {
 	entry fsm.EntryTimes
 	// begun is when raft got the entry.
 	begun time.Time
@@ -38,7 +38,7 @@ func (n *Node) proposeTraced(ctx context.Context, proposal *state.Proposal) (res
 		span.End()
 	}()
 	proposed := time.Now()
-	b, place, err := n.propose(ctx, proposal)
+	b, position, err := n.propose(ctx, proposal)
 	if b == nil {
 		return state.Result{}, err
 	}
@@ -54,7 +54,7 @@ func (n *Node) proposeTraced(ctx context.Context, proposal *state.Proposal) (res
 	}
 	span.SetAttributes(attribute.Int64("metasrv.entry.index", int64(b.stages.entry.Index)),
 		attribute.Int("metasrv.entry.commands", b.commands), attribute.Int("metasrv.entry.bytes", len(b.entry)))
-	return b.outcome.Result(place)
+	return b.outcome.Result(position)
 }
 
 // stage is a part of a write.
@@ -65,7 +65,7 @@ type stage struct {
 
 // since returns the stages of a write that was proposed at a time. The disk of this member and the
 // other members write the entry at the same time.
-func (s *stages) since(proposed time.Time) []stage {
+func (s *writeStages) since(proposed time.Time) []stage {
 	return []stage{
 		{"raft.wait", proposed, s.begun},
 		{"raft.log_write", s.write.Began, s.write.Began.Add(s.write.Took)},

@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// transferPause is the time between two checks of a leadership transfer.
-	transferPause = 20 * time.Millisecond
+	// transferPollInterval is the time between two checks of a leadership transfer.
+	transferPollInterval = 20 * time.Millisecond
 	// successorTimeout limits the wait for another metasrv leader after this member has handed
 	// over. The members elect one within seconds or, without a majority, perhaps never.
 	successorTimeout = 10 * time.Second
@@ -36,20 +36,20 @@ type leaderTransfer struct {
 
 // handOver hands the leadership over. It returns when the duties of this member's term have
 // ended.
-func (lt *leaderTransfer) handOver(ctx context.Context, c *configuration, id string) error {
+func (lt *leaderTransfer) handOver(ctx context.Context, c *membershipTx, id string) error {
 	term := lt.group.raft.CurrentTerm()
 	if err := lt.toMember(ctx, c, id); err != nil {
 		return err
 	}
 	// The duties end a moment later than raft's leadership.
 	for l, leads := lt.leader.current(); leads && l.Term <= term && ctx.Err() == nil; l, leads = lt.leader.current() {
-		sleep(ctx, transferPause)
+		sleep(ctx, transferPollInterval)
 	}
 	return nil
 }
 
 // toMember hands the leadership over to the member with an id, or to any voter if id is empty.
-func (lt *leaderTransfer) toMember(ctx context.Context, c *configuration, id string) error {
+func (lt *leaderTransfer) toMember(ctx context.Context, c *membershipTx, id string) error {
 	if id == "" {
 		return lt.toBestVoter(ctx)
 	}
@@ -85,17 +85,17 @@ func (lt *leaderTransfer) awaitSuccessor(ctx context.Context, term uint64) (stri
 		if now := lt.group.raft.CurrentTerm(); now > term && lt.group.raft.State() == raft.Leader {
 			return "", metasrv.ErrNotTransferred.With("member %s handed over the metasrv leadership, but was elected again, in term %d", lt.id, now)
 		}
-		sleep(ctx, transferPause)
+		sleep(ctx, transferPollInterval)
 	}
 	return "", metasrv.ErrNotTransferred.With("member %s handed over the metasrv leadership, but no other member has taken over yet", lt.id)
 }
 
 const (
-	// successorLimit limits how long Resign waits for the successor. An election takes
+	// resignTimeout limits how long Resign waits for the successor. An election takes
 	// milliseconds, or a few election timeouts.
-	successorLimit = 2 * time.Second
-	// successorPause is the time between two checks for a successor.
-	successorPause = time.Millisecond
+	resignTimeout = 2 * time.Second
+	// resignPollInterval is the time between two checks for a successor.
+	resignPollInterval = time.Millisecond
 )
 
 // resignAndWait implements Node.Resign.
@@ -104,10 +104,10 @@ func (lt *leaderTransfer) resignAndWait(ctx context.Context) {
 		return
 	}
 	lt.resign(ctx)
-	ctx, cancel := context.WithTimeout(ctx, successorLimit)
+	ctx, cancel := context.WithTimeout(ctx, resignTimeout)
 	defer cancel()
 	for ctx.Err() == nil && lt.group.raft.State() != raft.Leader && !lt.hasSuccessor() {
-		sleep(ctx, successorPause)
+		sleep(ctx, resignPollInterval)
 	}
 }
 

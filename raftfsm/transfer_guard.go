@@ -13,8 +13,8 @@ import (
 const (
 	// transferSlack is the time that a transfer may take in addition to the election timeouts.
 	transferSlack = 5 * time.Second
-	// guardPause is the time between two checks whether raft still refuses writes.
-	guardPause = 100 * time.Millisecond
+	// guardPollInterval is the time between two checks whether raft still refuses writes.
+	guardPollInterval = 100 * time.Millisecond
 )
 
 // transferGuard ends a metasrv leader if raft refuses its writes because of a leadership transfer
@@ -24,22 +24,22 @@ const (
 // accepts one.
 type transferGuard struct {
 	limit time.Duration
-	// propose proposes an entry without commands. The channel gets the answer of raft.
+	// propose proposes an entry without commands. The channel gets the response of raft.
 	propose func() <-chan error
 	fail    func(error)
-	// woken receives a value after a refusal.
-	woken chan struct{}
+	// wake receives a value after a refusal.
+	wake chan struct{}
 
 	mu           sync.Mutex
 	refusedSince time.Time
 }
 
 func newTransferGuard(election time.Duration, propose func() <-chan error, fail func(error)) *transferGuard {
-	return &transferGuard{limit: 2*election + transferSlack, propose: propose, fail: fail, woken: make(chan struct{}, 1)}
+	return &transferGuard{limit: 2*election + transferSlack, propose: propose, fail: fail, wake: make(chan struct{}, 1)}
 }
 
-// note records the answer of raft to an entry.
-func (g *transferGuard) note(err error, now time.Time) {
+// record records the response of raft to an entry.
+func (g *transferGuard) record(err error, now time.Time) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if !errors.Is(err, raft.ErrLeadershipTransferInProgress) {
@@ -50,7 +50,7 @@ func (g *transferGuard) note(err error, now time.Time) {
 		g.refusedSince = now
 	}
 	select {
-	case g.woken <- struct{}{}:
+	case g.wake <- struct{}{}:
 	default:
 	}
 }
@@ -69,16 +69,16 @@ func (g *transferGuard) refusedFor() time.Duration {
 func (g *transferGuard) run(ctx context.Context) {
 	for {
 		select {
-		case <-g.woken:
+		case <-g.wake:
 		case <-ctx.Done():
 			return
 		}
-		sleep(ctx, guardPause)
+		sleep(ctx, guardPollInterval)
 		select {
 		case err := <-g.propose():
-			g.note(err, time.Now())
-		case <-time.After(guardPause): // raft has accepted the entry and is writing it
-			g.note(nil, time.Now())
+			g.record(err, time.Now())
+		case <-time.After(guardPollInterval): // raft has accepted the entry and is writing it
+			g.record(nil, time.Now())
 		case <-ctx.Done():
 			return
 		}

@@ -9,8 +9,8 @@ import (
 	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
 )
 
-// requestTimeout limits a transfer that another member has asked for.
-const requestTimeout = readyTimeout + successorTimeout
+// transferRequestTimeout limits a transfer that another member has asked for.
+const transferRequestTimeout = readyTimeout + successorTimeout
 
 // RequestTransfer is like TransferLeadership, but works on any member. A follower asks the metasrv
 // leader through the raft port, so it works while clients don't reach the leader.
@@ -21,22 +21,22 @@ func (n *Node) RequestTransfer(ctx context.Context, id string) (string, error) {
 		return n.TransferLeadership(ctx, id)
 	}
 	request := n.self.withRecipient(string(leader), &peerpb.Request{Request: &peerpb.Request_Transfer{Transfer: &peerpb.TransferRequest{Id: id, Term: term}}})
-	response, err := n.peers.client.AskWithin(ctx, requestTimeout+time.Second, string(addr), request)
-	switch answer := response.GetTransfer(); {
+	response, err := n.peers.client.AskWithin(ctx, transferRequestTimeout+time.Second, string(addr), request)
+	switch resp := response.GetTransfer(); {
 	case err != nil && err.Error() == unknownRequest:
 		return "", metasrv.ErrNotLeader.With("member %s is not the metasrv leader, and the leader %s runs a release that must be asked itself", n.cfg.MemberID, leader)
 	case err != nil:
 		return "", metasrv.ErrNotTransferred.With("the metasrv leader %s has not answered member %s: %v. Look who leads now: metactl member list", leader, n.cfg.MemberID, err)
-	case answer.GetReason() != "":
-		return "", metasrv.ErrorOf(answer.GetReason(), answer.GetMessage(), "")
+	case resp.GetReason() != "":
+		return "", metasrv.ErrorOf(resp.GetReason(), resp.GetMessage(), "")
 	default:
-		return answer.GetId(), nil
+		return resp.GetId(), nil
 	}
 }
 
-// answerTransfer hands the leadership over for another member.
-func (n *Node) answerTransfer(ctx context.Context, r *peerpb.TransferRequest) *peerpb.TransferResponse {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+// handleTransfer hands the leadership over for another member.
+func (n *Node) handleTransfer(ctx context.Context, r *peerpb.TransferRequest) *peerpb.TransferResponse {
+	ctx, cancel := context.WithTimeout(ctx, transferRequestTimeout)
 	defer cancel()
 	var id string
 	err := error(metasrv.ErrNotLeader.With("member %s is no longer the metasrv leader of term %d", n.cfg.MemberID, r.GetTerm()))

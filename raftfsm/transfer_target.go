@@ -17,10 +17,10 @@ import (
 )
 
 // Raft refuses all writes during a leadership transfer. It waits until the target has stored the
-// rest of the log, then for the answer to one more message. If the target is slow or down, a second
-// transfer to it can block raft until the target answers, or for ever (hashicorp/raft#696). Without
-// a named target, raft chooses the first of the members with the longest log by its own count, even
-// if that member is down.
+// rest of the log, then for the response to one more message. If the target is slow or down, a
+// second transfer to it can block raft until the target responds, or forever (hashicorp/raft#696).
+// Without a named target, raft chooses the first of the members with the longest log by its own
+// count, even if that member is down.
 //
 // So this package chooses the target. Raft begins the transfer only after the target has shown that
 // it stores entries fast enough. Writes go on until then.
@@ -28,8 +28,8 @@ import (
 const (
 	// readyTimeout is how long the target of a transfer may take to store the log of this member.
 	readyTimeout = 3 * time.Second
-	// readyPause is the time between two checks of its progress.
-	readyPause = 2 * time.Millisecond
+	// readyPollInterval is the time between two checks of its progress.
+	readyPollInterval = 2 * time.Millisecond
 )
 
 // toBestVoter hands the leadership over to the first successor that accepts it.
@@ -39,10 +39,10 @@ func (lt *leaderTransfer) toBestVoter(ctx context.Context) error {
 		return metasrv.ErrNotTransferred.With("member %s is the only voter, so nobody can take over the metasrv leadership", lt.id)
 	}
 	bounded, cancel := context.WithTimeout(ctx, lt.timing.PeerTimeout/4)
-	answers := lt.peers.askMembers(bounded, voters, true)
+	responses := lt.peers.askMembers(bounded, voters, true)
 	cancel()
 	var failures []string
-	for _, s := range lt.successors(voters, answers) {
+	for _, s := range lt.successors(voters, responses) {
 		err := lt.try(ctx, s)
 		if err == nil {
 			return nil
@@ -58,14 +58,14 @@ func (lt *leaderTransfer) toBestVoter(ctx context.Context) error {
 	return lt.errNotTransferred(errors.New(strings.Join(failures, "; ")))
 }
 
-// successors returns the voters that may become the metasrv leader, according to their answers. The
-// voter with the highest priority comes first, then the one that has applied most. Voters with a
-// drawback come last. Voters whose disk is nearly
-// full are left out, unless all disks are nearly full.
-func (lt *leaderTransfer) successors(voters []raft.Server, answers map[raft.ServerID]*peerpb.TermResponse) []raft.Server {
+// successors returns the voters that may become the metasrv leader, according to their responses.
+// The voter with the highest priority comes first, then the one that has applied most. Voters with
+// a penalty come last. Voters whose disk is nearly full are left out, unless all disks are nearly
+// full.
+func (lt *leaderTransfer) successors(voters []raft.Server, responses map[raft.ServerID]*peerpb.TermResponse) []raft.Server {
 	able := func(has func(*peerpb.TermResponse) bool) (able []raft.Server) {
 		for _, s := range voters {
-			if answer := answers[s.ID]; answer != nil && has(answer) {
+			if resp := responses[s.ID]; resp != nil && has(resp) {
 				able = append(able, s)
 			}
 		}
@@ -73,23 +73,23 @@ func (lt *leaderTransfer) successors(voters []raft.Server, answers map[raft.Serv
 	}
 	chosen := able((*peerpb.TermResponse).GetHasSpace)
 	if len(chosen) == 0 {
-		chosen = able(func(answer *peerpb.TermResponse) bool { return toldSpace(answer) == disk.Enough })
+		chosen = able(func(resp *peerpb.TermResponse) bool { return diskLevelOf(resp) == disk.Enough })
 	}
 	slices.SortStableFunc(chosen, func(a, b raft.Server) int {
-		x, y := answers[a.ID], answers[b.ID]
+		x, y := responses[a.ID], responses[b.ID]
 		return cmp.Or(cmp.Compare(lt.penalty(a.ID, x), lt.penalty(b.ID, y)),
 			cmp.Compare(priorityOf(y.GetReport()), priorityOf(x.GetReport())), cmp.Compare(y.GetAppliedIndex(), x.GetAppliedIndex()))
 	})
 	return chosen
 }
 
-// penalty returns how badly a voter would lead. 0 means that nothing is known against it.
-func (lt *leaderTransfer) penalty(id raft.ServerID, answer *peerpb.TermResponse) int {
-	p, r := lt.group.trans.Progress(id), answer.GetReport()
+// penalty ranks the problems of a voter as a leader. It returns 0 if there are none.
+func (lt *leaderTransfer) penalty(id raft.ServerID, resp *peerpb.TermResponse) int {
+	p, r := lt.group.trans.Progress(id), resp.GetReport()
 	switch {
 	case r.GetUnreachable():
 		return 4
-	case max(p.Took, p.PendingFor()) > lt.timing.Election, answer.GetNotReady() != "":
+	case max(p.Took, p.PendingFor()) > lt.timing.Election, resp.GetNotReady() != "":
 		return 3
 	case priorityOf(r) == 0:
 		return 2
@@ -139,12 +139,12 @@ func (lt *leaderTransfer) awaitReady(ctx context.Context, id raft.ServerID) erro
 			proposed = nil
 			// The previous transfer has not ended yet, or raft waits for the disk of this member.
 			if errors.Is(err, raft.ErrLeadershipTransferInProgress) || errors.Is(err, raft.ErrEnqueueTimeout) {
-				sleep(ctx, transferPause)
+				sleep(ctx, transferPollInterval)
 				proposed = lt.leader.proposeEmpty()
 			} else if err != nil {
 				return err
 			}
-		case <-time.After(readyPause):
+		case <-time.After(readyPollInterval):
 		case <-ctx.Done():
 			return fmt.Errorf("member %s has not stored the log yet: %w", id, context.Cause(ctx))
 		}

@@ -137,7 +137,7 @@ func TestLeadershipGoesToAMemberThatCanLead(t *testing.T) {
 }
 
 // hashicorp/raft#696: a transfer that never ends also ends a member whose clients write rarely. A
-// transfer that ends must not end the member, however many writes it refuses.
+// transfer that ends must not stop the member, however many writes it refuses.
 func TestTransferThatDoesNotEnd(t *testing.T) {
 	for name, test := range map[string]struct {
 		transfer time.Duration // how long each transfer takes
@@ -151,20 +151,20 @@ func TestTransferThatDoesNotEnd(t *testing.T) {
 				var failure atomic.Pointer[error]
 				var end atomic.Int64 // the end of the transfer
 				g := newTransferGuard(300*time.Millisecond, func() <-chan error {
-					answer := make(chan error, 1)
+					resp := make(chan error, 1)
 					if time.Now().UnixNano() < end.Load() {
-						answer <- raft.ErrLeadershipTransferInProgress
+						resp <- raft.ErrLeadershipTransferInProgress
 					} else {
-						answer <- nil
+						resp <- nil
 					}
-					return answer
+					return resp
 				}, func(err error) { failure.Store(&err) })
 				ctx, cancel := context.WithCancel(t.Context())
 				defer cancel()
 				go g.run(ctx)
 				for range 3 {
 					end.Store(time.Now().Add(test.transfer).UnixNano())
-					g.note(raft.ErrLeadershipTransferInProgress, time.Now())
+					g.record(raft.ErrLeadershipTransferInProgress, time.Now())
 					time.Sleep(time.Minute)
 					if ended := failure.Load() != nil; ended != test.ends {
 						t.Fatalf("the member ends: %v, want %v", ended, test.ends)

@@ -36,24 +36,24 @@ func (vg *versionGate) commonVersion() uint32 {
 	return version
 }
 
-// checkProposal returns ErrClusterVersion if a member doesn't know a kind of command yet, or something
-// in its payload. It returns ErrNotReady if the cluster version is about to rise: in the first
-// moments of a cluster, or after the last upgrade.
+// checkProposal returns ErrClusterVersion if a member doesn't know a kind of command yet, or
+// something in its payload. It returns ErrNotReady if the cluster version is about to rise: in the
+// first moments of a cluster, or after the last upgrade.
 func (vg *versionGate) checkProposal(p *state.Proposal) error {
 	kind := p.Kind
-	present, since := vg.fsm.Applied.Position().Version, vg.fsm.RequiredVersion(p)
+	current, since := vg.fsm.Applied.Position().Version, vg.fsm.RequiredVersion(p)
 	switch {
 	case since == 0:
 		return metasrv.ErrClusterVersion.With("%s is unknown to this version of metasrv", kind)
-	case since <= present:
+	case since <= current:
 		return nil
 	}
 	below, silent := vg.membersBelow(since)
 	if len(below) == 0 {
-		return metasrv.ErrNotReady.With("%s needs cluster version %d. The cluster has version %d, and will rise to the needed version%s", kind, since, present, silent)
+		return metasrv.ErrNotReady.With("%s needs cluster version %d. The cluster has version %d, and will rise to the needed version%s", kind, since, current, silent)
 	}
 	return metasrv.ErrClusterVersion.With("%s needs cluster version %d, but the cluster has version %d. The version rises when every member runs a build "+
-		"that knows it. Upgrade %s", kind, since, present, strings.Join(below, ", "))
+		"that knows it. Upgrade %s", kind, since, current, strings.Join(below, ", "))
 }
 
 // membersBelow returns the members that don't know a version. silent is the part of an error
@@ -86,9 +86,9 @@ func (c *Config) checkVersion(cluster uint32) error {
 
 // checkMember returns an error if a member that publishes its record is too old for the cluster.
 func (vg *versionGate) checkMember(member *storagepb.MemberRecord) error {
-	present := vg.fsm.Applied.Position().Version
-	if known := machine.CommandVersion(member); known < present {
-		return fmt.Errorf("member %s can't take part in the cluster: %w", member.GetId(), &machine.TooOldError{Need: present, Known: known})
+	current := vg.fsm.Applied.Position().Version
+	if known := machine.CommandVersion(member); known < current {
+		return fmt.Errorf("member %s can't take part in the cluster: %w", member.GetId(), &machine.TooOldError{Need: current, Known: known})
 	}
 	return nil
 }

@@ -22,9 +22,9 @@ import (
 // later is a kind of command that version 2 has added.
 const later = storagepb.CommandKind(2000)
 
-// build makes the members of a cluster run builds with the given command versions. A change of
-// versions takes effect at the next start.
-func build(versions []uint32) func(*cluster) {
+// withCommandVersions makes the members of a cluster run builds with the given command versions. A
+// change of versions takes effect at the next start.
+func withCommandVersions(versions []uint32) func(*cluster) {
 	laterApplier := state.NewApplier(state.On(later, func(tx state.Tx, c *storagepb.Put) (*emptypb.Empty, error) {
 		tx.Put("later/"+string(c.Key), c.Value)
 		return &emptypb.Empty{}, nil
@@ -63,7 +63,7 @@ func TestRollingUpgrade(t *testing.T) { synctest.Test(t, rollingUpgrade) }
 
 func rollingUpgrade(t *testing.T) {
 	versions := []uint32{1, 1, 1}
-	c := newCluster(t, 3, build(versions))
+	c := newCluster(t, 3, withCommandVersions(versions))
 	c.putMany(0, 10)
 	if _, leader := c.leader(); !errors.Is(proposeLater(t, leader), metasrv.ErrClusterVersion) {
 		t.Error("a command that nobody knows was not refused")
@@ -78,7 +78,7 @@ func rollingUpgrade(t *testing.T) {
 	c.stop(2)
 	_, leader := c.leader()
 	c.putMany(10, 300)
-	eventually(t, "the metasrv leader drops what the image has", func() bool { return leader.Status().FlushedIndex > 250 })
+	eventually(t, "the metasrv leader drops what the checkpoint has", func() bool { return leader.Status().FlushedIndex > 250 })
 	old := c.start(2)
 	eventually(t, "the old member catches up", func() bool { return get(old.View(), key(299)) == "v" })
 	if _, err := old.Read(within(t, time.Second), 1); !errors.Is(err, metasrv.ErrCompacted) {
@@ -131,7 +131,7 @@ func TestOldMemberEndsAtLaterEntries(t *testing.T) { synctest.Test(t, oldMemberE
 
 func oldMemberEndsAtLaterEntries(t *testing.T) {
 	versions := []uint32{2, 2, 2}
-	c := newCluster(t, 3, build(versions))
+	c := newCluster(t, 3, withCommandVersions(versions))
 	for _, n := range c.nodes {
 		eventually(t, "the cluster version rises", func() bool { return n.Status().ClusterVersion == 2 })
 	}
@@ -141,7 +141,7 @@ func oldMemberEndsAtLaterEntries(t *testing.T) {
 	if err := proposeLater(t, leader); err != nil {
 		t.Fatal(err)
 	}
-	// Simulate an image that has never seen the later version: the member is empty and gets
+	// Simulate a checkpoint that has never seen the later version: the member is empty and gets
 	// everything from the leader.
 	versions[behind] = 1
 	var failure error

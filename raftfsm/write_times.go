@@ -9,15 +9,15 @@ import (
 )
 
 const (
-	// timedWrites is the number of writes by which a disk is judged.
-	timedWrites = 3
+	// writeSamples is the number of writes that show the speed of a disk.
+	writeSamples = 3
 	// A disk is clearly slower than others if each of these writes took slowWrite, and slowFactor
 	// times as long as theirs.
 	slowWrite  = 100 * time.Millisecond
 	slowFactor = 4
-	// timedBytes is the size above which the time of a write is scaled down. A member that catches
-	// up makes larger writes than the others.
-	timedBytes = 1 << 20
+	// writeSampleBytes is the size above which the time of a write is scaled down. A member that
+	// catches up makes larger writes than the others.
+	writeSampleBytes = 1 << 20
 )
 
 // writeTimes has the times of the latest writes to a log. The newest is last. It is never changed.
@@ -26,10 +26,10 @@ type writeTimes []time.Duration
 // writeTimer has the writeTimes of this member. Writes to the log don't overlap.
 type writeTimer struct{ times atomic.Pointer[writeTimes] }
 
-func (t *writeTimer) note(w logstore.Write) {
-	took := time.Duration(float64(w.Took) / max(1, float64(w.Bytes)/timedBytes))
+func (t *writeTimer) record(w logstore.Write) {
+	took := time.Duration(float64(w.Took) / max(1, float64(w.Bytes)/writeSampleBytes))
 	before := t.latest()
-	times := append(slices.Clone(before[max(0, len(before)+1-timedWrites):]), took)
+	times := append(slices.Clone(before[max(0, len(before)+1-writeSamples):]), took)
 	t.times.Store(&times)
 }
 

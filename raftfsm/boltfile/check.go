@@ -32,13 +32,13 @@ const (
 	metaStart   = pageHead
 )
 
-// Check returns ErrDamaged if bbolt can't have left a file like this. All reachable pages must be
-// inside the file, of a known kind, in order, and reached once. A file with content must have the
-// given buckets. A missing or empty file is fine, because bbolt creates it. Check removes a file
-// that bbolt had not finished creating.
+// Check returns ErrDamaged if a file is not a valid bbolt file. All reachable pages must be inside
+// the file, of a known kind, in order, and reached once. A file with content must have the given
+// buckets. A missing or empty file is fine, because bbolt creates it. Check removes a file that
+// bbolt had not finished creating.
 func Check(path string, buckets ...string) error {
 	err := readMapped(path, func(data []byte) error {
-		if unfinished(data) {
+		if isUnfinished(data) {
 			return os.Remove(path)
 		}
 		if err := (&checker{data: data}).run(buckets); err != nil {
@@ -71,9 +71,9 @@ func readMapped(path string, check func(data []byte) error) error {
 	return disk.Guarded(path, func() error { return check(data) })
 }
 
-// unfinished reports whether a power cut interrupted the creation of a file. A new file has four
+// isUnfinished reports whether a power cut interrupted the creation of a file. A new file has four
 // pages, and some of them are missing. Such a file has had no transaction.
-func unfinished(data []byte) bool {
+func isUnfinished(data []byte) bool {
 	size, n := uint64(os.Getpagesize()), uint64(len(data))
 	if n%size != 0 || n > 4*size {
 		return false
@@ -104,7 +104,7 @@ type meta struct {
 type checker struct {
 	data []byte
 	meta
-	reached []uint64 // one bit per page
+	visited []uint64 // one bit per page
 }
 
 func (c *checker) run(buckets []string) error {
@@ -114,7 +114,7 @@ func (c *checker) run(buckets []string) error {
 	if have := uint64(len(c.data)); have < c.pages*c.pageSize {
 		return fmt.Errorf("it has %d bytes, but its pages need %d: its end is missing", have, c.pages*c.pageSize)
 	}
-	c.reached = make([]uint64, c.pages/64+1)
+	c.visited = make([]uint64, c.pages/64+1)
 	if c.freelist != noFreelist {
 		_, flags, _, err := c.page(c.freelist)
 		if err == nil && flags != freeFlag {
@@ -189,10 +189,10 @@ func (c *checker) page(id uint64) (data []byte, flags, count int, err error) {
 		return nil, 0, 0, fmt.Errorf("page %d extends beyond the end of the file", id)
 	}
 	for p := id; p <= id+overflow; p++ {
-		if c.reached[p/64]&(1<<(p%64)) != 0 {
+		if c.visited[p/64]&(1<<(p%64)) != 0 {
 			return nil, 0, 0, fmt.Errorf("page %d is used twice", p)
 		}
-		c.reached[p/64] |= 1 << (p % 64)
+		c.visited[p/64] |= 1 << (p % 64)
 	}
 	flags, count = int(binary.NativeEndian.Uint16(data[8:])), int(binary.NativeEndian.Uint16(data[10:]))
 	return data[:(overflow+1)*c.pageSize], flags, count, nil
@@ -231,7 +231,7 @@ func (c *checker) node(id uint64, data []byte, count int, low, high []byte, dept
 	for i := range count {
 		at := pageHead + i*elementSize
 		e := data[at:]
-		key, err := part(data, at, binary.NativeEndian.Uint32(e), binary.NativeEndian.Uint32(e[4:]))
+		key, err := slicePage(data, at, binary.NativeEndian.Uint32(e), binary.NativeEndian.Uint32(e[4:]))
 		if err == nil {
 			err = checkKey(key, low, high, i == 0)
 		}
@@ -261,13 +261,13 @@ func (c *checker) leaf(id uint64, data []byte, count int, low, high []byte, dept
 		e := data[at:]
 		flags, pos := binary.NativeEndian.Uint32(e), binary.NativeEndian.Uint32(e[4:])
 		keySize, valueSize := binary.NativeEndian.Uint32(e[8:]), binary.NativeEndian.Uint32(e[12:])
-		key, err := part(data, at, pos, keySize)
+		key, err := slicePage(data, at, pos, keySize)
 		if err == nil {
 			err = checkKey(key, low, high, i == 0)
 		}
 		var value []byte
 		if err == nil {
-			value, err = part(data, at+int(pos)+int(keySize), 0, valueSize)
+			value, err = slicePage(data, at+int(pos)+int(keySize), 0, valueSize)
 		}
 		if err == nil {
 			err = c.element(flags, key, value, depth, names)
@@ -304,8 +304,8 @@ func (c *checker) element(flags uint32, key, value []byte, depth int, names *[]s
 	return c.leaf(0, inner, int(binary.NativeEndian.Uint16(inner[10:])), nil, nil, depth+1, nil)
 }
 
-// part returns size bytes of a page. They begin pos bytes after from.
-func part(data []byte, from int, pos, size uint32) ([]byte, error) {
+// slicePage returns size bytes of a page. They begin pos bytes after from.
+func slicePage(data []byte, from int, pos, size uint32) ([]byte, error) {
 	start := uint64(from) + uint64(pos)
 	end := start + uint64(size)
 	if end > uint64(len(data)) {

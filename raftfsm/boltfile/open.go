@@ -28,8 +28,8 @@ func Options() *bbolt.Options {
 		NoFreelistSync: true,
 		FreelistType:   bbolt.FreelistMapType,
 		// This is address space, not memory. To enlarge the mapping, bbolt waits for all open
-		// transactions, and copies the pages of the current one to the heap. That took half of the
-		// time of a flush.
+		// transactions, and copies the pages of the current one to the heap. That can take half of
+		// the time of a flush.
 		InitialMmapSize: addressSpace,
 	}
 }

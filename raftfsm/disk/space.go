@@ -22,19 +22,19 @@ const (
 	Enough Level = iota
 	// Low refuses writes of clients. Duties and takeovers use the space that is reserved for them.
 	Low
-	// Out refuses all proposals. A metasrv leader keeps its leadership and answers reads.
+	// Out refuses all proposals. A metasrv leader keeps its leadership and serves reads.
 	Out
 )
 
 const (
-	// LookInterval is the time between two measurements of the free space.
-	LookInterval = time.Second
-	// reserveShare is the part of the floor, one eighth, that is reserved for writes at the level
+	// MeasureInterval is the time between two measurements of the free space.
+	MeasureInterval = time.Second
+	// reserveDivisor is the part of the floor, one eighth, that is reserved for writes at the level
 	// Low.
-	reserveShare = 8
-	// leastRoom is the free space in bytes that ends a shortage after a refused write, even without
-	// a floor.
-	leastRoom = 1 << 20
+	reserveDivisor = 8
+	// minRecoveryBytes is the free space in bytes that ends a shortage after a refused write, even
+	// without a floor.
+	minRecoveryBytes = 1 << 20
 )
 
 // Space measures the free space of a data folder. Set its fields before Run. A nil Space always has
@@ -53,17 +53,17 @@ type Space struct {
 	freeBytes atomic.Uint64
 
 	mu sync.Mutex
-	// refused is the time of the last write that the file system refused. It is zero once there is
-	// space again. A file system may refuse writes although statfs shows free space, for example
+	// refusedAt is the time of the last write that the file system refused. It is zero once there
+	// is space again. A file system may refuse writes although statfs shows free space, for example
 	// beyond a quota.
-	refused time.Time
-	// unknown is set if the last measurement failed.
-	unknown bool
+	refusedAt time.Time
+	// measureFailed is set if the last measurement failed.
+	measureFailed bool
 	// changed is closed and replaced when the level changes.
 	changed chan struct{}
 }
 
-// NewSpace returns the guard for the data folder dir of a member.
+// NewSpace returns the Space for the data folder dir of a member.
 func NewSpace(member, dir string, floor uint64, log *slog.Logger) *Space {
 	d := &Space{member: member, dir: dir, Free: FreeSpace, log: log, changed: make(chan struct{})}
 	d.floor.Store(floor)
@@ -93,10 +93,10 @@ func Same(path, other string) (bool, error) {
 
 // Run measures the free space regularly until ctx ends.
 func (d *Space) Run(ctx context.Context) {
-	ticker := time.NewTicker(LookInterval)
+	ticker := time.NewTicker(MeasureInterval)
 	defer ticker.Stop()
 	for {
-		d.Look(time.Now())
+		d.Measure(time.Now())
 		select {
 		case <-ticker.C:
 		case <-ctx.Done():
@@ -105,8 +105,8 @@ func (d *Space) Run(ctx context.Context) {
 	}
 }
 
-// Look measures the free space and sets the level.
-func (d *Space) Look(now time.Time) {
+// Measure measures the free space and sets the level.
+func (d *Space) Measure(now time.Time) {
 	free, err := d.Free(d.dir)
 	if errors.Is(err, fs.ErrNotExist) && d.Gone != nil {
 		// The open files have no names any more. What the member writes to them is lost when it
@@ -118,17 +118,17 @@ func (d *Space) Look(now time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if err != nil {
-		if !d.unknown {
+		if !d.measureFailed {
 			d.log.Warn("the free space of the data folder can't be read", "error", err)
 		}
-		d.unknown = true
+		d.measureFailed = true
 		return
 	}
-	d.unknown = false
+	d.measureFailed = false
 	d.freeBytes.Store(free)
 	floor := d.floor.Load()
 	switch {
-	case free < floor/reserveShare, now.Sub(d.refused) < LookInterval, free < leastRoom && !d.refused.IsZero():
+	case free < floor/reserveDivisor, now.Sub(d.refusedAt) < MeasureInterval, free < minRecoveryBytes && !d.refusedAt.IsZero():
 		d.set(Out)
 		return
 	case free < floor:
@@ -136,7 +136,7 @@ func (d *Space) Look(now time.Time) {
 	default:
 		d.set(Enough)
 	}
-	d.refused = time.Time{}
+	d.refusedAt = time.Time{}
 }
 
 // RanOut records that the file system has refused a write.
@@ -146,7 +146,7 @@ func (d *Space) RanOut() {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.refused = time.Now()
+	d.refusedAt = time.Now()
 	d.set(Out)
 }
 
@@ -182,7 +182,7 @@ func (d *Space) FreeBytes() uint64 { return d.freeBytes.Load() }
 // space will not have to hand over soon.
 func (d *Space) Ample() bool {
 	floor := d.floor.Load()
-	return d.Level() == Enough && d.freeBytes.Load() >= floor+floor/reserveShare
+	return d.Level() == Enough && d.freeBytes.Load() >= floor+floor/reserveDivisor
 }
 
 // Has reports whether all writes are allowed, and a number of bytes was free at the last
@@ -192,7 +192,7 @@ func (d *Space) Has(free uint64) bool {
 }
 
 // Fits reports whether a file of a size can be written, even if that uses the reserve. A nil Space
-// has room for anything.
+// accepts any size.
 func (d *Space) Fits(bytes int64) bool {
 	return d == nil || d.Level() != Out && d.FreeBytes() > uint64(max(0, bytes))
 }
@@ -207,13 +207,13 @@ func (d *Space) Refusing() error {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.refused.IsZero() {
+	if d.refusedAt.IsZero() {
 		return nil
 	}
 	return d.FullError()
 }
 
-// Full returns ErrDiskFull if the level is from or higher.
+// Full returns ErrDiskFull if the current level is at least the given level.
 func (d *Space) Full(from Level) error {
 	if d.Level() >= from {
 		return d.FullError()
@@ -226,7 +226,7 @@ func (d *Space) FullError() *metasrv.Error {
 	if d == nil { // the member starts
 		return metasrv.ErrDiskFull.With("the disk of the data folder is full. Free some space there, then start the member again")
 	}
-	if free := d.freeBytes.Load(); free >= max(d.floor.Load(), leastRoom) {
+	if free := d.freeBytes.Load(); free >= max(d.floor.Load(), minRecoveryBytes) {
 		return metasrv.ErrDiskFull.With("the disk of member %s is full: it refuses writes, although %s seems to have %d MiB left. "+
 			"Check for a quota, and free some space. Writes then work again without a restart", d.member, d.dir, free>>20)
 	}

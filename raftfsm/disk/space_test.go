@@ -15,17 +15,17 @@ func TestFullDiskWithoutAFloorStaysFull(t *testing.T) {
 	free := uint64(0)
 	d := NewSpace("a", t.TempDir(), 0, slog.New(slog.DiscardHandler))
 	d.Free = func(string) (uint64, error) { return free, nil }
-	d.Look(time.Now())
+	d.Measure(time.Now())
 	if d.Out() {
 		t.Error("without a floor it is full before a write was refused")
 	}
 	d.RanOut()
-	d.Look(time.Now().Add(time.Minute))
+	d.Measure(time.Now().Add(time.Minute))
 	if !d.Out() || !errors.Is(d.Refusing(), metasrv.ErrDiskFull) {
 		t.Error("it has space again without any free")
 	}
-	free = leastRoom
-	d.Look(time.Now().Add(time.Minute))
+	free = minRecoveryBytes
+	d.Measure(time.Now().Add(time.Minute))
 	if d.Out() || d.Refusing() != nil {
 		t.Error("it is full although there is room")
 	}
@@ -39,7 +39,7 @@ func TestFloorCanChange(t *testing.T) {
 		want  Level
 	}{{100, Enough}, {200, Low}, {10_000, Out}, {0, Enough}} {
 		d.SetFloor(c.floor)
-		d.Look(time.Now())
+		d.Measure(time.Now())
 		if got := d.Level(); got != c.want {
 			t.Errorf("with a floor of %d, the level is %d, want %d", c.floor, got, c.want)
 		}

@@ -10,7 +10,7 @@ import (
 // watchdogTicks is the number of checks within the limit of a call.
 const watchdogTicks = 8
 
-// Watchdog ends the member when a call to the disk does not return. A metasrv leader whose disk
+// Watchdog stops the member when a call to the disk does not return. A metasrv leader whose disk
 // hangs still sends heartbeats, so the other members would never elect a new one
 // (hashicorp/raft#503, not fixed in v1.7.3). The watchdog returns no error to the caller, because
 // the write may still happen later.
@@ -28,10 +28,10 @@ type Watchdog struct {
 
 // Call is a call to the disk that has not returned yet.
 type Call struct {
-	dog   *Watchdog
-	what  string
-	limit time.Duration
-	due   uint64
+	watchdog *Watchdog
+	what     string
+	limit    time.Duration
+	due      uint64
 }
 
 // NewWatchdog returns a watchdog that calls fail if a call takes longer than limit. With a limit of
@@ -76,7 +76,7 @@ func (w *Watchdog) Begin(what string, extra time.Duration) *Call {
 	if w == nil || w.limit <= 0 {
 		return nil
 	}
-	c := &Call{dog: w, what: what, limit: w.limit + extra}
+	c := &Call{watchdog: w, what: what, limit: w.limit + extra}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	c.due = w.ticks + 1 + uint64(c.limit/(w.limit/watchdogTicks))
@@ -89,7 +89,7 @@ func (c *Call) End() {
 	if c == nil {
 		return
 	}
-	c.dog.mu.Lock()
-	defer c.dog.mu.Unlock()
-	delete(c.dog.calls, c)
+	c.watchdog.mu.Lock()
+	defer c.watchdog.mu.Unlock()
+	delete(c.watchdog.calls, c)
 }

@@ -8,7 +8,7 @@ import (
 )
 
 // DefaultCacheBytes is the default limit of a Cache. The cache should have the entries that
-// followers a moment behind still need, and those that are about to be executed. The limit is in
+// slightly lagging followers need, and the entries that are about to be executed. The limit is in
 // bytes, because the size of an entry varies from a hundred bytes to some megabytes.
 const DefaultCacheBytes = 16 << 20
 
@@ -101,8 +101,8 @@ func (c *Cache) DeleteRange(first, last uint64) error {
 	return c.LogStore.DeleteRange(first, last)
 }
 
-// forget empties the cache if it has an entry of the range. Entries that the image has are usually
-// no longer in memory.
+// forget empties the cache if it has an entry of the range. Entries that the checkpoint has are
+// usually no longer in memory.
 func (c *Cache) forget(first, last uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -123,7 +123,7 @@ func (c *Cache) Size() (entries, bytes int) {
 
 func (c *Cache) drop() { c.recent, c.head, c.bytes = nil, 0, 0 }
 
-// IsMonotonic returns the answer of the log.
+// IsMonotonic implements raft.MonotonicLogStore.
 func (c *Cache) IsMonotonic() bool {
 	log, ok := c.LogStore.(raft.MonotonicLogStore)
 	return ok && log.IsMonotonic()

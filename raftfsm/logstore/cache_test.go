@@ -85,8 +85,8 @@ func TestLogCacheForgetsWhatWasNotStored(t *testing.T) {
 	}
 }
 
-// Whatever raft does, the cache and the log give the same answers.
-func TestLogCacheAnswersAsTheLog(t *testing.T) {
+// Whatever raft does, the cache and the log give the same responses.
+func TestLogCacheMatchesTheLog(t *testing.T) {
 	property.Check(t, func(t *rapid.T) {
 		below := raft.NewInmemStore()
 		c := NewCache(below, 2000)
@@ -132,12 +132,12 @@ func TestLogCacheAnswersAsTheLog(t *testing.T) {
 	})
 }
 
-// The entries of the metasrv leader are parts of raft's futures, which also hold the answers to the
-// commands. The cache must not keep a future in memory.
+// The entries of the metasrv leader are parts of raft's futures, which also hold the responses to
+// the commands. The cache must not keep a future in memory.
 func TestLogCacheKeepsNothingButEntries(t *testing.T) {
 	type future struct {
 		log raft.Log
-		_   [1 << 16]byte // the answer
+		_   [1 << 16]byte // the response
 	}
 	c := NewCache(raft.NewInmemStore(), 1<<20)
 	f := &future{log: raft.Log{Index: 1, Data: []byte("x")}}

@@ -33,8 +33,8 @@ const (
 	ReadEntry
 )
 
-// hooked passes the calls to a log through disk.
-type hooked struct {
+// hookedDB passes the calls to a log through disk.
+type hookedDB struct {
 	DB
 	disk func(call Call, do func() error) error
 }
@@ -42,14 +42,14 @@ type hooked struct {
 // Hook returns a function for Config.Wrap that passes each call to the log through disk. Tests use
 // it to simulate disks.
 func Hook(disk func(call Call, do func() error) error) func(DB) DB {
-	return func(db DB) DB { return hooked{db, disk} }
+	return func(db DB) DB { return hookedDB{db, disk} }
 }
 
-func (l hooked) GetLog(index uint64, log *raft.Log) error {
+func (l hookedDB) GetLog(index uint64, log *raft.Log) error {
 	return l.disk(Call{Kind: ReadEntry}, func() error { return l.DB.GetLog(index, log) })
 }
 
-func (l hooked) StoreLogs(logs []*raft.Log) error {
+func (l hookedDB) StoreLogs(logs []*raft.Log) error {
 	call := WriteCommand
 	for _, log := range logs {
 		switch log.Type {
@@ -62,11 +62,11 @@ func (l hooked) StoreLogs(logs []*raft.Log) error {
 	return l.disk(Call{Kind: call, Entries: logs}, func() error { return l.DB.StoreLogs(logs) })
 }
 
-func (l hooked) DeleteRange(first, last uint64) error {
+func (l hookedDB) DeleteRange(first, last uint64) error {
 	return l.disk(Call{Kind: DropEntries, First: first, Last: last}, func() error { return l.DB.DeleteRange(first, last) })
 }
 
-func (l hooked) Set(key, value []byte) error {
+func (l hookedDB) Set(key, value []byte) error {
 	call := Call{Kind: WriteVote}
 	if bytes.Equal(key, KeyCurrentTerm) {
 		call.Kind, call.Term = WriteTerm, binary.BigEndian.Uint64(value) // a checksum follows

@@ -12,17 +12,17 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/disk"
 )
 
-// Kind is the form of a log. The log of a data folder keeps its form.
+// Kind is the format of a log. The log of a data folder keeps its format.
 type Kind string
 
 const (
-	// Bolt is the form of raft-boltdb: a B-tree in one file, and two syncs per append.
+	// Bolt is the format of raft-boltdb: a B-tree in one file, and two syncs per append.
 	Bolt Kind = "boltdb"
-	// WAL is the form of raft-wal: segment files, and one sync per append.
+	// WAL is the format of raft-wal: segment files, and one sync per append.
 	WAL Kind = "wal"
 )
 
-// KindError is the error for a data folder whose log has another form than Config.Kind.
+// KindError is the error for a data folder whose log has another format than Config.Kind.
 type KindError struct {
 	Dir         string
 	Have, Asked Kind

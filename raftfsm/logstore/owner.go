@@ -8,11 +8,11 @@ import (
 	"github.com/metasrv/metasrv"
 )
 
-// keyOwner is the key for the number of the data folder. The member file has the same number.
+// keyOwner is the key for the nonce of the data folder. The member file has the same nonce.
 var keyOwner = []byte("metasrv.Owner")
 
-// Claim returns the number of the data folder that the log belongs to. If the log has no number,
-// Claim stores the given one. New logs have none, and neither have logs of early versions.
+// Claim returns the nonce of the data folder that the log belongs to. If the log has no nonce,
+// Claim stores the given nonce. New logs have none, and neither have logs of older versions.
 func (s *Store) Claim(owner uint64) (uint64, error) {
 	have, err := s.GetUint64(keyOwner)
 	if !errors.Is(err, raftboltdb.ErrKeyNotFound) {

@@ -17,10 +17,10 @@ import (
 // here, once StoreLogs has returned. So StoreLogs returns at once for the leader's commands and
 // membership changes. Steps that need the entry on this disk wait for the write:
 //
-//   - executing the entry, and so every answer to its proposer: see AwaitDurable;
+//   - executing the entry, and so every response to its proposer: see AwaitDurable;
 //   - telling others how far the log is committed: see Durable;
 //   - every later write, such as a term or a vote. So the entries of a metasrv leader are on its
-//     disk before it speaks in another term.
+//     disk before it sends messages in another term.
 //
 // The no-op at the beginning of a term is written before StoreLogs returns. It commits the entries
 // of earlier terms, which are executed once they are on the disk themselves.
@@ -28,17 +28,17 @@ import (
 // A disk may refuse an entry although it seems to have space, for example because of a quota. Raft
 // then steps down, and the write is retried until it succeeds. Only in this case are a term and a
 // vote stored before the entry, because the member must hear the next metasrv leader. This is safe.
-// Raft judges the vote by the log in memory. The next metasrv leader commits nothing before entries
-// of its own term are on a majority of disks. On this member, those entries are written after the
-// refused one.
+// Raft decides the vote by the log in memory. The next metasrv leader commits nothing before
+// entries of its own term are on a majority of disks. On this member, those entries are written
+// after the refused one.
 //
 // A membership change is always written this way, even without free space. Raft v1.7.3 does not
 // notice that its entry was refused (appendConfigurationEntry). It would act on the change in a
 // later term although no log has the entry.
 
-// parallelRoom is the free space in bytes that parallel writes need. It is more than the member
-// writes between two measurements of the free space.
-const parallelRoom = 256 << 20
+// parallelMinFreeBytes is the free space in bytes that parallel writes need. It is more than the
+// member writes between two measurements of the free space.
+const parallelMinFreeBytes = 256 << 20
 
 // parallelWrite is a write that raft does not wait for. There is at most one at a time.
 type parallelWrite struct {
@@ -56,7 +56,7 @@ func (w *parallelWrite) last() uint64 { return w.first + uint64(len(w.entries)) 
 
 // mayStoreInParallel reports whether raft may go on before the entries are on the disk.
 func (s *Store) mayStoreInParallel(logs []*raft.Log) bool {
-	return s.IsLeading() && !s.misjudged.Load() && s.disk.Has(parallelRoom) &&
+	return s.IsLeading() && !s.parallelDisabled.Load() && s.disk.Has(parallelMinFreeBytes) &&
 		!slices.ContainsFunc(logs, func(log *raft.Log) bool { return log.Type != raft.LogCommand })
 }
 
@@ -75,7 +75,7 @@ func (s *Store) IsLeading() bool {
 // storeInParallel begins to append entries. If an earlier write was refused and waits for space,
 // the new entries follow it.
 func (s *Store) storeInParallel(logs []*raft.Log) {
-	own := sealed(logs)
+	own := withChecksums(logs)
 	w := &parallelWrite{entries: own, first: logs[0].Index, refused: make(chan struct{}), done: make(chan struct{})}
 	before := s.parallel.Load()
 	if before != nil {
@@ -83,7 +83,7 @@ func (s *Store) storeInParallel(logs []*raft.Log) {
 	}
 	s.parallel.Store(w)
 	refused := sync.OnceFunc(func() {
-		s.misjudged.Store(true)
+		s.parallelDisabled.Store(true)
 		close(w.refused)
 		select {
 		case s.stepDown <- struct{}{}:
@@ -99,7 +99,7 @@ func (s *Store) storeInParallel(logs []*raft.Log) {
 				return
 			}
 		}
-		w.err = s.insistSized("a write", writeTime(own), func() error {
+		w.err = s.writeOrWaitSized("a write", writeTimeout(own), func() error {
 			err := s.append(own)
 			if disk.IsFull(err) {
 				refused()
@@ -115,10 +115,10 @@ func (s *Store) storeInParallel(logs []*raft.Log) {
 // IsWriting reports whether raft counts entries as written that are not on the disk yet.
 func (s *Store) IsWriting() bool { return s.parallel.Load() != nil }
 
-// Refusals returns a channel that receives a value when the disk refuses such entries.
+// Refusals returns a channel that receives a value when the disk refuses a parallel write.
 func (s *Store) Refusals() <-chan struct{} { return s.stepDown }
 
-// IsRefused reports whether such entries wait for space.
+// IsRefused reports whether a parallel write waits for disk space.
 func (s *Store) IsRefused() bool {
 	w := s.parallel.Load()
 	if w == nil {
@@ -164,9 +164,9 @@ func (s *Store) AwaitDurable(index uint64) error {
 	return w.err
 }
 
-// awaitTurn waits until the next write may begin. It returns ErrDiskFull if the previous write
-// waits for space.
-func (s *Store) awaitTurn() error {
+// awaitPendingWrite waits until the next write may begin. It returns ErrDiskFull if the previous
+// write waits for space.
+func (s *Store) awaitPendingWrite() error {
 	w := s.parallel.Load()
 	if w == nil {
 		return nil
@@ -184,23 +184,23 @@ func (s *Store) awaitTurn() error {
 	}
 }
 
-// awaitTurnOfDrop is like awaitTurn, for a call that drops entries up to last. It need not wait if
-// these entries are all on the disk. After an install, it waits until the previous write has found
-// space, because raft goes on even if the log was not emptied.
-func (s *Store) awaitTurnOfDrop(last uint64) error {
+// awaitBeforeDrop is like awaitPendingWrite, for a call that drops entries up to last. It need not
+// wait if these entries are all on the disk. After an install, it waits until the previous write
+// has found space, because raft goes on even if the log was not emptied.
+func (s *Store) awaitBeforeDrop(last uint64) error {
 	switch {
 	case s.Durable(last+1) == last+1: // the entries are on the disk
 		return nil
 	case s.reset.Load():
 		return s.AwaitDurable(last + 1)
 	}
-	return s.awaitTurn()
+	return s.awaitPendingWrite()
 }
 
-// awaitTurnOfValue is like awaitTurn, for a value of raft. Values are stored even while entries
-// wait for space.
-func (s *Store) awaitTurnOfValue() error {
-	if err := s.awaitTurn(); !errors.Is(err, metasrv.ErrDiskFull) {
+// awaitBeforeSet is like awaitPendingWrite, for a value of raft. Values are stored even while
+// entries wait for space.
+func (s *Store) awaitBeforeSet() error {
+	if err := s.awaitPendingWrite(); !errors.Is(err, metasrv.ErrDiskFull) {
 		return err
 	}
 	return nil

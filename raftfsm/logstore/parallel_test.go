@@ -100,7 +100,7 @@ func TestResetWaitsForARefusedEntry(t *testing.T) {
 		s, log := logOfALeader(t, refuseWrite)
 		defer s.Close()
 		s.disk = disk.NewSpace("a", t.TempDir(), 0, slog.New(slog.DiscardHandler))
-		s.disk.Look(time.Now())
+		s.disk.Measure(time.Now())
 		if err := s.StoreLog(&raft.Log{Index: 1, Term: 1}); err != nil {
 			t.Fatal(err)
 		}
@@ -118,8 +118,8 @@ func TestResetWaitsForARefusedEntry(t *testing.T) {
 		go func() { emptied <- s.DeleteRange(1, last) }()
 		synctest.Wait()
 		log.before.Store(nil)
-		time.Sleep(2 * disk.LookInterval)
-		s.disk.Look(time.Now())
+		time.Sleep(2 * disk.MeasureInterval)
+		s.disk.Measure(time.Now())
 		if err := <-emptied; err != nil {
 			t.Error(err)
 		}

@@ -18,22 +18,22 @@ func TestPinsGiveWay(t *testing.T) {
 		want uint64
 	}{
 		"while it is fed":       {func(*Pins, *uint64) { time.Sleep(time.Hour) }, 99},
-		"when it has the state": {func(p *Pins, _ *uint64) { p.Fed("b", p.held["b"], true); time.Sleep(pinPatience) }, 99},
-		"as it catches up":      {func(p *Pins, _ *uint64) { p.Fed("b", p.held["b"], true); p.Acknowledged("b", 132, 500) }, 131},
-		"when it has caught up": {func(p *Pins, _ *uint64) { p.Fed("b", p.held["b"], true); p.Acknowledged("b", 500, 500) }, none},
-		"when it was not fed":   {func(p *Pins, _ *uint64) { p.Fed("b", p.held["b"], false) }, none},
-		"when it falls silent":  {func(p *Pins, _ *uint64) { p.Fed("b", p.held["b"], true); time.Sleep(pinPatience + 1) }, none},
+		"when it has the state": {func(p *Pins, _ *uint64) { p.EndTransfer("b", p.held["b"], true); time.Sleep(pinTimeout) }, 99},
+		"as it catches up":      {func(p *Pins, _ *uint64) { p.EndTransfer("b", p.held["b"], true); p.Acknowledged("b", 132, 500) }, 131},
+		"when it has caught up": {func(p *Pins, _ *uint64) { p.EndTransfer("b", p.held["b"], true); p.Acknowledged("b", 500, 500) }, none},
+		"when it was not fed":   {func(p *Pins, _ *uint64) { p.EndTransfer("b", p.held["b"], false) }, none},
+		"when it falls silent":  {func(p *Pins, _ *uint64) { p.EndTransfer("b", p.held["b"], true); time.Sleep(pinTimeout + 1) }, none},
 		"at the bound":          {func(_ *Pins, written *uint64) { *written += 1000 }, 99},
 		"beyond the bound":      {func(_ *Pins, written *uint64) { *written += 1001 }, none},
 		"on a full disk":        {func(p *Pins, _ *uint64) { p.disk.RanOut() }, none},
-		"of two the lower":      {func(p *Pins, _ *uint64) { p.Feed("c", 70) }, 69},
+		"of two the lower":      {func(p *Pins, _ *uint64) { p.BeginTransfer("c", 70) }, 69},
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				written := uint64(5000)
 				p := NewPins(1000, func() uint64 { return written }, disk.NewSpace("a", t.TempDir(), 0, slog.New(slog.DiscardHandler)))
-				p.Feed("b", 100)
+				p.BeginTransfer("b", 100)
 				if tt.then(p, &written); p.Before() != tt.want {
 					t.Errorf("up to %d may be dropped, want %d", p.Before(), tt.want)
 				}
@@ -48,14 +48,14 @@ func TestPinOutlastsAnEarlierTransfer(t *testing.T) {
 	for _, has := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			p := NewPins(1000, nil, disk.NewSpace("a", t.TempDir(), 0, slog.New(slog.DiscardHandler)))
-			earlier := p.Feed("b", 100)
-			now := p.Feed("b", 200)
-			p.Fed("b", earlier, has)
-			time.Sleep(pinPatience + 1)
+			earlier := p.BeginTransfer("b", 100)
+			now := p.BeginTransfer("b", 200)
+			p.EndTransfer("b", earlier, has)
+			time.Sleep(pinTimeout + 1)
 			if before := p.Before(); before != 199 {
 				t.Errorf("up to %d may be dropped while entry 200 is needed", before)
 			}
-			p.Fed("b", now, false)
+			p.EndTransfer("b", now, false)
 			if before := p.Before(); before != math.MaxUint64 {
 				t.Errorf("up to %d may be dropped, want all", before)
 			}

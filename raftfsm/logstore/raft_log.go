@@ -19,7 +19,7 @@ func ForRaft(s *Store) RaftLog { return RaftLog{s} }
 
 // orExit returns an error that raft can handle. It ends the goroutine for any other error.
 func (l RaftLog) orExit(err error) error {
-	if l.founding.Load() || err == nil || isAnswer(err) || errors.Is(err, metasrv.ErrDiskFull) || errors.Is(err, errRefused) {
+	if l.bootstrapping.Load() || err == nil || isExpected(err) || errors.Is(err, metasrv.ErrDiskFull) || errors.Is(err, errRefused) {
 		return err
 	}
 	runtime.Goexit()

@@ -8,9 +8,9 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/disk"
 )
 
-// Reconcile checks that the log and the image of a starting member belong together. index and term
-// are the position of the image. Raft starts there, and replays the later entries of the log. If no
-// entry continues the image, Reconcile empties the log.
+// Reconcile checks that the log and the checkpoint of a starting member belong together. index and
+// term are the position of the checkpoint. Raft starts there, and replays the later entries of the
+// log. If no entry continues the checkpoint, Reconcile empties the log.
 func (s *Store) Reconcile(index, term uint64) error {
 	current, err := s.GetUint64(KeyCurrentTerm)
 	if err != nil {
@@ -31,10 +31,10 @@ func (s *Store) Reconcile(index, term uint64) error {
 	case last == 0:
 		return nil
 	case first > index+1:
-		return fmt.Errorf("the log begins at entry %d, but the image ends at entry %d. Entries are missing, perhaps because state.db was removed or replaced, so "+
+		return fmt.Errorf("the log begins at entry %d, but the checkpoint ends at entry %d. Entries are missing, perhaps because state.db was removed or replaced, so "+
 			disk.ReplaceMember, first, index)
 	case last < index:
-		// The member ended after it had installed a snapshot, and before it emptied its log.
+		// The member stopped after it had installed a snapshot, and before it emptied its log.
 		return s.db.DeleteRange(first, last)
 	}
 	diverges, err := s.diverges(first, index, term)
@@ -47,9 +47,10 @@ func (s *Store) Reconcile(index, term uint64) error {
 	return s.checkTerm(last)
 }
 
-// diverges reports whether the log has another entry than the image at the index of the image. This
-// too happens if the member ended between an install and the emptying of its log. The image has
-// only committed entries. So the entry in the log, and all later ones, were never committed.
+// diverges reports whether the log has another entry than the checkpoint at the index of the
+// checkpoint. This too happens if the member stopped between an install and the emptying of its
+// log. The checkpoint has only committed entries. So the entry in the log, and all later ones, were
+// never committed.
 func (s *Store) diverges(first, index, term uint64) (bool, error) {
 	if index < first {
 		return false, nil

@@ -8,26 +8,26 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// The log stores a check with each entry, in raft.Log.Extensions. It consists of the version of the
-// check (1), and the CRC32C of index, term, type and data. The check is added when the entry is
+// The log stores a checksum with each entry, in raft.Log.Extensions. It consists of the version of
+// the check (1), and the CRC32C of index, term, type and data. The check is added when the entry is
 // stored, and removed when it is read. So other members never see it.
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 const (
-	checkVersion = 1
-	checkBytes   = 1 + crc32.Size
+	checksumVersion = 1
+	checksumBytes   = 1 + crc32.Size
 )
 
-// sealed returns copies of entries with their checks.
-func sealed(logs []*raft.Log) []*raft.Log {
+// withChecksums returns copies of entries with their checksums.
+func withChecksums(logs []*raft.Log) []*raft.Log {
 	copies := make([]raft.Log, len(logs))
-	checks := make([]byte, len(logs)*checkBytes)
+	checks := make([]byte, len(logs)*checksumBytes)
 	out := make([]*raft.Log, len(logs))
 	for i, log := range logs {
 		copies[i] = *log
-		check := checks[i*checkBytes : (i+1)*checkBytes : (i+1)*checkBytes]
-		check[0] = checkVersion
+		check := checks[i*checksumBytes : (i+1)*checksumBytes : (i+1)*checksumBytes]
+		check[0] = checksumVersion
 		binary.BigEndian.PutUint32(check[1:], recordSum(log))
 		copies[i].Extensions = check
 		out[i] = &copies[i]
@@ -43,9 +43,9 @@ func recordSum(log *raft.Log) uint32 {
 	return crc32.Update(crc32.Checksum(head[:], castagnoli), castagnoli, log.Data)
 }
 
-// unseal verifies and removes the check of an entry. Entries of early versions have no check.
-// mustHave refuses them.
-func unseal(log *raft.Log, index uint64, mustHave bool) error {
+// stripChecksum verifies and removes the checksum of an entry. Entries of older versions have no
+// checksum. They are refused if mustHave is set.
+func stripChecksum(log *raft.Log, index uint64, mustHave bool) error {
 	check := log.Extensions
 	log.Extensions = nil
 	switch {
@@ -53,7 +53,7 @@ func unseal(log *raft.Log, index uint64, mustHave bool) error {
 		return fmt.Errorf("the record of entry %d belongs to entry %d", index, log.Index)
 	case len(check) == 0 && !mustHave:
 		return nil
-	case len(check) != checkBytes || check[0] != checkVersion:
+	case len(check) != checksumBytes || check[0] != checksumVersion:
 		return fmt.Errorf("the record of entry %d has no checksum", index)
 	}
 	if want, got := binary.BigEndian.Uint32(check[1:]), recordSum(log); got != want {
@@ -62,8 +62,9 @@ func unseal(log *raft.Log, index uint64, mustHave bool) error {
 	return nil
 }
 
-// sealedValue returns a value of raft, such as its term, followed by a CRC32C of key and value.
-func sealedValue(key, value []byte) []byte {
+// valueWithChecksum returns a value of raft, such as its term, followed by a CRC32C of key and
+// value.
+func valueWithChecksum(key, value []byte) []byte {
 	out := append(make([]byte, 0, len(value)+crc32.Size), value...)
 	return binary.BigEndian.AppendUint32(out, valueSum(key, value))
 }
@@ -72,8 +73,9 @@ func valueSum(key, value []byte) uint32 {
 	return crc32.Update(crc32.Checksum(key, castagnoli), castagnoli, value)
 }
 
-// unsealValue returns a value without its checksum. It returns false if the checksum is wrong.
-func unsealValue(key, stored []byte) ([]byte, bool) {
+// stripValueChecksum returns a value without its checksum. It returns false if the checksum is
+// wrong.
+func stripValueChecksum(key, stored []byte) ([]byte, bool) {
 	n := len(stored) - crc32.Size
 	if n < 0 {
 		return nil, false

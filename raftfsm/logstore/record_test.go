@@ -7,7 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A log of an early version has no checksums. It is accepted, and its values get checksums.
+// A log of an older version has no checksums. It is accepted, and its values get checksums.
 func TestLogWithoutChecksumsIsTaken(t *testing.T) {
 	db := memoryLog{raft.NewInmemStore()}
 	for i := uint64(1); i <= 3; i++ {
@@ -19,7 +19,7 @@ func TestLogWithoutChecksumsIsTaken(t *testing.T) {
 		t.Fatal(err)
 	}
 	for range 2 {
-		s, err := guard(db, "log", func(err error) { t.Error(err) })
+		s, err := newStore(db, "log", func(err error) { t.Error(err) })
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -60,7 +60,7 @@ func TestEntryIsReplacedWhileItIsRead(t *testing.T) {
 				t.Fatal(err)
 			}
 			changing := &changingLog{DB: s.db, change: func() {
-				if err := s.db.StoreLogs(sealed(termEntries(2, 91, 100))); err != nil {
+				if err := s.db.StoreLogs(withChecksums(termEntries(2, 91, 100))); err != nil {
 					t.Error(err)
 				}
 			}}

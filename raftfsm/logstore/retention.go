@@ -2,7 +2,7 @@ package logstore
 
 import "time"
 
-// Retention says which entries stay in the log although the image has them.
+// Retention says which entries stay in the log although the checkpoint has them.
 type Retention struct {
 	// Trailing is the number of these entries. A member that lags by fewer entries receives them
 	// from the log. A member that lags by more receives a snapshot, and Trailing must exceed the
@@ -34,8 +34,8 @@ func RetainEntries(n uint64) Retention {
 // ForSize returns Trailing and Threshold for entries of a size. The numbers are lower than
 // configured if the entries would exceed Bytes.
 func (r Retention) ForSize(entryBytes uint64) (trailing, threshold uint64) {
-	most := max(r.Bytes/max(entryBytes, 1), minTrailing)
-	return min(r.Trailing, most), min(r.Threshold, max(most/2, minTrailing/2))
+	maxBytes := max(r.Bytes/max(entryBytes, 1), minTrailing)
+	return min(r.Trailing, maxBytes), min(r.Threshold, max(maxBytes/2, minTrailing/2))
 }
 
 const (

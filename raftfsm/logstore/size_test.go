@@ -51,7 +51,7 @@ func TestFrontIsDroppedInSteps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const last = 100_000
 		d := &sizedDisk{first: 1, last: last + 1000, entry: 100 * time.Microsecond}
-		s := &Store{dropping: disk.NewLock(), db: d, makeWrite: func(write func() error) error { return write() }, kept: func() (uint64, uint64) { return last, last }, fail: func(err error) { t.Error(err) }}
+		s := &Store{dropping: disk.NewLock(), db: d, wrapWrite: func(write func() error) error { return write() }, kept: func() (uint64, uint64) { return last, last }, fail: func(err error) { t.Error(err) }}
 		if err := s.DeleteRange(1, last); err != nil {
 			t.Fatal(err)
 		}
@@ -64,7 +64,7 @@ func TestFrontIsDroppedInSteps(t *testing.T) {
 	})
 }
 
-// The time limit of a call to the disk depends on its size. A disk that hangs still ends the
+// The time limit of a call to the disk depends on its size. A disk that hangs still stops the
 // member.
 func TestLargeWritesGetTime(t *testing.T) {
 	for name, write := range map[string]func(s *Store) error{
@@ -88,7 +88,7 @@ func TestLargeWritesGetTime(t *testing.T) {
 					watch := disk.NewWatchdog(8*time.Second, fail)
 					go watch.Run(t.Context())
 					d := &sizedDisk{first: 1, last: 100_000, entry: 200 * time.Microsecond, bytes: time.Second / (8 << 20), hang: hang}
-					s := &Store{dropping: disk.NewLock(), db: d, makeWrite: func(write func() error) error { return write() }, kept: func() (uint64, uint64) { return 0, 100_000 }, fail: fail, watch: watch}
+					s := &Store{dropping: disk.NewLock(), db: d, wrapWrite: func(write func() error) error { return write() }, kept: func() (uint64, uint64) { return 0, 100_000 }, fail: fail, watchdog: watch}
 					if err := write(s); err != nil {
 						t.Error(err)
 					}

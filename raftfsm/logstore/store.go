@@ -29,14 +29,14 @@ type DB interface {
 type Store struct {
 	db   DB
 	path string
-	// kept returns which executed entries must stay: those above flushed, up to applied, are in the
-	// state but not in the image yet.
-	kept  func() (flushed, applied uint64)
-	fail  func(error)
-	watch *disk.Watchdog
-	disk  *disk.Space
-	// makeWrite is Config.Write, and synced is Config.Synced.
-	makeWrite func(write func() error) error
+	// kept returns the checkpoint index and the applied index. The entries between them must stay
+	// in the log.
+	kept     func() (flushed, applied uint64)
+	fail     func(error)
+	watchdog *disk.Watchdog
+	disk     *disk.Space
+	// wrapWrite is Config.Write, and synced is Config.Synced.
+	wrapWrite func(write func() error) error
 	synced    func(Write)
 	// pins keep the entries for members that receive a snapshot. nil keeps none.
 	pins *Pins
@@ -55,34 +55,34 @@ type Store struct {
 	truncations atomic.Int64
 	// leads reports whether raft stores entries as the metasrv leader. It is nil while raft starts.
 	leads atomic.Pointer[func() bool]
-	// founding is set while raft founds the cluster. Meanwhile raft returns every error to its
-	// caller.
-	founding atomic.Bool
+	// bootstrapping is set while raft bootstraps the cluster. Meanwhile raft returns every error to
+	// its caller.
+	bootstrapping atomic.Bool
 	// parallel is the write that raft does not wait for, see parallel.go. It is nil if there is
 	// none.
 	parallel atomic.Pointer[parallelWrite]
-	// misjudged is set once a parallel write has found no space. From then on raft waits for every
-	// write, until the process ends.
-	misjudged atomic.Bool
+	// parallelDisabled is set once a parallel write has found no space. From then on raft waits
+	// forevery write, until the process ends.
+	parallelDisabled atomic.Bool
 	// stepDown receives a value when the disk refuses a parallel write.
 	stepDown chan struct{}
 	// blocking is set while raft's main goroutine waits for the disk to write received entries.
 	// blocked receives a value when such a write begins.
 	blocking atomic.Bool
 	blocked  chan struct{}
-	// dropping is held while entries are dropped, and while findAgain reads an entry.
+	// dropping is held while entries are dropped, and while retryGet reads an entry.
 	dropping disk.Lock
-	// noteEnd records the end of the log. It is nil for a DB that notices by itself if its end is
+	// recordEnd records the end of the log. It is nil for a DB that notices by itself if its end is
 	// missing.
-	noteEnd func() error
+	recordEnd func() error
 }
 
 // ErrStopping is the error for a call that was not made, because the member closes.
 var ErrStopping = errors.New("this member is stopping")
 
-// writeTime returns how long a disk may take to write entries, in addition to the limit of any
+// writeTimeout returns how long a disk may take to write entries, in addition to the limit of any
 // call.
-func writeTime(logs []*raft.Log) time.Duration {
+func writeTimeout(logs []*raft.Log) time.Duration {
 	return disk.WriteTime(int64(dataBytes(logs)))
 }
 
@@ -132,7 +132,7 @@ func Open(dir string, c Config) (s *Store, err error) {
 	path := Path(dir, c.Kind)
 	if c.Kind == WAL {
 		options := c.WAL
-		options.SegmentBytes, options.logger = cmp.Or(options.SegmentBytes, walSegment), c.Logger
+		options.SegmentBytes, options.logger = cmp.Or(options.SegmentBytes, walSegmentBytes), c.Logger
 		s, err = openWAL(path, options, c.Fail)
 	} else {
 		s, err = openBolt(path, c.Fail)
@@ -144,9 +144,9 @@ func Open(dir string, c Config) (s *Store, err error) {
 		s.db = c.Wrap(s.db)
 	}
 	if c.Write != nil {
-		s.makeWrite = c.Write
+		s.wrapWrite = c.Write
 	}
-	s.watch, s.disk, s.stop, s.synced = c.Watchdog, c.Space, c.Stop, c.Synced
+	s.watchdog, s.disk, s.stop, s.synced = c.Watchdog, c.Space, c.Stop, c.Synced
 	return s, nil
 }
 
@@ -159,13 +159,13 @@ func openBolt(path string, fail func(error)) (*Store, error) {
 	if err != nil {
 		return nil, boltfile.OpenError(path, err)
 	}
-	return guard(db, path, fail)
+	return newStore(db, path, fail)
 }
 
-// guard returns the Store for a DB. If that fails, guard closes the DB.
-func guard(db DB, path string, fail func(error)) (*Store, error) {
+// newStore returns the Store for a DB. If that fails, newStore closes the DB.
+func newStore(db DB, path string, fail func(error)) (*Store, error) {
 	s := &Store{
-		db: db, path: path, fail: fail, makeWrite: func(write func() error) error { return write() }, kept: func() (uint64, uint64) { return 0, 0 },
+		db: db, path: path, fail: fail, wrapWrite: func(write func() error) error { return write() }, kept: func() (uint64, uint64) { return 0, 0 },
 		stepDown: make(chan struct{}, 1), blocked: make(chan struct{}, 1), dropping: disk.NewLock(),
 	}
 	if err := s.prepareValues(); err != nil {
@@ -189,15 +189,15 @@ func (s *Store) Pins() *Pins { return s.pins }
 // SetLeads sets the function that reports whether raft stores entries as the metasrv leader.
 func (s *Store) SetLeads(leads func() bool) { s.leads.Store(&leads) }
 
-// SetFounding says whether raft is founding the cluster. Meanwhile raft returns every error to its
-// caller.
-func (s *Store) SetFounding(founding bool) { s.founding.Store(founding) }
+// SetBootstrapping says whether raft is bootstrapping the cluster. Meanwhile raft returns every
+// error to its caller.
+func (s *Store) SetBootstrapping(bootstrapping bool) { s.bootstrapping.Store(bootstrapping) }
 
 // Refusing returns ErrDiskFull while the file system refuses writes.
 func (s *Store) Refusing() error { return s.disk.Refusing() }
 
-// Kept returns which executed entries must stay: those above flushed, up to applied, are in the
-// state but not in the image yet.
+// Kept returns the checkpoint index and the applied index. The entries between them must stay in
+// the log.
 func (s *Store) Kept() (flushed, applied uint64) { return s.kept() }
 
 // Close waits for the last write, and closes the log.
@@ -208,13 +208,13 @@ func (s *Store) Close() error {
 	return s.db.Close()
 }
 
-// read makes a call that changes nothing. A failure ends the member.
+// read makes a call that changes nothing. A failure stops the member.
 func (s *Store) read(call func() error) error {
-	c := s.watch.Begin("a read of "+s.path, 0)
+	c := s.watchdog.Begin("a read of "+s.path, 0)
 	err := disk.Guarded(s.path, call)
 	c.End()
 	switch {
-	case err == nil, isAnswer(err):
+	case err == nil, isExpected(err):
 		return err
 	case !errors.Is(err, disk.ErrDamaged):
 		err = fmt.Errorf("read %s: %w", s.path, err)
@@ -224,17 +224,17 @@ func (s *Store) read(call func() error) error {
 }
 
 // write makes a call that changes the files. If it returns ErrDiskFull, nothing has changed and the
-// call may be retried. Any other failure ends the member, because the content of the disk is
+// call may be retried. Any other failure stops the member, because the content of the disk is
 // unknown.
 func (s *Store) write(what string, call func() error) error { return s.writeSized(what, 0, call) }
 
 // writeSized is like write, for a call that may take extra time because of its size.
 func (s *Store) writeSized(what string, extra time.Duration, call func() error) error {
-	c := s.watch.Begin(what+" to "+s.path, extra)
-	err := s.makeWrite(func() error { return disk.Guarded(s.path, call) })
+	c := s.watchdog.Begin(what+" to "+s.path, extra)
+	err := s.wrapWrite(func() error { return disk.Guarded(s.path, call) })
 	c.End()
 	switch {
-	case err == nil, isAnswer(err):
+	case err == nil, isExpected(err):
 		return err
 	case disk.IsFull(err):
 		s.disk.RanOut()
@@ -247,11 +247,13 @@ func (s *Store) writeSized(what string, extra time.Duration, call func() error) 
 	return err
 }
 
-// insist is like write, but it waits for space. Raft can't go on without such a write.
-func (s *Store) insist(what string, call func() error) error { return s.insistSized(what, 0, call) }
+// writeOrWait is like write, but it waits for space. Raft can't go on without such a write.
+func (s *Store) writeOrWait(what string, call func() error) error {
+	return s.writeOrWaitSized(what, 0, call)
+}
 
-// insistSized is like insist, for a call that may take extra time because of its size.
-func (s *Store) insistSized(what string, extra time.Duration, call func() error) error {
+// writeOrWaitSized is like writeOrWait, for a call that may take extra time because of its size.
+func (s *Store) writeOrWaitSized(what string, extra time.Duration, call func() error) error {
 	for {
 		err := s.writeSized(what, extra, call)
 		if !errors.Is(err, metasrv.ErrDiskFull) || s.disk == nil {
@@ -266,8 +268,8 @@ func (s *Store) insistSized(what string, extra time.Duration, call func() error)
 // NoteEnd records the end of the log, so that the next start notices missing entries. If the disk
 // is full, the next start notices fewer of them.
 func (s *Store) NoteEnd() {
-	if s.noteEnd != nil {
-		_ = s.write("a write", s.noteEnd)
+	if s.recordEnd != nil {
+		_ = s.write("a write", s.recordEnd)
 	}
 }
 
@@ -301,24 +303,24 @@ func (s *Store) GetLog(index uint64, log *raft.Log) error {
 	return s.read(func() error {
 		switch err := s.db.GetLog(index, log); {
 		case errors.Is(err, raft.ErrLogNotFound):
-			if err := s.findAgain(index, log); err != nil {
+			if err := s.retryGet(index, log); err != nil {
 				return err
 			}
-		case err != nil && !isAnswer(err):
+		case err != nil && !isExpected(err):
 			return disk.Damaged(s.path, "entry %d: %v", index, err)
 		case err != nil:
 			return err
 		}
-		if err := unseal(log, index, index >= s.checkedFrom); err != nil {
+		if err := stripChecksum(log, index, index >= s.checkedFrom); err != nil {
 			return disk.Damaged(s.path, "%v", err)
 		}
 		return nil
 	})
 }
 
-// findAgain reads an entry that was not found. An undamaged log has no gaps, but its end may have
-// been replaced since the first read. So findAgain reads again while nothing can be dropped.
-func (s *Store) findAgain(index uint64, log *raft.Log) error {
+// retryGet reads an entry that was not found. An undamaged log has no gaps, but its end may have
+// been replaced since the first read. So retryGet reads again while nothing can be dropped.
+func (s *Store) retryGet(index uint64, log *raft.Log) error {
 	if _, _, inside, err := s.spans(index); err != nil || !inside {
 		return cmp.Or(err, raft.ErrLogNotFound)
 	}
@@ -349,7 +351,7 @@ func (s *Store) spans(index uint64) (first, last uint64, inside bool, err error)
 // StoreLogs appends entries. For the metasrv leader's own entries it may return before they are on
 // the disk, see AwaitDurable.
 func (s *Store) StoreLogs(logs []*raft.Log) error {
-	err, change := s.awaitTurn(), s.changesMembers(logs)
+	err, change := s.awaitPendingWrite(), s.changesMembers(logs)
 	if change && errors.Is(err, metasrv.ErrDiskFull) {
 		err = nil // the change is written after the entries that wait for space
 	}
@@ -362,12 +364,12 @@ func (s *Store) StoreLogs(logs []*raft.Log) error {
 	}
 	do := s.writeSized
 	if s.truncated.Load() {
-		do = s.insistSized // may wait for space, so this member counts as silent
+		do = s.writeOrWaitSized // may wait for space, so this member counts as silent
 	} else {
 		defer s.block()()
 	}
-	entries := sealed(logs)
-	if err := do("a write", writeTime(entries), func() error { return s.append(entries) }); err != nil {
+	entries := withChecksums(logs)
+	if err := do("a write", writeTimeout(entries), func() error { return s.append(entries) }); err != nil {
 		return err
 	}
 	s.reset.Store(false)
@@ -388,8 +390,8 @@ func (s *Store) append(entries []*raft.Log) error {
 // StoreLog appends an entry.
 func (s *Store) StoreLog(log *raft.Log) error { return s.StoreLogs([]*raft.Log{log}) }
 
-// isAnswer reports whether an error of a DB is an answer and not a failure. A closed DB is no
-// failure either, because the member is closing.
-func isAnswer(err error) bool {
+// isExpected reports whether an error of a DB is a normal result, such as a missing entry. A closed
+// DB is no failure either, because the member is closing.
+func isExpected(err error) bool {
 	return errors.Is(err, raft.ErrLogNotFound) || errors.Is(err, raftboltdb.ErrKeyNotFound) || errors.Is(err, berrors.ErrDatabaseNotOpen)
 }

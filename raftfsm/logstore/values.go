@@ -22,7 +22,7 @@ var (
 )
 
 // prepareValues stores the initial values of a new log. It adds checksums to the values of a log
-// from an early version.
+// from an older version.
 func (s *Store) prepareValues() error {
 	from, err := s.GetUint64(keyCheckedFrom)
 	if err == nil {
@@ -42,7 +42,7 @@ func (s *Store) prepareValues() error {
 		case err != nil:
 			return err
 		default:
-			if _, ok := unsealValue([]byte(key), value); ok {
+			if _, ok := stripValueChecksum([]byte(key), value); ok {
 				continue // an earlier process has added the checksum
 			}
 		}
@@ -82,13 +82,13 @@ func (s *Store) rawValue(key []byte) (value []byte, err error) {
 	return value, err
 }
 
-// Get returns a value of raft.
+// Get returns a value of raft's stable store.
 func (s *Store) Get(key []byte) ([]byte, error) {
 	stored, err := s.rawValue(key)
 	if err != nil {
 		return nil, err
 	}
-	value, ok := unsealValue(key, stored)
+	value, ok := stripValueChecksum(key, stored)
 	if !ok {
 		err := disk.Damaged(s.path, "the checksum of %s is wrong", key)
 		s.fail(err)
@@ -97,7 +97,7 @@ func (s *Store) Get(key []byte) ([]byte, error) {
 	return value, nil
 }
 
-// GetUint64 returns a number of raft.
+// GetUint64 returns a number of raft's stable store.
 func (s *Store) GetUint64(key []byte) (uint64, error) {
 	value, err := s.Get(key)
 	if err != nil {
@@ -111,19 +111,19 @@ func (s *Store) GetUint64(key []byte) (uint64, error) {
 	return binary.BigEndian.Uint64(value), nil
 }
 
-// Set stores a value of raft.
+// Set stores a value in raft's stable store.
 func (s *Store) Set(key, value []byte) error {
-	if err := s.awaitTurnOfValue(); err != nil {
+	if err := s.awaitBeforeSet(); err != nil {
 		return err
 	}
-	return s.write("a write", func() error { return s.db.Set(key, sealedValue(key, value)) })
+	return s.write("a write", func() error { return s.db.Set(key, valueWithChecksum(key, value)) })
 }
 
-// SetUint64 stores a number of raft. It waits for space, because raft can't go on without its term.
-// When raft starts or founds a cluster, it stores a term that is already stored. SetUint64 then
-// writes nothing, because raft panics if a write fails.
+// SetUint64 stores a number of raft's stable store. It waits for space, because raft can't go on
+// without its term. When raft starts or bootstraps a cluster, it stores a term that is already
+// stored. SetUint64 then writes nothing, because raft panics if a write fails.
 func (s *Store) SetUint64(key []byte, value uint64) error {
-	if err := s.awaitTurnOfValue(); err != nil {
+	if err := s.awaitBeforeSet(); err != nil {
 		return err
 	}
 	if bytes.Equal(key, KeyCurrentTerm) {
@@ -136,7 +136,7 @@ func (s *Store) SetUint64(key []byte, value uint64) error {
 			return err
 		}
 	}
-	return s.insist("a write", func() error { return s.db.Set(key, sealedValue(key, uint64Bytes(value))) })
+	return s.writeOrWait("a write", func() error { return s.db.Set(key, valueWithChecksum(key, uint64Bytes(value))) })
 }
 
 // forgetVote removes the candidate of the last vote. Raft stores the term of a vote before its
@@ -151,7 +151,7 @@ func (s *Store) forgetVote() error {
 	case err != nil:
 		return err
 	}
-	return s.insist("a write", func() error { return s.db.Set(keyLastVoteCand, sealedValue(keyLastVoteCand, nil)) })
+	return s.writeOrWait("a write", func() error { return s.db.Set(keyLastVoteCand, valueWithChecksum(keyLastVoteCand, nil)) })
 }
 
 func uint64Bytes(v uint64) []byte { return binary.BigEndian.AppendUint64(nil, v) }

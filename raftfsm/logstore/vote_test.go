@@ -12,7 +12,7 @@ import (
 // Raft stores a vote in two writes. If the second one is missing, the member must not vote in the
 // new term for the candidate of an earlier one. Raft would not compare the logs.
 func TestHalfAVoteIsNone(t *testing.T) {
-	s, err := guard(memoryLog{raft.NewInmemStore()}, "log", func(err error) { t.Error(err) })
+	s, err := newStore(memoryLog{raft.NewInmemStore()}, "log", func(err error) { t.Error(err) })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -26,7 +26,7 @@ func TestHalfAVoteIsNone(t *testing.T) {
 			{Index: 2, Term: 3, Type: raft.LogNoop},
 		}),
 		s.SetUint64(KeyCurrentTerm, 3), s.SetUint64(KeyLastVoteTerm, 3), s.Set(keyLastVoteCand, []byte("a:1")),
-		// Another candidate asks in term 4. The member ends before it has stored that candidate.
+		// Another candidate asks in term 4. The member stops before it has stored that candidate.
 		s.SetUint64(KeyCurrentTerm, 4), s.SetUint64(KeyLastVoteTerm, 4),
 	)
 	if err != nil {
@@ -44,15 +44,15 @@ func TestHalfAVoteIsNone(t *testing.T) {
 	}
 	defer func() { _ = r.Shutdown().Error() }()
 	ask := func(term, lastTerm, lastIndex uint64) bool {
-		var answer raft.RequestVoteResponse
+		var resp raft.RequestVoteResponse
 		err := candidate.RequestVote("c", "c:1", &raft.RequestVoteRequest{
 			RPCHeader: raft.RPCHeader{ProtocolVersion: 3, ID: []byte("a"), Addr: []byte("a:1")},
 			Term:      term, LastLogTerm: lastTerm, LastLogIndex: lastIndex,
-		}, &answer)
+		}, &resp)
 		if err != nil {
 			t.Fatal(err)
 		}
-		return answer.Granted
+		return resp.Granted
 	}
 	if ask(4, 1, 1) {
 		t.Error("a candidate whose log lacks an entry got the vote")

@@ -18,7 +18,7 @@ import (
 // or if the log ends before a recorded entry. Damage to the last batch looks like an interrupted
 // write until its entries are recorded.
 //
-// Earlier segments are complete. Their entries have checksums, see unseal.
+// Earlier segments are complete. Their entries have checksums, see stripChecksum.
 
 // A segment of raft-wal consists of frames, which begin at multiples of eight bytes. The head of a
 // frame has a type, three zeros, and the length of the content. The last frame of a batch has the
@@ -38,8 +38,8 @@ type walTail struct {
 	indexStart uint64
 	// torn is the number of bytes after end.
 	torn int
-	// lost is set if these bytes have a whole batch.
-	lost bool
+	// hasLostBatch is set if these bytes have a whole batch.
+	hasLostBatch bool
 }
 
 // readTail reads a segment.
@@ -69,7 +69,7 @@ frames:
 	}
 	rest := data[t.end:]
 	rest = rest[:writtenLength(rest)]
-	t.torn, t.lost = len(rest), hasBatch(rest)
+	t.torn, t.hasLostBatch = len(rest), hasBatch(rest)
 	return t
 }
 

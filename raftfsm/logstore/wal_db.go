@@ -18,8 +18,8 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/disk"
 )
 
-// walSegment is the size in bytes of a full segment.
-const walSegment = 64 << 20
+// walSegmentBytes is the size in bytes of a full segment.
+const walSegmentBytes = 64 << 20
 
 // WALOptions let tests change how a WAL works.
 type WALOptions struct {
@@ -40,9 +40,9 @@ func openWAL(dir string, o WALOptions, fail func(error)) (*Store, error) {
 	if err != nil {
 		return nil, boltfile.OpenError(dir, err)
 	}
-	log, err := guard(db, dir, fail)
+	log, err := newStore(db, dir, fail)
 	if err == nil {
-		log.noteEnd = db.noteEnd
+		log.recordEnd = db.recordEnd
 	}
 	return log, err
 }
@@ -67,8 +67,8 @@ type walDB struct {
 	mu  sync.RWMutex
 	log *wal.WAL
 
-	// ends is held while entries are dropped, and while the end of the log is recorded.
-	ends sync.Mutex
+	// endMu is held while entries are dropped, and while the end of the log is recorded.
+	endMu sync.Mutex
 
 	failureMu sync.Mutex
 	// stale is set if a write found no space. The log must be reopened before the next write.
@@ -86,11 +86,11 @@ func openWALDB(dir string, o WALOptions) (*walDB, error) {
 		return nil, err
 	}
 	w := &walDB{dir: dir, options: o, meta: meta, writing: disk.NewLock()}
-	w.files = &walFiles{VFS: walfs.New(), failed: w.failed}
+	w.files = &walFiles{VFS: walfs.New(), failed: w.recordFailure}
 	if o.Files != nil {
 		w.files = o.Files(w.files)
 	}
-	meta.failed, meta.around = w.failed, o.AroundMeta
+	meta.failed, meta.wrapWrite = w.recordFailure, o.AroundMeta
 	if w.log, err = w.open(); err != nil {
 		return nil, errors.Join(err, meta.close())
 	}
@@ -99,7 +99,7 @@ func openWALDB(dir string, o WALOptions) (*walDB, error) {
 
 // open checks and repairs the files, and opens them.
 func (w *walDB) open() (log *wal.WAL, err error) {
-	if err := mendWAL(w.dir, w.files, w.meta); err != nil {
+	if err := repairWAL(w.dir, w.files, w.meta); err != nil {
 		return nil, err
 	}
 	err = disk.Guarded(w.dir, func() (err error) {
@@ -120,8 +120,8 @@ func (w *walDB) open() (log *wal.WAL, err error) {
 	return log, nil
 }
 
-// failed records the error of a write.
-func (w *walDB) failed(err error) {
+// recordFailure records the error of a write.
+func (w *walDB) recordFailure(err error) {
 	w.failureMu.Lock()
 	defer w.failureMu.Unlock()
 	if disk.IsFull(err) {
@@ -145,7 +145,7 @@ func (w *walDB) reopen() error {
 	}
 	log, err := w.open()
 	if err != nil {
-		w.failed(err)
+		w.recordFailure(err)
 		return err
 	}
 	w.mu.Lock()
@@ -159,8 +159,8 @@ func (w *walDB) reopen() error {
 }
 
 // reopenSoon reopens the log in the background. That takes up to a few tenths of a second. If the
-// next write did it, raft could not answer heartbeats meanwhile. If it fails, the next write tries
-// again or returns the reason.
+// next write did it, raft could not respond to heartbeats meanwhile. If it fails, the next write
+// tries again or returns the reason.
 func (w *walDB) reopenSoon() {
 	w.reopening.Go(func() {
 		w.writing.Lock()
@@ -190,7 +190,7 @@ func (w *walDB) write(call func(*wal.WAL) error) error {
 				continue
 			}
 		}
-		w.failed(err)
+		w.recordFailure(err)
 		if disk.IsFull(err) {
 			w.reopenSoon()
 		}
@@ -204,9 +204,9 @@ func (w *walDB) StoreLogs(logs []*raft.Log) error {
 		return err
 	}
 	// The first write to a segment is recorded. So a used segment is never taken for a new one.
-	list, noted := w.meta.known()
-	if n := len(list.Segments); n > 0 && noted < list.Segments[n-1].BaseIndex {
-		if err := w.noteEnd(); err != nil && !disk.IsFull(err) { // a later write records it
+	list, recordedEnd := w.meta.current()
+	if n := len(list.Segments); n > 0 && recordedEnd < list.Segments[n-1].BaseIndex {
+		if err := w.recordEnd(); err != nil && !disk.IsFull(err) { // a later write records it
 			return err
 		}
 	}
@@ -218,8 +218,8 @@ func (w *walDB) StoreLog(log *raft.Log) error { return w.StoreLogs([]*raft.Log{l
 
 // DeleteRange drops entries at one end of the log.
 func (w *walDB) DeleteRange(first, last uint64) error {
-	w.ends.Lock()
-	defer w.ends.Unlock()
+	w.endMu.Lock()
+	defer w.endMu.Unlock()
 	defer w.meta.setCeiling(math.MaxUint64)
 	return w.write(func(log *wal.WAL) error {
 		begin, err := log.FirstIndex()
@@ -241,10 +241,10 @@ func (w *walDB) DeleteRange(first, last uint64) error {
 	})
 }
 
-// noteEnd records the end of the log, so that the next start notices missing entries.
-func (w *walDB) noteEnd() error {
-	w.ends.Lock()
-	defer w.ends.Unlock()
+// recordEnd records the end of the log, so that the next start notices missing entries.
+func (w *walDB) recordEnd() error {
+	w.endMu.Lock()
+	defer w.endMu.Unlock()
 	if stale, failure := w.state(); stale || failure != nil {
 		return failure
 	}
@@ -252,7 +252,7 @@ func (w *walDB) noteEnd() error {
 	if err != nil {
 		return err
 	}
-	return w.meta.note(end)
+	return w.meta.recordEnd(end)
 }
 
 // FirstIndex returns the index of the first entry, or 0 if the log is empty.
@@ -305,7 +305,7 @@ func (w *walDB) Close() error {
 	w.reopening.Wait()
 	var err error
 	if _, failure := w.state(); failure == nil {
-		err = w.noteEnd()
+		err = w.recordEnd()
 	}
 	if disk.IsFull(err) {
 		err = nil

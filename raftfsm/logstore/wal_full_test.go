@@ -184,7 +184,7 @@ func TestStartOfWALOnAFullDisk(t *testing.T) {
 	_ = log.Close()
 	for _, key := range [][]byte{KeyCurrentTerm, keyCheckedFrom} {
 		full := fullLog{memoryLog{raft.NewInmemStore()}, string(key)}
-		if _, err := guard(full, "log", func(error) {}); !errors.Is(err, metasrv.ErrDiskFull) || !strings.Contains(err.Error(), want) {
+		if _, err := newStore(full, "log", func(error) {}); !errors.Is(err, metasrv.ErrDiskFull) || !strings.Contains(err.Error(), want) {
 			t.Errorf("a log without %s opened with %v; want that it %s", key, err, want)
 		}
 	}

@@ -23,9 +23,9 @@ import (
 // These are the keys of the list of segments, of its checksum, and of the last entry that the log
 // is known to have. Early versions stored only the list.
 var (
-	walListKey  = []byte(metadb.MetaKey)
-	walSumKey   = []byte("metasrv.Sum")
-	walNotedKey = []byte("metasrv.Noted")
+	walListKey = []byte(metadb.MetaKey)
+	walSumKey  = []byte("metasrv.Sum")
+	walEndKey  = []byte("metasrv.Noted")
 )
 
 // walMeta is the file in which raft-wal stores the list of segments and the values of raft. It adds
@@ -35,15 +35,15 @@ type walMeta struct {
 	// failed receives each error of a write to the list. raft-wal only logs this error when a
 	// segment is full.
 	failed func(error)
-	// around makes each write in tests. It is nil otherwise.
-	around func(write func() error) error
+	// wrapWrite makes each write in tests. It is nil otherwise.
+	wrapWrite func(write func() error) error
 
 	mu sync.Mutex
-	// list is the list on the disk. noted is the index of the last entry that the log is known to
-	// have.
-	list  types.PersistentState
-	noted uint64
-	// ceiling limits noted in the next lists, because later entries are about to be dropped.
+	// list is the list on the disk. recordedEnd is the index of the last entry that the log is
+	// known to have.
+	list        types.PersistentState
+	recordedEnd uint64
+	// ceiling limits recordedEnd in the next lists, because later entries are about to be dropped.
 	ceiling uint64
 }
 
@@ -82,9 +82,9 @@ func openWALMeta(dir string) (*walMeta, error) {
 func (m *walMeta) read(tx *bbolt.Tx) error {
 	path := m.db.Path()
 	bucket := tx.Bucket([]byte(metadb.MetaBucket))
-	list, sum, noted := bucket.Get(walListKey), bucket.Get(walSumKey), bucket.Get(walNotedKey)
+	list, sum, recordedEnd := bucket.Get(walListKey), bucket.Get(walSumKey), bucket.Get(walEndKey)
 	keys := 0
-	for _, v := range [][]byte{list, sum, noted} {
+	for _, v := range [][]byte{list, sum, recordedEnd} {
 		if v != nil {
 			keys++
 		}
@@ -97,15 +97,15 @@ func (m *walMeta) read(tx *bbolt.Tx) error {
 	case list == nil:
 		return nil
 	case sum != nil && (len(sum) != crc32.Size || binary.BigEndian.Uint32(sum) != crc32.Checksum(list, castagnoli)),
-		sum == nil && noted != nil:
+		sum == nil && recordedEnd != nil:
 		return disk.Damaged(path, "the checksum of the list of segments is wrong")
 	}
-	if noted != nil {
-		value, ok := unsealValue(walNotedKey, noted)
+	if recordedEnd != nil {
+		value, ok := stripValueChecksum(walEndKey, recordedEnd)
 		if !ok || len(value) != 8 {
-			return disk.Damaged(path, "the checksum of %s is wrong", walNotedKey)
+			return disk.Damaged(path, "the checksum of %s is wrong", walEndKey)
 		}
-		m.noted = binary.BigEndian.Uint64(value)
+		m.recordedEnd = binary.BigEndian.Uint64(value)
 	}
 	if err := json.Unmarshal(list, &m.list); err != nil {
 		return disk.Damaged(path, "the list of segments: %v", err)
@@ -124,25 +124,25 @@ func (m *walMeta) Load(string) (types.PersistentState, error) {
 func (m *walMeta) CommitState(list types.PersistentState) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	err := m.commit(list, min(m.noted, m.ceiling))
+	err := m.commit(list, min(m.recordedEnd, m.ceiling))
 	if err != nil && m.failed != nil {
 		m.failed(err)
 	}
 	return err
 }
 
-// note records that the log has all entries up to an index.
-func (m *walMeta) note(index uint64) error {
+// recordEnd records that the log has all entries up to an index.
+func (m *walMeta) recordEnd(index uint64) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if index <= m.noted {
+	if index <= m.recordedEnd {
 		return nil
 	}
 	return m.commit(m.list, index)
 }
 
 // commit stores a list. The caller holds m.mu.
-func (m *walMeta) commit(list types.PersistentState, noted uint64) error {
+func (m *walMeta) commit(list types.PersistentState, recordedEnd uint64) error {
 	encoded, err := json.Marshal(list)
 	if err != nil {
 		return fmt.Errorf("encode the list of segments: %w", err)
@@ -151,10 +151,10 @@ func (m *walMeta) commit(list types.PersistentState, noted uint64) error {
 		return errors.Join(
 			bucket.Put(walListKey, encoded),
 			bucket.Put(walSumKey, binary.BigEndian.AppendUint32(nil, crc32.Checksum(encoded, castagnoli))),
-			bucket.Put(walNotedKey, sealedValue(walNotedKey, uint64Bytes(noted))))
+			bucket.Put(walEndKey, valueWithChecksum(walEndKey, uint64Bytes(recordedEnd))))
 	})
 	if err == nil {
-		m.list, m.noted = list, noted
+		m.list, m.recordedEnd = list, recordedEnd
 	}
 	return err
 }
@@ -167,11 +167,11 @@ func (m *walMeta) setCeiling(ceiling uint64) {
 	m.ceiling = ceiling
 }
 
-// known returns the list of segments, and the recorded end of the log.
-func (m *walMeta) known() (types.PersistentState, uint64) {
+// current returns the list of segments, and the recorded end of the log.
+func (m *walMeta) current() (types.PersistentState, uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.list, m.noted
+	return m.list, m.recordedEnd
 }
 
 // GetStable implements types.MetaStore.
@@ -196,8 +196,8 @@ func (m *walMeta) update(bucket string, change func(*bbolt.Bucket) error) error 
 			return m.db.Update(func(tx *bbolt.Tx) error { return change(tx.Bucket([]byte(bucket))) })
 		})
 	}
-	if m.around != nil {
-		return m.around(write)
+	if m.wrapWrite != nil {
+		return m.wrapWrite(write)
 	}
 	return write()
 }

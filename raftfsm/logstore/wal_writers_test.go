@@ -15,8 +15,8 @@ import (
 	"github.com/metasrv/metasrv"
 )
 
-// mistakeTime is how long the tests wait for something that must not happen.
-const mistakeTime = 100 * time.Millisecond
+// negativeWait is how long the tests wait for something that must not happen.
+const negativeWait = 100 * time.Millisecond
 
 // slowWAL creates a segment slowly once it is armed, unless another segment is created meanwhile.
 type slowWAL struct {
@@ -29,7 +29,7 @@ func (s *slowWAL) Create(dir, name string, size uint64) (types.WritableFile, err
 	if s.armed.Swap(false) {
 		select {
 		case <-s.again:
-		case <-time.After(mistakeTime):
+		case <-time.After(negativeWait):
 		}
 		return s.VFS.Create(dir, name, size)
 	}
@@ -56,7 +56,7 @@ func TestFullDiskOfOneWriterOfWAL(t *testing.T) {
 	next := uint64(1)
 	entries := func(n int) (list []*raft.Log) {
 		for range n {
-			list = append(list, sealed([]*raft.Log{{Index: next, Term: 1, Data: make([]byte, 100)}})...)
+			list = append(list, withChecksums([]*raft.Log{{Index: next, Term: 1, Data: make([]byte, 100)}})...)
 			next++
 		}
 		return list
@@ -74,7 +74,7 @@ func TestFullDiskOfOneWriterOfWAL(t *testing.T) {
 		}()
 		select {
 		case <-dropped: // it must not succeed
-		case <-time.After(mistakeTime):
+		case <-time.After(negativeWait):
 		}
 		faults.list.Store(nil)
 		slow.armed.Store(true)
@@ -137,7 +137,7 @@ func (f *gatedWALFile) WriteAt(data []byte, at int64) (int, error) {
 	return f.WritableFile.WriteAt(data, at)
 }
 
-// A log that found no space is reopened in the background, because raft must answer heartbeats
+// A log that found no space is reopened in the background, because raft must respond to heartbeats
 // meanwhile.
 func TestWALIsOpenedAnewBesideItsUsers(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "wal")

@@ -35,7 +35,7 @@ func (f *Feed) Publish(revisions []state.Revision) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for i := range revisions {
-		f.bytes += size(&revisions[i])
+		f.bytes += revisionBytes(&revisions[i])
 	}
 	f.ring = append(f.ring, revisions...)
 	f.last = revisions[len(revisions)-1].Number
@@ -51,10 +51,10 @@ func (f *Feed) trim() {
 	}
 	drop := 0
 	for f.bytes > f.limit*3/4 && drop < len(f.ring)-1 {
-		f.bytes -= size(&f.ring[drop])
+		f.bytes -= revisionBytes(&f.ring[drop])
 		drop++
 	}
-	// Allocate room for the revisions until the next trim. Growing in steps would copy the ring
+	// Allocate capacity for the revisions until the next trim. Growing in steps would copy the ring
 	// several times.
 	kept := f.ring[drop:]
 	f.ring = append(make([]state.Revision, 0, len(kept)+drop*5/4), kept...)
@@ -118,9 +118,9 @@ func (f *Feed) read(from uint64) (found []state.Revision, changed <-chan struct{
 	return nil, f.changed, nil
 }
 
-// size returns the approximate memory that a revision keeps in use. It includes values that are
-// also in the state, because they may be replaced there.
-func size(r *state.Revision) int {
+// revisionBytes returns the approximate memory that a revision keeps in use. It includes values
+// that are also in the state, because they may be replaced there.
+func revisionBytes(r *state.Revision) int {
 	n := 32
 	for i := range r.Changes {
 		n += r.Changes[i].Size() + 64

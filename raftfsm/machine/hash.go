@@ -43,7 +43,7 @@ func mix(h uint64) uint64 {
 // Hash returns the hash of the state, with its position.
 func (v *View) Hash() uint64 { return hashAt(v.sum, v.pos) }
 
-// Hash returns the hash of the present state.
+// Hash returns the hash of the current state.
 func (m *Machine) Hash() uint64 { return hashAt(m.sum, m.pos) }
 
 func hashAt(sum uint64, pos Position) uint64 {

@@ -24,9 +24,9 @@ type Machine struct {
 	sum uint64
 	// results is the approximate size of all results that sessions remember, in bytes.
 	results uint64
-	// known is the highest command version that the machine executes.
-	known uint32
-	// tx is the transaction of the present command.
+	// maxVersion is the highest command version that the machine executes.
+	maxVersion uint32
+	// tx is the transaction of the current command.
 	tx tx
 }
 
@@ -57,8 +57,8 @@ type Outcome struct {
 // New returns a machine with an empty state. It panics if two appliers have the same kind of
 // command, which is a programming error.
 func New(appliers ...state.Applier) *Machine {
-	m := &Machine{commands: make(map[storagepb.CommandKind]executor), known: EntryVersion}
-	for _, a := range append([]state.Applier{m.system()}, appliers...) {
+	m := &Machine{commands: make(map[storagepb.CommandKind]executor), maxVersion: EntryVersion}
+	for _, a := range append([]state.Applier{m.systemApplier()}, appliers...) {
 		for _, kind := range a.Kinds() {
 			if _, taken := m.commands[kind]; taken {
 				panic(fmt.Sprintf("two appliers for %s", kind))
@@ -78,7 +78,7 @@ func (m *Machine) Reset(v *View) {
 	m.results = costOfAll(m)
 }
 
-// View returns the present state.
+// View returns the current state.
 func (m *Machine) View() *View { return &View{tree: m.tree.Copy(), pos: m.pos, sum: m.sum} }
 
 // Get returns the value of a key, which must not be modified.
@@ -94,7 +94,7 @@ func (m *Machine) Revision() uint64 { return m.pos.Revision }
 // ClusterVersion returns the command version that every member knows.
 func (m *Machine) ClusterVersion() uint32 { return m.pos.Version }
 
-// Position returns the position of the present state.
+// Position returns the position of the current state.
 func (m *Machine) Position() Position { return m.pos }
 
 // SkipTo records that the entries up to index don't affect the state.
@@ -106,7 +106,7 @@ func (m *Machine) SkipTo(index, term uint64) { m.pos.Index, m.pos.Term = index, 
 func (m *Machine) Apply(index, term uint64, data []byte) (Outcome, error) {
 	entry := &storagepb.Entry{}
 	err := state.Decode(data, entry)
-	if tooOld := m.check(entry.Version); tooOld != nil {
+	if tooOld := m.checkVersion(entry.Version); tooOld != nil {
 		err = tooOld // a better message than unknown fields
 	}
 	if err != nil {
@@ -123,14 +123,14 @@ func (m *Machine) Apply(index, term uint64, data []byte) (Outcome, error) {
 		Written:   make([]string, 0, len(entry.Commands)),
 		changes:   make([]state.Change, 0, len(entry.Commands)),
 	}
-	room := make([]storagepb.Result, len(entry.Commands))
+	dst := make([]storagepb.Result, len(entry.Commands))
 	for i, c := range entry.Commands {
-		result := &room[i]
+		result := &dst[i]
 		if since := m.Since(c.Kind); since > entry.Version {
 			result, err = refusal(metasrv.ErrClusterVersion.With("%s exists since version %d, so it can't be executed in an entry of version %d",
 				c.Kind, since, entry.Version), m.pos.Revision)
 		} else {
-			result, out.Messages[i], err = m.command(term, c, result, &out)
+			result, out.Messages[i], err = m.applyCommand(term, c, result, &out)
 		}
 		if err != nil {
 			return Outcome{}, fmt.Errorf("entry %d, command %d: %w", index, i, err)
@@ -141,18 +141,18 @@ func (m *Machine) Apply(index, term uint64, data []byte) (Outcome, error) {
 	return out, nil
 }
 
-// command executes a command, at most once if it has an id. It stores the result in room.
-func (m *Machine) command(term uint64, c *storagepb.Command, room *storagepb.Result, out *Outcome) (*storagepb.Result, proto.Message, error) {
+// applyCommand executes a command, at most once if it has an id. It stores the result in dst.
+func (m *Machine) applyCommand(term uint64, c *storagepb.Command, dst *storagepb.Result, out *Outcome) (*storagepb.Result, proto.Message, error) {
 	if c.Id != nil {
-		result, err := m.once(term, c, room, out)
+		result, err := m.executeOnce(term, c, dst, out)
 		return result, nil, err
 	}
-	return m.execute(term, c, room, out)
+	return m.execute(term, c, dst, out)
 }
 
 // execute executes a command. It returns the result without its payload, and the payload as a
 // message.
-func (m *Machine) execute(term uint64, c *storagepb.Command, room *storagepb.Result, out *Outcome) (*storagepb.Result, proto.Message, error) {
+func (m *Machine) execute(term uint64, c *storagepb.Command, dst *storagepb.Result, out *Outcome) (*storagepb.Result, proto.Message, error) {
 	executor, known := m.commands[c.Kind]
 	if !known {
 		return nil, nil, fmt.Errorf("kind %s is unknown to this version of metasrv", c.Kind)
@@ -173,14 +173,14 @@ func (m *Machine) execute(term uint64, c *storagepb.Command, room *storagepb.Res
 		m.pos.Revision++
 		out.Revisions = append(out.Revisions, state.Revision{Number: m.pos.Revision, Changes: changes})
 	}
-	room.Revision = m.pos.Revision
-	return room, message, nil
+	dst.Revision = m.pos.Revision
+	return dst, message, nil
 }
 
 // finish adds the writes of a transaction to the hash and the outcome. It returns the changes for
 // the feed. They have each key once, and not the machine's own keys.
 func (m *Machine) finish(t *tx, out *Outcome) []state.Change {
-	writes := merged(t.writes)
+	writes := mergeWrites(t.writes)
 	out.reserve(writes)
 	before := len(out.changes)
 	for _, w := range writes {
@@ -191,7 +191,7 @@ func (m *Machine) finish(t *tx, out *Outcome) []state.Change {
 		if w.exists {
 			m.sum += pairHash(w.key, w.value)
 		}
-		m.results += costIn(w.key, w.value) - costIn(w.key, w.prev)
+		m.results += costOfEncoded(w.key, w.value) - costOfEncoded(w.key, w.prev)
 		if !isSystem(w.key) && (w.existed || w.exists) {
 			out.changes = append(out.changes, w.change())
 		}
@@ -199,9 +199,9 @@ func (m *Machine) finish(t *tx, out *Outcome) []state.Change {
 	return slices.Clip(out.changes[before:])
 }
 
-// reserve makes room for the changes of a command. If the array is full, it allocates a new one.
-// append would copy the old changes, and the old array stays in memory anyway, because revisions
-// use it.
+// reserve ensures capacity for the changes of a command. If the array is full, it allocates a new
+// one. append would copy the old changes, and the old array stays in memory anyway, because
+// revisions use it.
 func (o *Outcome) reserve(writes []write) {
 	wanted := 0
 	for i := range writes {

@@ -77,7 +77,7 @@ func Member(v Getter, id string) (*storagepb.MemberRecord, bool) {
 // Members returns the records of all members, sorted by id.
 func Members(v state.View) []*storagepb.MemberRecord {
 	var members []*storagepb.MemberRecord
-	for key := range v.Ascend(memberPrefix, end(memberPrefix)) {
+	for key := range v.Ascend(memberPrefix, prefixEnd(memberPrefix)) {
 		record := &storagepb.MemberRecord{}
 		if read(v, key, record) {
 			members = append(members, record)

@@ -48,9 +48,9 @@ func withoutMessage(value []byte) []byte {
 
 func resultBytes(value []byte) uint64 { return uint64(len(withoutMessage(value))) }
 
-// once executes a command with an id at most once, and remembers its result.
-func (m *Machine) once(term uint64, c *storagepb.Command, room *storagepb.Result, out *Outcome) (*storagepb.Result, error) {
-	session, remembered, err := m.recall(c.Id)
+// executeOnce executes a command with an id at most once, and remembers its result.
+func (m *Machine) executeOnce(term uint64, c *storagepb.Command, dst *storagepb.Result, out *Outcome) (*storagepb.Result, error) {
+	session, remembered, err := m.lookupResult(c.Id)
 	switch {
 	case err != nil:
 		return refusal(err, m.pos.Revision)
@@ -72,7 +72,7 @@ func (m *Machine) once(term uint64, c *storagepb.Command, room *storagepb.Result
 		result, err = refusal(full, m.pos.Revision)
 	} else {
 		var message proto.Message
-		if result, message, err = m.execute(term, c, room, out); message != nil {
+		if result, message, err = m.execute(term, c, dst, out); message != nil {
 			result.Payload = state.Encode(message)
 		}
 	}
@@ -105,9 +105,9 @@ func isFinal(r *storagepb.Result) bool {
 	return true
 }
 
-// recall returns the session of a command, and the command's result if it was executed before. It
-// returns ErrSessionExpired if the command must not be executed.
-func (m *Machine) recall(id *storagepb.CommandId) (*storagepb.SessionRecord, *storagepb.Result, error) {
+// lookupResult returns the session of a command, and the command's result if it was executed
+// before. It returns ErrSessionExpired if the command must not be executed.
+func (m *Machine) lookupResult(id *storagepb.CommandId) (*storagepb.SessionRecord, *storagepb.Result, error) {
 	value, ok := m.tree.Get(sessionKey(id.Session))
 	if !ok {
 		return nil, nil, metasrv.ErrSessionExpired.With("session %d is not open", id.Session)
@@ -139,7 +139,7 @@ func Remembered(v state.View, id *storagepb.CommandId) (*storagepb.Result, error
 }
 
 // acknowledge removes the results that the client has acknowledged. The client can't acknowledge
-// the present command yet.
+// the current command yet.
 func acknowledge(t *tx, session *storagepb.SessionRecord, id *storagepb.CommandId) {
 	acknowledged := min(id.Acknowledged, id.Sequence-1)
 	if acknowledged <= session.Acknowledged {

@@ -14,14 +14,14 @@ import (
 // limits, so a change needs a new command version.
 //
 // 1,000 frontends with 64 running requests each have 64,000 results. These are small and take 20
-// MiB. Above crowdedResults, only sessions with many results of their own are refused. So a few
+// MiB. Above softResultLimit, only sessions with many results of their own are refused. So a few
 // clients that never acknowledge results can't stop the others.
 const (
-	maxAllResults  = 128 << 20
-	crowdedResults = maxAllResults / 2
-	// fairResults is the size that a session may always use between crowdedResults and
+	maxAllResults   = 128 << 20
+	softResultLimit = maxAllResults / 2
+	// sessionFairShare is the size that a session may always use between softResultLimit and
 	// maxAllResults.
-	fairResults = 256 << 10
+	sessionFairShare = 256 << 10
 	// resultCost is the approximate memory for a result in addition to its own bytes: its key, and
 	// its place in the tree.
 	resultCost = 256
@@ -38,9 +38,9 @@ const (
 	sessionResultBytesField = 5
 )
 
-// costIn returns the same as costOf for an encoded record, and 0 if the key is not the key of a
-// session.
-func costIn(key string, value []byte) uint64 {
+// costOfEncoded returns the same as costOf for an encoded record, and 0 if the key is not the key
+// of a session.
+func costOfEncoded(key string, value []byte) uint64 {
 	if len(key) != len(sessionPrefix)+len("0000000000000000") || !strings.HasPrefix(key, sessionPrefix) {
 		return 0
 	}
@@ -74,7 +74,7 @@ func (m *Machine) checkResults(id *storagepb.CommandId, session *storagepb.Sessi
 	}
 	own := costOf(session)
 	all := own + others
-	if m.pos.Version < resultsSince || all < crowdedResults || all < maxAllResults && own < fairResults {
+	if m.pos.Version < resultsSince || all < softResultLimit || all < maxAllResults && own < sessionFairShare {
 		return nil
 	}
 	return metasrv.ErrSessionFull.With("unacknowledged results take %d MiB in all sessions, and at most %d MiB are allowed. They take %d KiB "+

@@ -34,7 +34,7 @@ func TestResultsOfAllSessionsAreBounded(t *testing.T) {
 	f.do(put, &storagepb.Put{Key: []byte("a"), Value: []byte(value)})
 
 	greedy := f.fill(t, value, 2)
-	if all := costOfAll(f.View()); all > crowdedResults+2*uint64(len(value)) {
+	if all := costOfAll(f.View()); all > softResultLimit+2*uint64(len(value)) {
 		t.Errorf("%d sessions with two results each have %d MiB", len(greedy), all>>20)
 	}
 	f.do(put, &storagepb.Put{Key: []byte("a"), Value: []byte("1")})

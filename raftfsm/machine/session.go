@@ -161,7 +161,7 @@ func SessionsBehind(v state.View, id uint64) iter.Seq2[uint64, *storagepb.Sessio
 
 // firstSession returns the first session key that isn't less than from, or "".
 func firstSession(v state.View, from string) string {
-	for key := range v.Ascend(from, end(sessionPrefix)) {
+	for key := range v.Ascend(from, prefixEnd(sessionPrefix)) {
 		return key
 	}
 	return ""

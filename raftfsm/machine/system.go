@@ -15,8 +15,9 @@ const (
 	leaderKey  = SystemPrefix + "leader"
 )
 
-// system returns the applier of the machine's own commands, which are about members and sessions.
-func (m *Machine) system() state.Applier {
+// systemApplier returns the applier of the machine's own commands, which are about members and
+// sessions.
+func (m *Machine) systemApplier() state.Applier {
 	return state.NewApplier(
 		state.On(storagepb.CommandKind_COMMAND_KIND_LEADER_ESTABLISHED, leaderEstablished),
 		state.On(storagepb.CommandKind_COMMAND_KIND_PUBLISH_MEMBER, publishMember),

@@ -16,9 +16,9 @@ type tx struct {
 	version  uint32
 	// writes has the writes in order.
 	writes []write
-	// found is the place of the key that was read last, if nothing was written since. Usually that
-	// key is written next.
-	found tree.Place
+	// lastRead is the place of the key that was read last, if nothing was written since. Usually
+	// that key is written next.
+	lastRead tree.Place
 }
 
 // write is a key with its values before and after. existed and exists distinguish an empty value
@@ -29,15 +29,15 @@ type write struct {
 	existed, exists bool
 }
 
-// maxRoom is the number of writes for which memory is kept between commands. Up to this number,
-// merged searches the list from the start.
-const maxRoom = 16
+// maxReusedWrites is the number of writes for which memory is kept between commands. Up to this
+// number, mergeWrites searches the list from the start.
+const maxReusedWrites = 16
 
 // begin makes t the transaction of the next command. It uses the memory for the list of writes
 // again.
 func (t *tx) begin(m *Machine) {
 	writes := t.writes[:0]
-	if cap(writes) > maxRoom {
+	if cap(writes) > maxReusedWrites {
 		writes = nil
 	}
 	clear(writes[:cap(writes)])
@@ -45,8 +45,8 @@ func (t *tx) begin(m *Machine) {
 }
 
 func (t *tx) Get(key string) ([]byte, bool) {
-	t.found = t.tree.Find(key)
-	return t.found.Value()
+	t.lastRead = t.tree.Find(key)
+	return t.lastRead.Value()
 }
 
 // Ascend iterates over a copy, so that an applier can write at the same time.
@@ -59,18 +59,18 @@ func (t *tx) ClusterVersion() uint32 { return t.version }
 func (t *tx) Now() state.LeaderTime  { return t.now }
 
 func (t *tx) Put(key string, value []byte) {
-	own, prev, existed := t.tree.Replace(t.found, key, value)
+	own, prev, existed := t.tree.Replace(t.lastRead, key, value)
 	if existed {
 		key = own // shares the tree's copy of the key with the feed and the next flush
 	} else {
 		prev, existed = t.tree.Set(key, value)
 	}
-	t.found = tree.Place{}
+	t.lastRead = tree.Place{}
 	t.writes = append(t.writes, write{key: key, prev: prev, value: value, existed: existed, exists: true})
 }
 
 func (t *tx) Delete(key string) {
-	t.found = tree.Place{}
+	t.lastRead = tree.Place{}
 	if prev, existed := t.tree.Delete(key); existed {
 		t.writes = append(t.writes, write{key: key, prev: prev, existed: true})
 	}
@@ -87,33 +87,33 @@ func (t *tx) rollback() {
 	t.writes = nil
 }
 
-// merged merges all writes of a key into one, with the value before the first write and the value
-// after the last. It uses the memory of the list for its result.
-func merged(writes []write) []write {
-	whole := writes[:0]
-	// find returns the index of a key in whole. It returns -1 for a new key, which is then
+// mergeWrites merges all writes of a key into one, with the value before the first write and the
+// value after the last. It uses the memory of the list for its result.
+func mergeWrites(writes []write) []write {
+	merged := writes[:0]
+	// find returns the index of a key in merged. It returns -1 for a new key, which is then
 	// appended.
 	find := func(key string) int {
-		return slices.IndexFunc(whole, func(w write) bool { return w.key == key })
+		return slices.IndexFunc(merged, func(w write) bool { return w.key == key })
 	}
-	if len(writes) > maxRoom {
+	if len(writes) > maxReusedWrites {
 		at := make(map[string]int, len(writes))
 		find = func(key string) int {
 			if i, again := at[key]; again {
 				return i
 			}
-			at[key] = len(whole)
+			at[key] = len(merged)
 			return -1
 		}
 	}
 	for _, w := range writes {
 		if i := find(w.key); i >= 0 {
-			whole[i].value, whole[i].exists = w.value, w.exists
+			merged[i].value, merged[i].exists = w.value, w.exists
 			continue
 		}
-		whole = append(whole, w)
+		merged = append(merged, w)
 	}
-	return whole
+	return merged
 }
 
 func (w *write) change() state.Change {

@@ -15,7 +15,7 @@ import (
 func TestWritesOfAKeyAreJoined(t *testing.T) {
 	property.Check(t, func(t *rapid.T) {
 		var writes, want []write
-		n := rapid.IntRange(0, 3*maxRoom).Draw(t, "writes")
+		n := rapid.IntRange(0, 3*maxReusedWrites).Draw(t, "writes")
 		for i := range n {
 			w := write{
 				key:  fmt.Sprint(rapid.IntRange(0, n).Draw(t, "key")),
@@ -33,7 +33,7 @@ func TestWritesOfAKeyAreJoined(t *testing.T) {
 				want = append(want, w)
 			}
 		}
-		if diff := cmp.Diff(want, merged(writes), cmp.AllowUnexported(write{})); diff != "" {
+		if diff := cmp.Diff(want, mergeWrites(writes), cmp.AllowUnexported(write{})); diff != "" {
 			t.Fatal(diff)
 		}
 	})

@@ -29,12 +29,12 @@ func (e *TooOldError) Error() string {
 }
 
 // Know sets the highest version that the machine executes, to imitate an older or newer build.
-func (m *Machine) Know(version uint32) { m.known = version }
+func (m *Machine) Know(version uint32) { m.maxVersion = version }
 
-// check returns a TooOldError if the machine doesn't know a version.
-func (m *Machine) check(version uint32) error {
-	if version > m.known {
-		return &TooOldError{Need: version, Known: m.known}
+// checkVersion returns a TooOldError if the machine doesn't know a version.
+func (m *Machine) checkVersion(version uint32) error {
+	if version > m.maxVersion {
+		return &TooOldError{Need: version, Known: m.maxVersion}
 	}
 	return nil
 }
@@ -100,9 +100,9 @@ func CommandVersion(member *storagepb.MemberRecord) uint32 {
 // the higher version.
 func (m *Machine) setClusterVersion(tx state.Tx, c *storagepb.SetClusterVersion) (*emptypb.Empty, error) {
 	cluster := Cluster(tx)
-	present := tx.ClusterVersion()
-	if cluster == nil || c.From != present || c.Version <= present {
-		return nil, metasrv.ErrClusterVersion.With("the cluster has version %d, so it can't go from %d to %d", present, c.From, c.Version)
+	current := tx.ClusterVersion()
+	if cluster == nil || c.From != current || c.Version <= current {
+		return nil, metasrv.ErrClusterVersion.With("the cluster has version %d, so it can't go from %d to %d", current, c.From, c.Version)
 	}
 	for _, member := range Members(tx) {
 		if known := CommandVersion(member); known < c.Version {
@@ -110,7 +110,7 @@ func (m *Machine) setClusterVersion(tx state.Tx, c *storagepb.SetClusterVersion)
 				c.Version, member.Id, member.Version, known)
 		}
 	}
-	if err := m.check(c.Version); err != nil {
+	if err := m.checkVersion(c.Version); err != nil {
 		return nil, err
 	}
 	cluster.Version = c.Version

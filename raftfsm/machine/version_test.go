@@ -74,8 +74,8 @@ func TestLaterVersionStopsTheMember(t *testing.T) {
 }
 
 // A later build may have written unknown fields beside the cluster version. The version must be
-// read all the same, because the message must say that the member is too old, and not that the
-// state is damaged.
+// read anyway, because the message must say that the member is too old, and not that the state is
+// damaged.
 func TestVersionOfALaterBuildIsRead(t *testing.T) {
 	record := append(state.Encode(&storagepb.ClusterRecord{ClusterId: 1, Version: 3}), 0xf8, 0x7f, 1) // field 2047
 	v := NewView(Position{}, maps.All(map[string][]byte{clusterKey: record}))

@@ -78,6 +78,6 @@ func ascend(t *tree.Map, from, to string) iter.Seq2[string, []byte] {
 	}
 }
 
-// end returns the first key after all keys with a prefix that ends with '/', because '0' follows
-// '/'.
-func end(prefix string) string { return prefix[:len(prefix)-1] + "0" }
+// prefixEnd returns the first key after all keys with a prefix that ends with '/', because '0'
+// follows '/'.
+func prefixEnd(prefix string) string { return prefix[:len(prefix)-1] + "0" }

@@ -49,7 +49,7 @@ func (c *conn) SetDeadline(t time.Time) error {
 func (c *conn) SetReadDeadline(t time.Time) error {
 	c.net.mu.Lock()
 	defer c.net.mu.Unlock()
-	c.in.readBy = t
+	c.in.readDeadline = t
 	c.in.wake()
 	return nil
 }
@@ -57,7 +57,7 @@ func (c *conn) SetReadDeadline(t time.Time) error {
 func (c *conn) SetWriteDeadline(t time.Time) error {
 	c.net.mu.Lock()
 	defer c.net.mu.Unlock()
-	c.out.writeBy = t
+	c.out.writeDeadline = t
 	c.out.wake()
 	return nil
 }
@@ -70,11 +70,11 @@ type pipe struct {
 	bytes   int
 	changed chan struct{}
 	// last is the arrival time of the latest chunk. Later chunks arrive after it.
-	last            time.Time
-	readBy, writeBy time.Time
-	// closed is set when the sender has ended the stream, and deaf when the reader has closed its
-	// end. broken is set when the connection was reset, so the data in transit is lost.
-	closed, deaf, broken bool
+	last                        time.Time
+	readDeadline, writeDeadline time.Time
+	// closed is set when the sender has ended the stream, and readerClosed when the reader has
+	// closed its end. broken is set when the connection was reset, so the data in transit is lost.
+	closed, readerClosed, broken bool
 }
 
 // chunk has the data of one write. The last chunk of a stream has no data.
@@ -105,7 +105,7 @@ func (p *pipe) finish() {
 }
 
 func (p *pipe) abandon() {
-	p.deaf = true
+	p.readerClosed = true
 	p.wake()
 }
 
@@ -126,16 +126,16 @@ func (p *pipe) read(b []byte) (int, error) {
 	for {
 		now := time.Now()
 		switch {
-		case p.deaf:
+		case p.readerClosed:
 			return 0, net.ErrClosed
 		case p.broken:
 			return 0, errReset
-		case passed(p.readBy, now):
+		case passed(p.readDeadline, now):
 			return 0, os.ErrDeadlineExceeded
 		case len(b) == 0:
 			return 0, nil
 		}
-		next := p.readBy
+		next := p.readDeadline
 		if len(p.chunks) > 0 && !p.link.held {
 			head := &p.chunks[0]
 			if !head.due.After(now) {
@@ -172,9 +172,9 @@ func (p *pipe) write(b []byte) (int, error) {
 		switch {
 		case p.closed:
 			return 0, net.ErrClosed
-		case p.broken, p.deaf:
+		case p.broken, p.readerClosed:
 			return 0, errReset
-		case passed(p.writeBy, now):
+		case passed(p.writeDeadline, now):
 			return 0, os.ErrDeadlineExceeded
 		case len(b) == 0:
 			return 0, nil
@@ -182,7 +182,7 @@ func (p *pipe) write(b []byte) (int, error) {
 			p.send(append([]byte(nil), b...))
 			return len(b), nil
 		}
-		p.wait(p.writeBy, now)
+		p.wait(p.writeDeadline, now)
 	}
 }
 

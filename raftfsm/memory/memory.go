@@ -54,7 +54,7 @@ func NewAt(version uint32, appliers ...state.Applier) *Node {
 	return &Node{machine: m, feed: machine.NewFeed(0, feedBytes), view: m.View(), term: 1}
 }
 
-// From returns a node that continues from a state, such as the result of machine.Adopt.
+// From returns a node that continues from a state, such as the result of machine.Restore.
 func From(view *machine.View, appliers ...state.Applier) *Node {
 	m, pos := machine.New(appliers...), view.Position()
 	m.Reset(view)
@@ -111,7 +111,7 @@ func (n *Node) Propose(ctx context.Context, p state.Proposal) (state.Result, err
 	return machine.ResultOf(out.Encoded()[0])
 }
 
-// View returns the present state.
+// View returns the current state.
 func (n *Node) View() state.View {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -145,13 +145,13 @@ func (v quarantined) Get(key string) ([]byte, bool) {
 	return v.View.Get(key)
 }
 
-// Barrier returns the present state.
+// Barrier returns the current state.
 func (n *Node) Barrier(ctx context.Context) (state.View, error) { return n.View(), ctx.Err() }
 
-// Read returns the revisions from one on, as state.Feed.
+// Read implements state.Feed.
 func (n *Node) Read(ctx context.Context, from uint64) ([]state.Revision, error) {
 	return n.feed.Read(ctx, from)
 }
 
-// Remembered returns what the feed holds, as state.Feed.
+// Remembered implements state.Feed.
 func (n *Node) Remembered() (oldest uint64, bytes int) { return n.feed.Remembered() }

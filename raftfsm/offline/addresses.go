@@ -40,12 +40,12 @@ func addressChanges(known, members []raftfsm.Server) ([]raftfsm.AddressChange, e
 		return nil, fmt.Errorf("the list lacks members of the cluster: add %s, with their new addresses", strings.Join(missing, ","))
 	}
 	slices.SortFunc(changes, func(a, b raftfsm.AddressChange) int { return strings.Compare(a.ID, b.ID) })
-	return changes, checkOrder(changes)
+	return changes, checkNoAddressSwap(changes)
 }
 
-// checkOrder returns an error if members exchange their addresses. Raft changes one address at a
-// time, and two members can't have the same address.
-func checkOrder(changes []raftfsm.AddressChange) error {
+// checkNoAddressSwap returns an error if members exchange their addresses. Raft changes one address
+// at a time, and two members can't have the same address.
+func checkNoAddressSwap(changes []raftfsm.AddressChange) error {
 	for _, first := range changes {
 		ring := []string{first.ID}
 		for at := first; at.From != at.To; {

@@ -30,8 +30,8 @@ type cluster struct {
 	servers []raftfsm.Server
 	// nodes has nil for a stopped member.
 	nodes []*raftfsm.Node
-	// founders is the number of servers that found the cluster. The others join it.
-	founders int
+	// initialMembers is the number of servers that bootstrap the cluster. The others join it.
+	initialMembers int
 }
 
 // newCluster starts members a, b, c, ….
@@ -45,7 +45,7 @@ func newCluster(t *testing.T, size int, kind logstore.Kind) *cluster {
 
 // prepareCluster returns a cluster whose members don't run yet. Their data folders are in dir.
 func prepareCluster(t *testing.T, dir string, kind logstore.Kind, ids ...string) *cluster {
-	c := &cluster{t: t, dir: dir, kind: kind, founders: len(ids), nodes: make([]*raftfsm.Node, len(ids))}
+	c := &cluster{t: t, dir: dir, kind: kind, initialMembers: len(ids), nodes: make([]*raftfsm.Node, len(ids))}
 	for _, id := range ids {
 		c.servers = append(c.servers, raftfsm.Server{ID: id, RaftAddr: id + ":3003"})
 	}
@@ -61,13 +61,13 @@ func (c *cluster) folder(i int) string { return filepath.Join(c.dir, c.servers[i
 
 func (c *cluster) config(i int) raftfsm.Config {
 	s, does := c.servers[i], raftfsm.ClusterNew
-	if i >= c.founders {
+	if i >= c.initialMembers {
 		does = raftfsm.ClusterExisting
 	}
 	return raftfsm.Config{
 		MemberID: s.ID, DataDir: c.folder(i), RaftAddr: s.RaftAddr, LogStore: c.kind,
 		Member:         &storagepb.MemberRecord{RaftAddr: s.RaftAddr, GrpcAddr: s.ID + ":3002"},
-		InitialCluster: c.servers[:c.founders], InitialClusterState: does,
+		InitialCluster: c.servers[:c.initialMembers], InitialClusterState: does,
 		Appliers: []state.Applier{kv.NewApplier()},
 		Network:  c.net.Host(s.RaftAddr),
 		Logger:   slog.New(slog.DiscardHandler),

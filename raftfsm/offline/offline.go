@@ -1,4 +1,4 @@
-// Package offline changes members that don't run, if their cluster can't help itself any more:
+// Package offline changes members that don't run, if their cluster can't recover by itself:
 //
 //   - Restore creates the first member of a cluster from a snapshot.
 //   - Rebuild does the same without a snapshot.
@@ -6,8 +6,8 @@
 //   - SetAddresses tells a member the new addresses of all members.
 //
 // After Restore and Recover, acknowledged changes may be missing. So the cluster begins another
-// incarnation, in quarantine. Old members that learn of it end for ever. So both refuse while a
-// majority of the old members answers.
+// incarnation, in quarantine. Old members that learn of it end forever. So both refuse while a
+// majority of the old members responds.
 //
 // The commands are "metasrv restore", "rebuild", "recover" and "set-addresses". This package
 // decides what happens, and raftfsm.Stopped reads and writes the files.
@@ -36,9 +36,9 @@ type Member struct {
 	LogStore logstore.Kind
 	// Network reaches the other members, to ask whether they run. The default is TCP.
 	Network peernet.Network
-	// Adopters raise the numbers that packages assign, such as ids. The new numbers are beyond all
-	// numbers that the outside world can have seen.
-	Adopters []func(state.Tx) error
+	// Adopters are the restore hooks. They raise the numbers that packages assign, such as ids. The
+	// new numbers are beyond all numbers that the outside world can have seen.
+	Adopters []state.RestoreHook
 }
 
 func (m Member) stopped() raftfsm.Stopped {
@@ -57,16 +57,16 @@ func (m Member) Restore(r io.Reader, origin string) (raftfsm.Found, error) {
 		return raftfsm.Found{}, err
 	}
 	saved.LogStore = m.LogStore
-	for _, members := range [][]raftfsm.Member{saved.Members, m.present(saved.Found)} {
+	for _, members := range [][]raftfsm.Member{saved.Members, m.currentMembers(saved.Found)} {
 		found := saved.Found
 		if found.Members = members; !m.isDialled(members) {
 			continue
 		}
-		if err := m.refuseLiving(found, ""); err != nil {
+		if err := m.refuseIfClusterRuns(found, ""); err != nil {
 			return saved.Found, err
 		}
 	}
-	return saved.Found, m.stopped().Create(saved, machine.Adoption{Origin: origin, Adopters: m.Adopters})
+	return saved.Found, m.stopped().Create(saved, machine.RestoreOptions{Origin: origin, Adopters: m.Adopters})
 }
 
 // Rebuild creates a data folder for a cluster whose members and backups are all lost. The state has
@@ -74,7 +74,7 @@ func (m Member) Restore(r io.Reader, origin string) (raftfsm.Found, error) {
 func (m Member) Rebuild(clusterID uint64, origin string) (raftfsm.Found, error) {
 	lost := raftfsm.Lost(clusterID)
 	lost.LogStore = m.LogStore
-	return lost.Found, m.stopped().Create(lost, machine.Adoption{Origin: origin, Adopters: m.Adopters})
+	return lost.Found, m.stopped().Create(lost, machine.RestoreOptions{Origin: origin, Adopters: m.Adopters})
 }
 
 // Recover makes a cluster of one member from a member whose cluster has lost its majority. It
@@ -86,16 +86,16 @@ func (m Member) Recover(origin string, confirm func(raftfsm.Found) error) (found
 	if err != nil {
 		return raftfsm.Found{}, "", err
 	}
-	// Without the id of its cluster, the other members' answers could not be compared either.
+	// Without the id of its cluster, the other members' responses could not be compared either.
 	if saved.ClusterID == 0 {
-		return saved.Found, "", fmt.Errorf("member %s has no state of a cluster: recover another member, or found a new cluster", m.ID)
+		return saved.Found, "", fmt.Errorf("member %s has no state of a cluster: recover another member, or bootstrap a new cluster", m.ID)
 	}
-	if err := m.refuseLiving(saved.Found, m.ID); err != nil {
+	if err := m.refuseIfClusterRuns(saved.Found, m.ID); err != nil {
 		return saved.Found, "", err
 	}
 	if err := confirm(saved.Found); err != nil {
 		return saved.Found, "", err
 	}
-	kept, err = m.stopped().Replace(saved, machine.Adoption{Origin: origin, KeepIDs: true, Adopters: m.Adopters})
+	kept, err = m.stopped().Replace(saved, machine.RestoreOptions{Origin: origin, KeepIDs: true, Adopters: m.Adopters})
 	return saved.Found, kept, err
 }

@@ -185,7 +185,7 @@ func TestSecondRestoreIsRefused(t *testing.T) {
 		}
 		dir := filepath.Join(t.TempDir(), "data")
 		first := stopped("r1", dir)
-		first.Adopters = []func(state.Tx) error{func(state.Tx) error {
+		first.Adopters = []state.RestoreHook{func(state.Tx) error {
 			if _, err := stopped("r1", dir).Restore(bytes.NewReader(file.Bytes()), "test"); err == nil || !strings.Contains(err.Error(), "another restore is running") {
 				t.Errorf("a second restore: %v", err)
 			}
@@ -284,7 +284,7 @@ func testRecovery(t *testing.T, kind logstore.Kind) {
 	eventually(t, "the survivor has it all", func() bool { return get(c.nodes[survivor].View(), key(49)) == "v" })
 	revision := c.nodes[survivor].View().Revision()
 	for i := range 3 {
-		if i == survivor { // as after kill -9: the image lacks a part of the log
+		if i == survivor { // as after kill -9: the checkpoint lacks a part of the log
 			copyOf := filepath.Join(t.TempDir(), "copy")
 			if err := os.CopyFS(copyOf, os.DirFS(c.folder(i))); err != nil {
 				t.Fatal(err)
@@ -367,7 +367,7 @@ func testRecovery(t *testing.T, kind logstore.Kind) {
 }
 
 // A recovery or a restore of one member must not end a majority that still runs. Members that learn
-// of a later incarnation end for ever.
+// of a later incarnation end forever.
 func TestLivingMajorityIsNotGivenUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, logstore.Bolt)

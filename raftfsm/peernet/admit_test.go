@@ -66,7 +66,7 @@ func TestWhichCertificatesAreMembers(t *testing.T) {
 	}
 }
 
-// A member that removes a CA neither answers the owners of its certificates, nor sends to them.
+// A member that removes a CA neither responds to the owners of its certificates, nor sends to them.
 func TestRemovedCAEndsConnectionsOfMembers(t *testing.T) {
 	for i, side := range []string{"the dialling member", "the accepting member"} {
 		t.Run(side, func(t *testing.T) {

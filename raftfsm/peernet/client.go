@@ -18,7 +18,7 @@ import (
 	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
 )
 
-// Members ask each other questions in the peer protocol, on the same port as raft. A message is its
+// Members send each other requests in the peer protocol, on the same port as raft. A message is its
 // length (four bytes, big endian) followed by its protobuf encoding. Each request gets one
 // response.
 
@@ -100,7 +100,7 @@ func (c *Client) TLSError(addr string) error {
 // send returns the response to a request. If an idle connection is broken, send repeats the request
 // on a new one. So requests must be idempotent.
 func (c *Client) send(ctx context.Context, addr string, request *peerpb.Request) (*peerpb.Response, error) {
-	if conn := c.take(addr); conn != nil {
+	if conn := c.takeIdle(addr); conn != nil {
 		if response, err := c.exchange(ctx, addr, conn, request); err == nil || ctx.Err() != nil {
 			return response, err
 		}
@@ -131,11 +131,11 @@ func (c *Client) exchange(ctx context.Context, addr string, conn net.Conn, reque
 		_ = conn.Close()
 		return response, nil
 	}
-	c.put(addr, conn)
+	c.putIdle(addr, conn)
 	return response, nil
 }
 
-func (c *Client) take(addr string) net.Conn {
+func (c *Client) takeIdle(addr string) net.Conn {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	conns := c.idle[addr]
@@ -147,7 +147,7 @@ func (c *Client) take(addr string) net.Conn {
 	return conn
 }
 
-func (c *Client) put(addr string, conn net.Conn) {
+func (c *Client) putIdle(addr string, conn net.Conn) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed || len(c.idle[addr]) >= maxIdle {
@@ -158,7 +158,7 @@ func (c *Client) put(addr string, conn net.Conn) {
 }
 
 // Forget closes the idle connections to an address, because another member than expected has
-// answered there.
+// responded there.
 func (c *Client) Forget(addr string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -181,8 +181,8 @@ func (c *Client) Close() {
 	clear(c.idle)
 }
 
-// Answer answers the requests on a connection until it ends.
-func Answer(ctx context.Context, conn net.Conn, handle func(context.Context, *peerpb.Request) *peerpb.Response) {
+// Serve responds to the requests on a connection until it ends.
+func Serve(ctx context.Context, conn net.Conn, handle func(context.Context, *peerpb.Request) *peerpb.Response) {
 	r, w := messageReader{r: bufio.NewReader(conn)}, messageWriter{}
 	for {
 		// A member that asks again later opens a new connection.

@@ -13,7 +13,7 @@ import (
 	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
 )
 
-// A refusal is an answer, so the client doesn't repeat the request. It may be from the wrong
+// A refusal is a response, so the client doesn't repeat the request. It may be from the wrong
 // member, so the next request dials again.
 func TestRefusedRequestIsSentOnce(t *testing.T) {
 	var asked, dialled atomic.Int32
@@ -27,7 +27,7 @@ func TestRefusedRequestIsSentOnce(t *testing.T) {
 		dial: func(context.Context, string) (net.Conn, error) {
 			dialled.Add(1)
 			near, far := net.Pipe()
-			go Answer(t.Context(), far, refuse)
+			go Serve(t.Context(), far, refuse)
 			return near, nil
 		},
 	}
@@ -47,7 +47,7 @@ func TestAskWithin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		peers := NewClient(func(context.Context, string) (net.Conn, error) {
 			near, far := net.Pipe()
-			go Answer(t.Context(), far, func(context.Context, *peerpb.Request) *peerpb.Response {
+			go Serve(t.Context(), far, func(context.Context, *peerpb.Request) *peerpb.Response {
 				time.Sleep(10 * time.Second)
 				return &peerpb.Response{}
 			})

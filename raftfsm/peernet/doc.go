@@ -3,10 +3,10 @@
 // Each member has one port, which a Mux shares between two protocols. The first byte of a
 // connection names its protocol:
 //
-//   - The protocol of raft. Such a connection begins with a Greeting, which a Gate admits or
+//   - The protocol of raft. Such a connection begins with a Handshake, which a Gate admits or
 //     refuses.
-//   - The peer protocol, in which members ask each other questions beside raft. Client and Link
-//     ask, Answer answers.
+//   - The peer protocol, in which members send each other requests that are not raft messages.
+//     Client and Link send them, and Serve handles them.
 //
 // A Network connects members. TLS is a Network that encrypts.
 //

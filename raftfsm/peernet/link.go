@@ -10,7 +10,7 @@ import (
 	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
 )
 
-// Link asks another member thousands of questions per second. It keeps its connection and needs no
+// Link sends another member thousands of requests per second. It keeps its connection and needs no
 // goroutine. It is not safe for concurrent use.
 type Link struct {
 	Client *Client
@@ -63,7 +63,7 @@ func (l *Link) Send(ctx context.Context, addr string, deadline time.Time, reques
 }
 
 // Receive returns the response to the last request. After any failure it closes the connection,
-// because a late response must not answer a later request.
+// because a late response must not respond to a later request.
 func (l *Link) Receive() (*peerpb.Response, error) {
 	response := &peerpb.Response{}
 	if err := l.r.read(response); err != nil {
@@ -71,7 +71,7 @@ func (l *Link) Receive() (*peerpb.Response, error) {
 		return nil, err
 	}
 	if response.Error != "" {
-		l.Close() // another member may have answered: see Client.exchange
+		l.Close() // another member may have responded: see Client.exchange
 		return nil, errors.New(response.Error)
 	}
 	return response, nil

@@ -14,8 +14,8 @@ import (
 	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
 )
 
-// If a response comes after the deadline, it must not answer the next request.
-func TestLateAnswerIsDropped(t *testing.T) {
+// If a response comes after the deadline, it must not respond to the next request.
+func TestLateResponseIsDropped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		near, far := net.Pipe()
 		dials := 0

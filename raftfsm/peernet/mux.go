@@ -13,7 +13,7 @@ import (
 )
 
 // The first byte of a connection names its protocol. Both protocols share one port, so members can
-// ask each other questions before they know any other address.
+// send each other requests before they know any other address.
 const (
 	protocolRaft byte = 'R'
 	protocolPeer byte = 'P'
@@ -21,11 +21,11 @@ const (
 
 const (
 	preambleTimeout = 5 * time.Second
-	// maxConns limits the accepted connections. maxSilent limits the accepted connections whose
-	// protocol is not known yet. Each other member needs only a few connections. Connections above
-	// a limit are closed at once.
-	maxConns  = 1024
-	maxSilent = 128
+	// maxConns limits the accepted connections. maxUnidentified limits the accepted connections
+	// whose protocol is not known yet. Each other member needs only a few connections. Connections
+	// above a limit are closed at once.
+	maxConns        = 1024
+	maxUnidentified = 128
 )
 
 // Mux shares the raft port between raft and the peer protocol.
@@ -43,20 +43,20 @@ type Mux struct {
 	closeOnce sync.Once
 	closeErr  error
 	wg        sync.WaitGroup
-	// accepted and dialled have the open connections. silent counts the accepted connections whose
-	// protocol is not known yet.
+	// accepted and dialled have the open connections. unidentified counts the accepted connections
+	// whose protocol is not known yet.
 	mu                sync.Mutex
 	accepted, dialled map[net.Conn]struct{}
-	silent            int
+	unidentified      int
 	// lost receives a value when a dialled connection, or an accepted raft connection, has ended.
 	lost chan struct{}
 }
 
 // Gate says how raft connections begin, and which of them are admitted.
 type Gate struct {
-	// Greet returns the greeting for the member with an id.
-	Greet func(id string) Greeting
-	Admit func(Greeting) error
+	// Greet returns the handshake for the member with an id.
+	Greet func(id string) Handshake
+	Admit func(Handshake) error
 }
 
 // NewMux accepts connections on listener. It calls peer for connections of the peer protocol.
@@ -92,7 +92,7 @@ func (m *Mux) accept() {
 }
 
 func (m *Mux) dispatch(conn net.Conn) {
-	if !m.take(conn) {
+	if !m.trackAccepted(conn) {
 		_ = conn.Close()
 		return
 	}
@@ -106,7 +106,7 @@ func (m *Mux) dispatch(conn net.Conn) {
 	case protocol == protocolRaft:
 		// Raft does not close accepted connections when it stops. So the Mux keeps track of them.
 		select {
-		case m.raft <- &answeringConn{Conn: &trackedConn{Conn: conn, mux: m}}:
+		case m.raft <- &serverConn{Conn: &trackedConn{Conn: conn, mux: m}}:
 		case <-m.closed.Done():
 			m.drop(conn)
 		}
@@ -116,7 +116,7 @@ func (m *Mux) dispatch(conn net.Conn) {
 // readProtocol returns the protocol of an accepted connection. It returns an error if the protocol
 // is unknown, or if the gate refuses the member.
 func (m *Mux) readProtocol(conn net.Conn) (byte, error) {
-	defer m.spoke()
+	defer m.markIdentified()
 	_ = conn.SetReadDeadline(time.Now().Add(preambleTimeout))
 	defer func() { _ = conn.SetReadDeadline(time.Time{}) }()
 	var preamble [1]byte
@@ -127,7 +127,7 @@ func (m *Mux) readProtocol(conn net.Conn) (byte, error) {
 	case protocolPeer:
 		return protocolPeer, nil
 	case protocolRaft:
-		g, err := readGreeting(conn)
+		g, err := readHandshake(conn)
 		if err != nil {
 			return 0, err
 		}
@@ -136,30 +136,30 @@ func (m *Mux) readProtocol(conn net.Conn) (byte, error) {
 	return 0, fmt.Errorf("unknown protocol %q", preamble[0])
 }
 
-// take records an accepted connection, so that Shut can close it. It returns false if there are too
-// many connections, or if the Mux is closed.
-func (m *Mux) take(conn net.Conn) bool {
+// trackAccepted records an accepted connection, so that Shut can close it. It returns false if
+// there are too many connections, or if the Mux is closed.
+func (m *Mux) trackAccepted(conn net.Conn) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.isClosed() || m.silent >= maxSilent || len(m.accepted) >= maxConns {
+	if m.isClosed() || m.unidentified >= maxUnidentified || len(m.accepted) >= maxConns {
 		return false
 	}
 	m.accepted[conn] = struct{}{}
-	m.silent++
+	m.unidentified++
 	return true
 }
 
-// spoke records that the protocol of an accepted connection is known, or that it was not named in
-// time.
-func (m *Mux) spoke() {
+// markIdentified records that the protocol of an accepted connection is known, or that it was not
+// named in time.
+func (m *Mux) markIdentified() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.silent--
+	m.unidentified--
 }
 
-// keep records a dialled connection, so that Shut can close it. It returns false if the Mux is
-// closed.
-func (m *Mux) keep(conn net.Conn) bool {
+// trackDialled records a dialled connection, so that Shut can close it. It returns false if the Mux
+// is closed.
+func (m *Mux) trackDialled(conn net.Conn) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.isClosed() {
@@ -212,7 +212,7 @@ func (m *Mux) Accept() (net.Conn, error) {
 func (m *Mux) Addr() net.Addr { return memberAddr(m.advertise) }
 
 // Target returns an address for Dial that names the member too. No other member at the address will
-// answer.
+// respond.
 func Target(id raft.ServerID, addr raft.ServerAddress) raft.ServerAddress {
 	return raft.ServerAddress(string(id) + "=" + string(addr))
 }
@@ -226,7 +226,7 @@ func (m *Mux) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, erro
 	if err != nil {
 		return nil, err
 	}
-	return &askingConn{Conn: conn}, nil
+	return &clientConn{Conn: conn}, nil
 }
 
 // DialPeer opens a connection for the peer protocol.
@@ -242,7 +242,7 @@ func (m *Mux) dial(ctx context.Context, addr string, hello []byte) (net.Conn, er
 	if err != nil {
 		return nil, err
 	}
-	if !m.keep(conn) {
+	if !m.trackDialled(conn) {
 		_ = conn.Close()
 		return nil, net.ErrClosed
 	}

@@ -21,7 +21,7 @@ func TestSilentConnectionsAreBounded(t *testing.T) {
 		}
 		m := NewMux(network.Host("a:1"), listener, "a:1", func(c net.Conn) { _ = c.Close() }, openGate("a:1"))
 		var silent []net.Conn
-		for range 2 * maxSilent {
+		for range 2 * maxUnidentified {
 			conn, err := network.Host("b:1").Dial(t.Context(), "a:1")
 			if err != nil {
 				t.Fatal(err)
@@ -34,8 +34,8 @@ func TestSilentConnectionsAreBounded(t *testing.T) {
 			defer m.mu.Unlock()
 			return len(m.accepted)
 		}
-		if n := open(); n != maxSilent {
-			t.Errorf("%d silent connections are open, want %d", n, maxSilent)
+		if n := open(); n != maxUnidentified {
+			t.Errorf("%d silent connections are open, want %d", n, maxUnidentified)
 		}
 		time.Sleep(preambleTimeout + time.Second)
 		synctest.Wait()
@@ -64,7 +64,7 @@ func TestSilentConnectionsAreBounded(t *testing.T) {
 }
 
 // Accepted connections, however many, do not keep a member from dialling others.
-func TestAcceptedConnectionsLeaveRoomForDialledOnes(t *testing.T) {
+func TestAcceptedConnectionsDoNotBlockDialling(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := &memnet.Net{}
 		open := func(addr string) *Mux {
@@ -102,5 +102,5 @@ func TestAcceptedConnectionsLeaveRoomForDialledOnes(t *testing.T) {
 
 // openGate admits every member.
 func openGate(addr string) Gate {
-	return Gate{Greet: func(string) Greeting { return Greeting{Addr: addr} }, Admit: func(Greeting) error { return nil }}
+	return Gate{Greet: func(string) Handshake { return Handshake{Addr: addr} }, Admit: func(Handshake) error { return nil }}
 }

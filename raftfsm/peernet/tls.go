@@ -29,8 +29,8 @@ type TLS struct {
 
 	allowed atomic.Pointer[Allowed]
 
-	// complained is when a refused connection was last logged, in Unix nanoseconds.
-	complained atomic.Int64
+	// lastLogged is when a refused connection was last logged, in Unix nanoseconds.
+	lastLogged atomic.Int64
 }
 
 // Listen accepts connections of other members. The handshake happens when a connection is first
@@ -66,7 +66,7 @@ var errNoMember = errors.New("no member answers there without TLS either")
 // probeTimeout limits a probe.
 const probeTimeout = 2 * time.Second
 
-// probe sends a request that every member answers, on a new connection.
+// probe sends a request that every member responds, on a new connection.
 func probe(ctx context.Context, network Network, addr string) error {
 	c := NewClient(func(ctx context.Context, addr string) (net.Conn, error) { return DialPeer(ctx, network, addr) }, probeTimeout)
 	defer c.Close()
@@ -93,11 +93,11 @@ func (t *TLS) config() *tls.Config {
 	return config
 }
 
-// ErrNeedsTLS is the answer to a member that does not encrypt.
+// ErrNeedsTLS is the response to a member that does not encrypt.
 var ErrNeedsTLS = errors.New("this member needs TLS: use --peer-cert-file, --peer-key-file and --peer-trusted-ca-file")
 
 // Distrusted reports whether a request failed because one side needs TLS or does not accept the
-// certificate of the other side. Then the other member runs, although it gave no answer.
+// certificate of the other side. Then the other member runs, although it gave no response.
 func Distrusted(err error) bool {
 	if _, failed := errors.AsType[*certs.HandshakeError](err); failed || errors.Is(err, ErrNeedsTLS) {
 		return true
@@ -106,24 +106,24 @@ func Distrusted(err error) bool {
 }
 
 const (
-	// refusalTime is how long a refused member may take to read the answer.
-	refusalTime = time.Second
-	// complaintPause is the time between two log lines about refused connections.
-	complaintPause = 10 * time.Second
+	// refusalTimeout is how long a refused member may take to read the response.
+	refusalTimeout = time.Second
+	// refusalLogInterval is the time between two log lines about refused connections.
+	refusalLogInterval = 10 * time.Second
 )
 
-// refuse answers a member that does not encrypt. Without an answer, that member could not know why
-// its connections end.
+// refuse responds to a member that does not encrypt. Without a response, that member could not know
+// why its connections end.
 func (t *TLS) refuse(plain net.Conn) error {
-	if now, last := time.Now().UnixNano(), t.complained.Load(); now-last > int64(complaintPause) && t.complained.CompareAndSwap(last, now) {
+	if now, last := time.Now().UnixNano(), t.lastLogged.Load(); now-last > int64(refusalLogInterval) && t.lastLogged.CompareAndSwap(last, now) {
 		t.Logger.Warn("refused a member that has no TLS. To accept such members while the cluster is switched to TLS, use --allow-plaintext",
 			"remote_addr", plain.RemoteAddr())
 	}
-	_ = plain.SetDeadline(time.Now().Add(refusalTime))
+	_ = plain.SetDeadline(time.Now().Add(refusalTimeout))
 	var protocol [1]byte
 	if _, err := plain.Read(protocol[:]); err == nil && protocol[0] == protocolPeer {
 		_ = (&messageWriter{}).write(plain, &peerpb.Response{Error: ErrNeedsTLS.Error()})
-		// If the connection were closed before the request is read, the answer could be lost.
+		// If the connection were closed before the request is read, the response could be lost.
 		_, _ = io.Copy(io.Discard, plain)
 	}
 	return certs.ErrPlaintext

@@ -18,7 +18,8 @@ import (
 	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
 )
 
-// startMux opens a port on loopback that answers the peer protocol. It sends back what raft sends.
+// startMux opens a port on loopback that responds to the peer protocol. It sends back what raft
+// sends.
 func startMux(t *testing.T, network Network) (m *Mux, addr string) {
 	t.Helper()
 	listener, err := network.Listen("127.0.0.1:0")
@@ -27,7 +28,7 @@ func startMux(t *testing.T, network Network) (m *Mux, addr string) {
 	}
 	addr = listener.Addr().String()
 	m = NewMux(network, listener, addr, func(c net.Conn) {
-		Answer(t.Context(), c, func(context.Context, *peerpb.Request) *peerpb.Response { return &peerpb.Response{} })
+		Serve(t.Context(), c, func(context.Context, *peerpb.Request) *peerpb.Response { return &peerpb.Response{} })
 	}, openGate(addr))
 	served := make(chan struct{})
 	go func() {

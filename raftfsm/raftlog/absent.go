@@ -11,19 +11,19 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// absentEvery is the shortest time between two lines about absent members.
-const absentEvery = 5 * time.Second
+// absentLogInterval is the shortest time between two lines about absent members.
+const absentLogInterval = 5 * time.Second
 
-// absentMembers are the members that did not answer a request for their vote, before this member
-// has seen a metasrv leader. They probably have not been started yet, which is no error.
+// absentMembers are the members that did not respond to a request for their vote, before this
+// member has seen a metasrv leader. They probably have not been started yet, which is no error.
 type absentMembers struct {
-	mu     sync.Mutex
-	leader bool // this member has seen a metasrv leader
-	names  map[raft.ServerID]string
-	told   time.Time
+	mu       sync.Mutex
+	leader   bool // this member has seen a metasrv leader
+	names    map[raft.ServerID]string
+	loggedAt time.Time
 }
 
-// leaderSeen records that there is a metasrv leader. From then on, members that don't answer are
+// leaderSeen records that there is a metasrv leader. From then on, members that don't respond are
 // errors.
 func (m *absentMembers) leaderSeen() {
 	m.mu.Lock()
@@ -31,12 +31,12 @@ func (m *absentMembers) leaderSeen() {
 	m.leader = true
 }
 
-// wereTold reports whether the log has recently named absent members, and there was no metasrv
-// leader yet.
-func (m *absentMembers) wereTold(now time.Time) bool {
+// recentlyLogged reports whether the log has recently named absent members, and there was no
+// metasrv leader yet.
+func (m *absentMembers) recentlyLogged(now time.Time) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return !m.leader && !m.told.IsZero() && now.Sub(m.told) < 2*absentEvery
+	return !m.leader && !m.loggedAt.IsZero() && now.Sub(m.loggedAt) < 2*absentLogInterval
 }
 
 // add records a failed request for a vote, from the arguments of raft's log line. waiting reports
@@ -56,18 +56,18 @@ func (m *absentMembers) add(args []any, now time.Time) (text string, waiting boo
 		_, again := m.names[server.ID]
 		m.names[server.ID] = fmt.Sprintf("%s at %s", server.ID, server.Address)
 		// If one member was asked twice, all were asked.
-		if again && now.Sub(m.told) >= absentEvery {
+		if again && now.Sub(m.loggedAt) >= absentLogInterval {
 			text = strings.Join(slices.Sorted(maps.Values(m.names)), ", ")
-			m.told = now
+			m.loggedAt = now
 			clear(m.names)
 		}
 	}
 	return text, true
 }
 
-// fromNobody reports whether an election begins without a previous leader, from the arguments of
+// hadNoLeader reports whether an election begins without a previous leader, from the arguments of
 // raft's log line.
-func fromNobody(args []any) bool {
+func hadNoLeader(args []any) bool {
 	for i := 0; i+1 < len(args); i += 2 {
 		if args[i] == "last-leader-id" {
 			return fmt.Sprint(args[i+1]) == ""

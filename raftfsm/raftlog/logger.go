@@ -20,7 +20,7 @@ import (
 )
 
 // Logger writes raft's log lines to slog. It lowers the level of lines that are repeated, and of
-// errors that are none.
+// errors that are expected.
 type Logger struct {
 	log  *slog.Logger
 	name string
@@ -29,14 +29,14 @@ type Logger struct {
 	// its own connections as errors.
 	stopping *atomic.Bool
 	absent   *absentMembers
-	repeats  *repeats
+	repeats  *repeatFilter
 }
 
 // New returns a logger that writes to l.
 func New(l *slog.Logger) *Logger {
 	return &Logger{
 		log: l, stopping: new(atomic.Bool), absent: &absentMembers{names: map[raft.ServerID]string{}},
-		repeats: &repeats{told: map[string]time.Time{}},
+		repeats: &repeatFilter{loggedAt: map[string]time.Time{}},
 	}
 }
 
@@ -60,7 +60,7 @@ func (l *Logger) Log(level hclog.Level, msg string, args ...any) {
 	case !known:
 		to = slog.LevelInfo
 	case strings.HasPrefix(msg, "heartbeat timeout reached"):
-		if fromNobody(args) {
+		if hadNoLeader(args) {
 			to = slog.LevelInfo // the first election after a start, before there was a leader
 		} else {
 			l.absent.leaderSeen()
@@ -69,17 +69,17 @@ func (l *Logger) Log(level hclog.Level, msg string, args ...any) {
 		l.absent.leaderSeen()
 	case msg == "failed to make requestVote RPC" && !isDistrusted(args):
 		text, waiting := l.absent.add(args, time.Now())
-		if waiting || l.repeats.again(msg, args, time.Now()) {
+		if waiting || l.repeats.isRepeat(msg, args, time.Now()) {
 			to = slog.LevelDebug
 		}
 		if text != "" {
 			l.log.Info("waiting for other members: " + text)
 		}
 	case slices.Contains(electionRound, msg):
-		if l.absent.wereTold(time.Now()) || l.repeats.again(msg, args, time.Now()) {
+		if l.absent.recentlyLogged(time.Now()) || l.repeats.isRepeat(msg, args, time.Now()) {
 			to = slog.LevelDebug
 		}
-	case to >= slog.LevelWarn && l.repeats.again(msg, args, time.Now()):
+	case to >= slog.LevelWarn && l.repeats.isRepeat(msg, args, time.Now()):
 		to = slog.LevelDebug
 	}
 	for i, a := range args {

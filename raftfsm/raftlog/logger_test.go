@@ -84,10 +84,10 @@ func TestAbsentMembersAreNoErrorBeforeTheFirstLeader(t *testing.T) {
 				both := `level=INFO msg="waiting for other members: m2 at h:m2, m3 at h:m3" member=m1`
 				expect("second round", elect("m3", "m2"), both)
 				expect("at once again", elect("m3", "m2")+elect("m3", "m2"), "")
-				time.Sleep(absentEvery)
+				time.Sleep(absentLogInterval)
 				expect("5 s later", elect("m3", "m2"), both)
 				expect("a round with absent members", candidate(), "")
-				time.Sleep(2 * absentEvery)
+				time.Sleep(2 * absentLogInterval)
 				expect("all were reached since", candidate(), round)
 				elect("m3", "m2")
 				leader.seen(logger)
@@ -95,7 +95,7 @@ func TestAbsentMembersAreNoErrorBeforeTheFirstLeader(t *testing.T) {
 				expect("after a leader", elect("m3"), failed)
 				expect("at once again", elect("m3"), "")
 				expect("a round at once", candidate(), "")
-				time.Sleep(repeatEvery)
+				time.Sleep(repeatLogInterval)
 				expect("10 s later", elect("m3"), failed)
 				expect("a round 10 s later", candidate(), round)
 			})
@@ -118,9 +118,9 @@ func TestRefusedCertificateIsAnError(t *testing.T) {
 }
 
 // Raft repeats its errors about an absent member. The log must have each of them at most once in
-// repeatEvery.
+// repeatLogInterval.
 func TestRepeatedErrorsAreSaidOnce(t *testing.T) {
-	r := &repeats{told: map[string]time.Time{}}
+	r := &repeatFilter{loggedAt: map[string]time.Time{}}
 	now := time.Now()
 	b, c := []any{"peer", raft.Server{ID: "b"}}, []any{"peer", raft.Server{ID: "c"}}
 	for _, step := range []struct {
@@ -133,9 +133,9 @@ func TestRepeatedErrorsAreSaidOnce(t *testing.T) {
 		{"failed to heartbeat to", b, time.Second, true},
 		{"failed to heartbeat to", c, time.Second, false},
 		{"failed to appendEntries to", b, time.Second, false},
-		{"failed to heartbeat to", b, repeatEvery, false},
+		{"failed to heartbeat to", b, repeatLogInterval, false},
 	} {
-		if again := r.again(step.msg, step.args, now.Add(step.after)); again != step.again {
+		if again := r.isRepeat(step.msg, step.args, now.Add(step.after)); again != step.again {
 			t.Errorf("%s %v after %s: again is %v", step.msg, step.args, step.after, again)
 		}
 	}

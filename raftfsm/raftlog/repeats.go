@@ -8,19 +8,19 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// repeatEvery is the shortest time between two lines with the same message about the same member.
-// While a member is away, raft retries several times a second.
-const repeatEvery = 10 * time.Second
+// repeatLogInterval is the shortest time between two lines with the same message about the same
+// member. While a member is away, raft retries several times a second.
+const repeatLogInterval = 10 * time.Second
 
-// repeats has the lines of the last seconds.
-type repeats struct {
-	mu   sync.Mutex
-	told map[string]time.Time
+// repeatFilter has the lines of the last seconds.
+type repeatFilter struct {
+	mu       sync.Mutex
+	loggedAt map[string]time.Time
 }
 
-// again records a line. It reports whether a line with this message about this member was written
-// recently.
-func (r *repeats) again(msg string, args []any, now time.Time) bool {
+// isRepeat records a line. It reports whether a line with this message about this member was
+// written recently.
+func (r *repeatFilter) isRepeat(msg string, args []any, now time.Time) bool {
 	about := msg
 	for _, arg := range args {
 		switch v := arg.(type) {
@@ -32,14 +32,14 @@ func (r *repeats) again(msg string, args []any, now time.Time) bool {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if last, told := r.told[about]; told && now.Sub(last) < repeatEvery {
+	if last, loggedAt := r.loggedAt[about]; loggedAt && now.Sub(last) < repeatLogInterval {
 		return true
 	}
-	for key, last := range r.told {
-		if now.Sub(last) >= repeatEvery {
-			delete(r.told, key)
+	for key, last := range r.loggedAt {
+		if now.Sub(last) >= repeatLogInterval {
+			delete(r.loggedAt, key)
 		}
 	}
-	r.told[about] = now
+	r.loggedAt[about] = now
 	return false
 }

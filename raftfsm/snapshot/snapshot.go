@@ -41,7 +41,7 @@ const (
 // ErrDamaged means that the bytes are not a complete snapshot.
 var ErrDamaged = errors.New("snapshot is damaged")
 
-// ErrVersion means that a later build wrote the snapshot or image.
+// ErrVersion means that a later build wrote the snapshot or checkpoint.
 var ErrVersion = fmt.Errorf("this build of metasrv knows only versions up to %d. Use the build that wrote the snapshot, or a later one", Version)
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -154,8 +154,8 @@ func readMeta(r io.Reader) (*storagepb.ImageMeta, error) {
 	return meta, err
 }
 
-// DecodeMeta returns the meta record of a snapshot or an image. It returns ErrVersion if a later
-// build wrote it.
+// DecodeMeta returns the meta record of a snapshot or a checkpoint. It returns ErrVersion if a
+// later build wrote it.
 func DecodeMeta(encoded []byte) (*storagepb.ImageMeta, error) {
 	meta := &storagepb.ImageMeta{}
 	// Check the version first. It gives a better message than unknown fields do.

@@ -27,9 +27,9 @@ func (c Command) Since(version uint32) Command {
 	return c
 }
 
-// Needing returns the command with a function that returns the command version that a payload
-// needs, or 0 for the first. It is for commands whose payload got new fields later. A payload is
-// refused until every member knows its version.
+// Needing returns the command with a version check for its payload. The function returns the
+// command version that a payload needs, or 0 for the first version. It is for commands whose
+// payload got new fields later. A payload is refused until every member knows its version.
 func Needing[P proto.Message](c Command, needs func(P) uint32) Command {
 	c.needs = func(payload proto.Message) uint32 {
 		p, ok := payload.(P)

@@ -78,14 +78,14 @@ func Prepare(p *Proposal) (Prepared, error) {
 }
 
 // Size returns the number of bytes that Append adds to an entry. The first command adds
-// EntryHeaderRoom as well.
+// EntryHeaderBytes as well.
 func (p Prepared) Size() int { return wire.SizeMessage(commandSize(p.proposal, p.payloadSize)) }
 
 // Append appends the command to an entry. The entry is empty before the first command.
 func (p Prepared) Append(entry []byte) []byte {
 	size := commandSize(p.proposal, p.payloadSize)
 	if len(entry) == 0 {
-		entry = append(entry, make([]byte, EntryHeaderRoom)...)
+		entry = append(entry, make([]byte, EntryHeaderBytes)...)
 	}
 	entry = wire.AppendHead(entry, 4, size)
 	entry = wire.AppendVarint(entry, 1, uint64(p.proposal.Kind))
@@ -121,18 +121,18 @@ func commandIDSize(id *storagepb.CommandId) int {
 	return wire.SizeVarint(id.Session) + wire.SizeVarint(id.Sequence) + wire.SizeVarint(id.Acknowledged)
 }
 
-// EntryHeaderRoom is the number of bytes that Append leaves free at the beginning of an entry for
+// EntryHeaderBytes is the number of bytes that Append leaves free at the beginning of an entry for
 // FinishEntry.
-const EntryHeaderRoom = 32
+const EntryHeaderBytes = 32
 
 // FinishEntry writes the remaining fields of an entry in front of its commands, and returns the
 // encoded entry. The result shares memory with entry.
 func FinishEntry(entry []byte, version uint32, term uint64, now LeaderTime) []byte {
-	var room [EntryHeaderRoom]byte
+	var room [EntryHeaderBytes]byte
 	header := wire.AppendVarint(room[:0], 1, uint64(version))
 	header = wire.AppendVarint(header, 2, term)
 	header = wire.AppendVarint(header, 3, uint64(now))
-	from := EntryHeaderRoom - len(header)
+	from := EntryHeaderBytes - len(header)
 	copy(entry[from:], header)
 	return entry[from:]
 }

@@ -76,7 +76,7 @@ func TestEntryIsEncodedAsByProtobuf(t *testing.T) {
 			want.Commands = append(want.Commands, &storagepb.Command{
 				Kind: p.Kind, Payload: protobufEncoding(t, p.Payload), Id: p.ID, PlannedTerm: p.PlannedTerm,
 			})
-			before := max(len(entry), EntryHeaderRoom)
+			before := max(len(entry), EntryHeaderBytes)
 			prepared, err := Prepare(p)
 			if err != nil {
 				t.Fatal(err)

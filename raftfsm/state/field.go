@@ -8,7 +8,7 @@ import (
 
 var errField = errors.New("a stored record can't be read")
 
-// EachField calls f for every field of an encoded record, with the field's number and its varint or
+// EachField calls f forevery field of an encoded record, with the field's number and its varint or
 // bytes. It is for callers that often need a few fields, because decoding the whole record takes
 // ten times as long. bytes shares memory with the record.
 func EachField(record []byte, f func(number protowire.Number, varint uint64, bytes []byte) error) error {

@@ -41,13 +41,13 @@ func RestoredAt(v interface{ Get(string) ([]byte, bool) }) uint64 {
 	return 0
 }
 
-// Floor returns the number for the time of the latest restore, or 0 if there was none.
+// Floor returns the lowest value of a sequence after the latest restore, or 0 if there was none.
 func (r Rate) Floor(v View) uint64 {
 	ms := max(RestoredAt(v), rateOriginMs) - rateOriginMs
 	return ms/1000*uint64(r) + ms%1000*uint64(r)/1000
 }
 
-// After returns the number with which a restored state continues after the stored number n.
+// After returns the value of a sequence after a restore, given its stored value n.
 func (r Rate) After(v View, n uint64) uint64 {
 	if floor := r.Floor(v); floor > n {
 		return floor

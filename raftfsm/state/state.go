@@ -21,7 +21,7 @@ import (
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 )
 
-// LeaderTime is the time since the cluster was founded, in milliseconds. It is measured by the
+// LeaderTime is the time since the cluster was bootstrapped, in milliseconds. It is measured by the
 // monotonic clocks of the metasrv leaders, one after the other. It never goes back, and doesn't
 // depend on wall clocks.
 type LeaderTime uint64
@@ -123,7 +123,7 @@ type Barrier interface {
 	Barrier(ctx context.Context) (View, error)
 }
 
-// Viewer returns the present state of a member.
+// Viewer returns the current state of a member.
 type Viewer interface {
 	// View returns the state of this member, which may be behind the other members.
 	View() View

@@ -15,15 +15,15 @@ import (
 //   - Raft refuses entries whose predecessor is only in the snapshot, not in the log (raft.go,
 //     appendEntries). The metasrv leader then goes back through its own log, one entry per request,
 //     and sends another snapshot. One failed write after an install causes this, and so does one
-//     lost answer. connectToState makes raft accept the entries.
+//     lost response. skipAppliedPrev makes raft accept the entries.
 //   - Raft installs a snapshot that arrives late, and drops all later entries from its log. This
 //     member has acknowledged these entries, and a majority may need them (raft.go,
 //     installSnapshot). hasSnapshot recognizes a snapshot that this member does not need.
 
-// connectToState rewrites a request whose previous entry this member has executed and dropped from
+// skipAppliedPrev rewrites a request whose previous entry this member has executed and dropped from
 // its log. Executed entries are committed, so the log of every later metasrv leader has the same
 // entries up to there. Raft need not compare the previous entry.
-func connectToState(log *logstore.Store, req *raft.AppendEntriesRequest) {
+func skipAppliedPrev(log *logstore.Store, req *raft.AppendEntriesRequest) {
 	_, applied := log.Kept()
 	if req.PrevLogEntry == 0 || req.PrevLogEntry > applied {
 		return

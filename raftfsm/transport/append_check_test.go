@@ -38,10 +38,10 @@ func TestReceivedEntriesAreChecked(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			a, b := testTransports(t, time.Second)
-			answered := make(chan error, 1)
+			responded := make(chan error, 1)
 			// The inner transport sends the same requests as a member of an older build.
 			go func() {
-				answered <- a.NetworkTransport.AppendEntries("b", peernet.Target("b", "b:1"), &test.req, &raft.AppendEntriesResponse{})
+				responded <- a.NetworkTransport.AppendEntries("b", peernet.Target("b", "b:1"), &test.req, &raft.AppendEntriesResponse{})
 			}()
 			select {
 			case rpc := <-b.Consumer():
@@ -52,8 +52,8 @@ func TestReceivedEntriesAreChecked(t *testing.T) {
 					t.Errorf("raft was given %+v, want the commit index %d", rpc.Command, test.commits)
 				}
 				rpc.Respond(&raft.AppendEntriesResponse{}, nil)
-				<-answered
-			case err := <-answered:
+				<-responded
+			case err := <-responded:
 				if !test.refused || err == nil || !strings.Contains(err.Error(), "two logs") {
 					t.Errorf("the answer is %v", err)
 				}

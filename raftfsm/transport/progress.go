@@ -16,12 +16,12 @@ type progressTracker struct {
 
 // Progress is the progress of one member.
 type Progress struct {
-	// Sent counts the messages. pending is when the latest message was sent, zero once it is
-	// answered.
+	// Sent counts the messages. pending is when the latest message was sent, zero once it has a
+	// response.
 	Sent    uint64
 	pending time.Time
-	// Stored is the latest message whose entries the member has stored. Took is how long the answer
-	// took.
+	// Stored is the latest message whose entries the member has stored. Took is how long the
+	// response took.
 	Stored Message
 	Took   time.Duration
 }
@@ -76,7 +76,8 @@ func (p *progressTracker) of(id raft.ServerID) Progress {
 	return p.members[id]
 }
 
-// PendingFor returns how long the latest message has waited for its answer, 0 if it is answered.
+// PendingFor returns how long the latest message has waited for its response, 0 if it has a
+// response.
 func (m Progress) PendingFor() time.Duration {
 	if m.pending.IsZero() {
 		return 0

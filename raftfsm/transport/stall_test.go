@@ -16,7 +16,7 @@ import (
 // timeout is how long a member may take to store a message.
 const timeout = 10 * time.Second
 
-// The sender of a snapshot gives up if the receiver stops reading, or does not answer.
+// The sender of a snapshot gives up if the receiver stops reading, or does not respond.
 func TestSenderOfASnapshotGivesUp(t *testing.T) {
 	for _, tt := range []struct {
 		name  string
@@ -51,7 +51,7 @@ func TestSenderOfASnapshotGivesUp(t *testing.T) {
 	}
 }
 
-// Connections may be silent between requests, and while a request is answered.
+// Connections may be silent between requests, and while a request is handled.
 func TestConnectionsWaitForRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b := testTransports(t, time.Second)

@@ -27,35 +27,35 @@ const (
 	MaxAppendBytes = 8 << 20
 )
 
-// Transport adds to the network transport of raft. Entries wait for members that are down (reach)
-// and are paced, and the log keeps the entries that a member still needs (pins). Both ends check
-// requests (append_check.go), and received requests don't wait forever (incoming). Heartbeats take
-// no fast path of raft: it would handle AppendEntries outside its main goroutine, and logs could
-// differ (hashicorp/raft#695, not fixed in v1.7.3).
+// Transport adds to the network transport of raft. Entries wait for members that are down
+// (reachability) and are paced, and the log keeps the entries that a member still needs (pins).
+// Both ends check requests (append_check.go), and received requests don't wait forever (inbox).
+// Heartbeats take no fast path of raft: it would handle AppendEntries outside its main goroutine,
+// and logs could differ (hashicorp/raft#695, not fixed in v1.7.3).
 //
 // Set its fields before raft starts.
 type Transport struct {
 	*raft.NetworkTransport
 	log      *logstore.Store
-	reach    *reach
+	reach    *reachability
 	progress *progressTracker
-	pace     *pace
-	incoming *incoming
-	// receiving counts the goroutine of incoming.
+	pace     *pacer
+	inbox    *inbox
+	// receiving counts the goroutine of the inbox.
 	receiving sync.WaitGroup
 	// term returns the current term of raft. It is nil while raft starts.
 	term atomic.Pointer[func() uint64]
 	// voted receives the time that a member took for its vote. It is nil while raft starts.
 	voted atomic.Pointer[func(time.Duration)]
-	// asking counts the exchanges that raft no longer waits for.
-	asking sync.WaitGroup
+	// detachedCalls tracks the goroutines of requests that raft has abandoned.
+	detachedCalls sync.WaitGroup
 	// Locate returns the current address of a member whose address in raft's configuration is addr.
 	// nil returns addr.
 	Locate func(id raft.ServerID, addr raft.ServerAddress) raft.ServerAddress
 	// Own returns the address at which other members dial this one. nil returns the address of the
 	// listener.
 	Own func() string
-	// Defers reports whether this member lets the others stand for election first. It may be nil.
+	// Defers reports whether this member lets the others start an election first. It may be nil.
 	Defers func() bool
 	// TimeoutNowLimit limits the last step of a transfer. Raft refuses all writes until that step
 	// has ended.
@@ -72,21 +72,21 @@ func New(layer raft.StreamLayer, timeout time.Duration, log *logstore.Store, log
 		MaxPool: maxPool,
 		// With one request in flight, raft uses no pipeline. A pipeline can stop forever after a
 		// follower has refused an append (hashicorp/raft#612, not fixed in v1.7.3):
-		// pipelineReplicate sends once more while nobody reads the answers. With group commit, this
-		// setting costs nothing measurable.
+		// pipelineReplicate sends once more while nobody reads the responses. With group commit,
+		// this setting costs nothing measurable.
 		MaxRPCsInFlight: 1,
 		Timeout:         timeout,
 		Logger:          logger,
 	})
 	network.TimeoutScale = int(disk.SlowestRate * timeout.Seconds())
-	reach, pins := newReach(), log.Pins()
+	reach, pins := newReachability(), log.Pins()
 	t := &Transport{
 		log: log, reach: reach, progress: newProgressTracker(), TimeoutNowLimit: timeout, NetworkTransport: network,
-		pace:     &pace{written: pins.Written, hurry: pins.Presses, wanted: reach.isWanted, closed: reach.closed},
-		incoming: &incoming{from: network.Consumer(), out: make(chan raft.RPC), patience: timeout, closed: reach.closed, log: log},
+		pace:  &pacer{written: pins.Written, isUrgent: pins.IsUrgent, wanted: reach.isWanted, closed: reach.closed},
+		inbox: &inbox{from: network.Consumer(), out: make(chan raft.RPC), timeout: timeout, closed: reach.closed, log: log},
 	}
-	t.incoming.isOver, t.incoming.isCurrent, t.incoming.answering = t.isOver, t.isCurrent, &t.asking
-	t.receiving.Go(t.incoming.run)
+	t.inbox.isOver, t.inbox.isCurrent, t.inbox.responders = t.isOver, t.isCurrent, &t.detachedCalls
+	t.receiving.Go(t.inbox.run)
 	return t
 }
 
@@ -108,7 +108,7 @@ func (t *Transport) EncodePeer(id raft.ServerID, addr raft.ServerAddress) []byte
 }
 
 // Consumer returns the channel from which raft takes the requests of other members.
-func (t *Transport) Consumer() <-chan raft.RPC { return t.incoming.out }
+func (t *Transport) Consumer() <-chan raft.RPC { return t.inbox.out }
 
 // isCurrent reports whether this member is still in a term.
 func (t *Transport) isCurrent(term uint64) bool {
@@ -149,7 +149,7 @@ func (t *Transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req
 	limitCommit(req)
 	began := time.Now()
 	err := t.NetworkTransport.AppendEntries(id, t.target(id, addr), req, resp)
-	t.reach.note(id, err)
+	t.reach.record(id, err)
 	stored = err == nil && resp.Success
 	if err == nil && resp.Success && !isHeartbeat(req) {
 		t.log.Pins().Acknowledged(id, req.PrevLogEntry+uint64(len(req.Entries)), committed)
@@ -177,9 +177,9 @@ func limitBytes(req *raft.AppendEntriesRequest) {
 func (t *Transport) InstallSnapshot(
 	id raft.ServerID, addr raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader,
 ) error {
-	held := t.log.Pins().Feed(id, req.LastLogIndex)
+	held := t.log.Pins().BeginTransfer(id, req.LastLogIndex)
 	err := t.NetworkTransport.InstallSnapshot(id, t.target(id, addr), req, resp, t.pace.snapshot(id, req.Term, data))
-	t.log.Pins().Fed(id, held, err == nil && resp.Success)
+	t.log.Pins().EndTransfer(id, held, err == nil && resp.Success)
 	return err
 }
 
@@ -236,15 +236,15 @@ func onLiveConn(request func() error) error {
 	return err
 }
 
-// TimeoutNow asks another member to stand for election at once.
+// TimeoutNow asks another member to start an election at once.
 func (t *Transport) TimeoutNow(id raft.ServerID, addr raft.ServerAddress, req *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
 	if t.BeforeTimeoutNow != nil {
 		t.BeforeTimeoutNow()
 	}
-	answered := make(chan error, 1)
-	t.asking.Go(func() { answered <- t.NetworkTransport.TimeoutNow(id, t.target(id, addr), req, resp) })
+	responded := make(chan error, 1)
+	t.detachedCalls.Go(func() { responded <- t.NetworkTransport.TimeoutNow(id, t.target(id, addr), req, resp) })
 	select {
-	case err := <-answered:
+	case err := <-responded:
 		return err
 	case <-time.After(t.TimeoutNowLimit):
 		return fmt.Errorf("member %s has not answered for %s", id, t.TimeoutNowLimit)
@@ -256,7 +256,7 @@ func (t *Transport) SetTerm(term func() uint64) { t.term.Store(&term) }
 
 // SetCheck sets a function that gets each received request before raft. If it returns an error, the
 // request is refused. Call SetCheck before raft starts.
-func (t *Transport) SetCheck(check func(raft.RPC) error) { t.incoming.check.Store(&check) }
+func (t *Transport) SetCheck(check func(raft.RPC) error) { t.inbox.check.Store(&check) }
 
 // SetVoted sets the function that receives the time that a member took for its vote.
 func (t *Transport) SetVoted(voted func(time.Duration)) { t.voted.Store(&voted) }
@@ -271,8 +271,8 @@ func (t *Transport) SetMembers(wanted func(id raft.ServerID, term uint64) bool, 
 // Progress returns how fast a member writes the log.
 func (t *Transport) Progress(id raft.ServerID) Progress { return t.progress.of(id) }
 
-// Release ends all waits for members that don't answer.
+// Release ends all waits for members that don't respond.
 func (t *Transport) Release() { t.reach.close() }
 
-// Wait waits for the exchanges that raft no longer waits for.
-func (t *Transport) Wait() { t.asking.Wait() }
+// Wait waits for the goroutines of requests that raft has abandoned.
+func (t *Transport) Wait() { t.detachedCalls.Wait() }

@@ -66,7 +66,8 @@ func TestHeartbeatsTakeNoShortcut(t *testing.T) {
 }
 
 // hashicorp/raft#612 is not fixed in v1.7.3. If a follower refuses an append, pipelineReplicate may
-// send once more while nobody reads the answers, and then waits forever. So raft uses no pipeline.
+// send once more while nobody reads the responses, and then waits forever. So raft uses no
+// pipeline.
 func TestReplicationUsesNoPipeline(t *testing.T) {
 	a, _ := testTransports(t, time.Second)
 	if _, err := a.AppendEntriesPipeline("b", "b:1"); !errors.Is(err, raft.ErrPipelineReplicationNotSupported) {
@@ -76,5 +77,5 @@ func TestReplicationUsesNoPipeline(t *testing.T) {
 
 // everyMember returns a gate that admits every member.
 func everyMember(addr string) peernet.Gate {
-	return peernet.Gate{Greet: func(string) peernet.Greeting { return peernet.Greeting{Addr: addr} }, Admit: func(peernet.Greeting) error { return nil }}
+	return peernet.Gate{Greet: func(string) peernet.Handshake { return peernet.Handshake{Addr: addr} }, Admit: func(peernet.Handshake) error { return nil }}
 }

@@ -55,8 +55,8 @@ func Open(path string) (*File, error) {
 	return &File{db: db}, nil
 }
 
-// createBuckets creates the buckets of a new image. It writes nothing to an existing image, which
-// must open on a full disk.
+// createBuckets creates the buckets of a new checkpoint. It writes nothing to an existing
+// checkpoint, which must open on a full disk.
 func createBuckets(db *bbolt.DB) error {
 	ready := false
 	err := db.View(func(tx *bbolt.Tx) error {
@@ -76,7 +76,7 @@ func createBuckets(db *bbolt.DB) error {
 	})
 }
 
-// Load reads the whole image in one transaction.
+// Load reads the whole checkpoint in one transaction.
 func (f *File) Load() (*State, error) {
 	a := &State{}
 	err := f.view(func(tx *bbolt.Tx) error {
@@ -120,7 +120,7 @@ func readMeta(tx *bbolt.Tx) (*storagepb.ImageMeta, error) {
 		}
 		return &storagepb.ImageMeta{}, nil
 	}
-	// Images of early versions have no checksum.
+	// Checkpoints of older versions have no checksum.
 	if sum != nil && !bytes.Equal(sum, metaSum(encoded)) {
 		return nil, disk.Damaged(path, "the checksum of its meta record is wrong")
 	}
@@ -137,9 +137,9 @@ func metaSum(encoded []byte) []byte {
 	return binary.BigEndian.AppendUint32(nil, crc32.Checksum(encoded, crc32.MakeTable(crc32.Castagnoli)))
 }
 
-// Write changes the image from the state of the last write to the given state. keys are the keys
-// that have changed between the two states. Nothing else is written. The image is durable when
-// write returns. After an error it is unchanged, unless the sync failed.
+// Write changes the checkpoint from the state of the last write to the given state. keys are the
+// keys that have changed between the two states. Nothing else is written. The checkpoint is durable
+// when write returns. After an error it is unchanged, unless the sync failed.
 func (f *File) Write(a *State, keys []string) error {
 	slices.Sort(keys)
 	return disk.Guarded(f.db.Path(), func() error {
@@ -197,8 +197,8 @@ func (f *File) Meta() (meta *storagepb.ImageMeta, err error) {
 	return meta, err
 }
 
-// Replace closes an image, moves the file next to its place, and opens it. After an error it
-// is unknown which of the two files is in place.
+// Replace closes a checkpoint, replaces it by the file at the path next, and opens that file. After
+// an error it is unknown which of the two files is in place.
 func Replace(old *File, next string) (*File, error) {
 	path := old.db.Path()
 	if err := old.Close(); err != nil {

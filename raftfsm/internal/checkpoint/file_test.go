@@ -25,9 +25,9 @@ func writeCheckpoint(t *testing.T) string {
 	return path
 }
 
-// Rule 13: if the content of an image doesn't match its meta record, the image is refused, and the
-// error says what to do.
-func TestDamagedImageIsRefused(t *testing.T) {
+// Rule 13: if the content of a checkpoint doesn't match its meta record, the checkpoint is refused,
+// and the error says what to do.
+func TestDamagedCheckpointIsRefused(t *testing.T) {
 	for name, change := range map[string]func(b *bbolt.Bucket, meta *storagepb.ImageMeta) error{
 		"a value":        func(b *bbolt.Bucket, _ *storagepb.ImageMeta) error { return b.Put([]byte("kv/k07"), []byte("8")) },
 		"a missing key":  func(b *bbolt.Bucket, _ *storagepb.ImageMeta) error { return b.Delete([]byte("kv/k07")) },
@@ -37,16 +37,16 @@ func TestDamagedImageIsRefused(t *testing.T) {
 		"the hash":       func(_ *bbolt.Bucket, m *storagepb.ImageMeta) error { m.StateHash = 0; return nil },
 	} {
 		t.Run(name, func(t *testing.T) {
-			img, err := Open(writeCheckpoint(t))
+			file, err := Open(writeCheckpoint(t))
 			if err != nil {
 				t.Fatal(err)
 			}
-			defer func() { _ = img.Close() }()
-			if _, err := img.Load(); err != nil {
-				t.Fatalf("the image was refused before it was damaged: %v", err)
+			defer func() { _ = file.Close() }()
+			if _, err := file.Load(); err != nil {
+				t.Fatalf("the checkpoint was refused before it was damaged: %v", err)
 			}
-			editCheckpoint(t, img, change)
-			_, err = img.Load()
+			editCheckpoint(t, file, change)
+			_, err = file.Load()
 			if err == nil || !strings.Contains(err.Error(), "damaged") || !strings.Contains(err.Error(), "new id") {
 				t.Errorf("loaded with %v; want a refusal that says what to do", err)
 			}
@@ -54,25 +54,25 @@ func TestDamagedImageIsRefused(t *testing.T) {
 	}
 }
 
-// An image of a version without hashes can still be read.
-func TestImageWithoutHashIsTaken(t *testing.T) {
-	img, err := Open(writeCheckpoint(t))
+// A checkpoint of a version without hashes can still be read.
+func TestCheckpointWithoutHashIsAccepted(t *testing.T) {
+	file, err := Open(writeCheckpoint(t))
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() { _ = img.Close() }()
-	editCheckpoint(t, img, func(_ *bbolt.Bucket, m *storagepb.ImageMeta) error {
+	defer func() { _ = file.Close() }()
+	editCheckpoint(t, file, func(_ *bbolt.Bucket, m *storagepb.ImageMeta) error {
 		m.Version, m.StateHash = 1, 0
 		return nil
 	})
-	if a, err := img.Load(); err != nil || a.Index() != 20 {
+	if a, err := file.Load(); err != nil || a.Index() != 20 {
 		t.Errorf("loaded index %d, %v", a.Index(), err)
 	}
 }
 
-func editCheckpoint(t *testing.T, img *File, change func(*bbolt.Bucket, *storagepb.ImageMeta) error) {
+func editCheckpoint(t *testing.T, file *File, change func(*bbolt.Bucket, *storagepb.ImageMeta) error) {
 	t.Helper()
-	err := img.db.Update(func(tx *bbolt.Tx) error {
+	err := file.db.Update(func(tx *bbolt.Tx) error {
 		meta, err := readMeta(tx)
 		if err != nil {
 			return err

@@ -48,9 +48,9 @@ func ReadSnapshot(r io.Reader) (*State, error) {
 	return a, nil
 }
 
-// Create writes a state to a new image. watched makes the calls to the disk.
+// Create writes a state to a new checkpoint. watched makes the calls to the disk.
 func Create(path string, a *State, watched DiskCall) error {
-	img, err := Open(path)
+	file, err := Open(path)
 	if err != nil {
 		return err
 	}
@@ -60,25 +60,25 @@ func Create(path string, a *State, watched DiskCall) error {
 		defer close(written)
 		w.CloseWithError(SnapshotOf(a).Write(w))
 	}()
-	err = img.Fill(r, func(*storagepb.ImageMeta) error { return nil }, watched)
+	err = file.Fill(r, func(*storagepb.ImageMeta) error { return nil }, watched)
 	_ = r.Close()
 	<-written
-	return errors.Join(err, img.Close())
+	return errors.Join(err, file.Close())
 }
 
 // DiskCall runs a call to the disk that reads or writes a number of bytes. It may enforce a
 // timeout. what describes the call in errors.
 type DiskCall func(what string, bytes int64, call func() error) error
 
-// Unwatched makes the calls of offline commands to the disk. It has no time limit, because a person
-// waits for the command.
+// Unwatched is the DiskCall of offline commands. It has no time limit, because a person waits for
+// the command.
 func Unwatched(_ string, _ int64, call func() error) error { return call() }
 
 // installBatch is the number of bytes after which an install commits a transaction.
 const installBatch = 16 << 20
 
-// Fill writes a streamed snapshot to an empty image. It writes the meta record last, after it
-// has verified the checksum. So a partly received image is never taken for a complete one.
+// Fill writes a streamed snapshot to an empty file. It writes the meta record last, after it has
+// verified the checksum. So a partly received checkpoint is never taken for a complete one.
 //
 // watched makes the calls to the disk. Reads of r are not among these calls, because they wait for
 // the sender.
@@ -121,7 +121,7 @@ func (f *File) Fill(r io.Reader, checkMeta func(*storagepb.ImageMeta) error, wat
 	if err := machine.CheckHash(meta, hash.At(machine.PositionOf(meta))); err != nil {
 		return fmt.Errorf("the data of the snapshot does not match its description: %w", err)
 	}
-	meta.Keys, meta.ClusterId, meta.ClusterIncarnation, meta.ClusterVersion = 0, 0, 0, 0 // an image has none of these fields
+	meta.Keys, meta.ClusterId, meta.ClusterIncarnation, meta.ClusterVersion = 0, 0, 0, 0 // a checkpoint has none of these fields
 	if err := putMeta(tx, meta); err != nil {
 		return err
 	}

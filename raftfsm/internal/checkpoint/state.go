@@ -19,7 +19,7 @@ type State struct {
 // Index returns the index of the last entry that the state contains.
 func (s *State) Index() uint64 { return s.View.Position().Index }
 
-// meta returns the description of the state for images and snapshots.
+// meta returns the description of the state for checkpoints and snapshots.
 func (s *State) meta() *storagepb.ImageMeta {
 	pos := s.View.Position()
 	return &storagepb.ImageMeta{

@@ -2,8 +2,8 @@ package clock
 
 import "time"
 
-// Instant is a point in time. Go's monotonic clock stands still while the machine is suspended. So an
-// Instant also has the total time for which the machine was suspended since it started.
+// Instant is a point in time. Go's monotonic clock stands still while the machine is suspended. So
+// an Instant also has the total time for which the machine was suspended since it started.
 type Instant struct {
 	time.Time
 	// The total time of suspension is between these two values.

@@ -18,8 +18,8 @@ import (
 type WALDisk struct {
 	t   *testing.T
 	dir string
-	// taken receives, for each call to the disk, what a power cut during that call may leave.
-	taken func(WALCut)
+	// onCall receives, for each call to the disk, what a power cut during that call may leave.
+	onCall func(WALCut)
 
 	types.VFS
 	mu    sync.Mutex
@@ -39,7 +39,7 @@ type segmentState struct {
 	syncedSize int64
 	writes     []segmentWrite // since the last sync
 	size       int64
-	unsure     bool // a power cut may remove the file
+	mayVanish  bool // a power cut may remove the file
 }
 
 type segmentWrite struct {
@@ -49,7 +49,7 @@ type segmentWrite struct {
 
 // NewWALDisk returns a disk for the log in a folder, which may have segments already.
 func NewWALDisk(t *testing.T, dir string, taken func(WALCut)) *WALDisk {
-	d := &WALDisk{t: t, dir: dir, taken: taken, files: map[string]segmentState{}}
+	d := &WALDisk{t: t, dir: dir, onCall: taken, files: map[string]segmentState{}}
 	paths, err := filepath.Glob(filepath.Join(dir, "*.wal"))
 	if err != nil {
 		t.Fatal(err)
@@ -75,15 +75,15 @@ func (d *WALDisk) Now(call string) WALCut {
 	return WALCut{call, maps.Clone(d.files), list, list}
 }
 
-// during makes a call to the disk that changes a file. cut is what a power cut during the call
+// recordCall makes a call to the disk that changes a file. cut is what a power cut during the call
 // leaves of the file, and after is the file after the call.
-func (d *WALDisk) during(what, name string, cut, after segmentState, call func() error) error {
+func (d *WALDisk) recordCall(what, name string, cut, after segmentState, call func() error) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	list := d.list()
 	files := maps.Clone(d.files)
 	files[name] = cut
-	d.taken(WALCut{what + " " + name, files, list, list})
+	d.onCall(WALCut{what + " " + name, files, list, list})
 	if err := call(); err != nil {
 		return err
 	}
@@ -100,16 +100,16 @@ func (d *WALDisk) AroundMeta(write func() error) error {
 	cut := WALCut{Call: "list", files: maps.Clone(d.files), from: d.list()}
 	err := write()
 	cut.to = d.list()
-	d.taken(cut)
+	d.onCall(cut)
 	return err
 }
 
 // Create implements types.VFS.
 func (d *WALDisk) Create(dir, name string, size uint64) (file types.WritableFile, err error) {
-	made := segmentState{size: int64(size), unsure: true}
+	made := segmentState{size: int64(size), mayVanish: true}
 	after := made
-	after.unsure = false
-	err = d.during("create", name, made, after, func() error {
+	after.mayVanish = false
+	err = d.recordCall("create", name, made, after, func() error {
 		file, err = d.VFS.Create(dir, name, size)
 		return err
 	})
@@ -119,8 +119,8 @@ func (d *WALDisk) Create(dir, name string, size uint64) (file types.WritableFile
 // Delete implements types.VFS.
 func (d *WALDisk) Delete(dir, name string) error {
 	gone := d.files[name]
-	gone.unsure = true
-	err := d.during("delete", name, gone, gone, func() error { return d.VFS.Delete(dir, name) })
+	gone.mayVanish = true
+	err := d.recordCall("delete", name, gone, gone, func() error { return d.VFS.Delete(dir, name) })
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	delete(d.files, name)
@@ -143,7 +143,7 @@ func (f *watchedFile) WriteAt(data []byte, at int64) (n int, err error) {
 	file := f.disk.files[f.name]
 	file.writes = append(slices.Clone(file.writes), segmentWrite{at, bytes.Clone(data)})
 	file.size = max(file.size, at+int64(len(data)))
-	return len(data), f.disk.during("write", f.name, file, file, func() error {
+	return len(data), f.disk.recordCall("write", f.name, file, file, func() error {
 		_, err := f.WritableFile.WriteAt(data, at)
 		return err
 	})
@@ -152,7 +152,7 @@ func (f *watchedFile) WriteAt(data []byte, at int64) (n int, err error) {
 func (f *watchedFile) Sync() error {
 	file := f.disk.files[f.name]
 	after := segmentState{synced: file.content(func(int64) bool { return true }), syncedSize: file.size, size: file.size}
-	return f.disk.during("sync", f.name, file, after, f.WritableFile.Sync)
+	return f.disk.recordCall("sync", f.name, file, after, f.WritableFile.Sync)
 }
 
 // content returns the content of a segment if only some sectors were written since the last sync.
@@ -183,7 +183,7 @@ func (c WALCut) Write(t *testing.T, dir string, random *rand.Rand) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(c.files)) {
 		f := c.files[name]
-		if f.unsure && random.IntN(2) == 0 {
+		if f.mayVanish && random.IntN(2) == 0 {
 			continue
 		}
 		part := []int{0, 1, 2, 2, 7, 8}[random.IntN(6)] // eighths of the sectors

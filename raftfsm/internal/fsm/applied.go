@@ -34,8 +34,8 @@ type Applied struct {
 	changed chan struct{}
 }
 
-// publishThreshold is the number of reads between two entries that makes the second entry publish its
-// state.
+// publishThreshold is the number of reads between two entries that makes the second entry publish
+// its state.
 const publishThreshold = 2
 
 // Load returns the state after the last entry that was executed before the call. The caller must
@@ -53,7 +53,7 @@ func (p *Applied) Load() *checkpoint.State {
 	return p.latest()
 }
 
-// latest returns the present state. FSM.mu is held.
+// latest returns the current state. FSM.mu is held.
 func (p *Applied) latest() *checkpoint.State {
 	was := p.lastView.Load()
 	if was.Index() == p.Index() {
@@ -64,7 +64,7 @@ func (p *Applied) latest() *checkpoint.State {
 	return a
 }
 
-// Get returns the present value of a key without taking a view.
+// Get returns the current value of a key without taking a view.
 func (p *Applied) Get(key string) ([]byte, bool) {
 	p.fsm.mu.Lock()
 	defer p.fsm.mu.Unlock()
@@ -103,7 +103,7 @@ func (p *Applied) setPosition(pos *machine.Position) {
 	}
 }
 
-// Peek calls use with the present state, between two entries, without taking a view. Entries wait
+// Peek calls use with the current state, between two entries, without taking a view. Entries wait
 // for use, so use must end within microseconds. It must not keep any part of the state.
 func (p *Applied) Peek(use func(state.View)) {
 	p.fsm.mu.Lock()

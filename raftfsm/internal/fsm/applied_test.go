@@ -79,8 +79,8 @@ func TestViewsAreTakenForReadersOnly(t *testing.T) {
 	}
 }
 
-// A glance shows the state between two entries, and doesn't slow down later writes.
-func TestGlanceTakesNoView(t *testing.T) {
+// Peek shows the state between two entries, and doesn't slow down later writes.
+func TestPeekTakesNoView(t *testing.T) {
 	b := newFixture(t)
 	taken := b.Applied.lastView.Load()
 	var writers sync.WaitGroup

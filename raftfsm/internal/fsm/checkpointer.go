@@ -16,10 +16,10 @@ import (
 
 var errStopped = errors.New("the checkpointer has stopped")
 
-// Checkpointer writes the state to the image in the background, one checkpoint at a time. A checkpoint
-// is due after some time, after some volume of entries, and after a burst of writes. The image is
-// not needed for durability, which the log provides. It limits how much of the log must be kept,
-// and replayed at a start.
+// Checkpointer writes the state to state.db in the background, one checkpoint at a time. A
+// checkpoint is due after some time, after some volume of entries, and after a burst of writes. The
+// log provides durability. Checkpoints limit how much of the log must be kept, and replayed at a
+// start.
 type Checkpointer struct {
 	fsm *FSM
 	// limits says when a checkpoint is due.
@@ -38,7 +38,7 @@ type Checkpointer struct {
 	// mu is held while a checkpoint is written.
 	mu   disk.Lock
 	file *checkpoint.File
-	// peak is the size of the largest state that the image has had, in bytes.
+	// peak is the size of the largest state that the checkpoint has had, in bytes.
 	peak  int64
 	gauge sizeGauge
 	// err is the reason why a checkpoint failed, if it leaves unknown what is on the disk. Then no
@@ -47,31 +47,31 @@ type Checkpointer struct {
 	err error
 	// failed is closed when err is set.
 	failed chan struct{}
-	// flushed is the index of the image. size is the size of the image on disk, in bytes.
+	// flushed is the index of the checkpoint. size is the size of the checkpoint on disk, in bytes.
 	flushed atomic.Uint64
 	size    atomic.Int64
 
-	// unflushedBytes is the size in bytes of the entries that the image lacks.
+	// unflushedBytes is the size in bytes of the entries that the checkpoint lacks.
 	unflushedBytes atomic.Int64
 	wake           chan struct{}
 	stop           chan struct{}
 	stopped        sync.WaitGroup
-	// refuseClients is set when lacking reaches OverloadBytes, and holdEntries when it reaches holdAt.
-	// The next checkpoint resets both.
+	// refuseClients is set when unflushedBytes reaches OverloadBytes, and holdEntries when it
+	// reaches holdBytes. The next checkpoint resets both.
 	refuseClients, holdEntries atomic.Bool
-	// room is closed and replaced when a checkpoint is taken. Then waiting entries may go on.
+	// resume is closed and replaced when a checkpoint is taken. Then waiting entries may go on.
 	resumeMu sync.Mutex
 	resume   chan struct{}
 }
 
-func newCheckpointer(f *FSM, img *checkpoint.File, limits Limits, fail func(error)) *Checkpointer {
+func newCheckpointer(f *FSM, file *checkpoint.File, limits Limits, fail func(error)) *Checkpointer {
 	cp := &Checkpointer{
-		fsm: f, file: img, limits: limits, fail: fail, wrapWrite: atOnce, log: slog.New(slog.DiscardHandler), peak: img.Size() / steadyFactor,
+		fsm: f, file: file, limits: limits, fail: fail, wrapWrite: writeDirectly, log: slog.New(slog.DiscardHandler), peak: file.Size() / steadyFactor,
 		mu:   disk.NewLock(),
 		wake: make(chan struct{}, 1), stop: make(chan struct{}), resume: make(chan struct{}), failed: make(chan struct{}),
 	}
 	cp.flushed.Store(f.Applied.Index())
-	cp.size.Store(img.Size())
+	cp.size.Store(file.Size())
 	f.Checkpoints = cp
 	return cp
 }
@@ -89,12 +89,12 @@ func (cp *Checkpointer) Overloaded() bool { return cp.refuseClients.Load() }
 func (cp *Checkpointer) Start() { cp.stopped.Go(cp.run) }
 
 func (cp *Checkpointer) run() {
-	look := time.NewTicker(min(flushCheckInterval, cp.limits.Flush))
-	defer look.Stop()
+	tick := time.NewTicker(min(flushCheckInterval, cp.limits.Flush))
+	defer tick.Stop()
 	pace := flushSchedule{interval: cp.limits.Flush, lastDue: time.Now()}
 	for {
 		select {
-		case now := <-look.C:
+		case now := <-tick.C:
 			if !pace.due(int(cp.unflushedBytes.Load()), now) {
 				continue
 			}
@@ -117,23 +117,25 @@ func (cp *Checkpointer) run() {
 	}
 }
 
-// OverloadBytes returns how many bytes of entries the image may lack before the metasrv leader refuses
-// the writes of clients. Clients may retry them later. The limit is larger than one checkpoint,
-// because entries that arrive while a checkpoint is written wait for the next checkpoint.
+// OverloadBytes returns how many bytes of entries the checkpoint may lack before the metasrv leader
+// refuses the writes of clients. Clients may retry them later. The limit is larger than one
+// checkpoint, because entries that arrive while a checkpoint is written wait for the next
+// checkpoint.
 func (cp *Checkpointer) OverloadBytes() int { return cp.limits.FlushBytes + cp.limits.FlushBytes/2 }
 
-// holdAt returns how many bytes of entries the image may lack before further entries wait, on any
-// member.
-func (cp *Checkpointer) holdAt() int { return 2 * cp.limits.FlushBytes }
+// holdBytes returns how many bytes of entries the checkpoint may lack before further entries wait,
+// on any member.
+func (cp *Checkpointer) holdBytes() int { return 2 * cp.limits.FlushBytes }
 
-// setUnflushed records what the image lacks, and wakes the checkpointer if that is too much.
+// setUnflushed records the entries since the last checkpoint, and wakes the checkpointer at a
+// limit.
 func (cp *Checkpointer) setUnflushed(u unflushed) {
 	cp.unflushedBytes.Store(int64(u.bytes))
 	if !u.exceeds(cp.limits) {
 		return
 	}
 	cp.refuseClients.Store(u.bytes >= cp.OverloadBytes())
-	if u.bytes >= cp.holdAt() {
+	if u.bytes >= cp.holdBytes() {
 		cp.holdEntries.Store(true)
 	}
 	select {
@@ -143,7 +145,7 @@ func (cp *Checkpointer) setUnflushed(u unflushed) {
 }
 
 // throttle waits while holdEntries is set. It is called before entries are executed, and so limits
-// the memory of unflushed changes. Between OverloadBytes and holdAt, only commands of duties are
+// the memory of unflushed changes. Between OverloadBytes and holdBytes, only commands of duties are
 // accepted.
 func (cp *Checkpointer) throttle() {
 	for cp.holdEntries.Load() {
@@ -163,7 +165,7 @@ func (cp *Checkpointer) throttle() {
 	}
 }
 
-// Flush writes one checkpoint. If it returns ErrDiskFull, the image is unchanged, and the next
+// Flush writes one checkpoint. If it returns ErrDiskFull, the file is unchanged, and the next
 // checkpoint has the keys of this one. Any other error is final.
 func (cp *Checkpointer) Flush() error {
 	wrote, err := cp.writeCheckpoint()
@@ -237,7 +239,7 @@ func flushTimeout(keys, bytes int) time.Duration {
 	return disk.WriteTime(int64(keys*pageBytes + bytes))
 }
 
-// resumeEntries lets entries go on that wait for the image.
+// resumeEntries unblocks the entries that wait in throttle.
 func (cp *Checkpointer) resumeEntries() {
 	cp.refuseClients.Store(false)
 	cp.holdEntries.Store(false)
@@ -247,7 +249,7 @@ func (cp *Checkpointer) resumeEntries() {
 	cp.resume = make(chan struct{})
 }
 
-// FlushTo writes checkpoints until the image has reached an index.
+// FlushTo writes checkpoints until the file has reached an index.
 func (cp *Checkpointer) FlushTo(index uint64) error {
 	for cp.flushed.Load() < index {
 		select {
@@ -267,22 +269,22 @@ func (cp *Checkpointer) FlushTo(index uint64) error {
 	return nil
 }
 
-// replace calls swap, which exchanges the image file and returns the new image with its index. No
-// checkpoint is written meanwhile.
+// replace calls swap, which exchanges the checkpoint file and returns the new checkpoint with its
+// index. No checkpoint is written meanwhile.
 func (cp *Checkpointer) replace(swap func(old *checkpoint.File) (*checkpoint.File, uint64, error)) error {
 	cp.mu.Lock()
 	defer cp.mu.Unlock()
-	img, index, err := swap(cp.file)
+	file, index, err := swap(cp.file)
 	if err != nil {
 		return err
 	}
-	cp.file, cp.peak = img, 0
+	cp.file, cp.peak = file, 0
 	cp.flushed.Store(index)
-	cp.size.Store(img.Size())
+	cp.size.Store(file.Size())
 	return nil
 }
 
-// Close ends the loop, writes a last checkpoint unless the member has failed, and closes the image.
+// Close ends the loop, writes a last checkpoint unless the member has failed, and closes the file.
 func (cp *Checkpointer) Close(failed bool) error {
 	close(cp.stop)
 	cp.stopped.Wait()
@@ -291,7 +293,7 @@ func (cp *Checkpointer) Close(failed bool) error {
 		err = cp.Flush()
 	}
 	if errors.Is(err, metasrv.ErrDiskFull) {
-		err = nil // the log has the entries that the image lacks
+		err = nil // the log has the entries that the checkpoint lacks
 	}
 	cp.mu.Lock()
 	defer cp.mu.Unlock()

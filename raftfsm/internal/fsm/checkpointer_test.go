@@ -20,9 +20,9 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Rule 9: an image that was written while entries were executed contains exactly the state at its
-// index.
-func TestImageIsACheckpoint(t *testing.T) {
+// Rule 9: a checkpoint that was written while entries were executed contains exactly the state at
+// its index.
+func TestCheckpointMatchesItsIndex(t *testing.T) {
 	b := newFixture(t)
 	keyAt := func(index uint64) string {
 		if index%2 == 0 {
@@ -56,7 +56,7 @@ func TestImageIsACheckpoint(t *testing.T) {
 				return
 			}
 			if !maps.Equal(pairsOf(a.View), stateAt(a.Index())) {
-				t.Errorf("the image of index %d is not the state of that index", a.Index())
+				t.Errorf("the checkpoint of index %d is not the state of that index", a.Index())
 				return
 			}
 		}
@@ -71,8 +71,8 @@ func TestImageIsACheckpoint(t *testing.T) {
 	}
 }
 
-// A member that ends without a last flush continues from its image. The entries after the image
-// restore the same state.
+// A member that ends without a last flush continues from its checkpoint. The entries after the
+// checkpoint restore the same state.
 func TestReplayFromAnyFlush(t *testing.T) {
 	b := newFixture(t)
 	var entries [][]byte
@@ -95,18 +95,18 @@ func TestReplayFromAnyFlush(t *testing.T) {
 	if err := b.Checkpoints.Close(true); err != nil { // as after kill -9
 		t.Fatal(err)
 	}
-	img, err := checkpoint.Open(b.path)
+	file, err := checkpoint.Open(b.path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() { _ = img.Close() }()
-	from, err := img.Load()
+	defer func() { _ = file.Close() }()
+	from, err := file.Load()
 	if err != nil || from.Index() != uint64(flushAt+1) {
-		t.Fatalf("the image is at %d, %v; want %d", from.Index(), err, flushAt+1)
+		t.Fatalf("the checkpoint is at %d, %v; want %d", from.Index(), err, flushAt+1)
 	}
 	again := newFSM(from, nil, raft.NewInmemStore(), func(err error) { t.Error(err) })
-	newCheckpointer(again, img, b.Checkpoints.limits, func(err error) { t.Error(err) })
-	// Raft may replay entries that the image has already. They must not count twice.
+	newCheckpointer(again, file, b.Checkpoints.limits, func(err error) { t.Error(err) })
+	// Raft may replay entries that the checkpoint has already. They must not count twice.
 	for i, data := range entries {
 		again.Apply(&raft.Log{Index: uint64(i + 1), Term: 1, Data: data})
 	}
@@ -115,8 +115,8 @@ func TestReplayFromAnyFlush(t *testing.T) {
 	}
 }
 
-// Rule 10: raft may drop entries after Persist. So Persist must wait until the image has them.
-func TestPersistWaitsForTheImage(t *testing.T) {
+// Rule 10: raft may drop entries after Persist. So Persist must wait until the checkpoint has them.
+func TestPersistWaitsForTheCheckpoint(t *testing.T) {
 	b := newFixture(t)
 	for range 10 {
 		b.putNext()
@@ -134,7 +134,7 @@ func TestPersistWaitsForTheImage(t *testing.T) {
 	}
 	a, err := b.Checkpoints.file.Load()
 	if err != nil || a.Index() < 10 {
-		t.Errorf("the image is at %d, %v; want at least 10", a.Index(), err)
+		t.Errorf("the checkpoint is at %d, %v; want at least 10", a.Index(), err)
 	}
 	if err := b.Checkpoints.Close(false); err != nil {
 		t.Fatal(err)
@@ -161,7 +161,7 @@ func TestFailedMemberExecutesNothing(t *testing.T) {
 
 var errDisk = errors.New("disk error")
 
-// A failed flush ends the member, because it is unknown which pages were written.
+// A failed flush stops the member, because it is unknown which pages were written.
 func TestFailedFlushFailsTheMember(t *testing.T) {
 	b := newFixture(t)
 	failed := make(chan error, 10)
@@ -174,17 +174,17 @@ func TestFailedFlushFailsTheMember(t *testing.T) {
 		t.Errorf("flushTo returned without an error (error: %v)", err)
 	}
 	// The disk is back. No later checkpoint has the keys of the failed one, so none may be written.
-	img, err := checkpoint.Open(b.path)
+	file, err := checkpoint.Open(b.path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	b.Checkpoints.file = img
+	b.Checkpoints.file = file
 	b.putNext()
 	if err := b.Checkpoints.Flush(); err == nil || !strings.Contains(err.Error(), "database not open") {
 		t.Errorf("a checkpoint was written after one had failed (error: %v)", err)
 	}
-	if a, err := img.Load(); err != nil || a.Index() != 0 {
-		t.Errorf("the image is at %d, %v; want 0", a.Index(), err)
+	if a, err := file.Load(); err != nil || a.Index() != 0 {
+		t.Errorf("the checkpoint is at %d, %v; want 0", a.Index(), err)
 	}
 	if err := <-failed; !errors.Is(err, errDisk) {
 		t.Error(err)
@@ -194,9 +194,9 @@ func TestFailedFlushFailsTheMember(t *testing.T) {
 	}
 }
 
-// After a failed flush, no checkpoint makes room for changes. Entries that wait for room must go
-// on, so that the member can end.
-func TestFailedFlushLetsGo(t *testing.T) {
+// After a failed flush, no further checkpoint is written. Throttled entries must go on, so that the
+// member can stop.
+func TestFailedFlushUnblocksEntries(t *testing.T) {
 	b := newFixture(t)
 	failed := make(chan error, 10)
 	b.Checkpoints.fail = func(err error) { failed <- err }
@@ -210,8 +210,8 @@ func TestFailedFlushLetsGo(t *testing.T) {
 	if err := b.Checkpoints.file.Close(); err != nil {
 		t.Fatal(err)
 	}
-	// A failing flush first takes its checkpoint, which makes room. Later entries must not wait
-	// either.
+	// A failing flush first takes its checkpoint, which unblocks entries. Later entries must not
+	// wait either.
 	_ = b.Checkpoints.FlushTo(1)
 	<-waited
 	b.Checkpoints.holdEntries.Store(true)
@@ -221,7 +221,7 @@ func TestFailedFlushLetsGo(t *testing.T) {
 	}
 }
 
-// Unflushed changes are limited: an entry waits while the image lacks twice the volume of a
+// Unflushed changes are limited: an entry waits while the checkpoint lacks twice the volume of a
 // checkpoint.
 func TestEntriesWaitForTheDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -271,7 +271,7 @@ func TestFlushOnAFullDiskKeepsItsKeys(t *testing.T) {
 	}
 	a, err := b.Checkpoints.file.Load()
 	if err != nil || a.Index() != b.index || !maps.Equal(contentOf(a.View), contentOf(b.Applied.latest().View)) {
-		t.Errorf("the image of index %d lacks something: %v", b.index, err)
+		t.Errorf("the checkpoint of index %d lacks something: %v", b.index, err)
 	}
 	if err := b.Checkpoints.Close(false); err != nil {
 		t.Fatal(err)
@@ -302,7 +302,7 @@ func TestUnwrittenEntryIsNotExecuted(t *testing.T) {
 }
 
 // A flush may take as long as its size requires, even for more than 9 GB. If the limit overflowed,
-// a healthy member would end.
+// a healthy member would stop.
 func TestLargeFlushesGetMoreTime(t *testing.T) {
 	if limit := flushTimeout(3_000_000, 0); limit < 45*time.Minute || limit > 50*time.Minute {
 		t.Errorf("the flush of 3 million keys may take %s", limit)

@@ -12,21 +12,21 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// bbolt uses free pages again, but never shrinks its file. So the image is written anew when the
-// state has shrunk to less than half. Under steady writes, a file may have four times the size of
-// its state: pages are half full, and a checkpoint may copy all of them. So the size of the file
-// alone is no reason, or the image would be rewritten again and again.
+// bbolt uses free pages again, but never shrinks its file. So the file is rewritten when the state
+// has shrunk to less than half. Under steady writes, a file may have four times the size of its
+// state: pages are half full, and a checkpoint may copy all of them. So the size of the file alone
+// is no reason, or the file would be rewritten again and again.
 
 const (
-	// minCompaction is the least space in bytes that a compaction must give back.
-	minCompaction = 4 << 20
+	// minCompactionBytes is the minimum space in bytes that a compaction must give back.
+	minCompactionBytes = 4 << 20
 	// pairOverhead is the space that bbolt needs for a key and a value, beside their bytes.
 	pairOverhead = 16
-	// steadyFactor is the size of an image under steady writes, as a multiple of its state.
+	// steadyFactor is the size of the file under steady writes, as a multiple of its state.
 	steadyFactor = 4
-	// The size of the state is measured again when 1/measureShare of its keys have been written,
+	// The size of the state is measured again when 1/measureDivisor of its keys have been written,
 	// or after measurePeriod. So a small checkpoint doesn't cost a scan of a large state.
-	measureShare, measurePeriod = 100, time.Minute
+	measureDivisor, measurePeriod = 100, time.Minute
 )
 
 // sizeGauge measures the size of the state, and limits how often that happens.
@@ -49,22 +49,22 @@ func (g *sizeGauge) measure(v state.View, now time.Time) (used int64) {
 		used += int64(len(key) + len(value) + pairOverhead)
 		keys++
 	}
-	g.keysLeft, g.at = keys/measureShare, now.Add(measurePeriod)
+	g.keysLeft, g.at = keys/measureDivisor, now.Add(measurePeriod)
 	return used
 }
 
-// compactIfShrunk rewrites the image if its state a has shrunk enough. written is the number of
-// keys in the last checkpoint. It returns an error only if the image can't be used any more. cp.mu
-// is held.
+// compactIfShrunk rewrites the file if the state has shrunk enough. written is the number of keys
+// in the last checkpoint. It returns an error only if the file can't be used any more. cp.mu is
+// held.
 func (cp *Checkpointer) compactIfShrunk(a *checkpoint.State, written int) error {
 	size := cp.file.Size()
 	spare := size - cp.file.GrowthStep() // bbolt grows even a new file by so much
-	if spare <= minCompaction || !cp.gauge.due(written, time.Now()) {
+	if spare <= minCompactionBytes || !cp.gauge.due(written, time.Now()) {
 		return nil
 	}
 	used := cp.gauge.measure(a.View, time.Now())
 	cp.peak = max(cp.peak, used)
-	if used >= cp.peak/2 || spare-2*used < minCompaction || !cp.disk.Fits(2*used) {
+	if used >= cp.peak/2 || spare-2*used < minCompactionBytes || !cp.disk.Fits(2*used) {
 		return nil
 	}
 	path := cp.file.Path()
@@ -75,9 +75,9 @@ func (cp *Checkpointer) compactIfShrunk(a *checkpoint.State, written int) error 
 		return nil
 	}
 	err := cp.watched("the compaction of "+path, size, func() (err error) {
-		img, err := checkpoint.Replace(cp.file, next)
+		file, err := checkpoint.Replace(cp.file, next)
 		if err == nil {
-			cp.file = img
+			cp.file = file
 		}
 		return err
 	})
@@ -88,8 +88,8 @@ func (cp *Checkpointer) compactIfShrunk(a *checkpoint.State, written int) error 
 	return nil
 }
 
-// watched makes a call to the disk that reads or writes a number of bytes. If the call doesn't
-// return in time, the member ends.
+// watched runs a disk call under the watchdog, with a timeout that grows with bytes. If the call
+// doesn't return in time, the member stops.
 func (cp *Checkpointer) watched(what string, bytes int64, call func() error) error {
 	c := cp.watchdog.Begin(what, disk.WriteTime(bytes))
 	defer c.End()

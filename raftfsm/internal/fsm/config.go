@@ -75,5 +75,5 @@ func (f *FSM) Attach(h RaftHooks) {
 // Snapshots returns the snapshot store for raft.
 func (f *FSM) Snapshots() raft.SnapshotStore { return f.snapshots }
 
-// atOnce is the default of Config.WrapWrite.
-func atOnce(write func() error) error { return write() }
+// writeDirectly is the default of Config.WrapWrite.
+func writeDirectly(write func() error) error { return write() }

@@ -18,7 +18,7 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// fixture is an fsm with its image, without raft.
+// fixture is an fsm with its checkpoint, without raft.
 type fixture struct {
 	*FSM
 	t     *testing.T
@@ -31,11 +31,11 @@ func newFixture(t *testing.T) *fixture { return newFixtureIn(t, disktest.MemoryD
 func newFixtureIn(t *testing.T, dir string) *fixture {
 	t.Helper()
 	path := filepath.Join(dir, "state.db")
-	img, err := checkpoint.Open(path)
+	file, err := checkpoint.Open(path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	from, err := img.Load()
+	from, err := file.Load()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -44,7 +44,7 @@ func newFixtureIn(t *testing.T, dir string) *fixture {
 	f := newFSM(from, []state.Applier{kv.NewApplier()}, logs, fail)
 	// The flush interval is an hour, so that checkpoints are written only when the test asks for
 	// them.
-	newCheckpointer(f, img, Limits{Flush: time.Hour, FlushBytes: 1 << 30}, fail)
+	newCheckpointer(f, file, Limits{Flush: time.Hour, FlushBytes: 1 << 30}, fail)
 	f.Checkpoints.Start()
 	return &fixture{FSM: f, t: t, path: path}
 }

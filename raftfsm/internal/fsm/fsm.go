@@ -153,9 +153,9 @@ func (f *FSM) halt(err error) {
 	f.fail(err)
 }
 
-// takeDirty returns the present state, the keys that have changed since the last checkpoint, and
+// takeDirty returns the current state, the keys that have changed since the last checkpoint, and
 // the measure of the entries that were executed since then. All three belong to the same index, so
-// an image that is written from them is the state at exactly that index.
+// a checkpoint that is written from them is the state at exactly that index.
 func (f *FSM) takeDirty() (*checkpoint.State, []string, unflushed) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -182,8 +182,8 @@ func (f *FSM) restoreDirty(keys []string, work unflushed) {
 	f.Checkpoints.setUnflushed(f.unflushed)
 }
 
-// Snapshot lets raft drop log entries that the image has. It copies no data. Persist waits until
-// the image has all entries that are applied now.
+// Snapshot lets raft drop log entries that the checkpoint has. It copies no data. Persist waits
+// until the checkpoint has all entries that are applied now.
 func (f *FSM) Snapshot() (raft.FSMSnapshot, error) {
 	installs := f.installs.Load()
 	return &localSnapshot{index: f.Applied.Index(), fsm: f, installs: installs}, nil
@@ -198,7 +198,7 @@ func (f *FSM) Restore(source io.ReadCloser) error {
 		return err // nothing has changed, and the metasrv leader sends another one
 	}
 	err := f.Checkpoints.replace(func(old *checkpoint.File) (*checkpoint.File, uint64, error) {
-		img, a, err := f.snapshots.install(old)
+		file, a, err := f.snapshots.install(old)
 		if err != nil {
 			return nil, 0, err
 		}
@@ -213,7 +213,7 @@ func (f *FSM) Restore(source io.ReadCloser) error {
 		f.Feed.Reset(a.View.Revision())
 		f.installs.Add(1)
 		f.installed()
-		return img, a.Index(), nil
+		return file, a.Index(), nil
 	})
 	if err != nil {
 		f.mu.Lock()
@@ -223,7 +223,7 @@ func (f *FSM) Restore(source io.ReadCloser) error {
 	return err
 }
 
-// localSnapshot is the image on disk, once it has times an index.
+// localSnapshot is the checkpoint on disk, once it has times an index.
 type localSnapshot struct {
 	index uint64
 	fsm   *FSM
@@ -233,9 +233,9 @@ type localSnapshot struct {
 
 var errReplaced = errors.New("a snapshot has replaced the state")
 
-// Persist waits until the image on disk has times the index. It fails if a snapshot was installed
-// since the call of Snapshot. Otherwise raft would take this lower index for the index of its
-// latest snapshot. It would refuse the next entries of the metasrv leader, and would be sent
+// Persist waits until the checkpoint on disk has times the index. It fails if a snapshot was
+// installed since the call of Snapshot. Otherwise raft would take this lower index for the index of
+// its latest snapshot. It would refuse the next entries of the metasrv leader, and would be sent
 // snapshots without end. An install between the two calls is likely, because raft waits there until
 // a running install has ended.
 func (s *localSnapshot) Persist(raft.SnapshotSink) error {
@@ -248,17 +248,16 @@ func (s *localSnapshot) Persist(raft.SnapshotSink) error {
 	return nil
 }
 
-// Release does nothing: the image stays.
+// Release does nothing: the checkpoint stays.
 func (s *localSnapshot) Release() {}
 
-// Hashes returns the hashes of the latest states and of the present state, in no particular
-// order.
+// Hashes returns the hashes of the latest states and of the current state, in no particular order.
 func (f *FSM) Hashes() []statecheck.Hash {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	hashes := f.hashes.All()
-	if present := f.machine.Position().Index; present > 0 {
-		hashes = append(hashes, statecheck.Hash{Index: present, Sum: f.machine.Hash()})
+	if current := f.machine.Position().Index; current > 0 {
+		hashes = append(hashes, statecheck.Hash{Index: current, Sum: f.machine.Hash()})
 	}
 	return hashes
 }

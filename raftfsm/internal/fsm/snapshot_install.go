@@ -14,10 +14,10 @@ import (
 // receive writes a snapshot to the install file. It removes the file if the snapshot is not
 // complete.
 func (s *snapshotStore) receive(r io.Reader) error {
-	img, err := s.createInstall()
+	file, err := s.createInstall()
 	if err == nil {
-		err = img.Fill(r, s.checkMeta, s.watched)
-		err = errors.Join(err, s.watched("the close of "+s.installPath(), 0, img.Close))
+		err = file.Fill(r, s.checkMeta, s.watched)
+		err = errors.Join(err, s.watched("the close of "+s.installPath(), 0, file.Close))
 	}
 	if err == nil {
 		return nil
@@ -30,15 +30,15 @@ func (s *snapshotStore) receive(r io.Reader) error {
 }
 
 // createInstall creates the file for a received snapshot.
-func (s *snapshotStore) createInstall() (img *checkpoint.File, err error) {
+func (s *snapshotStore) createInstall() (file *checkpoint.File, err error) {
 	if err := s.removeInstall(); err != nil {
 		return nil, err
 	}
 	err = s.watched("the creation of "+s.installPath(), 0, func() error {
-		img, err = checkpoint.Open(s.installPath())
+		file, err = checkpoint.Open(s.installPath())
 		return err
 	})
-	return img, err
+	return file, err
 }
 
 // removeInstall removes the install file if there is one.
@@ -51,8 +51,8 @@ func (s *snapshotStore) removeInstall() error {
 	return err
 }
 
-// watched makes a call to the disk that reads or writes a number of bytes. If the call doesn't
-// return in time, the member ends, because everything else waits for the call, even votes.
+// watched runs a disk call under the watchdog, with a timeout that grows with bytes. If the call
+// doesn't return in time, the member stops, because everything else waits for the call, even votes.
 func (s *snapshotStore) watched(what string, bytes int64, call func() error) error {
 	return s.checkpointer.watched(what, bytes, func() error {
 		if s.beforeInstallCall != nil {
@@ -71,9 +71,9 @@ func sizeOf(path string) int64 {
 	return info.Size()
 }
 
-// checkMeta refuses the snapshot of a cluster whose version this build doesn't know, before its pairs
-// are read. Then the member must end. Otherwise the metasrv leader would send the snapshot again
-// and again.
+// checkMeta refuses the snapshot of a cluster whose version this build doesn't know, before its
+// pairs are read. Then the member must stop. Otherwise the metasrv leader would send the snapshot
+// again and again.
 func (s *snapshotStore) checkMeta(meta *storagepb.ImageMeta) error {
 	if s.checkVersion == nil {
 		return nil
@@ -89,12 +89,12 @@ func (s *snapshotStore) checkMeta(meta *storagepb.ImageMeta) error {
 func (s *snapshotStore) receivedMeta() (meta *storagepb.ImageMeta, err error) {
 	path := s.installPath()
 	err = s.watched("a read of "+path, sizeOf(path), func() error {
-		img, err := checkpoint.Open(path)
+		file, err := checkpoint.Open(path)
 		if err != nil {
 			return err
 		}
-		meta, err = img.Meta()
-		return errors.Join(err, img.Close())
+		meta, err = file.Meta()
+		return errors.Join(err, file.Close())
 	})
 	return meta, err
 }
@@ -113,29 +113,29 @@ func (s *snapshotStore) checkReceived() error {
 	return nil
 }
 
-// install replaces the image by the received file, and loads it. After an error the member must
-// end, because it is unknown which of the two files is in place.
-func (s *snapshotStore) install(old *checkpoint.File) (img *checkpoint.File, a *checkpoint.State, err error) {
+// install replaces the checkpoint by the received file, and loads it. After an error the member
+// must stop, because it is unknown which of the two files is in place.
+func (s *snapshotStore) install(old *checkpoint.File) (file *checkpoint.File, a *checkpoint.State, err error) {
 	path := s.installPath()
 	err = s.watched("the install of "+path, sizeOf(path), func() error {
-		img, a, err = s.swap(old)
+		file, a, err = s.swap(old)
 		return err
 	})
 	if err != nil {
 		return nil, nil, err
 	}
 	s.log.Info("installed snapshot", "index", a.Index(), "revision", a.View.Revision())
-	return img, a, nil
+	return file, a, nil
 }
 
 func (s *snapshotStore) swap(old *checkpoint.File) (*checkpoint.File, *checkpoint.State, error) {
-	img, err := checkpoint.Replace(old, s.installPath())
+	file, err := checkpoint.Replace(old, s.installPath())
 	if err != nil {
 		return nil, nil, err
 	}
-	a, err := img.Load()
+	a, err := file.Load()
 	if err != nil {
-		return nil, nil, errors.Join(err, img.Close())
+		return nil, nil, errors.Join(err, file.Close())
 	}
-	return img, a, nil
+	return file, a, nil
 }

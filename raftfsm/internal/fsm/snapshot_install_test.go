@@ -116,7 +116,7 @@ type eofCloser struct{ eof }
 func (eofCloser) Close() error { return nil }
 
 // A snapshot may arrive unchanged, but contain another state than it says. Such a snapshot never
-// replaces the image.
+// replaces the checkpoint.
 func TestSnapshotOfAnotherStateIsRefused(t *testing.T) {
 	b := newFixture(t)
 	for range 20 {

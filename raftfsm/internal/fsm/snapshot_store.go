@@ -13,12 +13,13 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/internal/checkpoint"
 )
 
-// snapshotStore gives raft access to snapshots. The member's own snapshot is its image. List
-// returns the index of the image, so raft keeps the log after that index, and replays only that
-// part at a start.
+// snapshotStore gives raft access to snapshots. The member's own snapshot is its checkpoint. List
+// returns the index of the checkpoint, so raft keeps the log after that index, and replays only
+// that part at a start.
 //
 // Open streams the state in memory, at one index, to a member that lags behind the log. A received
-// snapshot is written to a file beside the image. FSM.Restore then replaces the image by that file.
+// snapshot is written to a file beside the checkpoint. FSM.Restore then replaces the checkpoint by
+// that file.
 type snapshotStore struct {
 	fsm          *FSM
 	checkpointer *Checkpointer
@@ -37,10 +38,10 @@ const (
 	installSnapshotID = "install"
 )
 
-func (s *snapshotStore) imagePath() string   { return checkpoint.Path(s.dir) }
-func (s *snapshotStore) installPath() string { return filepath.Join(s.dir, checkpoint.InstallName) }
+func (s *snapshotStore) checkpointPath() string { return checkpoint.Path(s.dir) }
+func (s *snapshotStore) installPath() string    { return filepath.Join(s.dir, checkpoint.InstallName) }
 
-// List returns the image, unless the image is empty.
+// List returns the checkpoint, unless the checkpoint is empty.
 func (s *snapshotStore) List() ([]*raft.SnapshotMeta, error) {
 	if s.checkpointer.flushed.Load() == 0 {
 		return nil, nil
@@ -49,7 +50,7 @@ func (s *snapshotStore) List() ([]*raft.SnapshotMeta, error) {
 	defer s.checkpointer.mu.Unlock()
 	meta, err := s.checkpointer.file.Meta()
 	if err != nil {
-		return nil, fmt.Errorf("read %s: %w", s.imagePath(), err)
+		return nil, fmt.Errorf("read %s: %w", s.checkpointPath(), err)
 	}
 	return []*raft.SnapshotMeta{raftMeta(ownSnapshotID, meta, 0)}, nil
 }
@@ -105,7 +106,7 @@ type snapshotSink struct {
 	done  chan error
 }
 
-// ID returns the id of the snapshot. If nothing was written, it returns the id of the image.
+// ID returns the id of the snapshot. If nothing was written, it returns the id of the checkpoint.
 func (s *snapshotSink) ID() string {
 	if s.pipe == nil {
 		return ownSnapshotID

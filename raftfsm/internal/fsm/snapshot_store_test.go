@@ -82,7 +82,7 @@ func TestOlderSnapshotIsRefused(t *testing.T) {
 }
 
 // An install may take as long as its size requires, even if the bytes times a second exceed a
-// Duration. A disk that hangs still ends the member.
+// Duration. A disk that hangs still stops the member.
 func TestLargeInstallsGetMoreTime(t *testing.T) {
 	const size = 12 << 30
 	for took, ends := range map[time.Duration]bool{50 * time.Minute: false, 55 * time.Minute: true} {
@@ -90,7 +90,7 @@ func TestLargeInstallsGetMoreTime(t *testing.T) {
 			var failed atomic.Bool
 			dog := disk.NewWatchdog(time.Second, func(error) { failed.Store(true) })
 			go dog.Run(t.Context())
-			store := &snapshotStore{checkpointer: &Checkpointer{watchdog: dog, wrapWrite: atOnce}}
+			store := &snapshotStore{checkpointer: &Checkpointer{watchdog: dog, wrapWrite: writeDirectly}}
 			if err := store.watched("the install", size, func() error { time.Sleep(took); return nil }); err != nil {
 				t.Error(err)
 			}

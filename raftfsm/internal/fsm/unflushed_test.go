@@ -14,34 +14,34 @@ func TestFlushPace(t *testing.T) {
 	const mb = 1 << 20
 	for _, c := range []struct {
 		name string
-		// lacking returns how many bytes the image lacks at each check, if there was no checkpoint
-		// before.
-		lacking func(look int) int
+		// pending returns how many bytes the checkpoint lacks at each check, if there was no
+		// checkpoint before.
+		pending func(tick int) int
 		// flushed is the check at which a checkpoint is due. The interval is 40 checks.
 		flushed int
 	}{
 		{"nothing", func(int) int { return 0 }, 40},
-		{"a steady load", func(look int) int { return 5 * mb * look }, 40},
-		{"a load that grows", func(look int) int { return mb * look * look }, 40},
+		{"a steady load", func(tick int) int { return 5 * mb * tick }, 40},
+		{"a load that grows", func(tick int) int { return mb * tick * tick }, 40},
 		{"a small burst", func(int) int { return mb }, 40},
-		{"a burst of ten seconds", func(look int) int { return 8 * mb * min(look, 10) }, 11},
-		{"a burst that becomes a trickle", func(look int) int { return 8*mb*min(look, 10) + mb*look/10 }, 11},
+		{"a burst of ten seconds", func(tick int) int { return 8 * mb * min(tick, 10) }, 11},
+		{"a burst that becomes a trickle", func(tick int) int { return 8*mb*min(tick, 10) + mb*tick/10 }, 11},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			start := time.Now()
 			p := flushSchedule{interval: 40 * flushCheckInterval, lastDue: start}
-			look := 1
-			for !p.due(c.lacking(look), start.Add(time.Duration(look)*flushCheckInterval)) {
-				look++
+			tick := 1
+			for !p.due(c.pending(tick), start.Add(time.Duration(tick)*flushCheckInterval)) {
+				tick++
 			}
-			if look != c.flushed {
-				t.Errorf("a checkpoint was due at look %d, want %d", look, c.flushed)
+			if tick != c.flushed {
+				t.Errorf("a checkpoint was due at look %d, want %d", tick, c.flushed)
 			}
 		})
 	}
 }
 
-// A member that is killed in the quiet time after a burst has the burst in its image.
+// A member that is killed in the quiet time after a burst has the burst in its checkpoint.
 func TestBurstIsFlushedWhenItIsOver(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
@@ -84,7 +84,7 @@ func TestCheckpointIsWrittenOnceThereIsSpace(t *testing.T) {
 			t.Errorf("flushed %d to a full disk", flushed)
 		}
 		free = 1 << 20
-		b.Checkpoints.disk.Look(time.Now())
+		b.Checkpoints.disk.Measure(time.Now())
 		time.Sleep(2 * flushCheckInterval)
 		synctest.Wait()
 		if flushed := b.Checkpoints.flushed.Load(); flushed != b.index {

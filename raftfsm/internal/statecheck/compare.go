@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// Report is what one member reports about its states.
+// Report has the state hashes of one member.
 type Report struct {
 	Member string
 	Voter  bool
@@ -17,9 +17,10 @@ type Report struct {
 	Hashes []Hash
 }
 
-// comparison is what a member concludes from the hashes of all members.
+// comparison is the result of comparing the hashes of all members.
 type comparison struct {
-	// outvoted is not empty if a majority of the voters agrees on another state than this member has.
+	// outvoted is not empty if a majority of the voters agrees on another state than this member
+	// has.
 	outvoted string
 	// split is not nil if members differ and no majority of the voters agrees on one state.
 	split *split
@@ -37,8 +38,8 @@ type split struct {
 }
 
 // splitAfter returns the split that remains after a comparison. was is the split before it. A split
-// ends when a majority agrees at its index or at a later one. It remains if too few members answer,
-// or if they share only earlier states.
+// ends when a majority agrees at its index or at a later one. It remains if too few members
+// respond, or if they share only earlier states.
 func (c comparison) splitAfter(was *split, voters int) *split {
 	switch {
 	case voters < 2:
@@ -54,10 +55,10 @@ func (c comparison) splitAfter(was *split, voters int) *split {
 }
 
 // compare compares this member's states with the states of other members that run the same program.
-// voters is the number of all voters in the cluster, including voters that didn't answer.
+// voters is the number of all voters in the cluster, including voters that didn't respond.
 //
 // This member is wrong if a majority has another hash at any index. That holds even if the states
-// are equal again later, because this member may have given answers from the wrong state. judge
+// are equal again later, because this member may have given responses from the wrong state. compare
 // looks for a split only after the latest index at which a majority agrees. If states have become
 // equal again, nobody needs to decide between them.
 func compare(self Report, others []Report, voters int) comparison {

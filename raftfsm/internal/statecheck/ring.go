@@ -11,9 +11,9 @@ const (
 	keptHashes = 128
 )
 
-// Ring holds the hashes of the latest states, one for every HashInterval-th index. Some of
-// raft's own entries never reach the state. If there is such an entry at the index, the next entry
-// that reaches the state takes its place. It is the same entry on every member.
+// Ring holds the hashes of the latest states, one forevery HashInterval-th index. Some of raft's
+// own entries never reach the state. If there is such an entry at the index, the next entry that
+// reaches the state takes its place. It is the same entry on every member.
 type Ring struct {
 	// Once hashes is full, the next hash replaces the oldest one, which is at next.
 	hashes []Hash
@@ -23,8 +23,8 @@ type Ring struct {
 // Hash is the hash of the state at an index.
 type Hash struct{ Index, Sum uint64 }
 
-// Record is called when the state has gone from one index to another. It records the hash if there is
-// a multiple of HashInterval between them.
+// Record is called when the state has gone from one index to another. It records the hash if there
+// is a multiple of HashInterval between them.
 func (r *Ring) Record(from, to uint64, hash func() uint64) {
 	if from/HashInterval == to/HashInterval {
 		return

@@ -1,7 +1,7 @@
 package tree
 
-// fewKeys is the number of keys below which a page is merged with its neighbour.
-const fewKeys = pageKeys / 4
+// minPageKeys is the number of keys below which a page is merged with its neighbour.
+const minPageKeys = pageKeys / 4
 
 // Delete removes a key, and returns its value.
 func (t *Map) Delete(key string) (prev []byte, existed bool) {
@@ -22,17 +22,17 @@ func (t *Map) Delete(key string) (prev []byte, existed bool) {
 
 // delete removes a key that exists.
 func (t *Map) delete(at **page, key string) (prev []byte) {
-	p := t.own(at)
+	p := t.writablePage(at)
 	if p.children == nil {
 		i, _ := p.search(key)
 		prev = p.values[i]
 		p.remove(i)
 		return prev
 	}
-	i := p.route(key)
+	i := p.childIndex(key)
 	prev = t.delete(&p.children[i], key)
-	if p.children[i].n < fewKeys && p.n > 0 {
-		t.join(p, max(i-1, 0))
+	if p.children[i].n < minPageKeys && p.n > 0 {
+		t.mergeChildren(p, max(i-1, 0))
 	}
 	return prev
 }
@@ -53,10 +53,10 @@ func (p *page) remove(i int) {
 	p.n--
 }
 
-// join merges the two children around a separator into one page. If they don't fit, it distributes
-// their keys evenly.
-func (t *Map) join(p *page, i int) {
-	left, right := t.own(&p.children[i]), t.own(&p.children[i+1])
+// mergeChildren merges the two children around a separator into one page. If they don't fit, it
+// distributes their keys evenly.
+func (t *Map) mergeChildren(p *page, i int) {
+	left, right := t.writablePage(&p.children[i]), t.writablePage(&p.children[i+1])
 	var keys [2*pageKeys + 1]string
 	var values [2*pageKeys + 1][]byte
 	var children [2*pageKeys + 2]*page

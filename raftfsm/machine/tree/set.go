@@ -39,7 +39,7 @@ func (t *Map) Replace(at Place, key string, value []byte) (own string, prev []by
 }
 
 func (t *Map) set(at **page, key string, value []byte) (prev []byte, existed bool, _ *split) {
-	p := t.own(at)
+	p := t.writablePage(at)
 	if p.children == nil {
 		i, found := p.search(key)
 		if found {
@@ -48,7 +48,7 @@ func (t *Map) set(at **page, key string, value []byte) (prev []byte, existed boo
 		}
 		return nil, false, t.insert(p, i, key, value, nil)
 	}
-	i := p.route(key)
+	i := p.childIndex(key)
 	prev, existed, below := t.set(&p.children[i], key, value)
 	if below == nil {
 		return prev, existed, nil
@@ -56,8 +56,8 @@ func (t *Map) set(at **page, key string, value []byte) (prev []byte, existed boo
 	return prev, existed, t.insert(p, i, below.key, nil, below.right)
 }
 
-// own returns the page if it isn't shared, and otherwise replaces it by a copy.
-func (t *Map) own(at **page) *page {
+// writablePage returns the page if it isn't shared, and otherwise replaces it by a copy.
+func (t *Map) writablePage(at **page) *page {
 	p := *at
 	if p.owner == t.owner {
 		return p
@@ -119,7 +119,7 @@ func (p *page) truncate(n int) {
 	p.refresh()
 }
 
-// insert inserts a key into a page that has room.
+// insert inserts a key into a page that is not full.
 func (p *page) insert(i int, key string, value []byte, child *page) {
 	n := int(p.n)
 	beginsAlike := n > 0 && strings.HasPrefix(key, p.keys[0][:p.skip])

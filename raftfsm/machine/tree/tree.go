@@ -78,7 +78,7 @@ func (t *Map) Find(key string) Place {
 		return Place{}
 	}
 	for p.children != nil {
-		p = p.children[p.route(key)]
+		p = p.children[p.childIndex(key)]
 	}
 	if i, found := p.search(key); found {
 		return Place{leaf: p, i: i}
@@ -103,7 +103,7 @@ func (p *page) ascend(from string, yield func(string, []byte) bool) bool {
 		}
 		return true
 	}
-	for i := p.route(from); i <= int(p.n); i++ {
+	for i := p.childIndex(from); i <= int(p.n); i++ {
 		if !p.children[i].ascend(from, yield) {
 			return false
 		}
@@ -112,8 +112,8 @@ func (p *page) ascend(from string, yield func(string, []byte) bool) bool {
 	return true
 }
 
-// route returns the index of the child that can have a key.
-func (p *page) route(key string) int {
+// childIndex returns the index of the child that can have a key.
+func (p *page) childIndex(key string) int {
 	i, found := p.search(key)
 	if found {
 		i++
@@ -138,7 +138,7 @@ func (p *page) search(key string) (int, bool) {
 		}
 		return int(p.n), false
 	}
-	return p.among(i, head, key)
+	return p.searchSameHead(i, head, key)
 }
 
 // firstHead returns the index of the first head that isn't less than the given one.
@@ -155,8 +155,9 @@ func (p *page) firstHead(head uint64) int {
 	return low
 }
 
-// among searches for a key among the keys with the same head. The first of them is at index low.
-func (p *page) among(low int, head uint64, key string) (int, bool) {
+// searchSameHead searches for a key among the keys with the same head. The first of them is at
+// index low.
+func (p *page) searchSameHead(low int, head uint64, key string) (int, bool) {
 	high := low
 	for high < int(p.n) && p.heads[high] == head {
 		high++
@@ -203,15 +204,15 @@ func bigEndian(s string) uint64 {
 func (p *page) refresh() {
 	p.skip = 0
 	if p.n > 0 {
-		p.skip = int32(common(p.keys[0], p.keys[p.n-1]))
+		p.skip = int32(commonPrefixLen(p.keys[0], p.keys[p.n-1]))
 	}
 	for i := range p.n {
 		p.heads[i] = headOf(p.keys[i], int(p.skip))
 	}
 }
 
-// common returns the length of the longest common prefix of two keys.
-func common(a, b string) int {
+// commonPrefixLen returns the length of the longest common prefix of two keys.
+func commonPrefixLen(a, b string) int {
 	n := min(len(a), len(b))
 	for i := range n {
 		if a[i] != b[i] {

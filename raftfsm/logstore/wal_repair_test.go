@@ -95,8 +95,8 @@ func TestShortenedWALIsRefused(t *testing.T) {
 	}
 }
 
-// The end of the log is recorded after each flush of the image, and when the member closes. From
-// then on, missing entries are no longer taken for an interrupted write.
+// The end of the log is recorded after each flush of the checkpoint, and when the member closes.
+// From then on, missing entries are no longer taken for an interrupted write.
 func TestEndOfWALIsNoted(t *testing.T) {
 	for name, note := range map[string]func(*Store) error{
 		"noted":  func(s *Store) error { s.NoteEnd(); return nil },

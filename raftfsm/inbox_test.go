@@ -10,7 +10,7 @@ import (
 )
 
 // A member that waits for disk space keeps only a few connections, however long it waits. It still
-// answers requests.
+// responds to requests.
 func TestConnectionsWhileAMemberWaitsForSpace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var disks [3]logDisk

@@ -10,20 +10,20 @@ import (
 // a cluster.
 type Identity struct{ Cluster, Incarnation uint64 }
 
-// Greeting is the beginning of a raft connection, after the byte protocolRaft. Raft itself knows no
-// clusters, and would accept the log of any member with a higher term.
-type Greeting struct {
+// Handshake is the beginning of a raft connection, after the byte protocolRaft. Raft itself knows
+// no clusters, and would accept the log of any member with a higher term.
+type Handshake struct {
 	Identity
 	// Addr is the raft address of the member that dials.
 	Addr string
-	// To is the id of the member that should answer. It is empty if that member may run a release
+	// To is the id of the member that should respond. It is empty if that member may run a release
 	// that does not know the field.
 	To string
 }
 
-// Encode returns the bytes of a greeting. It appends To to the address. Earlier releases don't know
-// To. That does no harm, because a member that belongs to a cluster only logs the address.
-func (g Greeting) Encode() []byte {
+// Encode returns the bytes of a handshake. It appends To to the address. Earlier releases don't
+// know To. That does no harm, because a member that belongs to a cluster only logs the address.
+func (g Handshake) Encode() []byte {
 	b := binary.BigEndian.AppendUint64([]byte{protocolRaft}, g.Cluster)
 	b = binary.BigEndian.AppendUint64(b, g.Incarnation)
 	addr := g.Addr[:min(len(g.Addr), 255)]
@@ -33,17 +33,17 @@ func (g Greeting) Encode() []byte {
 	return append(append(b, byte(len(addr))), addr...)
 }
 
-// readGreeting reads a greeting after the byte of the protocol.
-func readGreeting(r io.Reader) (Greeting, error) {
+// readHandshake reads a handshake after the byte of the protocol.
+func readHandshake(r io.Reader) (Handshake, error) {
 	var fixed [17]byte
 	if _, err := io.ReadFull(r, fixed[:]); err != nil {
-		return Greeting{}, err
+		return Handshake{}, err
 	}
 	addr := make([]byte, fixed[16])
 	if _, err := io.ReadFull(r, addr); err != nil {
-		return Greeting{}, err
+		return Handshake{}, err
 	}
-	g := Greeting{Identity: Identity{binary.BigEndian.Uint64(fixed[:]), binary.BigEndian.Uint64(fixed[8:])}}
+	g := Handshake{Identity: Identity{binary.BigEndian.Uint64(fixed[:]), binary.BigEndian.Uint64(fixed[8:])}}
 	g.Addr, g.To, _ = strings.Cut(string(addr), "\x00")
 	return g, nil
 }

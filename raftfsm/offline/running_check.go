@@ -17,31 +17,31 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/peernet"
 )
 
-// livingTimeout limits how long a member is asked whether it runs.
-const livingTimeout = 2 * time.Second
+// probeTimeout limits how long a member is asked whether it runs.
+const probeTimeout = 2 * time.Second
 
-// refuseLiving returns an error if the running members are a majority of the cluster. Another
-// incarnation of the cluster would end them for ever, and discard what they have acknowledged.
-// startable is a member that counts as running, or "". refuseLiving also returns an error if a
-// member runs in a later incarnation of the cluster.
-func (m Member) refuseLiving(found raftfsm.Found, startable string) error {
+// refuseIfClusterRuns returns an error if the running members are a majority of the cluster.
+// Another incarnation of the cluster would end them forever, and discard what they have
+// acknowledged. startable is a member that counts as running, or "". refuseIfClusterRuns also
+// returns an error if a member runs in a later incarnation of the cluster.
+func (m Member) refuseIfClusterRuns(found raftfsm.Found, startable string) error {
 	var voters, live []string
 	for _, old := range found.Members {
 		if old.Voter {
 			voters = append(voters, old.Record.GetId())
 		}
 	}
-	answers, err := m.askMembers(found.Members, startable)
+	responses, err := m.askMembers(found.Members, startable)
 	if err != nil {
 		return err
 	}
-	for _, answer := range answers {
-		switch id := answer.GetMemberId(); {
-		case answer.GetClusterId() != found.ClusterID:
-		case answer.GetGeneration() > found.Generation:
+	for _, resp := range responses {
+		switch id := resp.GetMemberId(); {
+		case resp.GetClusterId() != found.ClusterID:
+		case resp.GetGeneration() > found.Generation:
 			return fmt.Errorf("member %s says that cluster %d was already restored or recovered. Add a new member with an empty data folder to that cluster. "+
 				"If that restore was a mistake, stop %s first", id, found.ClusterID, id)
-		case answer.GetGeneration() == found.Generation && slices.Contains(voters, id):
+		case resp.GetGeneration() == found.Generation && slices.Contains(voters, id):
 			live = append(live, id)
 		}
 	}
@@ -61,16 +61,16 @@ func (m Member) refuseLiving(found raftfsm.Found, startable string) error {
 }
 
 // askMembers asks members for their histories, except one member. The result omits members that
-// don't answer. If a member runs but can't be asked because of TLS, askMembers returns an error.
+// don't respond. If a member runs but can't be asked because of TLS, askMembers returns an error.
 func (m Member) askMembers(members []raftfsm.Member, except string) ([]*peerpb.HistoryResponse, error) {
 	network := m.Network
 	if network == nil {
 		network = peernet.TCP{}
 	}
-	peers := peernet.NewClient(func(ctx context.Context, addr string) (net.Conn, error) { return peernet.DialPeer(ctx, network, addr) }, livingTimeout)
+	peers := peernet.NewClient(func(ctx context.Context, addr string) (net.Conn, error) { return peernet.DialPeer(ctx, network, addr) }, probeTimeout)
 	defer peers.Close()
 	request := &peerpb.Request{Request: &peerpb.Request_History{History: &peerpb.HistoryRequest{MemberId: m.ID}}}
-	answers, errs := make([]*peerpb.HistoryResponse, len(members)), make([]error, len(members))
+	responses, errs := make([]*peerpb.HistoryResponse, len(members)), make([]error, len(members))
 	var asked sync.WaitGroup
 	for i, old := range members {
 		if old.Record.GetId() == except {
@@ -80,7 +80,7 @@ func (m Member) askMembers(members []raftfsm.Member, except string) ([]*peerpb.H
 			response, err := peers.Ask(context.Background(), old.Record.GetRaftAddr(), request)
 			switch {
 			case err == nil:
-				answers[i] = response.GetHistory()
+				responses[i] = response.GetHistory()
 			case peernet.Distrusted(err):
 				errs[i] = fmt.Errorf("member %s seems to run at %s, but can't be asked: %w. Use the --peer-… flags of the other members, or stop it",
 					old.Record.GetId(), old.Record.GetRaftAddr(), err)
@@ -88,20 +88,20 @@ func (m Member) askMembers(members []raftfsm.Member, except string) ([]*peerpb.H
 		})
 	}
 	asked.Wait()
-	return slices.DeleteFunc(answers, func(a *peerpb.HistoryResponse) bool { return a == nil }), errors.Join(errs...)
+	return slices.DeleteFunc(responses, func(a *peerpb.HistoryResponse) bool { return a == nil }), errors.Join(errs...)
 }
 
-// present returns the members that the running cluster has now. Some may have been added after the
-// backup. The result is empty if no member of the backup answers.
-func (m Member) present(found raftfsm.Found) []raftfsm.Member {
-	answers, _ := m.askMembers(found.Members, "") // refuseLiving reports members that can't be asked
-	answers = slices.DeleteFunc(answers, func(a *peerpb.HistoryResponse) bool {
+// currentMembers returns the members that the running cluster has now. Some may have been added
+// after the backup. The result is empty if no member of the backup responds.
+func (m Member) currentMembers(found raftfsm.Found) []raftfsm.Member {
+	responses, _ := m.askMembers(found.Members, "") // refuseIfClusterRuns reports members that can't be asked
+	responses = slices.DeleteFunc(responses, func(a *peerpb.HistoryResponse) bool {
 		return a.GetClusterId() != found.ClusterID || a.GetGeneration() < found.Generation
 	})
-	if len(answers) == 0 {
+	if len(responses) == 0 {
 		return nil
 	}
-	latest := slices.MaxFunc(answers, func(a, b *peerpb.HistoryResponse) int {
+	latest := slices.MaxFunc(responses, func(a, b *peerpb.HistoryResponse) int {
 		return cmp.Or(cmp.Compare(a.GetGeneration(), b.GetGeneration()), cmp.Compare(a.GetAppliedIndex(), b.GetAppliedIndex()))
 	})
 	var members []raftfsm.Member

@@ -19,8 +19,8 @@ import (
 func TestRequestsThatWaitAreRefused(t *testing.T) { synctest.Test(t, requestsThatWait) }
 
 func requestsThatWait(t *testing.T) {
-	const patience = 200 * time.Millisecond
-	a, b := testTransports(t, patience)
+	const timeout = 200 * time.Millisecond
+	a, b := testTransports(t, timeout)
 	state := strings.Repeat("x", 1<<20)
 	refused := make(chan error, 2)
 	go func() {
@@ -35,22 +35,22 @@ func requestsThatWait(t *testing.T) {
 			t.Errorf("a request was answered that raft has not taken (error: %v)", err)
 		}
 	}
-	answered := make(chan error, 1)
+	responded := make(chan error, 1)
 	go func() {
-		answered <- a.NetworkTransport.AppendEntries("b", peernet.Target("b", "b:1"), &raft.AppendEntriesRequest{Term: 2}, &raft.AppendEntriesResponse{})
+		responded <- a.NetworkTransport.AppendEntries("b", peernet.Target("b", "b:1"), &raft.AppendEntriesRequest{Term: 2}, &raft.AppendEntriesResponse{})
 	}()
 	for {
 		select {
 		case rpc := <-b.Consumer():
 			if req, ok := rpc.Command.(*raft.AppendEntriesRequest); ok && req.Term == 2 {
 				rpc.Respond(&raft.AppendEntriesResponse{}, nil)
-				if err := <-answered; err != nil {
+				if err := <-responded; err != nil {
 					t.Error(err)
 				}
 				return
 			}
 			rpc.Respond(nil, errors.New("its sender has given up"))
-		case err := <-answered:
+		case err := <-responded:
 			t.Fatalf("the answer is %v", err)
 		}
 	}
@@ -82,22 +82,22 @@ func TestBusyMemberReadsNoSnapshot(t *testing.T) {
 	})
 }
 
-// While raft is busy with a write, a member answers only heartbeats of its present term. Requests
-// with entries are for raft.
-func TestHeartbeatsOfPresentTermAreAnswered(t *testing.T) {
-	in := &incoming{isCurrent: func(term uint64) bool { return term == 2 }}
+// While raft is busy with a write, a member responds only to heartbeats of its current term.
+// Requests with entries are for raft.
+func TestHeartbeatsOfCurrentTermAreServed(t *testing.T) {
+	in := &inbox{isCurrent: func(term uint64) bool { return term == 2 }}
 	for term := uint64(1); term <= 3; term++ {
 		for _, entries := range [][]*raft.Log{nil, {{Index: 1, Term: term}}} {
-			answers := make(chan raft.RPCResponse, 1)
+			responses := make(chan raft.RPCResponse, 1)
 			req := &raft.AppendEntriesRequest{Term: term, Entries: entries}
-			answered := in.answeredHeartbeat(waitingRPC{rpc: raft.RPC{Command: req, RespChan: answers}})
-			if want := term == 2 && entries == nil; answered != want || len(answers) == 1 != want {
-				t.Errorf("term %d, %d entries: answered %t with %d answers, want %t", term, len(entries), answered, len(answers), want)
+			responded := in.interceptHeartbeat(waitingRPC{rpc: raft.RPC{Command: req, RespChan: responses}})
+			if want := term == 2 && entries == nil; responded != want || len(responses) == 1 != want {
+				t.Errorf("term %d, %d entries: answered %t with %d answers, want %t", term, len(entries), responded, len(responses), want)
 			}
-			if !answered {
+			if !responded {
 				continue
 			}
-			got := <-answers
+			got := <-responses
 			if response, is := got.Response.(*raft.AppendEntriesResponse); !is || got.Error != nil || !response.Success || response.Term != term {
 				t.Errorf("the answer is %+v, %v", got.Response, got.Error)
 			}

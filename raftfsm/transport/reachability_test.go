@@ -10,16 +10,16 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Entries for a member that does not answer wait for its next answer, however long that takes. Then
-// they are sent at once.
+// Entries for a member that does not respond wait for its next response, however long that takes.
+// Then they are sent at once.
 func TestEntriesWaitForTheMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newReach()
+		r := newReachability()
 		var leads atomic.Bool
 		leads.Store(true)
 		r.setWanted(func(raft.ServerID, uint64) bool { return leads.Load() })
 		r.await("b", 1) // it has not failed yet
-		r.note("b", errors.New("no route"))
+		r.record("b", errors.New("no route"))
 		sent := make(chan time.Time, 1)
 		send := func() {
 			go func() {
@@ -33,13 +33,13 @@ func TestEntriesWaitForTheMember(t *testing.T) {
 			t.Fatal("entries were sent to a member that doesn't answer")
 		}
 		back := time.Now()
-		r.note("b", nil)
+		r.record("b", nil)
 		if at := <-sent; at != back {
 			t.Errorf("entries were sent %s after the member was back", at.Sub(back))
 		}
 		r.await("b", 1)
 
-		r.note("b", errors.New("no route"))
+		r.record("b", errors.New("no route"))
 		send()
 		synctest.Wait()
 		leads.Store(false)

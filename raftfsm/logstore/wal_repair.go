@@ -49,13 +49,13 @@ func requireNoSegments(dir, otherwise string) error {
 	return err
 }
 
-// mendWAL checks the files of a log, and repairs what a crash has left.
-func mendWAL(dir string, files types.VFS, meta *walMeta) error {
-	list, noted := meta.known()
+// repairWAL checks the files of a log, and repairs what a crash has left.
+func repairWAL(dir string, files types.VFS, meta *walMeta) error {
+	list, recordedEnd := meta.current()
 	last := len(list.Segments) - 1
 	if last < 0 {
-		if noted > 0 {
-			return disk.Damaged(dir, "it is empty, but it had entries up to %d", noted)
+		if recordedEnd > 0 {
+			return disk.Damaged(dir, "it is empty, but it had entries up to %d", recordedEnd)
 		}
 		return requireNoSegments(dir, "its list of segments is empty")
 	}
@@ -67,23 +67,23 @@ func mendWAL(dir string, files types.VFS, meta *walMeta) error {
 		case info.SealTime.IsZero() != (i == last):
 			return disk.Damaged(dir, "segment %d of %d has the wrong state: only the last segment is open for writes", i+1, last+1)
 		case i < last:
-			if err := checkEnded(path, info); err != nil {
+			if err := checkSealed(path, info); err != nil {
 				return err
 			}
 		}
 	}
-	return (&walMender{dir: dir, files: files, meta: meta, noted: noted}).mend(list)
+	return (&walRepairer{dir: dir, files: files, meta: meta, recordedEnd: recordedEnd}).repair(list)
 }
 
-// walMender repairs the last segment, to which entries are appended.
-type walMender struct {
-	dir   string
-	files types.VFS
-	meta  *walMeta
-	noted uint64
+// walRepairer repairs the last segment, to which entries are appended.
+type walRepairer struct {
+	dir         string
+	files       types.VFS
+	meta        *walMeta
+	recordedEnd uint64
 }
 
-func (m *walMender) mend(list types.PersistentState) error {
+func (m *walRepairer) repair(list types.PersistentState) error {
 	info := list.Segments[len(list.Segments)-1]
 	path := filepath.Join(m.dir, segment.FileName(info))
 	tail, size, err := loadTail(path)
@@ -97,7 +97,7 @@ func (m *walMender) mend(list types.PersistentState) error {
 	switch {
 	case missing:
 		return m.create(info)
-	case size < int64(info.SizeLimit): // the member ended while it created the segment, which has no entries
+	case size < int64(info.SizeLimit): // the member stopped while it created the segment, which has no entries
 		if err := m.files.Delete(m.dir, segment.FileName(info)); err != nil {
 			return err
 		}
@@ -114,26 +114,26 @@ func (m *walMender) mend(list types.PersistentState) error {
 	if err := m.meta.CommitState(list); err != nil {
 		return err
 	}
-	return m.mend(list)
+	return m.repair(list)
 }
 
 // check returns an error if the segment has lost entries.
-func (m *walMender) check(path string, info types.SegmentInfo, tail walTail, size int64, missing bool) error {
+func (m *walRepairer) check(path string, info types.SegmentInfo, tail walTail, size int64, missing bool) error {
 	end := info.BaseIndex + tail.entries - 1
 	switch {
-	case tail.lost:
+	case tail.hasLostBatch:
 		return disk.Damaged(path, "it can't be read from byte %d on, although whole entries follow", tail.end)
 	case tail.entries > 0 && size < int64(info.SizeLimit):
 		return disk.Damaged(path, "it has only %d of %d bytes: its end is missing", size, info.SizeLimit)
-	case m.noted > end && missing:
-		return disk.Damaged(path, "it is missing. It had the entries %d to %d", info.BaseIndex, m.noted)
-	case m.noted > end, info.MinIndex > end+1:
-		return disk.Damaged(path, "the log ends at entry %d, but it had entries up to %d", end, max(m.noted, info.MinIndex-1))
+	case m.recordedEnd > end && missing:
+		return disk.Damaged(path, "it is missing. It had the entries %d to %d", info.BaseIndex, m.recordedEnd)
+	case m.recordedEnd > end, info.MinIndex > end+1:
+		return disk.Damaged(path, "the log ends at entry %d, but it had entries up to %d", end, max(m.recordedEnd, info.MinIndex-1))
 	}
 	return nil
 }
 
-func (m *walMender) create(info types.SegmentInfo) error {
+func (m *walRepairer) create(info types.SegmentInfo) error {
 	file, err := m.files.Create(m.dir, segment.FileName(info), uint64(info.SizeLimit))
 	if err != nil {
 		return err
@@ -142,7 +142,7 @@ func (m *walMender) create(info types.SegmentInfo) error {
 }
 
 // wipe overwrites a part of a segment with zeros. It writes only where there are other bytes.
-func (m *walMender) wipe(name string, from int64, n int) error {
+func (m *walRepairer) wipe(name string, from int64, n int) error {
 	file, err := m.files.OpenWriter(m.dir, name)
 	if err != nil {
 		return err
@@ -241,9 +241,9 @@ func nextData(file *os.File, from, size int64) (begin, end int64) {
 	return begin, min(end, size)
 }
 
-// checkEnded checks the length and the index of a full segment. raft-wal finds entries by the
+// checkSealed checks the length and the index of a full segment. raft-wal finds entries by the
 // index. The entries have their own checksums, which are checked when they are read.
-func checkEnded(path string, info types.SegmentInfo) error {
+func checkSealed(path string, info types.SegmentInfo) error {
 	file, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return disk.Damaged(path, "it is missing. It had the entries %d to %d", info.MinIndex, info.MaxIndex)

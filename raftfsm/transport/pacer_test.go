@@ -17,10 +17,10 @@ func never(raft.ServerID) bool { return false }
 
 func always(raft.ServerID, uint64) bool { return true }
 
-// feedFor sends messages of 1 MB to a member for ten seconds, and returns the number of bytes that
-// it sent. The member takes 50 ms for each message. Meanwhile written bytes of new entries come per
-// second.
-func feedFor(p *pace, id raft.ServerID, written int) int {
+// replicateTo sends messages of 1 MB to a member for ten seconds, and returns the number of bytes
+// that it sent. The member takes 50 ms for each message. Meanwhile written bytes of new entries
+// come per second.
+func replicateTo(p *pacer, id raft.ServerID, written int) int {
 	began, sent := time.Now(), 0
 	p.written = func() uint64 { return uint64(time.Since(began).Seconds() * float64(written)) }
 	entries := []*raft.Log{{Data: make([]byte, 1<<19)}, {Data: make([]byte, 1<<19)}}
@@ -33,22 +33,22 @@ func feedFor(p *pace, id raft.ServerID, written int) int {
 	return sent
 }
 
-func TestMembersThatDontVoteAreFedSlowly(t *testing.T) {
+func TestNonvotersAreRateLimited(t *testing.T) {
 	for name, tt := range map[string]struct {
 		id      raft.ServerID
 		written int
 		want    int // bytes per second
 	}{
 		"a voter":                   {"voter", 0, 20 << 20},
-		"a member that was added":   {"added", 0, feedRate},
-		"while little is written":   {"added", 1 << 20, feedRate},
+		"a member that was added":   {"added", 0, nonvoterRate},
+		"while little is written":   {"added", 1 << 20, nonvoterRate},
 		"while more is written":     {"added", 6 << 20, 12 << 20},
 		"while too much is written": {"added", 50 << 20, 20 << 20},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				p := &pace{nonvoter: func(id raft.ServerID) bool { return id == "added" }, closed: make(chan struct{})}
-				if got := feedFor(p, tt.id, tt.written) / 10; got < tt.want*9/10 || got > tt.want*11/10 {
+				p := &pacer{nonvoter: func(id raft.ServerID) bool { return id == "added" }, closed: make(chan struct{})}
+				if got := replicateTo(p, tt.id, tt.written) / 10; got < tt.want*9/10 || got > tt.want*11/10 {
 					t.Errorf("%d bytes a second, want about %d", got, tt.want)
 				}
 			})
@@ -58,7 +58,7 @@ func TestMembersThatDontVoteAreFedSlowly(t *testing.T) {
 
 func TestStateIsSentSlowlyToMembersThatDontVote(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := &pace{nonvoter: func(id raft.ServerID) bool { return id == "added" }, hurry: never, wanted: always, closed: make(chan struct{})}
+		p := &pacer{nonvoter: func(id raft.ServerID) bool { return id == "added" }, isUrgent: never, wanted: always, closed: make(chan struct{})}
 		state := make([]byte, 2*snapshotRate)
 		for id, want := range map[raft.ServerID]time.Duration{"voter": 0, "added": 2 * time.Second} {
 			began := time.Now()
@@ -74,9 +74,9 @@ func TestStateIsSentSlowlyToMembersThatDontVote(t *testing.T) {
 // faster.
 func TestPausesOfAReceiverAreNotMadeUpFor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := &pace{nonvoter: func(raft.ServerID) bool { return true }, hurry: never, wanted: always, closed: make(chan struct{})}
+		p := &pacer{nonvoter: func(raft.ServerID) bool { return true }, isUrgent: never, wanted: always, closed: make(chan struct{})}
 		r := p.snapshot("added", 1, bytes.NewReader(make([]byte, 2*snapshotRate)))
-		if _, err := io.CopyN(io.Discard, r, feedStep); err != nil {
+		if _, err := io.CopyN(io.Discard, r, snapshotChunkBytes); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(5 * time.Second)
@@ -94,10 +94,10 @@ func TestPausesOfAReceiverAreNotMadeUpFor(t *testing.T) {
 func TestPaceEndsWithItsTransport(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		closed := make(chan struct{})
-		p := &pace{nonvoter: func(raft.ServerID) bool { return true }, closed: closed}
+		p := &pacer{nonvoter: func(raft.ServerID) bool { return true }, closed: closed}
 		began := time.Now()
 		time.AfterFunc(10*time.Millisecond, func() { close(closed) })
-		p.sent("added", []*raft.Log{{Data: make([]byte, feedRate)}}, began)
+		p.sent("added", []*raft.Log{{Data: make([]byte, nonvoterRate)}}, began)
 		if took := time.Since(began); took != 10*time.Millisecond {
 			t.Errorf("it waited for %v", took)
 		}
@@ -108,15 +108,15 @@ func TestPaceEndsWithItsTransport(t *testing.T) {
 // for that. They may be small, and the member would lag more and more.
 func TestLargeMessagesDontHoldBackLaterOnes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := &pace{nonvoter: func(raft.ServerID) bool { return true }, closed: make(chan struct{})}
+		p := &pacer{nonvoter: func(raft.ServerID) bool { return true }, closed: make(chan struct{})}
 		for range 20 {
-			p.sent("added", []*raft.Log{{Data: make([]byte, 8*feedRate)}}, time.Now())
+			p.sent("added", []*raft.Log{{Data: make([]byte, 8*nonvoterRate)}}, time.Now())
 		}
 		began := time.Now()
 		for range 32 {
-			p.sent("added", []*raft.Log{{Data: make([]byte, feedRate/32)}}, time.Now())
+			p.sent("added", []*raft.Log{{Data: make([]byte, nonvoterRate/32)}}, time.Now())
 		}
-		if took := time.Since(began); took > time.Second+feedPause {
+		if took := time.Since(began); took > time.Second+maxPaceDelay {
 			t.Errorf("what takes a second was sent in %v", took)
 		}
 	})
@@ -130,8 +130,8 @@ func TestStateIsSentBeforeItsPinGivesWay(t *testing.T) {
 		began := time.Now()
 		written := func() uint64 { return uint64(time.Since(began).Seconds() * most / 2) }
 		held := logstore.NewPins(most, written, nil)
-		p := &pace{nonvoter: func(raft.ServerID) bool { return true }, hurry: held.Presses, wanted: always, closed: make(chan struct{})}
-		held.Feed("added", 7)
+		p := &pacer{nonvoter: func(raft.ServerID) bool { return true }, isUrgent: held.IsUrgent, wanted: always, closed: make(chan struct{})}
+		held.BeginTransfer("added", 7)
 		if _, err := io.Copy(io.Discard, p.snapshot("added", 1, bytes.NewReader(make([]byte, 4*snapshotRate)))); err != nil {
 			t.Fatal(err)
 		}
@@ -147,9 +147,9 @@ func TestStateOfAnEndedTermIsNotSentToItsEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
 		leads := func(_ raft.ServerID, term uint64) bool { return term == 3 && time.Since(began) < time.Second }
-		p := &pace{nonvoter: func(raft.ServerID) bool { return true }, hurry: never, wanted: leads, closed: make(chan struct{})}
+		p := &pacer{nonvoter: func(raft.ServerID) bool { return true }, isUrgent: never, wanted: leads, closed: make(chan struct{})}
 		_, err := io.Copy(io.Discard, p.snapshot("added", 3, bytes.NewReader(make([]byte, 4*snapshotRate))))
-		if took := time.Since(began); !errors.Is(err, errUnwanted) || took > time.Second+feedPause/10 {
+		if took := time.Since(began); !errors.Is(err, errTransferObsolete) || took > time.Second+maxPaceDelay/10 {
 			t.Errorf("ended with %v after %v", err, took)
 		}
 	})

@@ -11,9 +11,9 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Adoption describes how a cluster starts again with a state that may lack acknowledged changes.
-// The state is a backup, or comes from a member that is left after the majority was lost.
-type Adoption struct {
+// RestoreOptions describes how a cluster starts again with a state that may lack acknowledged
+// changes. The state is a backup, or comes from a member that is left after the majority was lost.
+type RestoreOptions struct {
 	// Incarnation identifies the new incarnation of the cluster.
 	Incarnation uint64
 	// Member is the id of the first member.
@@ -23,41 +23,42 @@ type Adoption struct {
 	// KeepIDs says that the ids of all other members must not be used again.
 	KeepIDs bool
 	// Origin describes, for people, where the state comes from. WallTimeMs is the time of the
-	// adoption, from which all numbers continue: see state.Rate.
+	// restore, from which all numbers continue: see state.Rate.
 	Origin     string
 	WallTimeMs int64
-	// Adopters raise the numbers that the packages have assigned, such as ids.
-	Adopters []func(state.Tx) error
+	// Adopters are the restore hooks. They raise the numbers that the packages have assigned, such
+	// as ids.
+	Adopters []state.RestoreHook
 }
 
-// adoptedVersion is the lowest cluster version of an adopted state. Members of earlier versions
+// minRestoredVersion is the lowest cluster version of a restored state. Members of earlier versions
 // would never compare its regions with the datanodes, and so never give them leaders.
-const adoptedVersion = 4
+const minRestoredVersion = 4
 
-// Adopt returns the first state of the new incarnation. It raises the revision and all sequences,
+// Restore returns the first state of the new incarnation. It raises the revision and all sequences,
 // closes all sessions, and puts the state in quarantine.
-func Adopt(v *View, a Adoption) (*View, error) {
+func Restore(v *View, opts RestoreOptions) (*View, error) {
 	t := &tx{tree: v.tree.Copy(), revision: v.pos.Revision, now: v.pos.Now, version: v.pos.Version}
 	cluster := Cluster(t)
 	if cluster.GetClusterId() == 0 {
 		return nil, fmt.Errorf("the state at index %d belongs to no cluster, because nothing was ever written to it", v.pos.Index)
 	}
-	cluster.Incarnation = a.Incarnation
+	cluster.Incarnation = opts.Incarnation
 	cluster.Generation++
-	t.version = max(t.version, adoptedVersion)
+	t.version = max(t.version, minRestoredVersion)
 	cluster.Version = t.version
-	state.SetRestoredAt(t, a.WallTimeMs)
-	cluster.Quarantine = &storagepb.Quarantine{Origin: a.Origin, SinceMs: a.WallTimeMs}
+	state.SetRestoredAt(t, opts.WallTimeMs)
+	cluster.Quarantine = &storagepb.Quarantine{Origin: opts.Origin, SinceMs: opts.WallTimeMs}
 	t.Put(clusterKey, state.Encode(cluster))
 	t.Delete(leaderKey)
-	adoptMembers(t, a)
-	for key := range t.Ascend(sessionPrefix, end(sessionPrefix)) {
+	resetMembers(t, opts)
+	for key := range t.Ascend(sessionPrefix, prefixEnd(sessionPrefix)) {
 		t.Delete(key)
 	}
 	putSessionCount(t, 0)
 	state.IDs.Raise(t, sessionSequenceKey, 1)
-	for _, adopt := range a.Adopters {
-		if err := adopt(t); err != nil {
+	for _, hook := range opts.Adopters {
+		if err := hook(t); err != nil {
 			return nil, err
 		}
 	}
@@ -68,23 +69,23 @@ func Adopt(v *View, a Adoption) (*View, error) {
 	return NewView(pos, ascend(t.tree, "", "")), nil
 }
 
-// adoptMembers removes the records of all members, and notes which voters are missing. The first
+// resetMembers removes the records of all members, and notes which voters are missing. The first
 // member of the new incarnation publishes its record again.
-func adoptMembers(t *tx, a Adoption) {
-	lost := slices.DeleteFunc(slices.Clone(a.Voters), func(id string) bool { return id == a.Member })
-	lost = lost[:min(len(lost), max(0, len(a.Voters)-1))] // a member with a new id replaces one of them
-	putPlan(t, &storagepb.MemberPlan{Lost: lost, Recovered: a.KeepIDs && len(lost) > 0})
-	if !a.KeepIDs {
+func resetMembers(t *tx, opts RestoreOptions) {
+	lost := slices.DeleteFunc(slices.Clone(opts.Voters), func(id string) bool { return id == opts.Member })
+	lost = lost[:min(len(lost), max(0, len(opts.Voters)-1))] // a member with a new id replaces one of them
+	putPlan(t, &storagepb.MemberPlan{Lost: lost, Recovered: opts.KeepIDs && len(lost) > 0})
+	if !opts.KeepIDs {
 		// Members of an earlier incarnation can't reach raft in this one, so their ids are free.
-		for key := range t.Ascend(removedPrefix, end(removedPrefix)) {
+		for key := range t.Ascend(removedPrefix, prefixEnd(removedPrefix)) {
 			t.Delete(key)
 		}
 	}
 	for _, member := range Members(t) {
 		t.Delete(memberPrefix + member.Id)
-		if a.KeepIDs && member.Id != a.Member {
+		if opts.KeepIDs && member.Id != opts.Member {
 			t.Put(removedPrefix+member.Id, state.Encode(&storagepb.RemovedMember{
-				Id: member.Id, RaftAddr: member.RaftAddr, RemovedAtMs: a.WallTimeMs,
+				Id: member.Id, RaftAddr: member.RaftAddr, RemovedAtMs: opts.WallTimeMs,
 			}))
 		}
 	}
@@ -107,7 +108,8 @@ func endQuarantine(tx state.Tx, c *storagepb.EndQuarantine) (*emptypb.Empty, err
 // Quarantined returns where a state in quarantine comes from, or nil for any other state.
 func Quarantined(v Getter) *storagepb.Quarantine { return Cluster(v).GetQuarantine() }
 
-// Lost returns a state that has only the id of a cluster. Adopt begins another incarnation from it.
+// Lost returns a state that has only the id of a cluster. Restore begins another incarnation from
+// it.
 func Lost(clusterID uint64) *View {
 	return NewView(Position{}, func(yield func(string, []byte) bool) {
 		yield(clusterKey, state.Encode(&storagepb.ClusterRecord{ClusterId: clusterID}))

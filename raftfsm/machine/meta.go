@@ -7,7 +7,8 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// firstVersionWithHash is the first version of images and snapshots that has the hash of the state.
+// firstVersionWithHash is the first version of checkpoints and snapshots that has the hash of the
+// state.
 const firstVersionWithHash = 2
 
 // PositionOf returns the position of the state that meta describes. It lacks the cluster version.
@@ -21,7 +22,7 @@ func PositionOf(meta *storagepb.ImageMeta) Position {
 }
 
 // CheckHash returns an error if got is not the hash of the state that meta describes. It accepts
-// images and snapshots of earlier versions, which have no hash.
+// checkpoints and snapshots of earlier versions, which have no hash.
 func CheckHash(meta *storagepb.ImageMeta, got uint64) error {
 	if meta.Version < firstVersionWithHash || got == meta.StateHash {
 		return nil
