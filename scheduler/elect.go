@@ -122,8 +122,8 @@ func (r rank) compare(o rank) int {
 		cmp.Compare(r.sharedDomain, o.sharedDomain), cmp.Compare(r.cost, o.cost), cmp.Compare(r.id, o.id))
 }
 
-// sharedDomain returns the smallest failure domain that two nodes share, as in rank.near. A missing
-// label is never shared.
+// sharedDomain returns the smallest failure domain that two nodes share, as in rank.sharedDomain. A
+// missing label is never shared.
 func sharedDomain(n, from *node) int {
 	if from == nil {
 		return 0

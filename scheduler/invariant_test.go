@@ -53,7 +53,7 @@ func TestAnyCluster(t *testing.T) {
 		})
 		again, errAgain := p.Place(shuffled, req)
 		if !reflect.DeepEqual(regions, again) || (err == nil) != (errAgain == nil) {
-			t.Fatalf("another order, another answer:\n%v %v\n%v %v", regions, err, again, errAgain)
+			t.Fatalf("another order, another result:\n%v %v\n%v %v", regions, err, again, errAgain)
 		}
 		if err != nil {
 			return

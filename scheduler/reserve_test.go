@@ -78,7 +78,7 @@ func TestReservationsFit(t *testing.T) {
 		}
 		regions, err := Policy{}.Place(nodes, req)
 		if possible := freeSlots >= req.Regions*req.Replicas; possible != (err == nil) || err != nil && !strings.Contains(err.Error(), "not enough capacity left") {
-			t.Fatalf("room for %d replicas: %v", freeSlots, err)
+			t.Fatalf("space for %d replicas: %v", freeSlots, err)
 		}
 		if err != nil {
 			return

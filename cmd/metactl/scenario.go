@@ -121,8 +121,8 @@ func (a *app) recordRules(ctx context.Context, c *client.Client) (*simulate.Reco
 }
 
 // pastOfRegion returns a region without its load. positions has the positions of the nodes.
-func pastOfRegion(r *metasrvpb.RegionInfo, positions map[uint64]int) simulate.RegionPast {
-	var past simulate.RegionPast
+func pastOfRegion(r *metasrvpb.RegionInfo, positions map[uint64]int) simulate.RegionHistory {
+	var past simulate.RegionHistory
 	past.Table = int(metasrv.RegionID(r.RegionId).Table())
 	for _, replica := range r.Replicas {
 		node, known := positions[replica.GetPeer().GetId()]

@@ -142,7 +142,7 @@ func (a *app) showFigures(scenario string, policies []string, results []*simulat
 	if a.format == formatJSON {
 		type played struct {
 			Policy string `json:"policy"`
-			simulate.Figures
+			simulate.Stats
 		}
 		answer := struct {
 			Scenario string   `json:"scenario"`

@@ -46,7 +46,7 @@ func (b *balancer) assess(m *moment, statuses []heartbeat.NodeStatus) {
 	maps.DeleteFunc(b.presence, func(id metasrv.NodeID, _ *presence) bool { return !registered[id] })
 	b.speeds.Keep(func(id metasrv.NodeID) bool { return registered[id] })
 	m.Capacities = usage.CapacitiesOf(reported)
-	m.AtLeast(usage.LeastCapacity, reported)
+	m.AtLeast(usage.MinCapacity, reported)
 
 	var live []metasrv.NodeID
 	for i, s := range datanodes {
@@ -106,7 +106,7 @@ func (b *balancer) node(m *moment, s heartbeat.NodeStatus, d usage.Datanode, cap
 		ID: uint64(s.ID), Live: !d.Absent && s.Heard, Capacity: capacity, Labels: info.GetLabels(),
 		DiskMB: float64(info.GetCapacity().GetDiskBytes()) / 1e6, DiskUsedMB: float64(s.Stat.GetDiskUsedBytes()) / 1e6,
 		Throughput: placement.Throughput{RCUs: d.MaxReads, WCUs: d.MaxWrites},
-		Returned:   unix(p.returned), Unproven: m.now.Sub(p.returned) < b.window*3/10,
+		Returned:   unix(p.returned), OnProbation: m.now.Sub(p.returned) < b.window*3/10,
 	}
 	if !n.Live {
 		return n
@@ -169,18 +169,18 @@ var shapeSeed = maphash.MakeSeed()
 // shape returns a number that changes when the nodes or the settings may call for corrections.
 func (m *moment) shape() uint64 {
 	type node struct {
-		id             uint64
-		returned       int64
-		unproven, full bool
-		throughput     placement.Throughput
-		label, value   string
+		id                uint64
+		returned          int64
+		onProbation, full bool
+		throughput        placement.Throughput
+		label, value      string
 	}
 	sum := m.Version
 	for _, n := range m.nodes {
 		if !n.Live {
 			continue
 		}
-		sum += maphash.Comparable(shapeSeed, node{id: n.ID, returned: n.Returned, unproven: n.Unproven, full: n.Full(), throughput: n.Throughput})
+		sum += maphash.Comparable(shapeSeed, node{id: n.ID, returned: n.Returned, onProbation: n.OnProbation, full: n.Full(), throughput: n.Throughput})
 		for label, value := range n.Labels {
 			sum += maphash.Comparable(shapeSeed, node{id: n.ID, label: label, value: value})
 		}

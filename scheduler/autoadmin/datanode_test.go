@@ -120,11 +120,11 @@ func TestAssessNotesReturns(t *testing.T) {
 		{"has restarted before it was heard", r.now.Unix()},
 		{"is new", 0},
 	} {
-		if n := m.nodes[i]; n.Returned != want.returned || n.Unproven != (want.returned != 0) {
+		if n := m.nodes[i]; n.Returned != want.returned || n.OnProbation != (want.returned != 0) {
 			t.Errorf("a datanode that %s is %+v, want a return at %d", want.node, n, want.returned)
 		}
 	}
-	if m = r.pass(3*time.Minute, all[:4]...); m.nodes[3].Unproven || len(r.presence) != 4 {
+	if m = r.pass(3*time.Minute, all[:4]...); m.nodes[3].OnProbation || len(r.presence) != 4 {
 		t.Errorf("after 3 minutes and the removal of node 5, node 4 is %+v, and %d nodes are remembered", m.nodes[3], len(r.presence))
 	}
 }

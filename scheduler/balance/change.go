@@ -136,7 +136,7 @@ func (m *moveCandidate) chooseTarget(p *plan) {
 // mayMoveTo reports whether the replica on from may move to a node for the sake of balance. A node
 // that is too slow to lead gets no leader of a region that has followers.
 func (p *plan) mayMoveTo(r *Region, from, to int) bool {
-	if n := &p.cluster.Nodes[to]; n.Unproven || from == r.Replicas[0] && len(r.Replicas) > 1 && n.tooSlow() {
+	if n := &p.cluster.Nodes[to]; n.OnProbation || from == r.Replicas[0] && len(r.Replicas) > 1 && n.tooSlow() {
 		return false
 	}
 	return p.acceptsReplica(r, to) && p.checkMove(r, from, to).Violates == 0

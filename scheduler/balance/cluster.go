@@ -74,9 +74,9 @@ type Node struct {
 	Utilisation, Recent float64
 	// Returned is when the node came back after a restart or an outage, in Unix seconds, or 0.
 	Returned int64
-	// Unproven means that the node has recovered recently and may fail again. It only gets replicas
-	// that have to move.
-	Unproven bool
+	// OnProbation means that the node has recovered recently and may fail again. It only gets
+	// replicas that have to move.
+	OnProbation bool
 	// Throughput is the capacity that reservations are compared with, or 0 if it is unknown.
 	Throughput placement.Throughput
 

@@ -33,7 +33,7 @@ type Decision struct {
 	Op       string
 	Region   int
 	From, To int
-	// Why is the reason, for people.
+	// Why is the human-readable reason.
 	Why string
 	// Before and After are the expected utilisation of the nodes without the change, and with it.
 	// Only decisions of Plan have them.

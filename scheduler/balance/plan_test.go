@@ -94,8 +94,8 @@ func TestPlan(t *testing.T) {
 		{"a larger node", with(cluster(2, []int{0}, []int{0}, []int{0}, []int{1}, []int{1}, []int{1}), func(c *Cluster) {
 			c.Nodes[1].Capacity = 2000
 		}), "move 0: 0 → 1", false},
-		{"leaders answer reads", reads(cluster(2, []int{0, 1}, []int{0, 1}), false), "lead 0: 0 → 1", false},
-		{"followers answer reads", reads(cluster(2, []int{0, 1}, []int{0, 1}), true), "lead 0: 0 → 1", false},
+		{"leaders serve reads", reads(cluster(2, []int{0, 1}, []int{0, 1}), false), "lead 0: 0 → 1", false},
+		{"followers serve reads", reads(cluster(2, []int{0, 1}, []int{0, 1}), true), "lead 0: 0 → 1", false},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			decisions, deferred := Plan(now, test.cluster)

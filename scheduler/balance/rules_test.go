@@ -124,9 +124,9 @@ func TestDisks(t *testing.T) {
 		deferred bool
 		problem  string
 	}{
-		{"room", disks(cluster(2, []int{0}, []int{0}), 2000, 7400), "move 0: 0 → 1", false, ""},
-		{"no room for another replica", disks(cluster(2, []int{0}, []int{0}), 2000, 7600), "", false, ""},
-		{"a copy takes the room", pending(disks(cluster(3, []int{0}, []int{0}, []int{2}), 2000, 7400, 9000), Decision{Op: Move, Region: 2, From: 2, To: 1}), "", false, ""},
+		{"space", disks(cluster(2, []int{0}, []int{0}), 2000, 7400), "move 0: 0 → 1", false, ""},
+		{"no space for another replica", disks(cluster(2, []int{0}, []int{0}), 2000, 7600), "", false, ""},
+		{"a copy takes the space", pending(disks(cluster(3, []int{0}, []int{0}, []int{2}), 2000, 7400, 9000), Decision{Op: Move, Region: 2, From: 2, To: 1}), "", false, ""},
 		{"a full disk", disks(cluster(3, []int{0}, []int{1}, []int{2}), 9000, 1000, 2000), "move 0: 0 → 1", false, ""},
 		{"more than two copies", disks(cluster(3, []int{0}, []int{0}, []int{0}, []int{1}, []int{2}), 10_700, 1000, 1000), "move 0: 0 → 1, move 1: 0 → 2", true, ""},
 		{"all disks are full", disks(cluster(2, []int{0}, []int{1}), 9000, 8000), "", false,
@@ -252,7 +252,7 @@ func TestPlansBreakNothing(t *testing.T) {
 			for _, d := range c.Pending {
 				coming[d.To] += c.Regions[d.Region].MB
 			}
-			mended := false
+			fixed := false
 			for _, d := range decisions {
 				r := &c.Regions[d.Region]
 				after := d.applyTo(*r)
@@ -279,7 +279,7 @@ func TestPlansBreakNothing(t *testing.T) {
 						t.Fatalf("%+v fills the disk of %+v", d, n)
 					}
 				}
-				mended = mended || d.Policy == PolicyRules
+				fixed = fixed || d.Policy == PolicyRules
 			}
 			for _, d := range append(c.Pending, decisions...) {
 				if d.Op == Move {
@@ -289,7 +289,7 @@ func TestPlansBreakNothing(t *testing.T) {
 				c.Regions[d.Region] = d.applyTo(c.Regions[d.Region])
 			}
 			c.Pending = nil
-			if !mended && round > 0 {
+			if !fixed && round > 0 {
 				return
 			}
 		}

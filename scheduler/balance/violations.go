@@ -82,7 +82,7 @@ func (p *plan) fixReplicas(region int, violated placement.Constraints) bool {
 	for _, n := range p.cluster.Regions[region].Replicas {
 		t, later := p.bestTarget(region, n, func(to int, v placement.Effect, l *loadDelta) bool {
 			corrects := v.Corrects & violated
-			return corrects&^placement.Domains != 0 || corrects != 0 && !p.cluster.Nodes[to].Unproven && !p.wouldOverload(to, l)
+			return corrects&^placement.Domains != 0 || corrects != 0 && !p.cluster.Nodes[to].OnProbation && !p.wouldOverload(to, l)
 		})
 		waits = waits || later
 		if t.better(&best) {

@@ -36,7 +36,7 @@ func (l *Loop) Confirm(ctx context.Context, d *metasrvpb.Decision) (withdrawn bo
 	return true, l.end(ctx, d, expired, v.objection, now)
 }
 
-// checkResult says whether advice may be followed now. The zero verdict allows it.
+// checkResult says whether advice may be followed now. The zero value allows it.
 type checkResult struct {
 	// objection is why the advice must be withdrawn. delay is why it has to wait.
 	objection, delay string

@@ -18,15 +18,15 @@ var noon = time.Date(2026, 3, 2, 12, 0, 0, 0, time.UTC)
 var defaultTimes = TimesOf(decision.WithDefaults(&storagepb.SchedulerRecord{Settings: &metasrvpb.SchedulerSettings{}}))
 
 // nodes returns datanodes that can each serve 1000 units/s. They share the loads evenly.
-func nodes(count int, intervals, present float64, ahead ...float64) []Node {
+func nodes(count int, earlier, current float64, ahead ...float64) []Node {
 	all := make([]Node, count)
 	for i := range all {
-		n := Node{ID: metasrv.NodeID(i + 1), Capacity: 1000, Load: present / float64(count), Speed: 1, Past: map[int64]float64{}}
+		n := Node{ID: metasrv.NodeID(i + 1), Capacity: 1000, Load: current / float64(count), Speed: 1, Past: map[int64]float64{}}
 		for len(n.Ahead) < 24 {
 			n.Ahead = append(n.Ahead, ahead[min(len(n.Ahead), len(ahead)-1)]/float64(count))
 		}
 		for hour := range int64(72) {
-			n.Past[hour] = intervals / float64(count)
+			n.Past[hour] = earlier / float64(count)
 		}
 		all[i] = n
 	}
@@ -58,7 +58,7 @@ func TestDecide(t *testing.T) {
 		{name: "idle", Cluster: Cluster{Nodes: changed(nodes(5, 1900, 1000, 1000), func(n []Node) { n[3].Load = 50 })}, want: remove, node: 4, after: 0.475},
 		{name: "idle today, busy yesterday", Cluster: Cluster{Nodes: changed(nodes(5, 1000, 1000, 1000), func(n []Node) { n[0].Past[40] = 1300 })}},
 		{name: "idle, but busy tomorrow", Cluster: Cluster{Nodes: nodes(5, 1000, 1000, 1000, 1000, 1000, 1000, 1000, 1000, 2100)}},
-		{name: "idle, with a short past", Cluster: Cluster{Nodes: changed(nodes(5, 1000, 1000, 1000), func(all []Node) {
+		{name: "idle, with a short history", Cluster: Cluster{Nodes: changed(nodes(5, 1000, 1000, 1000), func(all []Node) {
 			for _, n := range all {
 				for hour := range int64(25) {
 					delete(n.Past, hour)

@@ -60,37 +60,37 @@ func TestSignature(t *testing.T) {
 }
 
 func TestSend(t *testing.T) {
-	answer, calls := http.StatusNoContent, 0
+	status, calls := http.StatusNoContent, 0
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		calls++
 		body, _ := io.ReadAll(r.Body)
 		if want := sign(testSecret(t), "77-12", "1772452800", body); r.Header.Get("webhook-signature") != want || r.Header.Get("webhook-timestamp") != "1772452800" {
 			t.Errorf("the headers are %v, want signature %s", r.Header, want)
 		}
-		if answer == 0 {
+		if status == 0 {
 			panic(http.ErrAbortHandler) // ends the connection without a response
 		}
 		w.Header().Set("Location", "/elsewhere")
-		w.WriteHeader(answer)
+		w.WriteHeader(status)
 		_, _ = io.WriteString(w, "because")
 	}))
 	defer server.Close()
 	p := NewPlatform(server.URL+"/?token=abc", testSecret(t))
 	for _, test := range []struct {
-		answer int
+		status int
 		want   string
 	}{
 		{204, ""}, {200, ""}, {202, ""}, {307, "307 Temporary Redirect: because"}, {401, "401 Unauthorized: because"}, {503, "503 Service Unavailable: because"},
 	} {
-		answer, calls = test.answer, 0
+		status, calls = test.status, 0
 		err := p.send(t.Context(), "77-12", []byte("{}"), noon)
 		if (err == nil) != (test.want == "") || err != nil && !strings.Contains(err.Error(), test.want) || calls != 1 {
-			t.Errorf("answer %d: %v after %d requests, want %q", test.answer, err, calls, test.want)
+			t.Errorf("response %d: %v after %d requests, want %q", test.status, err, calls, test.want)
 		}
 	}
-	answer = 0
+	status = 0
 	if err := p.send(t.Context(), "77-12", []byte("{}"), noon); err == nil || strings.Contains(err.Error(), "token") {
-		t.Errorf("without an answer: %v, want an error without the URL", err)
+		t.Errorf("without a response: %v, want an error without the URL", err)
 	}
 }
 

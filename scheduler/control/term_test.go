@@ -108,7 +108,7 @@ func TestLatePlansChangeNothing(t *testing.T) {
 	c.SetTerm(2)
 	err := term.Propose(t.Context(), storagepb.CommandKind_COMMAND_KIND_CREATE_CATALOG, &storagepb.CreateCatalog{Name: "late"})
 	if !errors.Is(err, metasrv.ErrStaleTerm) {
-		t.Errorf("the command was answered with %v", err)
+		t.Errorf("the command got %v", err)
 	}
 	if _, err := catalog.GetCatalog(c.View(), "late"); !errors.Is(err, metasrv.ErrCatalogNotFound) {
 		t.Errorf("the command was executed (error: %v)", err)

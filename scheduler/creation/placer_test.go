@@ -96,7 +96,7 @@ func TestRefusalIsOfTheCurrentNodes(t *testing.T) {
 			return nil, missing
 		})
 		if !errors.Is(err, missing) || len(asked) != 2 || asked[0] != cached || asked[1] == cached {
-			t.Errorf("%v after %d attempts, want one with the cached nodes and one with the present nodes", err, len(asked))
+			t.Errorf("%v after %d attempts, want one with the cached nodes and one with the current nodes", err, len(asked))
 		}
 	})
 }

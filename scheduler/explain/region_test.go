@@ -82,10 +82,10 @@ var now = time.Date(2026, 12, 20, 3, 0, 0, 0, time.UTC)
 func TestReplicaThatIsCopied(t *testing.T) {
 	c := newCluster(t)
 	c.Register(4)
-	present, _ := heartbeat.Registration(c.View(), 4)
+	current, _ := heartbeat.Registration(c.View(), 4)
 	c.Must(storagepb.CommandKind_COMMAND_KIND_CHANGE_REGIONS, &storagepb.ChangeRegions{Changes: []*storagepb.RegionChange{{
 		RegionId: uint64(c.region), LeaderEpoch: 1, ConfVersion: 1,
-		Change: &storagepb.RegionChange_AddReplica{AddReplica: &storagepb.AddReplica{NodeId: 4, Incarnation: uint64(present.Incarnation)}},
+		Change: &storagepb.RegionChange_AddReplica{AddReplica: &storagepb.AddReplica{NodeId: 4, Incarnation: uint64(current.Incarnation)}},
 	}}})
 	got := c.explain(now).Replicas
 	c.says(got[len(got)-1].GetReason(), "is being copied here")

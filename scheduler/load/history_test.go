@@ -86,6 +86,7 @@ func TestForecastAfterTheClockWasSetBack(t *testing.T) {
 	}
 }
 
+// A load that jumps at random times has no pattern.
 func TestForecastWithoutPattern(t *testing.T) {
 	var h History
 	random := rand.New(rand.NewPCG(1, 2))

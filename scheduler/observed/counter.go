@@ -75,7 +75,7 @@ type Counter struct {
 	source Source
 
 	mu sync.Mutex
-	// tally is the count at revision.
+	// routeCounts is the count at revision.
 	routeCounts
 	revision uint64
 	arrivals arrivals

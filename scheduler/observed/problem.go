@@ -12,7 +12,7 @@ import (
 	"github.com/metasrv/metasrv/router"
 )
 
-// Problems describes what is wrong with regions, for people to read.
+// Problems describes what is wrong with regions, in messages for operators.
 type Problems struct {
 	cluster *Cluster
 	health  router.Health

@@ -74,7 +74,7 @@ func TestNodeThatIsBeingForgottenCannotConnect(t *testing.T) {
 			}
 			came++
 			if err := node.ConnectTo(term.Tracker, term.Dispatcher); !errors.Is(err, metasrv.ErrNotReady) {
-				t.Errorf("a node that was being forgotten was answered with %v", err)
+				t.Errorf("a node that was being forgotten got %v", err)
 			}
 			return refusal
 		}

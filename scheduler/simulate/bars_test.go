@@ -14,7 +14,7 @@ import (
 func balanced(s *Scenario) *Result { return PlayProduction(s) }
 
 // average returns the mean stats of some results.
-func average(results []*Result) (f Figures) {
+func average(results []*Result) (f Stats) {
 	n := float64(len(results))
 	for _, r := range results {
 		f.CV += r.CV / n

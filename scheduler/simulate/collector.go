@@ -9,7 +9,7 @@ import (
 
 // collector collects the measurements of each step for the stats.
 type collector struct {
-	Figures
+	Stats
 
 	// cv and peak have the coefficient of variation and the busiest node of each step.
 	cv, peak    []float64

@@ -81,10 +81,10 @@ func (m *histories) add(at, step int64, loads []Load, regions []balance.Region) 
 	if !ended {
 		return
 	}
-	recent := m.store.Lend()
-	defer recent.Return()
+	snapshot := m.store.Lend()
+	defer snapshot.Return()
 	for k, table := range m.tables {
-		for n, h := range recent.Table(tableID(k)) {
+		for n, h := range snapshot.Table(tableID(k)) {
 			regions[table[n]].History = h
 		}
 	}

@@ -7,6 +7,7 @@ type Policy func(at int64, c *balance.Cluster) []balance.Decision
 
 // Result is the outcome of a scenario.
 type Result struct {
+	// Figures has the Stats of the run.
 	Figures
 	// Log has all decisions that were executed.
 	Log []Entry

@@ -35,7 +35,7 @@ func script(log ...Entry) Policy {
 	}
 }
 
-func (f Figures) String() string {
+func (f Stats) String() string {
 	return fmt.Sprintf("CV %.4f max %.4f peak %.2f %.2f, %d moves of %.2f GB, %d leads, %d refused",
 		f.CV, f.MaxCV, f.PeakP50, f.PeakP99, f.Moves, f.GB, f.Leads, f.Refused)
 }

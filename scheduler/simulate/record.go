@@ -24,8 +24,8 @@ type Recorder struct {
 	hasReplica []bool
 }
 
-// RegionPast is the load history of a region, with its current placement.
-type RegionPast struct {
+// RegionHistory is the load history of a region, with its current placement.
+type RegionHistory struct {
 	// Region has neither Write nor Read.
 	Region
 	// Start is the beginning of the first mean, in Unix seconds. Step is the time from one mean to
@@ -55,7 +55,7 @@ func NewRecorder(w io.Writer, nodes int) *Recorder {
 func (r *Recorder) print(text string) { _, _ = r.w.WriteString(text) }
 
 // Add adds a region.
-func (r *Recorder) Add(p RegionPast) {
+func (r *Recorder) Add(p RegionHistory) {
 	region := recordedRegion{Region: p.Region, middle: float64(p.Start) + float64(p.Length)/2}
 	if n := int64(len(p.Write)); n > 0 {
 		r.first, r.last = min(r.first, p.Start), max(r.last, p.Start+(n-1)*p.Step+p.Length)
@@ -93,7 +93,7 @@ func (r *Recorder) addSeries(step int64, values []float32) []Part {
 }
 
 // addLoads adds the loads to the nodes on which the region is now.
-func (r *Recorder) addLoads(p RegionPast) {
+func (r *Recorder) addLoads(p RegionHistory) {
 	const hour = 3600
 	for k, node := range p.Replicas {
 		share := 0.0
@@ -128,8 +128,8 @@ const (
 	manyRegions = 10_000
 )
 
-// ErrNoPast means that no load is known.
-var ErrNoPast = errors.New("no load is known yet")
+// ErrNoHistory means that no load is known.
+var ErrNoHistory = errors.New("no load is known yet")
 
 // Recorded has the parts of a recorded cluster other than its regions.
 type Recorded struct {
@@ -149,10 +149,10 @@ func (r *Recorder) End(name string, capacities []float64) error {
 	return r.Finish(c)
 }
 
-// Finish writes the rest of the scenario. It returns ErrNoPast if no region has a load.
+// Finish writes the rest of the scenario. It returns ErrNoHistory if no region has a load.
 func (r *Recorder) Finish(c Recorded) error {
 	if r.last == 0 {
-		return ErrNoPast
+		return ErrNoHistory
 	}
 	busiest := 0.0
 	for i, hours := range r.loads {

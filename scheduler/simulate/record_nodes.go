@@ -29,7 +29,7 @@ func RecordNodes(listed []*metasrvpb.Node, minutes func(node uint64) ([]*metasrv
 		r.usage = append(r.usage, d)
 	}
 	if r.capacities = usage.CapacitiesOf(r.usage); r.capacities.Basis > usage.Assumed {
-		r.capacities.AtLeast(usage.LeastCapacity, r.usage)
+		r.capacities.AtLeast(usage.MinCapacity, r.usage)
 		return r, nil
 	}
 	// Assumed capacities follow the load, which a single report doesn't show.
@@ -43,7 +43,7 @@ func RecordNodes(listed []*metasrvpb.Node, minutes func(node uint64) ([]*metasrv
 		}
 	}
 	if r.capacities = usage.CapacitiesOf(r.usage); r.capacities.Basis != usage.Unknown {
-		r.capacities.AtLeast(usage.LeastCapacity, r.usage)
+		r.capacities.AtLeast(usage.MinCapacity, r.usage)
 	}
 	return r, nil
 }

@@ -13,9 +13,9 @@ const (
 	never = -1
 )
 
-// Figures describes how evenly the nodes were used, and how many changes that took. A time is -1 if
+// Stats describes how evenly the nodes were used, and how many changes that took. A time is -1 if
 // the load never became even.
-type Figures struct {
+type Stats struct {
 	// CV is the coefficient of variation of the live nodes' utilisation: its mean, and its mean in
 	// the worst quarter of an hour.
 	CV    float64 `json:"cv"`
@@ -42,8 +42,8 @@ type Figures struct {
 }
 
 // stats returns the stats of the whole scenario.
-func (g *collector) stats(s *Scenario) Figures {
-	f := g.Figures
+func (g *collector) stats(s *Scenario) Stats {
+	f := g.Stats
 	f.Overload *= float64(s.Step) / 60
 	f.CV = mean(g.cv)
 	f.Settle = g.minutesUntilEven(s, 0)

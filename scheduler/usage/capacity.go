@@ -8,9 +8,9 @@ import (
 // capacity nor the use of their processors.
 const assumedUtilisation = 0.25
 
-// LeastCapacity is the lowest mean capacity to assume of datanodes that state none, in capacity
+// MinCapacity is the lowest mean capacity to assume of datanodes that state none, in capacity
 // units per second. Otherwise a cluster with a few requests would look busy.
-const LeastCapacity = 100
+const MinCapacity = 100
 
 // Datanode has the inputs for estimating the capacity of a datanode.
 type Datanode struct {

@@ -21,16 +21,16 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// wide is a cluster with very large rows. So a few rows are enough for large replicas and long
-// logs.
-type wide struct {
+// wideRowCluster is a cluster with very large rows. So a few rows are enough for large replicas and
+// long logs.
+type wideRowCluster struct {
 	*leasedCluster
 	// want has the columns t and v of all rows.
 	want [][]any
 }
 
 // write writes one row of the given size.
-func (c *wide) write(bytes int) {
+func (c *wideRowCluster) write(bytes int) {
 	c.t.Helper()
 	i := len(c.want)
 	request := &tsdbpb.WriteRequest{
@@ -46,7 +46,7 @@ func (c *wide) write(bytes int) {
 }
 
 // expect waits until the given nodes return all rows.
-func (c *wide) expect(ids ...uint64) {
+func (c *wideRowCluster) expect(ids ...uint64) {
 	c.t.Helper()
 	for _, id := range ids {
 		eventually(c.t, fmt.Sprintf("all rows of node %d", id), func() bool {
@@ -76,7 +76,7 @@ func (c *leasedCluster) add(id uint64) {
 func TestCopyBreaksOff(t *testing.T) { simulated(t, testCopyBreaksOff) }
 
 func testCopyBreaksOff(t *testing.T) {
-	c := &wide{leasedCluster: startLeased(t, 2, 1)} // a leader without followers keeps no log
+	c := &wideRowCluster{leasedCluster: startLeased(t, 2, 1)} // a leader without followers keeps no log
 	for range 8 {
 		c.write(1 << 20)
 	}
@@ -152,15 +152,15 @@ func testEmptyDisk(t *testing.T, role string) {
 	c.expect(want, stays, lost)
 }
 
-// hangs is a follower that needs a copy. Its proxy blocks when the copy begins, as if the datanode
-// hung.
-type hangs struct {
+// hangingFollower is a follower that needs a copy. Its proxy blocks when the copy begins, as if the
+// datanode hung.
+type hangingFollower struct {
 	tsdbpb.UnimplementedDatanodeServer
 	gate *gate
 	once sync.Once
 }
 
-func (h *hangs) Replicate(context.Context, *tsdbpb.ReplicateRequest) (*tsdbpb.ReplicateResponse, error) {
+func (h *hangingFollower) Replicate(context.Context, *tsdbpb.ReplicateRequest) (*tsdbpb.ReplicateResponse, error) {
 	s, err := status.New(codes.FailedPrecondition, "it has diverged").WithDetails(
 		&errdetails.ErrorInfo{Reason: "DIVERGED", Domain: routing.Domain})
 	if err != nil {
@@ -169,7 +169,7 @@ func (h *hangs) Replicate(context.Context, *tsdbpb.ReplicateRequest) (*tsdbpb.Re
 	return nil, s.Err()
 }
 
-func (h *hangs) Install(stream grpc.ClientStreamingServer[tsdbpb.InstallRequest, tsdbpb.InstallResponse]) error {
+func (h *hangingFollower) Install(stream grpc.ClientStreamingServer[tsdbpb.InstallRequest, tsdbpb.InstallResponse]) error {
 	h.once.Do(h.gate.close)
 	<-stream.Context().Done()
 	return stream.Context().Err()
@@ -188,7 +188,7 @@ func testHungReceiver(t *testing.T) {
 	m := startMetasrv(t)
 	n := startAll(t, m, 1)[0]
 	createAll(t, schema("host", "t"), n)
-	h := &hangs{gate: newGate(t)}
+	h := &hangingFollower{gate: newGate(t)}
 	server := grpc.NewServer()
 	tsdbpb.RegisterDatanodeServer(server, h)
 	h.gate.leadTo(serve(t, server))

@@ -83,7 +83,7 @@ func testLateDrop(t *testing.T) {
 	}
 	got, err := n.query(t, &tsdbpb.QueryRequest{Route: route, Columns: []string{"t"}})
 	if err != nil || len(got) != 1 || got[0][0] != int64(2) {
-		t.Errorf("%v, %v; want the row of the present replica", got, err)
+		t.Errorf("%v, %v; want the row of the current replica", got, err)
 	}
 }
 

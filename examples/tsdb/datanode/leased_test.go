@@ -267,7 +267,7 @@ func testWriteAwaitsLeadership(t *testing.T) {
 	}()
 	select {
 	case err := <-written:
-		t.Fatalf("answered before the election: %v", err)
+		t.Fatalf("responded before the election: %v", err)
 	case <-time.After(50 * time.Millisecond):
 	}
 	c.elect(next)

@@ -109,8 +109,8 @@ func TestSmallWritesRecoverFromAPause(t *testing.T) {
 	for range 100 {
 		p.observe(min(1000, p.queueLimit()), 5*time.Millisecond)
 	}
-	if room := p.queueLimit(); room < minPartBytes {
-		t.Errorf("%d bytes of writes may wait, want %d at least", room, minPartBytes)
+	if limit := p.queueLimit(); limit < minPartBytes {
+		t.Errorf("%d bytes of writes may wait, want %d at least", limit, minPartBytes)
 	}
 }
 
@@ -122,8 +122,8 @@ func TestSmallWritesRecoverFromASlowGroup(t *testing.T) {
 	for range 20 {
 		p.observe(min(1000, p.queueLimit()), 5*time.Millisecond)
 	}
-	if room := p.queueLimit(); room < minPartBytes {
-		t.Errorf("%d bytes of writes may wait, want %d at least", room, minPartBytes)
+	if limit := p.queueLimit(); limit < minPartBytes {
+		t.Errorf("%d bytes of writes may wait, want %d at least", limit, minPartBytes)
 	}
 }
 
@@ -152,11 +152,11 @@ func TestAnyHistoryIsForgotten(t *testing.T) {
 			large.observe(size, 2*time.Millisecond+time.Duration(size)*time.Second/(50<<20))
 			small.observe(min(1000, small.queueLimit()), 5*time.Millisecond)
 		}
-		if room := large.queueLimit(); room < 50<<20 || room > 200<<20 {
-			t.Errorf("seed %d: %d bytes may wait for a disk that stores 50 MiB a second", seed, room)
+		if limit := large.queueLimit(); limit < 50<<20 || limit > 200<<20 {
+			t.Errorf("seed %d: %d bytes may wait for a disk that stores 50 MiB a second", seed, limit)
 		}
-		if room := small.queueLimit(); room < minPartBytes {
-			t.Errorf("seed %d: %d bytes of small writes may wait", seed, room)
+		if limit := small.queueLimit(); limit < minPartBytes {
+			t.Errorf("seed %d: %d bytes of small writes may wait", seed, limit)
 		}
 	}
 }

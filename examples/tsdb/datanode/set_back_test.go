@@ -42,10 +42,10 @@ func testSetBackFollowerIsBroughtUp(t *testing.T) {
 		}
 	})
 	want := [][]any{row(1, 1), row(2, 2), row(3, 3)}
-	eventually(t, "the follower answers", func() bool {
+	eventually(t, "the follower responds", func() bool {
 		got, err := c.rowsOn(f)
 		if err == nil && len(got) != len(want) {
-			t.Errorf("a follower answers with %v, want %v", got, want)
+			t.Errorf("a follower responds with %v, want %v", got, want)
 		}
 		return err == nil
 	})

@@ -74,7 +74,7 @@ func TestEncryptedDatabase(t *testing.T) {
 		"expired certificate":       s.ca.Expired("e", "frontend"),
 	} {
 		if err := s.callDatanode(1, files); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("a datanode answers %v, want %q", err, want)
+			t.Errorf("a datanode returns %v, want %q", err, want)
 		}
 	}
 }
@@ -150,7 +150,7 @@ func TestSwitchToTLS(t *testing.T) {
 		write()
 	}
 	if err := s.callDatanode(1, client.TLSFiles{}); err == nil || !strings.Contains(err.Error(), "if that datanode uses TLS") {
-		t.Errorf("at the end, a datanode answers a caller without TLS: %v", err)
+		t.Errorf("at the end, a datanode serves a caller without TLS: %v", err)
 	}
 }
 

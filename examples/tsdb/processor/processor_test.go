@@ -33,8 +33,8 @@ func TestWorkTakesLonger(t *testing.T) {
 		}
 		work.Wait()
 		took := time.Since(began).Seconds()
-		if least := (2 * workers * each).Seconds() / speed; took < least || took > 1.5*least {
-			t.Errorf("the work took %.2f s, want %.2f s", took, least)
+		if minTime := (2 * workers * each).Seconds() / speed; took < minTime || took > 1.5*minTime {
+			t.Errorf("the work took %.2f s, want %.2f s", took, minTime)
 		}
 		if usage := p.Usage(); math.Abs(usage-1) > 1e-6 {
 			t.Errorf("the processor was used by %.2f while it had always work", usage)

@@ -15,7 +15,7 @@ func TestMemoryOfManyResults(t *testing.T) {
 	t.Parallel()
 	s := &Store{disk: &disk{folder: t.TempDir(), logger: slog.New(slog.DiscardHandler)}, spoolBytes: defaultSpoolBytes}
 	body := strings.Repeat("x", 1<<20)
-	var answers []*resultBuffer
+	var buffers []*resultBuffer
 	for range 2 * maxTotalResultMemory >> 20 {
 		a := newResultBuffer(s)
 		for row := range 2 {
@@ -25,12 +25,12 @@ func TestMemoryOfManyResults(t *testing.T) {
 			}
 		}
 		a.end(nil)
-		answers = append(answers, a)
+		buffers = append(buffers, a)
 	}
 	if held := s.buffered.Load(); held > maxTotalResultMemory || held < maxTotalResultMemory/2 {
-		t.Errorf("%d answers have %d MiB in memory, want up to %d", len(answers), held>>20, maxTotalResultMemory>>20)
+		t.Errorf("%d results have %d MiB in memory, want up to %d", len(buffers), held>>20, maxTotalResultMemory>>20)
 	}
-	for i, a := range answers {
+	for i, a := range buffers {
 		if i%2 == 0 { // the other buffers are closed early
 			var rows []uint32
 			for b, err := a.take(t.Context()); b != nil || err != nil; b, err = a.take(t.Context()) {
@@ -40,7 +40,7 @@ func TestMemoryOfManyResults(t *testing.T) {
 				rows = append(rows, b.GetRowCount())
 			}
 			if !slices.Equal(rows, []uint32{1, 2}) {
-				t.Errorf("answer %d has the batches %v", i, rows)
+				t.Errorf("result %d has the batches %v", i, rows)
 			}
 		}
 		if err := a.close(); err != nil {

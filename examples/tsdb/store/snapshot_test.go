@@ -78,11 +78,11 @@ func (c *copied) install(ctx context.Context, t *testing.T, data []byte) error {
 	if e := in.Discard(); e != nil {
 		t.Error(e)
 	}
-	present, e := c.store.Replica(region)
+	current, e := c.store.Replica(region)
 	if e != nil {
 		t.Fatal(e)
 	}
-	c.follower = present
+	c.follower = current
 	return err
 }
 

@@ -13,8 +13,8 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/frontend/cluster"
 )
 
-// newPatient returns a Cluster whose writes have a very long timeout.
-func newPatient(t *testing.T, b *bed) *cluster.Cluster {
+// withLongTimeout returns a Cluster whose writes have a very long timeout.
+func withLongTimeout(t *testing.T, b *fixture) *cluster.Cluster {
 	t.Helper()
 	return b.another(t, cluster.Config{Timeout: time.Hour})
 }
@@ -44,7 +44,7 @@ func TestTooManyWritesAreRefused(t *testing.T) {
 	b := begin(t, 1)
 	table, n := create(t, b, 1, 1), b.nodes[0]
 	n.set(func() { n.stuck = true })
-	outcomes, end := largeWrites(t, newPatient(t, b), table, 40)
+	outcomes, end := largeWrites(t, withLongTimeout(t, b), table, 40)
 	for range 20 {
 		err := <-outcomes
 		refusal, ok := errors.AsType[*cluster.OverloadedError](err)
@@ -63,7 +63,7 @@ func TestTooManyWritesAreRefused(t *testing.T) {
 // refused. Writes for the other regions of the table are not.
 func TestSampleShowsTheFullRegion(t *testing.T) {
 	b := begin(t, 1)
-	table, c := create(t, b, 4, 1), newPatient(t, b)
+	table, c := create(t, b, 4, 1), withLongTimeout(t, b)
 	sample := func(key int64) error {
 		return c.Overloaded(t.Context(), 1<<20, cluster.Insert{Table: table, Rows: [][]any{{key, "x"}}})
 	}
@@ -100,7 +100,7 @@ func TestBrokenRegionHoldsUpNobody(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := begin(t, 1)
-			patient := newPatient(t, b)
+			patient := withLongTimeout(t, b)
 			healthy, broken := createOther(t, b), create(t, b, 1, 1)
 			b.nodes[0].set(func() {
 				b.nodes[0].broken = map[metasrv.RegionID]func(context.Context) error{metasrv.NewRegionID(broken.ID, 0): fail}
@@ -122,7 +122,7 @@ func TestBrokenRegionHoldsUpNobody(t *testing.T) {
 }
 
 // createOther creates a table with one region and another name than the table of create.
-func createOther(t *testing.T, b *bed) *cluster.Table {
+func createOther(t *testing.T, b *fixture) *cluster.Table {
 	t.Helper()
 	other := newTable(b, 1, 1)
 	other.Name = b.Name("public", "other")

@@ -41,8 +41,8 @@ const (
 	shortTimeout = 10 * time.Second
 )
 
-// script is a fake datanode that fails on demand. It is registered with a real member.
-type script struct {
+// fakeDatanode is a fake datanode that fails on demand. It is registered with a real member.
+type fakeDatanode struct {
 	tsdbpb.UnimplementedDatanodeServer
 	task *client.HeartbeatTask
 
@@ -89,13 +89,13 @@ func next(list *[]error) error {
 	return err
 }
 
-func (s *script) CreateRegion(context.Context, *tsdbpb.CreateRegionRequest) (*tsdbpb.CreateRegionResponse, error) {
+func (s *fakeDatanode) CreateRegion(context.Context, *tsdbpb.CreateRegionRequest) (*tsdbpb.CreateRegionResponse, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return &tsdbpb.CreateRegionResponse{Incarnation: s.task.Incarnation()}, next(&s.creates)
 }
 
-func (s *script) Write(ctx context.Context, r *tsdbpb.WriteRequest) (*tsdbpb.WriteResponse, error) {
+func (s *fakeDatanode) Write(ctx context.Context, r *tsdbpb.WriteRequest) (*tsdbpb.WriteResponse, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.stuck {
@@ -117,7 +117,7 @@ func (s *script) Write(ctx context.Context, r *tsdbpb.WriteRequest) (*tsdbpb.Wri
 	return &tsdbpb.WriteResponse{}, err
 }
 
-func (s *script) Query(_ *tsdbpb.QueryRequest, stream grpc.ServerStreamingServer[tsdbpb.QueryResponse]) error {
+func (s *fakeDatanode) Query(_ *tsdbpb.QueryRequest, stream grpc.ServerStreamingServer[tsdbpb.QueryResponse]) error {
 	s.mu.Lock()
 	frozen := s.frozen
 	s.mu.Unlock()
@@ -141,21 +141,21 @@ func (s *script) Query(_ *tsdbpb.QueryRequest, stream grpc.ServerStreamingServer
 	return nil
 }
 
-func (s *script) set(change func()) {
+func (s *fakeDatanode) set(change func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	change()
 }
 
-type bed struct {
+type fixture struct {
 	*cluster.Cluster
 	client *client.Client
 	member *server.Server
-	nodes  []*script
+	nodes  []*fakeDatanode
 }
 
 // begin starts a member, fake datanodes and a Cluster.
-func begin(t *testing.T, nodes int) *bed {
+func begin(t *testing.T, nodes int) *fixture {
 	t.Helper()
 	cfg := server.Default()
 	cfg.NodeID, cfg.DataDir, cfg.Logger = "m1", t.TempDir(), slog.New(slog.DiscardHandler)
@@ -170,10 +170,10 @@ func begin(t *testing.T, nodes int) *bed {
 	if err := m.WaitReady(ctx); err != nil {
 		t.Fatal(err)
 	}
-	b := &bed{client: connect(t, m, waitLimit), member: m}
+	b := &fixture{client: connect(t, m, waitLimit), member: m}
 	b.Cluster = b.another(t, cluster.Config{Timeout: waitLimit, AnswerTimeout: waitLimit, SchemaAge: time.Nanosecond})
 	for i := range nodes {
-		b.nodes = append(b.nodes, startScript(t, b.client, uint64(i+1)))
+		b.nodes = append(b.nodes, startFakeDatanode(t, b.client, uint64(i+1)))
 	}
 	return b
 }
@@ -204,7 +204,7 @@ func connect(t *testing.T, m *server.Server, timeout time.Duration) *client.Clie
 }
 
 // another returns another Cluster. The default for its client is the client of the fixture.
-func (b *bed) another(t *testing.T, cfg cluster.Config) *cluster.Cluster {
+func (b *fixture) another(t *testing.T, cfg cluster.Config) *cluster.Cluster {
 	t.Helper()
 	cfg.Client = cmp.Or(cfg.Client, b.client)
 	c := cluster.New(cfg)
@@ -216,8 +216,8 @@ func (b *bed) another(t *testing.T, cfg cluster.Config) *cluster.Cluster {
 	return c
 }
 
-// impatient returns another Cluster with a short timeout. It knows the route of the table.
-func (b *bed) impatient(t *testing.T, table *cluster.Table) *cluster.Cluster {
+// withShortTimeout returns another Cluster with a short timeout. It knows the route of the table.
+func (b *fixture) withShortTimeout(t *testing.T, table *cluster.Table) *cluster.Cluster {
 	t.Helper()
 	c := b.another(t, cluster.Config{Timeout: shortTimeout})
 	if _, err := c.Table(t.Context(), table.Name); err != nil {
@@ -226,13 +226,13 @@ func (b *bed) impatient(t *testing.T, table *cluster.Table) *cluster.Cluster {
 	return c
 }
 
-func startScript(t *testing.T, c *client.Client, id uint64) *script {
+func startFakeDatanode(t *testing.T, c *client.Client, id uint64) *fakeDatanode {
 	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &script{}
+	s := &fakeDatanode{}
 	registered := make(chan struct{}, 1)
 	s.task = client.NewHeartbeatTask(c, client.HeartbeatConfig{
 		Peer:         &metasrvpb.Peer{Id: id, Addr: listener.Addr().String()},
@@ -264,7 +264,7 @@ func startScript(t *testing.T, c *client.Client, id uint64) *script {
 	return s
 }
 
-func newTable(b *bed, regions, replicas uint32) *cluster.NewTable {
+func newTable(b *fixture, regions, replicas uint32) *cluster.NewTable {
 	return &cluster.NewTable{
 		Name: b.Name("public", "t"), Replicas: replicas,
 		Schema: &metasrvpb.TableSchema{
@@ -280,7 +280,7 @@ func newTable(b *bed, regions, replicas uint32) *cluster.NewTable {
 	}
 }
 
-func create(t *testing.T, b *bed, regions, replicas uint32) *cluster.Table {
+func create(t *testing.T, b *fixture, regions, replicas uint32) *cluster.Table {
 	t.Helper()
 	if err := b.CreateTable(t.Context(), newTable(b, regions, replicas)); err != nil {
 		t.Fatal(err)
@@ -363,7 +363,7 @@ func TestWriteRepeats(t *testing.T) {
 func TestWriteMoves(t *testing.T) {
 	t.Parallel()
 	b := begin(t, 1)
-	c := newPatient(t, b)
+	c := withLongTimeout(t, b)
 	ctx, cancel := context.WithCancel(t.Context())
 	var watching sync.WaitGroup
 	watching.Go(func() { _ = c.Run(ctx) })
@@ -387,7 +387,7 @@ func TestWriteMoves(t *testing.T) {
 		t.Fatalf("the write has not reached the node that hangs: %v", err)
 	}
 	n.leave()
-	moved := startScript(t, b.client, 1)
+	moved := startFakeDatanode(t, b.client, 1)
 	select {
 	case err := <-written:
 		if err != nil {
@@ -415,7 +415,7 @@ func TestWriteFails(t *testing.T) {
 			n.writes = append(n.writes, unavailable)
 		}
 	})
-	if err := b.impatient(t, table).Write(t.Context(), cluster.Insert{Table: table, Rows: rows(1)}); !errors.Is(err, metasrv.ErrOutcomeUnknown) {
+	if err := b.withShortTimeout(t, table).Write(t.Context(), cluster.Insert{Table: table, Rows: rows(1)}); !errors.Is(err, metasrv.ErrOutcomeUnknown) {
 		t.Errorf("write: %v", err)
 	}
 	// The last attempt of the first write may still arrive, and take one of the errors.
@@ -571,8 +571,8 @@ func TestScanWaits(t *testing.T) {
 			n.queries = append(n.queries, unavailable)
 		}
 	})
-	if _, err := scan(b.impatient(t, table), table); status.Code(err) != codes.Unavailable {
-		t.Errorf("a scan while no replica answers: %v, want UNAVAILABLE", err)
+	if _, err := scan(b.withShortTimeout(t, table), table); status.Code(err) != codes.Unavailable {
+		t.Errorf("a scan while no replica responds: %v, want UNAVAILABLE", err)
 	}
 }
 

@@ -23,10 +23,10 @@ func TestMemoryForWrites(t *testing.T) {
 		}
 	}
 	if n := take(32 << 20); n != 2 {
-		t.Errorf("%d large writes have room beside a huge one, want 2", n)
+		t.Errorf("%d large writes fit beside a huge one, want 2", n)
 	}
 	if n := take(100 << 10); n < 300 {
-		t.Errorf("%d small writes have room beside large ones, want 300 at least", n)
+		t.Errorf("%d small writes fit beside large ones, want 300 at least", n)
 	}
 	huge.Release()
 	for _, r := range all {

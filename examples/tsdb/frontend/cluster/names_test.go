@@ -49,22 +49,22 @@ func TestTableNamesCostNoColumns(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	c, answers := counted(t, b)
+	c, responseBytes := counted(t, b)
 	names, err := c.TableNames(t.Context(), "public")
 	if err != nil || !slices.Equal(names, []string{"t1", "t2", "t3"}) {
 		t.Errorf("tables %v, %v", names, err)
 	}
-	if got := answers.Load(); got == 0 || got > columns {
+	if got := responseBytes.Load(); got == 0 || got > columns {
 		t.Errorf("the names of %d tables took %d bytes", tables, got)
 	}
 }
 
 // counted returns a separate Cluster, and a counter for the bytes that metasrv sends to it.
-func counted(t *testing.T, b *bed) (*cluster.Cluster, *received) {
+func counted(t *testing.T, b *fixture) (*cluster.Cluster, *received) {
 	t.Helper()
-	answers := &received{}
+	responseBytes := &received{}
 	cl, err := client.New(client.Config{Endpoints: []string{b.member.GRPCAddr()}, DialOptions: []grpc.DialOption{
-		grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithStatsHandler(answers),
+		grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithStatsHandler(responseBytes),
 	}})
 	if err != nil {
 		t.Fatal(err)
@@ -75,7 +75,7 @@ func counted(t *testing.T, b *bed) (*cluster.Cluster, *received) {
 			t.Error(err)
 		}
 	})
-	return c, answers
+	return c, responseBytes
 }
 
 // TestOtherLetterCaseIsFoundAgain checks that the name of a table in another letter case is cached.
@@ -92,7 +92,7 @@ func TestOtherLetterCaseIsFoundAgain(t *testing.T) {
 		}
 	}
 	create("Disk")
-	c, answers := counted(t, b)
+	c, responseBytes := counted(t, b)
 	find := func(want string) {
 		t.Helper()
 		table, err := c.Table(t.Context(), b.Name("public", "disk"))
@@ -101,13 +101,13 @@ func TestOtherLetterCaseIsFoundAgain(t *testing.T) {
 		}
 	}
 	find("Disk")
-	before := answers.Load()
+	before := responseBytes.Load()
 	for range 20 {
 		find("Disk")
 	}
 	// The client may have refreshed its list of members.
-	if got := answers.Load() - before; got > 500 {
-		t.Errorf("metasrv answered %d bytes to find it again", got)
+	if got := responseBytes.Load() - before; got > 500 {
+		t.Errorf("metasrv sent %d bytes to find it again", got)
 	}
 	if err := c.DropTable(t.Context(), b.Name("public", "Disk")); err != nil {
 		t.Fatal(err)

@@ -54,12 +54,12 @@ func (c *Cluster) Busy(bytes int) bool { return c.admission.anyFull(bytes) }
 // has some rows of the write, and bytes is the whole size of the write.
 func (c *Cluster) Overloaded(ctx context.Context, bytes int, sample ...Insert) error {
 	rows := 0
-	whole := make([]client.Insert, len(sample))
+	unsplit := make([]client.Insert, len(sample))
 	for i, in := range sample {
 		rows += len(in.Rows)
-		whole[i] = newWrite(c, in).all()
+		unsplit[i] = newWrite(c, in).all()
 	}
-	groups, err := c.routes.SplitInsert(ctx, whole)
+	groups, err := c.routes.SplitInsert(ctx, unsplit)
 	if err != nil {
 		return nil // the write itself reports the error
 	}

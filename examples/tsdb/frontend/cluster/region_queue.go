@@ -88,11 +88,11 @@ func (q *regionQueue) assumedRate() float64 {
 
 // inFlightLimit returns the limit for the requests in progress, in bytes.
 func (q *regionQueue) inFlightLimit() int {
-	inFlightLimit := max(minInFlight/max(1, len(q.admission.queues)), int(q.rate*inFlightTime.Seconds()))
+	limit := max(minInFlight/max(1, len(q.admission.queues)), int(q.rate*inFlightTime.Seconds()))
 	if q.window > 0 {
-		return min(inFlightLimit, q.window)
+		return min(limit, q.window)
 	}
-	return inFlightLimit
+	return limit
 }
 
 // limit returns the limit for backlog, in bytes.

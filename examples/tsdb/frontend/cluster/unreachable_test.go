@@ -25,9 +25,9 @@ func silent(t *testing.T) net.Listener {
 	return listener
 }
 
-// swallowing returns an address whose packets get lost, as behind a firewall. The kernel drops them
+// blackHole returns an address whose packets get lost, as behind a firewall. The kernel drops them
 // because the queue of the listener is full.
-func swallowing(t *testing.T) string {
+func blackHole(t *testing.T) string {
 	t.Helper()
 	listener := silent(t)
 	raw, err := listener.(*net.TCPListener).SyscallConn()
@@ -50,7 +50,7 @@ func swallowing(t *testing.T) string {
 }
 
 // registerUnreachable registers a datanode that sends heartbeats. It returns the address.
-func registerUnreachable(t *testing.T, b *bed, id uint64, addr string) string {
+func registerUnreachable(t *testing.T, b *fixture, id uint64, addr string) string {
 	t.Helper()
 	registered := make(chan struct{}, 1)
 	task := client.NewHeartbeatTask(b.client, client.HeartbeatConfig{
@@ -83,7 +83,7 @@ func TestTableIsCreatedWithoutUnreachableNodes(t *testing.T) {
 	why := []string{
 		"datanode 3 can't be reached at " + registerUnreachable(t, b, 3, freeAddr(t)) + ": connection refused",
 		"datanode 4 can't be reached at " + registerUnreachable(t, b, 4, silent(t).Addr().String()) + ": no response in time",
-		"datanode 5 can't be reached at " + registerUnreachable(t, b, 5, swallowing(t)) + ": i/o timeout",
+		"datanode 5 can't be reached at " + registerUnreachable(t, b, 5, blackHole(t)) + ": i/o timeout",
 	}
 	const first = 1024
 	for i, plans := range []metasrv.TableID{2, 3} { // the second creation knows whom it can't reach

@@ -40,12 +40,12 @@ const (
 // longer. If a region gets too many writes, Write returns OverloadedError and stores nothing.
 func (c *Cluster) Write(ctx context.Context, inserts ...Insert) error {
 	ws := make([]*write, len(inserts))
-	whole := make([]client.Insert, len(inserts))
+	unsplit := make([]client.Insert, len(inserts))
 	for i, in := range inserts {
 		ws[i] = newWrite(c, in)
-		whole[i] = ws[i].all()
+		unsplit[i] = ws[i].all()
 	}
-	groups, err := c.splitInQueue(ctx, ws, whole)
+	groups, err := c.splitInQueue(ctx, ws, unsplit)
 	if err != nil {
 		return err
 	}
@@ -147,12 +147,12 @@ func newWriteID() []byte {
 // writeChunk writes rows of one region in one request. It retries with the same write id while that
 // may help. If the route has changed, it sends the rows according to the new route.
 func (w *write) writeChunk(ctx context.Context, g *client.WriteGroup, p *ticket, rows *tsdbpb.RowBatch, id []byte) error {
-	whole := ctx
+	parent := ctx
 	ctx, cancel := context.WithTimeout(ctx, w.c.cfg.Timeout)
 	defer cancel()
 	attempts := writeErrors{began: time.Now(), table: w.in.Table.Name, region: g.Region.ID}
 	if err := p.begin(ctx); err != nil {
-		if whole.Err() != nil {
+		if parent.Err() != nil {
 			return err
 		}
 		attempts.last = errEarlierWrites
@@ -197,7 +197,7 @@ func (w *write) writeChunk(ctx context.Context, g *client.WriteGroup, p *ticket,
 			return attempts.failed(splitErr)
 		case len(groups) != 1:
 			p.end(0) // the rows wait in other queues
-			return w.writeRegions(whole, g, groups)
+			return w.writeRegions(parent, g, groups)
 		case !overloaded:
 			p.interrupted()
 		}

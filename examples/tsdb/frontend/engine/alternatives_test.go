@@ -16,7 +16,7 @@ func TestManyAlternatives(t *testing.T) {
 		hosts, numbers = append(hosts, fmt.Sprintf("host = 'h%d'", i)), append(numbers, fmt.Sprintf("n = %d", i))
 	}
 	all := strings.Join(hosts, " OR ") + " OR " + strings.Join(numbers, " OR ")
-	for _, c := range []answer{
+	for _, c := range []queryCase{
 		{"SELECT host FROM m WHERE %s ORDER BY host", "h1\nh2\nother"},
 		{"SELECT host FROM m WHERE NOT (%s)", "x"},
 		{"SELECT host FROM m WHERE host <> 'h1' AND (%s OR host LIKE 'x%%') ORDER BY host", "h2\nother\nx"},

@@ -12,7 +12,7 @@ func TestComparedTypes(t *testing.T) {
 	exec(t, db, "CREATE TABLE m (ts DATETIME(6) NOT NULL, host VARCHAR(10) NOT NULL, v DOUBLE, n BIGINT, s VARCHAR(20), d DATE, PRIMARY KEY (host, ts))")
 	exec(t, db, `INSERT INTO m VALUES ('2026-08-02 00:00:00','a',1,1,'1','2026-08-02'), ('2026-08-02 01:00:00','b',2.5,2,'02','2026-08-03'),
 		('2026-08-02 01:00:00','c',3,9007199254740993,'3x',NULL)`)
-	checkAnswers(t, db, []answer{
+	checkResults(t, db, []queryCase{
 		{"SELECT host FROM m WHERE (ts, host) = (20260802010000, 'b')", "b"},
 		{"SELECT host FROM m WHERE (ts, host) IN ((20260802010000, 'b'), ('2026-08-02 01:00:00', 'c'))", "b\nc"},
 		{"SELECT host FROM m WHERE (ts, host) > (20260802010000, 'b')", "c"},
@@ -54,7 +54,7 @@ func TestComparedListsAndBytes(t *testing.T) {
 	db := serve(t, newMemoryStore())
 	exec(t, db, "CREATE TABLE m (n BIGINT PRIMARY KEY, b VARBINARY(10))")
 	exec(t, db, "INSERT INTO m VALUES (1, '1.0'), (2, 'x'), (3, '1')")
-	checkAnswers(t, db, []answer{
+	checkResults(t, db, []queryCase{
 		{"SELECT JSON_OBJECT('a', 1) = JSON_OBJECT('a', 1), JSON_OBJECT() IN (JSON_OBJECT('a', 1)), NULLIF(JSON_OBJECT(), JSON_OBJECT())", "1|0|NULL"},
 		{"SELECT n FROM m WHERE b IN (SELECT n FROM m)", "1\n3"},
 		{"SELECT n FROM m WHERE n IN (SELECT b FROM m)", "1"},
@@ -71,7 +71,7 @@ func TestUnsignedInLists(t *testing.T) {
 	many := func(column string) string {
 		return strings.Repeat(" OR "+column+" = 7", manyAlternatives)
 	}
-	checkAnswers(t, db, []answer{
+	checkResults(t, db, []queryCase{
 		{"SELECT n FROM m WHERE u IN (-1, 2)", "2"},
 		{"SELECT n FROM m WHERE u IN (-1, 18446744073709551615)", "-1"},
 		{"SELECT n FROM m WHERE u IN (n)", "2"},
@@ -87,7 +87,7 @@ func TestTimesAsNumbers(t *testing.T) {
 	db := serve(t, newMemoryStore())
 	exec(t, db, "CREATE TABLE m (ts DATETIME(6) PRIMARY KEY, d DATE)")
 	exec(t, db, "INSERT INTO m VALUES ('2026-08-02 00:59:50.25', '2026-08-02')")
-	checkAnswers(t, db, []answer{
+	checkResults(t, db, []queryCase{
 		{"SELECT CAST(ts AS SIGNED), CAST(ts AS DECIMAL(20,3)), CAST(d AS UNSIGNED) FROM m", "20260802005950|20260802005950.250|20260802"},
 		{"SELECT ts + 0, d + 1, -d, ts DIV 1000000, d % 100 FROM m", "20260802005950.250000|20260803|-20260802|20260802|2"},
 		{"SELECT CURDATE() + 0 > 20250101, CURDATE() = DATE(NOW())", "1|1"},

@@ -324,7 +324,7 @@ func TestFailures(t *testing.T) {
 		"SELECT a.k FROM t a JOIN t b ON a.k = b.k"} {
 		store.failScanAfter = 2
 		if got, err := tryQuery(db, q); err == nil || !strings.Contains(err.Error(), "datanode 1 went away") {
-			t.Errorf("%s answers %q, %v where a scan failed", q, got, err)
+			t.Errorf("%s returns %q, %v where a scan failed", q, got, err)
 		}
 	}
 	store.failScanAfter = 1

@@ -12,7 +12,7 @@ func TestSumsOfWholeNumbers(t *testing.T) {
 		t.Errorf("the sum is %d, %v", sum, err)
 	}
 	exec(t, db, "INSERT INTO m (host, n) SELECT 'sum', sum(n) FROM m")
-	checkAnswers(t, db, []answer{
+	checkResults(t, db, []queryCase{
 		{"SELECT n FROM m WHERE host = 'sum'", "9007199255975561"},
 		{"SELECT host, sum(n) s, sum(u), sum(v) FROM m WHERE host <> 'sum' GROUP BY host ORDER BY s DESC LIMIT 5",
 			"a|9007199255975560|18446744073709551618|1.5\nb|1|NULL|NULL"},
@@ -27,7 +27,7 @@ func TestExactSumsInUnions(t *testing.T) {
 	db := serve(t, newMemoryStore())
 	exec(t, db, "CREATE TABLE m (n BIGINT PRIMARY KEY, f DOUBLE)")
 	exec(t, db, "INSERT INTO m VALUES (9007199254740992, 1.5), (1, 2)")
-	checkAnswers(t, db, []answer{
+	checkResults(t, db, []queryCase{
 		{"SELECT 'a', sum(n) FROM m UNION ALL SELECT 'b', sum(n) FROM m WHERE n > 1", "a|9007199254740993\nb|9007199254740992"},
 		{"SELECT sum(n) x FROM m UNION SELECT sum(n) FROM m UNION SELECT sum(n) FROM m WHERE n = 1 ORDER BY x LIMIT 5", "1\n9007199254740993"},
 		{"SELECT sum(n) FROM m WHERE n = 1 UNION ALL SELECT sum(f) FROM m", "1\n3.5"},

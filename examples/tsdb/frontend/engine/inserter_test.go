@@ -13,7 +13,7 @@ func TestRowsNeedMemory(t *testing.T) {
 	store := newMemoryStore()
 	db := serve(t, store)
 	exec(t, db, "CREATE TABLE t (k INT PRIMARY KEY, v LONGTEXT)")
-	free := func() (room int) {
+	free := func() (available int) {
 		t.Helper()
 		var all []*cluster.Reservation
 		for {
@@ -22,7 +22,7 @@ func TestRowsNeedMemory(t *testing.T) {
 			if r.Grow(1<<20) != nil {
 				break
 			}
-			room++
+			available++
 		}
 		_, err := db.Exec("INSERT INTO t VALUES (1, REPEAT('x', 1048576))")
 		if err == nil || !strings.Contains(err.Error(), "1205") {
@@ -31,7 +31,7 @@ func TestRowsNeedMemory(t *testing.T) {
 		for _, r := range all {
 			r.Release()
 		}
-		return room
+		return available
 	}
 	before := free()
 	exec(t, db, "INSERT INTO t VALUES (1, REPEAT('x', 1048576)), (2, REPEAT('y', 1048576))")

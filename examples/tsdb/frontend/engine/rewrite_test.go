@@ -13,12 +13,12 @@ import (
 	"github.com/metasrv/metasrv"
 )
 
-// answer is a query and its result in MySQL 8.
-type answer struct{ query, want string }
+// queryCase is a query and its result in MySQL 8.
+type queryCase struct{ query, want string }
 
-func checkAnswers(t *testing.T, db *sql.DB, answers []answer) {
+func checkResults(t *testing.T, db *sql.DB, cases []queryCase) {
 	t.Helper()
-	for _, a := range answers {
+	for _, a := range cases {
 		if got := query(t, db, a.query); got != a.want {
 			t.Errorf("%s:\n got %q\nwant %q", a.query, got, a.want)
 		}
@@ -49,7 +49,7 @@ func TestValuesThatTheEngineGetsWrong(t *testing.T) {
 	db := serve(t, newMemoryStore())
 	exec(t, db, "CREATE TABLE m (ts DATETIME(6) NOT NULL, host VARCHAR(10) NOT NULL, PRIMARY KEY (host, ts))")
 	exec(t, db, "INSERT INTO m VALUES ('2026-08-02 00:59:50','a'),('2026-08-02 01:00:00','b')")
-	checkAnswers(t, db, []answer{
+	checkResults(t, db, []queryCase{
 		{"SELECT 299.0 DIV 300, 7 DIV 2, -7.5 DIV 2, 7.0e0 DIV 2, 7 DIV 0.0, NULL DIV 1.0", "0|3|-3|3|NULL|NULL"},
 		// Grafana generates this from $__timeGroup(ts,'1h').
 		{"SELECT UNIX_TIMESTAMP(ts) DIV 3600*3600 AS hour, count(*) FROM m GROUP BY hour ORDER BY hour", "1785628800|1\n1785632400|1"},
@@ -169,7 +169,7 @@ func TestJoinsOfTablesWithTheSameName(t *testing.T) {
 	} {
 		exec(t, db, statement)
 	}
-	checkAnswers(t, db, []answer{
+	checkResults(t, db, []queryCase{
 		{"SELECT m.n, o.n FROM m, other.m o WHERE m.n = 2 OR o.n = 3 ORDER BY m.n, o.n", "1|3\n2|1\n2|3"},
 	})
 	checkRefusals(t, db, []failure{

@@ -8,7 +8,7 @@ func TestAggregatesAndWindows(t *testing.T) {
 	db := serve(t, newMemoryStore())
 	exec(t, db, "CREATE TABLE m (ts DATETIME NOT NULL, host VARCHAR(10) NOT NULL, v DOUBLE, n BIGINT, PRIMARY KEY (host, ts))")
 	exec(t, db, `INSERT INTO m VALUES ('2026-08-01','a',NULL,1), ('2026-08-02','b',2,2), ('2026-08-02','c',NULL,5), ('2026-08-03','b',5,7)`)
-	checkAnswers(t, db, []answer{
+	checkResults(t, db, []queryCase{
 		{"SELECT std(n) > 2.38, avg(n), variance(n), stddev_samp(v) > 2.12 FROM m", "1|3.75|5.6875|1"},
 		{"SELECT host FROM m GROUP BY host HAVING sum(v) IS NULL ORDER BY host", "a\nc"},
 		{"SELECT avg(n) OVER () FROM m LIMIT 1", "3.75"},

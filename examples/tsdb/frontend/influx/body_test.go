@@ -63,7 +63,7 @@ func TestManyLargeBodies(t *testing.T) {
 		t.Fatal(err)
 	}
 	server := serve(t, Config{})
-	answers := make(chan *http.Response, bodies)
+	responses := make(chan *http.Response, bodies)
 	var uploads []net.Conn
 	var reading sync.WaitGroup
 	defer reading.Wait()
@@ -73,7 +73,7 @@ func TestManyLargeBodies(t *testing.T) {
 		reading.Go(func() {
 			if resp, err := http.ReadResponse(bufio.NewReader(conn), nil); err == nil {
 				_ = resp.Body.Close()
-				answers <- resp
+				responses <- resp
 			}
 		})
 	}
@@ -85,9 +85,9 @@ func TestManyLargeBodies(t *testing.T) {
 	const refused = 3 // with fewer than eight bodies, small writes still fit
 	for i := range refused {
 		select {
-		case resp := <-answers:
+		case resp := <-responses:
 			if after, err := strconv.Atoi(resp.Header.Get("Retry-After")); resp.StatusCode != http.StatusServiceUnavailable || err != nil || after < 1 {
-				t.Errorf("answer to a large body: %s, Retry-After %q", resp.Status, resp.Header.Get("Retry-After"))
+				t.Errorf("response to a large body: %s, Retry-After %q", resp.Status, resp.Header.Get("Retry-After"))
 			}
 		case <-time.After(time.Minute):
 			t.Fatalf("%d of %d bodies of %d bytes were refused, want %d", i, bodies, size, refused)
@@ -155,10 +155,10 @@ func TestBodyThatNeverEnds(t *testing.T) {
 			}
 			_ = resp.Body.Close()
 			if resp.StatusCode != c.status {
-				t.Errorf("answer to a body that never ends: %s, want %d", resp.Status, c.status)
+				t.Errorf("response to a body that never ends: %s, want %d", resp.Status, c.status)
 			}
 			if _, err := from.ReadByte(); !errors.Is(err, io.EOF) {
-				t.Errorf("the connection after the answer: %v, want its end", err)
+				t.Errorf("the connection after the response: %v, want its end", err)
 			}
 		})
 	}

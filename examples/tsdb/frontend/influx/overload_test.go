@@ -84,10 +84,10 @@ func TestLargeBodiesAreParsedInTurn(t *testing.T) {
 		influx.New(store, influx.Config{}).Register(mux)
 		send := func(lines int) {
 			body := strings.NewReader(strings.Repeat("cpu busy=1 1\n", lines))
-			answer := httptest.NewRecorder()
-			mux.ServeHTTP(answer, httptest.NewRequest(http.MethodPost, "/write?db=public", body))
-			if answer.Code != http.StatusServiceUnavailable {
-				t.Errorf("%d lines: status %d, want 503", lines, answer.Code)
+			resp := httptest.NewRecorder()
+			mux.ServeHTTP(resp, httptest.NewRequest(http.MethodPost, "/write?db=public", body))
+			if resp.Code != http.StatusServiceUnavailable {
+				t.Errorf("%d lines: status %d, want 503", lines, resp.Code)
 			}
 		}
 		processors := runtime.GOMAXPROCS(0)

@@ -17,13 +17,13 @@ import (
 
 // slowStore delays the creation of tables until many creations are in progress.
 type slowStore struct {
-	mu       sync.Mutex
-	tables   map[metasrv.TableName]*cluster.Table
-	underway int
-	most     int
-	many     chan struct{} // closed when tableConcurrency creations are in progress
-	written  int
-	memory   cluster.Cluster // used only for its reservations
+	mu          sync.Mutex
+	tables      map[metasrv.TableName]*cluster.Table
+	underway    int
+	maxUnderway int
+	many        chan struct{} // closed when tableConcurrency creations are in progress
+	written     int
+	memory      cluster.Cluster // used only for its reservations
 }
 
 func (s *slowStore) Schemas(context.Context) ([]string, error) { return []string{"public"}, nil }
@@ -48,8 +48,8 @@ func (s *slowStore) Table(_ context.Context, name metasrv.TableName) (*cluster.T
 func (s *slowStore) CreateTable(ctx context.Context, t *cluster.NewTable) error {
 	s.mu.Lock()
 	s.underway++
-	s.most = max(s.most, s.underway)
-	if s.underway == tableConcurrency && s.most == tableConcurrency && len(s.tables) == 0 {
+	s.maxUnderway = max(s.maxUnderway, s.underway)
+	if s.underway == tableConcurrency && s.maxUnderway == tableConcurrency && len(s.tables) == 0 {
 		close(s.many)
 	}
 	s.mu.Unlock()
@@ -109,9 +109,9 @@ func TestManyNewTables(t *testing.T) {
 	if code, text := post(t, store, body.String()); code != http.StatusNoContent {
 		t.Fatalf("%d %s", code, text)
 	}
-	if len(store.tables) != 500 || store.written != 500 || store.most != tableConcurrency {
+	if len(store.tables) != 500 || store.written != 500 || store.maxUnderway != tableConcurrency {
 		t.Errorf("%d tables, %d rows; %d tables were created at a time, want 500, 500, %d",
-			len(store.tables), store.written, store.most, tableConcurrency)
+			len(store.tables), store.written, store.maxUnderway, tableConcurrency)
 	}
 }
 

@@ -60,10 +60,10 @@ type DatanodeClient interface {
 	// changes.
 	Install(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[InstallRequest, InstallResponse], error)
 	// Query streams rows. The result has every row that was acknowledged before the request. The
-	// region leader and in-sync followers answer queries.
+	// region leader and in-sync followers serve queries.
 	Query(ctx context.Context, in *QueryRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[QueryResponse], error)
 	// Confirm checks that the replica is still at the leader_epoch of the route. Other datanodes call
-	// it before they answer queries. The answer is true for some moment after the request.
+	// it before they serve queries. The response is true for some moment after the request.
 	Confirm(ctx context.Context, in *ConfirmRequest, opts ...grpc.CallOption) (*ConfirmResponse, error)
 	// Status describes the node and its replicas.
 	Status(ctx context.Context, in *StatusRequest, opts ...grpc.CallOption) (*StatusResponse, error)
@@ -200,10 +200,10 @@ type DatanodeServer interface {
 	// changes.
 	Install(grpc.ClientStreamingServer[InstallRequest, InstallResponse]) error
 	// Query streams rows. The result has every row that was acknowledged before the request. The
-	// region leader and in-sync followers answer queries.
+	// region leader and in-sync followers serve queries.
 	Query(*QueryRequest, grpc.ServerStreamingServer[QueryResponse]) error
 	// Confirm checks that the replica is still at the leader_epoch of the route. Other datanodes call
-	// it before they answer queries. The answer is true for some moment after the request.
+	// it before they serve queries. The response is true for some moment after the request.
 	Confirm(context.Context, *ConfirmRequest) (*ConfirmResponse, error)
 	// Status describes the node and its replicas.
 	Status(context.Context, *StatusRequest) (*StatusResponse, error)
