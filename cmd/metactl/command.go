@@ -210,7 +210,7 @@ func (a *app) warnOfVariables() {
 	for _, v := range slices.Concat(
 		cli.UnknownVariables(a.environ, "METACTL_", ownVariables), cli.UnknownVariables(a.environ, "METASRV_", endpointVariables[1:]),
 	) {
-		if v.Meant != "" && (!isSet || !slices.Contains(endpointVariables, v.Meant)) {
+		if v.Suggestion != "" && (!isSet || !slices.Contains(endpointVariables, v.Suggestion)) {
 			a.err.printf("metactl: warning: %s\n", v)
 		}
 	}

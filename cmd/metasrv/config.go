@@ -60,13 +60,13 @@ It doesn't look at the folders, certificates and addresses that a file names.`,
 	}
 }
 
-// ofOneMember has settings in which members differ. In a file that all members share, flags or
-// variables add them.
-var ofOneMember = map[string]bool{"member-id": true, "data-dir": true, "advertise-grpc-addr": true, "advertise-raft-addr": true}
+// perMemberSettings has settings in which members differ. In a file that all members share, flags
+// or variables add them.
+var perMemberSettings = map[string]bool{"member-id": true, "data-dir": true, "advertise-grpc-addr": true, "advertise-raft-addr": true}
 
 // checkConfig prints the faults of a configuration file. It returns an error if there are any.
 func checkConfig(out io.Writer, path string) error {
-	faults, warnings, err := inspect(path)
+	faults, warnings, err := inspectConfig(path)
 	if err != nil {
 		return err
 	}
@@ -86,10 +86,10 @@ func checkConfig(out io.Writer, path string) error {
 	return fmt.Errorf("%s has %d faults", path, len(faults))
 }
 
-// inspect returns the faults of a configuration file, by line. Warnings concern settings that a
-// flag or a variable may add, that only a member without data reads, or that are likely mistakes.
+// inspectConfig returns the faults of a configuration file, by line. Warnings concern settings that
+// a flag or a variable may add, that only a member without data reads, or that are likely mistakes.
 // err says that the file can't be read.
-func inspect(path string) (faults []error, warnings []string, err error) {
+func inspectConfig(path string) (faults []error, warnings []string, err error) {
 	file, err := configfile.Read(path)
 	if _, faulty := errors.AsType[*configfile.Fault](err); err != nil && !faulty {
 		return nil, nil, err
@@ -97,28 +97,28 @@ func inspect(path string) (faults []error, warnings []string, err error) {
 	m, flags := flagsOfMember()
 	_, known := flagsOfMember()
 	from := &sources{path: path, file: file}
-	faults = split(errors.Join(err, file.Apply(flags, known)))
+	faults = splitErrors(errors.Join(err, file.Apply(flags, known)))
 	cfg, err := m.config()
-	for _, e := range split(errors.Join(err, cfg.ValidateSettings())) {
+	for _, e := range splitErrors(errors.Join(err, cfg.ValidateSettings())) {
 		wrong, _ := errors.AsType[*server.ConfigError](e)
 		_, inFile := file.Get(wrong.Flag)
 		switch {
 		case inFile && !flags.Changed(wrong.Flag): // the value has a fault of its own
-		case !inFile && ofOneMember[wrong.Flag]:
+		case !inFile && perMemberSettings[wrong.Flag]:
 			warnings = append(warnings, fmt.Sprintf("there is no %s, so a flag or a variable must set it", wrong.Flag))
 		default:
 			faults = append(faults, from.locate(e))
 		}
 	}
 	if len(warnings) == 0 {
-		for _, e := range split(cfg.ValidateFounding()) {
+		for _, e := range splitErrors(cfg.ValidateFounding()) {
 			if wrong, ok := errors.AsType[*server.ConfigError](e); ok {
 				warnings = append(warnings, fmt.Sprintf("a member without data would not start: %s %s", wrong.Flag, wrong.Message))
 			}
 		}
 	}
 	if why := unreachableForClients(&cfg); why != "" {
-		// If the file is that of one member, nothing else is expected to add the address.
+		// If the file is for a single member, nothing else is expected to add the address.
 		isSet := func(flag string) bool { return flags.Changed(flag) || os.Getenv(server.EnvName(flag)) != "" }
 		if flags.Changed("member-id") && !isSet("grpc-addr") && !isSet("advertise-grpc-addr") {
 			faults = append(faults, &configfile.Fault{Path: path, Message: "grpc-addr is missing: " + why})
@@ -126,7 +126,7 @@ func inspect(path string) (faults []error, warnings []string, err error) {
 			warnings = append(warnings, why)
 		}
 	}
-	warnings = append(warnings, doubts(file, flags)...)
+	warnings = append(warnings, valueWarnings(file, flags)...)
 	slices.SortStableFunc(faults, func(a, b error) int { return cmp.Compare(lineOf(a), lineOf(b)) })
 	return faults, warnings, nil
 }

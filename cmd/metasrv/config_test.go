@@ -57,7 +57,7 @@ func TestPackagedConfig(t *testing.T) {
 		if err := os.WriteFile(file, text, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if faults, warnings, err := inspect(file); err != nil || len(faults)+len(warnings) > 0 {
+		if faults, warnings, err := inspectConfig(file); err != nil || len(faults)+len(warnings) > 0 {
 			t.Errorf("%s\nhas the faults %v and the warnings %q, %v", text, faults, warnings, err)
 		}
 	}
@@ -97,25 +97,25 @@ func TestExitCodesOfFaults(t *testing.T) {
 }
 
 func TestLikelyMistakesInAConfig(t *testing.T) {
-	const founders = "initial-cluster = \"m1=10.0.0.1:3003,m2=10.0.0.2:3003,m3=10.0.0.3:3003\"\nraft-addr = \"10.0.0.1:3003\"\ninsecure = true\n"
+	const initialMembers = "initial-cluster = \"m1=10.0.0.1:3003,m2=10.0.0.2:3003,m3=10.0.0.3:3003\"\nraft-addr = \"10.0.0.1:3003\"\ninsecure = true\n"
 	for text, want := range map[string]string{
-		`data-dir = "$HOME/metasrv"`:                                      "warning: line 1: data-dir has $HOME",
-		`data-dir = "/data/$(hostname)"`:                                  "warning: line 1: data-dir has $(hostname)",
-		`member-id = "$HOSTNAME"`:                                         "warning: line 1: member-id has $HOSTNAME",
-		`data-dir = "~/metasrv"`:                                          "nothing replaces ~",
-		`backup-to = "nas:/export"`:                                       "warning: line 1: backup-to is the local folder ./nas:/export",
-		`min-free-disk = 512`:                                             "warning: line 1: min-free-disk is 512 bytes",
-		founders + `member-id = "m1"`:                                     "grpc-addr is missing",
-		`backup-to = "s3://bucket/prefix"`:                                "",
-		`min-free-disk = "512MiB"`:                                        "",
-		`min-free-disk = 0`:                                               "",
-		founders + `grpc-addr = "10.0.0.1:3002"` + "\nmember-id = \"m1\"": "",
+		`data-dir = "$HOME/metasrv"`:        "warning: line 1: data-dir has $HOME",
+		`data-dir = "/data/$(hostname)"`:    "warning: line 1: data-dir has $(hostname)",
+		`member-id = "$HOSTNAME"`:           "warning: line 1: member-id has $HOSTNAME",
+		`data-dir = "~/metasrv"`:            "nothing replaces ~",
+		`backup-to = "nas:/export"`:         "warning: line 1: backup-to is the local folder ./nas:/export",
+		`min-free-disk = 512`:               "warning: line 1: min-free-disk is 512 bytes",
+		initialMembers + `member-id = "m1"`: "grpc-addr is missing",
+		`backup-to = "s3://bucket/prefix"`:  "",
+		`min-free-disk = "512MiB"`:          "",
+		`min-free-disk = 0`:                 "",
+		initialMembers + `grpc-addr = "10.0.0.1:3002"` + "\nmember-id = \"m1\"": "",
 	} {
 		file := filepath.Join(t.TempDir(), "metasrv.toml")
 		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		faults, warnings, err := inspect(file)
+		faults, warnings, err := inspectConfig(file)
 		warnings = slices.DeleteFunc(warnings, func(w string) bool { return strings.HasPrefix(w, "there is no ") })
 		said := fmt.Sprint(faults) + strings.Join(append([]string{""}, warnings...), "warning: ")
 		if err != nil || !strings.Contains(said, want) || want == "" && said != "[]" {

@@ -22,15 +22,15 @@ import (
 // before main, because main ignores SIGHUP in any case.
 var underNohup = signal.Ignored(syscall.SIGHUP)
 
-// devElection makes a member lead almost at once, because it needn't wait for other members.
-const devElection = 50 * time.Millisecond
+// devElectionTimeout makes a member lead almost at once, because it needn't wait for other members.
+const devElectionTimeout = 50 * time.Millisecond
 
 // devConfig returns the configuration of "metasrv dev" without flags.
 func devConfig() server.Config {
 	cfg := server.Default()
 	cfg.NodeID = "dev"
 	cfg.RaftAddr = "127.0.0.1:0"
-	cfg.Timing = raftfsm.DefaultTiming().WithElection(devElection)
+	cfg.Timing = raftfsm.DefaultTiming().WithElection(devElectionTimeout)
 	return cfg
 }
 
@@ -56,7 +56,7 @@ func newDevCommand() *cobra.Command {
 			return err
 		}
 		cfg.Version = cli.Version()
-		logs.observe(&cfg, cmd.ErrOrStderr(), settingsOf(cmd.Flags(), from))
+		logs.attach(&cfg, cmd.ErrOrStderr(), settingsOf(cmd.Flags(), from))
 		return runDev(cmd, cfg)
 	})
 	return cmd
@@ -72,7 +72,7 @@ func runDev(cmd *cobra.Command, cfg server.Config) (err error) {
 		}
 		defer func() { err = errors.Join(err, os.RemoveAll(cfg.DataDir)) }()
 	}
-	// The end of the terminal ends the member, unless it was started with nohup.
+	// Closing the terminal stops the member, unless it was started with nohup.
 	ctx, caught := catchSignals(cmd.Context(), cmd.ErrOrStderr(), cfg.Logger)
 	defer caught.release()
 	ctx, stop := context.WithCancel(ctx)

@@ -10,8 +10,8 @@ import (
 	"github.com/metasrv/metasrv/server"
 )
 
-// healthcheckTime is how long the member may take to answer.
-const healthcheckTime = 10 * time.Second
+// healthcheckTimeout is how long the member may take to respond.
+const healthcheckTimeout = 10 * time.Second
 
 func newHealthcheckCommand() *cobra.Command {
 	var dataDir string
@@ -35,7 +35,7 @@ certificate and no token.`,
 		if dataDir == "" {
 			return &server.ConfigError{Flag: "data-dir", Message: "is required; name the data folder of the member"}
 		}
-		ctx, cancel := context.WithTimeout(cmd.Context(), healthcheckTime)
+		ctx, cancel := context.WithTimeout(cmd.Context(), healthcheckTimeout)
 		defer cancel()
 		if err := server.CheckAlive(ctx, dataDir); err != nil {
 			return err

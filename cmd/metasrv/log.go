@@ -14,8 +14,8 @@ import (
 // logFlags has the flags for the log level and the log format.
 type logFlags struct {
 	level, format string
-	// lowest is the lowest level that the logger logs. It can change while the logger is in use.
-	lowest slog.LevelVar
+	// minLevel is the lowest level that the logger logs. It can change while the logger is in use.
+	minLevel slog.LevelVar
 }
 
 func (f *logFlags) register(flags *pflag.FlagSet, level string) {
@@ -25,7 +25,7 @@ func (f *logFlags) register(flags *pflag.FlagSet, level string) {
 
 // validate returns an error if there is no such level or format. It sets the lowest level.
 func (f *logFlags) validate() error {
-	if err := f.lowest.UnmarshalText([]byte(f.level)); err != nil {
+	if err := f.minLevel.UnmarshalText([]byte(f.level)); err != nil {
 		return &server.ConfigError{Flag: "log-level", Message: fmt.Sprintf("is %q; it can be debug, info, warn or error", f.level)}
 	}
 	if f.format != "text" && f.format != "json" {
@@ -34,9 +34,9 @@ func (f *logFlags) validate() error {
 	return nil
 }
 
-// observe sets the logger of a member, which writes to w. It also sets what Maintenance.Debug shows
+// attach sets the logger of a member, which writes to w. It also sets what Maintenance.Debug shows
 // of the process. validate must have been called.
-func (f *logFlags) observe(cfg *server.Config, w io.Writer, inUse *settings) {
+func (f *logFlags) attach(cfg *server.Config, w io.Writer, inUse *settings) {
 	last := diagnosis.NewLog(diagnosis.DefaultLogBytes)
 	// If nobody reads w any more, writing to it fails. The lines are remembered before that.
 	cfg.Logger = f.logger(io.MultiWriter(last, w))
@@ -45,7 +45,7 @@ func (f *logFlags) observe(cfg *server.Config, w io.Writer, inUse *settings) {
 
 // logger returns a logger that writes to w. validate must have been called.
 func (f *logFlags) logger(w io.Writer) *slog.Logger {
-	options := &slog.HandlerOptions{Level: &f.lowest}
+	options := &slog.HandlerOptions{Level: &f.minLevel}
 	if f.format == "json" {
 		return slog.New(slog.NewJSONHandler(w, options))
 	}

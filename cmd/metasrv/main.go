@@ -27,8 +27,8 @@ const (
 )
 
 func main() {
-	// A lost terminal ends no command. A running member reads its configuration again on SIGHUP:
-	// see catchSignals.
+	// Commands keep running if their terminal closes. A running member reads its configuration
+	// again on SIGHUP: see catchSignals.
 	signal.Ignore(syscall.SIGHUP)
 	ctx, stop := signal.NotifyContext(context.Background(), stopSignals()...)
 	// A second signal ends other commands at once.

@@ -13,8 +13,8 @@ import (
 	"github.com/metasrv/metasrv/server"
 )
 
-// minElection and maxElection limit --election-timeout.
-const minElection, maxElection = 50 * time.Millisecond, 30 * time.Second
+// minElectionTimeout and maxElectionTimeout limit --election-timeout.
+const minElectionTimeout, maxElectionTimeout = 50 * time.Millisecond, 30 * time.Second
 
 // member has the settings of "metasrv server". Each flag is also a variable and a key in the
 // configuration file, without further code.
@@ -44,9 +44,9 @@ func (m *member) register(flags *pflag.FlagSet) {
 	registerMember(flags, cfg)
 	registerTLS(flags, cfg)
 	registerAudit(flags, cfg)
-	flags.Var(&m.initialCluster, "initial-cluster", "`ID=RAFT-ADDR,…` founders of a new cluster (default this member alone)")
+	flags.Var(&m.initialCluster, "initial-cluster", "`ID=RAFT-ADDR,…` initial members of a new cluster (default this member alone)")
 	flags.StringVar(&m.initialState, "initial-cluster-state", "",
-		"`STATE` what a member without data does: found a cluster (new), or wait until it is added to one (existing). "+
+		"`STATE` what a member without data does: bootstrap a cluster (new), or wait until it is added to one (existing). "+
 			"Required for such a member, and ignored by others")
 	flags.StringVar(&m.logStore, "log-store", string(cfg.LogStore),
 		"`STORE` format of the log: boltdb, or wal, which is faster and newer. An existing data folder keeps its format")
@@ -75,17 +75,17 @@ func (m *member) register(flags *pflag.FlagSet) {
 // ConfigError for each flag that can't be used, joined into one error.
 func (m *member) config() (server.Config, error) {
 	cfg := m.cfg
-	founders, err := server.ParseInitialCluster(m.initialCluster.String())
+	initialMembers, err := server.ParseInitialCluster(m.initialCluster.String())
 	errs := []error{err, m.logs.validate()}
 	if m.logEntries < logstore.MinEntries {
 		errs = append(errs, &server.ConfigError{Flag: "log-entries", Message: fmt.Sprintf(
 			"is %d; it must be at least %d, because so many entries may be on their way to other members", m.logEntries, logstore.MinEntries)})
 	}
-	if m.election < minElection || m.election > maxElection {
+	if m.election < minElectionTimeout || m.election > maxElectionTimeout {
 		errs = append(errs, &server.ConfigError{Flag: "election-timeout", Message: fmt.Sprintf(
-			"%s is not between %s and %s", m.election, minElection, maxElection)})
+			"%s is not between %s and %s", m.election, minElectionTimeout, maxElectionTimeout)})
 	}
-	cfg.InitialCluster, cfg.InitialClusterState = founders, raftfsm.ClusterState(m.initialState)
+	cfg.InitialCluster, cfg.InitialClusterState = initialMembers, raftfsm.ClusterState(m.initialState)
 	cfg.Timing = cfg.Timing.WithElection(m.election)
 	cfg.LogStore, cfg.Log = logstore.Kind(m.logStore), logstore.RetainEntries(m.logEntries)
 	cfg.Version, cfg.LeaderPriority = cli.Version(), new(m.priority)

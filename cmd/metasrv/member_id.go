@@ -15,7 +15,7 @@ const (
 	olderMemberIDFlag = "node-id"
 )
 
-// registerMemberID adds the flag for the name of the member. The help has only its present name.
+// registerMemberID adds the flag for the name of the member. The help has only its current name.
 func registerMemberID(flags *pflag.FlagSet, id *string, usage string) {
 	flags.StringVar(id, memberIDFlag, "", usage)
 	flags.String(olderMemberIDFlag, "", "older name of --"+memberIDFlag)
@@ -44,11 +44,11 @@ func resolveMemberID(flags *pflag.FlagSet) error {
 	} {
 		id, given := source.value(memberIDFlag)
 		older, olderGiven := source.value(olderMemberIDFlag)
-		present, former := source.name(memberIDFlag), source.name(olderMemberIDFlag)
+		current, former := source.name(memberIDFlag), source.name(olderMemberIDFlag)
 		switch {
 		case given && olderGiven && id != older:
 			return &usageError{fmt.Errorf("%s is %q, but %s is %q. %s is the older name of %s: give only one of them",
-				present, id, former, older, former, present)}
+				current, id, former, older, former, current)}
 		case olderGiven:
 			return flags.Set(memberIDFlag, older)
 		case given:

@@ -36,14 +36,14 @@ The cluster begins another incarnation, in quarantine, as after a restore: see "
 		Example: `  metasrv recover --member-id m1 --data-dir /var/lib/metasrv --raft-addr 10.0.0.1:3003`,
 		Args:    noArgs,
 	}
-	offlineFlags(cmd, &cfg)
-	longestLease(cmd, &cfg)
+	registerOffline(cmd, &cfg)
+	registerLongestLease(cmd, &cfg)
 	cmd.Flags().StringVar(&confirmed, "i-understand-that-writes-may-be-lost", "",
 		"`CLUSTER-ID` id of the cluster, to confirm without a question")
 	withSettings(cmd, func(cmd *cobra.Command, _ []string, from *sources) error {
 		out := cmd.OutOrStdout()
 		found, kept, err := server.Recover(&cfg, func(found raftfsm.Found) error {
-			printFound(out, &cfg, found)
+			printStateSummary(out, &cfg, found)
 			printLongestLease(out, cfg.LongestLease)
 			return confirmRecovery(out, cmd.InOrStdin(), found, confirmed)
 		})
@@ -51,13 +51,13 @@ The cluster begins another incarnation, in quarantine, as after a restore: see "
 			return err
 		}
 		_, _ = fmt.Fprintf(out, "\nrecovered cluster %d with member %s alone; the old files are in %s\n", found.ClusterID, cfg.NodeID, kept)
-		printNext(out, &cfg, found, from)
+		printNextSteps(out, &cfg, found, from)
 		return nil
 	})
 	return cmd
 }
 
-func printFound(out io.Writer, cfg *server.Config, found raftfsm.Found) {
+func printStateSummary(out io.Writer, cfg *server.Config, found raftfsm.Found) {
 	last := "not known"
 	if !found.LastAt.IsZero() {
 		last = found.LastAt.UTC().Format(time.DateTime) + "Z, by the clock of its metasrv leader"

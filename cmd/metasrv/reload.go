@@ -18,7 +18,7 @@ type reloader struct {
 	log     *slog.Logger
 	// used has the value of each flag that is in use.
 	used map[string]string
-	// inUse has the same settings for people.
+	// inUse has the same settings in readable form.
 	inUse *settings
 }
 
@@ -29,21 +29,21 @@ func reloadable(flag string) bool { return flag == "log-level" || server.Reloada
 // settings stay as they are.
 func (r *reloader) reload() {
 	m, flags := flagsOfMember()
-	from, err := r.sources.again(flags)
+	from, err := r.sources.reload(flags)
 	if err == nil {
 		cfg, wrong := m.config()
 		if err = from.locate(errors.Join(wrong, cfg.ValidateSettings())); err == nil {
 			err = from.locate(r.server.Reload(&cfg))
 		}
 		if err == nil {
-			level := m.logs.lowest.Level()
-			r.logs.lowest.Set(min(level, slog.LevelInfo)) // so that the report is seen
+			level := m.logs.minLevel.Level()
+			r.logs.minLevel.Set(min(level, slog.LevelInfo)) // so that the report is seen
 			r.report(flags, from, &cfg)
-			r.logs.lowest.Set(level)
+			r.logs.minLevel.Set(level)
 			return
 		}
 	}
-	for _, e := range split(err) {
+	for _, e := range splitErrors(err) {
 		r.log.Error("the configuration can't be read again; the earlier settings stay in use", "error", e)
 	}
 }

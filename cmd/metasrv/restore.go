@@ -15,8 +15,8 @@ import (
 	"github.com/metasrv/metasrv/server"
 )
 
-// offlineFlags adds the flags that describe a member that doesn't run.
-func offlineFlags(cmd *cobra.Command, cfg *server.Config) {
+// registerOffline adds the flags that describe a member that doesn't run.
+func registerOffline(cmd *cobra.Command, cfg *server.Config) {
 	flags := cmd.Flags()
 	flags.SortFlags = false
 	registerMemberID(flags, &cfg.NodeID, "`NAME` name of the member (required)")
@@ -26,8 +26,8 @@ func offlineFlags(cmd *cobra.Command, cfg *server.Config) {
 	registerPeerFiles(flags, &cfg.PeerTLS)
 }
 
-// longestLease adds the flag for leases that are longer than the copied state says.
-func longestLease(cmd *cobra.Command, cfg *server.Config) {
+// registerLongestLease adds the flag for leases that are longer than the copied state says.
+func registerLongestLease(cmd *cobra.Command, cfg *server.Config) {
 	cmd.Flags().DurationVar(&cfg.LongestLease, "longest-lease", 0,
 		"`DURATION` longest lease that was set after the backup, if leases were made longer. Silent datanodes keep their regions for so long")
 }
@@ -55,7 +55,7 @@ Add the others with "metactl member add".
 Stop the old members first. An old member that dials --raft-addr later ends for ever. So --raft-addr can't be the address of an
 old member while a majority of the old members answers.
 
-The snapshot lacks later changes. So the cluster begins another incarnation. Its revisions and ids continue from the present time,
+The snapshot lacks later changes. So the cluster begins another incarnation. Its revisions and ids continue from the current time,
 so the clock of this machine must be right. Routes and later tables are rebuilt from the reports of the datanodes. The cluster is
 in quarantine, without failover and repairs, until somebody confirms the state with "metactl quarantine end".`,
 		Example: `  metasrv restore backup.snap --member-id m1 --data-dir /var/lib/metasrv --raft-addr 10.0.0.1:3003`,
@@ -116,8 +116,8 @@ The cluster begins another incarnation, in quarantine, as after a restore: see "
 func withNewFolder(cmd *cobra.Command, create func(out io.Writer, cfg *server.Config, arg string) (raftfsm.Found, error)) *cobra.Command {
 	cfg := server.Default()
 	var logStore string
-	offlineFlags(cmd, &cfg)
-	longestLease(cmd, &cfg)
+	registerOffline(cmd, &cfg)
+	registerLongestLease(cmd, &cfg)
 	cmd.Flags().StringVar(&logStore, "log-store", string(logstore.Bolt), "`STORE` format of the log: boltdb or wal, as for metasrv server")
 	withSettings(cmd, func(cmd *cobra.Command, args []string, from *sources) error {
 		cfg.LogStore = logstore.Kind(logStore)
@@ -133,14 +133,14 @@ func withNewFolder(cmd *cobra.Command, create func(out io.Writer, cfg *server.Co
 		if cfg.LongestLease == 0 {
 			_, _ = fmt.Fprintf(out, "Before you repeat it, empty %s.\n", cfg.DataDir)
 		}
-		printNext(out, &cfg, found, from)
+		printNextSteps(out, &cfg, found, from)
 		return nil
 	})
 	return cmd
 }
 
-// printNext prints the next steps for a member that begins a new incarnation of its cluster.
-func printNext(out io.Writer, cfg *server.Config, found raftfsm.Found, from *sources) {
+// printNextSteps prints the next steps for a member that begins a new incarnation of its cluster.
+func printNextSteps(out io.Writer, cfg *server.Config, found raftfsm.Found, from *sources) {
 	for _, warning := range found.Warnings {
 		_, _ = fmt.Fprintf(out, "\nWarning: %s\n", cli.Plain(warning))
 	}

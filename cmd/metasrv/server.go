@@ -35,7 +35,7 @@ func newServerCommand() *cobra.Command {
 			return errors.Join(err, cfg.Validate())
 		}
 		inUse := settingsOf(cmd.Flags(), from)
-		m.logs.observe(&cfg, cmd.ErrOrStderr(), inUse)
+		m.logs.attach(&cfg, cmd.ErrOrStderr(), inUse)
 		ctx, caught := catchSignals(cmd.Context(), cmd.ErrOrStderr(), cfg.Logger)
 		defer caught.release()
 		memory := heap.Prepare(cfg.Logger)
@@ -52,7 +52,7 @@ func newServerCommand() *cobra.Command {
 		r := &reloader{sources: from, server: s, logs: &m.logs, log: cfg.Logger, used: valuesOf(cmd.Flags()), inUse: inUse}
 		ctx, stop := context.WithCancel(ctx)
 		var telling sync.WaitGroup
-		telling.Go(func() { tellSystemd(ctx, s, cfg.Logger) })
+		telling.Go(func() { notifySystemd(ctx, s, cfg.Logger) })
 		defer telling.Wait()
 		defer stop()
 		return serve(ctx, s, memory, caught, r.reload)

@@ -13,7 +13,7 @@ import (
 	"github.com/metasrv/metasrv/server"
 )
 
-// settings has the settings that a process uses, for people who look for a fault.
+// settings has the settings that a process uses, for troubleshooting.
 type settings struct {
 	mu   sync.Mutex
 	used []usedSetting
@@ -32,13 +32,13 @@ func settingsOf(flags *pflag.FlagSet, from *sources) *settings {
 	s := &settings{}
 	flags.VisitAll(func(f *pflag.Flag) {
 		if f.Name != configFlag && f.Name != "help" && f.Value.String() != "" {
-			s.used = append(s.used, used(f, from))
+			s.used = append(s.used, usedSettingOf(f, from))
 		}
 	})
 	return s
 }
 
-func used(f *pflag.Flag, from *sources) usedSetting {
+func usedSettingOf(f *pflag.Flag, from *sources) usedSetting {
 	return usedSetting{name: f.Name, line: configfile.Line(f, withoutSecrets), from: from.origin(f)}
 }
 
@@ -48,11 +48,11 @@ func (s *settings) change(f *pflag.Flag, from *sources) {
 	defer s.mu.Unlock()
 	for i, old := range s.used {
 		if old.name == f.Name {
-			s.used[i] = used(f, from)
+			s.used[i] = usedSettingOf(f, from)
 			return
 		}
 	}
-	s.used = append(s.used, used(f, from))
+	s.used = append(s.used, usedSettingOf(f, from))
 }
 
 // text returns the settings as a configuration file. The defaults come last.
@@ -68,7 +68,7 @@ func (s *settings) text() []byte {
 		fmt.Fprintf(&set, "%s  # %s\n", one.line, one.from)
 	}
 	return fmt.Appendf(nil, "# The settings in use. What follows the host in a URL is replaced by %s, because it may have secrets.\n%s\n# Defaults:\n%s",
-		hidden, &set, &defaults)
+		redacted, &set, &defaults)
 }
 
 // origin says where the value of a flag comes from. It returns "" for a default.
@@ -76,7 +76,7 @@ func (s *sources) origin(f *pflag.Flag) string {
 	if !f.Changed {
 		return ""
 	}
-	for _, t := range s.typed {
+	for _, t := range s.commandLine {
 		if t.name == f.Name {
 			return "command line"
 		}
@@ -88,8 +88,8 @@ func (s *sources) origin(f *pflag.Flag) string {
 	return server.EnvName(f.Name)
 }
 
-// hidden stands for a part of a value that may have secrets.
-const hidden = "HIDDEN"
+// redacted stands for a part of a value that may have secrets.
+const redacted = "HIDDEN"
 
 // withoutSecrets returns the value of a setting as others may see it. Settings name the files with
 // secrets. So only the URL of the platform can have a secret, such as a token in its path. The
@@ -100,10 +100,10 @@ func withoutSecrets(value string) string {
 	}
 	u, err := url.Parse(value)
 	if err != nil {
-		return hidden
+		return redacted
 	}
 	if plain := u.Scheme + "://" + u.Host; value == plain || value == plain+"/" {
 		return value
 	}
-	return u.Scheme + "://" + u.Host + "/" + hidden
+	return u.Scheme + "://" + u.Host + "/" + redacted
 }

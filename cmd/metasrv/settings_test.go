@@ -21,7 +21,7 @@ func TestSettingsInUse(t *testing.T) {
 	if err := flags.Parse([]string{"--member-id", "m1"}); err != nil {
 		t.Fatal(err)
 	}
-	from := &sources{path: file, typed: typedFlags(flags)}
+	from := &sources{path: file, commandLine: commandLineFlags(flags)}
 	if err := from.fill(flags); err != nil {
 		t.Fatal(err)
 	}
@@ -41,7 +41,7 @@ func TestSettingsInUse(t *testing.T) {
 	if err := next.Parse([]string{"--log-level", "debug"}); err != nil {
 		t.Fatal(err)
 	}
-	inUse.change(next.Lookup("log-level"), &sources{typed: typedFlags(next)})
+	inUse.change(next.Lookup("log-level"), &sources{commandLine: commandLineFlags(next)})
 	if want := "log-level = \"debug\"  # command line\n"; !strings.Contains(string(inUse.text()), want) {
 		t.Errorf("after a change, the settings lack %s:\n%s", want, inUse.text())
 	}

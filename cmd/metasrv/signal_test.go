@@ -102,7 +102,7 @@ func startMember(t *testing.T) *process {
 func TestSignalsDoNotKillMembers(t *testing.T) {
 	t.Parallel()
 	p := startMember(t)
-	for _, sig := range idleSignals() {
+	for _, sig := range ignoredSignals() {
 		p.signal(sig.(syscall.Signal))
 		p.until(signalName(sig))
 	}
@@ -146,7 +146,7 @@ func TestTerminalOfDevEnds(t *testing.T) {
 }
 
 // SIGABRT, which the watchdog of systemd sends, also stops a member in an orderly way. The exit
-// code is that of a failure, so systemd starts the member again.
+// code signals a failure, so systemd starts the member again.
 func TestAbortedMemberStopsInOrder(t *testing.T) {
 	t.Parallel()
 	p := startMember(t)
@@ -159,8 +159,8 @@ func TestAbortedMemberStopsInOrder(t *testing.T) {
 	}
 }
 
-// If nobody reads the log, its pipe is full, and an orderly stop would wait for ever. SIGABRT then
-// ends the member without one.
+// If nobody reads the log, its pipe is full, and an orderly stop would wait forever. SIGABRT then
+// stops the member without one.
 func TestMemberWithAHangingLogCanBeAborted(t *testing.T) {
 	t.Parallel()
 	p := startMember(t)

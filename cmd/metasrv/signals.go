@@ -18,10 +18,10 @@ import (
 )
 
 const (
-	// maxStacks limits the stacks of all goroutines in the log, in bytes.
-	maxStacks = 1 << 20
-	// writeTime is how long an aborted member may take to write the stacks.
-	writeTime = 10 * time.Second
+	// maxStackBytes limits the stacks of all goroutines in the log, in bytes.
+	maxStackBytes = 1 << 20
+	// stackDumpTimeout is how long an aborted member may take to write the stacks.
+	stackDumpTimeout = 10 * time.Second
 )
 
 // signals makes sure that a signal ends a member only by an orderly stop:
@@ -46,7 +46,7 @@ type signals struct {
 	ended func()
 }
 
-// abortedError says that the member was told to abort. The exit code is then that of a failure, so
+// abortedError says that the member was told to abort. The exit code then signals a failure, so
 // that a supervisor starts the member again.
 type abortedError struct{ name string }
 
@@ -75,9 +75,9 @@ func abortSignals() []os.Signal {
 	return list
 }
 
-// idleSignals returns the signals that do nothing but write a line to the log. The signals from 35
-// to 64 have no fixed meaning.
-func idleSignals() []os.Signal {
+// ignoredSignals returns the signals that do nothing but write a line to the log. The signals from
+// 35 to 64 have no fixed meaning.
+func ignoredSignals() []os.Signal {
 	list := []os.Signal{syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGALRM, syscall.SIGVTALRM, syscall.SIGXFSZ, syscall.SIGIO}
 	const first, last = 35, 64
 	for sig := syscall.Signal(first); sig <= last; sig++ {
@@ -91,12 +91,11 @@ func idleSignals() []os.Signal {
 func catchSignals(parent context.Context, w io.Writer, log *slog.Logger) (context.Context, *signals) {
 	ctx, abort := context.WithCancelCause(parent)
 	s := &signals{hangups: make(chan struct{}, 1), caught: make(chan os.Signal, 8), aborts: make(chan os.Signal, 8)}
-	// By default, Go ends a process that writes to a broken pipe. That happens if the program ends
-	// that collects the log. A terminal may also pause processes in the background that write to
-	// it.
+	// By default, Go ends a process that writes to a broken pipe. That happens if the log collector
+	// exits. A terminal may also pause processes in the background that write to it.
 	signal.Ignore(syscall.SIGPIPE, syscall.SIGTTIN, syscall.SIGTTOU)
 	signal.Notify(s.caught, append(stopSignals(), syscall.SIGHUP, syscall.SIGQUIT)...)
-	signal.Notify(s.caught, idleSignals()...)
+	signal.Notify(s.caught, ignoredSignals()...)
 	signal.Notify(s.aborts, abortSignals()...)
 	var acting sync.WaitGroup
 	acting.Go(func() {
@@ -106,16 +105,16 @@ func catchSignals(parent context.Context, w io.Writer, log *slog.Logger) (contex
 			dumpAndStop(w, log, signalName(sig), abort)
 		}
 	})
-	acting.Go(func() { s.act(w, log) })
+	acting.Go(func() { s.handle(w, log) })
 	s.ended = acting.Wait
 	return ctx, s
 }
 
 // dumpAndStop writes the stacks of all goroutines, and then calls stop. An orderly stop needs the
-// log, too. So if the log hangs, the process ends after writeTime.
+// log, too. So if the log hangs, the process ends after stackDumpTimeout.
 func dumpAndStop(w io.Writer, log *slog.Logger, name string, stop context.CancelCauseFunc) {
 	stacks := allStacks()
-	hangs := time.AfterFunc(writeTime, func() { os.Exit(exitFailed) }) //nolint:forbidigo // main would write to the log, too
+	hangs := time.AfterFunc(stackDumpTimeout, func() { os.Exit(exitFailed) }) //nolint:forbidigo // main would write to the log, too
 	log.Error("the member was told to abort; the stacks of all goroutines follow, and then the member stops. Another such signal ends it at once",
 		"signal", name)
 	_, _ = w.Write(stacks) // nothing can be done about a closed terminal
@@ -123,7 +122,7 @@ func dumpAndStop(w io.Writer, log *slog.Logger, name string, stop context.Cancel
 	stop(&abortedError{name})
 }
 
-func (s *signals) act(w io.Writer, log *slog.Logger) {
+func (s *signals) handle(w io.Writer, log *slog.Logger) {
 	stopping := false
 	for caught := range s.caught {
 		switch caught {
@@ -150,7 +149,7 @@ func (s *signals) act(w io.Writer, log *slog.Logger) {
 // can't change the exit code any more.
 func (s *signals) release() {
 	signal.Ignore(append(stopSignals(), syscall.SIGHUP, syscall.SIGQUIT)...)
-	signal.Ignore(idleSignals()...)
+	signal.Ignore(ignoredSignals()...)
 	signal.Ignore(abortSignals()...)
 	signal.Stop(s.caught)
 	signal.Stop(s.aborts)
@@ -167,14 +166,14 @@ func signalName(sig os.Signal) string {
 	return sig.String()
 }
 
-// allStacks returns the stacks of all goroutines as text, up to maxStacks.
+// allStacks returns the stacks of all goroutines as text, up to maxStackBytes.
 func allStacks() []byte {
 	var text bytes.Buffer
 	if err := diagnosis.Stacks(&text); err != nil {
 		return fmt.Appendln(nil, "the stacks can't be read:", err)
 	}
-	if left := text.Len() - maxStacks; left > 0 {
-		text.Truncate(maxStacks)
+	if left := text.Len() - maxStackBytes; left > 0 {
+		text.Truncate(maxStackBytes)
 		fmt.Fprintf(&text, "\n... and %d more bytes\n", left)
 	}
 	return text.Bytes()

@@ -20,17 +20,17 @@ const configFlag = "config"
 // sources knows where the settings of a command come from. The command line wins over the
 // environment, and the environment wins over the configuration file.
 type sources struct {
-	// typed has the flags of the command line.
-	typed []typedFlag
+	// commandLine has the flags of the command line.
+	commandLine []commandLineFlag
 	// path is the configuration file, or "" if there is none.
 	path string
 	file *configfile.File
-	// hidden has the settings of the file that the command line or the environment has, too.
-	hidden map[string]bool
+	// overridden has the settings of the file that the command line or the environment has, too.
+	overridden map[string]bool
 }
 
-// typedFlag is a flag of the command line with its values.
-type typedFlag struct {
+// commandLineFlag is a flag of the command line with its values.
+type commandLineFlag struct {
 	name   string
 	values []string
 	isList bool
@@ -43,7 +43,7 @@ func withSettings(cmd *cobra.Command, run func(cmd *cobra.Command, args []string
 	cli.ReadableDurations(cmd.Flags())
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		warnOfVariables(cmd)
-		s := &sources{typed: typedFlags(cmd.Flags())}
+		s := &sources{commandLine: commandLineFlags(cmd.Flags())}
 		if err := s.fill(cmd.Flags()); err != nil {
 			return err
 		}
@@ -51,30 +51,30 @@ func withSettings(cmd *cobra.Command, run func(cmd *cobra.Command, args []string
 	}
 }
 
-func typedFlags(flags *pflag.FlagSet) (typed []typedFlag) {
+func commandLineFlags(flags *pflag.FlagSet) (typed []commandLineFlag) {
 	flags.VisitAll(func(f *pflag.Flag) {
 		if !f.Changed {
 			return
 		}
 		if list, ok := f.Value.(pflag.SliceValue); ok {
-			typed = append(typed, typedFlag{f.Name, list.GetSlice(), true})
+			typed = append(typed, commandLineFlag{f.Name, list.GetSlice(), true})
 			return
 		}
-		typed = append(typed, typedFlag{f.Name, []string{f.Value.String()}, false})
+		typed = append(typed, commandLineFlag{f.Name, []string{f.Value.String()}, false})
 	})
 	return typed
 }
 
-// again reads the environment and the file again, and sets new flags. It returns new sources.
-func (s *sources) again(flags *pflag.FlagSet) (*sources, error) {
-	for _, t := range s.typed {
+// reload reads the environment and the file again, and sets new flags. It returns new sources.
+func (s *sources) reload(flags *pflag.FlagSet) (*sources, error) {
+	for _, t := range s.commandLine {
 		if f := flags.Lookup(t.name); f != nil {
 			if err := configfile.SetValues(f, t.values, t.isList); err != nil {
 				return nil, err
 			}
 		}
 	}
-	next := &sources{typed: s.typed, path: s.path}
+	next := &sources{commandLine: s.commandLine, path: s.path}
 	return next, next.fill(flags)
 }
 
@@ -95,8 +95,8 @@ func (s *sources) fill(flags *pflag.FlagSet) error {
 		}
 		errs = append(errs, err)
 	}
-	s.hidden = map[string]bool{}
-	flags.VisitAll(func(f *pflag.Flag) { s.hidden[f.Name] = f.Changed })
+	s.overridden = map[string]bool{}
+	flags.VisitAll(func(f *pflag.Flag) { s.overridden[f.Name] = f.Changed })
 	_, known := flagsOfMember()
 	return errors.Join(append(errs, s.file.Apply(flags, known))...)
 }
@@ -104,7 +104,7 @@ func (s *sources) fill(flags *pflag.FlagSet) error {
 // fromFile reports whether a setting has its value from the configuration file.
 func (s *sources) fromFile(flag string) bool {
 	_, found := s.file.Get(flag)
-	return found && !s.hidden[flag]
+	return found && !s.overridden[flag]
 }
 
 // locate adds the file and the line to errors in settings of the file, and in missing settings.
@@ -113,8 +113,8 @@ func (s *sources) locate(err error) error {
 		return err
 	}
 	var errs []error
-	for _, e := range split(err) {
-		if wrong, ok := errors.AsType[*server.ConfigError](e); ok && !s.hidden[wrong.Flag] {
+	for _, e := range splitErrors(err) {
+		if wrong, ok := errors.AsType[*server.ConfigError](e); ok && !s.overridden[wrong.Flag] {
 			setting, _ := s.file.Get(wrong.Flag)
 			e = &configfile.Fault{Path: s.path, Line: setting.Line, Message: wrong.Flag + ": " + wrong.Message, Err: wrong}
 		}
@@ -123,9 +123,9 @@ func (s *sources) locate(err error) error {
 	return errors.Join(errs...)
 }
 
-// split returns the errors that errors.Join has joined.
-func split(err error) []error {
-	joined, ok := err.(interface{ Unwrap() []error }) // a wrapped one has a text of its own
+// splitErrors returns the errors that errors.Join has joined.
+func splitErrors(err error) []error {
+	joined, ok := err.(interface{ Unwrap() []error }) // a wrapped error has its own message
 	if !ok {
 		if err == nil {
 			return nil
@@ -135,7 +135,7 @@ func split(err error) []error {
 	var all []error
 	var text []string
 	for _, e := range joined.Unwrap() {
-		all = append(all, split(e)...)
+		all = append(all, splitErrors(e)...)
 		text = append(text, e.Error())
 	}
 	if strings.Join(text, "\n") != err.Error() {
@@ -166,19 +166,19 @@ func fromEnvironment(flags *pflag.FlagSet) error {
 // warnOfVariables warns of METASRV_* variables that belong to no flag of any command. It suggests
 // only variables that this command reads.
 func warnOfVariables(cmd *cobra.Command) {
-	known := variables(cmd.Root().Commands()...)
+	known := knownVariables(cmd.Root().Commands()...)
 	unknown := slices.DeleteFunc(os.Environ(), func(v string) bool {
 		name, _, _ := strings.Cut(v, "=")
 		return slices.Contains(known, name)
 	})
-	for _, warning := range cli.UnknownVariables(unknown, server.EnvName(""), variables(cmd)) {
+	for _, warning := range cli.UnknownVariables(unknown, server.EnvName(""), knownVariables(cmd)) {
 		_, _ = fmt.Fprintf(cmd.ErrOrStderr(), "metasrv: warning: %s\n", warning)
 	}
 }
 
-// variables returns the names of the variables that have a meaning. Each flag of the commands has
-// one. metactl reads METASRV_ENDPOINTS, and images name their release in METASRV_VERSION.
-func variables(commands ...*cobra.Command) []string {
+// knownVariables returns the names of the variables that have a meaning. Each flag of the commands
+// has one. metactl reads METASRV_ENDPOINTS, and images name their release in METASRV_VERSION.
+func knownVariables(commands ...*cobra.Command) []string {
 	names := []string{server.EnvName("endpoints"), server.EnvName("version")}
 	for _, cmd := range commands {
 		cmd.Flags().VisitAll(func(f *pflag.Flag) { names = append(names, server.EnvName(f.Name)) })

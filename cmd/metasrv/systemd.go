@@ -10,12 +10,12 @@ import (
 	"github.com/metasrv/metasrv/server"
 )
 
-// tellSystemd tells systemd that the member has started, that it lives, and when it stops. It
+// notifySystemd tells systemd that the member has started, that it is alive, and when it stops. It
 // returns when ctx ends. Without systemd, it does nothing.
 //
 // The member counts as started before it has found the other ones. Otherwise, systemd would wait
 // for the first member of a new cluster, while the operator wants to start the second one.
-func tellSystemd(ctx context.Context, s *server.Server, log *slog.Logger) {
+func notifySystemd(ctx context.Context, s *server.Server, log *slog.Logger) {
 	if sent, err := daemon.SdNotify(false, daemon.SdNotifyReady); err != nil || !sent {
 		if err != nil {
 			log.Warn("systemd doesn't know that the member has started, and will stop it", "error", err)

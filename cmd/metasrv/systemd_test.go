@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// systemd learns that a member has started, that it lives, and that it stops.
+// systemd learns that a member has started, that it is alive, and that it stops.
 func TestSystemdIsTold(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "notify")
 	socket, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: path, Net: "unixgram"})

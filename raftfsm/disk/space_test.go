@@ -27,7 +27,7 @@ func TestFullDiskWithoutAFloorStaysFull(t *testing.T) {
 	free = minRecoveryBytes
 	d.Measure(time.Now().Add(time.Minute))
 	if d.Out() || d.Refusing() != nil {
-		t.Error("it is full although there is room")
+		t.Error("it is full although there is free space")
 	}
 }
 

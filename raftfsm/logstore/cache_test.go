@@ -47,7 +47,7 @@ func TestLogCacheIsBoundedInBytes(t *testing.T) {
 			t.Fatal(err)
 		}
 		if c.bytes > 10_000 || len(c.recent) > 200 {
-			t.Fatalf("%d bytes and room for %d entries are kept", c.bytes, len(c.recent))
+			t.Fatalf("%d bytes and capacity for %d entries are kept", c.bytes, len(c.recent))
 		}
 		if entries, bytes := c.Size(); entries != int(min(i, 43)) || bytes != entries*(112+128) && bytes != entries*(100+128) {
 			t.Fatalf("%d entries of %d bytes are said to be kept", entries, bytes)

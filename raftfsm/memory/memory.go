@@ -92,8 +92,8 @@ func (n *Node) Propose(ctx context.Context, p state.Proposal) (state.Result, err
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if needs, present := n.machine.Needs(p.Kind, p.Payload), n.view.Position().Version; needs > present {
-		return state.Result{}, metasrv.ErrClusterVersion.With("%s needs cluster version %d, but the cluster has version %d", p.Kind, needs, present)
+	if needs, current := n.machine.Needs(p.Kind, p.Payload), n.view.Position().Version; needs > current {
+		return state.Result{}, metasrv.ErrClusterVersion.With("%s needs cluster version %d, but the cluster has version %d", p.Kind, needs, current)
 	}
 	entry := state.Encode(&storagepb.Entry{
 		Version:      n.view.Position().Version,

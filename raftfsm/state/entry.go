@@ -128,8 +128,8 @@ const EntryHeaderBytes = 32
 // FinishEntry writes the remaining fields of an entry in front of its commands, and returns the
 // encoded entry. The result shares memory with entry.
 func FinishEntry(entry []byte, version uint32, term uint64, now LeaderTime) []byte {
-	var room [EntryHeaderBytes]byte
-	header := wire.AppendVarint(room[:0], 1, uint64(version))
+	var buf [EntryHeaderBytes]byte
+	header := wire.AppendVarint(buf[:0], 1, uint64(version))
 	header = wire.AppendVarint(header, 2, term)
 	header = wire.AppendVarint(header, 3, uint64(now))
 	from := EntryHeaderBytes - len(header)

@@ -158,8 +158,8 @@ func Raise(tx Tx, key string, first, by uint64) {
 // have the same order as the ids.
 func IDKey(prefix string, id uint64) string {
 	const digits = "0123456789abcdef"
-	var room [48]byte
-	b := append(room[:0], prefix...)
+	var buf [48]byte
+	b := append(buf[:0], prefix...)
 	for shift := 60; shift >= 0; shift -= 4 {
 		b = append(b, digits[id>>shift&0xf])
 	}

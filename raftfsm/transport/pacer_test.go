@@ -126,10 +126,10 @@ func TestLargeMessagesDontHoldBackLaterOnes(t *testing.T) {
 // snapshot is sent faster. Otherwise the member would need another snapshot, again and again.
 func TestStateIsSentBeforeItsPinGivesWay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const most = 16 << 20
+		const maxBytes = 16 << 20
 		began := time.Now()
-		written := func() uint64 { return uint64(time.Since(began).Seconds() * most / 2) }
-		held := logstore.NewPins(most, written, nil)
+		written := func() uint64 { return uint64(time.Since(began).Seconds() * maxBytes / 2) }
+		held := logstore.NewPins(maxBytes, written, nil)
 		p := &pacer{nonvoter: func(raft.ServerID) bool { return true }, isUrgent: held.IsUrgent, wanted: always, closed: make(chan struct{})}
 		held.BeginTransfer("added", 7)
 		if _, err := io.Copy(io.Discard, p.snapshot("added", 1, bytes.NewReader(make([]byte, 4*snapshotRate)))); err != nil {

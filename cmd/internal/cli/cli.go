@@ -48,7 +48,7 @@ func Version() string {
 }
 
 // describeBuild returns the version, and in parentheses the commit and its date as far as they are
-// known. A version that names the commit stands for it.
+// known. It omits the commit if the version already contains it.
 func describeBuild(version, commit, day string) string {
 	var source []string
 	if commit = commit[:min(12, len(commit))]; commit != "" && !strings.Contains(version, commit) {
@@ -81,7 +81,7 @@ func source() (commit, day string) {
 	return sourceOf(info)
 }
 
-// sourceOf returns what go build or go install have recorded of the source.
+// sourceOf returns the commit and its date from the build information.
 func sourceOf(info *debug.BuildInfo) (commit, day string) {
 	if of := pseudoVersion.FindStringSubmatch(info.Main.Version); of != nil {
 		commit, day = of[4], strings.Join(of[1:4], "-")
@@ -133,10 +133,10 @@ func usage(cmd *cobra.Command) string {
 	return b.String()
 }
 
-// describe returns the name of the value that a flag takes, or "", and the description with the
+// describeFlag returns the name of the value that a flag takes, or "", and the description with the
 // default. If a description begins with a quoted value, such as "`FOLDER` where the data is", the
 // value is only in the name.
-func describe(f *pflag.Flag) (value, text string) {
+func describeFlag(f *pflag.Flag) (value, text string) {
 	value, text = pflag.UnquoteUsage(f)
 	if strings.HasPrefix(f.Usage, "`") {
 		text = strings.TrimPrefix(text, value+" ")
@@ -157,7 +157,7 @@ func flagLines(flags *pflag.FlagSet) string {
 		if f.Hidden {
 			return
 		}
-		value, text := describe(f)
+		value, text := describeFlag(f)
 		e := entry{flag: "      --" + f.Name, usage: text}
 		if f.Shorthand != "" {
 			e.flag = "  -" + f.Shorthand + ", --" + f.Name

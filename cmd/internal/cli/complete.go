@@ -19,7 +19,7 @@ func addCompletion(root *cobra.Command) {
 		cmd.Short = "Print a script with which a shell completes commands"
 		cmd.Long = fmt.Sprintf(`Prints a script with which a shell completes the commands and flags of %s. The help of each shell says how to load it.`, root.Name())
 		cmd.Example = fmt.Sprintf("  source <(%s completion bash)", root.Name())
-		// A shell loads the script at its start, when no cluster may be there.
+		// A shell loads the script when it starts, so this command must work without a cluster.
 		cmd.PersistentPreRunE = func(*cobra.Command, []string) error { return nil }
 		for _, shell := range cmd.Commands() {
 			shell.Short = "Print the script for " + shell.Name()

@@ -9,10 +9,10 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// amount is a part of a duration, such as "10 s" or "5min".
-var amount = regexp.MustCompile(`^\s*(\d+(?:\.\d+)?)\s*([a-z]+)`)
+// durationPart is a part of a duration, such as "10 s" or "5min".
+var durationPart = regexp.MustCompile(`^\s*(\d+(?:\.\d+)?)\s*([a-z]+)`)
 
-// goUnits maps units that people write to those of time.ParseDuration. It has no days.
+// goUnits maps units that people write to the units of time.ParseDuration. It has no days.
 var goUnits = map[string]string{
 	"ms": "ms", "millisecond": "ms",
 	"s": "s", "sec": "s", "second": "s",
@@ -40,7 +40,7 @@ func (d duration) Set(s string) error { return d.Value.Set(goDuration(s)) }
 func goDuration(s string) string {
 	var b strings.Builder
 	for rest := s; strings.TrimSpace(rest) != ""; {
-		found := amount.FindStringSubmatch(rest)
+		found := durationPart.FindStringSubmatch(rest)
 		if found == nil {
 			return s
 		}

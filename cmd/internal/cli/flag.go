@@ -18,7 +18,7 @@ func FlagError(cmd *cobra.Command, err error) error {
 		return err
 	}
 	typed := typedFlag(unknown)
-	if here := foreign(cmd, typed); here != "" {
+	if here := foreignFlagHint(cmd, typed); here != "" {
 		return fmt.Errorf("%w (%s)", err, here)
 	}
 	var names []string

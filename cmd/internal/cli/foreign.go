@@ -42,8 +42,8 @@ var foreignNotes = map[string]string{
 	"password":              "there are no users and no passwords",
 	"learner":               "a new member is always a non-voter; metactl member promote lets it vote",
 	"initial-cluster-token": "each cluster has its own id, and needs no token",
-	"discovery":             "--initial-cluster names the founders",
-	"discovery-srv":         "--initial-cluster names the founders",
+	"discovery":             "--initial-cluster names the initial members",
+	"discovery-srv":         "--initial-cluster names the initial members",
 	"force-new-cluster":     `see "metasrv recover --help"`,
 	"quota-backend-bytes":   "the state is in memory, and has no quota; see --min-free-disk for the disk",
 
@@ -51,45 +51,45 @@ var foreignNotes = map[string]string{
 	"auto-compaction-retention": "old revisions are removed automatically",
 }
 
-// foreign returns a hint for a flag of another program or command. It returns "" if the flag is
-// unknown.
-func foreign(cmd *cobra.Command, typed string) string {
+// foreignFlagHint returns a hint for a flag of another program or command. It returns "" if the
+// flag is unknown.
+func foreignFlagHint(cmd *cobra.Command, typed string) string {
 	for _, name := range foreignFlags[typed] {
 		if f := cmd.Flags().Lookup(name); f != nil {
 			value, _ := pflag.UnquoteUsage(f)
 			return strings.TrimSpace("here it is --" + name + " " + value)
 		}
-		if owners := ownersOf(cmd, name); len(owners) > 0 {
+		if owners := commandsWithFlag(cmd, name); len(owners) > 0 {
 			return fmt.Sprintf("here it is --%s of %s", name, strings.Join(owners, " and "))
 		}
 	}
 	if note := foreignNotes[typed]; note != "" {
 		return note
 	}
-	if owners := ownersOf(cmd, typed); len(owners) > 0 {
+	if owners := commandsWithFlag(cmd, typed); len(owners) > 0 {
 		return "it belongs to " + strings.Join(owners, " and ")
 	}
 	return ""
 }
 
-// maxOwners is the largest number of commands in a hint. More would not help.
-const maxOwners = 3
+// maxHintCommands is the largest number of commands in a hint. More would not help.
+const maxHintCommands = 3
 
-// ownersOf returns the subcommands of cmd that have a flag. It returns none if there are more than
-// maxOwners.
-func ownersOf(cmd *cobra.Command, flag string) []string {
-	if owners := allOwnersOf(cmd, flag); len(owners) <= maxOwners {
+// commandsWithFlag returns the subcommands of cmd that have a flag. It returns none if there are
+// more than maxHintCommands.
+func commandsWithFlag(cmd *cobra.Command, flag string) []string {
+	if owners := allCommandsWithFlag(cmd, flag); len(owners) <= maxHintCommands {
 		return owners
 	}
 	return nil
 }
 
-func allOwnersOf(cmd *cobra.Command, flag string) (owners []string) {
+func allCommandsWithFlag(cmd *cobra.Command, flag string) (owners []string) {
 	for _, sub := range cmd.Commands() {
 		if f := sub.Flags().Lookup(flag); f != nil && !f.Hidden && !sub.Hidden {
 			owners = append(owners, fmt.Sprintf("%q", sub.CommandPath()))
 		}
-		owners = append(owners, allOwnersOf(sub, flag)...)
+		owners = append(owners, allCommandsWithFlag(sub, flag)...)
 	}
 	return owners
 }

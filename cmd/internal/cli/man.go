@@ -13,8 +13,8 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// manCommand returns the command that writes manual pages. It is for those who build packages, so
-// the help doesn't list it.
+// manCommand returns the command that writes manual pages. It is for packagers, so the help doesn't
+// list it.
 func manCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "man FOLDER", Short: "Write a manual page for each command into a folder", Hidden: true,
@@ -24,8 +24,8 @@ func manCommand() *cobra.Command {
 	}
 }
 
-// writeManual writes the manual pages of a program, such as metactl-node-list.1. Their date is that
-// of the source, so that two builds of one commit have the same pages.
+// writeManual writes the manual pages of a program, such as metactl-node-list.1. They have the date
+// of the commit, so that two builds of one commit have the same pages.
 func writeManual(root *cobra.Command, folder string) error {
 	if err := os.MkdirAll(folder, 0o755); err != nil {
 		return err
@@ -38,7 +38,7 @@ func writeManual(root *cobra.Command, folder string) error {
 		}
 		header.Date = &date
 	}
-	forManual(root, map[*pflag.Flag]bool{})
+	convertForManual(root, map[*pflag.Flag]bool{})
 	return writePages(root, *header, folder)
 }
 
@@ -46,7 +46,7 @@ func writeManual(root *cobra.Command, folder string) error {
 // description.
 var flagInPage = regexp.MustCompile(`(?m)^(?:\.PP\n)?(\\fB-.*\\fP)(?:=(.*)|\[=true\])\n\t(.*)$`)
 
-// writePages writes the page of a command, and those of the commands below it. Flags are in
+// writePages writes the page of a command, and the pages of its subcommands. Flags are in
 // paragraphs with a title.
 func writePages(cmd *cobra.Command, header doc.GenManHeader, folder string) error {
 	var page bytes.Buffer
@@ -69,10 +69,10 @@ func writePages(cmd *cobra.Command, header doc.GenManHeader, folder string) erro
 	return nil
 }
 
-// forManual changes the texts of a command, and of those below it, to the Markdown that cobra
-// expects. A command without an example gets those of the commands below it. done has the flags
-// that are changed already, because commands share some.
-func forManual(cmd *cobra.Command, done map[*pflag.Flag]bool) {
+// convertForManual changes the texts of a command, and of its subcommands, to the Markdown that
+// cobra expects. A command without an example gets the examples of its subcommands. done has the
+// flags that are changed already, because commands share some.
+func convertForManual(cmd *cobra.Command, done map[*pflag.Flag]bool) {
 	cmd.DisableAutoGenTag = true
 	cmd.Long = markdown(cmd.Long)
 	cmd.InitDefaultHelpFlag()
@@ -84,7 +84,7 @@ func forManual(cmd *cobra.Command, done map[*pflag.Flag]bool) {
 	})
 	var examples []string
 	for _, sub := range cmd.Commands() {
-		if forManual(sub, done); sub.IsAvailableCommand() && sub.Name() != "help" {
+		if convertForManual(sub, done); sub.IsAvailableCommand() && sub.Name() != "help" {
 			first, _, _ := strings.Cut(sub.Example, "\n")
 			examples = append(examples, first)
 		}
@@ -97,7 +97,7 @@ func forManual(cmd *cobra.Command, done map[*pflag.Flag]bool) {
 // flagOfManual returns a flag that cobra shows as --data-dir=FOLDER, with its default behind the
 // description.
 func flagOfManual(f *pflag.Flag) pflag.Flag {
-	value, text := describe(f)
+	value, text := describeFlag(f)
 	shown := *f
 	shown.Usage, shown.DefValue = escape(text), value
 	shown.Value = valueOfManual{f.Value}
@@ -126,7 +126,7 @@ func markdown(text string) string {
 	return strings.Join(lines, "\n")
 }
 
-var special = regexp.MustCompile("[\\\\`*_<>\\[\\]#|]")
+var markdownSpecial = regexp.MustCompile("[\\\\`*_<>\\[\\]#|]")
 
 // escape returns a text in which no character has a meaning in Markdown.
-func escape(text string) string { return special.ReplaceAllString(text, `\$0`) }
+func escape(text string) string { return markdownSpecial.ReplaceAllString(text, `\$0`) }

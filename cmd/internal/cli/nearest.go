@@ -5,9 +5,9 @@ import (
 	"strings"
 )
 
-// Meant returns the flag that a person probably meant by a name in a file, or "" if there is none.
-// The name may be that of a variable, such as METASRV_DATA_DIR, or that of a flag of etcd.
-func Meant(typed string, flags []string) string {
+// SuggestFlag returns the flag that a person probably meant by a name in a file, or "" if there is
+// none. The name may be a variable, such as METASRV_DATA_DIR, or a flag of etcd.
+func SuggestFlag(typed string, flags []string) string {
 	typed = strings.ReplaceAll(strings.ToLower(strings.TrimLeft(typed, "-")), "_", "-")
 	for _, name := range append([]string{typed}, foreignFlags[typed]...) {
 		if slices.Contains(flags, name) {
@@ -28,7 +28,7 @@ func Nearest(misspelt string, names []string) string {
 	misspelt = strings.ToLower(misspelt)
 	for _, name := range names {
 		lower := strings.ToLower(name)
-		typos := distance(misspelt, lower)
+		typos := editDistance(misspelt, lower)
 		alike := typos < len(lower) && typos <= max(2, len(lower)/3) || strings.HasPrefix(lower, misspelt) || strings.HasPrefix(misspelt, lower)
 		if misspelt != "" && alike && (best == "" || typos < fewest) {
 			best, fewest = name, typos
@@ -37,9 +37,9 @@ func Nearest(misspelt string, names []string) string {
 	return best
 }
 
-// distance returns the Levenshtein distance of a and b. It is the number of bytes that must be
+// editDistance returns the Levenshtein distance of a and b. It is the number of bytes that must be
 // inserted, removed or replaced to change a to b.
-func distance(a, b string) int {
+func editDistance(a, b string) int {
 	row := make([]int, len(b)+1)
 	for j := range row {
 		row[j] = j

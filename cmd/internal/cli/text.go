@@ -25,7 +25,7 @@ func Plain(text string) string {
 			b.WriteString(`\x` + strconv.FormatUint(uint64(text[i]), 16))
 		case r == '"' || r == '\\':
 			b.WriteString(`\` + string(r))
-		case acts(r):
+		case isControl(r):
 			b.WriteString(strings.Trim(strconv.QuoteRuneToASCII(r), "'"))
 		default:
 			b.WriteRune(r)
@@ -38,15 +38,15 @@ func Plain(text string) string {
 func isPlain(text string) bool {
 	for i := range len(text) {
 		if c := text[i]; c < ' ' || c >= 0x7f {
-			return utf8.ValidString(text) && !strings.ContainsFunc(text, acts)
+			return utf8.ValidString(text) && !strings.ContainsFunc(text, isControl)
 		}
 	}
 	return true
 }
 
-// acts reports whether a character acts on a terminal instead of being shown. The two joiners don't
-// count, because they are part of words and of emoji.
-func acts(r rune) bool {
+// isControl reports whether a character acts on a terminal instead of being shown. The two joiners
+// don't count, because they are part of words and of emoji.
+func isControl(r rune) bool {
 	if r == '\u200c' || r == '\u200d' {
 		return false
 	}

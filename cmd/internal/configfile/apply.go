@@ -14,7 +14,7 @@ import (
 // for each setting that is wrong. known has all flags that the file may name, and flags can have
 // only some of them.
 //
-// Apply tries each value on known. So it also finds a wrong value that another source hides.
+// Apply tries each value on known. So it also finds a wrong value that another source overrides.
 func (f *File) Apply(flags, known *pflag.FlagSet) error {
 	var errs []error
 	for _, s := range f.Settings {
@@ -26,7 +26,7 @@ func (f *File) Apply(flags, known *pflag.FlagSet) error {
 			}
 		}
 		if flag == nil || flag.Hidden {
-			errs = append(errs, f.fault(s.Line, unknown(s.Name, known)))
+			errs = append(errs, f.fault(s.Line, unknownSetting(s.Name, known)))
 			continue
 		}
 		if err := s.set(known); err != nil {
@@ -40,7 +40,7 @@ func (f *File) Apply(flags, known *pflag.FlagSet) error {
 	return errors.Join(errs...)
 }
 
-func unknown(name string, known *pflag.FlagSet) error {
+func unknownSetting(name string, known *pflag.FlagSet) error {
 	var names []string
 	known.VisitAll(func(flag *pflag.Flag) {
 		if !flag.Hidden {
@@ -50,7 +50,7 @@ func unknown(name string, known *pflag.FlagSet) error {
 	if flag := known.Lookup(name); flag != nil {
 		return fmt.Errorf("there is no setting %s: it is the %s", name, strings.ReplaceAll(flag.Usage, "--", ""))
 	}
-	if meant := cli.Meant(name, names); meant != "" {
+	if meant := cli.SuggestFlag(name, names); meant != "" {
 		return fmt.Errorf("there is no setting %s; did you mean %s?", name, meant)
 	}
 	return fmt.Errorf("there is no setting %s", name)

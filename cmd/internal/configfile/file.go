@@ -34,7 +34,7 @@ type Fault struct {
 	// Line is 0 if the fault concerns the whole file.
 	Line    int
 	Message string
-	// Err is what the message was made of. It may be nil.
+	// Err is the underlying error. It may be nil.
 	Err error
 }
 
@@ -80,12 +80,12 @@ func parse(path string, content []byte) (*File, error) {
 		fault.Path = path
 		return f, fault
 	}
-	mended, errs := f.mend(text)
+	fixed, errs := f.fixSyntax(text)
 	var values map[string]any
-	if err := toml.Unmarshal(mended, &values); err != nil {
-		return f, errors.Join(errs...) // mend has reported it
+	if err := toml.Unmarshal(fixed, &values); err != nil {
+		return f, errors.Join(errs...) // fixSyntax has reported it
 	}
-	for _, key := range keys(mended) {
+	for _, key := range keyPositions(fixed) {
 		line, _ := key.Position()
 		name := strings.Join(key.Key(), ".")
 		s := Setting{Name: name, Line: line, Section: sectionAt(text, line)}
@@ -98,9 +98,9 @@ func parse(path string, content []byte) (*File, error) {
 	return f, errors.Join(errs...)
 }
 
-// keys returns the position of each key. The library reports positions for keys that it can't
-// store, and nothing can be stored in an empty struct.
-func keys(text []byte) []toml.DecodeError {
+// keyPositions returns the position of each key. The library reports positions for keys that it
+// can't store, and nothing can be stored in an empty struct.
+func keyPositions(text []byte) []toml.DecodeError {
 	var nothing struct{}
 	err := toml.NewDecoder(bytes.NewReader(text)).DisallowUnknownFields().Decode(&nothing)
 	if all, ok := errors.AsType[*toml.StrictMissingError](err); ok {

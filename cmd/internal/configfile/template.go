@@ -30,13 +30,13 @@ func Template(heading string, flags *pflag.FlagSet, note func(flag string) strin
 			usage += " " + more
 		}
 		comment(&b, strings.ReplaceAll(usage, "--", ""))
-		fmt.Fprintf(&b, "#%s = %s\n", f.Name, value(f, placeholder))
+		fmt.Fprintf(&b, "#%s = %s\n", f.Name, defaultValue(f, placeholder))
 	})
 	return b.String()
 }
 
-// value returns the default of a flag in TOML. If there is none, it returns the placeholder.
-func value(f *pflag.Flag, placeholder string) string {
+// defaultValue returns the default of a flag in TOML. If there is none, it returns the placeholder.
+func defaultValue(f *pflag.Flag, placeholder string) string {
 	text := f.DefValue
 	if _, isList := f.Value.(pflag.SliceValue); isList {
 		items := strings.Split(strings.Trim(text, "[]"), ",")
@@ -52,7 +52,7 @@ func value(f *pflag.Flag, placeholder string) string {
 	return literal(f, text)
 }
 
-// Line returns the present value of a flag as a line of a configuration file. change can replace
+// Line returns the current value of a flag as a line of a configuration file. change can replace
 // parts of a text.
 func Line(f *pflag.Flag, change func(text string) string) string {
 	if l, isList := f.Value.(pflag.SliceValue); isList {

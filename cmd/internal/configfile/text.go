@@ -26,14 +26,14 @@ func plainText(content []byte) ([]byte, error) {
 	}
 	text = bytes.ReplaceAll(text, []byte("\r\n"), []byte("\n"))
 	text = bytes.ReplaceAll(text, []byte("\r"), []byte("\n"))
-	if i := invalid(text); i >= 0 {
+	if i := firstInvalidByte(text); i >= 0 {
 		return nil, &Fault{Line: 1 + bytes.Count(text[:i], []byte("\n")), Message: errNotUnicode.Error()}
 	}
 	return text, nil
 }
 
-// invalid returns the index of the first byte that is not UTF-8, or -1.
-func invalid(text []byte) int {
+// firstInvalidByte returns the index of the first byte that is not UTF-8, or -1.
+func firstInvalidByte(text []byte) int {
 	for i := 0; i < len(text); {
 		r, size := utf8.DecodeRune(text[i:])
 		if r == utf8.RuneError && size == 1 {

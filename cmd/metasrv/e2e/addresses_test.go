@@ -42,9 +42,9 @@ func TestAllMembersGetNewAddresses(t *testing.T) {
 		t.Error(err)
 	}
 	eventually(t, "the cluster has recorded the new addresses", func() bool {
-		answer, err := cl.Cluster().ListMembers(t.Context(), &metasrvpb.ListMembersRequest{})
+		resp, err := cl.Cluster().ListMembers(t.Context(), &metasrvpb.ListMembersRequest{})
 		var now []string
-		for _, m := range answer.GetMembers() {
+		for _, m := range resp.GetMembers() {
 			if !m.Voter {
 				t.Fatalf("%s does not vote", m.Id)
 			}

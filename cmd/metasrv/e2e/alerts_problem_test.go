@@ -20,8 +20,8 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// finding is how a problem must be named.
-type finding struct {
+// expectedProblem describes how a problem must be reported.
+type expectedProblem struct {
 	// at is the member at which metactl status and /v1/health are asked.
 	at *member
 	// says has parts of the problem, and of the next command.
@@ -32,10 +32,11 @@ type finding struct {
 	after         time.Duration
 }
 
-// problem returns the finding for a kind of problem of a member, or of the cluster if id is "".
-func problem(at *member, kind, id string, says ...string) finding {
+// problem returns the expectedProblem for a kind of problem of a member, or of the cluster if id is
+// "".
+func problem(at *member, kind, id string, says ...string) expectedProblem {
 	labels := fmt.Sprintf("kind=%q,member=%q", kind, id)
-	return finding{at, says, "metasrv_cluster_problem{.*" + labels, `alertname="MetasrvProblem",` + labels, scrapeInterval}
+	return expectedProblem{at, says, "metasrv_cluster_problem{.*" + labels, `alertname="MetasrvProblem",` + labels, scrapeInterval}
 }
 
 // Each problem of addresses and of half-alive members is made with real processes. metactl status,
@@ -46,16 +47,16 @@ func TestAlertsNameEachProblem(t *testing.T) {
 	if promtool == "" {
 		t.Skip("needs promtool; run make alerts")
 	}
-	for name, cause := range map[string]func(*cluster) finding{
+	for name, cause := range map[string]func(*cluster) expectedProblem{
 		"members at each other's addresses": swappedMembers,
 		"a member of another cluster":       foreignMember,
 		"a datanode of another cluster":     foreignDatanode,
 		"a cloned member":                   clonedMember,
 		"one loopback address":              sharedLoopback,
-		"nodes miss the leader":             func(c *cluster) finding { return hangingPort(c, true) },
-		"clients miss the leader":           func(c *cluster) finding { return hangingPort(c, false) },
+		"nodes miss the leader":             func(c *cluster) expectedProblem { return hangingPort(c, true) },
+		"clients miss the leader":           func(c *cluster) expectedProblem { return hangingPort(c, false) },
 		"a slow disk":                       slowLeaderDisk,
-		"a disk image":                      oldImage,
+		"a disk image":                      oldDiskImage,
 		"too many connections":              manyConnections,
 		"a promotion that waits":            waitingPromotion,
 		"a recovery":                        recovery,
@@ -66,7 +67,7 @@ func TestAlertsNameEachProblem(t *testing.T) {
 			c := prepareCluster(t, t.TempDir())
 			f := cause(c)
 			eventuallySays(t, func() string { return strings.Join(strings.Fields(statusAt(f.at)), " ") }, f.says...)
-			eventuallySays(t, func() string { return verdictAt(f.at) }, f.says...)
+			eventuallySays(t, func() string { return healthAt(f.at) }, f.says...)
 			r := &recording{t: t, members: c.members, series: map[string][]string{}}
 			r.await("the metrics have the problem", func(s scrape) bool { return s.sum(f.series) > 0 })
 			r.hold(f.after)
@@ -75,7 +76,7 @@ func TestAlertsNameEachProblem(t *testing.T) {
 	}
 }
 
-// others returns the members but one.
+// others returns all members except one.
 func (c *cluster) others(but *member) (others []*member) {
 	for _, m := range c.members {
 		if m != but {
@@ -107,7 +108,7 @@ func (c *cluster) copyFolder(from, to string) {
 }
 
 // Without a majority, there is no metasrv leader that could export the problem.
-func swappedMembers(c *cluster) finding {
+func swappedMembers(c *cluster) expectedProblem {
 	c.startAll()
 	for i, m := range c.members {
 		c.kill(m)
@@ -117,11 +118,11 @@ func swappedMembers(c *cluster) finding {
 	for _, m := range c.members {
 		c.start(m)
 	}
-	return finding{c.members[0], []string{"which is the address of member m", "If DNS is out of date"}, "up{", `alertname="MetasrvNoLeader"`, 2 * scrapeInterval}
+	return expectedProblem{c.members[0], []string{"which is the address of member m", "If DNS is out of date"}, "up{", `alertname="MetasrvNoLeader"`, 2 * scrapeInterval}
 }
 
 // The other cluster has a member with the same id.
-func foreignMember(c *cluster) finding {
+func foreignMember(c *cluster) expectedProblem {
 	c.startAll()
 	leader, gone := c.leader(), c.follower()
 	other := prepareCluster(c.t, c.t.TempDir())
@@ -135,7 +136,7 @@ func foreignMember(c *cluster) finding {
 	return problem(leader, health.KindWrongAddress, gone.id, "of another cluster", "which is the address of member "+gone.id, "start it on its machine")
 }
 
-func foreignDatanode(c *cluster) finding {
+func foreignDatanode(c *cluster) expectedProblem {
 	c.startAll()
 	cl := c.client()
 	dead := clienttest.StartDatanode(c.t, c.client(), 2)
@@ -145,13 +146,13 @@ func foreignDatanode(c *cluster) finding {
 	f := problem(c.leader(), health.KindNodeAddress, "", "the address of datanode 2", "node 7 of cluster 99", "metactl node remove 2 --force")
 	eventuallySays(c.t, func() string {
 		cl.ReportWrongNode(2, "127.0.0.1:10002", stranger.Check(cl.ClusterID(), 2))
-		return verdictAt(f.at)
+		return healthAt(f.at)
 	}, f.says...)
 	return f
 }
 
 // The clone starts first, so it can't be refused.
-func clonedMember(c *cluster) finding {
+func clonedMember(c *cluster) expectedProblem {
 	original, clone := c.members[0], c.members[1]
 	c.members = c.members[:1]
 	c.startAll()
@@ -165,7 +166,7 @@ func clonedMember(c *cluster) finding {
 	return problem(clone, health.KindCopiedMember, clone.id, "copies of one data folder", "metactl snapshot save")
 }
 
-func sharedLoopback(c *cluster) finding {
+func sharedLoopback(c *cluster) expectedProblem {
 	c.args = []string{"--advertise-grpc-addr", c.members[0].grpc}
 	c.startAll()
 	return problem(c.leader(), health.KindAddresses, "", "all tell clients the address", "Set grpc-addr")
@@ -173,7 +174,7 @@ func sharedLoopback(c *cluster) finding {
 
 // hangingPort holds what this process sends to the client port of the metasrv leader. The process
 // has a datanode, or only writes keys. metactl doesn't reach the port either.
-func hangingPort(c *cluster, datanode bool) finding {
+func hangingPort(c *cluster, datanode bool) expectedProblem {
 	l := links.New()
 	c.t.Cleanup(l.Close)
 	l.Started("test", os.Getpid())
@@ -202,7 +203,7 @@ func hangingPort(c *cluster, datanode bool) finding {
 	return problem(next, health.KindUnreachable, cut.id, "could reach other members, but not member "+cut.id, "metactl status --endpoints")
 }
 
-func slowLeaderDisk(c *cluster) finding {
+func slowLeaderDisk(c *cluster) expectedProblem {
 	c.addSlowDisks(rand.New(rand.NewPCG(1, 1)))
 	c.startAll()
 	slow := c.leader()
@@ -215,8 +216,8 @@ func slowLeaderDisk(c *cluster) finding {
 }
 
 // Two members have a write. One of them is set back, and forms a majority with the third.
-func oldImage(c *cluster) finding {
-	c.args = []string{steady} // further elections would give the members other histories
+func oldDiskImage(c *cluster) expectedProblem {
+	c.args = []string{stableLeaderFlag} // further elections would give the members other histories
 	c.startAll()
 	keeper := c.leader()
 	setBack, absent := c.others(keeper)[0], c.others(keeper)[1]
@@ -242,7 +243,7 @@ func oldImage(c *cluster) finding {
 	return problem(absent, health.KindLostEntries, keeper.id, "committed entries", "metactl snapshot save")
 }
 
-func manyConnections(c *cluster) finding {
+func manyConnections(c *cluster) expectedProblem {
 	const limit = 50
 	c.args = []string{"--max-connections", fmt.Sprint(limit)}
 	c.startAll()
@@ -258,7 +259,7 @@ func manyConnections(c *cluster) finding {
 	return problem(leader, health.KindConnections, full.id, "member "+full.id+" refuses clients", "raise max-connections")
 }
 
-func waitingPromotion(c *cluster) finding {
+func waitingPromotion(c *cluster) expectedProblem {
 	c.startAll()
 	leader := c.leader()
 	eventuallySays(c.t, func() string {
@@ -270,7 +271,7 @@ func waitingPromotion(c *cluster) finding {
 	return f
 }
 
-func recovery(c *cluster) finding {
+func recovery(c *cluster) expectedProblem {
 	c.startAll()
 	last := c.leader()
 	for _, m := range c.members {
@@ -286,11 +287,11 @@ func recovery(c *cluster) finding {
 		c.t.Fatalf("%v: %s", err, out)
 	}
 	_ = last.conn.Close()
-	c.alone(last)
+	c.startSingle(last)
 	return problem(last, health.KindMissingMembers, "", "2 members are missing since the recovery", "metactl member add")
 }
 
-func waitingDrop(c *cluster) finding {
+func waitingDrop(c *cluster) expectedProblem {
 	c.startAll()
 	cl := c.client()
 	nodes := c.datanodes(cl, 1)
@@ -302,5 +303,5 @@ func waitingDrop(c *cluster) finding {
 		c.t.Fatal(err)
 	}
 	says := []string{"the removal of 1 dropped table waits", "metactl node remove 1 --force"}
-	return finding{c.leader(), says, "metasrv_cluster_notices", `alertname="MetasrvNoticesLast"`, time.Hour}
+	return expectedProblem{c.leader(), says, "metasrv_cluster_notices", `alertname="MetasrvNoticesLast"`, time.Hour}
 }

@@ -68,7 +68,7 @@ func TestAlertsNameAKilledMember(t *testing.T) {
 	})
 	r.hold(5 * time.Minute)
 
-	// How much space the disk has is not for this test to judge.
+	// This test ignores the free disk space.
 	const firing = `count by (alertname, member) (ALERTS{alertstate="firing", alertname!="MetasrvDiskSpaceLow"})`
 	expect := []expectation{
 		{firing, before, nil},

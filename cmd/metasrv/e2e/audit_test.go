@@ -29,9 +29,9 @@ func (b bearer) GetRequestMetadata(context.Context, ...string) (map[string]strin
 
 func (bearer) RequireTransportSecurity() bool { return false }
 
-// checked is a cluster that checks its callers, on encrypted connections. Each member has an audit
-// log beside its data folder.
-type checked struct {
+// authCluster is a cluster that checks its callers, on encrypted connections. Each member has an
+// audit log beside its data folder.
+type authCluster struct {
 	*cluster
 	dir   string
 	files certs.Files
@@ -39,14 +39,14 @@ type checked struct {
 	said bytes.Buffer
 }
 
-func startChecked(t *testing.T, args ...string) *checked {
+func startAuthCluster(t *testing.T, args ...string) *authCluster {
 	t.Helper()
 	dir := t.TempDir()
 	bootstrap := filepath.Join(t.TempDir(), "bootstrap")
 	if err := os.WriteFile(bootstrap, []byte(bootstrapToken+"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	c := &checked{cluster: prepareCluster(t, dir, append(args, "--auth", "--bootstrap-token-file", bootstrap)...), dir: dir}
+	c := &authCluster{cluster: prepareCluster(t, dir, append(args, "--auth", "--bootstrap-token-file", bootstrap)...), dir: dir}
 	keys := t.TempDir()
 	c.files = c.createCerts(keys)
 	store, err := certs.Open(c.files, nil)
@@ -71,7 +71,7 @@ func startChecked(t *testing.T, args ...string) *checked {
 }
 
 // metactl runs a command with a token, and returns its output. The command must succeed.
-func (c *checked) metactl(token string, args ...string) string {
+func (c *authCluster) metactl(token string, args ...string) string {
 	c.t.Helper()
 	out, says, err := c.run(token, args...)
 	if err != nil {
@@ -81,7 +81,7 @@ func (c *checked) metactl(token string, args ...string) string {
 }
 
 // refused runs a command with a token. The command must fail with a message that has the reason.
-func (c *checked) refused(token, reason string, args ...string) {
+func (c *authCluster) refused(token, reason string, args ...string) {
 	c.t.Helper()
 	if out, says, err := c.run(token, args...); err == nil || !strings.Contains(says, reason) {
 		c.t.Errorf("metactl %v: %v, want %q\n%s%s", args, err, reason, out, says)
@@ -89,7 +89,7 @@ func (c *checked) refused(token, reason string, args ...string) {
 }
 
 // run runs a command with a token, and returns its output and its error output.
-func (c *checked) run(token string, args ...string) (stdout, stderr string, err error) {
+func (c *authCluster) run(token string, args ...string) (stdout, stderr string, err error) {
 	cmd := c.command(append(args, "--cacert", c.files.TrustedCA, "--cert", c.files.Cert, "--key", c.files.Key)...)
 	cmd.Env = append(os.Environ(), "METACTL_TOKEN="+token)
 	var out, errOut bytes.Buffer
@@ -103,7 +103,7 @@ func (c *checked) run(token string, args ...string) (stdout, stderr string, err 
 }
 
 // audited returns the number of calls in the state whose object contains a text.
-func (c *checked) audited(object string) int {
+func (c *authCluster) audited(object string) int {
 	c.t.Helper()
 	var list struct{ Calls []struct{ Object string } }
 	if err := json.Unmarshal([]byte(c.metactl(bootstrapToken, "audit", "--object", object, "-o", "json")), &list); err != nil {
@@ -112,11 +112,11 @@ func (c *checked) audited(object string) int {
 	return len(list.Calls)
 }
 
-// The record of an answered call outlives the metasrv leader that has answered it, and also a
+// The record of a completed call outlives the metasrv leader that has responded to it, and also a
 // change of the leadership by the call itself.
 func TestAuditOutlivesTheLeader(t *testing.T) {
 	t.Parallel()
-	c := startChecked(t, steady)
+	c := startAuthCluster(t, stableLeaderFlag)
 	leader := c.leader()
 	c.metactl(bootstrapToken, "token", "create", "--role", "reader", "--name", "before-the-kill")
 	c.kill(leader)

@@ -80,8 +80,8 @@ func backupsOutliveTheCluster(t *testing.T, location string) {
 		t.Fatalf("restore: %v\n%s", err, out)
 	}
 	c.members = append(c.members, restored)
-	answer, err := c.alone(restored).Store().Range(t.Context(), &metasrvpb.RangeRequest{Key: []byte("a"), RangeEnd: []byte("c")})
-	if err != nil || len(answer.Kvs) != 2 {
-		t.Errorf("%d keys are there, want 2: %v", len(answer.GetKvs()), err)
+	resp, err := c.startSingle(restored).Store().Range(t.Context(), &metasrvpb.RangeRequest{Key: []byte("a"), RangeEnd: []byte("c")})
+	if err != nil || len(resp.Kvs) != 2 {
+		t.Errorf("%d keys are there, want 2: %v", len(resp.GetKvs()), err)
 	}
 }

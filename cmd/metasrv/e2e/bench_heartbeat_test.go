@@ -51,7 +51,7 @@ func TestTakeoverKeepsLeases(t *testing.T) {
 	for name, want := range map[string]float64{
 		"regions_led": nodes * replicas / 2, "leases_lost": 0, "replicas_ungranted": 0, "instructions": 0,
 	} {
-		if got := figure(t, report, name); got != want {
+		if got := stat(t, report, name); got != want {
 			t.Errorf("%s is %v, want %v: %s", name, got, want, out.String())
 		}
 	}
@@ -70,7 +70,7 @@ func TestTakeoverKeepsLeases(t *testing.T) {
 	}
 }
 
-func figure(t *testing.T, r loadgen.Report, name string) float64 {
+func stat(t *testing.T, r loadgen.Report, name string) float64 {
 	t.Helper()
 	for _, f := range r.Figures {
 		if f.Name == name {

@@ -14,7 +14,7 @@ import (
 // it lists.
 func TestBench(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, steady)
+	c := newCluster(t, stableLeaderFlag)
 	bench := func(args string) {
 		t.Helper()
 		cmd := c.command(append([]string{"bench"}, strings.Fields(args)...)...)

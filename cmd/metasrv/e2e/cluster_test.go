@@ -25,9 +25,9 @@ import (
 // waitLimit is the longest wait for a condition.
 const waitLimit = 60 * time.Second
 
-// steady is a flag for tests that need the same metasrv leader throughout. With the usual timeout,
-// a busy machine may cause an election at any time.
-const steady = "--election-timeout=10s"
+// stableLeaderFlag is a flag for tests that need the same metasrv leader throughout. With the usual
+// timeout, a busy machine may cause an election at any time.
+const stableLeaderFlag = "--election-timeout=10s"
 
 // member is one metasrv process.
 type member struct {
@@ -40,7 +40,7 @@ type member struct {
 	conn *grpc.ClientConn
 	// disk can be made slow. It is nil if that isn't possible.
 	disk *slowDisk
-	// joins says that the member is not a founder.
+	// joins says that the member is not an initial member.
 	joins bool
 	// args are added to the command line of this member.
 	args []string
@@ -149,10 +149,10 @@ func (m *member) log(t *testing.T) string {
 
 func (c *cluster) start(m *member) {
 	c.t.Helper()
-	var founders []string
+	var initialMembers []string
 	for _, f := range c.members {
 		if !f.joins {
-			founders = append(founders, f.id+"="+f.advertised())
+			initialMembers = append(initialMembers, f.id+"="+f.advertised())
 		}
 	}
 	args := append([]string{
@@ -162,7 +162,7 @@ func (c *cluster) start(m *member) {
 	if m.joins {
 		args = append(args, "--initial-cluster-state", "existing")
 	} else {
-		args = append(args, "--initial-cluster", strings.Join(founders, ","), "--initial-cluster-state", "new")
+		args = append(args, "--initial-cluster", strings.Join(initialMembers, ","), "--initial-cluster-state", "new")
 	}
 	if m.config != "" {
 		args = []string{"server", "--config", m.config}
@@ -211,7 +211,7 @@ func (c *cluster) leader() *member {
 	defer asking.Wait()
 	defer cancel()
 	leader := make(chan *member, len(c.members))
-	for _, m := range c.members { // all at once, because a paused member never answers
+	for _, m := range c.members { // all at once, because a paused member never responds
 		asking.Go(func() {
 			for ; ctx.Err() == nil; time.Sleep(10 * time.Millisecond) {
 				if s, err := metasrvpb.NewClusterClient(m.conn).Status(ctx, &metasrvpb.StatusRequest{}); err == nil && s.LeaderReady {
@@ -250,8 +250,8 @@ func (c *cluster) endpoints() (addrs []string) {
 	return addrs
 }
 
-// command returns a command of metactl that knows all members, and waits up to waitLimit for an
-// answer.
+// command returns a command of metactl that knows all members, and waits up to waitLimit for a
+// response.
 func (c *cluster) command(args ...string) *exec.Cmd {
 	return exec.Command(metactl, append([]string{"--endpoints", strings.Join(c.endpoints(), ","), "--timeout", waitLimit.String()}, args...)...)
 }
@@ -275,12 +275,12 @@ func (c *cluster) datanodes(cl *client.Client, n int) map[uint64]*clienttest.Dat
 		nodes[id] = clienttest.StartDatanode(c.t, cl, id)
 	}
 	eventually(c.t, "the datanodes are live", func() bool {
-		answer, err := cl.Cluster().ListNodes(c.t.Context(), &metasrvpb.ListNodesRequest{})
+		resp, err := cl.Cluster().ListNodes(c.t.Context(), &metasrvpb.ListNodesRequest{})
 		if err != nil {
 			return false
 		}
 		live := 0
-		for _, node := range answer.Nodes {
+		for _, node := range resp.Nodes {
 			if node.State == metasrvpb.NodeState_NODE_STATE_LIVE {
 				live++
 			}

@@ -9,8 +9,9 @@ import (
 	"testing"
 )
 
-// Three members found a cluster with the configuration in docs/install.md. Each has its own name
-// and addresses, as the text says. The test also replaces the folder and the founders' addresses.
+// Three members bootstrap a cluster with the configuration in docs/install.md. Each has its own
+// name and addresses, as the text says. The test also replaces the folder and the initial members'
+// addresses.
 func TestDocumentedConfiguration(t *testing.T) {
 	t.Parallel()
 	manual, err := os.ReadFile("../../../docs/install.md")
@@ -26,12 +27,12 @@ func TestDocumentedConfiguration(t *testing.T) {
 
 	dir := t.TempDir()
 	c := prepareCluster(t, dir)
-	var founders []string
+	var initialMembers []string
 	for i, m := range c.members {
-		founders = append(founders, fmt.Sprintf("%s=10.0.0.%d:3003", m.id, i+1), m.id+"="+m.raft)
+		initialMembers = append(initialMembers, fmt.Sprintf("%s=10.0.0.%d:3003", m.id, i+1), m.id+"="+m.raft)
 	}
 	for _, m := range c.members {
-		text := strings.NewReplacer(append(founders, `"m1"`, `"`+m.id+`"`, "/var/lib/metasrv", m.dir,
+		text := strings.NewReplacer(append(initialMembers, `"m1"`, `"`+m.id+`"`, "/var/lib/metasrv", m.dir,
 			"10.0.0.1:3002", m.grpc, "10.0.0.1:3003", m.raft, "10.0.0.1:3004", m.http)...).Replace(documented)
 		if strings.Contains(text, "10.0.0.") {
 			t.Fatalf("this configuration of %s names other machines:\n%s", m.id, text)

@@ -186,7 +186,7 @@ func killUnderLoad(t *testing.T, c *cluster) {
 		if len(read.Kvs) == 1 {
 			got, _ = strconv.Atoi(string(read.Kvs[0].Value))
 		}
-		// If a write was running at the end, or its answer was lost, it may be there, too.
+		// If a write was running at the end, or its response was lost, it may be there, too.
 		if got < last {
 			t.Errorf("writer %d: %d is there, %d was acknowledged", w, got, last)
 		}

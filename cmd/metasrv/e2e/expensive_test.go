@@ -25,21 +25,21 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// refusals are the results of requests that a member may answer or refuse. Other codes mean that a
+// refusals are the results of requests that a member may serve or refuse. Other codes mean that a
 // request is wrong, and was no load.
 var refusals = []codes.Code{codes.OK, codes.ResourceExhausted, codes.Unavailable, codes.DeadlineExceeded, codes.Canceled}
 
-// earlyRoute is the method Route of the early public protocol.
-const earlyRoute = "/greptime.v1.meta.Router/Route"
+// greptimeRoute is the method Route of the GreptimeDB protocol.
+const greptimeRoute = "/greptime.v1.meta.Router/Route"
 
-// expensive sends the requests of TestExpensiveRequests to one member.
-type expensive struct {
+// expensiveLoad sends the requests of TestExpensiveRequests to one member.
+type expensiveLoad struct {
 	conn  *grpc.ClientConn
 	m     *member
 	scale int
 }
 
-// Clients send the requests that cost the member most, all at the same time. Each is answered or
+// Clients send the requests that cost the member most, all at the same time. Each is served or
 // refused, and the member goes on. Afterwards it starts again with its state, and sends the state
 // to another member.
 //
@@ -47,11 +47,11 @@ type expensive struct {
 // are a million regions. CGROUP is a folder of a cgroup for the member, such as one with limited
 // memory.
 func TestExpensiveRequests(t *testing.T) {
-	e := expensive{scale: overloadFactor(t)}
+	e := expensiveLoad{scale: overloadFactor(t)}
 	c := prepareCluster(t, t.TempDir())
 	c.members = c.members[:1]
 	c.members[0].group = os.Getenv("CGROUP")
-	other := groupLike(t, c.members[0].group)
+	other := cloneCgroup(t, c.members[0].group)
 	c.startAll()
 	e.m = c.members[0]
 	e.m.knowsItsLimit(t)
@@ -68,19 +68,19 @@ func TestExpensiveRequests(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), waitLimit)
 	defer cancel()
 	cl := c.client()
-	honest := startHonest(ctx, cl)
+	honest := startProbeClient(ctx, cl)
 	var sending sync.WaitGroup
 	for name, send := range map[string]func(context.Context) error{
 		"a table named 200,000 times":       e.route,
 		"lists that nobody waits for":       e.abandonLists,
 		"lists without a limit":             e.listAll,
 		"the routes of all tables":          e.routeAll,
-		"questions about the whole cluster": e.survey,
+		"questions about the whole cluster": e.scan,
 		"waiters for one lock":              e.lock,
 		"results that nobody acknowledges":  e.keepResults,
 		"registrations with other ids":      e.register,
 		"tables that are never committed":   e.create,
-		"bodies that are sent byte by byte": e.dribble,
+		"bodies that are sent byte by byte": e.sendSlowBodies,
 	} {
 		sending.Go(func() {
 			began := time.Now()
@@ -118,7 +118,7 @@ func TestExpensiveRequests(t *testing.T) {
 }
 
 // check fails the test if the member has ended, or accepts no write.
-func (e expensive) check(t *testing.T, cl *client.Client, when string) {
+func (e expensiveLoad) check(t *testing.T, cl *client.Client, when string) {
 	t.Helper()
 	select {
 	case <-e.m.Done():
@@ -130,17 +130,17 @@ func (e expensive) check(t *testing.T, cl *client.Client, when string) {
 	}
 }
 
-// honest sends small requests, one after the other, and measures their time.
-type honest struct {
+// probeClient sends small requests, one after the other, and measures their time.
+type probeClient struct {
 	stop  context.CancelFunc
 	asked sync.WaitGroup
 	times []time.Duration
 	err   error
 }
 
-func startHonest(ctx context.Context, cl *client.Client) *honest {
+func startProbeClient(ctx context.Context, cl *client.Client) *probeClient {
 	ctx, cancel := context.WithCancel(ctx)
-	h := &honest{stop: cancel}
+	h := &probeClient{stop: cancel}
 	h.asked.Go(func() {
 		for n := 0; h.err == nil; n++ {
 			began, err := time.Now(), error(nil)
@@ -163,7 +163,7 @@ func startHonest(ctx context.Context, cl *client.Client) *honest {
 }
 
 // end stops the requests, and fails the test if one of them has failed.
-func (h *honest) end(t *testing.T) {
+func (h *probeClient) end(t *testing.T) {
 	t.Helper()
 	h.stop()
 	h.asked.Wait()
@@ -177,7 +177,7 @@ func (h *honest) end(t *testing.T) {
 }
 
 // fill creates nodes and tables, and keeps the nodes alive until the test ends.
-func (e expensive) fill(t *testing.T) {
+func (e expensiveLoad) fill(t *testing.T) {
 	t.Helper()
 	size := strconv.Itoa(20 * e.scale)
 	cmd := exec.CommandContext(t.Context(), metactl, "bench", "heartbeat", "--nodes", size, "--regions", size, "--regions-per-table", "10",
@@ -226,7 +226,7 @@ func each(n int, send func(i int) error) error {
 	return nil
 }
 
-func (e expensive) route(ctx context.Context) error {
+func (e expensiveLoad) route(ctx context.Context) error {
 	tables, err := metasrvpb.NewCatalogClient(e.conn).ListTables(ctx, &metasrvpb.ListTablesRequest{Limit: 1})
 	if err != nil {
 		return err
@@ -235,16 +235,16 @@ func (e expensive) route(ctx context.Context) error {
 	names := slices.Repeat([]*metasrvpb.TableName{tables.GetTables()[0].GetTableName()}, 20_000)
 	return each(10*e.scale, func(i int) error {
 		if i%10 == 0 {
-			return e.conn.Invoke(ctx, earlyRoute, &metasrvpb.RouteRequest{TableNames: names}, &emptypb.Empty{})
+			return e.conn.Invoke(ctx, greptimeRoute, &metasrvpb.RouteRequest{TableNames: names}, &emptypb.Empty{})
 		}
 		_, err := metasrvpb.NewRouterClient(e.conn).Route(ctx, &metasrvpb.RouteRequest{TableIds: ids})
 		return err
 	})
 }
 
-// routeAll asks for the largest answers that are sent, in both protocols: the routes of all tables,
-// and of half of them.
-func (e expensive) routeAll(ctx context.Context) error {
+// routeAll asks for the largest responses that are sent, in both protocols: the routes of all
+// tables, and of half of them.
+func (e expensiveLoad) routeAll(ctx context.Context) error {
 	tables, err := metasrvpb.NewCatalogClient(e.conn).ListTables(ctx, &metasrvpb.ListTablesRequest{View: metasrvpb.TableView_TABLE_VIEW_NAME})
 	if err != nil {
 		return err
@@ -253,16 +253,16 @@ func (e expensive) routeAll(ctx context.Context) error {
 	for _, table := range tables.GetTables() {
 		ids = append(ids, table.GetId())
 	}
-	methods := []string{metasrvpb.Router_Route_FullMethodName, earlyRoute}
+	methods := []string{metasrvpb.Router_Route_FullMethodName, greptimeRoute}
 	return each(4, func(i int) error {
-		// An empty message keeps the answer undecoded, so that this process needs little memory.
+		// An empty message keeps the response undecoded, so that this process needs little memory.
 		return e.conn.Invoke(ctx, methods[i%2], &metasrvpb.RouteRequest{TableIds: ids[:len(ids)/(1+i/2)]}, &emptypb.Empty{})
 	})
 }
 
-// survey sends small requests with small answers, for which the member looks at all nodes or
+// scan sends small requests with small responses, for which the member looks at all nodes or
 // regions.
-func (e expensive) survey(ctx context.Context) error {
+func (e expensiveLoad) scan(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	cluster := metasrvpb.NewClusterClient(e.conn)
@@ -279,22 +279,22 @@ func (e expensive) survey(ctx context.Context) error {
 	})
 }
 
-func (e expensive) abandonLists(ctx context.Context) error {
+func (e expensiveLoad) abandonLists(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
 	defer cancel()
 	return each(10*e.scale, func(int) error { return e.list(ctx) })
 }
 
-func (e expensive) listAll(ctx context.Context) error {
+func (e expensiveLoad) listAll(ctx context.Context) error {
 	return each(4, func(int) error { return e.list(ctx) })
 }
 
-func (e expensive) list(ctx context.Context) error {
+func (e expensiveLoad) list(ctx context.Context) error {
 	_, err := metasrvpb.NewClusterClient(e.conn).ListRegions(ctx, &metasrvpb.ListRegionsRequest{})
 	return err
 }
 
-func (e expensive) lock(ctx context.Context) error {
+func (e expensiveLoad) lock(ctx context.Context) error {
 	locks := metasrvpb.NewLockClient(e.conn)
 	return each(20*e.scale, func(int) error {
 		held, err := locks.Lock(ctx, &metasrvpb.LockRequest{Name: []byte("one"), ExpireSecs: 60})
@@ -306,7 +306,7 @@ func (e expensive) lock(ctx context.Context) error {
 }
 
 // keepResults sends small writes whose results have a large value.
-func (e expensive) keepResults(ctx context.Context) error {
+func (e expensiveLoad) keepResults(ctx context.Context) error {
 	store := metasrvpb.NewStoreClient(e.conn)
 	if _, err := store.Put(ctx, &metasrvpb.PutRequest{Key: []byte("large"), Value: make([]byte, 800<<10)}); err != nil {
 		return err
@@ -329,7 +329,7 @@ func (e expensive) keepResults(ctx context.Context) error {
 	})
 }
 
-func (e expensive) register(ctx context.Context) error {
+func (e expensiveLoad) register(ctx context.Context) error {
 	return each(20*e.scale, func(i int) error {
 		var refused error
 		for n := range 10 {
@@ -354,7 +354,7 @@ func (e expensive) register(ctx context.Context) error {
 	})
 }
 
-func (e expensive) create(ctx context.Context) error {
+func (e expensiveLoad) create(ctx context.Context) error {
 	return each(20*e.scale, func(i int) error {
 		_, err := metasrvpb.NewRouterClient(e.conn).Create(ctx, &metasrvpb.CreateRequest{
 			TableName:  &metasrvpb.TableName{CatalogName: "greptime", SchemaName: "public", TableName: fmt.Sprintf("unfinished%d", i)},
@@ -367,8 +367,8 @@ func (e expensive) create(ctx context.Context) error {
 	})
 }
 
-// dribble sends requests to the HTTP port whose bodies never end.
-func (e expensive) dribble(ctx context.Context) error {
+// sendSlowBodies sends requests to the HTTP port whose bodies never end.
+func (e expensiveLoad) sendSlowBodies(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	return each(20*e.scale, func(int) error {

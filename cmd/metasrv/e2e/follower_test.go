@@ -12,7 +12,7 @@ import (
 // Followers redirect writers and datanodes to the metasrv leader, and name its address.
 func TestFollowersRedirect(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, steady)
+	c := newCluster(t, stableLeaderFlag)
 	leader, follower := c.leader(), c.follower()
 	ctx, cancel := context.WithTimeout(t.Context(), waitLimit)
 	defer cancel()
@@ -34,9 +34,9 @@ func TestFollowersRedirect(t *testing.T) {
 	for name, call := range map[string]func() error{"Put": put, "Heartbeat": beat} {
 		eventually(t, name+" on a follower names the metasrv leader", func() bool { return leaderIn(call()) == leader.grpc })
 	}
-	answer, err := metasrvpb.NewHeartbeatClient(follower.conn).AskLeader(ctx, &metasrvpb.AskLeaderRequest{})
-	if err != nil || answer.Leader.GetAddr() != leader.grpc {
-		t.Errorf("AskLeader on a follower: %v, %v; want %s", answer, err, leader.grpc)
+	resp, err := metasrvpb.NewHeartbeatClient(follower.conn).AskLeader(ctx, &metasrvpb.AskLeaderRequest{})
+	if err != nil || resp.Leader.GetAddr() != leader.grpc {
+		t.Errorf("AskLeader on a follower: %v, %v; want %s", resp, err, leader.grpc)
 	}
 }
 
@@ -50,11 +50,11 @@ func leaderIn(err error) string {
 	return ""
 }
 
-// A follower answers a read with a minimal revision as soon as it has that revision. It answers a
+// A follower serves a read with a minimal revision as soon as it has that revision. It serves a
 // linearizable read with everything that was acknowledged before.
 func TestReadsOfAFollowerSeeWhatWasWritten(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, steady)
+	c := newCluster(t, stableLeaderFlag)
 	leader, follower := c.leader(), c.follower()
 	for _, value := range []string{"1", "2", "3"} {
 		written, err := metasrvpb.NewStoreClient(leader.conn).Put(t.Context(), &metasrvpb.PutRequest{Key: []byte("k"), Value: []byte(value)})

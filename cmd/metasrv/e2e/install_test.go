@@ -13,12 +13,12 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// A lagging member installs a snapshot while clients write. The watches on that member end, and
+// A lagging member installs a snapshot while clients write. The watches on that member stop, and
 // begin again. They must report the same changes as watches on a member that never lagged, with no
 // change missing or repeated.
 func TestWatchesAcrossASnapshotInstall(t *testing.T) {
 	// Two members must keep their metasrv leader, also while other tests keep the disk busy.
-	c := prepareCluster(t, t.TempDir(), "--log-entries", "256", steady)
+	c := prepareCluster(t, t.TempDir(), "--log-entries", "256", stableLeaderFlag)
 	l := newLinks(t, c.members)
 	for _, m := range c.members {
 		c.start(m)
@@ -34,11 +34,11 @@ func TestWatchesAcrossASnapshotInstall(t *testing.T) {
 	defer watching.Wait()
 	defer loading.Wait()
 	defer stop()
-	reach := func(what string, w topics, lives int, revision uint64) {
+	reach := func(what string, w topics, runs int, revision uint64) {
 		t.Helper()
 		eventually(t, what, func() bool {
 			n, upTo := w.reached()
-			return n >= lives && upTo >= revision
+			return n >= runs && upTo >= revision
 		})
 	}
 	whole := watchAll(ctx, t, leader, 0, &watching)
@@ -111,11 +111,11 @@ func droppedUpTo(messages string) (index uint64) {
 // written writes a key, and returns its revision.
 func written(t *testing.T, cl *client.Client) uint64 {
 	t.Helper()
-	answer, err := cl.Store().Put(t.Context(), &metasrvpb.PutRequest{Key: []byte("mark")}, client.Once())
+	resp, err := cl.Store().Put(t.Context(), &metasrvpb.PutRequest{Key: []byte("mark")}, client.Once())
 	if err != nil {
 		t.Fatal(err)
 	}
-	return answer.Header.Revision
+	return resp.Header.Revision
 }
 
 // loadAll changes everything that can be watched, until ctx ends.

@@ -18,8 +18,8 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// created has the tables whose creation was acknowledged.
-type created struct {
+// createdTables has the tables whose creation was acknowledged.
+type createdTables struct {
 	mu     sync.Mutex
 	tables map[string]*metasrvpb.Table
 }
@@ -33,7 +33,7 @@ func TestLeaderKilledWhileTablesAreCreated(t *testing.T) {
 	nodes := c.datanodes(cl, 3)
 	random := rand.New(rand.NewPCG(seed.One(t), 1))
 
-	acknowledged := &created{tables: map[string]*metasrvpb.Table{}}
+	acknowledged := &createdTables{tables: map[string]*metasrvpb.Table{}}
 	ctx, stop := context.WithCancel(t.Context())
 	var frontends sync.WaitGroup
 	for f := range 6 {
@@ -63,7 +63,7 @@ func TestLeaderKilledWhileTablesAreCreated(t *testing.T) {
 	checkTables(t, cl, acknowledged.tables)
 }
 
-func createOne(ctx context.Context, t *testing.T, cl *client.Client, nodes map[uint64]*clienttest.Datanode, name string, to *created) {
+func createOne(ctx context.Context, t *testing.T, cl *client.Client, nodes map[uint64]*clienttest.Datanode, name string, to *createdTables) {
 	request := clienttest.HashTable(name, 3, 2)
 	request.CreationTimeoutMs = 3000
 	table, err := clienttest.CreateTable(ctx, cl, nodes, request)
@@ -85,11 +85,11 @@ func checkTables(t *testing.T, cl *client.Client, acknowledged map[string]*metas
 	t.Helper()
 	var tables []*metasrvpb.Table
 	eventually(t, "no creation is under way", func() bool {
-		answer, err := cl.Catalog().ListTables(t.Context(), &metasrvpb.ListTablesRequest{AllStates: true})
+		resp, err := cl.Catalog().ListTables(t.Context(), &metasrvpb.ListTablesRequest{AllStates: true})
 		if err != nil {
 			return false
 		}
-		tables = answer.Tables
+		tables = resp.Tables
 		for _, table := range tables {
 			if table.State != metasrvpb.TableState_TABLE_STATE_PUBLIC {
 				return false
@@ -111,12 +111,12 @@ func checkTables(t *testing.T, cl *client.Client, acknowledged map[string]*metas
 			t.Errorf("table %s was acknowledged with id %d, there is %v", name, want.Id, got)
 			continue
 		}
-		answer, err := cl.Router().Route(t.Context(), &metasrvpb.RouteRequest{TableNames: []*metasrvpb.TableName{clienttest.TableName(name)}})
+		resp, err := cl.Router().Route(t.Context(), &metasrvpb.RouteRequest{TableNames: []*metasrvpb.TableName{clienttest.TableName(name)}})
 		if err != nil {
 			t.Errorf("route of %s: %v", name, err)
 			continue
 		}
-		checkRoute(t, name, answer.TableRoutes[0], regions)
+		checkRoute(t, name, resp.TableRoutes[0], regions)
 	}
 }
 
@@ -138,11 +138,11 @@ func checkRoute(t *testing.T, name string, route *metasrvpb.TableRoute, seen map
 	}
 }
 
-// If a frontend doesn't get its answer, it sends the request to the next metasrv leader with the
+// If a frontend doesn't get its response, it sends the request to the next metasrv leader with the
 // same request id. It then gets the first result.
 func TestRetryAcrossLeadersReturnsTheFirstResult(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, steady)
+	c := newCluster(t, stableLeaderFlag)
 	cl := c.client()
 	nodes := c.datanodes(cl, 2)
 	session, err := cl.Cluster().OpenSession(t.Context(), &metasrvpb.OpenSessionRequest{})
@@ -214,9 +214,9 @@ func TestRestartOfAllMembers(t *testing.T) {
 	if now := nodes[1].Incarnation(); now != incarnation {
 		t.Errorf("a datanode that went on got incarnation %d, it had %d", now, incarnation)
 	}
-	answer, err := cl.Catalog().ListTables(t.Context(), &metasrvpb.ListTablesRequest{})
-	if err != nil || len(answer.Tables) != 6 {
-		t.Errorf("%d tables, want 6: %v", len(answer.GetTables()), err)
+	resp, err := cl.Catalog().ListTables(t.Context(), &metasrvpb.ListTablesRequest{})
+	if err != nil || len(resp.Tables) != 6 {
+		t.Errorf("%d tables, want 6: %v", len(resp.GetTables()), err)
 	}
 }
 

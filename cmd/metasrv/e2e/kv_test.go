@@ -53,10 +53,10 @@ func TestMetactlKV(t *testing.T) {
 	}
 
 	out, err := command("", "get", "lock", "-o", "json").Output()
-	var answer struct {
+	var resp struct {
 		Kvs []struct{ Key, Value, CreateRevision, Version string }
 	}
-	if err := json.Unmarshal(out, &answer); err != nil || len(answer.Kvs) != 1 || answer.Kvs[0].Value != "bWluZQ==" || answer.Kvs[0].Version != "1" {
+	if err := json.Unmarshal(out, &resp); err != nil || len(resp.Kvs) != 1 || resp.Kvs[0].Value != "bWluZQ==" || resp.Kvs[0].Version != "1" {
 		t.Errorf("json: %s, %v", out, err)
 	}
 	lines, want := bufio.NewScanner(stdout), "PUT|config/a|1|PUT|config/a|1|config/a|two|lines|DELETE|config/a|two|lines|config/a"

@@ -15,7 +15,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// metactlMemory is the most memory that metactl may take, whatever the size of the cluster.
+// metactlMemory is the maximum memory that metactl may take, whatever the size of the cluster.
 const metactlMemory = 200 << 20
 
 // Operators must get whole lists from metactl, also from a large cluster. See TestExpensiveRequests
@@ -25,7 +25,7 @@ func TestLargeClusterIsShown(t *testing.T) {
 	c := prepareCluster(t, t.TempDir())
 	c.members = c.members[:1]
 	c.startAll()
-	e := expensive{m: c.members[0], scale: overloadFactor(t)}
+	e := expensiveLoad{m: c.members[0], scale: overloadFactor(t)}
 	e.fill(t)
 	stats, err := c.client().Cluster().Stats(t.Context(), &metasrvpb.StatsRequest{})
 	if err != nil {
@@ -78,7 +78,7 @@ func TestLargeClusterIsShown(t *testing.T) {
 			err = errors.Join(cmd.Wait(), ignoreEnd(err))
 			t.Logf("%d lines, the first after %s, all after %s, with %d MB",
 				lines, first.Round(time.Millisecond), time.Since(began).Round(time.Millisecond), memory>>20)
-			// With a single member, the cluster bears no failure.
+			// With a single member, the cluster tolerates no failure.
 			if degraded := test.command == "status" && cmd.ProcessState.ExitCode() == 3; err != nil && !degraded || lines < test.lines {
 				t.Errorf("%d lines, want %d; %v", lines, test.lines, err)
 			}

@@ -29,7 +29,7 @@ func TestLargeWritesOnSlowDisks(t *testing.T) {
 	}
 	// With these timeouts, the members can also wait for a processor. raftfsm has the same test
 	// with the usual ones, in simulated time.
-	c := prepareCluster(t, t.TempDir(), steady, "--disk-timeout", "30s")
+	c := prepareCluster(t, t.TempDir(), stableLeaderFlag, "--disk-timeout", "30s")
 	c.addSlowDisks(rand.New(rand.NewPCG(seed.One(t), 1)))
 	c.startAll()
 	for _, m := range c.members {
@@ -71,7 +71,7 @@ func TestLargeWritesOnSlowDisks(t *testing.T) {
 				stored++
 			case status.Code(err) == codes.ResourceExhausted && len(value) > 1:
 				refused.Add(1)
-				time.Sleep(time.Second / 2) // as the answer asks for
+				time.Sleep(time.Second / 2) // as the response asks for
 			default:
 				t.Errorf("put of %d bytes after %s: %v", len(value), time.Since(began), err)
 				return stored
@@ -101,11 +101,11 @@ func TestLargeWritesOnSlowDisks(t *testing.T) {
 		t.Errorf("datanode 1 was registered again: incarnation %d became %d", first, now)
 	}
 	for _, m := range c.members {
-		const most = 600 << 20
+		const maxBytes = 600 << 20
 		peak := peakMemory(t, m.PID())
 		t.Logf("%s needed %d MB", m.id, peak>>20)
-		if peak > most {
-			t.Errorf("%s needed %d MB, want at most %d", m.id, peak>>20, most>>20)
+		if peak > maxBytes {
+			t.Errorf("%s needed %d MB, want at most %d", m.id, peak>>20, maxBytes>>20)
 		}
 	}
 }

@@ -15,9 +15,9 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// guarded is a resource that a lock protects. It refuses a fencing token that isn't higher than all
-// earlier ones.
-type guarded struct {
+// fencedResource is a resource that a lock protects. It refuses a fencing token that isn't higher
+// than all earlier ones.
+type fencedResource struct {
 	mu     sync.Mutex
 	token  uint64
 	inside int
@@ -25,7 +25,7 @@ type guarded struct {
 }
 
 // The holder of the lock calls enter, and calls leave before it releases the lock.
-func (g *guarded) enter(t *testing.T, token uint64) {
+func (g *fencedResource) enter(t *testing.T, token uint64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if token <= g.token {
@@ -38,7 +38,7 @@ func (g *guarded) enter(t *testing.T, token uint64) {
 	g.writes++
 }
 
-func (g *guarded) leave() {
+func (g *fencedResource) leave() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.inside--
@@ -50,7 +50,7 @@ func TestLockIsHeldByOneAcrossKilledLeaders(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
 	const workers, turns = 4, 10
-	var g guarded
+	var g fencedResource
 	var work sync.WaitGroup
 	for i := range workers {
 		cl := c.client()
@@ -91,7 +91,7 @@ func TestLockIsHeldByOneAcrossKilledLeaders(t *testing.T) {
 	}
 }
 
-func (g *guarded) count() int {
+func (g *fencedResource) count() int {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.writes
@@ -197,20 +197,20 @@ func TestLockWithoutHolderIsWaitedFor(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	answer := make(chan error, 1)
+	resp := make(chan error, 1)
 	go func() {
 		_, err := cl.Locks().Lock(within(t), &metasrvpb.LockRequest{Name: []byte("x"), ExpireSecs: 60})
-		answer <- err
+		resp <- err
 	}()
 	select {
-	case err := <-answer:
+	case err := <-resp:
 		t.Fatalf("the call doesn't wait: %v", err)
 	case <-time.After(client.DefaultAttemptTimeout + time.Second):
 	}
 	if err := taken.Unlock(within(t)); err != nil {
 		t.Fatal(err)
 	}
-	if err := <-answer; err != nil {
+	if err := <-resp; err != nil {
 		t.Error(err)
 	}
 }

@@ -14,7 +14,7 @@ var binary, metactl string
 
 func TestMain(m *testing.M) {
 	if os.Getenv(filterVar) != "" {
-		fmt.Fprintln(os.Stderr, becomeFiltered())
+		fmt.Fprintln(os.Stderr, execFiltered())
 		os.Exit(1)
 	}
 	if flag.Parse(); testing.Short() {

@@ -47,12 +47,12 @@ func (w *writer) end(t *testing.T, cl *client.Client) {
 	if w.n == 0 {
 		t.Error("nothing was written")
 	}
-	answer, err := cl.Store().Range(t.Context(), &metasrvpb.RangeRequest{Key: []byte("w"), RangeEnd: []byte("x")})
+	resp, err := cl.Store().Range(t.Context(), &metasrvpb.RangeRequest{Key: []byte("w"), RangeEnd: []byte("x")})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(answer.Kvs) < w.n {
-		t.Errorf("%d keys are there, %d were acknowledged", len(answer.Kvs), w.n)
+	if len(resp.Kvs) < w.n {
+		t.Errorf("%d keys are there, %d were acknowledged", len(resp.Kvs), w.n)
 	}
 }
 

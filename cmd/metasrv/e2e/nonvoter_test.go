@@ -8,15 +8,16 @@ import (
 	"testing"
 )
 
-// The verdict follows a new member from its addition to its promotion, in metactl status and at
-// /v1/health.
-func TestVerdictOnANewMember(t *testing.T) {
+// The health status follows a new member from its addition to its promotion, in metactl status and
+// at /v1/health.
+func TestHealthOfANewMember(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
 	first := c.members[0]
-	// metactl gets only the endpoint of a founder, so it must find the new member by itself.
+	// metactl gets only the endpoint of an initial member, so it must find the new member by
+	// itself.
 	status := func() string { return statusAt(first) }
-	overHTTP := func() string { return verdictAt(first) }
+	overHTTP := func() string { return healthAt(first) }
 
 	m4 := c.newcomer("m4")
 	eventuallySays(t, func() string {
@@ -37,23 +38,23 @@ func TestVerdictOnANewMember(t *testing.T) {
 }
 
 // A member that waits to be added says so, and metactl status names it if it is an endpoint.
-func TestVerdictOnAMemberThatWaits(t *testing.T) {
+func TestHealthOfAMemberThatWaits(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
 	m4 := c.join("m4")
 	add := "metactl member add m4 --raft-addr " + m4.raft
 	eventuallySays(t, func() string { return statusAt(m4, c.members[0]) }, "degraded; 1 more member may fail", add)
-	eventuallySays(t, func() string { return verdictAt(m4) }, "unavailable", "member m4 takes no part in the cluster", add)
+	eventuallySays(t, func() string { return healthAt(m4) }, "unavailable", "member m4 takes no part in the cluster", add)
 }
 
 // statusAt returns all that metactl status prints with these members as its endpoints.
 func statusAt(members ...*member) string {
-	out, _ := (&cluster{members: members}).status() // the output has the verdict
+	out, _ := (&cluster{members: members}).status() // the output has the health status
 	return out
 }
 
-// verdictAt returns the verdict at /v1/health of a member as text, or the error.
-func verdictAt(m *member) string {
+// healthAt returns the health status at /v1/health of a member as text, or the error.
+func healthAt(m *member) string {
 	r, err := http.Get("http://" + m.http + "/v1/health")
 	if err != nil {
 		return err.Error()

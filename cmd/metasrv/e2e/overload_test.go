@@ -27,7 +27,7 @@ import (
 // overload has the load of a test. Its fields are numbers of one member.
 type overload struct {
 	connections, watches, requests int
-	// The senders stop after this many answered writes, if the duration is over too.
+	// The senders stop after this many completed writes, if the duration is over too.
 	writes   int64
 	duration time.Duration
 	// memory is the largest allowed size of the member, in bytes.
@@ -73,14 +73,14 @@ func TestOverload(t *testing.T) {
 	conns := load.connect(t, m.grpc)
 	load.watch(ctx, t, conns)
 	silence := longestSilence(ctx, t, cl)
-	answered, refused := load.send(ctx, t, conns, disk)
+	responded, refused := load.send(ctx, t, conns, disk)
 	longest := silence()
 	peak := peakMemory(t, m.PID())
 	t.Logf("%d connections, %d watches that read nothing, %d senders: %d requests answered and %d refused; "+
 		"peak memory %d MB, longest silence of a datanode %s",
-		load.connections, load.watches, load.requests, answered, refused, peak>>20, longest)
-	if answered == 0 || refused == 0 {
-		t.Errorf("%d requests were answered and %d refused, want some of both", answered, refused)
+		load.connections, load.watches, load.requests, responded, refused, peak>>20, longest)
+	if responded == 0 || refused == 0 {
+		t.Errorf("%d requests were answered and %d refused, want some of both", responded, refused)
 	}
 	if peak > load.memory && factor == 1 && load.duration == 0 {
 		t.Errorf("the member needed %d MB, want at most %d", peak>>20, load.memory>>20)
@@ -98,9 +98,9 @@ func (m *member) knowsItsLimit(t *testing.T) {
 	}
 }
 
-// groupLike creates a cgroup beside another one, with the same memory limit, and returns its
+// cloneCgroup creates a cgroup beside another one, with the same memory limit, and returns its
 // folder. It returns "" for "".
-func groupLike(t *testing.T, group string) string {
+func cloneCgroup(t *testing.T, group string) string {
 	t.Helper()
 	if group == "" {
 		return ""
@@ -163,7 +163,7 @@ func (o overload) watch(ctx context.Context, t *testing.T, conns []*grpc.ClientC
 
 // send sends the writes. Slow clients may not have overloaded the member by then. In that case send
 // slows the disk down, and continues with empty values that no watch sees.
-func (o overload) send(ctx context.Context, t *testing.T, conns []*grpc.ClientConn, disk *slowDisk) (answered, refused int64) {
+func (o overload) send(ctx context.Context, t *testing.T, conns []*grpc.ClientConn, disk *slowDisk) (responded, refused int64) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(ctx, o.duration+waitLimit)
 	defer cancel()

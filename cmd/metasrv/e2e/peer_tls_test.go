@@ -214,7 +214,8 @@ func TestChangeOfTheCA(t *testing.T) {
 	w.end(t, cl)
 }
 
-// With tokens only, no flag names the CA of the gRPC ports. Followers still forward early writes.
+// With tokens only, no flag names the CA of the gRPC ports. Followers still forward GreptimeDB
+// writes.
 func TestForwardingWithTokensOnly(t *testing.T) {
 	t.Parallel()
 	c := prepareCluster(t, t.TempDir(), "--auth", "--bootstrap-token-file", writeBootstrap(t))
@@ -232,7 +233,7 @@ func TestForwardingWithTokensOnly(t *testing.T) {
 	for _, m := range c.members {
 		eventually(t, "an early write at "+m.id, func() bool {
 			var put metasrvpb.PutResponse
-			err := m.conn.Invoke(caller{token: bootstrapToken}.with(t.Context()), earlyPackage+"Store/Put", &metasrvpb.PutRequest{Key: []byte("k")}, &put)
+			err := m.conn.Invoke(caller{token: bootstrapToken}.with(t.Context()), greptimePackage+"Store/Put", &metasrvpb.PutRequest{Key: []byte("k")}, &put)
 			return err == nil && put.GetHeader().GetError() == nil
 		})
 	}

@@ -12,7 +12,7 @@ import (
 // pipes.
 func TestSnapshotThroughPipes(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, steady)
+	c := newCluster(t, stableLeaderFlag)
 	saved, err := c.command("snapshot", "save", "-").Output()
 	if err != nil {
 		t.Fatal(err)

@@ -27,10 +27,10 @@ func TestProcessesTakeNoProxy(t *testing.T) {
 	}
 	c.startAll()
 	follower := c.follower()
-	answer := &metasrvpb.PutResponse{}
-	if err := follower.conn.Invoke(t.Context(), "/greptime.v1.meta.Store/Put", &metasrvpb.PutRequest{Key: []byte("k")}, answer); err != nil ||
-		answer.GetHeader().GetError() != nil {
-		t.Errorf("a forwarded request: %v, %v", answer.GetHeader(), err)
+	resp := &metasrvpb.PutResponse{}
+	if err := follower.conn.Invoke(t.Context(), "/greptime.v1.meta.Store/Put", &metasrvpb.PutRequest{Key: []byte("k")}, resp); err != nil ||
+		resp.GetHeader().GetError() != nil {
+		t.Errorf("a forwarded request: %v, %v", resp.GetHeader(), err)
 	}
 	if out, err := exec.Command(metactl, "member", "list", "--timeout", waitLimit.String(), "--endpoints", named(follower)).CombinedOutput(); err != nil {
 		t.Errorf("metactl: %v\n%s", err, out)

@@ -47,7 +47,7 @@ type recording struct {
 	last    scrape
 }
 
-// metrics returns what a member answers to Prometheus, or "" if it doesn't answer.
+// metrics returns a member's metrics page, or "" if it doesn't respond.
 func (m *member) metrics() string {
 	resp, err := http.Get("http://" + m.http + "/metrics")
 	if err != nil {

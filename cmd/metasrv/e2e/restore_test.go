@@ -46,8 +46,8 @@ func save(t *testing.T, cl *client.Client, path string) {
 	}
 }
 
-// alone starts one member, which becomes the only one of the cluster.
-func (c *cluster) alone(m *member) *client.Client {
+// startSingle starts one member, which becomes the only one of the cluster.
+func (c *cluster) startSingle(m *member) *client.Client {
 	c.t.Helper()
 	m.joins = true // its folder has all that it needs
 	c.start(m)
@@ -95,7 +95,7 @@ func TestRestoreKeepsWhatItDoesNotKnow(t *testing.T) {
 		t.Errorf("restore over a folder: %v\n%s", err, out)
 	}
 	first.dir = dir
-	restored := c.alone(first)
+	restored := c.startSingle(first)
 
 	unknown := func() int {
 		q, err := restored.Maintenance().Quarantine(t.Context(), &metasrvpb.QuarantineRequest{})
@@ -136,7 +136,7 @@ func TestRestoreKeepsWhatItDoesNotKnow(t *testing.T) {
 	})
 }
 
-// The majority is lost for ever. The last member becomes a cluster of one, after a person has typed
+// The majority is lost forever. The last member becomes a cluster of one, after a person has typed
 // the id of the cluster.
 func TestRecover(t *testing.T) {
 	t.Parallel()
@@ -171,10 +171,10 @@ func TestRecover(t *testing.T) {
 	if err != nil {
 		t.Fatalf("recover: %v\n%s", err, out)
 	}
-	recovered := c.alone(last)
-	answer, err := recovered.Store().Range(t.Context(), &metasrvpb.RangeRequest{Key: []byte("a"), RangeEnd: []byte("d")})
-	if err != nil || len(answer.Kvs) != 3 {
-		t.Errorf("%d keys are there, want 3: %v", len(answer.GetKvs()), err)
+	recovered := c.startSingle(last)
+	resp, err := recovered.Store().Range(t.Context(), &metasrvpb.RangeRequest{Key: []byte("a"), RangeEnd: []byte("d")})
+	if err != nil || len(resp.Kvs) != 3 {
+		t.Errorf("%d keys are there, want 3: %v", len(resp.GetKvs()), err)
 	}
 	for _, m := range c.members {
 		if m == last {

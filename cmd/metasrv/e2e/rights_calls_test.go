@@ -70,7 +70,7 @@ func (c *cluster) listRPCs() []string {
 	return rpcs
 }
 
-const earlyPackage = "/greptime.v1.meta."
+const greptimePackage = "/greptime.v1.meta."
 
 // callRPCs calls all RPCs of a member.
 func (who caller) callRPCs(t *testing.T, addr string, rpcs []string) {
@@ -86,13 +86,13 @@ func (who caller) callRPCs(t *testing.T, addr string, rpcs []string) {
 	defer conn.Close()
 	for _, method := range rpcs {
 		native := method
-		if name, early := strings.CutPrefix(method, earlyPackage); early {
+		if name, early := strings.CutPrefix(method, greptimePackage); early {
 			native = "/metasrv.v1." + name
 		}
 		code, message := who.call(t, conn, method)
 		forwarded := native != method && who.token == "" && who.role != 0 && strings.Contains(message, "can't forward a certificate")
 		refused := code == codes.Unauthenticated || code == codes.PermissionDenied || code == codes.Unavailable && who.token == "" && who.role == 0
-		if err := who.judge(native, refused, message); err != nil && !forwarded {
+		if err := who.checkResponse(native, refused, message); err != nil && !forwarded {
 			t.Errorf("%s: %v", method, err)
 		}
 	}
@@ -109,7 +109,7 @@ func (who caller) call(t *testing.T, conn *grpc.ClientConn, method string) (code
 	return code, message
 }
 
-// notReady is a part of the answer of a member that can't check a token now.
+// notReady is a part of the response of a member that can't check a token now.
 const notReady = "does not know the token"
 
 func (who caller) callOnce(t *testing.T, conn *grpc.ClientConn, method string) (codes.Code, string) {
@@ -126,15 +126,15 @@ func (who caller) callOnce(t *testing.T, conn *grpc.ClientConn, method string) (
 		_ = stream.CloseSend()
 		response := &emptypb.Empty{}
 		if err = stream.RecvMsg(response); err == nil {
-			return earlyError(response.ProtoReflect().GetUnknown())
+			return greptimeError(response.ProtoReflect().GetUnknown())
 		}
 	}
 	return status.Code(err), err.Error()
 }
 
-// earlyError returns the error in the header of a response. Only the early public protocol has
+// greptimeError returns the error in the header of a response. Only the GreptimeDB protocol has
 // errors there.
-func earlyError(response []byte) (codes.Code, string) {
+func greptimeError(response []byte) (codes.Code, string) {
 	number, kind, n := protowire.ConsumeTag(response)
 	if n < 0 || number != 1 || kind != protowire.BytesType {
 		return codes.OK, ""
@@ -169,9 +169,9 @@ func (who caller) callPaths(t *testing.T, web, profiler string) {
 			code, message = who.get(t, transport, scheme+addr+path)
 			return !strings.Contains(message, notReady)
 		})
-		// A health check that fails is an answer, too.
+		// A health check that fails is a response, too.
 		refused := code != http.StatusOK && !strings.Contains(message, "check failed")
-		if err := who.judge(method, refused, message); err != nil {
+		if err := who.checkResponse(method, refused, message); err != nil {
 			t.Errorf("%d: %v", code, err)
 		}
 	}
@@ -199,7 +199,7 @@ func (who caller) get(t *testing.T, transport *http.Transport, url string) (int,
 	return resp.StatusCode, string(body)
 }
 
-// callRaft asks the questions of the peer protocol. Only members may ask.
+// callRaft sends the requests of the peer protocol. Only members may ask.
 func (who caller) callRaft(t *testing.T, addr string) {
 	t.Helper()
 	peers := peernet.NewClient(func(ctx context.Context, addr string) (net.Conn, error) {
@@ -223,7 +223,7 @@ func (who caller) callRaft(t *testing.T, addr string) {
 			t.Errorf("%s: %v", questions.Get(i).Name(), err)
 		}
 		if !who.member {
-			return // the connection was refused, not the question
+			return // the connection was refused, not the request
 		}
 	}
 }

@@ -32,8 +32,8 @@ type caller struct {
 	member bool
 }
 
-// A cluster with certificates and roles answers nobody who has no right to ask. The test calls each
-// RPC, each HTTP path and each port of three members, and compares the answers with the table in
+// A cluster with certificates and roles refuses every unauthorized caller. The test calls each RPC,
+// each HTTP path and each port of three members, and compares the responses with the table in
 // auth/methods.go. Each refusal must say what the caller lacks.
 func TestRights(t *testing.T) {
 	ca := certstest.New(t)
@@ -139,9 +139,9 @@ func (who caller) with(ctx context.Context) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, "authorization", "Bearer "+who.token)
 }
 
-// judge returns an error if the answer to a method doesn't fit the rights of the caller. refused
-// says that the caller was refused, and message why.
-func (who caller) judge(method string, refused bool, message string) error {
+// checkResponse returns an error if the response to a method doesn't fit the rights of the caller.
+// refused says that the caller was refused, and message why.
+func (who caller) checkResponse(method string, refused bool, message string) error {
 	says := func(part string) bool { return strings.Contains(message, part) }
 	switch allowed := auth.MayCall(method); {
 	case auth.Open(method) && who.role == 0: // refused or not, by the certificate

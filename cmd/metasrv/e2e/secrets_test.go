@@ -43,7 +43,7 @@ func TestSecretsStaySecret(t *testing.T) {
 	if err := os.WriteFile(file, []byte(platformSecret), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	c := startChecked(t, "--log-level", "debug", "--platform-url", "http://127.0.0.1:1/"+urlPath+"?token="+urlToken, "--platform-secret-file", file,
+	c := startAuthCluster(t, "--log-level", "debug", "--platform-url", "http://127.0.0.1:1/"+urlPath+"?token="+urlToken, "--platform-secret-file", file,
 		"--backup-to", "s3://bucket/folder")
 	admin := c.metactl(bootstrapToken, "token", "create", "--role", "admin", "--name", "ann")
 	reader := c.metactl(admin, "token", "create", "--role", "reader", "--name", "bob")
@@ -149,7 +149,7 @@ func TestSecretsStaySecret(t *testing.T) {
 }
 
 // proclaim stores a value with an election.
-func (c *checked) proclaim(cl *client.Client) {
+func (c *authCluster) proclaim(cl *client.Client) {
 	c.t.Helper()
 	h, err := cl.OpenHolder(c.t.Context(), client.HolderConfig{Name: "candidate"})
 	if err != nil {
@@ -162,7 +162,7 @@ func (c *checked) proclaim(cl *client.Client) {
 }
 
 // registerWithAttribute registers a frontend that shares a secret with other nodes.
-func (c *checked) registerWithAttribute(cl *client.Client) {
+func (c *authCluster) registerWithAttribute(cl *client.Client) {
 	c.t.Helper()
 	ctx, end := context.WithCancel(c.t.Context())
 	registered := make(chan struct{}, 1)
@@ -187,7 +187,7 @@ func (c *checked) registerWithAttribute(cl *client.Client) {
 }
 
 // saveBundle unpacks a debug bundle beside the logs of the members, so that it is searched, too.
-func (c *checked) saveBundle(token string) {
+func (c *authCluster) saveBundle(token string) {
 	c.t.Helper()
 	archive := filepath.Join(c.t.TempDir(), "bundle.tar.gz")
 	for range 5 { // a member leaves out what takes it too long, as on a busy machine

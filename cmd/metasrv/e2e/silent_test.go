@@ -23,16 +23,16 @@ func TestExitCodesOfStatus(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
 	for _, step := range []struct {
-		code    int
-		verdict string
+		code         int
+		healthStatus string
 	}{{0, "healthy"}, {3, "degraded"}, {4, "unavailable"}} {
-		eventually(t, "the cluster is "+step.verdict, func() bool {
+		eventually(t, "the cluster is "+step.healthStatus, func() bool {
 			out, err := c.status()
 			code := 0
 			if failed, is := errors.AsType[*exec.ExitError](err); is {
 				code = failed.ExitCode()
 			}
-			return code == step.code && strings.Contains(out, step.verdict)
+			return code == step.code && strings.Contains(out, step.healthStatus)
 		})
 		if step.code < 4 {
 			c.kill(c.members[step.code/3])

@@ -18,7 +18,7 @@ import (
 )
 
 // slowDisk can delay the syncs of one process. The kernel notifies this process before each sync
-// (seccomp user notification), and waits for the answer. That needs no privileges.
+// (seccomp user notification), and waits for the response. That needs no privileges.
 type slowDisk struct {
 	// seed decides how long the slow syncs take.
 	seed uint64
@@ -81,7 +81,7 @@ func (d *slowDisk) start(t *testing.T, cmd *exec.Cmd) error {
 		}
 		return nil // the process runs, its disk is as fast as it can
 	}
-	go d.answer(questions) // ends with the process
+	go d.serve(questions) // ends with the process
 	return nil
 }
 
@@ -116,12 +116,12 @@ type (
 	}
 )
 
-// goOn tells the kernel to execute the system call (SECCOMP_USER_NOTIF_FLAG_CONTINUE).
-const goOn = 1
+// continueSyscall tells the kernel to execute the system call (SECCOMP_USER_NOTIF_FLAG_CONTINUE).
+const continueSyscall = 1
 
-// answer answers the kernel's questions about syncs. Each sync continues at once, or after a delay
-// while the disk is slow.
-func (d *slowDisk) answer(questions int) {
+// serve handles the kernel's notifications about syncs. Each sync continues at once, or after a
+// delay while the disk is slow.
+func (d *slowDisk) serve(questions int) {
 	defer func() { _ = unix.Close(questions) }()
 	for {
 		ready := []unix.PollFd{{Fd: int32(questions), Events: unix.POLLIN}}
@@ -136,7 +136,7 @@ func (d *slowDisk) answer(questions int) {
 			continue // the process was killed
 		}
 		if !d.slow.Load() {
-			control(questions, unix.SECCOMP_IOCTL_NOTIF_SEND, unsafe.Pointer(&reply{id: q[0], flags: goOn}))
+			control(questions, unix.SECCOMP_IOCTL_NOTIF_SEND, unsafe.Pointer(&reply{id: q[0], flags: continueSyscall}))
 			continue
 		}
 		random := rand.New(rand.NewPCG(d.seed, uint64(d.delayed.Add(1))))
@@ -146,7 +146,7 @@ func (d *slowDisk) answer(questions int) {
 			return
 		}
 		time.AfterFunc(wait, func() {
-			control(own, unix.SECCOMP_IOCTL_NOTIF_SEND, unsafe.Pointer(&reply{id: q[0], flags: goOn}))
+			control(own, unix.SECCOMP_IOCTL_NOTIF_SEND, unsafe.Pointer(&reply{id: q[0], flags: continueSyscall}))
 			_ = unix.Close(own)
 		})
 	}
@@ -157,9 +157,9 @@ func control(fd int, request uintptr, argument unsafe.Pointer) syscall.Errno {
 	return errno
 }
 
-// becomeFiltered installs the filter, sends the descriptor for notifications, and becomes the
+// execFiltered installs the filter, sends the descriptor for notifications, and becomes the
 // program.
-func becomeFiltered() error {
+func execFiltered() error {
 	runtime.LockOSThread() // the filter belongs to this thread, and to the program that the thread becomes
 	fd, err := installFilter()
 	if err == nil {

@@ -63,7 +63,7 @@ type soak struct {
 	random   *rand.Rand
 	duration time.Duration
 	conns    []*grpc.ClientConn
-	lives    []atomic.Int64
+	runs     []atomic.Int64
 	made     map[string]int
 	out      string
 	nodes    func(id uint64) uint64
@@ -76,7 +76,7 @@ func newSoak(t *testing.T) *soak {
 	}
 	s.random = rand.New(rand.NewPCG(s.seed, 0))
 	s.links = newLinks(t, s.members)
-	s.lives = make([]atomic.Int64, len(s.members))
+	s.runs = make([]atomic.Int64, len(s.members))
 	s.addSlowDisks(s.random)
 	// The proxies must know the processes before the first one connects.
 	for i := range s.members {
@@ -117,7 +117,7 @@ func (s *soak) connect(endpoints []string) {
 // begin starts a member.
 func (s *soak) begin(i int) {
 	m := s.members[i]
-	s.lives[i].Add(1)
+	s.runs[i].Add(1)
 	s.start(m)
 	s.links.Started(m.id, m.PID())
 }
@@ -127,7 +127,7 @@ func (s *soak) round(number int) *linear.Report {
 	var history linear.History
 	load := &workload.Config{
 		Seed: s.seed + uint64(number), History: &history, Client: s.library,
-		Workers: 8, Pause: 60 * time.Millisecond, Timeout: 3 * time.Second, Attempt: 600 * time.Millisecond,
+		Workers: 8, Pause: 60 * time.Millisecond, Timeout: 3 * time.Second, AttemptTimeout: 600 * time.Millisecond,
 		TableWorkers: 1, Incarnation: s.nodes, SessionTTL: raftfsm.DefaultSessionTTL,
 	}
 	for i := range 6 {
@@ -137,8 +137,8 @@ func (s *soak) round(number int) *linear.Report {
 		load.Tables = append(load.Tables, fmt.Sprintf("r%d_%c", number, 'a'+i))
 	}
 	for i, m := range s.members {
-		load.Members = append(load.Members, workload.Member{ID: m.id, Conn: s.conns[i], Life: func() string {
-			return fmt.Sprintf("%s life %d", m.id, s.lives[i].Load())
+		load.Members = append(load.Members, workload.Member{ID: m.id, Conn: s.conns[i], ProcessName: func() string {
+			return fmt.Sprintf("%s life %d", m.id, s.runs[i].Load())
 		}})
 	}
 	ctx, stop := context.WithTimeout(s.t.Context(), min(soakRound, s.duration))
@@ -267,8 +267,8 @@ func (s *soak) slowDisks(ctx context.Context, lasts time.Duration, members ...*m
 	sleep(ctx, lasts)
 }
 
-// leading returns the index of the metasrv leader, according to the first member that answers. If
-// no member answers, it returns the given index.
+// leading returns the index of the metasrv leader, according to the first member that responds. If
+// no member responds, it returns the given index.
 func (s *soak) leading(otherwise int) int {
 	for i := range s.conns {
 		ctx, cancel := context.WithTimeout(s.t.Context(), 300*time.Millisecond)

@@ -20,11 +20,11 @@ import (
 )
 
 // When the metasrv leader stops in an orderly way, it hands the leadership over before it ends
-// waiting calls. The answers to these calls name the successor. The client library repeats its
+// waiting calls. The responses to these calls name the successor. The client library repeats its
 // calls there. Callers that wait for a lock keep their places.
 func TestLeaderThatStopsHandsOverBeforeCallsEnd(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, steady)
+	c := newCluster(t, stableLeaderFlag)
 	cl := c.client()
 	queue := startQueue(t, c)
 	old := c.leader()
@@ -48,7 +48,7 @@ func TestLeaderThatStopsHandsOverBeforeCallsEnd(t *testing.T) {
 // A member without a possible successor can stop, too, and ends the calls that wait on it.
 func TestLastMemberStopsWhileCallsWait(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, steady)
+	c := newCluster(t, stableLeaderFlag)
 	old := c.leader()
 	waiting := startWaiting(t, c.client(), old)
 	for _, m := range c.members {
@@ -170,20 +170,20 @@ func (q *queue) release(t *testing.T) {
 	}
 }
 
-// waiting has calls that wait on one member, without the client library.
-type waiting struct {
+// waitingCalls has calls that wait on one member, without the client library.
+type waitingCalls struct {
 	lock  chan error
 	ended map[string]func() error
 	http  net.Conn
 }
 
-func startWaiting(t *testing.T, cl *client.Client, on *member) *waiting {
+func startWaiting(t *testing.T, cl *client.Client, on *member) *waitingCalls {
 	t.Helper()
 	has, wants := openHolder(t, cl, "has"), openHolder(t, cl, "wants")
 	if _, err := has.Lock(within(t), "taken"); err != nil {
 		t.Fatal(err)
 	}
-	w := &waiting{lock: make(chan error, 1), ended: map[string]func() error{}}
+	w := &waitingCalls{lock: make(chan error, 1), ended: map[string]func() error{}}
 	go func() {
 		_, err := metasrvpb.NewLockClient(on.conn).Lock(within(t), &metasrvpb.LockRequest{Name: []byte("taken"), Holder: wants.ID()})
 		w.lock <- err
@@ -221,7 +221,7 @@ func startWaiting(t *testing.T, cl *client.Client, on *member) *waiting {
 }
 
 // stream adds a stream that has received its first message.
-func (w *waiting) stream(t *testing.T, name string, receive func() error) {
+func (w *waitingCalls) stream(t *testing.T, name string, receive func() error) {
 	t.Helper()
 	if err := receive(); err != nil {
 		t.Fatalf("%s: %v", name, err)
@@ -235,10 +235,10 @@ func (w *waiting) stream(t *testing.T, name string, receive func() error) {
 	}
 }
 
-// end waits until the calls have ended, and checks their answers. If the member hands over, the
-// answer to the call that waits for a lock must name the successor. That shows that another member
-// led before the call ended.
-func (w *waiting) end(t *testing.T, handsOver *member) {
+// end waits until the calls have ended, and checks their responses. If the member hands over, the
+// response to the call that waits for a lock must name the successor. That shows that another
+// member led before the call ended.
+func (w *waitingCalls) end(t *testing.T, handsOver *member) {
 	t.Helper()
 	defer func() { _ = w.http.Close() }()
 	for name, receive := range w.ended {

@@ -19,7 +19,7 @@ import (
 func TestTraceOfAWrite(t *testing.T) {
 	received := tracingtest.Start(t, "grpc")
 	// With a long timeout, the same member leads until the end, also on a busy machine.
-	c := newCluster(t, steady, "--log-level", "debug")
+	c := newCluster(t, stableLeaderFlag, "--log-level", "debug")
 	leader, follower := c.leader(), c.follower()
 
 	const put, session = "metasrv.v1.Store/Put", "metasrv.v1.Cluster/OpenSession"
@@ -39,7 +39,7 @@ func TestTraceOfAWrite(t *testing.T) {
 		}
 	}, tracingtest.IsFirst, ways...)
 
-	// A follower forwards the requests of early clients.
+	// A follower forwards the requests of GreptimeDB clients.
 	const trace, parent = "0af7651916cd43dd8448eb211c80319c", "b7ad6b7169203331"
 	ctx := metadata.AppendToOutgoingContext(t.Context(), "traceparent", "00-"+trace+"-"+parent+"-01")
 	request := &metasrvpb.PutRequest{Key: []byte("secret-key"), Value: []byte("secret-value")}

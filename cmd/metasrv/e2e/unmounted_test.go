@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// The volume of a member is not mounted, and its command line names no other founders. The member
-// must not found a second cluster at its address.
+// The volume of a member is not mounted, and its command line names no other initial members. The
+// member must not bootstrap a second cluster at its address.
 func TestMemberWithoutItsVolume(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)

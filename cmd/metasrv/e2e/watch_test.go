@@ -112,7 +112,7 @@ func TestStoreWatchAcrossKilledMembers(t *testing.T) {
 	}
 	stop()
 	wg.Wait()
-	answer, err := cl.Store().Range(t.Context(), &metasrvpb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")})
+	resp, err := cl.Store().Range(t.Context(), &metasrvpb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -124,7 +124,7 @@ func TestStoreWatchAcrossKilledMembers(t *testing.T) {
 		if h.events == 0 {
 			t.Errorf("watcher %d saw no change", i)
 		}
-		for _, pair := range answer.Kvs {
+		for _, pair := range resp.Kvs {
 			// The writers may have continued after a watcher was stopped.
 			if got := h.values[string(pair.Key)]; pair.ModRevision <= h.revision && got != string(pair.Value) {
 				t.Errorf("watcher %d has %s=%s at revision %d, it is %s", i, pair.Key, got, h.revision, pair.Value)

@@ -29,28 +29,28 @@ type change struct {
 	gone       bool
 }
 
-// life is what a watch reported from one beginning to the next: everything at one revision, and all
-// later changes.
-type life struct {
+// watchRun is what a watch reported between two restarts: everything at one revision, and all later
+// changes.
+type watchRun struct {
 	listed     bool
 	from, upTo uint64
-	present    map[string]string
+	values     map[string]string
 	changes    []change
 }
 
-// at returns everything that existed at a revision of the life.
-func (l *life) at(revision uint64) map[string]string {
-	present := maps.Clone(l.present)
+// at returns everything that existed at a revision of the run.
+func (l *watchRun) at(revision uint64) map[string]string {
+	values := maps.Clone(l.values)
 	for _, c := range l.between(l.from, revision) {
-		if delete(present, c.key); !c.gone {
-			present[c.key] = c.value
+		if delete(values, c.key); !c.gone {
+			values[c.key] = c.value
 		}
 	}
-	return present
+	return values
 }
 
 // between returns the changes after one revision and up to another.
-func (l *life) between(after, upTo uint64) []change {
+func (l *watchRun) between(after, upTo uint64) []change {
 	var found []change
 	for _, c := range l.changes {
 		if c.revision > after && c.revision <= upTo {
@@ -60,27 +60,27 @@ func (l *life) between(after, upTo uint64) []change {
 	return found
 }
 
-// told is everything that one watch reported.
-type told struct {
-	mu    sync.Mutex
-	lives []*life
+// watchRecord is everything that one watch reported.
+type watchRecord struct {
+	mu   sync.Mutex
+	runs []*watchRun
 }
 
 // watchedAs returns a function that records the updates of a watch. read converts an event to a
 // change. The change's revision doesn't count while the watch lists what exists.
-func watchedAs[E any](to *told, read func(E) change) func(client.Update[E]) error {
+func watchedAs[E any](to *watchRecord, read func(E) change) func(client.Update[E]) error {
 	return func(u client.Update[E]) error {
 		to.mu.Lock()
 		defer to.mu.Unlock()
 		if u.Begins {
-			to.lives = append(to.lives, &life{present: map[string]string{}})
+			to.runs = append(to.runs, &watchRun{values: map[string]string{}})
 		}
-		l := to.lives[len(to.lives)-1]
+		l := to.runs[len(to.runs)-1]
 		for _, e := range u.Events {
 			if c := read(e); l.listed {
 				l.changes = append(l.changes, c)
 			} else {
-				l.present[c.key] = c.value
+				l.values[c.key] = c.value
 			}
 		}
 		if u.Complete {
@@ -94,29 +94,29 @@ func watchedAs[E any](to *told, read func(E) change) func(client.Update[E]) erro
 }
 
 // reached returns how often the watch began, and the revision up to which it is complete.
-func (w *told) reached() (lives int, revision uint64) {
+func (w *watchRecord) reached() (runs int, revision uint64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if len(w.lives) == 0 {
+	if len(w.runs) == 0 {
 		return 0, 0
 	}
-	return len(w.lives), w.lives[len(w.lives)-1].upTo
+	return len(w.runs), w.runs[len(w.runs)-1].upTo
 }
 
 // check compares a watch with another one that never lost its member.
-func (w *told) check(t *testing.T, whole *told) {
+func (w *watchRecord) check(t *testing.T, whole *watchRecord) {
 	t.Helper()
 	if n, _ := whole.reached(); n != 1 {
 		t.Fatalf("the watch that the others are compared with began %d times", n)
 	}
-	truth, before := whole.lives[0], uint64(0)
-	for i, l := range w.lives {
+	truth, before := whole.runs[0], uint64(0)
+	for i, l := range w.runs {
 		if l.from < before || l.from < truth.from {
 			t.Errorf("life %d began at revision %d, after all up to %d was told", i, l.from, before)
 		}
 		before = l.upTo
-		if want := truth.at(l.from); !maps.Equal(l.present, want) {
-			t.Errorf("life %d began with %d values at revision %d, there were %d, or others", i, len(l.present), l.from, len(want))
+		if want := truth.at(l.from); !maps.Equal(l.values, want) {
+			t.Errorf("life %d began with %d values at revision %d, there were %d, or others", i, len(l.values), l.from, len(want))
 		}
 		want := truth.between(l.from, l.upTo)
 		if !slices.Equal(l.changes, want) {
@@ -126,22 +126,22 @@ func (w *told) check(t *testing.T, whole *told) {
 }
 
 // topics has a watch for each kind of object that can be watched.
-type topics map[string]*told
+type topics map[string]*watchRecord
 
 // reached returns the lowest revision up to which all watches are complete, and the lowest number
 // of beginnings.
-func (w topics) reached() (lives int, revision uint64) {
-	lives, revision = math.MaxInt, math.MaxUint64
+func (w topics) reached() (runs int, revision uint64) {
+	runs, revision = math.MaxInt, math.MaxUint64
 	for _, one := range w {
 		n, upTo := one.reached()
-		lives, revision = min(lives, n), min(revision, upTo)
+		runs, revision = min(runs, n), min(revision, upTo)
 	}
-	return lives, revision
+	return runs, revision
 }
 
 // watchAll watches everything on one member until ctx ends. The watches begin with a state that has
-// at least the revision least.
-func watchAll(ctx context.Context, t *testing.T, m *member, least uint64, wg *sync.WaitGroup) topics {
+// at least the revision minRevision.
+func watchAll(ctx context.Context, t *testing.T, m *member, minRevision uint64, wg *sync.WaitGroup) topics {
 	// The client learns the other members, and would resume a watch there if this one is cut off.
 	dial := func(ctx context.Context, addr string) (net.Conn, error) {
 		if addr != m.grpc {
@@ -157,7 +157,7 @@ func watchAll(ctx context.Context, t *testing.T, m *member, least uint64, wg *sy
 	}
 	t.Cleanup(func() { _ = cl.Close() })
 	all := topics{"kv": {}, "catalog": {}, "nodes": {}, "routes": {}}
-	header := func() *metasrvpb.RequestHeader { return &metasrvpb.RequestHeader{MinRevision: least} }
+	header := func() *metasrvpb.RequestHeader { return &metasrvpb.RequestHeader{MinRevision: minRevision} }
 	run := func(topic string, watch func() error) {
 		wg.Go(func() {
 			if err := watch(); !errors.Is(err, context.Canceled) {
@@ -174,7 +174,7 @@ func watchAll(ctx context.Context, t *testing.T, m *member, least uint64, wg *sy
 	run("nodes", func() error {
 		return cl.WatchNodes(ctx, &metasrvpb.WatchNodesRequest{Header: header()}, watchedAs(all["nodes"], nodeChange))
 	})
-	run("routes", func() error { return followRoutes(ctx, cl, least, watchedAs(all["routes"], routeChange)) })
+	run("routes", func() error { return followRoutes(ctx, cl, minRevision, watchedAs(all["routes"], routeChange)) })
 	return all
 }
 
@@ -236,11 +236,11 @@ func catalogChange(e *metasrvpb.CatalogEvent) change {
 
 // followRoutes watches the routes like the client library's watches, and begins again when it is
 // told to.
-func followRoutes(ctx context.Context, cl *client.Client, least uint64, tell func(client.Update[*metasrvpb.RouteEvent]) error) error {
+func followRoutes(ctx context.Context, cl *client.Client, minRevision uint64, tell func(client.Update[*metasrvpb.RouteEvent]) error) error {
 	start := uint64(0)
 	for ctx.Err() == nil {
 		stream, err := cl.Router().Watch(ctx, &metasrvpb.WatchRoutesRequest{
-			StartRevision: start, Header: &metasrvpb.RequestHeader{MinRevision: least},
+			StartRevision: start, Header: &metasrvpb.RequestHeader{MinRevision: minRevision},
 		})
 		begins := start == 0
 		for err == nil {
@@ -250,7 +250,7 @@ func followRoutes(ctx context.Context, cl *client.Client, least uint64, tell fun
 			}
 			complete := m.GetRevision() > 0 || len(m.GetEvents()) == 0
 			if complete {
-				start, least = m.GetRevision()+1, m.GetRevision()
+				start, minRevision = m.GetRevision()+1, m.GetRevision()
 			}
 			_ = tell(client.Update[*metasrvpb.RouteEvent]{Begins: begins, Events: m.GetEvents(), Complete: complete, Revision: m.GetRevision()})
 			begins = false

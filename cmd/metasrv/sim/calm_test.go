@@ -14,10 +14,10 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/logstore"
 )
 
-// calm returns a schedule without random faults, for tests that make their own.
-func calm(founders, machines int) schedule {
+// withoutFaults returns a schedule without random faults, for tests that make their own.
+func withoutFaults(initialMembers, machines int) schedule {
 	s := schedule{
-		founders: founders, disks: make([]diskTimes, machines), retention: logstore.DefaultRetention(),
+		initialMembers: initialMembers, disks: make([]diskTimes, machines), retention: logstore.DefaultRetention(),
 		leader: -1, logStore: logstore.Bolt, sessionTTL: raftfsm.DefaultSessionTTL,
 	}
 	for range machines {
@@ -30,7 +30,7 @@ func calm(founders, machines int) schedule {
 func inCluster(t *testing.T, s schedule, test func(t *testing.T, c *cluster)) {
 	t.Helper()
 	s.seed = seed.One(t)
-	defer bound(s.seed, realLimit).Stop()
+	defer startWatchdog(s.seed, realLimit).Stop()
 	dir := filepath.Join(root, t.Name())
 	defer func() { _ = os.RemoveAll(dir) }()
 	synctest.Test(t, func(t *testing.T) {

@@ -55,15 +55,15 @@ type member struct {
 	ip string
 	// port is the raft port. It changes when the member gets another address.
 	port int
-	// mu guards id and life. They change only while busy is held, so its holder reads them without
-	// mu.
+	// mu guards id and restarts. They change only while busy is held, so its holder reads them
+	// without mu.
 	mu sync.Mutex
 	// id is the id of the member, "" while the machine has none.
 	id string
-	// life counts the earlier processes of the member.
-	life int
-	// ends counts the processes on the machine that have ended by themselves.
-	ends int
+	// restarts counts the earlier processes of the member.
+	restarts int
+	// exits counts the processes on the machine that have ended by themselves.
+	exits int
 	// server is nil while the member isn't running.
 	server *server.Server
 	config server.Config
@@ -101,10 +101,10 @@ func newCluster(t *testing.T, s schedule, dir string) *cluster {
 		m.conn = c.dial(m.grpc())
 	}
 	c.setLinks()
-	for _, m := range c.members[:s.founders] {
-		c.operator.name(m, founder)
+	for _, m := range c.members[:s.initialMembers] {
+		c.operator.assignMember(m, initial)
 	}
-	for i := range s.founders {
+	for i := range s.initialMembers {
 		c.start(i)
 	}
 	c.library = c.newLibrary()
@@ -152,18 +152,18 @@ func (c *cluster) newLibraryOf(endpoints ...string) *client.Client {
 	return cl
 }
 
-// lifeName returns the name of a member's present process.
-func (m *member) lifeName() string {
+// processName returns the name of a member's current process.
+func (m *member) processName() string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return fmt.Sprintf("%s%d", m.id, m.life)
+	return fmt.Sprintf("%s%d", m.id, m.restarts)
 }
 
 func (m *member) grpc() string { return m.ip + ":1" }
 func (m *member) raft() string { return fmt.Sprintf("%s:%d", m.ip, m.port) }
 
-// folder returns the data folder of a member's present process.
-func (c *cluster) folder(m *member) string { return filepath.Join(c.dir, m.lifeName()) }
+// folder returns the data folder of a member's current process.
+func (c *cluster) folder(m *member) string { return filepath.Join(c.dir, m.processName()) }
 
 // start starts a member with the data in its folder.
 func (c *cluster) start(i int) {
@@ -173,19 +173,19 @@ func (c *cluster) start(i int) {
 	cfg.NodeID, cfg.DataDir = m.id, c.folder(m)
 	cfg.GRPCAddr, cfg.RaftAddr, cfg.HTTPAddr = m.grpc(), m.raft(), m.ip+":3"
 	cfg.Insecure = true
-	if c.schedule.hidden {
+	if c.schedule.hidesAddresses {
 		cfg.AdvertiseGRPCAddr = fmt.Sprintf("172.17.0.%d:1", i+1)
 		c.net.Hold(clients, cfg.AdvertiseGRPCAddr)
 	}
 	cfg.Logger = logger()
-	if !c.schedule.watched {
+	if !c.schedule.detectsFailures {
 		cfg.SuspectAfter, cfg.DownAfter, cfg.RepairAfter = time.Hour, 2*time.Hour, 0
 	}
 	cfg.ShutdownTimeout = time.Second
 	cfg.Network, cfg.Listen = m.host, m.host.Listen
 	cfg.Timing, cfg.Log, cfg.LogStore = c.schedule.timing[i], c.schedule.retention, c.schedule.logStore
 	cfg.SessionTTL = c.schedule.sessionTTL
-	if c.schedule.ranked {
+	if c.schedule.hasPriorities {
 		cfg.LeaderPriority = new(uint32(i % 3))
 	}
 	if c.schedule.large {
@@ -201,10 +201,10 @@ func (c *cluster) start(i int) {
 	}
 	switch {
 	case c.operator.mayEnd(m.id, err):
-		c.logf("member %s does not start: %v", m.lifeName(), err)
+		c.logf("member %s does not start: %v", m.processName(), err)
 		return
 	case err != nil:
-		c.problem("member %s does not start: %v", m.lifeName(), err)
+		c.problem("member %s does not start: %v", m.processName(), err)
 		return
 	}
 	m.server, m.config = s, cfg
@@ -214,7 +214,7 @@ func (c *cluster) start(i int) {
 // logDisk returns the function that makes the calls to a member's log. It compares each write with
 // the logs of the other members.
 func (c *cluster) logDisk(m *member) func(logstore.Call, func() error) error {
-	folder, name := c.folder(m), m.lifeName()
+	folder, name := c.folder(m), m.processName()
 	return func(call logstore.Call, do func() error) error {
 		err := m.disk.call(call, do)
 		if err != nil {
@@ -238,17 +238,17 @@ func (c *cluster) supervise(i int, s *server.Server) {
 	m.busy.Lock()
 	defer m.busy.Unlock()
 	if m.server != s {
-		return // a fault was faster
+		return // a fault has stopped the member first
 	}
 	err := s.Node().Err()
-	c.logf("member %s ended by itself: %v", m.lifeName(), err)
+	c.logf("member %s ended by itself: %v", m.processName(), err)
 	removed := c.operator.mayEnd(m.id, err)
-	if !mayGiveUp(err) && !removed {
-		c.problem("member %s has failed: %v", m.lifeName(), err)
+	if !mayExit(err) && !removed {
+		c.problem("member %s has failed: %v", m.processName(), err)
 	}
 	c.crash(m)
-	if m.ends++; m.ends > maxEnds {
-		c.problem("member %s ends by itself again and again: %v", m.lifeName(), err)
+	if m.exits++; m.exits > maxExits {
+		c.problem("member %s ends by itself again and again: %v", m.processName(), err)
 		return
 	}
 	if !removed {
@@ -256,13 +256,13 @@ func (c *cluster) supervise(i int, s *server.Server) {
 	}
 }
 
-// maxEnds is how often a member is restarted after it has ended by itself. If a fault ends each of
+// maxExits is how often a member is restarted after it has ended by itself. If a fault ends each of
 // its processes at once, no simulated time would pass, and the schedule would never end.
-const maxEnds = 20
+const maxExits = 20
 
-// mayGiveUp reports whether a member may end with err. There is only one such error for members
-// with undamaged data.
-func mayGiveUp(err error) bool {
+// mayExit reports whether a member may stop with err. There is only one such error for members with
+// undamaged data.
+func mayExit(err error) bool {
 	return err != nil && strings.Contains(err.Error(), "raft can't go on from there without a restart")
 }
 
@@ -276,7 +276,7 @@ func (c *cluster) crash(m *member) {
 	old, server := c.folder(m), m.server
 	m.server = nil
 	m.mu.Lock()
-	m.life++
+	m.restarts++
 	m.mu.Unlock()
 	if err := copyFolder(c.folder(m), old); err != nil {
 		c.t.Error(err)
@@ -288,13 +288,13 @@ func (c *cluster) crash(m *member) {
 
 // stop stops a member in an orderly way.
 func (c *cluster) stop(m *member) {
-	if err := m.server.Close(); err != nil && !mayGiveUp(err) && !c.operator.mayEnd(m.id, err) {
-		c.problem("member %s does not end in order: %v", m.lifeName(), err)
+	if err := m.server.Close(); err != nil && !mayExit(err) && !c.operator.mayEnd(m.id, err) {
+		c.problem("member %s does not end in order: %v", m.processName(), err)
 	}
 	m.server = nil
 	old := c.folder(m)
 	m.mu.Lock()
-	m.life++
+	m.restarts++
 	m.mu.Unlock()
 	if err := os.Rename(old, c.folder(m)); err != nil {
 		c.t.Error(err)

@@ -52,14 +52,14 @@ func newDisk(seed, machine uint64, usual diskTimes) *disk {
 // write waits before and after it writes. So a member that crashes in between has a write that it
 // has not acknowledged.
 func (d *disk) write(do func() error) error {
-	least, most := time.Duration(0), d.usual.write
+	shortest, limit := time.Duration(0), d.usual.write
 	if d.slow.Load() {
-		least, most = minSync, maxSync
+		shortest, limit = minSync, maxSync
 	}
-	if most == 0 {
+	if limit == 0 {
 		return do()
 	}
-	total := least + d.upTo(most-least)
+	total := shortest + d.upTo(limit-shortest)
 	before := d.upTo(total)
 	time.Sleep(before)
 	err := do()
@@ -108,11 +108,11 @@ func (d *disk) refuses(call logstore.CallKind) bool {
 	return true
 }
 
-// upTo returns a random time between 0 and most.
-func (d *disk) upTo(most time.Duration) time.Duration {
+// upTo returns a random time between 0 and limit.
+func (d *disk) upTo(limit time.Duration) time.Duration {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return time.Duration(d.random.Int64N(int64(most) + 1))
+	return time.Duration(d.random.Int64N(int64(limit) + 1))
 }
 
 // calledBy reports whether a method of raft.Raft is on the call stack.

@@ -26,7 +26,7 @@ func (c *cluster) regionLoad(t *testing.T, region uint64) *metasrvpb.GetLoadResp
 // load.
 func withLoad(t *testing.T, test func(t *testing.T, c *cluster, region uint64, before *metasrvpb.GetLoadResponse)) {
 	t.Helper()
-	s := calm(3, 3)
+	s := withoutFaults(3, 3)
 	s.idle = 8 * time.Minute // the loads of regions are recorded after 10 minutes
 	inCluster(t, s, func(t *testing.T, c *cluster) {
 		node := clienttest.StartDatanode(t, c.library, 1)
@@ -51,7 +51,8 @@ func withLoad(t *testing.T, test func(t *testing.T, c *cluster, region uint64, b
 func (c *cluster) wantLoad(t *testing.T, event string, region uint64, before *metasrvpb.GetLoadResponse) {
 	t.Helper()
 	after := c.regionLoad(t, region)
-	// A restarted member that leads at once first gets the past from its file and from the others.
+	// A restarted member that leads at once first gets the load history from its file and from the
+	// others.
 	for began := time.Now(); after.GetPresent() == nil && time.Since(began) < 10*time.Second; time.Sleep(100 * time.Millisecond) {
 		after = c.regionLoad(t, region)
 	}
@@ -63,8 +64,8 @@ func (c *cluster) wantLoad(t *testing.T, event string, region uint64, before *me
 	}
 }
 
-// The past load outlives the metasrv leader that has recorded it, also if that member
-// restarts and leads again.
+// The load history outlives the metasrv leader that has recorded it, also if that member restarts
+// and leads again.
 func TestLoadOutlivesTheLeader(t *testing.T) {
 	withLoad(t, func(t *testing.T, c *cluster, region uint64, before *metasrvpb.GetLoadResponse) {
 		for range c.members {
@@ -80,7 +81,8 @@ func TestLoadOutlivesTheLeader(t *testing.T) {
 	})
 }
 
-// The past load outlives a restart of all members. They save it when they stop, and once a minute.
+// The load history outlives a restart of all members. They save it when they stop, and once a
+// minute.
 func TestLoadOutlivesAllMembers(t *testing.T) {
 	for event, test := range map[string]struct {
 		wait time.Duration

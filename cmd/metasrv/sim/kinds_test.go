@@ -9,8 +9,8 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/logstore"
 )
 
-// kind is a kind of fault.
-type kind struct {
+// faultKind is a kind of fault.
+type faultKind struct {
 	name string
 	make func(fault)
 	// deposes says that the fault affects the metasrv leader for so long that another one is
@@ -22,23 +22,23 @@ type kind struct {
 	starts bool
 }
 
-var changeOfMembers = kind{name: "change of the members", starts: true, make: func(f fault) { f.c.operator.change(f.ctx, f.random, f.i) }}
+var changeOfMembers = faultKind{name: "change of the members", starts: true, make: func(f fault) { f.c.operator.change(f.ctx, f.random, f.i) }}
 
 // refusedChange changes the members while the metasrv leader's disk has no space for the entry.
 // Only the first attempt finds no space.
-var refusedChange = kind{name: "refused change of the members", starts: true, make: func(f fault) {
+var refusedChange = faultKind{name: "refused change of the members", starts: true, make: func(f fault) {
 	leader := f.c.members[f.c.leader(f.i)]
 	leader.disk.refuse(1, logstore.WriteConfiguration)
 	defer leader.disk.refuse(0, logstore.WriteConfiguration)
 	f.c.operator.change(f.ctx, f.random, f.i)
 }}
 
-var movingPartition = kind{name: "moving partition", leads: true, make: movePartition}
+var movingPartition = faultKind{name: "moving partition", leads: true, make: movePartition}
 
-var kinds = []kind{
+var kinds = []faultKind{
 	{name: "crash", make: func(f fault) {
 		f.c.crash(f.m)
-		f.last()
+		f.awaitEnd()
 		f.c.start(f.i)
 	}},
 	{name: "crash and restart at once", make: func(f fault) {
@@ -47,13 +47,13 @@ var kinds = []kind{
 	}},
 	{name: "restart in order", make: func(f fault) {
 		f.c.stop(f.m)
-		f.last()
+		f.awaitEnd()
 		f.c.start(f.i)
 	}},
 	{name: "transfer of the leadership", make: func(f fault) { f.c.transfer(f.m) }},
 	{name: "cut from all", make: func(f fault) {
 		f.c.net.Cut(f.m.ip)
-		f.last()
+		f.awaitEnd()
 		f.c.net.Heal(f.m.ip)
 	}},
 	{name: "cut until another one leads", deposes: true, make: func(f fault) {
@@ -63,41 +63,41 @@ var kinds = []kind{
 	}},
 	{name: "loss to and from the members", deposes: true, make: func(f fault) {
 		defer f.c.hold(f.m, true, true, false)()
-		f.last()
+		f.awaitEnd()
 	}},
 	{name: "loss to the members", deposes: true, make: func(f fault) {
 		defer f.c.hold(f.m, true, false, false)()
-		f.last()
+		f.awaitEnd()
 	}},
 	{name: "loss from the members", make: func(f fault) {
 		defer f.c.hold(f.m, false, true, false)()
-		f.last()
+		f.awaitEnd()
 	}},
 	{name: "stop", make: func(f fault) {
 		defer f.c.hold(f.m, true, true, true)()
-		f.last()
+		f.awaitEnd()
 	}},
 	{name: "loss to one member", make: func(f fault) {
 		f.c.net.Hold(f.m.ip, f.peer.ip)
-		f.last()
+		f.awaitEnd()
 		f.c.net.Release(f.m.ip, f.peer.ip)
 	}},
 	{name: "loss to the clients", make: func(f fault) {
 		f.c.net.Hold(f.m.ip, clients)
-		f.last()
+		f.awaitEnd()
 		f.c.net.Release(f.m.ip, clients)
 	}},
 	{name: "partition", deposes: true, make: func(f fault) {
-		defer f.c.part(f.random, f.m, f.c.others(f.m)...)()
-		f.last()
+		defer f.c.partition(f.random, f.m, f.c.others(f.m)...)()
+		f.awaitEnd()
 	}},
 	movingPartition,
 	{name: "full disk", make: fullDisk},
-	{name: "slow disk", make: func(f fault) { f.c.slowDisks(f.last, f.m) }},
-	{name: "slow disk of each", make: func(f fault) { f.c.slowDisks(f.last, f.c.members...) }},
+	{name: "slow disk", make: func(f fault) { f.c.slowDisks(f.awaitEnd, f.m) }},
+	{name: "slow disk of each", make: func(f fault) { f.c.slowDisks(f.awaitEnd, f.c.members...) }},
 	{name: "slow link", make: func(f fault) {
 		f.c.net.Delay(f.m.ip, f.peer.ip, 80*time.Millisecond)
-		f.last()
+		f.awaitEnd()
 		f.c.net.Delay(f.m.ip, f.peer.ip, f.c.schedule.delay)
 	}},
 }
@@ -112,14 +112,14 @@ var kinds = []kind{
 func movePartition(f fault) {
 	c := f.c
 	others := slices.DeleteFunc(c.others(f.m), func(m *member) bool { return m == f.peer || c.operator.free(m) })
-	join := c.part(f.random, f.peer, f.m)
-	defer c.part(f.random, f.peer, others...)()
-	f.last()
-	heal := c.part(f.random, f.m, others...)
+	join := c.partition(f.random, f.peer, f.m)
+	defer c.partition(f.random, f.peer, others...)()
+	f.awaitEnd()
+	heal := c.partition(f.random, f.m, others...)
 	join()
 	var adding sync.WaitGroup
 	defer adding.Wait()
-	if c.schedule.operated {
+	if c.schedule.hasOperator {
 		adding.Go(func() { c.operator.addAt(f.ctx, f.m) })
 	}
 	c.awaitLeader(f.ctx, others)
@@ -128,9 +128,9 @@ func movePartition(f fault) {
 	c.transfer(others[f.random.IntN(len(others))])
 }
 
-// part cuts a member off from others. Connections hang, or are refused. The returned function ends
-// the cut.
-func (c *cluster) part(r *rand.Rand, m *member, others ...*member) (heal func()) {
+// partition cuts a member off from others. Connections hang, or are refused. The returned function
+// ends the cut.
+func (c *cluster) partition(r *rand.Rand, m *member, others ...*member) (heal func()) {
 	cut, undo := c.net.Hold, c.net.Release
 	if r.IntN(2) == 0 {
 		cut, undo = c.net.Refuse, c.net.Accept
@@ -150,7 +150,7 @@ func (c *cluster) part(r *rand.Rand, m *member, others ...*member) (heal func())
 func fullDisk(f fault) {
 	full := []*member{f.m}
 	if f.random.IntN(3) == 0 {
-		full = append(full, f.c.others(f.m)[:f.c.schedule.founders/2]...)
+		full = append(full, f.c.others(f.m)[:f.c.schedule.initialMembers/2]...)
 	}
 	var calls []logstore.CallKind
 	for call := logstore.WriteConfiguration; call < logstore.ReadEntry; call++ {
@@ -163,5 +163,5 @@ func fullDisk(f fault) {
 		m.disk.refuse(times, calls...)
 		defer m.disk.refuse(0, calls...)
 	}
-	f.last()
+	f.awaitEnd()
 }

@@ -16,8 +16,8 @@ import (
 // With the default settings, the next metasrv leader takes over before a lease ends. The region
 // accepts writes at all times, and its datanode never counts as dead.
 func TestTakeoverIsFasterThanALease(t *testing.T) {
-	s := calm(3, 3)
-	s.watched = true
+	s := withoutFaults(3, 3)
+	s.detectsFailures = true
 	inCluster(t, s, func(t *testing.T, c *cluster) {
 		cl, err := client.New(client.Config{
 			Endpoints: []string{c.members[0].grpc(), c.members[1].grpc(), c.members[2].grpc()}, DialOptions: c.dialOptions(),
@@ -83,9 +83,9 @@ func TestTakeoverIsFasterThanALease(t *testing.T) {
 			}
 		})
 		for range 15 {
-			answer, err := cl.Cluster().GetNode(ctx, &metasrvpb.GetNodeRequest{NodeId: 1})
-			if err != nil || answer.GetNode().GetState() == metasrvpb.NodeState_NODE_STATE_DOWN {
-				t.Fatalf("the datanode is %s, %v", answer.GetNode().GetState(), err)
+			resp, err := cl.Cluster().GetNode(ctx, &metasrvpb.GetNodeRequest{NodeId: 1})
+			if err != nil || resp.GetNode().GetState() == metasrvpb.NodeState_NODE_STATE_DOWN {
+				t.Fatalf("the datanode is %s, %v", resp.GetNode().GetState(), err)
 			}
 			time.Sleep(time.Second)
 		}

@@ -28,7 +28,7 @@ func openHolder(t *testing.T, cl *client.Client, ttl time.Duration) *client.Hold
 // The disks of all members are full for longer than a holder lives without renewals. It keeps its
 // lock.
 func TestFullDiskCostsNoLiveHolderItsLock(t *testing.T) {
-	inCluster(t, calm(3, 3), func(t *testing.T, c *cluster) {
+	inCluster(t, withoutFaults(3, 3), func(t *testing.T, c *cluster) {
 		const ttl = 5 * time.Second
 		put(t, c.library, "k")
 		h := openHolder(t, c.library, ttl)
@@ -94,10 +94,10 @@ func TestFullDiskCostsNoLiveHolderItsLock(t *testing.T) {
 }
 
 // If a holder disappears, the next candidate is elected soon after the holder's time to live.
-// Observers on every member see it. A change of the metasrv leader doesn't end an office whose
+// Observers on every member see it. A change of the metasrv leader doesn't end a won election whose
 // holder renews itself.
 func TestElectedOneIsReplaced(t *testing.T) {
-	inCluster(t, calm(3, 3), func(t *testing.T, c *cluster) {
+	inCluster(t, withoutFaults(3, 3), func(t *testing.T, c *cluster) {
 		const ttl = 5 * time.Second // longer than the election of a metasrv leader, which is not in the seed
 		put(t, c.library, "k")
 		gone := c.newLibrary()

@@ -17,8 +17,8 @@ type logMatching struct {
 	written map[entryID]writtenEntry
 	// terms has the terms of the entries in each folder's log.
 	terms map[string]map[uint64]uint64
-	// present has the present term of the member with each folder.
-	present map[string]uint64
+	// current has the current term of the member with each folder.
+	current map[string]uint64
 }
 
 type entryID struct{ index, term uint64 }
@@ -34,7 +34,7 @@ func (l *logMatching) copied(to, from string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if terms := l.terms[from]; terms != nil {
-		l.terms[to], l.present[to] = maps.Clone(terms), l.present[from]
+		l.terms[to], l.current[to] = maps.Clone(terms), l.current[from]
 	}
 }
 
@@ -44,7 +44,7 @@ func (l *logMatching) note(folder string, call logstore.Call) (wrong string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.written == nil {
-		l.written, l.terms, l.present = make(map[entryID]writtenEntry), make(map[string]map[uint64]uint64), make(map[string]uint64)
+		l.written, l.terms, l.current = make(map[entryID]writtenEntry), make(map[string]map[uint64]uint64), make(map[string]uint64)
 	}
 	own := l.terms[folder]
 	if own == nil {
@@ -57,13 +57,13 @@ func (l *logMatching) note(folder string, call logstore.Call) (wrong string) {
 		}
 	}
 	if call.Kind == logstore.WriteTerm {
-		l.present[folder] = call.Term
+		l.current[folder] = call.Term
 	}
 	for _, log := range call.Entries {
 		own[log.Index] = log.Term
 		id, now := entryID{log.Index, log.Term}, writtenEntry{data: string(log.Data), before: own[log.Index-1]}
 		was, seen := l.written[id]
-		switch term := l.present[folder]; {
+		switch term := l.current[folder]; {
 		case term != 0 && log.Term > term:
 			wrong = fmt.Sprintf("it has entry %d of term %d, and the member is in term %d", log.Index, log.Term, term)
 		case seen && was.data != now.data:

@@ -18,7 +18,7 @@ import (
 )
 
 // operator changes the members of the cluster, like a person with metactl. It remembers what the
-// answers have promised.
+// responses have promised.
 type operator struct {
 	c *cluster
 	// working is held during a change, because there is only one operator.
@@ -26,33 +26,32 @@ type operator struct {
 
 	mu    sync.Mutex
 	ids   int
-	known map[string]*standing
+	known map[string]*memberState
 }
 
-// standing is what the operator knows about a member from the answers.
-type standing struct {
-	founder bool
+// memberState is what the operator knows about a member from the responses.
+type memberState struct {
+	initial bool
 	// moved says that the member has had another raft address.
 	moved bool
-	in    answer
-	votes answer
+	in    tristate
+	votes tristate
 }
 
-// answer says whether the operator knows that something is so. It is unknown after a request with
-// an unknown outcome.
-type answer int
+// tristate is yes, no or unknown. It is unknown after a request with an unknown outcome.
+type tristate int
 
 const (
-	no answer = iota
+	no tristate = iota
 	yes
 	unknown
 )
 
-func (a answer) String() string { return [...]string{"no", "yes", "unknown"}[a] }
+func (a tristate) String() string { return [...]string{"no", "yes", "unknown"}[a] }
 
-// after returns the answer after a request that ended with err. A successful request changes it to
+// after returns the value after a request that ended with err. A successful request changes it to
 // becomes.
-func (a answer) after(becomes answer, err error) answer {
+func (a tristate) after(becomes tristate, err error) tristate {
 	switch {
 	case err == nil:
 		return becomes
@@ -72,27 +71,27 @@ func refused(err error) bool {
 }
 
 var (
-	founder  = standing{founder: true, in: yes, votes: yes}
-	stranger = standing{}
+	initial  = memberState{initial: true, in: yes, votes: yes}
+	stranger = memberState{}
 )
 
 func newOperator(c *cluster) *operator {
-	return &operator{c: c, working: make(lock, 1), known: map[string]*standing{}}
+	return &operator{c: c, working: make(lock, 1), known: map[string]*memberState{}}
 }
 
-// name assigns a new member to a machine.
-func (o *operator) name(m *member, s standing) {
+// assignMember assigns a new member to a machine.
+func (o *operator) assignMember(m *member, s memberState) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.id, m.life = string(rune('a'+o.ids)), 0
+	m.id, m.restarts = string(rune('a'+o.ids)), 0
 	o.ids++
 	o.known[m.id] = &s
 }
 
-// standing returns what the operator knows about a member.
-func (o *operator) standing(id string) standing {
+// stateOf returns what the operator knows about a member.
+func (o *operator) stateOf(id string) memberState {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if s := o.known[id]; s != nil {
@@ -108,28 +107,28 @@ func (o *operator) free(m *member) bool {
 	return m.id == ""
 }
 
-func (o *operator) note(id string, change func(*standing)) {
+func (o *operator) note(id string, change func(*memberState)) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	change(o.known[id])
 }
 
-// mayEnd reports whether a member may end with err, because it may have been removed.
+// mayEnd reports whether a member may stop with err, because it may have been removed.
 func (o *operator) mayEnd(id string, err error) bool {
-	return err != nil && o.standing(id).in != yes && strings.Contains(err.Error(), "was removed from the cluster")
+	return err != nil && o.stateOf(id).in != yes && strings.Contains(err.Error(), "was removed from the cluster")
 }
 
 // moved reports whether a machine's member has another raft address than at the start.
-func (o *operator) moved(m *member) bool { return o.standing(m.id).moved }
+func (o *operator) moved(m *member) bool { return o.stateOf(m.id).moved }
 
 // initialCluster returns the flags about the cluster with which a member starts.
 func (o *operator) initialCluster(m *member) (raftfsm.ClusterState, []raftfsm.Server) {
 	state := raftfsm.ClusterExisting
-	if o.standing(m.id).founder {
+	if o.stateOf(m.id).initial {
 		state = raftfsm.ClusterNew
 	}
 	var servers []raftfsm.Server
-	for _, other := range o.c.members[:o.c.schedule.founders] {
+	for _, other := range o.c.members[:o.c.schedule.initialMembers] {
 		other.mu.Lock()
 		servers = append(servers, raftfsm.Server{ID: other.id, RaftAddr: other.raft()})
 		other.mu.Unlock()
@@ -194,13 +193,13 @@ func (o *operator) addAt(ctx context.Context, at *member) {
 func (o *operator) addBy(i int, ask func(request) error) error {
 	m := o.c.members[i]
 	if m.server == nil {
-		o.name(m, stranger)
+		o.assignMember(m, stranger)
 	}
 	err := ask(func(ctx context.Context, cl metasrvpb.MaintenanceClient) error {
 		_, err := cl.AddMember(ctx, &metasrvpb.AddMemberRequest{Id: m.id, RaftAddr: m.raft()})
 		return err
 	})
-	o.note(m.id, func(s *standing) { s.in = s.in.after(yes, err) })
+	o.note(m.id, func(s *memberState) { s.in = s.in.after(yes, err) })
 	o.c.logf("add %s: %v", m.id, err)
 	if m.server == nil {
 		o.c.start(i)
@@ -214,7 +213,7 @@ func (o *operator) promote(ctx context.Context, r *rand.Rand, m *member) error {
 		_, err := cl.PromoteMember(ctx, &metasrvpb.PromoteMemberRequest{Id: m.id})
 		return err
 	})
-	o.note(m.id, func(s *standing) { s.votes = s.votes.after(yes, err) })
+	o.note(m.id, func(s *memberState) { s.votes = s.votes.after(yes, err) })
 	o.c.logf("promote %s: %v", m.id, err)
 	return err
 }
@@ -227,7 +226,7 @@ func (o *operator) remove(ctx context.Context, r *rand.Rand, m *member) error {
 		_, err := cl.RemoveMember(ctx, &metasrvpb.RemoveMemberRequest{Id: m.id, Shrink: shrink})
 		return err
 	})
-	o.note(m.id, func(s *standing) { s.in = s.in.after(no, err) })
+	o.note(m.id, func(s *memberState) { s.in = s.in.after(no, err) })
 	o.c.logf("remove %s: %v", m.id, err)
 	if err == nil && m.server != nil {
 		o.c.crash(m)
@@ -254,7 +253,7 @@ func (o *operator) update(ctx context.Context, r *rand.Rand, i int) error {
 		})
 		o.c.logf("update %s: %v", m.id, err)
 		if err == nil {
-			o.note(m.id, func(s *standing) { s.moved = true })
+			o.note(m.id, func(s *memberState) { s.moved = true })
 			o.c.start(i)
 			return nil
 		}
@@ -273,7 +272,7 @@ func (o *operator) change(ctx context.Context, r *rand.Rand, i int) {
 	}
 	defer o.working.Unlock()
 	m := o.c.members[i]
-	s := o.standing(m.id)
+	s := o.stateOf(m.id)
 	switch n := r.IntN(100); {
 	case m.server == nil || s.in != yes:
 		if o.add(ctx, r, i) == nil && n < 70 {

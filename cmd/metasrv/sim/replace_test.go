@@ -51,14 +51,14 @@ func read(ctx context.Context, c *client.Client) error {
 	return err
 }
 
-// Clients that know only the founding members find the cluster after each founder was replaced, and
-// after all members were restarted. One client is busy, and one has only a heartbeat stream. One
-// sends no requests meanwhile, and one knows only a single founder.
+// Clients that know only the initial members find the cluster after each initial member was
+// replaced, and after all members were restarted. One client is busy, and one has only a heartbeat
+// stream. One sends no requests meanwhile, and one knows only a single initial member.
 func TestClientsFollowMembersThatAreReplaced(t *testing.T) {
-	const founders = 3
-	inCluster(t, calm(founders, 2*founders), func(t *testing.T, c *cluster) {
+	const initialMembers = 3
+	inCluster(t, withoutFaults(initialMembers, 2*initialMembers), func(t *testing.T, c *cluster) {
 		var endpoints []string
-		for _, m := range c.members[:founders] {
+		for _, m := range c.members[:initialMembers] {
 			endpoints = append(endpoints, m.grpc())
 		}
 		clients := map[string]*client.Client{
@@ -73,19 +73,19 @@ func TestClientsFollowMembersThatAreReplaced(t *testing.T) {
 		}
 		node := clienttest.StartDatanode(t, clients["beating"], 1)
 		defer node.Stop()
-		for i, old := range c.members[:founders] {
-			c.replace(t, old, founders+i)
+		for i, old := range c.members[:initialMembers] {
+			c.replace(t, old, initialMembers+i)
 			time.Sleep(time.Minute)
 			if err := read(t.Context(), clients["busy"]); err != nil {
-				t.Fatalf("after founder %d was replaced: %v", i, err)
+				t.Fatalf("after initial member %d was replaced: %v", i, err)
 			}
 		}
-		for _, m := range c.members[founders:] {
+		for _, m := range c.members[initialMembers:] {
 			c.halt(m)
 		}
 		time.Sleep(time.Minute)
-		for i := range founders {
-			c.start(founders + i)
+		for i := range initialMembers {
+			c.start(initialMembers + i)
 		}
 		for name, cl := range clients {
 			if err := read(t.Context(), cl); err != nil {
@@ -93,11 +93,11 @@ func TestClientsFollowMembersThatAreReplaced(t *testing.T) {
 			}
 		}
 		time.Sleep(30 * time.Second)
-		answer, err := c.library.Cluster().GetNode(t.Context(), &metasrvpb.GetNodeRequest{NodeId: 1})
+		resp, err := c.library.Cluster().GetNode(t.Context(), &metasrvpb.GetNodeRequest{NodeId: 1})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if state := answer.GetNode().GetState(); state != metasrvpb.NodeState_NODE_STATE_LIVE {
+		if state := resp.GetNode().GetState(); state != metasrvpb.NodeState_NODE_STATE_LIVE {
 			t.Errorf("the datanode is %s", state)
 		}
 	})
@@ -110,7 +110,7 @@ func TestOneReachableEndpointIsEnough(t *testing.T) {
 		"cut off": func(c *cluster, m *member) { c.hold(m, true, true, false) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			inCluster(t, calm(3, 3), func(t *testing.T, c *cluster) {
+			inCluster(t, withoutFaults(3, 3), func(t *testing.T, c *cluster) {
 				put(t, c.library, "k") // the client finds a cluster that works, and needn't search for another member
 				cl := c.newLibraryOf(c.members[0].grpc())
 				defer func() { _ = cl.Close() }()
@@ -131,8 +131,8 @@ func TestOneReachableEndpointIsEnough(t *testing.T) {
 // If clients can't reach the addresses that members advertise, they lose no time there. They find
 // the next metasrv leader at their configured endpoints.
 func TestClientsOfHiddenMembers(t *testing.T) {
-	s := calm(3, 3)
-	s.hidden = true
+	s := withoutFaults(3, 3)
+	s.hidesAddresses = true
 	inCluster(t, s, func(t *testing.T, c *cluster) {
 		var endpoints []string
 		for _, m := range c.members {
@@ -164,7 +164,7 @@ func TestClientsOfHiddenMembers(t *testing.T) {
 
 // A member gets another raft address. Afterwards it forms a quorum with one other member.
 func TestMemberVotesAtItsNewAddress(t *testing.T) {
-	inCluster(t, calm(3, 3), func(t *testing.T, c *cluster) {
+	inCluster(t, withoutFaults(3, 3), func(t *testing.T, c *cluster) {
 		put(t, c.library, "k")
 		c.members[0].busy.Lock()
 		defer c.members[0].busy.Unlock()

@@ -19,15 +19,15 @@ type schedule struct {
 	// idle is the time before the members start.
 	idle time.Duration
 	seed uint64
-	// founders is the number of founding members. They run on the first machines.
-	founders int
+	// initialMembers is the number of initial members. They run on the first machines.
+	initialMembers int
 	// disks has the speed of the disk of each machine.
 	disks []diskTimes
 	// large says that reading the entries takes long, because they are large. Then none is cached
 	// in memory.
 	large bool
-	// operated says that an operator changes the members of the cluster.
-	operated bool
+	// hasOperator says that an operator changes the members of the cluster.
+	hasOperator bool
 	// timing has the speed of each machine's clock. A member with a slow clock notices late that it
 	// has lost the leadership, like a member that was paused.
 	timing    []raftfsm.Timing
@@ -40,21 +40,21 @@ type schedule struct {
 	logStore logstore.Kind
 	// sessionTTL is how long the cluster keeps an unused session.
 	sessionTTL time.Duration
-	// hidden says that clients can't reach the addresses that members advertise, as with
+	// hidesAddresses says that clients can't reach the addresses that members advertise, as with
 	// containers. They reach the members at other addresses.
-	hidden bool
-	// watched says that members find failed datanodes after the default times. Otherwise they wait
-	// for hours.
-	watched bool
-	// ranked says that the members have the leader priorities 0, 1, 2, 0, and so on.
-	ranked bool
+	hidesAddresses bool
+	// detectsFailures says that members find failed datanodes after the default times. Otherwise
+	// they wait for hours.
+	detectsFailures bool
+	// hasPriorities says that the members have the leader priorities 0, 1, 2, 0, and so on.
+	hasPriorities bool
 	// kinds has the kinds of faults in the schedule. A few kinds that repeat often lead to more
 	// combinations than many kinds.
-	kinds []kind
+	kinds []faultKind
 	// single says that each fault begins only after the previous one has ended.
 	single bool
-	// duration is the duration of the load. calm is the longest pause between two faults.
-	duration, calm time.Duration
+	// duration is the duration of the load. maxFaultPause is the longest pause between two faults.
+	duration, maxFaultPause time.Duration
 }
 
 // shortTTL is shorter than some faults.
@@ -62,7 +62,7 @@ const shortTTL = time.Second
 
 func newSchedule(seed uint64) schedule {
 	r := rand.New(rand.NewPCG(seed, 0))
-	s := schedule{seed: seed, founders: 3, duration: 3 * time.Second, calm: 500 * time.Millisecond, retention: logstore.DefaultRetention(), leader: -1}
+	s := schedule{seed: seed, initialMembers: 3, duration: 3 * time.Second, maxFaultPause: 500 * time.Millisecond, retention: logstore.DefaultRetention(), leader: -1}
 	s.sessionTTL = []time.Duration{raftfsm.DefaultSessionTTL, raftfsm.DefaultSessionTTL, shortTTL}[r.IntN(3)]
 	s.logStore = logstore.Bolt
 	if r.IntN(6) == 0 { // starting with this log store takes much time
@@ -70,10 +70,10 @@ func newSchedule(seed uint64) schedule {
 	}
 	s.large = r.IntN(6) == 0
 	if s.large || r.IntN(8) == 0 {
-		s.founders = 5
+		s.initialMembers = 5
 	}
-	machines := s.founders
-	if s.operated = s.large || r.IntN(3) == 0; s.operated {
+	machines := s.initialMembers
+	if s.hasOperator = s.large || r.IntN(3) == 0; s.hasOperator {
 		machines++
 	}
 	s.drawDisks(r, machines)
@@ -85,7 +85,7 @@ func newSchedule(seed uint64) schedule {
 		timing.PeerTimeout = 500 * time.Millisecond
 		if r.IntN(3) == 0 { // slow
 			timing.Heartbeat, timing.Election, timing.LeaderLease = 1200*time.Millisecond, 1200*time.Millisecond, 1200*time.Millisecond
-			if i < s.founders {
+			if i < s.initialMembers {
 				s.leader = i
 			}
 		}
@@ -106,7 +106,7 @@ func newSchedule(seed uint64) schedule {
 	if s.large { // slow reads need more time
 		s.kinds, s.duration = append(s.kinds, movingPartition), 2*s.duration
 	}
-	s.ranked = s.leader < 0 && r.IntN(3) == 0
+	s.hasPriorities = s.leader < 0 && r.IntN(3) == 0
 	return s
 }
 
@@ -117,7 +117,7 @@ func (s *schedule) drawDisks(r *rand.Rand, machines int) {
 	switch r.IntN(4) {
 	case 0: // all are fast
 	case 1: // one is slow
-		s.disks[r.IntN(s.founders)].write = slow
+		s.disks[r.IntN(s.initialMembers)].write = slow
 	case 2: // all are slow after an election
 		for i := range s.disks {
 			s.disks[i].firstOfTerm = slow
@@ -150,9 +150,9 @@ func (c *cluster) disturb(ctx context.Context) {
 	var faults sync.WaitGroup
 	defer faults.Wait()
 	for {
-		pause := time.Duration(r.Int64N(int64(c.schedule.calm)))
+		pause := time.Duration(r.Int64N(int64(c.schedule.maxFaultPause)))
 		i, kind, lasts := r.IntN(len(c.members)), c.schedule.kinds[r.IntN(len(c.schedule.kinds))], time.Duration(r.Int64N(int64(1500*time.Millisecond)))
-		if c.schedule.operated && r.IntN(4) == 0 {
+		if c.schedule.hasOperator && r.IntN(4) == 0 {
 			if kind = changeOfMembers; r.IntN(3) == 0 {
 				kind = refusedChange
 			}
@@ -178,7 +178,7 @@ func (c *cluster) disturb(ctx context.Context) {
 			f.m.busy.Unlock()
 			continue
 		}
-		c.logf("%s of %s for %s", kind.name, f.m.lifeName(), lasts)
+		c.logf("%s of %s for %s", kind.name, f.m.processName(), lasts)
 		faults.Go(func() {
 			defer f.m.busy.Unlock()
 			kind.make(f)
@@ -200,8 +200,8 @@ type fault struct {
 	lasts   time.Duration
 }
 
-// last waits until the fault must be undone.
-func (f *fault) last() { f.wait(f.lasts) }
+// awaitEnd waits until the fault must be undone.
+func (f *fault) awaitEnd() { f.wait(f.lasts) }
 
 func (f *fault) wait(d time.Duration) {
 	select {

@@ -75,7 +75,7 @@ func TestSchedules(t *testing.T) {
 // runSchedule runs one schedule, and fails the test if clients saw something wrong.
 func runSchedule(t *testing.T, s schedule) *linear.Report {
 	t.Helper()
-	r := judge(t, s)
+	r := runAndCheck(t, s)
 	if r.Failed() {
 		t.Errorf("seed %d: %s", s.seed, r)
 	}
@@ -85,14 +85,14 @@ func runSchedule(t *testing.T, s schedule) *linear.Report {
 	return r
 }
 
-// judge runs one schedule, and checks what its clients saw.
-func judge(t *testing.T, s schedule) *linear.Report {
+// runAndCheck runs one schedule, and checks what its clients saw.
+func runAndCheck(t *testing.T, s schedule) *linear.Report {
 	t.Helper()
 	dir := filepath.Join(root, fmt.Sprint(s.seed))
 	defer func() { _ = os.RemoveAll(dir) }()
 	var history linear.History
 	note(fmt.Sprint(s.seed))
-	defer bound(s.seed, realLimit).Stop()
+	defer startWatchdog(s.seed, realLimit).Stop()
 	var problems []string
 	synctest.Test(t, func(t *testing.T) { problems = simulate(t, s, dir, &history) })
 	r, err := linear.Check(history.Ops(), outDir(s.seed))
@@ -104,17 +104,17 @@ func judge(t *testing.T, s schedule) *linear.Report {
 }
 
 const (
-	// lifeLimit is the longest simulated time of a schedule. After it, a schedule that doesn't end
-	// panics instead of hanging.
-	lifeLimit = 10 * time.Minute
+	// simulatedLimit is the longest simulated time of a schedule. After it, a schedule that doesn't
+	// end panics instead of hanging.
+	simulatedLimit = 10 * time.Minute
 	// realLimit is the longest real time of a schedule, which usually takes less than a second.
 	// Simulated time stands still while a goroutine waits for a mutex, or computes without end.
 	realLimit = 5 * time.Minute
 )
 
-// bound ends the process if a schedule takes too long, and prints the stacks of all goroutines.
-// Call it outside of the simulated time.
-func bound(seed uint64, limit time.Duration) *time.Timer {
+// startWatchdog ends the process if a schedule takes too long, and prints the stacks of all
+// goroutines. Call it outside of the simulated time.
+func startWatchdog(seed uint64, limit time.Duration) *time.Timer {
 	return time.AfterFunc(limit, func() {
 		panic(fmt.Sprintf("seed %d: not ended after %s: look for a goroutine that waits for a sync.Mutex or runs", seed, limit))
 	})
@@ -122,7 +122,7 @@ func bound(seed uint64, limit time.Duration) *time.Timer {
 
 // simulate runs the whole life of a cluster. It returns the problems that its clients didn't see.
 func simulate(t *testing.T, s schedule, dir string, history *linear.History) (problems []string) {
-	limit := time.AfterFunc(lifeLimit, func() { panic(fmt.Sprintf("seed %d: not ended after %s of simulated time", s.seed, lifeLimit)) })
+	limit := time.AfterFunc(simulatedLimit, func() { panic(fmt.Sprintf("seed %d: not ended after %s of simulated time", s.seed, simulatedLimit)) })
 	defer limit.Stop()
 	c := newCluster(t, s, dir)
 	defer func() {
@@ -133,12 +133,12 @@ func simulate(t *testing.T, s schedule, dir string, history *linear.History) (pr
 	defer node.Stop()
 
 	load := &workload.Config{
-		Seed: s.seed, History: history, Client: c.library, Workers: 6, Pause: 60 * time.Millisecond, Timeout: 1500 * time.Millisecond, Attempt: 250 * time.Millisecond,
+		Seed: s.seed, History: history, Client: c.library, Workers: 6, Pause: 60 * time.Millisecond, Timeout: 1500 * time.Millisecond, AttemptTimeout: 250 * time.Millisecond,
 		Groups: []string{"g", "h"}, Tables: []string{"t", "u"}, TableWorkers: 1,
 		Incarnation: func(uint64) uint64 { return node.Incarnation() }, SessionTTL: s.sessionTTL,
 	}
 	for _, m := range c.members {
-		load.Members = append(load.Members, workload.Member{ID: m.id, Conn: m.conn, Life: m.lifeName})
+		load.Members = append(load.Members, workload.Member{ID: m.id, Conn: m.conn, ProcessName: m.processName})
 	}
 	if s.leader >= 0 {
 		c.transfer(c.members[s.leader])

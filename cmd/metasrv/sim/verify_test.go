@@ -27,15 +27,15 @@ const lateRemoval = 20 * time.Second
 func (c *cluster) verify(load *workload.Config) {
 	ctx, cancel := context.WithTimeout(c.t.Context(), time.Minute)
 	defer cancel()
-	if slices.ContainsFunc(c.members, func(m *member) bool { return m.server != nil && c.operator.standing(m.id).in != yes }) {
+	if slices.ContainsFunc(c.members, func(m *member) bool { return m.server != nil && c.operator.stateOf(m.id).in != yes }) {
 		time.Sleep(lateRemoval)
 	}
 	var listed []*metasrvpb.Member
 	c.await(ctx, func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 		defer cancel()
-		answer, err := metasrvpb.NewClusterClient(c.library).ListMembers(ctx, &metasrvpb.ListMembersRequest{})
-		listed = answer.GetMembers()
+		resp, err := metasrvpb.NewClusterClient(c.library).ListMembers(ctx, &metasrvpb.ListMembersRequest{})
+		listed = resp.GetMembers()
 		return err
 	})
 	if listed == nil {
@@ -51,7 +51,7 @@ func (c *cluster) verify(load *workload.Config) {
 			c.problem("member %s did not come back", m.id)
 			return
 		}
-		load.Members = append(load.Members, workload.Member{ID: m.id, Conn: m.conn, Life: m.lifeName})
+		load.Members = append(load.Members, workload.Member{ID: m.id, Conn: m.conn, ProcessName: m.processName})
 	}
 	if err := workload.Verify(ctx, load); err != nil {
 		c.problem("after all faults were undone: %v", err)
@@ -106,9 +106,9 @@ func (c *cluster) await(ctx context.Context, condition func(context.Context) err
 
 // noSessions returns an error while there are sessions. Nobody uses them any more.
 func (c *cluster) noSessions(ctx context.Context) error {
-	answer, err := metasrvpb.NewMaintenanceClient(c.library).Sessions(ctx, &metasrvpb.SessionsRequest{})
-	if err == nil && answer.GetOpen() > 0 {
-		err = fmt.Errorf("%d sessions do not expire", answer.GetOpen())
+	resp, err := metasrvpb.NewMaintenanceClient(c.library).Sessions(ctx, &metasrvpb.SessionsRequest{})
+	if err == nil && resp.GetOpen() > 0 {
+		err = fmt.Errorf("%d sessions do not expire", resp.GetOpen())
 	}
 	return err
 }
@@ -118,15 +118,15 @@ func (c *cluster) noSessions(ctx context.Context) error {
 func (c *cluster) sameState(ctx context.Context, members []*member) error {
 	var first *metasrvpb.StateHash
 	for _, m := range members {
-		answer, err := metasrvpb.NewMaintenanceClient(m.conn).Hash(ctx, &metasrvpb.HashRequest{})
-		switch present := answer.GetPresent(); {
+		resp, err := metasrvpb.NewMaintenanceClient(m.conn).Hash(ctx, &metasrvpb.HashRequest{})
+		switch current := resp.GetPresent(); {
 		case err != nil:
 			return fmt.Errorf("hash of member %s: %w", m.id, err)
 		case first == nil:
-			first = present
-		case first.GetIndex() != present.GetIndex():
-			return fmt.Errorf("member %s is at index %d, another one at %d", m.id, present.GetIndex(), first.GetIndex())
-		case first.GetHash() != present.GetHash():
+			first = current
+		case first.GetIndex() != current.GetIndex():
+			return fmt.Errorf("member %s is at index %d, another one at %d", m.id, current.GetIndex(), first.GetIndex())
+		case first.GetHash() != current.GetHash():
 			c.problem("member %s has another state at index %d than member %s", m.id, first.GetIndex(), members[0].id)
 		}
 	}

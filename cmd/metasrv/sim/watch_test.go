@@ -13,7 +13,7 @@ import (
 // If a member loses the other members, but not its clients, its watches continue at another member,
 // and so do the observers of elections. The member can be a follower or the metasrv leader.
 func TestWatchLeavesAMemberThatIsCutOff(t *testing.T) {
-	inCluster(t, calm(3, 3), func(t *testing.T, c *cluster) {
+	inCluster(t, withoutFaults(3, 3), func(t *testing.T, c *cluster) {
 		put(t, c.library, "first")
 		var events atomic.Int64
 		elected := make([]atomic.Value, len(c.members)) // for each observer, the value of the candidate
@@ -43,7 +43,7 @@ func TestWatchLeavesAMemberThatIsCutOff(t *testing.T) {
 			want := int64(len(c.members) * (i + 2))
 			put(t, c.library, m.id)
 			holder := elect(t, c.library, m.id)
-			const most = 20 * time.Second
+			const limit = 20 * time.Second
 			uninformed := func() (n int) {
 				for k := range elected {
 					if elected[k].Load() != m.id {
@@ -53,9 +53,9 @@ func TestWatchLeavesAMemberThatIsCutOff(t *testing.T) {
 				return n
 			}
 			for began := time.Now(); events.Load() < want || uninformed() > 0; time.Sleep(100 * time.Millisecond) {
-				if time.Since(began) > most {
+				if time.Since(began) > limit {
 					t.Fatalf("%s after a write and an election, while member %s is cut off, %d watches and %d observers have not told of them",
-						most, m.id, want-events.Load(), uninformed())
+						limit, m.id, want-events.Load(), uninformed())
 				}
 			}
 			if err := holder.Close(t.Context()); err != nil {

@@ -150,13 +150,13 @@ func (cp *Checkpointer) setUnflushed(u unflushed) {
 func (cp *Checkpointer) throttle() {
 	for cp.holdEntries.Load() {
 		cp.resumeMu.Lock()
-		room := cp.resume
+		resume := cp.resume
 		cp.resumeMu.Unlock()
 		if !cp.holdEntries.Load() {
 			return
 		}
 		select {
-		case <-room:
+		case <-resume:
 		case <-cp.failed: // no further checkpoint is taken, and the member is about to end
 			return
 		case <-cp.closing: // cp.stop would be too late: it is closed after raft has ended, and raft waits for this entry

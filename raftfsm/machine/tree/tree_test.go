@@ -201,8 +201,8 @@ func TestTreeLoadedInOrderIsFull(t *testing.T) {
 		}
 	}
 	count(tree.root)
-	if most := keys/pageKeys*11/10 + 10; pages > most {
-		t.Errorf("%d pages for %d keys, want at most %d", pages, keys, most)
+	if maxPages := keys/pageKeys*11/10 + 10; pages > maxPages {
+		t.Errorf("%d pages for %d keys, want at most %d", pages, keys, maxPages)
 	}
 	if size := unsafe.Sizeof(page{}); size > 1792 {
 		t.Errorf("a page has %d bytes: Go makes 2,048 of it", size)

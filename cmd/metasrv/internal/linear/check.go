@@ -17,7 +17,7 @@ type Report struct {
 	Illegal []string
 	// Undecided lists the parts whose check has reached the limit of steps.
 	Undecided []string
-	// Problems lists broken promises about revisions and ids.
+	// Problems lists violated guarantees for revisions and ids.
 	Problems []string
 	// Pages lists the files that show the illegal parts.
 	Pages []string
@@ -119,13 +119,13 @@ func checkWithin(ops []Op, limit int, dir string) (*Report, error) {
 	}
 	r.Problems = slices.Concat(checkIDs(ops), checkRevisions(ops), checkExpiries(ops))
 	if r.Failed() && dir != "" {
-		return r, r.list(ops, dir)
+		return r, r.writeOps(ops, dir)
 	}
 	return r, nil
 }
 
-// list writes all operations to a text file.
-func (r *Report) list(ops []Op, dir string) error {
+// writeOps writes all operations to a text file.
+func (r *Report) writeOps(ops []Op, dir string) error {
 	var b strings.Builder
 	for i := range ops {
 		op := &ops[i]
@@ -152,7 +152,7 @@ func (r *Report) check(name string, model porcupine.Model, ops []Op, limit int, 
 		alone := model
 		alone.Partition = nil
 		r.Parts++
-		switch decide(alone, part, limit) {
+		switch checkPart(alone, part, limit) {
 		case porcupine.Ok:
 			continue
 		case porcupine.Unknown:
@@ -176,8 +176,8 @@ func (r *Report) check(name string, model porcupine.Model, ops []Op, limit int, 
 	return nil
 }
 
-// decide checks one part. The result is Unknown if the search needs more than limit steps.
-func decide(model porcupine.Model, part []porcupine.Operation, limit int) porcupine.CheckResult {
+// checkPart checks one part. The result is Unknown if the search needs more than limit steps.
+func checkPart(model porcupine.Model, part []porcupine.Operation, limit int) porcupine.CheckResult {
 	steps, step := 0, model.Step
 	model.Step = func(state, in, out any) (bool, any) {
 		if steps++; steps > limit {

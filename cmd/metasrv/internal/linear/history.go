@@ -5,27 +5,27 @@ import (
 	"sync"
 )
 
-// Op is one operation of a client, with its answer.
+// Op is one operation of a client, with its response.
 type Op struct {
 	Client int
-	// Call and Return are the order of the calls and answers of all operations. If one operation
+	// Call and Return are the order of the calls and returns of all operations. If one operation
 	// returned before another was called, it comes first.
 	Call, Return int64
-	// In is a KVCall, TableCall, IDCall or Expiry. Out is the corresponding answer. It is nil if
+	// In is a KVCall, TableCall, IDCall or Expiry. Out is the corresponding response. It is nil if
 	// the outcome is unknown: the operation may have been executed, may still be executed, or
 	// never.
 	In, Out any
-	// Revision is the revision in the answer, or 0 if it has none.
+	// Revision is the revision in the response, or 0 if it has none.
 	Revision uint64
-	// Stale says that the answer may be old. MinRevision is the lowest revision that the answer may
-	// have.
+	// Stale says that the response may be old. MinRevision is the lowest revision that the response
+	// may have.
 	Stale       bool
 	MinRevision uint64
-	// Member identifies the process that answered. It changes with each start of a member.
+	// Member identifies the process that responded. It changes with each start of a member.
 	Member string
 }
 
-// Known reports whether the operation got an answer.
+// Known reports whether the operation got a response.
 func (o *Op) Known() bool { return o.Out != nil }
 
 // History collects operations. It is safe for concurrent use, and its zero value is ready to use.
@@ -35,7 +35,7 @@ type History struct {
 	ops   []Op
 }
 
-// Pending is an operation without an answer.
+// Pending is an operation without a response.
 type Pending struct {
 	h  *History
 	op Op
@@ -49,7 +49,7 @@ func (h *History) Begin(client int, in any) *Pending {
 	return &Pending{h: h, op: Op{Client: client, Call: h.clock, In: in}}
 }
 
-// End records the answer. If meta is not nil, it sets further fields of the operation.
+// End records the response. If meta is not nil, it sets further fields of the operation.
 func (p *Pending) End(out any, meta func(*Op)) {
 	p.h.mu.Lock()
 	defer p.h.mu.Unlock()

@@ -24,14 +24,14 @@ type Action struct {
 	Put, Delete, Move bool
 	Slot, To          int
 	Value             string
-	// Blind says that the answer doesn't have the previous values.
+	// Blind says that the response doesn't have the previous values.
 	Blind bool
 }
 
 // Compare is a condition on a key, or on all keys of a group (All).
 //
 //   - With a Value, the key must exist with this value. With Not, it must exist with another value.
-//     For All, at least one key must exist, and the condition must hold for every existing key.
+//     For All, at least one key must exist, and the condition must hold forevery existing key.
 //   - Without a Value, the key must be missing. With Not, it must exist. For All, every key must be
 //     missing. With Not, at least one must exist.
 type Compare struct {
@@ -68,10 +68,10 @@ type KVCall struct {
 	Name string
 }
 
-// KVAnswer is the answer to a KVCall. Else says which branch was executed. Found has, for each
+// KVResponse is the response to a KVCall. Else says which branch was executed. Found has, for each
 // action, the previous values of its slots. A move returns the value that it moves. If there is
 // none, it returns the value of To.
-type KVAnswer struct {
+type KVResponse struct {
 	Else  bool
 	Found []KVState
 }
@@ -86,26 +86,26 @@ func (c *KVCall) Writes() bool {
 	return false
 }
 
-// taken returns the actions of the branch that was executed.
-func (c *KVCall) taken(a *KVAnswer) []Action {
+// executedBranch returns the actions of the branch that was executed.
+func (c *KVCall) executedBranch(a *KVResponse) []Action {
 	if a.Else {
 		return c.Else
 	}
 	return c.Then
 }
 
-// run returns the state after the operation, and the answer.
-func (c *KVCall) run(s KVState) (KVState, KVAnswer) {
-	var answer KVAnswer
+// run returns the state after the operation, and the response.
+func (c *KVCall) run(s KVState) (KVState, KVResponse) {
+	var response KVResponse
 	for _, cmp := range c.Compare {
-		answer.Else = answer.Else || !cmp.holds(s)
+		response.Else = response.Else || !cmp.holds(s)
 	}
-	for _, a := range c.taken(&answer) {
+	for _, a := range c.executedBranch(&response) {
 		var found KVState
 		s, found = a.run(s)
-		answer.Found = append(answer.Found, found)
+		response.Found = append(response.Found, found)
 	}
-	return s, answer
+	return s, response
 }
 
 // run returns the state after the action, and the values that the action returns.
@@ -136,11 +136,11 @@ func (a Action) run(s KVState) (after, found KVState) {
 	return after, found
 }
 
-// Known returns the values that a client knows after an answer. before has the values that it knew
+// Known returns the values that a client knows after a response. before has the values that it knew
 // earlier.
-func (c *KVCall) Known(before KVState, answer KVAnswer) KVState {
-	for i, a := range c.taken(&answer) {
-		for slot, value := range answer.Found[i] {
+func (c *KVCall) Known(before KVState, response KVResponse) KVState {
+	for i, a := range c.executedBranch(&response) {
+		for slot, value := range response.Found[i] {
 			if covers(a.Slot, slot) && !a.Blind || value != "" {
 				before[slot] = value
 			}
@@ -150,7 +150,7 @@ func (c *KVCall) Known(before KVState, answer KVAnswer) KVState {
 	return before
 }
 
-func (a *KVAnswer) equal(b *KVAnswer) bool {
+func (a *KVResponse) equal(b *KVResponse) bool {
 	if a.Else != b.Else || len(a.Found) != len(b.Found) {
 		return false
 	}
@@ -162,11 +162,11 @@ func (a *KVAnswer) equal(b *KVAnswer) bool {
 	return true
 }
 
-// changed reports whether an operation with an answer has changed anything, as far as the answer
+// changed reports whether an operation with a response has changed anything, as far as the response
 // says.
-func changed(c *KVCall, answer *KVAnswer) bool {
-	for i, a := range c.taken(answer) {
-		switch found := answer.Found[i]; {
+func changed(c *KVCall, response *KVResponse) bool {
+	for i, a := range c.executedBranch(response) {
+		switch found := response.Found[i]; {
 		case a.Put, a.Delete && (a.Blind || found != KVState{}), a.Move && a.Slot != a.To && found[a.Slot] != "":
 			return true
 		}
@@ -180,16 +180,16 @@ var kvModel = porcupine.Model{
 	Init:      func() any { return KVState{} },
 	Step: func(s, in, out any) (bool, any) {
 		call := in.(KVCall)
-		after, answer := call.run(s.(KVState))
+		after, response := call.run(s.(KVState))
 		if out == nil {
 			return true, after
 		}
-		got := out.(KVAnswer)
-		return answer.equal(&got), after
+		got := out.(KVResponse)
+		return response.equal(&got), after
 	},
 	DescribeOperation: func(in, out any) string {
 		call := in.(KVCall)
-		return call.String() + " → " + describeAnswer(out)
+		return call.String() + " → " + describeResponse(out)
 	},
 	DescribeState: func(s any) string { return s.(KVState).String() },
 }
@@ -248,11 +248,11 @@ func slotName(slot int) string {
 	return fmt.Sprint(slot)
 }
 
-func describeAnswer(out any) string {
+func describeResponse(out any) string {
 	if out == nil {
 		return "?"
 	}
-	a := out.(KVAnswer)
+	a := out.(KVResponse)
 	branch := ""
 	if a.Else {
 		branch = "else "

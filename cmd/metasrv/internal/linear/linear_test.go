@@ -17,8 +17,8 @@ func put(value string) KVCall {
 
 func get() KVCall { return KVCall{Name: "get", Group: "g", Then: []Action{{}}} }
 
-func found(values ...string) KVAnswer {
-	var a KVAnswer
+func found(values ...string) KVResponse {
+	var a KVResponse
 	for _, v := range values {
 		a.Found = append(a.Found, KVState{v})
 	}
@@ -95,13 +95,13 @@ func TestHistories(t *testing.T) {
 		}, "two changes have revision 1"},
 		{"a transaction", func(s *script) {
 			txn := KVCall{Name: "txn", Group: "g", Compare: []Compare{{0, "", false}}, Then: []Action{{Put: true, Value: "1"}, {Slot: All}}, Else: []Action{{Slot: All}}}
-			s.do(txn, KVAnswer{Found: []KVState{{""}, {"1"}}}, at(1, "a"))
-			s.do(txn, KVAnswer{Else: true, Found: []KVState{{"1"}}}, at(1, "a"))
+			s.do(txn, KVResponse{Found: []KVState{{""}, {"1"}}}, at(1, "a"))
+			s.do(txn, KVResponse{Else: true, Found: []KVState{{"1"}}}, at(1, "a"))
 		}, ""},
 		{"a transaction by half", func(s *script) {
 			txn := KVCall{Name: "txn", Group: "g", Then: []Action{{Put: true, Value: "1"}, {Put: true, Slot: 1, Value: "2"}}}
-			s.do(txn, KVAnswer{Found: []KVState{{}, {}}}, at(1, "a"))
-			s.do(KVCall{Name: "range", Group: "g", Then: []Action{{Slot: All}}}, KVAnswer{Found: []KVState{{"1", ""}}}, at(1, "a"))
+			s.do(txn, KVResponse{Found: []KVState{{}, {}}}, at(1, "a"))
+			s.do(KVCall{Name: "range", Group: "g", Then: []Action{{Slot: All}}}, KVResponse{Found: []KVState{{"1", ""}}}, at(1, "a"))
 		}, "not linearizable"},
 		{"a session that expires in time", func(s *script) {
 			s.do(Expiry{Session: 4, Idle: time.Second, TTL: time.Second}, struct{}{}, nil)
@@ -121,7 +121,7 @@ func TestHistories(t *testing.T) {
 				{Compare{All, "1", false}, true}, {Compare{All, "2", false}, false}, {Compare{All, "", false}, false}, {Compare{All, "", true}, true},
 			} {
 				read := KVCall{Name: "txn", Group: "g", Compare: []Compare{c.compare}, Then: []Action{{}}, Else: []Action{{}}}
-				s.do(read, KVAnswer{Else: !c.holds, Found: []KVState{{"1"}}}, at(1, "a"))
+				s.do(read, KVResponse{Else: !c.holds, Found: []KVState{{"1"}}}, at(1, "a"))
 			}
 		}, ""},
 		{"a move", func(s *script) {
@@ -129,37 +129,37 @@ func TestHistories(t *testing.T) {
 			s.do(move, found(""), at(0, "a"))
 			s.do(put("1"), found(""), at(1, "a"))
 			s.do(move, found("1"), at(2, "a"))
-			s.do(move, KVAnswer{Found: []KVState{{"", "1"}}}, at(2, "a"))
-			s.do(KVCall{Name: "move-value", Group: "g", Then: []Action{{Move: true, Slot: 1, To: 1}}}, KVAnswer{Found: []KVState{{"", "1"}}}, at(2, "a"))
-			s.do(KVCall{Name: "range", Group: "g", Then: []Action{{Slot: All}}}, KVAnswer{Found: []KVState{{"", "1"}}}, at(2, "a"))
+			s.do(move, KVResponse{Found: []KVState{{"", "1"}}}, at(2, "a"))
+			s.do(KVCall{Name: "move-value", Group: "g", Then: []Action{{Move: true, Slot: 1, To: 1}}}, KVResponse{Found: []KVState{{"", "1"}}}, at(2, "a"))
+			s.do(KVCall{Name: "range", Group: "g", Then: []Action{{Slot: All}}}, KVResponse{Found: []KVState{{"", "1"}}}, at(2, "a"))
 		}, ""},
 		{"a move that leaves the old key", func(s *script) {
 			s.do(put("1"), found(""), at(1, "a"))
 			s.do(KVCall{Name: "move-value", Group: "g", Then: []Action{{Move: true, To: 1}}}, found("1"), at(2, "a"))
-			s.do(KVCall{Name: "range", Group: "g", Then: []Action{{Slot: All}}}, KVAnswer{Found: []KVState{{"1", "1"}}}, at(2, "a"))
+			s.do(KVCall{Name: "range", Group: "g", Then: []Action{{Slot: All}}}, KVResponse{Found: []KVState{{"1", "1"}}}, at(2, "a"))
 		}, "not linearizable"},
 		{"the life of a table", func(s *script) {
-			s.do(TableCall{Op: CreateTable, Name: "t"}, TableAnswer{ID: 1024}, nil)
-			s.do(TableCall{Op: GetTable, Name: "t"}, TableAnswer{Refused: true}, nil)
-			s.do(TableCall{Op: CreateTable, Name: "t"}, TableAnswer{Refused: true}, nil)
-			s.do(TableCall{Op: CommitTable, Name: "t", ID: 1024}, TableAnswer{ID: 1024}, nil)
-			s.do(TableCall{Op: GetTable, Name: "t"}, TableAnswer{ID: 1024}, nil)
+			s.do(TableCall{Op: CreateTable, Name: "t"}, TableResponse{ID: 1024}, nil)
+			s.do(TableCall{Op: GetTable, Name: "t"}, TableResponse{Refused: true}, nil)
+			s.do(TableCall{Op: CreateTable, Name: "t"}, TableResponse{Refused: true}, nil)
+			s.do(TableCall{Op: CommitTable, Name: "t", ID: 1024}, TableResponse{ID: 1024}, nil)
+			s.do(TableCall{Op: GetTable, Name: "t"}, TableResponse{ID: 1024}, nil)
 			s.Begin(2, TableCall{Op: DropTable, Name: "t"}).Unknown()
-			s.do(TableCall{Op: CreateTable, Name: "t"}, TableAnswer{ID: 1025}, nil)
-			s.do(TableCall{Op: CommitTable, Name: "t", ID: 1024}, TableAnswer{Refused: true}, nil)
-			s.do(TableCall{Op: AbortTable, Name: "t", ID: 1025}, TableAnswer{ID: 1025}, nil)
+			s.do(TableCall{Op: CreateTable, Name: "t"}, TableResponse{ID: 1025}, nil)
+			s.do(TableCall{Op: CommitTable, Name: "t", ID: 1024}, TableResponse{Refused: true}, nil)
+			s.do(TableCall{Op: AbortTable, Name: "t", ID: 1025}, TableResponse{ID: 1025}, nil)
 		}, ""},
 		{"a name given twice", func(s *script) {
-			s.do(TableCall{Op: CreateTable, Name: "t"}, TableAnswer{ID: 1024}, nil)
-			s.do(TableCall{Op: CreateTable, Name: "t"}, TableAnswer{ID: 1025}, nil)
+			s.do(TableCall{Op: CreateTable, Name: "t"}, TableResponse{ID: 1024}, nil)
+			s.do(TableCall{Op: CreateTable, Name: "t"}, TableResponse{ID: 1025}, nil)
 		}, "not linearizable: tables t"},
 		{"an id twice", func(s *script) {
-			s.do(IDCall{"session"}, IDAnswer{4}, nil)
-			s.do(IDCall{"session"}, IDAnswer{4}, nil)
+			s.do(IDCall{"session"}, IDResponse{4}, nil)
+			s.do(IDCall{"session"}, IDResponse{4}, nil)
 		}, "session 4 was given out twice"},
 		{"ids out of order", func(s *script) {
-			s.do(IDCall{"session"}, IDAnswer{4}, nil)
-			s.do(IDCall{"session"}, IDAnswer{2}, nil)
+			s.do(IDCall{"session"}, IDResponse{4}, nil)
+			s.do(IDCall{"session"}, IDResponse{2}, nil)
 		}, "session 2 was given out after 4"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
@@ -195,7 +195,7 @@ func TestUndecidedParts(t *testing.T) {
 			for client := 0; i < test.hard && client < 30; client++ { // each subset of them must be tried
 				s.Begin(2+client, TableCall{Op: DropTable, Name: "t"}).Unknown()
 			}
-			s.do(TableCall{Op: GetTable, Name: "t"}, TableAnswer{Refused: i >= test.hard}, nil)
+			s.do(TableCall{Op: GetTable, Name: "t"}, TableResponse{Refused: i >= test.hard}, nil)
 			r, err := checkWithin(s.Ops(), 1000, "")
 			if err != nil || r.Failed() {
 				t.Fatalf("report %v, %v", r, err)
@@ -228,8 +228,8 @@ func TestIllegalHistoriesAreShown(t *testing.T) {
 	}
 }
 
-// After an answer, a client knows the values that the answer has.
-func TestKnownAfterAnAnswer(t *testing.T) {
+// After a response, a client knows the values that the response has.
+func TestKnownAfterAResponse(t *testing.T) {
 	before := KVState{"1", "2", "3"}
 	for _, test := range []struct {
 		action Action
@@ -244,7 +244,7 @@ func TestKnownAfterAnAnswer(t *testing.T) {
 		{Action{Move: true, To: 1}, KVState{"", "7"}, KVState{"", "7", "3"}},
 	} {
 		call := KVCall{Then: []Action{test.action}}
-		if got := call.Known(before, KVAnswer{Found: []KVState{test.found}}); got != test.want {
+		if got := call.Known(before, KVResponse{Found: []KVState{test.found}}); got != test.want {
 			t.Errorf("%s with the answer %s: %s, want %s", &call, test.found, got, test.want)
 		}
 	}

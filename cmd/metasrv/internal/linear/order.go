@@ -10,8 +10,8 @@ import (
 // outside the history may get some of them.
 type IDCall struct{ Sequence string }
 
-// IDAnswer is the number that a client got.
-type IDAnswer struct{ ID uint64 }
+// IDResponse is the number that a client got.
+type IDResponse struct{ ID uint64 }
 
 // checkIDs returns the problems with the numbers of all sequences.
 func checkIDs(ops []Op) (problems []string) {
@@ -22,7 +22,7 @@ func checkIDs(ops []Op) (problems []string) {
 		}
 	}
 	for name, given := range sequences {
-		id := func(op *Op) uint64 { return op.Out.(IDAnswer).ID }
+		id := func(op *Op) uint64 { return op.Out.(IDResponse).ID }
 		owner := map[uint64]bool{}
 		for _, op := range given {
 			if owner[id(&op)] {
@@ -30,7 +30,7 @@ func checkIDs(ops []Op) (problems []string) {
 			}
 			owner[id(&op)] = true
 		}
-		problems = append(problems, inOrder(given, func(before, after *Op) string {
+		problems = append(problems, checkOrder(given, func(before, after *Op) string {
 			if id(before) < id(after) {
 				return ""
 			}
@@ -40,9 +40,9 @@ func checkIDs(ops []Op) (problems []string) {
 	return problems
 }
 
-// inOrder compares each operation with an earlier one. Of the operations that returned before it
+// checkOrder compares each operation with an earlier one. Of the operations that returned before it
 // was called, it takes the one with the highest rank. It returns the problems that compare reports.
-func inOrder(ops []Op, compare func(before, after *Op) string, rank func(*Op) uint64) (problems []string) {
+func checkOrder(ops []Op, compare func(before, after *Op) string, rank func(*Op) uint64) (problems []string) {
 	byCall, byReturn := slices.Clone(ops), slices.Clone(ops)
 	slices.SortFunc(byCall, func(a, b Op) int { return int(a.Call - b.Call) })
 	slices.SortFunc(byReturn, func(a, b Op) int { return int(a.Return - b.Return) })
@@ -65,9 +65,9 @@ func inOrder(ops []Op, compare func(before, after *Op) string, rank func(*Op) ui
 	return problems
 }
 
-// checkRevisions returns the problems with the revisions in answers. The revisions of linearizable
-// operations must rise with time, and so must the revisions from one member. Answers must respect
-// min_revision. No two changes may have the same revision.
+// checkRevisions returns the problems with the revisions in responses. The revisions of
+// linearizable operations must rise with time, and so must the revisions from one member. Responses
+// must respect min_revision. No two changes may have the same revision.
 func checkRevisions(ops []Op) (problems []string) {
 	var linearizable []Op
 	members := map[string][]Op{}
@@ -96,7 +96,7 @@ func checkRevisions(ops []Op) (problems []string) {
 		changes[op.Revision] = op
 	}
 	revision := func(op *Op) uint64 { return op.Revision }
-	problems = append(problems, inOrder(linearizable, func(before, after *Op) string {
+	problems = append(problems, checkOrder(linearizable, func(before, after *Op) string {
 		if before.Revision < after.Revision || before.Revision == after.Revision && !madeRevision(after) {
 			return ""
 		}
@@ -104,7 +104,7 @@ func checkRevisions(ops []Op) (problems []string) {
 			after.Revision, before.Revision, describe(before), before.Member, describe(after), after.Member)
 	}, revision)...)
 	for member, reads := range members {
-		problems = append(problems, inOrder(reads, func(before, after *Op) string {
+		problems = append(problems, checkOrder(reads, func(before, after *Op) string {
 			if before.Revision <= after.Revision {
 				return ""
 			}
@@ -120,8 +120,8 @@ func madeRevision(op *Op) bool {
 	if !ok {
 		return false
 	}
-	answer := op.Out.(KVAnswer)
-	return changed(&call, &answer)
+	response := op.Out.(KVResponse)
+	return changed(&call, &response)
 }
 
 func describe(op *Op) string {
@@ -145,7 +145,7 @@ func byRevision(ops []Op) []Op {
 		}
 	}
 	slices.SortFunc(known, func(a, b Op) int { return int(a.Return - b.Return) })
-	reached := make([]uint64, len(known)) // the highest revision in the answers up to each index
+	reached := make([]uint64, len(known)) // the highest revision in the responses up to each index
 	for i, op := range known {
 		reached[i] = op.Revision
 		if i > 0 {

@@ -11,12 +11,12 @@ type TableOp string
 
 // The operations on tables.
 const (
-	// CreateTable reserves the name. The answer has the table's id.
+	// CreateTable reserves the name. The response has the table's id.
 	CreateTable TableOp = "create"
 	// CommitTable makes the table with an id public. AbortTable ends its creation.
 	CommitTable TableOp = "commit"
 	AbortTable  TableOp = "abort"
-	// DropTable drops the public table with the name. The answer has its id.
+	// DropTable drops the public table with the name. The response has its id.
 	DropTable TableOp = "drop"
 	// GetTable reads the public table with the name.
 	GetTable TableOp = "get"
@@ -30,16 +30,17 @@ type TableCall struct {
 	ID uint64
 }
 
-// TableAnswer is the answer to a TableCall. Refused has these reasons: a table with the name exists
-// (create), the creation has ended (commit, abort), or no public table has the name (drop, get).
-type TableAnswer struct {
+// TableResponse is the response to a TableCall. Refused has these reasons: a table with the name
+// exists (create), the creation has ended (commit, abort), or no public table has the name (drop,
+// get).
+type TableResponse struct {
 	Refused bool
 	ID      uint64
 }
 
 type tableState struct {
 	phase tablePhase
-	// id is 0 if the answer to the creation is unknown.
+	// id is 0 if the response to the creation is unknown.
 	id uint64
 }
 
@@ -66,35 +67,35 @@ func stepTable(s tableState, call TableCall, out any) (bool, tableState) {
 	if out == nil {
 		return true, after
 	}
-	got := out.(TableAnswer)
+	got := out.(TableResponse)
 	if call.Op == CreateTable && !want.Refused && !got.Refused {
 		return true, tableState{tableCreating, got.ID} // any id is right here
 	}
 	return got == want, after
 }
 
-func runTable(s tableState, call TableCall) (tableState, TableAnswer) {
-	refused := TableAnswer{Refused: true}
+func runTable(s tableState, call TableCall) (tableState, TableResponse) {
+	refused := TableResponse{Refused: true}
 	switch call.Op {
 	case CreateTable:
 		if s.phase == tableAbsent {
-			return tableState{phase: tableCreating}, TableAnswer{}
+			return tableState{phase: tableCreating}, TableResponse{}
 		}
 	case CommitTable:
 		if s.phase != tableAbsent && s.id == call.ID {
-			return tableState{tablePublic, s.id}, TableAnswer{ID: call.ID}
+			return tableState{tablePublic, s.id}, TableResponse{ID: call.ID}
 		}
 	case AbortTable:
 		if s.phase == tableCreating && s.id == call.ID {
-			return tableState{phase: tableAbsent}, TableAnswer{ID: call.ID}
+			return tableState{phase: tableAbsent}, TableResponse{ID: call.ID}
 		}
 	case DropTable:
 		if s.phase == tablePublic {
-			return tableState{phase: tableAbsent}, TableAnswer{ID: s.id}
+			return tableState{phase: tableAbsent}, TableResponse{ID: s.id}
 		}
 	case GetTable:
 		if s.phase == tablePublic {
-			return s, TableAnswer{ID: s.id}
+			return s, TableResponse{ID: s.id}
 		}
 	}
 	return s, refused
@@ -109,8 +110,8 @@ func describeTable(in, out any) string {
 	if out == nil {
 		return text + " → ?"
 	}
-	if answer := out.(TableAnswer); !answer.Refused {
-		return fmt.Sprintf("%s → id %d", text, answer.ID)
+	if response := out.(TableResponse); !response.Refused {
+		return fmt.Sprintf("%s → id %d", text, response.ID)
 	}
 	return text + " → refused"
 }

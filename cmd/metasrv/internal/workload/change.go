@@ -16,21 +16,21 @@ const (
 	txn           = "txn"
 )
 
-// question returns a random read.
-func (w *worker) question(group string) linear.KVCall {
+// randomRead returns a random read.
+func (w *worker) randomRead(group string) linear.KVCall {
 	switch n := w.percent(); {
 	case n < 40:
 		return linear.KVCall{Name: rangeOfKeys, Group: group, Then: []linear.Action{{Slot: linear.All}}}
 	case n < 46:
 		return linear.KVCall{Name: txn, Group: group, Compare: w.comparisons(group), Then: []linear.Action{{Slot: linear.All}}, Else: []linear.Action{{Slot: w.slot()}}}
 	case n < 51:
-		return linear.KVCall{Name: batchGet, Group: group, Then: w.each(func(slot int) linear.Action { return linear.Action{Slot: slot} })}
+		return linear.KVCall{Name: batchGet, Group: group, Then: w.randomActions(func(slot int) linear.Action { return linear.Action{Slot: slot} })}
 	}
 	return linear.KVCall{Name: get, Group: group, Then: []linear.Action{{Slot: w.slot()}}}
 }
 
-// change returns a random operation that may change a group.
-func (w *worker) change(group string) linear.KVCall {
+// randomWrite returns a random operation that may change a group.
+func (w *worker) randomWrite(group string) linear.KVCall {
 	slot, blind := w.slot(), w.chance(50)
 	call := linear.KVCall{Group: group}
 	switch n := w.percent(); {
@@ -47,14 +47,14 @@ func (w *worker) change(group string) linear.KVCall {
 		}
 	case n < 78:
 		call.Name = batchPut
-		call.Then = w.each(func(slot int) linear.Action {
+		call.Then = w.randomActions(func(slot int) linear.Action {
 			return linear.Action{Put: true, Slot: slot, Value: w.value(), Blind: blind}
 		})
 	case n < 87:
 		call.Name, call.Then = moveValue, []linear.Action{{Move: true, Slot: slot, To: w.slot()}}
 	case n < 91:
 		call.Name = batchDelete
-		call.Then = w.each(func(slot int) linear.Action { return linear.Action{Delete: true, Slot: slot} })
+		call.Then = w.randomActions(func(slot int) linear.Action { return linear.Action{Delete: true, Slot: slot} })
 	case n < 98:
 		call.Name, call.Then = deleteRange, []linear.Action{{Delete: true, Slot: slot}}
 	default:
@@ -65,8 +65,8 @@ func (w *worker) change(group string) linear.KVCall {
 
 func (w *worker) slot() int { return w.random.IntN(linear.Slots) }
 
-// each returns an action for each of one or more random keys, in random order.
-func (w *worker) each(action func(slot int) linear.Action) []linear.Action {
+// randomActions returns an action for each of one or more random keys, in random order.
+func (w *worker) randomActions(action func(slot int) linear.Action) []linear.Action {
 	var actions []linear.Action
 	for _, slot := range w.random.Perm(linear.Slots)[:1+w.slot()] {
 		actions = append(actions, action(slot))
@@ -96,7 +96,7 @@ func (w *worker) comparisons(group string) []linear.Compare {
 // writes returns the actions of a transaction. It writes some keys, each at most once, and may read
 // before and after that.
 func (w *worker) writes() []linear.Action {
-	list := w.each(func(slot int) linear.Action {
+	list := w.randomActions(func(slot int) linear.Action {
 		if w.chance(30) {
 			return linear.Action{Delete: true, Slot: slot}
 		}

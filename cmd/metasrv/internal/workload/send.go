@@ -20,27 +20,27 @@ func key(group string, slot int) []byte { return []byte(group + "/" + strconv.It
 
 func bounds(group string) (from, to []byte) { return []byte(group + "/"), []byte(group + "0") }
 
-// send makes an operation on the store with a single request. It returns the answer and its
+// send makes an operation on the store with a single request. It returns the response and its
 // revision.
-func send(ctx context.Context, conn grpc.ClientConnInterface, call *linear.KVCall, header *metasrvpb.RequestHeader) (linear.KVAnswer, uint64, error) {
+func send(ctx context.Context, conn grpc.ClientConnInterface, call *linear.KVCall, header *metasrvpb.RequestHeader) (linear.KVResponse, uint64, error) {
 	store, first := metasrvpb.NewStoreClient(conn), call.Then[0]
 	from, to := rangeOf(call.Group, first.Slot)
 	switch call.Name {
 	case get, rangeOfKeys:
 		r, err := store.Range(ctx, &metasrvpb.RangeRequest{Header: header, Key: from, RangeEnd: to})
-		return found(call, r.GetKvs()...), r.GetHeader().GetRevision(), err
+		return resultWithPairs(call, r.GetKvs()...), r.GetHeader().GetRevision(), err
 	case put:
 		r, err := store.Put(ctx, &metasrvpb.PutRequest{Header: header, Key: from, Value: []byte(first.Value), PrevKv: !first.Blind}, client.Once())
-		return found(call, r.GetPrevKv()), r.GetHeader().GetRevision(), err
+		return resultWithPairs(call, r.GetPrevKv()), r.GetHeader().GetRevision(), err
 	case deleteRange:
 		r, err := store.DeleteRange(ctx, &metasrvpb.DeleteRangeRequest{Header: header, Key: from, RangeEnd: to, PrevKv: true})
 		if err == nil && int(r.GetDeleted()) != len(r.GetPrevKvs()) {
 			panic(fmt.Sprintf("deleted %d keys and returned %d", r.GetDeleted(), len(r.GetPrevKvs())))
 		}
-		return found(call, r.GetPrevKvs()...), r.GetHeader().GetRevision(), err
+		return resultWithPairs(call, r.GetPrevKvs()...), r.GetHeader().GetRevision(), err
 	case moveValue:
 		r, err := store.MoveValue(ctx, &metasrvpb.MoveValueRequest{Header: header, FromKey: from, ToKey: key(call.Group, first.To)})
-		return found(call, r.GetKv()), r.GetHeader().GetRevision(), err
+		return resultWithPairs(call, r.GetKv()), r.GetHeader().GetRevision(), err
 	case compareAndPut:
 		return sendCompareAndPut(ctx, store, call, header)
 	case txn:
@@ -49,20 +49,20 @@ func send(ctx context.Context, conn grpc.ClientConnInterface, call *linear.KVCal
 	return sendBatch(ctx, store, call, header)
 }
 
-func sendCompareAndPut(ctx context.Context, store metasrvpb.StoreClient, call *linear.KVCall, header *metasrvpb.RequestHeader) (linear.KVAnswer, uint64, error) {
+func sendCompareAndPut(ctx context.Context, store metasrvpb.StoreClient, call *linear.KVCall, header *metasrvpb.RequestHeader) (linear.KVResponse, uint64, error) {
 	put := call.Then[0]
 	r, err := store.CompareAndPut(ctx, &metasrvpb.CompareAndPutRequest{
 		Header: header, Key: key(call.Group, put.Slot), Expect: []byte(call.Compare[0].Value), Value: []byte(put.Value),
 	})
-	answer := found(call)
+	result := resultWithPairs(call)
 	if !r.GetSuccess() {
-		answer = found(call, r.GetPrevKv())
-		answer.Else = true
+		result = resultWithPairs(call, r.GetPrevKv())
+		result.Else = true
 	}
-	return answer, r.GetHeader().GetRevision(), err
+	return result, r.GetHeader().GetRevision(), err
 }
 
-func sendBatch(ctx context.Context, store metasrvpb.StoreClient, call *linear.KVCall, header *metasrvpb.RequestHeader) (linear.KVAnswer, uint64, error) {
+func sendBatch(ctx context.Context, store metasrvpb.StoreClient, call *linear.KVCall, header *metasrvpb.RequestHeader) (linear.KVResponse, uint64, error) {
 	var keys [][]byte
 	var pairs []*metasrvpb.KeyValue
 	for _, a := range call.Then {
@@ -72,13 +72,13 @@ func sendBatch(ctx context.Context, store metasrvpb.StoreClient, call *linear.KV
 	switch call.Name {
 	case batchGet:
 		r, err := store.BatchGet(ctx, &metasrvpb.BatchGetRequest{Header: header, Keys: keys})
-		return found(call, r.GetKvs()...), r.GetHeader().GetRevision(), err
+		return resultWithPairs(call, r.GetKvs()...), r.GetHeader().GetRevision(), err
 	case batchPut:
 		r, err := store.BatchPut(ctx, &metasrvpb.BatchPutRequest{Header: header, Kvs: pairs, PrevKv: !call.Then[0].Blind}, client.Once())
-		return found(call, r.GetPrevKvs()...), r.GetHeader().GetRevision(), err
+		return resultWithPairs(call, r.GetPrevKvs()...), r.GetHeader().GetRevision(), err
 	case batchDelete:
 		r, err := store.BatchDelete(ctx, &metasrvpb.BatchDeleteRequest{Header: header, Keys: keys, PrevKv: true})
-		return found(call, r.GetPrevKvs()...), r.GetHeader().GetRevision(), err
+		return resultWithPairs(call, r.GetPrevKvs()...), r.GetHeader().GetRevision(), err
 	}
 	panic("no request is called " + call.Name)
 }
@@ -90,10 +90,10 @@ func rangeOf(group string, slot int) (from, to []byte) {
 	return key(group, slot), nil
 }
 
-// found returns the answer of an operation that executed Then and found pairs. Each action gets the
-// pairs of its own keys.
-func found(call *linear.KVCall, pairs ...*metasrvpb.KeyValue) linear.KVAnswer {
-	var answer linear.KVAnswer
+// resultWithPairs returns the response of an operation that executed Then and found pairs. Each
+// action gets the pairs of its own keys.
+func resultWithPairs(call *linear.KVCall, pairs ...*metasrvpb.KeyValue) linear.KVResponse {
+	var result linear.KVResponse
 	for _, a := range call.Then {
 		own := valuesOf(call.Group, pairs)
 		for slot := range own {
@@ -101,9 +101,9 @@ func found(call *linear.KVCall, pairs ...*metasrvpb.KeyValue) linear.KVAnswer {
 				own[slot] = ""
 			}
 		}
-		answer.Found = append(answer.Found, own)
+		result.Found = append(result.Found, own)
 	}
-	return answer
+	return result
 }
 
 // valuesOf returns the values of a group's keys.
@@ -125,9 +125,9 @@ var errUnknown = errors.New("outcome unknown")
 // errRefused means that the operation was not executed, and never will be.
 var errRefused = errors.New("refused")
 
-// refused reports whether an error means that the request was not executed, and never will be. It
+// isRefused reports whether an error means that the request was not executed, and never will be. It
 // panics for invalid requests, because the workload sends none.
-func refused(err error) bool {
+func isRefused(err error) bool {
 	switch client.Reason(err) {
 	case metasrv.ErrInvalidArgument.Reason:
 		panic(err)

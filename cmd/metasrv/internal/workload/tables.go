@@ -35,14 +35,14 @@ func (w *worker) create(ctx context.Context, name string) {
 	request := clienttest.HashTable(name, 1, 1)
 	request.CreationTimeoutMs = creationTimeoutMs
 	p := w.History.Begin(w.id, linear.TableCall{Op: linear.CreateTable, Name: name})
-	answer, err := w.Client.Router().Create(ctx, request)
-	if !w.endTable(p, answer.GetTableRoutes(), err, metasrv.ErrTableExists) {
+	result, err := w.Client.Router().Create(ctx, request)
+	if !w.endTable(p, result.GetTableRoutes(), err, metasrv.ErrTableExists) {
 		return
 	}
-	route := answer.GetTableRoutes()[0]
+	route := result.GetTableRoutes()[0]
 	commit := &metasrvpb.CommitTableRequest{TableId: route.GetTable().GetId(), CreationToken: route.GetCreationToken()}
 	for _, r := range route.GetRegionRoutes() {
-		node := answer.GetPeers()[r.GetLeaderPeerIndex()].GetId()
+		node := result.GetPeers()[r.GetLeaderPeerIndex()].GetId()
 		commit.Replicas = append(commit.Replicas, &metasrvpb.CreatedReplica{
 			RegionId: r.GetRegion().GetId(), ReplicaId: r.GetLeaderReplicaId(), NodeId: node, Incarnation: w.Incarnation(node),
 		})
@@ -58,30 +58,30 @@ func (w *worker) endCreation(ctx context.Context, c creation) {
 		_, err := w.Client.Catalog().AbortTable(ctx, &metasrvpb.AbortTableRequest{
 			TableId: id, CreationToken: c.commit.GetCreationToken(), Reason: "given up by the test",
 		})
-		w.end(p, id, err, metasrv.ErrCreationEnded, metasrv.ErrTableNotFound)
+		w.recordOutcome(p, id, err, metasrv.ErrCreationEnded, metasrv.ErrTableNotFound)
 		return
 	}
 	p := w.History.Begin(w.id, linear.TableCall{Op: linear.CommitTable, Name: c.name, ID: id})
 	_, err := w.Client.Catalog().CommitTable(ctx, c.commit)
-	w.end(p, id, err, metasrv.ErrCreationEnded, metasrv.ErrTableNotFound)
+	w.recordOutcome(p, id, err, metasrv.ErrCreationEnded, metasrv.ErrTableNotFound)
 }
 
 func (w *worker) drop(ctx context.Context, name string) {
 	p := w.History.Begin(w.id, linear.TableCall{Op: linear.DropTable, Name: name})
-	answer, err := w.Client.Router().Delete(ctx, &metasrvpb.DeleteRequest{TableName: clienttest.TableName(name)})
-	w.endTable(p, answer.GetTableRoutes(), err, metasrv.ErrTableNotFound)
+	result, err := w.Client.Router().Delete(ctx, &metasrvpb.DeleteRequest{TableName: clienttest.TableName(name)})
+	w.endTable(p, result.GetTableRoutes(), err, metasrv.ErrTableNotFound)
 }
 
 // get reads a table from the metasrv leader, or from any member. A failed read isn't recorded.
 func (w *worker) get(ctx context.Context, name string) {
 	request := &metasrvpb.GetTableRequest{TableName: clienttest.TableName(name)}
 	p := w.History.Begin(w.id, linear.TableCall{Op: linear.GetTable, Name: name})
-	answer, err := metasrvpb.NewCatalogClient(w.member().Conn).GetTable(ctx, request)
+	result, err := metasrvpb.NewCatalogClient(w.member().Conn).GetTable(ctx, request)
 	switch {
 	case err == nil:
-		p.End(linear.TableAnswer{ID: answer.GetTable().GetId()}, nil)
+		p.End(linear.TableResponse{ID: result.GetTable().GetId()}, nil)
 	case client.Reason(err) == metasrv.ErrTableNotFound.Reason:
-		p.End(linear.TableAnswer{Refused: true}, nil)
+		p.End(linear.TableResponse{Refused: true}, nil)
 	}
 }
 
@@ -90,15 +90,15 @@ func (w *worker) endTable(p *linear.Pending, routes []*metasrvpb.TableRoute, err
 	if err == nil {
 		id = routes[0].GetTable().GetId()
 	}
-	return w.end(p, id, err, refusals...)
+	return w.recordOutcome(p, id, err, refusals...)
 }
 
-// end records the outcome of a call of the client library. refusals are the errors that the model
-// expects. After any other refusal, nothing has changed.
-func (w *worker) end(p *linear.Pending, id uint64, err error, refusals ...error) (done bool) {
+// recordOutcome records the outcome of a call of the client library. refusals are the errors that
+// the model expects. After any other refusal, nothing has changed.
+func (w *worker) recordOutcome(p *linear.Pending, id uint64, err error, refusals ...error) (done bool) {
 	switch {
 	case err == nil:
-		p.End(linear.TableAnswer{ID: id}, nil)
+		p.End(linear.TableResponse{ID: id}, nil)
 		return true
 	case errors.Is(err, metasrv.ErrOutcomeUnknown):
 		p.Unknown()
@@ -106,7 +106,7 @@ func (w *worker) end(p *linear.Pending, id uint64, err error, refusals ...error)
 	}
 	for _, refusal := range refusals {
 		if errors.Is(err, refusal) {
-			p.End(linear.TableAnswer{Refused: true}, nil)
+			p.End(linear.TableResponse{Refused: true}, nil)
 		}
 	}
 	return false

@@ -7,17 +7,17 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// sendTxn makes an operation with a transaction. It returns the answer and its revision.
-func sendTxn(ctx context.Context, store metasrvpb.StoreClient, call *linear.KVCall, header *metasrvpb.RequestHeader) (linear.KVAnswer, uint64, error) {
+// sendTxn makes an operation with a transaction. It returns the response and its revision.
+func sendTxn(ctx context.Context, store metasrvpb.StoreClient, call *linear.KVCall, header *metasrvpb.RequestHeader) (linear.KVResponse, uint64, error) {
 	request := &metasrvpb.TxnRequest{Header: header, Success: txnOps(call.Group, call.Then), Failure: txnOps(call.Group, call.Else)}
 	for _, c := range call.Compare {
 		request.Compare = append(request.Compare, comparison(call.Group, c))
 	}
 	r, err := store.Txn(ctx, request)
 	if err != nil {
-		return linear.KVAnswer{}, 0, err
+		return linear.KVResponse{}, 0, err
 	}
-	answer := linear.KVAnswer{Else: !r.GetSucceeded()}
+	result := linear.KVResponse{Else: !r.GetSucceeded()}
 	for _, response := range r.GetResponses() {
 		var pairs []*metasrvpb.KeyValue
 		switch response := response.GetResponse().(type) {
@@ -28,9 +28,9 @@ func sendTxn(ctx context.Context, store metasrvpb.StoreClient, call *linear.KVCa
 		case *metasrvpb.TxnOpResponse_DeleteRange:
 			pairs = response.DeleteRange.GetPrevKvs()
 		}
-		answer.Found = append(answer.Found, valuesOf(call.Group, pairs))
+		result.Found = append(result.Found, valuesOf(call.Group, pairs))
 	}
-	return answer, r.GetHeader().GetRevision(), nil
+	return result, r.GetHeader().GetRevision(), nil
 }
 
 func comparison(group string, c linear.Compare) *metasrvpb.Compare {

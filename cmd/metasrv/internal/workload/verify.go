@@ -12,19 +12,19 @@ import (
 // Verify reads everything again after all faults have ended. The metasrv leader must have each
 // acknowledged change, and so must every other member that has reached its revision. Verify records
 // the reads in the history, which is checked later. It returns an error if the cluster doesn't
-// answer.
+// respond.
 func Verify(ctx context.Context, cfg *Config) error {
 	w := cfg.worker(cfg.Workers + cfg.TableWorkers)
 	for _, group := range cfg.Groups {
 		call := linear.KVCall{Name: rangeOfKeys, Group: group, Then: []linear.Action{{Slot: linear.All}}}
-		if err := w.until(ctx, func(ctx context.Context) error {
+		if err := w.retry(ctx, func(ctx context.Context) error {
 			_, revision, err := send(ctx, cfg.Client, &call, &metasrvpb.RequestHeader{})
-			w.seen = max(w.seen, revision)
+			w.maxRevision = max(w.maxRevision, revision)
 			return err
 		}); err != nil {
 			return fmt.Errorf("read group %s: %w", group, err)
 		}
-		w.ask(ctx, call, cfg.Client, nil, &metasrvpb.RequestHeader{})
+		w.sendRead(ctx, call, cfg.Client, nil, &metasrvpb.RequestHeader{})
 	}
 	for _, name := range cfg.Tables {
 		w.get(ctx, name)
@@ -32,21 +32,21 @@ func Verify(ctx context.Context, cfg *Config) error {
 	for _, m := range cfg.Members {
 		for _, group := range cfg.Groups {
 			call := linear.KVCall{Name: rangeOfKeys, Group: group, Then: []linear.Action{{Slot: linear.All}}}
-			header := &metasrvpb.RequestHeader{MinRevision: w.seen}
-			if err := w.until(ctx, func(ctx context.Context) error {
+			header := &metasrvpb.RequestHeader{MinRevision: w.maxRevision}
+			if err := w.retry(ctx, func(ctx context.Context) error {
 				_, _, err := send(ctx, m.Conn, &call, header)
 				return err
 			}); err != nil {
-				return fmt.Errorf("member %s has not reached revision %d: %w", m.ID, w.seen, err)
+				return fmt.Errorf("member %s has not reached revision %d: %w", m.ID, w.maxRevision, err)
 			}
-			w.ask(ctx, call, m.Conn, m.Life, header)
+			w.sendRead(ctx, call, m.Conn, m.ProcessName, header)
 		}
 	}
 	return nil
 }
 
-// until calls try until it succeeds or ctx ends.
-func (w *worker) until(ctx context.Context, try func(context.Context) error) error {
+// retry calls try until it succeeds or ctx ends.
+func (w *worker) retry(ctx context.Context, try func(context.Context) error) error {
 	for {
 		attempt, cancel := context.WithTimeout(ctx, w.Timeout)
 		err := try(attempt)

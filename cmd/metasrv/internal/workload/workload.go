@@ -19,8 +19,8 @@ import (
 type Member struct {
 	ID   string
 	Conn grpc.ClientConnInterface
-	// Life returns the name of the member's present process.
-	Life func() string
+	// ProcessName returns the name of the member's current process.
+	ProcessName func() string
 }
 
 // Config describes the workers and their operations.
@@ -31,10 +31,11 @@ type Config struct {
 	Client  *client.Client
 	Members []Member
 	// Workers is the number of workers. Each makes one operation after the other, with pauses of up
-	// to Pause. An operation ends after Timeout, and a single request to a member after Attempt.
-	Workers          int
-	Pause            time.Duration
-	Timeout, Attempt time.Duration
+	// to Pause. An operation ends after Timeout, and a single request to a member after
+	// AttemptTimeout.
+	Workers                 int
+	Pause                   time.Duration
+	Timeout, AttemptTimeout time.Duration
 	// Groups has the groups of keys. They must be unused before the history.
 	Groups []string
 	// Tables has the names of tables. TableWorkers is the number of workers that use them. Both are
@@ -68,13 +69,14 @@ type worker struct {
 	random *rand.Rand
 	// values is the number of written values. Each value is written once.
 	values int
-	// seen is the highest revision in an answer. known has the values that the worker last saw.
-	seen  uint64
-	known map[string]linear.KVState
+	// maxRevision is the highest revision in a response. known has the values that the worker last
+	// saw.
+	maxRevision uint64
+	known       map[string]linear.KVState
 	// session and sequence identify the requests that the worker repeats itself.
 	session, sequence uint64
-	// used is a time before the last use of the session that got an answer.
-	used time.Time
+	// sessionUsedAt is a lower bound for the time of the session's last successful use.
+	sessionUsedAt time.Time
 	// creations has the tables that the worker has created and not committed yet.
 	creations []creation
 }
@@ -88,7 +90,7 @@ func (c *Config) worker(id int) *worker {
 
 func (w *worker) run(ctx context.Context, operation func(context.Context)) {
 	for ctx.Err() == nil {
-		// The last operation continues until it gets an answer or times out.
+		// The last operation continues until it gets a response or times out.
 		bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), w.Timeout)
 		operation(bounded)
 		cancel()
@@ -121,137 +123,137 @@ func (w *worker) storeOperation(ctx context.Context) {
 	case w.chance(45):
 		w.read(ctx, group)
 	default:
-		w.write(ctx, w.change(group))
+		w.write(ctx, w.randomWrite(group))
 	}
 }
 
 func (w *worker) openSession(ctx context.Context) {
 	p, began := w.History.Begin(w.id, linear.IDCall{Sequence: "session"}), time.Now()
-	answer, err := w.Client.Cluster().OpenSession(ctx, &metasrvpb.OpenSessionRequest{})
+	result, err := w.Client.Cluster().OpenSession(ctx, &metasrvpb.OpenSessionRequest{})
 	if err != nil {
 		return
 	}
-	p.End(linear.IDAnswer{ID: answer.GetSession()}, nil)
-	w.session, w.sequence, w.used = answer.GetSession(), 0, began
+	p.End(linear.IDResponse{ID: result.GetSession()}, nil)
+	w.session, w.sequence, w.sessionUsedAt = result.GetSession(), 0, began
 }
 
 // read reads keys of a group at a random read level.
 func (w *worker) read(ctx context.Context, group string) {
-	call := w.question(group)
+	call := w.randomRead(group)
 	switch {
 	case w.chance(25):
-		w.ask(ctx, call, w.Client, nil, &metasrvpb.RequestHeader{})
+		w.sendRead(ctx, call, w.Client, nil, &metasrvpb.RequestHeader{})
 	case w.chance(60):
 		m := w.member()
-		w.ask(ctx, call, m.Conn, m.Life, &metasrvpb.RequestHeader{ReadLevel: metasrvpb.ReadLevel_READ_LEVEL_LINEARIZABLE})
+		w.sendRead(ctx, call, m.Conn, m.ProcessName, &metasrvpb.RequestHeader{ReadLevel: metasrvpb.ReadLevel_READ_LEVEL_LINEARIZABLE})
 	case w.chance(50):
 		m := w.member()
-		w.ask(ctx, call, m.Conn, m.Life, &metasrvpb.RequestHeader{MinRevision: w.seen})
+		w.sendRead(ctx, call, m.Conn, m.ProcessName, &metasrvpb.RequestHeader{MinRevision: w.maxRevision})
 	default:
 		m := w.member()
-		w.ask(ctx, call, m.Conn, m.Life, &metasrvpb.RequestHeader{ReadLevel: metasrvpb.ReadLevel_READ_LEVEL_STALE})
+		w.sendRead(ctx, call, m.Conn, m.ProcessName, &metasrvpb.RequestHeader{ReadLevel: metasrvpb.ReadLevel_READ_LEVEL_STALE})
 	}
 }
 
-// ask makes a read. A failed read isn't recorded.
-func (w *worker) ask(ctx context.Context, call linear.KVCall, conn grpc.ClientConnInterface, life func() string, header *metasrvpb.RequestHeader) {
+// sendRead makes a read. A failed read isn't recorded.
+func (w *worker) sendRead(ctx context.Context, call linear.KVCall, conn grpc.ClientConnInterface, life func() string, header *metasrvpb.RequestHeader) {
 	if conn != grpc.ClientConnInterface(w.Client) {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, w.Attempt)
+		ctx, cancel = context.WithTimeout(ctx, w.AttemptTimeout)
 		defer cancel()
 	}
-	before := lifeOf(life)
+	before := processNameOf(life)
 	p := w.History.Begin(w.id, call)
-	answer, revision, err := send(ctx, conn, &call, header)
+	result, revision, err := send(ctx, conn, &call, header)
 	if err != nil {
 		if client.Reason(err) == metasrv.ErrInvalidArgument.Reason {
 			panic(err) // the workload sends no invalid requests
 		}
 		return
 	}
-	p.End(answer, func(op *linear.Op) {
+	p.End(result, func(op *linear.Op) {
 		op.Revision, op.MinRevision = revision, header.GetMinRevision()
 		op.Stale = header.GetReadLevel() == metasrvpb.ReadLevel_READ_LEVEL_STALE ||
 			header.GetReadLevel() == metasrvpb.ReadLevel_READ_LEVEL_UNSPECIFIED && header.GetMinRevision() > 0
-		if before == lifeOf(life) {
+		if before == processNameOf(life) {
 			op.Member = before
 		}
 	})
-	w.learn(&call, &answer, revision)
+	w.remember(&call, &result, revision)
 }
 
-func lifeOf(life func() string) string {
+func processNameOf(life func() string) string {
 	if life == nil {
 		return ""
 	}
 	return life()
 }
 
-// learn keeps the facts in an answer for later operations.
-func (w *worker) learn(call *linear.KVCall, answer *linear.KVAnswer, revision uint64) {
-	w.seen = max(w.seen, revision)
-	w.known[call.Group] = call.Known(w.known[call.Group], *answer)
+// remember keeps the values and the revision of a response for later operations.
+func (w *worker) remember(call *linear.KVCall, result *linear.KVResponse, revision uint64) {
+	w.maxRevision = max(w.maxRevision, revision)
+	w.known[call.Group] = call.Known(w.known[call.Group], *result)
 }
 
 // write makes a change in one of three ways: through the client library, with one request without
 // an id, or with repeated requests under one id to any member.
 func (w *worker) write(ctx context.Context, call linear.KVCall) {
-	var answer linear.KVAnswer
+	var result linear.KVResponse
 	var revision uint64
 	p := w.History.Begin(w.id, call)
 	var err error
 	switch {
 	case w.chance(40):
-		answer, revision, err = send(ctx, w.Client, &call, &metasrvpb.RequestHeader{})
+		result, revision, err = send(ctx, w.Client, &call, &metasrvpb.RequestHeader{})
 		err = libraryError(err)
 	case w.session == 0 || w.chance(40):
-		attempt, cancel := context.WithTimeout(ctx, w.Attempt)
-		answer, revision, err = send(attempt, w.member().Conn, &call, &metasrvpb.RequestHeader{})
+		attempt, cancel := context.WithTimeout(ctx, w.AttemptTimeout)
+		result, revision, err = send(attempt, w.member().Conn, &call, &metasrvpb.RequestHeader{})
 		cancel()
 	default:
-		answer, revision, err = w.sendUnderID(ctx, &call)
+		result, revision, err = w.sendWithRetries(ctx, &call)
 	}
 	switch {
 	case err == nil:
-		p.End(answer, func(op *linear.Op) { op.Revision = revision })
-		w.learn(&call, &answer, revision)
-	case !refused(err):
+		p.End(result, func(op *linear.Op) { op.Revision = revision })
+		w.remember(&call, &result, revision)
+	case !isRefused(err):
 		p.Unknown()
 	}
 }
 
-// sendUnderID sends the same request, under the same id, to one member after the other until the
-// answer is known.
-func (w *worker) sendUnderID(ctx context.Context, call *linear.KVCall) (linear.KVAnswer, uint64, error) {
+// sendWithRetries sends the same request, under the same id, to one member after the other until
+// the response is known.
+func (w *worker) sendWithRetries(ctx context.Context, call *linear.KVCall) (linear.KVResponse, uint64, error) {
 	w.sequence++
 	header := &metasrvpb.RequestHeader{RequestId: &metasrvpb.RequestId{Session: w.session, Sequence: w.sequence, Acknowledged: w.sequence - 1}}
 	unknown, began := false, time.Now()
 	for {
 		// The time for each attempt is short. So slow requests are still running when they are
 		// repeated.
-		attempt, cancel := context.WithTimeout(ctx, w.Attempt)
-		answer, revision, err := send(attempt, w.member().Conn, call, header)
+		attempt, cancel := context.WithTimeout(ctx, w.AttemptTimeout)
+		result, revision, err := send(attempt, w.member().Conn, call, header)
 		cancel()
 		switch {
 		case err == nil:
-			w.used = began
-			return answer, revision, nil
+			w.sessionUsedAt = began
+			return result, revision, nil
 		case client.Reason(err) == metasrv.ErrSessionExpired.Reason:
-			w.History.Begin(w.id, linear.Expiry{Session: w.session, Idle: time.Since(w.used), TTL: w.SessionTTL}).End(struct{}{}, nil)
+			w.History.Begin(w.id, linear.Expiry{Session: w.session, Idle: time.Since(w.sessionUsedAt), TTL: w.SessionTTL}).End(struct{}{}, nil)
 			w.session = 0
 			if unknown {
-				return answer, 0, errUnknown
+				return result, 0, errUnknown
 			}
-			return answer, 0, err
+			return result, 0, err
 		}
-		unknown = unknown || !refused(err)
+		unknown = unknown || !isRefused(err)
 		select {
 		case <-time.After(w.Pause / 2):
 		case <-ctx.Done():
 			if unknown {
-				return answer, 0, errUnknown
+				return result, 0, errUnknown
 			}
-			return answer, 0, err
+			return result, 0, err
 		}
 	}
 }

@@ -12,9 +12,10 @@ import (
 	"github.com/metasrv/metasrv/internal/seed"
 )
 
-// biteLimit is the number of schedules within which each fault must be found. Only schedules that
-// can show the fault count. The limit is ample, because the order of goroutines is not in the seed.
-const biteLimit = 3000
+// maxSchedulesPerFault is the number of schedules within which each fault must be found. Only
+// schedules that can show the fault count. The limit is ample, because the order of goroutines is
+// not in the seed.
+const maxSchedulesPerFault = 3000
 
 // A check is worth something only if it can fail. Each of these builds has one fault, which the
 // check must find.
@@ -29,13 +30,13 @@ func TestCheckerBites(t *testing.T) {
 	every := func(schedule) bool { return true }
 	// A schedule with a few kinds of faults that repeat often shows their combinations sooner.
 	often := func(s schedule, names ...string) bool {
-		return len(s.kinds) <= 4 && slices.ContainsFunc(s.kinds, func(k kind) bool { return slices.Contains(names, k.name) })
+		return len(s.kinds) <= 4 && slices.ContainsFunc(s.kinds, func(k faultKind) bool { return slices.Contains(names, k.name) })
 	}
 	deposed := func(s schedule) bool {
 		return s.disks[0].firstOfTerm > 0 && often(s, "cut until another one leads")
 	}
 	restarted := func(s schedule) bool { return often(s, "crash", "crash and restart at once") }
-	operated := func(s schedule) bool { return s.operated }
+	operated := func(s schedule) bool { return s.hasOperator }
 	large := func(s schedule) bool { return s.large && len(s.kinds) <= 3 }
 	for fault, test := range map[string]struct {
 		what string
@@ -59,13 +60,13 @@ func TestCheckerBites(t *testing.T) {
 				t.Setenv("LINEAR_OUT", t.TempDir())
 			}
 			first, tried := seed.First(t), 0
-			for n := first; tried < biteLimit; n++ {
+			for n := first; tried < maxSchedulesPerFault; n++ {
 				s := newSchedule(n)
 				if !test.in(s) {
 					continue
 				}
 				tried++
-				if r := judge(t, s); test.seen(r) {
+				if r := runAndCheck(t, s); test.seen(r) {
 					t.Logf("%s: found in schedule %d, after %d schedules: %s", test.what, n, tried, r)
 					return
 				}

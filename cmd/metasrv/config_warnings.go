@@ -14,18 +14,19 @@ import (
 )
 
 var (
-	// variable matches what a shell or systemd would replace. ~ and ${NAME} are faults of the file.
-	variable = regexp.MustCompile(`\$[A-Za-z_]\w*|\$\([^)]*\)`)
+	// variablePattern matches what a shell or systemd would replace. ~ and ${NAME} are faults of
+	// the file.
+	variablePattern = regexp.MustCompile(`\$[A-Za-z_]\w*|\$\([^)]*\)`)
 	// remoteFolder matches a folder as mount and scp name it, such as nas:/export or
 	// ann@nas:backups.
 	remoteFolder = regexp.MustCompile(`^[\w.@-]+:`)
 )
 
-// doubts returns warnings about values that are valid, but probably not what was meant.
-func doubts(file *configfile.File, flags *pflag.FlagSet) (warnings []string) {
+// valueWarnings returns warnings about values that are valid, but probably not what was meant.
+func valueWarnings(file *configfile.File, flags *pflag.FlagSet) (warnings []string) {
 	for _, s := range file.Settings {
 		for _, value := range s.Values {
-			if doubt := doubtOf(flags.Lookup(s.Name), value); doubt != "" {
+			if doubt := valueWarning(flags.Lookup(s.Name), value); doubt != "" {
 				warnings = append(warnings, fmt.Sprintf("line %d: %s %s", s.Line, s.Name, doubt))
 			}
 		}
@@ -33,13 +34,13 @@ func doubts(file *configfile.File, flags *pflag.FlagSet) (warnings []string) {
 	return warnings
 }
 
-// doubtOf returns what is odd about the value of a flag, or "".
-func doubtOf(flag *pflag.Flag, value string) string {
+// valueWarning returns a warning about the value of a flag, or "".
+func valueWarning(flag *pflag.Flag, value string) string {
 	if flag == nil {
 		return ""
 	}
 	number, err := strconv.ParseUint(value, 10, 64)
-	switch found := variable.FindString(value); {
+	switch found := variablePattern.FindString(value); {
 	case found != "":
 		return fmt.Sprintf("has %s, which is not replaced in this file. Write the value itself, or set %s in the environment", found, server.EnvName(flag.Name))
 	case flag.Value.Type() == "size" && err == nil && number > 0 && number < 1<<20:
@@ -50,8 +51,8 @@ func doubtOf(flag *pflag.Flag, value string) string {
 	return ""
 }
 
-// unreachableForClients returns why clients on other machines can't follow a redirect to a member
-// that has other members on other machines, or "".
+// unreachableForClients returns a warning if a member of a multi-machine cluster advertises a
+// client address that other machines can't reach. Otherwise it returns "".
 func unreachableForClients(cfg *server.Config) string {
 	isLocal := func(advertised, listen string) bool {
 		if advertised == "" {

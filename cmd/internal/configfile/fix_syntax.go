@@ -20,19 +20,20 @@ const maxFaults = 20
 // page. They also write a colon instead of the equals sign.
 var assignment = regexp.MustCompile(`^\s*(?:--)?([\w-]+)\s*[=:]\s*(.*?)\s*$`)
 
-// grouped is a number whose thousands are set apart.
-var grouped = regexp.MustCompile(`^\d{1,3}(,\d{3})+$`)
+// groupedNumber matches a number with thousands separators.
+var groupedNumber = regexp.MustCompile(`^\d{1,3}(,\d{3})+$`)
 
-// quotedFirst is a text in quotes with something after it, such as a comment of another language.
-var quotedFirst = regexp.MustCompile(`^("[^"]*"|'[^']*')\s*[^\s"'].*$`)
+// quotedWithSuffix is a text in quotes with something after it, such as a comment of another
+// language.
+var quotedWithSuffix = regexp.MustCompile(`^("[^"]*"|'[^']*')\s*[^\s"'].*$`)
 
 // section is the header of a section.
 var section = regexp.MustCompile(`^\s*(\[\[?[\w.\- ]+\]\]?)\s*(?:#.*)?$`)
 
-// mend returns the text without the faults in its syntax, and an error for each of them. So the
-// rest of a file can be checked, too. A value without quotes gets them, and other wrong lines
+// fixSyntax returns the text without the faults in its syntax, and an error for each of them. So
+// the rest of a file can be checked, too. A value without quotes gets them, and other wrong lines
 // become empty.
-func (f *File) mend(text []byte) (mended []byte, errs []error) {
+func (f *File) fixSyntax(text []byte) (fixed []byte, errs []error) {
 	lines := bytes.Split(text, []byte("\n"))
 	for i, line := range lines {
 		if header := section.FindSubmatch(line); header != nil {
@@ -41,29 +42,29 @@ func (f *File) mend(text []byte) (mended []byte, errs []error) {
 		}
 	}
 	for {
-		mended = bytes.Join(lines, []byte("\n"))
-		wrong, ok := errors.AsType[*toml.DecodeError](toml.Unmarshal(mended, new(map[string]any)))
+		fixed = bytes.Join(lines, []byte("\n"))
+		wrong, ok := errors.AsType[*toml.DecodeError](toml.Unmarshal(fixed, new(map[string]any)))
 		if !ok {
-			return mended, errs
+			return fixed, errs
 		}
 		number, _ := wrong.Position()
 		number = min(number, len(lines))
 		line := string(lines[number-1])
 		message := strings.TrimPrefix(wrong.Error(), "toml: ")
-		// The error of a line that is there twice has a key. Otherwise, if the line is right, the
-		// fault began earlier, and the rest can't be read.
-		unclosed := len(wrong.Key()) == 0 && valid(line)
+		// Only the error for a duplicate line has a key. Any other error in a valid line began on
+		// an earlier line, and the rest can't be read.
+		unclosed := len(wrong.Key()) == 0 && isValid(line)
 		corrected := ""
 		if unclosed {
 			message += "; is a quote or a bracket above this line not closed?"
-		} else if first := earlier(lines[:number-1], wrong.Key()); first > 0 {
+		} else if first := lineOfKey(lines[:number-1], wrong.Key()); first > 0 {
 			message = fmt.Sprintf("%s is already set in line %d", strings.Join(wrong.Key(), "."), first)
-		} else if text, hint := correct(line); hint != "" {
+		} else if text, hint := suggestLine(line); hint != "" {
 			corrected, message = text, hint
 		}
 		errs = append(errs, f.fault(number, errors.New(message)))
 		if unclosed || len(errs) >= maxFaults {
-			return mended, errs
+			return fixed, errs
 		}
 		lines[number-1] = []byte(corrected)
 	}
@@ -82,8 +83,8 @@ func sectionAt(text []byte, line int) (name string) {
 	return name
 }
 
-// earlier returns the number of the line that sets a key, or 0.
-func earlier(lines [][]byte, key toml.Key) int {
+// lineOfKey returns the number of the line that sets a key, or 0.
+func lineOfKey(lines [][]byte, key toml.Key) int {
 	for i, line := range lines {
 		if found := assignment.FindSubmatch(line); found != nil && len(key) == 1 && string(found[1]) == key[0] {
 			return i + 1
@@ -92,12 +93,12 @@ func earlier(lines [][]byte, key toml.Key) int {
 	return 0
 }
 
-func valid(line string) bool { return toml.Unmarshal([]byte(line), new(map[string]any)) == nil }
+func isValid(line string) bool { return toml.Unmarshal([]byte(line), new(map[string]any)) == nil }
 
-// correct returns a wrong line as it was probably meant, and how to correct it. It returns "" if it
-// doesn't know. The hint never has the value, because that could be a secret.
-func correct(line string) (corrected, hint string) {
-	if valid(line) {
+// suggestLine returns a wrong line as it was probably meant, and how to correct it. It returns ""
+// if it doesn't know. The hint never has the value, because that could be a secret.
+func suggestLine(line string) (corrected, hint string) {
+	if isValid(line) {
 		return "", ""
 	}
 	ordinary := strings.Map(func(r rune) rune {
@@ -109,7 +110,7 @@ func correct(line string) (corrected, hint string) {
 		}
 		return r
 	}, line)
-	if valid(ordinary) {
+	if isValid(ordinary) {
 		return ordinary, "the line has an invisible character that is no ordinary space; type the line again"
 	}
 	found := assignment.FindStringSubmatch(ordinary)
@@ -124,14 +125,14 @@ func correct(line string) (corrected, hint string) {
 		return name + " = false", fmt.Sprintf("write %s = false", name)
 	}
 	value, _, _ = strings.Cut(value, " #")
-	if grouped.MatchString(value) {
+	if groupedNumber.MatchString(value) {
 		return name + " = " + strings.ReplaceAll(value, ",", ""), "write the number without commas"
 	}
-	if text := quotedFirst.FindStringSubmatch(value); text != nil && valid(name+" = "+text[1]) {
+	if text := quotedWithSuffix.FindStringSubmatch(value); text != nil && isValid(name+" = "+text[1]) {
 		return name + " = " + text[1], "there is more after the value; a comment begins with #"
 	}
 	value = strings.Trim(value, " ;,“”„‟‘’'\"")
-	if quoted := name + " = " + strconv.Quote(value); value != "" && !strings.ContainsAny(value, `[]{}"\`) && valid(quoted) {
+	if quoted := name + " = " + strconv.Quote(value); value != "" && !strings.ContainsAny(value, `[]{}"\`) && isValid(quoted) {
 		return quoted, fmt.Sprintf(`write the value in quotes: %s = "…"`, name)
 	}
 	return "", ""
