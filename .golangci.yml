@@ -323,12 +323,22 @@ linters:
         kv:
           list-mode: lax
           files: ["${config-path}/kv/**", "${config-path}/lock/**", "${config-path}/procedure/**", "${config-path}/config/**", "${config-path}/auth/**", "${config-path}/audit/*.go", "!$test"]
-          allow: [github.com/metasrv/metasrv/raftfsm/state, github.com/metasrv/metasrv/proto/metasrv]
+          allow: [github.com/metasrv/metasrv/raftfsm/state, github.com/metasrv/metasrv/proto/metasrv, github.com/metasrv/metasrv/internal/rpcspec]
+          deny: *own
+        rpcspec:
+          list-mode: lax
+          files: ["${config-path}/internal/rpcspec/**"]
+          allow: [github.com/metasrv/metasrv/proto/metasrv/v1]
           deny: *own
         trail:
           list-mode: lax
           files: ["${config-path}/audit/trail/**", "!$test"]
-          allow: [github.com/metasrv/metasrv/proto/metasrv, github.com/metasrv/metasrv/audit, github.com/metasrv/metasrv/auth]
+          allow:
+            - github.com/metasrv/metasrv/proto/metasrv
+            - github.com/metasrv/metasrv/audit
+            - github.com/metasrv/metasrv/auth
+            - github.com/metasrv/metasrv/internal/rpcspec
+            - github.com/metasrv/metasrv/lock
           deny: *own
         domain-tests:
           files: ["${config-path}/{catalog,router,scheduler,heartbeat,kv,lock,procedure,config,auth,audit,raftfsm/state}/**_test.go"]
@@ -347,6 +357,7 @@ linters:
             - github.com/metasrv/metasrv/proto/metasrv
             - github.com/metasrv/metasrv/router/partition
             - github.com/metasrv/metasrv/heartbeat/digest
+            - github.com/metasrv/metasrv/internal/rpcspec
             - github.com/metasrv/metasrv/internal/tokentext
             - github.com/metasrv/metasrv/certs
             - github.com/metasrv/metasrv/client

@@ -13,8 +13,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// A method without a row would be refused to everybody. So each RPC of the protocol has one, and
-// admins may call all of them.
+// Admins may call every RPC of the protocol, and anonymous callers may call none.
 func TestEveryRPCHasRoles(t *testing.T) {
 	count := 0
 	protoregistry.GlobalFiles.RangeFilesByPackage("metasrv.v1", func(f protoreflect.FileDescriptor) bool {
@@ -23,7 +22,7 @@ func TestEveryRPCHasRoles(t *testing.T) {
 			for j := range s.Methods().Len() {
 				method := "/" + string(s.FullName()) + "/" + string(s.Methods().Get(j).Name())
 				if count++; !auth.MayCall(method).Has(auth.Admin) {
-					t.Errorf("%s has no row in methods.go that allows admins", method)
+					t.Errorf("%s does not allow admins", method)
 				}
 				if auth.Open(method) {
 					t.Errorf("%s is open to everybody", method)

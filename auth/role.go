@@ -44,7 +44,7 @@ func ParseRole(name string) (metasrvpb.Role, error) {
 	return 0, metasrv.InvalidArgument("role", "%q is not a role; there are %s", name, strings.Join(names, ", "))
 }
 
-// Roles is a set of roles.
+// Roles is a set of roles. It has one bit for each role number up to 7.
 type Roles uint8
 
 // setOf returns the set of some roles.
@@ -58,7 +58,7 @@ func setOf(roles ...metasrvpb.Role) Roles {
 
 // Has reports whether a set has a role.
 func (s Roles) Has(role metasrvpb.Role) bool {
-	return role > 0 && role <= Reader && s&(1<<role) != 0
+	return role > 0 && s&(1<<role) != 0
 }
 
 // String returns the names of the roles in a set, such as "admin or operator".

@@ -7,162 +7,30 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/metasrv/metasrv/internal/rpcspec"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
 // methodKind says how an RPC may be retried.
-type methodKind int
+type methodKind = metasrvpb.MethodSpec_Retry
 
 const (
 	// once: the RPC is unknown to this version. It is retried only if it certainly was not
 	// executed.
-	once methodKind = iota
+	once = metasrvpb.MethodSpec_RETRY_UNSPECIFIED
 	// read: executing the RPC twice changes nothing.
-	read
+	read = metasrvpb.MethodSpec_RETRY_READ
 	// write: the RPC is executed at most once, under a request id that the client sets.
-	write
+	write = metasrvpb.MethodSpec_RETRY_WITH_REQUEST_ID
 	// repeatable: a write that can be executed twice without harm, so it gets no request id.
-	repeatable
-	// stream: Invoke does not retry streams.
-	stream
+	repeatable = metasrvpb.MethodSpec_RETRY_IDEMPOTENT
 )
-
-// methods has the kind of every RPC in metasrv.v1. TestMethodsAreComplete fails if an RPC is
-// missing.
-//
-// A request id costs the cluster two more records. So only those writes get one whose second
-// execution would have another effect: creates, drops, alterations, transactions, CompareAndPut,
-// MoveValue, DeleteRange, and puts that return previous pairs. Puts and deletions of named keys get
-// one only with Once, because repeating them writes the same state. Registrations have a token of
-// their own. Maintenance RPCs can be repeated.
-var methods = map[string]methodKind{
-	metasrvpb.Catalog_CreateCatalog_FullMethodName: write,
-	metasrvpb.Catalog_GetCatalog_FullMethodName:    read,
-	metasrvpb.Catalog_ListCatalogs_FullMethodName:  read,
-	metasrvpb.Catalog_DropCatalog_FullMethodName:   write,
-	metasrvpb.Catalog_CreateSchema_FullMethodName:  write,
-	metasrvpb.Catalog_GetSchema_FullMethodName:     read,
-	metasrvpb.Catalog_ListSchemas_FullMethodName:   read,
-	metasrvpb.Catalog_DropSchema_FullMethodName:    write,
-	metasrvpb.Catalog_GetTable_FullMethodName:      read,
-	metasrvpb.Catalog_ListTables_FullMethodName:    read,
-	metasrvpb.Catalog_AlterTable_FullMethodName:    write,
-	metasrvpb.Catalog_RenameTable_FullMethodName:   write,
-	metasrvpb.Catalog_CommitTable_FullMethodName:   write,
-	metasrvpb.Catalog_AbortTable_FullMethodName:    write,
-	metasrvpb.Catalog_Watch_FullMethodName:         stream,
-
-	metasrvpb.Router_Create_FullMethodName: write,
-	metasrvpb.Router_Route_FullMethodName:  read,
-	metasrvpb.Router_Delete_FullMethodName: write,
-	metasrvpb.Router_Watch_FullMethodName:  stream,
-
-	metasrvpb.Store_Range_FullMethodName:         read,
-	metasrvpb.Store_Put_FullMethodName:           write,
-	metasrvpb.Store_BatchGet_FullMethodName:      read,
-	metasrvpb.Store_BatchPut_FullMethodName:      write,
-	metasrvpb.Store_BatchDelete_FullMethodName:   write,
-	metasrvpb.Store_CompareAndPut_FullMethodName: write,
-	metasrvpb.Store_DeleteRange_FullMethodName:   write,
-	metasrvpb.Store_MoveValue_FullMethodName:     write,
-	metasrvpb.Store_Txn_FullMethodName:           write,
-	metasrvpb.Store_Watch_FullMethodName:         stream,
-
-	metasrvpb.Lock_Lock_FullMethodName:   write,
-	metasrvpb.Lock_Unlock_FullMethodName: repeatable,
-	// If the id of a new holder is lost, the holder expires after its TTL.
-	metasrvpb.Lock_OpenHolder_FullMethodName:  repeatable,
-	metasrvpb.Lock_KeepHolder_FullMethodName:  repeatable,
-	metasrvpb.Lock_CloseHolder_FullMethodName: repeatable,
-	metasrvpb.Lock_ListLocks_FullMethodName:   read,
-
-	metasrvpb.Election_Campaign_FullMethodName: repeatable,
-	metasrvpb.Election_Proclaim_FullMethodName: write,
-	metasrvpb.Election_Resign_FullMethodName:   repeatable,
-	metasrvpb.Election_Leader_FullMethodName:   read,
-	metasrvpb.Election_Observe_FullMethodName:  stream,
-
-	metasrvpb.Cluster_Status_FullMethodName:      read,
-	metasrvpb.Cluster_ListMembers_FullMethodName: read,
-	metasrvpb.Cluster_WatchNodes_FullMethodName:  stream,
-	metasrvpb.Cluster_ListNodes_FullMethodName:   read,
-	metasrvpb.Cluster_GetNode_FullMethodName:     read,
-	metasrvpb.Cluster_ListRegions_FullMethodName: read,
-	metasrvpb.Cluster_Stats_FullMethodName:       read,
-	// If the id of a new session is lost, one small record stays behind.
-	metasrvpb.Cluster_OpenSession_FullMethodName:  repeatable,
-	metasrvpb.Cluster_CloseSession_FullMethodName: repeatable,
-	metasrvpb.Cluster_GetConfig_FullMethodName:    read,
-	metasrvpb.Cluster_Configure_FullMethodName:    write,
-
-	metasrvpb.Cluster_GetRegion_FullMethodName:        read,
-	metasrvpb.Cluster_StartProcedure_FullMethodName:   write,
-	metasrvpb.Cluster_ListProcedures_FullMethodName:   read,
-	metasrvpb.Cluster_GetProcedure_FullMethodName:     read,
-	metasrvpb.Cluster_CancelProcedure_FullMethodName:  write,
-	metasrvpb.Cluster_UndrainNode_FullMethodName:      write,
-	metasrvpb.Cluster_ListGroups_FullMethodName:       read,
-	metasrvpb.Cluster_ListLoads_FullMethodName:        read,
-	metasrvpb.Cluster_ElectGroupWriter_FullMethodName: write,
-	metasrvpb.Cluster_GetLoad_FullMethodName:          read,
-
-	metasrvpb.Scheduler_GetScheduler_FullMethodName:       read,
-	metasrvpb.Scheduler_ConfigureScheduler_FullMethodName: write,
-	metasrvpb.Scheduler_ListDecisions_FullMethodName:      read,
-	metasrvpb.Scheduler_GetDecision_FullMethodName:        read,
-	metasrvpb.Scheduler_ReviewDecision_FullMethodName:     write,
-	metasrvpb.Scheduler_ReportDecision_FullMethodName:     write,
-	metasrvpb.Scheduler_ExplainRegion_FullMethodName:      read,
-
-	metasrvpb.Auth_CreateToken_FullMethodName:   write,
-	metasrvpb.Auth_ListTokens_FullMethodName:    read,
-	metasrvpb.Auth_RevokeToken_FullMethodName:   write,
-	metasrvpb.Auth_ConfirmTokens_FullMethodName: write,
-	metasrvpb.Auth_RequireAuth_FullMethodName:   write,
-	metasrvpb.Audit_ListCalls_FullMethodName:    read,
-
-	metasrvpb.Maintenance_Snapshot_FullMethodName: stream,
-	metasrvpb.Maintenance_Debug_FullMethodName:    stream,
-	// These RPCs change nothing when they are executed again.
-	metasrvpb.Maintenance_Hash_FullMethodName:               read,
-	metasrvpb.Maintenance_Sessions_FullMethodName:           read,
-	metasrvpb.Maintenance_ConfigureSessions_FullMethodName:  repeatable,
-	metasrvpb.Maintenance_AddMember_FullMethodName:          repeatable,
-	metasrvpb.Maintenance_PromoteMember_FullMethodName:      repeatable,
-	metasrvpb.Maintenance_RemoveMember_FullMethodName:       repeatable,
-	metasrvpb.Maintenance_UpdateMember_FullMethodName:       repeatable,
-	metasrvpb.Maintenance_TransferLeadership_FullMethodName: repeatable,
-	metasrvpb.Maintenance_Quarantine_FullMethodName:         read,
-	metasrvpb.Maintenance_EndQuarantine_FullMethodName:      repeatable,
-
-	metasrvpb.Heartbeat_Heartbeat_FullMethodName: stream,
-	metasrvpb.Heartbeat_AskLeader_FullMethodName: read,
-}
-
-// leaderOnly has the reads of data that only the metasrv leader knows.
-var leaderOnly = map[string]bool{
-	metasrvpb.Cluster_ListMembers_FullMethodName: true, // which members are silent
-	metasrvpb.Cluster_ListNodes_FullMethodName:   true,
-	metasrvpb.Cluster_GetNode_FullMethodName:     true,
-	metasrvpb.Cluster_ListRegions_FullMethodName: true,
-	metasrvpb.Cluster_ListGroups_FullMethodName:  true,
-	metasrvpb.Cluster_ListLoads_FullMethodName:   true,
-	metasrvpb.Cluster_Stats_FullMethodName:       true,
-
-	metasrvpb.Cluster_GetRegion_FullMethodName:      true,
-	metasrvpb.Cluster_ListProcedures_FullMethodName: true,
-	metasrvpb.Cluster_GetProcedure_FullMethodName:   true,
-	metasrvpb.Cluster_GetLoad_FullMethodName:        true,
-
-	metasrvpb.Scheduler_GetScheduler_FullMethodName:  true,
-	metasrvpb.Scheduler_ExplainRegion_FullMethodName: true,
-}
 
 // firstAsked selects the member that a call asks first.
 func (c *Client) firstAsked(method string, kind methodKind, request proto.Message) first {
 	stale := isStale(request)
 	switch {
-	case !stale && (kind != read || leaderOnly[method] || c.cfg.ReadFrom == ReadFromLeader):
+	case !stale && (kind != read || rpcspec.Of(method).IsLeaderRead() || c.cfg.ReadFrom == ReadFromLeader):
 		return firstLeader
 	case c.cfg.ReadFrom == ReadFromNearest:
 		return firstNearest
@@ -176,7 +44,7 @@ func (c *Client) firstAsked(method string, kind methodKind, request proto.Messag
 // response is lost and the client repeats it, other clients may see this value, then a later value,
 // and then this value again. To exclude that, callers use Once or a transaction with a comparison.
 func methodKindOf(method string, request proto.Message, opts []grpc.CallOption) methodKind {
-	kind := methods[method]
+	kind := rpcspec.Of(method).Retry
 	if kind != write || headerOf(request).GetRequestId() != nil || slices.ContainsFunc(opts, isOnce) {
 		return kind
 	}

@@ -19,6 +19,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/rpcspec"
 	"github.com/metasrv/metasrv/internal/seed/property"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -62,38 +63,24 @@ func TestClassify(t *testing.T) {
 	}
 }
 
-// The table of methods must have every RPC, so that each has a retry policy.
-func TestMethodsAreComplete(t *testing.T) {
-	seen := map[string]bool{}
+// The retry policy of each RPC must fit its name.
+func TestRetryPolicies(t *testing.T) {
 	protoregistry.GlobalFiles.RangeFilesByPackage("metasrv.v1", func(f protoreflect.FileDescriptor) bool {
 		for i := range f.Services().Len() {
 			service := f.Services().Get(i)
 			for j := range service.Methods().Len() {
 				m := service.Methods().Get(j)
 				name := "/" + string(service.FullName()) + "/" + string(m.Name())
-				seen[name] = true
 				checkMethod(t, name, m)
 			}
 		}
 		return true
 	})
-	for name := range methods {
-		if !seen[name] {
-			t.Errorf("%s is in the table but not in the protocol", name)
-		}
-	}
 }
 
 func checkMethod(t *testing.T, name string, m protoreflect.MethodDescriptor) {
 	t.Helper()
-	kind, ok := methods[name]
-	if !ok {
-		t.Errorf("%s is not in the table of methods", name)
-		return
-	}
-	if streaming := m.IsStreamingClient() || m.IsStreamingServer(); streaming != (kind == stream) {
-		t.Errorf("%s: streaming is %v, kind is %d", name, streaming, kind)
-	}
+	kind := rpcspec.Of(name).Retry
 	header := m.Input().Fields().ByName(headerField)
 	if header == nil || header.Message().FullName() != "metasrv.v1.RequestHeader" {
 		t.Errorf("%s: its request has no header", name)

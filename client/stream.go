@@ -12,6 +12,8 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/metasrv/metasrv/internal/rpcspec"
 )
 
 // openStream opens a stream to one member. The connection stays in use until the stream ends.
@@ -121,7 +123,7 @@ func (s *watchStream) CloseSend() error {
 	if s.request == nil {
 		return status.Errorf(codes.Internal, "%s: no request was sent", s.method)
 	}
-	s.walk = s.client.members.walk(s.client.firstAsked(s.method, methods[s.method], s.request))
+	s.walk = s.client.members.walk(s.client.firstAsked(s.method, rpcspec.Of(s.method).Retry, s.request))
 	return s.search()
 }
 

@@ -14,7 +14,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
-	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/internal/rpcspec"
 )
 
 // tracer creates the spans of all clients. They are recorded if the process has set a tracer
@@ -28,7 +28,7 @@ var noSpan = trace.SpanFromContext(context.Background())
 // traceCall begins the span of a call, which has all attempts of the call below it. The renewals of
 // a Holder run in the background, and get no span.
 func traceCall(ctx context.Context, method string) (context.Context, trace.Span) {
-	if method == metasrvpb.Lock_KeepHolder_FullMethodName {
+	if rpcspec.Of(method).NoClientSpan {
 		return ctx, noSpan
 	}
 	ctx, span := tracer.Start(ctx, "metasrv call")

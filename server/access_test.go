@@ -53,7 +53,7 @@ func TestEveryRegisteredMethodHasRoles(t *testing.T) {
 			count++
 			native, _ := nativeMethod("/" + service + "/" + method.Name)
 			if auth.MayCall(native) == 0 {
-				t.Errorf("/%s/%s has no row in auth/methods.go", service, method.Name)
+				t.Errorf("/%s/%s has no roles in package rpcspec", service, method.Name)
 			}
 			if auth.Open(native) && !strings.HasPrefix(native, "/grpc.health.v1.") {
 				t.Errorf("/%s/%s is open to everybody", service, method.Name)

@@ -112,7 +112,7 @@ func (s *services) audit(ctx context.Context, method string, caller auth.Caller,
 	}
 	c := &metasrvpb.AuditedCall{
 		TimeMs: wallTime(), Who: caller.Name, Role: caller.Role, Proof: caller.Proof, Address: addressOf(ctx), Method: auth.ShortName(method),
-		Object: tokentext.Hide(objectOf(req) + owned), Reason: tokentext.Hide(reasonOf(req)), Outcome: audit.OK,
+		Object: tokentext.Hide(trail.ObjectOf(method, req) + owned), Reason: tokentext.Hide(trail.ReasonOf(req)), Outcome: audit.OK,
 	}
 	if r, ok := req.(interface {
 		GetHeader() *metasrvpb.RequestHeader

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoregistry"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/rpcspec"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -128,17 +129,14 @@ func newMessage(t *testing.T, d protoreflect.MessageDescriptor) proto.Message {
 	return mt.New().Interface()
 }
 
-func TestEveryMethodIsClassed(t *testing.T) {
+func TestEveryDeclaredMethodIsServed(t *testing.T) {
 	m := startFollower(t)
-	seen := 0
-	eachMethod(t, m.Server, func(t *testing.T, method string, _ protoreflect.MethodDescriptor) {
-		seen++
-		if _, ok := methods[method]; !ok {
-			t.Error("is missing in methods")
+	served := map[string]bool{}
+	eachMethod(t, m.Server, func(_ *testing.T, method string, _ protoreflect.MethodDescriptor) { served[method] = true })
+	for _, method := range rpcspec.Methods() {
+		if rpcspec.Of(method).Native && !served[method] {
+			t.Errorf("%s is not registered", method)
 		}
-	})
-	if seen != len(methods) {
-		t.Errorf("methods has %d RPCs, the server %d", len(methods), seen)
 	}
 }
 

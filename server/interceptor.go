@@ -17,6 +17,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/auth"
+	"github.com/metasrv/metasrv/internal/rpcspec"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -82,8 +83,8 @@ func (i *interceptor) answer(
 	if c := callOf(ctx); c != nil {
 		c.caller = caller
 	}
-	if access, ours := accessOf(method); ours {
-		if err := i.admit(access, early, req); err != nil {
+	if spec := rpcspec.Of(method); spec.Native {
+		if err := i.admit(spec, early, req); err != nil {
 			return nil, caller, err
 		}
 	}
@@ -122,7 +123,7 @@ func (i *interceptor) stream(srv any, ss grpc.ServerStream, info *grpc.StreamSer
 	open.Inc()
 	defer open.Dec()
 
-	access, ours := accessOf(method)
+	spec := rpcspec.Of(method)
 	caller, err := func() (caller auth.Caller, err error) {
 		defer recovered(&err)
 		end, err := i.limiter.begin(ctx, method, true)
@@ -138,7 +139,7 @@ func (i *interceptor) stream(srv any, ss grpc.ServerStream, info *grpc.StreamSer
 			return caller, i.elsewhere(err)
 		}
 		defer leave()
-		admitted := &stream{ServerStream: ss, ctx: ctx, interceptor: i, access: access, early: early, foreign: !ours, single: !info.IsClientStream}
+		admitted := &stream{ServerStream: ss, ctx: ctx, interceptor: i, spec: spec, early: early, foreign: !spec.Native, single: !info.IsClientStream}
 		return caller, i.gate.serve(srv, admitted, method, handler)
 	}()
 	if ctx.Err() != nil && (errors.Is(err, context.Canceled) || status.Code(err) == codes.Canceled) {
@@ -163,7 +164,7 @@ func (i *interceptor) stream(srv any, ss grpc.ServerStream, info *grpc.StreamSer
 // admit returns an error if this member must not answer the request. It ignores the cluster id of
 // early clients. They take the id from their own configuration, where it doesn't identify this
 // cluster.
-func (i *interceptor) admit(access access, early bool, req any) error {
+func (i *interceptor) admit(spec *rpcspec.Spec, early bool, req any) error {
 	header := requestHeader(req)
 	if !early {
 		want, have := header.GetClusterId(), i.clusterID()
@@ -178,10 +179,12 @@ func (i *interceptor) admit(access access, early bool, req any) error {
 	if beat, is := req.(*metasrvpb.HeartbeatRequest); is {
 		i.visitors.note(beat.GetPeer().GetId(), 0)
 	}
-	switch access {
-	case accessWrite:
+	switch {
+	case spec.Err != nil:
+		return metasrv.ErrPermissionDenied.With("the RPC is not declared correctly: %v", spec.Err)
+	case spec.IsWrite():
 		return i.admitWrite(header)
-	case accessHeartbeat:
+	case spec.IsHeartbeat():
 		return i.requireLeader()
 	}
 	return nil
@@ -296,7 +299,7 @@ type stream struct {
 	grpc.ServerStream
 	interceptor *interceptor
 	ctx         context.Context
-	access      access
+	spec        *rpcspec.Spec
 	early       bool
 	// foreign is set for services of gRPC itself, such as reflection. Their streams need no
 	// admission, and end when the client ends them.
@@ -317,7 +320,7 @@ func (s *stream) RecvMsg(m any) error {
 		return err
 	}
 	s.admitted = true
-	return s.interceptor.admit(s.access, s.early, m)
+	return s.interceptor.admit(s.spec, s.early, m)
 }
 
 // await receives a message into m. If the stream's context ends first, await returns the cause at
@@ -336,7 +339,7 @@ func (s *stream) await(m any) error {
 
 // receive receives a message into m. Heartbeats may be large.
 func (s *stream) receive(m any) error {
-	if in, ok := grpc.ServerTransportStreamFromContext(s.ServerStream.Context()).(incoming); ok && s.access != accessHeartbeat {
+	if in, ok := grpc.ServerTransportStreamFromContext(s.ServerStream.Context()).(incoming); ok && !s.spec.IsHeartbeat() {
 		return s.interceptor.receiveSmall(in, m, s.single)
 	}
 	return s.ServerStream.RecvMsg(m)

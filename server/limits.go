@@ -12,12 +12,11 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/time/rate"
-	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/peer"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/auth"
-	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/internal/rpcspec"
 )
 
 // Limits has what clients of the gRPC port may use. 0 means no limit, except for StreamsPerCaller.
@@ -117,43 +116,21 @@ func (l *limiter) set(limits Limits) {
 	l.callers.limits = limits
 }
 
-// isExempt reports whether a method is served without limits. Without heartbeats, datanodes would
-// lose their leases, and without renewals, clients would lose their locks.
-func isExempt(method string) bool {
-	switch method {
-	case metasrvpb.Heartbeat_Heartbeat_FullMethodName, metasrvpb.Heartbeat_AskLeader_FullMethodName, metasrvpb.Lock_KeepHolder_FullMethodName,
-		healthpb.Health_Check_FullMethodName, healthpb.Health_List_FullMethodName, healthpb.Health_Watch_FullMethodName:
-		return true
-	}
-	return false
-}
-
-// isDiagnosis reports whether a method is served on a connection without a place, so that metactl
-// status can name the problem.
-func isDiagnosis(method string) bool {
-	return method == metasrvpb.Cluster_Status_FullMethodName || method == metasrvpb.Cluster_ListMembers_FullMethodName ||
-		method == metasrvpb.Cluster_Stats_FullMethodName
-}
-
-// waits reports whether a request may wait for minutes. The number of claims has its own limit.
-func waits(method string) bool {
-	return method == metasrvpb.Lock_Lock_FullMethodName || method == metasrvpb.Election_Campaign_FullMethodName
-}
-
 // begin admits a request or a stream. The caller must call end when it is done. begin returns
 // ErrOverloaded if a limit is reached.
 func (l *limiter) begin(ctx context.Context, method string, stream bool) (end func(), err error) {
 	if l == nil {
 		return func() {}, nil
 	}
-	if isExempt(method) {
+	spec := rpcspec.Of(method)
+	if spec.IsExempt() {
 		if !stream {
 			return func() {}, nil
 		}
 		count, err := l.linger(ctx)
 		return func() { count.Add(-1) }, err
 	}
-	if flag, err := l.callers.admit(ctx); err != nil && !isDiagnosis(method) {
+	if flag, err := l.callers.admit(ctx); err != nil && !spec.IsDiagnostic() {
 		l.refused.WithLabelValues(flag).Inc()
 		return nil, err
 	}
@@ -162,7 +139,7 @@ func (l *limiter) begin(ctx context.Context, method string, stream bool) (end fu
 	switch {
 	case stream:
 		count, most, flag, what = &l.streams, limits.Streams, "max-streams", "streams"
-	case waits(method):
+	case spec.IsBlocking():
 		return func() {}, nil
 	}
 	if n := count.Add(1); most > 0 && n > int64(most) {
@@ -175,7 +152,7 @@ func (l *limiter) begin(ctx context.Context, method string, stream bool) (end fu
 
 // pace returns ErrOverloaded if a caller sends too many requests a second.
 func (l *limiter) pace(ctx context.Context, method string, who auth.Caller) error {
-	if l == nil || isExempt(method) {
+	if l == nil || rpcspec.Of(method).IsExempt() {
 		return nil
 	}
 	most := l.limits.Load().RequestRate
@@ -194,10 +171,10 @@ func (l *limiter) pace(ctx context.Context, method string, who auth.Caller) erro
 // stream ends. join returns ErrOverloaded if the caller has too many streams. A heartbeat stream
 // protects its connection from being closed for other connections.
 func (l *limiter) join(ctx context.Context, method string, who auth.Caller) (leave func(), err error) {
-	if l != nil && method == metasrvpb.Heartbeat_Heartbeat_FullMethodName {
+	if l != nil && rpcspec.Of(method).IsHeartbeat() {
 		l.callers.keep(ctx)
 	}
-	if l == nil || isExempt(method) {
+	if l == nil || rpcspec.Of(method).IsExempt() {
 		return func() {}, nil
 	}
 	name, most := nameOf(ctx, who), l.limits.Load().streamsPerCaller()

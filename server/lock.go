@@ -3,7 +3,6 @@ package server
 import (
 	"cmp"
 	"context"
-	"encoding/binary"
 	"time"
 
 	"github.com/metasrv/metasrv"
@@ -65,7 +64,7 @@ func (s lockService) Lock(ctx context.Context, req *metasrvpb.LockRequest) (*met
 		}
 		h = revision(s.node.View())
 	}
-	return &metasrvpb.LockResponse{Header: h, Key: lockKey(holder, req.GetName()), FencingToken: claim.GetFencingToken()}, nil
+	return &metasrvpb.LockResponse{Header: h, Key: lock.UnlockKey(holder, req.GetName()), FencingToken: claim.GetFencingToken()}, nil
 }
 
 // claimOfLock validates a request and returns its command.
@@ -87,7 +86,7 @@ func claimOfLock(req *metasrvpb.LockRequest) (*storagepb.Claim, error) {
 }
 
 func (s lockService) Unlock(ctx context.Context, req *metasrvpb.UnlockRequest) (*metasrvpb.UnlockResponse, error) {
-	holder, name, err := claimOfUnlock(req)
+	holder, name, err := lock.ClaimToUnlock(req)
 	if err != nil {
 		return nil, err
 	}
@@ -187,26 +186,4 @@ func (s lockService) namedClaims(view reading, named lock.Named) *metasrvpb.Name
 		claims.Claims = append(claims.Claims, shown)
 	}
 	return claims
-}
-
-// lockKey encodes the holder and the name of a claim into one key. The early public protocol has
-// only this field for both.
-func lockKey(holder uint64, name []byte) []byte {
-	return append(binary.BigEndian.AppendUint64(nil, holder), name...)
-}
-
-// claimOfUnlock returns the holder and the name of the claim to withdraw.
-func claimOfUnlock(req *metasrvpb.UnlockRequest) (holder uint64, name []byte, err error) {
-	key, byName := req.GetKey(), req.GetHolder() != 0 || len(req.GetName()) > 0
-	switch {
-	case len(key) > 0 && byName:
-		return 0, nil, metasrv.InvalidArgument("key", "is given together with a name or a holder, which name a claim without it")
-	case byName && req.GetHolder() == 0:
-		return 0, nil, metasrv.InvalidArgument("holder", "is missing: whose claim on the lock is taken back?")
-	case byName:
-		return req.GetHolder(), req.GetName(), lock.ValidateName(req.GetName())
-	case len(key) <= 8:
-		return 0, nil, metasrv.InvalidArgument("key", "is not the key that Lock has answered with")
-	}
-	return binary.BigEndian.Uint64(key), key[8:], nil
 }

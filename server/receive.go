@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/rpcspec"
 )
 
 const (
@@ -105,7 +106,7 @@ func (r *receiver) receiveFor(fullMethod string, next grpc.MethodHandler) grpc.M
 			if _, ours := errors.AsType[*metasrv.Error](err); ours {
 				refusal = err
 			}
-			if waits(method) { // for minutes, and the number of claims has its own limit
+			if rpcspec.Of(method).IsBlocking() { // for minutes, and the number of claims has its own limit
 				memory.shrink(0)
 				weight.shrink(0)
 			}
@@ -137,7 +138,7 @@ func (r *receiver) receive(ctx context.Context, fullMethod string, in incoming, 
 	needed := size
 	if compressed {
 		needed = min(size*deflateRatio, metasrv.MaxRequestBytes)
-		if method, _ := nativeMethod(fullMethod); isExempt(method) { // these requests are small
+		if method, _ := nativeMethod(fullMethod); rpcspec.Of(method).IsExempt() { // these requests are small
 			needed = max(size, smallRequest)
 		}
 	}
@@ -238,7 +239,7 @@ func (r *receiver) admitLarge(ctx context.Context, fullMethod string) error {
 		r.audit(ctx, method, caller, nil, err)
 		return err
 	}
-	if access, ours := accessOf(method); ours && access == accessWrite && !early { // early requests are forwarded
+	if rpcspec.Of(method).IsWrite() && !early { // early requests are forwarded
 		return r.requireLeader()
 	}
 	return nil

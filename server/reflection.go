@@ -90,7 +90,7 @@ func addEarlyFile(files *protoregistry.Files, resolver protodesc.Resolver, nativ
 	}
 	for i := range native.Imports().Len() {
 		imported := native.Imports().Get(i)
-		if imported.Package() != native.Package() {
+		if imported.Package() != native.Package() || isSpecFile(imported.Path()) {
 			continue
 		}
 		if err := addEarlyFile(files, resolver, imported.FileDescriptor); err != nil {
@@ -109,6 +109,7 @@ func addEarlyFile(files *protoregistry.Files, resolver protodesc.Resolver, nativ
 // protocol lacks.
 func renameFile(file *descriptorpb.FileDescriptorProto) {
 	file.Package = proto.String(earlyName)
+	file.Dependency = slices.DeleteFunc(file.GetDependency(), isSpecFile)
 	for i, path := range file.GetDependency() {
 		file.Dependency[i] = toEarly(path)
 	}
@@ -121,10 +122,15 @@ func renameFile(file *descriptorpb.FileDescriptorProto) {
 			return !slices.Contains(earlyServices[s.GetName()], m.GetName())
 		})
 		for _, m := range s.GetMethod() {
+			m.Options = nil
 			m.InputType, m.OutputType = proto.String(toEarly(m.GetInputType())), proto.String(toEarly(m.GetOutputType()))
 		}
 	}
 }
+
+// isSpecFile reports whether a file declares the method option of metasrv.v1. A renamed copy would
+// declare the same extension number twice.
+func isSpecFile(path string) bool { return path == metasrvpb.File_metasrv_v1_method_spec_proto.Path() }
 
 func renameFields(messages []*descriptorpb.DescriptorProto) {
 	for _, m := range messages {

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"strings"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -31,7 +32,7 @@ func schedulerNotices(view state.View, now time.Time) (notices []string) {
 }
 
 func policyName(p metasrvpb.SchedulerPolicy) string {
-	return plainName(p.String(), "SCHEDULER_POLICY_")
+	return strings.ToLower(strings.TrimPrefix(p.String(), "SCHEDULER_POLICY_"))
 }
 
 var (

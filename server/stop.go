@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/rpcspec"
 )
 
 // orderlyStop tells waiting calls which phase of an orderly stop has begun. The member answers
@@ -77,8 +78,8 @@ func (s *services) redirect(ctx context.Context, method string, err error) error
 	if err == nil || s.stop.resigning.Err() == nil {
 		return err
 	}
-	access, ours := accessOf(method)
-	forLeader := ours && (access == accessWrite || access == accessHeartbeat)
+	spec := rpcspec.Of(method)
+	forLeader := spec.IsWrite() || spec.IsHeartbeat()
 	if !errors.Is(err, metasrv.ErrNotLeader) && (!forLeader || !errors.Is(err, metasrv.ErrNotReady)) {
 		return err
 	}

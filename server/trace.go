@@ -14,7 +14,7 @@ import (
 	"google.golang.org/grpc/stats"
 
 	"github.com/metasrv/metasrv"
-	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/internal/rpcspec"
 )
 
 // tracedRequests returns the options that create a span for each request. Without a TracerProvider,
@@ -58,11 +58,7 @@ func allCodes() (all []codes.Code) {
 // none either, because there are so many.
 func hasSpan(info *stats.RPCTagInfo) bool {
 	method, _ := nativeMethod(info.FullMethodName)
-	if _, ours := accessOf(method); !ours || method == metasrvpb.Lock_KeepHolder_FullMethodName || method == metasrvpb.Heartbeat_AskLeader_FullMethodName {
-		return false
-	}
-	d, err := descriptorOf(method)
-	return err == nil && !d.IsStreamingClient() && !d.IsStreamingServer()
+	return rpcspec.Of(method).ServerSpan
 }
 
 // traceError adds the name of an error to the span of a request. Refusals and redirects don't count

@@ -34,7 +34,7 @@ type caller struct {
 
 // A cluster with certificates and roles refuses every unauthorized caller. The test calls each RPC,
 // each HTTP path and each port of three members, and compares the responses with the table in
-// auth/methods.go. Each refusal must say what the caller lacks.
+// auth.MayCall. Each refusal must say what the caller lacks.
 func TestRights(t *testing.T) {
 	ca := certstest.New(t)
 	c, profilers := newSecuredCluster(t, ca)

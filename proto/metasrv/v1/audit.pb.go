@@ -424,7 +424,7 @@ var File_metasrv_v1_audit_proto protoreflect.FileDescriptor
 const file_metasrv_v1_audit_proto_rawDesc = "" +
 	"\n" +
 	"\x16metasrv/v1/audit.proto\x12\n" +
-	"metasrv.v1\x1a\x15metasrv/v1/auth.proto\x1a\x17metasrv/v1/header.proto\"\x91\x03\n" +
+	"metasrv.v1\x1a\x15metasrv/v1/auth.proto\x1a\x17metasrv/v1/header.proto\x1a\x1cmetasrv/v1/method_spec.proto\"\x91\x03\n" +
 	"\vAuditedCall\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x17\n" +
 	"\atime_ms\x18\x02 \x01(\x03R\x06timeMs\x12\x10\n" +
@@ -462,9 +462,9 @@ const file_metasrv_v1_audit_proto_rawDesc = "" +
 	"\x11PROOF_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vPROOF_TOKEN\x10\x01\x12\x15\n" +
 	"\x11PROOF_CERTIFICATE\x10\x02\x12\x19\n" +
-	"\x15PROOF_BOOTSTRAP_TOKEN\x10\x032Q\n" +
-	"\x05Audit\x12H\n" +
-	"\tListCalls\x12\x1c.metasrv.v1.ListCallsRequest\x1a\x1d.metasrv.v1.ListCallsResponseB7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
+	"\x15PROOF_BOOTSTRAP_TOKEN\x10\x032_\n" +
+	"\x05Audit\x12V\n" +
+	"\tListCalls\x12\x1c.metasrv.v1.ListCallsRequest\x1a\x1d.metasrv.v1.ListCallsResponse\"\f\x92\x87$\b\b\x02\x10\x02\x18\x01 \x01B7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
 
 var (
 	file_metasrv_v1_audit_proto_rawDescOnce sync.Once
@@ -511,6 +511,7 @@ func file_metasrv_v1_audit_proto_init() {
 	}
 	file_metasrv_v1_auth_proto_init()
 	file_metasrv_v1_header_proto_init()
+	file_metasrv_v1_method_spec_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

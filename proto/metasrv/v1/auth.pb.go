@@ -763,7 +763,7 @@ var File_metasrv_v1_auth_proto protoreflect.FileDescriptor
 const file_metasrv_v1_auth_proto_rawDesc = "" +
 	"\n" +
 	"\x15metasrv/v1/auth.proto\x12\n" +
-	"metasrv.v1\x1a\x17metasrv/v1/header.proto\"\xe6\x01\n" +
+	"metasrv.v1\x1a\x17metasrv/v1/header.proto\x1a\x1cmetasrv/v1/method_spec.proto\"\xe6\x01\n" +
 	"\x05Token\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12$\n" +
 	"\x04role\x18\x02 \x01(\x0e2\x10.metasrv.v1.RoleR\x04role\x12\x17\n" +
@@ -818,14 +818,14 @@ const file_metasrv_v1_auth_proto_rawDesc = "" +
 	"\rROLE_OPERATOR\x10\x02\x12\x11\n" +
 	"\rROLE_FRONTEND\x10\x03\x12\x11\n" +
 	"\rROLE_DATANODE\x10\x04\x12\x0f\n" +
-	"\vROLE_READER\x10\x052\x99\x03\n" +
-	"\x04Auth\x12N\n" +
-	"\vCreateToken\x12\x1e.metasrv.v1.CreateTokenRequest\x1a\x1f.metasrv.v1.CreateTokenResponse\x12K\n" +
+	"\vROLE_READER\x10\x052\xa4\x04\n" +
+	"\x04Auth\x12\\\n" +
+	"\vCreateToken\x12\x1e.metasrv.v1.CreateTokenRequest\x1a\x1f.metasrv.v1.CreateTokenResponse\"\f\x92\x87$\b\b\x01\x10\x01\x18\x03 \x02\x12Y\n" +
 	"\n" +
-	"ListTokens\x12\x1d.metasrv.v1.ListTokensRequest\x1a\x1e.metasrv.v1.ListTokensResponse\x12N\n" +
-	"\vRevokeToken\x12\x1e.metasrv.v1.RevokeTokenRequest\x1a\x1f.metasrv.v1.RevokeTokenResponse\x12T\n" +
-	"\rConfirmTokens\x12 .metasrv.v1.ConfirmTokensRequest\x1a!.metasrv.v1.ConfirmTokensResponse\x12N\n" +
-	"\vRequireAuth\x12\x1e.metasrv.v1.RequireAuthRequest\x1a\x1f.metasrv.v1.RequireAuthResponseB7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
+	"ListTokens\x12\x1d.metasrv.v1.ListTokensRequest\x1a\x1e.metasrv.v1.ListTokensResponse\"\f\x92\x87$\b\b\x02\x10\x01\x18\x01 \x01\x12j\n" +
+	"\vRevokeToken\x12\x1e.metasrv.v1.RevokeTokenRequest\x1a\x1f.metasrv.v1.RevokeTokenResponse\"\x1a\x92\x87$\x16\b\x01\x10\x01\x18\x03 \x022\ftoken {name}\x12s\n" +
+	"\rConfirmTokens\x12 .metasrv.v1.ConfirmTokensRequest\x1a!.metasrv.v1.ConfirmTokensResponse\"\x1d\x92\x87$\x19\b\x01\x10\x01\x18\x03 \x022\x0frestored tokens\x12\x81\x01\n" +
+	"\vRequireAuth\x12\x1e.metasrv.v1.RequireAuthRequest\x1a\x1f.metasrv.v1.RequireAuthResponse\"1\x92\x87$-\b\x01\x10\x01\x18\x03 \x022#authentication required: {required}B7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
 
 var (
 	file_metasrv_v1_auth_proto_rawDescOnce sync.Once
@@ -896,6 +896,7 @@ func file_metasrv_v1_auth_proto_init() {
 		return
 	}
 	file_metasrv_v1_header_proto_init()
+	file_metasrv_v1_method_spec_proto_init()
 	file_metasrv_v1_auth_proto_msgTypes[9].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

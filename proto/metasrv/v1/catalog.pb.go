@@ -2236,7 +2236,7 @@ var File_metasrv_v1_catalog_proto protoreflect.FileDescriptor
 const file_metasrv_v1_catalog_proto_rawDesc = "" +
 	"\n" +
 	"\x18metasrv/v1/catalog.proto\x12\n" +
-	"metasrv.v1\x1a\x17metasrv/v1/header.proto\x1a\x16metasrv/v1/table.proto\"E\n" +
+	"metasrv.v1\x1a\x17metasrv/v1/header.proto\x1a\x1cmetasrv/v1/method_spec.proto\x1a\x16metasrv/v1/table.proto\"E\n" +
 	"\vCatalogInfo\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\"\n" +
 	"\rcreated_at_ms\x18\x02 \x01(\x03R\vcreatedAtMs\"t\n" +
@@ -2392,28 +2392,28 @@ const file_metasrv_v1_catalog_proto_rawDesc = "" +
 	"\tTableView\x12\x1a\n" +
 	"\x16TABLE_VIEW_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12TABLE_VIEW_SUMMARY\x10\x01\x12\x13\n" +
-	"\x0fTABLE_VIEW_NAME\x10\x022\xa5\t\n" +
-	"\aCatalog\x12T\n" +
-	"\rCreateCatalog\x12 .metasrv.v1.CreateCatalogRequest\x1a!.metasrv.v1.CreateCatalogResponse\x12K\n" +
+	"\x0fTABLE_VIEW_NAME\x10\x022\xd1\f\n" +
+	"\aCatalog\x12z\n" +
+	"\rCreateCatalog\x12 .metasrv.v1.CreateCatalogRequest\x1a!.metasrv.v1.CreateCatalogResponse\"$\x92\x87$ \b\x01\x10\x03\x18\x03 \x022\x16catalog {catalog_name}\x12Y\n" +
 	"\n" +
-	"GetCatalog\x12\x1d.metasrv.v1.GetCatalogRequest\x1a\x1e.metasrv.v1.GetCatalogResponse\x12Q\n" +
-	"\fListCatalogs\x12\x1f.metasrv.v1.ListCatalogsRequest\x1a .metasrv.v1.ListCatalogsResponse\x12N\n" +
-	"\vDropCatalog\x12\x1e.metasrv.v1.DropCatalogRequest\x1a\x1f.metasrv.v1.DropCatalogResponse\x12Q\n" +
-	"\fCreateSchema\x12\x1f.metasrv.v1.CreateSchemaRequest\x1a .metasrv.v1.CreateSchemaResponse\x12H\n" +
-	"\tGetSchema\x12\x1c.metasrv.v1.GetSchemaRequest\x1a\x1d.metasrv.v1.GetSchemaResponse\x12N\n" +
-	"\vListSchemas\x12\x1e.metasrv.v1.ListSchemasRequest\x1a\x1f.metasrv.v1.ListSchemasResponse\x12K\n" +
+	"GetCatalog\x12\x1d.metasrv.v1.GetCatalogRequest\x1a\x1e.metasrv.v1.GetCatalogResponse\"\f\x92\x87$\b\b\x02\x10\x05\x18\x01 \x01\x12_\n" +
+	"\fListCatalogs\x12\x1f.metasrv.v1.ListCatalogsRequest\x1a .metasrv.v1.ListCatalogsResponse\"\f\x92\x87$\b\b\x02\x10\x05\x18\x01 \x01\x12t\n" +
+	"\vDropCatalog\x12\x1e.metasrv.v1.DropCatalogRequest\x1a\x1f.metasrv.v1.DropCatalogResponse\"$\x92\x87$ \b\x01\x10\x03\x18\x03 \x022\x16catalog {catalog_name}\x12\x84\x01\n" +
+	"\fCreateSchema\x12\x1f.metasrv.v1.CreateSchemaRequest\x1a .metasrv.v1.CreateSchemaResponse\"1\x92\x87$-\b\x01\x10\x03\x18\x03 \x022#schema {catalog_name}.{schema_name}\x12V\n" +
+	"\tGetSchema\x12\x1c.metasrv.v1.GetSchemaRequest\x1a\x1d.metasrv.v1.GetSchemaResponse\"\f\x92\x87$\b\b\x02\x10\x05\x18\x01 \x01\x12\\\n" +
+	"\vListSchemas\x12\x1e.metasrv.v1.ListSchemasRequest\x1a\x1f.metasrv.v1.ListSchemasResponse\"\f\x92\x87$\b\b\x02\x10\x05\x18\x01 \x01\x12~\n" +
 	"\n" +
-	"DropSchema\x12\x1d.metasrv.v1.DropSchemaRequest\x1a\x1e.metasrv.v1.DropSchemaResponse\x12E\n" +
-	"\bGetTable\x12\x1b.metasrv.v1.GetTableRequest\x1a\x1c.metasrv.v1.GetTableResponse\x12K\n" +
+	"DropSchema\x12\x1d.metasrv.v1.DropSchemaRequest\x1a\x1e.metasrv.v1.DropSchemaResponse\"1\x92\x87$-\b\x01\x10\x03\x18\x03 \x022#schema {catalog_name}.{schema_name}\x12S\n" +
+	"\bGetTable\x12\x1b.metasrv.v1.GetTableRequest\x1a\x1c.metasrv.v1.GetTableResponse\"\f\x92\x87$\b\b\x02\x10\x05\x18\x01 \x01\x12Y\n" +
 	"\n" +
-	"ListTables\x12\x1d.metasrv.v1.ListTablesRequest\x1a\x1e.metasrv.v1.ListTablesResponse\x12K\n" +
+	"ListTables\x12\x1d.metasrv.v1.ListTablesRequest\x1a\x1e.metasrv.v1.ListTablesResponse\"\f\x92\x87$\b\b\x02\x10\x05\x18\x01 \x01\x12k\n" +
 	"\n" +
-	"AlterTable\x12\x1d.metasrv.v1.AlterTableRequest\x1a\x1e.metasrv.v1.AlterTableResponse\x12N\n" +
-	"\vRenameTable\x12\x1e.metasrv.v1.RenameTableRequest\x1a\x1f.metasrv.v1.RenameTableResponse\x12N\n" +
-	"\vCommitTable\x12\x1e.metasrv.v1.CommitTableRequest\x1a\x1f.metasrv.v1.CommitTableResponse\x12K\n" +
+	"AlterTable\x12\x1d.metasrv.v1.AlterTableRequest\x1a\x1e.metasrv.v1.AlterTableResponse\"\x1e\x92\x87$\x1a\b\x01\x10\x03\x18\x03 \x022\x10table {table_id}\x12\x84\x01\n" +
+	"\vRenameTable\x12\x1e.metasrv.v1.RenameTableRequest\x1a\x1f.metasrv.v1.RenameTableResponse\"4\x92\x87$0\b\x01\x10\x03\x18\x03 \x022&table {table_name} to {new_table_name}\x12n\n" +
+	"\vCommitTable\x12\x1e.metasrv.v1.CommitTableRequest\x1a\x1f.metasrv.v1.CommitTableResponse\"\x1e\x92\x87$\x1a\b\x01\x10\x03\x18\x02 \x022\x10table {table_id}\x12k\n" +
 	"\n" +
-	"AbortTable\x12\x1d.metasrv.v1.AbortTableRequest\x1a\x1e.metasrv.v1.AbortTableResponse\x12L\n" +
-	"\x05Watch\x12\x1f.metasrv.v1.WatchCatalogRequest\x1a .metasrv.v1.WatchCatalogResponse0\x01B7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
+	"AbortTable\x12\x1d.metasrv.v1.AbortTableRequest\x1a\x1e.metasrv.v1.AbortTableResponse\"\x1e\x92\x87$\x1a\b\x01\x10\x03\x18\x02 \x022\x10table {table_id}\x12Z\n" +
+	"\x05Watch\x12\x1f.metasrv.v1.WatchCatalogRequest\x1a .metasrv.v1.WatchCatalogResponse\"\f\x92\x87$\b\b\x04\x10\x05\x18\x01 \x040\x01B7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
 
 var (
 	file_metasrv_v1_catalog_proto_rawDescOnce sync.Once
@@ -2569,6 +2569,7 @@ func file_metasrv_v1_catalog_proto_init() {
 		return
 	}
 	file_metasrv_v1_header_proto_init()
+	file_metasrv_v1_method_spec_proto_init()
 	file_metasrv_v1_table_proto_init()
 	file_metasrv_v1_catalog_proto_msgTypes[21].OneofWrappers = []any{}
 	file_metasrv_v1_catalog_proto_msgTypes[33].OneofWrappers = []any{

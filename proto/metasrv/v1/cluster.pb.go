@@ -4093,7 +4093,7 @@ var File_metasrv_v1_cluster_proto protoreflect.FileDescriptor
 const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"\x18metasrv/v1/cluster.proto\x12\n" +
-	"metasrv.v1\x1a\x17metasrv/v1/header.proto\x1a\x1ametasrv/v1/heartbeat.proto\x1a\x1ametasrv/v1/procedure.proto\x1a\x16metasrv/v1/table.proto\"B\n" +
+	"metasrv.v1\x1a\x17metasrv/v1/header.proto\x1a\x1ametasrv/v1/heartbeat.proto\x1a\x1cmetasrv/v1/method_spec.proto\x1a\x1ametasrv/v1/procedure.proto\x1a\x16metasrv/v1/table.proto\"B\n" +
 	"\rStatusRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\"\xd5\a\n" +
 	"\x0eStatusResponse\x122\n" +
@@ -4422,31 +4422,34 @@ const file_metasrv_v1_cluster_proto_rawDesc = "" +
 	"\x19REGION_STEP_RESTORE_TABLE\x10\x06\x12\x1f\n" +
 	"\x1bREGION_STEP_RESUME_FAILOVER\x10\a\x12\x1a\n" +
 	"\x16REGION_STEP_AWAIT_NODE\x10\b\x12 \n" +
-	"\x1cREGION_STEP_COMPARE_REPLICAS\x10\t2\xf1\f\n" +
-	"\aCluster\x12?\n" +
-	"\x06Status\x12\x19.metasrv.v1.StatusRequest\x1a\x1a.metasrv.v1.StatusResponse\x12N\n" +
-	"\vListMembers\x12\x1e.metasrv.v1.ListMembersRequest\x1a\x1f.metasrv.v1.ListMembersResponse\x12H\n" +
-	"\tListNodes\x12\x1c.metasrv.v1.ListNodesRequest\x1a\x1d.metasrv.v1.ListNodesResponse\x12B\n" +
-	"\aGetNode\x12\x1a.metasrv.v1.GetNodeRequest\x1a\x1b.metasrv.v1.GetNodeResponse\x12N\n" +
-	"\vListRegions\x12\x1e.metasrv.v1.ListRegionsRequest\x1a\x1f.metasrv.v1.ListRegionsResponse\x12<\n" +
-	"\x05Stats\x12\x18.metasrv.v1.StatsRequest\x1a\x19.metasrv.v1.StatsResponse\x12N\n" +
-	"\vOpenSession\x12\x1e.metasrv.v1.OpenSessionRequest\x1a\x1f.metasrv.v1.OpenSessionResponse\x12Q\n" +
-	"\fCloseSession\x12\x1f.metasrv.v1.CloseSessionRequest\x1a .metasrv.v1.CloseSessionResponse\x12M\n" +
+	"\x1cREGION_STEP_COMPARE_REPLICAS\x10\t2\x93\x10\n" +
+	"\aCluster\x12O\n" +
+	"\x06Status\x12\x19.metasrv.v1.StatusRequest\x1a\x1a.metasrv.v1.StatusResponse\"\x0e\x92\x87$\n" +
+	"\b\x04\x10\x05\x18\x01 \x01(\x02\x12^\n" +
+	"\vListMembers\x12\x1e.metasrv.v1.ListMembersRequest\x1a\x1f.metasrv.v1.ListMembersResponse\"\x0e\x92\x87$\n" +
+	"\b\x03\x10\x05\x18\x01 \x01(\x02\x12V\n" +
+	"\tListNodes\x12\x1c.metasrv.v1.ListNodesRequest\x1a\x1d.metasrv.v1.ListNodesResponse\"\f\x92\x87$\b\b\x03\x10\x05\x18\x01 \x01\x12P\n" +
+	"\aGetNode\x12\x1a.metasrv.v1.GetNodeRequest\x1a\x1b.metasrv.v1.GetNodeResponse\"\f\x92\x87$\b\b\x03\x10\x05\x18\x01 \x01\x12\\\n" +
+	"\vListRegions\x12\x1e.metasrv.v1.ListRegionsRequest\x1a\x1f.metasrv.v1.ListRegionsResponse\"\f\x92\x87$\b\b\x03\x10\x05\x18\x01 \x01\x12L\n" +
+	"\x05Stats\x12\x18.metasrv.v1.StatsRequest\x1a\x19.metasrv.v1.StatsResponse\"\x0e\x92\x87$\n" +
+	"\b\x03\x10\x05\x18\x01 \x01(\x02\x12\\\n" +
+	"\vOpenSession\x12\x1e.metasrv.v1.OpenSessionRequest\x1a\x1f.metasrv.v1.OpenSessionResponse\"\f\x92\x87$\b\b\x01\x10\x04\x18\x01 \x03\x12_\n" +
+	"\fCloseSession\x12\x1f.metasrv.v1.CloseSessionRequest\x1a .metasrv.v1.CloseSessionResponse\"\f\x92\x87$\b\b\x01\x10\x04\x18\x01 \x03\x12[\n" +
 	"\n" +
-	"WatchNodes\x12\x1d.metasrv.v1.WatchNodesRequest\x1a\x1e.metasrv.v1.WatchNodesResponse0\x01\x12H\n" +
-	"\tGetRegion\x12\x1c.metasrv.v1.GetRegionRequest\x1a\x1d.metasrv.v1.GetRegionResponse\x12W\n" +
-	"\x0eStartProcedure\x12!.metasrv.v1.StartProcedureRequest\x1a\".metasrv.v1.StartProcedureResponse\x12W\n" +
-	"\x0eListProcedures\x12!.metasrv.v1.ListProceduresRequest\x1a\".metasrv.v1.ListProceduresResponse\x12Q\n" +
-	"\fGetProcedure\x12\x1f.metasrv.v1.GetProcedureRequest\x1a .metasrv.v1.GetProcedureResponse\x12Z\n" +
-	"\x0fCancelProcedure\x12\".metasrv.v1.CancelProcedureRequest\x1a#.metasrv.v1.CancelProcedureResponse\x12N\n" +
-	"\vUndrainNode\x12\x1e.metasrv.v1.UndrainNodeRequest\x1a\x1f.metasrv.v1.UndrainNodeResponse\x12H\n" +
-	"\tGetConfig\x12\x1c.metasrv.v1.GetConfigRequest\x1a\x1d.metasrv.v1.GetConfigResponse\x12H\n" +
-	"\tConfigure\x12\x1c.metasrv.v1.ConfigureRequest\x1a\x1d.metasrv.v1.ConfigureResponse\x12K\n" +
+	"WatchNodes\x12\x1d.metasrv.v1.WatchNodesRequest\x1a\x1e.metasrv.v1.WatchNodesResponse\"\f\x92\x87$\b\b\x04\x10\x05\x18\x01 \x040\x01\x12V\n" +
+	"\tGetRegion\x12\x1c.metasrv.v1.GetRegionRequest\x1a\x1d.metasrv.v1.GetRegionResponse\"\f\x92\x87$\b\b\x03\x10\x05\x18\x01 \x01\x12e\n" +
+	"\x0eStartProcedure\x12!.metasrv.v1.StartProcedureRequest\x1a\".metasrv.v1.StartProcedureResponse\"\f\x92\x87$\b\b\x01\x10\x02\x18\x03 \x02\x12e\n" +
+	"\x0eListProcedures\x12!.metasrv.v1.ListProceduresRequest\x1a\".metasrv.v1.ListProceduresResponse\"\f\x92\x87$\b\b\x03\x10\x05\x18\x01 \x01\x12_\n" +
+	"\fGetProcedure\x12\x1f.metasrv.v1.GetProcedureRequest\x1a .metasrv.v1.GetProcedureResponse\"\f\x92\x87$\b\b\x03\x10\x05\x18\x01 \x01\x12\x82\x01\n" +
+	"\x0fCancelProcedure\x12\".metasrv.v1.CancelProcedureRequest\x1a#.metasrv.v1.CancelProcedureResponse\"&\x92\x87$\"\b\x01\x10\x02\x18\x03 \x022\x18procedure {procedure_id}\x12l\n" +
+	"\vUndrainNode\x12\x1e.metasrv.v1.UndrainNodeRequest\x1a\x1f.metasrv.v1.UndrainNodeResponse\"\x1c\x92\x87$\x18\b\x01\x10\x02\x18\x03 \x022\x0enode {node_id}\x12V\n" +
+	"\tGetConfig\x12\x1c.metasrv.v1.GetConfigRequest\x1a\x1d.metasrv.v1.GetConfigResponse\"\f\x92\x87$\b\b\x02\x10\x05\x18\x01 \x01\x12V\n" +
+	"\tConfigure\x12\x1c.metasrv.v1.ConfigureRequest\x1a\x1d.metasrv.v1.ConfigureResponse\"\f\x92\x87$\b\b\x01\x10\x02\x18\x03 \x02\x12Y\n" +
 	"\n" +
-	"ListGroups\x12\x1d.metasrv.v1.ListGroupsRequest\x1a\x1e.metasrv.v1.ListGroupsResponse\x12]\n" +
-	"\x10ElectGroupWriter\x12#.metasrv.v1.ElectGroupWriterRequest\x1a$.metasrv.v1.ElectGroupWriterResponse\x12B\n" +
-	"\aGetLoad\x12\x1a.metasrv.v1.GetLoadRequest\x1a\x1b.metasrv.v1.GetLoadResponse\x12H\n" +
-	"\tListLoads\x12\x1c.metasrv.v1.ListLoadsRequest\x1a\x1d.metasrv.v1.ListLoadsResponseB7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
+	"ListGroups\x12\x1d.metasrv.v1.ListGroupsRequest\x1a\x1e.metasrv.v1.ListGroupsResponse\"\f\x92\x87$\b\b\x03\x10\x05\x18\x01 \x01\x12\xb5\x01\n" +
+	"\x10ElectGroupWriter\x12#.metasrv.v1.ElectGroupWriterRequest\x1a$.metasrv.v1.ElectGroupWriterResponse\"V\x92\x87$R\b\x01\x10\x02\x18\x03 \x022Hgroup {group}, node {node_id}{lose_writes? (accepts the loss of writes)}\x12P\n" +
+	"\aGetLoad\x12\x1a.metasrv.v1.GetLoadRequest\x1a\x1b.metasrv.v1.GetLoadResponse\"\f\x92\x87$\b\b\x03\x10\x05\x18\x01 \x01\x12V\n" +
+	"\tListLoads\x12\x1c.metasrv.v1.ListLoadsRequest\x1a\x1d.metasrv.v1.ListLoadsResponse\"\f\x92\x87$\b\b\x03\x10\x05\x18\x01 \x01B7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
 
 var (
 	file_metasrv_v1_cluster_proto_rawDescOnce sync.Once
@@ -4681,6 +4684,7 @@ func file_metasrv_v1_cluster_proto_init() {
 	}
 	file_metasrv_v1_header_proto_init()
 	file_metasrv_v1_heartbeat_proto_init()
+	file_metasrv_v1_method_spec_proto_init()
 	file_metasrv_v1_procedure_proto_init()
 	file_metasrv_v1_table_proto_init()
 	file_metasrv_v1_cluster_proto_msgTypes[1].OneofWrappers = []any{}

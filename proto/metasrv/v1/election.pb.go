@@ -548,7 +548,7 @@ var File_metasrv_v1_election_proto protoreflect.FileDescriptor
 const file_metasrv_v1_election_proto_rawDesc = "" +
 	"\n" +
 	"\x19metasrv/v1/election.proto\x12\n" +
-	"metasrv.v1\x1a\x17metasrv/v1/header.proto\"\x86\x01\n" +
+	"metasrv.v1\x1a\x17metasrv/v1/header.proto\x1a\x1cmetasrv/v1/method_spec.proto\"\x86\x01\n" +
 	"\x0fCampaignRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\fR\x04name\x12\x16\n" +
@@ -582,13 +582,13 @@ const file_metasrv_v1_election_proto_rawDesc = "" +
 	"\x04name\x18\x02 \x01(\fR\x04name\"|\n" +
 	"\x0eLeaderResponse\x122\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.metasrv.v1.ResponseHeaderR\x06header\x126\n" +
-	"\aelected\x18\x02 \x01(\v2\x1c.metasrv.v1.ElectedCandidateR\aelected2\xde\x02\n" +
-	"\bElection\x12E\n" +
-	"\bCampaign\x12\x1b.metasrv.v1.CampaignRequest\x1a\x1c.metasrv.v1.CampaignResponse\x12E\n" +
-	"\bProclaim\x12\x1b.metasrv.v1.ProclaimRequest\x1a\x1c.metasrv.v1.ProclaimResponse\x12?\n" +
-	"\x06Resign\x12\x19.metasrv.v1.ResignRequest\x1a\x1a.metasrv.v1.ResignResponse\x12?\n" +
-	"\x06Leader\x12\x19.metasrv.v1.LeaderRequest\x1a\x1a.metasrv.v1.LeaderResponse\x12B\n" +
-	"\aObserve\x12\x19.metasrv.v1.LeaderRequest\x1a\x1a.metasrv.v1.LeaderResponse0\x01B7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
+	"\aelected\x18\x02 \x01(\v2\x1c.metasrv.v1.ElectedCandidateR\aelected2\xf1\x03\n" +
+	"\bElection\x12n\n" +
+	"\bCampaign\x12\x1b.metasrv.v1.CampaignRequest\x1a\x1c.metasrv.v1.CampaignResponse\"'\x92\x87$#\b\x01\x10\x04\x18\x02 \x03(\x032\x17{name}, holder {holder}\x12l\n" +
+	"\bProclaim\x12\x1b.metasrv.v1.ProclaimRequest\x1a\x1c.metasrv.v1.ProclaimResponse\"%\x92\x87$!\b\x01\x10\x04\x18\x02 \x022\x17{name}, holder {holder}\x12f\n" +
+	"\x06Resign\x12\x19.metasrv.v1.ResignRequest\x1a\x1a.metasrv.v1.ResignResponse\"%\x92\x87$!\b\x01\x10\x04\x18\x02 \x032\x17{name}, holder {holder}\x12M\n" +
+	"\x06Leader\x12\x19.metasrv.v1.LeaderRequest\x1a\x1a.metasrv.v1.LeaderResponse\"\f\x92\x87$\b\b\x02\x10\x05\x18\x01 \x01\x12P\n" +
+	"\aObserve\x12\x19.metasrv.v1.LeaderRequest\x1a\x1a.metasrv.v1.LeaderResponse\"\f\x92\x87$\b\b\x04\x10\x05\x18\x01 \x040\x01B7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
 
 var (
 	file_metasrv_v1_election_proto_rawDescOnce sync.Once
@@ -650,6 +650,7 @@ func file_metasrv_v1_election_proto_init() {
 		return
 	}
 	file_metasrv_v1_header_proto_init()
+	file_metasrv_v1_method_spec_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -3043,7 +3043,7 @@ var File_metasrv_v1_heartbeat_proto protoreflect.FileDescriptor
 const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\n" +
 	"\x1ametasrv/v1/heartbeat.proto\x12\n" +
-	"metasrv.v1\x1a\x17metasrv/v1/header.proto\x1a\x16metasrv/v1/table.proto\"\xf5\a\n" +
+	"metasrv.v1\x1a\x17metasrv/v1/header.proto\x1a\x1cmetasrv/v1/method_spec.proto\x1a\x16metasrv/v1/table.proto\"\xf5\a\n" +
 	"\x10HeartbeatRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x12$\n" +
 	"\x04peer\x18\x02 \x01(\v2\x10.metasrv.v1.PeerR\x04peer\x12\x1b\n" +
@@ -3317,10 +3317,11 @@ const file_metasrv_v1_heartbeat_proto_rawDesc = "" +
 	"\bNodeRole\x12\x19\n" +
 	"\x15NODE_ROLE_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12NODE_ROLE_DATANODE\x10\x01\x12\x16\n" +
-	"\x12NODE_ROLE_FRONTEND\x10\x022\xa3\x01\n" +
-	"\tHeartbeat\x12L\n" +
-	"\tHeartbeat\x12\x1c.metasrv.v1.HeartbeatRequest\x1a\x1d.metasrv.v1.HeartbeatResponse(\x010\x01\x12H\n" +
-	"\tAskLeader\x12\x1c.metasrv.v1.AskLeaderRequest\x1a\x1d.metasrv.v1.AskLeaderResponseB7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
+	"\x12NODE_ROLE_FRONTEND\x10\x022\xc5\x01\n" +
+	"\tHeartbeat\x12\\\n" +
+	"\tHeartbeat\x12\x1c.metasrv.v1.HeartbeatRequest\x1a\x1d.metasrv.v1.HeartbeatResponse\"\x0e\x92\x87$\n" +
+	"\b\x05\x10\x04\x18\x01 \x04(\x01(\x010\x01\x12Z\n" +
+	"\tAskLeader\x12\x1c.metasrv.v1.AskLeaderRequest\x1a\x1d.metasrv.v1.AskLeaderResponse\"\x10\x92\x87$\f\b\x04\x10\x05\x18\x01 \x01(\x018\x01B7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
 
 var (
 	file_metasrv_v1_heartbeat_proto_rawDescOnce sync.Once
@@ -3458,6 +3459,7 @@ func file_metasrv_v1_heartbeat_proto_init() {
 		return
 	}
 	file_metasrv_v1_header_proto_init()
+	file_metasrv_v1_method_spec_proto_init()
 	file_metasrv_v1_table_proto_init()
 	file_metasrv_v1_heartbeat_proto_msgTypes[0].OneofWrappers = []any{}
 	file_metasrv_v1_heartbeat_proto_msgTypes[19].OneofWrappers = []any{}

@@ -911,7 +911,7 @@ var File_metasrv_v1_lock_proto protoreflect.FileDescriptor
 const file_metasrv_v1_lock_proto_rawDesc = "" +
 	"\n" +
 	"\x15metasrv/v1/lock.proto\x12\n" +
-	"metasrv.v1\x1a\x17metasrv/v1/header.proto\"\xc7\x01\n" +
+	"metasrv.v1\x1a\x17metasrv/v1/header.proto\x1a\x1cmetasrv/v1/method_spec.proto\"\xc7\x01\n" +
 	"\vLockRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\fR\x04name\x12\x1f\n" +
@@ -974,16 +974,16 @@ const file_metasrv_v1_lock_proto_rawDesc = "" +
 	"\x05value\x18\x05 \x01(\fR\x05value\x12\x15\n" +
 	"\x06age_ms\x18\x06 \x01(\x04R\x05ageMs\x12\x19\n" +
 	"\x05owner\x18\a \x01(\tH\x00R\x05owner\x88\x01\x01B\b\n" +
-	"\x06_owner2\xb6\x03\n" +
-	"\x04Lock\x129\n" +
-	"\x04Lock\x12\x17.metasrv.v1.LockRequest\x1a\x18.metasrv.v1.LockResponse\x12?\n" +
-	"\x06Unlock\x12\x19.metasrv.v1.UnlockRequest\x1a\x1a.metasrv.v1.UnlockResponse\x12K\n" +
+	"\x06_owner2\xdc\x04\n" +
+	"\x04Lock\x12b\n" +
+	"\x04Lock\x12\x17.metasrv.v1.LockRequest\x1a\x18.metasrv.v1.LockResponse\"'\x92\x87$#\b\x01\x10\x04\x18\x02 \x02(\x032\x17{name}, holder {holder}\x12M\n" +
+	"\x06Unlock\x12\x19.metasrv.v1.UnlockRequest\x1a\x1a.metasrv.v1.UnlockResponse\"\f\x92\x87$\b\b\x01\x10\x04\x18\x02 \x03\x12h\n" +
 	"\n" +
-	"OpenHolder\x12\x1d.metasrv.v1.OpenHolderRequest\x1a\x1e.metasrv.v1.OpenHolderResponse\x12K\n" +
+	"OpenHolder\x12\x1d.metasrv.v1.OpenHolderRequest\x1a\x1e.metasrv.v1.OpenHolderResponse\"\x1b\x92\x87$\x17\b\x01\x10\x04\x18\x02 \x032\rholder {name}\x12p\n" +
 	"\n" +
-	"KeepHolder\x12\x1d.metasrv.v1.KeepHolderRequest\x1a\x1e.metasrv.v1.KeepHolderResponse\x12N\n" +
-	"\vCloseHolder\x12\x1e.metasrv.v1.CloseHolderRequest\x1a\x1f.metasrv.v1.CloseHolderResponse\x12H\n" +
-	"\tListLocks\x12\x1c.metasrv.v1.ListLocksRequest\x1a\x1d.metasrv.v1.ListLocksResponseB7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
+	"KeepHolder\x12\x1d.metasrv.v1.KeepHolderRequest\x1a\x1e.metasrv.v1.KeepHolderResponse\"#\x92\x87$\x1f\b\x01\x10\x04\x18\x01 \x03(\x012\x0fholder {holder}8\x01@\x01\x12m\n" +
+	"\vCloseHolder\x12\x1e.metasrv.v1.CloseHolderRequest\x1a\x1f.metasrv.v1.CloseHolderResponse\"\x1d\x92\x87$\x19\b\x01\x10\x04\x18\x02 \x032\x0fholder {holder}\x12V\n" +
+	"\tListLocks\x12\x1c.metasrv.v1.ListLocksRequest\x1a\x1d.metasrv.v1.ListLocksResponse\"\f\x92\x87$\b\b\x02\x10\x05\x18\x01 \x01B7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
 
 var (
 	file_metasrv_v1_lock_proto_rawDescOnce sync.Once
@@ -1056,6 +1056,7 @@ func file_metasrv_v1_lock_proto_init() {
 		return
 	}
 	file_metasrv_v1_header_proto_init()
+	file_metasrv_v1_method_spec_proto_init()
 	file_metasrv_v1_lock_proto_msgTypes[13].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

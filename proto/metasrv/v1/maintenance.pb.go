@@ -2078,7 +2078,7 @@ var File_metasrv_v1_maintenance_proto protoreflect.FileDescriptor
 const file_metasrv_v1_maintenance_proto_rawDesc = "" +
 	"\n" +
 	"\x1cmetasrv/v1/maintenance.proto\x12\n" +
-	"metasrv.v1\x1a\x17metasrv/v1/header.proto\x1a\x16metasrv/v1/table.proto\"D\n" +
+	"metasrv.v1\x1a\x17metasrv/v1/header.proto\x1a\x1cmetasrv/v1/method_spec.proto\x1a\x16metasrv/v1/table.proto\"D\n" +
 	"\x0fSnapshotRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\"}\n" +
 	"\x10SnapshotResponse\x122\n" +
@@ -2233,21 +2233,22 @@ const file_metasrv_v1_maintenance_proto_rawDesc = "" +
 	"\x1cRESTORED_TABLE_STATE_DROPPED\x10\x03\x12 \n" +
 	"\x1cRESTORED_TABLE_STATE_ADOPTED\x10\x04\x12\"\n" +
 	"\x1eRESTORED_TABLE_STATE_DISCARDED\x10\x05\x12\"\n" +
-	"\x1eRESTORED_TABLE_STATE_UNCHANGED\x10\x062\xc8\a\n" +
-	"\vMaintenance\x12G\n" +
-	"\bSnapshot\x12\x1b.metasrv.v1.SnapshotRequest\x1a\x1c.metasrv.v1.SnapshotResponse0\x01\x129\n" +
-	"\x04Hash\x12\x17.metasrv.v1.HashRequest\x1a\x18.metasrv.v1.HashResponse\x12E\n" +
-	"\bSessions\x12\x1b.metasrv.v1.SessionsRequest\x1a\x1c.metasrv.v1.SessionsResponse\x12`\n" +
-	"\x11ConfigureSessions\x12$.metasrv.v1.ConfigureSessionsRequest\x1a%.metasrv.v1.ConfigureSessionsResponse\x12H\n" +
-	"\tAddMember\x12\x1c.metasrv.v1.AddMemberRequest\x1a\x1d.metasrv.v1.AddMemberResponse\x12T\n" +
-	"\rPromoteMember\x12 .metasrv.v1.PromoteMemberRequest\x1a!.metasrv.v1.PromoteMemberResponse\x12Q\n" +
-	"\fRemoveMember\x12\x1f.metasrv.v1.RemoveMemberRequest\x1a .metasrv.v1.RemoveMemberResponse\x12Q\n" +
-	"\fUpdateMember\x12\x1f.metasrv.v1.UpdateMemberRequest\x1a .metasrv.v1.UpdateMemberResponse\x12c\n" +
-	"\x12TransferLeadership\x12%.metasrv.v1.TransferLeadershipRequest\x1a&.metasrv.v1.TransferLeadershipResponse\x12K\n" +
+	"\x1eRESTORED_TABLE_STATE_UNCHANGED\x10\x062\xa4\n" +
 	"\n" +
-	"Quarantine\x12\x1d.metasrv.v1.QuarantineRequest\x1a\x1e.metasrv.v1.QuarantineResponse\x12T\n" +
-	"\rEndQuarantine\x12 .metasrv.v1.EndQuarantineRequest\x1a!.metasrv.v1.EndQuarantineResponse\x12>\n" +
-	"\x05Debug\x12\x18.metasrv.v1.DebugRequest\x1a\x19.metasrv.v1.DebugResponse0\x01B7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
+	"\vMaintenance\x12U\n" +
+	"\bSnapshot\x12\x1b.metasrv.v1.SnapshotRequest\x1a\x1c.metasrv.v1.SnapshotResponse\"\f\x92\x87$\b\b\x02\x10\x02\x18\x03 \x040\x01\x12G\n" +
+	"\x04Hash\x12\x17.metasrv.v1.HashRequest\x1a\x18.metasrv.v1.HashResponse\"\f\x92\x87$\b\b\x04\x10\x05\x18\x01 \x01\x12S\n" +
+	"\bSessions\x12\x1b.metasrv.v1.SessionsRequest\x1a\x1c.metasrv.v1.SessionsResponse\"\f\x92\x87$\b\b\x01\x10\x05\x18\x01 \x01\x12n\n" +
+	"\x11ConfigureSessions\x12$.metasrv.v1.ConfigureSessionsRequest\x1a%.metasrv.v1.ConfigureSessionsResponse\"\f\x92\x87$\b\b\x01\x10\x02\x18\x03 \x03\x12r\n" +
+	"\tAddMember\x12\x1c.metasrv.v1.AddMemberRequest\x1a\x1d.metasrv.v1.AddMemberResponse\"(\x92\x87$$\b\x01\x10\x02\x18\x03 \x032\x1amember {id} at {raft_addr}\x12o\n" +
+	"\rPromoteMember\x12 .metasrv.v1.PromoteMemberRequest\x1a!.metasrv.v1.PromoteMemberResponse\"\x19\x92\x87$\x15\b\x01\x10\x02\x18\x03 \x032\vmember {id}\x12\x8e\x01\n" +
+	"\fRemoveMember\x12\x1f.metasrv.v1.RemoveMemberRequest\x1a .metasrv.v1.RemoveMemberResponse\";\x92\x87$7\b\x01\x10\x02\x18\x03 \x032-member {id}{force? (force)}{shrink? (shrink)}\x12{\n" +
+	"\fUpdateMember\x12\x1f.metasrv.v1.UpdateMemberRequest\x1a .metasrv.v1.UpdateMemberResponse\"(\x92\x87$$\b\x01\x10\x02\x18\x03 \x032\x1amember {id} at {raft_addr}\x12q\n" +
+	"\x12TransferLeadership\x12%.metasrv.v1.TransferLeadershipRequest\x1a&.metasrv.v1.TransferLeadershipResponse\"\f\x92\x87$\b\b\x04\x10\x02\x18\x03 \x03\x12Y\n" +
+	"\n" +
+	"Quarantine\x12\x1d.metasrv.v1.QuarantineRequest\x1a\x1e.metasrv.v1.QuarantineResponse\"\f\x92\x87$\b\b\x01\x10\x05\x18\x01 \x01\x12\xa0\x01\n" +
+	"\rEndQuarantine\x12 .metasrv.v1.EndQuarantineRequest\x1a!.metasrv.v1.EndQuarantineResponse\"J\x92\x87$F\b\x01\x10\x02\x18\x03 \x032<cluster {cluster_id}{accept_data_loss?, accepting data loss}\x12L\n" +
+	"\x05Debug\x12\x18.metasrv.v1.DebugRequest\x1a\x19.metasrv.v1.DebugResponse\"\f\x92\x87$\b\b\x04\x10\x02\x18\x03 \x040\x01B7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
 
 var (
 	file_metasrv_v1_maintenance_proto_rawDescOnce sync.Once
@@ -2370,6 +2371,7 @@ func file_metasrv_v1_maintenance_proto_init() {
 		return
 	}
 	file_metasrv_v1_header_proto_init()
+	file_metasrv_v1_method_spec_proto_init()
 	file_metasrv_v1_table_proto_init()
 	file_metasrv_v1_maintenance_proto_msgTypes[21].OneofWrappers = []any{}
 	type x struct{}

@@ -602,7 +602,7 @@ var File_metasrv_v1_router_proto protoreflect.FileDescriptor
 const file_metasrv_v1_router_proto_rawDesc = "" +
 	"\n" +
 	"\x17metasrv/v1/router.proto\x12\n" +
-	"metasrv.v1\x1a\x17metasrv/v1/header.proto\x1a\x16metasrv/v1/table.proto\"\xb3\x04\n" +
+	"metasrv.v1\x1a\x17metasrv/v1/header.proto\x1a\x1cmetasrv/v1/method_spec.proto\x1a\x16metasrv/v1/table.proto\"\xb3\x04\n" +
 	"\rCreateRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x124\n" +
 	"\n" +
@@ -648,12 +648,12 @@ const file_metasrv_v1_router_proto_rawDesc = "" +
 	"\aupdated\x18\x02 \x01(\v2\x16.metasrv.v1.TableRouteH\x00R\aupdated\x12-\n" +
 	"\aremoved\x18\x03 \x01(\v2\x11.metasrv.v1.TableH\x00R\aremoved\x12(\n" +
 	"\x05moved\x18\x14 \x01(\v2\x10.metasrv.v1.PeerH\x00R\x05movedB\b\n" +
-	"\x06change2\x92\x02\n" +
-	"\x06Router\x12>\n" +
-	"\x06Create\x12\x19.metasrv.v1.CreateRequest\x1a\x19.metasrv.v1.RouteResponse\x12<\n" +
-	"\x05Route\x12\x18.metasrv.v1.RouteRequest\x1a\x19.metasrv.v1.RouteResponse\x12>\n" +
-	"\x06Delete\x12\x19.metasrv.v1.DeleteRequest\x1a\x19.metasrv.v1.RouteResponse\x12J\n" +
-	"\x05Watch\x12\x1e.metasrv.v1.WatchRoutesRequest\x1a\x1f.metasrv.v1.WatchRoutesResponse0\x01B7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
+	"\x06change2\xf2\x02\n" +
+	"\x06Router\x12`\n" +
+	"\x06Create\x12\x19.metasrv.v1.CreateRequest\x1a\x19.metasrv.v1.RouteResponse\" \x92\x87$\x1c\b\x01\x10\x03\x18\x03 \x022\x12table {table_name}\x12J\n" +
+	"\x05Route\x12\x18.metasrv.v1.RouteRequest\x1a\x19.metasrv.v1.RouteResponse\"\f\x92\x87$\b\b\x02\x10\x05\x18\x01 \x01\x12`\n" +
+	"\x06Delete\x12\x19.metasrv.v1.DeleteRequest\x1a\x19.metasrv.v1.RouteResponse\" \x92\x87$\x1c\b\x01\x10\x03\x18\x03 \x022\x12table {table_name}\x12X\n" +
+	"\x05Watch\x12\x1e.metasrv.v1.WatchRoutesRequest\x1a\x1f.metasrv.v1.WatchRoutesResponse\"\f\x92\x87$\b\b\x04\x10\x05\x18\x01 \x040\x01B7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
 
 var (
 	file_metasrv_v1_router_proto_rawDescOnce sync.Once
@@ -729,6 +729,7 @@ func file_metasrv_v1_router_proto_init() {
 		return
 	}
 	file_metasrv_v1_header_proto_init()
+	file_metasrv_v1_method_spec_proto_init()
 	file_metasrv_v1_table_proto_init()
 	file_metasrv_v1_router_proto_msgTypes[6].OneofWrappers = []any{
 		(*RouteEvent_Updated)(nil),

@@ -2719,7 +2719,7 @@ var File_metasrv_v1_scheduler_proto protoreflect.FileDescriptor
 const file_metasrv_v1_scheduler_proto_rawDesc = "" +
 	"\n" +
 	"\x1ametasrv/v1/scheduler.proto\x12\n" +
-	"metasrv.v1\x1a\x17metasrv/v1/header.proto\x1a\x16metasrv/v1/table.proto\"\xd6\x05\n" +
+	"metasrv.v1\x1a\x17metasrv/v1/header.proto\x1a\x1cmetasrv/v1/method_spec.proto\x1a\x16metasrv/v1/table.proto\"\xd6\x05\n" +
 	"\x11SchedulerSettings\x125\n" +
 	"\bpolicies\x18\x01 \x03(\v2\x19.metasrv.v1.PolicySettingR\bpolicies\x12&\n" +
 	"\x0fcopies_per_node\x18\x02 \x01(\rR\rcopiesPerNode\x12\x16\n" +
@@ -2980,15 +2980,15 @@ const file_metasrv_v1_scheduler_proto_rawDesc = "" +
 	"\x1cDECISION_OUTCOME_UNSPECIFIED\x10\x00\x12\x1d\n" +
 	"\x19DECISION_OUTCOME_ACCEPTED\x10\x01\x12\x19\n" +
 	"\x15DECISION_OUTCOME_DONE\x10\x02\x12\x1c\n" +
-	"\x18DECISION_OUTCOME_REFUSED\x10\x032\xf1\x04\n" +
-	"\tScheduler\x12Q\n" +
-	"\fGetScheduler\x12\x1f.metasrv.v1.GetSchedulerRequest\x1a .metasrv.v1.GetSchedulerResponse\x12c\n" +
-	"\x12ConfigureScheduler\x12%.metasrv.v1.ConfigureSchedulerRequest\x1a&.metasrv.v1.ConfigureSchedulerResponse\x12T\n" +
-	"\rListDecisions\x12 .metasrv.v1.ListDecisionsRequest\x1a!.metasrv.v1.ListDecisionsResponse\x12N\n" +
-	"\vGetDecision\x12\x1e.metasrv.v1.GetDecisionRequest\x1a\x1f.metasrv.v1.GetDecisionResponse\x12W\n" +
-	"\x0eReviewDecision\x12!.metasrv.v1.ReviewDecisionRequest\x1a\".metasrv.v1.ReviewDecisionResponse\x12W\n" +
-	"\x0eReportDecision\x12!.metasrv.v1.ReportDecisionRequest\x1a\".metasrv.v1.ReportDecisionResponse\x12T\n" +
-	"\rExplainRegion\x12 .metasrv.v1.ExplainRegionRequest\x1a!.metasrv.v1.ExplainRegionResponseB7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
+	"\x18DECISION_OUTCOME_REFUSED\x10\x032\xd3\x05\n" +
+	"\tScheduler\x12_\n" +
+	"\fGetScheduler\x12\x1f.metasrv.v1.GetSchedulerRequest\x1a .metasrv.v1.GetSchedulerResponse\"\f\x92\x87$\b\b\x03\x10\x05\x18\x01 \x01\x12q\n" +
+	"\x12ConfigureScheduler\x12%.metasrv.v1.ConfigureSchedulerRequest\x1a&.metasrv.v1.ConfigureSchedulerResponse\"\f\x92\x87$\b\b\x01\x10\x02\x18\x03 \x02\x12b\n" +
+	"\rListDecisions\x12 .metasrv.v1.ListDecisionsRequest\x1a!.metasrv.v1.ListDecisionsResponse\"\f\x92\x87$\b\b\x02\x10\x05\x18\x01 \x01\x12\\\n" +
+	"\vGetDecision\x12\x1e.metasrv.v1.GetDecisionRequest\x1a\x1f.metasrv.v1.GetDecisionResponse\"\f\x92\x87$\b\b\x02\x10\x05\x18\x01 \x01\x12e\n" +
+	"\x0eReviewDecision\x12!.metasrv.v1.ReviewDecisionRequest\x1a\".metasrv.v1.ReviewDecisionResponse\"\f\x92\x87$\b\b\x01\x10\x02\x18\x03 \x02\x12e\n" +
+	"\x0eReportDecision\x12!.metasrv.v1.ReportDecisionRequest\x1a\".metasrv.v1.ReportDecisionResponse\"\f\x92\x87$\b\b\x01\x10\x02\x18\x03 \x02\x12b\n" +
+	"\rExplainRegion\x12 .metasrv.v1.ExplainRegionRequest\x1a!.metasrv.v1.ExplainRegionResponse\"\f\x92\x87$\b\b\x03\x10\x05\x18\x01 \x01B7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
 
 var (
 	file_metasrv_v1_scheduler_proto_rawDescOnce sync.Once
@@ -3128,6 +3128,7 @@ func file_metasrv_v1_scheduler_proto_init() {
 		return
 	}
 	file_metasrv_v1_header_proto_init()
+	file_metasrv_v1_method_spec_proto_init()
 	file_metasrv_v1_table_proto_init()
 	file_metasrv_v1_scheduler_proto_msgTypes[11].OneofWrappers = []any{
 		(*ConfigureSchedulerRequest_Policy)(nil),

@@ -1860,7 +1860,7 @@ var File_metasrv_v1_store_proto protoreflect.FileDescriptor
 const file_metasrv_v1_store_proto_rawDesc = "" +
 	"\n" +
 	"\x16metasrv/v1/store.proto\x12\n" +
-	"metasrv.v1\x1a\x17metasrv/v1/header.proto\"\xe1\x01\n" +
+	"metasrv.v1\x1a\x17metasrv/v1/header.proto\x1a\x1cmetasrv/v1/method_spec.proto\"\xe1\x01\n" +
 	"\fRangeRequest\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.metasrv.v1.RequestHeaderR\x06header\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x1b\n" +
@@ -1989,18 +1989,19 @@ const file_metasrv_v1_store_proto_rawDesc = "" +
 	"\x16COMPARE_OPERATOR_EQUAL\x10\x01\x12\x1e\n" +
 	"\x1aCOMPARE_OPERATOR_NOT_EQUAL\x10\x02\x12\x1c\n" +
 	"\x18COMPARE_OPERATOR_GREATER\x10\x03\x12\x19\n" +
-	"\x15COMPARE_OPERATOR_LESS\x10\x042\xc3\x05\n" +
-	"\x05Store\x12<\n" +
-	"\x05Range\x12\x18.metasrv.v1.RangeRequest\x1a\x19.metasrv.v1.RangeResponse\x126\n" +
-	"\x03Put\x12\x16.metasrv.v1.PutRequest\x1a\x17.metasrv.v1.PutResponse\x12E\n" +
-	"\bBatchGet\x12\x1b.metasrv.v1.BatchGetRequest\x1a\x1c.metasrv.v1.BatchGetResponse\x12E\n" +
-	"\bBatchPut\x12\x1b.metasrv.v1.BatchPutRequest\x1a\x1c.metasrv.v1.BatchPutResponse\x12T\n" +
-	"\rCompareAndPut\x12 .metasrv.v1.CompareAndPutRequest\x1a!.metasrv.v1.CompareAndPutResponse\x12N\n" +
-	"\vDeleteRange\x12\x1e.metasrv.v1.DeleteRangeRequest\x1a\x1f.metasrv.v1.DeleteRangeResponse\x12N\n" +
-	"\vBatchDelete\x12\x1e.metasrv.v1.BatchDeleteRequest\x1a\x1f.metasrv.v1.BatchDeleteResponse\x12H\n" +
-	"\tMoveValue\x12\x1c.metasrv.v1.MoveValueRequest\x1a\x1d.metasrv.v1.MoveValueResponse\x126\n" +
-	"\x03Txn\x12\x16.metasrv.v1.TxnRequest\x1a\x17.metasrv.v1.TxnResponse\x12>\n" +
-	"\x05Watch\x12\x18.metasrv.v1.WatchRequest\x1a\x19.metasrv.v1.WatchResponse0\x01B7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
+	"\x15COMPARE_OPERATOR_LESS\x10\x042\xd3\a\n" +
+	"\x05Store\x12U\n" +
+	"\x05Range\x12\x18.metasrv.v1.RangeRequest\x1a\x19.metasrv.v1.RangeResponse\"\x17\x92\x87$\x13\b\x02\x10\x05\x18\x01 \x012\tkey {key}\x12O\n" +
+	"\x03Put\x12\x16.metasrv.v1.PutRequest\x1a\x17.metasrv.v1.PutResponse\"\x17\x92\x87$\x13\b\x01\x10\x04\x18\x02 \x022\tkey {key}\x12S\n" +
+	"\bBatchGet\x12\x1b.metasrv.v1.BatchGetRequest\x1a\x1c.metasrv.v1.BatchGetResponse\"\f\x92\x87$\b\b\x02\x10\x05\x18\x01 \x01\x12_\n" +
+	"\bBatchPut\x12\x1b.metasrv.v1.BatchPutRequest\x1a\x1c.metasrv.v1.BatchPutResponse\"\x18\x92\x87$\x14\b\x01\x10\x04\x18\x02 \x022\n" +
+	"{kvs} keys\x12m\n" +
+	"\rCompareAndPut\x12 .metasrv.v1.CompareAndPutRequest\x1a!.metasrv.v1.CompareAndPutResponse\"\x17\x92\x87$\x13\b\x01\x10\x04\x18\x02 \x022\tkey {key}\x12\\\n" +
+	"\vDeleteRange\x12\x1e.metasrv.v1.DeleteRangeRequest\x1a\x1f.metasrv.v1.DeleteRangeResponse\"\f\x92\x87$\b\b\x01\x10\x04\x18\x02 \x02\x12i\n" +
+	"\vBatchDelete\x12\x1e.metasrv.v1.BatchDeleteRequest\x1a\x1f.metasrv.v1.BatchDeleteResponse\"\x19\x92\x87$\x15\b\x01\x10\x04\x18\x02 \x022\v{keys} keys\x12r\n" +
+	"\tMoveValue\x12\x1c.metasrv.v1.MoveValueRequest\x1a\x1d.metasrv.v1.MoveValueResponse\"(\x92\x87$$\b\x01\x10\x04\x18\x02 \x022\x1akey {from_key} to {to_key}\x12g\n" +
+	"\x03Txn\x12\x16.metasrv.v1.TxnRequest\x1a\x17.metasrv.v1.TxnResponse\"/\x92\x87$+\b\x02\x10\x04\x18\x02 \x022!{success} or {failure} operations\x12W\n" +
+	"\x05Watch\x12\x18.metasrv.v1.WatchRequest\x1a\x19.metasrv.v1.WatchResponse\"\x17\x92\x87$\x13\b\x04\x10\x05\x18\x01 \x042\tkey {key}0\x01B7Z5github.com/metasrv/metasrv/proto/metasrv/v1;metasrvpbb\x06proto3"
 
 var (
 	file_metasrv_v1_store_proto_rawDescOnce sync.Once
@@ -2125,6 +2126,7 @@ func file_metasrv_v1_store_proto_init() {
 		return
 	}
 	file_metasrv_v1_header_proto_init()
+	file_metasrv_v1_method_spec_proto_init()
 	file_metasrv_v1_store_proto_msgTypes[17].OneofWrappers = []any{
 		(*Compare_Version)(nil),
 		(*Compare_CreateRevision)(nil),

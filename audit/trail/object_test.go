@@ -1,4 +1,4 @@
-package server
+package trail
 
 import (
 	"strings"
@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoregistry"
 
 	"github.com/metasrv/metasrv/auth"
+	"github.com/metasrv/metasrv/internal/rpcspec"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -25,11 +26,15 @@ var unaudited = map[string]bool{
 // Each RPC by which an admin changes something is audited. The record says what the call was about,
 // but has none of the contents.
 func TestEveryChangeIsAudited(t *testing.T) {
-	wordless := map[string]bool{metasrvpb.Maintenance_Snapshot_FullMethodName: true, metasrvpb.Maintenance_Debug_FullMethodName: true}
+	noObject := map[string]bool{metasrvpb.Maintenance_Snapshot_FullMethodName: true, metasrvpb.Maintenance_Debug_FullMethodName: true}
 	count := 0
-	for method, access := range methods {
+	for _, method := range rpcspec.Methods() {
+		spec := rpcspec.Of(method)
+		if !spec.Native {
+			continue
+		}
 		audited, _ := auth.Audits(method, auth.Admin)
-		if access == accessWrite && audited == unaudited[method] {
+		if spec.IsWrite() && audited == unaudited[method] {
 			t.Errorf("%s is audited: %t", method, audited)
 		}
 		if !audited {
@@ -37,12 +42,12 @@ func TestEveryChangeIsAudited(t *testing.T) {
 		}
 		count++
 		for _, req := range filledRequests(t, method) {
-			object := objectOf(req)
-			if (object == "") != wordless[method] {
+			object := ObjectOf(method, req)
+			if (object == "") != noObject[method] {
 				t.Errorf("the object of %s is %q", method, object)
 			}
 			for _, content := range []string{"value", "hash", "info", "expect", "options", "creation_token", "comment"} {
-				if strings.Contains(object+reasonOf(req), "<"+content+">") {
+				if strings.Contains(object+ReasonOf(req), "<"+content+">") {
 					t.Errorf("the record of %s has the field %s: %s", method, content, object)
 				}
 			}
@@ -50,6 +55,25 @@ func TestEveryChangeIsAudited(t *testing.T) {
 	}
 	if count < 30 {
 		t.Errorf("only %d methods are audited", count)
+	}
+}
+
+func TestObjectTemplates(t *testing.T) {
+	for _, test := range []struct {
+		method string
+		req    any
+		want   string
+	}{
+		{metasrvpb.Lock_Lock_FullMethodName, &metasrvpb.LockRequest{Name: []byte{0}, Holder: 7}, `"\x00", holder 7`},
+		{metasrvpb.Store_BatchDelete_FullMethodName, &metasrvpb.BatchDeleteRequest{Keys: make([][]byte, 2)}, "2 keys"},
+		{metasrvpb.Maintenance_RemoveMember_FullMethodName, &metasrvpb.RemoveMemberRequest{Id: "m", Shrink: true}, "member m (shrink)"},
+		{metasrvpb.Router_Delete_FullMethodName, &metasrvpb.DeleteRequest{TableName: &metasrvpb.TableName{TableName: "t"}}, "table ..t"},
+		{metasrvpb.Store_Put_FullMethodName, nil, ""},
+		{metasrvpb.Store_Put_FullMethodName, &metasrvpb.LockRequest{}, ""},
+	} {
+		if got := ObjectOf(test.method, test.req); got != test.want {
+			t.Errorf("the object of %s is %q, want %q", test.method, got, test.want)
+		}
 	}
 }
 

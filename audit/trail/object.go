@@ -1,0 +1,209 @@
+package trail
+
+import (
+	"fmt"
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/auth"
+	"github.com/metasrv/metasrv/internal/rpcspec"
+	"github.com/metasrv/metasrv/lock"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+// ObjectOf returns the object of an audit record, such as "table 7". Requests can hold secrets, so
+// only the fields appear that this function or the RPC's option audit_object names. req is the
+// request of method, or nil if none was received.
+func ObjectOf(method string, req any) string {
+	switch r := req.(type) {
+	case *metasrvpb.CreateTokenRequest:
+		return "token " + r.GetName() + " with the role " + auth.NameOf(r.GetRole()) + nodeText(" for", r.GetNodeId()) + noteIf(r.GetReplaces() != "", "replaces "+r.GetReplaces())
+	case *metasrvpb.ConfigureRequest:
+		return configObject(r)
+	case *metasrvpb.StartProcedureRequest:
+		return procedureObject(r)
+	case *metasrvpb.ConfigureSchedulerRequest:
+		return schedulerObject(r)
+	case *metasrvpb.ReviewDecisionRequest:
+		if r.GetApprove() {
+			return fmt.Sprintf("approve decision %d as %s", r.GetDecisionId(), r.GetReviewer())
+		}
+		return fmt.Sprintf("reject decision %d as %s", r.GetDecisionId(), r.GetReviewer())
+	case *metasrvpb.ReportDecisionRequest:
+		return fmt.Sprintf("decision %d: %s, by %s", r.GetDecisionId(), enumText(r.GetOutcome().String(), "DECISION_OUTCOME_"), r.GetReporter())
+	case *metasrvpb.ConfigureSessionsRequest:
+		return "sessions expire after " + durationText(r.GetTtlMs())
+	case *metasrvpb.TransferLeadershipRequest:
+		if r.GetId() == "" {
+			return "any voter"
+		}
+		return "member " + r.GetId()
+	case *http.Request:
+		if profile, is := strings.CutPrefix(r.URL.Path, "/debug/pprof/"); is {
+			return "profile " + profile
+		}
+		return ""
+	case *metasrvpb.DeleteRangeRequest:
+		if len(r.GetRangeEnd()) > 0 {
+			return "keys from " + keyText(r.GetKey()) + " to " + keyText(r.GetRangeEnd())
+		}
+		return "key " + keyText(r.GetKey())
+	case *metasrvpb.UnlockRequest:
+		holder, name, _ := lock.ClaimToUnlock(r)
+		return fmt.Sprintf("%s, holder %d", keyText(name), holder)
+	case proto.Message:
+		return expand(rpcspec.Of(method).AuditObject, r.ProtoReflect())
+	}
+	return ""
+}
+
+// expand fills a template with the fields of a request.
+func expand(template rpcspec.Template, req protoreflect.Message) string {
+	var text strings.Builder
+	for _, part := range template {
+		switch {
+		case part.Field == nil:
+			text.WriteString(part.Text)
+		case part.Field.ContainingMessage() != req.Descriptor():
+			return ""
+		case part.Text == "":
+			text.WriteString(fieldText(part.Field, req.Get(part.Field)))
+		case req.Has(part.Field):
+			text.WriteString(part.Text)
+		}
+	}
+	return text.String()
+}
+
+func fieldText(field protoreflect.FieldDescriptor, v protoreflect.Value) string {
+	switch {
+	case field.IsList():
+		return strconv.Itoa(v.List().Len())
+	case field.Kind() == protoreflect.BytesKind:
+		return keyText(v.Bytes())
+	case field.Kind() == protoreflect.MessageKind:
+		name, _ := v.Message().Interface().(*metasrvpb.TableName)
+		return tableText(name)
+	}
+	return v.String()
+}
+
+func configObject(r *metasrvpb.ConfigureRequest) string {
+	switch c := r.GetChange().(type) {
+	case *metasrvpb.ConfigureRequest_BeginMaintenance:
+		return "maintenance mode on"
+	case *metasrvpb.ConfigureRequest_EndMaintenance:
+		return "maintenance mode off"
+	case *metasrvpb.ConfigureRequest_MaxFailedPercent:
+		return fmt.Sprintf("max_failed_percent %d", c.MaxFailedPercent)
+	case *metasrvpb.ConfigureRequest_LeaseMs:
+		return "lease " + durationText(c.LeaseMs)
+	case *metasrvpb.ConfigureRequest_RepairAfterMs:
+		return "repair_after " + durationText(c.RepairAfterMs)
+	}
+	return ""
+}
+
+func procedureObject(r *metasrvpb.StartProcedureRequest) string {
+	region := func(id uint64) string { return "region " + metasrv.RegionID(id).String() }
+	switch p := r.GetProcedure().(type) {
+	case *metasrvpb.StartProcedureRequest_MigrateRegion:
+		return "migrate " + region(p.MigrateRegion.GetRegionId()) + nodeText(" from", p.MigrateRegion.GetFromNodeId()) + nodeText(" to", p.MigrateRegion.GetToNodeId())
+	case *metasrvpb.StartProcedureRequest_TransferRegionLeader:
+		return "transfer the leader of " + region(p.TransferRegionLeader.GetRegionId()) + nodeText(" to", p.TransferRegionLeader.GetToNodeId())
+	case *metasrvpb.StartProcedureRequest_AddRegionReplica:
+		return "add a replica of " + region(p.AddRegionReplica.GetRegionId()) + nodeText(" on", p.AddRegionReplica.GetNodeId())
+	case *metasrvpb.StartProcedureRequest_RemoveRegionReplica:
+		return "remove the replica of " + region(p.RemoveRegionReplica.GetRegionId()) + nodeText(" on", p.RemoveRegionReplica.GetNodeId())
+	case *metasrvpb.StartProcedureRequest_DrainNode:
+		return nodeText("drain", p.DrainNode.GetNodeId())
+	case *metasrvpb.StartProcedureRequest_RemoveNode:
+		return nodeText("remove", p.RemoveNode.GetNodeId()) + noteIf(p.RemoveNode.GetForce(), "force") + noteIf(p.RemoveNode.GetAcceptDataLoss(), "accepts the loss of data")
+	case *metasrvpb.StartProcedureRequest_SetTableReplicas:
+		return fmt.Sprintf("table %s: %d replicas", tableText(p.SetTableReplicas.GetTableName()), p.SetTableReplicas.GetReplicas())
+	}
+	return ""
+}
+
+// schedulerObject returns the new settings as text. They have no secrets.
+func schedulerObject(r *metasrvpb.ConfigureSchedulerRequest) string {
+	switch c := r.GetChange().(type) {
+	case *metasrvpb.ConfigureSchedulerRequest_Policy:
+		return "policy " + enumText(c.Policy.GetPolicy().String(), "SCHEDULER_POLICY_") + ": " + enumText(c.Policy.GetMode().String(), "POLICY_MODE_")
+	case *metasrvpb.ConfigureSchedulerRequest_Limits:
+		return "limits " + messageText(c.Limits)
+	case *metasrvpb.ConfigureSchedulerRequest_Windows:
+		return "windows " + messageText(c.Windows)
+	case *metasrvpb.ConfigureSchedulerRequest_Rule:
+		return "rule " + messageText(c.Rule)
+	case *metasrvpb.ConfigureSchedulerRequest_RemoveRule:
+		return "remove the rule " + c.RemoveRule
+	case *metasrvpb.ConfigureSchedulerRequest_Pause:
+		return strings.TrimSpace("pause " + messageText(c.Pause))
+	case *metasrvpb.ConfigureSchedulerRequest_Resume:
+		return "resume"
+	case *metasrvpb.ConfigureSchedulerRequest_ExcludeTable:
+		return "exclude " + messageText(c.ExcludeTable)
+	case *metasrvpb.ConfigureSchedulerRequest_IncludeTable:
+		return "include " + messageText(c.IncludeTable)
+	}
+	return ""
+}
+
+// messageText returns the text of a message with single spaces. The text format of protobuf sometimes
+// has two.
+func messageText(m proto.Message) string { return strings.Join(strings.Fields(fmt.Sprint(m)), " ") }
+
+func tableText(t *metasrvpb.TableName) string {
+	return t.GetCatalogName() + "." + t.GetSchemaName() + "." + t.GetTableName()
+}
+
+func nodeText(before string, id uint64) string {
+	if id == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%s node %d", before, id)
+}
+
+func noteIf(set bool, text string) string {
+	if !set {
+		return ""
+	}
+	return " (" + text + ")"
+}
+
+func durationText(ms uint64) string { return (time.Duration(ms) * time.Millisecond).String() }
+
+func enumText(value, prefix string) string {
+	return strings.ToLower(strings.TrimPrefix(value, prefix))
+}
+
+// keyText quotes a key, which may have any bytes.
+func keyText(key []byte) string {
+	const maxBytes = 100
+	if len(key) > maxBytes {
+		return strconv.Quote(string(key[:maxBytes])) + "…"
+	}
+	return strconv.Quote(string(key))
+}
+
+// ReasonOf returns the reason that a request carries, or "".
+func ReasonOf(req any) string {
+	switch r := req.(type) {
+	case *metasrvpb.ConfigureRequest:
+		return r.GetBeginMaintenance().GetReason()
+	case *metasrvpb.ConfigureSchedulerRequest:
+		return r.GetPolicy().GetReason()
+	case *metasrvpb.ReviewDecisionRequest:
+		return r.GetReview()
+	case interface{ GetReason() string }:
+		return r.GetReason()
+	}
+	return ""
+}

@@ -1,0 +1,45 @@
+package rpcspec
+
+import (
+	"fmt"
+	"strings"
+
+	"google.golang.org/protobuf/reflect/protoreflect"
+)
+
+// Template is a parsed MethodSpec.audit_object.
+type Template []Part
+
+// Part is a piece of a Template. Without Field, it stands for Text. Without Text, it stands for the
+// value of Field in the request. With both, it stands for Text if Field is set.
+type Part struct {
+	Text  string
+	Field protoreflect.FieldDescriptor
+}
+
+// parseTemplate parses a template that names fields of request.
+func parseTemplate(text string, request protoreflect.MessageDescriptor) (Template, error) {
+	var t Template
+	for {
+		literal, rest, found := strings.Cut(text, "{")
+		if literal != "" {
+			t = append(t, Part{Text: literal})
+		}
+		if !found {
+			return t, nil
+		}
+		placeholder, rest, closed := strings.Cut(rest, "}")
+		name, ifSet, conditional := strings.Cut(placeholder, "?")
+		field := request.Fields().ByName(protoreflect.Name(name))
+		switch {
+		case !closed || conditional && ifSet == "":
+			return nil, fmt.Errorf("audit_object: the placeholder %q is incomplete", placeholder)
+		case field == nil:
+			return nil, fmt.Errorf("audit_object: %s has no field %q", request.Name(), name)
+		case !conditional && !field.IsList() && field.Message() != nil && field.Message().Name() != "TableName":
+			// A later field of the message could bring a secret into the audit log.
+			return nil, fmt.Errorf("audit_object: the field %q is a message or a map", name)
+		}
+		t, text = append(t, Part{Text: ifSet, Field: field}), rest
+	}
+}
