@@ -379,6 +379,7 @@ linters:
             - github.com/metasrv/metasrv/certs
             - github.com/metasrv/metasrv/client
             - github.com/metasrv/metasrv/cmd/internal/cli
+            - github.com/metasrv/metasrv/cmd/metactl/internal/output
             - github.com/metasrv/metasrv/internal/tokentext
             - github.com/metasrv/metasrv/internal/bench
             - github.com/metasrv/metasrv/internal/health
@@ -393,6 +394,11 @@ linters:
             # "metactl simulate" runs the policies of the metasrv leader.
             - github.com/metasrv/metasrv/scheduler/balance
             - github.com/metasrv/metasrv/scheduler/simulate
+          deny: *own
+        metactl-output:
+          list-mode: lax
+          files: ["${config-path}/cmd/metactl/internal/output/**"]
+          allow: [github.com/metasrv/metasrv/cmd/internal/cli, github.com/metasrv/metasrv/proto/metasrv/v1]
           deny: *own
         configfile:
           list-mode: lax
@@ -474,7 +480,7 @@ linters:
       - path-except: ^cmd/metactl/
         linters: [forbidigo]
         text: metactl writes by its printer
-      - path: ^cmd/metactl/printer\.go$
+      - path: ^cmd/metactl/internal/output/printer\.go$
         linters: [forbidigo]
         text: metactl writes by its printer
       - path: _test\.go$

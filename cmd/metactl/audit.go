@@ -12,6 +12,7 @@ import (
 
 	"github.com/metasrv/metasrv/auth"
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -96,8 +97,8 @@ func (a *app) listCalls(ctx context.Context, c *client.Client, req *metasrvpb.Li
 	if req.SinceMs != 0 || req.OnlyFailed || req.Who+req.Method+req.Object != "" {
 		empty = "there are no such calls. See the names of methods with: metactl audit --help"
 	}
-	return showList(ctx, a, listing[*metasrvpb.ListCallsResponse]{
-		fetch: func(ctx context.Context, token string) (*metasrvpb.ListCallsResponse, error) {
+	return showList(ctx, a, output.List[*metasrvpb.ListCallsResponse]{
+		Fetch: func(ctx context.Context, token string) (*metasrvpb.ListCallsResponse, error) {
 			req.PageToken, req.Limit = token, pageLimit(token)
 			if left > 0 {
 				req.Limit = min(req.Limit, left)
@@ -111,20 +112,20 @@ func (a *app) listCalls(ctx context.Context, c *client.Client, req *metasrvpb.Li
 			}
 			return page, nil
 		},
-		columns: func(*metasrvpb.ListCallsResponse) []string {
+		Columns: func(*metasrvpb.ListCallsResponse) []string {
 			return []string{"TIME", "WHO", "ADDRESS", "METHOD", "OBJECT", "OUTCOME", "REASON"}
 		},
-		rows: func(g *grid, page *metasrvpb.ListCallsResponse) {
+		Rows: func(g *output.Grid, page *metasrvpb.ListCallsResponse) {
 			for _, c := range page.Calls {
-				g.row(date(c.TimeMs), callerText(c), cmp.Or(c.Address, none), cmp.Or(c.Method, none), cmp.Or(c.Object, none), outcomeText(c), c.Reason)
+				g.Row(output.Date(c.TimeMs), callerText(c), cmp.Or(c.Address, output.None), cmp.Or(c.Method, output.None), cmp.Or(c.Object, output.None), outcomeText(c), c.Reason)
 			}
 		},
-		foot: func(w *printer, _ *metasrvpb.ListCallsResponse) {
+		Footer: func(w *output.Printer, _ *metasrvpb.ListCallsResponse) {
 			if more {
-				w.printf("\nThere may be earlier calls. Show more with --limit, or choose some with --since, --who, --method or --object.\n")
+				w.Printf("\nThere may be earlier calls. Show more with --limit, or choose some with --since, --who, --method or --object.\n")
 			}
 		},
-		empty: empty,
+		Empty: empty,
 	})
 }
 

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	"github.com/metasrv/metasrv/internal/health"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -29,7 +30,7 @@ metasrv leadership over. It still votes. Only an admin may call this, and the me
 				if err != nil {
 					return err
 				}
-				return a.show(resp, func(w *printer) { printRequired(w, !off) })
+				return a.show(resp, func(w *output.Printer) { printRequired(w, !off) })
 			})
 		},
 	}
@@ -37,12 +38,12 @@ metasrv leadership over. It still votes. Only an admin may call this, and the me
 	return group("auth", "Security settings of the members", status, require)
 }
 
-func printRequired(w *printer, required bool) {
+func printRequired(w *output.Printer, required bool) {
 	if required {
-		w.printf("authentication is required: a member without --auth serves no client\n")
+		w.Printf("authentication is required: a member without --auth serves no client\n")
 		return
 	}
-	w.printf("authentication is not required: a member without --auth serves every client\n")
+	w.Printf("authentication is not required: a member without --auth serves every client\n")
 }
 
 // authStatus shows a column of settings for each member. The JSON output is the one of status.
@@ -51,15 +52,15 @@ func (a *app) authStatus(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if a.format == formatJSON {
+	if a.format == output.FormatJSON {
 		return a.statusJSON(found.verdict, found.answers, nil)
 	}
-	return a.print(func(w *printer) {
+	return a.out.Buffered(func(w *output.Printer) {
 		columns := []string{"SETTING"}
 		for _, m := range found.answers {
 			columns = append(columns, cmp.Or(m.id, m.endpoint))
 		}
-		g := newGrid(w, columns...)
+		g := output.NewGrid(w, columns...)
 		for _, setting := range health.Settings() {
 			row := []string{"--" + setting.Flag}
 			for _, m := range found.answers {
@@ -69,13 +70,13 @@ func (a *app) authStatus(ctx context.Context) error {
 				}
 				row = append(row, value)
 			}
-			g.row(row...)
+			g.Row(row...)
 		}
-		g.end()
-		w.printf("\n")
+		g.Flush()
+		w.Printf("\n")
 		for _, m := range found.answers {
 			if m.err != nil {
-				w.printf("%s\n", m.failure())
+				w.Printf("%s\n", m.failure())
 			}
 		}
 		if known := cmp.Or(leaderOf(found.answers), &found.answers[0]); known.err == nil {

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/metasrv/metasrv/backup"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 )
 
 func (a *app) backupCommand() *cobra.Command {
@@ -70,8 +71,8 @@ func (a *app) listBackups(ctx context.Context, location string) error {
 		saved[i] = savedBackup{File: f.String(), Time: f.Time, ClusterID: f.ClusterID, Revision: f.Revision, Bytes: f.Bytes}
 	}
 	snapshots := backup.Snapshots(location)
-	if a.format == formatJSON {
-		return writeJSON(a.out, struct {
+	if a.format == output.FormatJSON {
+		return output.WriteJSON(a.out, struct {
 			Backups   []savedBackup `json:"backups"`
 			Snapshots []string      `json:"snapshots,omitempty"`
 		}{saved, snapshots})
@@ -82,14 +83,14 @@ func (a *app) listBackups(ctx context.Context, location string) error {
 		if len(snapshots) > 0 {
 			kind = "scheduled backups"
 		}
-		a.out.printf("there are no %s in %s\n", kind, location)
+		a.out.Printf("there are no %s in %s\n", kind, location)
 		return nil
 	}
-	g := newGrid(a.out, "TIME", "CLUSTER", "REVISION", "SIZE", "FILE")
+	g := output.NewGrid(a.out, "TIME", "CLUSTER", "REVISION", "SIZE", "FILE")
 	for _, s := range saved {
-		g.row(date(s.Time.UnixMilli()), number(s.ClusterID), number(s.Revision), size(uint64(s.Bytes)), s.File)
+		g.Row(output.Date(s.Time.UnixMilli()), output.Number(s.ClusterID), output.Number(s.Revision), output.Size(uint64(s.Bytes)), s.File)
 	}
-	g.end()
+	g.Flush()
 	return nil
 }
 
@@ -98,11 +99,11 @@ func (a *app) mentionSnapshots(files []string) {
 	if len(files) == 0 {
 		return
 	}
-	a.out.printf("\nThe folder has %s under other names, such as those of metactl snapshot save:\n", plural(uint64(len(files)), "snapshot"))
+	a.out.Printf("\nThe folder has %s under other names, such as those of metactl snapshot save:\n", output.Plural(uint64(len(files)), "snapshot"))
 	for _, file := range files {
-		a.out.printf("  %s\n", file)
+		a.out.Printf("  %s\n", file)
 	}
-	a.out.printf("To look at one: metactl snapshot inspect FILE. To restore one, name the file itself.\n")
+	a.out.Printf("To look at one: metactl snapshot inspect FILE. To restore one, name the file itself.\n")
 }
 
 // verifiedBackup describes a backup that was read.
@@ -141,15 +142,15 @@ func (a *app) verifyBackup(ctx context.Context, path string) error {
 	switch {
 	case err != nil:
 		return err
-	case a.format == formatJSON:
-		return writeJSON(a.out, b)
+	case a.format == output.FormatJSON:
+		return output.WriteJSON(a.out, b)
 	}
 	a.printVerified(b)
 	return nil
 }
 
 func (a *app) printVerified(b verifiedBackup) {
-	a.out.printf("%s is complete: %s, revision %d of cluster %d, hash %s\n", b.File, plural(b.Keys, "key"), b.Revision, b.ClusterID, b.Hash)
+	a.out.Printf("%s is complete: %s, revision %d of cluster %d, hash %s\n", b.File, output.Plural(b.Keys, "key"), b.Revision, b.ClusterID, b.Hash)
 }
 
 // verifyBackups verifies all backups in a store. It returns an error if one of them is damaged.
@@ -174,12 +175,12 @@ func (a *app) verifyBackups(ctx context.Context, location string) error {
 			continue
 		}
 		good = append(good, b)
-		if a.format != formatJSON {
+		if a.format != output.FormatJSON {
 			a.printVerified(b)
 		}
 	}
-	if a.format == formatJSON {
-		errs = append(errs, writeJSON(a.out, map[string]any{"backups": good}))
+	if a.format == output.FormatJSON {
+		errs = append(errs, output.WriteJSON(a.out, map[string]any{"backups": good}))
 	}
 	return errors.Join(errs...)
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/metasrv/metasrv/backup"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 )
 
 // restoreFlags has the flags of "metasrv restore", which does the work.
@@ -84,10 +85,10 @@ func (a *app) restoreBackup(ctx context.Context, source string, flags []string) 
 		}
 		return fmt.Errorf("%s restore: %w", program, err)
 	}
-	if a.format == formatJSON {
-		return writeJSON(a.out, b)
+	if a.format == output.FormatJSON {
+		return output.WriteJSON(a.out, b)
 	}
-	a.out.printf("%s", lines(out.String()))
+	a.out.Printf("%s", output.Lines(out.String()))
 	return nil
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	"github.com/metasrv/metasrv/internal/bench"
 	"github.com/metasrv/metasrv/internal/loadgen"
 )
@@ -78,7 +79,7 @@ func (a *app) bench(ctx context.Context, name string, m bench.Measurement, o *be
 		Client:   a.config(),
 		HTTPS:    a.https,
 		Members:  a.benchMembers,
-		Say:      func(line string) { a.err.printf("%s\n", line) },
+		Say:      func(line string) { a.err.Printf("%s\n", line) },
 		Progress: a.benchProgress,
 	})
 	if report == nil {
@@ -91,10 +92,10 @@ func (a *app) bench(ctx context.Context, name string, m bench.Measurement, o *be
 }
 
 func (a *app) printReport(report *loadgen.Report) error {
-	if a.format == formatJSON {
-		return report.WriteJSON(a.out.w)
+	if a.format == output.FormatJSON {
+		return report.WriteJSON(a.out.Writer())
 	}
-	return a.print(func(w *printer) { w.printf("%s", lines(report.Text())) })
+	return a.out.Buffered(func(w *output.Printer) { w.Printf("%s", output.Lines(report.Text())) })
 }
 
 // benchError returns a usageError for a wrong option.
@@ -144,9 +145,9 @@ func (a *app) benchProgress(name string) func(loadgen.Progress) {
 			line += fmt.Sprintf(", none succeeded for %.0f s", p.LastAcknowledge.Seconds())
 		}
 		if a.interactive {
-			a.err.printf("\r%-79s", line)
+			a.err.Printf("\r%-79s", line)
 			return
 		}
-		a.err.printf("%s\n", line)
+		a.err.Printf("%s\n", line)
 	}
 }

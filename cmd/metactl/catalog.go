@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -32,12 +33,12 @@ func (a *app) catalogCommand() *cobra.Command {
 }
 
 func (a *app) listCatalogs(ctx context.Context, c *client.Client) error {
-	return showList(ctx, a, listing[*metasrvpb.ListCatalogsResponse]{
-		fetch: func(ctx context.Context, token string) (*metasrvpb.ListCatalogsResponse, error) {
+	return showList(ctx, a, output.List[*metasrvpb.ListCatalogsResponse]{
+		Fetch: func(ctx context.Context, token string) (*metasrvpb.ListCatalogsResponse, error) {
 			return c.Catalog().ListCatalogs(ctx, &metasrvpb.ListCatalogsRequest{Header: a.header(), Limit: pageLimit(token), PageToken: token})
 		},
-		columns: func(*metasrvpb.ListCatalogsResponse) []string { return catalogColumns },
-		rows:    func(g *grid, page *metasrvpb.ListCatalogsResponse) { addCatalogs(g, page.Catalogs...) },
+		Columns: func(*metasrvpb.ListCatalogsResponse) []string { return catalogColumns },
+		Rows:    func(g *output.Grid, page *metasrvpb.ListCatalogsResponse) { addCatalogs(g, page.Catalogs...) },
 	})
 }
 
@@ -46,18 +47,18 @@ func (a *app) getCatalog(ctx context.Context, c *client.Client, name string) err
 	if err != nil {
 		return err
 	}
-	return a.show(resp, func(w *printer) {
-		g := newGrid(w, catalogColumns...)
+	return a.show(resp, func(w *output.Printer) {
+		g := output.NewGrid(w, catalogColumns...)
 		addCatalogs(g, resp.GetCatalog())
-		g.end()
+		g.Flush()
 	})
 }
 
 var catalogColumns = []string{"CATALOG", "CREATED"}
 
-func addCatalogs(g *grid, catalogs ...*metasrvpb.CatalogInfo) {
+func addCatalogs(g *output.Grid, catalogs ...*metasrvpb.CatalogInfo) {
 	for _, c := range catalogs {
-		g.row(c.GetName(), date(c.GetCreatedAtMs()))
+		g.Row(c.GetName(), output.Date(c.GetCreatedAtMs()))
 	}
 }
 
@@ -92,14 +93,14 @@ func (a *app) schemaCommand() *cobra.Command {
 }
 
 func (a *app) listSchemas(ctx context.Context, c *client.Client, catalog string) error {
-	return showList(ctx, a, listing[*metasrvpb.ListSchemasResponse]{
-		fetch: func(ctx context.Context, token string) (*metasrvpb.ListSchemasResponse, error) {
+	return showList(ctx, a, output.List[*metasrvpb.ListSchemasResponse]{
+		Fetch: func(ctx context.Context, token string) (*metasrvpb.ListSchemasResponse, error) {
 			return c.Catalog().ListSchemas(ctx, &metasrvpb.ListSchemasRequest{
 				Header: a.header(), CatalogName: catalog, Limit: pageLimit(token), PageToken: token,
 			})
 		},
-		columns: func(*metasrvpb.ListSchemasResponse) []string { return schemaColumns },
-		rows:    func(g *grid, page *metasrvpb.ListSchemasResponse) { addSchemas(g, page.Schemas...) },
+		Columns: func(*metasrvpb.ListSchemasResponse) []string { return schemaColumns },
+		Rows:    func(g *output.Grid, page *metasrvpb.ListSchemasResponse) { addSchemas(g, page.Schemas...) },
 	})
 }
 
@@ -110,17 +111,17 @@ func (a *app) getSchema(ctx context.Context, c *client.Client, catalog, schema s
 	if err != nil {
 		return err
 	}
-	return a.show(resp, func(w *printer) {
-		g := newGrid(w, schemaColumns...)
+	return a.show(resp, func(w *output.Printer) {
+		g := output.NewGrid(w, schemaColumns...)
 		addSchemas(g, resp.GetSchema())
-		g.end()
+		g.Flush()
 	})
 }
 
 var schemaColumns = []string{"CATALOG", "SCHEMA", "CREATED"}
 
-func addSchemas(g *grid, schemas ...*metasrvpb.SchemaInfo) {
+func addSchemas(g *output.Grid, schemas ...*metasrvpb.SchemaInfo) {
 	for _, s := range schemas {
-		g.row(s.GetCatalogName(), s.GetSchemaName(), date(s.GetCreatedAtMs()))
+		g.Row(s.GetCatalogName(), s.GetSchemaName(), output.Date(s.GetCreatedAtMs()))
 	}
 }

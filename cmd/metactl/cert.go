@@ -15,6 +15,7 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/certs"
 	"github.com/metasrv/metasrv/certs/issue"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 )
 
 const (
@@ -244,7 +245,7 @@ func (c *certFlags) write(name string, pair issue.Pair) error {
 	if err := errors.Join(replaceFile(key, pair.Key, 0o600), replaceFile(cert, pair.Cert, 0o644)); err != nil {
 		return err
 	}
-	c.app.out.printf("wrote %s and %s, valid for %s\n", cert, key, certValidity(chain[0], c.days, time.Now()))
+	c.app.out.Printf("wrote %s and %s, valid for %s\n", cert, key, certValidity(chain[0], c.days, time.Now()))
 	return nil
 }
 
@@ -254,13 +255,13 @@ func certValidity(cert *x509.Certificate, wanted int, now time.Time) string {
 	daysFrom := func(t time.Time) int { return int((cert.NotAfter.Sub(t) + time.Minute) / day) }
 	text := "less than a day"
 	if days := min(daysFrom(now), daysFrom(cert.NotBefore)); days > 0 {
-		text = plural(uint64(days), "day")
+		text = output.Plural(uint64(days), "day")
 	}
 	if cert.NotBefore.After(now) {
-		text += " from " + date(cert.NotBefore.UnixMilli())
+		text += " from " + output.Date(cert.NotBefore.UnixMilli())
 	}
 	if daysFrom(now) < wanted {
-		text += ", until its CA expires at " + date(cert.NotAfter.UnixMilli())
+		text += ", until its CA expires at " + output.Date(cert.NotAfter.UnixMilli())
 	}
 	return text
 }

@@ -67,9 +67,9 @@ func (c *certFlags) revoke(name string) error {
 		return err
 	}
 	if name == "" {
-		c.app.out.printf("wrote %s; members read it with --client-crl-file\n", to)
+		c.app.out.Printf("wrote %s; members read it with --client-crl-file\n", to)
 		return nil
 	}
-	c.app.out.printf("%s is revoked in %s; copy that file to all members, which read it with --client-crl-file\n", path, to)
+	c.app.out.Printf("%s is revoked in %s; copy that file to all members, which read it with --client-crl-file\n", path, to)
 	return nil
 }

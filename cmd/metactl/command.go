@@ -20,6 +20,7 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/cmd/internal/cli"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -64,7 +65,7 @@ type app struct {
 	// interactive and size are copied from streams.
 	interactive bool
 	size        func() (width, height int, terminal bool)
-	out, err    *printer
+	out, err    *output.Printer
 	// probeTimeout limits how long explain waits for the endpoints.
 	probeTimeout time.Duration
 	// completionTime limits how long a shell waits for names.
@@ -92,11 +93,11 @@ type app struct {
 
 func newApp(s streams) *app {
 	a := &app{
-		in: s.in, interactive: s.interactive, size: s.size, out: &printer{w: s.out}, err: &printer{w: s.err}, probeTimeout: defaultProbeTimeout,
+		in: s.in, interactive: s.interactive, size: s.size, out: output.NewPrinter(s.out), err: output.NewPrinter(s.err), probeTimeout: defaultProbeTimeout,
 		completionTime: completionTime, timeout: defaultTimeout,
 	}
 	if s.size != nil {
-		_, _, a.out.terminal = s.size()
+		_, _, a.out.Terminal = s.size()
 	}
 	return a
 }
@@ -109,20 +110,20 @@ func (a *app) run(ctx context.Context, args []string, getenv func(string) string
 	if a.span != nil {
 		a.span.End()
 	}
-	if errors.Is(a.out.err, syscall.EPIPE) {
+	if errors.Is(a.out.Err(), syscall.EPIPE) {
 		return 0 // the reader has read enough, such as head
 	}
-	if err = cmp.Or(err, a.out.err); err == nil {
+	if err = cmp.Or(err, a.out.Err()); err == nil {
 		return 0
 	}
 	if usage, ok := errors.AsType[*usageError](err); ok {
 		if cmd.Hidden {
 			cmd = root
 		}
-		a.err.printf("metactl: %s\nSee: %s --help\n", usage.msg, cmd.CommandPath())
+		a.err.Printf("metactl: %s\nSee: %s --help\n", usage.msg, cmd.CommandPath())
 		return exitUsage
 	}
-	a.err.printf("metactl: %s\n", plainText(withoutCodes(string(a.explain(ctx, err)))))
+	a.err.Printf("metactl: %s\n", output.Text(withoutCodes(string(a.explain(ctx, err)))))
 	if sick, ok := errors.AsType[*unhealthyError](err); ok {
 		return cmp.Or(sick.code, exitFailed)
 	}
@@ -149,8 +150,8 @@ state, which may be older. That also works while the cluster has no metasrv lead
   metactl --endpoints 10.0.0.1:3002,10.0.0.2:3002 node list -o json`
 	root.SilenceErrors, root.SilenceUsage = true, true
 	root.SetIn(a.in)
-	root.SetOut(a.out.w)
-	root.SetErr(a.err.w)
+	root.SetOut(a.out.Writer())
+	root.SetErr(a.err.Writer())
 	addExamples(root)
 	a.completeNames(root)
 	cli.Setup(root, noArgs())
@@ -174,14 +175,14 @@ state, which may be older. That also works while the cluster has no metasrv lead
 		"`HOST:PORT,…` gRPC addresses of members (environment: METACTL_ENDPOINTS or METASRV_ENDPOINTS)")
 	a.tlsFlags(flags, getenv)
 	a.caller.register(flags)
-	flags.StringVarP(&a.format, "output", "o", formatTable, "`FORMAT` output format: table for people, json for programs")
+	flags.StringVarP(&a.format, "output", "o", output.FormatTable, "`FORMAT` output format: table for people, json for programs")
 	flags.DurationVar(&a.timeout, "timeout", a.timeout, "`DURATION` longest wait for an answer, such as 500ms or 1m; for a list, for each page")
 	flags.BoolVar(&a.stale, "stale", false, "let any member answer from its own state, however old")
 	complete := func(names ...string) cobra.CompletionFunc {
 		return cobra.FixedCompletions(names, cobra.ShellCompDirectiveNoFileComp)
 	}
 	// It fails only if the flag doesn't exist.
-	_ = root.RegisterFlagCompletionFunc("output", complete(formatTable, formatJSON))
+	_ = root.RegisterFlagCompletionFunc("output", complete(output.FormatTable, output.FormatJSON))
 	return root
 }
 
@@ -211,15 +212,15 @@ func (a *app) warnOfVariables() {
 		cli.UnknownVariables(a.environ, "METACTL_", ownVariables), cli.UnknownVariables(a.environ, "METASRV_", endpointVariables[1:]),
 	) {
 		if v.Suggestion != "" && (!isSet || !slices.Contains(endpointVariables, v.Suggestion)) {
-			a.err.printf("metactl: warning: %s\n", v)
+			a.err.Printf("metactl: warning: %s\n", v)
 		}
 	}
 }
 
 func (a *app) checkFlags(cmd *cobra.Command) error {
 	a.warnOfVariables()
-	switch known := slices.Contains([]string{formatTable, formatJSON}, a.format); {
-	case cmd.Name() == loadCommand && !known && a.format != formatCSV:
+	switch known := slices.Contains([]string{output.FormatTable, output.FormatJSON}, a.format); {
+	case cmd.Name() == loadCommand && !known && a.format != output.FormatCSV:
 		return usagef("--output is %q; it can be table, json or csv", a.format)
 	case cmd.Name() != loadCommand && !known:
 		return usagef("--output is %q; it can be table or json", a.format)
@@ -250,7 +251,7 @@ func (a *app) connected(ctx context.Context, f func(context.Context, *client.Cli
 
 // reachable returns an error if no endpoint accepts a connection in time.
 func (a *app) reachable(ctx context.Context) error {
-	_, err := inTime(ctx, a.timeout, func(ctx context.Context) (any, error) { return nil, reach(ctx, a.endpoints) })
+	_, err := withTimeout(ctx, a.timeout, func(ctx context.Context) (any, error) { return nil, reach(ctx, a.endpoints) })
 	return err
 }
 

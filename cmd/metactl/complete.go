@@ -10,6 +10,7 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/cmd/internal/cli"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -115,7 +116,7 @@ func tablesThatBegin(ctx context.Context, c *client.Client, with string) (names 
 func nodesThatBegin(ctx context.Context, c *client.Client, with string) (names []cobra.Completion, err error) {
 	page, err := c.Cluster().ListNodes(ctx, &metasrvpb.ListNodesRequest{Header: stale(), Limit: maxCompletions})
 	for _, n := range page.GetNodes() {
-		names = addCompletion(names, with, number(n.GetPeer().GetId()), nodeRole(n)+" at "+n.GetPeer().GetAddr())
+		names = addCompletion(names, with, output.Number(n.GetPeer().GetId()), nodeRole(n)+" at "+n.GetPeer().GetAddr())
 	}
 	return names, err
 }

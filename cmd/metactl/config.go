@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -107,18 +108,18 @@ func (a *app) showConfig(ctx context.Context, c *client.Client) error {
 		return err
 	}
 	span := func(ms uint64) time.Duration { return time.Duration(ms) * time.Millisecond }
-	return a.show(resp, func(w *printer) {
+	return a.show(resp, func(w *output.Printer) {
 		set := resp.GetConfig()
-		w.printf("max-failed-percent  %d\n", set.GetMaxFailedPercent())
-		w.printf("lease               %s", span(set.GetLeaseMs()))
+		w.Printf("max-failed-percent  %d\n", set.GetMaxFailedPercent())
+		w.Printf("lease               %s", span(set.GetLeaseMs()))
 		if longest := set.GetLongestLeaseMs(); longest > 0 {
-			w.printf(" (leases of %s were granted before, and may not have ended)", span(longest))
+			w.Printf(" (leases of %s were granted before, and may not have ended)", span(longest))
 		}
-		w.printf("\n")
+		w.Printf("\n")
 		if set.GetRepairAfterMs() == 0 {
-			w.printf("repair-after        never\n")
+			w.Printf("repair-after        never\n")
 			return
 		}
-		w.printf("repair-after        %s\n", span(set.GetRepairAfterMs()))
+		w.Printf("repair-after        %s\n", span(set.GetRepairAfterMs()))
 	})
 }

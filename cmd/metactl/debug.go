@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/metasrv/metasrv/cmd/internal/cli"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 )
 
 const (
@@ -76,7 +77,7 @@ func (a *app) saveBundle(ctx context.Context, to string, long time.Duration) (er
 	}
 	name := bundleName(answers, time.Now())
 	if to == toStdout {
-		b := newBundle(a.out.w, name)
+		b := newBundle(a.out.Writer(), name)
 		a.collect(ctx, b, answers, long)
 		return errors.Join(b.close(), interruption(ctx, "the archive"))
 	}
@@ -95,9 +96,9 @@ func (a *app) saveBundle(ctx context.Context, to string, long time.Duration) (er
 	if err := errors.Join(b.close(), f.Close()); err != nil {
 		return errors.Join(err, os.Remove(to))
 	}
-	a.out.printf("%s\n", to)
+	a.out.Printf("%s\n", to)
 	if missing := b.missing(); missing > 0 {
-		a.err.printf("%s missing: see manifest.json, or the files *.error.txt\n", isOrAre(missing, "file"))
+		a.err.Printf("%s missing: see manifest.json, or the files *.error.txt\n", isOrAre(missing, "file"))
 	}
 	return interruption(ctx, to)
 }
@@ -109,7 +110,7 @@ func (a *app) checkBundlePath(to string) error {
 	switch {
 	case to == "", err == nil && info.IsDir():
 		return nil
-	case to == toStdout && a.out.terminal:
+	case to == toStdout && a.out.Terminal:
 		return usagef("the archive can't be shown on a terminal; send it to a file, such as > bundle.tar.gz")
 	case to == toStdout:
 		return nil
@@ -126,7 +127,7 @@ func bundleName(answers []answer, now time.Time) string {
 	name := "metasrv-debug"
 	for _, a := range answers {
 		if id := a.status.GetHeader().GetClusterId(); id != 0 {
-			name += "-" + number(id)
+			name += "-" + output.Number(id)
 			break
 		}
 	}
@@ -157,9 +158,9 @@ func (a *app) collect(ctx context.Context, b *bundle, answers []answer, long tim
 	say := func(format string, args ...any) {
 		saying.Lock()
 		defer saying.Unlock()
-		a.err.printf(format+"\n", args...)
+		a.err.Printf(format+"\n", args...)
 	}
-	say("collecting from %s, with a profile of %v", plural(uint64(len(answers)), "member"), long)
+	say("collecting from %s, with a profile of %v", output.Plural(uint64(len(answers)), "member"), long)
 	for i, from := range answers {
 		folder := plainName(from.id)
 		if folder == "" || slices.ContainsFunc(answers[:i], func(earlier answer) bool { return plainName(earlier.id) == folder }) {

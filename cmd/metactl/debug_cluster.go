@@ -10,6 +10,8 @@ import (
 	"strings"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 )
 
 const (
@@ -43,7 +45,7 @@ var clusterFiles = []struct{ file, command string }{
 
 // collectCluster adds the output of commands, and returns a line about them. If leader can't
 // answer, each command asks any member.
-func (a *app) collectCluster(ctx context.Context, b *bundle, leader *answer) plainText {
+func (a *app) collectCluster(ctx context.Context, b *bundle, leader *answer) output.Text {
 	var running errgroup.Group
 	running.SetLimit(bundledCommands)
 	stale := leader == nil || !leader.status.GetLeaderReady()
@@ -62,7 +64,7 @@ func (a *app) collectCluster(ctx context.Context, b *bundle, leader *answer) pla
 		})
 	}
 	_ = running.Wait() // the functions return no errors
-	return textf("cluster: %s", plural(uint64(len(clusterFiles)), "file"))
+	return output.Textf("cluster: %s", output.Plural(uint64(len(clusterFiles)), "file"))
 }
 
 // outputOf runs another command, and returns its output. If the command fails, failed says why.
@@ -84,7 +86,7 @@ func (a *app) outputOf(ctx context.Context, command string) (content []byte, fai
 		_, _ = out.Write(errOut.Bytes()) // if the buffer is full, the check below says so
 	}
 	if out.full {
-		failed = "the file has only the first " + size(maxBundled) + " of the output"
+		failed = "the file has only the first " + output.Size(maxBundled) + " of the output"
 	}
 	return out.Bytes(), failed
 }

@@ -10,13 +10,14 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
 // collectMember adds the files that a member sends, and returns a line about them. It also asks a
 // member that has not told its status, because its stacks show why it hangs.
-func (a *app) collectMember(ctx context.Context, b *bundle, folder string, from answer, long time.Duration) plainText {
-	source := textf("%s at %s", folder, from.endpoint)
+func (a *app) collectMember(ctx context.Context, b *bundle, folder string, from answer, long time.Duration) output.Text {
+	source := output.Textf("%s at %s", folder, from.endpoint)
 	files, failed := 0, 0
 	// Save the files when all have arrived. Otherwise, a slow output would look like a silent
 	// member.
@@ -30,13 +31,13 @@ func (a *app) collectMember(ctx context.Context, b *bundle, folder string, from 
 	}
 	switch {
 	case err != nil:
-		reason := textf("%s", whyNoFiles(err))
+		reason := output.Textf("%s", whyNoFiles(err))
 		b.add(folder+"/member", string(source), nil, string(reason))
-		return textf("%s: %s", source, reason)
+		return output.Textf("%s: %s", source, reason)
 	case failed > 0:
-		return textf("%s: %s, %d of them missing", source, plural(uint64(files), "file"), failed)
+		return output.Textf("%s: %s, %d of them missing", source, output.Plural(uint64(files), "file"), failed)
 	}
-	return textf("%s: %s", source, plural(uint64(files), "file"))
+	return output.Textf("%s: %s", source, output.Plural(uint64(files), "file"))
 }
 
 // receiveFiles calls add for each file that a member sends. It gives up if nothing arrives for

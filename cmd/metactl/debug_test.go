@@ -15,6 +15,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -190,7 +191,7 @@ func TestNamesInBundles(t *testing.T) {
 }
 
 func TestAttributesOfNodesAreHidden(t *testing.T) {
-	list, err := toJSON(&metasrvpb.ListNodesResponse{Nodes: []*metasrvpb.Node{{
+	list, err := output.ToJSON(&metasrvpb.ListNodesResponse{Nodes: []*metasrvpb.Node{{
 		Info: &metasrvpb.NodeInfo{Labels: map[string]string{"zone": "a"}, Attrs: map[string]string{"dsn": "secret\n}", "a\": \"b": "secret"}},
 		Stat: &metasrvpb.NodeStat{Attrs: map[string]string{"k": "secret"}, Load: 1.5},
 	}}})
@@ -198,7 +199,7 @@ func TestAttributesOfNodesAreHidden(t *testing.T) {
 		t.Fatal(err)
 	}
 	var shown bytes.Buffer
-	if err := writeJSON(&printer{w: &shown}, list); err != nil {
+	if err := output.WriteJSON(output.NewPrinter(&shown), list); err != nil {
 		t.Fatal(err)
 	}
 	got := withoutAttributes(shown.Bytes())

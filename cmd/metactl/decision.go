@@ -12,6 +12,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -65,24 +66,26 @@ func (a *app) decisionListCommand() *cobra.Command {
 }
 
 func (a *app) listDecisions(ctx context.Context, c *client.Client, req *metasrvpb.ListDecisionsRequest) error {
-	return showList(ctx, a, listing[*metasrvpb.ListDecisionsResponse]{
-		fetch: func(ctx context.Context, token string) (*metasrvpb.ListDecisionsResponse, error) {
+	return showList(ctx, a, output.List[*metasrvpb.ListDecisionsResponse]{
+		Fetch: func(ctx context.Context, token string) (*metasrvpb.ListDecisionsResponse, error) {
 			req.PageToken, req.Limit = token, pageLimit(token)
 			return c.Scheduler().ListDecisions(ctx, req)
 		},
-		columns: func(*metasrvpb.ListDecisionsResponse) []string {
+		Columns: func(*metasrvpb.ListDecisionsResponse) []string {
 			return []string{"DECISION", "DECIDED", "POLICY", "STATE", "WHAT", "NOTE"}
 		},
-		rows: func(g *grid, page *metasrvpb.ListDecisionsResponse) {
+		Rows: func(g *output.Grid, page *metasrvpb.ListDecisionsResponse) {
 			for _, d := range page.Decisions {
-				g.row(number(d.DecisionId), date(d.DecidedAtMs), policyName(d.Policy), decisionState(d), decisionText(d.Kind, d.RegionId, d.FromNodeId, d.ToNodeId), d.Note)
+				g.Row(output.Number(d.DecisionId), output.Date(d.DecidedAtMs), policyName(d.Policy), decisionState(d), decisionText(d.Kind, d.RegionId, d.FromNodeId, d.ToNodeId), d.Note)
 			}
 		},
-		empty: "there are no such decisions",
+		Empty: "there are no such decisions",
 	})
 }
 
-func decisionState(d *metasrvpb.Decision) string { return phrase(d.State, "DECISION_STATE_") }
+func decisionState(d *metasrvpb.Decision) string {
+	return output.EnumPhrase(d.State, "DECISION_STATE_")
+}
 
 // decisionStates returns the names of all states.
 func decisionStates() []string { return enumNames(metasrvpb.DecisionState_name, "DECISION_STATE_") }
@@ -122,7 +125,7 @@ func decisionText(kind metasrvpb.DecisionKind, region, from, to uint64) string {
 	case metasrvpb.DecisionKind_DECISION_KIND_REPLACE_NODE:
 		return fmt.Sprintf("replace datanode %d", from)
 	}
-	return phrase(kind, "DECISION_KIND_")
+	return output.EnumPhrase(kind, "DECISION_KIND_")
 }
 
 func (a *app) decisionGetCommand() *cobra.Command {
@@ -145,7 +148,7 @@ INSTEAD has the best other changes. A gain of 90% means that the change would ha
 				if err != nil {
 					return err
 				}
-				return a.show(resp, func(w *printer) { decisionDetails(w, resp.Decision) })
+				return a.show(resp, func(w *output.Printer) { decisionDetails(w, resp.Decision) })
 			})
 		},
 	}
@@ -153,60 +156,60 @@ INSTEAD has the best other changes. A gain of 90% means that the change would ha
 
 // decisionDetails begins with what a person who was woken wants to know: what, why, and whether
 // something must be done.
-func decisionDetails(w *printer, d *metasrvpb.Decision) {
-	g := newGrid(w)
-	g.row("Decision", number(d.DecisionId))
-	g.row("What", decisionText(d.Kind, d.RegionId, d.FromNodeId, d.ToNodeId))
+func decisionDetails(w *output.Printer, d *metasrvpb.Decision) {
+	g := output.NewGrid(w)
+	g.Row("Decision", output.Number(d.DecisionId))
+	g.Row("What", decisionText(d.Kind, d.RegionId, d.FromNodeId, d.ToNodeId))
 	if d.TableName != nil {
-		g.row("Table", tableName(d.TableName))
+		g.Row("Table", tableName(d.TableName))
 	}
 	title := "Why"
-	for clause := range strings.SplitSeq(cmp.Or(d.Reason, none), "; ") {
-		g.row(title, clause)
+	for clause := range strings.SplitSeq(cmp.Or(d.Reason, output.None), "; ") {
+		g.Row(title, clause)
 		title = " "
 	}
-	g.row("Policy", policyName(d.Policy)+": "+policyAims[d.Policy])
-	g.row("State", decisionState(d)+": "+stateText(d))
+	g.Row("Policy", policyName(d.Policy)+": "+policyAims[d.Policy])
+	g.Row("State", decisionState(d)+": "+stateText(d))
 	if d.Note != "" {
-		g.row("Note", d.Note)
+		g.Row("Note", d.Note)
 	}
 	if d.Reviewer != "" {
-		g.row("Reviewed by", strings.TrimSuffix(d.Reviewer+": "+d.Review, ": "))
+		g.Row("Reviewed by", strings.TrimSuffix(d.Reviewer+": "+d.Review, ": "))
 	}
-	g.row("Decided", date(d.DecidedAtMs))
+	g.Row("Decided", output.Date(d.DecidedAtMs))
 	if d.NeededAtMs != 0 {
-		g.row("Needed by", date(d.NeededAtMs))
+		g.Row("Needed by", output.Date(d.NeededAtMs))
 	}
 	if d.StartedAtMs != 0 {
-		g.row("Started", date(d.StartedAtMs))
+		g.Row("Started", output.Date(d.StartedAtMs))
 	}
 	if d.EndedAtMs != 0 {
-		g.row("Ended", tookText(d))
+		g.Row("Ended", tookText(d))
 	}
 	if d.ProcedureId != 0 {
-		g.row("Procedure", fmt.Sprintf("%d (metactl procedure get %d)", d.ProcedureId, d.ProcedureId))
+		g.Row("Procedure", fmt.Sprintf("%d (metactl procedure get %d)", d.ProcedureId, d.ProcedureId))
 	}
-	g.end()
+	g.Flush()
 	decisionLoad(w, d)
 	if len(d.Alternatives) > 0 {
-		w.printf("\n")
-		g := newGrid(w, "INSTEAD", "GAIN")
+		w.Printf("\n")
+		g := output.NewGrid(w, "INSTEAD", "GAIN")
 		for _, other := range d.Alternatives {
-			g.row(decisionText(other.Kind, other.RegionId, other.FromNodeId, other.ToNodeId), share(other.Gain))
+			g.Row(decisionText(other.Kind, other.RegionId, other.FromNodeId, other.ToNodeId), share(other.Gain))
 		}
-		g.end()
+		g.Flush()
 	}
 	switch d.State {
 	case metasrvpb.DecisionState_DECISION_STATE_PROPOSED:
-		w.printf("\nLet it happen:  metactl decision approve %d\nPrevent it:     metactl decision reject %d\n", d.DecisionId, d.DecisionId)
+		w.Printf("\nLet it happen:  metactl decision approve %d\nPrevent it:     metactl decision reject %d\n", d.DecisionId, d.DecisionId)
 	case metasrvpb.DecisionState_DECISION_STATE_ADMITTED:
-		w.printf("\nPrevent it: metactl decision reject %d\n", d.DecisionId)
+		w.Printf("\nPrevent it: metactl decision reject %d\n", d.DecisionId)
 	case metasrvpb.DecisionState_DECISION_STATE_RUNNING:
 		if d.AwaitsAcceptance {
-			w.printf("\nPrevent it: metactl decision reject %d\n", d.DecisionId)
+			w.Printf("\nPrevent it: metactl decision reject %d\n", d.DecisionId)
 		}
 		if d.ProcedureId != 0 {
-			w.printf("\nUndo it: metactl procedure cancel %d\n", d.ProcedureId)
+			w.Printf("\nUndo it: metactl procedure cancel %d\n", d.ProcedureId)
 		}
 	}
 }
@@ -233,35 +236,35 @@ var stateTexts = map[metasrvpb.DecisionState]string{
 // tookText returns when a decision has ended, and how long that took.
 func tookText(d *metasrvpb.Decision) string {
 	if d.StartedAtMs == 0 || d.EndedAtMs < d.StartedAtMs {
-		return date(d.EndedAtMs)
+		return output.Date(d.EndedAtMs)
 	}
-	return date(d.EndedAtMs) + ", after " + span(time.Duration(d.EndedAtMs-d.StartedAtMs)*time.Millisecond)
+	return output.Date(d.EndedAtMs) + ", after " + output.Duration(time.Duration(d.EndedAtMs-d.StartedAtMs)*time.Millisecond)
 }
 
 // decisionLoad shows how the datanodes were used before the decision, and what was expected and
 // measured afterwards.
-func decisionLoad(w *printer, d *metasrvpb.Decision) {
+func decisionLoad(w *output.Printer, d *metasrvpb.Decision) {
 	if d.Before == nil && d.Expected == nil && d.Measured == nil {
 		return
 	}
-	w.printf("\n")
-	g := newGrid(w, "USED", "BEFORE", "EXPECTED", "MEASURED")
+	w.Printf("\n")
+	g := output.NewGrid(w, "USED", "BEFORE", "EXPECTED", "MEASURED")
 	row := func(title string, value func(*metasrvpb.LoadBalance) string) {
 		cells := []string{title}
 		for _, b := range []*metasrvpb.LoadBalance{d.Before, d.Expected, d.Measured} {
 			if b == nil {
-				cells = append(cells, none)
+				cells = append(cells, output.None)
 				continue
 			}
 			cells = append(cells, value(b))
 		}
-		g.row(cells...)
+		g.Row(cells...)
 	}
 	if d.FromNodeId != 0 && d.RegionId != 0 {
-		row("node "+number(d.FromNodeId), func(b *metasrvpb.LoadBalance) string { return share(b.FromUtilisation) })
+		row("node "+output.Number(d.FromNodeId), func(b *metasrvpb.LoadBalance) string { return share(b.FromUtilisation) })
 	}
 	if d.ToNodeId != 0 {
-		row("node "+number(d.ToNodeId), func(b *metasrvpb.LoadBalance) string { return share(b.ToUtilisation) })
+		row("node "+output.Number(d.ToNodeId), func(b *metasrvpb.LoadBalance) string { return share(b.ToUtilisation) })
 	}
 	mean := "mean of all datanodes"
 	if d.Cause == metasrvpb.AdviceCause_ADVICE_CAUSE_DISKS {
@@ -271,9 +274,9 @@ func decisionLoad(w *printer, d *metasrvpb.Decision) {
 	if d.RegionId != 0 { // advice about datanodes doesn't say how even the load is
 		row("spread", func(b *metasrvpb.LoadBalance) string { return fmt.Sprintf("%.3f", b.Spread) })
 	}
-	g.end()
+	g.Flush()
 	if d.RegionId != 0 && d.Expected.GetSpread() > d.Before.GetSpread() {
-		w.printf("\nThe spread is that of the load at that moment. The decision rests on the load to come.\n")
+		w.Printf("\nThe spread is that of the load at that moment. The decision rests on the load to come.\n")
 	}
 }
 
@@ -296,8 +299,8 @@ func (a *app) reviewCommand(verb, short string, getenv func(string) string) *cob
 					return err
 				}
 				d := resp.GetDecision()
-				return a.show(resp, func(w *printer) {
-					w.printf("decision %d is %s: %s\n", d.DecisionId, decisionState(d), stateText(d))
+				return a.show(resp, func(w *output.Printer) {
+					w.Printf("decision %d is %s: %s\n", d.DecisionId, decisionState(d), stateText(d))
 				})
 			})
 		},
@@ -331,38 +334,38 @@ func (a *app) regionExplainCommand() *cobra.Command {
 				if err != nil {
 					return err
 				}
-				return a.show(resp, func(w *printer) { regionExplanation(w, resp) })
+				return a.show(resp, func(w *output.Printer) { regionExplanation(w, resp) })
 			})
 		},
 	}
 }
 
-func regionExplanation(w *printer, resp *metasrvpb.ExplainRegionResponse) {
-	g := newGrid(w, "NODE", "ROLE", "SINCE", "WHY THERE")
+func regionExplanation(w *output.Printer, resp *metasrvpb.ExplainRegionResponse) {
+	g := output.NewGrid(w, "NODE", "ROLE", "SINCE", "WHY THERE")
 	for _, r := range resp.Replicas {
 		role := "follower"
 		if r.Leader {
 			role = "leader"
 		}
-		g.row(number(r.NodeId), role, date(r.SinceMs), r.Reason)
+		g.Row(output.Number(r.NodeId), role, output.Date(r.SinceMs), r.Reason)
 	}
-	g.end()
+	g.Flush()
 	if resp.ProcedureId != 0 {
-		w.printf("\nProcedure %d is changing the region: metactl procedure get %d\n", resp.ProcedureId, resp.ProcedureId)
+		w.Printf("\nProcedure %d is changing the region: metactl procedure get %d\n", resp.ProcedureId, resp.ProcedureId)
 	}
 	if len(resp.StaysBecause) > 0 {
-		w.printf("\nWhy it stays:\n")
+		w.Printf("\nWhy it stays:\n")
 		for _, why := range resp.StaysBecause {
-			w.printf("- %s\n", why)
+			w.Printf("- %s\n", why)
 		}
 	}
 	if len(resp.Decisions) == 0 {
 		return
 	}
-	w.printf("\n")
-	g = newGrid(w, "DECISION", "DECIDED", "STATE", "WHAT")
+	w.Printf("\n")
+	g = output.NewGrid(w, "DECISION", "DECIDED", "STATE", "WHAT")
 	for _, d := range resp.Decisions {
-		g.row(number(d.DecisionId), date(d.DecidedAtMs), decisionState(d), decisionText(d.Kind, d.RegionId, d.FromNodeId, d.ToNodeId))
+		g.Row(output.Number(d.DecisionId), output.Date(d.DecidedAtMs), decisionState(d), decisionText(d.Kind, d.RegionId, d.FromNodeId, d.ToNodeId))
 	}
-	g.end()
+	g.Flush()
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -47,12 +48,12 @@ It follows approved advice, and all advice if the policy capacity is in mode aut
 						return err
 					}
 				}
-				return a.show(&metasrvpb.ListDecisionsResponse{Decisions: advice}, func(w *printer) {
+				return a.show(&metasrvpb.ListDecisionsResponse{Decisions: advice}, func(w *output.Printer) {
 					for i, d := range advice {
-						w.printf("decision %d: %s\n", d.DecisionId, steps[i])
+						w.Printf("decision %d: %s\n", d.DecisionId, steps[i])
 					}
 					if len(advice) == 0 {
-						w.printf("there is no advice to follow\n")
+						w.Printf("there is no advice to follow\n")
 					}
 				})
 			})

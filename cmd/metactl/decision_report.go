@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -39,7 +40,9 @@ refused:  the platform has not acted, and won't`,
 					return err
 				}
 				d := resp.GetDecision()
-				return a.show(resp, func(w *printer) { w.printf("decision %d is %s: %s\n", d.DecisionId, decisionState(d), stateText(d)) })
+				return a.show(resp, func(w *output.Printer) {
+					w.Printf("decision %d is %s: %s\n", d.DecisionId, decisionState(d), stateText(d))
+				})
 			})
 		},
 	}

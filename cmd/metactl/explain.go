@@ -15,6 +15,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/cmd/internal/cli"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	"github.com/metasrv/metasrv/internal/health"
 	"github.com/metasrv/metasrv/raftfsm/snapshot"
 )
@@ -45,13 +46,13 @@ var ofTheCluster = []string{
 
 // explain returns an error in the words that a person needs in the middle of the night. It says
 // what went wrong, what each endpoint answers, and what to do.
-func (a *app) explain(ctx context.Context, err error) plainText {
+func (a *app) explain(ctx context.Context, err error) output.Text {
 	if left, ok := errors.AsType[*unwatchedError](err); ok {
-		why := plainText("interrupted")
+		why := output.Text("interrupted")
 		if !interrupted(ctx, err) {
 			why = a.explain(ctx, left.err)
 		}
-		return textf("%s\nProcedure %d goes on. Wait for it: metactl procedure get %d --wait\n"+
+		return output.Textf("%s\nProcedure %d goes on. Wait for it: metactl procedure get %d --wait\n"+
 			"Undo it: metactl procedure cancel %d", why, left.id, left.id, left.id)
 	}
 	if un, ok := errors.AsType[*unreachableError](err); ok {
@@ -62,38 +63,38 @@ func (a *app) explain(ctx context.Context, err error) plainText {
 		for i, fault := range sick.faults {
 			faults[i] = cli.Plain(fault)
 		}
-		return plainText((&unhealthyError{faults: faults}).Error())
+		return output.Text((&unhealthyError{faults: faults}).Error())
 	}
-	if part, ok := errors.AsType[*unfinishedError](err); ok {
+	if part, ok := errors.AsType[*output.IncompleteError](err); ok {
 		if ctx.Err() != nil {
 			return "interrupted: the list is not complete"
 		}
-		return textf("the list is not complete, because its next page could not be read: %s", a.explain(ctx, part.err))
+		return output.Textf("the list is not complete, because its next page could not be read: %s", a.explain(ctx, part.Err))
 	}
 	if declined, ok := errors.AsType[*declinedError](err); ok {
-		return textf("%s", declined.msg)
+		return output.Textf("%s", declined.msg)
 	}
 	if part, ok := errors.AsType[*endedEarlyError](err); ok {
-		return textf("%s", part)
+		return output.Textf("%s", part)
 	}
 	if ofFiles(err) {
-		return lines(err.Error())
+		return output.Lines(err.Error())
 	}
 	if interrupted(ctx, err) {
 		return "interrupted: a change may have been made or not"
 	}
 	if s := status.Convert(err); s.Code() == codes.Unimplemented && strings.Contains(s.Message(), "unknown method") {
-		return textf("%s\nThe member runs an earlier release. Upgrade all members first.", s.Message())
+		return output.Textf("%s\nThe member runs an earlier release. Upgrade all members first.", s.Message())
 	}
 	domain, isDomain := errors.AsType[*metasrv.Error](err)
 	inTime := !errors.Is(err, context.DeadlineExceeded)
 	if isDomain && domain.Reason == metasrv.ErrTableNotFound.Reason {
 		if near := a.nearTable(ctx); near != "" {
-			return textf("%s; did you mean %s?", inWords(domain), near)
+			return output.Textf("%s; did you mean %s?", inWords(domain), near)
 		}
 	}
 	if isDomain && inTime && !slices.Contains(ofTheCluster, domain.Reason) {
-		return withAdvice(textf("%s", inWords(domain)), domain.Reason)
+		return withAdvice(output.Textf("%s", inWords(domain)), domain.Reason)
 	}
 
 	probe, cancel := context.WithTimeout(ctx, a.probeTimeout)
@@ -103,19 +104,19 @@ func (a *app) explain(ctx context.Context, err error) plainText {
 		return explainUnreachable(answers)
 	}
 	if waitingMember(answers) != nil {
-		return noLeader + " yet\n" + plainText(strings.TrimSuffix(string(said(answers)), "\n"))
+		return noLeader + " yet\n" + output.Text(strings.TrimSuffix(string(said(answers)), "\n"))
 	}
 	if leaderOf(answers) == nil {
-		return textf("%s\n%s%sUntil then, writes fail, and reads work only with --stale.",
+		return output.Textf("%s\n%s%sUntil then, writes fail, and reads work only with --stale.",
 			withoutLeader(answers), said(answers), adviceWithoutLeader(answers))
 	}
 	switch {
 	case isDomain:
-		return withAdvice(textf("%s\n%s", because(domain, err), plainText(strings.TrimSuffix(string(said(answers)), "\n"))), domain.Reason)
+		return withAdvice(output.Textf("%s\n%s", because(domain, err), output.Text(strings.TrimSuffix(string(said(answers)), "\n"))), domain.Reason)
 	case !inTime:
-		return textf("no answer within %v\n%sTry again with a longer --timeout.", a.timeout, said(answers))
+		return output.Textf("no answer within %v\n%sTry again with a longer --timeout.", a.timeout, said(answers))
 	}
-	return textf("%v", err)
+	return output.Textf("%v", err)
 }
 
 // These parts of an error text come from gRPC, and surround the message of a member or of the
@@ -220,7 +221,7 @@ func listOf(answers []answer) string {
 	return strings.Join(names, ", ")
 }
 
-func adviceWithoutLeader(answers []answer) plainText {
+func adviceWithoutLeader(answers []answer) output.Text {
 	if namedLeader(answers) != "" || slices.ContainsFunc(answers, func(a answer) bool { return !a.inTime() }) {
 		return "If the leader has failed, the other members elect another one within a second or two. If members are only slow,\n" +
 			"try again with a longer --timeout, and look at their logs and disks. If this machine doesn't reach the leader, look at\n" +
@@ -234,17 +235,17 @@ func adviceWithoutLeader(answers []answer) plainText {
 		"default). Try again in some seconds. If that fails, look at the logs of the members.\n"
 }
 
-func withAdvice(msg plainText, reason string) plainText {
+func withAdvice(msg output.Text, reason string) output.Text {
 	if do := advice[reason]; do != "" {
-		return msg + "\n" + plainText(do)
+		return msg + "\n" + output.Text(do)
 	}
 	return msg
 }
 
-func explainUnreachable(answers []answer) plainText {
+func explainUnreachable(answers []answer) output.Text {
 	if !slices.ContainsFunc(answers, func(a answer) bool { return a.contact() != refusing }) {
 		if slices.ContainsFunc(answers, func(a answer) bool { return status.Code(a.err) != codes.Unavailable }) {
-			return "no member accepts this caller\n" + said(answers) + plainText(advice[metasrv.ErrUnauthenticated.Reason])
+			return "no member accepts this caller\n" + said(answers) + output.Text(advice[metasrv.ErrUnauthenticated.Reason])
 		}
 		ofMembers := []health.Refusal{health.MemberLacksAuth, health.MemberExpired}
 		if !slices.ContainsFunc(answers, func(a answer) bool { return !slices.Contains(ofMembers, causeOf(a.err).refusal) }) {
@@ -262,12 +263,12 @@ func explainUnreachable(answers []answer) plainText {
 }
 
 // said lists the answer of each endpoint on a separate line.
-func said(answers []answer) plainText {
+func said(answers []answer) output.Text {
 	var b strings.Builder
-	g := newGrid(&printer{w: &b})
+	g := output.NewGrid(output.NewPrinter(&b))
 	for _, a := range answers {
-		g.row("  "+a.endpoint, a.describe())
+		g.Row("  "+a.endpoint, a.describe())
 	}
-	g.end()
-	return plainText(b.String())
+	g.Flush()
+	return output.Text(b.String())
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -156,23 +157,23 @@ func hashFaults(answers []hashAnswer, c compared) []string {
 }
 
 func (a *app) showHashes(answers []hashAnswer, c compared) error {
-	if a.format == formatJSON {
+	if a.format == output.FormatJSON {
 		return a.hashJSON(answers, c)
 	}
-	return a.print(func(w *printer) {
-		g := newGrid(w, "MEMBER", "ENDPOINT", "INDEX", "HASH", "COMPARED", "BUILD")
+	return a.out.Buffered(func(w *output.Printer) {
+		g := output.NewGrid(w, "MEMBER", "ENDPOINT", "INDEX", "HASH", "COMPARED", "BUILD")
 		for i, m := range answers {
 			if m.err != nil {
-				g.row(m.id, m.endpoint, "no answer", "", "", "")
+				g.Row(m.id, m.endpoint, "no answer", "", "", "")
 				continue
 			}
-			index, hash := none, none
+			index, hash := output.None, output.None
 			if c.at[i] != nil {
-				index, hash = number(c.index), fmt.Sprintf("%016x", *c.at[i])
+				index, hash = output.Number(c.index), fmt.Sprintf("%016x", *c.at[i])
 			}
-			g.row(m.id, m.endpoint, index, hash, number(m.hashes.GetComparedIndex()), m.hashes.GetBuild())
+			g.Row(m.id, m.endpoint, index, hash, output.Number(m.hashes.GetComparedIndex()), m.hashes.GetBuild())
 		}
-		g.end()
+		g.Flush()
 	})
 }
 
@@ -198,5 +199,5 @@ func (a *app) hashJSON(answers []hashAnswer, c compared) error {
 		}
 		doc.Members = append(doc.Members, line)
 	}
-	return writeJSON(a.out, doc)
+	return output.WriteJSON(a.out, doc)
 }

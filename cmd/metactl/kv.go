@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -82,9 +83,9 @@ func (a *app) kvGet(ctx context.Context, c *client.Client, req *metasrvpb.RangeR
 	if err != nil {
 		return err
 	}
-	return a.show(resp, func(w *printer) {
+	return a.show(resp, func(w *output.Printer) {
 		if req.CountOnly {
-			w.printf("%d\n", resp.Count)
+			w.Printf("%d\n", resp.Count)
 			return
 		}
 		for _, pair := range resp.Kvs {
@@ -94,12 +95,12 @@ func (a *app) kvGet(ctx context.Context, c *client.Client, req *metasrvpb.RangeR
 }
 
 // printPair prints the key and the value on separate lines.
-func printPair(w *printer, pair *metasrvpb.KeyValue, keysOnly, valuesOnly bool) {
+func printPair(w *output.Printer, pair *metasrvpb.KeyValue, keysOnly, valuesOnly bool) {
 	if !valuesOnly {
-		w.key(pair.GetKey())
+		w.Key(pair.GetKey())
 	}
 	if !keysOnly {
-		w.value(pair.GetValue())
+		w.Value(pair.GetValue())
 	}
 }
 
@@ -124,7 +125,7 @@ func (a *app) kvPutCommand() *cobra.Command {
 				if err != nil {
 					return err
 				}
-				return a.show(resp, func(w *printer) { printPut(w, resp) })
+				return a.show(resp, func(w *output.Printer) { printPut(w, resp) })
 			})
 		},
 	}
@@ -135,7 +136,7 @@ func (a *app) kvPutCommand() *cobra.Command {
 // readInput reads all of standard input. At a terminal, it first says what to type.
 func (a *app) readInput(what string) ([]byte, error) {
 	if a.interactive {
-		a.err.printf("Type %s, and end it with Ctrl-D:\n", what)
+		a.err.Printf("Type %s, and end it with Ctrl-D:\n", what)
 	}
 	b, err := io.ReadAll(a.in)
 	if err != nil {
@@ -144,8 +145,8 @@ func (a *app) readInput(what string) ([]byte, error) {
 	return b, nil
 }
 
-func printPut(w *printer, resp *metasrvpb.PutResponse) {
-	w.printf("OK\n")
+func printPut(w *output.Printer, resp *metasrvpb.PutResponse) {
+	w.Printf("OK\n")
 	if resp.GetPrevKv() != nil {
 		printPair(w, resp.GetPrevKv(), false, false)
 	}
@@ -166,7 +167,7 @@ func (a *app) kvDelCommand() *cobra.Command {
 				if err != nil {
 					return err
 				}
-				return a.show(resp, func(w *printer) { printDelete(w, resp) })
+				return a.show(resp, func(w *output.Printer) { printDelete(w, resp) })
 			})
 		},
 	}
@@ -175,8 +176,8 @@ func (a *app) kvDelCommand() *cobra.Command {
 	return cmd
 }
 
-func printDelete(w *printer, resp *metasrvpb.DeleteRangeResponse) {
-	w.printf("%d\n", resp.GetDeleted())
+func printDelete(w *output.Printer, resp *metasrvpb.DeleteRangeResponse) {
+	w.Printf("%d\n", resp.GetDeleted())
 	for _, pair := range resp.GetPrevKvs() {
 		printPair(w, pair, false, false)
 	}
@@ -210,7 +211,7 @@ func (a *app) kvWatch(ctx context.Context, req *metasrvpb.WatchRequest) error {
 	err := a.attached(ctx, func(ctx context.Context, c *client.Client) error {
 		return c.WatchStore(ctx, req, func(u client.Update[*metasrvpb.WatchEvent]) error {
 			for _, e := range u.Events {
-				if err := a.show(e, func(w *printer) { printEvent(w, e) }); err != nil {
+				if err := a.show(e, func(w *output.Printer) { printEvent(w, e) }); err != nil {
 					return err
 				}
 			}
@@ -223,11 +224,11 @@ func (a *app) kvWatch(ctx context.Context, req *metasrvpb.WatchRequest) error {
 	return err
 }
 
-func printEvent(w *printer, e *metasrvpb.WatchEvent) {
+func printEvent(w *output.Printer, e *metasrvpb.WatchEvent) {
 	kind := map[metasrvpb.WatchEvent_Type]string{
 		metasrvpb.WatchEvent_TYPE_PUT: "PUT", metasrvpb.WatchEvent_TYPE_DELETE: "DELETE", metasrvpb.WatchEvent_TYPE_PRESENT: "PRESENT",
 	}[e.GetType()]
-	w.printf("%s\n", kind)
+	w.Printf("%s\n", kind)
 	if e.GetPrevKv() != nil {
 		printPair(w, e.GetPrevKv(), false, false)
 	}
@@ -259,16 +260,16 @@ A comparison is mod("KEY"), create("KEY"), version("KEY") or value("KEY"), then 
 				if err != nil {
 					return err
 				}
-				return a.show(resp, func(w *printer) { printTxn(w, resp) })
+				return a.show(resp, func(w *output.Printer) { printTxn(w, resp) })
 			})
 		},
 	}
 }
 
-func printTxn(w *printer, resp *metasrvpb.TxnResponse) {
-	w.printf("%s\n", map[bool]string{true: "SUCCESS", false: "FAILURE"}[resp.GetSucceeded()])
+func printTxn(w *output.Printer, resp *metasrvpb.TxnResponse) {
+	w.Printf("%s\n", map[bool]string{true: "SUCCESS", false: "FAILURE"}[resp.GetSucceeded()])
 	for _, r := range resp.GetResponses() {
-		w.printf("\n")
+		w.Printf("\n")
 		switch {
 		case r.GetPut() != nil:
 			printPut(w, r.GetPut())

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -24,9 +25,9 @@ var errLost = errors.New("the connection is lost")
 
 // procedurePages returns a list of procedures in pages of two. Page i has an age of 100+i ms. The
 // page with the number failing returns an error.
-func procedurePages(total, failing int) listing[*metasrvpb.ListProceduresResponse] {
-	return listing[*metasrvpb.ListProceduresResponse]{
-		fetch: func(_ context.Context, token string) (*metasrvpb.ListProceduresResponse, error) {
+func procedurePages(total, failing int) output.List[*metasrvpb.ListProceduresResponse] {
+	return output.List[*metasrvpb.ListProceduresResponse]{
+		Fetch: func(_ context.Context, token string) (*metasrvpb.ListProceduresResponse, error) {
 			page, _ := strconv.Atoi(token)
 			if page == failing {
 				return nil, errLost
@@ -40,10 +41,10 @@ func procedurePages(total, failing int) listing[*metasrvpb.ListProceduresRespons
 			}
 			return resp, nil
 		},
-		columns: func(*metasrvpb.ListProceduresResponse) []string { return []string{"ID", "REASON", "STATE"} },
-		rows: func(g *grid, page *metasrvpb.ListProceduresResponse) {
+		Columns: func(*metasrvpb.ListProceduresResponse) []string { return []string{"ID", "REASON", "STATE"} },
+		Rows: func(g *output.Grid, page *metasrvpb.ListProceduresResponse) {
 			for _, p := range page.Procedures {
-				g.row(number(p.ProcedureId), p.Reason, "")
+				g.Row(output.Number(p.ProcedureId), p.Reason, "")
 			}
 		},
 	}
@@ -55,22 +56,22 @@ func TestListInPagesIsTheSameDocument(t *testing.T) {
 		whole := &metasrvpb.ListProceduresResponse{}
 		l := procedurePages(total, -1)
 		for page := range max(1, (total+1)/2) {
-			resp, _ := l.fetch(t.Context(), strconv.Itoa(page))
+			resp, _ := l.Fetch(t.Context(), strconv.Itoa(page))
 			whole.Procedures = append(whole.Procedures, resp.Procedures...)
 			if page == 0 {
 				whole.Header = resp.Header
 			}
 		}
 		var want, got bytes.Buffer
-		encoded, err := toJSON(whole)
+		encoded, err := output.ToJSON(whole)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := writeJSON(&printer{w: &want}, encoded); err != nil {
+		if err := output.WriteJSON(output.NewPrinter(&want), encoded); err != nil {
 			t.Fatal(err)
 		}
 		a := patientApp(streams{out: &got, err: &got})
-		a.format = formatJSON
+		a.format = output.FormatJSON
 		if err := showList(t.Context(), a, l); err != nil {
 			t.Fatal(err)
 		}
@@ -83,7 +84,7 @@ func TestListInPagesIsTheSameDocument(t *testing.T) {
 // If a page fails, only the first part of the list is known. A person gets an error, and a program
 // gets a document without an end.
 func TestListThatFailsInTheMiddleIsNotWhole(t *testing.T) {
-	for _, format := range []string{formatTable, formatJSON} {
+	for _, format := range []string{output.FormatTable, output.FormatJSON} {
 		var out bytes.Buffer
 		a := patientApp(streams{out: &out, err: &out})
 		a.format, a.endpoints = format, []string{"127.0.0.1:1"}
@@ -91,15 +92,15 @@ func TestListThatFailsInTheMiddleIsNotWhole(t *testing.T) {
 		if !errors.Is(err, errLost) || !strings.HasPrefix(string(a.explain(t.Context(), err)), "the list is not complete") {
 			t.Errorf("as %s it ends with %v", format, err)
 		}
-		if !strings.Contains(out.String(), "xx") == strings.Contains(out.String(), "xxx") || format == formatJSON && json.Valid(out.Bytes()) {
+		if !strings.Contains(out.String(), "xx") == strings.Contains(out.String(), "xxx") || format == output.FormatJSON && json.Valid(out.Bytes()) {
 			t.Errorf("as %s it writes\n%s", format, out.String())
 		}
 		ended, end := context.WithCancel(t.Context())
 		end()
-		if got := a.explain(ended, &unfinishedError{context.Canceled}); got != "interrupted: the list is not complete" {
+		if got := a.explain(ended, &output.IncompleteError{Err: context.Canceled}); got != "interrupted: the list is not complete" {
 			t.Errorf("who interrupts a list is told %q", got)
 		}
-		if err := showList(t.Context(), a, procedurePages(5, 0)); !errors.Is(err, errLost) || errors.As(err, new(*unfinishedError)) {
+		if err := showList(t.Context(), a, procedurePages(5, 0)); !errors.Is(err, errLost) || errors.As(err, new(*output.IncompleteError)) {
 			t.Errorf("as %s a list without a first page ends with %v", format, err)
 		}
 	}
@@ -110,11 +111,11 @@ func TestListThatFailsInTheMiddleIsNotWhole(t *testing.T) {
 func TestListIsWrittenAsItArrives(t *testing.T) {
 	var out bytes.Buffer
 	a := patientApp(streams{out: &out, err: &out})
-	a.format = formatTable
+	a.format = output.FormatTable
 	l := procedurePages(5, -1)
-	fetch := l.fetch
+	fetch := l.Fetch
 	var written []string
-	l.fetch = func(ctx context.Context, token string) (*metasrvpb.ListProceduresResponse, error) {
+	l.Fetch = func(ctx context.Context, token string) (*metasrvpb.ListProceduresResponse, error) {
 		if _, bounded := ctx.Deadline(); !bounded {
 			t.Error("a page may take forever")
 		}
@@ -135,11 +136,11 @@ func TestListIsWrittenAsItArrives(t *testing.T) {
 func TestStaleListTellsItsAge(t *testing.T) {
 	var out, errOut bytes.Buffer
 	a := patientApp(streams{out: &out, err: &errOut})
-	a.format, a.stale = formatTable, true
+	a.format, a.stale = output.FormatTable, true
 	if err := showList(t.Context(), a, procedurePages(5, -1)); err != nil || !strings.Contains(errOut.String(), "102ms") {
 		t.Errorf("%v, it says %q", err, errOut.String())
 	}
-	a.format = formatJSON
+	a.format = output.FormatJSON
 	out.Reset()
 	if err := showList(t.Context(), a, procedurePages(5, -1)); err != nil {
 		t.Fatal(err)
@@ -178,8 +179,8 @@ func TestReaderThatGoesAwayEndsAList(t *testing.T) {
 	}
 	pages, a := 0, patientApp(streams{out: to, err: to})
 	l := procedurePages(5, -1)
-	fetch := l.fetch
-	l.fetch = func(ctx context.Context, token string) (*metasrvpb.ListProceduresResponse, error) {
+	fetch := l.Fetch
+	l.Fetch = func(ctx context.Context, token string) (*metasrvpb.ListProceduresResponse, error) {
 		pages++
 		return fetch(ctx, token)
 	}

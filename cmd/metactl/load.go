@@ -15,6 +15,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -29,7 +30,7 @@ outlives the metasrv leader.
 
 With --last or --resolution, only this part of the past is shown. With -o csv, the past is a table for other programs.`
 
-// loadCommand is the name of the commands that show a load. They alone know formatCSV.
+// loadCommand is the name of the commands that show a load. They alone know output.FormatCSV.
 const loadCommand = "load"
 
 // pastFlags say which part of the past is shown.
@@ -106,7 +107,7 @@ func (a *app) showLoad(ctx context.Context, c *client.Client, req *metasrvpb.Get
 		return err
 	}
 	chosen := req.FromMs != nil || req.ResolutionMs != nil
-	if a.format != formatJSON && req.ResolutionMs == nil {
+	if a.format != output.FormatJSON && req.ResolutionMs == nil {
 		req.ResolutionMs = proto.Uint64(0) // also returns the minutes and hours of a region
 	}
 	req.Header = a.header()
@@ -114,13 +115,13 @@ func (a *app) showLoad(ctx context.Context, c *client.Client, req *metasrvpb.Get
 	if err != nil {
 		return err
 	}
-	if a.format == formatCSV {
+	if a.format == output.FormatCSV {
 		return a.writeLoads(pastOf(resp))
 	}
-	return a.show(resp, func(w *printer) {
+	return a.show(resp, func(w *output.Printer) {
 		switch all := pastOf(resp); {
 		case len(all) == 0 && resp.Present == nil:
-			w.printf("no load is known yet. The metasrv leader records datanodes every minute, and regions every 10 minutes\n")
+			w.Printf("no load is known yet. The metasrv leader records datanodes every minute, and regions every 10 minutes\n")
 		default:
 			loadCharts(w, resp, charts(all, chosen))
 			loadForecasts(w, resp, req.GetTableName() != nil)
@@ -168,7 +169,7 @@ func (a *app) writeLoads(past []*metasrvpb.LoadInterval) error {
 		_ = w.Write(row)
 	}
 	w.Flush() // strings.Builder returns no errors
-	return a.out.write(b.String())
+	return a.out.Raw(b.String())
 }
 
 // chart is a part of the past or of the future that is drawn with a bar for each step.
@@ -189,7 +190,7 @@ func charts(past []*metasrvpb.LoadInterval, chosen bool) []chart {
 		for _, i := range past {
 			step = max(step, millis(i.LengthMs))
 		}
-		return []chart{{"last " + span(length), past, step, int(length/step) + 1}}
+		return []chart{{"last " + output.Duration(length), past, step, int(length/step) + 1}}
 	}
 	all := []chart{{"last hour", nil, time.Minute, 60}, {"last week", nil, 3 * time.Hour, 56}, {"last 4 days", nil, 130 * time.Minute, 48}}
 	for _, i := range past {
@@ -205,24 +206,24 @@ func charts(past []*metasrvpb.LoadInterval, chosen bool) []chart {
 	return all
 }
 
-func loadCharts(w *printer, resp *metasrvpb.GetLoadResponse, past []chart) {
+func loadCharts(w *output.Printer, resp *metasrvpb.GetLoadResponse, past []chart) {
 	var ahead []*metasrvpb.LoadInterval
 	for _, f := range resp.Forecasts {
 		ahead = append(ahead, &metasrvpb.LoadInterval{StartMs: int64(f.AheadMs), Mean: f.Load})
 	}
-	g := newGrid(w, "LOAD", "CHART", "LOWEST", "MEAN", "HIGHEST", "PEAK")
+	g := output.NewGrid(w, "LOAD", "CHART", "LOWEST", "MEAN", "HIGHEST", "PEAK")
 	for _, c := range append(past, chart{"next 24 hours", ahead, time.Hour, 24}) {
 		if len(c.intervals) > 0 {
 			c.row(g, "reads", (*metasrvpb.LoadRate).GetRcusPerSecond)
 			c.row(g, "writes", (*metasrvpb.LoadRate).GetWcusPerSecond)
 		}
 	}
-	g.end()
+	g.Flush()
 }
 
 // row adds a row with the reads or the writes.
-func (c chart) row(g *grid, what string, value func(*metasrvpb.LoadRate) float64) {
-	lowest, highest, sum, peak := math.Inf(1), 0.0, 0.0, none
+func (c chart) row(g *output.Grid, what string, value func(*metasrvpb.LoadRate) float64) {
+	lowest, highest, sum, peak := math.Inf(1), 0.0, 0.0, output.None
 	top := 0.0
 	for _, i := range c.intervals {
 		v := value(i.GetMean())
@@ -232,7 +233,7 @@ func (c chart) row(g *grid, what string, value func(*metasrvpb.LoadRate) float64
 			peak = rate(top)
 		}
 	}
-	g.row(what+", "+c.title, sparkline(c.means(value)), rate(lowest), rate(sum/float64(len(c.intervals))), rate(highest), peak)
+	g.Row(what+", "+c.title, sparkline(c.means(value)), rate(lowest), rate(sum/float64(len(c.intervals))), rate(highest), peak)
 }
 
 // means returns the mean value in each step, up to the last interval. It is NaN in a step without
@@ -280,20 +281,20 @@ func sparkline(values []float64) string {
 }
 
 // loadForecasts shows the forecasts for three times, with their errors.
-func loadForecasts(w *printer, resp *metasrvpb.GetLoadResponse, ofTable bool) {
+func loadForecasts(w *output.Printer, resp *metasrvpb.GetLoadResponse, ofTable bool) {
 	if resp.Present == nil {
-		w.printf("\nThere is no forecast yet. The first one follows within 11 minutes.\n")
+		w.Printf("\nThere is no forecast yet. The first one follows within 11 minutes.\n")
 		return
 	}
-	w.printf("\n")
-	g := newGrid(w, "WHEN", "RCU/S", "WCU/S", "ERROR", "PATTERN")
-	g.row("now", rate(resp.Present.RcusPerSecond), rate(resp.Present.WcusPerSecond), none, none)
+	w.Printf("\n")
+	g := output.NewGrid(w, "WHEN", "RCU/S", "WCU/S", "ERROR", "PATTERN")
+	g.Row("now", rate(resp.Present.RcusPerSecond), rate(resp.Present.WcusPerSecond), output.None, output.None)
 	for _, f := range resp.Forecasts {
 		ahead := millis(f.AheadMs)
 		if !slices.Contains([]time.Duration{time.Hour, 6 * time.Hour, 24 * time.Hour}, ahead) {
 			continue
 		}
-		wrong, pattern := none, "not tested yet"
+		wrong, pattern := output.None, "not tested yet"
 		if f.Error != nil {
 			wrong, pattern = fmt.Sprintf("%.0f%%", 100*f.GetError()), "no daily pattern found"
 			if ofTable {
@@ -303,7 +304,7 @@ func loadForecasts(w *printer, resp *metasrvpb.GetLoadResponse, ofTable bool) {
 		if f.DailyPattern {
 			pattern = "daily"
 		}
-		g.row(fmt.Sprintf("in %.0f h", ahead.Hours()), rate(f.GetLoad().GetRcusPerSecond()), rate(f.GetLoad().GetWcusPerSecond()), wrong, pattern)
+		g.Row(fmt.Sprintf("in %.0f h", ahead.Hours()), rate(f.GetLoad().GetRcusPerSecond()), rate(f.GetLoad().GetWcusPerSecond()), wrong, pattern)
 	}
-	g.end()
+	g.Flush()
 }

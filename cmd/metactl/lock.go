@@ -9,6 +9,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -59,8 +60,8 @@ func (a *app) listClaims(ctx context.Context, c *client.Client, request *metasrv
 	if request.Elections {
 		columns = append(columns, "VALUE")
 	}
-	return showList(ctx, a, listing[*metasrvpb.ListLocksResponse]{
-		fetch: func(ctx context.Context, token string) (*metasrvpb.ListLocksResponse, error) {
+	return showList(ctx, a, output.List[*metasrvpb.ListLocksResponse]{
+		Fetch: func(ctx context.Context, token string) (*metasrvpb.ListLocksResponse, error) {
 			request.PageToken = token
 			page, err := c.Locks().ListLocks(ctx, request)
 			if err != nil {
@@ -71,17 +72,17 @@ func (a *app) listClaims(ctx context.Context, c *client.Client, request *metasrv
 			}
 			return page, nil
 		},
-		columns: func(*metasrvpb.ListLocksResponse) []string { return columns },
-		rows: func(g *grid, page *metasrvpb.ListLocksResponse) {
+		Columns: func(*metasrvpb.ListLocksResponse) []string { return columns },
+		Rows: func(g *output.Grid, page *metasrvpb.ListLocksResponse) {
 			for _, n := range page.Names {
 				for _, claim := range n.Claims {
-					g.row(claimRow(n.Name, claim, request.Elections)...)
+					g.Row(claimRow(n.Name, claim, request.Elections)...)
 				}
 			}
 		},
-		foot: func(w *printer, last *metasrvpb.ListLocksResponse) {
+		Footer: func(w *output.Printer, last *metasrvpb.ListLocksResponse) {
 			if last.More {
-				w.printf("\nThere are more than %d names. List more with --limit, or choose some by a prefix.\n", wanted)
+				w.Printf("\nThere are more than %d names. List more with --limit, or choose some by a prefix.\n", wanted)
 			}
 		},
 	})
@@ -90,17 +91,17 @@ func (a *app) listClaims(ctx context.Context, c *client.Client, request *metasrv
 func claimRow(name []byte, claim *metasrvpb.HolderClaim, election bool) []string {
 	token := "waits"
 	if claim.FencingToken > 0 {
-		token = number(claim.FencingToken)
+		token = output.Number(claim.FencingToken)
 	}
 	since := "-" // only the metasrv leader knows the age
 	if claim.AgeMs > 0 {
-		since = span(millis(claim.AgeMs))
+		since = output.Duration(millis(claim.AgeMs))
 	}
 	who := cmp.Or(claim.HolderName, "-")
 	if claim.GetOwner() != "" {
 		who += " (owner " + claim.GetOwner() + ")"
 	}
-	row := []string{strconv.Quote(string(name)), number(claim.Holder), who, token, since, span(millis(claim.TtlMs))}
+	row := []string{strconv.Quote(string(name)), output.Number(claim.Holder), who, token, since, output.Duration(millis(claim.TtlMs))}
 	if election {
 		row = append(row, strconv.Quote(string(claim.Value)))
 	}
@@ -119,8 +120,8 @@ func (a *app) breakLock(ctx context.Context, c *client.Client, name string) erro
 	if _, err := c.Locks().CloseHolder(ctx, &metasrvpb.CloseHolderRequest{Holder: holder.Holder}); err != nil {
 		return err
 	}
-	return a.show(resp, func(w *printer) {
-		w.printf("holder %d (%s) has lost the lock %q, which it held with token %d\n",
+	return a.show(resp, func(w *output.Printer) {
+		w.Printf("holder %d (%s) has lost the lock %q, which it held with token %d\n",
 			holder.Holder, cmp.Or(holder.HolderName, "-"), name, holder.FencingToken)
 	})
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -55,17 +56,17 @@ func (a *app) beginMaintenance(ctx context.Context, c *client.Client, reason str
 	if err != nil {
 		return err
 	}
-	replaced := func(w *printer) {
+	replaced := func(w *output.Printer) {
 		if m := before.GetConfig().GetMaintenance(); m != nil && m.Reason != reason {
-			w.printf("It was on already, since %s, for another reason, which is replaced: %s\n", date(m.SinceMs), m.Reason)
-			w.printf("If both reasons hold, give both: metactl maintenance on %q\n", m.Reason+"; "+reason)
+			w.Printf("It was on already, since %s, for another reason, which is replaced: %s\n", output.Date(m.SinceMs), m.Reason)
+			w.Printf("If both reasons hold, give both: metactl maintenance on %q\n", m.Reason+"; "+reason)
 		}
 	}
-	if a.format == formatJSON {
+	if a.format == output.FormatJSON {
 		replaced(a.err)
 	}
-	return a.show(resp, func(w *printer) {
-		w.printf("maintenance mode is on: failover and repair are off until: metactl maintenance off\n")
+	return a.show(resp, func(w *output.Printer) {
+		w.Printf("maintenance mode is on: failover and repair are off until: metactl maintenance off\n")
 		replaced(w)
 	})
 }
@@ -76,7 +77,7 @@ func (a *app) configure(ctx context.Context, req *metasrvpb.ConfigureRequest, do
 		if err != nil {
 			return err
 		}
-		return a.show(resp, func(w *printer) { w.printf("%s\n", done) })
+		return a.show(resp, func(w *output.Printer) { w.Printf("%s\n", done) })
 	})
 }
 
@@ -85,27 +86,27 @@ func (a *app) maintenanceStatus(ctx context.Context, c *client.Client) error {
 	if err != nil {
 		return err
 	}
-	return a.show(resp, func(w *printer) {
+	return a.show(resp, func(w *output.Printer) {
 		m, failover := resp.GetConfig().GetMaintenance(), resp.GetFailover()
 		if m != nil {
-			w.printf("maintenance mode is on since %s: %s\n", date(m.SinceMs), m.Reason)
+			w.Printf("maintenance mode is on since %s: %s\n", output.Date(m.SinceMs), m.Reason)
 		} else {
-			w.printf("maintenance mode is off\n")
+			w.Printf("maintenance mode is off\n")
 		}
 		switch {
 		case failover == nil:
-			w.printf("only the metasrv leader knows which datanodes have failed, and another member answered\n")
+			w.Printf("only the metasrv leader knows which datanodes have failed, and another member answered\n")
 			return
 		case m == nil && failover.Paused != "":
-			w.printf("no region is given to another datanode: %s\n", failover.Paused)
+			w.Printf("no region is given to another datanode: %s\n", failover.Paused)
 		case failover.Paused == "":
-			w.printf("regions of failed datanodes are given to other datanodes\n")
+			w.Printf("regions of failed datanodes are given to other datanodes\n")
 		}
 		if len(failover.FailedNodeIds) > 0 {
-			w.printf("failed datanodes that lead regions: %s\n", strings.Trim(fmt.Sprint(failover.FailedNodeIds), "[]"))
+			w.Printf("failed datanodes that lead regions: %s\n", strings.Trim(fmt.Sprint(failover.FailedNodeIds), "[]"))
 		}
 		if n := failover.RegionsWithoutLeader; n > 0 {
-			w.printf("%s without a leader; see: metactl region list --problem\n", plural(n, "region"))
+			w.Printf("%s without a leader; see: metactl region list --problem\n", output.Plural(n, "region"))
 		}
 	})
 }

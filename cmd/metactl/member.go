@@ -3,11 +3,11 @@ package main
 import (
 	"context"
 	"slices"
-	"strconv"
 
 	"github.com/spf13/cobra"
 
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -50,19 +50,19 @@ func (a *app) listMembers(ctx context.Context, c *client.Client) error {
 	if err != nil {
 		return err
 	}
-	return a.show(resp, func(w *printer) {
-		g := newGrid(w, "MEMBER", "ROLE", "GRPC", "RAFT", "HTTP", "VERSION")
+	return a.show(resp, func(w *output.Printer) {
+		g := output.NewGrid(w, "MEMBER", "ROLE", "GRPC", "RAFT", "HTTP", "VERSION")
 		led := slices.ContainsFunc(resp.Members, (*metasrvpb.Member).GetLeader)
 		for _, m := range resp.Members {
 			state := memberState(m)
 			if !led && m.GetVoter() {
 				state = "voter" // without a metasrv leader, it is not known which members run
 			}
-			g.row(m.Id, state, m.GrpcAddr, m.RaftAddr, m.HttpAddr, m.Version)
+			g.Row(m.Id, state, m.GrpcAddr, m.RaftAddr, m.HttpAddr, m.Version)
 		}
-		g.end()
+		g.Flush()
 		if resp.ConfigurationIndex > 0 {
-			w.printf("\nconfiguration %d\n", resp.ConfigurationIndex)
+			w.Printf("\nconfiguration %d\n", resp.ConfigurationIndex)
 		}
 	})
 }
@@ -76,7 +76,7 @@ func memberState(m *metasrvpb.Member) string {
 	if m.GetVoter() {
 		vote = "voter"
 	}
-	return vote + ", silent for " + span(millis(m.GetSilentMs()))
+	return vote + ", silent for " + output.Duration(millis(m.GetSilentMs()))
 }
 
 func memberRole(m *metasrvpb.Member) string {
@@ -88,6 +88,3 @@ func memberRole(m *metasrvpb.Member) string {
 	}
 	return "non-voter"
 }
-
-// number returns n in decimal digits.
-func number[T ~uint32 | ~uint64](n T) string { return strconv.FormatUint(uint64(n), 10) }

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -29,23 +30,23 @@ The id of a removed member can't be used again. Adding a member twice changes no
 				return err
 			}
 			voter := isVoter(ctx, c, id)
-			return a.show(resp, func(w *printer) {
+			return a.show(resp, func(w *output.Printer) {
 				if voter {
-					w.printf("member %s at %s is a voter of the cluster already (configuration %d); nothing was changed\n",
+					w.Printf("member %s at %s is a voter of the cluster already (configuration %d); nothing was changed\n",
 						id, req.RaftAddr, resp.ConfigurationIndex)
 					return
 				}
-				w.printf("added member %s at %s as a non-voter (configuration %d)\n\nStart it with an empty folder, if it doesn't run yet:\n"+
+				w.Printf("added member %s at %s as a non-voter (configuration %d)\n\nStart it with an empty folder, if it doesn't run yet:\n"+
 					"  metasrv server --member-id %s --data-dir FOLDER --raft-addr %s --initial-cluster-state existing …\n",
 					id, req.RaftAddr, resp.ConfigurationIndex, id, req.RaftAddr)
 				if resp.GetPromotes() {
-					w.printf("It becomes a voter as soon as it has caught up. To wait for that:\n  metactl status --wait 10m\n")
+					w.Printf("It becomes a voter as soon as it has caught up. To wait for that:\n  metactl status --wait 10m\n")
 					return
 				}
 				if req.Promote {
-					a.err.printf("The metasrv leader runs an earlier release, which doesn't promote members by itself.\n")
+					a.err.Printf("The metasrv leader runs an earlier release, which doesn't promote members by itself.\n")
 				}
-				w.printf("When it has caught up:\n  metactl member promote %s\n", id)
+				w.Printf("When it has caught up:\n  metactl member promote %s\n", id)
 			})
 		})
 	cmd.Flags().StringVar(&req.RaftAddr, "raft-addr", "", "`HOST:PORT` address at which the other members reach it (required)")
@@ -70,8 +71,8 @@ func (a *app) memberPromoteCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.show(resp, func(w *printer) {
-				w.printf("member %s votes (configuration %d)\n", id, resp.ConfigurationIndex)
+			return a.show(resp, func(w *output.Printer) {
+				w.Printf("member %s votes (configuration %d)\n", id, resp.ConfigurationIndex)
 			})
 		})
 	cmd.Flags().Uint64Var(&req.ConfigurationIndex, "at", 0, atHelp)
@@ -97,8 +98,8 @@ A metasrv leader hands over before it is removed. If a majority is lost already,
 			if err != nil {
 				return err
 			}
-			return a.show(resp, func(w *printer) {
-				w.printf("removed member %s (configuration %d)\n", id, resp.ConfigurationIndex)
+			return a.show(resp, func(w *output.Printer) {
+				w.Printf("removed member %s (configuration %d)\n", id, resp.ConfigurationIndex)
 			})
 		})
 	run := cmd.RunE
@@ -133,12 +134,12 @@ func (a *app) confirmRemoval(ctx context.Context, id string) error {
 	if err != nil || silent == nil {
 		return err
 	}
-	a.err.printf("Member %s has not answered for %s. If it only restarts, wait for it. Removal is for ever:\n"+
-		"its id and its data folder can't be used again. Replace it by a new member with an empty folder.\n", id, span(millis(silent.GetSilentMs())))
+	a.err.Printf("Member %s has not answered for %s. If it only restarts, wait for it. Removal is for ever:\n"+
+		"its id and its data folder can't be used again. Replace it by a new member with an empty folder.\n", id, output.Duration(millis(silent.GetSilentMs())))
 	if !a.interactive {
 		return nil
 	}
-	a.err.printf("Type %s to remove it: ", id)
+	a.err.Printf("Type %s to remove it: ", id)
 	return a.confirm(id, "member "+id+" was not removed")
 }
 
@@ -155,8 +156,8 @@ func (a *app) memberUpdateCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.show(resp, func(w *printer) {
-				w.printf("the other members reach %s at %s now (configuration %d)\n", id, req.RaftAddr, resp.ConfigurationIndex)
+			return a.show(resp, func(w *output.Printer) {
+				w.Printf("the other members reach %s at %s now (configuration %d)\n", id, req.RaftAddr, resp.ConfigurationIndex)
 			})
 		})
 	cmd.Flags().StringVar(&req.RaftAddr, "raft-addr", "", "`HOST:PORT` new address (required)")
@@ -182,7 +183,7 @@ A working member with a higher --leader-priority takes the leadership back after
 				if err != nil {
 					return err
 				}
-				return a.show(resp, func(w *printer) { w.printf("member %s is the metasrv leader\n", resp.Id) })
+				return a.show(resp, func(w *output.Printer) { w.Printf("member %s is the metasrv leader\n", resp.Id) })
 			})
 		},
 	}

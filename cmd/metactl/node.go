@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -63,12 +64,12 @@ func parseRole(s string) (metasrvpb.NodeRole, error) {
 
 func (a *app) listNodes(ctx context.Context, c *client.Client, role metasrvpb.NodeRole) error {
 	var sick []*metasrvpb.Node
-	err := showList(ctx, a, listing[*metasrvpb.ListNodesResponse]{
-		fetch: func(ctx context.Context, token string) (*metasrvpb.ListNodesResponse, error) {
+	err := showList(ctx, a, output.List[*metasrvpb.ListNodesResponse]{
+		Fetch: func(ctx context.Context, token string) (*metasrvpb.ListNodesResponse, error) {
 			return c.Cluster().ListNodes(ctx, &metasrvpb.ListNodesRequest{Header: a.header(), Role: role, Limit: pageLimit(token), PageToken: token})
 		},
-		columns: func(page *metasrvpb.ListNodesResponse) []string { return nodeColumns(page.Nodes) },
-		rows: func(g *grid, page *metasrvpb.ListNodesResponse) {
+		Columns: func(page *metasrvpb.ListNodesResponse) []string { return nodeColumns(page.Nodes) },
+		Rows: func(g *output.Grid, page *metasrvpb.ListNodesResponse) {
 			addNodes(g, page.Nodes)
 			for _, n := range page.Nodes {
 				if n.GetProblem() != "" {
@@ -78,9 +79,9 @@ func (a *app) listNodes(ctx context.Context, c *client.Client, role metasrvpb.No
 		},
 	})
 	if err == nil && len(sick) > 0 {
-		a.out.printf("\n")
+		a.out.Printf("\n")
 		for _, n := range sick {
-			a.out.printf("Node %d: %s\n", n.GetPeer().GetId(), n.GetProblem())
+			a.out.Printf("Node %d: %s\n", n.GetPeer().GetId(), n.GetProblem())
 		}
 	}
 	return err
@@ -100,14 +101,14 @@ func nodeColumns(nodes []*metasrvpb.Node) []string {
 	return append(columns, "STATE", "HEARTBEAT", "REPLICAS", "LEADERS", "CPU", "MEMORY", "DISK", "VERSION")
 }
 
-func addNodes(g *grid, nodes []*metasrvpb.Node) {
+func addNodes(g *output.Grid, nodes []*metasrvpb.Node) {
 	grouped := areGrouped(nodes)
 	for _, n := range nodes {
-		row := []string{number(n.GetPeer().GetId()), n.GetPeer().GetAddr(), nodeRole(n)}
+		row := []string{output.Number(n.GetPeer().GetId()), n.GetPeer().GetAddr(), nodeRole(n)}
 		if grouped {
 			row = append(row, n.GetInfo().GetGroup())
 		}
-		g.row(append(row, nodeStates(n), lastBeat(n), number(n.Replicas), number(n.RegionLeaders),
+		g.Row(append(row, nodeStates(n), lastBeat(n), output.Number(n.Replicas), output.Number(n.RegionLeaders),
 			cpu(n.Stat), bytesOf(n.GetStat().GetMemoryUsedBytes()), bytesOf(n.GetStat().GetDiskUsedBytes()), n.GetInfo().GetVersion())...)
 	}
 }
@@ -118,12 +119,12 @@ func (a *app) getNode(ctx context.Context, c *client.Client, id uint64) error {
 		return err
 	}
 	n := resp.GetNode()
-	return a.show(resp, func(w *printer) {
-		g := newGrid(w)
+	return a.show(resp, func(w *output.Printer) {
+		g := output.NewGrid(w)
 		for _, row := range nodeRows(n) {
-			g.row(row[0], row[1])
+			g.Row(row[0], row[1])
 		}
-		g.end()
+		g.Flush()
 	})
 }
 
@@ -132,21 +133,21 @@ func nodeRole(n *metasrvpb.Node) string {
 	if role == metasrvpb.NodeRole_NODE_ROLE_UNSPECIFIED {
 		role = metasrvpb.NodeRole_NODE_ROLE_DATANODE
 	}
-	s := label(role, "NODE_ROLE_")
+	s := output.EnumName(role, "NODE_ROLE_")
 	if n.GetLegacy() {
 		s += " (early protocol)"
 	}
 	return s
 }
 
-func nodeState(s metasrvpb.NodeState) string { return label(s, "NODE_STATE_") }
+func nodeState(s metasrvpb.NodeState) string { return output.EnumName(s, "NODE_STATE_") }
 
 // nodeStates returns the state of a node according to its heartbeats, and whether the node is
 // drained.
 func nodeStates(n *metasrvpb.Node) string {
 	s := nodeState(n.GetState())
 	if n.GetDrain() != metasrvpb.NodeDrain_NODE_DRAIN_UNSPECIFIED {
-		s += ", " + label(n.GetDrain(), "NODE_DRAIN_")
+		s += ", " + output.EnumName(n.GetDrain(), "NODE_DRAIN_")
 	}
 	return s
 }
@@ -154,14 +155,14 @@ func nodeStates(n *metasrvpb.Node) string {
 func lastBeat(n *metasrvpb.Node) string {
 	// If no heartbeat is known yet, there are no statistics either.
 	if n.GetLastHeartbeatAgeMs() == 0 && n.GetStat() == nil {
-		return none
+		return output.None
 	}
-	return ago(millis(n.GetLastHeartbeatAgeMs()))
+	return output.Ago(millis(n.GetLastHeartbeatAgeMs()))
 }
 
 func cpu(s *metasrvpb.NodeStat) string {
 	if s == nil {
-		return none
+		return output.None
 	}
 	return fmt.Sprintf("%.0f%%", s.CpuUsage*100)
 }
@@ -170,9 +171,9 @@ func cpu(s *metasrvpb.NodeStat) string {
 // size.
 func bytesOf(n uint64) string {
 	if n == 0 {
-		return none
+		return output.None
 	}
-	return size(n)
+	return output.Size(n)
 }
 
 // pairs returns a map as a list of name=value, sorted by name.

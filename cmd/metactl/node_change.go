@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -57,10 +58,10 @@ func (a *app) warnOfDeadNode(ctx context.Context, id uint64) {
 		resp, err := c.Cluster().GetNode(ctx, &metasrvpb.GetNodeRequest{NodeId: id})
 		if n := resp.GetNode(); n.GetState() == metasrvpb.NodeState_NODE_STATE_DOWN {
 			last := lastBeat(n)
-			if last == none {
+			if last == output.None {
 				last = "before the metasrv leader took over"
 			}
-			a.err.printf("Node %d is down. Its last heartbeat was %s. A drain copies its replicas from other nodes.\n"+
+			a.err.Printf("Node %d is down. Its last heartbeat was %s. A drain copies its replicas from other nodes.\n"+
 				"If it does not come back, remove it after that: metactl node remove %d\n", id, last, id)
 		}
 		return err
@@ -82,7 +83,7 @@ func (a *app) nodeUndrainCommand() *cobra.Command {
 				if err != nil {
 					return err
 				}
-				return a.show(resp, func(w *printer) { w.printf("node %d gets replicas again\n", id) })
+				return a.show(resp, func(w *output.Printer) { w.Printf("node %d gets replicas again\n", id) })
 			})
 		},
 	}
@@ -143,8 +144,8 @@ func (a *app) warnOfFewNodes(ctx context.Context, replicas uint64) {
 			}
 		}
 		if able < replicas {
-			a.err.printf("Only %s can have replicas now, and a region has at most one replica on each.\n"+
-				"The change waits for more datanodes until it is cancelled.\n", plural(able, "datanode"))
+			a.err.Printf("Only %s can have replicas now, and a region has at most one replica on each.\n"+
+				"The change waits for more datanodes until it is cancelled.\n", output.Plural(able, "datanode"))
 		}
 		return nil
 	})

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -12,13 +13,13 @@ import (
 func nodeRows(n *metasrvpb.Node) [][2]string {
 	info, stat, capacity := n.GetInfo(), n.GetStat(), n.GetInfo().GetCapacity()
 	rows := [][2]string{
-		{"Node", number(n.GetPeer().GetId())},
+		{"Node", output.Number(n.GetPeer().GetId())},
 		{"Address", n.GetPeer().GetAddr()},
 		{"Role", nodeRole(n)},
 		{"State", nodeStates(n)},
 		{"Last heartbeat", lastBeat(n)},
-		{"Incarnation", number(n.GetIncarnation())},
-		{"Registered", date(n.GetRegisteredAtMs())},
+		{"Incarnation", output.Number(n.GetIncarnation())},
+		{"Registered", output.Date(n.GetRegisteredAtMs())},
 		{"Version", info.GetVersion()},
 		{"Labels", pairs(info.GetLabels())},
 		{"Attributes", pairs(info.GetAttrs())},
@@ -46,7 +47,7 @@ func nodeRows(n *metasrvpb.Node) [][2]string {
 // reservedText says how much of the capacity is reserved. The node can't keep a reservation if its
 // capacity is 0, which means that it is unknown.
 func reservedText(reserved, capacity uint64, unit string) string {
-	text := ofCapacity(number(reserved)+" "+unit+"/s", capacity, "%d")
+	text := ofCapacity(output.Number(reserved)+" "+unit+"/s", capacity, "%d")
 	if reserved > 0 && capacity == 0 {
 		text += " (not kept: the datanode reports no capacity for " + unit + ")"
 	}
@@ -69,9 +70,9 @@ func leaseText(n *metasrvpb.Node) string {
 	case !n.GetKeepsLeases() && n.GetInfo().GetRole() != metasrvpb.NodeRole_NODE_ROLE_FRONTEND:
 		return "none: it keeps no leases, so no other node takes over its regions"
 	case !n.GetKeepsLeases():
-		return none
+		return output.None
 	case n.GetLeaseLeftMs() > 0:
-		return "end in " + span(millis(n.GetLeaseLeftMs())) + " at the latest"
+		return "end in " + output.Duration(millis(n.GetLeaseLeftMs())) + " at the latest"
 	}
 	return "ended"
 }
@@ -128,12 +129,12 @@ func ofBytes(used, capacity uint64) string {
 	if used == 0 || capacity == 0 {
 		return bytesOf(used)
 	}
-	return size(used) + " of " + size(capacity)
+	return output.Size(used) + " of " + output.Size(capacity)
 }
 
 // ofCapacity adds the capacity to a value if the capacity is known.
 func ofCapacity(value string, capacity uint64, format string) string {
-	if capacity == 0 || value == none {
+	if capacity == 0 || value == output.None {
 		return value
 	}
 	return value + " of " + fmt.Sprintf(format, capacity)

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -13,9 +14,9 @@ func TestNodesAreListedWithTheirGroups(t *testing.T) {
 	}
 	show := func() []string {
 		var b strings.Builder
-		g := newGrid(&printer{w: &b}, nodeColumns(nodes)...)
+		g := output.NewGrid(output.NewPrinter(&b), nodeColumns(nodes)...)
 		addNodes(g, nodes)
-		g.end()
+		g.Flush()
 		return strings.Split(b.String(), "\n")
 	}
 	if head := show()[0]; strings.Contains(head, "GROUP") {

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -42,14 +43,14 @@ over, the present writer goes on. If a writer fails, metasrv elects another one 
 
 func (a *app) listGroups(ctx context.Context, c *client.Client) error {
 	var sick []*metasrvpb.GroupInfo
-	return showList(ctx, a, listing[*metasrvpb.ListGroupsResponse]{
-		fetch: func(ctx context.Context, token string) (*metasrvpb.ListGroupsResponse, error) {
+	return showList(ctx, a, output.List[*metasrvpb.ListGroupsResponse]{
+		Fetch: func(ctx context.Context, token string) (*metasrvpb.ListGroupsResponse, error) {
 			return c.Cluster().ListGroups(ctx, &metasrvpb.ListGroupsRequest{Header: a.header(), Limit: pageLimit(token), PageToken: token})
 		},
-		columns: func(*metasrvpb.ListGroupsResponse) []string {
+		Columns: func(*metasrvpb.ListGroupsResponse) []string {
 			return []string{"GROUP", "WRITER", "STATE", "EPOCH", "LEASE", "NODES"}
 		},
-		rows: func(g *grid, page *metasrvpb.ListGroupsResponse) {
+		Rows: func(g *output.Grid, page *metasrvpb.ListGroupsResponse) {
 			for _, info := range page.Groups {
 				addGroup(g, info)
 				if info.GetProblem() != "" {
@@ -57,24 +58,24 @@ func (a *app) listGroups(ctx context.Context, c *client.Client) error {
 				}
 			}
 		},
-		foot: func(w *printer, _ *metasrvpb.ListGroupsResponse) {
+		Footer: func(w *output.Printer, _ *metasrvpb.ListGroupsResponse) {
 			for _, info := range sick {
-				w.printf("\nGroup %s: %s.\n", info.GetStatus().GetName(), info.GetProblem())
+				w.Printf("\nGroup %s: %s.\n", info.GetStatus().GetName(), info.GetProblem())
 			}
 		},
 	})
 }
 
-func addGroup(g *grid, info *metasrvpb.GroupInfo) {
+func addGroup(g *output.Grid, info *metasrvpb.GroupInfo) {
 	s := info.GetStatus()
-	writer, lease := none, none
+	writer, lease := output.None, output.None
 	if s.GetWriter() != nil {
 		writer = nodeText(s.GetWriter())
 	}
 	if info.GetLeaseLeftMs() > 0 {
-		lease = span(millis(info.GetLeaseLeftMs()))
+		lease = output.Duration(millis(info.GetLeaseLeftMs()))
 	}
-	g.row(s.GetName(), writer, groupState(info), number(s.GetEpoch()), lease, groupNodes(s))
+	g.Row(s.GetName(), writer, groupState(info), output.Number(s.GetEpoch()), lease, groupNodes(s))
 }
 
 // groupState says in a few words whether a group can be written.
@@ -95,7 +96,7 @@ func groupState(info *metasrvpb.GroupInfo) string {
 func groupNodes(s *metasrvpb.GroupStatus) string {
 	var nodes []string
 	for _, m := range s.GetMembers() {
-		text := number(m.GetPeer().GetId())
+		text := output.Number(m.GetPeer().GetId())
 		if m.GetInSync() {
 			text += "*"
 		}
@@ -109,11 +110,11 @@ func (a *app) electWriter(ctx context.Context, c *client.Client, req *metasrvpb.
 	if err != nil {
 		return err
 	}
-	return a.show(resp, func(w *printer) {
+	return a.show(resp, func(w *output.Printer) {
 		if successor := resp.GetGroup().GetSuccessor(); successor != nil {
-			w.printf("group %s is being handed over to node %d; see: metactl group list\n", req.Group, successor.GetId())
+			w.Printf("group %s is being handed over to node %d; see: metactl group list\n", req.Group, successor.GetId())
 			return
 		}
-		w.printf("node %d is the writer of group %s under epoch %d\n", req.NodeId, req.Group, resp.GetGroup().GetStatus().GetEpoch())
+		w.Printf("node %d is the writer of group %s under epoch %d\n", req.NodeId, req.Group, resp.GetGroup().GetStatus().GetEpoch())
 	})
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -14,12 +15,12 @@ func describeRule(rule *metasrvpb.PartitionRule) string {
 	switch r := rule.GetRule().(type) {
 	case *metasrvpb.PartitionRule_Range:
 		return fmt.Sprintf("RANGE (%s), %s", strings.Join(r.Range.GetColumns(), ", "),
-			plural(uint64(len(r.Range.GetBounds())), "partition"))
+			output.Plural(uint64(len(r.Range.GetBounds())), "partition"))
 	case *metasrvpb.PartitionRule_Hash:
 		return fmt.Sprintf("HASH (%s), %s", strings.Join(r.Hash.GetColumns(), ", "),
-			plural(uint64(r.Hash.GetPartitions()), "partition"))
+			output.Plural(uint64(r.Hash.GetPartitions()), "partition"))
 	}
-	return none
+	return output.None
 }
 
 // regionCount returns the number of regions according to a rule.

@@ -256,7 +256,7 @@ func (a answer) contact() contact {
 	return c
 }
 
-// inTime returns false if the endpoint had too little time to answer.
+// withTimeout returns false if the endpoint had too little time to answer.
 func (a answer) inTime() bool { return a.contact() != late }
 
 // describe returns the answer of an endpoint in one line.

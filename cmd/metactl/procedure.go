@@ -12,6 +12,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -53,34 +54,40 @@ func (a *app) procedureListCommand() *cobra.Command {
 }
 
 func (a *app) listProcedures(ctx context.Context, c *client.Client, req *metasrvpb.ListProceduresRequest) error {
-	return showList(ctx, a, listing[*metasrvpb.ListProceduresResponse]{
-		fetch: func(ctx context.Context, token string) (*metasrvpb.ListProceduresResponse, error) {
+	return showList(ctx, a, output.List[*metasrvpb.ListProceduresResponse]{
+		Fetch: func(ctx context.Context, token string) (*metasrvpb.ListProceduresResponse, error) {
 			req.PageToken, req.Limit = token, pageLimit(token)
 			return c.Cluster().ListProcedures(ctx, req)
 		},
-		columns: func(*metasrvpb.ListProceduresResponse) []string {
+		Columns: func(*metasrvpb.ListProceduresResponse) []string {
 			return []string{"PROCEDURE", "KIND", "WHAT", "STATE", "STEP", "PROGRESS", "AGE", "EXPECTED", "PART OF", "WAITS FOR"}
 		},
-		rows: addProcedures,
+		Rows: addProcedures,
 	})
 }
 
-func addProcedures(g *grid, page *metasrvpb.ListProceduresResponse) {
+func addProcedures(g *output.Grid, page *metasrvpb.ListProceduresResponse) {
 	for _, p := range page.Procedures {
-		part := none
+		part := output.None
 		if p.ParentId != 0 {
-			part = number(p.ParentId)
+			part = output.Number(p.ParentId)
 		}
-		g.row(number(p.ProcedureId), procedureKind(p), procedureSubject(p), procedureState(p), procedureStep(p),
+		g.Row(output.Number(p.ProcedureId), procedureKind(p), procedureSubject(p), procedureState(p), procedureStep(p),
 			procedureProgress(p), procedureAge(p), procedureExpected(p), part, p.WaitingFor)
 	}
 }
 
-func procedureKind(p *metasrvpb.Procedure) string { return phrase(p.Kind, "PROCEDURE_KIND_") }
+func procedureKind(p *metasrvpb.Procedure) string {
+	return output.EnumPhrase(p.Kind, "PROCEDURE_KIND_")
+}
 
-func procedureState(p *metasrvpb.Procedure) string { return phrase(p.State, "PROCEDURE_STATE_") }
+func procedureState(p *metasrvpb.Procedure) string {
+	return output.EnumPhrase(p.State, "PROCEDURE_STATE_")
+}
 
-func procedureStep(p *metasrvpb.Procedure) string { return phrase(p.Step, "PROCEDURE_STEP_") }
+func procedureStep(p *metasrvpb.Procedure) string {
+	return output.EnumPhrase(p.Step, "PROCEDURE_STEP_")
+}
 
 // procedureSubject returns the region, the table or the node that a procedure changes.
 func procedureSubject(p *metasrvpb.Procedure) string {
@@ -89,17 +96,17 @@ func procedureSubject(p *metasrvpb.Procedure) string {
 	case p.RegionId != 0:
 		s = "region " + metasrv.RegionID(p.RegionId).String()
 	case p.Replicas != 0 && p.TableName != nil:
-		return fmt.Sprintf("table %s: %s", tableName(p.TableName), plural(uint64(p.Replicas), "replica"))
+		return fmt.Sprintf("table %s: %s", tableName(p.TableName), output.Plural(uint64(p.Replicas), "replica"))
 	case p.Replicas != 0:
-		return "a table: " + plural(uint64(p.Replicas), "replica")
+		return "a table: " + output.Plural(uint64(p.Replicas), "replica")
 	default:
-		return "node " + number(p.NodeId)
+		return "node " + output.Number(p.NodeId)
 	}
 	if p.NodeId != 0 {
-		s += " from node " + number(p.NodeId)
+		s += " from node " + output.Number(p.NodeId)
 	}
 	if p.TargetNodeId != 0 {
-		s += " to node " + number(p.TargetNodeId)
+		s += " to node " + output.Number(p.TargetNodeId)
 	}
 	return s
 }
@@ -110,23 +117,23 @@ func hasEnded(p *metasrvpb.Procedure) bool {
 
 func procedureProgress(p *metasrvpb.Procedure) string {
 	if hasEnded(p) && p.State != metasrvpb.ProcedureState_PROCEDURE_STATE_DONE {
-		return none
+		return output.None
 	}
 	return fmt.Sprintf("%d%%", p.ProgressPermille/10)
 }
 
 func procedureAge(p *metasrvpb.Procedure) string {
 	if hasEnded(p) {
-		return none
+		return output.None
 	}
-	return span(millis(p.AgeMs))
+	return output.Duration(millis(p.AgeMs))
 }
 
 func procedureExpected(p *metasrvpb.Procedure) string {
 	if hasEnded(p) || p.ExpectedEndMs == 0 {
-		return none
+		return output.None
 	}
-	return "in " + span(millis(p.ExpectedEndMs))
+	return "in " + output.Duration(millis(p.ExpectedEndMs))
 }
 
 func (a *app) procedureGetCommand() *cobra.Command {
@@ -147,7 +154,7 @@ func (a *app) procedureGetCommand() *cobra.Command {
 				if err != nil {
 					return err
 				}
-				return a.show(resp, func(w *printer) { procedureDetails(w, resp.Procedure) })
+				return a.show(resp, func(w *output.Printer) { procedureDetails(w, resp.Procedure) })
 			})
 		},
 	}
@@ -155,44 +162,44 @@ func (a *app) procedureGetCommand() *cobra.Command {
 	return cmd
 }
 
-func procedureDetails(w *printer, p *metasrvpb.Procedure) {
-	g := newGrid(w)
-	g.row("Procedure", number(p.ProcedureId))
-	g.row("Kind", procedureKind(p))
-	g.row("What", procedureSubject(p))
+func procedureDetails(w *output.Printer, p *metasrvpb.Procedure) {
+	g := output.NewGrid(w)
+	g.Row("Procedure", output.Number(p.ProcedureId))
+	g.Row("Kind", procedureKind(p))
+	g.Row("What", procedureSubject(p))
 	if p.TableName != nil {
-		g.row("Table", tableName(p.TableName))
+		g.Row("Table", tableName(p.TableName))
 	}
-	g.row("State", procedureState(p))
-	g.row("Step", procedureStep(p))
+	g.Row("State", procedureState(p))
+	g.Row("Step", procedureStep(p))
 	if !hasEnded(p) {
-		g.row("Waits for", p.WaitingFor)
-		g.row("Progress", procedureProgress(p))
-		g.row("Expected end", procedureExpected(p))
-		g.row("Age", span(millis(p.AgeMs)))
-		g.row("In this step", span(millis(p.StepAgeMs)))
+		g.Row("Waits for", p.WaitingFor)
+		g.Row("Progress", procedureProgress(p))
+		g.Row("Expected end", procedureExpected(p))
+		g.Row("Age", output.Duration(millis(p.AgeMs)))
+		g.Row("In this step", output.Duration(millis(p.StepAgeMs)))
 		if p.StepTimeoutMs > 0 {
-			g.row("Given up in", span(millis(p.StepTimeoutMs)))
+			g.Row("Given up in", output.Duration(millis(p.StepTimeoutMs)))
 		}
 	}
-	g.row("Reason", p.Reason)
-	g.row("Last problem", p.Error)
+	g.Row("Reason", p.Reason)
+	g.Row("Last problem", p.Error)
 	if p.Attempts > 0 {
-		g.row("Planned anew", plural(uint64(p.Attempts), "time"))
+		g.Row("Planned anew", output.Plural(uint64(p.Attempts), "time"))
 	}
 	if p.ParentId != 0 {
-		g.row("Part of", number(p.ParentId))
+		g.Row("Part of", output.Number(p.ParentId))
 	}
-	g.row("Started", wallClock(p.StartedAtMs))
+	g.Row("Started", wallClock(p.StartedAtMs))
 	if hasEnded(p) {
-		g.row("Ended", wallClock(p.EndedAtMs))
+		g.Row("Ended", wallClock(p.EndedAtMs))
 	}
-	g.end()
+	g.Flush()
 }
 
 func wallClock(ms int64) string {
 	if ms == 0 {
-		return none
+		return output.None
 	}
 	return time.UnixMilli(ms).UTC().Format("2006-01-02 15:04:05 UTC")
 }
@@ -217,8 +224,8 @@ As soon as a region has its new leader, the procedure can't be undone. It then e
 				if err != nil {
 					return err
 				}
-				return a.show(resp, func(w *printer) {
-					w.printf("procedure %d undoes its changes; wait for it: metactl procedure get %d --wait\n", id, id)
+				return a.show(resp, func(w *output.Printer) {
+					w.Printf("procedure %d undoes its changes; wait for it: metactl procedure get %d --wait\n", id, id)
 				})
 			})
 		},
@@ -270,13 +277,13 @@ func (a *app) start(ctx context.Context, req *metasrvpb.StartProcedureRequest, w
 		}
 		p := resp.GetProcedure()
 		id = p.GetProcedureId()
-		if wait && a.format == formatJSON {
+		if wait && a.format == output.FormatJSON {
 			return nil
 		}
-		return a.show(resp, func(w *printer) {
-			w.printf("procedure %d (%s) has started: %s\n", id, procedureKind(p), procedureSubject(p))
+		return a.show(resp, func(w *output.Printer) {
+			w.Printf("procedure %d (%s) has started: %s\n", id, procedureKind(p), procedureSubject(p))
 			if !wait {
-				w.printf("wait for it: metactl procedure get %d --wait\n", id)
+				w.Printf("wait for it: metactl procedure get %d --wait\n", id)
 			}
 		})
 	})
@@ -325,7 +332,7 @@ func (a *app) follow(ctx context.Context, id uint64) (p *metasrvpb.Procedure, er
 			if err != nil {
 				return err
 			}
-			if p = resp.GetProcedure(); a.format != formatJSON || !hasEnded(p) {
+			if p = resp.GetProcedure(); a.format != output.FormatJSON || !hasEnded(p) {
 				return nil
 			}
 			return a.show(resp, nil)
@@ -333,9 +340,9 @@ func (a *app) follow(ctx context.Context, id uint64) (p *metasrvpb.Procedure, er
 		if err != nil {
 			return p, err
 		}
-		if line := procedureLine(p); line != said && a.format != formatJSON {
+		if line := procedureLine(p); line != said && a.format != output.FormatJSON {
 			said = line
-			a.out.printf("%s\n", line)
+			a.out.Printf("%s\n", line)
 		}
 		if hasEnded(p) {
 			return p, nil

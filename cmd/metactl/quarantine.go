@@ -12,6 +12,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -67,10 +68,10 @@ replicas of unknown tables are dropped. That can't be undone or interrupted, so 
 				if err != nil {
 					return err
 				}
-				return a.show(resp, func(w *printer) {
-					w.printf("the state of cluster %d is confirmed\n", req.ClusterId)
+				return a.show(resp, func(w *output.Printer) {
+					w.Printf("the state of cluster %d is confirmed\n", req.ClusterId)
 					if left := stillWaiting(resp.Report); left != "" {
-						w.printf("%s. See: metactl quarantine show\n", left)
+						w.Printf("%s. See: metactl quarantine show\n", left)
 					}
 				})
 			})
@@ -85,13 +86,13 @@ replicas of unknown tables are dropped. That can't be undone or interrupted, so 
 func stillWaiting(r *metasrvpb.RestoreReport) string {
 	var parts []string
 	if n := r.GetWaitingRegions(); n > 0 {
-		parts = append(parts, plural(n, "region")+" without a leader")
+		parts = append(parts, output.Plural(n, "region")+" without a leader")
 	}
 	if n := len(r.GetWaitingGroups()); n > 0 {
-		parts = append(parts, plural(uint64(n), "group")+" without a writer")
+		parts = append(parts, output.Plural(uint64(n), "group")+" without a writer")
 	}
 	if n := r.GetOrphanedTables(); n > 0 {
-		parts = append(parts, plural(n, "unknown table"))
+		parts = append(parts, output.Plural(n, "unknown table"))
 	}
 	if len(parts) == 0 {
 		return ""
@@ -102,34 +103,34 @@ func stillWaiting(r *metasrvpb.RestoreReport) string {
 func (a *app) showQuarantine(ctx context.Context, c *client.Client) error {
 	var silent []uint64
 	dropped := uint64(0)
-	return showList(ctx, a, listing[*metasrvpb.QuarantineResponse]{
-		fetch: func(ctx context.Context, token string) (*metasrvpb.QuarantineResponse, error) {
+	return showList(ctx, a, output.List[*metasrvpb.QuarantineResponse]{
+		Fetch: func(ctx context.Context, token string) (*metasrvpb.QuarantineResponse, error) {
 			page, err := c.Maintenance().Quarantine(ctx, &metasrvpb.QuarantineRequest{Limit: pageLimit(token), PageToken: token})
 			if err != nil {
 				return nil, err
 			}
 			silent = append(silent, page.SilentNodes...)
 			page.SilentNodes = silent // the last page has the silent nodes of all pages
-			if !page.Quarantined && a.format != formatJSON {
+			if !page.Quarantined && a.format != output.FormatJSON {
 				page.Unknown = nil // these replicas are being dropped
 			}
 			return page, nil
 		},
-		head:    quarantineState,
-		columns: func(*metasrvpb.QuarantineResponse) []string { return []string{"NODE", "REGION", "REPLICA", "WHY"} },
-		rows: func(g *grid, page *metasrvpb.QuarantineResponse) {
+		Header:  quarantineState,
+		Columns: func(*metasrvpb.QuarantineResponse) []string { return []string{"NODE", "REGION", "REPLICA", "WHY"} },
+		Rows: func(g *output.Grid, page *metasrvpb.QuarantineResponse) {
 			for _, u := range page.Unknown {
-				g.row(number(u.NodeId), metasrv.RegionID(u.RegionId).String(), number(u.ReplicaId), u.Reason)
+				g.Row(output.Number(u.NodeId), metasrv.RegionID(u.RegionId).String(), output.Number(u.ReplicaId), u.Reason)
 				if !u.Kept {
 					dropped++
 				}
 			}
 		},
-		foot: func(w *printer, last *metasrvpb.QuarantineResponse) {
+		Footer: func(w *output.Printer, last *metasrvpb.QuarantineResponse) {
 			cluster := last.Header.GetClusterId()
 			showRestored(w, last.Report)
 			if n := last.GetRestoredTokens(); n > 0 {
-				w.printf("\nNo admin has confirmed %s, which may have been revoked after the backup. See: metactl token confirm --help\n", plural(n, "restored token"))
+				w.Printf("\nNo admin has confirmed %s, which may have been revoked after the backup. See: metactl token confirm --help\n", output.Plural(n, "restored token"))
 			}
 			if last.Quarantined {
 				showHeard(w, last.Report)
@@ -138,8 +139,8 @@ func (a *app) showQuarantine(ctx context.Context, c *client.Client) error {
 				showSilent(w, silent, last.Report.GetUnregisteredNodes())
 			}
 			if last.Quarantined {
-				w.printf("\nReplicas to drop after the confirmation: %s\n", number(dropped))
-				w.printf("\nConfirm it with: metactl quarantine end %d\n", cluster)
+				w.Printf("\nReplicas to drop after the confirmation: %s\n", output.Number(dropped))
+				w.Printf("\nConfirm it with: metactl quarantine end %d\n", cluster)
 			}
 			showLastResort(w, cluster, last.Report)
 		},
@@ -147,69 +148,69 @@ func (a *app) showQuarantine(ctx context.Context, c *client.Client) error {
 }
 
 // showLastResort prints the --accept-data-loss command, if it would change anything.
-func showLastResort(w *printer, cluster uint64, r *metasrvpb.RestoreReport) {
+func showLastResort(w *output.Printer, cluster uint64, r *metasrvpb.RestoreReport) {
 	const advice = "\nStart the datanodes that are missing. Only if they are lost for good: metactl quarantine end %d --accept-data-loss"
 	switch tables := slices.ContainsFunc(r.GetTables(), func(t *metasrvpb.RestoredTable) bool { return t.WouldLose != "" }); {
 	case tables && len(r.GetWaitingGroups()) > 0:
-		w.printf(advice+" --table ID\nTo resume groups, omit --table. The command then accepts the loss for all tables and groups.\n", cluster)
+		w.Printf(advice+" --table ID\nTo resume groups, omit --table. The command then accepts the loss for all tables and groups.\n", cluster)
 	case tables:
-		w.printf(advice+" --table ID\n", cluster)
+		w.Printf(advice+" --table ID\n", cluster)
 	case len(r.GetWaitingGroups()) > 0:
-		w.printf(advice+"\n", cluster)
+		w.Printf(advice+"\n", cluster)
 	}
 }
 
 // showHeard prints which datanodes the lists are made from. r is nil after a restore by an earlier
 // release.
-func showHeard(w *printer, r *metasrvpb.RestoreReport) {
+func showHeard(w *output.Printer, r *metasrvpb.RestoreReport) {
 	switch n := r.GetReportedNodes(); {
 	case r == nil:
 	case n == 0:
-		w.printf("\nNo datanode has reported yet. If that lasts, compare the id of the cluster and the addresses of the members with those that they know.\n")
+		w.Printf("\nNo datanode has reported yet. If that lasts, compare the id of the cluster and the addresses of the members with those that they know.\n")
 	default:
-		w.printf("\nThis is from the reports of %s. Is one missing? metasrv can't know a datanode that was added after the backup, until it runs.\n", plural(n, "datanode"))
+		w.Printf("\nThis is from the reports of %s. Is one missing? metasrv can't know a datanode that was added after the backup, until it runs.\n", output.Plural(n, "datanode"))
 	}
 }
 
 // showSilent prints the datanodes that have not been heard: registered ones, and later ones.
-func showSilent(w *printer, registered, later []uint64) {
+func showSilent(w *output.Printer, registered, later []uint64) {
 	if len(registered) > 0 {
-		w.printf("\nNo heartbeat yet from datanodes %v. Their replicas are not in this list.\n", registered)
-		w.printf("If one was removed after the backup, remove it again once the state is confirmed: metactl node remove ID --force --accept-data-loss\n")
+		w.Printf("\nNo heartbeat yet from datanodes %v. Their replicas are not in this list.\n", registered)
+		w.Printf("If one was removed after the backup, remove it again once the state is confirmed: metactl node remove ID --force --accept-data-loss\n")
 	}
 	if len(later) > 0 {
-		w.printf("\nDatanodes %v were added after the backup, and have not registered again. Start them.\n", later)
+		w.Printf("\nDatanodes %v were added after the backup, and have not registered again. Start them.\n", later)
 	}
 }
 
-func quarantineState(w *printer, resp *metasrvpb.QuarantineResponse) {
+func quarantineState(w *output.Printer, resp *metasrvpb.QuarantineResponse) {
 	if !resp.Quarantined {
-		w.printf("cluster %d is not in quarantine\n", resp.Header.GetClusterId())
+		w.Printf("cluster %d is not in quarantine\n", resp.Header.GetClusterId())
 		return
 	}
-	w.printf("cluster %d is in quarantine. It was %s on %s, and nobody has confirmed its state yet.\nUntil then, no replica is dropped.\n",
-		resp.Header.GetClusterId(), resp.Origin, date(resp.SinceMs))
+	w.Printf("cluster %d is in quarantine. It was %s on %s, and nobody has confirmed its state yet.\nUntil then, no replica is dropped.\n",
+		resp.Header.GetClusterId(), resp.Origin, output.Date(resp.SinceMs))
 }
 
 // showRestored prints what became of the tables.
-func showRestored(w *printer, r *metasrvpb.RestoreReport) {
+func showRestored(w *output.Printer, r *metasrvpb.RestoreReport) {
 	if len(r.GetTables()) > 0 {
-		w.printf("\n")
-		g := newGrid(w, "ID", "TABLE", "STATE", "DETAILS")
+		w.Printf("\n")
+		g := output.NewGrid(w, "ID", "TABLE", "STATE", "DETAILS")
 		for _, t := range r.Tables {
 			name := "-"
 			if t.TableName != nil {
 				name = tableName(t.TableName)
 			}
-			g.row(number(t.TableId), name, strings.ToLower(strings.TrimPrefix(t.State.String(), "RESTORED_TABLE_STATE_")), restoredDetails(t))
+			g.Row(output.Number(t.TableId), name, strings.ToLower(strings.TrimPrefix(t.State.String(), "RESTORED_TABLE_STATE_")), restoredDetails(t))
 		}
-		g.flush()
+		g.Flush()
 	}
 	if n := r.GetOmittedTables(); n > 0 {
-		w.printf("%s not listed. All waiting regions: metactl region list --problem\n", plural(n, "more table"))
+		w.Printf("%s not listed. All waiting regions: metactl region list --problem\n", output.Plural(n, "more table"))
 	}
 	for _, group := range r.GetWaitingGroups() {
-		w.printf("\n%s\n", group)
+		w.Printf("\n%s\n", group)
 	}
 }
 
@@ -224,10 +225,10 @@ func restoredDetails(t *metasrvpb.RestoredTable) string {
 	add(t.State == metasrvpb.RestoredTableState_RESTORED_TABLE_STATE_DROPPED, "no datanode has it, so it was dropped after the backup")
 	add(t.CreatedLater, "created after the backup")
 	add(t.WantedName != nil, "its name %s was taken", t.WantedName.GetTableName())
-	add(t.ChangedRegions > 0 && !t.CreatedLater, "%d of %s changed since the backup", t.ChangedRegions, plural(uint64(t.Regions), "region"))
-	add(t.AdoptedReplicas > 0, "%s adopted", plural(uint64(t.AdoptedReplicas), "replica"))
-	add(t.ForcedRegions > 0, "data loss accepted for %s", plural(uint64(t.ForcedRegions), "region"))
-	add(t.WaitingRegions > 0, "%d of %s without a leader", t.WaitingRegions, plural(uint64(t.Regions), "region"))
+	add(t.ChangedRegions > 0 && !t.CreatedLater, "%d of %s changed since the backup", t.ChangedRegions, output.Plural(uint64(t.Regions), "region"))
+	add(t.AdoptedReplicas > 0, "%s adopted", output.Plural(uint64(t.AdoptedReplicas), "replica"))
+	add(t.ForcedRegions > 0, "data loss accepted for %s", output.Plural(uint64(t.ForcedRegions), "region"))
+	add(t.WaitingRegions > 0, "%d of %s without a leader", t.WaitingRegions, output.Plural(uint64(t.Regions), "region"))
 	add(t.WaitsFor != "", "waits for %s", t.WaitsFor)
 	add(t.WouldLose != "", "--accept-data-loss may lose %s", t.WouldLose)
 	if len(parts) == 0 {

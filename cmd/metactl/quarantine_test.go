@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -17,7 +18,7 @@ func TestLastResortEndsTheWaiting(t *testing.T) {
 		"":                                   {Tables: tables[:1]},
 	} {
 		var shown strings.Builder
-		showLastResort(&printer{w: &shown}, 77, report)
+		showLastResort(output.NewPrinter(&shown), 77, report)
 		if got := shown.String(); !strings.HasSuffix(got, end) || (got == "") != (end == "") {
 			t.Errorf("the advice for %v is %q, want it to end with %q", report, got, end)
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -36,7 +37,7 @@ func (a *app) regionCommand() *cobra.Command {
 			return a.attached(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				if ofNode {
 					// A mistyped id must not look like a node without regions.
-					_, err := inTime(ctx, a.timeout, func(ctx context.Context) (*metasrvpb.GetNodeResponse, error) {
+					_, err := withTimeout(ctx, a.timeout, func(ctx context.Context) (*metasrvpb.GetNodeResponse, error) {
 						return c.Cluster().GetNode(ctx, &metasrvpb.GetNodeRequest{Header: a.header(), NodeId: req.NodeId})
 					})
 					if err != nil {
@@ -56,30 +57,30 @@ func (a *app) regionCommand() *cobra.Command {
 }
 
 func (a *app) listRegions(ctx context.Context, c *client.Client, req *metasrvpb.ListRegionsRequest) error {
-	l := listing[*metasrvpb.ListRegionsResponse]{
-		fetch: func(ctx context.Context, token string) (*metasrvpb.ListRegionsResponse, error) {
+	l := output.List[*metasrvpb.ListRegionsResponse]{
+		Fetch: func(ctx context.Context, token string) (*metasrvpb.ListRegionsResponse, error) {
 			req.PageToken, req.Limit = token, pageLimit(token)
 			return c.Cluster().ListRegions(ctx, req)
 		},
-		columns: func(*metasrvpb.ListRegionsResponse) []string {
+		Columns: func(*metasrvpb.ListRegionsResponse) []string {
 			return []string{"REGION", "TABLE", "STATE", "LEADER", "FOLLOWERS", "LEADER EPOCH", "CONF VERSION", "ROWS", "SIZE"}
 		},
-		rows: addRegions,
+		Rows: addRegions,
 	}
 	if req.OnlyProblems {
-		l.columns = func(*metasrvpb.ListRegionsResponse) []string { return []string{"REGION", "TABLE", "LEADER", "PROBLEM"} }
-		l.rows = addProblems
-		l.empty = "no region has a problem"
+		l.Columns = func(*metasrvpb.ListRegionsResponse) []string { return []string{"REGION", "TABLE", "LEADER", "PROBLEM"} }
+		l.Rows = addProblems
+		l.Empty = "no region has a problem"
 		if a.stale {
-			l.empty = "no problem is known"
+			l.Empty = "no problem is known"
 		}
 	}
 	err := showList(ctx, a, l)
 	switch {
 	case err != nil || !req.OnlyProblems:
 	case a.stale:
-		a.err.printf("Only the metasrv leader knows which datanodes are silent. So problems may be missing: try again without --stale\n")
-	case a.format == formatTable:
+		a.err.Printf("Only the metasrv leader knows which datanodes are silent. So problems may be missing: try again without --stale\n")
+	case a.format == output.FormatTable:
 		a.warnOfUnheard(ctx, c)
 	}
 	return err
@@ -87,37 +88,37 @@ func (a *app) listRegions(ctx context.Context, c *client.Client, req *metasrvpb.
 
 // warnOfUnheard says that a new metasrv leader may not know all problems yet.
 func (a *app) warnOfUnheard(ctx context.Context, c *client.Client) {
-	stats, err := inTime(ctx, a.timeout, func(ctx context.Context) (*metasrvpb.StatsResponse, error) {
+	stats, err := withTimeout(ctx, a.timeout, func(ctx context.Context) (*metasrvpb.StatsResponse, error) {
 		return c.Cluster().Stats(ctx, &metasrvpb.StatsRequest{Header: a.header()})
 	})
 	if nodes := stats.GetUnknownNodes(); err == nil && nodes > 0 {
-		a.err.printf("The metasrv leader is new, and has not heard %s yet. So problems may be missing: try again in some seconds\n", plural(nodes, "node"))
+		a.err.Printf("The metasrv leader is new, and has not heard %s yet. So problems may be missing: try again in some seconds\n", output.Plural(nodes, "node"))
 	}
 }
 
-func addRegions(g *grid, page *metasrvpb.ListRegionsResponse) {
+func addRegions(g *output.Grid, page *metasrvpb.ListRegionsResponse) {
 	for _, r := range page.Regions {
 		leader, followers := replicas(r)
 		stat := leader.GetStat()
-		rows, bytes := none, none
+		rows, bytes := output.None, output.None
 		if stat != nil {
-			rows, bytes = number(stat.ApproximateRows), size(stat.ApproximateSize)
+			rows, bytes = output.Number(stat.ApproximateRows), output.Size(stat.ApproximateSize)
 		}
-		g.row(metasrv.RegionID(r.RegionId).String(), tableName(r.GetTableName()), regionState(r),
-			replicaText(leader), followers, number(r.LeaderEpoch), number(r.ConfVersion), rows, bytes)
+		g.Row(metasrv.RegionID(r.RegionId).String(), tableName(r.GetTableName()), regionState(r),
+			replicaText(leader), followers, output.Number(r.LeaderEpoch), output.Number(r.ConfVersion), rows, bytes)
 	}
 }
 
-func addProblems(g *grid, page *metasrvpb.ListRegionsResponse) {
+func addProblems(g *output.Grid, page *metasrvpb.ListRegionsResponse) {
 	for _, r := range page.Regions {
 		leader, _ := replicas(r)
-		g.row(metasrv.RegionID(r.RegionId).String(), tableName(r.GetTableName()), replicaText(leader), r.Problem)
+		g.Row(metasrv.RegionID(r.RegionId).String(), tableName(r.GetTableName()), replicaText(leader), r.Problem)
 	}
 }
 
 // regionState returns the state of a region's table, and whether the region is being handed over.
 func regionState(r *metasrvpb.RegionInfo) string {
-	text := label(r.TableState, "TABLE_STATE_")
+	text := output.EnumName(r.TableState, "TABLE_STATE_")
 	if r.Demoting {
 		text += ", demoting"
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -48,27 +49,27 @@ func (a *app) regionGetCommand() *cobra.Command {
 				if err != nil {
 					return err
 				}
-				return a.show(resp, func(w *printer) { regionDetails(w, resp) })
+				return a.show(resp, func(w *output.Printer) { regionDetails(w, resp) })
 			})
 		},
 	}
 }
 
-func regionDetails(w *printer, resp *metasrvpb.GetRegionResponse) {
+func regionDetails(w *output.Printer, resp *metasrvpb.GetRegionResponse) {
 	r := resp.GetRegion()
-	g := newGrid(w)
-	g.row("Region", metasrv.RegionID(r.RegionId).String())
-	g.row("Table", tableName(r.GetTableName()))
-	g.row("State", label(r.TableState, "TABLE_STATE_"))
-	g.row("Leader epoch", number(r.LeaderEpoch))
-	g.row("Conf version", number(r.ConfVersion))
-	g.row("Problem", r.Problem)
+	g := output.NewGrid(w)
+	g.Row("Region", metasrv.RegionID(r.RegionId).String())
+	g.Row("Table", tableName(r.GetTableName()))
+	g.Row("State", output.EnumName(r.TableState, "TABLE_STATE_"))
+	g.Row("Leader epoch", output.Number(r.LeaderEpoch))
+	g.Row("Conf version", output.Number(r.ConfVersion))
+	g.Row("Problem", r.Problem)
 	if p := resp.GetProcedure(); p != nil {
-		g.row("Procedure", fmt.Sprintf("%d: %s, %s", p.ProcedureId, procedureKind(p), procedureStep(p)))
+		g.Row("Procedure", fmt.Sprintf("%d: %s, %s", p.ProcedureId, procedureKind(p), procedureStep(p)))
 	}
-	g.end()
-	w.printf("\n")
-	g = newGrid(w, "REPLICA", "NODE", "ROLE", "IN SYNC", "ROWS", "SIZE")
+	g.Flush()
+	w.Printf("\n")
+	g = output.NewGrid(w, "REPLICA", "NODE", "ROLE", "IN SYNC", "ROWS", "SIZE")
 	for _, rep := range r.Replicas {
 		inSync := "no"
 		switch {
@@ -77,13 +78,13 @@ func regionDetails(w *printer, resp *metasrvpb.GetRegionResponse) {
 		case rep.InSync:
 			inSync = "yes"
 		}
-		rows, bytes := none, none
+		rows, bytes := output.None, output.None
 		if stat := rep.GetStat(); stat != nil {
-			rows, bytes = number(stat.ApproximateRows), size(stat.ApproximateSize)
+			rows, bytes = output.Number(stat.ApproximateRows), output.Size(stat.ApproximateSize)
 		}
-		g.row(number(rep.ReplicaId), nodeText(rep.Peer), label(rep.Role, "REPLICA_ROLE_"), inSync, rows, bytes)
+		g.Row(output.Number(rep.ReplicaId), nodeText(rep.Peer), output.EnumName(rep.Role, "REPLICA_ROLE_"), inSync, rows, bytes)
 	}
-	g.end()
+	g.Flush()
 }
 
 // onRegion returns a command that starts a procedure on one region.

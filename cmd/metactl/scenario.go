@@ -34,7 +34,7 @@ computes them. The scenario has the labels of the nodes and the placement rules,
 				record := func(w io.Writer) error { return a.recordScenario(ctx, c, w) }
 				switch {
 				case len(args) == 0:
-					return record(a.out.w)
+					return record(a.out.Writer())
 				case strings.HasSuffix(args[0], ".gz"):
 					return writeFile(args[0], func(w io.Writer) error {
 						z := gzip.NewWriter(w)
@@ -62,13 +62,13 @@ func (a *app) recordScenario(ctx context.Context, c *client.Client, w io.Writer)
 	}
 	positions := nodes.Positions()
 	loads := &loadPages{fetch: func(token string) (*metasrvpb.ListLoadsResponse, error) {
-		return inTime(ctx, a.timeout, func(ctx context.Context) (*metasrvpb.ListLoadsResponse, error) {
+		return withTimeout(ctx, a.timeout, func(ctx context.Context) (*metasrvpb.ListLoadsResponse, error) {
 			return c.Cluster().ListLoads(ctx, &metasrvpb.ListLoadsRequest{Header: a.header(), Limit: scenarioPage, PageToken: token})
 		})
 	}}
 	recorder := simulate.NewRecorder(w, len(positions))
 	for token, first := "", true; first || token != ""; first = false {
-		page, err := inTime(ctx, a.timeout, func(ctx context.Context) (*metasrvpb.ListRegionsResponse, error) {
+		page, err := withTimeout(ctx, a.timeout, func(ctx context.Context) (*metasrvpb.ListRegionsResponse, error) {
 			return c.Cluster().ListRegions(ctx, &metasrvpb.ListRegionsRequest{Header: a.header(), Limit: scenarioPage, PageToken: token})
 		})
 		if err != nil {
@@ -95,14 +95,14 @@ func (a *app) recordScenario(ctx context.Context, c *client.Client, w io.Writer)
 
 // recordNodes reads the datanodes.
 func (a *app) recordNodes(ctx context.Context, c *client.Client) (*simulate.RecordedNodes, error) {
-	listed, err := inTime(ctx, a.timeout, func(ctx context.Context) (*metasrvpb.ListNodesResponse, error) {
+	listed, err := withTimeout(ctx, a.timeout, func(ctx context.Context) (*metasrvpb.ListNodesResponse, error) {
 		return c.ListNodes(ctx, &metasrvpb.ListNodesRequest{Header: a.header(), Role: metasrvpb.NodeRole_NODE_ROLE_DATANODE})
 	})
 	if err != nil {
 		return nil, err
 	}
 	return simulate.RecordNodes(listed.Nodes, func(node uint64) ([]*metasrvpb.LoadInterval, error) {
-		past, err := inTime(ctx, a.timeout, func(ctx context.Context) (*metasrvpb.GetLoadResponse, error) {
+		past, err := withTimeout(ctx, a.timeout, func(ctx context.Context) (*metasrvpb.GetLoadResponse, error) {
 			return c.Cluster().GetLoad(ctx, &metasrvpb.GetLoadRequest{Header: a.header(), Subject: &metasrvpb.GetLoadRequest_NodeId{NodeId: node}})
 		})
 		return past.GetMinutes(), err
@@ -111,7 +111,7 @@ func (a *app) recordNodes(ctx context.Context, c *client.Client) (*simulate.Reco
 
 // recordRules reads the placement rules. A cluster without a scheduler has none.
 func (a *app) recordRules(ctx context.Context, c *client.Client) (*simulate.RecordedRules, error) {
-	resp, err := inTime(ctx, a.timeout, func(ctx context.Context) (*metasrvpb.GetSchedulerResponse, error) {
+	resp, err := withTimeout(ctx, a.timeout, func(ctx context.Context) (*metasrvpb.GetSchedulerResponse, error) {
 		return c.Scheduler().GetScheduler(ctx, &metasrvpb.GetSchedulerRequest{Header: a.header()})
 	})
 	if err != nil && !errors.Is(err, metasrv.ErrClusterVersion) && status.Code(err) != codes.Unimplemented {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/cmd/internal/cli"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -23,7 +24,7 @@ var policyAims = map[metasrvpb.SchedulerPolicy]string{
 	metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_CAPACITY: "ask the platform for more, fewer or other datanodes",
 }
 
-func policyName(p metasrvpb.SchedulerPolicy) string { return phrase(p, "SCHEDULER_POLICY_") }
+func policyName(p metasrvpb.SchedulerPolicy) string { return output.EnumPhrase(p, "SCHEDULER_POLICY_") }
 
 func schedulerPolicies() []string {
 	return enumNames(metasrvpb.SchedulerPolicy_name, "SCHEDULER_POLICY_")
@@ -37,7 +38,7 @@ func parsePolicy(s string) (metasrvpb.SchedulerPolicy, error) {
 	return metasrvpb.SchedulerPolicy(n), nil
 }
 
-func modeName(m metasrvpb.PolicyMode) string { return phrase(m, "POLICY_MODE_") }
+func modeName(m metasrvpb.PolicyMode) string { return output.EnumPhrase(m, "POLICY_MODE_") }
 
 func (a *app) schedulerCommand() *cobra.Command {
 	cmd := group("scheduler", "What metasrv may change because of load, and when",
@@ -61,82 +62,82 @@ PROPOSED ones wait for a review, and WAITING ones for the limits.`,
 				if err != nil {
 					return err
 				}
-				return a.show(resp, func(w *printer) { schedulerStatus(w, resp) })
+				return a.show(resp, func(w *output.Printer) { schedulerStatus(w, resp) })
 			})
 		},
 	}
 }
 
-func schedulerStatus(w *printer, resp *metasrvpb.GetSchedulerResponse) {
+func schedulerStatus(w *output.Printer, resp *metasrvpb.GetSchedulerResponse) {
 	if p := resp.Settings.GetPause(); p != nil {
-		w.printf("%s\nEnd the pause: metactl scheduler resume\n\n", pauseText(p))
+		w.Printf("%s\nEnd the pause: metactl scheduler resume\n\n", pauseText(p))
 	}
-	g := newGrid(w, "POLICY", "MODE", "PLANNED", "WANTED", "PROPOSED", "WAITING", "RUNNING", "DONE", "FAILED")
+	g := output.NewGrid(w, "POLICY", "MODE", "PLANNED", "WANTED", "PROPOSED", "WAITING", "RUNNING", "DONE", "FAILED")
 	for _, p := range resp.Policies {
-		wanted := none
+		wanted := output.None
 		if p.PlannedAtMs != 0 {
-			wanted = number(p.Wanted)
+			wanted = output.Number(p.Wanted)
 		}
-		g.row(policyName(p.Policy), modeName(p.Mode), date(p.PlannedAtMs), wanted,
-			number(p.Proposed), number(p.Admitted), number(p.Running), number(p.Done), number(p.Failed))
+		g.Row(policyName(p.Policy), modeName(p.Mode), output.Date(p.PlannedAtMs), wanted,
+			output.Number(p.Proposed), output.Number(p.Admitted), output.Number(p.Running), output.Number(p.Done), output.Number(p.Failed))
 	}
-	g.end()
+	g.Flush()
 	for _, p := range resp.Policies {
 		if p.SetBack {
-			w.printf("\nmetasrv has set %s back to advise: %s\nLet it go on: metactl scheduler set %s auto\n", policyName(p.Policy), p.Reason, policyName(p.Policy))
+			w.Printf("\nmetasrv has set %s back to advise: %s\nLet it go on: metactl scheduler set %s auto\n", policyName(p.Policy), p.Reason, policyName(p.Policy))
 		} else if p.Reason != "" {
-			w.printf("\n%s is in mode %s: %s\n", policyName(p.Policy), modeName(p.Mode), p.Reason)
+			w.Printf("\n%s is in mode %s: %s\n", policyName(p.Policy), modeName(p.Mode), p.Reason)
 		}
 		for _, why := range p.HeldBack {
-			w.printf("\n%s holds back: %s\n", policyName(p.Policy), why)
+			w.Printf("\n%s holds back: %s\n", policyName(p.Policy), why)
 		}
 	}
 	if b := resp.Balance; b != nil {
-		w.printf("\nThe datanodes are used by %s on average. The spread is %.3f (0 is even).\n", share(b.MeanUtilisation), b.Spread)
+		w.Printf("\nThe datanodes are used by %s on average. The spread is %.3f (0 is even).\n", share(b.MeanUtilisation), b.Spread)
 	}
-	w.printf("\n")
+	w.Printf("\n")
 	schedulerLimits(w, resp.Settings)
 	if len(resp.Settings.GetRules()) > 0 {
-		w.printf("\n")
+		w.Printf("\n")
 		placementRules(w, resp.Settings)
 	}
 	if tables := resp.Settings.GetExcludedTables(); len(tables) > 0 {
-		w.printf("\n")
-		g := newGrid(w, "EXCLUDED FROM MOVES")
+		w.Printf("\n")
+		g := output.NewGrid(w, "EXCLUDED FROM MOVES")
 		for _, name := range tables {
-			g.row(tableName(name))
+			g.Row(tableName(name))
 		}
-		g.end()
+		g.Flush()
 	}
 }
 
-func schedulerLimits(w *printer, s *metasrvpb.SchedulerSettings) {
+func schedulerLimits(w *output.Printer, s *metasrvpb.SchedulerSettings) {
 	copies, speed := "no limit", "no limit"
 	if s.GetCopies() > 0 {
-		copies = number(s.GetCopies())
+		copies = output.Number(s.GetCopies())
 	}
 	if s.GetCopyBytesPerSecond() > 0 {
 		speed = fmt.Sprintf("%g MB/s", float64(s.GetCopyBytesPerSecond())/megabyte)
 	}
 	fewest, most := "3, but none is added for that", "twice as many as a day before"
 	if s.GetMinDatanodes() > 0 {
-		fewest = number(s.GetMinDatanodes())
+		fewest = output.Number(s.GetMinDatanodes())
 	}
 	if s.GetMaxDatanodes() > 0 {
-		most = number(s.GetMaxDatanodes())
+		most = output.Number(s.GetMaxDatanodes())
 	}
-	g := newGrid(w)
-	g.row("Copies from and to a datanode at once", number(s.GetCopiesPerNode()))
-	g.row("Copies in the cluster at once", copies)
-	g.row("Copied data", speed)
-	g.row("Rest of a region after a move", span(millis(s.GetMoveRestMs())))
-	g.row("Rest after a change of its leader", span(millis(s.GetLeaderRestMs())))
-	g.row("Minimum of datanodes", fewest)
-	g.row("Maximum of datanodes", most)
-	g.row("Datanodes are added for the next", span(millis(s.GetAddNodeAheadMs())))
-	g.row("Datanodes are removed by the last", span(millis(s.GetRemoveNodePastMs())))
-	g.row("Rest until another datanode is added", span(millis(s.GetAddNodeRestMs())))
-	g.row("Rest until another one is removed", span(millis(s.GetRemoveNodeRestMs())))
+	g := output.NewGrid(w)
+	g.Row("Copies from and to a datanode at once", output.Number(s.GetCopiesPerNode()))
+	g.Row("Copies in the cluster at once", copies)
+	g.Row("Copied data", speed)
+	g.Row("Rest of a region after a move", output.Duration(millis(s.GetMoveRestMs())))
+	g.Row("Rest after a change of its leader", output.Duration(millis(s.GetLeaderRestMs())))
+	g.Row("Minimum of datanodes", fewest)
+	g.Row("Maximum of datanodes", most)
+	g.Row("Datanodes are added for the next", output.Duration(millis(s.GetAddNodeAheadMs())))
+	g.Row("Datanodes are removed by the last", output.Duration(millis(s.GetRemoveNodePastMs())))
+	g.Row("Rest until another datanode is added", output.Duration(millis(s.GetAddNodeRestMs())))
+	g.Row("Rest until another one is removed", output.Duration(millis(s.GetRemoveNodeRestMs())))
 	times := "at any time"
 	for i, window := range s.GetWindows() {
 		if i == 0 {
@@ -145,8 +146,8 @@ func schedulerLimits(w *printer, s *metasrvpb.SchedulerSettings) {
 		}
 		times += ", " + windowText(window)
 	}
-	g.row("Changes begin", times)
-	g.end()
+	g.Row("Changes begin", times)
+	g.Flush()
 }
 
 func (a *app) schedulerSetCommand() *cobra.Command {
@@ -167,10 +168,10 @@ func (a *app) schedulerSetCommand() *cobra.Command {
 			}
 			return a.configureScheduler(cmd.Context(), &metasrvpb.ConfigureSchedulerRequest{Change: &metasrvpb.ConfigureSchedulerRequest_Policy{
 				Policy: &metasrvpb.PolicySetting{Policy: policy, Mode: metasrvpb.PolicyMode(n), Reason: reason},
-			}}, func(w *printer, s *metasrvpb.SchedulerSettings) {
+			}}, func(w *output.Printer, s *metasrvpb.SchedulerSettings) {
 				for _, p := range s.Policies {
 					if p.Policy == policy {
-						w.printf("%s is in mode %s\n", policyName(policy), modeName(p.Mode))
+						w.Printf("%s is in mode %s\n", policyName(policy), modeName(p.Mode))
 					}
 				}
 			})
@@ -179,7 +180,7 @@ func (a *app) schedulerSetCommand() *cobra.Command {
 	var b strings.Builder
 	b.WriteString("Chooses what a policy may do. Running changes go on.\n\n")
 	for n, name := range schedulerPolicies() {
-		b.WriteString(string(textf("%-9s %s\n", name+":", policyAims[metasrvpb.SchedulerPolicy(n+1)])))
+		b.WriteString(string(output.Textf("%-9s %s\n", name+":", policyAims[metasrvpb.SchedulerPolicy(n+1)])))
 	}
 	b.WriteString("\noff:     it decides nothing\nadvise:  its decisions wait for a person: metactl decision approve ID\n" +
 		"auto:    its decisions are executed at once\ndefault: auto for balance, relief and rules, advise for split and capacity")
@@ -264,12 +265,12 @@ Drains, repairs and balancing share one budget of copies and bandwidth. The data
 }
 
 // configureScheduler changes a setting of the scheduler, and shows the settings afterwards.
-func (a *app) configureScheduler(ctx context.Context, req *metasrvpb.ConfigureSchedulerRequest, show func(*printer, *metasrvpb.SchedulerSettings)) error {
+func (a *app) configureScheduler(ctx context.Context, req *metasrvpb.ConfigureSchedulerRequest, show func(*output.Printer, *metasrvpb.SchedulerSettings)) error {
 	return a.connected(ctx, func(ctx context.Context, c *client.Client) error {
 		resp, err := c.Scheduler().ConfigureScheduler(ctx, req)
 		if err != nil {
 			return err
 		}
-		return a.show(resp, func(w *printer) { show(w, resp.GetSettings()) })
+		return a.show(resp, func(w *output.Printer) { show(w, resp.GetSettings()) })
 	})
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/metasrv/metasrv/cmd/internal/cli"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -24,7 +25,7 @@ Advice that the platform has got, but has not accepted yet, is withdrawn. Anothe
 			}
 			return a.configureScheduler(cmd.Context(), &metasrvpb.ConfigureSchedulerRequest{Change: &metasrvpb.ConfigureSchedulerRequest_Pause{
 				Pause: &metasrvpb.SchedulerPause{DurationMs: inMilliseconds(length), Reason: reason},
-			}}, func(w *printer, s *metasrvpb.SchedulerSettings) { w.printf("%s\n", pauseText(s.GetPause())) })
+			}}, func(w *output.Printer, s *metasrvpb.SchedulerSettings) { w.Printf("%s\n", pauseText(s.GetPause())) })
 		},
 	}
 	cmd.Flags().DurationVar(&length, "for", 0, "`DURATION` length of the pause (default until it is ended)")
@@ -37,9 +38,9 @@ Advice that the platform has got, but has not accepted yet, is withdrawn. Anothe
 const longestPause = 30 * 24 * time.Hour
 
 func pauseText(p *metasrvpb.SchedulerPause) string {
-	text := "the scheduler is paused since " + date(p.GetSinceMs())
+	text := "the scheduler is paused since " + output.Date(p.GetSinceMs())
 	if p.GetDurationMs() != 0 {
-		text += ", until " + date(p.GetSinceMs()+millis(p.GetDurationMs()).Milliseconds())
+		text += ", until " + output.Date(p.GetSinceMs()+millis(p.GetDurationMs()).Milliseconds())
 	}
 	if p.GetReason() != "" {
 		text += ": " + p.GetReason()
@@ -52,7 +53,7 @@ func (a *app) schedulerResumeCommand() *cobra.Command {
 		Use: "resume", Args: noArgs(), Short: "End a pause of the policies", Example: "  metactl scheduler resume",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.configureScheduler(cmd.Context(), &metasrvpb.ConfigureSchedulerRequest{Change: &metasrvpb.ConfigureSchedulerRequest_Resume{Resume: true}},
-				func(w *printer, _ *metasrvpb.SchedulerSettings) { w.printf("the scheduler is not paused\n") })
+				func(w *output.Printer, _ *metasrvpb.SchedulerSettings) { w.Printf("the scheduler is not paused\n") })
 		},
 	}
 }
@@ -87,8 +88,8 @@ func (a *app) exclusionCommand(verb, short, result string, set func(*metasrvpb.C
 			}
 			req := &metasrvpb.ConfigureSchedulerRequest{}
 			set(req, &metasrvpb.TableName{CatalogName: name.Catalog, SchemaName: name.Schema, TableName: name.Table})
-			return a.configureScheduler(cmd.Context(), req, func(w *printer, _ *metasrvpb.SchedulerSettings) {
-				w.printf("table %s %s\n", name.String(), result)
+			return a.configureScheduler(cmd.Context(), req, func(w *output.Printer, _ *metasrvpb.SchedulerSettings) {
+				w.Printf("table %s %s\n", name.String(), result)
 			})
 		},
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -26,7 +27,7 @@ func (a *app) schedulerRuleCommand() *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.configureScheduler(cmd.Context(), &metasrvpb.ConfigureSchedulerRequest{
 				Change: &metasrvpb.ConfigureSchedulerRequest_RemoveRule{RemoveRule: args[0]},
-			}, func(w *printer, _ *metasrvpb.SchedulerSettings) { w.printf("rule %s is removed\n", args[0]) })
+			}, func(w *output.Printer, _ *metasrvpb.SchedulerSettings) { w.Printf("rule %s is removed\n", args[0]) })
 		},
 	}
 	return group("rule", "Where replicas and region leaders should be, by the labels of datanodes", a.ruleSetCommand(), remove, list)
@@ -38,7 +39,7 @@ func (a *app) listRules(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		return a.show(resp, func(w *printer) { placementRules(w, resp.Settings) })
+		return a.show(resp, func(w *output.Printer) { placementRules(w, resp.Settings) })
 	})
 }
 
@@ -86,7 +87,7 @@ func (a *app) warnOfUnknownNames(ctx context.Context, rule *metasrvpb.PlacementR
 		if rule.GetTableName().GetTableName() != "" {
 			_, err := c.Catalog().GetTable(ctx, &metasrvpb.GetTableRequest{TableName: rule.TableName})
 			if errors.Is(err, metasrv.ErrTableNotFound) || errors.Is(err, metasrv.ErrSchemaNotFound) || errors.Is(err, metasrv.ErrCatalogNotFound) {
-				a.err.printf("metactl: warning: there is no table %s; the rule waits for one of that name\n", scopeText(rule.TableName))
+				a.err.Printf("metactl: warning: there is no table %s; the rule waits for one of that name\n", scopeText(rule.TableName))
 			}
 		}
 		resp, err := c.Cluster().ListNodes(ctx, &metasrvpb.ListNodesRequest{Role: metasrvpb.NodeRole_NODE_ROLE_DATANODE, Limit: 1000})
@@ -94,7 +95,7 @@ func (a *app) warnOfUnknownNames(ctx context.Context, rule *metasrvpb.PlacementR
 			return err
 		}
 		for _, label := range unknownLabels(rule, resp.GetNodes()) {
-			a.err.printf("metactl: warning: no datanode has the label %s; see: metactl node get ID\n", label)
+			a.err.Printf("metactl: warning: no datanode has the label %s; see: metactl node get ID\n", label)
 		}
 		return nil
 	})
@@ -136,20 +137,20 @@ func (a *app) scope(table, schema, catalog string) (*metasrvpb.TableName, error)
 }
 
 // placementRules shows the placement rules.
-func placementRules(w *printer, s *metasrvpb.SchedulerSettings) {
+func placementRules(w *output.Printer, s *metasrvpb.SchedulerSettings) {
 	if len(s.GetRules()) == 0 {
-		w.printf("there are no placement rules\n")
+		w.Printf("there are no placement rules\n")
 		return
 	}
-	g := newGrid(w, "RULE", "REGIONS OF", "REPLICAS", "REQUIRE", "FORBID", "SPREAD OVER")
+	g := output.NewGrid(w, "RULE", "REGIONS OF", "REPLICAS", "REQUIRE", "FORBID", "SPREAD OVER")
 	for _, r := range s.GetRules() {
 		replicas := "all"
 		if r.Leaders {
 			replicas = "leaders"
 		}
-		g.row(r.Name, scopeText(r.TableName), replicas, pairs(r.Require), pairs(r.Forbid), r.Spread)
+		g.Row(r.Name, scopeText(r.TableName), replicas, pairs(r.Require), pairs(r.Forbid), r.Spread)
 	}
-	g.end()
+	g.Flush()
 }
 
 func scopeText(n *metasrvpb.TableName) string {

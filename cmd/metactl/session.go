@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -42,8 +43,8 @@ OUTCOME_UNKNOWN, so the time must outlast their retries. A shorter time counts w
 }
 
 func (a *app) listSessions(ctx context.Context, c *client.Client, limit uint32) error {
-	return showList(ctx, a, listing[*metasrvpb.SessionsResponse]{
-		fetch: func(ctx context.Context, token string) (*metasrvpb.SessionsResponse, error) {
+	return showList(ctx, a, output.List[*metasrvpb.SessionsResponse]{
+		Fetch: func(ctx context.Context, token string) (*metasrvpb.SessionsResponse, error) {
 			page, err := c.Maintenance().Sessions(ctx, &metasrvpb.SessionsRequest{Limit: limit, PageToken: token})
 			if err != nil {
 				return nil, err
@@ -53,19 +54,19 @@ func (a *app) listSessions(ctx context.Context, c *client.Client, limit uint32) 
 			}
 			return page, nil
 		},
-		columns: func(*metasrvpb.SessionsResponse) []string { return []string{"SESSION", "IDLE", "RESULTS", "BYTES"} },
-		rows: func(g *grid, page *metasrvpb.SessionsResponse) {
+		Columns: func(*metasrvpb.SessionsResponse) []string { return []string{"SESSION", "IDLE", "RESULTS", "BYTES"} },
+		Rows: func(g *output.Grid, page *metasrvpb.SessionsResponse) {
 			for _, s := range page.Sessions {
-				g.row(number(s.Session), span(millis(s.IdleMs)), number(s.Results), size(s.ResultBytes))
+				g.Row(output.Number(s.Session), output.Duration(millis(s.IdleMs)), output.Number(s.Results), output.Size(s.ResultBytes))
 			}
 		},
-		foot: sessionTimes,
+		Footer: sessionTimes,
 	})
 }
 
-func sessionTimes(w *printer, resp *metasrvpb.SessionsResponse) {
-	w.printf("\n%s, kept for %s after the last use\n", plural(resp.Open, "open session"), span(millis(resp.TtlMs)))
+func sessionTimes(w *output.Printer, resp *metasrvpb.SessionsResponse) {
+	w.Printf("\n%s, kept for %s after the last use\n", output.Plural(resp.Open, "open session"), output.Duration(millis(resp.TtlMs)))
 	if resp.ConfiguredTtlMs != resp.TtlMs {
-		w.printf("%s was set, and takes effect when the longer time has passed since the change\n", span(millis(resp.ConfiguredTtlMs)))
+		w.Printf("%s was set, and takes effect when the longer time has passed since the change\n", output.Duration(millis(resp.ConfiguredTtlMs)))
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	"github.com/metasrv/metasrv/scheduler/simulate"
 )
 
@@ -77,7 +78,7 @@ func (a *app) simulate(file string, flags simulation) error {
 		results[i] = play(scenario, name)
 	}
 	for _, warning := range simulationWarnings(scenario, policies[0], results[0]) {
-		a.err.printf("metactl: warning: %s\n", warning)
+		a.err.Printf("metactl: warning: %s\n", warning)
 	}
 	if flags.plot != "" {
 		if err := writeFile(flags.plot, func(w io.Writer) error { return results[0].Plot(w, scenario) }); err != nil {
@@ -85,7 +86,7 @@ func (a *app) simulate(file string, flags simulation) error {
 		}
 	}
 	if flags.decisions == "-" {
-		return results[0].WriteLog(a.out.w)
+		return results[0].WriteLog(a.out.Writer())
 	}
 	if flags.decisions != "" {
 		if err := writeFile(flags.decisions, results[0].WriteLog); err != nil {
@@ -108,7 +109,7 @@ func simulationWarnings(s *simulate.Scenario, policy string, r *simulate.Result)
 	for i, regions := range r.Violations {
 		if regions > 0 {
 			warnings = append(warnings, fmt.Sprintf("with the policy %s, the rule %q is violated by %s in the end",
-				policy, s.Rules[i].Name, plural(uint64(regions), "region")))
+				policy, s.Rules[i].Name, output.Plural(uint64(regions), "region")))
 		}
 	}
 	return warnings
@@ -139,7 +140,7 @@ func writeFile(name string, write func(io.Writer) error) error {
 
 // showFigures prints the figures of one scenario under each policy.
 func (a *app) showFigures(scenario string, policies []string, results []*simulate.Result) error {
-	if a.format == formatJSON {
+	if a.format == output.FormatJSON {
 		type played struct {
 			Policy string `json:"policy"`
 			simulate.Stats
@@ -151,18 +152,18 @@ func (a *app) showFigures(scenario string, policies []string, results []*simulat
 		for i, r := range results {
 			answer.Policies = append(answer.Policies, played{policies[i], r.Figures})
 		}
-		return writeJSON(a.out, answer)
+		return output.WriteJSON(a.out, answer)
 	}
-	return a.print(func(w *printer) {
-		g := newGrid(w, "POLICY", "CV", "WORST", "PEAK P50", "P99", "ABOVE 90 %", "OVERLOAD",
+	return a.out.Buffered(func(w *output.Printer) {
+		g := output.NewGrid(w, "POLICY", "CV", "WORST", "PEAK P50", "P99", "ABOVE 90 %", "OVERLOAD",
 			"MOVES", "GB", "LEADS", "RETURNS", "REFUSED", "EVEN AFTER", "AFTER EVENT")
 		for i, r := range results {
-			g.row(policies[i], fmt.Sprintf("%.4f", r.CV), fmt.Sprintf("%.4f", r.MaxCV),
+			g.Row(policies[i], fmt.Sprintf("%.4f", r.CV), fmt.Sprintf("%.4f", r.MaxCV),
 				share(r.PeakP50), share(r.PeakP99), fmt.Sprintf("%.2f %%", r.Hot*100), fmt.Sprintf("%.0f", r.Overload),
 				strconv.Itoa(r.Moves), fmt.Sprintf("%.2f", r.GB), strconv.Itoa(r.Leads), strconv.Itoa(r.Returns), strconv.Itoa(r.Refused),
 				minutes(r.Settle), minutes(r.AfterEvent))
 		}
-		g.end()
+		g.Flush()
 	})
 }
 

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/metasrv/metasrv/backup"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/snapshot"
@@ -60,7 +61,7 @@ With - as FILE, the snapshot goes to the standard output, and is verified on its
 			if err != nil {
 				return err
 			}
-			a.out.printf("%s is complete: %s, revision %d of cluster %d\n", args[0], plural(s.Keys, "key"), s.Revision, s.ClusterID)
+			a.out.Printf("%s is complete: %s, revision %d of cluster %d\n", args[0], output.Plural(s.Keys, "key"), s.Revision, s.ClusterID)
 			return nil
 		},
 	}
@@ -101,20 +102,20 @@ func (a *app) saveSnapshot(ctx context.Context, path string) (err error) {
 	if err := syncFolder(filepath.Dir(path)); err != nil {
 		return err
 	}
-	a.out.printf("saved revision %d of cluster %d to %s: %s, %s, verified\n", s.Revision, s.ClusterID, path, plural(s.Keys, "key"), size(uint64(s.Bytes)))
+	a.out.Printf("saved revision %d of cluster %d to %s: %s, %s, verified\n", s.Revision, s.ClusterID, path, output.Plural(s.Keys, "key"), output.Size(uint64(s.Bytes)))
 	return nil
 }
 
 // streamSnapshot writes a snapshot to the standard output, and what it has saved to the standard
 // error.
 func (a *app) streamSnapshot(ctx context.Context) error {
-	if a.out.terminal {
+	if a.out.Terminal {
 		return usagef("a snapshot is binary data; redirect the output: metactl snapshot save - > FILE")
 	}
 	r, w := io.Pipe()
 	received := make(chan error, 1)
 	go func() {
-		err := a.receiveSnapshot(ctx, io.MultiWriter(a.out.w, w))
+		err := a.receiveSnapshot(ctx, io.MultiWriter(a.out.Writer(), w))
 		w.CloseWithError(err)
 		received <- err
 	}()
@@ -123,7 +124,7 @@ func (a *app) streamSnapshot(ctx context.Context) error {
 	if err := cmp.Or(<-received, err); err != nil {
 		return err
 	}
-	a.err.printf("saved revision %d of cluster %d: %s, %s, verified\n", info.Revision, info.ClusterID, plural(info.Keys, "key"), size(uint64(info.Bytes)))
+	a.err.Printf("saved revision %d of cluster %d: %s, %s, verified\n", info.Revision, info.ClusterID, output.Plural(info.Keys, "key"), output.Size(uint64(info.Bytes)))
 	return nil
 }
 
@@ -150,7 +151,7 @@ func (a *app) confirmReplacement(path string) error {
 	if err != nil || !a.interactive {
 		return nil // there is no file
 	}
-	a.err.printf("%s exists: %s, of %s.\nType yes to replace it: ", path, size(uint64(info.Size())), date(info.ModTime().UnixMilli()))
+	a.err.Printf("%s exists: %s, of %s.\nType yes to replace it: ", path, output.Size(uint64(info.Size())), output.Date(info.ModTime().UnixMilli()))
 	return a.confirm("yes", path+" was not replaced")
 }
 
@@ -302,23 +303,23 @@ func (a *app) inspectSnapshot(path string) error {
 	if err != nil {
 		return err
 	}
-	if a.format == formatJSON {
+	if a.format == output.FormatJSON {
 		b, err := json.Marshal(s)
 		if err != nil {
 			return err
 		}
-		return writeJSON(a.out, json.RawMessage(b))
+		return output.WriteJSON(a.out, json.RawMessage(b))
 	}
 	incarnation := "first incarnation"
 	if s.Incarnation != 0 {
 		incarnation = fmt.Sprintf("incarnation %016x", s.Incarnation)
 	}
-	a.out.printf("file      %s, %s, format %d, complete\ncluster   %d, %s\nstate     revision %d, raft index %d of term %d, hash %s\ncontents  %s\n\n",
-		s.File, size(uint64(s.Bytes)), s.Version, s.ClusterID, incarnation, s.Revision, s.Index, s.Term, s.Hash, plural(s.Keys, "key"))
-	g := newGrid(a.out, "PREFIX", "KEYS", "BYTES", "WHAT")
+	a.out.Printf("file      %s, %s, format %d, complete\ncluster   %d, %s\nstate     revision %d, raft index %d of term %d, hash %s\ncontents  %s\n\n",
+		s.File, output.Size(uint64(s.Bytes)), s.Version, s.ClusterID, incarnation, s.Revision, s.Index, s.Term, s.Hash, output.Plural(s.Keys, "key"))
+	g := output.NewGrid(a.out, "PREFIX", "KEYS", "BYTES", "WHAT")
 	for _, k := range s.Kinds {
-		g.row(k.Prefix, number(k.Keys), size(k.Bytes), k.Name)
+		g.Row(k.Prefix, output.Number(k.Keys), output.Size(k.Bytes), k.Name)
 	}
-	g.end()
+	g.Flush()
 	return nil
 }

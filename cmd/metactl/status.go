@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	"github.com/metasrv/metasrv/internal/health"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -105,13 +106,13 @@ func (a *app) awaitHealth(ctx context.Context, wait time.Duration) (checkup, err
 		case unreachable && len(un.answers) > 0 && un.answers[0].contact() == refusing:
 			state, first = "a member refuses this caller", ": "+un.answers[0].describe()
 		case err == nil:
-			state = fmt.Sprintf("%s, %s", found.verdict.State, plural(uint64(len(found.verdict.Problems)), "problem"))
+			state = fmt.Sprintf("%s, %s", found.verdict.State, output.Plural(uint64(len(found.verdict.Problems)), "problem"))
 			if len(found.verdict.Problems) > 0 {
 				first = ": " + found.verdict.Problems[0]
 			}
 		}
 		if state != said {
-			a.err.printf("waiting: %s%s\n", state, first)
+			a.err.Printf("waiting: %s%s\n", state, first)
 			said = state
 		}
 		select {
@@ -316,16 +317,16 @@ func (a answer) incarnation() health.Incarnation {
 }
 
 func (a *app) showStatus(verdict health.Verdict, answers []answer, stats *metasrvpb.StatsResponse) error {
-	if a.format == formatJSON {
+	if a.format == output.FormatJSON {
 		return a.statusJSON(verdict, answers, stats)
 	}
 	var b strings.Builder
-	w := &printer{w: &b}
-	w.printf("%s\n\n", verdict)
-	g := newGrid(w, "MEMBER", "ENDPOINT", "ROLE", "TERM", "REVISION", "APPLIED", "FLUSHED", "IMAGE", "UPTIME", "VERSION")
+	w := output.NewPrinter(&b)
+	w.Printf("%s\n\n", verdict)
+	g := output.NewGrid(w, "MEMBER", "ENDPOINT", "ROLE", "TERM", "REVISION", "APPLIED", "FLUSHED", "IMAGE", "UPTIME", "VERSION")
 	for _, a := range answers {
 		if a.err != nil {
-			g.row(cmp.Or(a.id, "?"), a.endpoint, "no answer", "", "", "", "", "", "", "")
+			g.Row(cmp.Or(a.id, "?"), a.endpoint, "no answer", "", "", "", "", "", "", "")
 			continue
 		}
 		s := a.status
@@ -333,22 +334,22 @@ func (a *app) showStatus(verdict health.Verdict, answers []answer, stats *metasr
 		if a.foreign {
 			role = "other cluster"
 		}
-		g.row(s.GetMember().GetId(), a.endpoint, role, number(s.Term), number(s.GetHeader().GetRevision()),
-			number(s.AppliedIndex), number(s.FlushedIndex), size(uint64(max(0, s.ImageBytes))),
-			span(millis(s.UptimeMs)), s.GetMember().GetVersion())
+		g.Row(s.GetMember().GetId(), a.endpoint, role, output.Number(s.Term), output.Number(s.GetHeader().GetRevision()),
+			output.Number(s.AppliedIndex), output.Number(s.FlushedIndex), output.Size(uint64(max(0, s.ImageBytes))),
+			output.Duration(millis(s.UptimeMs)), s.GetMember().GetVersion())
 	}
-	g.end()
-	w.printf("\nleader  %s\n", leaderLine(answers))
+	g.Flush()
+	w.Printf("\nleader  %s\n", leaderLine(answers))
 	if stats != nil {
-		w.printf("nodes   %d live, %d suspect, %d down%s; %.0f RCU/s, %.0f WCU/s\n",
+		w.Printf("nodes   %d live, %d suspect, %d down%s; %.0f RCU/s, %.0f WCU/s\n",
 			stats.LiveNodes, stats.SuspectNodes, stats.DownNodes, unheard(stats), stats.RcusPerSecond, stats.WcusPerSecond)
-		w.printf("holds   %s, %s, %s, %s\n", plural(stats.Catalogs, "catalog"), plural(stats.Schemas, "schema"),
-			plural(stats.Tables, "table"), plural(stats.Regions, "region"))
+		w.Printf("holds   %s, %s, %s, %s\n", output.Plural(stats.Catalogs, "catalog"), output.Plural(stats.Schemas, "schema"),
+			output.Plural(stats.Tables, "table"), output.Plural(stats.Regions, "region"))
 	}
 	for _, notice := range verdict.Notices {
-		w.printf("notice  %s\n", notice)
+		w.Printf("notice  %s\n", notice)
 	}
-	return a.out.write(b.String())
+	return a.out.Raw(b.String())
 }
 
 // unheard returns the end of a count of nodes, if the member that answered has not heard some.
@@ -384,7 +385,7 @@ func (a *app) statusJSON(verdict health.Verdict, answers []answer, stats *metasr
 	for _, a := range answers {
 		m := member{Endpoint: a.endpoint, Member: a.id, Error: why(a.err)}
 		if a.err == nil {
-			b, err := toJSON(a.status)
+			b, err := output.ToJSON(a.status)
 			if err != nil {
 				return err
 			}
@@ -393,11 +394,11 @@ func (a *app) statusJSON(verdict health.Verdict, answers []answer, stats *metasr
 		doc.Members = append(doc.Members, m)
 	}
 	if stats != nil {
-		b, err := toJSON(stats)
+		b, err := output.ToJSON(stats)
 		if err != nil {
 			return err
 		}
 		doc.Stats = b
 	}
-	return writeJSON(a.out, doc)
+	return output.WriteJSON(a.out, doc)
 }

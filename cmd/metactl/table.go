@@ -11,6 +11,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -72,21 +73,21 @@ func (a *app) tableRouteCommand() *cobra.Command {
 }
 
 func (a *app) listTables(ctx context.Context, c *client.Client, req *metasrvpb.ListTablesRequest) error {
-	if a.format != formatJSON {
+	if a.format != output.FormatJSON {
 		req.View = metasrvpb.TableView_TABLE_VIEW_SUMMARY
 	}
-	return showList(ctx, a, listing[*metasrvpb.ListTablesResponse]{
-		fetch: func(ctx context.Context, token string) (*metasrvpb.ListTablesResponse, error) {
+	return showList(ctx, a, output.List[*metasrvpb.ListTablesResponse]{
+		Fetch: func(ctx context.Context, token string) (*metasrvpb.ListTablesResponse, error) {
 			req.PageToken, req.Limit, req.ByName = token, pageLimit(token), true
 			return tablesByName(ctx, c, req)
 		},
-		columns: func(*metasrvpb.ListTablesResponse) []string {
+		Columns: func(*metasrvpb.ListTablesResponse) []string {
 			return []string{"TABLE", "ID", "STATE", "REGIONS", "PARTITIONED BY", "CREATED"}
 		},
-		rows: func(g *grid, page *metasrvpb.ListTablesResponse) {
+		Rows: func(g *output.Grid, page *metasrvpb.ListTablesResponse) {
 			for _, t := range page.Tables {
-				g.row(tableName(t.GetTableName()), number(t.Id), tableState(t), number(regionCount(t.PartitionRule)),
-					describeRule(t.PartitionRule), date(t.CreatedAtMs))
+				g.Row(tableName(t.GetTableName()), output.Number(t.Id), tableState(t), output.Number(regionCount(t.PartitionRule)),
+					describeRule(t.PartitionRule), output.Date(t.CreatedAtMs))
 			}
 		},
 	})
@@ -120,7 +121,7 @@ func compareNames(x, y *metasrvpb.TableName) int {
 	)
 }
 
-func tableState(t *metasrvpb.Table) string { return label(t.GetState(), "TABLE_STATE_") }
+func tableState(t *metasrvpb.Table) string { return output.EnumName(t.GetState(), "TABLE_STATE_") }
 
 func (a *app) getTable(ctx context.Context, c *client.Client, name metasrv.TableName) error {
 	resp, err := c.Catalog().GetTable(ctx, &metasrvpb.GetTableRequest{Header: a.header(), TableName: toProto(name)})
@@ -128,27 +129,27 @@ func (a *app) getTable(ctx context.Context, c *client.Client, name metasrv.Table
 		return err
 	}
 	t := resp.GetTable()
-	return a.show(resp, func(w *printer) {
-		g := newGrid(w)
-		g.row("Table", tableName(t.GetTableName()))
-		g.row("Id", number(t.GetId()))
-		g.row("State", tableState(t))
-		g.row("Created", date(t.GetCreatedAtMs()))
-		g.row("Partitioned by", describeRule(t.GetPartitionRule()))
-		g.row("Primary key", strings.Join(t.GetSchema().GetPrimaryKey(), ", "))
-		g.row("Time index", t.GetSchema().GetTimeIndex())
-		g.row("Options", pairs(t.GetSchema().GetOptions()))
-		g.row("Schema version", number(t.GetSchemaVersion()))
-		g.end()
+	return a.show(resp, func(w *output.Printer) {
+		g := output.NewGrid(w)
+		g.Row("Table", tableName(t.GetTableName()))
+		g.Row("Id", output.Number(t.GetId()))
+		g.Row("State", tableState(t))
+		g.Row("Created", output.Date(t.GetCreatedAtMs()))
+		g.Row("Partitioned by", describeRule(t.GetPartitionRule()))
+		g.Row("Primary key", strings.Join(t.GetSchema().GetPrimaryKey(), ", "))
+		g.Row("Time index", t.GetSchema().GetTimeIndex())
+		g.Row("Options", pairs(t.GetSchema().GetOptions()))
+		g.Row("Schema version", output.Number(t.GetSchemaVersion()))
+		g.Flush()
 		if len(t.GetSchema().GetColumns()) == 0 {
 			return
 		}
-		w.printf("\n")
-		g = newGrid(w, "COLUMN", "TYPE", "NULLABLE", "COMMENT")
+		w.Printf("\n")
+		g = output.NewGrid(w, "COLUMN", "TYPE", "NULLABLE", "COMMENT")
 		for _, col := range t.GetSchema().GetColumns() {
-			g.row(col.Name, columnType(col), yesNo(col.Nullable), col.Comment)
+			g.Row(col.Name, columnType(col), yesNo(col.Nullable), col.Comment)
 		}
-		g.end()
+		g.Flush()
 	})
 }
 
@@ -156,7 +157,7 @@ func columnType(c *metasrvpb.Column) string {
 	if c.NativeType != "" {
 		return c.NativeType
 	}
-	return label(c.Type, "DATA_TYPE_")
+	return output.EnumName(c.Type, "DATA_TYPE_")
 }
 
 func yesNo(b bool) string {
@@ -188,21 +189,21 @@ func (a *app) routeTable(ctx context.Context, c *client.Client, name metasrv.Tab
 		return err
 	}
 	t := route.GetTable()
-	return a.show(resp, func(w *printer) {
-		w.printf("table %s, id %d, route version %d, schema version %d\n\n",
+	return a.show(resp, func(w *output.Printer) {
+		w.Printf("table %s, id %d, route version %d, schema version %d\n\n",
 			tableName(t.GetTableName()), t.GetId(), route.RouteVersion, t.GetSchemaVersion())
-		g := newGrid(w, "REGION", "PARTITION", "LEADER", "FOLLOWERS", "LEADER EPOCH", "CONF VERSION")
+		g := output.NewGrid(w, "REGION", "PARTITION", "LEADER", "FOLLOWERS", "LEADER EPOCH", "CONF VERSION")
 		for _, r := range route.RegionRoutes {
 			followers := make([]string, len(r.FollowerPeerIndexes))
 			for i, index := range r.FollowerPeerIndexes {
 				followers[i] = peerText(resp.Peers, index)
 			}
-			g.row(metasrv.RegionID(r.GetRegion().GetId()).String(),
+			g.Row(metasrv.RegionID(r.GetRegion().GetId()).String(),
 				describePartition(t.GetPartitionRule(), r.GetRegion()),
 				peerText(resp.Peers, r.LeaderPeerIndex), strings.Join(followers, ", "),
-				number(r.LeaderEpoch), number(r.ConfVersion))
+				output.Number(r.LeaderEpoch), output.Number(r.ConfVersion))
 		}
-		g.end()
+		g.Flush()
 	})
 }
 
@@ -252,8 +253,8 @@ func (a *app) confirmDrop(ctx context.Context, arg string) error {
 		if err != nil {
 			return err
 		}
-		a.err.printf("Table %s (id %d, %s) and all its data will be deleted.\nType %s to drop it: ",
-			name, route.GetTable().GetId(), plural(uint64(len(route.RegionRoutes)), "region"), name.Table)
+		a.err.Printf("Table %s (id %d, %s) and all its data will be deleted.\nType %s to drop it: ",
+			name, route.GetTable().GetId(), output.Plural(uint64(len(route.RegionRoutes)), "region"), name.Table)
 		return nil
 	})
 	if err != nil {
@@ -270,11 +271,11 @@ func (a *app) dropTable(ctx context.Context, c *client.Client, name metasrv.Tabl
 	if err != nil {
 		return err
 	}
-	return a.show(resp, func(w *printer) {
+	return a.show(resp, func(w *output.Printer) {
 		var id, regions uint64
 		for _, r := range resp.TableRoutes {
 			id, regions = r.GetTable().GetId(), uint64(len(r.RegionRoutes))
 		}
-		w.printf("dropped table %s, id %d; the datanodes delete its %s now\n", name, id, plural(regions, "region"))
+		w.Printf("dropped table %s, id %d; the datanodes delete its %s now\n", name, id, output.Plural(regions, "region"))
 	})
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"log/slog"
 	"strings"
 
 	"github.com/spf13/pflag"
@@ -61,3 +62,7 @@ func (a *app) config() client.Config {
 
 // client returns a client of the cluster.
 func (a *app) client() (*client.Client, error) { return client.New(a.config()) }
+
+// discardLogger drops the log lines of the client library, because explain describes the problems
+// better.
+var discardLogger = slog.New(slog.DiscardHandler)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/metasrv/metasrv/auth"
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	"github.com/metasrv/metasrv/internal/tokentext"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -78,21 +79,21 @@ func (a *app) createToken(ctx context.Context, c *client.Client, req *metasrvpb.
 		return err
 	}
 	if req.Replaces != "" && resp.Token.GetIdentity() == "" {
-		a.err.printf("The metasrv leader runs an earlier release, and has ignored --replaces.\n")
+		a.err.Printf("The metasrv leader runs an earlier release, and has ignored --replaces.\n")
 	}
-	if a.format == formatJSON {
-		described, err := toJSON(resp.Token)
+	if a.format == output.FormatJSON {
+		described, err := output.ToJSON(resp.Token)
 		if err != nil {
 			return err
 		}
-		return writeJSON(a.out, map[string]any{"secret": token, "token": described})
+		return output.WriteJSON(a.out, map[string]any{"secret": token, "token": described})
 	}
 	ends := "doesn't expire"
 	if resp.Token.ExpiresMs != 0 {
-		ends = "expires at " + date(resp.Token.ExpiresMs)
+		ends = "expires at " + output.Date(resp.Token.ExpiresMs)
 	}
-	a.err.printf("This is the token %s with the role %s. It %s. Store it now: it can't be shown again.\n", resp.Token.Name, auth.NameOf(resp.Token.Role), ends)
-	return a.print(func(w *printer) { w.printf("%s\n", token) })
+	a.err.Printf("This is the token %s with the role %s. It %s. Store it now: it can't be shown again.\n", resp.Token.Name, auth.NameOf(resp.Token.Role), ends)
+	return a.out.Buffered(func(w *output.Printer) { w.Printf("%s\n", token) })
 }
 
 func (a *app) listTokens(ctx context.Context, c *client.Client) error {
@@ -100,22 +101,22 @@ func (a *app) listTokens(ctx context.Context, c *client.Client) error {
 	if err != nil {
 		return err
 	}
-	return a.show(resp, func(w *printer) {
-		g := newGrid(w, "NAME", "ROLE", "NODE", "CREATED", "EXPIRES")
+	return a.show(resp, func(w *output.Printer) {
+		g := output.NewGrid(w, "NAME", "ROLE", "NODE", "CREATED", "EXPIRES")
 		for _, t := range resp.Tokens {
-			node := none
+			node := output.None
 			if t.NodeId != 0 {
-				node = number(t.NodeId)
+				node = output.Number(t.NodeId)
 			}
-			until := date(t.ExpiresMs)
+			until := output.Date(t.ExpiresMs)
 			if auth.Expired(t, time.Now().UnixMilli()) {
 				until += " (expired)"
 			} else if t.ConfirmedRestoreMs != resp.Header.GetClusterRestoredAtMs() {
 				until += " (restored, not confirmed)"
 			}
-			g.row(t.Name, auth.NameOf(t.Role), node, date(t.CreatedMs), until)
+			g.Row(t.Name, auth.NameOf(t.Role), node, output.Date(t.CreatedMs), until)
 		}
-		g.end()
+		g.Flush()
 	})
 }
 
@@ -124,5 +125,5 @@ func (a *app) confirmTokens(ctx context.Context, c *client.Client) error {
 	if err != nil {
 		return err
 	}
-	return a.show(resp, func(w *printer) { w.printf("confirmed %s\n", plural(resp.Confirmed, "restored token")) })
+	return a.show(resp, func(w *output.Printer) { w.Printf("confirmed %s\n", output.Plural(resp.Confirmed, "restored token")) })
 }

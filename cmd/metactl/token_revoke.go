@@ -9,6 +9,7 @@ import (
 
 	"github.com/metasrv/metasrv/auth"
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -33,7 +34,7 @@ On a terminal, the command asks before it revokes the last token of an admin.`,
 				if err != nil {
 					return err
 				}
-				return a.show(resp, func(w *printer) { w.printf("revoked the token %s\n", resp.Token.Name) })
+				return a.show(resp, func(w *output.Printer) { w.Printf("revoked the token %s\n", resp.Token.Name) })
 			})
 		},
 	}
@@ -53,12 +54,12 @@ func (a *app) confirmRevocation(ctx context.Context, name string) error {
 	if err != nil || !last {
 		return err
 	}
-	a.err.printf("%s is the last token of an admin. Without it, admins need a client certificate with the role admin,\n"+
+	a.err.Printf("%s is the last token of an admin. Without it, admins need a client certificate with the role admin,\n"+
 		"or a bootstrap token, for which the members may have to restart.\n", name)
 	if !a.interactive {
 		return nil
 	}
-	a.err.printf("Type %s to revoke it: ", name)
+	a.err.Printf("Type %s to revoke it: ", name)
 	return a.confirm(name, "the token "+name+" was not revoked")
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/cmd/internal/cli"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -160,7 +161,7 @@ func (a *app) fetchTop(ctx context.Context, c *client.Client, o topOptions) (*to
 // showTop writes one refresh. The output is JSON, or text. On a terminal the text replaces the
 // previous refresh, and elsewhere it follows it.
 func (a *app) showTop(l *topLoad, o topOptions) error {
-	if a.format == formatJSON {
+	if a.format == output.FormatJSON {
 		return a.topJSON(l, o)
 	}
 	width, height, terminal := a.screen(o)
@@ -172,9 +173,9 @@ func (a *app) showTop(l *topLoad, o topOptions) error {
 		if !o.once {
 			frame = append(frame, "")
 		}
-		return a.out.write(strings.Join(frame, "\n") + "\n")
+		return a.out.Raw(strings.Join(frame, "\n") + "\n")
 	}
-	return a.out.write(paint(frame, width, height))
+	return a.out.Raw(paint(frame, width, height))
 }
 
 // topJSON writes the ranked nodes and regions in their order.
@@ -186,9 +187,9 @@ func (a *app) topJSON(l *topLoad, o topOptions) error {
 	all := map[string]any{}
 	var err error
 	for name, m := range map[string]proto.Message{"stats": l.stats, "nodes": l.nodes, "regions": l.regions} {
-		if all[name], err = toJSON(m); err != nil {
+		if all[name], err = output.ToJSON(m); err != nil {
 			return err
 		}
 	}
-	return writeJSON(a.out, all)
+	return output.WriteJSON(a.out, all)
 }

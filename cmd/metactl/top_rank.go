@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -119,26 +120,26 @@ func more(n int, noun string) string {
 	if n == 0 {
 		return ""
 	}
-	return fmt.Sprintf("… and %s", plural(uint64(n), "more "+noun))
+	return fmt.Sprintf("… and %s", output.Plural(uint64(n), "more "+noun))
 }
 
 func (l *topLoad) summary() string {
 	s := l.stats
 	at := l.nodes.GetHeader().GetMember()
 	return fmt.Sprintf("from %s · nodes: %d live, %d suspect, %d down%s · %s, %s · %s RCU/s, %s WCU/s",
-		at, s.GetLiveNodes(), s.GetSuspectNodes(), s.GetDownNodes(), unheard(s), plural(s.GetTables(), "table"), plural(s.GetRegions(), "region"),
+		at, s.GetLiveNodes(), s.GetSuspectNodes(), s.GetDownNodes(), unheard(s), output.Plural(s.GetTables(), "table"), output.Plural(s.GetRegions(), "region"),
 		rate(s.GetRcusPerSecond()), rate(s.GetWcusPerSecond()))
 }
 
 func nodeLines(nodes []*metasrvpb.Node) []string {
 	var b strings.Builder
-	g := newGrid(&printer{w: &b}, "NODE", "ADDRESS", "STATE", "RCU/S", "WCU/S", "CCU/S", "CPU", "MEMORY", "DISK", "LEADERS", "REPLICAS", "BEAT")
+	g := output.NewGrid(output.NewPrinter(&b), "NODE", "ADDRESS", "STATE", "RCU/S", "WCU/S", "CCU/S", "CPU", "MEMORY", "DISK", "LEADERS", "REPLICAS", "BEAT")
 	for _, n := range nodes {
-		g.row(number(n.GetPeer().GetId()), n.GetPeer().GetAddr(), nodeStates(n), rate(n.GetRcusPerSecond()), rate(n.GetWcusPerSecond()),
+		g.Row(output.Number(n.GetPeer().GetId()), n.GetPeer().GetAddr(), nodeStates(n), rate(n.GetRcusPerSecond()), rate(n.GetWcusPerSecond()),
 			rate(n.GetCcusPerSecond()), cpu(n.GetStat()), bytesOf(n.GetStat().GetMemoryUsedBytes()), bytesOf(n.GetStat().GetDiskUsedBytes()),
-			number(n.GetRegionLeaders()), number(n.GetReplicas()), lastBeat(n))
+			output.Number(n.GetRegionLeaders()), output.Number(n.GetReplicas()), lastBeat(n))
 	}
-	g.end()
+	g.Flush()
 	return linesOf(b.String())
 }
 
@@ -148,15 +149,15 @@ func (l *topLoad) regionLines(regions []*metasrvpb.RegionInfo) []string {
 	if l.of != 0 {
 		title = fmt.Sprintf("REGION OF NODE %d", l.of)
 	}
-	g := newGrid(&printer{w: &b}, title, "TABLE", "LEADER", "RCU/S", "WCU/S", "ROWS", "SIZE")
+	g := output.NewGrid(output.NewPrinter(&b), title, "TABLE", "LEADER", "RCU/S", "WCU/S", "ROWS", "SIZE")
 	periods := l.periods()
 	for _, r := range regions {
 		leader, _ := replicas(r)
 		reads, writes := regionRates(r, periods)
-		g.row(metasrv.RegionID(r.GetRegionId()).String(), tableName(r.GetTableName()), replicaText(leader), rate(reads), rate(writes),
-			number(leader.GetStat().GetApproximateRows()), size(leader.GetStat().GetApproximateSize()))
+		g.Row(metasrv.RegionID(r.GetRegionId()).String(), tableName(r.GetTableName()), replicaText(leader), rate(reads), rate(writes),
+			output.Number(leader.GetStat().GetApproximateRows()), output.Size(leader.GetStat().GetApproximateSize()))
 	}
-	g.end()
+	g.Flush()
 	return linesOf(b.String())
 }
 

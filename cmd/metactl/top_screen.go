@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	"github.com/metasrv/metasrv/cmd/internal/cli"
+	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
 )
 
 // Control sequences of ECMA-48 and xterm.
@@ -18,13 +19,13 @@ const (
 // beginScreen switches to the alternate screen, unless the output is no terminal or is JSON. end
 // restores the terminal.
 func (a *app) beginScreen() (end func(), err error) {
-	if _, _, terminal := a.screen(topOptions{}); !terminal || a.format == formatJSON {
+	if _, _, terminal := a.screen(topOptions{}); !terminal || a.format == output.FormatJSON {
 		return func() {}, nil
 	}
-	if err := a.out.write(enterScreen); err != nil {
+	if err := a.out.Raw(enterScreen); err != nil {
 		return nil, err
 	}
-	return func() { _ = a.out.write(leaveScreen) }, nil
+	return func() { _ = a.out.Raw(leaveScreen) }, nil
 }
 
 // screen returns the size of the terminal. terminal is false if there is no terminal, or if the

@@ -1,4 +1,4 @@
-package main
+package output
 
 import (
 	"slices"
@@ -10,29 +10,29 @@ import (
 // columnGap is the space between two columns.
 const columnGap = 2
 
-// grid is a table. flush writes its rows. The columns of these rows are aligned, and also match the
-// earlier rows as far as they fit.
-type grid struct {
-	to     *printer
+// Grid is a text table with aligned columns. Rows of a later Flush keep the earlier column widths
+// if they fit.
+type Grid struct {
+	to     *Printer
 	rows   [][]string
 	widths []int
 }
 
-// newGrid returns a table. Without columns it has no header.
-func newGrid(to *printer, columns ...string) *grid {
-	g := &grid{to: to}
+// NewGrid returns a table. Without columns it has no header.
+func NewGrid(to *Printer, columns ...string) *Grid {
+	g := &Grid{to: to}
 	if len(columns) > 0 {
-		g.row(columns...)
+		g.Row(columns...)
 	}
 	return g
 }
 
-// row adds a row. It converts the cells to plain text.
-func (g *grid) row(cells ...string) {
+// Row adds a row. It converts the cells to plain text.
+func (g *Grid) Row(cells ...string) {
 	row := make([]string, len(cells))
 	for i, c := range cells {
 		if c == "" {
-			c = none
+			c = None
 		}
 		row[i] = cli.Plain(c)
 		if i == len(g.widths) {
@@ -45,8 +45,8 @@ func (g *grid) row(cells ...string) {
 	g.rows = append(g.rows, row)
 }
 
-// flush writes the rows that were added since the last flush.
-func (g *grid) flush() {
+// Flush writes the rows that were added since the last flush.
+func (g *Grid) Flush() {
 	var b strings.Builder
 	for _, row := range g.rows {
 		for i, cell := range row {
@@ -58,7 +58,5 @@ func (g *grid) flush() {
 		b.WriteByte('\n')
 	}
 	g.rows = slices.Delete(g.rows, 0, len(g.rows))
-	g.to.printf("%s", plainText(b.String()))
+	g.to.Printf("%s", Text(b.String()))
 }
-
-func (g *grid) end() { g.flush() }

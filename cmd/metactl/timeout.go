@@ -15,3 +15,10 @@ func stallContext(ctx context.Context, limit time.Duration) (_ context.Context, 
 		end(nil)
 	}
 }
+
+// withTimeout calls f with a context that ends after limit.
+func withTimeout[T any](ctx context.Context, limit time.Duration, f func(context.Context) (T, error)) (T, error) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	return f(ctx)
+}

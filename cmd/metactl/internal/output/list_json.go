@@ -1,4 +1,4 @@
-package main
+package output
 
 import (
 	"bytes"
@@ -14,8 +14,8 @@ import (
 
 // jsonPages writes pages as one JSON document, as if one answer had the whole list. If a page
 // fails, the document has no end, so that no program takes it for complete.
-type jsonPages[P listPage] struct {
-	to *printer
+type jsonPages[P Page] struct {
+	to *Printer
 	// headerLast means that the header is written after the entries. That is needed for several
 	// pages, because the header contains the greatest age of all pages.
 	headerLast bool
@@ -54,7 +54,7 @@ func (j *jsonPages[P]) write(page P) error {
 // begin writes the part of the document before the entries.
 func (j *jsonPages[P]) begin(first P) error {
 	j.headerLast = j.headerLast && first.GetNextPageToken() != ""
-	before, _, err := j.around(first)
+	before, _, err := j.otherFields(first)
 	if err != nil {
 		return err
 	}
@@ -72,9 +72,9 @@ func (j *jsonPages[P]) begin(first P) error {
 	return nil
 }
 
-// around returns the fields before and after the list, as an answer without pages would have them.
-// It also sets entries.
-func (j *jsonPages[P]) around(page P) (before, behind []jsonField, err error) {
+// otherFields returns the fields before and after the list, as an answer without pages would have
+// them. It also sets entries.
+func (j *jsonPages[P]) otherFields(page P) (before, after []jsonField, err error) {
 	from, all := page.ProtoReflect(), page.ProtoReflect().Descriptor().Fields()
 	rest := from.New()
 	for i := range all.Len() {
@@ -85,7 +85,7 @@ func (j *jsonPages[P]) around(page P) (before, behind []jsonField, err error) {
 			rest.Set(f, from.Get(f))
 		}
 	}
-	encoded, err := toJSON(rest.Interface())
+	encoded, err := ToJSON(rest.Interface())
 	if err != nil {
 		return nil, nil, err
 	}
@@ -100,18 +100,18 @@ func (j *jsonPages[P]) around(page P) (before, behind []jsonField, err error) {
 		case i < j.entries.Index():
 			before = append(before, jsonField{name, value})
 		default:
-			behind = append(behind, jsonField{name, value})
+			after = append(after, jsonField{name, value})
 		}
 	}
-	return before, behind, nil
+	return before, after, nil
 }
 
 func (j *jsonPages[P]) name(s string) { j.buf.WriteString("\n  " + strconv.Quote(s) + ": ") }
 
-// field writes a field, and then the text in behind.
-func (j *jsonPages[P]) field(f jsonField, behind string) error {
+// field writes a field, and then the text in after.
+func (j *jsonPages[P]) field(f jsonField, after string) error {
 	j.name(f.name)
-	return j.value(f.value, "  ", behind)
+	return j.value(f.value, "  ", after)
 }
 
 func (j *jsonPages[P]) entry(m proto.Message) (err error) {
@@ -127,33 +127,33 @@ func (j *jsonPages[P]) entry(m proto.Message) (err error) {
 }
 
 // value writes a value in the format of json.MarshalIndent.
-func (j *jsonPages[P]) value(encoded []byte, indent, behind string) error {
+func (j *jsonPages[P]) value(encoded []byte, indent, after string) error {
 	var safe bytes.Buffer
 	json.HTMLEscape(&safe, encoded)
 	if err := json.Indent(&j.buf, safe.Bytes(), indent, "  "); err != nil {
 		return err
 	}
-	j.buf.WriteString(behind)
+	j.buf.WriteString(after)
 	return nil
 }
 
 func (j *jsonPages[P]) end(last P, header *metasrvpb.ResponseHeader) error {
-	_, behind, err := j.around(last)
+	_, after, err := j.otherFields(last)
 	if err != nil {
 		return err
 	}
 	if j.headerLast {
-		encoded, err := toJSON(header)
+		encoded, err := ToJSON(header)
 		if err != nil {
 			return err
 		}
-		behind = append(behind, jsonField{headerName, encoded})
+		after = append(after, jsonField{headerName, encoded})
 	}
 	if j.written {
 		j.buf.WriteString("\n  ")
 	}
 	j.buf.WriteByte(']')
-	for _, f := range behind {
+	for _, f := range after {
 		j.buf.WriteByte(',')
 		if err := j.field(f, ""); err != nil {
 			return err
@@ -166,5 +166,5 @@ func (j *jsonPages[P]) end(last P, header *metasrvpb.ResponseHeader) error {
 // flush writes the collected text.
 func (j *jsonPages[P]) flush() error {
 	defer j.buf.Reset()
-	return j.to.write(j.buf.String())
+	return j.to.Raw(j.buf.String())
 }

@@ -1,0 +1,137 @@
+package output
+
+import (
+	"context"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+// Page is an answer with a part of a list.
+type Page interface {
+	proto.Message
+	GetHeader() *metasrvpb.ResponseHeader
+	GetNextPageToken() string
+}
+
+// List describes a list and how it is shown to people.
+type List[P Page] struct {
+	// Fetch returns the page for a token. The token of the first page is "".
+	Fetch func(ctx context.Context, token string) (P, error)
+	// Columns returns the header of a table for the entries of a page.
+	Columns func(page P) []string
+	// Rows adds the entries of a page to a table.
+	Rows func(g *Grid, page P)
+	// Empty, if set, is shown if there are no entries.
+	Empty string
+	// Header, if not nil, writes the text before the table, for the first page. With Header, a
+	// table without entries is omitted.
+	Header func(w *Printer, first P)
+	// Footer, if not nil, writes the text after the table, for the last page.
+	Footer func(w *Printer, last P)
+}
+
+// pageWriter writes the pages of a list in one output format.
+type pageWriter[P Page] interface {
+	write(page P) error
+	// end writes the text after the list. It gets the last page, and the header for the whole list.
+	end(last P, header *metasrvpb.ResponseHeader) error
+}
+
+// Show writes each page of the list as soon as it arrives. So the first lines appear early, and
+// memory use doesn't depend on the length of the list.
+func (l List[P]) Show(ctx context.Context, r Renderer) error {
+	var to pageWriter[P] = &tablePages[P]{List: l, r: r}
+	if r.Format == FormatJSON {
+		to = &jsonPages[P]{to: r.Out, headerLast: r.Stale}
+	}
+	var header *metasrvpb.ResponseHeader
+	var page P
+	for token, first := "", true; first || token != ""; first = false {
+		var err error
+		page, err = l.Fetch(ctx, token)
+		if err != nil && !first {
+			return &IncompleteError{err}
+		}
+		if err != nil {
+			return err
+		}
+		header = olderHeader(header, page.GetHeader())
+		if err := to.write(page); err != nil {
+			return err
+		}
+		token = page.GetNextPageToken()
+	}
+	return to.end(page, header)
+}
+
+// IncompleteError says that only the first part of a list was shown.
+type IncompleteError struct{ Err error }
+
+func (e *IncompleteError) Error() string { return "the list is not complete: " + e.Err.Error() }
+
+func (e *IncompleteError) Unwrap() error { return e.Err }
+
+// olderHeader returns the header of the last page, with the greatest age of all pages. If the age
+// of a page is unknown, the result has no age.
+func olderHeader(before, last *metasrvpb.ResponseHeader) *metasrvpb.ResponseHeader {
+	if before == nil || last == nil {
+		return last
+	}
+	last = proto.CloneOf(last)
+	if before.AgeMs == nil || last.AgeMs == nil {
+		last.AgeMs = nil
+	} else {
+		last.AgeMs = proto.Uint64(max(before.GetAgeMs(), last.GetAgeMs()))
+	}
+	return last
+}
+
+// tablePages writes pages as a table. A page with other columns than the previous page begins a new
+// table.
+type tablePages[P Page] struct {
+	List[P]
+	r       Renderer
+	grid    *Grid
+	columns []string
+	shown   bool
+}
+
+func (t *tablePages[P]) write(page P) error {
+	if t.grid == nil && t.Header != nil {
+		t.Header(t.r.Out, page)
+	}
+	columns := t.Columns(page)
+	begins := !slices.Equal(columns, t.columns)
+	if begins {
+		t.grid, t.columns = NewGrid(t.r.Out, columns...), columns
+	}
+	header := len(t.grid.rows)
+	if t.Rows(t.grid, page); len(t.grid.rows) > header {
+		if t.shown && begins || !t.shown && t.Header != nil {
+			t.r.Out.Printf("\n")
+		}
+		t.grid.Flush()
+		t.shown = true
+	}
+	return t.r.Out.err
+}
+
+func (t *tablePages[P]) end(last P, header *metasrvpb.ResponseHeader) error {
+	switch {
+	case t.shown, t.Header != nil:
+	case t.Empty != "":
+		t.r.Out.Printf("%s\n", t.Empty)
+	default:
+		t.grid.Flush()
+	}
+	if t.Footer != nil {
+		t.Footer(t.r.Out, last)
+	}
+	if t.r.Stale {
+		t.r.Err.Printf("%s\n", Staleness(header))
+	}
+	return t.r.Out.err
+}

@@ -1,0 +1,76 @@
+// Package output prints the results of metactl as text, tables or JSON. It escapes control
+// characters in text from the cluster. It knows no commands or flags, and opens no connections.
+package output
+
+import (
+	"encoding/json"
+	"fmt"
+	"math"
+	"time"
+
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
+
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+// The values of --output.
+const (
+	FormatTable = "table"
+	FormatJSON  = "json"
+	FormatCSV   = "csv"
+)
+
+// None is shown in a table cell without a value.
+const None = "-"
+
+// Renderer prints responses in one output format.
+type Renderer struct {
+	Out, Err *Printer
+	Format   string
+	// Stale is true if the responses come from stale reads, so that their age is shown.
+	Stale bool
+}
+
+// Show prints m as JSON, or calls tables to print it as text and tables. For the answer to a stale
+// read, it also prints the age.
+func (r Renderer) Show(m proto.Message, tables func(w *Printer)) error {
+	if resp, ok := m.(interface {
+		GetHeader() *metasrvpb.ResponseHeader
+	}); ok && r.Stale && r.Format != FormatJSON {
+		r.Err.Printf("%s\n", Staleness(resp.GetHeader()))
+	}
+	if r.Format == FormatJSON {
+		b, err := ToJSON(m)
+		if err != nil {
+			return err
+		}
+		return WriteJSON(r.Out, b)
+	}
+	return r.Out.Buffered(tables)
+}
+
+// Staleness describes how old the answer to a stale read may be.
+func Staleness(h *metasrvpb.ResponseHeader) string {
+	if h.AgeMs == nil {
+		return fmt.Sprintf("%s answered. It does not know how old its state is, because it has not reached a metasrv leader since its start", h.GetMember())
+	}
+	age := time.Duration(min(h.GetAgeMs(), math.MaxInt64/uint64(time.Millisecond))) * time.Millisecond
+	return fmt.Sprintf("%s answered. Its state may lack changes of the last %s", h.GetMember(), age)
+}
+
+// ToJSON returns the JSON format that protobuf defines. 64-bit integers are strings, and enums are
+// names. Fields with default values are included, so that a program always finds the same keys.
+func ToJSON(m proto.Message) (json.RawMessage, error) {
+	return protojson.MarshalOptions{EmitDefaultValues: true}.Marshal(m)
+}
+
+// WriteJSON writes v with indentation. The white space of protojson can't be used, because it
+// differs between builds on purpose.
+func WriteJSON(to *Printer, v any) error {
+	b, err := json.MarshalIndent(v, "", "  ")
+	if err != nil {
+		return fmt.Errorf("encode the answer: %w", err)
+	}
+	return to.Raw(string(b) + "\n")
+}

@@ -1,0 +1,41 @@
+package main
+
+import (
+	"context"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
+)
+
+// renderer returns the output streams and the output flags.
+func (a *app) renderer() output.Renderer {
+	return output.Renderer{Out: a.out, Err: a.err, Format: a.format, Stale: a.stale}
+}
+
+// show prints a response in the format that --output selects.
+func (a *app) show(m proto.Message, text func(w *output.Printer)) error {
+	return a.renderer().Show(m, text)
+}
+
+// showList prints a list page by page. --timeout limits each page, not the whole list.
+func showList[P output.Page](ctx context.Context, a *app, l output.List[P]) error {
+	fetch := l.Fetch
+	l.Fetch = func(ctx context.Context, token string) (P, error) {
+		return withTimeout(ctx, a.timeout, func(ctx context.Context) (P, error) { return fetch(ctx, token) })
+	}
+	return l.Show(ctx, a.renderer())
+}
+
+// pageLimit returns the largest number of entries for the page with a token. The first page is
+// small, so that it appears at once. The others are larger, because for each page the metasrv
+// leader must look at all nodes.
+func pageLimit(token string) uint32 {
+	if token == "" {
+		return 1000
+	}
+	return 5000
+}
+
+func millis(ms uint64) time.Duration { return time.Duration(ms) * time.Millisecond }
