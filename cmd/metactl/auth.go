@@ -15,8 +15,9 @@ import (
 func (a *app) authCommand() *cobra.Command {
 	status := &cobra.Command{
 		Use: "status", Args: noArgs(),
-		Short: "Show the security settings of each member, and whether authentication is required",
-		RunE:  func(cmd *cobra.Command, _ []string) error { return a.authStatus(cmd.Context()) },
+		Short:   "Show the security settings of each member, and whether authentication is required",
+		Example: "  metactl auth status",
+		RunE:    func(cmd *cobra.Command, _ []string) error { return a.authStatus(cmd.Context()) },
 	}
 	var off bool
 	require := &cobra.Command{
@@ -24,6 +25,7 @@ func (a *app) authCommand() *cobra.Command {
 		Short: "Keep members without --auth from serving clients",
 		Long: `Stores in the cluster that authentication is required. A member that runs without --auth then serves no client, and hands the
 metasrv leadership over. It still votes. Only an admin may call this, and the metasrv leader must run with --auth.`,
+		Example: "  metactl auth require",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.connected(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				resp, err := metasrvpb.NewAuthClient(c).RequireAuth(ctx, &metasrvpb.RequireAuthRequest{Required: new(!off)})

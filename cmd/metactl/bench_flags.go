@@ -35,13 +35,17 @@ func keyFlags(k *bench.KeySpace, f *pflag.FlagSet) {
 }
 
 func (a *app) benchPutCommand() *cobra.Command {
-	return a.benchWriteCommand("put", "Measure Store.Put: write random keys",
+	cmd := a.benchWriteCommand("put", "Measure Store.Put: write random keys",
 		"Measures Store.Put: writes random keys.", &bench.Write{})
+	cmd.Example = "  metactl bench put --clients 64 --duration 30s"
+	return cmd
 }
 
 func (a *app) benchTxnCommand() *cobra.Command {
-	return a.benchWriteCommand("txn", "Measure Store.Txn: compare, read and write random keys",
+	cmd := a.benchWriteCommand("txn", "Measure Store.Txn: compare, read and write random keys",
 		"Measures Store.Txn: each transaction writes a random key. If the key exists, the transaction also reads it.", &bench.Write{Txn: true})
+	cmd.Example = "  metactl bench txn --clients 64"
+	return cmd
 }
 
 func (a *app) benchWriteCommand(use, short, long string, w *bench.Write) *cobra.Command {
@@ -54,7 +58,7 @@ func (a *app) benchWriteCommand(use, short, long string, w *bench.Write) *cobra.
 
 func (a *app) benchRangeCommand() *cobra.Command {
 	r := &bench.Range{}
-	return a.benchCommandOf("range", "Measure Store.Range: read random keys",
+	cmd := a.benchCommandOf("range", "Measure Store.Range: read random keys",
 		"Measures Store.Range: writes all keys, and then reads random ones, one with each request.",
 		r, func(o *bench.Options, f *pflag.FlagSet) {
 			readFlags(o, f)
@@ -62,11 +66,13 @@ func (a *app) benchRangeCommand() *cobra.Command {
 			f.BoolVar(&r.Fill, "fill", true, "write the keys first; --fill=false reads keys that an earlier put --keep has left")
 			keepFlag(o, f)
 		})
+	cmd.Example = "  metactl bench range --read-level stale -o json"
+	return cmd
 }
 
 func (a *app) benchWatchCommand() *cobra.Command {
 	w := &bench.Watch{}
-	return a.benchCommandOf("watch", "Measure Store.Watch: how soon a change is seen",
+	cmd := a.benchCommandOf("watch", "Measure Store.Watch: how soon a change is seen",
 		"Measures Store.Watch: each client writes its own key, and waits until a watch of all keys has seen the change. The\n"+
 			"latency begins when the write is sent. Every watch gets every change.",
 		w, func(o *bench.Options, f *pflag.FlagSet) {
@@ -75,6 +81,8 @@ func (a *app) benchWatchCommand() *cobra.Command {
 			valueSizeFlag(&w.KeySpace, f)
 			keepFlag(o, f)
 		})
+	cmd.Example = "  metactl bench watch"
+	return cmd
 }
 
 func (a *app) benchRouteCommand() *cobra.Command {
@@ -91,12 +99,13 @@ func (a *app) benchRouteCommand() *cobra.Command {
 		r.Catalog, r.Schema, err = parseSchemaName(r.Name)
 		return err
 	}
+	cmd.Example = "  metactl bench route"
 	return cmd
 }
 
 func (a *app) benchTableCommand() *cobra.Command {
 	t := &bench.CreateTable{}
-	return a.benchCommandOf("create-table", "Measure the creation of tables",
+	cmd := a.benchCommandOf("create-table", "Measure the creation of tables",
 		"Measures the creation of tables: Router.Create reserves the regions, and Catalog.CommitTable makes the table visible.\n"+
 			"The command simulates datanodes, which store no rows. So it refuses a cluster with real datanodes.",
 		t, func(o *bench.Options, f *pflag.FlagSet) {
@@ -105,6 +114,8 @@ func (a *app) benchTableCommand() *cobra.Command {
 			f.Uint32Var(&t.Replicas, "replicas", 2, "`N` replicas of a region")
 			keepFlag(o, f)
 		})
+	cmd.Example = "  metactl bench create-table --count 1000"
+	return cmd
 }
 
 // creatingClients is the default number of clients that create the tables of bench heartbeat. The
@@ -114,7 +125,7 @@ const creatingClients = "4"
 
 func (a *app) benchHeartbeatCommand() *cobra.Command {
 	h := &bench.Heartbeat{Changed: 5}
-	return a.benchCommandOf("heartbeat", "Measure heartbeats: leases of many regions on many nodes",
+	cmd := a.benchCommandOf("heartbeat", "Measure heartbeats: leases of many regions on many nodes",
 		"Measures heartbeats. Simulated datanodes report their replicas, and keep the leases of the regions that they lead.\n"+
 			"Each uses the client library over its own connection, as real datanodes do. So the command refuses a cluster with\n"+
 			"real datanodes.\n\n"+
@@ -134,6 +145,8 @@ func (a *app) benchHeartbeatCommand() *cobra.Command {
 			clients.DefValue = creatingClients
 			_ = clients.Value.Set(creatingClients) // it is a number
 		})
+	cmd.Example = "  metactl bench heartbeat"
+	return cmd
 }
 
 // percent is a share of the replicas, written as 5 or 5%.

@@ -13,14 +13,16 @@ import (
 func (a *app) catalogCommand() *cobra.Command {
 	list := &cobra.Command{
 		Use: "list", Aliases: []string{"ls"}, Args: noArgs(),
-		Short: "List the catalogs",
+		Short:   "List the catalogs",
+		Example: "  metactl catalog list",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.attached(cmd.Context(), a.listCatalogs)
 		},
 	}
 	get := &cobra.Command{
 		Use: "get NAME", Args: args(cobra.ExactArgs(1), "the name of a catalog"),
-		Short: "Show one catalog",
+		Short:   "Show one catalog",
+		Example: "  metactl catalog get greptime",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.connected(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				return a.getCatalog(ctx, c, args[0])
@@ -66,7 +68,8 @@ func (a *app) schemaCommand() *cobra.Command {
 	catalog := ""
 	list := &cobra.Command{
 		Use: "list", Aliases: []string{"ls"}, Args: noArgs(),
-		Short: "List the schemas",
+		Short:   "List the schemas",
+		Example: "  metactl schema list",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.attached(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				return a.listSchemas(ctx, c, catalog)
@@ -76,7 +79,8 @@ func (a *app) schemaCommand() *cobra.Command {
 	list.Flags().StringVar(&catalog, "catalog", "", "`NAME` only schemas of this catalog")
 	get := &cobra.Command{
 		Use: "get NAME", Args: args(cobra.ExactArgs(1), "the name of a schema"),
-		Short: "Show one schema; NAME is catalog.schema or schema",
+		Short:   "Show one schema; NAME is catalog.schema or schema",
+		Example: "  metactl schema get public",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			catalog, schema, err := parseSchemaName(args[0])
 			if err != nil {

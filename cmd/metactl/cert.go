@@ -70,6 +70,7 @@ func (a *app) createCACommand() *cobra.Command {
 	c := &certFlags{app: a}
 	cmd := &cobra.Command{
 		Use: "create-ca", Args: noArgs(), Short: "Create the CA of a cluster: ca.crt and ca.key",
+		Example: "  metactl cert create-ca",
 		RunE: func(*cobra.Command, []string) error {
 			valid, err := c.valid()
 			if err != nil {
@@ -99,6 +100,7 @@ func (a *app) createMemberCommand() *cobra.Command {
 member, which are the hosts of --advertise-grpc-addr and --advertise-raft-addr. Loopback is always included.
 
 Clients get the IP address of the member if --grpc-addr has a name, so name both.`,
+		Example: "  metactl cert create-member m1 --host 10.0.0.1",
 		RunE: func(_ *cobra.Command, args []string) error {
 			earlier, err := c.earlier(args[0])
 			if err != nil {
@@ -137,6 +139,7 @@ for a datanode, its node id.
 
 Datanodes and frontends also serve others. With --host, they use the same certificate for that. Name the addresses at which
 others reach them. Loopback is always included.`,
+		Example: "  metactl cert create-client alice --role admin",
 		RunE: func(_ *cobra.Command, args []string) error {
 			earlier, err := c.earlier(args[0])
 			if err != nil {

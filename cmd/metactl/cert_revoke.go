@@ -29,6 +29,7 @@ CAs and members can't be revoked. If somebody else has the key of one, change th
      Replace ca.crt on all machines by a file with the old and the new ca.crt.
   2. Create all other certificates again with --dir new, and replace the old ones.
   3. Replace ca.crt on all machines by new/ca.crt.`,
+		Example: "  metactl cert revoke alice",
 		RunE: func(_ *cobra.Command, args []string) error {
 			var name string
 			if len(args) > 0 {

@@ -152,8 +152,6 @@ state, which may be older. That also works while the cluster has no metasrv lead
 	root.SetIn(a.in)
 	root.SetOut(a.out.Writer())
 	root.SetErr(a.err.Writer())
-	addExamples(root)
-	a.completeNames(root)
 	cli.Setup(root, noArgs())
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return usagef("%v", cli.FlagError(cmd, err)) })
 	a.prepare = func(cmd *cobra.Command) error {

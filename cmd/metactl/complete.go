@@ -25,41 +25,6 @@ const (
 // also returns the names that it has found before.
 type finder func(ctx context.Context, c *client.Client, with string) ([]cobra.Completion, error)
 
-// completeNames completes the first argument of commands and the flags that name an object of the
-// cluster.
-func (a *app) completeNames(root *cobra.Command) {
-	node, region, member := a.complete(nodesThatBegin), a.complete(regionsThatBegin), a.complete(membersThatBegin)
-	for path, f := range map[string]cobra.CompletionFunc{
-		"node get": node, "node load": node, "node drain": node, "node undrain": node, "node remove": node,
-		"region get": region, "region load": region, "region explain": region, "region migrate": region,
-		"region transfer-leader": region, "region add-replica": region, "region remove-replica": region,
-		"member promote": member, "member remove": member, "member update": member, "member transfer-leader": member,
-	} {
-		commandAt(root, path).ValidArgsFunction = f
-	}
-	for _, path := range []string{"region", "procedure", "decision"} {
-		for _, cmd := range commandAt(root, path).Commands() {
-			for _, flag := range []string{"node", "from", "to"} {
-				if cmd.Flags().Lookup(flag) != nil {
-					// It fails only if the flag doesn't exist.
-					_ = cmd.RegisterFlagCompletionFunc(flag, func(cmd *cobra.Command, _ []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
-						return node(cmd, nil, typed)
-					})
-				}
-			}
-		}
-	}
-}
-
-// commandAt returns the command with a path, such as "node get". There must be one.
-func commandAt(root *cobra.Command, path string) *cobra.Command {
-	cmd, rest, err := root.Find(strings.Fields(path))
-	if err != nil || len(rest) > 0 {
-		panic("there is no command " + path)
-	}
-	return cmd
-}
-
 // complete returns the completion of a first argument. It completes nothing if the cluster can't be
 // reached.
 func (a *app) complete(find finder) cobra.CompletionFunc {
@@ -72,6 +37,36 @@ func (a *app) complete(find finder) cobra.CompletionFunc {
 			})
 		}
 		return names, cobra.ShellCompDirectiveNoFileComp
+	}
+}
+
+// completeNodes completes the id of a node.
+func (a *app) completeNodes(cmd *cobra.Command, args []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
+	return a.complete(nodesThatBegin)(cmd, args, typed)
+}
+
+// completeRegions completes the id of a region.
+func (a *app) completeRegions(cmd *cobra.Command, args []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
+	return a.complete(regionsThatBegin)(cmd, args, typed)
+}
+
+// completeMembers completes the id of a member.
+func (a *app) completeMembers(cmd *cobra.Command, args []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
+	return a.complete(membersThatBegin)(cmd, args, typed)
+}
+
+// completeNodeFlags completes node ids for --node, --from and --to in the subcommands of a group.
+func (a *app) completeNodeFlags(group *cobra.Command) {
+	for _, cmd := range group.Commands() {
+		for _, flag := range []string{"node", "from", "to"} {
+			if cmd.Flags().Lookup(flag) == nil {
+				continue
+			}
+			// It fails only if the flag doesn't exist.
+			_ = cmd.RegisterFlagCompletionFunc(flag, func(cmd *cobra.Command, _ []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
+				return a.completeNodes(cmd, nil, typed)
+			})
+		}
 	}
 }
 

@@ -66,7 +66,8 @@ func inMilliseconds(d time.Duration) uint64 { return uint64(d.Milliseconds()) }
 func (a *app) configCommand() *cobra.Command {
 	get := &cobra.Command{
 		Use: "get", Args: noArgs(), Short: "Show the settings of the whole cluster",
-		RunE: func(cmd *cobra.Command, _ []string) error { return a.connected(cmd.Context(), a.showConfig) },
+		Example: "  metactl config get",
+		RunE:    func(cmd *cobra.Command, _ []string) error { return a.connected(cmd.Context(), a.showConfig) },
 	}
 	set := &cobra.Command{
 		Use: "set NAME VALUE", Args: args(cobra.ExactArgs(2), "a name and a value"),

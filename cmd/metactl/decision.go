@@ -26,6 +26,7 @@ func (a *app) decisionCommand(getenv func(string) string) *cobra.Command {
 		a.reviewCommand("reject", "Stop a decision that has not begun", getenv),
 		a.decisionReportCommand(getenv), a.decisionFollowCommand())
 	cmd.Aliases = []string{"decisions"}
+	a.completeNodeFlags(cmd)
 	return cmd
 }
 
@@ -138,6 +139,7 @@ The table compares how much the datanodes are used. 100% is the whole capacity. 
 MEASURED is what came of it. The spread says how unevenly all datanodes are used: 0 is even.
 
 INSTEAD has the best other changes. A gain of 90% means that the change would have gained 90% of what the decision gains.`,
+		Example: "  metactl decision get 12",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			id, err := parseDecision(args[0])
 			if err != nil {
@@ -324,6 +326,8 @@ func (a *app) regionExplainCommand() *cobra.Command {
 		Short: "Say why the replicas of a region are where they are",
 		Long: "Says why each replica of a region is on its datanode, what holds the region there, and which decisions metasrv has made about it.\n\n" +
 			"A decision in detail: metactl decision get ID",
+		Example:           "  metactl region explain 1024/0",
+		ValidArgsFunction: a.completeRegions,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			id, err := parseRegion(args[0])
 			if err != nil {

@@ -4,28 +4,39 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/spf13/cobra"
 )
 
 // Each command has an example, whose arguments and flags exist.
 func TestExamples(t *testing.T) {
-	root := patientApp(streams{}).command(func(string) string { return "" })
-	for _, path := range commandPaths(root) {
-		if path != "help" && commandAt(root, path).Example == "" {
+	newRoot := func() *cobra.Command { return patientApp(streams{}).command(func(string) string { return "" }) }
+	quoted := regexp.MustCompile(`'[^']*'|"[^"]*"`)
+	for _, path := range commandPaths(newRoot()) {
+		// The command line ends at a pipe, a redirection or a comment.
+		line := regexp.MustCompile(`metactl ` + path + `([^|<>#\\\n]*)`)
+		examples := line.FindAllStringSubmatch(quoted.ReplaceAllString(commandAt(newRoot(), path).Example, "text"), -1)
+		if path != "help" && len(examples) == 0 {
 			t.Errorf("metactl %s has no example", path)
 		}
-	}
-	quoted := regexp.MustCompile(`'[^']*'`)
-	for path, example := range examples {
-		args := strings.Fields(quoted.ReplaceAllString(example, "text"))[1:]
-		cmd, args, err := root.Find(args)
-		if err == nil {
-			err = cmd.ParseFlags(args)
-		}
-		if err == nil {
-			err = cmd.ValidateArgs(cmd.Flags().Args())
-		}
-		if err != nil || cmd != commandAt(root, path) {
-			t.Errorf("%s: %v", example, err)
+		for _, example := range examples {
+			cmd := commandAt(newRoot(), path)
+			err := cmd.ParseFlags(strings.Fields(example[1]))
+			if err == nil {
+				err = cmd.ValidateArgs(cmd.Flags().Args())
+			}
+			if err != nil {
+				t.Errorf("%s: %v", example[0], err)
+			}
 		}
 	}
+}
+
+// commandAt returns the command with a path, such as "node get". There must be one.
+func commandAt(root *cobra.Command, path string) *cobra.Command {
+	cmd, rest, err := root.Find(strings.Fields(path))
+	if err != nil || len(rest) > 0 {
+		panic("there is no command " + path)
+	}
+	return cmd
 }

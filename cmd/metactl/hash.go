@@ -21,7 +21,8 @@ is none, it takes the index that most have. Members compare their states every 1
 majority has another state.
 
 Fails if two members of the same release differ, or if a member doesn't answer or can't be compared yet.`,
-		RunE: func(cmd *cobra.Command, _ []string) error { return a.hash(cmd.Context()) },
+		Example: "  metactl hash",
+		RunE:    func(cmd *cobra.Command, _ []string) error { return a.hash(cmd.Context()) },
 	}
 }
 

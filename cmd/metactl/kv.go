@@ -108,7 +108,8 @@ func (a *app) kvPutCommand() *cobra.Command {
 	req := &metasrvpb.PutRequest{}
 	cmd := &cobra.Command{
 		Use: "put KEY [VALUE]", Args: args(cobra.RangeArgs(1, 2), "a key and a value"),
-		Short: "Write a key; without VALUE, read the value from standard input",
+		Short:   "Write a key; without VALUE, read the value from standard input",
+		Example: "  metactl kv put config/retention 30d",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			req.Key = []byte(args[0])
 			if len(args) == 2 {
@@ -157,7 +158,8 @@ func (a *app) kvDelCommand() *cobra.Command {
 	req := &metasrvpb.DeleteRangeRequest{}
 	cmd := &cobra.Command{
 		Use: "del KEY [END]", Aliases: []string{"delete", "rm"}, Args: keyArgs(),
-		Short: "Delete keys, and print their number",
+		Short:   "Delete keys, and print their number",
+		Example: "  metactl kv del config/retention --prev-kv",
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			if req.Key, req.RangeEnd, err = r.keys(args); err != nil {
 				return err
@@ -193,6 +195,7 @@ func (a *app) kvWatchCommand() *cobra.Command {
 
 The watch goes on at other members where one fails, and shows each change once and in order. A revision that the
 cluster no longer remembers is answered with what there is now, each pair as PRESENT.`,
+		Example: "  metactl kv watch config/ --prefix",
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			if req.Key, req.RangeEnd, err = r.keys(args); err != nil {
 				return err

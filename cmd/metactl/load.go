@@ -60,8 +60,10 @@ func (a *app) nodeLoadCommand() *cobra.Command {
 	var past pastFlags
 	return past.add(&cobra.Command{
 		Use: "load ID", Args: args(cobra.ExactArgs(1), "the id of a node"),
-		Short: "Show the past load of a datanode, and a forecast",
-		Long:  "Shows the load of a datanode in the last hour and the last week, and a forecast.\n\n" + loadTerms,
+		Short:             "Show the past load of a datanode, and a forecast",
+		Long:              "Shows the load of a datanode in the last hour and the last week, and a forecast.\n\n" + loadTerms,
+		Example:           "  metactl node load 3",
+		ValidArgsFunction: a.completeNodes,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			id, err := parseNode(args[0])
 			if err != nil {
@@ -78,8 +80,10 @@ func (a *app) regionLoadCommand() *cobra.Command {
 	var past pastFlags
 	return past.add(&cobra.Command{
 		Use: "load REGION", Args: args(cobra.ExactArgs(1), oneRegion),
-		Short: "Show the past load of a region, and a forecast",
-		Long:  "Shows the load of a region in the last four days, and a forecast.\n\n" + loadTerms,
+		Short:             "Show the past load of a region, and a forecast",
+		Long:              "Shows the load of a region in the last four days, and a forecast.\n\n" + loadTerms,
+		Example:           "  metactl region load 1024/0",
+		ValidArgsFunction: a.completeRegions,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			id, err := parseRegion(args[0])
 			if err != nil {
@@ -99,6 +103,7 @@ func (a *app) tableLoadCommand() *cobra.Command {
 			return a.showLoad(ctx, c, &metasrvpb.GetLoadRequest{Subject: &metasrvpb.GetLoadRequest_TableName{TableName: toProto(name)}}, past)
 		})
 	cmd.Long = "Shows the load of all regions of a table in the last four days, and a forecast.\n\n" + loadTerms
+	cmd.Example = "  metactl table load cpu"
 	return past.add(cmd)
 }
 

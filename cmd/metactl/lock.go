@@ -18,6 +18,7 @@ const listedNames = 1000
 
 func (a *app) lockCommand() *cobra.Command {
 	list := a.claimsCommand("List locks with their holders, and who waits for them", false)
+	list.Example = "  metactl lock list"
 	release := &cobra.Command{
 		Use: "break NAME", Args: args(cobra.ExactArgs(1), "the name of a lock"),
 		Short: "Take a lock away from its holder",
@@ -26,6 +27,7 @@ the lock. With --auth, this needs the role operator, unless you own the holder.
 
 The former holder may not notice at once, and may go on as if it had the lock. So the resource behind the lock must refuse
 the lower fencing token. A holder that has failed loses its locks automatically, after its time to live.`,
+		Example: "  metactl lock break backup",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.connected(cmd.Context(), func(ctx context.Context, c *client.Client) error { return a.breakLock(ctx, c, args[0]) })
 		},
@@ -34,7 +36,9 @@ the lower fencing token. A holder that has failed loses its locks automatically,
 }
 
 func (a *app) electionCommand() *cobra.Command {
-	return group("election", "Elections among clients", a.claimsCommand("List elections with their winners, and the other candidates", true))
+	list := a.claimsCommand("List elections with their winners, and the other candidates", true)
+	list.Example = "  metactl election list"
+	return group("election", "Elections among clients", list)
 }
 
 func (a *app) claimsCommand(short string, elections bool) *cobra.Command {

@@ -29,7 +29,8 @@ operators start go on. If maintenance mode is on already, the command changes th
 	}
 	off := &cobra.Command{
 		Use: "off", Args: noArgs(), Short: "Resume automatic failover and repair",
-		Long: "Ends maintenance mode. Regions of datanodes that have failed meanwhile are given to other datanodes at once.",
+		Long:    "Ends maintenance mode. Regions of datanodes that have failed meanwhile are given to other datanodes at once.",
+		Example: "  metactl maintenance off",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.configure(cmd.Context(), &metasrvpb.ConfigureRequest{Change: &metasrvpb.ConfigureRequest_EndMaintenance{
 				EndMaintenance: &metasrvpb.EndMaintenance{},
@@ -38,7 +39,8 @@ operators start go on. If maintenance mode is on already, the command changes th
 	}
 	status := &cobra.Command{
 		Use: "status", Args: noArgs(), Short: "Show whether failover and repair work, and why not",
-		RunE: func(cmd *cobra.Command, _ []string) error { return a.connected(cmd.Context(), a.maintenanceStatus) },
+		Example: "  metactl maintenance status",
+		RunE:    func(cmd *cobra.Command, _ []string) error { return a.connected(cmd.Context(), a.maintenanceStatus) },
 	}
 	return group("maintenance", "Maintenance mode, in which failover and repair are off", on, off, status)
 }

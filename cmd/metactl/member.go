@@ -14,7 +14,8 @@ import (
 func (a *app) memberCommand() *cobra.Command {
 	list := &cobra.Command{
 		Use: "list", Aliases: []string{"ls"}, Args: noArgs(),
-		Short: "List the members of the cluster",
+		Short:   "List the members of the cluster",
+		Example: "  metactl member list",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.connected(cmd.Context(), a.listMembers)
 		},

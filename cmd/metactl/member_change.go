@@ -52,6 +52,7 @@ The id of a removed member can't be used again. Adding a member twice changes no
 	cmd.Flags().StringVar(&req.RaftAddr, "raft-addr", "", "`HOST:PORT` address at which the other members reach it (required)")
 	cmd.Flags().BoolVar(&req.Promote, "promote", false, "make it a voter as soon as it has caught up")
 	cmd.Flags().Uint64Var(&req.ConfigurationIndex, "at", 0, atHelp)
+	cmd.Example = "  metactl member add m4 --raft-addr 10.0.0.4:3003"
 	return cmd
 }
 
@@ -76,6 +77,8 @@ func (a *app) memberPromoteCommand() *cobra.Command {
 			})
 		})
 	cmd.Flags().Uint64Var(&req.ConfigurationIndex, "at", 0, atHelp)
+	cmd.Example = "  metactl member promote m4"
+	cmd.ValidArgsFunction = a.completeMembers
 	return cmd
 }
 
@@ -115,6 +118,8 @@ A metasrv leader hands over before it is removed. If a majority is lost already,
 	cmd.Flags().BoolVar(&req.Force, "force", false, "don't check whether enough of the remaining voters answer")
 	cmd.Flags().BoolVar(&req.Shrink, "shrink", false, "allow that fewer than three voters remain")
 	cmd.Flags().Uint64Var(&req.ConfigurationIndex, "at", 0, atHelp)
+	cmd.Example = "  metactl member remove m2"
+	cmd.ValidArgsFunction = a.completeMembers
 	return cmd
 }
 
@@ -162,6 +167,8 @@ func (a *app) memberUpdateCommand() *cobra.Command {
 		})
 	cmd.Flags().StringVar(&req.RaftAddr, "raft-addr", "", "`HOST:PORT` new address (required)")
 	cmd.Flags().Uint64Var(&req.ConfigurationIndex, "at", 0, atHelp)
+	cmd.Example = "  metactl member update m2 --raft-addr m2.example.org:3003"
+	cmd.ValidArgsFunction = a.completeMembers
 	return cmd
 }
 
@@ -173,6 +180,8 @@ func (a *app) memberTransferCommand() *cobra.Command {
 request on, so the command also works while the client port of the leader hangs.
 
 A working member with a higher --leader-priority takes the leadership back after some seconds.`,
+		Example:           "  metactl member transfer-leader m3",
+		ValidArgsFunction: a.completeMembers,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			req := &metasrvpb.TransferLeadershipRequest{}
 			if len(args) == 1 {

@@ -19,7 +19,8 @@ func (a *app) nodeCommand() *cobra.Command {
 	role := ""
 	list := &cobra.Command{
 		Use: "list", Aliases: []string{"ls"}, Args: noArgs(),
-		Short: "List datanodes and frontends with their state and load",
+		Short:   "List datanodes and frontends with their state and load",
+		Example: "  metactl node list --role datanode",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			want, err := parseRole(role)
 			if err != nil {
@@ -33,7 +34,9 @@ func (a *app) nodeCommand() *cobra.Command {
 	list.Flags().StringVar(&role, "role", "", "`ROLE` only nodes with this role: datanode or frontend")
 	get := &cobra.Command{
 		Use: "get ID", Args: args(cobra.ExactArgs(1), "the id of a node"),
-		Short: "Show one node",
+		Short:             "Show one node",
+		Example:           "  metactl node get 3",
+		ValidArgsFunction: a.completeNodes,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			id, err := strconv.ParseUint(args[0], 10, 64)
 			if err != nil {

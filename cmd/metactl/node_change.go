@@ -21,7 +21,10 @@ func parseNode(s string) (uint64, error) {
 
 // onNode returns a command that starts a procedure on one node.
 func (a *app) onNode(use, short, long string, set func(node uint64, req *metasrvpb.StartProcedureRequest)) *cobra.Command {
-	cmd := &cobra.Command{Use: use + " ID", Args: args(cobra.ExactArgs(1), "the id of a node"), Short: short, Long: long}
+	cmd := &cobra.Command{
+		Use: use + " ID", Args: args(cobra.ExactArgs(1), "the id of a node"), Short: short, Long: long,
+		ValidArgsFunction: a.completeNodes,
+	}
 	return a.startCommand(cmd, func(args []string) (*metasrvpb.StartProcedureRequest, error) {
 		id, err := parseNode(args[0])
 		if err != nil {
@@ -49,6 +52,7 @@ Afterwards, the node stays drained. "metactl node remove" forgets it, and "metac
 		}
 		return run(cmd, args)
 	}
+	cmd.Example = "  metactl node drain 3 --reason 'new disk' --wait"
 	return cmd
 }
 
@@ -71,8 +75,10 @@ func (a *app) warnOfDeadNode(ctx context.Context, id uint64) {
 func (a *app) nodeUndrainCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "undrain ID", Args: args(cobra.ExactArgs(1), "the id of a node"),
-		Short: "Let a node have replicas again",
-		Long:  "Lets a node have replicas again, and ends its drain. Moved replicas stay at their new place.",
+		Short:             "Let a node have replicas again",
+		Long:              "Lets a node have replicas again, and ends its drain. Moved replicas stay at their new place.",
+		Example:           "  metactl node undrain 3",
+		ValidArgsFunction: a.completeNodes,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			id, err := parseNode(args[0])
 			if err != nil {
@@ -103,6 +109,7 @@ disk is lost for ever, add --accept-data-loss, and drop or restore the tables th
 		})
 	cmd.Flags().BoolVar(&r.Force, "force", false, "remove a node that is down and not drained")
 	cmd.Flags().BoolVar(&r.AcceptDataLoss, "accept-data-loss", false, "with --force: remove it even if it has the last in-sync replica of a region")
+	cmd.Example = "  metactl node remove 3"
 	return cmd
 }
 
@@ -114,6 +121,7 @@ func (a *app) tableSetReplicasCommand() *cobra.Command {
 		Short:             "Change how many replicas the regions of a table have",
 		Long: `Changes how many replicas each region of a table has, including the region leader. Replicas are added on other nodes, or removed.
 The region leader is never removed.`,
+		Example: "  metactl table set-replicas cpu 3",
 	}
 	return a.startCommand(cmd, func(args []string) (*metasrvpb.StartProcedureRequest, error) {
 		name, err := a.tableNamed(args[0])

@@ -19,7 +19,8 @@ func (a *app) groupCommand() *cobra.Command {
 		Short: "List groups with their writers",
 		Long: `Lists groups of datanodes that replicate among themselves. One node of a group is the writer, and has a lease. The others are
 read-only. A * marks nodes that have all acknowledged writes. Only one of them can take over from the writer.`,
-		RunE: func(cmd *cobra.Command, _ []string) error { return a.attached(cmd.Context(), a.listGroups) },
+		Example: "  metactl group list",
+		RunE:    func(cmd *cobra.Command, _ []string) error { return a.attached(cmd.Context(), a.listGroups) },
 	}
 	loseWrites := false
 	elect := &cobra.Command{
@@ -27,6 +28,7 @@ read-only. A * marks nodes that have all acknowledged writes. Only one of them c
 		Short: "Make another node the writer of a group",
 		Long: `Makes another node the writer of a group. Before that, the present writer stops, or its lease ends. If the other node can't take
 over, the present writer goes on. If a writer fails, metasrv elects another one automatically.`,
+		Example: "  metactl group elect shard-1 5",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			id, err := strconv.ParseUint(args[1], 10, 64)
 			if err != nil {

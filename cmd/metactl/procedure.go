@@ -23,6 +23,7 @@ func (a *app) procedureCommand() *cobra.Command {
 	cmd := group("procedure", "Changes in several steps: migrations, drains, removals",
 		a.procedureListCommand(), a.procedureGetCommand(), a.procedureCancelCommand())
 	cmd.Aliases = []string{"procedures"}
+	a.completeNodeFlags(cmd)
 	return cmd
 }
 
@@ -34,6 +35,7 @@ func (a *app) procedureListCommand() *cobra.Command {
 		Short: "List running procedures",
 		Long: "Lists running procedures. With --all, it also lists the last 1,000 that have ended.\n\n" +
 			"EXPECTED is an estimate of when the procedure ends.",
+		Example: "  metactl procedure list --all",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if region != "" {
 				id, err := parseRegion(region)
@@ -140,7 +142,8 @@ func (a *app) procedureGetCommand() *cobra.Command {
 	wait := false
 	cmd := &cobra.Command{
 		Use: "get ID", Args: args(cobra.ExactArgs(1), "the id of a procedure"),
-		Short: "Show the progress and the problems of a procedure",
+		Short:   "Show the progress and the problems of a procedure",
+		Example: "  metactl procedure get 5 --wait",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			id, err := parseProcedure(args[0])
 			if err != nil {
@@ -213,6 +216,7 @@ func (a *app) procedureCancelCommand() *cobra.Command {
 parts of the procedure are cancelled too. Parts that have ended are not undone.
 
 As soon as a region has its new leader, the procedure can't be undone. It then ends within seconds.`,
+		Example: "  metactl procedure cancel 5",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			id, err := parseProcedure(args[0])
 			if err != nil {

@@ -19,6 +19,7 @@ import (
 func (a *app) quarantineCommand() *cobra.Command {
 	show := &cobra.Command{
 		Use: "show", Args: noArgs(), Short: "Show what became of each table after a restore, and what waits",
+		Example: "  metactl quarantine show",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			a.extendTimeout(cmd)
 			return a.attached(cmd.Context(), a.showQuarantine)
@@ -46,6 +47,7 @@ datanodes keep the replicas of unknown tables.
 
 --accept-data-loss ends the waiting, also after the quarantine. The newest reported replica of each region then leads, and the
 replicas of unknown tables are dropped. That can't be undone or interrupted, so look at "metactl quarantine show" first.`,
+		Example: "  metactl quarantine end 4830896148323016013",
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			if req.ClusterId, err = strconv.ParseUint(args[0], 10, 64); err != nil || req.ClusterId == 0 {
 				return usagef("%q is not the id of a cluster, which is a number", args[0])

@@ -24,6 +24,7 @@ func (a *app) regionCommand() *cobra.Command {
 		ValidArgsFunction: a.completeTables,
 		Short:             "List the regions of one table, or of all, with their replicas",
 		Long:              "Lists the regions of one table, or of all, with their replicas.\n\n" + regionTerms,
+		Example:           "  metactl region list --problem",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 1 {
 				name, err := a.tableNamed(args[0])
@@ -53,6 +54,7 @@ func (a *app) regionCommand() *cobra.Command {
 	cmd := group("region", "Regions, the parts of tables", list, a.regionGetCommand(), a.regionLoadCommand(), a.regionExplainCommand(), a.regionMigrateCommand(), a.regionTransferCommand(),
 		a.regionAddReplicaCommand(), a.regionRemoveReplicaCommand())
 	cmd.Aliases = []string{"regions"}
+	a.completeNodeFlags(cmd)
 	return cmd
 }
 

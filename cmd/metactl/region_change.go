@@ -37,8 +37,10 @@ func parseRegion(s string) (uint64, error) {
 func (a *app) regionGetCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "get REGION", Args: args(cobra.ExactArgs(1), oneRegion),
-		Short: "Show one region with its replicas, problems and procedures",
-		Long:  "Shows one region with its replicas.\n\n" + regionTerms,
+		Short:             "Show one region with its replicas, problems and procedures",
+		Long:              "Shows one region with its replicas.\n\n" + regionTerms,
+		Example:           "  metactl region get 1024/0",
+		ValidArgsFunction: a.completeRegions,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			id, err := parseRegion(args[0])
 			if err != nil {
@@ -89,7 +91,10 @@ func regionDetails(w *output.Printer, resp *metasrvpb.GetRegionResponse) {
 
 // onRegion returns a command that starts a procedure on one region.
 func (a *app) onRegion(use, short, long string, set func(region uint64, req *metasrvpb.StartProcedureRequest)) *cobra.Command {
-	cmd := &cobra.Command{Use: use + " REGION", Args: args(cobra.ExactArgs(1), oneRegion), Short: short, Long: long}
+	cmd := &cobra.Command{
+		Use: use + " REGION", Args: args(cobra.ExactArgs(1), oneRegion), Short: short, Long: long,
+		ValidArgsFunction: a.completeRegions,
+	}
 	return a.startCommand(cmd, func(args []string) (*metasrvpb.StartProcedureRequest, error) {
 		id, err := parseRegion(args[0])
 		if err != nil {
@@ -112,6 +117,7 @@ the old one, which is then removed. Until the new replica leads the region, "met
 		})
 	cmd.Flags().Uint64Var(&m.FromNodeId, "from", 0, "`ID` node that has the replica; default: the node of the region leader")
 	cmd.Flags().Uint64Var(&m.ToNodeId, "to", 0, "`ID` node that gets the replica; default: the best one")
+	cmd.Example = "  metactl region migrate 1024/0 --from 1 --to 3"
 	return cmd
 }
 
@@ -124,6 +130,7 @@ func (a *app) regionTransferCommand() *cobra.Command {
 			req.Procedure = &metasrvpb.StartProcedureRequest_TransferRegionLeader{TransferRegionLeader: t}
 		})
 	cmd.Flags().Uint64Var(&t.ToNodeId, "to", 0, "`ID` node of the new leader; default: the best one")
+	cmd.Example = "  metactl region transfer-leader 1024/0 --to 2"
 	return cmd
 }
 
@@ -136,6 +143,7 @@ func (a *app) regionAddReplicaCommand() *cobra.Command {
 			req.Procedure = &metasrvpb.StartProcedureRequest_AddRegionReplica{AddRegionReplica: r}
 		})
 	cmd.Flags().Uint64Var(&r.NodeId, "node", 0, "`ID` node that gets the replica; default: the best one")
+	cmd.Example = "  metactl region add-replica 1024/0 --node 4"
 	return cmd
 }
 
@@ -155,5 +163,6 @@ func (a *app) regionRemoveReplicaCommand() *cobra.Command {
 		}
 		return run(cmd, args)
 	}
+	cmd.Example = "  metactl region remove-replica 1024/0 --node 4"
 	return cmd
 }

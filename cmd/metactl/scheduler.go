@@ -56,6 +56,7 @@ func (a *app) schedulerStatusCommand() *cobra.Command {
 
 PLANNED is when the policy has last looked for changes, and WANTED is how many it found. The other numbers are decisions:
 PROPOSED ones wait for a review, and WAITING ones for the limits.`,
+		Example: "  metactl scheduler status",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.connected(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				resp, err := c.Scheduler().GetScheduler(ctx, &metasrvpb.GetSchedulerRequest{Header: a.header()})

@@ -19,11 +19,13 @@ import (
 func (a *app) schedulerRuleCommand() *cobra.Command {
 	list := &cobra.Command{
 		Use: "list", Aliases: []string{"ls"}, Args: noArgs(), Short: "List the placement rules",
-		RunE: func(cmd *cobra.Command, _ []string) error { return a.listRules(cmd.Context()) },
+		Example: "  metactl scheduler rule list",
+		RunE:    func(cmd *cobra.Command, _ []string) error { return a.listRules(cmd.Context()) },
 	}
 	remove := &cobra.Command{
 		Use: "remove NAME", Args: args(cobra.ExactArgs(1), "the name of a rule"),
-		Short: "Remove a placement rule",
+		Short:   "Remove a placement rule",
+		Example: "  metactl scheduler rule remove near-writers",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.configureScheduler(cmd.Context(), &metasrvpb.ConfigureSchedulerRequest{
 				Change: &metasrvpb.ConfigureSchedulerRequest_RemoveRule{RemoveRule: args[0]},

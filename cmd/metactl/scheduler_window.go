@@ -35,7 +35,8 @@ Times are in UTC. If the end is not after the begin, the window ends on the next
 	}
 	clear := &cobra.Command{
 		Use: "clear", Args: noArgs(), Short: "Remove all windows, so that changes begin at any time",
-		RunE: func(cmd *cobra.Command, _ []string) error { return set(cmd, &metasrvpb.TimeWindows{}) },
+		Example: "  metactl scheduler window clear",
+		RunE:    func(cmd *cobra.Command, _ []string) error { return set(cmd, &metasrvpb.TimeWindows{}) },
 	}
 	return group("window", "When metasrv may begin changes", add, clear)
 }

@@ -15,7 +15,8 @@ func (a *app) sessionCommand() *cobra.Command {
 	limit := uint32(100)
 	list := &cobra.Command{
 		Use: "list", Aliases: []string{"ls"}, Args: noArgs(),
-		Short: "List open sessions, and when they expire",
+		Short:   "List open sessions, and when they expire",
+		Example: "  metactl session list",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.attached(cmd.Context(), func(ctx context.Context, c *client.Client) error { return a.listSessions(ctx, c, limit) })
 		},
@@ -28,6 +29,7 @@ func (a *app) sessionCommand() *cobra.Command {
 
 A client whose session was forgotten opens another one by itself. Requests that were under way for longer end with
 OUTCOME_UNKNOWN, so the time must outlast their retries. A shorter time counts when the longer one before it has passed.`,
+		Example: "  metactl session ttl 24h",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			d, err := time.ParseDuration(args[0])
 			if err != nil || d <= 0 {

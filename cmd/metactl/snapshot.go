@@ -34,6 +34,7 @@ is complete, durable and verified. On a terminal, the command asks before it rep
 part of the data.
 
 With - as FILE, the snapshot goes to the standard output, and is verified on its way. Keep the output only if the exit code is 0.`,
+		Example: "  metactl snapshot save before-upgrade.snap",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if args[0] == "-" {
 				return a.streamSnapshot(cmd.Context())
@@ -52,10 +53,12 @@ With - as FILE, the snapshot goes to the standard output, and is verified on its
 	save.Flags().BoolVarP(&yes, "yes", "y", false, "don't ask before an existing file is replaced")
 	inspect := &cobra.Command{
 		Use: "inspect FILE", Args: one, Short: "Show the contents of a snapshot",
-		RunE: func(_ *cobra.Command, args []string) error { return a.inspectSnapshot(args[0]) },
+		Example: "  metactl snapshot inspect before-upgrade.snap",
+		RunE:    func(_ *cobra.Command, args []string) error { return a.inspectSnapshot(args[0]) },
 	}
 	verify := &cobra.Command{
 		Use: "verify FILE", Args: one, Short: "Read a whole snapshot, and check its checksum",
+		Example: "  metactl snapshot verify before-upgrade.snap",
 		RunE: func(_ *cobra.Command, args []string) error {
 			s, err := readSnapshot(args[0])
 			if err != nil {

@@ -37,6 +37,7 @@ With --wait, it asks again until the cluster is healthy or the time is up. Then 
 
 RCU/s and WCU/s are the load of all nodes, in read and write capacity units per second. One RCU is a read of up to 4 KB, and one
 WCU is a write of up to 1 KB.`,
+		Example: "  metactl status --endpoints 10.0.0.1:3002,10.0.0.2:3002",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if wait < 0 {
 				return usagef("--wait is %v; it must not be negative", wait)

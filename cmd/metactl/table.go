@@ -18,7 +18,7 @@ import (
 func (a *app) tableCommand() *cobra.Command {
 	cmd := group("table", "Tables and their routes",
 		a.tableListCommand(),
-		a.onTable("get NAME", "Show one table with its columns", a.getTable),
+		a.tableGetCommand(),
 		a.tableRouteCommand(), a.tableLoadCommand(),
 		a.tableDropCommand(), a.tableSetReplicasCommand())
 	cmd.Aliases = []string{"tables"}
@@ -29,7 +29,8 @@ func (a *app) tableListCommand() *cobra.Command {
 	req := &metasrvpb.ListTablesRequest{}
 	list := &cobra.Command{
 		Use: "list", Aliases: []string{"ls"}, Args: noArgs(),
-		Short: "List the tables",
+		Short:   "List the tables",
+		Example: "  metactl table list -o json",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if req.SchemaName != "" && req.CatalogName == "" {
 				req.CatalogName = defaultCatalog
@@ -66,9 +67,16 @@ func (a *app) onTable(
 	}
 }
 
+func (a *app) tableGetCommand() *cobra.Command {
+	cmd := a.onTable("get NAME", "Show one table with its columns", a.getTable)
+	cmd.Example = "  metactl table get cpu"
+	return cmd
+}
+
 func (a *app) tableRouteCommand() *cobra.Command {
 	cmd := a.onTable("route NAME", "Show where a table's regions are", a.routeTable)
 	cmd.Long = "Shows which rows each region of a table has, and which nodes have its replicas.\n\n" + regionTerms
+	cmd.Example = "  metactl table route greptime.public.cpu"
 	return cmd
 }
 
@@ -236,6 +244,7 @@ func (a *app) tableDropCommand() *cobra.Command {
 	cmd.Long = "Drops a table with its data. That can't be undone. When the command returns, the name of the table is free. The\n" +
 		"datanodes delete the data afterwards."
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "don't ask")
+	cmd.Example = "  metactl table drop cpu"
 	return cmd
 }
 

@@ -16,15 +16,17 @@ import (
 func (a *app) tokenCommand() *cobra.Command {
 	list := &cobra.Command{
 		Use: "list", Aliases: []string{"ls"}, Args: noArgs(),
-		Short: "List tokens with their roles, and when they expire",
-		RunE:  func(cmd *cobra.Command, _ []string) error { return a.connected(cmd.Context(), a.listTokens) },
+		Short:   "List tokens with their roles, and when they expire",
+		Example: "  metactl token list",
+		RunE:    func(cmd *cobra.Command, _ []string) error { return a.connected(cmd.Context(), a.listTokens) },
 	}
 	confirm := &cobra.Command{
 		Use: "confirm", Args: noArgs(),
 		Short: "Confirm the tokens of a restored state",
 		Long: `A restored or recovered state has the tokens of its time, also tokens that were revoked later. "metactl status" has a notice
 until each of them is revoked or confirmed. Look at "metactl token list" first, and revoke again what was revoked.`,
-		RunE: func(cmd *cobra.Command, _ []string) error { return a.connected(cmd.Context(), a.confirmTokens) },
+		Example: "  metactl token confirm",
+		RunE:    func(cmd *cobra.Command, _ []string) error { return a.connected(cmd.Context(), a.confirmTokens) },
 	}
 	return group("token", "Tokens of callers, and their roles", a.tokenCreateCommand(), list, a.tokenRevokeCommand(), confirm)
 }

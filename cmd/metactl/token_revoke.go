@@ -22,6 +22,7 @@ func (a *app) tokenRevokeCommand() *cobra.Command {
 has lost the metasrv leader accepts the token until they are in contact again.
 
 On a terminal, the command asks before it revokes the last token of an admin.`,
+		Example: "  metactl token revoke ann",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			name := args[0]
 			if !yes {
