@@ -1,0 +1,99 @@
+package main
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"strings"
+
+	"github.com/metasrv/metasrv/cmd/metactl/internal/output"
+	"github.com/metasrv/metasrv/internal/health"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+func (a *app) showStatus(verdict health.Verdict, answers []answer, stats *metasrvpb.StatsResponse) error {
+	if a.format == output.FormatJSON {
+		return a.statusJSON(verdict, answers, stats)
+	}
+	var b strings.Builder
+	w := output.NewPrinter(&b)
+	w.Printf("%s\n\n", verdict)
+	g := output.NewGrid(w, "MEMBER", "ENDPOINT", "ROLE", "TERM", "REVISION", "APPLIED", "FLUSHED", "IMAGE", "UPTIME", "VERSION")
+	for _, a := range answers {
+		if a.err != nil {
+			g.Row(cmp.Or(a.id, "?"), a.endpoint, "no answer", "", "", "", "", "", "", "")
+			continue
+		}
+		s := a.status
+		role := a.role()
+		if a.foreign {
+			role = "other cluster"
+		}
+		g.Row(s.GetMember().GetId(), a.endpoint, role, output.Number(s.Term), output.Number(s.GetHeader().GetRevision()),
+			output.Number(s.AppliedIndex), output.Number(s.FlushedIndex), output.Size(uint64(max(0, s.ImageBytes))),
+			output.Duration(millis(s.UptimeMs)), s.GetMember().GetVersion())
+	}
+	g.Flush()
+	w.Printf("\nleader  %s\n", leaderLine(answers))
+	if stats != nil {
+		w.Printf("nodes   %d live, %d suspect, %d down%s; %.0f RCU/s, %.0f WCU/s\n",
+			stats.LiveNodes, stats.SuspectNodes, stats.DownNodes, unheard(stats), stats.RcusPerSecond, stats.WcusPerSecond)
+		w.Printf("holds   %s, %s, %s, %s\n", output.Plural(stats.Catalogs, "catalog"), output.Plural(stats.Schemas, "schema"),
+			output.Plural(stats.Tables, "table"), output.Plural(stats.Regions, "region"))
+	}
+	for _, notice := range verdict.Notices {
+		w.Printf("notice  %s\n", notice)
+	}
+	return a.out.Raw(b.String())
+}
+
+// unheard returns the end of a count of nodes, if the member that answered has not heard some.
+func unheard(stats *metasrvpb.StatsResponse) string {
+	if stats.GetUnknownNodes() == 0 {
+		return ""
+	}
+	return fmt.Sprintf(", %d not heard yet", stats.GetUnknownNodes())
+}
+
+func leaderLine(answers []answer) string {
+	if leader := leaderOf(answers); leader != nil {
+		return fmt.Sprintf("%s at %s, in term %d", leader.status.GetMember().GetId(), leader.endpoint, leader.status.Term)
+	}
+	if withoutLeader(answers) == noLeader {
+		return "none"
+	}
+	return "not known"
+}
+
+func (a *app) statusJSON(verdict health.Verdict, answers []answer, stats *metasrvpb.StatsResponse) error {
+	type member struct {
+		Endpoint string          `json:"endpoint"`
+		Member   string          `json:"member,omitempty"`
+		Status   json.RawMessage `json:"status,omitempty"`
+		Error    string          `json:"error,omitempty"`
+	}
+	doc := struct {
+		Health  health.Verdict  `json:"health"`
+		Members []member        `json:"members"`
+		Stats   json.RawMessage `json:"stats,omitempty"`
+	}{Health: verdict, Members: []member{}}
+	for _, a := range answers {
+		m := member{Endpoint: a.endpoint, Member: a.id, Error: why(a.err)}
+		if a.err == nil {
+			b, err := output.ToJSON(a.status)
+			if err != nil {
+				return err
+			}
+			m.Status = b
+		}
+		doc.Members = append(doc.Members, m)
+	}
+	if stats != nil {
+		b, err := output.ToJSON(stats)
+		if err != nil {
+			return err
+		}
+		doc.Stats = b
+	}
+	return output.WriteJSON(a.out, doc)
+}
