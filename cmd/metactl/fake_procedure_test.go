@@ -19,13 +19,13 @@ func fakeProcedures() []*metasrvpb.Procedure {
 			WaitingFor: "3 replicas, 1 under way", AgeMs: 40_000, StepAgeMs: 40_000, ProgressPermille: 400, ExpectedEndMs: 60_000,
 		},
 		{
-			ProcedureId: 8, Kind: metasrvpb.ProcedureKind_PROCEDURE_KIND_MIGRATE_REGION, RegionId: 1024 << 32, TableName: cpu,
+			ProcedureId: 8, Kind: metasrvpb.ProcedureKind_PROCEDURE_KIND_MIGRATE_REGION, RegionId: regionAt(1024, 0), TableName: cpu,
 			NodeId: 2, TargetNodeId: 3, ReplicaId: 11, TargetReplicaId: 21, ParentId: 7, StartedAtMs: fakeCreated,
 			State: metasrvpb.ProcedureState_PROCEDURE_STATE_RUNNING, Step: metasrvpb.ProcedureStep_PROCEDURE_STEP_CATCH_UP,
 			WaitingFor: "the new replica on node 3 to catch up", AgeMs: 12_000, StepAgeMs: 11_000, StepTimeoutMs: 21_589_000, ProgressPermille: 630, ExpectedEndMs: 9_000,
 		},
 		{
-			ProcedureId: 5, Kind: metasrvpb.ProcedureKind_PROCEDURE_KIND_TRANSFER_LEADER, RegionId: 1024<<32 | 1, TableName: cpu,
+			ProcedureId: 5, Kind: metasrvpb.ProcedureKind_PROCEDURE_KIND_TRANSFER_LEADER, RegionId: regionAt(1024, 1), TableName: cpu,
 			NodeId: 1, TargetNodeId: 2, Attempts: 2, Error: "node 2 sends no heartbeats", StartedAtMs: fakeCreated, EndedAtMs: fakeCreated + 5000,
 			State: metasrvpb.ProcedureState_PROCEDURE_STATE_FAILED, Step: metasrvpb.ProcedureStep_PROCEDURE_STEP_UNDO,
 		},

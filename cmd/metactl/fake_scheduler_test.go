@@ -45,20 +45,20 @@ func fakeDecisions() []*metasrvpb.Decision {
 	return []*metasrvpb.Decision{
 		{
 			DecisionId: 12, Policy: metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RELIEF, Kind: metasrvpb.DecisionKind_DECISION_KIND_TRANSFER_LEADER,
-			State: metasrvpb.DecisionState_DECISION_STATE_PROPOSED, RegionId: 1024<<32 | 1, TableName: cpu, FromNodeId: 1, ToNodeId: 2, DecidedAtMs: fakeCreated + 60_000,
+			State: metasrvpb.DecisionState_DECISION_STATE_PROPOSED, RegionId: regionAt(1024, 1), TableName: cpu, FromNodeId: 1, ToNodeId: 2, DecidedAtMs: fakeCreated + 60_000,
 			Reason: "node 1 is used by 93 %; node 2 has a replica of the region and is used by 41 %",
 			Before: &metasrvpb.LoadBalance{FromUtilisation: 0.93, ToUtilisation: 0.41, MeanUtilisation: 0.58, Spread: 0.31},
 		},
 		{
 			DecisionId: 11, Policy: metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_BALANCE, Kind: metasrvpb.DecisionKind_DECISION_KIND_MOVE_REPLICA,
-			State: metasrvpb.DecisionState_DECISION_STATE_DONE, RegionId: 1024 << 32, TableName: cpu, FromNodeId: 2, ToNodeId: 3,
+			State: metasrvpb.DecisionState_DECISION_STATE_DONE, RegionId: regionAt(1024, 0), TableName: cpu, FromNodeId: 2, ToNodeId: 3,
 			Reason:   "in the next 2 hours node 2 is expected at 88 %, node 3 at 30 %, the mean at 58 %; this takes 19.0 % from node 2",
 			Before:   &metasrvpb.LoadBalance{FromUtilisation: 0.88, ToUtilisation: 0.3, MeanUtilisation: 0.58, Spread: 0.41},
 			Expected: &metasrvpb.LoadBalance{FromUtilisation: 0.69, ToUtilisation: 0.49, MeanUtilisation: 0.58, Spread: 0.2},
 			Measured: &metasrvpb.LoadBalance{FromUtilisation: 0.7, ToUtilisation: 0.47, MeanUtilisation: 0.57, Spread: 0.21},
 			Alternatives: []*metasrvpb.Alternative{
-				{Kind: metasrvpb.DecisionKind_DECISION_KIND_MOVE_REPLICA, RegionId: 1025 << 32, FromNodeId: 2, ToNodeId: 3, Gain: 0.9},
-				{Kind: metasrvpb.DecisionKind_DECISION_KIND_TRANSFER_LEADER, RegionId: 1024 << 32, FromNodeId: 2, ToNodeId: 1, Gain: 0.35},
+				{Kind: metasrvpb.DecisionKind_DECISION_KIND_MOVE_REPLICA, RegionId: regionAt(1025, 0), FromNodeId: 2, ToNodeId: 3, Gain: 0.9},
+				{Kind: metasrvpb.DecisionKind_DECISION_KIND_TRANSFER_LEADER, RegionId: regionAt(1024, 0), FromNodeId: 2, ToNodeId: 1, Gain: 0.35},
 			},
 			ProcedureId: 8, DecidedAtMs: fakeCreated, StartedAtMs: fakeCreated + 1000, EndedAtMs: fakeCreated + 95_000,
 			Reviewer: "ann", Review: "before the release",
@@ -202,7 +202,7 @@ func (m fakeScheduler) ExplainRegion(_ context.Context, r *metasrvpb.ExplainRegi
 	if err := m.refuse(r.Header); err != nil {
 		return nil, err
 	}
-	if r.RegionId == 1024<<32|1 {
+	if r.RegionId == regionAt(1024, 1) {
 		return &metasrvpb.ExplainRegionResponse{
 			Header: m.header(), ProcedureId: 8, Replicas: []*metasrvpb.ReplicaExplanation{{ReplicaId: 3, NodeId: 1, Leader: true, Reason: "no move is known"}},
 		}, nil

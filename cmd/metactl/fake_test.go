@@ -477,7 +477,7 @@ func (m *fakeMember) route(t *metasrvpb.Table) *metasrvpb.RouteResponse {
 	route := &metasrvpb.TableRoute{Table: t, RouteVersion: 5}
 	for i := range regionCount(t.PartitionRule) {
 		route.RegionRoutes = append(route.RegionRoutes, &metasrvpb.RegionRoute{
-			Region:          &metasrvpb.Region{Id: t.Id<<32 | i, PartitionNumber: uint32(i)},
+			Region:          &metasrvpb.Region{Id: regionAt(t.Id, i), PartitionNumber: uint32(i)},
 			LeaderPeerIndex: i % 2, FollowerPeerIndexes: []uint64{(i + 1) % 2},
 			LeaderEpoch: 1 + i, ConfVersion: 2, LeaderReplicaId: 2*i + 1, FollowerReplicaIds: []uint64{2*i + 2},
 		})

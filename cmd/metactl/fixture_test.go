@@ -75,11 +75,18 @@ func fakeTables() []*metasrvpb.Table {
 	}
 }
 
+// regionAt returns the id of the region at a position of a table. The numbers have gaps and are out
+// of order, as after splits and merges.
+func regionAt(table, position uint64) uint64 {
+	numbers := [...]uint64{3, 8, 1, 6}
+	return table<<32 | numbers[position]
+}
+
 func fakeRegions() []*metasrvpb.RegionInfo {
 	cpu := fakeTables()[0].TableName
 	return []*metasrvpb.RegionInfo{
 		{
-			RegionId: 1024 << 32, TableName: cpu, TableState: metasrvpb.TableState_TABLE_STATE_PUBLIC,
+			RegionId: regionAt(1024, 0), TableName: cpu, TableState: metasrvpb.TableState_TABLE_STATE_PUBLIC,
 			LeaderEpoch: 1, ConfVersion: 2,
 			Replicas: []*metasrvpb.Replica{
 				{
@@ -90,7 +97,7 @@ func fakeRegions() []*metasrvpb.RegionInfo {
 			},
 		},
 		{
-			RegionId: 1024<<32 | 1, PartitionNumber: 1, TableName: cpu,
+			RegionId: regionAt(1024, 1), PartitionNumber: 1, TableName: cpu,
 			TableState: metasrvpb.TableState_TABLE_STATE_PUBLIC, LeaderEpoch: 2, ConfVersion: 5,
 			Replicas: []*metasrvpb.Replica{
 				{ReplicaId: 4, Peer: fakeNodes()[0].Peer, Role: metasrvpb.ReplicaRole_REPLICA_ROLE_FOLLOWER, InSync: true},
