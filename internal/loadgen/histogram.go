@@ -1,35 +1,32 @@
 package loadgen
 
 import (
-	"math/bits"
+	"math"
 	"time"
+
+	"github.com/HdrHistogram/hdrhistogram-go"
 )
 
-// Histogram counts durations in buckets, like HdrHistogram. A bucket is at most 1/128 wider than
-// its lower bound. A Histogram is not safe for concurrent use. Merge adds the counts of another
-// one.
+// Histogram is an HdrHistogram of durations, with an exact minimum, mean and maximum. The zero
+// value is empty. It is not safe for concurrent use.
 type Histogram struct {
-	counts   []uint64
-	count    uint64
-	sum      time.Duration
-	min, max time.Duration
+	buckets       *hdrhistogram.Histogram
+	count         uint64
+	sum, min, max time.Duration
 }
 
-const (
-	subBits    = 7
-	subBuckets = 1 << subBits
-	// longest is the longest duration that is counted exactly. Longer ones are counted as longest.
-	longest = 1<<40 - 1 // 18 minutes
-	buckets = (40 - subBits + 1) * subBuckets
-)
+// maxDuration is the upper bound of the last bucket, which also counts longer durations.
+const maxDuration = 1<<40 - 1 // 18 minutes
+
+// newBuckets returns buckets with a precision of two significant digits.
+func newBuckets() *hdrhistogram.Histogram { return hdrhistogram.New(1, maxDuration, 2) }
 
 // Add counts one duration.
 func (h *Histogram) Add(d time.Duration) {
-	if h.counts == nil {
-		h.counts = make([]uint64, buckets)
-		h.min = d
+	if h.count == 0 {
+		h.buckets, h.min = newBuckets(), d
 	}
-	h.counts[bucketOf(d)]++
+	_ = h.buckets.RecordValue(int64(min(max(d, 0), maxDuration))) // the value is in range
 	h.count++
 	h.sum += d
 	h.min, h.max = min(h.min, d), max(h.max, d)
@@ -40,13 +37,10 @@ func (h *Histogram) Merge(other *Histogram) {
 	if other.count == 0 {
 		return
 	}
-	if h.counts == nil {
-		h.counts = make([]uint64, buckets)
-		h.min = other.min
+	if h.count == 0 {
+		h.buckets, h.min = newBuckets(), other.min
 	}
-	for i, n := range other.counts {
-		h.counts[i] += n
-	}
+	h.buckets.Merge(other.buckets)
 	h.count += other.count
 	h.sum += other.sum
 	h.min, h.max = min(h.min, other.min), max(h.max, other.max)
@@ -69,20 +63,14 @@ func (h *Histogram) Mean() time.Duration {
 	return h.sum / time.Duration(h.count)
 }
 
-// Quantile returns the duration that the share q of all durations doesn't exceed. For example, q is
-// 0.99. The result is at most 1/128 too high.
+// Quantile returns a quantile, such as 0.99. The result is at most 1/128 too high.
 func (h *Histogram) Quantile(q float64) time.Duration {
-	rank := uint64(q * float64(h.count))
-	if float64(rank) < q*float64(h.count) {
-		rank++
+	if h.count == 0 {
+		return 0
 	}
-	seen := uint64(0)
-	for i, n := range h.counts {
-		if seen += n; n > 0 && seen >= rank {
-			return min(upperBound(i), h.max)
-		}
-	}
-	return h.max
+	// The library rounds the rank to the nearest integer. The nearest-rank method rounds up.
+	rank := math.Ceil(q * float64(h.count))
+	return min(time.Duration(h.buckets.ValueAtPercentile(100*rank/float64(h.count))), h.max)
 }
 
 // Bar is one row of a histogram for display.
@@ -95,13 +83,16 @@ type Bar struct {
 // Bars returns the counts by powers of two of a microsecond, from the first row with a count to the
 // last.
 func (h *Histogram) Bars() []Bar {
+	if h.count == 0 {
+		return nil
+	}
 	var bars []Bar
-	for i, n := range h.counts {
-		if n == 0 {
+	for _, bucket := range h.buckets.Distribution() {
+		if bucket.Count == 0 {
 			continue
 		}
 		top := time.Microsecond
-		for top < min(upperBound(i), h.max) {
+		for top < min(time.Duration(bucket.To), h.max) {
 			top *= 2
 		}
 		for len(bars) > 0 && bars[len(bars)-1].UpTo < top/2 {
@@ -110,25 +101,7 @@ func (h *Histogram) Bars() []Bar {
 		if len(bars) == 0 || bars[len(bars)-1].UpTo < top {
 			bars = append(bars, Bar{UpTo: top})
 		}
-		bars[len(bars)-1].Count += n
+		bars[len(bars)-1].Count += uint64(bucket.Count)
 	}
 	return bars
-}
-
-func bucketOf(d time.Duration) int {
-	v := uint64(min(max(d, 0), longest))
-	if v < subBuckets {
-		return int(v)
-	}
-	shift := bits.Len64(v) - subBits - 1
-	return shift*subBuckets + int(v>>shift)
-}
-
-// upperBound returns the longest duration in a bucket.
-func upperBound(i int) time.Duration {
-	if i < 2*subBuckets {
-		return time.Duration(i)
-	}
-	shift := i/subBuckets - 1
-	return time.Duration((i%subBuckets+subBuckets+1)<<shift - 1)
 }

@@ -6,27 +6,17 @@ import (
 	"testing"
 	"time"
 
-	"pgregory.net/rapid"
-
 	"github.com/metasrv/metasrv/internal/seed"
-	"github.com/metasrv/metasrv/internal/seed/property"
 )
 
-func TestBucketHoldsItsDurations(t *testing.T) {
-	property.Check(t, func(t *rapid.T) {
-		d := time.Duration(rapid.Int64Range(0, longest).Draw(t, "duration"))
-		i := bucketOf(d)
-		if i >= buckets {
-			t.Fatalf("%v is in bucket %d of %d", d, i, buckets)
-		}
-		top := upperBound(i)
-		if top < d || float64(top) > float64(d)*(1+1.0/subBuckets)+1 {
-			t.Errorf("%d is in bucket %d, which ends at %d", d, i, top)
-		}
-		if i > 0 && upperBound(i-1) >= d {
-			t.Errorf("%d is in bucket %d, bucket %d ends at %d", d, i, i-1, upperBound(i-1))
-		}
-	})
+func TestQuantileRoundsTheRankUp(t *testing.T) {
+	var h Histogram
+	for d := range time.Duration(60) {
+		h.Add(d + 1)
+	}
+	if got := h.Quantile(0.99); got != 60 {
+		t.Errorf("p99 of 1 to 60 ns is %v", got)
+	}
 }
 
 func TestQuantiles(t *testing.T) {
