@@ -428,6 +428,7 @@ linters:
             - github.com/metasrv/metasrv/examples
             # Only the programs use them that start a cluster to test or to show it.
             - github.com/metasrv/metasrv/internal/links
+            - github.com/metasrv/metasrv/internal/loadgen
             - github.com/metasrv/metasrv/internal/ports
             - github.com/metasrv/metasrv/internal/proc
             # Only the programs send spans. An embedder sets a tracer provider of its own.

@@ -30,9 +30,9 @@ func TestLatencyOfSpans(t *testing.T) {
 	}{
 		{nil, latency{}},
 		{[]span{seconds(0, 101)}, latency{101, 50 * time.Millisecond, 99 * time.Millisecond}},
-		{[]span{seconds(0, 10), seconds(5, 10), seconds(190, 200)}, latency{20, 9 * time.Millisecond, 198 * time.Millisecond}},
+		{[]span{seconds(0, 10), seconds(5, 10), seconds(190, 200)}, latency{20, 9 * time.Millisecond, 199 * time.Millisecond}},
 	} {
-		if got := w.during(c.spans...); got != c.want {
+		if got := w.during(c.spans...); got.String() != c.want.String() {
 			t.Errorf("in %v: %v, want %v", c.spans, got, c.want)
 		}
 	}

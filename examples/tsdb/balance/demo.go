@@ -14,6 +14,7 @@ import (
 
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
+	"github.com/metasrv/metasrv/internal/loadgen"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -221,7 +222,7 @@ func last(s span) span {
 func (d *demo) pass(ctx context.Context, length time.Duration) (span, error) {
 	s := span{begin: time.Now()}
 	for end := s.begin.Add(length); time.Now().Before(end); {
-		if !sleep(ctx, time.Second) {
+		if !loadgen.Sleep(ctx, time.Second) {
 			return s, ctx.Err()
 		}
 		if err := d.cluster.Healthy(); err != nil {
@@ -234,7 +235,7 @@ func (d *demo) pass(ctx context.Context, length time.Duration) (span, error) {
 
 // watch records every second how busy the datanodes are, and prints new decisions, until ctx ends.
 func (d *demo) watch(ctx context.Context) {
-	for sleep(ctx, time.Second) {
+	for loadgen.Sleep(ctx, time.Second) {
 		nodes, err := d.client.Cluster().ListNodes(ctx, &metasrvpb.ListNodesRequest{Role: metasrvpb.NodeRole_NODE_ROLE_DATANODE})
 		if err == nil {
 			d.usages.add(time.Now(), nodes.GetNodes(), utilisation)

@@ -3,12 +3,13 @@ package main
 import (
 	"context"
 	"fmt"
-	"io"
 	"math/rand/v2"
-	"net/http"
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
+	"github.com/metasrv/metasrv/internal/loadgen"
 )
 
 const (
@@ -27,8 +28,7 @@ const (
 // load writes rows at a constant rate. Few hosts write most rows, and half of the rows go to one
 // table.
 type load struct {
-	url    string
-	client *http.Client
+	writer local.Writer
 	// perSecond is the number of writes in a second.
 	perSecond float64
 	written   writes
@@ -39,10 +39,9 @@ type load struct {
 }
 
 func newLoad(addr string, perSecond float64) *load {
-	return &load{
-		url: "http://" + addr + "/write?db=public", perSecond: perSecond,
-		client: &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 256}, Timeout: writeTimeout},
-	}
+	writer := local.NewWriter(addr, 256)
+	writer.Client.Timeout = writeTimeout
+	return &load{writer: writer, perSecond: perSecond}
 }
 
 // heat makes another table the hottest one.
@@ -61,7 +60,7 @@ func (l *load) run(ctx context.Context) {
 	writers, next := newWriters(), time.Now()
 	for {
 		next = next.Add(time.Duration(random.ExpFloat64() / l.perSecond * float64(time.Second)))
-		if !sleep(ctx, time.Until(next)) {
+		if !loadgen.Sleep(ctx, time.Until(next)) {
 			return
 		}
 		rank, host := writers.next()
@@ -70,7 +69,7 @@ func (l *load) run(ctx context.Context) {
 		l.mu.Unlock()
 		due, rows := next, lines(table, host, time.Now())
 		writing.Go(func() {
-			err := l.write(context.WithoutCancel(ctx), rows)
+			err := l.writer.Write(context.WithoutCancel(ctx), rows)
 			l.written.add(due, time.Since(due), err)
 		})
 	}
@@ -83,33 +82,4 @@ func lines(table, host int, at time.Time) string {
 		fmt.Fprintf(&rows, "t%d,host=h%d busy=%d %d\n", table, host, i, at.Add(time.Duration(i)*time.Microsecond).UnixNano())
 	}
 	return rows.String()
-}
-
-func (l *load) write(ctx context.Context, rows string) error {
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, l.url, strings.NewReader(rows))
-	if err != nil {
-		return err
-	}
-	response, err := l.client.Do(request)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = response.Body.Close() }()
-	text, err := io.ReadAll(response.Body)
-	if err == nil && response.StatusCode != http.StatusNoContent {
-		err = fmt.Errorf("%s: %s", response.Status, strings.TrimSpace(string(text)))
-	}
-	return err
-}
-
-// sleep waits for d. It returns false if ctx ends first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }

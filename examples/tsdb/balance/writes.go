@@ -5,6 +5,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/metasrv/metasrv/internal/loadgen"
 )
 
 // writes remembers how long each write took.
@@ -45,18 +47,13 @@ type latency struct {
 func (w *writes) during(spans ...span) latency {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	var took []time.Duration
+	var took loadgen.Histogram
 	for _, write := range w.all {
 		if slices.ContainsFunc(spans, func(s span) bool { return s.has(write.at) }) {
-			took = append(took, write.took)
+			took.Add(write.took)
 		}
 	}
-	if len(took) == 0 {
-		return latency{}
-	}
-	slices.Sort(took)
-	at := func(percent int) time.Duration { return took[(len(took)-1)*percent/100] }
-	return latency{len(took), at(50), at(99)}
+	return latency{int(took.Count()), took.Quantile(0.5), took.Quantile(0.99)}
 }
 
 // String implements fmt.Stringer.

@@ -16,6 +16,7 @@ import (
 
 	"github.com/metasrv/metasrv/client"
 	"github.com/metasrv/metasrv/internal/links"
+	"github.com/metasrv/metasrv/internal/loadgen"
 	"github.com/metasrv/metasrv/internal/proc"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 
@@ -247,7 +248,7 @@ func (c *chaos) disturb(ctx, disturbed context.Context) error {
 
 // progress regularly prints the progress of the clients and checks the journals.
 func (c *chaos) progress(ctx context.Context) {
-	for n := 1; sleep(ctx, 5*time.Second); n++ {
+	for n := 1; loadgen.Sleep(ctx, 5*time.Second); n++ {
 		if n%3 == 0 {
 			c.summary()
 		}

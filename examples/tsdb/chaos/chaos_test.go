@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
+	"github.com/metasrv/metasrv/internal/loadgen"
 )
 
 // newIdleRun returns a run without processes. Its faults end with the returned context.
@@ -55,7 +56,7 @@ func TestFaultsAreCounted(t *testing.T) {
 			f, tries := c.faults, 0
 			f.lanes = f.lanes[:1]
 			f.lanes[0].faults[0].make = func(ctx context.Context, _ *faults, _ *rand.Rand) string {
-				sleep(ctx, time.Minute)
+				loadgen.Sleep(ctx, time.Minute)
 				if tries++; !test.possible(tries) {
 					return ""
 				}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/internal/loadgen"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 
 	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
@@ -57,7 +58,7 @@ func (f *faults) lose(ctx context.Context, d *local.Datanode, before sets, fn fu
 	switch {
 	case before == nil:
 		return "metasrv did not answer before"
-	case !sleep(ctx, settled):
+	case !loadgen.Sleep(ctx, settled):
 		return "the storm is over"
 	}
 	return f.whenSpare(ctx, d, before, losePatience, fn)
@@ -70,7 +71,7 @@ func (f *faults) whenSpare(ctx context.Context, d *local.Datanode, before sets, 
 		if why = f.ifSpare(ctx, d, before, fn); why == "" {
 			return ""
 		}
-		if time.Now().After(deadline) || !sleep(ctx, 200*time.Millisecond) {
+		if time.Now().After(deadline) || !loadgen.Sleep(ctx, 200*time.Millisecond) {
 			return why
 		}
 	}

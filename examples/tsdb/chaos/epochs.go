@@ -8,6 +8,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/internal/loadgen"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -60,7 +61,7 @@ func (e *epochs) watch(ctx context.Context, cl *client.Client, violated func(err
 		if client.Reason(err) == metasrv.ErrCompacted.Reason {
 			next = 0 // no member has the changes since then, so read all routes again
 		}
-		sleep(ctx, 100*time.Millisecond)
+		loadgen.Sleep(ctx, 100*time.Millisecond)
 	}
 }
 

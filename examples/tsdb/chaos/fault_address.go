@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
+	"github.com/metasrv/metasrv/internal/loadgen"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -20,7 +21,7 @@ var datanodeAddressFaults = []fault{
 		away := between(r, 0, 5*time.Second)
 		d.Process.Kill()
 		d.Dial = f.move(d.Dial, datanodeName(d), d.Addr)
-		sleep(ctx, away)
+		loadgen.Sleep(ctx, away)
 		f.restart(d)
 		return fmt.Sprintf("%s was away for %s", datanodeName(d), away)
 	})},
@@ -34,7 +35,7 @@ var datanodeAddressFaults = []fault{
 		d.Process.Kill()
 		other.Process.Kill()
 		d.Dial, other.Dial = other.Dial, d.Dial
-		sleep(ctx, away)
+		loadgen.Sleep(ctx, away)
 		for _, n := range []*local.Datanode{d, other} {
 			f.links.Route(n.Dial, datanodeName(n), n.Addr)
 			f.restart(n)
@@ -76,7 +77,7 @@ var memberAddressFaults = []fault{
 		for _, m := range members {
 			f.restartMember(m)
 		}
-		sleep(ctx, stale)
+		loadgen.Sleep(ctx, stale)
 		route(members)
 		return fmt.Sprintf("the address of each member led to another one for %s", stale)
 	}},

@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"github.com/metasrv/metasrv/internal/loadgen"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 
 	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
@@ -95,7 +96,7 @@ func (f *faults) rebuild(ctx context.Context, r *rand.Rand) error {
 		if within := paused + rebuiltWithin + f.slack; time.Since(died) > within {
 			return fmt.Errorf("seed %d: not rebuilt within %s%s: %s\n%s", f.seed, within, f.without(), why, f.nodeProblems(ctx))
 		}
-		if !sleep(ctx, 200*time.Millisecond) || f.hasViolations() {
+		if !loadgen.Sleep(ctx, 200*time.Millisecond) || f.hasViolations() {
 			return nil
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
+	"github.com/metasrv/metasrv/internal/loadgen"
 )
 
 // datanodeFaults are the faults of single datanodes. Many of them last about as long as a lease,
@@ -15,21 +16,21 @@ var datanodeFaults = []fault{
 	{"kill datanode", 4, onDatanode(func(ctx context.Context, f *faults, d *local.Datanode, r *rand.Rand) string {
 		away := between(r, 0, 7*time.Second)
 		d.Process.Kill()
-		sleep(ctx, away)
+		loadgen.Sleep(ctx, away)
 		f.restart(d)
 		return fmt.Sprintf("%s was away for %s", datanodeName(d), away)
 	})},
 	{"stop datanode", 1, onDatanode(func(ctx context.Context, f *faults, d *local.Datanode, r *rand.Rand) string {
 		away := between(r, 0, 5*time.Second)
 		f.check(d.Process.Stop())
-		sleep(ctx, away)
+		loadgen.Sleep(ctx, away)
 		f.restart(d)
 		return fmt.Sprintf("%s ended in order, and was away for %s", datanodeName(d), away)
 	})},
 	{"pause datanode", 4, onDatanode(func(ctx context.Context, _ *faults, d *local.Datanode, r *rand.Rand) string {
 		lasts := between(r, 100*time.Millisecond, 7*time.Second)
 		d.Process.Pause()
-		sleep(ctx, lasts)
+		loadgen.Sleep(ctx, lasts)
 		d.Process.Resume()
 		return fmt.Sprintf("%s stood still for %s", datanodeName(d), lasts)
 	})},
@@ -106,7 +107,7 @@ func (f *faults) cut(ctx context.Context, lasts time.Duration, name string, othe
 			f.links.Hold(o, name)
 		}
 	}
-	sleep(ctx, lasts)
+	loadgen.Sleep(ctx, lasts)
 	if lasts.Milliseconds()%2 == 0 {
 		f.links.Reset(name)
 	}

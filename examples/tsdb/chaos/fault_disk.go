@@ -15,6 +15,7 @@ import (
 
 	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
 	tsdbpb "github.com/metasrv/metasrv/examples/tsdb/proto/tsdb/v1"
+	"github.com/metasrv/metasrv/internal/loadgen"
 )
 
 // fullDisks has the names of the faults that need FillDisk.
@@ -43,7 +44,7 @@ var diskFaults = []fault{
 		d.Process.Kill()
 		d.Dir = filepath.Join(f.cluster.Dir, fmt.Sprintf("mount-point-%d", d.ID))
 		f.restart(d)
-		sleep(ctx, lasts)
+		loadgen.Sleep(ctx, lasts)
 		f.remount(d)
 		return fmt.Sprintf("%s ran on an empty folder for %s, then on its own disk again", datanodeName(d), lasts)
 	})},
@@ -51,13 +52,13 @@ var diskFaults = []fault{
 		lasts, restarts := between(r, 500*time.Millisecond, 12*time.Second), r.IntN(3) == 0
 		f.fillDisk(d, true)
 		if restarts {
-			sleep(ctx, lasts/2)
+			loadgen.Sleep(ctx, lasts/2)
 			d.Process.Kill()
 			f.restart(d)
 			f.fillDisk(d, true)
-			sleep(ctx, lasts/2)
+			loadgen.Sleep(ctx, lasts/2)
 		} else {
-			sleep(ctx, lasts)
+			loadgen.Sleep(ctx, lasts)
 		}
 		f.freeDisk(d)
 		return fmt.Sprintf("%s could write nothing for %s, restarted meanwhile: %t", datanodeName(d), lasts, restarts)
@@ -103,7 +104,7 @@ func (f *faults) remount(d *local.Datanode) {
 			return
 		}
 		f.out.Print("  %s stays on an empty folder: %s", datanodeName(d), why)
-		sleep(context.Background(), 2*time.Second)
+		loadgen.Sleep(context.Background(), 2*time.Second)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/metasrv/metasrv/internal/loadgen"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 
 	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
@@ -19,14 +20,14 @@ var memberFaults = []fault{
 	{"kill member", 6, func(ctx context.Context, f *faults, r *rand.Rand) string {
 		m, away := f.member(ctx, r), between(r, 0, 3*time.Second)
 		m.Process.Kill()
-		sleep(ctx, away)
+		loadgen.Sleep(ctx, away)
 		f.restartMember(m)
 		return fmt.Sprintf("%s was away for %s", m.Name, away)
 	}},
 	{"pause member", 5, func(ctx context.Context, f *faults, r *rand.Rand) string {
 		m, lasts := f.member(ctx, r), between(r, 100*time.Millisecond, 5*time.Second)
 		m.Process.Pause()
-		sleep(ctx, lasts)
+		loadgen.Sleep(ctx, lasts)
 		m.Process.Resume()
 		return fmt.Sprintf("%s stood still for %s", m.Name, lasts)
 	}},
@@ -49,7 +50,7 @@ var memberFaults = []fault{
 		for _, m := range f.cluster.Members {
 			m.Process.Kill()
 		}
-		sleep(ctx, away)
+		loadgen.Sleep(ctx, away)
 		for _, m := range f.cluster.Members {
 			f.restartMember(m)
 		}
@@ -58,14 +59,14 @@ var memberFaults = []fault{
 	{"stop member", 4, func(ctx context.Context, f *faults, r *rand.Rand) string {
 		m, away := f.member(ctx, r), between(r, 0, 3*time.Second)
 		took := f.stopMembers(m)
-		sleep(ctx, away)
+		loadgen.Sleep(ctx, away)
 		f.restartMember(m)
 		return fmt.Sprintf("%s ended in order within %s, and was away for %s", m.Name, took, away)
 	}},
 	{"stop all members", 1, func(ctx context.Context, f *faults, r *rand.Rand) string {
 		away := between(r, 0, time.Second)
 		took := f.stopMembers(f.cluster.Members...)
-		sleep(ctx, away)
+		loadgen.Sleep(ctx, away)
 		for _, m := range f.cluster.Members {
 			f.restartMember(m)
 		}
@@ -90,7 +91,7 @@ var frontendFaults = []fault{
 		e, away := f.cluster.Frontends[r.IntN(len(f.cluster.Frontends))], between(r, 0, 2*time.Second)
 		e.Process.Kill()
 		f.load.killed.Add(1)
-		sleep(ctx, away)
+		loadgen.Sleep(ctx, away)
 		f.check(f.startFrontend(e))
 		return fmt.Sprintf("%s was away for %s", frontendName(e), away)
 	}},

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"github.com/metasrv/metasrv/internal/loadgen"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 
 	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
@@ -67,7 +68,7 @@ func (f *faults) procedure(
 	}
 	began := time.Now()
 	p := started.GetProcedure()
-	for !ended(p) && time.Since(began) < patience && sleep(ctx, 200*time.Millisecond) {
+	for !ended(p) && time.Since(began) < patience && loadgen.Sleep(ctx, 200*time.Millisecond) {
 		p = f.ask(ctx, p)
 		for _, w := range watch {
 			w(p)
@@ -121,7 +122,7 @@ func (f *faults) insist(what string, step func(context.Context) error) {
 		if err == nil || f.hasViolations() {
 			return
 		}
-		sleep(context.Background(), 200*time.Millisecond)
+		loadgen.Sleep(context.Background(), 200*time.Millisecond)
 	}
 	f.violated(fmt.Errorf("not within %s: %s: %w", time.Minute+f.slack, what, err))
 }

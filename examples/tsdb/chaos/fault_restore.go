@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/metasrv/metasrv/internal/loadgen"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -92,7 +93,7 @@ func (f *faults) restore(ctx context.Context, file string, late time.Duration) e
 	for _, m := range f.cluster.Members[1:] {
 		f.join(m)
 	}
-	sleep(ctx, late)
+	loadgen.Sleep(ctx, late)
 	f.recover()
 	f.endQuarantine(false)
 	err := f.written(ctx, time.Now())

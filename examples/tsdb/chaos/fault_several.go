@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/metasrv/metasrv/internal/loadgen"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 
 	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
@@ -44,7 +45,7 @@ var severalFaults = []fault{
 		death.with = func() {
 			m.Process.Kill()
 			member.Go(func() {
-				sleep(ctx, away)
+				loadgen.Sleep(ctx, away)
 				f.restartMember(m)
 			})
 		}
@@ -71,7 +72,7 @@ var severalFaults = []fault{
 			killed = datanodeName(target)
 			target.Process.Kill()
 			dying.Go(func() {
-				sleep(ctx, away)
+				loadgen.Sleep(ctx, away)
 				f.restart(target)
 				f.give(target)
 			})
@@ -124,7 +125,7 @@ func (f *faults) kill(ctx context.Context, r *rand.Rand, deaths ...death) string
 
 func (f *faults) killOne(ctx context.Context, d *local.Datanode, how death) string {
 	var before sets
-	if sleep(ctx, how.after); how.stays {
+	if loadgen.Sleep(ctx, how.after); how.stays {
 		before = f.sets(ctx)
 	}
 	if how.with != nil {
@@ -135,7 +136,7 @@ func (f *faults) killOne(ctx context.Context, d *local.Datanode, how death) stri
 	if how.stays && f.stay(ctx, d, before, f.dead(d), mostAway) {
 		return fmt.Sprintf("%s died after %s, %s", datanodeName(d), how.after, staysDead)
 	}
-	sleep(ctx, how.away-time.Since(died))
+	loadgen.Sleep(ctx, how.away-time.Since(died))
 	f.restart(d)
 	f.give(d)
 	return fmt.Sprintf("%s died after %s, and was away for %s", datanodeName(d), how.after, time.Since(died).Round(time.Millisecond))

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/metasrv/metasrv/internal/loadgen"
 )
 
 // lane is a sequence of faults. Lanes run concurrently, so faults of different lanes overlap.
@@ -47,7 +49,7 @@ func (l *lane) again(f fault) {
 // run makes the faults of a lane in a storm, until ctx ends. When run returns, the last fault is
 // undone or has become a lasting fault.
 func (f *faults) run(ctx context.Context, storm int, l *lane) {
-	for sleep(ctx, spread(l.random, l.pause)) {
+	for loadgen.Sleep(ctx, spread(l.random, l.pause)) {
 		if fault := l.next(); f.sparesMembers(storm, l, fault) || !f.try(ctx, l, fault) {
 			l.again(fault)
 		}

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
+
+	"github.com/metasrv/metasrv/internal/loadgen"
 )
 
 const (
@@ -96,7 +98,7 @@ func (l *load) writeLatest(ctx context.Context, w int) {
 func (l *load) write(ctx context.Context, w int, one func(random *rand.Rand, frontend int) error) {
 	random := rand.New(rand.NewPCG(uint64(w), 1))
 	at := w % len(l.frontends)
-	for sleep(ctx, spread(random, l.writePause)) {
+	for loadgen.Sleep(ctx, spread(random, l.writePause)) {
 		if err := one(random, at); err != nil {
 			at = (at + 1) % len(l.frontends)
 		}
@@ -132,7 +134,7 @@ func (l *load) note(failure string) { l.lastFailure.Store(&failure) }
 // read runs one reader until ctx ends.
 func (l *load) read(ctx context.Context, r int) {
 	random := rand.New(rand.NewPCG(uint64(r), 2))
-	for sleep(ctx, spread(random, readPause)) {
+	for loadgen.Sleep(ctx, spread(random, readPause)) {
 		w, frontend := random.IntN(writers), random.IntN(len(l.frontends))
 		var wrong, err error
 		if random.IntN(2) > 0 {
@@ -210,16 +212,4 @@ func (l *load) rows() (all, known int) {
 // spread returns a random pause with the average d.
 func spread(random *rand.Rand, d time.Duration) time.Duration {
 	return d/2 + time.Duration(random.Int64N(int64(d)))
-}
-
-// sleep waits for d. It returns false if ctx ends first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }

@@ -18,7 +18,7 @@ func writeRow(writers int, d done, best float64) string {
 	if d.refused > 0 && best > 0 {
 		text += fmt.Sprintf(", %.0f %% of the best", 100*rate/best)
 	}
-	text += fmt.Sprintf(", write p50 %s, p99 %s", short(d.percentile(50)), short(d.percentile(99)))
+	text += fmt.Sprintf(", write p50 %s, p99 %s", short(d.latency.Quantile(0.5)), short(d.latency.Quantile(0.99)))
 	if d.refused > 0 {
 		text += fmt.Sprintf("; %s writes got a 503 and came back later", thousands(d.refused))
 	}
@@ -39,7 +39,7 @@ func queryRow(readers []int, results []done) string {
 	for i, d := range results {
 		counts = append(counts, strconv.Itoa(readers[i]))
 		rates = append(rates, rounded(d.perSecond(1)))
-		medians = append(medians, strconv.FormatInt(d.percentile(50).Milliseconds(), 10))
+		medians = append(medians, strconv.FormatInt(d.latency.Quantile(0.5).Milliseconds(), 10))
 		failed += d.refused + d.failed
 	}
 	text := fmt.Sprintf("%s queries/s; p50 %s ms", list(rates), list(medians))

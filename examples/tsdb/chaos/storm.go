@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/metasrv/metasrv/internal/loadgen"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -82,7 +83,7 @@ func (f *faults) makeMissing(ctx context.Context) error {
 						return err
 					}
 				}
-				sleep(ctx, time.Second)
+				loadgen.Sleep(ctx, time.Second)
 			}
 		}
 	}
@@ -124,7 +125,7 @@ func (f *faults) written(ctx context.Context, since time.Time) error {
 		if within := writtenWithin + f.slack; time.Since(since) > within {
 			return fmt.Errorf("seed %d: not written again %s after a storm%s: %s", f.seed, within, f.without(), f.describe(ctx, waiting))
 		}
-		if !sleep(ctx, 100*time.Millisecond) || f.hasViolations() {
+		if !loadgen.Sleep(ctx, 100*time.Millisecond) || f.hasViolations() {
 			return nil
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/go-sql-driver/mysql"
 
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/internal/loadgen"
 
 	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
 )
@@ -75,16 +76,16 @@ func throughput(ctx context.Context, bin local.Binaries, out *local.Steps) (err 
 		"COMMENT 'replicas=2' PARTITION BY HASH (host) PARTITIONS 4"); err != nil {
 		return err
 	}
-	writes := newWrites(c.Frontends[0].HTTP)
-	defer writes.client.CloseIdleConnections()
-	if err := writes.prepare(ctx); err != nil {
+	writer := local.NewWriter(c.Frontends[0].HTTP, slices.Max(writerCounts))
+	defer writer.Client.CloseIdleConnections()
+	if err := writeQueryRows(ctx, writer); err != nil {
 		return err
 	}
 	var table strings.Builder
 	table.WriteString(loadTitle)
 	best := 0.0
 	for _, clients := range writerCounts {
-		d := work(ctx, clients, writes.batch)
+		d := work(ctx, clients, func(ctx context.Context) error { return writeBatch(ctx, writer) })
 		out.Print("%d clients write: %s", clients, d)
 		table.WriteString(writeRow(clients, d, best))
 		best = max(best, d.perSecond(batchRows))
@@ -107,7 +108,7 @@ func throughput(ctx context.Context, bin local.Binaries, out *local.Steps) (err 
 
 // done has the results of the clients.
 type done struct {
-	took []time.Duration // durations of the successful calls, sorted
+	latency loadgen.Histogram // of the successful calls
 	// refused counts the calls that the frontend refused because of overload, and failed the other
 	// calls without success.
 	refused, failed int
@@ -115,20 +116,14 @@ type done struct {
 }
 
 // perSecond returns the number of rows or queries per second. each is their number in one call.
-func (d done) perSecond(each int) float64 { return float64(len(d.took)*each) / loadTime.Seconds() }
-
-// percentile returns the duration that the given percentage of the successful calls didn't exceed.
-func (d done) percentile(percent int) time.Duration {
-	if len(d.took) == 0 {
-		return 0
-	}
-	return d.took[(len(d.took)-1)*percent/100]
+func (d done) perSecond(each int) float64 {
+	return float64(d.latency.Count()) * float64(each) / loadTime.Seconds()
 }
 
 // String returns the results in one line.
 func (d done) String() string {
 	text := fmt.Sprintf("%.1f calls a second, half in %s, 99 %% in %s, %d refused, %d failed",
-		d.perSecond(1), ms(d.percentile(50)), ms(d.percentile(99)), d.refused, d.failed)
+		d.perSecond(1), ms(d.latency.Quantile(0.5)), ms(d.latency.Quantile(0.99)), d.refused, d.failed)
 	if d.err != nil {
 		text += fmt.Sprintf("; the last error: %s", strings.TrimSpace(d.err.Error()))
 	}
@@ -154,21 +149,20 @@ func work(ctx context.Context, clients int, do func(context.Context) error) done
 				switch {
 				case time.Now().Before(measured):
 				case err == nil:
-					d.took = append(d.took, took)
+					d.latency.Add(took)
 				case ctx.Err() != nil: // the call was cut off
-				case retryAfter(err) > 0:
+				case local.RetryAfter(err) > 0:
 					d.refused, d.err = d.refused+1, err
 				default:
 					d.failed, d.err = d.failed+1, err
 				}
 				mu.Unlock()
 				if err != nil {
-					sleep(ctx, max(time.Second, retryAfter(err)))
+					loadgen.Sleep(ctx, max(time.Second, local.RetryAfter(err)))
 				}
 			}
 		})
 	}
 	working.Wait()
-	slices.Sort(d.took)
 	return d
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/go-sql-driver/mysql"
 
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/internal/loadgen"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 
 	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
@@ -132,7 +133,7 @@ func (t *times) probe(ctx context.Context, v int) ([]time.Duration, error) {
 			for attempt := 1; ; attempt++ {
 				_, err := t.db.ExecContext(ctx, statement)
 				took[k] = time.Since(began)
-				if err == nil || attempt == probeAttempts || !sleep(ctx, 100*time.Millisecond) {
+				if err == nil || attempt == probeAttempts || !loadgen.Sleep(ctx, 100*time.Millisecond) {
 					errs[k] = err
 					return
 				}
@@ -162,7 +163,7 @@ func (t *times) failover(ctx context.Context) error {
 			return err
 		}
 		// Wait for a random part of a heartbeat interval.
-		sleep(ctx, time.Duration(rand.Int64N(int64(time.Second))))
+		loadgen.Sleep(ctx, time.Duration(rand.Int64N(int64(time.Second))))
 		victim.Process.Kill()
 		elected := t.awaitElections(ctx, victim.ID)
 		gone, err := t.probe(ctx, n+1)
@@ -200,7 +201,7 @@ func median(list []time.Duration) time.Duration {
 func (t *times) awaitElections(ctx context.Context, node uint64) <-chan time.Duration {
 	began, elected := time.Now(), make(chan time.Duration, 1)
 	go func() {
-		for sleep(ctx, electionPoll) {
+		for loadgen.Sleep(ctx, electionPoll) {
 			if n, err := t.leads(ctx, node); err == nil && n == 0 {
 				break
 			}
@@ -244,7 +245,7 @@ func (t *times) drain(ctx context.Context) error {
 	var clients sync.WaitGroup
 	for range drainWriters {
 		clients.Go(func() {
-			for sleep(writing, 10*time.Millisecond) {
+			for loadgen.Sleep(writing, 10*time.Millisecond) {
 				began := time.Now()
 				_, err := t.db.ExecContext(ctx, fmt.Sprintf("INSERT INTO timed VALUES (%d, 1)", rand.IntN(timedRegions)))
 				mu.Lock()
@@ -258,7 +259,7 @@ func (t *times) drain(ctx context.Context) error {
 		DrainNode: &metasrvpb.DrainNode{NodeId: d.ID},
 	}})
 	p := started.GetProcedure()
-	for err == nil && !ended(p) && time.Since(began) < drainTimeout && sleep(ctx, 200*time.Millisecond) {
+	for err == nil && !ended(p) && time.Since(began) < drainTimeout && loadgen.Sleep(ctx, 200*time.Millisecond) {
 		var answer *metasrvpb.GetProcedureResponse
 		answer, err = t.client.Cluster().GetProcedure(ctx, &metasrvpb.GetProcedureRequest{ProcedureId: p.GetProcedureId()})
 		p = answer.GetProcedure()

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv/client"
+	"github.com/metasrv/metasrv/internal/loadgen"
 )
 
 const (
@@ -115,7 +116,7 @@ func (t *turns) takeOne(ctx context.Context, cl *client.Client, claim func(conte
 	if err := t.begin(h.ID(), has.FencingToken()); err != nil {
 		return err
 	}
-	sleep(ctx, turnLasts)
+	loadgen.Sleep(ctx, turnLasts)
 	return nil
 }
 

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/metasrv/metasrv/internal/loadgen"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 
 	"github.com/metasrv/metasrv/examples/tsdb/batch"
@@ -54,7 +55,7 @@ func (c *chaos) settle(ctx context.Context) error {
 		if within := settleTimeout + c.slack; time.Since(began) > within {
 			return fmt.Errorf("seed %d: not whole again %s after the last fault: %s", c.seed, within, why)
 		}
-		if !sleep(ctx, 200*time.Millisecond) {
+		if !loadgen.Sleep(ctx, 200*time.Millisecond) {
 			return ctx.Err()
 		}
 	}
@@ -170,7 +171,7 @@ func (c *chaos) compareReplicas(ctx context.Context) error {
 	for deadline := time.Now().Add(settleTimeout + c.slack); ; {
 		err := c.compareReplicasOnce(ctx)
 		passes := status.Code(err) == codes.Unavailable || status.Code(err) == codes.FailedPrecondition
-		if !passes || time.Now().After(deadline) || !sleep(ctx, time.Second) {
+		if !passes || time.Now().After(deadline) || !loadgen.Sleep(ctx, time.Second) {
 			return err
 		}
 		c.out.Print("again: %v", err)

@@ -3,11 +3,11 @@ package main
 import (
 	"context"
 	"fmt"
-	"io"
-	"net/http"
 	"strings"
 	"sync/atomic"
 	"time"
+
+	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
 )
 
 // rowKey identifies a row of the table metrics.
@@ -26,9 +26,7 @@ type ledger struct {
 
 // writer writes the machine's metrics as line protocol.
 type writer struct {
-	// url and http are for the requests.
-	url  string
-	http *http.Client
+	frontend local.Writer
 	// host is the name of the machine, and dir a folder on the disk that is measured.
 	host, dir string
 	every     time.Duration
@@ -39,7 +37,7 @@ type writer struct {
 // newWriter returns a writer that sends its rows to the frontend.
 func (d *demo) newWriter(every time.Duration) (*writer, error) {
 	url, c, err := d.cluster.Frontends[0].Web()
-	return &writer{url: url + "/write?precision=us&db=public", http: c, host: hostName(), dir: d.cluster.Dir, every: every}, err
+	return &writer{frontend: local.Writer{Client: c, URL: url + "/write?precision=us&db=public"}, host: hostName(), dir: d.cluster.Dir, every: every}, err
 }
 
 // run writes until ctx ends. It repeats a batch until the batch is acknowledged. That is safe,
@@ -98,18 +96,5 @@ func (w *writer) send(points []point, l *ledger) error {
 func (w *writer) post(body string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, w.url, strings.NewReader(body))
-	if err != nil {
-		return err
-	}
-	response, err := w.http.Do(request)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = response.Body.Close() }()
-	if response.StatusCode != http.StatusNoContent {
-		text, _ := io.ReadAll(io.LimitReader(response.Body, 1<<10))
-		return fmt.Errorf("%s: %s", response.Status, text)
-	}
-	return nil
+	return w.frontend.Write(ctx, body)
 }
