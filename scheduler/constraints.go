@@ -11,7 +11,7 @@ import (
 
 // Placement returns the node in the form that package placement needs.
 func (n *NodeLoad) Placement() placement.Node {
-	labels := n.Labels
+	labels := n.Info.GetLabels()
 	if labels == nil && n.Zone+n.Rack+n.Host != "" {
 		labels = map[string]string{"zone": n.Zone, "rack": n.Rack, "host": n.Host}
 	}

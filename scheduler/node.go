@@ -29,9 +29,9 @@ type NodeLoad struct {
 	Zone string
 	// Rack and Host are failure domains within the zone, or "" if they are unknown.
 	Rack, Host string
-	// Labels has all labels of the node, for placement rules. If it isn't nil, it must include the
-	// zone, the rack and the host.
-	Labels map[string]string
+	// Info has all labels of the node, for placement rules. It may be nil. Its labels take
+	// precedence over Zone, Rack and Host.
+	Info *metasrvpb.NodeInfo
 
 	// Replicas and Leaders are the numbers of replicas and region leaders that the routes place on
 	// the node. They include unfinished changes.

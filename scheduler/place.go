@@ -27,8 +27,26 @@ type Request struct {
 	// second. Only nodes that have so much capacity left are chosen. If there are not enough, nodes
 	// that report no capacity are chosen too.
 	ReservedRCUs, ReservedWCUs uint64
-	// Rules are the placement rules of the table. Nodes that they forbid are never chosen.
-	Rules []placement.Rule
+	// rules is a pointer, so that requests are comparable.
+	rules *[]placement.Rule
+}
+
+// WithRules returns the request with the placement rules of its table. Nodes that the rules forbid
+// are never chosen.
+func (r Request) WithRules(rules []placement.Rule) Request {
+	r.rules = nil
+	if len(rules) > 0 {
+		r.rules = new(rules)
+	}
+	return r
+}
+
+// Rules returns the placement rules of the table.
+func (r Request) Rules() []placement.Rule {
+	if r.rules == nil {
+		return nil
+	}
+	return *r.rules
 }
 
 // Assignment assigns one replica to a node.
@@ -56,7 +74,7 @@ func (p Policy) Place(nodes []NodeLoad, req Request) ([][]Assignment, error) {
 	if req.Replicas < 0 {
 		return nil, metasrv.InvalidArgument("replicas", "%d is negative", req.Replicas)
 	}
-	s := newCandidateSearch(nodes, req.Rules)
+	s := newCandidateSearch(nodes, req.Rules())
 	chosen, replicas, err := eligibleNodes(s, req)
 	if err != nil {
 		return nil, err

@@ -161,7 +161,7 @@ func TestRecordedPlacement(t *testing.T) {
 	if !reflect.DeepEqual(s.Rules, want) {
 		t.Errorf("the rules are %+v, want %+v", s.Rules, want)
 	}
-	if n := s.Nodes; n[0].DiskMB != 5000 || n[0].Labels["zone"] != "eu" || n[1].DiskMB != 0 || n[1].Labels != nil {
+	if n := s.Nodes; n[0].DiskMB != 5000 || (*n[0].Labels)["zone"] != "eu" || n[1].DiskMB != 0 || n[1].Labels != nil {
 		t.Errorf("the nodes are %+v", n)
 	}
 }

@@ -58,8 +58,8 @@ func (l *Loop) Plan(
 		statuses, loads := c.without(unreachable)
 		placed, err = placeTable(view, req.GetGroup(), statuses, loads, scheduler.Request{
 			Regions: len(regions), Replicas: int(req.GetReplicas()), Rotation: l.placer.rotation.Add(1), AllowLegacy: legacy,
-			ReservedRCUs: each.RCUs, ReservedWCUs: each.WCUs, Rules: rules,
-		})
+			ReservedRCUs: each.RCUs, ReservedWCUs: each.WCUs,
+		}.WithRules(rules))
 		return countOf(placed, each), err
 	})
 	if err != nil && len(unreachable) > 0 {

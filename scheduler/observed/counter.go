@@ -263,7 +263,7 @@ func (p Counts) Load(status heartbeat.NodeStatus) scheduler.NodeLoad {
 		Zone:          info.GetLabels()["zone"],
 		Rack:          info.GetLabels()["rack"],
 		Host:          info.GetLabels()["host"],
-		Labels:        info.GetLabels(),
+		Info:          info,
 		Measured:      stat != nil,
 		RCUs:          status.ReadLoad,
 		WCUs:          status.Rates.WCUs,

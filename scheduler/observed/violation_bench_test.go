@@ -27,7 +27,7 @@ func BenchmarkViolations(b *testing.B) {
 			for i := range metasrv.NodeID(nodes) {
 				c.Register(i + 1)
 				zone := []string{"a", "b"}[i/(nodes/2)]
-				loads[i] = scheduler.NodeLoad{ID: i + 1, State: metasrvpb.NodeState_NODE_STATE_LIVE, Zone: zone, Labels: map[string]string{"zone": zone}}
+				loads[i] = scheduler.NodeLoad{ID: i + 1, State: metasrvpb.NodeState_NODE_STATE_LIVE, Zone: zone, Info: &metasrvpb.NodeInfo{Labels: map[string]string{"zone": zone}}}
 			}
 			for i := range metasrv.NodeID(all / regions) {
 				c.CreateTable(fmt.Sprint("t", i), regions, i%(nodes/2)+1, (i+7)%(nodes/2)+1)

@@ -42,7 +42,7 @@ func newCluster(s *Scenario) *cluster {
 		served: make([]Load, len(s.Nodes)), starts: make([]uint64, len(s.Nodes)), backAt: map[int]int64{},
 	}
 	for i, n := range s.Nodes {
-		c.visible.Nodes = append(c.visible.Nodes, balance.Node{ID: uint64(i), Live: !n.Absent, Capacity: n.Capacity, Speed: 1, Labels: n.Labels, DiskMB: n.DiskMB})
+		c.visible.Nodes = append(c.visible.Nodes, balance.Node{ID: uint64(i), Live: !n.Absent, Capacity: n.Capacity, Speed: 1, Labels: n.labels(), DiskMB: n.DiskMB})
 		c.capacity[i] = n.Capacity
 	}
 	for _, r := range s.Rules {

@@ -48,7 +48,7 @@ func newProduction(p *simulation) *production {
 			capacity.RcusPerSecond = uint64(math.Round(n.Capacity * p.histories.unit))
 			capacity.WcusPerSecond = capacity.RcusPerSecond
 		}
-		live.records = append(live.records, &storagepb.NodeRecord{Info: &metasrvpb.NodeInfo{KeepsLeases: true, Labels: n.Labels, Capacity: capacity}})
+		live.records = append(live.records, &storagepb.NodeRecord{Info: &metasrvpb.NodeInfo{KeepsLeases: true, Labels: n.labels(), Capacity: capacity}})
 	}
 	return live
 }

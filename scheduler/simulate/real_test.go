@@ -145,7 +145,7 @@ func TestSlowNodeGivesUpItsLeaders(t *testing.T) {
 func TestRulesAndZonesAreFollowed(t *testing.T) {
 	s := constant(4, 20, slices.Repeat([][]int{{0, 1}}, 6)...)
 	for i, zone := range []string{"a", "a", "b", "c"} {
-		s.Nodes[i].Labels = map[string]string{"zone": zone}
+		s.Nodes[i].Labels = &map[string]string{"zone": zone}
 	}
 	s.Rules = []Rule{{Name: "not in c", Forbid: map[string]string{"zone": "c"}}}
 	if r, replicas, _ := outcome(t, s); replicas[2] != 6 || replicas[3] != 0 || r.Violations[0] != 0 {

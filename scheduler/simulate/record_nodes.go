@@ -112,8 +112,16 @@ func (r *RecordedNodes) Nodes() []Node {
 		info := r.listed[i].GetInfo()
 		nodes[i] = Node{
 			Capacity: cmp.Or(r.capacities.Of[i], stated, sum/max(1, count)), Absent: d.Absent,
-			Labels: info.GetLabels(), DiskMB: float64(info.GetCapacity().GetDiskBytes()) / 1e6,
+			Labels: labelsOf(info), DiskMB: float64(info.GetCapacity().GetDiskBytes()) / 1e6,
 		}
 	}
 	return nodes
+}
+
+// labelsOf returns the labels of a node, or nil if it has none.
+func labelsOf(info *metasrvpb.NodeInfo) *map[string]string {
+	if len(info.GetLabels()) == 0 {
+		return nil
+	}
+	return &info.Labels
 }

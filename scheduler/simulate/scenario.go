@@ -39,10 +39,18 @@ type Node struct {
 	// BaseCPU is the background CPU usage that the node reports on top of its load. The stats
 	// exclude it.
 	BaseCPU float64 `json:"base_cpu,omitempty"`
-	// Labels are what rules ask for. The labels zone, rack and host are failure domains.
-	Labels map[string]string `json:"labels,omitempty"`
+	// Labels are matched by placement rules. The labels zone, rack and host are failure domains.
+	// The pointer keeps nodes comparable.
+	Labels *map[string]string `json:"labels,omitempty"`
 	// DiskMB is the size of the disk, or 0 if it is unknown.
 	DiskMB float64 `json:"disk_mb,omitempty"`
+}
+
+func (n Node) labels() map[string]string {
+	if n.Labels == nil {
+		return nil
+	}
+	return *n.Labels
 }
 
 // Rule is a placement rule. Its fields mean the same as those of placement.Rule.

@@ -187,7 +187,7 @@ func Run(ctx context.Context, c Config) (err error) {
 	n.task = client.NewHeartbeatTask(cl, n.heartbeatConfig(ctx))
 	n.service, err = NewService(ServiceConfig{
 		Node: c.NodeID, Store: s, Registration: n.task, Keeper: n.keeper, Logger: c.Logger, Journal: c.Journal, Security: own,
-		Network: c.Network, ReportWrongNode: cl.ReportWrongNode, CopyLimiter: n.task.CopyLimiter(),
+		Network: c.Network, Client: cl, CopyLimiter: n.task.CopyLimiter(),
 	})
 	if err != nil {
 		return err

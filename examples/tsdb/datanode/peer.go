@@ -21,9 +21,13 @@ func (s *Service) newPeers(c ServiceConfig) *conns.Pool {
 	if c.Network != nil {
 		options = s.security.DialOptionsOver(c.Network.Dial)
 	}
+	var onWrongNode func(metasrv.NodeID, string, error)
+	if c.Client != nil {
+		onWrongNode = c.Client.ReportWrongNode
+	}
 	return conns.New(conns.Config{
 		Cluster:     s.store.ClusterID,
-		OnWrongNode: c.ReportWrongNode,
+		OnWrongNode: onWrongNode,
 		Options: append(options,
 			grpc.WithNoProxy(),              // a proxy in the environment is for external servers
 			grpc.WithDisableServiceConfig(), // DNS is used for addresses only

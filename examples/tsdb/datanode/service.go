@@ -102,8 +102,9 @@ type ServiceConfig struct {
 	Network Network
 	// CopyLimiter limits what is sent to fill learners. The default is no limit.
 	CopyLimiter *client.CopyLimiter
-	// ReportWrongNode is client.Client.ReportWrongNode. It may be nil.
-	ReportWrongNode func(node metasrv.NodeID, addr string, err error)
+	// Client reports to metasrv that the address of a datanode leads to another node. It may be
+	// nil.
+	Client *client.Client
 }
 
 // NewService returns a service for the replicas of a store.
