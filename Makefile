@@ -1,6 +1,6 @@
 # All targets need only Go and GNU make. Tools are built from pinned versions, in tools/go.mod
-# (protocol), tools/lint/go.mod (linter), tools/packages/go.mod (nfpm) and tools/prometheus/go.mod
-# (promtool). Nothing is installed.
+# (protocol), tools/api/go.mod (apidiff), tools/lint/go.mod (linter), tools/packages/go.mod (nfpm) and
+# tools/prometheus/go.mod (promtool). Nothing is installed.
 
 SHELL := bash
 .SHELLFLAGS := -euo pipefail -c
@@ -373,6 +373,19 @@ proto-breaking: ## Compare the protocol with the releases and with BASE: nothing
 	  (cd proto && $(BUF) breaking --against "$$tmp/proto.tar")
 	done
 
+.PHONY: api
+api: ## Compare the exported Go API with the releases: no change may be incompatible
+	@tmp=$$(mktemp -d); trap 'rm -rf "$$tmp"' EXIT
+	$(GO) test -C tools/api .
+	for commit in $(RELEASED) $$(git describe --tags --abbrev=0 --match 'v[0-9]*' 2>/dev/null); do
+	  if $$(git rev-parse --is-shallow-repository) && ! git cat-file -e "$$commit:go.mod" 2>/dev/null; then
+	    echo "skipped: this shallow clone lacks the release $$commit: git fetch --unshallow"
+	    continue
+	  fi
+	  git archive --prefix "$$commit/" "$$commit" | tar -x -C "$$tmp"
+	done
+	[ -z "$$(ls "$$tmp")" ] || GOGC=400 $(GO) run -C tools/api . $(CURDIR) "$$tmp"/*
+
 .PHONY: check-workflows
 check-workflows: ## Check the workflows of GitHub Actions, if actionlint is installed
 	@command -v actionlint > /dev/null || { echo 'skipped: the workflows were not checked, because actionlint is not installed'; exit; }
@@ -388,8 +401,15 @@ check-fmt: ## Fail if gofmt would change a file
 	files=$$(gofmt -l $$all)
 	if [ -n "$$files" ]; then printf 'not formatted, run make fmt:\n%s\n' "$$files" >&2; exit 1; fi
 
+.PHONY: check-nolint
+check-nolint: ## Fail if a nolint comment names a linter that is not enabled
+	@enabled=$$(sed -n '/^  enable:$$/,/^$$/s/^    - //p' $(LINT_CONFIG) | paste -s -d '|' -)
+	if git grep --untracked -n -o -E '//nolint:[[:alnum:]_,]+' -- '*.go' | grep -v -E "//nolint:(($$enabled),?)+$$"; then
+	  echo 'these comments name linters that .golangci.yml does not enable' >&2; exit 1
+	fi
+
 .PHONY: lint
-lint: ## Lint all modules: bugs, dependency directions, purity of apply code
+lint: check-nolint ## Lint all modules: bugs, dependency directions, purity of apply code
 	$(call each-module,$(GO) vet ./...)
 	$(call each-module,$(GOLANGCI) run --config $(LINT_CONFIG) ./...)
 	$(GO) test -C tools/lint ./purity

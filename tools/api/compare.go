@@ -1,0 +1,66 @@
+package main
+
+import (
+	"go/token"
+	"go/types"
+	"regexp"
+	"strings"
+
+	"golang.org/x/exp/apidiff"
+)
+
+// api is the exported API of one version of the repository.
+type api struct {
+	// merged has the declarations of all packages, under qualified names. apidiff follows aliases
+	// only within a package, so merging lets it compare the fields and methods of moved types.
+	merged *types.Package
+	// grpcTypes has the qualified names of the types that protoc-gen-go-grpc generates.
+	grpcTypes map[string]bool
+}
+
+// exportPrefix begins each qualified name, because apidiff compares only capitalized names.
+const exportPrefix = "X·"
+
+// add merges a package into the API. The types of a package that isn't public are compared only
+// where a public package refers to them. Afterwards, the package can't be imported.
+func (a *api) add(files *token.FileSet, pkg *types.Package, public bool) {
+	for _, name := range pkg.Scope().Names() {
+		object := pkg.Scope().Lookup(name)
+		qualified := pkg.Path() + "." + name
+		switch o := object.(type) {
+		case *types.TypeName:
+			a.grpcTypes[qualified] = strings.HasSuffix(files.Position(o.Pos()).Filename, "_grpc.pb.go")
+			// The type points to this object, so overwriting the object moves the type.
+			*o = *types.NewTypeName(o.Pos(), a.merged, exportPrefix+qualified, o.Type())
+		case *types.Const:
+			object = types.NewConst(o.Pos(), a.merged, exportPrefix+qualified, o.Type(), o.Val())
+		case *types.Var:
+			object = types.NewVar(o.Pos(), a.merged, exportPrefix+qualified, o.Type())
+		case *types.Func:
+			object = types.NewFunc(o.Pos(), a.merged, exportPrefix+qualified, o.Signature())
+		}
+		if public && token.IsExported(name) {
+			a.merged.Scope().Insert(object)
+		}
+	}
+}
+
+var (
+	// methodPackage matches the package that apidiff prints before the receiver of a method.
+	methodPackage = regexp.MustCompile(`^[\w./-]+\.((\(\*)?` + exportPrefix + `)`)
+	// addedMethod matches the message for a new method, and captures the interface.
+	addedMethod = regexp.MustCompile(`^(\S+)\.\w+: added$`)
+)
+
+// incompatibleChanges returns a message for each change that can break a user of the release.
+func incompatibleChanges(released, current *api) (messages []string) {
+	for _, change := range apidiff.Changes(released.merged, current.merged).Changes {
+		message := strings.ReplaceAll(methodPackage.ReplaceAllString(change.Message, "$1"), exportPrefix, "")
+		added := addedMethod.FindStringSubmatch(message)
+		if change.Compatible || added != nil && current.grpcTypes[added[1]] {
+			continue
+		}
+		messages = append(messages, strings.ReplaceAll(message, "github.com/metasrv/metasrv/", ""))
+	}
+	return messages
+}

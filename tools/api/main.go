@@ -1,0 +1,62 @@
+// Command api checks that the exported Go API is compatible with the releases.
+//
+//	api CURRENT RELEASE...
+//
+// Each argument is a folder with a copy of the repository. The rules are those of
+// golang.org/x/exp/apidiff, with two differences. A type may move or be renamed if an alias remains.
+// Generated gRPC interfaces may gain methods. exceptions.txt lists the accepted changes.
+package main
+
+import (
+	_ "embed"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+// modules has the folders of the modules that other programs import.
+var modules = []string{".", "examples/tsdb"}
+
+//go:embed exceptions.txt
+var exceptions string
+
+func main() {
+	if err := run(os.Args[1:], exceptions, os.Stdout); err != nil {
+		fmt.Fprintln(os.Stderr, "api:", err)
+		os.Exit(1)
+	}
+}
+
+var errIncompatible = errors.New(`the API has incompatible changes: see "The Go API" in CONTRIBUTING.md`)
+
+func run(dirs []string, exceptions string, out io.Writer) (result error) {
+	if len(dirs) < 2 {
+		return errors.New("usage: api CURRENT RELEASE [RELEASE...]")
+	}
+	current, err := load(dirs[0])
+	if err != nil {
+		return err
+	}
+	for _, dir := range dirs[1:] {
+		released, err := load(dir)
+		if err != nil {
+			return err
+		}
+		name, accepted := filepath.Base(dir), 0
+		for _, change := range incompatibleChanges(released, current) {
+			line := name + " " + change
+			if slices.Contains(strings.Split(exceptions, "\n"), line) {
+				accepted++
+				continue
+			}
+			fmt.Fprintln(out, line)
+			result = errIncompatible
+		}
+		fmt.Fprintf(out, "compared %d exported names of %s; %d changes are in exceptions.txt\n", released.merged.Scope().Len(), name, accepted)
+	}
+	return result
+}
