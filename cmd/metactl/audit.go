@@ -16,11 +16,11 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// listedCalls is the default number of listed calls.
-const listedCalls = 100
+// defaultAuditLimit is the default number of listed calls.
+const defaultAuditLimit = 100
 
 func (a *app) auditCommand() *cobra.Command {
-	req := &metasrvpb.ListCallsRequest{Limit: listedCalls}
+	req := &metasrvpb.ListCallsRequest{Limit: defaultAuditLimit}
 	var since string
 	cmd := &cobra.Command{
 		Use: "audit", Args: func(cmd *cobra.Command, args []string) error {
@@ -48,8 +48,8 @@ METHOD is the name in the protocol. Some of them are:
 			if req.SinceMs, err = parseSince(since, time.Now()); err != nil {
 				return err
 			}
-			req.Header = a.header()
-			return a.attached(cmd.Context(), func(ctx context.Context, c *client.Client) error { return a.listCalls(ctx, c, req) })
+			req.Header = a.readHeader()
+			return a.withClient(cmd.Context(), func(ctx context.Context, c *client.Client) error { return a.listCalls(ctx, c, req) })
 		},
 	}
 	flags := cmd.Flags()
@@ -59,11 +59,11 @@ METHOD is the name in the protocol. Some of them are:
 	flags.StringVar(&req.Method, "method", "", "`TEXT` only methods with this text, such as Delete or Cluster/")
 	flags.StringVar(&req.Object, "object", "", "`TEXT` only objects with this text, such as the name of a table")
 	flags.BoolVar(&req.OnlyFailed, "failed", false, "only calls that have failed")
-	flags.Uint32Var(&req.Limit, "limit", req.Limit, "`N` most calls to show; 0: all")
+	flags.Uint32Var(&req.Limit, "limit", req.Limit, "`N` maximum number of calls to show; 0: all")
 	return cmd
 }
 
-// parseSince returns the wall time in milliseconds that a person means, or 0 for "".
+// parseSince converts the value of --since to Unix milliseconds. It returns 0 for "".
 func parseSince(s string, now time.Time) (int64, error) {
 	if s == "" {
 		return 0, nil

@@ -27,7 +27,7 @@ func (a *app) authCommand() *cobra.Command {
 metasrv leadership over. It still votes. Only an admin may call this, and the metasrv leader must run with --auth.`,
 		Example: "  metactl auth require",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.connected(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				resp, err := metasrvpb.NewAuthClient(c).RequireAuth(ctx, &metasrvpb.RequireAuthRequest{Required: new(!off)})
 				if err != nil {
 					return err
@@ -48,24 +48,25 @@ func printRequired(w *output.Printer, required bool) {
 	w.Printf("authentication is not required: a member without --auth serves every client\n")
 }
 
-// authStatus shows a column of settings for each member. The JSON output is the one of status.
+// authStatus shows a column of settings for each member. Its JSON output is the same as for
+// "metactl status".
 func (a *app) authStatus(ctx context.Context) error {
 	found, err := a.checkCluster(ctx)
 	if err != nil {
 		return err
 	}
 	if a.format == output.FormatJSON {
-		return a.statusJSON(found.verdict, found.answers, nil)
+		return a.statusJSON(found.healthStatus, found.results, nil)
 	}
 	return a.out.Buffered(func(w *output.Printer) {
 		columns := []string{"SETTING"}
-		for _, m := range found.answers {
+		for _, m := range found.results {
 			columns = append(columns, cmp.Or(m.id, m.endpoint))
 		}
 		g := output.NewGrid(w, columns...)
 		for _, setting := range health.Settings() {
 			row := []string{"--" + setting.Flag}
-			for _, m := range found.answers {
+			for _, m := range found.results {
 				value := "unknown"
 				if set := m.status.GetSecurity(); set != nil {
 					value = setting.Value(set)
@@ -76,12 +77,12 @@ func (a *app) authStatus(ctx context.Context) error {
 		}
 		g.Flush()
 		w.Printf("\n")
-		for _, m := range found.answers {
+		for _, m := range found.results {
 			if m.err != nil {
 				w.Printf("%s\n", m.failure())
 			}
 		}
-		if known := cmp.Or(leaderOf(found.answers), &found.answers[0]); known.err == nil {
+		if known := cmp.Or(leaderOf(found.results), &found.results[0]); known.err == nil {
 			printRequired(w, known.status.GetSecurity().GetAuthRequired())
 		}
 	})

@@ -20,7 +20,9 @@ func (a *app) backupCommand() *cobra.Command {
 with credentials in AWS_* variables. The command needs no cluster. Times are in UTC.`,
 		Example: `  metactl backup list /mnt/backups
   metactl backup list s3://backups/metasrv`,
-		RunE: func(cmd *cobra.Command, args []string) error { return ofBackups(a.listBackups(cmd.Context(), args[0])) },
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return wrapBackupError(a.listBackups(cmd.Context(), args[0]))
+		},
 	}
 	verify := &cobra.Command{
 		Use: "verify FILE|LOCATION", Args: args(cobra.ExactArgs(1), "a backup, or the folder or the bucket of the backups"),
@@ -30,18 +32,18 @@ this release can restore it. It needs no cluster, and exits with 1 if anything i
 		Example: `  metactl backup verify /mnt/backups/metasrv-4830896148323016013-20261221T092500Z-r57.snap
   metactl backup verify s3://backups/metasrv`,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return ofBackups(a.verifyBackup(cmd.Context(), args[0]))
+			return wrapBackupError(a.verifyBackup(cmd.Context(), args[0]))
 		},
 	}
 	return group("backup", "Backups that the metasrv leader saves by schedule", list, verify, a.backupRestoreCommand())
 }
 
-// backupError is an error of a store of backups. The endpoints need not be asked about it.
+// backupError is an error of the backup store. metactl doesn't probe the endpoints after it.
 type backupError struct{ error }
 
 func (e *backupError) Unwrap() error { return e.error }
 
-func ofBackups(err error) error {
+func wrapBackupError(err error) error {
 	if err == nil {
 		return nil
 	}

@@ -56,12 +56,12 @@ what happens to the old members.`,
 				}
 			}
 		})
-		return ofBackups(a.restoreBackup(cmd.Context(), args[0], passed))
+		return wrapBackupError(a.restoreBackup(cmd.Context(), args[0], passed))
 	}
 	return cmd
 }
 
-// restoreBackup restores a backup, or the latest one in a folder. flags are those for "metasrv
+// restoreBackup restores a backup, or the latest one in a folder. flags are passed to "metasrv
 // restore".
 func (a *app) restoreBackup(ctx context.Context, source string, flags []string) error {
 	program, err := findMetasrv()

@@ -16,11 +16,11 @@ import (
 
 const benchHelp = `
 
-Each client sends its next request when it has the answer to the last one. Requests are encoded in advance, and answers
+Each client sends its next request when it has the response to the last one. Requests are encoded in advance, and responses
 are not decoded. So the load takes little processor time from servers on the same machine.
 
 If the metasrv leader changes, the clients continue at the new one. Failed requests are counted by their reason, and not
-repeated. If no request is answered for --timeout, the command looks for the metasrv leader again.
+repeated. If no request gets a response for --timeout, the command looks for the metasrv leader again.
 
 A cluster with nodes, tables or keys is put under load only with --yes.`
 
@@ -72,7 +72,7 @@ func (a *app) bench(ctx context.Context, name string, m bench.Measurement, o *be
 	if err != nil {
 		return benchError(err)
 	}
-	if err := a.reachable(ctx); err != nil {
+	if err := a.checkReachable(ctx); err != nil {
 		return err
 	}
 	report, err := planned.Run(ctx, bench.Cluster{
@@ -88,7 +88,7 @@ func (a *app) bench(ctx context.Context, name string, m bench.Measurement, o *be
 	if err := a.printReport(report); err != nil {
 		return err
 	}
-	return err // of the removal of the written data
+	return err // the error of the cleanup
 }
 
 func (a *app) printReport(report *loadgen.Report) error {
@@ -106,12 +106,12 @@ func benchError(err error) error {
 	return err
 }
 
-// benchMembers returns the members that answer.
+// benchMembers returns the members that respond.
 func (a *app) benchMembers(ctx context.Context) []bench.Member {
-	answers := a.takeCensus(ctx).answers
-	leader := leaderOf(answers)
+	results := a.probeCluster(ctx).results
+	leader := leaderOf(results)
 	var members []bench.Member
-	for _, m := range answers {
+	for _, m := range results {
 		if m.err == nil {
 			leads := leader != nil && m.id == leader.id
 			members = append(members, bench.Member{
@@ -122,16 +122,16 @@ func (a *app) benchMembers(ctx context.Context) []bench.Member {
 	return members
 }
 
-// progressLines is the number of seconds between two lines of progress if there is no terminal.
-const progressLines = 10
+// progressSeconds is the number of seconds between two lines of progress if there is no terminal.
+const progressSeconds = 10
 
 // benchProgress returns a function that shows the progress of a run. On a terminal it rewrites one
-// line each second. Elsewhere it writes a line every progressLines seconds.
+// line each second. Elsewhere it writes a line every progressSeconds seconds.
 func (a *app) benchProgress(name string) func(loadgen.Progress) {
 	n := 0
 	return func(p loadgen.Progress) {
 		n++
-		if !a.interactive && n%progressLines != 0 {
+		if !a.interactive && n%progressSeconds != 0 {
 			return
 		}
 		line := fmt.Sprintf("%s %4.0fs  %8.0f/s  %d done", name, p.Elapsed.Seconds(), p.SincePerSecond, p.Operations)

@@ -129,7 +129,7 @@ func (a *app) benchHeartbeatCommand() *cobra.Command {
 		"Measures heartbeats. Simulated datanodes report their replicas, and keep the leases of the regions that they lead.\n"+
 			"Each uses the client library over its own connection, as real datanodes do. So the command refuses a cluster with\n"+
 			"real datanodes.\n\n"+
-			"The latency is the time from a heartbeat to its answer. A lease counts as lost if it ends before the next one is\n"+
+			"The latency is the time from a heartbeat to its response. A lease counts as lost if it ends before the next one is\n"+
 			"granted. The /metrics of the members tell their processor time and memory, changes of the metasrv leader, and nodes\n"+
 			"that were found to have failed.\n\n"+
 			"--clients and --conns apply to the creation of the tables.",

@@ -21,7 +21,7 @@ func runBench(ctx context.Context, t *testing.T, c *fakeCluster, args ...string)
 		endpoints = append(endpoints, m.addr)
 	}
 	args = append([]string{"bench"}, append(args, "-o", "json", "--endpoints", strings.Join(endpoints, ","))...)
-	code = patientApp(streams{in: strings.NewReader(""), out: &out, err: &errOut}).run(ctx, args, os.Getenv)
+	code = newTestApp(streams{in: strings.NewReader(""), out: &out, err: &errOut}).run(ctx, args, os.Getenv)
 	if out.Len() > 0 {
 		if err := json.Unmarshal(out.Bytes(), &report); err != nil {
 			t.Fatalf("%v in %s", err, out.String())
@@ -77,7 +77,7 @@ func TestBenchAfterAnInterruptionCleansUp(t *testing.T) {
 	}
 }
 
-func TestBenchRefusesToHarm(t *testing.T) {
+func TestBenchRefusesUnsafeRuns(t *testing.T) {
 	c := fakeForBench(t)
 	_, says, code := runBench(t.Context(), t, c, "put")
 	if code != exitUsage || !strings.Contains(says, "the cluster is in use (it has 3 nodes, 3 tables)") || !strings.Contains(says, "--yes") {

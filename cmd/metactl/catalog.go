@@ -16,7 +16,7 @@ func (a *app) catalogCommand() *cobra.Command {
 		Short:   "List the catalogs",
 		Example: "  metactl catalog list",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.attached(cmd.Context(), a.listCatalogs)
+			return a.withClient(cmd.Context(), a.listCatalogs)
 		},
 	}
 	get := &cobra.Command{
@@ -24,7 +24,7 @@ func (a *app) catalogCommand() *cobra.Command {
 		Short:   "Show one catalog",
 		Example: "  metactl catalog get greptime",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.connected(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				return a.getCatalog(ctx, c, args[0])
 			})
 		},
@@ -37,7 +37,7 @@ func (a *app) catalogCommand() *cobra.Command {
 func (a *app) listCatalogs(ctx context.Context, c *client.Client) error {
 	return showList(ctx, a, output.List[*metasrvpb.ListCatalogsResponse]{
 		Fetch: func(ctx context.Context, token string) (*metasrvpb.ListCatalogsResponse, error) {
-			return c.Catalog().ListCatalogs(ctx, &metasrvpb.ListCatalogsRequest{Header: a.header(), Limit: pageLimit(token), PageToken: token})
+			return c.Catalog().ListCatalogs(ctx, &metasrvpb.ListCatalogsRequest{Header: a.readHeader(), Limit: pageLimit(token), PageToken: token})
 		},
 		Columns: func(*metasrvpb.ListCatalogsResponse) []string { return catalogColumns },
 		Rows:    func(g *output.Grid, page *metasrvpb.ListCatalogsResponse) { addCatalogs(g, page.Catalogs...) },
@@ -45,7 +45,7 @@ func (a *app) listCatalogs(ctx context.Context, c *client.Client) error {
 }
 
 func (a *app) getCatalog(ctx context.Context, c *client.Client, name string) error {
-	resp, err := c.Catalog().GetCatalog(ctx, &metasrvpb.GetCatalogRequest{Header: a.header(), CatalogName: name})
+	resp, err := c.Catalog().GetCatalog(ctx, &metasrvpb.GetCatalogRequest{Header: a.readHeader(), CatalogName: name})
 	if err != nil {
 		return err
 	}
@@ -71,7 +71,7 @@ func (a *app) schemaCommand() *cobra.Command {
 		Short:   "List the schemas",
 		Example: "  metactl schema list",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.attached(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+			return a.withClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				return a.listSchemas(ctx, c, catalog)
 			})
 		},
@@ -86,7 +86,7 @@ func (a *app) schemaCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.connected(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				return a.getSchema(ctx, c, catalog, schema)
 			})
 		},
@@ -100,7 +100,7 @@ func (a *app) listSchemas(ctx context.Context, c *client.Client, catalog string)
 	return showList(ctx, a, output.List[*metasrvpb.ListSchemasResponse]{
 		Fetch: func(ctx context.Context, token string) (*metasrvpb.ListSchemasResponse, error) {
 			return c.Catalog().ListSchemas(ctx, &metasrvpb.ListSchemasRequest{
-				Header: a.header(), CatalogName: catalog, Limit: pageLimit(token), PageToken: token,
+				Header: a.readHeader(), CatalogName: catalog, Limit: pageLimit(token), PageToken: token,
 			})
 		},
 		Columns: func(*metasrvpb.ListSchemasResponse) []string { return schemaColumns },
@@ -110,7 +110,7 @@ func (a *app) listSchemas(ctx context.Context, c *client.Client, catalog string)
 
 func (a *app) getSchema(ctx context.Context, c *client.Client, catalog, schema string) error {
 	resp, err := c.Catalog().GetSchema(ctx, &metasrvpb.GetSchemaRequest{
-		Header: a.header(), CatalogName: catalog, SchemaName: schema,
+		Header: a.readHeader(), CatalogName: catalog, SchemaName: schema,
 	})
 	if err != nil {
 		return err

@@ -33,7 +33,7 @@ type certFlags struct {
 	dir   string
 	days  int
 	renew bool
-	// renewed is the certificate that --renew replaces, once earlier has read it.
+	// renewed is the certificate that --renew replaces, after previousOwner has read it.
 	renewed *x509.Certificate
 }
 
@@ -72,7 +72,7 @@ func (a *app) createCACommand() *cobra.Command {
 		Use: "create-ca", Args: noArgs(), Short: "Create the CA of a cluster: ca.crt and ca.key",
 		Example: "  metactl cert create-ca",
 		RunE: func(*cobra.Command, []string) error {
-			valid, err := c.valid()
+			valid, err := c.validity()
 			if err != nil {
 				return err
 			}
@@ -102,12 +102,12 @@ member, which are the hosts of --advertise-grpc-addr and --advertise-raft-addr. 
 Clients get the IP address of the member if --grpc-addr has a name, so name both.`,
 		Example: "  metactl cert create-member m1 --host 10.0.0.1",
 		RunE: func(_ *cobra.Command, args []string) error {
-			earlier, err := c.earlier(args[0])
+			earlier, err := c.previousOwner(args[0])
 			if err != nil {
 				return err
 			}
 			if earlier.role != "" {
-				return c.otherKind(args[0], "client", "create-client")
+				return c.kindMismatchError(args[0], "client", "create-client")
 			}
 			if len(hosts) == 0 {
 				hosts = earlier.hosts
@@ -141,12 +141,12 @@ Datanodes and frontends also serve others. With --host, they use the same certif
 others reach them. Loopback is always included.`,
 		Example: "  metactl cert create-client alice --role admin",
 		RunE: func(_ *cobra.Command, args []string) error {
-			earlier, err := c.earlier(args[0])
+			earlier, err := c.previousOwner(args[0])
 			if err != nil {
 				return err
 			}
 			if earlier.isMember {
-				return c.otherKind(args[0], "member", "create-member")
+				return c.kindMismatchError(args[0], "member", "create-member")
 			}
 			role = cmp.Or(role, earlier.role)
 			if role == earlier.role {
@@ -178,7 +178,7 @@ func (c *certFlags) registerRenew(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&c.renew, "renew", false, "replace an earlier certificate, and keep its names; also its hosts and its role unless others are named; running processes notice the change")
 }
 
-func (c *certFlags) valid() (time.Duration, error) {
+func (c *certFlags) validity() (time.Duration, error) {
 	if c.days < 1 || c.days > 36500 {
 		return 0, usagef("--days is %d; it can be 1 to 36500", c.days)
 	}
@@ -190,7 +190,7 @@ func (c *certFlags) sign(name string, create func(ca *issue.CA, valid time.Durat
 	if err := metasrv.ValidateName("name", name); err != nil || name == "ca" || name != filepath.Base(name) {
 		return usagef("%q can't be the name of a certificate: use letters, digits and '-', for example m1", name)
 	}
-	valid, err := c.valid()
+	valid, err := c.validity()
 	if err != nil {
 		return err
 	}
@@ -269,7 +269,7 @@ func certValidity(cert *x509.Certificate, wanted int, now time.Time) string {
 	return text
 }
 
-// replaceFile writes a file, so that it is complete at any time.
+// replaceFile replaces a file atomically.
 func replaceFile(path string, content []byte, mode fs.FileMode) error {
 	next := path + ".part"
 	if err := os.WriteFile(next, content, mode); err != nil {

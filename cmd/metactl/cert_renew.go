@@ -11,18 +11,18 @@ import (
 	"github.com/metasrv/metasrv/certs"
 )
 
-// certOwner says for whom a certificate is. It is zero if there is no certificate.
+// certOwner is the subject of a certificate. It is zero if there is no certificate.
 type certOwner struct {
 	hosts []string
-	// isMember says that the certificate is for a member. role and node are then empty.
+	// isMember is true if the certificate is for a member. role and node are then empty.
 	isMember bool
 	role     string
 	node     uint64
 }
 
-// earlier returns the owner of the certificate that --renew replaces. It returns a zero owner if
-// there is no such certificate, or without --renew.
-func (c *certFlags) earlier(name string) (certOwner, error) {
+// previousOwner returns the owner of the certificate that --renew replaces. It returns a zero owner
+// if there is no such certificate, or without --renew.
+func (c *certFlags) previousOwner(name string) (certOwner, error) {
 	if !c.renew {
 		return certOwner{}, nil
 	}
@@ -52,9 +52,9 @@ func (c *certFlags) earlier(name string) (certOwner, error) {
 	return owner, nil
 }
 
-// otherKind returns the error if --renew would turn the certificate of a client into one of a
-// member, or the reverse. That would change the rights of its owner.
-func (c *certFlags) otherKind(name, is, command string) error {
+// kindMismatchError returns the error if --renew would turn the certificate of a client into one of
+// a member, or the reverse. That would change the rights of its owner.
+func (c *certFlags) kindMismatchError(name, is, command string) error {
 	path, _ := c.paths(name)
 	return usagef("%s is the certificate of a %s. Renew it with: metactl cert %s %s --renew", path, is, command, name)
 }

@@ -14,7 +14,7 @@ import (
 )
 
 // A renewed certificate is for the same hosts or for the same role, unless others are named.
-func TestRenewedCertificateSaysTheSame(t *testing.T) {
+func TestRenewKeepsHostsAndRole(t *testing.T) {
 	dir := t.TempDir()
 	create := func(args ...string) {
 		t.Helper()
@@ -24,7 +24,7 @@ func TestRenewedCertificateSaysTheSame(t *testing.T) {
 	}
 	says := func(name string) string {
 		t.Helper()
-		owner, err := (&certFlags{dir: dir, renew: true}).earlier(name)
+		owner, err := (&certFlags{dir: dir, renew: true}).previousOwner(name)
 		if err != nil {
 			t.Fatal(err)
 		}

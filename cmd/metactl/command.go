@@ -27,7 +27,8 @@ import (
 const (
 	exitFailed = 1
 	exitUsage  = 2
-	// exitDegraded and exitUnavailable are the verdicts of metactl status.
+	// exitDegraded and exitUnavailable are the exit codes of metactl status for an unhealthy
+	// cluster.
 	exitDegraded    = 3
 	exitUnavailable = 4
 	// exitInterrupted is the code that shells return for a command that was ended by Ctrl-C.
@@ -36,8 +37,8 @@ const (
 	defaultEndpoint = "127.0.0.1:3002"
 	defaultTimeout  = 5 * time.Second
 
-	// defaultProbeTimeout limits how long the endpoints are asked why a command failed. It is
-	// short, because the person has already waited for the command.
+	// defaultProbeTimeout limits the probes of the endpoints after a command has failed. It is
+	// short, because the user has already waited for the command.
 	defaultProbeTimeout = time.Second
 )
 
@@ -52,7 +53,7 @@ type streams struct {
 	size func() (width, height int, terminal bool)
 }
 
-// usageError says that metactl does not understand the command line.
+// usageError means that metactl does not understand the command line.
 type usageError struct{ msg string }
 
 func (e *usageError) Error() string { return e.msg }
@@ -68,14 +69,14 @@ type app struct {
 	out, err    *output.Printer
 	// probeTimeout limits how long explain waits for the endpoints.
 	probeTimeout time.Duration
-	// completionTime limits how long a shell waits for names.
-	completionTime time.Duration
+	// completionTimeout limits how long a shell waits for names.
+	completionTimeout time.Duration
 	// environ is the environment, a list of NAME=value.
 	environ []string
 
 	endpoints []string
-	// tls has the files for encrypted connections, and caller the token. security has the options
-	// for connections that are made from both. https is nil without TLS.
+	// tls has the TLS files, and caller has the token. security has the gRPC dial options for both.
+	// https is nil without TLS.
 	tls      client.TLSFiles
 	caller   credential
 	security []grpc.DialOption
@@ -87,14 +88,14 @@ type app struct {
 	prepare func(cmd *cobra.Command) error
 	// table is the table that the command is about, if any.
 	table metasrv.TableName
-	// span has the whole command. It is nil until the command line is understood.
+	// span traces the whole command. It is nil until the command line is parsed.
 	span trace.Span
 }
 
 func newApp(s streams) *app {
 	a := &app{
 		in: s.in, interactive: s.interactive, size: s.size, out: output.NewPrinter(s.out), err: output.NewPrinter(s.err), probeTimeout: defaultProbeTimeout,
-		completionTime: completionTime, timeout: defaultTimeout,
+		completionTimeout: completionTimeout, timeout: defaultTimeout,
 	}
 	if s.size != nil {
 		_, _, a.out.Terminal = s.size()
@@ -124,8 +125,8 @@ func (a *app) run(ctx context.Context, args []string, getenv func(string) string
 		return exitUsage
 	}
 	a.err.Printf("metactl: %s\n", output.Text(withoutCodes(string(a.explain(ctx, err)))))
-	if sick, ok := errors.AsType[*unhealthyError](err); ok {
-		return cmp.Or(sick.code, exitFailed)
+	if unhealthy, ok := errors.AsType[*unhealthyError](err); ok {
+		return cmp.Or(unhealthy.code, exitFailed)
 	}
 	if interrupted(ctx, err) {
 		return exitInterrupted
@@ -143,7 +144,7 @@ func (a *app) command(getenv func(string) string) *cobra.Command {
 The NAME of a table is catalog.schema.table, schema.table or table. The default catalog is greptime, and the default
 schema is public.
 
-Answers contain every change that was acknowledged before the command. With --stale, any member answers from its own
+Responses contain every change that was acknowledged before the command. With --stale, any member responds from its own
 state, which may be older. That also works while the cluster has no metasrv leader.`
 	root.Example = `  metactl status
   metactl table route cpu
@@ -174,8 +175,8 @@ state, which may be older. That also works while the cluster has no metasrv lead
 	a.tlsFlags(flags, getenv)
 	a.caller.register(flags)
 	flags.StringVarP(&a.format, "output", "o", output.FormatTable, "`FORMAT` output format: table for people, json for programs")
-	flags.DurationVar(&a.timeout, "timeout", a.timeout, "`DURATION` longest wait for an answer, such as 500ms or 1m; for a list, for each page")
-	flags.BoolVar(&a.stale, "stale", false, "let any member answer from its own state, however old")
+	flags.DurationVar(&a.timeout, "timeout", a.timeout, "`DURATION` longest wait for a response, such as 500ms or 1m; for a list, for each page")
+	flags.BoolVar(&a.stale, "stale", false, "let any member respond from its own state, however old")
 	complete := func(names ...string) cobra.CompletionFunc {
 		return cobra.FixedCompletions(names, cobra.ShellCompDirectiveNoFileComp)
 	}
@@ -240,22 +241,22 @@ func (a *app) checkFlags(cmd *cobra.Command) error {
 	return nil
 }
 
-// connected calls f with a client of the cluster. The whole call is limited by a.timeout.
-func (a *app) connected(ctx context.Context, f func(context.Context, *client.Client) error) error {
+// withTimedClient calls f with a client of the cluster. The whole call is limited by a.timeout.
+func (a *app) withTimedClient(ctx context.Context, f func(context.Context, *client.Client) error) error {
 	ctx, cancel := context.WithTimeout(ctx, a.timeout)
 	defer cancel()
-	return a.attached(ctx, f)
+	return a.withClient(ctx, f)
 }
 
-// reachable returns an error if no endpoint accepts a connection in time.
-func (a *app) reachable(ctx context.Context) error {
-	_, err := withTimeout(ctx, a.timeout, func(ctx context.Context) (any, error) { return nil, reach(ctx, a.endpoints) })
+// checkReachable returns an error if no endpoint accepts a connection in time.
+func (a *app) checkReachable(ctx context.Context) error {
+	_, err := withTimeout(ctx, a.timeout, func(ctx context.Context) (any, error) { return nil, dialAny(ctx, a.endpoints) })
 	return err
 }
 
-// attached calls f with a client of the cluster. Only the time to reach the cluster is limited.
-func (a *app) attached(ctx context.Context, f func(context.Context, *client.Client) error) error {
-	if err := a.reachable(ctx); err != nil {
+// withClient calls f with a client of the cluster. Only the time to reach the cluster is limited.
+func (a *app) withClient(ctx context.Context, f func(context.Context, *client.Client) error) error {
+	if err := a.checkReachable(ctx); err != nil {
 		return err
 	}
 	c, err := a.client()
@@ -266,8 +267,8 @@ func (a *app) attached(ctx context.Context, f func(context.Context, *client.Clie
 	return f(ctx, c)
 }
 
-// header returns the header of a read.
-func (a *app) header() *metasrvpb.RequestHeader {
+// readHeader returns the header of a read.
+func (a *app) readHeader() *metasrvpb.RequestHeader {
 	h := &metasrvpb.RequestHeader{}
 	if a.stale {
 		h.ReadLevel = metasrvpb.ReadLevel_READ_LEVEL_STALE
@@ -288,7 +289,7 @@ func group(use, short string, children ...*cobra.Command) *cobra.Command {
 		},
 	}
 	for _, child := range children {
-		child.SuggestFor = append(child.SuggestFor, otherVerbs[child.Name()]...)
+		child.SuggestFor = append(child.SuggestFor, verbSynonyms[child.Name()]...)
 	}
 	cmd.AddCommand(children...)
 	return cmd

@@ -33,7 +33,7 @@ var settings = []setting{
 		}, fmt.Sprint(percent), nil
 	}},
 	{"lease", func(value string) (*metasrvpb.ConfigureRequest, string, error) {
-		lease, err := timeSpan(value)
+		lease, err := parseMillis(value)
 		if err == nil && lease == 0 {
 			err = usagef("a lease must be longer than 0")
 		}
@@ -44,16 +44,16 @@ var settings = []setting{
 		return &metasrvpb.ConfigureRequest{Change: &metasrvpb.ConfigureRequest_LeaseMs{LeaseMs: inMilliseconds(lease)}}, shown, err
 	}},
 	{"repair-after", func(value string) (*metasrvpb.ConfigureRequest, string, error) {
-		after, err := timeSpan(value)
+		after, err := parseMillis(value)
 		return &metasrvpb.ConfigureRequest{Change: &metasrvpb.ConfigureRequest_RepairAfterMs{RepairAfterMs: inMilliseconds(after)}}, after.String(), err
 	}},
 }
 
-// longLease is the length from which on metactl explains the cost of a longer lease.
+// longLease is the lease length at which metactl starts to warn of slow failovers.
 const longLease = 10 * time.Second
 
-// timeSpan reads a time span of whole milliseconds.
-func timeSpan(value string) (time.Duration, error) {
+// parseMillis reads a time span of whole milliseconds.
+func parseMillis(value string) (time.Duration, error) {
 	d, err := time.ParseDuration(value)
 	if err != nil || d < 0 || d != d.Truncate(time.Millisecond) {
 		return 0, usagef("%q is not a duration in whole milliseconds, such as 3s, 500ms or 10m", value)
@@ -67,7 +67,7 @@ func (a *app) configCommand() *cobra.Command {
 	get := &cobra.Command{
 		Use: "get", Args: noArgs(), Short: "Show the settings of the whole cluster",
 		Example: "  metactl config get",
-		RunE:    func(cmd *cobra.Command, _ []string) error { return a.connected(cmd.Context(), a.showConfig) },
+		RunE:    func(cmd *cobra.Command, _ []string) error { return a.withTimedClient(cmd.Context(), a.showConfig) },
 	}
 	set := &cobra.Command{
 		Use: "set NAME VALUE", Args: args(cobra.ExactArgs(2), "a name and a value"),
@@ -77,7 +77,7 @@ func (a *app) configCommand() *cobra.Command {
 max-failed-percent: 1 to 100, by default 50. If a higher percentage of the datanodes is silent, and more than one, the network
 is more likely to have failed than the datanodes. Then no region is given to another datanode. 100 switches the limit off.
 
-lease: how long a datanode may serve its regions after a heartbeat that was answered. It is at least two heartbeat intervals, and
+lease: how long a datanode may serve its regions after a heartbeat that got a response. It is at least two heartbeat intervals, and
 at most an hour. If a datanode fails, nobody can write to its regions until its last lease has ended. A shorter lease replaces the
 longer one with the next heartbeat of the datanode. A silent datanode keeps the longer lease to its end. "metactl region list
 --problem" shows the regions that wait for that, and until when.
@@ -104,7 +104,7 @@ repair-after: how long a datanode may be silent before its replicas are rebuilt 
 }
 
 func (a *app) showConfig(ctx context.Context, c *client.Client) error {
-	resp, err := c.Cluster().GetConfig(ctx, &metasrvpb.GetConfigRequest{Header: a.header()})
+	resp, err := c.Cluster().GetConfig(ctx, &metasrvpb.GetConfigRequest{Header: a.readHeader()})
 	if err != nil {
 		return err
 	}

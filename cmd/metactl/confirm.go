@@ -8,13 +8,13 @@ import (
 	"strings"
 )
 
-// declinedError says that a change was not made, because the person did not confirm it.
+// declinedError means that a change was not made, because the user did not confirm it.
 type declinedError struct{ msg string }
 
 func (e *declinedError) Error() string { return e.msg }
 
-// confirm returns nil if the person types a word. Otherwise it returns a declinedError with the
-// given text.
+// confirm returns nil if the user types a word. Otherwise it returns a declinedError with the given
+// text.
 func (a *app) confirm(word, otherwise string) error {
 	line, err := bufio.NewReader(a.in).ReadString('\n')
 	if err != nil && !errors.Is(err, io.EOF) {

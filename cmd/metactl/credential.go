@@ -11,7 +11,7 @@ import (
 	"github.com/metasrv/metasrv/internal/tokentext"
 )
 
-// Environment variables with the token, or with the name of its file. A flag counts more.
+// Environment variables with the token, or with the name of its file. Flags take precedence.
 const (
 	tokenVariable     = "METACTL_TOKEN"
 	tokenFileVariable = "METACTL_TOKEN_FILE"
@@ -19,7 +19,7 @@ const (
 	plaintextTokenVariable = "METACTL_ALLOW_PLAINTEXT_TOKEN"
 )
 
-// credential is how metactl says who calls.
+// credential is the token with which metactl authenticates.
 type credential struct {
 	token, file string
 	// allowPlaintext also sends the token to other machines without encryption. plaintextFlag is

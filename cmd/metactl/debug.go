@@ -38,7 +38,7 @@ func (a *app) debugCommand() *cobra.Command {
   MEMBER/     of each member: the last log lines, settings, metrics, profiles, memory and disk
   manifest.json   where each file comes from, and why some are missing
 
-If a member doesn't answer, or you lack a right, a file NAME.error.txt says so, and the command goes on. It also works without a
+If a member doesn't respond, or you lack a right, a file NAME.error.txt says so, and the command goes on. It also works without a
 metasrv leader. Ctrl-C ends the wait, and keeps what has arrived.
 
 The archive has no tokens, keys, passwords and stored values. It does have names, addresses and log lines, so look at it before
@@ -66,19 +66,19 @@ func (a *app) saveBundle(ctx context.Context, to string, long time.Duration) (er
 	if err := a.checkBundlePath(to); err != nil {
 		return err
 	}
-	if err := a.reachable(ctx); err != nil {
+	if err := a.checkReachable(ctx); err != nil {
 		return err
 	}
 	probe, cancel := context.WithTimeout(ctx, a.timeout/2)
 	defer cancel()
-	answers := a.takeCensus(probe).answers
-	if nobody(answers) {
-		return &unreachableError{answers}
+	results := a.probeCluster(probe).results
+	if allFailed(results) {
+		return &unreachableError{results}
 	}
-	name := bundleName(answers, time.Now())
+	name := bundleName(results, time.Now())
 	if to == toStdout {
 		b := newBundle(a.out.Writer(), name)
-		a.collect(ctx, b, answers, long)
+		a.collect(ctx, b, results, long)
 		return errors.Join(b.close(), interruption(ctx, "the archive"))
 	}
 	if info, err := os.Stat(to); to == "" || err == nil && info.IsDir() {
@@ -92,7 +92,7 @@ func (a *app) saveBundle(ctx context.Context, to string, long time.Duration) (er
 		return err
 	}
 	b := newBundle(f, name)
-	a.collect(ctx, b, answers, long)
+	a.collect(ctx, b, results, long)
 	if err := errors.Join(b.close(), f.Close()); err != nil {
 		return errors.Join(err, os.Remove(to))
 	}
@@ -123,9 +123,9 @@ func (a *app) checkBundlePath(to string) error {
 }
 
 // bundleName returns a name with the id of the cluster and the time.
-func bundleName(answers []answer, now time.Time) string {
+func bundleName(results []probeResult, now time.Time) string {
 	name := "metasrv-debug"
-	for _, a := range answers {
+	for _, a := range results {
 		if id := a.status.GetHeader().GetClusterId(); id != 0 {
 			name += "-" + output.Number(id)
 			break
@@ -139,20 +139,20 @@ func interruption(ctx context.Context, file string) error {
 	if ctx.Err() == nil {
 		return nil
 	}
-	return &endedEarlyError{file}
+	return &partialBundleError{file}
 }
 
-// endedEarlyError says that a bundle lacks what had not arrived before Ctrl-C.
-type endedEarlyError struct{ file string }
+// partialBundleError means that Ctrl-C interrupted a bundle, so some files are missing.
+type partialBundleError struct{ file string }
 
-func (e *endedEarlyError) Error() string {
+func (e *partialBundleError) Error() string {
 	return "interrupted: " + e.file + " has only what had arrived"
 }
 
-func (*endedEarlyError) Unwrap() error { return context.Canceled }
+func (*partialBundleError) Unwrap() error { return context.Canceled }
 
 // collect adds the files of all members, and those about the whole cluster.
-func (a *app) collect(ctx context.Context, b *bundle, answers []answer, long time.Duration) {
+func (a *app) collect(ctx context.Context, b *bundle, results []probeResult, long time.Duration) {
 	var wg sync.WaitGroup
 	var saying sync.Mutex
 	say := func(format string, args ...any) {
@@ -160,20 +160,20 @@ func (a *app) collect(ctx context.Context, b *bundle, answers []answer, long tim
 		defer saying.Unlock()
 		a.err.Printf(format+"\n", args...)
 	}
-	say("collecting from %s, with a profile of %v", output.Plural(uint64(len(answers)), "member"), long)
-	for i, from := range answers {
-		folder := plainName(from.id)
-		if folder == "" || slices.ContainsFunc(answers[:i], func(earlier answer) bool { return plainName(earlier.id) == folder }) {
-			folder = plainName(from.endpoint)
+	say("collecting from %s, with a profile of %v", output.Plural(uint64(len(results)), "member"), long)
+	for i, from := range results {
+		folder := safeFileName(from.id)
+		if folder == "" || slices.ContainsFunc(results[:i], func(earlier probeResult) bool { return safeFileName(earlier.id) == folder }) {
+			folder = safeFileName(from.endpoint)
 		}
 		wg.Go(func() { say("%s", a.collectMember(ctx, b, folder, from, long)) })
 	}
-	wg.Go(func() { say("%s", a.collectCluster(ctx, b, leaderOf(answers))) })
+	wg.Go(func() { say("%s", a.collectCluster(ctx, b, leaderOf(results))) })
 	wg.Wait()
 }
 
-// plainName returns a text from the cluster as the name of a file or a folder.
-func plainName(text string) string {
+// safeFileName converts text from the cluster to a safe name for a file or a folder.
+func safeFileName(text string) string {
 	name := strings.Map(func(r rune) rune {
 		if r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune("._-", r) {
 			return r
@@ -186,7 +186,7 @@ func plainName(text string) string {
 	return name
 }
 
-// isOrAre returns a number of things with the verb.
+// isOrAre returns a count with its noun, followed by "is" or "are".
 func isOrAre(n int, noun string) string {
 	if n == 1 {
 		return fmt.Sprintf("1 %s is", noun)

@@ -26,19 +26,19 @@ type bundle struct {
 
 // manifest lists the files of a bundle.
 type manifest struct {
-	Created time.Time `json:"created"`
-	Ended   time.Time `json:"ended"`
-	Metactl string    `json:"metactl"`
-	Files   []bundled `json:"files"`
+	Created time.Time    `json:"created"`
+	Ended   time.Time    `json:"ended"`
+	Metactl string       `json:"metactl"`
+	Files   []bundleFile `json:"files"`
 }
 
-// bundled describes a file of a bundle.
-type bundled struct {
+// bundleFile describes a file of a bundle.
+type bundleFile struct {
 	Name  string `json:"name"`
 	Bytes int    `json:"bytes"`
 	// From is the member that has sent the file, or the command that has printed it.
 	From string `json:"from"`
-	// Error says why the file is missing or not whole.
+	// Error says why the file is missing or incomplete.
 	Error string `json:"error,omitempty"`
 }
 
@@ -48,12 +48,12 @@ func newBundle(w io.Writer, folder string) *bundle {
 	return &bundle{folder: folder, zip: zip, tar: tar.NewWriter(zip), manifest: manifest{Created: time.Now().UTC(), Metactl: cli.Version()}}
 }
 
-// add adds a file. If failed is not empty, it says why the file is missing or not whole. Then there
-// is another file with that text.
+// add adds a file. If failed is not empty, it says why the file is missing or incomplete. Then
+// there is another file with that text.
 func (b *bundle) add(name, from string, content []byte, failed string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.manifest.Files = append(b.manifest.Files, bundled{Name: name, Bytes: len(content), From: from, Error: failed})
+	b.manifest.Files = append(b.manifest.Files, bundleFile{Name: name, Bytes: len(content), From: from, Error: failed})
 	if len(content) > 0 || failed == "" {
 		b.write(name, content)
 	}
@@ -73,7 +73,7 @@ func (b *bundle) write(name string, content []byte) {
 	}
 }
 
-// missing returns the number of files that are missing or not whole.
+// missing returns the number of files that are missing or incomplete.
 func (b *bundle) missing() (n int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

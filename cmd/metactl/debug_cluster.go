@@ -15,11 +15,11 @@ import (
 )
 
 const (
-	// bundledCommands is the number of commands that run at the same time for a bundle. They must
-	// not put a cluster in trouble under load.
-	bundledCommands = 4
-	// maxBundled is the largest output of a command in a bundle, in bytes.
-	maxBundled = 32 << 20
+	// bundleConcurrency is the number of commands that run at the same time for a bundle. It is
+	// low, because the cluster may already be overloaded.
+	bundleConcurrency = 4
+	// maxBundleFileBytes is the largest output of a command in a bundle, in bytes.
+	maxBundleFileBytes = 32 << 20
 )
 
 // clusterFiles has the commands whose output is in a bundle, by the name of the file. None of them
@@ -44,10 +44,10 @@ var clusterFiles = []struct{ file, command string }{
 }
 
 // collectCluster adds the output of commands, and returns a line about them. If leader can't
-// answer, each command asks any member.
-func (a *app) collectCluster(ctx context.Context, b *bundle, leader *answer) output.Text {
+// respond, each command asks any member.
+func (a *app) collectCluster(ctx context.Context, b *bundle, leader *probeResult) output.Text {
 	var running errgroup.Group
-	running.SetLimit(bundledCommands)
+	running.SetLimit(bundleConcurrency)
 	stale := leader == nil || !leader.status.GetLeaderReady()
 	for _, f := range clusterFiles {
 		running.Go(func() error {
@@ -69,7 +69,7 @@ func (a *app) collectCluster(ctx context.Context, b *bundle, leader *answer) out
 
 // outputOf runs another command, and returns its output. If the command fails, failed says why.
 func (a *app) outputOf(ctx context.Context, command string) (content []byte, failed string) {
-	out, errOut := &limited{}, &limited{}
+	out, errOut := &limitedBuffer{}, &limitedBuffer{}
 	other := newApp(streams{in: strings.NewReader(""), out: out, err: errOut})
 	code := other.run(ctx, append(strings.Fields(command), "--timeout", a.timeout.String()), func(name string) string {
 		return map[string]string{
@@ -82,34 +82,34 @@ func (a *app) outputOf(ctx context.Context, command string) (content []byte, fai
 	case !slices.Contains([]int{0, exitDegraded, exitUnavailable}, code):
 		failed = strings.TrimSpace(errOut.String())
 	case !strings.Contains(command, "-o json"):
-		// These codes are the verdict on the cluster. Its problems are in JSON, but not in text.
+		// These exit codes report an unhealthy cluster. Only the JSON output includes its problems.
 		_, _ = out.Write(errOut.Bytes()) // if the buffer is full, the check below says so
 	}
 	if out.full {
-		failed = "the file has only the first " + output.Size(maxBundled) + " of the output"
+		failed = "the file has only the first " + output.Size(maxBundleFileBytes) + " of the output"
 	}
 	return out.Bytes(), failed
 }
 
-// limited is a buffer that fails when it is full.
-type limited struct {
+// limitedBuffer is a buffer that fails when it is full.
+type limitedBuffer struct {
 	bytes.Buffer
 	full bool
 }
 
-func (l *limited) Write(p []byte) (int, error) {
-	if l.Len()+len(p) > maxBundled {
+func (l *limitedBuffer) Write(p []byte) (int, error) {
+	if l.Len()+len(p) > maxBundleFileBytes {
 		l.full = true
 		return 0, errors.New("the output is too long")
 	}
 	return l.Buffer.Write(p)
 }
 
-// attribute is a line of JSON with one attribute.
-var attribute = regexp.MustCompile(`^(\s*"(?:[^"\\]|\\.)*": ).*?(,?\n?)$`)
+// attributeLine is a line of JSON with one attribute.
+var attributeLine = regexp.MustCompile(`^(\s*"(?:[^"\\]|\\.)*": ).*?(,?\n?)$`)
 
 // withoutAttributes hides the values of attributes in a list of nodes. Nodes choose these values
-// themselves, and may share a secret by them. Each attribute has a line of its own.
+// themselves, and may put secrets into them. Each attribute has a line of its own.
 func withoutAttributes(list []byte) []byte {
 	var shown []byte
 	inside := false
@@ -119,7 +119,7 @@ func withoutAttributes(list []byte) []byte {
 		case inside && bytes.HasPrefix(text, []byte("}")):
 			inside = false
 		case inside:
-			line = attribute.ReplaceAll(line, []byte(`$1"HIDDEN"$2`))
+			line = attributeLine.ReplaceAll(line, []byte(`$1"HIDDEN"$2`))
 		case bytes.Equal(text, []byte(`"attrs": {`)):
 			inside = true
 		}

@@ -15,15 +15,15 @@ import (
 )
 
 // collectMember adds the files that a member sends, and returns a line about them. It also asks a
-// member that has not told its status, because its stacks show why it hangs.
-func (a *app) collectMember(ctx context.Context, b *bundle, folder string, from answer, long time.Duration) output.Text {
+// member that returned no status, because its stacks show why it hangs.
+func (a *app) collectMember(ctx context.Context, b *bundle, folder string, from probeResult, long time.Duration) output.Text {
 	source := output.Textf("%s at %s", folder, from.endpoint)
 	files, failed := 0, 0
 	// Save the files when all have arrived. Otherwise, a slow output would look like a silent
 	// member.
 	var save []func()
 	err := a.receiveFiles(ctx, from.endpoint, long, func(name string, content []byte, why string) {
-		save = append(save, func() { b.add(folder+"/"+plainName(name), string(source), content, why) })
+		save = append(save, func() { b.add(folder+"/"+safeFileName(name), string(source), content, why) })
 		files, failed = files+1, failed+btoi(why != "")
 	})
 	for _, file := range save {
@@ -48,7 +48,7 @@ func (a *app) receiveFiles(ctx context.Context, endpoint string, long time.Durat
 		return err
 	}
 	defer conn.Close()
-	ctx, moved, cancel := stallContext(ctx, a.timeout+long)
+	ctx, progress, cancel := stallContext(ctx, a.timeout+long)
 	defer cancel()
 	stream, err := metasrvpb.NewMaintenanceClient(conn).Debug(ctx, &metasrvpb.DebugRequest{ProfileMs: uint64(long.Milliseconds())})
 	if err != nil {
@@ -60,7 +60,7 @@ func (a *app) receiveFiles(ctx context.Context, endpoint string, long time.Durat
 		part, err := stream.Recv()
 		if name != "" && (err != nil || part.GetFile() != name) {
 			if err != nil && !errors.Is(err, io.EOF) && why == "" {
-				why = "perhaps not whole: the member's answer ended here"
+				why = "perhaps incomplete: the member's response ended here"
 			}
 			add(name, content, why)
 			content = nil
@@ -71,7 +71,7 @@ func (a *app) receiveFiles(ctx context.Context, endpoint string, long time.Durat
 		case err != nil:
 			return err
 		}
-		moved()
+		progress()
 		name, content, why = part.GetFile(), append(content, part.GetChunk()...), part.GetError()
 	}
 }
@@ -81,5 +81,5 @@ func whyNoFiles(err error) string {
 	if status.Code(err) == codes.Unimplemented {
 		return "this member runs an earlier release, which doesn't send its log, settings and profiles"
 	}
-	return fmt.Sprintf("no files, or not all: %s", why(err))
+	return fmt.Sprintf("no files, or not all: %s", errorReason(err))
 }

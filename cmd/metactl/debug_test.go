@@ -27,8 +27,8 @@ func bundleOf(ctx context.Context, t *testing.T, c *fakeCluster, args ...string)
 	for _, m := range c.members {
 		endpoints = append(endpoints, m.addr)
 	}
-	code = patientApp(streams{in: strings.NewReader(""), out: &stdout, err: &stderr}).run(ctx,
-		append([]string{"debug", "bundle", "--duration", "0", "--timeout", patience.String(), "--endpoints", strings.Join(endpoints, ",")}, args...), func(string) string { return "" })
+	code = newTestApp(streams{in: strings.NewReader(""), out: &stdout, err: &stderr}).run(ctx,
+		append([]string{"debug", "bundle", "--duration", "0", "--timeout", testTimeout.String(), "--endpoints", strings.Join(endpoints, ",")}, args...), func(string) string { return "" })
 	return code, stdout.String(), stderr.String()
 }
 
@@ -60,8 +60,8 @@ func unpack(t *testing.T, archive io.Reader) map[string]string {
 	}
 }
 
-// Members that don't answer, or run an earlier release, don't keep the others from a bundle. The
-// fake members have no RPC that sends files, like those of an earlier release.
+// A bundle has the files of the other members, even if some don't respond or run an earlier
+// release. The fake members have no RPC that sends files, like those of an earlier release.
 func TestBundleSaysWhatIsMissing(t *testing.T) {
 	c := startCluster(t, "healthy")
 	defer c.stop()
@@ -90,7 +90,7 @@ func TestBundleSaysWhatIsMissing(t *testing.T) {
 		}
 	}
 	if text := files["cluster/status.txt"]; !strings.HasPrefix(text, "degraded") {
-		t.Errorf("cluster/status.txt doesn't begin with the verdict: %s", text)
+		t.Errorf("cluster/status.txt doesn't begin with the health status: %s", text)
 	}
 	if text := files["cluster/status.json"]; !json.Valid([]byte(text)) {
 		t.Errorf("cluster/status.json is not JSON: %s", text)
@@ -125,7 +125,7 @@ func (f fakeMaintenance) Debug(r *metasrvpb.DebugRequest, s grpc.ServerStreaming
 	return s.Context().Err()
 }
 
-func TestInterruptedBundleIsWhole(t *testing.T) {
+func TestInterruptedBundleIsValid(t *testing.T) {
 	c := startCluster(t, "healthy")
 	defer c.stop()
 	c.profiling = make(chan struct{})
@@ -184,7 +184,7 @@ func TestBundleToStandardOutput(t *testing.T) {
 // Names come from the cluster. None may lead out of the folder of the bundle.
 func TestNamesInBundles(t *testing.T) {
 	for name, want := range map[string]string{"m1": "m1", "../../m1": "_.._.._m1", "127.0.0.1:3002": "127.0.0.1_3002", "..": "_..", "a\nb": "a_b"} {
-		if got := plainName(name); got != want {
+		if got := safeFileName(name); got != want {
 			t.Errorf("%q becomes %q, want %q", name, got, want)
 		}
 	}

@@ -16,8 +16,8 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// oneDecision describes the argument of commands for one decision.
-const oneDecision = "the id of a decision"
+// decisionArgHelp describes the argument of commands for one decision.
+const decisionArgHelp = "the id of a decision"
 
 func (a *app) decisionCommand(getenv func(string) string) *cobra.Command {
 	cmd := group("decision", "What metasrv changes because of load, and why",
@@ -55,8 +55,8 @@ func (a *app) decisionListCommand() *cobra.Command {
 					return err
 				}
 			}
-			req.Header = a.header()
-			return a.attached(cmd.Context(), func(ctx context.Context, c *client.Client) error { return a.listDecisions(ctx, c, req) })
+			req.Header = a.readHeader()
+			return a.withClient(cmd.Context(), func(ctx context.Context, c *client.Client) error { return a.listDecisions(ctx, c, req) })
 		},
 	}
 	cmd.Flags().StringVar(&policy, "policy", "", "`POLICY` only decisions of this policy: "+strings.Join(schedulerPolicies(), ", "))
@@ -131,7 +131,7 @@ func decisionText(kind metasrvpb.DecisionKind, region, from, to uint64) string {
 
 func (a *app) decisionGetCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "get ID", Args: args(cobra.ExactArgs(1), oneDecision),
+		Use: "get ID", Args: args(cobra.ExactArgs(1), decisionArgHelp),
 		Short: "Show what a decision changes, why, and what came of it",
 		Long: `Shows what a decision changes, why, and what came of it.
 
@@ -145,8 +145,8 @@ INSTEAD has the best other changes. A gain of 90% means that the change would ha
 			if err != nil {
 				return err
 			}
-			return a.connected(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				resp, err := c.Scheduler().GetDecision(ctx, &metasrvpb.GetDecisionRequest{Header: a.header(), DecisionId: id})
+			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+				resp, err := c.Scheduler().GetDecision(ctx, &metasrvpb.GetDecisionRequest{Header: a.readHeader(), DecisionId: id})
 				if err != nil {
 					return err
 				}
@@ -156,8 +156,8 @@ INSTEAD has the best other changes. A gain of 90% means that the change would ha
 	}
 }
 
-// decisionDetails begins with what a person who was woken wants to know: what, why, and whether
-// something must be done.
+// decisionDetails prints a decision. It begins with the change, its reason, and whether the
+// operator must act.
 func decisionDetails(w *output.Printer, d *metasrvpb.Decision) {
 	g := output.NewGrid(w)
 	g.Row("Decision", output.Number(d.DecisionId))
@@ -186,7 +186,7 @@ func decisionDetails(w *output.Printer, d *metasrvpb.Decision) {
 		g.Row("Started", output.Date(d.StartedAtMs))
 	}
 	if d.EndedAtMs != 0 {
-		g.Row("Ended", tookText(d))
+		g.Row("Ended", endTimeText(d))
 	}
 	if d.ProcedureId != 0 {
 		g.Row("Procedure", fmt.Sprintf("%d (metactl procedure get %d)", d.ProcedureId, d.ProcedureId))
@@ -197,7 +197,7 @@ func decisionDetails(w *output.Printer, d *metasrvpb.Decision) {
 		w.Printf("\n")
 		g := output.NewGrid(w, "INSTEAD", "GAIN")
 		for _, other := range d.Alternatives {
-			g.Row(decisionText(other.Kind, other.RegionId, other.FromNodeId, other.ToNodeId), share(other.Gain))
+			g.Row(decisionText(other.Kind, other.RegionId, other.FromNodeId, other.ToNodeId), percentText(other.Gain))
 		}
 		g.Flush()
 	}
@@ -235,8 +235,8 @@ var stateTexts = map[metasrvpb.DecisionState]string{
 	metasrvpb.DecisionState_DECISION_STATE_EXPIRED:  "it was not executed, because the cluster has changed since",
 }
 
-// tookText returns when a decision has ended, and how long that took.
-func tookText(d *metasrvpb.Decision) string {
+// endTimeText returns when a decision has ended, and how long that took.
+func endTimeText(d *metasrvpb.Decision) string {
 	if d.StartedAtMs == 0 || d.EndedAtMs < d.StartedAtMs {
 		return output.Date(d.EndedAtMs)
 	}
@@ -263,16 +263,16 @@ func decisionLoad(w *output.Printer, d *metasrvpb.Decision) {
 		g.Row(cells...)
 	}
 	if d.FromNodeId != 0 && d.RegionId != 0 {
-		row("node "+output.Number(d.FromNodeId), func(b *metasrvpb.LoadBalance) string { return share(b.FromUtilisation) })
+		row("node "+output.Number(d.FromNodeId), func(b *metasrvpb.LoadBalance) string { return percentText(b.FromUtilisation) })
 	}
 	if d.ToNodeId != 0 {
-		row("node "+output.Number(d.ToNodeId), func(b *metasrvpb.LoadBalance) string { return share(b.ToUtilisation) })
+		row("node "+output.Number(d.ToNodeId), func(b *metasrvpb.LoadBalance) string { return percentText(b.ToUtilisation) })
 	}
 	mean := "mean of all datanodes"
 	if d.Cause == metasrvpb.AdviceCause_ADVICE_CAUSE_DISKS {
 		mean = "mean of all disks"
 	}
-	row(mean, func(b *metasrvpb.LoadBalance) string { return share(b.MeanUtilisation) })
+	row(mean, func(b *metasrvpb.LoadBalance) string { return percentText(b.MeanUtilisation) })
 	if d.RegionId != 0 { // advice about datanodes doesn't say how even the load is
 		row("spread", func(b *metasrvpb.LoadBalance) string { return fmt.Sprintf("%.3f", b.Spread) })
 	}
@@ -286,7 +286,7 @@ func decisionLoad(w *output.Printer, d *metasrvpb.Decision) {
 func (a *app) reviewCommand(verb, short string, getenv func(string) string) *cobra.Command {
 	req := &metasrvpb.ReviewDecisionRequest{Approve: verb == "approve"}
 	cmd := &cobra.Command{
-		Use: verb + " ID", Args: args(cobra.ExactArgs(1), oneDecision), Short: short,
+		Use: verb + " ID", Args: args(cobra.ExactArgs(1), decisionArgHelp), Short: short,
 		Example: fmt.Sprintf("  metactl decision %s 12 --reason 'after the release'", verb),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			if req.DecisionId, err = parseDecision(args[0]); err != nil {
@@ -295,7 +295,7 @@ func (a *app) reviewCommand(verb, short string, getenv func(string) string) *cob
 			if req.Reviewer == "" {
 				return usagef("--by is missing: who reviews the decision")
 			}
-			return a.connected(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				resp, err := c.Scheduler().ReviewDecision(ctx, req)
 				if err != nil {
 					return err
@@ -322,7 +322,7 @@ func parseDecision(s string) (uint64, error) {
 
 func (a *app) regionExplainCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "explain REGION", Args: args(cobra.ExactArgs(1), oneRegion),
+		Use: "explain REGION", Args: args(cobra.ExactArgs(1), regionArgHelp),
 		Short: "Say why the replicas of a region are where they are",
 		Long: "Says why each replica of a region is on its datanode, what holds the region there, and which decisions metasrv has made about it.\n\n" +
 			"A decision in detail: metactl decision get ID",
@@ -333,8 +333,8 @@ func (a *app) regionExplainCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.connected(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				resp, err := c.Scheduler().ExplainRegion(ctx, &metasrvpb.ExplainRegionRequest{Header: a.header(), RegionId: id})
+			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+				resp, err := c.Scheduler().ExplainRegion(ctx, &metasrvpb.ExplainRegionRequest{Header: a.readHeader(), RegionId: id})
 				if err != nil {
 					return err
 				}

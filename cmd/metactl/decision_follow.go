@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// follower is the name under which "decision follow" approves and reports.
-	follower = "metactl decision follow"
+	// followerName is the name under which "decision follow" approves and reports.
+	followerName = "metactl decision follow"
 	// ordinalLabel is the label with the position of a datanode in its StatefulSet.
 	ordinalLabel = "ordinal"
 
@@ -33,7 +33,7 @@ add a datanode, it undrains the datanode with the next ordinal, if that has come
 It follows approved advice, and all advice if the policy capacity is in mode auto. Don't use it beside --platform-url.`,
 		Example: "  metactl decision follow",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.connected(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				advice, err := adviceToFollow(ctx, c)
 				if err != nil {
 					return err
@@ -61,7 +61,7 @@ It follows approved advice, and all advice if the policy capacity is in mode aut
 	}
 }
 
-// adviceToFollow returns the open advice to add or remove a datanode that needs no person.
+// adviceToFollow returns the open advice to add or remove a datanode that needs no manual approval.
 func adviceToFollow(ctx context.Context, c *client.Client) (advice []*metasrvpb.Decision, err error) {
 	resp, err := c.Scheduler().GetScheduler(ctx, &metasrvpb.GetSchedulerRequest{})
 	if err != nil || resp.GetSettings().GetPause() != nil {
@@ -83,8 +83,8 @@ func adviceToFollow(ctx context.Context, c *client.Client) (advice []*metasrvpb.
 	return slices.DeleteFunc(advice, func(d *metasrvpb.Decision) bool { return d.Kind == metasrvpb.DecisionKind_DECISION_KIND_REPLACE_NODE }), nil
 }
 
-// drainAdvised accepts the advice to remove a datanode, and starts its drain. It returns what
-// happens, for people.
+// drainAdvised accepts the advice to remove a datanode, and starts its drain. It returns a message
+// about the outcome.
 func drainAdvised(ctx context.Context, c *client.Client, d *metasrvpb.Decision) (string, error) {
 	node, err := c.Cluster().GetNode(ctx, &metasrvpb.GetNodeRequest{NodeId: d.FromNodeId})
 	if err != nil {
@@ -94,12 +94,12 @@ func drainAdvised(ctx context.Context, c *client.Client, d *metasrvpb.Decision) 
 		return fmt.Sprintf("node %d is drained, or being drained", d.FromNodeId), nil
 	}
 	if d.State == metasrvpb.DecisionState_DECISION_STATE_PROPOSED {
-		if _, err := c.Scheduler().ReviewDecision(ctx, &metasrvpb.ReviewDecisionRequest{DecisionId: d.DecisionId, Approve: true, Reviewer: follower}); err != nil {
+		if _, err := c.Scheduler().ReviewDecision(ctx, &metasrvpb.ReviewDecisionRequest{DecisionId: d.DecisionId, Approve: true, Reviewer: followerName}); err != nil {
 			return "", err
 		}
 	}
 	if _, err := c.Scheduler().ReportDecision(ctx, &metasrvpb.ReportDecisionRequest{
-		DecisionId: d.DecisionId, Outcome: metasrvpb.DecisionOutcome_DECISION_OUTCOME_ACCEPTED, Reporter: follower,
+		DecisionId: d.DecisionId, Outcome: metasrvpb.DecisionOutcome_DECISION_OUTCOME_ACCEPTED, Reporter: followerName,
 	}); err != nil {
 		return "", err
 	}
@@ -111,7 +111,7 @@ func drainAdvised(ctx context.Context, c *client.Client, d *metasrvpb.Decision) 
 }
 
 // undrainNext undrains the datanode that an autoscaler has started again for the advice to add one.
-// It returns what happens, for people.
+// It returns a message about the outcome.
 func undrainNext(ctx context.Context, c *client.Client, d *metasrvpb.Decision) (string, error) {
 	for req := (&metasrvpb.ListNodesRequest{}); ; {
 		list, err := c.Cluster().ListNodes(ctx, req)

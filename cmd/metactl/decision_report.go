@@ -34,7 +34,7 @@ refused:  the platform has not acted, and won't`,
 			case req.Reporter == "":
 				return usagef("--by is missing: who reports")
 			}
-			return a.connected(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				resp, err := c.Scheduler().ReportDecision(ctx, req)
 				if err != nil {
 					return err

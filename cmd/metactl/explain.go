@@ -38,16 +38,16 @@ var advice = map[string]string{
 	metasrv.ErrOutcomeUnknown.Reason:    "Check whether the change was made before you try again.",
 }
 
-// ofTheCluster has the errors whose cause is the cluster rather than the request. For these errors,
-// the answers of the endpoints help.
-var ofTheCluster = []string{
+// clusterErrors has the errors whose cause is the cluster rather than the request. For these
+// errors, the responses of the endpoints help.
+var clusterErrors = []string{
 	metasrv.ErrNotLeader.Reason, metasrv.ErrNotReady.Reason, metasrv.ErrOutcomeUnknown.Reason,
 }
 
-// explain returns an error in the words that a person needs in the middle of the night. It says
-// what went wrong, what each endpoint answers, and what to do.
+// explain returns a message about an error for an operator. It says what went wrong, the state of
+// each endpoint, and what to do.
 func (a *app) explain(ctx context.Context, err error) output.Text {
-	if left, ok := errors.AsType[*unwatchedError](err); ok {
+	if left, ok := errors.AsType[*waitAbortedError](err); ok {
 		why := output.Text("interrupted")
 		if !interrupted(ctx, err) {
 			why = a.explain(ctx, left.err)
@@ -56,11 +56,11 @@ func (a *app) explain(ctx context.Context, err error) output.Text {
 			"Undo it: metactl procedure cancel %d", why, left.id, left.id, left.id)
 	}
 	if un, ok := errors.AsType[*unreachableError](err); ok {
-		return explainUnreachable(un.answers)
+		return explainUnreachable(un.results)
 	}
-	if sick, ok := errors.AsType[*unhealthyError](err); ok {
-		faults := make([]string, len(sick.faults))
-		for i, fault := range sick.faults {
+	if unhealthy, ok := errors.AsType[*unhealthyError](err); ok {
+		faults := make([]string, len(unhealthy.faults))
+		for i, fault := range unhealthy.faults {
 			faults[i] = cli.Plain(fault)
 		}
 		return output.Text((&unhealthyError{faults: faults}).Error())
@@ -74,10 +74,10 @@ func (a *app) explain(ctx context.Context, err error) output.Text {
 	if declined, ok := errors.AsType[*declinedError](err); ok {
 		return output.Textf("%s", declined.msg)
 	}
-	if part, ok := errors.AsType[*endedEarlyError](err); ok {
+	if part, ok := errors.AsType[*partialBundleError](err); ok {
 		return output.Textf("%s", part)
 	}
-	if ofFiles(err) {
+	if isFileError(err) {
 		return output.Lines(err.Error())
 	}
 	if interrupted(ctx, err) {
@@ -89,32 +89,32 @@ func (a *app) explain(ctx context.Context, err error) output.Text {
 	domain, isDomain := errors.AsType[*metasrv.Error](err)
 	inTime := !errors.Is(err, context.DeadlineExceeded)
 	if isDomain && domain.Reason == metasrv.ErrTableNotFound.Reason {
-		if near := a.nearTable(ctx); near != "" {
-			return output.Textf("%s; did you mean %s?", inWords(domain), near)
+		if near := a.closestTable(ctx); near != "" {
+			return output.Textf("%s; did you mean %s?", errorText(domain), near)
 		}
 	}
-	if isDomain && inTime && !slices.Contains(ofTheCluster, domain.Reason) {
-		return withAdvice(output.Textf("%s", inWords(domain)), domain.Reason)
+	if isDomain && inTime && !slices.Contains(clusterErrors, domain.Reason) {
+		return withAdvice(output.Textf("%s", errorText(domain)), domain.Reason)
 	}
 
 	probe, cancel := context.WithTimeout(ctx, a.probeTimeout)
 	defer cancel()
-	answers := a.takeCensus(probe).answers
-	if !slices.ContainsFunc(answers, func(a answer) bool { return a.err == nil }) {
-		return explainUnreachable(answers)
+	results := a.probeCluster(probe).results
+	if !slices.ContainsFunc(results, func(a probeResult) bool { return a.err == nil }) {
+		return explainUnreachable(results)
 	}
-	if waitingMember(answers) != nil {
-		return noLeader + " yet\n" + output.Text(strings.TrimSuffix(string(said(answers)), "\n"))
+	if waitingMember(results) != nil {
+		return noLeader + " yet\n" + output.Text(strings.TrimSuffix(string(endpointTable(results)), "\n"))
 	}
-	if leaderOf(answers) == nil {
+	if leaderOf(results) == nil {
 		return output.Textf("%s\n%s%sUntil then, writes fail, and reads work only with --stale.",
-			withoutLeader(answers), said(answers), adviceWithoutLeader(answers))
+			missingLeaderText(results), endpointTable(results), adviceWithoutLeader(results))
 	}
 	switch {
 	case isDomain:
-		return withAdvice(output.Textf("%s\n%s", because(domain, err), output.Text(strings.TrimSuffix(string(said(answers)), "\n"))), domain.Reason)
+		return withAdvice(output.Textf("%s\n%s", textWithCause(domain, err), output.Text(strings.TrimSuffix(string(endpointTable(results)), "\n"))), domain.Reason)
 	case !inTime:
-		return output.Textf("no answer within %v\n%sTry again with a longer --timeout.", a.timeout, said(answers))
+		return output.Textf("no response within %v\n%sTry again with a longer --timeout.", a.timeout, endpointTable(results))
 	}
 	return output.Textf("%v", err)
 }
@@ -136,9 +136,9 @@ func withoutCodes(text string) string {
 // withoutSubject matches a message that lacks its subject, which is the name of the wrong field.
 var withoutSubject = regexp.MustCompile(`^(is|has|must|can|can't|needs) `)
 
-// inWords returns the text of a metasrv error. It omits the name of the wrong protocol field,
+// errorText returns the text of a metasrv error. It omits the name of the wrong protocol field,
 // unless the message needs that name as its subject.
-func inWords(e *metasrv.Error) string {
+func errorText(e *metasrv.Error) string {
 	switch {
 	case e.Field == "" || e.Message == "":
 		return e.Error()
@@ -148,23 +148,23 @@ func inWords(e *metasrv.Error) string {
 	return e.Message
 }
 
-// interrupted reports whether a command failed because a person or a program has ended it.
+// interrupted reports whether a command failed because the user or a program has ended it.
 func interrupted(ctx context.Context, err error) bool {
 	return errors.Is(err, context.Canceled) && ctx.Err() != nil
 }
 
-// ofFiles reports whether an error is about a file on this machine. For such an error, the
+// isFileError reports whether an error is about a file on this machine. For such an error, the
 // endpoints need not be asked.
-func ofFiles(err error) bool {
+func isFileError(err error) bool {
 	_, path := errors.AsType[*fs.PathError](err)
 	_, link := errors.AsType[*os.LinkError](err)
 	_, saved := errors.AsType[*backupError](err)
 	return path || link || saved || errors.Is(err, snapshot.ErrDamaged) || errors.Is(err, snapshot.ErrVersion)
 }
 
-// because returns the text of a metasrv error. If the outcome is unknown, it adds the error of the
-// call that caused this.
-func because(domain *metasrv.Error, err error) string {
+// textWithCause returns the text of a metasrv error. If the outcome is unknown, it adds the error
+// of the call that caused this.
+func textWithCause(domain *metasrv.Error, err error) string {
 	if said := err.Error(); !strings.Contains(domain.Error(), said) && domain.Reason == metasrv.ErrOutcomeUnknown.Reason {
 		return domain.Error() + ": " + said
 	}
@@ -173,39 +173,39 @@ func because(domain *metasrv.Error, err error) string {
 
 const noLeader = "the cluster has no metasrv leader"
 
-// waitingMember returns the first answer of a member that waits, for example for the other
-// founders. It returns nil unless all members that answer are waiting.
-func waitingMember(answers []answer) *answer {
-	var first *answer
-	for i, a := range answers {
+// waitingMember returns the first response of a member that waits, for example for the other
+// initial members. It returns nil unless all members that respond are waiting.
+func waitingMember(results []probeResult) *probeResult {
+	var first *probeResult
+	for i, a := range results {
 		switch {
 		case a.err != nil:
 		case a.status.GetWaitsFor() == "":
 			return nil
 		case first == nil:
-			first = &answers[i]
+			first = &results[i]
 		}
 	}
 	return first
 }
 
-// withoutLeader says what is known about the metasrv leader if the leader has not answered. A
-// member that was too slow to answer may be the leader.
-func withoutLeader(answers []answer) string {
-	if id := namedLeader(answers); id != "" {
-		return "the metasrv leader " + id + " does not answer"
+// missingLeaderText says what is known about the metasrv leader if the leader has not responded. A
+// member that was too slow to respond may be the leader.
+func missingLeaderText(results []probeResult) string {
+	if id := namedLeader(results); id != "" {
+		return "the metasrv leader " + id + " does not respond"
 	}
-	if slow := slices.DeleteFunc(slices.Clone(answers), answer.inTime); len(slow) > 0 {
-		return "no metasrv leader was found; " + listOf(slow) + " did not answer in time, and may be the leader"
+	if slow := slices.DeleteFunc(slices.Clone(results), probeResult.inTime); len(slow) > 0 {
+		return "no metasrv leader was found; " + joinNames(slow) + " did not respond in time, and may be the leader"
 	}
 	return noLeader
 }
 
-// namedLeader returns the id of the metasrv leader in the answer with the highest term. It returns
-// "" if that answer names no leader.
-func namedLeader(answers []answer) string {
+// namedLeader returns the id of the metasrv leader in the response with the highest term. It
+// returns "" if that response names no leader.
+func namedLeader(results []probeResult) string {
 	id, term := "", uint64(0)
-	for _, a := range answers {
+	for _, a := range results {
 		if a.err == nil && !a.foreign && a.status.GetTerm() >= term {
 			id, term = a.status.GetLeader().GetId(), a.status.GetTerm()
 		}
@@ -213,23 +213,23 @@ func namedLeader(answers []answer) string {
 	return id
 }
 
-func listOf(answers []answer) string {
+func joinNames(results []probeResult) string {
 	var names []string
-	for _, a := range answers {
+	for _, a := range results {
 		names = append(names, cmp.Or(a.id, a.endpoint))
 	}
 	return strings.Join(names, ", ")
 }
 
-func adviceWithoutLeader(answers []answer) output.Text {
-	if namedLeader(answers) != "" || slices.ContainsFunc(answers, func(a answer) bool { return !a.inTime() }) {
+func adviceWithoutLeader(results []probeResult) output.Text {
+	if namedLeader(results) != "" || slices.ContainsFunc(results, func(a probeResult) bool { return !a.inTime() }) {
 		return "If the leader has failed, the other members elect another one within a second or two. If members are only slow,\n" +
 			"try again with a longer --timeout, and look at their logs and disks. If this machine doesn't reach the leader, look at\n" +
 			"the firewalls and proxies between them. This says which it is: metactl status\n"
 	}
-	if slices.ContainsFunc(answers, func(a answer) bool { return a.err != nil }) {
-		return "The members elect one as soon as a majority of them is up. Start the members that don't answer.\n" +
-			"If a majority is lost for ever, see: metasrv recover --help\n"
+	if slices.ContainsFunc(results, func(a probeResult) bool { return a.err != nil }) {
+		return "The members elect one as soon as a majority of them is up. Start the members that don't respond.\n" +
+			"If a majority is lost forever, see: metasrv recover --help\n"
 	}
 	return "The members elect one as soon as a majority of them reach each other on their raft ports (3003 by\n" +
 		"default). Try again in some seconds. If that fails, look at the logs of the members.\n"
@@ -242,19 +242,19 @@ func withAdvice(msg output.Text, reason string) output.Text {
 	return msg
 }
 
-func explainUnreachable(answers []answer) output.Text {
-	if !slices.ContainsFunc(answers, func(a answer) bool { return a.contact() != refusing }) {
-		if slices.ContainsFunc(answers, func(a answer) bool { return status.Code(a.err) != codes.Unavailable }) {
-			return "no member accepts this caller\n" + said(answers) + output.Text(advice[metasrv.ErrUnauthenticated.Reason])
+func explainUnreachable(results []probeResult) output.Text {
+	if !slices.ContainsFunc(results, func(a probeResult) bool { return a.failureKind() != refusing }) {
+		if slices.ContainsFunc(results, func(a probeResult) bool { return status.Code(a.err) != codes.Unavailable }) {
+			return "no member accepts this caller\n" + endpointTable(results) + output.Text(advice[metasrv.ErrUnauthenticated.Reason])
 		}
 		ofMembers := []health.Refusal{health.MemberLacksAuth, health.MemberExpired}
-		if !slices.ContainsFunc(answers, func(a answer) bool { return !slices.Contains(ofMembers, causeOf(a.err).refusal) }) {
-			return "no member can serve clients\n" + said(answers) + "Correct that on the machines of the members."
+		if !slices.ContainsFunc(results, func(a probeResult) bool { return !slices.Contains(ofMembers, causeOf(a.err).refusal) }) {
+			return "no member can serve clients\n" + endpointTable(results) + "Correct that on the machines of the members."
 		}
-		return "no member can be reached with these certificates\n" + said(answers) + "The certificates come from --cacert, --cert and --key, or METACTL_CACERT, METACTL_CERT and METACTL_KEY."
+		return "no member can be reached with these certificates\n" + endpointTable(results) + "The certificates come from --cacert, --cert and --key, or METACTL_CACERT, METACTL_CERT and METACTL_KEY."
 	}
-	msg := "no metasrv answered\n" + said(answers)
-	if len(answers) == 1 && answers[0].endpoint == defaultEndpoint && why(answers[0].err) == refused {
+	msg := "no metasrv responded\n" + endpointTable(results)
+	if len(results) == 1 && results[0].endpoint == defaultEndpoint && errorReason(results[0].err) == msgRefused {
 		return msg + "Start one with \"metasrv dev\", or name the members of your cluster:\n" +
 			"  metactl --endpoints HOST:3002,…   or   export METACTL_ENDPOINTS=HOST:3002,…"
 	}
@@ -262,11 +262,11 @@ func explainUnreachable(answers []answer) output.Text {
 		"They come from --endpoints, METACTL_ENDPOINTS or METASRV_ENDPOINTS."
 }
 
-// said lists the answer of each endpoint on a separate line.
-func said(answers []answer) output.Text {
+// endpointTable lists the response of each endpoint on a separate line.
+func endpointTable(results []probeResult) output.Text {
 	var b strings.Builder
 	g := output.NewGrid(output.NewPrinter(&b))
-	for _, a := range answers {
+	for _, a := range results {
 		g.Row("  "+a.endpoint, a.describe())
 	}
 	g.Flush()

@@ -10,7 +10,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// fakeAudit has four calls. Each answer has at most two of them.
+// fakeAudit has four calls. Each response has at most two of them.
 type fakeAudit struct {
 	metasrvpb.UnimplementedAuditServer
 	*fakeMember

@@ -8,7 +8,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// GetConfig answers like a member of a cluster with a maintenance mode.
+// GetConfig responds like a member of a cluster with a maintenance mode.
 func (m *fakeMember) GetConfig(_ context.Context, r *metasrvpb.GetConfigRequest) (*metasrvpb.GetConfigResponse, error) {
 	if err := m.refuse(r.Header); err != nil {
 		return nil, err

@@ -34,25 +34,25 @@ func (m *fakeMember) GetLoad(_ context.Context, r *metasrvpb.GetLoadRequest) (*m
 		return &metasrvpb.LoadRate{RcusPerSecond: 10 * x, WcusPerSecond: x}
 	}
 	const now = 20_455 * 24 * time.Hour // since 1970
-	past := func(step time.Duration, steps int) (past []*metasrvpb.LoadInterval) {
+	history := func(step time.Duration, steps int) (history []*metasrvpb.LoadInterval) {
 		for i := range steps {
 			start := now - time.Duration(steps-i)*step
-			past = append(past, &metasrvpb.LoadInterval{StartMs: start.Milliseconds(), Mean: at(start)})
+			history = append(history, &metasrvpb.LoadInterval{StartMs: start.Milliseconds(), Mean: at(start)})
 		}
-		return past
+		return history
 	}
 	if r.GetNodeId() != 0 {
-		resp.Minutes, resp.Hours = past(time.Minute, 60), past(time.Hour, 168)
+		resp.Minutes, resp.Hours = history(time.Minute, 60), history(time.Hour, 168)
 		resp.Minutes = append(resp.Minutes[:20], resp.Minutes[25:]...) // it was silent for five minutes
 		for _, i := range append(resp.Minutes, resp.Hours...) {
 			i.Peak = &metasrvpb.LoadRate{RcusPerSecond: 3 * i.Mean.RcusPerSecond, WcusPerSecond: 3 * i.Mean.WcusPerSecond}
 		}
 	} else {
-		resp.Samples = past(130*time.Minute, 48)
+		resp.Samples = history(130*time.Minute, 48)
 	}
 	if r.FromMs != nil {
 		resp.Minutes, resp.Hours, resp.Samples = nil, nil, nil
-		for _, i := range past(time.Hour, 3) {
+		for _, i := range history(time.Hour, 3) {
 			i.LengthMs, i.Peak = uint64(time.Hour.Milliseconds()), at(now)
 			resp.Intervals = append(resp.Intervals, i)
 		}
@@ -82,12 +82,12 @@ func (m *fakeMember) ListLoads(_ context.Context, r *metasrvpb.ListLoadsRequest)
 		regions = regions[1:]
 	}
 	for _, region := range regions {
-		past := &metasrvpb.RegionLoads{RegionId: region.RegionId, StartMs: 1_800_000_000_000, StepMs: 3_600_000, LengthMs: 3_600_000}
+		history := &metasrvpb.RegionLoads{RegionId: region.RegionId, StartMs: 1_800_000_000_000, StepMs: 3_600_000, LengthMs: 3_600_000}
 		for hour := range 72 {
-			past.WcusPerSecond = append(past.WcusPerSecond, float32(100+80*math.Sin(2*math.Pi*float64(hour)/24)))
-			past.RcusPerSecond = append(past.RcusPerSecond, 0)
+			history.WcusPerSecond = append(history.WcusPerSecond, float32(100+80*math.Sin(2*math.Pi*float64(hour)/24)))
+			history.RcusPerSecond = append(history.RcusPerSecond, 0)
 		}
-		resp.Regions = append(resp.Regions, past)
+		resp.Regions = append(resp.Regions, history)
 	}
 	return resp, nil
 }

@@ -8,7 +8,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// fakeLocks has five locks. Each answer has at most two of them.
+// fakeLocks has five locks. Each response has at most two of them.
 type fakeLocks struct {
 	metasrvpb.UnimplementedLockServer
 	*fakeMember

@@ -12,7 +12,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// Hash answers like a member. Each member has executed one entry less than the member before it.
+// Hash responds like a member. Each member has executed one entry less than the member before it.
 func (f fakeMaintenance) Hash(context.Context, *metasrvpb.HashRequest) (*metasrvpb.HashResponse, error) {
 	index := uint64(1200 - f.index)
 	resp := &metasrvpb.HashResponse{

@@ -14,7 +14,7 @@ import (
 	"github.com/metasrv/metasrv/scheduler/capacity"
 )
 
-// fakeScheduler answers with fixed decisions. It keeps the settings that are made.
+// fakeScheduler responds with fixed decisions. It keeps the settings that are made.
 type fakeScheduler struct {
 	metasrvpb.UnimplementedSchedulerServer
 	*fakeMember
@@ -65,7 +65,7 @@ func fakeDecisions() []*metasrvpb.Decision {
 		},
 		{
 			DecisionId: 9, Policy: metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_CAPACITY, Kind: metasrvpb.DecisionKind_DECISION_KIND_ADD_NODE,
-			State: metasrvpb.DecisionState_DECISION_STATE_ADMITTED, Reason: "all datanodes will be full in 3 days", Note: "the platform has not answered yet",
+			State: metasrvpb.DecisionState_DECISION_STATE_ADMITTED, Reason: "all datanodes will be full in 3 days", Note: "the platform has not responded yet",
 			DecidedAtMs: fakeCreated - 60_000, NeededAtMs: fakeCreated + 3*86_400_000,
 		},
 	}

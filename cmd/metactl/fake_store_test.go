@@ -14,8 +14,8 @@ type fakeStore struct {
 	mu     sync.Mutex
 	values map[string][]byte
 	puts   int
-	// afterPut is called after each put with the number of puts so far. Its error is the answer to
-	// the last put.
+	// afterPut is called after each put with the number of puts so far. Its error is the response
+	// to the last put.
 	afterPut func(puts int) error
 }
 

@@ -21,16 +21,17 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// fakeCluster answers with fixed data, so that the transcripts under testdata are the same in every
-// run. The tests of package server check the answers of real members.
+// fakeCluster responds with fixed data, so that the transcripts under testdata are the same in
+// every run. The tests of package server check the responses of real members.
 type fakeCluster struct {
 	// state is one of
 	//
 	//   - healthy, takeover, leaderless
-	//   - slow: healthy, but nobody answers callers that wait for less than a quarter of patience
+	//   - slow: healthy, but nobody responds to callers that wait for less than a quarter of
+	//     testTimeout
 	//   - broken: healthy, except for the state of the last member
 	//   - lost, unserved: healthy, but some regions can't be written
-	//   - founding: the members wait for the last founder
+	//   - bootstrapping: the members wait for the last initial member
 	//   - waiting: healthy, but the last member has no state yet
 	//   - fed: healthy, but the last member has only a state that is too late for a comparison
 	state   string
@@ -49,19 +50,19 @@ type fakeCluster struct {
 	profiling chan struct{}
 }
 
-// patience is how long metactl waits for answers in tests. It is so long that the speed of the
+// testTimeout is how long metactl waits for responses in tests. It is so long that the speed of the
 // machine doesn't matter.
-const patience = time.Minute
+const testTimeout = time.Minute
 
-// patientApp is like newApp, with patience as the default of all timeouts.
-func patientApp(s streams) *app {
+// newTestApp is like newApp, with testTimeout as the default of all timeouts.
+func newTestApp(s streams) *app {
 	a := newApp(s)
-	a.timeout, a.probeTimeout, a.completionTime = patience, patience, patience
+	a.timeout, a.probeTimeout, a.completionTimeout = testTimeout, testTimeout, testTimeout
 	return a
 }
 
-// shortTimeout returns --timeout for a test in which one call hangs, and other calls must be
-// answered in time. The test takes that long, so it is skipped with -short.
+// shortTimeout returns --timeout for a test in which one call hangs, and other calls must be served
+// in time. The test takes that long, so it is skipped with -short.
 func shortTimeout(t *testing.T) time.Duration {
 	t.Helper()
 	if testing.Short() {
@@ -154,11 +155,11 @@ func (m *fakeMember) stop() {
 	m.server.Stop()
 }
 
-// delay makes impatient callers of a slow cluster wait until they give up.
+// delay blocks calls with a short deadline until they time out, if the cluster is slow.
 func (c *fakeCluster) delay(
 	ctx context.Context, req any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler,
 ) (any, error) {
-	if d, ok := ctx.Deadline(); c.state == "slow" && ok && time.Until(d) < patience/4 {
+	if d, ok := ctx.Deadline(); c.state == "slow" && ok && time.Until(d) < testTimeout/4 {
 		<-ctx.Done()
 		return nil, status.FromContextError(ctx.Err()).Err()
 	}
@@ -171,13 +172,13 @@ func (c *fakeCluster) isHealthy() bool {
 	return slices.Contains([]string{"healthy", "slow", "broken", "waiting", "fed", "young", "leased", "lost", "unserved", "deaf"}, c.state)
 }
 
-func (c *fakeCluster) hasLeader() bool { return c.state != "leaderless" && c.state != "founding" }
+func (c *fakeCluster) hasLeader() bool { return c.state != "leaderless" && c.state != "bootstrapping" }
 
 func (m *fakeMember) header() *metasrvpb.ResponseHeader {
 	return &metasrvpb.ResponseHeader{ClusterId: 77, Revision: 42, Member: m.pb().Id}
 }
 
-// staleHeader returns a response header. For a stale read it contains the age of the answer.
+// staleHeader returns a response header. For a stale read it contains the age of the response.
 func (m *fakeMember) staleHeader(h *metasrvpb.RequestHeader) *metasrvpb.ResponseHeader {
 	resp := m.header()
 	if h.GetReadLevel() == metasrvpb.ReadLevel_READ_LEVEL_STALE {
@@ -197,8 +198,8 @@ func (m *fakeMember) pb() *metasrvpb.Member {
 	return member
 }
 
-// refuse returns the error for a request that only the metasrv leader answers. It returns nil on
-// the metasrv leader.
+// refuse returns the error for a request that only the metasrv leader serves. It returns nil on the
+// metasrv leader.
 func (m *fakeMember) refuse(h *metasrvpb.RequestHeader) error {
 	stale := h.GetReadLevel() == metasrvpb.ReadLevel_READ_LEVEL_STALE
 	switch {
@@ -237,8 +238,8 @@ func (m *fakeMember) Status(context.Context, *metasrvpb.StatusRequest) (*metasrv
 	if m.cluster.state == "deaf" && m.index == 1 {
 		resp.Leader = nil
 	}
-	if m.cluster.state == "founding" {
-		resp.Term, resp.WaitsFor = 0, "all founders of the new cluster: m3 at 10.0.0.3:3003 does not answer"
+	if m.cluster.state == "bootstrapping" {
+		resp.Term, resp.WaitsFor = 0, "all founders of the new cluster: m3 at 10.0.0.3:3003 does not respond"
 	}
 	if m.cluster.state == "leased" && m.leads() {
 		resp.LeaseWaits = []string{"regions that node 3 leads wait until 14:05:10 UTC for its last lease"}

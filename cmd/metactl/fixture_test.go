@@ -33,7 +33,7 @@ func fakeNodes() []*metasrvpb.Node {
 	}
 }
 
-func text(s string) *metasrvpb.RangeBound {
+func stringBound(s string) *metasrvpb.RangeBound {
 	return &metasrvpb.RangeBound{Values: []*metasrvpb.Value{{Kind: &metasrvpb.Value_StringValue{StringValue: s}}}}
 }
 
@@ -58,7 +58,7 @@ func fakeTables() []*metasrvpb.Table {
 				PrimaryKey: []string{"host", "ts"}, TimeIndex: "ts", Options: map[string]string{"ttl": "7d"},
 			},
 			PartitionRule: &metasrvpb.PartitionRule{Rule: &metasrvpb.PartitionRule_Range{Range: &metasrvpb.RangeRule{
-				Columns: []string{"host"}, Bounds: []*metasrvpb.RangeBound{text("h"), text("p"), maxValue()},
+				Columns: []string{"host"}, Bounds: []*metasrvpb.RangeBound{stringBound("h"), stringBound("p"), maxValue()},
 			}}},
 		},
 		{

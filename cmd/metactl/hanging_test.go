@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 )
 
-// listenOnly returns a listener that accepts connections and never answers, such as a stopped
+// listenOnly returns a listener that accepts connections and never responds, such as a stopped
 // process.
 func listenOnly(t *testing.T) net.Listener {
 	t.Helper()
@@ -22,7 +22,7 @@ func listenOnly(t *testing.T) net.Listener {
 	return l
 }
 
-// An endpoint that never answers leaves the others enough time: the members are known, and all of
+// An endpoint that never responds leaves the others enough time: the members are known, and all of
 // them are asked.
 func TestOneMemberHangs(t *testing.T) {
 	t.Parallel()
@@ -34,8 +34,8 @@ func TestOneMemberHangs(t *testing.T) {
 	c.members[1].addr = hanging.Addr().String()
 	endpoints := hanging.Addr().String() + "," + c.members[0].addr
 	for command, wants := range map[string][]string{
-		"status": {"does not answer: no answer in time. Start member m2 on its machine", "m3 "},
-		"hash":   {"does not answer: no answer in time", "m1 ", "m3 "},
+		"status": {"does not respond: no response in time. Start member m2 on its machine", "m3 "},
+		"hash":   {"does not respond: no response in time", "m1 ", "m3 "},
 	} {
 		t.Run(command, func(t *testing.T) {
 			t.Parallel()
@@ -45,36 +45,36 @@ func TestOneMemberHangs(t *testing.T) {
 					t.Errorf("%q is missing in\n%s%s", want, out, says)
 				}
 			}
-			if strings.Count(says, "no answer in time") != 1 {
+			if strings.Count(says, "no response in time") != 1 {
 				t.Errorf("one member hangs, but it says %q", says)
 			}
 		})
 	}
 }
 
-// Behind tunnels, members answer at the endpoints, but not at the addresses that they advertise.
+// Behind tunnels, members respond at the endpoints, but not at the addresses that they advertise.
 // If the endpoints lead to all members, nobody waits for the other addresses.
 func TestMembersBehindTunnels(t *testing.T) {
 	c := startCluster(t, "healthy")
 	defer c.stop()
-	a := patientApp(streams{})
+	a := newTestApp(streams{})
 	a.security = []grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials())}
 	for _, m := range c.members {
 		a.endpoints = append(a.endpoints, m.addr)
 		m.addr = listenOnly(t).Addr().String()
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
-	answers := a.takeCensus(ctx).answers
+	results := a.probeCluster(ctx).results
 	if ctx.Err() != nil {
 		t.Error("the members were asked until the time was up")
 	}
-	if len(answers) != 3 {
-		t.Errorf("%d answers", len(answers))
+	if len(results) != 3 {
+		t.Errorf("%d results", len(results))
 	}
-	for i, answer := range answers {
-		if answer.err != nil || answer.endpoint != a.endpoints[i] {
-			t.Errorf("%s: %v", answer.endpoint, answer.err)
+	for i, response := range results {
+		if response.err != nil || response.endpoint != a.endpoints[i] {
+			t.Errorf("%s: %v", response.endpoint, response.err)
 		}
 	}
 }

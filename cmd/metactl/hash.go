@@ -20,49 +20,49 @@ func (a *app) hashCommand() *cobra.Command {
 is none, it takes the index that most have. Members compare their states every 10 s by themselves. A member ends if a
 majority has another state.
 
-Fails if two members of the same release differ, or if a member doesn't answer or can't be compared yet.`,
+Fails if two members of the same release differ, or if a member doesn't respond or can't be compared yet.`,
 		Example: "  metactl hash",
 		RunE:    func(cmd *cobra.Command, _ []string) error { return a.hash(cmd.Context()) },
 	}
 }
 
-// hashAnswer has the hashes that one member has reported.
-type hashAnswer struct {
-	answer
+// hashResult has the hashes that one member has reported.
+type hashResult struct {
+	probeResult
 	hashes *metasrvpb.HashResponse
 }
 
 func (a *app) hash(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, a.timeout)
 	defer cancel()
-	if err := reach(ctx, a.endpoints); err != nil {
+	if err := dialAny(ctx, a.endpoints); err != nil {
 		return err
 	}
 	probe, cancelProbe := context.WithTimeout(ctx, a.timeout/2)
 	defer cancelProbe()
-	members := a.takeCensus(probe).answers
-	answers := a.askHashes(ctx, members)
-	c := compareAt(answers)
-	if err := a.showHashes(answers, c); err != nil {
+	members := a.probeCluster(probe).results
+	results := a.askHashes(ctx, members)
+	c := compareAt(results)
+	if err := a.showHashes(results, c); err != nil {
 		return err
 	}
-	if faults := hashFaults(answers, c); len(faults) > 0 {
+	if faults := hashFaults(results, c); len(faults) > 0 {
 		return &unhealthyError{faults: faults}
 	}
 	return nil
 }
 
-func (a *app) askHashes(ctx context.Context, members []answer) []hashAnswer {
-	answers := make([]hashAnswer, len(members))
+func (a *app) askHashes(ctx context.Context, members []probeResult) []hashResult {
+	results := make([]hashResult, len(members))
 	var wg sync.WaitGroup
 	for i, m := range members {
-		answers[i].answer = m
+		results[i].probeResult = m
 		if m.err == nil {
-			wg.Go(func() { answers[i].hashes, answers[i].err = a.askHash(ctx, m.endpoint) })
+			wg.Go(func() { results[i].hashes, results[i].err = a.askHash(ctx, m.endpoint) })
 		}
 	}
 	wg.Wait()
-	return answers
+	return results
 }
 
 func (a *app) askHash(ctx context.Context, endpoint string) (*metasrvpb.HashResponse, error) {
@@ -74,22 +74,22 @@ func (a *app) askHash(ctx context.Context, endpoint string) (*metasrvpb.HashResp
 	return metasrvpb.NewMaintenanceClient(conn).Hash(ctx, &metasrvpb.HashRequest{})
 }
 
-// compared has the hashes of the members at one index.
-type compared struct {
+// hashComparison has the hashes of the members at one index.
+type hashComparison struct {
 	// index is 0 if no two members have an index in common.
 	index uint64
-	// at has the hash of each member, in the order of the answers. It is nil for a member without a
-	// hash at the index.
-	at []*uint64
+	// hashes has the hash of each member, in the order of the responses. It is nil for a member
+	// without a hash at the index.
+	hashes []*uint64
 }
 
 // compareAt returns the hashes at the index that most members have. If there are several such
 // indexes, it takes the latest. A member that waits to be added has no state. A member that has
 // received a snapshot has only later states. Neither prevents the comparison of the other members.
-func compareAt(answers []hashAnswer) compared {
+func compareAt(results []hashResult) hashComparison {
 	having := map[uint64]int{}
 	able := 0 // members with a state
-	for _, a := range answers {
+	for _, a := range results {
 		states := a.states()
 		if len(states) > 0 {
 			able++
@@ -98,7 +98,7 @@ func compareAt(answers []hashAnswer) compared {
 			having[index]++
 		}
 	}
-	c := compared{at: make([]*uint64, len(answers))}
+	c := hashComparison{hashes: make([]*uint64, len(results))}
 	for index, n := range having {
 		if n > having[c.index] || n == having[c.index] && index > c.index {
 			c.index = index
@@ -107,16 +107,16 @@ func compareAt(answers []hashAnswer) compared {
 	if able > 1 && having[c.index] < 2 {
 		c.index = 0
 	}
-	for i, a := range answers {
+	for i, a := range results {
 		if hash, has := a.states()[c.index]; has {
-			c.at[i] = &hash
+			c.hashes[i] = &hash
 		}
 	}
 	return c
 }
 
 // states returns the hashes that a member has reported, by index.
-func (a hashAnswer) states() map[uint64]uint64 {
+func (a hashResult) states() map[uint64]uint64 {
 	states := map[uint64]uint64{}
 	for _, h := range append(a.hashes.GetEarlier(), a.hashes.GetPresent()) {
 		if h.GetIndex() > 0 {
@@ -126,25 +126,25 @@ func (a hashAnswer) states() map[uint64]uint64 {
 	return states
 }
 
-func hashFaults(answers []hashAnswer, c compared) []string {
+func hashFaults(results []hashResult, c hashComparison) []string {
 	var faults, apart []string
 	first := map[string]int{}
-	for i, a := range answers {
+	for i, a := range results {
 		switch {
 		case a.err != nil:
 			faults = append(faults, a.failure())
 		case len(a.states()) == 0:
 			faults = append(faults, fmt.Sprintf("%s was not compared, because it has no state yet: it waits until it is added to the cluster and has received the state", a.id))
-		case c.at[i] == nil:
+		case c.hashes[i] == nil:
 			apart = append(apart, a.id)
 		default:
 			build := a.hashes.GetBuild()
 			j, seen := first[build]
 			if !seen {
 				first[build] = i
-			} else if *c.at[i] != *c.at[j] {
+			} else if *c.hashes[i] != *c.hashes[j] {
 				faults = append(faults, fmt.Sprintf("%s and %s have different states at index %d. Keep their data folders, and read their logs",
-					answers[j].id, a.id, c.index))
+					results[j].id, a.id, c.index))
 			}
 		}
 	}
@@ -157,20 +157,20 @@ func hashFaults(answers []hashAnswer, c compared) []string {
 	return faults
 }
 
-func (a *app) showHashes(answers []hashAnswer, c compared) error {
+func (a *app) showHashes(results []hashResult, c hashComparison) error {
 	if a.format == output.FormatJSON {
-		return a.hashJSON(answers, c)
+		return a.hashJSON(results, c)
 	}
 	return a.out.Buffered(func(w *output.Printer) {
 		g := output.NewGrid(w, "MEMBER", "ENDPOINT", "INDEX", "HASH", "COMPARED", "BUILD")
-		for i, m := range answers {
+		for i, m := range results {
 			if m.err != nil {
-				g.Row(m.id, m.endpoint, "no answer", "", "", "")
+				g.Row(m.id, m.endpoint, "no response", "", "", "")
 				continue
 			}
 			index, hash := output.None, output.None
-			if c.at[i] != nil {
-				index, hash = output.Number(c.index), fmt.Sprintf("%016x", *c.at[i])
+			if c.hashes[i] != nil {
+				index, hash = output.Number(c.index), fmt.Sprintf("%016x", *c.hashes[i])
 			}
 			g.Row(m.id, m.endpoint, index, hash, output.Number(m.hashes.GetComparedIndex()), m.hashes.GetBuild())
 		}
@@ -178,7 +178,7 @@ func (a *app) showHashes(answers []hashAnswer, c compared) error {
 	})
 }
 
-func (a *app) hashJSON(answers []hashAnswer, c compared) error {
+func (a *app) hashJSON(results []hashResult, c hashComparison) error {
 	type member struct {
 		Endpoint string `json:"endpoint"`
 		Member   string `json:"member,omitempty"`
@@ -190,13 +190,13 @@ func (a *app) hashJSON(answers []hashAnswer, c compared) error {
 		Index   uint64   `json:"index"`
 		Members []member `json:"members"`
 	}{Index: c.index, Members: []member{}}
-	for i, m := range answers {
-		line := member{Endpoint: m.endpoint, Member: m.id, Error: why(m.err)}
+	for i, m := range results {
+		line := member{Endpoint: m.endpoint, Member: m.id, Error: errorReason(m.err)}
 		if m.err == nil {
 			line.Build = m.hashes.GetBuild()
 		}
-		if c.at[i] != nil {
-			line.Hash = fmt.Sprintf("%016x", *c.at[i])
+		if c.hashes[i] != nil {
+			line.Hash = fmt.Sprintf("%016x", *c.hashes[i])
 		}
 		doc.Members = append(doc.Members, line)
 	}

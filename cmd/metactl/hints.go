@@ -7,8 +7,9 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// otherVerbs has the words that users of other tools try for a command, by the name of the command.
-var otherVerbs = map[string][]string{
+// verbSynonyms has the words that users of other tools try for a command, by the name of the
+// command.
+var verbSynonyms = map[string][]string{
 	"list":            {"all"},
 	"get":             {"show", "describe", "info"},
 	"remove":          {"delete", "del", "rm", "drop", "forget"},
@@ -22,8 +23,8 @@ var otherVerbs = map[string][]string{
 // hint is a command of etcdctl or pd-ctl, with the metactl command that does the same.
 type hint struct {
 	name, instead string
-	// more has the metactl command for certain arguments.
-	more map[string]string
+	// byArgument has the metactl command for certain arguments.
+	byArgument map[string]string
 }
 
 func hints() []*cobra.Command {
@@ -56,7 +57,7 @@ func hints() []*cobra.Command {
 			Use: h.name, Hidden: true, DisableFlagParsing: true,
 			RunE: func(_ *cobra.Command, args []string) error {
 				name, instead := h.name, h.instead
-				for what, command := range h.more {
+				for what, command := range h.byArgument {
 					if slices.Contains(args, what) {
 						name, instead = strings.Join([]string{h.name, what}, " "), command
 					}

@@ -64,13 +64,13 @@ func (a *app) kvGetCommand() *cobra.Command {
 			if req.Key, req.RangeEnd, err = r.keys(args); err != nil {
 				return err
 			}
-			return a.connected(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				return a.kvGet(ctx, c, req, valuesOnly)
 			})
 		},
 	}
 	r.flags(cmd)
-	cmd.Flags().Int64Var(&req.Limit, "limit", 0, "`N` most keys to print; 0: all")
+	cmd.Flags().Int64Var(&req.Limit, "limit", 0, "`N` maximum number of keys to print; 0: all")
 	cmd.Flags().BoolVar(&req.KeysOnly, "keys-only", false, "print no values")
 	cmd.Flags().BoolVar(&req.CountOnly, "count-only", false, "print only the number of keys")
 	cmd.Flags().BoolVar(&valuesOnly, "print-value-only", false, "print no keys")
@@ -78,7 +78,7 @@ func (a *app) kvGetCommand() *cobra.Command {
 }
 
 func (a *app) kvGet(ctx context.Context, c *client.Client, req *metasrvpb.RangeRequest, valuesOnly bool) error {
-	req.Header = a.header()
+	req.Header = a.readHeader()
 	resp, err := c.Store().Range(ctx, req)
 	if err != nil {
 		return err
@@ -121,7 +121,7 @@ func (a *app) kvPutCommand() *cobra.Command {
 				}
 				req.Value = value
 			}
-			return a.connected(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				resp, err := c.Store().Put(ctx, req, client.Once())
 				if err != nil {
 					return err
@@ -164,7 +164,7 @@ func (a *app) kvDelCommand() *cobra.Command {
 			if req.Key, req.RangeEnd, err = r.keys(args); err != nil {
 				return err
 			}
-			return a.connected(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				resp, err := c.Store().DeleteRange(ctx, req)
 				if err != nil {
 					return err
@@ -194,7 +194,7 @@ func (a *app) kvWatchCommand() *cobra.Command {
 		Long: `Print the changes of keys until interrupted, from now on or from a revision on.
 
 The watch goes on at other members where one fails, and shows each change once and in order. A revision that the
-cluster no longer remembers is answered with what there is now, each pair as PRESENT.`,
+cluster no longer remembers returns the current state, each pair as PRESENT.`,
 		Example: "  metactl kv watch config/ --prefix",
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			if req.Key, req.RangeEnd, err = r.keys(args); err != nil {
@@ -211,7 +211,7 @@ cluster no longer remembers is answered with what there is now, each pair as PRE
 }
 
 func (a *app) kvWatch(ctx context.Context, req *metasrvpb.WatchRequest) error {
-	err := a.attached(ctx, func(ctx context.Context, c *client.Client) error {
+	err := a.withClient(ctx, func(ctx context.Context, c *client.Client) error {
 		return c.WatchStore(ctx, req, func(u client.Update[*metasrvpb.WatchEvent]) error {
 			for _, e := range u.Events {
 				if err := a.show(e, func(w *output.Printer) { printEvent(w, e) }); err != nil {
@@ -258,7 +258,7 @@ A comparison is mod("KEY"), create("KEY"), version("KEY") or value("KEY"), then 
 			if err != nil {
 				return err
 			}
-			return a.connected(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				resp, err := c.Store().Txn(ctx, req)
 				if err != nil {
 					return err

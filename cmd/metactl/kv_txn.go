@@ -125,8 +125,8 @@ func unquote(s string) (word, rest string, err error) {
 	return s[:end], s[end:], nil
 }
 
-// words splits a line at spaces that are not in quotes.
-func words(line string) (out []string, err error) {
+// splitWords splits a line at spaces that are not in quotes.
+func splitWords(line string) (out []string, err error) {
 	for line = strings.TrimSpace(line); line != ""; line = strings.TrimSpace(line) {
 		var word string
 		if word, line, err = unquote(line); err != nil {
@@ -138,7 +138,7 @@ func words(line string) (out []string, err error) {
 }
 
 func parseTxnOp(line string) (*metasrvpb.TxnOp, error) {
-	command, err := words(line)
+	command, err := splitWords(line)
 	if err != nil {
 		return nil, err
 	}

@@ -50,7 +50,7 @@ func procedurePages(total, failing int) output.List[*metasrvpb.ListProceduresRes
 	}
 }
 
-// A list in pages produces the same JSON document as a list in one answer.
+// A list in pages produces the same JSON document as a list in one response.
 func TestListInPagesIsTheSameDocument(t *testing.T) {
 	for _, total := range []int{0, 1, 2, 5} {
 		whole := &metasrvpb.ListProceduresResponse{}
@@ -70,7 +70,7 @@ func TestListInPagesIsTheSameDocument(t *testing.T) {
 		if err := output.WriteJSON(output.NewPrinter(&want), encoded); err != nil {
 			t.Fatal(err)
 		}
-		a := patientApp(streams{out: &got, err: &got})
+		a := newTestApp(streams{out: &got, err: &got})
 		a.format = output.FormatJSON
 		if err := showList(t.Context(), a, l); err != nil {
 			t.Fatal(err)
@@ -83,10 +83,10 @@ func TestListInPagesIsTheSameDocument(t *testing.T) {
 
 // If a page fails, only the first part of the list is known. A person gets an error, and a program
 // gets a document without an end.
-func TestListThatFailsInTheMiddleIsNotWhole(t *testing.T) {
+func TestListThatFailsIsMarkedIncomplete(t *testing.T) {
 	for _, format := range []string{output.FormatTable, output.FormatJSON} {
 		var out bytes.Buffer
-		a := patientApp(streams{out: &out, err: &out})
+		a := newTestApp(streams{out: &out, err: &out})
 		a.format, a.endpoints = format, []string{"127.0.0.1:1"}
 		err := showList(t.Context(), a, procedurePages(5, 1))
 		if !errors.Is(err, errLost) || !strings.HasPrefix(string(a.explain(t.Context(), err)), "the list is not complete") {
@@ -110,7 +110,7 @@ func TestListThatFailsInTheMiddleIsNotWhole(t *testing.T) {
 // can.
 func TestListIsWrittenAsItArrives(t *testing.T) {
 	var out bytes.Buffer
-	a := patientApp(streams{out: &out, err: &out})
+	a := newTestApp(streams{out: &out, err: &out})
 	a.format = output.FormatTable
 	l := procedurePages(5, -1)
 	fetch := l.Fetch
@@ -135,7 +135,7 @@ func TestListIsWrittenAsItArrives(t *testing.T) {
 // The age of a stale list is the greatest age of its pages.
 func TestStaleListTellsItsAge(t *testing.T) {
 	var out, errOut bytes.Buffer
-	a := patientApp(streams{out: &out, err: &errOut})
+	a := newTestApp(streams{out: &out, err: &errOut})
 	a.format, a.stale = output.FormatTable, true
 	if err := showList(t.Context(), a, procedurePages(5, -1)); err != nil || !strings.Contains(errOut.String(), "102ms") {
 		t.Errorf("%v, it says %q", err, errOut.String())
@@ -170,14 +170,14 @@ func TestReaderThatGoesAwayEndsAList(t *testing.T) {
 	for out, want := range map[*os.File]int{to: 0, full: exitFailed} {
 		for _, args := range []string{"table list", "table list -o json", "node get 1", "member list"} {
 			var errOut bytes.Buffer
-			a := patientApp(streams{in: strings.NewReader(""), out: out, err: &errOut})
+			a := newTestApp(streams{in: strings.NewReader(""), out: out, err: &errOut})
 			code := a.run(t.Context(), append(strings.Fields(args), "--endpoints", c.members[0].addr), func(string) string { return "" })
 			if code != want || (errOut.Len() > 0) != (want != 0) {
 				t.Errorf("%s ends with %d, want %d, and says %q", args, code, want, errOut.String())
 			}
 		}
 	}
-	pages, a := 0, patientApp(streams{out: to, err: to})
+	pages, a := 0, newTestApp(streams{out: to, err: to})
 	l := procedurePages(5, -1)
 	fetch := l.Fetch
 	l.Fetch = func(ctx context.Context, token string) (*metasrvpb.ListProceduresResponse, error) {
@@ -205,10 +205,10 @@ func pageOfTables(all *metasrvpb.ListTablesResponse, r *metasrvpb.ListTablesRequ
 func TestTablesOfAnEarlierMemberAreSorted(t *testing.T) {
 	cluster := startCluster(t, "healthy")
 	defer cluster.stop()
-	a := patientApp(streams{})
+	a := newTestApp(streams{})
 	a.endpoints = []string{cluster.members[0].addr}
 	for _, limit := range []uint32{1, 2, 3} {
-		err := a.connected(t.Context(), func(ctx context.Context, c *client.Client) error {
+		err := a.withTimedClient(t.Context(), func(ctx context.Context, c *client.Client) error {
 			page, err := tablesByName(ctx, c, &metasrvpb.ListTablesRequest{AllStates: true, ByName: true, Limit: limit})
 			var names []string
 			for _, table := range page.GetTables() {

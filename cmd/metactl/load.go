@@ -19,8 +19,8 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// loadTerms explains the output of the load commands.
-const loadTerms = `Reads are in RCU/s and writes in WCU/s: read and write capacity units per second. One RCU is a read of up to 4 KB, and
+// loadHelp explains the output of the load commands.
+const loadHelp = `Reads are in RCU/s and writes in WCU/s: read and write capacity units per second. One RCU is a read of up to 4 KB, and
 one WCU is a write of up to 1 KB. A query that computes much counts as more reads, by its CPU time. Each chart begins at
 0, and a dot is a time without data. PEAK is the highest load of a datanode between two heartbeats, or of a region in 10
 seconds.
@@ -28,22 +28,22 @@ seconds.
 ERROR is how wrong such forecasts were lately, relative to the mean load. All members keep the history in memory, so it
 outlives the metasrv leader.
 
-With --last or --resolution, only this part of the past is shown. With -o csv, the past is a table for other programs.`
+With --last or --resolution, only this part of the history is shown. With -o csv, the history is a table for other programs.`
 
-// loadCommand is the name of the commands that show a load. They alone know output.FormatCSV.
+// loadCommand is the name of the commands that show a load. Only they support output.FormatCSV.
 const loadCommand = "load"
 
-// pastFlags say which part of the past is shown.
-type pastFlags struct{ last, resolution time.Duration }
+// historyFlags select the time range and the resolution of the load history.
+type historyFlags struct{ last, resolution time.Duration }
 
-func (f *pastFlags) add(cmd *cobra.Command) *cobra.Command {
-	cmd.Flags().DurationVar(&f.last, "last", 0, "`DURATION` how much of the past is shown, such as 6h; default: all")
+func (f *historyFlags) add(cmd *cobra.Command) *cobra.Command {
+	cmd.Flags().DurationVar(&f.last, "last", 0, "`DURATION` how much of the history is shown, such as 6h; default: all")
 	cmd.Flags().DurationVar(&f.resolution, "resolution", 0, "`DURATION` length of the intervals, such as 10m; default: the finest that are known")
 	return cmd
 }
 
-// set sets the part of the past in a request.
-func (f *pastFlags) set(req *metasrvpb.GetLoadRequest, now time.Time) error {
+// set copies the flags to a request.
+func (f *historyFlags) set(req *metasrvpb.GetLoadRequest, now time.Time) error {
 	if f.last < 0 || f.resolution < 0 {
 		return usagef("--last and --resolution can't be negative")
 	}
@@ -57,11 +57,11 @@ func (f *pastFlags) set(req *metasrvpb.GetLoadRequest, now time.Time) error {
 }
 
 func (a *app) nodeLoadCommand() *cobra.Command {
-	var past pastFlags
-	return past.add(&cobra.Command{
+	var history historyFlags
+	return history.add(&cobra.Command{
 		Use: "load ID", Args: args(cobra.ExactArgs(1), "the id of a node"),
-		Short:             "Show the past load of a datanode, and a forecast",
-		Long:              "Shows the load of a datanode in the last hour and the last week, and a forecast.\n\n" + loadTerms,
+		Short:             "Show the load history of a datanode, and a forecast",
+		Long:              "Shows the load of a datanode in the last hour and the last week, and a forecast.\n\n" + loadHelp,
 		Example:           "  metactl node load 3",
 		ValidArgsFunction: a.completeNodes,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -69,19 +69,19 @@ func (a *app) nodeLoadCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.connected(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				return a.showLoad(ctx, c, &metasrvpb.GetLoadRequest{Subject: &metasrvpb.GetLoadRequest_NodeId{NodeId: id}}, past)
+			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+				return a.showLoad(ctx, c, &metasrvpb.GetLoadRequest{Subject: &metasrvpb.GetLoadRequest_NodeId{NodeId: id}}, history)
 			})
 		},
 	})
 }
 
 func (a *app) regionLoadCommand() *cobra.Command {
-	var past pastFlags
-	return past.add(&cobra.Command{
-		Use: "load REGION", Args: args(cobra.ExactArgs(1), oneRegion),
-		Short:             "Show the past load of a region, and a forecast",
-		Long:              "Shows the load of a region in the last four days, and a forecast.\n\n" + loadTerms,
+	var history historyFlags
+	return history.add(&cobra.Command{
+		Use: "load REGION", Args: args(cobra.ExactArgs(1), regionArgHelp),
+		Short:             "Show the load history of a region, and a forecast",
+		Long:              "Shows the load of a region in the last four days, and a forecast.\n\n" + loadHelp,
 		Example:           "  metactl region load 1024/0",
 		ValidArgsFunction: a.completeRegions,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -89,42 +89,42 @@ func (a *app) regionLoadCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.connected(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				return a.showLoad(ctx, c, &metasrvpb.GetLoadRequest{Subject: &metasrvpb.GetLoadRequest_RegionId{RegionId: id}}, past)
+			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+				return a.showLoad(ctx, c, &metasrvpb.GetLoadRequest{Subject: &metasrvpb.GetLoadRequest_RegionId{RegionId: id}}, history)
 			})
 		},
 	})
 }
 
 func (a *app) tableLoadCommand() *cobra.Command {
-	var past pastFlags
-	cmd := a.onTable("load NAME", "Show the past load of a table, and a forecast",
+	var history historyFlags
+	cmd := a.newTableCommand("load NAME", "Show the load history of a table, and a forecast",
 		func(ctx context.Context, c *client.Client, name metasrv.TableName) error {
-			return a.showLoad(ctx, c, &metasrvpb.GetLoadRequest{Subject: &metasrvpb.GetLoadRequest_TableName{TableName: toProto(name)}}, past)
+			return a.showLoad(ctx, c, &metasrvpb.GetLoadRequest{Subject: &metasrvpb.GetLoadRequest_TableName{TableName: toProto(name)}}, history)
 		})
-	cmd.Long = "Shows the load of all regions of a table in the last four days, and a forecast.\n\n" + loadTerms
+	cmd.Long = "Shows the load of all regions of a table in the last four days, and a forecast.\n\n" + loadHelp
 	cmd.Example = "  metactl table load cpu"
-	return past.add(cmd)
+	return history.add(cmd)
 }
 
-func (a *app) showLoad(ctx context.Context, c *client.Client, req *metasrvpb.GetLoadRequest, past pastFlags) error {
-	if err := past.set(req, time.Now()); err != nil {
+func (a *app) showLoad(ctx context.Context, c *client.Client, req *metasrvpb.GetLoadRequest, history historyFlags) error {
+	if err := history.set(req, time.Now()); err != nil {
 		return err
 	}
 	chosen := req.FromMs != nil || req.ResolutionMs != nil
 	if a.format != output.FormatJSON && req.ResolutionMs == nil {
 		req.ResolutionMs = proto.Uint64(0) // also returns the minutes and hours of a region
 	}
-	req.Header = a.header()
+	req.Header = a.readHeader()
 	resp, err := c.Cluster().GetLoad(ctx, req)
 	if err != nil {
 		return err
 	}
 	if a.format == output.FormatCSV {
-		return a.writeLoads(pastOf(resp))
+		return a.writeLoads(loadHistoryOf(resp))
 	}
 	return a.show(resp, func(w *output.Printer) {
-		switch all := pastOf(resp); {
+		switch all := loadHistoryOf(resp); {
 		case len(all) == 0 && resp.Present == nil:
 			w.Printf("no load is known yet. The metasrv leader records datanodes every minute, and regions every 10 minutes\n")
 		default:
@@ -134,9 +134,9 @@ func (a *app) showLoad(ctx context.Context, c *client.Client, req *metasrvpb.Get
 	})
 }
 
-// pastOf returns the past in a response, with the lengths of the intervals. Members of earlier
-// releases return it in three lists.
-func pastOf(resp *metasrvpb.GetLoadResponse) []*metasrvpb.LoadInterval {
+// loadHistoryOf returns the load history in a response, with the lengths of the intervals. Members
+// of earlier releases return it in three lists.
+func loadHistoryOf(resp *metasrvpb.GetLoadResponse) []*metasrvpb.LoadInterval {
 	if len(resp.Intervals) > 0 {
 		return resp.Intervals
 	}
@@ -154,16 +154,16 @@ func pastOf(resp *metasrvpb.GetLoadResponse) []*metasrvpb.LoadInterval {
 	return all
 }
 
-// sampleLength is the length of the intervals that are known of each region.
+// sampleLength is the length of the intervals in the load history of a region.
 const sampleLength = 10 * time.Minute
 
 // writeLoads writes intervals as CSV.
-func (a *app) writeLoads(past []*metasrvpb.LoadInterval) error {
+func (a *app) writeLoads(history []*metasrvpb.LoadInterval) error {
 	var b strings.Builder
 	w := csv.NewWriter(&b)
 	_ = w.Write([]string{"start", "seconds", "rcus_per_second", "wcus_per_second", "peak_rcus_per_second", "peak_wcus_per_second"})
 	number := func(x float64) string { return strconv.FormatFloat(x, 'g', 6, 64) }
-	for _, i := range past {
+	for _, i := range history {
 		row := []string{
 			time.UnixMilli(i.StartMs).UTC().Format(time.RFC3339), strconv.FormatUint(i.LengthMs/1000, 10),
 			number(i.Mean.GetRcusPerSecond()), number(i.Mean.GetWcusPerSecond()), "", "",
@@ -177,7 +177,7 @@ func (a *app) writeLoads(past []*metasrvpb.LoadInterval) error {
 	return a.out.Raw(b.String())
 }
 
-// chart is a part of the past or of the future that is drawn with a bar for each step.
+// chart is a range of the load history or of the forecast, drawn with one bar for each step.
 type chart struct {
 	title     string
 	intervals []*metasrvpb.LoadInterval
@@ -185,20 +185,20 @@ type chart struct {
 	bars      int
 }
 
-// charts returns the charts of the past: one for a chosen part, and otherwise one for each kind of
-// interval.
-func charts(past []*metasrvpb.LoadInterval, chosen bool) []chart {
-	if chosen && len(past) > 0 {
-		last := past[len(past)-1]
-		length := millis(uint64(last.StartMs-past[0].StartMs) + last.LengthMs)
+// charts returns one chart for the selected range of the load history, or by default one for each
+// resolution.
+func charts(history []*metasrvpb.LoadInterval, chosen bool) []chart {
+	if chosen && len(history) > 0 {
+		last := history[len(history)-1]
+		length := millis(uint64(last.StartMs-history[0].StartMs) + last.LengthMs)
 		step := length / 60
-		for _, i := range past {
+		for _, i := range history {
 			step = max(step, millis(i.LengthMs))
 		}
-		return []chart{{"last " + output.Duration(length), past, step, int(length/step) + 1}}
+		return []chart{{"last " + output.Duration(length), history, step, int(length/step) + 1}}
 	}
 	all := []chart{{"last hour", nil, time.Minute, 60}, {"last week", nil, 3 * time.Hour, 56}, {"last 4 days", nil, 130 * time.Minute, 48}}
-	for _, i := range past {
+	for _, i := range history {
 		kind := &all[1]
 		switch {
 		case i.LengthMs == uint64(time.Minute.Milliseconds()):
@@ -211,13 +211,13 @@ func charts(past []*metasrvpb.LoadInterval, chosen bool) []chart {
 	return all
 }
 
-func loadCharts(w *output.Printer, resp *metasrvpb.GetLoadResponse, past []chart) {
+func loadCharts(w *output.Printer, resp *metasrvpb.GetLoadResponse, history []chart) {
 	var ahead []*metasrvpb.LoadInterval
 	for _, f := range resp.Forecasts {
 		ahead = append(ahead, &metasrvpb.LoadInterval{StartMs: int64(f.AheadMs), Mean: f.Load})
 	}
 	g := output.NewGrid(w, "LOAD", "CHART", "LOWEST", "MEAN", "HIGHEST", "PEAK")
-	for _, c := range append(past, chart{"next 24 hours", ahead, time.Hour, 24}) {
+	for _, c := range append(history, chart{"next 24 hours", ahead, time.Hour, 24}) {
 		if len(c.intervals) > 0 {
 			c.row(g, "reads", (*metasrvpb.LoadRate).GetRcusPerSecond)
 			c.row(g, "writes", (*metasrvpb.LoadRate).GetWcusPerSecond)
@@ -235,10 +235,10 @@ func (c chart) row(g *output.Grid, what string, value func(*metasrvpb.LoadRate) 
 		lowest, highest, sum = min(lowest, v), max(highest, v), sum+v
 		if i.Peak != nil {
 			top = max(top, value(i.Peak))
-			peak = rate(top)
+			peak = rateText(top)
 		}
 	}
-	g.Row(what+", "+c.title, sparkline(c.means(value)), rate(lowest), rate(sum/float64(len(c.intervals))), rate(highest), peak)
+	g.Row(what+", "+c.title, sparkline(c.means(value)), rateText(lowest), rateText(sum/float64(len(c.intervals))), rateText(highest), peak)
 }
 
 // means returns the mean value in each step, up to the last interval. It is NaN in a step without
@@ -293,7 +293,7 @@ func loadForecasts(w *output.Printer, resp *metasrvpb.GetLoadResponse, ofTable b
 	}
 	w.Printf("\n")
 	g := output.NewGrid(w, "WHEN", "RCU/S", "WCU/S", "ERROR", "PATTERN")
-	g.Row("now", rate(resp.Present.RcusPerSecond), rate(resp.Present.WcusPerSecond), output.None, output.None)
+	g.Row("now", rateText(resp.Present.RcusPerSecond), rateText(resp.Present.WcusPerSecond), output.None, output.None)
 	for _, f := range resp.Forecasts {
 		ahead := millis(f.AheadMs)
 		if !slices.Contains([]time.Duration{time.Hour, 6 * time.Hour, 24 * time.Hour}, ahead) {
@@ -309,7 +309,7 @@ func loadForecasts(w *output.Printer, resp *metasrvpb.GetLoadResponse, ofTable b
 		if f.DailyPattern {
 			pattern = "daily"
 		}
-		g.Row(fmt.Sprintf("in %.0f h", ahead.Hours()), rate(f.GetLoad().GetRcusPerSecond()), rate(f.GetLoad().GetWcusPerSecond()), wrong, pattern)
+		g.Row(fmt.Sprintf("in %.0f h", ahead.Hours()), rateText(f.GetLoad().GetRcusPerSecond()), rateText(f.GetLoad().GetWcusPerSecond()), wrong, pattern)
 	}
 	g.Flush()
 }

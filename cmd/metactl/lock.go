@@ -13,8 +13,8 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// listedNames is the default number of listed names.
-const listedNames = 1000
+// defaultLockLimit is the default number of listed names.
+const defaultLockLimit = 1000
 
 func (a *app) lockCommand() *cobra.Command {
 	list := a.claimsCommand("List locks with their holders, and who waits for them", false)
@@ -29,7 +29,7 @@ The former holder may not notice at once, and may go on as if it had the lock. S
 the lower fencing token. A holder that has failed loses its locks automatically, after its time to live.`,
 		Example: "  metactl lock break backup",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.connected(cmd.Context(), func(ctx context.Context, c *client.Client) error { return a.breakLock(ctx, c, args[0]) })
+			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error { return a.breakLock(ctx, c, args[0]) })
 		},
 	}
 	return group("lock", "Locks of clients", list, release)
@@ -42,23 +42,23 @@ func (a *app) electionCommand() *cobra.Command {
 }
 
 func (a *app) claimsCommand(short string, elections bool) *cobra.Command {
-	request := &metasrvpb.ListLocksRequest{Elections: elections, Limit: listedNames}
+	request := &metasrvpb.ListLocksRequest{Elections: elections, Limit: defaultLockLimit}
 	list := &cobra.Command{
 		Use: "list [PREFIX]", Aliases: []string{"ls"}, Args: args(cobra.MaximumNArgs(1), "at most one prefix"), Short: short,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 {
 				request.Prefix = []byte(args[0])
 			}
-			return a.attached(cmd.Context(), func(ctx context.Context, c *client.Client) error { return a.listClaims(ctx, c, request) })
+			return a.withClient(cmd.Context(), func(ctx context.Context, c *client.Client) error { return a.listClaims(ctx, c, request) })
 		},
 	}
-	list.Flags().Uint32Var(&request.Limit, "limit", request.Limit, "`N` most names to list")
+	list.Flags().Uint32Var(&request.Limit, "limit", request.Limit, "`N` maximum number of names to list")
 	return list
 }
 
 func (a *app) listClaims(ctx context.Context, c *client.Client, request *metasrvpb.ListLocksRequest) error {
-	request.Header = a.header()
-	request.Limit = cmp.Or(request.Limit, listedNames)
+	request.Header = a.readHeader()
+	request.Limit = cmp.Or(request.Limit, defaultLockLimit)
 	wanted := request.Limit
 	columns := []string{"NAME", "HOLDER", "WHO", "TOKEN", "SINCE", "TTL"}
 	if request.Elections {

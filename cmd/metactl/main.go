@@ -26,7 +26,7 @@ func main() {
 		in: os.Stdin, out: os.Stdout, err: os.Stderr, interactive: isatty.IsTerminal(os.Stdin.Fd()), size: terminalSize,
 	})
 	a.environ = os.Environ()
-	// The spans of this process go where the OTEL_* variables say.
+	// The OTEL_* variables configure the export of spans.
 	spans := tracing.Open(ctx, tracing.Config{
 		Service: "metactl", Version: cli.Version(), Console: os.Stderr, Logger: slog.New(slog.NewTextHandler(os.Stderr, nil)),
 	})

@@ -45,37 +45,37 @@ func TestTranscripts(t *testing.T) {
 		RequireExplicitExec: true,
 		RequireUniqueNames:  true,
 		Setup: func(env *testscript.Env) error {
-			env.Values[sceneKey{}] = &scene{t: t}
-			env.Defer(func() { env.Values[sceneKey{}].(*scene).stop() })
+			env.Values[scriptEnvKey{}] = &scriptEnv{t: t}
+			env.Defer(func() { env.Values[scriptEnvKey{}].(*scriptEnv).stop() })
 			env.Setenv("METACTL_ENDPOINTS", "127.0.0.1:1") // the tests must not call a member at the default address
 			return nil
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
-			"cluster":  sceneCommand((*scene).start),
-			"lose":     sceneCommand((*scene).lose),
-			"terminal": sceneCommand((*scene).typed),
-			"metactl":  sceneCommand((*scene).metactl),
-			"dropped":  sceneCommand((*scene).dropped),
+			"cluster":  scriptCommand((*scriptEnv).start),
+			"lose":     scriptCommand((*scriptEnv).stopMember),
+			"terminal": scriptCommand((*scriptEnv).typed),
+			"metactl":  scriptCommand((*scriptEnv).metactl),
+			"dropped":  scriptCommand((*scriptEnv).dropped),
 		},
 	})
 }
 
-type sceneKey struct{}
+type scriptEnvKey struct{}
 
-// scene is the state of one transcript, with its cluster.
-type scene struct {
+// scriptEnv is the state of one transcript, with its cluster.
+type scriptEnv struct {
 	t       *testing.T
 	cluster *fakeCluster
 	input   *string
 }
 
-func sceneCommand(f func(*scene, *testscript.TestScript, bool, []string)) func(*testscript.TestScript, bool, []string) {
+func scriptCommand(f func(*scriptEnv, *testscript.TestScript, bool, []string)) func(*testscript.TestScript, bool, []string) {
 	return func(ts *testscript.TestScript, neg bool, args []string) {
-		f(ts.Value(sceneKey{}).(*scene), ts, neg, args)
+		f(ts.Value(scriptEnvKey{}).(*scriptEnv), ts, neg, args)
 	}
 }
 
-func (s *scene) start(ts *testscript.TestScript, _ bool, args []string) {
+func (s *scriptEnv) start(ts *testscript.TestScript, _ bool, args []string) {
 	s.stop()
 	s.cluster = startCluster(s.t, args[0])
 	var endpoints []string
@@ -85,7 +85,7 @@ func (s *scene) start(ts *testscript.TestScript, _ bool, args []string) {
 	ts.Setenv("METACTL_ENDPOINTS", strings.Join(endpoints, ","))
 }
 
-func (s *scene) lose(ts *testscript.TestScript, _ bool, args []string) {
+func (s *scriptEnv) stopMember(ts *testscript.TestScript, _ bool, args []string) {
 	for _, id := range args {
 		for _, m := range s.cluster.members {
 			if m.pb().Id == id {
@@ -95,31 +95,31 @@ func (s *scene) lose(ts *testscript.TestScript, _ bool, args []string) {
 	}
 }
 
-func (s *scene) typed(_ *testscript.TestScript, _ bool, args []string) {
+func (s *scriptEnv) typed(_ *testscript.TestScript, _ bool, args []string) {
 	s.input = &args[0]
 }
 
-func (s *scene) dropped(ts *testscript.TestScript, neg bool, args []string) {
+func (s *scriptEnv) dropped(ts *testscript.TestScript, neg bool, args []string) {
 	got := strings.Join(s.cluster.dropped, " ")
 	if want := strings.Join(args, " "); got != want {
 		ts.Fatalf("dropped %q, want %q", got, want)
 	}
 }
 
-func (s *scene) stop() {
+func (s *scriptEnv) stop() {
 	if s.cluster != nil {
 		s.cluster.stop()
 	}
 	s.cluster = nil
 }
 
-func (s *scene) metactl(ts *testscript.TestScript, neg bool, args []string) {
+func (s *scriptEnv) metactl(ts *testscript.TestScript, neg bool, args []string) {
 	var out, errOut bytes.Buffer
 	st := streams{in: strings.NewReader(""), out: &out, err: &errOut}
 	if s.input != nil {
 		st.in, st.interactive, s.input = strings.NewReader(*s.input+"\n"), true, nil
 	}
-	a := patientApp(st)
+	a := newTestApp(st)
 	if s.cluster == nil {
 		a.timeout = defaultTimeout // the help shows it
 	}
@@ -136,7 +136,7 @@ func (s *scene) metactl(ts *testscript.TestScript, neg bool, args []string) {
 
 // hideAddresses replaces the ports of the members by fixed ports of the same width, so that tables
 // stay aligned.
-func (s *scene) hideAddresses(text string) string {
+func (s *scriptEnv) hideAddresses(text string) string {
 	if s.cluster == nil {
 		return text
 	}
@@ -148,7 +148,7 @@ func (s *scene) hideAddresses(text string) string {
 	return text
 }
 
-// A member that accepts the connection but never answers must not delay the command beyond its
+// A member that accepts the connection but never responds must not delay the command beyond its
 // timeout. The member may hang before or after it has received a call.
 func TestHungMember(t *testing.T) {
 	t.Parallel()
@@ -170,7 +170,7 @@ func TestHungMember(t *testing.T) {
 				var errOut bytes.Buffer
 				code := newApp(streams{in: strings.NewReader(""), out: io.Discard, err: &errOut}).run(t.Context(),
 					append(strings.Fields(command), "--timeout", timeout.String(), "--endpoints", endpoint), os.Getenv)
-				if code != exitFailed || !strings.Contains(errOut.String(), "no answer in time") {
+				if code != exitFailed || !strings.Contains(errOut.String(), "no response in time") {
 					t.Errorf("exit code %d, says %q", code, errOut.String())
 				}
 			})
@@ -193,7 +193,7 @@ func TestMisspeltVariables(t *testing.T) {
 		{[]string{"METASRV_DATA_DIR=/d", "METASRV_SERVICE_HOST=10.0.0.1"}, ""},
 	} {
 		var errOut bytes.Buffer
-		a := patientApp(streams{out: io.Discard, err: &errOut})
+		a := newTestApp(streams{out: io.Discard, err: &errOut})
 		a.environ = test.environ
 		getenv := func(name string) string {
 			for _, v := range test.environ {
@@ -217,11 +217,11 @@ func TestStartIsAdvisedOnlyWhereNothingListens(t *testing.T) {
 		advise bool
 	}{
 		{"refused", errors.New("dial tcp 127.0.0.1:3002: connect: connection refused"), true},
-		{"no answer in time", context.DeadlineExceeded, false},
+		{"no response in time", context.DeadlineExceeded, false},
 		{"no metasrv", status.Error(codes.Unimplemented, "unknown service"), false},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			text := string(explainUnreachable([]answer{{endpoint: defaultEndpoint, err: test.err}}))
+			text := string(explainUnreachable([]probeResult{{endpoint: defaultEndpoint, err: test.err}}))
 			if got := strings.Contains(text, "metasrv dev"); got != test.advise {
 				t.Errorf("says %q", text)
 			}
@@ -230,7 +230,7 @@ func TestStartIsAdvisedOnlyWhereNothingListens(t *testing.T) {
 }
 
 // If the time is up, reach must say so. It must not say that the endpoints refused the connection.
-func TestReachTellsTimeFromRefusal(t *testing.T) {
+func TestTimeoutIsNotReportedAsRefusal(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -238,10 +238,10 @@ func TestReachTellsTimeFromRefusal(t *testing.T) {
 	defer l.Close()
 	ended, cancel := context.WithTimeout(t.Context(), 0)
 	defer cancel()
-	if err := reach(ended, []string{l.Addr().String()}); !errors.Is(err, context.DeadlineExceeded) {
+	if err := dialAny(ended, []string{l.Addr().String()}); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("without time: %v", err)
 	}
-	if err := reach(t.Context(), []string{"127.0.0.1:1", l.Addr().String()}); err != nil {
+	if err := dialAny(t.Context(), []string{"127.0.0.1:1", l.Addr().String()}); err != nil {
 		t.Errorf("one of two listens: %v", err)
 	}
 }

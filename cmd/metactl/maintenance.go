@@ -24,7 +24,7 @@ operators start go on. If maintenance mode is on already, the command changes th
 			if strings.TrimSpace(args[0]) == "" {
 				return usagef("the reason is empty; other operators need it, to know why failover is off")
 			}
-			return a.connected(cmd.Context(), func(ctx context.Context, c *client.Client) error { return a.beginMaintenance(ctx, c, args[0]) })
+			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error { return a.beginMaintenance(ctx, c, args[0]) })
 		},
 	}
 	off := &cobra.Command{
@@ -40,7 +40,9 @@ operators start go on. If maintenance mode is on already, the command changes th
 	status := &cobra.Command{
 		Use: "status", Args: noArgs(), Short: "Show whether failover and repair work, and why not",
 		Example: "  metactl maintenance status",
-		RunE:    func(cmd *cobra.Command, _ []string) error { return a.connected(cmd.Context(), a.maintenanceStatus) },
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return a.withTimedClient(cmd.Context(), a.maintenanceStatus)
+		},
 	}
 	return group("maintenance", "Maintenance mode, in which failover and repair are off", on, off, status)
 }
@@ -74,7 +76,7 @@ func (a *app) beginMaintenance(ctx context.Context, c *client.Client, reason str
 }
 
 func (a *app) configure(ctx context.Context, req *metasrvpb.ConfigureRequest, done string) error {
-	return a.connected(ctx, func(ctx context.Context, c *client.Client) error {
+	return a.withTimedClient(ctx, func(ctx context.Context, c *client.Client) error {
 		resp, err := c.Cluster().Configure(ctx, req)
 		if err != nil {
 			return err
@@ -84,7 +86,7 @@ func (a *app) configure(ctx context.Context, req *metasrvpb.ConfigureRequest, do
 }
 
 func (a *app) maintenanceStatus(ctx context.Context, c *client.Client) error {
-	resp, err := c.Cluster().GetConfig(ctx, &metasrvpb.GetConfigRequest{Header: a.header()})
+	resp, err := c.Cluster().GetConfig(ctx, &metasrvpb.GetConfigRequest{Header: a.readHeader()})
 	if err != nil {
 		return err
 	}
@@ -97,7 +99,7 @@ func (a *app) maintenanceStatus(ctx context.Context, c *client.Client) error {
 		}
 		switch {
 		case failover == nil:
-			w.Printf("only the metasrv leader knows which datanodes have failed, and another member answered\n")
+			w.Printf("only the metasrv leader knows which datanodes have failed, and another member responded\n")
 			return
 		case m == nil && failover.Paused != "":
 			w.Printf("no region is given to another datanode: %s\n", failover.Paused)

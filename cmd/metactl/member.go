@@ -17,7 +17,7 @@ func (a *app) memberCommand() *cobra.Command {
 		Short:   "List the members of the cluster",
 		Example: "  metactl member list",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.connected(cmd.Context(), a.listMembers)
+			return a.withTimedClient(cmd.Context(), a.listMembers)
 		},
 	}
 	cmd := group("member", "The metasrv processes that form the cluster", list,
@@ -26,9 +26,9 @@ func (a *app) memberCommand() *cobra.Command {
 	return cmd
 }
 
-// membersAndSilences returns the members of the cluster. If it can, it asks the metasrv leader,
+// membersFromLeader returns the members of the cluster. If it can, it asks the metasrv leader,
 // because only the leader knows which members are silent.
-func membersAndSilences(ctx context.Context, c *client.Client, h *metasrvpb.RequestHeader) (*metasrvpb.ListMembersResponse, error) {
+func membersFromLeader(ctx context.Context, c *client.Client, h *metasrvpb.RequestHeader) (*metasrvpb.ListMembersResponse, error) {
 	resp, err := c.Cluster().ListMembers(ctx, &metasrvpb.ListMembersRequest{Header: h})
 	isElsewhere := slices.ContainsFunc(resp.GetMembers(), func(m *metasrvpb.Member) bool {
 		return m.GetLeader() && m.GetId() != resp.GetHeader().GetMember()
@@ -36,7 +36,7 @@ func membersAndSilences(ctx context.Context, c *client.Client, h *metasrvpb.Requ
 	if err != nil || !isElsewhere || h.GetReadLevel() == metasrvpb.ReadLevel_READ_LEVEL_STALE {
 		return resp, err
 	}
-	// With a list of nodes, the client finds the metasrv leader, and asks it from then on.
+	// Listing nodes redirects the client to the metasrv leader, which then gets the next call too.
 	if _, err := c.Cluster().ListNodes(ctx, &metasrvpb.ListNodesRequest{Limit: 1}); err != nil {
 		return resp, nil
 	}
@@ -47,16 +47,16 @@ func membersAndSilences(ctx context.Context, c *client.Client, h *metasrvpb.Requ
 }
 
 func (a *app) listMembers(ctx context.Context, c *client.Client) error {
-	resp, err := membersAndSilences(ctx, c, a.header())
+	resp, err := membersFromLeader(ctx, c, a.readHeader())
 	if err != nil {
 		return err
 	}
 	return a.show(resp, func(w *output.Printer) {
 		g := output.NewGrid(w, "MEMBER", "ROLE", "GRPC", "RAFT", "HTTP", "VERSION")
-		led := slices.ContainsFunc(resp.Members, (*metasrvpb.Member).GetLeader)
+		hasLeader := slices.ContainsFunc(resp.Members, (*metasrvpb.Member).GetLeader)
 		for _, m := range resp.Members {
 			state := memberState(m)
-			if !led && m.GetVoter() {
+			if !hasLeader && m.GetVoter() {
 				state = "voter" // without a metasrv leader, it is not known which members run
 			}
 			g.Row(m.Id, state, m.GrpcAddr, m.RaftAddr, m.HttpAddr, m.Version)

@@ -84,14 +84,14 @@ func (a *app) memberPromoteCommand() *cobra.Command {
 
 func (a *app) memberRemoveCommand() *cobra.Command {
 	req, yes := &metasrvpb.RemoveMemberRequest{}, false
-	cmd := a.memberCommandOf("remove ID", "Remove a member for ever",
-		`Removes a member for ever. Its process ends. Its id and its data folder can't be used again.
+	cmd := a.memberCommandOf("remove ID", "Remove a member forever",
+		`Removes a member forever. Its process ends. Its id and its data folder can't be used again.
 
 A silent member may only restart. So on a terminal, the command asks before it removes one.
 
 Removals that would endanger the cluster are refused:
-  - If too few of the remaining voters answer, writes would stop. --force skips this check. The removal itself still needs a
-    majority of the present voters.
+  - If too few of the remaining voters respond, writes would stop. --force skips this check. The removal itself still needs a
+    majority of the current voters.
   - If two voters remain, the loss of one more stops writes. Add and promote another member first, or allow it with --shrink.
 
 A metasrv leader hands over before it is removed. If a majority is lost already, see: metasrv recover --help`,
@@ -115,7 +115,7 @@ A metasrv leader hands over before it is removed. If a majority is lost already,
 		return run(cmd, args)
 	}
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "don't ask before a silent member is removed")
-	cmd.Flags().BoolVar(&req.Force, "force", false, "don't check whether enough of the remaining voters answer")
+	cmd.Flags().BoolVar(&req.Force, "force", false, "don't check whether enough of the remaining voters respond")
 	cmd.Flags().BoolVar(&req.Shrink, "shrink", false, "allow that fewer than three voters remain")
 	cmd.Flags().Uint64Var(&req.ConfigurationIndex, "at", 0, atHelp)
 	cmd.Example = "  metactl member remove m2"
@@ -123,12 +123,12 @@ A metasrv leader hands over before it is removed. If a majority is lost already,
 	return cmd
 }
 
-// confirmRemoval asks a person to confirm the removal of a silent member. A script only gets the
+// confirmRemoval asks the user to confirm the removal of a silent member. A script only gets the
 // warning.
 func (a *app) confirmRemoval(ctx context.Context, id string) error {
 	var silent *metasrvpb.Member
-	err := a.connected(ctx, func(ctx context.Context, c *client.Client) error {
-		resp, err := membersAndSilences(ctx, c, a.header())
+	err := a.withTimedClient(ctx, func(ctx context.Context, c *client.Client) error {
+		resp, err := membersFromLeader(ctx, c, a.readHeader())
 		for _, m := range resp.GetMembers() {
 			if m.GetId() == id && m.GetSilentMs() > 0 {
 				silent = m
@@ -139,7 +139,7 @@ func (a *app) confirmRemoval(ctx context.Context, id string) error {
 	if err != nil || silent == nil {
 		return err
 	}
-	a.err.Printf("Member %s has not answered for %s. If it only restarts, wait for it. Removal is for ever:\n"+
+	a.err.Printf("Member %s has not responded for %s. If it only restarts, wait for it. Removal is forever:\n"+
 		"its id and its data folder can't be used again. Replace it by a new member with an empty folder.\n", id, output.Duration(millis(silent.GetSilentMs())))
 	if !a.interactive {
 		return nil
@@ -187,7 +187,7 @@ A working member with a higher --leader-priority takes the leadership back after
 			if len(args) == 1 {
 				req.Id = args[0]
 			}
-			return a.connected(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				resp, err := c.Maintenance().TransferLeadership(ctx, req)
 				if err != nil {
 					return err
@@ -203,7 +203,7 @@ func (a *app) memberCommandOf(use, short, long string, f func(context.Context, *
 	return &cobra.Command{
 		Use: use, Args: args(cobra.ExactArgs(1), "the id of a member"), Short: short, Long: long,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.connected(cmd.Context(), func(ctx context.Context, c *client.Client) error { return f(ctx, c, args[0]) })
+			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error { return f(ctx, c, args[0]) })
 		},
 	}
 }

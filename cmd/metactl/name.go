@@ -8,7 +8,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// The catalog and the schema of a table name that doesn't contain them.
+// The default catalog and schema for table names.
 const (
 	defaultCatalog = "greptime"
 	defaultSchema  = "public"

@@ -26,7 +26,7 @@ func (a *app) nodeCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.attached(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+			return a.withClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				return a.listNodes(ctx, c, want)
 			})
 		},
@@ -42,7 +42,7 @@ func (a *app) nodeCommand() *cobra.Command {
 			if err != nil {
 				return usagef("%q is not the id of a node, which is a number", args[0])
 			}
-			return a.connected(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				return a.getNode(ctx, c, id)
 			})
 		},
@@ -66,24 +66,24 @@ func parseRole(s string) (metasrvpb.NodeRole, error) {
 }
 
 func (a *app) listNodes(ctx context.Context, c *client.Client, role metasrvpb.NodeRole) error {
-	var sick []*metasrvpb.Node
+	var unhealthy []*metasrvpb.Node
 	err := showList(ctx, a, output.List[*metasrvpb.ListNodesResponse]{
 		Fetch: func(ctx context.Context, token string) (*metasrvpb.ListNodesResponse, error) {
-			return c.Cluster().ListNodes(ctx, &metasrvpb.ListNodesRequest{Header: a.header(), Role: role, Limit: pageLimit(token), PageToken: token})
+			return c.Cluster().ListNodes(ctx, &metasrvpb.ListNodesRequest{Header: a.readHeader(), Role: role, Limit: pageLimit(token), PageToken: token})
 		},
 		Columns: func(page *metasrvpb.ListNodesResponse) []string { return nodeColumns(page.Nodes) },
 		Rows: func(g *output.Grid, page *metasrvpb.ListNodesResponse) {
 			addNodes(g, page.Nodes)
 			for _, n := range page.Nodes {
 				if n.GetProblem() != "" {
-					sick = append(sick, n)
+					unhealthy = append(unhealthy, n)
 				}
 			}
 		},
 	})
-	if err == nil && len(sick) > 0 {
+	if err == nil && len(unhealthy) > 0 {
 		a.out.Printf("\n")
-		for _, n := range sick {
+		for _, n := range unhealthy {
 			a.out.Printf("Node %d: %s\n", n.GetPeer().GetId(), n.GetProblem())
 		}
 	}
@@ -112,12 +112,12 @@ func addNodes(g *output.Grid, nodes []*metasrvpb.Node) {
 			row = append(row, n.GetInfo().GetGroup())
 		}
 		g.Row(append(row, nodeStates(n), lastBeat(n), output.Number(n.Replicas), output.Number(n.RegionLeaders),
-			cpu(n.Stat), bytesOf(n.GetStat().GetMemoryUsedBytes()), bytesOf(n.GetStat().GetDiskUsedBytes()), n.GetInfo().GetVersion())...)
+			cpuText(n.Stat), bytesOf(n.GetStat().GetMemoryUsedBytes()), bytesOf(n.GetStat().GetDiskUsedBytes()), n.GetInfo().GetVersion())...)
 	}
 }
 
 func (a *app) getNode(ctx context.Context, c *client.Client, id uint64) error {
-	resp, err := c.Cluster().GetNode(ctx, &metasrvpb.GetNodeRequest{Header: a.header(), NodeId: id})
+	resp, err := c.Cluster().GetNode(ctx, &metasrvpb.GetNodeRequest{Header: a.readHeader(), NodeId: id})
 	if err != nil {
 		return err
 	}
@@ -138,7 +138,7 @@ func nodeRole(n *metasrvpb.Node) string {
 	}
 	s := output.EnumName(role, "NODE_ROLE_")
 	if n.GetLegacy() {
-		s += " (early protocol)"
+		s += " (GreptimeDB protocol)"
 	}
 	return s
 }
@@ -163,15 +163,15 @@ func lastBeat(n *metasrvpb.Node) string {
 	return output.Ago(millis(n.GetLastHeartbeatAgeMs()))
 }
 
-func cpu(s *metasrvpb.NodeStat) string {
+func cpuText(s *metasrvpb.NodeStat) string {
 	if s == nil {
 		return output.None
 	}
 	return fmt.Sprintf("%.0f%%", s.CpuUsage*100)
 }
 
-// bytesOf returns a size as text. It returns none for 0, which nodes send if they don't report the
-// size.
+// bytesOf returns a size as text. It returns output.None for 0, which nodes send if they don't
+// report the size.
 func bytesOf(n uint64) string {
 	if n == 0 {
 		return output.None
@@ -179,8 +179,8 @@ func bytesOf(n uint64) string {
 	return output.Size(n)
 }
 
-// pairs returns a map as a list of name=value, sorted by name.
-func pairs(m map[string]string) string {
+// joinPairs returns a map as a list of name=value, sorted by name.
+func joinPairs(m map[string]string) string {
 	var s []string
 	for _, k := range slices.Sorted(maps.Keys(m)) {
 		s = append(s, k+"="+m[k])

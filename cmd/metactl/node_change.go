@@ -19,8 +19,8 @@ func parseNode(s string) (uint64, error) {
 	return id, nil
 }
 
-// onNode returns a command that starts a procedure on one node.
-func (a *app) onNode(use, short, long string, set func(node uint64, req *metasrvpb.StartProcedureRequest)) *cobra.Command {
+// newNodeCommand returns a command that starts a procedure on one node.
+func (a *app) newNodeCommand(use, short, long string, set func(node uint64, req *metasrvpb.StartProcedureRequest)) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: use + " ID", Args: args(cobra.ExactArgs(1), "the id of a node"), Short: short, Long: long,
 		ValidArgsFunction: a.completeNodes,
@@ -37,7 +37,7 @@ func (a *app) onNode(use, short, long string, set func(node uint64, req *metasrv
 }
 
 func (a *app) nodeDrainCommand() *cobra.Command {
-	cmd := a.onNode("drain", "Move everything away from a node",
+	cmd := a.newNodeCommand("drain", "Move everything away from a node",
 		`Moves all replicas away from a node, so that it can be stopped. The node gets no new replicas. Other in-sync replicas become the
 leaders of its regions. Clients go on reading and writing.
 
@@ -58,7 +58,7 @@ Afterwards, the node stays drained. "metactl node remove" forgets it, and "metac
 
 // warnOfDeadNode explains what a drain does if the node is down.
 func (a *app) warnOfDeadNode(ctx context.Context, id uint64) {
-	_ = a.connected(ctx, func(ctx context.Context, c *client.Client) error { // the drain itself reports errors
+	_ = a.withTimedClient(ctx, func(ctx context.Context, c *client.Client) error { // the drain itself reports errors
 		resp, err := c.Cluster().GetNode(ctx, &metasrvpb.GetNodeRequest{NodeId: id})
 		if n := resp.GetNode(); n.GetState() == metasrvpb.NodeState_NODE_STATE_DOWN {
 			last := lastBeat(n)
@@ -84,7 +84,7 @@ func (a *app) nodeUndrainCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.connected(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				resp, err := c.Cluster().UndrainNode(ctx, &metasrvpb.UndrainNodeRequest{NodeId: id})
 				if err != nil {
 					return err
@@ -97,12 +97,12 @@ func (a *app) nodeUndrainCommand() *cobra.Command {
 
 func (a *app) nodeRemoveCommand() *cobra.Command {
 	r := &metasrvpb.RemoveNode{}
-	cmd := a.onNode("remove", "Forget a node that is drained or dead",
-		`Removes a node for ever. Its id can't be used again. The node must be drained.
+	cmd := a.newNodeCommand("remove", "Forget a node that is drained or dead",
+		`Removes a node forever. Its id can't be used again. The node must be drained.
 
 --force removes a node that is down and not drained. Its replicas are rebuilt on other nodes, from the remaining ones. That is
 refused if the node has the last in-sync replica of a region. Then start the node again with its disk, under the same id. If the
-disk is lost for ever, add --accept-data-loss, and drop or restore the tables that the command names.`,
+disk is lost forever, add --accept-data-loss, and drop or restore the tables that the command names.`,
 		func(node uint64, req *metasrvpb.StartProcedureRequest) {
 			r.NodeId = node
 			req.Procedure = &metasrvpb.StartProcedureRequest_RemoveNode{RemoveNode: r}
@@ -137,10 +137,10 @@ The region leader is never removed.`,
 	})
 }
 
-// warnOfFewNodes warns if there are fewer datanodes than a started change wants replicas. It does
+// warnOfFewNodes warns if there are fewer datanodes than the requested number of replicas. It does
 // nothing if it can't count them.
 func (a *app) warnOfFewNodes(ctx context.Context, replicas uint64) {
-	_ = a.connected(ctx, func(ctx context.Context, c *client.Client) error {
+	_ = a.withTimedClient(ctx, func(ctx context.Context, c *client.Client) error {
 		resp, err := c.Cluster().ListNodes(ctx, &metasrvpb.ListNodesRequest{Role: metasrvpb.NodeRole_NODE_ROLE_DATANODE, Limit: 1000})
 		if err != nil || resp.GetNextPageToken() != "" {
 			return err

@@ -21,8 +21,8 @@ func nodeRows(n *metasrvpb.Node) [][2]string {
 		{"Incarnation", output.Number(n.GetIncarnation())},
 		{"Registered", output.Date(n.GetRegisteredAtMs())},
 		{"Version", info.GetVersion()},
-		{"Labels", pairs(info.GetLabels())},
-		{"Attributes", pairs(info.GetAttrs())},
+		{"Labels", joinPairs(info.GetLabels())},
+		{"Attributes", joinPairs(info.GetAttrs())},
 		{"Storage", storageText(n)},
 		{"Leases", leaseText(n)},
 		{"Group", groupText(n)},
@@ -30,9 +30,9 @@ func nodeRows(n *metasrvpb.Node) [][2]string {
 		{"Reads", perSecond(n.GetRcusPerSecond(), "RCU", capacity.GetRcusPerSecond())},
 		{"Writes", perSecond(n.GetWcusPerSecond(), "WCU", capacity.GetWcusPerSecond())},
 		{"Queries", queriesText(n)},
-		{"CPU", ofCapacity(cpu(stat), uint64(capacity.GetCpuCores()), "%d cores")},
-		{"Memory used", ofBytes(stat.GetMemoryUsedBytes(), capacity.GetMemoryBytes())},
-		{"Disk used", ofBytes(stat.GetDiskUsedBytes(), capacity.GetDiskBytes())},
+		{"CPU", withCapacity(cpuText(stat), uint64(capacity.GetCpuCores()), "%d cores")},
+		{"Memory used", withByteCapacity(stat.GetMemoryUsedBytes(), capacity.GetMemoryBytes())},
+		{"Disk used", withByteCapacity(stat.GetDiskUsedBytes(), capacity.GetDiskBytes())},
 	}
 	if r, w := n.GetReservedRcusPerSecond(), n.GetReservedWcusPerSecond(); r+w > 0 {
 		rows = append(rows, [2]string{"Reserved", reservedText(r, capacity.GetRcusPerSecond(), "RCU") + ", " +
@@ -47,7 +47,7 @@ func nodeRows(n *metasrvpb.Node) [][2]string {
 // reservedText says how much of the capacity is reserved. The node can't keep a reservation if its
 // capacity is 0, which means that it is unknown.
 func reservedText(reserved, capacity uint64, unit string) string {
-	text := ofCapacity(output.Number(reserved)+" "+unit+"/s", capacity, "%d")
+	text := withCapacity(output.Number(reserved)+" "+unit+"/s", capacity, "%d")
 	if reserved > 0 && capacity == 0 {
 		text += " (not kept: the datanode reports no capacity for " + unit + ")"
 	}
@@ -66,7 +66,7 @@ func storageText(n *metasrvpb.Node) string {
 func leaseText(n *metasrvpb.Node) string {
 	switch {
 	case n.GetLegacy():
-		return "none: it uses the early protocol, so no other node takes over its regions"
+		return "none: it uses the GreptimeDB protocol, so no other node takes over its regions"
 	case !n.GetKeepsLeases() && n.GetInfo().GetRole() != metasrvpb.NodeRole_NODE_ROLE_FRONTEND:
 		return "none: it keeps no leases, so no other node takes over its regions"
 	case !n.GetKeepsLeases():
@@ -122,18 +122,18 @@ func queriesText(n *metasrvpb.Node) string {
 }
 
 func perSecond(value float64, unit string, capacity uint64) string {
-	return ofCapacity(rate(value)+" "+unit+"/s", capacity, "%d")
+	return withCapacity(rateText(value)+" "+unit+"/s", capacity, "%d")
 }
 
-func ofBytes(used, capacity uint64) string {
+func withByteCapacity(used, capacity uint64) string {
 	if used == 0 || capacity == 0 {
 		return bytesOf(used)
 	}
 	return output.Size(used) + " of " + output.Size(capacity)
 }
 
-// ofCapacity adds the capacity to a value if the capacity is known.
-func ofCapacity(value string, capacity uint64, format string) string {
+// withCapacity adds the capacity to a value if the capacity is known.
+func withCapacity(value string, capacity uint64, format string) string {
 	if capacity == 0 || value == output.None {
 		return value
 	}

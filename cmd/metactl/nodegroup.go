@@ -20,14 +20,14 @@ func (a *app) groupCommand() *cobra.Command {
 		Long: `Lists groups of datanodes that replicate among themselves. One node of a group is the writer, and has a lease. The others are
 read-only. A * marks nodes that have all acknowledged writes. Only one of them can take over from the writer.`,
 		Example: "  metactl group list",
-		RunE:    func(cmd *cobra.Command, _ []string) error { return a.attached(cmd.Context(), a.listGroups) },
+		RunE:    func(cmd *cobra.Command, _ []string) error { return a.withClient(cmd.Context(), a.listGroups) },
 	}
 	loseWrites := false
 	elect := &cobra.Command{
 		Use: "elect GROUP NODE", Args: args(cobra.ExactArgs(2), "the name of a group and the id of a node"),
 		Short: "Make another node the writer of a group",
-		Long: `Makes another node the writer of a group. Before that, the present writer stops, or its lease ends. If the other node can't take
-over, the present writer goes on. If a writer fails, metasrv elects another one automatically.`,
+		Long: `Makes another node the writer of a group. Before that, the current writer stops, or its lease ends. If the other node can't take
+over, the current writer goes on. If a writer fails, metasrv elects another one automatically.`,
 		Example: "  metactl group elect shard-1 5",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			id, err := strconv.ParseUint(args[1], 10, 64)
@@ -35,19 +35,19 @@ over, the present writer goes on. If a writer fails, metasrv elects another one 
 				return usagef("%q is not the id of a node, which is a number", args[1])
 			}
 			req := &metasrvpb.ElectGroupWriterRequest{Group: args[0], NodeId: id, LoseWrites: loseWrites}
-			return a.connected(cmd.Context(), func(ctx context.Context, c *client.Client) error { return a.electWriter(ctx, c, req) })
+			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error { return a.electWriter(ctx, c, req) })
 		},
 	}
 	elect.Flags().BoolVar(&loseWrites, "lose-writes", false,
-		"if the writer has failed: elect a node that is not in sync; acknowledged writes that it lacks are lost for ever")
+		"if the writer has failed: elect a node that is not in sync; acknowledged writes that it lacks are lost forever")
 	return group("group", "Groups of datanodes that replicate among themselves", list, elect)
 }
 
 func (a *app) listGroups(ctx context.Context, c *client.Client) error {
-	var sick []*metasrvpb.GroupInfo
+	var unhealthy []*metasrvpb.GroupInfo
 	return showList(ctx, a, output.List[*metasrvpb.ListGroupsResponse]{
 		Fetch: func(ctx context.Context, token string) (*metasrvpb.ListGroupsResponse, error) {
-			return c.Cluster().ListGroups(ctx, &metasrvpb.ListGroupsRequest{Header: a.header(), Limit: pageLimit(token), PageToken: token})
+			return c.Cluster().ListGroups(ctx, &metasrvpb.ListGroupsRequest{Header: a.readHeader(), Limit: pageLimit(token), PageToken: token})
 		},
 		Columns: func(*metasrvpb.ListGroupsResponse) []string {
 			return []string{"GROUP", "WRITER", "STATE", "EPOCH", "LEASE", "NODES"}
@@ -56,12 +56,12 @@ func (a *app) listGroups(ctx context.Context, c *client.Client) error {
 			for _, info := range page.Groups {
 				addGroup(g, info)
 				if info.GetProblem() != "" {
-					sick = append(sick, info)
+					unhealthy = append(unhealthy, info)
 				}
 			}
 		},
 		Footer: func(w *output.Printer, _ *metasrvpb.ListGroupsResponse) {
-			for _, info := range sick {
+			for _, info := range unhealthy {
 				w.Printf("\nGroup %s: %s.\n", info.GetStatus().GetName(), info.GetProblem())
 			}
 		},

@@ -35,7 +35,7 @@ func regionCount(rule *metasrvpb.PartitionRule) uint64 {
 }
 
 // describePartition says which rows a region has. It uses the rule of the table. Tables of the
-// early public protocol have no rule, so it uses the region's own partition for them.
+// GreptimeDB protocol have no rule, so it uses the region's own partition for them.
 func describePartition(rule *metasrvpb.PartitionRule, region *metasrvpb.Region) string {
 	switch r := rule.GetRule().(type) {
 	case *metasrvpb.PartitionRule_Range:

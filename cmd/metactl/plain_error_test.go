@@ -14,7 +14,7 @@ import (
 	"github.com/metasrv/metasrv"
 )
 
-// A member ends while it sends a snapshot. The error says so in words.
+// A member ends while it sends a snapshot. The error says so without gRPC codes.
 func TestErrorsHaveNoCodesOfGRPC(t *testing.T) {
 	c := startCluster(t, "healthy")
 	defer c.stop()
@@ -28,7 +28,7 @@ func TestErrorsHaveNoCodesOfGRPC(t *testing.T) {
 }
 
 // The first member ends while it executes a write, and the second one has forgotten the session. So
-// it is unknown whether the write was executed, and the error says so in words.
+// it is unknown whether the write was executed, and the error says so without gRPC codes.
 func TestUnknownOutcomeHasNoCodesOfGRPC(t *testing.T) {
 	c := startCluster(t, "healthy")
 	defer c.stop()
@@ -46,7 +46,7 @@ func TestUnknownOutcomeHasNoCodesOfGRPC(t *testing.T) {
 	}
 }
 
-func TestFieldsOfTheProtocolAreWords(t *testing.T) {
+func TestErrorsHideProtocolFieldNames(t *testing.T) {
 	for _, test := range []struct {
 		err  *metasrv.Error
 		want string
@@ -55,7 +55,7 @@ func TestFieldsOfTheProtocolAreWords(t *testing.T) {
 		{metasrv.InvalidArgument("cluster_id", "is 5, this is cluster 7"), "cluster id is 5, this is cluster 7"},
 		{metasrv.ErrNodeNotFound.With("node 9 is not registered"), "node 9 is not registered"},
 	} {
-		if got := inWords(test.err); got != test.want {
+		if got := errorText(test.err); got != test.want {
 			t.Errorf("%v: %q, want %q", test.err, got, test.want)
 		}
 	}

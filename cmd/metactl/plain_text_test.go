@@ -17,11 +17,12 @@ import (
 	"github.com/metasrv/metasrv"
 )
 
-// acting has characters that control a terminal instead of being shown.
-const acting = "a\nb\tc\x1b[2J\u202e\u0085d"
+// controlChars has characters that control a terminal instead of being shown.
+const controlChars = "a\nb\tc\x1b[2J\u202e\u0085d"
 
-// anyServer answers every unary call of the protocol. The answer is a message in which every string
-// and every byte field has the given text. If fails is set, the answer is an error with the text.
+// anyServer responds to every unary call of the protocol. The response is a message in which every
+// string and every byte field has the given text. If fails is set, the response is an error with
+// the text.
 type anyServer struct {
 	addr, text string
 	fails      bool
@@ -34,13 +35,13 @@ func startAnyServer(t *testing.T, text string, fails bool) *anyServer {
 		t.Fatal(err)
 	}
 	s := &anyServer{addr: l.Addr().String(), text: text, fails: fails}
-	server := grpc.NewServer(grpc.UnknownServiceHandler(s.answer))
+	server := grpc.NewServer(grpc.UnknownServiceHandler(s.respond))
 	go func() { _ = server.Serve(l) }()
 	t.Cleanup(server.Stop)
 	return s
 }
 
-func (s *anyServer) answer(_ any, stream grpc.ServerStream) error {
+func (s *anyServer) respond(_ any, stream grpc.ServerStream) error {
 	name, _ := grpc.MethodFromServerStream(stream)
 	method, err := protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName(strings.ReplaceAll(name[1:], "/", ".")))
 	if err != nil {
@@ -117,8 +118,8 @@ func (s *anyServer) value(f protoreflect.FieldDescriptor) protoreflect.Value {
 	}
 }
 
-// theText is an argument in commandLines that is replaced by the text of the server.
-const theText = "TEXT"
+// textPlaceholder is an argument in commandLines that is replaced by the text of the server.
+const textPlaceholder = "TEXT"
 
 // commandLines has the arguments of each command, by its path. If the arguments are nil, the
 // command shows no data of a cluster, or has its own tests.
@@ -148,7 +149,7 @@ var commandLines = map[string][]string{
 	"catalog list": {}, "catalog get": {"c"}, "schema list": {}, "schema get": {"s"},
 	"table list": {}, "table get": {"t"}, "table route": {"t"}, "table load": {"t"}, "table drop": {"t", "--yes"}, "table set-replicas": {"t", "3"},
 	"kv get": {"k"}, "kv put": {"k", "v"}, "kv del": {"k", "--prev-kv"}, "kv txn": {}, "kv watch": nil,
-	"lock list": {}, "lock break": {theText}, "election list": {}, "group list": {}, "group elect": {"g", "1"},
+	"lock list": {}, "lock break": {textPlaceholder}, "election list": {}, "group list": {}, "group elect": {"g", "1"},
 	"bench put": nil, "bench txn": nil, "bench range": nil, "bench watch": nil, "bench route": nil, "bench create-table": nil, "bench heartbeat": nil,
 	"cert create-ca": nil, "cert create-member": nil, "cert create-client": nil, "cert revoke": nil,
 	"debug bundle": nil, "simulate": nil, "scenario record": nil, "version": nil, "help": nil,
@@ -160,8 +161,8 @@ var commandLines = map[string][]string{
 func TestTextFromTheClusterIsPlain(t *testing.T) {
 	t.Parallel()
 	for _, fails := range []bool{false, true} {
-		usual, hostile := startAnyServer(t, "abc", fails), startAnyServer(t, acting, fails)
-		for _, path := range commandPaths(patientApp(streams{}).command(func(string) string { return "" })) {
+		usual, hostile := startAnyServer(t, "abc", fails), startAnyServer(t, controlChars, fails)
+		for _, path := range commandPaths(newTestApp(streams{}).command(func(string) string { return "" })) {
 			args, known := commandLines[path]
 			switch {
 			case !known:
@@ -185,9 +186,9 @@ func TestTextFromTheClusterIsPlain(t *testing.T) {
 func onTerminal(t *testing.T, s *anyServer, path string, args []string) string {
 	t.Helper()
 	var out bytes.Buffer
-	a := patientApp(streams{in: strings.NewReader(""), out: &out, err: &out, size: func() (int, int, bool) { return 80, 25, true }})
+	a := newTestApp(streams{in: strings.NewReader(""), out: &out, err: &out, size: func() (int, int, bool) { return 80, 25, true }})
 	args = slices.Concat(strings.Fields(path), args, []string{"--endpoints", s.addr})
-	if i := slices.Index(args, theText); i >= 0 {
+	if i := slices.Index(args, textPlaceholder); i >= 0 {
 		args[i] = s.text
 	}
 	if code := a.run(t.Context(), args, func(string) string { return "" }); code == exitUsage || !s.fails && code != 0 && path != "hash" && path != "status" {
@@ -215,10 +216,10 @@ func commandPaths(cmd *cobra.Command) []string {
 
 // A program that reads a value gets the stored bytes unchanged.
 func TestStoredBytesReachPrograms(t *testing.T) {
-	s := startAnyServer(t, acting, false)
+	s := startAnyServer(t, controlChars, false)
 	var out bytes.Buffer
-	a := patientApp(streams{in: strings.NewReader(""), out: &out, err: &out})
-	if code := a.run(t.Context(), []string{"kv", "get", "k", "--print-value-only", "--endpoints", s.addr}, func(string) string { return "" }); code != 0 || out.String() != acting+"\n" {
+	a := newTestApp(streams{in: strings.NewReader(""), out: &out, err: &out})
+	if code := a.run(t.Context(), []string{"kv", "get", "k", "--print-value-only", "--endpoints", s.addr}, func(string) string { return "" }); code != 0 || out.String() != controlChars+"\n" {
 		t.Errorf("it ends with %d and writes %q", code, out.String())
 	}
 }

@@ -17,36 +17,36 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// answer is the answer of one endpoint about itself.
-type answer struct {
+// probeResult is the status that one endpoint returned, or the error.
+type probeResult struct {
 	endpoint string
 	// id is the id of the member at the endpoint. It is empty if it is unknown.
 	id     string
 	status *metasrvpb.StatusResponse
 	err    error
-	// foreign says that the answer is from another cluster than most answers.
+	// foreign is true if the response is from another cluster than most responses.
 	foreign bool
-	// heard says that the member takes part in raft, by what another member has said.
-	heard bool
+	// inRaft is true if another member reports that this member takes part in raft.
+	inRaft bool
 }
 
-// askAll asks all endpoints for their own status at the same time. The answers are in the order of
-// the endpoints.
-func (a *app) askAll(ctx context.Context, endpoints []string) []answer {
-	answers := make([]answer, len(endpoints))
+// probeAll asks all endpoints for their own status at the same time. The responses are in the order
+// of the endpoints.
+func (a *app) probeAll(ctx context.Context, endpoints []string) []probeResult {
+	results := make([]probeResult, len(endpoints))
 	var wg sync.WaitGroup
 	for i, e := range endpoints {
 		wg.Go(func() {
-			answers[i].endpoint = e
-			answers[i].status, answers[i].err = a.ask(ctx, e)
-			answers[i].id = answers[i].status.GetMember().GetId()
+			results[i].endpoint = e
+			results[i].status, results[i].err = a.probe(ctx, e)
+			results[i].id = results[i].status.GetMember().GetId()
 		})
 	}
 	wg.Wait()
-	return answers
+	return results
 }
 
-func (a *app) ask(ctx context.Context, endpoint string) (*metasrvpb.StatusResponse, error) {
+func (a *app) probe(ctx context.Context, endpoint string) (*metasrvpb.StatusResponse, error) {
 	conn, err := a.connect(endpoint)
 	if err != nil {
 		return nil, err
@@ -100,10 +100,10 @@ func btoi(b bool) int {
 	return 0
 }
 
-// reach returns nil as soon as one endpoint accepts a connection. Otherwise it returns the errors
+// dialAny returns nil as soon as one endpoint accepts a connection. Otherwise it returns the errors
 // of all endpoints. If ctx has ended before that, it returns the error of ctx, because the other
-// answers are unknown. The client library would keep trying until the time is up.
-func reach(ctx context.Context, endpoints []string) error {
+// results are unknown. The client library would keep trying until the time is up.
+func dialAny(ctx context.Context, endpoints []string) error {
 	errs := make([]error, len(endpoints))
 	reached, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -131,67 +131,68 @@ func reach(ctx context.Context, endpoints []string) error {
 	}
 	un := &unreachableError{}
 	for i, e := range endpoints {
-		un.answers = append(un.answers, answer{endpoint: e, err: errs[i]})
+		un.results = append(un.results, probeResult{endpoint: e, err: errs[i]})
 	}
 	return un
 }
 
-// unreachableError says that no endpoint answered.
-type unreachableError struct{ answers []answer }
+// unreachableError means that no endpoint responded.
+type unreachableError struct{ results []probeResult }
 
-func (e *unreachableError) Error() string { return "no metasrv answered" }
+func (e *unreachableError) Error() string { return "no metasrv responded" }
 
 const (
-	refused = "connection refused: nothing listens there"
-	tooLate = "no answer in time"
-	noGRPC  = "answers, but doesn't speak gRPC in plaintext: does it need TLS (--cacert), or is it the HTTP or the raft port?"
-	// otherAddresses is for all errors of crypto/x509 about the names in a certificate.
-	otherAddresses = "has a certificate for other addresses: create it again, with this address as --host"
+	msgRefused = "connection refused: nothing listens there"
+	msgTimeout = "no response in time"
+	msgNoGRPC  = "responds, but doesn't speak gRPC in plaintext: does it need TLS (--cacert), or is it the HTTP or the raft port?"
+	// msgWrongHost is for all errors of crypto/x509 about the names in a certificate.
+	msgWrongHost = "has a certificate for other addresses: create it again, with this address as --host"
 )
 
-// contact says how far a call to an endpoint came.
-type contact int
+// failureKind classifies why a call to an endpoint failed.
+type failureKind int
 
 const (
-	// unreached means that nothing answers there, or that the call has not failed.
-	unreached contact = iota
-	// late means that there was too little time to answer. Nothing is known about the endpoint.
-	late
-	// refusing means that a member answers, but not to this caller.
+	// unreached means that nothing responds there, or that the call has not failed.
+	unreached failureKind = iota
+	// timedOut means that the call timed out. Nothing is known about the endpoint.
+	timedOut
+	// refusing means that a member is reachable, but refuses this caller.
 	refusing
-	// foreign means that what answers is not a member, or doesn't use TLS as the caller does.
-	foreign
+	// wrongProtocol means that the server is not a member, or that only one side uses TLS.
+	wrongProtocol
 )
 
-// speaks reports whether something answers. The reason is then a predicate, such as "has no TLS".
-func (c contact) speaks() bool { return c == refusing || c == foreign }
+// isReachable reports whether a server responded at all. The reason is then a predicate, such as
+// "has no TLS".
+func (c failureKind) isReachable() bool { return c == refusing || c == wrongProtocol }
 
-// why returns the part of a connection error that a person needs.
-func why(err error) string {
-	_, reason := whyOf(err)
+// errorReason returns a short explanation of a connection error.
+func errorReason(err error) string {
+	_, reason := classify(err)
 	return reason
 }
 
-// failure says that an endpoint has not answered as a member, and why.
-func (a answer) failure() string {
-	c, reason := whyOf(a.err)
-	if c.speaks() {
+// failure returns a message with the endpoint, and why the call to it failed.
+func (a probeResult) failure() string {
+	c, reason := classify(a.err)
+	if c.isReachable() {
 		return a.endpoint + " " + reason
 	}
-	return a.endpoint + " does not answer: " + reason
+	return a.endpoint + " does not respond: " + reason
 }
 
-// whyOf returns how far a call came that failed with err, and the result of why.
-func whyOf(err error) (contact, string) {
+// classify returns the kind of a connection error, and a short explanation.
+func classify(err error) (failureKind, string) {
 	c := causeOf(err)
-	return c.contact, c.says
+	return c.kind, c.reason
 }
 
 // cause is why a call has failed.
 type cause struct {
-	contact contact
-	says    string
-	// refusal has a meaning only if the contact speaks.
+	kind   failureKind
+	reason string
+	// refusal is valid only if the endpoint is reachable.
 	refusal health.Refusal
 }
 
@@ -205,9 +206,9 @@ func causeOf(err error) cause {
 		msg = st.Message()
 		switch st.Code() {
 		case codes.DeadlineExceeded:
-			return cause{contact: late, says: tooLate}
+			return cause{kind: timedOut, reason: msgTimeout}
 		case codes.Unimplemented:
-			return cause{foreign, "answers, but is not metasrv", health.NotAMember}
+			return cause{wrongProtocol, "responds, but is not metasrv", health.NotAMember}
 		case codes.Unauthenticated, codes.PermissionDenied:
 			return cause{refusing, "refuses this caller: " + msg, health.NeedsToken}
 		}
@@ -217,52 +218,52 @@ func causeOf(err error) cause {
 		cause
 	}{
 		{health.LacksAuth, cause{refusing, health.LacksAuth + ": restart it with --auth", health.MemberLacksAuth}},
-		{"has no TLS", cause{foreign, "has no TLS: leave --cacert, --cert and --key out", health.NeedsPlaintext}},
+		{"has no TLS", cause{wrongProtocol, "has no TLS: leave --cacert, --cert and --key out", health.NeedsPlaintext}},
 		{"certificate required", cause{refusing, "asks for a certificate: use --cert and --key", health.NeedsCertificate}},
 		{"expired certificate", cause{refusing, "says that the certificate of --cert has expired or is not valid yet: renew it, or compare the clocks", health.CallerExpired}},
 		{"certificate has expired or is not yet valid", cause{refusing, "has a certificate that has expired or is not valid yet: renew it, or compare the clocks", health.MemberExpired}},
-		{"certificate is valid for", cause{refusing, otherAddresses, health.OtherHosts}},
-		{"certificate is not valid for any names", cause{refusing, otherAddresses, health.OtherHosts}},
-		{"doesn't contain any IP SANs", cause{refusing, otherAddresses, health.OtherHosts}},
-		{"certificate relies on legacy Common Name field", cause{refusing, otherAddresses, health.OtherHosts}},
+		{"certificate is valid for", cause{refusing, msgWrongHost, health.OtherHosts}},
+		{"certificate is not valid for any names", cause{refusing, msgWrongHost, health.OtherHosts}},
+		{"doesn't contain any IP SANs", cause{refusing, msgWrongHost, health.OtherHosts}},
+		{"certificate relies on legacy Common Name field", cause{refusing, msgWrongHost, health.OtherHosts}},
 		{"bad certificate", cause{refusing, "does not accept the certificate of --cert", health.NeedsCertificate}},
 		{"unknown certificate authority", cause{refusing, "does not know the CA of --cert", health.NeedsCertificate}},
 		{"signed by unknown authority", cause{refusing, "has a certificate that another CA than --cacert signed", health.NeedsCA}},
-		{"missing selected ALPN property", cause{foreign, "answers with TLS, but doesn't speak gRPC: is it the HTTP or the raft port, or a proxy without HTTP/2?", health.NotAMember}},
+		{"missing selected ALPN property", cause{wrongProtocol, "responds with TLS, but doesn't speak gRPC: is it the HTTP or the raft port, or a proxy without HTTP/2?", health.NotAMember}},
 		{"tls: ", cause{refusing, "", health.NeedsCertificate}},
-		{"connection refused", cause{contact: unreached, says: refused}},
-		{"no such host", cause{contact: unreached, says: "no such host"}},
-		{"i/o timeout", cause{contact: late, says: tooLate}},
-		{"deadline exceeded", cause{contact: late, says: tooLate}},
-		{"no route to host", cause{contact: unreached, says: "no route to host"}},
-		{"network is unreachable", cause{contact: unreached, says: "network is unreachable"}},
-		{"use of closed network connection", cause{contact: late, says: tooLate}}, // by gRPC, because the endpoint was silent
-		{"error reading server preface", cause{foreign, noGRPC, health.NeedsCA}},
-		{"failed to read server preface", cause{foreign, noGRPC, health.NeedsCA}},
-		{"broken pipe", cause{foreign, noGRPC, health.NeedsCA}}, // a member with TLS has closed the connection at the first byte
-		{"connection reset", cause{foreign, "closed the connection: does it need TLS (--cacert)?", health.NeedsCA}},
+		{"connection refused", cause{kind: unreached, reason: msgRefused}},
+		{"no such host", cause{kind: unreached, reason: "no such host"}},
+		{"i/o timeout", cause{kind: timedOut, reason: msgTimeout}},
+		{"deadline exceeded", cause{kind: timedOut, reason: msgTimeout}},
+		{"no route to host", cause{kind: unreached, reason: "no route to host"}},
+		{"network is unreachable", cause{kind: unreached, reason: "network is unreachable"}},
+		{"use of closed network connection", cause{kind: timedOut, reason: msgTimeout}}, // by gRPC, because the endpoint was silent
+		{"error reading server preface", cause{wrongProtocol, msgNoGRPC, health.NeedsCA}},
+		{"failed to read server preface", cause{wrongProtocol, msgNoGRPC, health.NeedsCA}},
+		{"broken pipe", cause{wrongProtocol, msgNoGRPC, health.NeedsCA}}, // a member with TLS has closed the connection at the first byte
+		{"connection reset", cause{wrongProtocol, "closed the connection: does it need TLS (--cacert)?", health.NeedsCA}},
 	} {
 		if strings.Contains(msg, known.part) {
-			known.says = cmp.Or(known.says, "refuses the connection: "+msg)
+			known.reason = cmp.Or(known.reason, "refuses the connection: "+msg)
 			return known.cause
 		}
 	}
-	return cause{contact: unreached, says: msg}
+	return cause{kind: unreached, reason: msg}
 }
 
-// contact returns how far the call came that has failed.
-func (a answer) contact() contact {
-	c, _ := whyOf(a.err)
+// failureKind returns why the call failed.
+func (a probeResult) failureKind() failureKind {
+	c, _ := classify(a.err)
 	return c
 }
 
-// withTimeout returns false if the endpoint had too little time to answer.
-func (a answer) inTime() bool { return a.contact() != late }
+// inTime returns false if the call timed out.
+func (a probeResult) inTime() bool { return a.failureKind() != timedOut }
 
-// describe returns the answer of an endpoint in one line.
-func (a answer) describe() string {
+// describe returns the response of an endpoint in one line.
+func (a probeResult) describe() string {
 	if a.err != nil {
-		return why(a.err)
+		return errorReason(a.err)
 	}
 	m, leader := a.status.GetMember(), a.status.GetLeader()
 	if waits := a.status.GetWaitsFor(); waits != "" {
@@ -280,7 +281,7 @@ func (a answer) describe() string {
 	return says
 }
 
-func (a answer) role() string {
+func (a probeResult) role() string {
 	if a.status.GetWaitsFor() != "" {
 		return "waits"
 	}

@@ -16,8 +16,8 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// waitPeriod is how often --wait checks the progress of a procedure.
-const waitPeriod = 250 * time.Millisecond
+// pollInterval is how often --wait checks the progress of a procedure.
+const pollInterval = 250 * time.Millisecond
 
 func (a *app) procedureCommand() *cobra.Command {
 	cmd := group("procedure", "Changes in several steps: migrations, drains, removals",
@@ -44,8 +44,8 @@ func (a *app) procedureListCommand() *cobra.Command {
 				}
 				req.RegionId = id
 			}
-			req.Header = a.header()
-			return a.attached(cmd.Context(), func(ctx context.Context, c *client.Client) error { return a.listProcedures(ctx, c, req) })
+			req.Header = a.readHeader()
+			return a.withClient(cmd.Context(), func(ctx context.Context, c *client.Client) error { return a.listProcedures(ctx, c, req) })
 		},
 	}
 	cmd.Flags().BoolVar(&req.Ended, "all", false, "also list procedures that have ended")
@@ -152,8 +152,8 @@ func (a *app) procedureGetCommand() *cobra.Command {
 			if wait {
 				return a.await(cmd.Context(), id, false)
 			}
-			return a.connected(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				resp, err := c.Cluster().GetProcedure(ctx, &metasrvpb.GetProcedureRequest{Header: a.header(), ProcedureId: id})
+			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+				resp, err := c.Cluster().GetProcedure(ctx, &metasrvpb.GetProcedureRequest{Header: a.readHeader(), ProcedureId: id})
 				if err != nil {
 					return err
 				}
@@ -223,7 +223,7 @@ As soon as a region has its new leader, the procedure can't be undone. It then e
 				return err
 			}
 			req.ProcedureId = id
-			return a.connected(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				resp, err := c.Cluster().CancelProcedure(ctx, req)
 				if err != nil {
 					return err
@@ -246,15 +246,15 @@ func parseProcedure(s string) (uint64, error) {
 	return id, nil
 }
 
-// starting has the flags of all commands that start a procedure.
-type starting struct {
+// startFlags has the flags of all commands that start a procedure.
+type startFlags struct {
 	reason string
 	wait   bool
 }
 
 // startCommand adds these flags to cmd, and makes cmd start the procedure that request returns.
 func (a *app) startCommand(cmd *cobra.Command, request func(args []string) (*metasrvpb.StartProcedureRequest, error)) *cobra.Command {
-	s := &starting{}
+	s := &startFlags{}
 	cmd.Flags().StringVar(&s.reason, "reason", "", "`TEXT` reason, which is shown with the procedure")
 	waitFlag(cmd, &s.wait)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -274,7 +274,7 @@ func waitFlag(cmd *cobra.Command, wait *bool) {
 
 func (a *app) start(ctx context.Context, req *metasrvpb.StartProcedureRequest, wait bool) error {
 	var id uint64
-	err := a.connected(ctx, func(ctx context.Context, c *client.Client) error {
+	err := a.withTimedClient(ctx, func(ctx context.Context, c *client.Client) error {
 		resp, err := c.Cluster().StartProcedure(ctx, req)
 		if err != nil {
 			return err
@@ -303,15 +303,17 @@ func (a *app) start(ctx context.Context, req *metasrvpb.StartProcedureRequest, w
 	return a.await(ctx, id, true)
 }
 
-// unwatchedError says that metactl has stopped following a procedure, which goes on.
-type unwatchedError struct {
+// waitAbortedError means that metactl has stopped following a procedure, which goes on.
+type waitAbortedError struct {
 	id  uint64
 	err error
 }
 
-func (e *unwatchedError) Error() string { return fmt.Sprintf("procedure %d goes on: %v", e.id, e.err) }
+func (e *waitAbortedError) Error() string {
+	return fmt.Sprintf("procedure %d goes on: %v", e.id, e.err)
+}
 
-func (e *unwatchedError) Unwrap() error { return e.err }
+func (e *waitAbortedError) Unwrap() error { return e.err }
 
 // await follows a procedure until its end. a.timeout limits each check. started means that the
 // procedure is known to exist.
@@ -321,7 +323,7 @@ func (a *app) await(ctx context.Context, id uint64, started bool) error {
 	case errors.Is(err, metasrv.ErrProcedureNotFound), err != nil && p == nil && !started:
 		return err
 	case err != nil:
-		return &unwatchedError{id, err}
+		return &waitAbortedError{id, err}
 	}
 	return endError(p)
 }
@@ -331,7 +333,7 @@ func (a *app) await(ctx context.Context, id uint64, started bool) error {
 func (a *app) follow(ctx context.Context, id uint64) (p *metasrvpb.Procedure, err error) {
 	said := ""
 	for {
-		err := a.connected(ctx, func(ctx context.Context, c *client.Client) error {
+		err := a.withTimedClient(ctx, func(ctx context.Context, c *client.Client) error {
 			resp, err := c.Cluster().GetProcedure(ctx, &metasrvpb.GetProcedureRequest{ProcedureId: id})
 			if err != nil {
 				return err
@@ -354,7 +356,7 @@ func (a *app) follow(ctx context.Context, id uint64) (p *metasrvpb.Procedure, er
 		select {
 		case <-ctx.Done():
 			return p, ctx.Err()
-		case <-time.After(waitPeriod):
+		case <-time.After(pollInterval):
 		}
 	}
 }

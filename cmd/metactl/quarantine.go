@@ -22,7 +22,7 @@ func (a *app) quarantineCommand() *cobra.Command {
 		Example: "  metactl quarantine show",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			a.extendTimeout(cmd)
-			return a.attached(cmd.Context(), a.showQuarantine)
+			return a.withClient(cmd.Context(), a.showQuarantine)
 		},
 	}
 	return group("quarantine", "A restored or recovered state, before somebody confirms it", show, a.endQuarantineCommand())
@@ -65,7 +65,7 @@ replicas of unknown tables are dropped. That can't be undone or interrupted, so 
 			if req.AcceptDataLoss {
 				a.extendTimeout(cmd)
 			}
-			return a.connected(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				resp, err := c.Maintenance().EndQuarantine(ctx, req)
 				if err != nil {
 					return err
@@ -135,7 +135,7 @@ func (a *app) showQuarantine(ctx context.Context, c *client.Client) error {
 				w.Printf("\nNo admin has confirmed %s, which may have been revoked after the backup. See: metactl token confirm --help\n", output.Plural(n, "restored token"))
 			}
 			if last.Quarantined {
-				showHeard(w, last.Report)
+				showReporting(w, last.Report)
 			}
 			if last.Quarantined || stillWaiting(last.Report) != "" {
 				showSilent(w, silent, last.Report.GetUnregisteredNodes())
@@ -144,13 +144,13 @@ func (a *app) showQuarantine(ctx context.Context, c *client.Client) error {
 				w.Printf("\nReplicas to drop after the confirmation: %s\n", output.Number(dropped))
 				w.Printf("\nConfirm it with: metactl quarantine end %d\n", cluster)
 			}
-			showLastResort(w, cluster, last.Report)
+			showDataLossCommand(w, cluster, last.Report)
 		},
 	})
 }
 
-// showLastResort prints the --accept-data-loss command, if it would change anything.
-func showLastResort(w *output.Printer, cluster uint64, r *metasrvpb.RestoreReport) {
+// showDataLossCommand prints the --accept-data-loss command, if it would change anything.
+func showDataLossCommand(w *output.Printer, cluster uint64, r *metasrvpb.RestoreReport) {
 	const advice = "\nStart the datanodes that are missing. Only if they are lost for good: metactl quarantine end %d --accept-data-loss"
 	switch tables := slices.ContainsFunc(r.GetTables(), func(t *metasrvpb.RestoredTable) bool { return t.WouldLose != "" }); {
 	case tables && len(r.GetWaitingGroups()) > 0:
@@ -162,9 +162,9 @@ func showLastResort(w *output.Printer, cluster uint64, r *metasrvpb.RestoreRepor
 	}
 }
 
-// showHeard prints which datanodes the lists are made from. r is nil after a restore by an earlier
-// release.
-func showHeard(w *output.Printer, r *metasrvpb.RestoreReport) {
+// showReporting prints which datanodes have reported their replicas. r is nil after a restore by an
+// earlier release.
+func showReporting(w *output.Printer, r *metasrvpb.RestoreReport) {
 	switch n := r.GetReportedNodes(); {
 	case r == nil:
 	case n == 0:
@@ -216,7 +216,8 @@ func showRestored(w *output.Printer, r *metasrvpb.RestoreReport) {
 	}
 }
 
-// restoredDetails says what was adopted of a table, what waits, and what would be lost.
+// restoredDetails describes which regions of a table were adopted, which are waiting, and what
+// would be lost.
 func restoredDetails(t *metasrvpb.RestoredTable) string {
 	var parts []string
 	add := func(applies bool, format string, args ...any) {

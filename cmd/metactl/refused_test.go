@@ -23,7 +23,7 @@ import (
 func TestCallerIsRefused(t *testing.T) {
 	ca := certstest.New(t)
 	encrypted := certstest.Serve(t, grpc.NewServer(grpc.Creds(rpc.Server(certstest.Open(t, ca.Member("m1")), false, slog.New(slog.DiscardHandler)))))
-	checked, _ := startChecked(t)
+	checked, _ := startWithAuth(t)
 	alice := ca.Client("alice", "admin")
 	foreign := certstest.New(t).Client("eve", "admin")
 	for _, test := range []struct {
@@ -69,7 +69,7 @@ func TestCertificateForAnotherAddress(t *testing.T) {
 		for _, cert := range []*x509.Certificate{ip, name, many, {Subject: pkix.Name{CommonName: "m2"}}} {
 			wrong := cert.VerifyHostname(host)
 			err := status.Errorf(codes.Unavailable, "tls: failed to verify certificate: %v", wrong)
-			if says := why(err); !strings.Contains(says, "for other addresses") || !strings.Contains(says, "--host") {
+			if says := errorReason(err); !strings.Contains(says, "for other addresses") || !strings.Contains(says, "--host") {
 				t.Errorf("%v: says %q", wrong, says)
 			}
 		}

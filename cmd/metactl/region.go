@@ -12,8 +12,8 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// regionTerms explains the columns of regions that need an explanation.
-const regionTerms = `LEADER EPOCH rises with each election of a region leader. Replicas refuse writes of a leader with a lower epoch.
+// regionHelp explains the columns of regions that need an explanation.
+const regionHelp = `LEADER EPOCH rises with each election of a region leader. Replicas refuse writes of a leader with a lower epoch.
 CONF VERSION rises with each change of the region's replicas, or of its in-sync set.`
 
 func (a *app) regionCommand() *cobra.Command {
@@ -23,7 +23,7 @@ func (a *app) regionCommand() *cobra.Command {
 		Args:              args(cobra.MaximumNArgs(1), "at most the name of a table"),
 		ValidArgsFunction: a.completeTables,
 		Short:             "List the regions of one table, or of all, with their replicas",
-		Long:              "Lists the regions of one table, or of all, with their replicas.\n\n" + regionTerms,
+		Long:              "Lists the regions of one table, or of all, with their replicas.\n\n" + regionHelp,
 		Example:           "  metactl region list --problem",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 1 {
@@ -33,13 +33,13 @@ func (a *app) regionCommand() *cobra.Command {
 				}
 				req.TableName = toProto(name)
 			}
-			req.Header = a.header()
+			req.Header = a.readHeader()
 			ofNode := cmd.Flags().Changed("node")
-			return a.attached(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+			return a.withClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				if ofNode {
 					// A mistyped id must not look like a node without regions.
 					_, err := withTimeout(ctx, a.timeout, func(ctx context.Context) (*metasrvpb.GetNodeResponse, error) {
-						return c.Cluster().GetNode(ctx, &metasrvpb.GetNodeRequest{Header: a.header(), NodeId: req.NodeId})
+						return c.Cluster().GetNode(ctx, &metasrvpb.GetNodeRequest{Header: a.readHeader(), NodeId: req.NodeId})
 					})
 					if err != nil {
 						return err
@@ -88,10 +88,10 @@ func (a *app) listRegions(ctx context.Context, c *client.Client, req *metasrvpb.
 	return err
 }
 
-// warnOfUnheard says that a new metasrv leader may not know all problems yet.
+// warnOfUnheard is true if a new metasrv leader may not know all problems yet.
 func (a *app) warnOfUnheard(ctx context.Context, c *client.Client) {
 	stats, err := withTimeout(ctx, a.timeout, func(ctx context.Context) (*metasrvpb.StatsResponse, error) {
-		return c.Cluster().Stats(ctx, &metasrvpb.StatsRequest{Header: a.header()})
+		return c.Cluster().Stats(ctx, &metasrvpb.StatsRequest{Header: a.readHeader()})
 	})
 	if nodes := stats.GetUnknownNodes(); err == nil && nodes > 0 {
 		a.err.Printf("The metasrv leader is new, and has not heard %s yet. So problems may be missing: try again in some seconds\n", output.Plural(nodes, "node"))

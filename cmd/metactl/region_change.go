@@ -14,7 +14,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-const oneRegion = "the id of a region, as metactl region list shows it: 1024/0"
+const regionArgHelp = "the id of a region, as metactl region list shows it: 1024/0"
 
 // parseRegion parses the id of a region, such as table/number or one number.
 func parseRegion(s string) (uint64, error) {
@@ -36,9 +36,9 @@ func parseRegion(s string) (uint64, error) {
 
 func (a *app) regionGetCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "get REGION", Args: args(cobra.ExactArgs(1), oneRegion),
+		Use: "get REGION", Args: args(cobra.ExactArgs(1), regionArgHelp),
 		Short:             "Show one region with its replicas, problems and procedures",
-		Long:              "Shows one region with its replicas.\n\n" + regionTerms,
+		Long:              "Shows one region with its replicas.\n\n" + regionHelp,
 		Example:           "  metactl region get 1024/0",
 		ValidArgsFunction: a.completeRegions,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -46,8 +46,8 @@ func (a *app) regionGetCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.connected(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				resp, err := c.Cluster().GetRegion(ctx, &metasrvpb.GetRegionRequest{Header: a.header(), RegionId: id})
+			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+				resp, err := c.Cluster().GetRegion(ctx, &metasrvpb.GetRegionRequest{Header: a.readHeader(), RegionId: id})
 				if err != nil {
 					return err
 				}
@@ -89,10 +89,10 @@ func regionDetails(w *output.Printer, resp *metasrvpb.GetRegionResponse) {
 	g.Flush()
 }
 
-// onRegion returns a command that starts a procedure on one region.
-func (a *app) onRegion(use, short, long string, set func(region uint64, req *metasrvpb.StartProcedureRequest)) *cobra.Command {
+// newRegionCommand returns a command that starts a procedure on one region.
+func (a *app) newRegionCommand(use, short, long string, set func(region uint64, req *metasrvpb.StartProcedureRequest)) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: use + " REGION", Args: args(cobra.ExactArgs(1), oneRegion), Short: short, Long: long,
+		Use: use + " REGION", Args: args(cobra.ExactArgs(1), regionArgHelp), Short: short, Long: long,
 		ValidArgsFunction: a.completeRegions,
 	}
 	return a.startCommand(cmd, func(args []string) (*metasrvpb.StartProcedureRequest, error) {
@@ -108,7 +108,7 @@ func (a *app) onRegion(use, short, long string, set func(region uint64, req *met
 
 func (a *app) regionMigrateCommand() *cobra.Command {
 	m := &metasrvpb.MigrateRegion{}
-	cmd := a.onRegion("migrate", "Move a replica of a region to another node",
+	cmd := a.newRegionCommand("migrate", "Move a replica of a region to another node",
 		`Moves a replica of a region to another node. First, a new replica is created there. When it is in sync, it takes over the role of
 the old one, which is then removed. Until the new replica leads the region, "metactl procedure cancel" can undo the move.`,
 		func(region uint64, req *metasrvpb.StartProcedureRequest) {
@@ -123,7 +123,7 @@ the old one, which is then removed. Until the new replica leads the region, "met
 
 func (a *app) regionTransferCommand() *cobra.Command {
 	t := &metasrvpb.TransferRegionLeader{}
-	cmd := a.onRegion("transfer-leader", "Make another in-sync replica the leader of a region",
+	cmd := a.newRegionCommand("transfer-leader", "Make another in-sync replica the leader of a region",
 		`Makes another replica the leader of a region. The replica must be in sync, so that it has every acknowledged row.`,
 		func(region uint64, req *metasrvpb.StartProcedureRequest) {
 			t.RegionId = region
@@ -136,7 +136,7 @@ func (a *app) regionTransferCommand() *cobra.Command {
 
 func (a *app) regionAddReplicaCommand() *cobra.Command {
 	r := &metasrvpb.AddRegionReplica{}
-	cmd := a.onRegion("add-replica", "Give a region one more replica",
+	cmd := a.newRegionCommand("add-replica", "Give a region one more replica",
 		`Gives a region one more replica. For a lasting change, use "metactl table set-replicas".`,
 		func(region uint64, req *metasrvpb.StartProcedureRequest) {
 			r.RegionId = region
@@ -149,7 +149,7 @@ func (a *app) regionAddReplicaCommand() *cobra.Command {
 
 func (a *app) regionRemoveReplicaCommand() *cobra.Command {
 	r := &metasrvpb.RemoveRegionReplica{}
-	cmd := a.onRegion("remove-replica", "Remove a replica of a region",
+	cmd := a.newRegionCommand("remove-replica", "Remove a replica of a region",
 		`Removes a replica of a region. If it leads the region, another one becomes the leader first. The last in-sync replica can't be removed.`,
 		func(region uint64, req *metasrvpb.StartProcedureRequest) {
 			r.RegionId = region

@@ -20,7 +20,7 @@ import (
 
 func (a *app) scenarioCommand() *cobra.Command {
 	return group("scenario", "Scenarios of load for metactl simulate", &cobra.Command{
-		Use: "record [FILE]", Short: "Write the cluster's own past load as a scenario",
+		Use: "record [FILE]", Short: "Write the cluster's own load history as a scenario",
 		Long: `Writes the nodes, the regions and their load in the last days as a scenario. metactl simulate then shows what a policy
 would have made of it. A FILE that ends with .gz is gzipped. Without FILE, the scenario goes to the standard output.
 
@@ -30,7 +30,7 @@ computes them. The scenario has the labels of the nodes and the placement rules,
   metactl simulate own.json.gz`,
 		Args: args(cobra.MaximumNArgs(1), "at most one FILE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.attached(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+			return a.withClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				record := func(w io.Writer) error { return a.recordScenario(ctx, c, w) }
 				switch {
 				case len(args) == 0:
@@ -63,30 +63,30 @@ func (a *app) recordScenario(ctx context.Context, c *client.Client, w io.Writer)
 	positions := nodes.Positions()
 	loads := &loadPages{fetch: func(token string) (*metasrvpb.ListLoadsResponse, error) {
 		return withTimeout(ctx, a.timeout, func(ctx context.Context) (*metasrvpb.ListLoadsResponse, error) {
-			return c.Cluster().ListLoads(ctx, &metasrvpb.ListLoadsRequest{Header: a.header(), Limit: scenarioPage, PageToken: token})
+			return c.Cluster().ListLoads(ctx, &metasrvpb.ListLoadsRequest{Header: a.readHeader(), Limit: scenarioPage, PageToken: token})
 		})
 	}}
 	recorder := simulate.NewRecorder(w, len(positions))
 	for token, first := "", true; first || token != ""; first = false {
 		page, err := withTimeout(ctx, a.timeout, func(ctx context.Context) (*metasrvpb.ListRegionsResponse, error) {
-			return c.Cluster().ListRegions(ctx, &metasrvpb.ListRegionsRequest{Header: a.header(), Limit: scenarioPage, PageToken: token})
+			return c.Cluster().ListRegions(ctx, &metasrvpb.ListRegionsRequest{Header: a.readHeader(), Limit: scenarioPage, PageToken: token})
 		})
 		if err != nil {
 			return err
 		}
 		for _, r := range page.Regions {
-			past := pastOfRegion(r, positions)
-			if len(past.Replicas) == 0 {
+			history := recordedRegion(r, positions)
+			if len(history.Replicas) == 0 {
 				continue
 			}
-			known, err := loads.of(r.RegionId)
+			known, err := loads.get(r.RegionId)
 			if err != nil {
 				return err
 			}
-			past.Start, past.Step, past.Length = known.GetStartMs()/1000, int64(known.GetStepMs()/1000), int64(known.GetLengthMs()/1000)
-			past.Read, past.Write = known.GetRcusPerSecond(), nodes.Weigh(known.GetWcusPerSecond())
-			recorder.Add(past)
-			rules.Add(past.Table, r.TableName)
+			history.Start, history.Step, history.Length = known.GetStartMs()/1000, int64(known.GetStepMs()/1000), int64(known.GetLengthMs()/1000)
+			history.Read, history.Write = known.GetRcusPerSecond(), nodes.Weigh(known.GetWcusPerSecond())
+			recorder.Add(history)
+			rules.Add(history.Table, r.TableName)
 		}
 		token = page.NextPageToken
 	}
@@ -96,23 +96,23 @@ func (a *app) recordScenario(ctx context.Context, c *client.Client, w io.Writer)
 // recordNodes reads the datanodes.
 func (a *app) recordNodes(ctx context.Context, c *client.Client) (*simulate.RecordedNodes, error) {
 	listed, err := withTimeout(ctx, a.timeout, func(ctx context.Context) (*metasrvpb.ListNodesResponse, error) {
-		return c.ListNodes(ctx, &metasrvpb.ListNodesRequest{Header: a.header(), Role: metasrvpb.NodeRole_NODE_ROLE_DATANODE})
+		return c.ListNodes(ctx, &metasrvpb.ListNodesRequest{Header: a.readHeader(), Role: metasrvpb.NodeRole_NODE_ROLE_DATANODE})
 	})
 	if err != nil {
 		return nil, err
 	}
 	return simulate.RecordNodes(listed.Nodes, func(node uint64) ([]*metasrvpb.LoadInterval, error) {
-		past, err := withTimeout(ctx, a.timeout, func(ctx context.Context) (*metasrvpb.GetLoadResponse, error) {
-			return c.Cluster().GetLoad(ctx, &metasrvpb.GetLoadRequest{Header: a.header(), Subject: &metasrvpb.GetLoadRequest_NodeId{NodeId: node}})
+		history, err := withTimeout(ctx, a.timeout, func(ctx context.Context) (*metasrvpb.GetLoadResponse, error) {
+			return c.Cluster().GetLoad(ctx, &metasrvpb.GetLoadRequest{Header: a.readHeader(), Subject: &metasrvpb.GetLoadRequest_NodeId{NodeId: node}})
 		})
-		return past.GetMinutes(), err
+		return history.GetMinutes(), err
 	})
 }
 
 // recordRules reads the placement rules. A cluster without a scheduler has none.
 func (a *app) recordRules(ctx context.Context, c *client.Client) (*simulate.RecordedRules, error) {
 	resp, err := withTimeout(ctx, a.timeout, func(ctx context.Context) (*metasrvpb.GetSchedulerResponse, error) {
-		return c.Scheduler().GetScheduler(ctx, &metasrvpb.GetSchedulerRequest{Header: a.header()})
+		return c.Scheduler().GetScheduler(ctx, &metasrvpb.GetSchedulerRequest{Header: a.readHeader()})
 	})
 	if err != nil && !errors.Is(err, metasrv.ErrClusterVersion) && status.Code(err) != codes.Unimplemented {
 		return nil, err
@@ -120,24 +120,25 @@ func (a *app) recordRules(ctx context.Context, c *client.Client) (*simulate.Reco
 	return simulate.RecordRules(resp.GetSettings().GetRules()), nil
 }
 
-// pastOfRegion returns a region without its load. positions has the positions of the nodes.
-func pastOfRegion(r *metasrvpb.RegionInfo, positions map[uint64]int) simulate.RegionHistory {
-	var past simulate.RegionHistory
-	past.Table = int(metasrv.RegionID(r.RegionId).Table())
+// recordedRegion converts a region for the recorder, without its load. positions maps node ids to
+// their indexes in the scenario.
+func recordedRegion(r *metasrvpb.RegionInfo, positions map[uint64]int) simulate.RegionHistory {
+	var history simulate.RegionHistory
+	history.Table = int(metasrv.RegionID(r.RegionId).Table())
 	for _, replica := range r.Replicas {
 		node, known := positions[replica.GetPeer().GetId()]
 		if !known {
 			continue
 		}
-		past.MB = max(past.MB, float64(replica.GetStat().GetApproximateSize())/1e6)
-		past.Replicas = append(past.Replicas, node)
-		if last := len(past.Replicas) - 1; replica.Role == metasrvpb.ReplicaRole_REPLICA_ROLE_LEADER {
-			past.Replicas[0], past.Replicas[last] = past.Replicas[last], past.Replicas[0]
+		history.MB = max(history.MB, float64(replica.GetStat().GetApproximateSize())/1e6)
+		history.Replicas = append(history.Replicas, node)
+		if last := len(history.Replicas) - 1; replica.Role == metasrvpb.ReplicaRole_REPLICA_ROLE_LEADER {
+			history.Replicas[0], history.Replicas[last] = history.Replicas[last], history.Replicas[0]
 		} else if replica.GetStat().GetRcus() > 0 {
-			past.FollowerReads = true
+			history.FollowerReads = true
 		}
 	}
-	return past
+	return history
 }
 
 // loadPages reads the loads of regions in the order of their ids.
@@ -148,9 +149,9 @@ type loadPages struct {
 	begun bool
 }
 
-// of returns the load of a region, or nil if it isn't known. Each call must have a higher id than
+// get returns the load of a region, or nil if it isn't known. Each call must have a higher id than
 // the previous one.
-func (p *loadPages) of(region uint64) (*metasrvpb.RegionLoads, error) {
+func (p *loadPages) get(region uint64) (*metasrvpb.RegionLoads, error) {
 	for {
 		for len(p.rest) > 0 && p.rest[0].RegionId < region {
 			p.rest = p.rest[1:]

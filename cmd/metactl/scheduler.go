@@ -58,8 +58,8 @@ PLANNED is when the policy has last looked for changes, and WANTED is how many i
 PROPOSED ones wait for a review, and WAITING ones for the limits.`,
 		Example: "  metactl scheduler status",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.connected(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				resp, err := c.Scheduler().GetScheduler(ctx, &metasrvpb.GetSchedulerRequest{Header: a.header()})
+			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+				resp, err := c.Scheduler().GetScheduler(ctx, &metasrvpb.GetSchedulerRequest{Header: a.readHeader()})
 				if err != nil {
 					return err
 				}
@@ -94,7 +94,7 @@ func schedulerStatus(w *output.Printer, resp *metasrvpb.GetSchedulerResponse) {
 		}
 	}
 	if b := resp.Balance; b != nil {
-		w.Printf("\nThe datanodes are used by %s on average. The spread is %.3f (0 is even).\n", share(b.MeanUtilisation), b.Spread)
+		w.Printf("\nThe datanodes are used by %s on average. The spread is %.3f (0 is even).\n", percentText(b.MeanUtilisation), b.Spread)
 	}
 	w.Printf("\n")
 	schedulerLimits(w, resp.Settings)
@@ -253,8 +253,8 @@ Drains, repairs and balancing share one budget of copies and bandwidth. The data
 	cmd.Flags().Float64Var(&speed, "copy-mbps", 0, "`MB/S` data that all copies together transfer, in MB per second (default no limit)")
 	cmd.Flags().DurationVar(&moveRest, "move-rest", 0, "`DURATION` rest of a region after one of its replicas has moved (default 4h)")
 	cmd.Flags().DurationVar(&leaderRest, "leader-rest", 0, "`DURATION` rest of a region leader after it has changed (default 1h)")
-	cmd.Flags().Uint32Var(&minNodes, "min-datanodes", 0, "`N` fewest datanodes that the policy capacity asks for (default: it leaves 3)")
-	cmd.Flags().Uint32Var(&maxNodes, "max-datanodes", 0, "`N` most datanodes that the policy capacity asks for (default: twice as many as a day before)")
+	cmd.Flags().Uint32Var(&minNodes, "min-datanodes", 0, "`N` minimum number of datanodes that the policy capacity asks for (default: it leaves 3)")
+	cmd.Flags().Uint32Var(&maxNodes, "max-datanodes", 0, "`N` maximum number of datanodes that the policy capacity asks for (default: twice as many as a day before)")
 	cmd.Flags().DurationVar(&addAhead, "add-node-ahead", 0, "`DURATION` a datanode is added for the load that is expected in this time (default 6h)")
 	cmd.Flags().DurationVar(&removePast, "remove-node-past", 0,
 		"`DURATION` a datanode is removed if the others could have served the load of this time (default 7d)")
@@ -267,7 +267,7 @@ Drains, repairs and balancing share one budget of copies and bandwidth. The data
 
 // configureScheduler changes a setting of the scheduler, and shows the settings afterwards.
 func (a *app) configureScheduler(ctx context.Context, req *metasrvpb.ConfigureSchedulerRequest, show func(*output.Printer, *metasrvpb.SchedulerSettings)) error {
-	return a.connected(ctx, func(ctx context.Context, c *client.Client) error {
+	return a.withTimedClient(ctx, func(ctx context.Context, c *client.Client) error {
 		resp, err := c.Scheduler().ConfigureScheduler(ctx, req)
 		if err != nil {
 			return err

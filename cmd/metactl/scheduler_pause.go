@@ -17,10 +17,10 @@ func (a *app) schedulerPauseCommand() *cobra.Command {
 		Use: "pause", Args: noArgs(), Short: "Stop all policies for a while",
 		Long: `Stops all policies, and leaves their modes as they are. Failover, repairs, drains and running moves go on.
 
-Advice that the platform has got, but has not accepted yet, is withdrawn. Another pause replaces the present one.`,
+Advice that the platform has got, but has not accepted yet, is withdrawn. Another pause replaces the current one.`,
 		Example: "  metactl scheduler pause --for 2h --reason 'load test'",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if cmd.Flags().Changed("for") && (length < time.Second || length > longestPause) {
+			if cmd.Flags().Changed("for") && (length < time.Second || length > maxPause) {
 				return usagef("--for is %s; it can be 1s to 30d. Without it, the pause lasts until: metactl scheduler resume", length)
 			}
 			return a.configureScheduler(cmd.Context(), &metasrvpb.ConfigureSchedulerRequest{Change: &metasrvpb.ConfigureSchedulerRequest_Pause{
@@ -34,8 +34,8 @@ Advice that the platform has got, but has not accepted yet, is withdrawn. Anothe
 	return cmd
 }
 
-// longestPause is the longest pause with an end that metasrv takes.
-const longestPause = 30 * 24 * time.Hour
+// maxPause is the longest timed pause that metasrv accepts.
+const maxPause = 30 * 24 * time.Hour
 
 func pauseText(p *metasrvpb.SchedulerPause) string {
 	text := "the scheduler is paused since " + output.Date(p.GetSinceMs())

@@ -36,8 +36,8 @@ func (a *app) schedulerRuleCommand() *cobra.Command {
 }
 
 func (a *app) listRules(ctx context.Context) error {
-	return a.connected(ctx, func(ctx context.Context, c *client.Client) error {
-		resp, err := c.Scheduler().GetScheduler(ctx, &metasrvpb.GetSchedulerRequest{Header: a.header()})
+	return a.withTimedClient(ctx, func(ctx context.Context, c *client.Client) error {
+		resp, err := c.Scheduler().GetScheduler(ctx, &metasrvpb.GetSchedulerRequest{Header: a.readHeader()})
 		if err != nil {
 			return err
 		}
@@ -85,7 +85,7 @@ or a catalog. Policy "rules" moves replicas and region leaders to follow it.
 // warnOfUnknownNames warns of a table or a label that doesn't exist. It may be misspelt, but a rule
 // may also come before its table and its datanodes.
 func (a *app) warnOfUnknownNames(ctx context.Context, rule *metasrvpb.PlacementRule) {
-	_ = a.connected(ctx, func(ctx context.Context, c *client.Client) error { // the rule is set in any case
+	_ = a.withTimedClient(ctx, func(ctx context.Context, c *client.Client) error { // the rule is set in any case
 		if rule.GetTableName().GetTableName() != "" {
 			_, err := c.Catalog().GetTable(ctx, &metasrvpb.GetTableRequest{TableName: rule.TableName})
 			if errors.Is(err, metasrv.ErrTableNotFound) || errors.Is(err, metasrv.ErrSchemaNotFound) || errors.Is(err, metasrv.ErrCatalogNotFound) {
@@ -123,7 +123,8 @@ func unknownLabels(rule *metasrvpb.PlacementRule, nodes []*metasrvpb.Node) []str
 	return slices.Sorted(maps.Keys(unknown))
 }
 
-// scope returns the names of what a rule is about. It returns nil for all regions.
+// scope returns the catalog, schema or table to which a rule applies. It returns nil for all
+// regions.
 func (a *app) scope(table, schema, catalog string) (*metasrvpb.TableName, error) {
 	switch {
 	case table != "":
@@ -150,7 +151,7 @@ func placementRules(w *output.Printer, s *metasrvpb.SchedulerSettings) {
 		if r.Leaders {
 			replicas = "leaders"
 		}
-		g.Row(r.Name, scopeText(r.TableName), replicas, pairs(r.Require), pairs(r.Forbid), r.Spread)
+		g.Row(r.Name, scopeText(r.TableName), replicas, joinPairs(r.Require), joinPairs(r.Forbid), r.Spread)
 	}
 	g.Flush()
 }

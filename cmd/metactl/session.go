@@ -18,10 +18,10 @@ func (a *app) sessionCommand() *cobra.Command {
 		Short:   "List open sessions, and when they expire",
 		Example: "  metactl session list",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.attached(cmd.Context(), func(ctx context.Context, c *client.Client) error { return a.listSessions(ctx, c, limit) })
+			return a.withClient(cmd.Context(), func(ctx context.Context, c *client.Client) error { return a.listSessions(ctx, c, limit) })
 		},
 	}
-	list.Flags().Uint32Var(&limit, "limit", limit, "`N` most sessions to list")
+	list.Flags().Uint32Var(&limit, "limit", limit, "`N` maximum number of sessions to list")
 	ttl := &cobra.Command{
 		Use: "ttl DURATION", Args: args(cobra.ExactArgs(1), "a duration"),
 		Short: "Change how long a session is kept after its last use",
@@ -35,7 +35,7 @@ OUTCOME_UNKNOWN, so the time must outlast their retries. A shorter time counts w
 			if err != nil || d <= 0 {
 				return usagef("%q is not a duration such as 30s or 10m", args[0])
 			}
-			return a.connected(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				_, err := c.Maintenance().ConfigureSessions(ctx, &metasrvpb.ConfigureSessionsRequest{TtlMs: uint64(d.Milliseconds())})
 				return err
 			})

@@ -18,8 +18,8 @@ import (
 // policyNames are the policies that a simulation can compare. The first one is the cluster's own.
 var policyNames = []string{"balance", "count", "none"}
 
-// play plays a scenario with a policy.
-func play(s *simulate.Scenario, policy string) *simulate.Result {
+// runScenario simulates a scenario with a policy.
+func runScenario(s *simulate.Scenario, policy string) *simulate.Result {
 	switch policy {
 	case "balance":
 		return simulate.PlayProduction(s)
@@ -29,13 +29,13 @@ func play(s *simulate.Scenario, policy string) *simulate.Result {
 	return simulate.Play(s, nil)
 }
 
-// simulation has the flags of metactl simulate.
-type simulation struct {
+// simulateFlags has the flags of metactl simulate.
+type simulateFlags struct {
 	policy, decisions, plot string
 }
 
 func (a *app) simulateCommand() *cobra.Command {
-	var s simulation
+	var s simulateFlags
 	cmd := &cobra.Command{
 		Use: "simulate FILE", Short: "Play a scenario of load, and show what a policy makes of it",
 		Long: `simulate plays a scenario of nodes, regions and their load, and needs no cluster.
@@ -58,7 +58,7 @@ It shows how evenly the nodes were used, and what that took. Without --policy it
 	return cmd
 }
 
-func (a *app) simulate(file string, flags simulation) error {
+func (a *app) simulate(file string, flags simulateFlags) error {
 	policies := policyNames
 	if flags.policy != "" {
 		if !slices.Contains(policyNames, flags.policy) {
@@ -75,7 +75,7 @@ func (a *app) simulate(file string, flags simulation) error {
 	}
 	results := make([]*simulate.Result, len(policies))
 	for i, name := range policies {
-		results[i] = play(scenario, name)
+		results[i] = runScenario(scenario, name)
 	}
 	for _, warning := range simulationWarnings(scenario, policies[0], results[0]) {
 		a.err.Printf("metactl: warning: %s\n", warning)
@@ -93,10 +93,10 @@ func (a *app) simulate(file string, flags simulation) error {
 			return err
 		}
 	}
-	return a.showFigures(scenario.Name, policies, results)
+	return a.showSimulationStats(scenario.Name, policies, results)
 }
 
-// simulationWarnings returns what the figures of a policy don't show.
+// simulationWarnings returns warnings about results that the table of stats doesn't show.
 func simulationWarnings(s *simulate.Scenario, policy string, r *simulate.Result) (warnings []string) {
 	for _, e := range s.Events {
 		if e.At >= s.Duration {
@@ -138,39 +138,39 @@ func writeFile(name string, write func(io.Writer) error) error {
 	return errors.Join(write(f), f.Close())
 }
 
-// showFigures prints the figures of one scenario under each policy.
-func (a *app) showFigures(scenario string, policies []string, results []*simulate.Result) error {
+// showSimulationStats prints the stats of one scenario under each policy.
+func (a *app) showSimulationStats(scenario string, policies []string, results []*simulate.Result) error {
 	if a.format == output.FormatJSON {
 		type played struct {
 			Policy string `json:"policy"`
 			simulate.Stats
 		}
-		answer := struct {
+		response := struct {
 			Scenario string   `json:"scenario"`
 			Policies []played `json:"policies"`
 		}{Scenario: scenario}
 		for i, r := range results {
-			answer.Policies = append(answer.Policies, played{policies[i], r.Figures})
+			response.Policies = append(response.Policies, played{policies[i], r.Figures})
 		}
-		return output.WriteJSON(a.out, answer)
+		return output.WriteJSON(a.out, response)
 	}
 	return a.out.Buffered(func(w *output.Printer) {
 		g := output.NewGrid(w, "POLICY", "CV", "WORST", "PEAK P50", "P99", "ABOVE 90 %", "OVERLOAD",
 			"MOVES", "GB", "LEADS", "RETURNS", "REFUSED", "EVEN AFTER", "AFTER EVENT")
 		for i, r := range results {
 			g.Row(policies[i], fmt.Sprintf("%.4f", r.CV), fmt.Sprintf("%.4f", r.MaxCV),
-				share(r.PeakP50), share(r.PeakP99), fmt.Sprintf("%.2f %%", r.Hot*100), fmt.Sprintf("%.0f", r.Overload),
+				percentText(r.PeakP50), percentText(r.PeakP99), fmt.Sprintf("%.2f %%", r.Hot*100), fmt.Sprintf("%.0f", r.Overload),
 				strconv.Itoa(r.Moves), fmt.Sprintf("%.2f", r.GB), strconv.Itoa(r.Leads), strconv.Itoa(r.Returns), strconv.Itoa(r.Refused),
-				minutes(r.Settle), minutes(r.AfterEvent))
+				minutesText(r.Settle), minutesText(r.AfterEvent))
 		}
 		g.Flush()
 	})
 }
 
-func share(part float64) string { return fmt.Sprintf("%.0f %%", part*100) }
+func percentText(part float64) string { return fmt.Sprintf("%.0f %%", part*100) }
 
-// minutes returns a number of minutes as text. Below 0 means never.
-func minutes(n int) string {
+// minutesText returns a number of minutes as text. Below 0 means never.
+func minutesText(n int) string {
 	if n < 0 {
 		return "never"
 	}

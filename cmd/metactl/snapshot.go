@@ -39,7 +39,7 @@ With - as FILE, the snapshot goes to the standard output, and is verified on its
 			if args[0] == "-" {
 				return a.streamSnapshot(cmd.Context())
 			}
-			if err := replaceable(args[0]); err != nil {
+			if err := checkReplaceable(args[0]); err != nil {
 				return err
 			}
 			if !yes {
@@ -109,8 +109,7 @@ func (a *app) saveSnapshot(ctx context.Context, path string) (err error) {
 	return nil
 }
 
-// streamSnapshot writes a snapshot to the standard output, and what it has saved to the standard
-// error.
+// streamSnapshot writes a snapshot to the standard output, and a summary to the standard error.
 func (a *app) streamSnapshot(ctx context.Context) error {
 	if a.out.Terminal {
 		return usagef("a snapshot is binary data; redirect the output: metactl snapshot save - > FILE")
@@ -131,10 +130,10 @@ func (a *app) streamSnapshot(ctx context.Context) error {
 	return nil
 }
 
-// replaceable returns an error if path exists and is no regular file. The snapshot replaces the
-// file at path. If that were /dev/stdout or /dev/null, it would be gone for every process on the
-// machine.
-func replaceable(path string) error {
+// checkReplaceable returns an error if path exists and is no regular file. The snapshot replaces
+// the file at path. If that were /dev/stdout or /dev/null, it would be gone for every process on
+// the machine.
+func checkReplaceable(path string) error {
 	info, err := os.Stat(path)
 	switch {
 	case err != nil:
@@ -147,7 +146,7 @@ func replaceable(path string) error {
 	return nil
 }
 
-// confirmReplacement asks a person to confirm that a file is replaced. A script is not asked,
+// confirmReplacement asks the user to confirm that a file is replaced. A script is not asked,
 // because it may save to the same file each night.
 func (a *app) confirmReplacement(path string) error {
 	info, err := os.Stat(path)
@@ -176,7 +175,7 @@ func syncFolder(path string) error {
 // receiveSnapshot writes the snapshot that the cluster sends. It gives up if nothing arrives for
 // a.timeout.
 func (a *app) receiveSnapshot(ctx context.Context, w io.Writer) error {
-	if err := reach(ctx, a.endpoints); err != nil {
+	if err := dialAny(ctx, a.endpoints); err != nil {
 		return err
 	}
 	c, err := a.client()
@@ -184,9 +183,9 @@ func (a *app) receiveSnapshot(ctx context.Context, w io.Writer) error {
 		return err
 	}
 	defer c.Close()
-	ctx, moved, cancel := stallContext(ctx, a.timeout)
+	ctx, progress, cancel := stallContext(ctx, a.timeout)
 	defer cancel()
-	stream, err := c.Maintenance().Snapshot(ctx, &metasrvpb.SnapshotRequest{Header: a.header()}, grpc.MaxCallRecvMsgSize(16<<20))
+	stream, err := c.Maintenance().Snapshot(ctx, &metasrvpb.SnapshotRequest{Header: a.readHeader()}, grpc.MaxCallRecvMsgSize(16<<20))
 	if err != nil {
 		return err
 	}
@@ -203,7 +202,7 @@ func (a *app) receiveSnapshot(ctx context.Context, w io.Writer) error {
 		case err != nil:
 			return err
 		}
-		moved()
+		progress()
 		if resp.TotalBytes > 0 {
 			want = resp.TotalBytes
 		}
@@ -214,8 +213,8 @@ func (a *app) receiveSnapshot(ctx context.Context, w io.Writer) error {
 	}
 }
 
-// prefixes has the names of the kinds of records, by the prefix of their keys.
-var prefixes = []struct{ prefix, name string }{
+// recordKinds has the names of the kinds of records, by the prefix of their keys.
+var recordKinds = []struct{ prefix, name string }{
 	{"kv/", "key-value pairs"}, {"catalog/", "catalogs"}, {"schema/", "schemas"}, {"table/", "tables"},
 	{"table_name/", "names of tables"}, {"table_pending/", "tables being created or dropped"}, {"route/", "routes"}, {"node/", "nodes"},
 	{"removed-node/", "removed nodes"}, {"group/", "groups of nodes"}, {"config/", "settings"}, {"procedure/", "procedures"}, {"decision/", "decisions because of load"},
@@ -285,7 +284,7 @@ func readSnapshot(path string) (*snapshotInfo, error) {
 
 func kindOf(kinds map[string]*snapshotKind, key []byte) *snapshotKind {
 	prefix, name := "", ""
-	for _, p := range prefixes {
+	for _, p := range recordKinds {
 		if bytes.HasPrefix(key, []byte(p.prefix)) {
 			prefix, name = p.prefix, p.name
 			break

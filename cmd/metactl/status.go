@@ -21,15 +21,15 @@ func (a *app) statusCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "status", Args: noArgs(),
 		Short: "Show the health of all members, and of the regions",
-		Long: `Asks all members for their status, and begins with one verdict on the cluster:
+		Long: `Asks all members for their status, and begins with the health status of the cluster:
 
   healthy      there is nothing to do (exit code 0)
   degraded     writes work, but something is broken or short of replicas (exit code 3)
   unavailable  no metasrv leader takes writes (exit code 4)
 
-Then it names each problem, with the command that helps. Notices, such as old backups, leave the verdict as it is.
+Then it names each problem, with the command that helps. Notices, such as old backups, don't change the health status.
 A non-voter that is missing or not ready is a problem, too. So is an endpoint whose member waits to be added.
-The exit code is 1 if no member answers.
+The exit code is 1 if no member responds.
 
 With --wait, it asks again until the cluster is healthy or the time is up. Then it shows the last status, with its exit code.
 
@@ -59,10 +59,10 @@ func (e *unhealthyError) Error() string { return strings.Join(e.faults, "\n     
 // statusInterval is the pause between two checks of status --wait.
 const statusInterval = time.Second
 
-// checkup is the result of one check of the cluster.
-type checkup struct {
-	verdict health.Verdict
-	answers []answer
+// healthCheck is the result of one check of the cluster.
+type healthCheck struct {
+	healthStatus health.Status
+	results      []probeResult
 	// stats is nil if the totals are unknown.
 	stats *metasrvpb.StatsResponse
 }
@@ -73,41 +73,41 @@ func (a *app) status(ctx context.Context, wait time.Duration) error {
 	if err != nil {
 		return err
 	}
-	if err := a.showStatus(found.verdict, found.answers, found.stats); err != nil {
+	if err := a.showStatus(found.healthStatus, found.results, found.stats); err != nil {
 		return err
 	}
-	switch found.verdict.State {
+	switch found.healthStatus.State {
 	case health.Healthy:
 		return nil
 	case health.Degraded:
-		return &unhealthyError{faults: found.verdict.Problems, code: exitDegraded}
+		return &unhealthyError{faults: found.healthStatus.Problems, code: exitDegraded}
 	}
-	return &unhealthyError{faults: found.verdict.Problems, code: exitUnavailable}
+	return &unhealthyError{faults: found.healthStatus.Problems, code: exitUnavailable}
 }
 
 // awaitHealth checks the cluster until it is healthy, or until wait has passed. It returns the
 // result of the last check, which may end up to a.timeout later.
-func (a *app) awaitHealth(ctx context.Context, wait time.Duration) (checkup, error) {
+func (a *app) awaitHealth(ctx context.Context, wait time.Duration) (healthCheck, error) {
 	end, said := time.Now().Add(wait), ""
 	for {
 		found, err := a.checkCluster(ctx)
 		if ctx.Err() != nil {
-			return checkup{}, ctx.Err() // the check was cut short, so its problems are not real
+			return healthCheck{}, ctx.Err() // the check was cut short, so its problems are not real
 		}
 		left := time.Until(end)
-		if found.verdict.State == health.Healthy || left <= 0 {
+		if found.healthStatus.State == health.Healthy || left <= 0 {
 			return found, err
 		}
 		// Only a new state is reported, because the times in the problems change with each check.
-		state, first := "no member answers", ""
+		state, first := "no member responds", ""
 		un, unreachable := errors.AsType[*unreachableError](err)
 		switch {
-		case unreachable && len(un.answers) > 0 && un.answers[0].contact() == refusing:
-			state, first = "a member refuses this caller", ": "+un.answers[0].describe()
+		case unreachable && len(un.results) > 0 && un.results[0].failureKind() == refusing:
+			state, first = "a member refuses this caller", ": "+un.results[0].describe()
 		case err == nil:
-			state = fmt.Sprintf("%s, %s", found.verdict.State, output.Plural(uint64(len(found.verdict.Problems)), "problem"))
-			if len(found.verdict.Problems) > 0 {
-				first = ": " + found.verdict.Problems[0]
+			state = fmt.Sprintf("%s, %s", found.healthStatus.State, output.Plural(uint64(len(found.healthStatus.Problems)), "problem"))
+			if len(found.healthStatus.Problems) > 0 {
+				first = ": " + found.healthStatus.Problems[0]
 			}
 		}
 		if state != said {
@@ -116,41 +116,41 @@ func (a *app) awaitHealth(ctx context.Context, wait time.Duration) (checkup, err
 		}
 		select {
 		case <-ctx.Done():
-			return checkup{}, ctx.Err()
+			return healthCheck{}, ctx.Err()
 		case <-time.After(min(left, statusInterval)):
 		}
 	}
 }
 
-// checkCluster asks all members once, and judges the cluster. It returns an error if no member
-// answers.
-func (a *app) checkCluster(ctx context.Context) (checkup, error) {
+// checkCluster asks all members once, and evaluates the cluster. It returns an error if no member
+// responds.
+func (a *app) checkCluster(ctx context.Context) (healthCheck, error) {
 	ctx, cancel := context.WithTimeout(ctx, a.timeout)
 	defer cancel()
-	if err := reach(ctx, a.endpoints); err != nil {
-		return checkup{}, err
+	if err := dialAny(ctx, a.endpoints); err != nil {
+		return healthCheck{}, err
 	}
-	// A member that hangs must leave enough time for the answers of the others.
+	// A member that hangs must leave enough time for the responses of the others.
 	probe, cancelProbe := context.WithTimeout(ctx, a.timeout/2)
 	defer cancelProbe()
-	found := a.takeCensus(probe)
-	answers, members := found.answers, found.members
-	if !slices.ContainsFunc(answers, answer.inTime) {
+	found := a.probeCluster(probe)
+	results, members := found.results, found.members
+	if !slices.ContainsFunc(results, probeResult.inTime) {
 		// The members may only need more time, so don't report an outage.
-		return checkup{}, fmt.Errorf("no member answered: %w", context.DeadlineExceeded)
+		return healthCheck{}, fmt.Errorf("no member responded: %w", context.DeadlineExceeded)
 	}
-	if nobody(answers) {
+	if allFailed(results) {
 		// If no cluster was found, nothing is known about it, not even whether it has a leader.
-		return checkup{}, &unreachableError{answers}
+		return healthCheck{}, &unreachableError{results}
 	}
 
-	cluster := clusterOf(answers, members)
+	cluster := clusterOf(results, members)
 	cluster.Faults = append(found.faults, cluster.Faults...)
 	if cluster.Leader != nil && len(members) == 0 {
 		cluster.Faults = append(cluster.Faults, health.MembersUnread())
 	}
 	if cluster.Leader.GetLeaderReady() {
-		err := a.connected(ctx, func(ctx context.Context, c *client.Client) (err error) {
+		err := a.withTimedClient(ctx, func(ctx context.Context, c *client.Client) (err error) {
 			// This ignores --stale: only the metasrv leader knows which datanodes are silent.
 			cluster.Stats, err = c.Cluster().Stats(ctx, &metasrvpb.StatsRequest{})
 			return err
@@ -159,10 +159,10 @@ func (a *app) checkCluster(ctx context.Context) (checkup, error) {
 			cluster.Faults = append(cluster.Faults, health.TotalsUnread(err))
 		}
 	}
-	return checkup{health.Judge(cluster), answers, cluster.Stats}, nil
+	return healthCheck{health.Evaluate(cluster), results, cluster.Stats}, nil
 }
 
-// nobody reports whether every endpoint is known not to be a working member.
-func nobody(answers []answer) bool {
-	return !slices.ContainsFunc(answers, func(a answer) bool { return a.err == nil || !a.inTime() })
+// allFailed reports whether every endpoint returned an error before the timeout.
+func allFailed(results []probeResult) bool {
+	return !slices.ContainsFunc(results, func(a probeResult) bool { return a.err == nil || !a.inTime() })
 }

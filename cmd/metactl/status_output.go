@@ -11,17 +11,17 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-func (a *app) showStatus(verdict health.Verdict, answers []answer, stats *metasrvpb.StatsResponse) error {
+func (a *app) showStatus(healthStatus health.Status, results []probeResult, stats *metasrvpb.StatsResponse) error {
 	if a.format == output.FormatJSON {
-		return a.statusJSON(verdict, answers, stats)
+		return a.statusJSON(healthStatus, results, stats)
 	}
 	var b strings.Builder
 	w := output.NewPrinter(&b)
-	w.Printf("%s\n\n", verdict)
+	w.Printf("%s\n\n", healthStatus)
 	g := output.NewGrid(w, "MEMBER", "ENDPOINT", "ROLE", "TERM", "REVISION", "APPLIED", "FLUSHED", "IMAGE", "UPTIME", "VERSION")
-	for _, a := range answers {
+	for _, a := range results {
 		if a.err != nil {
-			g.Row(cmp.Or(a.id, "?"), a.endpoint, "no answer", "", "", "", "", "", "", "")
+			g.Row(cmp.Or(a.id, "?"), a.endpoint, "no response", "", "", "", "", "", "", "")
 			continue
 		}
 		s := a.status
@@ -34,38 +34,38 @@ func (a *app) showStatus(verdict health.Verdict, answers []answer, stats *metasr
 			output.Duration(millis(s.UptimeMs)), s.GetMember().GetVersion())
 	}
 	g.Flush()
-	w.Printf("\nleader  %s\n", leaderLine(answers))
+	w.Printf("\nleader  %s\n", leaderLine(results))
 	if stats != nil {
 		w.Printf("nodes   %d live, %d suspect, %d down%s; %.0f RCU/s, %.0f WCU/s\n",
-			stats.LiveNodes, stats.SuspectNodes, stats.DownNodes, unheard(stats), stats.RcusPerSecond, stats.WcusPerSecond)
+			stats.LiveNodes, stats.SuspectNodes, stats.DownNodes, unknownNodesText(stats), stats.RcusPerSecond, stats.WcusPerSecond)
 		w.Printf("holds   %s, %s, %s, %s\n", output.Plural(stats.Catalogs, "catalog"), output.Plural(stats.Schemas, "schema"),
 			output.Plural(stats.Tables, "table"), output.Plural(stats.Regions, "region"))
 	}
-	for _, notice := range verdict.Notices {
+	for _, notice := range healthStatus.Notices {
 		w.Printf("notice  %s\n", notice)
 	}
 	return a.out.Raw(b.String())
 }
 
-// unheard returns the end of a count of nodes, if the member that answered has not heard some.
-func unheard(stats *metasrvpb.StatsResponse) string {
+// unknownNodesText returns the suffix for the node counts if some nodes have sent no heartbeat yet.
+func unknownNodesText(stats *metasrvpb.StatsResponse) string {
 	if stats.GetUnknownNodes() == 0 {
 		return ""
 	}
 	return fmt.Sprintf(", %d not heard yet", stats.GetUnknownNodes())
 }
 
-func leaderLine(answers []answer) string {
-	if leader := leaderOf(answers); leader != nil {
+func leaderLine(results []probeResult) string {
+	if leader := leaderOf(results); leader != nil {
 		return fmt.Sprintf("%s at %s, in term %d", leader.status.GetMember().GetId(), leader.endpoint, leader.status.Term)
 	}
-	if withoutLeader(answers) == noLeader {
+	if missingLeaderText(results) == noLeader {
 		return "none"
 	}
 	return "not known"
 }
 
-func (a *app) statusJSON(verdict health.Verdict, answers []answer, stats *metasrvpb.StatsResponse) error {
+func (a *app) statusJSON(healthStatus health.Status, results []probeResult, stats *metasrvpb.StatsResponse) error {
 	type member struct {
 		Endpoint string          `json:"endpoint"`
 		Member   string          `json:"member,omitempty"`
@@ -73,12 +73,12 @@ func (a *app) statusJSON(verdict health.Verdict, answers []answer, stats *metasr
 		Error    string          `json:"error,omitempty"`
 	}
 	doc := struct {
-		Health  health.Verdict  `json:"health"`
+		Health  health.Status   `json:"health"`
 		Members []member        `json:"members"`
 		Stats   json.RawMessage `json:"stats,omitempty"`
-	}{Health: verdict, Members: []member{}}
-	for _, a := range answers {
-		m := member{Endpoint: a.endpoint, Member: a.id, Error: why(a.err)}
+	}{Health: healthStatus, Members: []member{}}
+	for _, a := range results {
+		m := member{Endpoint: a.endpoint, Member: a.id, Error: errorReason(a.err)}
 		if a.err == nil {
 			b, err := output.ToJSON(a.status)
 			if err != nil {

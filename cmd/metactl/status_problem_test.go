@@ -20,8 +20,8 @@ import (
 // exampleProblems has problems of each kind, by the function that makes them.
 func exampleProblems() map[string][]health.Problem {
 	const (
-		silent   = "10.0.0.3:3002 does not answer: connection refused"
-		founders = "all founders of the new cluster: m3 at 10.0.0.3:3003 does not answer"
+		silent   = "10.0.0.3:3002 does not respond: connection refused"
+		founders = "all founders of the new cluster: m3 at 10.0.0.3:3003 does not respond"
 		add      = "a cluster to add it as member m4. Run: metactl member add m4 --raft-addr 10.0.0.4:3003"
 	)
 	all := map[string][]health.Problem{
@@ -32,9 +32,9 @@ func exampleProblems() map[string][]health.Problem {
 		"MemberNotReady":       {health.MemberNotReady("m3", "its state is old", true), health.MemberNotReady("m4", "its state is old", false)},
 		"MemberWaits":          {health.MemberWaits("m4", add), health.MemberWaits("m4", founders)},
 		"NotPromoted":          {health.NotPromoted("m4")},
-		"MemberDeaf":           {health.MemberDeaf("m3", "10.0.0.3:3002", "10.0.0.3:3003", "m1")},
+		"MemberWithoutLeader":  {health.MemberWithoutLeader("m3", "10.0.0.3:3002", "10.0.0.3:3003", "m1")},
 		"NoLeader":             {health.NoLeader()},
-		"LeaderUnreached":      {health.LeaderUnreached("the metasrv leader m1 does not answer")},
+		"LeaderUnreached":      {health.LeaderUnreached("the metasrv leader m1 does not respond")},
 		"MembersUnread":        {health.MembersUnread()},
 		"TotalsUnread":         {health.TotalsUnread(errors.New("deadline exceeded"))},
 		"StatesDiffer":         {health.StatesDiffer("m1, m2 and m3 have different states at index 7")},
@@ -45,7 +45,7 @@ func exampleProblems() map[string][]health.Problem {
 		"Quarantined":          {health.Quarantined(77)},
 		"TablesOrphaned":       {health.TablesOrphaned(77, 2)},
 		"TablesRenamed":        {health.TablesRenamed([]string{"greptime.public.t_1024"})},
-		"GroupUnwell":          {health.GroupUnwell("group g1: its writer, node 1, sends no heartbeats")},
+		"GroupUnhealthy":       {health.GroupUnhealthy("group g1: its writer, node 1, sends no heartbeats")},
 		"FailoverPaused":       {health.FailoverPaused("maintenance mode is on since 2026-12-21 14:05:10 UTC (new switch); end it with: metactl maintenance off")},
 		"MemberClaimed":        {health.MemberClaimed("member m2 works in cluster 5, but cluster 77 also lists it as a member")},
 		"EndpointSilent":       {health.EndpointSilent(silent)},
@@ -75,7 +75,7 @@ func exampleProblems() map[string][]health.Problem {
 			health.OtherAtNodeAddress(1, "10.0.0.4:4001", false, 101, "node 7 has this address", 2),
 		},
 		"SchedulerPaused": {health.SchedulerPaused(time.Time{}, ""), health.SchedulerPaused(time.Unix(1, 0), "load test")},
-		"PolicySetBack":   {health.PolicySetBack("capacity", "the platform answered 410 Gone")},
+		"PolicySetBack":   {health.PolicySetBack("capacity", "the platform responded 410 Gone")},
 		"NodesFlap":       {health.NodesFlap(3, 0), health.NodesFlap(3, 2)},
 		"DropsWait":       {health.DropsWait(2, 7)},
 		"Waiting":         {health.Waiting("m1", founders), health.Waiting("m4", add)},
@@ -112,13 +112,13 @@ func exampleProblems() map[string][]health.Problem {
 		r := &metasrvpb.RegionRemedy{Step: metasrvpb.RegionStep(step), Regions: 2, RegionId: 1024 << 32, NodeId: 7, StorageUuid: "4f2a"}
 		all["RegionsLost"] = append(all["RegionsLost"], health.RegionsLost(2, r))
 		all["RegionsUnserved"] = append(all["RegionsUnserved"], health.RegionsUnserved(2, r))
-		all["RegionsShort"] = append(all["RegionsShort"], health.RegionsShort(2, r, false), health.RegionsShort(2, r, true))
+		all["RegionsUnderReplicated"] = append(all["RegionsUnderReplicated"], health.RegionsUnderReplicated(2, r, false), health.RegionsUnderReplicated(2, r, true))
 	}
 	return all
 }
 
-// Each problem that the verdict on the cluster can name has a command that mends it, or that waits
-// until time has mended it. Each command that a problem names exists.
+// Each health problem names a command that fixes it, or that waits until it resolves. Each command
+// that a problem names exists.
 func TestEachProblemHasARemedy(t *testing.T) {
 	command := regexp.MustCompile(`: ((?:metactl|metasrv|systemctl) .+?)(?:[.,;] |$)`)
 	// These commands only show something, so they are not enough.
@@ -129,17 +129,17 @@ func TestEachProblemHasARemedy(t *testing.T) {
 			t.Errorf("health.%s is missing in exampleProblems", kind)
 		}
 		for _, p := range examples[kind] {
-			mends := false
+			fixes := false
 			for _, found := range command.FindAllStringSubmatch(p.String(), -1) {
-				mends = mends || !looks.MatchString(found[1])
+				fixes = fixes || !looks.MatchString(found[1])
 				for line := range strings.SplitSeq(found[1], " && ") {
 					if err := checkRemedy(line); err != nil {
 						t.Errorf("%s: %s: %v", kind, line, err)
 					}
 				}
 			}
-			if !mends {
-				t.Errorf("%s: no command mends %q", kind, p)
+			if !fixes {
+				t.Errorf("%s: no command fixes %q", kind, p)
 			}
 		}
 	}

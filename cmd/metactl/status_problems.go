@@ -7,31 +7,32 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// clusterOf returns what the answers say about the cluster, without the totals. members are the
+// clusterOf returns what the responses say about the cluster, without the totals. members are the
 // known members.
-func clusterOf(answers []answer, members []*metasrvpb.Member) health.Cluster {
+func clusterOf(results []probeResult, members []*metasrvpb.Member) health.Cluster {
 	var c health.Cluster
-	leader := leaderOf(answers)
-	c.Faults = unanswered(answers, leader != nil)
+	leader := leaderOf(results)
+	c.Faults = unreachableProblems(results, leader != nil)
 	if leader != nil {
 		c.Leader = leader.status
-		c.Faults = append(c.Faults, unled(answers, leader)...)
+		c.Faults = append(c.Faults, cutOffProblems(results, leader)...)
 	}
-	if claims := claimed(answers); len(claims) > 0 {
+	if claims := claimProblems(results); len(claims) > 0 {
 		c.Faults = append(c.Faults, claims...)
 	} else {
-		// The address of a member is the right endpoint, whoever answers there: see misplaced.
-		c.Faults = append(c.Faults, mixed(slices.DeleteFunc(slices.Clone(answers), func(a answer) bool {
-			return a.foreign && len(owners(members, a.endpoint)) > 0
+		// The address of a member is the right endpoint, even if another cluster responds there:
+		// see wrongAddressProblems.
+		c.Faults = append(c.Faults, mixedClusterProblems(slices.DeleteFunc(slices.Clone(results), func(a probeResult) bool {
+			return a.foreign && len(membersAt(members, a.endpoint)) > 0
 		}))...)
 	}
 	if leader == nil {
-		c.Faults = append(c.Faults, leaderless(answers))
+		c.Faults = append(c.Faults, noLeaderProblem(results))
 	}
 	voters := map[string]bool{}
 	for _, m := range members {
 		voters[m.GetId()] = m.GetVoter()
-		if slices.ContainsFunc(answers, func(a answer) bool { return a.err == nil && !a.foreign && a.id == m.GetId() }) {
+		if slices.ContainsFunc(results, func(a probeResult) bool { return a.err == nil && !a.foreign && a.id == m.GetId() }) {
 			continue
 		}
 		c.Members = append(c.Members, health.Member{ID: m.GetId(), Voter: m.GetVoter(), NonVoter: !m.GetVoter()})
@@ -39,8 +40,8 @@ func clusterOf(answers []answer, members []*metasrvpb.Member) health.Cluster {
 			c.Faults = append(c.Faults, health.MemberUnknown(m.GetId()))
 		}
 	}
-	for _, a := range answers {
-		counted := slices.ContainsFunc(c.Members, func(m health.Member) bool { return m.ID == a.id }) // a copy has no second vote
+	for _, a := range results {
+		counted := slices.ContainsFunc(c.Members, func(m health.Member) bool { return m.ID == a.id }) // a second process of a member doesn't count
 		if a.err == nil && !a.foreign && !counted {
 			votes, listed := voters[a.id]
 			c.Members = append(c.Members, health.Member{ID: a.id, Voter: votes, NonVoter: listed && !votes, Status: a.status})
@@ -49,81 +50,81 @@ func clusterOf(answers []answer, members []*metasrvpb.Member) health.Cluster {
 	return c
 }
 
-// leaderOf returns the answer of the metasrv leader. If an old leader has not noticed its
+// leaderOf returns the response of the metasrv leader. If an old leader has not noticed its
 // replacement yet, the highest term counts.
-func leaderOf(answers []answer) *answer {
-	var leader *answer
-	for i, a := range answers {
+func leaderOf(results []probeResult) *probeResult {
+	var leader *probeResult
+	for i, a := range results {
 		if a.err == nil && !a.foreign && a.role() == "leader" && (leader == nil || a.status.Term > leader.status.Term) {
-			leader = &answers[i]
+			leader = &results[i]
 		}
 	}
 	return leader
 }
 
-// unanswered returns the problems of endpoints and members that don't answer. led says that there
-// is a metasrv leader.
-func unanswered(answers []answer, led bool) (faults []health.Problem) {
+// unreachableProblems returns the problems of endpoints and members that don't respond. hasLeader
+// is true if there is a metasrv leader.
+func unreachableProblems(results []probeResult, hasLeader bool) (faults []health.Problem) {
 	var working []string
-	for _, a := range answers {
+	for _, a := range results {
 		if a.err == nil {
 			working = append(working, a.endpoint)
 		}
 	}
-	for _, a := range answers {
+	for _, a := range results {
 		if a.err == nil {
 			continue
 		}
 		switch {
-		case led && health.IsAuthMissing(leaderOf(answers).status.GetProblems(), a.id): // the leader names it
-		case a.id == "" && led:
+		case hasLeader && health.IsAuthMissing(leaderOf(results).status.GetProblems(), a.id): // the leader names it
+		case a.id == "" && hasLeader:
 			faults = append(faults, health.EndpointUnknown(a.failure(), working))
-		case a.contact().speaks():
+		case a.failureKind().isReachable():
 			faults = append(faults, health.CallerRefused(a.id, a.failure(), causeOf(a.err).refusal))
 		case a.id == "":
 			faults = append(faults, health.EndpointSilent(a.failure()))
-		case a.heard && !a.inTime():
-			faults = append(faults, health.ClientPortHangs(a.id, a.failure(), a.id == namedLeader(answers)))
+		case a.inRaft && !a.inTime():
+			faults = append(faults, health.ClientPortHangs(a.id, a.failure(), a.id == namedLeader(results)))
 		default:
-			faults = append(faults, health.MemberUnreached(a.id, a.failure(), led))
+			faults = append(faults, health.MemberUnreached(a.id, a.failure(), hasLeader))
 		}
 	}
 	return faults
 }
 
-// leaderless says why no metasrv leader has answered.
-func leaderless(answers []answer) health.Problem {
-	running := slices.DeleteFunc(slices.Clone(answers), func(a answer) bool { return a.err != nil && !a.contact().speaks() })
-	if namedLeader(answers) == "" && 2*len(running) > len(answers) && slices.ContainsFunc(answers, func(a answer) bool { return health.OnlyTLSFails(a.status) }) {
+// noLeaderProblem says why no metasrv leader has responded.
+func noLeaderProblem(results []probeResult) health.Problem {
+	running := slices.DeleteFunc(slices.Clone(results), func(a probeResult) bool { return a.err != nil && !a.failureKind().isReachable() })
+	if namedLeader(results) == "" && 2*len(running) > len(results) && slices.ContainsFunc(results, func(a probeResult) bool { return health.OnlyTLSFails(a.status) }) {
 		return health.TLSPreventsElection()
 	}
-	if first := waitingMember(answers); first != nil {
+	if first := waitingMember(results); first != nil {
 		return health.Waiting(first.id, first.status.WaitsFor)
 	}
-	if wrong := withoutLeader(answers); wrong != noLeader {
+	if wrong := missingLeaderText(results); wrong != noLeader {
 		return health.LeaderUnreached(wrong)
 	}
 	return health.NoLeader()
 }
 
-// unled names the members that answer, but know no metasrv leader although there is one. The leader
-// may dial them at a wrong address.
-func unled(answers []answer, leader *answer) (faults []health.Problem) {
+// cutOffProblems returns problems for the members that respond, but know no metasrv leader although
+// there is one. The leader may dial them at a wrong address.
+func cutOffProblems(results []probeResult, leader *probeResult) (faults []health.Problem) {
 	cluster := leader.status.GetHeader().GetClusterId()
-	for _, a := range answers {
+	for _, a := range results {
 		isMember := a.err == nil && a.status.GetWaitsFor() == "" && a.status.GetHeader().GetClusterId() == cluster
 		if isMember && a.status.GetLeader().GetId() == "" && !health.Explains(slices.Concat(a.status.GetProblems(), leader.status.GetProblems()), a.id) {
 			m := a.status.GetMember()
-			faults = append(faults, health.MemberDeaf(m.GetId(), a.endpoint, m.GetRaftAddr(), leader.status.GetMember().GetId()))
+			faults = append(faults, health.MemberWithoutLeader(m.GetId(), a.endpoint, m.GetRaftAddr(), leader.status.GetMember().GetId()))
 		}
 	}
 	return faults
 }
 
-// claimed returns the reports of members that another cluster dials as its own. Their answers are
-// from another cluster than the rest, although the endpoints are correct.
-func claimed(answers []answer) (faults []health.Problem) {
-	for _, a := range answers {
+// claimProblems returns problems for members that another cluster lists as its own. Their responses
+// are from another cluster than the rest, although the endpoints are correct.
+func claimProblems(results []probeResult) (faults []health.Problem) {
+	for _, a := range results {
 		if claim := a.status.GetClaimedBy(); claim != "" {
 			faults = append(faults, health.MemberClaimed(claim))
 		}
@@ -131,15 +132,16 @@ func claimed(answers []answer) (faults []health.Problem) {
 	return faults
 }
 
-// mixed says which answer is from another cluster, or from another incarnation of the cluster, than
-// the first one. A client with such endpoints would read from one cluster and write to the other.
-func mixed(answers []answer) []health.Problem {
-	var first *answer
-	for i, a := range answers {
+// mixedClusterProblems returns a problem if the responses come from different clusters, or from
+// different incarnations of one cluster. A client with such endpoints would read from one cluster
+// and write to the other.
+func mixedClusterProblems(results []probeResult) []health.Problem {
+	var first *probeResult
+	for i, a := range results {
 		switch h := a.status.GetHeader(); {
 		case h.GetClusterId() == 0:
 		case first == nil:
-			first = &answers[i]
+			first = &results[i]
 		case h.GetClusterId() != first.status.Header.GetClusterId():
 			return []health.Problem{health.ClustersMixed(first.endpoint, first.status.Header.GetClusterId(), a.endpoint, h.GetClusterId())}
 		case h.GetClusterIncarnation() != first.status.Header.GetClusterIncarnation():
@@ -149,8 +151,8 @@ func mixed(answers []answer) []health.Problem {
 	return nil
 }
 
-// incarnation returns the incarnation of the cluster that has given the answer.
-func (a answer) incarnation() health.Incarnation {
+// incarnation returns the incarnation of the cluster that has given the response.
+func (a probeResult) incarnation() health.Incarnation {
 	h := a.status.GetHeader()
 	return health.Incarnation{Endpoint: a.endpoint, ID: h.GetClusterIncarnation(), Generation: h.GetClusterGeneration()}
 }

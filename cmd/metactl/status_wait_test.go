@@ -18,12 +18,12 @@ import (
 func runWaiting(ctx context.Context, c *fakeCluster, meanwhile func()) (out string, code int) {
 	var stdout bytes.Buffer
 	says := &lineWriter{prefix: "waiting: ", after: meanwhile}
-	code = patientApp(streams{in: strings.NewReader(""), out: &stdout, err: says}).run(ctx,
+	code = newTestApp(streams{in: strings.NewReader(""), out: &stdout, err: says}).run(ctx,
 		[]string{"status", "--wait", "1h", "--endpoints", c.members[0].addr}, os.Getenv)
 	return stdout.String(), code
 }
 
-// The wait outlasts members that don't answer, and shows only the last status.
+// The wait outlasts members that don't respond, and shows only the last status.
 func TestStatusWaitsUntilHealthy(t *testing.T) {
 	t.Parallel()
 	var up atomic.Bool
@@ -77,21 +77,21 @@ func TestWaitForHealthSaysWhyItHasNoStatus(t *testing.T) {
 	defer c.stop()
 	ctx, interrupt := context.WithCancel(t.Context())
 	defer interrupt()
-	says := &interrupting{interrupt: interrupt}
-	patientApp(streams{in: strings.NewReader(""), out: io.Discard, err: says}).run(ctx,
+	says := &interruptingWriter{interrupt: interrupt}
+	newTestApp(streams{in: strings.NewReader(""), out: io.Discard, err: says}).run(ctx,
 		[]string{"status", "--wait", "1h", "--timeout", "1m", "--endpoints", c.members[0].addr}, os.Getenv)
 	if !strings.Contains(says.text.String(), "the token has expired") {
 		t.Errorf("while it waits, metactl says %q", says.text.String())
 	}
 }
 
-// interrupting keeps what is written, and calls interrupt at each write.
-type interrupting struct {
+// interruptingWriter keeps what is written, and calls interrupt at each write.
+type interruptingWriter struct {
 	text      strings.Builder
 	interrupt func()
 }
 
-func (w *interrupting) Write(p []byte) (int, error) {
+func (w *interruptingWriter) Write(p []byte) (int, error) {
 	w.interrupt()
 	return w.text.Write(p)
 }

@@ -35,8 +35,8 @@ func (a *app) tableListCommand() *cobra.Command {
 			if req.SchemaName != "" && req.CatalogName == "" {
 				req.CatalogName = defaultCatalog
 			}
-			req.Header = a.header()
-			return a.attached(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+			req.Header = a.readHeader()
+			return a.withClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				return a.listTables(ctx, c, req)
 			})
 		},
@@ -47,8 +47,8 @@ func (a *app) tableListCommand() *cobra.Command {
 	return list
 }
 
-// onTable returns a command that calls f with the table that the first argument names.
-func (a *app) onTable(
+// newTableCommand returns a command that calls f with the table that the first argument names.
+func (a *app) newTableCommand(
 	use, short string, f func(context.Context, *client.Client, metasrv.TableName) error,
 ) *cobra.Command {
 	return &cobra.Command{
@@ -60,7 +60,7 @@ func (a *app) onTable(
 			if err != nil {
 				return err
 			}
-			return a.connected(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				return f(ctx, c, name)
 			})
 		},
@@ -68,14 +68,14 @@ func (a *app) onTable(
 }
 
 func (a *app) tableGetCommand() *cobra.Command {
-	cmd := a.onTable("get NAME", "Show one table with its columns", a.getTable)
+	cmd := a.newTableCommand("get NAME", "Show one table with its columns", a.getTable)
 	cmd.Example = "  metactl table get cpu"
 	return cmd
 }
 
 func (a *app) tableRouteCommand() *cobra.Command {
-	cmd := a.onTable("route NAME", "Show where a table's regions are", a.routeTable)
-	cmd.Long = "Shows which rows each region of a table has, and which nodes have its replicas.\n\n" + regionTerms
+	cmd := a.newTableCommand("route NAME", "Show where a table's regions are", a.routeTable)
+	cmd.Long = "Shows which rows each region of a table has, and which nodes have its replicas.\n\n" + regionHelp
 	cmd.Example = "  metactl table route greptime.public.cpu"
 	return cmd
 }
@@ -132,7 +132,7 @@ func compareNames(x, y *metasrvpb.TableName) int {
 func tableState(t *metasrvpb.Table) string { return output.EnumName(t.GetState(), "TABLE_STATE_") }
 
 func (a *app) getTable(ctx context.Context, c *client.Client, name metasrv.TableName) error {
-	resp, err := c.Catalog().GetTable(ctx, &metasrvpb.GetTableRequest{Header: a.header(), TableName: toProto(name)})
+	resp, err := c.Catalog().GetTable(ctx, &metasrvpb.GetTableRequest{Header: a.readHeader(), TableName: toProto(name)})
 	if err != nil {
 		return err
 	}
@@ -146,7 +146,7 @@ func (a *app) getTable(ctx context.Context, c *client.Client, name metasrv.Table
 		g.Row("Partitioned by", describeRule(t.GetPartitionRule()))
 		g.Row("Primary key", strings.Join(t.GetSchema().GetPrimaryKey(), ", "))
 		g.Row("Time index", t.GetSchema().GetTimeIndex())
-		g.Row("Options", pairs(t.GetSchema().GetOptions()))
+		g.Row("Options", joinPairs(t.GetSchema().GetOptions()))
 		g.Row("Schema version", output.Number(t.GetSchemaVersion()))
 		g.Flush()
 		if len(t.GetSchema().GetColumns()) == 0 {
@@ -180,7 +180,7 @@ func (a *app) routeOf(
 	ctx context.Context, c *client.Client, name metasrv.TableName,
 ) (*metasrvpb.RouteResponse, *metasrvpb.TableRoute, error) {
 	resp, err := c.Router().Route(ctx, &metasrvpb.RouteRequest{
-		Header: a.header(), TableNames: []*metasrvpb.TableName{toProto(name)},
+		Header: a.readHeader(), TableNames: []*metasrvpb.TableName{toProto(name)},
 	})
 	if err != nil {
 		return nil, nil, err
@@ -228,7 +228,7 @@ func nodeText(p *metasrvpb.Peer) string { return fmt.Sprintf("%d (%s)", p.GetId(
 
 func (a *app) tableDropCommand() *cobra.Command {
 	yes := false
-	cmd := a.onTable("drop NAME", "Drop a table with its data",
+	cmd := a.newTableCommand("drop NAME", "Drop a table with its data",
 		func(ctx context.Context, c *client.Client, name metasrv.TableName) error {
 			return a.dropTable(ctx, c, name)
 		})
@@ -248,7 +248,7 @@ func (a *app) tableDropCommand() *cobra.Command {
 	return cmd
 }
 
-// confirmDrop shows which table will be dropped, and asks the person to type its name.
+// confirmDrop shows which table will be dropped, and asks the user to type its name.
 func (a *app) confirmDrop(ctx context.Context, arg string) error {
 	name, err := a.tableNamed(arg)
 	if err != nil {
@@ -257,7 +257,7 @@ func (a *app) confirmDrop(ctx context.Context, arg string) error {
 	if !a.interactive {
 		return usagef("a table is dropped only after a confirmation, and the input is not a terminal. To drop %s, add --yes", name)
 	}
-	err = a.connected(ctx, func(ctx context.Context, c *client.Client) error {
+	err = a.withTimedClient(ctx, func(ctx context.Context, c *client.Client) error {
 		_, route, err := a.routeOf(ctx, c, name)
 		if err != nil {
 			return err

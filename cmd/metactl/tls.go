@@ -41,7 +41,7 @@ func (a *app) openSecurity() error {
 	if err != nil {
 		return usagef("%v", err)
 	}
-	a.https = store.Client("") // the host is the one of each request
+	a.https = store.Client("") // each request sets its own host
 	return nil
 }
 

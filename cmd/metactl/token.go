@@ -18,7 +18,7 @@ func (a *app) tokenCommand() *cobra.Command {
 		Use: "list", Aliases: []string{"ls"}, Args: noArgs(),
 		Short:   "List tokens with their roles, and when they expire",
 		Example: "  metactl token list",
-		RunE:    func(cmd *cobra.Command, _ []string) error { return a.connected(cmd.Context(), a.listTokens) },
+		RunE:    func(cmd *cobra.Command, _ []string) error { return a.withTimedClient(cmd.Context(), a.listTokens) },
 	}
 	confirm := &cobra.Command{
 		Use: "confirm", Args: noArgs(),
@@ -26,7 +26,7 @@ func (a *app) tokenCommand() *cobra.Command {
 		Long: `A restored or recovered state has the tokens of its time, also tokens that were revoked later. "metactl status" has a notice
 until each of them is revoked or confirmed. Look at "metactl token list" first, and revoke again what was revoked.`,
 		Example: "  metactl token confirm",
-		RunE:    func(cmd *cobra.Command, _ []string) error { return a.connected(cmd.Context(), a.confirmTokens) },
+		RunE:    func(cmd *cobra.Command, _ []string) error { return a.withTimedClient(cmd.Context(), a.confirmTokens) },
 	}
 	return group("token", "Tokens of callers, and their roles", a.tokenCreateCommand(), list, a.tokenRevokeCommand(), confirm)
 }
@@ -59,7 +59,7 @@ ROLE is one of these:
 				return usagef("--ttl is %s; it must be above zero, or 0 for a token that doesn't expire", ttl)
 			}
 			req := &metasrvpb.CreateTokenRequest{Name: name, Role: r, NodeId: node, Replaces: replaces, TtlMs: uint64(ttl.Milliseconds())}
-			return a.connected(cmd.Context(), func(ctx context.Context, c *client.Client) error { return a.createToken(ctx, c, req) })
+			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error { return a.createToken(ctx, c, req) })
 		},
 	}
 	flags := cmd.Flags()
@@ -99,7 +99,7 @@ func (a *app) createToken(ctx context.Context, c *client.Client, req *metasrvpb.
 }
 
 func (a *app) listTokens(ctx context.Context, c *client.Client) error {
-	resp, err := metasrvpb.NewAuthClient(c).ListTokens(ctx, &metasrvpb.ListTokensRequest{Header: a.header()})
+	resp, err := metasrvpb.NewAuthClient(c).ListTokens(ctx, &metasrvpb.ListTokensRequest{Header: a.readHeader()})
 	if err != nil {
 		return err
 	}

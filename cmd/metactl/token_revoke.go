@@ -30,7 +30,7 @@ On a terminal, the command asks before it revokes the last token of an admin.`,
 					return err
 				}
 			}
-			return a.connected(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+			return a.withTimedClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				resp, err := metasrvpb.NewAuthClient(c).RevokeToken(ctx, &metasrvpb.RevokeTokenRequest{Name: name})
 				if err != nil {
 					return err
@@ -43,11 +43,11 @@ On a terminal, the command asks before it revokes the last token of an admin.`,
 	return cmd
 }
 
-// confirmRevocation asks a person to confirm that no admin has a token any more. A script only gets
+// confirmRevocation asks the user to confirm that no admin has a token any more. A script only gets
 // the warning.
 func (a *app) confirmRevocation(ctx context.Context, name string) error {
 	var last bool
-	err := a.connected(ctx, func(ctx context.Context, c *client.Client) error {
+	err := a.withTimedClient(ctx, func(ctx context.Context, c *client.Client) error {
 		resp, err := metasrvpb.NewAuthClient(c).ListTokens(ctx, &metasrvpb.ListTokensRequest{})
 		last = isLastAdmin(resp.GetTokens(), name, time.Now())
 		return err
@@ -64,7 +64,7 @@ func (a *app) confirmRevocation(ctx context.Context, name string) error {
 	return a.confirm(name, "the token "+name+" was not revoked")
 }
 
-// isLastAdmin reports whether a token is the only one with the role admin that counts.
+// isLastAdmin reports whether a token is the last valid token with the role admin.
 func isLastAdmin(tokens []*metasrvpb.Token, name string, now time.Time) bool {
 	admins := slices.DeleteFunc(slices.Clone(tokens), func(t *metasrvpb.Token) bool {
 		return t.GetRole() != auth.Admin || auth.Expired(t, now.UnixMilli())

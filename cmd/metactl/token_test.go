@@ -16,9 +16,9 @@ import (
 	"github.com/metasrv/metasrv/server"
 )
 
-// startChecked starts a member that checks its callers. It returns its address, and a file with the
-// bootstrap token.
-func startChecked(t *testing.T) (endpoint, bootstrap string) {
+// startWithAuth starts a member that checks its callers. It returns its address, and a file with
+// the bootstrap token.
+func startWithAuth(t *testing.T) (endpoint, bootstrap string) {
 	t.Helper()
 	bootstrap = filepath.Join(t.TempDir(), "bootstrap")
 	if err := os.WriteFile(bootstrap, []byte(strings.Repeat("x", 32)+"\n"), 0o600); err != nil {
@@ -43,15 +43,15 @@ func startChecked(t *testing.T) (endpoint, bootstrap string) {
 	return s.GRPCAddr(), bootstrap
 }
 
-// The documented way of the first admin: a file with the bootstrap token, a token of one's own, and
-// the removal of the file.
+// The test follows the documented steps for the first admin: use the bootstrap token, create a
+// personal token, and remove the bootstrap token's file.
 func TestFirstAdminGetsAToken(t *testing.T) {
-	endpoint, bootstrap := startChecked(t)
+	endpoint, bootstrap := startWithAuth(t)
 	env := map[string]string{"METACTL_ENDPOINTS": endpoint}
 	run := func(wantCode int, args ...string) (out, errOut string) {
 		t.Helper()
 		var o, e bytes.Buffer
-		code := patientApp(streams{in: strings.NewReader(""), out: &o, err: &e}).run(t.Context(), args, func(name string) string { return env[name] })
+		code := newTestApp(streams{in: strings.NewReader(""), out: &o, err: &e}).run(t.Context(), args, func(name string) string { return env[name] })
 		if code != wantCode {
 			t.Fatalf("%v: exit code %d, want %d: %s%s", args, code, wantCode, o.String(), e.String())
 		}
@@ -107,9 +107,9 @@ func TestFirstAdminGetsAToken(t *testing.T) {
 		t.Errorf("the second revocation says %q", says)
 	}
 
-	// A person is asked before nobody can manage tokens any more.
+	// Revoking the last admin token needs a confirmation.
 	var e bytes.Buffer
-	person := patientApp(streams{in: strings.NewReader("no\n"), interactive: true, out: &bytes.Buffer{}, err: &e})
+	person := newTestApp(streams{in: strings.NewReader("no\n"), interactive: true, out: &bytes.Buffer{}, err: &e})
 	if code := person.run(t.Context(), []string{"token", "revoke", "ann"}, func(name string) string { return env[name] }); code != exitFailed ||
 		!strings.Contains(e.String(), "the last token of an admin") || !strings.Contains(e.String(), "was not revoked") {
 		t.Errorf("exit code %d, says %q", code, e.String())
@@ -134,7 +134,7 @@ func TestTokenUsage(t *testing.T) {
 		{"node list --token-file " + file, "is empty"},
 	} {
 		var errOut bytes.Buffer
-		code := patientApp(streams{in: strings.NewReader(""), out: &bytes.Buffer{}, err: &errOut}).run(t.Context(), strings.Fields(c.args), func(string) string { return "" })
+		code := newTestApp(streams{in: strings.NewReader(""), out: &bytes.Buffer{}, err: &errOut}).run(t.Context(), strings.Fields(c.args), func(string) string { return "" })
 		if code != exitUsage || !strings.Contains(errOut.String(), c.want) {
 			t.Errorf("%s: exit code %d, %q, want %q", c.args, code, errOut.String(), c.want)
 		}

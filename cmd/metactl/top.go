@@ -19,7 +19,7 @@ import (
 const (
 	// minTopInterval limits the load that the command itself causes.
 	minTopInterval = 200 * time.Millisecond
-	// maxRanked is the largest number of regions that are all fetched for the ranking.
+	// maxRanked is the highest number of regions that top fetches to rank them.
 	maxRanked = 20_000
 )
 
@@ -54,7 +54,7 @@ with more than ` + fmt.Sprint(maxRanked) + ` regions, only the regions of one no
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&o.sort, "sort", o.sort, "`KEY` sort order: "+strings.Join(topKeys, ", "))
-	flags.IntVarP(&o.rows, "rows", "n", o.rows, "`N` most nodes and regions to show")
+	flags.IntVarP(&o.rows, "rows", "n", o.rows, "`N` maximum number of nodes and regions to show")
 	flags.DurationVar(&o.interval, "interval", o.interval, "`DURATION` time between refreshes, at least "+minTopInterval.String())
 	flags.BoolVar(&o.once, "once", false, "show the load once, and end")
 	flags.Uint64Var(&o.node, "node", 0, "`ID` only regions with a replica on this node")
@@ -78,9 +78,9 @@ func (o topOptions) check() error {
 // top shows one refresh after the other until ctx ends. That is the normal end of the command.
 func (a *app) top(ctx context.Context, o topOptions) error {
 	// If the first request fails, the command fails. Later failures are only shown, because they
-	// may pass.
+	// may be temporary.
 	var load *topLoad
-	if err := a.connected(ctx, func(ctx context.Context, c *client.Client) (err error) {
+	if err := a.withTimedClient(ctx, func(ctx context.Context, c *client.Client) (err error) {
 		load, err = a.fetchTop(ctx, c, o)
 		return err
 	}); err != nil || o.once {
@@ -134,27 +134,27 @@ type topLoad struct {
 	stats   *metasrvpb.StatsResponse
 	nodes   *metasrvpb.ListNodesResponse
 	regions *metasrvpb.ListRegionsResponse
-	// of is the node whose regions are listed, or 0 for all regions.
-	of uint64
-	// stale says that any member may have answered.
+	// node limits the listed regions to one node. 0 means all regions.
+	node uint64
+	// stale is true if any member may have responded.
 	stale bool
 	// failure says why there is no newer data.
 	failure string
 }
 
 func (a *app) fetchTop(ctx context.Context, c *client.Client, o topOptions) (*topLoad, error) {
-	l := &topLoad{of: o.node, stale: a.stale}
+	l := &topLoad{node: o.node, stale: a.stale}
 	var err error
-	if l.stats, err = c.Cluster().Stats(ctx, &metasrvpb.StatsRequest{Header: a.header()}); err != nil {
+	if l.stats, err = c.Cluster().Stats(ctx, &metasrvpb.StatsRequest{Header: a.readHeader()}); err != nil {
 		return nil, err
 	}
-	if l.nodes, err = c.ListNodes(ctx, &metasrvpb.ListNodesRequest{Header: a.header()}); err != nil {
+	if l.nodes, err = c.ListNodes(ctx, &metasrvpb.ListNodesRequest{Header: a.readHeader()}); err != nil {
 		return nil, err
 	}
-	if busiest := rankNodes(l.nodes.GetNodes(), topKeys[0]); l.of == 0 && l.stats.GetRegions() > maxRanked && len(busiest) > 0 {
-		l.of = busiest[0].GetPeer().GetId()
+	if busiest := rankNodes(l.nodes.GetNodes(), topKeys[0]); l.node == 0 && l.stats.GetRegions() > maxRanked && len(busiest) > 0 {
+		l.node = busiest[0].GetPeer().GetId()
 	}
-	l.regions, err = c.ListRegions(ctx, &metasrvpb.ListRegionsRequest{Header: a.header(), NodeId: l.of})
+	l.regions, err = c.ListRegions(ctx, &metasrvpb.ListRegionsRequest{Header: a.readHeader(), NodeId: l.node})
 	return l, err
 }
 

@@ -102,21 +102,21 @@ func (l *topLoad) frame(o topOptions, height int) []string {
 	regions := rankRegions(l.regions.GetRegions(), l.periods(), o.sort)
 	nodeRows, regionRows := min(len(nodes), o.rows), min(len(regions), o.rows)
 	if height > 0 {
-		// Two blank lines and two headers also need room. If there is too little room, regions are
-		// omitted first, until they have only half of it.
-		room := max(2, height-len(lines)-4)
-		nodeRows = min(nodeRows, max(room-regionRows, room-room/2))
-		regionRows = min(regionRows, room-nodeRows)
+		// Two blank lines and two headers also take rows. If the screen is too small, regions are
+		// omitted first, down to half of the rows.
+		freeRows := max(2, height-len(lines)-4)
+		nodeRows = min(nodeRows, max(freeRows-regionRows, freeRows-freeRows/2))
+		regionRows = min(regionRows, freeRows-nodeRows)
 	}
 	lines = append(lines, "")
 	lines = append(lines, nodeLines(nodes[:nodeRows])...)
-	lines = append(lines, more(len(nodes)-nodeRows, "node"))
+	lines = append(lines, omittedLine(len(nodes)-nodeRows, "node"))
 	lines = append(lines, l.regionLines(regions[:regionRows])...)
 	return lines
 }
 
-// more returns the line between two tables, which says how many rows were omitted.
-func more(n int, noun string) string {
+// omittedLine returns the line between two tables, which says how many rows were omitted.
+func omittedLine(n int, noun string) string {
 	if n == 0 {
 		return ""
 	}
@@ -127,16 +127,16 @@ func (l *topLoad) summary() string {
 	s := l.stats
 	at := l.nodes.GetHeader().GetMember()
 	return fmt.Sprintf("from %s · nodes: %d live, %d suspect, %d down%s · %s, %s · %s RCU/s, %s WCU/s",
-		at, s.GetLiveNodes(), s.GetSuspectNodes(), s.GetDownNodes(), unheard(s), output.Plural(s.GetTables(), "table"), output.Plural(s.GetRegions(), "region"),
-		rate(s.GetRcusPerSecond()), rate(s.GetWcusPerSecond()))
+		at, s.GetLiveNodes(), s.GetSuspectNodes(), s.GetDownNodes(), unknownNodesText(s), output.Plural(s.GetTables(), "table"), output.Plural(s.GetRegions(), "region"),
+		rateText(s.GetRcusPerSecond()), rateText(s.GetWcusPerSecond()))
 }
 
 func nodeLines(nodes []*metasrvpb.Node) []string {
 	var b strings.Builder
 	g := output.NewGrid(output.NewPrinter(&b), "NODE", "ADDRESS", "STATE", "RCU/S", "WCU/S", "CCU/S", "CPU", "MEMORY", "DISK", "LEADERS", "REPLICAS", "BEAT")
 	for _, n := range nodes {
-		g.Row(output.Number(n.GetPeer().GetId()), n.GetPeer().GetAddr(), nodeStates(n), rate(n.GetRcusPerSecond()), rate(n.GetWcusPerSecond()),
-			rate(n.GetCcusPerSecond()), cpu(n.GetStat()), bytesOf(n.GetStat().GetMemoryUsedBytes()), bytesOf(n.GetStat().GetDiskUsedBytes()),
+		g.Row(output.Number(n.GetPeer().GetId()), n.GetPeer().GetAddr(), nodeStates(n), rateText(n.GetRcusPerSecond()), rateText(n.GetWcusPerSecond()),
+			rateText(n.GetCcusPerSecond()), cpuText(n.GetStat()), bytesOf(n.GetStat().GetMemoryUsedBytes()), bytesOf(n.GetStat().GetDiskUsedBytes()),
 			output.Number(n.GetRegionLeaders()), output.Number(n.GetReplicas()), lastBeat(n))
 	}
 	g.Flush()
@@ -146,15 +146,15 @@ func nodeLines(nodes []*metasrvpb.Node) []string {
 func (l *topLoad) regionLines(regions []*metasrvpb.RegionInfo) []string {
 	var b strings.Builder
 	title := "REGION"
-	if l.of != 0 {
-		title = fmt.Sprintf("REGION OF NODE %d", l.of)
+	if l.node != 0 {
+		title = fmt.Sprintf("REGION OF NODE %d", l.node)
 	}
 	g := output.NewGrid(output.NewPrinter(&b), title, "TABLE", "LEADER", "RCU/S", "WCU/S", "ROWS", "SIZE")
 	periods := l.periods()
 	for _, r := range regions {
 		leader, _ := replicas(r)
 		reads, writes := regionRates(r, periods)
-		g.Row(metasrv.RegionID(r.GetRegionId()).String(), tableName(r.GetTableName()), replicaText(leader), rate(reads), rate(writes),
+		g.Row(metasrv.RegionID(r.GetRegionId()).String(), tableName(r.GetTableName()), replicaText(leader), rateText(reads), rateText(writes),
 			output.Number(leader.GetStat().GetApproximateRows()), output.Size(leader.GetStat().GetApproximateSize()))
 	}
 	g.Flush()
@@ -163,8 +163,8 @@ func (l *topLoad) regionLines(regions []*metasrvpb.RegionInfo) []string {
 
 func linesOf(s string) []string { return strings.Split(strings.TrimSuffix(s, "\n"), "\n") }
 
-// rate returns a number per second as text, with about three digits.
-func rate(perSecond float64) string {
+// rateText returns a number per second as text, with about three digits.
+func rateText(perSecond float64) string {
 	const units = " kMG"
 	i := 0
 	for perSecond >= 1000 && i < len(units)-1 {

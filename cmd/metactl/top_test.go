@@ -48,7 +48,7 @@ func TestTopFrame(t *testing.T) {
 	if hottest := lines[15]; !strings.Contains(hottest, "1024-39") && !strings.Contains(hottest, "39 ") || !strings.Contains(hottest, " 39 ") {
 		t.Errorf("the hottest region is\n%s", hottest)
 	}
-	l.failure = "nobody answers"
+	l.failure = "nobody responds"
 	for height := 1; height < 40; height++ {
 		lines := l.frame(topOptions{sort: "writes", rows: 10}, height)
 		if shown := strings.Split(paint(lines, 60, height), "\r\n"); len(shown) > height {
@@ -62,7 +62,7 @@ func TestTopFrame(t *testing.T) {
 
 func TestRate(t *testing.T) {
 	for value, want := range map[float64]string{0: "0", 0.25: "0.2", 9.96: "10.0", 12.3: "12", 999: "999", 1234: "1.2k", 5.6e6: "5.6M"} {
-		if got := rate(value); got != want {
+		if got := rateText(value); got != want {
 			t.Errorf("%g is %q, want %q", value, got, want)
 		}
 	}
@@ -102,7 +102,7 @@ func TestTopOnATerminal(t *testing.T) {
 	defer c.stop()
 	seen := make(chan struct{})
 	out := &screenText{want: 3, seen: seen}
-	a := patientApp(streams{in: strings.NewReader(""), out: out, err: out, size: func() (int, int, bool) { return 50, 20, true }})
+	a := newTestApp(streams{in: strings.NewReader(""), out: out, err: out, size: func() (int, int, bool) { return 50, 20, true }})
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	ended := make(chan int, 1)
@@ -111,9 +111,9 @@ func TestTopOnATerminal(t *testing.T) {
 	}()
 	<-seen
 	c.members[0].stop()
-	for deadline := time.Now().Add(2 * patience); !strings.Contains(out.String(), "NOT UP TO DATE"); time.Sleep(10 * time.Millisecond) {
+	for deadline := time.Now().Add(2 * testTimeout); !strings.Contains(out.String(), "NOT UP TO DATE"); time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.Fatalf("the screen doesn't say that nobody answers:\n%q", out.String())
+			t.Fatalf("the screen doesn't say that nobody responds:\n%q", out.String())
 		}
 	}
 	cancel()
@@ -139,7 +139,7 @@ func TestTopOverAPipe(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	out := &pipe{lines: make(chan string, 100)}
-	a := patientApp(streams{in: strings.NewReader(""), out: out, err: out})
+	a := newTestApp(streams{in: strings.NewReader(""), out: out, err: out})
 	ended := make(chan int, 1)
 	go func() {
 		ended <- a.run(ctx, []string{"top", "--interval", "200ms", "--endpoints", c.members[0].addr}, func(string) string { return "" })

@@ -28,7 +28,7 @@ import (
 func runApp(t *testing.T, args ...string) (out, says string, code int) {
 	t.Helper()
 	var stdout, stderr bytes.Buffer
-	code = patientApp(streams{in: strings.NewReader(""), out: &stdout, err: &stderr}).run(t.Context(), args, os.Getenv)
+	code = newTestApp(streams{in: strings.NewReader(""), out: &stdout, err: &stderr}).run(t.Context(), args, os.Getenv)
 	return stdout.String(), stderr.String(), code
 }
 
@@ -80,7 +80,7 @@ func startOtherPort(t *testing.T) string {
 // not found.
 func TestStatusAtAnotherPort(t *testing.T) {
 	out, says, code := runApp(t, "status", "--endpoints", startOtherPort(t))
-	if code != exitFailed || !strings.Contains(says, "no metasrv answered") || strings.Contains(out+says, noLeader) {
+	if code != exitFailed || !strings.Contains(says, "no metasrv responded") || strings.Contains(out+says, noLeader) {
 		t.Errorf("exit code %d, prints %q, says %q", code, out, says)
 	}
 }
@@ -101,12 +101,12 @@ func TestStatusAtAnotherEncryptedPort(t *testing.T) {
 
 // After 20 s, gRPC closes the connection to a process that hangs, and reports its own action.
 func TestConnectionThatGRPCHasClosed(t *testing.T) {
-	for text, want := range map[string]contact{
-		"read tcp 127.0.0.1:1->127.0.0.1:2: use of closed network connection": late,
-		"EOF": foreign,
+	for text, want := range map[string]failureKind{
+		"read tcp 127.0.0.1:1->127.0.0.1:2: use of closed network connection": timedOut,
+		"EOF": wrongProtocol,
 	} {
 		err := status.Error(codes.Unavailable, `connection error: desc = "error reading server preface: `+text+`"`)
-		if got, says := whyOf(err); got != want {
+		if got, says := classify(err); got != want {
 			t.Errorf("%s: %d, %q", text, got, says)
 		}
 	}
@@ -153,8 +153,8 @@ func TestAddingAVoterSaysThatItVotes(t *testing.T) {
 	}
 }
 
-// Before a snapshot file is replaced, a person is asked, but a script is not.
-func TestSnapshotIsReplacedOnPurpose(t *testing.T) {
+// Before a snapshot file is replaced, the user is asked, but a script is not.
+func TestSnapshotOverwriteIsConfirmed(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "backup.snap")
 	if err := os.WriteFile(path, []byte("precious"), 0o600); err != nil {
 		t.Fatal(err)
@@ -166,11 +166,11 @@ func TestSnapshotIsReplacedOnPurpose(t *testing.T) {
 		want  string
 	}{
 		{"no", nil, true, "was not replaced"},
-		{"yes", nil, true, "no metasrv answered"},
-		{"", []string{"--yes"}, false, "no metasrv answered"},
+		{"yes", nil, true, "no metasrv responded"},
+		{"", []string{"--yes"}, false, "no metasrv responded"},
 	} {
 		var says bytes.Buffer
-		a := patientApp(streams{in: strings.NewReader(test.typed + "\n"), interactive: true, out: &bytes.Buffer{}, err: &says})
+		a := newTestApp(streams{in: strings.NewReader(test.typed + "\n"), interactive: true, out: &bytes.Buffer{}, err: &says})
 		code := a.run(t.Context(), append([]string{"snapshot", "save", path, "--endpoints", "127.0.0.1:1"}, test.args...), os.Getenv)
 		if code != exitFailed || !strings.Contains(says.String(), test.want) || strings.Contains(says.String(), "Type yes") != test.asks {
 			t.Errorf("typed %q %v: exit code %d, says %q, want %q", test.typed, test.args, code, says.String(), test.want)

@@ -1,5 +1,5 @@
-// Package health gives one verdict on a whole cluster: its members, its datanodes and its regions.
-// It also has the text of each problem, with what mends it. The callers collect what they know:
+// Package health evaluates the health of a whole cluster: its members, its datanodes and its
+// regions. It also has the text of each problem, with its fix. The callers collect what they know:
 // metactl from all members, and the metasrv leader from its own state.
 package health
 
@@ -24,17 +24,17 @@ const (
 	Unavailable State = "unavailable"
 )
 
-// Verdict is the result of Judge. Its JSON form is part of the API.
-type Verdict struct {
+// Status is the health status of a cluster. Its JSON form is part of the API.
+type Status struct {
 	State State `json:"state"`
 	// MemberFailures is how many more voters may fail before there is no majority.
 	MemberFailures int `json:"memberFailures"`
 	// DatanodeFailures is how many more datanodes may fail before a region has no complete replica.
 	// It is nil if there are no regions, or if the number is unknown.
 	DatanodeFailures *uint32 `json:"datanodeFailures,omitempty"`
-	// Problems are sentences for people. Each one names the command or the step that helps.
+	// Problems are messages for operators. Each one names the command or the step that fixes it.
 	Problems []string `json:"problems"`
-	// Notices are such sentences, too, but about things that leave the state as it is.
+	// Notices are warnings that don't affect State.
 	Notices []string `json:"notices,omitempty"`
 }
 
@@ -44,7 +44,8 @@ type Cluster struct {
 	Leader *metasrvpb.StatusResponse
 	// Members are all members, with the metasrv leader.
 	Members []Member
-	// Faults are the problems that only the caller can know, such as members that don't answer it.
+	// Faults are the problems that only the caller can know, such as members that don't respond to
+	// it.
 	Faults []Problem
 	// Stats has the totals of the cluster. It is nil if they are unknown.
 	Stats *metasrvpb.StatsResponse
@@ -56,17 +57,17 @@ type Member struct {
 	// Voter and NonVoter say how the cluster lists the member. Both are false if it doesn't, or if
 	// the list is unknown.
 	Voter, NonVoter bool
-	// Status is nil if the member has not answered. Cluster.Faults then says why.
+	// Status is nil if the member has not responded. Cluster.Faults then says why.
 	Status *metasrvpb.StatusResponse
 }
 
-// Judge returns the verdict on a cluster.
-func Judge(c Cluster) Verdict {
-	v := Verdict{State: Healthy, MemberFailures: c.memberFailures(), Problems: []string{}, Notices: c.notices()}
+// Evaluate returns the health status of a cluster.
+func Evaluate(c Cluster) Status {
+	v := Status{State: Healthy, MemberFailures: c.memberFailures(), Problems: []string{}, Notices: c.notices()}
 	for _, p := range c.Reported() {
 		v.Problems = append(v.Problems, p.GetText())
 	}
-	for _, p := range slices.Concat(c.Faults, c.unready(), c.refusals(), ofLeader(c.Leader), ofRegions(c.Stats)) {
+	for _, p := range slices.Concat(c.Faults, c.unreadyProblems(), c.writeRefusals(), leaderProblems(c.Leader), regionProblems(c.Stats)) {
 		v.Problems = append(v.Problems, p.String())
 	}
 	if c.Stats != nil {
@@ -96,18 +97,18 @@ func (c *Cluster) memberFailures() int {
 	return max(0, ready-(voters/2+1))
 }
 
-// unready returns the problems of members that answer, but that clients should not use. Non-voters
-// count too, because somebody has added them in order to rely on them.
-func (c *Cluster) unready() (problems []Problem) {
+// unreadyProblems returns the problems of members that respond, but that clients should not use.
+// Non-voters count too, because operators rely on them.
+func (c *Cluster) unreadyProblems() (problems []Problem) {
 	if c.Leader == nil {
 		return nil // no member is ready, and Faults says why
 	}
 	for _, m := range c.Members {
 		switch s := m.Status; {
-		case s.GetWaitsFor() != "" && hasTLSProblem(s.GetProblems()), has(c.Leader.GetProblems(), KindPeerTLS, m.ID), IsAuthMissing(c.Leader.GetProblems(), m.ID): // that problem says so
+		case s.GetWaitsFor() != "" && hasTLSProblem(s.GetProblems()), hasProblem(c.Leader.GetProblems(), KindPeerTLS, m.ID), IsAuthMissing(c.Leader.GetProblems(), m.ID): // already reported as a TLS or auth problem
 		case s.GetWaitsFor() != "":
 			problems = append(problems, MemberWaits(m.ID, s.GetWaitsFor()))
-		case s.GetLeader() == nil || s.GetDiskFull() != "" || KeepsEntries(s.GetProblems(), m.ID): // another problem says so
+		case s.GetLeader() == nil || s.GetDiskFull() != "" || KeepsEntries(s.GetProblems(), m.ID): // already reported as another problem
 		case s.GetNotReady() != "":
 			problems = append(problems, MemberNotReady(m.ID, s.GetNotReady(), m.Voter))
 		}
@@ -124,16 +125,16 @@ func (c *Cluster) notices() []string {
 	notices := slices.Clone(c.Leader.GetNotices())
 	for _, m := range c.Members {
 		s := m.Status
-		if m.NonVoter && s.GetLeader() != nil && s.GetNotReady() == "" && s.GetDiskFull() == "" && !has(c.Leader.GetProblems(), KindPromotion, m.ID) {
+		if m.NonVoter && s.GetLeader() != nil && s.GetNotReady() == "" && s.GetDiskFull() == "" && !hasProblem(c.Leader.GetProblems(), KindPromotion, m.ID) {
 			notices = append(notices, NotPromoted(m.ID).String())
 		}
 	}
 	return notices
 }
 
-// refusals returns why members refuse writes: they have different states, or full disks. If no
-// majority has free space, the members with space name all full disks. So each disk is named once.
-func (c *Cluster) refusals() (problems []Problem) {
+// writeRefusals returns why members refuse writes: they have different states, or full disks.
+// Several members may report the same full disk, but it is listed only once.
+func (c *Cluster) writeRefusals() (problems []Problem) {
 	split, shortage := "", ""
 	for _, m := range c.Members {
 		split = cmp.Or(split, m.Status.GetSplit())
@@ -155,13 +156,13 @@ func (c *Cluster) refusals() (problems []Problem) {
 	return problems
 }
 
-// namesDisk reports whether a text about full disks names the one of a member.
+// namesDisk reports whether a message mentions the full disk of a member.
 func namesDisk(full, member string) bool {
 	return strings.Contains(full, "the disk of member "+member+" is full")
 }
 
-// ofLeader returns the problems that only the metasrv leader knows.
-func ofLeader(s *metasrvpb.StatusResponse) (problems []Problem) {
+// leaderProblems returns the problems that only the metasrv leader knows.
+func leaderProblems(s *metasrvpb.StatusResponse) (problems []Problem) {
 	switch {
 	case s == nil:
 		return nil
@@ -176,7 +177,7 @@ func ofLeader(s *metasrvpb.StatusResponse) (problems []Problem) {
 		problems = append(problems, LeaseWait(wait))
 	}
 	for _, group := range s.GetGroupProblems() {
-		problems = append(problems, GroupUnwell(group))
+		problems = append(problems, GroupUnhealthy(group))
 	}
 	if n := s.GetOrphanedTables(); n > 0 {
 		problems = append(problems, TablesOrphaned(s.GetHeader().GetClusterId(), n))
@@ -184,26 +185,26 @@ func ofLeader(s *metasrvpb.StatusResponse) (problems []Problem) {
 	return problems
 }
 
-// String returns the verdict as a line for people.
-func (v Verdict) String() string {
+// String returns the health status as one line of text.
+func (v Status) String() string {
 	if v.State == Unavailable {
 		return string(v.State)
 	}
-	text := fmt.Sprintf("%s; %s", v.State, mayFail(uint64(v.MemberFailures), "more member"))
+	text := fmt.Sprintf("%s; %s", v.State, toleranceText(uint64(v.MemberFailures), "more member"))
 	if v.DatanodeFailures != nil {
-		text += ", and " + mayFail(uint64(*v.DatanodeFailures), "more datanode")
+		text += ", and " + toleranceText(uint64(*v.DatanodeFailures), "more datanode")
 	}
 	return text
 }
 
-func mayFail(n uint64, what string) string {
+func toleranceText(n uint64, what string) string {
 	if n == 0 {
 		return "no " + what + " may fail"
 	}
 	return plural(n, what) + " may fail"
 }
 
-func is(n uint64) string {
+func isOrAre(n uint64) string {
 	if n == 1 {
 		return "is"
 	}

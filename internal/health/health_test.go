@@ -12,7 +12,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-func TestJudge(t *testing.T) {
+func TestEvaluate(t *testing.T) {
 	ready, leader := &metasrvpb.StatusResponse{Leader: &metasrvpb.Member{Id: "m1"}}, &metasrvpb.StatusResponse{LeaderReady: true}
 	old := &metasrvpb.StatusResponse{Leader: &metasrvpb.Member{Id: "m1"}, NotReady: "its state is old"}
 	members := func(all ...*metasrvpb.StatusResponse) (members []Member) {
@@ -33,7 +33,7 @@ func TestJudge(t *testing.T) {
 		},
 		"unavailable": {Members: members(nil, nil, &metasrvpb.StatusResponse{NotReady: "no leader"}), Faults: []Problem{NoLeader()}},
 	} {
-		if got := Judge(c).String(); got != want {
+		if got := Evaluate(c).String(); got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}
@@ -51,7 +51,7 @@ func TestFullDisks(t *testing.T) {
 		leader *metasrvpb.StatusResponse
 		wants  []string
 	}{{full(both), []string{both}}, {well, []string{m2, m3}}, {full("the disk of member m1 is full"), []string{"the disk of member m1 is full", m2, m3}}} {
-		v := Judge(Cluster{Leader: test.leader, Members: []Member{
+		v := Evaluate(Cluster{Leader: test.leader, Members: []Member{
 			{ID: "m1", Voter: true, Status: test.leader}, {ID: "m2", Voter: true, Status: full(m2)}, {ID: "m3", Voter: true, Status: full(m3)},
 		}})
 		if !slices.EqualFunc(v.Problems, test.wants, strings.HasPrefix) || (v.State == Unavailable) != (test.leader != well) {
@@ -61,7 +61,7 @@ func TestFullDisks(t *testing.T) {
 }
 
 func TestProblemsOfRegions(t *testing.T) {
-	v := Judge(Cluster{Leader: &metasrvpb.StatusResponse{LeaderReady: true}, Stats: &metasrvpb.StatsResponse{
+	v := Evaluate(Cluster{Leader: &metasrvpb.StatusResponse{LeaderReady: true}, Stats: &metasrvpb.StatsResponse{
 		UnservedRegions: 3, LostRegions: 1, ShortRegions: 4,
 		UnservedRemedy: &metasrvpb.RegionRemedy{Step: metasrvpb.RegionStep_REGION_STEP_START_NODE, NodeId: 7, Regions: 2},
 		ShortRemedy:    &metasrvpb.RegionRemedy{Step: metasrvpb.RegionStep_REGION_STEP_START_NODE, NodeId: 7, Regions: 3},
@@ -98,7 +98,7 @@ func TestDrainIsAdvisedOnlyIfItCanEnd(t *testing.T) {
 			metasrvpb.RegionStep_REGION_STEP_MEND_DISK:  "free or replace its disk. To move its replicas away: metactl node drain 7",
 		} {
 			c.stats.ShortRegions, c.stats.ShortRemedy = 1, &metasrvpb.RegionRemedy{Step: step, NodeId: 7, Regions: 1}
-			text := strings.Join(Judge(Cluster{Stats: c.stats}).Problems, "\n")
+			text := strings.Join(Evaluate(Cluster{Stats: c.stats}).Problems, "\n")
 			if got := strings.HasSuffix(text, advice); got != c.want {
 				t.Errorf("%s:\n%s", name, text)
 			}

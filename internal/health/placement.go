@@ -9,10 +9,10 @@ import (
 	"github.com/metasrv/metasrv"
 )
 
-// Correction says whether the policy rules corrects a violation.
+// Correction says whether the scheduler policy "rules" will correct a violation.
 type Correction int
 
-// The policy acts by itself, only advises, is off, or is paused. Or it must not move the table.
+// The values are the mode of the policy, or the reason why it can't act.
 const (
 	CorrectionAuto Correction = iota
 	CorrectionAdvised
@@ -32,11 +32,11 @@ func (c Correction) remedy() string {
 	case CorrectionExcluded:
 		return "Its table is excluded from moves. To let it move: metactl scheduler include TABLE"
 	default:
-		return "The policy rules corrects this if other datanodes have room: metactl status --wait 30m. If it lasts, look for the reason: metactl scheduler status"
+		return "The policy rules corrects this if other datanodes have free capacity: metactl status --wait 30m. If it lasts, look for the reason: metactl scheduler status"
 	}
 }
 
-// RuleViolated is about n regions that violate a placement rule. region is one of them. obstacle
+// RuleViolated describes n regions that violate a placement rule. region is one of them. obstacle
 // says why it can't follow the rule, or is "". others has the numbers of regions that violate
 // further rules, by rule.
 func RuleViolated(rule string, n uint64, region metasrv.RegionID, obstacle string, others map[string]uint64, c Correction) Problem {
@@ -56,8 +56,8 @@ func RuleViolated(rule string, n uint64, region metasrv.RegionID, obstacle strin
 	return Problem{text, remedy}
 }
 
-// NodesOverbooked is about a datanode on which tables reserve more than its capacity. more counts
-// further such datanodes. someExcluded says that tables are excluded from moves.
+// NodesOverbooked describes a datanode on which tables reserve more than its capacity. more counts
+// further such datanodes. someExcluded is true if tables are excluded from moves.
 func NodesOverbooked(node metasrv.NodeID, more int, c Correction, someExcluded bool) Problem {
 	text := fmt.Sprintf("tables reserve more throughput on node %d than it can serve", node)
 	if more > 0 {

@@ -6,13 +6,12 @@ import (
 	"time"
 )
 
-// Problem is something that is wrong with a cluster, and what mends it. Each function that returns
-// a Problem makes another kind.
+// Problem is a fault of the cluster, and its fix. Each kind of problem has a constructor.
 type Problem struct {
-	wrong string
-	// help has the command that mends the problem. If only time mends it, or a step outside of
-	// metasrv, help has the command that waits for the result.
-	help string
+	description string
+	// fix has the command that fixes the problem. If the problem resolves by itself or outside of
+	// metasrv, fix has the command that waits for that.
+	fix string
 }
 
 // These commands are for the machine of a member that was installed from a package.
@@ -20,10 +19,11 @@ const (
 	startMember   = "systemctl start metasrv"
 	stopMember    = "systemctl stop metasrv"
 	restartMember = "systemctl restart metasrv"
-	endMember     = "systemctl disable --now metasrv"
+	disableMember = "systemctl disable --now metasrv"
 )
 
-// These commands wait until the cluster is healthy. No lease is longer than awaitLease waits.
+// These commands wait until the cluster is healthy. awaitLease waits as long as the longest allowed
+// lease.
 const (
 	awaitElection = "metactl status --wait 1m"
 	awaitCatchUp  = "metactl status --wait 10m"
@@ -32,53 +32,53 @@ const (
 
 func (p Problem) String() string {
 	switch {
-	case p.wrong == "":
-		return p.help
-	case strings.HasSuffix(p.wrong, "?"):
-		return p.wrong + " " + p.help
+	case p.description == "":
+		return p.fix
+	case strings.HasSuffix(p.description, "?"):
+		return p.description + " " + p.fix
 	}
-	return p.wrong + ". " + p.help
+	return p.description + ". " + p.fix
 }
 
-// MemberSilent is about a member that the metasrv leader doesn't hear.
+// MemberSilent describes a member that the metasrv leader can't reach.
 func MemberSilent(id string, silent time.Duration) Problem {
 	return Problem{
-		fmt.Sprintf("member %s has not answered for %s", id, silent.Round(time.Second)),
+		fmt.Sprintf("member %s has not responded for %s", id, silent.Round(time.Second)),
 		fmt.Sprintf("Start it on its machine: %s. If it is lost, replace it: metactl member remove %s", startMember, id),
 	}
 }
 
-// MemberUnreached is about a member that the caller could not ask. failure says why. led says that
-// there is a metasrv leader. Without one, no member can be removed.
-func MemberUnreached(id, failure string, led bool) Problem {
-	help := fmt.Sprintf("Start member %s on its machine: %s. If it runs, look at the firewalls and proxies before that address", id, startMember)
-	if led {
-		help += ". If it is lost, replace it: metactl member remove " + id
+// MemberUnreached describes a member that the caller could not ask. failure says why. hasLeader is
+// true if there is a metasrv leader. Without one, no member can be removed.
+func MemberUnreached(id, failure string, hasLeader bool) Problem {
+	fix := fmt.Sprintf("Start member %s on its machine: %s. If it runs, look at the firewalls and proxies before that address", id, startMember)
+	if hasLeader {
+		fix += ". If it is lost, replace it: metactl member remove " + id
 	}
-	return Problem{failure, help}
+	return Problem{failure, fix}
 }
 
-// EndpointSilent is about an endpoint that doesn't answer, while no member is known.
+// EndpointSilent describes an endpoint that doesn't respond, while no member is known.
 func EndpointSilent(failure string) Problem {
 	return Problem{failure, "Start the member there: " + startMember + ". Or correct --endpoints or METACTL_ENDPOINTS"}
 }
 
-// EndpointUnknown is about an endpoint that doesn't answer, and that no member of the cluster has.
-// members are the endpoints at which members have answered.
+// EndpointUnknown describes an endpoint that doesn't respond, and that no member of the cluster
+// has. members are the endpoints at which members have responded.
 func EndpointUnknown(failure string, members []string) Problem {
 	return Problem{
 		failure,
 		"No member of the cluster has this address. If the member was removed or has moved, correct --endpoints or METACTL_ENDPOINTS: " +
-			askAt(members...),
+			statusCommand(members...),
 	}
 }
 
-// askAt returns the command that asks other endpoints for the status.
-func askAt(endpoints ...string) string {
+// statusCommand returns the command that asks other endpoints for the status.
+func statusCommand(endpoints ...string) string {
 	return "metactl status --endpoints " + strings.Join(endpoints, ",")
 }
 
-// MemberUnknown is about a member that has not told the cluster its address for clients.
+// MemberUnknown describes a member that has not told the cluster its address for clients.
 func MemberUnknown(id string) Problem {
 	return Problem{
 		fmt.Sprintf("member %s has not told the cluster its address yet", id),
@@ -87,34 +87,34 @@ func MemberUnknown(id string) Problem {
 	}
 }
 
-// MemberNotReady is about a member that answers, but that clients should not use. why says what it
-// lacks.
+// MemberNotReady describes a member that responds, but that clients should not use. why says what
+// it lacks.
 func MemberNotReady(id, why string, voter bool) Problem {
-	help := "Wait until it is"
+	fix := "Wait until it is"
 	if voter {
-		help = "Stop no other member, and wait until it is"
+		fix = "Stop no other member, and wait until it is"
 	}
 	return Problem{
 		fmt.Sprintf("member %s is not ready: %s", id, why),
-		help + ": " + awaitCatchUp + ". If that lasts, look at its log and its metrics: metactl debug bundle",
+		fix + ": " + awaitCatchUp + ". If that lasts, look at its log and its metrics: metactl debug bundle",
 	}
 }
 
-// MemberWaits is about a member that runs, but has not joined the cluster. why says what it waits
+// MemberWaits describes a member that runs, but has not joined the cluster. why says what it waits
 // for.
 func MemberWaits(id, why string) Problem {
-	wrong := fmt.Sprintf("member %s takes no part in the cluster: it waits for %s", id, why)
+	description := fmt.Sprintf("member %s takes no part in the cluster: it waits for %s", id, why)
 	if namesCommand(why) {
-		return Problem{wrong, "If it is not needed, stop it on its machine: " + endMember}
+		return Problem{description, "If it is not needed, stop it on its machine: " + disableMember}
 	}
-	return Problem{wrong, "To add it to this cluster, set its initial-cluster-state to existing, and start it again: " + restartMember}
+	return Problem{description, "To add it to this cluster, set its initial-cluster-state to existing, and start it again: " + restartMember}
 }
 
 // namesCommand reports whether a member waits for a command of the operator, which it names in why.
-// Otherwise it waits for the other founders.
+// Otherwise it waits for the other initial members.
 func namesCommand(why string) bool { return strings.Contains(why, "Run: metactl ") }
 
-// NotPromoted is about a non-voter that is ready. It is a notice, because a cluster may keep
+// NotPromoted describes a non-voter that is ready. It is a notice, because a cluster may keep
 // non-voters.
 func NotPromoted(id string) Problem {
 	return Problem{
@@ -123,9 +123,9 @@ func NotPromoted(id string) Problem {
 	}
 }
 
-// MemberDeaf is about a member that answers, but knows no metasrv leader although there is one. The
-// leader may dial the member at a wrong address.
-func MemberDeaf(id, endpoint, raftAddr, leader string) Problem {
+// MemberWithoutLeader describes a member that responds, but knows no metasrv leader although there
+// is one. The leader may dial the member at a wrong address.
+func MemberWithoutLeader(id, endpoint, raftAddr, leader string) Problem {
 	return Problem{
 		fmt.Sprintf("%s at %s doesn't hear the metasrv leader %s", id, endpoint, leader),
 		fmt.Sprintf("If that lasts, look at the network between them, or tell the cluster the address of %s: metactl member update %s --raft-addr %s",
@@ -133,21 +133,21 @@ func MemberDeaf(id, endpoint, raftAddr, leader string) Problem {
 	}
 }
 
-// MemberClaimed is about a member that another cluster lists as its own. claim is the member's
+// MemberClaimed describes a member that another cluster lists as its own. claim is the member's
 // report, which says what to do.
 func MemberClaimed(claim string) Problem {
 	return Problem{claim, "To stop a member, run on its machine: " + stopMember}
 }
 
-// ClustersMixed is about two endpoints that belong to different clusters.
+// ClustersMixed describes two endpoints that belong to different clusters.
 func ClustersMixed(one string, cluster uint64, other string, otherCluster uint64) Problem {
 	return Problem{
 		fmt.Sprintf("%s belongs to cluster %d, but %s belongs to cluster %d", one, cluster, other, otherCluster),
-		fmt.Sprintf("Name the endpoints of one cluster. For the first: %s. For the second: %s", askAt(one), askAt(other)),
+		fmt.Sprintf("Name the endpoints of one cluster. For the first: %s. For the second: %s", statusCommand(one), statusCommand(other)),
 	}
 }
 
-// Incarnation is the incarnation of a cluster that answers at an endpoint.
+// Incarnation is the incarnation of a cluster that responds at an endpoint.
 type Incarnation struct {
 	Endpoint string
 	ID       uint64
@@ -155,36 +155,36 @@ type Incarnation struct {
 	Generation uint64
 }
 
-// IncarnationsMixed is about two endpoints that belong to different incarnations of a cluster.
+// IncarnationsMixed describes two endpoints that belong to different incarnations of a cluster.
 func IncarnationsMixed(cluster uint64, one, other Incarnation) Problem {
-	wrong := fmt.Sprintf("%s and %s belong to different incarnations of cluster %d (%016x and %016x), before and after a restore or a recovery",
+	description := fmt.Sprintf("%s and %s belong to different incarnations of cluster %d (%016x and %016x), before and after a restore or a recovery",
 		one.Endpoint, other.Endpoint, cluster, one.ID, other.ID)
 	if one.Generation == other.Generation { // two restores of one backup
-		return Problem{wrong, fmt.Sprintf("Name the endpoints of one incarnation. For the first: %s. For the second: %s",
-			askAt(one.Endpoint), askAt(other.Endpoint))}
+		return Problem{description, fmt.Sprintf("Name the endpoints of one incarnation. For the first: %s. For the second: %s",
+			statusCommand(one.Endpoint), statusCommand(other.Endpoint))}
 	}
 	later := one
 	if other.Generation > one.Generation {
 		later = other
 	}
-	return Problem{wrong, "Name only endpoints of the later incarnation: " + askAt(later.Endpoint)}
+	return Problem{description, "Name only endpoints of the later incarnation: " + statusCommand(later.Endpoint)}
 }
 
-// NoLeader is about a cluster without a metasrv leader.
+// NoLeader describes a cluster without a metasrv leader.
 func NoLeader() Problem {
 	return Problem{
 		"the cluster has no metasrv leader: writes and heartbeats fail until a majority of the members is up and connected",
-		"Start those that don't answer, each on its machine: " + startMember + ". If their disks are lost: metasrv recover",
+		"Start those that don't respond, each on its machine: " + startMember + ". If their disks are lost: metasrv recover",
 	}
 }
 
-// LeaderUnreached is about a metasrv leader that exists, but has not answered the caller.
-func LeaderUnreached(wrong string) Problem {
-	return Problem{wrong, "Look at the network between this machine and the leader. If the leader is slow: metactl status --timeout 30s"}
+// LeaderUnreached describes a metasrv leader that exists, but has not responded to the caller.
+func LeaderUnreached(description string) Problem {
+	return Problem{description, "Look at the network between this machine and the leader. If the leader is slow: metactl status --timeout 30s"}
 }
 
-// Waiting is about a member that waits before it can found or join its cluster, while no metasrv
-// leader is known. why says what it waits for.
+// Waiting describes a member that waits before it can bootstrap or join its cluster, while no
+// metasrv leader is known. why says what it waits for.
 func Waiting(id, why string) Problem {
 	if namesCommand(why) { // the cluster that is to add it may well have a metasrv leader
 		return MemberWaits(id, why)
@@ -196,17 +196,17 @@ func Waiting(id, why string) Problem {
 	}
 }
 
-// TakingOver is about a new metasrv leader that doesn't serve yet.
+// TakingOver describes a new metasrv leader that doesn't serve yet.
 func TakingOver(id string) Problem {
 	return Problem{id + " is taking over as metasrv leader", "That takes some seconds. Wait for it: " + awaitElection}
 }
 
-// Starting is about a member that can't judge, because its data is not open.
+// Starting describes a member that can't evaluate the health, because its data folder is not open.
 func Starting() Problem {
 	return Problem{"the member is starting or stopping", "Ask another member, or wait: " + awaitCatchUp}
 }
 
-// MembersUnread is about a caller that knows the metasrv leader, but not the other members.
+// MembersUnread describes a caller that knows the metasrv leader, but not the other members.
 func MembersUnread() Problem {
 	return Problem{
 		"the list of the members could not be read, so only the endpoints were asked",
@@ -214,12 +214,12 @@ func MembersUnread() Problem {
 	}
 }
 
-// TotalsUnread is about figures that the metasrv leader could not give.
+// TotalsUnread describes stats that the metasrv leader could not return.
 func TotalsUnread(err error) Problem {
 	return Problem{"the totals of the cluster could not be read: " + err.Error(), "Give it more time: metactl status --timeout 30s"}
 }
 
-// StatesDiffer is about members with different states, of which no majority agrees. cause names
+// StatesDiffer describes members with different states, of which no majority agrees. cause names
 // them.
 func StatesDiffer(cause string) Problem {
 	return Problem{
@@ -229,14 +229,14 @@ func StatesDiffer(cause string) Problem {
 	}
 }
 
-// DiskFull is about a member, or a majority, whose disk has no space. full names the members, and
+// DiskFull describes a member, or a majority, whose disk has no space. full names the members, and
 // the folder if it is known.
 func DiskFull(full string) Problem {
 	return Problem{full, fmt.Sprintf("If no space can be made, move the data folder to a larger disk, on the member's machine: "+
 		"%s && mv DATA-DIR NEW-DIR. Then change data-dir in its configuration, and start it: %s", stopMember, startMember)}
 }
 
-// Quarantined is about a state that was restored or recovered.
+// Quarantined describes a state that was restored or recovered.
 func Quarantined(cluster uint64) Problem {
 	return Problem{
 		"the state was restored or recovered, and nobody has confirmed it, so no replica is dropped",
@@ -244,7 +244,7 @@ func Quarantined(cluster uint64) Problem {
 	}
 }
 
-// TablesOrphaned is about tables from after a backup that could not be adopted.
+// TablesOrphaned describes tables from after a backup that could not be adopted.
 func TablesOrphaned(cluster, n uint64) Problem {
 	return Problem{
 		fmt.Sprintf("datanodes keep the replicas of %s that the restored state lacks", plural(n, "table")),
@@ -252,7 +252,7 @@ func TablesOrphaned(cluster, n uint64) Problem {
 	}
 }
 
-// TablesRenamed is about tables that have come back after a restore, when their names were taken.
+// TablesRenamed describes tables that have come back after a restore, when their names were taken.
 func TablesRenamed(names []string) Problem {
 	return Problem{
 		fmt.Sprintf("%s came back under another name after the restore, such as %s", plural(uint64(len(names)), "table"), names[0]),
@@ -260,38 +260,37 @@ func TablesRenamed(names []string) Problem {
 	}
 }
 
-// FailoverPaused is about a reason not to give regions of failed datanodes to others. The reason
-// says how to end it.
+// FailoverPaused describes a pause of failover. The reason says how to end it.
 func FailoverPaused(reason string) Problem {
-	return Problem{help: "regions of failed datanodes are not given to other datanodes: " + reason}
+	return Problem{fix: "regions of failed datanodes are not given to other datanodes: " + reason}
 }
 
-// LeaseWait is about regions that wait for the last lease of a datanode. wait names the datanode
+// LeaseWait describes regions that wait for the last lease of a datanode. wait names the datanode
 // and the time.
 func LeaseWait(wait string) Problem {
 	return Problem{wait, "Start that datanode again, and it serves them at once. Otherwise wait: " + awaitLease}
 }
 
-// GroupUnwell is about a group that can't be written, or that has nodes out of sync.
-func GroupUnwell(wrong string) Problem {
-	return Problem{wrong, "Start its nodes, and look at their logs. Who writes, and who is in sync: metactl group list. Then wait for them: " + awaitCatchUp}
+// GroupUnhealthy describes a group that can't be written, or that has nodes out of sync.
+func GroupUnhealthy(description string) Problem {
+	return Problem{description, "Start its nodes, and look at their logs. Who writes, and who is in sync: metactl group list. Then wait for them: " + awaitCatchUp}
 }
 
-// BackupOld is about scheduled backups that fail. last is the time of the last good one, or zero if
-// none is known.
+// BackupOld describes scheduled backups that fail. last is the time of the last good one, or zero
+// if none is known.
 func BackupOld(store string, last time.Time) Problem {
-	wrong := "no good backup is known in " + store
+	description := "no good backup is known in " + store
 	if !last.IsZero() {
-		wrong = fmt.Sprintf("the last good backup in %s is from %s", store, last.Format("2006-01-02 15:04:05 MST"))
+		description = fmt.Sprintf("the last good backup in %s is from %s", store, last.Format("2006-01-02 15:04:05 MST"))
 	}
 	return Problem{
-		wrong,
+		description,
 		"The log of the metasrv leader says why: look for \"no backup was saved\". What is there: metactl backup list " + store +
-			". Until that is mended, save a backup yourself: metactl snapshot save FILE",
+			". Until that is fixed, save a backup yourself: metactl snapshot save FILE",
 	}
 }
 
-// ProcedureStandsStill is about a move, a drain or a removal that makes no progress.
+// ProcedureStandsStill describes a move, a drain or a removal that makes no progress.
 func ProcedureStandsStill(id uint64, still time.Duration) Problem {
 	return Problem{
 		fmt.Sprintf("procedure %d has made no progress for %s", id, still.Round(time.Minute)),
@@ -299,24 +298,24 @@ func ProcedureStandsStill(id uint64, still time.Duration) Problem {
 	}
 }
 
-// CertificateEnds is about the certificate that a member uses for some of its ports.
+// CertificateEnds describes the certificate that a member uses for some of its ports.
 func CertificateEnds(member string, ports []string, end time.Time) Problem {
 	return Problem{
-		fmt.Sprintf("the certificate of member %s for its %s ends at %s", member, listOfPorts(ports), endTime(end)),
+		fmt.Sprintf("the certificate of member %s for its %s ends at %s", member, listOfPorts(ports), formatTime(end)),
 		fmt.Sprintf("Renew it, and copy the files to the member: metactl cert create-member %s --renew", member),
 	}
 }
 
-// CAEnds is about the CA that the members trust for some of their ports. The text names no member,
+// CAEnds describes the CA that the members trust for some of their ports. The text names no member,
 // so it is the same from all of them.
 func CAEnds(ports []string, end time.Time) Problem {
 	return Problem{
-		fmt.Sprintf("the CA for the %s of the members ends at %s", listOfPorts(ports), endTime(end)),
+		fmt.Sprintf("the CA for the %s of the members ends at %s", listOfPorts(ports), formatTime(end)),
 		"Create a new CA, and have all members trust both before you change to it: metactl cert create-ca --dir new",
 	}
 }
 
-func endTime(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05 MST") }
+func formatTime(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05 MST") }
 
 // listOfPorts returns "peer port", or "client and peer ports".
 func listOfPorts(ports []string) string {

@@ -2,7 +2,7 @@ package health
 
 import "cmp"
 
-// Refusal is why an endpoint that answers gives the caller no status.
+// Refusal is why an endpoint that responds gives the caller no status.
 type Refusal int
 
 const (
@@ -23,34 +23,34 @@ const (
 	OtherHosts
 	// MemberLacksAuth means that the member runs without --auth, which the cluster requires.
 	MemberLacksAuth
-	// NotAMember means that another program answers at the endpoint.
+	// NotAMember means that another program responds at the endpoint.
 	NotAMember
 )
 
-// CallerRefused is about an endpoint that answers, but not to this caller. id is the member at the
-// endpoint, or empty if it is unknown. failure says why, and what the caller lacks.
+// CallerRefused describes an endpoint that is reachable, but refuses this caller. id is the member
+// at the endpoint, or empty if it is unknown. failure says why, and what the caller lacks.
 func CallerRefused(id, failure string, why Refusal) Problem {
 	renew := "metactl cert create-member " + cmp.Or(id, "ID") + " --renew"
-	help := ""
+	fix := ""
 	switch why {
 	case NeedsCertificate:
-		help = "Ask with a certificate that it accepts: metactl status --cacert FILE --cert FILE --key FILE"
+		fix = "Ask with a certificate that it accepts: metactl status --cacert FILE --cert FILE --key FILE"
 	case NeedsToken:
-		help = "Ask with a token that it accepts: metactl status --token-file FILE"
+		fix = "Ask with a token that it accepts: metactl status --token-file FILE"
 	case NeedsCA:
-		help = "Ask with the CA of its certificate: metactl status --cacert FILE"
+		fix = "Ask with the CA of its certificate: metactl status --cacert FILE"
 	case NeedsPlaintext:
-		help = "Ask in plaintext: metactl status --cacert= --cert= --key="
+		fix = "Ask in plaintext: metactl status --cacert= --cert= --key="
 	case CallerExpired:
-		help = "To renew it: metactl cert create-client NAME --renew"
+		fix = "To renew it: metactl cert create-client NAME --renew"
 	case MemberExpired:
-		help = "To renew it: " + renew + ". Then copy the files to the member"
+		fix = "To renew it: " + renew + ". Then copy the files to the member"
 	case OtherHosts:
-		help = "Name all hosts of the member: " + renew + " --host HOSTS. Then copy the files to the member"
+		fix = "Name all hosts of the member: " + renew + " --host HOSTS. Then copy the files to the member"
 	case MemberLacksAuth:
-		help = "Add --auth to its settings, and restart it on its machine: " + restartMember
+		fix = "Add --auth to its settings, and restart it on its machine: " + restartMember
 	case NotAMember:
-		help = "Name the gRPC address of a member: " + askAt("HOST:PORT")
+		fix = "Name the gRPC address of a member: " + statusCommand("HOST:PORT")
 	}
-	return Problem{failure, help}
+	return Problem{failure, fix}
 }

@@ -7,51 +7,51 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// RegionsLost is about regions of which no datanode reports all rows.
+// RegionsLost describes regions of which no datanode reports all rows.
 func RegionsLost(n uint64, r *metasrvpb.RegionRemedy) Problem {
 	if r.GetStep() == metasrvpb.RegionStep_REGION_STEP_MEND_DISK { // a full disk still has the rows
 		p := RegionsUnserved(n, r)
-		p.help += ". Only if the rows are gone there, restore the tables from a backup of the database"
+		p.fix += ". Only if the rows are gone there, restore the tables from a backup of the database"
 		return p
 	}
-	help := remedy(r, n)
+	fix := remedy(r, n)
 	if r.GetStep() == metasrvpb.RegionStep_REGION_STEP_RETURN_STORAGE {
-		help += ". If that disk is lost for good, restore the tables from a backup of the database, or drop them"
+		fix += ". If that disk is lost for good, restore the tables from a backup of the database, or drop them"
 	}
-	return Problem{fmt.Sprintf("%s %s lost, because no datanode has all rows", plural(n, "region"), is(n)), help}
+	return Problem{fmt.Sprintf("%s %s lost, because no datanode has all rows", plural(n, "region"), isOrAre(n)), fix}
 }
 
-// RegionsUnserved is about regions that can't be written until something is done for them.
+// RegionsUnserved describes regions that can't be written until something is done for them.
 func RegionsUnserved(n uint64, r *metasrvpb.RegionRemedy) Problem {
-	help := remedy(r, n)
+	fix := remedy(r, n)
 	if r.GetStep() == metasrvpb.RegionStep_REGION_STEP_MEND_DISK {
-		help = keepDisk(r, n)
+		fix = keepDiskAdvice(r, n)
 	}
-	return Problem{plural(n, "region") + " can't be written", help}
+	return Problem{plural(n, "region") + " can't be written", fix}
 }
 
-// keepDisk returns the advice for a disk that may have the only complete replica of a region.
-func keepDisk(r *metasrvpb.RegionRemedy, regions uint64) string {
+// keepDiskAdvice returns the advice for a disk that may have the only complete replica of a region.
+func keepDiskAdvice(r *metasrvpb.RegionRemedy, regions uint64) string {
 	return withOthers(fmt.Sprintf("Look at the log of node %d, and free or repair its disk. Keep its data, which may be the only complete copy. %s",
 		r.GetNodeId(), awaitRegions), r, regions)
 }
 
-// RegionsShort is about regions with too few replicas that could take over. needed says that an
-// unserved or lost region may wait for the remedy's node. That node must keep its disk, and its
-// drain would be refused or never end.
-func RegionsShort(n uint64, r *metasrvpb.RegionRemedy, needed bool) Problem {
-	help := remedy(r, n)
+// RegionsUnderReplicated describes regions with too few replicas that could take over. needed is
+// true if an unserved or lost region may wait for the remedy's node. That node must keep its disk,
+// and its drain would be refused or never end.
+func RegionsUnderReplicated(n uint64, r *metasrvpb.RegionRemedy, needed bool) Problem {
+	fix := remedy(r, n)
 	if r.GetStep() == metasrvpb.RegionStep_REGION_STEP_MEND_DISK && needed {
-		help = keepDisk(r, n)
+		fix = keepDiskAdvice(r, n)
 	}
 	if r.GetStep() == metasrvpb.RegionStep_REGION_STEP_START_NODE && !needed {
-		help += fmt.Sprintf(". If node %d stays down, rebuild its replicas elsewhere: metactl node drain %d", r.GetNodeId(), r.GetNodeId())
+		fix += fmt.Sprintf(". If node %d stays down, rebuild its replicas elsewhere: metactl node drain %d", r.GetNodeId(), r.GetNodeId())
 	}
-	return Problem{fmt.Sprintf("%s %s short of complete replicas", plural(n, "region"), is(n)), help}
+	return Problem{fmt.Sprintf("%s %s short of complete replicas", plural(n, "region"), isOrAre(n)), fix}
 }
 
-// ofRegions returns the problems of regions.
-func ofRegions(s *metasrvpb.StatsResponse) (problems []Problem) {
+// regionProblems returns the problems of regions.
+func regionProblems(s *metasrvpb.StatsResponse) (problems []Problem) {
 	lost, unserved, short := s.GetLostRegions(), s.GetUnservedRegions()-s.GetLostRegions(), s.GetShortRegions()
 	if lost > 0 {
 		problems = append(problems, RegionsLost(lost, s.GetLostRemedy()))
@@ -62,7 +62,7 @@ func ofRegions(s *metasrvpb.StatsResponse) (problems []Problem) {
 	if short > 0 {
 		node := s.GetShortRemedy().GetNodeId()
 		needed := mayNeed(node, unserved, s.GetUnservedRemedy()) || mayNeed(node, lost, s.GetLostRemedy())
-		problems = append(problems, RegionsShort(short, s.GetShortRemedy(), needed))
+		problems = append(problems, RegionsUnderReplicated(short, s.GetShortRemedy(), needed))
 	}
 	return problems
 }
@@ -73,7 +73,7 @@ func mayNeed(node, regions uint64, r *metasrvpb.RegionRemedy) bool {
 	return regions > 0 && (r.GetNodeId() == node || r.GetRegions() < regions)
 }
 
-// remedy says what helps most of a number of regions.
+// remedy returns the advice for a number of regions. r is the step that fixes most of them.
 func remedy(r *metasrvpb.RegionRemedy, regions uint64) string {
 	return withOthers(stepText(r), r, regions)
 }
@@ -90,10 +90,10 @@ func withOthers(text string, r *metasrvpb.RegionRemedy, regions uint64) string {
 	return text
 }
 
-// awaitRegions follows a step for which there is no command. metasrv doesn't run the datanodes.
+// awaitRegions is appended to steps on datanodes, for which metactl has no command.
 const awaitRegions = "Then wait for the regions: " + awaitCatchUp
 
-// stepText returns a step for people, or "" if it is not known.
+// stepText returns a step as advice for operators, or "" if it is not known.
 func stepText(r *metasrvpb.RegionRemedy) string {
 	node, region := r.GetNodeId(), metasrv.RegionID(r.GetRegionId())
 	switch r.GetStep() {
@@ -107,7 +107,7 @@ func stepText(r *metasrvpb.RegionRemedy) string {
 	case metasrvpb.RegionStep_REGION_STEP_MEND_DISK:
 		return fmt.Sprintf("Look at the log of node %d, and free or replace its disk. To move its replicas away: metactl node drain %d", node, node)
 	case metasrvpb.RegionStep_REGION_STEP_ADD_REPLICA:
-		return fmt.Sprintf("metasrv adds replicas by itself after some time. If no other datanode has room, start one more. To add a replica now: metactl region add-replica %s", region)
+		return fmt.Sprintf("metasrv adds replicas by itself after some time. If no other datanode has free capacity, start one more. To add a replica now: metactl region add-replica %s", region)
 	case metasrvpb.RegionStep_REGION_STEP_MOVE_REPLICA:
 		return fmt.Sprintf("Wait until node %d has caught up. If that lasts, move the replica: metactl region migrate %s --from %d", node, region, node)
 	case metasrvpb.RegionStep_REGION_STEP_RESTORE_TABLE:

@@ -29,7 +29,8 @@ const (
 	KindAuthMissing    = "auth_missing"
 )
 
-// Of returns the problem as a member reports it. member is empty for a problem of the cluster.
+// Of converts the problem to the message in a member's status. member is empty for a problem of the
+// cluster.
 func (p Problem) Of(kind, member string) *metasrvpb.Problem {
 	return &metasrvpb.Problem{Kind: kind, Member: member, Text: p.String()}
 }
@@ -41,7 +42,7 @@ func (c *Cluster) Reported() (problems []*metasrvpb.Problem) {
 		all = append(all, m.Status.GetProblems()...)
 	}
 	for _, p := range all {
-		if !has(problems, p.GetKind(), p.GetMember()) {
+		if !hasProblem(problems, p.GetKind(), p.GetMember()) {
 			problems = append(problems, p)
 		}
 	}
@@ -51,48 +52,48 @@ func (c *Cluster) Reported() (problems []*metasrvpb.Problem) {
 // KeepsEntries reports whether the problems say that a member refuses the metasrv leader, to keep
 // committed entries. Such a member looks silent, but the usual advice would destroy the entries.
 func KeepsEntries(problems []*metasrvpb.Problem, member string) bool {
-	return has(problems, KindLostEntries, member)
+	return hasProblem(problems, KindLostEntries, member)
 }
 
-// Explains reports whether the problems say why a member seems to be silent or deaf. The usual
-// advice would be wrong then.
+// Explains reports whether the problems say why a member seems to be silent, or knows no leader.
+// The usual advice would be wrong then.
 func Explains(problems []*metasrvpb.Problem, member string) bool {
-	return KeepsEntries(problems, member) || has(problems, KindWrongAddress, member) || has(problems, KindSlowDisk, member) ||
-		has(problems, KindPeerTLS, member)
+	return KeepsEntries(problems, member) || hasProblem(problems, KindWrongAddress, member) || hasProblem(problems, KindSlowDisk, member) ||
+		hasProblem(problems, KindPeerTLS, member)
 }
 
 // IsAuthMissing reports whether the problems say that a member lacks a required --auth.
 func IsAuthMissing(problems []*metasrvpb.Problem, member string) bool {
-	return has(problems, KindAuthMissing, member)
+	return hasProblem(problems, KindAuthMissing, member)
 }
 
-func has(problems []*metasrvpb.Problem, kind, member string) bool {
+func hasProblem(problems []*metasrvpb.Problem, kind, member string) bool {
 	return slices.ContainsFunc(problems, func(p *metasrvpb.Problem) bool { return p.GetKind() == kind && p.GetMember() == member })
 }
 
-// EntriesLost is about a member with committed entries that the metasrv leader lacks.
+// EntriesLost describes a member with committed entries that the metasrv leader lacks.
 func EntriesLost(id string, conflict error) Problem {
-	return Problem{conflict.Error(), fmt.Sprintf("Keep all data folders, and save the present state: metactl snapshot save FILE. Then choose. "+
+	return Problem{conflict.Error(), fmt.Sprintf("Keep all data folders, and save the current state: metactl snapshot save FILE. Then choose. "+
 		"To go on with the writes of %s, and lose the later ones, stop all members, and run on its machine: metasrv recover. "+
 		"To give up the writes of %s, replace it: metactl member remove %s", id, id, id)}
 }
 
-// MemberCopied is about two processes that run on copies of one data folder. how says where they
+// MemberCopied describes two processes that run on copies of one data folder. how says where they
 // run.
 func MemberCopied(id, how string) Problem {
 	return Problem{
 		fmt.Sprintf("member %s runs %s. The two processes have copies of one data folder, and accept different writes", id, how),
-		"Save the state of each: metactl snapshot save FILE --endpoints HOST:PORT. Then stop the one that the nodes should not use, on its machine: " + endMember,
+		"Save the state of each: metactl snapshot save FILE --endpoints HOST:PORT. Then stop the one that the nodes should not use, on its machine: " + disableMember,
 	}
 }
 
-// NodesMissMember is about a member whose client port some nodes don't reach, although they reach
+// NodesMissMember describes a member whose client port some nodes don't reach, although they reach
 // other members.
 func NodesMissMember(id, addr string, nodes []uint64) Problem {
 	return Problem{
 		fmt.Sprintf("%s, such as node %d, could reach other members, but not member %s at %s", plural(uint64(len(nodes)), "node"), nodes[0], id, addr),
 		fmt.Sprintf("Look at the firewalls and proxies before that address, and test it from the machine of the node: %s. "+
-			"If this stays after the repair, let the nodes try again: metactl member transfer-leader %s", askAt(addr), id),
+			"If this stays after the repair, let the nodes try again: metactl member transfer-leader %s", statusCommand(addr), id),
 	}
 }
 
@@ -101,33 +102,33 @@ func ClientsMissMember(id, addr string) Problem {
 	return Problem{
 		fmt.Sprintf("clients could reach other members, but not member %s at %s", id, addr),
 		fmt.Sprintf("Look at the firewalls and proxies before that address, and test it from the machine of a client: %s. "+
-			"If this stays after the repair, let the clients try again: metactl member transfer-leader %s", askAt(addr), id),
+			"If this stays after the repair, let the clients try again: metactl member transfer-leader %s", statusCommand(addr), id),
 	}
 }
 
-// ClientPortHangs is about a member that takes part in raft, but doesn't answer the caller. failure
-// says how.
+// ClientPortHangs describes a member that takes part in raft, but doesn't respond to the caller.
+// failure says how.
 func ClientPortHangs(id, failure string, leads bool) Problem {
-	help := "Look at the firewalls and proxies before that address. Then check it: " + awaitElection
+	fix := "Look at the firewalls and proxies before that address. Then check it: " + awaitElection
 	if leads {
-		help = "Let another member lead: metactl member transfer-leader. " + help
+		fix = "Let another member lead: metactl member transfer-leader. " + fix
 	}
-	return Problem{fmt.Sprintf("%s, although the other members hear member %s", failure, id), help}
+	return Problem{fmt.Sprintf("%s, although the other members hear member %s", failure, id), fix}
 }
 
-// OtherAtAddress is about an address of a member, at which the member other answers. cluster is the
-// cluster of that member if it is another one, or else 0.
+// OtherAtAddress describes an address of a member, at which another member responds. cluster is the
+// id of the other member's cluster, or 0 if it is the same cluster.
 func OtherAtAddress(id, addr, other string, cluster uint64) Problem {
 	if cluster != 0 {
 		other += fmt.Sprintf(" of another cluster (%d)", cluster)
 	}
 	return Problem{
-		fmt.Sprintf("member %s answers at %s, which is the address of member %s", other, addr, id),
+		fmt.Sprintf("member %s responds at %s, which is the address of member %s", other, addr, id),
 		fmt.Sprintf("If DNS is out of date, correct it. If %s doesn't run, start it on its machine: %s. Then wait: %s", id, startMember, awaitElection),
 	}
 }
 
-// OutOfFiles is about a member that refuses clients because of the limit of open files.
+// OutOfFiles describes a member that refuses clients because of the limit of open files.
 func OutOfFiles(id string, connections, files int) Problem {
 	return Problem{
 		fmt.Sprintf("member %s refuses clients: it has the %d connections that its limit of %d open files allows", id, connections, files),
@@ -135,7 +136,7 @@ func OutOfFiles(id string, connections, files int) Problem {
 	}
 }
 
-// OutOfConnections is about a member that refuses clients because of --max-connections.
+// OutOfConnections describes a member that refuses clients because of --max-connections.
 func OutOfConnections(id string, connections int) Problem {
 	return Problem{
 		fmt.Sprintf("member %s refuses clients: it has the %d connections that max-connections allows", id, connections),
@@ -143,7 +144,7 @@ func OutOfConnections(id string, connections int) Problem {
 	}
 }
 
-// DiskSlow is about a member whose disk is much slower than those of a majority.
+// DiskSlow describes a member whose disk is much slower than those of a majority.
 func DiskSlow(id string, write time.Duration) Problem {
 	return Problem{
 		fmt.Sprintf("the disk of member %s needs %s for a write, much longer than the others. Writes get as slow if another member fails", id, write.Round(10*time.Millisecond)),
@@ -151,7 +152,7 @@ func DiskSlow(id string, write time.Duration) Problem {
 	}
 }
 
-// MembersOnLoopback is about members that all tell clients the same loopback address.
+// MembersOnLoopback describes members that all tell clients the same loopback address.
 func MembersOnLoopback(ids []string, addr string) Problem {
 	return Problem{
 		fmt.Sprintf("the members %s all tell clients the address %s, so clients can't follow redirects to them", strings.Join(ids, ", "), addr),
@@ -159,18 +160,18 @@ func MembersOnLoopback(ids []string, addr string) Problem {
 	}
 }
 
-// MembersMissing is about voters that a cluster lacks since an event, which is a restore or a
+// MembersMissing describes voters that a cluster lacks since an event, which is a restore or a
 // recovery. lost has their former ids.
 func MembersMissing(missing int, lost []string, event string) Problem {
 	n := uint64(missing)
 	return Problem{
-		fmt.Sprintf("%s %s missing since the %s, in which the cluster lost %s", plural(n, "member"), is(n), event, strings.Join(lost, ", ")),
+		fmt.Sprintf("%s %s missing since the %s, in which the cluster lost %s", plural(n, "member"), isOrAre(n), event, strings.Join(lost, ", ")),
 		"Start each new member with an empty folder, and add it: metactl member add NEW-ID --raft-addr HOST:PORT --promote. " +
 			"To go on with one member fewer: metactl member remove " + lost[len(lost)-1],
 	}
 }
 
-// PromotionDue is about a non-voter that the metasrv leader is to promote.
+// PromotionDue describes a non-voter that the metasrv leader is to promote.
 func PromotionDue(id string) Problem {
 	return Problem{
 		fmt.Sprintf("member %s doesn't vote yet, and is promoted as soon as it has caught up", id),
@@ -178,7 +179,7 @@ func PromotionDue(id string) Problem {
 	}
 }
 
-// NodesShareAddress is about running datanodes that advertise the same address.
+// NodesShareAddress describes running datanodes that advertise the same address.
 func NodesShareAddress(nodes []metasrv.NodeID, addr string) Problem {
 	return Problem{
 		fmt.Sprintf("the datanodes %d and %d both advertise %s, so requests for one of them fail", nodes[0], nodes[1], addr),
@@ -186,10 +187,10 @@ func NodesShareAddress(nodes []metasrv.NodeID, addr string) Problem {
 	}
 }
 
-// OtherAtNodeAddress is about a datanode at whose address another node answers. refusal is the
+// OtherAtNodeAddress describes a datanode at whose address another node responds. refusal is the
 // message that the node caller got there. more counts further datanodes with this problem.
 func OtherAtNodeAddress(node metasrv.NodeID, addr string, down bool, caller metasrv.NodeID, refusal string, more int) Problem {
-	text := fmt.Sprintf("another node answers at %s, the address of datanode %d. So requests for that datanode fail. Node %d was told: %s", addr, node, caller, refusal)
+	text := fmt.Sprintf("another node responds at %s, the address of datanode %d. So requests for that datanode fail. Node %d was told: %s", addr, node, caller, refusal)
 	if more > 0 {
 		text += fmt.Sprintf(". The same holds for %s", plural(uint64(more), "more datanode"))
 	}
@@ -200,8 +201,8 @@ func OtherAtNodeAddress(node metasrv.NodeID, addr string, down bool, caller meta
 		"Otherwise restart node %d with the address at which other nodes reach it. Then wait: %s", node, awaitElection)}
 }
 
-// RegionsInOneZone is about regions that would be lost with one zone. region is one of them. It has
-// a replica on the node from, and the node to is in another zone.
+// RegionsInOneZone describes regions that would be lost with one zone. region is one of them. It
+// has a replica on the node from, and the node to is in another zone.
 func RegionsInOneZone(n uint64, region metasrv.RegionID, zone string, from, to metasrv.NodeID, c Correction) Problem {
 	return Problem{
 		fmt.Sprintf("all replicas of %s are in one zone, although there are datanodes in others. For example, region %s is only in zone %s", plural(n, "region"), region, zone),
@@ -209,10 +210,10 @@ func RegionsInOneZone(n uint64, region metasrv.RegionID, zone string, from, to m
 	}
 }
 
-// ReportsImplausible is about a node that keeps sending wrong figures. example is one of the
-// figures. more counts further nodes with this problem.
+// ReportsImplausible describes a node that keeps sending wrong stats. example is one of the stats.
+// more counts further nodes with this problem.
 func ReportsImplausible(node metasrv.NodeID, example string, more int) Problem {
-	text := fmt.Sprintf("node %d keeps reporting implausible figures, such as %s", node, example)
+	text := fmt.Sprintf("node %d keeps reporting implausible stats, such as %s", node, example)
 	if more > 0 {
 		text += fmt.Sprintf(". The same holds for %s", plural(uint64(more), "more node"))
 	}
@@ -220,7 +221,7 @@ func ReportsImplausible(node metasrv.NodeID, example string, more int) Problem {
 		"If they can't be corrected, move its replicas away: metactl node drain %d", node, node)}
 }
 
-// DropsWait is about dropped tables whose replicas are on datanodes that are down. node is one of
+// DropsWait describes dropped tables whose replicas are on datanodes that are down. node is one of
 // these datanodes.
 func DropsWait(tables uint64, node metasrv.NodeID) Problem {
 	return Problem{

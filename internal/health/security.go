@@ -12,12 +12,12 @@ import (
 // LacksAuth is the error text of a member that lacks a required --auth. metactl matches it.
 const LacksAuth = "serves no client, because it runs without --auth and the cluster requires authentication"
 
-// AuthMissing is about a member that serves no client, because it lacks --auth.
+// AuthMissing describes a member that serves no client, because it lacks --auth.
 func AuthMissing(id string) Problem {
 	return CallerRefused(id, "member "+id+" "+LacksAuth, MemberLacksAuth)
 }
 
-// PeerTLSFails is about a member whose requests to another member fail because of TLS.
+// PeerTLSFails describes a member whose requests to another member fail because of TLS.
 func PeerTLSFails(from, to string, cause error) Problem {
 	says := func(part string) bool { return strings.Contains(cause.Error(), part) }
 	owner, checker := to, from // of the refused certificate
@@ -29,24 +29,24 @@ func PeerTLSFails(from, to string, cause error) Problem {
 		renew = "metactl cert create-member ID --renew"
 	}
 	const noRestart = ". Members read changed files without a restart"
-	var help string
+	var fix string
 	switch {
 	case says("is not encrypted"), says("needs TLS"):
-		help = "Give both the same --peer-… flags, and restart the changed member: " + restartMember
+		fix = "Give both the same --peer-… flags, and restart the changed member: " + restartMember
 	case says("expired"):
-		help = "Compare the clocks, or renew the certificate: " + renew + noRestart
+		fix = "Compare the clocks, or renew the certificate: " + renew + noRestart
 	case says("authority"):
-		help = fmt.Sprintf("Append its intermediates to its file, add its CA to --peer-trusted-ca-file of %s, or create it again with the CA of the cluster: %s", checker, renew) + noRestart
+		fix = fmt.Sprintf("Append its intermediates to its file, add its CA to --peer-trusted-ca-file of %s, or create it again with the CA of the cluster: %s", checker, renew) + noRestart
 	case says("may not be allowed"):
-		help = fmt.Sprintf("The log of %s has the reason. Add a name of this certificate to its peer-cert-allowed-cn or peer-cert-allowed-uri, "+
+		fix = fmt.Sprintf("The log of %s has the reason. Add a name of this certificate to its peer-cert-allowed-cn or peer-cert-allowed-uri, "+
 			"and reload its configuration file: systemctl reload metasrv", checker)
 	default:
-		help = "Create it again, for all hosts of the member: " + renew + " --host HOSTS" + noRestart
+		fix = "Create it again, for all hosts of the member: " + renew + " --host HOSTS" + noRestart
 	}
-	return Problem{fmt.Sprintf("TLS from member %s to %s fails: %v", from, to, cause), help}
+	return Problem{fmt.Sprintf("TLS from member %s to %s fails: %v", from, to, cause), fix}
 }
 
-// TLSPreventsElection is about a cluster without a metasrv leader, in which peer TLS fails.
+// TLSPreventsElection describes a cluster without a metasrv leader, in which peer TLS fails.
 func TLSPreventsElection() Problem {
 	return Problem{
 		"the cluster has no metasrv leader, and TLS between its members fails",
@@ -64,24 +64,24 @@ func OnlyTLSFails(s *metasrvpb.StatusResponse) bool {
 	return hasTLSProblem(s.GetProblems()) && !strings.Contains(s.GetWaitsFor(), "does not answer")
 }
 
-// NodesMayBeRefused is about connections that fail because of certificates while nodes are silent.
+// NodesMayBeRefused describes connections that fail because of certificates while nodes are silent.
 func NodesMayBeRefused(member, refusal string) Problem {
 	return Problem{
 		fmt.Sprintf("nodes are silent, and TLS connections to member %s fail, such as one %s", member, refusal),
-		"If a silent node runs, give it the present CA and a new certificate: metactl cert create-client NAME --renew",
+		"If a silent node runs, give it the current CA and a new certificate: metactl cert create-client NAME --renew",
 	}
 }
 
-// TokensRestored is about tokens of a restored state that no admin has confirmed.
+// TokensRestored describes tokens of a restored state that no admin has confirmed.
 func TokensRestored(callers []string) Problem {
 	n := uint64(len(callers))
 	return Problem{
-		fmt.Sprintf("%s of the restored state %s valid, even if revoked after the backup: %s", plural(n, "token"), is(n), firstNames(callers)),
+		fmt.Sprintf("%s of the restored state %s valid, even if revoked after the backup: %s", plural(n, "token"), isOrAre(n), firstNames(callers)),
 		"As an admin, look at them: metactl token list. Revoke again what was revoked: metactl token revoke NAME. Then confirm the others: metactl token confirm",
 	}
 }
 
-// firstNames returns the beginning of a list for people.
+// firstNames joins the first five names, for a message.
 func firstNames(names []string) string {
 	const shown = 5
 	if len(names) > shown {
@@ -115,11 +115,11 @@ type Expiry struct {
 	Others []string
 }
 
-// CredentialExpires is about credentials of callers that expire soon, or have expired.
+// CredentialExpires describes credentials of callers that expire soon, or have expired.
 func CredentialExpires(e Expiry, now time.Time) Problem {
-	when, expired := " expires at "+endTime(e.At), e.At.Before(now)
+	when, expired := " expires at "+formatTime(e.At), e.At.Before(now)
 	if expired {
-		when = " has expired at " + endTime(e.At)
+		when = " has expired at " + formatTime(e.At)
 	}
 	if len(e.Others) > 0 {
 		when += ", followed by " + firstNames(e.Others)
@@ -136,12 +136,12 @@ func CredentialExpires(e Expiry, now time.Time) Problem {
 			fmt.Sprintf("Renew it, and copy the files to the caller: metactl cert create-client %s --renew. If this stays afterwards, restart the caller", e.Name),
 		}
 	}
-	help := "Write a new token to the caller's token file: metactl token create --name NEW-NAME --ttl " + e.TTL.String() + " --role " + e.Role
+	fix := "Write a new token to the caller's token file: metactl token create --name NEW-NAME --ttl " + e.TTL.String() + " --role " + e.Role
 	if e.Node != 0 {
-		help += fmt.Sprintf(" --node %d", e.Node)
+		fix += fmt.Sprintf(" --node %d", e.Node)
 	}
 	if !expired {
-		help += fmt.Sprintf(" --replaces %s. Then: metactl token revoke %s", e.Name, e.Name)
+		fix += fmt.Sprintf(" --replaces %s. Then: metactl token revoke %s", e.Name, e.Name)
 	}
-	return Problem{fmt.Sprintf("the token %q, which a caller has used in the last minutes,%s", e.Name, when), help}
+	return Problem{fmt.Sprintf("the token %q, which a caller has used in the last minutes,%s", e.Name, when), fix}
 }

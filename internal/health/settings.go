@@ -13,7 +13,7 @@ import (
 type Setting struct {
 	// Flag is the name of the flag of metasrv server.
 	Flag string
-	// Value returns the setting of a member for people.
+	// Value returns the setting of a member as text.
 	Value func(*metasrvpb.SecuritySettings) string
 }
 
@@ -77,10 +77,10 @@ func (all MemberSettings) Notices() (notices []string) {
 	return notices
 }
 
-// SettingsDiffer is about members with different security settings.
+// SettingsDiffer describes members with different security settings.
 func SettingsDiffer(all MemberSettings) Problem {
 	var differences []string
-	help := "Give all members the same files and flags. After a change of its flags, restart a member: " + restartMember
+	fix := "Give all members the same files and flags. After a change of its flags, restart a member: " + restartMember
 	for _, s := range all.Differences() {
 		var values []string
 		ids := all.byValue(s)
@@ -89,13 +89,13 @@ func SettingsDiffer(all MemberSettings) Problem {
 		}
 		differences = append(differences, "--"+s.Flag+" is "+strings.Join(values, " but "))
 		if s.Flag == "auth" && !all[ids["on"][0]].GetAuthRequired() {
-			help += ". A member without --auth opens the whole cluster. To keep it from serving clients: metactl auth require"
+			fix += ". A member without --auth opens the whole cluster. To keep it from serving clients: metactl auth require"
 		}
 	}
-	return Problem{"the security settings of the members differ: " + strings.Join(differences, "; "), help}
+	return Problem{"the security settings of the members differ: " + strings.Join(differences, "; "), fix}
 }
 
-// AnyCertificateIsMember is about members that can't tell other members from the other owners of a
+// AnyCertificateIsMember describes members that can't tell other members from the other owners of a
 // certificate of their CA.
 func AnyCertificateIsMember(ids []string) Problem {
 	return Problem{

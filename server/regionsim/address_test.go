@@ -13,33 +13,34 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// refusedAt returns the error of a request for a node whose address a datanode of another cluster
-// has. c.mu is held.
+// refusedAt returns the error that a request gets if the node's address leads to a datanode of
+// another cluster. c.mu is held.
 func (p *process) refusedAt(to *datanode) error {
 	stranger := client.Addressee{Cluster: func() uint64 { return 99 }, Node: 7}
 	err := stranger.Check(1, metasrv.NodeID(to.id))
-	if !p.n.released {
+	if !p.n.oldRelease {
 		p.library.ReportWrongNode(metasrv.NodeID(to.id), to.addr(), err)
-		if p.n.isHeard() && to.reported.IsZero() {
+		if p.n.reachesMetasrv() && to.reported.IsZero() {
 			to.reported = time.Now()
 		}
 	}
 	return errUnreachable
 }
 
-// takeAddress lets the address of the node lead to a datanode of another cluster, or ends that.
+// takeAddress lets the address of the node lead to a datanode of another cluster, or restores the
+// address.
 func (n *datanode) takeAddress(taken bool) {
 	n.c.mu.Lock()
 	defer n.c.mu.Unlock()
-	n.taken, n.reported = taken, time.Time{}
+	n.addressTaken, n.reported = taken, time.Time{}
 	n.c.event("a datanode of another cluster has the address of node %d: %t", n.id, taken)
 }
 
 // takenAddress gives the address of a running or a dead datanode to a datanode of another cluster.
 // If a node is refused there, the health status must name the address.
 func (f *fault) takenAddress() {
-	f.pause(together) // processes that have just started register
-	n := f.some(func(n *datanode) bool { return running(n) && !n.deaf })
+	f.pause(simultaneousWindow) // processes that have just started register
+	n := f.randomNode(func(n *datanode) bool { return running(n) && !n.partitioned })
 	if n == nil {
 		return
 	}
@@ -49,15 +50,15 @@ func (f *fault) takenAddress() {
 	}
 	n.takeAddress(true)
 	defer n.takeAddress(false)
-	if !f.pause(2 * together) {
+	if !f.pause(2 * simultaneousWindow) {
 		return
 	}
-	verdict, _, ok := f.health()
+	healthStatus, _, ok := f.health()
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	named := slices.ContainsFunc(verdict.Problems, func(p string) bool { return strings.Contains(p, "another node answers at "+n.addr()) })
-	if ok && !named && !n.removed && !n.reported.IsZero() && time.Since(n.reported) > together {
-		f.problem("the address of node %d was reported %s ago, but the problems are %q", n.id, time.Since(n.reported), verdict.Problems)
+	named := slices.ContainsFunc(healthStatus.Problems, func(p string) bool { return strings.Contains(p, "another node responds at "+n.addr()) })
+	if ok && !named && !n.removed && !n.reported.IsZero() && time.Since(n.reported) > simultaneousWindow {
+		f.problem("the address of node %d was reported %s ago, but the problems are %q", n.id, time.Since(n.reported), healthStatus.Problems)
 	}
 }
 
@@ -65,7 +66,7 @@ const wrongNodeAddress = `metasrv_cluster_problem{kind="wrong_node_address",memb
 
 // The problem ends as soon as the datanode is back at another address.
 func TestOtherDatanodeAtTheAddressOfADeadOneIsNamed(t *testing.T) {
-	play(t, 2, noRepairs, func(t *testing.T, c *scenario) {
+	runScenario(t, 2, noRepairs, func(t *testing.T, c *scenario) {
 		_, followers, _ := c.roles(c.table("t", 1, 2)[0])
 		dead := followers[0]
 		dead.kill()
@@ -73,35 +74,35 @@ func TestOtherDatanodeAtTheAddressOfADeadOneIsNamed(t *testing.T) {
 		c.metricsHave(wrongNodeAddress)
 		c.changeLeader()
 		c.metricsHave(wrongNodeAddress)
-		if v := c.verdict(); !contains(v.Problems[0], dead.addr(), "node 7 of cluster 99", fmt.Sprintf("metactl node remove %d --force", dead.id)) {
+		if v := c.healthStatus(); !contains(v.Problems[0], dead.addr(), "node 7 of cluster 99", fmt.Sprintf("metactl node remove %d --force", dead.id)) {
 			t.Errorf("%+v", v)
 		}
-		dead.change(func() { dead.port, dead.taken = 2, false })
+		dead.change(func() { dead.port, dead.addressTaken = 2, false })
 		dead.start()
-		c.within(10*time.Second, "the cluster is healthy", func() bool { return c.verdict().State == health.Healthy })
+		c.within(10*time.Second, "the cluster is healthy", func() bool { return c.healthStatus().State == health.Healthy })
 	})
 }
 
 // With stale DNS, the datanode sends heartbeats as usual. If its regions have no other replicas,
 // only a frontend's report shows the problem.
 func TestOtherDatanodeAtTheAddressOfALiveOneIsNamed(t *testing.T) {
-	play(t, 2, noRepairs, func(t *testing.T, c *scenario) {
+	runScenario(t, 2, noRepairs, func(t *testing.T, c *scenario) {
 		caller, live := c.node(1), c.node(2)
 		report := func() { caller.change(func() { _ = caller.process.refusedAt(live) }) }
-		time.Sleep(together)
+		time.Sleep(simultaneousWindow)
 		report()
 		c.metricsHave(wrongNodeAddress, `metasrv_cluster_health{state="degraded"} 1`)
-		if v := c.verdict(); len(v.Problems) != 1 || !contains(v.Problems[0], "datanode 2", "Node 1 was told", "DNS") {
+		if v := c.healthStatus(); len(v.Problems) != 1 || !contains(v.Problems[0], "datanode 2", "Node 1 was told", "DNS") {
 			t.Errorf("%+v", v)
 		}
-		c.within(35*time.Second, "the cluster is healthy", func() bool { return c.verdict().State == health.Healthy })
+		c.within(35*time.Second, "the cluster is healthy", func() bool { return c.healthStatus().State == health.Healthy })
 
 		// A refusal from before a restart says nothing about the new process.
 		live.kill()
 		report()
 		live.start()
-		if time.Sleep(together); c.verdict().State != health.Healthy {
-			t.Errorf("after a restart: %+v", c.verdict())
+		if time.Sleep(simultaneousWindow); c.healthStatus().State != health.Healthy {
+			t.Errorf("after a restart: %+v", c.healthStatus())
 		}
 	})
 }
@@ -111,19 +112,19 @@ func TestRuleIsFollowedAfterAddressesWereSwapped(t *testing.T) {
 	if testing.Short() {
 		t.Skip("skipped with -short: it simulates more than 10 minutes")
 	}
-	play(t, 0, defaults, func(_ *testing.T, c *scenario) {
-		first, a := c.join(metered), c.join(metered)
+	runScenario(t, 0, defaults, func(_ *testing.T, c *scenario) {
+		first, a := c.join(withLoadReports), c.join(withLoadReports)
 		region := c.table("t", 1, 2)[0]
-		b := c.join(metered)
+		b := c.join(withLoadReports)
 		a.kill()
 		b.kill()
 		a.change(func() { a.name, b.name = b.name, a.name })
 		a.start()
 		b.start()
 		rule := &metasrvpb.PlacementRule{Name: "r", Require: map[string]string{"side": "1"}}
-		must(c.library.Scheduler().ConfigureScheduler(c.ctx, &metasrvpb.ConfigureSchedulerRequest{Change: &metasrvpb.ConfigureSchedulerRequest_Rule{Rule: rule}}))(c)
+		must(c.operator.Scheduler().ConfigureScheduler(c.ctx, &metasrvpb.ConfigureSchedulerRequest{Change: &metasrvpb.ConfigureSchedulerRequest_Rule{Rule: rule}}))(c)
 		c.within(25*time.Minute, "the replicas follow the rule", func() bool { return c.inSync(region, first) && c.inSync(region, b) && !c.inSync(region, a) })
-		c.written(region)
+		c.awaitWrites(region)
 	})
 }
 
@@ -132,7 +133,7 @@ func TestRuleIsFollowedAfterAddressesWereSwapped(t *testing.T) {
 func TestFollowerAtANewAddressGetsInSync(t *testing.T) {
 	for _, failover := range []bool{false, true} {
 		t.Run(fmt.Sprint("failover=", failover), func(t *testing.T) {
-			play(t, 2, noRepairs, func(_ *testing.T, c *scenario) {
+			runScenario(t, 2, noRepairs, func(_ *testing.T, c *scenario) {
 				region := c.table("t", 1, 2)[0]
 				leader, followers, _ := c.roles(region)
 				moved := followers[0]
@@ -140,7 +141,7 @@ func TestFollowerAtANewAddressGetsInSync(t *testing.T) {
 				moved.kill()
 				moved.change(func() { moved.stalled, moved.port = false, 2 })
 				moved.start()
-				if c.registered(moved); failover {
+				if c.awaitRegistered(moved); failover {
 					c.changeLeader()
 				}
 				c.within(5*time.Second, "the follower is in sync", func() bool { return c.inSync(region, moved) })
@@ -152,7 +153,7 @@ func TestFollowerAtANewAddressGetsInSync(t *testing.T) {
 
 // A datanode may take the address of one that has ended, but not of one that runs.
 func TestAddressOfARunningDatanodeIsRefused(t *testing.T) {
-	play(t, 1, noRepairs, func(t *testing.T, c *scenario) {
+	runScenario(t, 1, noRepairs, func(t *testing.T, c *scenario) {
 		second := c.addNode(1)
 		second.change(func() { second.name = c.node(1).name })
 		second.start()
@@ -180,7 +181,7 @@ func TestUpgradeAnnouncesAnEarlierChangeOfAddress(t *testing.T) {
 		moved.kill()
 		moved.change(func() { moved.stalled, moved.port = false, 2 })
 		moved.start()
-		c.registered(moved)
+		c.awaitRegistered(moved)
 		c.checkHealed()
 	}) {
 		t.Error(problem)

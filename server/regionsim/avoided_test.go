@@ -11,7 +11,7 @@ import (
 // after the disk is repaired.
 func TestOnlySpareNodeIsNotAvoidedForLong(t *testing.T) {
 	skipIfShort(t)
-	readOnly := kind{name: "read-only", make: func(f *fault) {
+	readOnly := faultKind{name: "read-only", make: func(f *fault) {
 		set := func(on bool) {
 			f.mu.Lock()
 			defer f.mu.Unlock()
@@ -34,7 +34,7 @@ func TestOnlySpareNodeIsNotAvoidedForLong(t *testing.T) {
 // An operator repairs the disk of the only spare datanode, and restarts it. It must get the missing
 // replica at once.
 func TestRestartedSpareNodeIsTriedAtOnce(t *testing.T) {
-	play(t, 2, neverDown, func(_ *testing.T, c *scenario) {
+	runScenario(t, 2, neverDown, func(_ *testing.T, c *scenario) {
 		region := c.table("t", 1, 1)[0]
 		_, _, free := c.roles(region)
 		spare := free[0]

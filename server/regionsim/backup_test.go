@@ -13,7 +13,7 @@ import (
 	"github.com/metasrv/metasrv/server"
 )
 
-// backUp saves the present state, and returns it.
+// backUp saves the current state, and returns it.
 func (c *cluster) backUp() *machine.View {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -35,7 +35,7 @@ func (c *cluster) restore(backup *machine.View, outage time.Duration) {
 	longest := c.longestLease().Truncate(time.Second)
 	c.restored = time.Now()
 	for _, g := range c.regions {
-		g.vouched = nil
+		g.eligible = nil
 	}
 	c.mu.Unlock()
 	// Simulated time begins in the year 2000, long before any restore.
@@ -69,14 +69,14 @@ func (f *fault) restoreBackup() {
 	f.restore(backup, f.upTo(10*time.Second))
 	<-f.leading
 	f.noteLease()
-	if f.last() {
+	if f.awaitEnd() {
 		f.endQuarantine(f.random.IntN(4) == 0)
 	}
 }
 
-// endQuarantine confirms the restored state. If accept is set, the checks end for the regions that
-// may lose rows by that. Those are the waiting regions without a complete replica that metasrv
-// hears of all the time.
+// endQuarantine confirms the restored state. If accept is set, it stops checking the regions that
+// may lose rows. These are the waiting regions that have no complete replica on a steadily
+// reporting node.
 func (f *fault) endQuarantine(accept bool) bool {
 	var watching context.CancelFunc = func() {}
 	if accept {
@@ -91,7 +91,7 @@ func (f *fault) endQuarantine(accept bool) bool {
 	defer watching()
 	ctx, cancel := context.WithTimeout(f.ctx, 30*time.Second)
 	defer cancel()
-	resp, err := f.library.Maintenance().EndQuarantine(ctx, &metasrvpb.EndQuarantineRequest{ClusterId: memory.ClusterID, AcceptDataLoss: accept})
+	resp, err := f.operator.Maintenance().EndQuarantine(ctx, &metasrvpb.EndQuarantineRequest{ClusterId: memory.ClusterID, AcceptDataLoss: accept})
 	f.note("operator: end the quarantine, accept data loss: %t: %v, %v", accept, resp.GetReport(), err)
 	return err == nil
 }
@@ -101,16 +101,16 @@ func (c *cluster) acceptLosses() {
 	defer c.mu.Unlock()
 	for _, g := range c.regions {
 		record := g.record()
-		if g.givenUp || !router.Waits(record) {
+		if g.lossAccepted || !router.Waits(record) {
 			continue
 		}
 		safe := slices.ContainsFunc(c.nodes, func(n *datanode) bool {
 			have := n.disk.replicas[g.id]
-			return have != nil && have.lacks(g.acknowledged) == 0 && n.isAble(g.id) && time.Since(n.disturbed) > together && (record != nil || !n.released)
+			return have != nil && have.lacks(g.acknowledged) == 0 && n.canLead(g.id) && time.Since(n.disturbed) > simultaneousWindow && (record != nil || !n.oldRelease)
 		})
 		if !safe {
 			c.event("region %d is given up, because the operator accepts the loss", g.id)
-			g.givenUp = true
+			g.lossAccepted = true
 		}
 	}
 }
@@ -119,6 +119,6 @@ func (c *cluster) acceptLosses() {
 func (c *cluster) restoreReport() string {
 	ctx, cancel := context.WithTimeout(c.ctx, time.Second)
 	defer cancel()
-	resp, err := c.library.Maintenance().Quarantine(ctx, &metasrvpb.QuarantineRequest{})
+	resp, err := c.operator.Maintenance().Quarantine(ctx, &metasrvpb.QuarantineRequest{})
 	return fmt.Sprint(resp.GetReport(), err)
 }

@@ -7,8 +7,9 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// metered prepares a datanode that reports its load. One region uses a tenth of its capacity.
-func metered(n *datanode) {
+// withLoadReports prepares a datanode that reports its load. One region uses a tenth of its
+// capacity.
+func withLoadReports(n *datanode) {
 	capacity := 10 * uint64(time.Second/writePause)
 	n.capacity = &metasrvpb.Capacity{RcusPerSecond: capacity, WcusPerSecond: capacity, CcusPerSecond: 1000}
 }
@@ -19,12 +20,12 @@ func TestLoadMovesToAnEmptyDatanode(t *testing.T) {
 	if testing.Short() {
 		t.Skip("skipped with -short: it simulates more than 10 minutes")
 	}
-	play(t, 0, defaults, func(t *testing.T, c *scenario) {
-		c.join(metered)
+	runScenario(t, 0, defaults, func(t *testing.T, c *scenario) {
+		c.join(withLoadReports)
 		regions := c.table("busy", 4, 1)
-		c.join(metered)
+		c.join(withLoadReports)
 		c.within(25*time.Minute, "each datanode leads half of the regions", func() bool { return c.ledBy(regions)[2] == 2 })
-		c.whole(regions, 1, 0)
+		c.awaitReplicated(regions, 1, 0)
 		time.Sleep(time.Minute)
 		moves := c.procedures(&metasrvpb.ListProceduresRequest{Ended: true})
 		if led := c.ledBy(regions); len(moves) != 2 || led[2] != 2 {

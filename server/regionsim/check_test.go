@@ -7,8 +7,8 @@ import (
 
 // acknowledge records an acknowledged write, and checks the leadership that has acknowledged it.
 // c.mu is held.
-func (g *region) acknowledge(l *leadership, at place) {
-	if g.givenUp {
+func (g *region) acknowledge(l *leadership, at logPosition) {
+	if g.lossAccepted {
 		return
 	}
 	if l.epoch < g.epoch {
@@ -38,7 +38,7 @@ func (g *region) checkLog(l *leadership) {
 }
 
 // lacks returns how many of the given writes a replica doesn't have.
-func (r *replica) lacks(writes []place) int {
+func (r *replica) lacks(writes []logPosition) int {
 	lost := 0
 	for _, w := range writes {
 		if w.length > len(r.log) || r.log[w.length-1].write != w.write {
@@ -52,7 +52,7 @@ func (r *replica) lacks(writes []place) int {
 // acknowledged writes. c.mu is held.
 func (c *cluster) checkDrop(n *datanode, dropped *replica) {
 	i := slices.IndexFunc(c.regions, func(g *region) bool { return g.id == dropped.region })
-	if i < 0 || c.regions[i].givenUp {
+	if i < 0 || c.regions[i].lossAccepted {
 		return
 	}
 	g := c.regions[i]

@@ -10,11 +10,16 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// isOwn reports whether metasrv has chosen the node and the time of a procedure.
-func isOwn(spec *storagepb.ProcedureSpec) bool { return spec.GetAutomatic() || spec.GetParentId() != 0 }
+// isAutomatic reports whether metasrv, and not an operator, chose the target and the start of a
+// procedure.
+func isAutomatic(spec *storagepb.ProcedureSpec) bool {
+	return spec.GetAutomatic() || spec.GetParentId() != 0
+}
 
 // isSteady reports whether a node has been able to report its replicas for some time. c.mu is held.
-func (n *datanode) isSteady() bool { return n.isAble(0) && time.Since(n.disturbed) > together }
+func (n *datanode) isSteady() bool {
+	return n.canLead(0) && time.Since(n.disturbed) > simultaneousWindow
+}
 
 // checkNewReplica checks the target of a procedure that copies a replica. c.mu is held.
 //
@@ -32,14 +37,14 @@ func (c *cluster) checkNewReplica(spec *storagepb.ProcedureSpec, ch choice, earl
 		c.problem("region %d: a new replica is on the forbidden node %d: %v, with %d copies, and the free nodes %v: %v",
 			id, to.id, spec, c.steadyCopies(region), others, t.rules)
 	}
-	if !isOwn(spec) {
+	if !isAutomatic(spec) {
 		return
 	}
-	if reserved := p.promised[to.id].Plus(t.each); to.isOverbooked(reserved, t.each) {
+	if reserved := p.promised[to.id].Plus(t.perReplica); to.isOverbooked(reserved, t.perReplica) {
 		// The load of a node also uses its capacity, but clients only write.
 		roomy := slices.DeleteFunc(others, func(node uint64) bool {
-			return t.each.WCUs > 0 || slices.ContainsFunc([]*plan{p, readPlan(earlier), readPlan(ch.round)}, func(p *plan) bool {
-				return c.node(node).isOverbooked(p.promised[node].Plus(t.each), t.each)
+			return t.perReplica.WCUs > 0 || slices.ContainsFunc([]*plan{p, readPlan(earlier), readPlan(ch.round)}, func(p *plan) bool {
+				return c.node(node).isOverbooked(p.promised[node].Plus(t.perReplica), t.perReplica)
 			})
 		})
 		if spec.GetDecisionId() != 0 || len(roomy) > 0 {
@@ -60,8 +65,8 @@ func (c *cluster) steadyCopies(record *storagepb.RegionRecord) (copies int) {
 	return copies
 }
 
-// checkBudget checks that one more copy of metasrv keeps the limits that the operator has set. A
-// copy counts only while data can flow. A restore may lose the limits.
+// checkBudget checks that one more automatic copy stays within the limits that the operator has
+// set. A copy counts only while data can flow. A restore may lose the limits.
 func (c *cluster) checkBudget(p *plan, spec *storagepb.ProcedureSpec, before state.View) {
 	settings, err := config.Of(before)
 	if err != nil {
@@ -76,7 +81,7 @@ func (c *cluster) checkBudget(p *plan, spec *storagepb.ProcedureSpec, before sta
 	}
 	all, of := uint32(1), map[uint64]uint32{}
 	for _, other := range p.copies {
-		if e := ends(other); isOwn(other) && e[0] != 0 && c.node(e[0]).isSteady() && c.node(e[1]).isSteady() {
+		if e := ends(other); isAutomatic(other) && e[0] != 0 && c.node(e[0]).isSteady() && c.node(e[1]).isSteady() {
 			all++
 			of[e[0]]++
 			of[e[1]]++

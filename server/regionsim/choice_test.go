@@ -13,7 +13,7 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// choice is an executed command that may name nodes which metasrv has chosen.
+// choice is an applied command for which metasrv may have chosen the target nodes.
 type choice struct {
 	command       proto.Message
 	before, after state.View
@@ -41,7 +41,8 @@ func (q *quorum) addChoice(command proto.Message, before state.View) {
 }
 
 // takeChoices returns the choices since its previous call, and the state before all later choices.
-// It leaves the choices of this instant, because their round may not be complete.
+// It keeps the choices made at the current time for the next call, because their round may not be
+// complete.
 func (q *quorum) takeChoices() ([]choice, state.View) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -65,9 +66,9 @@ func (c *cluster) watchPlacement() {
 func (c *cluster) watchChoices() {
 	_, earlier := c.quorum.takeChoices()
 	for c.pause(100 * time.Millisecond) {
-		choices, present := c.quorum.takeChoices()
+		choices, current := c.quorum.takeChoices()
 		c.mu.Lock()
-		c.noteFlaws()
+		c.markFailedNodes()
 		for _, ch := range choices {
 			// A command may have been planned just before a rule has changed.
 			if slices.EqualFunc(rulesIn(earlier), rulesIn(ch.before), func(a, b *metasrvpb.PlacementRule) bool { return proto.Equal(a, b) }) {
@@ -75,30 +76,31 @@ func (c *cluster) watchChoices() {
 			}
 		}
 		c.mu.Unlock()
-		earlier = present
+		earlier = current
 	}
 }
 
-// noteFlaws marks the nodes that metasrv may have a reason to avoid. c.mu is held.
-func (c *cluster) noteFlaws() {
+// markFailedNodes marks the nodes that metasrv may have a reason to avoid. c.mu is held.
+func (c *cluster) markFailedNodes() {
 	for _, n := range c.nodes {
-		n.flawed = n.flawed || !n.isAble(0) || n.taken || c.cutOff != ""
+		n.hasFailed = n.hasFailed || !n.canLead(0) || n.addressTaken || c.cutOff != ""
 	}
 	for ends, severed := range c.severed {
 		if severed {
-			c.node(ends[0]).flawed, c.node(ends[1]).flawed = true, true
+			c.node(ends[0]).hasFailed, c.node(ends[1]).hasFailed = true, true
 		}
 	}
 }
 
-// candidates returns the flawless nodes that could get a replica in all of some states. It returns
-// none while a new metasrv leader may not have heard of them. c.mu is held.
+// candidates returns the nodes that have never failed, and that could get a replica in each of the
+// given states. It returns none while a new metasrv leader may not have heard of them. c.mu is
+// held.
 func (c *cluster) candidates(rules ruleSet, views ...state.View) (ids []uint64) {
 	if !c.isSettled() {
 		return nil
 	}
 	for _, n := range c.nodes {
-		if !n.flawed && n.group == "" && rules.allow(n) && !slices.ContainsFunc(views, func(v state.View) bool {
+		if !n.hasFailed && n.group == "" && rules.allow(n) && !slices.ContainsFunc(views, func(v state.View) bool {
 			r, registered := heartbeat.Registration(v, metasrv.NodeID(n.id))
 			return !registered || !r.KeepsLeases || r.Draining
 		}) {
@@ -109,7 +111,7 @@ func (c *cluster) candidates(rules ruleSet, views ...state.View) (ids []uint64) 
 }
 
 // isSettled reports whether the metasrv leader has had the time to hear of all running nodes.
-func (c *cluster) isSettled() bool { return time.Since(c.quorum.heardFrom()) > together }
+func (c *cluster) isSettled() bool { return time.Since(c.quorum.heardFrom()) > simultaneousWindow }
 
 // checkChoice checks a choice. earlier is a state from before it was planned. c.mu is held.
 func (c *cluster) checkChoice(ch choice, earlier state.View) {
@@ -134,7 +136,7 @@ func (c *cluster) checkChoice(ch choice, earlier state.View) {
 		}
 	case *storagepb.RecordDecisions:
 		for _, d := range command.GetDecisions() {
-			c.checkFigures(d)
+			c.checkDecisionLoad(d)
 		}
 	}
 }
@@ -154,11 +156,11 @@ func (c *cluster) checkNewTable(ch choice, earlier state.View) {
 				if !t.rules.allow(c.node(node)) {
 					c.problem("region %d: a new table is on the forbidden node %d: %v", id, node, t.rules)
 				}
-				if c.node(node).isOverbooked(after.promised[node], t.each) {
+				if c.node(node).isOverbooked(after.promised[node], t.perReplica) {
 					c.problem("region %d: a new table overbooks node %d with %+v", id, node, after.promised[node])
 				}
 			}
-			if len(spread) == 1 && t.each.RCUs+t.each.WCUs == 0 {
+			if len(spread) == 1 && t.perReplica.RCUs+t.perReplica.WCUs == 0 {
 				label, free := spread[0].GetSpread(), c.candidates(t.rules, ch.before, earlier)
 				if c.values(label, nodes) < min(len(nodes), c.values(label, free)) {
 					c.problem("region %d: a new table is not spread over %s: it is on nodes %v of %v", id, label, nodes, free)
@@ -168,8 +170,8 @@ func (c *cluster) checkNewTable(ch choice, earlier state.View) {
 	}
 }
 
-// checkNewLeader checks that failover or a drain lets a node lead against a rule only if no
-// flawless in-sync replica fits.
+// checkNewLeader checks that failover or a drain lets a node lead against a rule only if no in-sync
+// replica on a node without failures satisfies the rule.
 func (c *cluster) checkNewLeader(id, leader uint64, before, earlier state.View) {
 	t, region := readPlan(before).region(id)
 	if leader == 0 || leader == leaderIn(region) || t.rules.letLead(c.node(leader)) {

@@ -40,11 +40,11 @@ type cluster struct {
 	timeouts timeouts
 	// loadWindow is the members' Config.LoadWindow, or 0 for the default.
 	loadWindow time.Duration
-	// library is the client of operators and frontends.
-	library *client.Client
-	began   time.Time
-	ctx     context.Context
-	work    sync.WaitGroup
+	// operator is the client of operators and frontends.
+	operator *client.Client
+	began    time.Time
+	ctx      context.Context
+	work     sync.WaitGroup
 	// leading is held while the metasrv leader changes.
 	leading chan struct{}
 	// latency is the duration of a write to disk, and the delay of a response in the network.
@@ -80,7 +80,7 @@ type cluster struct {
 	disks int
 	// copyLimits has the limits of copies that metasrv has accepted, or nil.
 	copyLimits *metasrvpb.SchedulerLimits
-	// events is a log for people.
+	// events is the log that a failed test prints.
 	events []string
 }
 
@@ -91,7 +91,7 @@ func newCluster(ctx context.Context, t *testing.T, s *schedule) *cluster {
 		t: t, ctx: ctx, began: time.Now(), quorum: newQuorum(cmp.Or(s.version, machine.EntryVersion)), timeouts: s.timeouts, loadWindow: s.loadWindow, latency: s.latency, broken: s.broken,
 		constraints: s.constraints, leases: []leaseSetting{lease}, severed: map[[2]uint64]bool{}, leading: make(chan struct{}, 1),
 	}
-	c.quorum.unknown = func(release string, field protoreflect.FullName) {
+	c.quorum.onUnknownField = func(release string, field protoreflect.FullName) {
 		t.Errorf("seed %d: members of %s stop at %s", s.seed, release, field)
 	}
 	if s.secured {
@@ -101,7 +101,7 @@ func newCluster(ctx context.Context, t *testing.T, s *schedule) *cluster {
 	c.members = []*member{c.startMember(0), c.startMember(1)}
 	c.work.Go(c.transferLeaderships)
 	var err error
-	if c.library, err = client.New(c.clientConfig(c.net.Host(operatorHost))); err != nil {
+	if c.operator, err = client.New(c.clientConfig(c.net.Host(operatorHost))); err != nil {
 		t.Fatal(err)
 	}
 	if err := c.quorum.lead(c.members[0]); err != nil {
@@ -109,8 +109,8 @@ func newCluster(ctx context.Context, t *testing.T, s *schedule) *cluster {
 	}
 	for i, rate := range s.rates {
 		n := c.addNode(rate)
-		n.released = s.releasedNodes
-		c.equip(n)
+		n.oldRelease = s.releasedNodes
+		c.setZoneAndCapacity(n)
 		if i >= s.nodes {
 			inGroup(n)
 		}
@@ -182,7 +182,7 @@ func (c *cluster) end() {
 		n.kill()
 	}
 	c.work.Wait()
-	_ = c.library.Close()
+	_ = c.operator.Close()
 	c.stopMembers()
 }
 

@@ -16,11 +16,11 @@ import (
 // firstExtra is the number of the first extra event of a schedule.
 const firstExtra = 100
 
-// constraints has what limits the placement in a schedule, from its beginning on. With the zero
-// value, datanodes have no zones, and the limits of copies are the defaults.
+// constraints has the initial placement constraints of a schedule. With the zero value, datanodes
+// have no zones, and the limits of copies are the defaults.
 type constraints struct {
-	// zones are given to the datanodes in turn. "" means no zone. If there are zones, the datanodes
-	// also state their capacity.
+	// zones are assigned to the datanodes round-robin. "" means no zone. If there are zones, the
+	// datanodes also state their capacity.
 	zones []string
 	// limits has the limits of copies that the operator sets, or nil.
 	limits *metasrvpb.SchedulerLimits
@@ -28,7 +28,7 @@ type constraints struct {
 
 // constrain adds constraints and events of the extra kinds to two of three schedules. It has its
 // own stream of random numbers, and its events have no pauses. So the other events stay the same.
-func (s *schedule) constrain(extras []kind) {
+func (s *schedule) constrain(extras []faultKind) {
 	r := rand.New(rand.NewPCG(s.seed, 2))
 	if len(extras) == 0 || r.IntN(3) == 0 {
 		return
@@ -39,15 +39,16 @@ func (s *schedule) constrain(extras []kind) {
 	}
 	for i := range 4 + r.IntN(10) {
 		e := event{number: firstExtra + i, kind: extras[r.IntN(len(extras))], seed: r.Uint64()}
-		// Early places are more likely, so that the constraints meet more faults.
+		// Early positions in the schedule are more likely, so that more faults happen under the
+		// constraints.
 		s.events = slices.Insert(s.events, min(r.IntN(len(s.events)), r.IntN(len(s.events))), e)
 	}
 }
 
-// equip gives a new datanode the zone and the capacity that the schedule asks for.
-func (c *cluster) equip(n *datanode) {
+// setZoneAndCapacity gives a new datanode the zone and the capacity that the schedule asks for.
+func (c *cluster) setZoneAndCapacity(n *datanode) {
 	if c.loadWindow > 0 || len(c.zones) > 0 {
-		metered(n)
+		withLoadReports(n)
 	}
 	if len(c.zones) > 0 {
 		n.zone = c.zones[(n.id-1)%uint64(len(c.zones))]
@@ -55,9 +56,9 @@ func (c *cluster) equip(n *datanode) {
 	}
 }
 
-// misstate changes what a broken datanode says about itself. metasrv then acts like a build that
-// ignores labels or capacities.
-func (c *cluster) misstate(info *metasrvpb.NodeInfo) {
+// falsifyNodeInfo changes what a broken datanode says about itself. metasrv then acts like a build
+// that ignores labels or capacities.
+func (c *cluster) falsifyNodeInfo(info *metasrvpb.NodeInfo) {
 	switch c.broken {
 	case "labels":
 		info.Labels["zone"] = "a"
@@ -69,7 +70,7 @@ func (c *cluster) misstate(info *metasrvpb.NodeInfo) {
 
 func (f *fault) schedule(request *metasrvpb.ConfigureSchedulerRequest) bool {
 	return f.ask(fmt.Sprint(request), func(ctx context.Context, _ metasrvpb.ClusterClient) error {
-		_, err := f.library.Scheduler().ConfigureScheduler(ctx, request)
+		_, err := f.operator.Scheduler().ConfigureScheduler(ctx, request)
 		return err
 	})
 }

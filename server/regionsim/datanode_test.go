@@ -28,10 +28,10 @@ type datanode struct {
 	// asleep is closed when the process continues after a pause. It is nil while the process is not
 	// paused.
 	asleep chan struct{}
-	// full and readOnly are faults of the disk. deaf is set if the node can't reach metasrv. mute
-	// is set if the process can't collect reports.
-	full, readOnly, deaf, mute bool
-	// stalled is set if the replicas of the node stop to catch up after their first records.
+	// full and readOnly are faults of the disk. partitioned is set if the node can't reach metasrv.
+	// collectFails is set if the process can't collect reports.
+	full, readOnly, partitioned, collectFails bool
+	// stalled is set if the replicas of the node stop catching up after their first records.
 	stalled bool
 	// misses, if set, reports whether an instruction is lost on its way to the node.
 	misses func(*metasrvpb.Instruction) bool
@@ -42,41 +42,42 @@ type datanode struct {
 	group     string
 	// zone is the node's zone, or "".
 	zone string
-	// released is set if the node can't describe its replicas, like those of earlier releases.
-	released bool
+	// oldRelease is set if the node can't describe its replicas, like those of earlier releases.
+	oldRelease bool
 	// name and port are the address of the next process. dead is set if the node never starts
 	// again.
 	name string
 	port int
 	dead bool
-	// taken is set while the node's address leads to a datanode of another cluster. reported is
-	// when a node that metasrv hears has last reported that.
-	taken    bool
-	reported time.Time
+	// addressTaken is set while the node's address leads to a datanode of another cluster. reported
+	// is when a connected node last reported that to metasrv.
+	addressTaken bool
+	reported     time.Time
 	// unmounted is the node's own disk while it runs on another one, or nil.
 	unmounted *disk
 	// capacity is what the node can serve, or nil if the node reports neither that nor its load.
 	capacity *metasrvpb.Capacity
 	// leased is the end of the last lease that metasrv has granted to the node.
 	leased time.Time
-	// opening is how long a process takes to open a replica after its start.
-	opening time.Duration
+	// openDelay is how long a process takes to open a replica after its start.
+	openDelay time.Duration
 	// listsUnread is set if reports have the ids of replicas that are not open yet.
 	listsUnread bool
 	// removed is set after metasrv has refused the node for good.
 	removed bool
-	// heard is the time of the latest heartbeat with a report.
-	heard time.Time
+	// lastReport is the time of the latest heartbeat with a report.
+	lastReport time.Time
 	// disturbed is the last time at which the node was seen unable to report its replicas.
 	disturbed time.Time
 	// busy is set while a fault restarts the node or keeps it down.
 	busy bool
-	// flawed is set once the node was disturbed or has failed. metasrv may then avoid it for long.
-	flawed bool
-	// spoil, if set, puts a wrong figure into each heartbeat. spoiled counts the heartbeats with
-	// such a figure that metasrv has answered.
-	spoil   func(*metasrvpb.HeartbeatRequest)
-	spoiled int
+	// hasFailed is set once the node was disturbed or has failed. metasrv may then avoid it for
+	// long.
+	hasFailed bool
+	// corrupt, if set, puts a wrong value into each heartbeat. corrupted counts these heartbeats
+	// when they get a response.
+	corrupt   func(*metasrvpb.HeartbeatRequest)
+	corrupted int
 }
 
 // addNode adds a machine with an empty disk.
@@ -149,7 +150,7 @@ func (n *datanode) start() {
 		p.disk.replicas[groupLog] = &replica{region: groupLog, id: n.id, role: followerRole}
 	}
 	for region := range p.disk.replicas {
-		p.opens[region] = time.Now().Add(n.opening)
+		p.opens[region] = time.Now().Add(n.openDelay)
 	}
 	began, rate := time.Now(), n.rate
 	clock := func() time.Duration { return time.Duration(float64(time.Since(began)) * rate) }
@@ -167,7 +168,7 @@ func (n *datanode) kill() {
 	c := n.c
 	c.mu.Lock()
 	p := n.process
-	n.process, n.flawed = nil, true
+	n.process, n.hasFailed = nil, true
 	c.mu.Unlock()
 	if p == nil {
 		return
@@ -195,7 +196,7 @@ func (n *datanode) sleep() {
 		n.asleep = make(chan struct{})
 	}
 	n.c.mu.Unlock()
-	n.link()
+	n.setPartitioned()
 }
 
 func (n *datanode) wake() {
@@ -205,13 +206,13 @@ func (n *datanode) wake() {
 		n.asleep = nil
 	}
 	n.c.mu.Unlock()
-	n.link()
+	n.setPartitioned()
 }
 
-// link holds the messages between the node and metasrv, or releases them.
-func (n *datanode) link() {
+// setPartitioned blocks or unblocks the messages between the node and metasrv.
+func (n *datanode) setPartitioned() {
 	n.c.mu.Lock()
-	held, cutOff := n.asleep != nil || n.deaf, n.c.cutOff
+	held, cutOff := n.asleep != nil || n.partitioned, n.c.cutOff
 	n.c.mu.Unlock()
 	for _, member := range endpoints {
 		change := n.c.net.Release
@@ -223,8 +224,8 @@ func (n *datanode) link() {
 	}
 }
 
-// awake waits until the process is not paused.
-func (p *process) awake() error {
+// awaitResume waits until the process is not paused.
+func (p *process) awaitResume() error {
 	for {
 		p.n.c.mu.Lock()
 		asleep := p.n.asleep
@@ -257,8 +258,8 @@ func (p *process) connect() {
 		Interval: time.Second, Collect: p.collect, OnInstruction: p.instruct, InstructionWorkers: 4, Keeper: p.keeper,
 		OnInSyncResult: p.inSyncResult,
 	}
-	p.n.c.misstate(cfg.NodeInfo)
-	if !p.n.released {
+	p.n.c.falsifyNodeInfo(cfg.NodeInfo)
+	if !p.n.oldRelease {
 		cfg.Describe = p.describe
 	}
 	switch {
@@ -297,22 +298,22 @@ func (p *process) beat() {
 
 // collect returns a report of the open replicas.
 func (p *process) collect(context.Context) (client.HeartbeatReport, error) {
-	if err := p.awake(); err != nil {
+	if err := p.awaitResume(); err != nil {
 		return client.HeartbeatReport{}, err
 	}
 	c := p.n.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if p.n.mute {
-		return client.HeartbeatReport{}, errors.New("the disk does not answer")
+	if p.n.collectFails {
+		return client.HeartbeatReport{}, errors.New("the disk does not respond")
 	}
-	if !p.n.deaf {
-		p.n.heard = time.Now()
+	if !p.n.partitioned {
+		p.n.lastReport = time.Now()
 	}
 	report := client.HeartbeatReport{NodeStat: &metasrvpb.NodeStat{}}
 	p.reportGroup(&report)
 	if p.n.full || p.n.readOnly {
-		if !p.n.released {
+		if !p.n.oldRelease {
 			report.NodeStat.UnlistedReplicas = uint64(len(p.disk.replicas))
 		}
 		return report, nil // the node can serve none of its replicas
@@ -360,7 +361,7 @@ func (p *process) isOpen(region uint64) bool { return p.opens[region].IsZero() }
 // watch opens the replicas of the process, and sends writes from region leaders to their followers.
 func (p *process) watch() {
 	const period = 100 * time.Millisecond
-	for p.awake() == nil {
+	for p.awaitResume() == nil {
 		p.n.c.mu.Lock()
 		opened := false
 		for _, r := range p.disk.sorted() {
@@ -370,8 +371,8 @@ func (p *process) watch() {
 				opened = true
 			}
 			if l := p.led[r.region]; l != nil {
-				l.feedAll()
-				l.review(period)
+				l.replicateAll()
+				l.updateInSync(period)
 			}
 		}
 		p.followGroup()

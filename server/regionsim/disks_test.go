@@ -43,9 +43,9 @@ func (g *region) isComplete(r *storagepb.ReplicaRecord) bool {
 	return !n.removed && have != nil && have.id == r.GetReplicaId() && have.lacks(g.acknowledged) == 0
 }
 
-// relies reports whether a region depends on the disk of a node. Then the disk has the only replica
-// that is complete, in sync and able to lead. c.mu is held.
-func (g *region) relies(n *datanode) bool {
+// dependsOn reports whether a region depends on the disk of a node. Then the disk has the only
+// replica that is complete, in sync and able to lead. c.mu is held.
+func (g *region) dependsOn(n *datanode) bool {
 	record := g.record()
 	if router.Waits(record) {
 		return g.isCompleteOn(n) // nobody knows yet which replicas are in sync
@@ -57,32 +57,35 @@ func (g *region) relies(n *datanode) bool {
 		case r.GetNodeId() == n.id:
 			has = true
 		default:
-			others = others || g.c.node(r.GetNodeId()).isAble(g.id)
+			others = others || g.c.node(r.GetNodeId()).canLead(g.id)
 		}
 	}
 	return has && !others
 }
 
-// isAble reports whether a node could lead its replica of a region. c.mu is held.
-func (n *datanode) isAble(region uint64) bool {
-	return n.isHeard() && !n.mute && !n.full && !n.readOnly && n.process.isOpen(region)
+// canLead reports whether a node could lead its replica of a region. c.mu is held.
+func (n *datanode) canLead(region uint64) bool {
+	return n.reachesMetasrv() && !n.collectFails && !n.full && !n.readOnly && n.process.isOpen(region)
 }
 
-// isHeard reports whether metasrv can hear a node. c.mu is held.
-func (n *datanode) isHeard() bool { return n.process != nil && n.asleep == nil && !n.deaf }
+// reachesMetasrv reports whether metasrv can hear a node. c.mu is held.
+func (n *datanode) reachesMetasrv() bool {
+	return n.process != nil && n.asleep == nil && !n.partitioned
+}
 
 // isNeeded reports whether any region would lose writes without the disk of a node. c.mu is held.
 func (c *cluster) isNeeded(n *datanode) bool {
 	for _, g := range c.regions {
-		if !g.givenUp && g.relies(n) {
+		if !g.lossAccepted && g.dependsOn(n) {
 			return true
 		}
 	}
 	return false
 }
 
-// swap restarts a node with another disk. It returns false if a region depends on the present disk.
-func (f *fault) swap(n *datanode, to *disk, what string) bool {
+// swapDisk restarts a node with another disk. It returns false if a region depends on the current
+// disk.
+func (f *fault) swapDisk(n *datanode, to *disk, what string) bool {
 	f.mu.Lock()
 	needed := f.isNeeded(n)
 	f.mu.Unlock()
@@ -112,13 +115,13 @@ func (f *fault) emptyDisk() *disk {
 
 // emptyOnce starts a datanode on an empty folder, and later on its own disk again.
 func (f *fault) emptyOnce() {
-	n, done := f.take()
+	n, done := f.reserveNode()
 	if n == nil {
 		return
 	}
 	defer done()
 	n.kill()
-	f.startUnmounted(n, f.lasts%(20*time.Second))
+	f.startUnmounted(n, f.duration%(20*time.Second))
 }
 
 // startUnmounted starts a stopped datanode on an empty folder, and after a pause on its own disk.
@@ -137,65 +140,66 @@ func (f *fault) startUnmounted(n *datanode, pause time.Duration) {
 	n.start()
 	f.pause(pause)
 	// The empty disk may have got the only complete copy of some region in the meantime.
-	for began := time.Now(); !f.swap(n, own, "its own disk again"); f.pause(time.Second) {
+	for began := time.Now(); !f.swapDisk(n, own, "its own disk again"); f.pause(time.Second) {
 		if time.Since(began) > time.Minute {
-			f.giveUp(n)
+			f.acceptDiskLoss(n)
 		}
 	}
 }
 
-// giveUp ends the checks of the regions that depend on the disk of a node. The disk is then removed
-// although they need it.
-func (f *fault) giveUp(n *datanode) {
+// acceptDiskLoss ends the checks of the regions that depend on the disk of a node. The disk is then
+// removed although they need it.
+func (f *fault) acceptDiskLoss(n *datanode) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, g := range f.regions {
-		if !g.givenUp && g.relies(n) {
+		if !g.lossAccepted && g.dependsOn(n) {
 			f.event("region %d is given up", g.id)
-			g.givenUp = true
+			g.lossAccepted = true
 		}
 	}
 }
 
-// calm is how long no other fault happens after a disk has lost writes. A second fault during the
-// first heartbeats could lose the writes for good.
-const calm = 20 * time.Second
+// quietPeriod is how long no other fault happens after a disk has lost writes. A second fault
+// during the first heartbeats could lose the writes for good.
+const quietPeriod = 20 * time.Second
 
 // lostDisk replaces the disk of a datanode with an empty one, if no region depends on the disk.
 func (f *fault) lostDisk() {
-	n, done := f.take()
+	n, done := f.reserveNode()
 	if n == nil {
 		return
 	}
 	defer done()
-	if f.swap(n, f.emptyDisk(), "a new disk, the old one is lost") {
-		f.pause(calm)
+	if f.swapDisk(n, f.emptyDisk(), "a new disk, the old one is lost") {
+		f.pause(quietPeriod)
 	}
 }
 
 // oldDisk sets the disk of a datanode back to an earlier copy, if no region depends on the disk.
 func (f *fault) oldDisk() {
-	n, done := f.take()
+	n, done := f.reserveNode()
 	if n == nil {
 		return
 	}
 	defer done()
 	f.mu.Lock()
-	old := n.disk.copied()
+	old := n.disk.clone()
 	f.mu.Unlock()
-	f.pause(5*time.Second + f.lasts)
+	f.pause(5*time.Second + f.duration)
 	f.mu.Lock()
-	old.follows(n.disk)
+	old.recordProgress(n.disk)
 	f.mu.Unlock()
-	if f.swap(n, old, "an old copy of its disk") {
-		f.pause(calm)
+	if f.swapDisk(n, old, "an old copy of its disk") {
+		f.pause(quietPeriod)
 	}
 }
 
-// follows records on an old copy of a disk how far the present disk has got. c.mu is held.
-func (d *disk) follows(present *disk) {
+// recordProgress records in an old copy of a disk how long the logs on the current disk are. c.mu
+// is held.
+func (d *disk) recordProgress(current *disk) {
 	for region, r := range d.replicas {
-		if later := present.replicas[region]; later != nil {
+		if later := current.replicas[region]; later != nil {
 			r.reached = max(len(later.log), later.reached)
 		}
 	}
@@ -210,7 +214,7 @@ func (f *fault) powerCut() {
 	old := map[*datanode]*disk{}
 	for _, r := range g.record().GetReplicas() {
 		if n := f.node(r.GetNodeId()); running(n) {
-			nodes, n.busy, old[n] = append(nodes, n), true, n.disk.copied()
+			nodes, n.busy, old[n] = append(nodes, n), true, n.disk.clone()
 		}
 	}
 	f.mu.Unlock()
@@ -225,7 +229,7 @@ func (f *fault) powerCut() {
 			f.note("node %d loses power", n.id)
 			n.kill()
 			if how == 0 {
-				f.bury(n)
+				f.keepDead(n)
 				return
 			}
 			f.pause(down)
@@ -268,7 +272,7 @@ func (f *fault) dieInFailover() {
 			case worse && leads:
 				f.startUnmounted(n, away)
 			case worse:
-				f.bury(n)
+				f.keepDead(n)
 				return
 			default:
 				f.pause(away)
@@ -286,7 +290,7 @@ func (f *fault) setBack(n *datanode, old *disk) {
 	ctx, cancel := context.WithTimeout(f.ctx, time.Second)
 	defer cancel()
 	heardFrom := f.quorum.heardFrom()
-	resp, err := f.library.Cluster().ListRegions(ctx, &metasrvpb.ListRegionsRequest{})
+	resp, err := f.operator.Cluster().ListRegions(ctx, &metasrvpb.ListRegionsRequest{})
 	heard := map[uint64]int{}
 	for _, region := range resp.GetRegions() {
 		for _, r := range region.GetReplicas() {
@@ -310,18 +314,18 @@ func (f *fault) setBack(n *datanode, old *disk) {
 		return
 	}
 	f.event("node %d gets an old copy of its disk", n.id)
-	old.follows(n.disk)
+	old.recordProgress(n.disk)
 	n.disk = old
 }
 
-// forgetSetBacks gives up the regions with an in-sync replica that was set back and has not caught
-// up. Only the present metasrv leader knows that the replica lacks writes. c.mu is held.
+// forgetSetBacks stops checking the regions with an in-sync replica that was set back and has not
+// caught up. Only the current metasrv leader knows that the replica lacks writes. c.mu is held.
 func (c *cluster) forgetSetBacks() {
 	for _, g := range c.regions {
 		for _, r := range g.record().GetReplicas() {
-			if have := c.node(r.GetNodeId()).disk.replicas[g.id]; r.GetInSync() && have != nil && len(have.log) < have.reached && !g.givenUp {
+			if have := c.node(r.GetNodeId()).disk.replicas[g.id]; r.GetInSync() && have != nil && len(have.log) < have.reached && !g.lossAccepted {
 				c.event("region %d is given up, because the next metasrv leader can't know of the old disk", g.id)
-				g.givenUp = true
+				g.lossAccepted = true
 			}
 		}
 	}

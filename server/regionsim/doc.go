@@ -1,16 +1,16 @@
 // Package regionsim tests in simulated time that regions stay writable and lose no writes. It runs
 // schedules of faults. The faults affect datanodes and the metasrv leader, or are requests of
-// operators. Restores, upgrades, a group, placement rules and the balancer are drawn with them.
-// Each schedule is generated from a seed, and checks that
+// operators. Restores, upgrades, a group, placement rules and the balancer are chosen at random,
+// too. Each schedule is generated from a seed, and checks that
 //
-//   - no acknowledged write is lost, unless a person has accepted that;
+//   - no acknowledged write is lost, unless an operator has accepted that;
 //   - each region with a live, able and complete replica is written again, while other nodes stay
 //     dead;
 //   - the health status names each region that has not been writable for two leases, or has had a
 //     replica out of sync for a minute;
-//   - metasrv follows placement rules, reservations and the limits of copies, unless they must give
-//     way, and the status names each violated rule and each overbooked node;
-//   - wrong reports are dropped and counted, and no decision rests on their figures.
+//   - metasrv follows placement rules, reservations and the limits of copies, except where it has
+//     to break them, and the status names each violated rule and each overbooked node;
+//   - wrong reports are dropped and counted, and no decision is based on their stats.
 //
 // Two of three schedules also have zones, and events of the kinds rules, reserve and wrong-reports.
 // These events come from their own random stream, and have numbers from 100 on.
@@ -20,7 +20,7 @@
 // A new feature adds its faults to kinds.
 //
 // The package also has the tests of failover, leases and procedures. Each of them is a scenario, in
-// which the test causes the faults itself: see play.
+// which the test causes the faults itself: see runScenario.
 //
 // The server, its duties, the heartbeats and the client library are the real ones. They use gRPC
 // over a network in memory. Two parts are models: the state machine has no log, and a datanode

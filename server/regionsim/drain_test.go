@@ -23,9 +23,9 @@ func (c *scenario) wantParts(id uint64, want metasrvpb.ProcedureState) {
 // A drained node has no replicas, gets no new ones, and can be removed. Its id must never be used
 // again.
 func TestDrainAndRemoveNode(t *testing.T) {
-	play(t, 3, neverDown, func(t *testing.T, c *scenario) {
+	runScenario(t, 3, neverDown, func(t *testing.T, c *scenario) {
 		regions, n := slices.Concat(c.table("a", 3, 2), c.table("b", 3, 1), c.table("c", 3, 2)), c.node(1)
-		c.refused(removeNode(1, false, false), notDrained)
+		c.wantRefused(removeNode(1, false, false), notDrained)
 
 		p := c.run(drain(1))
 		if p.GetProgressPermille() != 1000 {
@@ -38,7 +38,7 @@ func TestDrainAndRemoveNode(t *testing.T) {
 		}
 		c.wantParts(p.GetProcedureId(), done)
 		c.table("d", 3, 2)
-		c.refused(add(regions[0], 1), precondition("NODE_DRAINING"))
+		c.wantRefused(add(regions[0], 1), precondition("NODE_DRAINING"))
 		if s := c.status(n); s.GetDrain() != metasrvpb.NodeDrain_NODE_DRAIN_DRAINED || s.GetReplicas() != 0 {
 			t.Errorf("the node is %v", s)
 		}
@@ -61,7 +61,7 @@ func TestDrainAndRemoveNode(t *testing.T) {
 // The next metasrv leader must continue the drain of a node. After the drain is cancelled, the node
 // must get replicas again.
 func TestDrainUnderAnotherLeaderAndUndrain(t *testing.T) {
-	play(t, 2, neverDown, func(t *testing.T, c *scenario) {
+	runScenario(t, 2, neverDown, func(t *testing.T, c *scenario) {
 		from, _, free := c.roles(c.table("a", 3, 1)[0])
 		to := free[0]
 		want := func(drain metasrvpb.NodeDrain) {
@@ -76,7 +76,7 @@ func TestDrainUnderAnotherLeaderAndUndrain(t *testing.T) {
 		c.changeLeader()
 		want(metasrvpb.NodeDrain_NODE_DRAIN_DRAINING)
 		must(c.api().UndrainNode(c.ctx, &metasrvpb.UndrainNodeRequest{NodeId: from.id}))(c)
-		c.ends(id, cancelled)
+		c.wantEndState(id, cancelled)
 		c.wantParts(id, cancelled)
 		want(metasrvpb.NodeDrain_NODE_DRAIN_UNSPECIFIED)
 
@@ -84,7 +84,7 @@ func TestDrainUnderAnotherLeaderAndUndrain(t *testing.T) {
 		c.eventually("the new metasrv leader has heard both nodes", func() bool { return c.stats().GetLiveNodes() == 2 })
 		id = c.start(drain(from.id))
 		c.changeLeader()
-		c.ends(id, done)
+		c.wantEndState(id, done)
 		must(c.api().UndrainNode(c.ctx, &metasrvpb.UndrainNodeRequest{NodeId: from.id}))(c)
 		want(metasrvpb.NodeDrain_NODE_DRAIN_UNSPECIFIED)
 	})
@@ -92,27 +92,27 @@ func TestDrainUnderAnotherLeaderAndUndrain(t *testing.T) {
 
 // If no node can take a replica, a drain must wait and give the reason.
 func TestDrainSaysWhyItWaits(t *testing.T) {
-	play(t, 2, neverDown, func(_ *testing.T, c *scenario) {
+	runScenario(t, 2, neverDown, func(_ *testing.T, c *scenario) {
 		c.table("a", 1, 2)
 		id := c.start(drain(1))
-		c.waits(id, "can't be moved", "no datanode can take a replica beside")
+		c.awaitBlocked(id, "can't be moved", "no datanode can take a replica beside")
 		c.join()
-		c.ends(id, done)
+		c.wantEndState(id, done)
 	})
 }
 
 // If no other node can take the regions of a node, its drain must be refused. A node without
 // regions can be drained.
 func TestDrainOfANodeWithoutLeases(t *testing.T) {
-	play(t, 0, neverDown, func(t *testing.T, c *scenario) {
+	runScenario(t, 0, neverDown, func(t *testing.T, c *scenario) {
 		old := c.join(leaseless)
 		c.table("old", 3, 1)
 		c.join()
 		c.join()
-		if s := c.refused(drain(old.id), keepsNoLease); !contains(s, "3 regions", "keeps no leases") {
+		if s := c.wantRefused(drain(old.id), keepsNoLease); !contains(s, "3 regions", "keeps no leases") {
 			t.Errorf("the drain is refused with %q", s)
 		}
-		c.refused(setReplicas("old", 2), keepsNoLease)
+		c.wantRefused(setReplicas("old", 2), keepsNoLease)
 		c.dropTable("old")
 		c.run(drain(old.id))
 	})
@@ -121,7 +121,7 @@ func TestDrainOfANodeWithoutLeases(t *testing.T) {
 // The leader of a region comes back as a process without leases. A drain must then start no
 // procedures that can't succeed.
 func TestDrainWhereLeadersStopKeepingLeases(t *testing.T) {
-	play(t, 2, neverDown, func(t *testing.T, c *scenario) {
+	runScenario(t, 2, neverDown, func(t *testing.T, c *scenario) {
 		leader, followers, _ := c.roles(c.table("a", 1, 2)[0])
 		c.configure(beginMaintenance("nobody else is elected"))
 		id := c.start(drain(followers[0].id))
@@ -130,7 +130,7 @@ func TestDrainWhereLeadersStopKeepingLeases(t *testing.T) {
 		leader.start()
 		c.eventually("the node is registered", func() bool { return !c.status(leader).GetKeepsLeases() })
 		c.join()
-		c.waits(id, "can't be moved", "keeps no leases")
+		c.awaitBlocked(id, "can't be moved", "keeps no leases")
 		if parts := c.parts(id); len(parts) > 0 {
 			t.Errorf("parts were started: %v", parts)
 		}
@@ -141,15 +141,15 @@ func TestDrainWhereLeadersStopKeepingLeases(t *testing.T) {
 // replica of a region, the request must also accept data loss. After that the table can still be
 // dropped.
 func TestRemoveDeadNode(t *testing.T) {
-	play(t, 2, noRepairs, func(t *testing.T, c *scenario) {
+	runScenario(t, 2, noRepairs, func(t *testing.T, c *scenario) {
 		both, alone := c.table("a", 3, 2), c.table("b", 3, 1)
 		c.table("c", 3, 2)
 		dead, _, free := c.roles(alone[0])
-		c.refused(removeNode(dead.id, true, false), notDrained)
+		c.wantRefused(removeNode(dead.id, true, false), notDrained)
 		c.bringDown(dead)
 		c.dropTable("c")
-		c.refused(removeNode(dead.id, false, false), notDrained)
-		c.refused(removeNode(dead.id, true, false), lastReplica)
+		c.wantRefused(removeNode(dead.id, false, false), notDrained)
+		c.wantRefused(removeNode(dead.id, true, false), lastReplica)
 		c.run(removeNode(dead.id, true, true))
 		for _, region := range both {
 			c.wantLayout(region, free[0])
@@ -166,20 +166,20 @@ func TestRemoveDeadNode(t *testing.T) {
 
 // A removal that waits for failover must say why failover doesn't act.
 func TestRemovalSaysWhyItWaits(t *testing.T) {
-	play(t, 2, noRepairs, func(_ *testing.T, c *scenario) {
+	runScenario(t, 2, noRepairs, func(_ *testing.T, c *scenario) {
 		dead := c.leaderOf(c.table("a", 1, 2)[0])
 		c.configure(beginMaintenance("new switches"))
 		c.bringDown(dead)
 		id := c.start(removeNode(dead.id, true, false))
-		c.waits(id, "1 region must get another leader first", "maintenance mode is on", "new switches")
+		c.awaitBlocked(id, "1 region must get another leader first", "maintenance mode is on", "new switches")
 		c.configure(endMaintenance())
-		c.ends(id, done)
+		c.wantEndState(id, done)
 	})
 }
 
 // A node that has just died can't be drained, and does not count as down yet.
-func TestRemovalOfSilentNodeIsToldWhen(t *testing.T) {
-	play(t, 2, timeouts{suspectAfter: lease + interval, downAfter: time.Hour}, func(t *testing.T, c *scenario) {
+func TestRemovalOfSilentNodeSaysWhenToRetry(t *testing.T) {
+	runScenario(t, 2, timeouts{suspectAfter: lease + interval, downAfter: time.Hour}, func(t *testing.T, c *scenario) {
 		c.table("t", 1, 2)
 		c.node(1).kill()
 		c.eventually("the node is suspect", func() bool { return c.status(c.node(1)).GetState() == metasrvpb.NodeState_NODE_STATE_SUSPECT })
@@ -187,7 +187,7 @@ func TestRemovalOfSilentNodeIsToldWhen(t *testing.T) {
 			true:  `^node 1 has sent no heartbeats for \S+. It counts as down after 1h0m0s, and can be removed then: repeat this in 59m\d+s$`,
 			false: `^node 1 has sent no heartbeats for \S+. It counts as down after .*: repeat this in \S+, with --force$`,
 		} {
-			if got := c.refused(removeNode(1, force, false), notDrained); !regexp.MustCompile(want).MatchString(got) {
+			if got := c.wantRefused(removeNode(1, force, false), notDrained); !regexp.MustCompile(want).MatchString(got) {
 				t.Errorf("force %v: says %q, want %s", force, got, want)
 			}
 		}

@@ -17,8 +17,8 @@ import (
 // slack is how much longer than a lease a region may have no writer after the last fault.
 const slack = 5 * time.Second
 
-// together is the longest time between failures of nodes that count as simultaneous.
-const together = 10 * time.Second
+// simultaneousWindow is the longest time between failures of nodes that count as simultaneous.
+const simultaneousWindow = 10 * time.Second
 
 // leaseSetting is a length of leases, and the time at which it was set.
 type leaseSetting struct {
@@ -79,30 +79,30 @@ func (c *cluster) checkWritten() {
 	for _, g := range c.regions {
 		// A writer that can't write is replaced later than a region leader. checkHealed covers
 		// that.
-		if why := c.able(g); why != "" && !g.givenUp && g.id != groupLog {
+		if why := c.whyWritable(g); why != "" && !g.lossAccepted && g.id != groupLog {
 			wanted[g] = why
 		}
 	}
 	c.event("the last fault is over: %d of %d regions must be written within %s", len(wanted), len(c.regions), limit)
 	c.mu.Unlock()
 	c.pause(limit)
-	said := c.said()
+	said := c.reportedRegionProblems()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, g := range c.regions {
 		if why, is := wanted[g]; is && time.Since(g.last) > 2*time.Second {
 			c.problem("region %d is not written %s after the last fault, for %s, although %s: %v; metasrv says %q, and has %s",
-				g.id, time.Since(ended), time.Since(g.last).Round(time.Millisecond), why, g.why, said[g.id], c.describe(g))
+				g.id, time.Since(ended), time.Since(g.last).Round(time.Millisecond), why, g.lastErr, said[g.id], c.describe(g))
 		}
 	}
 }
 
-// said returns the problems that metasrv reports for regions, by region id.
-func (c *cluster) said() map[uint64]string {
+// reportedRegionProblems returns the problems that metasrv reports for regions, by region id.
+func (c *cluster) reportedRegionProblems() map[uint64]string {
 	ctx, cancel := context.WithTimeout(c.ctx, time.Second)
 	defer cancel()
 	said := map[uint64]string{}
-	resp, err := c.library.Cluster().ListRegions(ctx, &metasrvpb.ListRegionsRequest{})
+	resp, err := c.operator.Cluster().ListRegions(ctx, &metasrvpb.ListRegionsRequest{})
 	for _, r := range resp.GetRegions() {
 		said[r.GetRegionId()] = r.GetProblem()
 	}
@@ -112,11 +112,12 @@ func (c *cluster) said() map[uint64]string {
 	return said
 }
 
-// doubts returns the problems that metasrv reports for nodes, and the procedures that wait.
-func (c *cluster) doubts() (found []string) {
+// reportedNodeProblems returns the problems that metasrv reports for nodes, and the procedures that
+// wait.
+func (c *cluster) reportedNodeProblems() (found []string) {
 	ctx, cancel := context.WithTimeout(c.ctx, time.Second)
 	defer cancel()
-	nodes, err := c.library.Cluster().ListNodes(ctx, &metasrvpb.ListNodesRequest{})
+	nodes, err := c.operator.Cluster().ListNodes(ctx, &metasrvpb.ListNodesRequest{})
 	if err != nil {
 		return []string{err.Error()}
 	}
@@ -125,11 +126,11 @@ func (c *cluster) doubts() (found []string) {
 			found = append(found, fmt.Sprintf("node %d: %s", n.GetPeer().GetId(), n.GetProblem()))
 		}
 	}
-	procedures, err := c.library.Cluster().ListProcedures(ctx, &metasrvpb.ListProceduresRequest{})
+	procedures, err := c.operator.Cluster().ListProcedures(ctx, &metasrvpb.ListProceduresRequest{})
 	if err != nil {
 		return append(found, err.Error())
 	}
-	groups, _ := c.library.Cluster().ListGroups(ctx, &metasrvpb.ListGroupsRequest{})
+	groups, _ := c.operator.Cluster().ListGroups(ctx, &metasrvpb.ListGroupsRequest{})
 	found = append(found, fmt.Sprint(groups.GetGroups()), c.restoreReport())
 	for _, p := range procedures.GetProcedures() {
 		found = append(found, fmt.Sprintf("%s waits for %s", p.GetKind(), p.GetWaitingFor()))
@@ -137,28 +138,29 @@ func (c *cluster) doubts() (found []string) {
 	return found
 }
 
-// able returns the reason why a region should be writable: the node with a replica that is
-// complete and able to lead. The replica must have been in sync since the last leader began to
-// lead, and must not be known to have lost writes. able returns "" if there is no such node, or if
-// metasrv must not change the region. c.mu is held.
-func (c *cluster) able(g *region) string {
+// whyWritable names a node that could lead a region, so that the region should be writable. The
+// node's replica must have been in sync since the last leader took over, and must not be known to
+// have lost writes. The result is "" if there is no such node, or if metasrv must not change the
+// region. c.mu is held.
+func (c *cluster) whyWritable(g *region) string {
 	record := g.record()
-	halted := c.halted()
+	halted := c.isFailoverHalted()
 	for _, r := range record.GetReplicas() {
-		if !r.GetInSync() && !g.vouched[r.GetReplicaId()] || halted && r.GetReplicaId() != record.GetLeaderReplicaId() {
+		if !r.GetInSync() && !g.eligible[r.GetReplicaId()] || halted && r.GetReplicaId() != record.GetLeaderReplicaId() {
 			continue
 		}
-		if n := c.node(r.GetNodeId()); n.isAble(g.id) && g.isComplete(r) && len(n.disk.replicas[g.id].log) >= n.disk.replicas[g.id].reached {
+		if n := c.node(r.GetNodeId()); n.canLead(g.id) && g.isComplete(r) && len(n.disk.replicas[g.id].log) >= n.disk.replicas[g.id].reached {
 			return fmt.Sprintf("node %d is able to lead, and has all %d acknowledged writes", n.id, len(g.acknowledged))
 		}
 	}
 	return ""
 }
 
-// halted reports whether metasrv must give no region to another node. Either an operator has paused
-// failover, or too many nodes have fallen silent together and are still silent. For a new metasrv
-// leader, all nodes that were silent when it took over fell silent at that moment. c.mu is held.
-func (c *cluster) halted() bool {
+// isFailoverHalted reports whether metasrv must give no region to another node. Either an operator
+// has paused failover, or too many nodes have fallen silent together and are still silent. For a
+// new metasrv leader, all nodes that were silent when it took over fell silent at that moment. c.mu
+// is held.
+func (c *cluster) isFailoverHalted() bool {
 	settings, err := config.Of(c.quorum.View())
 	if err != nil {
 		panic(err)
@@ -168,8 +170,8 @@ func (c *cluster) halted() bool {
 	for _, n := range c.nodes {
 		switch {
 		case n.removed:
-		case !n.isHeard() || time.Since(n.heard) > 2*time.Second:
-			since := n.heard
+		case !n.reachesMetasrv() || time.Since(n.lastReport) > 2*time.Second:
+			since := n.lastReport
 			if since.Before(led) {
 				since = led
 			}
@@ -181,7 +183,7 @@ func (c *cluster) halted() bool {
 	for _, first := range silent {
 		fell := 0
 		for _, at := range silent {
-			if !at.Before(first) && at.Sub(first) <= together {
+			if !at.Before(first) && at.Sub(first) <= simultaneousWindow {
 				fell++
 			}
 		}
@@ -200,7 +202,7 @@ func (c *cluster) describe(g *region) string {
 	for _, r := range replicas {
 		n := c.node(r.GetNodeId())
 		text += fmt.Sprintf("; replica %d on node %d (leader %t, in sync %t, complete %t, able %t",
-			r.GetReplicaId(), n.id, r.GetReplicaId() == record.GetLeaderReplicaId(), r.GetInSync(), g.isComplete(r), n.isAble(g.id))
+			r.GetReplicaId(), n.id, r.GetReplicaId() == record.GetLeaderReplicaId(), r.GetInSync(), g.isComplete(r), n.canLead(g.id))
 		if have := n.disk.replicas[g.id]; have != nil {
 			text += fmt.Sprintf("; there: replica %d, %s, %d/%d", have.id, have.role, have.epoch, have.conf)
 		}

@@ -25,7 +25,7 @@ func inGroup(n *datanode) { n.group = groupName }
 func (p *process) joinGroup(cfg *client.HeartbeatConfig) {
 	cfg.Keeper, cfg.GroupKeeper = nil, p.writer
 	cfg.OnGroup = func(_ context.Context, status *metasrvpb.GroupStatus) {
-		if p.awake() != nil {
+		if p.awaitResume() != nil {
 			return
 		}
 		p.n.c.mu.Lock()
@@ -49,7 +49,7 @@ func (p *process) followGroup() {
 		config.Replicas = append(config.Replicas, &metasrvpb.ReplicaConfig{ReplicaId: m.GetPeer().GetId(), Peer: m.GetPeer(), InSync: m.GetInSync()})
 	}
 	switch {
-	case p.durable() != nil || p.n.refuses != nil:
+	case p.checkWritable() != nil || p.n.refuses != nil:
 		p.stopLeading(groupLog, status.GetEpoch()+1)
 	case config.LeaderReplicaId == p.n.id && !status.GetHandingOver():
 		_ = p.promote(&metasrvpb.PromoteRegion{ReplicaId: p.n.id, Config: config}) // the next call tries again
@@ -71,8 +71,8 @@ func (p *process) reportGroup(report *client.HeartbeatReport) {
 	}
 	for _, id := range l.order {
 		inSync := l.followers[id].inSync
-		if l.asked != nil {
-			inSync = slices.Contains(l.asked.GetInSyncReplicaIds(), id)
+		if l.pendingChange != nil {
+			inSync = slices.Contains(l.pendingChange.GetInSyncReplicaIds(), id)
 		}
 		report.ReplicaStats = append(report.ReplicaStats, &metasrvpb.ReplicaStat{Peer: &metasrvpb.Peer{Id: id}, InSync: inSync})
 	}
@@ -87,7 +87,7 @@ func (c *cluster) writeToGroup() {
 
 // groupWriter asks metasrv for the writer of the group.
 func (c *cluster) groupWriter(ctx context.Context) (uint64, error) {
-	resp, err := c.library.Cluster().ListGroups(ctx, &metasrvpb.ListGroupsRequest{})
+	resp, err := c.operator.Cluster().ListGroups(ctx, &metasrvpb.ListGroupsRequest{})
 	for _, g := range resp.GetGroups() {
 		if writer := g.GetStatus().GetWriter(); writer != nil {
 			return writer.GetId(), nil

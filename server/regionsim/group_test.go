@@ -14,7 +14,7 @@ import (
 // Only a group manages the replicas of its regions. Procedures must not move, add or rebuild them,
 // and must not put other replicas on the nodes of a group. Such requests must be refused.
 func TestProceduresLeaveGroupsAlone(t *testing.T) {
-	play(t, 2, repairing, func(t *testing.T, c *scenario) {
+	runScenario(t, 2, repairing, func(t *testing.T, c *scenario) {
 		lonely := c.table("a", 1, 2)[0]
 		writer, reader := c.join(inGroup), c.join(inGroup)
 		c.eventually("the group has a writer, and both nodes are in sync", func() bool {
@@ -27,13 +27,13 @@ func TestProceduresLeaveGroupsAlone(t *testing.T) {
 			drain(writer.id), drain(reader.id), migrate(region, writer.id, 1), migrate(region, reader.id, 1), transfer(region, 0),
 			transfer(region, reader.id), add(region, 1), setReplicas("g", 3),
 		} {
-			if s := c.refused(request, keepsNoLease); !contains(s, "group") {
+			if s := c.wantRefused(request, keepsNoLease); !contains(s, "group") {
 				t.Errorf("%v is refused with %q", request, s)
 			}
 		}
-		c.refused(add(lonely, writer.id), keepsNoLease)
+		c.wantRefused(add(lonely, writer.id), keepsNoLease)
 		_, followers, _ := c.roles(lonely)
-		c.waits(c.start(drain(followers[0].id)), "can't be moved", "no datanode can take a replica beside")
+		c.awaitBlocked(c.start(drain(followers[0].id)), "can't be moved", "no datanode can take a replica beside")
 
 		reader.kill()
 		time.Sleep(repairing.repairAfter + 3*moves.RepairPeriod)
@@ -51,14 +51,14 @@ func TestProceduresLeaveGroupsAlone(t *testing.T) {
 
 // Silent nodes of groups must not stop repairs, because repairs never rebuild their replicas.
 func TestSilentGroupStopsNoRepair(t *testing.T) {
-	play(t, 3, repairing, func(_ *testing.T, c *scenario) {
+	runScenario(t, 3, repairing, func(_ *testing.T, c *scenario) {
 		regions := c.table("a", 1, 2)
 		for range 5 {
 			c.join(inGroup).kill()
 		}
 		_, followers, _ := c.roles(regions[0])
 		followers[0].kill()
-		c.whole(regions, 2, followers[0].id)
+		c.awaitReplicated(regions, 2, followers[0].id)
 	})
 }
 
@@ -68,37 +68,38 @@ func (c *scenario) group() (writer, follower *datanode) {
 	writer, follower = c.join(inGroup), c.join(inGroup)
 	c.configure(setMaxFailed(100))
 	c.writeToGroup()
-	c.written(groupLog)
-	c.eventually("both nodes are in sync", func() bool { return len(c.verdict().Problems) == 0 })
-	if follower.holds(groupLog) {
+	c.awaitWrites(groupLog)
+	c.eventually("both nodes are in sync", func() bool { return len(c.healthStatus().Problems) == 0 })
+	if follower.hasLease(groupLog) {
 		return follower, writer
 	}
 	return writer, follower
 }
 
-// groupListed waits until the health status names a problem of the group that contains all parts.
-func (c *scenario) groupListed(parts ...string) {
+// awaitGroupProblem waits until the health status names a problem of the group that contains all
+// parts.
+func (c *scenario) awaitGroupProblem(parts ...string) {
 	c.t.Helper()
 	c.eventually("the status says: "+strings.Join(parts, " … "), func() bool {
-		return slices.ContainsFunc(c.verdict().Problems, func(p string) bool { return contains(p, append(parts, "group "+groupName)...) })
+		return slices.ContainsFunc(c.healthStatus().Problems, func(p string) bool { return contains(p, append(parts, "group "+groupName)...) })
 	})
 }
 
 // A writer that sends heartbeats, but can't write, must be replaced.
 func TestWriterOfAGroupThatCannotWriteIsReplaced(t *testing.T) {
 	for name, disable := range map[string]func(*datanode){
-		"it can't report":  func(n *datanode) { n.mute = true },
+		"it can't report":  func(n *datanode) { n.collectFails = true },
 		"its disk is full": func(n *datanode) { n.full = true },
 	} {
 		t.Run(name, func(t *testing.T) {
-			play(t, 0, noRepairs, func(_ *testing.T, c *scenario) {
+			runScenario(t, 0, noRepairs, func(_ *testing.T, c *scenario) {
 				writer, follower := c.group()
 				writer.change(func() { disable(writer) })
-				c.eventually("the other node writes", func() bool { return follower.holds(groupLog) })
+				c.eventually("the other node writes", func() bool { return follower.hasLease(groupLog) })
 				c.mu.Lock()
 				c.neverShrink = false
 				c.mu.Unlock()
-				c.written(groupLog)
+				c.awaitWrites(groupLog)
 			})
 		})
 	}
@@ -126,16 +127,16 @@ func TestWriterOfAGroupStaysInSyncUntilItsSuccessorWrites(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			play(t, 0, noRepairs, func(_ *testing.T, c *scenario) {
+			runScenario(t, 0, noRepairs, func(_ *testing.T, c *scenario) {
 				writer, follower := c.group()
 				follower.change(func() { follower.refuses = errNoSpace })
 				fail(writer, func() {
 					c.eventually("the follower is elected", func() bool { return c.groupRecord().GetLeaderReplicaId() == follower.id })
 					c.bringDown(follower)
-					c.groupListed("can't be written")
+					c.awaitGroupProblem("can't be written")
 				})
 				writer.start()
-				c.written(groupLog)
+				c.awaitWrites(groupLog)
 			})
 		})
 	}
@@ -144,17 +145,17 @@ func TestWriterOfAGroupStaysInSyncUntilItsSuccessorWrites(t *testing.T) {
 // Both nodes of a group stop, and one starts on an older copy of its disk. It must not write.
 func TestNodeOfAGroupOnAnOldDiskDoesNotWrite(t *testing.T) {
 	for i := range 2 {
-		play(t, 0, noRepairs, func(_ *testing.T, c *scenario) {
+		runScenario(t, 0, noRepairs, func(_ *testing.T, c *scenario) {
 			writer, follower := c.group()
 			nodes := []*datanode{writer, follower}
 			old := nodes[i].backup()
 			time.Sleep(10 * interval)
 			c.bringDown(nodes...)
 			nodes[i].mount(old)
-			c.unwritten(groupLog)
-			c.groupListed("can't be written")
+			c.wantNoWrites(groupLog)
+			c.awaitGroupProblem("can't be written")
 			nodes[1-i].start()
-			c.written(groupLog)
+			c.awaitWrites(groupLog)
 		})
 	}
 }

@@ -11,20 +11,20 @@ import (
 
 // A region with two replicas tolerates the loss of one datanode. Afterwards the cluster is
 // degraded.
-func TestVerdictOnADatanodeFailure(t *testing.T) {
-	play(t, 2, noRepairs, func(t *testing.T, c *scenario) {
-		if v := c.verdict(); v.State != health.Healthy || v.DatanodeFailures != nil {
+func TestHealthAfterADatanodeFailure(t *testing.T) {
+	runScenario(t, 2, noRepairs, func(t *testing.T, c *scenario) {
+		if v := c.healthStatus(); v.State != health.Healthy || v.DatanodeFailures != nil {
 			t.Errorf("without tables: %+v", v)
 		}
 		dead := c.leaderOf(c.table("t", 1, 2)[0])
 		c.eventually("one datanode may fail", func() bool {
-			v := c.verdict()
+			v := c.healthStatus()
 			return v.State == health.Healthy && v.DatanodeFailures != nil && *v.DatanodeFailures == 1
 		})
 		c.bringDown(dead)
 		problem := fmt.Sprintf("1 region is short of complete replicas. Start node %d again", dead.id)
 		c.eventually("no other datanode may fail", func() bool {
-			v := c.verdict()
+			v := c.healthStatus()
 			return v.State == health.Degraded && v.DatanodeFailures != nil && *v.DatanodeFailures == 0 &&
 				len(v.Problems) == 1 && strings.HasPrefix(v.Problems[0], problem)
 		})
@@ -68,7 +68,7 @@ func TestMetricsCountUnservedRegions(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			play(t, 1, noRepairs, func(_ *testing.T, c *scenario) {
+			runScenario(t, 1, noRepairs, func(_ *testing.T, c *scenario) {
 				c.table("t", 1, 1)
 				c.metricsHave("metasrv_regions 1", "metasrv_regions_unserved 0", "metasrv_regions_lost 0")
 				test.breaks(c.node(1))
@@ -80,7 +80,7 @@ func TestMetricsCountUnservedRegions(t *testing.T) {
 
 // A drained datanode may be stopped for as long as people like, so it isn't missing.
 func TestMetricsCountMissingDatanodes(t *testing.T) {
-	play(t, 2, noRepairs, func(_ *testing.T, c *scenario) {
+	runScenario(t, 2, noRepairs, func(_ *testing.T, c *scenario) {
 		c.run(drain(1))
 		c.bringDown(c.node(1))
 		c.metricsHave(`metasrv_nodes{role="datanode",state="down"} 1`, "metasrv_datanodes_missing 0")
@@ -90,9 +90,9 @@ func TestMetricsCountMissingDatanodes(t *testing.T) {
 }
 
 // The only replica of a region is on a dead node. The region can be served again, until an operator
-// gives the node up.
+// removes the node.
 func TestUnservedRegionsAreCounted(t *testing.T) {
-	play(t, 2, noRepairs, func(t *testing.T, c *scenario) {
+	runScenario(t, 2, noRepairs, func(t *testing.T, c *scenario) {
 		dead := c.leaderOf(c.table("t", 1, 1)[0])
 		if s := c.stats(); s.GetUnservedRegions() != 0 || s.GetLostRegions() != 0 {
 			t.Errorf("while all is well: %v", s)
@@ -112,9 +112,9 @@ func TestUnservedRegionsAreCounted(t *testing.T) {
 }
 
 // A datanode that has just started, and has not opened its replicas yet, needs time. Its disk is
-// well.
+// healthy.
 func TestStartingNodeIsAwaited(t *testing.T) {
-	play(t, 2, neverDown, func(_ *testing.T, c *scenario) {
+	runScenario(t, 2, neverDown, func(_ *testing.T, c *scenario) {
 		n := c.leaderOf(c.table("t", 1, 1)[0])
 		n.change(func() { missing(n) }) // an instruction that fails would point to the disk
 		open := n.restartClosed()
@@ -130,8 +130,8 @@ func TestStartingNodeIsAwaited(t *testing.T) {
 
 // The load of the cluster must not include the last report of a node that is down.
 func TestDownNodesHaveNoLoad(t *testing.T) {
-	play(t, 0, noRepairs, func(t *testing.T, c *scenario) {
-		n := c.join(metered)
+	runScenario(t, 0, noRepairs, func(t *testing.T, c *scenario) {
+		n := c.join(withLoadReports)
 		c.table("t", 1, 1)
 		c.eventually("the node has a load", func() bool { return c.stats().GetWcusPerSecond() > 0 })
 		c.bringDown(n)
@@ -144,7 +144,7 @@ func TestDownNodesHaveNoLoad(t *testing.T) {
 
 // A new metasrv leader must count nodes without a heartbeat as unknown.
 func TestUnheardNodesAreCounted(t *testing.T) {
-	play(t, 1, noRepairs, func(t *testing.T, c *scenario) {
+	runScenario(t, 1, noRepairs, func(t *testing.T, c *scenario) {
 		c.node(1).kill()
 		c.changeLeader()
 		if s := c.stats(); s.GetUnknownNodes() != 1 || s.GetLiveNodes()+s.GetSuspectNodes()+s.GetDownNodes() != 0 {

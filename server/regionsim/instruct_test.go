@@ -13,7 +13,7 @@ import (
 // instruct executes an instruction of metasrv. It refuses instructions for another replica. It also
 // refuses instructions with an older epoch or configuration than the replica's.
 func (p *process) instruct(ctx context.Context, i *metasrvpb.Instruction) (err error) {
-	if err := p.awake(); err != nil {
+	if err := p.awaitResume(); err != nil {
 		return err
 	}
 	if !sleep(ctx, 5*time.Millisecond) {
@@ -21,7 +21,7 @@ func (p *process) instruct(ctx context.Context, i *metasrvpb.Instruction) (err e
 	}
 	p.n.c.mu.Lock()
 	defer p.n.c.mu.Unlock()
-	defer func() { p.n.flawed = p.n.flawed || err != nil }()
+	defer func() { p.n.hasFailed = p.n.hasFailed || err != nil }()
 	if p.n.refuses != nil {
 		return p.n.refuses
 	}
@@ -51,8 +51,8 @@ func (p *process) replica(region, id uint64) (*replica, error) {
 	return r, nil
 }
 
-// durable returns an error if the disk accepts no writes.
-func (p *process) durable() error {
+// checkWritable returns an error if the disk accepts no writes.
+func (p *process) checkWritable() error {
 	if p.n.full || p.n.readOnly {
 		return errDisk
 	}
@@ -69,7 +69,7 @@ func (p *process) open(i *metasrvpb.OpenRegion) error {
 	if l := p.led[r.region]; l != nil && l.epoch == config.GetLeaderEpoch() {
 		l.configure(config)
 	}
-	return p.durable()
+	return p.checkWritable()
 }
 
 // promote makes a replica the region leader. The epoch must be on disk before the leader uses it.
@@ -79,7 +79,7 @@ func (p *process) promote(i *metasrvpb.PromoteRegion) error {
 	if err != nil {
 		return err
 	}
-	if err := r.older(config.GetLeaderEpoch(), config.GetConfVersion()); err != nil {
+	if err := r.checkNotStale(config.GetLeaderEpoch(), config.GetConfVersion()); err != nil {
 		return err
 	}
 	if config.GetLeaderEpoch() <= p.outdated[r.region] {
@@ -89,14 +89,14 @@ func (p *process) promote(i *metasrvpb.PromoteRegion) error {
 		l.configure(config)
 	}
 	p.stopLeading(r.region, config.GetLeaderEpoch())
-	if err := p.durable(); err != nil {
+	if err := p.checkWritable(); err != nil {
 		return err
 	}
 	if r.role != leaderRole || config.GetLeaderEpoch() > r.epoch {
 		r.role, r.start = leaderRole, len(r.log)
 	}
 	r.demoted = false
-	r.adopt(config)
+	r.applyConfig(config)
 	p.lead(r)
 	return nil
 }
@@ -108,11 +108,11 @@ func (p *process) demote(i *metasrvpb.DemoteRegion) error {
 	if err != nil {
 		return err
 	}
-	if err := r.older(config.GetLeaderEpoch(), config.GetConfVersion()); err != nil {
+	if err := r.checkNotStale(config.GetLeaderEpoch(), config.GetConfVersion()); err != nil {
 		return err
 	}
 	p.stopLeading(r.region, config.GetLeaderEpoch()+1)
-	if err := p.durable(); err != nil {
+	if err := p.checkWritable(); err != nil {
 		return err
 	}
 	if config.GetLeaderReplicaId() != i.GetReplicaId() {
@@ -120,7 +120,7 @@ func (p *process) demote(i *metasrvpb.DemoteRegion) error {
 		return nil
 	}
 	r.demoted = r.role == leaderRole
-	r.adopt(config)
+	r.applyConfig(config)
 	return nil
 }
 
@@ -132,7 +132,7 @@ func (r *replica) followIn(config *metasrvpb.RegionConfig) {
 			r.role = learnerRole
 		}
 	}
-	r.adopt(config)
+	r.applyConfig(config)
 }
 
 func (p *process) catchUp(i *metasrvpb.CatchUpRegion) error {
@@ -141,11 +141,11 @@ func (p *process) catchUp(i *metasrvpb.CatchUpRegion) error {
 	if err != nil {
 		return err
 	}
-	if err := r.older(config.GetLeaderEpoch(), config.GetConfVersion()); err != nil {
+	if err := r.checkNotStale(config.GetLeaderEpoch(), config.GetConfVersion()); err != nil {
 		return err
 	}
 	p.stopLeading(r.region, config.GetLeaderEpoch()+1)
-	if err := p.durable(); err != nil {
+	if err := p.checkWritable(); err != nil {
 		return err
 	}
 	r.followIn(config)
@@ -160,13 +160,13 @@ func (p *process) addLearner(i *metasrvpb.AddLearner) error {
 		if r.id == i.GetReplicaId() {
 			return nil
 		}
-		return cmp.Or(p.durable(), fmt.Errorf("region %d: replica %d is here", region, r.id))
+		return cmp.Or(p.checkWritable(), fmt.Errorf("region %d: replica %d is here", region, r.id))
 	}
-	if err := p.durable(); err != nil {
+	if err := p.checkWritable(); err != nil {
 		return err
 	}
 	r := &replica{region: region, id: i.GetReplicaId(), role: learnerRole, table: i.GetTable()}
-	r.adopt(config)
+	r.applyConfig(config)
 	p.disk.replicas[region] = r
 	return nil
 }
@@ -179,7 +179,7 @@ func (p *process) drop(i *metasrvpb.DropRegion) error {
 	if r.id != i.GetReplicaId() {
 		return fmt.Errorf("region %d: replica %d is here", r.region, r.id)
 	}
-	if err := r.older(i.GetLeaderEpoch(), i.GetConfVersion()); err != nil {
+	if err := r.checkNotStale(i.GetLeaderEpoch(), i.GetConfVersion()); err != nil {
 		return err
 	}
 	if p.n.readOnly {

@@ -4,35 +4,35 @@ import (
 	"time"
 )
 
-// kind is a kind of fault.
-type kind struct {
+// faultKind is a kind of fault.
+type faultKind struct {
 	name string
 	make func(f *fault)
-	// alone is set if the fault must not overlap with other faults.
-	alone bool
-	// extra is set if the events are added to a schedule from the stream of its constraints.
+	// exclusive is set if the fault must not overlap with other faults.
+	exclusive bool
+	// extra is set if schedule.constrain adds the events of this kind.
 	extra bool
 }
 
-var kinds = []kind{
+var kinds = []faultKind{
 	{name: "crash", make: (*fault).crash},
 	{name: "restart", make: (*fault).restart},
 	{name: "pause", make: (*fault).sleepingNode},
-	{name: "deaf", make: (*fault).deafNode},
+	{name: "deaf", make: (*fault).partitionedNode},
 	{name: "severed", make: (*fault).severedNodes},
 	{name: "slow-open", make: (*fault).slowOpening},
 	{name: "full", make: (*fault).fullDisk},
 	{name: "read-only", make: (*fault).readOnlyDisk},
-	{name: "mute", make: (*fault).muteNode},
+	{name: "mute", make: (*fault).failingReports},
 	{name: "empty-once", make: (*fault).emptyOnce},
-	{name: "old-disk", make: (*fault).oldDisk, alone: true},
-	{name: "lost-disk", make: (*fault).lostDisk, alone: true},
+	{name: "old-disk", make: (*fault).oldDisk, exclusive: true},
+	{name: "lost-disk", make: (*fault).lostDisk, exclusive: true},
 	{name: "power-cut", make: (*fault).powerCut},
 	{name: "in-failover", make: (*fault).dieInFailover},
 	{name: "new-address", make: (*fault).newAddress},
 	{name: "swap-addresses", make: (*fault).swapAddresses},
-	{name: "taken-address", make: (*fault).takenAddress, alone: true},
-	{name: "half-alive-leader", make: (*fault).halfAliveLeader, alone: true},
+	{name: "taken-address", make: (*fault).takenAddress, exclusive: true},
+	{name: "half-alive-leader", make: (*fault).halfAliveLeader, exclusive: true},
 	{name: "restore", make: (*fault).restoreBackup},
 	{name: "upgrade", make: (*fault).upgrade},
 	{name: "create", make: (*fault).newTable},
@@ -58,9 +58,9 @@ var kinds = []kind{
 
 func running(n *datanode) bool { return n.process != nil && n.asleep == nil && !n.busy }
 
-// take returns a running datanode that no other fault may restart until done is called.
-func (f *fault) take() (n *datanode, done func()) {
-	n = f.some(running)
+// reserveNode returns a running datanode that no other fault may restart until done is called.
+func (f *fault) reserveNode() (n *datanode, done func()) {
+	n = f.randomNode(running)
 	if n == nil {
 		return nil, nil
 	}
@@ -76,23 +76,23 @@ func (f *fault) take() (n *datanode, done func()) {
 
 // crash kills a datanode. The datanode starts again later, or never.
 func (f *fault) crash() {
-	n, done := f.take()
+	n, done := f.reserveNode()
 	if n == nil {
 		return
 	}
 	f.note("node %d is killed", n.id)
 	n.kill()
-	if f.last() {
+	if f.awaitEnd() {
 		f.note("node %d starts", n.id)
 		n.start()
 		done()
 	} else if f.random.IntN(2) == 0 {
-		f.bury(n)
+		f.keepDead(n)
 	}
 }
 
-// bury keeps a killed datanode from ever starting again.
-func (f *fault) bury(n *datanode) {
+// keepDead keeps a killed datanode from ever starting again.
+func (f *fault) keepDead(n *datanode) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	n.dead = true
@@ -101,7 +101,7 @@ func (f *fault) bury(n *datanode) {
 
 // newAddress restarts a datanode at another address.
 func (f *fault) newAddress() {
-	n, done := f.take()
+	n, done := f.reserveNode()
 	if n == nil {
 		return
 	}
@@ -115,12 +115,12 @@ func (f *fault) newAddress() {
 
 // swapAddresses restarts two datanodes, each at the address of the other.
 func (f *fault) swapAddresses() {
-	a, doneA := f.take()
+	a, doneA := f.reserveNode()
 	if a == nil {
 		return
 	}
 	defer doneA()
-	b, doneB := f.take()
+	b, doneB := f.reserveNode()
 	if b == nil {
 		return
 	}
@@ -135,7 +135,7 @@ func (f *fault) swapAddresses() {
 }
 
 func (f *fault) restart() {
-	n, done := f.take()
+	n, done := f.reserveNode()
 	if n == nil {
 		return
 	}
@@ -147,13 +147,13 @@ func (f *fault) restart() {
 }
 
 func (f *fault) sleepingNode() {
-	n, done := f.take()
+	n, done := f.reserveNode()
 	if n == nil {
 		return
 	}
 	f.note("node %d is paused", n.id)
 	n.sleep()
-	if f.last() {
+	if f.awaitEnd() {
 		f.note("node %d goes on", n.id)
 		n.wake()
 		done()
@@ -162,7 +162,7 @@ func (f *fault) sleepingNode() {
 
 // change sets a flag of a datanode until the fault is over.
 func (f *fault) change(what string, is func(*datanode) *bool) {
-	n := f.some(func(n *datanode) bool { return !*is(n) })
+	n := f.randomNode(func(n *datanode) bool { return !*is(n) })
 	if n == nil {
 		return
 	}
@@ -171,27 +171,29 @@ func (f *fault) change(what string, is func(*datanode) *bool) {
 		*is(n) = on
 		f.event("node %d: %s: %t", n.id, what, on)
 		f.mu.Unlock()
-		n.link()
+		n.setPartitioned()
 	}
 	set(true)
-	if f.last() {
+	if f.awaitEnd() {
 		set(false)
 	}
 }
 
-func (f *fault) deafNode() {
-	f.change("cut off from metasrv", func(n *datanode) *bool { return &n.deaf })
+func (f *fault) partitionedNode() {
+	f.change("cut off from metasrv", func(n *datanode) *bool { return &n.partitioned })
 }
 func (f *fault) fullDisk() { f.change("full disk", func(n *datanode) *bool { return &n.full }) }
 func (f *fault) readOnlyDisk() {
 	f.change("read-only disk", func(n *datanode) *bool { return &n.readOnly })
 }
-func (f *fault) muteNode() { f.change("no reports", func(n *datanode) *bool { return &n.mute }) }
+func (f *fault) failingReports() {
+	f.change("no reports", func(n *datanode) *bool { return &n.collectFails })
+}
 
 // severedNodes breaks the connection between two datanodes.
 func (f *fault) severedNodes() {
 	any := func(*datanode) bool { return true }
-	a, b := f.some(any), f.some(any)
+	a, b := f.randomNode(any), f.randomNode(any)
 	if a == nil || b == nil || a == b {
 		return
 	}
@@ -202,19 +204,19 @@ func (f *fault) severedNodes() {
 		f.event("nodes %d and %d are cut off from each other: %t", a.id, b.id, on)
 	}
 	set(true)
-	if f.last() {
+	if f.awaitEnd() {
 		set(false)
 	}
 }
 
 // slowOpening makes a datanode open its replicas slowly, from its next start on.
 func (f *fault) slowOpening() {
-	n := f.some(func(*datanode) bool { return true })
+	n := f.randomNode(func(*datanode) bool { return true })
 	if n == nil {
 		return
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	n.opening = time.Duration(f.random.IntN(20)) * time.Second
-	f.event("node %d needs %s to open its replicas", n.id, n.opening)
+	n.openDelay = time.Duration(f.random.IntN(20)) * time.Second
+	f.event("node %d needs %s to open its replicas", n.id, n.openDelay)
 }

@@ -34,11 +34,11 @@ type leadership struct {
 	order []uint64
 	// committed is the length of the log that all required replicas have.
 	committed int
-	// asked is a requested change of the in-sync set whose outcome is unknown.
-	asked *metasrvpb.InSyncChange
-	// over is set when the leadership has ended. checked is set after its log was compared with all
-	// acknowledged writes.
-	over, checked bool
+	// pendingChange is a requested change of the in-sync set whose outcome is unknown.
+	pendingChange *metasrvpb.InSyncChange
+	// ended is set when the leadership has ended. checked is set after its log was compared with
+	// all acknowledged writes.
+	ended, checked bool
 	// writing is set while a write is in progress.
 	writing bool
 	// resumed is set if an earlier process led in this epoch, and some required followers have not
@@ -54,14 +54,14 @@ type follower struct {
 	// inSync is set if the replica is in the committed in-sync set. growing is set if the leader
 	// has asked to add it.
 	inSync, growing bool
-	// known is set if the replica has the leader's log up to confirmed. met is set if known was
-	// ever set.
-	known, met bool
-	confirmed  int
-	err        error
-	// late is how long the replica has lacked a part of the log. rested is the time since its last
-	// failure.
-	late, rested time.Duration
+	// known is set if the replica has the leader's log up to confirmed. contacted is set if known
+	// was ever set.
+	known, contacted bool
+	confirmed        int
+	err              error
+	// lagTime is how long the replica has lacked a part of the log. stableFor is the time since its
+	// last failure.
+	lagTime, stableFor time.Duration
 }
 
 // required reports whether a write must be on the replica before it is acknowledged.
@@ -107,7 +107,7 @@ func (p *process) stopLeading(region, below uint64) {
 		if p.keeper.Stop(metasrv.RegionID(region)); region == groupLog {
 			p.writer.Stop()
 		}
-		l.over = true
+		l.ended = true
 		delete(p.led, region)
 	}
 }
@@ -118,9 +118,9 @@ func (l *leadership) configure(c *metasrvpb.RegionConfig) {
 		return
 	}
 	l.config = c
-	known := l.asked != nil && c.GetConfVersion() > l.asked.GetConfVersion()
+	known := l.pendingChange != nil && c.GetConfVersion() > l.pendingChange.GetConfVersion()
 	if known {
-		l.asked = nil
+		l.pendingChange = nil
 	}
 	l.order = nil
 	for _, r := range c.GetReplicas() {
@@ -157,38 +157,38 @@ func (l *leadership) commit() {
 }
 
 var (
-	errUnreachable = errors.New("the node does not answer")
+	errUnreachable = errors.New("the node does not respond")
 	errNotHere     = errors.New("the replica is not on the node, or not open")
 	errDisk        = errors.New("the disk takes no writes")
 )
 
-// feedAll sends the missing parts of the log to all followers.
-func (l *leadership) feedAll() {
+// replicateAll sends the missing parts of the log to all followers.
+func (l *leadership) replicateAll() {
 	for _, id := range l.order {
 		f := l.followers[id]
-		if f == nil || l.over {
+		if f == nil || l.ended {
 			return
 		}
-		n, err := l.feed(f)
+		n, err := l.replicate(f)
 		f.err, f.known = err, err == nil
 		if err != nil {
-			f.rested = 0
+			f.stableFor = 0
 			continue
 		}
 		if n > f.confirmed || n == len(l.r.log) {
-			f.late = 0
+			f.lagTime = 0
 		}
-		f.confirmed, f.met = n, true
+		f.confirmed, f.contacted = n, true
 	}
 	l.commit()
 }
 
-// met reports whether all required followers have confirmed the log since the process began.
-// Otherwise the disk may have been set back, and new writes could take the places of acknowledged
+// allContacted reports whether all required followers have confirmed the log since the process
+// began. Otherwise the disk may have been set back, and new writes could overwrite acknowledged
 // ones. c.mu is held.
-func (l *leadership) met() bool {
+func (l *leadership) allContacted() bool {
 	for _, f := range l.followers {
-		if l.resumed && f.required() && !f.met {
+		if l.resumed && f.required() && !f.contacted {
 			return false
 		}
 	}
@@ -198,18 +198,18 @@ func (l *leadership) met() bool {
 
 var errSetBack = errors.New("the disk was set back")
 
-// giveUp ends the leadership because a follower has writes that the leader has lost. Another
+// stepDown ends the leadership because a follower has writes that the leader has lost. Another
 // replica must lead. c.mu is held.
-func (l *leadership) giveUp() error {
+func (l *leadership) stepDown() error {
 	l.p.outdated[l.r.region] = l.epoch
 	l.p.stopLeading(l.r.region, l.epoch+1)
 	l.p.task.Beat()
 	return errSetBack
 }
 
-// feed sends a part of the log to a follower. It returns the length of the leader's log that the
-// follower then has.
-func (l *leadership) feed(f *follower) (int, error) {
+// replicate sends a part of the log to a follower. It returns the length of the leader's log that
+// the follower then has.
+func (l *leadership) replicate(f *follower) (int, error) {
 	c, from := l.p.n.c, l.p.n
 	if f.node == 0 || int(f.node) > len(c.nodes) {
 		return 0, errUnreachable
@@ -219,7 +219,7 @@ func (l *leadership) feed(f *follower) (int, error) {
 	}
 	to := c.node(f.node)
 	p := to.process
-	if to.taken && from.asleep == nil && f.addr == to.addr() {
+	if to.addressTaken && from.asleep == nil && f.addr == to.addr() {
 		return 0, l.p.refusedAt(to)
 	}
 	if from.asleep != nil || to.asleep != nil || p == nil || p.addr != f.addr || c.severed[pair(from.id, to.id)] {
@@ -242,7 +242,7 @@ func (l *leadership) feed(f *follower) (int, error) {
 		}
 	}
 	if epoch, end := r.end(); epoch == l.epoch && end > uint64(len(l.r.log)) {
-		return 0, l.giveUp()
+		return 0, l.stepDown()
 	}
 	p.stopLeading(r.region, l.epoch)
 	r.follow(l.epoch)
@@ -255,43 +255,43 @@ func (l *leadership) feed(f *follower) (int, error) {
 
 func pair(a, b uint64) [2]uint64 { return [2]uint64{min(a, b), max(a, b)} }
 
-// review asks metasrv to change the in-sync set if followers don't keep up or have caught up.
-func (l *leadership) review(passed time.Duration) {
-	if l.over {
+// updateInSync asks metasrv to change the in-sync set if followers don't keep up or have caught up.
+func (l *leadership) updateInSync(passed time.Duration) {
+	if l.ended {
 		return
 	}
 	set, changes := []uint64{l.r.id}, false
 	var grows []*follower
 	for _, id := range l.order {
 		f := l.followers[id]
-		f.rested += passed
+		f.stableFor += passed
 		if !f.known || f.confirmed < len(l.r.log) {
-			f.late += passed
+			f.lagTime += passed
 		}
 		switch {
-		case f.inSync && f.late > shrinkAfter && !l.p.n.c.neverShrink:
+		case f.inSync && f.lagTime > shrinkAfter && !l.p.n.c.neverShrink:
 			changes = true
 		case f.inSync:
 			set = append(set, id)
-		case f.known && f.confirmed >= l.committed && f.late < growAfter && f.rested > growAfter:
+		case f.known && f.confirmed >= l.committed && f.lagTime < growAfter && f.stableFor > growAfter:
 			grows, set, changes = append(grows, f), append(set, id), true
 		}
 	}
-	if l.asked != nil || !changes {
+	if l.pendingChange != nil || !changes {
 		return
 	}
 	for _, f := range grows {
 		f.growing = true
 	}
 	slices.Sort(set)
-	l.asked = &metasrvpb.InSyncChange{
+	l.pendingChange = &metasrvpb.InSyncChange{
 		RegionId: l.r.region, ReplicaId: l.r.id, LeaderEpoch: l.epoch, ConfVersion: l.config.GetConfVersion(), InSyncReplicaIds: set,
 	}
 	if l.r.region == groupLog {
-		l.p.task.Beat() // each report of a writer asks
+		l.p.task.Beat() // a group's writer requests its in-sync set with each report
 		return
 	}
-	l.p.task.ChangeInSync(l.asked)
+	l.p.task.ChangeInSync(l.pendingChange)
 }
 
 // inSyncResult applies the result of a change of an in-sync set. A retry may be refused because the
@@ -300,19 +300,19 @@ func (p *process) inSyncResult(result *metasrvpb.InSyncResult) {
 	p.n.c.mu.Lock()
 	defer p.n.c.mu.Unlock()
 	l := p.led[result.GetRegionId()]
-	if l == nil || l.asked == nil || l.r.id != result.GetReplicaId() || l.epoch != result.GetLeaderEpoch() {
+	if l == nil || l.pendingChange == nil || l.r.id != result.GetReplicaId() || l.epoch != result.GetLeaderEpoch() {
 		return
 	}
 	ids := slices.Sorted(slices.Values(result.GetInSyncReplicaIds()))
-	if result.GetConfVersion() == l.asked.GetConfVersion() {
-		l.asked = nil
+	if result.GetConfVersion() == l.pendingChange.GetConfVersion() {
+		l.pendingChange = nil
 		for _, f := range l.followers {
-			f.growing, f.rested = f.growing && slices.Contains(ids, f.id), -time.Second
+			f.growing, f.stableFor = f.growing && slices.Contains(ids, f.id), -time.Second
 		}
 		l.commit()
 		return
 	}
-	if result.GetConfVersion() != l.asked.GetConfVersion()+1 || !slices.Equal(ids, l.asked.GetInSyncReplicaIds()) {
+	if result.GetConfVersion() != l.pendingChange.GetConfVersion()+1 || !slices.Equal(ids, l.pendingChange.GetInSyncReplicaIds()) {
 		return
 	}
 	config := proto.CloneOf(l.config)

@@ -27,48 +27,48 @@ func lastLeaseOf(n *datanode) string { return fmt.Sprintf("the last lease of nod
 // The lease is set too long, and then set back. If a datanode fails after that, its regions must
 // wait only for the shorter lease.
 func TestLongLeaseIsTakenBack(t *testing.T) {
-	play(t, 3, neverDown, func(_ *testing.T, c *scenario) {
+	runScenario(t, 3, neverDown, func(_ *testing.T, c *scenario) {
 		regions := c.table("t", 6, 3)
 		c.leaseForAnHour()
 		c.configure(setLease(lease))
 		c.eventually("no long lease runs", func() bool { return c.config().GetConfig().GetLongestLeaseMs() == 0 })
 		c.node(1).kill()
-		c.replaced(c.node(1), regions...)
-		c.served(regions...)
+		c.awaitFailover(c.node(1), regions...)
+		c.awaitLeases(regions...)
 	})
 }
 
 // A region leader misses the instruction to stop, so it may serve until its lease ends. The
-// handover must wait for the present lease only, even if the node had a longer lease when the
+// handover must wait for the current lease only, even if the node had a longer lease when the
 // handover began.
 func TestHandoverWaitsForTheShorterLease(t *testing.T) {
-	play(t, 2, neverDown, func(_ *testing.T, c *scenario) {
+	runScenario(t, 2, neverDown, func(_ *testing.T, c *scenario) {
 		region := c.table("t", 1, 2)[0]
 		leader := c.leaderOf(region)
 		c.leaseForAnHour()
 		leader.change(func() { leader.misses = demotions })
-		c.waits(c.start(transfer(region, 0)), lastLeaseOf(leader))
+		c.awaitBlocked(c.start(transfer(region, 0)), lastLeaseOf(leader))
 		c.configure(setLease(lease))
-		c.replaced(leader, region)
+		c.awaitFailover(leader, region)
 	})
 }
 
 // The same holds for a region that is taken from a datanode because its disk was set back.
 func TestReplacementWaitsForTheShorterLease(t *testing.T) {
-	play(t, 2, neverDown, func(_ *testing.T, c *scenario) {
+	runScenario(t, 2, neverDown, func(_ *testing.T, c *scenario) {
 		region := c.table("t", 1, 2)[0]
 		leader := c.leaderOf(region)
 		c.leaseForAnHour()
 		c.setBack(leader)
-		c.listed(lastLeaseOf(leader))
+		c.awaitProblem(lastLeaseOf(leader))
 		c.configure(setLease(lease))
-		c.replaced(leader, region)
+		c.awaitFailover(leader, region)
 	})
 }
 
 // Everything that waits for a lease must be listed with the end of that lease.
 func TestWaitsForLeasesAreListed(t *testing.T) {
-	play(t, 3, noRepairs, func(t *testing.T, c *scenario) {
+	runScenario(t, 3, noRepairs, func(t *testing.T, c *scenario) {
 		regions := c.table("t", 3, 3)
 		want := func(what string, text func() string, parts ...string) {
 			t.Helper()
@@ -95,8 +95,8 @@ func TestWaitsForLeasesAreListed(t *testing.T) {
 		want("a region of a node that is silent", c.regionProblems,
 			fmt.Sprintf("node %d, which leads it, has sent no heartbeats for ", silent.id), "s, but may still serve it; it waits until", lastLeaseOf(silent))
 		want("the status", waits, until, fmt.Sprintf("regions that node %d leads", stubborn.id))
-		c.eventually("the verdict says until when", func() bool {
-			v := c.verdict()
+		c.eventually("the health status says until when", func() bool {
+			v := c.healthStatus()
 			return v.State == health.Degraded && strings.Contains(strings.Join(v.Problems, "; "), until)
 		})
 		c.eventually("the metrics say until when", func() bool {

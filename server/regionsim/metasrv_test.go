@@ -27,16 +27,16 @@ import (
 // knows the metasrv leader.
 type quorum struct {
 	began time.Time
-	// unknown is called with a field of a command at which a released member would stop.
-	unknown func(release string, field protoreflect.FullName)
+	// onUnknownField is called if a command has a field that a released member doesn't know.
+	onUnknownField func(release string, field protoreflect.FullName)
 
 	mu    sync.Mutex
 	state *memory.Node
 	term  uint64
 	// leader is the metasrv leader, or nil if there is none.
 	leader *member
-	// led is the time at which the latest metasrv leader took over.
-	led time.Time
+	// leaderSince is the time at which the latest metasrv leader took over.
+	leaderSince time.Time
 	// advanced is how far the leader time of the state machine has advanced.
 	advanced time.Duration
 	// choices has the executed commands that watchChoices has not checked yet.
@@ -45,13 +45,13 @@ type quorum struct {
 	barrier atomic.Int64
 	// executed, if set, is called after each executed command, before the proposer gets the result.
 	executed atomic.Pointer[func(context.Context, state.Proposal)]
-	// members are the running members. A metasrv leader sends itself to transfers to hand over.
+	// members are the running members. transfers receives the metasrv leader when it wants to hand
+	// over.
 	members   [2]atomic.Pointer[member]
 	transfers chan *member
 }
 
-// newQuorum returns a quorum in which some member knows no later command version than the given
-// one.
+// newQuorum returns a quorum whose oldest member supports only the given command version.
 func newQuorum(version uint32) *quorum {
 	return &quorum{state: memory.NewAt(version, server.Appliers()...), began: time.Now(), term: 1, transfers: make(chan *member)}
 }
@@ -70,7 +70,7 @@ func (q *quorum) replace(view *machine.View) {
 	q.state, q.advanced = memory.From(view, server.Appliers()...), time.Duration(view.Position().Now)*time.Millisecond
 }
 
-// View returns the present state.
+// View returns the current state.
 func (q *quorum) View() state.View { return q.node().View() }
 
 // propose executes a command of a member, if the member is the metasrv leader.
@@ -91,7 +91,7 @@ func (q *quorum) propose(ctx context.Context, m *member, p state.Proposal) (stat
 	}
 	for _, r := range released.All() {
 		if r.Version >= version && !errors.Is(err, metasrv.ErrClusterVersion) && r.Lacks(p.Payload) != "" {
-			q.unknown(r.Commit, r.Lacks(p.Payload))
+			q.onUnknownField(r.Commit, r.Lacks(p.Payload))
 		}
 	}
 	return result, err
@@ -105,7 +105,7 @@ func (q *quorum) lead(m *member) error {
 	term := q.term
 	q.state.SetTerm(term)
 	q.leader = m
-	q.led = time.Now()
+	q.leaderSince = time.Now()
 	q.mu.Unlock()
 	if _, err := q.propose(context.Background(), m, state.Proposal{
 		Kind:    storagepb.CommandKind_COMMAND_KIND_LEADER_ESTABLISHED,
@@ -123,7 +123,7 @@ func (q *quorum) lead(m *member) error {
 func (q *quorum) heardFrom() time.Time {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.led
+	return q.leaderSince
 }
 
 // resign leaves the cluster without a metasrv leader.
@@ -181,7 +181,7 @@ func (m *member) depose() {
 	}
 }
 
-// leads reports whether the member is the present metasrv leader.
+// leads reports whether the member is the current metasrv leader.
 func (m *member) leads() bool {
 	m.quorum.mu.Lock()
 	defer m.quorum.mu.Unlock()
@@ -196,7 +196,7 @@ func (m *member) Propose(ctx context.Context, p state.Proposal) (state.Result, e
 	return result, err
 }
 
-// Barrier returns an error if the member is not the present metasrv leader, even if the member has
+// Barrier returns an error if the member is not the current metasrv leader, even if the member has
 // not noticed that.
 func (m *member) Barrier(ctx context.Context) (state.View, error) {
 	if takes := time.Duration(m.quorum.barrier.Load()); takes > 0 {

@@ -17,7 +17,7 @@ import (
 func (f *fault) ask(what string, request func(context.Context, metasrvpb.ClusterClient) error) bool {
 	ctx, cancel := context.WithTimeout(f.ctx, 5*time.Second)
 	defer cancel()
-	err := request(ctx, f.library.Cluster())
+	err := request(ctx, f.operator.Cluster())
 	if err != nil {
 		what += ": " + err.Error()
 	}
@@ -42,12 +42,12 @@ func (f *fault) configure(what string, request *metasrvpb.ConfigureRequest) bool
 
 // drain drains a datanode, and may cancel the drain later.
 func (f *fault) drain() {
-	n := f.some(func(*datanode) bool { return true })
+	n := f.randomNode(func(*datanode) bool { return true })
 	if n == nil {
 		return
 	}
 	f.run(fmt.Sprintf("drain node %d", n.id), drain(n.id))
-	if f.last() {
+	if f.awaitEnd() {
 		f.undrain(n)
 	}
 }
@@ -62,15 +62,15 @@ func (f *fault) undrain(n *datanode) bool {
 // remove removes a datanode. The removal is forced in half of the cases.
 func (f *fault) remove() {
 	force := f.random.IntN(2) == 0
-	n := f.some(func(n *datanode) bool { return n.process == nil || !force })
-	if n == nil || f.present() <= 4 {
+	n := f.randomNode(func(n *datanode) bool { return n.process == nil || !force })
+	if n == nil || f.countDatanodes() <= 4 {
 		return
 	}
 	f.run(fmt.Sprintf("remove node %d, by force: %t", n.id, force), removeNode(n.id, force, false))
 }
 
-// present returns the number of datanodes that are neither removed nor in the group.
-func (f *fault) present() int {
+// countDatanodes returns the number of datanodes that are neither removed nor in the group.
+func (f *fault) countDatanodes() int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	count := 0
@@ -83,17 +83,17 @@ func (f *fault) present() int {
 }
 
 func (f *fault) newNode() {
-	if f.present() >= 9 {
+	if f.countDatanodes() >= 9 {
 		return
 	}
 	n := f.addNode(1)
-	n.change(func() { f.equip(n) })
+	n.change(func() { f.setZoneAndCapacity(n) })
 	f.note("node %d is new", n.id)
 	n.start()
 }
 
 func (f *fault) migrate() {
-	g, to := f.region(), f.some(running)
+	g, to := f.region(), f.randomNode(running)
 	if to == nil {
 		return
 	}
@@ -102,7 +102,7 @@ func (f *fault) migrate() {
 
 func (f *fault) transfer() {
 	g := f.region()
-	if to := f.some(func(n *datanode) bool { return n.group != "" }); g.id == groupLog && to != nil {
+	if to := f.randomNode(func(n *datanode) bool { return n.group != "" }); g.id == groupLog && to != nil {
 		f.ask(fmt.Sprintf("hand the group over to node %d", to.id), func(ctx context.Context, c metasrvpb.ClusterClient) error {
 			_, err := c.ElectGroupWriter(ctx, &metasrvpb.ElectGroupWriterRequest{Group: groupName, NodeId: to.id})
 			return err
@@ -142,16 +142,16 @@ func (f *fault) dropTable() {
 	name := f.tables[f.random.IntN(len(f.tables))]
 	f.mu.Unlock()
 	f.ask("drop table "+name, func(ctx context.Context, _ metasrvpb.ClusterClient) error {
-		routes, err := f.library.Router().Route(ctx, &metasrvpb.RouteRequest{TableNames: []*metasrvpb.TableName{clienttest.TableName(name)}})
+		routes, err := f.operator.Router().Route(ctx, &metasrvpb.RouteRequest{TableNames: []*metasrvpb.TableName{clienttest.TableName(name)}})
 		if len(routes.GetTableRoutes()) == 0 {
 			return err
 		}
 		f.mu.Lock()
 		for _, g := range f.regions {
-			g.givenUp = g.givenUp || g.table == routes.GetTableRoutes()[0].GetTable().GetId()
+			g.lossAccepted = g.lossAccepted || g.table == routes.GetTableRoutes()[0].GetTable().GetId()
 		}
 		f.mu.Unlock()
-		_, err = f.library.Router().Delete(ctx, &metasrvpb.DeleteRequest{TableName: clienttest.TableName(name)})
+		_, err = f.operator.Router().Delete(ctx, &metasrvpb.DeleteRequest{TableName: clienttest.TableName(name)})
 		return err
 	})
 	if f.random.IntN(4) > 0 {
@@ -163,7 +163,7 @@ func (f *fault) dropTable() {
 func (f *fault) rule() {
 	rule := &metasrvpb.PlacementRule{Name: "r", Leaders: f.random.IntN(2) == 0, Require: map[string]string{"side": fmt.Sprint(f.random.IntN(2))}}
 	f.putRule(rule)
-	if f.last() {
+	if f.awaitEnd() {
 		f.removeRule(rule.GetName())
 	}
 }
@@ -196,7 +196,7 @@ func (f *fault) setLease() {
 // mistypeLease sets a lease that is far too long, and soon corrects it.
 func (f *fault) mistypeLease() {
 	f.lease(leaseSetting{length: 30 * time.Minute, mistyped: true})
-	f.pause(f.lasts % (10 * time.Second))
+	f.pause(f.duration % (10 * time.Second))
 	f.lease(leaseSetting{length: heartbeat.DefaultConfig().Lease})
 }
 
@@ -229,7 +229,7 @@ func (f *fault) setPercent(percent uint32) {
 
 func (f *fault) maintenance() {
 	f.configure("begin maintenance", beginMaintenance("a test"))
-	if f.last() {
+	if f.awaitEnd() {
 		f.endMaintenance()
 	}
 }
@@ -238,7 +238,7 @@ func (f *fault) endMaintenance() bool {
 	return f.configure("end maintenance", endMaintenance())
 }
 
-// otherLeader makes the other member the metasrv leader. The present one either resigns, or is
+// otherLeader makes the other member the metasrv leader. The current one either resigns, or is
 // deposed and notices it later.
 func (f *fault) otherLeader() {
 	f.leading <- struct{}{}
@@ -272,7 +272,7 @@ func (c *cluster) lead(m *member) {
 func (f *fault) outage() {
 	f.leading <- struct{}{}
 	defer func() { <-f.leading }()
-	lasts := f.lasts % (30 * time.Second)
+	lasts := f.duration % (30 * time.Second)
 	old, _ := f.leader()
 	f.note("metasrv has no leader for %s", lasts)
 	f.quorum.resign()

@@ -24,11 +24,11 @@ type plan struct {
 	placed, promised map[uint64]catalog.Throughput
 }
 
-// plannedTable is a table with its rules. each is what one replica reserves.
+// plannedTable is a table with its rules. perReplica is the throughput that one replica reserves.
 type plannedTable struct {
 	router.Record
-	rules ruleSet
-	each  catalog.Throughput
+	rules      ruleSet
+	perReplica catalog.Throughput
 }
 
 func readPlan(v state.View) *plan {
@@ -50,7 +50,7 @@ func readPlan(v state.View) *plan {
 		p.tables = append(p.tables, t)
 		for _, region := range regions {
 			for _, node := range nodesOf(region) {
-				p.placed[node], p.promised[node] = p.placed[node].Plus(t.each), p.promised[node].Plus(t.each)
+				p.placed[node], p.promised[node] = p.placed[node].Plus(t.perReplica), p.promised[node].Plus(t.perReplica)
 			}
 		}
 	}
@@ -64,7 +64,7 @@ func readPlan(v state.View) *plan {
 		p.copies = append(p.copies, r.GetSpec())
 		to := r.GetSpec().GetTargetNodeId()
 		if t, region := p.region(r.GetSpec().GetRegionId()); !slices.Contains(nodesOf(region), to) {
-			p.promised[to] = p.promised[to].Plus(t.each)
+			p.promised[to] = p.promised[to].Plus(t.perReplica)
 		}
 	}
 	return p
@@ -107,8 +107,8 @@ func leaderIn(region *storagepb.RegionRecord) uint64 {
 	return 0
 }
 
-// isOverbooked reports whether reserved exceeds the node's capacity, in a kind of unit that part
-// has. c.mu is held.
+// isOverbooked reports whether reserved exceeds the node's capacity, in any kind of unit that is
+// set in part. c.mu is held.
 func (n *datanode) isOverbooked(reserved, part catalog.Throughput) bool {
 	return n.capacity != nil &&
 		(part.RCUs > 0 && reserved.RCUs > n.capacity.GetRcusPerSecond() || part.WCUs > 0 && reserved.WCUs > n.capacity.GetWcusPerSecond())

@@ -11,12 +11,12 @@ import (
 )
 
 func TestProcedureKinds(t *testing.T) {
-	play(t, 4, neverDown, func(t *testing.T, c *scenario) {
+	runScenario(t, 4, neverDown, func(t *testing.T, c *scenario) {
 		region := c.table("t", 1, 2)[0]
 		then := func(request *metasrvpb.StartProcedureRequest, want ...*datanode) {
 			t.Helper()
 			c.run(request)
-			c.served(region)
+			c.awaitLeases(region)
 			c.wantLayout(region, want...)
 		}
 		a, followers, free := c.roles(region)
@@ -47,7 +47,7 @@ func atEachStep(t *testing.T, test func(t *testing.T, c *scenario, m migration))
 		metasrvpb.ProcedureStep_PROCEDURE_STEP_REMOVE,
 	} {
 		t.Run(step.String(), func(t *testing.T) {
-			play(t, 3, neverDown, func(t *testing.T, c *scenario) { test(t, c, c.migrateUntil(step)) })
+			runScenario(t, 3, neverDown, func(t *testing.T, c *scenario) { test(t, c, c.migrateUntil(step)) })
 		})
 	}
 }
@@ -73,11 +73,11 @@ func (c *scenario) migrateUntil(step metasrvpb.ProcedureStep) migration {
 func TestProcedureGoesOnUnderAnotherLeader(t *testing.T) {
 	atEachStep(t, func(t *testing.T, c *scenario, m migration) {
 		c.changeLeader()
-		if p := c.ends(m.id, done); p.GetAttempts() != 0 {
+		if p := c.wantEndState(m.id, done); p.GetAttempts() != 0 {
 			t.Errorf("the procedure ended as %v", p)
 		}
 		c.wantLayout(m.region, m.to, m.follower)
-		c.served(m.region)
+		c.awaitLeases(m.region)
 		c.eventually("the old replica is dropped", func() bool { return !m.from.has(m.region) })
 	})
 }
@@ -97,11 +97,11 @@ func TestProcedureIsCancelled(t *testing.T) {
 			return
 		}
 		c.changeLeader()
-		if p := c.ends(m.id, cancelled); p.GetError() != "never mind" {
+		if p := c.wantEndState(m.id, cancelled); p.GetError() != "never mind" {
 			t.Errorf("the procedure ended as %v", p)
 		}
 		c.wantLayout(m.region, m.from, m.follower)
-		c.served(m.region)
+		c.awaitLeases(m.region)
 		c.eventually("the new replica is dropped", func() bool { return !m.to.has(m.region) })
 	})
 }
@@ -109,24 +109,24 @@ func TestProcedureIsCancelled(t *testing.T) {
 // A region leader doesn't get its demotion, and stops when its lease ends. No other replica may be
 // elected before that.
 func TestProcedureWaitsForTheLease(t *testing.T) {
-	play(t, 2, neverDown, func(t *testing.T, c *scenario) {
+	runScenario(t, 2, neverDown, func(t *testing.T, c *scenario) {
 		region := c.table("t", 1, 2)[0]
 		leader, followers, _ := c.roles(region)
 		leader.change(func() { leader.misses = demotions })
 		leased := leader.leaseEnd()
 		id := c.start(transfer(region, followers[0].id))
-		c.replaced(leader, region)
+		c.awaitFailover(leader, region)
 		if early := time.Until(leased); early > 0 {
 			t.Errorf("another node leads %s before the lease ended", early)
 		}
-		c.ends(id, done)
-		c.eventually("the new leader has a lease", func() bool { return followers[0].holds(region) })
+		c.wantEndState(id, done)
+		c.eventually("the new leader has a lease", func() bool { return followers[0].hasLease(region) })
 	})
 }
 
 // If failover changes the region first, a migration must continue from the new configuration.
 func TestProcedureLosesToFailover(t *testing.T) {
-	play(t, 3, neverDown, func(_ *testing.T, c *scenario) {
+	runScenario(t, 3, neverDown, func(_ *testing.T, c *scenario) {
 		m := c.migrateUntil(metasrvpb.ProcedureStep_PROCEDURE_STEP_DEMOTE)
 		m.from.change(func() { // the leader fails, so it acknowledges no more writes
 			r := m.from.disk.replicas[m.region]
@@ -137,7 +137,7 @@ func TestProcedureLosesToFailover(t *testing.T) {
 			Elect: &storagepb.ElectReplica{ReplicaId: m.follower.replicaID(m.region)},
 		}})
 		m.resume()
-		c.ends(m.id, done)
+		c.wantEndState(m.id, done)
 		c.wantLayout(m.region, m.follower, m.to)
 	})
 }
@@ -155,9 +155,9 @@ func (c *scenario) stalledMigration() migration {
 // Two procedures must never change the same region. The error for the second one must name the
 // first.
 func TestProceduresConflict(t *testing.T) {
-	play(t, 3, neverDown, func(t *testing.T, c *scenario) {
+	runScenario(t, 3, neverDown, func(t *testing.T, c *scenario) {
 		m := c.stalledMigration()
-		if s := c.refused(transfer(m.region, 0), precondition("PROCEDURE_CONFLICT")); !contains(s, "procedure 1 (migrate region 1024/0", "metactl procedure cancel 1") {
+		if s := c.wantRefused(transfer(m.region, 0), precondition("PROCEDURE_CONFLICT")); !contains(s, "procedure 1 (migrate region 1024/0", "metactl procedure cancel 1") {
 			t.Errorf("the message is %q", s)
 		}
 		c.eventually("what it waits for is shown", func() bool {
@@ -168,7 +168,7 @@ func TestProceduresConflict(t *testing.T) {
 			t.Errorf("the region shows %v", p)
 		}
 		c.cancel(m.id)
-		c.ends(m.id, cancelled)
+		c.wantEndState(m.id, cancelled)
 		c.run(transfer(m.region, 0))
 	})
 }
@@ -176,7 +176,7 @@ func TestProceduresConflict(t *testing.T) {
 // The new replica has some rows, but never gets the rest. The procedure must then have no expected
 // end. Otherwise the end would always seem to be a moment away.
 func TestStalledProcedureHasNoExpectedEnd(t *testing.T) {
-	play(t, 3, neverDown, func(t *testing.T, c *scenario) {
+	runScenario(t, 3, neverDown, func(t *testing.T, c *scenario) {
 		m := c.stalledMigration()
 		copying := func(p *metasrvpb.Procedure) bool {
 			return p.GetStep() == metasrvpb.ProcedureStep_PROCEDURE_STEP_CATCH_UP && p.GetProgressPermille() > 0
@@ -190,10 +190,10 @@ func TestStalledProcedureHasNoExpectedEnd(t *testing.T) {
 }
 
 func TestDroppingTheTableCancels(t *testing.T) {
-	play(t, 3, neverDown, func(t *testing.T, c *scenario) {
+	runScenario(t, 3, neverDown, func(t *testing.T, c *scenario) {
 		m := c.stalledMigration()
 		c.dropTable("t")
-		if p := c.ends(m.id, cancelled); p.GetError() != "the table was dropped" {
+		if p := c.wantEndState(m.id, cancelled); p.GetError() != "the table was dropped" {
 			t.Errorf("the procedure ended as %v", p)
 		}
 		c.eventually("all replicas are dropped", func() bool { return !m.to.has(m.region) && !m.from.has(m.region) })
@@ -201,21 +201,21 @@ func TestDroppingTheTableCancels(t *testing.T) {
 }
 
 func TestProcedureRefusals(t *testing.T) {
-	play(t, 2, neverDown, func(t *testing.T, c *scenario) {
+	runScenario(t, 2, neverDown, func(t *testing.T, c *scenario) {
 		region, old := c.table("t", 1, 2)[0], c.join(leaseless)
 		leader, followers, _ := c.roles(region)
-		c.refused(&metasrvpb.StartProcedureRequest{}, invalid("procedure"))
-		c.refused(migrate(region+5, 0, 0), notFound("REGION_NOT_FOUND"))
-		c.refused(migrate(region, 0, 77), notFound("NODE_NOT_FOUND"))
-		c.refused(migrate(region, old.id, 0), notFound("REPLICA_NOT_FOUND"))
-		c.refused(migrate(region, leader.id, followers[0].id), refusal{code: codes.AlreadyExists, reason: "REPLICA_ALREADY_EXISTS"})
-		c.refused(add(region, old.id), keepsNoLease)
-		c.refused(add(region, 0), precondition("TOO_FEW_DATANODES"))
-		c.refused(transfer(region, leader.id), precondition("REPLICA_LEADS"))
-		c.refused(transfer(region, old.id), notFound("REPLICA_NOT_FOUND"))
+		c.wantRefused(&metasrvpb.StartProcedureRequest{}, invalid("procedure"))
+		c.wantRefused(migrate(region+5, 0, 0), notFound("REGION_NOT_FOUND"))
+		c.wantRefused(migrate(region, 0, 77), notFound("NODE_NOT_FOUND"))
+		c.wantRefused(migrate(region, old.id, 0), notFound("REPLICA_NOT_FOUND"))
+		c.wantRefused(migrate(region, leader.id, followers[0].id), refusal{code: codes.AlreadyExists, reason: "REPLICA_ALREADY_EXISTS"})
+		c.wantRefused(add(region, old.id), keepsNoLease)
+		c.wantRefused(add(region, 0), precondition("TOO_FEW_DATANODES"))
+		c.wantRefused(transfer(region, leader.id), precondition("REPLICA_LEADS"))
+		c.wantRefused(transfer(region, old.id), notFound("REPLICA_NOT_FOUND"))
 		c.run(remove(region, followers[0].id))
-		c.refused(remove(region, leader.id), lastReplica)
-		c.refused(transfer(region, 0), precondition("REPLICA_NOT_IN_SYNC"))
+		c.wantRefused(remove(region, leader.id), lastReplica)
+		c.wantRefused(transfer(region, 0), precondition("REPLICA_NOT_IN_SYNC"))
 		for id, want := range map[uint64]refusal{99: notFound("PROCEDURE_NOT_FOUND"), 1: precondition("PROCEDURE_ENDED")} {
 			if got := c.cancel(id); got != want {
 				t.Errorf("the cancellation of procedure %d is refused with %+v, want %+v", id, got, want)
@@ -225,7 +225,7 @@ func TestProcedureRefusals(t *testing.T) {
 }
 
 func TestSetReplicas(t *testing.T) {
-	play(t, 3, neverDown, func(t *testing.T, c *scenario) {
+	runScenario(t, 3, neverDown, func(t *testing.T, c *scenario) {
 		regions := c.table("a", 3, 1)
 		for _, n := range []uint32{3, 2, 1} {
 			c.run(setReplicas("a", n))
@@ -235,15 +235,15 @@ func TestSetReplicas(t *testing.T) {
 				}
 			}
 		}
-		c.refused(setReplicas("a", 0), invalid("replicas"))
-		c.refused(setReplicas("nope", 2), notFound("TABLE_NOT_FOUND"))
+		c.wantRefused(setReplicas("a", 0), invalid("replicas"))
+		c.wantRefused(setReplicas("nope", 2), notFound("TABLE_NOT_FOUND"))
 
 		// There are fewer nodes than wanted replicas, so the procedure waits. When it is cancelled,
 		// the earlier number must be restored.
 		id := c.start(setReplicas("a", 5))
-		c.waits(id, "can't be moved")
+		c.awaitBlocked(id, "can't be moved")
 		c.cancel(id)
-		c.ends(id, cancelled)
+		c.wantEndState(id, cancelled)
 		if problem := c.region(regions[0]).GetProblem(); contains(problem, "of 5") {
 			t.Errorf("the region's problem is %q", problem)
 		}

@@ -45,55 +45,55 @@ func (c *cluster) cutOffMember(addr string) {
 	nodes := c.nodes
 	c.mu.Unlock()
 	for _, n := range nodes {
-		n.link()
+		n.setPartitioned()
 	}
 }
 
 // halfAliveLeader cuts the metasrv leader off from the datanodes. It must hand over, and the health
 // status must name it.
 func (f *fault) halfAliveLeader() {
-	f.pause(together) // processes that have just started register
+	f.pause(simultaneousWindow) // processes that have just started register
 	cut, _ := f.leader()
-	witness := f.some(func(n *datanode) bool { return running(n) && !n.deaf && !n.mute })
+	witness := f.randomNode(func(n *datanode) bool { return running(n) && !n.partitioned && !n.collectFails })
 	f.cutOffMember(cut.record.GetGrpcAddr())
 	defer f.cutOffMember("")
 	if !f.pause(handOverLimit) || witness == nil {
 		return
 	}
-	verdict, _, ok := f.health()
-	named := slices.ContainsFunc(verdict.Problems, func(p string) bool { return strings.Contains(p, "but not member "+cut.record.GetId()) })
+	healthStatus, _, ok := f.health()
+	named := slices.ContainsFunc(healthStatus.Problems, func(p string) bool { return strings.Contains(p, "but not member "+cut.record.GetId()) })
 	leads := cut.leads()
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if !witness.removed && (leads || ok && !named) {
-		f.problem("%s after datanodes lost %s, it leads: %t, and the problems are %q", handOverLimit, cut.record.GetId(), leads, verdict.Problems)
+		f.problem("%s after datanodes lost %s, it leads: %t, and the problems are %q", handOverLimit, cut.record.GetId(), leads, healthStatus.Problems)
 	}
 }
 
 func TestLeaderThatNodesDoNotReachHandsOver(t *testing.T) {
-	play(t, 3, noRepairs, func(t *testing.T, c *scenario) {
+	runScenario(t, 3, noRepairs, func(t *testing.T, c *scenario) {
 		regions := c.table("t", 3, 3)
 		cut, next := c.leader()
 		c.cutOffMember(cut.record.GetGrpcAddr())
 		c.within(handOverLimit, "the other member leads", next.leads)
-		c.written(regions...)
+		c.awaitWrites(regions...)
 		c.metricsHave(`metasrv_cluster_problem{kind="unreachable_member",member="m1"} 1`, `metasrv_cluster_health{state="degraded"} 1`)
 		led := c.quorum.heardFrom()
-		if time.Sleep(time.Minute); c.quorum.heardFrom() != led || c.verdict().State != health.Degraded {
-			t.Errorf("a minute later, the metasrv leader has changed, or the verdict is %+v", c.verdict())
+		if time.Sleep(time.Minute); c.quorum.heardFrom() != led || c.healthStatus().State != health.Degraded {
+			t.Errorf("a minute later, the metasrv leader has changed, or the health status is %+v", c.healthStatus())
 		}
 		c.cutOffMember("")
-		c.eventually("the cluster is healthy", func() bool { return c.verdict().State == health.Healthy })
+		c.eventually("the cluster is healthy", func() bool { return c.healthStatus().State == health.Healthy })
 	})
 }
 
 // An operator who reaches only the follower can move the leadership.
-func TestTransferThroughTheMemberThatAnswers(t *testing.T) {
-	play(t, 1, noRepairs, func(t *testing.T, c *scenario) {
+func TestTransferThroughAReachableFollower(t *testing.T) {
+	runScenario(t, 1, noRepairs, func(t *testing.T, c *scenario) {
 		cut, next := c.leader()
 		c.net.Hold(operatorHost, cut.record.GetGrpcAddr())
 		defer c.net.Release(operatorHost, cut.record.GetGrpcAddr())
-		resp, err := c.library.Maintenance().TransferLeadership(c.ctx, &metasrvpb.TransferLeadershipRequest{})
+		resp, err := c.operator.Maintenance().TransferLeadership(c.ctx, &metasrvpb.TransferLeadershipRequest{})
 		if err != nil || resp.GetId() != next.record.GetId() || !next.leads() {
 			t.Errorf("%v, %v", resp, err)
 		}
@@ -135,7 +135,7 @@ func (c *scenario) writeFrom(host string, write func(context.Context, metasrvpb.
 // A cluster may have only clients of keys and locks.
 func TestLeaderThatNoClientReachesHandsOver(t *testing.T) {
 	const host = "10.0.2.2"
-	play(t, 0, noRepairs, func(t *testing.T, c *scenario) {
+	runScenario(t, 0, noRepairs, func(t *testing.T, c *scenario) {
 		cut, next := c.leader()
 		written, stop := c.writeFrom(host, put)
 		defer stop()
@@ -153,12 +153,12 @@ func TestLeaderThatNoClientReachesHandsOver(t *testing.T) {
 		library := must(client.New(config))(c)
 		defer library.Close()
 		must(library.Cluster().Status(c.ctx, &metasrvpb.StatusRequest{}))(c)
-		if time.Sleep(time.Minute); !next.leads() || !contains(fmt.Sprint(c.verdict().Problems), "clients could reach other members, but not member m1") {
-			t.Errorf("a minute later, the metasrv leader has changed, or the verdict is %+v", c.verdict())
+		if time.Sleep(time.Minute); !next.leads() || !contains(fmt.Sprint(c.healthStatus().Problems), "clients could reach other members, but not member m1") {
+			t.Errorf("a minute later, the metasrv leader has changed, or the health status is %+v", c.healthStatus())
 		}
 		c.net.Release(host, cut.record.GetGrpcAddr())
-		must(c.library.Maintenance().TransferLeadership(c.ctx, &metasrvpb.TransferLeadershipRequest{}))(c)
-		c.eventually("the cluster is healthy", func() bool { return c.verdict().State == health.Healthy })
+		must(c.operator.Maintenance().TransferLeadership(c.ctx, &metasrvpb.TransferLeadershipRequest{}))(c)
+		c.eventually("the cluster is healthy", func() bool { return c.healthStatus().State == health.Healthy })
 	})
 }
 
@@ -176,7 +176,7 @@ func TestOneStrandedClientChangesNothing(t *testing.T) {
 		"it gives up soon":            {lasts: 10 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
-			play(t, test.nodes, noRepairs, func(t *testing.T, c *scenario) {
+			runScenario(t, test.nodes, noRepairs, func(t *testing.T, c *scenario) {
 				leader, _ := c.leader()
 				if test.otherClient != nil {
 					_, stop := c.writeFrom("10.0.2.3", test.otherClient)
@@ -190,8 +190,8 @@ func TestOneStrandedClientChangesNothing(t *testing.T) {
 					if time.Since(began) >= test.lasts {
 						stop()
 					}
-					if time.Sleep(time.Second); !leader.leads() || c.verdict().State != health.Healthy {
-						t.Fatalf("the metasrv leader has changed, or the verdict is %+v", c.verdict())
+					if time.Sleep(time.Second); !leader.leads() || c.healthStatus().State != health.Healthy {
+						t.Fatalf("the metasrv leader has changed, or the health status is %+v", c.healthStatus())
 					}
 				}
 			})
@@ -199,9 +199,9 @@ func TestOneStrandedClientChangesNothing(t *testing.T) {
 	}
 }
 
-// A transfer would cost more nodes than it wins, so the problem is only reported.
+// Fewer nodes reach the other member, so the leader stays and the problem is only reported.
 func TestLeaderThatMostNodesReachStays(t *testing.T) {
-	play(t, 3, noRepairs, func(t *testing.T, c *scenario) {
+	runScenario(t, 3, noRepairs, func(t *testing.T, c *scenario) {
 		leader, _ := c.leader()
 		c.net.Hold(c.node(3).ip, endpoints[0])
 		c.metricsHave(`metasrv_cluster_problem{kind="unreachable_member",member="m1"} 1`)
@@ -209,6 +209,6 @@ func TestLeaderThatMostNodesReachStays(t *testing.T) {
 			t.Error("the metasrv leader has handed over")
 		}
 		c.net.Release(c.node(3).ip, endpoints[0])
-		c.eventually("the cluster is healthy", func() bool { return c.verdict().State == health.Healthy })
+		c.eventually("the cluster is healthy", func() bool { return c.healthStatus().State == health.Healthy })
 	})
 }

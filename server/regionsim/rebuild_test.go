@@ -26,12 +26,12 @@ func (c *cluster) await(limit time.Duration, what string, wrong func(*region) st
 		late := time.Since(began) > limit
 		var doubts []string
 		if late {
-			doubts = c.doubts()
+			doubts = c.reportedNodeProblems()
 		}
 		c.mu.Lock()
 		left := 0
 		for _, g := range c.regions {
-			if g.givenUp {
+			if g.lossAccepted {
 				continue
 			}
 			if why := wrong(g); why != "" {
@@ -54,7 +54,7 @@ func (c *cluster) await(limit time.Duration, what string, wrong func(*region) st
 }
 
 // checkRebuilt waits until the replicas on silent nodes are rebuilt on other nodes. Meanwhile the
-// present faults stay.
+// current faults stay.
 func (c *cluster) checkRebuilt() {
 	settings, err := config.Of(c.quorum.View())
 	if err != nil {
@@ -62,13 +62,13 @@ func (c *cluster) checkRebuilt() {
 	}
 	after := time.Duration(settings.GetRepairAfterMs()) * time.Millisecond
 	c.mu.Lock()
-	halted := c.halted()
+	halted := c.isFailoverHalted()
 	silent, all := 0, 0
 	for _, n := range c.nodes {
 		if n.removed || n.group != "" {
 			continue
 		}
-		if all++; !n.isHeard() || n.mute {
+		if all++; !n.reachesMetasrv() || n.collectFails {
 			silent++
 		}
 	}
@@ -78,26 +78,26 @@ func (c *cluster) checkRebuilt() {
 	if after == 0 || halted || tooMany {
 		return
 	}
-	c.await(after+rebuildLimit, "not rebuilt", c.neglected)
+	c.await(after+rebuildLimit, "not rebuilt", c.overdueRepair)
 }
 
-// neglected returns the replica of a region that metasrv should have rebuilt. Its node is silent,
-// and the region leader could copy it to a node without a replica. The rules must allow that node,
-// unless the region has only one copy left. c.mu is held.
-func (c *cluster) neglected(g *region) string {
+// overdueRepair returns the replica of a region that metasrv should have rebuilt. Its node is
+// silent, and the region leader could copy it to a node without a replica. The rules must allow
+// that node, unless the region has only one copy left. c.mu is held.
+func (c *cluster) overdueRepair(g *region) string {
 	record := g.record()
 	var leader *datanode
 	has, copies := map[uint64]bool{}, 0
 	for _, r := range record.GetReplicas() {
 		has[r.GetNodeId()] = true
-		if n := c.node(r.GetNodeId()); r.GetInSync() && n.isHeard() {
+		if n := c.node(r.GetNodeId()); r.GetInSync() && n.reachesMetasrv() {
 			copies++
 		}
 		if r.GetReplicaId() == record.GetLeaderReplicaId() {
 			leader = c.node(r.GetNodeId())
 		}
 	}
-	if leader == nil || !leader.isAble(g.id) || g.id == groupLog || time.Since(g.last) > 2*time.Second && c.able(g) == "" {
+	if leader == nil || !leader.canLead(g.id) || g.id == groupLog || time.Since(g.last) > 2*time.Second && c.whyWritable(g) == "" {
 		return ""
 	}
 	var rules ruleSet
@@ -109,7 +109,7 @@ func (c *cluster) neglected(g *region) string {
 		return ""
 	}
 	for id := range has {
-		if !c.node(id).isHeard() {
+		if !c.node(id).reachesMetasrv() {
 			return fmt.Sprintf("node %d is silent, and node %d could take its replica", id, spare.id)
 		}
 	}
@@ -120,7 +120,7 @@ func (c *cluster) neglected(g *region) string {
 func (c *cluster) spare(leader *datanode, has map[uint64]bool, rules ruleSet) *datanode {
 	for _, n := range c.nodes {
 		registered, ok := heartbeat.Registration(c.quorum.View(), metasrv.NodeID(n.id))
-		if ok && registered.KeepsLeases && !registered.Draining && !has[n.id] && n.isAble(0) && !c.severed[pair(n.id, leader.id)] && rules.allow(n) {
+		if ok && registered.KeepsLeases && !registered.Draining && !has[n.id] && n.canLead(0) && !c.severed[pair(n.id, leader.id)] && rules.allow(n) {
 			return n
 		}
 	}
@@ -133,7 +133,7 @@ func (c *cluster) heal() {
 	c.event("all faults are healed")
 	clear(c.severed)
 	for _, n := range c.nodes {
-		n.full, n.readOnly, n.deaf, n.mute, n.opening = false, false, false, false, 0
+		n.full, n.readOnly, n.partitioned, n.collectFails, n.openDelay = false, false, false, false, 0
 	}
 	nodes := c.nodes
 	c.mu.Unlock()
@@ -156,7 +156,7 @@ func (c *cluster) heal() {
 	if c.restored.IsZero() {
 		return
 	}
-	c.pause(2 * together)
+	c.pause(2 * simultaneousWindow)
 	for began := time.Now(); !f.endQuarantine(true) && time.Since(began) < time.Hour; {
 		c.pause(time.Minute)
 	}
@@ -185,20 +185,20 @@ func (c *cluster) hasOldAddress() bool {
 // live nodes can take, and no procedure is running.
 func (c *cluster) checkHealed() {
 	c.heal()
-	c.await(c.longestLease()+healLimit, "not well", c.unwell)
+	c.await(c.longestLease()+healLimit, "not well", c.regionProblem)
 }
 
-// unwell returns the problem of a region, or "" if it has none. c.mu is held.
-func (c *cluster) unwell(g *region) string {
+// regionProblem returns the problem of a region, or "" if it has none. c.mu is held.
+func (c *cluster) regionProblem(g *region) string {
 	record := g.record()
 	switch {
 	case router.Waits(record):
 		return "it has no leader"
 	case time.Since(g.last) <= 2*time.Second:
-	case c.able(g) == "" && slices.ContainsFunc(c.nodes, func(n *datanode) bool { return n.dead || n.removed }):
+	case c.whyWritable(g) == "" && slices.ContainsFunc(c.nodes, func(n *datanode) bool { return n.dead || n.removed }):
 		return "" // its complete replicas are on dead nodes
 	default:
-		return fmt.Sprintf("it was last written %s ago: %v", time.Since(g.last).Round(time.Second), g.why)
+		return fmt.Sprintf("it was last written %s ago: %v", time.Since(g.last).Round(time.Second), g.lastErr)
 	}
 	inSync, live := 0, 0
 	for _, r := range record.GetReplicas() {
@@ -207,7 +207,7 @@ func (c *cluster) unwell(g *region) string {
 		}
 	}
 	for _, n := range c.nodes {
-		if n.isHeard() && (n.group != "") == (g.id == groupLog) {
+		if n.reachesMetasrv() && (n.group != "") == (g.id == groupLog) {
 			live++
 		}
 	}

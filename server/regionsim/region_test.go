@@ -19,33 +19,34 @@ const (
 	groupTimeout = 4 * time.Second
 )
 
-// region has what the clients of a region know. c.mu guards it.
+// region is the clients' record of the writes to one region. c.mu guards it.
 type region struct {
 	c         *cluster
 	id, table uint64
 	// writes is the number of attempted writes.
 	writes uint64
 	// acknowledged has the acknowledged writes, oldest first.
-	acknowledged []place
+	acknowledged []logPosition
 	// epoch and last are the epoch and the time of the latest acknowledged write.
 	epoch uint64
 	last  time.Time
-	// givenUp is set if the region has lost a disk that it needed. Then it is no longer checked.
-	givenUp bool
-	// why is the error of the latest attempt.
-	why error
-	// led is the latest epoch in which a replica has begun to lead. vouched has the replicas that
-	// were in sync at any time since the last change of the in-sync set under such a leader.
-	led     uint64
-	vouched map[uint64]bool
-	// behind has the times since which replicas are out of sync. unnamed is the number of
-	// successive checks in which metasrv has not named a problem of the region.
-	behind  map[uint64]time.Time
-	unnamed int
+	// lossAccepted is set if the region has lost a disk that it needed. Then it is no longer
+	// checked.
+	lossAccepted bool
+	// lastErr is the error of the latest attempt.
+	lastErr error
+	// led is the latest epoch in which a replica has begun to lead. eligible has the replicas that
+	// have been in sync at any time since an active leader last changed the in-sync set.
+	led      uint64
+	eligible map[uint64]bool
+	// outOfSyncSince has the times since which replicas are out of sync. unreported is the number
+	// of successive checks in which metasrv has not reported a problem of the region.
+	outOfSyncSince map[uint64]time.Time
+	unreported     int
 }
 
-// place is the place of an acknowledged write in the log of its region.
-type place struct {
+// logPosition is the position of an acknowledged write in the log of its region.
+type logPosition struct {
 	length int
 	write  uint64
 }
@@ -54,7 +55,7 @@ type place struct {
 func (c *cluster) createTable(request *metasrvpb.CreateRequest) ([]*region, error) {
 	ctx, cancel := context.WithTimeout(c.ctx, 30*time.Second)
 	defer cancel()
-	creation, err := c.library.Router().Create(ctx, request)
+	creation, err := c.operator.Router().Create(ctx, request)
 	if err != nil {
 		return nil, err
 	}
@@ -69,11 +70,11 @@ func (c *cluster) createTable(request *metasrvpb.CreateRequest) ([]*region, erro
 		place := func(peer, id uint64, role metasrvpb.ReplicaRole) {
 			n := c.node(creation.GetPeers()[peer].GetId())
 			config.Replicas = append(config.Replicas, &metasrvpb.ReplicaConfig{ReplicaId: id, Peer: creation.GetPeers()[peer], InSync: true})
-			if !n.isHeard() || n.process.durable() != nil {
+			if !n.reachesMetasrv() || n.process.checkWritable() != nil {
 				return // the commit is refused
 			}
 			n.disk.replicas[config.RegionId] = &replica{region: config.RegionId, id: id, role: role, table: route.GetTable()}
-			n.disk.replicas[config.RegionId].adopt(config)
+			n.disk.replicas[config.RegionId].applyConfig(config)
 			commit.Replicas = append(commit.Replicas, &metasrvpb.CreatedReplica{
 				RegionId: r.GetRegion().GetId(), ReplicaId: id, NodeId: n.id, Incarnation: n.process.task.Incarnation(),
 			})
@@ -85,7 +86,7 @@ func (c *cluster) createTable(request *metasrvpb.CreateRequest) ([]*region, erro
 		created = append(created, &region{c: c, id: config.RegionId, table: route.GetTable().GetId()})
 	}
 	c.mu.Unlock()
-	if _, err := c.library.Catalog().CommitTable(ctx, commit); err != nil {
+	if _, err := c.operator.Catalog().CommitTable(ctx, commit); err != nil {
 		return nil, err
 	}
 	c.mu.Lock()
@@ -99,7 +100,7 @@ func (c *cluster) createTable(request *metasrvpb.CreateRequest) ([]*region, erro
 
 // begin starts the clients of a region. c.mu is held.
 func (c *cluster) begin(g *region) {
-	g.last, g.behind = time.Now(), map[uint64]time.Time{}
+	g.last, g.outOfSyncSince = time.Now(), map[uint64]time.Time{}
 	c.regions = append(c.regions, g)
 	c.work.Go(g.write)
 }
@@ -116,7 +117,7 @@ func (g *region) write() {
 			err = g.writeTo(node)
 		}
 		g.c.mu.Lock()
-		g.why = err
+		g.lastErr = err
 		g.c.mu.Unlock()
 		if err != nil {
 			node = 0
@@ -131,7 +132,7 @@ func (g *region) route() (uint64, error) {
 	if g.id == groupLog {
 		return g.c.groupWriter(ctx)
 	}
-	resp, err := g.c.library.Router().Route(ctx, &metasrvpb.RouteRequest{TableIds: []uint64{g.table}})
+	resp, err := g.c.operator.Router().Route(ctx, &metasrvpb.RouteRequest{TableIds: []uint64{g.table}})
 	if err != nil {
 		return 0, err
 	}
@@ -157,16 +158,16 @@ func (g *region) writeTo(node uint64) error {
 	if p == nil {
 		return fmt.Errorf("node %d: %w", node, errUnreachable)
 	}
-	answer := make(chan error, 1)
-	c.work.Go(func() { answer <- p.write(g, write) })
+	response := make(chan error, 1)
+	c.work.Go(func() { response <- p.write(g, write) })
 	select {
-	case err := <-answer:
+	case err := <-response:
 		if err != nil {
 			return fmt.Errorf("node %d: %w", node, err)
 		}
 		return nil
 	case <-time.After(writeTimeout):
-		return fmt.Errorf("node %d does not answer within %s", node, writeTimeout)
+		return fmt.Errorf("node %d does not respond within %s", node, writeTimeout)
 	case <-c.ctx.Done():
 		return c.ctx.Err()
 	}
@@ -174,7 +175,7 @@ func (g *region) writeTo(node uint64) error {
 
 // write stores a write on all in-sync replicas, and acknowledges it under a lease.
 func (p *process) write(g *region, write uint64) error {
-	if err := p.awake(); err != nil {
+	if err := p.awaitResume(); err != nil {
 		return err
 	}
 	c := p.n.c
@@ -203,7 +204,7 @@ func (p *process) write(g *region, write uint64) error {
 	if err != nil {
 		return err
 	}
-	if err := p.awake(); err != nil {
+	if err := p.awaitResume(); err != nil {
 		return err
 	}
 	c.mu.Lock()
@@ -211,7 +212,7 @@ func (p *process) write(g *region, write uint64) error {
 	if err := lease.end(l.confirmed(length)); err != nil && c.broken != "lease" {
 		return err
 	}
-	g.acknowledge(l, place{length, write})
+	g.acknowledge(l, logPosition{length, write})
 	p.written[g.id]++
 	return nil
 }
@@ -255,7 +256,7 @@ func (l *leadership) store(write uint64) (length int, err error) {
 	}
 	c := l.p.n.c
 	c.mu.Lock()
-	if err = l.p.durable(); err == nil && !l.over {
+	if err = l.p.checkWritable(); err == nil && !l.ended {
 		l.r.log = append(l.r.log, record{epoch: l.epoch, write: write})
 		length = len(l.r.log)
 	}
@@ -280,11 +281,11 @@ func (l *leadership) await(length int) error {
 	c := l.p.n.c
 	for began := time.Now(); ; {
 		c.mu.Lock()
-		l.feedAll()
+		l.replicateAll()
 		if length < 0 {
 			length = len(l.r.log)
 		}
-		over, done, laggards := l.over, l.met() && l.committed >= length, l.laggards(length)
+		over, done, laggards := l.ended, l.allContacted() && l.committed >= length, l.laggards(length)
 		c.mu.Unlock()
 		switch {
 		case over:

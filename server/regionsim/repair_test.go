@@ -10,14 +10,14 @@ import (
 	"github.com/metasrv/metasrv/scheduler/moves"
 )
 
-// whole waits until each region is served and has exactly the given number of replicas. All of them
-// must be in sync, and none on the node with the id not.
-func (c *scenario) whole(regions []uint64, replicas int, not uint64) {
+// awaitReplicated waits until each region is served and has exactly the given number of replicas.
+// All of them must be in sync, and none on the excluded node.
+func (c *scenario) awaitReplicated(regions []uint64, replicas int, excluded uint64) {
 	c.t.Helper()
 	for _, region := range regions {
-		c.eventually(fmt.Sprintf("region %d has %d replicas, none on node %d", region, replicas, not), func() bool {
+		c.eventually(fmt.Sprintf("region %d has %d replicas, none on node %d", region, replicas, excluded), func() bool {
 			got := c.layout(region)
-			return len(got.inSync) == replicas && len(got.others) == 0 && !slices.Contains(got.inSync, not) && c.node(got.leader).holds(region)
+			return len(got.inSync) == replicas && len(got.others) == 0 && !slices.Contains(got.inSync, excluded) && c.node(got.leader).hasLease(region)
 		})
 	}
 }
@@ -25,15 +25,15 @@ func (c *scenario) whole(regions []uint64, replicas int, not uint64) {
 // The replicas of a node that is silent for long must be rebuilt on other nodes. If the disk of a
 // node is replaced, the lost replicas may be rebuilt on any node.
 func TestRepair(t *testing.T) {
-	play(t, 4, repairing, func(t *testing.T, c *scenario) {
+	runScenario(t, 4, repairing, func(t *testing.T, c *scenario) {
 		regions := c.table("a", 3, 3)
 		c.node(1).kill()
-		c.whole(regions, 3, 1)
+		c.awaitReplicated(regions, 3, 1)
 		c.node(2).mount(newDisk("new"))
 		for _, region := range regions {
 			c.eventually(fmt.Sprintf("node 2 has a replica of region %d again", region), func() bool { return c.node(2).has(region) })
 		}
-		c.whole(regions, 3, 1)
+		c.awaitReplicated(regions, 3, 1)
 		c.eventually("all repairs have ended", func() bool { return len(c.procedures(&metasrvpb.ListProceduresRequest{})) == 0 })
 		reasons := map[string]bool{}
 		for _, p := range c.procedures(&metasrvpb.ListProceduresRequest{Ended: true}) {
@@ -50,7 +50,7 @@ func TestRepair(t *testing.T) {
 
 // A replica whose files were deleted must be rebuilt.
 func TestRepairOfWhatANodeDoesNotHave(t *testing.T) {
-	play(t, 2, repairing, func(_ *testing.T, c *scenario) {
+	runScenario(t, 2, repairing, func(_ *testing.T, c *scenario) {
 		region := c.table("a", 1, 2)[0]
 		_, followers, _ := c.roles(region)
 		n := followers[0]
@@ -62,7 +62,7 @@ func TestRepairOfWhatANodeDoesNotHave(t *testing.T) {
 
 // In maintenance mode, no repairs begin. After maintenance they must begin.
 func TestMaintenanceStopsRepairs(t *testing.T) {
-	play(t, 3, repairing, func(t *testing.T, c *scenario) {
+	runScenario(t, 3, repairing, func(t *testing.T, c *scenario) {
 		regions := c.table("a", 3, 2)
 		if c.leaderOf(regions[0]).id == 1 {
 			c.run(transfer(regions[0], 0))
@@ -74,7 +74,7 @@ func TestMaintenanceStopsRepairs(t *testing.T) {
 			t.Errorf("in maintenance there are %v", running)
 		}
 		c.configure(endMaintenance())
-		c.whole(regions, 2, 1)
+		c.awaitReplicated(regions, 2, 1)
 	})
 }
 
@@ -82,11 +82,11 @@ func TestMaintenanceStopsRepairs(t *testing.T) {
 // The replicas of the third node must be rebuilt too, because the first two nodes have no replicas
 // left.
 func TestNodesThatHaveNothingStopNoRepairs(t *testing.T) {
-	play(t, 5, repairing, func(t *testing.T, c *scenario) {
+	runScenario(t, 5, repairing, func(t *testing.T, c *scenario) {
 		regions := c.table("a", 3, 2)
 		for _, dead := range c.nodes[:2] {
 			dead.kill()
-			c.whole(regions, 2, dead.id)
+			c.awaitReplicated(regions, 2, dead.id)
 		}
 		// Failover remembers each failure for a minute. So the replicas of a node are rebuilt at
 		// once only if the node leads no regions.
@@ -100,7 +100,7 @@ func TestNodesThatHaveNothingStopNoRepairs(t *testing.T) {
 			t.Fatal("node 3 has nothing to rebuild")
 		}
 		third.kill()
-		c.whole(regions, 2, third.id)
+		c.awaitReplicated(regions, 2, third.id)
 	})
 }
 
@@ -112,12 +112,12 @@ func TestNodeThatTakesNoReplicasStopsNoRepairs(t *testing.T) {
 		"they don't catch up": func(n *datanode) { n.stalled = true },
 	} {
 		t.Run(name, func(t *testing.T) {
-			play(t, 4, repairing, func(_ *testing.T, c *scenario) {
+			runScenario(t, 4, repairing, func(_ *testing.T, c *scenario) {
 				had := slices.DeleteFunc(c.table("t", 12, 2), func(region uint64) bool { return !c.inSync(region, c.node(1)) })
 				c.join(bad)
 				c.bringDown(c.node(1))
 				time.Sleep(3 * repairing.downAfter) // the time that a node gets to create a replica
-				c.whole(had, 2, 1)
+				c.awaitReplicated(had, 2, 1)
 			})
 		})
 	}
@@ -125,27 +125,27 @@ func TestNodeThatTakesNoReplicasStopsNoRepairs(t *testing.T) {
 
 // A follower never catches up, although its node is live. Another node must get the replica.
 func TestFollowerThatNeverCatchesUpIsReplaced(t *testing.T) {
-	play(t, 4, repairing, func(_ *testing.T, c *scenario) {
+	runScenario(t, 4, repairing, func(_ *testing.T, c *scenario) {
 		regions := c.table("t", 1, 3)
 		_, followers, _ := c.roles(regions[0])
 		c.fallBehind(regions[0], followers[0])
-		c.whole(regions, 3, followers[0].id)
+		c.awaitReplicated(regions, 3, followers[0].id)
 	})
 }
 
 // A table needs more datanodes than there are, so its procedure waits for another node. Meanwhile a
 // node comes back with an empty disk. It must get its replicas again.
 func TestTableIsRepairedWhileItWaitsForMoreNodes(t *testing.T) {
-	play(t, 3, repairing, func(_ *testing.T, c *scenario) {
+	runScenario(t, 3, repairing, func(_ *testing.T, c *scenario) {
 		regions, n := c.table("a", 3, 2), c.node(2)
 		c.start(setReplicas("a", 4))
-		c.whole(regions, 3, 0)
+		c.awaitReplicated(regions, 3, 0)
 		n.mount(newDisk("new"))
 		for _, region := range regions {
 			c.eventually("the node has its replica again", func() bool { return n.has(region) && c.inSync(region, n) })
 		}
 		c.join()
-		c.whole(regions, 4, 0)
+		c.awaitReplicated(regions, 4, 0)
 	})
 }
 
@@ -155,7 +155,7 @@ func TestRepairThatWaitsAddsNoReplica(t *testing.T) {
 	s := &schedule{latency: time.Millisecond, timeouts: repairing, constraints: constraints{zones: []string{"b", "b", "a", "a", "a", "a", "a"}}}
 	for _, problem := range problemsOf(t, s, 7, func(t *testing.T, c *scenario) {
 		regions := c.table("t", 16, 2)
-		c.written(regions...)
+		c.awaitWrites(regions...)
 		c.bringDown(c.node(1))
 		for _, region := range regions {
 			c.eventually("the replica has left node 1", func() bool {

@@ -15,8 +15,8 @@ const (
 	learnerRole  = metasrvpb.ReplicaRole_REPLICA_ROLE_LEARNER
 )
 
-// record is a write in the log of a replica. Its place is its index in the log. Replicas compare
-// only epochs and places. Only the checks use the field write.
+// record is a write in the log of a replica. Replicas compare only its epoch and its index in the
+// log. Only the checks use the field write.
 type record struct{ epoch, write uint64 }
 
 // recordBytes is the size of a record: one write capacity unit.
@@ -30,8 +30,8 @@ type disk struct {
 
 func newDisk(storage string) *disk { return &disk{storage: storage, replicas: map[uint64]*replica{}} }
 
-// copied returns a copy of the disk. Later a datanode can be set back to it.
-func (d *disk) copied() *disk {
+// clone returns a copy of the disk. Later a datanode can be set back to it.
+func (d *disk) clone() *disk {
 	old := newDisk(d.storage)
 	for region, r := range d.replicas {
 		c := *r
@@ -61,7 +61,7 @@ type replica struct {
 	table  *metasrvpb.Table
 	// reached is the length of the log before the disk was set back. Only the checks use it.
 	reached int
-	// start is the length of the log at the beginning of the present leader epoch.
+	// start is the length of the log at the beginning of the current leader epoch.
 	start int
 	log   []record
 	// committed is the length of the part of the log that can never be removed.
@@ -73,15 +73,16 @@ var (
 	errDiverged = errors.New("the replica would have to take back what is committed")
 )
 
-// older returns an error if an instruction has an older epoch or configuration than the replica.
-func (r *replica) older(epoch, conf uint64) error {
+// checkNotStale returns an error if an instruction has an older epoch or configuration than the
+// replica.
+func (r *replica) checkNotStale(epoch, conf uint64) error {
 	if epoch < r.epoch || epoch == r.epoch && conf < r.conf {
 		return fmt.Errorf("%w: %d, %d; the replica is at %d, %d", errStale, epoch, conf, r.epoch, r.conf)
 	}
 	return nil
 }
 
-func (r *replica) adopt(c *metasrvpb.RegionConfig) {
+func (r *replica) applyConfig(c *metasrvpb.RegionConfig) {
 	r.epoch, r.conf, r.config = c.GetLeaderEpoch(), c.GetConfVersion(), c
 }
 

@@ -14,10 +14,10 @@ import (
 func TestBegunMoveKeepsItsCapacity(t *testing.T) {
 	most := reserving(catalog.OptionRCUs, 60)
 	t.Run("from a new table", func(t *testing.T) {
-		play(t, 0, noRepairs, func(t *testing.T, c *scenario) {
-			c.join(metered)
+		runScenario(t, 0, noRepairs, func(t *testing.T, c *scenario) {
+			c.join(withLoadReports)
 			region := c.table("a", 1, 1, most)[0]
-			c.join(metered)
+			c.join(withLoadReports)
 			c.start(migrate(region, 0, 0))
 			request := clienttest.HashTable("b", 1, 1)
 			most(request)
@@ -27,12 +27,12 @@ func TestBegunMoveKeepsItsCapacity(t *testing.T) {
 		})
 	})
 	t.Run("from another move", func(t *testing.T) {
-		play(t, 0, noRepairs, func(t *testing.T, c *scenario) {
-			c.join(metered)
-			c.join(metered)
+		runScenario(t, 0, noRepairs, func(t *testing.T, c *scenario) {
+			c.join(withLoadReports)
+			c.join(withLoadReports)
 			regions := append(c.table("a", 1, 1, most), c.table("b", 1, 1, most)...)
-			c.join(func(n *datanode) { metered(n); n.capacity.RcusPerSecond = 60 })
-			c.join(func(n *datanode) { metered(n); n.capacity.RcusPerSecond = 119 }) // the first choice
+			c.join(func(n *datanode) { withLoadReports(n); n.capacity.RcusPerSecond = 60 })
+			c.join(func(n *datanode) { withLoadReports(n); n.capacity.RcusPerSecond = 119 }) // the first choice
 			first, second := c.start(migrate(regions[0], 0, 0)), c.start(migrate(regions[1], 0, 0))
 			if to := c.procedure(first).GetTargetNodeId(); to == c.procedure(second).GetTargetNodeId() {
 				t.Errorf("both replicas move to node %d", to)

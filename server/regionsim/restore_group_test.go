@@ -16,26 +16,26 @@ import (
 // successor.
 func TestRestoreAfterAnElectionInAGroup(t *testing.T) {
 	for _, accept := range []bool{false, true} {
-		play(t, 0, noRepairs, func(t *testing.T, c *scenario) {
+		runScenario(t, 0, noRepairs, func(t *testing.T, c *scenario) {
 			old, next := c.group()
 			backup := c.backUp()
 			old.kill()
-			c.written(groupLog)
+			c.awaitWrites(groupLog)
 			next.kill()
 			old.start()
 			c.restoreFrom(backup)
-			c.unwritten(groupLog)
+			c.wantNoWrites(groupLog)
 			if report := c.confirm(false); len(report.GetWaitingGroups()) != 1 {
 				t.Errorf("the confirmation says %v", report)
 			}
-			c.groupListed("may have newer writes")
+			c.awaitGroupProblem("may have newer writes")
 			if accept {
 				c.acceptLoss(groupLog)
 				c.confirm(true)
 			} else {
 				next.start()
 			}
-			c.eventually("the group has a writer", func() bool { return old.holds(groupLog) && accept || next.holds(groupLog) })
+			c.eventually("the group has a writer", func() bool { return old.hasLease(groupLog) && accept || next.hasLease(groupLog) })
 		})
 	}
 }
@@ -43,95 +43,95 @@ func TestRestoreAfterAnElectionInAGroup(t *testing.T) {
 // The backup lacks the group, whose first writer has missed writes. Only a running writer can say
 // which nodes the group has.
 func TestRestoreWithoutTheGroup(t *testing.T) {
-	play(t, 0, noRepairs, func(_ *testing.T, c *scenario) {
+	runScenario(t, 0, noRepairs, func(_ *testing.T, c *scenario) {
 		old, next := c.group()
 		old.kill()
-		c.written(groupLog)
+		c.awaitWrites(groupLog)
 		old.start()
 		c.eventually("both nodes are in sync", func() bool { return c.groupRecord().GetReplicas()[0].GetInSync() })
 		c.restoreFrom(machine.Lost(memory.ClusterID))
-		c.written(groupLog)
+		c.awaitWrites(groupLog)
 
 		old.change(func() { c.neverShrink = false })
 		old.kill()
-		c.written(groupLog)
+		c.awaitWrites(groupLog)
 		next.kill()
 		old.start()
 		c.restoreFrom(machine.Lost(memory.ClusterID))
 		c.confirm(false)
-		c.unwritten(groupLog)
-		c.groupListed("may have newer writes")
+		c.wantNoWrites(groupLog)
+		c.awaitGroupProblem("may have newer writes")
 		next.start()
-		c.unwritten(groupLog)
+		c.wantNoWrites(groupLog)
 		c.confirm(true)
-		c.written(groupLog)
+		c.awaitWrites(groupLog)
 	})
 }
 
-// A group that is new in a restored cluster gets its first writer without a person.
+// A group that is new in a restored cluster gets its first writer without an operator.
 func TestNewGroupAfterARestore(t *testing.T) {
-	play(t, 1, noRepairs, func(_ *testing.T, c *scenario) {
+	runScenario(t, 1, noRepairs, func(_ *testing.T, c *scenario) {
 		c.restoreFrom(c.backUp())
 		c.confirm(false)
 		c.group()
-		c.written(groupLog)
+		c.awaitWrites(groupLog)
 	})
 }
 
 // A group that seems new may have writes on a node that has not reported. The status must say what
 // it waits for.
 func TestNewGroupWaitsForTheEndOfTheQuarantine(t *testing.T) {
-	play(t, 1, noRepairs, func(_ *testing.T, c *scenario) {
+	runScenario(t, 1, noRepairs, func(_ *testing.T, c *scenario) {
 		c.restoreFrom(c.backUp())
 		c.join(inGroup)
-		c.groupListed("can't be written", "metactl quarantine show")
+		c.awaitGroupProblem("can't be written", "metactl quarantine show")
 		c.confirm(false)
-		c.eventually("the cluster is healthy", func() bool { return c.verdict().State == health.Healthy })
+		c.eventually("the cluster is healthy", func() bool { return c.healthStatus().State == health.Healthy })
 	})
 }
 
 // The newest node of a group starts late, and can't report at first.
 func TestRestoredGroupWaitsForAReport(t *testing.T) {
-	play(t, 0, noRepairs, func(_ *testing.T, c *scenario) {
+	runScenario(t, 0, noRepairs, func(_ *testing.T, c *scenario) {
 		old, next := c.group()
 		backup := c.backUp()
 		old.kill()
-		c.written(groupLog)
+		c.awaitWrites(groupLog)
 		next.kill()
 		old.start()
 		c.restoreFrom(backup)
-		next.change(func() { next.mute = true })
+		next.change(func() { next.collectFails = true })
 		next.start()
-		c.unwritten(groupLog)
-		next.change(func() { next.mute = false })
-		c.written(groupLog)
+		c.wantNoWrites(groupLog)
+		next.change(func() { next.collectFails = false })
+		c.awaitWrites(groupLog)
 	})
 }
 
 // All nodes of a group start without their disks after the restore. None of them may write.
 func TestRestoredGroupWaitsForItsDisks(t *testing.T) {
-	play(t, 0, noRepairs, func(_ *testing.T, c *scenario) {
+	runScenario(t, 0, noRepairs, func(_ *testing.T, c *scenario) {
 		writer, follower := c.group()
 		backup := c.backUp()
 		c.bringDown(writer, follower)
 		c.restoreFrom(backup)
 		first, second := writer.mount(newDisk("not mounted")), follower.mount(newDisk("not mounted either"))
-		c.unwritten(groupLog)
-		c.groupListed("may have newer writes", "with storage "+first.storage)
+		c.wantNoWrites(groupLog)
+		c.awaitGroupProblem("may have newer writes", "with storage "+first.storage)
 		writer.mount(first)
 		follower.mount(second)
-		c.written(groupLog)
+		c.awaitWrites(groupLog)
 	})
 }
 
 // A node has joined a group just before the backup, and has no log yet. The group must go on.
 func TestRestoredGroupGoesOnWithANewNode(t *testing.T) {
-	play(t, 0, noRepairs, func(_ *testing.T, c *scenario) {
+	runScenario(t, 0, noRepairs, func(_ *testing.T, c *scenario) {
 		writer, _ := c.group()
 		n := c.join(inGroup, func(n *datanode) { c.severed[pair(writer.id, n.id)] = true })
 		c.restoreFrom(c.backUp())
 		n.change(func() { c.neverShrink = false })
-		c.written(groupLog)
+		c.awaitWrites(groupLog)
 	})
 }
 
@@ -156,7 +156,7 @@ func (c *scenario) unleasedTable(nodes ...*datanode) (region uint64) {
 func TestRestoreKeepsAnUnleasedTableThatWasBeingCreated(t *testing.T) {
 	for name, prepare := range map[string]func(*datanode){"group": inGroup, "no leases": leaseless} {
 		t.Run(name, func(t *testing.T) {
-			play(t, 0, noRepairs, func(t *testing.T, c *scenario) {
+			runScenario(t, 0, noRepairs, func(t *testing.T, c *scenario) {
 				n := c.join(prepare)
 				time.Sleep(2 * lease)
 				backup := c.backUpAtCreation()
@@ -176,7 +176,7 @@ func TestRestoreKeepsAnUnleasedTableThatWasBeingCreated(t *testing.T) {
 
 // A table on a group was created after the backup. It must come back with the replica of each node.
 func TestLaterTableWaitsForItsGroup(t *testing.T) {
-	play(t, 0, noRepairs, func(_ *testing.T, c *scenario) {
+	runScenario(t, 0, noRepairs, func(_ *testing.T, c *scenario) {
 		writer, follower := c.group()
 		backup := c.backUp()
 		region := c.unleasedTable(writer, follower)
@@ -184,12 +184,12 @@ func TestLaterTableWaitsForItsGroup(t *testing.T) {
 		c.restoreFrom(backup)
 		c.confirm(false)
 		time.Sleep(time.Minute)
-		if table := c.reported(region, tableWaits); !contains(table.GetWaitsFor(), "group g") {
+		if table := c.awaitTableState(region, tableWaits); !contains(table.GetWaitsFor(), "group g") {
 			t.Errorf("the table is listed as %v", table)
 		}
 		follower.start()
-		c.reported(region, tableAdopted)
-		c.written(groupLog)
+		c.awaitTableState(region, tableAdopted)
+		c.awaitWrites(groupLog)
 		c.wantLayout(region, writer, follower)
 	})
 }

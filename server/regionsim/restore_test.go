@@ -28,14 +28,15 @@ const (
 	tableUnchanged = metasrvpb.RestoredTableState_RESTORED_TABLE_STATE_UNCHANGED
 )
 
-// ofRelease prepares a datanode that can't describe its replicas.
-func ofRelease(n *datanode) { n.released = true }
+// asOldRelease prepares a datanode that can't describe its replicas.
+func asOldRelease(n *datanode) { n.oldRelease = true }
 
-// withBothNodes runs a scenario with present datanodes, and with those of an earlier release.
-func withBothNodes(t *testing.T, nodes int, test func(t *testing.T, c *scenario, prepare func(*datanode))) {
-	for name, prepare := range map[string]func(*datanode){"present": func(*datanode) {}, "released": ofRelease} {
+// withOldAndNewNodes runs a scenario with current datanodes, and with datanodes of an earlier
+// release.
+func withOldAndNewNodes(t *testing.T, nodes int, test func(t *testing.T, c *scenario, prepare func(*datanode))) {
+	for name, prepare := range map[string]func(*datanode){"current": func(*datanode) {}, "released": asOldRelease} {
 		t.Run(name, func(t *testing.T) {
-			play(t, 0, noRepairs, func(t *testing.T, c *scenario) {
+			runScenario(t, 0, noRepairs, func(t *testing.T, c *scenario) {
 				for range nodes {
 					c.join(prepare)
 				}
@@ -67,18 +68,18 @@ func (c *scenario) backUpAtCreation() func() *machine.View {
 // confirm ends the quarantine.
 func (c *scenario) confirm(acceptLoss bool, tables ...uint64) *metasrvpb.RestoreReport {
 	c.t.Helper()
-	return must(c.library.Maintenance().EndQuarantine(c.ctx, &metasrvpb.EndQuarantineRequest{
+	return must(c.operator.Maintenance().EndQuarantine(c.ctx, &metasrvpb.EndQuarantineRequest{
 		ClusterId: memory.ClusterID, AcceptDataLoss: acceptLoss, TableIds: tables,
 	}))(c).GetReport()
 }
 
 func tableOf(region uint64) uint64 { return uint64(metasrv.RegionID(region).Table()) }
 
-// reported waits until the table of a region is listed in a state, and returns its entry.
-func (c *scenario) reported(region uint64, want metasrvpb.RestoredTableState) (table *metasrvpb.RestoredTable) {
+// awaitTableState waits until the table of a region is listed in a state, and returns its entry.
+func (c *scenario) awaitTableState(region uint64, want metasrvpb.RestoredTableState) (table *metasrvpb.RestoredTable) {
 	c.t.Helper()
 	c.eventually("the table is listed as "+want.String(), func() bool {
-		return slices.ContainsFunc(must(c.library.Maintenance().Quarantine(c.ctx, &metasrvpb.QuarantineRequest{}))(c).GetReport().GetTables(),
+		return slices.ContainsFunc(must(c.operator.Maintenance().Quarantine(c.ctx, &metasrvpb.QuarantineRequest{}))(c).GetReport().GetTables(),
 			func(t *metasrvpb.RestoredTable) bool {
 				table = t
 				return t.GetTableId() == tableOf(region) && t.GetState() == want
@@ -87,8 +88,8 @@ func (c *scenario) reported(region uint64, want metasrvpb.RestoredTableState) (t
 	return table
 }
 
-// unwritten checks that a region takes no write for a long time.
-func (c *scenario) unwritten(region uint64) {
+// wantNoWrites checks that a region takes no write for a long time.
+func (c *scenario) wantNoWrites(region uint64) {
 	c.t.Helper()
 	before := c.writes(region)
 	if time.Sleep(time.Minute); c.writes(region) != before {
@@ -98,24 +99,24 @@ func (c *scenario) unwritten(region uint64) {
 
 // The leader of a region fails after the backup. After the restore, its successor must lead.
 func TestRestoreAfterAFailover(t *testing.T) {
-	withBothNodes(t, 3, func(t *testing.T, c *scenario, _ func(*datanode)) {
+	withOldAndNewNodes(t, 3, func(t *testing.T, c *scenario, _ func(*datanode)) {
 		region, untouched := c.table("t", 1, 2)[0], c.table("u", 1, 1)[0]
 		old, followers, _ := c.roles(region)
 		backup := c.backUp()
 		old.kill()
-		c.written(region)
+		c.awaitWrites(region)
 		c.restore(backup, 2*lease)
 		old.start()
-		c.written(region, untouched)
+		c.awaitWrites(region, untouched)
 		if c.leaderOf(region) != followers[0] {
 			t.Errorf("the region is %+v", c.layout(region))
 		}
-		if table := c.reported(region, tableAdopted); table.GetChangedRegions() != 1 {
+		if table := c.awaitTableState(region, tableAdopted); table.GetChangedRegions() != 1 {
 			t.Errorf("the table is listed as %v", table)
 		}
-		c.reported(untouched, tableUnchanged)
+		c.awaitTableState(untouched, tableUnchanged)
 		c.confirm(false)
-		c.whole([]uint64{region}, 2, 0)
+		c.awaitReplicated([]uint64{region}, 2, 0)
 	})
 }
 
@@ -123,16 +124,16 @@ func TestRestoreAfterAFailover(t *testing.T) {
 // quarantine and under another metasrv leader.
 func TestRestoreWaitsForAReplicaThatMayBeNewer(t *testing.T) {
 	for _, accept := range []bool{false, true} {
-		withBothNodes(t, 3, func(t *testing.T, c *scenario, _ func(*datanode)) {
+		withOldAndNewNodes(t, 3, func(t *testing.T, c *scenario, _ func(*datanode)) {
 			region := c.table("t", 1, 2, unclean)[0]
 			old, followers, free := c.roles(region)
 			next, backup := followers[0], c.backUp()
 			old.kill()
-			c.written(region)
+			c.awaitWrites(region)
 			next.kill()
 			old.start()
 			c.restoreFrom(backup)
-			table := c.reported(region, tableWaits)
+			table := c.awaitTableState(region, tableWaits)
 			if !contains(table.GetWaitsFor(), "node "+metasrv.NodeID(next.id).String()) || table.GetWouldLose() == "" || table.GetWaitingRegions() != 1 {
 				t.Errorf("the table is listed as %v", table)
 			}
@@ -140,24 +141,24 @@ func TestRestoreWaitsForAReplicaThatMayBeNewer(t *testing.T) {
 				t.Errorf("the confirmation says %v", report)
 			}
 			c.changeLeader()
-			c.unwritten(region)
-			c.listed("metactl quarantine show")
-			if v := c.verdict(); v.State != health.Degraded || !contains(v.Problems[0], "1 region can't be written", "metactl quarantine show") {
-				t.Errorf("the verdict is %+v", v)
+			c.wantNoWrites(region)
+			c.awaitProblem("metactl quarantine show")
+			if v := c.healthStatus(); v.State != health.Degraded || !contains(v.Problems[0], "1 region can't be written", "metactl quarantine show") {
+				t.Errorf("the health status is %+v", v)
 			}
-			c.refused(removeNode(next.id, true, false), precondition("LAST_REPLICA"))
-			c.refused(remove(region, next.id), precondition("REPLICA_NOT_IN_SYNC"))
-			c.refused(migrate(region, old.id, free[0].id), precondition("REPLICA_NOT_IN_SYNC"))
+			c.wantRefused(removeNode(next.id, true, false), precondition("LAST_REPLICA"))
+			c.wantRefused(remove(region, next.id), precondition("REPLICA_NOT_IN_SYNC"))
+			c.wantRefused(migrate(region, old.id, free[0].id), precondition("REPLICA_NOT_IN_SYNC"))
 			if accept {
 				c.confirm(true, tableOf(region)+1)
-				c.unwritten(region)
+				c.wantNoWrites(region)
 				c.acceptLoss(region)
 				c.confirm(true)
-				c.served(region)
+				c.awaitLeases(region)
 			}
 			next.start()
-			c.served(region)
-			c.whole([]uint64{region}, 2, 0)
+			c.awaitLeases(region)
+			c.awaitReplicated([]uint64{region}, 2, 0)
 		})
 	}
 }
@@ -165,20 +166,20 @@ func TestRestoreWaitsForAReplicaThatMayBeNewer(t *testing.T) {
 // The leader has run on without a dead replica. That replica can't be newer, so nobody waits for
 // it.
 func TestRestoreGoesOnWithoutAReplicaThatIsOutOfSync(t *testing.T) {
-	play(t, 3, noRepairs, func(_ *testing.T, c *scenario) {
+	runScenario(t, 3, noRepairs, func(_ *testing.T, c *scenario) {
 		region := c.table("t", 1, 2)[0]
 		backup := c.backUp()
 		c.leaderOf(region).kill()
-		c.written(region)
+		c.awaitWrites(region)
 		c.restoreFrom(backup)
-		c.written(region)
+		c.awaitWrites(region)
 	})
 }
 
-// The leader has asked to add a replica, and never got the answer. That replica was elected.
+// The leader has asked to add a replica, and never got the response. That replica was elected.
 func TestRestoreWaitsForAReplicaThatTheLeaderAskedFor(t *testing.T) {
 	for _, restarts := range []bool{false, true} {
-		play(t, 3, noRepairs, func(_ *testing.T, c *scenario) {
+		runScenario(t, 3, noRepairs, func(_ *testing.T, c *scenario) {
 			region := c.table("t", 1, 2)[0]
 			leader, followers, _ := c.roles(region)
 			c.fallBehind(region, followers[0])
@@ -186,19 +187,19 @@ func TestRestoreWaitsForAReplicaThatTheLeaderAskedFor(t *testing.T) {
 			c.net.Hold(endpoints[0], leader.ip)
 			followers[0].change(func() { followers[0].stalled = false })
 			c.eventually("the follower is in sync", func() bool { return c.inSync(region, followers[0]) })
-			leader.sever()
+			leader.isolate()
 			c.net.Hold(leader.ip, endpoints[0])
-			c.replaced(leader, region)
-			c.written(region)
+			c.awaitFailover(leader, region)
+			c.awaitWrites(region)
 			followers[0].kill()
 			c.restore(backup, 2*lease)
 			if restarts {
 				leader.mount(leader.disk)
 			}
-			leader.link()
-			c.unwritten(region)
+			leader.setPartitioned()
+			c.wantNoWrites(region)
 			followers[0].start()
-			c.written(region)
+			c.awaitWrites(region)
 		})
 	}
 }
@@ -206,7 +207,7 @@ func TestRestoreWaitsForAReplicaThatTheLeaderAskedFor(t *testing.T) {
 // metasrv is lost while the leader asks to add one replica. Another one is dead, and can't be
 // newer.
 func TestRestoreWaitsOnlyForTheReplicaThatTheLeaderAskedFor(t *testing.T) {
-	play(t, 3, noRepairs, func(_ *testing.T, c *scenario) {
+	runScenario(t, 3, noRepairs, func(_ *testing.T, c *scenario) {
 		region := c.table("t", 1, 3)[0]
 		leader, followers, _ := c.roles(region)
 		backup := c.backUp()
@@ -217,16 +218,16 @@ func TestRestoreWaitsOnlyForTheReplicaThatTheLeaderAskedFor(t *testing.T) {
 		followers[0].change(func() { followers[0].stalled = false })
 		time.Sleep(2 * growAfter)
 		c.restore(backup, time.Second)
-		leader.link()
+		leader.setPartitioned()
 		time.Sleep(3 * lease)
-		c.written(region)
+		c.awaitWrites(region)
 	})
 }
 
 // The only replica of a region moves to a node that the backup doesn't know.
 func TestRestoreAfterAMove(t *testing.T) {
 	for _, late := range []bool{false, true} {
-		withBothNodes(t, 1, func(t *testing.T, c *scenario, prepare func(*datanode)) {
+		withOldAndNewNodes(t, 1, func(t *testing.T, c *scenario, prepare func(*datanode)) {
 			region := c.table("t", 1, 1)[0]
 			c.table("stays", 1, 1)
 			backup := c.backUp()
@@ -241,14 +242,14 @@ func TestRestoreAfterAMove(t *testing.T) {
 			c.confirm(false)
 			if late {
 				time.Sleep(time.Minute)
-				c.reported(region, tableDropped)
+				c.awaitTableState(region, tableDropped)
 				to.start()
 			} else if to.process != process {
 				t.Error("the node has ended, because its registration is unknown")
 			}
-			c.written(region)
+			c.awaitWrites(region)
 			c.wantLayout(region, to)
-			if table := c.reported(region, tableAdopted); table.GetAdoptedReplicas() != 1 {
+			if table := c.awaitTableState(region, tableAdopted); table.GetAdoptedReplicas() != 1 {
 				t.Errorf("the table is listed as %v", table)
 			}
 		})
@@ -257,51 +258,51 @@ func TestRestoreAfterAMove(t *testing.T) {
 
 // A replica on an unknown node has taken over, and the old leader still has its outdated copy.
 func TestRestoreWaitsForAnUnknownNode(t *testing.T) {
-	withBothNodes(t, 1, func(t *testing.T, c *scenario, prepare func(*datanode)) {
+	withOldAndNewNodes(t, 1, func(t *testing.T, c *scenario, prepare func(*datanode)) {
 		region := c.table("t", 1, 1)[0]
 		backup := c.backUp()
 		later := c.join(prepare)
 		c.run(add(region, later.id))
 		time.Sleep(interval)
 		c.node(1).kill()
-		c.written(region)
+		c.awaitWrites(region)
 		later.kill()
 		c.node(1).start()
 		c.restoreFrom(backup)
-		if named := c.confirm(false).GetUnregisteredNodes(); !later.released && !slices.Equal(named, []uint64{later.id}) {
+		if named := c.confirm(false).GetUnregisteredNodes(); !later.oldRelease && !slices.Equal(named, []uint64{later.id}) {
 			t.Errorf("the confirmation names the nodes %v", named)
 		}
-		c.unwritten(region)
+		c.wantNoWrites(region)
 		later.start()
-		c.written(region)
+		c.awaitWrites(region)
 	})
 }
 
 // Tables are created, dropped, and created again under the same name after the backup.
 func TestRestoreAdoptsLaterTables(t *testing.T) {
-	play(t, 3, noRepairs, func(t *testing.T, c *scenario) {
+	runScenario(t, 3, noRepairs, func(t *testing.T, c *scenario) {
 		gone, replaced := c.table("gone", 2, 2), c.table("again", 1, 2)
 		backup := c.backUp()
 		c.dropTable("gone")
 		c.dropTable("again")
 		again, later := c.table("again", 2, 3), c.table("later", 4, 2)
 		c.restore(backup, 2*lease)
-		c.reported(gone[0], tableWaits)
+		c.awaitTableState(gone[0], tableWaits)
 		if _, err := c.createTable(clienttest.HashTable("later", 1, 1)); refusalOf(err).reason != "TABLE_ALREADY_EXISTS" {
 			t.Errorf("a creation right after the restore: %v", err)
 		}
-		c.written(slices.Concat(again, later)...)
-		c.whole(again, 3, 0)
-		c.whole(later, 2, 0)
+		c.awaitWrites(slices.Concat(again, later)...)
+		c.awaitReplicated(again, 3, 0)
+		c.awaitReplicated(later, 2, 0)
 		for name, regions := range map[string][]uint64{"again": again, "later": later} {
-			if table := c.reported(regions[0], tableAdopted); !table.GetCreatedLater() || table.GetTableName().GetTableName() != name {
+			if table := c.awaitTableState(regions[0], tableAdopted); !table.GetCreatedLater() || table.GetTableName().GetTableName() != name {
 				t.Errorf("table %s is listed as %v", name, table)
 			}
 		}
-		c.reported(gone[0], tableDropped)
-		c.reported(replaced[0], tableDropped)
+		c.awaitTableState(gone[0], tableDropped)
+		c.awaitTableState(replaced[0], tableDropped)
 		c.confirm(false)
-		c.eventually("the cluster is healthy", func() bool { return c.verdict().State == health.Healthy })
+		c.eventually("the cluster is healthy", func() bool { return c.healthStatus().State == health.Healthy })
 		c.table("gone", 1, 1)
 
 		// An adopted table that is dropped doesn't come back from a disk that was away.
@@ -317,7 +318,7 @@ func TestRestoreAdoptsLaterTables(t *testing.T) {
 
 // A later table comes back after its name was taken.
 func TestLateTableGetsAnotherName(t *testing.T) {
-	play(t, 1, noRepairs, func(t *testing.T, c *scenario) {
+	runScenario(t, 1, noRepairs, func(t *testing.T, c *scenario) {
 		backup := c.backUp()
 		late := c.table("t", 1, 1)[0]
 		c.node(1).kill()
@@ -326,47 +327,47 @@ func TestLateTableGetsAnotherName(t *testing.T) {
 		c.confirm(true)
 		other := c.table("t", 1, 1)[0]
 		c.node(1).start()
-		c.written(late, other)
-		if table := c.reported(late, tableAdopted); table.GetTableName().GetTableName() != "t_1024" || table.GetWantedName().GetTableName() != "t" {
+		c.awaitWrites(late, other)
+		if table := c.awaitTableState(late, tableAdopted); table.GetTableName().GetTableName() != "t_1024" || table.GetWantedName().GetTableName() != "t" {
 			t.Errorf("the table is listed as %v", table)
 		}
-		c.eventually("a notice names the table", func() bool { return contains(strings.Join(c.verdict().Notices, ""), "t_1024") })
+		c.eventually("a notice names the table", func() bool { return contains(strings.Join(c.healthStatus().Notices, ""), "t_1024") })
 		c.dropTable("t_1024")
-		c.eventually("the notice is gone", func() bool { return len(c.verdict().Notices) == 0 })
+		c.eventually("the notice is gone", func() bool { return len(c.healthStatus().Notices) == 0 })
 	})
 }
 
-// Without a definition, a later table can't come back. Its replicas stay until a person accepts the
-// loss.
+// Without a definition, a later table can't come back. Its replicas stay until an operator accepts
+// the loss.
 func TestRestoreKeepsTablesWithoutADefinition(t *testing.T) {
-	play(t, 0, noRepairs, func(t *testing.T, c *scenario) {
-		n, backup := c.join(ofRelease), c.backUp()
+	runScenario(t, 0, noRepairs, func(t *testing.T, c *scenario) {
+		n, backup := c.join(asOldRelease), c.backUp()
 		region := c.table("t", 1, 1)[0]
 		c.restoreFrom(backup)
 		if report := c.confirm(false); report.GetOrphanedTables() != 1 {
 			t.Errorf("the confirmation says %v", report)
 		}
 		time.Sleep(time.Minute)
-		if table := c.reported(region, tableOrphaned); !contains(table.GetWouldLose(), "all rows of 1 region on node 1") {
+		if table := c.awaitTableState(region, tableOrphaned); !contains(table.GetWouldLose(), "all rows of 1 region on node 1") {
 			t.Errorf("the table is listed as %v", table)
 		}
-		if v := c.verdict(); len(v.Problems) != 1 || !contains(v.Problems[0], "1 table", "metactl quarantine show") {
-			t.Errorf("the verdict is %+v", v)
+		if v := c.healthStatus(); len(v.Problems) != 1 || !contains(v.Problems[0], "1 table", "metactl quarantine show") {
+			t.Errorf("the health status is %+v", v)
 		}
 		c.run(drain(n.id))
-		c.refused(removeNode(n.id, false, false), precondition("LAST_REPLICA"))
+		c.wantRefused(removeNode(n.id, false, false), precondition("LAST_REPLICA"))
 		c.acceptLoss(region)
 		c.confirm(true, tableOf(region))
 		c.eventually("the replica is dropped", func() bool { return !n.has(region) })
-		c.reported(region, tableDiscarded)
+		c.awaitTableState(region, tableDiscarded)
 	})
 }
 
 // The backup is made between the creation of a table and its commit.
 func TestRestoreKeepsATableThatWasBeingCreated(t *testing.T) {
 	skipIfShort(t)
-	withBothNodes(t, 2, func(t *testing.T, c *scenario, _ func(*datanode)) {
-		abandoned := must(c.library.Router().Create(c.ctx, clienttest.HashTable("abandoned", 1, 2)))(c).GetTableRoutes()[0].GetTable().GetId()
+	withOldAndNewNodes(t, 2, func(t *testing.T, c *scenario, _ func(*datanode)) {
+		abandoned := must(c.operator.Router().Create(c.ctx, clienttest.HashTable("abandoned", 1, 2)))(c).GetTableRoutes()[0].GetTable().GetId()
 		backup := c.backUpAtCreation()
 		regions := c.table("t", 2, 2)
 		c.bringDown(c.nodes...)
@@ -376,21 +377,21 @@ func TestRestoreKeepsATableThatWasBeingCreated(t *testing.T) {
 		for _, n := range c.nodes {
 			n.start()
 		}
-		c.written(regions...)
+		c.awaitWrites(regions...)
 		c.eventually("the other creation is aborted", func() bool { return catalog.TableValue(c.quorum.View(), metasrv.TableID(abandoned)) == nil })
 	})
 }
 
 // Nothing is left of metasrv but the id of the cluster.
 func TestRebuildFromDatanodes(t *testing.T) {
-	play(t, 4, noRepairs, func(t *testing.T, c *scenario) {
+	runScenario(t, 4, noRepairs, func(t *testing.T, c *scenario) {
 		regions := c.table("t", 6, 3)
 		c.run(drain(1))
 		time.Sleep(lease)
 		c.restoreFrom(machine.Lost(memory.ClusterID))
-		c.written(regions...)
+		c.awaitWrites(regions...)
 		c.confirm(false)
-		c.whole(regions, 3, 1)
+		c.awaitReplicated(regions, 3, 1)
 		if wanted := must(router.Route(c.quorum.View(), metasrv.TableID(tableOf(regions[0]))))(c).GetReplicas(); wanted != 3 {
 			t.Errorf("the table wants %d replicas", wanted)
 		}
@@ -400,7 +401,7 @@ func TestRebuildFromDatanodes(t *testing.T) {
 // A backup is restored twice. Running datanodes and clients must follow, and no number may be given
 // out again.
 func TestSecondRestoreContinuesAboveTheFirst(t *testing.T) {
-	play(t, 2, noRepairs, func(t *testing.T, c *scenario) {
+	runScenario(t, 2, noRepairs, func(t *testing.T, c *scenario) {
 		region := c.table("t", 1, 2)[0]
 		backup, process := c.backUp(), c.node(1).process
 		regions := []uint64{region}
@@ -409,11 +410,11 @@ func TestSecondRestoreContinuesAboveTheFirst(t *testing.T) {
 			c.restore([]*machine.View{backup, c.backUp(), backup}[i], 2*lease)
 			view := c.quorum.View()
 			if catalog.NextTableID(view) <= catalog.NextTableID(seen) || router.NextReplicaID(view) <= router.NextReplicaID(seen) ||
-				view.Revision() <= seen.Revision() || c.clients(region).record().GetLeaderEpoch() <= epoch {
+				view.Revision() <= seen.Revision() || c.regionModel(region).record().GetLeaderEpoch() <= epoch {
 				t.Errorf("restore %d continues at revision %d, after %d; the region is %v, after epoch %d",
-					i, view.Revision(), seen.Revision(), c.clients(region).record(), epoch)
+					i, view.Revision(), seen.Revision(), c.regionModel(region).record(), epoch)
 			}
-			c.written(regions...)
+			c.awaitWrites(regions...)
 			regions = append(regions, c.table(name, 1, 2)...)
 		}
 		if c.node(1).process != process {
@@ -424,19 +425,19 @@ func TestSecondRestoreContinuesAboveTheFirst(t *testing.T) {
 
 // A backup is made in quarantine, before a later table is adopted. Then that table moves.
 func TestSecondRestoreAdoptsATableThatTheFirstHasLost(t *testing.T) {
-	play(t, 2, noRepairs, func(_ *testing.T, c *scenario) {
+	runScenario(t, 2, noRepairs, func(_ *testing.T, c *scenario) {
 		first := c.backUp()
 		region := c.table("later", 1, 1)[0]
-		c.written(region)
+		c.awaitWrites(region)
 		c.restore(first, time.Second)
 		second := c.backUp()
-		c.reported(region, tableAdopted)
+		c.awaitTableState(region, tableAdopted)
 		c.confirm(false)
 		c.run(migrate(region, 0, 0))
 		time.Sleep(interval) // the new leader learns that it is alone
 		c.restoreFrom(second)
 		c.confirm(false)
-		c.written(region)
+		c.awaitWrites(region)
 	})
 }
 
@@ -445,11 +446,11 @@ func TestSecondRestoreAdoptsATableThatTheFirstHasLost(t *testing.T) {
 func TestRestoreLosesNoTableOfDatanodesThatOpenLate(t *testing.T) {
 	skipIfShort(t)
 	for _, opening := range []time.Duration{lease, time.Hour} {
-		play(t, 2, noRepairs, func(t *testing.T, c *scenario) {
+		runScenario(t, 2, noRepairs, func(t *testing.T, c *scenario) {
 			old, first := c.table("old", 2, 2), c.table("first", 1, 2)[0]
 			backup := c.backUpAtCreation()
 			regions := append(c.table("new", 2, 2), old...)
-			c.written(regions...)
+			c.awaitWrites(regions...)
 			c.bringDown(c.nodes...)
 			c.restoreFrom(backup())
 			c.confirm(false)
@@ -465,72 +466,72 @@ func TestRestoreLosesNoTableOfDatanodesThatOpenLate(t *testing.T) {
 			for _, open := range opens {
 				open()
 			}
-			c.written(regions...)
+			c.awaitWrites(regions...)
 		})
 	}
 }
 
 // A datanode with a full disk lists no replicas. Its table must not be taken for dropped.
 func TestRestoreKeepsTheTableOfAFullDisk(t *testing.T) {
-	play(t, 1, noRepairs, func(t *testing.T, c *scenario) {
+	runScenario(t, 1, noRepairs, func(t *testing.T, c *scenario) {
 		region, n := c.table("t", 1, 1)[0], c.node(1)
 		backup := c.backUp()
 		n.change(func() { n.full = true })
 		c.restoreFrom(backup)
 		c.confirm(false)
 		time.Sleep(2 * time.Minute)
-		if table := c.reported(region, tableWaits); !contains(table.GetWaitsFor(), "node 1", "disk") || c.verdict().State == health.Healthy {
-			t.Errorf("the table is listed as %v, and the verdict is %+v", table, c.verdict())
+		if table := c.awaitTableState(region, tableWaits); !contains(table.GetWaitsFor(), "node 1", "disk") || c.healthStatus().State == health.Healthy {
+			t.Errorf("the table is listed as %v, and the health status is %+v", table, c.healthStatus())
 		}
 		n.change(func() { n.full = false })
-		c.written(region)
+		c.awaitWrites(region)
 	})
 }
 
 // The newest replica is listed before its node has read it. It must not count as empty.
 func TestRestoreWaitsForAReplicaThatIsNotRead(t *testing.T) {
-	play(t, 2, noRepairs, func(_ *testing.T, c *scenario) {
+	runScenario(t, 2, noRepairs, func(_ *testing.T, c *scenario) {
 		region := c.table("t", 1, 2)[0]
 		backup := c.backUp()
 		old, followers, _ := c.roles(region)
 		next := followers[0]
 		old.kill()
-		c.written(region)
+		c.awaitWrites(region)
 		next.kill()
-		next.change(func() { next.opening, next.listsUnread = 2*time.Minute, true })
+		next.change(func() { next.openDelay, next.listsUnread = 2*time.Minute, true })
 		c.restoreFrom(backup)
 		old.start()
 		next.start()
-		c.unwritten(region)
+		c.wantNoWrites(region)
 		time.Sleep(time.Minute)
-		c.written(region)
+		c.awaitWrites(region)
 	})
 }
 
 // A datanode has described a table before it has opened its last replica. Only that replica knows
 // that the dead node isn't needed.
 func TestRestoreAsksAgainAboutAReplicaThatOpensLate(t *testing.T) {
-	play(t, 2, noRepairs, func(_ *testing.T, c *scenario) {
+	runScenario(t, 2, noRepairs, func(_ *testing.T, c *scenario) {
 		dead := c.node(1)
 		c.run(drain(2))
 		regions := c.table("t", 2, 1)
 		backup, n := c.backUp(), c.join()
 		c.run(drain(dead.id))
 		dead.kill()
-		c.written(regions...)
+		c.awaitWrites(regions...)
 		n.change(func() { n.process.opens[regions[1]] = time.Now().Add(time.Minute) })
 		c.restoreFrom(backup)
-		c.written(regions[0])
+		c.awaitWrites(regions[0])
 		time.Sleep(time.Minute)
-		c.written(regions[1])
+		c.awaitWrites(regions[1])
 	})
 }
 
 // A datanode is removed after the backup, and a table with a replica on it is dropped. The table
-// must not wait for that node for ever.
+// must not wait for that node forever.
 func TestRestoreAfterARemovalAndADrop(t *testing.T) {
 	for _, removes := range []bool{true, false} {
-		play(t, 2, noRepairs, func(t *testing.T, c *scenario) {
+		runScenario(t, 2, noRepairs, func(t *testing.T, c *scenario) {
 			gone, stays := c.table("gone", 1, 2)[0], c.table("stays", 1, 2)[0]
 			backup := c.backUp()
 			c.join()
@@ -539,14 +540,14 @@ func TestRestoreAfterARemovalAndADrop(t *testing.T) {
 			c.run(removeNode(1, false, false))
 			c.node(1).kill()
 			c.restoreFrom(backup)
-			c.written(stays)
-			c.reported(gone, tableWaits)
+			c.awaitWrites(stays)
+			c.awaitTableState(gone, tableWaits)
 			if removes {
 				time.Sleep(defaults.downAfter)
-				c.waits(c.start(removeNode(1, true, true)), "the end of the quarantine")
+				c.awaitBlocked(c.start(removeNode(1, true, true)), "the end of the quarantine")
 			}
 			c.confirm(!removes)
-			c.reported(gone, tableDropped)
+			c.awaitTableState(gone, tableDropped)
 			c.eventually("the name is free", func() bool { return catalog.TableValue(c.quorum.View(), metasrv.TableID(tableOf(gone))) == nil })
 		})
 	}
@@ -554,12 +555,12 @@ func TestRestoreAfterARemovalAndADrop(t *testing.T) {
 
 // A backup of a rebuilt cluster has its tables, so they are not from after that backup.
 func TestRestoreOfARebuiltCluster(t *testing.T) {
-	play(t, 2, noRepairs, func(t *testing.T, c *scenario) {
+	runScenario(t, 2, noRepairs, func(t *testing.T, c *scenario) {
 		region := c.table("t", 1, 2)[0]
 		c.restoreFrom(machine.Lost(memory.ClusterID))
 		c.confirm(false)
 		c.restoreFrom(c.backUp())
-		if table := c.reported(region, tableUnchanged); table.GetCreatedLater() {
+		if table := c.awaitTableState(region, tableUnchanged); table.GetCreatedLater() {
 			t.Errorf("the table is listed as %v", table)
 		}
 	})

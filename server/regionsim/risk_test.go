@@ -9,12 +9,13 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// A risk is a notice, so the cluster stays healthy. The policy rules spreads the region.
+// Regions in a single zone cause only a notice, so the cluster stays healthy. The policy "rules"
+// spreads the region.
 func TestRegionsInOneZoneAreANotice(t *testing.T) {
-	play(t, 0, noRepairs, func(t *testing.T, c *scenario) {
+	runScenario(t, 0, noRepairs, func(t *testing.T, c *scenario) {
 		in := func(zone string) func(*datanode) { return func(n *datanode) { n.zone = zone } }
 		rules := func(mode metasrvpb.PolicyMode) {
-			must(c.library.Scheduler().ConfigureScheduler(c.ctx, &metasrvpb.ConfigureSchedulerRequest{Change: &metasrvpb.ConfigureSchedulerRequest_Policy{
+			must(c.operator.Scheduler().ConfigureScheduler(c.ctx, &metasrvpb.ConfigureSchedulerRequest{Change: &metasrvpb.ConfigureSchedulerRequest_Policy{
 				Policy: &metasrvpb.PolicySetting{Policy: metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RULES, Mode: mode},
 			}}))(c)
 		}
@@ -22,16 +23,16 @@ func TestRegionsInOneZoneAreANotice(t *testing.T) {
 		c.join(in("eu"))
 		c.join(in("eu"))
 		c.table("t", 1, 2)
-		if time.Sleep(waitLimit); len(c.verdict().Notices) > 0 {
-			t.Errorf("with one zone: %+v", c.verdict())
+		if time.Sleep(waitLimit); len(c.healthStatus().Notices) > 0 {
+			t.Errorf("with one zone: %+v", c.healthStatus())
 		}
 		c.join(in("us"))
 		c.metricsHave("metasrv_cluster_notices 1", `metasrv_cluster_health{state="healthy"} 1`)
-		if v := c.verdict(); !contains(v.Notices[0], "all replicas of 1 region", "only in zone eu", "set rules auto", "--to 3") {
+		if v := c.healthStatus(); !contains(v.Notices[0], "all replicas of 1 region", "only in zone eu", "set rules auto", "--to 3") {
 			t.Errorf("%+v", v)
 		}
 		configure := func(req *metasrvpb.ConfigureSchedulerRequest) {
-			must(c.library.Scheduler().ConfigureScheduler(c.ctx, req))(c)
+			must(c.operator.Scheduler().ConfigureScheduler(c.ctx, req))(c)
 		}
 		configure(&metasrvpb.ConfigureSchedulerRequest{Change: &metasrvpb.ConfigureSchedulerRequest_Rule{
 			Rule: &metasrvpb.PlacementRule{Name: "eu", Require: map[string]string{"zone": "eu"}},
@@ -45,12 +46,12 @@ func TestRegionsInOneZoneAreANotice(t *testing.T) {
 }
 
 func TestDropThatWaitsForADeadNodeIsANotice(t *testing.T) {
-	play(t, 1, noRepairs, func(t *testing.T, c *scenario) {
+	runScenario(t, 1, noRepairs, func(t *testing.T, c *scenario) {
 		c.table("t", 1, 1)
 		c.bringDown(c.node(1))
 		c.dropTable("t")
 		c.metricsHave("metasrv_cluster_notices 1")
-		if v := c.verdict(); v.State != health.Healthy || !contains(v.Notices[0], "1 dropped table", "metactl node remove 1 --force") {
+		if v := c.healthStatus(); v.State != health.Healthy || !contains(v.Notices[0], "1 dropped table", "metactl node remove 1 --force") {
 			t.Errorf("%+v", v)
 		}
 		c.run(removeNode(1, true, false))
@@ -65,12 +66,12 @@ func TestTableWithDefaultReplicasIsShortToo(t *testing.T) {
 		"a follower is not in sync": func(c *scenario, region uint64, n *datanode) { c.fallBehind(region, n) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			play(t, 2, noRepairs, func(t *testing.T, c *scenario) {
+			runScenario(t, 2, noRepairs, func(t *testing.T, c *scenario) {
 				region := c.table("t", 1, 0)[0]
 				_, followers, _ := c.roles(region)
 				fault(c, region, followers[0])
 				c.metricsHave("metasrv_regions_short_of_replicas 1", `metasrv_cluster_health{state="degraded"} 1`)
-				if v := c.verdict(); !contains(v.Problems[0], "1 region is short of complete replicas", fmt.Sprint("node ", followers[0].id)) {
+				if v := c.healthStatus(); !contains(v.Problems[0], "1 region is short of complete replicas", fmt.Sprint("node ", followers[0].id)) {
 					t.Errorf("%+v", v)
 				}
 			})

@@ -110,19 +110,19 @@ func (c *scenario) ledBy(regions []uint64) map[uint64]int {
 	return led
 }
 
-// served waits until the leader of each region has a lease.
-func (c *scenario) served(regions ...uint64) {
+// awaitLeases waits until the leader of each region has a lease.
+func (c *scenario) awaitLeases(regions ...uint64) {
 	c.t.Helper()
 	c.eventually("each region is led under a lease", func() bool {
 		return !slices.ContainsFunc(regions, func(region uint64) bool {
 			leader := c.layout(region).leader
-			return leader == 0 || !c.node(leader).holds(region)
+			return leader == 0 || !c.node(leader).hasLease(region)
 		})
 	})
 }
 
-// written waits until each region has acknowledged another write.
-func (c *scenario) written(regions ...uint64) {
+// awaitWrites waits until each region has acknowledged another write.
+func (c *scenario) awaitWrites(regions ...uint64) {
 	c.t.Helper()
 	for _, region := range regions {
 		before := c.writes(region)
@@ -143,8 +143,8 @@ func (c *scenario) regionProblems() string {
 	return strings.Join(lines, "\n")
 }
 
-// listed waits until the problems of the regions contain all parts.
-func (c *scenario) listed(parts ...string) {
+// awaitProblem waits until the problems of the regions contain all parts.
+func (c *scenario) awaitProblem(parts ...string) {
 	c.t.Helper()
 	c.eventually("a problem says: "+strings.Join(parts, " … "), func() bool { return contains(c.regionProblems(), parts...) })
 }
@@ -195,11 +195,11 @@ func (c *scenario) start(request *metasrvpb.StartProcedureRequest) uint64 {
 // run runs a procedure, which must succeed.
 func (c *scenario) run(request *metasrvpb.StartProcedureRequest) *metasrvpb.Procedure {
 	c.t.Helper()
-	return c.ends(c.start(request), done)
+	return c.wantEndState(c.start(request), done)
 }
 
-// refused checks that a procedure is refused for a reason, and returns the message.
-func (c *scenario) refused(request *metasrvpb.StartProcedureRequest, want refusal) string {
+// wantRefused checks that a procedure is refused for a reason, and returns the message.
+func (c *scenario) wantRefused(request *metasrvpb.StartProcedureRequest, want refusal) string {
 	c.t.Helper()
 	_, err := c.api().StartProcedure(c.ctx, request)
 	if got := refusalOf(err); got != want {
@@ -224,8 +224,8 @@ func (c *scenario) parts(id uint64) []*metasrvpb.Procedure {
 	return c.procedures(&metasrvpb.ListProceduresRequest{ParentId: id, Ended: true})
 }
 
-// ended waits until a procedure has ended.
-func (c *scenario) ended(id uint64) (p *metasrvpb.Procedure) {
+// awaitEnd waits until a procedure has ended.
+func (c *scenario) awaitEnd(id uint64) (p *metasrvpb.Procedure) {
 	c.t.Helper()
 	c.eventually("the procedure ends", func() bool {
 		p = c.procedure(id)
@@ -234,23 +234,23 @@ func (c *scenario) ended(id uint64) (p *metasrvpb.Procedure) {
 	return p
 }
 
-// ends waits until a procedure has ended, and checks its state.
-func (c *scenario) ends(id uint64, want metasrvpb.ProcedureState) *metasrvpb.Procedure {
+// wantEndState waits until a procedure has ended, and checks its state.
+func (c *scenario) wantEndState(id uint64, want metasrvpb.ProcedureState) *metasrvpb.Procedure {
 	c.t.Helper()
-	p := c.ended(id)
+	p := c.awaitEnd(id)
 	if p.GetState() != want {
 		c.t.Fatalf("the procedure ended as %v, want %s", p, want)
 	}
 	return p
 }
 
-// waits waits until a procedure says that it waits for something that contains all parts.
-func (c *scenario) waits(id uint64, parts ...string) {
+// awaitBlocked waits until a procedure says that it waits for something that contains all parts.
+func (c *scenario) awaitBlocked(id uint64, parts ...string) {
 	c.t.Helper()
 	c.eventually("the procedure waits for: "+strings.Join(parts, " … "), func() bool { return contains(c.procedure(id).GetWaitingFor(), parts...) })
 }
 
-// cancel cancels a procedure, and returns how that is refused.
+// cancel cancels a procedure, and returns the refusal, if any.
 func (c *scenario) cancel(id uint64) refusal {
 	_, err := c.api().CancelProcedure(c.ctx, &metasrvpb.CancelProcedureRequest{ProcedureId: id, Reason: "never mind"})
 	return refusalOf(err)
@@ -288,7 +288,7 @@ func (c *scenario) get(path string) (int, []byte) {
 	return code, must(body, err)(c)
 }
 
-// fetch is like get, but returns an error if the metasrv leader doesn't answer.
+// fetch is like get, but returns an error if the metasrv leader doesn't respond.
 func (c *cluster) fetch(path string) (int, []byte, error) {
 	client := &http.Client{Timeout: waitLimit, Transport: &http.Transport{
 		DisableKeepAlives: true,
@@ -306,8 +306,8 @@ func (c *cluster) fetch(path string) (int, []byte, error) {
 	return resp.StatusCode, body, err
 }
 
-// verdict returns the health of the cluster.
-func (c *scenario) verdict() (v health.Verdict) {
+// healthStatus returns the health of the cluster.
+func (c *scenario) healthStatus() (v health.Status) {
 	c.t.Helper()
 	code, body := c.get("/v1/health")
 	if err := json.Unmarshal(body, &v); err != nil || (code == http.StatusOK) == (v.State == health.Unavailable) {

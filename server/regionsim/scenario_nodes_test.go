@@ -17,7 +17,7 @@ func (n *datanode) mount(d *disk) (before *disk) {
 
 // backup returns a copy of the node's disk.
 func (n *datanode) backup() (d *disk) {
-	n.change(func() { d = n.disk.copied() })
+	n.change(func() { d = n.disk.clone() })
 	return d
 }
 
@@ -32,7 +32,7 @@ func (n *datanode) lose(region uint64) {
 // restartClosed restarts a datanode, which opens its replicas only when open is called.
 func (n *datanode) restartClosed() (open func()) {
 	n.kill()
-	n.change(func() { n.opening = time.Hour })
+	n.change(func() { n.openDelay = time.Hour })
 	n.start()
 	return func() {
 		n.change(func() {
@@ -43,8 +43,8 @@ func (n *datanode) restartClosed() (open func()) {
 	}
 }
 
-// sever cuts a datanode off from all other datanodes.
-func (n *datanode) sever() {
+// isolate cuts a datanode off from all other datanodes.
+func (n *datanode) isolate() {
 	n.change(func() {
 		for _, other := range n.c.nodes {
 			n.c.severed[pair(n.id, other.id)] = true
@@ -64,8 +64,8 @@ func (n *datanode) replicaID(region uint64) uint64 {
 
 func (n *datanode) has(region uint64) bool { return n.replicaID(region) != 0 }
 
-// holds reports whether the node leads a region under a lease.
-func (n *datanode) holds(region uint64) bool {
+// hasLease reports whether the node leads a region under a lease.
+func (n *datanode) hasLease(region uint64) bool {
 	n.c.mu.Lock()
 	defer n.c.mu.Unlock()
 	if n.process == nil {

@@ -42,19 +42,20 @@ type scenario struct {
 	conns map[string]*grpc.ClientConn
 }
 
-// play runs a scenario on datanodes with the ids 1 to nodes. Clients write to every region. The
-// test fails if an acknowledged write is lost, or if two nodes have leases of the same region.
+// runScenario runs a scenario on datanodes with the ids 1 to nodes. Clients write to every region.
+// The test fails if an acknowledged write is lost, or if two nodes have leases of the same region.
 //
 // Region leaders never shrink their in-sync sets. So a replica leaves the set only if metasrv
 // removes it.
-func play(t *testing.T, nodes int, timeouts timeouts, test func(*testing.T, *scenario)) {
+func runScenario(t *testing.T, nodes int, timeouts timeouts, test func(*testing.T, *scenario)) {
 	t.Helper()
 	for _, problem := range problemsOf(t, &schedule{latency: time.Millisecond, timeouts: timeouts}, nodes, test) {
 		t.Error(problem)
 	}
 }
 
-// problemsOf is like play, with the settings of a schedule. It returns what the checks have found.
+// problemsOf is like runScenario, with the settings of a schedule. It returns what the checks have
+// found.
 func problemsOf(t *testing.T, s *schedule, nodes int, test func(*testing.T, *scenario)) []string {
 	t.Helper()
 	return simulate(t, s, func(cluster *cluster) {
@@ -65,7 +66,7 @@ func problemsOf(t *testing.T, s *schedule, nodes int, test func(*testing.T, *sce
 			defer c.conns[m].Close()
 		}
 		for range nodes {
-			c.join(c.equip)
+			c.join(c.setZoneAndCapacity)
 		}
 		test(c.t, c)
 	}).problems
@@ -93,7 +94,7 @@ func (c *scenario) within(limit time.Duration, what string, holds func() bool) {
 	c.t.Helper()
 	for began := time.Now(); !holds(); time.Sleep(limit / 600) {
 		if time.Since(began) > limit {
-			c.t.Fatalf("did not happen within %s: %s\nregions: %s\nnodes and procedures: %q", limit, what, c.regionProblems(), c.doubts())
+			c.t.Fatalf("did not happen within %s: %s\nregions: %s\nnodes and procedures: %q", limit, what, c.regionProblems(), c.reportedNodeProblems())
 		}
 	}
 }
@@ -106,12 +107,12 @@ func (c *scenario) join(prepare ...func(*datanode)) *datanode {
 		n.change(func() { p(n) })
 	}
 	n.start()
-	c.registered(n)
+	c.awaitRegistered(n)
 	return n
 }
 
-// registered waits until the process of a datanode is registered.
-func (c *scenario) registered(n *datanode) {
+// awaitRegistered waits until the process of a datanode is registered.
+func (c *scenario) awaitRegistered(n *datanode) {
 	c.t.Helper()
 	c.eventually("the datanode is registered", func() bool { return n.process.task.Incarnation() != 0 })
 }
@@ -120,7 +121,7 @@ func (c *scenario) registered(n *datanode) {
 func leaseless(n *datanode) { n.leaseless = true }
 
 // table creates a table, and returns the ids of its regions. If their leaders keep leases, it waits
-// until each region has more writes than a stalled node takes.
+// until each region has more writes than stalledAt.
 func (c *scenario) table(name string, regions, replicas uint32, change ...func(*metasrvpb.CreateRequest)) []uint64 {
 	c.t.Helper()
 	request := clienttest.HashTable(name, regions, replicas)
@@ -143,15 +144,15 @@ func unclean(r *metasrvpb.CreateRequest) { r.UncleanFailover = true }
 // dropTable drops a table.
 func (c *scenario) dropTable(name string) {
 	c.t.Helper()
-	route := must(c.library.Router().Route(c.ctx, &metasrvpb.RouteRequest{TableNames: []*metasrvpb.TableName{clienttest.TableName(name)}}))(c)
+	route := must(c.operator.Router().Route(c.ctx, &metasrvpb.RouteRequest{TableNames: []*metasrvpb.TableName{clienttest.TableName(name)}}))(c)
 	for _, region := range route.GetTableRoutes()[0].GetRegionRoutes() {
 		c.acceptLoss(region.GetRegion().GetId())
 	}
-	must(c.library.Router().Delete(c.ctx, &metasrvpb.DeleteRequest{TableName: clienttest.TableName(name)}))(c)
+	must(c.operator.Router().Delete(c.ctx, &metasrvpb.DeleteRequest{TableName: clienttest.TableName(name)}))(c)
 }
 
-// clients returns what the clients of a region know. c.mu is held.
-func (c *scenario) clients(id uint64) *region {
+// regionModel returns the model of a region, with its acknowledged writes. c.mu is held.
+func (c *scenario) regionModel(id uint64) *region {
 	return c.regions[slices.IndexFunc(c.regions, func(g *region) bool { return g.id == id })]
 }
 
@@ -159,17 +160,17 @@ func (c *scenario) clients(id uint64) *region {
 func (c *scenario) writes(region uint64) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return len(c.clients(region).acknowledged)
+	return len(c.regionModel(region).acknowledged)
 }
 
 // acceptLoss ends the checks of a region, because the scenario makes it lose writes.
 func (c *scenario) acceptLoss(region uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.clients(region).givenUp = true
+	c.regionModel(region).lossAccepted = true
 }
 
-// changeLeader makes the other member the metasrv leader, and waits until it answers.
+// changeLeader makes the other member the metasrv leader, and waits until it responds.
 func (c *scenario) changeLeader() {
 	c.t.Helper()
 	old, next := c.leader()
@@ -181,7 +182,7 @@ func (c *scenario) changeLeader() {
 	}
 }
 
-// propose changes a region in its present configuration. It ignores leases.
+// propose changes a region in its current configuration. It ignores leases.
 func (c *scenario) propose(region uint64, change *storagepb.RegionChange) {
 	c.t.Helper()
 	info := c.region(region)

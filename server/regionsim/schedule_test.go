@@ -19,15 +19,15 @@ type schedule struct {
 	// each table.
 	nodes  int
 	tables []uint32
-	// rates has the clock speeds of the datanodes, those of the group last. latency is the latency
-	// of disks and network.
+	// rates has the clock speeds of the datanodes, with the group's nodes last. latency is the
+	// latency of disks and network.
 	rates   []float64
 	latency time.Duration
 	events  []event
 	// broken is the name of the guard that the datanodes lack, or "" for none.
 	broken string
 	// version is the first cluster version, or 0 for the latest. releasedNodes makes the datanodes
-	// those of an earlier release.
+	// behave like an earlier release.
 	version       uint32
 	releasedNodes bool
 	// loadWindow is set if the datanodes report their load, and the balancer acts on it this often.
@@ -35,7 +35,7 @@ type schedule struct {
 	// secured turns TLS and roles on, except for --auth of the member lacksAuth.
 	secured   bool
 	lacksAuth string
-	// timeouts are those of the members.
+	// timeouts configure the members.
 	timeouts
 	constraints
 }
@@ -52,7 +52,7 @@ type event struct {
 	number int
 	// pause is the time between the previous event and this one.
 	pause time.Duration
-	kind  kind
+	kind  faultKind
 	// seed determines the details of the event. So the event stays the same if other events are
 	// removed.
 	seed uint64
@@ -60,8 +60,8 @@ type event struct {
 
 // newSchedule generates a schedule from a seed. Each schedule has only a few kinds of faults,
 // because they combine in more ways if they repeat often.
-func newSchedule(seed uint64, chosen []kind) *schedule {
-	kinds := slices.DeleteFunc(slices.Clone(chosen), func(k kind) bool { return k.extra })
+func newSchedule(seed uint64, chosen []faultKind) *schedule {
+	kinds := slices.DeleteFunc(slices.Clone(chosen), func(k faultKind) bool { return k.extra })
 	if len(kinds) == 0 {
 		kinds = chosen
 	}
@@ -77,12 +77,12 @@ func newSchedule(seed uint64, chosen []kind) *schedule {
 		s.tables = append(s.tables, 1+uint32(r.IntN(3)))
 	}
 	s.tables = append(s.tables, 3)
-	var drawn []kind
+	var drawn []faultKind
 	for _, k := range r.Perm(len(kinds))[:min(len(kinds), 2+r.IntN(5))] {
 		drawn = append(drawn, kinds[k])
 	}
-	if i := slices.IndexFunc(kinds, func(k kind) bool { return k.name == "restore" }); i >= 0 && r.IntN(3) == 0 {
-		drawn = append(drawn, kinds[i]) // it meets every other feature
+	if i := slices.IndexFunc(kinds, func(k faultKind) bool { return k.name == "restore" }); i >= 0 && r.IntN(3) == 0 {
+		drawn = append(drawn, kinds[i]) // it interacts with every other feature
 	}
 	calm := []time.Duration{2 * time.Second, 10 * time.Second, 40 * time.Second}[r.IntN(3)]
 	for i := range 8 + r.IntN(25) {
@@ -90,7 +90,7 @@ func newSchedule(seed uint64, chosen []kind) *schedule {
 			number: i, pause: time.Duration(r.Int64N(int64(calm))), kind: drawn[r.IntN(len(drawn))], seed: r.Uint64(),
 		})
 	}
-	s.constrain(slices.DeleteFunc(slices.Clone(chosen), func(k kind) bool { return !k.extra }))
+	s.constrain(slices.DeleteFunc(slices.Clone(chosen), func(k faultKind) bool { return !k.extra }))
 	return s
 }
 
@@ -115,21 +115,21 @@ func (s *schedule) numbers() string {
 type fault struct {
 	*cluster
 	random *rand.Rand
-	// lasts is how long the fault lasts. stays is set if the fault is never reversed.
-	lasts time.Duration
-	stays bool
+	// duration is how long the fault lasts. stays is set if the fault is never reversed.
+	duration time.Duration
+	stays    bool
 }
 
-// last waits until the fault must be reversed. It returns false if the fault stays.
-func (f *fault) last() bool { return !f.stays && f.pause(f.lasts) }
+// awaitEnd waits until the fault must be reversed. It returns false if the fault stays.
+func (f *fault) awaitEnd() bool { return !f.stays && f.pause(f.duration) }
 
 // upTo returns a random duration below a limit.
 func (f *fault) upTo(limit time.Duration) time.Duration {
 	return time.Duration(f.random.Int64N(int64(limit)))
 }
 
-// disturb causes the faults of a schedule, and returns when the last one is over.
-func (c *cluster) disturb(s *schedule) {
+// injectFaults causes the faults of a schedule, and returns when the last one is over.
+func (c *cluster) injectFaults(s *schedule) {
 	var faults sync.WaitGroup
 	defer faults.Wait()
 	for _, e := range s.events {
@@ -141,8 +141,8 @@ func (c *cluster) disturb(s *schedule) {
 		}
 		r := rand.New(rand.NewPCG(e.seed, 1))
 		longest := []time.Duration{2 * time.Second, 15 * time.Second, 2 * repairAfter}[r.IntN(3)]
-		f := &fault{cluster: c, random: r, lasts: time.Duration(r.Int64N(int64(longest))), stays: r.IntN(5) == 0}
-		if e.kind.alone {
+		f := &fault{cluster: c, random: r, duration: time.Duration(r.Int64N(int64(longest))), stays: r.IntN(5) == 0}
+		if e.kind.exclusive {
 			faults.Wait()
 			e.kind.make(f)
 			continue
@@ -151,9 +151,9 @@ func (c *cluster) disturb(s *schedule) {
 	}
 }
 
-// some returns a random datanode for which ok returns true, or nil if there is none. Often it
+// randomNode returns a random datanode for which ok returns true, or nil if there is none. Often it
 // chooses a datanode that leads regions.
-func (f *fault) some(ok func(*datanode) bool) *datanode {
+func (f *fault) randomNode(ok func(*datanode) bool) *datanode {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	var all, leaders []*datanode
@@ -184,8 +184,8 @@ func (f *fault) region() *region {
 
 // kindsNamed returns the kinds of faults with the given names, separated by commas. "" means all
 // kinds.
-func kindsNamed(names string) []kind {
-	return slices.DeleteFunc(slices.Clone(kinds), func(k kind) bool {
+func kindsNamed(names string) []faultKind {
+	return slices.DeleteFunc(slices.Clone(kinds), func(k faultKind) bool {
 		return names != "" && !slices.Contains(strings.Split(names, ","), k.name)
 	})
 }

@@ -16,17 +16,17 @@ import (
 // of the follower dies for good, and is elected before it counts as failed. Then the first node
 // starts on its own disk, which has every acknowledged write.
 func TestUnmountedLeaderStaysInSyncUntilItsSuccessorLeads(t *testing.T) {
-	play(t, 4, defaults, func(_ *testing.T, c *scenario) {
+	runScenario(t, 4, defaults, func(_ *testing.T, c *scenario) {
 		region := c.table("t", 1, 2)[0]
 		leader, followers, _ := c.roles(region)
-		followers[0].change(func() { followers[0].misses = everything })
+		followers[0].change(func() { followers[0].misses = allInstructions })
 		own := leader.mount(newDisk("not mounted"))
-		c.replaced(leader, region)
+		c.awaitFailover(leader, region)
 		followers[0].kill()
 		time.Sleep(time.Minute)
-		c.listed("with storage " + own.storage)
+		c.awaitProblem("with storage " + own.storage)
 		leader.mount(own)
-		c.written(region)
+		c.awaitWrites(region)
 	})
 }
 
@@ -43,7 +43,7 @@ func TestFollowerOnAnOldDiskIsNotElected(t *testing.T) {
 		"the copy has no write":    {empty: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			play(t, 5, noRepairs, func(t *testing.T, c *scenario) {
+			runScenario(t, 5, noRepairs, func(t *testing.T, c *scenario) {
 				region := c.table("t", 1, 2)[0]
 				leader, followers, _ := c.roles(region)
 				follower, old := followers[0], followers[0].backup()
@@ -51,7 +51,7 @@ func TestFollowerOnAnOldDiskIsNotElected(t *testing.T) {
 					old.replicas[region].log, old.replicas[region].committed = nil, 0
 				}
 				time.Sleep(10 * interval)
-				follower.change(func() { follower.misses = everything })
+				follower.change(func() { follower.misses = allInstructions })
 				leader.kill()
 				time.Sleep(test.gap)
 				follower.kill()
@@ -59,15 +59,15 @@ func TestFollowerOnAnOldDiskIsNotElected(t *testing.T) {
 				follower.change(func() { follower.misses = nil })
 				for range 2 {
 					follower.mount(old)
-					c.listed("its disk was set back")
+					c.awaitProblem("its disk was set back")
 					time.Sleep(3 * lease)
-					if follower.holds(region) {
+					if follower.hasLease(region) {
 						t.Fatal("the follower leads")
 					}
 				}
 				leader.start()
-				c.written(region)
-				c.whole([]uint64{region}, 2, 0)
+				c.awaitWrites(region)
+				c.awaitReplicated([]uint64{region}, 2, 0)
 			})
 		})
 	}
@@ -75,16 +75,16 @@ func TestFollowerOnAnOldDiskIsNotElected(t *testing.T) {
 
 // A follower is put on the right disk again while the region leader is dead. It must lead.
 func TestFollowerLeadsWhenItsLatestDiskIsBack(t *testing.T) {
-	play(t, 5, noRepairs, func(_ *testing.T, c *scenario) {
+	runScenario(t, 5, noRepairs, func(_ *testing.T, c *scenario) {
 		region := c.table("t", 1, 2)[0]
 		leader, followers, _ := c.roles(region)
 		old := followers[0].backup()
 		time.Sleep(10 * interval)
 		c.bringDown(leader, followers[0])
 		latest := followers[0].mount(old)
-		c.listed("its disk was set back")
+		c.awaitProblem("its disk was set back")
 		followers[0].mount(latest)
-		c.written(region)
+		c.awaitWrites(region)
 	})
 }
 
@@ -101,7 +101,7 @@ func (c *scenario) blockCopies(begin func()) (others []uint64) {
 	c.configure(setMaxFailed(100))
 	// All eight copies come from one node, and they use up the budget of the cluster.
 	limits := &metasrvpb.SchedulerLimits{Copies: proto.Uint32(8), CopiesPerNode: proto.Uint32(8)}
-	must(c.library.Scheduler().ConfigureScheduler(c.ctx, &metasrvpb.ConfigureSchedulerRequest{
+	must(c.operator.Scheduler().ConfigureScheduler(c.ctx, &metasrvpb.ConfigureSchedulerRequest{
 		Change: &metasrvpb.ConfigureSchedulerRequest_Limits{Limits: limits},
 	}))(c)
 	begin()
@@ -123,7 +123,7 @@ func (c *scenario) blockCopies(begin func()) (others []uint64) {
 
 // Copies whose source has died must not keep other regions from being repaired.
 func TestRepairsWithoutASourceBlockNoOthers(t *testing.T) {
-	play(t, 2, timeouts{defaults.suspectAfter, defaults.downAfter, 20 * time.Second}, func(_ *testing.T, c *scenario) {
+	runScenario(t, 2, timeouts{defaults.suspectAfter, defaults.downAfter, 20 * time.Second}, func(_ *testing.T, c *scenario) {
 		others := c.blockCopies(c.node(1).kill)
 		c.within(3*time.Minute, "the other regions are rebuilt", func() bool {
 			return !slices.ContainsFunc(others, func(region uint64) bool { return len(c.layout(region).inSync) < 3 || c.inSync(region, c.node(2)) })
@@ -133,7 +133,7 @@ func TestRepairsWithoutASourceBlockNoOthers(t *testing.T) {
 
 // Copies whose source has died must not keep a drain from moving other regions.
 func TestDrainGoesOnBesideCopiesWithoutASource(t *testing.T) {
-	play(t, 2, noRepairs, func(_ *testing.T, c *scenario) {
+	runScenario(t, 2, noRepairs, func(_ *testing.T, c *scenario) {
 		others := c.blockCopies(func() {
 			c.start(drain(1))
 			c.eventually("node 1 leads nothing", func() bool { return c.status(c.node(1)).GetRegionLeaders() == 0 })
@@ -149,7 +149,7 @@ func TestDrainGoesOnBesideCopiesWithoutASource(t *testing.T) {
 
 // A region without a leader must not keep the others of its table from getting their replicas.
 func TestResizeGoesOnBesideARegionWithoutASource(t *testing.T) {
-	play(t, 4, noRepairs, func(_ *testing.T, c *scenario) {
+	runScenario(t, 4, noRepairs, func(_ *testing.T, c *scenario) {
 		regions := c.table("t", 2, 1)
 		c.bringDown(c.leaderOf(regions[0]))
 		c.start(setReplicas("t", 3))
@@ -161,7 +161,7 @@ func TestResizeGoesOnBesideARegionWithoutASource(t *testing.T) {
 // the lock, wherever between two renewals the packets stop.
 func TestHolderIsToldBeforeAnotherGetsItsLock(t *testing.T) {
 	for _, after := range []time.Duration{0, time.Second, 3400 * time.Millisecond, 6 * time.Second} {
-		play(t, 0, defaults, func(t *testing.T, c *scenario) {
+		runScenario(t, 0, defaults, func(t *testing.T, c *scenario) {
 			const host = "10.0.2.2"
 			library := must(client.New(c.clientConfig(c.net.Host(host))))(c)
 			defer library.Close()
@@ -174,7 +174,7 @@ func TestHolderIsToldBeforeAnotherGetsItsLock(t *testing.T) {
 				c.net.Hold(host, m.record.GetGrpcAddr())
 				defer c.net.Release(host, m.record.GetGrpcAddr())
 			}
-			lock(c.library)
+			lock(c.operator)
 			select {
 			case <-first.Lost():
 			default:

@@ -79,7 +79,7 @@ func (c *cluster) changeCAs() {
 	}
 }
 
-// Neither a change of the CA nor a leader that may serve no client costs a failover. The required
+// A CA rotation causes no failover, and neither does a leader that lacks --auth. The required
 // authentication outlives a restore.
 func TestSecurityCostsNoFailover(t *testing.T) {
 	s := &schedule{latency: time.Millisecond, timeouts: noRepairs, secured: true, lacksAuth: "m2"}
@@ -95,7 +95,7 @@ func TestSecurityCostsNoFailover(t *testing.T) {
 			return fmt.Sprint(metasrvpb.NewClusterClient(c.conns[endpoints[0]]).Status(c.ctx, &metasrvpb.StatusRequest{}))
 		}
 		c.eventually("the difference is a notice", func() bool { return contains(status(), "--auth is off at m2 but on at m1") })
-		must(metasrvpb.NewAuthClient(c.library).RequireAuth(c.ctx, &metasrvpb.RequireAuthRequest{Required: new(true)}))(c)
+		must(metasrvpb.NewAuthClient(c.operator).RequireAuth(c.ctx, &metasrvpb.RequireAuthRequest{Required: new(true)}))(c)
 		began := time.Now()
 		time.Sleep(time.Millisecond) // so that the next terms begin later
 		c.quorum.transfers <- c.members[0]

@@ -9,8 +9,8 @@ import (
 // numbers matches the parts that differ between two problems of the same kind.
 var numbers = regexp.MustCompile(`[0-9.]+[a-zµ]*`)
 
-// sortOf returns the kind of a problem, which is its text without numbers.
-func sortOf(problem string) string {
+// problemKind returns the kind of a problem, which is its text without numbers.
+func problemKind(problem string) string {
 	return numbers.ReplaceAllString(problem[:min(60, len(problem))], "")
 }
 
@@ -19,11 +19,11 @@ func sortOf(problem string) string {
 // twice.
 func shrink(t *testing.T, s *schedule, o *outcome) (*schedule, *outcome) {
 	t.Helper()
-	want := sortOf(o.problems[0])
+	want := problemKind(o.problems[0])
 	shows := func(events []event) bool {
 		for range 2 {
 			part := run(t, s.only(events))
-			if slices.ContainsFunc(part.problems, func(p string) bool { return sortOf(p) == want }) {
+			if slices.ContainsFunc(part.problems, func(p string) bool { return problemKind(p) == want }) {
 				o = part
 				return true
 			}

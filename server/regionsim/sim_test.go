@@ -96,19 +96,19 @@ func (o *outcome) report(t *testing.T, s *schedule) {
 }
 
 const (
-	// standstillLimit is the real time in which the simulated time must advance by a second. It
+	// hangTimeout is the real time in which the simulated time must advance by a second. It
 	// stands still while a goroutine waits for a mutex or computes without end.
-	standstillLimit = 3 * time.Minute
-	// lifeLimit is the longest simulated time of a schedule.
-	lifeLimit = 24 * time.Hour
+	hangTimeout = 3 * time.Minute
+	// maxSimulatedTime is the longest simulated time of a schedule.
+	maxSimulatedTime = 24 * time.Hour
 )
 
 // watchClock ends the process with the stacks of all goroutines if a schedule hangs. seconds counts
 // the simulated time. Call it outside of the simulated time.
 func watchClock(ctx context.Context, name string, seconds *atomic.Int64) {
-	for before := int64(-1); sleep(ctx, standstillLimit); {
+	for before := int64(-1); sleep(ctx, hangTimeout); {
 		now := seconds.Load()
-		if lived := time.Duration(now) * time.Second; now == before || lived > lifeLimit {
+		if lived := time.Duration(now) * time.Second; now == before || lived > maxSimulatedTime {
 			debug.SetTraceback("all")
 			panic(fmt.Sprintf("%s: hangs after %s of simulated time", name, lived))
 		}
@@ -136,7 +136,7 @@ func run(t *testing.T, s *schedule) *outcome {
 		c.pause(5 * time.Second)
 		c.watchPlacement()
 		c.work.Go(c.watchHealth)
-		c.disturb(s)
+		c.injectFaults(s)
 		c.checkWritten()
 		c.checkRebuilt()
 		c.checkHealed()

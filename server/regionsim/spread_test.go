@@ -13,9 +13,9 @@ import (
 func TestLeadersReturnWhenTheReplicasAreOpen(t *testing.T) {
 	for _, opening := range []time.Duration{20 * time.Second, 100 * time.Second, 4 * time.Minute} {
 		t.Run(opening.String(), func(t *testing.T) {
-			play(t, 3, noRepairs, func(t *testing.T, c *scenario) {
+			runScenario(t, 3, noRepairs, func(t *testing.T, c *scenario) {
 				regions := c.table("t", 9, 3)
-				c.written(regions...)
+				c.awaitWrites(regions...)
 				time.Sleep(time.Minute)
 				open := c.node(3).restartClosed()
 				c.eventually("node 3 has lost its leaders", func() bool { return c.ledBy(regions)[3] == 0 })
@@ -27,7 +27,7 @@ func TestLeadersReturnWhenTheReplicasAreOpen(t *testing.T) {
 				}
 				open()
 				c.within(20*time.Second, "node 3 leads a third of the regions", func() bool { return c.ledBy(regions)[3] == 3 })
-				c.written(regions...)
+				c.awaitWrites(regions...)
 			})
 		})
 	}
@@ -36,9 +36,9 @@ func TestLeadersReturnWhenTheReplicasAreOpen(t *testing.T) {
 // A drain hands over the leaders of its node first. The spreading of leaders must not return them,
 // although the node has just come back and leads the fewest regions.
 func TestLeadersStayAwayFromADrainedNode(t *testing.T) {
-	play(t, 3, noRepairs, func(t *testing.T, c *scenario) {
+	runScenario(t, 3, noRepairs, func(t *testing.T, c *scenario) {
 		regions := c.table("t", 9, 3)
-		c.written(regions...)
+		c.awaitWrites(regions...)
 		c.bringDown(c.node(3))
 		id := c.start(drain(3)) // no node can take the replicas
 		c.node(3).start()
@@ -56,7 +56,7 @@ func TestLeadersStayAwayFromADrainedNode(t *testing.T) {
 func TestRuleWaitsForAnOpenReplica(t *testing.T) {
 	for _, ahead := range []time.Duration{time.Second, 3 * time.Second} {
 		t.Run(ahead.String(), func(t *testing.T) {
-			play(t, 2, noRepairs, func(t *testing.T, c *scenario) {
+			runScenario(t, 2, noRepairs, func(t *testing.T, c *scenario) {
 				region := c.table("t", 1, 2)[0]
 				_, followers, _ := c.roles(region)
 				next := followers[0]

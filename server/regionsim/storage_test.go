@@ -11,29 +11,29 @@ import (
 
 // Rule 21: a replica that its node doesn't have must leave the in-sync set, and must not lead.
 func TestAbsentReplicas(t *testing.T) {
-	play(t, 3, neverDown, func(t *testing.T, c *scenario) {
+	runScenario(t, 3, neverDown, func(t *testing.T, c *scenario) {
 		region := c.table("t", 1, 3)[0]
 		leader, followers, _ := c.roles(region)
 		followers[0].lose(region)
 		c.eventually("the follower leaves the in-sync set", func() bool { return !c.inSync(region, followers[0]) })
-		c.served(region)
+		c.awaitLeases(region)
 		if now := c.leaderOf(region); now != leader {
 			t.Errorf("node %d leads, before node %d did", now.id, leader.id)
 		}
-		c.listed("is not in sync")
+		c.awaitProblem("is not in sync")
 
 		leased := leader.leaseEnd()
 		leader.lose(region)
-		c.replaced(leader, region)
+		c.awaitFailover(leader, region)
 		if early := time.Until(leased); early > 0 {
 			t.Errorf("another node leads %s before the lease of the old leader ended", early)
 		}
-		c.served(region)
+		c.awaitLeases(region)
 		c.eventually("the replica that led leaves the in-sync set", func() bool { return !c.inSync(region, leader) })
 
 		last := followers[1]
 		last.lose(region)
-		c.listed("has not opened the region leader")
+		c.awaitProblem("has not opened the region leader")
 		time.Sleep(2 * lease)
 		if c.leaderOf(region) != last || !c.inSync(region, last) {
 			t.Error("the last replica that was in sync was given up")
@@ -44,14 +44,14 @@ func TestAbsentReplicas(t *testing.T) {
 // A node comes back with an empty disk. Its earlier replicas must not lead, and no write may wait
 // for them.
 func TestOtherStorage(t *testing.T) {
-	play(t, 3, neverDown, func(t *testing.T, c *scenario) {
+	runScenario(t, 3, neverDown, func(t *testing.T, c *scenario) {
 		region := c.table("t", 3, 3)[0]
 		leader, followers, _ := c.roles(region)
 		followers[0].mount(newDisk("new"))
 		c.eventually("the lost follower leaves the in-sync set", func() bool { return !c.inSync(region, followers[0]) })
 		leader.mount(newDisk("new"))
-		c.replaced(leader, region)
-		c.written(region)
+		c.awaitFailover(leader, region)
+		c.awaitWrites(region)
 		if c.inSync(region, leader) {
 			t.Error("the lost replica is still in sync")
 		}
@@ -59,11 +59,11 @@ func TestOtherStorage(t *testing.T) {
 }
 
 // setBack restarts a node on an older copy of its disk, after metasrv has heard of later writes. It
-// returns the present disk. The node is cut off from its followers, so only metasrv can notice.
-func (c *scenario) setBack(n *datanode) (present *disk) {
+// returns the current disk. The node is cut off from its followers, so only metasrv can notice.
+func (c *scenario) setBack(n *datanode) (current *disk) {
 	old := n.backup()
 	time.Sleep(2 * interval)
-	n.sever()
+	n.isolate()
 	return n.mount(old)
 }
 
@@ -71,23 +71,23 @@ func (c *scenario) setBack(n *datanode) (present *disk) {
 // only replica, the region must be listed as a problem.
 func TestDisksThatAreSetBack(t *testing.T) {
 	t.Run("three replicas", func(t *testing.T) {
-		play(t, 3, neverDown, func(t *testing.T, c *scenario) {
+		runScenario(t, 3, neverDown, func(t *testing.T, c *scenario) {
 			region := c.table("t", 1, 3)[0]
 			leader := c.leaderOf(region)
 			c.setBack(leader)
-			c.replaced(leader, region)
-			c.served(region)
+			c.awaitFailover(leader, region)
+			c.awaitLeases(region)
 			if c.inSync(region, leader) {
 				t.Error("the replica that was set back is in sync")
 			}
 		})
 	})
 	t.Run("one replica", func(t *testing.T) {
-		play(t, 3, neverDown, func(t *testing.T, c *scenario) {
+		runScenario(t, 3, neverDown, func(t *testing.T, c *scenario) {
 			region := c.table("t", 1, 1)[0]
 			last := c.leaderOf(region)
 			c.setBack(last)
-			c.listed("its disk was set back to an earlier state")
+			c.awaitProblem("its disk was set back to an earlier state")
 			time.Sleep(2 * lease)
 			if c.leaderOf(region) != last || !c.inSync(region, last) {
 				t.Error("the last replica was given up")
@@ -99,16 +99,16 @@ func TestDisksThatAreSetBack(t *testing.T) {
 // Rule 21: a node starts on an empty folder, and then on a disk that was set back. metasrv must
 // still detect that the disk was set back.
 func TestSetBackDiskIsFoundAfterAnEmptyFolder(t *testing.T) {
-	play(t, 1, neverDown, func(_ *testing.T, c *scenario) {
+	runScenario(t, 1, neverDown, func(_ *testing.T, c *scenario) {
 		regions, n := c.table("t", 3, 1), c.node(1)
 		old := n.backup()
 		time.Sleep(2 * interval)
-		present := n.mount(newDisk("an empty folder"))
-		c.listed("came back with other storage")
+		current := n.mount(newDisk("an empty folder"))
+		c.awaitProblem("came back with other storage")
 		n.mount(old)
-		c.listed("its disk was set back to an earlier state")
-		n.mount(present)
-		c.served(regions...)
+		c.awaitProblem("its disk was set back to an earlier state")
+		n.mount(current)
+		c.awaitLeases(regions...)
 	})
 }
 
@@ -118,7 +118,7 @@ func TestSetBackDiskIsFoundAfterAnEmptyFolder(t *testing.T) {
 func TestRegionIsServedWhenItsDiskIsBack(t *testing.T) {
 	for name, replicas := range map[string]uint32{"one replica": 1, "the other replica is not in sync": 2} {
 		t.Run(name, func(t *testing.T) {
-			play(t, 2, neverDown, func(t *testing.T, c *scenario) {
+			runScenario(t, 2, neverDown, func(t *testing.T, c *scenario) {
 				region := c.table("t", 1, replicas)[0]
 				n, followers, _ := c.roles(region)
 				for _, f := range followers {
@@ -127,9 +127,9 @@ func TestRegionIsServedWhenItsDiskIsBack(t *testing.T) {
 				}
 				for range 3 {
 					own := n.mount(newDisk("an empty folder"))
-					c.listed(fmt.Sprintf("start node %d with storage %s again", n.id, own.storage))
+					c.awaitProblem(fmt.Sprintf("start node %d with storage %s again", n.id, own.storage))
 					n.mount(own)
-					c.served(region)
+					c.awaitLeases(region)
 				}
 				if now := c.leaderOf(region); now != n {
 					t.Errorf("node %d leads, only node %d has all rows", now.id, n.id)
@@ -141,10 +141,10 @@ func TestRegionIsServedWhenItsDiskIsBack(t *testing.T) {
 
 // A node must show its earlier storages, and how many replicas are on them.
 func TestNodeShowsItsStorages(t *testing.T) {
-	play(t, 1, neverDown, func(t *testing.T, c *scenario) {
+	runScenario(t, 1, neverDown, func(t *testing.T, c *scenario) {
 		n, second := c.node(1), newDisk("second")
 		first := n.mount(second)
-		c.registered(n)
+		c.awaitRegistered(n)
 		c.table("t", 3, 1)
 		for i, step := range []struct {
 			mount   *disk
@@ -157,7 +157,7 @@ func TestNodeShowsItsStorages(t *testing.T) {
 			{second, []string{first.storage, "third"}, false},
 		} {
 			n.mount(step.mount)
-			c.registered(n)
+			c.awaitRegistered(n)
 			if s := c.status(n); !slices.Equal(s.GetEarlierStorageUuids(), step.earlier) || (s.GetLostReplicas() > 0) != step.lost {
 				t.Errorf("step %d: earlier storages %q, %d replicas are lost", i, s.GetEarlierStorageUuids(), s.GetLostReplicas())
 			}
@@ -167,18 +167,18 @@ func TestNodeShowsItsStorages(t *testing.T) {
 
 // If a table allows data loss, it must wait for a missing disk as long as for a silent node.
 func TestUncleanFailoverWaitsForTheDisk(t *testing.T) {
-	play(t, 2, noRepairs, func(t *testing.T, c *scenario) {
+	runScenario(t, 2, noRepairs, func(t *testing.T, c *scenario) {
 		region := c.table("t", 1, 2, unclean)[0]
 		leader, followers, _ := c.roles(region)
 		c.fallBehind(region, followers[0])
 		c.acceptLoss(region)
 		began := time.Now()
 		leader.mount(newDisk("an empty folder"))
-		c.replaced(leader, region)
+		c.awaitFailover(leader, region)
 		if took := time.Since(began); took < noRepairs.downAfter {
 			t.Errorf("the follower, which lacks rows, leads %s after the start on an empty folder", took)
 		}
-		c.served(region)
+		c.awaitLeases(region)
 	})
 }
 
@@ -188,19 +188,19 @@ func TestUncleanFailoverWaitsForTheDisk(t *testing.T) {
 func TestSlowlyOpenedFollowerLeads(t *testing.T) {
 	for name, change := range map[string][]func(*metasrvpb.CreateRequest){"clean": nil, "unclean": {unclean}} {
 		t.Run(name, func(t *testing.T) {
-			play(t, 3, neverDown, func(t *testing.T, c *scenario) {
+			runScenario(t, 3, neverDown, func(t *testing.T, c *scenario) {
 				region := c.table("t", 1, 2, change...)[0]
 				leader, followers, _ := c.roles(region)
 				leader.kill()
 				open := followers[0].restartClosed()
-				c.registered(followers[0])
+				c.awaitRegistered(followers[0])
 				c.eventually("the region has a problem", func() bool { return c.regionProblems() != "" })
 				time.Sleep(3 * lease)
 				if !c.inSync(region, followers[0]) {
 					t.Errorf("the only complete replica has left the in-sync set: %s", c.regionProblems())
 				}
 				open()
-				c.eventually("the follower leads", func() bool { return followers[0].holds(region) })
+				c.eventually("the follower leads", func() bool { return followers[0].hasLease(region) })
 			})
 		})
 	}

@@ -13,14 +13,14 @@ import (
 
 // tappedStream is a heartbeat stream between metasrv and the client library of a datanode. It
 // records the end of the node's lease, and drops the instructions that the node misses. It also
-// spoils the heartbeats of a node that sends wrong reports.
+// corrupts the heartbeats of a node that sends wrong reports.
 type tappedStream struct {
 	grpc.ClientStream
 	n *datanode
 	// sent has the time of each request, by its sequence number. c.mu guards it.
 	sent map[uint64]time.Time
-	// spoiled has the sequence numbers of the unanswered requests with a wrong figure.
-	spoiled map[uint64]bool
+	// corrupted has the sequence numbers of the pending requests with a wrong value.
+	corrupted map[uint64]bool
 }
 
 // tap is a grpc.StreamClientInterceptor.
@@ -41,10 +41,10 @@ func (s *tappedStream) SendMsg(m any) error {
 	req := m.(*metasrvpb.HeartbeatRequest)
 	s.n.c.mu.Lock()
 	s.sent[req.GetSequence()] = time.Now()
-	if s.n.spoil != nil && req.GetNodeStat() != nil {
+	if s.n.corrupt != nil && req.GetNodeStat() != nil {
 		req = proto.CloneOf(req)
-		s.n.spoil(req)
-		s.spoiled[req.GetSequence()] = true
+		s.n.corrupt(req)
+		s.corrupted[req.GetSequence()] = true
 	}
 	s.n.c.mu.Unlock()
 	return s.ClientStream.SendMsg(req)
@@ -60,9 +60,9 @@ func (s *tappedStream) RecvMsg(m any) error {
 	if resp.GetLeaseMs() > 0 {
 		s.n.leased = s.sent[resp.GetSequence()].Add(time.Duration(resp.GetLeaseMs()) * time.Millisecond)
 	}
-	if s.spoiled[resp.GetSequence()] {
-		delete(s.spoiled, resp.GetSequence())
-		s.n.spoiled++
+	if s.corrupted[resp.GetSequence()] {
+		delete(s.corrupted, resp.GetSequence())
+		s.n.corrupted++
 	}
 	if s.n.misses != nil {
 		resp.Payload = slices.DeleteFunc(resp.Payload, func(payload []byte) bool {
@@ -75,6 +75,6 @@ func (s *tappedStream) RecvMsg(m any) error {
 
 // These functions are values of datanode.misses.
 
-func everything(*metasrvpb.Instruction) bool    { return true }
-func demotions(i *metasrvpb.Instruction) bool   { return i.GetDemoteRegion() != nil }
-func newReplicas(i *metasrvpb.Instruction) bool { return i.GetAddLearner() != nil }
+func allInstructions(*metasrvpb.Instruction) bool { return true }
+func demotions(i *metasrvpb.Instruction) bool     { return i.GetDemoteRegion() != nil }
+func newReplicas(i *metasrvpb.Instruction) bool   { return i.GetAddLearner() != nil }

@@ -17,9 +17,9 @@ import (
 	"github.com/metasrv/metasrv/router"
 )
 
-// namingLimit is how long a violation may be missing in the status. metasrv looks for violations
-// every 15 s.
-const namingLimit = 20 * time.Second
+// violationReportTimeout is how long a violation may be missing in the status. metasrv looks for
+// violations every 15 s.
+const violationReportTimeout = 20 * time.Second
 
 // violation is a violated rule or an overbooked node. The status must have a problem of the kind,
 // whose text contains named.
@@ -39,11 +39,11 @@ func (c *cluster) watchViolations() {
 			if since[v].IsZero() || time.Since(c.quorum.heardFrom()) < c.timeouts.downAfter {
 				since[v] = time.Now()
 			}
-			if time.Since(since[v]) > namingLimit && !reported[v] {
+			if time.Since(since[v]) > violationReportTimeout && !reported[v] {
 				due = append(due, v)
 			}
 		}
-		for _, v := range c.unnamed(due) {
+		for _, v := range c.unreportedViolations(due) {
 			c.mu.Lock()
 			if reported[v] = c.violations(c.quorum.View())[v]; reported[v] {
 				c.problem("the status has not named a violation for %s: %s", time.Since(since[v]).Round(time.Second), v.what)
@@ -53,19 +53,19 @@ func (c *cluster) watchViolations() {
 	}
 }
 
-// unnamed returns the violations that the status lacks. It returns none without an answer of the
-// present metasrv leader.
-func (c *cluster) unnamed(all []violation) []violation {
+// unreportedViolations returns the violations that the status lacks. It returns none without a
+// response from the current metasrv leader.
+func (c *cluster) unreportedViolations(all []violation) []violation {
 	if len(all) == 0 {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(c.ctx, 500*time.Millisecond)
 	defer cancel()
-	status, err := c.library.Cluster().Status(ctx, &metasrvpb.StatusRequest{})
+	status, err := c.operator.Cluster().Status(ctx, &metasrvpb.StatusRequest{})
 	if err != nil || !status.GetLeaderReady() || !c.isSettled() {
 		return nil
 	}
-	healthy := health.Judge(health.Cluster{Leader: status}).State == health.Healthy
+	healthy := health.Evaluate(health.Cluster{Leader: status}).State == health.Healthy
 	return slices.DeleteFunc(all, func(v violation) bool {
 		return !healthy && slices.ContainsFunc(status.GetProblems(), func(p *metasrvpb.Problem) bool {
 			return p.GetKind() == v.kind && strings.Contains(p.GetText(), v.named)
@@ -110,7 +110,7 @@ func (c *cluster) violates(v state.View, region *storagepb.RegionRecord, rule *m
 	switch label := rule.GetSpread(); {
 	case rule.GetLeaders():
 		// All nodes are silent for a metasrv leader that is cut off from them.
-		heard := func(id uint64) bool { return c.node(id).isSteady() && time.Since(c.unreached) > together }
+		heard := func(id uint64) bool { return c.node(id).isSteady() && time.Since(c.unreached) > simultaneousWindow }
 		return !slices.Contains(fitting, leaderIn(region)) && (len(fitting) == 0 || slices.ContainsFunc(fitting, heard))
 	case label != "":
 		return c.values(label, nodes) < min(len(nodes), c.values(label, c.candidates(all, v)))

@@ -11,13 +11,13 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// wrongFigure puts a figure that no datanode can have into a heartbeat.
-type wrongFigure struct {
+// statCorruption puts a value that no datanode can have into a heartbeat.
+type statCorruption struct {
 	name  string
 	spoil func(*metasrvpb.HeartbeatRequest)
 }
 
-var wrongFigures = []wrongFigure{
+var statCorruptions = []statCorruption{
 	{"a wrapped counter", func(r *metasrvpb.HeartbeatRequest) { r.NodeStat.Wcus = math.MaxUint64 - 9 }},
 	{"wrapped counters of 32 bits", func(r *metasrvpb.HeartbeatRequest) {
 		r.NodeStat.Rcus = math.MaxUint32 - 9
@@ -32,13 +32,13 @@ var wrongFigures = []wrongFigure{
 		for _, s := range r.GetRegionStats() {
 			s.ApproximateSize = 1 << 62
 		}
-		if len(r.GetRegionStats()) == 0 { // each spoiled heartbeat needs a wrong figure
+		if len(r.GetRegionStats()) == 0 { // each corrupted heartbeat needs a wrong value
 			r.NodeStat.MemoryUsedBytes = 1 << 62
 		}
 	}},
 }
 
-// Upper bounds for the true figures of a datanode. A cluster has at most 20 regions, of which each
+// Upper bounds for the true stats of a datanode. A cluster has at most 20 regions, of which each
 // uses a tenth of a node. A reservation counts as use, too.
 const (
 	maxUtilisation = 10
@@ -46,28 +46,28 @@ const (
 	maxBytes       = 1 << 30
 )
 
-// wrongReports makes a datanode send a wrong figure for up to 20 s.
+// wrongReports makes a datanode send a wrong value for up to 20 s.
 func (f *fault) wrongReports() {
-	if n := f.some(func(n *datanode) bool { return running(n) && n.spoil == nil }); n != nil {
-		f.misreport(n, wrongFigures[f.random.IntN(len(wrongFigures))], time.Second+f.lasts%(19*time.Second))
+	if n := f.randomNode(func(n *datanode) bool { return running(n) && n.corrupt == nil }); n != nil {
+		f.misreport(n, statCorruptions[f.random.IntN(len(statCorruptions))], time.Second+f.duration%(19*time.Second))
 	}
 }
 
-// misreport makes a datanode send a wrong figure for some time. It checks that metasrv shows no
-// wrong figure meanwhile, and counts each such heartbeat that it has answered.
-func (c *cluster) misreport(n *datanode, wrong wrongFigure, lasts time.Duration) {
+// misreport makes a datanode send a wrong value for some time. It checks that metasrv shows no
+// wrong value meanwhile, and counts each such heartbeat that it has served.
+func (c *cluster) misreport(n *datanode, wrong statCorruption, lasts time.Duration) {
 	term, settled := c.quorum.heardFrom(), c.isSettled()
 	before, knewBefore := c.implausible()
 	c.mu.Lock()
 	c.event("node %d reports %s for %s", n.id, wrong.name, lasts)
-	sent := -n.spoiled
-	n.spoil = wrong.spoil
+	sent := -n.corrupted
+	n.corrupt = wrong.spoil
 	c.mu.Unlock()
 	for began := time.Now(); time.Since(began) < lasts && c.pause(time.Second) && c.checkDropped(n); {
 	}
 	c.mu.Lock()
-	n.spoil = nil
-	sent += n.spoiled
+	n.corrupt = nil
+	sent += n.corrupted
 	c.mu.Unlock()
 	after, knewAfter := c.implausible()
 	if settled && knewBefore && knewAfter && term.Equal(c.quorum.heardFrom()) && after-before < sent {
@@ -80,7 +80,7 @@ func (c *cluster) misreport(n *datanode, wrong wrongFigure, lasts time.Duration)
 var implausibleLine = regexp.MustCompile(`\nmetasrv_heartbeat_implausible_reports_total (\d+)\n`)
 
 // implausible returns how many wrong reports the metasrv leader has counted. It returns false if
-// there is no answer, or no metasrv leader.
+// there is no response, or no metasrv leader.
 func (c *cluster) implausible() (int, bool) {
 	leader, _ := c.leader()
 	_, body, err := c.fetch("/metrics")
@@ -92,12 +92,12 @@ func (c *cluster) implausible() (int, bool) {
 	return count, err == nil
 }
 
-// checkDropped checks that metasrv shows no impossible figure of a node. It returns false if it has
+// checkDropped checks that metasrv shows no impossible value for a node. It returns false if it has
 // recorded a problem.
 func (c *cluster) checkDropped(n *datanode) bool {
 	ctx, cancel := context.WithTimeout(c.ctx, 500*time.Millisecond)
 	defer cancel()
-	resp, err := c.library.Cluster().GetNode(ctx, &metasrvpb.GetNodeRequest{NodeId: n.id})
+	resp, err := c.operator.Cluster().GetNode(ctx, &metasrvpb.GetNodeRequest{NodeId: n.id})
 	node, stat := resp.GetNode(), resp.GetNode().GetStat()
 	// The model's datanodes report no CPU usage.
 	if err != nil || stat.GetCpuUsage() == 0 && max(stat.GetRcus(), stat.GetWcus()) <= maxRate*60 &&
@@ -110,9 +110,9 @@ func (c *cluster) checkDropped(n *datanode) bool {
 	return false
 }
 
-// showsWrongReplica reports whether metasrv shows an impossible figure of any replica.
+// showsWrongReplica reports whether metasrv shows an impossible value for any replica.
 func (c *cluster) showsWrongReplica(ctx context.Context) bool {
-	list, _ := c.library.Cluster().ListRegions(ctx, &metasrvpb.ListRegionsRequest{}) // without an answer, nothing is shown
+	list, _ := c.operator.Cluster().ListRegions(ctx, &metasrvpb.ListRegionsRequest{}) // without a response, nothing is shown
 	return slices.ContainsFunc(list.GetRegions(), func(region *metasrvpb.RegionInfo) bool {
 		return slices.ContainsFunc(region.GetReplicas(), func(r *metasrvpb.Replica) bool {
 			return r.GetStat().GetApproximateSize() > maxBytes || r.GetStat().GetRcus() > 0 // clients only write
@@ -120,12 +120,12 @@ func (c *cluster) showsWrongReplica(ctx context.Context) bool {
 	})
 }
 
-// checkFigures checks that a move or a piece of advice rests on no load that clients can't cause.
-// c.mu is held.
-func (c *cluster) checkFigures(d *metasrvpb.Decision) {
+// checkDecisionLoad checks that a move or a piece of advice is based only on load that the clients
+// can have caused. c.mu is held.
+func (c *cluster) checkDecisionLoad(d *metasrvpb.Decision) {
 	b := d.GetBefore()
-	figures := append([]float64{b.GetFromUtilisation(), b.GetToUtilisation(), b.GetMeanUtilisation()}, d.GetForecast()...)
-	if highest := slices.Max(figures); highest > maxUtilisation || math.IsNaN(highest) {
+	values := append([]float64{b.GetFromUtilisation(), b.GetToUtilisation(), b.GetMeanUtilisation()}, d.GetForecast()...)
+	if highest := slices.Max(values); highest > maxUtilisation || math.IsNaN(highest) {
 		c.problem("a decision rests on a utilisation of %g: %v", highest, d)
 	}
 }

@@ -9,7 +9,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// Page is an answer with a part of a list.
+// Page is a response with a part of a list.
 type Page interface {
 	proto.Message
 	GetHeader() *metasrvpb.ResponseHeader
@@ -67,7 +67,7 @@ func (l List[P]) Show(ctx context.Context, r Renderer) error {
 	return to.end(page, header)
 }
 
-// IncompleteError says that only the first part of a list was shown.
+// IncompleteError means that only the first part of a list was shown.
 type IncompleteError struct{ Err error }
 
 func (e *IncompleteError) Error() string { return "the list is not complete: " + e.Err.Error() }

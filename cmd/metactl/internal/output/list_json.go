@@ -12,7 +12,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// jsonPages writes pages as one JSON document, as if one answer had the whole list. If a page
+// jsonPages writes pages as one JSON document, as if one response had the whole list. If a page
 // fails, the document has no end, so that no program takes it for complete.
 type jsonPages[P Page] struct {
 	to *Printer
@@ -27,7 +27,7 @@ type jsonPages[P Page] struct {
 	encoded []byte
 }
 
-// headerName is the field of every answer that describes the member that answered.
+// headerName is the field of every response that describes the member that responded.
 const headerName = "header"
 
 // jsonField is a field of a JSON object.
@@ -72,7 +72,7 @@ func (j *jsonPages[P]) begin(first P) error {
 	return nil
 }
 
-// otherFields returns the fields before and after the list, as an answer without pages would have
+// otherFields returns the fields before and after the list, as a response without pages would have
 // them. It also sets entries.
 func (j *jsonPages[P]) otherFields(page P) (before, after []jsonField, err error) {
 	from, all := page.ProtoReflect(), page.ProtoReflect().Descriptor().Fields()

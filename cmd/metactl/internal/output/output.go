@@ -32,8 +32,8 @@ type Renderer struct {
 	Stale bool
 }
 
-// Show prints m as JSON, or calls tables to print it as text and tables. For the answer to a stale
-// read, it also prints the age.
+// Show prints m as JSON, or calls tables to print it as text and tables. For the response to a
+// stale read, it also prints the age.
 func (r Renderer) Show(m proto.Message, tables func(w *Printer)) error {
 	if resp, ok := m.(interface {
 		GetHeader() *metasrvpb.ResponseHeader
@@ -50,13 +50,13 @@ func (r Renderer) Show(m proto.Message, tables func(w *Printer)) error {
 	return r.Out.Buffered(tables)
 }
 
-// Staleness describes how old the answer to a stale read may be.
+// Staleness describes how old the response to a stale read may be.
 func Staleness(h *metasrvpb.ResponseHeader) string {
 	if h.AgeMs == nil {
-		return fmt.Sprintf("%s answered. It does not know how old its state is, because it has not reached a metasrv leader since its start", h.GetMember())
+		return fmt.Sprintf("%s responded. It does not know how old its state is, because it has not reached a metasrv leader since its start", h.GetMember())
 	}
 	age := time.Duration(min(h.GetAgeMs(), math.MaxInt64/uint64(time.Millisecond))) * time.Millisecond
-	return fmt.Sprintf("%s answered. Its state may lack changes of the last %s", h.GetMember(), age)
+	return fmt.Sprintf("%s responded. Its state may lack changes of the last %s", h.GetMember(), age)
 }
 
 // ToJSON returns the JSON format that protobuf defines. 64-bit integers are strings, and enums are
@@ -70,7 +70,7 @@ func ToJSON(m proto.Message) (json.RawMessage, error) {
 func WriteJSON(to *Printer, v any) error {
 	b, err := json.MarshalIndent(v, "", "  ")
 	if err != nil {
-		return fmt.Errorf("encode the answer: %w", err)
+		return fmt.Errorf("encode the response: %w", err)
 	}
 	return to.Raw(string(b) + "\n")
 }

@@ -11,30 +11,32 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// census has the answers of all members of a cluster. An address doesn't prove who answers there,
-// so each answer counts for the member that has given it.
-type census struct {
-	// answers has one answer for each process, and one for each member and endpoint without an
-	// answer. Successful answers come first. They are sorted by member.
-	answers []answer
+// clusterProbe has the status responses of all members. An address may lead to an unexpected
+// member, so each response is attributed by the member id in it.
+type clusterProbe struct {
+	// results has one entry for each process that responded, and one for each member or endpoint
+	// that didn't. Successes come first, sorted by member.
+	results []probeResult
 	members []*metasrvpb.Member
-	// faults name the members at whose addresses others answer, and the members that run twice.
+	// faults lists the members whose addresses lead to other members, and the members that run
+	// twice.
 	faults []health.Problem
 }
 
 const (
-	// redialAfter is how long the advertised addresses get before an endpoint is dialled again.
+	// redialAfter is how long metactl waits for the advertised addresses before it dials an
+	// endpoint again.
 	redialAfter = 300 * time.Millisecond
 	// redialsPerMember limits the connections to an endpoint that may be a load balancer.
 	redialsPerMember = 6
 )
 
-// takeCensus asks the endpoints and the members that they name.
-func (a *app) takeCensus(ctx context.Context) census {
-	var given, others []answer
+// probeCluster requests the status of each endpoint, and of each member that the endpoints list.
+func (a *app) probeCluster(ctx context.Context) clusterProbe {
+	var given, others []probeResult
 	at := make([]*metasrvpb.Member, len(a.endpoints))
 	var asking, naming sync.WaitGroup
-	asking.Go(func() { given = a.askAll(ctx, a.endpoints) })
+	asking.Go(func() { given = a.probeAll(ctx, a.endpoints) })
 	list := a.findMembers(ctx)
 	members := list.GetMembers()
 	lookup, stopLookup := context.WithCancel(ctx)
@@ -52,12 +54,12 @@ func (a *app) takeCensus(ctx context.Context) census {
 	}
 	advertised, stopOthers := context.WithCancel(ctx)
 	defer stopOthers()
-	asked := make(chan []answer, 1)
-	go func() { asked <- a.askAll(advertised, more) }()
+	asked := make(chan []probeResult, 1)
+	go func() { asked <- a.probeAll(advertised, more) }()
 	current := list
 	naming.Go(func() { current = a.listOfLeader(advertised, list, more) })
 	asking.Wait()
-	if len(unanswering(list, given)) > 0 {
+	if len(missingMembers(list, given)) > 0 {
 		select {
 		case others = <-asked:
 			asked <- others
@@ -65,28 +67,28 @@ func (a *app) takeCensus(ctx context.Context) census {
 		}
 	}
 	behind := a.redial(ctx, list, slices.Concat(given, others))
-	if !slices.ContainsFunc(unanswering(list, slices.Concat(given, behind)), func(m *metasrvpb.Member) bool { return slices.Contains(more, m.GetGrpcAddr()) }) {
+	if !slices.ContainsFunc(missingMembers(list, slices.Concat(given, behind)), func(m *metasrvpb.Member) bool { return slices.Contains(more, m.GetGrpcAddr()) }) {
 		stopOthers() // the advertised addresses may not be reachable from here
 	}
-	if !slices.ContainsFunc(given, func(a answer) bool { return a.err != nil }) {
-		stopLookup() // each member has named itself
+	if !slices.ContainsFunc(given, func(a probeResult) bool { return a.err != nil }) {
+		stopLookup() // all member ids are known
 	}
 	naming.Wait()
 	others = <-asked
 	for i := range given {
 		given[i].id = cmp.Or(given[i].id, at[i].GetId())
 	}
-	return countAnswers(current, slices.Concat(given, behind), others)
+	return mergeProbes(current, slices.Concat(given, behind), others)
 }
 
 // listOfLeader asks the metasrv leader for its member list, if the leader's address is in addrs. It
-// returns list if the leader doesn't answer, or names other members or addresses.
+// returns list if the leader doesn't respond, or names other members or addresses.
 func (a *app) listOfLeader(ctx context.Context, list *metasrvpb.ListMembersResponse, addrs []string) *metasrvpb.ListMembersResponse {
 	for _, m := range list.GetMembers() {
 		if !m.GetLeader() || isFromLeader(list) || !slices.Contains(addrs, m.GetGrpcAddr()) {
 			continue
 		}
-		// The other answers are for the addresses in the list.
+		// The other probes use the addresses in list, so the leader's list must have the same ones.
 		own := a.membersOf(ctx, m.GetGrpcAddr())
 		if own.GetHeader().GetClusterId() == list.GetHeader().GetClusterId() && slices.EqualFunc(own.GetMembers(), list.GetMembers(),
 			func(x, y *metasrvpb.Member) bool { return x.GetId() == y.GetId() && x.GetGrpcAddr() == y.GetGrpcAddr() }) {
@@ -96,43 +98,43 @@ func (a *app) listOfLeader(ctx context.Context, list *metasrvpb.ListMembersRespo
 	return list
 }
 
-// isFrom reports whether a member of the listed cluster has given an answer.
-func (a answer) isFrom(list *metasrvpb.ListMembersResponse, m *metasrvpb.Member) bool {
+// isFrom reports whether member m of the listed cluster sent the response.
+func (a probeResult) isFrom(list *metasrvpb.ListMembersResponse, m *metasrvpb.Member) bool {
 	return a.err == nil && a.id == m.GetId() && !a.isForeign(list)
 }
 
-// isForeign reports whether an answer is from another cluster than a list.
-func (a answer) isForeign(list *metasrvpb.ListMembersResponse) bool {
+// isForeign reports whether a response is from another cluster than a list.
+func (a probeResult) isForeign(list *metasrvpb.ListMembersResponse) bool {
 	own, listed := a.status.GetHeader().GetClusterId(), list.GetHeader().GetClusterId()
 	return own != 0 && listed != 0 && own != listed
 }
 
-// unanswering returns the members that have given none of the answers.
-func unanswering(list *metasrvpb.ListMembersResponse, answers []answer) []*metasrvpb.Member {
+// missingMembers returns the listed members that have not responded.
+func missingMembers(list *metasrvpb.ListMembersResponse, results []probeResult) []*metasrvpb.Member {
 	return slices.DeleteFunc(slices.Clone(list.GetMembers()), func(m *metasrvpb.Member) bool {
-		return slices.ContainsFunc(answers, func(a answer) bool { return a.isFrom(list, m) })
+		return slices.ContainsFunc(results, func(a probeResult) bool { return a.isFrom(list, m) })
 	})
 }
 
-// owners returns the members that advertise an address.
-func owners(members []*metasrvpb.Member, addr string) []*metasrvpb.Member {
+// membersAt returns the members that advertise an address.
+func membersAt(members []*metasrvpb.Member, addr string) []*metasrvpb.Member {
 	return slices.DeleteFunc(slices.Clone(members), func(m *metasrvpb.Member) bool { return m.GetGrpcAddr() != addr })
 }
 
-// redial asks again at each address that may be a load balancer, while members have not answered.
-// It returns the answers of further members.
-func (a *app) redial(ctx context.Context, list *metasrvpb.ListMembersResponse, answers []answer) (found []answer) {
-	for _, first := range answers {
-		if first.err != nil || first.isForeign(list) || len(owners(list.GetMembers(), first.endpoint)) == 1 {
+// redial asks again at each address that may be a load balancer, while members have not responded.
+// It returns the responses of further members.
+func (a *app) redial(ctx context.Context, list *metasrvpb.ListMembersResponse, results []probeResult) (found []probeResult) {
+	for _, first := range results {
+		if first.err != nil || first.isForeign(list) || len(membersAt(list.GetMembers(), first.endpoint)) == 1 {
 			continue
 		}
 		balances := false
 		for n := 0; n < redialsPerMember*len(list.GetMembers()) && (balances || n < redialsPerMember); n++ {
-			missing := unanswering(list, slices.Concat(answers, found))
+			missing := missingMembers(list, slices.Concat(results, found))
 			if len(missing) == 0 || ctx.Err() != nil {
 				return found
 			}
-			next := a.askAll(ctx, []string{first.endpoint})[0]
+			next := a.probeAll(ctx, []string{first.endpoint})[0]
 			balances = balances || next.id != first.id
 			if slices.ContainsFunc(missing, func(m *metasrvpb.Member) bool { return next.isFrom(list, m) }) {
 				found = append(found, next)
@@ -142,44 +144,44 @@ func (a *app) redial(ctx context.Context, list *metasrvpb.ListMembersResponse, a
 	return found
 }
 
-// countAnswers returns the census of the answers at the endpoints, and at the other addresses of
-// the members.
-func countAnswers(list *metasrvpb.ListMembersResponse, given, others []answer) census {
-	c := census{members: list.GetMembers(), answers: given}
+// mergeProbes merges the results from the given endpoints with the results from the members'
+// advertised addresses.
+func mergeProbes(list *metasrvpb.ListMembersResponse, given, others []probeResult) clusterProbe {
+	c := clusterProbe{members: list.GetMembers(), results: given}
 	all := slices.Concat(given, others)
 	for _, other := range others {
-		other.id = cmp.Or(other.id, owners(c.members, other.endpoint)[0].GetId())
-		known := slices.ContainsFunc(given, func(a answer) bool {
+		other.id = cmp.Or(other.id, membersAt(c.members, other.endpoint)[0].GetId())
+		known := slices.ContainsFunc(given, func(a probeResult) bool {
 			switch {
 			case a.id != other.id || a.isForeign(list) || other.isForeign(list):
 				return false
 			case a.err == nil:
-				return other.err != nil // two answers may be from two processes
+				return other.err != nil // two responses may be from two processes
 			}
-			return !a.contact().speaks() // if the certificate is not for the endpoint, it may be for the address of the member
+			return !a.failureKind().isReachable() // if the certificate is not for the endpoint, it may be for the address of the member
 		})
 		if !known {
-			c.answers = append(c.answers, other)
+			c.results = append(c.results, other)
 		}
 	}
-	for i := range c.answers {
-		a := &c.answers[i]
-		a.foreign, a.heard = a.isForeign(list), isHeard(list, a.id)
+	for i := range c.results {
+		a := &c.results[i]
+		a.foreign, a.inRaft = a.isForeign(list), isInRaft(list, a.id)
 	}
-	slices.SortStableFunc(c.answers, func(a, b answer) int {
+	slices.SortStableFunc(c.results, func(a, b probeResult) int {
 		return cmp.Or(btoi(a.err != nil)-btoi(b.err != nil), btoi(a.foreign)-btoi(b.foreign), cmp.Compare(a.id, b.id))
 	})
 	// An address and its alias lead to the same process.
-	c.answers = slices.CompactFunc(c.answers, func(a, b answer) bool {
+	c.results = slices.CompactFunc(c.results, func(a, b probeResult) bool {
 		return a.err == nil && b.err == nil && a.id == b.id && a.id != "" && a.foreign == b.foreign && a.status.GetProcess() == b.status.GetProcess()
 	})
-	c.faults = slices.Concat(misplaced(list, all), copies(c.answers))
+	c.faults = slices.Concat(wrongAddressProblems(list, all), duplicateMemberProblems(c.results))
 	return c
 }
 
-// isHeard reports whether a list shows that a member takes part in raft at present. Only the list
-// of the metasrv leader shows that for all members.
-func isHeard(list *metasrvpb.ListMembersResponse, id string) bool {
+// isInRaft reports whether a list shows that a member takes part in raft now. Only the list of the
+// metasrv leader shows that for all members.
+func isInRaft(list *metasrvpb.ListMembersResponse, id string) bool {
 	return slices.ContainsFunc(list.GetMembers(), func(m *metasrvpb.Member) bool {
 		return m.GetId() == id && (m.GetLeader() || isFromLeader(list) && m.GetSilentMs() == 0)
 	})
@@ -189,15 +191,16 @@ func isFromLeader(list *metasrvpb.ListMembersResponse) bool {
 	return slices.ContainsFunc(list.GetMembers(), func(m *metasrvpb.Member) bool { return m.GetLeader() && m.GetId() == list.GetHeader().GetMember() })
 }
 
-// misplaced returns the problems of members at whose addresses only others have answered.
-func misplaced(list *metasrvpb.ListMembersResponse, answers []answer) (faults []health.Problem) {
+// wrongAddressProblems returns the problems of members at whose addresses only others have
+// responded.
+func wrongAddressProblems(list *metasrvpb.ListMembersResponse, results []probeResult) (faults []health.Problem) {
 	for _, m := range list.GetMembers() {
-		there := slices.DeleteFunc(slices.Clone(answers), func(a answer) bool { return a.err != nil || a.endpoint != m.GetGrpcAddr() })
-		proof := there
-		if len(owners(list.GetMembers(), m.GetGrpcAddr())) > 1 { // a load balancer, which needn't have chosen this member
-			proof = answers
+		there := slices.DeleteFunc(slices.Clone(results), func(a probeResult) bool { return a.err != nil || a.endpoint != m.GetGrpcAddr() })
+		candidates := there
+		if len(membersAt(list.GetMembers(), m.GetGrpcAddr())) > 1 { // a load balancer, which needn't have chosen this member
+			candidates = results
 		}
-		if len(there) == 0 || there[0].status.GetClaimedBy() != "" || slices.ContainsFunc(proof, func(a answer) bool { return a.isFrom(list, m) }) {
+		if len(there) == 0 || there[0].status.GetClaimedBy() != "" || slices.ContainsFunc(candidates, func(a probeResult) bool { return a.isFrom(list, m) }) {
 			continue
 		}
 		var cluster uint64
@@ -209,11 +212,11 @@ func misplaced(list *metasrvpb.ListMembersResponse, answers []answer) (faults []
 	return faults
 }
 
-// copies returns the problems of members that have answered from two processes in one incarnation
-// of the cluster. answers are sorted.
-func copies(answers []answer) (faults []health.Problem) {
-	for i := 1; i < len(answers); i++ {
-		a, b := answers[i-1], answers[i]
+// duplicateMemberProblems returns the problems of members that have responded from two processes in
+// one incarnation of the cluster. results must be sorted.
+func duplicateMemberProblems(results []probeResult) (faults []health.Problem) {
+	for i := 1; i < len(results); i++ {
+		a, b := results[i-1], results[i]
 		x, y := a.status.GetHeader(), b.status.GetHeader()
 		if a.id == b.id && x.GetClusterId() != 0 && x.GetClusterId() == y.GetClusterId() && x.GetClusterIncarnation() == y.GetClusterIncarnation() {
 			faults = append(faults, health.MemberCopied(a.id, "at "+a.endpoint+" and at "+b.endpoint))
@@ -244,7 +247,7 @@ func (a *app) findMembers(ctx context.Context) (best *metasrvpb.ListMembersRespo
 			n += btoi(other.GetHeader().GetClusterId() == l.GetHeader().GetClusterId())
 		}
 		for _, e := range a.endpoints {
-			n += btoi(len(owners(l.GetMembers(), e)) > 0)
+			n += btoi(len(membersAt(l.GetMembers(), e)) > 0)
 		}
 		return n
 	}
@@ -258,7 +261,7 @@ func (a *app) findMembers(ctx context.Context) (best *metasrvpb.ListMembersRespo
 	return best
 }
 
-// membersOf returns the members according to an endpoint, or nil if it doesn't answer.
+// membersOf returns the members according to an endpoint, or nil if it doesn't respond.
 func (a *app) membersOf(ctx context.Context, endpoint string) *metasrvpb.ListMembersResponse {
 	conn, err := a.connect(endpoint)
 	if err != nil {

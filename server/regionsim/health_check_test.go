@@ -13,11 +13,11 @@ import (
 )
 
 const (
-	// behindLimit is how long a replica may be out of sync before metasrv must name that.
-	behindLimit = time.Minute
-	// unnamedLimit is the number of successive checks, one a second, in which a problem may be
-	// unnamed. A client needs that long to notice that a region is writable again.
-	unnamedLimit = int(writeTimeout/time.Second) + 1
+	// maxOutOfSync is how long a replica may be out of sync before metasrv must report it.
+	maxOutOfSync = time.Minute
+	// maxUnreported is the number of successive checks, one a second, in which a problem may go
+	// unreported. A client needs that long to notice that a region is writable again.
+	maxUnreported = int(writeTimeout/time.Second) + 1
 )
 
 // watchSets follows the in-sync sets and the nodes until the cluster ends.
@@ -29,7 +29,7 @@ func (c *cluster) watchSets() {
 			c.unreached = time.Now()
 		}
 		for _, n := range c.nodes {
-			if !n.isAble(0) || len(n.process.opens) > 0 {
+			if !n.canLead(0) || len(n.process.opens) > 0 {
 				n.disturbed = time.Now()
 			}
 		}
@@ -40,35 +40,35 @@ func (c *cluster) watchSets() {
 	}
 }
 
-// followSet updates vouched and behind. c.mu is held.
+// followSet updates eligible and outOfSyncSince. c.mu is held.
 func (g *region) followSet() {
 	record := g.record()
-	if g.vouched == nil || g.led >= record.GetLeaderEpoch() {
-		g.vouched = map[uint64]bool{}
+	if g.eligible == nil || g.led >= record.GetLeaderEpoch() {
+		g.eligible = map[uint64]bool{}
 	}
 	behind := map[uint64]time.Time{}
 	moving := procedure.OfRegion(g.c.quorum.View(), metasrv.RegionID(g.id)) != 0
 	for _, r := range record.GetReplicas() {
 		switch id := r.GetReplicaId(); {
 		case r.GetInSync():
-			g.vouched[id] = true
+			g.eligible[id] = true
 		case r.GetLearner() && moving:
-		case g.behind[id].IsZero():
+		case g.outOfSyncSince[id].IsZero():
 			behind[id] = time.Now()
 		default:
-			behind[id] = g.behind[id]
+			behind[id] = g.outOfSyncSince[id]
 		}
 	}
-	g.behind = behind
+	g.outOfSyncSince = behind
 }
 
-// trouble returns why the health status must name a region, or "". c.mu is held.
-func (g *region) trouble(lease time.Duration) string {
+// expectedProblem returns why the health status must name a region, or "". c.mu is held.
+func (g *region) expectedProblem(lease time.Duration) string {
 	if idle := time.Since(g.last); idle > 2*lease {
-		return fmt.Sprintf("it has not been written for %s (%v)", idle.Round(time.Second), g.why)
+		return fmt.Sprintf("it has not been written for %s (%v)", idle.Round(time.Second), g.lastErr)
 	}
-	for id, since := range g.behind {
-		if time.Since(since) > behindLimit {
+	for id, since := range g.outOfSyncSince {
+		if time.Since(since) > maxOutOfSync {
 			return fmt.Sprintf("replica %d has been out of sync for %s", id, time.Since(since).Round(time.Second))
 		}
 	}
@@ -77,61 +77,63 @@ func (g *region) trouble(lease time.Duration) string {
 
 // isReported reports whether a node has listed a replica of the region for some time. c.mu is held.
 func (g *region) isReported() bool {
-	return slices.ContainsFunc(g.c.nodes, func(n *datanode) bool { return n.disk.replicas[g.id] != nil && time.Since(n.disturbed) > together })
+	return slices.ContainsFunc(g.c.nodes, func(n *datanode) bool {
+		return n.disk.replicas[g.id] != nil && time.Since(n.disturbed) > simultaneousWindow
+	})
 }
 
-// watchHealth checks that the health status is true, until the cluster ends. A new metasrv leader
-// gets two leases to find out.
+// watchHealth checks that the health status is accurate, until the cluster ends. A new metasrv
+// leader gets two leases to find out.
 func (c *cluster) watchHealth() {
 	for c.pause(time.Second) {
 		c.mu.Lock()
 		lease := c.longestLease()
 		troubled := map[*region]bool{}
 		for _, g := range c.regions {
-			if troubled[g] = !g.givenUp && g.trouble(lease) != ""; !troubled[g] {
+			if troubled[g] = !g.lossAccepted && g.expectedProblem(lease) != ""; !troubled[g] {
 				delete(troubled, g)
-				g.unnamed = 0
+				g.unreported = 0
 			}
 		}
 		c.mu.Unlock()
 		if len(troubled) == 0 || time.Since(c.quorum.heardFrom()) < 2*lease {
 			continue
 		}
-		verdict, named, ok := c.health()
+		healthStatus, named, ok := c.health()
 		c.mu.Lock()
 		for g := range troubled {
 			// A table that the state lacks has no regions to list. metasrv knows of it only while
 			// it hears of a replica.
 			lacked := g.record() == nil
-			if !ok || g.trouble(lease) == "" || lacked && !g.isReported() || verdict.State != health.Healthy && (lacked || named[g.id]) {
-				g.unnamed = 0
-			} else if g.unnamed++; g.unnamed == unnamedLimit+1 {
+			if !ok || g.expectedProblem(lease) == "" || lacked && !g.isReported() || healthStatus.State != health.Healthy && (lacked || named[g.id]) {
+				g.unreported = 0
+			} else if g.unreported++; g.unreported == maxUnreported+1 {
 				c.problem("region %d: the cluster is %s, and the region is listed: %t, although %s; metasrv has %s",
-					g.id, verdict.State, named[g.id], g.trouble(lease), c.describe(g))
+					g.id, healthStatus.State, named[g.id], g.expectedProblem(lease), c.describe(g))
 			}
 		}
 		c.mu.Unlock()
 	}
 }
 
-// health returns the verdict of metactl status, and the regions that are listed with a problem. It
-// returns false if no metasrv leader answers.
-func (c *cluster) health() (verdict health.Verdict, named map[uint64]bool, ok bool) {
+// health returns the health status of metactl status, and the regions that are listed with a
+// problem. It returns false if no metasrv leader responds.
+func (c *cluster) health() (healthStatus health.Status, named map[uint64]bool, ok bool) {
 	ctx, cancel := context.WithTimeout(c.ctx, 500*time.Millisecond)
 	defer cancel()
-	api := c.library.Cluster()
+	api := c.operator.Cluster()
 	status, err := api.Status(ctx, &metasrvpb.StatusRequest{})
 	if err != nil || !status.GetLeaderReady() {
-		return verdict, nil, false
+		return healthStatus, nil, false
 	}
 	stats, err := api.Stats(ctx, &metasrvpb.StatsRequest{})
 	if err != nil {
-		return verdict, nil, false
+		return healthStatus, nil, false
 	}
 	list, err := api.ListRegions(ctx, &metasrvpb.ListRegionsRequest{OnlyProblems: true})
 	named = map[uint64]bool{groupLog: len(status.GetGroupProblems()) > 0}
 	for _, r := range list.GetRegions() {
 		named[r.GetRegionId()] = true
 	}
-	return health.Judge(health.Cluster{Leader: status, Stats: stats}), named, err == nil
+	return health.Evaluate(health.Cluster{Leader: status, Stats: stats}), named, err == nil
 }

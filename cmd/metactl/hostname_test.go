@@ -22,22 +22,22 @@ func TestMemberIsKnownByItsHostName(t *testing.T) {
 	endpoints := c.byName()
 	c.members[1].stop()
 	out, says, code := runApp(t, "status", "--endpoints", strings.Join(endpoints, ","))
-	if code != exitDegraded || strings.Count(out, "no answer") != 1 || strings.Count(says, "\n") != 1 {
+	if code != exitDegraded || strings.Count(out, "no response") != 1 || strings.Count(says, "\n") != 1 {
 		t.Errorf("exit code %d, prints\n%s\nsays\n%s", code, out, says)
 	}
-	if want := endpoints[1] + " does not answer: " + refused + ". Start member m2 on its machine"; !strings.Contains(says, want) {
+	if want := endpoints[1] + " does not respond: " + msgRefused + ". Start member m2 on its machine"; !strings.Contains(says, want) {
 		t.Errorf("says %q, want %q", says, want)
 	}
 }
 
 // Another port of a member may be among the endpoints. The error then doesn't say that nothing
-// answers there, and names the setting to correct.
+// responds there, and names the setting to correct.
 func TestEndpointAtAnotherPort(t *testing.T) {
 	c := startCluster(t, "healthy")
 	defer c.stop()
 	other := startOtherPort(t)
 	_, says, code := runApp(t, "status", "--endpoints", strings.Join(slices.Concat(c.byName(), []string{other}), ","))
-	want := "metactl: " + other + " " + noGRPC + " No member of the cluster has this address. If the member was removed or has moved, correct --endpoints or METACTL_ENDPOINTS: " +
+	want := "metactl: " + other + " " + msgNoGRPC + " No member of the cluster has this address. If the member was removed or has moved, correct --endpoints or METACTL_ENDPOINTS: " +
 		"metactl status --endpoints " + strings.Join(c.byName(), ",") + "\n"
 	if code != exitDegraded || says != want {
 		t.Errorf("exit code %d, says %q, want %q", code, says, want)

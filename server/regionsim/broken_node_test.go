@@ -8,12 +8,12 @@ import (
 	"github.com/metasrv/metasrv/internal/seed"
 )
 
-// biteSchedules is the number of schedules in which a broken datanode must be detected.
-const biteSchedules = 100
+// detectionSchedules is the number of schedules in which a broken datanode must be detected.
+const detectionSchedules = 100
 
 // These tests show that the checks work. Each kind of datanode lacks one guard, and a check must
 // detect that.
-func TestChecksBite(t *testing.T) {
+func TestChecksDetectFaults(t *testing.T) {
 	if testing.Short() {
 		t.Skip("skipped with -short: it runs many schedules of TestRegions")
 	}
@@ -23,7 +23,7 @@ func TestChecksBite(t *testing.T) {
 	} {
 		t.Run(test.broken, func(t *testing.T) {
 			first := seed.First(t)
-			for i := range uint64(biteSchedules) {
+			for i := range uint64(detectionSchedules) {
 				s := newSchedule(first+i, kindsNamed(test.kinds))
 				s.broken = test.broken
 				if o := run(t, s); slices.ContainsFunc(o.problems, func(p string) bool { return strings.Contains(p, test.seen) }) {
@@ -31,7 +31,7 @@ func TestChecksBite(t *testing.T) {
 					return
 				}
 			}
-			t.Errorf("datanodes without the guard %q pass %d schedules", test.broken, biteSchedules)
+			t.Errorf("datanodes without the guard %q pass %d schedules", test.broken, detectionSchedules)
 		})
 	}
 }

@@ -16,11 +16,11 @@ func TestNearTable(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := nearTable(name, names); got != want {
+		if got := closestTable(name, names); got != want {
 			t.Errorf("near %s is %q, want %q", typed, got, want)
 		}
 	}
-	if got := nearTable(metasrv.TableName{Catalog: "greptime", Schema: "public", Table: "cpu"}, nil); got != "" {
+	if got := closestTable(metasrv.TableName{Catalog: "greptime", Schema: "public", Table: "cpu"}, nil); got != "" {
 		t.Errorf("without tables: %q", got)
 	}
 }

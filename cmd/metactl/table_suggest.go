@@ -17,23 +17,23 @@ func (a *app) tableNamed(arg string) (metasrv.TableName, error) {
 	return name, err
 }
 
-// nearTable returns the table that the person probably meant, if the table of the command doesn't
+// closestTable returns the table that the user probably meant, if the table of the command doesn't
 // exist. It returns "" if there is no similar name.
-func (a *app) nearTable(ctx context.Context) string {
+func (a *app) closestTable(ctx context.Context) string {
 	var names []string
-	err := a.connected(ctx, func(ctx context.Context, c *client.Client) (err error) {
-		names, err = tablesThatBegin(ctx, c, "")
+	err := a.withTimedClient(ctx, func(ctx context.Context, c *client.Client) (err error) {
+		names, err = tablesWithPrefix(ctx, c, "")
 		return err
 	})
 	if err != nil || a.table == (metasrv.TableName{}) {
 		return ""
 	}
-	return nearTable(a.table, names)
+	return closestTable(a.table, names)
 }
 
-// nearTable returns the most similar full name. The name may differ in its letter case or in its
+// closestTable returns the most similar full name. The name may differ in its letter case or in its
 // schema, or it may be misspelt.
-func nearTable(name metasrv.TableName, names []string) string {
+func closestTable(name metasrv.TableName, names []string) string {
 	full := name.String()
 	schema := strings.TrimSuffix(full, name.Table)
 	if i := slices.IndexFunc(names, func(n string) bool { return strings.EqualFold(n, full) }); i >= 0 {

@@ -12,7 +12,7 @@ import (
 
 // These scenarios show that the checks of placement and of wrong reports work. Each one hides
 // something from metasrv, which then chooses like a build that ignores it.
-func TestPlacementChecksBite(t *testing.T) {
+func TestPlacementChecksDetectFaults(t *testing.T) {
 	notB := map[string]string{"zone": "b"}
 	for _, test := range []struct {
 		name, broken string
@@ -24,36 +24,36 @@ func TestPlacementChecksBite(t *testing.T) {
 			time.Sleep(time.Second)
 			c.table("t", 2, 3)
 			c.run(drain(1))
-			time.Sleep(namingLimit + defaults.downAfter)
+			time.Sleep(violationReportTimeout + defaults.downAfter)
 		}},
 		{"spread", "labels", []string{"a new table is not spread", "has not named a violation"}, func(c *scenario, f *fault) {
 			f.putRule(&metasrvpb.PlacementRule{Name: "r", Spread: "zone"})
 			time.Sleep(time.Second)
 			c.table("t", 4, 2)
-			time.Sleep(namingLimit + defaults.downAfter)
+			time.Sleep(violationReportTimeout + defaults.downAfter)
 		}},
 		{"leaders", "labels", []string{"leads against a rule", "has not named a violation"}, func(c *scenario, f *fault) {
 			f.putRule(&metasrvpb.PlacementRule{Name: "r", Leaders: true, Forbid: notB})
 			c.table("t", 12, 4)
 			c.bringDown(c.node(2))
-			time.Sleep(namingLimit + defaults.downAfter)
+			time.Sleep(violationReportTimeout + defaults.downAfter)
 		}},
 		{"reservations", "capacity", []string{"a new table overbooks", "a new replica overbooks", "is overbooked"}, func(c *scenario, _ *fault) {
 			region := c.table("t", 1, 1, reserving(catalog.OptionRCUs, 110))[0]
-			c.join(c.equip, func(n *datanode) { n.capacity.RcusPerSecond = 110 })
+			c.join(c.setZoneAndCapacity, func(n *datanode) { n.capacity.RcusPerSecond = 110 })
 			c.table("u", 5, 1) // so the new node is not the emptiest one
 			c.run(drain(c.leaderOf(region).id))
-			time.Sleep(namingLimit + defaults.downAfter)
+			time.Sleep(violationReportTimeout + defaults.downAfter)
 		}},
 		{"copies", "limits", []string{"copies run in the cluster", "copies run from and to node"}, func(c *scenario, _ *fault) {
 			c.limitCopies()
 			c.table("t", 8, 1)
-			time.Sleep(together)
+			time.Sleep(simultaneousWindow)
 			c.run(drain(1))
 		}},
 		{"reports", "", []string{"believes a wrong report", "metasrv has counted"}, func(c *scenario, _ *fault) {
 			c.table("t", 4, 1)
-			c.misreport(c.node(1), believed, 10*time.Second)
+			c.misreport(c.node(1), plausibleLoad, 10*time.Second)
 		}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
@@ -62,7 +62,7 @@ func TestPlacementChecksBite(t *testing.T) {
 			}}
 			problems := problemsOf(t, s, 4, func(_ *testing.T, c *scenario) {
 				c.watchPlacement()
-				time.Sleep(together + time.Second)
+				time.Sleep(simultaneousWindow + time.Second)
 				test.play(c, &fault{cluster: c.cluster})
 				time.Sleep(time.Second)
 			})
@@ -81,7 +81,7 @@ func TestPlacementChecksAccept(t *testing.T) {
 		// The replicas are planned in one round, and any command may be executed first.
 		"a round uses up the last capacity": func(c *scenario, _ *fault) {
 			c.table("t", 3, 1, reserving(catalog.OptionRCUs, 210))
-			c.join(c.equip)
+			c.join(c.setZoneAndCapacity)
 			time.Sleep(time.Second)
 			c.run(setReplicas("t", 2))
 		},
@@ -103,7 +103,7 @@ func TestPlacementChecksAccept(t *testing.T) {
 			s := &schedule{latency: time.Millisecond, timeouts: noRepairs, constraints: constraints{zones: []string{"a", "b", "c"}}}
 			for _, problem := range problemsOf(t, s, 3, func(_ *testing.T, c *scenario) {
 				c.watchPlacement()
-				time.Sleep(together + time.Second)
+				time.Sleep(simultaneousWindow + time.Second)
 				play(c, &fault{cluster: c.cluster})
 				time.Sleep(time.Second)
 			}) {
