@@ -113,7 +113,7 @@ man: ## Write manual pages, and completion for bash, zsh and fish, to bin/share
 	done
 
 .PHONY: quick
-quick: check-fmt ## Vet and test with -short the packages that the present change affects (BASE=commit)
+quick: check-fmt ## Vet and test with -short the packages that the current change affects (BASE=commit)
 	@base=$$(.ci/changed --base)
 	echo "checking the changes since $$base"
 	$(call each-module,packages=$$($(CURDIR)/.ci/changed | GO=$(GO) $(CURDIR)/.ci/affected) && \
@@ -269,11 +269,11 @@ kubernetes: ## Check the manifests for Kubernetes, and run their members on this
 	BIN=$(BIN) $(GO) test -C tools/kubernetes -count=1 .
 
 .PHONY: check-install
-check-install: ## Install the present commit with go install, as after a release, and run it
+check-install: ## Install the current commit with go install, as after a release, and run it
 	$(GO) test -C tools/release -count=1 -v .
 
 .PHONY: release
-release: ## Tag the present commit as VERSION (such as v0.1.0) of metasrv and of tsdb; nothing is pushed
+release: ## Tag the current commit as VERSION (such as v0.1.0) of metasrv and of tsdb; nothing is pushed
 	@$(GO) build -C tools/release -o $(BIN)/release .
 	$(BIN)/release "$(VERSION)"
 
@@ -296,7 +296,7 @@ bench-etcd: bench-tools ## Compare with etcd (DURATION=60s ROUNDS=2 CLIENTS=1,64
 	$(BENCH) -duration $(DURATION) -rounds $(ROUNDS) -clients $(CLIENTS) -kills $(KILLS) -tables $(TABLES) -only '$(ONLY)'
 
 .PHONY: bench-quick
-bench-quick: bench-tools ## Show in a minute or two that the comparison works; its figures mean nothing
+bench-quick: bench-tools ## Show in a minute or two that the comparison works; its results mean nothing
 	$(BENCH) -quick -only '$(ONLY)'
 
 .PHONY: bench-go
@@ -358,7 +358,7 @@ released: ## Write the descriptors of the released protocols, with which tests c
 	    --output "$(CURDIR)/internal/released/$$commit.binpb")
 	done
 
-# .ci/changed says where the present change begins.
+# .ci/changed says where the current change begins.
 .PHONY: proto-breaking
 proto-breaking: ## Compare the protocol with the releases and with BASE: nothing that is promised may change
 	@base=$$(.ci/changed --base)

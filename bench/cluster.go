@@ -17,8 +17,8 @@ import (
 // members is the number of processes in a cluster.
 const members = 3
 
-// kind has the differences between the compared stores.
-type kind interface {
+// storeDriver starts and calls one of the compared stores.
+type storeDriver interface {
 	name() string
 	// command returns the program and arguments of member i.
 	command(c *cluster, i int) (bin string, args []string)
@@ -41,16 +41,15 @@ type load struct {
 	count      uint64
 	sequential bool
 	rate       float64
-	// more has further arguments for metactl bench.
-	more []string
-	// measuring runs beside the load, from the moment when the load reports that it measures. It
-	// may be nil.
-	measuring func()
+	// extraArgs has further arguments for metactl bench.
+	extraArgs []string
+	// whileMeasuring runs concurrently with the load, after the warm-up. It may be nil.
+	whileMeasuring func()
 }
 
 // cluster has the processes of one store.
 type cluster struct {
-	kind
+	storeDriver
 	dir string
 	// client and peer have the addresses of each member.
 	client, peer []string
@@ -58,8 +57,8 @@ type cluster struct {
 }
 
 // newCluster starts a cluster in a new folder in dir, and waits until the cluster is ready.
-func newCluster(ctx context.Context, k kind, dir string) (*cluster, error) {
-	c := &cluster{kind: k, processes: make([]*proc.Process, members)}
+func newCluster(ctx context.Context, k storeDriver, dir string) (*cluster, error) {
+	c := &cluster{storeDriver: k, processes: make([]*proc.Process, members)}
 	var err error
 	if c.dir, err = os.MkdirTemp(dir, k.name()+"-"); err != nil {
 		return nil, err
@@ -71,13 +70,13 @@ func newCluster(ctx context.Context, k kind, dir string) (*cluster, error) {
 	c.client, c.peer = addrs[:members], addrs[members:]
 	for i := range members {
 		if err := c.startMember(i); err != nil {
-			c.end()
+			c.close()
 			return nil, err
 		}
 	}
 	if _, err := c.awaitLeader(ctx); err != nil {
 		err = fmt.Errorf("%w; the last lines of its first member:\n%s", err, c.processes[0].Tail())
-		c.end()
+		c.close()
 		return nil, err
 	}
 	return c, nil
@@ -96,8 +95,8 @@ func (c *cluster) startMember(i int) error {
 	return nil
 }
 
-// end kills the members, and removes their data.
-func (c *cluster) end() {
+// close kills the members, and removes their data.
+func (c *cluster) close() {
 	for _, p := range c.processes {
 		if p != nil {
 			p.Kill()
@@ -106,13 +105,13 @@ func (c *cluster) end() {
 	_ = os.RemoveAll(c.dir)
 }
 
-// electionLimit is the longest wait for a leader.
-const electionLimit = 60 * time.Second
+// electionTimeout is the longest wait for a leader.
+const electionTimeout = 60 * time.Second
 
 var errNoLeader = errors.New("nobody leads")
 
 func (c *cluster) awaitLeader(ctx context.Context) (int, error) {
-	ctx, cancel := context.WithTimeout(ctx, electionLimit)
+	ctx, cancel := context.WithTimeout(ctx, electionTimeout)
 	defer cancel()
 	for {
 		i, err := c.leader(ctx, c)

@@ -35,24 +35,24 @@ var measurements = []struct {
 	name string
 	run  func(*comparison, context.Context) error
 }{
-	{"empty", (*comparison).empty},
+	{"empty", (*comparison).measureGRPC},
 	{"put", (*comparison).put},
 	{"put-wal", (*comparison).putWAL},
 	{"range", (*comparison).ranges},
 	{"route", (*comparison).route},
 	{"failover", (*comparison).failover},
-	{"million", (*comparison).million},
+	{"million", (*comparison).measureMillionRegions},
 	{"heartbeat", (*comparison).heartbeat},
 }
 
 // comparison is one run of this program.
 type comparison struct {
 	options
-	out     io.Writer
-	dir     string
-	counts  []int // numbers of clients
-	chosen  []string
-	emptied *figures // the result for gRPC alone, after it was measured
+	out          io.Writer
+	dir          string
+	clientCounts []int // numbers of clients
+	chosen       []string
+	grpcBaseline *stats // the result for gRPC alone, after it was measured
 }
 
 func compare(ctx context.Context, args []string, out io.Writer) error {
@@ -82,7 +82,7 @@ func compare(ctx context.Context, args []string, out io.Writer) error {
 		return err
 	}
 	defer func() { _ = os.RemoveAll(c.dir) }()
-	c.say("# %s %s/%s, %d CPUs, %s; %s a measurement in %d rounds", time.Now().UTC().Format(time.RFC3339), runtime.GOOS,
+	c.printf("# %s %s/%s, %d CPUs, %s; %s a measurement in %d rounds", time.Now().UTC().Format(time.RFC3339), runtime.GOOS,
 		runtime.GOARCH, runtime.NumCPU(), loadAverage(), c.duration, c.rounds)
 	for _, m := range measurements {
 		if !slices.Contains(c.chosen, m.name) {
@@ -105,7 +105,7 @@ func (c *comparison) check() error {
 		if err != nil || n < 1 {
 			return fmt.Errorf("-clients: %q is no number of clients", s)
 		}
-		c.counts = append(c.counts, n)
+		c.clientCounts = append(c.clientCounts, n)
 	}
 	var all []string
 	for _, m := range measurements {
@@ -123,7 +123,7 @@ func (c *comparison) check() error {
 	return nil
 }
 
-func (c *comparison) say(format string, args ...any) { fmt.Fprintf(c.out, format+"\n", args...) }
+func (c *comparison) printf(format string, args ...any) { fmt.Fprintf(c.out, format+"\n", args...) }
 
 // loadAverage returns how busy the machine is before the comparison, if that is known.
 func loadAverage() string {
@@ -134,7 +134,7 @@ func loadAverage() string {
 	return "load " + strings.Join(strings.Fields(string(b))[:3], " ")
 }
 
-func (c *comparison) store() kind {
+func (c *comparison) store() storeDriver {
 	return metasrv{label: "metasrv", bin: c.metasrv, metactl: c.metactl}
 }
 
@@ -144,14 +144,14 @@ func (c *comparison) load(op string, clients int) load {
 }
 
 // alternate measures the clusters in turn, each once a round.
-func (c *comparison) alternate(ctx context.Context, clusters []*cluster, l load) ([]*figures, error) {
-	all := make([]*figures, len(clusters))
+func (c *comparison) alternate(ctx context.Context, clusters []*cluster, l load) ([]*stats, error) {
+	all := make([]*stats, len(clusters))
 	for i := range all {
-		all[i] = &figures{}
+		all[i] = &stats{}
 	}
 	for range c.rounds {
 		for i, cl := range clusters {
-			// Wait until the work from the previous load is done and on disk.
+			// settle waits until the work from the previous load is done and on disk.
 			if err := c.settle(ctx); err != nil {
 				return nil, err
 			}
@@ -177,10 +177,10 @@ func (c *comparison) settle(ctx context.Context) error {
 }
 
 // start starts one cluster of each kind. The returned function ends them.
-func (c *comparison) start(ctx context.Context, kinds ...kind) (clusters []*cluster, end func(), err error) {
+func (c *comparison) start(ctx context.Context, kinds ...storeDriver) (clusters []*cluster, end func(), err error) {
 	end = func() {
 		for _, cl := range clusters {
-			cl.end()
+			cl.close()
 		}
 	}
 	for _, k := range kinds {

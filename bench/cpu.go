@@ -12,9 +12,9 @@ import (
 // each end of a measurement.
 const samplePeriod = 50 * time.Millisecond
 
-// meter records the CPU time of servers while a load runs. Only the load knows when its warm-up
+// cpuMeter records the CPU time of servers while a load runs. Only the load knows when its warm-up
 // ends.
-type meter struct {
+type cpuMeter struct {
 	pids  []int
 	times []time.Time
 	cpu   []time.Duration
@@ -23,7 +23,7 @@ type meter struct {
 // measure runs a load on servers. It returns the load's report, and the CPU time of the servers for
 // each operation. The CPU time is 0 if it is unknown.
 func measure(ctx context.Context, pids []int, load func() (*loadgen.Report, error)) (*loadgen.Report, time.Duration, error) {
-	m := &meter{pids: pids}
+	m := &cpuMeter{pids: pids}
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan struct{})
 	go func() {
@@ -40,7 +40,7 @@ func measure(ctx context.Context, pids []int, load func() (*loadgen.Report, erro
 	return r, (m.at(r.Ended) - m.at(r.Began)) / time.Duration(r.Operations), nil
 }
 
-func (m *meter) sample() bool {
+func (m *cpuMeter) sample() bool {
 	var sum time.Duration
 	for _, pid := range m.pids {
 		t, ok := proc.CPUTime(pid)
@@ -54,7 +54,7 @@ func (m *meter) sample() bool {
 }
 
 // at returns the CPU time used until t. It interpolates between two samples.
-func (m *meter) at(t time.Time) time.Duration {
+func (m *cpuMeter) at(t time.Time) time.Duration {
 	for i := range m.times {
 		if m.times[i].Before(t) {
 			continue

@@ -14,7 +14,7 @@ import (
 	"github.com/metasrv/metasrv/internal/proc"
 )
 
-// emptyCommand is the argument that makes this program a gRPC server without any function.
+// emptyCommand is the argument that runs this program as a no-op gRPC server.
 const emptyCommand = "empty-server"
 
 // emptyWorkers is the number of workers, as in a member of metasrv.
@@ -38,7 +38,7 @@ func serveEmpty(addr string) error {
 	return s.Serve(l)
 }
 
-// emptyTarget is a server without any function. It shows the cost of gRPC alone on this machine.
+// emptyTarget is a no-op server. It shows the cost of gRPC alone on this machine.
 type emptyTarget struct {
 	process *proc.Process
 	addr    string
@@ -61,5 +61,5 @@ func newEmptyTarget(dir string) (*emptyTarget, error) {
 }
 
 func (e *emptyTarget) load(ctx context.Context, l load) (*loadgen.Report, error) {
-	return ownLoad(ctx, "empty", e.addr, l)
+	return runLoadProcess(ctx, "empty", e.addr, l)
 }

@@ -11,9 +11,9 @@ import (
 	"github.com/metasrv/metasrv/internal/loadgen"
 )
 
-// attemptLimit is the longest time for one write in the failover measurement. Without it, a write
+// attemptTimeout is the longest time for one write in the failover measurement. Without it, a write
 // that etcd accepts while there is no leader would wait for seconds.
-const attemptLimit = 250 * time.Millisecond
+const attemptTimeout = 250 * time.Millisecond
 
 // failovers kills the leader of a cluster again and again while one client writes. It returns the
 // times from each kill to the next acknowledged write.
@@ -50,14 +50,14 @@ func failovers(ctx context.Context, c *cluster, runs int) ([]time.Duration, erro
 type steadyWriter struct {
 	put   func(context.Context) error
 	count atomic.Uint64
-	// waiting says that the time of the next acknowledgement is needed.
+	// waiting is set while failover waits for the next acknowledgement.
 	waiting      atomic.Bool
 	acknowledged chan time.Time
 }
 
 func (w *steadyWriter) run(ctx context.Context) {
 	for ctx.Err() == nil {
-		attempt, cancel := context.WithTimeout(ctx, attemptLimit)
+		attempt, cancel := context.WithTimeout(ctx, attemptTimeout)
 		err := w.put(attempt)
 		cancel()
 		if err != nil {
@@ -74,7 +74,7 @@ func (w *steadyWriter) run(ctx context.Context) {
 // failover kills the leader once, and restarts it.
 func (w *steadyWriter) failover(ctx context.Context, c *cluster) (time.Duration, error) {
 	const steady = 100 // writes before the kill
-	limit := time.Now().Add(electionLimit)
+	limit := time.Now().Add(electionTimeout)
 	for begin := w.count.Load(); w.count.Load() < begin+steady; {
 		if time.Now().After(limit) || !loadgen.Sleep(ctx, 10*time.Millisecond) {
 			return 0, fmt.Errorf("%s: writes don't go on", c.name())
@@ -93,8 +93,8 @@ func (w *steadyWriter) failover(ctx context.Context, c *cluster) (time.Duration,
 	select {
 	case at := <-w.acknowledged:
 		took = at.Sub(killed)
-	case <-time.After(electionLimit):
-		return 0, fmt.Errorf("%s: no write was acknowledged for %s after its leader was killed", c.name(), electionLimit)
+	case <-time.After(electionTimeout):
+		return 0, fmt.Errorf("%s: no write was acknowledged for %s after its leader was killed", c.name(), electionTimeout)
 	}
 	if err := c.startMember(i); err != nil {
 		return 0, err

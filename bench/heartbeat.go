@@ -15,7 +15,7 @@ func (c *comparison) heartbeatLoad() load {
 	if c.quick {
 		nodes, regions = 30, 100
 	}
-	return load{op: "heartbeat", clients: 4, warmup: c.warmup, duration: c.duration, more: []string{
+	return load{op: "heartbeat", clients: 4, warmup: c.warmup, duration: c.duration, extraArgs: []string{
 		"--nodes", fmt.Sprint(nodes), "--regions", fmt.Sprint(regions), "--regions-per-table", fmt.Sprint(regions), "--keep",
 	}}
 }
@@ -28,7 +28,7 @@ func (c *comparison) heartbeat(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		err = c.beats(ctx, clusters[0], kill)
+		err = c.measureHeartbeats(ctx, clusters[0], kill)
 		end()
 		if err != nil {
 			return err
@@ -37,12 +37,13 @@ func (c *comparison) heartbeat(ctx context.Context) error {
 	return nil
 }
 
-// beats makes one measurement. If kill is set, it kills the leader after half of the time.
-func (c *comparison) beats(ctx context.Context, cl *cluster, kill bool) error {
+// measureHeartbeats makes one measurement. If kill is set, it kills the leader after half of the
+// time.
+func (c *comparison) measureHeartbeats(ctx context.Context, cl *cluster, kill bool) error {
 	l, what := c.heartbeatLoad(), "heartbeat"
 	if kill {
 		what = "heartbeat with a kill of the leader"
-		l.measuring = func() {
+		l.whileMeasuring = func() {
 			if !loadgen.Sleep(ctx, c.duration/2) {
 				return
 			}
@@ -55,20 +56,20 @@ func (c *comparison) beats(ctx context.Context, cl *cluster, kill bool) error {
 	if err != nil {
 		return err
 	}
-	f := &figures{}
+	f := &stats{}
 	f.add(r, 0)
-	c.say("%s%s", alone(what, f), figuresOf(r))
+	c.printf("%s%s", resultLine(what, f), formatStats(r))
 	for i, m := range cl.memory()[:members] {
-		c.say("memory member=%d rss=%dMB anon=%dMB", i+1, m.Resident>>20, m.Anonymous>>20)
+		c.printf("memory member=%d rss=%dMB anon=%dMB", i+1, m.Resident>>20, m.Anonymous>>20)
 	}
 	return nil
 }
 
-// figuresOf returns the figures of a report as name=value.
-func figuresOf(r *loadgen.Report) string {
+// formatStats returns the stats of a report as name=value.
+func formatStats(r *loadgen.Report) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, " p999=%.1f longest_pause=%s", r.LatencyMS.P999, time.Duration(r.LongestPauseMS*float64(time.Millisecond)).Round(time.Millisecond))
-	for _, f := range r.Figures {
+	for _, f := range r.Stats {
 		fmt.Fprintf(&b, " %s=%.5g", f.Name, f.Value)
 	}
 	return b.String()

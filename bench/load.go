@@ -19,7 +19,7 @@ import (
 	"github.com/metasrv/metasrv/internal/loadgen"
 )
 
-// loadCommand is the argument that makes this program a load on a server.
+// loadCommand is the argument that runs this program as a load generator.
 const loadCommand = "load"
 
 // clientLoad is a load on one server, in the server's protocol.
@@ -97,14 +97,14 @@ func (l *clientLoad) close() {
 func (l *clientLoad) operation() (func(int) loadgen.Op, error) {
 	names := loadgen.NewKeys("metactl-bench/", l.keys)
 	first := names.Append(nil, 0)
-	method, encoded, least := "", []byte(nil), 0
+	method, encoded, minSize := "", []byte(nil), 0
 	var err error
 	switch {
 	case l.target == "etcd" && l.op == "put":
 		method = "/etcdserverpb.KV/Put"
 		encoded, err = (&pb.PutRequest{Key: first, Value: loadgen.RandomValue(l.valueSize)}).Marshal()
 	case l.target == "etcd" && l.op == "range":
-		method, least = "/etcdserverpb.KV/Range", l.valueSize
+		method, minSize = "/etcdserverpb.KV/Range", l.valueSize
 		encoded, err = (&pb.RangeRequest{Key: first}).Marshal()
 	case l.target == "empty":
 		method = healthpb.Health_Check_FullMethodName
@@ -123,16 +123,16 @@ func (l *clientLoad) operation() (func(int) loadgen.Op, error) {
 		random := rand.New(rand.NewPCG(rand.Uint64(), uint64(client)))
 		conn := l.connections[client%len(l.connections)]
 		var key []byte
-		var answer loadgen.Answer
+		var resp loadgen.Response
 		return func(ctx context.Context, n uint64) error {
 			if !l.sequential {
 				n = random.Uint64()
 			}
 			key = names.Append(key[:0], n%l.keys)
-			if err := loadgen.Call(ctx, conn, method, template.With(key), &answer); err != nil {
+			if err := loadgen.Call(ctx, conn, method, template.With(key), &resp); err != nil {
 				return err
 			}
-			if answer.Size < least {
+			if resp.Size < minSize {
 				return errMissingKey
 			}
 			return nil

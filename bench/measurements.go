@@ -10,37 +10,37 @@ import (
 	"github.com/metasrv/metasrv/internal/loadgen"
 )
 
-// manyClients is the number of clients in measurements with a single number of clients.
+// manyClients is the number of clients in measurements that don't vary this number.
 const manyClients = 256
 
-func (c *comparison) many() int {
+func (c *comparison) manyClientCount() int {
 	if c.quick {
 		return 16
 	}
 	return manyClients
 }
 
-// empty measures the cost of gRPC alone.
-func (c *comparison) empty(ctx context.Context) error {
+// measureGRPC measures the cost of gRPC alone.
+func (c *comparison) measureGRPC(ctx context.Context) error {
 	target, err := newEmptyTarget(c.dir)
 	if err != nil {
 		return err
 	}
 	defer target.process.Kill()
-	c.emptied = &figures{}
+	c.grpcBaseline = &stats{}
 	for range c.rounds {
 		if err := c.settle(ctx); err != nil {
 			return err
 		}
 		r, cpu, err := measure(ctx, []int{target.process.PID()}, func() (*loadgen.Report, error) {
-			return target.load(ctx, c.load("empty", c.many()))
+			return target.load(ctx, c.load("empty", c.manyClientCount()))
 		})
 		if err != nil {
 			return err
 		}
-		c.emptied.add(r, cpu)
+		c.grpcBaseline.add(r, cpu)
 	}
-	c.say("%s", alone(fmt.Sprintf("empty clients=%d", c.many()), c.emptied))
+	c.printf("%s", resultLine(fmt.Sprintf("empty clients=%d", c.manyClientCount()), c.grpcBaseline))
 	return nil
 }
 
@@ -53,15 +53,15 @@ func (c *comparison) putWAL(ctx context.Context) error {
 		return err
 	}
 	if !strings.Contains(string(help), "--log-store") {
-		c.say("put-wal: this metasrv has no --log-store")
+		c.printf("put-wal: this metasrv has no --log-store")
 		return nil
 	}
 	m := metasrv{label: "metasrv-wal", bin: c.metasrv, metactl: c.metactl, serverOptions: []string{"--log-store=wal"}}
 	return c.puts(ctx, "metasrv-wal", m)
 }
 
-func (c *comparison) puts(ctx context.Context, label string, k kind) error {
-	for _, clients := range c.counts {
+func (c *comparison) puts(ctx context.Context, label string, k storeDriver) error {
+	for _, clients := range c.clientCounts {
 		// Start new clusters for each number of clients, so that the logs of both stores grow
 		// equally.
 		clusters, end, err := c.start(ctx, k, etcd{bin: c.etcd})
@@ -73,7 +73,7 @@ func (c *comparison) puts(ctx context.Context, label string, k kind) error {
 		if err != nil {
 			return err
 		}
-		c.say("%s", compared(fmt.Sprintf("put clients=%d", clients), label, all[0], all[1]))
+		c.printf("%s", comparisonLine(fmt.Sprintf("put clients=%d", clients), label, all[0], all[1]))
 	}
 	return nil
 }
@@ -90,11 +90,11 @@ func (c *comparison) ranges(ctx context.Context) error {
 			return err
 		}
 	}
-	all, err := c.alternate(ctx, clusters, c.load("range", c.many()))
+	all, err := c.alternate(ctx, clusters, c.load("range", c.manyClientCount()))
 	if err != nil {
 		return err
 	}
-	c.say("%s", compared(fmt.Sprintf("range clients=%d", c.many()), "metasrv", all[0], all[1]))
+	c.printf("%s", comparisonLine(fmt.Sprintf("range clients=%d", c.manyClientCount()), "metasrv", all[0], all[1]))
 	return nil
 }
 
@@ -139,17 +139,17 @@ func (c *comparison) route(ctx context.Context) error {
 		{"level=stale", []string{"--read-level", "stale"}},
 		{"level=linearizable tables=100", []string{"--tables-per-call", "100"}},
 	} {
-		l := c.load("route", c.many())
-		l.keys, l.more = 0, m.more
+		l := c.load("route", c.manyClientCount())
+		l.keys, l.extraArgs = 0, m.more
 		all, err := c.alternate(ctx, clusters, l)
 		if err != nil {
 			return err
 		}
-		line := alone(fmt.Sprintf("route clients=%d %s", c.many(), m.what), all[0])
-		if c.emptied != nil && c.emptied.cpu > 0 {
-			line += fmt.Sprintf(" of_empty=%.2f", float64(all[0].cpu)/float64(c.emptied.cpu))
+		line := resultLine(fmt.Sprintf("route clients=%d %s", c.manyClientCount(), m.what), all[0])
+		if c.grpcBaseline != nil && c.grpcBaseline.cpu > 0 {
+			line += fmt.Sprintf(" of_empty=%.2f", float64(all[0].cpu)/float64(c.grpcBaseline.cpu))
 		}
-		c.say("%s", line)
+		c.printf("%s", line)
 	}
 	return nil
 }
@@ -165,13 +165,13 @@ func createTables(ctx context.Context, cl *cluster, count uint64) error {
 }
 
 func tableLoad(ctx context.Context, cl *cluster, count uint64) (*loadgen.Report, error) {
-	return cl.load(ctx, cl, load{op: "create-table", clients: 256, count: count, more: []string{"--nodes", "10", "--keep"}})
+	return cl.load(ctx, cl, load{op: "create-table", clients: 256, count: count, extraArgs: []string{"--nodes", "10", "--keep"}})
 }
 
 // failover measures how long writes stop when the leader is killed, for both stores.
 func (c *comparison) failover(ctx context.Context) error {
 	var line []string
-	for _, k := range []kind{c.store(), etcd{bin: c.etcd}} {
+	for _, k := range []storeDriver{c.store(), etcd{bin: c.etcd}} {
 		clusters, end, err := c.start(ctx, k)
 		if err != nil {
 			return err
@@ -184,6 +184,6 @@ func (c *comparison) failover(ctx context.Context) error {
 		median, worst := medianAndWorst(took)
 		line = append(line, fmt.Sprintf("%s_median=%s %s_worst=%s", k.name(), median.Round(time.Millisecond), k.name(), worst.Round(time.Millisecond)))
 	}
-	c.say("failover kills=%d %s", c.kills, strings.Join(line, " "))
+	c.printf("failover kills=%d %s", c.kills, strings.Join(line, " "))
 	return nil
 }

@@ -14,13 +14,13 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// regionsOfATable is the number of regions in the tables that metactl bench creates by default.
-const regionsOfATable = 10
+// regionsPerTable is the number of regions in the tables that metactl bench creates by default.
+const regionsPerTable = 10
 
-// million measures a cluster with a million regions. It measures how fast regions are created, how
-// much memory the members use, and how soon a restarted member answers. It also measures how much
-// longer writes take while a new member receives the state.
-func (c *comparison) million(ctx context.Context) error {
+// measureMillionRegions measures a cluster with a million regions. It measures how fast regions are
+// created, how much memory the members use, and how soon a restarted member responds. It also
+// measures how much longer writes take while a new member receives the state.
+func (c *comparison) measureMillionRegions(ctx context.Context) error {
 	clusters, end, err := c.start(ctx, c.store())
 	if err != nil {
 		return err
@@ -32,36 +32,36 @@ func (c *comparison) million(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	created := &figures{}
+	created := &stats{}
 	created.add(r, cpu)
-	regions := r.Operations * regionsOfATable
-	c.say("%s", alone(fmt.Sprintf("create-table clients=256 tables=%d regions=%d", c.tables, regions), created))
+	regions := r.Operations * regionsPerTable
+	c.printf("%s", resultLine(fmt.Sprintf("create-table clients=256 tables=%d regions=%d", c.tables, regions), created))
 	if regions == 0 {
 		return errors.New("no region was created")
 	}
-	c.sayMemory("right after", cl, before, regions)
-	if err := c.quiet(ctx); err != nil {
+	c.printMemory("right after", cl, before, regions)
+	if err := c.awaitIdle(ctx); err != nil {
 		return err
 	}
-	c.sayMemory("once quiet", cl, before, regions)
-	if err := c.restarts(ctx, cl, before, regions); err != nil {
+	c.printMemory("once quiet", cl, before, regions)
+	if err := c.measureRestarts(ctx, cl, before, regions); err != nil {
 		return err
 	}
-	return c.feed(ctx, cl)
+	return c.measureJoin(ctx, cl)
 }
 
-// sayMemory prints how much more memory the members use than before, for each region.
-func (c *comparison) sayMemory(when string, cl *cluster, before []proc.Memory, regions uint64) {
+// printMemory prints how much more memory the members use than before, for each region.
+func (c *comparison) printMemory(when string, cl *cluster, before []proc.Memory, regions uint64) {
 	perRegion := func(b, a int64) float64 { return float64(a-min(a, b)) / float64(regions) }
 	for i, now := range cl.memory()[:members] {
-		c.say("memory %s member=%d rss=%dMB anon=%dMB bytes_per_region: rss=%.0f anon=%.0f", when, i+1, now.Resident>>20, now.Anonymous>>20,
+		c.printf("memory %s member=%d rss=%dMB anon=%dMB bytes_per_region: rss=%.0f anon=%.0f", when, i+1, now.Resident>>20, now.Anonymous>>20,
 			perRegion(before[i].Resident, now.Resident), perRegion(before[i].Anonymous, now.Anonymous))
 	}
 }
 
-// quiet waits until the members have written their images and released unused memory. They do both
-// after a burst.
-func (c *comparison) quiet(ctx context.Context) error {
+// awaitIdle waits until the members have written their checkpoints and released unused memory. They
+// do both after a burst.
+func (c *comparison) awaitIdle(ctx context.Context) error {
 	if !c.quick {
 		loadgen.Sleep(ctx, 20*time.Second)
 	}
@@ -76,9 +76,9 @@ func (c *cluster) memory() []proc.Memory {
 	return all
 }
 
-// restarts kills a follower, and then all members. It measures how soon a linearizable read is
-// answered.
-func (c *comparison) restarts(ctx context.Context, cl *cluster, before []proc.Memory, regions uint64) error {
+// measureRestarts kills a follower, and then all members. It measures how soon a linearizable read
+// is served.
+func (c *comparison) measureRestarts(ctx context.Context, cl *cluster, before []proc.Memory, regions uint64) error {
 	leader, err := cl.awaitLeader(ctx)
 	if err != nil {
 		return err
@@ -89,13 +89,13 @@ func (c *comparison) restarts(ctx context.Context, cl *cluster, before []proc.Me
 	if err := cl.startMember(follower); err != nil {
 		return err
 	}
-	if err := firstRead(ctx, cl.client[follower]); err != nil {
+	if err := awaitFirstRead(ctx, cl.client[follower]); err != nil {
 		return err
 	}
-	c.say("restart of one member: first linearizable read on it after %s", time.Since(began).Round(time.Millisecond))
+	c.printf("restart of one member: first linearizable read on it after %s", time.Since(began).Round(time.Millisecond))
 	loadgen.Sleep(ctx, settleTime)
 	now := cl.memory()[follower]
-	c.say("memory after restart rss=%dMB anon=%dMB bytes_per_region: rss=%.0f anon=%.0f", now.Resident>>20, now.Anonymous>>20,
+	c.printf("memory after restart rss=%dMB anon=%dMB bytes_per_region: rss=%.0f anon=%.0f", now.Resident>>20, now.Anonymous>>20,
 		float64(now.Resident-before[follower].Resident)/float64(regions), float64(now.Anonymous-before[follower].Anonymous)/float64(regions))
 	for _, p := range cl.processes {
 		p.Kill()
@@ -106,16 +106,16 @@ func (c *comparison) restarts(ctx context.Context, cl *cluster, before []proc.Me
 			return err
 		}
 	}
-	if err := firstRead(ctx, cl.client[follower]); err != nil {
+	if err := awaitFirstRead(ctx, cl.client[follower]); err != nil {
 		return err
 	}
-	c.say("restart of all members: first linearizable read after %s", time.Since(began).Round(time.Millisecond))
+	c.printf("restart of all members: first linearizable read after %s", time.Since(began).Round(time.Millisecond))
 	return nil
 }
 
-// firstRead sends linearizable reads to a member until one is answered.
-func firstRead(ctx context.Context, addr string) error {
-	ctx, cancel := context.WithTimeout(ctx, electionLimit)
+// awaitFirstRead sends linearizable reads to a member until one is served.
+func awaitFirstRead(ctx context.Context, addr string) error {
+	ctx, cancel := context.WithTimeout(ctx, electionTimeout)
 	defer cancel()
 	for {
 		err := readOnce(ctx, addr)
@@ -123,7 +123,7 @@ func firstRead(ctx context.Context, addr string) error {
 			return nil
 		}
 		if !loadgen.Sleep(ctx, 5*time.Millisecond) {
-			return fmt.Errorf("%s answers no linearizable read: %w", addr, err)
+			return fmt.Errorf("%s serves no linearizable read: %w", addr, err)
 		}
 	}
 }

@@ -79,7 +79,7 @@ func (a *app) bench(ctx context.Context, name string, m bench.Measurement, o *be
 		Client:   a.config(),
 		HTTPS:    a.https,
 		Members:  a.benchMembers,
-		Say:      func(line string) { a.err.Printf("%s\n", line) },
+		Print:    func(line string) { a.err.Printf("%s\n", line) },
 		Progress: a.benchProgress,
 	})
 	if report == nil {
@@ -134,15 +134,15 @@ func (a *app) benchProgress(name string) func(loadgen.Progress) {
 		if !a.interactive && n%progressSeconds != 0 {
 			return
 		}
-		line := fmt.Sprintf("%s %4.0fs  %8.0f/s  %d done", name, p.Elapsed.Seconds(), p.SincePerSecond, p.Operations)
+		line := fmt.Sprintf("%s %4.0fs  %8.0f/s  %d done", name, p.Elapsed.Seconds(), p.RecentPerSecond, p.Operations)
 		if p.WarmingUp {
 			line += ", warming up"
 		}
 		if p.Errors > 0 {
 			line += fmt.Sprintf(", %d failed", p.Errors)
 		}
-		if p.LastAcknowledge > time.Second {
-			line += fmt.Sprintf(", none succeeded for %.0f s", p.LastAcknowledge.Seconds())
+		if p.SinceLastSuccess > time.Second {
+			line += fmt.Sprintf(", none succeeded for %.0f s", p.SinceLastSuccess.Seconds())
 		}
 		if a.interactive {
 			a.err.Printf("\r%-79s", line)

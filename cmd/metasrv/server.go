@@ -77,7 +77,7 @@ func openTraces(cmd *cobra.Command, cfg *server.Config) (end func()) {
 func serve(ctx context.Context, s *server.Server, memory *heap.Heap, caught *signals, reload func()) error {
 	ctx, stop := context.WithCancel(ctx)
 	var tending sync.WaitGroup
-	tending.Go(func() { memory.Tend(ctx) })
+	tending.Go(func() { memory.Tune(ctx) })
 	tending.Go(func() {
 		for {
 			select {

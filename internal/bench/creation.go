@@ -10,8 +10,8 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// creation has the parts of an answer to Create that a client needs. Its lists are reused for the
-// next answer.
+// creation has the parts of a response to Create that a client needs. Its lists are reused for the
+// next response.
 type creation struct {
 	tableID, token uint64
 	peers          []uint64 // ids of nodes
@@ -23,8 +23,8 @@ type creation struct {
 type createdReplica struct{ region, replica, node uint64 }
 
 var (
-	errUnknownNode     = errors.New("a region was placed on a node that is not simulated")
-	errStrangeCreation = errors.New("the answer to a creation does not have the route of one table")
+	errUnknownNode       = errors.New("a region was placed on a node that is not simulated")
+	errMalformedCreation = errors.New("the response to a creation does not have the route of one table")
 )
 
 // fieldNumber returns the number of a field of a message.
@@ -57,9 +57,9 @@ var (
 	createdBy      = fieldNumber(&metasrvpb.CreatedReplica{}, "incarnation")
 )
 
-// fields calls read for each field of an encoded message. If the field is a number, value has it.
-// Otherwise bytes has its content.
-func fields(b []byte, read func(number protowire.Number, value uint64, bytes []byte) error) error {
+// forEachField calls read for each field of an encoded message. If the field is a number, value has
+// it. Otherwise bytes has its content.
+func forEachField(b []byte, read func(number protowire.Number, value uint64, bytes []byte) error) error {
 	for len(b) > 0 {
 		number, kind, n := protowire.ConsumeTag(b)
 		if n < 0 {
@@ -88,15 +88,15 @@ func fields(b []byte, read func(number protowire.Number, value uint64, bytes []b
 }
 
 // read reads a RouteResponse, but only the fields that a commit needs. The load shares its machine
-// with the servers. Decoding the whole answer would take as much time as the servers need for a
+// with the servers. Decoding the whole response would take as much time as the servers need for a
 // table.
 func (c *creation) read(response []byte) error {
 	*c = creation{peers: c.peers[:0], replicas: c.replicas[:0]}
-	err := fields(response, func(number protowire.Number, _ uint64, bytes []byte) error {
+	err := forEachField(response, func(number protowire.Number, _ uint64, bytes []byte) error {
 		switch number {
 		case responsePeers:
 			c.peers = append(c.peers, 0)
-			return fields(bytes, func(number protowire.Number, id uint64, _ []byte) error {
+			return forEachField(bytes, func(number protowire.Number, id uint64, _ []byte) error {
 				if number == peerID {
 					c.peers[len(c.peers)-1] = id
 				}
@@ -109,16 +109,16 @@ func (c *creation) read(response []byte) error {
 		return nil
 	})
 	if err != nil {
-		return fmt.Errorf("%w: %w", errStrangeCreation, err)
+		return fmt.Errorf("%w: %w", errMalformedCreation, err)
 	}
 	if c.routes != 1 {
-		return errStrangeCreation
+		return errMalformedCreation
 	}
 	return nil
 }
 
 func (c *creation) readRoute(b []byte) error {
-	return fields(b, func(number protowire.Number, value uint64, bytes []byte) error {
+	return forEachField(b, func(number protowire.Number, value uint64, bytes []byte) error {
 		switch number {
 		case routeTable:
 			return readVarint(bytes, tableID, &c.tableID)
@@ -134,7 +134,7 @@ func (c *creation) readRoute(b []byte) error {
 func (c *creation) readRegion(b []byte) error {
 	leader, region := createdReplica{}, uint64(0)
 	var nodes, replicas []byte
-	err := fields(b, func(number protowire.Number, value uint64, bytes []byte) error {
+	err := forEachField(b, func(number protowire.Number, value uint64, bytes []byte) error {
 		switch number {
 		case regionRegion:
 			return readVarint(bytes, regionID, &region)
@@ -158,7 +158,7 @@ func (c *creation) readRegion(b []byte) error {
 		node, n := protowire.ConsumeVarint(nodes)
 		replica, m := protowire.ConsumeVarint(replicas)
 		if n < 0 || m < 0 {
-			return errStrangeCreation
+			return errMalformedCreation
 		}
 		c.replicas = append(c.replicas, createdReplica{region: region, replica: replica, node: node})
 		nodes, replicas = nodes[n:], replicas[m:]
@@ -168,7 +168,7 @@ func (c *creation) readRegion(b []byte) error {
 
 // readVarint reads one number field of a message.
 func readVarint(b []byte, field protowire.Number, to *uint64) error {
-	return fields(b, func(number protowire.Number, value uint64, _ []byte) error {
+	return forEachField(b, func(number protowire.Number, value uint64, _ []byte) error {
 		if number == field {
 			*to = value
 		}
@@ -184,15 +184,15 @@ func (c *creation) commit(incarnation func(node uint64) (uint64, bool)) ([]byte,
 	b = protowire.AppendVarint(protowire.AppendTag(b, commitToken, protowire.VarintType), c.token)
 	for _, r := range c.replicas {
 		if r.node >= uint64(len(c.peers)) {
-			return nil, errStrangeCreation
+			return nil, errMalformedCreation
 		}
 		node := c.peers[r.node]
 		by, known := incarnation(node)
 		if !known {
 			return nil, errUnknownNode
 		}
-		var room [64]byte
-		replica := room[:0]
+		var buffer [64]byte
+		replica := buffer[:0]
 		replica = protowire.AppendVarint(protowire.AppendTag(replica, createdRegion, protowire.VarintType), r.region)
 		replica = protowire.AppendVarint(protowire.AppendTag(replica, createdID, protowire.VarintType), r.replica)
 		replica = protowire.AppendVarint(protowire.AppendTag(replica, createdNode, protowire.VarintType), node)

@@ -12,7 +12,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// creationOf returns an answer to Create with two regions. The first has three replicas, and the
+// creationOf returns a response to Create with two regions. The first has three replicas, and the
 // second has one.
 func creationOf(table uint64) *metasrvpb.RouteResponse {
 	return &metasrvpb.RouteResponse{
@@ -44,7 +44,7 @@ func encodedMessage(t *testing.T, m proto.Message) []byte {
 func TestBenchCommitsWhatWasCreated(t *testing.T) {
 	incarnation := func(node uint64) (uint64, bool) { return node - firstNode + 40, true }
 	var c creation
-	for _, table := range []uint64{1025, 1026} { // the second answer reuses the lists of the first
+	for _, table := range []uint64{1025, 1026} { // the second response reuses the lists of the first
 		if err := c.read(encodedMessage(t, creationOf(table))); err != nil {
 			t.Fatal(err)
 		}
@@ -68,7 +68,7 @@ func TestBenchCommitsWhatWasCreated(t *testing.T) {
 	}
 }
 
-func TestBenchRefusesStrangeCreations(t *testing.T) {
+func TestBenchRefusesMalformedCreations(t *testing.T) {
 	nobody := func(uint64) (uint64, bool) { return 0, false }
 	var c creation
 	if err := c.read(encodedMessage(t, creationOf(5))); err != nil {
@@ -82,12 +82,12 @@ func TestBenchRefusesStrangeCreations(t *testing.T) {
 	if err := c.read(encodedMessage(t, strange)); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := c.commit(nobody); !errors.Is(err, errStrangeCreation) {
+	if _, err := c.commit(nobody); !errors.Is(err, errMalformedCreation) {
 		t.Errorf("a peer that is not there: %v", err)
 	}
-	for name, answer := range map[string][]byte{"empty": nil, "cut off": encodedMessage(t, creationOf(5))[:60], "two routes": append(
+	for name, resp := range map[string][]byte{"empty": nil, "cut off": encodedMessage(t, creationOf(5))[:60], "two routes": append(
 		encodedMessage(t, creationOf(5)), encodedMessage(t, creationOf(5))...)} {
-		if err := c.read(answer); !errors.Is(err, errStrangeCreation) {
+		if err := c.read(resp); !errors.Is(err, errMalformedCreation) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

@@ -62,7 +62,7 @@ func benchmarkFailover(b *testing.B, led uint32) {
 		Members: func(context.Context) []Member {
 			return []Member{{ID: cfg.NodeID, Endpoint: s.GRPCAddr(), Leader: true, Ready: true}}
 		},
-		Say:      func(string) {},
+		Print:    func(string) {},
 		Progress: func(string) func(loadgen.Progress) { return func(loadgen.Progress) {} },
 	}); err != nil {
 		b.Fatal(err)
@@ -71,10 +71,10 @@ func benchmarkFailover(b *testing.B, led uint32) {
 
 // killFirstNode ends the heartbeats of a node, and reports the times of the failover.
 func killFirstNode(b *testing.B, h *Heartbeat, s *server.Server, lease time.Duration) {
-	dead, all := h.nodes[0], h.keeping().Led
+	dead, all := h.nodes[0], h.leaseStats().Led
 	dead.client.Close()
 	dead.mu.Lock()
-	leaseEnd := dead.answered.Add(heartbeat.HeldFor(lease))
+	leaseEnd := dead.lastResponse.Add(heartbeat.HeldFor(lease))
 	var tables []metasrv.TableID
 	for _, r := range dead.replicas {
 		tables = append(tables, metasrv.RegionID(r.RegionId).Table())
@@ -101,7 +101,7 @@ func killFirstNode(b *testing.B, h *Heartbeat, s *server.Server, lease time.Dura
 
 	awaitRegions(func(r *storagepb.RegionRecord) bool { return uint64(observed.LeaderNode(r)) == dead.id })
 	report("ms/elected")
-	await(func() bool { return h.keeping().Covered-dead.keeper.Stats().Covered < all })
+	await(func() bool { return h.leaseStats().Covered-dead.keeper.Stats().Covered < all })
 	report("ms/served")
 	// The first leader of a region asks for a smaller in-sync set itself.
 	awaitRegions(func(r *storagepb.RegionRecord) bool {

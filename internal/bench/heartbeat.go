@@ -35,40 +35,41 @@ type Heartbeat struct {
 
 	tables CreateTable
 	placed []*placedReplicas // by node
-	nodes  []*beatingNode
+	nodes  []*heartbeatNode
 	stop   context.CancelFunc
 	work   *errgroup.Group
-	// lastAnswer is when any node got its last answer. ended means that the measurement is over.
-	lastAnswer atomic.Int64
-	ended      atomic.Bool
+	// lastResponse is when any node got its last response. ended means that the measurement is
+	// over.
+	lastResponse atomic.Int64
+	ended        atomic.Bool
 }
 
-// garbagePercent is how much the heap may grow, in percent, before a garbage collection.
-const garbagePercent = 300
+// gcPercent is how much the heap may grow, in percent, before a garbage collection.
+const gcPercent = 300
 
 func (h *Heartbeat) plan(o *Options) (workload, error) {
 	t := &h.tables
-	t.Nodes, t.Regions, t.Replicas, t.placed = h.Nodes, h.RegionsPerTable, h.Replicas, h.place
+	t.Nodes, t.Regions, t.Replicas, t.placed = h.Nodes, h.RegionsPerTable, h.Replicas, h.recordPlacement
 	switch {
 	case t.Nodes == 0:
-		return workload{}, wrong("--nodes is missing: the number of datanodes to simulate, for example --nodes 100")
+		return workload{}, optionErrorf("--nodes is missing: the number of datanodes to simulate, for example --nodes 100")
 	case t.Nodes < int(t.Replicas):
-		return workload{}, wrong("--nodes is %d; each of the --replicas %d of a region needs a node of its own", t.Nodes, t.Replicas)
+		return workload{}, optionErrorf("--nodes is %d; each of the --replicas %d of a region needs a node of its own", t.Nodes, t.Replicas)
 	case h.ReplicasPerNode < 1 || t.Replicas < 1 || t.Regions < 1:
-		return workload{}, wrong("--regions, --replicas and --regions-per-table must be at least 1")
+		return workload{}, optionErrorf("--regions, --replicas and --regions-per-table must be at least 1")
 	case h.Interval < 0:
-		return workload{}, wrong("--interval is %v; it can't be negative", h.Interval)
+		return workload{}, optionErrorf("--interval is %v; it can't be negative", h.Interval)
 	case o.Count > 0 || o.Rate > 0:
-		return workload{}, wrong("--count and --rate do not apply to heartbeats; use --duration and --interval")
+		return workload{}, optionErrorf("--count and --rate do not apply to heartbeats; use --duration and --interval")
 	}
 	t.prefix = "h" + strconv.FormatInt(time.Now().UnixMilli(), 36) + "_"
 	if err := t.encode(); err != nil {
 		return workload{}, err
 	}
 	return workload{
-		writes:  t.writes(o),
+		writes:  t.describeWrites(o),
 		prepare: t.prepare,
-		run: func(ctx context.Context, at Cluster, c *client.Client, l *links) (*loadgen.Result, []loadgen.Figure, error) {
+		run: func(ctx context.Context, at Cluster, c *client.Client, l *connPool) (*loadgen.Result, []loadgen.Stat, error) {
 			return h.run(ctx, at, c, l, o)
 		},
 		clean: func(ctx context.Context, c *client.Client) ([]string, error) { return h.clean(ctx, c, o) },
@@ -87,24 +88,24 @@ func (h *Heartbeat) tableCount() uint64 {
 }
 
 // run creates the tables, starts the heartbeats of the nodes, and measures.
-func (h *Heartbeat) run(ctx context.Context, at Cluster, c *client.Client, l *links, o *Options) (*loadgen.Result, []loadgen.Figure, error) {
+func (h *Heartbeat) run(ctx context.Context, at Cluster, c *client.Client, l *connPool, o *Options) (*loadgen.Result, []loadgen.Stat, error) {
 	h.placed = newPlaced(h.Nodes)
 	if err := h.create(ctx, at, l, o); err != nil {
 		return nil, nil, err
 	}
 	h.tables.nodes.end()
 	// The data of the nodes is large and stays in memory, so garbage collections should be rare.
-	defer debug.SetGCPercent(debug.SetGCPercent(garbagePercent))
+	defer debug.SetGCPercent(debug.SetGCPercent(gcPercent))
 	if err := h.start(ctx, at); err != nil {
 		return nil, nil, err
 	}
-	if err := h.covered(ctx); err != nil {
+	if err := h.awaitLeases(ctx); err != nil {
 		return nil, nil, err
 	}
 	if !loadgen.Sleep(ctx, o.Warmup) {
 		return nil, nil, ctx.Err()
 	}
-	at.Say(fmt.Sprintf("%d regions have leases; measuring for %v.", h.keeping().Led, o.Duration))
+	at.Print(fmt.Sprintf("%d regions have leases; measuring for %v.", h.leaseStats().Led, o.Duration))
 	return h.measure(ctx, at, c, o)
 }
 
@@ -113,7 +114,7 @@ func (h *Heartbeat) run(ctx context.Context, at Cluster, c *client.Client, l *li
 const creationRounds = 5
 
 // create creates the tables.
-func (h *Heartbeat) create(ctx context.Context, at Cluster, l *links, o *Options) error {
+func (h *Heartbeat) create(ctx context.Context, at Cluster, l *connPool, o *Options) error {
 	missing, named := h.tableCount(), uint64(0)
 	for range creationRounds {
 		created, err := loadgen.Run(ctx, loadgen.Config{
@@ -129,7 +130,7 @@ func (h *Heartbeat) create(ctx context.Context, at Cluster, l *links, o *Options
 		if missing -= min(missing, created.Latency.Count()); missing == 0 {
 			return nil
 		}
-		at.Say(fmt.Sprintf("%d tables were not created: %v", missing, created.Errors))
+		at.Print(fmt.Sprintf("%d tables were not created: %v", missing, created.Errors))
 	}
 	return fmt.Errorf("%d of %d tables were not created in %d attempts", missing, h.tableCount(), creationRounds)
 }
@@ -149,7 +150,7 @@ func (h *Heartbeat) start(ctx context.Context, at Cluster) error {
 	for i, n := range h.nodes {
 		h.work.Go(func() error {
 			defer n.client.Close()
-			// Nodes start at different moments.
+			// Stagger the starts of the nodes.
 			if !loadgen.Sleep(running, interval*time.Duration(i)/time.Duration(len(h.nodes))) {
 				return nil
 			}
@@ -159,17 +160,17 @@ func (h *Heartbeat) start(ctx context.Context, at Cluster) error {
 	return nil
 }
 
-// coverLimit limits the wait for the first leases of all regions.
-const coverLimit = 5 * time.Minute
+// firstLeaseTimeout limits the wait for the first leases of all regions.
+const firstLeaseTimeout = 5 * time.Minute
 
-var errNotCovered = errors.New("not all regions got a lease")
+var errMissingLeases = errors.New("not all regions got a lease")
 
-// covered waits until every region with a leader has a lease.
-func (h *Heartbeat) covered(ctx context.Context) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, coverLimit, errNotCovered)
+// awaitLeases waits until every region with a leader has a lease.
+func (h *Heartbeat) awaitLeases(ctx context.Context) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, firstLeaseTimeout, errMissingLeases)
 	defer cancel()
 	for {
-		s := h.keeping()
+		s := h.leaseStats()
 		if s.Led > 0 && s.Covered == s.Led {
 			return nil
 		}
@@ -179,8 +180,8 @@ func (h *Heartbeat) covered(ctx context.Context) error {
 	}
 }
 
-// keeping returns the sum of the nodes' lease statistics.
-func (h *Heartbeat) keeping() client.KeeperStats {
+// leaseStats returns the sum of the nodes' lease statistics.
+func (h *Heartbeat) leaseStats() client.KeeperStats {
 	var sum client.KeeperStats
 	for _, n := range h.nodes {
 		s := n.keeper.Stats()
@@ -192,59 +193,59 @@ func (h *Heartbeat) keeping() client.KeeperStats {
 	return sum
 }
 
-func (h *Heartbeat) take() beatFigures {
-	var sum beatFigures
+func (h *Heartbeat) takeStats() heartbeatStats {
+	var sum heartbeatStats
 	for _, n := range h.nodes {
-		f := n.take()
+		f := n.takeStats()
 		sum.add(&f)
 	}
 	return sum
 }
 
-// lookPeriod is the time between two checks during a measurement.
-const lookPeriod = 20 * time.Millisecond
+// checkPeriod is the time between two checks during a measurement.
+const checkPeriod = 20 * time.Millisecond
 
-func (h *Heartbeat) measure(ctx context.Context, at Cluster, c *client.Client, o *Options) (*loadgen.Result, []loadgen.Figure, error) {
-	before, usedBefore := h.keeping(), memberUses(ctx, at.HTTPS, c)
-	h.take()
+func (h *Heartbeat) measure(ctx context.Context, at Cluster, c *client.Client, o *Options) (*loadgen.Result, []loadgen.Stat, error) {
+	before, usedBefore := h.leaseStats(), memberUsages(ctx, at.HTTPS, c)
+	h.takeStats()
 	began := time.Now()
-	h.lastAnswer.Store(began.UnixNano())
+	h.lastResponse.Store(began.UnixNano())
 	pause := time.Duration(0)
-	ticker := time.NewTicker(lookPeriod)
+	ticker := time.NewTicker(checkPeriod)
 	defer ticker.Stop()
 	for now := began; now.Sub(began) < o.Duration && ctx.Err() == nil; {
 		select {
 		case now = <-ticker.C:
 		case <-ctx.Done():
 		}
-		pause = max(pause, time.Duration(now.UnixNano()-h.lastAnswer.Load()))
+		pause = max(pause, time.Duration(now.UnixNano()-h.lastResponse.Load()))
 	}
 	ended := time.Now()
-	sum, after := h.take(), h.keeping()
+	sum, after := h.takeStats(), h.leaseStats()
 	// Read the metrics after an interruption, too.
 	asking, cancel := context.WithTimeout(context.WithoutCancel(ctx), o.Timeout)
 	defer cancel()
-	used := memberUses(asking, at.HTTPS, c)
+	used := memberUsages(asking, at.HTTPS, c)
 	h.ended.Store(true)
 	res := &loadgen.Result{Began: began, Ended: ended, Latency: sum.latency, Errors: sum.errors, LongestPause: pause}
-	figures := h.figures(sum, before, after, ended.Sub(began))
-	figures = append(figures, leaderFigures(usedBefore, used)...)
-	return res, append(figures, useFigures(usedBefore, used, ended.Sub(began), sum, h.ReplicasPerNode)...), nil
+	stats := h.stats(sum, before, after, ended.Sub(began))
+	stats = append(stats, leaderStats(usedBefore, used)...)
+	return res, append(stats, usageStats(usedBefore, used, ended.Sub(began), sum, h.ReplicasPerNode)...), nil
 }
 
-// end stops the nodes.
-func (h *Heartbeat) end() {
+// stopNodes stops the nodes.
+func (h *Heartbeat) stopNodes() {
 	if h.stop != nil {
 		h.ended.Store(true)
 		h.stop()
-		_ = h.work.Wait() // the figures show its errors
+		_ = h.work.Wait() // the stats show its errors
 	}
 }
 
 // clean drops the tables. The simulated nodes must confirm that, so clean starts them again without
 // replicas.
 func (h *Heartbeat) clean(ctx context.Context, c *client.Client, o *Options) ([]string, error) {
-	h.end()
+	h.stopNodes()
 	if !o.Keep && h.stop != nil {
 		nodes, err := startNodes(ctx, c, h.Nodes)
 		if err != nil {
@@ -258,8 +259,8 @@ func (h *Heartbeat) clean(ctx context.Context, c *client.Client, o *Options) ([]
 // committedConf is the conf_version of a region when its table has been committed.
 const committedConf = 2
 
-// place records on which nodes the replicas of a table were placed.
-func (h *Heartbeat) place(name []byte, c *creation) error {
+// recordPlacement records on which nodes the replicas of a table were placed.
+func (h *Heartbeat) recordPlacement(name []byte, c *creation) error {
 	table := &metasrvpb.TableName{CatalogName: tableCatalog, SchemaName: TableSchema, TableName: string(name)}
 	leads := uint64(0)
 	for _, r := range c.replicas {

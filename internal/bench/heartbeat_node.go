@@ -16,15 +16,16 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// busyBeats is the number of heartbeats after which other replicas of a node are written.
+// busyBeats is the number of heartbeats after which the simulated writes move to other replicas.
 const busyBeats = 60
 
-// wcusABeat is the number of write capacity units that a busy replica uses between two heartbeats.
-const wcusABeat = 10
+// wcusPerHeartbeat is the number of write capacity units that a busy replica uses between two
+// heartbeats.
+const wcusPerHeartbeat = 10
 
-// beatingNode is a simulated datanode with replicas. It uses the client library, over its own
+// heartbeatNode is a simulated datanode with replicas. It uses the client library, over its own
 // connection.
-type beatingNode struct {
+type heartbeatNode struct {
 	bench  *Heartbeat
 	id     uint64
 	client *client.Client
@@ -36,24 +37,24 @@ type beatingNode struct {
 	replicas []*metasrvpb.RegionStat
 	// busy is the index of the first replica that is written. collected counts the reports.
 	busy, collected int
-	figures         beatFigures
-	// pending has the send times of the requests without an answer.
+	stats           heartbeatStats
+	// pending has the send times of the requests without a response.
 	pending map[uint64]time.Time
-	// answered is when the last answer came.
-	answered time.Time
+	// lastResponse is when the last response came.
+	lastResponse time.Time
 }
 
-// beatFigures are the counters of one node, or the sums for all nodes.
-type beatFigures struct {
+// heartbeatStats are the counters of one node, or the sums for all nodes.
+type heartbeatStats struct {
 	latency loadgen.Histogram
 	errors  map[string]uint64
-	// silence is the longest time between two answers.
-	silence                                  time.Duration
+	// maxGap is the longest time between two responses.
+	maxGap                                   time.Duration
 	lines, full, fullWanted, pushed, refused uint64
 	instructions                             uint64
 }
 
-func (f *beatFigures) add(o *beatFigures) {
+func (f *heartbeatStats) add(o *heartbeatStats) {
 	f.latency.Merge(&o.latency)
 	if f.errors == nil {
 		f.errors = map[string]uint64{}
@@ -61,7 +62,7 @@ func (f *beatFigures) add(o *beatFigures) {
 	for reason, n := range o.errors {
 		f.errors[reason] += n
 	}
-	f.silence = max(f.silence, o.silence)
+	f.maxGap = max(f.maxGap, o.maxGap)
 	f.lines += o.lines
 	f.full += o.full
 	f.fullWanted += o.fullWanted
@@ -90,8 +91,8 @@ func (p *placedReplicas) add(r *metasrvpb.RegionStat) {
 	p.replicas = append(p.replicas, r)
 }
 
-func (b *Heartbeat) newNode(at Cluster, id uint64, replicas []*metasrvpb.RegionStat) (*beatingNode, error) {
-	n := &beatingNode{bench: b, id: id, replicas: together(replicas), keeper: client.NewRegionKeeper(), pending: map[uint64]time.Time{}}
+func (b *Heartbeat) newNode(at Cluster, id uint64, replicas []*metasrvpb.RegionStat) (*heartbeatNode, error) {
+	n := &heartbeatNode{bench: b, id: id, replicas: copyContiguous(replicas), keeper: client.NewRegionKeeper(), pending: map[uint64]time.Time{}}
 	for _, r := range n.replicas {
 		n.lead(r)
 	}
@@ -113,27 +114,26 @@ func (b *Heartbeat) newNode(at Cluster, id uint64, replicas []*metasrvpb.RegionS
 	return n, nil
 }
 
-// together returns copies of the replicas that lie next to each other in memory. The command visits
-// each simulated node only once a second, after a thousand others. Without the copies, it would
-// wait for the memory of each replica.
-func together(replicas []*metasrvpb.RegionStat) []*metasrvpb.RegionStat {
-	room, list := make([]metasrvpb.RegionStat, len(replicas)), make([]*metasrvpb.RegionStat, len(replicas))
+// copyContiguous copies the replicas into one block of memory. The benchmark visits each of a
+// thousand nodes once a second, so scattered replicas would each cause a cache miss.
+func copyContiguous(replicas []*metasrvpb.RegionStat) []*metasrvpb.RegionStat {
+	buffer, list := make([]metasrvpb.RegionStat, len(replicas)), make([]*metasrvpb.RegionStat, len(replicas))
 	for i, r := range replicas {
-		list[i] = &room[i]
+		list[i] = &buffer[i]
 		proto.Merge(list[i], r)
 		list[i].TableName = r.TableName
 	}
 	return list
 }
 
-func (n *beatingNode) lead(r *metasrvpb.RegionStat) {
+func (n *heartbeatNode) lead(r *metasrvpb.RegionStat) {
 	if r.Role == metasrvpb.ReplicaRole_REPLICA_ROLE_LEADER {
 		n.keeper.Lead(metasrv.RegionID(r.RegionId), metasrv.ReplicaID(r.ReplicaId), r.LeaderEpoch)
 	}
 }
 
 // collect reports the replicas, after it has simulated writes to some of them.
-func (n *beatingNode) collect(context.Context) (client.HeartbeatReport, error) {
+func (n *heartbeatNode) collect(context.Context) (client.HeartbeatReport, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	count := int(float64(len(n.replicas)) * float64(n.bench.Changed) / 100)
@@ -145,10 +145,10 @@ func (n *beatingNode) collect(context.Context) (client.HeartbeatReport, error) {
 	}
 	for i := range count {
 		r := n.busyReplica(i)
-		r.Wcus = wcusABeat
-		r.ApproximateRows += wcusABeat
-		r.ApproximateSize += 1000 * wcusABeat
-		r.LogEpoch, r.LogSequence = r.LeaderEpoch, r.LogSequence+wcusABeat
+		r.Wcus = wcusPerHeartbeat
+		r.ApproximateRows += wcusPerHeartbeat
+		r.ApproximateSize += 1000 * wcusPerHeartbeat
+		r.LogEpoch, r.LogSequence = r.LeaderEpoch, r.LogSequence+wcusPerHeartbeat
 	}
 	return client.HeartbeatReport{
 		NodeStat:    &metasrvpb.NodeStat{RegionNum: uint64(len(n.replicas)), Wcus: uint64(count)},
@@ -156,15 +156,15 @@ func (n *beatingNode) collect(context.Context) (client.HeartbeatReport, error) {
 	}, nil
 }
 
-func (n *beatingNode) busyReplica(i int) *metasrvpb.RegionStat {
+func (n *heartbeatNode) busyReplica(i int) *metasrvpb.RegionStat {
 	return n.replicas[(n.busy+i)%len(n.replicas)]
 }
 
 // execute executes an instruction of metasrv at once.
-func (n *beatingNode) execute(_ context.Context, instruction *metasrvpb.Instruction) error {
+func (n *heartbeatNode) execute(_ context.Context, instruction *metasrvpb.Instruction) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.figures.instructions++
+	n.stats.instructions++
 	const leader, follower, learner = metasrvpb.ReplicaRole_REPLICA_ROLE_LEADER,
 		metasrvpb.ReplicaRole_REPLICA_ROLE_FOLLOWER, metasrvpb.ReplicaRole_REPLICA_ROLE_LEARNER
 	switch i := instruction.GetInstruction().(type) {
@@ -192,7 +192,7 @@ func (n *beatingNode) execute(_ context.Context, instruction *metasrvpb.Instruct
 
 // replace sets the role and the configuration of a replica, and creates the replica if it doesn't
 // exist. n.mu is held.
-func (n *beatingNode) replace(replica uint64, c *metasrvpb.RegionConfig, role metasrvpb.ReplicaRole) *metasrvpb.RegionStat {
+func (n *heartbeatNode) replace(replica uint64, c *metasrvpb.RegionConfig, role metasrvpb.ReplicaRole) *metasrvpb.RegionStat {
 	n.replicas = slices.Clone(n.replicas)
 	at := slices.IndexFunc(n.replicas, func(r *metasrvpb.RegionStat) bool {
 		return r.RegionId == c.GetRegionId() && r.ReplicaId == replica
@@ -211,7 +211,7 @@ func (n *beatingNode) replace(replica uint64, c *metasrvpb.RegionConfig, role me
 }
 
 // drop removes a replica. n.mu is held.
-func (n *beatingNode) drop(d *metasrvpb.DropRegion) {
+func (n *heartbeatNode) drop(d *metasrvpb.DropRegion) {
 	var list []*metasrvpb.RegionStat
 	for _, r := range n.replicas {
 		if r.RegionId != d.GetRegionId() || r.ReplicaId != d.GetReplicaId() {
@@ -224,20 +224,20 @@ func (n *beatingNode) drop(d *metasrvpb.DropRegion) {
 	}
 }
 
-// take returns the figures since the last call.
-func (n *beatingNode) take() beatFigures {
+// takeStats returns the stats since the last call.
+func (n *heartbeatNode) takeStats() heartbeatStats {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	f := n.figures
-	if !n.answered.IsZero() {
-		f.silence = max(f.silence, time.Since(n.answered))
+	f := n.stats
+	if !n.lastResponse.IsZero() {
+		f.maxGap = max(f.maxGap, time.Since(n.lastResponse))
 	}
-	n.figures = beatFigures{}
+	n.stats = heartbeatStats{}
 	return f
 }
 
 // intercept creates a stream that measures the node's heartbeats.
-func (n *beatingNode) intercept(
+func (n *heartbeatNode) intercept(
 	ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, streamer grpc.Streamer, opts ...grpc.CallOption,
 ) (grpc.ClientStream, error) {
 	stream, err := streamer(ctx, desc, cc, method, opts...)
@@ -254,7 +254,7 @@ func (n *beatingNode) intercept(
 // measuredStream is one stream of a node.
 type measuredStream struct {
 	grpc.ClientStream
-	node *beatingNode
+	node *heartbeatNode
 }
 
 func (s *measuredStream) SendMsg(m any) error {
@@ -268,54 +268,54 @@ func (s *measuredStream) RecvMsg(m any) error {
 		return err
 	}
 	resp := m.(*metasrvpb.HeartbeatResponse)
-	s.node.takeAnswer(resp)
+	s.node.recordResponse(resp)
 	if interval := s.node.bench.Interval; interval > 0 {
 		resp.HeartbeatIntervalMs = uint64(interval.Milliseconds())
 	}
 	return nil
 }
 
-func (n *beatingNode) sent(req *metasrvpb.HeartbeatRequest) {
+func (n *heartbeatNode) sent(req *metasrvpb.HeartbeatRequest) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.pending[req.GetSequence()] = time.Now()
-	n.figures.lines += uint64(len(req.GetRegionStats()))
+	n.stats.lines += uint64(len(req.GetRegionStats()))
 	if req.GetFullReport() {
-		n.figures.full++
+		n.stats.full++
 	}
 }
 
-func (n *beatingNode) takeAnswer(resp *metasrvpb.HeartbeatResponse) {
+func (n *heartbeatNode) recordResponse(resp *metasrvpb.HeartbeatResponse) {
 	now := time.Now()
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if resp.GetFullReportWanted() {
-		n.figures.fullWanted++
+		n.stats.fullWanted++
 	}
-	n.figures.refused += uint64(len(resp.GetUngranted()))
+	n.stats.refused += uint64(len(resp.GetUngranted()))
 	sent, first := n.pending[resp.GetSequence()]
 	if !first {
-		n.figures.pushed++
+		n.stats.pushed++
 		return
 	}
 	delete(n.pending, resp.GetSequence())
-	n.figures.latency.Add(now.Sub(sent))
-	if !n.answered.IsZero() {
-		n.figures.silence = max(n.figures.silence, now.Sub(n.answered))
+	n.stats.latency.Add(now.Sub(sent))
+	if !n.lastResponse.IsZero() {
+		n.stats.maxGap = max(n.stats.maxGap, now.Sub(n.lastResponse))
 	}
-	n.answered = now
-	n.bench.lastAnswer.Store(now.UnixNano())
+	n.lastResponse = now
+	n.bench.lastResponse.Store(now.UnixNano())
 }
 
 // failed counts the end of a stream, unless the measurement ended it.
-func (n *beatingNode) failed(ctx context.Context, err error) {
+func (n *heartbeatNode) failed(ctx context.Context, err error) {
 	if n.bench.ended.Load() || ctx.Err() != nil && context.Cause(ctx) == context.Canceled { //nolint:errorlint // the cause itself
 		return
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.figures.errors == nil {
-		n.figures.errors = map[string]uint64{}
+	if n.stats.errors == nil {
+		n.stats.errors = map[string]uint64{}
 	}
-	n.figures.errors[reasonOf(err)]++
+	n.stats.errors[reasonOf(err)]++
 }

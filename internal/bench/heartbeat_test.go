@@ -12,7 +12,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-func beatingNodeOf(t *testing.T, replicas ...*metasrvpb.RegionStat) *beatingNode {
+func beatingNodeOf(t *testing.T, replicas ...*metasrvpb.RegionStat) *heartbeatNode {
 	t.Helper()
 	h := &Heartbeat{Changed: 50}
 	n, err := h.newNode(Cluster{Client: client.Config{Endpoints: []string{"127.0.0.1:1"}}}, firstNode, replicas)
@@ -86,11 +86,11 @@ func TestBeatingNodeExecutes(t *testing.T) {
 	}
 }
 
-func TestHeartbeatFigures(t *testing.T) {
+func TestHeartbeatStats(t *testing.T) {
 	h := &Heartbeat{}
-	f := beatFigures{lines: 4_000_000}
+	f := heartbeatStats{lines: 4_000_000}
 	f.latency.Add(time.Millisecond)
-	lost := h.figures(f, client.KeeperStats{Lapses: 3}, client.KeeperStats{Led: 9, Lapsed: 1, Lapses: 5}, 2*time.Second)
+	lost := h.stats(f, client.KeeperStats{Lapses: 3}, client.KeeperStats{Led: 9, Lapsed: 1, Lapses: 5}, 2*time.Second)
 	for _, want := range []struct {
 		name  string
 		value float64
@@ -103,23 +103,23 @@ func TestHeartbeatFigures(t *testing.T) {
 			t.Errorf("no %s of %v in %v", want.name, want.value, lost)
 		}
 	}
-	before := map[string]memberUse{"m1": {started: 1, cpuSeconds: 10}, "m2": {started: 1, cpuSeconds: 1}}
-	after := map[string]memberUse{"m1": {started: 1, cpuSeconds: 12, leader: true, resident: 5 << 20}, "m2": {started: 1, cpuSeconds: 3}}
-	use := useFigures(before, after, 4*time.Second, f, 2_000_000)
+	before := map[string]memberUsage{"m1": {started: 1, cpuSeconds: 10}, "m2": {started: 1, cpuSeconds: 1}}
+	after := map[string]memberUsage{"m1": {started: 1, cpuSeconds: 12, leader: true, resident: 5 << 20}, "m2": {started: 1, cpuSeconds: 3}}
+	use := usageStats(before, after, 4*time.Second, f, 2_000_000)
 	if len(use) != 6 || use[0].Name != "cores_used_by_leader_m1" || use[0].Value != 0.5 || use[1].Value != 5 ||
 		use[4].Value != 2 || use[5].Value != 1 {
 		t.Errorf("use is %v", use)
 	}
-	after["m2"] = memberUse{started: 2, cpuSeconds: 3} // another process
-	if use := useFigures(before, after, 4*time.Second, f, 2_000_000); len(use) != 2 {
+	after["m2"] = memberUsage{started: 2, cpuSeconds: 3} // another process
+	if use := usageStats(before, after, 4*time.Second, f, 2_000_000); len(use) != 2 {
 		t.Errorf("use is %v", use)
 	}
 }
 
-func TestReadUse(t *testing.T) {
+func TestParseUsage(t *testing.T) {
 	text := "# HELP x\nprocess_cpu_seconds_total 12.5\nprocess_resident_memory_bytes 1.048576e+06\nprocess_start_time_seconds 1.5e+09\nother{a=\"b\"} 3\n"
-	got, err := readUse(strings.NewReader(text))
-	if want := (memberUse{started: 1.5e9, cpuSeconds: 12.5, resident: 1 << 20}); err != nil || got != want {
+	got, err := parseUsage(strings.NewReader(text))
+	if want := (memberUsage{started: 1.5e9, cpuSeconds: 12.5, resident: 1 << 20}); err != nil || got != want {
 		t.Errorf("%+v, %v", got, err)
 	}
 }

@@ -9,8 +9,9 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// mayLoad returns an error if the cluster is in use, and the options don't allow load on it.
-func mayLoad(ctx context.Context, c *client.Client, o *Options) error {
+// checkLoadAllowed returns an error if the cluster is in use, and the options don't allow load on
+// it.
+func checkLoadAllowed(ctx context.Context, c *client.Client, o *Options) error {
 	if o.Yes {
 		return nil
 	}
@@ -37,7 +38,7 @@ func mayLoad(ctx context.Context, c *client.Client, o *Options) error {
 	if len(holds) == 0 {
 		return nil
 	}
-	return wrong("the cluster is in use (it has %s), and the load would slow it down. To measure it all the same, add --yes",
+	return optionErrorf("the cluster is in use (it has %s), and the load would slow it down. To measure it all the same, add --yes",
 		strings.Join(holds, ", "))
 }
 

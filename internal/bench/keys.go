@@ -24,11 +24,11 @@ type KeySpace struct {
 func (k *KeySpace) check() error {
 	switch {
 	case k.Prefix == "":
-		return wrong("--prefix is empty; without a prefix, the measurement could overwrite other keys")
+		return optionErrorf("--prefix is empty; without a prefix, the measurement could overwrite other keys")
 	case k.Keys == 0:
-		return wrong("--keys is 0; at least one is needed")
+		return optionErrorf("--keys is 0; at least one is needed")
 	case k.ValueSize < 1 || k.ValueSize > 1<<20:
-		return wrong("--value-size is %d; it can be 1 to %d bytes", k.ValueSize, 1<<20)
+		return optionErrorf("--value-size is %d; it can be 1 to %d bytes", k.ValueSize, 1<<20)
 	}
 	return nil
 }
@@ -39,8 +39,8 @@ func (k *KeySpace) settings() map[string]any {
 	return map[string]any{"keys": k.Keys, "value_size": k.ValueSize, "prefix": k.Prefix}
 }
 
-// writes says what the measurement writes, and whether it deletes the keys afterwards.
-func (k *KeySpace) writes(o *Options) string {
+// describeWrites says what the measurement writes, and whether it deletes the keys afterwards.
+func (k *KeySpace) describeWrites(o *Options) string {
 	end := "and deletes all keys under that prefix afterwards"
 	if o.Keep {
 		end = "and keeps them"
@@ -48,9 +48,9 @@ func (k *KeySpace) writes(o *Options) string {
 	return fmt.Sprintf("Writes up to %d keys %q… with values of %d bytes, %s.", k.Keys, k.Prefix, k.ValueSize, end)
 }
 
-// mayOverwrite returns an error if there are keys under the prefix, and the person has not allowed
+// checkOverwrite returns an error if there are keys under the prefix, and the user has not allowed
 // their removal.
-func (k *KeySpace) mayOverwrite(ctx context.Context, c *client.Client, o *Options) error {
+func (k *KeySpace) checkOverwrite(ctx context.Context, c *client.Client, o *Options) error {
 	if o.Yes {
 		return nil
 	}
@@ -61,7 +61,7 @@ func (k *KeySpace) mayOverwrite(ctx context.Context, c *client.Client, o *Option
 		return err
 	}
 	if len(resp.GetKvs()) > 0 {
-		return wrong("the measurement would overwrite and delete keys under the prefix %q, such as %q. "+
+		return optionErrorf("the measurement would overwrite and delete keys under the prefix %q, such as %q. "+
 			"Choose another --prefix, or add --yes", k.Prefix, resp.GetKvs()[0].GetKey())
 	}
 	return nil
@@ -69,7 +69,7 @@ func (k *KeySpace) mayOverwrite(ctx context.Context, c *client.Client, o *Option
 
 // writeAll writes every key once.
 func (k *KeySpace) writeAll(ctx context.Context, c *client.Client, o *Options) error {
-	if err := k.mayOverwrite(ctx, c, o); err != nil {
+	if err := k.checkOverwrite(ctx, c, o); err != nil {
 		return err
 	}
 	const writers = 64
@@ -89,9 +89,9 @@ func (k *KeySpace) writeAll(ctx context.Context, c *client.Client, o *Options) e
 	return g.Wait()
 }
 
-// cleanStep is the number of keys that one command deletes. A command that deletes all keys would
-// delay others.
-const cleanStep = 2000
+// deleteBatchSize is the number of keys that one command deletes. A command that deletes all keys
+// would delay others.
+const deleteBatchSize = 2000
 
 // clean deletes the keys. With --keep it only returns their prefix.
 func (k *KeySpace) clean(ctx context.Context, c *client.Client, o *Options) ([]string, error) {
@@ -100,9 +100,9 @@ func (k *KeySpace) clean(ctx context.Context, c *client.Client, o *Options) ([]s
 		return left, nil
 	}
 	names := k.names()
-	for n := uint64(0); n < k.Keys; n += cleanStep {
+	for n := uint64(0); n < k.Keys; n += deleteBatchSize {
 		_, err := c.Store().DeleteRange(ctx, &metasrvpb.DeleteRangeRequest{
-			Key: names.Append(nil, n), RangeEnd: append(names.Append(nil, min(n+cleanStep, k.Keys)-1), 0),
+			Key: names.Append(nil, n), RangeEnd: append(names.Append(nil, min(n+deleteBatchSize, k.Keys)-1), 0),
 		})
 		if err != nil {
 			return left, err

@@ -42,17 +42,17 @@ func startMember(t *testing.T) *client.Client {
 func TestKeysOfOthersAreKept(t *testing.T) {
 	c := startMember(t)
 	k := &KeySpace{Prefix: "metactl-bench/", Keys: 1, ValueSize: 1}
-	if err := k.mayOverwrite(t.Context(), c, &Options{}); err != nil {
+	if err := k.checkOverwrite(t.Context(), c, &Options{}); err != nil {
 		t.Errorf("without keys: %v", err)
 	}
 	if _, err := c.Store().Put(t.Context(), &metasrvpb.PutRequest{Key: []byte("metactl-bench/x"), Value: []byte("theirs")}); err != nil {
 		t.Fatal(err)
 	}
-	err := k.mayOverwrite(t.Context(), c, &Options{})
+	err := k.checkOverwrite(t.Context(), c, &Options{})
 	if _, wrong := errors.AsType[*OptionError](err); !wrong || !strings.Contains(err.Error(), `"metactl-bench/x"`) {
 		t.Errorf("keys of somebody: %v", err)
 	}
-	if err := k.mayOverwrite(t.Context(), c, &Options{Yes: true}); err != nil {
+	if err := k.checkOverwrite(t.Context(), c, &Options{Yes: true}); err != nil {
 		t.Errorf("with --yes: %v", err)
 	}
 }

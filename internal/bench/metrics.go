@@ -14,8 +14,8 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// memberUse is the resource use of a member's process, according to its /metrics.
-type memberUse struct {
+// memberUsage is the resource use of a member's process, according to its /metrics.
+type memberUsage struct {
 	id     string
 	leader bool
 	// started is the start time of the process. It differs after a restart.
@@ -30,16 +30,16 @@ type memberUse struct {
 // measurement.
 const metricsTimeout = time.Second
 
-// memberUses returns the resource use of each member that can be reached, by id. secured is nil if
-// the members use no TLS.
-func memberUses(ctx context.Context, secured *tls.Config, c *client.Client) map[string]memberUse {
-	uses := map[string]memberUse{}
+// memberUsages returns the resource use of each member that can be reached, by id. secured is nil
+// if the members use no TLS.
+func memberUsages(ctx context.Context, secured *tls.Config, c *client.Client) map[string]memberUsage {
+	uses := map[string]memberUsage{}
 	resp, err := c.Cluster().ListMembers(ctx, &metasrvpb.ListMembersRequest{})
 	if err != nil {
 		return uses
 	}
 	for _, m := range resp.GetMembers() {
-		if u, err := useOf(ctx, secured, m.GetHttpAddr()); err == nil {
+		if u, err := fetchUsage(ctx, secured, m.GetHttpAddr()); err == nil {
 			u.id, u.leader = m.GetId(), m.GetLeader()
 			uses[u.id] = u
 		}
@@ -47,7 +47,7 @@ func memberUses(ctx context.Context, secured *tls.Config, c *client.Client) map[
 	return uses
 }
 
-func useOf(ctx context.Context, secured *tls.Config, addr string) (memberUse, error) {
+func fetchUsage(ctx context.Context, secured *tls.Config, addr string) (memberUsage, error) {
 	ctx, cancel := context.WithTimeout(ctx, metricsTimeout)
 	defer cancel()
 	switch {
@@ -59,20 +59,20 @@ func useOf(ctx context.Context, secured *tls.Config, addr string) (memberUse, er
 	}
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, addr+"/metrics", nil)
 	if err != nil {
-		return memberUse{}, err
+		return memberUsage{}, err
 	}
 	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: secured}} // ignores the proxy settings of the environment
 	resp, err := client.Do(req)
 	if err != nil {
-		return memberUse{}, err
+		return memberUsage{}, err
 	}
 	defer resp.Body.Close()
-	return readUse(resp.Body)
+	return parseUsage(resp.Body)
 }
 
-// readUse reads the text format of Prometheus.
-func readUse(r io.Reader) (memberUse, error) {
-	u := memberUse{}
+// parseUsage reads the text format of Prometheus.
+func parseUsage(r io.Reader) (memberUsage, error) {
+	u := memberUsage{}
 	lines := bufio.NewScanner(r)
 	for lines.Scan() {
 		name, text, _ := strings.Cut(lines.Text(), " ")

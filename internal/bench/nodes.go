@@ -30,8 +30,8 @@ func nodeName(id uint64) string {
 
 func nodeID(i int) uint64 { return uint64(firstNode + i) }
 
-// nodeInfo returns the registration data of a simulated datanode. The nonce depends only on
-// the id. So metasrv takes all measurements for the same process.
+// nodeInfo returns the registration data of a simulated datanode. The nonce depends only on the id,
+// so metasrv sees the same process in each run.
 func nodeInfo(id uint64) *metasrvpb.NodeInfo {
 	return &metasrvpb.NodeInfo{
 		Role: metasrvpb.NodeRole_NODE_ROLE_DATANODE, Version: "metactl bench", RegistrationNonce: id,
@@ -39,16 +39,16 @@ func nodeInfo(id uint64) *metasrvpb.NodeInfo {
 	}
 }
 
-// otherDatanodes returns an error if the cluster has real datanodes. Regions of the measurement
-// could be placed on them, but no data exists for these regions.
-func otherDatanodes(ctx context.Context, c *client.Client) error {
+// checkNoRealDatanodes returns an error if the cluster has real datanodes. Regions of the
+// measurement could be placed on them, but no data exists for these regions.
+func checkNoRealDatanodes(ctx context.Context, c *client.Client) error {
 	resp, err := c.Cluster().ListNodes(ctx, &metasrvpb.ListNodesRequest{Role: metasrvpb.NodeRole_NODE_ROLE_DATANODE})
 	if err != nil {
 		return err
 	}
 	for _, n := range resp.GetNodes() {
 		if n.GetPeer().GetId() < firstNode && n.GetState() != metasrvpb.NodeState_NODE_STATE_DOWN {
-			return wrong("the cluster has real datanodes, such as %s, and would place simulated regions on them. "+
+			return optionErrorf("the cluster has real datanodes, such as %s, and would place simulated regions on them. "+
 				"Measure the creation of tables on a cluster without datanodes", fmt.Sprintf("%d (%s)", n.GetPeer().GetId(), n.GetPeer().GetAddr()))
 		}
 	}

@@ -20,7 +20,7 @@ type Options struct {
 	Count            uint64
 	// Rate is the number of requests per second of all clients. 0 means as many as possible.
 	Rate float64
-	// Timeout limits the wait for an answer. After that, the members are searched again.
+	// Timeout limits the wait for a response. After that, the members are searched again.
 	Timeout time.Duration
 	// Yes allows load on a cluster that is in use, and the removal of keys that were there before.
 	Yes bool
@@ -51,21 +51,23 @@ type OptionError struct{ message string }
 
 func (e *OptionError) Error() string { return e.message }
 
-func wrong(format string, args ...any) error { return &OptionError{fmt.Sprintf(format, args...)} }
+func optionErrorf(format string, args ...any) error {
+	return &OptionError{fmt.Sprintf(format, args...)}
+}
 
 // complete checks the options, and sets those that have a default.
 func (o *Options) complete() error {
 	switch {
 	case o.Clients < 1:
-		return wrong("--clients is %d; it must be at least 1", o.Clients)
+		return optionErrorf("--clients is %d; it must be at least 1", o.Clients)
 	case o.Conns < 0:
-		return wrong("--conns is %d; it can't be negative", o.Conns)
+		return optionErrorf("--conns is %d; it can't be negative", o.Conns)
 	case o.Duration < 0 || o.Duration == 0 && o.Count == 0:
-		return wrong("--duration is %v; it must be above zero", o.Duration)
+		return optionErrorf("--duration is %v; it must be above zero", o.Duration)
 	case o.Warmup < 0 || o.Rate < 0:
-		return wrong("--warmup and --rate can't be negative")
+		return optionErrorf("--warmup and --rate can't be negative")
 	case o.ReadLevel != "" && o.ReadLevel != Linearizable && o.ReadLevel != Stale:
-		return wrong("--read-level is %q; it can be linearizable or stale", o.ReadLevel)
+		return optionErrorf("--read-level is %q; it can be linearizable or stale", o.ReadLevel)
 	}
 	if o.Conns == 0 {
 		o.Conns = loadgen.DefaultConns(o.Clients)
@@ -75,7 +77,7 @@ func (o *Options) complete() error {
 		o.Members = MembersLeader
 	case MembersLeader, MembersFollowers, MembersAll:
 	default:
-		return wrong("--members is %q; it can be leader, followers or all", o.Members)
+		return optionErrorf("--members is %q; it can be leader, followers or all", o.Members)
 	}
 	return nil
 }

@@ -22,7 +22,8 @@ const routeRequests = 4096
 
 // Route measures Router.Route with random tables of a schema. It writes nothing.
 type Route struct {
-	// Catalog and Schema name the schema of the tables. Name is its name as a person wrote it.
+	// Catalog and Schema name the schema of the tables. Name is the schema's name as the user typed
+	// it.
 	Catalog, Schema, Name string
 	// TablesPerCall is the number of tables that one request asks for.
 	TablesPerCall int
@@ -32,7 +33,7 @@ type Route struct {
 
 func (r *Route) plan(o *Options) (workload, error) {
 	if r.TablesPerCall < 1 {
-		return workload{}, wrong("--tables-per-call is %d; it must be at least 1", r.TablesPerCall)
+		return workload{}, optionErrorf("--tables-per-call is %d; it must be at least 1", r.TablesPerCall)
 	}
 	return workload{
 		prepare:   func(ctx context.Context, c *client.Client) error { return r.prepare(ctx, c, o) },
@@ -50,7 +51,7 @@ func (r *Route) prepare(ctx context.Context, c *client.Client, o *Options) error
 	}
 	tables := resp.GetTables()
 	if len(tables) == 0 {
-		return wrong("schema %s has no tables to look up. Create some: metactl bench create-table --nodes 3 --keep", r.Name)
+		return optionErrorf("schema %s has no tables to look up. Create some: metactl bench create-table --nodes 3 --keep", r.Name)
 	}
 	for range max(routeRequests/r.TablesPerCall, 64) {
 		req := &metasrvpb.RouteRequest{Header: o.readHeader()}
@@ -66,11 +67,11 @@ func (r *Route) prepare(ctx context.Context, c *client.Client, o *Options) error
 	return nil
 }
 
-func (r *Route) operation(l *links, client int) loadgen.Op {
+func (r *Route) operation(l *connPool, client int) loadgen.Op {
 	random := randomOf(client)
-	var answer loadgen.Answer
+	var resp loadgen.Response
 	return func(context.Context, uint64) error {
 		request := r.requests[random.IntN(len(r.requests))]
-		return l.call(client, metasrvpb.Router_Route_FullMethodName, request, &answer)
+		return l.call(client, metasrvpb.Router_Route_FullMethodName, request, &resp)
 	}
 }

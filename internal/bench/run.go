@@ -15,21 +15,21 @@ import (
 	"github.com/metasrv/metasrv/internal/loadgen"
 )
 
-// Cluster is the cluster that is measured, and the person who watches.
+// Cluster has the access to the measured cluster, and the callbacks for output.
 type Cluster struct {
 	// Client configures the clients.
 	Client client.Config
 	// HTTPS encrypts the requests for metrics. It is nil if the members have no TLS.
 	HTTPS *tls.Config
-	// Members returns the members that answer now.
+	// Members returns the members that respond now.
 	Members func(context.Context) []Member
-	// Say shows a line of text.
-	Say func(line string)
+	// Print shows a line of text.
+	Print func(line string)
 	// Progress returns a function that shows the progress of the load with the given name.
 	Progress func(name string) func(loadgen.Progress)
 }
 
-// Member is a member that answers.
+// Member is a member that responds.
 type Member struct {
 	ID, Endpoint string
 	// Leader means that the member is the metasrv leader. Ready means that it serves requests.
@@ -38,7 +38,7 @@ type Member struct {
 
 // Measurement is what a command measures: Write, Range, Watch, Route, CreateTable or Heartbeat.
 type Measurement interface {
-	// plan checks the options of the measurement. The options o are complete.
+	// plan checks the options of the measurement. The defaults of o are already set.
 	plan(o *Options) (workload, error)
 }
 
@@ -49,10 +49,10 @@ type workload struct {
 	// prepare is called before the load.
 	prepare func(ctx context.Context, c *client.Client) error
 	// operation returns the operation that a client repeats.
-	operation func(l *links, client int) loadgen.Op
+	operation func(l *connPool, client int) loadgen.Op
 	// run replaces operation if the load doesn't consist of operations of clients. It also returns
-	// other figures.
-	run func(ctx context.Context, at Cluster, c *client.Client, l *links) (*loadgen.Result, []loadgen.Figure, error)
+	// other stats.
+	run func(ctx context.Context, at Cluster, c *client.Client, l *connPool) (*loadgen.Result, []loadgen.Stat, error)
 	// clean removes the data that was written. It returns what is left.
 	clean func(ctx context.Context, c *client.Client) (left []string, err error)
 	// items names the things that an operation handles, and perOperation is their number. items is
@@ -62,7 +62,7 @@ type workload struct {
 	settings     map[string]any
 }
 
-// Planned is a measurement whose options are right.
+// Planned is a measurement with validated options.
 type Planned struct {
 	name     string
 	options  Options
@@ -100,18 +100,18 @@ func (p *Planned) Run(ctx context.Context, at Cluster) (*loadgen.Report, error) 
 		return nil, err
 	}
 	defer c.Close()
-	if err := mayLoad(ctx, c, o); err != nil {
+	if err := checkLoadAllowed(ctx, c, o); err != nil {
 		return nil, err
 	}
-	l, err := openLinks(ctx, at, o)
+	l, err := openConnPool(ctx, at, o)
 	if err != nil {
 		return nil, err
 	}
 	defer l.close()
 	if w.writes != "" {
-		at.Say(w.writes)
+		at.Print(w.writes)
 	}
-	result, figures, err := p.load(ctx, at, c, l)
+	result, stats, err := p.load(ctx, at, c, l)
 	left, cleanErr := w.cleanUp(ctx, c)
 	if err != nil {
 		return nil, err
@@ -121,12 +121,12 @@ func (p *Planned) Run(ctx context.Context, at Cluster) (*loadgen.Report, error) 
 	maps.Copy(settings, w.settings)
 	report := result.Report(p.name, settings, w.items, w.perOperation)
 	report.LeftBehind = append(report.LeftBehind, left...)
-	report.Figures = figures
+	report.Stats = stats
 	return report, cleanErr
 }
 
 // load prepares the cluster, and measures.
-func (p *Planned) load(ctx context.Context, at Cluster, c *client.Client, l *links) (*loadgen.Result, []loadgen.Figure, error) {
+func (p *Planned) load(ctx context.Context, at Cluster, c *client.Client, l *connPool) (*loadgen.Result, []loadgen.Stat, error) {
 	o, w := &p.options, &p.workload
 	if w.prepare != nil {
 		if err := w.prepare(ctx, c); err != nil {

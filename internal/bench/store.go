@@ -26,8 +26,8 @@ func (k *Write) plan(o *Options) (workload, error) {
 		return workload{}, err
 	}
 	return workload{
-		writes:    k.writes(o),
-		prepare:   func(ctx context.Context, c *client.Client) error { return k.mayOverwrite(ctx, c, o) },
+		writes:    k.describeWrites(o),
+		prepare:   func(ctx context.Context, c *client.Client) error { return k.checkOverwrite(ctx, c, o) },
 		operation: k.operation,
 		clean:     func(ctx context.Context, c *client.Client) ([]string, error) { return k.clean(ctx, c, o) },
 		settings:  k.settings(),
@@ -48,7 +48,7 @@ func txnRequest(key, value []byte) proto.Message {
 	}
 }
 
-func (k *Write) operation(l *links, client int) loadgen.Op {
+func (k *Write) operation(l *connPool, client int) loadgen.Op {
 	method, request := metasrvpb.Store_Put_FullMethodName, putRequest
 	if k.Txn {
 		method, request = metasrvpb.Store_Txn_FullMethodName, txnRequest
@@ -56,7 +56,7 @@ func (k *Write) operation(l *links, client int) loadgen.Op {
 	random, names := randomOf(client), k.names()
 	key := names.Append(nil, 0)
 	template, err := templateOf(request(key, loadgen.RandomValue(k.ValueSize)), key)
-	var answer loadgen.Answer
+	var resp loadgen.Response
 	return func(_ context.Context, n uint64) error {
 		if err != nil {
 			return err
@@ -65,7 +65,7 @@ func (k *Write) operation(l *links, client int) loadgen.Op {
 			n = random.Uint64()
 		}
 		key = names.Append(key[:0], n%k.Keys)
-		return l.call(client, method, template.With(key), &answer)
+		return l.call(client, method, template.With(key), &resp)
 	}
 }
 
@@ -81,31 +81,31 @@ func (k *Range) plan(o *Options) (workload, error) {
 		return workload{}, err
 	}
 	w := workload{
-		operation: func(l *links, client int) loadgen.Op { return k.operation(o, l, client) },
+		operation: func(l *connPool, client int) loadgen.Op { return k.operation(o, l, client) },
 		settings:  k.settings(),
 	}
 	if k.Fill {
-		w.writes = k.writes(o)
+		w.writes = k.describeWrites(o)
 		w.prepare = func(ctx context.Context, c *client.Client) error { return k.writeAll(ctx, c, o) }
 		w.clean = func(ctx context.Context, c *client.Client) ([]string, error) { return k.clean(ctx, c, o) }
 	}
 	return w, nil
 }
 
-func (k *Range) operation(o *Options, l *links, client int) loadgen.Op {
+func (k *Range) operation(o *Options, l *connPool, client int) loadgen.Op {
 	random, names := randomOf(client), k.names()
 	key := names.Append(nil, 0)
 	template, err := templateOf(&metasrvpb.RangeRequest{Header: o.readHeader(), Key: key}, key)
-	var answer loadgen.Answer
+	var resp loadgen.Response
 	return func(context.Context, uint64) error {
 		if err != nil {
 			return err
 		}
 		key = names.Append(key[:0], random.Uint64N(k.Keys))
-		if err := l.call(client, metasrvpb.Store_Range_FullMethodName, template.With(key), &answer); err != nil {
+		if err := l.call(client, metasrvpb.Store_Range_FullMethodName, template.With(key), &resp); err != nil {
 			return err
 		}
-		if answer.Size < k.ValueSize {
+		if resp.Size < k.ValueSize {
 			return errMissingKey
 		}
 		return nil

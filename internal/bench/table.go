@@ -37,18 +37,18 @@ type CreateTable struct {
 func (t *CreateTable) plan(o *Options) (workload, error) {
 	switch {
 	case t.Nodes == 0:
-		return workload{}, wrong("--nodes is missing: the number of datanodes to simulate, for example --nodes 10")
+		return workload{}, optionErrorf("--nodes is missing: the number of datanodes to simulate, for example --nodes 10")
 	case t.Nodes < int(t.Replicas):
-		return workload{}, wrong("--nodes is %d; each of the --replicas %d of a region needs a node of its own", t.Nodes, t.Replicas)
+		return workload{}, optionErrorf("--nodes is %d; each of the --replicas %d of a region needs a node of its own", t.Nodes, t.Replicas)
 	case t.Regions < 1 || t.Replicas < 1:
-		return workload{}, wrong("--regions and --replicas must be at least 1")
+		return workload{}, optionErrorf("--regions and --replicas must be at least 1")
 	}
 	t.prefix = "t" + strconv.FormatInt(time.Now().UnixMilli(), 36) + "_"
 	if err := t.encode(); err != nil {
 		return workload{}, err
 	}
 	return workload{
-		writes:    t.writes(o),
+		writes:    t.describeWrites(o),
 		prepare:   t.prepare,
 		operation: t.operation,
 		clean:     func(ctx context.Context, c *client.Client) ([]string, error) { return t.clean(ctx, c, o) },
@@ -57,7 +57,7 @@ func (t *CreateTable) plan(o *Options) (workload, error) {
 	}, nil
 }
 
-func (t *CreateTable) writes(o *Options) string {
+func (t *CreateTable) describeWrites(o *Options) string {
 	end := "and drops them afterwards"
 	if o.Keep {
 		end = "and keeps them"
@@ -67,7 +67,7 @@ func (t *CreateTable) writes(o *Options) string {
 }
 
 func (t *CreateTable) prepare(ctx context.Context, c *client.Client) error {
-	if err := otherDatanodes(ctx, c); err != nil {
+	if err := checkNoRealDatanodes(ctx, c); err != nil {
 		return err
 	}
 	_, err := c.Catalog().CreateSchema(ctx, &metasrvpb.CreateSchemaRequest{CatalogName: tableCatalog, SchemaName: TableSchema})
@@ -110,10 +110,10 @@ func (t *CreateTable) encode() error {
 	return err
 }
 
-func (t *CreateTable) operation(l *links, client int) loadgen.Op {
+func (t *CreateTable) operation(l *connPool, client int) loadgen.Op {
 	var name []byte
 	var created creation
-	creating, committing := loadgen.Answer{Keep: true}, loadgen.Answer{}
+	creating, committing := loadgen.Response{Keep: true}, loadgen.Response{}
 	return func(_ context.Context, n uint64) error {
 		name = t.names.Append(name[:0], n)
 		if err := l.call(client, metasrvpb.Router_Create_FullMethodName, t.template.With(name), &creating); err != nil {

@@ -33,13 +33,13 @@ type Watch struct {
 func (w *Watch) plan(o *Options) (workload, error) {
 	w.Keys, w.timeout = uint64(o.Clients), o.Timeout
 	if w.Watches < 1 {
-		return workload{}, wrong("--watches is %d; it must be at least 1", w.Watches)
+		return workload{}, optionErrorf("--watches is %d; it must be at least 1", w.Watches)
 	}
 	if err := w.check(); err != nil {
 		return workload{}, err
 	}
 	return workload{
-		writes:    w.writes(o),
+		writes:    w.describeWrites(o),
 		prepare:   func(ctx context.Context, c *client.Client) error { return w.prepare(ctx, c, o) },
 		operation: w.operation,
 		clean: func(ctx context.Context, c *client.Client) ([]string, error) {
@@ -53,7 +53,7 @@ func (w *Watch) plan(o *Options) (workload, error) {
 
 // prepare opens the watches.
 func (w *Watch) prepare(ctx context.Context, c *client.Client, o *Options) error {
-	if err := w.mayOverwrite(ctx, c, o); err != nil {
+	if err := w.checkOverwrite(ctx, c, o); err != nil {
 		return err
 	}
 	for range o.Clients {
@@ -89,8 +89,8 @@ func (w *Watch) end() {
 	}
 }
 
-// watch follows the changes until ctx ends, and switches to another member after an error. It sends
-// the result of its first attempt to open.
+// watch follows the changes until ctx ends, and switches to another member after an error. The
+// channel open receives the result of the first attempt.
 func (w *Watch) watch(ctx context.Context, c *client.Client, index int, open chan<- error) {
 	next, opened := uint64(0), false
 	for ctx.Err() == nil {
@@ -127,7 +127,7 @@ func (w *Watch) follow(ctx context.Context, c *client.Client, index int, next *u
 		}
 		opened()
 		for _, e := range m.GetEvents() {
-			w.tell(index, e.GetKv())
+			w.notifyClient(index, e.GetKv())
 		}
 		if r := m.GetRevision(); r > 0 {
 			*next = r + 1
@@ -135,8 +135,8 @@ func (w *Watch) follow(ctx context.Context, c *client.Client, index int, next *u
 	}
 }
 
-// tell reports a write to its client, if the client waits for this watch.
-func (w *Watch) tell(index int, kv *metasrvpb.KeyValue) {
+// notifyClient reports a write to its client, if the client waits for this watch.
+func (w *Watch) notifyClient(index int, kv *metasrvpb.KeyValue) {
 	number, err := strconv.Atoi(strings.TrimPrefix(string(kv.GetKey()), w.Prefix))
 	if err != nil || number >= len(w.seen) || number%w.Watches != index {
 		return
@@ -149,7 +149,7 @@ func (w *Watch) tell(index int, kv *metasrvpb.KeyValue) {
 
 var errNotSeen = errors.New("the watch did not show the change in time")
 
-func (w *Watch) operation(l *links, client int) loadgen.Op {
+func (w *Watch) operation(l *connPool, client int) loadgen.Op {
 	request := &metasrvpb.PutRequest{
 		Key: w.names().Append(nil, uint64(client)), Value: loadgen.RandomValue(w.ValueSize),
 	}

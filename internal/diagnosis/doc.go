@@ -1,3 +1,3 @@
-// Package diagnosis has what a process can say about itself when people look for a fault: its last
-// log lines, its profiles, and what it runs on. None of that has the data of the process.
+// Package diagnosis collects debug information about this process: its last log lines, its
+// profiles, and facts about the machine. It includes no stored data.
 package diagnosis

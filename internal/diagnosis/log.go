@@ -13,17 +13,16 @@ const DefaultLogBytes = 1 << 20
 // usual output. Each line costs a copy in memory. A process that logs little uses little memory.
 type Log struct {
 	mu sync.Mutex
-	// half is the size at which recent becomes earlier, and the lines in earlier are forgotten.
+	// half is the size of each buffer. When recent is full, it replaces earlier.
 	half            int
 	earlier, recent []byte
 }
 
 // NewLog returns a Log that uses at most the given number of bytes. It remembers at least half of
 // that.
-func NewLog(most int) *Log { return &Log{half: most / 2} }
+func NewLog(maxBytes int) *Log { return &Log{half: maxBytes / 2} }
 
-// Write remembers a whole line, which may be long. It cuts off what exceeds half of the memory. It
-// always succeeds.
+// Write stores one line, truncated to half of the Log's memory. It always succeeds.
 func (l *Log) Write(line []byte) (int, error) {
 	kept := line
 	if len(kept) > l.half {

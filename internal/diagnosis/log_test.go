@@ -9,8 +9,8 @@ import (
 )
 
 func TestLogKeepsTheLastLines(t *testing.T) {
-	const most = 1000
-	l := NewLog(most)
+	const maxBytes = 1000
+	l := NewLog(maxBytes)
 	logger := slog.New(slog.NewTextHandler(l, nil))
 	for i := range 500 {
 		logger.Info("line", "number", i)
@@ -20,11 +20,11 @@ func TestLogKeepsTheLastLines(t *testing.T) {
 				t.Fatalf("after line %d, line %d of %d is %q, want %s", i, j, len(lines), line, want)
 			}
 		}
-		if used := cap(l.earlier) + cap(l.recent); used > most {
+		if used := cap(l.earlier) + cap(l.recent); used > maxBytes {
 			t.Fatalf("after line %d, the log uses %d bytes", i, used)
 		}
 	}
-	if kept := len(l.Lines()); kept < most/3 {
+	if kept := len(l.Lines()); kept < maxBytes/3 {
 		t.Errorf("only %d bytes are kept", kept)
 	}
 }

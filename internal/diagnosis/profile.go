@@ -23,28 +23,28 @@ func Profile(w io.Writer, name string) error {
 	return p.WriteTo(w, 0)
 }
 
-// mutexShare is the share of contentions that is recorded: one in so many. Recording all of them
-// would slow down a process with many.
-const mutexShare = 10
+// mutexProfileFraction is n if one of n contention events is recorded. Recording all events would
+// slow down the process.
+const mutexProfileFraction = 10
 
-// Watched has what a process did during some seconds, for "go tool pprof".
-type Watched struct {
+// Profiles has the profiles of a time span, for "go tool pprof".
+type Profiles struct {
 	// CPU says where the CPU time went.
 	CPU []byte
 	// Mutex says where goroutines waited for locks.
 	Mutex []byte
 }
 
-// Watch records what the process does until the time has passed or ctx ends. It returns an error if
-// the CPU is being profiled already. Go can't do that twice.
-func Watch(ctx context.Context, long time.Duration) (Watched, error) {
+// Watch profiles the process until the time has passed or ctx ends. It returns an error if another
+// CPU profile is running.
+func Watch(ctx context.Context, long time.Duration) (Profiles, error) {
 	var cpu, mutex bytes.Buffer
 	if err := pprof.StartCPUProfile(&cpu); err != nil {
-		return Watched{}, err
+		return Profiles{}, err
 	}
 	before := runtime.SetMutexProfileFraction(-1)
 	if before == 0 {
-		runtime.SetMutexProfileFraction(mutexShare)
+		runtime.SetMutexProfileFraction(mutexProfileFraction)
 	}
 	timer := time.NewTimer(long)
 	defer timer.Stop()
@@ -55,9 +55,8 @@ func Watch(ctx context.Context, long time.Duration) (Watched, error) {
 	runtime.SetMutexProfileFraction(before)
 	pprof.StopCPUProfile()
 	err := Profile(&mutex, "mutex")
-	return Watched{CPU: cpu.Bytes(), Mutex: mutex.Bytes()}, err
+	return Profiles{CPU: cpu.Bytes(), Mutex: mutex.Bytes()}, err
 }
 
-// Blocks reports whether the process records where goroutines block. Only a program that embeds a
-// member turns that on.
+// Blocks reports whether block profiling is on. Only a program that embeds a member turns it on.
 func Blocks() bool { return pprof.Lookup("block").Count() > 0 }

@@ -16,7 +16,7 @@ func TestWatch(t *testing.T) {
 	before := runtime.SetMutexProfileFraction(-1)
 	ctx, cancel := context.WithCancel(t.Context())
 	type result struct {
-		Watched
+		Profiles
 		err error
 	}
 	ended := make(chan result, 1)
@@ -24,7 +24,7 @@ func TestWatch(t *testing.T) {
 		w, err := Watch(ctx, time.Hour)
 		ended <- result{w, err}
 	}()
-	for runtime.SetMutexProfileFraction(-1) != mutexShare {
+	for runtime.SetMutexProfileFraction(-1) != mutexProfileFraction {
 		runtime.Gosched()
 	}
 	if _, err := Watch(ctx, 0); err == nil || !strings.Contains(err.Error(), "already in use") {

@@ -17,14 +17,13 @@ type System struct {
 	Time     time.Time `json:"time"`
 	Hostname string    `json:"hostname"`
 	PID      int       `json:"pid"`
-	// Go is the version of Go that has built the program. Build says of which source.
+	// Go is the version of Go that has built the program. Build identifies the source.
 	Go    string            `json:"go"`
 	Build map[string]string `json:"build"`
 	OS    string            `json:"os"`
 	Arch  string            `json:"arch"`
 
-	// CPUs is the number that the process may use by its affinity. GoMaxProcs is the number of
-	// goroutines that run at a time.
+	// CPUs is the number of CPUs in the affinity mask. GoMaxProcs is GOMAXPROCS.
 	CPUs       int `json:"cpus"`
 	GoMaxProcs int `json:"gomaxprocs"`
 	Goroutines int `json:"goroutines"`
@@ -35,7 +34,8 @@ type System struct {
 	MemoryLimitBytes   uint64 `json:"memoryLimitBytes"`
 	GoMemoryLimitBytes uint64 `json:"goMemoryLimitBytes"`
 
-	// Environment has the variables that change how Go runs the process. Others may have secrets.
+	// Environment has only the variables of Go's runtime, because other variables may contain
+	// secrets.
 	Environment map[string]string `json:"environment"`
 	Disks       []Disk            `json:"disks"`
 }

@@ -94,7 +94,7 @@ func run(ctx context.Context, out io.Writer) error {
 	var errs []error
 	for _, f := range fences {
 		began := time.Now()
-		if err := f.show(ctx); err != nil {
+		if err := f.verify(ctx); err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", f.name, err))
 			continue
 		}
@@ -103,23 +103,24 @@ func run(ctx context.Context, out io.Writer) error {
 	return errors.Join(errs...)
 }
 
-// show returns nil if the test passes with the guard and fails without it.
-func (f fence) show(ctx context.Context) error {
+// verify returns nil if the test passes with the guard and fails without it.
+func (f fence) verify(ctx context.Context) error {
 	if output, err := f.run(ctx); err != nil {
 		return fmt.Errorf("%s fails with it, too: %w\n%s", f.test, err, output)
 	}
-	_, err := f.fail(ctx)
+	_, err := f.runWithoutGuard(ctx)
 	return err
 }
 
-// fail runs the test without the guard, and returns its output. The error is nil if the test fails.
-func (f fence) fail(ctx context.Context, flags ...string) (output []byte, err error) {
+// runWithoutGuard runs the test without the guard, and returns its output. The error is nil if the
+// test fails.
+func (f fence) runWithoutGuard(ctx context.Context, flags ...string) (output []byte, err error) {
 	dir, err := os.MkdirTemp("", "metasrv-fences-")
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	overlay, err := f.takeOut(dir)
+	overlay, err := f.writeOverlay(dir)
 	if err != nil {
 		return nil, err
 	}
@@ -133,9 +134,9 @@ func (f fence) fail(ctx context.Context, flags ...string) (output []byte, err er
 	return output, nil
 }
 
-// takeOut writes the source without the guard, and returns the path of the overlay file for the
-// compiler.
-func (f fence) takeOut(dir string) (overlay string, err error) {
+// writeOverlay writes the source without the guard, and returns the path of the overlay file for
+// the compiler.
+func (f fence) writeOverlay(dir string) (overlay string, err error) {
 	path, err := filepath.Abs(filepath.Join(f.module, f.file))
 	if err != nil {
 		return "", err

@@ -8,8 +8,8 @@ import (
 // The search runs rarely, so a change of a guard's text must be noticed here.
 func TestEachGuardIsInItsFile(t *testing.T) {
 	t.Chdir("../..")
-	for _, f := range slices.Concat(fences, searched) {
-		if _, err := f.takeOut(t.TempDir()); err != nil {
+	for _, f := range slices.Concat(fences, searchedFences) {
+		if _, err := f.writeOverlay(t.TempDir()); err != nil {
 			t.Errorf("%s: %v", f.name, err)
 		}
 	}

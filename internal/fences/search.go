@@ -10,8 +10,8 @@ import (
 // maxSchedules is how many random schedules may pass without one of the searched guards.
 const maxSchedules = "2000"
 
-// searched has guards whose absence random schedules of all faults must find.
-var searched = []fence{
+// searchedFences has the guards for -random. Without each of them, a random schedule must fail.
+var searchedFences = []fence{
 	{
 		name: "a restored region waits until its replicas are compared",
 		file: "router/adopt.go", with: "if !isRetired(present) {", without: "if present == metasrvpb.TableState_TABLE_STATE_CREATING {",
@@ -31,20 +31,20 @@ var searched = []fence{
 	},
 }
 
-// finding matches the first problem of a failed schedule with its seed, and the number of schedules
-// that have run.
-var finding = regexp.MustCompile(`(?s)(seed (\d+): [^\n]*).* (\d+) schedules from seed`)
+// failurePattern matches the first problem of a failed schedule with its seed, and the number of
+// schedules that have run.
+var failurePattern = regexp.MustCompile(`(?s)(seed (\d+): [^\n]*).* (\d+) schedules from seed`)
 
 // search removes each searched guard, and prints after how many schedules its absence was found.
 func search(ctx context.Context, out io.Writer) error {
-	for _, f := range searched {
+	for _, f := range searchedFences {
 		f.module, f.pkg, f.test = ".", "./server/regionsim", "TestRegions"
 		f.env = []string{"SCHEDULES=" + maxSchedules, "QUIET=1", "KINDS=", "SEED=", "GO_ON="}
-		output, err := f.fail(ctx, "-timeout", "0")
+		output, err := f.runWithoutGuard(ctx, "-timeout", "0")
 		if err != nil {
 			return fmt.Errorf("%s: %w", f.name, err)
 		}
-		found := finding.FindSubmatch(output)
+		found := failurePattern.FindSubmatch(output)
 		if found == nil {
 			return fmt.Errorf("%s: no schedule has failed:\n%s", f.name, output)
 		}

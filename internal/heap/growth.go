@@ -25,8 +25,9 @@ func growthOf(live uint64) int {
 	return int(min(max((collectAt-live)*100/live, minGrowth), maxGrowth))
 }
 
-// pace sets how far a heap with this number of live bytes may grow before garbage is collected.
-func (h *Heap) pace(live uint64) {
+// setGCPercent sets how far a heap with this number of live bytes may grow before garbage is
+// collected.
+func (h *Heap) setGCPercent(live uint64) {
 	if next := growthOf(live); next < h.growth-growthStep || next > h.growth+growthStep {
 		h.growth = next
 		debug.SetGCPercent(next)

@@ -31,32 +31,32 @@ func TestSmallHeapsAreCollectedLessOften(t *testing.T) {
 func TestCollectionIsPaced(t *testing.T) {
 	t.Setenv("GOGC", "")
 	runtime.GC() // so that the size of the heap is known
-	was := setGrowth()
+	was := currentGCPercent()
 	synctest.Test(t, func(t *testing.T) {
 		ctx, stop := context.WithCancel(t.Context())
 		done := make(chan struct{})
-		go func() { defer close(done); (&Heap{growth: minGrowth}).Tend(ctx) }()
+		go func() { defer close(done); (&Heap{growth: minGrowth}).Tune(ctx) }()
 		time.Sleep(2 * period)
-		if got := setGrowth(); got <= minGrowth {
+		if got := currentGCPercent(); got <= minGrowth {
 			t.Errorf("the heap may grow by %d percent", got)
 		}
 		stop()
 		<-done
 	})
-	if got := setGrowth(); got != was {
+	if got := currentGCPercent(); got != was {
 		t.Errorf("afterwards the heap may grow by %d percent, before by %d", got, was)
 	}
 }
 
 func TestOperatorsGOGCIsKept(t *testing.T) {
 	t.Setenv("GOGC", "50")
-	was := setGrowth()
+	was := currentGCPercent()
 	synctest.Test(t, func(t *testing.T) {
 		ctx, stop := context.WithCancel(t.Context())
 		done := make(chan struct{})
-		go func() { defer close(done); (&Heap{growth: minGrowth}).Tend(ctx) }()
+		go func() { defer close(done); (&Heap{growth: minGrowth}).Tune(ctx) }()
 		time.Sleep(2 * period)
-		if got := setGrowth(); got != was {
+		if got := currentGCPercent(); got != was {
 			t.Errorf("the heap may grow by %d percent, before by %d", got, was)
 		}
 		stop()
@@ -64,8 +64,8 @@ func TestOperatorsGOGCIsKept(t *testing.T) {
 	})
 }
 
-// setGrowth returns the growth that is set now.
-func setGrowth() int {
+// currentGCPercent returns the growth that is set now.
+func currentGCPercent() int {
 	percent := debug.SetGCPercent(minGrowth)
 	debug.SetGCPercent(percent)
 	return percent

@@ -22,22 +22,23 @@ type Heap struct {
 	pages pages
 	// growth is by how many percent the heap may grow before garbage is collected.
 	growth int
-	// limit is the memory limit that was found, in bytes, or 0. limited is the present one.
-	limit, limited int64
+	// limit is the initial memory limit in bytes, or 0. currentLimit is the limit after
+	// adjustLimit.
+	limit, currentLimit int64
 }
 
 // Prepare sets the memory limit of the process for Go's heap. It also requests huge pages for the
 // memory that is allocated from now on, if the system has them.
 func Prepare(logger *slog.Logger) *Heap {
-	found := limit(logger)
-	h := &Heap{growth: minGrowth, limit: found, limited: found}
+	found := setMemoryLimit(logger)
+	h := &Heap{growth: minGrowth, limit: found, currentLimit: found}
 	h.pages.extend(0)
 	return h
 }
 
-// Tend tunes the heap until ctx ends. If the operator has set GOGC, Tend doesn't change when
+// Tune tunes the heap until ctx ends. If the operator has set GOGC, Tune doesn't change when
 // garbage is collected.
-func (h *Heap) Tend(ctx context.Context) {
+func (h *Heap) Tune(ctx context.Context) {
 	paced := os.Getenv("GOGC") == ""
 	if paced {
 		defer debug.SetGCPercent(debug.SetGCPercent(h.growth))
@@ -52,10 +53,10 @@ func (h *Heap) Tend(ctx context.Context) {
 		}
 		live, held, counted := sizes()
 		if paced {
-			h.pace(live)
+			h.setGCPercent(live)
 		}
-		h.keepWithin(counted)
-		if h.pages.short(held) {
+		h.adjustLimit(counted)
+		if h.pages.needsExtension(held) {
 			h.pages.extend(held)
 		}
 	}

@@ -10,11 +10,11 @@ import (
 	"github.com/KimMachineGun/automemlimit/memlimit"
 )
 
-// limit sets Go's memory limit to nine tenths of the cgroup's limit, unless the operator has set
-// GOMEMLIMIT. Near its limit, Go collects garbage more often. Without the limit, the heap would
-// grow until the kernel kills the process. The last tenth is for memory that Go doesn't count, such
-// as mapped files. limit returns the limit in bytes, or 0 if it has set none.
-func limit(logger *slog.Logger) int64 {
+// setMemoryLimit sets Go's memory limit to nine tenths of the cgroup's limit, unless the operator
+// has set GOMEMLIMIT. Near its limit, Go collects garbage more often. Without the limit, the heap
+// would grow until the kernel kills the process. The last tenth is for memory that Go doesn't
+// count, such as mapped files. limit returns the limit in bytes, or 0 if it has set none.
+func setMemoryLimit(logger *slog.Logger) int64 {
 	if os.Getenv("GOMEMLIMIT") != "" {
 		return 0
 	}
@@ -32,24 +32,24 @@ func limit(logger *slog.Logger) int64 {
 // limitStep is the smallest change of Go's memory limit that is applied, in bytes.
 const limitStep = 4 << 20
 
-// keepWithin lowers Go's memory limit by the memory that the process has and Go doesn't count. The
-// kernel fills huge pages that Go uses in part, or has released in part. That can be a tenth of the
-// heap, and the kernel would kill the process although Go keeps within its limit.
-func (h *Heap) keepWithin(counted uint64) {
+// adjustLimit lowers Go's memory limit by the resident memory that Go doesn't count. Partly used
+// huge pages are fully resident, which can add a tenth of the heap. Without the adjustment, the
+// kernel could kill a process that is within Go's limit.
+func (h *Heap) adjustLimit(counted uint64) {
 	if h.limit == 0 {
 		return
 	}
-	uncounted := anonymous() - int64(counted)
+	uncounted := anonymousBytes() - int64(counted)
 	next := h.limit - min(max(uncounted, 0), h.limit/4)
-	if next < h.limited-limitStep || next > h.limited+limitStep {
-		h.limited = next
+	if next < h.currentLimit-limitStep || next > h.currentLimit+limitStep {
+		h.currentLimit = next
 		debug.SetMemoryLimit(next)
 	}
 }
 
-// anonymous returns how many bytes of memory the process has, without those of files. It returns 0
-// if the system doesn't tell. See proc_pid_statm(5).
-func anonymous() int64 {
+// anonymousBytes returns the resident memory that files don't back, or 0 if it is unknown. See
+// proc_pid_statm(5).
+func anonymousBytes() int64 {
 	text, err := os.ReadFile("/proc/self/statm")
 	if err != nil {
 		return 0

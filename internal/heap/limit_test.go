@@ -47,7 +47,7 @@ func makeGarbageIn(t *testing.T, procs string) {
 	if err := os.WriteFile(procs, []byte(strconv.Itoa(os.Getpid())), 0); err != nil {
 		t.Fatal(err)
 	}
-	limit(slog.New(slog.DiscardHandler))
+	setMemoryLimit(slog.New(slog.DiscardHandler))
 	fmt.Printf("may use %d MiB\n", debug.SetMemoryLimit(-1)>>20)
 	debug.SetGCPercent(maxGrowth)
 	state := make([][]byte, 60)
@@ -89,8 +89,8 @@ func newCgroup(t *testing.T, bytes int) string {
 func TestOperatorsGOMEMLIMITIsKept(t *testing.T) {
 	t.Setenv("GOMEMLIMIT", "3GiB")
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(3 << 30))
-	h := &Heap{limit: limit(slog.New(slog.DiscardHandler))}
-	h.keepWithin(0)
+	h := &Heap{limit: setMemoryLimit(slog.New(slog.DiscardHandler))}
+	h.adjustLimit(0)
 	if got := debug.SetMemoryLimit(-1); got != 3<<30 {
 		t.Errorf("Go's limit of memory is %d, want %d", got, 3<<30)
 	}

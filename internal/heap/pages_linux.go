@@ -23,30 +23,30 @@ import (
 // using it. Later allocations come from these addresses.
 const (
 	hugePage = 2 << 20
-	// stretch is the number of bytes for which huge pages are requested at once. They use
+	// extendBytes is the number of bytes for which huge pages are requested at once. They use
 	// addresses, but no memory.
-	stretch = 1 << 30
+	extendBytes = 1 << 30
 )
 
 // pages has the parts of the heap for which huge pages were requested. The runtime never releases
 // addresses, so these parts stay in the heap.
 type pages struct {
-	parts []part
+	parts []addressRange
 	// covered is the total size of the parts.
 	covered uint64
 }
 
-type part struct{ from, size uintptr }
+type addressRange struct{ from, size uintptr }
 
 // extend requests huge pages for the next growth of a heap that holds this number of bytes. Memory
 // in other pages stays where it is. extend does nothing if the operator has switched off huge pages
 // (GODEBUG=disablethp=1), or has limited the address space of the process.
 func (p *pages) extend(held uint64) {
-	size := stretch
+	size := extendBytes
 	for p.covered+uint64(size) < held+held/2 {
-		size += stretch
+		size += extendBytes
 	}
-	if strings.Contains(os.Getenv("GODEBUG"), "disablethp=1") || !addressable(size+stretch) {
+	if strings.Contains(os.Getenv("GODEBUG"), "disablethp=1") || !addressable(size+extendBytes) {
 		return
 	}
 	// The block is freed before it could affect the memory limit or the garbage collector.
@@ -57,7 +57,7 @@ func (p *pages) extend(held uint64) {
 	_ = block.WriteByte(0)
 	first := uintptr(unsafe.Pointer(unsafe.StringData(block.String())))
 	from := (first + hugePage - 1) &^ (hugePage - 1)
-	next := part{from: from, size: (first + uintptr(size) - from) &^ (hugePage - 1)}
+	next := addressRange{from: from, size: (first + uintptr(size) - from) &^ (hugePage - 1)}
 	if next.advise(unix.MADV_HUGEPAGE) {
 		p.parts, p.covered = append(p.parts, next), p.covered+uint64(size)
 	}
@@ -71,13 +71,13 @@ func addressable(n int) bool {
 	return err == nil && unix.Munmap(probe) == nil
 }
 
-// short reports whether a heap that holds this number of bytes will soon exceed the parts with huge
-// pages.
-func (p *pages) short(held uint64) bool {
+// needsExtension reports whether a heap that holds this number of bytes will soon exceed the parts
+// with huge pages.
+func (p *pages) needsExtension(held uint64) bool {
 	return p.covered > 0 && held > p.covered-p.covered/4
 }
 
-func (p part) advise(advice int) bool {
+func (p addressRange) advise(advice int) bool {
 	_, _, errno := unix.Syscall(unix.SYS_MADVISE, p.from, p.size, uintptr(advice))
 	return errno == 0
 }

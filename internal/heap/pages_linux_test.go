@@ -37,21 +37,21 @@ func TestHeapIsAskedForInHugePages(t *testing.T) {
 	}
 	runtime.KeepAlive(state)
 	before = resident(t)
-	h.pages.extend(3 * stretch)
-	if now := resident(t); now > before+32<<20 || h.pages.short(3*stretch) {
+	h.pages.extend(3 * extendBytes)
+	if now := resident(t); now > before+32<<20 || h.pages.needsExtension(3*extendBytes) {
 		t.Errorf("for a heap of 3 GB %d were asked for; the process had %d MB before and has %d MB", h.pages.covered>>30, before>>20, now>>20)
 	}
 }
 
-// The kernel limits all memory of a process. So Go gets less if something else takes some, and gets
-// it back later.
+// The cgroup limits all memory of a process. So Go's limit falls while memory outside the heap is
+// in use, and rises afterwards.
 func TestLimitCountsAllMemory(t *testing.T) {
-	const most, other = 1 << 30, 128 << 20
-	defer debug.SetMemoryLimit(debug.SetMemoryLimit(most))
-	h := &Heap{limit: most, limited: most}
+	const maxBytes, other = 1 << 30, 128 << 20
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(maxBytes))
+	h := &Heap{limit: maxBytes, currentLimit: maxBytes}
 	keep := func() int64 {
 		_, _, counted := sizes()
-		h.keepWithin(counted)
+		h.adjustLimit(counted)
 		return debug.SetMemoryLimit(-1)
 	}
 	before := keep()
@@ -81,10 +81,10 @@ func TestOperatorsChoiceOfPagesIsKept(t *testing.T) {
 }
 
 func TestPagesAreAskedForBeforeTheyRunShort(t *testing.T) {
-	p := pages{covered: stretch}
-	for held, want := range map[uint64]bool{stretch / 2: false, stretch - stretch/8: true} {
-		if got := p.short(held); got != want {
-			t.Errorf("%d MB of %d: short is %v", held>>20, stretch>>20, got)
+	p := pages{covered: extendBytes}
+	for held, want := range map[uint64]bool{extendBytes / 2: false, extendBytes - extendBytes/8: true} {
+		if got := p.needsExtension(held); got != want {
+			t.Errorf("%d MB of %d: short is %v", held>>20, extendBytes>>20, got)
 		}
 	}
 }

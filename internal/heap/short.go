@@ -2,9 +2,8 @@ package heap
 
 import "runtime/metrics"
 
-// Short reports whether the process needs more than three quarters of its memory limit, without
-// its garbage. Callers should then put off work that takes much memory. Without a limit, memory
-// is never short.
+// Short reports whether live memory exceeds three quarters of the memory limit. Callers should then
+// postpone work that takes much memory. Without a limit, it returns false.
 func Short() bool {
 	samples := []metrics.Sample{
 		{Name: "/gc/gomemlimit:bytes"}, {Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/total:bytes"},

@@ -158,7 +158,7 @@ func (l *Links) copy(to, from net.Conn, way link) {
 	buffer := make([]byte, 64<<10)
 	for {
 		n, err := from.Read(buffer)
-		l.pass(way)
+		l.awaitRelease(way)
 		if n > 0 {
 			if _, err := to.Write(buffer[:n]); err != nil {
 				return
@@ -170,8 +170,8 @@ func (l *Links) copy(to, from net.Conn, way link) {
 	}
 }
 
-// pass waits until a link is not held.
-func (l *Links) pass(way link) {
+// awaitRelease waits until a link is not held.
+func (l *Links) awaitRelease(way link) {
 	for {
 		l.mu.Lock()
 		held := l.held[way]

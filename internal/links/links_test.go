@@ -85,7 +85,7 @@ func TestLinks(t *testing.T) {
 	l.Started("client", os.Getpid())
 	conn := dial(t, via)
 	if err := ask(conn, waitLimit); err != nil {
-		t.Fatalf("no answer through the proxy: %v", err)
+		t.Fatalf("no response through the proxy: %v", err)
 	}
 	for _, way := range [][2]string{{"client", "server"}, {"server", "client"}} {
 		l.Hold(way[0], way[1])
@@ -102,7 +102,7 @@ func TestLinks(t *testing.T) {
 		t.Errorf("a connection outlived its reset: %v", err)
 	}
 	if err := ask(dial(t, via), waitLimit); err != nil {
-		t.Errorf("no answer on a new connection: %v", err)
+		t.Errorf("no response on a new connection: %v", err)
 	}
 }
 

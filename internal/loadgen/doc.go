@@ -2,6 +2,6 @@
 // the comparison in bench/ use it.
 //
 // It has the clients' loop, histograms and reports. It also keeps the load cheap, because servers
-// run on the same machine: requests are encoded before the run, and answers aren't decoded. It
+// run on the same machine: requests are encoded before the run, and responses aren't decoded. It
 // doesn't know what the operations do.
 package loadgen

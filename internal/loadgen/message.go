@@ -73,18 +73,18 @@ func (k Keys) Append(b []byte, n uint64) []byte {
 	return b
 }
 
-// Answer is the answer to a Call: its size, and its encoded form if Keep is set. The next Call uses
-// the same memory.
-type Answer struct {
+// Response is the response to a Call: its size, and its encoded form if Keep is set. The next Call
+// uses the same memory.
+type Response struct {
 	Keep  bool
 	Size  int
 	Bytes []byte
 }
 
-// Call sends an encoded request. It doesn't decode the answer, because that would cost more than
+// Call sends an encoded request. It doesn't decode the response, because that would cost more than
 // the rest of the call.
-func Call(ctx context.Context, conn grpc.ClientConnInterface, method string, request []byte, answer *Answer) error {
-	return conn.Invoke(ctx, method, request, answer, rawMessages)
+func Call(ctx context.Context, conn grpc.ClientConnInterface, method string, request []byte, resp *Response) error {
+	return conn.Invoke(ctx, method, request, resp, rawMessages)
 }
 
 var rawMessages = grpc.ForceCodecV2(rawCodec{})
@@ -106,7 +106,7 @@ func (rawCodec) Marshal(v any) (mem.BufferSlice, error) {
 
 // Unmarshal implements encoding.CodecV2.
 func (rawCodec) Unmarshal(data mem.BufferSlice, v any) error {
-	a, ok := v.(*Answer)
+	a, ok := v.(*Response)
 	if !ok {
 		return fmt.Errorf("%T takes no encoded message", v)
 	}

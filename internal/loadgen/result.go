@@ -71,16 +71,16 @@ type Report struct {
 	LatencyMS      Latencies         `json:"latency_ms"`
 	LongestPauseMS float64           `json:"longest_pause_ms"`
 	Errors         map[string]uint64 `json:"errors"`
-	// Figures has other measurements.
-	Figures []Figure `json:"figures,omitempty"`
+	// Stats has other measurements.
+	Stats []Stat `json:"figures,omitempty"`
 	// LeftBehind lists what the run has created and not removed.
 	LeftBehind []string `json:"left_behind"`
 
 	bars []Bar
 }
 
-// Figure is a measured number. Its name includes the unit.
-type Figure struct {
+// Stat is a measured number. Its name includes the unit.
+type Stat struct {
 	Name  string  `json:"name"`
 	Value float64 `json:"value"`
 }
@@ -142,14 +142,14 @@ func (r *Report) Text() string {
 	fmt.Fprintf(&b, "latency in ms: p50 %.2f  p90 %.2f  p99 %.2f  p99.9 %.2f  max %.2f  mean %.2f\n",
 		l.P50, l.P90, l.P99, l.P999, l.Max, l.Mean)
 	fmt.Fprintf(&b, "longest time without a success: %.0f ms\n", r.LongestPauseMS)
-	most := uint64(0)
+	maxCount := uint64(0)
 	for _, bar := range r.bars {
-		most = max(most, bar.Count)
+		maxCount = max(maxCount, bar.Count)
 	}
 	for _, bar := range r.bars {
-		fmt.Fprintf(&b, "  up to %10s %10d %s\n", bar.UpTo, bar.Count, strings.Repeat("▇", int(bar.Count*barWidth/most)))
+		fmt.Fprintf(&b, "  up to %10s %10d %s\n", bar.UpTo, bar.Count, strings.Repeat("▇", int(bar.Count*barWidth/maxCount)))
 	}
-	for _, f := range r.Figures {
+	for _, f := range r.Stats {
 		fmt.Fprintf(&b, "%s: %s\n", strings.ReplaceAll(f.Name, "_", " "), strconv.FormatFloat(roundTo3(f.Value), 'f', -1, 64))
 	}
 	reasons := slices.SortedFunc(maps.Keys(r.Errors), func(x, y string) int {

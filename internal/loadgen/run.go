@@ -35,18 +35,18 @@ type Config struct {
 	Progress func(Progress)
 }
 
-// Progress describes a run so far. SincePerSecond is the rate since the previous call.
+// Progress describes a run so far. RecentPerSecond is the rate since the previous call.
 type Progress struct {
-	Elapsed         time.Duration
-	WarmingUp       bool
-	Operations      uint64
-	Errors          uint64
-	SincePerSecond  float64
-	LastAcknowledge time.Duration // how long ago an operation succeeded
+	Elapsed          time.Duration
+	WarmingUp        bool
+	Operations       uint64
+	Errors           uint64
+	RecentPerSecond  float64
+	SinceLastSuccess time.Duration // how long ago an operation succeeded
 }
 
-// garbagePercent lets the heap of the load grow to some hundred MB before garbage is collected.
-const garbagePercent = 1000
+// gcPercent lets the heap of the load grow to some hundred MB before garbage is collected.
+const gcPercent = 1000
 
 // progressPeriod is the time between two calls of Progress.
 const progressPeriod = time.Second
@@ -59,7 +59,7 @@ func Run(ctx context.Context, cfg Config, operation func(client int) Op) (*Resul
 		return nil, err
 	}
 	// The load has a small heap, so Go would collect garbage very often.
-	defer debug.SetGCPercent(debug.SetGCPercent(garbagePercent))
+	defer debug.SetGCPercent(debug.SetGCPercent(gcPercent))
 	r := &run{Config: cfg, began: time.Now()}
 	r.measureFrom = r.began.Add(cfg.Warmup)
 	if cfg.Duration > 0 {
@@ -70,7 +70,7 @@ func Run(ctx context.Context, cfg Config, operation func(client int) Op) (*Resul
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var watch sync.WaitGroup
-	watch.Go(func() { r.tell(ctx) })
+	watch.Go(func() { r.reportProgress(ctx) })
 	var work sync.WaitGroup
 	for i := range r.clients {
 		work.Go(func() { r.clients[i].loop(ctx, r, operation(i)) })
@@ -108,7 +108,8 @@ type run struct {
 type client struct {
 	latency Histogram
 	errors  map[string]uint64
-	// longestPause is the longest pause of all clients that a success of this client ended.
+	// longestPause is the longest gap between a success of any client and the next success, if this
+	// client had that next success.
 	longestPause time.Duration
 	lastEnd      time.Time
 
@@ -174,8 +175,8 @@ func (c *Config) reason(err error) string {
 	return c.Reason(err)
 }
 
-// tell calls Progress until ctx ends.
-func (r *run) tell(ctx context.Context) {
+// reportProgress calls Progress until ctx ends.
+func (r *run) reportProgress(ctx context.Context) {
 	if r.Progress == nil {
 		return
 	}
@@ -192,8 +193,8 @@ func (r *run) tell(ctx context.Context) {
 				p.Operations += r.clients[i].done.Load()
 				p.Errors += r.clients[i].failed.Load()
 			}
-			p.SincePerSecond = float64(p.Operations-last) / now.Sub(at).Seconds()
-			p.LastAcknowledge = now.Sub(r.began) - time.Duration(r.lastSuccess.Load())
+			p.RecentPerSecond = float64(p.Operations-last) / now.Sub(at).Seconds()
+			p.SinceLastSuccess = now.Sub(r.began) - time.Duration(r.lastSuccess.Load())
 			last, at = p.Operations, now
 			r.Progress(p)
 		}

@@ -97,7 +97,7 @@ func TestErrorsAreCountedByReason(t *testing.T) {
 			Clients: 2, Duration: 3 * time.Second, Reason: func(err error) string { return strings.ToUpper(err.Error()) },
 			Progress: func(p Progress) {
 				told++
-				if p.Errors == 0 || p.Operations <= p.Errors || p.SincePerSecond < 1 {
+				if p.Errors == 0 || p.Operations <= p.Errors || p.RecentPerSecond < 1 {
 					t.Errorf("progress %+v", p)
 				}
 			},

@@ -10,10 +10,9 @@ import (
 	"syscall"
 )
 
-// first and count define the range of ports. It is below the ports that systems use for outgoing
-// connections and for listeners without a fixed port. So neither can take the port of a process
-// that is away or has not started yet.
-const first, count = 12000, 20000
+// firstPort and portCount define the range of ports. It is below the ephemeral range, so the system
+// can't assign the port of a stopped process to another socket.
+const firstPort, portCount = 12000, 20000
 
 // reserved has a UDP socket with the number of each TCP port that Free has returned. The socket
 // doesn't hinder a TCP listener, but other calls of Free see it, also in other processes. This list
@@ -28,7 +27,7 @@ var reserved struct {
 func Free(n int) ([]string, error) {
 	addrs := make([]string, 0, n)
 	for tries := 0; len(addrs) < n; tries++ {
-		port := first + rand.IntN(count)
+		port := firstPort + rand.IntN(portCount)
 		if err := reserve(port); err == nil {
 			addrs = append(addrs, addr(port))
 		} else if tries > 100*n {

@@ -54,7 +54,7 @@ func load(commit string, version uint32) Release {
 // returns "" if the release knows all of m.
 func (r Release) Lacks(m proto.Message) (name protoreflect.FullName) {
 	_ = protorange.Range(m.ProtoReflect(), func(path protopath.Values) error {
-		for _, d := range used(path) {
+		for _, d := range descriptorsOf(path) {
 			if _, err := r.files.FindDescriptorByName(d.FullName()); err != nil {
 				name = d.FullName()
 				return protorange.Terminate
@@ -65,8 +65,8 @@ func (r Release) Lacks(m proto.Message) (name protoreflect.FullName) {
 	return name
 }
 
-// used returns the descriptors that the last value of a path needs.
-func used(path protopath.Values) []protoreflect.Descriptor {
+// descriptorsOf returns the descriptors that the last value of a path needs.
+func descriptorsOf(path protopath.Values) []protoreflect.Descriptor {
 	last := path.Index(-1)
 	if last.Step.Kind() == protopath.RootStep {
 		return []protoreflect.Descriptor{last.Step.MessageDescriptor()}

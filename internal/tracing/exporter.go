@@ -39,26 +39,26 @@ func newExporter(ctx context.Context, console io.Writer) (sdktrace.SpanExporter,
 	return nil, fmt.Errorf("OTEL_EXPORTER_OTLP_PROTOCOL is %q; it can be http/protobuf or grpc", protocol)
 }
 
-// reporter logs when the collector takes no spans, and when it takes them again. The lost spans are
-// not sent later.
-type reporter struct {
+// loggingExporter logs when exports begin to fail, and when they succeed again. Lost spans are not
+// sent later.
+type loggingExporter struct {
 	sdktrace.SpanExporter
 	log      *slog.Logger
 	failures rate.Sometimes
-	// lost is the number of lost spans since the collector took some. reported means that the log
-	// says that it takes none.
+	// lost counts the spans that were lost since the last successful export. reported means that
+	// the failure was logged.
 	lost     int
 	reported bool
 }
 
 // ExportSpans implements sdktrace.SpanExporter. It is never called concurrently.
-func (r *reporter) ExportSpans(ctx context.Context, spans []sdktrace.ReadOnlySpan) error {
+func (r *loggingExporter) ExportSpans(ctx context.Context, spans []sdktrace.ReadOnlySpan) error {
 	err := r.SpanExporter.ExportSpans(ctx, spans)
 	if err != nil {
 		r.lost += len(spans)
 		r.failures.Do(func() {
 			r.reported = true
-			r.log.Warn("the collector takes no traces; everything else goes on", "error", shown(err))
+			r.log.Warn("the collector takes no traces; everything else goes on", "error", redact(err))
 		})
 		return nil
 	}
@@ -72,11 +72,11 @@ func (r *reporter) ExportSpans(ctx context.Context, spans []sdktrace.ReadOnlySpa
 // collectorPath finds the path in the address of a collector, which may have a token.
 var collectorPath = regexp.MustCompile(`(https?://[^/\s"]+)/[^\s"]*`)
 
-// shown returns the text of an error without the path of the collector and without its answer.
-func shown(err error) string {
-	text, _, answered := strings.Cut(err.Error(), "body: ")
-	if answered {
-		text = strings.TrimRight(text, " :(") + "; its answer is not logged"
+// redact returns the text of an error without the collector's URL path and response body.
+func redact(err error) string {
+	text, _, hasBody := strings.Cut(err.Error(), "body: ")
+	if hasBody {
+		text = strings.TrimRight(text, " :(") + "; its response is not logged"
 	}
 	return collectorPath.ReplaceAllString(text, "$1/HIDDEN")
 }

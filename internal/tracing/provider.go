@@ -16,16 +16,16 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// closeTime limits how long Close waits for the collector.
-const closeTime = time.Second
+// closeTimeout limits how long Close waits for the collector.
+const closeTimeout = time.Second
 
 // errorPeriod is the shortest time between two log messages of the same kind.
 const errorPeriod = 10 * time.Minute
 
 // Config describes the process.
 type Config struct {
-	// Service is the name of the service, unless the environment has another one. Instance tells
-	// its processes apart, if there are several.
+	// Service is the default name of the service. Instance distinguishes the processes of a
+	// service.
 	Service, Version, Instance string
 	// Console gets the spans for OTEL_TRACES_EXPORTER=console.
 	Console io.Writer
@@ -41,42 +41,42 @@ type Provider struct {
 // Open returns nil if the environment asks for no spans. It does not wait for the collector. If the
 // environment is wrong, Open logs that and returns nil, because a process needs no spans to work.
 func Open(ctx context.Context, c Config) *Provider {
-	if !wanted() {
+	if !enabled() {
 		return nil
 	}
 	reported := rate.Sometimes{Interval: errorPeriod}
 	otel.SetErrorHandler(otel.ErrorHandlerFunc(func(err error) {
-		reported.Do(func() { c.Logger.Warn("OpenTelemetry reports an error", "error", shown(err)) })
+		reported.Do(func() { c.Logger.Warn("OpenTelemetry reports an error", "error", redact(err)) })
 	}))
 	exporter, err := newExporter(ctx, c.Console)
 	if err != nil {
-		c.Logger.Warn("no traces are sent, because the OTEL_* variables are wrong", "error", shown(err))
+		c.Logger.Warn("no traces are sent, because the OTEL_* variables are wrong", "error", redact(err))
 		return nil
 	}
 	own := []attribute.KeyValue{semconv.ServiceName(c.Service), semconv.ServiceVersion(c.Version)}
 	if c.Instance != "" {
 		own = append(own, semconv.ServiceInstanceID(c.Instance))
 	}
-	// Later attributes win, so the environment does.
+	// Later attributes take precedence, so the environment overrides the defaults.
 	from, err := resource.New(ctx, resource.WithTelemetrySDK(), resource.WithHost(), resource.WithAttributes(own...), resource.WithFromEnv())
 	if err != nil {
 		c.Logger.Warn("traces lack some attributes of this process", "error", err)
 	}
 	return &Provider{log: c.Logger, TracerProvider: sdktrace.NewTracerProvider(sdktrace.WithResource(from),
-		sdktrace.WithBatcher(&reporter{SpanExporter: exporter, log: c.Logger, failures: rate.Sometimes{Interval: errorPeriod}}))}
+		sdktrace.WithBatcher(&loggingExporter{SpanExporter: exporter, log: c.Logger, failures: rate.Sometimes{Interval: errorPeriod}}))}
 }
 
-// Close sends the remaining spans, for at most closeTime.
+// Close sends the remaining spans, for at most closeTimeout.
 func (p *Provider) Close() {
-	ctx, cancel := context.WithTimeout(context.Background(), closeTime)
+	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 	defer cancel()
 	if err := p.Shutdown(ctx); err != nil {
 		p.log.Warn("the last traces were not sent", "error", err)
 	}
 }
 
-// wanted reports whether the environment asks for spans. An endpoint is enough.
-func wanted() bool {
+// enabled reports whether the environment asks for spans. An endpoint is enough.
+func enabled() bool {
 	if strings.EqualFold(os.Getenv("OTEL_SDK_DISABLED"), "true") {
 		return false
 	}

@@ -72,12 +72,12 @@ func TestEnvironmentDecides(t *testing.T) {
 func TestFailingCollectorIsLoggedOnce(t *testing.T) {
 	clean(t)
 	var refuse atomic.Bool
-	var answered atomic.Int32
+	var served atomic.Int32
 	collector := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		if refuse.Load() {
 			http.Error(w, "no, a-token", http.StatusBadRequest)
 		}
-		answered.Add(1)
+		served.Add(1)
 	}))
 	defer collector.Close()
 	t.Setenv("OTEL_EXPORTER_OTLP_ENDPOINT", collector.URL+"/a-token")
@@ -98,7 +98,7 @@ func TestFailingCollectorIsLoggedOnce(t *testing.T) {
 	refuse.Store(false)
 	send(2)
 	p.Close()
-	if got := answered.Load(); got != 7 {
+	if got := served.Load(); got != 7 {
 		t.Errorf("the collector was asked %d times, want 7", got)
 	}
 	if lines := strings.Split(strings.TrimSpace(log.String()), "\n"); len(lines) != 2 ||
@@ -107,7 +107,7 @@ func TestFailingCollectorIsLoggedOnce(t *testing.T) {
 	}
 }
 
-// A collector that hangs must not hold the end of a process.
+// A collector that hangs must not block the exit of a process.
 func TestHangingCollectorDoesNotHoldClose(t *testing.T) {
 	clean(t)
 	ended := make(chan struct{})

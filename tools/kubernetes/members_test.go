@@ -89,8 +89,8 @@ func inEachFolder(t *testing.T, test func(context.Context, *testing.T, *cluster)
 	}
 }
 
-// checkSurvivesLossOf stops a pod, and reads the saved greeting in another pod. That needs the
-// votes of both other members.
+// checkSurvivesLossOf stops a pod, and reads a stored key in another pod. That needs the votes of
+// both other members.
 func (c *cluster) checkSurvivesLossOf(ctx context.Context, t *testing.T, lost, other *pod) {
 	t.Helper()
 	if status := c.metactl(ctx, t, other, "status"); !strings.HasPrefix(status, "healthy; 1 more member may fail") {

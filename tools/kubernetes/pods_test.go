@@ -29,7 +29,7 @@ type cluster struct {
 	bin, root string
 	// folder is the folder of deploy/kubernetes that was applied, and id is the id of the cluster.
 	folder, id string
-	// local replaces the names of members, and the folders that all of them have.
+	// local maps the host names and shared folders of the pods to local addresses and folders.
 	local *strings.Replacer
 }
 

@@ -72,7 +72,7 @@ func TestTakeoverKeepsLeases(t *testing.T) {
 
 func stat(t *testing.T, r loadgen.Report, name string) float64 {
 	t.Helper()
-	for _, f := range r.Figures {
+	for _, f := range r.Stats {
 		if f.Name == name {
 			return f.Value
 		}

@@ -37,7 +37,7 @@ func TestTraceOfAWrite(t *testing.T) {
 		if err != nil {
 			t.Logf("put: %v: %s", err, out) // on a busy machine it may time out
 		}
-	}, tracingtest.IsFirst, ways...)
+	}, tracingtest.IsRoot, ways...)
 
 	// A follower forwards the requests of GreptimeDB clients.
 	const trace, parent = "0af7651916cd43dd8448eb211c80319c", "b7ad6b7169203331"

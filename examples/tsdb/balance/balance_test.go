@@ -19,7 +19,7 @@ func seconds(begin, end int) span {
 }
 
 func TestLatencyOfSpans(t *testing.T) {
-	var w writes
+	var w writeLog
 	for i := range 200 {
 		w.add(start.Add(time.Duration(i)*time.Second), time.Duration(i)*time.Millisecond, nil)
 	}
@@ -43,7 +43,7 @@ func TestLatencyOfSpans(t *testing.T) {
 
 // Each decision is printed once, with its reason. Only executed ones have a span.
 func TestDecisions(t *testing.T) {
-	var c changes
+	var c decisionLog
 	move := &metasrvpb.Decision{
 		DecisionId: 7, Kind: metasrvpb.DecisionKind_DECISION_KIND_MOVE_REPLICA, RegionId: 1024<<32 | 3, FromNodeId: 1, ToNodeId: 2,
 		TableName: &metasrvpb.TableName{TableName: "t0"}, Reason: "node 1 is full; this takes 5 %",
@@ -82,7 +82,7 @@ func TestUsageTable(t *testing.T) {
 busiest                   60 %      40 %
 spread (CV)               0.50      0.00
 `
-	got := u.table([]float64{0.1, 0.05}, []moment{{"before", seconds(0, 10)}, {"after", seconds(10, 20)}})
+	got := u.table([]float64{0.1, 0.05}, []period{{"before", seconds(0, 10)}, {"after", seconds(10, 20)}})
 	if got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
@@ -93,7 +93,7 @@ spread (CV)               0.50      0.00
 
 // A run fails unless the load is clearly less uneven in the end.
 func TestSpreadMustFall(t *testing.T) {
-	before := moment{"before", seconds(0, 10)}
+	before := period{"before", seconds(0, 10)}
 	for _, c := range []struct {
 		name string
 		used []float64 // after the load was balanced
@@ -111,7 +111,7 @@ func TestSpreadMustFall(t *testing.T) {
 		if c.used != nil {
 			u.add(start.Add(10*time.Second), nodesUsing(c.used...), utilisation)
 		}
-		err := u.checkSpread(before, moment{"balanced", seconds(10, 20)})
+		err := u.checkSpread(before, period{"balanced", seconds(10, 20)})
 		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: %v, want %q", c.name, err, c.want)
 		}

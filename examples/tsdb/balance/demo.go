@@ -18,19 +18,19 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// speeds are the speeds of the datanodes, as parts of a core. Together they are less than one core,
-// so that the datanodes limit each other as little as possible.
+// speeds are the speeds of the datanodes, as fractions of a core. Their sum is less than one core,
+// so that the datanodes hardly compete for the CPU.
 var speeds = []float64{0.12, 0.12, 0.12, 0.08, 0.08, 0.08, 0.05, 0.05}
 
 const (
-	// loadWindow takes the place of the 10 minutes after which metasrv plans. rest takes the place
-	// of the hours for which a region stays after a change.
+	// loadWindow and cooldown shorten two settings of the scheduler: the planning interval (usually
+	// 10 minutes), and the time between two moves of a region (usually hours).
 	loadWindow = 20 * time.Second
-	rest       = 2 * time.Minute
-	// copies is the number of copies at once. It is low, because all datanodes share a disk.
-	copies = 1
-	// shown is how much of the end of a part is shown.
-	shown = 30 * time.Second
+	cooldown   = 2 * time.Minute
+	// maxCopies is the number of copies at once. It is low, because all datanodes share a disk.
+	maxCopies = 1
+	// reportWindow is the time at the end of each phase that the report covers.
+	reportWindow = 30 * time.Second
 )
 
 // demo is one run.
@@ -45,9 +45,9 @@ type demo struct {
 	cluster *local.Cluster
 	client  *client.Client
 	load    *load
-	changes changes
+	changes decisionLog
 	replay  replay
-	// usages has the utilisation of the datanodes, and served has their load alone.
+	// usages records the utilisation of the datanodes. served records only their request load.
 	usages, served usages
 }
 
@@ -103,11 +103,11 @@ func (d *demo) start(ctx context.Context) (err error) {
 		return err
 	}
 	if err := d.configure(ctx, &metasrvpb.ConfigureSchedulerRequest{Change: &metasrvpb.ConfigureSchedulerRequest_Limits{Limits: &metasrvpb.SchedulerLimits{
-		MoveRestMs: proto.Uint64(uint64(rest.Milliseconds())), LeaderRestMs: proto.Uint64(uint64(rest.Milliseconds())), Copies: proto.Uint32(copies),
+		MoveRestMs: proto.Uint64(uint64(cooldown.Milliseconds())), LeaderRestMs: proto.Uint64(uint64(cooldown.Milliseconds())), Copies: proto.Uint32(maxCopies),
 	}}}); err != nil {
 		return err
 	}
-	if err := d.allow(ctx, metasrvpb.PolicyMode_POLICY_MODE_OFF); err != nil {
+	if err := d.allowMoves(ctx, metasrvpb.PolicyMode_POLICY_MODE_OFF); err != nil {
 		return err
 	}
 	return d.createTables(ctx)
@@ -134,8 +134,8 @@ func (d *demo) configure(ctx context.Context, change *metasrvpb.ConfigureSchedul
 	return err
 }
 
-// allow says whether metasrv may move regions because of their load.
-func (d *demo) allow(ctx context.Context, mode metasrvpb.PolicyMode) error {
+// allowMoves turns balancing by load on or off.
+func (d *demo) allowMoves(ctx context.Context, mode metasrvpb.PolicyMode) error {
 	for _, policy := range []metasrvpb.SchedulerPolicy{
 		metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_BALANCE, metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RELIEF,
 	} {
@@ -159,44 +159,44 @@ func (d *demo) balance(ctx context.Context) error {
 	background.Go(func() { d.watch(loading) })
 
 	d.out.Print("clients write %.0f times a second, about half of that to table t0, and nothing may move", d.writes)
-	before, err := d.pass(ctx, d.duration/4)
+	before, err := d.wait(ctx, d.duration/4)
 	if err != nil {
 		return err
 	}
 	if err := d.replay.record(ctx, d.cluster.Endpoints()[0]); err != nil {
 		return err
 	}
-	if err := d.allow(ctx, metasrvpb.PolicyMode_POLICY_MODE_AUTO); err != nil {
+	if err := d.allowMoves(ctx, metasrvpb.PolicyMode_POLICY_MODE_AUTO); err != nil {
 		return err
 	}
 	d.out.Print("the cluster is recorded as a scenario, and metasrv may balance the load")
-	balancing, err := d.pass(ctx, d.duration*3/8)
+	balancing, err := d.wait(ctx, d.duration*3/8)
 	if err != nil {
 		return err
 	}
-	balanced, err := d.hold(ctx)
+	balanced, err := d.waitWithoutMoves(ctx)
 	if err != nil {
 		return err
 	}
-	d.load.heat(tables - 1)
+	d.load.setHottest(tables - 1)
 	d.out.Print("table t%d becomes the hottest one", tables-1)
-	changed, err := d.pass(ctx, d.duration*3/8)
+	changed, err := d.wait(ctx, d.duration*3/8)
 	if err != nil {
 		return err
 	}
 	stop()
 	background.Wait()
 	d.out.Print("clients have stopped\n")
-	err = d.report(before, []moment{
-		{"before", last(before)}, {"balanced", balanced}, {"new hot table", span{changed.begin, changed.begin.Add(loadWindow)}}, {"in the end", last(changed)},
+	err = d.report(before, []period{
+		{"before", tailOf(before)}, {"balanced", balanced}, {"new hot table", span{changed.begin, changed.begin.Add(loadWindow)}}, {"in the end", tailOf(changed)},
 	})
 	return errors.Join(err, d.reportReplay(ctx, phases{before, balancing, balanced}))
 }
 
-// hold lets time pass in which nothing moves, and returns it. A copy can keep a slow datanode busy
-// for seconds, which would hide how even the placement is.
-func (d *demo) hold(ctx context.Context) (span, error) {
-	if err := d.allow(ctx, metasrvpb.PolicyMode_POLICY_MODE_OFF); err != nil {
+// waitWithoutMoves waits while balancing is off, and returns that time span. A copy can keep a slow
+// datanode busy for seconds, which would hide how even the placement is.
+func (d *demo) waitWithoutMoves(ctx context.Context) (span, error) {
+	if err := d.allowMoves(ctx, metasrvpb.PolicyMode_POLICY_MODE_OFF); err != nil {
 		return span{}, err
 	}
 	if err := d.cluster.Wait(ctx, "the last move has ended", func() bool {
@@ -205,21 +205,21 @@ func (d *demo) hold(ctx context.Context) (span, error) {
 	}); err != nil {
 		return span{}, err
 	}
-	d.out.Print("nothing may move for %s, in which the spread is measured", shown)
-	held, err := d.pass(ctx, shown)
+	d.out.Print("nothing may move for %s, in which the spread is measured", reportWindow)
+	held, err := d.wait(ctx, reportWindow)
 	if err != nil {
 		return held, err
 	}
-	return held, d.allow(ctx, metasrvpb.PolicyMode_POLICY_MODE_AUTO)
+	return held, d.allowMoves(ctx, metasrvpb.PolicyMode_POLICY_MODE_AUTO)
 }
 
-// last returns the last part of a span.
-func last(s span) span {
-	return span{s.end.Add(-min(shown, s.end.Sub(s.begin))), s.end}
+// tailOf returns the last part of a span.
+func tailOf(s span) span {
+	return span{s.end.Add(-min(reportWindow, s.end.Sub(s.begin))), s.end}
 }
 
-// pass lets time pass, and returns it. It returns an error if a process ends meanwhile.
-func (d *demo) pass(ctx context.Context, length time.Duration) (span, error) {
+// wait sleeps, and returns that time span. It returns an error if a process ends meanwhile.
+func (d *demo) wait(ctx context.Context, length time.Duration) (span, error) {
 	s := span{begin: time.Now()}
 	for end := s.begin.Add(length); time.Now().Before(end); {
 		if !loadgen.Sleep(ctx, time.Second) {
@@ -250,21 +250,21 @@ func (d *demo) watch(ctx context.Context) {
 	}
 }
 
-// report prints the results. It returns an error if they are worse than promised. The first two
-// moments are before and after metasrv has balanced the same load.
-func (d *demo) report(before span, moments []moment) error {
-	d.out.Plain("Use of the datanodes, relative to their speed:\n\n" + d.usages.table(speeds, moments))
+// report prints the results. It returns an error if they miss the targets. The first two periods
+// are before and after metasrv has balanced the same load.
+func (d *demo) report(before span, periods []period) error {
+	d.out.Plain("Use of the datanodes, relative to their speed:\n\n" + d.usages.table(speeds, periods))
 	written, moves := &d.load.written, d.changes.spans()
 	quiet, moving := written.during(before), written.during(moves...)
 	d.out.Plain(fmt.Sprintf("\n%d changes were executed. Writes of clients:\n\nbefore         %s\nduring moves   %s\nin the end     %s\n\n",
-		len(moves), quiet, moving, written.during(moments[len(moments)-1].span)))
+		len(moves), quiet, moving, written.during(periods[len(periods)-1].span)))
 	if failed, err := written.failures(); failed > 0 {
 		return fmt.Errorf("%d writes failed; the last error: %w", failed, err)
 	}
 	if len(moves) == 0 {
 		return errors.New("metasrv has moved nothing, although the load was uneven")
 	}
-	if err := d.usages.checkSpread(moments[0], moments[1]); err != nil {
+	if err := d.usages.checkSpread(periods[0], periods[1]); err != nil {
 		return err
 	}
 	if moving.count > 0 && moving.p99 > 2*quiet.p99 {

@@ -31,7 +31,7 @@ type load struct {
 	writer local.Writer
 	// perSecond is the number of writes in a second.
 	perSecond float64
-	written   writes
+	written   writeLog
 
 	mu sync.Mutex
 	// hottest is the table that gets the most writes.
@@ -44,8 +44,8 @@ func newLoad(addr string, perSecond float64) *load {
 	return &load{writer: writer, perSecond: perSecond}
 }
 
-// heat makes another table the hottest one.
-func (l *load) heat(table int) {
+// setHottest makes another table the hottest one.
+func (l *load) setHottest(table int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.hottest = table

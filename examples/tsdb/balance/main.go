@@ -20,9 +20,9 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
 )
 
-// shortest is the shortest run that shows something. A new metasrv leader moves nothing until it
-// knows the loads.
-const shortest = 3 * time.Minute
+// minDuration is the shortest useful run. A new metasrv leader moves nothing until it knows the
+// loads.
+const minDuration = 3 * time.Minute
 
 func main() { os.Exit(run(os.Args[1:], os.Stdout, os.Stderr)) }
 
@@ -43,8 +43,8 @@ func run(args []string, stdout, stderr io.Writer) int {
 		fmt.Fprintln(stderr, "balance:", err, "(run it by make balance)")
 		return 2
 	}
-	if d.duration < shortest || d.writes <= 0 {
-		fmt.Fprintf(stderr, "balance: -duration must be at least %s, and -writes above 0\n", shortest)
+	if d.duration < minDuration || d.writes <= 0 {
+		fmt.Fprintf(stderr, "balance: -duration must be at least %s, and -writes above 0\n", minDuration)
 		return 2
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)

@@ -14,9 +14,8 @@ import (
 )
 
 const (
-	// stretch is how many times longer everything takes in the simulator, whose load window has
-	// the usual length.
-	stretch = 10 * time.Minute / loadWindow
+	// timeScale is the ratio of simulated to real time. The simulator uses the default load window.
+	timeScale = 10 * time.Minute / loadWindow
 	// tolerance is the largest difference between a real spread and its replay.
 	tolerance = 0.05
 )
@@ -27,7 +26,7 @@ type replay struct {
 	metactl func(ctx context.Context, args ...string) ([]byte, error)
 	// dir is the folder for scenarios.
 	dir string
-	// scenario has the fields of the recorded scenario, and step is its step.
+	// scenario has the fields of the recorded scenario, and step is the length of its time step.
 	scenario map[string]json.RawMessage
 	step     time.Duration
 }
@@ -43,7 +42,7 @@ func runner(program string) func(context.Context, ...string) ([]byte, error) {
 	}
 }
 
-// record records the present placement and the loads.
+// record records the current placement and the loads.
 func (r *replay) record(ctx context.Context, endpoint string) error {
 	out, err := r.metactl(ctx, "scenario", "record", "--endpoints", endpoint)
 	if err != nil {
@@ -59,10 +58,10 @@ func (r *replay) record(ctx context.Context, endpoint string) error {
 	return nil
 }
 
-// spread returns the spread after a policy has had some real time. The simulator prints the mean
-// since the beginning, so the scenario is played with and without the step after that time.
+// spread returns the simulated spread after a policy has run for the given real time. The simulator
+// prints only the mean of all steps, so spread subtracts two runs that differ by one step.
 func (r *replay) spread(ctx context.Context, policy string, after time.Duration) (float64, error) {
-	steps := int(after * stretch / r.step)
+	steps := int(after * timeScale / r.step)
 	without, err := r.play(ctx, policy, steps)
 	if err != nil {
 		return 0, err
@@ -89,11 +88,11 @@ func (r *replay) play(ctx context.Context, policy string, steps int) (float64, e
 	if err != nil {
 		return 0, err
 	}
-	var figures struct{ Policies []struct{ CV float64 } }
-	if err := json.Unmarshal(out, &figures); err != nil || len(figures.Policies) != 1 {
-		return 0, fmt.Errorf("metactl simulate printed no figures of one policy: %s", out)
+	var stats struct{ Policies []struct{ CV float64 } }
+	if err := json.Unmarshal(out, &stats); err != nil || len(stats.Policies) != 1 {
+		return 0, fmt.Errorf("metactl simulate printed no stats of one policy: %s", out)
 	}
-	return figures.Policies[0].CV * float64(steps), nil
+	return stats.Policies[0].CV * float64(steps), nil
 }
 
 // comparison is a spread in the cluster and in its replay.
@@ -102,8 +101,8 @@ type comparison struct {
 	real, replayed float64
 }
 
-// phases are the times of a run that are compared. The scenario is recorded at the end of before.
-// Replicas move only in balancing.
+// phases are the time spans of a run that are compared. The scenario is recorded when the phase
+// "before" ends. Replicas move only in the phase "balancing".
 type phases struct{ before, balancing, balanced span }
 
 // compare plays the recording, and returns two spreads:
@@ -120,7 +119,7 @@ func (r *replay) compare(ctx context.Context, served *usages, p phases) ([]compa
 	}
 	balanced, err := r.spread(ctx, "balance", p.balancing.end.Sub(p.balancing.begin))
 	return []comparison{
-		{"served load, before", spread(served.mean(last(p.before))), still},
+		{"served load, before", spread(served.mean(tailOf(p.before))), still},
 		{"served load, balanced", spread(served.mean(p.balanced)), balanced},
 	}, err
 }

@@ -18,7 +18,7 @@ type usages struct {
 	all []usage
 }
 
-// usage is the utilisation of the datanodes at a time, by their order. 1 means fully used.
+// usage is one sample of the utilisation of each datanode. 1 means fully used.
 type usage struct {
 	at    time.Time
 	nodes []float64
@@ -27,17 +27,17 @@ type usage struct {
 // utilisation returns how busy a datanode is, as the scheduler defines it.
 func utilisation(n *metasrvpb.Node) float64 { return max(servedLoad(n), n.GetStat().GetCpuUsage()) }
 
-// servedLoad returns the load that a datanode serves, as a part of its stated capacity.
+// servedLoad returns the load that a datanode serves, as a fraction of its reported capacity.
 func servedLoad(n *metasrvpb.Node) float64 {
 	c := n.GetInfo().GetCapacity()
 	return n.GetRcusPerSecond()/float64(max(1, c.GetRcusPerSecond())) + n.GetWcusPerSecond()/float64(max(1, c.GetWcusPerSecond()))
 }
 
-// add adds a figure of each datanode.
-func (u *usages) add(at time.Time, nodes []*metasrvpb.Node, figure func(*metasrvpb.Node) float64) {
+// add records one sample for each datanode.
+func (u *usages) add(at time.Time, nodes []*metasrvpb.Node, metric func(*metasrvpb.Node) float64) {
 	now := usage{at: at}
 	for _, n := range nodes {
-		now.nodes = append(now.nodes, figure(n))
+		now.nodes = append(now.nodes, metric(n))
 	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -51,7 +51,7 @@ func (u *usages) mean(s span) []float64 {
 	var sum []float64
 	count := 0.0
 	for _, usage := range u.all {
-		if !s.has(usage.at) {
+		if !s.contains(usage.at) {
 			continue
 		}
 		count++
@@ -80,41 +80,41 @@ func spread(nodes []float64) float64 {
 	return math.Sqrt(max(0, squares/float64(len(nodes))-mean*mean)) / mean
 }
 
-// evenerBy is the part of the spread that must be gone after the load was balanced.
-const evenerBy = 0.2
+// minImprovement is the fraction by which balancing must reduce the spread.
+const minImprovement = 0.2
 
-// checkSpread returns an error if the load is not clearly less uneven at a moment than before.
-func (u *usages) checkSpread(before, after moment) error {
+// checkSpread returns an error unless the spread has fallen by minImprovement.
+func (u *usages) checkSpread(before, after period) error {
 	used := u.mean(after.span)
 	if len(used) == 0 {
 		return errors.New("the datanodes have not reported their load after metasrv balanced it")
 	}
 	was, is := spread(u.mean(before.span)), spread(used)
-	if is < (1-evenerBy)*was {
+	if is < (1-minImprovement)*was {
 		return nil
 	}
 	return fmt.Errorf("the spread of the load was %.2f before metasrv balanced it, and %.2f after that, but it must fall by %.0f %% at least; "+
-		"if other programs keep this machine busy, try again without them", was, is, 100*evenerBy)
+		"if other programs keep this machine busy, try again without them", was, is, 100*minImprovement)
 }
 
-// moment is a part of the run whose load is shown.
-type moment struct {
+// period is a named time span in the report.
+type period struct {
 	name string
 	span span
 }
 
-// table returns the utilisation of each datanode at some moments, and how uneven it was.
-func (u *usages) table(speeds []float64, moments []moment) string {
+// table formats the utilisation of each datanode, and the spread, for each period.
+func (u *usages) table(speeds []float64, periods []period) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%-12s%8s", "DATANODE", "SPEED")
-	means := make([][]float64, len(moments))
-	for i, m := range moments {
+	means := make([][]float64, len(periods))
+	for i, m := range periods {
 		fmt.Fprintf(&b, "%*s", columnOf(m), m.name)
 		means[i] = u.mean(m.span)
 	}
 	row := func(name, speed string, value func(moment int) string) {
 		fmt.Fprintf(&b, "\n%-12s%8s", name, speed)
-		for i, m := range moments {
+		for i, m := range periods {
 			fmt.Fprintf(&b, "%*s", columnOf(m), value(i))
 		}
 	}
@@ -132,4 +132,4 @@ func (u *usages) table(speeds []float64, moments []moment) string {
 	return b.String()
 }
 
-func columnOf(m moment) int { return max(10, len(m.name)+3) }
+func columnOf(m period) int { return max(10, len(m.name)+3) }

@@ -6,8 +6,8 @@ import (
 )
 
 // writers chooses the table and the host of each write. Like sensors, the hosts write at steady
-// rates. With random choices, the load of a datanode in half a minute would vary by about 5 %,
-// which no placement can even out and no recorded mean has.
+// rates. Random choices would add about 5 % of noise to a datanode's load in half a minute. No
+// placement could balance that noise.
 type writers struct {
 	// sums has the cumulative share of the writes for each rank of a table and each host.
 	sums []float64

@@ -9,8 +9,8 @@ import (
 	"github.com/metasrv/metasrv/internal/loadgen"
 )
 
-// writes remembers how long each write took.
-type writes struct {
+// writeLog remembers how long each write took.
+type writeLog struct {
 	mu     sync.Mutex
 	all    []write
 	failed int
@@ -22,7 +22,7 @@ type write struct {
 	took time.Duration
 }
 
-func (w *writes) add(at time.Time, took time.Duration, err error) {
+func (w *writeLog) add(at time.Time, took time.Duration, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if err != nil {
@@ -32,24 +32,24 @@ func (w *writes) add(at time.Time, took time.Duration, err error) {
 	w.all = append(w.all, write{at, took})
 }
 
-// span is a time from begin until end.
+// span is the time interval from begin to end.
 type span struct{ begin, end time.Time }
 
-func (s span) has(at time.Time) bool { return !at.Before(s.begin) && at.Before(s.end) }
+func (s span) contains(at time.Time) bool { return !at.Before(s.begin) && at.Before(s.end) }
 
-// latency describes the writes of some time.
+// latency summarises the durations of a set of writes.
 type latency struct {
 	count    int
 	p50, p99 time.Duration
 }
 
 // during returns the latency of the writes that began in one of the spans.
-func (w *writes) during(spans ...span) latency {
+func (w *writeLog) during(spans ...span) latency {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	var took loadgen.Histogram
 	for _, write := range w.all {
-		if slices.ContainsFunc(spans, func(s span) bool { return s.has(write.at) }) {
+		if slices.ContainsFunc(spans, func(s span) bool { return s.contains(write.at) }) {
 			took.Add(write.took)
 		}
 	}
@@ -65,7 +65,7 @@ func (l latency) String() string {
 }
 
 // failures returns how many writes failed, and the last error.
-func (w *writes) failures() (int, error) {
+func (w *writeLog) failures() (int, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.failed, w.err

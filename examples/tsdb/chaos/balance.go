@@ -11,25 +11,25 @@ import (
 )
 
 const (
-	// loadWindow takes the place of the 10 minutes after which metasrv plans. regionRest takes the
-	// place of the hours for which a region stays after a change.
-	loadWindow = 10 * time.Second
-	regionRest = 20 * time.Second
-	// memberStorms says that members of metasrv are disturbed in every third storm, from the first.
-	// A new metasrv leader moves nothing until it knows the loads.
-	memberStorms = 3
-	// memberCrash is the fault of datanodes that also takes the metasrv leader.
+	// loadWindow and regionCooldown shorten two settings of the scheduler: the planning interval
+	// (usually 10 minutes), and the time between two moves of a region (usually hours).
+	loadWindow     = 10 * time.Second
+	regionCooldown = 20 * time.Second
+	// memberFaultPeriod limits faults of members to every third round, because a new metasrv leader
+	// moves nothing until it knows the loads.
+	memberFaultPeriod = 3
+	// memberCrash names the datanode fault that also kills the metasrv leader.
 	memberCrash = "metasrv leader dies"
 )
 
-// balanceSpeeds are the speeds of the datanodes, as parts of a core. Equal datanodes would give the
-// policy little to do.
+// balanceSpeeds are the speeds of the datanodes, as fractions of a core. Equal datanodes would give
+// the policy little to do.
 var balanceSpeeds = []float64{1, 1, 0.5, 0.5, 0.25}
 
 // allowMoves lets metasrv move regions because of their load, or forbids it.
 func (c *chaos) allowMoves(ctx context.Context, mode metasrvpb.PolicyMode) error {
 	changes := []*metasrvpb.ConfigureSchedulerRequest{{Change: &metasrvpb.ConfigureSchedulerRequest_Limits{Limits: &metasrvpb.SchedulerLimits{
-		MoveRestMs: proto.Uint64(uint64(regionRest.Milliseconds())), LeaderRestMs: proto.Uint64(uint64(regionRest.Milliseconds())),
+		MoveRestMs: proto.Uint64(uint64(regionCooldown.Milliseconds())), LeaderRestMs: proto.Uint64(uint64(regionCooldown.Milliseconds())),
 	}}}}
 	for _, policy := range []metasrvpb.SchedulerPolicy{
 		metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_BALANCE, metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RELIEF,
@@ -47,9 +47,9 @@ func (c *chaos) allowMoves(ctx context.Context, mode metasrvpb.PolicyMode) error
 }
 
 // endMoves forbids further moves, so that the cluster can settle. It returns an error if a long run
-// had none, because such a run proves nothing about them.
+// had no moves, because the run then hasn't tested them.
 func (c *chaos) endMoves() error {
-	c.faults.insist("metasrv moves no more regions", func(ctx context.Context) error {
+	c.faults.retry("metasrv moves no more regions", func(ctx context.Context) error {
 		return c.allowMoves(ctx, metasrvpb.PolicyMode_POLICY_MODE_OFF)
 	})
 	c.countMoves()
@@ -59,18 +59,19 @@ func (c *chaos) endMoves() error {
 	}
 	done := states[metasrvpb.DecisionState_DECISION_STATE_DONE]
 	c.out.Print("metasrv has executed %d changes because of load, and %d have failed", done, states[metasrvpb.DecisionState_DECISION_STATE_FAILED])
-	if done == 0 && c.duration >= everyFault {
+	if done == 0 && c.duration >= fullCoverageDuration {
 		return fmt.Errorf("seed %d: metasrv has moved nothing because of load in %s", c.seed, c.duration)
 	}
 	return nil
 }
 
-// countMoves notes the moves that metasrv has decided on. A restore forgets them.
+// countMoves records the moves that metasrv has decided on, because a restore deletes the
+// decisions.
 func (c *chaos) countMoves() {
 	if !c.balance {
 		return
 	}
-	c.faults.insist("metasrv lists its decisions", func(ctx context.Context) error {
+	c.faults.retry("metasrv lists its decisions", func(ctx context.Context) error {
 		list, err := c.client.Scheduler().ListDecisions(ctx, &metasrvpb.ListDecisionsRequest{})
 		for _, d := range list.GetDecisions() {
 			if d.GetRegionId() != 0 {
@@ -81,8 +82,8 @@ func (c *chaos) countMoves() {
 	})
 }
 
-// sparesMembers reports whether a fault is left out, so that a metasrv leader leads long enough to
-// balance the load. storm counts from 0.
-func (c *chaos) sparesMembers(storm int, l *lane, f fault) bool {
-	return c.balance && storm%memberStorms != 0 && (l.alone != nil || named(f, memberCrash))
+// skipsMemberFault reports whether a fault is skipped, so that a metasrv leader leads long enough
+// to balance the load. round counts from 0.
+func (c *chaos) skipsMemberFault(round int, l *lane, f fault) bool {
+	return c.balance && round%memberFaultPeriod != 0 && (l.exclusive != nil || matchesPrefix(f, memberCrash))
 }

@@ -30,7 +30,7 @@ const (
 	// writeTimeout is the write timeout of the frontends. It is longer than any fault.
 	writeTimeout = "45s"
 	// repairAfter is how long a node must be silent before metasrv rebuilds its replicas on other
-	// nodes. metasrv allows no shorter time than the time after which a node counts as down.
+	// nodes. It must not be shorter than the time after which a node counts as down.
 	repairAfter = "10s"
 )
 
@@ -38,11 +38,11 @@ const (
 // printed.
 var errViolation = errors.New("a promise was broken")
 
-// errWrongData is errViolation if all violations are wrong rows or wrong journals. A missing fence
-// has no other effects, so only this error shows that the run has caught one.
+// errWrongData is the special case of errViolation in which only rows or journals are wrong. A run
+// with a disabled fence must end with this error.
 var errWrongData = fmt.Errorf("%w: rows or journals are wrong", errViolation)
 
-// chaos is one run.
+// chaos is the state of one chaos run.
 type chaos struct {
 	config
 	out     *local.Steps
@@ -52,19 +52,19 @@ type chaos struct {
 	dbs     []*sql.DB
 	load    *load
 	epochs  *epochs
-	record  *record
+	record  *journalIndex
 	// tables has the ids of all regions of the tables.
-	tables []uint64
-	lock   turns
-	office turns
-	faults *faults
+	tables   []uint64
+	lock     exclusionCheck
+	election exclusionCheck
+	faults   *injector
 	// backups has the paths of the saved backups.
 	backups []string
 	// moves has the states of the decisions to move a region, by their ids.
 	moves map[uint64]metasrvpb.DecisionState
 
-	// end ends the faults. It is called at the end of the run or after the first violation.
-	end context.CancelFunc
+	// stopFaults ends the faults. It is called at the end of the run or after the first violation.
+	stopFaults context.CancelFunc
 	// watching has a goroutine for each process, which waits for its end.
 	watching sync.WaitGroup
 
@@ -72,11 +72,11 @@ type chaos struct {
 	// violations counts all violations, and wrongData the violations by rows or journals.
 	violations, wrongData int
 	// allowed has the processes that may end by themselves, with the reason.
-	allowed map[*proc.Process]designedExit
+	allowed map[*proc.Process]expectedExit
 }
 
-// violated reports a violation and ends the run.
-func (c *chaos) violated(err error) {
+// reportViolation reports a violation and ends the run.
+func (c *chaos) reportViolation(err error) {
 	c.mu.Lock()
 	c.violations++
 	n := c.violations
@@ -84,13 +84,13 @@ func (c *chaos) violated(err error) {
 	if n <= 10 {
 		c.out.Print("VIOLATION (seed %d): %v", c.seed, err)
 	}
-	c.end()
+	c.stopFaults()
 }
 
 // check reports err as a violation, unless it is nil.
 func (c *chaos) check(err error) {
 	if err != nil {
-		c.violated(err)
+		c.reportViolation(err)
 	}
 }
 
@@ -99,13 +99,13 @@ func (c *chaos) foundWrongData(err error) {
 	c.mu.Lock()
 	c.wrongData++
 	c.mu.Unlock()
-	c.violated(err)
+	c.reportViolation(err)
 }
 
-func (c *chaos) hasViolations() bool { return c.verdict() != nil }
+func (c *chaos) hasViolations() bool { return c.violationError() != nil }
 
-// verdict returns errWrongData or errViolation if the run has found violations.
-func (c *chaos) verdict() error {
+// violationError returns errWrongData or errViolation if the run has found violations.
+func (c *chaos) violationError() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch c.violations {
@@ -136,12 +136,12 @@ func (c *chaos) run(ctx context.Context) (err error) {
 	}
 	err = c.exercise(ctx)
 	c.close()
-	if err = cmp.Or(err, c.verdict()); err == nil {
-		err = c.checkedEnough()
+	if err = cmp.Or(err, c.violationError()); err == nil {
+		err = c.checkCoverage()
 	}
 	if err == nil {
 		c.out.Print("nothing acknowledged was lost, missed or there twice (seed %d)", c.seed)
-		err = c.faults.complete()
+		err = c.faults.checkAllInjected()
 	}
 	if c.keep || err != nil && !c.caught(err) {
 		c.out.Print("data and logs stay in %s", dir)
@@ -150,12 +150,12 @@ func (c *chaos) run(ctx context.Context) (err error) {
 	return errors.Join(err, os.RemoveAll(dir))
 }
 
-// exercise starts the cluster, disturbs it, and checks its rows. It returns no error for
-// violations: see verdict.
+// exercise starts the cluster, injects faults, and checks the rows. Violations are reported by
+// violationError.
 func (c *chaos) exercise(ctx context.Context) error {
 	disturbed, end := context.WithCancel(ctx)
 	defer end()
-	c.end = end
+	c.stopFaults = end
 	if err := c.start(ctx); err != nil {
 		return err
 	}
@@ -165,8 +165,8 @@ func (c *chaos) exercise(ctx context.Context) error {
 	return c.verify(ctx)
 }
 
-// checkedEnough returns an error if a check of the run has had nothing to check.
-func (c *chaos) checkedEnough() error {
+// checkCoverage returns an error if a check of the run had no data, such as no acknowledged row.
+func (c *chaos) checkCoverage() error {
 	_, acknowledged := c.load.rows()
 	for _, n := range []struct {
 		count int
@@ -174,9 +174,9 @@ func (c *chaos) checkedEnough() error {
 	}{
 		{c.faults.total(), "no fault was made"},
 		{acknowledged, "no row was acknowledged"},
-		{int(c.load.reads.Load() - c.load.failedReads.Load()), "no read was answered"},
-		{c.lock.taken(), "no client had the lock"},
-		{c.office.taken(), "no client had the office"},
+		{int(c.load.reads.Load() - c.load.failedReads.Load()), "no read was served"},
+		{c.lock.acquisitions(), "no client had the lock"},
+		{c.election.acquisitions(), "no client won the election"},
 	} {
 		if n.count == 0 {
 			return fmt.Errorf("seed %d: %s in %s, so the run proves nothing", c.seed, n.none, c.length())
@@ -196,7 +196,7 @@ func (c *chaos) close() {
 	c.links.Close()
 }
 
-// disturb runs the clients and the faults until the duration is over or disturbed ends. Then it
+// disturb runs the clients and the faults until the duration is over or the context ends. Then it
 // undoes the faults.
 func (c *chaos) disturb(ctx, disturbed context.Context) error {
 	clients, stop := context.WithCancel(ctx)
@@ -208,8 +208,8 @@ func (c *chaos) disturb(ctx, disturbed context.Context) error {
 	}
 	var working sync.WaitGroup
 	c.load = newLoad(c.dbs, c.foundWrongData)
-	c.lock.what, c.office.what = "lock", "office"
-	c.lock.patient, c.office.patient = c.overloaded, c.overloaded
+	c.lock.what, c.election.what = "lock", "leadership"
+	c.lock.retryTimeouts, c.election.retryTimeouts = c.overloaded, c.overloaded
 	if c.broken != "" {
 		c.load.writePause /= 10 // so that more writes are in progress when a node is paused
 	}
@@ -221,20 +221,20 @@ func (c *chaos) disturb(ctx, disturbed context.Context) error {
 		working.Go(func() { c.load.read(clients, r) })
 	}
 	for range waiters {
-		working.Go(func() { c.lock.take(clients, c.client, claimLock, c.violated) })
-		working.Go(func() { c.office.take(clients, c.client, claimOffice, c.violated) })
+		working.Go(func() { c.lock.compete(clients, c.client, claimLock, c.reportViolation) })
+		working.Go(func() { c.election.compete(clients, c.client, claimElection, c.reportViolation) })
 	}
-	working.Go(func() { c.epochs.watch(clients, c.client, c.violated) })
+	working.Go(func() { c.epochs.watch(clients, c.client, c.reportViolation) })
 	working.Go(func() { c.progress(disturbed) })
 	c.faults = newFaults(c)
-	disturb := c.faults.storms
+	disturb := c.faults.runRounds
 	if c.upgrades() {
 		disturb = c.faults.upgrade
 	}
 	err := disturb(disturbed)
-	c.end()
+	c.stopFaults()
 	c.out.Print("the faults are over: %s", c.faults.tally())
-	c.out.Print("the lock was had %d times and the office %d times, each by one client at a time", c.lock.taken(), c.office.taken())
+	c.out.Print("the lock was acquired %d times and the election won %d times, each by one client at a time", c.lock.acquisitions(), c.election.acquisitions())
 	if err == nil && c.balance && !c.hasViolations() {
 		err = c.endMoves()
 	}
@@ -252,8 +252,8 @@ func (c *chaos) progress(ctx context.Context) {
 		if n%3 == 0 {
 			c.summary()
 		}
-		if _, err := c.judge(); err != nil {
-			c.violated(err)
+		if _, err := c.verifyJournals(); err != nil {
+			c.reportViolation(err)
 		}
 	}
 }
@@ -330,7 +330,7 @@ func (c *chaos) start(ctx context.Context) (err error) {
 
 // prepare creates the tables, configures the scheduler, and saves the first backup.
 func (c *chaos) prepare(ctx context.Context) error {
-	c.epochs, c.record, c.moves = newEpochs(), newRecord(), map[uint64]metasrvpb.DecisionState{}
+	c.epochs, c.record, c.moves = newEpochs(), newJournalIndex(), map[uint64]metasrvpb.DecisionState{}
 	for _, statement := range []string{createEvents, createLatest} {
 		if _, err := c.dbs[0].ExecContext(ctx, statement); err != nil {
 			return fmt.Errorf("%s: %w", statement, err)
@@ -355,14 +355,14 @@ func (c *chaos) prepare(ctx context.Context) error {
 	return err
 }
 
-// silent discards the log of the MySQL driver, which reports every broken connection. Connections
-// break all the time.
-type silent struct{}
+// discardLogger discards the log of the MySQL driver, which reports every broken connection.
+// Connections break all the time.
+type discardLogger struct{}
 
-func (silent) Print(...any) {}
+func (discardLogger) Print(...any) {}
 
 func (c *chaos) connect() (err error) {
-	_ = mysql.SetLogger(silent{}) // the only error is a nil logger
+	_ = mysql.SetLogger(discardLogger{}) // the only error is a nil logger
 	var direct []string
 	for _, m := range c.cluster.Members {
 		direct = append(direct, m.GRPC)
@@ -387,13 +387,14 @@ func (c *chaos) startMember(m *local.Member) error {
 		args = append(args, "--load-window", loadWindow.String())
 	}
 	if c.overloaded {
-		// Otherwise, elections and leases would end whenever the processes don't run for a moment.
+		// With the default timeouts, each stall of an overloaded machine would cause elections and
+		// end leases.
 		args = append(args, "--election-timeout", "2s", "--region-lease", "10s")
 	}
 	if err := c.cluster.StartMember(m, args...); err != nil {
 		return err
 	}
-	c.started(m.ID, m.Process)
+	c.watchProcess(m.ID, m.Process)
 	return nil
 }
 
@@ -401,7 +402,7 @@ func (c *chaos) startDatanode(d *local.Datanode) error {
 	if err := c.cluster.StartDatanode(d); err != nil {
 		return err
 	}
-	c.started(datanodeName(d), d.Process)
+	c.watchProcess(datanodeName(d), d.Process)
 	return nil
 }
 
@@ -415,7 +416,7 @@ func (c *chaos) startFrontend(f *local.Frontend) error {
 	if err := c.cluster.StartFrontend(f, "--write-timeout", writeTimeout); err != nil {
 		return err
 	}
-	c.started(frontendName(f), f.Process)
+	c.watchProcess(frontendName(f), f.Process)
 	return nil
 }
 

@@ -19,24 +19,24 @@ func newIdleRun(t *testing.T, c config) (*chaos, context.Context) {
 	t.Helper()
 	ctx, end := context.WithCancel(t.Context())
 	t.Cleanup(end)
-	run := &chaos{config: c, out: local.NewSteps(io.Discard), end: end, cluster: &local.Cluster{}, record: newRecord()}
+	run := &chaos{config: c, out: local.NewSteps(io.Discard), stopFaults: end, cluster: &local.Cluster{}, record: newJournalIndex()}
 	run.load, run.faults = newLoad(nil, run.foundWrongData), newFaults(run)
 	return run, ctx
 }
 
-// TestCaught checks that only wrong rows or journals count as the catch of a broken datanode.
+// TestCaught checks that only wrong rows or journals count as detecting a broken datanode.
 func TestCaught(t *testing.T) {
 	c, _ := newIdleRun(t, config{broken: "lease"})
-	if c.caught(c.verdict()) {
+	if c.caught(c.violationError()) {
 		t.Error("a run without violations has caught the datanodes")
 	}
 	c.foundWrongData(errors.New("a row is lost"))
-	if !c.caught(c.verdict()) {
+	if !c.caught(c.violationError()) {
 		t.Error("a lost row has not caught the datanodes")
 	}
-	c.violated(errors.New("a process has crashed"))
-	if err := c.verdict(); c.caught(err) || !errors.Is(err, errViolation) {
-		t.Errorf("after a crash, the verdict is %v", err)
+	c.reportViolation(errors.New("a process has crashed"))
+	if err := c.violationError(); c.caught(err) || !errors.Is(err, errViolation) {
+		t.Errorf("after a crash, the result is %v", err)
 	}
 }
 
@@ -55,14 +55,14 @@ func TestFaultsAreCounted(t *testing.T) {
 			c, ctx := newIdleRun(t, config{maxFaults: 30, only: "pause datanode"})
 			f, tries := c.faults, 0
 			f.lanes = f.lanes[:1]
-			f.lanes[0].faults[0].make = func(ctx context.Context, _ *faults, _ *rand.Rand) string {
+			f.lanes[0].faults[0].inject = func(ctx context.Context, _ *injector, _ *rand.Rand) string {
 				loadgen.Sleep(ctx, time.Minute)
 				if tries++; !test.possible(tries) {
 					return ""
 				}
 				return "made"
 			}
-			check(t, name, f.storms(ctx), test.want)
+			check(t, name, f.runRounds(ctx), test.want)
 			if f.total() != test.made {
 				t.Errorf("%s: %d faults were made, want %d", name, f.total(), test.made)
 			}
@@ -70,8 +70,8 @@ func TestFaultsAreCounted(t *testing.T) {
 	}
 }
 
-// TestCheckedEnough checks that a run fails until each of its checks has had something to check.
-func TestCheckedEnough(t *testing.T) {
+// TestCheckCoverage checks that a run fails unless each of its checks had data.
+func TestCheckCoverage(t *testing.T) {
 	c, _ := newIdleRun(t, config{})
 	c.load.reads.Store(1)
 	c.load.failedReads.Store(1)
@@ -79,19 +79,19 @@ func TestCheckedEnough(t *testing.T) {
 		want string
 		add  func()
 	}{
-		{"no fault was made", func() { c.faults.note("kill datanode") }},
+		{"no fault was made", func() { c.faults.countFault("kill datanode") }},
 		{"no row was acknowledged", func() { c.load.streams[0].acknowledge(c.load.streams[0].send(1), 1) }},
-		{"no read was answered", func() { c.load.reads.Add(1) }},
+		{"no read was served", func() { c.load.reads.Add(1) }},
 		{"no client had the lock", func() { c.lock.count++ }},
-		{"no client had the office", func() { c.office.count++ }},
+		{"no client won the election", func() { c.election.count++ }},
 	} {
-		check(t, "an incomplete run", c.checkedEnough(), step.want)
+		check(t, "an incomplete run", c.checkCoverage(), step.want)
 		step.add()
 	}
-	check(t, "a complete run", c.checkedEnough(), "")
+	check(t, "a complete run", c.checkCoverage(), "")
 }
 
-// TestInvalidFlags checks that a run that could make no faults doesn't start.
+// TestInvalidFlags checks that a run that could inject no faults doesn't start.
 func TestInvalidFlags(t *testing.T) {
 	for want, args := range map[string][]string{
 		`-only: no fault has a name that begins with "paus d"`: {"-only", "drain,paus d"},

@@ -15,60 +15,60 @@ import (
 )
 
 const (
-	// mostAway is how many datanodes may be lost for long at the same time. metasrv elects no
+	// maxLostNodes is how many datanodes may be lost for long at the same time. metasrv elects no
 	// region leaders while more than half of the datanodes are silent.
-	mostAway = datanodes / 2
-	// settled is how long a killed datanode must be dead before its regions are checked. By then,
-	// metasrv has carried out the last requests of the datanode.
-	settled = 700 * time.Millisecond
-	// losePatience is how long the run waits until it can do without a datanode. calmPatience is
-	// the same for a calm, in which metasrv may first have to rebuild replicas. metasrv begins to
-	// rebuild them after repairAfter.
-	losePatience, calmPatience = 8 * time.Second, 25 * time.Second
+	maxLostNodes = datanodes / 2
+	// settleDelay is how long a killed datanode must be dead before its regions are checked. By
+	// then, metasrv has carried out the last requests of the datanode.
+	settleDelay = 700 * time.Millisecond
+	// redundancyTimeout limits the wait until a datanode can fail without data loss.
+	// rebuildRedundancyTimeout is the limit in a recovery phase, where metasrv may first have to
+	// rebuild replicas.
+	redundancyTimeout, rebuildRedundancyTimeout = 8 * time.Second, 25 * time.Second
 )
 
-// lasting is a datanode that stays disturbed until the calm is over.
-type lasting struct {
+// lastingFault is a fault of a datanode that is undone only after the recovery phase.
+type lastingFault struct {
 	node *local.Datanode
 	what string
-	end  func()
+	undo func()
 }
 
-// sets has the regions by id, as metasrv described them at one moment.
-type sets map[uint64]*metasrvpb.RegionInfo
+// regionSnapshot has the regions by id, as metasrv described them at one time.
+type regionSnapshot map[uint64]*metasrvpb.RegionInfo
 
-func (f *faults) sets(ctx context.Context) sets {
+func (f *injector) snapshotRegions(ctx context.Context) regionSnapshot {
 	regions, err := f.regions(ctx)
 	if err != nil {
 		return nil
 	}
-	all := sets{}
+	all := regionSnapshot{}
 	for _, r := range regions {
 		all[r.GetRegionId()] = r
 	}
 	return all
 }
 
-// lose calls fn, which takes away the disk of datanode d for long or for ever. It doesn't call fn
-// if a region would have no complete copy left. Then it returns the reason.
+// loseDisk calls fn, which makes the disk of datanode d unavailable. If a region would lose its
+// last complete copy, loseDisk skips fn and returns the reason.
 //
 // The datanode must be dead, so that it acknowledges no more writes. before has the regions from a
 // time when the datanode was still alive. d is nil if all datanodes keep their disks.
-func (f *faults) lose(ctx context.Context, d *local.Datanode, before sets, fn func()) (why string) {
+func (f *injector) loseDisk(ctx context.Context, d *local.Datanode, before regionSnapshot, fn func()) (why string) {
 	switch {
 	case before == nil:
-		return "metasrv did not answer before"
-	case !loadgen.Sleep(ctx, settled):
-		return "the storm is over"
+		return "metasrv did not respond before"
+	case !loadgen.Sleep(ctx, settleDelay):
+		return "the round is over"
 	}
-	return f.whenSpare(ctx, d, before, losePatience, fn)
+	return f.whenRedundant(ctx, d, before, redundancyTimeout, fn)
 }
 
-// whenSpare calls fn as soon as every region has a complete copy on another datanode than d. It
-// returns the reason if that takes longer than patience.
-func (f *faults) whenSpare(ctx context.Context, d *local.Datanode, before sets, patience time.Duration, fn func()) (why string) {
-	for deadline := time.Now().Add(patience); ; {
-		if why = f.ifSpare(ctx, d, before, fn); why == "" {
+// whenRedundant calls fn as soon as every region has a complete copy on a datanode other than d.
+// After the timeout, it returns the reason.
+func (f *injector) whenRedundant(ctx context.Context, d *local.Datanode, before regionSnapshot, timeout time.Duration, fn func()) (why string) {
+	for deadline := time.Now().Add(timeout); ; {
+		if why = f.ifRedundant(ctx, d, before, fn); why == "" {
 			return ""
 		}
 		if time.Now().After(deadline) || !loadgen.Sleep(ctx, 200*time.Millisecond) {
@@ -77,12 +77,12 @@ func (f *faults) whenSpare(ctx context.Context, d *local.Datanode, before sets, 
 	}
 }
 
-func (f *faults) ifSpare(ctx context.Context, d *local.Datanode, before sets, fn func()) (why string) {
-	f.losing.Lock()
-	defer f.losing.Unlock()
-	now := f.sets(ctx)
+func (f *injector) ifRedundant(ctx context.Context, d *local.Datanode, before regionSnapshot, fn func()) (why string) {
+	f.lastingMu.Lock()
+	defer f.lastingMu.Unlock()
+	now := f.snapshotRegions(ctx)
 	if now == nil {
-		return "metasrv does not answer"
+		return "metasrv does not respond"
 	}
 	if _, err := f.journals(); err != nil {
 		return err.Error()
@@ -114,7 +114,7 @@ func (f *faults) ifSpare(ctx context.Context, d *local.Datanode, before sets, fn
 // run show whether metasrv was right.
 //
 // A replica that was moved away since doesn't count, because its datanode is about to drop it.
-func (f *faults) survives(before, now *metasrvpb.RegionInfo, away map[uint64]bool) bool {
+func (f *injector) survives(before, now *metasrvpb.RegionInfo, away map[uint64]bool) bool {
 	present := map[uint64]bool{}
 	for _, p := range now.GetReplicas() {
 		present[p.GetReplicaId()] = true
@@ -135,7 +135,7 @@ func (f *faults) survives(before, now *metasrvpb.RegionInfo, away map[uint64]boo
 }
 
 // isOnDisk reports whether the file of a replica is in the datanode's own folder.
-func (f *faults) isOnDisk(node, region, replica uint64) bool {
+func (f *injector) isOnDisk(node, region, replica uint64) bool {
 	id := metasrv.RegionID(region)
 	name := fmt.Sprintf("region-%d-%d-%d.db", id.Table(), id.Number(), replica)
 	_, err := os.Stat(filepath.Join(f.folder(f.cluster.Datanodes[node-1]), name))
@@ -144,38 +144,37 @@ func (f *faults) isOnDisk(node, region, replica uint64) bool {
 
 // folder returns the folder on the datanode's own disk. While that disk is not mounted, d.Dir is
 // another folder.
-func (f *faults) folder(d *local.Datanode) string {
+func (f *injector) folder(d *local.Datanode) string {
 	return filepath.Join(f.cluster.Dir, fmt.Sprintf("datanode-%d", d.ID))
 }
 
-// stay leaves a datanode disturbed until the calm is over, if every region has another complete
-// copy. It reports whether the datanode stays disturbed. If not, the caller must undo the fault and
-// call give.
-func (f *faults) stay(ctx context.Context, d *local.Datanode, before sets, l lasting, most int) bool {
+// keepFaulty extends the fault of a datanode to the end of the recovery phase, if every region has
+// another complete copy. If it returns false, the caller must undo the fault and call releaseNode.
+func (f *injector) keepFaulty(ctx context.Context, d *local.Datanode, before regionSnapshot, l lastingFault, maxAway int) bool {
 	l.node = d
-	if f.awayCount() >= most {
+	if f.awayCount() >= maxAway {
 		return false
 	}
-	why := f.lose(ctx, d, before, func() { f.lasting = append(f.lasting, l) })
+	why := f.loseDisk(ctx, d, before, func() { f.lasting = append(f.lasting, l) })
 	if why != "" && ctx.Err() == nil {
 		f.out.Print("  %s does not stay %s: %s", datanodeName(d), l.what, why)
 	}
 	return why == ""
 }
 
-func (f *faults) awayCount() int {
-	f.losing.Lock()
-	defer f.losing.Unlock()
+func (f *injector) awayCount() int {
+	f.lastingMu.Lock()
+	defer f.lastingMu.Unlock()
 	return len(f.lasting)
 }
 
-// recover ends the lasting faults.
-func (f *faults) recover() {
-	f.losing.Lock()
-	defer f.losing.Unlock()
+// undoLasting ends the lasting faults.
+func (f *injector) undoLasting() {
+	f.lastingMu.Lock()
+	defer f.lastingMu.Unlock()
 	for _, l := range f.lasting {
-		l.end()
-		f.give(l.node)
+		l.undo()
+		f.releaseNode(l.node)
 		f.out.Print("  %s is no longer %s", datanodeName(l.node), l.what)
 	}
 	f.lasting = nil

@@ -24,8 +24,8 @@ type epochs struct {
 // epoch is one leader_epoch of a region.
 type epoch struct{ region, number uint64 }
 
-// elected is the replica that leads a region in an epoch. known is when the run learned of the
-// election, which was after metasrv's decision.
+// elected is the replica that leads a region in an epoch. known is when the watch reported the
+// election.
 type elected struct {
 	replica uint64
 	known   time.Time
@@ -43,19 +43,19 @@ func (e *epochs) watch(ctx context.Context, cl *client.Client, violated func(err
 			Header: &metasrvpb.RequestHeader{MinRevision: seen}, StartRevision: next,
 		})
 		for err == nil {
-			var answer *metasrvpb.WatchRoutesResponse
-			if answer, err = stream.Recv(); err != nil {
+			var resp *metasrvpb.WatchRoutesResponse
+			if resp, err = stream.Recv(); err != nil {
 				break
 			}
-			for _, event := range answer.GetEvents() {
+			for _, event := range resp.GetEvents() {
 				for _, r := range event.GetUpdated().GetRegionRoutes() {
-					if err := e.note(r, time.Now()); err != nil {
+					if err := e.record(r, time.Now()); err != nil {
 						violated(err)
 					}
 				}
 			}
-			if answer.GetRevision() > 0 {
-				next, seen = answer.GetRevision()+1, answer.GetRevision()
+			if resp.GetRevision() > 0 {
+				next, seen = resp.GetRevision()+1, resp.GetRevision()
 			}
 		}
 		if client.Reason(err) == metasrv.ErrCompacted.Reason {
@@ -65,8 +65,9 @@ func (e *epochs) watch(ctx context.Context, cl *client.Client, violated func(err
 	}
 }
 
-// note records the leader in a route. It returns an error if the route contradicts earlier routes.
-func (e *epochs) note(r *metasrvpb.RegionRoute, now time.Time) error {
+// record records the leader in a route. It returns an error if the route contradicts earlier
+// routes.
+func (e *epochs) record(r *metasrvpb.RegionRoute, now time.Time) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	region, number, replica := r.GetRegion().GetId(), r.GetLeaderEpoch(), r.GetLeaderReplicaId()

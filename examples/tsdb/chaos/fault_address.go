@@ -17,21 +17,21 @@ import (
 
 // datanodeAddressFaults restart datanodes at other addresses, as Kubernetes does with pods.
 var datanodeAddressFaults = []fault{
-	{"new address of datanode", 2, onDatanode(func(ctx context.Context, f *faults, d *local.Datanode, r *rand.Rand) string {
-		away := between(r, 0, 5*time.Second)
+	{"new address of datanode", 2, onDatanode(func(ctx context.Context, f *injector, d *local.Datanode, r *rand.Rand) string {
+		away := randomDuration(r, 0, 5*time.Second)
 		d.Process.Kill()
-		d.Dial = f.move(d.Dial, datanodeName(d), d.Addr)
+		d.Dial = f.moveAddress(d.Dial, datanodeName(d), d.Addr)
 		loadgen.Sleep(ctx, away)
 		f.restart(d)
 		return fmt.Sprintf("%s was away for %s", datanodeName(d), away)
 	})},
-	{"swap addresses of datanodes", 2, onDatanode(func(ctx context.Context, f *faults, d *local.Datanode, r *rand.Rand) string {
-		other := f.take(r)
+	{"swap addresses of datanodes", 2, onDatanode(func(ctx context.Context, f *injector, d *local.Datanode, r *rand.Rand) string {
+		other := f.reserveRandomNode(r)
 		if other == nil {
 			return ""
 		}
-		defer f.give(other)
-		away := between(r, 0, 3*time.Second)
+		defer f.releaseNode(other)
+		away := randomDuration(r, 0, 3*time.Second)
 		d.Process.Kill()
 		other.Process.Kill()
 		d.Dial, other.Dial = other.Dial, d.Dial
@@ -46,24 +46,24 @@ var datanodeAddressFaults = []fault{
 
 // memberAddressFaults restart members at other addresses.
 var memberAddressFaults = []fault{
-	{"new address of member", 2, func(ctx context.Context, f *faults, r *rand.Rand) string {
-		m := f.member(ctx, r)
+	{"new address of member", 2, func(ctx context.Context, f *injector, r *rand.Rand) string {
+		m := f.randomMember(ctx, r)
 		m.Process.Kill()
-		m.DialRaft = f.move(m.DialRaft, m.ID, m.Raft)
+		m.DialRaft = f.moveAddress(m.DialRaft, m.ID, m.Raft)
 		if m != f.cluster.Members[0] { // a node that is cut off for long needs one endpoint that stays
-			f.cluster.Advertise(m, f.move(m.DialGRPC, m.ID, m.GRPC))
+			f.cluster.Advertise(m, f.moveAddress(m.DialGRPC, m.ID, m.GRPC))
 		}
-		f.insist(m.Name+" has its new address", func(ctx context.Context) error {
+		f.retry(m.Name+" has its new address", func(ctx context.Context) error {
 			_, err := f.client.Maintenance().UpdateMember(ctx, &metasrvpb.UpdateMemberRequest{Id: m.Name, RaftAddr: m.DialRaft})
 			return err
 		})
 		f.restartMember(m)
-		// Until it has stored its new address, the member starts only while another one answers.
+		// Until it has stored its new address, the member starts only while another one responds.
 		f.awaitReady(m)
 		return m.Name
 	}},
-	{"swap addresses of members", 2, func(ctx context.Context, f *faults, r *rand.Rand) string {
-		stale, members := between(r, 500*time.Millisecond, 4*time.Second), f.cluster.Members
+	{"swap addresses of members", 2, func(ctx context.Context, f *injector, r *rand.Rand) string {
+		stale, members := randomDuration(r, 500*time.Millisecond, 4*time.Second), f.cluster.Members
 		route := func(to []*local.Member) {
 			for i, m := range members {
 				f.links.Route(m.DialGRPC, to[i].ID, to[i].GRPC)
@@ -83,8 +83,8 @@ var memberAddressFaults = []fault{
 	}},
 }
 
-// move closes the advertised address via of a process, and returns a new one that leads to addr.
-func (f *faults) move(via, name, addr string) string {
+// moveAddress closes the proxy at the address via, and returns the address of a new proxy for addr.
+func (f *injector) moveAddress(via, name, addr string) string {
 	next, err := f.links.Listen(name, addr)
 	if f.check(err); err != nil {
 		return via

@@ -13,36 +13,36 @@ import (
 // datanodeFaults are the faults of single datanodes. Many of them last about as long as a lease,
 // which is 3 s. So some faults end before the lease, and some end after it.
 var datanodeFaults = []fault{
-	{"kill datanode", 4, onDatanode(func(ctx context.Context, f *faults, d *local.Datanode, r *rand.Rand) string {
-		away := between(r, 0, 7*time.Second)
+	{"kill datanode", 4, onDatanode(func(ctx context.Context, f *injector, d *local.Datanode, r *rand.Rand) string {
+		away := randomDuration(r, 0, 7*time.Second)
 		d.Process.Kill()
 		loadgen.Sleep(ctx, away)
 		f.restart(d)
 		return fmt.Sprintf("%s was away for %s", datanodeName(d), away)
 	})},
-	{"stop datanode", 1, onDatanode(func(ctx context.Context, f *faults, d *local.Datanode, r *rand.Rand) string {
-		away := between(r, 0, 5*time.Second)
+	{"stop datanode", 1, onDatanode(func(ctx context.Context, f *injector, d *local.Datanode, r *rand.Rand) string {
+		away := randomDuration(r, 0, 5*time.Second)
 		f.check(d.Process.Stop())
 		loadgen.Sleep(ctx, away)
 		f.restart(d)
 		return fmt.Sprintf("%s ended in order, and was away for %s", datanodeName(d), away)
 	})},
-	{"pause datanode", 4, onDatanode(func(ctx context.Context, _ *faults, d *local.Datanode, r *rand.Rand) string {
-		lasts := between(r, 100*time.Millisecond, 7*time.Second)
+	{"pause datanode", 4, onDatanode(func(ctx context.Context, _ *injector, d *local.Datanode, r *rand.Rand) string {
+		lasts := randomDuration(r, 100*time.Millisecond, 7*time.Second)
 		d.Process.Pause()
 		loadgen.Sleep(ctx, lasts)
 		d.Process.Resume()
 		return fmt.Sprintf("%s stood still for %s", datanodeName(d), lasts)
 	})},
-	{"cut datanode from metasrv", 3, onDatanode(func(ctx context.Context, f *faults, d *local.Datanode, r *rand.Rand) string {
-		lasts := between(r, 500*time.Millisecond, 8*time.Second)
+	{"cut datanode from metasrv", 3, onDatanode(func(ctx context.Context, f *injector, d *local.Datanode, r *rand.Rand) string {
+		lasts := randomDuration(r, 500*time.Millisecond, 8*time.Second)
 		ways := []string{"both ways", "to it", "from it"}
 		way := r.IntN(len(ways))
-		f.cut(ctx, lasts, datanodeName(d), f.memberNames(), way != 1, way != 2)
+		f.partition(ctx, lasts, datanodeName(d), f.memberNames(), way != 1, way != 2)
 		return fmt.Sprintf("%s for %s, %s", datanodeName(d), lasts, ways[way])
 	})},
-	{"cut datanode from the others", 3, onDatanode(func(ctx context.Context, f *faults, d *local.Datanode, r *rand.Rand) string {
-		lasts := between(r, 500*time.Millisecond, 8*time.Second)
+	{"cut datanode from the others", 3, onDatanode(func(ctx context.Context, f *injector, d *local.Datanode, r *rand.Rand) string {
+		lasts := randomDuration(r, 500*time.Millisecond, 8*time.Second)
 		var others []string
 		for _, o := range f.cluster.Datanodes {
 			others = append(others, datanodeName(o))
@@ -50,20 +50,20 @@ var datanodeFaults = []fault{
 		for _, o := range f.cluster.Frontends {
 			others = append(others, frontendName(o))
 		}
-		f.cut(ctx, lasts, datanodeName(d), others, true, true)
+		f.partition(ctx, lasts, datanodeName(d), others, true, true)
 		return fmt.Sprintf("%s from datanodes and frontends, not from metasrv, for %s", datanodeName(d), lasts)
 	})},
-	{"cut two datanodes", 2, onDatanode(func(ctx context.Context, f *faults, d *local.Datanode, r *rand.Rand) string {
-		lasts := between(r, 500*time.Millisecond, 8*time.Second)
+	{"cut two datanodes", 2, onDatanode(func(ctx context.Context, f *injector, d *local.Datanode, r *rand.Rand) string {
+		lasts := randomDuration(r, 500*time.Millisecond, 8*time.Second)
 		other := f.cluster.Datanodes[r.IntN(len(f.cluster.Datanodes))]
 		oneWay := r.IntN(2) == 0
 		if other == d {
 			return ""
 		}
-		f.cut(ctx, lasts, datanodeName(d), []string{datanodeName(other)}, true, !oneWay)
+		f.partition(ctx, lasts, datanodeName(d), []string{datanodeName(other)}, true, !oneWay)
 		return fmt.Sprintf("%s and %s for %s, one way: %t", datanodeName(d), datanodeName(other), lasts, oneWay)
 	})},
-	{"reset connections", 1, onDatanode(func(_ context.Context, f *faults, d *local.Datanode, _ *rand.Rand) string {
+	{"reset connections", 1, onDatanode(func(_ context.Context, f *injector, d *local.Datanode, _ *rand.Rand) string {
 		f.links.Reset(datanodeName(d))
 		return datanodeName(d)
 	})},
@@ -71,23 +71,23 @@ var datanodeFaults = []fault{
 
 // onDatanode makes a fault from a function that disturbs one datanode.
 func onDatanode(
-	do func(context.Context, *faults, *local.Datanode, *rand.Rand) string,
-) func(context.Context, *faults, *rand.Rand) string {
-	return func(ctx context.Context, f *faults, r *rand.Rand) string {
-		d := f.take(r)
+	do func(context.Context, *injector, *local.Datanode, *rand.Rand) string,
+) func(context.Context, *injector, *rand.Rand) string {
+	return func(ctx context.Context, f *injector, r *rand.Rand) string {
+		d := f.reserveRandomNode(r)
 		if d == nil {
 			return ""
 		}
-		defer f.give(d)
+		defer f.releaseNode(d)
 		return do(ctx, f, d, r)
 	}
 }
 
-func (f *faults) restart(d *local.Datanode) {
+func (f *injector) restart(d *local.Datanode) {
 	f.check(f.startDatanode(d))
 }
 
-func (f *faults) memberNames() []string {
+func (f *injector) memberNames() []string {
 	var names []string
 	for _, m := range f.cluster.Members {
 		names = append(names, m.ID)
@@ -95,10 +95,9 @@ func (f *faults) memberNames() []string {
 	return names
 }
 
-// cut delays the data that a process sends to others, the data that they send to it, or both. After
-// half of the cuts, the connections are reset, and the delayed data is lost. Otherwise the data
-// arrives late.
-func (f *faults) cut(ctx context.Context, lasts time.Duration, name string, others []string, to, from bool) {
+// partition delays the data from a process, to the process, or both. In half of the cases, it then
+// resets the connections, and the delayed data is lost. Otherwise the data arrives late.
+func (f *injector) partition(ctx context.Context, lasts time.Duration, name string, others []string, to, from bool) {
 	for _, o := range others {
 		if to {
 			f.links.Hold(name, o)

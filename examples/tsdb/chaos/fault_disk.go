@@ -23,13 +23,13 @@ const fullDisks = "full disk,disk stays full,rebuild beside a full disk"
 
 // diskFaults are the faults of datanodes' disks.
 var diskFaults = []fault{
-	{"empty disk", 2, onDatanode(func(ctx context.Context, f *faults, d *local.Datanode, _ *rand.Rand) string {
-		before := f.sets(ctx)
+	{"empty disk", 2, onDatanode(func(ctx context.Context, f *injector, d *local.Datanode, _ *rand.Rand) string {
+		before := f.snapshotRegions(ctx)
 		d.Process.Kill()
 		defer f.restart(d)
-		why := f.lose(ctx, d, before, func() {
+		why := f.loseDisk(ctx, d, before, func() {
 			f.check(os.RemoveAll(d.Dir))
-			f.emptied.Store(true)
+			f.diskEmptied.Store(true)
 		})
 		if why != "" && ctx.Err() == nil {
 			f.out.Print("  %s keeps its disk: %s", datanodeName(d), why)
@@ -39,8 +39,8 @@ var diskFaults = []fault{
 		}
 		return datanodeName(d)
 	})},
-	{"volume not mounted", 3, onDatanode(func(ctx context.Context, f *faults, d *local.Datanode, r *rand.Rand) string {
-		lasts := between(r, 300*time.Millisecond, 15*time.Second)
+	{"volume not mounted", 3, onDatanode(func(ctx context.Context, f *injector, d *local.Datanode, r *rand.Rand) string {
+		lasts := randomDuration(r, 300*time.Millisecond, 15*time.Second)
 		d.Process.Kill()
 		d.Dir = filepath.Join(f.cluster.Dir, fmt.Sprintf("mount-point-%d", d.ID))
 		f.restart(d)
@@ -48,8 +48,8 @@ var diskFaults = []fault{
 		f.remount(d)
 		return fmt.Sprintf("%s ran on an empty folder for %s, then on its own disk again", datanodeName(d), lasts)
 	})},
-	{"full disk", 3, onDatanode(func(ctx context.Context, f *faults, d *local.Datanode, r *rand.Rand) string {
-		lasts, restarts := between(r, 500*time.Millisecond, 12*time.Second), r.IntN(3) == 0
+	{"full disk", 3, onDatanode(func(ctx context.Context, f *injector, d *local.Datanode, r *rand.Rand) string {
+		lasts, restarts := randomDuration(r, 500*time.Millisecond, 12*time.Second), r.IntN(3) == 0
 		f.fillDisk(d, true)
 		if restarts {
 			loadgen.Sleep(ctx, lasts/2)
@@ -63,35 +63,35 @@ var diskFaults = []fault{
 		f.freeDisk(d)
 		return fmt.Sprintf("%s could write nothing for %s, restarted meanwhile: %t", datanodeName(d), lasts, restarts)
 	})},
-	{"disk stays full", 1, func(ctx context.Context, f *faults, r *rand.Rand) string {
-		d := f.take(r)
+	{"disk stays full", 1, func(ctx context.Context, f *injector, r *rand.Rand) string {
+		d := f.reserveRandomNode(r)
 		if d == nil {
 			return ""
 		}
-		before := f.sets(ctx)
+		before := f.snapshotRegions(ctx)
 		f.fillDisk(d, true)
-		if f.stay(ctx, d, before, f.withoutSpace(d), mostAway) {
+		if f.keepFaulty(ctx, d, before, f.fullDiskFault(d), maxLostNodes) {
 			return datanodeName(d)
 		}
 		f.freeDisk(d)
-		f.give(d)
+		f.releaseNode(d)
 		return ""
 	}},
 }
 
-// remountPatience is how long metasrv may take until every region has a complete copy on a disk.
-const remountPatience = 3 * time.Minute
+// remountTimeout is how long metasrv may take until every region has a complete copy on a disk.
+const remountTimeout = 3 * time.Minute
 
 // remount restarts a datanode on its own disk. It deletes the replicas that the datanode has
 // created in the empty folder. So each region must first have a complete copy on the disk of a
 // datanode. The copy must be in sync now: since the fault began, a migration to the empty folder
 // may have left no other replica in the in-sync set.
-func (f *faults) remount(d *local.Datanode) {
+func (f *injector) remount(d *local.Datanode) {
 	for began := time.Now(); ; {
 		// The other datanodes can copy the replicas only while this one runs.
-		_ = f.whenSpare(context.Background(), nil, sets{}, calmPatience, func() {})
+		_ = f.whenRedundant(context.Background(), nil, regionSnapshot{}, rebuildRedundancyTimeout, func() {})
 		d.Process.Kill()
-		why := f.lose(context.Background(), nil, sets{}, func() {
+		why := f.loseDisk(context.Background(), nil, regionSnapshot{}, func() {
 			f.check(os.RemoveAll(d.Dir))
 			d.Dir = f.folder(d)
 		})
@@ -99,8 +99,8 @@ func (f *faults) remount(d *local.Datanode) {
 		if why == "" || f.hasViolations() {
 			return
 		}
-		if time.Since(began) > remountPatience {
-			f.violated(fmt.Errorf("%s could not get its disk back for %s: %s", datanodeName(d), remountPatience, why))
+		if time.Since(began) > remountTimeout {
+			f.reportViolation(fmt.Errorf("%s could not get its disk back for %s: %s", datanodeName(d), remountTimeout, why))
 			return
 		}
 		f.out.Print("  %s stays on an empty folder: %s", datanodeName(d), why)
@@ -108,12 +108,13 @@ func (f *faults) remount(d *local.Datanode) {
 	}
 }
 
-// withoutSpace returns the lasting fault of a full disk. The disk has space again after the calm.
-func (f *faults) withoutSpace(d *local.Datanode) lasting {
-	return lasting{what: "without space", end: func() { f.freeDisk(d) }}
+// fullDiskFault returns the lasting fault of a full disk. The disk has space again after the
+// recovery phase.
+func (f *injector) fullDiskFault(d *local.Datanode) lastingFault {
+	return lastingFault{what: "without space", undo: func() { f.freeDisk(d) }}
 }
 
-func (f *faults) fillDisk(d *local.Datanode, full bool) {
+func (f *injector) fillDisk(d *local.Datanode, full bool) {
 	if d.Process.Running() != nil {
 		return
 	}
@@ -121,19 +122,20 @@ func (f *faults) fillDisk(d *local.Datanode, full bool) {
 		f.allowExit(d.Process, exitOnFullDisk)
 	} else {
 		f.mu.Lock()
-		f.freed = time.Now()
+		f.diskFreedAt = time.Now()
 		f.mu.Unlock()
 	}
-	// A process that has just ended can't be limited. The watch of the process judges its end.
+	// FillDisk fails if the process has just exited. The goroutine that waits for the process
+	// reports that exit.
 	if err := d.Process.FillDisk(full); err != nil && !errors.Is(err, syscall.ESRCH) {
-		f.violated(err)
+		f.reportViolation(err)
 	}
 }
 
 // freeDisk frees the disk of a datanode. A datanode refuses to start on a full disk, so freeDisk
 // restarts it, like a supervisor. It also restarts a datanode that is still starting. That datanode
 // may have seen the full disk already, and a slow sync may delay its end by seconds.
-func (f *faults) freeDisk(d *local.Datanode) {
+func (f *injector) freeDisk(d *local.Datanode) {
 	f.fillDisk(d, false)
 	if f.hasStarted(d) {
 		return
@@ -150,7 +152,7 @@ func (f *faults) freeDisk(d *local.Datanode) {
 
 // hasStarted reports whether a datanode passes its health check. A full disk can end a datanode
 // only before the datanode passes this check.
-func (f *faults) hasStarted(d *local.Datanode) bool {
+func (f *injector) hasStarted(d *local.Datanode) bool {
 	conn, err := dial(d)
 	if err != nil {
 		return false
@@ -158,6 +160,6 @@ func (f *faults) hasStarted(d *local.Datanode) bool {
 	defer func() { _ = conn.Close() }()
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second+f.slack)
 	defer cancel()
-	answer, err := healthpb.NewHealthClient(conn).Check(ctx, &healthpb.HealthCheckRequest{Service: tsdbpb.Datanode_ServiceDesc.ServiceName})
-	return err == nil && answer.GetStatus() == healthpb.HealthCheckResponse_SERVING
+	resp, err := healthpb.NewHealthClient(conn).Check(ctx, &healthpb.HealthCheckRequest{Service: tsdbpb.Datanode_ServiceDesc.ServiceName})
+	return err == nil && resp.GetStatus() == healthpb.HealthCheckResponse_SERVING
 }

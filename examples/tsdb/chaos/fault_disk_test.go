@@ -26,17 +26,17 @@ func TestFreeDisk(t *testing.T) {
 		t.Skip("this system can't limit another process")
 	}
 	for _, c := range []struct {
-		name                   string
-		ended, answers, serves bool
+		name                    string
+		ended, responds, serves bool
 	}{
 		{name: "has ended", ended: true},
 		{name: "opens its folder"},
-		{name: "binds its folder to the cluster", answers: true},
-		{name: "serves", answers: true, serves: true},
+		{name: "binds its folder to the cluster", responds: true},
+		{name: "serves", responds: true, serves: true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			f, d, _ := scriptedDatanode(t, "exec sleep 600")
-			if c.answers {
+			if c.responds {
 				d.Addr = healthServer(t, c.serves)
 			}
 			first := d.Process
@@ -99,8 +99,8 @@ func TestDatanodeEndsByItself(t *testing.T) {
 				}
 				return
 			}
-			if err := f.verdict(); !errors.Is(err, errViolation) || errors.Is(err, errWrongData) {
-				t.Errorf("the verdict is %v, want a violation that catches no broken datanode", err)
+			if err := f.violationError(); !errors.Is(err, errViolation) || errors.Is(err, errWrongData) {
+				t.Errorf("the result is %v, want a violation that catches no broken datanode", err)
 			}
 			for _, want := range append(c.want, "VIOLATION (seed 0): datanode-1 ended by itself") {
 				if !strings.Contains(out.String(), want) {
@@ -113,7 +113,7 @@ func TestDatanodeEndsByItself(t *testing.T) {
 
 // scriptedDatanode returns a run with one datanode, whose process is a shell script. It also
 // returns the output of the run.
-func scriptedDatanode(t *testing.T, script string) (*faults, *local.Datanode, *strings.Builder) {
+func scriptedDatanode(t *testing.T, script string) (*injector, *local.Datanode, *strings.Builder) {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("starts processes")
@@ -128,7 +128,7 @@ func scriptedDatanode(t *testing.T, script string) (*faults, *local.Datanode, *s
 		t.Fatal(err)
 	}
 	out := &strings.Builder{}
-	f := &faults{chaos: &chaos{cluster: cluster, links: links.New(), out: local.NewSteps(out), end: func() {}}}
+	f := &injector{chaos: &chaos{cluster: cluster, links: links.New(), out: local.NewSteps(out), stopFaults: func() {}}}
 	t.Cleanup(f.close)
 	if err := f.startDatanode(cluster.Datanodes[0]); err != nil {
 		t.Fatal(err)
@@ -136,7 +136,7 @@ func scriptedDatanode(t *testing.T, script string) (*faults, *local.Datanode, *s
 	return f, cluster.Datanodes[0], out
 }
 
-// healthServer answers health checks like a datanode, and returns its address.
+// healthServer serves health checks like a datanode, and returns its address.
 func healthServer(t *testing.T, serves bool) string {
 	t.Helper()
 	listener, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")

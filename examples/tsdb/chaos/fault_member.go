@@ -17,26 +17,26 @@ import (
 
 // memberFaults are the faults of metasrv members. Most of them affect the metasrv leader.
 var memberFaults = []fault{
-	{"kill member", 6, func(ctx context.Context, f *faults, r *rand.Rand) string {
-		m, away := f.member(ctx, r), between(r, 0, 3*time.Second)
+	{"kill member", 6, func(ctx context.Context, f *injector, r *rand.Rand) string {
+		m, away := f.randomMember(ctx, r), randomDuration(r, 0, 3*time.Second)
 		m.Process.Kill()
 		loadgen.Sleep(ctx, away)
 		f.restartMember(m)
 		return fmt.Sprintf("%s was away for %s", m.Name, away)
 	}},
-	{"pause member", 5, func(ctx context.Context, f *faults, r *rand.Rand) string {
-		m, lasts := f.member(ctx, r), between(r, 100*time.Millisecond, 5*time.Second)
+	{"pause member", 5, func(ctx context.Context, f *injector, r *rand.Rand) string {
+		m, lasts := f.randomMember(ctx, r), randomDuration(r, 100*time.Millisecond, 5*time.Second)
 		m.Process.Pause()
 		loadgen.Sleep(ctx, lasts)
 		m.Process.Resume()
 		return fmt.Sprintf("%s stood still for %s", m.Name, lasts)
 	}},
-	{"cut member", 4, func(ctx context.Context, f *faults, r *rand.Rand) string {
-		m, lasts := f.member(ctx, r), between(r, 500*time.Millisecond, 5*time.Second)
-		f.cut(ctx, lasts, m.ID, f.memberNames(), true, true)
+	{"cut member", 4, func(ctx context.Context, f *injector, r *rand.Rand) string {
+		m, lasts := f.randomMember(ctx, r), randomDuration(r, 500*time.Millisecond, 5*time.Second)
+		f.partition(ctx, lasts, m.ID, f.memberNames(), true, true)
 		return fmt.Sprintf("%s from the other members for %s", m.Name, lasts)
 	}},
-	{"transfer metasrv leadership", 2, func(ctx context.Context, f *faults, r *rand.Rand) string {
+	{"transfer metasrv leadership", 2, func(ctx context.Context, f *injector, r *rand.Rand) string {
 		m := f.cluster.Members[r.IntN(len(f.cluster.Members))]
 		ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 		defer cancel()
@@ -45,8 +45,8 @@ var memberFaults = []fault{
 		}
 		return m.Name
 	}},
-	{"kill all members", 1, func(ctx context.Context, f *faults, r *rand.Rand) string {
-		away := between(r, 0, time.Second)
+	{"kill all members", 1, func(ctx context.Context, f *injector, r *rand.Rand) string {
+		away := randomDuration(r, 0, time.Second)
 		for _, m := range f.cluster.Members {
 			m.Process.Kill()
 		}
@@ -56,15 +56,15 @@ var memberFaults = []fault{
 		}
 		return fmt.Sprintf("away for %s", away)
 	}},
-	{"stop member", 4, func(ctx context.Context, f *faults, r *rand.Rand) string {
-		m, away := f.member(ctx, r), between(r, 0, 3*time.Second)
+	{"stop member", 4, func(ctx context.Context, f *injector, r *rand.Rand) string {
+		m, away := f.randomMember(ctx, r), randomDuration(r, 0, 3*time.Second)
 		took := f.stopMembers(m)
 		loadgen.Sleep(ctx, away)
 		f.restartMember(m)
 		return fmt.Sprintf("%s ended in order within %s, and was away for %s", m.Name, took, away)
 	}},
-	{"stop all members", 1, func(ctx context.Context, f *faults, r *rand.Rand) string {
-		away := between(r, 0, time.Second)
+	{"stop all members", 1, func(ctx context.Context, f *injector, r *rand.Rand) string {
+		away := randomDuration(r, 0, time.Second)
 		took := f.stopMembers(f.cluster.Members...)
 		loadgen.Sleep(ctx, away)
 		for _, m := range f.cluster.Members {
@@ -72,23 +72,23 @@ var memberFaults = []fault{
 		}
 		return fmt.Sprintf("ended in order within %s, and were away for %s", took, away)
 	}},
-	{"restart members in order", 1, func(_ context.Context, f *faults, _ *rand.Rand) string {
+	{"restart members in order", 1, func(_ context.Context, f *injector, _ *rand.Rand) string {
 		began := time.Now()
 		for _, m := range f.cluster.Members {
 			f.restartGracefully(m)
 		}
 		return fmt.Sprintf("within %s", time.Since(began).Round(time.Millisecond))
 	}},
-	{"replace member", 2, func(ctx context.Context, f *faults, r *rand.Rand) string {
-		m, lost := f.member(ctx, r), r.IntN(2) == 0
+	{"replace member", 2, func(ctx context.Context, f *injector, r *rand.Rand) string {
+		m, lost := f.randomMember(ctx, r), r.IntN(2) == 0
 		return f.replaceMember(m, lost)
 	}},
 }
 
 // frontendFaults are the faults of frontends.
 var frontendFaults = []fault{
-	{"kill frontend", 1, func(ctx context.Context, f *faults, r *rand.Rand) string {
-		e, away := f.cluster.Frontends[r.IntN(len(f.cluster.Frontends))], between(r, 0, 2*time.Second)
+	{"kill frontend", 1, func(ctx context.Context, f *injector, r *rand.Rand) string {
+		e, away := f.cluster.Frontends[r.IntN(len(f.cluster.Frontends))], randomDuration(r, 0, 2*time.Second)
 		e.Process.Kill()
 		f.load.killed.Add(1)
 		loadgen.Sleep(ctx, away)
@@ -97,8 +97,8 @@ var frontendFaults = []fault{
 	}},
 }
 
-// member returns a random member. In two of three cases, it returns the metasrv leader.
-func (f *faults) member(ctx context.Context, r *rand.Rand) *local.Member {
+// randomMember returns a random member. In two of three cases, it returns the metasrv leader.
+func (f *injector) randomMember(ctx context.Context, r *rand.Rand) *local.Member {
 	m, leader := f.cluster.Members[r.IntN(len(f.cluster.Members))], r.IntN(3) > 0
 	if leader {
 		if l := f.cluster.Leader(ctx); l != nil {
@@ -108,17 +108,17 @@ func (f *faults) member(ctx context.Context, r *rand.Rand) *local.Member {
 	return m
 }
 
-func (f *faults) restartMember(m *local.Member) { f.check(f.startMember(m)) }
+func (f *injector) restartMember(m *local.Member) { f.check(f.startMember(m)) }
 
 // restartGracefully stops a member, starts it again, and waits until it is ready.
-func (f *faults) restartGracefully(m *local.Member) {
+func (f *injector) restartGracefully(m *local.Member) {
 	f.stopMembers(m)
 	f.restartMember(m)
 	f.awaitReady(m)
 }
 
-func (f *faults) awaitReady(m *local.Member) {
-	f.insist(m.Name+" is ready after its restart", func(ctx context.Context) error {
+func (f *injector) awaitReady(m *local.Member) {
+	f.retry(m.Name+" is ready after its restart", func(ctx context.Context) error {
 		if !m.Ready(ctx) {
 			return errors.New("it says that it is not")
 		}
@@ -127,7 +127,7 @@ func (f *faults) awaitReady(m *local.Member) {
 }
 
 // stopMembers stops the given members gracefully and concurrently. It returns how long that took.
-func (f *faults) stopMembers(members ...*local.Member) time.Duration {
+func (f *injector) stopMembers(members ...*local.Member) time.Duration {
 	began := time.Now()
 	var stopping sync.WaitGroup
 	for _, m := range members {
@@ -141,18 +141,18 @@ func (f *faults) stopMembers(members ...*local.Member) time.Duration {
 
 // replaceMember replaces a member by a new one with an empty folder. Operators do this after they
 // have lost a machine, or to take a working machine out of service.
-func (f *faults) replaceMember(m *local.Member, lost bool) string {
+func (f *injector) replaceMember(m *local.Member, lost bool) string {
 	began, old, folder := time.Now(), m.Name, f.cluster.DataDir(m)
 	if lost {
 		m.Process.Kill()
 	}
 	f.allowExit(m.Process, exitOfRemoved)
-	f.insist(old+" is removed", func(ctx context.Context) error {
+	f.retry(old+" is removed", func(ctx context.Context) error {
 		// Only two members vote until the new one is promoted.
 		_, err := f.client.Maintenance().RemoveMember(ctx, &metasrvpb.RemoveMemberRequest{Id: old, Shrink: !lost})
 		return err
 	})
-	f.insist(old+" ends once it is removed", func(context.Context) error {
+	f.retry(old+" ends once it is removed", func(context.Context) error {
 		if m.Process.Running() == nil {
 			return errors.New("it goes on")
 		}
@@ -166,19 +166,19 @@ func (f *faults) replaceMember(m *local.Member, lost bool) string {
 }
 
 // rename gives a member an id that no member has had.
-func (f *faults) rename(m *local.Member) {
+func (f *injector) rename(m *local.Member) {
 	f.replaced++
 	m.Name = fmt.Sprintf("m%d", members+f.replaced)
 }
 
 // join starts a member with an empty folder, and makes it a voter.
-func (f *faults) join(m *local.Member) {
+func (f *injector) join(m *local.Member) {
 	f.restartMember(m)
-	f.insist(m.Name+" is added", func(ctx context.Context) error {
+	f.retry(m.Name+" is added", func(ctx context.Context) error {
 		_, err := f.client.Maintenance().AddMember(ctx, &metasrvpb.AddMemberRequest{Id: m.Name, RaftAddr: m.DialRaft})
 		return err
 	})
-	f.insist(m.Name+" is promoted", func(ctx context.Context) error {
+	f.retry(m.Name+" is promoted", func(ctx context.Context) error {
 		_, err := f.client.Maintenance().PromoteMember(ctx, &metasrvpb.PromoteMemberRequest{Id: m.Name})
 		return err
 	})

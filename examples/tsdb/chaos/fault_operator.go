@@ -14,38 +14,38 @@ import (
 
 // operatorFaults are actions of operators. They may be refused, or fail because of other faults.
 var operatorFaults = []fault{
-	{"transfer region leader", 4, func(ctx context.Context, f *faults, r *rand.Rand) string {
+	{"transfer region leader", 4, func(ctx context.Context, f *injector, r *rand.Rand) string {
 		region := f.anyRegion(ctx, r)
-		return f.procedure(ctx, fmt.Sprintf("region %d", region), 15*time.Second, &metasrvpb.StartProcedureRequest{
+		return f.runProcedure(ctx, fmt.Sprintf("region %d", region), 15*time.Second, &metasrvpb.StartProcedureRequest{
 			Procedure: &metasrvpb.StartProcedureRequest_TransferRegionLeader{
 				TransferRegionLeader: &metasrvpb.TransferRegionLeader{RegionId: region},
 			},
 		})
 	}},
-	{"migrate region", 4, func(ctx context.Context, f *faults, r *rand.Rand) string {
+	{"migrate region", 4, func(ctx context.Context, f *injector, r *rand.Rand) string {
 		region := f.anyRegion(ctx, r)
-		return f.procedure(ctx, fmt.Sprintf("region %d", region), 30*time.Second, &metasrvpb.StartProcedureRequest{
+		return f.runProcedure(ctx, fmt.Sprintf("region %d", region), 30*time.Second, &metasrvpb.StartProcedureRequest{
 			Procedure: &metasrvpb.StartProcedureRequest_MigrateRegion{MigrateRegion: &metasrvpb.MigrateRegion{RegionId: region}},
 		})
 	}},
-	{"drain datanode", 2, func(ctx context.Context, f *faults, r *rand.Rand) string {
+	{"drain datanode", 2, func(ctx context.Context, f *injector, r *rand.Rand) string {
 		d := f.cluster.Datanodes[r.IntN(len(f.cluster.Datanodes))]
 		return f.drain(ctx, d, func(*metasrvpb.Procedure) {})
 	}},
 }
 
-// drain drains a datanode. Then it undrains the datanode, so that it gets replicas again. Meanwhile
-// it regularly calls watch.
-func (f *faults) drain(ctx context.Context, d *local.Datanode, watch func(*metasrvpb.Procedure)) string {
-	what := f.procedure(ctx, datanodeName(d), 30*time.Second, &metasrvpb.StartProcedureRequest{
+// drain drains a datanode, and calls watch periodically meanwhile. Then it undrains the datanode,
+// so that it gets replicas again.
+func (f *injector) drain(ctx context.Context, d *local.Datanode, watch func(*metasrvpb.Procedure)) string {
+	what := f.runProcedure(ctx, datanodeName(d), 30*time.Second, &metasrvpb.StartProcedureRequest{
 		Procedure: &metasrvpb.StartProcedureRequest_DrainNode{DrainNode: &metasrvpb.DrainNode{NodeId: d.ID}},
 	}, watch)
 	f.undrain(d)
 	return what
 }
 
-// anyRegion returns the id of a random region, or 0 if metasrv doesn't answer.
-func (f *faults) anyRegion(ctx context.Context, r *rand.Rand) uint64 {
+// anyRegion returns the id of a random region, or 0 if metasrv doesn't respond.
+func (f *injector) anyRegion(ctx context.Context, r *rand.Rand) uint64 {
 	n := r.IntN(1 << 20)
 	regions, err := f.regions(ctx)
 	if err != nil || len(regions) == 0 {
@@ -54,10 +54,10 @@ func (f *faults) anyRegion(ctx context.Context, r *rand.Rand) uint64 {
 	return regions[n%len(regions)].GetRegionId()
 }
 
-// procedure starts a procedure and waits until it has ended. After patience, it cancels the
-// procedure. Meanwhile it regularly calls the watchers.
-func (f *faults) procedure(
-	ctx context.Context, on string, patience time.Duration, request *metasrvpb.StartProcedureRequest, watch ...func(*metasrvpb.Procedure),
+// runProcedure starts a procedure, and calls the watchers periodically until it has ended. It
+// cancels the procedure after the timeout.
+func (f *injector) runProcedure(
+	ctx context.Context, on string, timeout time.Duration, request *metasrvpb.StartProcedureRequest, watch ...func(*metasrvpb.Procedure),
 ) string {
 	request.Reason = "chaos"
 	call, cancel := context.WithTimeout(ctx, 5*time.Second)
@@ -68,8 +68,8 @@ func (f *faults) procedure(
 	}
 	began := time.Now()
 	p := started.GetProcedure()
-	for !ended(p) && time.Since(began) < patience && loadgen.Sleep(ctx, 200*time.Millisecond) {
-		p = f.ask(ctx, p)
+	for !ended(p) && time.Since(began) < timeout && loadgen.Sleep(ctx, 200*time.Millisecond) {
+		p = f.refreshProcedure(ctx, p)
 		for _, w := range watch {
 			w(p)
 		}
@@ -83,15 +83,16 @@ func (f *faults) procedure(
 	return fmt.Sprintf("%s, %s after %s %s", on, p.GetState(), time.Since(began).Round(time.Millisecond), p.GetError())
 }
 
-// ask returns the current state of a procedure. If metasrv doesn't answer, it returns p.
-func (f *faults) ask(ctx context.Context, p *metasrvpb.Procedure) *metasrvpb.Procedure {
+// refreshProcedure returns the current state of a procedure. If metasrv doesn't respond, it returns
+// p.
+func (f *injector) refreshProcedure(ctx context.Context, p *metasrvpb.Procedure) *metasrvpb.Procedure {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	answer, err := f.client.Cluster().GetProcedure(ctx, &metasrvpb.GetProcedureRequest{ProcedureId: p.GetProcedureId()})
+	resp, err := f.client.Cluster().GetProcedure(ctx, &metasrvpb.GetProcedureRequest{ProcedureId: p.GetProcedureId()})
 	if err != nil {
 		return p
 	}
-	return answer.GetProcedure()
+	return resp.GetProcedure()
 }
 
 func ended(p *metasrvpb.Procedure) bool {
@@ -104,16 +105,16 @@ func ended(p *metasrvpb.Procedure) bool {
 }
 
 // undrain lets a datanode get replicas again. Otherwise the run would end with a drained datanode.
-func (f *faults) undrain(d *local.Datanode) {
-	f.insist(datanodeName(d)+" is undrained", func(ctx context.Context) error {
+func (f *injector) undrain(d *local.Datanode) {
+	f.retry(datanodeName(d)+" is undrained", func(ctx context.Context) error {
 		_, err := f.client.Cluster().UndrainNode(ctx, &metasrvpb.UndrainNodeRequest{NodeId: d.ID})
 		return err
 	})
 }
 
-// insist repeats a step until it succeeds, even after the end of the run. Other faults may prevent
-// the step for a while, but not for a minute. After a violation, insist gives up.
-func (f *faults) insist(what string, step func(context.Context) error) {
+// retry repeats a step until it succeeds, even after the end of the run. It gives up after a
+// minute, or after a violation.
+func (f *injector) retry(what string, step func(context.Context) error) {
 	var err error
 	for deadline := time.Now().Add(time.Minute + f.slack); time.Now().Before(deadline); {
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
@@ -124,5 +125,5 @@ func (f *faults) insist(what string, step func(context.Context) error) {
 		}
 		loadgen.Sleep(context.Background(), 200*time.Millisecond)
 	}
-	f.violated(fmt.Errorf("not within %s: %s: %w", time.Minute+f.slack, what, err))
+	f.reportViolation(fmt.Errorf("not within %s: %s: %w", time.Minute+f.slack, what, err))
 }

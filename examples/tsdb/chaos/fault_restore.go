@@ -18,7 +18,7 @@ import (
 
 // backupFaults save the backups for restoreFaults.
 var backupFaults = []fault{
-	{"save backup", 1, func(ctx context.Context, f *faults, _ *rand.Rand) string {
+	{"save backup", 1, func(ctx context.Context, f *injector, _ *rand.Rand) string {
 		file, err := f.saveBackup(ctx, f.bin.Metactl)
 		if err != nil {
 			return "" // for example, there is no metasrv leader now
@@ -27,12 +27,12 @@ var backupFaults = []fault{
 	}},
 }
 
-// restoreFaults happen after a storm and its calm. The datanodes that the storm has left disturbed
-// return only after the restore.
+// restoreFaults are injected after a recovery phase. Lasting faults of datanodes are undone only
+// after the restore.
 var restoreFaults = []fault{
-	{"restore backup", 1, func(ctx context.Context, f *faults, r *rand.Rand) string {
+	{"restore backup", 1, func(ctx context.Context, f *injector, r *rand.Rand) string {
 		file := f.backups[r.IntN(len(f.backups))]
-		f.check(f.restore(ctx, file, between(r, 0, 8*time.Second)))
+		f.check(f.restore(ctx, file, randomDuration(r, 0, 8*time.Second)))
 		return filepath.Base(file)
 	}},
 }
@@ -69,12 +69,12 @@ func (c *chaos) command(ctx context.Context, program string, args ...string) err
 	return nil
 }
 
-// restore loses all members, and restores a backup by the steps of the manual. The disturbed
-// datanodes return after late.
-func (f *faults) restore(ctx context.Context, file string, late time.Duration) error {
+// restore deletes the data of all members, and restores a backup as the manual describes. late is
+// the delay until the faulty datanodes return.
+func (f *injector) restore(ctx context.Context, file string, late time.Duration) error {
 	f.countMoves()
-	defer f.lock.excuse()()
-	defer f.office.excuse()()
+	defer f.lock.allowErrors()()
+	defer f.election.allowErrors()()
 	for _, m := range f.cluster.Members {
 		m.Process.Kill()
 	}
@@ -94,14 +94,14 @@ func (f *faults) restore(ctx context.Context, file string, late time.Duration) e
 		f.join(m)
 	}
 	loadgen.Sleep(ctx, late)
-	f.recover()
+	f.undoLasting()
 	f.endQuarantine(false)
-	err := f.written(ctx, time.Now())
-	if emptied := f.emptied.Swap(false); err != nil && emptied && f.waitsForMissingReplicas(ctx) {
+	err := f.awaitWrites(ctx, time.Now())
+	if emptied := f.diskEmptied.Swap(false); err != nil && emptied && f.waitsForMissingReplicas(ctx) {
 		// The other replicas have all rows, so the checks stay as they are.
 		f.out.Print("  a region waits for a replica on an emptied disk, so the operator accepts the loss")
 		f.endQuarantine(true)
-		err = f.written(ctx, time.Now())
+		err = f.awaitWrites(ctx, time.Now())
 	}
 	for _, d := range f.cluster.Datanodes {
 		f.undrain(d) // the backup may be from the time of a drain
@@ -109,17 +109,17 @@ func (f *faults) restore(ctx context.Context, file string, late time.Duration) e
 	return errors.Join(err, f.settle(ctx))
 }
 
-// waitsForMissingReplicas reports whether tables wait, and all of them for replicas that running
-// datanodes lack.
-func (f *faults) waitsForMissingReplicas(ctx context.Context) bool {
+// waitsForMissingReplicas reports whether restored tables are blocked only by replicas that the
+// running datanodes lack.
+func (f *injector) waitsForMissingReplicas(ctx context.Context) bool {
 	shown, _ := f.client.Maintenance().Quarantine(ctx, &metasrvpb.QuarantineRequest{})
 	return shown.GetReport().GetWaitingRegions() > 0 && !slices.ContainsFunc(shown.GetReport().GetTables(), func(t *metasrvpb.RestoredTable) bool {
 		return t.GetWaitingRegions() > 0 && !strings.HasPrefix(t.GetWaitsFor(), "replicas that are missing on")
 	})
 }
 
-func (f *faults) endQuarantine(acceptLoss bool) {
-	f.insist("the quarantine ends", func(ctx context.Context) error {
+func (f *injector) endQuarantine(acceptLoss bool) {
+	f.retry("the quarantine ends", func(ctx context.Context) error {
 		shown, err := f.client.Maintenance().Quarantine(ctx, &metasrvpb.QuarantineRequest{})
 		if err == nil {
 			end := &metasrvpb.EndQuarantineRequest{ClusterId: shown.GetHeader().GetClusterId(), AcceptDataLoss: acceptLoss}

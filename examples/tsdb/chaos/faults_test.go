@@ -11,21 +11,21 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
 )
 
-// TestDeck checks that each deck has every kind of fault. A fault that was not possible must come
-// first in the next deck.
-func TestDeck(t *testing.T) {
+// TestQueue checks that each refill has every kind of fault. A fault that was not possible must
+// come first after the next refill.
+func TestQueue(t *testing.T) {
 	l := &lane{faults: []fault{{name: "often", weight: 3}, {name: "rare", weight: 1}}, random: rand.New(rand.NewPCG(1, 1))}
 	count := map[string]int{}
 	for range 4 {
 		count[l.next().name]++
 	}
 	if count["often"] != 3 || count["rare"] != 1 {
-		t.Errorf("a deck has %v", count)
+		t.Errorf("a queue has %v", count)
 	}
-	l.again(l.faults[1])
-	l.again(l.faults[1])
-	if first := l.next().name; first != "rare" || len(l.deck) != 4 {
-		t.Errorf("after a fault that could not be made come %s and %d others, want rare and 4", first, len(l.deck))
+	l.requeue(l.faults[1])
+	l.requeue(l.faults[1])
+	if first := l.next().name; first != "rare" || len(l.queue) != 4 {
+		t.Errorf("after a fault that could not be made come %s and %d others, want rare and 4", first, len(l.queue))
 	}
 }
 
@@ -33,8 +33,8 @@ func TestDeck(t *testing.T) {
 // acknowledged write. It must also be on the disk of a datanode that will return.
 func TestSurvives(t *testing.T) {
 	dir := t.TempDir()
-	c := &chaos{record: newRecord(), cluster: &local.Cluster{Dir: dir, Datanodes: []*local.Datanode{{ID: 1}, {ID: 2}, {ID: 3}}}}
-	f := &faults{chaos: c}
+	c := &chaos{record: newJournalIndex(), cluster: &local.Cluster{Dir: dir, Datanodes: []*local.Datanode{{ID: 1}, {ID: 2}, {ID: 3}}}}
+	f := &injector{chaos: c}
 	for name, text := range map[string]string{
 		"journal-1": "ack 4294967296 11 2 7 1 aa\nack 4294967296 11 2 8 1 bb\nack 4294967296 11 2 9 1",
 		"journal-2": "store 4294967296 12 2 8 1\n",
@@ -96,16 +96,16 @@ func TestSurvives(t *testing.T) {
 }
 
 // TestMembersAreSpared checks that a run with -balance disturbs the metasrv leader in every third
-// storm only, and datanodes in each. Other runs disturb both in each storm.
+// round only, and datanodes in each. Other runs disturb both in each round.
 func TestMembersAreSpared(t *testing.T) {
 	for _, balance := range []bool{false, true} {
 		f := newFaults(&chaos{config: config{balance: balance}})
-		for storm := range 6 {
+		for round := range 6 {
 			for _, l := range f.lanes {
 				for _, fault := range l.faults {
 					takesLeader := l.name == "member" || fault.name == "metasrv leader dies with a datanode"
-					if got, want := f.sparesMembers(storm, l, fault), balance && takesLeader && storm%3 > 0; got != want {
-						t.Errorf("balance %t, storm %d: %q is left out: %t, want %t", balance, storm, fault.name, got, want)
+					if got, want := f.skipsMemberFault(round, l, fault), balance && takesLeader && round%3 > 0; got != want {
+						t.Errorf("balance %t, round %d: %q is left out: %t, want %t", balance, round, fault.name, got, want)
 					}
 				}
 			}

@@ -17,86 +17,88 @@ type lane struct {
 	pause  time.Duration
 	faults []fault
 	random *rand.Rand
-	// alone is held during each fault. It is nil if other lanes may make faults at the same time.
-	alone sync.Locker
-	// deck has the next faults in random order. A new deck has each fault as often as its weight.
-	deck []fault
-	// undone has the faults of this deck that were not possible. They come first in the next deck.
-	undone []fault
+	// exclusive is held during each fault. It is nil if other lanes may inject faults at the same
+	// time.
+	exclusive sync.Locker
+	// queue has the next faults in random order. Each refill has each fault as often as its weight.
+	queue []fault
+	// skipped has the faults that were not possible. They come first after the next refill.
+	skipped []fault
 }
 
-// next returns the next fault. Each deck has every kind of fault, so a long run makes all of them.
+// next returns the next fault. Each refill of the queue has every kind of fault, so a long run
+// injects all of them.
 func (l *lane) next() fault {
-	if len(l.deck) == 0 {
+	if len(l.queue) == 0 {
 		for _, f := range l.faults {
-			l.deck = append(l.deck, slices.Repeat([]fault{f}, f.weight)...)
+			l.queue = append(l.queue, slices.Repeat([]fault{f}, f.weight)...)
 		}
-		l.random.Shuffle(len(l.deck), func(i, j int) { l.deck[i], l.deck[j] = l.deck[j], l.deck[i] })
-		l.deck, l.undone = append(l.undone, l.deck...), nil
+		l.random.Shuffle(len(l.queue), func(i, j int) { l.queue[i], l.queue[j] = l.queue[j], l.queue[i] })
+		l.queue, l.skipped = append(l.skipped, l.queue...), nil
 	}
-	first := l.deck[0]
-	l.deck = l.deck[1:]
+	first := l.queue[0]
+	l.queue = l.queue[1:]
 	return first
 }
 
-// again adds a fault that was not possible to the next deck, at most once.
-func (l *lane) again(f fault) {
-	if !slices.ContainsFunc(l.undone, func(other fault) bool { return other.name == f.name }) {
-		l.undone = append(l.undone, f)
+// requeue adds a fault that was not possible to the next refill, at most once.
+func (l *lane) requeue(f fault) {
+	if !slices.ContainsFunc(l.skipped, func(other fault) bool { return other.name == f.name }) {
+		l.skipped = append(l.skipped, f)
 	}
 }
 
-// run makes the faults of a lane in a storm, until ctx ends. When run returns, the last fault is
+// run injects the faults of a lane in a round, until ctx ends. When run returns, the last fault is
 // undone or has become a lasting fault.
-func (f *faults) run(ctx context.Context, storm int, l *lane) {
-	for loadgen.Sleep(ctx, spread(l.random, l.pause)) {
-		if fault := l.next(); f.sparesMembers(storm, l, fault) || !f.try(ctx, l, fault) {
-			l.again(fault)
+func (f *injector) run(ctx context.Context, round int, l *lane) {
+	for loadgen.Sleep(ctx, jitter(l.random, l.pause)) {
+		if fault := l.next(); f.skipsMemberFault(round, l, fault) || !f.tryInject(ctx, l, fault) {
+			l.requeue(fault)
 		}
 	}
 }
 
-// try makes a fault of a lane, and reports whether it was possible.
-func (f *faults) try(ctx context.Context, l *lane, fault fault) bool {
+// tryInject injects a fault of a lane, and reports whether it was possible.
+func (f *injector) tryInject(ctx context.Context, l *lane, fault fault) bool {
 	// Each fault has its own random generator. So the random numbers that it uses don't change the
 	// faults after it.
 	r := rand.New(rand.NewPCG(l.random.Uint64(), 0))
-	what := f.makeOne(ctx, l, fault, r)
+	what := f.injectOne(ctx, l, fault, r)
 	if what == "" {
 		return false
 	}
 	f.out.Print("  %s: %s", fault.name, what)
-	f.note(fault.name)
+	f.countFault(fault.name)
 	return true
 }
 
-// wasMade reports whether a fault was made at least once.
-func (f *faults) wasMade(name string) bool {
+// wasInjected reports whether a fault was injected at least once.
+func (f *injector) wasInjected(name string) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.made[name] > 0
+	return f.injected[name] > 0
 }
 
-// note counts a fault. It ends the faults when the run has made enough of them.
-func (f *faults) note(name string) {
+// countFault counts a fault. It ends the faults when the run has injected enough of them.
+func (f *injector) countFault(name string) {
 	f.mu.Lock()
-	f.made[name]++
+	f.injected[name]++
 	f.mu.Unlock()
 	if f.maxFaults > 0 && f.total() >= f.maxFaults {
-		f.chaos.end()
+		f.chaos.stopFaults()
 	}
 }
 
-// total returns how many faults were made.
-func (f *faults) total() (sum int) {
-	f.each(func(_ string, made int) { sum += made })
+// total returns how many faults were injected.
+func (f *injector) total() (sum int) {
+	f.forEachFault(func(_ string, made int) { sum += made })
 	return sum
 }
 
-func (f *faults) makeOne(ctx context.Context, l *lane, fault fault, r *rand.Rand) string {
-	if l.alone != nil {
-		l.alone.Lock()
-		defer l.alone.Unlock()
+func (f *injector) injectOne(ctx context.Context, l *lane, fault fault, r *rand.Rand) string {
+	if l.exclusive != nil {
+		l.exclusive.Lock()
+		defer l.exclusive.Unlock()
 	}
-	return fault.make(ctx, f, r)
+	return fault.inject(ctx, f, r)
 }

@@ -14,7 +14,7 @@ import (
 
 const (
 	// writers is the number of writing clients for each table. There are enough of them to write to
-	// every region, and the checks after a storm depend on that.
+	// every region, and the checks after a round depend on that.
 	writers = 24
 	readers = 4
 	// writePause and readPause are the average pauses of a client between two statements.
@@ -35,8 +35,8 @@ const createLatest = `CREATE TABLE latest (writer BIGINT NOT NULL, k BIGINT NOT 
 // allRegions is the number of regions of both tables.
 const allRegions = 8 + 4
 
-// wanted returns the number of replicas of a table's regions.
-func wanted(table string) int {
+// replicaCount returns the number of replicas of a table's regions.
+func replicaCount(table string) int {
 	if table == "latest" {
 		return 2
 	}
@@ -46,8 +46,8 @@ func wanted(table string) int {
 // load runs the clients and tracks their results.
 type load struct {
 	frontends []*sql.DB
-	streams   []*stream
-	latest    []*latest
+	streams   []*appendHistory
+	latest    []*overwriteHistory
 	// writePause is the average pause of a writer between two statements.
 	writePause time.Duration
 	// violated is called with each violation that a read has found.
@@ -63,8 +63,8 @@ type load struct {
 func newLoad(frontends []*sql.DB, violated func(error)) *load {
 	l := &load{frontends: frontends, violated: violated, writePause: writePause}
 	for w := range writers {
-		l.streams = append(l.streams, &stream{writer: w})
-		l.latest = append(l.latest, newLatest(w))
+		l.streams = append(l.streams, &appendHistory{writer: w})
+		l.latest = append(l.latest, newOverwriteHistory(w))
 	}
 	return l
 }
@@ -88,17 +88,17 @@ func (l *load) writeLatest(ctx context.Context, w int) {
 	l.write(ctx, w, func(_ *rand.Rand, frontend int) error {
 		key, value := l.latest[w].send()
 		err := l.exec(frontend, fmt.Sprintf("INSERT INTO latest VALUES (%d, %d, %d)", w, key, value))
-		l.latest[w].outcome(key, value, err == nil)
+		l.latest[w].recordOutcome(key, value, err == nil)
 		return err
 	})
 }
 
-// write repeatedly calls one with the index of a frontend. After an error, it switches to the next
-// frontend.
+// write repeatedly calls a function with the index of a frontend. After an error, it switches to
+// the next frontend.
 func (l *load) write(ctx context.Context, w int, one func(random *rand.Rand, frontend int) error) {
 	random := rand.New(rand.NewPCG(uint64(w), 1))
 	at := w % len(l.frontends)
-	for loadgen.Sleep(ctx, spread(random, l.writePause)) {
+	for loadgen.Sleep(ctx, jitter(random, l.writePause)) {
 		if err := one(random, at); err != nil {
 			at = (at + 1) % len(l.frontends)
 		}
@@ -124,36 +124,36 @@ func (l *load) exec(frontend int, statement string) error {
 	}
 	if err != nil {
 		l.failedWrites.Add(1)
-		l.note(fmt.Sprintf("write through frontend %d after %s: %v", frontend, time.Since(began).Round(time.Millisecond), err))
+		l.recordFailure(fmt.Sprintf("write through frontend %d after %s: %v", frontend, time.Since(began).Round(time.Millisecond), err))
 	}
 	return err
 }
 
-func (l *load) note(failure string) { l.lastFailure.Store(&failure) }
+func (l *load) recordFailure(failure string) { l.lastFailure.Store(&failure) }
 
 // read runs one reader until ctx ends.
 func (l *load) read(ctx context.Context, r int) {
 	random := rand.New(rand.NewPCG(uint64(r), 2))
-	for loadgen.Sleep(ctx, spread(random, readPause)) {
+	for loadgen.Sleep(ctx, jitter(random, readPause)) {
 		w, frontend := random.IntN(writers), random.IntN(len(l.frontends))
 		var wrong, err error
 		if random.IntN(2) > 0 {
 			expect := l.streams[w].expect(lastRows)
 			var found []int
 			if found, err = l.events(frontend, w, expect.from); err == nil {
-				wrong = expect.judge(found)
+				wrong = expect.check(found)
 			}
 		} else {
-			least := l.latest[w].expect()
+			minValues := l.latest[w].expect()
 			var found map[int]int
 			if found, err = l.values(frontend, w); err == nil {
-				wrong = l.latest[w].judge(least, found)
+				wrong = l.latest[w].check(minValues, found)
 			}
 		}
 		l.reads.Add(1)
 		if err != nil {
 			l.failedReads.Add(1)
-			l.note(fmt.Sprintf("read through frontend %d: %v", frontend, err))
+			l.recordFailure(fmt.Sprintf("read through frontend %d: %v", frontend, err))
 		}
 		if wrong != nil {
 			l.violated(fmt.Errorf("a read through frontend %d: %w", frontend, wrong))
@@ -209,7 +209,7 @@ func (l *load) rows() (all, known int) {
 	return all, known
 }
 
-// spread returns a random pause with the average d.
-func spread(random *rand.Rand, d time.Duration) time.Duration {
+// jitter returns a random pause with the average d.
+func jitter(random *rand.Rand, d time.Duration) time.Duration {
 	return d/2 + time.Duration(random.Int64N(int64(d)))
 }

@@ -12,18 +12,18 @@ const loadTitle = "| **Example database**, 2 datanodes, 1,000 rows a write | | |
 
 // writeRow returns the row for a number of writers. best is the highest number of rows per second
 // with fewer writers. It is 0 for the first row.
-func writeRow(writers int, d done, best float64) string {
+func writeRow(writers int, d loadResult, best float64) string {
 	rate := d.perSecond(batchRows)
-	text := fmt.Sprintf("%s rows/s", rounded(rate))
+	text := fmt.Sprintf("%s rows/s", formatRate(rate))
 	if d.refused > 0 && best > 0 {
 		text += fmt.Sprintf(", %.0f %% of the best", 100*rate/best)
 	}
-	text += fmt.Sprintf(", write p50 %s, p99 %s", short(d.latency.Quantile(0.5)), short(d.latency.Quantile(0.99)))
+	text += fmt.Sprintf(", write p50 %s, p99 %s", formatDuration(d.latency.Quantile(0.5)), formatDuration(d.latency.Quantile(0.99)))
 	if d.refused > 0 {
-		text += fmt.Sprintf("; %s writes got a 503 and came back later", thousands(d.refused))
+		text += fmt.Sprintf("; %s writes got a 503 and came back later", formatThousands(d.refused))
 	}
 	if d.failed > 0 {
-		text += fmt.Sprintf("; %s writes failed", thousands(d.failed))
+		text += fmt.Sprintf("; %s writes failed", formatThousands(d.failed))
 	}
 	name := "writers"
 	if writers == 1 {
@@ -33,24 +33,24 @@ func writeRow(writers int, d done, best float64) string {
 }
 
 // queryRow returns the row for all numbers of readers.
-func queryRow(readers []int, results []done) string {
+func queryRow(readers []int, results []loadResult) string {
 	var counts, rates, medians []string
 	failed := 0
 	for i, d := range results {
 		counts = append(counts, strconv.Itoa(readers[i]))
-		rates = append(rates, rounded(d.perSecond(1)))
+		rates = append(rates, formatRate(d.perSecond(1)))
 		medians = append(medians, strconv.FormatInt(d.latency.Quantile(0.5).Milliseconds(), 10))
 		failed += d.refused + d.failed
 	}
-	text := fmt.Sprintf("%s queries/s; p50 %s ms", list(rates), list(medians))
+	text := fmt.Sprintf("%s queries/s; p50 %s ms", joinWithAnd(rates), joinWithAnd(medians))
 	if failed > 0 {
-		text += fmt.Sprintf("; %s queries failed", thousands(failed))
+		text += fmt.Sprintf("; %s queries failed", formatThousands(failed))
 	}
-	return fmt.Sprintf("| %s readers of an average over %d rows | %s | |\n", list(counts), readRows, text)
+	return fmt.Sprintf("| %s readers of an average over %d rows | %s | |\n", joinWithAnd(counts), readRows, text)
 }
 
-// list joins values as in "1, 8 and 64".
-func list(values []string) string {
+// joinWithAnd joins values as in "1, 8 and 64".
+func joinWithAnd(values []string) string {
 	last := len(values) - 1
 	if last == 0 {
 		return values[0]
@@ -58,17 +58,17 @@ func list(values []string) string {
 	return strings.Join(values[:last], ", ") + " and " + values[last]
 }
 
-// rounded returns a rate with three significant digits, such as "46,100".
-func rounded(rate float64) string {
+// formatRate returns a rate with three significant digits, such as "46,100".
+func formatRate(rate float64) string {
 	unit := 1.0
 	for rate/unit >= 1000 {
 		unit *= 10
 	}
-	return thousands(int(rate/unit+0.5) * int(unit))
+	return formatThousands(int(rate/unit+0.5) * int(unit))
 }
 
-// thousands returns a number with commas, such as "1,234,567".
-func thousands(n int) string {
+// formatThousands returns a number with commas, such as "1,234,567".
+func formatThousands(n int) string {
 	digits := strconv.Itoa(n)
 	for i := len(digits) - 3; i > 0; i -= 3 {
 		digits = digits[:i] + "," + digits[i:]
@@ -76,8 +76,8 @@ func thousands(n int) string {
 	return digits
 }
 
-// short returns a duration in the units of the table, such as "40 ms" and "1.3 s".
-func short(d time.Duration) string {
+// formatDuration returns a duration in the units of the table, such as "40 ms" and "1.3 s".
+func formatDuration(d time.Duration) string {
 	if d < time.Second {
 		return fmt.Sprintf("%d ms", d.Round(time.Millisecond).Milliseconds())
 	}

@@ -9,7 +9,7 @@
 //   - No process crashes.
 //
 // DESIGN.md of the example describes the faults and the checks. The faults depend on a seed. The
-// same seed makes the same faults at about the same times.
+// same seed injects the same faults at about the same times.
 package main
 
 import (
@@ -33,8 +33,8 @@ func main() { os.Exit(run(os.Args[1:], os.Stdout, os.Stderr)) }
 // config has the settings of a run.
 type config struct {
 	bin local.Binaries
-	// old has the programs of a release. If it is set, the run upgrades from them instead of making
-	// storms.
+	// old has the programs of a release. If it is set, the run tests an upgrade from them, without
+	// random faults.
 	old      local.Binaries
 	seed     uint64
 	duration time.Duration
@@ -75,7 +75,7 @@ func (c config) length() string {
 	return fmt.Sprintf("%d faults", c.maxFaults)
 }
 
-// caught reports whether the error of a run shows that its datanodes lack a fence.
+// caught reports whether a run with a disabled fence has failed as expected.
 func (c config) caught(err error) bool { return c.broken != "" && errors.Is(err, errWrongData) }
 
 // validate returns an error that names an invalid flag.
@@ -87,9 +87,9 @@ func (c config) validate() error {
 		return fmt.Errorf("-faults: %d is negative", c.maxFaults)
 	}
 	all := slices.Concat(datanodeFaults, datanodeAddressFaults, memberFaults, memberAddressFaults,
-		frontendFaults, operatorFaults, severalFaults, diskFaults, calmFaults, backupFaults, restoreFaults)
+		frontendFaults, operatorFaults, combinedFaults, diskFaults, recoveryFaults, backupFaults, restoreFaults)
 	for name := range strings.SplitSeq(c.only, ",") {
-		if name != "" && !slices.ContainsFunc(all, func(f fault) bool { return named(f, name) }) {
+		if name != "" && !slices.ContainsFunc(all, func(f fault) bool { return matchesPrefix(f, name) }) {
 			return fmt.Errorf("-only: no fault has a name that begins with %q", name)
 		}
 	}
@@ -113,7 +113,7 @@ func run(args []string, stdout, stderr io.Writer) int {
 	extra := flags.Duration("extra-time", 0, "how much longer the cluster may take to recover")
 	times := flags.Bool("times", false, "instead, measure how long a failover takes, and what a drain costs clients")
 	load := flags.Bool("load", false, "instead, measure how many rows and queries a second there are for more and more clients")
-	flags.Func("upgrade", "instead of storms, upgrade from the released programs in this `folder`", func(dir string) error {
+	flags.Func("upgrade", "instead of rounds, upgrade from the released programs in this `folder`", func(dir string) error {
 		c.old = releaseIn(dir)
 		return nil
 	})

@@ -38,7 +38,7 @@ var (
 // throughput measures the rows per second and the queries per second of one frontend and two
 // datanodes. It repeats this with more and more clients.
 func throughput(ctx context.Context, bin local.Binaries, out *local.Steps) (err error) {
-	_ = mysql.SetLogger(silent{}) // the only error is a nil logger
+	_ = mysql.SetLogger(discardLogger{}) // the only error is a nil logger
 	dir, err := os.MkdirTemp("", "metasrv-load-")
 	if err != nil {
 		return err
@@ -85,15 +85,15 @@ func throughput(ctx context.Context, bin local.Binaries, out *local.Steps) (err 
 	table.WriteString(loadTitle)
 	best := 0.0
 	for _, clients := range writerCounts {
-		d := work(ctx, clients, func(ctx context.Context) error { return writeBatch(ctx, writer) })
+		d := runClients(ctx, clients, func(ctx context.Context) error { return writeBatch(ctx, writer) })
 		out.Print("%d clients write: %s", clients, d)
 		table.WriteString(writeRow(clients, d, best))
 		best = max(best, d.perSecond(batchRows))
 	}
 	db.SetMaxIdleConns(slices.Max(readerCounts)) // otherwise, most queries would open a connection
-	var queries []done
+	var queries []loadResult
 	for _, clients := range readerCounts {
-		d := work(ctx, clients, reader(db))
+		d := runClients(ctx, clients, reader(db))
 		out.Print("%d clients query: %s", clients, d)
 		queries = append(queries, d)
 	}
@@ -106,8 +106,8 @@ func throughput(ctx context.Context, bin local.Binaries, out *local.Steps) (err 
 	return nil
 }
 
-// done has the results of the clients.
-type done struct {
+// loadResult has the results of all clients of one measurement.
+type loadResult struct {
 	latency loadgen.Histogram // of the successful calls
 	// refused counts the calls that the frontend refused because of overload, and failed the other
 	// calls without success.
@@ -116,12 +116,12 @@ type done struct {
 }
 
 // perSecond returns the number of rows or queries per second. each is their number in one call.
-func (d done) perSecond(each int) float64 {
+func (d loadResult) perSecond(each int) float64 {
 	return float64(d.latency.Count()) * float64(each) / loadTime.Seconds()
 }
 
 // String returns the results in one line.
-func (d done) String() string {
+func (d loadResult) String() string {
 	text := fmt.Sprintf("%.1f calls a second, half in %s, 99 %% in %s, %d refused, %d failed",
 		d.perSecond(1), ms(d.latency.Quantile(0.5)), ms(d.latency.Quantile(0.99)), d.refused, d.failed)
 	if d.err != nil {
@@ -130,14 +130,14 @@ func (d done) String() string {
 	return text
 }
 
-// work runs do repeatedly in each client. It counts only the calls that end in loadTime after
+// runClients runs do repeatedly in each client. It counts only the calls that end in loadTime after
 // warmUp.
-func work(ctx context.Context, clients int, do func(context.Context) error) done {
+func runClients(ctx context.Context, clients int, do func(context.Context) error) loadResult {
 	ctx, cancel := context.WithTimeout(ctx, warmUp+loadTime)
 	defer cancel()
 	measured := time.Now().Add(warmUp)
 	var mu sync.Mutex
-	var d done
+	var d loadResult
 	var working sync.WaitGroup
 	for range clients {
 		working.Go(func() {

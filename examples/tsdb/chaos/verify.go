@@ -26,8 +26,8 @@ const settleTimeout = 90 * time.Second
 func (c *chaos) regions(ctx context.Context) ([]*metasrvpb.RegionInfo, error) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
-	answer, err := c.client.Cluster().ListRegions(ctx, &metasrvpb.ListRegionsRequest{})
-	return answer.GetRegions(), err
+	resp, err := c.client.Cluster().ListRegions(ctx, &metasrvpb.ListRegionsRequest{})
+	return resp.GetRegions(), err
 }
 
 func leaderOf(r *metasrvpb.RegionInfo) *metasrvpb.Replica {
@@ -77,7 +77,7 @@ func (c *chaos) unsettled(ctx context.Context) string {
 			return name + " has no leader"
 		case r.GetProblem() != "":
 			return name + ": " + r.GetProblem()
-		case len(r.GetReplicas()) < wanted(r.GetTableName().GetTableName()):
+		case len(r.GetReplicas()) < replicaCount(r.GetTableName().GetTableName()):
 			return fmt.Sprintf("%s has only %d replicas", name, len(r.GetReplicas()))
 		case !c.epochs.knows(r.GetRegionId(), r.GetLeaderEpoch()):
 			return name + ": the watch of its leaders is behind"
@@ -108,7 +108,7 @@ func (c *chaos) unsettled(ctx context.Context) string {
 	defer cancel()
 	for frontend, db := range c.dbs {
 		if err := db.PingContext(ctx); err != nil {
-			return fmt.Sprintf("frontend %d doesn't answer: %v", frontend, err)
+			return fmt.Sprintf("frontend %d doesn't respond: %v", frontend, err)
 		}
 	}
 	return ""
@@ -124,14 +124,14 @@ func (c *chaos) verify(ctx context.Context) error {
 			if err != nil {
 				return fmt.Errorf("reading everything back through frontend %d: %w", frontend, err)
 			}
-			if err := c.load.streams[w].expect(0).judge(found); err != nil {
+			if err := c.load.streams[w].expect(0).check(found); err != nil {
 				c.foundWrongData(fmt.Errorf("in the end, through frontend %d: %w", frontend, err))
 			}
 			values, err := c.load.values(frontend, w)
 			if err != nil {
 				return fmt.Errorf("reading everything back through frontend %d: %w", frontend, err)
 			}
-			if err := c.load.latest[w].judge(c.load.latest[w].expect(), values); err != nil {
+			if err := c.load.latest[w].check(c.load.latest[w].expect(), values); err != nil {
 				c.foundWrongData(fmt.Errorf("in the end, through frontend %d: %w", frontend, err))
 			}
 		}
@@ -139,13 +139,14 @@ func (c *chaos) verify(ctx context.Context) error {
 	if err := c.compareReplicas(ctx); err != nil {
 		return err
 	}
-	acks, err := c.judge()
+	acks, err := c.verifyJournals()
 	c.out.Print("%d acknowledgements of datanodes under %d elections were looked at", acks, c.epochs.elections())
 	return err
 }
 
-// judge checks the journals of the datanodes so far. It returns the number of acknowledgements.
-func (c *chaos) judge() (acks int, err error) {
+// verifyJournals checks the journals of the datanodes so far. It returns the number of
+// acknowledgements.
+func (c *chaos) verifyJournals() (acks int, err error) {
 	journals, err := c.journals()
 	if err != nil {
 		return 0, err
@@ -157,7 +158,7 @@ func (c *chaos) judge() (acks int, err error) {
 			}
 		}
 	}
-	if err := judgeJournals(journals, c.epochs); err != nil {
+	if err := checkJournals(journals, c.epochs); err != nil {
 		c.foundWrongData(err)
 	}
 	return acks, nil
@@ -231,14 +232,14 @@ func (c *chaos) dump(ctx context.Context, r *metasrvpb.RegionInfo, p *metasrvpb.
 	}
 	var rows []string
 	for {
-		answer, err := stream.Recv()
+		resp, err := stream.Recv()
 		if err != nil {
 			sort.Strings(rows)
 			return rows, endOfStream(err)
 		}
-		for i := range int(answer.GetRows().GetRowCount()) {
+		for i := range int(resp.GetRows().GetRowCount()) {
 			row := ""
-			for _, column := range answer.GetRows().GetColumns() {
+			for _, column := range resp.GetRows().GetColumns() {
 				row += fmt.Sprint(batch.Value(column, i)) + " "
 			}
 			rows = append(rows, row)

@@ -54,19 +54,19 @@ func (d *demo) killDatanode(ctx context.Context, w *writer) error {
 
 // busiest returns the datanode that leads the most regions, and the number of these regions.
 func (d *demo) busiest(ctx context.Context) (*local.Datanode, uint32, error) {
-	answer, err := d.client.Cluster().ListNodes(ctx, &metasrvpb.ListNodesRequest{Role: metasrvpb.NodeRole_NODE_ROLE_DATANODE})
+	resp, err := d.client.Cluster().ListNodes(ctx, &metasrvpb.ListNodesRequest{Role: metasrvpb.NodeRole_NODE_ROLE_DATANODE})
 	if err != nil {
 		return nil, 0, err
 	}
 	var victim *local.Datanode
-	var most uint32
-	for i, n := range answer.GetNodes() {
-		if n.GetRegionLeaders() > most {
-			victim, most = d.cluster.Datanodes[i], n.GetRegionLeaders()
+	var maxLeaders uint32
+	for i, n := range resp.GetNodes() {
+		if n.GetRegionLeaders() > maxLeaders {
+			victim, maxLeaders = d.cluster.Datanodes[i], n.GetRegionLeaders()
 		}
 	}
 	if victim == nil {
 		return nil, 0, errors.New("no datanode leads a region")
 	}
-	return victim, most, nil
+	return victim, maxLeaders, nil
 }

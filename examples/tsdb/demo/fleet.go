@@ -15,21 +15,21 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// The times for which loads and changes count. In a real cluster, they are hours and days: see
-// docs/capacity.md.
+// The demo shortens the scheduler's windows and cooldowns. In a real cluster, they are hours and
+// days: see docs/capacity.md.
 const (
-	// loadWindow takes the place of the 10 minutes after which metasrv plans.
+	// loadWindow is the planning interval, which is usually 10 minutes.
 	loadWindow = 10 * time.Second
 	// electionTimeout and diskTimeout are settings of the members. They are longer than usual,
 	// because all processes share a machine that may be busy. A new metasrv leader gives no advice
 	// at first.
 	electionTimeout = 3 * time.Second
 	diskTimeout     = time.Minute
-	nodeAhead       = time.Minute
-	nodePast        = time.Minute
-	addRest         = time.Minute
-	removeRest      = time.Minute
-	regionRest      = 30 * time.Second
+	addLookahead    = time.Minute
+	removeLookback  = time.Minute
+	addCooldown     = time.Minute
+	removeCooldown  = time.Minute
+	regionCooldown  = 30 * time.Second
 )
 
 const (
@@ -39,22 +39,22 @@ const (
 	// fullLoad is the highest load in WCU/s. It uses 79 % of four datanodes, which is too much, and
 	// 64 % of five.
 	fullLoad = 445
-	// most is the number of datanodes that fullLoad needs.
-	most = 5
-	// loadedFor is how long the load lasts in a cluster that stays.
-	loadedFor = 5 * time.Minute
-	// changeWithin is how long the cluster may take for a change of its datanodes. Usually that is
+	// maxDatanodes is the number of datanodes that fullLoad needs.
+	maxDatanodes = 5
+	// loadDuration is how long the load lasts with -stay.
+	loadDuration = 5 * time.Minute
+	// resizeTimeout is how long the cluster may take for a change of its datanodes. Usually that is
 	// two minutes.
-	changeWithin = 10 * time.Minute
+	resizeTimeout = 10 * time.Minute
 )
 
-// letFleetFollow lets metasrv change the number of datanodes by their load, within minutes.
-func (d *demo) letFleetFollow(ctx context.Context) error {
+// enableAutoscaling lets metasrv adapt the number of datanodes to the load, within minutes.
+func (d *demo) enableAutoscaling(ctx context.Context) error {
 	ms := func(d time.Duration) *uint64 { return proto.Uint64(uint64(d.Milliseconds())) }
 	for _, change := range []*metasrvpb.ConfigureSchedulerRequest{
 		{Change: &metasrvpb.ConfigureSchedulerRequest_Limits{Limits: &metasrvpb.SchedulerLimits{
-			AddNodeAheadMs: ms(nodeAhead), RemoveNodePastMs: ms(nodePast), AddNodeRestMs: ms(addRest), RemoveNodeRestMs: ms(removeRest),
-			MoveRestMs: ms(regionRest), LeaderRestMs: ms(regionRest),
+			AddNodeAheadMs: ms(addLookahead), RemoveNodePastMs: ms(removeLookback), AddNodeRestMs: ms(addCooldown), RemoveNodeRestMs: ms(removeCooldown),
+			MoveRestMs: ms(regionCooldown), LeaderRestMs: ms(regionCooldown),
 		}}},
 		{Change: &metasrvpb.ConfigureSchedulerRequest_Policy{Policy: &metasrvpb.PolicySetting{
 			Policy: metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_CAPACITY, Mode: metasrvpb.PolicyMode_POLICY_MODE_AUTO,
@@ -67,10 +67,10 @@ func (d *demo) letFleetFollow(ctx context.Context) error {
 	return nil
 }
 
-// fleet follows the datanodes and the advice about them.
+// fleet tracks the datanodes and the scaling decisions.
 type fleet struct {
 	mu sync.Mutex
-	// ids has the datanodes that metasrv knows, and sizes has their numbers, one after the other.
+	// ids has the datanodes that metasrv knows. sizes is the history of their count.
 	ids   []string
 	sizes []int
 	// decisions has the last state of each piece of advice.
@@ -82,7 +82,7 @@ func (d *demo) watch(ctx context.Context, f *fleet) {
 	for sleep(ctx, time.Second) == nil {
 		decisions, err := d.client.Scheduler().ListDecisions(ctx, &metasrvpb.ListDecisionsRequest{Policy: metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_CAPACITY})
 		if err == nil {
-			for _, text := range f.advised(decisions.GetDecisions()) {
+			for _, text := range f.describeDecisions(decisions.GetDecisions()) {
 				d.out.Print("%s", text)
 			}
 		}
@@ -95,8 +95,8 @@ func (d *demo) watch(ctx context.Context, f *fleet) {
 	}
 }
 
-// advised returns a text for each decision that is new or has ended.
-func (f *fleet) advised(decisions []*metasrvpb.Decision) (news []string) {
+// describeDecisions returns a text for each decision that is new or has ended.
+func (f *fleet) describeDecisions(decisions []*metasrvpb.Decision) (news []string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.decisions == nil {
@@ -122,7 +122,7 @@ func (f *fleet) advised(decisions []*metasrvpb.Decision) (news []string) {
 	return news
 }
 
-// changed returns a text if there are other datanodes than before, or "".
+// changed describes a change of the set of datanodes, or returns "".
 func (f *fleet) changed(nodes []*metasrvpb.Node) string {
 	var ids []string
 	for _, n := range nodes {
@@ -144,7 +144,7 @@ func (f *fleet) size() int {
 	return len(f.ids)
 }
 
-// allSizes returns the numbers of datanodes, one after the other.
+// allSizes returns the history of the number of datanodes.
 func (f *fleet) allSizes() []int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -171,9 +171,9 @@ func (d *demo) putLoad(ctx context.Context) (int, error) {
 	return rows, err
 }
 
-// followLoad checks that the cluster has more datanodes while there is load, and that it keeps all
-// rows.
-func (d *demo) followLoad(ctx context.Context) error {
+// checkAutoscaling checks that the cluster has more datanodes while there is load, and that it
+// keeps all rows.
+func (d *demo) checkAutoscaling(ctx context.Context) error {
 	f := &fleet{}
 	var background sync.WaitGroup
 	defer background.Wait()
@@ -190,7 +190,7 @@ func (d *demo) followLoad(ctx context.Context) error {
 		rows, err = d.putLoad(loading)
 		loaded <- err
 	})
-	if err := d.awaitSize(ctx, f, most); err != nil {
+	if err := d.awaitSize(ctx, f, maxDatanodes); err != nil {
 		return err
 	}
 	endLoad()
@@ -222,8 +222,8 @@ func (d *demo) awaitSize(ctx context.Context, f *fleet, size int) error {
 		if now := f.size(); now != last {
 			last, since = now, time.Now()
 		}
-		if time.Since(since) > changeWithin {
-			return fmt.Errorf("the cluster has %d datanodes for %s, want %d; see the logs in %s", last, changeWithin, size, d.cluster.Dir)
+		if time.Since(since) > resizeTimeout {
+			return fmt.Errorf("the cluster has %d datanodes for %s, want %d; see the logs in %s", last, resizeTimeout, size, d.cluster.Dir)
 		}
 		if err := errors.Join(sleep(ctx, time.Second), d.cluster.Healthy()); err != nil {
 			return err

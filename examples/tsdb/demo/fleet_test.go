@@ -21,17 +21,17 @@ func TestAdviceIsPrintedOnce(t *testing.T) {
 		"metasrv advises to add a datanode (decision 1):\n          it is full",
 		"metasrv advises to remove datanode 7 (decision 2):\n          it is idle", "decision 2 is expired: the load has changed",
 	}
-	if news := f.advised([]*metasrvpb.Decision{removing, adding}); !slices.Equal(news, want) {
+	if news := f.describeDecisions([]*metasrvpb.Decision{removing, adding}); !slices.Equal(news, want) {
 		t.Errorf("got %q, want %q", news, want)
 	}
 	if f.settled() {
 		t.Error("the datanode that is being added is forgotten")
 	}
 	adding.State, adding.EndedAtMs = metasrvpb.DecisionState_DECISION_STATE_DONE, 9
-	if news := f.advised([]*metasrvpb.Decision{removing, adding}); !slices.Equal(news, []string{"decision 1 is done"}) {
+	if news := f.describeDecisions([]*metasrvpb.Decision{removing, adding}); !slices.Equal(news, []string{"decision 1 is done"}) {
 		t.Errorf("after the end: %q", news)
 	}
-	if !f.settled() || len(f.advised([]*metasrvpb.Decision{removing, adding})) > 0 {
+	if !f.settled() || len(f.describeDecisions([]*metasrvpb.Decision{removing, adding})) > 0 {
 		t.Error("the advice has not settled")
 	}
 }

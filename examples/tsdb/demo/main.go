@@ -53,15 +53,15 @@ func run(args []string, stdout, stderr io.Writer) int {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	d := &demo{out: local.NewSteps(stdout), bin: bin, keep: *keep, encrypt: *encrypt}
-	scenario := d.survive
+	scenario := d.checkFailover
 	if *stay || *fleet {
 		d.platform = &local.Platform{Bin: *platform, Speed: speed}
 	}
 	switch {
 	case *stay:
-		scenario, d.staying, d.loaded = d.stay, true, *loaded
+		scenario, d.keepRunning, d.loaded = d.runUntilInterrupted, true, *loaded
 	case *fleet:
-		scenario = d.followLoad
+		scenario = d.checkAutoscaling
 	}
 	err = d.run(ctx, scenario)
 	switch {

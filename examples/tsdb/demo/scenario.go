@@ -45,15 +45,15 @@ var errInterrupted = errors.New("interrupted")
 
 // demo is one run of the demo.
 type demo struct {
-	// staying means that the cluster runs until it is interrupted. Then an interrupt is not an
+	// keepRunning means that the cluster runs until it is interrupted. Then an interrupt is not an
 	// error.
-	staying bool
-	out     *local.Steps
-	bin     local.Binaries
-	keep    bool
+	keepRunning bool
+	out         *local.Steps
+	bin         local.Binaries
+	keep        bool
 	// platform starts and ends the datanodes. If it is nil, the demo does that.
 	platform *local.Platform
-	// loaded means that the demo puts load on the cluster while it stays.
+	// loaded means that the demo generates load with -stay.
 	loaded bool
 	// encrypt means that connections are encrypted.
 	encrypt bool
@@ -92,7 +92,7 @@ func (d *demo) run(ctx context.Context, scenario func(context.Context) error) (e
 		stopped := d.end()
 		if ctx.Err() != nil { // after an interrupt, other errors are only its consequences
 			err = errInterrupted
-			if d.staying {
+			if d.keepRunning {
 				err = nil
 			}
 		}
@@ -141,7 +141,7 @@ func (d *demo) leader(ctx context.Context, what string) (leader *local.Member, e
 	return leader, err
 }
 
-// awaitNodes waits until metasrv has heard from all datanodes, and the frontend answers.
+// awaitNodes waits until metasrv has heard from all datanodes, and the frontend responds.
 func (d *demo) awaitNodes(ctx context.Context) error {
 	return d.wait(ctx, "three live datanodes and the frontend", func() bool {
 		return local.LiveDatanodes(ctx, d.client) == datanodes && d.cluster.Frontends[0].Healthy(ctx)
@@ -186,7 +186,7 @@ func (d *demo) start(ctx context.Context) error {
 	}
 	d.out.Print("three datanodes and a frontend run and send heartbeats")
 	if d.platform != nil {
-		if err := d.letFleetFollow(ctx); err != nil {
+		if err := d.enableAutoscaling(ctx); err != nil {
 			return err
 		}
 	}
@@ -209,13 +209,13 @@ func (d *demo) createTable(ctx context.Context, statement, name string, wantRegi
 		return fmt.Errorf("create table %s: %w", name, err)
 	}
 	took := time.Since(begin)
-	answer, err := d.client.Router().Route(ctx, &metasrvpb.RouteRequest{
+	resp, err := d.client.Router().Route(ctx, &metasrvpb.RouteRequest{
 		TableNames: []*metasrvpb.TableName{{CatalogName: "greptime", SchemaName: "public", TableName: name}},
 	})
 	if err != nil {
 		return err
 	}
-	route := answer.TableRoutes[0]
+	route := resp.TableRoutes[0]
 	if n := len(route.RegionRoutes); n != wantRegions {
 		return fmt.Errorf("table %s has %d regions, want %d", name, n, wantRegions)
 	}
@@ -225,13 +225,13 @@ func (d *demo) createTable(ctx context.Context, statement, name string, wantRegi
 		}
 	}
 	d.out.Print("table %s created in %s: %d regions with %d replicas each on %d datanodes",
-		name, took.Round(time.Millisecond), wantRegions, replicas, len(answer.Peers))
+		name, took.Round(time.Millisecond), wantRegions, replicas, len(resp.Peers))
 	return nil
 }
 
-// survive kills the metasrv leader and a datanode while a client writes. It checks that no
+// checkFailover kills the metasrv leader and a datanode while a client writes. It checks that no
 // acknowledged row is lost.
-func (d *demo) survive(ctx context.Context) error {
+func (d *demo) checkFailover(ctx context.Context) error {
 	writing, stopWriting := context.WithCancel(ctx)
 	defer stopWriting()
 	w, err := d.newWriter(50 * time.Millisecond)

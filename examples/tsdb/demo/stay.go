@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// stay keeps the cluster running and writes the machine's metrics until ctx ends.
-func (d *demo) stay(ctx context.Context) error {
+// runUntilInterrupted keeps the cluster running and writes the machine's metrics until ctx ends.
+func (d *demo) runUntilInterrupted(ctx context.Context) error {
 	var background sync.WaitGroup
 	defer background.Wait()
 	ctx, stop := context.WithCancel(ctx)
@@ -23,11 +23,11 @@ func (d *demo) stay(ctx context.Context) error {
 		_, err := w.run(ctx)
 		failed <- err
 	}()
-	d.out.Plain(d.invitation())
+	d.out.Plain(d.usageHints())
 	background.Go(func() { d.watch(ctx, &fleet{}) })
 	if d.loaded {
 		background.Go(func() {
-			loading, end := context.WithTimeout(ctx, loadedFor)
+			loading, end := context.WithTimeout(ctx, loadDuration)
 			defer end()
 			if _, err := d.putLoad(loading); err != nil && ctx.Err() == nil {
 				d.out.Print("%v", err)
@@ -49,8 +49,8 @@ func (d *demo) stay(ctx context.Context) error {
 	}
 }
 
-// invitation returns a text with commands to try.
-func (d *demo) invitation() string {
+// usageHints returns a text with commands to try.
+func (d *demo) usageHints() string {
 	c := d.cluster
 	host, port, _ := strings.Cut(c.Frontends[0].MySQL, ":")
 	metactl := strings.Join(append([]string{c.Bin.Metactl, "--endpoints", strings.Join(c.Endpoints(), ",")}, c.ClientFlags("admin")...), " ")

@@ -97,7 +97,7 @@ func (d *demo) compareAggregates(ctx context.Context, l *ledger) error {
 			return err
 		}
 		w := want[metric]
-		if w == nil || count != w.count || lowest != w.lowest || highest != w.highest || !near(average, w.sum/float64(w.count)) {
+		if w == nil || count != w.count || lowest != w.lowest || highest != w.highest || !almostEqual(average, w.sum/float64(w.count)) {
 			return fmt.Errorf("%s: count %d, min %v, max %v, avg %v; want %+v", metric, count, lowest, highest, average, w)
 		}
 		seen++
@@ -113,6 +113,6 @@ func (d *demo) compareAggregates(ctx context.Context, l *ledger) error {
 	return nil
 }
 
-// near reports whether two averages are equal, except for rounding errors. The frontend may add the
-// values in another order.
-func near(a, b float64) bool { return math.Abs(a-b) <= 1e-9*max(1, math.Abs(a), math.Abs(b)) }
+// almostEqual reports whether two averages are equal, except for rounding errors. The frontend may
+// add the values in another order.
+func almostEqual(a, b float64) bool { return math.Abs(a-b) <= 1e-9*max(1, math.Abs(a), math.Abs(b)) }

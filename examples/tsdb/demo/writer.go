@@ -29,22 +29,22 @@ type writer struct {
 	frontend local.Writer
 	// host is the name of the machine, and dir a folder on the disk that is measured.
 	host, dir string
-	every     time.Duration
+	interval  time.Duration
 	// acknowledged counts the acknowledged batches. Other goroutines may read it.
 	acknowledged atomic.Int64
 }
 
 // newWriter returns a writer that sends its rows to the frontend.
 func (d *demo) newWriter(every time.Duration) (*writer, error) {
-	url, c, err := d.cluster.Frontends[0].Web()
-	return &writer{frontend: local.Writer{Client: c, URL: url + "/write?precision=us&db=public"}, host: hostName(), dir: d.cluster.Dir, every: every}, err
+	url, c, err := d.cluster.Frontends[0].HTTPClient()
+	return &writer{frontend: local.Writer{Client: c, URL: url + "/write?precision=us&db=public"}, host: hostName(), dir: d.cluster.Dir, interval: every}, err
 }
 
 // run writes until ctx ends. It repeats a batch until the batch is acknowledged. That is safe,
 // because the rows keep their primary keys.
 func (w *writer) run(ctx context.Context) (*ledger, error) {
 	l := &ledger{acknowledged: map[rowKey]float64{}}
-	ticker := time.NewTicker(w.every)
+	ticker := time.NewTicker(w.interval)
 	defer ticker.Stop()
 	for {
 		select {
@@ -65,22 +65,22 @@ func (w *writer) run(ctx context.Context) (*ledger, error) {
 	}
 }
 
-// patience is the timeout for a batch.
-const patience = 30 * time.Second
+// batchTimeout is the timeout for a batch.
+const batchTimeout = 30 * time.Second
 
 func (w *writer) send(points []point, l *ledger) error {
 	var body strings.Builder
 	for _, p := range points {
 		body.WriteString(p.line(tableName, w.host) + "\n")
 	}
-	deadline := time.Now().Add(patience)
+	deadline := time.Now().Add(batchTimeout)
 	for {
 		err := w.post(body.String())
 		if err == nil {
 			break
 		}
 		if time.Now().After(deadline) {
-			return fmt.Errorf("a batch was not acknowledged within %s: %w", patience, err)
+			return fmt.Errorf("a batch was not acknowledged within %s: %w", batchTimeout, err)
 		}
 		l.retries++
 		time.Sleep(50 * time.Millisecond)
@@ -94,7 +94,7 @@ func (w *writer) send(points []point, l *ledger) error {
 }
 
 func (w *writer) post(body string) error {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), batchTimeout)
 	defer cancel()
 	return w.frontend.Write(ctx, body)
 }

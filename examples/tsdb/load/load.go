@@ -26,17 +26,17 @@ const (
 	// rowUnits is the size of a row in write capacity units, which are 1 KB each. The rows are
 	// large, so that few writes to the disk are enough.
 	rowUnits = 32
-	// atOnce is the largest number of writes in progress. If the machine is too busy for more, the
-	// load stays below its rate, and no burst follows.
-	atOnce = 16
-	// rising is how long the load rises until it has the full rate.
-	rising = time.Minute
+	// maxInFlight is the largest number of writes in progress. If the machine is too busy for more,
+	// the load stays below its rate, and no burst follows.
+	maxInFlight = 16
+	// rampUp is how long the load rises until it has the full rate.
+	rampUp = time.Minute
 	// retryPause is the pause after a write that failed.
 	retryPause = time.Second
 )
 
-// note fills a row. The other columns take less than 192 bytes.
-var note = strings.Repeat("x", rowUnits<<10-192)
+// padding fills a row. The other columns take less than 192 bytes.
+var padding = strings.Repeat("x", rowUnits<<10-192)
 
 // Write writes until ctx ends. units is the rate on all datanodes together, in write capacity units
 // for each second. Write returns the number of acknowledged rows, and repeats writes that fail.
@@ -47,14 +47,14 @@ func Write(ctx context.Context, db *sql.DB, units float64) (rows int, err error)
 	}
 	var (
 		writing sync.WaitGroup
-		turns   = make(chan struct{}, atOnce)
+		slots   = make(chan struct{}, maxInFlight)
 		written atomic.Int64
 		full    = units / replicas / rowUnits // rows for each second
 		began   = time.Now()
 	)
 	next := began
 	for n := 0; ; n++ {
-		part := max(0.1, min(1, float64(time.Since(began))/float64(rising)))
+		part := max(0.1, min(1, float64(time.Since(began))/float64(rampUp)))
 		// Writes that a busy machine was too slow for are left out. Otherwise, the load would
 		// exceed its rate later.
 		next = later(next, time.Now().Add(-time.Second)).Add(time.Duration(float64(time.Second) / (full * part)))
@@ -65,13 +65,13 @@ func Write(ctx context.Context, db *sql.DB, units float64) (rows int, err error)
 		case <-time.After(time.Until(next)):
 		}
 		select {
-		case turns <- struct{}{}:
+		case slots <- struct{}{}:
 		case <-ctx.Done():
 			continue
 		}
-		row := fmt.Sprintf("INSERT INTO %s VALUES ('host-%d', '%s', '%s')", Table, n%hosts, time.Now().UTC().Format("2006-01-02 15:04:05.000000"), note)
+		row := fmt.Sprintf("INSERT INTO %s VALUES ('host-%d', '%s', '%s')", Table, n%hosts, time.Now().UTC().Format("2006-01-02 15:04:05.000000"), padding)
 		writing.Go(func() {
-			defer func() { <-turns }()
+			defer func() { <-slots }()
 			if write(ctx, db, row) {
 				written.Add(1)
 			}

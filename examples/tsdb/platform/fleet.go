@@ -38,9 +38,9 @@ func (f *fleet) startAll(ctx context.Context, count uint64, log *slog.Logger) er
 	return f.create(ctx, count, log)
 }
 
-// resume starts the datanodes whose folders are there, and reports whether there are any. It
-// doesn't wait until they are live: see keep. If metasrv doesn't know a datanode, somebody has
-// removed it, and its folder is left alone.
+// resume starts the datanodes that have a data folder, and reports whether there are any. It
+// doesn't wait until they are live: see supervise. It skips datanodes that were removed from
+// metasrv, and keeps their folders.
 func (f *fleet) resume(ctx context.Context) (found bool, err error) {
 	folders, err := filepath.Glob(filepath.Join(f.cluster.Dir, "datanode-*[0-9]"))
 	if err != nil {
@@ -98,7 +98,8 @@ func (f *fleet) startAgain(id uint64) error {
 	return nil
 }
 
-// add starts the process of a datanode. After an error, there is no such datanode. f.mu is held.
+// add starts the process of a datanode. After an error, the datanode isn't in the fleet. f.mu is
+// held.
 func (f *fleet) add(id uint64) error {
 	d, err := f.cluster.AddDatanode(id)
 	if err != nil {
@@ -125,7 +126,7 @@ func (f *fleet) stop() {
 
 // known reports whether metasrv knows a datanode.
 func (f *fleet) known(ctx context.Context, id uint64) (known bool, err error) {
-	err = poll(ctx, time.Minute, "metasrv answers", func() (bool, error) {
+	err = poll(ctx, time.Minute, "metasrv responds", func() (bool, error) {
 		_, err := f.metasrv.GetNode(ctx, &metasrvpb.GetNodeRequest{NodeId: id})
 		known = err == nil
 		return known || errors.Is(err, metasrv.ErrNodeNotFound), nil
@@ -133,8 +134,8 @@ func (f *fleet) known(ctx context.Context, id uint64) (known bool, err error) {
 	return known, err
 }
 
-// startLimit is how long a datanode may take until it is live. It may have much data to read.
-const startLimit = 10 * time.Minute
+// startTimeout is how long a datanode may take until it is live. It may have much data to read.
+const startTimeout = 10 * time.Minute
 
 // start starts a datanode, and waits until it is live. If that fails, the datanode doesn't run.
 func (f *fleet) start(ctx context.Context, id uint64) error {
@@ -146,7 +147,7 @@ func (f *fleet) start(ctx context.Context, id uint64) error {
 		}
 	}
 	f.mu.Unlock()
-	err := poll(ctx, startLimit, fmt.Sprintf("datanode %d is live", id), func() (bool, error) {
+	err := poll(ctx, startTimeout, fmt.Sprintf("datanode %d is live", id), func() (bool, error) {
 		if err := f.failed(id); err != nil {
 			return false, err
 		}
@@ -187,7 +188,7 @@ func (f *fleet) remove(ctx context.Context, id uint64, why string) error {
 		}
 		return err // nil: it was removed
 	}
-	if err := f.procedure(ctx, id, metasrvpb.ProcedureKind_PROCEDURE_KIND_DRAIN_NODE, &metasrvpb.StartProcedureRequest{
+	if err := f.runProcedure(ctx, id, metasrvpb.ProcedureKind_PROCEDURE_KIND_DRAIN_NODE, &metasrvpb.StartProcedureRequest{
 		Reason: why, Procedure: &metasrvpb.StartProcedureRequest_DrainNode{DrainNode: &metasrvpb.DrainNode{NodeId: id}},
 	}); err != nil {
 		return err
@@ -195,16 +196,16 @@ func (f *fleet) remove(ctx context.Context, id uint64, why string) error {
 	if err := f.retire(id); err != nil {
 		return err
 	}
-	if err := f.procedure(ctx, id, metasrvpb.ProcedureKind_PROCEDURE_KIND_REMOVE_NODE, &metasrvpb.StartProcedureRequest{
+	if err := f.runProcedure(ctx, id, metasrvpb.ProcedureKind_PROCEDURE_KIND_REMOVE_NODE, &metasrvpb.StartProcedureRequest{
 		Reason: why, Procedure: &metasrvpb.StartProcedureRequest_RemoveNode{RemoveNode: &metasrvpb.RemoveNode{NodeId: id}},
 	}); err != nil {
 		return err
 	}
-	return os.RemoveAll(f.retired(id))
+	return os.RemoveAll(f.retiredDir(id))
 }
 
-// retired returns the folder of a datanode that is drained and must not start again.
-func (f *fleet) retired(id uint64) string {
+// retiredDir returns the folder of a datanode that is drained and must not start again.
+func (f *fleet) retiredDir(id uint64) string {
 	return filepath.Join(f.cluster.Dir, fmt.Sprintf("retired-%d", id))
 }
 
@@ -212,7 +213,7 @@ func (f *fleet) retired(id uint64) string {
 func (f *fleet) has(id uint64) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	_, err := os.Stat(f.retired(id))
+	_, err := os.Stat(f.retiredDir(id))
 	return err == nil || f.position(id) >= 0
 }
 
@@ -232,12 +233,12 @@ func (f *fleet) retire(id uint64) error {
 	d := f.cluster.Datanodes[i]
 	_ = d.Process.Stop() // after an error, the process has ended too
 	f.cluster.Datanodes = slices.Delete(f.cluster.Datanodes, i, i+1)
-	return os.Rename(d.Dir, f.retired(id))
+	return os.Rename(d.Dir, f.retiredDir(id))
 }
 
-// procedure starts a procedure for a datanode, and waits until it is done. If such a procedure runs
-// already, it waits for that one. For a datanode that was removed, nothing is left to do.
-func (f *fleet) procedure(ctx context.Context, node uint64, kind metasrvpb.ProcedureKind, req *metasrvpb.StartProcedureRequest) error {
+// runProcedure starts a procedure for a datanode, and waits until it is done. If such a procedure
+// runs already, it waits for that one. For a datanode that was removed, nothing is left to do.
+func (f *fleet) runProcedure(ctx context.Context, node uint64, kind metasrvpb.ProcedureKind, req *metasrvpb.StartProcedureRequest) error {
 	started, err := f.metasrv.StartProcedure(ctx, req)
 	id := started.GetProcedure().GetProcedureId()
 	if errors.Is(err, metasrv.ErrProcedureConflict) {
@@ -270,7 +271,7 @@ func (f *fleet) procedure(ctx context.Context, node uint64, kind metasrvpb.Proce
 	})
 }
 
-// poll asks every second until the answer is true.
+// poll checks a condition every second until it is true.
 func poll(ctx context.Context, limit time.Duration, what string, ask func() (bool, error)) error {
 	for end := time.Now().Add(limit); time.Now().Before(end); {
 		if ok, err := ask(); ok || err != nil {

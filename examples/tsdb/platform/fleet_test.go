@@ -116,7 +116,7 @@ func resumed(t *testing.T, f *fakeMetasrv, want ...uint64) *fleet {
 	return nodes
 }
 
-// The platform can restart after a removal, and at each moment of one. Then the removal goes on.
+// The platform can restart at any point of a removal, and then completes the removal.
 func TestRestartAroundARemoval(t *testing.T) {
 	f := &fakeMetasrv{dir: t.TempDir(), draining: 2, broken: metasrv.ErrNodeNotDrained}
 	nodes := resumed(t, f, 1, 2)
@@ -156,7 +156,8 @@ func TestDatanodeRemovedByAnOperator(t *testing.T) {
 	}
 }
 
-// A datanode that ends before it is live fails at once, with the reason. Nothing of it runs later.
+// If a datanode exits before it is live, its start fails at once with the reason. It is not
+// restarted.
 func TestDatanodeThatFailsToStart(t *testing.T) {
 	nodes := newFleet(t, &fakeMetasrv{dir: t.TempDir()})
 	if err := os.WriteFile(nodes.cluster.Bin.TSDB, []byte("#!/bin/sh\necho the disk is broken\nexit 1\n"), 0o700); err != nil {

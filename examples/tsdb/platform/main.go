@@ -36,7 +36,7 @@ func run() error {
 	speed := flag.Float64("speed", 0, "speed of each datanode, see tsdb datanode --speed (default as fast as the machine)")
 	ca := flag.String("cacert", "", "CA of the metasrv members and the datanodes, which turns TLS on (default plaintext)")
 	plaintext := flag.Bool("allow-plaintext-token", false, "send tokens to other machines without encryption, where others on the network can read them")
-	var own, datanodes access
+	var own, datanodes credentials
 	own.register("", "the platform, which needs the role operator")
 	datanodes.register("datanode-", "the datanodes")
 	flag.Parse()
@@ -77,7 +77,7 @@ func run() error {
 		return err
 	}
 	var keeping sync.WaitGroup
-	keeping.Go(func() { nodes.keep(ctx, slog.Default()) })
+	keeping.Go(func() { nodes.supervise(ctx, slog.Default()) })
 	defer keeping.Wait() // serve ends ctx
 	r := &receiver{ctx: ctx, secret: secret, scheduler: c.Scheduler(), datanodes: nodes, log: slog.Default(), seen: map[uint64]bool{}}
 	return r.serve(*listen, stop)

@@ -146,11 +146,11 @@ func sendRemoval(ctx context.Context, t *testing.T, url string, decision, node u
 	}
 	defer func() { _ = resp.Body.Close() }()
 	if resp.StatusCode != http.StatusNoContent {
-		t.Fatalf("the platform answers %s", resp.Status)
+		t.Fatalf("the platform responds %s", resp.Status)
 	}
 }
 
-// record has metasrv decide. The first decision gets the id 1.
+// record stores a decision in metasrv. The first decision gets the id 1.
 func record(ctx context.Context, t *testing.T, m *server.Server, decisions ...*metasrvpb.Decision) {
 	t.Helper()
 	proposal := state.Proposal{Kind: storagepb.CommandKind_COMMAND_KIND_RECORD_DECISIONS, Payload: &storagepb.RecordDecisions{Decisions: decisions}}

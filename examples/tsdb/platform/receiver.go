@@ -28,7 +28,7 @@ type advice struct {
 	Reason     string `json:"reason"`
 }
 
-// datanodes starts and removes datanodes. Both may be repeated.
+// datanodes starts and removes datanodes. Both operations are idempotent.
 type datanodes interface {
 	start(ctx context.Context, id uint64) error
 	remove(ctx context.Context, id uint64, why string) error
@@ -49,7 +49,8 @@ type receiver struct {
 
 func (r *receiver) wait() { r.working.Wait() }
 
-// serve continues the work of an earlier process, and gets events until r.ctx ends. stop ends it.
+// serve resumes the work of a previous process, and receives events until r.ctx ends. stop cancels
+// r.ctx.
 func (r *receiver) serve(listen string, stop func()) error {
 	defer r.wait()
 	defer stop() // a drain may take a day, and the next process resumes it
@@ -78,7 +79,7 @@ func (r *receiver) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 		ID, Type string
 		Data     advice
 	}
-	if err := json.Unmarshal(body, &event); err != nil || !slices.Contains(kinds, event.Type) {
+	if err := json.Unmarshal(body, &event); err != nil || !slices.Contains(eventTypes, event.Type) {
 		http.Error(w, "this is no advice about datanodes", http.StatusBadRequest)
 		return
 	}
@@ -86,8 +87,8 @@ func (r *receiver) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	w.WriteHeader(http.StatusNoContent)
 }
 
-// kinds has the types of the events, by the kind of the decision.
-var kinds = []string{
+// eventTypes has the types of the events, by the kind of the decision.
+var eventTypes = []string{
 	metasrvpb.DecisionKind_DECISION_KIND_ADD_NODE:     "metasrv.datanode.add",
 	metasrvpb.DecisionKind_DECISION_KIND_REMOVE_NODE:  "metasrv.datanode.remove",
 	metasrvpb.DecisionKind_DECISION_KIND_REPLACE_NODE: "metasrv.datanode.replace",
@@ -99,7 +100,7 @@ func (r *receiver) resume() error {
 		Policy: metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_CAPACITY, State: metasrvpb.DecisionState_DECISION_STATE_RUNNING,
 	})
 	for _, d := range list.GetDecisions() {
-		r.begin(kinds[d.Kind], advice{d.DecisionId, d.FromNodeId, d.Reason})
+		r.begin(eventTypes[d.Kind], advice{d.DecisionId, d.FromNodeId, d.Reason})
 	}
 	return err
 }
@@ -126,8 +127,8 @@ func (r *receiver) execute(kind string, a advice) error {
 	}
 	r.log.Info("following advice", "decision", a.DecisionID, "kind", kind, "node_id", a.NodeID, "reason", a.Reason)
 	var err error
-	if kind != kinds[metasrvpb.DecisionKind_DECISION_KIND_REMOVE_NODE] {
-		// The number comes from the decision. So a repeated event can't add a second datanode.
+	if kind != eventTypes[metasrvpb.DecisionKind_DECISION_KIND_REMOVE_NODE] {
+		// The node id comes from the decision. So a repeated event can't add a second datanode.
 		err = r.datanodes.start(r.ctx, 1000+a.DecisionID)
 	}
 	if err == nil && a.NodeID != 0 {
@@ -145,16 +146,16 @@ func (r *receiver) execute(kind string, a advice) error {
 const (
 	// reportPause is the time between two attempts to report.
 	reportPause = 5 * time.Second
-	// longestReason is the largest size of a reason that metasrv takes, in bytes.
-	longestReason = 1000
+	// maxReasonBytes is the maximum size of a reason that metasrv accepts.
+	maxReasonBytes = 1000
 )
 
-// report reports to metasrv until it gets a final answer. Without a report, the decision would
+// report reports to metasrv until it gets a final response. Without a report, the decision would
 // block others for two days.
 func (r *receiver) report(a advice, outcome metasrvpb.DecisionOutcome, reason string) error {
 	reason = strings.ToValidUTF8(reason, "?")
 	req := &metasrvpb.ReportDecisionRequest{
-		DecisionId: a.DecisionID, Outcome: outcome, Reporter: "tsdb platform", Reason: strings.ToValidUTF8(reason[:min(len(reason), longestReason)], ""),
+		DecisionId: a.DecisionID, Outcome: outcome, Reporter: "tsdb platform", Reason: strings.ToValidUTF8(reason[:min(len(reason), maxReasonBytes)], ""),
 	}
 	for {
 		_, err := r.scheduler.ReportDecision(r.ctx, req)

@@ -28,7 +28,7 @@ type fakeScheduler struct {
 	decision *metasrvpb.Decision
 
 	mu sync.Mutex
-	// errors has the errors of the next reports. reports has those that were taken.
+	// errors has the errors for the next reports. reports has the accepted reports.
 	errors  []error
 	reports []*metasrvpb.ReportDecisionRequest
 }
@@ -69,7 +69,7 @@ const (
 	refused  = metasrvpb.DecisionOutcome_DECISION_OUTCOME_REFUSED
 )
 
-// Reports are repeated while metasrv is away, and end with its refusal.
+// Reports are retried while metasrv is unavailable, but not after a refusal.
 func TestReportsAreRepeated(t *testing.T) {
 	for _, test := range []struct {
 		name   string
@@ -115,7 +115,7 @@ func TestEventIsExecutedOnce(t *testing.T) {
 			req.Header.Set("Webhook-Signature", signature(r.secret, "77-12", at, []byte(body)))
 			w := httptest.NewRecorder()
 			if r.ServeHTTP(w, req); w.Code != http.StatusNoContent {
-				t.Errorf("the platform answers %d: %s", w.Code, w.Body)
+				t.Errorf("the platform responds %d: %s", w.Code, w.Body)
 			}
 		}
 		r.wait()
@@ -125,7 +125,7 @@ func TestEventIsExecutedOnce(t *testing.T) {
 	})
 }
 
-// brokenDatanodes can't remove datanodes, and has much to say about that.
+// brokenDatanodes fails each removal with a long error message.
 type brokenDatanodes struct{ fakeDatanodes }
 
 func (*brokenDatanodes) remove(context.Context, uint64, string) error {
@@ -156,7 +156,7 @@ func (*slowDatanodes) remove(ctx context.Context, _ uint64, _ string) error {
 	return ctx.Err()
 }
 
-// If the address is taken, the platform ends at once, whatever it has begun.
+// If the address is in use, the platform exits at once, even with work in progress.
 func TestTakenAddress(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

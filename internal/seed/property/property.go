@@ -13,15 +13,15 @@ import (
 	"github.com/metasrv/metasrv/internal/seed"
 )
 
-// seeded guards the flag -rapid.seed, which all tests of a process share.
-var seeded sync.Once
+// seedFlagOnce guards the flag -rapid.seed, which all tests of a process share.
+var seedFlagOnce sync.Once
 
 // Check is like rapid.Check, but begins with the seed of seed.One. The flag -rapid.seed takes
 // precedence, because rapid names that flag when a test fails.
 func Check(t *testing.T, property func(*rapid.T)) {
 	t.Helper()
 	first := seed.One(t)
-	seeded.Do(func() {
+	seedFlagOnce.Do(func() {
 		if value := flag.Lookup("rapid.seed").Value; value.String() == "0" {
 			if err := value.Set(strconv.FormatUint(first, 10)); err != nil {
 				t.Fatal(err)

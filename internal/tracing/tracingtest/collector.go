@@ -88,7 +88,7 @@ func (c *Collector) serveHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
-	_, _ = c.Export(r.Context(), request) // the empty body is an empty answer
+	_, _ = c.Export(r.Context(), request) // the empty body is an empty response
 }
 
 // Export implements the gRPC service of a collector.
@@ -123,20 +123,20 @@ func (c *Collector) Text() string {
 	return c.text.String()
 }
 
-// Await sends a request, and waits until one trace has all the given ways. A way leads from the
-// root of the trace to a span, without a gap. Each step of it is the process and the name of a
-// span, such as "metasrv m1: raft.propose". root reports whether a span is the root.
+// Await sends a request, and waits until one trace has all the given paths. A path lists the spans
+// from the root of the trace down to one span. Each element has the process and the name of a span,
+// such as "metasrv m1: raft.propose". root reports whether a span is the root.
 //
 // Await sends the request again after some time, because spans may be lost on a busy machine.
-func (c *Collector) Await(send func(), root func(*Span) bool, ways ...[]string) {
+func (c *Collector) Await(send func(), root func(*Span) bool, paths ...[]string) {
 	c.t.Helper()
 	send()
 	sent, deadline := time.Now(), time.Now().Add(waitLimit)
-	for !c.has(root, ways) {
+	for !c.hasPaths(root, paths) {
 		switch now := time.Now(); {
 		case now.After(deadline):
 			var text strings.Builder
-			for _, way := range ways {
+			for _, way := range paths {
 				text.WriteString("\n\n" + strings.Join(way, "\n"))
 			}
 			c.t.Fatalf("not within %s: a trace has%s", waitLimit, text.String())
@@ -148,29 +148,29 @@ func (c *Collector) Await(send func(), root func(*Span) bool, ways ...[]string) 
 	}
 }
 
-// has reports whether one trace has all ways.
-func (c *Collector) has(root func(*Span) bool, ways [][]string) bool {
+// hasPaths reports whether one trace has all paths.
+func (c *Collector) hasPaths(root func(*Span) bool, paths [][]string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	found := map[string]map[string]bool{} // the ways of each trace
+	found := map[string]map[string]bool{} // the paths of each trace
 	for _, s := range c.spans {
 		id := hex.EncodeToString(s.TraceId)
 		if found[id] == nil {
 			found[id] = map[string]bool{}
 		}
-		found[id][strings.Join(c.way(s, root), "\n")] = true
+		found[id][strings.Join(c.pathTo(s, root), "\n")] = true
 	}
 	for _, of := range found {
-		if !slices.ContainsFunc(ways, func(way []string) bool { return !of[strings.Join(way, "\n")] }) {
+		if !slices.ContainsFunc(paths, func(way []string) bool { return !of[strings.Join(way, "\n")] }) {
 			return true
 		}
 	}
 	return false
 }
 
-// way returns the way from the root of a trace to a span, or nil if a span on it is missing. c.mu
-// is held.
-func (c *Collector) way(s *Span, root func(*Span) bool) (way []string) {
+// pathTo returns the path from the root of a trace to a span, or nil if a span on it is missing.
+// c.mu is held.
+func (c *Collector) pathTo(s *Span, root func(*Span) bool) (way []string) {
 	for trace := string(s.TraceId); s != nil && string(s.TraceId) == trace; s = c.spans[string(s.ParentSpanId)] {
 		way = append(way, s.Process+": "+s.Name)
 		if root(s) {
@@ -181,5 +181,5 @@ func (c *Collector) way(s *Span, root func(*Span) bool) (way []string) {
 	return nil
 }
 
-// IsFirst reports whether a span has no parent.
-func IsFirst(s *Span) bool { return len(s.ParentSpanId) == 0 }
+// IsRoot reports whether a span has no parent.
+func IsRoot(s *Span) bool { return len(s.ParentSpanId) == 0 }

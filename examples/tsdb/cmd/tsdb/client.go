@@ -8,8 +8,8 @@ import (
 	"github.com/metasrv/metasrv/client"
 )
 
-// registerClient adds the flags for the certificates of a node and its token for metasrv, with the
-// names of metactl.
+// registerClient adds the flags for a node's certificates and token. They have the same names as in
+// metactl.
 func registerClient(flags *pflag.FlagSet, c *client.Config, allowPlaintext *bool) {
 	flags.StringVar(&c.TLS.TrustedCA, "cacert", "", "CA of the metasrv members, datanodes and frontends, which turns TLS on (default plaintext)")
 	flags.StringVar(&c.TLS.Cert, "cert", "", `certificate of this process, for metasrv and other nodes; if it was created with "metactl cert create-client --host",

@@ -38,9 +38,9 @@ func fromEnvironment(cmd *cobra.Command) error {
 	return failed
 }
 
-// ofService matches the variables that Kubernetes sets in each container for a Service. If a
+// serviceVariable matches the variables that Kubernetes sets in each container for a Service. If a
 // Service is called tsdb, their names begin with TSDB_.
-var ofService = regexp.MustCompile(
+var serviceVariable = regexp.MustCompile(
 	`^\w+(_SERVICE_HOST|_SERVICE_PORT(_\w+)?|_PORT_\d+_(TCP|UDP|SCTP)_(PROTO|PORT|ADDR))=|^\w+_PORT(_\d+_(TCP|UDP|SCTP))?=\w+://`)
 
 // unknownVariables returns a warning for each TSDB_* variable that sets no flag. TSDB_VERSION is
@@ -59,7 +59,7 @@ func unknownVariables(root *cobra.Command, environ []string) []string {
 	var warnings []string
 	for _, variable := range environ {
 		name, value, _ := strings.Cut(variable, "=")
-		if !strings.HasPrefix(name, envPrefix) || value == "" || slices.Contains(known, name) || ofService.MatchString(variable) {
+		if !strings.HasPrefix(name, envPrefix) || value == "" || slices.Contains(known, name) || serviceVariable.MatchString(variable) {
 			continue
 		}
 		warning := name + " has no effect"

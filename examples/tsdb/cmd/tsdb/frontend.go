@@ -15,7 +15,7 @@ func newFrontendCommand() *cobra.Command {
 	var insecure, debug bool
 	cmd := &cobra.Command{
 		Use:   "frontend",
-		Short: "Answer MySQL clients and take line protocol",
+		Short: "Serve MySQL clients and accept line protocol",
 		Long: `frontend speaks the MySQL protocol and takes InfluxDB line protocol at POST /write?db=public. It stores nothing
 itself: metasrv says where the tables are, and datanodes hold their rows. Any user may log in, without a password.
 

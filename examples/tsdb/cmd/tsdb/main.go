@@ -31,7 +31,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	if err == nil {
 		return 0
 	}
-	_, _ = fmt.Fprintln(stderr, "tsdb:", visible(err.Error()))
+	_, _ = fmt.Fprintln(stderr, "tsdb:", escapeControls(err.Error()))
 	if _, ok := errors.AsType[*usageError](err); ok {
 		return 2
 	}

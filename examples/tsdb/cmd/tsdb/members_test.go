@@ -50,9 +50,9 @@ func TestMembersAreReplaced(t *testing.T) {
 	cl := connect(t, endpoints...)
 	members := []*server.Server{startMember(t, configs[0]), addMember(t, cl, configs[1]), addMember(t, cl, configs[2])}
 	eventually(t, "all members have published their addresses", func() bool {
-		answer, err := cl.Cluster().ListMembers(t.Context(), &metasrvpb.ListMembersRequest{})
+		resp, err := cl.Cluster().ListMembers(t.Context(), &metasrvpb.ListMembersRequest{})
 		published := 0
-		for _, m := range answer.GetMembers() {
+		for _, m := range resp.GetMembers() {
 			if m.GetGrpcAddr() != "" {
 				published++
 			}
@@ -109,7 +109,7 @@ func TestMembersAreReplaced(t *testing.T) {
 	if n, err := count(); n == 0 || err != nil {
 		t.Errorf("after a failed write, a read returns %d rows, %v", n, err)
 	}
-	eventually(t, "m4 answers that there is no metasrv leader", func() bool {
+	eventually(t, "m4 responds that there is no metasrv leader", func() bool {
 		s, err := cl.ClusterOf(endpoints[3]).Status(t.Context(), &metasrvpb.StatusRequest{})
 		return err == nil && s.GetLeader() == nil
 	})

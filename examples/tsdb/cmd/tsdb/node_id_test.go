@@ -45,8 +45,8 @@ func TestNodeIDIsTaken(t *testing.T) {
 	}
 	second, copied := startFrontend("second frontend", addrs[2]), startDatanode("copied datanode", addrs[3], clone)
 	const refusal = "another process runs as node %d, at %s. Start this process with a --node-id of its own"
-	endsWith(t, second, fmt.Sprintf(refusal, frontendID, addrs[0]))
-	endsWith(t, copied, fmt.Sprintf(refusal, datanodeID, addrs[1]))
+	expectExit(t, second, fmt.Sprintf(refusal, frontendID, addrs[0]))
+	expectExit(t, copied, fmt.Sprintf(refusal, datanodeID, addrs[1]))
 	for _, p := range []*proc.Process{first, original} {
 		if err := p.Running(); err != nil {
 			t.Errorf("the first process did not go on: %v", err)
@@ -61,5 +61,5 @@ func TestNodeIDIsTaken(t *testing.T) {
 		return isLive(t, cl, frontendID, addrs[5]) && isLive(t, cl, datanodeID, addrs[4])
 	})
 	first.Resume()
-	endsWith(t, first, "another process has registered")
+	expectExit(t, first, "another process has registered")
 }

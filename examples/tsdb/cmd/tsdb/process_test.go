@@ -29,7 +29,7 @@ func memberConfig(t *testing.T, id string) server.Config {
 	cfg := server.Default()
 	cfg.NodeID, cfg.DataDir, cfg.Logger = id, t.TempDir(), slog.New(slog.DiscardHandler)
 	cfg.GRPCAddr, cfg.RaftAddr, cfg.HTTPAddr = addrs[0], addrs[1], addrs[2]
-	// A pause of a busy machine must end neither a lease nor a registration.
+	// A stall of a busy machine must not let a lease or a registration expire.
 	cfg.HeartbeatInterval, cfg.RegionLease = 4*time.Second, 12*time.Second
 	cfg.SuspectAfter, cfg.DownAfter = 12*time.Second, time.Minute
 	if id != "m1" {
@@ -90,12 +90,12 @@ var eventually = testwait.Poller{Timeout: waitLimit, Interval: 20 * time.Millise
 // isLive reports whether a node is live and has the given address.
 func isLive(t *testing.T, cl *client.Client, id uint64, addr string) bool {
 	t.Helper()
-	answer, err := cl.Cluster().GetNode(t.Context(), &metasrvpb.GetNodeRequest{NodeId: id})
-	return err == nil && answer.GetNode().GetState() == metasrvpb.NodeState_NODE_STATE_LIVE && answer.GetNode().GetPeer().GetAddr() == addr
+	resp, err := cl.Cluster().GetNode(t.Context(), &metasrvpb.GetNodeRequest{NodeId: id})
+	return err == nil && resp.GetNode().GetState() == metasrvpb.NodeState_NODE_STATE_LIVE && resp.GetNode().GetPeer().GetAddr() == addr
 }
 
-// endsWith waits until a process has ended by itself, and checks what it says.
-func endsWith(t *testing.T, p *proc.Process, want string) {
+// expectExit waits until a process has exited, and checks its output.
+func expectExit(t *testing.T, p *proc.Process, want string) {
 	t.Helper()
 	eventually(t, p.Name+" ends", p.Exited)
 	if text := p.Output(); !strings.Contains(text, want) {

@@ -105,7 +105,8 @@ func (d *database) saveBackup() string {
 	return path
 }
 
-// replaceMember loses the member's folder, and starts the member with the folder that create makes.
+// replaceMember discards the member's data folder, and restarts the member with the folder that
+// create makes.
 func (d *database) replaceMember(create func(*server.Config) error) {
 	d.Helper()
 	d.cfg.DataDir = d.TempDir()
@@ -115,7 +116,7 @@ func (d *database) replaceMember(create func(*server.Config) error) {
 	d.member, d.client = startMember(d.T, d.cfg), connect(d.T, d.cfg.GRPCAddr)
 }
 
-// writeAll writes to all tables in quarantine, and again after its end.
+// writeAll writes to all tables during the quarantine, and again after the quarantine.
 func (d *database) writeAll(cluster uint64) {
 	d.Helper()
 	for table := range d.rows {

@@ -60,8 +60,8 @@ func noArgs(cmd *cobra.Command, args []string) error {
 		args[0], cmd.CommandPath(), cmd.CommandPath()+" --help")}
 }
 
-// checkBind returns an error for an address that other machines can reach, unless insecure is set
-// or only callers with a certificate are served.
+// checkBind refuses an address that other machines can reach, unless insecure is set or callers
+// need a certificate.
 func checkBind(flag, addr string, insecure bool, own *security.Node) error {
 	host, _, err := net.SplitHostPort(addr)
 	if err != nil {

@@ -126,7 +126,7 @@ func (c *sqlCommand) interact(ctx context.Context, conn *sql.Conn, in io.Reader)
 				return nil
 			}
 			var leave bool
-			if pending, leave = c.line(ctx, conn, pending, line); leave {
+			if pending, leave = c.handleLine(ctx, conn, pending, line); leave {
 				return nil
 			}
 		}
@@ -140,10 +140,10 @@ const help = `Statements end with ';' and may have several lines. For example:
 exit or quit leaves.
 `
 
-// line handles one line of input at the prompt. pending is the unfinished statement from earlier
-// lines. line executes all complete statements. It returns the new unfinished statement, and
-// whether the user wants to leave.
-func (c *sqlCommand) line(ctx context.Context, conn *sql.Conn, pending, line string) (rest string, leave bool) {
+// handleLine handles one line of input at the prompt. pending is the unfinished statement from
+// earlier lines. line executes all complete statements. It returns the new unfinished statement,
+// and whether the user wants to leave.
+func (c *sqlCommand) handleLine(ctx context.Context, conn *sql.Conn, pending, line string) (rest string, leave bool) {
 	if pending == "" {
 		switch strings.ToLower(strings.TrimRight(strings.TrimSpace(line), "; ")) {
 		case "exit", "quit":
@@ -156,7 +156,7 @@ func (c *sqlCommand) line(ctx context.Context, conn *sql.Conn, pending, line str
 	statements, pending := splitStatements(pending + line + "\n")
 	for _, s := range statements {
 		if err := c.statement(ctx, conn, s); err != nil {
-			_, _ = fmt.Fprintln(c.err, "error:", visible(err.Error()))
+			_, _ = fmt.Fprintln(c.err, "error:", escapeControls(err.Error()))
 		}
 	}
 	if strings.TrimSpace(pending) == "" {
@@ -229,9 +229,9 @@ func splitStatements(text string) (statements []string, rest string) {
 		case strings.IndexByte("'\"`", text[i]) >= 0:
 			i = endOfQuote(text, i)
 		case strings.HasPrefix(text[i:], "-- "), strings.HasPrefix(text[i:], "--\n"), text[i] == '#':
-			i = endOf(text, i, "\n")
+			i = endOfComment(text, i, "\n")
 		case strings.HasPrefix(text[i:], "/*"):
-			i = endOf(text, i+2, "*/")
+			i = endOfComment(text, i+2, "*/")
 		}
 	}
 	rest = text[begin:]
@@ -241,9 +241,8 @@ func splitStatements(text string) (statements []string, rest string) {
 	return statements, rest
 }
 
-// endOf returns the index of the last byte of the next end, or the length of the text. end is the
-// end of a comment.
-func endOf(text string, i int, end string) int {
+// endOfComment returns the index of the last byte of the terminator end, or the length of the text.
+func endOfComment(text string, i int, end string) int {
 	if i > len(text) {
 		return len(text)
 	}

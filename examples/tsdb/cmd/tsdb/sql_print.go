@@ -46,14 +46,14 @@ func printTable(w io.Writer, rows *sql.Rows) error {
 	}
 	lines := [][]string{make([]string, len(columns))}
 	for i, name := range columns {
-		lines[0][i] = visible(name)
+		lines[0][i] = escapeControls(name)
 	}
 	err = eachRow(rows, len(columns), func(values []*string) error {
 		line := make([]string, len(values))
 		for i, v := range values {
 			line[i] = "NULL"
 			if v != nil {
-				line[i] = visible(*v)
+				line[i] = escapeControls(*v)
 			}
 		}
 		lines = append(lines, line)
@@ -66,9 +66,9 @@ func printTable(w io.Writer, rows *sql.Rows) error {
 	return err
 }
 
-// visible escapes characters that a terminal would interpret, in the syntax of Go. Examples are
-// escape sequences, and marks that change the direction of writing. Line breaks stay.
-func visible(text string) string {
+// escapeControls escapes characters that a terminal would interpret, in the syntax of Go. Examples
+// are escape sequences, and marks that change the direction of writing. Line breaks stay.
+func escapeControls(text string) string {
 	acts := func(r rune) bool {
 		joins := r == '\u200c' || r == '\u200d' // these characters join parts of words and of emoji
 		return r != '\n' && !joins && (r == utf8.RuneError || unicode.In(r, unicode.Cc, unicode.Cf, unicode.Zl, unicode.Zp))

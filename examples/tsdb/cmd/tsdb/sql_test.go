@@ -61,12 +61,12 @@ func TestDrawTable(t *testing.T) {
 	}
 }
 
-// TestVisible checks that characters that a terminal would interpret are escaped.
-func TestVisible(t *testing.T) {
+// TestEscapeControls checks that characters that a terminal would interpret are escaped.
+func TestEscapeControls(t *testing.T) {
 	for text, want := range map[string]string{
 		"Größe 中文 👩‍👩‍👧\nb": "Größe 中文 👩‍👩‍👧\nb", "\x1b[2J\ta\u202eb": `\x1b[2J\ta\u202eb`, "\u009b1m\r": `\u009b1m\r`, "": "",
 	} {
-		if got := visible(text); got != want {
+		if got := escapeControls(text); got != want {
 			t.Errorf("%+q is shown as %s, want %s", text, got, want)
 		}
 	}
@@ -134,7 +134,7 @@ func TestInteract(t *testing.T) {
 		{"select\n", "exit", "select\nexit\n", false, ""},
 	} {
 		var out bytes.Buffer
-		rest, leave := (&sqlCommand{out: &out, err: io.Discard}).line(t.Context(), nil, c.pending, c.line)
+		rest, leave := (&sqlCommand{out: &out, err: io.Discard}).handleLine(t.Context(), nil, c.pending, c.line)
 		if rest != c.rest || leave != c.leave || out.String() != c.says {
 			t.Errorf("%q behind %q: rest %q, leave %t, says %q", c.line, c.pending, rest, leave, out.String())
 		}

@@ -43,7 +43,7 @@ func startProcesses(t *testing.T) (c *local.Cluster, leader *local.Member) {
 		t.Fatal(err)
 	}
 	cl := connect(t, leader.GRPC)
-	if err := c.Wait(t.Context(), "the cluster answers", func() bool {
+	if err := c.Wait(t.Context(), "the cluster responds", func() bool {
 		return c.Leader(t.Context()) == leader && local.LiveDatanodes(t.Context(), cl) == 1 && c.Frontends[0].Healthy(t.Context())
 	}); err != nil {
 		t.Fatal(err)
@@ -96,27 +96,27 @@ func TestTraceFromFrontendToDisks(t *testing.T) {
 		if query(fmt.Sprintf("CREATE TABLE secret_%d (k BIGINT PRIMARY KEY, v VARCHAR(20))", tables)) {
 			created = tables
 		}
-	}, tracingtest.IsFirst, logged(statement, plan), stored(statement, create), logged(statement, commit))
+	}, tracingtest.IsRoot, logged(statement, plan), stored(statement, create), logged(statement, commit))
 
 	received.Await(func() {
 		query(fmt.Sprintf("INSERT INTO secret_%d VALUES (1, 'secret')", created))
-	}, tracingtest.IsFirst, stored(statement, write, datanode+"region.wait"), stored(statement, write, datanode+"region.store"),
+	}, tracingtest.IsRoot, stored(statement, write, datanode+"region.wait"), stored(statement, write, datanode+"region.store"),
 		stored(statement, write, datanode+"region.replicate"))
 
 	received.Await(func() {
 		query(fmt.Sprintf("SELECT v FROM secret_%d WHERE k = 1", created))
-	}, tracingtest.IsFirst, []string{frontend + statement, datanode + "tsdb.v1.Datanode/Query"})
+	}, tracingtest.IsRoot, []string{frontend + statement, datanode + "tsdb.v1.Datanode/Query"})
 
 	// The first write of a measurement creates its table.
 	received.Await(func() {
 		tables++
-		answer, err := http.Post("http://"+c.Frontends[0].HTTP+"/write?db=public", "", strings.NewReader(fmt.Sprintf("secret_%d v=1", tables)))
+		resp, err := http.Post("http://"+c.Frontends[0].HTTP+"/write?db=public", "", strings.NewReader(fmt.Sprintf("secret_%d v=1", tables)))
 		if err != nil {
 			t.Log(err)
 			return
 		}
-		answer.Body.Close()
-	}, tracingtest.IsFirst, logged(lines, plan), stored(lines, create), logged(lines, commit), stored(lines, write, datanode+"region.store"))
+		resp.Body.Close()
+	}, tracingtest.IsRoot, logged(lines, plan), stored(lines, create), logged(lines, commit), stored(lines, write, datanode+"region.store"))
 
 	received.Await(func() { query("SELECT * FROM secret_missing") }, func(s *tracingtest.Span) bool {
 		return s.Status.GetMessage() == "1146" // MySQL's code for a missing table

@@ -12,8 +12,7 @@ import (
 	"github.com/metasrv/metasrv/internal/tracing"
 )
 
-// openTraces sends the spans of this process where the OTEL_* variables say. end sends the last
-// ones.
+// openTraces exports spans as the OTEL_* variables configure. end flushes the remaining spans.
 func openTraces(cmd *cobra.Command, id metasrv.NodeID, logger *slog.Logger) (end func()) {
 	spans := tracing.Open(cmd.Context(), tracing.Config{
 		Service: "tsdb-" + cmd.Name(), Version: datanode.Version, Instance: strconv.FormatUint(uint64(id), 10),

@@ -55,17 +55,17 @@ type Pool struct {
 	mu     sync.Mutex
 	conns  map[Node]*conn
 	closed bool
-	// swept is when Get last closed unused connections.
-	swept time.Time
+	// lastSweep is when Get last closed unused connections.
+	lastSweep time.Time
 }
 
 type conn struct {
 	*grpc.ClientConn
 	// opened is when the connection was created, and taken when Get last returned it.
-	opened, taken time.Time
-	// misled is set when another node has answered on the connection.
-	misled atomic.Bool
-	// replaced is the previous connection to the node, or nil. It stays open for its calls.
+	opened, lastUsed time.Time
+	// wrongNode is set when another node has responded on the connection.
+	wrongNode atomic.Bool
+	// replaced is the previous connection to the node, or nil. It stays open for calls in progress.
 	replaced *grpc.ClientConn
 }
 
@@ -96,13 +96,13 @@ func (p *Pool) Get(to Node) (*grpc.ClientConn, error) {
 	}
 	now := time.Now()
 	c := p.conns[to]
-	if c == nil || c.misled.Load() && now.Sub(c.opened) >= redialAfter {
+	if c == nil || c.wrongNode.Load() && now.Sub(c.opened) >= redialAfter {
 		var err error
 		if c, err = p.open(to, c); err != nil {
 			return nil, err
 		}
 	}
-	c.taken = now
+	c.lastUsed = now
 	p.sweep(now)
 	return c.ClientConn, nil
 }
@@ -118,7 +118,7 @@ func (p *Pool) open(to Node, old *conn) (c *conn, err error) {
 			if !client.IsWrongNode(err) {
 				return
 			}
-			c.misled.Store(true)
+			c.wrongNode.Store(true)
 			if p.config.OnWrongNode != nil {
 				p.config.OnWrongNode(to.ID, to.Addr, err)
 			}
@@ -140,12 +140,12 @@ func (p *Pool) open(to Node, old *conn) (c *conn, err error) {
 
 // sweep closes the unused connections. p.mu is held.
 func (p *Pool) sweep(now time.Time) {
-	if now.Sub(p.swept) < p.config.Unused {
+	if now.Sub(p.lastSweep) < p.config.Unused {
 		return
 	}
-	p.swept = now
+	p.lastSweep = now
 	for to, c := range p.conns {
-		if now.Sub(c.taken) >= p.config.Unused && c.GetState() == connectivity.Idle {
+		if now.Sub(c.lastUsed) >= p.config.Unused && c.GetState() == connectivity.Idle {
 			delete(p.conns, to)
 			_ = c.close() // fails only if the connection is closed already
 		}

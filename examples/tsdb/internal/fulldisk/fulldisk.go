@@ -1,6 +1,6 @@
 //go:build unix
 
-// Package fulldisk lets tests see a disk that takes no writes. It is for tests only.
+// Package fulldisk simulates a full disk in tests.
 package fulldisk
 
 import (
@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// variable is set in the process that Run starts.
-const variable = "FULLDISK_TEST"
+// childEnv is set in the process that Run starts.
+const childEnv = "FULLDISK_TEST"
 
 // Run runs a test that calls Fill, in a process of its own. A full disk affects all files of a
 // process, also the log that go test keeps for its cache. With -short, Run skips the test.
@@ -20,7 +20,7 @@ const variable = "FULLDISK_TEST"
 // other tests could not lock their data folders again.
 func Run(t *testing.T, test func(*testing.T)) {
 	t.Helper()
-	if os.Getenv(variable) != "" {
+	if os.Getenv(childEnv) != "" {
 		test(t)
 		return
 	}
@@ -28,7 +28,7 @@ func Run(t *testing.T, test func(*testing.T)) {
 		t.Skip("starts a process")
 	}
 	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$")
-	cmd.Env = append(os.Environ(), variable+"=1")
+	cmd.Env = append(os.Environ(), childEnv+"=1")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Errorf("%v:\n%s", err, out)
 	}
@@ -38,7 +38,7 @@ func Run(t *testing.T, test func(*testing.T)) {
 // the test. The test must be called by Run.
 func Fill(t *testing.T) (free func()) {
 	t.Helper()
-	if os.Getenv(variable) == "" {
+	if os.Getenv(childEnv) == "" {
 		t.Fatal("a test that fills the disk must be called by fulldisk.Run")
 	}
 	var before syscall.Rlimit

@@ -57,7 +57,7 @@ func (c *Cluster) filesOf(name string) client.TLSFiles {
 	}
 }
 
-// ClientFlags returns the flags of metactl and tsdb for the certificate with a name.
+// ClientFlags returns the flags with which metactl and tsdb use the named certificate.
 func (c *Cluster) ClientFlags(name string) []string {
 	f := c.filesOf(name)
 	if f.IsZero() {

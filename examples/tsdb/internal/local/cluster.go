@@ -52,7 +52,7 @@ type Cluster struct {
 	Platform *Platform
 	// certs is the folder with the certificates, or "" without TLS.
 	certs string
-	// mu guards the DialGRPC of members that Advertise changes.
+	// mu guards Member.DialGRPC, which Advertise changes.
 	mu sync.Mutex
 }
 
@@ -87,7 +87,7 @@ func New(dir string, bin Binaries, size Size) (*Cluster, error) {
 	return c, nil
 }
 
-// AddDatanode describes another datanode. It starts no process.
+// AddDatanode adds a datanode to the cluster. It starts no process.
 func (c *Cluster) AddDatanode(id uint64) (*Datanode, error) {
 	addrs, err := ports.Free(1)
 	if err != nil {
@@ -109,7 +109,7 @@ func (c *Cluster) Endpoints() []string {
 	return all
 }
 
-// Advertise changes the address at which clients dial a member that doesn't run.
+// Advertise changes the client address of a stopped member.
 func (c *Cluster) Advertise(m *Member, addr string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -120,13 +120,13 @@ func (c *Cluster) endpoints() string { return strings.Join(c.Endpoints(), ",") }
 
 // StartMember starts the process of a member. args are added to its command line.
 func (c *Cluster) StartMember(m *Member, args ...string) (err error) {
-	var founders []string
+	var initialMembers []string
 	for _, f := range c.Members {
-		founders = append(founders, f.ID+"="+f.DialRaft)
+		initialMembers = append(initialMembers, f.ID+"="+f.DialRaft)
 	}
-	enter := []string{"--initial-cluster", strings.Join(founders, ","), "--initial-cluster-state", "new"}
+	clusterFlags := []string{"--initial-cluster", strings.Join(initialMembers, ","), "--initial-cluster-state", "new"}
 	if m.Name != m.ID {
-		enter = []string{"--initial-cluster-state", "existing"}
+		clusterFlags = []string{"--initial-cluster-state", "existing"}
 	}
 	idFlag := "--member-id"
 	if m.Release != "" {
@@ -136,7 +136,7 @@ func (c *Cluster) StartMember(m *Member, args ...string) (err error) {
 		"server", idFlag, m.Name, "--data-dir", c.DataDir(m),
 		"--grpc-addr", m.GRPC, "--raft-addr", m.Raft, "--http-addr", m.HTTP,
 		"--advertise-grpc-addr", m.DialGRPC, "--advertise-raft-addr", m.DialRaft,
-	}, enter, c.memberFlags(m), c.Platform.memberFlags(), args)...)
+	}, clusterFlags, c.memberFlags(m), c.Platform.memberFlags(), args)...)
 	return err
 }
 
@@ -239,7 +239,7 @@ func (c *Cluster) Leader(ctx context.Context) *Member {
 }
 
 // LiveDatanodes returns how many datanodes are live according to metasrv. It returns 0 if metasrv
-// doesn't answer.
+// doesn't respond.
 func LiveDatanodes(ctx context.Context, cl *client.Client) int {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
@@ -257,17 +257,17 @@ func LiveDatanodes(ctx context.Context, cl *client.Client) int {
 }
 
 const (
-	waitTimeout = 60 * time.Second
-	pollEvery   = 20 * time.Millisecond
+	waitTimeout  = 60 * time.Second
+	pollInterval = 20 * time.Millisecond
 )
 
 // InSync reports whether every replica of every region is in the in-sync set.
 func InSync(ctx context.Context, cl *client.Client) bool {
-	answer, err := cl.Cluster().ListRegions(ctx, &metasrvpb.ListRegionsRequest{})
+	resp, err := cl.Cluster().ListRegions(ctx, &metasrvpb.ListRegionsRequest{})
 	if err != nil {
 		return false
 	}
-	for _, r := range answer.GetRegions() {
+	for _, r := range resp.GetRegions() {
 		for _, p := range r.GetReplicas() {
 			if !p.GetInSync() {
 				return false
@@ -289,7 +289,7 @@ func (c *Cluster) Wait(ctx context.Context, what string, condition func() bool) 
 			return fmt.Errorf("not within %s: %s; logs are in %s", waitTimeout, what, c.Dir)
 		}
 		select {
-		case <-time.After(pollEvery):
+		case <-time.After(pollInterval):
 		case <-ctx.Done():
 			return ctx.Err()
 		}

@@ -19,8 +19,8 @@ type Member struct {
 	// ID identifies the member's slot in the cluster. It stays the same when another member takes
 	// the slot.
 	ID string
-	// Name is the node id of the member. For a founder, it is the same as ID. A member with another
-	// name starts without data and waits until it is added to the cluster.
+	// Name is the node id of the member. For an initial member, it is the same as ID. A member with
+	// another name starts without data and waits until it is added to the cluster.
 	Name string
 	// GRPC, Raft and HTTP are the addresses that the member listens on.
 	GRPC, Raft, HTTP string
@@ -29,7 +29,7 @@ type Member struct {
 	DialGRPC, DialRaft string
 	// TLS has the files to call the member. They are empty if the cluster does not encrypt.
 	TLS client.TLSFiles
-	// Release is the path of a released metasrv that runs instead of the present one, or "".
+	// Release is the path of a released metasrv that runs instead of the current one, or "".
 	Release string
 	// Process is the running process, or nil.
 	Process *proc.Process
@@ -43,14 +43,13 @@ type Datanode struct {
 	Dir        string
 	// Zone is the failure domain of the datanode, or "".
 	Zone string
-	// Speed is the part of a core that the datanode uses. 0 means that it is as fast as the
-	// machine.
+	// Speed is the fraction of a core that the datanode uses. 0 means no limit.
 	Speed float64
 	// Journal is the path of the datanode's journal, or "".
 	Journal string
 	// Environment has additional environment variables for the process.
 	Environment []string
-	// Release is the path of a released tsdb that runs instead of the present one, or "".
+	// Release is the path of a released tsdb that runs instead of the current one, or "".
 	Release string
 	Process *proc.Process
 }
@@ -61,7 +60,7 @@ type Frontend struct {
 	MySQL, HTTP string
 	// TLS has the files to call the frontend. They are empty if the cluster does not encrypt.
 	TLS client.TLSFiles
-	// Release is as for a Datanode.
+	// Release is the path of a released tsdb that replaces the current build, or "".
 	Release string
 	Process *proc.Process
 }
@@ -78,10 +77,10 @@ func (m *Member) Status(ctx context.Context) (*metasrvpb.StatusResponse, error) 
 	return c.ClusterOf(m.GRPC).Status(ctx, &metasrvpb.StatusRequest{})
 }
 
-// Ready reports whether the member answers that it is ready.
+// Ready reports whether the member passes its readiness check.
 func (m *Member) Ready(ctx context.Context) bool {
 	if m.TLS.IsZero() {
-		return answersOK(ctx, http.DefaultClient, "http://"+m.HTTP+"/readyz")
+		return respondsOK(ctx, http.DefaultClient, "http://"+m.HTTP+"/readyz")
 	}
 	store, err := certs.Open(m.TLS, nil)
 	if err != nil {
@@ -89,21 +88,21 @@ func (m *Member) Ready(ctx context.Context) bool {
 	}
 	c := httpClient(store.Client("127.0.0.1"))
 	defer c.CloseIdleConnections()
-	return answersOK(ctx, c, "https://"+m.HTTP+"/readyz")
+	return respondsOK(ctx, c, "https://"+m.HTTP+"/readyz")
 }
 
-// Healthy reports whether the frontend answers requests.
+// Healthy reports whether the frontend serves requests.
 func (f *Frontend) Healthy(ctx context.Context) bool {
-	url, c, err := f.Web()
+	url, c, err := f.HTTPClient()
 	if err != nil {
 		return false
 	}
 	defer c.CloseIdleConnections()
-	return answersOK(ctx, c, url+"/health")
+	return respondsOK(ctx, c, url+"/health")
 }
 
-// Web returns the beginning of the frontend's URLs, and a client for them.
-func (f *Frontend) Web() (url string, c *http.Client, err error) {
+// HTTPClient returns the frontend's base URL, and a client for it.
+func (f *Frontend) HTTPClient() (url string, c *http.Client, err error) {
 	config, err := security.ToFrontend(f.HTTP, f.TLS)
 	if config == nil {
 		return "http://" + f.HTTP, httpClient(nil), err
@@ -125,7 +124,7 @@ func httpClient(config *tls.Config) *http.Client {
 	return &http.Client{Transport: &http.Transport{TLSClientConfig: config, IdleConnTimeout: time.Minute}}
 }
 
-func answersOK(ctx context.Context, from *http.Client, url string) bool {
+func respondsOK(ctx context.Context, from *http.Client, url string) bool {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)

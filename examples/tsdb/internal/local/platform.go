@@ -24,7 +24,7 @@ type Platform struct {
 	addr, secretFile string
 }
 
-// UsePlatform has members that are started later send their advice to a platform.
+// UsePlatform configures the members to send their advice to a platform. Call it before they start.
 func (c *Cluster) UsePlatform(p *Platform) error {
 	addrs, err := ports.Free(1)
 	if err != nil {

@@ -24,8 +24,8 @@ func (s *Steps) Print(format string, args ...any) {
 	fmt.Fprintf(s.out, "%7.2fs  %s\n", time.Since(s.start).Seconds(), fmt.Sprintf(format, args...))
 }
 
-// firstNotice is how long a step may take before Waiting names it. Each further notice comes after
-// noticeFactor times as long.
+// firstNotice is the delay until Waiting prints its first message. The delay then grows by
+// noticeFactor.
 const (
 	firstNotice  = 2 * time.Second
 	noticeFactor = 4

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// TestWaiting checks that only slow steps are named, and only while they last.
+// TestWaiting checks that only slow steps are printed, and only while they last.
 func TestWaiting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out strings.Builder

@@ -15,25 +15,25 @@ import (
 	"github.com/metasrv/metasrv/certs/rpc"
 )
 
-// callers are the roles that may call a datanode. Other roles of metasrv give no right to the rows
-// of a database.
-var callers = []string{Frontend, Datanode, "admin"}
+// allowedRoles are the roles that may call a datanode. Other roles of metasrv give no right to the
+// rows of a database.
+var allowedRoles = []string{Frontend, Datanode, "admin"}
 
 // ServerOptions returns the options for the gRPC server of a datanode.
 func (n *Node) ServerOptions() []grpc.ServerOption {
-	if !n.serves() {
+	if !n.servesTLS() {
 		return nil
 	}
 	return []grpc.ServerOption{
 		grpc.Creds(rpc.Server(n.own, n.config.AllowPlaintext, n.config.Logger)),
 		grpc.ChainUnaryInterceptor(func(ctx context.Context, request any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
-			if err := admit(ctx); err != nil {
+			if err := authorize(ctx); err != nil {
 				return nil, err
 			}
 			return next(ctx, request)
 		}),
 		grpc.ChainStreamInterceptor(func(service any, stream grpc.ServerStream, _ *grpc.StreamServerInfo, next grpc.StreamHandler) error {
-			if err := admit(stream.Context()); err != nil {
+			if err := authorize(stream.Context()); err != nil {
 				return err
 			}
 			return next(service, stream)
@@ -41,9 +41,9 @@ func (n *Node) ServerOptions() []grpc.ServerOption {
 	}
 }
 
-// admit returns an error if the certificate of a caller names a role that may not call a datanode.
-// Callers have no certificate if they don't encrypt, which only AllowPlaintext permits.
-func admit(ctx context.Context) error {
+// authorize returns an error if the certificate of a caller names a role that may not call a
+// datanode. Callers have no certificate if they don't encrypt, which only AllowPlaintext permits.
+func authorize(ctx context.Context) error {
 	p, _ := peer.FromContext(ctx)
 	info, encrypted := p.AuthInfo.(credentials.TLSInfo)
 	if !encrypted {
@@ -51,10 +51,10 @@ func admit(ctx context.Context) error {
 	}
 	cert := info.State.VerifiedChains[0][0]
 	role := certs.RoleOf(cert)
-	if slices.Contains(callers, role) {
+	if slices.Contains(allowedRoles, role) {
 		return nil
 	}
-	need := strings.Join(callers, ", ")
+	need := strings.Join(allowedRoles, ", ")
 	if role == "" {
 		return status.Errorf(codes.PermissionDenied, "the certificate of %q names no role; callers of a datanode need one of the roles %s", cert.Subject.CommonName, need)
 	}

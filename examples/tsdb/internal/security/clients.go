@@ -19,7 +19,7 @@ import (
 // MySQL returns the TLS configuration for the MySQL clients of a frontend. It is nil if the
 // frontend doesn't encrypt. required says that clients must switch to TLS.
 func (n *Node) MySQL() (config *tls.Config, required bool) {
-	if !n.serves() {
+	if !n.servesTLS() {
 		return nil, false
 	}
 	if n.config.AllowPlaintext {
@@ -101,10 +101,10 @@ func (f *firstError) Print(values ...any) {
 	}
 }
 
-// ServeHTTP answers HTTP clients of a frontend until the server is closed. healthPath needs no
+// ServeHTTP serves HTTP clients of a frontend until the server is closed. healthPath needs no
 // certificate, because platforms send none with health checks.
 func (n *Node) ServeHTTP(server *http.Server, l net.Listener, healthPath string) error {
-	if !n.serves() {
+	if !n.servesTLS() {
 		return server.Serve(l)
 	}
 	if n.config.AllowPlaintext {

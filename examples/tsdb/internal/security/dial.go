@@ -21,8 +21,8 @@ func (n *Node) DialOptions() []grpc.DialOption { return n.DialOptionsOver(nil) }
 
 // DialOptionsOver is like DialOptions, for a network that is reached by dial. nil means TCP.
 func (n *Node) DialOptionsOver(dial func(ctx context.Context, addr string) (net.Conn, error)) []grpc.DialOption {
-	// The dialer encrypts. Unlike the credentials of gRPC, it can also do without, for datanodes
-	// that don't encrypt yet.
+	// The dialer does the TLS handshake. Unlike gRPC's credentials, it can fall back to plaintext
+	// for datanodes that don't encrypt yet.
 	plain := grpc.WithTransportCredentials(insecure.NewCredentials())
 	options := []grpc.DialOption{plain, grpc.WithChainUnaryInterceptor(n.hintUnary), grpc.WithChainStreamInterceptor(n.hintStream)}
 	if n == nil && dial == nil {
@@ -37,7 +37,7 @@ func (n *Node) DialOptionsOver(dial func(ctx context.Context, addr string) (net.
 		}
 	}
 	d := certs.Dialer{
-		Store: n.own, Role: Datanode, Protocols: []string{"h2"}, AllowPlaintext: n.config.AllowPlaintext || !n.serves(),
+		Store: n.own, Role: Datanode, Protocols: []string{"h2"}, AllowPlaintext: n.config.AllowPlaintext || !n.servesTLS(),
 		Dial: dial,
 	}
 	return append(options, grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) {
@@ -50,13 +50,13 @@ func (n *Node) DialOptionsOver(dial func(ctx context.Context, addr string) (net.
 }
 
 // IsSilent reports whether a call failed because the other side accepted the connection and then
-// didn't answer in time. gRPC closes such a connection itself.
+// didn't respond in time. gRPC closes such a connection itself.
 func IsSilent(err error) bool {
 	text := status.Convert(err).Message()
 	return strings.Contains(text, "reading server preface") && strings.Contains(text, "use of closed network connection")
 }
 
-// hint adds what this process lacks to the error of a datanode that ends its connections.
+// hint adds advice about this process's TLS settings to the error of a closed connection.
 func (n *Node) hint(err error) error {
 	lacks := ""
 	switch st := status.Convert(err); {

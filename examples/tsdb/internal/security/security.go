@@ -43,11 +43,12 @@ type Config struct {
 // Node encrypts the connections of one node. A nil *Node leaves them in plaintext.
 type Node struct {
 	config Config
-	// own has the certificate for other nodes. clients has it for the clients of a frontend.
+	// own has the certificates for connections between nodes. clients has the certificates for a
+	// frontend's clients.
 	own, clients *certs.Store
-	// unfit says why the node can't encrypt its own ports. It is nil if the node can. Certificates
-	// that were created without --host are for clients only.
-	unfit error
+	// serverCertErr says why the node can't encrypt its own ports. It is nil if the node can.
+	// Certificates that were created without --host are for clients only.
+	serverCertErr error
 }
 
 // Open reads the certificates of a node. It returns nil if there are none.
@@ -66,19 +67,19 @@ func Open(c Config) (*Node, error) {
 	var err error
 	switch {
 	case c.Files.Cert == "":
-		n.unfit = fmt.Errorf("there is no --cert; create one: %s", c.command(nil))
+		n.serverCertErr = fmt.Errorf("there is no --cert; create one: %s", c.command(nil))
 	case c.Files.TrustedCA == "":
-		n.unfit = errors.New("there is no --cacert, which has the CA of the callers")
+		n.serverCertErr = errors.New("there is no --cacert, which has the CA of the callers")
 	default:
-		// If a renewed certificate can't serve, the earlier one stays in use.
+		// If a renewed certificate isn't valid for a server, the previous certificate stays in use.
 		n.own, err = certs.OpenChecked(c.Files, c.check, c.Logger)
-		if _, is := errors.AsType[onlyForMetasrv](err); is {
-			n.unfit = err
+		if _, is := errors.AsType[clientOnlyError](err); is {
+			n.serverCertErr = err
 		}
 	}
-	if n.unfit != nil {
+	if n.serverCertErr != nil {
 		if c.ClientCA != "" {
-			return nil, n.unfit
+			return nil, n.serverCertErr
 		}
 		n.own, err = certs.Open(c.Files, c.Logger)
 		return n, err
@@ -94,8 +95,8 @@ func Open(c Config) (*Node, error) {
 	return n, err
 }
 
-// serves reports whether the node encrypts its own ports.
-func (n *Node) serves() bool { return n != nil && n.unfit == nil }
+// servesTLS reports whether the node encrypts its own ports.
+func (n *Node) servesTLS() bool { return n != nil && n.serverCertErr == nil }
 
 // CheckProtected returns nil if the node serves only callers that show a certificate. Otherwise,
 // the error says what to do for that.
@@ -103,8 +104,8 @@ func (n *Node) CheckProtected() error {
 	switch {
 	case n == nil:
 		return errors.New("use --cacert, --cert and --key")
-	case n.unfit != nil:
-		return n.unfit
+	case n.serverCertErr != nil:
+		return n.serverCertErr
 	case n.config.AllowPlaintext:
 		return errors.New("leave --allow-plaintext out")
 	case n.config.Role == Frontend && n.config.ClientCA == "":
@@ -113,25 +114,24 @@ func (n *Node) CheckProtected() error {
 	return nil
 }
 
-// WarnIfPlaintext logs a warning if the node has a certificate, but can't serve with it.
+// WarnIfPlaintext logs a warning if the node has only a client certificate.
 func (n *Node) WarnIfPlaintext() {
-	if n != nil && n.unfit != nil {
-		n.config.Logger.Warn("connections to metasrv are encrypted, but this node serves plaintext", "reason", n.unfit)
+	if n != nil && n.serverCertErr != nil {
+		n.config.Logger.Warn("connections to metasrv are encrypted, but this node serves plaintext", "reason", n.serverCertErr)
 	}
 }
 
-// onlyForMetasrv is the error of a certificate that is good for a client of metasrv, but that a
-// node can't serve with.
-type onlyForMetasrv struct{ error }
+// clientOnlyError means that a certificate is valid for a client of metasrv, but not for a server.
+type clientOnlyError struct{ error }
 
-// check returns an error if the node can't serve with a certificate. The error says how to create
-// one that can.
+// check returns an error if a certificate isn't valid for the node's server. The error says how to
+// create a valid certificate.
 func (c Config) check(cert *x509.Certificate) error {
 	if !certs.ForServers(cert) {
-		return onlyForMetasrv{fmt.Errorf("it is for clients only; create one that also serves: %s", c.command(cert))}
+		return clientOnlyError{fmt.Errorf("it is for clients only; create one that also serves: %s", c.command(cert))}
 	}
 	if err := certs.CheckRole(cert, c.Role); err != nil {
-		return onlyForMetasrv{fmt.Errorf("%w; create one: %s", err, c.command(cert))}
+		return clientOnlyError{fmt.Errorf("%w; create one: %s", err, c.command(cert))}
 	}
 	if c.Host == "" {
 		return nil
@@ -142,8 +142,7 @@ func (c Config) check(cert *x509.Certificate) error {
 	return nil
 }
 
-// command returns the command that creates a certificate for the node. It renews cert if that is a
-// certificate of such a node.
+// command returns the metactl command that creates a certificate for the node, or that renews cert.
 func (c Config) command(cert *x509.Certificate) string {
 	name, renew, node := fmt.Sprintf("%s-%d", c.Role, c.Node), "", c.Role == Datanode
 	if cert != nil && certs.RoleOf(cert) == c.Role {

@@ -59,8 +59,8 @@ func call(t *testing.T, n *Node, addr string) error {
 	return err
 }
 
-// While a database is switched to TLS, its nodes can talk at each step. At the end, and if a step
-// is left out, the error says which side lacks what.
+// Nodes can communicate at each step of a switch to TLS. If a step is skipped, the error names the
+// misconfigured side.
 func TestSteps(t *testing.T) {
 	ca := certstest.New(t)
 	full, forMetasrv := ca.Node("full", Datanode), ca.Client("for-metasrv", Datanode)
@@ -96,7 +96,7 @@ func TestSteps(t *testing.T) {
 	}
 }
 
-// A datanode serves some roles of its CA. Each refusal says what is wrong.
+// A datanode accepts only certain roles, and only from its CA. Each refusal says what is wrong.
 func TestCallers(t *testing.T) {
 	ca := certstest.New(t)
 	own := ca.Node("dn", Datanode)
@@ -147,8 +147,8 @@ func TestCallers(t *testing.T) {
 	}
 }
 
-// A certificate that can't serve is refused with the command that creates the right one. If it is
-// only for metasrv, the node works as before.
+// The error for an invalid server certificate has the command that creates a valid one. With a
+// client certificate, the node serves plaintext.
 func TestCertificatesThatCantServe(t *testing.T) {
 	ca := certstest.New(t)
 	member := ca.Node("dn7", Datanode)
@@ -194,7 +194,7 @@ func TestExpiredCertificateIsLoggedOnce(t *testing.T) {
 	}
 }
 
-// A renewed certificate counts for the next connection. One that can't serve is left alone.
+// The next connection uses a renewed certificate, unless that certificate isn't valid for a server.
 func TestRenewal(t *testing.T) {
 	ca, later := certstest.New(t), certstest.New(t)
 	files := ca.Node("dn", Datanode)

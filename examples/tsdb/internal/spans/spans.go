@@ -20,8 +20,8 @@ import (
 // tracer creates the spans, if the process has a tracer provider.
 var tracer = otel.Tracer("github.com/metasrv/metasrv/examples/tsdb/internal/spans")
 
-// DialOptions returns the options for connections to datanodes. Each request with one answer gets a
-// span. A query gets one at the datanode only.
+// DialOptions returns the options for connections to datanodes. Each unary call gets a span. A
+// query gets a span only at the datanode.
 func DialOptions() []grpc.DialOption {
 	return []grpc.DialOption{grpc.WithChainUnaryInterceptor(call), grpc.WithChainStreamInterceptor(openStream)}
 }
@@ -66,9 +66,9 @@ func serve(ctx context.Context, request any, info *grpc.UnaryServerInfo, handle 
 		return handle(ctx, request)
 	}
 	ctx, span := start(ctx, info.FullMethod, trace.SpanKindServer)
-	answer, err := handle(ctx, request)
+	resp, err := handle(ctx, request)
 	end(span, err)
-	return answer, err
+	return resp, err
 }
 
 func serveStream(service any, stream grpc.ServerStream, info *grpc.StreamServerInfo, handle grpc.StreamHandler) error {

@@ -22,15 +22,15 @@ func (c *chaos) journalFile(node uint64) string {
 // the last check of the lease. The line is written only if the check has passed. A "store" line is
 // written when a follower has stored writes.
 type journalLine struct {
-	kind                          string
-	region, replica, epoch, place uint64
-	at                            time.Time
+	kind                             string
+	region, replica, epoch, position uint64
+	at                               time.Time
 	// write is the id of the acknowledged write.
 	write string
 }
 
-// record has the content of all journals so far.
-type record struct {
+// journalIndex has the content of all journals so far.
+type journalIndex struct {
 	mu sync.Mutex
 	// read is the number of bytes read from each journal, by path.
 	read map[string]int64
@@ -41,8 +41,8 @@ type record struct {
 	acked, stored map[uint64]journalLine
 }
 
-func newRecord() *record {
-	return &record{
+func newJournalIndex() *journalIndex {
+	return &journalIndex{
 		read: map[string]int64{}, lines: map[string][]journalLine{},
 		acked: map[uint64]journalLine{}, stored: map[uint64]journalLine{},
 	}
@@ -50,7 +50,7 @@ func newRecord() *record {
 
 // update reads the new lines of a journal. It ignores an incomplete last line until the line is
 // complete.
-func (r *record) update(path string) error {
+func (r *journalIndex) update(path string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	file, err := os.Open(path)
@@ -73,7 +73,7 @@ func (r *record) update(path string) error {
 	for line := range bytes.Lines(text) {
 		if l, ok := parseLine(string(line)); ok {
 			r.lines[path] = append(r.lines[path], l)
-			r.note(l)
+			r.add(l)
 		}
 	}
 	return nil
@@ -81,18 +81,18 @@ func (r *record) update(path string) error {
 
 func parseLine(line string) (l journalLine, ok bool) {
 	var nanos int64
-	n, _ := fmt.Sscanf(line, "%s %d %d %d %d %d %s", &l.kind, &l.region, &l.replica, &l.epoch, &l.place, &nanos, &l.write)
+	n, _ := fmt.Sscanf(line, "%s %d %d %d %d %d %s", &l.kind, &l.region, &l.replica, &l.epoch, &l.position, &nanos, &l.write)
 	l.at = time.Unix(0, nanos)
 	return l, n == 7 || n == 6 && l.kind == "store"
 }
 
-// note updates acked and stored. A replica that acknowledges a write has also stored it, and all
+// add updates acked and stored. A replica that acknowledges a write has also stored it, and all
 // writes before it. Concurrent writes are acknowledged in any order. r.mu is held.
-func (r *record) note(l journalLine) {
+func (r *journalIndex) add(l journalLine) {
 	has := r.stored[l.replica]
 	// known is true if the replica had stored the write before it acknowledged the write.
-	known := l.kind == "ack" && l.place <= has.place
-	if l.kind == "ack" && l.place >= r.acked[l.region].place {
+	known := l.kind == "ack" && l.position <= has.position
+	if l.kind == "ack" && l.position >= r.acked[l.region].position {
 		acked := l
 		if known {
 			acked.epoch = min(l.epoch, has.epoch) // a new leader also acknowledges writes of earlier epochs
@@ -100,22 +100,22 @@ func (r *record) note(l journalLine) {
 		r.acked[l.region] = acked
 	}
 	if known {
-		l.place = has.place
+		l.position = has.position
 	}
 	r.stored[l.replica] = l
 }
 
 // isComplete reports whether a replica has every acknowledged write of its region. It compares only
 // the last writes, because logs that agree at one position agree at all earlier positions.
-func (r *record) isComplete(region, replica uint64) bool {
+func (r *journalIndex) isComplete(region, replica uint64) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	has, all := r.stored[replica], r.acked[region]
-	return has.epoch >= all.epoch && has.place >= all.place
+	return has.epoch >= all.epoch && has.position >= all.position
 }
 
 // lastAck returns when the region last acknowledged a write, or the zero time.
-func (r *record) lastAck(region uint64) time.Time {
+func (r *journalIndex) lastAck(region uint64) time.Time {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.acked[region].at

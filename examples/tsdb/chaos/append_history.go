@@ -5,9 +5,9 @@ import (
 	"sync"
 )
 
-// stream tracks the writes of one writer to a table without a primary key. The writer sends the
-// rows 1, 2, 3 and so on, each only once. So a read shows if a row is stored twice.
-type stream struct {
+// appendHistory tracks the writes of one writer to a table without a primary key. The writer sends
+// the rows 1, 2, 3 and so on, each only once. So a read shows if a row is stored twice.
+type appendHistory struct {
 	writer int
 
 	mu sync.Mutex
@@ -24,7 +24,7 @@ const (
 )
 
 // send records that n rows are about to be sent. It returns the first of them.
-func (s *stream) send(n int) (first int) {
+func (s *appendHistory) send(n int) (first int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	first = len(s.rows) + 1
@@ -33,7 +33,7 @@ func (s *stream) send(n int) (first int) {
 }
 
 // acknowledge records that rows were acknowledged.
-func (s *stream) acknowledge(first, n int) {
+func (s *appendHistory) acknowledge(first, n int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for i := range n {
@@ -42,7 +42,7 @@ func (s *stream) acknowledge(first, n int) {
 }
 
 // counts returns how many rows were sent, and how many of them were acknowledged.
-func (s *stream) counts() (all, known int) {
+func (s *appendHistory) counts() (all, known int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, o := range s.rows {
@@ -56,14 +56,14 @@ func (s *stream) counts() (all, known int) {
 // expectation describes the rows that a read must find if it begins now. from is the first row that
 // the read covers, and must has the acknowledged rows.
 type expectation struct {
-	stream *stream
-	from   int
-	must   []int
+	stream   *appendHistory
+	from     int
+	required []int
 }
 
 // expect returns the expectation for a read of the last rows. If last is 0, the read covers all
 // rows.
-func (s *stream) expect(last int) expectation {
+func (s *appendHistory) expect(last int) expectation {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	e := expectation{stream: s, from: 1}
@@ -72,14 +72,14 @@ func (s *stream) expect(last int) expectation {
 	}
 	for n := e.from; n <= len(s.rows); n++ {
 		if s.rows[n-1] == acknowledged {
-			e.must = append(e.must, n)
+			e.required = append(e.required, n)
 		}
 	}
 	return e
 }
 
-// judge returns an error if the rows that the read has found are wrong.
-func (e expectation) judge(found []int) error {
+// check returns an error if the rows that the read has found are wrong.
+func (e expectation) check(found []int) error {
 	all, _ := e.stream.counts()
 	seen := make(map[int]bool, len(found))
 	for _, n := range found {
@@ -92,20 +92,20 @@ func (e expectation) judge(found []int) error {
 		seen[n] = true
 	}
 	var missed []int
-	for _, n := range e.must {
+	for _, n := range e.required {
 		if !seen[n] {
 			missed = append(missed, n)
 		}
 	}
 	if len(missed) > 0 {
 		return fmt.Errorf("%d rows of writer %d were acknowledged before the read began, and are not there: %s",
-			len(missed), e.stream.writer, some(missed))
+			len(missed), e.stream.writer, abbreviate(missed))
 	}
 	return nil
 }
 
-// some returns the first few of many numbers.
-func some(list []int) string {
+// abbreviate returns the first few of many numbers.
+func abbreviate(list []int) string {
 	if len(list) > 8 {
 		return fmt.Sprint(list[:8]) + " …"
 	}

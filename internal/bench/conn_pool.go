@@ -17,29 +17,29 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// links has the connections of a measurement. The client library would choose the member and
-// prepare retries for each call. links does that only after a failed call.
-type links struct {
+// connPool has the connections of a measurement. The client library would choose the member and
+// prepare retries for each call. connPool does that only after a failed call.
+type connPool struct {
 	members func(context.Context) []Member
 	// security has the options that encrypt the connections, and that send the token.
-	security []grpc.DialOption
-	which    string
-	conns    int
-	timeout  time.Duration
+	security     []grpc.DialOption
+	memberFilter string
+	conns        int
+	timeout      time.Duration
 
 	ctx     context.Context
 	stop    context.CancelFunc
 	helpers sync.WaitGroup
-	current atomic.Pointer[link]
+	current atomic.Pointer[connSet]
 	// searching is held during a search for the members.
 	searching sync.Mutex
 
-	// watchAnswers compares started and answered to detect a member that hangs.
-	started, answered atomic.Uint64
+	// cancelStalledCalls compares started and completed to detect a member that hangs.
+	started, completed atomic.Uint64
 }
 
-// link has the connections to the members that one search has found.
-type link struct {
+// connSet has the connections to the members that one search has found.
+type connSet struct {
 	names []string
 	conns []*grpc.ClientConn
 	ctx   context.Context
@@ -53,8 +53,8 @@ type link struct {
 	idle     chan struct{}
 }
 
-// enter counts a call. It returns false if the link was replaced.
-func (k *link) enter() bool {
+// enter counts a call. It returns false if the set was replaced.
+func (k *connSet) enter() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.replaced {
@@ -64,7 +64,7 @@ func (k *link) enter() bool {
 	return true
 }
 
-func (k *link) leave() {
+func (k *connSet) leave() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.calls--; k.replaced && k.calls == 0 {
@@ -72,9 +72,8 @@ func (k *link) leave() {
 	}
 }
 
-// replace marks the link as replaced. It returns a channel that is closed when all calls have
-// ended.
-func (k *link) replace() <-chan struct{} {
+// replace marks the set as replaced. It returns a channel that is closed when all calls have ended.
+func (k *connSet) replace() <-chan struct{} {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.replaced = true; k.calls == 0 {
@@ -86,18 +85,18 @@ func (k *link) replace() <-chan struct{} {
 // The time between two searches, the time for one search, and the pause of a client after a refused
 // request.
 const (
-	searchPause  = 20 * time.Millisecond
-	searchAsk    = 500 * time.Millisecond
-	refusedPause = 10 * time.Millisecond
+	searchPause   = 20 * time.Millisecond
+	searchTimeout = 500 * time.Millisecond
+	refusedPause  = 10 * time.Millisecond
 )
 
-// openLinks finds the members and connects to them. It gives up after o.Timeout.
-func openLinks(ctx context.Context, at Cluster, o *Options) (*links, error) {
+// openConnPool finds the members and connects to them. It gives up after o.Timeout.
+func openConnPool(ctx context.Context, at Cluster, o *Options) (*connPool, error) {
 	security, err := at.Client.SecurityOptions()
 	if err != nil {
 		return nil, err
 	}
-	l := &links{members: at.Members, security: security, which: o.Members, conns: o.Conns, timeout: o.Timeout}
+	l := &connPool{members: at.Members, security: security, memberFilter: o.Members, conns: o.Conns, timeout: o.Timeout}
 	l.ctx, l.stop = context.WithCancel(ctx)
 	first, cancel := context.WithTimeout(ctx, o.Timeout)
 	defer cancel()
@@ -105,44 +104,44 @@ func openLinks(ctx context.Context, at Cluster, o *Options) (*links, error) {
 		l.stop()
 		return nil, err
 	}
-	l.helpers.Go(l.watchAnswers)
+	l.helpers.Go(l.cancelStalledCalls)
 	return l, nil
 }
 
-func (l *links) close() {
+func (l *connPool) close() {
 	l.stop()
 	l.helpers.Wait()
 	l.current.Load().close()
 }
 
 // names returns the members that get the requests.
-func (l *links) names() []string { return l.current.Load().names }
+func (l *connPool) names() []string { return l.current.Load().names }
 
 // call sends one request for a client.
-func (l *links) call(client int, method string, request []byte, answer *loadgen.Answer) error {
+func (l *connPool) call(client int, method string, request []byte, resp *loadgen.Response) error {
 	k := l.enter()
-	err := loadgen.Call(k.ctx, k.conns[client%len(k.conns)], method, request, answer)
+	err := loadgen.Call(k.ctx, k.conns[client%len(k.conns)], method, request, resp)
 	l.leave(k)
 	if err != nil {
-		l.failed(k, err)
+		l.handleError(k, err)
 	}
 	return err
 }
 
 // conn returns a client's connection, for a call by generated code. The caller must pass the error
 // of each call to done.
-func (l *links) conn(client int) (conn *grpc.ClientConn, ctx context.Context, done func(error)) {
+func (l *connPool) conn(client int) (conn *grpc.ClientConn, ctx context.Context, done func(error)) {
 	k := l.enter()
 	return k.conns[client%len(k.conns)], k.ctx, func(err error) {
 		l.leave(k)
 		if err != nil {
-			l.failed(k, err)
+			l.handleError(k, err)
 		}
 	}
 }
 
 // enter begins a call.
-func (l *links) enter() *link {
+func (l *connPool) enter() *connSet {
 	for {
 		if k := l.current.Load(); k.enter() {
 			l.started.Add(1)
@@ -151,8 +150,8 @@ func (l *links) enter() *link {
 	}
 }
 
-func (l *links) leave(k *link) {
-	l.answered.Add(1)
+func (l *connPool) leave(k *connSet) {
+	l.completed.Add(1)
 	k.leave()
 }
 
@@ -161,11 +160,11 @@ var leaderChanged = []string{
 	metasrv.ErrNotLeader.Reason, metasrv.ErrNotReady.Reason, metasrv.ErrOutcomeUnknown.Reason,
 }
 
-// failed searches the members again if the error says that they have changed. Otherwise it delays
-// the client.
-func (l *links) failed(k *link, err error) {
+// handleError searches the members again if the error says that they have changed. Otherwise it
+// delays the client.
+func (l *connPool) handleError(k *connSet, err error) {
 	// If followers are asked, too, a refusal doesn't mean that the members have changed.
-	changed := l.which == MembersLeader && slices.Contains(leaderChanged, client.Reason(err))
+	changed := l.memberFilter == MembersLeader && slices.Contains(leaderChanged, client.Reason(err))
 	if !changed && !isConnectionError(err) {
 		loadgen.Sleep(l.ctx, refusedPause)
 		return
@@ -181,7 +180,7 @@ func (l *links) failed(k *link, err error) {
 
 // catchUp waits until all members that get requests have every write so far, because stale reads
 // must find the keys.
-func (l *links) catchUp(ctx context.Context, c *client.Client) error {
+func (l *connPool) catchUp(ctx context.Context, c *client.Client) error {
 	now, err := c.Store().Range(ctx, &metasrvpb.RangeRequest{Key: []byte{0}, KeysOnly: true})
 	if err != nil {
 		return err
@@ -202,12 +201,12 @@ func isConnectionError(err error) bool {
 }
 
 // search asks the members until it has found the wanted ones, and connects to them.
-func (l *links) search(ctx context.Context) error {
+func (l *connPool) search(ctx context.Context) error {
 	for {
-		asking, cancel := context.WithTimeout(ctx, searchAsk)
+		asking, cancel := context.WithTimeout(ctx, searchTimeout)
 		members := l.members(asking)
 		cancel()
-		if wanted := l.wanted(members); len(wanted) > 0 {
+		if wanted := l.targets(members); len(wanted) > 0 {
 			return l.connect(wanted)
 		}
 		if !loadgen.Sleep(ctx, searchPause) {
@@ -216,24 +215,24 @@ func (l *links) search(ctx context.Context) error {
 	}
 }
 
-// wanted returns the members that should get the requests. It returns none if there is no metasrv
+// targets returns the members that should get the requests. It returns none if there is no metasrv
 // leader that is ready.
-func (l *links) wanted(members []Member) []Member {
+func (l *connPool) targets(members []Member) []Member {
 	if !slices.ContainsFunc(members, func(m Member) bool { return m.Leader && m.Ready }) {
 		return nil
 	}
 	return slices.DeleteFunc(slices.Clone(members), func(m Member) bool {
-		return l.which == MembersLeader && !m.Leader || l.which == MembersFollowers && m.Leader
+		return l.memberFilter == MembersLeader && !m.Leader || l.memberFilter == MembersFollowers && m.Leader
 	})
 }
 
-func (l *links) connect(members []Member) error {
-	k := &link{idle: make(chan struct{})}
+func (l *connPool) connect(members []Member) error {
+	k := &connSet{idle: make(chan struct{})}
 	for range l.conns {
 		for _, m := range members {
 			conn, err := grpc.NewClient("passthrough:///"+m.Endpoint,
 				append(l.security[:len(l.security):len(l.security)], grpc.WithNoProxy(),
-					grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxAnswer)))...)
+					grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxResponseBytes)))...)
 			if err != nil {
 				k.close()
 				return err
@@ -251,10 +250,10 @@ func (l *links) connect(members []Member) error {
 	return nil
 }
 
-// retire closes a replaced link when its calls have ended. A former leader still answers these
-// calls. Closing the link earlier would cause failures that are not the cluster's fault. Calls that
-// hang are cancelled after l.timeout.
-func (l *links) retire(k *link) {
+// retire closes replaced connections when their calls have ended. A former leader still serves
+// these calls, so closing earlier would add false failures. Calls that hang are cancelled after
+// l.timeout.
+func (l *connPool) retire(k *connSet) {
 	timer := time.NewTimer(l.timeout)
 	defer timer.Stop()
 	select {
@@ -265,10 +264,10 @@ func (l *links) retire(k *link) {
 	k.close()
 }
 
-// maxAnswer is the size of the largest answer that a member sends, in bytes.
-const maxAnswer = 256 << 20
+// maxResponseBytes is the size of the largest response that a member sends, in bytes.
+const maxResponseBytes = 256 << 20
 
-func (k *link) close() {
+func (k *connSet) close() {
 	if k.end != nil {
 		k.end()
 	}
@@ -277,8 +276,8 @@ func (k *link) close() {
 	}
 }
 
-// watchAnswers cancels all calls in progress if no call was answered for l.timeout.
-func (l *links) watchAnswers() {
+// cancelStalledCalls cancels all calls in progress if no response has arrived for l.timeout.
+func (l *connPool) cancelStalledCalls() {
 	ticker := time.NewTicker(l.timeout / 4)
 	defer ticker.Stop()
 	last, since := uint64(0), time.Now()
@@ -287,9 +286,9 @@ func (l *links) watchAnswers() {
 		case <-l.ctx.Done():
 			return
 		case now := <-ticker.C:
-			answered := l.answered.Load()
-			if answered != last || l.started.Load() == answered {
-				last, since = answered, now
+			completed := l.completed.Load()
+			if completed != last || l.started.Load() == completed {
+				last, since = completed, now
 				continue
 			}
 			if now.Sub(since) >= l.timeout {

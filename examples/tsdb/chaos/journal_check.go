@@ -6,9 +6,9 @@ import (
 	"slices"
 )
 
-// judgeJournals returns an error if the journals show a violation, given the leaders that metasrv
+// checkJournals returns an error if the journals show a violation, given the leaders that metasrv
 // elected. Each element of journals is the journal of one datanode.
-func judgeJournals(journals [][]journalLine, e *epochs) error {
+func checkJournals(journals [][]journalLine, e *epochs) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	var acks []journalLine
@@ -27,18 +27,18 @@ func judgeJournals(journals [][]journalLine, e *epochs) error {
 	}
 	slices.SortStableFunc(acks, func(a, b journalLine) int { return cmp.Compare(a.at.UnixNano(), b.at.UnixNano()) })
 	last := map[uint64]journalLine{} // by region
-	placed := map[place]string{}
+	placed := map[logPosition]string{}
 	places := map[string]uint64{} // log positions by write id
 	for _, l := range acks {
-		at := place{l.region, l.place}
+		at := logPosition{l.region, l.position}
 		if other, ok := placed[at]; ok && other != l.write {
-			return fmt.Errorf("region %d acknowledged writes %s and %s for the same place %d", l.region, other, l.write, l.place)
+			return fmt.Errorf("region %d acknowledged writes %s and %s for the same place %d", l.region, other, l.write, l.position)
 		}
-		if other, ok := places[l.write]; ok && other != l.place {
-			return fmt.Errorf("region %d acknowledged write %s at place %d and at place %d", l.region, l.write, other, l.place)
+		if other, ok := places[l.write]; ok && other != l.position {
+			return fmt.Errorf("region %d acknowledged write %s at place %d and at place %d", l.region, l.write, other, l.position)
 		}
-		placed[at], places[l.write] = l.write, l.place
-		if err := e.judgeAck(l, last[l.region]); err != nil {
+		placed[at], places[l.write] = l.write, l.position
+		if err := e.checkAck(l, last[l.region]); err != nil {
 			return err
 		}
 		last[l.region] = l
@@ -46,12 +46,12 @@ func judgeJournals(journals [][]journalLine, e *epochs) error {
 	return nil
 }
 
-// place is a log position in a region.
-type place struct{ region, seq uint64 }
+// logPosition is a log position in a region.
+type logPosition struct{ region, seq uint64 }
 
-// judgeAck checks one acknowledgement. before is the previous acknowledgement of the region. e.mu
+// checkAck checks one acknowledgement. before is the previous acknowledgement of the region. e.mu
 // is held.
-func (e *epochs) judgeAck(l, before journalLine) error {
+func (e *epochs) checkAck(l, before journalLine) error {
 	leader, ok := e.leaders[epoch{l.region, l.epoch}]
 	switch {
 	case !ok && l.epoch > e.lastElection(l.region):
@@ -63,16 +63,16 @@ func (e *epochs) judgeAck(l, before journalLine) error {
 			l.replica, l.region, l.epoch, leader.replica)
 	case l.epoch < before.epoch:
 		return fmt.Errorf("replica %d of region %d acknowledged in epoch %d at %s, replica %d had in epoch %d at %s",
-			l.replica, l.region, l.epoch, l.at.Format(clock), before.replica, before.epoch, before.at.Format(clock))
+			l.replica, l.region, l.epoch, l.at.Format(timeFormat), before.replica, before.epoch, before.at.Format(timeFormat))
 	}
 	own, _ := slices.BinarySearch(e.numbers[l.region], l.epoch)
 	for _, number := range e.numbers[l.region][own+1:] {
 		if next := e.leaders[epoch{l.region, number}]; l.at.After(next.known) {
 			return fmt.Errorf("replica %d of region %d acknowledged in epoch %d at %s: metasrv had elected replica %d in epoch %d by %s",
-				l.replica, l.region, l.epoch, l.at.Format(clock), next.replica, number, next.known.Format(clock))
+				l.replica, l.region, l.epoch, l.at.Format(timeFormat), next.replica, number, next.known.Format(timeFormat))
 		}
 	}
 	return nil
 }
 
-const clock = "15:04:05.000000"
+const timeFormat = "15:04:05.000000"

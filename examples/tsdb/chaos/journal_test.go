@@ -26,7 +26,7 @@ func TestIsComplete(t *testing.T) {
 			if err := os.WriteFile(path, []byte(test.journal), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			r := newRecord()
+			r := newJournalIndex()
 			if err := r.update(path); err != nil {
 				t.Fatal(err)
 			}

@@ -14,21 +14,21 @@ import (
 	"github.com/metasrv/metasrv/internal/loadgen"
 )
 
-// etcd is the kind of etcd clusters.
+// etcd is the storeDriver for etcd.
 type etcd struct{ bin string }
 
 func (etcd) name() string { return "etcd" }
 
 func (e etcd) command(c *cluster, i int) (string, []string) {
-	var founders []string
+	var initialMembers []string
 	for j := range members {
-		founders = append(founders, c.member(j)+"=http://"+c.peer[j])
+		initialMembers = append(initialMembers, c.member(j)+"=http://"+c.peer[j])
 	}
 	return e.bin, []string{
 		"--name", c.member(i), "--data-dir", c.dataDir(i),
 		"--listen-client-urls", "http://" + c.client[i], "--advertise-client-urls", "http://" + c.client[i],
 		"--listen-peer-urls", "http://" + c.peer[i], "--initial-advertise-peer-urls", "http://" + c.peer[i],
-		"--initial-cluster", strings.Join(founders, ","), "--initial-cluster-state", "new",
+		"--initial-cluster", strings.Join(initialMembers, ","), "--initial-cluster-state", "new",
 	}
 }
 
@@ -59,10 +59,10 @@ func (e etcd) load(ctx context.Context, c *cluster, l load) (*loadgen.Report, er
 	if err != nil {
 		return nil, err
 	}
-	return ownLoad(ctx, "etcd", c.client[i], l)
+	return runLoadProcess(ctx, "etcd", c.client[i], l)
 }
 
-func ownLoad(ctx context.Context, target, addr string, l load) (*loadgen.Report, error) {
+func runLoadProcess(ctx context.Context, target, addr string, l load) (*loadgen.Report, error) {
 	self, err := os.Executable()
 	if err != nil {
 		return nil, err

@@ -17,8 +17,8 @@ func check(t *testing.T, what string, err error, want string) {
 	}
 }
 
-func TestStream(t *testing.T) {
-	s := &stream{writer: 7}
+func TestAppendHistory(t *testing.T) {
+	s := &appendHistory{writer: 7}
 	s.acknowledge(s.send(2), 2)
 	s.send(1)
 	s.acknowledge(s.send(1), 1)
@@ -36,44 +36,44 @@ func TestStream(t *testing.T) {
 		{"without an outcome, twice", []int{1, 2, 3, 3, 4}, "row 3 of writer 7 is there twice"},
 		{"never sent", []int{1, 2, 4, 6}, "row 6 of writer 7 was never sent"},
 	} {
-		check(t, c.name, before.judge(c.found), c.want)
+		check(t, c.name, before.check(c.found), c.want)
 	}
-	check(t, "only the last rows are asked for", s.expect(2).judge([]int{4, 5}), "")
-	check(t, "more than was asked for", s.expect(2).judge([]int{3, 4, 5}), "never sent")
+	check(t, "only the last rows are asked for", s.expect(2).check([]int{4, 5}), "")
+	check(t, "more than was asked for", s.expect(2).check([]int{3, 4, 5}), "never sent")
 }
 
-func TestLatest(t *testing.T) {
-	l := newLatest(7)
+func TestOverwriteHistory(t *testing.T) {
+	l := newOverwriteHistory(7)
 	write := func(ok bool) int {
 		key, value := l.send()
-		l.outcome(key, value, ok)
+		l.recordOutcome(key, value, ok)
 		return key
 	}
 	key := write(true)
-	for range keysOfLatest - 1 {
+	for range keysPerWriter - 1 {
 		write(true)
 	}
 	write(true) // value 2 of the key
-	least := l.expect()
+	minValues := l.expect()
 	found := map[int]int{0: 1, 1: 1, 2: 1, 3: 1, 4: 1}
 	found[key] = 2
-	check(t, "all there", l.judge(least, found), "")
+	check(t, "all there", l.check(minValues, found), "")
 	found[key] = 1
-	check(t, "an older value", l.judge(least, found), "has the value 1, value 2 was acknowledged")
+	check(t, "an older value", l.check(minValues, found), "has the value 1, value 2 was acknowledged")
 	delete(found, key)
-	check(t, "no value", l.judge(least, found), "is not there")
+	check(t, "no value", l.check(minValues, found), "is not there")
 	found[key] = 3
-	check(t, "a value of nobody", l.judge(least, found), "never sent")
+	check(t, "a value of nobody", l.check(minValues, found), "never sent")
 
 	lost := write(false)
-	for range keysOfLatest {
+	for range keysPerWriter {
 		if write(true) == lost {
 			t.Error("a key whose last write has no known outcome is written again")
 		}
 	}
 }
 
-func TestJudgeJournals(t *testing.T) {
+func TestCheckJournals(t *testing.T) {
 	start := time.Unix(1000, 0)
 	after := func(seconds int) time.Time { return start.Add(time.Duration(seconds) * time.Second) }
 	history := func() *epochs {
@@ -82,17 +82,17 @@ func TestJudgeJournals(t *testing.T) {
 			{Region: &metasrvpb.Region{Id: 1}, LeaderEpoch: 1, LeaderReplicaId: 11},
 			{Region: &metasrvpb.Region{Id: 1}, LeaderEpoch: 2, LeaderReplicaId: 12},
 		} {
-			if err := e.note(r, after(10*i)); err != nil {
+			if err := e.record(r, after(10*i)); err != nil {
 				t.Fatal(err)
 			}
 		}
 		return e
 	}
 	line := func(kind string, replica, epoch uint64, seconds int) journalLine {
-		return journalLine{kind: kind, region: 1, replica: replica, epoch: epoch, at: after(seconds), place: uint64(seconds), write: fmt.Sprint(seconds)}
+		return journalLine{kind: kind, region: 1, replica: replica, epoch: epoch, at: after(seconds), position: uint64(seconds), write: fmt.Sprint(seconds)}
 	}
 	at := func(l journalLine, place uint64, write string) journalLine {
-		l.place, l.write = place, write
+		l.position, l.write = place, write
 		return l
 	}
 	for _, c := range []struct {
@@ -113,20 +113,20 @@ func TestJudgeJournals(t *testing.T) {
 		{"stored in an epoch that is over", [][]journalLine{{line("store", 12, 2, 1), line("store", 12, 1, 2)}},
 			"stored a write of epoch 1 after one of epoch 2"},
 	} {
-		check(t, c.name, judgeJournals(c.journals, history()), c.want)
+		check(t, c.name, checkJournals(c.journals, history()), c.want)
 	}
 	again := &metasrvpb.RegionRoute{Region: &metasrvpb.Region{Id: 1}, LeaderEpoch: 2, LeaderReplicaId: 11}
-	check(t, "two leaders in one epoch", history().note(again, start), "two leaders in epoch 2")
+	check(t, "two leaders in one epoch", history().record(again, start), "two leaders in epoch 2")
 	again.LeaderEpoch = 1
-	check(t, "an epoch that goes back", history().note(again, start), "went back")
+	check(t, "an epoch that goes back", history().record(again, start), "went back")
 }
 
-func TestTurns(t *testing.T) {
-	turns := &turns{what: "lock"}
-	check(t, "the first", turns.begin(1, 5), "")
-	check(t, "a second one meanwhile", turns.begin(2, 6), "holders 1 and 2 have the lock at the same time")
-	turns.end()
-	check(t, "a token that was there before", turns.begin(3, 6), "holder 3 has the lock under the fencing token 6, after 6")
-	turns.end()
-	check(t, "the next", turns.begin(4, 7), "")
+func TestExclusionCheck(t *testing.T) {
+	lock := &exclusionCheck{what: "lock"}
+	check(t, "the first", lock.begin(1, 5), "")
+	check(t, "a second one meanwhile", lock.begin(2, 6), "holders 1 and 2 have the lock at the same time")
+	lock.end()
+	check(t, "a token that was there before", lock.begin(3, 6), "holder 3 has the lock under the fencing token 6, after 6")
+	lock.end()
+	check(t, "the next", lock.begin(4, 7), "")
 }

@@ -11,13 +11,13 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// changes has what metasrv has decided about regions.
-type changes struct {
+// decisionLog records the scheduler's decisions about regions.
+type decisionLog struct {
 	all map[uint64]*metasrvpb.Decision
 }
 
 // add adds decisions, and returns a text for each new one.
-func (c *changes) add(decisions []*metasrvpb.Decision) (news []string) {
+func (c *decisionLog) add(decisions []*metasrvpb.Decision) (news []string) {
 	if c.all == nil {
 		c.all = map[uint64]*metasrvpb.Decision{}
 	}
@@ -35,7 +35,7 @@ func (c *changes) add(decisions []*metasrvpb.Decision) (news []string) {
 }
 
 // spans returns the times in which decisions were executed.
-func (c *changes) spans() []span {
+func (c *decisionLog) spans() []span {
 	var spans []span
 	for _, d := range c.all {
 		if d.GetStartedAtMs() > 0 && d.GetEndedAtMs() > 0 {

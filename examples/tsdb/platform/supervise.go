@@ -9,25 +9,25 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
 )
 
-// revivePeriod is the time between two looks at the processes of the datanodes.
-const revivePeriod = 5 * time.Second
+// supervisePeriod is the time between two checks of the datanodes' processes.
+const supervisePeriod = 5 * time.Second
 
-// keep starts datanodes again that have ended, until ctx ends.
-func (f *fleet) keep(ctx context.Context, log *slog.Logger) {
+// supervise restarts datanodes that have exited, until ctx ends.
+func (f *fleet) supervise(ctx context.Context, log *slog.Logger) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(revivePeriod):
-			f.revive(ctx, log)
+		case <-time.After(supervisePeriod):
+			f.restartExited(ctx, log)
 		}
 	}
 }
 
-// revive starts the datanodes again that were live and have ended. If metasrv doesn't know one any
-// more, somebody has removed it, and its folder is left alone.
-func (f *fleet) revive(ctx context.Context, log *slog.Logger) {
-	for id, reason := range f.ended() {
+// restartExited restarts the datanodes that were live and have exited. It skips datanodes that were
+// removed from metasrv, and keeps their folders.
+func (f *fleet) restartExited(ctx context.Context, log *slog.Logger) {
+	for id, reason := range f.exited() {
 		known, err := f.known(ctx, id)
 		if err != nil {
 			log.Warn("a datanode has ended, and metasrv can't be asked about it", "node_id", id, "error", err)
@@ -47,8 +47,8 @@ func (f *fleet) revive(ctx context.Context, log *slog.Logger) {
 	}
 }
 
-// ended returns the datanodes that were live and have ended, with the ends of their logs.
-func (f *fleet) ended() map[uint64]error {
+// exited returns the datanodes that were live and have ended, with the ends of their logs.
+func (f *fleet) exited() map[uint64]error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	all := map[uint64]error{}
@@ -60,8 +60,8 @@ func (f *fleet) ended() map[uint64]error {
 	return all
 }
 
-// restart starts the process of a datanode again. After an error, the datanode keeps the process
-// that has ended, and the next call of revive tries again. f.mu is held.
+// restart starts the process of a datanode again. After an error, the next call of restartExited
+// retries. f.mu is held.
 func (f *fleet) restart(d *local.Datanode, log *slog.Logger) {
 	ended := d.Process
 	if err := f.cluster.StartDatanode(d); err != nil {

@@ -18,7 +18,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// metasrv is the kind of metasrv clusters.
+// metasrv is the storeDriver for metasrv.
 type metasrv struct {
 	label         string
 	bin, metactl  string
@@ -30,13 +30,13 @@ func (m metasrv) name() string { return m.label }
 // command names members by --node-id, the older name of --member-id. So it can start earlier
 // releases, too.
 func (m metasrv) command(c *cluster, i int) (string, []string) {
-	var founders []string
+	var initialMembers []string
 	for j := range members {
-		founders = append(founders, c.member(j)+"="+c.peer[j])
+		initialMembers = append(initialMembers, c.member(j)+"="+c.peer[j])
 	}
 	return m.bin, append([]string{
 		"server", "--node-id", c.member(i), "--data-dir", c.dataDir(i), "--grpc-addr", c.client[i], "--raft-addr", c.peer[i],
-		"--http-addr", "127.0.0.1:0", "--initial-cluster", strings.Join(founders, ","), "--initial-cluster-state", "new",
+		"--http-addr", "127.0.0.1:0", "--initial-cluster", strings.Join(initialMembers, ","), "--initial-cluster-state", "new",
 	}, m.serverOptions...)
 }
 
@@ -70,39 +70,40 @@ func (m metasrv) load(ctx context.Context, c *cluster, l load) (*loadgen.Report,
 	if l.keys > 0 {
 		args = append(args, "--keys", fmt.Sprint(l.keys), "--value-size", fmt.Sprint(l.valueSize))
 	}
-	return reportWhile(exec.CommandContext(ctx, m.metactl, append(args, l.more...)...), l.measuring)
+	return reportWhile(exec.CommandContext(ctx, m.metactl, append(args, l.extraArgs...)...), l.whileMeasuring)
 }
 
 // report runs a load, and returns the report that it prints.
 func report(cmd *exec.Cmd) (*loadgen.Report, error) { return reportWhile(cmd, nil) }
 
-// awaited collects output. It calls call once, in a new goroutine, when the output contains text.
-type awaited struct {
-	all  bytes.Buffer
-	text string
-	call func()
-	work sync.WaitGroup
+// outputTrigger collects output. When the output first contains text, it runs the callback in a new
+// goroutine.
+type outputTrigger struct {
+	output   bytes.Buffer
+	text     string
+	callback func()
+	work     sync.WaitGroup
 }
 
-func (a *awaited) Write(p []byte) (int, error) {
-	n, err := a.all.Write(p)
-	if a.call != nil && bytes.Contains(a.all.Bytes(), []byte(a.text)) {
-		a.work.Go(a.call)
-		a.call = nil
+func (a *outputTrigger) Write(p []byte) (int, error) {
+	n, err := a.output.Write(p)
+	if a.callback != nil && bytes.Contains(a.output.Bytes(), []byte(a.text)) {
+		a.work.Go(a.callback)
+		a.callback = nil
 	}
 	return n, err
 }
 
-// reportWhile runs a load, and returns the report that it prints. It calls measuring when the load
-// reports that it measures.
+// reportWhile runs a load, and returns the report that it prints. It calls measuring when the
+// warm-up is over.
 func reportWhile(cmd *exec.Cmd, measuring func()) (*loadgen.Report, error) {
 	var out bytes.Buffer
-	says := &awaited{text: "measuring", call: measuring}
+	says := &outputTrigger{text: "measuring", callback: measuring}
 	defer says.work.Wait()
 	cmd.Stdout, cmd.Stderr = &out, says
 	proc.KillWithParent(cmd)
 	if err := cmd.Run(); err != nil {
-		return nil, fmt.Errorf("%s: %w: %s", strings.Join(cmd.Args, " "), err, says.all.String())
+		return nil, fmt.Errorf("%s: %w: %s", strings.Join(cmd.Args, " "), err, says.output.String())
 	}
 	r := &loadgen.Report{}
 	if err := json.Unmarshal(out.Bytes(), r); err != nil {

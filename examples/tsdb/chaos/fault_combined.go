@@ -14,35 +14,35 @@ import (
 	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
 )
 
-// severalFaults disturb several processes, with a timing that makes recovery harder.
-var severalFaults = []fault{
-	{"second datanode dies in a failover", 3, func(ctx context.Context, f *faults, r *rand.Rand) string {
+// combinedFaults disturb several processes, with a timing that makes recovery harder.
+var combinedFaults = []fault{
+	{"second datanode dies in a failover", 3, func(ctx context.Context, f *injector, r *rand.Rand) string {
 		// The lease is 3 s. So the second datanode dies before, during or just after the failover
 		// of the first.
-		first, second, gap := death{stays: r.IntN(3) == 0}, death{stays: r.IntN(2) == 0}, between(r, 0, 5*time.Second)
-		first.away, second.away = between(r, 4*time.Second, 9*time.Second), between(r, 0, 7*time.Second)
+		first, second, gap := killPlan{stays: r.IntN(3) == 0}, killPlan{stays: r.IntN(2) == 0}, randomDuration(r, 0, 5*time.Second)
+		first.downtime, second.downtime = randomDuration(r, 4*time.Second, 9*time.Second), randomDuration(r, 0, 7*time.Second)
 		second.after = gap
 		return f.kill(ctx, r, first, second)
 	}},
-	{"power cut", 3, func(ctx context.Context, f *faults, r *rand.Rand) string {
-		deaths := make([]death, 2+r.IntN(datanodes-1))
+	{"power cut", 3, func(ctx context.Context, f *injector, r *rand.Rand) string {
+		deaths := make([]killPlan, 2+r.IntN(datanodes-1))
 		for i := range deaths {
-			deaths[i].away = between(r, 0, 7*time.Second)
+			deaths[i].downtime = randomDuration(r, 0, 7*time.Second)
 		}
 		deaths[0].stays = r.IntN(3) > 0
 		return f.kill(ctx, r, deaths...)
 	}},
-	{"metasrv leader dies with a datanode", 3, func(ctx context.Context, f *faults, r *rand.Rand) string {
+	{"metasrv leader dies with a datanode", 3, func(ctx context.Context, f *injector, r *rand.Rand) string {
 		f.members.Lock()
 		defer f.members.Unlock()
-		away, death := between(r, 0, 4*time.Second), death{away: between(r, 0, 8*time.Second), stays: r.IntN(2) == 0}
+		away, death := randomDuration(r, 0, 4*time.Second), killPlan{downtime: randomDuration(r, 0, 8*time.Second), stays: r.IntN(2) == 0}
 		m := f.cluster.Leader(ctx)
 		if m == nil {
 			return ""
 		}
 		var member sync.WaitGroup
 		defer member.Wait()
-		death.with = func() {
+		death.onKill = func() {
 			m.Process.Kill()
 			member.Go(func() {
 				loadgen.Sleep(ctx, away)
@@ -55,18 +55,18 @@ var severalFaults = []fault{
 		}
 		return fmt.Sprintf("%s was away for %s; %s", m.Name, away, what)
 	}},
-	{"target of a drain dies", 2, func(ctx context.Context, f *faults, r *rand.Rand) string {
-		d, away := f.take(r), between(r, 0, 14*time.Second)
+	{"target of a drain dies", 2, func(ctx context.Context, f *injector, r *rand.Rand) string {
+		d, away := f.reserveRandomNode(r), randomDuration(r, 0, 14*time.Second)
 		if d == nil {
 			return ""
 		}
-		defer f.give(d)
+		defer f.releaseNode(d)
 		var dying sync.WaitGroup
 		defer dying.Wait()
 		killed := ""
 		drained := f.drain(ctx, d, func(p *metasrvpb.Procedure) {
 			target := f.targetOf(ctx, p)
-			if killed != "" || target == nil || !f.takeThis(target) {
+			if killed != "" || target == nil || !f.reserveNode(target) {
 				return
 			}
 			killed = datanodeName(target)
@@ -74,7 +74,7 @@ var severalFaults = []fault{
 			dying.Go(func() {
 				loadgen.Sleep(ctx, away)
 				f.restart(target)
-				f.give(target)
+				f.releaseNode(target)
 			})
 		})
 		if killed == "" {
@@ -84,16 +84,16 @@ var severalFaults = []fault{
 	}},
 }
 
-// death describes how one datanode dies.
-type death struct {
+// killPlan describes how one datanode dies.
+type killPlan struct {
 	// after is how long the run waits before it kills the datanode.
 	after time.Duration
-	// away is how long the datanode is away. If stays is set, the datanode stays away until the
-	// calm is over.
-	away  time.Duration
-	stays bool
-	// with is called when the datanode is killed. It may be nil.
-	with func()
+	// downtime is how long the datanode is away. If stays is set, the datanode stays away until the
+	// recovery phase is over.
+	downtime time.Duration
+	stays    bool
+	// onKill is called when the datanode is killed. It may be nil.
+	onKill func()
 }
 
 // staysDead is the end of the log text for a datanode that stays dead.
@@ -101,16 +101,16 @@ const staysDead = "and stays dead"
 
 // kill kills undisturbed datanodes and restarts them. It returns a description, or "" if too few
 // datanodes were undisturbed.
-func (f *faults) kill(ctx context.Context, r *rand.Rand, deaths ...death) string {
+func (f *injector) kill(ctx context.Context, r *rand.Rand, deaths ...killPlan) string {
 	var victims []*local.Datanode
 	for range deaths {
-		if d := f.take(r); d != nil {
+		if d := f.reserveRandomNode(r); d != nil {
 			victims = append(victims, d)
 		}
 	}
 	if len(victims) < min(2, len(deaths)) {
 		for _, d := range victims {
-			f.give(d)
+			f.releaseNode(d)
 		}
 		return ""
 	}
@@ -123,39 +123,40 @@ func (f *faults) kill(ctx context.Context, r *rand.Rand, deaths ...death) string
 	return strings.Join(parts, ", ")
 }
 
-func (f *faults) killOne(ctx context.Context, d *local.Datanode, how death) string {
-	var before sets
+func (f *injector) killOne(ctx context.Context, d *local.Datanode, how killPlan) string {
+	var before regionSnapshot
 	if loadgen.Sleep(ctx, how.after); how.stays {
-		before = f.sets(ctx)
+		before = f.snapshotRegions(ctx)
 	}
-	if how.with != nil {
-		how.with()
+	if how.onKill != nil {
+		how.onKill()
 	}
 	d.Process.Kill()
 	died := time.Now()
-	if how.stays && f.stay(ctx, d, before, f.dead(d), mostAway) {
+	if how.stays && f.keepFaulty(ctx, d, before, f.deadNodeFault(d), maxLostNodes) {
 		return fmt.Sprintf("%s died after %s, %s", datanodeName(d), how.after, staysDead)
 	}
-	loadgen.Sleep(ctx, how.away-time.Since(died))
+	loadgen.Sleep(ctx, how.downtime-time.Since(died))
 	f.restart(d)
-	f.give(d)
+	f.releaseNode(d)
 	return fmt.Sprintf("%s died after %s, and was away for %s", datanodeName(d), how.after, time.Since(died).Round(time.Millisecond))
 }
 
-// dead returns the lasting fault of a killed datanode. The datanode is restarted after the calm.
-func (f *faults) dead(d *local.Datanode) lasting {
-	return lasting{what: "dead", end: func() { f.restart(d) }}
+// deadNodeFault returns the lasting fault of a killed datanode. The datanode is restarted after the
+// recovery phase.
+func (f *injector) deadNodeFault(d *local.Datanode) lastingFault {
+	return lastingFault{what: "dead", undo: func() { f.restart(d) }}
 }
 
 // targetOf returns a datanode that is receiving a replica because of a drain, or nil.
-func (f *faults) targetOf(ctx context.Context, drain *metasrvpb.Procedure) *local.Datanode {
+func (f *injector) targetOf(ctx context.Context, drain *metasrvpb.Procedure) *local.Datanode {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	answer, err := f.client.Cluster().ListProcedures(ctx, &metasrvpb.ListProceduresRequest{})
+	resp, err := f.client.Cluster().ListProcedures(ctx, &metasrvpb.ListProceduresRequest{})
 	if err != nil {
 		return nil
 	}
-	for _, p := range answer.GetProcedures() {
+	for _, p := range resp.GetProcedures() {
 		if n := p.GetTargetNodeId(); p.GetParentId() == drain.GetProcedureId() && n > 0 && p.GetKind() == metasrvpb.ProcedureKind_PROCEDURE_KIND_MIGRATE_REGION {
 			return f.cluster.Datanodes[n-1]
 		}

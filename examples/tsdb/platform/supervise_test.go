@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// A datanode that has ended is started again, also if that fails at first. One that an operator has
-// removed is not.
+// An exited datanode is restarted, with retries. A datanode that an operator has removed is not
+// restarted.
 func TestEndedDatanodesAreStartedAgain(t *testing.T) {
 	f, log := &fakeMetasrv{dir: t.TempDir()}, slog.New(slog.DiscardHandler)
 	nodes := resumed(t, f, 1, 2)
@@ -21,14 +21,14 @@ func TestEndedDatanodesAreStartedAgain(t *testing.T) {
 	if err := os.Rename(bin, bin+"-away"); err != nil {
 		t.Fatal(err)
 	}
-	nodes.revive(t.Context(), log)
+	nodes.restartExited(t.Context(), log)
 	if err := nodes.cluster.Healthy(); err == nil || !strings.Contains(err.Error(), "datanode-1 ended") {
 		t.Errorf("a datanode without its program: %v", err)
 	}
 	if err := os.Rename(bin+"-away", bin); err != nil {
 		t.Fatal(err)
 	}
-	nodes.revive(t.Context(), log)
+	nodes.restartExited(t.Context(), log)
 	if err := nodes.cluster.Healthy(); err != nil || !slices.Equal(nodes.ids(), []uint64{1}) {
 		t.Errorf("datanodes %v are left, want 1: %v", nodes.ids(), err)
 	}
@@ -51,14 +51,14 @@ func TestBrokenDatanodeDoesNotStopTheOthers(t *testing.T) {
 	if err := nodes.startAll(t.Context(), 2, log); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "datanode 2 ends", func() bool { return nodes.ended()[2] != nil })
-	if all := nodes.ended(); len(all) != 1 {
+	eventually(t, "datanode 2 ends", func() bool { return nodes.exited()[2] != nil })
+	if all := nodes.exited(); len(all) != 1 {
 		t.Errorf("these datanodes have ended: %v", all)
 	}
 	if err := os.Remove(broken); err != nil {
 		t.Fatal(err)
 	}
-	nodes.revive(t.Context(), log)
+	nodes.restartExited(t.Context(), log)
 	if err := nodes.cluster.Healthy(); err != nil || !slices.Equal(nodes.ids(), []uint64{1, 2}) {
 		t.Errorf("datanodes %v are left, want 1 and 2: %v", nodes.ids(), err)
 	}

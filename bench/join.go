@@ -19,26 +19,27 @@ import (
 // These clients write while a new member receives the state. Their rate is limited, because a
 // higher one would fill the queues by itself.
 const (
-	feedClients = 64
-	feedRate    = 2000
-	maxFeed     = 20 * time.Second
+	joinClients = 64
+	joinRate    = 2000
+	maxJoinTime = 20 * time.Second
 )
 
-// feed measures writes, first without a new member, and then while a new member receives the state.
-func (c *comparison) feed(ctx context.Context, cl *cluster) error {
+// measureJoin measures writes, first without a new member, and then while a new member receives the
+// state.
+func (c *comparison) measureJoin(ctx context.Context, cl *cluster) error {
 	help, err := exec.CommandContext(ctx, c.metactl, "member", "--help").CombinedOutput()
 	if err != nil {
 		return err
 	}
 	if !strings.Contains(string(help), "add") {
-		c.say("feed: this metactl has no member add")
+		c.printf("feed: this metactl has no member add")
 		return nil
 	}
-	l := c.load("put", feedClients)
-	l.rate, l.duration = feedRate, min(l.duration, maxFeed)
-	without, with := &figures{}, &figures{}
+	l := c.load("put", joinClients)
+	l.rate, l.duration = joinRate, min(l.duration, maxJoinTime)
+	without, with := &stats{}, &stats{}
 	long := l
-	long.duration *= 2 // because p99 depends on how many flushes of the image happen meanwhile
+	long.duration *= 2 // because p99 depends on how many checkpoints happen meanwhile
 	r, err := cl.load(ctx, cl, long)
 	if err != nil {
 		return err
@@ -56,13 +57,13 @@ func (c *comparison) feed(ctx context.Context, cl *cluster) error {
 		return err
 	}
 	with.add(r, 0)
-	c.say("feed put clients=%d rate=%d fed_after=%s p99_without=%.1f p99_with=%.1f ratio=%.2f p50=%.2f/%.2f%s", feedClients, feedRate, fed.Round(time.Millisecond),
-		without.p99, with.p99, ratio(with.p99, without.p99), without.p50, with.p50, with.failed("requests"))
+	c.printf("feed put clients=%d rate=%d fed_after=%s p99_without=%.1f p99_with=%.1f ratio=%.2f p50=%.2f/%.2f%s", joinClients, joinRate, fed.Round(time.Millisecond),
+		without.p99, with.p99, ratio(with.p99, without.p99), without.p50, with.p50, with.formatErrors("requests"))
 	return nil
 }
 
-// addMember adds a fourth member to the cluster, and starts it. It returns how long it takes until
-// the member answers with the present state.
+// addMember adds a fourth member to the cluster, and starts it. It returns how long the member
+// takes to catch up.
 func (c *comparison) addMember(ctx context.Context, cl *cluster) (time.Duration, error) {
 	addrs, err := ports.Free(2)
 	if err != nil {
@@ -80,6 +81,6 @@ func (c *comparison) addMember(ctx context.Context, cl *cluster) (time.Duration,
 		return 0, err
 	}
 	cl.processes = append(cl.processes, p)
-	err = firstRead(ctx, addrs[0])
+	err = awaitFirstRead(ctx, addrs[0])
 	return time.Since(began), err
 }

@@ -10,29 +10,29 @@ import (
 	"github.com/metasrv/metasrv/internal/loadgen"
 )
 
-// leaderFigures returns how often members became the metasrv leader, and how many nodes they
+// leaderStats returns how often members became the metasrv leader, and how many nodes they
 // counted as failed. The counts of a process that was killed are lost.
-func leaderFigures(before, after map[string]memberUse) []loadgen.Figure {
+func leaderStats(before, after map[string]memberUsage) []loadgen.Stat {
 	terms, failures := 0.0, 0.0
 	for id, is := range after {
 		was := before[id]
 		if was.started != is.started {
-			was = memberUse{}
+			was = memberUsage{}
 		}
 		terms += is.terms - was.terms
 		failures += is.failures - was.failures
 	}
-	return []loadgen.Figure{{Name: "metasrv_leader_changes", Value: terms}, {Name: "nodes_taken_for_failed", Value: failures}}
+	return []loadgen.Stat{{Name: "metasrv_leader_changes", Value: terms}, {Name: "nodes_taken_for_failed", Value: failures}}
 }
 
-// figures returns the figures that a person wants to see besides the latency.
-func (h *Heartbeat) figures(f beatFigures, before, after client.KeeperStats, d time.Duration) []loadgen.Figure {
+// stats returns the statistics of the report other than the latency.
+func (h *Heartbeat) stats(f heartbeatStats, before, after client.KeeperStats, d time.Duration) []loadgen.Stat {
 	lost := after.Lapses - before.Lapses + uint64(after.Lapsed)
-	return []loadgen.Figure{
+	return []loadgen.Stat{
 		{Name: "regions_led", Value: float64(after.Led)},
 		{Name: "leases_lost", Value: float64(lost)},
 		{Name: "replicas_ungranted", Value: float64(f.refused)},
-		{Name: "longest_silence_of_a_node_ms", Value: float64(f.silence.Milliseconds())},
+		{Name: "longest_silence_of_a_node_ms", Value: float64(f.maxGap.Milliseconds())},
 		{Name: "lines_per_second", Value: float64(f.lines) / d.Seconds()},
 		{Name: "full_reports", Value: float64(f.full)},
 		{Name: "full_reports_asked_for", Value: float64(f.fullWanted)},
@@ -41,10 +41,10 @@ func (h *Heartbeat) figures(f beatFigures, before, after client.KeeperStats, d t
 	}
 }
 
-// useFigures returns how much processor time and memory the members used. It omits processes that
+// usageStats returns how much processor time and memory the members used. It omits processes that
 // were restarted during the measurement.
-func useFigures(before, after map[string]memberUse, d time.Duration, f beatFigures, replicas uint32) []loadgen.Figure {
-	var figures []loadgen.Figure
+func usageStats(before, after map[string]memberUsage, d time.Duration, f heartbeatStats, replicas uint32) []loadgen.Stat {
+	var stats []loadgen.Stat
 	cpu, known := 0.0, len(after) > 0
 	for _, id := range slices.Sorted(maps.Keys(after)) {
 		was, is := before[id], after[id]
@@ -57,14 +57,14 @@ func useFigures(before, after map[string]memberUse, d time.Duration, f beatFigur
 		if is.leader {
 			role = "leader"
 		}
-		figures = append(figures,
-			loadgen.Figure{Name: fmt.Sprintf("cores_used_by_%s_%s", role, id), Value: (is.cpuSeconds - was.cpuSeconds) / d.Seconds()},
-			loadgen.Figure{Name: fmt.Sprintf("resident_mb_of_%s_%s", role, id), Value: float64(is.resident >> 20)})
+		stats = append(stats,
+			loadgen.Stat{Name: fmt.Sprintf("cores_used_by_%s_%s", role, id), Value: (is.cpuSeconds - was.cpuSeconds) / d.Seconds()},
+			loadgen.Stat{Name: fmt.Sprintf("resident_mb_of_%s_%s", role, id), Value: float64(is.resident >> 20)})
 	}
 	if reports := float64(f.latency.Count()) * float64(replicas) / 1e6; known && reports > 0 {
-		figures = append(figures,
-			loadgen.Figure{Name: "cpu_seconds_per_million_region_reports", Value: cpu / reports},
-			loadgen.Figure{Name: "cpu_seconds_per_million_lines", Value: cpu / (float64(f.lines) / 1e6)})
+		stats = append(stats,
+			loadgen.Stat{Name: "cpu_seconds_per_million_region_reports", Value: cpu / reports},
+			loadgen.Stat{Name: "cpu_seconds_per_million_lines", Value: cpu / (float64(f.lines) / 1e6)})
 	}
-	return figures
+	return stats
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/metasrv/metasrv/internal/loadgen"
 )
 
-// figures has the result of all rounds of one measurement of one store.
-type figures struct {
+// stats has the result of all rounds of one measurement of one store.
+type stats struct {
 	rounds     int
 	perSecond  float64
 	items      float64
@@ -21,7 +21,7 @@ type figures struct {
 	operations uint64
 }
 
-func (f *figures) add(r *loadgen.Report, cpu time.Duration) {
+func (f *stats) add(r *loadgen.Report, cpu time.Duration) {
 	share := func(old, now float64) float64 { return (old*float64(f.rounds) + now) / float64(f.rounds+1) }
 	f.perSecond, f.items = share(f.perSecond, r.PerSecond), share(f.items, r.ItemsPerSecond)
 	f.p50, f.p99 = share(f.p50, r.LatencyMS.P50), max(f.p99, r.LatencyMS.P99)
@@ -36,10 +36,10 @@ func (f *figures) add(r *loadgen.Report, cpu time.Duration) {
 	}
 }
 
-func (f *figures) micros() float64 { return float64(f.cpu.Nanoseconds()) / 1000 }
+func (f *stats) micros() float64 { return float64(f.cpu.Nanoseconds()) / 1000 }
 
-// failed returns the errors of a measurement, or "" if there were none.
-func (f *figures) failed(name string) string {
+// formatErrors returns the errors of a measurement, or "" if there were none.
+func (f *stats) formatErrors(name string) string {
 	var b strings.Builder
 	for _, reason := range slices.Sorted(maps.Keys(f.errors)) {
 		fmt.Fprintf(&b, " %s_failed=%d:%q", name, f.errors[reason], reason)
@@ -47,19 +47,19 @@ func (f *figures) failed(name string) string {
 	return b.String()
 }
 
-// compared returns the line for a measurement of two stores. Pairs of values are in the order
+// comparisonLine returns the line for a measurement of two stores. Pairs of values are in the order
 // metasrv, etcd.
-func compared(what, label string, a, b *figures) string {
+func comparisonLine(what, label string, a, b *stats) string {
 	line := fmt.Sprintf("%s %s=%.0f/s etcd=%.0f/s ratio=%.2f p50=%.2f/%.2f p99=%.1f/%.1f", what, label, a.perSecond, b.perSecond,
 		ratio(a.perSecond, b.perSecond), a.p50, b.p50, a.p99, b.p99)
 	if a.cpu > 0 && b.cpu > 0 {
 		line += fmt.Sprintf(" cpu_us=%.1f/%.1f", a.micros(), b.micros())
 	}
-	return line + a.failed(label) + b.failed("etcd")
+	return line + a.formatErrors(label) + b.formatErrors("etcd")
 }
 
-// alone returns the line for a measurement of one store.
-func alone(what string, f *figures) string {
+// resultLine returns the line for a measurement of one store.
+func resultLine(what string, f *stats) string {
 	line := fmt.Sprintf("%s %.0f/s", what, f.perSecond)
 	if f.items > 0 {
 		line += fmt.Sprintf(" items=%.0f/s", f.items)
@@ -68,7 +68,7 @@ func alone(what string, f *figures) string {
 	if f.cpu > 0 {
 		line += fmt.Sprintf(" cpu_us=%.1f", f.micros())
 	}
-	return line + f.failed("requests")
+	return line + f.formatErrors("requests")
 }
 
 func ratio(a, b float64) float64 {

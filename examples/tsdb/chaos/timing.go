@@ -35,15 +35,15 @@ const (
 	probeAttempts = 3
 	drainWriters  = 4
 	// electionPoll is how often the run asks metasrv for the region leaders. The interval is long
-	// enough that the answers, which list all regions, cost little.
+	// enough that the responses, which list all regions, cost little.
 	electionPoll = 100 * time.Millisecond
 	drainTimeout = 5 * time.Minute
 )
 
-// times measures the effects of a killed and of a drained datanode, with the default settings of
-// all programs. After a kill, it measures how long the regions accept no writes. During a drain, it
-// measures what clients notice.
-type times struct {
+// timingRun measures the effects of a killed and of a drained datanode, with the default settings
+// of all programs. After a kill, it measures how long the regions accept no writes. During a drain,
+// it measures what clients notice.
+type timingRun struct {
 	out     *local.Steps
 	cluster *local.Cluster
 	client  *client.Client
@@ -55,7 +55,7 @@ func measure(ctx context.Context, bin local.Binaries, out *local.Steps) (err err
 	if err != nil {
 		return err
 	}
-	t := &times{out: out}
+	t := &timingRun{out: out}
 	if t.cluster, err = local.New(dir, bin, local.Size{Members: 3, Datanodes: 3, Frontends: 1}); err != nil {
 		return err
 	}
@@ -73,8 +73,8 @@ func measure(ctx context.Context, bin local.Binaries, out *local.Steps) (err err
 
 // start starts two datanodes and creates a table with replicas of all regions on both. Then it
 // starts a third datanode.
-func (t *times) start(ctx context.Context) (err error) {
-	_ = mysql.SetLogger(silent{}) // the only error is a nil logger
+func (t *timingRun) start(ctx context.Context) (err error) {
+	_ = mysql.SetLogger(discardLogger{}) // the only error is a nil logger
 	c := t.cluster
 	for _, m := range c.Members {
 		if err := c.StartMember(m); err != nil {
@@ -123,7 +123,7 @@ func createTimed() string {
 
 // probe writes one row to each region, all at the same time, and retries after errors. It returns
 // the sorted times until the writes were acknowledged. So it shows when each region accepts writes.
-func (t *times) probe(ctx context.Context, v int) ([]time.Duration, error) {
+func (t *timingRun) probe(ctx context.Context, v int) ([]time.Duration, error) {
 	took, errs := make([]time.Duration, timedRegions), make([]error, timedRegions)
 	var clients sync.WaitGroup
 	began := time.Now()
@@ -146,14 +146,14 @@ func (t *times) probe(ctx context.Context, v int) ([]time.Duration, error) {
 }
 
 // failover kills the two datanodes in turn, each when it leads all regions.
-func (t *times) failover(ctx context.Context) error {
+func (t *timingRun) failover(ctx context.Context) error {
 	var elections, writes []time.Duration
 	for n := range kills {
 		victim := t.cluster.Datanodes[n%2]
-		if err := t.whole(ctx); err != nil {
+		if err := t.awaitInSync(ctx); err != nil {
 			return err
 		}
-		led, err := t.leads(ctx, victim.ID)
+		led, err := t.leaderCount(ctx, victim.ID)
 		if err != nil {
 			return err
 		}
@@ -198,11 +198,11 @@ func median(list []time.Duration) time.Duration {
 }
 
 // awaitElections measures how long it takes until a datanode leads no region, according to metasrv.
-func (t *times) awaitElections(ctx context.Context, node uint64) <-chan time.Duration {
+func (t *timingRun) awaitElections(ctx context.Context, node uint64) <-chan time.Duration {
 	began, elected := time.Now(), make(chan time.Duration, 1)
 	go func() {
 		for loadgen.Sleep(ctx, electionPoll) {
-			if n, err := t.leads(ctx, node); err == nil && n == 0 {
+			if n, err := t.leaderCount(ctx, node); err == nil && n == 0 {
 				break
 			}
 		}
@@ -211,15 +211,15 @@ func (t *times) awaitElections(ctx context.Context, node uint64) <-chan time.Dur
 	return elected
 }
 
-// whole waits until all replicas are in sync.
-func (t *times) whole(ctx context.Context) error {
+// awaitInSync waits until all replicas are in sync.
+func (t *timingRun) awaitInSync(ctx context.Context) error {
 	return t.cluster.Wait(ctx, "all replicas are in sync", func() bool { return local.InSync(ctx, t.client) })
 }
 
-// leads returns how many regions a datanode leads.
-func (t *times) leads(ctx context.Context, node uint64) (n int, err error) {
-	answer, err := t.client.Cluster().ListRegions(ctx, &metasrvpb.ListRegionsRequest{})
-	for _, r := range answer.GetRegions() {
+// leaderCount returns how many regions a datanode leads.
+func (t *timingRun) leaderCount(ctx context.Context, node uint64) (n int, err error) {
+	resp, err := t.client.Cluster().ListRegions(ctx, &metasrvpb.ListRegionsRequest{})
+	for _, r := range resp.GetRegions() {
 		if leader := leaderOf(r); leader.GetPeer().GetId() == node {
 			n++
 		}
@@ -228,12 +228,12 @@ func (t *times) leads(ctx context.Context, node uint64) (n int, err error) {
 }
 
 // drain drains the datanode that leads all regions while clients write. No write may fail.
-func (t *times) drain(ctx context.Context) error {
-	if err := t.whole(ctx); err != nil {
+func (t *timingRun) drain(ctx context.Context) error {
+	if err := t.awaitInSync(ctx); err != nil {
 		return err
 	}
 	d := t.cluster.Datanodes[kills%2]
-	led, err := t.leads(ctx, d.ID)
+	led, err := t.leaderCount(ctx, d.ID)
 	if err != nil {
 		return err
 	}
@@ -260,9 +260,9 @@ func (t *times) drain(ctx context.Context) error {
 	}})
 	p := started.GetProcedure()
 	for err == nil && !ended(p) && time.Since(began) < drainTimeout && loadgen.Sleep(ctx, 200*time.Millisecond) {
-		var answer *metasrvpb.GetProcedureResponse
-		answer, err = t.client.Cluster().GetProcedure(ctx, &metasrvpb.GetProcedureRequest{ProcedureId: p.GetProcedureId()})
-		p = answer.GetProcedure()
+		var resp *metasrvpb.GetProcedureResponse
+		resp, err = t.client.Cluster().GetProcedure(ctx, &metasrvpb.GetProcedureRequest{ProcedureId: p.GetProcedureId()})
+		p = resp.GetProcedure()
 	}
 	stop()
 	clients.Wait()

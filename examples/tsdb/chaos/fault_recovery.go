@@ -1,0 +1,165 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"github.com/metasrv/metasrv/internal/loadgen"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+
+	"github.com/metasrv/metasrv/examples/tsdb/internal/local"
+)
+
+// rebuildTimeout is how long metasrv may take to rebuild the replicas of two datanodes. metasrv
+// begins after repairAfter, which is 10 s. Then it rebuilds 8 replicas at the same time, which
+// takes a few seconds. There are up to 24 replicas.
+const rebuildTimeout = 40 * time.Second
+
+// creationBackoff is how long metasrv avoids a datanode that has failed to create a replica.
+const creationBackoff = time.Minute
+
+// recoveryFaults are injected alone, one in each recovery phase. So the run can check how long
+// metasrv takes to recover.
+var recoveryFaults = []fault{
+	{"datanode dies in the recovery phase", 1, recoveryFault(func(ctx context.Context, f *injector, r *rand.Rand) error {
+		return f.killSequentially(ctx, r, 1)
+	})},
+	{"three datanodes die in turn", 1, recoveryFault(func(ctx context.Context, f *injector, r *rand.Rand) error {
+		f.undoLasting()
+		return f.killSequentially(ctx, r, 3)
+	})},
+	{"rebuild beside a full disk", 1, recoveryFault(func(ctx context.Context, f *injector, r *rand.Rand) error {
+		f.undoLasting()
+		return f.rebuild(ctx, r)
+	})},
+}
+
+// errNotPossible means that no datanode could be taken out of service for a fault.
+var errNotPossible = errors.New("the fault is not possible now")
+
+// recoveryFault adapts a function to a fault. The function returns errNotPossible, or another error
+// if metasrv doesn't recover in time.
+func recoveryFault(do func(context.Context, *injector, *rand.Rand) error) func(context.Context, *injector, *rand.Rand) string {
+	return func(ctx context.Context, f *injector, r *rand.Rand) string {
+		switch err := do(ctx, f, r); {
+		case errors.Is(err, errNotPossible):
+			return ""
+		case err != nil:
+			f.reportViolation(err)
+		}
+		return "done"
+	}
+}
+
+// killSequentially kills n datanodes, which stay dead. It kills the next datanode as soon as all
+// regions accept writes again.
+func (f *injector) killSequentially(ctx context.Context, r *rand.Rand, n int) error {
+	for i := range n {
+		died := f.disableNode(ctx, r, max(n, maxLostNodes), f.deadNodeFault, func(d *local.Datanode) { d.Process.Kill() })
+		if died.IsZero() && i == 0 {
+			return errNotPossible
+		}
+		if died.IsZero() {
+			return nil
+		}
+		if err := f.awaitWrites(ctx, died); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// rebuild fills the disk of one datanode and kills another datanode. metasrv must rebuild the
+// replicas of both on the other datanodes. It must not choose the datanode with the full disk,
+// although that datanode has the fewest replicas.
+func (f *injector) rebuild(ctx context.Context, r *rand.Rand) error {
+	if f.disableNode(ctx, r, maxLostNodes, f.fullDiskFault, func(d *local.Datanode) { f.fillDisk(d, true) }).IsZero() {
+		return errNotPossible
+	}
+	died := f.disableNode(ctx, r, maxLostNodes, f.deadNodeFault, func(d *local.Datanode) { d.Process.Kill() })
+	if died.IsZero() {
+		return errNotPossible
+	}
+	f.mu.Lock()
+	// The only spare datanode may have had a full disk in the round.
+	paused := max(0, f.diskFreedAt.Add(creationBackoff).Sub(died)).Round(time.Second)
+	f.mu.Unlock()
+	for {
+		why := f.underReplicated(ctx)
+		if why == "" {
+			f.out.Print("recovery phase: every region got its replicas back after %s%s", time.Since(died).Round(100*time.Millisecond), f.describeLasting())
+			return nil
+		}
+		if within := paused + rebuildTimeout + f.slack; time.Since(died) > within {
+			return fmt.Errorf("seed %d: not rebuilt within %s%s: %s\n%s", f.seed, within, f.describeLasting(), why, f.nodeProblems(ctx))
+		}
+		if !loadgen.Sleep(ctx, 200*time.Millisecond) || f.hasViolations() {
+			return nil
+		}
+	}
+}
+
+// disableNode takes a datanode out of service until the recovery phase is over. First it waits
+// until every region has another complete copy. It returns the time of the fault, or the zero time
+// if there was no fault.
+func (f *injector) disableNode(
+	ctx context.Context, r *rand.Rand, maxAway int, as func(*local.Datanode) lastingFault, do func(*local.Datanode),
+) (at time.Time) {
+	if f.awayCount() >= maxAway {
+		return at
+	}
+	d := f.reserveRandomNode(r)
+	if d == nil {
+		return at
+	}
+	if why := f.whenRedundant(ctx, d, nil, rebuildRedundancyTimeout, func() {}); why != "" {
+		f.out.Print("  recovery phase: %s goes on: %s", datanodeName(d), why)
+		f.releaseNode(d)
+		return at
+	}
+	before, began, l := f.snapshotRegions(ctx), time.Now(), as(d)
+	do(d)
+	if f.keepFaulty(ctx, d, before, l, maxAway) {
+		f.out.Print("  recovery phase: %s is %s", datanodeName(d), l.what)
+		return began
+	}
+	l.undo()
+	f.releaseNode(d)
+	return at
+}
+
+// underReplicated returns a description of a region that lacks replicas on working datanodes, or
+// "".
+func (f *injector) underReplicated(ctx context.Context) string {
+	now := f.snapshotRegions(ctx)
+	if now == nil {
+		return "metasrv does not respond"
+	}
+	f.lastingMu.Lock()
+	defer f.lastingMu.Unlock()
+	for id, r := range now {
+		there := 0
+		for _, p := range r.GetReplicas() {
+			if p.GetInSync() && !f.isAway(p) {
+				there++
+			}
+		}
+		if all := replicaCount(r.GetTableName().GetTableName()); there < all {
+			return fmt.Sprintf("region %d has %d of %d replicas in sync: %s", id, there, all, r.GetProblem())
+		}
+	}
+	return ""
+}
+
+// isAway reports whether a replica is on a datanode with a lasting fault. lastingMu is held.
+func (f *injector) isAway(p *metasrvpb.Replica) bool {
+	for _, l := range f.lasting {
+		if l.node.ID == p.GetPeer().GetId() {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,208 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/metasrv/metasrv/internal/loadgen"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+const (
+	// roundDuration is the length of a round of overlapping faults. A recovery phase follows each
+	// round, and checks that all regions accept writes again.
+	roundDuration = 45 * time.Second
+	// fullCoverageDuration is how long a run must last to inject every kind of fault.
+	fullCoverageDuration = 5 * time.Minute
+	// minRoundDuration is the remaining time that another round needs.
+	minRoundDuration = 15 * time.Second
+	// maxEmptyRounds is the number of rounds without a fault after which a run with -faults gives
+	// up.
+	maxEmptyRounds = 2 * memberFaultPeriod
+	// recoveryTimeout is how long it may take after a round until every region accepts writes
+	// again. It is the sum of these steps:
+	//   - Processes start, and the members elect a metasrv leader. That takes 3 s.
+	//   - The new metasrv leader waits for the leases that its predecessor has granted.
+	//   - Up to two failovers follow, because the first elected replica may have just died. Each
+	//     takes one lease.
+	//   - A follower that is away leaves the in-sync set after 2 s.
+	//   - A frontend gives up a datanode that hangs after 5 s.
+	recoveryTimeout = 3*time.Second + 3*lease + 2*time.Second + 5*time.Second
+)
+
+// runRounds disturbs the cluster until ctx ends, and undoes all faults. After each round, every
+// region must accept writes again, although some datanodes stay disturbed. A backup is restored
+// after every third round, and after the last one.
+func (f *injector) runRounds(ctx context.Context) error {
+	for n := 0; ; n++ {
+		round, end := context.WithTimeout(ctx, roundDuration)
+		var disturbing sync.WaitGroup
+		for _, lane := range f.lanes {
+			disturbing.Go(func() { f.run(round, n, lane) })
+		}
+		disturbing.Wait()
+		end()
+		var err error
+		if !f.hasViolations() {
+			err = f.runRecoveryPhase(context.WithoutCancel(ctx), ctx.Err() == nil)
+		}
+		deadline, timed := ctx.Deadline()
+		last := ctx.Err() != nil || timed && time.Until(deadline) < minRoundDuration
+		if due := last || n%memberFaultPeriod == memberFaultPeriod-1; due && err == nil && !f.hasViolations() && len(f.restores.faults) > 0 {
+			f.tryInject(context.WithoutCancel(ctx), f.restores, f.restores.next())
+		}
+		f.undoLasting()
+		if err != nil {
+			return err
+		}
+		if last || ctx.Err() != nil {
+			return f.injectMissing(context.WithoutCancel(ctx))
+		}
+		if !timed && n+1 >= maxEmptyRounds && f.total() == 0 {
+			return fmt.Errorf("seed %d: no fault was possible in %d rounds", f.seed, maxEmptyRounds)
+		}
+	}
+}
+
+// injectMissing injects the faults that were never possible during the rounds of a long run. They
+// are possible now, because nothing else is disturbed.
+func (f *injector) injectMissing(ctx context.Context) error {
+	if f.duration < fullCoverageDuration {
+		return nil
+	}
+	for _, l := range f.allLanes() {
+		for _, fault := range l.faults {
+			for tries := 0; tries < 10 && !f.wasInjected(fault.name) && !f.hasViolations(); tries++ {
+				if f.tryInject(ctx, l, fault) {
+					err := f.awaitWrites(ctx, time.Now())
+					f.undoLasting()
+					if err != nil {
+						return err
+					}
+				}
+				loadgen.Sleep(ctx, time.Second)
+			}
+		}
+	}
+	return nil
+}
+
+// checkAllInjected returns an error if a long run has not injected every kind of fault.
+func (f *injector) checkAllInjected() error {
+	if missing := f.missing(); f.duration >= fullCoverageDuration && len(missing) > 0 {
+		return fmt.Errorf("seed %d: faults that were never made in %s: %s", f.seed, f.duration, strings.Join(missing, ", "))
+	}
+	return nil
+}
+
+// runRecoveryPhase waits until all regions accept writes again. If there is time left, it then
+// makes one more fault.
+func (f *injector) runRecoveryPhase(ctx context.Context, timeLeft bool) error {
+	if err := f.awaitWrites(ctx, time.Now()); err != nil || !timeLeft || f.hasViolations() || len(f.recoveries.faults) == 0 {
+		return err
+	}
+	if next := f.recoveries.next(); next.inject(ctx, f, f.recoveries.random) != "" {
+		f.countFault(next.name)
+	}
+	return nil
+}
+
+// awaitWrites waits until every region has acknowledged a write after since.
+func (f *injector) awaitWrites(ctx context.Context, since time.Time) error {
+	for {
+		if _, err := f.journals(); err != nil {
+			return err
+		}
+		waiting := f.regionsWithoutWrites(since)
+		if len(waiting) == 0 {
+			f.out.Print("recovery phase: every region was written again after %s%s", time.Since(since).Round(100*time.Millisecond), f.describeLasting())
+			return nil
+		}
+		if within := recoveryTimeout + f.slack; time.Since(since) > within {
+			return fmt.Errorf("seed %d: not written again %s after a round%s: %s", f.seed, within, f.describeLasting(), f.describe(ctx, waiting))
+		}
+		if !loadgen.Sleep(ctx, 100*time.Millisecond) || f.hasViolations() {
+			return nil
+		}
+	}
+}
+
+// regionsWithoutWrites returns the regions that have acknowledged no write after since.
+func (f *injector) regionsWithoutWrites(since time.Time) (waiting []uint64) {
+	for _, region := range f.tables {
+		if !f.record.lastAck(region).After(since) {
+			waiting = append(waiting, region)
+		}
+	}
+	return waiting
+}
+
+// describeLasting describes the datanodes with lasting faults.
+func (f *injector) describeLasting() string {
+	f.lastingMu.Lock()
+	defer f.lastingMu.Unlock()
+	text := ""
+	for _, l := range f.lasting {
+		text += fmt.Sprintf(", while %s is %s", datanodeName(l.node), l.what)
+	}
+	return text
+}
+
+// describe returns metasrv's view of the given regions.
+func (f *injector) describe(ctx context.Context, ids []uint64) string {
+	now := f.snapshotRegions(ctx)
+	var parts []string
+	for _, id := range ids {
+		var replicas []string
+		for _, p := range now[id].GetReplicas() {
+			text := describeReplica(p)
+			if f.record.isComplete(id, p.GetReplicaId()) {
+				text += " complete"
+			}
+			replicas = append(replicas, text)
+		}
+		parts = append(parts, fmt.Sprintf("region %d, epoch %d, [%s]: %s", id, now[id].GetLeaderEpoch(), strings.Join(replicas, "; "), now[id].GetProblem()))
+	}
+	return strings.Join(parts, "\n  ")
+}
+
+// nodeProblems returns what metasrv says about each datanode, and which procedures run.
+func (f *injector) nodeProblems(ctx context.Context) string {
+	nodes, err := f.client.Cluster().ListNodes(ctx, &metasrvpb.ListNodesRequest{})
+	if err != nil {
+		return err.Error()
+	}
+	text := ""
+	for _, n := range nodes.GetNodes() {
+		text += fmt.Sprintf("  node %d, %s, %d replicas: %s\n", n.GetPeer().GetId(), n.GetState(), n.GetReplicas(), n.GetProblem())
+	}
+	running, err := f.client.Cluster().ListProcedures(ctx, &metasrvpb.ListProceduresRequest{})
+	if err != nil {
+		return text + err.Error()
+	}
+	for _, p := range running.GetProcedures() {
+		text += fmt.Sprintf("  procedure %d: %s\n", p.GetProcedureId(), p)
+	}
+	return text
+}
+
+func describeReplica(p *metasrvpb.Replica) string {
+	text := fmt.Sprintf("replica %d on d%d", p.GetReplicaId(), p.GetPeer().GetId())
+	for _, c := range []struct {
+		is   bool
+		what string
+	}{
+		{p.GetRole() == metasrvpb.ReplicaRole_REPLICA_ROLE_LEADER, " leads"},
+		{p.GetInSync(), " in sync"},
+		{p.GetLost(), " lost"},
+		{p.GetStat() == nil, " not reported"},
+	} {
+		if c.is {
+			text += c.what
+		}
+	}
+	return text
+}
