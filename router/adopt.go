@@ -63,7 +63,7 @@ func suspend(tx state.Tx, route *storagepb.RouteRecord, present metasrvpb.TableS
 	}
 	backup := &storagepb.RouteRecord{TableId: route.TableId}
 	for _, region := range route.Regions {
-		backup.Regions = append(backup.Regions, cmp.Or(regionIn(earlier, metasrv.RegionID(region.RegionId)), proto.CloneOf(region)))
+		backup.Regions = append(backup.Regions, cmp.Or(FindRegion(earlier, metasrv.RegionID(region.RegionId)), proto.CloneOf(region)))
 	}
 	if present == metasrvpb.TableState_TABLE_STATE_CREATING {
 		putWaiting(tx, backup)
@@ -86,7 +86,7 @@ func awaitReports(tx state.Tx, route, backup *storagepb.RouteRecord, registered 
 	})
 	forgetBackup(tx, metasrv.TableID(route.TableId))
 	mayHaveMoved := func(region *storagepb.RegionRecord) bool {
-		return Waits(region) || Waits(regionIn(route, metasrv.RegionID(region.RegionId))) || slices.ContainsFunc(region.Replicas, func(r *storagepb.ReplicaRecord) bool {
+		return Waits(region) || Waits(FindRegion(route, metasrv.RegionID(region.RegionId))) || slices.ContainsFunc(region.Replicas, func(r *storagepb.ReplicaRecord) bool {
 			present, ok := registered(metasrv.NodeID(r.NodeId))
 			return present.KeepsLeases || r.ReplicaId == region.LeaderReplicaId && (!ok || isLost(r, present, ok))
 		})
@@ -102,7 +102,7 @@ func awaitReports(tx state.Tx, route, backup *storagepb.RouteRecord, registered 
 // deposeAll makes the regions of backup wait. The caller stores route.
 func deposeAll(tx state.Tx, route, backup *storagepb.RouteRecord) {
 	for _, region := range backup.Regions {
-		depose(regionIn(route, metasrv.RegionID(region.RegionId)))
+		depose(FindRegion(route, metasrv.RegionID(region.RegionId)))
 	}
 	putWaiting(tx, backup)
 }

@@ -61,9 +61,9 @@ func anyRecord(t *rapid.T, nodes uint64) Record {
 		TableInfo: rapid.SliceOfN(rapid.Byte(), 0, 300).Draw(t, "info"),
 	}
 	route := &storagepb.RouteRecord{TableId: table.Id, RouteVersion: rapid.Uint64().Draw(t, "version")}
-	for i := range rapid.IntRange(0, 12).Draw(t, "regions") {
+	for i, number := range rapid.SliceOfNDistinct(rapid.Uint32(), 0, 12, rapid.ID).Draw(t, "region numbers") {
 		region := &storagepb.RegionRecord{
-			RegionId: uint64(metasrv.NewRegionID(metasrv.TableID(table.Id), uint32(i))), PartitionNumber: uint32(i),
+			RegionId: uint64(metasrv.NewRegionID(metasrv.TableID(table.Id), number)), PartitionNumber: uint32(i),
 			LeaderEpoch: rapid.Uint64().Draw(t, "epoch"), ConfVersion: rapid.Uint64Range(0, 3).Draw(t, "conf"),
 		}
 		if rapid.Bool().Draw(t, "opaque") {

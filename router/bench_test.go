@@ -35,3 +35,32 @@ func BenchmarkReplicasToDrop(b *testing.B) {
 		}
 	}
 }
+
+// BenchmarkStoredRoute runs each function that reads a stored route without decoding it.
+func BenchmarkStoredRoute(b *testing.B) {
+	for _, regions := range []int{1, 100} {
+		c := clusterFor(b)
+		id := metasrv.TableID(c.public("t", regions, 1, 2, 3).Table.Id)
+		view, report := c.View(), c.exactReport(1)
+		route, by := router.Stored(view, id), heartbeat.Reporter{Node: 1, KeepsLeases: true}
+		for _, read := range []struct {
+			name string
+			run  func()
+		}{
+			{"Agree", func() { _, _ = router.Agree(view, by, id, report, nil) }},
+			{"Layouts", func() { _ = route.Layouts(func(router.Layout) {}) }},
+			{"Names", func() { route.Names(4) }},
+			{"PlacementsOf", func() { _ = router.PlacementsOf(view, id, func(heartbeat.Placement) {}) }},
+			{"Regions", func() { route.Regions() }},
+			{"ReplicasIn", func() { _ = router.ReplicasIn(route.Value, func(uint64, bool) {}) }},
+			{"ReplicasToDrop", func() { _, _, _ = router.ReplicasToDrop(view, 1, report) }},
+		} {
+			b.Run(fmt.Sprintf("%s/%d", read.name, regions), func(b *testing.B) {
+				b.ReportAllocs()
+				for b.Loop() {
+					read.run()
+				}
+			})
+		}
+	}
+}

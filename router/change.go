@@ -2,7 +2,6 @@ package router
 
 import (
 	"errors"
-	"slices"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
@@ -79,7 +78,7 @@ func (c *changer) change(cmd *storagepb.RegionChange, result *storagepb.RegionCh
 	if err != nil {
 		return err
 	}
-	region := regionIn(table.route, id)
+	region := FindRegion(table.route, id)
 	if region == nil {
 		return metasrv.ErrRegionNotFound.With("region %s does not exist, or its table is not public", id)
 	}
@@ -140,20 +139,6 @@ func (c *changer) table(id metasrv.TableID) (*changedRoute, error) {
 	c.tables[id] = t
 	c.order = append(c.order, t)
 	return t, nil
-}
-
-// regionIn returns the region of a route with the given id, nil if there is none. It first tries
-// the usual place, because regions are in the order of their numbers.
-func regionIn(route *storagepb.RouteRecord, id metasrv.RegionID) *storagepb.RegionRecord {
-	regions := route.GetRegions()
-	if i := int(id.Number()); i < len(regions) && regions[i].RegionId == uint64(id) {
-		return regions[i]
-	}
-	i := slices.IndexFunc(regions, func(r *storagepb.RegionRecord) bool { return r.RegionId == uint64(id) })
-	if i < 0 {
-		return nil
-	}
-	return regions[i]
 }
 
 // tableState returns the state of a table, or TABLE_STATE_UNSPECIFIED if the table does not exist.

@@ -64,7 +64,7 @@ func (c *cluster) region(id metasrv.RegionID) *storagepb.RegionRecord {
 	if err != nil {
 		c.t.Fatalf("%v", err)
 	}
-	return route.Regions[id.Number()]
+	return router.FindRegion(route, id)
 }
 
 // threeReplicas creates a table and returns its first region. Replica 1 on node 1 leads, and the

@@ -1,6 +1,13 @@
 package router
 
-import "github.com/metasrv/metasrv/heartbeat"
+import (
+	"iter"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/heartbeat"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm/state"
+)
 
 // Names that moved to package heartbeat.
 //
@@ -23,3 +30,86 @@ const (
 	Outdated = heartbeat.Outdated
 	Refused  = heartbeat.Refused
 )
+
+// Values returns the stored routes of all tables in any state.
+//
+// Deprecated: Use StoredBehind.
+func Values(v state.View) iter.Seq[[]byte] {
+	return func(yield func([]byte) bool) {
+		for route := range StoredBehind(v, 0) {
+			if !yield(route.Value) {
+				return
+			}
+		}
+	}
+}
+
+// RegionState is the state of a region and of one of its replicas.
+//
+// Deprecated: Use Route and FindRegion.
+type RegionState struct {
+	// Table is the state of the region's table. Only regions of PUBLIC tables have an in-sync set
+	// and can get a lease.
+	Table metasrvpb.TableState
+	// Leader is the replica that leads the region in LeaderEpoch.
+	Leader                   metasrv.ReplicaID
+	LeaderEpoch, ConfVersion uint64
+	// Demoting is true while the leadership is being handed over. No replica gets a lease for the
+	// region.
+	Demoting bool
+	// Replica is the requested replica, nil if the region has no replica with that id.
+	Replica *ReplicaState
+}
+
+// ReplicaState is the state of a replica.
+//
+// Deprecated: Use Route and FindRegion.
+type ReplicaState struct {
+	ID   metasrv.ReplicaID
+	Node metasrv.NodeID
+	Role metasrvpb.ReplicaRole
+	// InSync is true if the replica is in the committed in-sync set.
+	InSync bool
+	// StorageGeneration is the generation of the storage on which the replica is. If the node is
+	// registered with another generation, the replica is lost, whatever the node reports.
+	StorageGeneration uint64
+}
+
+// RegionOf returns the state of a region and of one of its replicas. ok is false if the region does
+// not exist.
+//
+// Deprecated: Use Route and FindRegion.
+func RegionOf(v state.View, id metasrv.RegionID, replica metasrv.ReplicaID) (region RegionState, ok bool, err error) {
+	return RegionsOf(v, id.Table()).Find(id, replica)
+}
+
+// Regions finds the regions of one table without decoding its route.
+//
+// Deprecated: Use Route and FindRegion.
+type Regions struct {
+	state metasrvpb.TableState
+	route StoredRoute
+}
+
+// RegionsOf returns the Regions of a table. It has no regions if the table does not exist.
+//
+// Deprecated: Use Route and FindRegion.
+func RegionsOf(v state.View, table metasrv.TableID) *Regions {
+	return &Regions{state: tableState(v, table), route: Stored(v, table)}
+}
+
+// Find returns the same as RegionOf.
+func (r *Regions) Find(id metasrv.RegionID, replica metasrv.ReplicaID) (region RegionState, ok bool, err error) {
+	it := regionIterator{rest: r.route.Value}
+	if !it.seek(id) {
+		return RegionState{}, false, routeError(r.route.Table, it.err)
+	}
+	s := &it.region
+	region = RegionState{Table: r.state, Leader: s.leader, LeaderEpoch: s.leaderEpoch, ConfVersion: s.confVersion, Demoting: s.demoting}
+	for _, p := range it.replicas() {
+		if p.id == replica {
+			region.Replica = &ReplicaState{ID: p.id, Node: p.node, Role: s.role(p), InSync: p.inSync, StorageGeneration: p.storageGeneration}
+		}
+	}
+	return region, true, nil
+}

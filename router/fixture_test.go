@@ -26,6 +26,8 @@ const (
 	renameTable    = storagepb.CommandKind_COMMAND_KIND_RENAME_TABLE
 	alterTable     = storagepb.CommandKind_COMMAND_KIND_ALTER_TABLE
 	register       = storagepb.CommandKind_COMMAND_KIND_REGISTER_NODE
+	// overwriteRoute is a command kind that no other applier of the fixture uses.
+	overwriteRoute = storagepb.CommandKind_COMMAND_KIND_PUT
 
 	creating = metasrvpb.TableState_TABLE_STATE_CREATING
 	public   = metasrvpb.TableState_TABLE_STATE_PUBLIC
@@ -100,7 +102,7 @@ type cluster struct {
 func newCluster(t testing.TB) *cluster { return clusterFor(t) }
 
 func clusterFor(t fataler) *cluster {
-	c := &cluster{memory.New(catalog.NewApplier(), router.NewApplier(registered), nodes{}), t}
+	c := &cluster{memory.New(catalog.NewApplier(), router.NewApplier(registered), nodes{}, state.NewApplier(state.On(overwriteRoute, putRoute))), t}
 	c.must(storagepb.CommandKind_COMMAND_KIND_CREATE_CATALOG, &storagepb.CreateCatalog{Name: "c"})
 	c.must(storagepb.CommandKind_COMMAND_KIND_CREATE_SCHEMA, &storagepb.CreateSchema{CatalogName: "c", SchemaName: "s"})
 	for id := range uint64(4) {
@@ -216,6 +218,22 @@ func (c *cluster) create(table string, regions int, on ...uint64) router.Record 
 func (c *cluster) public(table string, regions int, on ...uint64) router.Record {
 	c.t.Helper()
 	return c.must(commitTable, commitOf(c.create(table, regions, on...)))
+}
+
+// numbered creates a PUBLIC table whose regions have the given numbers, as after splits and merges.
+func (c *cluster) numbered(table string, numbers []uint32, on ...uint64) router.Record {
+	c.t.Helper()
+	r := c.public(table, len(numbers), on...)
+	for i, region := range r.Route.Regions {
+		region.RegionId = uint64(metasrv.NewRegionID(metasrv.TableID(r.Table.Id), numbers[i]))
+	}
+	c.must(overwriteRoute, r.Route)
+	return r
+}
+
+func putRoute(tx state.Tx, route *storagepb.RouteRecord) (*storagepb.RouteRecord, error) {
+	tx.Put(state.IDKey(router.RoutePrefix, route.TableId), state.Encode(route))
+	return route, nil
 }
 
 // commitOf returns the commit after all replicas were created as planned.

@@ -1,10 +1,6 @@
 package router
 
 import (
-	"fmt"
-
-	"google.golang.org/protobuf/encoding/protowire"
-
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
@@ -29,36 +25,30 @@ func (r StoredRoute) Wanted() int {
 	return int(n)
 }
 
-// Layouts calls f for each region of the route. f must not keep the lists. Layouts reads only the
-// necessary fields, because the scheduler looks at a million regions.
+// Layouts calls f for each region of the route, in partition order. f must not keep the slices.
+// Layouts doesn't decode the route, because the scheduler reads a million regions.
 func (r StoredRoute) Layouts(f func(Layout)) error {
 	const usual = 3 // replicas of a region
-	region := placedRegion{replicas: make([]placedReplica, 0, usual)}
 	l := Layout{Nodes: make([]metasrv.NodeID, 0, usual), Storages: make([]uint64, 0, usual)}
-	err := state.EachField(r.Value, func(number protowire.Number, _ uint64, record []byte) error {
-		if number != regionsField {
-			return nil
-		}
-		if err := region.read(record); err != nil {
-			return err
-		}
-		l.Region, l.Nodes, l.Storages, l.Led = metasrv.RegionID(region.id), l.Nodes[:0], l.Storages[:0], false
+	it := regionIterator{rest: r.Value}
+	for it.next() {
+		l.Region, l.Nodes, l.Storages, l.Led = it.region.id, l.Nodes[:0], l.Storages[:0], false
 		inSync := true
-		for i, replica := range region.replicas {
-			l.Nodes, l.Storages = append(l.Nodes, metasrv.NodeID(replica.node)), append(l.Storages, replica.generation)
-			inSync = inSync && replica.inSync != 0 && replica.learner == 0
-			if replica.id == region.leader {
+		for _, replica := range it.replicas() {
+			if replica.dropped {
+				continue
+			}
+			i := len(l.Nodes)
+			l.Nodes, l.Storages = append(l.Nodes, replica.node), append(l.Storages, replica.storageGeneration)
+			inSync = inSync && replica.inSync && !replica.learner
+			if replica.id == it.region.leader {
 				l.Led = true
 				l.Nodes[0], l.Nodes[i] = l.Nodes[i], l.Nodes[0]
 				l.Storages[0], l.Storages[i] = l.Storages[i], l.Storages[0]
 			}
 		}
-		l.Settled = l.Led && inSync && !region.demoting
+		l.Settled = l.Led && inSync && !it.region.demoting
 		f(l)
-		return nil
-	})
-	if err != nil {
-		return fmt.Errorf("%s: %w", routeKey(r.Table), err)
 	}
-	return nil
+	return routeError(r.Table, it.err)
 }

@@ -2,6 +2,7 @@ package router
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
@@ -17,21 +18,34 @@ func MissingRegion(v state.View, id metasrv.RegionID) error {
 			return metasrv.ErrRegionNotFound.With("no region has the id %d. The id of a region has its table and a number, such as %s",
 				id, metasrv.NewRegionID(metasrv.FirstTableID, 0))
 		}
-		return metasrv.ErrRegionNotFound.With("%d is the id of table %q, not of a region. Its regions are %s", id, catalog.Name(record.Table), regionsOf(record))
+		return metasrv.ErrRegionNotFound.With("%d is the id of table %q, not of a region. Its regions are %s", id, catalog.Name(record.Table), formatRegions(record))
 	}
 	record, err := Get(v, id.Table())
 	if err != nil {
 		return metasrv.ErrRegionNotFound.With("region %s does not exist: %v", id, err)
 	}
-	return metasrv.ErrRegionNotFound.With("region %s does not exist: the regions of table %q are %s", id, catalog.Name(record.Table), regionsOf(record))
+	return metasrv.ErrRegionNotFound.With("region %s does not exist: the regions of table %q are %s", id, catalog.Name(record.Table), formatRegions(record))
 }
 
-// regionsOf returns the ids of a table's regions, the first and the last one.
-func regionsOf(r Record) string {
-	regions := r.Route.GetRegions()
-	first, last := regions[0].GetRegionId(), regions[len(regions)-1].GetRegionId()
-	if first == last {
-		return metasrv.RegionID(first).String()
+// maxListedRanges limits the ranges of region ids in an error message.
+const maxListedRanges = 5
+
+// formatRegions lists the ids of a table's regions, such as "1024/0, 1024/2 to 1024/4".
+func formatRegions(r Record) string {
+	var ranges []string
+	for rest := RegionsByID(r.Route); len(rest) > 0; {
+		if len(ranges) == maxListedRanges {
+			return fmt.Sprintf("%s and %d more", strings.Join(ranges, ", "), len(rest))
+		}
+		n := 1
+		for n < len(rest) && rest[n].RegionId == rest[n-1].RegionId+1 {
+			n++
+		}
+		text := metasrv.RegionID(rest[0].RegionId).String()
+		if n > 1 {
+			text += " to " + metasrv.RegionID(rest[n-1].RegionId).String()
+		}
+		ranges, rest = append(ranges, text), rest[n:]
 	}
-	return fmt.Sprintf("%s to %s", metasrv.RegionID(first), metasrv.RegionID(last))
+	return strings.Join(ranges, ", ")
 }

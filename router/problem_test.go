@@ -29,7 +29,7 @@ func (c *cluster) problem(id metasrv.RegionID, paused string, of map[uint64]rout
 		}
 		return of[replica.NodeId]
 	}, Storage: func(replica *storagepb.ReplicaRecord) string { return disks[replica.NodeId] }}
-	return h.Problem(r, r.Route.Regions[id.Number()])
+	return h.Problem(r, router.FindRegion(r.Route, id))
 }
 
 func TestProblem(t *testing.T) {

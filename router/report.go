@@ -166,9 +166,9 @@ func (j *judge) whyDrop(r heartbeat.RegionReport) (reason string, kept bool, err
 		}
 	}
 	if kept = j.orphans[id](r.Replica) || isUnverified(j.view, id); !kept && IsWaiting(j.view, id) {
-		var region RegionState
-		region, kept, err = RegionOf(j.view, r.Region, 0)
-		kept = kept && region.Leader == 0
+		it := regionIterator{rest: routeValue(j.view, id)}
+		kept = it.seek(r.Region) && it.region.leader == 0
+		err = routeError(id, it.err)
 	}
 	if kept || err != nil {
 		return "", kept, err
@@ -206,7 +206,7 @@ func (j *judge) replicasOf(id metasrv.TableID) ([]uint64, error) {
 		j.wanted[id] = nil
 		return nil, nil
 	}
-	ids, err := scanReplicaIDs(value)
+	ids, err := replicaIDsIn(value)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", routeKey(id), err)
 	}

@@ -118,7 +118,7 @@ func (r *restoration) elect() (changed bool) {
 	}
 	before := proto.CloneOf(r.outcome)
 	r.waiting.Regions = slices.DeleteFunc(r.waiting.Regions, func(backup *storagepb.RegionRecord) bool {
-		next, region := elected[backup.RegionId], regionIn(r.Route, metasrv.RegionID(backup.RegionId))
+		next, region := elected[backup.RegionId], FindRegion(r.Route, metasrv.RegionID(backup.RegionId))
 		if Waits(next) {
 			return false
 		}
@@ -218,7 +218,8 @@ func (r *restoration) suspend() (changed bool, err error) {
 	return true, nil
 }
 
-// routeOfDefinition returns the route of a table that the command defines.
+// routeOfDefinition returns the route of a table that the command defines. The command lists the
+// regions in partition order.
 func (r *restoration) routeOfDefinition() (*storagepb.RouteRecord, error) {
 	count, err := RegionsIn(r.cmd.Definition)
 	if err != nil {
@@ -229,11 +230,13 @@ func (r *restoration) routeOfDefinition() (*storagepb.RouteRecord, error) {
 		return nil, metasrv.InvalidArgument("definition", "doesn't fit the id, the regions or the replicas of table %d", r.id)
 	}
 	route := &storagepb.RouteRecord{TableId: uint64(r.id), Replicas: r.cmd.Replicas}
+	listed := make(map[uint64]bool, count)
 	for i, region := range r.cmd.Regions {
-		number := uint32(i)
-		route.Regions = append(route.Regions, &storagepb.RegionRecord{
-			RegionId: uint64(metasrv.NewRegionID(r.id, number)), PartitionNumber: number, Replicas: region.Replicas,
-		})
+		if listed[region.RegionId] {
+			return nil, metasrv.InvalidArgument("regions", "region %s is listed twice", metasrv.RegionID(region.RegionId))
+		}
+		listed[region.RegionId] = true
+		route.Regions = append(route.Regions, &storagepb.RegionRecord{RegionId: region.RegionId, PartitionNumber: uint32(i), Replicas: region.Replicas})
 	}
 	return route, nil
 }

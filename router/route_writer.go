@@ -29,7 +29,7 @@ const (
 	regionIDField        = 1  // of Region
 	regionNameField      = 2  // of Region
 	regionPartitionField = 3  // of Region
-	regionNumberField    = 20 // of Region
+	partitionNumberField = 20 // of Region
 )
 
 // routeWriter writes the same bytes as a Builder, without building messages. It writes nested
@@ -139,7 +139,7 @@ func (w *routeWriter) region(r *storagepb.RegionRecord) {
 			w.message(regionPartitionField, p)
 		}
 	}
-	w.varint(regionNumberField, uint64(r.PartitionNumber))
+	w.varint(partitionNumberField, uint64(r.PartitionNumber))
 	w.close(region)
 	w.peers(r)
 	w.varint(leaderEpochField, r.LeaderEpoch)

@@ -1,7 +1,8 @@
 package router
 
 import (
-	"google.golang.org/protobuf/encoding/protowire"
+	"cmp"
+	"slices"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat"
@@ -16,76 +17,51 @@ func settled(v state.View, by heartbeat.Reporter, table metasrv.TableID, report 
 	if !by.KeepsLeases || tableState(v, table) != metasrvpb.TableState_TABLE_STATE_PUBLIC {
 		return nil, false
 	}
-	s := settling{by: by, report: report, standings: make([]heartbeat.Standing, len(report))}
-	err := state.EachField(routeValue(v, table), func(number protowire.Number, _ uint64, region []byte) error {
-		if number != regionsField || s.differs {
-			return nil
+	statuses, matched := make([]heartbeat.Standing, len(report)), 0
+	it := regionIterator{rest: routeValue(v, table)}
+	for it.next() {
+		if it.region.demoting {
+			return nil, false
 		}
-		return s.region(region)
-	})
-	return s.standings, err == nil && !s.differs && s.found == len(report)
-}
-
-// settling compares a report with a stored route. Both are sorted by region.
-type settling struct {
-	by        heartbeat.Reporter
-	report    []heartbeat.RegionReport
-	standings []heartbeat.Standing
-	// found is the number of reported replicas that were found so far. They are the first ones of
-	// the report.
-	found   int
-	differs bool
-}
-
-// regionFields has the fields of a stored region that come before its replicas.
-type regionFields struct {
-	epoch, conf, leader uint64
-}
-
-func (s *settling) region(record []byte) error {
-	var region regionFields
-	return state.EachField(record, func(number protowire.Number, n uint64, replica []byte) error {
-		switch number {
-		case regionEpochField:
-			region.epoch = n
-		case regionConfField:
-			region.conf = n
-		case regionLeaderField:
-			region.leader = n
-		case regionDemotingField:
-			s.differs = s.differs || n != 0
-		case regionReplicasField:
-			return s.replica(region, replica)
+		for _, replica := range it.replicas() {
+			if replica.node != by.Node {
+				continue
+			}
+			i, ok := findReported(report, matched, it.region.id, replica.id)
+			if !ok || replica.storageGeneration != by.StorageGeneration {
+				return nil, false
+			}
+			if statuses[i], ok = matchReplica(&it.region, replica, &report[i]); !ok {
+				return nil, false
+			}
+			matched++
 		}
-		return nil
-	})
+	}
+	return statuses, it.err == nil && matched == len(report)
 }
 
-func (s *settling) replica(region regionFields, record []byte) error {
-	stored, err := readReplica(record)
-	if err != nil || stored.node != uint64(s.by.Node) {
-		return err
+// findReported returns the index of a replica in a report that is sorted by region id. It tries the
+// index hint first, because most routes have the same order.
+func findReported(report []heartbeat.RegionReport, hint int, region metasrv.RegionID, replica metasrv.ReplicaID) (int, bool) {
+	if hint < len(report) && report[hint].Replica == replica {
+		return hint, true
 	}
-	role, standing := metasrvpb.ReplicaRole_REPLICA_ROLE_FOLLOWER, heartbeat.Idle
-	switch {
-	case stored.id == region.leader:
-		role, standing = metasrvpb.ReplicaRole_REPLICA_ROLE_LEADER, heartbeat.Leading
-	case stored.learner != 0:
-		role = metasrvpb.ReplicaRole_REPLICA_ROLE_LEARNER
-	}
-	if s.found == len(s.report) || stored.generation != s.by.StorageGeneration {
-		s.differs = true
-		return nil
-	}
-	r := s.report[s.found]
-	same := r.Role == role && !r.Demoted && r.LeaderEpoch == region.epoch && r.ConfVersion == region.conf
+	i, ok := slices.BinarySearchFunc(report, region, func(r heartbeat.RegionReport, id metasrv.RegionID) int { return cmp.Compare(r.Region, id) })
+	return i, ok && report[i].Replica == replica
+}
+
+// matchReplica returns the lease status of a reported replica, and whether the report matches the
+// state.
+func matchReplica(region *storedRegion, replica storedReplica, r *heartbeat.RegionReport) (heartbeat.Standing, bool) {
 	if region.leader == 0 { // the region waits after a restore, so its replicas stay as they are
-		if same = true; r.Leads() {
-			standing = heartbeat.Refused
+		if r.Leads() {
+			return heartbeat.Refused, true
 		}
+		return heartbeat.Idle, true
 	}
-	s.differs = s.differs || uint64(r.Replica) != stored.id || !same
-	s.standings[s.found] = standing
-	s.found++
-	return nil
+	matches := r.Role == region.role(replica) && !r.Demoted && r.LeaderEpoch == region.leaderEpoch && r.ConfVersion == region.confVersion
+	if replica.id == region.leader {
+		return heartbeat.Leading, matches
+	}
+	return heartbeat.Idle, matches
 }

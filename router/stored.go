@@ -1,11 +1,8 @@
 package router
 
 import (
-	"errors"
 	"fmt"
 	"iter"
-
-	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/metasrv/metasrv"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
@@ -37,44 +34,64 @@ func Stored(v state.View, id metasrv.TableID) StoredRoute {
 	return StoredRoute{Table: id, Value: routeValue(v, id)}
 }
 
-var errFound = errors.New("found")
-
 // Names reports whether the route has a replica on a node, even a dropped one.
 func (r StoredRoute) Names(node metasrv.NodeID) bool {
-	err := r.eachRegion(func(region []byte) error {
-		return state.EachField(region, func(number protowire.Number, _ uint64, replica []byte) error {
-			if number != regionReplicasField {
-				return nil
+	it := regionIterator{rest: r.Value}
+	for it.next() {
+		for _, replica := range it.replicas() {
+			if replica.node == node {
+				return true
 			}
-			if on, _ := state.Field(replica, replicaNodeField); on == uint64(node) {
-				return errFound
-			}
-			return nil
-		})
-	})
-	return errors.Is(err, errFound)
+		}
+	}
+	return false
 }
 
 // Regions returns the number of regions of the route.
 func (r StoredRoute) Regions() int {
-	n := 0
-	_ = r.eachRegion(func([]byte) error { n++; return nil })
-	return n
+	count := 0
+	it := regionIterator{rest: r.Value}
+	for _, ok := it.nextRecord(); ok; _, ok = it.nextRecord() {
+		count++
+	}
+	return count
 }
 
-func (r StoredRoute) eachRegion(f func(region []byte) error) error {
-	return state.EachField(r.Value, func(number protowire.Number, _ uint64, region []byte) error {
-		if number != regionsField {
-			return nil
+// ReplicasIn calls f for each replica in a stored route that is not dropped. f gets the node of the
+// replica, and whether the replica leads its region. ReplicasIn doesn't decode the route.
+func ReplicasIn(route []byte, f func(node uint64, leads bool)) error {
+	it := regionIterator{rest: route}
+	for it.next() {
+		for _, r := range it.replicas() {
+			if !r.dropped {
+				f(uint64(r.node), r.id == it.region.leader)
+			}
 		}
-		return f(region)
-	})
+	}
+	return it.err
+}
+
+// replicaIDsIn returns the ids of all replicas in a stored route. The result is never nil.
+func replicaIDsIn(route []byte) ([]uint64, error) {
+	ids := []uint64{}
+	it := regionIterator{rest: route}
+	for it.next() {
+		for _, r := range it.replicas() {
+			ids = append(ids, uint64(r.id))
+		}
+	}
+	return ids, it.err
+}
+
+// routeError adds the key of a table's route to err. It returns nil if err is nil.
+func routeError(table metasrv.TableID, err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("%s: %w", routeKey(table), err)
 }
 
 // Decode decodes the route into a record and reuses the memory of its old content.
 func (r StoredRoute) Decode(route *storagepb.RouteRecord) error {
-	if err := state.DecodeAgain(r.Value, route); err != nil {
-		return fmt.Errorf("%s: %w", routeKey(r.Table), err)
-	}
-	return nil
+	return routeError(r.Table, state.DecodeAgain(r.Value, route))
 }

@@ -1,7 +1,6 @@
 package router_test
 
 import (
-	"fmt"
 	"testing"
 
 	"github.com/metasrv/metasrv"
@@ -14,7 +13,7 @@ import (
 func TestRegionOfIsTheRecord(t *testing.T) {
 	c := clusterFor(t)
 	c.registerStorage(4, 7)
-	regions := c.public("t", 5, 1, 2, 3).Route.Regions
+	regions := c.numbered("t", []uint32{7, 0, 900, 2, 3}, 1, 2, 3).Route.Regions
 	id := metasrv.RegionID(regions[0].RegionId)
 	c.change(to(regions[1], &storagepb.BeginDemotion{}), to(regions[2], &storagepb.AddReplica{NodeId: 4, Incarnation: c.incarnation(4)}),
 		to(regions[3], &storagepb.ElectReplica{ReplicaId: regions[3].Replicas[1].ReplicaId, FailedReplicaIds: []uint64{regions[3].Replicas[0].ReplicaId}}))
@@ -56,7 +55,7 @@ func TestRegionOfIsTheRecord(t *testing.T) {
 	if r, ok, err := found.Find(id, 99); err != nil || !ok || r.Replica != nil {
 		t.Errorf("a replica that the region doesn't have: %+v, %v, %v", r, ok, err)
 	}
-	for _, other := range []metasrv.RegionID{id + 5, metasrv.NewRegionID(99, 0)} {
+	for _, other := range []metasrv.RegionID{metasrv.NewRegionID(id.Table(), 1), metasrv.NewRegionID(99, 0)} {
 		if _, ok, err := router.RegionOf(c.View(), other, 1); ok || err != nil {
 			t.Errorf("region %s: %v, %v", other, ok, err)
 		}
@@ -64,36 +63,5 @@ func TestRegionOfIsTheRecord(t *testing.T) {
 	creation := c.create("creating", 1, 1, 2).Route.Regions[0]
 	if r, ok, err := router.RegionOf(c.View(), metasrv.RegionID(creation.RegionId), metasrv.ReplicaID(creation.LeaderReplicaId)); err != nil || !ok || r.Table != creating {
 		t.Errorf("a region of a table that is CREATING: %+v, %v, %v", r, ok, err)
-	}
-}
-
-// BenchmarkRegionOf reads each replica of a table separately. BenchmarkRegionsOf reads all of them
-// in one pass.
-func BenchmarkRegionOf(b *testing.B) {
-	for _, n := range []int{1, 10, 1000} {
-		c := clusterFor(b)
-		regions := c.public("t", n, 1, 2).Route.Regions
-		view := c.View()
-		for name, find := range map[string]func(region *storagepb.RegionRecord, all *router.Regions) (router.RegionState, bool, error){
-			"each": func(r *storagepb.RegionRecord, _ *router.Regions) (router.RegionState, bool, error) {
-				return router.RegionOf(view, metasrv.RegionID(r.RegionId), metasrv.ReplicaID(r.LeaderReplicaId))
-			},
-			"all": func(r *storagepb.RegionRecord, all *router.Regions) (router.RegionState, bool, error) {
-				return all.Find(metasrv.RegionID(r.RegionId), metasrv.ReplicaID(r.LeaderReplicaId))
-			},
-		} {
-			b.Run(fmt.Sprintf("%s/%d", name, n), func(b *testing.B) {
-				b.ReportAllocs()
-				for b.Loop() {
-					all := router.RegionsOf(view, metasrv.RegionID(regions[0].RegionId).Table())
-					for _, region := range regions {
-						if r, ok, err := find(region, all); !ok || err != nil || r.Replica == nil {
-							b.Fatal(ok, err)
-						}
-					}
-				}
-				b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N*n), "ns/region")
-			})
-		}
 	}
 }
