@@ -19,6 +19,7 @@ import (
 func BenchmarkPlanForAMillionRegions(b *testing.B) {
 	const nodes, regions = 1000, 1000
 	c := clustertest.New(b)
+	c.SequentialNumbers = true
 	term := termtest.Begin(b, c, 1)
 	for id := metasrv.NodeID(1); id <= nodes; id++ {
 		c.Register(id)

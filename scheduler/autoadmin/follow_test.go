@@ -14,6 +14,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/scheduler/balance"
 	"github.com/metasrv/metasrv/scheduler/decision"
+	"github.com/metasrv/metasrv/scheduler/internal/clustertest"
 	"github.com/metasrv/metasrv/scheduler/internal/termtest"
 )
 
@@ -171,7 +172,7 @@ func TestStaysAfterAFailure(t *testing.T) {
 		defer func() { w.end() }()
 		w.set(balancePolicy, metasrvpb.PolicyMode_POLICY_MODE_ADVISE)
 		w.pass(15 * time.Minute)
-		region, now := metasrv.NewRegionID(metasrv.FirstTableID, 3), time.Now().UnixMilli()
+		region, now := clustertest.RegionID(metasrv.FirstTableID, 3), time.Now().UnixMilli()
 		w.Must(storagepb.CommandKind_COMMAND_KIND_RECORD_DECISIONS, &storagepb.RecordDecisions{Decisions: []*metasrvpb.Decision{{
 			Policy: balancePolicy, Kind: metasrvpb.DecisionKind_DECISION_KIND_MOVE_REPLICA, RegionId: uint64(region),
 			State: metasrvpb.DecisionState_DECISION_STATE_FAILED, FromNodeId: 1, ToNodeId: 2, DecidedAtMs: now, EndedAtMs: now,

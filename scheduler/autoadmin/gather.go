@@ -42,10 +42,20 @@ type cluster struct {
 // replicasAtOnce is for how many replicas memory is allocated.
 const replicasAtOnce = 1 << 16
 
-// placedTable is a table whose regions have the positions from first on, by their numbers.
+// placedTable is the range of cluster.Regions that belongs to a table. It begins at first, and has
+// the order of the route.
 type placedTable struct {
-	id             metasrv.TableID
-	first, regions int
+	id    metasrv.TableID
+	first int
+	index router.RegionIndex
+}
+
+// position returns the position of one of the table's regions in cluster.Regions, or -1.
+func (t placedTable) position(id metasrv.RegionID) int {
+	if i, ok := t.index.Position(id.Number()); ok {
+		return t.first + i
+	}
+	return -1
 }
 
 // newCluster returns a cluster without regions.
@@ -60,10 +70,10 @@ func newCluster(nodes []balance.Node, r placement.Rules) *cluster {
 }
 
 // addTable adds the regions of a table, without replicas, and returns them. They are fixed.
-func (c *cluster) addTable(id metasrv.TableID, regions int, rules []int, histories []*load.History) []balance.Region {
-	first := len(c.Regions)
-	c.tables = append(c.tables, placedTable{id: id, first: first, regions: regions})
-	for i := range regions {
+func (c *cluster) addTable(id metasrv.TableID, index router.RegionIndex, rules []int, past history.Lent) []balance.Region {
+	first, histories := len(c.Regions), past.Histories(id, index)
+	c.tables = append(c.tables, placedTable{id: id, first: first, index: index})
+	for i := range index.Len() {
 		r := balance.Region{Table: int(id), Fixed: true, History: &noHistory, Rules: rules}
 		if i < len(histories) && histories[i].Begun() {
 			r.History = histories[i]
@@ -73,14 +83,17 @@ func (c *cluster) addTable(id metasrv.TableID, regions int, rules []int, histori
 	return c.Regions[first:]
 }
 
-// region returns the position of a region, or -1.
-func (c *cluster) region(id metasrv.RegionID) int {
-	i, ok := slices.BinarySearchFunc(c.tables, id.Table(), func(t placedTable, id metasrv.TableID) int { return cmp.Compare(t.id, id) })
-	if !ok || int(id.Number()) >= c.tables[i].regions {
-		return -1
+// table returns the range of a table. It is empty if the cluster lacks the table.
+func (c *cluster) table(id metasrv.TableID) placedTable {
+	i, ok := slices.BinarySearchFunc(c.tables, id, func(t placedTable, id metasrv.TableID) int { return cmp.Compare(t.id, id) })
+	if !ok {
+		return placedTable{id: id}
 	}
-	return c.tables[i].first + int(id.Number())
+	return c.tables[i]
 }
+
+// region returns the position of a region, or -1.
+func (c *cluster) region(id metasrv.RegionID) int { return c.table(id.Table()).position(id) }
 
 // regionID returns the id of the region at a position.
 func (c *cluster) regionID(position int) metasrv.RegionID {
@@ -88,7 +101,8 @@ func (c *cluster) regionID(position int) metasrv.RegionID {
 	if !ok {
 		i--
 	}
-	return metasrv.NewRegionID(c.tables[i].id, uint32(position-c.tables[i].first))
+	t := c.tables[i]
+	return metasrv.NewRegionID(t.id, t.index.Number(position-t.first))
 }
 
 // node returns the position of a node.
@@ -119,7 +133,7 @@ func (c *cluster) gather(ctx context.Context, view state.View, t *heartbeat.Trac
 		if catalog.StateIn(catalog.TableValue(view, route.Table)) != metasrvpb.TableState_TABLE_STATE_PUBLIC {
 			continue
 		}
-		if err := c.add(view, route, past.Table(route.Table)); err != nil {
+		if err := c.add(view, route, past); err != nil {
 			return err
 		}
 	}
@@ -127,7 +141,7 @@ func (c *cluster) gather(ctx context.Context, view state.View, t *heartbeat.Trac
 }
 
 // add adds the regions of a table. They are fixed unless their route says more.
-func (c *cluster) add(view state.View, route router.StoredRoute, histories []*load.History) error {
+func (c *cluster) add(view state.View, route router.StoredRoute, past history.Lent) error {
 	var apply []int
 	excluded := false
 	if len(c.rules) > 0 || len(c.settings.GetExcludedTables()) > 0 {
@@ -141,13 +155,9 @@ func (c *cluster) add(view state.View, route router.StoredRoute, histories []*lo
 		present, _ := heartbeat.Registration(view, metasrv.NodeID(n.ID))
 		c.storages = append(c.storages, present.StorageGeneration)
 	}
-	regions, wanted := c.addTable(route.Table, route.Regions(), apply, histories), route.Wanted()
+	regions, wanted := c.addTable(route.Table, route.Index(), apply, past), route.Wanted()
 	each := catalog.ThroughputIn(catalog.TableValue(view, route.Table)).ForEach(max(1, len(regions)))
 	return route.Layouts(func(l router.Layout) {
-		number := int(l.Region.Number())
-		if number >= len(regions) {
-			return
-		}
 		if cap(c.replicas)-len(c.replicas) < len(l.Nodes) {
 			c.replicas = make([]int, 0, max(len(l.Nodes), replicasAtOnce))
 		}
@@ -155,7 +165,8 @@ func (c *cluster) add(view state.View, route router.StoredRoute, histories []*lo
 		for _, n := range l.Nodes {
 			c.replicas = append(c.replicas, c.node(n))
 		}
-		r := &regions[number]
+		r := &regions[0]
+		regions = regions[1:]
 		r.Replicas, r.Fixed = c.replicas[first:len(c.replicas):len(c.replicas)], excluded || !l.Settled
 		for i, n := range r.Replicas {
 			r.Fixed = r.Fixed || l.Storages[i] != c.storages[n] // the node has another disk now
@@ -189,22 +200,18 @@ func (c *cluster) measure(ctx context.Context, t *heartbeat.Tracker) error {
 		for _, r := range reports {
 			if id := r.Region.Table(); id != table.id {
 				ledReads[table.id] += reads
-				reads, table = 0, placedTable{id: id}
-				if first := c.region(metasrv.NewRegionID(id, 0)); first >= 0 {
-					i, _ := slices.BinarySearchFunc(c.tables, id, func(t placedTable, id metasrv.TableID) int { return cmp.Compare(t.id, id) })
-					table = c.tables[i]
-				}
+				reads, table = 0, c.table(id)
 			}
 			if r.Leads() {
 				reads += int64(r.RCUs)
 			} else {
 				reads -= int64(r.RCUs)
 			}
-			if number := int(r.Region.Number()); number < table.regions {
-				region := &c.Regions[table.first+number]
+			if i := table.position(r.Region); i >= 0 {
+				region := &c.Regions[i]
 				region.MB = max(region.MB, float64(r.Size)/1e6)
 				if k := slices.Index(region.Replicas, position); k >= 0 {
-					opened[table.first+number] |= 1 << k
+					opened[i] |= 1 << k
 				}
 			}
 		}
@@ -215,7 +222,7 @@ func (c *cluster) measure(ctx context.Context, t *heartbeat.Tracker) error {
 		if ledReads[table.id] >= 0 {
 			continue
 		}
-		regions := c.Regions[table.first : table.first+table.regions]
+		regions := c.Regions[table.first : table.first+table.index.Len()]
 		for i := range regions {
 			regions[i].FollowerReads = true
 		}

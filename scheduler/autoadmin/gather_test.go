@@ -8,6 +8,7 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/router"
 	"github.com/metasrv/metasrv/scheduler/balance"
+	"github.com/metasrv/metasrv/scheduler/history"
 	"github.com/metasrv/metasrv/scheduler/internal/clustertest"
 )
 
@@ -15,8 +16,8 @@ import (
 func TestRegionsThatStay(t *testing.T) {
 	const now, table = 1000, metasrv.FirstTableID
 	view := clustertest.New(t).View()
-	region := func(number uint32, replicas ...*storagepb.ReplicaRecord) *storagepb.RegionRecord {
-		return &storagepb.RegionRecord{RegionId: uint64(metasrv.NewRegionID(table, number)), LeaderReplicaId: 1, Replicas: replicas}
+	region := func(position uint32, replicas ...*storagepb.ReplicaRecord) *storagepb.RegionRecord {
+		return &storagepb.RegionRecord{RegionId: uint64(clustertest.RegionID(table, position)), LeaderReplicaId: 1, Replicas: replicas}
 	}
 	replica := func(id, node, storage uint64) *storagepb.ReplicaRecord {
 		return &storagepb.ReplicaRecord{ReplicaId: id, NodeId: node, InSync: true, StorageGeneration: storage}
@@ -28,7 +29,7 @@ func TestRegionsThatStay(t *testing.T) {
 		region(1, replica(1, 1, 0), replica(2, 2, 1)),
 		region(2, replica(1, 1, 0)),
 	}})}
-	if err := c.add(view, route, nil); err != nil {
+	if err := c.add(view, route, history.NewStore().Lend()); err != nil {
 		t.Fatal(err)
 	}
 	for i, want := range []struct {
@@ -36,6 +37,9 @@ func TestRegionsThatStay(t *testing.T) {
 		fixed bool
 		moved int64
 	}{{"a whole region", false, 0}, {"a region with a replica on another disk", true, 0}, {"a region that lacks a replica", false, now}} {
+		if id := clustertest.RegionID(table, uint32(i)); c.regionID(i) != id || c.region(id) != i || c.region(id+1) != -1 {
+			t.Errorf("position %d has region %s, and region %s has position %d", i, c.regionID(i), id, c.region(id))
+		}
 		if r := c.Regions[i]; r.Fixed != want.fixed || r.Moved != want.moved {
 			t.Errorf("%s: fixed %t, moved at %d, want %t and %d", want.what, r.Fixed, r.Moved, want.fixed, want.moved)
 		}

@@ -342,7 +342,7 @@ func TestLiveRuleIsFollowedAfterASetback(t *testing.T) {
 		} {
 			live(t, 2, func(t *testing.T, s *site) {
 				s.change = labelled
-				region, now := metasrv.NewRegionID(s.spread("t", 1), 0), time.Now().UnixMilli()
+				region, now := clustertest.RegionID(s.spread("t", 1), 0), time.Now().UnixMilli()
 				s.Must(storagepb.CommandKind_COMMAND_KIND_RECORD_DECISIONS, &storagepb.RecordDecisions{Decisions: []*metasrvpb.Decision{{
 					Policy: policy, Kind: metasrvpb.DecisionKind_DECISION_KIND_MOVE_REPLICA, State: state,
 					RegionId: uint64(region), FromNodeId: 1, ToNodeId: 2, DecidedAtMs: now, EndedAtMs: now,

@@ -9,6 +9,7 @@ import (
 	"github.com/metasrv/metasrv/heartbeat"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/router"
 	"github.com/metasrv/metasrv/scheduler/balance"
 	"github.com/metasrv/metasrv/scheduler/copies"
 	"github.com/metasrv/metasrv/scheduler/decision"
@@ -37,8 +38,8 @@ type Procedure struct {
 	Leader metasrv.NodeID
 }
 
-// Table is a table with its regions, by their numbers. Their replicas are positions of nodes. Only
-// Replicas, FollowerReads, Fixed and MB count.
+// Table is a simulated table. Its regions get the numbers 0 to n-1. Their replicas are positions of
+// nodes. Only Replicas, FollowerReads, Fixed and MB are read.
 type Table struct {
 	ID      metasrv.TableID
 	Name    metasrv.TableName
@@ -80,7 +81,7 @@ func (o *Offline) Round(now time.Time, nodes []heartbeat.NodeStatus, running []P
 	lim, _ := o.limits(m, budget, o.latest) // latest has no errors
 	c := newCluster(m.nodes, m.Rules)
 	for t := range tables {
-		regions := c.addTable(t.ID, len(t.Regions), c.rules.Positions(t.Name), past.Table(t.ID))
+		regions := c.addTable(t.ID, router.SequentialIndex(len(t.Regions)), c.rules.Positions(t.Name), past)
 		for i, r := range t.Regions {
 			regions[i].Replicas, regions[i].FollowerReads, regions[i].Fixed, regions[i].MB = r.Replicas, r.FollowerReads, r.Fixed, r.MB
 		}

@@ -155,7 +155,7 @@ func (l *Loop) worth(view state.View, f *findings, id metasrv.RegionID, now time
 			return "", err
 		}
 		if route.Table == id.Table() {
-			err = c.add(view, route, past.Table(id.Table()))
+			err = c.add(view, route, past)
 		}
 		if err != nil {
 			return "", err

@@ -380,7 +380,7 @@ func TestAdopt(t *testing.T) {
 	c := newCluster(t)
 	c.record(newDecision(admitted), newDecision(proposed), newDecision(running), newDecision(done))
 	c.want(c.procedure(adoptKind, &storagepb.ProcedureRecord{}), nil)
-	if decision.AnyOpen(c.View()) {
+	if len(c.open()) > 0 {
 		t.Errorf("open decisions: %v", c.open())
 	}
 	for id, want := range map[uint64]metasrvpb.DecisionState{1: expired, 2: expired, 3: expired, 4: done} {

@@ -36,14 +36,6 @@ func Open(v state.View) iter.Seq2[*metasrvpb.Decision, error] {
 	}
 }
 
-// AnyOpen reports whether any decision has no outcome yet.
-func AnyOpen(v state.View) bool {
-	for range v.Ascend(openPrefix, openStop) {
-		return true
-	}
-	return false
-}
-
 // HasEnded reports whether a decision in this state has its outcome.
 func HasEnded(s metasrvpb.DecisionState) bool {
 	switch s {

@@ -46,9 +46,8 @@ func Of(v state.View, id metasrv.RegionID, now time.Time) (*Region, error) {
 	if err != nil {
 		return nil, router.MissingRegion(v, id)
 	}
-	regions := record.Route.GetRegions()
-	i := slices.IndexFunc(regions, func(r *storagepb.RegionRecord) bool { return r.GetRegionId() == uint64(id) })
-	if i < 0 {
+	region := router.FindRegion(record.Route, id)
+	if region == nil {
 		return nil, router.MissingRegion(v, id)
 	}
 	h, err := historyOf(v, id)
@@ -56,8 +55,8 @@ func Of(v state.View, id metasrv.RegionID, now time.Time) (*Region, error) {
 		return nil, err
 	}
 	explained := &Region{Decisions: h.decisions, Running: procedure.OfRegion(v, id)}
-	for _, r := range regions[i].GetReplicas() {
-		e := h.explain(r, r.GetReplicaId() == regions[i].GetLeaderReplicaId())
+	for _, r := range region.GetReplicas() {
+		e := h.explain(r, r.GetReplicaId() == region.GetLeaderReplicaId())
 		if e.Leader {
 			explained.Replicas = slices.Insert(explained.Replicas, 0, e)
 			continue

@@ -30,7 +30,7 @@ func newCluster(t *testing.T) cluster {
 		c.Register(id + 1)
 	}
 	table := c.CreateTable("cpu", 1, 1, 2, 3)
-	c.region = metasrv.NewRegionID(table, 0)
+	c.region = clustertest.RegionID(table, 0)
 	record, err := router.Get(c.View(), table)
 	if err != nil {
 		t.Fatal(err)

@@ -17,6 +17,7 @@ import (
 func BenchmarkRecordAMillionRegions(b *testing.B) {
 	const nodes, tables, regions = 10, 250, 4000
 	c := clustertest.New(b)
+	c.SequentialNumbers = true
 	term := termtest.Begin(b, c, 1)
 	for id := metasrv.NodeID(1); id <= nodes; id++ {
 		c.Register(id)

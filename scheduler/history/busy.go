@@ -213,7 +213,7 @@ func (s *Store) rank(c *choice, id metasrv.TableID) {
 			continue
 		}
 		present, mean := h.Present(), h.Mean()
-		r := ranked{metasrv.NewRegionID(id, uint32(i)), idle + max(present.Read+present.Write, mean.Read+mean.Write)}
+		r := ranked{metasrv.NewRegionID(id, t.index.Number(i)), idle + max(present.Read+present.Write, mean.Read+mean.Write)}
 		if _, chosen := s.busy[r.region]; chosen {
 			r.load *= loyalty
 		}

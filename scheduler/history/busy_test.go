@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/router"
+	"github.com/metasrv/metasrv/scheduler/internal/clustertest"
 	"github.com/metasrv/metasrv/scheduler/load"
 )
 
@@ -58,7 +60,7 @@ func TestTheBusiestRegionsAreAStableChoice(t *testing.T) {
 			histories[i] = &load.History{}
 			histories[i].Observe(load.Window, load.Load{Write: l})
 		}
-		s.tables[1024] = &table{histories: histories, samples: make([]uint8, len(loads))}
+		s.tables[1024] = &table{index: router.SequentialIndex(len(loads)), histories: histories, samples: make([]uint8, len(loads))}
 		chosen := s.chooseBusiest(2)
 		clear(s.busy)
 		for _, id := range chosen {
@@ -94,7 +96,7 @@ func TestMinutesOfARegion(t *testing.T) {
 		})
 		id := c.CreateTable("t", 1, 1, 2)
 		c.pass(25 * time.Minute)
-		r := c.loop.Region(metasrv.NewRegionID(id, 0), time.Now())
+		r := c.loop.Region(clustertest.RegionID(id, 0), time.Now())
 		if len(r.Minutes) < 13 || len(r.Hours) != 1 {
 			t.Fatalf("%d minutes and %d hours are known", len(r.Minutes), len(r.Hours))
 		}

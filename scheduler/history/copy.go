@@ -8,13 +8,20 @@ import (
 
 	"github.com/metasrv/metasrv"
 	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
+	"github.com/metasrv/metasrv/router"
 	"github.com/metasrv/metasrv/scheduler/load"
 )
 
 var errForeign = errors.New("this release does not know the form of the loads")
 
-// format is the format of the histories that members copy. It must rise when their bytes change.
-const format = 1
+// Formats of the histories that members copy and save. A change of the bytes needs a new format.
+// Members skip histories in formats that they don't know.
+const (
+	format = 1
+	// sparseFormat is for tables whose region numbers aren't sequential. It appends the numbers,
+	// four bytes each.
+	sparseFormat = 2
+)
 
 // nodeContent is the beginning of a copied node. Its minutes and then its hours follow.
 type nodeContent struct {
@@ -61,15 +68,31 @@ func (t *table) encode(id metasrv.TableID) *peerpb.LoadHistory {
 		content, _ = t.histories[i].AppendBinary(content)
 	}
 	content = binary.LittleEndian.AppendUint64(append(content, t.samples...), uint64(t.observed))
-	return history(peerpb.LoadKind_LOAD_KIND_TABLE, uint64(id), t.number, t.since, content)
+	h := history(peerpb.LoadKind_LOAD_KIND_TABLE, uint64(id), t.number, t.since, content)
+	if !t.index.IsSequential() {
+		h.Format, h.Content = sparseFormat, append(content, encode(t.index.Numbers())...)
+	}
+	return h
 }
 
-func (t *table) decode(content []byte) error {
-	regions := (len(content) - 8) / (load.EncodedBytes + 1)
-	if len(content) != regions*(load.EncodedBytes+1)+8 {
+func (t *table) decode(content []byte, sparse bool) error {
+	regionBytes := load.EncodedBytes + 1
+	if sparse {
+		regionBytes += 4
+	}
+	regions := (len(content) - 8) / regionBytes
+	if len(content) != regions*regionBytes+8 {
 		return errForeign
 	}
-	t.resize(regions)
+	index := router.SequentialIndex(regions)
+	if sparse {
+		numbers := make([]uint32, regions)
+		if _, err := decode(content[len(content)-4*regions:], numbers); err != nil {
+			return err
+		}
+		index = router.NewRegionIndex(numbers)
+	}
+	t.reindex(index)
 	for i := range t.histories {
 		var h load.History
 		if err := h.UnmarshalBinary(content[:load.EncodedBytes]); err != nil {
@@ -130,7 +153,7 @@ func (s *Store) install(h *peerpb.LoadHistory) error {
 		}
 	case peerpb.LoadKind_LOAD_KIND_TABLE:
 		t := &table{since: h.GetSince(), number: h.GetNumber()}
-		if err := t.decode(h.GetContent()); err != nil {
+		if err := t.decode(h.GetContent(), h.GetFormat() == sparseFormat); err != nil {
 			return err
 		}
 		s.mu.Lock()

@@ -11,13 +11,14 @@ import (
 
 	"github.com/metasrv/metasrv"
 	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
+	"github.com/metasrv/metasrv/router"
 	"github.com/metasrv/metasrv/scheduler/load"
 )
 
 // Members of other releases read these bytes. If they change, format must change too.
 func TestFormat(t *testing.T) {
 	n, b, regions := &node{since: 60, window: 9}, &busyRegion{Number: 8}, &table{since: 600, number: 7}
-	regions.resize(2)
+	regions.reindex(router.SequentialIndex(2))
 	regions.histories[1] = &load.History{}
 	l, peak := load.Load{Read: 2, Write: 8}, load.Load{Read: 4, Write: 16}
 	for i := range int64(200) {
@@ -64,7 +65,7 @@ func TestACopyGoesOnAfterAnError(t *testing.T) {
 	leader, s, asked := NewStore(), NewStore(), 0
 	for id := range metasrv.TableID(10) {
 		regions := &table{since: 600, number: 5, observed: 600}
-		regions.resize(1000)
+		regions.reindex(router.SequentialIndex(1000))
 		leader.tables[id+1] = regions
 	}
 	leader.journal, leader.since = journal{latest: 5, forgotten: 5}, 600

@@ -167,7 +167,7 @@ func (s *Store) copyAll(ctx context.Context, ask Ask, begin *peerpb.LoadsRespons
 				return errForeign // the copy might never end
 			}
 			c.last, c.at = h.GetKey(), time.Now()
-			if h.GetFormat() != format {
+			if f := h.GetFormat(); f != format && f != sparseFormat {
 				c.since = time.Now().Unix() // so the copy has no past
 			} else if err := s.install(h); err != nil {
 				return err

@@ -15,6 +15,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
+	"github.com/metasrv/metasrv/scheduler/internal/clustertest"
 	"github.com/metasrv/metasrv/scheduler/load"
 )
 
@@ -159,7 +160,7 @@ func TestTheNextLeaderGoesOn(t *testing.T) {
 		if r := c.loop.Table(id, time.Now()); r.Since != since || !near(r.Present, load.Load{Write: 20, Read: 80}, 0.1) || len(r.Samples) != 1 {
 			t.Errorf("the next metasrv leader knows %+v, want a load since %d", r, since)
 		}
-		if r := c.loop.Region(metasrv.NewRegionID(id, 1), time.Now()); len(r.Minutes) < 55 {
+		if r := c.loop.Region(clustertest.RegionID(id, 1), time.Now()); len(r.Minutes) < 55 {
 			t.Errorf("%d minutes of a region are known", len(r.Minutes))
 		}
 		sameLoads(t, "after a change of the metasrv leader", other, next)

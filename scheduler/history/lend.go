@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/router"
 	"github.com/metasrv/metasrv/scheduler/load"
 )
 
@@ -20,7 +21,7 @@ func (s *Store) Lend() Lent {
 	return Lent{s}
 }
 
-// Table returns the histories of a table's regions, by the numbers of the regions. It returns nil
+// Table returns the histories of a table's regions, in the order of the route. It returns nil
 // if nothing is known of the table. The caller must not change them.
 func (l Lent) Table(id metasrv.TableID) []*load.History {
 	l.store.mu.Lock()
@@ -29,6 +30,22 @@ func (l Lent) Table(id metasrv.TableID) []*load.History {
 		return t.histories
 	}
 	return nil
+}
+
+// Histories is like Table, but returns the histories at the positions of an index. The route may
+// have changed since the last load was recorded.
+func (l Lent) Histories(id metasrv.TableID, index router.RegionIndex) []*load.History {
+	l.store.mu.Lock()
+	defer l.store.mu.Unlock()
+	stored := l.store.tables[id]
+	if stored == nil {
+		return nil
+	}
+	t := *stored
+	if !t.index.Equal(index) {
+		t.reindex(index)
+	}
+	return t.histories
 }
 
 // Observed reports whether the load of the regions is known from a time on, or from earlier.

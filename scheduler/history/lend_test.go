@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/router"
 	"github.com/metasrv/metasrv/scheduler/internal/clustertest"
 	"github.com/metasrv/metasrv/scheduler/internal/termtest"
 	"github.com/metasrv/metasrv/scheduler/load"
@@ -15,7 +16,7 @@ func TestLentHistoriesDoNotChange(t *testing.T) {
 	l := New(termtest.Begin(t, clustertest.New(t), 1), NewStore())
 	at := int64(load.Window)
 	record := func(wcus uint64) {
-		l.recordRegions(t.Context(), at, map[metasrv.TableID][]served{7: {{wcus: float64(wcus), reported: true}}}, time.Second)
+		l.recordRegions(t.Context(), at, map[metasrv.TableID]tableUnits{7: {router.SequentialIndex(1), []served{{wcus: float64(wcus), reported: true}}}}, time.Second)
 		l.endWindow(at, nil, load.Window*time.Second)
 		at += load.Window
 	}

@@ -110,7 +110,7 @@ func TestLoadOfARegionIsCountedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, steady)
 		id := c.CreateTable("t", 3, 1, 2)
-		region := metasrv.NewRegionID(id, 2)
+		region := clustertest.RegionID(id, 2)
 		c.pass(5 * time.Minute)
 		if r := c.loop.Region(region, time.Now()); r.Known {
 			t.Errorf("after 5 minutes there is a report: %+v", r)
@@ -157,7 +157,7 @@ func TestShortWindows(t *testing.T) {
 			t.Errorf("a minute after a change, the load of a datanode is %+v", r.Present)
 		}
 		c.pass(5 * time.Hour)
-		r := c.loop.Region(metasrv.NewRegionID(id, 0), time.Now())
+		r := c.loop.Region(clustertest.RegionID(id, 0), time.Now())
 		if len(r.Samples) < 2 || len(r.Samples) > 3 || len(r.Minutes) < 59 {
 			t.Errorf("after 5 hours, %d samples and %d minutes are known", len(r.Samples), len(r.Minutes))
 		}
@@ -175,7 +175,7 @@ func TestDailyPattern(t *testing.T) {
 		id := c.CreateTable("t", 2, 1, 2)
 		c.period = 200 * time.Second // so that days pass quickly
 		c.pass(6 * 24 * time.Hour)
-		region, table, node := c.loop.Region(metasrv.NewRegionID(id, 1), time.Now()), c.loop.Table(id, time.Now()), c.loop.Node(1, time.Now())
+		region, table, node := c.loop.Region(clustertest.RegionID(id, 1), time.Now()), c.loop.Table(id, time.Now()), c.loop.Node(1, time.Now())
 		for name, r := range map[string]Report{"region": region, "table": table, "node": node} {
 			for _, f := range r.Forecasts {
 				if !f.Tested || !f.Pattern || f.Error > 0.25 {
@@ -260,7 +260,7 @@ func TestCopiedRegionsStay(t *testing.T) {
 		c.catchUp = func() { restarted.CatchUp(t.Context(), (&link{leader: former}).ask) }
 		c.succeed(t, restarted)
 		c.pass(12 * time.Minute)
-		if r := c.loop.Region(metasrv.NewRegionID(id, 0), time.Now()); len(r.Hours) < 3 {
+		if r := c.loop.Region(clustertest.RegionID(id, 0), time.Now()); len(r.Hours) < 3 {
 			t.Errorf("%d hours are known", len(r.Hours))
 		}
 	})

@@ -6,6 +6,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/router"
 	"github.com/metasrv/metasrv/scheduler/load"
 )
 
@@ -14,15 +15,15 @@ import (
 type Offline struct {
 	loop Loop
 	// tables has what the regions have served in taken, since the last window.
-	tables map[metasrv.TableID][]served
+	tables map[metasrv.TableID]tableUnits
 	taken  time.Duration
 }
 
 // NewOffline returns a recorder for tables with some numbers of regions.
 func NewOffline(into *Store, regions map[metasrv.TableID]int) *Offline {
-	o := &Offline{loop: Loop{Store: into, length: load.Window}, tables: map[metasrv.TableID][]served{}}
+	o := &Offline{loop: Loop{Store: into, length: load.Window}, tables: map[metasrv.TableID]tableUnits{}}
 	for id, count := range regions {
-		o.tables[id] = make([]served, count)
+		o.tables[id] = newTableUnits(router.SequentialIndex(count))
 	}
 	return o
 }
@@ -41,9 +42,9 @@ func (o *Offline) Add(begin, end int64, rates func(metasrv.RegionID) heartbeat.R
 	}
 	seconds := float64(end - begin)
 	o.taken += time.Duration(end-begin) * time.Second
-	for id, regions := range o.tables {
-		for i := range regions {
-			r, sum := rates(metasrv.NewRegionID(id, uint32(i))), &regions[i]
+	for id, t := range o.tables {
+		for i := range t.regions {
+			r, sum := rates(metasrv.NewRegionID(id, t.index.Number(i))), &t.regions[i]
 			*sum = served{rcus: sum.rcus + r.RCUs*seconds, wcus: sum.wcus + r.WCUs*seconds, reported: true}
 		}
 	}
@@ -54,8 +55,8 @@ func (o *Offline) Add(begin, end int64, rates func(metasrv.RegionID) heartbeat.R
 		l.recordRegions(context.Background(), at, o.tables, o.taken)
 		l.endWindow(at, nil, o.taken)
 	}
-	for _, regions := range o.tables {
-		clear(regions)
+	for _, t := range o.tables {
+		clear(t.regions)
 	}
 	o.taken, l.samples = 0, newSamples(l.chooseBusiest(busiest))
 	return true

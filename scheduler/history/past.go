@@ -1,6 +1,7 @@
 package history
 
 import (
+	"cmp"
 	"iter"
 	"slices"
 	"time"
@@ -45,7 +46,7 @@ func (s *Store) pastOf(id metasrv.TableID, now time.Time) []RegionPast {
 	}
 	var regions []RegionPast
 	for i := range t.histories {
-		region := metasrv.NewRegionID(id, uint32(i))
+		region := metasrv.NewRegionID(id, t.index.Number(i))
 		past := RegionPast{Region: region, Step: sampleStep, Length: load.Window}
 		for _, sample := range t.histories[i].Samples(s.observed, int(t.samples[i])) {
 			past.add(sample.Start, sample.Load)
@@ -69,6 +70,7 @@ func (s *Store) pastOf(id metasrv.TableID, now time.Time) []RegionPast {
 			regions = append(regions, past)
 		}
 	}
+	slices.SortFunc(regions, func(a, b RegionPast) int { return cmp.Compare(a.Region, b.Region) })
 	return regions
 }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/scheduler/internal/clustertest"
 	"github.com/metasrv/metasrv/scheduler/load"
 )
 
@@ -16,13 +17,13 @@ func TestWatch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, steady)
 		table := c.CreateTable("t", 4, 1, 2)
-		watch := func(number uint32) { c.loop.Watch([]metasrv.RegionID{metasrv.NewRegionID(table, number)}) }
+		watch := func(number uint32) { c.loop.Watch([]metasrv.RegionID{clustertest.RegionID(table, number)}) }
 		want := func(l load.Load, numbers ...uint32) {
 			t.Helper()
 			past := c.loop.Lend()
 			defer past.Return()
 			for number := range uint32(4) {
-				got, known := past.Sustained(metasrv.NewRegionID(table, number), time.Now(), time.Now())
+				got, known := past.Sustained(clustertest.RegionID(table, number), time.Now(), time.Now())
 				if known != slices.Contains(numbers, number) || known && !near(got, l, 0.05) {
 					t.Errorf("at %s, region %d has the load %v (%t), want %v for the regions %v", time.Now().Format(time.TimeOnly), number, got, known, l, numbers)
 				}

@@ -51,29 +51,43 @@ func (l *Loop) recordMinute(at int64, served []heartbeat.NodeUnits, taken time.D
 
 // recordRegions records the load.Window that ended at a time. taken is the time in which the
 // regions have served the units.
-func (l *Loop) recordRegions(ctx context.Context, at int64, tables map[metasrv.TableID][]served, taken time.Duration) {
-	part := &peerpb.TableLoads{}
-	for id, regions := range tables {
+func (l *Loop) recordRegions(ctx context.Context, at int64, tables map[metasrv.TableID]tableUnits, taken time.Duration) {
+	part, size := &peerpb.TableLoads{}, 0
+	for id, t := range tables {
 		if ctx.Err() != nil {
 			return
 		}
-		part.TableIds = append(part.TableIds, uint64(id))
-		part.Regions = append(part.Regions, uint32(len(regions)))
-		for _, r := range regions {
-			p := load.Unknown
-			if r.reported {
-				p = load.Pack(perSecond(r.rcus, r.wcus, taken))
-			}
-			part.Loads = binary.LittleEndian.AppendUint32(part.Loads, uint32(p))
+		size += 10 + packedBytes*len(t.regions)
+		if t.index.IsSequential() {
+			part.TableIds = append(part.TableIds, uint64(id))
+			part.Regions = append(part.Regions, uint32(len(t.regions)))
+			part.Loads = t.appendLoads(part.Loads, taken)
+		} else {
+			part.SparseTables = append(part.SparseTables, &peerpb.SparseTableLoads{
+				TableId: uint64(id), RegionNumbers: t.index.Numbers(), Loads: t.appendLoads(nil, taken),
+			})
+			size += binary.MaxVarintLen32 * len(t.regions)
 		}
-		if len(part.Loads)+10*len(part.TableIds) >= recordBytes {
+		if size >= recordBytes {
 			l.write(&peerpb.LoadRecord{End: at, Part: &peerpb.LoadRecord_Tables{Tables: part}})
-			part = &peerpb.TableLoads{}
+			part, size = &peerpb.TableLoads{}, 0
 		}
 	}
-	if len(part.TableIds) > 0 {
+	if size > 0 {
 		l.write(&peerpb.LoadRecord{End: at, Part: &peerpb.LoadRecord_Tables{Tables: part}})
 	}
+}
+
+// appendLoads appends the mean load of each region as a load.Packed.
+func (t tableUnits) appendLoads(b []byte, elapsed time.Duration) []byte {
+	for _, r := range t.regions {
+		p := load.Unknown
+		if r.reported {
+			p = load.Pack(perSecond(r.rcus, r.wcus, elapsed))
+		}
+		b = binary.LittleEndian.AppendUint32(b, uint32(p))
+	}
+	return b
 }
 
 // endWindow follows recordRegions.

@@ -57,8 +57,9 @@ func kept(h *load.History) *load.History {
 	return &own
 }
 
-// table has the histories of a table's regions, by the numbers of the regions.
+// table has the histories of a table's regions, in the order of the route.
 type table struct {
+	index     router.RegionIndex
 	histories []*load.History
 	samples   []uint8
 	// since is the time from which on the load is known, and observed is the end of the last
@@ -68,14 +69,27 @@ type table struct {
 	number uint64
 }
 
-// resize copies the lists for another number of regions.
-func (t *table) resize(regions int) {
-	histories, samples := make([]*load.History, regions), make([]uint8, regions)
-	for i := copy(histories, t.histories); i < regions; i++ {
+// reindex replaces the slices by copies in the order of another index. Regions keep their
+// histories, and new regions have none.
+func (t *table) reindex(index router.RegionIndex) {
+	histories, samples := make([]*load.History, index.Len()), make([]uint8, index.Len())
+	for i := range histories {
 		histories[i] = &noHistory
+		if old, ok := t.index.Position(index.Number(i)); ok {
+			histories[i], samples[i] = t.histories[old], t.samples[old]
+		}
 	}
-	copy(samples, t.samples)
-	t.histories, t.samples = histories, samples
+	t.index, t.histories, t.samples = index, histories, samples
+}
+
+// tableUnits has the capacity units that the regions of a table have served.
+type tableUnits struct {
+	index   router.RegionIndex
+	regions []served
+}
+
+func newTableUnits(index router.RegionIndex) tableUnits {
+	return tableUnits{index, make([]served, index.Len())}
 }
 
 // served has the capacity units that a region has served since the last call of takeRegions.
@@ -98,14 +112,14 @@ type registeredNode struct {
 //
 // Each replica counts the writes that it stores, so the region has served as many as the replica
 // with the most. Reads are counted by the replica that answers them.
-func (l *Loop) takeRegions(ctx context.Context, view state.View) (tables map[metasrv.TableID][]served, registered []registeredNode, err error) {
-	tables = map[metasrv.TableID][]served{}
+func (l *Loop) takeRegions(ctx context.Context, view state.View) (tables map[metasrv.TableID]tableUnits, registered []registeredNode, err error) {
+	tables = map[metasrv.TableID]tableUnits{}
 	for route, err := range router.StoredBehind(view, 0) {
 		if err != nil {
 			return nil, nil, err
 		}
 		if catalog.StateIn(catalog.TableValue(view, route.Table)) == metasrvpb.TableState_TABLE_STATE_PUBLIC {
-			tables[route.Table] = make([]served, route.Regions())
+			tables[route.Table] = newTableUnits(route.Index())
 		}
 	}
 	nodes, err := heartbeat.Nodes(view)
@@ -115,7 +129,7 @@ func (l *Loop) takeRegions(ctx context.Context, view state.View) (tables map[met
 	var (
 		units   []heartbeat.RegionUnits
 		id      metasrv.TableID
-		regions []served
+		current tableUnits
 	)
 	for _, n := range nodes {
 		if ctx.Err() != nil {
@@ -127,10 +141,10 @@ func (l *Loop) takeRegions(ctx context.Context, view state.View) (tables map[met
 			node.RCUs, node.WCUs = node.RCUs+uint64(u.RCUs), node.WCUs+uint64(u.WCUs)
 			if u.Region.Table() != id {
 				id = u.Region.Table()
-				regions = tables[id]
+				current = tables[id]
 			}
-			if number := int(u.Region.Number()); number < len(regions) {
-				r := &regions[number]
+			if i, ok := current.index.Position(u.Region.Number()); ok {
+				r := &current.regions[i]
 				r.rcus, r.wcus, r.reported = r.rcus+float64(u.RCUs), max(r.wcus, float64(u.WCUs)), true
 			}
 		}

@@ -54,11 +54,11 @@ func (s *Store) Node(id metasrv.NodeID, now time.Time) Report {
 // Region returns a report about a region.
 func (s *Store) Region(id metasrv.RegionID, now time.Time) Report {
 	t, histories, observed := s.table(id.Table())
-	number := int(id.Number())
-	if number >= len(histories) {
+	i, ok := t.index.Position(id.Number())
+	if !ok {
 		return Report{}
 	}
-	r := report(histories[number:number+1], t.samples[number:number+1], observed, now)
+	r := report(histories[i:i+1], t.samples[i:i+1], observed, now)
 	r.Since = t.since
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -7,6 +7,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
+	"github.com/metasrv/metasrv/router"
 	"github.com/metasrv/metasrv/scheduler/load"
 )
 
@@ -161,12 +162,17 @@ func (s *Store) applyTables(r *peerpb.LoadRecord, t *peerpb.TableLoads) {
 			return
 		}
 		size := int(sizes[i]) * packedBytes
-		s.applyTable(r, metasrv.TableID(id), loads[:size])
+		s.applyTable(r, metasrv.TableID(id), router.SequentialIndex(int(sizes[i])), loads[:size])
 		loads = loads[size:]
+	}
+	for _, sparse := range t.GetSparseTables() {
+		if numbers := sparse.GetRegionNumbers(); len(sparse.GetLoads()) == len(numbers)*packedBytes {
+			s.applyTable(r, metasrv.TableID(sparse.GetTableId()), router.NewRegionIndex(numbers), sparse.GetLoads())
+		}
 	}
 }
 
-func (s *Store) applyTable(r *peerpb.LoadRecord, id metasrv.TableID, loads []byte) {
+func (s *Store) applyTable(r *peerpb.LoadRecord, id metasrv.TableID, index router.RegionIndex, loads []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	t := s.tables[id]
@@ -179,8 +185,8 @@ func (s *Store) applyTable(r *peerpb.LoadRecord, id metasrv.TableID, loads []byt
 	}
 	t.number, t.observed = r.GetNumber(), r.GetEnd()
 	t.since = knownSince(t.since, r.GetEnd()-load.Window, r.GetEnd())
-	if regions := len(loads) / packedBytes; len(t.histories) != regions || s.lent > 0 {
-		t.resize(regions) // also for readers that have the present histories
+	if !t.index.Equal(index) || s.lent > 0 {
+		t.reindex(index) // also for readers that have the present histories
 	}
 	for i, own := range t.histories {
 		h := *own

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/scheduler/internal/clustertest"
 )
 
 // Node 2 is avoided, but no other node can take replicas. It must get one at a time, and none in
@@ -15,7 +15,7 @@ func TestAvoidedNodeGetsOneReplicaAtATime(t *testing.T) {
 	seen := d.observe(t.Context(), c.View(), nil)
 	choose := func(number uint32) uint64 {
 		t.Helper()
-		region, err := seen.Region(metasrv.NewRegionID(id, number))
+		region, err := seen.Region(clustertest.RegionID(id, number))
 		if err != nil {
 			t.Fatal(err)
 		}

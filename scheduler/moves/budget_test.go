@@ -7,6 +7,7 @@ import (
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/scheduler/decision"
+	"github.com/metasrv/metasrv/scheduler/internal/clustertest"
 )
 
 // The search needs minutes to return to a table in a large cluster. A repair that waits for the
@@ -14,7 +15,7 @@ import (
 func TestWaitingRepairKeepsItsPlace(t *testing.T) {
 	c, d := start(t)
 	id := c.CreateTable("a", 1, 1, 2)
-	region, err := d.observe(t.Context(), c.View(), nil).Region(metasrv.NewRegionID(id, 0))
+	region, err := d.observe(t.Context(), c.View(), nil).Region(clustertest.RegionID(id, 0))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -58,7 +59,7 @@ func TestStoppedCopiesLeaveTheBudget(t *testing.T) {
 	copyTo := func(number uint32, node uint64, step metasrvpb.ProcedureStep) *storagepb.ProcedureRecord {
 		return &storagepb.ProcedureRecord{Step: step, Spec: &storagepb.ProcedureSpec{
 			Kind: metasrvpb.ProcedureKind_PROCEDURE_KIND_ADD_REPLICA, Automatic: true,
-			RegionId: uint64(metasrv.NewRegionID(id, number)), TargetNodeId: node,
+			RegionId: uint64(clustertest.RegionID(id, number)), TargetNodeId: node,
 		}}
 	}
 	c.Connect(1, d.Tracker, d.Dispatcher)

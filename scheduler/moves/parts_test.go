@@ -80,7 +80,7 @@ func TestWaitingProceduresCostLittle(t *testing.T) {
 		Kind: metasrvpb.ProcedureKind_PROCEDURE_KIND_SET_REPLICAS, TableId: uint64(id), Replicas: 3,
 	}}
 	q := d.queueOf(record.Id)
-	q.regions = []metasrv.RegionID{metasrv.NewRegionID(id, 0), metasrv.NewRegionID(id, 1), metasrv.NewRegionID(id, 2)}
+	q.regions = []metasrv.RegionID{clustertest.RegionID(id, 0), clustertest.RegionID(id, 1), clustertest.RegionID(id, 2)}
 	begin := func(seen *planner) bool {
 		t.Helper()
 		d.waits.Delete(record.Id)
@@ -118,7 +118,7 @@ func TestReplicaThatIsCopiedIsNotDone(t *testing.T) {
 	}
 	change := func(kind func(*storagepb.RegionChange)) {
 		t.Helper()
-		region, err := d.observe(t.Context(), c.View(), nil).Region(metasrv.NewRegionID(id, 0))
+		region, err := d.observe(t.Context(), c.View(), nil).Region(clustertest.RegionID(id, 0))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -221,7 +221,7 @@ func TestSuccessorsAreSpread(t *testing.T) {
 	seen := d.observe(t.Context(), c.View(), nil)
 	chosen := map[uint64]bool{}
 	for number := range uint32(2) {
-		region, err := seen.Region(metasrv.NewRegionID(id, number))
+		region, err := seen.Region(clustertest.RegionID(id, number))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -4,9 +4,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/metasrv/metasrv"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/scheduler/internal/clustertest"
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
 
@@ -35,7 +35,7 @@ func TestStandstill(t *testing.T) {
 	check("later", 11*time.Minute, 1, Standstill{1, 10 * time.Minute})
 	c.Connect(3, d.Tracker, d.Dispatcher)
 	seen := d.observe(t.Context(), c.View(), nil)
-	only, err := seen.Region(metasrv.NewRegionID(alone, 0))
+	only, err := seen.Region(clustertest.RegionID(alone, 0))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -50,7 +50,7 @@ func TestStandstill(t *testing.T) {
 	}
 	c.Must(storagepb.CommandKind_COMMAND_KIND_CREATE_PROCEDURE, part)
 	check("with a move that has just begun", 11*time.Minute, 2, Standstill{1, 10 * time.Minute})
-	region, err := d.observe(t.Context(), c.View(), nil).Region(metasrv.NewRegionID(id, 0))
+	region, err := d.observe(t.Context(), c.View(), nil).Region(clustertest.RegionID(id, 0))
 	if err != nil {
 		t.Fatal(err)
 	}

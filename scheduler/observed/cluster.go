@@ -303,12 +303,7 @@ func (c *Cluster) Region(id metasrv.RegionID) (*storagepb.RegionRecord, error) {
 	if err != nil {
 		return nil, err
 	}
-	for _, r := range route.GetRegions() {
-		if r.RegionId == uint64(id) {
-			return r, nil
-		}
-	}
-	return nil, nil
+	return router.FindRegion(route, id), nil
 }
 
 // Node returns the data about a node that procedures need.

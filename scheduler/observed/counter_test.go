@@ -118,7 +118,7 @@ func TestReservedThroughput(t *testing.T) {
 	c.Register(3)
 	current, _ := heartbeat.Registration(c.View(), 3)
 	c.Must(storagepb.CommandKind_COMMAND_KIND_CHANGE_REGIONS, &storagepb.ChangeRegions{Changes: []*storagepb.RegionChange{{
-		RegionId: uint64(metasrv.NewRegionID(id, 1)), LeaderEpoch: 1, ConfVersion: 1,
+		RegionId: uint64(clustertest.RegionID(id, 1)), LeaderEpoch: 1, ConfVersion: 1,
 		Change: &storagepb.RegionChange_AddReplica{AddReplica: &storagepb.AddReplica{NodeId: 3, Incarnation: uint64(current.Incarnation)}},
 	}}})
 	check("with a replica on another node", catalog.Throughput{RCUs: 30})

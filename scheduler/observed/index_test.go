@@ -122,7 +122,7 @@ func TestIndexLeavesOtherTablesOut(t *testing.T) {
 		w.silent[3] = true
 		w.pass(20)
 		check("node 3 is down", doubtful(), second)
-		w.tracker.Withhold(1, metasrv.NewRegionID(first, 0))
+		w.tracker.Withhold(1, clustertest.RegionID(first, 0))
 		check("a region of node 1 is handed over, too", doubtful(), first, second)
 	})
 }

@@ -38,10 +38,5 @@ func ReplicaOn(region *storagepb.RegionRecord, node uint64) *storagepb.ReplicaRe
 
 // Region returns the region of a table with an id, or nil.
 func Region(record router.Record, id metasrv.RegionID) *storagepb.RegionRecord {
-	for _, region := range record.Route.GetRegions() {
-		if region.GetRegionId() == uint64(id) {
-			return region
-		}
-	}
-	return nil
+	return router.FindRegion(record.Route, id)
 }

@@ -69,23 +69,30 @@ func (s *scan) lookAtOrphans(id metasrv.TableID, taken bool) (*finding, error) {
 // define completes the adoption of a table. It returns why the table can't be adopted, or "".
 func define(adopt *storagepb.RestoreTable, definition *metasrvpb.Table, replicas []replica) string {
 	count, err := router.RegionsIn(definition)
+	// Datanodes don't report the partition of a region. It is known only if the table still has the
+	// regions of its creation.
+	index := router.SequentialIndex(count)
+	unexpected := func(r replica) bool {
+		_, ok := index.Position(r.Region.Number())
+		return !ok || r.Replica == 0
+	}
 	switch {
 	case err != nil:
 		return fmt.Sprintf("its definition is invalid: %v", err)
 	case state.Known(definition) != nil:
 		return "its definition is from a later release of metasrv"
-	case definition.Id != adopt.TableId, slices.ContainsFunc(replicas, func(r replica) bool { return int(r.Region.Number()) >= count || r.Replica == 0 }):
+	case definition.Id != adopt.TableId, slices.ContainsFunc(replicas, unexpected):
 		return "its definition doesn't fit its replicas"
 	}
 	adopt.Definition = definition
-	for number := range uint32(count) {
+	for _, number := range index.Numbers() {
 		adopt.Regions = append(adopt.Regions, &storagepb.RegionRecord{RegionId: uint64(metasrv.NewRegionID(metasrv.TableID(adopt.TableId), number))})
 	}
 	byRegion := make([][]replica, count)
 	for _, r := range replicas {
-		number := r.Region.Number()
-		byRegion[number] = append(byRegion[number], r)
-		add(adopt.Regions[number], &storagepb.ReplicaRecord{ReplicaId: r.id(), NodeId: uint64(r.node), StorageGeneration: r.storage})
+		i, _ := index.Position(r.Region.Number())
+		byRegion[i] = append(byRegion[i], r)
+		add(adopt.Regions[i], &storagepb.ReplicaRecord{ReplicaId: r.id(), NodeId: uint64(r.node), StorageGeneration: r.storage})
 	}
 	incomplete := slices.ContainsFunc(byRegion, func(list []replica) bool { return len(list) == 0 })
 	if incomplete && !slices.ContainsFunc(replicas, func(r replica) bool { return r.wasServed(version{1, 1}) }) {

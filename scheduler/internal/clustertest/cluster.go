@@ -29,6 +29,9 @@ type Cluster struct {
 	*memory.Node
 	// Quarantined puts the state in quarantine.
 	Quarantined atomic.Bool
+	// SequentialNumbers keeps the region numbers 0 to n-1 in new tables. If it is false, regions
+	// get the ids that RegionID returns.
+	SequentialNumbers bool
 	// OnPropose, if set, is called before each command. If it returns an error, the command is
 	// refused. It must be set before the loops start.
 	OnPropose func(state.Proposal) error
@@ -68,7 +71,7 @@ func New(t testing.TB) *Cluster {
 			SetDrain: heartbeat.SetDrain, RemoveNode: heartbeat.Remove, NodeRemoved: router.NodeRemoved,
 			BeginDecision: decision.Begin, EndDecision: decision.End,
 		}),
-		decision.NewApplier(),
+		decision.NewApplier(), state.NewApplier(state.On(putRouteKind, putRoute)),
 	)}
 	c.Must(storagepb.CommandKind_COMMAND_KIND_CREATE_CATALOG, &storagepb.CreateCatalog{Name: metasrv.DefaultCatalog})
 	c.Must(storagepb.CommandKind_COMMAND_KIND_CREATE_SCHEMA, &storagepb.CreateSchema{
@@ -138,6 +141,9 @@ func (c *Cluster) create(name string, placed [][]metasrv.NodeID) metasrv.TableID
 	var result storagepb.TableResult
 	if err := c.Must(storagepb.CommandKind_COMMAND_KIND_CREATE_TABLE, command).Decode(&result); err != nil {
 		c.t.Fatal(err)
+	}
+	if !c.SequentialNumbers {
+		c.renumber(result.Route)
 	}
 	return metasrv.TableID(result.Table.Id)
 }

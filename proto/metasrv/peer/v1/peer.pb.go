@@ -2121,7 +2121,10 @@ type TableLoads struct {
 	// Number of regions of each table.
 	Regions []uint32 `protobuf:"varint,2,rep,packed,name=regions,proto3" json:"regions,omitempty"`
 	// The loads of all regions, four bytes each. See load.Packed.
-	Loads         []byte `protobuf:"bytes,3,opt,name=loads,proto3" json:"loads,omitempty"`
+	Loads []byte `protobuf:"bytes,3,opt,name=loads,proto3" json:"loads,omitempty"`
+	// The tables whose region numbers aren't 0 to n-1 in the order of the route. The fields above omit
+	// them, so that a member that ignores this field assigns no load to a wrong region.
+	SparseTables  []*SparseTableLoads `protobuf:"bytes,4,rep,name=sparse_tables,json=sparseTables,proto3" json:"sparse_tables,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2177,6 +2180,75 @@ func (x *TableLoads) GetLoads() []byte {
 	return nil
 }
 
+func (x *TableLoads) GetSparseTables() []*SparseTableLoads {
+	if x != nil {
+		return x.SparseTables
+	}
+	return nil
+}
+
+// SparseTableLoads has the mean loads of one table's regions, with the numbers of the regions.
+type SparseTableLoads struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	TableId       uint64                 `protobuf:"varint,1,opt,name=table_id,json=tableId,proto3" json:"table_id,omitempty"`
+	RegionNumbers []uint32               `protobuf:"varint,2,rep,packed,name=region_numbers,json=regionNumbers,proto3" json:"region_numbers,omitempty"`
+	// Four bytes for each of region_numbers.
+	Loads         []byte `protobuf:"bytes,3,opt,name=loads,proto3" json:"loads,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SparseTableLoads) Reset() {
+	*x = SparseTableLoads{}
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SparseTableLoads) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SparseTableLoads) ProtoMessage() {}
+
+func (x *SparseTableLoads) ProtoReflect() protoreflect.Message {
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SparseTableLoads.ProtoReflect.Descriptor instead.
+func (*SparseTableLoads) Descriptor() ([]byte, []int) {
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *SparseTableLoads) GetTableId() uint64 {
+	if x != nil {
+		return x.TableId
+	}
+	return 0
+}
+
+func (x *SparseTableLoads) GetRegionNumbers() []uint32 {
+	if x != nil {
+		return x.RegionNumbers
+	}
+	return nil
+}
+
+func (x *SparseTableLoads) GetLoads() []byte {
+	if x != nil {
+		return x.Loads
+	}
+	return nil
+}
+
 // WindowEnd follows the last TableLoads of ten minutes. Tables that were in none of them are gone.
 // The minutes of regions that were in no MinuteLoads since then are forgotten.
 type WindowEnd struct {
@@ -2195,7 +2267,7 @@ type WindowEnd struct {
 
 func (x *WindowEnd) Reset() {
 	*x = WindowEnd{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[26]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2207,7 +2279,7 @@ func (x *WindowEnd) String() string {
 func (*WindowEnd) ProtoMessage() {}
 
 func (x *WindowEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[26]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2220,7 +2292,7 @@ func (x *WindowEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WindowEnd.ProtoReflect.Descriptor instead.
 func (*WindowEnd) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{26}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *WindowEnd) GetNodeIds() []uint64 {
@@ -2255,7 +2327,7 @@ type LoadKey struct {
 
 func (x *LoadKey) Reset() {
 	*x = LoadKey{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[27]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2267,7 +2339,7 @@ func (x *LoadKey) String() string {
 func (*LoadKey) ProtoMessage() {}
 
 func (x *LoadKey) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[27]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2280,7 +2352,7 @@ func (x *LoadKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadKey.ProtoReflect.Descriptor instead.
 func (*LoadKey) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{27}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *LoadKey) GetKind() LoadKind {
@@ -2315,7 +2387,7 @@ type LoadHistory struct {
 
 func (x *LoadHistory) Reset() {
 	*x = LoadHistory{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[28]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2327,7 +2399,7 @@ func (x *LoadHistory) String() string {
 func (*LoadHistory) ProtoMessage() {}
 
 func (x *LoadHistory) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[28]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2340,7 +2412,7 @@ func (x *LoadHistory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadHistory.ProtoReflect.Descriptor instead.
 func (*LoadHistory) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{28}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *LoadHistory) GetKey() *LoadKey {
@@ -2389,7 +2461,7 @@ type AuditRequest struct {
 
 func (x *AuditRequest) Reset() {
 	*x = AuditRequest{}
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[29]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2401,7 +2473,7 @@ func (x *AuditRequest) String() string {
 func (*AuditRequest) ProtoMessage() {}
 
 func (x *AuditRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[29]
+	mi := &file_metasrv_peer_v1_peer_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2414,7 +2486,7 @@ func (x *AuditRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditRequest.ProtoReflect.Descriptor instead.
 func (*AuditRequest) Descriptor() ([]byte, []int) {
-	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{29}
+	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *AuditRequest) GetRecord() *v11.RecordCalls {
@@ -2575,11 +2647,16 @@ const file_metasrv_peer_v1_peer_proto_rawDesc = "" +
 	"node_loads\x18\x02 \x03(\x02R\tnodeLoads\x12\x1d\n" +
 	"\n" +
 	"region_ids\x18\x03 \x03(\x04R\tregionIds\x12!\n" +
-	"\fregion_loads\x18\x04 \x01(\fR\vregionLoads\"Y\n" +
+	"\fregion_loads\x18\x04 \x01(\fR\vregionLoads\"\xa1\x01\n" +
 	"\n" +
 	"TableLoads\x12\x1b\n" +
 	"\ttable_ids\x18\x01 \x03(\x04R\btableIds\x12\x18\n" +
 	"\aregions\x18\x02 \x03(\rR\aregions\x12\x14\n" +
+	"\x05loads\x18\x03 \x01(\fR\x05loads\x12F\n" +
+	"\rsparse_tables\x18\x04 \x03(\v2!.metasrv.peer.v1.SparseTableLoadsR\fsparseTables\"j\n" +
+	"\x10SparseTableLoads\x12\x19\n" +
+	"\btable_id\x18\x01 \x01(\x04R\atableId\x12%\n" +
+	"\x0eregion_numbers\x18\x02 \x03(\rR\rregionNumbers\x12\x14\n" +
 	"\x05loads\x18\x03 \x01(\fR\x05loads\"o\n" +
 	"\tWindowEnd\x12\x19\n" +
 	"\bnode_ids\x18\x01 \x03(\x04R\anodeIds\x12(\n" +
@@ -2623,7 +2700,7 @@ func file_metasrv_peer_v1_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_metasrv_peer_v1_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_metasrv_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
+var file_metasrv_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
 var file_metasrv_peer_v1_peer_proto_goTypes = []any{
 	(Standing)(0),               // 0: metasrv.peer.v1.Standing
 	(LoadKind)(0),               // 1: metasrv.peer.v1.LoadKind
@@ -2653,15 +2730,16 @@ var file_metasrv_peer_v1_peer_proto_goTypes = []any{
 	(*LoadRecord)(nil),          // 25: metasrv.peer.v1.LoadRecord
 	(*MinuteLoads)(nil),         // 26: metasrv.peer.v1.MinuteLoads
 	(*TableLoads)(nil),          // 27: metasrv.peer.v1.TableLoads
-	(*WindowEnd)(nil),           // 28: metasrv.peer.v1.WindowEnd
-	(*LoadKey)(nil),             // 29: metasrv.peer.v1.LoadKey
-	(*LoadHistory)(nil),         // 30: metasrv.peer.v1.LoadHistory
-	(*AuditRequest)(nil),        // 31: metasrv.peer.v1.AuditRequest
-	(*v1.Problem)(nil),          // 32: metasrv.v1.Problem
-	(*v1.SecuritySettings)(nil), // 33: metasrv.v1.SecuritySettings
-	(v1.Role)(0),                // 34: metasrv.v1.Role
-	(*v11.MemberRecord)(nil),    // 35: metasrv.storage.v1.MemberRecord
-	(*v11.RecordCalls)(nil),     // 36: metasrv.storage.v1.RecordCalls
+	(*SparseTableLoads)(nil),    // 28: metasrv.peer.v1.SparseTableLoads
+	(*WindowEnd)(nil),           // 29: metasrv.peer.v1.WindowEnd
+	(*LoadKey)(nil),             // 30: metasrv.peer.v1.LoadKey
+	(*LoadHistory)(nil),         // 31: metasrv.peer.v1.LoadHistory
+	(*AuditRequest)(nil),        // 32: metasrv.peer.v1.AuditRequest
+	(*v1.Problem)(nil),          // 33: metasrv.v1.Problem
+	(*v1.SecuritySettings)(nil), // 34: metasrv.v1.SecuritySettings
+	(v1.Role)(0),                // 35: metasrv.v1.Role
+	(*v11.MemberRecord)(nil),    // 36: metasrv.storage.v1.MemberRecord
+	(*v11.RecordCalls)(nil),     // 37: metasrv.storage.v1.RecordCalls
 }
 var file_metasrv_peer_v1_peer_proto_depIdxs = []int32{
 	4,  // 0: metasrv.peer.v1.Request.term:type_name -> metasrv.peer.v1.TermRequest
@@ -2671,7 +2749,7 @@ var file_metasrv_peer_v1_peer_proto_depIdxs = []int32{
 	20, // 4: metasrv.peer.v1.Request.hashes:type_name -> metasrv.peer.v1.HashesRequest
 	16, // 5: metasrv.peer.v1.Request.join:type_name -> metasrv.peer.v1.JoinRequest
 	23, // 6: metasrv.peer.v1.Request.loads:type_name -> metasrv.peer.v1.LoadsRequest
-	31, // 7: metasrv.peer.v1.Request.audit:type_name -> metasrv.peer.v1.AuditRequest
+	32, // 7: metasrv.peer.v1.Request.audit:type_name -> metasrv.peer.v1.AuditRequest
 	8,  // 8: metasrv.peer.v1.Request.transfer:type_name -> metasrv.peer.v1.TransferRequest
 	5,  // 9: metasrv.peer.v1.Response.term:type_name -> metasrv.peer.v1.TermResponse
 	13, // 10: metasrv.peer.v1.Response.history:type_name -> metasrv.peer.v1.HistoryResponse
@@ -2681,30 +2759,31 @@ var file_metasrv_peer_v1_peer_proto_depIdxs = []int32{
 	24, // 14: metasrv.peer.v1.Response.loads:type_name -> metasrv.peer.v1.LoadsResponse
 	9,  // 15: metasrv.peer.v1.Response.transfer:type_name -> metasrv.peer.v1.TransferResponse
 	6,  // 16: metasrv.peer.v1.TermResponse.report:type_name -> metasrv.peer.v1.MemberReport
-	32, // 17: metasrv.peer.v1.MemberReport.problems:type_name -> metasrv.v1.Problem
-	33, // 18: metasrv.peer.v1.MemberReport.security:type_name -> metasrv.v1.SecuritySettings
+	33, // 17: metasrv.peer.v1.MemberReport.problems:type_name -> metasrv.v1.Problem
+	34, // 18: metasrv.peer.v1.MemberReport.security:type_name -> metasrv.v1.SecuritySettings
 	7,  // 19: metasrv.peer.v1.MemberReport.expiries:type_name -> metasrv.peer.v1.Expiry
-	34, // 20: metasrv.peer.v1.Expiry.role:type_name -> metasrv.v1.Role
-	35, // 21: metasrv.peer.v1.PublishRequest.member:type_name -> metasrv.storage.v1.MemberRecord
+	35, // 20: metasrv.peer.v1.Expiry.role:type_name -> metasrv.v1.Role
+	36, // 21: metasrv.peer.v1.PublishRequest.member:type_name -> metasrv.storage.v1.MemberRecord
 	12, // 22: metasrv.peer.v1.HistoryRequest.process:type_name -> metasrv.peer.v1.Process
 	15, // 23: metasrv.peer.v1.HistoryResponse.members:type_name -> metasrv.peer.v1.HistoryMember
 	14, // 24: metasrv.peer.v1.HistoryResponse.committed:type_name -> metasrv.peer.v1.LogPosition
 	0,  // 25: metasrv.peer.v1.JoinResponse.standing:type_name -> metasrv.peer.v1.Standing
 	22, // 26: metasrv.peer.v1.HashesResponse.hashes:type_name -> metasrv.peer.v1.StateHash
-	29, // 27: metasrv.peer.v1.LoadsRequest.copy_after:type_name -> metasrv.peer.v1.LoadKey
+	30, // 27: metasrv.peer.v1.LoadsRequest.copy_after:type_name -> metasrv.peer.v1.LoadKey
 	25, // 28: metasrv.peer.v1.LoadsResponse.records:type_name -> metasrv.peer.v1.LoadRecord
-	30, // 29: metasrv.peer.v1.LoadsResponse.histories:type_name -> metasrv.peer.v1.LoadHistory
+	31, // 29: metasrv.peer.v1.LoadsResponse.histories:type_name -> metasrv.peer.v1.LoadHistory
 	26, // 30: metasrv.peer.v1.LoadRecord.minute:type_name -> metasrv.peer.v1.MinuteLoads
 	27, // 31: metasrv.peer.v1.LoadRecord.tables:type_name -> metasrv.peer.v1.TableLoads
-	28, // 32: metasrv.peer.v1.LoadRecord.window_end:type_name -> metasrv.peer.v1.WindowEnd
-	1,  // 33: metasrv.peer.v1.LoadKey.kind:type_name -> metasrv.peer.v1.LoadKind
-	29, // 34: metasrv.peer.v1.LoadHistory.key:type_name -> metasrv.peer.v1.LoadKey
-	36, // 35: metasrv.peer.v1.AuditRequest.record:type_name -> metasrv.storage.v1.RecordCalls
-	36, // [36:36] is the sub-list for method output_type
-	36, // [36:36] is the sub-list for method input_type
-	36, // [36:36] is the sub-list for extension type_name
-	36, // [36:36] is the sub-list for extension extendee
-	0,  // [0:36] is the sub-list for field type_name
+	29, // 32: metasrv.peer.v1.LoadRecord.window_end:type_name -> metasrv.peer.v1.WindowEnd
+	28, // 33: metasrv.peer.v1.TableLoads.sparse_tables:type_name -> metasrv.peer.v1.SparseTableLoads
+	1,  // 34: metasrv.peer.v1.LoadKey.kind:type_name -> metasrv.peer.v1.LoadKind
+	30, // 35: metasrv.peer.v1.LoadHistory.key:type_name -> metasrv.peer.v1.LoadKey
+	37, // 36: metasrv.peer.v1.AuditRequest.record:type_name -> metasrv.storage.v1.RecordCalls
+	37, // [37:37] is the sub-list for method output_type
+	37, // [37:37] is the sub-list for method input_type
+	37, // [37:37] is the sub-list for extension type_name
+	37, // [37:37] is the sub-list for extension extendee
+	0,  // [0:37] is the sub-list for field type_name
 }
 
 func init() { file_metasrv_peer_v1_peer_proto_init() }
@@ -2734,7 +2813,7 @@ func file_metasrv_peer_v1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metasrv_peer_v1_peer_proto_rawDesc), len(file_metasrv_peer_v1_peer_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   30,
+			NumMessages:   31,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1,0 +1,13 @@
+package decision
+
+import "github.com/metasrv/metasrv/raftfsm/state"
+
+// AnyOpen reports whether any decision has no outcome yet.
+//
+// Deprecated: Use Open.
+func AnyOpen(v state.View) bool {
+	for range Open(v) {
+		return true
+	}
+	return false
+}

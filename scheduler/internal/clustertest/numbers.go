@@ -1,0 +1,36 @@
+package clustertest
+
+import (
+	"github.com/metasrv/metasrv"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	"github.com/metasrv/metasrv/raftfsm/state"
+	"github.com/metasrv/metasrv/router"
+)
+
+// RegionID returns the id of the region at a position in the route of a test table. The region
+// numbers are 3, 0, 9, 6 and so on. They have gaps and are out of order, so code that takes a number
+// for a position fails.
+func RegionID(table metasrv.TableID, position uint32) metasrv.RegionID {
+	return metasrv.NewRegionID(table, 3*(position^1))
+}
+
+// Position is the inverse of RegionID.
+func Position(id metasrv.RegionID) uint32 { return id.Number()/3 ^ 1 }
+
+// putRouteKind is a command kind that no other applier of a Cluster uses.
+const putRouteKind = storagepb.CommandKind_COMMAND_KIND_PUT
+
+// putRoute overwrites a stored route.
+func putRoute(tx state.Tx, route *storagepb.RouteRecord) (*storagepb.RouteRecord, error) {
+	tx.Put(state.IDKey(router.RoutePrefix, route.TableId), state.Encode(route))
+	return &storagepb.RouteRecord{}, nil
+}
+
+// renumber gives the regions of a new table the ids that RegionID returns.
+func (c *Cluster) renumber(route *storagepb.RouteRecord) {
+	c.t.Helper()
+	for i, region := range route.Regions {
+		region.RegionId = uint64(RegionID(metasrv.TableID(route.TableId), uint32(i)))
+	}
+	c.Must(putRouteKind, route)
+}
