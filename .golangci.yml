@@ -441,7 +441,7 @@ linters:
         pure:
           files: &pure
             - "${config-path}/{catalog,router,kv,lock,config,auth,raftfsm/machine,scheduler/decision}/**"
-            - "${config-path}/{heartbeat,scheduler,procedure,audit}/{apply,applier,record,keys}*.go"
+            - "${config-path}/{heartbeat,scheduler,procedure,audit}/{apply,applier,record,keys,kind}*.go"
             - "!$test"
           deny:
             - {pkg: math/rand, desc: "apply code is pure: random numbers come in with the command"}
@@ -475,7 +475,7 @@ linters:
       - linters: [lll]
         source: ^\s*([^/\s]|/[^/]|//(go:|nolint))
       # What is pure is listed once more because forbidigo has no files of its own.
-      - path-except: ^(catalog|router|kv|lock|config|auth|raftfsm/machine|scheduler/decision)/|^(heartbeat|procedure|audit)/(apply|applier|record|keys)[^/]*\.go$
+      - path-except: ^(catalog|router|kv|lock|config|auth|raftfsm/machine|scheduler/decision)/|^(heartbeat|procedure|audit)/(apply|applier|record|keys|kind)[^/]*\.go$
         linters: [forbidigo]
         text: apply code is pure
       - path-except: ^cmd/metactl/

@@ -2,7 +2,6 @@ package procedure
 
 import (
 	"encoding/binary"
-	"errors"
 
 	"github.com/metasrv/metasrv"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
@@ -78,8 +77,8 @@ func stepNeeds(cmd *storagepb.StepProcedure) uint32 {
 // create starts a procedure and takes its locks. It returns ErrProcedureConflict if another
 // procedure has one of the locks.
 func (a *applier) create(tx state.Tx, cmd *storagepb.CreateProcedure) (*storagepb.ProcedureResult, error) {
-	spec := cmd.Spec
-	if err := validate(spec); err != nil {
+	spec, kind := cmd.Spec, plannerOf(cmd.Spec.GetKind())
+	if err := kind.validate(spec); err != nil {
 		return nil, err
 	}
 	running := state.Peek(tx, runningKey, 0)
@@ -101,7 +100,7 @@ func (a *applier) create(tx state.Tx, cmd *storagepb.CreateProcedure) (*storagep
 		Total:           cmd.Total,
 		StartedWallMs:   cmd.WallTimeMs,
 	}
-	if err := a.begin(tx, record); err != nil {
+	if err := kind.onStart(a.Effects, tx, record); err != nil {
 		return nil, err
 	}
 	record.Id = state.Next(tx, sequenceKey, firstSequence)
@@ -118,33 +117,6 @@ func (a *applier) create(tx state.Tx, cmd *storagepb.CreateProcedure) (*storagep
 	return &storagepb.ProcedureResult{Procedure: record}, nil
 }
 
-// validate checks that a spec has all fields that its kind needs.
-func validate(spec *storagepb.ProcedureSpec) error {
-	needs := map[string]uint64{}
-	switch spec.GetKind() {
-	case metasrvpb.ProcedureKind_PROCEDURE_KIND_MIGRATE_REGION:
-		needs["region_id"], needs["replica_id"], needs["target_node_id"] = spec.RegionId, spec.ReplicaId, spec.TargetNodeId
-	case metasrvpb.ProcedureKind_PROCEDURE_KIND_TRANSFER_LEADER:
-		needs["region_id"], needs["target_node_id"] = spec.RegionId, spec.TargetNodeId
-	case metasrvpb.ProcedureKind_PROCEDURE_KIND_ADD_REPLICA:
-		needs["region_id"], needs["target_node_id"] = spec.RegionId, spec.TargetNodeId
-	case metasrvpb.ProcedureKind_PROCEDURE_KIND_REMOVE_REPLICA:
-		needs["region_id"], needs["replica_id"] = spec.RegionId, spec.ReplicaId
-	case metasrvpb.ProcedureKind_PROCEDURE_KIND_DRAIN_NODE, metasrvpb.ProcedureKind_PROCEDURE_KIND_REMOVE_NODE:
-		needs["node_id"] = spec.NodeId
-	case metasrvpb.ProcedureKind_PROCEDURE_KIND_SET_REPLICAS:
-		needs["table_id"], needs["replicas"] = spec.TableId, uint64(spec.Replicas)
-	default:
-		return metasrv.InvalidArgument("procedure", "has the unknown kind %d", spec.GetKind())
-	}
-	for _, field := range [...]string{"region_id", "replica_id", "target_node_id", "node_id", "table_id", "replicas"} {
-		if id, needed := needs[field]; needed && id == 0 {
-			return metasrv.InvalidArgument(field, "is 0")
-		}
-	}
-	return nil
-}
-
 // checkParent returns an error if the parent of a new part is not running.
 func checkParent(v state.View, spec *storagepb.ProcedureSpec) error {
 	if spec.ParentId == 0 {
@@ -156,49 +128,6 @@ func checkParent(v state.View, spec *storagepb.ProcedureSpec) error {
 		return asError(err)
 	case parent.State != metasrvpb.ProcedureState_PROCEDURE_STATE_RUNNING:
 		return metasrv.ErrProcedureEnded.With("procedure %d has ended or is being rolled back, so it can't start other procedures", spec.ParentId)
-	}
-	return nil
-}
-
-// begin changes the node or the table at the start of a procedure.
-func (a *applier) begin(tx state.Tx, r *storagepb.ProcedureRecord) (err error) {
-	node := metasrv.NodeID(r.Spec.NodeId)
-	switch r.Spec.Kind {
-	case metasrvpb.ProcedureKind_PROCEDURE_KIND_DRAIN_NODE, metasrvpb.ProcedureKind_PROCEDURE_KIND_REMOVE_NODE:
-		before, err := a.SetDrain(tx, node, metasrvpb.NodeDrain_NODE_DRAIN_DRAINING)
-		if before == metasrvpb.NodeDrain_NODE_DRAIN_DRAINED {
-			r.PreviousDrain = before
-		}
-		return err
-	case metasrvpb.ProcedureKind_PROCEDURE_KIND_SET_REPLICAS:
-		r.PreviousReplicas, err = a.SetReplicas(tx, metasrv.TableID(r.Spec.TableId), r.Spec.Replicas)
-	}
-	return err
-}
-
-// finish changes the node or the table at the end of a procedure.
-func (a *applier) finish(tx state.Tx, r *storagepb.ProcedureRecord) error {
-	done := r.State == metasrvpb.ProcedureState_PROCEDURE_STATE_DONE
-	node := metasrv.NodeID(r.Spec.NodeId)
-	switch r.Spec.Kind {
-	case metasrvpb.ProcedureKind_PROCEDURE_KIND_DRAIN_NODE:
-		drain := r.PreviousDrain
-		if done {
-			drain = metasrvpb.NodeDrain_NODE_DRAIN_DRAINED
-		}
-		_, err := a.SetDrain(tx, node, drain)
-		return unlessGone(err)
-	case metasrvpb.ProcedureKind_PROCEDURE_KIND_REMOVE_NODE:
-		if done {
-			return errors.Join(unlessGone(a.RemoveNode(tx, node)), a.NodeRemoved(tx, node))
-		}
-		_, err := a.SetDrain(tx, node, r.PreviousDrain)
-		return unlessGone(err)
-	case metasrvpb.ProcedureKind_PROCEDURE_KIND_SET_REPLICAS:
-		if !done {
-			_, err := a.SetReplicas(tx, metasrv.TableID(r.Spec.TableId), r.PreviousReplicas)
-			return unlessGone(err)
-		}
 	}
 	return nil
 }

@@ -54,14 +54,14 @@ func (a *applier) change(tx state.Tx, r *storagepb.ProcedureRecord, change *stor
 }
 
 // put stores a changed record. If the procedure has ended, put also releases its locks and calls
-// finish.
+// onEnd.
 func (a *applier) put(tx state.Tx, r *storagepb.ProcedureRecord, wallTime int64) (*storagepb.ProcedureResult, error) {
 	r.Version++
 	if !isEnd(r.State) {
 		tx.Put(runningID(r.Id), state.Encode(r))
 		return &storagepb.ProcedureResult{Procedure: r}, nil
 	}
-	if err := a.finish(tx, r); err != nil {
+	if err := plannerOf(r.Spec.Kind).onEnd(a.Effects, tx, r); err != nil {
 		return nil, err
 	}
 	unlock(tx, r)
@@ -159,7 +159,7 @@ func (a *applier) cancel(tx state.Tx, cmd *storagepb.CancelProcedure) (*storagep
 
 // CanCancel reports whether a running procedure can still be reversed.
 func CanCancel(r *storagepb.ProcedureRecord) bool {
-	return r.Step != metasrvpb.ProcedureStep_PROCEDURE_STEP_AWAIT_PROMOTION && r.Step != metasrvpb.ProcedureStep_PROCEDURE_STEP_REMOVE
+	return r.Step != stepAwaitPromotion && r.Step != stepRemove
 }
 
 // rollBack begins the rollback of a cancelled procedure.
@@ -167,7 +167,7 @@ func rollBack(tx state.Tx, r *storagepb.ProcedureRecord, reason string) {
 	if reason == "" {
 		reason = "cancelled"
 	}
-	r.State, r.Step = metasrvpb.ProcedureState_PROCEDURE_STATE_ROLLING_BACK, metasrvpb.ProcedureStep_PROCEDURE_STEP_UNDO
+	r.State, r.Step = metasrvpb.ProcedureState_PROCEDURE_STATE_ROLLING_BACK, stepUndo
 	r.StepSinceMs, r.StepTimeoutMs = uint64(tx.Now()), 0
 	r.Cancelled, r.Error = true, reason
 	r.Version++

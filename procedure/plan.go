@@ -87,17 +87,17 @@ func DefaultLimits(lease time.Duration) Limits {
 // Of returns the time limit of a step.
 func (l Limits) Of(step metasrvpb.ProcedureStep) time.Duration {
 	switch step {
-	case metasrvpb.ProcedureStep_PROCEDURE_STEP_ADD:
+	case stepAdd:
 		return l.Add
-	case metasrvpb.ProcedureStep_PROCEDURE_STEP_CATCH_UP:
+	case stepCatchUp:
 		return l.CatchUp
-	case metasrvpb.ProcedureStep_PROCEDURE_STEP_DEMOTE:
+	case stepDemote:
 		return l.Demote
-	case metasrvpb.ProcedureStep_PROCEDURE_STEP_AWAIT_DEMOTION:
+	case stepAwaitDemotion:
 		return l.AwaitDemotion
-	case metasrvpb.ProcedureStep_PROCEDURE_STEP_AWAIT_PROMOTION:
+	case stepAwaitPromotion:
 		return l.AwaitPromotion
-	case metasrvpb.ProcedureStep_PROCEDURE_STEP_REMOVE:
+	case stepRemove:
 		return l.Remove
 	}
 	return 0
@@ -105,15 +105,7 @@ func (l Limits) Of(step metasrvpb.ProcedureStep) time.Duration {
 
 // FirstStep returns the first step of a kind of procedure.
 func FirstStep(kind metasrvpb.ProcedureKind) metasrvpb.ProcedureStep {
-	switch kind {
-	case metasrvpb.ProcedureKind_PROCEDURE_KIND_MIGRATE_REGION, metasrvpb.ProcedureKind_PROCEDURE_KIND_ADD_REPLICA:
-		return metasrvpb.ProcedureStep_PROCEDURE_STEP_ADD
-	case metasrvpb.ProcedureKind_PROCEDURE_KIND_TRANSFER_LEADER:
-		return metasrvpb.ProcedureStep_PROCEDURE_STEP_DEMOTE
-	case metasrvpb.ProcedureKind_PROCEDURE_KIND_REMOVE_REPLICA:
-		return metasrvpb.ProcedureStep_PROCEDURE_STEP_REMOVE
-	}
-	return metasrvpb.ProcedureStep_PROCEDURE_STEP_MOVE
+	return plannerOf(kind).firstStep()
 }
 
 // Decision is the next action of a procedure.
@@ -129,21 +121,22 @@ type Decision struct {
 // ended.
 func HandsOver(r *storagepb.ProcedureRecord, region *storagepb.RegionRecord) bool {
 	return region.GetDemoting() &&
-		(r.Step == metasrvpb.ProcedureStep_PROCEDURE_STEP_AWAIT_DEMOTION || r.Step == metasrvpb.ProcedureStep_PROCEDURE_STEP_UNDO)
+		(r.Step == stepAwaitDemotion || r.Step == stepUndo)
 }
 
 // Plan returns the next step of a procedure that changes a single region. It depends only on the
 // record and the view. Failover may change the region at any time. The procedure then continues
 // from the new configuration.
 func Plan(r *storagepb.ProcedureRecord, v View) Decision {
-	p := planner{r: r, v: v, region: v.Region}
+	p := planContext{r: r, v: v, region: v.Region}
 	if v.Region == nil {
 		return p.end(metasrvpb.ProcedureState_PROCEDURE_STATE_CANCELLED, "the table was dropped")
 	}
+	kind := plannerOf(r.Spec.GetKind())
 	if r.State == metasrvpb.ProcedureState_PROCEDURE_STATE_ROLLING_BACK {
-		return p.undo()
+		return kind.undo(p)
 	}
-	d := p.run()
+	d := kind.plan(p)
 	if d.Step != nil && d.Step.Error != "" && r.Attempts >= maxAttempts && d.Step.State == r.State {
 		return p.rollBack("given up after %d attempts: %s", r.Attempts, d.Step.Error)
 	}
@@ -154,34 +147,20 @@ func Plan(r *storagepb.ProcedureRecord, v View) Decision {
 	return d
 }
 
-// planner chooses the next step of one procedure.
-type planner struct {
+// planContext is the input of a planner. Its methods are the steps that several kinds share.
+type planContext struct {
 	r      *storagepb.ProcedureRecord
 	v      View
 	region *storagepb.RegionRecord
 }
 
-func (p planner) run() Decision {
-	switch p.r.Step {
-	case metasrvpb.ProcedureStep_PROCEDURE_STEP_ADD:
-		return p.add()
-	case metasrvpb.ProcedureStep_PROCEDURE_STEP_CATCH_UP:
-		return p.catchUp()
-	case metasrvpb.ProcedureStep_PROCEDURE_STEP_DEMOTE:
-		return p.demote()
-	case metasrvpb.ProcedureStep_PROCEDURE_STEP_AWAIT_DEMOTION:
-		return p.awaitDemotion()
-	case metasrvpb.ProcedureStep_PROCEDURE_STEP_AWAIT_PROMOTION:
-		return p.awaitPromotion()
-	case metasrvpb.ProcedureStep_PROCEDURE_STEP_REMOVE:
-		return p.remove()
-	}
+func (p planContext) unknownStep() Decision {
 	return p.rollBack("step %s is unknown to this version of metasrv", p.r.Step)
 }
 
 // step returns a decision to continue with another step. change is nil if the region doesn't
 // change.
-func (p planner) step(to metasrvpb.ProcedureStep, change *storagepb.RegionChange) Decision {
+func (p planContext) step(to metasrvpb.ProcedureStep, change *storagepb.RegionChange) Decision {
 	if change != nil {
 		change.RegionId, change.LeaderEpoch, change.ConfVersion = p.region.RegionId, p.region.LeaderEpoch, p.region.ConfVersion
 	}
@@ -193,30 +172,30 @@ func (p planner) step(to metasrvpb.ProcedureStep, change *storagepb.RegionChange
 
 // again returns a decision to continue with another step after an error, or after another change of
 // the region. It records the reason.
-func (p planner) again(to metasrvpb.ProcedureStep, format string, args ...any) Decision {
+func (p planContext) again(to metasrvpb.ProcedureStep, format string, args ...any) Decision {
 	d := p.step(to, nil)
 	d.Step.Error = fmt.Sprintf(format, args...)
 	return d
 }
 
-func (p planner) rollBack(format string, args ...any) Decision {
-	d := p.again(metasrvpb.ProcedureStep_PROCEDURE_STEP_UNDO, format, args...)
+func (p planContext) rollBack(format string, args ...any) Decision {
+	d := p.again(stepUndo, format, args...)
 	d.Step.State = metasrvpb.ProcedureState_PROCEDURE_STATE_ROLLING_BACK
 	return d
 }
 
-func (p planner) end(s metasrvpb.ProcedureState, why string) Decision {
+func (p planContext) end(s metasrvpb.ProcedureState, why string) Decision {
 	return Decision{Step: &storagepb.StepProcedure{Id: p.r.Id, Version: p.r.Version, State: s, Step: p.r.Step, Error: why}}
 }
 
-func (p planner) done() Decision { return p.end(metasrvpb.ProcedureState_PROCEDURE_STATE_DONE, "") }
+func (p planContext) done() Decision { return p.end(metasrvpb.ProcedureState_PROCEDURE_STATE_DONE, "") }
 
 func waitFor(format string, args ...any) Decision {
 	return Decision{Waiting: fmt.Sprintf(format, args...)}
 }
 
 // replica returns the replica of the region with an id, or nil.
-func (p planner) replica(id uint64) *storagepb.ReplicaRecord {
+func (p planContext) replica(id uint64) *storagepb.ReplicaRecord {
 	i := slices.IndexFunc(p.region.Replicas, func(r *storagepb.ReplicaRecord) bool { return id != 0 && r.ReplicaId == id })
 	if i < 0 {
 		return nil
@@ -224,19 +203,19 @@ func (p planner) replica(id uint64) *storagepb.ReplicaRecord {
 	return p.region.Replicas[i]
 }
 
-func (p planner) source() *storagepb.ReplicaRecord { return p.replica(p.r.Spec.ReplicaId) }
-func (p planner) target() *storagepb.ReplicaRecord { return p.replica(p.r.TargetReplicaId) }
-func (p planner) leader() *storagepb.ReplicaRecord { return p.replica(p.region.LeaderReplicaId) }
+func (p planContext) source() *storagepb.ReplicaRecord { return p.replica(p.r.Spec.ReplicaId) }
+func (p planContext) target() *storagepb.ReplicaRecord { return p.replica(p.r.TargetReplicaId) }
+func (p planContext) leader() *storagepb.ReplicaRecord { return p.replica(p.region.LeaderReplicaId) }
 
-func (p planner) leads(r *storagepb.ReplicaRecord) bool {
+func (p planContext) leads(r *storagepb.ReplicaRecord) bool {
 	return r != nil && r.ReplicaId == p.region.LeaderReplicaId
 }
 
-func (p planner) node(r *storagepb.ReplicaRecord) Node { return p.v.Node(metasrv.NodeID(r.NodeId)) }
+func (p planContext) node(r *storagepb.ReplicaRecord) Node { return p.v.Node(metasrv.NodeID(r.NodeId)) }
 
 // unheard reports whether a replica may be able to lead, but a new metasrv leader has not heard
 // from its node yet.
-func (p planner) unheard(r *storagepb.ReplicaRecord) bool {
+func (p planContext) unheard(r *storagepb.ReplicaRecord) bool {
 	return r != nil && r.InSync && !p.v.Lost(r) && p.node(r).Unheard
 }
 
@@ -245,7 +224,7 @@ func waitToHear(r *storagepb.ReplicaRecord) Decision {
 }
 
 // canLead returns the reason why a replica can't lead the region now, or "" if it can.
-func (p planner) canLead(r *storagepb.ReplicaRecord) string {
+func (p planContext) canLead(r *storagepb.ReplicaRecord) string {
 	switch {
 	case r == nil:
 		return "the replica was removed meanwhile"
@@ -264,7 +243,7 @@ func (p planner) canLead(r *storagepb.ReplicaRecord) string {
 }
 
 // stopped reports whether the region leader has stopped acknowledging writes.
-func (p planner) stopped() bool {
+func (p planContext) stopped() bool {
 	if p.v.LeaseOver {
 		return true
 	}
@@ -276,27 +255,15 @@ func (p planner) stopped() bool {
 	return report.Reported && report.Demoted && report.LeaderEpoch == p.region.LeaderEpoch
 }
 
-// adds reports whether a procedure creates a new replica.
-func adds(r *storagepb.ProcedureRecord) bool {
-	k := r.Spec.Kind
-	return k == metasrvpb.ProcedureKind_PROCEDURE_KIND_MIGRATE_REGION || k == metasrvpb.ProcedureKind_PROCEDURE_KIND_ADD_REPLICA
-}
-
 // Copies reports whether a procedure is creating a new replica on its target node now.
 func Copies(r *storagepb.ProcedureRecord) bool {
-	return adds(r) && (r.Step == metasrvpb.ProcedureStep_PROCEDURE_STEP_ADD || r.Step == metasrvpb.ProcedureStep_PROCEDURE_STEP_CATCH_UP)
-}
-
-// removes reports whether a procedure removes an old replica.
-func removes(r *storagepb.ProcedureRecord) bool {
-	k := r.Spec.Kind
-	return k == metasrvpb.ProcedureKind_PROCEDURE_KIND_MIGRATE_REGION || k == metasrvpb.ProcedureKind_PROCEDURE_KIND_REMOVE_REPLICA
+	return FirstStep(r.Spec.Kind) == stepAdd && (r.Step == stepAdd || r.Step == stepCatchUp)
 }
 
 // Refused returns the decision after a step was refused for a reason that may last. The procedure
 // retries the step, and rolls back after maxAttempts. A rollback is retried without a limit.
 func Refused(r *storagepb.ProcedureRecord, v View, refusal error) Decision {
-	p := planner{r: r, v: v, region: v.Region}
+	p := planContext{r: r, v: v, region: v.Region}
 	if r.State == metasrvpb.ProcedureState_PROCEDURE_STATE_RUNNING && r.Attempts >= maxAttempts {
 		return p.rollBack("given up after %d attempts: %v", r.Attempts, refusal)
 	}

@@ -86,21 +86,10 @@ func decode(key string, value []byte) (*storagepb.ProcedureRecord, error) {
 	return record, nil
 }
 
-// names has the name of each kind of procedure, for people.
-var names = map[metasrvpb.ProcedureKind]string{
-	metasrvpb.ProcedureKind_PROCEDURE_KIND_MIGRATE_REGION:  "migrate region",
-	metasrvpb.ProcedureKind_PROCEDURE_KIND_TRANSFER_LEADER: "transfer leader",
-	metasrvpb.ProcedureKind_PROCEDURE_KIND_ADD_REPLICA:     "add replica",
-	metasrvpb.ProcedureKind_PROCEDURE_KIND_REMOVE_REPLICA:  "remove replica",
-	metasrvpb.ProcedureKind_PROCEDURE_KIND_DRAIN_NODE:      "drain node",
-	metasrvpb.ProcedureKind_PROCEDURE_KIND_REMOVE_NODE:     "remove node",
-	metasrvpb.ProcedureKind_PROCEDURE_KIND_SET_REPLICAS:    "set replicas",
-}
-
 // Describe returns a text for people that describes a procedure, such as "migrate region 1024/0
 // from node 1 to node 2".
 func Describe(spec *storagepb.ProcedureSpec) string {
-	s := names[spec.Kind]
+	s := plannerOf(spec.Kind).name()
 	if spec.RegionId != 0 {
 		s += " " + metasrv.RegionID(spec.RegionId).String()
 	}

@@ -100,7 +100,7 @@ type repairing struct {
 // choose returns the node for one more replica of a region, if the budget allows the copy. leaves
 // is the node of the replica that will be replaced, or 0. repair is nil for other copies than
 // repairs. Later choices in this round take this choice into account.
-func (d *Loop) choose(seen *planner, region *storagepb.RegionRecord, leaves uint64, repair *repairing) (uint64, error) {
+func (d *Loop) choose(seen *observation, region *storagepb.RegionRecord, leaves uint64, repair *repairing) (uint64, error) {
 	source := observed.LeaderNode(region)
 	why := d.budget.Wait(source)
 	if repair != nil {

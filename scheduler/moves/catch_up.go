@@ -61,7 +61,7 @@ func (c catchUps) forget(now time.Time) {
 // fresh is true for a replica that a procedure is creating. The procedure can try another node
 // soon. Any other replica gets as much time as a silent node. Its node may need minutes to open all
 // replicas, or an operator may have to free disk space.
-func (d *Loop) stuck(seen *planner, region *storagepb.RegionRecord, r *storagepb.ReplicaRecord, fresh bool) string {
+func (d *Loop) stuck(seen *observation, region *storagepb.RegionRecord, r *storagepb.ReplicaRecord, fresh bool) string {
 	id, node := metasrv.ReplicaID(r.ReplicaId), metasrv.NodeID(r.NodeId)
 	leader := observed.Replica(region, region.LeaderReplicaId)
 	if r.InSync || !seen.Node(node).Live || leader == nil || !seen.Serves(region, leader) {

@@ -20,7 +20,7 @@ type constraints struct {
 
 // constraints returns the constraints of a region as they are now. Of the load of a node, only the
 // reservations count, because the rates of one heartbeat say little.
-func (s *planner) constraints(region *storagepb.RegionRecord) (c constraints, err error) {
+func (s *observation) constraints(region *storagepb.RegionRecord) (c constraints, err error) {
 	if c.nodes, err = s.loads(region, nil); err != nil {
 		return c, err
 	}
@@ -69,7 +69,7 @@ func (c *constraints) check(leaves, node uint64, leads bool) (placement.Effect, 
 }
 
 // checkNamed returns an error if a node that a person has named must not get a replica of a region.
-func (s *planner) checkNamed(region *storagepb.RegionRecord, leaves, node uint64) error {
+func (s *observation) checkNamed(region *storagepb.RegionRecord, leaves, node uint64) error {
 	c, err := s.constraints(region)
 	if err != nil {
 		return err

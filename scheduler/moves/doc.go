@@ -2,7 +2,7 @@
 // of replicas, and rebuild missing replicas.
 //
 // Loop works in rounds. A round observes the cluster once (observe), plans the next step of each
-// procedure (procedure.Plan, planMoves, planRepairs), and proposes the steps (proposeAll).
+// procedure (planner, planRepairs), and proposes the steps (proposeAll).
 // Everything that must survive a term is in the records of package procedure. The other data of
 // Loop is lost with the term.
 package moves

@@ -61,7 +61,7 @@ func (d *Loop) Execute(ctx context.Context, decision *metasrvpb.Decision) error 
 }
 
 // allows returns ErrTooFewDatanodes if a decision would violate a constraint of placement.
-func (s *planner) allows(region *storagepb.RegionRecord, d *metasrvpb.Decision, leads bool) error {
+func (s *observation) allows(region *storagepb.RegionRecord, d *metasrvpb.Decision, leads bool) error {
 	c, err := s.constraints(region)
 	if err != nil {
 		return err
@@ -74,7 +74,7 @@ func (s *planner) allows(region *storagepb.RegionRecord, d *metasrvpb.Decision, 
 }
 
 // affords returns ErrBudget if a copy of a region to a node has to wait.
-func (d *Loop) affords(seen *planner, region *storagepb.RegionRecord, target metasrv.NodeID) error {
+func (d *Loop) affords(seen *observation, region *storagepb.RegionRecord, target metasrv.NodeID) error {
 	var running []*storagepb.ProcedureRecord
 	for r, err := range procedure.Running(seen.View) {
 		if err != nil {

@@ -144,39 +144,13 @@ func (d *Loop) round(ctx context.Context) (moved bool, err error) {
 		if d.paused[r.Id].until.After(time.Now()) || stopped.Kind != "" && !mayGoOn(r) {
 			continue
 		}
-		p, err := d.plan(seen, r, records)
+		p, err := plannerOf(r.Spec).plan(d, seen, r, records)
 		if err != nil {
 			return false, err
 		}
 		work = append(work, p...)
 	}
 	return d.proposeAll(ctx, work), nil
-}
-
-// plan returns the next commands of a procedure.
-func (d *Loop) plan(
-	seen *planner, r *storagepb.ProcedureRecord, all []*storagepb.ProcedureRecord,
-) ([]proposal, error) {
-	if r.Spec.RegionId == 0 {
-		return d.planMoves(seen, r, all)
-	}
-	region, err := seen.Region(metasrv.RegionID(r.Spec.RegionId))
-	if err != nil {
-		return nil, err
-	}
-	v := seen.procedure(region, d.leaseOver(r, region))
-	report := v.Report
-	v.Report = func(replica *storagepb.ReplicaRecord) procedure.Report {
-		found := report(replica)
-		if replica.ReplicaId == r.TargetReplicaId {
-			found.Stuck = d.stuck(seen, region, replica, true)
-		}
-		return found
-	}
-	if decision := procedure.Plan(r, v); decision.Step != nil {
-		return []proposal{stepOf(r, decision.Step, v)}, nil
-	}
-	return nil, nil
 }
 
 func stepOf(r *storagepb.ProcedureRecord, step *storagepb.StepProcedure, v procedure.View) proposal {

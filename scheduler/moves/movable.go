@@ -14,7 +14,7 @@ import (
 // region. There are two such cases. If the region leader's node has no leases, it would serve the
 // region after any decision. If the node is in a group, only the group replicates the region and
 // elects its leader. A region that waits after a restore can't be changed either.
-func (s *planner) movable(region *storagepb.RegionRecord) error {
+func (s *observation) movable(region *storagepb.RegionRecord) error {
 	id := metasrv.RegionID(region.RegionId)
 	if router.Waits(region) {
 		return router.ErrWaits(id)
@@ -38,7 +38,7 @@ func (s *planner) movable(region *storagepb.RegionRecord) error {
 }
 
 // source returns an error if a region has no leader from which a new replica could copy.
-func (s *planner) source(region *storagepb.RegionRecord) error {
+func (s *observation) source(region *storagepb.RegionRecord) error {
 	if s.HasSource(region) {
 		return nil
 	}
@@ -46,7 +46,7 @@ func (s *planner) source(region *storagepb.RegionRecord) error {
 }
 
 // drainable returns ErrNodeKeepsNoLease if some replicas could never leave a node.
-func (s *planner) drainable(node metasrv.NodeID) error {
+func (s *observation) drainable(node metasrv.NodeID) error {
 	var first error
 	total := 0
 	_, err := router.OnNode(s.View, node, func(_ *storagepb.RouteRecord, region *storagepb.RegionRecord) bool {

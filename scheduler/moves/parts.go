@@ -10,8 +10,6 @@ import (
 	"github.com/metasrv/metasrv/procedure"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
-	"github.com/metasrv/metasrv/router"
-	"github.com/metasrv/metasrv/scheduler/observed"
 )
 
 const (
@@ -69,13 +67,34 @@ func (q *moveQueue) tried(now time.Time, planned, refused int) {
 	}
 }
 
-// planMoves returns the next commands of a procedure that moves several replicas. They create new
-// parts or end the procedure.
-func (d *Loop) planMoves(
-	seen *planner, r *storagepb.ProcedureRecord, all []*storagepb.ProcedureRecord,
+// partPlanner divides a procedure into parts. A part is a child procedure that changes one region.
+type partPlanner interface {
+	// pendingRegions returns the regions that a procedure must still change. waits is true if more
+	// regions will follow.
+	pendingRegions(s *observation, spec *storagepb.ProcedureSpec) (regions []metasrv.RegionID, waits bool, err error)
+	// nextPart returns the next part for a region, or nil if nothing is left to do. For a handover
+	// it also returns the id of the replica that will lead.
+	nextPart(d *Loop, seen *observation, spec *storagepb.ProcedureSpec, region *storagepb.RegionRecord) (*storagepb.ProcedureSpec, uint64, error)
+}
+
+func isRollingBack(r *storagepb.ProcedureRecord) bool {
+	return r.State == metasrvpb.ProcedureState_PROCEDURE_STATE_ROLLING_BACK
+}
+
+// endAfterParts returns the step that ends a procedure, or nil while one of its parts is running.
+func endAfterParts(r *storagepb.ProcedureRecord, running []*storagepb.ProcedureRecord) []proposal {
+	if slices.ContainsFunc(running, func(part *storagepb.ProcedureRecord) bool { return part.Spec.ParentId == r.Id }) {
+		return nil
+	}
+	return []proposal{endOf(r, "")}
+}
+
+// planParts returns the commands that create the next parts of a procedure, or that end it.
+func (d *Loop) planParts(
+	p partPlanner, seen *observation, r *storagepb.ProcedureRecord, running []*storagepb.ProcedureRecord,
 ) ([]proposal, error) {
 	parts, active := 0, 0
-	for _, part := range all {
+	for _, part := range running {
 		if part.Spec.ParentId == r.Id {
 			parts++
 			if !seen.LacksSource(part) {
@@ -83,28 +102,14 @@ func (d *Loop) planMoves(
 			}
 		}
 	}
-	switch {
-	case r.State == metasrvpb.ProcedureState_PROCEDURE_STATE_ROLLING_BACK && parts > 0:
-		return nil, nil
-	case r.State == metasrvpb.ProcedureState_PROCEDURE_STATE_ROLLING_BACK:
-		return []proposal{endOf(r, "")}, nil
-	case r.Spec.Kind == metasrvpb.ProcedureKind_PROCEDURE_KIND_REMOVE_NODE:
-		return d.planRemoval(seen, r)
-	case r.Spec.Kind == metasrvpb.ProcedureKind_PROCEDURE_KIND_SET_REPLICAS:
-		if route, err := seen.Route(metasrv.TableID(r.Spec.TableId)); err != nil || route == nil {
-			p := endOf(r, "the table was dropped")
-			p.command.(*storagepb.StepProcedure).State = metasrvpb.ProcedureState_PROCEDURE_STATE_CANCELLED
-			return []proposal{p}, err
-		}
-	}
-	q, done, err := d.queue(seen, r, active)
+	q, done, err := d.queue(p, seen, r, active)
 	if err != nil {
 		return nil, err
 	}
 	if done && parts == 0 {
 		return []proposal{endOf(r, "")}, nil
 	}
-	return d.begin(seen, r, q, active)
+	return d.begin(p, seen, r, q, active)
 }
 
 // endOf returns the step that ends a procedure that moves several replicas.
@@ -131,13 +136,13 @@ func (d *Loop) queueOf(id uint64) *moveQueue {
 
 // queue returns the queue of a procedure. If the queue is empty or stalled, it scans all routes for
 // remaining regions. done is true if there are none.
-func (d *Loop) queue(seen *planner, r *storagepb.ProcedureRecord, parts int) (q *moveQueue, done bool, err error) {
+func (d *Loop) queue(p partPlanner, seen *observation, r *storagepb.ProcedureRecord, parts int) (q *moveQueue, done bool, err error) {
 	q = d.queueOf(r.Id)
 	if len(q.regions) > 0 && !q.stalled || parts > 0 || seen.Now.Sub(q.scanned) < q.rescan {
 		return q, false, nil
 	}
 	began := time.Now()
-	regions, waits, err := seen.unfinished(r.Spec)
+	regions, waits, err := p.pendingRegions(seen, r.Spec)
 	if err != nil {
 		return q, false, err
 	}
@@ -167,41 +172,10 @@ func (q *moveQueue) looked(began time.Time, left int) {
 	q.left = left
 }
 
-// unfinished returns the regions from which a procedure must still move replicas. Regions that the
-// node leads come first, because their leadership can be handed over at once. waits is true if more
-// regions will follow.
-func (s *planner) unfinished(spec *storagepb.ProcedureSpec) (regions []metasrv.RegionID, waits bool, err error) {
-	if spec.Kind == metasrvpb.ProcedureKind_PROCEDURE_KIND_SET_REPLICAS {
-		route, err := s.Route(metasrv.TableID(spec.TableId))
-		for _, region := range route.GetRegions() {
-			if len(region.Replicas) != int(spec.Replicas) {
-				regions = append(regions, metasrv.RegionID(region.RegionId))
-			}
-		}
-		return regions, false, err
-	}
-	led := map[metasrv.RegionID]bool{}
-	waits, err = router.OnNode(s.View, metasrv.NodeID(spec.NodeId), func(_ *storagepb.RouteRecord, region *storagepb.RegionRecord) bool {
-		id := metasrv.RegionID(region.RegionId)
-		regions, led[id] = append(regions, id), uint64(observed.LeaderNode(region)) == spec.NodeId
-		return true
-	})
-	slices.SortStableFunc(regions, func(a, b metasrv.RegionID) int {
-		if led[a] == led[b] {
-			return cmp.Compare(a, b)
-		}
-		if led[a] {
-			return -1
-		}
-		return 1
-	})
-	return regions, waits, err
-}
-
 // begin returns commands that create new parts of a procedure. A region stays in the queue if
 // another procedure works on it, or if no node can take its replica.
 func (d *Loop) begin(
-	seen *planner, r *storagepb.ProcedureRecord, q *moveQueue, parts int,
+	p partPlanner, seen *observation, r *storagepb.ProcedureRecord, q *moveQueue, parts int,
 ) (work []proposal, err error) {
 	ended := parts < q.parts // so the limits allow another copy
 	if q.parts = parts; seen.Now.Before(q.until) && !ended {
@@ -226,7 +200,7 @@ func (d *Loop) begin(
 		if region == nil {
 			continue
 		}
-		spec, target, err := d.part(seen, r.Spec, region)
+		spec, target, err := p.nextPart(d, seen, r.Spec, region)
 		if err != nil {
 			q.regions, refused = append(q.regions, id), err.Error()
 			refusals++
@@ -253,91 +227,8 @@ func (d *Loop) begin(
 	return work, nil
 }
 
-// part returns the next part for a region, or nil if nothing is left to do. For a handover it also
-// returns the id of the replica that will lead.
-func (d *Loop) part(
-	seen *planner, spec *storagepb.ProcedureSpec, region *storagepb.RegionRecord,
-) (*storagepb.ProcedureSpec, uint64, error) {
-	if spec.Kind == metasrvpb.ProcedureKind_PROCEDURE_KIND_SET_REPLICAS {
-		return d.resize(seen, region, int(spec.Replicas))
-	}
-	source := observed.ReplicaOn(region, spec.NodeId)
-	if source == nil {
-		return nil, 0, nil
-	}
-	if err := seen.movable(region); err != nil {
-		return nil, 0, err
-	}
-	if source.ReplicaId == region.LeaderReplicaId && !region.Demoting {
-		next := seen.successor(region)
-		if next != nil && !seen.Node(metasrv.NodeID(next.NodeId)).Draining {
-			return &storagepb.ProcedureSpec{
-				Kind:     metasrvpb.ProcedureKind_PROCEDURE_KIND_TRANSFER_LEADER,
-				RegionId: region.RegionId, NodeId: spec.NodeId, ReplicaId: source.ReplicaId, TargetNodeId: next.NodeId,
-			}, next.ReplicaId, nil
-		}
-	}
-	if err := seen.source(region); err != nil {
-		return nil, 0, err
-	}
-	to, err := d.choose(seen, region, spec.NodeId, nil)
-	return &storagepb.ProcedureSpec{
-		Kind:     metasrvpb.ProcedureKind_PROCEDURE_KIND_MIGRATE_REGION,
-		RegionId: region.RegionId, NodeId: spec.NodeId, ReplicaId: source.ReplicaId, TargetNodeId: to,
-	}, 0, err
-}
-
-// resize returns the part that brings a region one step closer to a number of replicas.
-func (d *Loop) resize(seen *planner, region *storagepb.RegionRecord, replicas int) (*storagepb.ProcedureSpec, uint64, error) {
-	switch {
-	case router.Waits(region):
-		return nil, 0, router.ErrWaits(metasrv.RegionID(region.RegionId))
-	case len(region.Replicas) < replicas:
-		if err := cmp.Or(seen.movable(region), seen.source(region)); err != nil {
-			return nil, 0, err
-		}
-		to, err := d.choose(seen, region, 0, nil)
-		return &storagepb.ProcedureSpec{
-			Kind: metasrvpb.ProcedureKind_PROCEDURE_KIND_ADD_REPLICA, RegionId: region.RegionId, TargetNodeId: to,
-		}, 0, err
-	case len(region.Replicas) > replicas:
-		if least := seen.leastNeeded(region); least != nil {
-			return &storagepb.ProcedureSpec{
-				Kind:     metasrvpb.ProcedureKind_PROCEDURE_KIND_REMOVE_REPLICA,
-				RegionId: region.RegionId, NodeId: least.NodeId, ReplicaId: least.ReplicaId,
-			}, 0, nil
-		}
-	}
-	return nil, 0, nil
-}
-
-// toMove returns how many replicas a procedure has left to move. It returns 0 for a procedure that
-// changes a single region.
-func (s *planner) toMove(spec *storagepb.ProcedureSpec) (int, error) {
-	switch spec.Kind {
-	case metasrvpb.ProcedureKind_PROCEDURE_KIND_DRAIN_NODE, metasrvpb.ProcedureKind_PROCEDURE_KIND_REMOVE_NODE:
-		count, err := s.loop.Placed.At(s.ctx, s.View)
-		return count[spec.NodeId].Replicas, err
-	case metasrvpb.ProcedureKind_PROCEDURE_KIND_SET_REPLICAS:
-		route, err := s.Route(metasrv.TableID(spec.TableId))
-		left := 0
-		for _, region := range route.GetRegions() {
-			learners := 0
-			for _, r := range region.Replicas {
-				if r.Learner { // it is being copied
-					learners++
-				}
-			}
-			have, want := len(region.Replicas), int(spec.Replicas)
-			left += max(have-want, want-have+learners, 0)
-		}
-		return left, err
-	}
-	return 0, nil
-}
-
 // movesWaitFor returns a text for people that says what a procedure with several moves waits for.
-func (s *planner) movesWaitFor(r *storagepb.ProcedureRecord, left int) string {
+func (s *observation) movesWaitFor(r *storagepb.ProcedureRecord, left int) string {
 	running := 0
 	for part, err := range procedure.Running(s.View) {
 		if err == nil && part.Spec.ParentId == r.Id {

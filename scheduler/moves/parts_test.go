@@ -81,10 +81,10 @@ func TestWaitingProceduresCostLittle(t *testing.T) {
 	}}
 	q := d.queueOf(record.Id)
 	q.regions = []metasrv.RegionID{clustertest.RegionID(id, 0), clustertest.RegionID(id, 1), clustertest.RegionID(id, 2)}
-	begin := func(seen *planner) bool {
+	begin := func(seen *observation) bool {
 		t.Helper()
 		d.waits.Delete(record.Id)
-		work, err := d.begin(seen, record, q, 0)
+		work, err := d.begin(setReplicasPlanner{}, seen, record, q, 0)
 		if err != nil || len(work) > 0 || len(q.regions) != 3 {
 			t.Fatalf("planned %v, %v, left %v", work, err, q.regions)
 		}
@@ -111,7 +111,7 @@ func TestReplicaThatIsCopiedIsNotDone(t *testing.T) {
 	show := func() *metasrvpb.Procedure {
 		t.Helper()
 		p := &metasrvpb.Procedure{}
-		if err := d.observe(t.Context(), c.View(), nil).showMoves(record, p); err != nil {
+		if err := plannerOf(record.Spec).showProgress(d.observe(t.Context(), c.View(), nil), record, p); err != nil {
 			t.Fatal(err)
 		}
 		return p

@@ -1,72 +1,60 @@
 package moves
 
 import (
-	"context"
-	"strings"
-	"time"
-
-	"github.com/metasrv/metasrv"
-	"github.com/metasrv/metasrv/procedure"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
-	"github.com/metasrv/metasrv/raftfsm/state"
-	"github.com/metasrv/metasrv/router"
-	"github.com/metasrv/metasrv/scheduler"
-	"github.com/metasrv/metasrv/scheduler/observed"
 )
 
-// planner plans procedures. All its plans use the same observation of the cluster.
-type planner struct {
-	*observed.Cluster
-	loop *Loop
-	// elector chooses region leaders. It is nil before the first choice.
-	elector *scheduler.Elector
-	// promised is the result of observed.Promised. It is nil before the first use.
-	promised observed.Counts
-	// repairWaits says that a repair of this round has to wait for the budget.
-	repairWaits bool
-	// ctx is the context of the request or round that uses the planner.
-	ctx context.Context
+// planner drives one kind of procedure.
+type planner interface {
+	// plan returns the next commands of procedure r. running has all running procedures.
+	plan(d *Loop, seen *observation, r *storagepb.ProcedureRecord, running []*storagepb.ProcedureRecord) ([]proposal, error)
+	// replicasLeft returns how many replicas a procedure still has to move. It returns 0 for a
+	// procedure that changes a single region.
+	replicasLeft(s *observation, spec *storagepb.ProcedureSpec) (int, error)
+	// progress returns a number that rises while a procedure makes progress.
+	progress(s *observation, r *storagepb.ProcedureRecord) (int, error)
+	// showProgress sets the progress, the expected end and the reason for waiting in p.
+	showProgress(s *observation, r *storagepb.ProcedureRecord, p *metasrvpb.Procedure) error
 }
 
-// observe returns a planner for a state. decoded may be nil.
-func (d *Loop) observe(ctx context.Context, view state.View, decoded *router.Decoded) *planner {
-	return &planner{Cluster: observed.New(view, d.Tracker, decoded, time.Now()), loop: d, ctx: ctx}
+// multiRegionPlanners has the planners of the kinds that change more than one region.
+var multiRegionPlanners = map[metasrvpb.ProcedureKind]planner{
+	metasrvpb.ProcedureKind_PROCEDURE_KIND_DRAIN_NODE:   drainPlanner{},
+	metasrvpb.ProcedureKind_PROCEDURE_KIND_REMOVE_NODE:  removeNodePlanner{},
+	metasrvpb.ProcedureKind_PROCEDURE_KIND_SET_REPLICAS: setReplicasPlanner{},
 }
 
-// procedure returns the data about a region that procedure.Plan needs.
-func (s *planner) procedure(region *storagepb.RegionRecord, leaseOver bool) procedure.View {
-	return procedure.View{
-		Region: region, Now: s.loop.Now(), Node: s.Node, Lost: s.Lost, Gone: s.Gone, LeaseOver: leaseOver,
-		Prefer: func(able []*storagepb.ReplicaRecord) *storagepb.ReplicaRecord { return s.prefer(region, able) },
-		Serves: func(r *storagepb.ReplicaRecord) bool { return s.Serves(region, r) },
-		Limits: s.limits(),
-		Report: func(r *storagepb.ReplicaRecord) procedure.Report {
-			report, ok := s.Tracker.Region(metasrv.NodeID(r.NodeId), metasrv.RegionID(region.RegionId), metasrv.ReplicaID(r.ReplicaId))
-			unfit := s.Tracker.Unfit(metasrv.NodeID(r.NodeId), metasrv.ReplicaID(r.ReplicaId), s.Now)
-			return procedure.Report{Missing: observed.IsMissing(s.ElectionCondition(region)(r)), Unfit: unfit, Reported: ok, Role: report.Role, LeaderEpoch: report.LeaderEpoch, Demoted: report.Demoted}
-		},
+func plannerOf(spec *storagepb.ProcedureSpec) planner {
+	if p, ok := multiRegionPlanners[spec.Kind]; ok {
+		return p
 	}
+	return regionPlanner{}
 }
 
-// limits returns the longest durations of steps. With a limit of bandwidth, a large region may need
-// any time to be copied. A copy without progress is given up in any case.
-func (s *planner) limits() procedure.Limits {
-	limits := procedure.DefaultLimits(s.Tracker.Config().Lease)
-	if settings, err := s.Scheduling(); err == nil && settings.CopyBytesPerSecond > 0 {
-		limits.CatchUp = 0
+// replicaProgress is embedded by the planners that measure progress in moved replicas.
+type replicaProgress struct{}
+
+// progressPerMove is greater than any result of regionPlanner.progress.
+const progressPerMove = 2000
+
+func (replicaProgress) progress(s *observation, r *storagepb.ProcedureRecord) (int, error) {
+	left, err := plannerOf(r.Spec).replicasLeft(s, r.Spec)
+	return -left * progressPerMove, err
+}
+
+func (replicaProgress) showProgress(s *observation, r *storagepb.ProcedureRecord, p *metasrvpb.Procedure) error {
+	left, err := plannerOf(r.Spec).replicasLeft(s, r.Spec)
+	if err != nil {
+		return err
 	}
-	return limits
-}
-
-func stepName(s metasrvpb.ProcedureStep) string {
-	return enumName(s.String(), "PROCEDURE_STEP_")
-}
-
-func stateName(s metasrvpb.ProcedureState) string {
-	return enumName(s.String(), "PROCEDURE_STATE_")
-}
-
-func enumName(s, prefix string) string {
-	return strings.ToLower(strings.ReplaceAll(strings.TrimPrefix(s, prefix), "_", " "))
+	p.WaitingFor = s.withLease(r, s.movesWaitFor(r, left))
+	total := max(int(r.Total), left)
+	if done := total - left; total > 0 {
+		p.ProgressPermille = uint32(done * 1000 / total)
+		if _, waits := s.loop.waits.Load(r.Id); !waits {
+			p.ExpectedEndMs = s.loop.forecasts.end(r.Id, uint64(r.Step), uint64(done), uint64(left), p.AgeMs, 0)
+		}
+	}
+	return nil
 }

@@ -1,7 +1,6 @@
 package moves
 
 import (
-	"fmt"
 	"strings"
 	"time"
 
@@ -17,7 +16,7 @@ import (
 // namedRegions limits the number of regions in an error message.
 const namedRegions = 5
 
-func (s *planner) drain(r *metasrvpb.DrainNode) (*storagepb.ProcedureSpec, error) {
+func (s *observation) drain(r *metasrvpb.DrainNode) (*storagepb.ProcedureSpec, error) {
 	id := metasrv.NodeID(r.GetNodeId())
 	record, err := heartbeat.Node(s.View, id)
 	switch {
@@ -34,7 +33,7 @@ func (s *planner) drain(r *metasrvpb.DrainNode) (*storagepb.ProcedureSpec, error
 
 // copiable returns an error if a silent node has the only replica with all rows of some regions. A
 // drain of the node would wait for ever.
-func (s *planner) copiable(id metasrv.NodeID) error {
+func (s *observation) copiable(id metasrv.NodeID) error {
 	silence := s.silence(id)
 	if silence < missedBeats*s.Tracker.Config().Interval {
 		return nil
@@ -50,7 +49,7 @@ func (s *planner) copiable(id metasrv.NodeID) error {
 
 // removeNode returns the procedure that removes a node. It returns an error if rows would be lost
 // and the request doesn't accept that.
-func (s *planner) removeNode(r *metasrvpb.RemoveNode) (*storagepb.ProcedureSpec, error) {
+func (s *observation) removeNode(r *metasrvpb.RemoveNode) (*storagepb.ProcedureSpec, error) {
 	id := metasrv.NodeID(r.GetNodeId())
 	record, err := heartbeat.Node(s.View, id)
 	if err != nil {
@@ -59,7 +58,7 @@ func (s *planner) removeNode(r *metasrvpb.RemoveNode) (*storagepb.ProcedureSpec,
 	spec := &storagepb.ProcedureSpec{
 		Kind: metasrvpb.ProcedureKind_PROCEDURE_KIND_REMOVE_NODE, NodeId: uint64(id), Force: r.GetForce(), AcceptDataLoss: r.GetAcceptDataLoss(),
 	}
-	placed, err := s.toMove(spec)
+	placed, err := s.replicasOn(spec.NodeId)
 	if err != nil {
 		return nil, err
 	}
@@ -93,7 +92,7 @@ func (s *planner) removeNode(r *metasrvpb.RemoveNode) (*storagepb.ProcedureSpec,
 }
 
 // mayBeNeeded reports whether a datanode may have replicas that a restored state lacks.
-func (s *planner) mayBeNeeded(record *storagepb.NodeRecord) bool {
+func (s *observation) mayBeNeeded(record *storagepb.NodeRecord) bool {
 	if heartbeat.RoleOf(record) != metasrvpb.NodeRole_NODE_ROLE_DATANODE {
 		return false
 	}
@@ -108,7 +107,7 @@ func (s *planner) mayBeNeeded(record *storagepb.NodeRecord) bool {
 const missedBeats = 2
 
 // silence returns how long a node has sent no heartbeat.
-func (s *planner) silence(id metasrv.NodeID) time.Duration {
+func (s *observation) silence(id metasrv.NodeID) time.Duration {
 	status, err := s.Tracker.Node(s.View, id, s.Now)
 	if err != nil {
 		return 0
@@ -117,7 +116,7 @@ func (s *planner) silence(id metasrv.NodeID) time.Duration {
 }
 
 // notDownYet returns the error for the removal of a silent node that doesn't count as down yet.
-func (s *planner) notDownYet(id metasrv.NodeID, needsForce bool) error {
+func (s *observation) notDownYet(id metasrv.NodeID, needsForce bool) error {
 	silence, downAfter := s.silence(id), s.Tracker.Config().DownAfter
 	advice := ""
 	if needsForce {
@@ -129,7 +128,7 @@ func (s *planner) notDownYet(id metasrv.NodeID, needsForce bool) error {
 
 // lastOn returns the number of regions whose only in-sync replica is on a node. first has the first
 // of these regions.
-func (s *planner) lastOn(node metasrv.NodeID) (first []string, total int, err error) {
+func (s *observation) lastOn(node metasrv.NodeID) (first []string, total int, err error) {
 	_, err = router.OnNode(s.View, node, func(_ *storagepb.RouteRecord, region *storagepb.RegionRecord) bool {
 		if r := observed.ReplicaOn(region, uint64(node)); s.last(region, r) {
 			total++
@@ -147,7 +146,7 @@ func (s *planner) lastOn(node metasrv.NodeID) (first []string, total int, err er
 
 // last reports whether a replica is the only one with all rows of its region. In-sync replicas that
 // may soon come back count as other copies, because a removal waits for them.
-func (s *planner) last(region *storagepb.RegionRecord, r *storagepb.ReplicaRecord) bool {
+func (s *observation) last(region *storagepb.RegionRecord, r *storagepb.ReplicaRecord) bool {
 	there, expected := s.otherCopies(region, r)
 	return r.InSync && !s.Gone(r) && there+expected == 0
 }
@@ -155,7 +154,7 @@ func (s *planner) last(region *storagepb.RegionRecord, r *storagepb.ReplicaRecor
 // otherCopies counts the other in-sync replicas of a region. there counts the replicas that can
 // serve now. expected counts the replicas that may soon come back. The conditions are the same as
 // in failover.
-func (s *planner) otherCopies(region *storagepb.RegionRecord, but *storagepb.ReplicaRecord) (there, expected int) {
+func (s *observation) otherCopies(region *storagepb.RegionRecord, but *storagepb.ReplicaRecord) (there, expected int) {
 	for _, r := range region.Replicas {
 		switch {
 		case r == but || !r.InSync:
@@ -166,71 +165,4 @@ func (s *planner) otherCopies(region *storagepb.RegionRecord, but *storagepb.Rep
 		}
 	}
 	return there, expected
-}
-
-// planRemoval returns the next command of the removal of a node. First the replicas leave their
-// regions, and then the removal ends. Failover elects leaders for the regions that the node led.
-//
-// If a replica is the last one with all rows, its region keeps it in the record. The record then is
-// the only trace of where the rows were.
-func (d *Loop) planRemoval(seen *planner, r *storagepb.ProcedureRecord) ([]proposal, error) {
-	id := metasrv.NodeID(r.Spec.NodeId)
-	if n := seen.Node(id); r.Spec.Force && n.Registered && n.Live {
-		return []proposal{givenUp(r, fmt.Sprintf("node %d is back: drain it instead, with: metactl node drain %d", id, id))}, nil
-	}
-	q := d.queueOf(r.Id)
-	if seen.Now.Sub(q.scanned) < q.rescan {
-		return nil, nil
-	}
-	began := time.Now()
-	command := &storagepb.ChangeRegions{}
-	waits, lost := 0, 0
-	creating, err := router.OnNode(seen.View, id, func(_ *storagepb.RouteRecord, region *storagepb.RegionRecord) bool {
-		replica := observed.ReplicaOn(region, r.Spec.NodeId)
-		there, expected := seen.otherCopies(region, replica)
-		switch {
-		case router.Waits(region):
-			lost++
-		case replica.ReplicaId != region.LeaderReplicaId && (there > 0 || !replica.InSync || seen.Gone(replica)):
-			command.Changes = append(command.Changes, &storagepb.RegionChange{
-				RegionId: region.RegionId, LeaderEpoch: region.LeaderEpoch, ConfVersion: region.ConfVersion,
-				Change: &storagepb.RegionChange_RemoveReplica{RemoveReplica: &storagepb.RemoveReplica{ReplicaId: replica.ReplicaId}},
-			})
-		case there+expected > 0:
-			waits++
-		default:
-			lost++
-		}
-		return len(command.Changes) < router.MaxRegionChanges
-	})
-	if err != nil {
-		return nil, err
-	}
-	q.looked(began, waits+lost)
-	switch {
-	case len(command.Changes) > 0:
-		q.rescan = firstRescan
-		return []proposal{{record: r, kind: storagepb.CommandKind_COMMAND_KIND_CHANGE_REGIONS, command: command}}, nil
-	case lost > 0 && !r.Spec.AcceptDataLoss:
-		return []proposal{givenUp(r, fmt.Sprintf("node %d has the last in-sync replica of %s: give --accept-data-loss to remove it all the same", id, plural(lost, "region")))}, nil
-	case waits > 0 || creating:
-		why := "a table that is being created has a replica there"
-		if waits > 0 {
-			why = plural(waits, "region") + " must get another leader first"
-		}
-		if paused := d.Paused(seen.View); paused != "" {
-			why += ", but " + paused
-		}
-		d.waits.Store(r.Id, why)
-		return nil, nil
-	}
-	return []proposal{endOf(r, "")}, nil
-}
-
-// givenUp returns the step that begins the rollback of a procedure.
-func givenUp(r *storagepb.ProcedureRecord, why string) proposal {
-	p := endOf(r, why)
-	step := p.command.(*storagepb.StepProcedure)
-	step.State, step.Step = metasrvpb.ProcedureState_PROCEDURE_STATE_ROLLING_BACK, metasrvpb.ProcedureStep_PROCEDURE_STEP_UNDO
-	return p
 }

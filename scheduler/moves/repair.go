@@ -52,7 +52,7 @@ func (d *Loop) repairAfter() time.Duration { return d.Settings().RepairAfter }
 // planRepairs returns commands that create procedures to rebuild missing replicas of some regions.
 // It returns none in maintenance mode. It also returns none if so many datanodes are down that the
 // others could not take their replicas.
-func (d *Loop) planRepairs(ctx context.Context, seen *planner, running int) ([]proposal, error) {
+func (d *Loop) planRepairs(ctx context.Context, seen *observation, running int) ([]proposal, error) {
 	freed := running < d.rebuilds.running && d.copier.repairWaits(seen.Now) // the limits allow another repair
 	d.rebuilds.running = running
 	if d.repairAfter() == 0 || seen.Now.Before(d.rebuilds.next) && !freed || running >= maxRepairs {
@@ -72,7 +72,7 @@ func (d *Loop) planRepairs(ctx context.Context, seen *planner, running int) ([]p
 
 // searchRepairs returns the repairs for the table that waits for the budget, and for the next
 // tables of the search. most limits their number.
-func (d *Loop) searchRepairs(seen *planner, most int) (work []proposal, err error) {
+func (d *Loop) searchRepairs(seen *observation, most int) (work []proposal, err error) {
 	visit := func(table metasrv.TableID) error {
 		// The columns are not decoded, because a table may have hundreds of them.
 		if catalog.StateIn(catalog.TableValue(seen.View, table)) != metasrvpb.TableState_TABLE_STATE_PUBLIC {
@@ -117,7 +117,7 @@ func (d *Loop) searchRepairs(seen *planner, most int) (work []proposal, err erro
 
 // repairTable returns the repairs for a table. most limits their number. If a procedure is changing
 // the number of the table's replicas, that procedure adds missing replicas.
-func (d *Loop) repairTable(seen *planner, route *storagepb.RouteRecord, most int) (work []proposal, err error) {
+func (d *Loop) repairTable(seen *observation, route *storagepb.RouteRecord, most int) (work []proposal, err error) {
 	wanted := int(route.Replicas)
 	if len(route.Regions) > 0 && procedure.OfTable(seen.View, metasrv.RegionID(route.Regions[0].RegionId).Table()) != 0 {
 		wanted = 0
@@ -150,7 +150,7 @@ func (d *Loop) repairTable(seen *planner, route *storagepb.RouteRecord, most int
 //
 // New replicas copy from the region leader, so a region without a leader must wait for failover. A
 // region is never repaired if its leader's node has no leases or is in a group.
-func (d *Loop) repair(seen *planner, region *storagepb.RegionRecord, wanted int) *storagepb.ProcedureSpec {
+func (d *Loop) repair(seen *observation, region *storagepb.RegionRecord, wanted int) *storagepb.ProcedureSpec {
 	leader := observed.LeaderNode(region)
 	replica := observed.Replica(region, region.LeaderReplicaId)
 	if r, _ := heartbeat.Registration(seen.View, leader); !r.KeepsLeases || replica == nil || !seen.Serves(region, replica) {
@@ -205,7 +205,7 @@ func (d *Loop) repair(seen *planner, region *storagepb.RegionRecord, wanted int)
 
 // copiesOf returns how many replicas of a region are neither lost nor on nodes that are to be
 // replaced.
-func (d *Loop) copiesOf(seen *planner, region *storagepb.RegionRecord) (copies int) {
+func (d *Loop) copiesOf(seen *observation, region *storagepb.RegionRecord) (copies int) {
 	for _, r := range region.Replicas {
 		if _, silent := d.rebuilds.silent[metasrv.NodeID(r.NodeId)]; !silent && !seen.Lost(r) && r.InSync {
 			copies++

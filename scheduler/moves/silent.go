@@ -13,7 +13,7 @@ import (
 
 // tooManySilent updates the list of nodes that have been silent for long. It returns true if too
 // many of them have replicas that other nodes would have to take.
-func (d *Loop) tooManySilent(ctx context.Context, seen *planner, maxPercent int) (bool, error) {
+func (d *Loop) tooManySilent(ctx context.Context, seen *observation, maxPercent int) (bool, error) {
 	statuses, err := d.Tracker.Nodes(seen.View, seen.Now)
 	if err != nil {
 		return false, err
@@ -52,7 +52,7 @@ const countPeriod = 10 * time.Second
 
 // countRebuildable returns how many silent nodes have replicas that can be rebuilt. A replica can
 // be rebuilt while its region has a leader that serves it.
-func (d *Loop) countRebuildable(seen *planner) (int, error) {
+func (d *Loop) countRebuildable(seen *observation) (int, error) {
 	r := &d.rebuilds
 	if seen.Now.Before(r.counted.Add(countPeriod)) && r.countedOf == len(r.silent) {
 		return r.rebuildable, nil
@@ -75,7 +75,7 @@ func (d *Loop) countRebuildable(seen *planner) (int, error) {
 
 // findRebuildable adds the silent nodes with a replica of a region to found, if another node serves
 // the region.
-func (d *Loop) findRebuildable(seen *planner, region *storagepb.RegionRecord, found map[uint64]bool) {
+func (d *Loop) findRebuildable(seen *observation, region *storagepb.RegionRecord, found map[uint64]bool) {
 	for _, r := range region.GetReplicas() {
 		if _, silent := d.rebuilds.silent[metasrv.NodeID(r.GetNodeId())]; !silent || found[r.GetNodeId()] {
 			continue

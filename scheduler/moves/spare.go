@@ -16,7 +16,7 @@ import (
 //  3. replicas that are not in sync
 //  4. replicas on draining or drained nodes
 //  5. replicas without which the region violates the fewest constraints
-func (s *planner) leastNeeded(region *storagepb.RegionRecord) *storagepb.ReplicaRecord {
+func (s *observation) leastNeeded(region *storagepb.RegionRecord) *storagepb.ReplicaRecord {
 	var least *storagepb.ReplicaRecord
 	harm := s.harm(region)
 	need := func(r *storagepb.ReplicaRecord) int {
@@ -43,7 +43,7 @@ func (s *planner) leastNeeded(region *storagepb.RegionRecord) *storagepb.Replica
 
 // harm returns for each node of a region what the region violates without the node's replica. It
 // returns nil if that is unknown.
-func (s *planner) harm(region *storagepb.RegionRecord) map[uint64]placement.Constraints {
+func (s *observation) harm(region *storagepb.RegionRecord) map[uint64]placement.Constraints {
 	c, err := s.constraints(region)
 	if err != nil {
 		return nil

@@ -5,10 +5,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/procedure"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
-	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
@@ -42,7 +40,7 @@ func (d *Loop) Standstill(ctx context.Context, view state.View, now time.Time) (
 		if err != nil {
 			return 0, longest, err
 		}
-		progress, err := seen.progressOf(r)
+		progress, err := plannerOf(r.Spec).progress(seen, r)
 		if err != nil {
 			return 0, longest, err
 		}
@@ -66,29 +64,4 @@ func (d *Loop) Standstill(ctx context.Context, view state.View, now time.Time) (
 	}
 	s.of = present
 	return len(records), longest, nil
-}
-
-// wholeMove is more than the progress of any move of a region.
-const wholeMove = 2000
-
-// progressOf returns a number that rises while a procedure makes progress. For a procedure that
-// moves several regions, it has only the finished moves.
-func (s *planner) progressOf(r *storagepb.ProcedureRecord) (int, error) {
-	if r.Spec.RegionId == 0 {
-		left, err := s.toMove(r.Spec)
-		return -left * wholeMove, err
-	}
-	switch r.Step {
-	case metasrvpb.ProcedureStep_PROCEDURE_STEP_DEMOTE, metasrvpb.ProcedureStep_PROCEDURE_STEP_AWAIT_DEMOTION:
-		return 1000, nil
-	case metasrvpb.ProcedureStep_PROCEDURE_STEP_AWAIT_PROMOTION, metasrvpb.ProcedureStep_PROCEDURE_STEP_REMOVE:
-		return 1001, nil
-	case metasrvpb.ProcedureStep_PROCEDURE_STEP_UNDO:
-		return 1002, nil
-	}
-	region, err := s.Region(metasrv.RegionID(r.Spec.RegionId))
-	if err != nil || region == nil {
-		return 0, err
-	}
-	return int(s.copied(region, r.TargetReplicaId)), nil
 }

@@ -39,7 +39,7 @@ func TestStandstill(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	spec, target, err := d.part(seen, drain.Spec, only)
+	spec, target, err := drainPlanner{}.nextPart(d, seen, drain.Spec, only)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -21,7 +21,7 @@ func (d *Loop) Start(ctx context.Context, req *metasrvpb.StartProcedureRequest) 
 	return d.observe(ctx, d.View(), nil).command(req)
 }
 
-func (s *planner) command(req *metasrvpb.StartProcedureRequest) (*storagepb.CreateProcedure, error) {
+func (s *observation) command(req *metasrvpb.StartProcedureRequest) (*storagepb.CreateProcedure, error) {
 	spec, target, err := s.spec(req)
 	if err != nil {
 		return nil, err
@@ -32,10 +32,10 @@ func (s *planner) command(req *metasrvpb.StartProcedureRequest) (*storagepb.Crea
 
 // create returns the command that creates a procedure. target is the id of the replica that will
 // lead, or 0 if that replica doesn't exist yet.
-func (s *planner) create(spec *storagepb.ProcedureSpec, target uint64) (*storagepb.CreateProcedure, error) {
+func (s *observation) create(spec *storagepb.ProcedureSpec, target uint64) (*storagepb.CreateProcedure, error) {
 	step := procedure.FirstStep(spec.Kind)
 	limits := s.limits()
-	total, err := s.toMove(spec)
+	total, err := plannerOf(spec).replicasLeft(s, spec)
 	return &storagepb.CreateProcedure{
 		Spec: spec, Step: step, StepTimeoutMs: uint64(limits.Of(step).Milliseconds()),
 		TargetReplicaId: target, Total: uint32(total), WallTimeMs: time.Now().UnixMilli(),
@@ -44,7 +44,7 @@ func (s *planner) create(spec *storagepb.ProcedureSpec, target uint64) (*storage
 
 // spec returns the procedure of a request. For a handover it also returns the id of the replica
 // that will lead.
-func (s *planner) spec(req *metasrvpb.StartProcedureRequest) (spec *storagepb.ProcedureSpec, target uint64, err error) {
+func (s *observation) spec(req *metasrvpb.StartProcedureRequest) (spec *storagepb.ProcedureSpec, target uint64, err error) {
 	switch r := req.GetProcedure().(type) {
 	case *metasrvpb.StartProcedureRequest_MigrateRegion:
 		spec, err = s.migrate(r.MigrateRegion)
@@ -67,7 +67,7 @@ func (s *planner) spec(req *metasrvpb.StartProcedureRequest) (spec *storagepb.Pr
 }
 
 // region returns a region of a PUBLIC table, or ErrRegionNotFound.
-func (s *planner) region(id uint64) (*storagepb.RegionRecord, error) {
+func (s *observation) region(id uint64) (*storagepb.RegionRecord, error) {
 	region, err := s.Region(metasrv.RegionID(id))
 	if err == nil && region == nil {
 		return nil, router.MissingRegion(s.View, metasrv.RegionID(id))
@@ -77,7 +77,7 @@ func (s *planner) region(id uint64) (*storagepb.RegionRecord, error) {
 
 // movableRegion returns a region of a PUBLIC table whose leader and replicas a procedure can
 // change.
-func (s *planner) movableRegion(id uint64) (*storagepb.RegionRecord, error) {
+func (s *observation) movableRegion(id uint64) (*storagepb.RegionRecord, error) {
 	region, err := s.region(id)
 	if err != nil {
 		return nil, err
@@ -85,7 +85,7 @@ func (s *planner) movableRegion(id uint64) (*storagepb.RegionRecord, error) {
 	return region, s.movable(region)
 }
 
-func (s *planner) migrate(r *metasrvpb.MigrateRegion) (*storagepb.ProcedureSpec, error) {
+func (s *observation) migrate(r *metasrvpb.MigrateRegion) (*storagepb.ProcedureSpec, error) {
 	region, err := s.movableRegion(r.GetRegionId())
 	if err != nil {
 		return nil, err
@@ -106,7 +106,7 @@ func (s *planner) migrate(r *metasrvpb.MigrateRegion) (*storagepb.ProcedureSpec,
 }
 
 // replica returns the replica of a region on a node, or ErrReplicaNotFound.
-func (s *planner) replica(region *storagepb.RegionRecord, node uint64) (*storagepb.ReplicaRecord, error) {
+func (s *observation) replica(region *storagepb.RegionRecord, node uint64) (*storagepb.ReplicaRecord, error) {
 	if r := observed.ReplicaOn(region, node); r != nil {
 		return r, nil
 	}
@@ -115,7 +115,7 @@ func (s *planner) replica(region *storagepb.RegionRecord, node uint64) (*storage
 
 // target returns the node for a new replica. That is the named node if it can take the replica, or
 // the best node if named is 0.
-func (s *planner) target(region *storagepb.RegionRecord, named, leaves uint64) (uint64, error) {
+func (s *observation) target(region *storagepb.RegionRecord, named, leaves uint64) (uint64, error) {
 	if named == 0 {
 		return s.choose(region, scheduler.Addition{Leaves: metasrv.NodeID(leaves)}, nil)
 	}
@@ -142,7 +142,7 @@ func (s *planner) target(region *storagepb.RegionRecord, named, leaves uint64) (
 	return named, s.checkNamed(region, leaves, named)
 }
 
-func (s *planner) transfer(r *metasrvpb.TransferRegionLeader) (*storagepb.ProcedureSpec, uint64, error) {
+func (s *observation) transfer(r *metasrvpb.TransferRegionLeader) (*storagepb.ProcedureSpec, uint64, error) {
 	region, err := s.movableRegion(r.GetRegionId())
 	if err != nil {
 		return nil, 0, err
@@ -171,7 +171,7 @@ func (s *planner) transfer(r *metasrvpb.TransferRegionLeader) (*storagepb.Proced
 	}, target.ReplicaId, nil
 }
 
-func (s *planner) add(r *metasrvpb.AddRegionReplica) (*storagepb.ProcedureSpec, error) {
+func (s *observation) add(r *metasrvpb.AddRegionReplica) (*storagepb.ProcedureSpec, error) {
 	region, err := s.movableRegion(r.GetRegionId())
 	if err != nil {
 		return nil, err
@@ -185,7 +185,7 @@ func (s *planner) add(r *metasrvpb.AddRegionReplica) (*storagepb.ProcedureSpec, 
 	}, err
 }
 
-func (s *planner) remove(r *metasrvpb.RemoveRegionReplica) (*storagepb.ProcedureSpec, error) {
+func (s *observation) remove(r *metasrvpb.RemoveRegionReplica) (*storagepb.ProcedureSpec, error) {
 	region, err := s.region(r.GetRegionId())
 	if err != nil {
 		return nil, err
@@ -207,7 +207,7 @@ func (s *planner) remove(r *metasrvpb.RemoveRegionReplica) (*storagepb.Procedure
 	}, nil
 }
 
-func (s *planner) setReplicas(r *metasrvpb.SetTableReplicas) (*storagepb.ProcedureSpec, error) {
+func (s *observation) setReplicas(r *metasrvpb.SetTableReplicas) (*storagepb.ProcedureSpec, error) {
 	record, err := router.Find(s.View, catalog.NameOf(r.GetTableName()))
 	if err != nil {
 		return nil, err

@@ -11,7 +11,7 @@ import (
 
 // loads returns the nodes that could get a replica of a region, and those that have one. extra has
 // choices that are not in the state yet.
-func (s *planner) loads(region *storagepb.RegionRecord, extra observed.Counts) ([]scheduler.NodeLoad, error) {
+func (s *observation) loads(region *storagepb.RegionRecord, extra observed.Counts) ([]scheduler.NodeLoad, error) {
 	statuses, err := s.Tracker.Nodes(s.View, s.Now)
 	if err != nil {
 		return nil, err
@@ -37,21 +37,21 @@ func (s *planner) loads(region *storagepb.RegionRecord, extra observed.Counts) (
 }
 
 // reserved returns what each replica of a region reserves.
-func (s *planner) reserved(region *storagepb.RegionRecord) (catalog.Throughput, error) {
+func (s *observation) reserved(region *storagepb.RegionRecord) (catalog.Throughput, error) {
 	table := metasrv.RegionID(region.RegionId).Table()
 	route, err := s.Route(table)
 	return catalog.ThroughputIn(catalog.TableValue(s.View, table)).ForEach(len(route.GetRegions())), err
 }
 
 // size returns the size of a region in bytes, as its leader reports it.
-func (s *planner) size(region *storagepb.RegionRecord) uint64 {
+func (s *observation) size(region *storagepb.RegionRecord) uint64 {
 	report, _ := s.Tracker.Region(observed.LeaderNode(region), metasrv.RegionID(region.RegionId), metasrv.ReplicaID(region.LeaderReplicaId))
 	return report.Size
 }
 
 // choose returns the node for one more replica of a region. request says which replica leaves, and
 // which nodes are busy. extra has choices that are not in the state yet.
-func (s *planner) choose(region *storagepb.RegionRecord, request scheduler.Addition, extra observed.Counts) (uint64, error) {
+func (s *observation) choose(region *storagepb.RegionRecord, request scheduler.Addition, extra observed.Counts) (uint64, error) {
 	nodes, err := s.loads(region, extra)
 	if err != nil {
 		return 0, err
@@ -86,7 +86,7 @@ func (s *planner) choose(region *storagepb.RegionRecord, request scheduler.Addit
 // successor returns the replica that should lead a region after its present leader, or nil. The
 // replica must be in sync on a live node. A node that recently failed to lead with the replica
 // doesn't qualify.
-func (s *planner) successor(region *storagepb.RegionRecord) *storagepb.ReplicaRecord {
+func (s *observation) successor(region *storagepb.RegionRecord) *storagepb.ReplicaRecord {
 	var able []*storagepb.ReplicaRecord
 	for _, r := range region.Replicas {
 		id := metasrv.NodeID(r.NodeId)
@@ -105,7 +105,7 @@ func (s *planner) successor(region *storagepb.RegionRecord) *storagepb.ReplicaRe
 
 // prefer returns the best next leader of a region among able replicas. It uses scheduler.Elector,
 // as failover does.
-func (s *planner) prefer(region *storagepb.RegionRecord, able []*storagepb.ReplicaRecord) *storagepb.ReplicaRecord {
+func (s *observation) prefer(region *storagepb.RegionRecord, able []*storagepb.ReplicaRecord) *storagepb.ReplicaRecord {
 	if s.elector == nil {
 		statuses, err := s.Nodes()
 		if err != nil {

@@ -27,7 +27,7 @@ var (
 	purePackages = regexp.MustCompile(`^github\.com/metasrv/metasrv/(catalog|router|kv|lock|config|auth|raftfsm/machine|scheduler/decision)(/|$)`)
 	// In these packages, only files whose names begin with one of pureFiles are apply code.
 	mixedPackages = regexp.MustCompile(`^github\.com/metasrv/metasrv/(heartbeat|procedure|audit)(/|$)`)
-	pureFiles     = regexp.MustCompile(`^(apply|applier|record|keys)`)
+	pureFiles     = regexp.MustCompile(`^(apply|applier|record|keys|kind)`)
 )
 
 var analyzer = &analysis.Analyzer{Name: "purity", Doc: "hold apply code to state in, changes out", Run: run}

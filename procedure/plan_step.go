@@ -6,8 +6,8 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// add adds a new replica on the target node, as a learner.
-func (p planner) add() Decision {
+// addLearner adds a new replica on the target node, as a learner.
+func (p planContext) addLearner() Decision {
 	target := metasrv.NodeID(p.r.Spec.TargetNodeId)
 	for _, r := range p.region.Replicas {
 		if r.NodeId == p.r.Spec.TargetNodeId {
@@ -24,7 +24,7 @@ func (p planner) add() Decision {
 	case p.leader() == nil || p.region.Demoting:
 		return waitFor("the region to have a leader, which fills the new replica")
 	default:
-		return p.step(metasrvpb.ProcedureStep_PROCEDURE_STEP_CATCH_UP, &storagepb.RegionChange{
+		return p.step(stepCatchUp, &storagepb.RegionChange{
 			Change: &storagepb.RegionChange_AddReplica{AddReplica: &storagepb.AddReplica{
 				NodeId: uint64(target), Incarnation: uint64(n.Incarnation),
 			}},
@@ -32,8 +32,8 @@ func (p planner) add() Decision {
 	}
 }
 
-// catchUp waits until the new replica is in sync.
-func (p planner) catchUp() Decision {
+// awaitCatchUp waits until the new replica is in sync, and then returns next.
+func (p planContext) awaitCatchUp(next Decision) Decision {
 	target := p.target()
 	switch {
 	case target == nil:
@@ -50,67 +50,59 @@ func (p planner) catchUp() Decision {
 		return waitFor("node %d to create the new replica", target.NodeId)
 	case !target.InSync:
 		return waitFor("the new replica on node %d to catch up", target.NodeId)
-	case !removes(p.r):
-		return p.done()
-	case p.leads(p.source()):
-		return p.step(metasrvpb.ProcedureStep_PROCEDURE_STEP_DEMOTE, nil)
 	}
-	return p.step(metasrvpb.ProcedureStep_PROCEDURE_STEP_REMOVE, nil)
+	return next
 }
 
-// demote begins the handover, if the old replica still leads.
-func (p planner) demote() Decision {
+// fallback returns the decision for a target that can't lead the region. why is the reason.
+type fallback func(p planContext, why string) Decision
+
+// demoteSource is like demote, for a procedure that removes its source replica afterwards. It skips
+// the handover if failover has already elected a third replica.
+func (p planContext) demoteSource(targetCannotLead fallback) Decision {
+	if !p.leads(p.target()) && !p.leads(p.source()) {
+		return p.step(stepRemove, nil)
+	}
+	return p.demote(targetCannotLead)
+}
+
+// demote begins the handover to the target replica.
+func (p planContext) demote(targetCannotLead fallback) Decision {
 	target := p.target()
 	if p.leads(target) {
-		return p.step(metasrvpb.ProcedureStep_PROCEDURE_STEP_AWAIT_PROMOTION, nil)
-	}
-	if removes(p.r) && !p.leads(p.source()) {
-		// Failover has already elected another leader.
-		return p.step(metasrvpb.ProcedureStep_PROCEDURE_STEP_REMOVE, nil)
+		return p.step(stepAwaitPromotion, nil)
 	}
 	if why := p.canLead(target); why != "" {
-		return p.retarget(target, why)
+		if p.unheard(target) {
+			return waitToHear(target)
+		}
+		return targetCannotLead(p, why)
 	}
 	if p.region.Demoting {
-		return p.step(metasrvpb.ProcedureStep_PROCEDURE_STEP_AWAIT_DEMOTION, nil)
+		return p.step(stepAwaitDemotion, nil)
 	}
-	return p.step(metasrvpb.ProcedureStep_PROCEDURE_STEP_AWAIT_DEMOTION, &storagepb.RegionChange{
+	return p.step(stepAwaitDemotion, &storagepb.RegionChange{
 		Change: &storagepb.RegionChange_BeginDemotion{BeginDemotion: &storagepb.BeginDemotion{}},
 	})
 }
 
-// retarget returns the decision if the target can't lead. A new replica may catch up again. If a
-// replica is being removed, any other replica may lead. target may be nil.
-func (p planner) retarget(target *storagepb.ReplicaRecord, why string) Decision {
-	switch {
-	case p.unheard(target):
-		return waitToHear(target)
-	case target != nil && adds(p.r) && !p.v.Lost(target) && !target.InSync:
-		return p.again(metasrvpb.ProcedureStep_PROCEDURE_STEP_CATCH_UP, "%s: it has left the in-sync set again", why)
-	case p.r.Spec.Kind == metasrvpb.ProcedureKind_PROCEDURE_KIND_REMOVE_REPLICA:
-		next, unheard := p.successor()
-		if unheard != nil {
-			return waitToHear(unheard)
-		}
-		if next != nil {
-			d := p.again(metasrvpb.ProcedureStep_PROCEDURE_STEP_DEMOTE, "%s: replica %d will take over", why, next.ReplicaId)
-			d.Step.TargetReplicaId = next.ReplicaId
-			return d
-		}
-	case target != nil && target.InSync && !p.v.Lost(target) && !p.node(target).Down && !p.node(target).Live:
+// awaitTargetNode is a fallback. It waits while the node of an in-sync target is silent but not
+// down, and rolls back otherwise.
+func (p planContext) awaitTargetNode(why string) Decision {
+	if target := p.target(); target.GetInSync() && !p.v.Lost(target) && !p.node(target).Down && !p.node(target).Live {
 		return waitFor("node %d to send heartbeats", target.NodeId)
 	}
 	return p.rollBack("%s", why)
 }
 
 // awaitDemotion elects the target after the region leader has stopped acknowledging writes.
-func (p planner) awaitDemotion() Decision {
+func (p planContext) awaitDemotion() Decision {
 	target := p.target()
 	switch {
 	case p.leads(target):
-		return p.step(metasrvpb.ProcedureStep_PROCEDURE_STEP_AWAIT_PROMOTION, nil)
+		return p.step(stepAwaitPromotion, nil)
 	case !p.region.Demoting:
-		return p.again(metasrvpb.ProcedureStep_PROCEDURE_STEP_DEMOTE, "replica %d was elected meanwhile", p.region.LeaderReplicaId)
+		return p.again(stepDemote, "replica %d was elected meanwhile", p.region.LeaderReplicaId)
 	}
 	if p.unheard(target) {
 		return waitToHear(target)
@@ -121,86 +113,66 @@ func (p planner) awaitDemotion() Decision {
 	if !p.stopped() {
 		return waitFor("the region leader to stop, at the latest when its lease ends")
 	}
-	return p.step(metasrvpb.ProcedureStep_PROCEDURE_STEP_AWAIT_PROMOTION, elect(target))
+	return p.step(stepAwaitPromotion, elect(target))
 }
 
 func elect(r *storagepb.ReplicaRecord) *storagepb.RegionChange {
 	return &storagepb.RegionChange{Change: &storagepb.RegionChange_Elect{Elect: &storagepb.ElectReplica{ReplicaId: r.ReplicaId}}}
 }
 
-// awaitPromotion waits until the target reports that it leads.
-func (p planner) awaitPromotion() Decision {
+// awaitPromotion waits until the target reports that it leads, and then returns next.
+func (p planContext) awaitPromotion(next Decision) Decision {
 	target := p.target()
 	if !p.leads(target) {
-		return p.again(metasrvpb.ProcedureStep_PROCEDURE_STEP_DEMOTE, "replica %d was elected meanwhile", p.region.LeaderReplicaId)
+		return p.again(stepDemote, "replica %d was elected meanwhile", p.region.LeaderReplicaId)
 	}
 	report := p.v.Report(target)
 	leads := report.Reported && !report.Demoted && report.Role == metasrvpb.ReplicaRole_REPLICA_ROLE_LEADER && report.LeaderEpoch == p.region.LeaderEpoch
-	switch {
-	case !leads:
+	if !leads {
 		return waitFor("node %d to lead the region", target.NodeId)
-	case removes(p.r):
-		return p.step(metasrvpb.ProcedureStep_PROCEDURE_STEP_REMOVE, nil)
 	}
-	return p.done()
+	return next
 }
 
-// remove removes the old replica. It never removes the region leader. A migration removes the old
-// replica only while the new one is in sync.
-func (p planner) remove() Decision {
+// removeSource removes the source replica, which must not lead, and ends the procedure.
+func (p planContext) removeSource() Decision {
 	source := p.source()
 	switch {
 	case source == nil:
 		return p.done()
-	case p.leads(source):
-		return p.handOver()
-	case adds(p.r) && (p.target() == nil || !p.target().InSync):
-		return p.again(metasrvpb.ProcedureStep_PROCEDURE_STEP_CATCH_UP, "the new replica is no longer in sync")
 	case p.needed(source):
 		return p.waitForLeader()
 	}
-	d := p.end(metasrvpb.ProcedureState_PROCEDURE_STATE_DONE, "")
+	d := p.done()
 	d.Step.Change = p.removal(source)
 	return d
 }
 
 // needed reports whether a replica may be the only one left with all rows. That is the case if it
 // is in sync, and the region leader may be gone. Failover then elects another leader if it can.
-func (p planner) needed(r *storagepb.ReplicaRecord) bool {
+func (p planContext) needed(r *storagepb.ReplicaRecord) bool {
 	leader := p.leader()
 	return r.InSync && !p.v.Gone(r) && (leader == nil || p.v.Lost(leader) || !p.v.Serves(leader))
 }
 
-func (p planner) waitForLeader() Decision {
+func (p planContext) waitForLeader() Decision {
 	if leader := p.leader(); leader != nil {
 		return waitFor("the region to have a leader that can serve it, which node %d can't: an in-sync replica is removed only then", leader.NodeId)
 	}
 	return waitFor("the region to have a leader: an in-sync replica is removed only then")
 }
 
-// handOver begins the handover from the replica that will be removed to another replica.
-func (p planner) handOver() Decision {
-	target := p.target()
-	if !adds(p.r) && p.canLead(target) != "" {
-		var unheard *storagepb.ReplicaRecord
-		if target, unheard = p.successor(); unheard != nil {
-			return waitToHear(unheard)
-		}
-		if target == nil {
-			return p.rollBack("no other replica of the region can lead it: none is in sync on a live node")
-		}
-	}
-	d := p.step(metasrvpb.ProcedureStep_PROCEDURE_STEP_DEMOTE, nil)
-	if target != nil {
-		d.Step.TargetReplicaId = target.ReplicaId
-	}
+// handOverTo continues with step DEMOTE. A nil target keeps the target that the record has.
+func (p planContext) handOverTo(target *storagepb.ReplicaRecord) Decision {
+	d := p.step(stepDemote, nil)
+	d.Step.TargetReplicaId = target.GetReplicaId()
 	return d
 }
 
 // successor returns the replica that should lead after the present region leader, or nil. unheard
 // is a possible leader on a node that a new metasrv leader has not heard from yet. It is set only
 // if found is nil.
-func (p planner) successor() (found, unheard *storagepb.ReplicaRecord) {
+func (p planContext) successor() (found, unheard *storagepb.ReplicaRecord) {
 	var able []*storagepb.ReplicaRecord
 	for _, r := range p.region.Replicas {
 		switch {
@@ -217,16 +189,16 @@ func (p planner) successor() (found, unheard *storagepb.ReplicaRecord) {
 	return p.v.Prefer(able), nil
 }
 
-func (p planner) removal(r *storagepb.ReplicaRecord) *storagepb.RegionChange {
+func (p planContext) removal(r *storagepb.ReplicaRecord) *storagepb.RegionChange {
 	return &storagepb.RegionChange{
 		RegionId: p.region.RegionId, LeaderEpoch: p.region.LeaderEpoch, ConfVersion: p.region.ConfVersion,
 		Change: &storagepb.RegionChange_RemoveReplica{RemoveReplica: &storagepb.RemoveReplica{ReplicaId: r.ReplicaId}},
 	}
 }
 
-// undo reverses the changes of the procedure, and then ends it. It never gives up, because no node
-// serves a region whose handover is unfinished.
-func (p planner) undo() Decision {
+// undo restores the previous region leader, removes the replica surplus unless it is nil, and ends
+// the procedure. It never gives up, because no node serves a region whose handover is unfinished.
+func (p planContext) undo(surplus *storagepb.ReplicaRecord) Decision {
 	if d, ok := p.restoreLeader(); ok {
 		return d
 	}
@@ -235,7 +207,7 @@ func (p planner) undo() Decision {
 		ended = metasrvpb.ProcedureState_PROCEDURE_STATE_CANCELLED
 	}
 	d := p.end(ended, "")
-	if surplus := p.surplus(); surplus != nil {
+	if surplus != nil {
 		if p.needed(surplus) {
 			return p.waitForLeader()
 		}
@@ -244,24 +216,10 @@ func (p planner) undo() Decision {
 	return d
 }
 
-// surplus returns the replica that a rollback removes from the region, or nil. Usually, it is the
-// new replica. If the new replica must stay the region leader, it is the old one.
-func (p planner) surplus() *storagepb.ReplicaRecord {
-	switch {
-	case !adds(p.r) || p.target() == nil:
-		return nil
-	case !p.leads(p.target()):
-		return p.target()
-	case removes(p.r):
-		return p.source()
-	}
-	return nil
-}
-
 // restoreLeader returns the next step to give the leadership back to the previous leader. It
 // returns false if nothing is left to do. During a handover, the present region leader can be
 // elected again at once, because only its own lease is still running.
-func (p planner) restoreLeader() (Decision, bool) {
+func (p planContext) restoreLeader() (Decision, bool) {
 	source, leader := p.source(), p.leader()
 	taken := source != nil && p.leads(p.target())
 	back := taken && p.canLead(source) == ""

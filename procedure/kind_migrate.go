@@ -1,0 +1,68 @@
+package procedure
+
+import (
+	"cmp"
+
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+// migrateRegion moves a replica to another node. It adds the new replica, transfers the leadership
+// if the old replica leads, and removes the old replica.
+type migrateRegion struct{ noEffects }
+
+func (migrateRegion) name() string { return "migrate region" }
+
+func (migrateRegion) validate(spec *storagepb.ProcedureSpec) error {
+	return cmp.Or(required("region_id", spec.RegionId), required("replica_id", spec.ReplicaId), required("target_node_id", spec.TargetNodeId))
+}
+
+func (migrateRegion) firstStep() metasrvpb.ProcedureStep { return stepAdd }
+
+func (m migrateRegion) plan(p planContext) Decision {
+	switch p.r.Step {
+	case stepAdd:
+		return p.addLearner()
+	case stepCatchUp:
+		if p.leads(p.source()) {
+			return p.awaitCatchUp(p.step(stepDemote, nil))
+		}
+		return p.awaitCatchUp(p.step(stepRemove, nil))
+	case stepDemote:
+		return p.demoteSource(m.targetCannotLead)
+	case stepAwaitDemotion:
+		return p.awaitDemotion()
+	case stepAwaitPromotion:
+		return p.awaitPromotion(p.step(stepRemove, nil))
+	case stepRemove:
+		return m.remove(p)
+	}
+	return p.unknownStep()
+}
+
+// targetCannotLead lets a new replica that has left the in-sync set catch up again.
+func (migrateRegion) targetCannotLead(p planContext, why string) Decision {
+	if target := p.target(); target != nil && !p.v.Lost(target) && !target.InSync {
+		return p.again(stepCatchUp, "%s: it has left the in-sync set again", why)
+	}
+	return p.awaitTargetNode(why)
+}
+
+// remove removes the old replica, but only while the new one is in sync.
+func (migrateRegion) remove(p planContext) Decision {
+	switch source := p.source(); {
+	case p.leads(source):
+		return p.handOverTo(p.target())
+	case source != nil && !p.target().GetInSync():
+		return p.again(stepCatchUp, "the new replica is no longer in sync")
+	}
+	return p.removeSource()
+}
+
+// undo removes the new replica. If that must stay the region leader, undo removes the old one.
+func (migrateRegion) undo(p planContext) Decision {
+	if p.leads(p.target()) {
+		return p.undo(p.source())
+	}
+	return p.undo(p.target())
+}

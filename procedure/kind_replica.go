@@ -1,0 +1,96 @@
+package procedure
+
+import (
+	"cmp"
+
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+// addReplica adds a replica to a region, and waits until the replica is in sync.
+type addReplica struct{ noEffects }
+
+func (addReplica) name() string { return "add replica" }
+
+func (addReplica) validate(spec *storagepb.ProcedureSpec) error {
+	return cmp.Or(required("region_id", spec.RegionId), required("target_node_id", spec.TargetNodeId))
+}
+
+func (addReplica) firstStep() metasrvpb.ProcedureStep { return stepAdd }
+
+func (addReplica) plan(p planContext) Decision {
+	switch p.r.Step {
+	case stepAdd:
+		return p.addLearner()
+	case stepCatchUp:
+		return p.awaitCatchUp(p.done())
+	}
+	return p.unknownStep()
+}
+
+// undo removes the new replica, unless failover has made it the region leader.
+func (addReplica) undo(p planContext) Decision {
+	if p.leads(p.target()) {
+		return p.undo(nil)
+	}
+	return p.undo(p.target())
+}
+
+// removeReplica removes a replica. If the replica leads, it first transfers the leadership.
+type removeReplica struct{ noEffects }
+
+func (removeReplica) name() string { return "remove replica" }
+
+func (removeReplica) validate(spec *storagepb.ProcedureSpec) error {
+	return cmp.Or(required("region_id", spec.RegionId), required("replica_id", spec.ReplicaId))
+}
+
+func (removeReplica) firstStep() metasrvpb.ProcedureStep { return stepRemove }
+
+func (r removeReplica) plan(p planContext) Decision {
+	switch p.r.Step {
+	case stepRemove:
+		if p.leads(p.source()) {
+			return r.handOver(p)
+		}
+		return p.removeSource()
+	case stepDemote:
+		return p.demoteSource(r.targetCannotLead)
+	case stepAwaitDemotion:
+		return p.awaitDemotion()
+	case stepAwaitPromotion:
+		return p.awaitPromotion(p.step(stepRemove, nil))
+	}
+	return p.unknownStep()
+}
+
+// handOver chooses the next region leader, and begins the handover.
+func (removeReplica) handOver(p planContext) Decision {
+	if p.canLead(p.target()) == "" {
+		return p.handOverTo(p.target())
+	}
+	next, unheard := p.successor()
+	switch {
+	case unheard != nil:
+		return waitToHear(unheard)
+	case next == nil:
+		return p.rollBack("no other replica of the region can lead it: none is in sync on a live node")
+	}
+	return p.handOverTo(next)
+}
+
+// targetCannotLead chooses another target, because any remaining replica may lead.
+func (removeReplica) targetCannotLead(p planContext, why string) Decision {
+	next, unheard := p.successor()
+	switch {
+	case unheard != nil:
+		return waitToHear(unheard)
+	case next == nil:
+		return p.rollBack("%s", why)
+	}
+	d := p.again(stepDemote, "%s: replica %d will take over", why, next.ReplicaId)
+	d.Step.TargetReplicaId = next.ReplicaId
+	return d
+}
+
+func (removeReplica) undo(p planContext) Decision { return p.undo(nil) }

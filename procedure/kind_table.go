@@ -1,0 +1,32 @@
+package procedure
+
+import (
+	"cmp"
+
+	"github.com/metasrv/metasrv"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm/state"
+)
+
+// setReplicas changes the number of replicas of each region of a table.
+type setReplicas struct{ multiRegion }
+
+func (setReplicas) name() string { return "set replicas" }
+
+func (setReplicas) validate(spec *storagepb.ProcedureSpec) error {
+	return cmp.Or(required("table_id", spec.TableId), required("replicas", uint64(spec.Replicas)))
+}
+
+func (setReplicas) onStart(e Effects, tx state.Tx, r *storagepb.ProcedureRecord) (err error) {
+	r.PreviousReplicas, err = e.SetReplicas(tx, metasrv.TableID(r.Spec.TableId), r.Spec.Replicas)
+	return err
+}
+
+func (setReplicas) onEnd(e Effects, tx state.Tx, r *storagepb.ProcedureRecord) error {
+	if r.State == metasrvpb.ProcedureState_PROCEDURE_STATE_DONE {
+		return nil
+	}
+	_, err := e.SetReplicas(tx, metasrv.TableID(r.Spec.TableId), r.PreviousReplicas)
+	return unlessGone(err)
+}

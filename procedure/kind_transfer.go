@@ -1,0 +1,33 @@
+package procedure
+
+import (
+	"cmp"
+
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+// transferLeader makes another in-sync replica the region leader.
+type transferLeader struct{ noEffects }
+
+func (transferLeader) name() string { return "transfer leader" }
+
+func (transferLeader) validate(spec *storagepb.ProcedureSpec) error {
+	return cmp.Or(required("region_id", spec.RegionId), required("target_node_id", spec.TargetNodeId))
+}
+
+func (transferLeader) firstStep() metasrvpb.ProcedureStep { return stepDemote }
+
+func (transferLeader) plan(p planContext) Decision {
+	switch p.r.Step {
+	case stepDemote:
+		return p.demote(planContext.awaitTargetNode)
+	case stepAwaitDemotion:
+		return p.awaitDemotion()
+	case stepAwaitPromotion:
+		return p.awaitPromotion(p.done())
+	}
+	return p.unknownStep()
+}
+
+func (transferLeader) undo(p planContext) Decision { return p.undo(nil) }

@@ -1,0 +1,73 @@
+package moves
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/metasrv/metasrv"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/router"
+	"github.com/metasrv/metasrv/scheduler/observed"
+)
+
+// drainPlanner moves all replicas off a node, with one part for each handover and each migration.
+type drainPlanner struct{ replicaProgress }
+
+func (p drainPlanner) plan(d *Loop, seen *observation, r *storagepb.ProcedureRecord, running []*storagepb.ProcedureRecord) ([]proposal, error) {
+	if isRollingBack(r) {
+		return endAfterParts(r, running), nil
+	}
+	return d.planParts(p, seen, r, running)
+}
+
+func (drainPlanner) replicasLeft(s *observation, spec *storagepb.ProcedureSpec) (int, error) {
+	return s.replicasOn(spec.NodeId)
+}
+
+// pendingRegions lists the regions that the node leads first, because a handover is quick.
+func (drainPlanner) pendingRegions(s *observation, spec *storagepb.ProcedureSpec) (regions []metasrv.RegionID, waits bool, err error) {
+	led := map[metasrv.RegionID]bool{}
+	waits, err = router.OnNode(s.View, metasrv.NodeID(spec.NodeId), func(_ *storagepb.RouteRecord, region *storagepb.RegionRecord) bool {
+		id := metasrv.RegionID(region.RegionId)
+		regions, led[id] = append(regions, id), uint64(observed.LeaderNode(region)) == spec.NodeId
+		return true
+	})
+	slices.SortStableFunc(regions, func(a, b metasrv.RegionID) int {
+		if led[a] == led[b] {
+			return cmp.Compare(a, b)
+		}
+		if led[a] {
+			return -1
+		}
+		return 1
+	})
+	return regions, waits, err
+}
+
+func (drainPlanner) nextPart(d *Loop, seen *observation, spec *storagepb.ProcedureSpec, region *storagepb.RegionRecord) (*storagepb.ProcedureSpec, uint64, error) {
+	source := observed.ReplicaOn(region, spec.NodeId)
+	if source == nil {
+		return nil, 0, nil
+	}
+	if err := seen.movable(region); err != nil {
+		return nil, 0, err
+	}
+	if source.ReplicaId == region.LeaderReplicaId && !region.Demoting {
+		next := seen.successor(region)
+		if next != nil && !seen.Node(metasrv.NodeID(next.NodeId)).Draining {
+			return &storagepb.ProcedureSpec{
+				Kind:     metasrvpb.ProcedureKind_PROCEDURE_KIND_TRANSFER_LEADER,
+				RegionId: region.RegionId, NodeId: spec.NodeId, ReplicaId: source.ReplicaId, TargetNodeId: next.NodeId,
+			}, next.ReplicaId, nil
+		}
+	}
+	if err := seen.source(region); err != nil {
+		return nil, 0, err
+	}
+	to, err := d.choose(seen, region, spec.NodeId, nil)
+	return &storagepb.ProcedureSpec{
+		Kind:     metasrvpb.ProcedureKind_PROCEDURE_KIND_MIGRATE_REGION,
+		RegionId: region.RegionId, NodeId: spec.NodeId, ReplicaId: source.ReplicaId, TargetNodeId: to,
+	}, 0, err
+}

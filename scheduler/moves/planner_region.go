@@ -1,0 +1,73 @@
+package moves
+
+import (
+	"time"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/procedure"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+)
+
+// regionPlanner drives the procedures that change a single region. Package procedure chooses their
+// steps.
+type regionPlanner struct{}
+
+func (regionPlanner) plan(d *Loop, seen *observation, r *storagepb.ProcedureRecord, _ []*storagepb.ProcedureRecord) ([]proposal, error) {
+	region, err := seen.Region(metasrv.RegionID(r.Spec.RegionId))
+	if err != nil {
+		return nil, err
+	}
+	v := seen.procedure(region, d.leaseOver(r, region))
+	report := v.Report
+	v.Report = func(replica *storagepb.ReplicaRecord) procedure.Report {
+		found := report(replica)
+		if replica.ReplicaId == r.TargetReplicaId {
+			found.Stuck = d.stuck(seen, region, replica, true)
+		}
+		return found
+	}
+	if decision := procedure.Plan(r, v); decision.Step != nil {
+		return []proposal{stepOf(r, decision.Step, v)}, nil
+	}
+	return nil, nil
+}
+
+func (regionPlanner) replicasLeft(*observation, *storagepb.ProcedureSpec) (int, error) { return 0, nil }
+
+func (regionPlanner) progress(s *observation, r *storagepb.ProcedureRecord) (int, error) {
+	switch r.Step {
+	case metasrvpb.ProcedureStep_PROCEDURE_STEP_DEMOTE, metasrvpb.ProcedureStep_PROCEDURE_STEP_AWAIT_DEMOTION:
+		return 1000, nil
+	case metasrvpb.ProcedureStep_PROCEDURE_STEP_AWAIT_PROMOTION, metasrvpb.ProcedureStep_PROCEDURE_STEP_REMOVE:
+		return 1001, nil
+	case metasrvpb.ProcedureStep_PROCEDURE_STEP_UNDO:
+		return 1002, nil
+	}
+	region, err := s.Region(metasrv.RegionID(r.Spec.RegionId))
+	if err != nil || region == nil {
+		return 0, err
+	}
+	return int(s.copied(region, r.TargetReplicaId)), nil
+}
+
+func (regionPlanner) showProgress(s *observation, r *storagepb.ProcedureRecord, p *metasrvpb.Procedure) error {
+	region, err := s.Region(metasrv.RegionID(r.Spec.RegionId))
+	if err != nil {
+		return err
+	}
+	view := s.procedure(region, false)
+	p.WaitingFor = s.withLease(r, procedure.Plan(r, view).Waiting)
+	lease := uint64(s.Tracker.Config().Lease.Milliseconds())
+	switch r.Step {
+	case metasrvpb.ProcedureStep_PROCEDURE_STEP_CATCH_UP:
+		done := s.copied(region, r.TargetReplicaId)
+		p.ProgressPermille = done * 9 / 10
+		p.ExpectedEndMs = s.loop.forecasts.end(r.Id, uint64(r.Step), uint64(done), uint64(1000-done), p.StepAgeMs, lease)
+	case metasrvpb.ProcedureStep_PROCEDURE_STEP_DEMOTE, metasrvpb.ProcedureStep_PROCEDURE_STEP_AWAIT_DEMOTION:
+		p.ProgressPermille, p.ExpectedEndMs = 900, remaining(lease, p.StepAgeMs)
+	case metasrvpb.ProcedureStep_PROCEDURE_STEP_AWAIT_PROMOTION, metasrvpb.ProcedureStep_PROCEDURE_STEP_REMOVE:
+		p.ProgressPermille, p.ExpectedEndMs = 950, remaining(uint64(time.Second.Milliseconds()), p.StepAgeMs)
+	}
+	return nil
+}

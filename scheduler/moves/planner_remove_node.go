@@ -1,0 +1,88 @@
+package moves
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/metasrv/metasrv"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/router"
+	"github.com/metasrv/metasrv/scheduler/observed"
+)
+
+// removeNodePlanner removes the replicas of a node from their regions, and then ends the procedure.
+// Failover elects leaders for the regions that the node led.
+//
+// The last replica with all rows stays in the route, which is then the only record of where the
+// rows were.
+type removeNodePlanner struct{ replicaProgress }
+
+func (removeNodePlanner) replicasLeft(s *observation, spec *storagepb.ProcedureSpec) (int, error) {
+	return s.replicasOn(spec.NodeId)
+}
+
+func (removeNodePlanner) plan(d *Loop, seen *observation, r *storagepb.ProcedureRecord, running []*storagepb.ProcedureRecord) ([]proposal, error) {
+	if isRollingBack(r) {
+		return endAfterParts(r, running), nil
+	}
+	id := metasrv.NodeID(r.Spec.NodeId)
+	if n := seen.Node(id); r.Spec.Force && n.Registered && n.Live {
+		return []proposal{givenUp(r, fmt.Sprintf("node %d is back: drain it instead, with: metactl node drain %d", id, id))}, nil
+	}
+	q := d.queueOf(r.Id)
+	if seen.Now.Sub(q.scanned) < q.rescan {
+		return nil, nil
+	}
+	began := time.Now()
+	command := &storagepb.ChangeRegions{}
+	waits, lost := 0, 0
+	creating, err := router.OnNode(seen.View, id, func(_ *storagepb.RouteRecord, region *storagepb.RegionRecord) bool {
+		replica := observed.ReplicaOn(region, r.Spec.NodeId)
+		there, expected := seen.otherCopies(region, replica)
+		switch {
+		case router.Waits(region):
+			lost++
+		case replica.ReplicaId != region.LeaderReplicaId && (there > 0 || !replica.InSync || seen.Gone(replica)):
+			command.Changes = append(command.Changes, &storagepb.RegionChange{
+				RegionId: region.RegionId, LeaderEpoch: region.LeaderEpoch, ConfVersion: region.ConfVersion,
+				Change: &storagepb.RegionChange_RemoveReplica{RemoveReplica: &storagepb.RemoveReplica{ReplicaId: replica.ReplicaId}},
+			})
+		case there+expected > 0:
+			waits++
+		default:
+			lost++
+		}
+		return len(command.Changes) < router.MaxRegionChanges
+	})
+	if err != nil {
+		return nil, err
+	}
+	q.looked(began, waits+lost)
+	switch {
+	case len(command.Changes) > 0:
+		q.rescan = firstRescan
+		return []proposal{{record: r, kind: storagepb.CommandKind_COMMAND_KIND_CHANGE_REGIONS, command: command}}, nil
+	case lost > 0 && !r.Spec.AcceptDataLoss:
+		return []proposal{givenUp(r, fmt.Sprintf("node %d has the last in-sync replica of %s: give --accept-data-loss to remove it all the same", id, plural(lost, "region")))}, nil
+	case waits > 0 || creating:
+		why := "a table that is being created has a replica there"
+		if waits > 0 {
+			why = plural(waits, "region") + " must get another leader first"
+		}
+		if paused := d.Paused(seen.View); paused != "" {
+			why += ", but " + paused
+		}
+		d.waits.Store(r.Id, why)
+		return nil, nil
+	}
+	return []proposal{endOf(r, "")}, nil
+}
+
+// givenUp returns the step that begins the rollback of a procedure.
+func givenUp(r *storagepb.ProcedureRecord, why string) proposal {
+	p := endOf(r, why)
+	step := p.command.(*storagepb.StepProcedure)
+	step.State, step.Step = metasrvpb.ProcedureState_PROCEDURE_STATE_ROLLING_BACK, metasrvpb.ProcedureStep_PROCEDURE_STEP_UNDO
+	return p
+}
