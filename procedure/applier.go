@@ -20,8 +20,8 @@ const (
 	MaxRunning = 1000
 	// KeptEnded is the number of ended procedures that the state keeps.
 	KeptEnded = 1000
-	// maxLooked is how many of the oldest ended procedures are checked to find one to remove.
-	maxLooked = 64
+	// maxEvictionScan is how many of the oldest ended procedures are checked to find one to remove.
+	maxEvictionScan = 64
 )
 
 // Effects has the functions with which procedures change the state of other packages. Each change
@@ -52,22 +52,22 @@ type applier struct{ Effects }
 func NewApplier(e Effects) state.Applier {
 	a := &applier{e}
 	return state.NewApplier(
-		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_CREATE_PROCEDURE, a.create).Since(Since), createNeeds),
-		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_STEP_PROCEDURE, a.step).Since(Since), stepNeeds),
+		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_CREATE_PROCEDURE, a.create).Since(Since), createVersion),
+		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_STEP_PROCEDURE, a.step).Since(Since), stepVersion),
 		state.On(storagepb.CommandKind_COMMAND_KIND_CANCEL_PROCEDURE, a.cancel).Since(Since),
 	)
 }
 
-// createNeeds returns the command version that a CreateProcedure needs because of its fields.
-func createNeeds(cmd *storagepb.CreateProcedure) uint32 {
+// createVersion returns the command version that a CreateProcedure needs because of its fields.
+func createVersion(cmd *storagepb.CreateProcedure) uint32 {
 	if cmd.Spec.GetDecisionId() != 0 {
 		return decisionSince
 	}
 	return Since
 }
 
-// stepNeeds returns the command version that a step needs.
-func stepNeeds(cmd *storagepb.StepProcedure) uint32 {
+// stepVersion returns the command version that a step needs.
+func stepVersion(cmd *storagepb.StepProcedure) uint32 {
 	if cmd.GetChange().GetAnnounceAddresses() != nil {
 		return announceSince
 	}
@@ -81,7 +81,7 @@ func (a *applier) create(tx state.Tx, cmd *storagepb.CreateProcedure) (*storagep
 	if err := kind.validate(spec); err != nil {
 		return nil, err
 	}
-	running := state.Peek(tx, runningKey, 0)
+	running := state.Peek(tx, runningCountKey, 0)
 	if running >= MaxRunning {
 		return nil, metasrv.ErrTooManyProcedures.With("%d procedures are running, which is the maximum. Wait until some have ended", running)
 	}
@@ -112,12 +112,12 @@ func (a *applier) create(tx state.Tx, cmd *storagepb.CreateProcedure) (*storagep
 			return nil, err
 		}
 	}
-	tx.Put(runningID(record.Id), state.Encode(record))
-	putCount(tx, runningKey, running+1)
+	tx.Put(runningRecordKey(record.Id), state.Encode(record))
+	putCount(tx, runningCountKey, running+1)
 	return &storagepb.ProcedureResult{Procedure: record}, nil
 }
 
-// checkParent returns an error if the parent of a new part is not running.
+// checkParent returns an error if a new procedure has a parent that is not running.
 func checkParent(v state.View, spec *storagepb.ProcedureSpec) error {
 	if spec.ParentId == 0 {
 		return nil
@@ -125,7 +125,7 @@ func checkParent(v state.View, spec *storagepb.ProcedureSpec) error {
 	parent, err := Get(v, spec.ParentId)
 	switch {
 	case err != nil:
-		return asError(err)
+		return asCommandError(err)
 	case parent.State != metasrvpb.ProcedureState_PROCEDURE_STATE_RUNNING:
 		return metasrv.ErrProcedureEnded.With("procedure %d has ended or is being rolled back, so it can't start other procedures", spec.ParentId)
 	}

@@ -21,7 +21,7 @@ func locks(spec *storagepb.ProcedureSpec) []string {
 
 func lock(tx state.Tx, r *storagepb.ProcedureRecord) error {
 	for _, key := range locks(r.Spec) {
-		if other := holder(tx, key); other != 0 {
+		if other := lockHolder(tx, key); other != 0 {
 			return conflict(tx, r.Spec, other)
 		}
 		tx.Put(key, encodeID(r.Id))
@@ -41,22 +41,22 @@ func conflict(v state.View, wanted *storagepb.ProcedureSpec, other uint64) error
 
 func unlock(tx state.Tx, r *storagepb.ProcedureRecord) {
 	for _, key := range locks(r.Spec) {
-		if holder(tx, key) == r.Id {
+		if lockHolder(tx, key) == r.Id {
 			tx.Delete(key)
 		}
 	}
 }
 
-// unlessGone returns err, or nil if err means that a node or a table no longer exists.
-func unlessGone(err error) error {
+// ignoreNotFound returns err, or nil if err means that a node or a table no longer exists.
+func ignoreNotFound(err error) error {
 	if errors.Is(err, metasrv.ErrNodeNotFound) || errors.Is(err, metasrv.ErrTableNotFound) {
 		return nil
 	}
 	return err
 }
 
-// asError converts err to an error that a command may return.
-func asError(err error) error {
+// asCommandError converts err to an error that a command may return.
+func asCommandError(err error) error {
 	if e, ok := errors.AsType[*metasrv.Error](err); ok {
 		return e
 	}

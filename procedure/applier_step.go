@@ -57,8 +57,8 @@ func (a *applier) change(tx state.Tx, r *storagepb.ProcedureRecord, change *stor
 // onEnd.
 func (a *applier) put(tx state.Tx, r *storagepb.ProcedureRecord, wallTime int64) (*storagepb.ProcedureResult, error) {
 	r.Version++
-	if !isEnd(r.State) {
-		tx.Put(runningID(r.Id), state.Encode(r))
+	if !isTerminal(r.State) {
+		tx.Put(runningRecordKey(r.Id), state.Encode(r))
 		return &storagepb.ProcedureResult{Procedure: r}, nil
 	}
 	if err := plannerOf(r.Spec.Kind).onEnd(a.Effects, tx, r); err != nil {
@@ -71,36 +71,35 @@ func (a *applier) put(tx state.Tx, r *storagepb.ProcedureRecord, wallTime int64)
 			return nil, err
 		}
 	}
-	tx.Delete(runningID(r.Id))
-	tx.Put(endedID(r.Id), state.Encode(r))
-	putCount(tx, runningKey, state.Peek(tx, runningKey, 1)-1)
+	tx.Delete(runningRecordKey(r.Id))
+	tx.Put(endedRecordKey(r.Id), state.Encode(r))
+	putCount(tx, runningCountKey, state.Peek(tx, runningCountKey, 1)-1)
 	return &storagepb.ProcedureResult{Procedure: r}, trim(tx, r.Id)
 }
 
 // trim removes an old ended procedure if there are more than KeptEnded. ended is the id of the
 // procedure that has just ended, which stays.
 func trim(tx state.Tx, ended uint64) error {
-	n := state.Peek(tx, endedKey, 0) + 1
+	n := state.Peek(tx, endedCountKey, 0) + 1
 	if n > KeptEnded {
-		key, err := leastMissed(tx, ended)
+		key, err := evictionCandidate(tx, ended)
 		if err != nil {
 			return err
 		}
 		tx.Delete(key)
 		n--
 	}
-	putCount(tx, endedKey, n)
+	putCount(tx, endedCountKey, n)
 	return nil
 }
 
-// leastMissed returns the key of the ended procedure to remove. It prefers the oldest part of
-// another procedure, because nobody started a part directly. A drain is older than all its parts,
-// and an operator may still want its result. If none of the oldest maxLooked procedures is a part,
-// leastMissed returns the oldest procedure.
-func leastMissed(tx state.Tx, ended uint64) (oldest string, err error) {
-	looked := 0
+// evictionCandidate returns the key of the ended procedure to remove. It prefers the oldest child
+// procedure, because an operator may still want the result of its parent. If none of the oldest
+// maxEvictionScan procedures is a child, it returns the oldest procedure.
+func evictionCandidate(tx state.Tx, ended uint64) (oldest string, err error) {
+	scanned := 0
 	for key, value := range tx.Ascend(endedPrefix, endedStop) {
-		if key == endedID(ended) {
+		if key == endedRecordKey(ended) {
 			continue
 		}
 		if oldest == "" {
@@ -110,10 +109,10 @@ func leastMissed(tx state.Tx, ended uint64) (oldest string, err error) {
 		if err != nil {
 			return "", err
 		}
-		if looked++; r.Spec.GetParentId() != 0 {
+		if scanned++; r.Spec.GetParentId() != 0 {
 			return key, nil
 		}
-		if looked == maxLooked {
+		if scanned == maxEvictionScan {
 			break
 		}
 	}
@@ -128,12 +127,12 @@ func (a *applier) cancel(tx state.Tx, cmd *storagepb.CancelProcedure) (*storagep
 	if err != nil {
 		return nil, err
 	}
-	forgets := cmd.Undrain && r.PreviousDrain != metasrvpb.NodeDrain_NODE_DRAIN_UNSPECIFIED
-	if forgets {
+	clearsDrain := cmd.Undrain && r.PreviousDrain != metasrvpb.NodeDrain_NODE_DRAIN_UNSPECIFIED
+	if clearsDrain {
 		r.PreviousDrain = metasrvpb.NodeDrain_NODE_DRAIN_UNSPECIFIED
 	}
 	switch {
-	case r.State == metasrvpb.ProcedureState_PROCEDURE_STATE_ROLLING_BACK && forgets:
+	case r.State == metasrvpb.ProcedureState_PROCEDURE_STATE_ROLLING_BACK && clearsDrain:
 		return a.put(tx, r, cmd.WallTimeMs)
 	case r.State == metasrvpb.ProcedureState_PROCEDURE_STATE_ROLLING_BACK:
 		return &storagepb.ProcedureResult{Procedure: r}, nil
@@ -144,7 +143,7 @@ func (a *applier) cancel(tx state.Tx, cmd *storagepb.CancelProcedure) (*storagep
 	var parts []*storagepb.ProcedureRecord
 	for part, err := range Running(tx) {
 		if err != nil {
-			return nil, asError(err)
+			return nil, asCommandError(err)
 		}
 		if part.Spec.ParentId == r.Id && part.State == metasrvpb.ProcedureState_PROCEDURE_STATE_RUNNING && CanCancel(part) {
 			parts = append(parts, part)
@@ -171,16 +170,16 @@ func rollBack(tx state.Tx, r *storagepb.ProcedureRecord, reason string) {
 	r.StepSinceMs, r.StepTimeoutMs = uint64(tx.Now()), 0
 	r.Cancelled, r.Error = true, reason
 	r.Version++
-	tx.Put(runningID(r.Id), state.Encode(r))
+	tx.Put(runningRecordKey(r.Id), state.Encode(r))
 }
 
 // running returns a procedure that has not ended.
 func running(tx state.Tx, id uint64) (*storagepb.ProcedureRecord, error) {
 	r, err := Get(tx, id)
 	if err != nil {
-		return nil, asError(err)
+		return nil, asCommandError(err)
 	}
-	if isEnd(r.State) {
+	if isTerminal(r.State) {
 		return nil, metasrv.ErrProcedureEnded.With("procedure %d (%s) has ended", id, Describe(r.Spec))
 	}
 	return r, nil

@@ -64,7 +64,7 @@ func outside() procedure.Effects {
 }
 
 func newCluster(t *testing.T) cluster {
-	return cluster{memory.New(procedure.NewApplier(outside()), adopter{}), t}
+	return cluster{memory.New(procedure.NewApplier(outside()), restoreApplier{}), t}
 }
 
 func (c cluster) propose(kind storagepb.CommandKind, cmd proto.Message) (*storagepb.ProcedureRecord, error) {
@@ -350,7 +350,7 @@ func TestPartsAreForgottenFirst(t *testing.T) {
 
 // In a restored state, no procedure may continue, because the regions on the nodes may be newer
 // than the state.
-func TestAdopt(t *testing.T) {
+func TestRestoreHook(t *testing.T) {
 	c := newCluster(t)
 	id := c.mustCreate(specOf(1))
 	if _, err := c.Propose(context.Background(), state.Proposal{Kind: adoptKind, Payload: &storagepb.CreateTable{}}); err != nil {
@@ -366,11 +366,11 @@ func TestAdopt(t *testing.T) {
 
 const adoptKind = storagepb.CommandKind_COMMAND_KIND_CREATE_TABLE
 
-// adopter is an applier whose command adopts the state.
-type adopter struct{}
+// restoreApplier is an applier whose command runs the restore hook.
+type restoreApplier struct{}
 
-func (adopter) Kinds() []storagepb.CommandKind { return []storagepb.CommandKind{adoptKind} }
+func (restoreApplier) Kinds() []storagepb.CommandKind { return []storagepb.CommandKind{adoptKind} }
 
-func (adopter) Apply(tx state.Tx, _ storagepb.CommandKind, _ []byte) (proto.Message, error) {
-	return &storagepb.ProcedureResult{}, procedure.Adopt(tx)
+func (restoreApplier) Apply(tx state.Tx, _ storagepb.CommandKind, _ []byte) (proto.Message, error) {
+	return &storagepb.ProcedureResult{}, procedure.RestoreHook(tx)
 }

@@ -16,15 +16,15 @@ const (
 	lockPrefix    = "procedure/lock/"
 	lockStop      = "procedure/lock0"
 
-	sequenceKey   = "seq/procedure"
-	runningKey    = "seq/procedures-running"
-	endedKey      = "seq/procedures-ended"
-	firstSequence = 1
+	sequenceKey     = "seq/procedure"
+	runningCountKey = "seq/procedures-running"
+	endedCountKey   = "seq/procedures-ended"
+	firstSequence   = 1
 )
 
-func runningID(id uint64) string { return state.IDKey(RunningPrefix, id) }
+func runningRecordKey(id uint64) string { return state.IDKey(RunningPrefix, id) }
 
-func endedID(id uint64) string { return state.IDKey(endedPrefix, id) }
+func endedRecordKey(id uint64) string { return state.IDKey(endedPrefix, id) }
 
 func regionLock(id metasrv.RegionID) string {
 	return state.IDKey(lockPrefix+"region/", uint64(id))

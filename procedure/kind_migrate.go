@@ -43,7 +43,7 @@ func (m migrateRegion) plan(p planContext) Decision {
 // targetCannotLead lets a new replica that has left the in-sync set catch up again.
 func (migrateRegion) targetCannotLead(p planContext, why string) Decision {
 	if target := p.target(); target != nil && !p.v.Lost(target) && !target.InSync {
-		return p.again(stepCatchUp, "%s: it has left the in-sync set again", why)
+		return p.retry(stepCatchUp, "%s: it has left the in-sync set again", why)
 	}
 	return p.awaitTargetNode(why)
 }
@@ -54,7 +54,7 @@ func (migrateRegion) remove(p planContext) Decision {
 	case p.leads(source):
 		return p.handOverTo(p.target())
 	case source != nil && !p.target().GetInSync():
-		return p.again(stepCatchUp, "the new replica is no longer in sync")
+		return p.retry(stepCatchUp, "the new replica is no longer in sync")
 	}
 	return p.removeSource()
 }

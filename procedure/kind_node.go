@@ -28,7 +28,7 @@ func (drainNode) onEnd(e Effects, tx state.Tx, r *storagepb.ProcedureRecord) err
 		drain = metasrvpb.NodeDrain_NODE_DRAIN_DRAINED
 	}
 	_, err := e.SetDrain(tx, metasrv.NodeID(r.Spec.NodeId), drain)
-	return unlessGone(err)
+	return ignoreNotFound(err)
 }
 
 // removeNode removes the replicas of a node from their regions, and then removes the node.
@@ -47,10 +47,10 @@ func (removeNode) onStart(e Effects, tx state.Tx, r *storagepb.ProcedureRecord) 
 func (removeNode) onEnd(e Effects, tx state.Tx, r *storagepb.ProcedureRecord) error {
 	node := metasrv.NodeID(r.Spec.NodeId)
 	if r.State == metasrvpb.ProcedureState_PROCEDURE_STATE_DONE {
-		return errors.Join(unlessGone(e.RemoveNode(tx, node)), e.NodeRemoved(tx, node))
+		return errors.Join(ignoreNotFound(e.RemoveNode(tx, node)), e.NodeRemoved(tx, node))
 	}
 	_, err := e.SetDrain(tx, node, r.PreviousDrain)
-	return unlessGone(err)
+	return ignoreNotFound(err)
 }
 
 // markDraining keeps new replicas off the procedure's node. It records for a rollback whether the

@@ -66,13 +66,13 @@ func (r removeReplica) plan(p planContext) Decision {
 
 // handOver chooses the next region leader, and begins the handover.
 func (removeReplica) handOver(p planContext) Decision {
-	if p.canLead(p.target()) == "" {
+	if p.whyCannotLead(p.target()) == "" {
 		return p.handOverTo(p.target())
 	}
 	next, unheard := p.successor()
 	switch {
 	case unheard != nil:
-		return waitToHear(unheard)
+		return waitForHeartbeat(unheard)
 	case next == nil:
 		return p.rollBack("no other replica of the region can lead it: none is in sync on a live node")
 	}
@@ -84,11 +84,11 @@ func (removeReplica) targetCannotLead(p planContext, why string) Decision {
 	next, unheard := p.successor()
 	switch {
 	case unheard != nil:
-		return waitToHear(unheard)
+		return waitForHeartbeat(unheard)
 	case next == nil:
 		return p.rollBack("%s", why)
 	}
-	d := p.again(stepDemote, "%s: replica %d will take over", why, next.ReplicaId)
+	d := p.retry(stepDemote, "%s: replica %d will take over", why, next.ReplicaId)
 	d.Step.TargetReplicaId = next.ReplicaId
 	return d
 }

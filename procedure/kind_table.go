@@ -28,5 +28,5 @@ func (setReplicas) onEnd(e Effects, tx state.Tx, r *storagepb.ProcedureRecord) e
 		return nil
 	}
 	_, err := e.SetReplicas(tx, metasrv.TableID(r.Spec.TableId), r.PreviousReplicas)
-	return unlessGone(err)
+	return ignoreNotFound(err)
 }

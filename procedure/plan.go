@@ -18,7 +18,7 @@ const maxAttempts = 10
 type View struct {
 	// Region is the region in the state. It is nil if the table is not PUBLIC any more.
 	Region *storagepb.RegionRecord
-	// Now is the present leader time.
+	// Now is the current leader time.
 	Now state.LeaderTime
 	// Node returns the data about a node.
 	Node func(metasrv.NodeID) Node
@@ -29,10 +29,9 @@ type View struct {
 	Lost, Gone func(*storagepb.ReplicaRecord) bool
 	// Serves reports whether a replica serves the region as its leader.
 	Serves func(*storagepb.ReplicaRecord) bool
-	// Prefer returns the best next leader of the region among able replicas.
+	// Prefer returns the best next leader of the region among eligible replicas.
 	Prefer func(able []*storagepb.ReplicaRecord) *storagepb.ReplicaRecord
-	// LeaseOver is true if the region is withheld from its leader's node, and all leases for the
-	// region have ended.
+	// LeaseOver is true if the region leader gets no more leases, and its last lease has expired.
 	LeaseOver bool
 	// Limits has the time limits of the steps.
 	Limits Limits
@@ -70,8 +69,7 @@ type Report struct {
 	Stuck string
 }
 
-// Limits has the longest duration of each step. 0 means no limit. After the limit, the procedure
-// rolls back.
+// Limits has the timeout of each step. 0 means none. After a timeout, the procedure rolls back.
 type Limits struct {
 	Add, CatchUp, Demote, AwaitDemotion, AwaitPromotion, Remove time.Duration
 }
@@ -112,13 +110,12 @@ func FirstStep(kind metasrvpb.ProcedureKind) metasrvpb.ProcedureStep {
 type Decision struct {
 	// Step is the command that advances the procedure. It is nil if the procedure must wait.
 	Step *storagepb.StepProcedure
-	// Waiting is a text for people that says what the procedure waits for.
+	// Waiting tells operators what the procedure waits for.
 	Waiting string
 }
 
-// HandsOver reports whether a procedure waits for the region leader to stop. Then the region must
-// be withheld from the leader's node. View.LeaseOver tells when the last lease for the region has
-// ended.
+// HandsOver reports whether a procedure waits for the region leader to stop. The caller must then
+// stop renewing the leader's lease, and set View.LeaseOver when the lease has expired.
 func HandsOver(r *storagepb.ProcedureRecord, region *storagepb.RegionRecord) bool {
 	return region.GetDemoting() &&
 		(r.Step == stepAwaitDemotion || r.Step == stepUndo)
@@ -170,16 +167,16 @@ func (p planContext) step(to metasrvpb.ProcedureStep, change *storagepb.RegionCh
 	}}
 }
 
-// again returns a decision to continue with another step after an error, or after another change of
+// retry returns a decision to continue with another step after an error, or after another change of
 // the region. It records the reason.
-func (p planContext) again(to metasrvpb.ProcedureStep, format string, args ...any) Decision {
+func (p planContext) retry(to metasrvpb.ProcedureStep, format string, args ...any) Decision {
 	d := p.step(to, nil)
 	d.Step.Error = fmt.Sprintf(format, args...)
 	return d
 }
 
 func (p planContext) rollBack(format string, args ...any) Decision {
-	d := p.again(stepUndo, format, args...)
+	d := p.retry(stepUndo, format, args...)
 	d.Step.State = metasrvpb.ProcedureState_PROCEDURE_STATE_ROLLING_BACK
 	return d
 }
@@ -213,18 +210,18 @@ func (p planContext) leads(r *storagepb.ReplicaRecord) bool {
 
 func (p planContext) node(r *storagepb.ReplicaRecord) Node { return p.v.Node(metasrv.NodeID(r.NodeId)) }
 
-// unheard reports whether a replica may be able to lead, but a new metasrv leader has not heard
-// from its node yet.
-func (p planContext) unheard(r *storagepb.ReplicaRecord) bool {
+// awaitsHeartbeat reports whether a replica may be able to lead, but a new metasrv leader has not
+// heard from its node yet.
+func (p planContext) awaitsHeartbeat(r *storagepb.ReplicaRecord) bool {
 	return r != nil && r.InSync && !p.v.Lost(r) && p.node(r).Unheard
 }
 
-func waitToHear(r *storagepb.ReplicaRecord) Decision {
+func waitForHeartbeat(r *storagepb.ReplicaRecord) Decision {
 	return waitFor("the new metasrv leader to hear from node %d", r.NodeId)
 }
 
-// canLead returns the reason why a replica can't lead the region now, or "" if it can.
-func (p planContext) canLead(r *storagepb.ReplicaRecord) string {
+// whyCannotLead returns the reason why a replica can't lead the region now, or "" if it can.
+func (p planContext) whyCannotLead(r *storagepb.ReplicaRecord) string {
 	switch {
 	case r == nil:
 		return "the replica was removed meanwhile"
@@ -242,8 +239,8 @@ func (p planContext) canLead(r *storagepb.ReplicaRecord) string {
 	return ""
 }
 
-// stopped reports whether the region leader has stopped acknowledging writes.
-func (p planContext) stopped() bool {
+// leaderStopped reports whether the region leader has stopped acknowledging writes.
+func (p planContext) leaderStopped() bool {
 	if p.v.LeaseOver {
 		return true
 	}
@@ -267,5 +264,5 @@ func Refused(r *storagepb.ProcedureRecord, v View, refusal error) Decision {
 	if r.State == metasrvpb.ProcedureState_PROCEDURE_STATE_RUNNING && r.Attempts >= maxAttempts {
 		return p.rollBack("given up after %d attempts: %v", r.Attempts, refusal)
 	}
-	return p.again(r.Step, "%v", refusal)
+	return p.retry(r.Step, "%v", refusal)
 }

@@ -72,9 +72,9 @@ func (p planContext) demote(targetCannotLead fallback) Decision {
 	if p.leads(target) {
 		return p.step(stepAwaitPromotion, nil)
 	}
-	if why := p.canLead(target); why != "" {
-		if p.unheard(target) {
-			return waitToHear(target)
+	if why := p.whyCannotLead(target); why != "" {
+		if p.awaitsHeartbeat(target) {
+			return waitForHeartbeat(target)
 		}
 		return targetCannotLead(p, why)
 	}
@@ -102,15 +102,15 @@ func (p planContext) awaitDemotion() Decision {
 	case p.leads(target):
 		return p.step(stepAwaitPromotion, nil)
 	case !p.region.Demoting:
-		return p.again(stepDemote, "replica %d was elected meanwhile", p.region.LeaderReplicaId)
+		return p.retry(stepDemote, "replica %d was elected meanwhile", p.region.LeaderReplicaId)
 	}
-	if p.unheard(target) {
-		return waitToHear(target)
+	if p.awaitsHeartbeat(target) {
+		return waitForHeartbeat(target)
 	}
-	if why := p.canLead(target); why != "" {
+	if why := p.whyCannotLead(target); why != "" {
 		return p.rollBack("%s", why)
 	}
-	if !p.stopped() {
+	if !p.leaderStopped() {
 		return waitFor("the region leader to stop, at the latest when its lease ends")
 	}
 	return p.step(stepAwaitPromotion, elect(target))
@@ -124,7 +124,7 @@ func elect(r *storagepb.ReplicaRecord) *storagepb.RegionChange {
 func (p planContext) awaitPromotion(next Decision) Decision {
 	target := p.target()
 	if !p.leads(target) {
-		return p.again(stepDemote, "replica %d was elected meanwhile", p.region.LeaderReplicaId)
+		return p.retry(stepDemote, "replica %d was elected meanwhile", p.region.LeaderReplicaId)
 	}
 	report := p.v.Report(target)
 	leads := report.Reported && !report.Demoted && report.Role == metasrvpb.ReplicaRole_REPLICA_ROLE_LEADER && report.LeaderEpoch == p.region.LeaderEpoch
@@ -140,7 +140,7 @@ func (p planContext) removeSource() Decision {
 	switch {
 	case source == nil:
 		return p.done()
-	case p.needed(source):
+	case p.mayBeLastCopy(source):
 		return p.waitForLeader()
 	}
 	d := p.done()
@@ -148,9 +148,10 @@ func (p planContext) removeSource() Decision {
 	return d
 }
 
-// needed reports whether a replica may be the only one left with all rows. That is the case if it
-// is in sync, and the region leader may be gone. Failover then elects another leader if it can.
-func (p planContext) needed(r *storagepb.ReplicaRecord) bool {
+// mayBeLastCopy reports whether a replica may be the only one left with all rows. That is the case
+// if it is in sync, and the region leader may be gone. Failover then elects another leader if it
+// can.
+func (p planContext) mayBeLastCopy(r *storagepb.ReplicaRecord) bool {
 	leader := p.leader()
 	return r.InSync && !p.v.Gone(r) && (leader == nil || p.v.Lost(leader) || !p.v.Serves(leader))
 }
@@ -169,7 +170,7 @@ func (p planContext) handOverTo(target *storagepb.ReplicaRecord) Decision {
 	return d
 }
 
-// successor returns the replica that should lead after the present region leader, or nil. unheard
+// successor returns the replica that should lead after the current region leader, or nil. unheard
 // is a possible leader on a node that a new metasrv leader has not heard from yet. It is set only
 // if found is nil.
 func (p planContext) successor() (found, unheard *storagepb.ReplicaRecord) {
@@ -177,9 +178,9 @@ func (p planContext) successor() (found, unheard *storagepb.ReplicaRecord) {
 	for _, r := range p.region.Replicas {
 		switch {
 		case p.leads(r) || r.ReplicaId == p.r.Spec.ReplicaId:
-		case p.unheard(r):
+		case p.awaitsHeartbeat(r):
 			unheard = r
-		case p.canLead(r) == "":
+		case p.whyCannotLead(r) == "":
 			able = append(able, r)
 		}
 	}
@@ -208,7 +209,7 @@ func (p planContext) undo(surplus *storagepb.ReplicaRecord) Decision {
 	}
 	d := p.end(ended, "")
 	if surplus != nil {
-		if p.needed(surplus) {
+		if p.mayBeLastCopy(surplus) {
 			return p.waitForLeader()
 		}
 		d.Step.Change = p.removal(surplus)
@@ -217,20 +218,20 @@ func (p planContext) undo(surplus *storagepb.ReplicaRecord) Decision {
 }
 
 // restoreLeader returns the next step to give the leadership back to the previous leader. It
-// returns false if nothing is left to do. During a handover, the present region leader can be
+// returns false if nothing is left to do. During a handover, the current region leader can be
 // elected again at once, because only its own lease is still running.
 func (p planContext) restoreLeader() (Decision, bool) {
 	source, leader := p.source(), p.leader()
 	taken := source != nil && p.leads(p.target())
-	back := taken && p.canLead(source) == ""
+	back := taken && p.whyCannotLead(source) == ""
 	switch {
 	case leader == nil:
 		return Decision{}, false
-	case taken && p.unheard(source):
-		return waitToHear(source), true
+	case taken && p.awaitsHeartbeat(source):
+		return waitForHeartbeat(source), true
 	case p.region.Demoting && !back:
 		return p.step(p.r.Step, elect(leader)), true
-	case p.region.Demoting && p.stopped():
+	case p.region.Demoting && p.leaderStopped():
 		return p.step(p.r.Step, elect(source)), true
 	case p.region.Demoting:
 		return waitFor("node %d to stop, at the latest when its lease ends", leader.NodeId), true

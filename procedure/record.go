@@ -13,7 +13,7 @@ import (
 // Get returns a running or ended procedure. It returns ErrProcedureNotFound if the state doesn't
 // have the procedure.
 func Get(v state.View, id uint64) (*storagepb.ProcedureRecord, error) {
-	for _, key := range [...]string{runningID(id), endedID(id)} {
+	for _, key := range [...]string{runningRecordKey(id), endedRecordKey(id)} {
 		if value, ok := v.Get(key); ok {
 			return decode(key, value)
 		}
@@ -42,24 +42,24 @@ func AnyRunning(v state.View) bool {
 }
 
 // OfRegion returns the id of the procedure that changes a region, or 0 if there is none.
-func OfRegion(v state.View, id metasrv.RegionID) uint64 { return holder(v, regionLock(id)) }
+func OfRegion(v state.View, id metasrv.RegionID) uint64 { return lockHolder(v, regionLock(id)) }
 
 // OfNode returns the id of the procedure that drains or removes a node, or 0 if there is none.
-func OfNode(v state.View, id metasrv.NodeID) uint64 { return holder(v, nodeLock(id)) }
+func OfNode(v state.View, id metasrv.NodeID) uint64 { return lockHolder(v, nodeLock(id)) }
 
 // OfTable returns the id of the procedure that changes the number of a table's replicas, or 0 if
 // there is none.
-func OfTable(v state.View, id metasrv.TableID) uint64 { return holder(v, tableLock(id)) }
+func OfTable(v state.View, id metasrv.TableID) uint64 { return lockHolder(v, tableLock(id)) }
 
-func holder(v state.View, key string) uint64 {
+func lockHolder(v state.View, key string) uint64 {
 	value, _ := v.Get(key)
 	return decodeID(value)
 }
 
 // HasEnded reports whether a procedure has ended.
-func HasEnded(r *storagepb.ProcedureRecord) bool { return isEnd(r.State) }
+func HasEnded(r *storagepb.ProcedureRecord) bool { return isTerminal(r.State) }
 
-func isEnd(s metasrvpb.ProcedureState) bool {
+func isTerminal(s metasrvpb.ProcedureState) bool {
 	switch s {
 	case metasrvpb.ProcedureState_PROCEDURE_STATE_RUNNING, metasrvpb.ProcedureState_PROCEDURE_STATE_ROLLING_BACK:
 		return false
@@ -86,8 +86,8 @@ func decode(key string, value []byte) (*storagepb.ProcedureRecord, error) {
 	return record, nil
 }
 
-// Describe returns a text for people that describes a procedure, such as "migrate region 1024/0
-// from node 1 to node 2".
+// Describe returns a description of a procedure, such as "migrate region 1024/0 from node 1 to node
+// 2".
 func Describe(spec *storagepb.ProcedureSpec) string {
 	s := plannerOf(spec.Kind).name()
 	if spec.RegionId != 0 {

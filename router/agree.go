@@ -21,17 +21,17 @@ import (
 func Agree(
 	v state.View, by heartbeat.Reporter, table metasrv.TableID, report []heartbeat.RegionReport, address func(metasrv.NodeID) string,
 ) (heartbeat.Agreement, error) {
-	if standings, ok := settled(v, by, table, report); ok {
-		return heartbeat.Agreement{Standings: standings}, nil
+	if statuses, ok := matchesState(v, by, table, report); ok {
+		return heartbeat.Agreement{Standings: statuses}, nil
 	}
-	c := &comparison{view: v, by: by, report: report, address: address}
-	present := tableState(v, table)
-	public := present == metasrvpb.TableState_TABLE_STATE_PUBLIC
+	c := &comparison{view: v, reporter: by, report: report, address: address}
+	current := tableState(v, table)
+	public := current == metasrvpb.TableState_TABLE_STATE_PUBLIC
 	var retired []Record
-	// Only these cases need decoded records. drop works without decoding, because many tables are
+	// Only these cases decode records. Tables in state CREATING are not decoded, because many are
 	// created at the same time, and each is compared for several nodes.
 	switch {
-	case isRetired(present):
+	case isRetired(current):
 		record, err := tableIfAny(v, table)
 		if err != nil {
 			return heartbeat.Agreement{}, err
@@ -43,8 +43,8 @@ func Agree(
 			return heartbeat.Agreement{}, err
 		}
 	}
-	c.Gone = absent(retired, by.Node, report)
-	if err := c.drop(v, retired); err != nil {
+	c.Gone = confirmedDrops(retired, by.Node, report)
+	if err := c.dropUnwanted(v, retired); err != nil {
 		return heartbeat.Agreement{}, err
 	}
 	if !by.KeepsLeases {
@@ -55,7 +55,7 @@ func Agree(
 		c.Waits = true // any instruction would overwrite the epochs of the replicas
 	} else if public {
 		for _, region := range c.record.Route.Regions {
-			if err := c.region(region); err != nil {
+			if err := c.compareRegion(region); err != nil {
 				return heartbeat.Agreement{}, err
 			}
 		}
@@ -73,13 +73,13 @@ func tableIfAny(v state.View, id metasrv.TableID) (Record, error) {
 	if err != nil {
 		return Record{}, err
 	}
-	return located(v, table)
+	return withRoute(v, table)
 }
 
 // comparison compares a node's report of one table with the state.
 type comparison struct {
-	view state.View
-	by   heartbeat.Reporter
+	view     state.View
+	reporter heartbeat.Reporter
 	// record is the table without its columns. It is set only for a PUBLIC table.
 	record  Record
 	report  []heartbeat.RegionReport
@@ -87,23 +87,23 @@ type comparison struct {
 	heartbeat.Agreement
 }
 
-// drop adds an instruction for each reported replica that the node must drop.
-func (c *comparison) drop(v state.View, retired []Record) error {
+// dropUnwanted adds an instruction for each reported replica that the node must drop.
+func (c *comparison) dropUnwanted(v state.View, retired []Record) error {
 	if len(c.report) == 0 {
 		return nil
 	}
 	c.Standings = make([]heartbeat.Standing, len(c.report))
-	j := newJudge(v, retired)
+	checker := newDropChecker(v, retired)
 	for _, r := range c.report {
-		reason, kept, err := j.whyDrop(r)
+		reason, kept, err := checker.dropReason(r)
 		if err != nil {
 			return err
 		}
 		if kept {
-			c.Kept, c.Waits = true, true // the change that ends this may not concern the node
+			c.Kept, c.Waits = true, true // compare again with the next heartbeat
 		}
 		if reason != "" {
-			c.instruct(&metasrvpb.Instruction{Instruction: &metasrvpb.Instruction_DropRegion{DropRegion: dropOf(r, reason)}})
+			c.instruct(&metasrvpb.Instruction{Instruction: &metasrvpb.Instruction_DropRegion{DropRegion: dropInstruction(r, reason)}})
 		}
 	}
 	return nil
@@ -121,17 +121,17 @@ func (c *comparison) refuseAll() {
 
 func (c *comparison) instruct(i *metasrvpb.Instruction) { c.Instructions = append(c.Instructions, i) }
 
-// region compares one region of a PUBLIC table.
-func (c *comparison) region(region *storagepb.RegionRecord) error {
+// compareRegion compares one region of a PUBLIC table.
+func (c *comparison) compareRegion(region *storagepb.RegionRecord) error {
 	if Waits(region) {
 		return nil // any instruction would overwrite the epoch of the replica
 	}
 	for _, replica := range region.Replicas {
-		if replica.NodeId != uint64(c.by.Node) {
+		if replica.NodeId != uint64(c.reporter.Node) {
 			continue
 		}
-		if replica.StorageGeneration != c.by.StorageGeneration {
-			c.absent(region, replica, true)
+		if replica.StorageGeneration != c.reporter.StorageGeneration {
+			c.recordAbsent(region, replica, true)
 			continue // a lost replica can only leave the region
 		}
 		at := slices.IndexFunc(c.report, func(r heartbeat.RegionReport) bool {
@@ -139,45 +139,45 @@ func (c *comparison) region(region *storagepb.RegionRecord) error {
 		})
 		switch leads := region.LeaderReplicaId == replica.ReplicaId; {
 		case at < 0:
-			c.absent(region, replica, false)
-			if err := c.missing(region, replica); err != nil {
+			c.recordAbsent(region, replica, false)
+			if err := c.openMissing(region, replica); err != nil {
 				return err
 			}
 		case leads && region.Demoting:
 			c.Demoting = append(c.Demoting, metasrv.RegionID(region.RegionId))
 			c.demote(region, c.report[at], "the region is being handed over")
 		case leads:
-			c.lead(region, at)
+			c.compareLeader(region, at)
 		case c.report[at].Leads():
 			c.demote(region, c.report[at], "another replica leads the region")
 		default:
-			c.follow(region, replica, c.report[at])
+			c.compareFollower(region, replica, c.report[at])
 		}
 	}
 	return nil
 }
 
-func (c *comparison) absent(region *storagepb.RegionRecord, replica *storagepb.ReplicaRecord, lost bool) {
+func (c *comparison) recordAbsent(region *storagepb.RegionRecord, replica *storagepb.ReplicaRecord, lost bool) {
 	if replica.InSync || region.LeaderReplicaId == replica.ReplicaId {
 		c.Absent = append(c.Absent, heartbeat.Absence{Region: metasrv.RegionID(region.RegionId), Replica: metasrv.ReplicaID(replica.ReplicaId), Lost: lost})
 	}
 }
 
-// missing tells the node to open a replica that it does not report. A learner may not exist yet, so
-// it is added instead. This is harmless if the learner exists.
-func (c *comparison) missing(region *storagepb.RegionRecord, replica *storagepb.ReplicaRecord) error {
+// openMissing tells the node to open a replica that it does not report. A learner may not exist
+// yet, so it is added instead. This is harmless if the learner exists.
+func (c *comparison) openMissing(region *storagepb.RegionRecord, replica *storagepb.ReplicaRecord) error {
 	if !replica.Learner {
 		c.instruct(&metasrvpb.Instruction{Instruction: &metasrvpb.Instruction_OpenRegion{
 			OpenRegion: &metasrvpb.OpenRegion{ReplicaId: replica.ReplicaId, Config: c.config(region)},
 		}})
 		return nil
 	}
-	whole, err := Get(c.view, metasrv.TableID(c.record.Table.Id))
+	full, err := Get(c.view, metasrv.TableID(c.record.Table.Id))
 	if err != nil {
 		return err
 	}
-	add := &metasrvpb.AddLearner{ReplicaId: replica.ReplicaId, Config: c.config(region), Table: catalog.ToTable(whole.Table)}
-	for _, route := range NewBuilder(c.address).Add(whole).RegionRoutes {
+	add := &metasrvpb.AddLearner{ReplicaId: replica.ReplicaId, Config: c.config(region), Table: catalog.ToTable(full.Table)}
+	for _, route := range NewBuilder(c.address).Add(full).RegionRoutes {
 		if route.Region.Id == region.RegionId {
 			add.Region = route.Region
 		}
@@ -195,9 +195,9 @@ func (c *comparison) demote(region *storagepb.RegionRecord, r heartbeat.RegionRe
 	}})
 }
 
-// lead compares the replica that leads its region. The node can know a newer configuration than the
-// state only if the state has lost writes.
-func (c *comparison) lead(region *storagepb.RegionRecord, at int) {
+// compareLeader compares the replica that leads its region. The node can know a newer configuration
+// than the state only if the state has lost writes.
+func (c *comparison) compareLeader(region *storagepb.RegionRecord, at int) {
 	r := c.report[at]
 	if r.Leads() && r.LeaderEpoch == region.LeaderEpoch {
 		switch {
@@ -216,8 +216,8 @@ func (c *comparison) lead(region *storagepb.RegionRecord, at int) {
 	}})
 }
 
-// follow compares a replica that does not lead its region.
-func (c *comparison) follow(region *storagepb.RegionRecord, replica *storagepb.ReplicaRecord, r heartbeat.RegionReport) {
+// compareFollower compares a replica that does not lead its region.
+func (c *comparison) compareFollower(region *storagepb.RegionRecord, replica *storagepb.ReplicaRecord, r heartbeat.RegionReport) {
 	role := metasrvpb.ReplicaRole_REPLICA_ROLE_FOLLOWER
 	if replica.Learner {
 		role = metasrvpb.ReplicaRole_REPLICA_ROLE_LEARNER
@@ -245,10 +245,10 @@ func (c *comparison) config(region *storagepb.RegionRecord) *metasrvpb.RegionCon
 }
 
 // Concerned calls f for each table whose record or route was changed in one revision. nodes has the
-// nodes that have or had replicas of the table, and f must not keep it. present returns a state at
+// nodes that have or had replicas of the table, and f must not keep it. current returns a state at
 // or after the changes. It is called only if necessary, because each new view makes later writes
 // copy pages.
-func Concerned(present func() state.View, changes []state.Change, f func(table metasrv.TableID, nodes []metasrv.NodeID)) error {
+func Concerned(current func() state.View, changes []state.Change, f func(table metasrv.TableID, nodes []metasrv.NodeID)) error {
 	routed := make(map[metasrv.TableID]struct{})
 	for i := range changes {
 		id, isTable, err := ChangedTable(changes[i].Key)
@@ -273,7 +273,7 @@ func Concerned(present func() state.View, changes []state.Change, f func(table m
 		if _, done := routed[id]; done || !isTable {
 			continue // most changes of a table come with a change of its route
 		}
-		nodes, err := nodesIn(routeValue(present(), id))
+		nodes, err := nodesIn(routeValue(current(), id))
 		if err != nil {
 			return fmt.Errorf("%s: %w", routeKey(id), err)
 		}

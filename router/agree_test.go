@@ -53,7 +53,7 @@ func TestAgree(t *testing.T) {
 		c.change(to(r, &storagepb.AddReplica{NodeId: 4, Incarnation: c.incarnation(4)}))
 	}
 	thirdRemoved := func(c *cluster, r *storagepb.RegionRecord) { c.change(to(r, &storagepb.RemoveReplica{ReplicaId: 3})) }
-	dropped := func(c *cluster, _ *storagepb.RegionRecord) { c.must(dropTable, dropOf("t")) }
+	dropped := func(c *cluster, _ *storagepb.RegionRecord) { c.must(dropTable, dropInstruction("t")) }
 
 	// A line is a report relative to the state: epoch and conf are subtracted from the values in
 	// the state.
@@ -87,7 +87,7 @@ func TestAgree(t *testing.T) {
 		{"follower that learns", asCreated, 2, []line{{2, learnerRole, 0, 0, false}}, heartbeat.Idle, "catch up 2"},
 		{"replica of another node", asCreated, 2, []line{{1, leaderRole, 0, 0, false}}, heartbeat.Refused, "open 2"},
 		{"replica that never was", asCreated, 2, []line{{99, leaderRole, 0, 0, false}}, heartbeat.Refused, "open 2"},
-		{"replica of the early protocol", asCreated, 2, []line{{0, leaderRole, 0, 0, false}}, heartbeat.Refused, "open 2"},
+		{"replica of the GreptimeDB protocol", asCreated, 2, []line{{0, leaderRole, 0, 0, false}}, heartbeat.Refused, "open 2"},
 		{"demoting", demoting, 1, []line{{1, leaderRole, 0, 0, false}}, heartbeat.Refused, "demote 1"},
 		{"demoting, and demoted", demoting, 1, []line{{1, leaderRole, 0, 0, true}}, heartbeat.Idle, ""},
 		{"leader before", secondLeads, 1, []line{{1, leaderRole, 1, 1, false}}, heartbeat.Refused, "demote 1"},
@@ -156,22 +156,22 @@ func TestReplicaBelongsToItsStorage(t *testing.T) {
 		region := threeReplicas(c, "t")
 		id := metasrv.RegionID(region.RegionId)
 		report := []heartbeat.RegionReport{{Region: id, Replica: 1, Role: leaderRole, LeaderEpoch: 1, ConfVersion: region.ConfVersion}}
-		for _, present := range []uint64{1, 0, 2, created} {
-			c.registerStorage(1, present)
-			by := heartbeat.Reporter{Node: 1, KeepsLeases: true, StorageGeneration: present}
+		for _, current := range []uint64{1, 0, 2, created} {
+			c.registerStorage(1, current)
+			by := heartbeat.Reporter{Node: 1, KeepsLeases: true, StorageGeneration: current}
 			a, err := router.Agree(c.View(), by, id.Table(), report, func(metasrv.NodeID) string { return "" })
 			if err != nil {
 				t.Fatal(err)
 			}
-			if leads := a.Standings[0] == heartbeat.Leading; leads != (present == created) || told(a) != "" {
-				t.Errorf("created on storage %d, now on %d: standing %v, told to %q", created, present, a.Standings, told(a))
+			if leads := a.Standings[0] == heartbeat.Leading; leads != (current == created) || told(a) != "" {
+				t.Errorf("created on storage %d, now on %d: standing %v, told to %q", created, current, a.Standings, told(a))
 			}
 			registration, ok := registered(c.View(), 1)
-			if router.Lost(region.Replicas[0], registration, ok) != (present != created) {
-				t.Errorf("created on storage %d, now on %d: lost, or not", created, present)
+			if router.Lost(region.Replicas[0], registration, ok) != (current != created) {
+				t.Errorf("created on storage %d, now on %d: lost, or not", created, current)
 			}
-			if lost := len(a.Absent) == 1 && a.Absent[0].Lost; lost != (present != created) {
-				t.Errorf("created on storage %d, now on %d: absent %v", created, present, a.Absent)
+			if lost := len(a.Absent) == 1 && a.Absent[0].Lost; lost != (current != created) {
+				t.Errorf("created on storage %d, now on %d: absent %v", created, current, a.Absent)
 			}
 		}
 	}
@@ -258,7 +258,7 @@ func TestConcerned(t *testing.T) {
 	}
 	region := c.region(metasrv.NewRegionID(1024, 0))
 	c.change(to(region, &storagepb.AddReplica{NodeId: 4, Incarnation: c.incarnation(4)}))
-	c.must(dropTable, dropOf("t"))
+	c.must(dropTable, dropInstruction("t"))
 	revisions, err := c.Read(t.Context(), before+1)
 	if err != nil {
 		t.Fatal(err)

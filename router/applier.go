@@ -16,33 +16,32 @@ import (
 // view.
 type Registered func(v state.View, id metasrv.NodeID) (metasrv.Registration, bool)
 
-// once returns a function that looks up each node only once in the view. The replicas of a table
-// are on few nodes.
-func (r Registered) once(v state.View) func(metasrv.NodeID) (metasrv.Registration, bool) {
-	type answer struct {
+// cached returns a function that looks up each node only once in the view.
+func (r Registered) cached(v state.View) func(metasrv.NodeID) (metasrv.Registration, bool) {
+	type entry struct {
 		id           metasrv.NodeID
 		registration metasrv.Registration
 		ok           bool
 	}
-	var room [16]answer
-	known := room[:0] // a list, not a map, because a table has replicas on few nodes
+	var buffer [16]entry
+	known := buffer[:0] // a list, not a map, because a table has replicas on few nodes
 	return func(id metasrv.NodeID) (metasrv.Registration, bool) {
 		for i := range known {
 			if known[i].id == id {
 				return known[i].registration, known[i].ok
 			}
 		}
-		a := answer{id: id}
+		a := entry{id: id}
 		a.registration, a.ok = r(v, id)
-		if len(known) < maxKnown {
+		if len(known) < maxCachedNodes {
 			known = append(known, a)
 		}
 		return a.registration, a.ok
 	}
 }
 
-// maxKnown limits the list, because it is searched linearly.
-const maxKnown = 64
+// maxCachedNodes limits the list, because it is searched linearly.
+const maxCachedNodes = 64
 
 // applier has what the router's commands need in addition to the state.
 type applier struct {
@@ -51,13 +50,13 @@ type applier struct {
 	route *storagepb.RouteRecord
 }
 
-// maxBlank is the largest number of regions of a route whose memory is reused.
-const maxBlank = 1024
+// maxReusedRegions is the largest number of regions of a route whose memory is reused.
+const maxReusedRegions = 1024
 
-// blankRoute returns a route for the current command only. It may have old content, so the caller
-// must set all fields.
-func (a *applier) blankRoute() *storagepb.RouteRecord {
-	if a.route == nil || len(a.route.Regions) > maxBlank {
+// scratchRoute returns a reused route that is valid only during the current command. It may have
+// old content, so the caller must set all fields.
+func (a *applier) scratchRoute() *storagepb.RouteRecord {
+	if a.route == nil || len(a.route.Regions) > maxReusedRegions {
 		a.route = &storagepb.RouteRecord{}
 	}
 	return a.route
@@ -71,7 +70,7 @@ func (a *applier) plannedRoute(v state.View, table *storagepb.TableRecord) (*sto
 	if value == nil {
 		return nil, noRoute(table)
 	}
-	route := a.blankRoute()
+	route := a.scratchRoute()
 	if err := state.DecodeAgain(value, route); err != nil {
 		return nil, fmt.Errorf("%s: %w", routeKey(id), err)
 	}
@@ -83,12 +82,12 @@ func (a *applier) plannedRoute(v state.View, table *storagepb.TableRecord) (*sto
 func NewApplier(registered Registered) state.Applier {
 	a := &applier{registered: registered}
 	return state.NewApplier(
-		state.Needing(state.OnReused(storagepb.CommandKind_COMMAND_KIND_CREATE_TABLE, a.createTable), creationNeeds),
+		state.Needing(state.OnReused(storagepb.CommandKind_COMMAND_KIND_CREATE_TABLE, a.createTable), creationVersion),
 		state.OnReused(storagepb.CommandKind_COMMAND_KIND_COMMIT_TABLE, a.commitTable),
 		state.On(storagepb.CommandKind_COMMAND_KIND_ABORT_TABLE, a.abortTable),
 		state.On(storagepb.CommandKind_COMMAND_KIND_DROP_TABLE, a.dropTable),
 		state.On(storagepb.CommandKind_COMMAND_KIND_CONFIRM_DROPPED, a.confirmDropped),
-		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_CHANGE_REGIONS, a.changeRegions).Since(ChangesSince), changesNeed),
+		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_CHANGE_REGIONS, a.changeRegions).Since(ChangesSince), changesVersion),
 		state.On(storagepb.CommandKind_COMMAND_KIND_RESTORE_TABLES, a.restoreTables).Since(RestoreSince),
 	)
 }
@@ -98,25 +97,25 @@ func NewApplier(registered Registered) state.Applier {
 // it is written to the log.
 const ChangesSince = 2
 
-// changesNeed returns the command version that changes of regions need.
-func changesNeed(cmd *storagepb.ChangeRegions) uint32 {
+// changesVersion returns the command version that changes of regions need.
+func changesVersion(cmd *storagepb.ChangeRegions) uint32 {
 	if slices.ContainsFunc(cmd.GetChanges(), func(c *storagepb.RegionChange) bool { return c.GetAnnounceAddresses() != nil }) {
 		return heartbeat.AddressesSince
 	}
 	return ChangesSince
 }
 
-// creationNeeds returns the command version that a creation needs.
-func creationNeeds(cmd *storagepb.CreateTable) uint32 {
+// creationVersion returns the command version that a creation needs.
+func creationVersion(cmd *storagepb.CreateTable) uint32 {
 	if cmd.GetReplicas() > 0 || cmd.GetUncleanFailover() {
 		return ChangesSince
 	}
 	return 0
 }
 
-// creation returns the table that was created with a token, in any state. It returns
+// tableByToken returns the table that was created with a token, in any state. It returns
 // ErrCreationEnded if the table does not exist, or if it was created with another token.
-func creation(v state.View, id metasrv.TableID, token uint64) (*storagepb.TableRecord, error) {
+func tableByToken(v state.View, id metasrv.TableID, token uint64) (*storagepb.TableRecord, error) {
 	table, err := catalog.GetTable(v, id)
 	switch {
 	case isNotFound(err):
@@ -129,8 +128,9 @@ func creation(v state.View, id metasrv.TableID, token uint64) (*storagepb.TableR
 	return table, nil
 }
 
-// ended returns ErrCreationEnded with the reason why the table is not in the state CREATING.
-func ended(table *storagepb.TableRecord) error {
+// creationEndedError returns ErrCreationEnded with the reason why the table is not in the state
+// CREATING.
+func creationEndedError(table *storagepb.TableRecord) error {
 	name := catalog.Name(table)
 	switch table.State {
 	case metasrvpb.TableState_TABLE_STATE_PUBLIC:

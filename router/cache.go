@@ -30,14 +30,14 @@ type generation struct {
 type namedTable struct {
 	value   []byte
 	id      metasrv.TableID
-	checked checked
+	checked validRevision
 }
 
-// encodedPeer is a cached node in the form that answers use.
+// encodedPeer is a cached node in the form that responses use.
 type encodedPeer struct {
 	value   []byte
 	bytes   []byte
-	checked checked
+	checked validRevision
 }
 
 // Approximate overhead of each cached entry, in bytes.
@@ -49,16 +49,16 @@ const (
 // maxPeers limits the number of cached nodes. No cluster has that many.
 const maxPeers = 100_000
 
-// checked has the last revision at which a cached entry was found to be valid, plus 1. The entry is
-// still valid at the same revision.
-type checked struct{ revision atomic.Uint64 }
+// validRevision is the last revision at which a cached entry was validated, plus 1. Reads at that
+// revision skip the validation.
+type validRevision struct{ revision atomic.Uint64 }
 
-func (c *checked) at(v state.View) bool { return c.revision.Load() == v.Revision()+1 }
-func (c *checked) set(v state.View)     { c.revision.Store(v.Revision() + 1) }
+func (c *validRevision) at(v state.View) bool { return c.revision.Load() == v.Revision()+1 }
+func (c *validRevision) set(v state.View)     { c.revision.Store(v.Revision() + 1) }
 
-// same reports whether two stored values are the same memory. Stored values are never modified, so
-// the same memory has the same content.
-func same(a, b []byte) bool { return len(a) == len(b) && (len(a) == 0 || &a[0] == &b[0]) }
+// sameSlice reports whether two stored values are the same memory. Stored values are never
+// modified, so the same memory has the same content.
+func sameSlice(a, b []byte) bool { return len(a) == len(b) && (len(a) == 0 || &a[0] == &b[0]) }
 
 // route returns the cached route of a table. It returns nil if there is none, or if it differs from
 // the view.
@@ -73,22 +73,22 @@ func (c *cache) route(v state.View, id metasrv.TableID) *encodedRoute {
 		return nil
 	}
 	if !r.checked.at(v) {
-		if !same(r.table, catalog.TableValue(v, id)) || !same(r.route, routeValue(v, id)) {
+		if !sameSlice(r.table, catalog.TableValue(v, id)) || !sameSlice(r.route, routeValue(v, id)) {
 			return nil
 		}
 		r.checked.set(v)
 	}
 	if !young {
-		c.keepRoute(v, id, r)
+		c.putRoute(v, id, r)
 	}
 	return r
 }
 
-func (c *cache) keepRoute(v state.View, id metasrv.TableID, r *encodedRoute) {
+func (c *cache) putRoute(v state.View, id metasrv.TableID, r *encodedRoute) {
 	r.checked.set(v)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	g := c.room()
+	g := c.writableGeneration()
 	if was := g.routes[id]; was != nil {
 		g.bytes -= was.size()
 	}
@@ -112,31 +112,32 @@ func (c *cache) id(v state.View, name metasrv.TableName) (metasrv.TableID, bool)
 		return 0, false
 	}
 	if !n.checked.at(v) {
-		if !same(n.value, catalog.NameValue(v, name)) {
+		if !sameSlice(n.value, catalog.NameValue(v, name)) {
 			return 0, false
 		}
 		n.checked.set(v)
 	}
 	if !young {
-		c.keepName(v, name, n.id, n.value)
+		c.putName(v, name, n.id, n.value)
 	}
 	return n.id, true
 }
 
-func (c *cache) keepName(v state.View, name metasrv.TableName, id metasrv.TableID, value []byte) {
+func (c *cache) putName(v state.View, name metasrv.TableName, id metasrv.TableID, value []byte) {
 	n := &namedTable{value: value, id: id}
 	n.checked.set(v)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	g := c.room()
+	g := c.writableGeneration()
 	if g.names[name] == nil {
 		g.bytes += nameOverhead + len(name.Catalog) + len(name.Schema) + len(name.Table)
 	}
 	g.names[name] = n
 }
 
-// room returns the young generation. If that is full, room first replaces it with a new one.
-func (c *cache) room() *generation {
+// writableGeneration returns the young generation. If it is full, it is first replaced by a new
+// one.
+func (c *cache) writableGeneration() *generation {
 	if c.young.bytes >= c.limit/2 {
 		c.old = c.young
 		c.young = generation{}
@@ -156,7 +157,7 @@ func (c *cache) peer(v state.View, id metasrv.NodeID, value func(state.View, met
 		return nil
 	}
 	if !p.checked.at(v) {
-		if !same(p.value, value(v, id)) {
+		if !sameSlice(p.value, value(v, id)) {
 			return nil
 		}
 		p.checked.set(v)
@@ -164,7 +165,7 @@ func (c *cache) peer(v state.View, id metasrv.NodeID, value func(state.View, met
 	return p.bytes
 }
 
-func (c *cache) keepPeer(v state.View, id metasrv.NodeID, value, bytes []byte) {
+func (c *cache) putPeer(v state.View, id metasrv.NodeID, value, bytes []byte) {
 	p := &encodedPeer{value: value, bytes: bytes}
 	p.checked.set(v)
 	c.mu.Lock()

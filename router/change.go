@@ -26,7 +26,7 @@ func (a *applier) changeRegions(tx state.Tx, cmd *storagepb.ChangeRegions) (*sto
 	if len(cmd.Changes) > MaxRegionChanges {
 		return nil, metasrv.InvalidArgument("changes", "has %d entries, but one command can have at most %d", len(cmd.Changes), MaxRegionChanges)
 	}
-	c := &changer{tx: tx, registered: a.registered.once(tx), tables: make(map[metasrv.TableID]*changedRoute)}
+	c := &changer{tx: tx, registered: a.registered.cached(tx), tables: make(map[metasrv.TableID]*changedRoute)}
 	result := &storagepb.ChangeRegionsResult{Results: make([]*storagepb.RegionChangeResult, 0, len(cmd.Changes))}
 	for _, change := range cmd.Changes {
 		r := &storagepb.RegionChangeResult{}
@@ -168,13 +168,13 @@ func replicaOf(region *storagepb.RegionRecord, id uint64) *storagepb.ReplicaReco
 
 // lost reports whether a replica was on other storage than its node has now.
 func (r regionChange) lost(replica *storagepb.ReplicaRecord) bool {
-	present, ok := r.registered(metasrv.NodeID(replica.NodeId))
-	return isLost(replica, present, ok)
+	current, ok := r.registered(metasrv.NodeID(replica.NodeId))
+	return isLost(replica, current, ok)
 }
 
-// isLost reports whether a replica was on other storage than its node has now. present is the
+// isLost reports whether a replica was on other storage than its node has now. current is the
 // node's registration. A replica is not lost if its node is not registered, or if its node belongs
 // to a group, which manages its replicas itself.
-func isLost(replica *storagepb.ReplicaRecord, present metasrv.Registration, registered bool) bool {
-	return registered && present.Group == "" && replica.StorageGeneration != present.StorageGeneration
+func isLost(replica *storagepb.ReplicaRecord, current metasrv.Registration, registered bool) bool {
+	return registered && current.Group == "" && replica.StorageGeneration != current.StorageGeneration
 }

@@ -62,7 +62,7 @@ func (r regionChange) checkElected(elected *storagepb.ReplicaRecord, cmd *storag
 		return metasrv.ErrReplicaLost.With("replica %d of region %s is lost: it was on other storage than node %d has now", elected.ReplicaId, r.id(), elected.NodeId)
 	case elected.InSync:
 		return nil
-	case r.writes(elected):
+	case r.isOnGroupWriter(elected):
 		return nil // the group decides who is in sync
 	case elected.Learner:
 		return metasrv.ErrReplicaNotInSync.With("replica %d of region %s is a learner, so it may lack most rows", elected.ReplicaId, r.id())
@@ -82,13 +82,13 @@ func (r regionChange) checkElected(elected *storagepb.ReplicaRecord, cmd *storag
 	return nil
 }
 
-// writes reports whether a replica is on a node that is the writer of its group.
-func (r regionChange) writes(replica *storagepb.ReplicaRecord) bool {
-	present, ok := r.registered(metasrv.NodeID(replica.NodeId))
-	return ok && present.GroupWriter
+// isOnGroupWriter reports whether a replica is on a node that is the writer of its group.
+func (r regionChange) isOnGroupWriter(replica *storagepb.ReplicaRecord) bool {
+	current, ok := r.registered(metasrv.NodeID(replica.NodeId))
+	return ok && current.GroupWriter
 }
 
-// checkHandover checks that the present region leader will stop, and that the next one can be
+// checkHandover checks that the current region leader will stop, and that the next one can be
 // replaced later. A node that is not registered counts as stopped.
 func (r regionChange) checkHandover(elected *storagepb.ReplicaRecord) error {
 	if elected.ReplicaId == r.region.LeaderReplicaId {
@@ -118,7 +118,7 @@ func (r regionChange) checkGroup(elected *storagepb.ReplicaRecord, next metasrv.
 	if err != nil {
 		return nil // the region has no leader
 	}
-	if present, ok := r.registered(metasrv.NodeID(leader.NodeId)); ok && present.Group != next.Group {
+	if current, ok := r.registered(metasrv.NodeID(leader.NodeId)); ok && current.Group != next.Group {
 		return metasrv.ErrNodeNotInGroup.With("the leader of region %s is on node %d, which is not in group %q of node %d",
 			r.id(), leader.NodeId, next.Group, elected.NodeId)
 	}
@@ -132,8 +132,8 @@ func (r regionChange) checkLeader() error {
 	if err != nil {
 		return nil // the region has no leader
 	}
-	present, ok := r.registered(metasrv.NodeID(leader.NodeId))
-	if ok && !present.KeepsLeases && !isLost(leader, present, ok) {
+	current, ok := r.registered(metasrv.NodeID(leader.NodeId))
+	if ok && !current.KeepsLeases && !isLost(leader, current, ok) {
 		return metasrv.ErrNodeKeepsNoLease.With(
 			"the leader of region %s is on node %d, which keeps no leases. It may still acknowledge writes, so no other replica can be elected", r.id(), leader.NodeId)
 	}

@@ -54,7 +54,7 @@ func TestRegionInvariants(t *testing.T) {
 				}
 			},
 			"commit": func(*rapid.T) { _, _ = l.propose(commitTable, commitOf(pending)) },
-			"drop":   func(t *rapid.T) { _, _ = l.propose(dropTable, dropOf(anyName(t))) },
+			"drop":   func(t *rapid.T) { _, _ = l.propose(dropTable, dropInstruction(anyName(t))) },
 			"":       l.check,
 		})
 	})

@@ -10,15 +10,15 @@ import (
 
 // addReplica adds a learner with a new id, on a node that has no replica of the region.
 func (r regionChange) addReplica(cmd *storagepb.AddReplica) error {
-	present, ok := r.registered(metasrv.NodeID(cmd.NodeId))
+	current, ok := r.registered(metasrv.NodeID(cmd.NodeId))
 	switch {
 	case !ok:
 		return metasrv.ErrNodeNotFound.With("node %d is not registered", cmd.NodeId)
-	case uint64(present.Incarnation) != cmd.Incarnation:
-		return metasrv.ErrStaleIncarnation.With("node %d has incarnation %d, not %d", cmd.NodeId, present.Incarnation, cmd.Incarnation)
-	case present.Draining:
+	case uint64(current.Incarnation) != cmd.Incarnation:
+		return metasrv.ErrStaleIncarnation.With("node %d has incarnation %d, not %d", cmd.NodeId, current.Incarnation, cmd.Incarnation)
+	case current.Draining:
 		return metasrv.ErrNodeDraining.With("node %d gets no replicas, because it is being drained or was drained", cmd.NodeId)
-	case !present.KeepsLeases:
+	case !current.KeepsLeases:
 		return metasrv.ErrNodeKeepsNoLease.With("node %d keeps no leases, so it can't have a replica of region %s", cmd.NodeId, r.id())
 	case len(r.region.Replicas) >= MaxReplicas:
 		return metasrv.InvalidArgument("add_replica", "region %s has %d replicas, which is the maximum", r.id(), len(r.region.Replicas))
@@ -31,14 +31,14 @@ func (r regionChange) addReplica(cmd *storagepb.AddReplica) error {
 			return metasrv.ErrReplicaExists.With("region %s already has replica %d on node %d. Remove that replica first", r.id(), replica.ReplicaId, cmd.NodeId)
 		}
 	}
-	r.rememberWanted()
+	r.pinReplicaCount()
 	r.result.ReplicaId = state.Next(r.tx, sequenceKey, firstReplicaID)
 	r.region.Replicas = append(r.region.Replicas, &storagepb.ReplicaRecord{
 		ReplicaId:          r.result.ReplicaId,
 		NodeId:             cmd.NodeId,
 		PlannedIncarnation: cmd.Incarnation,
 		Learner:            true,
-		StorageGeneration:  present.StorageGeneration,
+		StorageGeneration:  current.StorageGeneration,
 	})
 	return nil
 }
@@ -54,24 +54,24 @@ func (r regionChange) removeReplica(cmd *storagepb.RemoveReplica) error {
 	if replica.ReplicaId == r.region.LeaderReplicaId {
 		return metasrv.ErrReplicaLeads.With("replica %d leads region %s. Elect another replica first", replica.ReplicaId, r.id())
 	}
-	if r.complete(replica) && !slices.ContainsFunc(r.region.Replicas, func(other *storagepb.ReplicaRecord) bool { return other != replica && r.complete(other) }) {
+	if r.hasAllRows(replica) && !slices.ContainsFunc(r.region.Replicas, func(other *storagepb.ReplicaRecord) bool { return other != replica && r.hasAllRows(other) }) {
 		return metasrv.ErrLastReplica.With("replica %d on node %d is the only replica of region %s that is in sync and not lost", replica.ReplicaId, replica.NodeId, r.id())
 	}
-	r.rememberWanted()
+	r.pinReplicaCount()
 	r.region.Replicas = slices.DeleteFunc(r.region.Replicas, func(have *storagepb.ReplicaRecord) bool { return have == replica })
 	return nil
 }
 
-// complete reports whether a replica has every acknowledged row, as far as the state knows. It must
-// be in sync, and its node must be registered with the storage that the replica is on.
-func (r regionChange) complete(replica *storagepb.ReplicaRecord) bool {
-	present, ok := r.registered(metasrv.NodeID(replica.NodeId))
-	return replica.InSync && ok && !isLost(replica, present, ok)
+// hasAllRows reports whether a replica has every acknowledged row, as far as the state knows. It
+// must be in sync, and its node must be registered with the storage that the replica is on.
+func (r regionChange) hasAllRows(replica *storagepb.ReplicaRecord) bool {
+	current, ok := r.registered(metasrv.NodeID(replica.NodeId))
+	return replica.InSync && ok && !isLost(replica, current, ok)
 }
 
-// rememberWanted records the wanted number of replicas for each region of the table. It must be
-// called before the first replica is added or removed, because the number is then lost.
-func (r regionChange) rememberWanted() {
+// pinReplicaCount stores the current number of replicas as the wanted number, if the route has
+// none. Call it before adding or removing a replica.
+func (r regionChange) pinReplicaCount() {
 	if r.route.Replicas == 0 {
 		r.route.Replicas = uint32(len(r.region.Replicas))
 	}
@@ -102,9 +102,9 @@ func Wanted(route *storagepb.RouteRecord) uint32 {
 	if route.Replicas != 0 {
 		return route.Replicas
 	}
-	most := 0
+	maxReplicas := 0
 	for _, region := range route.Regions {
-		most = max(most, len(region.Replicas))
+		maxReplicas = max(maxReplicas, len(region.Replicas))
 	}
-	return uint32(most)
+	return uint32(maxReplicas)
 }

@@ -15,7 +15,7 @@ func (r regionChange) setInSync(cmd *storagepb.SetInSync) (changed bool, err err
 	if err != nil {
 		return false, err
 	}
-	if err := r.checkAsker(leader, cmd); err != nil {
+	if err := r.checkSender(leader, cmd); err != nil {
 		return false, err
 	}
 	if err := r.checkLeader(); err != nil {
@@ -33,18 +33,18 @@ func (r regionChange) setInSync(cmd *storagepb.SetInSync) (changed bool, err err
 	return changed, nil
 }
 
-// checkAsker checks that the process that sent the request is the one that leads the region.
-func (r regionChange) checkAsker(leader *storagepb.ReplicaRecord, cmd *storagepb.SetInSync) error {
+// checkSender checks that the process that sent the request is the one that leads the region.
+func (r regionChange) checkSender(leader *storagepb.ReplicaRecord, cmd *storagepb.SetInSync) error {
 	if cmd.Incarnation == 0 {
 		return nil
 	}
-	present, ok := r.registered(metasrv.NodeID(leader.NodeId))
+	current, ok := r.registered(metasrv.NodeID(leader.NodeId))
 	if !ok {
 		return metasrv.ErrNodeNotFound.With("node %d, which leads region %s, is not registered", leader.NodeId, r.id())
 	}
-	if uint64(present.Incarnation) != cmd.Incarnation {
+	if uint64(current.Incarnation) != cmd.Incarnation {
 		return metasrv.ErrStaleIncarnation.With("node %d, which leads region %s, has incarnation %d, not %d",
-			leader.NodeId, r.id(), present.Incarnation, cmd.Incarnation)
+			leader.NodeId, r.id(), current.Incarnation, cmd.Incarnation)
 	}
 	return nil
 }

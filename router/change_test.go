@@ -120,7 +120,7 @@ func TestChangeRegions(t *testing.T) {
 	for _, tc := range []regionCase{
 		{name: "elect", change: elect(2, 1), leader: 2, epoch: 2, inSync: []uint64{2, 3}},
 		{name: "transfer", change: elect(2), leader: 2, epoch: 2, inSync: []uint64{1, 2, 3}},
-		{name: "elect the present leader", before: []any{demote}, change: elect(1), leader: 1, epoch: 2, inSync: []uint64{1, 2, 3}},
+		{name: "elect the current leader", before: []any{demote}, change: elect(1), leader: 1, epoch: 2, inSync: []uint64{1, 2, 3}},
 		{name: "elect after demotion", before: []any{demote}, change: elect(3), leader: 3, epoch: 2, inSync: []uint64{1, 2, 3}},
 		{name: "elect a stranger", change: elect(9), want: metasrv.ErrReplicaNotFound},
 		{name: "elect one that failed", change: elect(2, 1, 2), want: metasrv.ErrInvalidArgument},
@@ -265,7 +265,7 @@ func TestStaleChange(t *testing.T) {
 				t.Errorf("%v at %d, %d: %v", change, stale.LeaderEpoch, stale.ConfVersion, err)
 			}
 			if c.View().Revision() != revision || !proto.Equal(result.Region, c.region(id)) {
-				t.Errorf("%v at %d, %d changed the state, or was answered with another one", change, stale.LeaderEpoch, stale.ConfVersion)
+				t.Errorf("%v at %d, %d changed the state, or returned another one", change, stale.LeaderEpoch, stale.ConfVersion)
 			}
 		}
 	}
@@ -278,7 +278,7 @@ func TestOnlyRegionsOfPublicTablesChange(t *testing.T) {
 	aborted := c.create("aborting", 1, 1, 2)
 	c.must(abortTable, abortOf(aborted))
 	dropped := c.public("dropping", 1, 1, 2)
-	c.must(dropTable, dropOf("dropping"))
+	c.must(dropTable, dropInstruction("dropping"))
 	for _, r := range []router.Record{creation, aborted, dropped} {
 		before := c.region(metasrv.RegionID(r.Route.Regions[0].RegionId))
 		err := refusalOf(c.change(to(before, &storagepb.ElectReplica{ReplicaId: before.Replicas[1].ReplicaId}))[0])

@@ -16,17 +16,17 @@ import (
 // commitTable makes a table PUBLIC. The token identifies the creation, so repeating the commit of a
 // PUBLIC table succeeds and changes nothing.
 func (a *applier) commitTable(tx state.Tx, cmd *storagepb.CommitTable) (proto.Message, error) {
-	table, err := creation(tx, metasrv.TableID(cmd.TableId), cmd.CreationToken)
+	table, err := tableByToken(tx, metasrv.TableID(cmd.TableId), cmd.CreationToken)
 	if err != nil {
 		return nil, err
 	}
 	switch table.State {
 	case metasrvpb.TableState_TABLE_STATE_PUBLIC:
-		record, err := located(tx, table)
+		record, err := withRoute(tx, table)
 		return result(record), err
 	case metasrvpb.TableState_TABLE_STATE_CREATING:
 	default:
-		return nil, ended(table)
+		return nil, creationEndedError(table)
 	}
 	route, err := a.plannedRoute(tx, table)
 	if err != nil {
@@ -45,7 +45,7 @@ func (a *applier) commitTable(tx state.Tx, cmd *storagepb.CommitTable) (proto.Me
 		}
 	}
 	route.RouteVersion++
-	forgetBackup(tx, metasrv.TableID(table.Id))
+	deleteBackupRoute(tx, metasrv.TableID(table.Id))
 	return &storedResult{table: table, route: putRoute(tx, route)}, nil
 }
 
@@ -54,14 +54,14 @@ func (a *applier) commitTable(tx state.Tx, cmd *storagepb.CommitTable) (proto.Me
 // replicas of the earlier process.
 func (a *applier) checkCreated(v state.View, route *storagepb.RouteRecord, created []*storagepb.CommittedReplica) error {
 	confirmed := newConfirmations(created)
-	registered := a.registered.once(v)
+	registered := a.registered.cached(v)
 	for region, replica := range replicas(route) {
-		present, ok := registered(metasrv.NodeID(replica.NodeId))
-		if err := checkReplica(region, replica, confirmed.take(replica.ReplicaId), present, ok); err != nil {
+		current, ok := registered(metasrv.NodeID(replica.NodeId))
+		if err := checkReplica(region, replica, confirmed.take(replica.ReplicaId), current, ok); err != nil {
 			return err
 		}
 	}
-	if i := confirmed.left(); i >= 0 {
+	if i := confirmed.firstUnused(); i >= 0 {
 		return metasrv.InvalidArgument(fmt.Sprintf("replicas[%d].replica_id", i), "%d is not a replica of table %d", created[i].ReplicaId, route.TableId)
 	}
 	return nil
@@ -109,8 +109,8 @@ func (c *confirmations) take(id uint64) *storagepb.CommittedReplica {
 	return r
 }
 
-// left returns the index of the first entry that was not taken, -1 if all were taken.
-func (c *confirmations) left() int {
+// firstUnused returns the index of the first entry that was not taken, -1 if all were taken.
+func (c *confirmations) firstUnused() int {
 	for i := c.next; i < len(c.list); i++ {
 		if c.byID == nil || c.byID[c.list[i].ReplicaId] != nil {
 			return i
@@ -119,10 +119,10 @@ func (c *confirmations) left() int {
 	return -1
 }
 
-// checkReplica checks that one replica was created as planned. present is the registration of its
+// checkReplica checks that one replica was created as planned. current is the registration of its
 // node.
 func checkReplica(
-	region *storagepb.RegionRecord, replica *storagepb.ReplicaRecord, created *storagepb.CommittedReplica, present metasrv.Registration, registered bool,
+	region *storagepb.RegionRecord, replica *storagepb.ReplicaRecord, created *storagepb.CommittedReplica, current metasrv.Registration, registered bool,
 ) error {
 	refuse := func(format string, args ...any) error {
 		return metasrv.ErrReplicaNotCreated.With("replica %d of region %s on node %d: %s",
@@ -139,9 +139,9 @@ func checkReplica(
 		return refuse("it was created by incarnation %d, but planned for incarnation %d", created.Incarnation, replica.PlannedIncarnation)
 	case !registered:
 		return refuse("the node is no longer registered")
-	case uint64(present.Incarnation) != replica.PlannedIncarnation:
-		return refuse("the node has registered again (its incarnation is %d, but the replica was planned for %d)", present.Incarnation, replica.PlannedIncarnation)
-	case isLost(replica, present, registered):
+	case uint64(current.Incarnation) != replica.PlannedIncarnation:
+		return refuse("the node has registered again (its incarnation is %d, but the replica was planned for %d)", current.Incarnation, replica.PlannedIncarnation)
+	case isLost(replica, current, registered):
 		return refuse("the node has other storage now")
 	}
 	return nil
@@ -150,11 +150,11 @@ func checkReplica(
 // abortTable aborts the creation of a table in the state CREATING. Like commitTable, it is
 // idempotent.
 func (a *applier) abortTable(tx state.Tx, cmd *storagepb.AbortTable) (*storagepb.TableResult, error) {
-	table, err := creation(tx, metasrv.TableID(cmd.TableId), cmd.CreationToken)
+	table, err := tableByToken(tx, metasrv.TableID(cmd.TableId), cmd.CreationToken)
 	if err != nil {
 		return nil, err
 	}
-	record, err := located(tx, table)
+	record, err := withRoute(tx, table)
 	if err != nil {
 		return nil, err
 	}
@@ -163,10 +163,10 @@ func (a *applier) abortTable(tx state.Tx, cmd *storagepb.AbortTable) (*storagepb
 		return result(record), nil
 	case metasrvpb.TableState_TABLE_STATE_CREATING:
 	default:
-		return nil, ended(record.Table)
+		return nil, creationEndedError(record.Table)
 	}
 	catalog.Retire(tx, record.Table, metasrvpb.TableState_TABLE_STATE_ABORTING, cmd.Reason)
-	forgetBackup(tx, metasrv.TableID(table.Id))
+	deleteBackupRoute(tx, metasrv.TableID(table.Id))
 	return result(record), a.confirmRemoved(tx, metasrv.TableID(record.Table.Id))
 }
 

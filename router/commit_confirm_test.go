@@ -35,7 +35,7 @@ func TestConfirmationsAreFoundInAnyOrder(t *testing.T) {
 			delete(last, id)
 		}
 		want := slices.IndexFunc(listed, func(id uint64) bool { return last[id] != nil })
-		if got := c.left(); got != want {
+		if got := c.firstUnused(); got != want {
 			t.Fatalf("of %v, asked for %v, %d is left, want %d", listed, asked, got, want)
 		}
 	})

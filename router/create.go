@@ -25,18 +25,18 @@ func (a *applier) createTable(tx state.Tx, cmd *storagepb.CreateTable) (proto.Me
 	if err != nil {
 		return nil, err
 	}
-	registered := a.registered.once(tx)
+	registered := a.registered.cached(tx)
 	storageReplaced, err := checkPlannedNodes(registered, tx.ClusterVersion(), cmd)
 	if err != nil {
 		return nil, err
 	}
-	route := a.blankRoute()
-	plan(tx, route, metasrv.TableID(table.Id), cmd.Regions)
+	route := a.scratchRoute()
+	fillInitialRoute(tx, route, metasrv.TableID(table.Id), cmd.Regions)
 	route.Replicas, route.UncleanFailover = cmd.Replicas, cmd.UncleanFailover
 	if storageReplaced {
 		for _, replica := range replicas(route) {
-			present, _ := registered(metasrv.NodeID(replica.NodeId))
-			replica.StorageGeneration = present.StorageGeneration
+			current, _ := registered(metasrv.NodeID(replica.NodeId))
+			replica.StorageGeneration = current.StorageGeneration
 		}
 	}
 	if cmd.Commit {
@@ -99,29 +99,29 @@ func checkPlannedNodes(
 ) (storageReplaced bool, err error) {
 	for _, region := range cmd.Regions {
 		for _, replica := range region.Replicas {
-			present, ok := registered(metasrv.NodeID(replica.NodeId))
+			current, ok := registered(metasrv.NodeID(replica.NodeId))
 			if !ok {
 				return false, metasrv.ErrStaleIncarnation.With("table %q: planned node %d is no longer registered. Create the table again",
 					catalog.NameOf(cmd.Name), replica.NodeId)
 			}
-			if uint64(present.Incarnation) != replica.Incarnation {
+			if uint64(current.Incarnation) != replica.Incarnation {
 				return false, metasrv.ErrStaleIncarnation.With("table %q: planned node %d has registered again (its incarnation is %d, but the table was planned for %d). Create the table again",
-					catalog.NameOf(cmd.Name), replica.NodeId, present.Incarnation, replica.Incarnation)
+					catalog.NameOf(cmd.Name), replica.NodeId, current.Incarnation, replica.Incarnation)
 			}
-			if present.Draining && version >= drainedSince {
+			if current.Draining && version >= drainedSince {
 				return false, metasrv.ErrStaleIncarnation.With("table %q: planned node %d gets no replicas, because it is being drained or was drained. Create the table again",
 					catalog.NameOf(cmd.Name), replica.NodeId)
 			}
-			storageReplaced = storageReplaced || present.StorageGeneration > 0
+			storageReplaced = storageReplaced || current.StorageGeneration > 0
 		}
 	}
 	return storageReplaced, nil
 }
 
-// plan fills a blank route with the first route of a table, and assigns new replica ids. The first
-// replica of each region is its leader. Each record is assigned as a whole. Otherwise, content of
-// an earlier route would remain in the state of some members only.
-func plan(tx state.Tx, route *storagepb.RouteRecord, table metasrv.TableID, planned []*storagepb.PlannedRegion) {
+// fillInitialRoute overwrites route with the first route of a table, and assigns new replica ids.
+// The first replica of each region is its leader. Every field is set, because route is reused
+// memory whose old content differs between members.
+func fillInitialRoute(tx state.Tx, route *storagepb.RouteRecord, table metasrv.TableID, planned []*storagepb.PlannedRegion) {
 	count := 0
 	for _, p := range planned {
 		count += len(p.Replicas)

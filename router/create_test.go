@@ -190,7 +190,7 @@ func TestCommitRefusals(t *testing.T) {
 		{"dropped", func(c *cluster) {
 			cmd := commitOf(router.Record{Table: mustTable(c, 1024), Route: mustRoute(c, 1024)})
 			c.must(commitTable, cmd)
-			c.must(dropTable, dropOf("t"))
+			c.must(dropTable, dropInstruction("t"))
 		}, nil, metasrv.ErrCreationEnded, "was dropped"},
 	}
 	for _, tt := range tests {

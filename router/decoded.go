@@ -24,7 +24,7 @@ type decodedTable struct {
 // Get returns the same as Outline. The record is shared and must not be modified.
 func (d *Decoded) Get(v state.View, id metasrv.TableID) (Record, error) {
 	table, route := catalog.TableValue(v, id), routeValue(v, id)
-	if kept, ok := d.tables[id]; ok && same(kept.table, table) && same(kept.route, route) {
+	if kept, ok := d.tables[id]; ok && sameSlice(kept.table, table) && sameSlice(kept.route, route) {
 		return kept.record, nil
 	}
 	delete(d.tables, id)

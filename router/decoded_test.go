@@ -39,7 +39,7 @@ func TestDecoded(t *testing.T) {
 	if _, err := kept.Get(c.View(), 999_999); !errors.Is(err, metasrv.ErrTableNotFound) {
 		t.Errorf("no table: %v", err)
 	}
-	c.must(dropTable, dropOf("t"))
+	c.must(dropTable, dropInstruction("t"))
 	if r, err := kept.Get(c.View(), id.Table()); !errors.Is(err, metasrv.ErrTableNotFound) {
 		t.Errorf("a table that is being dropped: %v, %v", r, err)
 	}

@@ -21,7 +21,7 @@ type (
 	ReportedReplica = heartbeat.RegionReport
 )
 
-// Standings of replicas.
+// Lease statuses of replicas.
 //
 // Deprecated: use the constants of package heartbeat.
 const (
@@ -113,3 +113,8 @@ func (r *Regions) Find(id metasrv.RegionID, replica metasrv.ReplicaID) (region R
 	}
 	return region, true, nil
 }
+
+// Adopt is the former name of RestoreHook.
+//
+// Deprecated: Use RestoreHook.
+func Adopt(tx state.Tx) error { return RestoreHook(tx) }

@@ -16,13 +16,13 @@ func (a *applier) dropTable(tx state.Tx, cmd *storagepb.DropTable) (*storagepb.T
 		return nil, err
 	}
 	catalog.Retire(tx, record.Table, metasrvpb.TableState_TABLE_STATE_DROPPING, "dropped")
-	forgetBackup(tx, metasrv.TableID(record.Table.Id))
+	deleteBackupRoute(tx, metasrv.TableID(record.Table.Id))
 	return result(record), a.confirmRemoved(tx, metasrv.TableID(record.Table.Id))
 }
 
 // confirmRemoved marks the replicas of a retired table as dropped if their nodes were removed.
 func (a *applier) confirmRemoved(tx state.Tx, id metasrv.TableID) error {
-	registered := a.registered.once(tx)
+	registered := a.registered.cached(tx)
 	return confirmAll(tx, id, func(node uint64) bool {
 		_, is := registered(metasrv.NodeID(node))
 		return !is
@@ -32,24 +32,24 @@ func (a *applier) confirmRemoved(tx state.Tx, id metasrv.TableID) error {
 // confirmDropped marks replicas of retired tables as dropped. It removes a table when all of its
 // replicas are dropped. It ignores replicas that are unknown, on another node, or still wanted,
 // because the state may have changed since the report. It returns ErrNodeNotFound or
-// ErrStaleIncarnation if the report is not from the node's present process.
+// ErrStaleIncarnation if the report is not from the node's current process.
 func (a *applier) confirmDropped(tx state.Tx, cmd *storagepb.ConfirmDropped) (*storagepb.TableResult, error) {
-	present, ok := a.registered(tx, metasrv.NodeID(cmd.NodeId))
+	current, ok := a.registered(tx, metasrv.NodeID(cmd.NodeId))
 	if !ok {
 		return nil, metasrv.ErrNodeNotFound.With("node %d is not registered", cmd.NodeId)
 	}
-	if uint64(present.Incarnation) != cmd.Incarnation {
-		return nil, metasrv.ErrStaleIncarnation.With("node %d has incarnation %d, not %d", cmd.NodeId, present.Incarnation, cmd.Incarnation)
+	if uint64(current.Incarnation) != cmd.Incarnation {
+		return nil, metasrv.ErrStaleIncarnation.With("node %d has incarnation %d, not %d", cmd.NodeId, current.Incarnation, cmd.Incarnation)
 	}
 	var tables []metasrv.TableID // in the order of the command, because a map has no order
-	gone := make(map[metasrv.TableID]map[copyID]bool)
+	gone := make(map[metasrv.TableID]map[replicaKey]bool)
 	for _, r := range cmd.Replicas {
 		id := metasrv.RegionID(r.RegionId).Table()
 		if gone[id] == nil {
-			gone[id] = make(map[copyID]bool)
+			gone[id] = make(map[replicaKey]bool)
 			tables = append(tables, id)
 		}
-		gone[id][copyID{metasrv.RegionID(r.RegionId), metasrv.ReplicaID(r.ReplicaId)}] = true
+		gone[id][replicaKey{metasrv.RegionID(r.RegionId), metasrv.ReplicaID(r.ReplicaId)}] = true
 	}
 	for _, id := range tables {
 		if err := markDropped(tx, id, cmd.NodeId, gone[id]); err != nil {
@@ -59,19 +59,19 @@ func (a *applier) confirmDropped(tx state.Tx, cmd *storagepb.ConfirmDropped) (*s
 	return &storagepb.TableResult{}, nil
 }
 
-// copyID is the id of a replica together with the region that it claims to belong to.
-type copyID struct {
+// replicaKey identifies a replica by its region and its replica id.
+type replicaKey struct {
 	region  metasrv.RegionID
 	replica metasrv.ReplicaID
 }
 
-func idOf(region *storagepb.RegionRecord, replica *storagepb.ReplicaRecord) copyID {
-	return copyID{metasrv.RegionID(region.RegionId), metasrv.ReplicaID(replica.ReplicaId)}
+func replicaKeyOf(region *storagepb.RegionRecord, replica *storagepb.ReplicaRecord) replicaKey {
+	return replicaKey{metasrv.RegionID(region.RegionId), metasrv.ReplicaID(replica.ReplicaId)}
 }
 
 // markDropped marks the given replicas of a node as dropped in the route of a retired table. It
 // removes the table if no other replicas are left.
-func markDropped(tx state.Tx, id metasrv.TableID, node uint64, gone map[copyID]bool) error {
+func markDropped(tx state.Tx, id metasrv.TableID, node uint64, gone map[replicaKey]bool) error {
 	table, err := catalog.GetTable(tx, id)
 	if isNotFound(err) {
 		return nil
@@ -88,7 +88,7 @@ func markDropped(tx state.Tx, id metasrv.TableID, node uint64, gone map[copyID]b
 	}
 	changed, left := false, false
 	for region, replica := range replicas(route) {
-		if !replica.Dropped && replica.NodeId == node && gone[idOf(region, replica)] {
+		if !replica.Dropped && replica.NodeId == node && gone[replicaKeyOf(region, replica)] {
 			replica.Dropped, changed = true, true
 		}
 		left = left || !replica.Dropped

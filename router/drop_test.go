@@ -16,12 +16,12 @@ import (
 func TestDropFreesTheNameAtOnce(t *testing.T) {
 	c := newCluster(t)
 	first := c.public("t", 2, 1, 2)
-	dropped := c.must(dropTable, dropOf("t"))
+	dropped := c.must(dropTable, dropInstruction("t"))
 	if dropped.Table.State != dropping {
 		t.Errorf("state = %s, want DROPPING", dropped.Table.State)
 	}
 	if diff := cmp.Diff(first.Route, dropped.Route, protocmp.Transform()); diff != "" {
-		t.Errorf("the answer is not the last route: %s", diff)
+		t.Errorf("the response is not the last route: %s", diff)
 	}
 	if _, err := router.Find(c.View(), named("t")); !errors.Is(err, metasrv.ErrTableNotFound) {
 		t.Errorf("Find = %v, want %v", err, metasrv.ErrTableNotFound)
@@ -39,11 +39,11 @@ func TestDropRefusals(t *testing.T) {
 	c.create("creating", 1, 1)
 	c.must(abortTable, abortOf(c.create("aborted", 1, 1)))
 	c.public("dropped", 1, 1)
-	c.must(dropTable, dropOf("dropped"))
+	c.must(dropTable, dropInstruction("dropped"))
 	for _, name := range []string{"unknown", "creating", "aborted", "dropped"} {
-		c.refuse(metasrv.ErrTableNotFound, dropTable, dropOf(name))
+		c.refuse(metasrv.ErrTableNotFound, dropTable, dropInstruction(name))
 	}
-	schemaless := dropOf("t")
+	schemaless := dropInstruction("t")
 	schemaless.Name.SchemaName = "x"
 	c.refuse(metasrv.ErrSchemaNotFound, dropTable, schemaless)
 }
@@ -52,7 +52,7 @@ func TestLastConfirmationForgetsTheTable(t *testing.T) {
 	c := newCluster(t)
 	for name, retire := range map[string]func() router.Record{
 		"aborted": func() router.Record { return c.must(abortTable, abortOf(c.create("t", 2, 1, 2, 3))) },
-		"dropped": func() router.Record { c.public("t", 2, 1, 2, 3); return c.must(dropTable, dropOf("t")) },
+		"dropped": func() router.Record { c.public("t", 2, 1, 2, 3); return c.must(dropTable, dropInstruction("t")) },
 	} {
 		r := retire()
 		id := metasrv.TableID(r.Table.Id)
@@ -86,7 +86,7 @@ func TestConfirmIgnores(t *testing.T) {
 	wanted := c.public("public", 1, 1)
 	created := c.create("creating", 1, 1)
 	dropped := c.public("dropped", 1, 1, 2)
-	c.must(dropTable, dropOf("dropped"))
+	c.must(dropTable, dropInstruction("dropped"))
 	before := c.View().Revision()
 
 	replica := func(r router.Record, i int) *storagepb.DroppedReplica {
@@ -106,11 +106,11 @@ func TestConfirmIgnores(t *testing.T) {
 }
 
 // Rule 23 of docs/correctness.md: a report of an earlier process of the node does not confirm
-// anything for the present process.
+// anything for the current process.
 func TestConfirmNeedsThePresentIncarnation(t *testing.T) {
 	c := newCluster(t)
 	c.public("t", 1, 1)
-	r := c.must(dropTable, dropOf("t"))
+	r := c.must(dropTable, dropInstruction("t"))
 	old := c.confirmOf(r, 1)
 	c.register(1)
 	c.refuse(metasrv.ErrStaleIncarnation, confirmDropped, old)
@@ -126,7 +126,7 @@ func TestRemovedNodesCountAsConfirmed(t *testing.T) {
 		"dropped": func(c *cluster) router.Record {
 			c.public("t", 1, 1, 2)
 			c.unregister(2)
-			return c.must(dropTable, dropOf("t"))
+			return c.must(dropTable, dropInstruction("t"))
 		},
 		"aborted": func(c *cluster) router.Record {
 			r := c.create("t", 1, 1, 2)

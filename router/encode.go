@@ -72,7 +72,7 @@ func (b *Builder) AddCreation(r Record, now state.LeaderTime) *metasrvpb.TableRo
 	return route
 }
 
-// region returns the route of a region. public says that the table is PUBLIC.
+// region returns the route of a region. public is true if the table is PUBLIC.
 func (b *Builder) region(r *storagepb.RegionRecord, rule *partition.Partitioner, public bool) *metasrvpb.RegionRoute {
 	route := &metasrvpb.RegionRoute{
 		Region: &metasrvpb.Region{

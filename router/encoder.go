@@ -19,7 +19,7 @@ const (
 	regionRoutesField    = 2 // of TableRoute
 	leaderPeerField      = 2 // of RegionRoute
 	followerPeersField   = 3 // of RegionRoute
-	firstFieldBehindPeer = followerPeersField + 1
+	firstFieldAfterPeers = followerPeersField + 1
 )
 
 // NodeRecords gives an Encoder access to the records of package heartbeat.
@@ -52,7 +52,7 @@ type encodedRoute struct {
 	table, route []byte // the stored records
 	bytes        []byte
 	nodes        []metasrv.NodeID
-	checked      checked
+	checked      validRevision
 }
 
 // Encode returns the fields peers and table_routes of a RouteResponse. It has the PUBLIC tables
@@ -67,33 +67,33 @@ func (e *Encoder) Encode(v state.View, names []*metasrvpb.TableName, ids []uint6
 func (e *Encoder) EncodeWithin(
 	ctx context.Context, v state.View, names []*metasrvpb.TableName, ids []uint64, reserve func(size int) error,
 ) ([]byte, error) {
-	a, w := answer{reserve: reserve}, routeWriter{public: true}
-	a.expect(len(names))
+	resp, w := response{reserve: reserve}, routeWriter{public: true}
+	resp.beginList(len(names))
 	for i, name := range names {
 		r, err := e.find(v, &w, catalog.NameOf(name))
 		if err == nil {
-			err = a.take(ctx, i, r)
+			err = resp.addOnce(ctx, i, r)
 		}
 		if err != nil {
 			return nil, err
 		}
 	}
-	a.expect(len(ids))
+	resp.beginList(len(ids))
 	for i, id := range ids {
 		r, err := e.get(v, &w, metasrv.TableID(id))
 		if err == nil {
-			err = a.take(ctx, i, r)
+			err = resp.addOnce(ctx, i, r)
 		}
 		if err != nil {
 			return nil, err
 		}
 	}
-	b := make([]byte, 0, a.size())
-	for _, id := range a.nodes.ids {
+	b := make([]byte, 0, resp.size())
+	for _, id := range resp.nodes.ids {
 		b = append(b, e.peer(v, id)...)
 	}
-	for _, r := range a.routes {
-		b = a.appendRoute(b, r)
+	for _, r := range resp.routes {
+		b = resp.appendRoute(b, r)
 	}
 	return b, nil
 }
@@ -104,7 +104,7 @@ func (e *Encoder) find(v state.View, w *routeWriter, name metasrv.TableName) (*e
 	}
 	if id, value, ok := catalog.NamedTable(v, name); ok {
 		if r, err := e.get(v, w, id); err == nil {
-			e.cache.keepName(v, name, id, value)
+			e.cache.putName(v, name, id, value)
 			return r, nil
 		}
 	}
@@ -128,7 +128,7 @@ func (e *Encoder) get(v state.View, w *routeWriter, id metasrv.TableID) (*encode
 	if err != nil {
 		return nil, err
 	}
-	e.cache.keepRoute(v, id, r)
+	e.cache.putRoute(v, id, r)
 	return r, nil
 }
 
@@ -145,6 +145,6 @@ func (e *Encoder) peer(v state.View, id metasrv.NodeID) []byte {
 	b := protowire.AppendTag(nil, peersField, protowire.BytesType)
 	b = protowire.AppendVarint(b, uint64(proto.Size(peer)))
 	b = append(b, state.Encode(peer)...)
-	e.cache.keepPeer(v, id, value, b)
+	e.cache.putPeer(v, id, value, b)
 	return b
 }

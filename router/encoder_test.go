@@ -72,9 +72,9 @@ func plain(v state.View, names []*metasrvpb.TableName, ids []uint64) ([]byte, er
 	return state.Encode(resp), nil
 }
 
-// An Encoder always gives the answer that belongs to the requested state, whatever happened to
+// An Encoder always gives the response that belongs to the requested state, whatever happened to
 // tables and nodes and whatever it has cached.
-func TestEncoderAnswersAsTheStateDoes(t *testing.T) {
+func TestEncoderMatchesState(t *testing.T) {
 	property.Check(t, func(t *rapid.T) {
 		c := clusterFor(t)
 		e := router.NewEncoder(nodeRecords(), rapid.SampledFrom([]int{0, 4 << 10, 1 << 20}).Draw(t, "bytes"))
@@ -95,7 +95,7 @@ func TestEncoderAnswersAsTheStateDoes(t *testing.T) {
 				cmd.Commit = rapid.IntRange(0, 3).Draw(t, "commit") > 0
 				_, _ = c.propose(createTable, cmd)
 			}),
-			"drop": try(dropTable, func(t *rapid.T) *storagepb.DropTable { return dropOf(fewNames(t)) }),
+			"drop": try(dropTable, func(t *rapid.T) *storagepb.DropTable { return dropInstruction(fewNames(t)) }),
 			"rename": change(func(t *rapid.T) {
 				_, _ = c.propose(renameTable, &storagepb.RenameTable{Name: tableName(fewNames(t)), NewTableName: fewNames(t)})
 			}),
@@ -151,7 +151,7 @@ func TestStoredRoutesAreEncodedAsBuilt(t *testing.T) {
 
 // A request may name a table several times, but the response has it once. A response that is too
 // large is refused.
-func TestAnswersAreBounded(t *testing.T) {
+func TestResponsesAreBounded(t *testing.T) {
 	c := clusterFor(t)
 	c.register(1)
 	cmd := c.plan("t", 100, 1)
@@ -164,7 +164,7 @@ func TestAnswersAreBounded(t *testing.T) {
 	}
 	names, ids := slices.Repeat([]*metasrvpb.TableName{table.Name}, 5000), slices.Repeat([]uint64{table.Id}, 200_000)
 	if got, err := e.Encode(c.View(), names, ids); err != nil || len(got) > 2*len(once) {
-		t.Errorf("the answer to a repeated name and a repeated id has %d bytes, %v; the table has %d", len(got), err, len(once))
+		t.Errorf("the response to a repeated name and a repeated id has %d bytes, %v; the table has %d", len(got), err, len(once))
 	}
 	large := errors.New("too large")
 	refuse := func(size int) error {
@@ -174,12 +174,12 @@ func TestAnswersAreBounded(t *testing.T) {
 		return nil
 	}
 	if _, err := e.EncodeWithin(t.Context(), c.View(), nil, ids, refuse); !errors.Is(err, large) {
-		t.Errorf("an answer above its limit: %v", err)
+		t.Errorf("a response above its limit: %v", err)
 	}
 	gone, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, err := e.EncodeWithin(gone, c.View(), nil, ids, func(int) error { return nil }); !errors.Is(err, context.Canceled) {
-		t.Errorf("an answer that nobody waits for: %v", err)
+		t.Errorf("a response that nobody waits for: %v", err)
 	}
 }
 

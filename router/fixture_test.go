@@ -253,7 +253,9 @@ func abortOf(r router.Record) *storagepb.AbortTable {
 	return &storagepb.AbortTable{TableId: r.Table.Id, CreationToken: r.Table.CreationToken, Reason: "a test"}
 }
 
-func dropOf(table string) *storagepb.DropTable { return &storagepb.DropTable{Name: tableName(table)} }
+func dropInstruction(table string) *storagepb.DropTable {
+	return &storagepb.DropTable{Name: tableName(table)}
+}
 
 // confirmOf returns the confirmation that a node has dropped all its replicas of a table.
 func (c *cluster) confirmOf(r router.Record, node uint64) *storagepb.ConfirmDropped {

@@ -59,7 +59,7 @@ func TestInvariants(t *testing.T) {
 			"create":   l.randomCreate,
 			"commit":   l.randomCommit,
 			"abort":    l.randomAbort,
-			"drop":     func(t *rapid.T) { l.try(dropTable, dropOf(anyName(t))) },
+			"drop":     func(t *rapid.T) { l.try(dropTable, dropInstruction(anyName(t))) },
 			"confirm":  l.randomConfirm,
 			"report":   l.emptyReport,
 			"rename":   l.randomRename,
@@ -145,14 +145,14 @@ func (l *randomRun) emptyReport(t *rapid.T) {
 
 func (l *randomRun) check(t *rapid.T) {
 	v := l.View()
-	present := make(map[uint64]metasrvpb.TableState)
+	current := make(map[uint64]metasrvpb.TableState)
 	names := make(map[string]uint64)
 	for r, err := range router.Tables(v) {
 		if err != nil {
 			t.Fatal(err)
 		}
 		id := r.Table.Id
-		present[id] = r.Table.State
+		current[id] = r.Table.State
 		if r.Table.State == creating || r.Table.State == public {
 			key := "table_name/" + strings.ReplaceAll(catalog.Name(r.Table).String(), ".", "/")
 			if other, taken := names[key]; taken {
@@ -166,9 +166,9 @@ func (l *randomRun) check(t *rapid.T) {
 		l.checkIDs(t, r)
 		l.checkReplicas(t, r)
 	}
-	l.checkIndexes(t, v, present, names)
-	l.checkSteps(t, present)
-	l.states = present
+	l.checkIndexes(t, v, current, names)
+	l.checkSteps(t, current)
+	l.states = current
 }
 
 // checkIDs checks that no id is ever used twice.
@@ -213,7 +213,7 @@ func (l *randomRun) checkReplicas(t *rapid.T, r router.Record) {
 }
 
 // checkIndexes checks that the keys of tables, names and pending tables agree with the records.
-func (l *randomRun) checkIndexes(t *rapid.T, v state.View, present map[uint64]metasrvpb.TableState, names map[string]uint64) {
+func (l *randomRun) checkIndexes(t *rapid.T, v state.View, current map[uint64]metasrvpb.TableState, names map[string]uint64) {
 	count := func(from, to string, ok func(key string) bool) (n int) {
 		for key := range v.Ascend(from, to) {
 			if n++; !ok(key) {
@@ -223,14 +223,14 @@ func (l *randomRun) checkIndexes(t *rapid.T, v state.View, present map[uint64]me
 		return n
 	}
 	tables := count("table/", "table0", func(string) bool { return true })
-	if tables != len(present) {
-		t.Fatalf("%d tables, %d routes", tables, len(present))
+	if tables != len(current) {
+		t.Fatalf("%d tables, %d routes", tables, len(current))
 	}
 	if n := count("table_name/", "table_name0", func(key string) bool { return names[key] != 0 }); n != len(names) {
 		t.Fatalf("%d names, want %d", n, len(names))
 	}
 	pending := make(map[string]bool)
-	for id, s := range present {
+	for id, s := range current {
 		if s != public {
 			pending[fmt.Sprintf("table_pending/%016x", id)] = true
 		}
@@ -257,15 +257,15 @@ func (l *randomRun) allRemoved(id uint64) bool {
 	return true
 }
 
-func (l *randomRun) checkSteps(t *rapid.T, present map[uint64]metasrvpb.TableState) {
-	for id, s := range present {
+func (l *randomRun) checkSteps(t *rapid.T, current map[uint64]metasrvpb.TableState) {
+	for id, s := range current {
 		if from := l.states[id]; from != s && !steps[[2]metasrvpb.TableState{from, s}] {
 			t.Fatalf("table %d went from %s to %s", id, from, s)
 		}
 	}
 	for id, from := range l.states {
 		way := [2]metasrvpb.TableState{from, gone}
-		if _, ok := present[id]; !ok && !steps[way] && (!ofRemoved[way] || !l.allRemoved(id)) {
+		if _, ok := current[id]; !ok && !steps[way] && (!ofRemoved[way] || !l.allRemoved(id)) {
 			t.Fatalf("table %d vanished from %s", id, from)
 		}
 	}

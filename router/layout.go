@@ -10,16 +10,16 @@ type Layout struct {
 	Region metasrv.RegionID
 	// Nodes has the node of each replica. If the region has a leader, its node is the first.
 	Nodes []metasrv.NodeID
-	// Storages has the number of the storage on which each replica is, in the order of Nodes.
+	// Storages has the storage generation of each replica, in the order of Nodes.
 	Storages []uint64
-	// Led says that the region has a leader.
+	// Led is true if the region has a leader.
 	Led bool
-	// Settled says that the region has a leader, that all replicas are in sync, and that the
+	// Settled is true if the region has a leader, that all replicas are in sync, and that the
 	// leadership isn't being handed over.
 	Settled bool
 }
 
-// Wanted returns how many replicas each region should have. 0 means as many as it has.
+// Wanted returns how many replicas each region should have, or 0 if the route doesn't specify it.
 func (r StoredRoute) Wanted() int {
 	n, _ := state.Field(r.Value, wantedField)
 	return int(n)

@@ -71,17 +71,17 @@ func confirmAll(tx state.Tx, id metasrv.TableID, on func(node uint64) bool) erro
 	if err != nil {
 		return err
 	}
-	gone := map[uint64]map[copyID]bool{}
+	gone := map[uint64]map[replicaKey]bool{}
 	var nodes []uint64
 	for region, replica := range replicas(route) {
 		if !on(replica.NodeId) {
 			continue
 		}
 		if gone[replica.NodeId] == nil {
-			gone[replica.NodeId] = map[copyID]bool{}
+			gone[replica.NodeId] = map[replicaKey]bool{}
 			nodes = append(nodes, replica.NodeId)
 		}
-		gone[replica.NodeId][idOf(region, replica)] = true
+		gone[replica.NodeId][replicaKeyOf(region, replica)] = true
 	}
 	for _, node := range nodes {
 		if err := markDropped(tx, id, node, gone[node]); err != nil {

@@ -11,7 +11,7 @@ import (
 
 // Placements calls f for each replica that is not dropped, of all tables in any state. The tables
 // are in the order of their ids. Placements decodes no records, because a new metasrv leader must
-// read all replicas before it answers the first heartbeat.
+// read all replicas before it responds to the first heartbeat.
 func Placements(v state.View, f func(heartbeat.Placement)) error {
 	for key, value := range v.Ascend(RoutePrefix, RouteStop) {
 		table, err := tableOf(key, RoutePrefix)

@@ -11,11 +11,11 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// Lost reports whether a replica was on other storage than its node has now. present is the node's
+// Lost reports whether a replica was on other storage than its node has now. current is the node's
 // registration, if it is registered. A lost replica can't serve its region, whatever the node
 // reports. It is usable again when the node comes back with the old storage.
-func Lost(replica *storagepb.ReplicaRecord, present metasrv.Registration, registered bool) bool {
-	return isLost(replica, present, registered)
+func Lost(replica *storagepb.ReplicaRecord, current metasrv.Registration, registered bool) bool {
+	return isLost(replica, current, registered)
 }
 
 // Reasons why a region whose leader can't serve it gets no new leader. They are used in metrics.
@@ -50,7 +50,8 @@ func Standstill(region *storagepb.RegionRecord, condition func(*storagepb.Replic
 	return why
 }
 
-// Health gives access to what is known about replicas in addition to the state.
+// Health describes the problems of regions. Its functions supply what heartbeats show about
+// replicas.
 type Health struct {
 	// Condition returns the condition of a replica.
 	Condition func(*storagepb.ReplicaRecord) Condition
@@ -60,7 +61,7 @@ type Health struct {
 	// Storage returns the name of the storage on which a lost replica is. It returns "" if the node
 	// can't come back with that storage.
 	Storage func(*storagepb.ReplicaRecord) string
-	// Paused is the reason why no region gets a new leader at present. It is "" if failover is not
+	// Paused is the reason why no region gets a new leader currently. It is "" if failover is not
 	// paused.
 	Paused string
 	// Refusal returns the node's reason for not executing an instruction about a replica. It
@@ -102,36 +103,35 @@ func (h Health) Problem(r Record, region *storagepb.RegionRecord) string {
 	if r.Table.GetState() != metasrvpb.TableState_TABLE_STATE_PUBLIC {
 		return ""
 	}
-	if h.isWell(r.Route, region) {
+	if h.isHealthy(r.Route, region) {
 		return ""
 	}
 	if Waits(region) {
 		return "it has no leader, so nobody can write; its replicas must be compared after the restore: metactl quarantine show"
 	}
-	p := problem{Health: h, route: r.Route, region: region}
-	p.leader(replicaOf(region, region.LeaderReplicaId))
-	there := 0
+	p := problemList{Health: h, route: r.Route, region: region}
+	p.checkLeader(replicaOf(region, region.LeaderReplicaId))
+	available := 0
 	for _, replica := range region.Replicas {
 		if replica.ReplicaId != region.LeaderReplicaId {
-			p.follower(replica)
+			p.checkFollower(replica)
 		}
 		if c := h.Condition(replica); !replica.Learner && c != OtherStorage && c != Removed {
-			there++
+			available++
 		}
 	}
 	if region.Demoting {
 		p.add("its leadership is being handed over, so nobody can write at the moment")
 	}
-	if wanted := int(r.Route.GetReplicas()); there < wanted {
-		p.add("it has %d of %d replicas", there, wanted)
+	if wanted := int(r.Route.GetReplicas()); available < wanted {
+		p.add("it has %d of %d replicas", available, wanted)
 	}
-	return strings.Join(p.found, "; ")
+	return strings.Join(p.messages, "; ")
 }
 
-// isWell reports whether a region has a leader and the wanted number of replicas, all of them in
-// sync and reachable. This check is fast, because most regions are well and a list may have a
-// million of them.
-func (h Health) isWell(route *storagepb.RouteRecord, region *storagepb.RegionRecord) bool {
+// isHealthy reports whether a region has a leader and the wanted number of replicas, all in sync
+// and reachable. It is the fast path for lists, which may have a million regions.
+func (h Health) isHealthy(route *storagepb.RouteRecord, region *storagepb.RegionRecord) bool {
 	if region.Demoting || len(region.Replicas) < int(route.GetReplicas()) {
 		return false
 	}
@@ -145,20 +145,20 @@ func (h Health) isWell(route *storagepb.RouteRecord, region *storagepb.RegionRec
 	return isLed
 }
 
-// problem collects the problems of a region.
-type problem struct {
+// problemList collects the problems of a region.
+type problemList struct {
 	Health
-	route  *storagepb.RouteRecord
-	region *storagepb.RegionRecord
-	found  []string
+	route    *storagepb.RouteRecord
+	region   *storagepb.RegionRecord
+	messages []string
 }
 
-func (p *problem) add(format string, args ...any) {
-	p.found = append(p.found, fmt.Sprintf(format, args...))
+func (p *problemList) add(format string, args ...any) {
+	p.messages = append(p.messages, fmt.Sprintf(format, args...))
 }
 
-// follower adds the problems of a replica that does not lead.
-func (p *problem) follower(r *storagepb.ReplicaRecord) {
+// checkFollower adds the problems of a replica that does not lead.
+func (p *problemList) checkFollower(r *storagepb.ReplicaRecord) {
 	switch c := p.Condition(r); {
 	case c == OtherStorage:
 		p.add("replica %d is lost: node %d came back with other storage", r.ReplicaId, r.NodeId)
@@ -177,55 +177,55 @@ func (p *problem) follower(r *storagepb.ReplicaRecord) {
 		p.add("replica %d on node %d is not in sync, and %s", r.ReplicaId, r.NodeId, p.silence(r.NodeId))
 	case !r.InSync:
 		p.add("replica %d on node %d is not in sync%s", r.ReplicaId, r.NodeId, p.refusal(r))
-	case (c == Failed || c == Down) && p.isLed():
+	case (c == Failed || c == Down) && p.hasUsableLeader():
 		p.add("%s, but its replica %d is in sync: the next write waits until the region leader continues without this replica", p.silence(r.NodeId), r.ReplicaId)
 	case c == Failed || c == Down:
 		p.add("%s, but its replica %d is in sync", p.silence(r.NodeId), r.ReplicaId)
 	}
 }
 
-// isLed reports whether the region leader may serve the region.
-func (p *problem) isLed() bool {
+// hasUsableLeader reports whether the region leader may serve the region.
+func (p *problemList) hasUsableLeader() bool {
 	leader := replicaOf(p.region, p.region.LeaderReplicaId)
 	return leader != nil && p.Condition(leader).MayLead()
 }
 
-// leader adds the problems of the region leader.
-func (p *problem) leader(r *storagepb.ReplicaRecord) {
+// checkLeader adds the problems of the region leader.
+func (p *problemList) checkLeader(r *storagepb.ReplicaRecord) {
 	switch p.Condition(r) {
 	case OtherStorage:
-		p.add("its leader, replica %d, is lost: node %d came back with other storage; nobody can write; %s", r.ReplicaId, r.NodeId, p.successor())
+		p.add("its leader, replica %d, is lost: node %d came back with other storage; nobody can write; %s", r.ReplicaId, r.NodeId, p.describeSuccessor())
 	case Removed:
-		p.add("its leader, replica %d, is lost: node %d was removed; nobody can write; %s", r.ReplicaId, r.NodeId, p.successor())
+		p.add("its leader, replica %d, is lost: node %d was removed; nobody can write; %s", r.ReplicaId, r.NodeId, p.describeSuccessor())
 	case SetBack:
 		p.add("node %d has the region leader, replica %d, with fewer writes than before: its disk was set back to an earlier state; put the "+
-			"latest state back; nobody can write; %s", r.NodeId, r.ReplicaId, p.successor())
+			"latest state back; nobody can write; %s", r.NodeId, r.ReplicaId, p.describeSuccessor())
 	case Opening:
-		p.add("node %d has not opened the region leader, replica %d, yet%s; nobody can write; %s", r.NodeId, r.ReplicaId, p.refusal(r), p.successor())
+		p.add("node %d has not opened the region leader, replica %d, yet%s; nobody can write; %s", r.NodeId, r.ReplicaId, p.refusal(r), p.describeSuccessor())
 	case Unable:
-		p.add("node %d was told to lead it with replica %d, but does not%s; nobody can write; %s", r.NodeId, r.ReplicaId, p.refusal(r), p.successor())
+		p.add("node %d was told to lead it with replica %d, but does not%s; nobody can write; %s", r.NodeId, r.ReplicaId, p.refusal(r), p.describeSuccessor())
 	case Absent:
-		p.add("node %d doesn't have the region leader, replica %d%s; nobody can write; %s", r.NodeId, r.ReplicaId, p.refusal(r), p.successor())
+		p.add("node %d doesn't have the region leader, replica %d%s; nobody can write; %s", r.NodeId, r.ReplicaId, p.refusal(r), p.describeSuccessor())
 	case Failed, Down:
-		p.add("%s, but its replica %d leads the region; nobody can write; %s", p.silence(r.NodeId), r.ReplicaId, p.successor())
+		p.add("%s, but its replica %d leads the region; nobody can write; %s", p.silence(r.NodeId), r.ReplicaId, p.describeSuccessor())
 	case UnleasedSilent:
 		p.add("%s, but its replica %d leads the region. The node keeps no leases, so no other node can take over: start it again",
 			p.silence(r.NodeId), r.ReplicaId)
 	case GroupSilent:
-		p.add("%s, but its replica %d leads the region, as the writer of its group; nobody can write; %s", p.silence(r.NodeId), r.ReplicaId, p.writer())
+		p.add("%s, but its replica %d leads the region, as the writer of its group; nobody can write; %s", p.silence(r.NodeId), r.ReplicaId, p.describeNextWriter())
 	}
 }
 
-// writer describes how the region's group gets a new writer.
-func (p *problem) writer() string {
+// describeNextWriter describes how the region's group gets a new writer.
+func (p *problemList) describeNextWriter() string {
 	if p.Paused != "" {
 		return "the group gets no other writer, because " + p.Paused
 	}
 	return "the next writer of the group will lead it; see: metactl group list"
 }
 
-// successor describes the next leader of the region, or what must happen first.
-func (p *problem) successor() string {
+// describeSuccessor describes the next leader of the region, or what must happen first.
+func (p *problemList) describeSuccessor() string {
 	var s Succession
 	if p.Succession != nil {
 		s = p.Succession(p.route, p.region)
@@ -238,12 +238,12 @@ func (p *problem) successor() string {
 	case len(s.Candidates) > 0:
 		return "another replica is about to lead it"
 	}
-	return p.standstill()
+	return p.recoveryAdvice()
 }
 
-// standstill describes what must happen before any replica can lead the region.
-func (p *problem) standstill() string {
-	var nodes, opening, disks, unfit, lacking []string
+// recoveryAdvice describes what must happen before any replica can lead the region.
+func (p *problemList) recoveryAdvice() string {
+	var nodes, opening, disks, failing, lacking []string
 	leader := replicaOf(p.region, p.region.LeaderReplicaId)
 	isUnable := leader != nil && p.Condition(leader) == Unable
 	for _, r := range p.region.Replicas {
@@ -254,7 +254,7 @@ func (p *problem) standstill() string {
 			lacking = append(lacking, fmt.Sprint(r.NodeId))
 		case !r.InSync || c.Gone():
 		case c == Unable || c == Reachable && isUnable:
-			unfit = append(unfit, fmt.Sprint(r.NodeId))
+			failing = append(failing, fmt.Sprint(r.NodeId))
 		case c == Opening || c == Reachable:
 			opening = append(opening, fmt.Sprint(r.NodeId))
 		default:
@@ -269,8 +269,8 @@ func (p *problem) standstill() string {
 	}
 	start := "no other replica is in sync and can be reached: start " + strings.Join(copies, ", or ") + " again"
 	switch {
-	case len(unfit) > 0:
-		return lookAtDisks(unfit)
+	case len(failing) > 0:
+		return diskAdvice(failing)
 	case len(opening) > 0:
 		return fmt.Sprintf("it gets a leader when node %s has opened its replica: look at the log there", strings.Join(opening, " or "))
 	case len(nodes) > 0 && p.route.GetUncleanFailover():
@@ -278,15 +278,15 @@ func (p *problem) standstill() string {
 	case len(copies) > 0:
 		return start
 	case len(lacking) > 0: // a node with a full disk reports no replicas, although it has them
-		return lookAtDisks(lacking) + ". Only if the rows are gone there, restore the table from a backup"
+		return diskAdvice(lacking) + ". Only if the rows are gone there, restore the table from a backup"
 	case p.route.GetUncleanFailover():
 		return "no replica that was in sync is left, and none of the others can be reached"
 	}
 	return "no replica that was in sync is left, and the table was not created with unclean_failover: restore the table from a backup"
 }
 
-// lookAtDisks returns the advice for nodes that run, but can't serve their in-sync replicas.
-func lookAtDisks(nodes []string) string {
+// diskAdvice returns the advice for nodes that run, but can't serve their in-sync replicas.
+func diskAdvice(nodes []string) string {
 	if len(nodes) == 1 {
 		return "no other replica can lead it: look at the disk and the log of node " + nodes[0]
 	}

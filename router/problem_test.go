@@ -23,8 +23,8 @@ func (c *cluster) problem(id metasrv.RegionID, paused string, of map[uint64]rout
 		c.t.Fatalf("%v", err)
 	}
 	h := router.Health{Paused: paused, Condition: func(replica *storagepb.ReplicaRecord) router.Condition {
-		present, ok := registered(c.View(), metasrv.NodeID(replica.NodeId))
-		if router.Lost(replica, present, ok) {
+		current, ok := registered(c.View(), metasrv.NodeID(replica.NodeId))
+		if router.Lost(replica, current, ok) {
 			return router.OtherStorage
 		}
 		return of[replica.NodeId]
@@ -171,7 +171,7 @@ func TestLearnersAndRemovedReplicas(t *testing.T) {
 	}
 }
 
-func TestAdoptRaisesWhatDatanodesCompare(t *testing.T) {
+func TestRestoreHookRaisesVersions(t *testing.T) {
 	c := clusterFor(t)
 	region := threeReplicas(c, "t")
 	id := metasrv.RegionID(region.RegionId)
@@ -180,7 +180,7 @@ func TestAdoptRaisesWhatDatanodesCompare(t *testing.T) {
 		t.Fatal(err)
 	}
 	tx := &overlay{View: c.View(), written: map[string][]byte{}}
-	if err := router.Adopt(tx); err != nil {
+	if err := router.RestoreHook(tx); err != nil {
 		t.Fatal(err)
 	}
 	after, err := router.Route(tx, id.Table())

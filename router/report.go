@@ -29,32 +29,32 @@ func ReplicasToDrop(v state.View, node metasrv.NodeID, report []heartbeat.Region
 	if err != nil {
 		return nil, nil, err
 	}
-	j := newJudge(v, retired)
+	c := newDropChecker(v, retired)
 	for _, r := range report {
-		reason, _, err := j.whyDrop(r)
+		reason, _, err := c.dropReason(r)
 		if err != nil {
 			return nil, nil, err
 		}
 		if reason != "" {
-			drop = append(drop, dropOf(r, reason))
+			drop = append(drop, dropInstruction(r, reason))
 		}
 	}
-	return drop, absent(retired, node, report), nil
+	return drop, confirmedDrops(retired, node, report), nil
 }
 
-// UnknownReplicas returns the replicas in a full report of a node that the state doesn't have. They
-// are those of ReplicasToDrop, and those that are kept after a restore.
+// UnknownReplicas returns the replicas in a full report of a node that the state doesn't have. That
+// includes replicas to drop, and replicas that are kept after a restore.
 type UnknownReplicas func(metasrv.NodeID, []heartbeat.RegionReport) ([]*metasrvpb.UnknownReplica, error)
 
 // UnknownIn returns UnknownReplicas for a state. It reads each table once for all nodes.
 func UnknownIn(v state.View) (UnknownReplicas, error) {
 	retired, err := retiredTables(v)
-	return newJudge(v, retired).unknown, err
+	return newDropChecker(v, retired).unknown, err
 }
 
-func (j *judge) unknown(node metasrv.NodeID, report []heartbeat.RegionReport) (unknown []*metasrvpb.UnknownReplica, err error) {
+func (c *dropChecker) unknown(node metasrv.NodeID, report []heartbeat.RegionReport) (unknown []*metasrvpb.UnknownReplica, err error) {
 	for _, r := range report {
-		reason, kept, err := j.whyDrop(r)
+		reason, kept, err := c.dropReason(r)
 		if err != nil {
 			return nil, err
 		}
@@ -70,7 +70,7 @@ func (j *judge) unknown(node metasrv.NodeID, report []heartbeat.RegionReport) (u
 	return unknown, nil
 }
 
-func dropOf(r heartbeat.RegionReport, reason string) *metasrvpb.DropRegion {
+func dropInstruction(r heartbeat.RegionReport, reason string) *metasrvpb.DropRegion {
 	return &metasrvpb.DropRegion{
 		RegionId: uint64(r.Region), ReplicaId: uint64(r.Replica), LeaderEpoch: r.LeaderEpoch, ConfVersion: r.ConfVersion, Reason: reason,
 	}
@@ -86,7 +86,7 @@ func retiredTables(v state.View) ([]Record, error) {
 		if !isRetired(table.State) {
 			continue
 		}
-		record, err := located(v, table)
+		record, err := withRoute(v, table)
 		if err != nil {
 			return nil, err
 		}
@@ -95,15 +95,15 @@ func retiredTables(v state.View) ([]Record, error) {
 	return retired, nil
 }
 
-// absent returns the replicas of retired tables that a node still has according to the state, but
-// does not report.
-func absent(retired []Record, node metasrv.NodeID, report []heartbeat.RegionReport) []*storagepb.DroppedReplica {
+// confirmedDrops returns the replicas of retired tables that a node still has according to the
+// state, but does not report.
+func confirmedDrops(retired []Record, node metasrv.NodeID, report []heartbeat.RegionReport) []*storagepb.DroppedReplica {
 	if len(retired) == 0 {
 		return nil
 	}
-	reported := make(map[copyID]bool, len(report))
+	reported := make(map[replicaKey]bool, len(report))
 	for _, r := range report {
-		reported[copyID{r.Region, r.Replica}] = true
+		reported[replicaKey{r.Region, r.Replica}] = true
 	}
 	var found []*storagepb.DroppedReplica
 	for _, record := range retired {
@@ -111,8 +111,8 @@ func absent(retired []Record, node metasrv.NodeID, report []heartbeat.RegionRepo
 			if replica.Dropped || replica.NodeId != uint64(node) {
 				continue
 			}
-			id := idOf(region, replica)
-			if reported[id] || reported[copyID{id.region, 0}] {
+			id := replicaKeyOf(region, replica)
+			if reported[id] || reported[replicaKey{id.region, 0}] {
 				continue
 			}
 			found = append(found, &storagepb.DroppedReplica{RegionId: region.RegionId, ReplicaId: replica.ReplicaId})
@@ -121,8 +121,8 @@ func absent(retired []Record, node metasrv.NodeID, report []heartbeat.RegionRepo
 	return found
 }
 
-// judge decides which reported replicas must be dropped. It reads each table once.
-type judge struct {
+// dropChecker decides which reported replicas must be dropped. It reads each table once.
+type dropChecker struct {
 	view        state.View
 	nextTable   metasrv.TableID
 	nextReplica metasrv.ReplicaID
@@ -133,8 +133,8 @@ type judge struct {
 	orphans map[metasrv.TableID]func(metasrv.ReplicaID) bool
 }
 
-func newJudge(v state.View, retired []Record) *judge {
-	j := &judge{
+func newDropChecker(v state.View, retired []Record) *dropChecker {
+	c := &dropChecker{
 		view:        v,
 		orphans:     map[metasrv.TableID]func(metasrv.ReplicaID) bool{},
 		nextTable:   catalog.NextTableID(v),
@@ -143,30 +143,30 @@ func newJudge(v state.View, retired []Record) *judge {
 		wanted:      make(map[metasrv.TableID][]uint64),
 	}
 	for _, record := range retired {
-		j.retired[metasrv.TableID(record.Table.Id)] = record.Table
+		c.retired[metasrv.TableID(record.Table.Id)] = record.Table
 	}
-	return j
+	return c
 }
 
-// whyDrop returns the reason for dropping a replica, or "" if the replica must stay. kept says that
-// the state lacks the replica, but may lack it only because of a restore.
-func (j *judge) whyDrop(r heartbeat.RegionReport) (reason string, kept bool, err error) {
+// dropReason returns the reason for dropping a replica, or "" if the replica must stay. kept is
+// true if the state lacks the replica, but a restore may be the cause.
+func (c *dropChecker) dropReason(r heartbeat.RegionReport) (reason string, kept bool, err error) {
 	id := r.Region.Table()
 	if id < metasrv.FirstTableID {
 		return "", false, nil
 	}
-	if id < j.nextTable && r.Replica < j.nextReplica {
-		if reason, err = j.whyUnwanted(r); reason == "" || err != nil {
+	if id < c.nextTable && r.Replica < c.nextReplica {
+		if reason, err = c.unwantedReason(r); reason == "" || err != nil {
 			return "", false, err
 		}
 	}
-	if j.orphans[id] == nil {
-		if j.orphans[id], err = Orphans(j.view, id); err != nil {
+	if c.orphans[id] == nil {
+		if c.orphans[id], err = Orphans(c.view, id); err != nil {
 			return "", false, err
 		}
 	}
-	if kept = j.orphans[id](r.Replica) || isUnverified(j.view, id); !kept && IsWaiting(j.view, id) {
-		it := regionIterator{rest: routeValue(j.view, id)}
+	if kept = c.orphans[id](r.Replica) || isUnverified(c.view, id); !kept && IsWaiting(c.view, id) {
+		it := regionIterator{rest: routeValue(c.view, id)}
 		kept = it.seek(r.Region) && it.region.leader == 0
 		err = routeError(id, it.err)
 	}
@@ -176,13 +176,13 @@ func (j *judge) whyDrop(r heartbeat.RegionReport) (reason string, kept bool, err
 	return reason, false, nil
 }
 
-// whyUnwanted returns why the state lacks a replica, or "" if the state has it.
-func (j *judge) whyUnwanted(r heartbeat.RegionReport) (string, error) {
+// unwantedReason returns why the state lacks a replica, or "" if the state has it.
+func (c *dropChecker) unwantedReason(r heartbeat.RegionReport) (string, error) {
 	id := r.Region.Table()
-	if table := j.retired[id]; table != nil {
-		return ended(table).Error(), nil
+	if table := c.retired[id]; table != nil {
+		return creationEndedError(table).Error(), nil
 	}
-	wanted, err := j.replicasOf(id)
+	wanted, err := c.replicasOf(id)
 	switch {
 	case err != nil:
 		return "", err
@@ -197,13 +197,13 @@ func (j *judge) whyUnwanted(r heartbeat.RegionReport) (string, error) {
 	return "", nil
 }
 
-func (j *judge) replicasOf(id metasrv.TableID) ([]uint64, error) {
-	if ids, ok := j.wanted[id]; ok {
+func (c *dropChecker) replicasOf(id metasrv.TableID) ([]uint64, error) {
+	if ids, ok := c.wanted[id]; ok {
 		return ids, nil
 	}
-	value, ok := j.view.Get(routeKey(id))
+	value, ok := c.view.Get(routeKey(id))
 	if !ok {
-		j.wanted[id] = nil
+		c.wanted[id] = nil
 		return nil, nil
 	}
 	ids, err := replicaIDsIn(value)
@@ -211,6 +211,6 @@ func (j *judge) replicasOf(id metasrv.TableID) ([]uint64, error) {
 		return nil, fmt.Errorf("%s: %w", routeKey(id), err)
 	}
 	slices.Sort(ids)
-	j.wanted[id] = ids
+	c.wanted[id] = ids
 	return ids, nil
 }

@@ -25,7 +25,7 @@ func (a *applier) restoreTables(tx state.Tx, cmd *storagepb.RestoreTables) (*sto
 		return nil, metasrv.InvalidArgument("max_table_id", "is %d, so no table could be created any more", cmd.MaxTableId)
 	}
 	catalog.SkipTableIDs(tx, metasrv.TableID(cmd.MaxTableId))
-	if err := errors.Join(noteOrphans(tx, cmd.KnownNodes, false), noteOrphans(tx, cmd.OrphanNodes, true)); err != nil {
+	if err := errors.Join(recordOrphans(tx, cmd.KnownNodes, false), recordOrphans(tx, cmd.OrphanNodes, true)); err != nil {
 		return nil, err
 	}
 	result := &storagepb.RestoreTablesResult{}
@@ -41,8 +41,8 @@ func (a *applier) restoreTables(tx state.Tx, cmd *storagepb.RestoreTables) (*sto
 	return result, nil
 }
 
-// restoration is the change of one table.
-type restoration struct {
+// tableRestore is the change of one table.
+type tableRestore struct {
 	tx  state.Tx
 	id  metasrv.TableID
 	cmd *storagepb.RestoreTable
@@ -53,7 +53,7 @@ type restoration struct {
 }
 
 func (a *applier) restoreTable(tx state.Tx, cmd *storagepb.RestoreTable) (changed bool, err error) {
-	r := &restoration{tx: tx, id: metasrv.TableID(cmd.TableId), cmd: cmd}
+	r := &tableRestore{tx: tx, id: metasrv.TableID(cmd.TableId), cmd: cmd}
 	if r.Record, err = tableIfAny(tx, r.id); err != nil {
 		return false, err
 	}
@@ -83,7 +83,7 @@ func (a *applier) restoreTable(tx state.Tx, cmd *storagepb.RestoreTable) (change
 	case action == storagepb.RestoreAction_RESTORE_ACTION_SUSPEND:
 		return r.suspend()
 	case action == storagepb.RestoreAction_RESTORE_ACTION_RELEASE && creating, action == storagepb.RestoreAction_RESTORE_ACTION_VERIFY && isUnverified(tx, r.id):
-		forgetBackup(tx, r.id)
+		deleteBackupRoute(tx, r.id)
 	default:
 		return false, nil
 	}
@@ -111,7 +111,7 @@ func checkRestored(table metasrv.TableID, regions []*storagepb.RegionRecord) err
 }
 
 // elect gives waiting regions their leaders and replicas, in an epoch that no datanode knows yet.
-func (r *restoration) elect() (changed bool) {
+func (r *tableRestore) elect() (changed bool) {
 	elected := make(map[uint64]*storagepb.RegionRecord, len(r.cmd.Regions))
 	for _, region := range r.cmd.Regions {
 		elected[region.RegionId] = region
@@ -124,7 +124,7 @@ func (r *restoration) elect() (changed bool) {
 		}
 		region.LeaderEpoch, region.ConfVersion = max(region.LeaderEpoch, next.LeaderEpoch+1), max(region.ConfVersion, next.ConfVersion)+1
 		region.LeaderReplicaId, region.Replicas = next.LeaderReplicaId, next.Replicas
-		r.count(backup, region)
+		r.countDifferences(backup, region)
 		changed = true
 		return true
 	})
@@ -140,8 +140,9 @@ func (r *restoration) elect() (changed bool) {
 	return true
 }
 
-// count records how a region differs from the backup. It also reserves the ids of its replicas.
-func (r *restoration) count(backup, region *storagepb.RegionRecord) {
+// countDifferences records how a region differs from the backup. It also reserves the ids of its
+// replicas.
+func (r *tableRestore) countDifferences(backup, region *storagepb.RegionRecord) {
 	differs := backup.LeaderReplicaId != region.LeaderReplicaId || len(backup.Replicas) != len(region.Replicas)
 	for _, replica := range region.Replicas {
 		if replicaOf(backup, replica.ReplicaId) == nil {
@@ -156,7 +157,7 @@ func (r *restoration) count(backup, region *storagepb.RegionRecord) {
 }
 
 // adopt adds a table from the definition in the command, or from the records that were set aside.
-func (r *restoration) adopt() (changed bool, err error) {
+func (r *tableRestore) adopt() (changed bool, err error) {
 	table, route := r.outcome.DroppedTable, r.outcome.DroppedRoute
 	waiting := &storagepb.RouteRecord{TableId: uint64(r.id)}
 	switch {
@@ -186,14 +187,14 @@ func (r *restoration) adopt() (changed bool, err error) {
 		region.LeaderEpoch, region.ConfVersion = max(region.LeaderEpoch+1, floor), max(region.ConfVersion+1, floor)
 	}
 	route.RouteVersion = max(route.RouteVersion+1, floor)
-	r.await(route, waiting)
+	r.storeWaiting(route, waiting)
 	r.outcome.DroppedTable, r.outcome.DroppedRoute = nil, nil
 	putRestored(r.tx, r.outcome)
 	return true, nil
 }
 
-// await stores the route of a table that becomes PUBLIC. backup has all its regions.
-func (r *restoration) await(route, backup *storagepb.RouteRecord) {
+// storeWaiting stores the route of a table that becomes PUBLIC. backup has all its regions.
+func (r *tableRestore) storeWaiting(route, backup *storagepb.RouteRecord) {
 	for _, region := range slices.Concat(route.Regions, backup.Regions) {
 		if leader := replicaOf(region, region.LeaderReplicaId); !leader.GetInSync() { // as a commit does
 			for _, replica := range region.Replicas {
@@ -201,18 +202,18 @@ func (r *restoration) await(route, backup *storagepb.RouteRecord) {
 			}
 		}
 	}
-	awaitReports(r.tx, route, backup, Registered(heartbeat.Registration).once(r.tx))
+	awaitReports(r.tx, route, backup, Registered(heartbeat.Registration).cached(r.tx))
 	putRoute(r.tx, route)
 }
 
-// suspend makes the regions of an unverified table wait.
-func (r *restoration) suspend() (changed bool, err error) {
+// suspend removes the leaders of an unverified table's regions until their replicas are compared.
+func (r *tableRestore) suspend() (changed bool, err error) {
 	backup, err := UnverifiedRoute(r.tx, r.id)
 	if backup == nil {
 		return false, err
 	}
-	forgetBackup(r.tx, r.id)
-	deposeAll(r.tx, r.Route, backup)
+	deleteBackupRoute(r.tx, r.id)
+	clearLeaders(r.tx, r.Route, backup)
 	r.Route.RouteVersion++
 	putRoute(r.tx, r.Route)
 	return true, nil
@@ -220,7 +221,7 @@ func (r *restoration) suspend() (changed bool, err error) {
 
 // routeOfDefinition returns the route of a table that the command defines. The command lists the
 // regions in partition order.
-func (r *restoration) routeOfDefinition() (*storagepb.RouteRecord, error) {
+func (r *tableRestore) routeOfDefinition() (*storagepb.RouteRecord, error) {
 	count, err := RegionsIn(r.cmd.Definition)
 	if err != nil {
 		return nil, err
@@ -254,20 +255,20 @@ func RegionsIn(definition *metasrvpb.Table) (int, error) {
 }
 
 // setAside removes a table and frees its name. Its records stay, in case a datanode reports it.
-func (r *restoration) setAside() {
+func (r *tableRestore) setAside() {
 	r.Route.Regions = r.waiting.Regions
 	r.outcome.DroppedTable, r.outcome.DroppedRoute = proto.CloneOf(r.Table), r.Route
 	putRestored(r.tx, r.outcome)
 	catalog.Retire(r.tx, r.Table, metasrvpb.TableState_TABLE_STATE_DROPPING, "")
 	catalog.Remove(r.tx, r.id)
 	r.tx.Delete(routeKey(r.id))
-	forgetBackup(r.tx, r.id)
+	deleteBackupRoute(r.tx, r.id)
 }
 
 // publish completes a creation whose commit the backup lacks.
-func (r *restoration) publish() error {
+func (r *tableRestore) publish() error {
 	r.Route.RouteVersion++
-	r.await(r.Route, r.waiting)
+	r.storeWaiting(r.Route, r.waiting)
 	r.outcome.CreatedLater, r.outcome.NewlyAdopted = true, true
 	putRestored(r.tx, r.outcome)
 	return catalog.Publish(r.tx, r.Table, nil)

@@ -28,7 +28,7 @@ const (
 // restore. Its datanodes get no instructions for it, and nothing but RESTORE_TABLES changes it.
 func Waits(region *storagepb.RegionRecord) bool { return region.GetLeaderReplicaId() == 0 }
 
-// ErrWaits returns the refusal to change a region that waits.
+// ErrWaits returns the error for a change of a region that has no leader after a restore.
 func ErrWaits(region metasrv.RegionID) error {
 	return metasrv.ErrReplicaNotInSync.With("region %s waits until its replicas are compared after the restore; see: metactl quarantine show", region)
 }
@@ -91,8 +91,8 @@ func isUnverified(v state.View, id metasrv.TableID) bool {
 	return is
 }
 
-// forgetBackup deletes the regions that were recorded for a comparison of a table.
-func forgetBackup(tx state.Tx, id metasrv.TableID) {
+// deleteBackupRoute deletes the regions that were recorded for a comparison of a table.
+func deleteBackupRoute(tx state.Tx, id metasrv.TableID) {
 	tx.Delete(waitingKey(id))
 	tx.Delete(unverifiedKey(id))
 }
@@ -111,7 +111,7 @@ func putWaiting(tx state.Tx, route *storagepb.RouteRecord) {
 }
 
 // Restored returns what restores have changed in a table. The record is empty if they have changed
-// nothing. Its counts are those of the latest restore.
+// nothing. Its counts cover only the latest restore.
 func Restored(v state.View, id metasrv.TableID) (*storagepb.RestoredTable, error) {
 	record := &storagepb.RestoredTable{TableId: uint64(id)}
 	if _, err := readRecord(v, state.IDKey(restoredPrefix, uint64(id)), record); err != nil {
@@ -151,9 +151,9 @@ func gapsOf(v state.View) (*storagepb.RestoreGaps, error) {
 
 // Orphans returns a function that reports whether a replica belongs to a table that a restore has
 // lost. That table was created after a backup, or was set aside. The replica may be the last copy
-// of its rows, so it is kept until the table is adopted or a person gives it up.
+// of its rows, so it is kept until the table is adopted or an operator gives it up.
 //
-// Table ids may have risen faster than a restore assumes. So the id of the replica counts too.
+// Table ids may have grown faster than a restore assumes, so the replica id is checked too.
 func Orphans(v state.View, id metasrv.TableID) (func(metasrv.ReplicaID) bool, error) {
 	gaps, err := gapsOf(v)
 	if err != nil {

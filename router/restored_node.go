@@ -8,8 +8,8 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// RestoredNode returns what a restored state knows about the past of a datanode. It returns nil for
-// a node that the backup lacks, until the node has listed its replicas.
+// RestoredNode returns the record that a restore has stored for a datanode. It returns nil for a
+// node that the backup lacks, until the node has listed its replicas.
 func RestoredNode(v state.View, id metasrv.NodeID) (*storagepb.RestoredNode, error) {
 	record := &storagepb.RestoredNode{}
 	if found, err := readRecord(v, state.IDKey(nodePrefix, uint64(id)), record); !found {
@@ -21,7 +21,7 @@ func RestoredNode(v state.View, id metasrv.NodeID) (*storagepb.RestoredNode, err
 // MayHaveOrphans reports whether a datanode may have replicas that a restored state lacks. That
 // holds from each restore until the node has listed its replicas, and the state has all of them.
 func MayHaveOrphans(v state.View, id metasrv.NodeID) bool {
-	record, _ := RestoredNode(v, id) // a damaged record proves nothing
+	record, _ := RestoredNode(v, id) // a corrupt record counts as missing
 	return state.RestoredAt(v) != 0 && (record == nil || record.MayHaveOrphans)
 }
 
@@ -29,13 +29,14 @@ func putRestoredNode(tx state.Tx, record *storagepb.RestoredNode) {
 	tx.Put(state.IDKey(nodePrefix, record.NodeId), state.Encode(record))
 }
 
-// adoptNodes records the datanodes of a backup. It must run before the routes are adopted.
-func adoptNodes(tx state.Tx) error {
+// recordRestoredNodes records the datanodes of a backup. It must run before the routes are
+// suspended.
+func recordRestoredNodes(tx state.Tx) error {
 	nodes, err := heartbeat.Nodes(tx)
 	if err != nil {
 		return err
 	}
-	// Regions of an earlier restore may still be as an older backup has them.
+	// If an earlier restore is unfinished, some regions still come from its older backup.
 	older := AnyWaiting(tx) || AnyUnverified(tx)
 	for _, node := range nodes {
 		if heartbeat.RoleOf(node) != metasrvpb.NodeRole_NODE_ROLE_DATANODE {
@@ -52,8 +53,8 @@ func adoptNodes(tx state.Tx) error {
 	return nil
 }
 
-// noteOrphans records whether some datanodes have replicas that the state lacks.
-func noteOrphans(tx state.Tx, nodes []uint64, have bool) error {
+// recordOrphans records whether some datanodes have replicas that the state lacks.
+func recordOrphans(tx state.Tx, nodes []uint64, have bool) error {
 	for _, id := range nodes {
 		earlier, err := RestoredNode(tx, metasrv.NodeID(id))
 		if err != nil {

@@ -51,9 +51,9 @@ func (r *storedResult) decodeRoute(route *storagepb.RouteRecord) {
 
 // ProtoReflect returns the whole TableResult, with the decoded route.
 func (r *storedResult) ProtoReflect() protoreflect.Message {
-	whole := &storagepb.TableResult{}
-	r.ShareWith(whole)
-	return whole.ProtoReflect()
+	full := &storagepb.TableResult{}
+	r.ShareWith(full)
+	return full.ProtoReflect()
 }
 
 // WireSize implements state.EncodedByHand.

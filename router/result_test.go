@@ -28,9 +28,9 @@ func TestStoredResultIsATableResult(t *testing.T) {
 			t.Errorf("protobuf sees %v, want %v", r.ProtoReflect().Interface(), want)
 		}
 		for form, result := range map[string]state.Result{"message": {Message: r}, "encoded": {Payload: state.Encode(r)}} {
-			var whole storagepb.TableResult
-			if err := result.Decode(&whole); err != nil || !proto.Equal(&whole, want) {
-				t.Errorf("%s: it is taken as %v, %v", form, &whole, err)
+			var full storagepb.TableResult
+			if err := result.Decode(&full); err != nil || !proto.Equal(&full, want) {
+				t.Errorf("%s: it is taken as %v, %v", form, &full, err)
 			}
 			var only TableOnly
 			if err := result.Decode(&only); err != nil || !proto.Equal(only.Table, want.Table) {

@@ -36,10 +36,10 @@ const (
 // messages, each with its length in front.
 type routeWriter struct {
 	b     []byte
-	nodes dictionary
-	// compat is the result of compatOf for the table.
+	nodes peerIndex
+	// compat is the result of greptimeRule for the table.
 	compat *partition.Partitioner
-	// public says that the table is PUBLIC.
+	// public is true if the table is PUBLIC.
 	public bool
 	// record is reused by encode.
 	record storagepb.RouteRecord
@@ -57,10 +57,10 @@ func (w *routeWriter) encode(table []byte, route StoredRoute) (*encodedRoute, er
 		if err := state.Decode(table, record); err != nil {
 			return nil, err
 		}
-		w.compat = compatOf(record)
+		w.compat = greptimeRule(record)
 	}
-	w.b, w.nodes = w.b[:0], dictionary{ids: w.nodes.ids[:0]}
-	w.number(&w.record)
+	w.b, w.nodes = w.b[:0], peerIndex{ids: w.nodes.ids[:0]}
+	w.indexNodes(&w.record)
 	start := w.open(tableField)
 	var err error
 	if w.b, err = (catalog.StoredTable{Value: table}).AppendTo(w.b, metasrvpb.TableView_TABLE_VIEW_UNSPECIFIED); err != nil {
@@ -76,9 +76,9 @@ func (w *routeWriter) encode(table []byte, route StoredRoute) (*encodedRoute, er
 	}, nil
 }
 
-// compatOf returns the rule of a table if the early public protocol can express it, and nil
+// greptimeRule returns the rule of a table if the GreptimeDB protocol can express it, and nil
 // otherwise.
-func compatOf(table *storagepb.TableRecord) *partition.Partitioner {
+func greptimeRule(table *storagepb.TableRecord) *partition.Partitioner {
 	if table.PartitionRule.GetRange() == nil {
 		return nil
 	}
@@ -89,8 +89,8 @@ func compatOf(table *storagepb.TableRecord) *partition.Partitioner {
 	return rule
 }
 
-// number gives each node of a route its index, in the order of a Builder.
-func (w *routeWriter) number(route *storagepb.RouteRecord) {
+// indexNodes gives each node of a route its index, in the order of a Builder.
+func (w *routeWriter) indexNodes(route *storagepb.RouteRecord) {
 	for _, region := range route.Regions {
 		for _, replica := range region.Replicas {
 			if isRouted(region, replica, w.public) {

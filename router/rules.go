@@ -10,7 +10,7 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Rules has the reports of nodes compared with the routes.
+// Rules implements heartbeat.Rules. It compares the reports of nodes with the routes.
 type Rules struct{}
 
 var _ heartbeat.Rules = Rules{}
@@ -24,13 +24,13 @@ func (Rules) PlacementsOf(v state.View, table metasrv.TableID, f func(heartbeat.
 }
 
 // Concerns implements heartbeat.Rules.
-func (Rules) Concerns(present func() state.View, changes []state.Change, f func(metasrv.TableID, []metasrv.NodeID)) error {
-	return Concerned(present, changes, f)
+func (Rules) Concerns(current func() state.View, changes []state.Change, f func(metasrv.TableID, []metasrv.NodeID)) error {
+	return Concerned(current, changes, f)
 }
 
-// Agree implements heartbeat.Rules. While a restored or recovered state is not confirmed, nothing
-// is dropped: the node may have what that state has lost. The end of a quarantine has no revision,
-// so the table is compared again with each heartbeat.
+// Agree implements heartbeat.Rules. It drops no replica during a quarantine, because the node may
+// have data that the restored state lacks. Ending a quarantine creates no revision, so the table is
+// compared again with each heartbeat.
 func (Rules) Agree(
 	v state.View, by heartbeat.Reporter, table metasrv.TableID, report []heartbeat.RegionReport,
 ) (heartbeat.Agreement, error) {

@@ -5,7 +5,7 @@ import (
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 )
 
-// Condition says whether a replica can serve its region at present.
+// Condition says whether a replica can serve its region currently.
 type Condition = succession.Condition
 
 // Conditions of replicas. Package succession describes them.

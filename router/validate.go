@@ -79,8 +79,8 @@ func validateCreate(req *metasrvpb.CreateRequest) error {
 	return nil
 }
 
-// opaqueRegions returns one region for each partition of the early public protocol. metasrv does
-// not interpret the bytes of these partitions.
+// opaqueRegions returns one region for each partition of the GreptimeDB protocol. metasrv does not
+// interpret the bytes of these partitions.
 func opaqueRegions(partitions []*metasrvpb.Partition) ([]*storagepb.PlannedRegion, error) {
 	if len(partitions) > MaxRegions {
 		return nil, metasrv.InvalidArgument("partitions", "has %d entries, at most %d are allowed", len(partitions), MaxRegions)
@@ -111,7 +111,7 @@ func ValidateCommit(req *metasrvpb.CommitTableRequest) error {
 	if len(req.Replicas) > MaxRegions*MaxReplicas {
 		return metasrv.InvalidArgument("replicas", "has %d entries, at most %d are allowed", len(req.Replicas), MaxRegions*MaxReplicas)
 	}
-	if i := repeated(req.Replicas); i >= 0 {
+	if i := firstDuplicate(req.Replicas); i >= 0 {
 		return metasrv.InvalidArgument(fmt.Sprintf("replicas[%d].replica_id", i), "replica %d is listed twice", req.Replicas[i].GetReplicaId())
 	}
 	if req.Schema == nil {
@@ -120,8 +120,9 @@ func ValidateCommit(req *metasrvpb.CommitTableRequest) error {
 	return catalog.ValidateSchema("schema", req.Schema)
 }
 
-// repeated returns the index of the first replica whose id occurred before, -1 if there is none.
-func repeated(list []*metasrvpb.CreatedReplica) int {
+// firstDuplicate returns the index of the first replica whose id occurred before, -1 if there is
+// none.
+func firstDuplicate(list []*metasrvpb.CreatedReplica) int {
 	inOrder := true // the order of a route
 	for i := 1; i < len(list) && inOrder; i++ {
 		inOrder = list[i-1].GetReplicaId() < list[i].GetReplicaId()

@@ -20,11 +20,11 @@ func TestPlanRegions(t *testing.T) {
 	}{
 		{"hash", func(*metasrvpb.CreateRequest) {}, "", 3},
 		{"no rule", func(r *metasrvpb.CreateRequest) { r.PartitionRule = nil }, "", 1},
-		{"early protocol", func(r *metasrvpb.CreateRequest) {
+		{"GreptimeDB protocol", func(r *metasrvpb.CreateRequest) {
 			r.PartitionRule, r.Schema = nil, nil
 			r.Partitions = []*metasrvpb.Partition{opaque, opaque}
 		}, "", 2},
-		{"early protocol without partitions", func(r *metasrvpb.CreateRequest) { r.PartitionRule, r.Schema = nil, nil }, "", 1},
+		{"GreptimeDB protocol without partitions", func(r *metasrvpb.CreateRequest) { r.PartitionRule, r.Schema = nil, nil }, "", 1},
 		{"no name", func(r *metasrvpb.CreateRequest) { r.TableName = nil }, "table_name.catalog_name", 0},
 		{"slash in name", func(r *metasrvpb.CreateRequest) { r.TableName.TableName = "a/b" }, "table_name.table_name", 0},
 		{"both kinds of partitions", func(r *metasrvpb.CreateRequest) { r.Partitions = []*metasrvpb.Partition{opaque} }, "partitions", 0},

@@ -43,7 +43,7 @@ func Find(v state.View, name metasrv.TableName) (Record, error) {
 	if err != nil {
 		return Record{}, err
 	}
-	return located(v, table)
+	return withRoute(v, table)
 }
 
 // Get returns the public table with the given id and its route, or ErrTableNotFound.
@@ -52,7 +52,7 @@ func Get(v state.View, id metasrv.TableID) (Record, error) {
 	if err != nil {
 		return Record{}, err
 	}
-	return located(v, table)
+	return withRoute(v, table)
 }
 
 // Outline is like Get, but the table has only its id, name and state. It does not read the columns,
@@ -65,10 +65,10 @@ func Outline(v state.View, id metasrv.TableID) (Record, error) {
 	if err != nil {
 		return Record{}, err
 	}
-	return located(v, table.Outline())
+	return withRoute(v, table.Outline())
 }
 
-func located(v state.View, table *storagepb.TableRecord) (Record, error) {
+func withRoute(v state.View, table *storagepb.TableRecord) (Record, error) {
 	route, err := Route(v, metasrv.TableID(table.Id))
 	if isNotFound(err) {
 		return Record{}, noRoute(table)

@@ -68,7 +68,7 @@ func TestChanges(t *testing.T) {
 		{"rename", func() {
 			c.must(renameTable, &storagepb.RenameTable{Name: tableName("t"), NewTableName: "u"})
 		}, []string{"updated u v2 schema 2"}},
-		{"drop", func() { table = c.must(dropTable, dropOf("u")) }, []string{"removed u 1025"}},
+		{"drop", func() { table = c.must(dropTable, dropInstruction("u")) }, []string{"removed u 1025"}},
 		{"confirm the drop", func() {
 			c.must(confirmDropped, c.confirmOf(table, 1))
 			c.must(confirmDropped, c.confirmOf(table, 2))

@@ -11,7 +11,7 @@ import (
 	"github.com/metasrv/metasrv"
 )
 
-// EncodeJSON returns a bound in the JSON form of the early public protocol:
+// EncodeJSON returns a bound in the JSON form of the GreptimeDB protocol:
 // {"Value":{"String":"hz"}}, {"Value":"Null"} or "MaxValue". It returns ErrInvalidArgument if JSON
 // can't represent the value: NaN, infinity, or a string that is not UTF-8.
 func EncodeJSON(v Value) ([]byte, error) {
@@ -51,7 +51,7 @@ func EncodeJSON(v Value) ([]byte, error) {
 	return bytes.TrimSuffix(b.Bytes(), []byte("\n")), nil
 }
 
-// timestampJSON is a time in the JSON form of the early public protocol.
+// timestampJSON is a time in the JSON form of the GreptimeDB protocol.
 type timestampJSON struct {
 	Value int64  `json:"value"`
 	Unit  string `json:"unit"`
@@ -68,10 +68,10 @@ func numbers(s string) []uint16 {
 	return n
 }
 
-// DecodeJSON parses a bound in the JSON form of the early public protocol. Integers and floats of
-// all sizes become Int64, Uint64 and Float64. Times in all units become Timestamp. DecodeJSON
-// returns ErrInvalidArgument for anything else. This can happen, because partitions of that
-// protocol are opaque and may have another form.
+// DecodeJSON parses a bound in the JSON form of the GreptimeDB protocol. Integers and floats of all
+// sizes become Int64, Uint64 and Float64. Times in all units become Timestamp. DecodeJSON returns
+// ErrInvalidArgument for anything else. This can happen, because partitions of that protocol are
+// opaque and may have another form.
 func DecodeJSON(b []byte) (Value, error) {
 	v, err := decodeJSON(b)
 	if err != nil {

@@ -148,7 +148,7 @@ func (p *Partitioner) boundValue(k int, m *metasrvpb.Value) (Value, error) {
 	return v, nil
 }
 
-// tuple formats values for people: 'm' or ('m', 10).
+// tuple formats values for messages: 'm' or ('m', 10).
 func tuple(values []Value) string {
 	if len(values) == 1 {
 		return values[0].String()

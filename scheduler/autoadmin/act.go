@@ -32,8 +32,8 @@ func (l *Loop) record(ctx context.Context, decisions ...*metasrvpb.Decision) ([]
 	return stored.Decisions, nil
 }
 
-// end gives a decision an outcome without executing it.
-func (l *Loop) end(ctx context.Context, d *metasrvpb.Decision, why string) error {
+// expire marks a decision as EXPIRED without executing it.
+func (l *Loop) expire(ctx context.Context, d *metasrvpb.Decision, why string) error {
 	d.State, d.Note, d.EndedAtMs = metasrvpb.DecisionState_DECISION_STATE_EXPIRED, why, time.Now().UnixMilli()
 	if _, err := l.record(ctx, d); err != nil {
 		return err
@@ -56,11 +56,11 @@ func (l *Loop) start(ctx context.Context, d *metasrvpb.Decision) error {
 	case errors.Is(err, moves.ErrBudget), !moves.IsRefusal(err), errors.Is(err, metasrv.ErrProcedureConflict):
 		return err // the next round tries again
 	}
-	return l.end(ctx, d, err.Error())
+	return l.expire(ctx, d, err.Error())
 }
 
-// setBack makes a policy advise only.
-func (l *Loop) setBack(ctx context.Context, m *moment, policy metasrvpb.SchedulerPolicy, why string) error {
+// downgradePolicy switches a policy from mode auto to mode advise.
+func (l *Loop) downgradePolicy(ctx context.Context, m *roundState, policy metasrvpb.SchedulerPolicy, why string) error {
 	err := l.Propose(ctx, storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SCHEDULER, m.SetBack(m.view, policy, why))
 	if err == nil {
 		l.Log.Warn("a policy of the scheduler only advises now", "policy", nameOf(policy), "reason", why)

@@ -5,16 +5,16 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// admission says what becomes of the changes that a plan wants.
+// admission is the result of checking planned changes against the policy modes and the limits.
 type admission struct {
 	// accepted has the decisions to record. An ADMITTED decision begins at once.
 	accepted []*metasrvpb.Decision
 	// held has the reason for each region that doesn't change now.
 	held map[metasrv.RegionID]string
-	// waits says that a change was held back for a reason that may soon be gone.
+	// waits is true if a change was held back for a temporary reason.
 	waits bool
-	// began is the number of changes that begin at once.
-	began int
+	// started is the number of changes that begin at once.
+	started int
 }
 
 // admit applies the modes of the policies and the limits. open has the open decisions by region.
@@ -33,12 +33,12 @@ func admit(wanted []proposal, l *limits, open map[metasrv.RegionID]*metasrvpb.De
 			d.State = metasrvpb.DecisionState_DECISION_STATE_PROPOSED
 			a.accepted = append(a.accepted, d)
 		default:
-			if why := l.begin(p); why != "" {
+			if why := l.tryStart(p); why != "" {
 				a.held[region], a.waits = why, true
 				continue
 			}
 			d.State = metasrvpb.DecisionState_DECISION_STATE_ADMITTED
-			a.began++
+			a.started++
 			a.accepted = append(a.accepted, d)
 		}
 	}

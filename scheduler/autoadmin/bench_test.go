@@ -26,19 +26,19 @@ func BenchmarkPlanForAMillionRegions(b *testing.B) {
 		c.CreateTable(fmt.Sprint("t", id), regions, id)
 	}
 	l := New(term, moves.New(term), history.New(term, history.NewStore()), NewMetrics())
-	m, err := l.momentOf(time.Now())
+	m, err := l.readState(time.Now())
 	if err != nil {
 		b.Fatal(err)
 	}
 	for id := uint64(1); id <= nodes; id++ {
 		m.nodes = append(m.nodes, balance.Node{ID: id, Live: true, Capacity: 1000, Utilisation: 0.5})
-		l.presence[metasrv.NodeID(id)] = &presence{}
+		l.availability[metasrv.NodeID(id)] = &availability{}
 	}
 	m.Capacities = usage.Capacities{WriteWeight: 1}
 	b.ReportAllocs()
 	for b.Loop() {
 		l.planner = balance.Planner{}
-		if _, err := l.planAll(b.Context(), m, everything, &findings{}); err != nil {
+		if _, err := l.planAll(b.Context(), m, scopeAll, &roundStatus{}); err != nil {
 			b.Fatal(err)
 		}
 	}

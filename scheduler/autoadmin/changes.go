@@ -9,18 +9,18 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// change is a kind of change of a region. Each kind counts as the ones before it too, because a
-// replica that moves may lead.
-type change int
+// changeKind is a kind of change of a region. Each kind implies the kinds before it, because moving
+// a replica may also move the leadership.
+type changeKind int
 
 const (
-	transfer change = iota
+	transfer changeKind = iota
 	move
 	manualMove
 )
 
 // changeOf returns what a decision changes.
-func changeOf(d *metasrvpb.Decision) change {
+func changeOf(d *metasrvpb.Decision) changeKind {
 	if d.Kind == metasrvpb.DecisionKind_DECISION_KIND_MOVE_REPLICA {
 		return move
 	}
@@ -28,7 +28,7 @@ func changeOf(d *metasrvpb.Decision) change {
 }
 
 // changeBy returns what a procedure changes.
-func changeBy(spec *storagepb.ProcedureSpec) change {
+func changeBy(spec *storagepb.ProcedureSpec) changeKind {
 	switch {
 	case spec.Kind == metasrvpb.ProcedureKind_PROCEDURE_KIND_TRANSFER_LEADER:
 		return transfer
@@ -38,14 +38,14 @@ func changeBy(spec *storagepb.ProcedureSpec) change {
 	return manualMove
 }
 
-// changes has the times of the last changes of a region.
-type changes struct{ led, moved, manual time.Time }
+// changeTimes has the times of the last changes of a region.
+type changeTimes struct{ led, moved, manual time.Time }
 
 // lastChanges has the last changes of regions.
-type lastChanges map[metasrv.RegionID]changes
+type lastChanges map[metasrv.RegionID]changeTimes
 
 // add records a change of a region.
-func (c lastChanges) add(now time.Time, region uint64, kind change, endedMs int64) {
+func (c lastChanges) add(now time.Time, region uint64, kind changeKind, endedMs int64) {
 	id, at := metasrv.RegionID(region), time.UnixMilli(endedMs)
 	if isFuture(endedMs, now) {
 		return
@@ -59,11 +59,12 @@ func (c lastChanges) add(now time.Time, region uint64, kind change, endedMs int6
 	c[id] = last
 }
 
-// isFuture reports whether a time comes from a clock that was ahead. Nothing rests because of it.
+// isFuture reports whether a time comes from a clock that was ahead. Such a time starts no
+// cooldown.
 func isFuture(unixMs int64, now time.Time) bool { return time.UnixMilli(unixMs).Sub(now) > time.Minute }
 
-// remember records the changes that procedures have made, also those of people and repairs.
-func (l *Loop) remember(m *moment) error {
+// recordChanges records the changes of all finished procedures, including manual ones and repairs.
+func (l *Loop) recordChanges(m *roundState) error {
 	for id, last := range l.changed {
 		if isFuture(last.led.UnixMilli(), m.now) {
 			delete(l.changed, id)

@@ -16,11 +16,12 @@ import (
 	"github.com/metasrv/metasrv/scheduler/usage"
 )
 
-// sameSize is the largest ratio of the speeds of two machines of one kind.
-const sameSize = 1.3
+// maxSpeedRatio is the largest ratio between the speeds of two machines that count as the same
+// size.
+const maxSpeedRatio = 1.3
 
-// assess adds the datanodes to a moment, with their capacities, speeds and utilisation.
-func (b *balancer) assess(m *moment, statuses []heartbeat.NodeStatus) {
+// addNodes adds the datanodes to m, with their capacities, speeds and utilisation.
+func (b *balancer) addNodes(m *roundState, statuses []heartbeat.NodeStatus) {
 	copies := map[metasrv.NodeID]int{}
 	for _, r := range m.procedures {
 		if procedure.Copies(r) {
@@ -37,13 +38,13 @@ func (b *balancer) assess(m *moment, statuses []heartbeat.NodeStatus) {
 			continue
 		}
 		d := b.usage.Datanode(s)
-		if why := b.barred(m, s); why != "" {
-			m.barred[s.ID], d.Absent = why, true
+		if why := b.trackExclusion(m, s); why != "" {
+			m.excluded[s.ID], d.Absent = why, true
 		}
 		datanodes, reported, registered[s.ID] = append(datanodes, s), append(reported, d), true
 	}
-	b.assessed = true
-	maps.DeleteFunc(b.presence, func(id metasrv.NodeID, _ *presence) bool { return !registered[id] })
+	b.nodesSeen = true
+	maps.DeleteFunc(b.availability, func(id metasrv.NodeID, _ *availability) bool { return !registered[id] })
 	b.speeds.Keep(func(id metasrv.NodeID) bool { return registered[id] })
 	m.Capacities = usage.CapacitiesOf(reported)
 	m.AtLeast(usage.MinCapacity, reported)
@@ -64,7 +65,7 @@ func (b *balancer) assess(m *moment, statuses []heartbeat.NodeStatus) {
 	for i := range m.nodes {
 		if n := &m.nodes[i]; n.Live {
 			n.Capacity, n.Speed, speeds = n.Capacity*all, speeds[0], speeds[1:]
-			if m.Basis == usage.Reported { // no node is planned beyond what it states
+			if m.Basis == usage.Reported { // never exceed the reported capacity
 				n.Speed = min(n.Speed, 1/all)
 			}
 		}
@@ -74,9 +75,9 @@ func (b *balancer) assess(m *moment, statuses []heartbeat.NodeStatus) {
 	}
 }
 
-// sizeBySpeed is for nodes that say nothing of their size. If several of them are about equally
-// slow, they are smaller machines and not faulty ones. So they keep their part of the leaders,
-// also while the others of their size are away.
+// sizeBySpeed infers the capacity of nodes that report none. Several equally slow nodes count as
+// smaller machines, not as faulty ones. So each keeps its share of the leaders, even while the
+// others are down.
 func (b *balancer) sizeBySpeed(nodes []balance.Node) {
 	var slower []*balance.Node
 	for i := range nodes {
@@ -87,12 +88,12 @@ func (b *balancer) sizeBySpeed(nodes []balance.Node) {
 	slices.SortFunc(slower, func(a, b *balance.Node) int { return cmp.Compare(a.Speed, b.Speed) })
 	likePrevious := false
 	for i, n := range slower {
-		likeNext := i+1 < len(slower) && slower[i+1].Speed <= sameSize*n.Speed
-		p := b.presence[metasrv.NodeID(n.ID)]
+		likeNext := i+1 < len(slower) && slower[i+1].Speed <= maxSpeedRatio*n.Speed
+		p := b.availability[metasrv.NodeID(n.ID)]
 		if likePrevious || likeNext {
 			p.size = n.Speed
 		}
-		if p.size > 0 && p.size <= sameSize*n.Speed {
+		if p.size > 0 && p.size <= maxSpeedRatio*n.Speed {
 			n.Capacity, n.Speed = n.Capacity*n.Speed, 1
 		}
 		likePrevious = likeNext
@@ -100,8 +101,8 @@ func (b *balancer) sizeBySpeed(nodes []balance.Node) {
 }
 
 // node returns a datanode in the form that package balance needs, without its speed.
-func (b *balancer) node(m *moment, s heartbeat.NodeStatus, d usage.Datanode, capacity float64) balance.Node {
-	info, p := s.Record.GetInfo(), b.presence[s.ID]
+func (b *balancer) node(m *roundState, s heartbeat.NodeStatus, d usage.Datanode, capacity float64) balance.Node {
+	info, p := s.Record.GetInfo(), b.availability[s.ID]
 	n := balance.Node{
 		ID: uint64(s.ID), Live: !d.Absent && s.Heard, Capacity: capacity, Labels: info.GetLabels(),
 		DiskMB: float64(info.GetCapacity().GetDiskBytes()) / 1e6, DiskUsedMB: float64(s.Stat.GetDiskUsedBytes()) / 1e6,
@@ -111,7 +112,8 @@ func (b *balancer) node(m *moment, s heartbeat.NodeStatus, d usage.Datanode, cap
 	if !n.Live {
 		return n
 	}
-	// A capacity by the processors is that of an average node, so it says nothing about this one.
+	// A capacity that is estimated from CPU usage is a cluster average, and doesn't apply to a
+	// single node.
 	part := func(used usage.Measured) float64 {
 		if m.Basis == usage.Processors {
 			return 0
@@ -120,7 +122,8 @@ func (b *balancer) node(m *moment, s heartbeat.NodeStatus, d usage.Datanode, cap
 	}
 	recent := b.usage.Since(s.ID, m.now.Add(-b.window/5))
 	n.Utilisation, n.Recent = max(part(d.Used), float64(d.Used.CPU)), max(part(recent), float64(recent.CPU))
-	// The load has to explain a spike. Otherwise noise in the CPU usage would move regions.
+	// A spike counts only if the reported load confirms it. Otherwise noise in the CPU usage would
+	// move regions.
 	explained := max(part(recent), b.speeds.Needs(s.ID, m.Load(recent.Reads, recent.Writes)))
 	if explained > spikeLevel && n.Recent > spikeLevel {
 		p.spiked = m.now
@@ -131,23 +134,24 @@ func (b *balancer) node(m *moment, s heartbeat.NodeStatus, d usage.Datanode, cap
 	return n
 }
 
-// barred follows the presence of a node, and returns why it is left alone, or "".
-func (b *balancer) barred(m *moment, s heartbeat.NodeStatus) string {
-	p := b.presence[s.ID]
+// trackExclusion updates the availability of a node. It returns why the node is excluded from
+// balancing, or "".
+func (b *balancer) trackExclusion(m *roundState, s heartbeat.NodeStatus) string {
+	p := b.availability[s.ID]
 	if p == nil {
-		p = newPresence(s.Record, !b.assessed, m.now)
-		b.presence[s.ID] = p
+		p = newAvailability(s.Record, !b.nodesSeen, m.now)
+		b.availability[s.ID] = p
 	}
-	why := barred(s)
-	p.follow(m.now, why == "", m.now.Sub(b.began) >= b.settleFor(), s.Record.GetIncarnation())
-	if why == "" && p.flaps(m.now) {
-		return flapping
+	why := exclusionReason(s)
+	p.update(m.now, why == "", m.now.Sub(b.termStart) >= b.warmUpTime(), s.Record.GetIncarnation())
+	if why == "" && p.isFlapping(m.now) {
+		return reasonFlapping
 	}
 	return why
 }
 
-// barred returns why a node is left alone, by its present status, or "".
-func barred(s heartbeat.NodeStatus) string {
+// exclusionReason returns why the status of a node excludes it from balancing, or "".
+func exclusionReason(s heartbeat.NodeStatus) string {
 	info := s.Record.GetInfo()
 	switch {
 	case info.GetGroup() != "":
@@ -157,17 +161,18 @@ func barred(s heartbeat.NodeStatus) string {
 	case s.Record.GetDrain() != metasrvpb.NodeDrain_NODE_DRAIN_UNSPECIFIED:
 		return "is drained, or being drained"
 	case s.State != metasrvpb.NodeState_NODE_STATE_LIVE:
-		return notLive
+		return reasonNotLive
 	case s.Unable != "":
-		return unable
+		return reasonFailing
 	}
 	return ""
 }
 
-var shapeSeed = maphash.MakeSeed()
+var fingerprintSeed = maphash.MakeSeed()
 
-// shape returns a number that changes when the nodes or the settings may call for corrections.
-func (m *moment) shape() uint64 {
+// fingerprint returns a hash of the nodes and the settings. When it changes, corrections may be
+// needed.
+func (m *roundState) fingerprint() uint64 {
 	type node struct {
 		id                uint64
 		returned          int64
@@ -180,9 +185,9 @@ func (m *moment) shape() uint64 {
 		if !n.Live {
 			continue
 		}
-		sum += maphash.Comparable(shapeSeed, node{id: n.ID, returned: n.Returned, onProbation: n.OnProbation, full: n.Full(), throughput: n.Throughput})
+		sum += maphash.Comparable(fingerprintSeed, node{id: n.ID, returned: n.Returned, onProbation: n.OnProbation, full: n.Full(), throughput: n.Throughput})
 		for label, value := range n.Labels {
-			sum += maphash.Comparable(shapeSeed, node{id: n.ID, label: label, value: value})
+			sum += maphash.Comparable(fingerprintSeed, node{id: n.ID, label: label, value: value})
 		}
 	}
 	return sum

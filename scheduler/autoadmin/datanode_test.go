@@ -52,13 +52,13 @@ func newRounds() *rounds {
 	return &rounds{balancer: newBalancer(10*time.Minute, now), now: now}
 }
 
-// pass assesses the same datanodes for some time, and returns the last moment.
-func (r *rounds) pass(d time.Duration, statuses ...heartbeat.NodeStatus) (m *moment) {
+// pass assesses the same datanodes for some time, and returns the state of the last round.
+func (r *rounds) pass(d time.Duration, statuses ...heartbeat.NodeStatus) (m *roundState) {
 	for range d / samplePeriod {
 		r.now = r.now.Add(samplePeriod)
-		m = newMoment(r.now, decision.WithDefaults(&storagepb.SchedulerRecord{Settings: &metasrvpb.SchedulerSettings{}}))
+		m = newRoundState(r.now, decision.WithDefaults(&storagepb.SchedulerRecord{Settings: &metasrvpb.SchedulerSettings{}}))
 		m.procedures = r.procedures
-		r.assess(m, statuses)
+		r.addNodes(m, statuses)
 	}
 	return m
 }
@@ -68,13 +68,13 @@ func TestAssessLeavesNodesAlone(t *testing.T) {
 		"belongs to a group": func(s *heartbeat.NodeStatus) { s.Record.Info.Group = "g" },
 		"keeps no leases":    func(s *heartbeat.NodeStatus) { s.Record.Info.KeepsLeases = false },
 		"is drained":         func(s *heartbeat.NodeStatus) { s.Record.Drain = metasrvpb.NodeDrain_NODE_DRAIN_DRAINING },
-		notLive:              func(s *heartbeat.NodeStatus) { s.State = metasrvpb.NodeState_NODE_STATE_SUSPECT },
-		unable:               func(s *heartbeat.NodeStatus) { s.Unable = "its disk is broken" },
+		reasonNotLive:        func(s *heartbeat.NodeStatus) { s.State = metasrvpb.NodeState_NODE_STATE_SUSPECT },
+		reasonFailing:        func(s *heartbeat.NodeStatus) { s.Unable = "its disk is broken" },
 	} {
 		frontend := status(3, 0, func(s *heartbeat.NodeStatus) { s.Role = metasrvpb.NodeRole_NODE_ROLE_FRONTEND })
 		m := newRounds().pass(time.Minute, status(1, 400), status(2, 400, change), frontend)
-		if len(m.nodes) != 2 || m.nodes[1].Live || len(m.barred) != 1 || !strings.HasPrefix(m.barred[2], why) {
-			t.Fatalf("%s: the nodes are %+v, and barred are %v", why, m.nodes, m.barred)
+		if len(m.nodes) != 2 || m.nodes[1].Live || len(m.excluded) != 1 || !strings.HasPrefix(m.excluded[2], why) {
+			t.Fatalf("%s: the nodes are %+v, and barred are %v", why, m.nodes, m.excluded)
 		}
 		if n := m.nodes[0]; !n.Live || n.Capacity != 1000 || n.Speed != 1 || math.Abs(n.Utilisation-0.4) > 0.01 || n.DiskMB != 500e3 || n.DiskUsedMB != 100e3 {
 			t.Errorf("%s: the other datanode is %+v", why, n)
@@ -124,8 +124,8 @@ func TestAssessNotesReturns(t *testing.T) {
 			t.Errorf("a datanode that %s is %+v, want a return at %d", want.node, n, want.returned)
 		}
 	}
-	if m = r.pass(3*time.Minute, all[:4]...); m.nodes[3].OnProbation || len(r.presence) != 4 {
-		t.Errorf("after 3 minutes and the removal of node 5, node 4 is %+v, and %d nodes are remembered", m.nodes[3], len(r.presence))
+	if m = r.pass(3*time.Minute, all[:4]...); m.nodes[3].OnProbation || len(r.availability) != 4 {
+		t.Errorf("after 3 minutes and the removal of node 5, node 4 is %+v, and %d nodes are remembered", m.nodes[3], len(r.availability))
 	}
 }
 

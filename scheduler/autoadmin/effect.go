@@ -16,26 +16,27 @@ const (
 	measureAfter = load.Window*time.Second + time.Minute
 	// measureUntil is how long after its end an effect can be measured.
 	measureUntil = 2 * measureAfter
-	// A promise can be judged from leastVisible on, and from beyondDoubt standard deviations of the
-	// usual changes of the load.
-	leastVisible, beyondDoubt = 0.02, 3
-	// alwaysVisible keeps a policy from hiding behind the changes that it causes.
-	alwaysVisible = 0.3
-	// judged is how many of its last decisions a policy is judged by. If at least failures of them
-	// have failed, the policy may only advise.
-	judged, failures = 8, 5
-	// enough is the part of a promise that a decision must keep.
-	enough = 1.0 / 3
+	// A decision is evaluated only if its expected gain is at least minMeasurableGain, and at least
+	// noiseSigmas standard deviations of the load's noise.
+	minMeasurableGain, noiseSigmas = 0.02, 3
+	// maxNoiseThreshold caps that threshold. Otherwise a policy that causes much noise would never
+	// be evaluated.
+	maxNoiseThreshold = 0.3
+	// evaluatedDecisions is the number of recent decisions by which a policy is evaluated. If
+	// failureThreshold of them have failed, the policy is switched to mode advise.
+	evaluatedDecisions, failureThreshold = 8, 5
+	// minGainRatio is the fraction of its expected gain that a decision must achieve.
+	minGainRatio = 1.0 / 3
 )
 
-// effect is what a decision changes about the difference between its nodes.
-type effect struct{ promised, kept float64 }
+// effect is how much a decision reduces the difference in utilisation between its two nodes.
+type effect struct{ expected, actual float64 }
 
-// failed reports whether much too little of the promise was kept.
-func (e effect) failed() bool { return e.kept < enough*e.promised }
+// failed reports whether the actual gain is far below the expected gain.
+func (e effect) failed() bool { return e.actual < minGainRatio*e.expected }
 
-// shift returns by how much a decision should change the utilisation of a node.
-func shift(d *metasrvpb.Decision, node uint64) float64 {
+// expectedChange returns by how much a decision should change the utilisation of a node.
+func expectedChange(d *metasrvpb.Decision, node uint64) float64 {
 	switch node {
 	case d.FromNodeId:
 		return d.GetExpected().GetFromUtilisation() - d.GetBefore().GetFromUtilisation()
@@ -45,25 +46,25 @@ func shift(d *metasrvpb.Decision, node uint64) float64 {
 	return 0
 }
 
-// effectOf compares the measured load with the promise. Other decisions that were executed in the
-// same time have changed the nodes too, so their promises count. ok is false if the effect is
-// unknown, or the promise below visible.
-func effectOf(d *metasrvpb.Decision, all []*metasrvpb.Decision, visible float64) (e effect, ok bool) {
+// effectOf compares the measured gain of a decision with its expected gain. The expected gain
+// includes concurrent decisions on the same nodes. ok is false if the effect is unknown, or if the
+// expected gain is below threshold.
+func effectOf(d *metasrvpb.Decision, all []*metasrvpb.Decision, threshold float64) (e effect, ok bool) {
 	if d.Measured == nil || d.Before == nil || d.Expected == nil {
 		return e, false
 	}
 	for _, other := range all {
 		if other.State == metasrvpb.DecisionState_DECISION_STATE_DONE && other.EndedAtMs >= d.DecidedAtMs &&
 			other.DecidedAtMs <= d.EndedAtMs+measureAfter.Milliseconds() {
-			e.promised += shift(other, d.ToNodeId) - shift(other, d.FromNodeId)
+			e.expected += expectedChange(other, d.ToNodeId) - expectedChange(other, d.FromNodeId)
 		}
 	}
 	gap := func(b *metasrvpb.LoadBalance) float64 { return b.FromUtilisation - b.ToUtilisation }
-	e.kept = gap(d.Before) - gap(d.Measured)
-	if e.promised < 0 { // the node in to gives load, because followers answer the reads
-		e = effect{-e.promised, -e.kept}
+	e.actual = gap(d.Before) - gap(d.Measured)
+	if e.expected < 0 { // the target node loses load, because followers serve the reads
+		e = effect{-e.expected, -e.actual}
 	}
-	return e, e.promised >= visible
+	return e, e.expected >= threshold
 }
 
 // isForLoad reports whether a decision was made because of the load. Other decisions relieve a full
@@ -82,33 +83,33 @@ func isForLoad(d *metasrvpb.Decision) bool {
 // isUrgent reports whether a decision relieves a full disk or corrects a violation.
 func isUrgent(d *metasrvpb.Decision) bool { return !isForLoad(d) }
 
-// disappointing returns why a policy shouldn't go on by itself, or "". all has the last decisions,
-// the latest first. Only those since a time count.
-func disappointing(policy metasrvpb.SchedulerPolicy, all []*metasrvpb.Decision, since time.Time, visible float64) string {
+// downgradeReason returns why a policy must be switched to mode advise, or "". all has the recent
+// decisions, the latest first. Decisions before since are ignored.
+func downgradeReason(policy metasrvpb.SchedulerPolicy, all []*metasrvpb.Decision, since time.Time, threshold float64) string {
 	n, bad := 0, 0
 	var sum effect
 	last := int64(math.MaxInt64)
 	for _, d := range all {
-		if d.Policy != policy || d.DecidedAtMs < since.UnixMilli() || !isForLoad(d) || math.Abs(shift(d, d.FromNodeId)) < leastVisible/10 {
+		if d.Policy != policy || d.DecidedAtMs < since.UnixMilli() || !isForLoad(d) || math.Abs(expectedChange(d, d.FromNodeId)) < minMeasurableGain/10 {
 			continue
 		}
 		if d.EndedAtMs > last {
-			continue // one change of the load would count against both
+			continue // overlapping decisions would both fail from one load change
 		}
-		e, ok := effectOf(d, all, visible)
+		e, ok := effectOf(d, all, threshold)
 		if !ok {
 			continue
 		}
-		sum.promised, sum.kept = sum.promised+e.promised, sum.kept+e.kept
+		sum.expected, sum.actual = sum.expected+e.expected, sum.actual+e.actual
 		last = d.DecidedAtMs - measureAfter.Milliseconds()
 		if e.failed() {
 			bad++
 		}
-		if n++; n == judged {
+		if n++; n == evaluatedDecisions {
 			break
 		}
 	}
-	if bad < failures || !sum.failed() {
+	if bad < failureThreshold || !sum.failed() {
 		return ""
 	}
 	return fmt.Sprintf("%d of its last %d decisions gained less than a third of what they promised", bad, n)

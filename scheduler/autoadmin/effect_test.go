@@ -31,7 +31,7 @@ func TestEffect(t *testing.T) {
 		others     []*metasrvpb.Decision
 		ok, failed bool
 	}{
-		{"as promised", moved(at, 0.5, 0.3), nil, true, false},
+		{"as expected", moved(at, 0.5, 0.3), nil, true, false},
 		{"the whole load has risen", moved(at, 0.8, 0.6), nil, true, false},
 		{"nothing gained", moved(at, 0.6, 0.2), nil, true, true},
 		{"too small to be seen", small, nil, false, false},
@@ -41,7 +41,7 @@ func TestEffect(t *testing.T) {
 		{"another one much later", moved(at, 0.56, 0.24), []*metasrvpb.Decision{moved(at.Add(time.Hour), 0, 0)}, true, false},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			e, ok := effectOf(test.d, append(test.others, test.d), leastVisible)
+			e, ok := effectOf(test.d, append(test.others, test.d), minMeasurableGain)
 			if ok != test.ok || ok && e.failed() != test.failed {
 				t.Errorf("effect %+v, %t", e, ok)
 			}
@@ -74,18 +74,18 @@ func TestDisappointingPolicy(t *testing.T) {
 		{"six of eight", list(2, 6), long, true},
 		{"bad ones before a person chose auto", list(0, 8), at.Add(-3 * time.Hour), false},
 	} {
-		if why := disappointing(balancePolicy, test.all, test.since, leastVisible); (why != "") != test.want {
+		if why := downgradeReason(balancePolicy, test.all, test.since, minMeasurableGain); (why != "") != test.want {
 			t.Errorf("%s: %q", test.name, why)
 		}
 	}
-	if disappointing(reliefPolicy, list(0, 8), long, leastVisible) != "" {
-		t.Error("a policy is judged by the decisions of another one")
+	if downgradeReason(reliefPolicy, list(0, 8), long, minMeasurableGain) != "" {
+		t.Error("a policy is evaluated by the decisions of another one")
 	}
 	fromFullDisk := list(0, 8)
 	for _, d := range fromFullDisk {
 		d.Policy = reliefPolicy
 	}
-	if why := disappointing(reliefPolicy, fromFullDisk, long, leastVisible); why != "" {
-		t.Errorf("moves away from a full disk are judged by the load: %s", why)
+	if why := downgradeReason(reliefPolicy, fromFullDisk, long, minMeasurableGain); why != "" {
+		t.Errorf("moves away from a full disk are evaluated by the load: %s", why)
 	}
 }

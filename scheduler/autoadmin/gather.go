@@ -18,40 +18,41 @@ import (
 	"github.com/metasrv/metasrv/scheduler/placement"
 )
 
-// cluster is a balance.Cluster with the ids that belong to its positions.
+// cluster is a balance.Cluster, with the mapping between its positions and the ids of nodes and
+// regions.
 type cluster struct {
 	balance.Cluster
 	// nodes has the position of each node. The last position is for all replicas on unknown nodes.
 	nodes map[metasrv.NodeID]int
 	// tables has the tables in the order of their ids.
-	tables []placedTable
+	tables []tableRange
 	rules  placement.Rules
 	// settings say which tables are excluded.
 	settings decision.Settings
-	// storages has the number of the present storage of each node, by positions.
+	// storages has the current storage generation of each node, by position.
 	storages []uint64
 	// now is the time of the plan, in Unix seconds.
 	now int64
-	// awaited is the latest return of a node with a replica that isn't open, or whose region isn't
-	// settled, in Unix seconds, or 0.
-	awaited int64
-	// replicas is memory for the replicas of the next regions.
+	// lastPendingReturn is the latest time at which a node came back whose replicas aren't all open
+	// and in sync yet. It is in Unix seconds, or 0.
+	lastPendingReturn int64
+	// replicas is preallocated memory for the replica lists of regions.
 	replicas []int
 }
 
-// replicasAtOnce is for how many replicas memory is allocated.
-const replicasAtOnce = 1 << 16
+// replicaChunkSize is the number of replicas in one allocation.
+const replicaChunkSize = 1 << 16
 
-// placedTable is the range of cluster.Regions that belongs to a table. It begins at first, and has
+// tableRange is the range of cluster.Regions that belongs to a table. It begins at first, and has
 // the order of the route.
-type placedTable struct {
+type tableRange struct {
 	id    metasrv.TableID
 	first int
 	index router.RegionIndex
 }
 
 // position returns the position of one of the table's regions in cluster.Regions, or -1.
-func (t placedTable) position(id metasrv.RegionID) int {
+func (t tableRange) position(id metasrv.RegionID) int {
 	if i, ok := t.index.Position(id.Number()); ok {
 		return t.first + i
 	}
@@ -69,10 +70,11 @@ func newCluster(nodes []balance.Node, r placement.Rules) *cluster {
 	return c
 }
 
-// addTable adds the regions of a table, without replicas, and returns them. They are fixed.
-func (c *cluster) addTable(id metasrv.TableID, index router.RegionIndex, rules []int, past history.Lent) []balance.Region {
-	first, histories := len(c.Regions), past.Histories(id, index)
-	c.tables = append(c.tables, placedTable{id: id, first: first, index: index})
+// addTable adds the regions of a table, without replicas, and returns them. They are marked as
+// Fixed.
+func (c *cluster) addTable(id metasrv.TableID, index router.RegionIndex, rules []int, loadHistory history.Snapshot) []balance.Region {
+	first, histories := len(c.Regions), loadHistory.Histories(id, index)
+	c.tables = append(c.tables, tableRange{id: id, first: first, index: index})
 	for i := range index.Len() {
 		r := balance.Region{Table: int(id), Fixed: true, History: &noHistory, Rules: rules}
 		if i < len(histories) && histories[i].Begun() {
@@ -84,10 +86,10 @@ func (c *cluster) addTable(id metasrv.TableID, index router.RegionIndex, rules [
 }
 
 // table returns the range of a table. It is empty if the cluster lacks the table.
-func (c *cluster) table(id metasrv.TableID) placedTable {
-	i, ok := slices.BinarySearchFunc(c.tables, id, func(t placedTable, id metasrv.TableID) int { return cmp.Compare(t.id, id) })
+func (c *cluster) table(id metasrv.TableID) tableRange {
+	i, ok := slices.BinarySearchFunc(c.tables, id, func(t tableRange, id metasrv.TableID) int { return cmp.Compare(t.id, id) })
 	if !ok {
-		return placedTable{id: id}
+		return tableRange{id: id}
 	}
 	return c.tables[i]
 }
@@ -97,7 +99,7 @@ func (c *cluster) region(id metasrv.RegionID) int { return c.table(id.Table()).p
 
 // regionID returns the id of the region at a position.
 func (c *cluster) regionID(position int) metasrv.RegionID {
-	i, ok := slices.BinarySearchFunc(c.tables, position, func(t placedTable, position int) int { return cmp.Compare(t.first, position) })
+	i, ok := slices.BinarySearchFunc(c.tables, position, func(t tableRange, position int) int { return cmp.Compare(t.first, position) })
 	if !ok {
 		i--
 	}
@@ -117,7 +119,7 @@ func (c *cluster) node(id metasrv.NodeID) int {
 var noHistory load.History
 
 // gather adds the regions of all PUBLIC tables.
-func (c *cluster) gather(ctx context.Context, view state.View, t *heartbeat.Tracker, past history.Lent) error {
+func (c *cluster) gather(ctx context.Context, view state.View, t *heartbeat.Tracker, loadHistory history.Snapshot) error {
 	regions := 0
 	for route, err := range router.StoredBehind(view, 0) {
 		if err != nil {
@@ -133,15 +135,16 @@ func (c *cluster) gather(ctx context.Context, view state.View, t *heartbeat.Trac
 		if catalog.StateIn(catalog.TableValue(view, route.Table)) != metasrvpb.TableState_TABLE_STATE_PUBLIC {
 			continue
 		}
-		if err := c.add(view, route, past); err != nil {
+		if err := c.add(view, route, loadHistory); err != nil {
 			return err
 		}
 	}
-	return c.measure(ctx, t)
+	return c.addReports(ctx, t)
 }
 
-// add adds the regions of a table. They are fixed unless their route says more.
-func (c *cluster) add(view state.View, route router.StoredRoute, past history.Lent) error {
+// add adds the regions of a table with their replicas. Regions that must not move are marked as
+// Fixed.
+func (c *cluster) add(view state.View, route router.StoredRoute, loadHistory history.Snapshot) error {
 	var apply []int
 	excluded := false
 	if len(c.rules) > 0 || len(c.settings.GetExcludedTables()) > 0 {
@@ -152,14 +155,14 @@ func (c *cluster) add(view state.View, route router.StoredRoute, past history.Le
 		apply, excluded = c.rules.Positions(table.Name), len(c.settings.GetExcludedTables()) > 0 && c.settings.Excludes(table.Name)
 	}
 	for _, n := range c.Nodes[len(c.storages):] {
-		present, _ := heartbeat.Registration(view, metasrv.NodeID(n.ID))
-		c.storages = append(c.storages, present.StorageGeneration)
+		current, _ := heartbeat.Registration(view, metasrv.NodeID(n.ID))
+		c.storages = append(c.storages, current.StorageGeneration)
 	}
-	regions, wanted := c.addTable(route.Table, route.Index(), apply, past), route.Wanted()
+	regions, wanted := c.addTable(route.Table, route.Index(), apply, loadHistory), route.Wanted()
 	each := catalog.ThroughputIn(catalog.TableValue(view, route.Table)).ForEach(max(1, len(regions)))
 	return route.Layouts(func(l router.Layout) {
 		if cap(c.replicas)-len(c.replicas) < len(l.Nodes) {
-			c.replicas = make([]int, 0, max(len(l.Nodes), replicasAtOnce))
+			c.replicas = make([]int, 0, max(len(l.Nodes), replicaChunkSize))
 		}
 		first := len(c.replicas)
 		for _, n := range l.Nodes {
@@ -171,7 +174,7 @@ func (c *cluster) add(view state.View, route router.StoredRoute, past history.Le
 		for i, n := range r.Replicas {
 			r.Fixed = r.Fixed || l.Storages[i] != c.storages[n] // the node has another disk now
 			if !l.Settled && c.Nodes[n].Live {
-				c.awaited = max(c.awaited, c.Nodes[n].Returned)
+				c.lastPendingReturn = max(c.lastPendingReturn, c.Nodes[n].Returned)
 			}
 		}
 		if len(r.Replicas) < wanted {
@@ -181,13 +184,13 @@ func (c *cluster) add(view state.View, route router.StoredRoute, past history.Le
 	})
 }
 
-// measure adds what the nodes report of their replicas: whether they are open, their sizes, and
-// who answers reads.
-func (c *cluster) measure(ctx context.Context, t *heartbeat.Tracker) error {
-	// ledReads has the reads that leaders answer less those that followers answer, by table.
+// addReports adds what the nodes report of their replicas: whether they are open, their sizes, and
+// whether followers serve reads.
+func (c *cluster) addReports(ctx context.Context, t *heartbeat.Tracker) error {
+	// ledReads is the number of leader reads minus follower reads, by table.
 	ledReads := map[metasrv.TableID]int64{}
 	var reports []heartbeat.RegionReport
-	// A node without any report may only be unheard in this term.
+	// A node without reports may not have sent a heartbeat in this term yet.
 	reporting, opened := make([]bool, len(c.Nodes)), make([]uint16, len(c.Regions))
 	for position, n := range c.Nodes {
 		if ctx.Err() != nil {
@@ -195,7 +198,7 @@ func (c *cluster) measure(ctx context.Context, t *heartbeat.Tracker) error {
 		}
 		reports = t.AppendRegions(reports[:0], metasrv.NodeID(n.ID))
 		reporting[position] = len(reports) > 0
-		var table placedTable
+		var table tableRange
 		reads := int64(0)
 		for _, r := range reports {
 			if id := r.Region.Table(); id != table.id {
@@ -217,7 +220,7 @@ func (c *cluster) measure(ctx context.Context, t *heartbeat.Tracker) error {
 		}
 		ledReads[table.id] += reads
 	}
-	c.noteUnopened(reporting, opened)
+	c.markUnopened(reporting, opened)
 	for _, table := range c.tables {
 		if ledReads[table.id] >= 0 {
 			continue
@@ -230,15 +233,15 @@ func (c *cluster) measure(ctx context.Context, t *heartbeat.Tracker) error {
 	return nil
 }
 
-// noteUnopened marks the replicas that reporting nodes have not opened. opened has a bit for each
+// markUnopened marks the replicas that reporting nodes have not opened. opened has a bit for each
 // reported replica of each region.
-func (c *cluster) noteUnopened(reporting []bool, opened []uint16) {
+func (c *cluster) markUnopened(reporting []bool, opened []uint16) {
 	for i := range c.Regions {
 		r := &c.Regions[i]
 		for k, n := range r.Replicas {
 			if opened[i]&(1<<k) == 0 && reporting[n] && c.Nodes[n].Live {
 				r.Unopened |= 1 << k
-				c.awaited = max(c.awaited, c.Nodes[n].Returned)
+				c.lastPendingReturn = max(c.lastPendingReturn, c.Nodes[n].Returned)
 			}
 		}
 	}

@@ -29,7 +29,7 @@ func TestRegionsThatStay(t *testing.T) {
 		region(1, replica(1, 1, 0), replica(2, 2, 1)),
 		region(2, replica(1, 1, 0)),
 	}})}
-	if err := c.add(view, route, history.NewStore().Lend()); err != nil {
+	if err := c.add(view, route, history.NewStore().Snapshot()); err != nil {
 		t.Fatal(err)
 	}
 	for i, want := range []struct {

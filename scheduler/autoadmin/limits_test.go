@@ -23,18 +23,18 @@ func stopped(t *testing.T) (*clustertest.Cluster, *Loop) {
 	return c, New(term, moves.New(term), history.New(term, history.NewStore()), NewMetrics())
 }
 
-// waits returns why a region can't move at a moment, or "".
+// waits returns why a region can't move in a round, or "".
 func (l *Loop) waits(t *testing.T, region uint64, now time.Time) string {
 	t.Helper()
 	m, err := l.observe(now)
 	if err != nil {
 		t.Fatal(err)
 	}
-	lim, err := l.presentLimits(m)
+	lim, err := l.currentLimits(m)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return lim.wait(&metasrvpb.Decision{
+	return lim.waitReason(&metasrvpb.Decision{
 		Policy: balancePolicy, Kind: metasrvpb.DecisionKind_DECISION_KIND_MOVE_REPLICA, RegionId: region, FromNodeId: 1, ToNodeId: 2,
 	}, false)
 }
@@ -87,7 +87,7 @@ func TestRestAfterOutcomes(t *testing.T) {
 	}
 }
 
-// A region rests after a person has moved it, even if the state has forgotten the procedure.
+// A region rests after an operator has moved it, even if the state has forgotten the procedure.
 func TestRestAfterForgottenMove(t *testing.T) {
 	c, loop := stopped(t)
 	now := time.Date(2026, 1, 5, 12, 0, 0, 0, time.UTC)
@@ -120,7 +120,7 @@ func TestRestAfterForgottenMove(t *testing.T) {
 func TestShortRests(t *testing.T) {
 	for ms, want := range map[uint64]int64{1: 1, 1000: 1, 1001: 2, 4 * 3600 * 1000: 4 * 3600} {
 		s := decision.Settings{SchedulerSettings: &metasrvpb.SchedulerSettings{MoveRestMs: ms, LeaderRestMs: ms}}
-		if l := balancedLimits(s); l.MoveRest != want || l.LeadRest != want {
+		if l := balanceLimits(s); l.MoveRest != want || l.LeadRest != want {
 			t.Errorf("rests of %d ms are %d and %d s, want %d s", ms, l.MoveRest, l.LeadRest, want)
 		}
 	}

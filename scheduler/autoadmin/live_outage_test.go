@@ -88,7 +88,7 @@ func (s *site) replicated() {
 	s.CreateTable("c", 4, 3, 1, 2)
 }
 
-// reading lets each region leader answer reads.
+// reading lets each region leader serve reads.
 func reading(_ metasrv.NodeID, req *metasrvpb.HeartbeatRequest) {
 	for _, r := range req.RegionStats {
 		if r.Role == metasrvpb.ReplicaRole_REPLICA_ROLE_LEADER {

@@ -28,7 +28,7 @@ type site struct {
 	cpu func(node metasrv.NodeID, served float64) float64
 	// change can change each heartbeat.
 	change func(metasrv.NodeID, *metasrvpb.HeartbeatRequest)
-	// stalled says that copies don't end.
+	// stalled is true if copies don't end.
 	stalled bool
 	// joined has all datanodes, by id. world.nodes lacks the stopped ones.
 	joined map[metasrv.NodeID]*clustertest.Datanode
@@ -38,7 +38,7 @@ type site struct {
 
 func newSite(t *testing.T, nodes int, recovers bool) *site {
 	s := &site{
-		world:  &world{Cluster: clustertest.New(t), t: t, past: history.NewStore(), recovers: recovers},
+		world:  &world{Cluster: clustertest.New(t), t: t, loadHistory: history.NewStore(), recovers: recovers},
 		joined: map[metasrv.NodeID]*clustertest.Datanode{},
 	}
 	s.writes = func(metasrv.RegionID) float64 { return 0 }
@@ -96,10 +96,10 @@ func (s *site) moved() (all []*metasrvpb.Decision) {
 	return all
 }
 
-func (s *site) tell(most int) {
+func (s *site) tell(limit int) {
 	s.t.Helper()
 	all := s.decisions()
-	for _, d := range all[:min(most, len(all))] {
+	for _, d := range all[:min(limit, len(all))] {
 		s.t.Logf("%s %s %s, region %s, node %d to %d: %s", time.UnixMilli(d.DecidedAtMs).UTC().Format("15:04"), nameOf(d.Policy), d.State,
 			metasrv.RegionID(d.RegionId), d.FromNodeId, d.ToNodeId, d.Reason)
 	}
@@ -128,7 +128,7 @@ func live(t *testing.T, nodes int, test func(*testing.T, *site)) {
 }
 
 func (s *site) mode(p metasrvpb.SchedulerPolicy) metasrvpb.PolicyMode {
-	m, err := s.loop.momentOf(time.Now())
+	m, err := s.loop.readState(time.Now())
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -222,11 +222,11 @@ func TestLiveDrainKeepsTheLimits(t *testing.T) {
 
 // reserving creates a table with one region on a node, which reserves writes.
 func (s *site) reserving(name string, node metasrv.NodeID, wcus string) {
-	present, _ := heartbeat.Registration(s.View(), node)
+	current, _ := heartbeat.Registration(s.View(), node)
 	s.Must(storagepb.CommandKind_COMMAND_KIND_CREATE_TABLE, &storagepb.CreateTable{
 		Name: clustertest.Name(name), CreationToken: 1, CreationTimeoutMs: 60_000, Commit: true, Replicas: 1,
 		Schema:  &metasrvpb.TableSchema{Columns: []*metasrvpb.Column{{Name: "host"}}, Options: map[string]string{catalog.OptionWCUs: wcus}},
-		Regions: []*storagepb.PlannedRegion{{Replicas: []*storagepb.PlannedReplica{{NodeId: uint64(node), Incarnation: uint64(present.Incarnation)}}}},
+		Regions: []*storagepb.PlannedRegion{{Replicas: []*storagepb.PlannedReplica{{NodeId: uint64(node), Incarnation: uint64(current.Incarnation)}}}},
 	})
 }
 
@@ -308,8 +308,8 @@ func TestLivePauseAndExclusion(t *testing.T) {
 	}
 }
 
-// An overbooked datanode gives replicas away as soon as another one has room, also outside the time
-// windows. No more replicas move than must.
+// An overbooked datanode gives replicas away as soon as another one has free capacity, also outside
+// the time windows. No more replicas move than must.
 func TestLiveOverbookedDatanodeIsCorrected(t *testing.T) {
 	live(t, 2, func(t *testing.T, s *site) {
 		s.closeWindows()
@@ -319,7 +319,7 @@ func TestLiveOverbookedDatanodeIsCorrected(t *testing.T) {
 		}
 		if s.pass(2 * time.Minute); len(s.decisions()) > 0 {
 			s.tell(4)
-			t.Fatal("there are decisions, although no datanode has room")
+			t.Fatal("there are decisions, although no datanode has free capacity")
 		}
 		s.join()
 		s.pass(5 * time.Minute)

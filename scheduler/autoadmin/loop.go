@@ -20,7 +20,7 @@ const (
 	samplePeriod = 5 * time.Second
 	// measurePeriod is the time between two searches for decisions whose effect can be measured.
 	measurePeriod = time.Minute
-	// watchPeriod is the time between two looks at the regions of hot nodes.
+	// watchPeriod is how often the busiest regions of hot nodes are selected.
 	watchPeriod = 30 * time.Second
 )
 
@@ -38,15 +38,16 @@ type Loop struct {
 	balancer
 	// unstarted has the decisions that were planned in this term and have to be started.
 	unstarted map[uint64]bool
-	// watched is when the regions of hot nodes were last looked at.
-	watched time.Time
-	// planRests is the time before which no corrections are planned, because the last plan was
-	// long.
-	planRests time.Time
-	// memoryRests is the time of the next plan after one that was given up for lack of memory.
-	memoryRests time.Time
+	// watchedAt is when the busiest regions of hot nodes were last selected.
+	watchedAt time.Time
+	// nextCorrectionAt is the earliest time for the next search for corrections. The pause grows
+	// with the duration of the last plan.
+	nextCorrectionAt time.Time
+	// memoryBackoffUntil is the time of the next plan after one that was given up for lack of
+	// memory.
+	memoryBackoffUntil time.Time
 
-	found atomic.Pointer[findings]
+	lastStatus atomic.Pointer[roundStatus]
 }
 
 // New returns the loop of a term.
@@ -73,16 +74,16 @@ func (l *Loop) round(ctx context.Context, now time.Time) error {
 	if err != nil {
 		return err
 	}
-	found := l.findings(m)
-	defer l.found.Store(found)
+	found := l.newStatus(m)
+	defer l.lastStatus.Store(found)
 	if m.view.ClusterVersion() < decision.Since || control.Quarantined(m.view) {
 		return nil
 	}
-	changed, err := l.follow(ctx, m)
+	changed, err := l.advanceDecisions(ctx, m)
 	if err != nil || changed {
-		return err // a plan needs the present state, so the next round plans
+		return err // a plan needs the current state, so the next round plans
 	}
-	if err := l.judge(ctx, m); err != nil {
+	if err := l.evaluatePolicies(ctx, m); err != nil {
 		return err
 	}
 	l.watchHotNodes(m)
@@ -90,19 +91,19 @@ func (l *Loop) round(ctx context.Context, now time.Time) error {
 }
 
 // observe collects everything but the regions.
-func (l *Loop) observe(now time.Time) (*moment, error) {
-	m, err := l.momentOf(now)
+func (l *Loop) observe(now time.Time) (*roundState, error) {
+	m, err := l.readState(now)
 	if err != nil {
 		return nil, err
 	}
-	if err := l.remember(m); err != nil {
+	if err := l.recordChanges(m); err != nil {
 		return nil, err
 	}
 	for _, r := range m.procedures {
 		if !procedure.Copies(r) {
 			continue
 		}
-		region, err := m.seen.Region(metasrv.RegionID(r.Spec.RegionId))
+		region, err := m.cluster.Region(metasrv.RegionID(r.Spec.RegionId))
 		if err != nil {
 			return nil, err
 		}
@@ -112,19 +113,20 @@ func (l *Loop) observe(now time.Time) (*moment, error) {
 	if err != nil {
 		return nil, err
 	}
-	l.assess(m, statuses)
+	l.addNodes(m, statuses)
 	return m, nil
 }
 
-// momentOf returns what the state says at a moment. Any number of goroutines may call it.
-func (l *Loop) momentOf(now time.Time) (*moment, error) {
+// readState reads the settings, the running procedures and the open decisions. It is safe for
+// concurrent use.
+func (l *Loop) readState(now time.Time) (*roundState, error) {
 	view := l.View()
 	settings, err := decision.SettingsOf(view)
 	if err != nil {
 		return nil, err
 	}
-	m := newMoment(now, settings)
-	m.view, m.seen, m.halted = view, observed.New(view, l.Tracker, nil, now), l.Paused(view)
+	m := newRoundState(now, settings)
+	m.view, m.cluster, m.halted = view, observed.New(view, l.Tracker, nil, now), l.Paused(view)
 	for r, err := range procedure.Running(m.view) {
 		if err != nil {
 			return nil, err

@@ -45,21 +45,21 @@ type world struct {
 	nodes []*clustertest.Datanode
 	term  uint64
 	loop  *Loop
-	// past has the loads that all members know.
-	past *history.Store
-	end  func()
+	// loadHistory has the loads that all members know.
+	loadHistory *history.Store
+	end         func()
 	// idle is true if the datanodes report no load.
 	idle bool
 	// window is the time after which loads are balanced, or 0.
 	window time.Duration
-	// recovers says that the metasrv leader also replaces failed region leaders and lost replicas.
+	// recovers is true if the metasrv leader also replaces failed region leaders and lost replicas.
 	recovers bool
 }
 
 // newWorld returns a cluster with a metasrv leader and two datanodes. Node 1 has a table with some
 // regions.
 func newWorld(t *testing.T, regions int) *world {
-	w := &world{Cluster: clustertest.New(t), t: t, past: history.NewStore()}
+	w := &world{Cluster: clustertest.New(t), t: t, loadHistory: history.NewStore()}
 	w.begin(regions)
 	return w
 }
@@ -74,7 +74,7 @@ func (w *world) begin(regions int) {
 	w.CreateTable("t", regions, 1)
 }
 
-// lead ends the present term, if there is one, and begins the next.
+// lead ends the current term, if there is one, and begins the next.
 func (w *world) lead() {
 	if w.end != nil {
 		w.end()
@@ -86,7 +86,7 @@ func (w *world) lead() {
 			cfg.Flags.RepairAfter = repairAfter
 		}
 	})
-	m, h := moves.New(term), history.New(term, w.past)
+	m, h := moves.New(term), history.New(term, w.loadHistory)
 	w.loop = New(term, m, h, NewMetrics())
 	w.loop.MemoryShort = w.memoryShort.Load
 	loops := []func(context.Context){m.Run, h.Run, w.loop.Run}
@@ -174,7 +174,7 @@ func TestBalance(t *testing.T) {
 			}
 			if d.Measured == nil {
 				t.Errorf("the effect of a decision was not measured: %v", d)
-			} else if e, ok := effectOf(d, w.decisions(), leastVisible); !ok || e.failed() {
+			} else if e, ok := effectOf(d, w.decisions(), minMeasurableGain); !ok || e.failed() {
 				t.Errorf("the effect was %+v (%t): %v", e, ok, d)
 			}
 		}
@@ -190,7 +190,7 @@ func TestBalance(t *testing.T) {
 // With short windows, a demonstration of some minutes shows the moves.
 func TestBalanceWithShortWindows(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := &world{Cluster: clustertest.New(t), t: t, past: history.NewStore(), window: 10 * time.Second}
+		w := &world{Cluster: clustertest.New(t), t: t, loadHistory: history.NewStore(), window: 10 * time.Second}
 		w.begin(8)
 		defer func() { w.end() }()
 		w.pass(3 * time.Minute)
@@ -223,7 +223,7 @@ func TestLeaderChangesBetweenAnyTwoSteps(t *testing.T) {
 // changeAfter has the metasrv leader replaced after a number of steps. It returns false if nothing
 // was left to do then.
 func changeAfter(t *testing.T, step int) bool {
-	w := &world{Cluster: clustertest.New(t), t: t, past: history.NewStore()}
+	w := &world{Cluster: clustertest.New(t), t: t, loadHistory: history.NewStore()}
 	var proposed atomic.Int64
 	w.OnPropose = func(p state.Proposal) error {
 		switch p.Kind {
@@ -280,7 +280,7 @@ func (w *world) check(after string) {
 	}
 }
 
-// A decision that only advises waits for a person. It is checked again before it is executed.
+// A decision that only advises waits for an operator. It is checked again before it is executed.
 func TestAdvice(t *testing.T) {
 	termtest.SkipUnderRace(t)
 	synctest.Test(t, func(t *testing.T) {

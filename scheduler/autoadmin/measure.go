@@ -9,14 +9,15 @@ import (
 	"github.com/metasrv/metasrv/scheduler/load"
 )
 
-// A policy is judged by the last mostRemembered decisions, unless they are older than remembered.
+// The evaluation of a policy reads at most maxDecisions decisions, none older than maxDecisionAge.
 const (
-	remembered     = 7 * 24 * time.Hour
-	mostRemembered = 1000
+	maxDecisionAge = 7 * 24 * time.Hour
+	maxDecisions   = 1000
 )
 
-// judge records the measured effects of decisions, and sets a policy back if they call for it.
-func (l *Loop) judge(ctx context.Context, m *moment) error {
+// evaluatePolicies records the measured effects of decisions. It switches a policy to mode advise
+// if its decisions gain too little.
+func (l *Loop) evaluatePolicies(ctx context.Context, m *roundState) error {
 	due, policy, why, err := l.measure(m, decision.Latest(m.view, decision.Filter{State: metasrvpb.DecisionState_DECISION_STATE_DONE}, 0))
 	if err != nil {
 		return err
@@ -24,32 +25,31 @@ func (l *Loop) judge(ctx context.Context, m *moment) error {
 	if _, err := l.record(ctx, due...); err != nil || why == "" {
 		return err
 	}
-	return l.setBack(ctx, m, policy, why)
+	return l.downgradePolicy(ctx, m, policy, why)
 }
 
-// measure adds the measured effect to decisions that have ended some time ago, and returns them.
-// Unless why is "", the decisions of a policy don't do what they promise. latest has the decisions,
-// the latest first. A new metasrv leader measures nothing until it knows the mean load of a
-// load.Window.
-func (b *balancer) measure(m *moment, latest decisions) (due []*metasrvpb.Decision, policy metasrvpb.SchedulerPolicy, why string, err error) {
+// measure adds the measured effect to decisions that ended at least measureAfter ago, and returns
+// them. If why isn't "", policy must be downgraded for that reason. latest has the decisions, the
+// latest first. A new metasrv leader measures nothing during its first load.Window.
+func (b *balancer) measure(m *roundState, latest decisions) (due []*metasrvpb.Decision, policy metasrvpb.SchedulerPolicy, why string, err error) {
 	for _, p := range m.Policies {
-		if _, seen := b.auto[p.Policy]; p.Mode != metasrvpb.PolicyMode_POLICY_MODE_AUTO {
-			delete(b.auto, p.Policy)
+		if _, seen := b.autoSince[p.Policy]; p.Mode != metasrvpb.PolicyMode_POLICY_MODE_AUTO {
+			delete(b.autoSince, p.Policy)
 		} else if !seen {
-			b.auto[p.Policy] = m.now
+			b.autoSince[p.Policy] = m.now
 		}
 	}
-	if m.now.Sub(b.began) < load.Window*time.Second || m.now.Sub(b.measured) < measurePeriod {
+	if m.now.Sub(b.termStart) < load.Window*time.Second || m.now.Sub(b.measuredAt) < measurePeriod {
 		return nil, 0, "", nil
 	}
-	b.measured = m.now
-	b.noise.follow(m.now, m.nodes)
+	b.measuredAt = m.now
+	b.noise.update(m.now, m.nodes)
 	var last []*metasrvpb.Decision
 	for d, err := range latest {
 		if err != nil {
 			return nil, 0, "", err
 		}
-		if m.now.Sub(time.UnixMilli(d.DecidedAtMs)) > remembered || len(last) == mostRemembered {
+		if m.now.Sub(time.UnixMilli(d.DecidedAtMs)) > maxDecisionAge || len(last) == maxDecisions {
 			break
 		}
 		if d.State != metasrvpb.DecisionState_DECISION_STATE_DONE || !isChange(d) {
@@ -66,8 +66,8 @@ func (b *balancer) measure(m *moment, latest decisions) (due []*metasrvpb.Decisi
 		}
 	}
 	for _, policy := range policies {
-		if since, auto := b.auto[policy]; auto && len(due) > 0 {
-			if why := disappointing(policy, last, since, b.noise.visible()); why != "" {
+		if since, auto := b.autoSince[policy]; auto && len(due) > 0 {
+			if why := downgradeReason(policy, last, since, b.noise.threshold()); why != "" {
 				return due, policy, why, nil
 			}
 		}

@@ -13,7 +13,7 @@ func TestPlanEndsWhenMemoryBecomesShort(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
 		l := &Loop{MemoryShort: func() bool { return time.Since(began) >= time.Second }}
-		ctx, end := l.whileMemoryLasts(t.Context())
+		ctx, end := l.cancelOnLowMemory(t.Context())
 		defer end()
 		<-ctx.Done()
 		if err := context.Cause(ctx); !errors.Is(err, errMemoryShort) || time.Since(began) != time.Second {

@@ -17,7 +17,7 @@ const (
 
 // Metrics counts the decisions of all terms, and exports how evenly the datanodes are used.
 type Metrics struct {
-	// loop is the loop of the present term. It is nil if this member is not the metasrv leader.
+	// loop is the loop of the current term. It is nil if this member is not the metasrv leader.
 	loop      atomic.Pointer[Loop]
 	decisions *prometheus.CounterVec
 

@@ -10,18 +10,19 @@ import (
 // noiseWindows is about how many measurements the estimate of the noise averages.
 const noiseWindows = 24
 
-// noise measures how much the differences between nodes change in the time after which an effect is
-// measured. Most of that is the load's own doing, so a smaller effect can't be seen.
+// noise estimates how much the difference in utilisation between two nodes fluctuates within
+// measureAfter. A smaller effect of a decision can't be measured.
 type noise struct {
 	at time.Time
 	// used has the utilisation of the live nodes at that time.
 	used map[uint64]float64
-	// variance is the mean square by which the difference of two nodes has changed, in count times.
+	// variance is the mean squared change of the difference between two nodes, over count
+	// measurements.
 	variance, count float64
 }
 
-// follow takes a measurement if one is due.
-func (u *noise) follow(now time.Time, nodes []balance.Node) {
+// update takes a measurement if one is due.
+func (u *noise) update(now time.Time, nodes []balance.Node) {
 	if now.Sub(u.at).Abs() < measureAfter {
 		return
 	}
@@ -43,7 +44,7 @@ func (u *noise) follow(now time.Time, nodes []balance.Node) {
 	}
 }
 
-// visible returns the smallest promise that can be judged.
-func (u *noise) visible() float64 {
-	return min(max(leastVisible, beyondDoubt*math.Sqrt(max(0, u.variance))), alwaysVisible)
+// threshold returns the smallest expected gain that can be told apart from noise.
+func (u *noise) threshold() float64 {
+	return min(max(minMeasurableGain, noiseSigmas*math.Sqrt(max(0, u.variance))), maxNoiseThreshold)
 }

@@ -21,14 +21,14 @@ import (
 // its caller, and keeps its decisions in memory. The simulator uses it.
 type Offline struct {
 	balancer
-	past      *history.Store
-	settings  decision.Settings
-	bandwidth copies.Bandwidth
+	loadHistory *history.Store
+	settings    decision.Settings
+	bandwidth   copies.Bandwidth
 	// decisions has all decisions, the oldest first. open has those without an outcome.
 	decisions, open []*metasrvpb.Decision
 	// running has the procedures of the last round.
-	running []Procedure
-	setBack string
+	running         []Procedure
+	downgradeReason string
 }
 
 // Procedure is a copy of a region that is under way.
@@ -47,12 +47,12 @@ type Table struct {
 }
 
 // NewOffline returns an Offline whose term begins at a time.
-func NewOffline(past *history.Store, rules []*metasrvpb.PlacementRule, now time.Time) *Offline {
+func NewOffline(loadHistory *history.Store, rules []*metasrvpb.PlacementRule, now time.Time) *Offline {
 	settings := decision.WithDefaults(&storagepb.SchedulerRecord{Settings: &metasrvpb.SchedulerSettings{Rules: rules}})
-	return &Offline{balancer: newBalancer(load.Window*time.Second, now), past: past, settings: settings}
+	return &Offline{balancer: newBalancer(load.Window*time.Second, now), loadHistory: loadHistory, settings: settings}
 }
 
-// Observe is a round in which nothing may move. nodes are sorted by id.
+// Observe samples the nodes without planning. nodes are sorted by id.
 func (o *Offline) Observe(now time.Time, nodes []heartbeat.NodeStatus) { o.observe(now, nodes, nil) }
 
 // Round returns the decisions that begin now. A decision is done when its procedure isn't running
@@ -60,18 +60,18 @@ func (o *Offline) Observe(now time.Time, nodes []heartbeat.NodeStatus) { o.obser
 func (o *Offline) Round(now time.Time, nodes []heartbeat.NodeStatus, running []Procedure, tables iter.Seq[Table]) []*metasrvpb.Decision {
 	m := o.observe(now, nodes, running)
 	if _, policy, why, _ := o.measure(m, o.latest); why != "" {
-		o.setBack = "policy " + nameOf(policy) + " only advises: " + why
+		o.downgradeReason = "policy " + nameOf(policy) + " only advises: " + why
 		for _, p := range o.settings.Policies {
 			if p.Policy == policy {
 				p.Mode = metasrvpb.PolicyMode_POLICY_MODE_ADVISE
 			}
 		}
 	}
-	past := o.past.Lend()
-	defer past.Return()
-	blocked, forLoad := o.obstacles(m, past)
-	what := o.due(m, forLoad == "")
-	if blocked != "" || what == nothing {
+	loadHistory := o.loadHistory.Snapshot()
+	defer loadHistory.Release()
+	blocked, forLoad := o.blockReasons(m, loadHistory)
+	what := o.dueScope(m, forLoad == "")
+	if blocked != "" || what == scopeNone {
 		return nil
 	}
 	budget := copies.New(o.settings.SchedulerSettings, &o.bandwidth, now)
@@ -81,12 +81,12 @@ func (o *Offline) Round(now time.Time, nodes []heartbeat.NodeStatus, running []P
 	lim, _ := o.limits(m, budget, o.latest) // latest has no errors
 	c := newCluster(m.nodes, m.Rules)
 	for t := range tables {
-		regions := c.addTable(t.ID, router.SequentialIndex(len(t.Regions)), c.rules.Positions(t.Name), past)
+		regions := c.addTable(t.ID, router.SequentialIndex(len(t.Regions)), c.rules.Positions(t.Name), loadHistory)
 		for i, r := range t.Regions {
 			regions[i].Replicas, regions[i].FollowerReads, regions[i].Fixed, regions[i].MB = r.Replicas, r.FollowerReads, r.Fixed, r.MB
 		}
 	}
-	_, a := o.decide(m, what, c, lim, past)
+	_, a := o.decide(m, what, c, lim, loadHistory)
 	var begun []*metasrvpb.Decision
 	for _, d := range a.accepted {
 		d.DecisionId = uint64(len(o.decisions)) + 1
@@ -98,12 +98,12 @@ func (o *Offline) Round(now time.Time, nodes []heartbeat.NodeStatus, running []P
 	return begun
 }
 
-// SetBack returns why a policy may only advise now, or "" if all have kept their promises.
-func (o *Offline) SetBack() string { return o.setBack }
+// SetBack returns why a policy was switched to mode advise, or "" if none was.
+func (o *Offline) SetBack() string { return o.downgradeReason }
 
-// observe ends what has ended, and returns what is known now.
-func (o *Offline) observe(now time.Time, nodes []heartbeat.NodeStatus, running []Procedure) *moment {
-	m, changing := newMoment(now, o.settings), map[uint64]bool{}
+// observe closes finished and expired decisions, and returns the input of a round.
+func (o *Offline) observe(now time.Time, nodes []heartbeat.NodeStatus, running []Procedure) *roundState {
+	m, changing := newRoundState(now, o.settings), map[uint64]bool{}
 	for _, p := range running {
 		m.procedures, changing[p.Spec.RegionId] = append(m.procedures, p.ProcedureRecord), true
 		m.sources[p.Leader]++
@@ -118,7 +118,7 @@ func (o *Offline) observe(now time.Time, nodes []heartbeat.NodeStatus, running [
 		switch {
 		case d.State == metasrvpb.DecisionState_DECISION_STATE_RUNNING && !changing[d.RegionId]:
 			d.State = metasrvpb.DecisionState_DECISION_STATE_DONE
-		case outlived(d, now) != "":
+		case expiryReason(d, now) != "":
 			d.State = metasrvpb.DecisionState_DECISION_STATE_EXPIRED
 		default:
 			m.addOpen(d)
@@ -127,7 +127,7 @@ func (o *Offline) observe(now time.Time, nodes []heartbeat.NodeStatus, running [
 		d.EndedAtMs = now.UnixMilli()
 		return true
 	})
-	o.assess(m, nodes)
+	o.addNodes(m, nodes)
 	return m
 }
 

@@ -17,32 +17,32 @@ import (
 	"github.com/metasrv/metasrv/scheduler/placement"
 )
 
-// planShare is how many times longer than a plan the pause before a search for corrections is.
-const planShare = 10
+// planPauseFactor times the duration of a plan is the pause before the next search for corrections.
+const planPauseFactor = 10
 
 // plan plans if it is time to, and executes what the limits allow.
-func (l *Loop) plan(ctx context.Context, m *moment, found *findings) error {
-	if found.blocked == "" && (l.MemoryShort() || m.now.Before(l.memoryRests)) {
+func (l *Loop) plan(ctx context.Context, m *roundState, found *roundStatus) error {
+	if found.blocked == "" && (l.MemoryShort() || m.now.Before(l.memoryBackoffUntil)) {
 		found.blocked = errMemoryShort.Error()
 	}
 	if found.blocked != "" {
 		return nil
 	}
-	what := l.due(m, found.unloaded == "")
-	if what == nothing || what == corrections && m.now.Before(l.planRests) {
+	what := l.dueScope(m, found.loadBlocked == "")
+	if what == scopeNone || what == scopeCorrections && m.now.Before(l.nextCorrectionAt) {
 		return nil
 	}
 	a, err := l.planAll(ctx, m, what, found)
-	l.planRests = time.Now().Add(planShare * time.Since(m.now))
+	l.nextCorrectionAt = time.Now().Add(planPauseFactor * time.Since(m.now))
 	if errors.Is(err, errMemoryShort) {
-		l.memoryRests = m.now.Add(memoryRest)
+		l.memoryBackoffUntil = m.now.Add(memoryBackoff)
 	}
 	if err != nil {
 		return err
 	}
 	for _, d := range a.accepted {
 		if earlier := m.open[metasrv.RegionID(d.RegionId)]; earlier != nil {
-			if err := l.end(ctx, earlier, "a later decision moves the region at once"); err != nil {
+			if err := l.expire(ctx, earlier, "a later decision moves the region at once"); err != nil {
 				return err
 			}
 		}
@@ -55,7 +55,7 @@ func (l *Loop) plan(ctx context.Context, m *moment, found *findings) error {
 	var first error
 	for i, d := range recorded {
 		if d.DecisionId == 0 {
-			l.drop(found.plan, a.accepted[i])
+			l.reportDropped(found.plan, a.accepted[i])
 			continue
 		}
 		if d.State == metasrvpb.DecisionState_DECISION_STATE_PROPOSED {
@@ -70,13 +70,13 @@ func (l *Loop) plan(ctx context.Context, m *moment, found *findings) error {
 	return first
 }
 
-// drop reports a decision that was not recorded, because too many decisions are open.
-func (l *Loop) drop(p *planning, d *metasrvpb.Decision) {
-	most := decision.MaxOpen
+// reportDropped reports a decision that was not recorded, because too many decisions are open.
+func (l *Loop) reportDropped(p *planResult, d *metasrvpb.Decision) {
+	limit := decision.MaxOpen
 	if d.State == metasrvpb.DecisionState_DECISION_STATE_PROPOSED {
-		most = decision.MaxProposed
+		limit = decision.MaxProposed
 	}
-	why := fmt.Sprintf("%d decisions are open, which is the limit. To see the ones that wait for a review: metactl decision list --state proposed", most)
+	why := fmt.Sprintf("%d decisions are open, which is the limit. To see the ones that wait for a review: metactl decision list --state proposed", limit)
 	p.held[metasrv.RegionID(d.RegionId)] = why
 	if !slices.Contains(p.heldBack[d.Policy], why) {
 		p.heldBack[d.Policy] = append(p.heldBack[d.Policy], why)
@@ -84,28 +84,28 @@ func (l *Loop) drop(p *planning, d *metasrvpb.Decision) {
 	}
 }
 
-// planAll gathers the regions, plans, and adds the outcome to the findings.
-func (l *Loop) planAll(ctx context.Context, m *moment, what scope, found *findings) (admission, error) {
-	lim, err := l.presentLimits(m)
+// planAll gathers the regions, plans, and adds the result to the status of the round.
+func (l *Loop) planAll(ctx context.Context, m *roundState, what scope, found *roundStatus) (admission, error) {
+	lim, err := l.currentLimits(m)
 	if err != nil {
 		return admission{}, err
 	}
-	ctx, end := l.whileMemoryLasts(ctx)
+	ctx, end := l.cancelOnLowMemory(ctx)
 	defer end()
-	past := l.history.Lend()
-	defer past.Return()
+	loadHistory := l.history.Snapshot()
+	defer loadHistory.Release()
 	c := newCluster(m.nodes, m.Rules)
 	c.now, c.settings = m.now.Unix(), m.Settings
-	if err := c.gather(ctx, m.view, l.Tracker, past); err != nil {
+	if err := c.gather(ctx, m.view, l.Tracker, loadHistory); err != nil {
 		return admission{}, cmp.Or(context.Cause(ctx), err)
 	}
-	wanted, a := l.decide(m, what, c, lim, past)
+	wanted, a := l.decide(m, what, c, lim, loadHistory)
 	for _, d := range a.accepted {
 		if table, err := catalog.Stored(m.view, metasrv.RegionID(d.RegionId).Table()); err == nil {
 			d.TableName = &metasrvpb.TableName{CatalogName: table.Name.Catalog, SchemaName: table.Name.Schema, TableName: table.Name.Table}
 		}
 	}
-	for id, s := range lim.setbacks {
+	for id, s := range lim.backoffs {
 		a.held[id] = cmp.Or(a.held[id], s.reason(id)) // the plan leaves out these regions
 	}
 	p := planOf(m, wanted, a)
@@ -114,15 +114,15 @@ func (l *Loop) planAll(ctx context.Context, m *moment, what scope, found *findin
 		policy := policyOf[problem.Policy]
 		p.heldBack[policy] = appendNew(p.heldBack[policy], problem.Why)
 	}
-	if what == everything {
+	if what == scopeAll {
 		found.loadPlan = p
 	}
 	found.plan = p
 	return a, nil
 }
 
-// planning is the outcome of the last plan.
-type planning struct {
+// planResult is the outcome of the last plan.
+type planResult struct {
 	at time.Time
 	// wanted is the number of changes that each policy wanted.
 	wanted map[metasrvpb.SchedulerPolicy]uint32
@@ -135,8 +135,8 @@ type planning struct {
 	rules      placement.Rules
 }
 
-func planOf(m *moment, wanted []proposal, a admission) *planning {
-	p := &planning{at: m.now, nodes: m.nodes, rules: m.Rules, wanted: map[metasrvpb.SchedulerPolicy]uint32{}, heldBack: map[metasrvpb.SchedulerPolicy][]string{}, held: a.held}
+func planOf(m *roundState, wanted []proposal, a admission) *planResult {
+	p := &planResult{at: m.now, nodes: m.nodes, rules: m.Rules, wanted: map[metasrvpb.SchedulerPolicy]uint32{}, heldBack: map[metasrvpb.SchedulerPolicy][]string{}, held: a.held}
 	for _, w := range wanted {
 		p.wanted[w.decision.Policy]++
 		if why := a.held[metasrv.RegionID(w.decision.RegionId)]; why != "" && len(p.heldBack[w.decision.Policy]) < maxReasons {

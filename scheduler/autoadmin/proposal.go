@@ -15,14 +15,14 @@ type proposal struct {
 	// size is the size of a replica in bytes, and source the node that would send it.
 	size   uint64
 	source metasrv.NodeID
-	// urgent says that the change relieves a full disk or corrects a violation.
+	// urgent is true if the change relieves a full disk or corrects a violation.
 	urgent bool
 }
 
-// addPending adds the changes that are under way, and the proposals that wait for a review. While a
-// node needs relief at once, proposals don't count, because nobody may ever approve them.
-func (c *cluster) addPending(m *moment) {
-	relief := m.relieves() && slices.ContainsFunc(m.nodes, func(n balance.Node) bool { return n.Hot() || n.Full() })
+// addPending adds the running changes, and the proposals that wait for a review. It ignores
+// proposals while a node needs urgent relief, because they may never be approved.
+func (c *cluster) addPending(m *roundState) {
+	relief := m.hasAutoRelief() && slices.ContainsFunc(m.nodes, func(n balance.Node) bool { return n.Hot() || n.Full() })
 	busy := map[int]bool{}
 	add := func(op string, region uint64, from, to uint64) {
 		i := c.region(metasrv.RegionID(region))
@@ -37,7 +37,7 @@ func (c *cluster) addPending(m *moment) {
 	for _, r := range m.procedures {
 		add(operations[r.Spec.Kind], r.Spec.RegionId, r.Spec.NodeId, r.Spec.TargetNodeId)
 	}
-	for id := range m.advice {
+	for id := range m.splitAdvice {
 		if i := c.region(id); i >= 0 {
 			c.Pending = append(c.Pending, balance.Decision{Op: balance.Split, Region: i})
 		}
@@ -62,18 +62,18 @@ var operations = map[metasrvpb.ProcedureKind]string{
 }
 
 // proposal returns a decision in the form of the protocol.
-func (c *cluster) proposal(m *moment, d balance.Decision) proposal {
+func (c *cluster) proposal(m *roundState, d balance.Decision) proposal {
 	id := c.regionID(d.Region)
 	p := &metasrvpb.Decision{
 		Policy: policyOf[d.Policy], Kind: kindOf(d.Op), RegionId: uint64(id),
 		FromNodeId: c.Nodes[d.From].ID, ToNodeId: c.Nodes[d.To].ID, Reason: d.Why, DecidedAtMs: m.now.UnixMilli(),
 	}
 	nodes := slices.Clone(c.Nodes)
-	if from := &nodes[d.From]; d.Policy == balance.PolicyBalance && from.Hot() && m.relieves() && m.on(p.Policy) {
+	if from := &nodes[d.From]; d.Policy == balance.PolicyBalance && from.Hot() && m.hasAutoRelief() && m.isEnabled(p.Policy) {
 		p.Policy, from.Utilisation = metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RELIEF, max(from.Utilisation, from.Recent)
 	}
 	p.Before = balanceOf(nodes, d.From, d.To)
-	// The plan rests on forecasts. What it changes is expected of the measured load.
+	// The plan uses forecasts. Apply its predicted change to the measured load.
 	nodes[d.From].Utilisation = math.Max(0, nodes[d.From].Utilisation+d.After.From-d.Before.From)
 	nodes[d.To].Utilisation = math.Max(0, nodes[d.To].Utilisation+d.After.To-d.Before.To)
 	p.Expected = balanceOf(nodes, d.From, d.To)

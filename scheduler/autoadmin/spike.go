@@ -12,24 +12,24 @@ import (
 )
 
 const (
-	// spikeLevel is the recent utilisation above which a node can't wait for the history.
+	// spikeLevel is the recent utilisation above which a node has a load spike.
 	spikeLevel = 0.95
 	// spikeWindows is the number of windows after which the histories show most of a new load.
 	spikeWindows = 6
-	// The busiest watchedRegions of the hottest watchedNodes are watched.
+	// Per-minute loads are recorded for up to watchedRegions regions on each of the watchedNodes
+	// hottest nodes.
 	watchedNodes, watchedRegions = 10, 200
 )
 
-// raiseSpikes lets a plan expect a load that is higher than the history says. A history follows a
-// new load within 40 minutes, which is too late for a node that is nearly fully used. This is only
-// for the regions of nodes with a load spike lately, and for those that may have left them. The
-// load must have lasted since then, so later peaks move nothing. Plans allow for the peaks of the
-// past, so those only count while they overload a node.
-func (b *balancer) raiseSpikes(m *moment, c *cluster, past history.Lent) {
+// raiseSpikes raises the forecast of regions to their sustained load. A history needs 40 minutes to
+// follow a new load, which is too slow for a saturated node. This applies to regions on nodes with
+// a recent spike, and to regions that have moved recently. The load must have lasted since that
+// event. A load within the region's usual peaks counts only while it overloads a node.
+func (b *balancer) raiseSpikes(m *roundState, c *cluster, loadHistory history.Snapshot) {
 	earliest, spiked := m.now.Add(-spikeWindows*b.window).Unix(), make([]int64, len(c.Nodes))
 	overloaded := make([]bool, len(c.Nodes))
 	for i, n := range m.nodes {
-		p := b.presence[metasrv.NodeID(n.ID)]
+		p := b.availability[metasrv.NodeID(n.ID)]
 		spiked[i], overloaded[i] = unix(p.spiked), m.now.Sub(p.overloaded) < b.window/10
 	}
 	if len(spiked) == 0 || slices.Max(spiked) <= earliest {
@@ -44,7 +44,7 @@ func (b *balancer) raiseSpikes(m *moment, c *cluster, past history.Lent) {
 		if last <= earliest || !r.History.Begun() {
 			continue
 		}
-		if sustained, known := past.Sustained(c.regionID(i), time.Unix(last, 0).Add(-b.window/5), m.now); known && (urgent || r.History.Exceeds(sustained)) {
+		if sustained, known := loadHistory.Sustained(c.regionID(i), time.Unix(last, 0).Add(-b.window/5), m.now); known && (urgent || r.History.Exceeds(sustained)) {
 			raised := *r.History
 			raised.Raise(sustained)
 			r.History = &raised
@@ -52,14 +52,14 @@ func (b *balancer) raiseSpikes(m *moment, c *cluster, past history.Lent) {
 	}
 }
 
-// watchHotNodes has the minutes of the busiest regions of hot nodes recorded. In a large cluster,
-// a region that was idle until now has none.
-func (l *Loop) watchHotNodes(m *moment) {
+// watchHotNodes requests per-minute loads for the busiest regions of hot nodes. A large cluster
+// doesn't record them for regions that were idle until now.
+func (l *Loop) watchHotNodes(m *roundState) {
 	hot := slices.DeleteFunc(slices.Clone(m.nodes), func(n balance.Node) bool { return !n.Hot() })
-	if len(hot) == 0 || m.now.Sub(l.watched) < watchPeriod {
+	if len(hot) == 0 || m.now.Sub(l.watchedAt) < watchPeriod {
 		return
 	}
-	l.watched = m.now
+	l.watchedAt = m.now
 	slices.SortFunc(hot, func(a, b balance.Node) int { return cmp.Compare(b.Recent, a.Recent) })
 	var regions []metasrv.RegionID
 	var reports []heartbeat.RegionReport

@@ -20,38 +20,39 @@ const maxReasons = 10
 
 const nearlyIdle = "all datanodes are below 5 %, so nothing moves because of the load"
 
-// findings is what a round has found. It is not modified after it is stored.
-type findings struct {
-	// blocked is why no region may move, or "". halted says that this holds for failover too.
+// roundStatus is the result of a round. It is not modified after it is stored.
+type roundStatus struct {
+	// blocked is why no region may move, or "". halted is true if this holds for failover too.
 	blocked string
 	halted  bool
-	// unloaded is why no region may move because of the load, or "".
-	unloaded string
-	// idle says that no datanode serves a load. Disks and placement rules can need changes still.
-	idle    bool
-	balance *metasrvpb.LoadBalance
-	barred  map[metasrv.NodeID]string
+	// loadBlocked is why no region may move because of the load, or "".
+	loadBlocked string
+	// idle is true if no datanode has any load. Full disks and placement rules may still require
+	// changes.
+	idle     bool
+	balance  *metasrvpb.LoadBalance
+	excluded map[metasrv.NodeID]string
 	// plan is the last plan of the term, and loadPlan the last one that was about the load too.
 	// Both may be nil.
-	plan, loadPlan *planning
+	plan, loadPlan *planResult
 }
 
-// findings returns what a round knows before it plans, with the last plan.
-func (l *Loop) findings(m *moment) *findings {
-	f := &findings{balance: balanceOf(m.nodes, -1, -1), barred: m.barred, halted: m.halted != "", idle: m.Idle}
-	if last := l.found.Load(); last != nil {
+// newStatus returns the status of a round before it plans. It keeps the previous plan.
+func (l *Loop) newStatus(m *roundState) *roundStatus {
+	f := &roundStatus{balance: balanceOf(m.nodes, -1, -1), excluded: m.excluded, halted: m.halted != "", idle: m.Idle}
+	if last := l.lastStatus.Load(); last != nil {
 		f.plan, f.loadPlan = last.plan, last.loadPlan
 	}
-	past := l.history.Lend()
-	defer past.Return()
-	if f.blocked, f.unloaded = l.obstacles(m, past); m.view.ClusterVersion() < decision.Since {
+	loadHistory := l.history.Snapshot()
+	defer loadHistory.Release()
+	if f.blocked, f.loadBlocked = l.blockReasons(m, loadHistory); m.view.ClusterVersion() < decision.Since {
 		f.blocked = "some members run a version that can't balance the load"
 	}
 	return f
 }
 
-// inWords returns a time for people.
-func inWords(d time.Duration) string {
+// formatDuration formats a duration for messages.
+func formatDuration(d time.Duration) string {
 	if d == time.Minute {
 		return "a minute"
 	}
@@ -74,7 +75,7 @@ func nameOf(p metasrvpb.SchedulerPolicy) string {
 // Policies returns what the policies of this loop have planned, without their modes and the numbers
 // of their decisions.
 func (l *Loop) Policies() []*metasrvpb.PolicyStatus {
-	f := l.found.Load()
+	f := l.lastStatus.Load()
 	var all []*metasrvpb.PolicyStatus
 	for _, p := range policies {
 		s := &metasrvpb.PolicyStatus{Policy: p}
@@ -86,8 +87,8 @@ func (l *Loop) Policies() []*metasrvpb.PolicyStatus {
 		switch {
 		case f.blocked != "":
 			s.HeldBack = []string{f.blocked}
-		case f.unloaded != "" && p != metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RULES:
-			s.HeldBack = []string{f.unloaded}
+		case f.loadBlocked != "" && p != metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_RULES:
+			s.HeldBack = []string{f.loadBlocked}
 		case f.idle && balances:
 			s.HeldBack = []string{"the datanodes report no load"}
 		case balances && f.plan != nil && f.plan.assessment.Idle():
@@ -107,16 +108,16 @@ func (l *Loop) Policies() []*metasrvpb.PolicyStatus {
 
 // Balance returns how evenly the datanodes are used, or nil if that isn't known yet.
 func (l *Loop) Balance() *metasrvpb.LoadBalance {
-	if f := l.found.Load(); f != nil {
+	if f := l.lastStatus.Load(); f != nil {
 		return f.balance
 	}
 	return nil
 }
 
-// Stays returns why a region of a PUBLIC table doesn't move now, for people. It leaves out what
-// package explain finds in the state, such as resting times.
+// Stays tells operators why a region of a PUBLIC table doesn't move now. It omits the reasons that
+// package explain finds in the state, such as cooldowns.
 func (l *Loop) Stays(id metasrv.RegionID) []string {
-	f := l.found.Load()
+	f := l.lastStatus.Load()
 	if f == nil {
 		return []string{"the metasrv leader is new, and has not looked at the load yet"}
 	}
@@ -124,38 +125,38 @@ func (l *Loop) Stays(id metasrv.RegionID) []string {
 	if f.blocked != "" && !f.halted {
 		why = append(why, f.blocked)
 	}
-	for _, p := range []*planning{f.plan, f.loadPlan} {
+	for _, p := range []*planResult{f.plan, f.loadPlan} {
 		if p != nil && p.held[id] != "" {
 			return append(why, p.held[id])
 		}
 	}
-	if f.blocked == "" && f.unloaded != "" {
-		return append(why, f.unloaded)
+	if f.blocked == "" && f.loadBlocked != "" {
+		return append(why, f.loadBlocked)
 	}
 	if f.plan == nil {
 		return why
 	}
-	worth, err := l.worth(l.View(), f, id, time.Now())
+	gain, err := l.describeGain(l.View(), f, id, time.Now())
 	switch {
 	case err != nil:
 		l.Log.Warn("the worth of moving a region is unknown", "region_id", uint64(id), "error", err)
-	case worth != "":
-		why = append(why, worth)
+	case gain != "":
+		why = append(why, gain)
 	}
 	return why
 }
 
-// worth says what the best change of a region would gain.
-func (l *Loop) worth(view state.View, f *findings, id metasrv.RegionID, now time.Time) (string, error) {
-	past := l.history.Lend()
-	defer past.Return()
+// describeGain describes what the best change of a region would gain.
+func (l *Loop) describeGain(view state.View, f *roundStatus, id metasrv.RegionID, now time.Time) (string, error) {
+	loadHistory := l.history.Snapshot()
+	defer loadHistory.Release()
 	c := newCluster(f.plan.nodes, f.plan.rules)
 	for route, err := range router.StoredBehind(view, id.Table()-1) {
 		if err != nil {
 			return "", err
 		}
 		if route.Table == id.Table() {
-			err = c.add(view, route, past)
+			err = c.add(view, route, loadHistory)
 		}
 		if err != nil {
 			return "", err
@@ -172,7 +173,7 @@ func (l *Loop) worth(view state.View, f *findings, id metasrv.RegionID, now time
 	}
 	for _, n := range region.Replicas {
 		if node := c.Nodes[n]; !node.Live {
-			return fmt.Sprintf("node %d %s", node.ID, cmp.Or(f.barred[metasrv.NodeID(node.ID)], "has reported no load")), nil
+			return fmt.Sprintf("node %d %s", node.ID, cmp.Or(f.excluded[metasrv.NodeID(node.ID)], "has reported no load")), nil
 		}
 	}
 	if f.plan.assessment.Idle() {
@@ -196,7 +197,7 @@ func (l *Loop) worth(view state.View, f *findings, id metasrv.RegionID, now time
 	return text + ", but other regions come first", nil
 }
 
-// openReason says for people what an open decision waits for.
+// openReason tells operators what an open decision waits for.
 func openReason(d *metasrvpb.Decision) string {
 	if d.State == metasrvpb.DecisionState_DECISION_STATE_PROPOSED {
 		return fmt.Sprintf("decision %d waits for a review: metactl decision approve %d", d.DecisionId, d.DecisionId)
@@ -214,12 +215,12 @@ func appendNew(list []string, text string) []string {
 	return append(list, text)
 }
 
-// Flapping returns the datanodes that get nothing because they have come back several times lately,
+// Flapping returns the datanodes that are excluded from balancing because of repeated outages,
 // sorted by id.
 func (l *Loop) Flapping() (nodes []metasrv.NodeID) {
-	if f := l.found.Load(); f != nil {
-		for id, why := range f.barred {
-			if why == flapping {
+	if f := l.lastStatus.Load(); f != nil {
+		for id, why := range f.excluded {
+			if why == reasonFlapping {
 				nodes = append(nodes, id)
 			}
 		}

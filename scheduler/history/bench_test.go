@@ -29,16 +29,16 @@ func BenchmarkRecordAMillionRegions(b *testing.B) {
 		c.Connect(id, term.Tracker, term.Dispatcher)
 	}
 	l, at := New(term, NewStore()), int64(load.Window)
-	l.regionsTaken = time.Time{} // the reports of the nodes count again and again
+	l.regionsCollectedAt = time.Time{} // the reports of the nodes count again and again
 	before := heap()
 	record := func() {
-		served, registered, err := l.takeRegions(b.Context(), c.View())
+		served, registered, err := l.collectRegionLoads(b.Context(), c.View())
 		if err != nil {
 			b.Fatal(err)
 		}
 		l.recordRegions(b.Context(), at, served, load.Window*time.Second)
 		l.endWindow(at, registered, load.Window*time.Second)
-		l.samples = newSamples(l.chooseBusiest(busiest))
+		l.samples = newRegionSampler(l.chooseBusiest(maxBusyRegions))
 		at += load.Window
 	}
 	record()
@@ -50,7 +50,7 @@ func BenchmarkRecordAMillionRegions(b *testing.B) {
 
 	// A follower copies all regions once, and each minute has six samples.
 	began, follower := time.Now(), NewStore()
-	l.journal.forgotten = l.journal.latest
+	l.journal.compacted = l.journal.latest
 	if err := follower.catchUp(b.Context(), (&link{leader: l.Store}).ask); err != nil || len(follower.tables) != tables {
 		b.Errorf("%d tables were copied: %v", len(follower.tables), err)
 	}

@@ -11,19 +11,20 @@ import (
 )
 
 const (
-	// busiest is the number of regions whose minutes and hours are remembered. They take 19 MB.
-	busiest = 10_000
-	// loyalty is the factor by which another region must be busier to take the place of one of the
-	// busiest. So the choice is stable, and the past is not lost for a small difference.
-	loyalty = 1.25
-	// idle is added to each load, so that the choice among idle regions is stable too.
-	idle = 0.001
+	// maxBusyRegions is the number of regions whose load is kept by minute and by hour. They take
+	// 19 MB.
+	maxBusyRegions = 10_000
+	// busyHysteresis is the factor by which a region must be busier than a tracked region to
+	// replace it. So a small difference doesn't discard a history.
+	busyHysteresis = 1.25
+	// baseLoad is added to each load, so that the hysteresis also applies to idle regions.
+	baseLoad = 0.001
 
 	packedBytes = 4
 )
 
-// packed returns the first load in b.
-func packed(b []byte) load.Packed { return load.Packed(binary.LittleEndian.Uint32(b)) }
+// readPacked returns the first load in b.
+func readPacked(b []byte) load.Packed { return load.Packed(binary.LittleEndian.Uint32(b)) }
 
 // cell is the load in a minute or an hour.
 type cell struct{ Mean, Peak load.Packed }
@@ -37,18 +38,18 @@ type busyRegion struct {
 	Number uint64
 	// Last is the beginning of the last minute, in Unix seconds.
 	Last int64
-	// Minutes and Hours have the intervals at their time modulo the length.
-	Minutes [minutesFor / minute]cell
-	Hours   [hoursFor / hour]cell
-	// Mean is the mean load of the Counted known minutes in the last hour.
+	// Minutes and Hours are ring buffers, indexed by time.
+	Minutes [minuteRetention / minute]cell
+	Hours   [hourRetention / hour]cell
+	// Mean is the mean load in the current hour. Counted is the number of minutes in that mean.
 	Mean    load.Load
 	Counted int32
 }
 
 // add adds a minute.
 func (b *busyRegion) add(start int64, c cell) {
-	forget(b.Minutes[:], b.Last/minute, start/minute)
-	if forget(b.Hours[:], b.Last/hour, start/hour) {
+	clearCells(b.Minutes[:], b.Last/minute, start/minute)
+	if clearCells(b.Hours[:], b.Last/hour, start/hour) {
 		b.Mean, b.Counted = load.Load{}, 0
 	}
 	b.Last = start
@@ -63,12 +64,12 @@ func (b *busyRegion) add(start int64, c cell) {
 	h := &b.Hours[start/hour%int64(len(b.Hours))]
 	before, _ := h.Peak.Load()
 	peak, _ := c.Peak.Load()
-	*h = cell{Mean: load.Pack(b.Mean), Peak: load.Pack(larger(before, peak))}
+	*h = cell{Mean: load.Pack(b.Mean), Peak: load.Pack(maxLoad(before, peak))}
 }
 
-// forget makes the cells after the last one unknown, up to now. If the clock was set back, it does
-// so from now to the last one. It reports whether the cell has changed.
-func forget(cells []cell, last, now int64) bool {
+// clearCells marks the cells after last as unknown, up to now. If the clock was set back, it clears
+// the cells from now to last. It reports whether now differs from last.
+func clearCells(cells []cell, last, now int64) bool {
 	if now == last {
 		return false
 	}
@@ -95,41 +96,41 @@ func intervals(cells []cell, last, unit int64) []Interval {
 	return known
 }
 
-func larger(a, b load.Load) load.Load {
+func maxLoad(a, b load.Load) load.Load {
 	return load.Load{Read: max(a.Read, b.Read), Write: max(a.Write, b.Write)}
 }
 
-// samples sums up the rates of the busiest regions within a minute.
-type samples struct {
+// regionSampler sums up the rates of the busiest regions within a minute.
+type regionSampler struct {
 	// regions are sorted.
 	regions []metasrv.RegionID
-	sums    []sampled
+	sums    []sampleSum
 }
 
-// sampled has the sum of some samples, and the highest one.
-type sampled struct {
+// sampleSum has the sum of some samples, and the highest one.
+type sampleSum struct {
 	count     float32
 	sum, peak load.Load
 }
 
-func newSamples(regions []metasrv.RegionID) samples {
+func newRegionSampler(regions []metasrv.RegionID) regionSampler {
 	slices.Sort(regions)
-	return samples{regions: regions, sums: make([]sampled, len(regions))}
+	return regionSampler{regions: regions, sums: make([]sampleSum, len(regions))}
 }
 
-func (s *samples) add(rates []heartbeat.RegionRates) {
+func (s *regionSampler) add(rates []heartbeat.RegionRates) {
 	for i, r := range rates {
 		if r.Reported {
 			l, to := load.Load{Read: float32(r.RCUs), Write: float32(r.WCUs)}, &s.sums[i]
 			to.count++
 			add(&to.sum, l)
-			to.peak = larger(to.peak, l)
+			to.peak = maxLoad(to.peak, l)
 		}
 	}
 }
 
-// take returns the mean and the highest load of each region since the last call.
-func (s *samples) take() []byte {
+// flush returns the mean and the highest load of each region since the last call.
+func (s *regionSampler) flush() []byte {
 	loads := make([]byte, 0, 2*packedBytes*len(s.sums))
 	for _, r := range s.sums {
 		c := unknownCell
@@ -143,7 +144,7 @@ func (s *samples) take() []byte {
 	return loads
 }
 
-// watched returns the regions whose minutes are known.
+// watched returns the regions whose load is kept by minute.
 func (s *Store) watched() []metasrv.RegionID {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -154,44 +155,46 @@ func (s *Store) watched() []metasrv.RegionID {
 	return regions
 }
 
-// choice has the busiest regions so far.
-type choice struct {
-	most   int
-	ranked []ranked
-	// lowest is the load that a region needs to be among them.
-	lowest float32
+// topRegions selects the regions with the highest loads.
+type topRegions struct {
+	limit  int
+	ranked []rankedRegion
+	// minLoad is the load that a region needs to be selected.
+	minLoad float32
 }
 
-type ranked struct {
+type rankedRegion struct {
 	region metasrv.RegionID
 	load   float32
 }
 
 // add adds a region. It sorts only when there are twice as many as needed.
-func (c *choice) add(r ranked) {
-	if r.load < c.lowest {
+func (c *topRegions) add(r rankedRegion) {
+	if r.load < c.minLoad {
 		return
 	}
-	if c.ranked = append(c.ranked, r); len(c.ranked) >= 2*c.most {
-		c.cut()
-		c.lowest = c.ranked[len(c.ranked)-1].load
+	if c.ranked = append(c.ranked, r); len(c.ranked) >= 2*c.limit {
+		c.truncate()
+		c.minLoad = c.ranked[len(c.ranked)-1].load
 	}
 }
 
-func (c *choice) cut() {
-	slices.SortFunc(c.ranked, func(a, b ranked) int { return cmp.Or(cmp.Compare(b.load, a.load), cmp.Compare(a.region, b.region)) })
-	c.ranked = c.ranked[:min(len(c.ranked), c.most)]
+func (c *topRegions) truncate() {
+	slices.SortFunc(c.ranked, func(a, b rankedRegion) int {
+		return cmp.Or(cmp.Compare(b.load, a.load), cmp.Compare(a.region, b.region))
+	})
+	c.ranked = c.ranked[:min(len(c.ranked), c.limit)]
 }
 
-// chooseBusiest returns the regions with the highest loads, at most as many as given. The load of a
-// region is the present one or the mean of four days, whichever is higher. So a region with busy
-// days stays at night.
-func (s *Store) chooseBusiest(most int) []metasrv.RegionID {
-	c := choice{most: most}
+// chooseBusiest returns up to limit regions with the highest loads. A region is ranked by its
+// current load or its four-day mean, whichever is higher. So a region that is busy by day stays
+// selected at night.
+func (s *Store) chooseBusiest(limit int) []metasrv.RegionID {
+	c := topRegions{limit: limit}
 	for _, id := range s.tableIDs() {
 		s.rank(&c, id)
 	}
-	c.cut()
+	c.truncate()
 	regions := make([]metasrv.RegionID, len(c.ranked))
 	for i, r := range c.ranked {
 		regions[i] = r.region
@@ -199,8 +202,8 @@ func (s *Store) chooseBusiest(most int) []metasrv.RegionID {
 	return regions
 }
 
-// rank adds the regions of a table to a choice.
-func (s *Store) rank(c *choice, id metasrv.TableID) {
+// rank adds the regions of a table to c.
+func (s *Store) rank(c *topRegions, id metasrv.TableID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	t := s.tables[id]
@@ -212,10 +215,10 @@ func (s *Store) rank(c *choice, id metasrv.TableID) {
 		if !h.Begun() {
 			continue
 		}
-		present, mean := h.Present(), h.Mean()
-		r := ranked{metasrv.NewRegionID(id, t.index.Number(i)), idle + max(present.Read+present.Write, mean.Read+mean.Write)}
+		current, mean := h.Present(), h.Mean()
+		r := rankedRegion{metasrv.NewRegionID(id, t.index.Number(i)), baseLoad + max(current.Read+current.Write, mean.Read+mean.Write)}
 		if _, chosen := s.busy[r.region]; chosen {
-			r.load *= loyalty
+			r.load *= busyHysteresis
 		}
 		c.add(r)
 	}
@@ -225,12 +228,12 @@ func (s *Store) rank(c *choice, id metasrv.TableID) {
 func (s *Store) tableIDs() []metasrv.TableID {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.sorted == nil {
-		s.sorted = make([]metasrv.TableID, 0, len(s.tables))
+	if s.sortedIDs == nil {
+		s.sortedIDs = make([]metasrv.TableID, 0, len(s.tables))
 		for id := range s.tables {
-			s.sorted = append(s.sorted, id)
+			s.sortedIDs = append(s.sortedIDs, id)
 		}
-		slices.Sort(s.sorted)
+		slices.Sort(s.sortedIDs)
 	}
-	return s.sorted
+	return s.sortedIDs
 }

@@ -23,9 +23,9 @@ func recordWindow(s *Store, end int64, tables ...uint64) {
 
 // plans reports whether the load is known for a window before now.
 func plans(s *Store, now time.Time) bool {
-	past := s.Lend()
-	defer past.Return()
-	return past.Observed(now.Add(-load.Window * time.Second))
+	snapshot := s.Snapshot()
+	defer snapshot.Release()
+	return snapshot.Observed(now.Add(-load.Window * time.Second))
 }
 
 func TestAWrongClockLeavesNoTrace(t *testing.T) {

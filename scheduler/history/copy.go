@@ -12,7 +12,7 @@ import (
 	"github.com/metasrv/metasrv/scheduler/load"
 )
 
-var errForeign = errors.New("this release does not know the form of the loads")
+var errUnknownFormat = errors.New("this release does not know the form of the loads")
 
 // Formats of the histories that members copy and save. A change of the bytes needs a new format.
 // Members skip histories in formats that they don't know.
@@ -23,42 +23,42 @@ const (
 	sparseFormat = 2
 )
 
-// nodeContent is the beginning of a copied node. Its minutes and then its hours follow.
-type nodeContent struct {
+// nodeHeader begins the encoded history of a node. The minutes and then the hours follow.
+type nodeHeader struct {
 	Window                  uint64
 	Minutes, Hours, Counted uint32
 	Samples                 uint8
 	Expected                load.Load
-	Past                    [load.EncodedBytes]byte
+	History                 [load.EncodedBytes]byte
 }
 
 func (n *node) encode(id metasrv.NodeID) *peerpb.LoadHistory {
-	c := nodeContent{
-		Window: n.window, Minutes: uint32(len(n.minutes)), Hours: uint32(len(n.hours)),
-		Counted: uint32(n.counted), Samples: n.past.samples, Expected: n.expected,
+	c := nodeHeader{
+		Window: n.lastWindowRecord, Minutes: uint32(len(n.minutes)), Hours: uint32(len(n.hours)),
+		Counted: uint32(n.minutesInHour), Samples: n.history.samples, Expected: n.expected,
 	}
-	_, _ = n.past.AppendBinary(c.Past[:0])
-	return history(peerpb.LoadKind_LOAD_KIND_NODE, uint64(id), n.number, n.since, encode(&c, n.minutes, n.hours))
+	_, _ = n.history.AppendBinary(c.History[:0])
+	return historyMessage(peerpb.LoadKind_LOAD_KIND_NODE, uint64(id), n.lastMinuteRecord, n.since, encode(&c, n.minutes, n.hours))
 }
 
 func (n *node) decode(content []byte) error {
-	var c nodeContent
+	var c nodeHeader
 	rest, err := decode(content, &c)
-	if err != nil || c.Minutes > minutesFor/minute || c.Hours > hoursFor/hour {
-		return errForeign
+	if err != nil || c.Minutes > minuteRetention/minute || c.Hours > hourRetention/hour {
+		return errUnknownFormat
 	}
 	n.minutes, n.hours = make([]Interval, c.Minutes), make([]Interval, c.Hours)
 	if rest, err = decode(rest, n.minutes); err == nil {
 		_, err = decode(rest, n.hours)
 	}
-	n.window, n.counted, n.past.samples, n.expected = c.Window, int(c.Counted), c.Samples, c.Expected
-	err = errors.Join(err, n.past.UnmarshalBinary(c.Past[:]))
-	n.empty = !n.past.Begun()
+	n.lastWindowRecord, n.minutesInHour, n.history.samples, n.expected = c.Window, int(c.Counted), c.Samples, c.Expected
+	err = errors.Join(err, n.history.UnmarshalBinary(c.History[:]))
+	n.empty = !n.history.Begun()
 	return err
 }
 
 func (b *busyRegion) encode(id metasrv.RegionID) *peerpb.LoadHistory {
-	return history(peerpb.LoadKind_LOAD_KIND_REGION, uint64(id), b.Number, 0, encode(b))
+	return historyMessage(peerpb.LoadKind_LOAD_KIND_REGION, uint64(id), b.Number, 0, encode(b))
 }
 
 // encode returns the histories, then the numbers of samples, and then the end of the last window.
@@ -67,8 +67,8 @@ func (t *table) encode(id metasrv.TableID) *peerpb.LoadHistory {
 	for i := range t.histories {
 		content, _ = t.histories[i].AppendBinary(content)
 	}
-	content = binary.LittleEndian.AppendUint64(append(content, t.samples...), uint64(t.observed))
-	h := history(peerpb.LoadKind_LOAD_KIND_TABLE, uint64(id), t.number, t.since, content)
+	content = binary.LittleEndian.AppendUint64(append(content, t.samples...), uint64(t.lastWindowEnd))
+	h := historyMessage(peerpb.LoadKind_LOAD_KIND_TABLE, uint64(id), t.lastRecord, t.since, content)
 	if !t.index.IsSequential() {
 		h.Format, h.Content = sparseFormat, append(content, encode(t.index.Numbers())...)
 	}
@@ -82,7 +82,7 @@ func (t *table) decode(content []byte, sparse bool) error {
 	}
 	regions := (len(content) - 8) / regionBytes
 	if len(content) != regions*regionBytes+8 {
-		return errForeign
+		return errUnknownFormat
 	}
 	index := router.SequentialIndex(regions)
 	if sparse {
@@ -98,15 +98,15 @@ func (t *table) decode(content []byte, sparse bool) error {
 		if err := h.UnmarshalBinary(content[:load.EncodedBytes]); err != nil {
 			return err
 		}
-		t.histories[i] = kept(&h)
+		t.histories[i] = intern(&h)
 		content = content[load.EncodedBytes:]
 	}
 	copy(t.samples, content)
-	t.observed = int64(binary.LittleEndian.Uint64(content[regions:]))
+	t.lastWindowEnd = int64(binary.LittleEndian.Uint64(content[regions:]))
 	return nil
 }
 
-func history(kind peerpb.LoadKind, id, number uint64, since int64, content []byte) *peerpb.LoadHistory {
+func historyMessage(kind peerpb.LoadKind, id, number uint64, since int64, content []byte) *peerpb.LoadHistory {
 	return &peerpb.LoadHistory{Key: &peerpb.LoadKey{Kind: kind, Id: id}, Number: number, Since: since, Content: content, Format: format}
 }
 
@@ -114,7 +114,7 @@ func history(kind peerpb.LoadKind, id, number uint64, since int64, content []byt
 func encode(values ...any) []byte {
 	var b []byte
 	for _, v := range values {
-		b, _ = binary.Append(b, binary.LittleEndian, v) // it fails only for other types
+		b, _ = binary.Append(b, binary.LittleEndian, v) // it fails only for types of variable size
 	}
 	return b
 }
@@ -123,28 +123,28 @@ func encode(values ...any) []byte {
 func decode(b []byte, value any) (rest []byte, err error) {
 	n, err := binary.Decode(b, binary.LittleEndian, value)
 	if err != nil {
-		return nil, errForeign
+		return nil, errUnknownFormat
 	}
 	return b[n:], nil
 }
 
-// install replaces a history by the one of the metasrv leader, unless the store has a later one.
+// install stores a copied history, unless the store has a newer version.
 func (s *Store) install(h *peerpb.LoadHistory) error {
 	switch id := h.GetKey().GetId(); h.GetKey().GetKind() {
 	case peerpb.LoadKind_LOAD_KIND_NODE:
-		n := &node{since: h.GetSince(), number: h.GetNumber()}
+		n := &node{since: h.GetSince(), lastMinuteRecord: h.GetNumber()}
 		if err := n.decode(h.GetContent()); err != nil {
 			return err
 		}
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if was := s.nodes[metasrv.NodeID(id)]; was == nil || was.number < n.number {
+		if was := s.nodes[metasrv.NodeID(id)]; was == nil || was.lastMinuteRecord < n.lastMinuteRecord {
 			s.nodes[metasrv.NodeID(id)] = n
 		}
 	case peerpb.LoadKind_LOAD_KIND_REGION:
 		b := &busyRegion{}
 		if _, err := decode(h.GetContent(), b); err != nil || b.Last < 0 {
-			return errForeign
+			return errUnknownFormat
 		}
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -152,15 +152,15 @@ func (s *Store) install(h *peerpb.LoadHistory) error {
 			s.busy[metasrv.RegionID(id)] = b
 		}
 	case peerpb.LoadKind_LOAD_KIND_TABLE:
-		t := &table{since: h.GetSince(), number: h.GetNumber()}
+		t := &table{since: h.GetSince(), lastRecord: h.GetNumber()}
 		if err := t.decode(h.GetContent(), h.GetFormat() == sparseFormat); err != nil {
 			return err
 		}
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if was := s.tables[metasrv.TableID(id)]; was == nil || was.number < t.number {
-			s.tables[metasrv.TableID(id)], s.sorted = t, nil
-			s.observed = max(s.observed, t.observed)
+		if was := s.tables[metasrv.TableID(id)]; was == nil || was.lastRecord < t.lastRecord {
+			s.tables[metasrv.TableID(id)], s.sortedIDs = t, nil
+			s.lastWindowEnd = max(s.lastWindowEnd, t.lastWindowEnd)
 		}
 	}
 	return nil // a later release may send other kinds
@@ -175,21 +175,21 @@ func (s *Store) historiesAfter(after *peerpb.LoadKey) []*peerpb.LoadHistory {
 			found = append(found, h)
 			size += len(h.GetContent())
 		}
-		return size < responseBytes
+		return size < maxResponseBytes
 	}
 	tables := s.tableIDs()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !each(peerpb.LoadKind_LOAD_KIND_NODE, slices.Sorted(maps.Keys(s.nodes)), after, func(id metasrv.NodeID) bool { return add(s.nodes[id].encode(id)) }) ||
-		!each(peerpb.LoadKind_LOAD_KIND_REGION, slices.Sorted(maps.Keys(s.busy)), after, func(id metasrv.RegionID) bool { return add(s.busy[id].encode(id)) }) {
+	if !eachAfter(peerpb.LoadKind_LOAD_KIND_NODE, slices.Sorted(maps.Keys(s.nodes)), after, func(id metasrv.NodeID) bool { return add(s.nodes[id].encode(id)) }) ||
+		!eachAfter(peerpb.LoadKind_LOAD_KIND_REGION, slices.Sorted(maps.Keys(s.busy)), after, func(id metasrv.RegionID) bool { return add(s.busy[id].encode(id)) }) {
 		return found
 	}
-	each(peerpb.LoadKind_LOAD_KIND_TABLE, tables, after, func(id metasrv.TableID) bool { return add(s.tables[id].encode(id)) })
+	eachAfter(peerpb.LoadKind_LOAD_KIND_TABLE, tables, after, func(id metasrv.TableID) bool { return add(s.tables[id].encode(id)) })
 	return found
 }
 
-// each calls use with the ids after a key, until it returns false. It then returns false too.
-func each[ID ~uint64](kind peerpb.LoadKind, ids []ID, after *peerpb.LoadKey, use func(ID) bool) bool {
+// eachAfter calls use with the ids after a key, until it returns false. It then returns false too.
+func eachAfter[ID ~uint64](kind peerpb.LoadKind, ids []ID, after *peerpb.LoadKey, use func(ID) bool) bool {
 	if after.GetKind() > kind {
 		return true
 	}

@@ -17,17 +17,17 @@ import (
 
 // Members of other releases read these bytes. If they change, format must change too.
 func TestFormat(t *testing.T) {
-	n, b, regions := &node{since: 60, window: 9}, &busyRegion{Number: 8}, &table{since: 600, number: 7}
+	n, b, regions := &node{since: 60, lastWindowRecord: 9}, &busyRegion{Number: 8}, &table{since: 600, lastRecord: 7}
 	regions.reindex(router.SequentialIndex(2))
 	regions.histories[1] = &load.History{}
 	l, peak := load.Load{Read: 2, Write: 8}, load.Load{Read: 4, Write: 16}
 	for i := range int64(200) {
 		n.add(Interval{Start: i * minute, Mean: l, Peak: peak})
 		b.add(i*minute, cell{load.Pack(l), load.Pack(peak)})
-		n.past.observe((i+1)*load.Window, l)
+		n.history.observe((i+1)*load.Window, l)
 		observe(regions.histories[1], &regions.samples[1], (i+1)*load.Window, l)
 	}
-	n.expected, regions.observed = load.Load{Read: 5, Write: 6}, 200*load.Window
+	n.expected, regions.lastWindowEnd = load.Load{Read: 5, Write: 6}, 200*load.Window
 	for _, test := range []struct {
 		history *peerpb.LoadHistory
 		want    string
@@ -44,7 +44,7 @@ func TestFormat(t *testing.T) {
 	}
 }
 
-// A member skips histories in the format of a later release, and then knows no past.
+// A member skips histories in the format of a later release, and then knows no load history.
 func TestAnUnknownFormatIsSkipped(t *testing.T) {
 	h := (&busyRegion{Number: 1}).encode(7)
 	h.Format = 99
@@ -60,20 +60,20 @@ func TestAnUnknownFormatIsSkipped(t *testing.T) {
 	}
 }
 
-// A copy over a link that often fails goes on where it ended.
+// A copy over a link that often fails continues where it ended.
 func TestACopyGoesOnAfterAnError(t *testing.T) {
 	leader, s, asked := NewStore(), NewStore(), 0
 	for id := range metasrv.TableID(10) {
-		regions := &table{since: 600, number: 5, observed: 600}
+		regions := &table{since: 600, lastRecord: 5, lastWindowEnd: 600}
 		regions.reindex(router.SequentialIndex(1000))
 		leader.tables[id+1] = regions
 	}
-	leader.journal, leader.since = journal{latest: 5, forgotten: 5}, 600
+	leader.journal, leader.since = journal{latest: 5, compacted: 5}, 600
 	ask := func(_ context.Context, r *peerpb.LoadsRequest) (*peerpb.LoadsResponse, error) {
 		if asked++; asked%4 == 0 {
 			return nil, errors.New("the link is slow")
 		}
-		return leader.Answer(r), nil
+		return leader.Respond(r), nil
 	}
 	for range 10 {
 		if s.catchUp(t.Context(), ask) == nil {
@@ -89,7 +89,7 @@ func TestACopyGoesOnAfterAnError(t *testing.T) {
 func TestASlowLinkIsNotFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
-		_, _ = paced(func(context.Context, *peerpb.LoadsRequest) (*peerpb.LoadsResponse, error) {
+		_, _ = rateLimited(func(context.Context, *peerpb.LoadsRequest) (*peerpb.LoadsResponse, error) {
 			time.Sleep(time.Second)
 			return &peerpb.LoadsResponse{}, nil
 		})(t.Context(), nil)

@@ -34,13 +34,13 @@ func (l *link) ask(_ context.Context, request *peerpb.LoadsRequest) (*peerpb.Loa
 	if l.cut {
 		return nil, errors.New("the link is cut")
 	}
-	response := l.leader.Answer(proto.CloneOf(request))
+	response := l.leader.Respond(proto.CloneOf(request))
 	l.asked++
 	l.bytes += proto.Size(response)
 	return proto.CloneOf(response), nil
 }
 
-// setCut cuts the link or mends it.
+// setCut cuts the link or restores it.
 func (l *link) setCut(cut bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -101,9 +101,9 @@ func compareLoads(t *testing.T, when string, got, want *Store) {
 	if !reflect.DeepEqual(got.busy, want.busy) {
 		t.Errorf("%s, the busiest regions differ", when)
 	}
-	if len(got.nodes) != len(want.nodes) || len(got.tables) != len(want.tables) || got.observed != want.observed || got.since != want.since {
+	if len(got.nodes) != len(want.nodes) || len(got.tables) != len(want.tables) || got.lastWindowEnd != want.lastWindowEnd || got.since != want.since {
 		t.Errorf("%s, the store has %d nodes, %d tables, until %d since %d, want %d, %d, %d, %d", when,
-			len(got.nodes), len(got.tables), got.observed, got.since, len(want.nodes), len(want.tables), want.observed, want.since)
+			len(got.nodes), len(got.tables), got.lastWindowEnd, got.since, len(want.nodes), len(want.tables), want.lastWindowEnd, want.since)
 	}
 }
 
@@ -140,7 +140,7 @@ func TestFollowersHaveTheSameHistories(t *testing.T) {
 	})
 }
 
-// The next metasrv leader goes on with the past. Other members follow it without a copy.
+// The next metasrv leader continues with the load history. Other members follow it without a copy.
 func TestTheNextLeaderGoesOn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, steady)
@@ -167,7 +167,7 @@ func TestTheNextLeaderGoesOn(t *testing.T) {
 	})
 }
 
-// A member that restarts and leads at once gets the past from the others.
+// A member that restarts and leads at once gets the load history from the others.
 func TestARestartedLeaderAsksTheOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, steady)
@@ -186,7 +186,7 @@ func TestARestartedLeaderAsksTheOthers(t *testing.T) {
 }
 
 // A member keeps what it knows if the new metasrv leader has just begun.
-func TestALongerPastIsKept(t *testing.T) {
+func TestALongerHistoryIsKept(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, steady)
 		id := c.CreateTable("t", 1, 1, 2)
@@ -232,7 +232,7 @@ func TestForeignRecords(t *testing.T) {
 	}
 }
 
-// A restarted member copies the past at once, and tries again each second if it can't.
+// A restarted member copies the load history at once, and tries again each second if it can't.
 func TestTheFirstCopyIsQuick(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, steady)
@@ -269,8 +269,8 @@ func TestTheJournalIsLimited(t *testing.T) {
 	record(now, 10)
 	record(now+30*24*hour, 10)
 	record(now+10*minute, 60)
-	if got := len(s.journal.records); got > journalFor/minute+1 || s.journal.forgotten != number-uint64(got) {
-		t.Errorf("%d of %d records are kept, and the others until %d are forgotten", got, number, s.journal.forgotten)
+	if got := len(s.journal.records); got > journalRetention/minute+1 || s.journal.compacted != number-uint64(got) {
+		t.Errorf("%d of %d records are kept, and the others until %d are forgotten", got, number, s.journal.compacted)
 	}
 }
 
@@ -292,7 +292,7 @@ func TestOneMissingRecord(t *testing.T) {
 		journal := &c.loop.journal
 		for i, r := range journal.records {
 			if r.GetNumber() > s.latest() && r.GetTables() != nil {
-				journal.forgotten, journal.records = r.GetNumber(), journal.records[i+1:]
+				journal.compacted, journal.records = r.GetNumber(), journal.records[i+1:]
 				break
 			}
 		}
@@ -306,7 +306,7 @@ func TestOneMissingRecord(t *testing.T) {
 	})
 }
 
-// If the metasrv leader changes during a copy, the member goes on with the same other member.
+// If the metasrv leader changes during a copy, the member continues with the same other member.
 func TestTheLeaderChangesDuringACopy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, steady)
@@ -344,7 +344,7 @@ func TestMalformedResponses(t *testing.T) {
 			}
 			return response, nil
 		})
-		if !errors.Is(err, errForeign) || asked > 3 {
+		if !errors.Is(err, errUnknownFormat) || asked > 3 {
 			t.Errorf("%s: the member asks %d times: %v", name, asked, err)
 		}
 		s.apply(minuteOf(hour)) // must not panic

@@ -27,7 +27,7 @@ func recordLoads(s *Store, window int, tables map[metasrv.TableID][]load.Packed)
 
 // Tables without load take hardly any memory, on the metasrv leader and on a member that copies.
 func TestIdleTablesShareTheirHistories(t *testing.T) {
-	const tables, regions, most = 2000, 10, 60.0
+	const tables, regions, maxBytes = 2000, 10, 60.0
 	idle, silent := map[metasrv.TableID][]load.Packed{}, map[metasrv.TableID][]load.Packed{}
 	for id := range metasrv.TableID(tables) {
 		idle[metasrv.FirstTableID+id] = make([]load.Packed, regions)
@@ -36,8 +36,8 @@ func TestIdleTablesShareTheirHistories(t *testing.T) {
 	before := heapBytes()
 	leader, follower := NewStore(), NewStore()
 	recordLoads(leader, 1, silent)
-	if perRegion := float64(heapBytes()-before) / (tables * regions); perRegion > most {
-		t.Errorf("a region whose load is unknown takes %.0f bytes, want at most %.0f", perRegion, most)
+	if perRegion := float64(heapBytes()-before) / (tables * regions); perRegion > maxBytes {
+		t.Errorf("a region whose load is unknown takes %.0f bytes, want at most %.0f", perRegion, maxBytes)
 	}
 	recordLoads(leader, 2, idle)
 	recordLoads(leader, 3, idle)
@@ -50,8 +50,8 @@ func TestIdleTablesShareTheirHistories(t *testing.T) {
 		t.Fatal("nothing was copied")
 	}
 	perRegion := float64(heapBytes()-before) / float64(regions*(len(leader.tables)+len(follower.tables)))
-	if perRegion > most {
-		t.Errorf("an idle region takes %.0f bytes, want at most %.0f", perRegion, most)
+	if perRegion > maxBytes {
+		t.Errorf("an idle region takes %.0f bytes, want at most %.0f", perRegion, maxBytes)
 	}
 	runtime.KeepAlive(leader)
 	runtime.KeepAlive(follower)
@@ -92,7 +92,7 @@ func TestIdleTableGetsALoad(t *testing.T) {
 	if !slices.Equal(got.samples[:2], want.samples[:2]) || got.samples[2] >= got.samples[1] {
 		t.Errorf("a table that was idle at first has %v samples, another one %v", got.samples, want.samples)
 	}
-	if present := s.tables[other].histories[0].Present(); present != (load.Load{}) || s.tables[other].histories[0] != &idleHistory {
-		t.Errorf("an idle table has the load %v", present)
+	if current := s.tables[other].histories[0].Present(); current != (load.Load{}) || s.tables[other].histories[0] != &idleHistory {
+		t.Errorf("an idle table has the load %v", current)
 	}
 }

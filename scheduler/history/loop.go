@@ -13,9 +13,9 @@ import (
 )
 
 const (
-	// shortestPart is the shortest part of a window from which the load of regions is computed. In
-	// its first minute, a new metasrv leader may not have heard all nodes.
-	shortestPart = 10
+	// A window is recorded only if at least 1/minWindowDivisor of it was measured. In its first
+	// minute, a new metasrv leader may not have heard from all nodes.
+	minWindowDivisor = 10
 	// samplePeriod is the time between two samples of the busiest regions.
 	samplePeriod = 10 * time.Second
 )
@@ -25,92 +25,93 @@ type Loop struct {
 	*Store
 	term *control.Term
 
-	// number is that of the term, and written is the number of its records.
-	number, written uint64
-	// length is the length of a window, in seconds. That is load.Window, except in tests and
+	// termNumber is the raft term. written counts the records of this term.
+	termNumber, written uint64
+	// windowSeconds is the length of a window, in seconds. That is load.Window, except in tests and
 	// demonstrations.
-	length int64
+	windowSeconds int64
 	// minute and window are the last ones that were recorded, counted since 1970-01-01 UTC.
 	minute, window int64
-	// nodesTaken and regionsTaken are the times at which the loop last took the counters.
-	nodesTaken, regionsTaken time.Time
-	// samples has the busiest regions.
-	samples samples
-	// asked has the regions of the last call of Watch, or is nil.
-	asked atomic.Pointer[[]metasrv.RegionID]
-	// filled has the nodes that had replicas all the time since the last window. It is nil when a
-	// window begins.
-	filled map[uint64]bool
+	// nodesCollectedAt and regionsCollectedAt are the times at which the loop last read and reset
+	// the counters.
+	nodesCollectedAt, regionsCollectedAt time.Time
+	// samples accumulates the rates of the busiest regions.
+	samples regionSampler
+	// watchRequest has the regions of the last call of Watch, or is nil.
+	watchRequest atomic.Pointer[[]metasrv.RegionID]
+	// nonEmptyNodes has the nodes that had replicas all the time since the last window. It is nil
+	// when a window begins.
+	nonEmptyNodes map[uint64]bool
 }
 
-// New returns the loop of a term. It goes on with the past in the store.
-func New(t *control.Term, past *Store) *Loop {
+// New returns the loop of a term. The loop continues the load history in the store.
+func New(t *control.Term, store *Store) *Loop {
 	now, length := time.Now(), int64(t.LoadWindow()/time.Second)
 	return &Loop{
-		Store: past, term: t, number: t.Number, length: length, minute: now.Unix() / 60, window: now.Unix() / length, nodesTaken: now, regionsTaken: now,
+		Store: store, term: t, termNumber: t.Number, windowSeconds: length, minute: now.Unix() / 60, window: now.Unix() / length, nodesCollectedAt: now, regionsCollectedAt: now,
 	}
 }
 
 // Run records the loads until ctx ends.
 func (l *Loop) Run(ctx context.Context) {
-	l.samples = newSamples(l.watched()) // also the regions that were copied since New
+	l.samples = newRegionSampler(l.watched()) // also the regions that were copied since New
 	for {
 		now := time.Now()
 		if !control.Pause(ctx, now.Truncate(samplePeriod).Add(samplePeriod).Sub(now)) {
 			return
 		}
-		l.watchAsked()
+		l.applyWatchRequest()
 		l.samples.add(l.term.Tracker.SampleRegions(l.samples.regions))
-		if err := errors.Join(l.count(ctx), l.record(ctx, time.Now())); err != nil && ctx.Err() == nil {
+		if err := errors.Join(l.updateNonEmptyNodes(ctx), l.record(ctx, time.Now())); err != nil && ctx.Err() == nil {
 			l.term.Log.Warn("the load of the regions could not be recorded", "error", err)
 		}
 	}
 }
 
-// count updates filled.
-func (l *Loop) count(ctx context.Context) error {
+// updateNonEmptyNodes removes the nodes without replicas from nonEmptyNodes.
+func (l *Loop) updateNonEmptyNodes(ctx context.Context) error {
 	return l.term.Placed.Use(ctx, l.term.View().Revision(), func(counted observed.Counts, _ observed.Arrived, _ uint64) error {
-		if l.filled == nil {
-			l.filled = make(map[uint64]bool, len(counted))
+		if l.nonEmptyNodes == nil {
+			l.nonEmptyNodes = make(map[uint64]bool, len(counted))
 			for id := range counted {
-				l.filled[id] = true
+				l.nonEmptyNodes[id] = true
 			}
 		}
-		maps.DeleteFunc(l.filled, func(id uint64, _ bool) bool { return counted[id].Replicas == 0 })
+		maps.DeleteFunc(l.nonEmptyNodes, func(id uint64, _ bool) bool { return counted[id].Replicas == 0 })
 		return nil
 	})
 }
 
 // record records the minute if it has ended, and the window if it has ended too.
 func (l *Loop) record(ctx context.Context, now time.Time) error {
-	m, window := now.Unix()/minute, now.Unix()/l.length
+	m, window := now.Unix()/minute, now.Unix()/l.windowSeconds
 	l.minute, l.window = min(l.minute, m), min(l.window, window) // the wall clock may have been set back
 	if m > l.minute {
 		l.minute = m
-		l.recordMinute(m*minute, l.term.Tracker.TakeNodeUnits(), now.Sub(l.nodesTaken))
-		l.nodesTaken = now
+		l.recordMinute(m*minute, l.term.Tracker.TakeNodeUnits(), now.Sub(l.nodesCollectedAt))
+		l.nodesCollectedAt = now
 	}
 	if window == l.window {
 		return nil
 	}
 	l.window = window
-	if now.Sub(l.regionsTaken) < l.term.LoadWindow()/shortestPart {
+	if now.Sub(l.regionsCollectedAt) < l.term.LoadWindow()/minWindowDivisor {
 		return nil
 	}
-	served, registered, err := l.takeRegions(ctx, l.term.View())
+	served, registered, err := l.collectRegionLoads(ctx, l.term.View())
 	if err != nil {
 		return err
 	}
-	end := window * l.length
-	taken := now.Sub(l.regionsTaken)
-	l.recordRegions(ctx, end, served, taken)
+	end := window * l.windowSeconds
+	elapsed := now.Sub(l.regionsCollectedAt)
+	l.recordRegions(ctx, end, served, elapsed)
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	l.endWindow(end, registered, taken)
-	l.regionsTaken = now
+	l.endWindow(end, registered, elapsed)
+	l.regionsCollectedAt = now
 	if end%minute == 0 { // the samples of the last minute are recorded
-		l.samples = newSamples(l.chooseBusiest(busiest))
+		l.samples = newRegionSampler(l.chooseBusiest(maxBusyRegions))
 	}
 	return nil
 }

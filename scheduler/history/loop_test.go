@@ -48,9 +48,9 @@ func newCluster(t *testing.T, at func(time.Time) load.Load, change ...func(*cont
 }
 
 // lead runs the loop of a term.
-func (c *cluster) lead(t *testing.T, term *control.Term, past *Store) {
+func (c *cluster) lead(t *testing.T, term *control.Term, store *Store) {
 	t.Helper()
-	c.loop = New(term, past)
+	c.loop = New(term, store)
 	ctx, end := context.WithCancel(t.Context())
 	c.end = end
 	if c.catchUp != nil {
@@ -60,7 +60,7 @@ func (c *cluster) lead(t *testing.T, term *control.Term, past *Store) {
 }
 
 // succeed begins the term of the next metasrv leader.
-func (c *cluster) succeed(t *testing.T, past *Store) {
+func (c *cluster) succeed(t *testing.T, store *Store) {
 	t.Helper()
 	c.end()
 	term := termtest.Begin(t, c, c.loop.term.Number+1)
@@ -69,7 +69,7 @@ func (c *cluster) succeed(t *testing.T, past *Store) {
 			t.Fatal(err)
 		}
 	}
-	c.lead(t, term, past)
+	c.lead(t, term, store)
 }
 
 // count adds the load since the last heartbeat to a report.
@@ -136,8 +136,8 @@ func TestLoadOfARegionIsCountedOnce(t *testing.T) {
 	})
 }
 
-// With short windows, the present load is known and followed within seconds. The past has the same
-// times as otherwise.
+// With short windows, the current load is known and followed within seconds. The load history has
+// the same times as otherwise.
 func TestShortWindows(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		writes := float32(10)
@@ -203,7 +203,7 @@ func TestDailyPattern(t *testing.T) {
 	})
 }
 
-// What is gone is forgotten. A region whose nodes are silent keeps its load.
+// The histories of dropped tables are deleted. A region whose nodes are silent keeps its load.
 func TestForgetting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, steady)
@@ -247,7 +247,7 @@ func TestIntervalsOfANode(t *testing.T) {
 	}
 }
 
-// A restarted metasrv leader goes on with the busiest regions that it has copied.
+// A restarted metasrv leader continues with the busiest regions that it has copied.
 func TestCopiedRegionsStay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, steady)
@@ -284,7 +284,7 @@ func TestLoadsAreRecordedAfterTheClockIsSetBack(t *testing.T) {
 }
 
 // A datanode that had many replicas may come back with none, or lose them otherwise. Then the load
-// of its next replicas is expected of it, and not the load of the past.
+// of its next replicas is expected of it, and not its earlier load.
 func TestNodeThatLostItsReplicas(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, steady)
@@ -311,7 +311,7 @@ func TestNodeThatLostItsReplicas(t *testing.T) {
 			t.Errorf("the report expects %+v", f)
 		}
 		if h := report.Hours; len(h) < 3 || !near(h[1].Mean, load.Load{Write: 200, Read: 800}, 0.1) {
-			t.Errorf("the hours of the past are %+v", h)
+			t.Errorf("the hours of the history are %+v", h)
 		}
 	})
 }

@@ -13,7 +13,7 @@ import (
 // replicas.
 func windows(s *Store, count int, writes ...float32) {
 	for range count {
-		end, w := max(s.observed, 100*24*hour)+load.Window, &peerpb.WindowEnd{}
+		end, w := max(s.lastWindowEnd, 100*24*hour)+load.Window, &peerpb.WindowEnd{}
 		for i, l := range writes {
 			id := uint64(i + 1)
 			w.NodeIds, w.NodeLoads = append(w.NodeIds, id), append(w.NodeLoads, 0, l)
@@ -32,7 +32,7 @@ func TestForecastsOfMovedLoad(t *testing.T) {
 	windows(s, 3*24*6, 800, 0)
 	for window := range 2 * 24 * 6 {
 		windows(s, 1, 400, 400)
-		now := time.Unix(s.observed, 0)
+		now := time.Unix(s.lastWindowEnd, 0)
 		old, joined := s.Node(1, now), s.Node(2, now)
 		for _, hours := range []int{1, 6, 24} {
 			sum := old.Forecasts[hours-1].Load.Write + joined.Forecasts[hours-1].Load.Write
@@ -46,8 +46,8 @@ func TestForecastsOfMovedLoad(t *testing.T) {
 	}
 }
 
-// A new datanode replaces another one. The past of the old one is forgotten, so the new one needs
-// the whole load in its forecasts.
+// A new datanode replaces another one. The load history of the old one is forgotten, so the new one
+// needs the whole load in its forecasts.
 func TestForecastsAfterAReplacement(t *testing.T) {
 	s := NewStore()
 	windows(s, 3*24*6, 800, 0)
@@ -55,7 +55,7 @@ func TestForecastsAfterAReplacement(t *testing.T) {
 	for window := range 24 * 6 {
 		windows(s, 1, 0, 800)
 		for _, hours := range []int{1, 6, 24} {
-			if f := s.Node(2, time.Unix(s.observed, 0)).Forecasts[hours-1].Load.Write; math.Abs(float64(f)-800) > 80 {
+			if f := s.Node(2, time.Unix(s.lastWindowEnd, 0)).Forecasts[hours-1].Load.Write; math.Abs(float64(f)-800) > 80 {
 				t.Fatalf("%d minutes after the replacement, %.0f writes are expected in %d hours, want 800", 10*(window+1), f, hours)
 			}
 		}
@@ -67,7 +67,7 @@ func TestForecastsOfANewCluster(t *testing.T) {
 	s := NewStore()
 	windows(s, 1, 0, 0)
 	windows(s, 1, 300, 500)
-	if f := s.Node(2, time.Unix(s.observed, 0)).Forecasts[5].Load.Write; math.Abs(float64(f)-500) > 5 {
+	if f := s.Node(2, time.Unix(s.lastWindowEnd, 0)).Forecasts[5].Load.Write; math.Abs(float64(f)-500) > 5 {
 		t.Errorf("%.0f writes are expected, want 500", f)
 	}
 }

@@ -14,14 +14,16 @@ import (
 // The simulator uses it.
 type Offline struct {
 	loop Loop
-	// tables has what the regions have served in taken, since the last window.
-	tables map[metasrv.TableID]tableUnits
-	taken  time.Duration
+	// tables has the units that the regions have served since the last window. elapsed is the time
+	// since then.
+	tables  map[metasrv.TableID]tableUnits
+	elapsed time.Duration
 }
 
-// NewOffline returns a recorder for tables with some numbers of regions.
+// NewOffline returns a recorder. regions has the number of regions of each table. They get the
+// numbers 0 to n-1.
 func NewOffline(into *Store, regions map[metasrv.TableID]int) *Offline {
-	o := &Offline{loop: Loop{Store: into, length: load.Window}, tables: map[metasrv.TableID]tableUnits{}}
+	o := &Offline{loop: Loop{Store: into, windowSeconds: load.Window}, tables: map[metasrv.TableID]tableUnits{}}
 	for id, count := range regions {
 		o.tables[id] = newTableUnits(router.SequentialIndex(count))
 	}
@@ -41,23 +43,23 @@ func (o *Offline) Add(begin, end int64, rates func(metasrv.RegionID) heartbeat.R
 		l.recordMinute(end/minute*minute, nil, time.Minute)
 	}
 	seconds := float64(end - begin)
-	o.taken += time.Duration(end-begin) * time.Second
+	o.elapsed += time.Duration(end-begin) * time.Second
 	for id, t := range o.tables {
 		for i := range t.regions {
 			r, sum := rates(metasrv.NewRegionID(id, t.index.Number(i))), &t.regions[i]
-			*sum = served{rcus: sum.rcus + r.RCUs*seconds, wcus: sum.wcus + r.WCUs*seconds, reported: true}
+			*sum = regionUnits{rcus: sum.rcus + r.RCUs*seconds, wcus: sum.wcus + r.WCUs*seconds, reported: true}
 		}
 	}
 	if end/load.Window == begin/load.Window {
 		return false
 	}
 	for at := (begin/load.Window + 1) * load.Window; at <= end; at += load.Window {
-		l.recordRegions(context.Background(), at, o.tables, o.taken)
-		l.endWindow(at, nil, o.taken)
+		l.recordRegions(context.Background(), at, o.tables, o.elapsed)
+		l.endWindow(at, nil, o.elapsed)
 	}
 	for _, t := range o.tables {
 		clear(t.regions)
 	}
-	o.taken, l.samples = 0, newSamples(l.chooseBusiest(busiest))
+	o.elapsed, l.samples = 0, newRegionSampler(l.chooseBusiest(maxBusyRegions))
 	return true
 }

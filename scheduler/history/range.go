@@ -4,19 +4,18 @@ import (
 	"github.com/metasrv/metasrv/scheduler/load"
 )
 
-// Span is the load in a part of the past.
+// Span is the load in a time range.
 type Span struct {
 	Interval
 	// Length is in seconds.
 	Length int64
-	// Peaked says that Peak is known.
+	// Peaked is true if Peak is known.
 	Peaked bool
 }
 
-// Spans returns what is known of the past between two times, in Unix seconds. Parts of which
-// nothing is known are missing. Each time has the finest load that is known: minutes, then hours,
-// then means of 10 minutes. Spans that are shorter than the resolution, in seconds, are joined to
-// spans of this length.
+// Spans returns the load history between two times, in Unix seconds. It omits times without data.
+// It uses the finest available data: minutes, then hours, then sampled 10-minute means. Spans
+// shorter than resolution, in seconds, are merged into spans of that length.
 func (r *Report) Spans(begin, end, resolution int64) []Span {
 	var all []Span
 	add := func(s Span) {
@@ -24,7 +23,7 @@ func (r *Report) Spans(begin, end, resolution int64) []Span {
 			all = append(all, s)
 		}
 	}
-	// finer is the beginning of the finer spans.
+	// finer is the time at which the per-minute data begins.
 	finer := end
 	if len(r.Minutes) > 0 {
 		finer = r.Minutes[0].Start
@@ -49,8 +48,8 @@ func (r *Report) Spans(begin, end, resolution int64) []Span {
 	return join(all, resolution)
 }
 
-// join joins spans that begin in the same multiple of the resolution. Their loads count by their
-// lengths.
+// join merges spans that begin in the same multiple of the resolution. Their loads are weighted by
+// length.
 func join(all []Span, resolution int64) []Span {
 	var joined []Span
 	known := float32(0) // length of the loads in the last joined span
@@ -65,7 +64,7 @@ func join(all []Span, resolution int64) []Span {
 			known += length
 			j.Mean.Read += (s.Mean.Read - j.Mean.Read) * length / known
 			j.Mean.Write += (s.Mean.Write - j.Mean.Write) * length / known
-			j.Peak, j.Peaked = larger(j.Peak, s.Peak), j.Peaked || s.Peaked
+			j.Peak, j.Peaked = maxLoad(j.Peak, s.Peak), j.Peaked || s.Peaked
 			continue
 		}
 		s.Start, s.Length, known = start, resolution, length

@@ -20,10 +20,10 @@ func TestWatch(t *testing.T) {
 		watch := func(number uint32) { c.loop.Watch([]metasrv.RegionID{clustertest.RegionID(table, number)}) }
 		want := func(l load.Load, numbers ...uint32) {
 			t.Helper()
-			past := c.loop.Lend()
-			defer past.Return()
+			snapshot := c.loop.Snapshot()
+			defer snapshot.Release()
 			for number := range uint32(4) {
-				got, known := past.Sustained(clustertest.RegionID(table, number), time.Now(), time.Now())
+				got, known := snapshot.Sustained(clustertest.RegionID(table, number), time.Now(), time.Now())
 				if known != slices.Contains(numbers, number) || known && !near(got, l, 0.05) {
 					t.Errorf("at %s, region %d has the load %v (%t), want %v for the regions %v", time.Now().Format(time.TimeOnly), number, got, known, l, numbers)
 				}
@@ -45,12 +45,12 @@ func TestWatch(t *testing.T) {
 	})
 }
 
-// The samples of the present minute stay with their regions when other regions are watched too.
+// The samples of the current minute stay with their regions when other regions are watched too.
 func TestWatchKeepsSamples(t *testing.T) {
-	l := &Loop{samples: newSamples([]metasrv.RegionID{5, 7})}
+	l := &Loop{samples: newRegionSampler([]metasrv.RegionID{5, 7})}
 	l.samples.sums[0].count, l.samples.sums[1].count = 1, 2
 	l.Watch([]metasrv.RegionID{7, 6, 3})
-	l.watchAsked()
+	l.applyWatchRequest()
 	if s := l.samples; !slices.Equal(s.regions, []metasrv.RegionID{3, 5, 6, 7}) || s.sums[0].count != 0 || s.sums[1].count != 1 || s.sums[3].count != 2 {
 		t.Errorf("the samples are %+v", s)
 	}

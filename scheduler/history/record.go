@@ -12,35 +12,35 @@ import (
 )
 
 const (
-	// recordNodes and recordBytes limit a record, so that members can send it as one message.
-	recordNodes = 10_000
-	recordBytes = 256 << 10
+	// maxRecordNodes and maxRecordBytes limit a record, so that members can send it as one message.
+	maxRecordNodes = 10_000
+	maxRecordBytes = 256 << 10
 )
 
-// unknown stands for the load of a node that has no replicas or sent no reports, in
+// unknownLoad stands for the load of a node that has no replicas or sent no reports, in
 // WindowEnd.node_loads.
-const unknown = -1
+const unknownLoad = -1
 
 // write adds a record of this term to the store.
 func (l *Loop) write(r *peerpb.LoadRecord) {
 	l.written++
-	r.Number = l.number<<32 | l.written
+	r.Number = l.termNumber<<32 | l.written
 	l.apply(r)
 }
 
-// recordMinute records the minute that ended at a time. taken is the time in which the nodes have
+// recordMinute records the minute that ended at a time. elapsed is the time in which the nodes have
 // served the units.
-func (l *Loop) recordMinute(at int64, served []heartbeat.NodeUnits, taken time.Duration) {
-	m := &peerpb.MinuteLoads{RegionLoads: l.samples.take()}
+func (l *Loop) recordMinute(at int64, served []heartbeat.NodeUnits, elapsed time.Duration) {
+	m := &peerpb.MinuteLoads{RegionLoads: l.samples.flush()}
 	for _, id := range l.samples.regions {
 		m.RegionIds = append(m.RegionIds, uint64(id))
 	}
 	for _, s := range served {
-		if len(m.NodeIds) == recordNodes {
+		if len(m.NodeIds) == maxRecordNodes {
 			l.write(&peerpb.LoadRecord{End: at, Part: &peerpb.LoadRecord_Minute{Minute: m}})
 			m = &peerpb.MinuteLoads{}
 		}
-		mean := perSecond(float64(s.RCUs), float64(s.WCUs), taken)
+		mean := perSecond(float64(s.RCUs), float64(s.WCUs), elapsed)
 		m.NodeIds = append(m.NodeIds, uint64(s.Node))
 		m.NodeLoads = append(m.NodeLoads, mean.Read, mean.Write, float32(s.Peak.RCUs), float32(s.Peak.WCUs))
 	}
@@ -49,9 +49,9 @@ func (l *Loop) recordMinute(at int64, served []heartbeat.NodeUnits, taken time.D
 	}
 }
 
-// recordRegions records the load.Window that ended at a time. taken is the time in which the
+// recordRegions records the load.Window that ended at a time. elapsed is the time in which the
 // regions have served the units.
-func (l *Loop) recordRegions(ctx context.Context, at int64, tables map[metasrv.TableID]tableUnits, taken time.Duration) {
+func (l *Loop) recordRegions(ctx context.Context, at int64, tables map[metasrv.TableID]tableUnits, elapsed time.Duration) {
 	part, size := &peerpb.TableLoads{}, 0
 	for id, t := range tables {
 		if ctx.Err() != nil {
@@ -61,14 +61,14 @@ func (l *Loop) recordRegions(ctx context.Context, at int64, tables map[metasrv.T
 		if t.index.IsSequential() {
 			part.TableIds = append(part.TableIds, uint64(id))
 			part.Regions = append(part.Regions, uint32(len(t.regions)))
-			part.Loads = t.appendLoads(part.Loads, taken)
+			part.Loads = t.appendLoads(part.Loads, elapsed)
 		} else {
 			part.SparseTables = append(part.SparseTables, &peerpb.SparseTableLoads{
-				TableId: uint64(id), RegionNumbers: t.index.Numbers(), Loads: t.appendLoads(nil, taken),
+				TableId: uint64(id), RegionNumbers: t.index.Numbers(), Loads: t.appendLoads(nil, elapsed),
 			})
 			size += binary.MaxVarintLen32 * len(t.regions)
 		}
-		if size >= recordBytes {
+		if size >= maxRecordBytes {
 			l.write(&peerpb.LoadRecord{End: at, Part: &peerpb.LoadRecord_Tables{Tables: part}})
 			part, size = &peerpb.TableLoads{}, 0
 		}
@@ -90,24 +90,24 @@ func (t tableUnits) appendLoads(b []byte, elapsed time.Duration) []byte {
 	return b
 }
 
-// endWindow follows recordRegions.
-func (l *Loop) endWindow(at int64, registered []registeredNode, taken time.Duration) {
+// endWindow writes the record that ends a window. Call it after recordRegions.
+func (l *Loop) endWindow(at int64, registered []registeredNode, elapsed time.Duration) {
 	end := &peerpb.WindowEnd{}
 	for _, n := range registered {
 		id := uint64(n.Node)
 		end.NodeIds = append(end.NodeIds, id)
-		if l.filled != nil && !l.filled[id] {
+		if l.nonEmptyNodes != nil && !l.nonEmptyNodes[id] {
 			end.EmptiedNodeIds = append(end.EmptiedNodeIds, id)
 		}
-		if l.length < load.Window {
-			mean := load.Load{Read: unknown, Write: unknown}
+		if l.windowSeconds < load.Window {
+			mean := load.Load{Read: unknownLoad, Write: unknownLoad}
 			if n.reported {
-				mean = perSecond(float64(n.RCUs), float64(n.WCUs), taken)
+				mean = perSecond(float64(n.RCUs), float64(n.WCUs), elapsed)
 			}
 			end.NodeLoads = append(end.NodeLoads, mean.Read, mean.Write)
 		}
 	}
-	l.filled = nil
+	l.nonEmptyNodes = nil
 	l.write(&peerpb.LoadRecord{End: at, Part: &peerpb.LoadRecord_WindowEnd{WindowEnd: end}})
 }
 

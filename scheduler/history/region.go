@@ -12,17 +12,17 @@ import (
 	"github.com/metasrv/metasrv/scheduler/load"
 )
 
-// past is the history of a region or a node.
-type past struct {
+// sampledHistory is a load history with its number of samples.
+type sampledHistory struct {
 	load.History
 	// samples is the number of samples since the first observation.
 	samples uint8
 }
 
-func (p *past) observe(at int64, l load.Load) { observe(&p.History, &p.samples, at, l) }
+func (p *sampledHistory) observe(at int64, l load.Load) { observe(&p.History, &p.samples, at, l) }
 
-// observe adds the mean load until a time. Loads from within a load.Window, which only tests and
-// demonstrations record, change nothing but the present load.
+// observe adds the mean load of the window that ends at a time. Tests and demonstrations also
+// record loads in the middle of a load.Window. These update only the current load.
 func observe(h *load.History, samples *uint8, at int64, l load.Load) {
 	if h.Begun() && at%load.Window != 0 {
 		h.Refresh(l)
@@ -34,9 +34,9 @@ func observe(h *load.History, samples *uint8, at int64, l load.Load) {
 	}
 }
 
-// idleHistory is the history of a region that has never had any load, whenever it began. noHistory
-// is the history of a region whose load isn't known yet. Most regions of a large cluster have one
-// of the two. They share it, because a history takes 320 bytes. Nobody may change them.
+// noHistory is shared by all regions whose load isn't known yet. idleHistory is shared by all
+// regions that have never had any load. That saves 320 bytes for most regions of a large cluster.
+// They must not be modified.
 var (
 	noHistory   load.History
 	idleHistory = func() (h load.History) {
@@ -45,8 +45,8 @@ var (
 	}()
 )
 
-// kept returns an equal history to keep. It returns a copy of h, unless h is a shared one.
-func kept(h *load.History) *load.History {
+// intern returns the shared history that equals h, or else a copy of h.
+func intern(h *load.History) *load.History {
 	switch *h {
 	case noHistory:
 		return &noHistory
@@ -62,11 +62,11 @@ type table struct {
 	index     router.RegionIndex
 	histories []*load.History
 	samples   []uint8
-	// since is the time from which on the load is known, and observed is the end of the last
-	// load.Window, in Unix seconds.
-	since, observed int64
-	// number is the number of the last record.
-	number uint64
+	// since is the start of the history, and lastWindowEnd is the end of its last load.Window, in
+	// Unix seconds.
+	since, lastWindowEnd int64
+	// lastRecord is the number of the last record.
+	lastRecord uint64
 }
 
 // reindex replaces the slices by copies in the order of another index. Regions keep their
@@ -85,34 +85,35 @@ func (t *table) reindex(index router.RegionIndex) {
 // tableUnits has the capacity units that the regions of a table have served.
 type tableUnits struct {
 	index   router.RegionIndex
-	regions []served
+	regions []regionUnits
 }
 
 func newTableUnits(index router.RegionIndex) tableUnits {
-	return tableUnits{index, make([]served, index.Len())}
+	return tableUnits{index, make([]regionUnits, index.Len())}
 }
 
-// served has the capacity units that a region has served since the last call of takeRegions.
-type served struct {
+// regionUnits has the capacity units that a region has served since the last call of
+// collectRegionLoads.
+type regionUnits struct {
 	rcus, wcus float64
-	// reported says that a node with a replica has sent reports.
+	// reported is true if a node with a replica has sent reports.
 	reported bool
 }
 
-// registeredNode has the capacity units that a node has served since the last call of takeRegions.
+// registeredNode has the capacity units that a node has served since the last call of
+// collectRegionLoads.
 type registeredNode struct {
 	heartbeat.NodeUnits
-	// reported says that the node has replicas, and has sent reports.
+	// reported is true if the node has replicas, and has sent reports.
 	reported bool
 }
 
-// takeRegions returns what all regions have served since the last call, by their tables and
-// numbers. The result has all PUBLIC tables of the view. It also returns what each registered node
-// has served.
+// collectRegionLoads returns the capacity units that each region and each registered node has
+// served since the last call. The result has all PUBLIC tables of the view.
 //
-// Each replica counts the writes that it stores, so the region has served as many as the replica
-// with the most. Reads are counted by the replica that answers them.
-func (l *Loop) takeRegions(ctx context.Context, view state.View) (tables map[metasrv.TableID]tableUnits, registered []registeredNode, err error) {
+// Every replica counts each write, so a region's writes are the maximum over its replicas. Only one
+// replica counts each read, so reads are summed.
+func (l *Loop) collectRegionLoads(ctx context.Context, view state.View) (tables map[metasrv.TableID]tableUnits, registered []registeredNode, err error) {
 	tables = map[metasrv.TableID]tableUnits{}
 	for route, err := range router.StoredBehind(view, 0) {
 		if err != nil {
@@ -136,7 +137,7 @@ func (l *Loop) takeRegions(ctx context.Context, view state.View) (tables map[met
 			return nil, nil, ctx.Err()
 		}
 		node := heartbeat.NodeUnits{Node: metasrv.NodeID(n.GetPeer().GetId())}
-		units = l.term.Tracker.TakeRegionUnits(units[:0], node.Node, l.regionsTaken)
+		units = l.term.Tracker.TakeRegionUnits(units[:0], node.Node, l.regionsCollectedAt)
 		for _, u := range units {
 			node.RCUs, node.WCUs = node.RCUs+uint64(u.RCUs), node.WCUs+uint64(u.WCUs)
 			if u.Region.Table() != id {

@@ -20,16 +20,16 @@ func recordNumbered(t *testing.T, l *Loop, numbers ...uint32) {
 	t.Helper()
 	units := newTableUnits(router.NewRegionIndex(numbers))
 	for i, number := range numbers {
-		units.regions[i] = served{wcus: float64(10*number + 10), reported: true}
+		units.regions[i] = regionUnits{wcus: float64(10*number + 10), reported: true}
 	}
-	at := l.observed + load.Window
+	at := l.lastWindowEnd + load.Window
 	l.recordRegions(t.Context(), at, map[metasrv.TableID]tableUnits{7: units}, time.Second)
 	l.endWindow(at, nil, time.Second)
 }
 
 // Regions keep their histories when a split or a merge changes their positions.
 func TestHistoriesFollowRegionNumbers(t *testing.T) {
-	l, follower, loaded := &Loop{Store: NewStore(), length: load.Window}, NewStore(), NewStore()
+	l, follower, loaded := &Loop{Store: NewStore(), windowSeconds: load.Window}, NewStore(), NewStore()
 	recordNumbered(t, l, 0, 1, 2)
 	recordNumbered(t, l, 8, 5, 1, 2)
 	recordNumbered(t, l, 8, 5, 9, 1)
@@ -40,16 +40,16 @@ func TestHistoriesFollowRegionNumbers(t *testing.T) {
 	if err := loaded.Load(t.Context(), &saved, int64(saved.Len()), Origin{}); err != nil {
 		t.Fatal(err)
 	}
-	now, want := time.Unix(l.observed, 0), []uint32{1, 5, 8, 9}
+	now, want := time.Unix(l.lastWindowEnd, 0), []uint32{1, 5, 8, 9}
 	for name, s := range map[string]*Store{"leader": l.Store, "follower": follower, "loaded": loaded} {
-		histories := s.Lend().Histories(7, router.SequentialIndex(10))
+		histories := s.Snapshot().Histories(7, router.SequentialIndex(10))
 		for number := range uint32(10) {
 			r, exists := s.Region(metasrv.NewRegionID(7, number), now), slices.Contains(want, number)
 			if r.Known != exists || exists && !near(r.Present, load.Load{Write: float32(10*number + 10)}, 0.02) || histories[number].Begun() != exists {
 				t.Errorf("%s: region %d has the load %v, known: %t", name, number, r.Present, r.Known)
 			}
 		}
-		if got := s.pastOf(7, now); !slices.EqualFunc(got, want, func(r RegionPast, n uint32) bool { return r.Region.Number() == n }) {
+		if got := s.seriesOf(7, now); !slices.EqualFunc(got, want, func(r RegionSeries, n uint32) bool { return r.Region.Number() == n }) {
 			t.Errorf("%s: lists %v, want the regions %d", name, got, want)
 		}
 		if got := s.chooseBusiest(1); got[0].Number() != 9 {
@@ -70,7 +70,7 @@ func TestReleasedMembersReadOnlySequentialTables(t *testing.T) {
 		{[]uint32{0, 1}, &peerpb.TableLoads{TableIds: []uint64{7}, Regions: []uint32{2}, Loads: loads}, 1},
 		{[]uint32{1, 0}, &peerpb.TableLoads{}, 2},
 	} {
-		l := &Loop{Store: NewStore(), length: load.Window}
+		l := &Loop{Store: NewStore(), windowSeconds: load.Window}
 		recordNumbered(t, l, test.numbers...)
 		sent := l.journal.records[0].GetTables()
 		sent.SparseTables = nil

@@ -8,15 +8,15 @@ import (
 	"github.com/metasrv/metasrv/scheduler/load"
 )
 
-// Report is the load of a node, a region or a table: what is remembered, and what is expected.
+// Report is the load history and the forecast for a node, a region or a table.
 type Report struct {
-	// Since is the time from which on the load is known, in Unix seconds. 0: it isn't known.
+	// Since is the time since which the load is known, in Unix seconds. 0: it isn't known.
 	Since int64
-	// Minutes and Hours are only known of nodes and of the busiest regions.
+	// Minutes and Hours are known only for nodes and of the busiest regions.
 	Minutes, Hours []Interval
 	// Samples are means of 10 minutes. They are only in reports about regions and tables.
 	Samples []load.Sample
-	// Known says that the fields below are set.
+	// Known is true if the fields below are set.
 	Known bool
 	// Present is the mean load of about the last 40 minutes.
 	Present load.Load
@@ -28,11 +28,11 @@ type Report struct {
 type Forecast struct {
 	Ahead time.Duration
 	Load  load.Load
-	// Tested says that Error is known. Error is how wrong such forecasts were lately, relative to
-	// the mean load. For a table it is the largest error that is possible.
+	// Tested is true if Error is known. Error is the recent error of such forecasts, relative to
+	// the mean load. For a table it is an upper bound.
 	Tested bool
 	Error  float64
-	// Pattern says that a daily pattern was found, which improves the forecast.
+	// Pattern is true if a daily pattern was found, which improves the forecast.
 	Pattern bool
 }
 
@@ -44,9 +44,9 @@ func (s *Store) Node(id metasrv.NodeID, now time.Time) Report {
 	if n == nil {
 		return Report{}
 	}
-	r := report([]load.History{n.past.History}, []uint8{n.past.samples}, s.observed, now)
+	r := report([]load.History{n.history.History}, []uint8{n.history.samples}, s.lastWindowEnd, now)
 	// The node may have been silent since the last interval.
-	n.minutes, n.hours = from(n.minutes, now.Unix()-minutesFor-minute), from(n.hours, now.Unix()-hoursFor)
+	n.minutes, n.hours = dropBefore(n.minutes, now.Unix()-minuteRetention-minute), dropBefore(n.hours, now.Unix()-hourRetention)
 	r.Minutes, r.Hours, r.Samples, r.Since = slices.Clone(n.minutes), slices.Clone(n.hours), nil, n.since
 	return r
 }
@@ -63,8 +63,8 @@ func (s *Store) Region(id metasrv.RegionID, now time.Time) Report {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if b := s.busy[id]; b != nil {
-		r.Minutes = from(intervals(b.Minutes[:], b.Last, minute), now.Unix()-minutesFor-minute)
-		r.Hours = from(intervals(b.Hours[:], b.Last, hour), now.Unix()-hoursFor)
+		r.Minutes = dropBefore(intervals(b.Minutes[:], b.Last, minute), now.Unix()-minuteRetention-minute)
+		r.Hours = dropBefore(intervals(b.Hours[:], b.Last, hour), now.Unix()-hourRetention)
 	}
 	return r
 }
@@ -91,34 +91,34 @@ func (s *Store) table(id metasrv.TableID) (t table, histories []load.History, ob
 	for _, h := range known.histories {
 		histories = append(histories, *h)
 	}
-	return t, histories, s.observed
+	return t, histories, s.lastWindowEnd
 }
 
 // report returns a report about the sum of histories. samples has the number of samples of each.
 // observed is the end of the last observation.
 func report(histories []load.History, samples []uint8, observed int64, now time.Time) Report {
-	r, most := Report{}, 0
+	r, maxSamples := Report{}, 0
 	for i := range histories {
 		if h := &histories[i]; h.Begun() {
-			r.Known, most = true, max(most, int(samples[i]))
+			r.Known, maxSamples = true, max(maxSamples, int(samples[i]))
 			add(&r.Present, h.Present())
 		}
 	}
 	if !r.Known {
 		return r
 	}
-	r.Samples = make([]load.Sample, most)
+	r.Samples = make([]load.Sample, maxSamples)
 	for i := range histories {
 		// A younger history has no samples from before its first observation.
 		own := histories[i].Samples(observed, int(samples[i]))
 		for k, s := range own {
-			sum := &r.Samples[most-len(own)+k]
+			sum := &r.Samples[maxSamples-len(own)+k]
 			sum.Start = s.Start
 			add(&sum.Load, s.Load)
 		}
 	}
 	for hours := range int64(24) {
-		r.Forecasts = append(r.Forecasts, forecast(histories, most, now.Unix(), (hours+1)*hour))
+		r.Forecasts = append(r.Forecasts, forecast(histories, maxSamples, now.Unix(), (hours+1)*hour))
 	}
 	return r
 }
@@ -127,8 +127,8 @@ func report(histories []load.History, samples []uint8, observed int64, now time.
 // number of samples of the oldest history.
 func forecast(histories []load.History, samples int, now, ahead int64) Forecast {
 	f, horizon := Forecast{Ahead: time.Duration(ahead) * time.Second}, load.HorizonOf(ahead)
-	// Errors of regions can cancel each other. So the error of the sum is at most their mean, by
-	// load.
+	// Errors of regions can cancel each other. So their load-weighted mean is an upper bound for
+	// the error of the sum.
 	total, errors, daily := 0.0, 0.0, 0.0
 	for i := range histories {
 		h := &histories[i]

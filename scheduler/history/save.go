@@ -19,7 +19,7 @@ const (
 	// savedMagic begins a saved store. It changes with the layout: a savedHeader, histories with
 	// their lengths, and the CRC-32 of all that.
 	savedMagic = "msloads1"
-	// staleAfter is the age from which saved loads don't describe the present.
+	// staleAfter is the age at which saved loads are too old to plan with.
 	staleAfter = time.Hour
 )
 
@@ -41,10 +41,10 @@ func (s *Store) Latest() uint64 { return s.latest() }
 // Save writes the store in small parts. Records may be added meanwhile, as during a copy.
 func (s *Store) Save(w io.Writer, origin Origin) error {
 	s.mu.Lock()
-	header := savedHeader{[len(savedMagic)]byte([]byte(savedMagic)), format, origin, s.journal.latest, s.since, s.until, s.observed}
+	header := savedHeader{[len(savedMagic)]byte([]byte(savedMagic)), format, origin, s.journal.latest, s.since, s.until, s.lastWindowEnd}
 	s.mu.Unlock()
 	sum := crc32.NewIEEE()
-	out := bufio.NewWriterSize(io.MultiWriter(w, sum), responseBytes)
+	out := bufio.NewWriterSize(io.MultiWriter(w, sum), maxResponseBytes)
 	if _, err := out.Write(encode(&header)); err != nil {
 		return err
 	}
@@ -65,13 +65,13 @@ func (s *Store) Save(w io.Writer, origin Origin) error {
 // store is unchanged. It is an error if the data is damaged, or has another origin or format.
 func (s *Store) Load(ctx context.Context, r io.Reader, size int64, origin Origin) error {
 	sum := crc32.NewIEEE()
-	in := bufio.NewReaderSize(io.TeeReader(io.LimitReader(r, size-crc32.Size), sum), responseBytes)
+	in := bufio.NewReaderSize(io.TeeReader(io.LimitReader(r, size-crc32.Size), sum), maxResponseBytes)
 	var header savedHeader
 	switch err := binary.Read(in, binary.LittleEndian, &header); {
 	case err != nil:
 		return fmt.Errorf("read the header: %w", err)
 	case string(header.Magic[:]) != savedMagic || header.Format != format:
-		return errForeign
+		return errUnknownFormat
 	case header.Origin != origin:
 		return fmt.Errorf("the loads belong to incarnation %d of cluster %d", header.Origin.Incarnation, header.Origin.Cluster)
 	}
@@ -85,9 +85,9 @@ func (s *Store) Load(ctx context.Context, r io.Reader, size int64, origin Origin
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.nodes, s.tables, s.busy, s.sorted = read.nodes, read.tables, read.busy, nil
-	s.since, s.until, s.observed = header.Since, header.Until, header.Observed
-	s.journal = journal{latest: header.Latest, forgotten: header.Latest}
+	s.nodes, s.tables, s.busy, s.sortedIDs = read.nodes, read.tables, read.busy, nil
+	s.since, s.until, s.lastWindowEnd = header.Since, header.Until, header.Observed
+	s.journal = journal{latest: header.Latest, compacted: header.Latest}
 	s.stale = time.Since(time.Unix(header.Until, 0)).Abs() > staleAfter
 	return nil
 }

@@ -18,7 +18,7 @@ func storeWithLoad(tables, regions uint64) *Store {
 	for id := range tables {
 		loads.TableIds, loads.Regions = append(loads.TableIds, id+1), append(loads.Regions, uint32(regions))
 	}
-	for i := range uint64(busiest) {
+	for i := range uint64(maxBusyRegions) {
 		last.RegionIds, last.RegionLoads = append(last.RegionIds, (i/regions+1)<<32|i%regions), append(last.RegionLoads, encode(p, p)...)
 	}
 	for id := range uint64(1000) {

@@ -44,7 +44,7 @@ func TestASavedStoreIsLoaded(t *testing.T) {
 
 		time.Sleep(24 * time.Hour)
 		if s, err = open(file.Bytes(), origin); err != nil || plans(s, time.Now()) {
-			t.Errorf("loads of yesterday count as present ones: %v", err)
+			t.Errorf("loads of yesterday count as current ones: %v", err)
 		}
 		if recordWindow(s, time.Now().Unix(), 7, 8); !plans(s, time.Now()) {
 			t.Error("the load is unknown after a new window")

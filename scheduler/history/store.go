@@ -11,30 +11,31 @@ import (
 	"github.com/metasrv/metasrv/scheduler/load"
 )
 
-// Store has the loads that a member knows. Save and Load outlast a restart. The Loop fills it while
-// the member is the metasrv leader, and Follow fills it otherwise.
+// Store has the load history of a member. The Loop fills it while the member is the metasrv leader,
+// and Follow fills it otherwise. Save and Load preserve it across restarts.
 type Store struct {
 	mu     sync.Mutex // guards the fields below
 	nodes  map[metasrv.NodeID]*node
 	tables map[metasrv.TableID]*table
 	// busy has the minutes and hours of the busiest regions.
 	busy map[metasrv.RegionID]*busyRegion
-	// observed is the end of the last recorded load.Window, in Unix seconds. 0: there is none.
-	observed int64
-	// since is the time from which on the member knows loads, and until is the end of what it
-	// knows, in Unix seconds. 0: it knows none.
+	// lastWindowEnd is the end of the last recorded load.Window, in Unix seconds. 0: there is none.
+	lastWindowEnd int64
+	// since and until are the start and the end of the history, in Unix seconds. They are 0 if it
+	// is empty.
 	since, until int64
 	journal      journal
-	// skipped says that records of the present load.Window are missing.
+	// skipped is true if records of the current load.Window are missing.
 	skipped bool
-	// stale says that the loads were saved long ago, and that no window has ended since.
+	// stale is true if the loads were saved long ago, and that no window has ended since.
 	stale bool
-	// unfinished is a copy that ended with an error, or nil.
-	unfinished *copying
-	// lent counts the readers of Lend. Histories that they may have are copied before a change.
-	lent int
-	// sorted has the ids of all tables, or is nil.
-	sorted []metasrv.TableID
+	// interruptedCopy is a copy that ended with an error, or nil.
+	interruptedCopy *copyProgress
+	// openSnapshots counts unreleased snapshots. While there are any, histories are copied on
+	// write.
+	openSnapshots int
+	// sortedIDs has the ids of all tables, or is nil.
+	sortedIDs []metasrv.TableID
 }
 
 // NewStore returns an empty store.
@@ -44,16 +45,16 @@ func NewStore() *Store {
 	}
 }
 
-// journalFor is how long records are kept for other members, in seconds. A member that lacks older
-// ones copies all histories.
-const journalFor = hour / 2
+// journalRetention is how long records are kept for other members, in seconds. A member that lacks
+// older ones copies all histories.
+const journalRetention = hour / 2
 
 // journal has the latest records, for members that follow.
 type journal struct {
 	records []*peerpb.LoadRecord
-	// latest is the number of the last record. forgotten is the number of the last one that is no
-	// longer in records.
-	latest, forgotten uint64
+	// latest is the number of the last record. compacted is the number of the last record that was
+	// removed from records.
+	latest, compacted uint64
 }
 
 func (j *journal) add(r *peerpb.LoadRecord) {
@@ -63,18 +64,18 @@ func (j *journal) add(r *peerpb.LoadRecord) {
 	j.latest = r.GetNumber()
 	j.records = append(j.records, r)
 	old := 0
-	for old < len(j.records) && far(j.records[old], r) {
-		j.forgotten = j.records[old].GetNumber()
+	for old < len(j.records) && exceedsRetention(j.records[old], r) {
+		j.compacted = j.records[old].GetNumber()
 		old++
 	}
 	j.records = slices.Delete(j.records, 0, old)
 }
 
-// far reports whether more than journalFor is between two records. The earlier one may have the
-// later time, if the clock of its metasrv leader was ahead.
-func far(a, b *peerpb.LoadRecord) bool {
+// exceedsRetention reports whether more than journalRetention is between two records. The earlier
+// one may have the later time, if the clock of its metasrv leader was ahead.
+func exceedsRetention(a, b *peerpb.LoadRecord) bool {
 	between := b.GetEnd() - a.GetEnd()
-	return between > journalFor || between < -journalFor
+	return between > journalRetention || between < -journalRetention
 }
 
 // apply adds a record to the histories. Records that are not newer than the last one change
@@ -93,7 +94,8 @@ func (s *Store) apply(r *peerpb.LoadRecord) {
 	case *peerpb.LoadRecord_WindowEnd:
 		s.applyWindowEnd(r, part.WindowEnd)
 	}
-	// The journal comes last. So a copy that begins now has all records in the journal.
+	// The journal is updated last. So each record in the journal is already in the histories when a
+	// copy begins.
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.journal.add(r)
@@ -101,8 +103,8 @@ func (s *Store) apply(r *peerpb.LoadRecord) {
 	s.until = r.GetEnd()
 }
 
-// knownSince returns since when a load is known after a record of the time from began to end. since
-// is the previous value, or 0. A value after the record comes from a clock that was ahead.
+// knownSince returns the start of a history after adding a record that covers began to end. since
+// is the previous start, or 0. If since is after end, a clock was ahead, and the start is reset.
 func knownSince(since, began, end int64) int64 {
 	if since == 0 || since > end {
 		return began
@@ -130,8 +132,8 @@ func (s *Store) applyMinute(r *peerpb.LoadRecord, m *peerpb.MinuteLoads) {
 			n = &node{since: start}
 			s.nodes[metasrv.NodeID(id)] = n
 		}
-		if n.number < r.GetNumber() {
-			n.number, n.since = r.GetNumber(), knownSince(n.since, start, r.GetEnd())
+		if n.lastMinuteRecord < r.GetNumber() {
+			n.lastMinuteRecord, n.since = r.GetNumber(), knownSince(n.since, start, r.GetEnd())
 			n.add(Interval{Start: start, Mean: load.Load{Read: loads[0], Write: loads[1]}, Peak: load.Load{Read: loads[2], Write: loads[3]}})
 		}
 		loads = loads[4:]
@@ -148,7 +150,7 @@ func (s *Store) applyMinute(r *peerpb.LoadRecord, m *peerpb.MinuteLoads) {
 		}
 		if b.Number < r.GetNumber() {
 			b.Number = r.GetNumber()
-			b.add(start, cell{Mean: packed(cells), Peak: packed(cells[packedBytes:])})
+			b.add(start, cell{Mean: readPacked(cells), Peak: readPacked(cells[packedBytes:])})
 		}
 		cells = cells[2*packedBytes:]
 	}
@@ -178,21 +180,22 @@ func (s *Store) applyTable(r *peerpb.LoadRecord, id metasrv.TableID, index route
 	t := s.tables[id]
 	if t == nil {
 		t = &table{since: r.GetEnd() - load.Window}
-		s.tables[id], s.sorted = t, nil
+		s.tables[id], s.sortedIDs = t, nil
 	}
-	if t.number >= r.GetNumber() {
+	if t.lastRecord >= r.GetNumber() {
 		return // the record was in the copy
 	}
-	t.number, t.observed = r.GetNumber(), r.GetEnd()
+	t.lastRecord, t.lastWindowEnd = r.GetNumber(), r.GetEnd()
 	t.since = knownSince(t.since, r.GetEnd()-load.Window, r.GetEnd())
-	if !t.index.Equal(index) || s.lent > 0 {
-		t.reindex(index) // also for readers that have the present histories
+	if !t.index.Equal(index) || s.openSnapshots > 0 {
+		t.reindex(index) // copy on write, if a snapshot is open
 	}
 	for i, own := range t.histories {
 		h := *own
-		l, known := packed(loads[i*packedBytes:]).Load()
+		l, known := readPacked(loads[i*packedBytes:]).Load()
 		if !known {
-			// All its nodes are silent. An outage says nothing about the load that comes back.
+			// All nodes of the region are silent. Keep its load, which will return after the
+			// outage.
 			l = h.Present()
 		}
 		if known || h.Begun() {
@@ -200,54 +203,54 @@ func (s *Store) applyTable(r *peerpb.LoadRecord, id metasrv.TableID, index route
 		}
 		switch {
 		case h == *own:
-		case own == &noHistory || own == &idleHistory || s.lent > 0:
-			t.histories[i] = kept(&h)
+		case own == &noHistory || own == &idleHistory || s.openSnapshots > 0:
+			t.histories[i] = intern(&h)
 		default:
 			*own = h
 		}
 	}
 }
 
-// applyWindowEnd adds the load.Window to the histories of the nodes, and forgets what is gone.
+// applyWindowEnd adds the load.Window to the histories of the nodes. It deletes the histories of
+// removed nodes and dropped tables.
 func (s *Store) applyWindowEnd(r *peerpb.LoadRecord, w *peerpb.WindowEnd) {
 	registered, emptied := setOf(w.GetNodeIds()), setOf(w.GetEmptiedNodeIds())
 	end := r.GetEnd()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	measured := s.measured(end, w)
-	// begun says that nodes have a past. left says that the past of one of them is forgotten in
-	// this window.
+	measured := s.shortWindowLoads(end, w)
+	// begun is true if any node has a history. left is true if this window discards such a history.
 	short, begun, left := measured != nil, false, false
 	for id, n := range s.nodes {
-		begun = begun || n.past.Begun()
-		left = left || n.past.Begun() && (emptied[id] || !registered[id])
+		begun = begun || n.history.Begun()
+		left = left || n.history.Begun() && (emptied[id] || !registered[id])
 	}
 	for id, n := range s.nodes {
 		if !registered[id] {
 			delete(s.nodes, id)
-		} else if n.window < r.GetNumber() {
+		} else if n.lastWindowRecord < r.GetNumber() {
 			mean, known := measured[id]
 			if !short {
-				mean, known = n.between(end-load.Window, end)
+				mean, known = n.meanBetween(end-load.Window, end)
 			}
-			if left && known && n.past.samples < load.Samples {
-				n.past = past{} // the load of a young node may come from the one that is forgotten
+			if left && known && n.history.samples < load.Samples {
+				n.history = sampledHistory{} // a new node may have taken over the discarded load
 			}
 			n.endWindow(end, emptied[id], begun && !left, mean, known)
-			n.window = r.GetNumber()
+			n.lastWindowRecord = r.GetNumber()
 		}
 	}
-	s.observed, s.stale = end, false
+	s.lastWindowEnd, s.stale = end, false
 	if s.skipped {
 		s.skipped = false
-		return // the missing records may have had what seems to be gone
+		return // delete nothing: absent tables may be in the missed records
 	}
-	// A history with a later time is gone too, unless it was copied after this record. Its time
-	// comes from a clock that was ahead.
+	// Delete the tables that this window lacks, unless they were copied after this record. That
+	// includes histories with a later time, which comes from a clock that was ahead.
 	for id, t := range s.tables {
-		if t.observed != end && t.number < r.GetNumber() {
+		if t.lastWindowEnd != end && t.lastRecord < r.GetNumber() {
 			delete(s.tables, id)
-			s.sorted = nil
+			s.sortedIDs = nil
 		}
 	}
 	maps.DeleteFunc(s.busy, func(_ metasrv.RegionID, b *busyRegion) bool {
@@ -255,16 +258,16 @@ func (s *Store) applyWindowEnd(r *peerpb.LoadRecord, w *peerpb.WindowEnd) {
 	})
 }
 
-// measured returns the loads of the nodes in a short window, or nil if the minutes have them. It
-// begins the history of nodes that have none yet. s.mu is held.
-func (s *Store) measured(end int64, w *peerpb.WindowEnd) map[metasrv.NodeID]load.Load {
+// shortWindowLoads returns the loads of the nodes in a window shorter than load.Window, and nil for
+// a normal window. It creates missing node histories. s.mu is held.
+func (s *Store) shortWindowLoads(end int64, w *peerpb.WindowEnd) map[metasrv.NodeID]load.Load {
 	loads := w.GetNodeLoads()
 	if len(loads) == 0 {
 		return nil
 	}
 	all := make(map[metasrv.NodeID]load.Load, len(w.GetNodeIds()))
 	for i, id := range w.GetNodeIds() {
-		if 2*i+1 >= len(loads) || loads[2*i] == unknown {
+		if 2*i+1 >= len(loads) || loads[2*i] == unknownLoad {
 			continue
 		}
 		id := metasrv.NodeID(id)

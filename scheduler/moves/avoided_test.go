@@ -12,23 +12,23 @@ import (
 func TestAvoidedNodeGetsOneReplicaAtATime(t *testing.T) {
 	c, d := start(t)
 	id := c.CreateTable("a", 2, 1)
-	seen := d.observe(t.Context(), c.View(), nil)
+	obs := d.observe(t.Context(), c.View(), nil)
 	choose := func(number uint32) uint64 {
 		t.Helper()
-		region, err := seen.Region(clustertest.RegionID(id, number))
+		region, err := obs.Region(clustertest.RegionID(id, number))
 		if err != nil {
 			t.Fatal(err)
 		}
-		to, _ := d.choose(seen, region, 0, nil)
+		to, _ := d.reserveTarget(obs, region, 0, nil)
 		return to
 	}
-	d.Avoid(2, "its disk is read-only", seen.Now)
+	d.Avoid(2, "its disk is read-only", obs.Now)
 	if first, second := choose(0), choose(1); first != 2 || second != 0 {
 		t.Errorf("the replicas go to nodes %d and %d, want 2 and 0", first, second)
 	}
 	for ago, want := range map[time.Duration]uint64{time.Minute - time.Second: 0, time.Minute: 2} {
 		beginRound(t, c, d)
-		d.Tracker.NoteFailedCreation(2, seen.Now.Add(-ago))
+		d.Tracker.NoteFailedCreation(2, obs.Now.Add(-ago))
 		if got := choose(0); got != want {
 			t.Errorf("%s after a failure, the replica goes to node %d, want %d", ago, got, want)
 		}

@@ -15,13 +15,15 @@ import (
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
 
-// repairsFirst is how long only repairs begin after a repair had to wait for the budget.
-const repairsFirst = 3 * RepairPeriod
+// repairPriorityPeriod is how long other copies are blocked after a repair had to wait for the
+// budget.
+const repairPriorityPeriod = 3 * RepairPeriod
 
-// copier has what the rounds of the loop share with the decisions that begin copies.
-type copier struct {
-	// turn is held from counting the copies until the new ones are in the state.
-	turn chan struct{}
+// copyLimiter is the state of the copy budget that the loop shares with Execute.
+type copyLimiter struct {
+	// slot is a lock. It is held from counting the running copies until the new ones are in the
+	// state.
+	slot chan struct{}
 
 	mu        sync.Mutex // guards the fields below
 	bandwidth copies.Bandwidth
@@ -29,29 +31,29 @@ type copier struct {
 	repairWaited time.Time
 }
 
-// enter waits for the turn. The caller must call leave.
-func (c *copier) enter(ctx context.Context) (leave func(), err error) {
+// acquire waits for the slot. The caller must call release.
+func (c *copyLimiter) acquire(ctx context.Context) (release func(), err error) {
 	select {
-	case c.turn <- struct{}{}:
-		return func() { <-c.turn }, nil
+	case c.slot <- struct{}{}:
+		return func() { <-c.slot }, nil
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
 }
 
-func (c *copier) repairWaits(now time.Time) bool {
+func (c *copyLimiter) repairWaits(now time.Time) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return now.Sub(c.repairWaited) < repairsFirst
+	return now.Sub(c.repairWaited) < repairPriorityPeriod
 }
 
-func (c *copier) noteWaitingRepair(now time.Time) {
+func (c *copyLimiter) noteWaitingRepair(now time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.repairWaited = now
 }
 
-func (c *copier) spend(bytes uint64) {
+func (c *copyLimiter) spend(bytes uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.bandwidth.Spend(bytes)
@@ -60,30 +62,30 @@ func (c *copier) spend(bytes uint64) {
 // Budget returns the budget of copies, with the copies of the running procedures. A copy doesn't
 // count while its region has no leader or its target is down, because no data flows then. In
 // maintenance mode, a stopped procedure counts only while its new replica catches up.
-func (d *Loop) Budget(seen *observed.Cluster, running []*storagepb.ProcedureRecord) (*copies.Budget, error) {
-	settings, err := seen.Scheduling()
+func (d *Loop) Budget(obs *observed.Cluster, running []*storagepb.ProcedureRecord) (*copies.Budget, error) {
+	settings, err := obs.Scheduling()
 	if err != nil {
 		return nil, err
 	}
-	stopped, _, err := control.Halted(seen.View)
+	stopped, _, err := control.Halted(obs.View)
 	if err != nil {
 		return nil, err
 	}
-	d.copier.mu.Lock()
-	b := copies.New(settings.SchedulerSettings, &d.copier.bandwidth, time.Now())
-	d.copier.mu.Unlock()
-	b.RepairWaits = d.copier.repairWaits(seen.Now)
+	d.copyLimiter.mu.Lock()
+	b := copies.New(settings.SchedulerSettings, &d.copyLimiter.bandwidth, time.Now())
+	d.copyLimiter.mu.Unlock()
+	b.RepairWaits = d.copyLimiter.repairWaits(obs.Now)
 	for _, r := range running {
 		target := metasrv.NodeID(r.Spec.TargetNodeId)
-		if !procedure.Copies(r) || seen.LacksSource(r) || seen.Node(target).Down {
+		if !procedure.Copies(r) || obs.LacksSource(r) || obs.Node(target).Down {
 			continue
 		}
-		region, err := seen.Region(metasrv.RegionID(r.Spec.RegionId))
+		region, err := obs.Region(metasrv.RegionID(r.Spec.RegionId))
 		if err != nil {
 			return nil, err
 		}
 		replica := observed.ReplicaOn(region, r.Spec.TargetNodeId)
-		if stopped.Kind != "" && !mayGoOn(r) && (replica == nil || replica.InSync) {
+		if stopped.Kind != "" && !runsInMaintenance(r) && (replica == nil || replica.InSync) {
 			continue
 		}
 		b.Add(observed.LeaderNode(region), target, 0)
@@ -91,36 +93,36 @@ func (d *Loop) Budget(seen *observed.Cluster, running []*storagepb.ProcedureReco
 	return b, nil
 }
 
-// repairing says that a replica is needed for a repair.
-type repairing struct {
+// repairRequest marks a new replica as a repair, which has priority over other copies.
+type repairRequest struct {
 	// copies is the number of complete replicas that the region still has.
 	copies int
 }
 
-// choose returns the node for one more replica of a region, if the budget allows the copy. leaves
-// is the node of the replica that will be replaced, or 0. repair is nil for other copies than
-// repairs. Later choices in this round take this choice into account.
-func (d *Loop) choose(seen *observation, region *storagepb.RegionRecord, leaves uint64, repair *repairing) (uint64, error) {
+// reserveTarget returns the node for one more replica of a region, if the budget allows the copy.
+// leaves is the node of the replica that will be replaced, or 0. repair is nil for other copies
+// than repairs. Later choices in this round take this choice into account.
+func (d *Loop) reserveTarget(obs *observation, region *storagepb.RegionRecord, leaves uint64, repair *repairRequest) (uint64, error) {
 	source := observed.LeaderNode(region)
 	why := d.budget.Wait(source)
 	if repair != nil {
 		why = d.budget.WaitToRepair(source)
 	}
-	if why != "" && (repair == nil || seen.repairWaits) {
+	if why != "" && (repair == nil || obs.repairWaits) {
 		return 0, errors.New(why)
 	}
-	// A repair for which there is no node must not hold up other copies. So it is planned even if
-	// the budget is used up.
-	to, err := seen.choose(region, scheduler.Addition{
+	// Choose a node even if the budget is used up. A repair blocks other copies only if a node can
+	// take its replica.
+	to, err := obs.chooseTarget(region, scheduler.Addition{
 		Leaves: metasrv.NodeID(leaves), LastCopy: repair != nil && repair.copies <= 1,
 		Busy: d.budget.Busy(func(node metasrv.NodeID) bool { // an avoided node may fail again
-			status, err := d.Tracker.Node(seen.View, node, seen.Now)
+			status, err := d.Tracker.Node(obs.View, node, obs.Now)
 			return err == nil && status.Unable != ""
 		}),
 	}, d.chosen)
 	if repair != nil && (why != "" && err == nil || errors.Is(err, scheduler.ErrBusy)) {
-		seen.repairWaits, d.budget.RepairWaits = true, true
-		d.copier.noteWaitingRepair(seen.Now)
+		obs.repairWaits, d.budget.RepairWaits = true, true
+		d.copyLimiter.noteWaitingRepair(obs.Now)
 	}
 	if err != nil {
 		return 0, err
@@ -128,9 +130,9 @@ func (d *Loop) choose(seen *observation, region *storagepb.RegionRecord, leaves 
 	if why != "" {
 		return 0, errors.New(why)
 	}
-	reserved, err := seen.reserved(region)
+	reserved, err := obs.reserved(region)
 	d.chosen.Add(observed.Counts{to: {Replicas: 1, Reserved: reserved}})
-	d.budget.Add(source, metasrv.NodeID(to), seen.size(region))
-	d.copier.spend(seen.size(region))
+	d.budget.Add(source, metasrv.NodeID(to), obs.size(region))
+	d.copyLimiter.spend(obs.size(region))
 	return to, err
 }

@@ -30,9 +30,9 @@ func TestWaitingRepairKeepsItsPlace(t *testing.T) {
 		for range copies {
 			d.budget.Add(1, 2, 0)
 		}
-		seen := d.observe(t.Context(), c.View(), nil)
-		d.rebuilds.next, d.rebuilds.behind = seen.Now, behind
-		work, err := d.planRepairs(t.Context(), seen, 0)
+		obs := d.observe(t.Context(), c.View(), nil)
+		d.repairScan.next, d.repairScan.cursor = obs.Now, behind
+		work, err := d.planRepairs(t.Context(), obs, 0)
 		if err != nil {
 			t.Fatal(err)
 		}

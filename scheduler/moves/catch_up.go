@@ -11,72 +11,75 @@ import (
 )
 
 const (
-	// makeDowns is how long a node may take to create a new replica, in units of --down-after.
-	makeDowns = 3
-	// defaultStall is how long a replica may make no progress if automatic repairs are off.
-	defaultStall = 10 * time.Minute
-	// lagMemory is how long the progress of a replica is remembered after the latest call of idle.
-	lagMemory = time.Hour
+	// createTimeoutFactor is how long a node may take to create a new replica, in units of
+	// --down-after.
+	createTimeoutFactor = 3
+	// defaultStallTimeout is how long a replica may make no progress if automatic repairs are off.
+	defaultStallTimeout = 10 * time.Minute
+	// progressRetention is how long the progress of a replica is remembered after the latest call
+	// of stalledFor.
+	progressRetention = time.Hour
 )
 
 // catchUps has the progress of replicas that are not in sync. Only one goroutine may use it.
 type catchUps map[metasrv.ReplicaID]*catchUp
 
 type catchUp struct {
-	// asked is the time of the latest call of idle. progress is the time of the latest progress.
-	asked, progress time.Time
-	reported        bool
-	report          heartbeat.RegionReport
+	// checkedAt is the time of the latest call of stalledFor. progressAt is the time of the latest
+	// progress.
+	checkedAt, progressAt time.Time
+	reported              bool
+	report                heartbeat.RegionReport
 }
 
-// idle returns how long a replica has made no progress. report is the present report of its node,
-// if reported is true.
-func (c catchUps) idle(id metasrv.ReplicaID, report heartbeat.RegionReport, reported bool, now time.Time) time.Duration {
+// stalledFor returns how long a replica has made no progress. report is the current report of its
+// node, if reported is true.
+func (c catchUps) stalledFor(id metasrv.ReplicaID, report heartbeat.RegionReport, reported bool, now time.Time) time.Duration {
 	known := c[id]
 	if known == nil {
-		known = &catchUp{progress: now}
+		known = &catchUp{progressAt: now}
 		c[id] = known
 	}
 	before, is := known.report, report
 	moved := before.LogEpoch != is.LogEpoch || before.LogSequence != is.LogSequence || before.Size != is.Size || before.Rows != is.Rows
 	if reported != known.reported || moved {
-		known.progress = now
+		known.progressAt = now
 	}
-	known.asked, known.reported, known.report = now, reported, report
-	return now.Sub(known.progress)
+	known.checkedAt, known.reported, known.report = now, reported, report
+	return now.Sub(known.progressAt)
 }
 
-// forget removes the replicas for which idle was not called for a long time.
-func (c catchUps) forget(now time.Time) {
+// prune removes the replicas for which stalledFor was not called for a long time.
+func (c catchUps) prune(now time.Time) {
 	for id, known := range c {
-		if now.Sub(known.asked) > lagMemory {
+		if now.Sub(known.checkedAt) > progressRetention {
 			delete(c, id)
 		}
 	}
 }
 
-// stuck returns the reason why a replica can't get in sync on its node, or "" if it still may. A
-// node with a stuck replica is avoided for a while.
+// stuckReason returns the reason why a replica can't get in sync on its node, or "" if it still
+// may. A node with a stuck replica is avoided for a while.
 //
 // fresh is true for a replica that a procedure is creating. The procedure can try another node
 // soon. Any other replica gets as much time as a silent node. Its node may need minutes to open all
 // replicas, or an operator may have to free disk space.
-func (d *Loop) stuck(seen *observation, region *storagepb.RegionRecord, r *storagepb.ReplicaRecord, fresh bool) string {
+func (d *Loop) stuckReason(obs *observation, region *storagepb.RegionRecord, r *storagepb.ReplicaRecord, fresh bool) string {
 	id, node := metasrv.ReplicaID(r.ReplicaId), metasrv.NodeID(r.NodeId)
 	leader := observed.Replica(region, region.LeaderReplicaId)
-	if r.InSync || !seen.Node(node).Live || leader == nil || !seen.Serves(region, leader) {
+	if r.InSync || !obs.Node(node).Live || leader == nil || !obs.Serves(region, leader) {
 		delete(d.catchUps, id) // the replica is in sync, or can't copy rows now
 		return ""
 	}
 	report, reported := d.Tracker.Region(node, metasrv.RegionID(region.RegionId), id)
-	idle := d.catchUps.idle(id, report, reported, seen.Now)
+	idle := d.catchUps.stalledFor(id, report, reported, obs.Now)
 	refusal := d.Tracker.SettledRefusal(node, metasrv.RegionID(region.RegionId), id)
 	limit := d.repairAfter()
 	if limit == 0 {
-		limit = defaultStall
+		limit = defaultStallTimeout
 	}
 	if fresh && !reported {
-		limit = d.Tracker.Patience(node, makeDowns*d.Tracker.Config().DownAfter, seen.Now)
+		limit = d.Tracker.InstructionTimeout(node, createTimeoutFactor*d.Tracker.Config().DownAfter, obs.Now)
 	}
 	if idle < limit && (!fresh || refusal == "") {
 		return ""
@@ -89,9 +92,9 @@ func (d *Loop) stuck(seen *observation, region *storagepb.RegionRecord, r *stora
 		why += ": " + refusal
 	}
 	if fresh || reported || refusal != "" {
-		d.Avoid(node, why, seen.Now)
+		d.Avoid(node, why, obs.Now)
 		if fresh {
-			d.Tracker.NoteFailedCreation(node, seen.Now)
+			d.Tracker.NoteFailedCreation(node, obs.Now)
 		}
 	} // otherwise its files were deleted, and the node can create them again
 	return why

@@ -18,8 +18,8 @@ type constraints struct {
 	rules  []placement.Rule
 }
 
-// constraints returns the constraints of a region as they are now. Of the load of a node, only the
-// reservations count, because the rates of one heartbeat say little.
+// constraints returns the current constraints of a region. It counts only the reserved throughput
+// of a node, because the rates of a single heartbeat are too noisy.
 func (s *observation) constraints(region *storagepb.RegionRecord) (c constraints, err error) {
 	if c.nodes, err = s.loads(region, nil); err != nil {
 		return c, err
@@ -53,8 +53,8 @@ func (c *constraints) position(node uint64) int {
 	return slices.IndexFunc(c.nodes, func(n scheduler.NodeLoad) bool { return uint64(n.ID) == node })
 }
 
-// check returns the verdict on a new replica on a node. leaves is the node of the replica that it
-// replaces, or 0. If leads is true, the node only gets the leadership.
+// check evaluates the constraints for a new replica on a node. leaves is the node of the replica
+// that it replaces, or 0. If leads is true, the node only gets the leadership.
 func (c *constraints) check(leaves, node uint64, leads bool) (placement.Effect, error) {
 	from, to := c.position(leaves), c.position(node)
 	switch {
@@ -68,19 +68,20 @@ func (c *constraints) check(leaves, node uint64, leads bool) (placement.Effect, 
 	return c.Check(&c.region, placement.Move(from, to)), nil
 }
 
-// checkNamed returns an error if a node that a person has named must not get a replica of a region.
-func (s *observation) checkNamed(region *storagepb.RegionRecord, leaves, node uint64) error {
+// checkRequestedNode returns an error if a node that an operator has named must not get a replica
+// of a region.
+func (s *observation) checkRequestedNode(region *storagepb.RegionRecord, leaves, node uint64) error {
 	c, err := s.constraints(region)
 	if err != nil {
 		return err
 	}
-	verdict, err := c.check(leaves, node, false)
+	effect, err := c.check(leaves, node, false)
 	switch {
 	case err != nil:
 		return err
-	case verdict.Violates.Has(placement.DiskSpace):
+	case effect.Violates.Has(placement.DiskSpace):
 		return metasrv.ErrTooFewDatanodes.With("node %d can't take a replica of region %s: %s", node, metasrv.RegionID(region.RegionId), placement.DiskSpace)
-	case verdict.Violates.Has(placement.LabelRules):
+	case effect.Violates.Has(placement.LabelRules):
 		return metasrv.ErrTooFewDatanodes.With("node %d can't take a replica of region %s: it is forbidden by %s",
 			node, metasrv.RegionID(region.RegionId), scheduler.NameRules(c.rules))
 	}

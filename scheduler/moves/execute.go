@@ -25,64 +25,64 @@ func (d *Loop) Execute(ctx context.Context, decision *metasrvpb.Decision) error 
 		TransferRegionLeader: &metasrvpb.TransferRegionLeader{RegionId: decision.RegionId, ToNodeId: decision.ToNodeId},
 	}}
 	if !leads {
-		leave, err := d.copier.enter(ctx)
+		release, err := d.copyLimiter.acquire(ctx)
 		if err != nil {
 			return err
 		}
-		defer leave()
+		defer release()
 		req.Procedure = &metasrvpb.StartProcedureRequest_MigrateRegion{MigrateRegion: &metasrvpb.MigrateRegion{
 			RegionId: decision.RegionId, FromNodeId: decision.FromNodeId, ToNodeId: decision.ToNodeId,
 		}}
 	}
-	seen := d.observe(ctx, d.View(), nil)
-	command, err := seen.command(req)
+	obs := d.observe(ctx, d.View(), nil)
+	command, err := obs.command(req)
 	if err != nil {
 		return err
 	}
-	region, err := seen.region(decision.RegionId)
+	region, err := obs.region(decision.RegionId)
 	if err != nil {
 		return err
 	}
-	if err := seen.allows(region, decision, leads); err != nil {
+	if err := obs.checkPlacement(region, decision, leads); err != nil {
 		return err
 	}
 	command.Spec.DecisionId, command.Spec.Automatic = decision.DecisionId, true
 	if leads {
 		return d.Propose(ctx, storagepb.CommandKind_COMMAND_KIND_CREATE_PROCEDURE, command)
 	}
-	if err := d.affords(seen, region, metasrv.NodeID(decision.ToNodeId)); err != nil {
+	if err := d.checkBudget(obs, region, metasrv.NodeID(decision.ToNodeId)); err != nil {
 		return err
 	}
 	if err := d.Propose(ctx, storagepb.CommandKind_COMMAND_KIND_CREATE_PROCEDURE, command); err != nil {
 		return err
 	}
-	d.copier.spend(seen.size(region))
+	d.copyLimiter.spend(obs.size(region))
 	return nil
 }
 
-// allows returns ErrTooFewDatanodes if a decision would violate a constraint of placement.
-func (s *observation) allows(region *storagepb.RegionRecord, d *metasrvpb.Decision, leads bool) error {
+// checkPlacement returns ErrTooFewDatanodes if a decision would violate a constraint of placement.
+func (s *observation) checkPlacement(region *storagepb.RegionRecord, d *metasrvpb.Decision, leads bool) error {
 	c, err := s.constraints(region)
 	if err != nil {
 		return err
 	}
-	verdict, err := c.check(d.FromNodeId, d.ToNodeId, leads)
-	if err != nil || verdict.Allowed() {
+	effect, err := c.check(d.FromNodeId, d.ToNodeId, leads)
+	if err != nil || effect.Allowed() {
 		return err
 	}
-	return metasrv.ErrTooFewDatanodes.With("node %d doesn't fit any more: %s", d.ToNodeId, verdict.Violates)
+	return metasrv.ErrTooFewDatanodes.With("node %d doesn't fit any more: %s", d.ToNodeId, effect.Violates)
 }
 
-// affords returns ErrBudget if a copy of a region to a node has to wait.
-func (d *Loop) affords(seen *observation, region *storagepb.RegionRecord, target metasrv.NodeID) error {
+// checkBudget returns ErrBudget if a copy of a region to a node has to wait.
+func (d *Loop) checkBudget(obs *observation, region *storagepb.RegionRecord, target metasrv.NodeID) error {
 	var running []*storagepb.ProcedureRecord
-	for r, err := range procedure.Running(seen.View) {
+	for r, err := range procedure.Running(obs.View) {
 		if err != nil {
 			return err
 		}
 		running = append(running, r)
 	}
-	budget, err := d.Budget(seen.Cluster, running)
+	budget, err := d.Budget(obs.Cluster, running)
 	if err != nil {
 		return err
 	}

@@ -16,11 +16,11 @@ func TestForecast(t *testing.T) {
 		{"it is late", 5, 5, 30_000, 0},
 		{"it goes on", 8, 2, 40_000, 10_000},
 	} {
-		if got := f.end(1, 0, look.done, look.left, look.age, 0); got != look.end {
+		if got := f.timeLeft(1, 0, look.done, look.left, look.age, 0); got != look.end {
 			t.Errorf("%s: the end is in %d ms, want %d", look.why, got, look.end)
 		}
 	}
-	if got := f.end(1, 2, 1, 1, 1_000, 500); got != 1_500 {
+	if got := f.timeLeft(1, 2, 1, 1, 1_000, 500); got != 1_500 {
 		t.Errorf("the next step ends in %d ms, want 1500", got)
 	}
 }

@@ -26,35 +26,34 @@ const (
 // Loop drives the procedures of one term.
 type Loop struct {
 	*control.Term
-	// waits has a text for each procedure that moves several replicas and has to wait. The key is
-	// the procedure id.
-	waits sync.Map
+	// waitReasons has the reason why a multi-region procedure waits, by procedure id.
+	waitReasons sync.Map
 	// forecasts estimates when procedures will end.
-	forecasts   forecasts
-	standstills standstills
+	forecasts forecasts
+	stalls    stallTracker
 
-	withheld map[uint64]withheld
-	paused   map[uint64]pause
+	withheld map[uint64]withheldLease
+	backoffs map[uint64]backoff
 	moves    map[uint64]*moveQueue
 	// chosen has the replicas that this round has planned on each node. budget has the running
 	// copies, including chosen ones.
-	chosen   observed.Counts
-	budget   *copies.Budget
-	copier   copier
-	rebuilds rebuilds
-	catchUps catchUps
+	chosen      observed.Counts
+	budget      *copies.Budget
+	copyLimiter copyLimiter
+	repairScan  repairScan
+	catchUps    catchUps
 	// decoded caches the tables of the latest round.
 	decoded router.Decoded
 }
 
-// withheld is a region that a procedure withholds from its leader's node.
-type withheld struct {
+// withheldLease is a region lease that isn't renewed, because a procedure transfers the leadership.
+type withheldLease struct {
 	node   metasrv.NodeID
 	region metasrv.RegionID
 }
 
-// pause is the pause of a procedure after a refusal.
-type pause struct {
+// backoff delays a procedure after a refused step.
+type backoff struct {
 	until time.Time
 	next  time.Duration
 }
@@ -62,8 +61,8 @@ type pause struct {
 // New returns the procedure loop of a term.
 func New(t *control.Term) *Loop {
 	return &Loop{
-		Term: t, withheld: map[uint64]withheld{}, paused: map[uint64]pause{}, moves: map[uint64]*moveQueue{}, catchUps: catchUps{},
-		copier: copier{turn: make(chan struct{}, 1)},
+		Term: t, withheld: map[uint64]withheldLease{}, backoffs: map[uint64]backoff{}, moves: map[uint64]*moveQueue{}, catchUps: catchUps{},
+		copyLimiter: copyLimiter{slot: make(chan struct{}, 1)},
 	}
 }
 
@@ -81,7 +80,7 @@ func (d *Loop) Run(ctx context.Context) {
 		wait := idlePeriod
 		any := false
 		d.Node.Glance(func(v state.View) { any = procedure.AnyRunning(v) })
-		if any || len(d.withheld) > 0 || d.repairAfter() > 0 && !time.Now().Before(d.rebuilds.next) {
+		if any || len(d.withheld) > 0 || d.repairAfter() > 0 && !time.Now().Before(d.repairScan.next) {
 			if any {
 				wait = procedurePeriod
 			}
@@ -100,14 +99,14 @@ func (d *Loop) Run(ctx context.Context) {
 // round plans the next step of each procedure from one observation, and proposes the steps. It
 // returns true if a step has succeeded.
 func (d *Loop) round(ctx context.Context) (moved bool, err error) {
-	leave, err := d.copier.enter(ctx)
+	release, err := d.copyLimiter.acquire(ctx)
 	if err != nil {
 		return false, err
 	}
-	defer leave()
+	defer release()
 	view := d.View()
 	if control.Quarantined(view) {
-		d.rebuilds.next = time.Now().Add(RepairPeriod)
+		d.repairScan.next = time.Now().Add(RepairPeriod)
 		return false, nil // the nodes may have newer regions than the state
 	}
 	var records []*storagepb.ProcedureRecord
@@ -118,17 +117,17 @@ func (d *Loop) round(ctx context.Context) (moved bool, err error) {
 		}
 		records, running[r.Id] = append(records, r), true
 	}
-	d.forget(running)
-	seen := d.observe(ctx, view, &d.decoded)
-	defer d.decoded.Keep(seen.Used)
+	d.pruneEnded(running)
+	obs := d.observe(ctx, view, &d.decoded)
+	defer d.decoded.Keep(obs.Used)
 	d.chosen = observed.Counts{}
-	if d.budget, err = d.Budget(seen.Cluster, records); err != nil {
+	if d.budget, err = d.Budget(obs.Cluster, records); err != nil {
 		return false, err
 	}
 	defer func() { d.Tracker.LimitCopies(d.budget.Bandwidths()) }()
 	repairs := 0
 	for _, r := range records {
-		if r.Spec.Automatic && r.Spec.DecisionId == 0 && !seen.LacksSource(r) {
+		if r.Spec.Automatic && r.Spec.DecisionId == 0 && !obs.LacksSource(r) {
 			repairs++
 		}
 	}
@@ -136,15 +135,15 @@ func (d *Loop) round(ctx context.Context) (moved bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	work, err := d.planRepairs(ctx, seen, repairs) // repairs get the budget first
+	work, err := d.planRepairs(ctx, obs, repairs) // repairs get the budget first
 	if err != nil {
 		return false, err
 	}
 	for _, r := range records {
-		if d.paused[r.Id].until.After(time.Now()) || stopped.Kind != "" && !mayGoOn(r) {
+		if d.backoffs[r.Id].until.After(time.Now()) || stopped.Kind != "" && !runsInMaintenance(r) {
 			continue
 		}
-		p, err := plannerOf(r.Spec).plan(d, seen, r, records)
+		p, err := plannerOf(r.Spec).plan(d, obs, r, records)
 		if err != nil {
 			return false, err
 		}
@@ -153,14 +152,13 @@ func (d *Loop) round(ctx context.Context) (moved bool, err error) {
 	return d.proposeAll(ctx, work), nil
 }
 
-func stepOf(r *storagepb.ProcedureRecord, step *storagepb.StepProcedure, v procedure.View) proposal {
+func stepProposal(r *storagepb.ProcedureRecord, step *storagepb.StepProcedure, v procedure.View) proposal {
 	step.WallTimeMs = time.Now().UnixMilli()
 	return proposal{record: r, kind: storagepb.CommandKind_COMMAND_KIND_STEP_PROCEDURE, command: step, view: v}
 }
 
-// leaseOver withholds the region of a procedure that hands the leadership over. It returns true if
-// the last lease for the region has ended. The region stays withheld until the outcome is applied
-// on this member.
+// leaseOver stops the renewal of the region leader's lease during a handover. It reports whether
+// the last lease has expired. The lease stays withheld until the outcome is applied on this member.
 func (d *Loop) leaseOver(r *storagepb.ProcedureRecord, region *storagepb.RegionRecord) bool {
 	held, is := d.withheld[r.Id]
 	var leader metasrv.NodeID
@@ -175,7 +173,7 @@ func (d *Loop) leaseOver(r *storagepb.ProcedureRecord, region *storagepb.RegionR
 	case leader == 0:
 		return false
 	case !is:
-		held = withheld{node: leader, region: metasrv.RegionID(region.RegionId)}
+		held = withheldLease{node: leader, region: metasrv.RegionID(region.RegionId)}
 		d.Tracker.Withhold(held.node, held.region)
 		d.withheld[r.Id] = held
 	}
@@ -189,19 +187,19 @@ func (d *Loop) release(id uint64) {
 	}
 }
 
-// forget removes the data of procedures that have ended.
-func (d *Loop) forget(running map[uint64]bool) {
+// pruneEnded removes the data of procedures that have ended.
+func (d *Loop) pruneEnded(running map[uint64]bool) {
 	for id := range d.withheld {
 		if !running[id] {
 			d.release(id)
 		}
 	}
 	ended := func(id uint64) bool { return !running[id] }
-	maps.DeleteFunc(d.paused, func(id uint64, _ pause) bool { return ended(id) })
+	maps.DeleteFunc(d.backoffs, func(id uint64, _ backoff) bool { return ended(id) })
 	maps.DeleteFunc(d.moves, func(id uint64, _ *moveQueue) bool { return ended(id) })
-	d.waits.Range(func(id, _ any) bool {
+	d.waitReasons.Range(func(id, _ any) bool {
 		if ended(id.(uint64)) {
-			d.waits.Delete(id)
+			d.waitReasons.Delete(id)
 		}
 		return true
 	})

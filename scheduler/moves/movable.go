@@ -10,11 +10,11 @@ import (
 	"github.com/metasrv/metasrv/router"
 )
 
-// movable returns ErrNodeKeepsNoLease if a procedure can't change the leader or the replicas of a
-// region. There are two such cases. If the region leader's node has no leases, it would serve the
-// region after any decision. If the node is in a group, only the group replicates the region and
-// elects its leader. A region that waits after a restore can't be changed either.
-func (s *observation) movable(region *storagepb.RegionRecord) error {
+// checkMovable returns ErrNodeKeepsNoLease if a procedure can't change the leader or the replicas
+// of a region. There are two such cases. If the region leader's node has no leases, it would serve
+// the region after any decision. If the node is in a group, only the group replicates the region
+// and elects its leader. A region that waits after a restore can't be changed either.
+func (s *observation) checkMovable(region *storagepb.RegionRecord) error {
 	id := metasrv.RegionID(region.RegionId)
 	if router.Waits(region) {
 		return router.ErrWaits(id)
@@ -23,12 +23,12 @@ func (s *observation) movable(region *storagepb.RegionRecord) error {
 		if leader.ReplicaId != region.LeaderReplicaId {
 			continue
 		}
-		present, ok := heartbeat.Registration(s.View, metasrv.NodeID(leader.NodeId))
+		current, ok := heartbeat.Registration(s.View, metasrv.NodeID(leader.NodeId))
 		switch {
-		case !ok || present.KeepsLeases || router.Lost(leader, present, ok):
-		case present.Group != "":
+		case !ok || current.KeepsLeases || router.Lost(leader, current, ok):
+		case current.Group != "":
 			return metasrv.ErrNodeKeepsNoLease.With("region %s is led on node %d of group %q, whose nodes replicate it by their own means: "+
-				"to have another node write, use metactl group elect", id, leader.NodeId, present.Group)
+				"to have another node write, use metactl group elect", id, leader.NodeId, current.Group)
 		default:
 			return metasrv.ErrNodeKeepsNoLease.With(
 				"region %s is led on node %d, which keeps no leases: it would acknowledge writes whatever is decided elsewhere", id, leader.NodeId)
@@ -37,20 +37,20 @@ func (s *observation) movable(region *storagepb.RegionRecord) error {
 	return nil
 }
 
-// source returns an error if a region has no leader from which a new replica could copy.
-func (s *observation) source(region *storagepb.RegionRecord) error {
+// checkCopySource returns an error if a region has no leader from which a new replica could copy.
+func (s *observation) checkCopySource(region *storagepb.RegionRecord) error {
 	if s.HasSource(region) {
 		return nil
 	}
 	return fmt.Errorf("region %s has no leader that could fill a new replica", metasrv.RegionID(region.RegionId))
 }
 
-// drainable returns ErrNodeKeepsNoLease if some replicas could never leave a node.
-func (s *observation) drainable(node metasrv.NodeID) error {
+// checkDrainable returns ErrNodeKeepsNoLease if some replicas could never leave a node.
+func (s *observation) checkDrainable(node metasrv.NodeID) error {
 	var first error
 	total := 0
 	_, err := router.OnNode(s.View, node, func(_ *storagepb.RouteRecord, region *storagepb.RegionRecord) bool {
-		if err := s.movable(region); errors.Is(err, metasrv.ErrNodeKeepsNoLease) {
+		if err := s.checkMovable(region); errors.Is(err, metasrv.ErrNodeKeepsNoLease) {
 			if total++; first == nil {
 				first = err
 			}
@@ -64,7 +64,7 @@ func (s *observation) drainable(node metasrv.NodeID) error {
 		return nil
 	}
 	advice := "drop their tables, or restart the nodes that lead them with a version that keeps leases"
-	if present, _ := heartbeat.Registration(s.View, node); present.Group != "" {
+	if current, _ := heartbeat.Registration(s.View, node); current.Group != "" {
 		advice = fmt.Sprintf("have another node write, stop this one and, when it is down, forget it with: metactl node remove %d --force", node)
 	}
 	return metasrv.ErrNodeKeepsNoLease.With("node %d has replicas of %s that can't be moved: %v; %s", node, plural(total, "region"), first, advice)

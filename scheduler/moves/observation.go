@@ -21,9 +21,9 @@ type observation struct {
 	loop *Loop
 	// elector chooses region leaders. It is nil before the first choice.
 	elector *scheduler.Elector
-	// promised is the result of observed.Promised. It is nil before the first use.
-	promised observed.Counts
-	// repairWaits says that a repair of this round has to wait for the budget.
+	// incoming has the replicas that running procedures will add. It is nil before the first use.
+	incoming observed.Counts
+	// repairWaits is true if a repair of this round has to wait for the budget.
 	repairWaits bool
 	// ctx is the context of the request or round that uses the observation.
 	ctx context.Context
@@ -34,11 +34,11 @@ func (d *Loop) observe(ctx context.Context, view state.View, decoded *router.Dec
 	return &observation{Cluster: observed.New(view, d.Tracker, decoded, time.Now()), loop: d, ctx: ctx}
 }
 
-// procedure returns the data about a region that procedure.Plan needs.
-func (s *observation) procedure(region *storagepb.RegionRecord, leaseOver bool) procedure.View {
+// procedureView returns the data about a region that procedure.Plan needs.
+func (s *observation) procedureView(region *storagepb.RegionRecord, leaseOver bool) procedure.View {
 	return procedure.View{
 		Region: region, Now: s.loop.Now(), Node: s.Node, Lost: s.Lost, Gone: s.Gone, LeaseOver: leaseOver,
-		Prefer: func(able []*storagepb.ReplicaRecord) *storagepb.ReplicaRecord { return s.prefer(region, able) },
+		Prefer: func(able []*storagepb.ReplicaRecord) *storagepb.ReplicaRecord { return s.bestLeader(region, able) },
 		Serves: func(r *storagepb.ReplicaRecord) bool { return s.Serves(region, r) },
 		Limits: s.limits(),
 		Report: func(r *storagepb.ReplicaRecord) procedure.Report {
@@ -55,8 +55,8 @@ func (s *observation) replicasOn(node uint64) (int, error) {
 	return count[node].Replicas, err
 }
 
-// limits returns the longest durations of steps. With a limit of bandwidth, a large region may need
-// any time to be copied. A copy without progress is given up in any case.
+// limits returns the timeouts of the steps. With a bandwidth limit, the copy has no timeout. A copy
+// that makes no progress is still aborted.
 func (s *observation) limits() procedure.Limits {
 	limits := procedure.DefaultLimits(s.Tracker.Config().Lease)
 	if settings, err := s.Scheduling(); err == nil && settings.CopyBytesPerSecond > 0 {

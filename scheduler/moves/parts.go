@@ -16,23 +16,23 @@ const (
 	// maxMoves limits the parts of a procedure that run at the same time. Each part copies a
 	// replica.
 	maxMoves = 8
-	// firstRescan is the pause before all routes are scanned again for remaining regions. It is
+	// minRescan is the pause before all routes are scanned again for remaining regions. It is
 	// short, because a move may succeed as soon as a node is back.
 	//
-	// While no progress is made, the pause doubles. Its limit is lastRescan, or rescanCost times
-	// the duration of a scan if that is longer.
-	firstRescan = 250 * time.Millisecond
-	lastRescan  = 2 * time.Second
-	rescanCost  = 20
+	// While no progress is made, the pause doubles. Its limit is maxRescan, or rescanPauseFactor
+	// times the duration of a scan if that is longer.
+	minRescan         = 250 * time.Millisecond
+	maxRescan         = 2 * time.Second
+	rescanPauseFactor = 20
 )
 
 // nextRescan returns the pause after a scan of all routes. took is the duration of the scan. fewer
 // is true if the scan has found fewer regions than the previous one.
 func nextRescan(last, took time.Duration, fewer bool) time.Duration {
 	if fewer {
-		return firstRescan
+		return minRescan
 	}
-	return min(max(2*last, firstRescan), max(lastRescan, rescanCost*took))
+	return min(max(2*last, minRescan), max(maxRescan, rescanPauseFactor*took))
 }
 
 // moveQueue has the regions that a procedure still has to move.
@@ -44,25 +44,25 @@ type moveQueue struct {
 	rescan  time.Duration
 	left    int
 	// refused counts the regions that could not be planned since the latest success. If no region
-	// can be planned, the procedure pauses until the time in until.
+	// can be planned, the procedure backs off for pause, which ends at until.
 	refused int
 	until   time.Time
 	pause   time.Duration
-	// stalled says that the latest try has planned no part.
+	// stalled is true if the latest try has planned no part.
 	stalled bool
 	// parts is the number of parts that ran at the latest try.
 	parts int
 }
 
-// tried records how many parts were planned and refused. While no region can be planned, the pause
-// doubles.
-func (q *moveQueue) tried(now time.Time, planned, refused int) {
+// recordAttempt records how many parts were planned and refused. While no region can be planned,
+// the pause doubles.
+func (q *moveQueue) recordAttempt(now time.Time, planned, refused int) {
 	q.refused, q.stalled = q.refused+refused, planned == 0
 	switch {
 	case planned > 0:
 		q.refused, q.pause = 0, 0
 	case refused > 0 && q.refused >= len(q.regions):
-		q.pause = min(max(2*q.pause, firstRescan), lastRescan)
+		q.pause = min(max(2*q.pause, minRescan), maxRescan)
 		q.until = now.Add(q.pause)
 	}
 }
@@ -74,7 +74,7 @@ type partPlanner interface {
 	pendingRegions(s *observation, spec *storagepb.ProcedureSpec) (regions []metasrv.RegionID, waits bool, err error)
 	// nextPart returns the next part for a region, or nil if nothing is left to do. For a handover
 	// it also returns the id of the replica that will lead.
-	nextPart(d *Loop, seen *observation, spec *storagepb.ProcedureSpec, region *storagepb.RegionRecord) (*storagepb.ProcedureSpec, uint64, error)
+	nextPart(d *Loop, obs *observation, spec *storagepb.ProcedureSpec, region *storagepb.RegionRecord) (*storagepb.ProcedureSpec, uint64, error)
 }
 
 func isRollingBack(r *storagepb.ProcedureRecord) bool {
@@ -86,34 +86,34 @@ func endAfterParts(r *storagepb.ProcedureRecord, running []*storagepb.ProcedureR
 	if slices.ContainsFunc(running, func(part *storagepb.ProcedureRecord) bool { return part.Spec.ParentId == r.Id }) {
 		return nil
 	}
-	return []proposal{endOf(r, "")}
+	return []proposal{endProposal(r, "")}
 }
 
 // planParts returns the commands that create the next parts of a procedure, or that end it.
 func (d *Loop) planParts(
-	p partPlanner, seen *observation, r *storagepb.ProcedureRecord, running []*storagepb.ProcedureRecord,
+	p partPlanner, obs *observation, r *storagepb.ProcedureRecord, running []*storagepb.ProcedureRecord,
 ) ([]proposal, error) {
 	parts, active := 0, 0
 	for _, part := range running {
 		if part.Spec.ParentId == r.Id {
 			parts++
-			if !seen.LacksSource(part) {
+			if !obs.LacksSource(part) {
 				active++
 			}
 		}
 	}
-	q, done, err := d.queue(p, seen, r, active)
+	q, done, err := d.queue(p, obs, r, active)
 	if err != nil {
 		return nil, err
 	}
 	if done && parts == 0 {
-		return []proposal{endOf(r, "")}, nil
+		return []proposal{endProposal(r, "")}, nil
 	}
-	return d.begin(p, seen, r, q, active)
+	return d.startParts(p, obs, r, q, active)
 }
 
-// endOf returns the step that ends a procedure that moves several replicas.
-func endOf(r *storagepb.ProcedureRecord, why string) proposal {
+// endProposal returns the step that ends a procedure that moves several replicas.
+func endProposal(r *storagepb.ProcedureRecord, why string) proposal {
 	ended := metasrvpb.ProcedureState_PROCEDURE_STATE_DONE
 	switch {
 	case r.State == metasrvpb.ProcedureState_PROCEDURE_STATE_RUNNING:
@@ -122,7 +122,7 @@ func endOf(r *storagepb.ProcedureRecord, why string) proposal {
 	default:
 		ended = metasrvpb.ProcedureState_PROCEDURE_STATE_FAILED
 	}
-	return stepOf(r, &storagepb.StepProcedure{Id: r.Id, Version: r.Version, State: ended, Step: r.Step, Error: why}, procedure.View{})
+	return stepProposal(r, &storagepb.StepProcedure{Id: r.Id, Version: r.Version, State: ended, Step: r.Step, Error: why}, procedure.View{})
 }
 
 func (d *Loop) queueOf(id uint64) *moveQueue {
@@ -136,71 +136,71 @@ func (d *Loop) queueOf(id uint64) *moveQueue {
 
 // queue returns the queue of a procedure. If the queue is empty or stalled, it scans all routes for
 // remaining regions. done is true if there are none.
-func (d *Loop) queue(p partPlanner, seen *observation, r *storagepb.ProcedureRecord, parts int) (q *moveQueue, done bool, err error) {
+func (d *Loop) queue(p partPlanner, obs *observation, r *storagepb.ProcedureRecord, parts int) (q *moveQueue, done bool, err error) {
 	q = d.queueOf(r.Id)
-	if len(q.regions) > 0 && !q.stalled || parts > 0 || seen.Now.Sub(q.scanned) < q.rescan {
+	if len(q.regions) > 0 && !q.stalled || parts > 0 || obs.Now.Sub(q.scanned) < q.rescan {
 		return q, false, nil
 	}
 	began := time.Now()
-	regions, waits, err := p.pendingRegions(seen, r.Spec)
+	regions, waits, err := p.pendingRegions(obs, r.Spec)
 	if err != nil {
 		return q, false, err
 	}
 	q.refill(regions)
-	q.looked(began, len(regions))
+	q.recordScan(began, len(regions))
 	if waits {
-		d.waits.Store(r.Id, "a table that is being created has a replica there")
+		d.waitReasons.Store(r.Id, "a table that is being created has a replica there")
 	}
 	return q, len(regions) == 0 && !waits, nil
 }
 
-// refill replaces the regions. Those that were in the queue come last, and keep their order. So
-// each gets its turn, although a try ends after some refusals.
+// refill replaces the regions. Regions that were already queued come last, in their previous order.
+// So no region starves, although an attempt stops after a few refusals.
 func (q *moveQueue) refill(regions []metasrv.RegionID) {
-	place := make(map[metasrv.RegionID]int, len(q.regions))
+	position := make(map[metasrv.RegionID]int, len(q.regions))
 	for i, id := range q.regions {
-		place[id] = i + 1
+		position[id] = i + 1
 	}
-	slices.SortStableFunc(regions, func(a, b metasrv.RegionID) int { return cmp.Compare(place[a], place[b]) })
+	slices.SortStableFunc(regions, func(a, b metasrv.RegionID) int { return cmp.Compare(position[a], position[b]) })
 	q.regions = regions
 }
 
-// looked records the result of a scan of all routes.
-func (q *moveQueue) looked(began time.Time, left int) {
+// recordScan records the result of a scan of all routes.
+func (q *moveQueue) recordScan(began time.Time, left int) {
 	q.scanned = time.Now()
 	q.rescan = nextRescan(q.rescan, q.scanned.Sub(began), left < q.left)
 	q.left = left
 }
 
-// begin returns commands that create new parts of a procedure. A region stays in the queue if
+// startParts returns commands that create new parts of a procedure. A region stays in the queue if
 // another procedure works on it, or if no node can take its replica.
-func (d *Loop) begin(
-	p partPlanner, seen *observation, r *storagepb.ProcedureRecord, q *moveQueue, parts int,
+func (d *Loop) startParts(
+	p partPlanner, obs *observation, r *storagepb.ProcedureRecord, q *moveQueue, parts int,
 ) (work []proposal, err error) {
 	ended := parts < q.parts // so the limits allow another copy
-	if q.parts = parts; seen.Now.Before(q.until) && !ended {
+	if q.parts = parts; obs.Now.Before(q.until) && !ended {
 		return nil, nil
 	}
 	refused, refusals := "", 0
-	defer func() { q.tried(seen.Now, len(work), refusals) }()
+	defer func() { q.recordAttempt(obs.Now, len(work), refusals) }()
 	for range len(q.regions) {
 		if parts+len(work) >= maxMoves || refusals == maxMoves {
 			break
 		}
 		id := q.regions[0]
 		q.regions = q.regions[1:]
-		if procedure.OfRegion(seen.View, id) != 0 {
+		if procedure.OfRegion(obs.View, id) != 0 {
 			q.regions = append(q.regions, id)
 			continue
 		}
-		region, err := seen.Region(id)
+		region, err := obs.Region(id)
 		if err != nil {
 			return nil, err
 		}
 		if region == nil {
 			continue
 		}
-		spec, target, err := p.nextPart(d, seen, r.Spec, region)
+		spec, target, err := p.nextPart(d, obs, r.Spec, region)
 		if err != nil {
 			q.regions, refused = append(q.regions, id), err.Error()
 			refusals++
@@ -210,7 +210,7 @@ func (d *Loop) begin(
 			continue
 		}
 		spec.ParentId, spec.Reason = r.Id, procedure.Describe(r.Spec)
-		command, err := seen.create(spec, target)
+		command, err := obs.create(spec, target)
 		if err != nil {
 			return nil, err
 		}
@@ -220,15 +220,15 @@ func (d *Loop) begin(
 		work = append(work, proposal{record: r, kind: storagepb.CommandKind_COMMAND_KIND_CREATE_PROCEDURE, command: command})
 	}
 	if refused == "" {
-		d.waits.Delete(r.Id)
+		d.waitReasons.Delete(r.Id)
 	} else {
-		d.waits.Store(r.Id, refused)
+		d.waitReasons.Store(r.Id, refused)
 	}
 	return work, nil
 }
 
-// movesWaitFor returns a text for people that says what a procedure with several moves waits for.
-func (s *observation) movesWaitFor(r *storagepb.ProcedureRecord, left int) string {
+// describeWait tells operators what a multi-region procedure waits for.
+func (s *observation) describeWait(r *storagepb.ProcedureRecord, left int) string {
 	running := 0
 	for part, err := range procedure.Running(s.View) {
 		if err == nil && part.Spec.ParentId == r.Id {
@@ -244,7 +244,7 @@ func (s *observation) movesWaitFor(r *storagepb.ProcedureRecord, left int) strin
 	default:
 		text = fmt.Sprintf("%s, %d under way", plural(left, "replica"), running)
 	}
-	if why, is := s.loop.waits.Load(r.Id); is {
+	if why, is := s.loop.waitReasons.Load(r.Id); is {
 		text += fmt.Sprintf("; the next one can't be moved: %s", why)
 	}
 	return text

@@ -29,13 +29,13 @@ func TestRescanPause(t *testing.T) {
 		}
 		return pause
 	}
-	for took, want := range map[time.Duration]time.Duration{time.Millisecond: lastRescan, time.Second: rescanCost * time.Second} {
+	for took, want := range map[time.Duration]time.Duration{time.Millisecond: maxRescan, time.Second: rescanPauseFactor * time.Second} {
 		if got := longest(took); got != want {
 			t.Errorf("after looks of %s the pause becomes %s, want %s", took, got, want)
 		}
 	}
-	if got := nextRescan(lastRescan, time.Second, true); got != firstRescan {
-		t.Errorf("where something was moved the pause is %s, want %s", got, firstRescan)
+	if got := nextRescan(maxRescan, time.Second, true); got != minRescan {
+		t.Errorf("where something was moved the pause is %s, want %s", got, minRescan)
 	}
 }
 
@@ -48,11 +48,11 @@ func TestRefusedMovesBackOff(t *testing.T) {
 		planned, refused int
 		want             time.Duration
 	}{
-		{0, 3, 0}, {0, 1, firstRescan}, {0, 4, 2 * firstRescan}, {0, 0, 0}, {1, 2, 0}, {0, 2, 0}, {0, 2, firstRescan}, {0, 4, 2 * firstRescan},
-		{0, 4, 4 * firstRescan}, {0, 4, lastRescan}, {0, 4, lastRescan},
+		{0, 3, 0}, {0, 1, minRescan}, {0, 4, 2 * minRescan}, {0, 0, 0}, {1, 2, 0}, {0, 2, 0}, {0, 2, minRescan}, {0, 4, 2 * minRescan},
+		{0, 4, 4 * minRescan}, {0, 4, maxRescan}, {0, 4, maxRescan},
 	} {
 		q.until = time.Time{}
-		q.tried(now, c.planned, c.refused)
+		q.recordAttempt(now, c.planned, c.refused)
 		if c.want == 0 && !q.until.IsZero() || c.want > 0 && q.until.Sub(now) != c.want {
 			t.Errorf("%d: after %d planned and %d refused the pause lasts until %s, want %s", i, c.planned, c.refused, q.until, c.want)
 		}
@@ -81,21 +81,21 @@ func TestWaitingProceduresCostLittle(t *testing.T) {
 	}}
 	q := d.queueOf(record.Id)
 	q.regions = []metasrv.RegionID{clustertest.RegionID(id, 0), clustertest.RegionID(id, 1), clustertest.RegionID(id, 2)}
-	begin := func(seen *observation) bool {
+	begin := func(obs *observation) bool {
 		t.Helper()
-		d.waits.Delete(record.Id)
-		work, err := d.begin(setReplicasPlanner{}, seen, record, q, 0)
+		d.waitReasons.Delete(record.Id)
+		work, err := d.startParts(setReplicasPlanner{}, obs, record, q, 0)
 		if err != nil || len(work) > 0 || len(q.regions) != 3 {
 			t.Fatalf("planned %v, %v, left %v", work, err, q.regions)
 		}
-		_, tried := d.waits.Load(record.Id)
+		_, tried := d.waitReasons.Load(record.Id)
 		return tried
 	}
-	seen := d.observe(t.Context(), c.View(), nil)
-	first := begin(seen)
-	again := begin(seen)
-	seen.Now = seen.Now.Add(firstRescan)
-	if later := begin(seen); !first || again || !later {
+	obs := d.observe(t.Context(), c.View(), nil)
+	first := begin(obs)
+	again := begin(obs)
+	obs.Now = obs.Now.Add(minRescan)
+	if later := begin(obs); !first || again || !later {
 		t.Errorf("tried at first: %t, in the next round: %t, after a pause: %t", first, again, later)
 	}
 }
@@ -126,9 +126,9 @@ func TestReplicaThatIsCopiedIsNotDone(t *testing.T) {
 		kind(command)
 		c.Must(storagepb.CommandKind_COMMAND_KIND_CHANGE_REGIONS, &storagepb.ChangeRegions{Changes: []*storagepb.RegionChange{command}})
 	}
-	present, _ := heartbeat.Registration(c.View(), 2)
+	current, _ := heartbeat.Registration(c.View(), 2)
 	change(func(r *storagepb.RegionChange) {
-		r.Change = &storagepb.RegionChange_AddReplica{AddReplica: &storagepb.AddReplica{NodeId: 2, Incarnation: uint64(present.Incarnation)}}
+		r.Change = &storagepb.RegionChange_AddReplica{AddReplica: &storagepb.AddReplica{NodeId: 2, Incarnation: uint64(current.Incarnation)}}
 	})
 	if p := show(); p.GetProgressPermille() != 0 || p.GetWaitingFor() != "1 replica" {
 		t.Errorf("during the copy, the progress is %d ‰, and it waits for %q", p.GetProgressPermille(), p.GetWaitingFor())
@@ -168,11 +168,11 @@ func TestRepairsReadNoColumns(t *testing.T) {
 	if _, err := catalog.GetTable(view, id); err == nil || !strings.Contains(err.Error(), "decode metasrv.storage.v1.TableRecord") {
 		t.Fatalf("the columns were read (error: %v)", err)
 	}
-	seen := d.observe(t.Context(), view, nil)
-	if _, err := d.planRepairs(t.Context(), seen, 0); err != nil {
+	obs := d.observe(t.Context(), view, nil)
+	if _, err := d.planRepairs(t.Context(), obs, 0); err != nil {
 		t.Errorf("repairs: %v", err)
 	}
-	if !seen.Used(id) {
+	if !obs.Used(id) {
 		t.Error("the search did not see the table")
 	}
 }
@@ -218,14 +218,14 @@ func TestSuccessorsAreSpread(t *testing.T) {
 	c, d := start(t)
 	c.Connect(3, d.Tracker, d.Dispatcher)
 	id := c.CreateTable("a", 2, 1, 2, 3)
-	seen := d.observe(t.Context(), c.View(), nil)
+	obs := d.observe(t.Context(), c.View(), nil)
 	chosen := map[uint64]bool{}
 	for number := range uint32(2) {
-		region, err := seen.Region(clustertest.RegionID(id, number))
+		region, err := obs.Region(clustertest.RegionID(id, number))
 		if err != nil {
 			t.Fatal(err)
 		}
-		next := seen.successor(region)
+		next := obs.successor(region)
 		if next == nil {
 			t.Fatalf("region %d has no successor", number)
 		}

@@ -8,7 +8,7 @@ import (
 // planner drives one kind of procedure.
 type planner interface {
 	// plan returns the next commands of procedure r. running has all running procedures.
-	plan(d *Loop, seen *observation, r *storagepb.ProcedureRecord, running []*storagepb.ProcedureRecord) ([]proposal, error)
+	plan(d *Loop, obs *observation, r *storagepb.ProcedureRecord, running []*storagepb.ProcedureRecord) ([]proposal, error)
 	// replicasLeft returns how many replicas a procedure still has to move. It returns 0 for a
 	// procedure that changes a single region.
 	replicasLeft(s *observation, spec *storagepb.ProcedureSpec) (int, error)
@@ -48,12 +48,12 @@ func (replicaProgress) showProgress(s *observation, r *storagepb.ProcedureRecord
 	if err != nil {
 		return err
 	}
-	p.WaitingFor = s.withLease(r, s.movesWaitFor(r, left))
+	p.WaitingFor = s.withLease(r, s.describeWait(r, left))
 	total := max(int(r.Total), left)
 	if done := total - left; total > 0 {
 		p.ProgressPermille = uint32(done * 1000 / total)
-		if _, waits := s.loop.waits.Load(r.Id); !waits {
-			p.ExpectedEndMs = s.loop.forecasts.end(r.Id, uint64(r.Step), uint64(done), uint64(left), p.AgeMs, 0)
+		if _, waits := s.loop.waitReasons.Load(r.Id); !waits {
+			p.ExpectedEndMs = s.loop.forecasts.timeLeft(r.Id, uint64(r.Step), uint64(done), uint64(left), p.AgeMs, 0)
 		}
 	}
 	return nil

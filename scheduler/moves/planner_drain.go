@@ -14,11 +14,11 @@ import (
 // drainPlanner moves all replicas off a node, with one part for each handover and each migration.
 type drainPlanner struct{ replicaProgress }
 
-func (p drainPlanner) plan(d *Loop, seen *observation, r *storagepb.ProcedureRecord, running []*storagepb.ProcedureRecord) ([]proposal, error) {
+func (p drainPlanner) plan(d *Loop, obs *observation, r *storagepb.ProcedureRecord, running []*storagepb.ProcedureRecord) ([]proposal, error) {
 	if isRollingBack(r) {
 		return endAfterParts(r, running), nil
 	}
-	return d.planParts(p, seen, r, running)
+	return d.planParts(p, obs, r, running)
 }
 
 func (drainPlanner) replicasLeft(s *observation, spec *storagepb.ProcedureSpec) (int, error) {
@@ -45,27 +45,27 @@ func (drainPlanner) pendingRegions(s *observation, spec *storagepb.ProcedureSpec
 	return regions, waits, err
 }
 
-func (drainPlanner) nextPart(d *Loop, seen *observation, spec *storagepb.ProcedureSpec, region *storagepb.RegionRecord) (*storagepb.ProcedureSpec, uint64, error) {
+func (drainPlanner) nextPart(d *Loop, obs *observation, spec *storagepb.ProcedureSpec, region *storagepb.RegionRecord) (*storagepb.ProcedureSpec, uint64, error) {
 	source := observed.ReplicaOn(region, spec.NodeId)
 	if source == nil {
 		return nil, 0, nil
 	}
-	if err := seen.movable(region); err != nil {
+	if err := obs.checkMovable(region); err != nil {
 		return nil, 0, err
 	}
 	if source.ReplicaId == region.LeaderReplicaId && !region.Demoting {
-		next := seen.successor(region)
-		if next != nil && !seen.Node(metasrv.NodeID(next.NodeId)).Draining {
+		next := obs.successor(region)
+		if next != nil && !obs.Node(metasrv.NodeID(next.NodeId)).Draining {
 			return &storagepb.ProcedureSpec{
 				Kind:     metasrvpb.ProcedureKind_PROCEDURE_KIND_TRANSFER_LEADER,
 				RegionId: region.RegionId, NodeId: spec.NodeId, ReplicaId: source.ReplicaId, TargetNodeId: next.NodeId,
 			}, next.ReplicaId, nil
 		}
 	}
-	if err := seen.source(region); err != nil {
+	if err := obs.checkCopySource(region); err != nil {
 		return nil, 0, err
 	}
-	to, err := d.choose(seen, region, spec.NodeId, nil)
+	to, err := d.reserveTarget(obs, region, spec.NodeId, nil)
 	return &storagepb.ProcedureSpec{
 		Kind:     metasrvpb.ProcedureKind_PROCEDURE_KIND_MIGRATE_REGION,
 		RegionId: region.RegionId, NodeId: spec.NodeId, ReplicaId: source.ReplicaId, TargetNodeId: to,

@@ -13,22 +13,22 @@ import (
 // steps.
 type regionPlanner struct{}
 
-func (regionPlanner) plan(d *Loop, seen *observation, r *storagepb.ProcedureRecord, _ []*storagepb.ProcedureRecord) ([]proposal, error) {
-	region, err := seen.Region(metasrv.RegionID(r.Spec.RegionId))
+func (regionPlanner) plan(d *Loop, obs *observation, r *storagepb.ProcedureRecord, _ []*storagepb.ProcedureRecord) ([]proposal, error) {
+	region, err := obs.Region(metasrv.RegionID(r.Spec.RegionId))
 	if err != nil {
 		return nil, err
 	}
-	v := seen.procedure(region, d.leaseOver(r, region))
+	v := obs.procedureView(region, d.leaseOver(r, region))
 	report := v.Report
 	v.Report = func(replica *storagepb.ReplicaRecord) procedure.Report {
 		found := report(replica)
 		if replica.ReplicaId == r.TargetReplicaId {
-			found.Stuck = d.stuck(seen, region, replica, true)
+			found.Stuck = d.stuckReason(obs, region, replica, true)
 		}
 		return found
 	}
 	if decision := procedure.Plan(r, v); decision.Step != nil {
-		return []proposal{stepOf(r, decision.Step, v)}, nil
+		return []proposal{stepProposal(r, decision.Step, v)}, nil
 	}
 	return nil, nil
 }
@@ -48,7 +48,7 @@ func (regionPlanner) progress(s *observation, r *storagepb.ProcedureRecord) (int
 	if err != nil || region == nil {
 		return 0, err
 	}
-	return int(s.copied(region, r.TargetReplicaId)), nil
+	return int(s.copiedPermille(region, r.TargetReplicaId)), nil
 }
 
 func (regionPlanner) showProgress(s *observation, r *storagepb.ProcedureRecord, p *metasrvpb.Procedure) error {
@@ -56,14 +56,14 @@ func (regionPlanner) showProgress(s *observation, r *storagepb.ProcedureRecord, 
 	if err != nil {
 		return err
 	}
-	view := s.procedure(region, false)
+	view := s.procedureView(region, false)
 	p.WaitingFor = s.withLease(r, procedure.Plan(r, view).Waiting)
 	lease := uint64(s.Tracker.Config().Lease.Milliseconds())
 	switch r.Step {
 	case metasrvpb.ProcedureStep_PROCEDURE_STEP_CATCH_UP:
-		done := s.copied(region, r.TargetReplicaId)
+		done := s.copiedPermille(region, r.TargetReplicaId)
 		p.ProgressPermille = done * 9 / 10
-		p.ExpectedEndMs = s.loop.forecasts.end(r.Id, uint64(r.Step), uint64(done), uint64(1000-done), p.StepAgeMs, lease)
+		p.ExpectedEndMs = s.loop.forecasts.timeLeft(r.Id, uint64(r.Step), uint64(done), uint64(1000-done), p.StepAgeMs, lease)
 	case metasrvpb.ProcedureStep_PROCEDURE_STEP_DEMOTE, metasrvpb.ProcedureStep_PROCEDURE_STEP_AWAIT_DEMOTION:
 		p.ProgressPermille, p.ExpectedEndMs = 900, remaining(lease, p.StepAgeMs)
 	case metasrvpb.ProcedureStep_PROCEDURE_STEP_AWAIT_PROMOTION, metasrvpb.ProcedureStep_PROCEDURE_STEP_REMOVE:

@@ -22,33 +22,33 @@ func (removeNodePlanner) replicasLeft(s *observation, spec *storagepb.ProcedureS
 	return s.replicasOn(spec.NodeId)
 }
 
-func (removeNodePlanner) plan(d *Loop, seen *observation, r *storagepb.ProcedureRecord, running []*storagepb.ProcedureRecord) ([]proposal, error) {
+func (removeNodePlanner) plan(d *Loop, obs *observation, r *storagepb.ProcedureRecord, running []*storagepb.ProcedureRecord) ([]proposal, error) {
 	if isRollingBack(r) {
 		return endAfterParts(r, running), nil
 	}
 	id := metasrv.NodeID(r.Spec.NodeId)
-	if n := seen.Node(id); r.Spec.Force && n.Registered && n.Live {
-		return []proposal{givenUp(r, fmt.Sprintf("node %d is back: drain it instead, with: metactl node drain %d", id, id))}, nil
+	if n := obs.Node(id); r.Spec.Force && n.Registered && n.Live {
+		return []proposal{rollbackProposal(r, fmt.Sprintf("node %d is back: drain it instead, with: metactl node drain %d", id, id))}, nil
 	}
 	q := d.queueOf(r.Id)
-	if seen.Now.Sub(q.scanned) < q.rescan {
+	if obs.Now.Sub(q.scanned) < q.rescan {
 		return nil, nil
 	}
 	began := time.Now()
 	command := &storagepb.ChangeRegions{}
 	waits, lost := 0, 0
-	creating, err := router.OnNode(seen.View, id, func(_ *storagepb.RouteRecord, region *storagepb.RegionRecord) bool {
+	creating, err := router.OnNode(obs.View, id, func(_ *storagepb.RouteRecord, region *storagepb.RegionRecord) bool {
 		replica := observed.ReplicaOn(region, r.Spec.NodeId)
-		there, expected := seen.otherCopies(region, replica)
+		available, expected := obs.otherCopies(region, replica)
 		switch {
 		case router.Waits(region):
 			lost++
-		case replica.ReplicaId != region.LeaderReplicaId && (there > 0 || !replica.InSync || seen.Gone(replica)):
+		case replica.ReplicaId != region.LeaderReplicaId && (available > 0 || !replica.InSync || obs.Gone(replica)):
 			command.Changes = append(command.Changes, &storagepb.RegionChange{
 				RegionId: region.RegionId, LeaderEpoch: region.LeaderEpoch, ConfVersion: region.ConfVersion,
 				Change: &storagepb.RegionChange_RemoveReplica{RemoveReplica: &storagepb.RemoveReplica{ReplicaId: replica.ReplicaId}},
 			})
-		case there+expected > 0:
+		case available+expected > 0:
 			waits++
 		default:
 			lost++
@@ -58,30 +58,30 @@ func (removeNodePlanner) plan(d *Loop, seen *observation, r *storagepb.Procedure
 	if err != nil {
 		return nil, err
 	}
-	q.looked(began, waits+lost)
+	q.recordScan(began, waits+lost)
 	switch {
 	case len(command.Changes) > 0:
-		q.rescan = firstRescan
+		q.rescan = minRescan
 		return []proposal{{record: r, kind: storagepb.CommandKind_COMMAND_KIND_CHANGE_REGIONS, command: command}}, nil
 	case lost > 0 && !r.Spec.AcceptDataLoss:
-		return []proposal{givenUp(r, fmt.Sprintf("node %d has the last in-sync replica of %s: give --accept-data-loss to remove it all the same", id, plural(lost, "region")))}, nil
+		return []proposal{rollbackProposal(r, fmt.Sprintf("node %d has the last in-sync replica of %s: give --accept-data-loss to remove it all the same", id, plural(lost, "region")))}, nil
 	case waits > 0 || creating:
 		why := "a table that is being created has a replica there"
 		if waits > 0 {
 			why = plural(waits, "region") + " must get another leader first"
 		}
-		if paused := d.Paused(seen.View); paused != "" {
+		if paused := d.Paused(obs.View); paused != "" {
 			why += ", but " + paused
 		}
-		d.waits.Store(r.Id, why)
+		d.waitReasons.Store(r.Id, why)
 		return nil, nil
 	}
-	return []proposal{endOf(r, "")}, nil
+	return []proposal{endProposal(r, "")}, nil
 }
 
-// givenUp returns the step that begins the rollback of a procedure.
-func givenUp(r *storagepb.ProcedureRecord, why string) proposal {
-	p := endOf(r, why)
+// rollbackProposal returns the step that begins the rollback of a procedure.
+func rollbackProposal(r *storagepb.ProcedureRecord, why string) proposal {
+	p := endProposal(r, why)
 	step := p.command.(*storagepb.StepProcedure)
 	step.State, step.Step = metasrvpb.ProcedureState_PROCEDURE_STATE_ROLLING_BACK, metasrvpb.ProcedureStep_PROCEDURE_STEP_UNDO
 	return p

@@ -12,16 +12,16 @@ import (
 // setReplicasPlanner adds or removes replicas until each region of a table has the wanted number.
 type setReplicasPlanner struct{ replicaProgress }
 
-func (p setReplicasPlanner) plan(d *Loop, seen *observation, r *storagepb.ProcedureRecord, running []*storagepb.ProcedureRecord) ([]proposal, error) {
+func (p setReplicasPlanner) plan(d *Loop, obs *observation, r *storagepb.ProcedureRecord, running []*storagepb.ProcedureRecord) ([]proposal, error) {
 	if isRollingBack(r) {
 		return endAfterParts(r, running), nil
 	}
-	if route, err := seen.Route(metasrv.TableID(r.Spec.TableId)); err != nil || route == nil {
-		end := endOf(r, "the table was dropped")
+	if route, err := obs.Route(metasrv.TableID(r.Spec.TableId)); err != nil || route == nil {
+		end := endProposal(r, "the table was dropped")
 		end.command.(*storagepb.StepProcedure).State = metasrvpb.ProcedureState_PROCEDURE_STATE_CANCELLED
 		return []proposal{end}, err
 	}
-	return d.planParts(p, seen, r, running)
+	return d.planParts(p, obs, r, running)
 }
 
 func (setReplicasPlanner) replicasLeft(s *observation, spec *storagepb.ProcedureSpec) (int, error) {
@@ -50,23 +50,23 @@ func (setReplicasPlanner) pendingRegions(s *observation, spec *storagepb.Procedu
 	return regions, false, err
 }
 
-func (setReplicasPlanner) nextPart(d *Loop, seen *observation, spec *storagepb.ProcedureSpec, region *storagepb.RegionRecord) (*storagepb.ProcedureSpec, uint64, error) {
+func (setReplicasPlanner) nextPart(d *Loop, obs *observation, spec *storagepb.ProcedureSpec, region *storagepb.RegionRecord) (*storagepb.ProcedureSpec, uint64, error) {
 	switch replicas := int(spec.Replicas); {
 	case router.Waits(region):
 		return nil, 0, router.ErrWaits(metasrv.RegionID(region.RegionId))
 	case len(region.Replicas) < replicas:
-		if err := cmp.Or(seen.movable(region), seen.source(region)); err != nil {
+		if err := cmp.Or(obs.checkMovable(region), obs.checkCopySource(region)); err != nil {
 			return nil, 0, err
 		}
-		to, err := d.choose(seen, region, 0, nil)
+		to, err := d.reserveTarget(obs, region, 0, nil)
 		return &storagepb.ProcedureSpec{
 			Kind: metasrvpb.ProcedureKind_PROCEDURE_KIND_ADD_REPLICA, RegionId: region.RegionId, TargetNodeId: to,
 		}, 0, err
 	case len(region.Replicas) > replicas:
-		if least := seen.leastNeeded(region); least != nil {
+		if best := obs.replicaToRemove(region); best != nil {
 			return &storagepb.ProcedureSpec{
 				Kind:     metasrvpb.ProcedureKind_PROCEDURE_KIND_REMOVE_REPLICA,
-				RegionId: region.RegionId, NodeId: least.NodeId, ReplicaId: least.ReplicaId,
+				RegionId: region.RegionId, NodeId: best.NodeId, ReplicaId: best.ReplicaId,
 			}, 0, nil
 		}
 	}

@@ -37,9 +37,9 @@ func (s *observation) showProgress(r *storagepb.ProcedureRecord, p *metasrvpb.Pr
 	return plannerOf(r.Spec).showProgress(s, r, p)
 }
 
-// copied returns which part of a region a new replica has, in thousandths below 1000. It compares
-// the sizes that the two nodes report.
-func (s *observation) copied(region *storagepb.RegionRecord, replica uint64) uint32 {
+// copiedPermille returns which part of a region a new replica has, in thousandths below 1000. It
+// compares the sizes that the two nodes report.
+func (s *observation) copiedPermille(region *storagepb.RegionRecord, replica uint64) uint32 {
 	var have, all uint64
 	for _, r := range region.GetReplicas() {
 		report, _ := s.Tracker.Region(metasrv.NodeID(r.NodeId), metasrv.RegionID(region.RegionId), metasrv.ReplicaID(r.ReplicaId))

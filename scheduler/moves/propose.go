@@ -16,10 +16,10 @@ import (
 const (
 	// maxProposals limits the number of concurrent proposals.
 	maxProposals = 64
-	// firstPause is the pause of a procedure after a refused step. It doubles with each refusal, up
-	// to lastPause.
-	firstPause = 100 * time.Millisecond
-	lastPause  = 10 * time.Second
+	// minBackoff is the pause of a procedure after a refused step. It doubles with each refusal, up
+	// to maxBackoff.
+	minBackoff = 100 * time.Millisecond
+	maxBackoff = 10 * time.Second
 )
 
 // proposal is a command that advances a procedure.
@@ -33,29 +33,29 @@ type proposal struct {
 // proposeAll proposes steps concurrently, and reports whether any of them has succeeded.
 func (d *Loop) proposeAll(ctx context.Context, work []proposal) bool {
 	errs := make([]error, len(work))
-	places := make(chan struct{}, maxProposals)
+	slots := make(chan struct{}, maxProposals)
 	var all sync.WaitGroup
 	for i, p := range work {
-		places <- struct{}{}
+		slots <- struct{}{}
 		all.Go(func() {
-			defer func() { <-places }()
+			defer func() { <-slots }()
 			errs[i] = d.Propose(ctx, p.kind, p.command)
 		})
 	}
 	all.Wait()
 	moved := false
 	for i, p := range work {
-		moved = d.settle(ctx, p, errs[i]) || moved
+		moved = d.handleOutcome(ctx, p, errs[i]) || moved
 	}
 	return moved
 }
 
-// settle handles the outcome of a step, and reports whether the step has succeeded.
-func (d *Loop) settle(ctx context.Context, p proposal, err error) bool {
+// handleOutcome handles the outcome of a step, and reports whether the step has succeeded.
+func (d *Loop) handleOutcome(ctx context.Context, p proposal, err error) bool {
 	id := p.record.GetId()
 	switch {
 	case err == nil:
-		delete(d.paused, id)
+		delete(d.backoffs, id)
 		d.logStep(p)
 		return true
 	case ctx.Err() != nil, errors.Is(err, metasrv.ErrRegionChanged), errors.Is(err, metasrv.ErrProcedureChanged), errors.Is(err, metasrv.ErrProcedureEnded),
@@ -72,8 +72,8 @@ func (d *Loop) settle(ctx context.Context, p proposal, err error) bool {
 		}
 	}
 	d.Log.Warn("a procedure's step was refused", "procedure", id, "kind", procedure.Describe(p.record.GetSpec()), "step", stepName(p.record.GetStep()), "error", err)
-	next := max(firstPause, d.paused[id].next)
-	d.paused[id] = pause{until: time.Now().Add(next), next: min(2*next, lastPause)}
+	next := max(minBackoff, d.backoffs[id].next)
+	d.backoffs[id] = backoff{until: time.Now().Add(next), next: min(2*next, maxBackoff)}
 	return false
 }
 

@@ -13,10 +13,10 @@ import (
 	"github.com/metasrv/metasrv/scheduler/observed"
 )
 
-// namedRegions limits the number of regions in an error message.
-const namedRegions = 5
+// maxListedRegions limits the number of regions in an error message.
+const maxListedRegions = 5
 
-func (s *observation) drain(r *metasrvpb.DrainNode) (*storagepb.ProcedureSpec, error) {
+func (s *observation) drainSpec(r *metasrvpb.DrainNode) (*storagepb.ProcedureSpec, error) {
 	id := metasrv.NodeID(r.GetNodeId())
 	record, err := heartbeat.Node(s.View, id)
 	switch {
@@ -25,20 +25,20 @@ func (s *observation) drain(r *metasrvpb.DrainNode) (*storagepb.ProcedureSpec, e
 	case heartbeat.RoleOf(record) != metasrvpb.NodeRole_NODE_ROLE_DATANODE:
 		return nil, metasrv.InvalidArgument("node_id", "node %d is a frontend, which has no replicas", id)
 	}
-	if err := s.copiable(id); err != nil {
+	if err := s.checkCopiable(id); err != nil {
 		return nil, err
 	}
-	return &storagepb.ProcedureSpec{Kind: metasrvpb.ProcedureKind_PROCEDURE_KIND_DRAIN_NODE, NodeId: uint64(id)}, s.drainable(id)
+	return &storagepb.ProcedureSpec{Kind: metasrvpb.ProcedureKind_PROCEDURE_KIND_DRAIN_NODE, NodeId: uint64(id)}, s.checkDrainable(id)
 }
 
-// copiable returns an error if a silent node has the only replica with all rows of some regions. A
-// drain of the node would wait for ever.
-func (s *observation) copiable(id metasrv.NodeID) error {
+// checkCopiable returns an error if a silent node has the only replica with all rows of some
+// regions. A drain of the node would wait for ever.
+func (s *observation) checkCopiable(id metasrv.NodeID) error {
 	silence := s.silence(id)
 	if silence < missedBeats*s.Tracker.Config().Interval {
 		return nil
 	}
-	last, total, err := s.lastOn(id)
+	last, total, err := s.lastCopiesOn(id)
 	if err != nil || total == 0 {
 		return err
 	}
@@ -47,9 +47,9 @@ func (s *observation) copiable(id metasrv.NodeID) error {
 		id, silence.Round(time.Second), plural(total, "region"), strings.Join(last, ", "), id)
 }
 
-// removeNode returns the procedure that removes a node. It returns an error if rows would be lost
-// and the request doesn't accept that.
-func (s *observation) removeNode(r *metasrvpb.RemoveNode) (*storagepb.ProcedureSpec, error) {
+// removeNodeSpec returns the procedure that removes a node. It returns an error if rows would be
+// lost and the request doesn't accept that.
+func (s *observation) removeNodeSpec(r *metasrvpb.RemoveNode) (*storagepb.ProcedureSpec, error) {
 	id := metasrv.NodeID(r.GetNodeId())
 	record, err := heartbeat.Node(s.View, id)
 	if err != nil {
@@ -64,7 +64,7 @@ func (s *observation) removeNode(r *metasrvpb.RemoveNode) (*storagepb.ProcedureS
 	}
 	node := s.Node(id)
 	switch {
-	case s.mayBeNeeded(record) && !r.GetAcceptDataLoss():
+	case s.mayHaveOrphans(record) && !r.GetAcceptDataLoss():
 		return nil, metasrv.ErrLastReplica.With("node %d may have the only copy of rows that the restored state doesn't know. "+
 			"If it doesn't run, start it. If its disk is full, make space. Then see: metactl quarantine show. "+
 			"If it is empty, or to give up what only it has: --accept-data-loss", id)
@@ -83,7 +83,7 @@ func (s *observation) removeNode(r *metasrvpb.RemoveNode) (*storagepb.ProcedureS
 	case r.GetAcceptDataLoss():
 		return spec, nil
 	}
-	last, total, err := s.lastOn(id)
+	last, total, err := s.lastCopiesOn(id)
 	if err == nil && total > 0 {
 		err = metasrv.ErrLastReplica.With("node %d has the last in-sync replica of %s (%s): bring its disk back under the same id; "+
 			"to give up what only it has: --accept-data-loss", id, plural(total, "region"), strings.Join(last, ", "))
@@ -91,8 +91,8 @@ func (s *observation) removeNode(r *metasrvpb.RemoveNode) (*storagepb.ProcedureS
 	return spec, err
 }
 
-// mayBeNeeded reports whether a datanode may have replicas that a restored state lacks.
-func (s *observation) mayBeNeeded(record *storagepb.NodeRecord) bool {
+// mayHaveOrphans reports whether a datanode may have replicas that a restored state lacks.
+func (s *observation) mayHaveOrphans(record *storagepb.NodeRecord) bool {
 	if heartbeat.RoleOf(record) != metasrvpb.NodeRole_NODE_ROLE_DATANODE {
 		return false
 	}
@@ -126,16 +126,16 @@ func (s *observation) notDownYet(id metasrv.NodeID, needsForce bool) error {
 		id, silence.Round(time.Second), downAfter, max(time.Second, (downAfter-silence).Round(time.Second)), advice)
 }
 
-// lastOn returns the number of regions whose only in-sync replica is on a node. first has the first
-// of these regions.
-func (s *observation) lastOn(node metasrv.NodeID) (first []string, total int, err error) {
+// lastCopiesOn returns the number of regions whose only in-sync replica is on a node. first has the
+// first of these regions.
+func (s *observation) lastCopiesOn(node metasrv.NodeID) (first []string, total int, err error) {
 	_, err = router.OnNode(s.View, node, func(_ *storagepb.RouteRecord, region *storagepb.RegionRecord) bool {
-		if r := observed.ReplicaOn(region, uint64(node)); s.last(region, r) {
+		if r := observed.ReplicaOn(region, uint64(node)); s.isLastCopy(region, r) {
 			total++
 			switch {
-			case len(first) < namedRegions:
+			case len(first) < maxListedRegions:
 				first = append(first, metasrv.RegionID(region.RegionId).String())
-			case len(first) == namedRegions:
+			case len(first) == maxListedRegions:
 				first = append(first, "…")
 			}
 		}
@@ -144,25 +144,25 @@ func (s *observation) lastOn(node metasrv.NodeID) (first []string, total int, er
 	return first, total, err
 }
 
-// last reports whether a replica is the only one with all rows of its region. In-sync replicas that
-// may soon come back count as other copies, because a removal waits for them.
-func (s *observation) last(region *storagepb.RegionRecord, r *storagepb.ReplicaRecord) bool {
-	there, expected := s.otherCopies(region, r)
-	return r.InSync && !s.Gone(r) && there+expected == 0
+// isLastCopy reports whether a replica is the only one with all rows of its region. In-sync
+// replicas that may soon come back count as other copies, because a removal waits for them.
+func (s *observation) isLastCopy(region *storagepb.RegionRecord, r *storagepb.ReplicaRecord) bool {
+	available, expected := s.otherCopies(region, r)
+	return r.InSync && !s.Gone(r) && available+expected == 0
 }
 
-// otherCopies counts the other in-sync replicas of a region. there counts the replicas that can
-// serve now. expected counts the replicas that may soon come back. The conditions are the same as
-// in failover.
-func (s *observation) otherCopies(region *storagepb.RegionRecord, but *storagepb.ReplicaRecord) (there, expected int) {
+// otherCopies counts the other in-sync replicas of a region. available counts the replicas that can
+// serve now, and expected the replicas that may soon come back. The conditions are the same as in
+// failover.
+func (s *observation) otherCopies(region *storagepb.RegionRecord, except *storagepb.ReplicaRecord) (available, expected int) {
 	for _, r := range region.Replicas {
 		switch {
-		case r == but || !r.InSync:
+		case r == except || !r.InSync:
 		case s.Serves(region, r):
-			there++
+			available++
 		case s.ElectionCondition(region)(r).IsWaitedFor():
 			expected++
 		}
 	}
-	return there, expected
+	return available, expected
 }

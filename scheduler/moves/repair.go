@@ -18,29 +18,29 @@ import (
 
 const (
 	// RepairPeriod is the time between two searches for missing replicas. Each search checks about
-	// repairRegions regions, so it takes some minutes to check a million regions. Checking all of
-	// them at once would occupy a processor for a second.
-	RepairPeriod  = time.Second
-	repairRegions = 2000
+	// regionsPerRepairScan regions, so it takes some minutes to check a million regions. Checking
+	// all of them at once would occupy a processor for a second.
+	RepairPeriod         = time.Second
+	regionsPerRepairScan = 2000
 	// maxRepairs limits the number of concurrent repairs. Each repair copies a replica, and
 	// competes with the requests of clients.
 	maxRepairs = 8
 )
 
-// rebuilds has the progress of the search for missing replicas.
-type rebuilds struct {
+// repairScan has the progress of the search for missing replicas.
+type repairScan struct {
 	next   time.Time
-	behind metasrv.TableID
+	cursor metasrv.TableID
 	// waiting is the first table whose repair had to wait for the budget, or 0. Each search begins
 	// with this table, because a search of a large cluster returns to it only after minutes.
 	waiting metasrv.TableID
 	// silent has the datanodes whose replicas must be rebuilt on other nodes, and how long they
 	// have been silent.
 	silent map[metasrv.NodeID]time.Duration
-	// rebuildable is the result of the latest call of countRebuildable, which counted at the time
-	// counted. countedOf is the number of silent nodes at that time.
-	rebuildable, countedOf int
-	counted                time.Time
+	// rebuildable caches the result of countRebuildable from the time countedAt. silentAtCount is
+	// the number of silent nodes at that time.
+	rebuildable, silentAtCount int
+	countedAt                  time.Time
 	// running is the number of repairs in the latest round.
 	running int
 }
@@ -52,89 +52,89 @@ func (d *Loop) repairAfter() time.Duration { return d.Settings().RepairAfter }
 // planRepairs returns commands that create procedures to rebuild missing replicas of some regions.
 // It returns none in maintenance mode. It also returns none if so many datanodes are down that the
 // others could not take their replicas.
-func (d *Loop) planRepairs(ctx context.Context, seen *observation, running int) ([]proposal, error) {
-	freed := running < d.rebuilds.running && d.copier.repairWaits(seen.Now) // the limits allow another repair
-	d.rebuilds.running = running
-	if d.repairAfter() == 0 || seen.Now.Before(d.rebuilds.next) && !freed || running >= maxRepairs {
+func (d *Loop) planRepairs(ctx context.Context, obs *observation, running int) ([]proposal, error) {
+	freed := running < d.repairScan.running && d.copyLimiter.repairWaits(obs.Now) // the limits allow another repair
+	d.repairScan.running = running
+	if d.repairAfter() == 0 || obs.Now.Before(d.repairScan.next) && !freed || running >= maxRepairs {
 		return nil, nil
 	}
-	d.rebuilds.next = seen.Now.Add(RepairPeriod)
-	d.catchUps.forget(seen.Now)
-	stopped, cfg, err := control.Halted(seen.View)
+	d.repairScan.next = obs.Now.Add(RepairPeriod)
+	d.catchUps.prune(obs.Now)
+	stopped, cfg, err := control.Halted(obs.View)
 	if err != nil || stopped.Kind != "" {
 		return nil, err
 	}
-	if tooMany, err := d.tooManySilent(ctx, seen, int(cfg.GetMaxFailedPercent())); err != nil || tooMany {
+	if tooMany, err := d.tooManySilent(ctx, obs, int(cfg.GetMaxFailedPercent())); err != nil || tooMany {
 		return nil, err
 	}
-	return d.searchRepairs(seen, maxRepairs-running)
+	return d.searchRepairs(obs, maxRepairs-running)
 }
 
 // searchRepairs returns the repairs for the table that waits for the budget, and for the next
-// tables of the search. most limits their number.
-func (d *Loop) searchRepairs(seen *observation, most int) (work []proposal, err error) {
+// tables of the search. limit caps their number.
+func (d *Loop) searchRepairs(obs *observation, limit int) (work []proposal, err error) {
 	visit := func(table metasrv.TableID) error {
 		// The columns are not decoded, because a table may have hundreds of them.
-		if catalog.StateIn(catalog.TableValue(seen.View, table)) != metasrvpb.TableState_TABLE_STATE_PUBLIC {
+		if catalog.StateIn(catalog.TableValue(obs.View, table)) != metasrvpb.TableState_TABLE_STATE_PUBLIC {
 			return nil
 		}
-		route, err := seen.Route(table)
+		route, err := obs.Route(table)
 		if err != nil {
 			return err
 		}
-		p, err := d.repairTable(seen, route, most-len(work))
+		p, err := d.repairTable(obs, route, limit-len(work))
 		work = append(work, p...)
-		if seen.repairWaits && d.rebuilds.waiting == 0 {
-			d.rebuilds.waiting = table
+		if obs.repairWaits && d.repairScan.waiting == 0 {
+			d.repairScan.waiting = table
 		}
 		return err
 	}
-	first := d.rebuilds.waiting
-	d.rebuilds.waiting = 0
-	if first != 0 && router.Stored(seen.View, first).Value != nil {
-		if err := visit(first); err != nil || len(work) >= most {
+	first := d.repairScan.waiting
+	d.repairScan.waiting = 0
+	if first != 0 && router.Stored(obs.View, first).Value != nil {
+		if err := visit(first); err != nil || len(work) >= limit {
 			return work, err
 		}
 	}
-	looked := 0
-	behind := d.rebuilds.behind
-	d.rebuilds.behind = 0 // the search begins again after the last table
-	for stored, err := range router.StoredBehind(seen.View, behind) {
+	scanned := 0
+	behind := d.repairScan.cursor
+	d.repairScan.cursor = 0 // the search begins again after the last table
+	for stored, err := range router.StoredBehind(obs.View, behind) {
 		if err == nil && stored.Table != first {
 			err = visit(stored.Table)
 		}
 		if err != nil {
 			return nil, err
 		}
-		looked += stored.Regions()
-		if len(work) >= most || looked >= repairRegions {
-			d.rebuilds.behind = stored.Table
+		scanned += stored.Regions()
+		if len(work) >= limit || scanned >= regionsPerRepairScan {
+			d.repairScan.cursor = stored.Table
 			break
 		}
 	}
 	return work, nil
 }
 
-// repairTable returns the repairs for a table. most limits their number. If a procedure is changing
+// repairTable returns the repairs for a table. limit caps their number. If a procedure is changing
 // the number of the table's replicas, that procedure adds missing replicas.
-func (d *Loop) repairTable(seen *observation, route *storagepb.RouteRecord, most int) (work []proposal, err error) {
+func (d *Loop) repairTable(obs *observation, route *storagepb.RouteRecord, limit int) (work []proposal, err error) {
 	wanted := int(route.Replicas)
-	if len(route.Regions) > 0 && procedure.OfTable(seen.View, metasrv.RegionID(route.Regions[0].RegionId).Table()) != 0 {
+	if len(route.Regions) > 0 && procedure.OfTable(obs.View, metasrv.RegionID(route.Regions[0].RegionId).Table()) != 0 {
 		wanted = 0
 	}
 	for _, region := range route.Regions {
-		if len(work) >= most {
+		if len(work) >= limit {
 			return work, nil
 		}
-		if procedure.OfRegion(seen.View, metasrv.RegionID(region.RegionId)) != 0 {
+		if procedure.OfRegion(obs.View, metasrv.RegionID(region.RegionId)) != 0 {
 			continue
 		}
-		spec := d.repair(seen, region, wanted)
+		spec := d.repair(obs, region, wanted)
 		if spec == nil {
 			continue
 		}
 		spec.Automatic = true
-		command, err := seen.create(spec, 0)
+		command, err := obs.create(spec, 0)
 		if err != nil {
 			return nil, err
 		}
@@ -150,16 +150,16 @@ func (d *Loop) repairTable(seen *observation, route *storagepb.RouteRecord, most
 //
 // New replicas copy from the region leader, so a region without a leader must wait for failover. A
 // region is never repaired if its leader's node has no leases or is in a group.
-func (d *Loop) repair(seen *observation, region *storagepb.RegionRecord, wanted int) *storagepb.ProcedureSpec {
+func (d *Loop) repair(obs *observation, region *storagepb.RegionRecord, wanted int) *storagepb.ProcedureSpec {
 	leader := observed.LeaderNode(region)
 	replica := observed.Replica(region, region.LeaderReplicaId)
-	if r, _ := heartbeat.Registration(seen.View, leader); !r.KeepsLeases || replica == nil || !seen.Serves(region, replica) {
+	if r, _ := heartbeat.Registration(obs.View, leader); !r.KeepsLeases || replica == nil || !obs.Serves(region, replica) {
 		return nil
 	}
-	there := 0
+	available := 0
 	for _, r := range region.Replicas {
 		if r.ReplicaId == region.LeaderReplicaId {
-			there++
+			available++
 			continue
 		}
 		id := metasrv.NodeID(r.NodeId)
@@ -167,36 +167,36 @@ func (d *Loop) repair(seen *observation, region *storagepb.RegionRecord, wanted 
 			Kind:     metasrvpb.ProcedureKind_PROCEDURE_KIND_REMOVE_REPLICA,
 			RegionId: region.RegionId, NodeId: r.NodeId, ReplicaId: r.ReplicaId,
 		}
-		silence, silent := d.rebuilds.silent[id]
+		silence, silent := d.repairScan.silent[id]
 		move := ""
 		switch {
-		case !seen.Node(id).Registered:
+		case !obs.Node(id).Registered:
 			spec.Reason = fmt.Sprintf("node %d was removed", id)
 			return spec
-		case seen.Lost(r):
+		case obs.Lost(r):
 			spec.Reason = fmt.Sprintf("node %d came back with other storage", id)
 			return spec
 		case silent:
 			move = fmt.Sprintf("node %d has been silent for %s", id, silence.Round(time.Second))
 		default:
-			move = d.stuck(seen, region, r, false)
+			move = d.stuckReason(obs, region, r, false)
 		}
 		if _, reported := d.Tracker.Region(id, metasrv.RegionID(region.RegionId), metasrv.ReplicaID(r.ReplicaId)); move != "" && !silent && !reported {
 			spec.Reason = move
 			return spec
 		}
 		if move == "" {
-			there++
-		} else if to, err := d.choose(seen, region, r.NodeId, &repairing{copies: d.copiesOf(seen, region)}); err == nil {
+			available++
+		} else if to, err := d.reserveTarget(obs, region, r.NodeId, &repairRequest{copies: d.copiesOf(obs, region)}); err == nil {
 			spec.Kind, spec.TargetNodeId, spec.Reason = metasrvpb.ProcedureKind_PROCEDURE_KIND_MIGRATE_REGION, to, move
 			return spec
 		}
 	}
 	if len(region.Replicas) < wanted { // a replica that waits for its move will be replaced
-		if to, err := d.choose(seen, region, 0, &repairing{copies: d.copiesOf(seen, region)}); err == nil {
+		if to, err := d.reserveTarget(obs, region, 0, &repairRequest{copies: d.copiesOf(obs, region)}); err == nil {
 			return &storagepb.ProcedureSpec{
 				Kind: metasrvpb.ProcedureKind_PROCEDURE_KIND_ADD_REPLICA, RegionId: region.RegionId, TargetNodeId: to,
-				Reason: fmt.Sprintf("the region has %d of %d replicas", there, wanted),
+				Reason: fmt.Sprintf("the region has %d of %d replicas", available, wanted),
 			}
 		}
 	}
@@ -205,19 +205,19 @@ func (d *Loop) repair(seen *observation, region *storagepb.RegionRecord, wanted 
 
 // copiesOf returns how many replicas of a region are neither lost nor on nodes that are to be
 // replaced.
-func (d *Loop) copiesOf(seen *observation, region *storagepb.RegionRecord) (copies int) {
+func (d *Loop) copiesOf(obs *observation, region *storagepb.RegionRecord) (copies int) {
 	for _, r := range region.Replicas {
-		if _, silent := d.rebuilds.silent[metasrv.NodeID(r.NodeId)]; !silent && !seen.Lost(r) && r.InSync {
+		if _, silent := d.repairScan.silent[metasrv.NodeID(r.NodeId)]; !silent && !obs.Lost(r) && r.InSync {
 			copies++
 		}
 	}
 	return copies
 }
 
-// mayGoOn reports whether a procedure continues in maintenance mode. Procedures that operators have
-// started continue. Automatic procedures stop before a handover, but they complete a handover that
-// has begun. Otherwise the region would have no leader.
-func mayGoOn(r *storagepb.ProcedureRecord) bool {
+// runsInMaintenance reports whether a procedure continues in maintenance mode. Procedures that
+// operators have started continue. Automatic procedures stop before a handover, but they complete a
+// handover that has begun. Otherwise the region would have no leader.
+func runsInMaintenance(r *storagepb.ProcedureRecord) bool {
 	switch r.Step {
 	case metasrvpb.ProcedureStep_PROCEDURE_STEP_ADD, metasrvpb.ProcedureStep_PROCEDURE_STEP_CATCH_UP, metasrvpb.ProcedureStep_PROCEDURE_STEP_DEMOTE:
 		return !r.Spec.Automatic

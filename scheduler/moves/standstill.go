@@ -10,14 +10,14 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// standstills records when running procedures last made progress. The key is the procedure id.
-type standstills struct {
-	mu sync.Mutex
-	of map[uint64]milestone
+// stallTracker records when running procedures last made progress. The key is the procedure id.
+type stallTracker struct {
+	mu          sync.Mutex
+	byProcedure map[uint64]progressMark
 }
 
-// milestone is the most progress that a procedure has made so far.
-type milestone struct {
+// progressMark is the highest progress of a procedure so far, and when it was reached.
+type progressMark struct {
 	progress int
 	at       time.Time
 }
@@ -28,40 +28,39 @@ type Standstill struct {
 	For         time.Duration
 }
 
-// Standstill returns the number of running procedures, and the longest standstill of one of them.
-// The time begins with the first call in a term that finds the procedure. So Standstill must be
-// called regularly.
+// Standstill returns the number of running procedures, and the procedure that has been stalled
+// longest. Progress is sampled only by these calls, so call Standstill regularly.
 //
-// A procedure that begins a step again makes no progress before it is further than the first time.
+// A repeated step counts as progress only when it gets further than the earlier attempt.
 func (d *Loop) Standstill(ctx context.Context, view state.View, now time.Time) (running int, longest Standstill, err error) {
 	var records []*storagepb.ProcedureRecord
-	seen, progresses, ofParts := d.observe(ctx, view, nil), map[uint64]int{}, map[uint64]int{}
+	obs, progresses, ofParts := d.observe(ctx, view, nil), map[uint64]int{}, map[uint64]int{}
 	for r, err := range procedure.Running(view) {
 		if err != nil {
 			return 0, longest, err
 		}
-		progress, err := plannerOf(r.Spec).progress(seen, r)
+		progress, err := plannerOf(r.Spec).progress(obs, r)
 		if err != nil {
 			return 0, longest, err
 		}
 		records, progresses[r.Id] = append(records, r), progress
 		ofParts[r.Spec.ParentId] = max(ofParts[r.Spec.ParentId], progress)
 	}
-	s := &d.standstills
+	s := &d.stalls
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	present := make(map[uint64]milestone, len(records))
+	current := make(map[uint64]progressMark, len(records))
 	for _, r := range records {
 		progress := progresses[r.Id] + ofParts[r.Id]
-		last, known := s.of[r.Id]
+		last, known := s.byProcedure[r.Id]
 		if !known || progress > last.progress {
-			last = milestone{progress, now}
+			last = progressMark{progress, now}
 		}
-		present[r.Id] = last
+		current[r.Id] = last
 		if still := now.Sub(last.at); longest.ProcedureID == 0 || still > longest.For {
 			longest = Standstill{r.Id, still}
 		}
 	}
-	s.of = present
+	s.byProcedure = current
 	return len(records), longest, nil
 }

@@ -34,17 +34,17 @@ func TestStandstill(t *testing.T) {
 	check("at the start", time.Minute, 1, Standstill{1, 0})
 	check("later", 11*time.Minute, 1, Standstill{1, 10 * time.Minute})
 	c.Connect(3, d.Tracker, d.Dispatcher)
-	seen := d.observe(t.Context(), c.View(), nil)
-	only, err := seen.Region(clustertest.RegionID(alone, 0))
+	obs := d.observe(t.Context(), c.View(), nil)
+	only, err := obs.Region(clustertest.RegionID(alone, 0))
 	if err != nil {
 		t.Fatal(err)
 	}
-	spec, target, err := drainPlanner{}.nextPart(d, seen, drain.Spec, only)
+	spec, target, err := drainPlanner{}.nextPart(d, obs, drain.Spec, only)
 	if err != nil {
 		t.Fatal(err)
 	}
 	spec.ParentId = 1
-	part, err := seen.create(spec, target)
+	part, err := obs.create(spec, target)
 	if err != nil {
 		t.Fatal(err)
 	}

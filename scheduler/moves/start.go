@@ -47,19 +47,19 @@ func (s *observation) create(spec *storagepb.ProcedureSpec, target uint64) (*sto
 func (s *observation) spec(req *metasrvpb.StartProcedureRequest) (spec *storagepb.ProcedureSpec, target uint64, err error) {
 	switch r := req.GetProcedure().(type) {
 	case *metasrvpb.StartProcedureRequest_MigrateRegion:
-		spec, err = s.migrate(r.MigrateRegion)
+		spec, err = s.migrateSpec(r.MigrateRegion)
 	case *metasrvpb.StartProcedureRequest_TransferRegionLeader:
-		return s.transfer(r.TransferRegionLeader)
+		return s.transferSpec(r.TransferRegionLeader)
 	case *metasrvpb.StartProcedureRequest_AddRegionReplica:
-		spec, err = s.add(r.AddRegionReplica)
+		spec, err = s.addReplicaSpec(r.AddRegionReplica)
 	case *metasrvpb.StartProcedureRequest_RemoveRegionReplica:
-		spec, err = s.remove(r.RemoveRegionReplica)
+		spec, err = s.removeReplicaSpec(r.RemoveRegionReplica)
 	case *metasrvpb.StartProcedureRequest_DrainNode:
-		spec, err = s.drain(r.DrainNode)
+		spec, err = s.drainSpec(r.DrainNode)
 	case *metasrvpb.StartProcedureRequest_RemoveNode:
-		spec, err = s.removeNode(r.RemoveNode)
+		spec, err = s.removeNodeSpec(r.RemoveNode)
 	case *metasrvpb.StartProcedureRequest_SetTableReplicas:
-		spec, err = s.setReplicas(r.SetTableReplicas)
+		spec, err = s.setReplicasSpec(r.SetTableReplicas)
 	default:
 		return nil, 0, metasrv.InvalidArgument("procedure", "is missing")
 	}
@@ -82,10 +82,10 @@ func (s *observation) movableRegion(id uint64) (*storagepb.RegionRecord, error) 
 	if err != nil {
 		return nil, err
 	}
-	return region, s.movable(region)
+	return region, s.checkMovable(region)
 }
 
-func (s *observation) migrate(r *metasrvpb.MigrateRegion) (*storagepb.ProcedureSpec, error) {
+func (s *observation) migrateSpec(r *metasrvpb.MigrateRegion) (*storagepb.ProcedureSpec, error) {
 	region, err := s.movableRegion(r.GetRegionId())
 	if err != nil {
 		return nil, err
@@ -117,7 +117,7 @@ func (s *observation) replica(region *storagepb.RegionRecord, node uint64) (*sto
 // the best node if named is 0.
 func (s *observation) target(region *storagepb.RegionRecord, named, leaves uint64) (uint64, error) {
 	if named == 0 {
-		return s.choose(region, scheduler.Addition{Leaves: metasrv.NodeID(leaves)}, nil)
+		return s.chooseTarget(region, scheduler.Addition{Leaves: metasrv.NodeID(leaves)}, nil)
 	}
 	id := metasrv.NodeID(named)
 	record, err := heartbeat.Node(s.View, id)
@@ -139,10 +139,10 @@ func (s *observation) target(region *storagepb.RegionRecord, named, leaves uint6
 	if r, _ := heartbeat.Registration(s.View, id); !r.KeepsLeases {
 		return 0, metasrv.ErrNodeKeepsNoLease.With("node %d keeps no leases, so it can't take part in a region whose leader moves", id)
 	}
-	return named, s.checkNamed(region, leaves, named)
+	return named, s.checkRequestedNode(region, leaves, named)
 }
 
-func (s *observation) transfer(r *metasrvpb.TransferRegionLeader) (*storagepb.ProcedureSpec, uint64, error) {
+func (s *observation) transferSpec(r *metasrvpb.TransferRegionLeader) (*storagepb.ProcedureSpec, uint64, error) {
 	region, err := s.movableRegion(r.GetRegionId())
 	if err != nil {
 		return nil, 0, err
@@ -171,7 +171,7 @@ func (s *observation) transfer(r *metasrvpb.TransferRegionLeader) (*storagepb.Pr
 	}, target.ReplicaId, nil
 }
 
-func (s *observation) add(r *metasrvpb.AddRegionReplica) (*storagepb.ProcedureSpec, error) {
+func (s *observation) addReplicaSpec(r *metasrvpb.AddRegionReplica) (*storagepb.ProcedureSpec, error) {
 	region, err := s.movableRegion(r.GetRegionId())
 	if err != nil {
 		return nil, err
@@ -185,7 +185,7 @@ func (s *observation) add(r *metasrvpb.AddRegionReplica) (*storagepb.ProcedureSp
 	}, err
 }
 
-func (s *observation) remove(r *metasrvpb.RemoveRegionReplica) (*storagepb.ProcedureSpec, error) {
+func (s *observation) removeReplicaSpec(r *metasrvpb.RemoveRegionReplica) (*storagepb.ProcedureSpec, error) {
 	region, err := s.region(r.GetRegionId())
 	if err != nil {
 		return nil, err
@@ -197,7 +197,7 @@ func (s *observation) remove(r *metasrvpb.RemoveRegionReplica) (*storagepb.Proce
 	if err != nil {
 		return nil, err
 	}
-	if s.last(region, replica) {
+	if s.isLastCopy(region, replica) {
 		return nil, metasrv.ErrLastReplica.With("replica %d on node %d is the only in-sync replica of region %s that can be reached; bring the other replicas back, or add another one first",
 			replica.ReplicaId, replica.NodeId, metasrv.RegionID(region.RegionId))
 	}
@@ -207,7 +207,7 @@ func (s *observation) remove(r *metasrvpb.RemoveRegionReplica) (*storagepb.Proce
 	}, nil
 }
 
-func (s *observation) setReplicas(r *metasrvpb.SetTableReplicas) (*storagepb.ProcedureSpec, error) {
+func (s *observation) setReplicasSpec(r *metasrvpb.SetTableReplicas) (*storagepb.ProcedureSpec, error) {
 	record, err := router.Find(s.View, catalog.NameOf(r.GetTableName()))
 	if err != nil {
 		return nil, err
@@ -217,7 +217,7 @@ func (s *observation) setReplicas(r *metasrvpb.SetTableReplicas) (*storagepb.Pro
 	}
 	for _, region := range record.Route.GetRegions() {
 		if len(region.Replicas) < int(r.GetReplicas()) {
-			if err := s.movable(region); err != nil {
+			if err := s.checkMovable(region); err != nil {
 				return nil, err
 			}
 		}

@@ -20,12 +20,12 @@ func (s *observation) loads(region *storagepb.RegionRecord, extra observed.Count
 	if err != nil {
 		return nil, err
 	}
-	if s.promised == nil {
-		if s.promised, err = observed.Promised(s.View); err != nil {
+	if s.incoming == nil {
+		if s.incoming, err = observed.Promised(s.View); err != nil {
 			return nil, err
 		}
 	}
-	count.Add(s.promised)
+	count.Add(s.incoming)
 	count.Add(extra)
 	var nodes []scheduler.NodeLoad
 	for _, status := range statuses {
@@ -36,7 +36,7 @@ func (s *observation) loads(region *storagepb.RegionRecord, extra observed.Count
 	return nodes, nil
 }
 
-// reserved returns what each replica of a region reserves.
+// reserved returns the throughput that each replica of a region reserves.
 func (s *observation) reserved(region *storagepb.RegionRecord) (catalog.Throughput, error) {
 	table := metasrv.RegionID(region.RegionId).Table()
 	route, err := s.Route(table)
@@ -49,9 +49,9 @@ func (s *observation) size(region *storagepb.RegionRecord) uint64 {
 	return report.Size
 }
 
-// choose returns the node for one more replica of a region. request says which replica leaves, and
-// which nodes are busy. extra has choices that are not in the state yet.
-func (s *observation) choose(region *storagepb.RegionRecord, request scheduler.Addition, extra observed.Counts) (uint64, error) {
+// chooseTarget returns the node for one more replica of a region. request says which replica
+// leaves, and which nodes are busy. extra has choices that are not in the state yet.
+func (s *observation) chooseTarget(region *storagepb.RegionRecord, request scheduler.Addition, extra observed.Counts) (uint64, error) {
 	nodes, err := s.loads(region, extra)
 	if err != nil {
 		return 0, err
@@ -83,7 +83,7 @@ func (s *observation) choose(region *storagepb.RegionRecord, request scheduler.A
 	return uint64(chosen.Node), err
 }
 
-// successor returns the replica that should lead a region after its present leader, or nil. The
+// successor returns the replica that should lead a region after its current leader, or nil. The
 // replica must be in sync on a live node. A node that recently failed to lead with the replica
 // doesn't qualify.
 func (s *observation) successor(region *storagepb.RegionRecord) *storagepb.ReplicaRecord {
@@ -100,12 +100,12 @@ func (s *observation) successor(region *storagepb.RegionRecord) *storagepb.Repli
 	if len(able) == 0 {
 		return nil
 	}
-	return s.prefer(region, able)
+	return s.bestLeader(region, able)
 }
 
-// prefer returns the best next leader of a region among able replicas. It uses scheduler.Elector,
-// as failover does.
-func (s *observation) prefer(region *storagepb.RegionRecord, able []*storagepb.ReplicaRecord) *storagepb.ReplicaRecord {
+// bestLeader returns the best next leader of a region among eligible replicas. It uses
+// scheduler.Elector, as failover does.
+func (s *observation) bestLeader(region *storagepb.RegionRecord, able []*storagepb.ReplicaRecord) *storagepb.ReplicaRecord {
 	if s.elector == nil {
 		statuses, err := s.Nodes()
 		if err != nil {
@@ -121,7 +121,7 @@ func (s *observation) prefer(region *storagepb.RegionRecord, able []*storagepb.R
 	for i, r := range able {
 		among[i] = metasrv.NodeID(r.NodeId)
 	}
-	rules, _ := s.Rules(metasrv.RegionID(region.RegionId).Table()) // any able replica is better than none
+	rules, _ := s.Rules(metasrv.RegionID(region.RegionId).Table()) // after an error, choose without rules
 	// ChooseBy returns -1 if all these nodes have just fallen silent. The next step checks that
 	// again.
 	return able[max(0, s.elector.ChooseBy(rules, observed.LeaderNode(region), among))]

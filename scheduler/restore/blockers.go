@@ -11,16 +11,16 @@ import (
 
 // blockers collects why regions of a table wait.
 type blockers struct {
-	// silent has nodes that have not reported. lacking has nodes that have, but without a replica
-	// that they should have. removed has nodes that can't report any more.
+	// silent has the nodes that have not reported. lacking has the nodes whose reports lack an
+	// expected replica. removed has the nodes that were removed from the cluster.
 	silent, lacking, removed []metasrv.NodeID
-	// anywhere says that replicas may be on any silent node.
+	// anywhere is true if replicas may be on any silent node.
 	anywhere bool
-	// absent says that no datanode reports the table.
+	// absent is true if no datanode reports the table.
 	absent bool
 	// unreported is the number of regions of which no replica was reported.
 	unreported int
-	// unlocated says that a replica is missing whose node is unknown.
+	// unlocated is true if a replica is missing whose node is unknown.
 	unlocated bool
 	// group is the group of the table, if its nodes can't be compared yet.
 	group string
@@ -28,7 +28,7 @@ type blockers struct {
 
 func (d *blockers) add(s *scan, c comparison) {
 	switch {
-	case c.exact:
+	case c.configIsLatest:
 	case c.group != "":
 		d.group = c.group
 	default:
@@ -52,8 +52,8 @@ func (d *blockers) add(s *scan, c comparison) {
 	}
 }
 
-// text returns what the regions wait for, for people. Its cost grows with the number of silent
-// nodes, so it is made only for tables that are listed.
+// text tells operators what the regions wait for. Its cost grows with the number of silent nodes,
+// so call it only for listed tables.
 func (d *blockers) text(s *scan) string {
 	var parts []string
 	silent := d.silent
@@ -91,8 +91,8 @@ func (d *blockers) text(s *scan) string {
 	return text
 }
 
-// maxNamed is the highest number of nodes that a text names.
-const maxNamed = 10
+// maxListedNodes is the highest number of nodes that a text names.
+const maxListedNodes = 10
 
 // nodeList returns a text such as "node 3" or "nodes 1, 3".
 func nodeList(nodes []metasrv.NodeID) string {
@@ -101,11 +101,11 @@ func nodeList(nodes []metasrv.NodeID) string {
 		return "node " + nodes[0].String()
 	}
 	var names []string
-	for _, id := range nodes[:min(len(nodes), maxNamed)] {
+	for _, id := range nodes[:min(len(nodes), maxListedNodes)] {
 		names = append(names, id.String())
 	}
-	if len(nodes) > maxNamed {
-		return fmt.Sprintf("nodes %s and %d more", strings.Join(names, ", "), len(nodes)-maxNamed)
+	if len(nodes) > maxListedNodes {
+		return fmt.Sprintf("nodes %s and %d more", strings.Join(names, ", "), len(nodes)-maxListedNodes)
 	}
 	return "nodes " + strings.Join(names, ", ")
 }

@@ -22,11 +22,11 @@ import (
 
 const (
 	// period is the shortest pause between two rounds. After a round that changes nothing, the
-	// pause is at least idleCost times as long as the round.
-	period   = 200 * time.Millisecond
-	idleCost = 10
-	// acceptLimit is how long AcceptDataLoss may take.
-	acceptLimit = 5 * time.Minute
+	// pause is at least idlePauseFactor times as long as the round.
+	period          = 200 * time.Millisecond
+	idlePauseFactor = 10
+	// acceptTimeout is how long AcceptDataLoss may take.
+	acceptTimeout = 5 * time.Minute
 	// maxCommandBytes is the size after which a command is proposed.
 	maxCommandBytes = 256 << 10
 )
@@ -34,12 +34,13 @@ const (
 // Loop rebuilds the routes in one term.
 type Loop struct {
 	*control.Term
-	// round is held while tables are looked at and changed.
-	round chan struct{}
-	// named is closed when the tables of all running datanodes have their names.
-	named    chan struct{}
-	setName  func()
-	orphaned atomic.Uint64
+	// roundSlot is a lock that allows one round at a time.
+	roundSlot chan struct{}
+	// namesReserved is closed when the tables on all running datanodes are adopted, so that new
+	// tables can't take their names.
+	namesReserved     chan struct{}
+	markNamesReserved func()
+	orphaned          atomic.Uint64
 	// renamed is the result of findRenamed. It is up to date if renamedKnown is set.
 	renamed      atomic.Pointer[[]metasrv.TableID]
 	renamedKnown atomic.Bool
@@ -47,16 +48,16 @@ type Loop struct {
 
 // New returns the loop of a term.
 func New(t *control.Term) *Loop {
-	l := &Loop{Term: t, round: make(chan struct{}, 1), named: make(chan struct{})}
-	l.setName = sync.OnceFunc(func() { close(l.named) })
+	l := &Loop{Term: t, roundSlot: make(chan struct{}, 1), namesReserved: make(chan struct{})}
+	l.markNamesReserved = sync.OnceFunc(func() { close(l.namesReserved) })
 	if view := t.View(); state.RestoredAt(view) == 0 || !control.Quarantined(view) {
-		l.setName()
+		l.markNamesReserved()
 	}
 	return l
 }
 
-// Run rebuilds routes until ctx ends. It goes on after the quarantine, because datanodes may return
-// at any time.
+// Run rebuilds routes until ctx ends. It continues after the quarantine, because datanodes may
+// return at any time.
 func (l *Loop) Run(ctx context.Context) {
 	if state.RestoredAt(l.View()) == 0 {
 		return
@@ -73,7 +74,7 @@ func (l *Loop) Run(ctx context.Context) {
 			l.Log.Error("the restored tables could not be compared with the datanodes", "error", err)
 		}
 		if pause = period; !changed {
-			pause = max(period, idleCost*time.Since(began))
+			pause = max(period, idlePauseFactor*time.Since(began))
 		}
 		if due := l.Tracker.ReportsDue(); began.Before(due) {
 			pause = min(pause, time.Until(due)) // no round changes anything earlier
@@ -81,10 +82,10 @@ func (l *Loop) Run(ctx context.Context) {
 	}
 }
 
-// AwaitNames waits until the tables that were created after the backup have been adopted, as far as
-// their datanodes run. A table that is created earlier could take the name or the id of one.
+// AwaitNames waits until the tables that running datanodes have and the backup lacks are adopted.
+// Until then, a new table could take the name or the id of such a table.
 func (l *Loop) AwaitNames(ctx context.Context) error {
-	if l.isNamed() {
+	if l.areNamesReserved() {
 		return nil
 	}
 	if deadline, ok := ctx.Deadline(); ok {
@@ -94,7 +95,7 @@ func (l *Loop) AwaitNames(ctx context.Context) error {
 		defer cancel()
 	}
 	select {
-	case <-l.named:
+	case <-l.namesReserved:
 		return nil
 	case <-l.Context().Done():
 		return context.Cause(l.Context())
@@ -103,9 +104,9 @@ func (l *Loop) AwaitNames(ctx context.Context) error {
 	}
 }
 
-func (l *Loop) isNamed() bool {
+func (l *Loop) areNamesReserved() bool {
 	select {
-	case <-l.named:
+	case <-l.namesReserved:
 		return true
 	default:
 		return false
@@ -115,12 +116,12 @@ func (l *Loop) isNamed() bool {
 // Orphaned returns the number of tables whose replicas are kept, although they can't be adopted.
 func (l *Loop) Orphaned() uint64 { return l.orphaned.Load() }
 
-// step makes one round. accepts says for which tables a person has accepted the loss of rows. step
-// reports whether anything has changed, or is about to.
+// step makes one round. accepts says for which tables an operator has accepted the loss of rows.
+// step reports whether anything has changed, or is about to.
 func (l *Loop) step(ctx context.Context, accepts func(metasrv.TableID) bool) (busy bool, err error) {
 	select {
-	case l.round <- struct{}{}:
-		defer func() { <-l.round }()
+	case l.roundSlot <- struct{}{}:
+		defer func() { <-l.roundSlot }()
 	case <-ctx.Done():
 		return false, context.Cause(ctx)
 	}
@@ -131,21 +132,21 @@ func (l *Loop) step(ctx context.Context, accepts func(metasrv.TableID) bool) (bu
 	})
 	var findings map[metasrv.TableID]*finding
 	var s *scan
-	if waits || !l.isNamed() || slices.ContainsFunc(slices.Collect(maps.Values(listed)), func(n heartbeat.Listing) bool { return n.Kept }) {
+	if waits || !l.areNamesReserved() || slices.ContainsFunc(slices.Collect(maps.Values(listed)), func(n heartbeat.Listing) bool { return n.Kept }) {
 		if s, findings, err = l.scan(ctx, l.View(), now); err != nil {
 			return false, err
 		}
 	}
 	l.Tracker.KeepDescriptions(func(id metasrv.TableID) bool { return findings[id] != nil })
-	orphans, adopting := uint64(0), s != nil && s.listing
+	orphans, adopting := uint64(0), s != nil && s.awaitsInventory
 	for _, f := range findings {
-		for _, node := range f.ask {
+		for _, node := range f.nodesToAsk {
 			l.Tracker.AskDescription(node, f.id, f.unknown)
 		}
 		if f.state == orphaned {
 			orphans++
 		}
-		busy, adopting = busy || len(f.ask) > 0, adopting || f.unknown && f.state == waiting
+		busy, adopting = busy || len(f.nodesToAsk) > 0, adopting || f.unknown && f.state == waiting
 	}
 	l.orphaned.Store(orphans)
 	if _, err := l.execute(ctx, []*storagepb.RestoreTables{nodes}); err != nil {
@@ -156,7 +157,7 @@ func (l *Loop) step(ctx context.Context, accepts func(metasrv.TableID) bool) (bu
 		return busy, nil
 	}
 	if !adopting || now.After(due.Add(l.Tracker.Config().DownAfter)) {
-		defer l.setName()
+		defer l.markNamesReserved()
 	}
 	if s == nil {
 		return false, nil
@@ -165,16 +166,16 @@ func (l *Loop) step(ctx context.Context, accepts func(metasrv.TableID) bool) (bu
 	return busy || changed, err
 }
 
-// changedNodes returns the command that records which datanodes have orphans, so that the next
-// metasrv leader knows it for silent ones.
+// changedNodes returns the command that records which datanodes have orphaned replicas. So the next
+// metasrv leader knows that even for silent nodes.
 //
-// A node with a full disk lists no replicas, and may not say so. So an empty list counts only for a
-// node of which the state knows nothing, which is how a new node looks.
+// A node with a full disk may list no replicas without reporting an error. So an empty list is
+// trusted only from a new node, which has no record yet.
 func changedNodes(v state.View, listed map[metasrv.NodeID]heartbeat.Listing) *storagepb.RestoreTables {
 	cmd := &storagepb.RestoreTables{}
 	for _, id := range slices.Sorted(maps.Keys(listed)) {
-		switch past, err := router.RestoredNode(v, id); {
-		case err != nil, past != nil && (listed[id].Empty || listed[id].Kept == past.MayHaveOrphans):
+		switch restored, err := router.RestoredNode(v, id); {
+		case err != nil, restored != nil && (listed[id].Empty || listed[id].Kept == restored.MayHaveOrphans):
 		case listed[id].Kept:
 			cmd.OrphanNodes = append(cmd.OrphanNodes, uint64(id))
 		default:
@@ -186,7 +187,7 @@ func changedNodes(v state.View, listed map[metasrv.NodeID]heartbeat.Listing) *st
 	return cmd
 }
 
-// scan looks at all tables that wait, or that the state lacks.
+// scan inspects all tables that wait, or that the state lacks.
 func (l *Loop) scan(ctx context.Context, view state.View, now time.Time) (*scan, map[metasrv.TableID]*finding, error) {
 	s, err := newScan(view, l.Tracker, now)
 	if err != nil {
@@ -194,7 +195,7 @@ func (l *Loop) scan(ctx context.Context, view state.View, now time.Time) (*scan,
 	}
 	findings := make(map[metasrv.TableID]*finding, len(s.holders))
 	for id := range s.holders {
-		f, err := s.look(id)
+		f, err := s.inspect(id)
 		if err == nil {
 			err = context.Cause(ctx)
 		}
@@ -219,7 +220,7 @@ func (s *scan) commands(findings map[metasrv.TableID]*finding, accepts func(meta
 			commands[0].MaxTableId = max(commands[0].MaxTableId, uint64(id))
 		}
 		change := f.change
-		if f.forced != nil && len(f.ask) == 0 && accepts(id) {
+		if f.forced != nil && len(f.nodesToAsk) == 0 && accepts(id) {
 			change = f.forced
 		}
 		if change == nil {
@@ -229,7 +230,7 @@ func (s *scan) commands(findings map[metasrv.TableID]*finding, accepts func(meta
 			last, size = &storagepb.RestoreTables{}, 0
 			commands = append(commands, last)
 		}
-		if old := s.namesake(findings, f); old != nil {
+		if old := s.freeName(findings, f); old != nil {
 			last.Tables = append(last.Tables, old)
 		}
 		last.Tables, size = append(last.Tables, change), size+proto.Size(change)
@@ -237,9 +238,10 @@ func (s *scan) commands(findings map[metasrv.TableID]*finding, accepts func(meta
 	return commands
 }
 
-// namesake returns the change that sets aside a table that no datanode reports, if a later table
-// needs its name. That table was dropped, and created again.
-func (s *scan) namesake(findings map[metasrv.TableID]*finding, f *finding) *storagepb.RestoreTable {
+// freeName returns the change that frees the name of a newly adopted table, or nil. It sets aside
+// an older table with that name if no datanode reports it, because that table was dropped after the
+// backup.
+func (s *scan) freeName(findings map[metasrv.TableID]*finding, f *finding) *storagepb.RestoreTable {
 	if f.change.GetDefinition() == nil {
 		return nil
 	}
@@ -289,7 +291,7 @@ func (l *Loop) AcceptDataLoss(ctx context.Context, tables []metasrv.TableID) err
 	}
 	// In a large cluster, the rounds take longer than a caller waits. They must not start over with
 	// each retry.
-	ctx, cancel := context.WithTimeout(l.Context(), acceptLimit)
+	ctx, cancel := context.WithTimeout(l.Context(), acceptTimeout)
 	defer cancel()
 	// Each round may bring more evidence. The loss is accepted when there is no more.
 	for _, accepts := range []func(metasrv.TableID) bool{

@@ -13,20 +13,20 @@ import (
 	"github.com/metasrv/metasrv/router"
 )
 
-// maxAhead is how far the id of an orphaned table may be above the next table id. So a wrong report
-// can't use up all ids.
-const maxAhead = 1 << 24
+// maxTableIDGap is how far the id of an orphaned table may be above the next table id. So a wrong
+// report can't use up all ids.
+const maxTableIDGap = 1 << 24
 
-// unfinished says why the empty replicas of a table are not adopted.
-const unfinished = "its creation was not finished"
+// reasonUnfinished says why the empty replicas of a table are not adopted.
+const reasonUnfinished = "its creation was not finished"
 
 func (s *scan) isPlausible(id metasrv.TableID) bool {
-	return id < catalog.NextTableID(s.view)+maxAhead
+	return id < catalog.NextTableID(s.view)+maxTableIDGap
 }
 
-// lookAtOrphans decides about the replicas of a table that the state lacks. taken says that another
-// table has its id. It returns nil if there are no such replicas.
-func (s *scan) lookAtOrphans(id metasrv.TableID, taken bool) (*finding, error) {
+// inspectOrphans decides about the replicas of a table that the state lacks. taken is true if
+// another table has its id. It returns nil if there are no such replicas.
+func (s *scan) inspectOrphans(id metasrv.TableID, taken bool) (*finding, error) {
 	outcome, err := router.Restored(s.view, id)
 	if err != nil {
 		return nil, err
@@ -45,29 +45,30 @@ func (s *scan) lookAtOrphans(id metasrv.TableID, taken bool) (*finding, error) {
 	why := ""
 	switch {
 	case outcome.DroppedTable.GetState() == metasrvpb.TableState_TABLE_STATE_CREATING && !anyServed(all, outcome.DroppedRoute):
-		f.name, why = outcome.DroppedTable.Name, unfinished
+		f.name, why = outcome.DroppedTable.Name, reasonUnfinished
 	case outcome.DroppedTable != nil:
 		f.name, f.change = outcome.DroppedTable.Name, adopt
 	case taken || !s.isPlausible(id):
 		why = "its id can't be used"
 	case r.changed, r.definition == nil && len(r.undescribed) > 0:
-		f.waitsFor, f.ask = "its definition", r.undescribed
+		f.waitsFor, f.nodesToAsk = "its definition", r.undescribed
 	case r.definition == nil:
 		why = "no datanode has its definition"
 	default:
-		if why = define(adopt, r.definition, all); why == "" {
+		if why = fillAdoption(adopt, r.definition, all); why == "" {
 			f.change = adopt
 		}
 	}
 	if why != "" {
 		f.state, f.waitsFor, f.forced = orphaned, "a person, because "+why, f.action(storagepb.RestoreAction_RESTORE_ACTION_DISCARD)
-		f.wouldLose = extent(all)
+		f.wouldLose = describeRows(all)
 	}
 	return f, nil
 }
 
-// define completes the adoption of a table. It returns why the table can't be adopted, or "".
-func define(adopt *storagepb.RestoreTable, definition *metasrvpb.Table, replicas []replica) string {
+// fillAdoption adds the definition and the regions of a table to the command that adopts it. It
+// returns why the table can't be adopted, or "".
+func fillAdoption(adopt *storagepb.RestoreTable, definition *metasrvpb.Table, replicas []replica) string {
 	count, err := router.RegionsIn(definition)
 	// Datanodes don't report the partition of a region. It is known only if the table still has the
 	// regions of its creation.
@@ -92,11 +93,11 @@ func define(adopt *storagepb.RestoreTable, definition *metasrvpb.Table, replicas
 	for _, r := range replicas {
 		i, _ := index.Position(r.Region.Number())
 		byRegion[i] = append(byRegion[i], r)
-		add(adopt.Regions[i], &storagepb.ReplicaRecord{ReplicaId: r.id(), NodeId: uint64(r.node), StorageGeneration: r.storage})
+		addReplica(adopt.Regions[i], &storagepb.ReplicaRecord{ReplicaId: r.id(), NodeId: uint64(r.node), StorageGeneration: r.storage})
 	}
 	incomplete := slices.ContainsFunc(byRegion, func(list []replica) bool { return len(list) == 0 })
 	if incomplete && !slices.ContainsFunc(replicas, func(r replica) bool { return r.wasServed(version{1, 1}) }) {
-		return unfinished
+		return reasonUnfinished
 	}
 	adopt.Replicas = wantedReplicas(byRegion)
 	return ""
@@ -108,7 +109,7 @@ func wantedReplicas(byRegion [][]replica) uint32 {
 	var counts []int
 	for _, reported := range byRegion {
 		n := len(reported)
-		if c := compare(evidence{reported: reported}); c.exact {
+		if c := compare(evidence{reported: reported}); c.configIsLatest {
 			n = len(slices.DeleteFunc(slices.Clone(c.config.Replicas), (*metasrvpb.ReplicaConfig).GetLearner))
 		}
 		if n > 0 {
@@ -122,8 +123,8 @@ func wantedReplicas(byRegion [][]replica) uint32 {
 	return uint32(min(counts[len(counts)/2], router.MaxReplicas))
 }
 
-// extent describes the data of some replicas for people.
-func extent(replicas []replica) string {
+// describeRows tells operators how much data some replicas hold.
+func describeRows(replicas []replica) string {
 	var nodes []metasrv.NodeID
 	rows, total := map[metasrv.RegionID]uint64{}, uint64(0)
 	for _, r := range replicas {

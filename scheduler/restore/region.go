@@ -43,34 +43,34 @@ type evidence struct {
 	// backup is the region as the backup has it. It has only an id if the backup lacks it.
 	backup   *storagepb.RegionRecord
 	reported []replica
-	// unclean says that the table lets replicas lead that are not in sync.
+	// unclean is true if the table lets replicas lead that are not in sync.
 	unclean bool
 	// group is the group of the reporting nodes, or "". Such a region has a replica on each node of
 	// the group, and nowhere else.
 	group string
-	// anySilent says that a registered datanode that may have a replica has not reported.
+	// anySilent is true if a registered datanode that may have a replica has not reported.
 	anySilent bool
 }
 
 // comparison is the result of comparing the replicas of a region.
 type comparison struct {
 	evidence
-	// config is the newest known configuration, or nil. exact says that no replica reports a newer
-	// one.
-	config *metasrvpb.RegionConfig
-	exact  bool
+	// config is the newest known configuration, or nil. configIsLatest is true if no replica
+	// reports a newer one.
+	config         *metasrvpb.RegionConfig
+	configIsLatest bool
 	// latest is the highest version that a replica reports.
 	latest version
 	// missing has the replicas of config that may be newer than all reported ones.
 	missing []*metasrvpb.ReplicaConfig
-	// certain says that no unreported replica can have a write that the reported ones lack.
-	certain bool
+	// hasAllWrites is true if no unreported replica can have a write that the reported ones lack.
+	hasAllWrites bool
 }
 
 // compare finds out whether the reported replicas of a region have all acknowledged writes.
 //
-// Only a replica that a region leader knows can get its writes, and so become the next leader. If
-// all replicas of the newest known configuration report nothing newer, nobody has led since.
+// A region leader replicates only to the replicas in its configuration, so only they can lead next.
+// If all replicas of the newest known configuration report nothing newer, no later leader exists.
 func compare(e evidence) comparison {
 	c := comparison{evidence: e, config: configOf(e.backup)}
 	if slices.ContainsFunc(e.reported, func(r replica) bool { return r.Rows > 0 && r.Log() == succession.Log{} }) {
@@ -87,10 +87,11 @@ func compare(e evidence) comparison {
 			c.config = own
 		}
 	}
-	c.exact = c.config != nil && c.latest.compare(versionOf(c.config)) <= 0
-	if !c.exact {
-		// Some replicas may be on any node. The latest leader says which there are.
-		c.certain = !e.anySilent && slices.ContainsFunc(e.reported, func(r replica) bool {
+	c.configIsLatest = c.config != nil && c.latest.compare(versionOf(c.config)) <= 0
+	if !c.configIsLatest {
+		// The configuration is unknown, so replicas may be on any node. The latest leader reports
+		// its peers.
+		c.hasAllWrites = !e.anySilent && slices.ContainsFunc(e.reported, func(r replica) bool {
 			return e.group != "" || r.Leads() && r.LeaderEpoch == c.latest.epoch && c.hasPeersOf(r)
 		})
 		return c
@@ -105,12 +106,12 @@ func compare(e evidence) comparison {
 			c.missing = append(c.missing, m)
 		}
 	}
-	c.certain = len(c.missing) == 0 && len(e.reported) > 0
+	c.hasAllWrites = len(c.missing) == 0 && len(e.reported) > 0
 	return c
 }
 
-// hasPeersOf reports whether all replicas that a region leader names have been reported. A leader
-// that names none is believed only if it was alone in the backup, too.
+// hasPeersOf reports whether all peers of a region leader have been reported. A leader without
+// peers is trusted only if the backup has no other replica either.
 func (c comparison) hasPeersOf(leader replica) bool {
 	sums := map[uint16]bool{0: true} // of all subsets
 	for _, r := range c.reported {
@@ -149,17 +150,17 @@ func (c comparison) isReported(id uint64) bool {
 	return slices.ContainsFunc(c.reported, func(r replica) bool { return r.id() == id })
 }
 
-// member returns a replica of the region's present configuration, or nil if the replica was removed
+// member returns a replica of the region's current configuration, or nil if the replica was removed
 // or the configuration is unknown.
 func (c comparison) member(r replica) *metasrvpb.ReplicaConfig {
-	if !c.exact {
+	if !c.configIsLatest {
 		return nil
 	}
 	return memberOf(c.config, r.id())
 }
 
-// rank orders replicas by their claim to lead. The log decides. The other facts matter for equal
-// logs, and for nodes that report none.
+// rank orders replicas as candidates for the leadership. The longest log wins. The other criteria
+// break ties, also between nodes that report no log.
 func (c comparison) rank(a, b replica) int {
 	prefer := func(holds func(replica) bool) int {
 		switch x, y := holds(a), holds(b); {
@@ -174,7 +175,7 @@ func (c comparison) rank(a, b replica) int {
 		a.Log().Compare(b.Log()),
 		prefer(func(r replica) bool { return c.member(r).GetInSync() }),
 		prefer(func(r replica) bool { return r.Role != metasrvpb.ReplicaRole_REPLICA_ROLE_LEARNER }),
-		prefer(func(r replica) bool { return c.exact && r.id() == c.config.LeaderReplicaId }),
+		prefer(func(r replica) bool { return c.configIsLatest && r.id() == c.config.LeaderReplicaId }),
 		cmp.Compare(a.LeaderEpoch, b.LeaderEpoch),
 		prefer(func(r replica) bool { return r.Role == metasrvpb.ReplicaRole_REPLICA_ROLE_LEADER }),
 		cmp.Compare(b.node, a.node),
@@ -193,24 +194,24 @@ func (c comparison) elected(storage func(metasrv.NodeID) (uint64, bool)) *storag
 	}
 	for i, r := range ranked {
 		m := c.member(r)
-		stays := m != nil && !m.Learner || !c.exact && r.Role != metasrvpb.ReplicaRole_REPLICA_ROLE_LEARNER
+		stays := m != nil && !m.Learner || !c.configIsLatest && r.Role != metasrvpb.ReplicaRole_REPLICA_ROLE_LEARNER
 		if i == 0 || stays {
-			same := c.group != "" || r.Log() == leader.Log() && (m.GetInSync() || !c.exact && r.Log() != succession.Log{})
-			add(region, &storagepb.ReplicaRecord{ReplicaId: r.id(), NodeId: uint64(r.node), InSync: i == 0 || same, StorageGeneration: r.storage})
+			same := c.group != "" || r.Log() == leader.Log() && (m.GetInSync() || !c.configIsLatest && r.Log() != succession.Log{})
+			addReplica(region, &storagepb.ReplicaRecord{ReplicaId: r.id(), NodeId: uint64(r.node), InSync: i == 0 || same, StorageGeneration: r.storage})
 		}
 	}
 	for _, m := range c.config.GetReplicas() {
 		node := m.GetPeer().GetId()
-		if generation, silent := storage(metasrv.NodeID(node)); c.exact && silent && !m.Learner {
-			add(region, &storagepb.ReplicaRecord{ReplicaId: m.ReplicaId, NodeId: node, StorageGeneration: generation})
+		if generation, silent := storage(metasrv.NodeID(node)); c.configIsLatest && silent && !m.Learner {
+			addReplica(region, &storagepb.ReplicaRecord{ReplicaId: m.ReplicaId, NodeId: node, StorageGeneration: generation})
 		}
 	}
 	slices.SortFunc(region.Replicas, func(a, b *storagepb.ReplicaRecord) int { return cmp.Compare(a.ReplicaId, b.ReplicaId) })
 	return region
 }
 
-// add adds a replica to a region, unless the region has the replica or its node, or is full.
-func add(region *storagepb.RegionRecord, r *storagepb.ReplicaRecord) {
+// addReplica adds a replica to a region, unless the region has the replica or its node, or is full.
+func addReplica(region *storagepb.RegionRecord, r *storagepb.ReplicaRecord) {
 	taken := slices.ContainsFunc(region.Replicas, func(have *storagepb.ReplicaRecord) bool {
 		return have.NodeId == r.NodeId || have.ReplicaId == r.ReplicaId
 	})

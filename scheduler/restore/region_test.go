@@ -73,7 +73,8 @@ func TestCompare(t *testing.T) {
 	for name, test := range map[string]struct {
 		reported           []replica
 		unclean, anySilent bool
-		// waits says that only a person can let the region go on. elected is the region afterwards.
+		// waits is true if only an operator can let the region continue. elected is the region
+		// afterwards.
 		waits   bool
 		elected string
 	}{
@@ -129,11 +130,11 @@ func TestCompare(t *testing.T) {
 	} {
 		c := compare(evidence{backup: backup, reported: test.reported, unclean: test.unclean, anySilent: test.anySilent})
 		got := shape(c.elected(func(metasrv.NodeID) (uint64, bool) { return 0, true }))
-		if c.certain == test.waits || got != test.elected {
-			t.Errorf("%s: waits %t, %s; want %t, %s", name, !c.certain, got, test.waits, test.elected)
+		if c.hasAllWrites == test.waits || got != test.elected {
+			t.Errorf("%s: waits %t, %s; want %t, %s", name, !c.hasAllWrites, got, test.waits, test.elected)
 		}
 	}
-	if compare(evidence{backup: backup}).certain {
+	if compare(evidence{backup: backup}).hasAllWrites {
 		t.Error("a region without reported replicas doesn't wait")
 	}
 }

@@ -55,7 +55,7 @@ func (l *Loop) Report(ctx context.Context, view state.View, limit int) (*metasrv
 	}
 	ids := slices.SortedFunc(maps.Keys(states), func(a, b metasrv.TableID) int { return cmp.Or(cmp.Compare(states[a], states[b]), cmp.Compare(a, b)) })
 	for _, id := range ids[:min(len(ids), limit)] {
-		table, err := s.show(id, states[id], findings[id])
+		table, err := s.tableReport(id, states[id], findings[id])
 		if err != nil {
 			return nil, err
 		}
@@ -121,8 +121,8 @@ func (s *scan) states(findings map[metasrv.TableID]*finding) (map[metasrv.TableI
 	return states, nil
 }
 
-// show returns a table for a report. f is nil if nothing is left to do for the table.
-func (s *scan) show(id metasrv.TableID, state metasrvpb.RestoredTableState, f *finding) (*metasrvpb.RestoredTable, error) {
+// tableReport returns a table for a report. f is nil if nothing is left to do for the table.
+func (s *scan) tableReport(id metasrv.TableID, state metasrvpb.RestoredTableState, f *finding) (*metasrvpb.RestoredTable, error) {
 	outcome, err := router.Restored(s.view, id)
 	if err != nil {
 		return nil, err
@@ -142,7 +142,7 @@ func (s *scan) show(id metasrv.TableID, state metasrvpb.RestoredTableState, f *f
 		return nil, err
 	}
 	switch {
-	case state == waiting && !s.due:
+	case state == waiting && !s.reportsDue:
 		shown.WaitingRegions, shown.WaitsFor = uint32(f.regions), "the first reports of the datanodes, which take a few seconds"
 	case state == waiting, state == orphaned:
 		shown.WaitingRegions, shown.WaitsFor, shown.WouldLose = uint32(f.regions), f.waitsFor, f.wouldLose

@@ -13,43 +13,45 @@ import (
 	"github.com/metasrv/metasrv/scheduler/control"
 )
 
-// scan has the inventories of all datanodes at one moment. Only one goroutine may use it.
+// scan is a snapshot of the inventories of all datanodes. It is not safe for concurrent use.
 type scan struct {
 	view    state.View
 	tracker *heartbeat.Tracker
-	// due says that all running datanodes have had time to report. Nothing changes before that.
-	due bool
-	// confirmed says that the quarantine has ended.
+	// reportsDue is true if all running datanodes have had time to report. Nothing changes before
+	// that.
+	reportsDue bool
+	// confirmed is true if the quarantine has ended.
 	confirmed bool
 	nodes     map[metasrv.NodeID]datanode
 	// silent has the datanodes with region leases whose reports can't be used yet.
 	silent []metasrv.NodeID
 	// waitingGroups has the groups whose nodes can't be compared yet.
 	waitingGroups map[string]bool
-	// listing says that a running datanode with region leases has not listed its replicas yet.
-	listing bool
-	// holders has the tables that must be looked at, with the datanodes that report them.
+	// awaitsInventory is true if a running datanode with region leases has not listed its replicas
+	// yet.
+	awaitsInventory bool
+	// holders has the tables to inspect, with the datanodes that report them.
 	holders map[metasrv.TableID][]metasrv.NodeID
 }
 
 // datanode is a registered datanode.
 type datanode struct {
-	process metasrv.Incarnation
-	storage uint64
-	// listed says that the process has listed its replicas. final is heartbeat.Inventory.Final.
+	incarnation metasrv.Incarnation
+	storage     uint64
+	// listed is true if the process has listed its replicas. final is heartbeat.Inventory.Final.
 	listed, final bool
-	// neverLeased says that the node runs without leases, as it did at the time of the backup.
+	// neverLeased is true if the node runs without leases, as it did at the time of the backup.
 	neverLeased bool
-	// opened says that the node has had time to open its replicas.
+	// opened is true if the node has had time to open its replicas.
 	opened bool
-	// empty says that the node lists no replicas. leased says that it keeps region leases.
+	// empty is true if the node lists no replicas. leased is true if it keeps region leases.
 	empty, leased bool
 	group         string
 }
 
 func newScan(view state.View, t *heartbeat.Tracker, now time.Time) (*scan, error) {
 	s := &scan{
-		view: view, tracker: t, due: now.After(t.ReportsDue()),
+		view: view, tracker: t, reportsDue: now.After(t.ReportsDue()),
 		confirmed: !control.Quarantined(view),
 		nodes:     map[metasrv.NodeID]datanode{}, holders: map[metasrv.TableID][]metasrv.NodeID{}, waitingGroups: map[string]bool{},
 	}
@@ -76,23 +78,23 @@ func newScan(view state.View, t *heartbeat.Tracker, now time.Time) (*scan, error
 		}
 		inventory, listed := t.Inventory(status.ID, now)
 		listed = listed && uint64(inventory.Incarnation) == status.Record.GetIncarnation()
-		n := datanode{process: inventory.Incarnation, storage: status.Record.GetStorageGeneration(), listed: listed, final: listed && inventory.Final}
+		n := datanode{incarnation: inventory.Incarnation, storage: status.Record.GetStorageGeneration(), listed: listed, final: listed && inventory.Final}
 		n.opened = listed && now.Sub(inventory.Since) > t.Config().DownAfter
 		n.empty, n.group = len(inventory.Tables) == 0, status.Record.GetInfo().GetGroup()
 		n.leased = status.Record.GetInfo().GetKeepsLeases() && n.group == ""
 		if !n.leased && n.group == "" && status.Heard && uint64(inventory.Incarnation) == status.Record.GetIncarnation() {
-			past, err := router.RestoredNode(view, status.ID)
+			restored, err := router.RestoredNode(view, status.ID)
 			if err != nil {
 				return nil, err
 			}
-			n.neverLeased = past.GetWithoutLeases()
+			n.neverLeased = restored.GetWithoutLeases()
 		}
 		s.nodes[status.ID] = n
 		switch {
 		case n.final:
 		case n.leased:
 			s.silent = append(s.silent, status.ID)
-			s.listing = s.listing || status.Heard && !listed
+			s.awaitsInventory = s.awaitsInventory || status.Heard && !listed
 		case n.group != "":
 			s.waitingGroups[n.group] = true
 		}
@@ -121,21 +123,21 @@ func (s *scan) silentStorage(id metasrv.NodeID) (uint64, bool) {
 
 // reports has what the datanodes have said about one table.
 type reports struct {
-	// regions has the replicas whose reports are final. early has the others, and those without an
-	// id.
-	regions map[metasrv.RegionID][]replica
-	early   []replica
+	// regions has the replicas whose reports are final. provisional has all other replicas,
+	// including replicas without an id.
+	regions     map[metasrv.RegionID][]replica
+	provisional []replica
 	// definition is the latest definition that a datanode has, or nil.
 	definition *metasrvpb.Table
 	// undescribed has the live nodes that can describe the table, but have not done so.
 	undescribed []metasrv.NodeID
-	// changed says that a node has restarted since the scan began.
+	// changed is true if a node has restarted since the scan began.
 	changed bool
 }
 
 // all returns the replicas of all nodes.
 func (r *reports) all() []replica {
-	return slices.Concat(r.early, slices.Concat(slices.Collect(maps.Values(r.regions))...))
+	return slices.Concat(r.provisional, slices.Concat(slices.Collect(maps.Values(r.regions))...))
 }
 
 // reportsOf returns the replicas of a table for which counts returns true.
@@ -143,32 +145,32 @@ func (s *scan) reportsOf(table metasrv.TableID, counts func(heartbeat.RegionRepo
 	found := &reports{regions: map[metasrv.RegionID][]replica{}}
 	for _, id := range s.holders[table] {
 		node := s.nodes[id]
-		said, same := s.tracker.Table(id, node.process, table)
+		reported, same := s.tracker.Table(id, node.incarnation, table)
 		if !same {
 			found.changed = true
 			continue
 		}
 		described := map[uint64]*metasrvpb.ReplicaDescription{}
-		for _, d := range said.Description.GetReplicas() {
+		for _, d := range reported.Description.GetReplicas() {
 			described[d.GetReplicaId()] = d
 		}
-		said.Replicas = slices.DeleteFunc(said.Replicas, func(r heartbeat.RegionReport) bool { return !counts(r) })
-		for _, report := range said.Replicas {
+		reported.Replicas = slices.DeleteFunc(reported.Replicas, func(r heartbeat.RegionReport) bool { return !counts(r) })
+		for _, report := range reported.Replicas {
 			r := replica{RegionReport: report, node: id, storage: node.storage, described: described[uint64(report.Replica)]}
 			// Without an epoch, the process has not read the replica yet.
 			if node.final && r.Replica != 0 && (r.LeaderEpoch != 0 || !node.leased) {
 				found.regions[r.Region] = append(found.regions[r.Region], r)
 			} else {
-				found.early = append(found.early, r)
+				found.provisional = append(found.provisional, r)
 			}
 		}
-		if len(said.Replicas) == 0 {
+		if len(reported.Replicas) == 0 {
 			continue
 		}
-		if d := said.Description.GetDefinition(); d != nil && (found.definition == nil || d.SchemaVersion > found.definition.SchemaVersion) {
+		if d := reported.Description.GetDefinition(); d != nil && (found.definition == nil || d.SchemaVersion > found.definition.SchemaVersion) {
 			found.definition = d
 		}
-		if said.Describes && said.Description == nil && (node.final || !s.due) {
+		if reported.Describes && reported.Description == nil && (node.final || !s.reportsDue) {
 			found.undescribed = append(found.undescribed, id)
 		}
 	}

@@ -19,7 +19,7 @@ const (
 	dropped  = metasrvpb.RestoredTableState_RESTORED_TABLE_STATE_DROPPED
 )
 
-// finding is the result of looking at one table.
+// finding is the result of inspecting one table.
 type finding struct {
 	id metasrv.TableID
 	// name is nil if it is unknown.
@@ -30,12 +30,12 @@ type finding struct {
 	waitsFor, wouldLose string
 	// blockers replaces waitsFor, unless it is nil.
 	blockers *blockers
-	// change is the next change of the table, or nil. forced replaces it if a person accepts the
-	// loss of rows, unless it is nil.
+	// change is the next change of the table, or nil. forced, if set, replaces change when an
+	// operator accepts data loss.
 	change, forced *storagepb.RestoreTable
-	// ask has the nodes that must describe the table.
-	ask []metasrv.NodeID
-	// unknown says that the state lacks the table.
+	// nodesToAsk has the nodes that must describe the table.
+	nodesToAsk []metasrv.NodeID
+	// unknown is true if the state lacks the table.
 	unknown bool
 }
 
@@ -43,8 +43,8 @@ func (f *finding) action(a storagepb.RestoreAction) *storagepb.RestoreTable {
 	return &storagepb.RestoreTable{TableId: uint64(f.id), Action: a}
 }
 
-// look returns the finding about a table, or nil if there is nothing to do for it.
-func (s *scan) look(id metasrv.TableID) (*finding, error) {
+// inspect returns the finding about a table, or nil if there is nothing to do for it.
+func (s *scan) inspect(id metasrv.TableID) (*finding, error) {
 	table, err := catalog.GetTable(s.view, id)
 	if err != nil && !errors.Is(err, metasrv.ErrTableNotFound) {
 		return nil, err
@@ -58,9 +58,9 @@ func (s *scan) look(id metasrv.TableID) (*finding, error) {
 		case err != nil:
 			return nil, err
 		case unverified != nil:
-			return s.lookAtUnverified(table, unverified), nil
+			return s.inspectUnverified(table, unverified), nil
 		}
-		return s.lookAtOrphans(id, table != nil)
+		return s.inspectOrphans(id, table != nil)
 	}
 	route, err := router.Route(s.view, id)
 	if err != nil {
@@ -73,14 +73,14 @@ func (s *scan) look(id metasrv.TableID) (*finding, error) {
 	case r.changed:
 		f.waitsFor = "a datanode that has restarted"
 	case table.GetState() == metasrvpb.TableState_TABLE_STATE_CREATING:
-		s.lookAtCreation(f, backup, r)
+		s.inspectCreation(f, backup, r)
 	case len(unchanged) > 0:
 		f.waitsFor, f.change = "its leaders", f.action(storagepb.RestoreAction_RESTORE_ACTION_ELECT)
 		f.change.Regions = unchanged
 	case len(r.all()) == 0 && len(backup.Regions) == len(route.Regions):
-		s.lookAtAbsent(f, route)
+		s.inspectAbsent(f, route)
 	default:
-		s.lookAtRegions(f, route, backup, r)
+		s.inspectRegions(f, route, backup, r)
 	}
 	return f, nil
 }
@@ -103,8 +103,8 @@ func (s *scan) unchanged(backup *storagepb.RouteRecord, r *reports) (regions []*
 	return regions
 }
 
-// lookAtUnverified decides about a table whose datanodes kept no leases at the time of the backup.
-func (s *scan) lookAtUnverified(table *storagepb.TableRecord, backup *storagepb.RouteRecord) *finding {
+// inspectUnverified decides about a table whose datanodes kept no leases at the time of the backup.
+func (s *scan) inspectUnverified(table *storagepb.TableRecord, backup *storagepb.RouteRecord) *finding {
 	f := &finding{id: metasrv.TableID(table.Id), name: table.Name, state: metasrvpb.RestoredTableState_RESTORED_TABLE_STATE_UNCHANGED}
 	switch {
 	case slices.ContainsFunc(s.holders[f.id], func(id metasrv.NodeID) bool { return s.nodes[id].leased }),
@@ -116,8 +116,9 @@ func (s *scan) lookAtUnverified(table *storagepb.TableRecord, backup *storagepb.
 	return f
 }
 
-// wereHeard reports whether all nodes of a route have reported, with the storage of their replicas.
-func (s *scan) wereHeard(route *storagepb.RouteRecord) bool {
+// allReported reports whether all nodes of a route have reported, with the storage of their
+// replicas.
+func (s *scan) allReported(route *storagepb.RouteRecord) bool {
 	return s.allNodes(route, func(n datanode, r *storagepb.ReplicaRecord) bool { return n.final && n.storage == r.StorageGeneration })
 }
 
@@ -138,8 +139,8 @@ func (s *scan) allNodes(route *storagepb.RouteRecord, holds func(datanode, *stor
 	})
 }
 
-// lookAtAbsent decides about a table that no datanode reports.
-func (s *scan) lookAtAbsent(f *finding, route *storagepb.RouteRecord) {
+// inspectAbsent decides about a table that no datanode reports.
+func (s *scan) inspectAbsent(f *finding, route *storagepb.RouteRecord) {
 	f.forced = f.action(storagepb.RestoreAction_RESTORE_ACTION_SET_ASIDE)
 	d := &blockers{anywhere: true, absent: true}
 	for _, region := range route.Regions {
@@ -164,20 +165,20 @@ func (s *scan) lookAtAbsent(f *finding, route *storagepb.RouteRecord) {
 	}
 }
 
-// lookAtCreation decides about a table that was being created at the time of the backup. It is
+// inspectCreation decides about a table that was being created at the time of the backup. It is
 // aborted only if all its replicas are there and empty. Missing replicas may have rows.
-func (s *scan) lookAtCreation(f *finding, backup *storagepb.RouteRecord, r *reports) {
+func (s *scan) inspectCreation(f *finding, backup *storagepb.RouteRecord, r *reports) {
 	f.regions = 0 // clients don't see the table
 	end := f.action(storagepb.RestoreAction_RESTORE_ACTION_RELEASE)
 	for _, region := range backup.Regions {
-		if !compare(evidence{backup: region, reported: r.regions[metasrv.RegionID(region.RegionId)]}).certain {
+		if !compare(evidence{backup: region, reported: r.regions[metasrv.RegionID(region.RegionId)]}).hasAllWrites {
 			end.Action = storagepb.RestoreAction_RESTORE_ACTION_SET_ASIDE
 		}
 	}
 	switch {
 	case anyServed(r.all(), backup):
 		f.waitsFor, f.change = "its adoption", f.action(storagepb.RestoreAction_RESTORE_ACTION_PUBLISH)
-	case !s.wereHeard(backup) || len(s.silent) > 0:
+	case !s.allReported(backup) || len(s.silent) > 0:
 		f.waitsFor = "all datanodes: it was being created at the time of the backup"
 		f.wouldLose, f.forced = "the table, until a datanode reports rows of it", end
 	case s.haveOpened(backup):
@@ -194,8 +195,8 @@ func anyServed(replicas []replica, created *storagepb.RouteRecord) bool {
 	return slices.ContainsFunc(replicas, func(r replica) bool { return r.wasServed(first) })
 }
 
-// lookAtRegions compares the replicas of each waiting region of a table.
-func (s *scan) lookAtRegions(f *finding, route, backup *storagepb.RouteRecord, r *reports) {
+// inspectRegions compares the replicas of each waiting region of a table.
+func (s *scan) inspectRegions(f *finding, route, backup *storagepb.RouteRecord, r *reports) {
 	elect, force := f.action(storagepb.RestoreAction_RESTORE_ACTION_ELECT), f.action(storagepb.RestoreAction_RESTORE_ACTION_ELECT)
 	f.blockers = &blockers{}
 	for _, region := range backup.Regions {
@@ -205,11 +206,11 @@ func (s *scan) lookAtRegions(f *finding, route, backup *storagepb.RouteRecord, r
 			e.anySilent = s.waitingGroups[e.group]
 		}
 		c := compare(e)
-		if !c.certain || !c.exact {
-			f.ask = r.undescribed
+		if !c.hasAllWrites || !c.configIsLatest {
+			f.nodesToAsk = r.undescribed
 		}
 		switch {
-		case c.certain && (c.exact || len(f.ask) == 0):
+		case c.hasAllWrites && (c.configIsLatest || len(f.nodesToAsk) == 0):
 			elect.Regions = append(elect.Regions, c.elected(s.silentStorage))
 		case len(c.reported) > 0:
 			force.Regions = append(force.Regions, c.elected(s.silentStorage))

@@ -81,8 +81,8 @@ func (m *histories) add(at, step int64, loads []Load, regions []balance.Region) 
 	if !ended {
 		return
 	}
-	snapshot := m.store.Lend()
-	defer snapshot.Return()
+	snapshot := m.store.Snapshot()
+	defer snapshot.Release()
 	for k, table := range m.tables {
 		for n, h := range snapshot.Table(tableID(k)) {
 			regions[table[n]].History = h

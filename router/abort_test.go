@@ -86,7 +86,7 @@ func TestReplicasToDrop(t *testing.T) {
 	c.create("creating", 1, 1)                                            // 1025, replica 5
 	c.must(abortTable, abortOf(c.create("aborted", 1, 1)))                // 1026, replica 6
 	c.public("dropped", 2, 1, 2)                                          // 1027, replicas 7 to 10
-	c.must(dropTable, dropOf("dropped"))                                  //
+	c.must(dropTable, dropInstruction("dropped"))                         //
 	forgotten := c.must(abortTable, abortOf(c.create("forgotten", 1, 1))) // 1028, replica 11
 	c.must(confirmDropped, c.confirmOf(forgotten, 1))
 
@@ -102,7 +102,7 @@ func TestReplicasToDrop(t *testing.T) {
 	}{
 		{"public", append(all, on(1024, 0, 1), on(1024, 1, 4)), "", nil},
 		{"being created", append(all, on(1025, 0, 5)), "", nil},
-		{"of the early protocol", append(all, on(1024, 0, 0)), "", nil},
+		{"of the GreptimeDB protocol", append(all, on(1024, 0, 0)), "", nil},
 		{"on another node in the state", append(all, on(1024, 0, 2)), "", nil},
 		{"unknown table", append(all, on(1029, 0, 1)), "", nil},
 		{"system table", append(all, on(7, 0, 1)), "", nil},
@@ -110,11 +110,11 @@ func TestReplicasToDrop(t *testing.T) {
 		{"unknown replica of a forgotten table", append(all, on(1028, 0, 12)), "", nil},
 		{"removed replica", append(all, on(1024, 0, 11)), "replica 11 was removed from region 1024/0", nil},
 		{"forgotten table", append(all, on(1028, 0, 11)), "there is no table 1028: it was dropped", nil},
-		{"forgotten table of the early protocol", append(all, on(1028, 0, 0)), "there is no table 1028: it was dropped", nil},
+		{"forgotten table of the GreptimeDB protocol", append(all, on(1028, 0, 0)), "there is no table 1028: it was dropped", nil},
 		{"other replica of a dropped table", append(all, on(1027, 0, 9)), "was dropped", nil},
 		{"aborted is gone", all[1:], "", []metasrv.ReplicaID{6}},
 		{"all are gone", nil, "", []metasrv.ReplicaID{6, 7, 10}},
-		{"dropped, reported by the early protocol", []heartbeat.RegionReport{on(1026, 0, 0), on(1027, 0, 0), on(1027, 1, 0)}, "", nil},
+		{"dropped, reported by the GreptimeDB protocol", []heartbeat.RegionReport{on(1026, 0, 0), on(1027, 0, 0), on(1027, 1, 0)}, "", nil},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -173,7 +173,7 @@ func TestDropInstruction(t *testing.T) {
 func TestDropIsCarriedOut(t *testing.T) {
 	c := newCluster(t)
 	created := c.public("t", 3, 1, 2, 3)
-	c.must(dropTable, dropOf("t"))
+	c.must(dropTable, dropInstruction("t"))
 	for node := range uint64(3) {
 		_, confirmed, err := router.ReplicasToDrop(c.View(), metasrv.NodeID(node+1), nil)
 		if err != nil || len(confirmed) != 2 {

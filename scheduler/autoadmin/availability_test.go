@@ -10,8 +10,8 @@ import (
 func TestReturnByAClockThatWasAhead(t *testing.T) {
 	now := time.Unix(1_700_000_000, 0)
 	ahead := now.Add(24 * time.Hour)
-	p := newPresence(&storagepb.NodeRecord{RegisteredAtMs: ahead.UnixMilli()}, true, ahead)
-	if p.follow(now, true, true, 0); p.returned.After(now) {
+	p := newAvailability(&storagepb.NodeRecord{RegisteredAtMs: ahead.UnixMilli()}, true, ahead)
+	if p.update(now, true, true, 0); p.returned.After(now) {
 		t.Errorf("at %s, the node has returned at %s", now, p.returned)
 	}
 }

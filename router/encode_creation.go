@@ -6,12 +6,11 @@ import (
 )
 
 // EncodeCreation returns the fields peers and table_routes of the response to a creation. The bytes
-// are the same as with Builder.AddCreation. The result is not cached, because it is needed only
-// once. The regions are written without building messages, because that took an eighth of the time
-// of a creation.
+// are the same as with Builder.AddCreation, but no messages are built. The result is not cached,
+// because it is needed only once.
 func (e *Encoder) EncodeCreation(v state.View, r Record, now state.LeaderTime) []byte {
-	w := routeWriter{compat: compatOf(r.Table), public: isPublic(r.Table)}
-	w.number(r.Route)
+	w := routeWriter{compat: greptimeRule(r.Table), public: isPublic(r.Table)}
+	w.indexNodes(r.Route)
 	w.b = make([]byte, 0, 256+64*len(w.nodes.ids)+96*len(r.Route.Regions))
 	for _, id := range w.nodes.ids {
 		w.b = append(w.b, e.peer(v, id)...)

@@ -11,28 +11,28 @@ import (
 	"github.com/metasrv/metasrv/scheduler/load"
 )
 
-// Lent histories stay as they were, while the loop records the next load.
-func TestLentHistoriesDoNotChange(t *testing.T) {
+// The histories of a snapshot don't change while the loop records the next load.
+func TestSnapshotsDoNotChange(t *testing.T) {
 	l := New(termtest.Begin(t, clustertest.New(t), 1), NewStore())
 	at := int64(load.Window)
 	record := func(wcus uint64) {
-		l.recordRegions(t.Context(), at, map[metasrv.TableID]tableUnits{7: {router.SequentialIndex(1), []served{{wcus: float64(wcus), reported: true}}}}, time.Second)
+		l.recordRegions(t.Context(), at, map[metasrv.TableID]tableUnits{7: {router.SequentialIndex(1), []regionUnits{{wcus: float64(wcus), reported: true}}}}, time.Second)
 		l.endWindow(at, nil, load.Window*time.Second)
 		at += load.Window
 	}
-	if lent := l.Lend(); lent.Observed(time.Unix(at, 0)) || lent.Table(7) != nil {
+	if snapshot := l.Snapshot(); snapshot.Observed(time.Unix(at, 0)) || snapshot.Table(7) != nil {
 		t.Error("a new loop has histories")
 	} else {
-		lent.Return()
+		snapshot.Release()
 	}
 	record(100)
-	first := l.Lend()
+	first := l.Snapshot()
 	if !first.Observed(time.Unix(at, 0)) {
 		t.Error("the first load is not observed")
 	}
 	before := first.Table(7)[0]
 	record(1000)
-	second := l.Lend()
+	second := l.Snapshot()
 	if first.Table(7)[0] == before {
 		t.Error("a table that is asked for again has the old history")
 	}
@@ -40,14 +40,14 @@ func TestLentHistoriesDoNotChange(t *testing.T) {
 	held := *latest[0]
 	record(5000)
 	if *latest[0] != held {
-		t.Error("a lent history has changed")
+		t.Error("a snapshot history has changed")
 	}
-	first.Return()
+	first.Release()
 	record(7000)
 	if *latest[0] != held {
-		t.Error("a lent history has changed after another reader returned its own")
+		t.Error("a snapshot history has changed after another reader returned its own")
 	}
-	second.Return()
+	second.Release()
 	own := l.tables[7].histories[0]
 	record(9000)
 	if own != l.tables[7].histories[0] {

@@ -27,9 +27,9 @@ func (a Abort) Command() *storagepb.AbortTable {
 	return &storagepb.AbortTable{TableId: uint64(a.Table), CreationToken: a.Token, Reason: a.Reason}
 }
 
-// Creations finds the creations that must be aborted. It remembers the facts about unfinished
-// creations that never change, so each call of PlanAborts reads only new creations. Use a Creations
-// for one term only, because the state must never go back.
+// Creations finds the table creations that must be aborted. It caches the deadline and the nodes of
+// each creation, so PlanAborts reads only new ones. Use a Creations for one term only, because it
+// must never see an older state.
 type Creations struct {
 	known      map[metasrv.TableID]pendingTable
 	unfinished Unfinished
@@ -59,8 +59,8 @@ type plannedNode struct {
 }
 
 type incarnation struct {
-	node metasrv.NodeID
-	is   metasrv.Incarnation
+	node   metasrv.NodeID
+	number metasrv.Incarnation
 }
 
 // Gone reports whether an incarnation of a node will never come back, and why. The reason is shown
@@ -73,7 +73,7 @@ type Gone func(metasrv.NodeID, metasrv.Incarnation) (bool, string)
 func (c *Creations) PlanAborts(v state.View, now state.LeaderTime, gone Gone) ([]Abort, error) {
 	var aborts []Abort
 	var unfinished Unfinished
-	gone = askedOnce(gone)
+	gone = memoize(gone)
 	pending := make(map[metasrv.TableID]pendingTable, len(c.known))
 	for id, err := range catalog.PendingIDs(v) {
 		if err != nil {
@@ -112,7 +112,7 @@ func readPending(v state.View, id metasrv.TableID) (pendingTable, error) {
 	if table.State != metasrvpb.TableState_TABLE_STATE_CREATING {
 		return pendingTable{ended: true}, nil
 	}
-	record, err := located(v, table)
+	record, err := withRoute(v, table)
 	if err != nil {
 		return pendingTable{}, err
 	}
@@ -136,21 +136,21 @@ func (c *pendingTable) abortReason(now state.LeaderTime, gone Gone) string {
 		return "it was not committed before its deadline"
 	}
 	for _, p := range c.planned {
-		if is, why := gone(p.node, p.is); is {
+		if is, why := gone(p.node, p.number); is {
 			return fmt.Sprintf("node %d, planned for region %s, %s", p.node, p.region, why)
 		}
 	}
 	return ""
 }
 
-// askedOnce caches the answers of gone during one call of PlanAborts. Many creations use the same
-// few incarnations.
-func askedOnce(gone Gone) Gone {
-	type answer struct {
+// memoize caches the results of gone during one call of PlanAborts. Many creations use the same few
+// incarnations.
+func memoize(gone Gone) Gone {
+	type entry struct {
 		is  bool
 		why string
 	}
-	known := make(map[incarnation]answer)
+	known := make(map[incarnation]entry)
 	return func(id metasrv.NodeID, i metasrv.Incarnation) (bool, string) {
 		a, asked := known[incarnation{id, i}]
 		if !asked {

@@ -18,7 +18,7 @@ func WriterChanges(v state.View, registered Registered, table metasrv.TableID) (
 		return nil, err
 	}
 	var changes []*storagepb.RegionChange
-	node := registered.once(v)
+	node := registered.cached(v)
 	for _, region := range route.Regions {
 		elect := writerReplica(region, node)
 		if elect == nil || elect.ReplicaId == region.LeaderReplicaId {
@@ -38,15 +38,15 @@ func writerReplica(region *storagepb.RegionRecord, node func(metasrv.NodeID) (me
 	group := ""
 	for _, r := range region.Replicas {
 		if r.ReplicaId == region.LeaderReplicaId {
-			present, _ := node(metasrv.NodeID(r.NodeId))
-			group = present.Group
+			current, _ := node(metasrv.NodeID(r.NodeId))
+			group = current.Group
 		}
 	}
 	if group == "" {
 		return nil
 	}
 	for _, r := range region.Replicas {
-		if present, ok := node(metasrv.NodeID(r.NodeId)); ok && present.GroupWriter && present.Group == group {
+		if current, ok := node(metasrv.NodeID(r.NodeId)); ok && current.GroupWriter && current.Group == group {
 			return r
 		}
 	}

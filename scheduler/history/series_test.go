@@ -9,8 +9,8 @@ import (
 	"github.com/metasrv/metasrv/scheduler/load"
 )
 
-// The past of a young table is the load that the scheduler plans with, as soon as it plans.
-func TestPastOfAYoungTable(t *testing.T) {
+// The load history of a young table is the load that the scheduler plans with, as soon as it plans.
+func TestSeriesOfANewTable(t *testing.T) {
 	for _, window := range []time.Duration{20 * time.Second, load.Window * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			writes := float32(10)
@@ -19,9 +19,9 @@ func TestPastOfAYoungTable(t *testing.T) {
 			id := c.CreateTable("t", 1, 1, 2)
 			for windows := range 4 {
 				c.pass(window)
-				past, want := c.loop.pastOf(id, time.Now()), c.loop.Table(id, time.Now()).Present
-				if len(past) != 1 || len(past[0].Means) != 1 || past[0].Means[0] != want || want.Write == 0 {
-					t.Errorf("after %d windows of %s the past is %+v, want %+v", windows+1, window, past, want)
+				series, want := c.loop.seriesOf(id, time.Now()), c.loop.Table(id, time.Now()).Present
+				if len(series) != 1 || len(series[0].Means) != 1 || series[0].Means[0] != want || want.Write == 0 {
+					t.Errorf("after %d windows of %s the history is %+v, want %+v", windows+1, window, series, want)
 				}
 				writes *= 2
 			}

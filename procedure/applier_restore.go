@@ -6,9 +6,9 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Adopt ends all running procedures of a restored or recovered state. Their regions on the nodes
-// may be newer than the state. Adopt doesn't reverse changes of regions.
-func Adopt(tx state.Tx) error {
+// RestoreHook ends all running procedures of a restored or recovered state. Their regions on the
+// nodes may be newer than the state. RestoreHook doesn't reverse changes of regions.
+func RestoreHook(tx state.Tx) error {
 	var records []*storagepb.ProcedureRecord
 	for r, err := range Running(tx) {
 		if err != nil {
@@ -20,8 +20,8 @@ func Adopt(tx state.Tx) error {
 		r.State = metasrvpb.ProcedureState_PROCEDURE_STATE_FAILED
 		r.Error = "the state was restored or recovered while the procedure was running. If the change is still needed, start it again"
 		r.Version++
-		tx.Delete(runningID(r.Id))
-		tx.Put(endedID(r.Id), state.Encode(r))
+		tx.Delete(runningRecordKey(r.Id))
+		tx.Put(endedRecordKey(r.Id), state.Encode(r))
 		if err := trim(tx, r.Id); err != nil {
 			return err
 		}
@@ -29,7 +29,7 @@ func Adopt(tx state.Tx) error {
 	for key := range tx.Ascend(lockPrefix, lockStop) {
 		tx.Delete(key)
 	}
-	putCount(tx, runningKey, 0)
+	putCount(tx, runningCountKey, 0)
 	state.IDs.Raise(tx, sequenceKey, firstSequence)
 	return nil
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// MissingRegion returns ErrRegionNotFound for an id that no region of a PUBLIC table has, and says
-// what the caller may have meant.
+// MissingRegion returns ErrRegionNotFound for an id that no region of a PUBLIC table has. The
+// message suggests valid ids.
 func MissingRegion(v state.View, id metasrv.RegionID) error {
 	if id.Table() == 0 { // 1024 instead of 1024/0
 		record, err := Get(v, metasrv.TableID(id))

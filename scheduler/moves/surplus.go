@@ -8,17 +8,17 @@ import (
 	"github.com/metasrv/metasrv/scheduler/placement"
 )
 
-// leastNeeded returns the replica of a region that can best be removed. It never returns the region
-// leader. The order is:
+// replicaToRemove returns the replica of a region that can best be removed. It never returns the
+// region leader. The order is:
 //
 //  1. lost replicas, and replicas of removed nodes
 //  2. replicas on down nodes
 //  3. replicas that are not in sync
 //  4. replicas on draining or drained nodes
 //  5. replicas without which the region violates the fewest constraints
-func (s *observation) leastNeeded(region *storagepb.RegionRecord) *storagepb.ReplicaRecord {
-	var least *storagepb.ReplicaRecord
-	harm := s.harm(region)
+func (s *observation) replicaToRemove(region *storagepb.RegionRecord) *storagepb.ReplicaRecord {
+	var best *storagepb.ReplicaRecord
+	harm := s.violationsWithout(region)
 	need := func(r *storagepb.ReplicaRecord) int {
 		node := s.Node(metasrv.NodeID(r.NodeId))
 		switch {
@@ -34,16 +34,16 @@ func (s *observation) leastNeeded(region *storagepb.RegionRecord) *storagepb.Rep
 		return 4 + int(harm[r.NodeId])
 	}
 	for _, r := range region.Replicas {
-		if r.ReplicaId != region.LeaderReplicaId && (least == nil || need(r) <= need(least)) {
-			least = r
+		if r.ReplicaId != region.LeaderReplicaId && (best == nil || need(r) <= need(best)) {
+			best = r
 		}
 	}
-	return least
+	return best
 }
 
-// harm returns for each node of a region what the region violates without the node's replica. It
-// returns nil if that is unknown.
-func (s *observation) harm(region *storagepb.RegionRecord) map[uint64]placement.Constraints {
+// violationsWithout returns, for each node of a region, the constraints that the region would
+// violate without its replica on that node. It returns nil after an error.
+func (s *observation) violationsWithout(region *storagepb.RegionRecord) map[uint64]placement.Constraints {
 	c, err := s.constraints(region)
 	if err != nil {
 		return nil

@@ -76,7 +76,7 @@ func TestApprovedDecisionOutlivesSilence(t *testing.T) {
 	})
 }
 
-// Advice to split a region isn't repeated at once after a person has rejected it.
+// Advice to split a region isn't repeated at once after an operator has rejected it.
 func TestRejectedAdviceToSplit(t *testing.T) {
 	termtest.SkipUnderRace(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -122,7 +122,7 @@ func TestPlanAfterAnApproval(t *testing.T) {
 		w.review(w.decisions()[0].DecisionId, true)
 		w.set(balancePolicy, metasrvpb.PolicyMode_POLICY_MODE_AUTO)
 		w.loop.planner = balance.Planner{} // a plan is due
-		most := 0
+		limit := 0
 		for range 20 {
 			w.pass(time.Second)
 			copies := 0
@@ -134,10 +134,10 @@ func TestPlanAfterAnApproval(t *testing.T) {
 					copies++
 				}
 			}
-			most = max(most, copies)
+			limit = max(limit, copies)
 		}
-		if most != 1 {
-			t.Errorf("%d copies were under way at once, the limit is 1", most)
+		if limit != 1 {
+			t.Errorf("%d copies were under way at once, the limit is 1", limit)
 		}
 	})
 }
@@ -194,11 +194,11 @@ func TestApprovedCopyUsesBandwidth(t *testing.T) {
 		})
 		w.review(w.decisions()[0].DecisionId, true)
 		w.pass(10 * time.Second)
-		m, err := w.loop.momentOf(time.Now())
+		m, err := w.loop.readState(time.Now())
 		if err != nil {
 			t.Fatal(err)
 		}
-		if lim, err := w.loop.presentLimits(m); err != nil || !strings.Contains(lim.budget.Wait(), "used that up") {
+		if lim, err := w.loop.currentLimits(m); err != nil || !strings.Contains(lim.budget.Wait(), "used that up") {
 			t.Errorf("bandwidth is left after a copy of 1 MiB: %v", err)
 		}
 	})

@@ -10,10 +10,10 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// settled reports whether a node that keeps leases reports exactly what the state has for a PUBLIC
-// table. If so, it returns the standing of each replica. It decodes no records, because a new
-// metasrv leader compares every table with each of its nodes within the first second.
-func settled(v state.View, by heartbeat.Reporter, table metasrv.TableID, report []heartbeat.RegionReport) ([]heartbeat.Standing, bool) {
+// matchesState is the fast path of Agree. It reports whether a node that keeps leases reports
+// exactly the replicas that the state has for a PUBLIC table. If so, it returns the lease status of
+// each. It decodes no records, because a new metasrv leader compares all tables within a second.
+func matchesState(v state.View, by heartbeat.Reporter, table metasrv.TableID, report []heartbeat.RegionReport) ([]heartbeat.Standing, bool) {
 	if !by.KeepsLeases || tableState(v, table) != metasrvpb.TableState_TABLE_STATE_PUBLIC {
 		return nil, false
 	}

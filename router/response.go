@@ -9,13 +9,13 @@ import (
 	"github.com/metasrv/metasrv"
 )
 
-// answer collects the routes of one response. The routes share its list of peers.
-type answer struct {
+// response collects the routes of one response. The routes share its list of peers.
+type response struct {
 	routes []*encodedRoute
-	nodes  dictionary
-	// named has the tables of the current list in the request, to skip duplicates. It is nil if the
-	// list has only one table.
-	named map[metasrv.TableID]struct{}
+	nodes  peerIndex
+	// seenTables has the tables of the current list in the request, to skip duplicates. It is nil
+	// if the list has only one table.
+	seenTables map[metasrv.TableID]struct{}
 	// bytes is the approximate size of the routes. reserve returns an error if the size is too
 	// large.
 	bytes   int
@@ -23,88 +23,88 @@ type answer struct {
 }
 
 const (
-	// expectedTables limits the memory that is reserved for the tables in a request, before they
-	// are known to exist.
-	expectedTables = 1024
-	// ctxPeriod is the number of tables between two checks of the context.
-	ctxPeriod = 256
+	// maxPreallocatedTables limits the memory that is reserved for the tables in a request, before
+	// they are known to exist.
+	maxPreallocatedTables = 1024
+	// ctxCheckInterval is the number of tables between two checks of the context.
+	ctxCheckInterval = 256
 )
 
-// expect begins a list of the request with the given number of tables.
-func (a *answer) expect(tables int) {
-	a.routes = slices.Grow(a.routes, min(tables, expectedTables))
-	a.named = nil
+// beginList begins a list of the request with the given number of tables.
+func (resp *response) beginList(tables int) {
+	resp.routes = slices.Grow(resp.routes, min(tables, maxPreallocatedTables))
+	resp.seenTables = nil
 	if tables > 1 {
-		a.named = make(map[metasrv.TableID]struct{}, min(tables, expectedTables))
+		resp.seenTables = make(map[metasrv.TableID]struct{}, min(tables, maxPreallocatedTables))
 	}
 }
 
-// take adds the route for entry i of the current list, unless an earlier entry named the same
+// addOnce adds the route for entry i of the current list, unless an earlier entry named the same
 // table.
-func (a *answer) take(ctx context.Context, i int, r *encodedRoute) error {
-	if i%ctxPeriod == ctxPeriod-1 && ctx.Err() != nil {
+func (resp *response) addOnce(ctx context.Context, i int, r *encodedRoute) error {
+	if i%ctxCheckInterval == ctxCheckInterval-1 && ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	if a.named != nil {
-		if _, twice := a.named[r.id]; twice {
+	if resp.seenTables != nil {
+		if _, twice := resp.seenTables[r.id]; twice {
 			return nil
 		}
-		a.named[r.id] = struct{}{}
+		resp.seenTables[r.id] = struct{}{}
 	}
-	if err := a.reserve(a.bytes + r.room()); err != nil {
+	if err := resp.reserve(resp.bytes + r.responseSize()); err != nil {
 		return err
 	}
-	a.add(r)
+	resp.add(r)
 	return nil
 }
 
-func (a *answer) add(r *encodedRoute) {
-	a.routes = append(a.routes, r)
-	a.bytes += r.room()
+func (resp *response) add(r *encodedRoute) {
+	resp.routes = append(resp.routes, r)
+	resp.bytes += r.responseSize()
 	for _, id := range r.nodes {
-		a.nodes.index(id)
+		resp.nodes.index(id)
 	}
 }
 
-// size returns the approximate size of the answer in bytes.
-func (a *answer) size() int { return a.bytes + 48*len(a.nodes.ids) }
+// size returns the approximate size of the response in bytes.
+func (resp *response) size() int { return resp.bytes + 48*len(resp.nodes.ids) }
 
-// room returns the approximate size of the route in an answer, where the indexes of nodes may be
-// longer.
-func (r *encodedRoute) room() int { return len(r.bytes) + len(r.bytes)/8 + 16 }
+// responseSize returns the approximate size of the route in a response, where the indexes of nodes
+// may be longer.
+func (r *encodedRoute) responseSize() int { return len(r.bytes) + len(r.bytes)/8 + 16 }
 
 // appendRoute appends the field table_routes for one table.
-func (a *answer) appendRoute(b []byte, r *encodedRoute) []byte {
+func (resp *response) appendRoute(b []byte, r *encodedRoute) []byte {
 	b = protowire.AppendTag(b, tableRoutesField, protowire.BytesType)
-	if a.numberedAlike(r) {
+	if resp.hasSameIndexes(r) {
 		return protowire.AppendBytes(b, r.bytes)
 	}
 	// The new indexes may have other lengths, so the total length is known only at the end.
-	const room = 5
+	const maxLengthBytes = 5
 	start := len(b)
-	b = append(b, make([]byte, room)...)
-	b = a.appendRegions(b, r)
-	length := len(b) - start - room
+	b = append(b, make([]byte, maxLengthBytes)...)
+	b = resp.appendRegions(b, r)
+	length := len(b) - start - maxLengthBytes
 	n := protowire.SizeVarint(uint64(length))
-	copy(b[start+n:], b[start+room:])
+	copy(b[start+n:], b[start+maxLengthBytes:])
 	protowire.AppendVarint(b[start:start], uint64(length))
 	return b[:start+n+length]
 }
 
-// numberedAlike reports whether the nodes of a route have the same indexes in the answer as in the
-// route.
-func (a *answer) numberedAlike(r *encodedRoute) bool {
+// hasSameIndexes reports whether the nodes of a route have the same indexes in the response as in
+// the route.
+func (resp *response) hasSameIndexes(r *encodedRoute) bool {
 	for i, id := range r.nodes {
-		if a.nodes.index(id) != uint64(i) {
+		if resp.nodes.index(id) != uint64(i) {
 			return false
 		}
 	}
 	return true
 }
 
-// appendRegions appends a TableRoute with the indexes of the answer. It ignores decoding errors,
+// appendRegions appends a TableRoute with the indexes of the response. It ignores decoding errors,
 // because encodeRoute has written all bytes that it reads.
-func (a *answer) appendRegions(b []byte, r *encodedRoute) []byte {
+func (resp *response) appendRegions(b []byte, r *encodedRoute) []byte {
 	for rest := r.bytes; len(rest) > 0; {
 		number, kind, n := protowire.ConsumeTag(rest)
 		if number != regionRoutesField {
@@ -114,21 +114,21 @@ func (a *answer) appendRegions(b []byte, r *encodedRoute) []byte {
 		}
 		region, m := protowire.ConsumeBytes(rest[n:])
 		b = append(b, rest[:n]...)
-		b = a.appendRegion(b, r, region)
+		b = resp.appendRegion(b, r, region)
 		rest = rest[n+m:]
 	}
 	return b
 }
 
 // appendRegion appends a RegionRoute and its length.
-func (a *answer) appendRegion(b []byte, r *encodedRoute, region []byte) []byte {
+func (resp *response) appendRegion(b []byte, r *encodedRoute, region []byte) []byte {
 	// The parts before and after the fields with indexes are copied unchanged.
 	_, _, n := protowire.ConsumeTag(region)
 	head := n + protowire.ConsumeFieldValue(1, protowire.BytesType, region[n:])
 	tail, leader, followers := head, uint64(0), []byte(nil)
 	for tail < len(region) {
 		number, kind, n := protowire.ConsumeTag(region[tail:])
-		if number >= firstFieldBehindPeer {
+		if number >= firstFieldAfterPeers {
 			break
 		}
 		if number == leaderPeerField {
@@ -139,13 +139,13 @@ func (a *answer) appendRegion(b []byte, r *encodedRoute, region []byte) []byte {
 		tail += n + protowire.ConsumeFieldValue(number, kind, region[tail+n:])
 	}
 	if leader != NoLeader {
-		leader = a.nodes.index(r.nodes[leader])
+		leader = resp.nodes.index(r.nodes[leader])
 	}
-	var room [64]byte
-	packed := room[:0]
+	var buffer [64]byte
+	packed := buffer[:0]
 	for len(followers) > 0 {
 		i, n := protowire.ConsumeVarint(followers)
-		packed = protowire.AppendVarint(packed, a.nodes.index(r.nodes[i]))
+		packed = protowire.AppendVarint(packed, resp.nodes.index(r.nodes[i]))
 		followers = followers[n:]
 	}
 	length := head + len(region) - tail
@@ -168,16 +168,16 @@ func (a *answer) appendRegion(b []byte, r *encodedRoute, region []byte) []byte {
 	return append(b, region[tail:]...)
 }
 
-// dictionary numbers the nodes of an answer in the order of their first use.
-type dictionary struct {
+// peerIndex numbers the nodes of a response in the order of their first use.
+type peerIndex struct {
 	ids []metasrv.NodeID
-	// byID is used if there are more than manyNodes nodes.
+	// byID is used if there are more than maxLinearSearch nodes.
 	byID map[metasrv.NodeID]uint64
 }
 
-const manyNodes = 32
+const maxLinearSearch = 32
 
-func (d *dictionary) index(id metasrv.NodeID) uint64 {
+func (d *peerIndex) index(id metasrv.NodeID) uint64 {
 	if d.byID != nil {
 		if i, ok := d.byID[id]; ok {
 			return i
@@ -191,7 +191,7 @@ func (d *dictionary) index(id metasrv.NodeID) uint64 {
 	}
 	i := uint64(len(d.ids))
 	d.ids = append(d.ids, id)
-	if d.byID == nil && len(d.ids) > manyNodes {
+	if d.byID == nil && len(d.ids) > maxLinearSearch {
 		d.byID = make(map[metasrv.NodeID]uint64, 2*len(d.ids))
 		for i, id := range d.ids {
 			d.byID[id] = uint64(i)

@@ -14,12 +14,13 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Adopt prepares the routes of a restored or recovered state. It must run before catalog.Adopt.
+// RestoreHook prepares the routes of a restored or recovered state. It must run before the restore
+// hook of package catalog.
 //
 // It raises the sequence of replica ids, and the epochs and versions of all regions, because
 // datanodes refuse lower numbers than they know. Regions may have had other leaders and replicas
 // since the state was copied. So they have no leader until their replicas have been compared.
-func Adopt(tx state.Tx) error {
+func RestoreHook(tx state.Tx) error {
 	state.IDs.Raise(tx, sequenceKey, firstReplicaID)
 	gaps, err := gapsOf(tx)
 	if err != nil {
@@ -30,17 +31,17 @@ func Adopt(tx state.Tx) error {
 		FirstTableId: first, EndTableId: state.TableIDs.After(tx, first), EndReplicaId: uint64(NextReplicaID(tx)),
 	})
 	tx.Put(gapsKey, state.Encode(gaps))
-	if err := adoptNodes(tx); err != nil {
+	if err := recordRestoredNodes(tx); err != nil {
 		return err
 	}
-	registered := Registered(heartbeat.Registration).once(tx)
+	registered := Registered(heartbeat.Registration).cached(tx)
 	for route, err := range Routes(tx) {
 		if err != nil {
 			return err
 		}
-		present := tableState(tx, metasrv.TableID(route.TableId))
-		if !isRetired(present) {
-			if err := suspend(tx, route, present, registered); err != nil {
+		current := tableState(tx, metasrv.TableID(route.TableId))
+		if !isRetired(current) {
+			if err := suspendRoute(tx, route, current, registered); err != nil {
 				return err
 			}
 		}
@@ -50,9 +51,9 @@ func Adopt(tx state.Tx) error {
 	return nil
 }
 
-// suspend records the regions of a route as the datanodes may know them, for a later comparison.
-// Any table that was being created may have been committed since.
-func suspend(tx state.Tx, route *storagepb.RouteRecord, present metasrvpb.TableState, registered registrations) error {
+// suspendRoute saves the regions of a route as the backup has them, for a later comparison with the
+// reports of the datanodes. A table in state CREATING may have been committed after the backup.
+func suspendRoute(tx state.Tx, route *storagepb.RouteRecord, current metasrvpb.TableState, registered registrations) error {
 	id := metasrv.TableID(route.TableId)
 	earlier, err := WaitingRoute(tx, id) // of an earlier restore
 	if earlier == nil && err == nil {
@@ -65,7 +66,7 @@ func suspend(tx state.Tx, route *storagepb.RouteRecord, present metasrvpb.TableS
 	for _, region := range route.Regions {
 		backup.Regions = append(backup.Regions, cmp.Or(FindRegion(earlier, metasrv.RegionID(region.RegionId)), proto.CloneOf(region)))
 	}
-	if present == metasrvpb.TableState_TABLE_STATE_CREATING {
+	if current == metasrvpb.TableState_TABLE_STATE_CREATING {
 		putWaiting(tx, backup)
 	} else {
 		awaitReports(tx, route, backup, registered)
@@ -81,34 +82,35 @@ type registrations = func(metasrv.NodeID) (metasrv.Registration, bool)
 func awaitReports(tx state.Tx, route, backup *storagepb.RouteRecord, registered registrations) {
 	backup.Regions = slices.DeleteFunc(backup.Regions, func(region *storagepb.RegionRecord) bool {
 		leader := replicaOf(region, region.LeaderReplicaId)
-		present, ok := registered(metasrv.NodeID(leader.GetNodeId()))
-		return ok && present.Group != "" && !isLost(leader, present, ok) // the group waits as a whole
+		current, ok := registered(metasrv.NodeID(leader.GetNodeId()))
+		return ok && current.Group != "" && !isLost(leader, current, ok) // the group waits as a whole
 	})
-	forgetBackup(tx, metasrv.TableID(route.TableId))
+	deleteBackupRoute(tx, metasrv.TableID(route.TableId))
 	mayHaveMoved := func(region *storagepb.RegionRecord) bool {
 		return Waits(region) || Waits(FindRegion(route, metasrv.RegionID(region.RegionId))) || slices.ContainsFunc(region.Replicas, func(r *storagepb.ReplicaRecord) bool {
-			present, ok := registered(metasrv.NodeID(r.NodeId))
-			return present.KeepsLeases || r.ReplicaId == region.LeaderReplicaId && (!ok || isLost(r, present, ok))
+			current, ok := registered(metasrv.NodeID(r.NodeId))
+			return current.KeepsLeases || r.ReplicaId == region.LeaderReplicaId && (!ok || isLost(r, current, ok))
 		})
 	}
 	switch {
 	case slices.ContainsFunc(backup.Regions, mayHaveMoved):
-		deposeAll(tx, route, backup)
+		clearLeaders(tx, route, backup)
 	case len(backup.Regions) > 0:
 		tx.Put(unverifiedKey(metasrv.TableID(route.TableId)), state.Encode(backup))
 	}
 }
 
-// deposeAll makes the regions of backup wait. The caller stores route.
-func deposeAll(tx state.Tx, route, backup *storagepb.RouteRecord) {
+// clearLeaders removes the leader of each region in backup, and marks the regions as waiting. The
+// caller stores route.
+func clearLeaders(tx state.Tx, route, backup *storagepb.RouteRecord) {
 	for _, region := range backup.Regions {
-		depose(FindRegion(route, metasrv.RegionID(region.RegionId)))
+		clearLeader(FindRegion(route, metasrv.RegionID(region.RegionId)))
 	}
 	putWaiting(tx, backup)
 }
 
-// depose leaves a region without a leader and without an in-sync set.
-func depose(region *storagepb.RegionRecord) {
+// clearLeader leaves a region without a leader and without an in-sync set.
+func clearLeader(region *storagepb.RegionRecord) {
 	region.LeaderReplicaId, region.Demoting = 0, false
 	for _, replica := range region.Replicas {
 		replica.InSync = false

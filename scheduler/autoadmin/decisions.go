@@ -1,0 +1,206 @@
+package autoadmin
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/catalog"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/scheduler/decision"
+	"github.com/metasrv/metasrv/scheduler/moves"
+	"github.com/metasrv/metasrv/scheduler/observed"
+)
+
+const (
+	// adviceTTL is how long a decision waits for a review. Its forecasts are for two hours.
+	adviceTTL = 2 * time.Hour
+	// splitAdviceTTL is how long advice to split a region stays open.
+	splitAdviceTTL = 24 * time.Hour
+	// minRetryBackoff is how long a region isn't moved after a decision about it has failed. The
+	// backoff doubles with each consecutive failure, up to maxRetryBackoff.
+	minRetryBackoff = time.Hour
+	maxRetryBackoff = 7 * 24 * time.Hour
+	// rejectionBackoff is how long a region isn't moved after an operator has rejected or cancelled
+	// its change. Advice to split a region isn't repeated for the same time.
+	rejectionBackoff = 24 * time.Hour
+	// startTimeout is how long a decision without a review may wait for its procedure.
+	startTimeout = 5 * time.Minute
+	// approvalTTL is how long an approved decision waits for its time window or for the limits.
+	approvalTTL = 8 * 24 * time.Hour
+)
+
+// Temporary reasons to exclude a node. An approved decision waits until they end.
+const (
+	reasonNotLive  = "is not live"
+	reasonFailing  = "lately could not do what it was told"
+	reasonFlapping = "has come back several times lately"
+)
+
+// advanceDecisions starts approved decisions, and expires old ones. It reports whether it has
+// changed any. A new metasrv leader first waits for heartbeats.
+func (l *Loop) advanceDecisions(ctx context.Context, m *roundState) (changed bool, err error) {
+	if m.now.Sub(l.termStart) < startupDelay {
+		return false, nil
+	}
+	var lim *limits
+	oldest := func(a, b *metasrvpb.Decision) int { return cmp.Compare(a.DecisionId, b.DecisionId) }
+	for _, d := range slices.SortedFunc(maps.Values(m.open), oldest) {
+		if m.now.Sub(l.termStart) < l.warmUpTime() && !l.unstarted[d.DecisionId] {
+			continue
+		}
+		if why := expiryReason(d, m.now); why != "" {
+			if err := l.expire(ctx, d, why); err != nil {
+				return true, err
+			}
+			changed = true
+			continue
+		}
+		if d.State != metasrvpb.DecisionState_DECISION_STATE_ADMITTED || d.Reviewer == "" && !l.unstarted[d.DecisionId] {
+			continue
+		}
+		if lim == nil {
+			if lim, err = l.currentLimits(m); err != nil {
+				return changed, err
+			}
+		}
+		executed, err := l.execute(ctx, m, lim, d)
+		if changed = changed || executed; err != nil {
+			return changed, err
+		}
+	}
+	for _, d := range m.splitAdvice {
+		if why := expiryReason(d, m.now); why != "" {
+			if err := l.expire(ctx, d, why); err != nil {
+				return true, err
+			}
+			changed = true
+		}
+	}
+	for id := range l.unstarted {
+		if d, err := decision.Get(m.view, id); err != nil || d.State != metasrvpb.DecisionState_DECISION_STATE_ADMITTED {
+			delete(l.unstarted, id)
+		}
+	}
+	return changed, nil
+}
+
+// expiryReason returns why a decision is too old to be executed, or "".
+func expiryReason(d *metasrvpb.Decision, now time.Time) string {
+	age := now.Sub(time.UnixMilli(d.DecidedAtMs)).Abs() // a clock may have been ahead
+	switch {
+	case d.Kind == metasrvpb.DecisionKind_DECISION_KIND_SPLIT_REGION && age > splitAdviceTTL:
+		return "the advice is renewed if it still holds"
+	case d.Kind == metasrvpb.DecisionKind_DECISION_KIND_SPLIT_REGION:
+		return ""
+	case d.State == metasrvpb.DecisionState_DECISION_STATE_PROPOSED && age > adviceTTL:
+		return fmt.Sprintf("nobody has approved it within %s, and the load has changed since", adviceTTL)
+	case d.State != metasrvpb.DecisionState_DECISION_STATE_ADMITTED:
+		return ""
+	case d.Reviewer == "" && age > startTimeout:
+		return fmt.Sprintf("it could not be started within %s, or the metasrv leader changed before that", startTimeout)
+	case age > approvalTTL:
+		return fmt.Sprintf("the limits have not allowed it for %s", approvalTTL)
+	}
+	return ""
+}
+
+// execute starts a decision if the limits and its datanodes allow it. It first checks what may have
+// changed since the decision was made. It returns false if the decision has to wait.
+func (l *Loop) execute(ctx context.Context, m *roundState, lim *limits, d *metasrvpb.Decision) (changed bool, err error) {
+	if why := cmp.Or(lim.waitReason(d, isUrgent(d)), m.unavailableReason(d)); why != "" {
+		return false, l.recordWaitReason(ctx, d, why)
+	}
+	region, err := m.cluster.Region(metasrv.RegionID(d.RegionId))
+	if err != nil {
+		return false, err
+	}
+	if why := m.obsoleteReason(region, d); why != "" {
+		return true, l.expire(ctx, d, why)
+	}
+	if err = l.start(ctx, d); errors.Is(err, moves.ErrBudget) {
+		return false, l.recordWaitReason(ctx, d, err.Error())
+	}
+	return true, err
+}
+
+// recordWaitReason stores why a decision waits.
+func (l *Loop) recordWaitReason(ctx context.Context, d *metasrvpb.Decision, why string) error {
+	if d.Note == why {
+		return nil
+	}
+	d.Note = why
+	_, err := l.record(ctx, d)
+	return err
+}
+
+// unavailableReason returns why a datanode of a decision is temporarily unavailable, or "".
+func (m *roundState) unavailableReason(d *metasrvpb.Decision) string {
+	for _, node := range []uint64{d.FromNodeId, d.ToNodeId} {
+		if why := m.excluded[metasrv.NodeID(node)]; why == reasonNotLive || why == reasonFailing || why == reasonFlapping {
+			return fmt.Sprintf("node %d %s", node, why)
+		}
+	}
+	return ""
+}
+
+// obsoleteReason returns why a decision about a region makes no sense any more, or "". region is
+// nil if the region is gone. The start of the procedure checks the rest.
+func (m *roundState) obsoleteReason(region *storagepb.RegionRecord, d *metasrvpb.Decision) string {
+	if region == nil {
+		return "the region is gone"
+	}
+	if table, err := catalog.Stored(m.view, metasrv.RegionID(d.RegionId).Table()); err == nil && m.Excludes(table.Name) {
+		return "its table is excluded from moves"
+	}
+	if d.Kind == metasrvpb.DecisionKind_DECISION_KIND_TRANSFER_LEADER && observed.LeaderNode(region) != metasrv.NodeID(d.FromNodeId) {
+		return fmt.Sprintf("node %d doesn't lead the region any more", d.FromNodeId)
+	}
+	for _, node := range []uint64{d.FromNodeId, d.ToNodeId} {
+		if why := m.excluded[metasrv.NodeID(node)]; why != "" {
+			return fmt.Sprintf("node %d %s", node, why)
+		}
+	}
+	if d.Policy != metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_BALANCE {
+		return ""
+	}
+	before := d.GetBefore()
+	from, to := m.utilisation(d.FromNodeId), m.utilisation(d.ToNodeId)
+	if before.GetFromUtilisation() > before.GetToUtilisation() && from > 0 && from <= to {
+		return fmt.Sprintf("node %d is used less than node %d now: %.0f %% and %.0f %%", d.FromNodeId, d.ToNodeId, 100*from, 100*to)
+	}
+	return ""
+}
+
+func (m *roundState) utilisation(node uint64) float64 {
+	for _, n := range m.nodes {
+		if n.ID == node {
+			return n.Utilisation
+		}
+	}
+	return 0
+}
+
+// currentLimits builds the limits from the replicated state.
+func (l *Loop) currentLimits(m *roundState) (*limits, error) {
+	budget, err := l.moves.Budget(m.cluster, m.procedures)
+	if err != nil {
+		return nil, err
+	}
+	lim, err := l.limits(m, budget, decision.Latest(m.view, decision.Filter{}, 0))
+	if err != nil {
+		return nil, err
+	}
+	lim.unopened = func(id metasrv.RegionID, node uint64) bool {
+		region, _ := m.cluster.Region(id) // the start of the procedure reports the error
+		replica := observed.ReplicaOn(region, node)
+		return replica != nil && !l.Tracker.Has(metasrv.NodeID(node), id, metasrv.ReplicaID(replica.ReplicaId))
+	}
+	return lim, nil
+}

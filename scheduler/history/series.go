@@ -1,0 +1,88 @@
+package history
+
+import (
+	"cmp"
+	"iter"
+	"slices"
+	"time"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/scheduler/load"
+)
+
+// RegionSeries is the load history of a region, as a time series with a fixed step.
+type RegionSeries struct {
+	Region metasrv.RegionID
+	// Start is the beginning of the first mean, in Unix seconds. Step is the time from one
+	// beginning to the next. Length is the time of each mean. Both are in seconds.
+	Start, Step, Length int64
+	// Means has the loads, the oldest first. Where nothing is known, the previous one is repeated.
+	Means []load.Load
+}
+
+// sampleStep is the time between two samples, in seconds.
+const sampleStep = 13 * load.Window
+
+// Series returns the load history of the regions, sorted by id and grouped by table. It starts
+// after the given table, and omits regions whose load is unknown.
+func (s *Store) Series(after metasrv.TableID, now time.Time) iter.Seq2[metasrv.TableID, []RegionSeries] {
+	return func(yield func(metasrv.TableID, []RegionSeries) bool) {
+		ids := s.tableIDs()
+		first, _ := slices.BinarySearch(ids, after+1)
+		for _, id := range ids[first:] {
+			if !yield(id, s.seriesOf(id, now)) {
+				return
+			}
+		}
+	}
+}
+
+// seriesOf returns the regions of a table whose load is known.
+func (s *Store) seriesOf(id metasrv.TableID, now time.Time) []RegionSeries {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	t := s.tables[id]
+	if t == nil {
+		return nil
+	}
+	var regions []RegionSeries
+	for i := range t.histories {
+		region := metasrv.NewRegionID(id, t.index.Number(i))
+		series := RegionSeries{Region: region, Step: sampleStep, Length: load.Window}
+		for _, sample := range t.histories[i].Samples(s.lastWindowEnd, int(t.samples[i])) {
+			series.add(sample.Start, sample.Load)
+		}
+		if b := s.busy[region]; b != nil {
+			hourly := RegionSeries{Region: region, Step: hour, Length: hour}
+			for _, h := range dropBefore(intervals(b.Hours[:], b.Last, hour), now.Unix()-hourRetention) {
+				hourly.add(h.Start, h.Mean)
+			}
+			// Prefer hourly means, unless the region became busy recently and its samples reach
+			// further back.
+			if len(hourly.Means) > 0 && (len(series.Means) == 0 || hourly.Start < series.Start+2*sampleStep) {
+				series = hourly
+			}
+		}
+		// For a new table, the current load is more accurate than its few recorded minutes.
+		if h := t.histories[i]; h.Begun() && (len(series.Means) == 0 || t.lastWindowEnd-t.since < hour) {
+			series = RegionSeries{Region: region, Step: sampleStep, Length: load.Window}
+			series.add(t.lastWindowEnd-load.Window, h.Present())
+		}
+		if len(series.Means) > 0 {
+			regions = append(regions, series)
+		}
+	}
+	slices.SortFunc(regions, func(a, b RegionSeries) int { return cmp.Compare(a.Region, b.Region) })
+	return regions
+}
+
+// add adds the load that began at a time.
+func (p *RegionSeries) add(start int64, l load.Load) {
+	if len(p.Means) == 0 {
+		p.Start = start
+	}
+	for next := p.Start + int64(len(p.Means))*p.Step; next < start; next += p.Step {
+		p.Means = append(p.Means, p.Means[len(p.Means)-1])
+	}
+	p.Means = append(p.Means, l)
+}
