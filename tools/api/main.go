@@ -3,8 +3,8 @@
 //	api CURRENT RELEASE...
 //
 // Each argument is a folder with a copy of the repository. The rules are those of
-// golang.org/x/exp/apidiff, with two differences. A type may move or be renamed if an alias remains.
-// Generated gRPC interfaces may gain methods. exceptions.txt lists the accepted changes.
+// golang.org/x/exp/apidiff, with two differences. A type may move or be renamed if an alias
+// remains. Generated gRPC interfaces may gain methods. exceptions.txt lists the accepted changes.
 package main
 
 import (

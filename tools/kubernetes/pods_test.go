@@ -37,7 +37,7 @@ type pod struct {
 	name string
 	// addrs has the addresses of the member, by the names of their ports.
 	addrs map[string]string
-	// container is the container that the pod was started with. own replaces the folder of its volume.
+	// container is the pod's running container. own replaces the folder of its volume.
 	container corev1.Container
 	own       *strings.Replacer
 	env       []string

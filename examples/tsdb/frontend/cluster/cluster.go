@@ -9,8 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"google.golang.org/grpc"
-
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/client"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -49,8 +47,6 @@ type Config struct {
 	SchemaAge time.Duration
 	// Security encrypts connections to datanodes. The default is plaintext.
 	Security *security.Node
-	// DialOptions are additional options for connections to datanodes.
-	DialOptions []grpc.DialOption
 }
 
 // Cluster reads and writes tables. It is safe for concurrent use. Close it when nothing uses it any
@@ -105,7 +101,7 @@ func New(cfg Config) *Cluster {
 		catalog: cfg.Client.Catalog(),
 		router:  cfg.Client.Router(),
 		routes:  client.NewRouteCache(cfg.Client, client.WithRouteLogger(cfg.Logger)),
-		nodes:   newNodes(cfg.Security, conns.Config{Cluster: cfg.Client.ClusterID, Options: cfg.DialOptions, OnWrongNode: cfg.Client.ReportWrongNode}),
+		nodes:   newNodes(cfg.Security, conns.Config{Cluster: cfg.Client.ClusterID, OnWrongNode: cfg.Client.ReportWrongNode}),
 
 		admission: admission{log: overloadLog{logger: cfg.Logger}},
 		memory:    memoryBudget{log: overloadLog{logger: cfg.Logger}},

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
-	"slices"
 	"time"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
@@ -34,7 +33,7 @@ type nodes struct{ *conns.Pool }
 
 // newNodes returns a pool with a configuration, to which it adds the dial options.
 func newNodes(own *security.Node, config conns.Config) nodes {
-	config.Options = append(slices.Concat(own.DialOptions(), spans.DialOptions(), config.Options),
+	config.Options = append(append(own.DialOptions(), spans.DialOptions()...),
 		grpc.WithNoProxy(),              // a proxy in the environment is for external servers
 		grpc.WithDisableServiceConfig(), // DNS is used for addresses only
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxMessage), grpc.MaxCallSendMsgSize(maxMessage)),
