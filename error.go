@@ -27,7 +27,7 @@ type Error struct {
 	Kind Kind
 	// Reason is the stable name of the error, such as TABLE_NOT_FOUND. Programs compare it.
 	Reason string
-	// Message describes the error for people and names the object.
+	// Message describes the error for display and names the object.
 	Message string
 	// Field is the invalid field of the request, empty if there is none.
 	Field string
@@ -147,7 +147,7 @@ var (
 	ErrStreamReplaced = define(KindAborted, "STREAM_REPLACED")
 	// ErrNotRegionLeader: this node does not lead the region. Nothing was written.
 	ErrNotRegionLeader = define(KindFailedPrecondition, "NOT_REGION_LEADER")
-	// ErrNoLease: the node leads the region but has no lease at present. Nothing was written.
+	// ErrNoLease: the node leads the region but has no lease at the moment. Nothing was written.
 	// Retry.
 	ErrNoLease = define(KindUnavailable, "NO_LEASE")
 
@@ -185,8 +185,8 @@ var (
 	// ErrHolderNotFound: the holder is unknown, or was not renewed in time. Its locks and
 	// candidacies are lost.
 	ErrHolderNotFound = define(KindNotFound, "HOLDER_NOT_FOUND")
-	// ErrNotHeld: the holder does not have the lock or the office. Either another claim on the name
-	// is older, or there is no claim.
+	// ErrNotHeld: the holder does not have the lock or is not elected. Either another claim on the
+	// name is older, or there is no claim.
 	ErrNotHeld = define(KindFailedPrecondition, "NOT_HELD")
 	// ErrStillWaiting: an older claim on the name exists. This claim keeps its place in the queue.
 	// Retry.

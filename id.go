@@ -31,7 +31,7 @@ func (id RegionID) Table() TableID { return TableID(id >> 32) }
 // Number returns the region's number in its table.
 func (id RegionID) Number() uint32 { return uint32(id) }
 
-// String returns the id for people: "1024/3" is region 3 of table 1024.
+// String returns the id for display: "1024/3" is region 3 of table 1024.
 func (id RegionID) String() string {
 	return strconv.FormatUint(uint64(id.Table()), 10) + "/" + strconv.FormatUint(uint64(id.Number()), 10)
 }
@@ -44,7 +44,7 @@ func (id ReplicaID) String() string { return strconv.FormatUint(uint64(id), 10) 
 // Registration has the facts about a registered node that matter for its replicas.
 type Registration struct {
 	Incarnation Incarnation
-	// StorageGeneration is the generation of the node's present storage. Replicas on other storage
+	// StorageGeneration is the generation of the node's current storage. Replicas on other storage
 	// are lost.
 	StorageGeneration uint64
 	// KeepsLeases is true if the node acknowledges writes to a region only while it has a lease. A

@@ -19,7 +19,7 @@ type TableName struct {
 	Catalog, Schema, Table string
 }
 
-// String returns the name for people: catalog.schema.table.
+// String returns the name for display: catalog.schema.table.
 func (n TableName) String() string { return n.Catalog + "." + n.Schema + "." + n.Table }
 
 // Validate returns ErrInvalidArgument with the name of the invalid part if the name is not valid

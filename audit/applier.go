@@ -15,19 +15,18 @@ import (
 const (
 	// Since is the command version that introduced audited calls.
 	Since = 3
-	// KeptOfPeople is the largest number of calls of admins, operators and unknown callers that the
-	// state keeps.
+	// KeptOfPeople is the maximum number of stored calls by admins, operators and anonymous
+	// callers.
 	KeptOfPeople = 10_000
-	// KeptOfNodes is the same for frontends and datanodes.
+	// KeptOfNodes is the maximum number of stored calls by frontends and datanodes.
 	KeptOfNodes = 10_000
-	// KeptRefused is the same for callers that were refused for lack of rights.
+	// KeptRefused is the maximum number of stored calls that access control denied.
 	KeptRefused = 1_000
-	// MaxBytes is the largest size of a call, in bytes.
+	// MaxBytes is the maximum size of a call, in bytes.
 	MaxBytes = 2 << 10
 )
 
-// Reasons of the errors for a lack of rights. They are constants because they decide about the
-// state.
+// Error reasons of denied calls. They select the class of a stored call, so they must never change.
 const (
 	unauthenticated  = "UNAUTHENTICATED"
 	permissionDenied = "PERMISSION_DENIED"
@@ -74,7 +73,7 @@ func record(tx state.Tx, cmd *storagepb.RecordCalls) (*storagepb.RecordCallsResu
 
 // add stores a call. If the same refusal is known, add replaces it and adds its count.
 func add(tx state.Tx, c *metasrvpb.AuditedCall) error {
-	s := shares[ClassOf(c)]
+	s := classStores[ClassOf(c)]
 	c.Id = state.Next(tx, sequenceKey, firstSequence)
 	key := s.key(c)
 	if value, known := tx.Get(key); known {
@@ -89,7 +88,7 @@ func add(tx state.Tx, c *metasrvpb.AuditedCall) error {
 	}
 	tx.Put(key, state.Encode(c))
 	count := state.Peek(tx, s.countKey, 0) + 1
-	if count > s.most {
+	if count > s.maxCalls {
 		tx.Delete(oldest(tx, s))
 		count--
 	}
@@ -97,14 +96,14 @@ func add(tx state.Tx, c *metasrvpb.AuditedCall) error {
 	return nil
 }
 
-// oldest returns the key of the oldest call of a share.
-func oldest(tx state.Tx, s share) string {
-	found, lowest := "", Place{}
+// oldest returns the key of the oldest call of a class.
+func oldest(tx state.Tx, s classStore) string {
+	found, lowest := "", Position{}
 	for key, value := range tx.Ascend(s.prefix, s.stop) {
-		if p := placeOf(value); found == "" || p.ID < lowest.ID {
+		if p := decodePosition(value); found == "" || p.ID < lowest.ID {
 			found, lowest = key, p
 		}
-		if s != shares[Refused] { // sorted by id
+		if s != classStores[Refused] { // sorted by id
 			break
 		}
 	}

@@ -35,7 +35,7 @@ func (c cluster) record(run, first uint64, calls ...*metasrvpb.AuditedCall) {
 }
 
 // latest returns the objects of the selected calls, with their counts if they stand for several.
-func (c cluster) latest(f audit.Filter, before audit.Place) string {
+func (c cluster) latest(f audit.Filter, before audit.Position) string {
 	c.t.Helper()
 	var found []string
 	for call, err := range audit.Latest(c.View(), f, before) {
@@ -64,7 +64,7 @@ func refusal(who string, timeMs int64) *metasrvpb.AuditedCall {
 	return c
 }
 
-// A member repeats a command if it got no answer. The state may have the calls already.
+// A member repeats a command if it got no response. The state may have the calls already.
 func TestRepeatedCommandsAddNothing(t *testing.T) {
 	c := newCluster(t)
 	c.record(5, 1, call("a"), call("b"))
@@ -72,7 +72,7 @@ func TestRepeatedCommandsAddNothing(t *testing.T) {
 	c.record(5, 2, call("b"), call("c"))
 	c.record(6, 1, call("d")) // the process has started again
 	c.record(6, 1, call("d"))
-	if got := c.latest(audit.Filter{}, audit.Place{}); got != "d c b a" {
+	if got := c.latest(audit.Filter{}, audit.Position{}); got != "d c b a" {
 		t.Errorf("the state has %q", got)
 	}
 }
@@ -86,18 +86,18 @@ func TestFilters(t *testing.T) {
 	c.record(1, 1, call("first"), drop, failed)
 	for name, test := range map[string]struct {
 		filter audit.Filter
-		before audit.Place
+		before audit.Position
 		want   string
 	}{
-		"all":     {audit.Filter{}, audit.Place{}, "table greptime.public.cpu drain first"},
-		"before":  {audit.Filter{}, audit.Place{TimeMs: 100, ID: 2}, "first"},
-		"since":   {audit.Filter{SinceMs: 200}, audit.Place{}, "table greptime.public.cpu"},
-		"name":    {audit.Filter{Who: "bob"}, audit.Place{}, "table greptime.public.cpu"},
-		"address": {audit.Filter{Who: "10.0.0.7"}, audit.Place{}, "drain first"},
-		"method":  {audit.Filter{Method: "delete"}, audit.Place{}, "table greptime.public.cpu"},
-		"object":  {audit.Filter{Object: "CPU"}, audit.Place{}, "table greptime.public.cpu"},
-		"failed":  {audit.Filter{OnlyFailed: true}, audit.Place{}, "drain"},
-		"both":    {audit.Filter{Who: "ann", Method: "delete"}, audit.Place{}, ""},
+		"all":     {audit.Filter{}, audit.Position{}, "table greptime.public.cpu drain first"},
+		"before":  {audit.Filter{}, audit.Position{TimeMs: 100, ID: 2}, "first"},
+		"since":   {audit.Filter{SinceMs: 200}, audit.Position{}, "table greptime.public.cpu"},
+		"name":    {audit.Filter{Who: "bob"}, audit.Position{}, "table greptime.public.cpu"},
+		"address": {audit.Filter{Who: "10.0.0.7"}, audit.Position{}, "drain first"},
+		"method":  {audit.Filter{Method: "delete"}, audit.Position{}, "table greptime.public.cpu"},
+		"object":  {audit.Filter{Object: "CPU"}, audit.Position{}, "table greptime.public.cpu"},
+		"failed":  {audit.Filter{OnlyFailed: true}, audit.Position{}, "drain"},
+		"both":    {audit.Filter{Who: "ann", Method: "delete"}, audit.Position{}, ""},
 	} {
 		if got := c.latest(test.filter, test.before); got != test.want {
 			t.Errorf("%s: %q, want %q", name, got, test.want)
@@ -126,7 +126,7 @@ func TestSharesAreBounded(t *testing.T) {
 		created.Role = metasrvpb.Role_ROLE_FRONTEND
 		return created
 	})
-	found := strings.Fields(c.latest(audit.Filter{}, audit.Place{}))
+	found := strings.Fields(c.latest(audit.Filter{}, audit.Position{}))
 	if len(found) != audit.KeptOfNodes+audit.KeptRefused+1 || found[0] != "t10999" || found[audit.KeptOfNodes-1] != "t1000" ||
 		found[audit.KeptOfNodes] != "of-2999" || found[len(found)-2] != "of-2000" || found[len(found)-1] != "kept" {
 		t.Errorf("the state has %d calls, from %s to %s", len(found), found[0], found[len(found)-1])
@@ -138,10 +138,10 @@ func TestEqualRefusalsAreCounted(t *testing.T) {
 	many := refusal("eve", 500)
 	many.Count, many.FirstMs = 40, 400
 	c.record(1, 1, refusal("eve", 300), refusal("bob", 350), many)
-	if got := c.latest(audit.Filter{}, audit.Place{}); got != "of-eve×41 of-bob" {
+	if got := c.latest(audit.Filter{}, audit.Position{}); got != "of-eve×41 of-bob" {
 		t.Errorf("the state has %q", got)
 	}
-	for got := range audit.Latest(c.View(), audit.Filter{Who: "eve"}, audit.Place{}) {
+	for got := range audit.Latest(c.View(), audit.Filter{Who: "eve"}, audit.Position{}) {
 		if got.FirstMs != 300 || got.TimeMs != 500 {
 			t.Errorf("from %d to %d, want 300 to 500", got.FirstMs, got.TimeMs)
 		}
@@ -158,7 +158,7 @@ func TestInvalidCommands(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	if got := c.latest(audit.Filter{}, audit.Place{}); got != "" {
+	if got := c.latest(audit.Filter{}, audit.Position{}); got != "" {
 		t.Errorf("a refused command has added %q", got)
 	}
 }

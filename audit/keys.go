@@ -17,7 +17,7 @@ const (
 // callers can't displace the calls of people.
 type Class int
 
-// The classes. Nodes may create tables in bulk, and anybody who reaches a member can be refused.
+// The classes of calls: by admins and operators, by nodes, and denied calls.
 const (
 	OfPeople Class = iota
 	OfNodes
@@ -37,15 +37,15 @@ func ClassOf(c *metasrvpb.AuditedCall) Class {
 	return OfPeople
 }
 
-// share says where the state keeps the calls of a class.
-type share struct {
+// classStore has the key range and the size limit for the calls of one class.
+type classStore struct {
 	prefix, stop string
-	// countKey has the number of the calls.
+	// countKey is the key that stores the number of calls.
 	countKey string
-	most     uint64
+	maxCalls uint64
 }
 
-var shares = [Classes]share{
+var classStores = [Classes]classStore{
 	OfPeople: {"audit/people/", "audit/people0", "seq/audit-people", KeptOfPeople},
 	OfNodes:  {"audit/nodes/", "audit/nodes0", "seq/audit-nodes", KeptOfNodes},
 	Refused:  {"audit/refused/", "audit/refused0", "seq/audit-refused", KeptRefused},
@@ -53,8 +53,8 @@ var shares = [Classes]share{
 
 // key returns the key of a call. Equal refusals have the same key, so that they can be merged. The
 // key has the address of the connection, but not the address in a forwarded request.
-func (s share) key(c *metasrvpb.AuditedCall) string {
-	if s == shares[Refused] {
+func (s classStore) key(c *metasrvpb.AuditedCall) string {
+	if s == classStores[Refused] {
 		sender, _, _ := strings.Cut(c.Address, " ")
 		return s.prefix + strings.Join([]string{c.Outcome, c.Method, sender, c.Who}, "\x00")
 	}

@@ -20,7 +20,7 @@ type Filter struct {
 	SinceMs int64
 	// Who is the name or the address of the caller.
 	Who string
-	// Method and Object are parts of the method and of the object, in upper or lower case.
+	// Method and Object are substrings to match, ignoring case.
 	Method, Object string
 	OnlyFailed     bool
 }
@@ -34,36 +34,36 @@ func contains(text, part string) bool {
 	return part == "" || strings.Contains(strings.ToLower(text), strings.ToLower(part))
 }
 
-// Place is the place of a call in the list of all calls.
-type Place struct {
+// Position is a cursor into the list of all calls, which is sorted by time and id.
+type Position struct {
 	TimeMs int64
 	ID     uint64
 }
 
-// PlaceOf returns the place of a call.
-func PlaceOf(c *metasrvpb.AuditedCall) Place { return Place{c.TimeMs, c.Id} }
+// PositionOf returns the position of a call.
+func PositionOf(c *metasrvpb.AuditedCall) Position { return Position{c.TimeMs, c.Id} }
 
-func (p Place) compare(q Place) int {
+func (p Position) compare(q Position) int {
 	return cmp.Or(cmp.Compare(p.TimeMs, q.TimeMs), cmp.Compare(p.ID, q.ID))
 }
 
-// Latest returns the selected calls before a place, the latest first. The zero place means all
-// calls. The iteration stops after an error.
-func Latest(v state.View, f Filter, before Place) iter.Seq2[*metasrvpb.AuditedCall, error] {
+// Latest returns the selected calls before a position, the latest first. The zero position means
+// all calls. The iteration stops after an error.
+func Latest(v state.View, f Filter, before Position) iter.Seq2[*metasrvpb.AuditedCall, error] {
 	type stored struct {
-		Place
+		Position
 		value []byte
 	}
 	return func(yield func(*metasrvpb.AuditedCall, error) bool) {
 		var all []stored
-		for _, s := range shares {
+		for _, s := range classStores {
 			for _, value := range v.Ascend(s.prefix, s.stop) {
-				if p := placeOf(value); before == (Place{}) || p.compare(before) < 0 {
+				if p := decodePosition(value); before == (Position{}) || p.compare(before) < 0 {
 					all = append(all, stored{p, value})
 				}
 			}
 		}
-		slices.SortFunc(all, func(a, b stored) int { return b.compare(a.Place) })
+		slices.SortFunc(all, func(a, b stored) int { return b.compare(a.Position) })
 		for _, s := range all {
 			c := &metasrvpb.AuditedCall{}
 			if err := state.Decode(s.value, c); err != nil {
@@ -77,9 +77,9 @@ func Latest(v state.View, f Filter, before Place) iter.Seq2[*metasrvpb.AuditedCa
 	}
 }
 
-// placeOf returns the place of an encoded call.
-func placeOf(value []byte) Place {
+// decodePosition returns the position of an encoded call.
+func decodePosition(value []byte) Position {
 	id, _ := state.Field(value, 1)
 	ms, _ := state.Field(value, 2)
-	return Place{int64(ms), id}
+	return Position{int64(ms), id}
 }

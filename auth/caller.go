@@ -8,20 +8,20 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// Caller is who sends a request.
+// Caller is the authenticated sender of a request.
 type Caller struct {
 	// Name is the name of the token or of the certificate.
 	Name string
 	Role metasrvpb.Role
 	// Node is the only node as which the caller may act. 0 means any node.
 	Node metasrv.NodeID
-	// Proof says how the caller has proven who it is.
+	// Proof is the authentication method.
 	Proof metasrvpb.Proof
 	// Identity is Token.identity of the caller's token. It is empty unless the token replaces one.
 	Identity string
 }
 
-// String returns a text for people, such as "ann (operator)".
+// String returns a human-readable text, such as "ann (operator)".
 func (c Caller) String() string { return c.Name + " (" + NameOf(c.Role) + ")" }
 
 // Check returns ErrPermissionDenied if the caller's role may not call an RPC. The message names the
@@ -37,14 +37,14 @@ func (c Caller) Check(method string) error {
 	return metasrv.ErrPermissionDenied.With("%s may not call %s, which needs the role %s", c, ShortName(method), allowed)
 }
 
-// ShortName returns the name of an RPC for people, such as Cluster/StartProcedure.
+// ShortName returns the name of an RPC for display, such as Cluster/StartProcedure.
 func ShortName(method string) string { return strings.TrimPrefix(method, "/metasrv.v1.") }
 
 // ActsAs returns ErrPermissionDenied if the caller may not send a heartbeat. A frontend may not
 // register as a datanode, or the other way round. first is true for the first heartbeat of a
 // stream, which a node without NodeInfo sends as a datanode.
 func (c Caller) ActsAs(beat *metasrvpb.HeartbeatRequest, first bool) error {
-	if beat.GetPeer() == nil { // an early client asks for a response before it names its node
+	if beat.GetPeer() == nil { // a GreptimeDB client asks for a response before it names its node
 		return nil
 	}
 	id := metasrv.NodeID(beat.GetPeer().GetId())
@@ -74,32 +74,32 @@ func FromCertificate(commonName string, roles, nodes []string) (Caller, bool, er
 	case len(roles) == 0:
 		return Caller{}, false, nil
 	case len(roles) > 1:
-		return Caller{}, false, wrongCertificate(commonName, "names two roles")
+		return Caller{}, false, invalidCertificate(commonName, "names two roles")
 	}
 	role, err := ParseRole(roles[0])
 	switch {
 	case err != nil:
-		return Caller{}, false, wrongCertificate(commonName, "names the role %q, but clients have the role %s", roles[0], readers)
+		return Caller{}, false, invalidCertificate(commonName, "names the role %q, but clients have the role %s", roles[0], readers)
 	case commonName == "":
-		return Caller{}, false, wrongCertificate(commonName, "has no common name")
+		return Caller{}, false, invalidCertificate(commonName, "has no common name")
 	}
 	c := Caller{Name: commonName, Role: role, Proof: metasrvpb.Proof_PROOF_CERTIFICATE}
 	switch {
 	case len(nodes) == 0:
 		return c, true, nil
 	case len(nodes) > 1:
-		return Caller{}, false, wrongCertificate(commonName, "names two nodes")
+		return Caller{}, false, invalidCertificate(commonName, "names two nodes")
 	case role != Datanode:
-		return Caller{}, false, wrongCertificate(commonName, "names a node, but its role is %s and not datanode", NameOf(role))
+		return Caller{}, false, invalidCertificate(commonName, "names a node, but its role is %s and not datanode", NameOf(role))
 	}
 	id, err := strconv.ParseUint(nodes[0], 10, 64)
 	if err != nil || id == 0 {
-		return Caller{}, false, wrongCertificate(commonName, "names the node %q, but a node id is a number above 0", nodes[0])
+		return Caller{}, false, invalidCertificate(commonName, "names the node %q, but a node id is a number above 0", nodes[0])
 	}
 	c.Node = metasrv.NodeID(id)
 	return c, true, nil
 }
 
-func wrongCertificate(name, format string, args ...any) error {
+func invalidCertificate(name, format string, args ...any) error {
 	return metasrv.ErrUnauthenticated.With("the client certificate of %q "+format, append([]any{name}, args...)...)
 }

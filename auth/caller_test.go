@@ -54,19 +54,19 @@ func TestActsAs(t *testing.T) {
 		later   bool
 		allowed bool
 	}{
-		"datanode":                      {auth.Caller{Role: auth.Datanode}, beat(7, datanode), false, true},
-		"early datanode":                {auth.Caller{Role: auth.Datanode}, unnamed, false, true},
-		"own node":                      {auth.Caller{Role: auth.Datanode, Node: 7}, beat(7, datanode), false, true},
-		"another node":                  {auth.Caller{Role: auth.Datanode, Node: 8}, beat(7, datanode), false, false},
-		"another node later":            {auth.Caller{Role: auth.Datanode, Node: 8}, unnamed, true, false},
-		"datanode as frontend":          {auth.Caller{Role: auth.Datanode}, beat(7, frontend), false, false},
-		"frontend":                      {auth.Caller{Role: auth.Frontend}, beat(7, frontend), false, true},
-		"frontend later":                {auth.Caller{Role: auth.Frontend}, unnamed, true, true},
-		"frontend as datanode":          {auth.Caller{Role: auth.Frontend}, beat(7, datanode), false, false},
-		"frontend as datanode later":    {auth.Caller{Role: auth.Frontend}, beat(7, datanode), true, false},
-		"frontend as an early datanode": {auth.Caller{Role: auth.Frontend}, unnamed, false, false},
-		"admin":                         {auth.Caller{Role: auth.Admin}, beat(7, datanode), false, true},
-		"greeting of an early client":   {auth.Caller{Role: auth.Frontend}, &metasrvpb.HeartbeatRequest{}, false, true},
+		"datanode":                          {auth.Caller{Role: auth.Datanode}, beat(7, datanode), false, true},
+		"GreptimeDB datanode":               {auth.Caller{Role: auth.Datanode}, unnamed, false, true},
+		"own node":                          {auth.Caller{Role: auth.Datanode, Node: 7}, beat(7, datanode), false, true},
+		"another node":                      {auth.Caller{Role: auth.Datanode, Node: 8}, beat(7, datanode), false, false},
+		"another node later":                {auth.Caller{Role: auth.Datanode, Node: 8}, unnamed, true, false},
+		"datanode as frontend":              {auth.Caller{Role: auth.Datanode}, beat(7, frontend), false, false},
+		"frontend":                          {auth.Caller{Role: auth.Frontend}, beat(7, frontend), false, true},
+		"frontend later":                    {auth.Caller{Role: auth.Frontend}, unnamed, true, true},
+		"frontend as datanode":              {auth.Caller{Role: auth.Frontend}, beat(7, datanode), false, false},
+		"frontend as datanode later":        {auth.Caller{Role: auth.Frontend}, beat(7, datanode), true, false},
+		"frontend as a GreptimeDB datanode": {auth.Caller{Role: auth.Frontend}, unnamed, false, false},
+		"admin":                             {auth.Caller{Role: auth.Admin}, beat(7, datanode), false, true},
+		"handshake of a GreptimeDB client":  {auth.Caller{Role: auth.Frontend}, &metasrvpb.HeartbeatRequest{}, false, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			err := c.caller.ActsAs(c.beat, !c.later)

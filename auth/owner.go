@@ -24,8 +24,8 @@ func (c Caller) sameScope(owner *storagepb.Owner) bool {
 	return owner.GetToken() && c.Proof == metasrvpb.Proof_PROOF_TOKEN && c.Role == owner.GetRole() && uint64(c.Node) == owner.GetNodeId()
 }
 
-// Delegates reports whether any node may add claims to the holders of an owner. Admins and
-// operators may open a holder for a node. They renew it themselves, and release its locks.
+// Delegates reports whether owner is an admin or an operator. They may open a lock holder on behalf
+// of a node, so any node may add claims to it. Only they renew it and release its locks.
 func Delegates(owner *storagepb.Owner) bool { return operators.Has(owner.GetRole()) }
 
 // MayRenew reports whether the caller may renew a holder of an owner.

@@ -47,7 +47,7 @@ func ParseRole(name string) (metasrvpb.Role, error) {
 // Roles is a set of roles. It has one bit for each role number up to 7.
 type Roles uint8
 
-// setOf returns the set of some roles.
+// setOf returns the set of the given roles.
 func setOf(roles ...metasrvpb.Role) Roles {
 	var set Roles
 	for _, r := range roles {
@@ -72,7 +72,7 @@ func (s Roles) String() string {
 	return strings.Join(names, " or ")
 }
 
-// ProofName returns a text for people, such as "bootstrap token". It is empty if the caller is
+// ProofName returns a human-readable text, such as "bootstrap token". It is empty if the caller is
 // unknown.
 func ProofName(p metasrvpb.Proof) string {
 	switch p {

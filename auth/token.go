@@ -16,7 +16,7 @@ const TokenPrefix = "token/"
 
 const (
 	tokensEnd = "token0" // the first key after all tokens
-	// maxTokens limits how long a new token takes, because its name is compared with all others.
+	// maxTokens limits the number of tokens, because creating one scans all of them.
 	maxTokens = 10_000
 	// commandVersion is the command version that introduced the commands of this package.
 	commandVersion = 3
@@ -27,14 +27,14 @@ const (
 // NewApplier returns the applier for tokens.
 func NewApplier() state.Applier {
 	return state.NewApplier(
-		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_CREATE_TOKEN, createToken).Since(commandVersion), createNeeds),
+		state.Needing(state.On(storagepb.CommandKind_COMMAND_KIND_CREATE_TOKEN, createToken).Since(commandVersion), createMinVersion),
 		state.On(storagepb.CommandKind_COMMAND_KIND_REVOKE_TOKEN, revokeToken).Since(commandVersion),
 		state.On(storagepb.CommandKind_COMMAND_KIND_CONFIRM_TOKENS, confirmTokens).Since(identityVersion),
 		state.On(storagepb.CommandKind_COMMAND_KIND_REQUIRE_AUTH, requireAuth).Since(identityVersion),
 	)
 }
 
-func createNeeds(cmd *storagepb.CreateToken) uint32 {
+func createMinVersion(cmd *storagepb.CreateToken) uint32 {
 	if t := cmd.GetToken(); cmd.GetReplaces() != "" || t.GetIdentity() != "" || t.GetConfirmedRestoreMs() != 0 {
 		return identityVersion
 	}
@@ -66,7 +66,8 @@ func Validate(hash []byte, t *metasrvpb.Token) error {
 	return nil
 }
 
-// createToken adds a token. It first removes all expired tokens, so that they need no duty.
+// createToken adds a token. It first removes all expired tokens, so no background cleanup is
+// needed.
 func createToken(tx state.Tx, cmd *storagepb.CreateToken) (*storagepb.TokenResult, error) {
 	t := cmd.GetToken()
 	if err := Validate(cmd.GetHash(), t); err != nil {
@@ -133,7 +134,7 @@ func Expired(t *metasrvpb.Token, nowMs int64) bool {
 	return t.GetExpiresMs() != 0 && t.GetExpiresMs() <= nowMs
 }
 
-// Tokens returns all tokens, in no useful order.
+// Tokens returns all tokens, in the order of their hashes.
 func Tokens(v state.View) iter.Seq[*metasrvpb.Token] {
 	return func(yield func(*metasrvpb.Token) bool) {
 		for _, t := range tokens(v) {

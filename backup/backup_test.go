@@ -171,7 +171,7 @@ func TestFaultsOfAFolder(t *testing.T) {
 		t.Fatal(err)
 	}
 	// The unfinished backup of a killed member must not keep the folder full.
-	if err := os.WriteFile(filepath.Join(dir, name.part("m1")), []byte("half"), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, name.tempName("m1")), []byte("half"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	wants := "the backup needs 1 MiB, and 1099511627776 MiB must stay free: make space"

@@ -22,11 +22,11 @@ import (
 const (
 	// bucketScheme is the beginning of locations in an S3-compatible store.
 	bucketScheme = "s3://"
-	// attempts is how often a request is sent before it fails.
-	attempts = 3
+	// maxAttempts is how often a request is sent before it fails.
+	maxAttempts = 3
 
-	// removalTime limits each request that discards a failed backup.
-	removalTime = 10 * time.Second
+	// removalTimeout limits each request that discards a failed backup.
+	removalTimeout = 10 * time.Second
 	// failedSuffix follows the name of a failed backup in the name of its marker object.
 	failedSuffix = ".failed"
 	// maxBuffered is the size of the largest upload that may be held in memory as a whole.
@@ -64,7 +64,7 @@ func openBucket(location string, o Options) (*bucket, error) {
 	client, err := minio.New(endpoint.url.Host, &minio.Options{
 		Creds:  credentials.NewChainCredentials([]credentials.Provider{&credentials.EnvAWS{}, &credentials.FileAWSCredentials{}}),
 		Secure: endpoint.url.Scheme == "https", Region: cmp.Or(os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION")),
-		MaxRetries: attempts,
+		MaxRetries: maxAttempts,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", location, err)
@@ -77,18 +77,18 @@ func (b *bucket) String() string { return bucketScheme + path.Join(b.bucket, b.p
 // Save verifies the state, uploads it under its name, and reads it again. S3 shows an object only
 // when its upload is complete. There is no temporary object, because a versioned bucket would keep
 // it.
-func (b *bucket) Save(ctx context.Context, name Name, s snapshot.Snapshot, moved func()) (Info, error) {
-	if err := b.usable(); err != nil {
+func (b *bucket) Save(ctx context.Context, name Name, s snapshot.Snapshot, progress func()) (Info, error) {
+	if err := b.checkConfig(); err != nil {
 		return Info{}, err
 	}
-	if err := stream(ctx, s, moved, func(r io.Reader) error { _, err := Verify(r); return err }); err != nil {
+	if err := stream(ctx, s, progress, func(r io.Reader) error { _, err := Verify(r); return err }); err != nil {
 		return Info{}, fmt.Errorf("verify the state before its upload: %w", err)
 	}
 	b.removeLeftovers(ctx, name)
-	if err := stream(ctx, s, moved, func(r io.Reader) error { return b.put(ctx, name.String(), r, s.Size()) }); err != nil {
+	if err := stream(ctx, s, progress, func(r io.Reader) error { return b.put(ctx, name.String(), r, s.Size()) }); err != nil {
 		return Info{}, b.explain(err)
 	}
-	info, err := b.check(ctx, name, moved)
+	info, err := b.check(ctx, name, progress)
 	if err != nil {
 		return info, errors.Join(b.explain(err), b.discard(ctx, name))
 	}
@@ -96,12 +96,12 @@ func (b *bucket) Save(ctx context.Context, name Name, s snapshot.Snapshot, moved
 }
 
 // stream calls read with the encoded snapshot, and returns the error of read.
-func stream(ctx context.Context, s snapshot.Snapshot, moved func(), read func(io.Reader) error) error {
+func stream(ctx context.Context, s snapshot.Snapshot, progress func(), read func(io.Reader) error) error {
 	r, w := io.Pipe()
 	written := make(chan struct{})
 	go func() {
 		defer close(written)
-		_ = w.CloseWithError(s.Write(interruptible{ctx, w, moved})) // never fails
+		_ = w.CloseWithError(s.Write(interruptibleWriter{ctx, w, progress})) // never fails
 	}()
 	err := read(r)
 	_ = r.Close() // never fails, and ends the writer
@@ -119,25 +119,25 @@ func (b *bucket) put(ctx context.Context, file string, r io.Reader, size int64) 
 	return err
 }
 
-func (b *bucket) check(ctx context.Context, name Name, moved func()) (Info, error) {
+func (b *bucket) check(ctx context.Context, name Name, progress func()) (Info, error) {
 	object, err := b.client.GetObject(ctx, b.bucket, b.prefix+name.String(), minio.GetObjectOptions{})
 	if err != nil {
 		return Info{}, err
 	}
 	defer func() { _ = object.Close() }() // it was only read
-	return checkSaved(interruptibleReader{ctx, object, moved}, name)
+	return checkSaved(interruptibleReader{ctx, object, progress}, name)
 }
 
 // discard removes a backup that did not pass its check, even if ctx has ended. If the store
 // refuses, discard writes a marker object that hides the backup from List.
 func (b *bucket) discard(ctx context.Context, name Name) error {
-	removing, cancel := context.WithTimeout(context.WithoutCancel(ctx), removalTime)
+	removing, cancel := context.WithTimeout(context.WithoutCancel(ctx), removalTimeout)
 	defer cancel()
 	refusal := b.remove(removing, name.String())
 	if refusal == nil {
 		return nil
 	}
-	marking, cancel := context.WithTimeout(context.WithoutCancel(ctx), removalTime)
+	marking, cancel := context.WithTimeout(context.WithoutCancel(ctx), removalTimeout)
 	defer cancel()
 	note := strings.NewReader("This backup did not pass its check. Don't restore it.\n")
 	if err := b.put(marking, name.String()+failedSuffix, note, note.Size()); err != nil {
@@ -147,10 +147,10 @@ func (b *bucket) discard(ctx context.Context, name Name) error {
 }
 
 // removeLeftovers aborts the incomplete uploads of the cluster that began before next. It also
-// removes this writer's temporary object from an earlier release. Errors are ignored, because a
-// backup doesn't need the permissions for these requests.
+// removes this writer's temporary object that an earlier release may have left. Errors are ignored,
+// because a backup doesn't need the permissions for these requests.
 func (b *bucket) removeLeftovers(ctx context.Context, next Name) {
-	part := next.part(b.Writer)
+	part := next.tempName(b.Writer)
 	for upload := range b.client.ListIncompleteUploads(ctx, b.bucket, b.prefix+namePrefix, true) {
 		file := strings.TrimPrefix(upload.Key, b.prefix)
 		if name, is := ParseName(file); file == part || is && name.sameCluster(next) && name.Time.Before(next.Time) {
@@ -164,7 +164,7 @@ func (b *bucket) removeLeftovers(ctx context.Context, next Name) {
 }
 
 func (b *bucket) List(ctx context.Context) ([]File, error) {
-	if err := b.usable(); err != nil {
+	if err := b.checkConfig(); err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithCancel(ctx)
@@ -195,7 +195,7 @@ func (b *bucket) Open(ctx context.Context, name Name) (io.ReadCloser, error) {
 }
 
 func (b *bucket) open(ctx context.Context, file string) (io.ReadCloser, error) {
-	if err := b.usable(); err != nil {
+	if err := b.checkConfig(); err != nil {
 		return nil, err
 	}
 	object, err := b.client.GetObject(ctx, b.bucket, b.prefix+file, minio.GetObjectOptions{})
@@ -211,7 +211,7 @@ func (b *bucket) open(ctx context.Context, file string) (io.ReadCloser, error) {
 // Remove removes a backup. The store reports no error for an object that is gone. A versioned
 // bucket only gets a delete marker: its lifecycle rules decide how long the version stays.
 func (b *bucket) Remove(ctx context.Context, name Name) error {
-	if err := b.usable(); err != nil {
+	if err := b.checkConfig(); err != nil {
 		return err
 	}
 	return b.explain(b.remove(ctx, name.String()))
@@ -221,7 +221,7 @@ func (b *bucket) remove(ctx context.Context, file string) error {
 	return b.client.RemoveObject(ctx, b.bucket, b.prefix+file, minio.RemoveObjectOptions{})
 }
 
-// explain adds to an error where it happened, and what the operator can do.
+// explain adds the location and advice for the operator to an error.
 func (b *bucket) explain(err error) error {
 	if err == nil {
 		return nil

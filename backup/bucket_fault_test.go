@@ -45,7 +45,7 @@ func TestInterruptedBackupLeavesNothing(t *testing.T) {
 	}
 }
 
-// The member was killed during an upload. Its parts would take space for ever, and no list of
+// The member was killed during an upload. Its parts would take space forever, and no list of
 // objects has them.
 func TestAbandonedUploadIsRemoved(t *testing.T) {
 	fake, _ := newS3(t)
@@ -55,8 +55,8 @@ func TestAbandonedUploadIsRemoved(t *testing.T) {
 	core := minio.Core{Client: store.client}
 	later, foreign := name, nameAt(4)
 	later.Time, foreign.Incarnation = name.Time.Add(time.Second), 1
-	want := []string{foreign.String(), later.String(), name.part("m2")}
-	for _, file := range append([]string{nameAt(4).String(), name.part("m1")}, want...) {
+	want := []string{foreign.String(), later.String(), name.tempName("m2")}
+	for _, file := range append([]string{nameAt(4).String(), name.tempName("m1")}, want...) {
 		if _, err := core.NewMultipartUpload(t.Context(), "backups", "prod/"+file, minio.PutObjectOptions{}); err != nil {
 			t.Fatal(err)
 		}

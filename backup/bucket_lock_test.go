@@ -154,7 +154,7 @@ func TestDamagedBackupIsNotListed(t *testing.T) {
 func TestTemporaryObjectIsRemovedOnce(t *testing.T) {
 	fake, backend := newLockedS3(t)
 	startS3(t, fake)
-	own, other := nameAt(5).part("m1"), nameAt(5).part("m2")
+	own, other := nameAt(5).tempName("m1"), nameAt(5).tempName("m2")
 	putObject(t, backend, own)
 	putObject(t, backend, other)
 	for _, name := range []Name{nameAt(5), nameAt(6)} {

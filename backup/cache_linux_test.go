@@ -53,7 +53,7 @@ func needCountedReads(t *testing.T, dir string) {
 	}
 }
 
-// The memory of the system still has a new file. To read that would not find a fault of the disk.
+// A new file is still in the page cache. Reading it from there would not detect a disk fault.
 func TestBackupIsReadFromTheDisk(t *testing.T) {
 	dir := t.TempDir()
 	needCountedReads(t, dir)

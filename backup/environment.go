@@ -48,9 +48,9 @@ func (e endpoint) check(bucket string) error {
 	return nil
 }
 
-// usable returns an error if the endpoint or the credentials are wrong. Each operation checks this
-// and Open doesn't, so these mistakes don't prevent the start of a member.
-func (b *bucket) usable() error {
+// checkConfig returns an error if the endpoint or the credentials are wrong. Each operation checks
+// this and Open doesn't, so these mistakes don't prevent the start of a member.
+func (b *bucket) checkConfig() error {
 	if err := b.endpoint.check(b.bucket); err != nil {
 		return err
 	}

@@ -24,8 +24,8 @@ func (f *folder) String() string { return f.dir }
 
 // Save writes to a temporary file of this writer, and renames it in the end. So an interrupted
 // backup leaves at most one file, which the next one replaces.
-func (f *folder) Save(ctx context.Context, name Name, s snapshot.Snapshot, moved func()) (info Info, err error) {
-	part := filepath.Join(f.dir, name.part(f.Writer))
+func (f *folder) Save(ctx context.Context, name Name, s snapshot.Snapshot, progress func()) (info Info, err error) {
+	part := filepath.Join(f.dir, name.tempName(f.Writer))
 	if err := os.Remove(part); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return info, f.explain(err)
 	}
@@ -38,10 +38,10 @@ func (f *folder) Save(ctx context.Context, name Name, s snapshot.Snapshot, moved
 			_ = os.Remove(part) // the next backup tries again
 		}
 	}()
-	if err := write(ctx, part, s, moved); err != nil {
+	if err := write(ctx, part, s, progress); err != nil {
 		return info, err
 	}
-	if info, err = f.check(ctx, part, name, moved); err != nil {
+	if info, err = f.check(ctx, part, name, progress); err != nil {
 		return info, err
 	}
 	if err := os.Rename(part, filepath.Join(f.dir, name.String())); err != nil {
@@ -60,8 +60,8 @@ func (f *folder) hasSpace(needed int64) error {
 		return err
 	}
 	leave := f.MinFree
-	if f.withData() {
-		leave *= besideData
+	if f.onDataDisk() {
+		leave *= dataDiskFactor
 	}
 	if free < uint64(needed)+leave {
 		return fmt.Errorf("%s has %d MiB of free space, but the backup needs %d MiB, and %d MiB must stay free: make space",
@@ -70,12 +70,12 @@ func (f *folder) hasSpace(needed int64) error {
 	return nil
 }
 
-// besideData is how many times MinFree a backup leaves on the disk of the data folder. At MinFree,
+// dataDiskFactor multiplies MinFree for a backup on the same disk as the data folder. At MinFree,
 // the member refuses writes.
-const besideData = 4
+const dataDiskFactor = 4
 
-// withData reports whether the folder is on the disk of the data folder.
-func (f *folder) withData() bool {
+// onDataDisk reports whether the folder is on the disk of the data folder.
+func (f *folder) onDataDisk() bool {
 	same, err := disk.Same(f.dir, f.DataDir)
 	return err == nil && same
 }
@@ -84,22 +84,22 @@ func (f *folder) withData() bool {
 // files on the same disk.
 const syncStep = 8 << 20
 
-func write(ctx context.Context, path string, s snapshot.Snapshot, moved func()) error {
+func write(ctx context.Context, path string, s snapshot.Snapshot, progress func()) error {
 	file, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
-	err = s.Write(interruptible{ctx, &syncing{File: file}, moved})
+	err = s.Write(interruptibleWriter{ctx, &syncingFile{File: file}, progress})
 	return errors.Join(err, file.Sync(), file.Close())
 }
 
-// syncing is a file that is synced after each syncStep bytes.
-type syncing struct {
+// syncingFile is a file that is synced after each syncStep bytes.
+type syncingFile struct {
 	*os.File
 	unsynced int
 }
 
-func (s *syncing) Write(p []byte) (int, error) {
+func (s *syncingFile) Write(p []byte) (int, error) {
 	n, err := s.File.Write(p)
 	if s.unsynced += n; err != nil || s.unsynced < syncStep {
 		return n, err
@@ -108,14 +108,14 @@ func (s *syncing) Write(p []byte) (int, error) {
 	return n, s.Sync()
 }
 
-func (f *folder) check(ctx context.Context, path string, name Name, moved func()) (Info, error) {
+func (f *folder) check(ctx context.Context, path string, name Name, progress func()) (Info, error) {
 	file, err := os.Open(path)
 	if err != nil {
 		return Info{}, err
 	}
 	defer func() { _ = file.Close() }() // it was only read
 	disk.DropCache(file)
-	return checkSaved(interruptibleReader{ctx, file, moved}, name)
+	return checkSaved(interruptibleReader{ctx, file, progress}, name)
 }
 
 func (f *folder) List(context.Context) ([]File, error) {
@@ -152,7 +152,7 @@ func (f *folder) Remove(_ context.Context, name Name) error {
 	return nil
 }
 
-// explain adds to an error what the operator can do.
+// explain adds advice for the operator to an error.
 func (f *folder) explain(err error) error {
 	switch {
 	case errors.Is(err, fs.ErrNotExist):

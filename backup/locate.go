@@ -13,8 +13,8 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/snapshot"
 )
 
-// Open returns the store at a location, which is a folder or s3://BUCKET/PREFIX. It looks at
-// nothing there.
+// Open returns the store at a location, which is a folder or s3://BUCKET/PREFIX. It does not access
+// the location.
 func Open(location string, o Options) (Store, error) {
 	scheme, _, isURL := strings.Cut(location, "://")
 	switch {

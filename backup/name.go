@@ -40,8 +40,8 @@ func (n Name) incarnation() string {
 	return fmt.Sprintf("-i%016x", n.Incarnation)
 }
 
-// part returns the name of the unfinished backup of a writer.
-func (n Name) part(writer string) string {
+// tempName returns the file name that a writer uses until the backup is complete.
+func (n Name) tempName(writer string) string {
 	return fmt.Sprintf("%s%d%s-%s.part", namePrefix, n.ClusterID, n.incarnation(), writer)
 }
 
@@ -59,7 +59,7 @@ func ParseName(file string) (Name, bool) {
 	if len(parts) == 4 {
 		n.Incarnation, err4 = strconv.ParseUint(strings.TrimPrefix(parts[3], "i"), 16, 64)
 	}
-	// Only a name that String returns counts. So files of others are never removed.
+	// Accept only the exact output of String, so that unrelated files are never removed.
 	return n, errors.Join(err1, err2, err3, err4) == nil && n.String() == file
 }
 

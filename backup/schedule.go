@@ -14,10 +14,10 @@ import (
 )
 
 const (
-	// longestSilence is how long a store may neither take nor return data. The length of a whole
-	// backup has no limit, because it depends on the size of the state.
-	longestSilence = 15 * time.Minute
-	// retentionTimeout limits the removal of old backups. It is shorter than longestSilence, so
+	// stallTimeout is how long a transfer may make no progress. The duration of a whole backup has
+	// no limit, because it depends on the size of the state.
+	stallTimeout = 15 * time.Minute
+	// retentionTimeout limits the removal of old backups. It is shorter than stallTimeout, so
 	// slow removals don't fail a backup.
 	retentionTimeout = 10 * time.Minute
 	// retryAfter is the time between two attempts while backups fail.
@@ -36,13 +36,13 @@ type Schedule struct {
 	// Retain is the number of backups that are kept. Backups of other clusters are never removed,
 	// nor are those from before the cluster was restored or recovered.
 	Retain int
-	// State returns the present state.
+	// State returns the current state.
 	State func(context.Context) (snapshot.Snapshot, error)
 	Log   *slog.Logger
 
-	// turn is held by the one backup that is being made. A store that hangs keeps it.
-	turn chan struct{}
-	// sameDisk is set if the last backup was on the disk of the data folder. turn guards it.
+	// slot allows one backup at a time. It stays taken while the store hangs.
+	slot chan struct{}
+	// sameDisk is set if the last backup was on the disk of the data folder. slot guards it.
 	sameDisk bool
 	running  sync.WaitGroup
 
@@ -57,7 +57,7 @@ type Schedule struct {
 
 // NewSchedule returns a schedule for one member. The caller must set the exported fields.
 func NewSchedule() *Schedule {
-	return &Schedule{turn: make(chan struct{}, 1)}
+	return &Schedule{slot: make(chan struct{}, 1)}
 }
 
 // Run saves backups until ctx ends. It then returns at once, even if the store hangs.
@@ -67,7 +67,7 @@ func (s *Schedule) Run(ctx context.Context) {
 	s.began.Store(time.Now().Unix())
 	defer s.began.Store(0)
 	for s.Store != nil {
-		wait, err := s.take(ctx)
+		wait, err := s.runOnce(ctx)
 		if ctx.Err() != nil {
 			return
 		}
@@ -119,13 +119,13 @@ func (s *Schedule) Wait(limit time.Duration) {
 	}
 }
 
-// take saves a backup if one is due, and returns the time until the next one. A call to a store may
-// hang for ever, so it gets a goroutine of its own.
-func (s *Schedule) take(ctx context.Context) (wait time.Duration, err error) {
+// runOnce saves a backup if one is due, and returns the time until the next one. A call to a store
+// may hang forever, so it gets a goroutine of its own.
+func (s *Schedule) runOnce(ctx context.Context) (wait time.Duration, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	silent := time.AfterFunc(longestSilence, func() {
+	silent := time.AfterFunc(stallTimeout, func() {
 		cancel(fmt.Errorf("%s has neither taken nor returned data for %s: "+
-			"look whether it can be read and written, and mount it again if it hangs", s.Store, longestSilence))
+			"look whether it can be read and written, and mount it again if it hangs", s.Store, stallTimeout))
 	})
 	ended := make(chan struct{})
 	var next time.Duration
@@ -135,9 +135,9 @@ func (s *Schedule) take(ctx context.Context) (wait time.Duration, err error) {
 		defer close(ended)
 		defer silent.Stop()
 		select {
-		case s.turn <- struct{}{}:
-			defer func() { <-s.turn }()
-			next, failed = s.saveIfDue(ctx, func() { silent.Reset(longestSilence) })
+		case s.slot <- struct{}{}:
+			defer func() { <-s.slot }()
+			next, failed = s.saveIfDue(ctx, func() { silent.Reset(stallTimeout) })
 		case <-ctx.Done():
 			failed = context.Cause(ctx)
 		}
@@ -155,8 +155,8 @@ func (s *Schedule) take(ctx context.Context) (wait time.Duration, err error) {
 	}
 }
 
-// saveIfDue saves a backup if one is due. It calls moved after each piece of data of the backup.
-func (s *Schedule) saveIfDue(ctx context.Context, moved func()) (wait time.Duration, err error) {
+// saveIfDue saves a backup if one is due. It calls progress after each piece of data of the backup.
+func (s *Schedule) saveIfDue(ctx context.Context, progress func()) (wait time.Duration, err error) {
 	now, err := s.State(ctx)
 	if err != nil {
 		return 0, err
@@ -178,7 +178,7 @@ func (s *Schedule) saveIfDue(ctx context.Context, moved func()) (wait time.Durat
 		return 0, err
 	}
 	name := nameOf(now.Meta)
-	info, err := s.Store.Save(ctx, name, now, moved)
+	info, err := s.Store.Save(ctx, name, now, progress)
 	if err != nil {
 		return 0, err
 	}
@@ -196,7 +196,7 @@ func (s *Schedule) saveIfDue(ctx context.Context, moved func()) (wait time.Durat
 // on another disk.
 func (s *Schedule) reportSameDisk() {
 	f, isFolder := s.Store.(*folder)
-	same := isFolder && f.withData()
+	same := isFolder && f.onDataDisk()
 	if same && !s.sameDisk {
 		s.Log.Warn("the backups are on the disk of the data folder, and would be lost with it: mount the volume of the backups, or name a folder on another disk",
 			"store", f.dir, "data_dir", f.DataDir)
@@ -204,7 +204,7 @@ func (s *Schedule) reportSameDisk() {
 	s.sameDisk = same
 }
 
-// nameOf returns the name for a backup of a state. The time in the name is the present time.
+// nameOf returns the name for a backup of a state. The time in the name is the current time.
 func nameOf(state *storagepb.ImageMeta) Name {
 	return Name{
 		ClusterID: state.ClusterId, Incarnation: state.ClusterIncarnation,
@@ -222,7 +222,7 @@ func (s *Schedule) removeOld(ctx context.Context, saved Name) error {
 		return err
 	}
 	var errs []error
-	for _, f := range surplus(ofCluster(files, saved), saved, s.Retain) {
+	for _, f := range beyondRetention(ofCluster(files, saved), saved, s.Retain) {
 		if err := s.Store.Remove(ctx, f.Name); err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", f, err))
 		}
@@ -239,9 +239,10 @@ func ofCluster(files []File, name Name) []File {
 	return slices.DeleteFunc(slices.Clone(files), func(f File) bool { return !f.sameCluster(name) })
 }
 
-// surplus returns the backups to remove, so that the latest ones remain. It never returns saved. If
-// the clock of a member was ahead, some backups are later than saved. surplus returns these first.
-func surplus(files []File, saved Name, retain int) []File {
+// beyondRetention returns the backups to remove, so that the latest ones remain. It never returns
+// saved. If the clock of a member was ahead, some backups are later than saved. It returns these
+// first.
+func beyondRetention(files []File, saved Name, retain int) []File {
 	var past, future, old []File
 	for _, f := range files {
 		if f.Time.After(saved.Time) {

@@ -134,13 +134,13 @@ type hanging struct {
 	calls   atomic.Int64
 }
 
-func (h *hanging) Save(ctx context.Context, name Name, s snapshot.Snapshot, moved func()) (Info, error) {
+func (h *hanging) Save(ctx context.Context, name Name, s snapshot.Snapshot, progress func()) (Info, error) {
 	h.calls.Add(1)
 	<-h.release
-	return h.Store.Save(ctx, name, s, moved)
+	return h.Store.Save(ctx, name, s, progress)
 }
 
-// A store that hangs ends no term late, and gets no second backup meanwhile.
+// A store that hangs doesn't delay the end of a leader's term, and gets no second backup meanwhile.
 func TestHangingStoreDelaysNobody(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
@@ -167,12 +167,12 @@ func TestHangingStoreDelaysNobody(t *testing.T) {
 // slow is a store that needs ten minutes for each piece of data.
 type slow struct{ Store }
 
-func (s slow) Save(ctx context.Context, name Name, state snapshot.Snapshot, moved func()) (Info, error) {
+func (s slow) Save(ctx context.Context, name Name, state snapshot.Snapshot, progress func()) (Info, error) {
 	var file bytes.Buffer
-	if err := state.Write(interruptible{ctx, slowWriter{&file}, moved}); err != nil {
+	if err := state.Write(interruptibleWriter{ctx, slowWriter{&file}, progress}); err != nil {
 		return Info{}, err
 	}
-	return s.Store.Save(ctx, name, state, moved)
+	return s.Store.Save(ctx, name, state, progress)
 }
 
 type slowWriter struct{ io.Writer }
@@ -182,7 +182,7 @@ func (s slowWriter) Write(p []byte) (int, error) {
 	return s.Writer.Write(p)
 }
 
-// A large state on a slow store takes long. That is no reason to give up.
+// A slow backup doesn't time out while it makes progress.
 func TestSlowStoreGetsItsTime(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
@@ -194,7 +194,7 @@ func TestSlowStoreGetsItsTime(t *testing.T) {
 	})
 }
 
-// A backup was restored to try that, while the cluster ran. Each of the two clusters saves its own
+// A backup was restored as a test, while the cluster ran. Each of the two clusters saves its own
 // backups in the same folder, and removes only these.
 func TestRestoredClusterLeavesBackupsOfOthers(t *testing.T) {
 	dir := t.TempDir()
@@ -246,12 +246,12 @@ func TestTwoLeadersKeepABackup(t *testing.T) {
 	first := Name{ClusterID: testCluster, Time: time.Unix(1_800_000_000, 0), Revision: 1}
 	second := Name{ClusterID: testCluster, Time: time.Unix(1_800_000_000, 0), Revision: 2}
 	both := []File{{Name: first}, {Name: second}}
-	removed := append(surplus(both, first, 1), surplus(both, second, 1)...)
+	removed := append(beyondRetention(both, first, 1), beyondRetention(both, second, 1)...)
 	if len(removed) != 1 || removed[0].Name != first {
 		t.Errorf("of two backups, %v were removed", removed)
 	}
 	// The clock of the other member was ahead.
-	if removed := surplus(both, first, 1); len(removed) > 0 {
+	if removed := beyondRetention(both, first, 1); len(removed) > 0 {
 		t.Errorf("the backup that was just saved is removed: %v", removed)
 	}
 }

@@ -12,8 +12,8 @@ import (
 // Store keeps backups. Several members may use one store at the same time.
 type Store interface {
 	// Save writes a backup and reads it again. The store keeps it only if Verify accepts it.
-	// moved is called after each piece of data that was written or read. It may be nil.
-	Save(ctx context.Context, name Name, s snapshot.Snapshot, moved func()) (Info, error)
+	// progress is called after each piece of data that was written or read. It may be nil.
+	Save(ctx context.Context, name Name, s snapshot.Snapshot, progress func()) (Info, error)
 	// List returns all backups, the oldest first. Other files don't count.
 	List(ctx context.Context) ([]File, error)
 	// Open opens a backup.
@@ -30,7 +30,7 @@ type File struct {
 	Bytes int64
 }
 
-// Options has what a store needs beyond its location.
+// Options configures a store.
 type Options struct {
 	// Writer is the name of the member that saves backups. Only one process may use it.
 	Writer string
@@ -46,7 +46,7 @@ func sorted(files []File) []File {
 	return files
 }
 
-// checkSaved returns an error if a saved backup isn't whole, or isn't the one that was written.
+// checkSaved returns an error if a saved backup is incomplete, or isn't the one that was written.
 func checkSaved(r io.Reader, name Name) (Info, error) {
 	info, err := Verify(r)
 	if err != nil {
@@ -58,21 +58,21 @@ func checkSaved(r io.Reader, name Name) (Info, error) {
 	return info, nil
 }
 
-// interruptible ends a long write when ctx ends.
-type interruptible struct {
+// interruptibleWriter ends a long write when ctx ends.
+type interruptibleWriter struct {
 	ctx context.Context
 	w   io.Writer
-	// moved is called after each write. It may be nil.
-	moved func()
+	// progress is called after each write. It may be nil.
+	progress func()
 }
 
-func (i interruptible) Write(p []byte) (int, error) {
+func (i interruptibleWriter) Write(p []byte) (int, error) {
 	if err := context.Cause(i.ctx); err != nil {
 		return 0, err
 	}
 	n, err := i.w.Write(p)
-	if i.moved != nil {
-		i.moved()
+	if i.progress != nil {
+		i.progress()
 	}
 	return n, err
 }
@@ -81,8 +81,8 @@ func (i interruptible) Write(p []byte) (int, error) {
 type interruptibleReader struct {
 	ctx context.Context
 	r   io.Reader
-	// moved is called after each read. It may be nil.
-	moved func()
+	// progress is called after each read. It may be nil.
+	progress func()
 }
 
 func (i interruptibleReader) Read(p []byte) (int, error) {
@@ -90,8 +90,8 @@ func (i interruptibleReader) Read(p []byte) (int, error) {
 		return 0, err
 	}
 	n, err := i.r.Read(p)
-	if i.moved != nil {
-		i.moved()
+	if i.progress != nil {
+		i.progress()
 	}
 	return n, err
 }

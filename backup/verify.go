@@ -9,7 +9,7 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/snapshot"
 )
 
-// Info describes a whole backup.
+// Info describes a verified backup.
 type Info struct {
 	// ClusterID and Incarnation identify the cluster. Incarnation is 0 until the cluster is
 	// restored or recovered.
@@ -27,7 +27,7 @@ type Info struct {
 // state, and whether this build knows the versions. It needs little memory, however large the state
 // is.
 func Verify(r io.Reader) (Info, error) {
-	counted := &counter{r: r}
+	counted := &countingReader{r: r}
 	var meta *storagepb.ImageMeta
 	var hash machine.Hasher
 	err := snapshot.Read(counted, func(m *storagepb.ImageMeta) error {
@@ -53,13 +53,13 @@ func Verify(r io.Reader) (Info, error) {
 	}, nil
 }
 
-// counter counts the bytes that are read.
-type counter struct {
+// countingReader counts the bytes that are read.
+type countingReader struct {
 	r io.Reader
 	n int64
 }
 
-func (c *counter) Read(p []byte) (int, error) {
+func (c *countingReader) Read(p []byte) (int, error) {
 	n, err := c.r.Read(p)
 	c.n += int64(n)
 	return n, err

@@ -42,7 +42,7 @@ func dropCatalog(tx state.Tx, cmd *storagepb.DropCatalog) (*storagepb.CatalogRec
 		return nil, err
 	}
 	prefix := schemaKey(cmd.Name, "")
-	for key := range tx.Ascend(prefix, end(prefix)) {
+	for key := range tx.Ascend(prefix, prefixEnd(prefix)) {
 		return nil, metasrv.ErrCatalogNotEmpty.With("catalog %q is not empty: it has schema %q", cmd.Name, key[len(prefix):])
 	}
 	tx.Delete(catalogKey(cmd.Name))
@@ -81,7 +81,7 @@ func dropSchema(tx state.Tx, cmd *storagepb.DropSchema) (*storagepb.SchemaRecord
 		return nil, err
 	}
 	prefix := nameKey(metasrv.TableName{Catalog: cmd.CatalogName, Schema: cmd.SchemaName})
-	for key := range tx.Ascend(prefix, end(prefix)) {
+	for key := range tx.Ascend(prefix, prefixEnd(prefix)) {
 		return nil, metasrv.ErrSchemaNotEmpty.With("schema %q of catalog %q is not empty: it has table %q",
 			cmd.SchemaName, cmd.CatalogName, key[len(prefix):])
 	}
@@ -114,7 +114,7 @@ func renameTable(tx state.Tx, cmd *storagepb.RenameTable) (*storagepb.TableResul
 	}
 	name := Name(table)
 	name.Table = cmd.NewTableName
-	if err := checkFree(tx, name); err != nil {
+	if err := checkNameFree(tx, name); err != nil {
 		return nil, err
 	}
 	tx.Delete(nameKey(Name(table)))

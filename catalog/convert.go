@@ -40,8 +40,8 @@ func ToTable(r *storagepb.TableRecord) *metasrvpb.Table {
 	}
 }
 
-// StateName returns a table's state for people, such as CREATING.
+// StateName returns a table's state for display, such as CREATING.
 func StateName(s metasrvpb.TableState) string { return strings.TrimPrefix(s.String(), "TABLE_STATE_") }
 
-// TypeName returns a column's type for people, such as INT64.
+// TypeName returns a column's type for display, such as INT64.
 func TypeName(t metasrvpb.DataType) string { return strings.TrimPrefix(t.String(), "DATA_TYPE_") }

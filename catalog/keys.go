@@ -36,8 +36,9 @@ func nameKey(n metasrv.TableName) string {
 
 func pendingKey(id metasrv.TableID) string { return state.IDKey(pendingPrefix, uint64(id)) }
 
-// end returns the first key after all keys with the given prefix. The prefix must end with '/'.
-func end(prefix string) string { return prefix[:len(prefix)-1] + "0" }
+// prefixEnd returns the first key after all keys with the given prefix. The prefix must end with
+// '/'.
+func prefixEnd(prefix string) string { return prefix[:len(prefix)-1] + "0" }
 
 func encodeID(id metasrv.TableID) []byte { return binary.BigEndian.AppendUint64(nil, uint64(id)) }
 

@@ -29,14 +29,15 @@ func (f Filter) Check(v state.View) error {
 	return err
 }
 
-// Takes reports whether the filter selects a table.
-func (f Filter) Takes(t StoredTable) bool {
+// Matches reports whether the filter selects a table.
+func (f Filter) Matches(t StoredTable) bool {
 	return (f.AllStates || t.State == metasrvpb.TableState_TABLE_STATE_PUBLIC) &&
 		(f.Catalog == "" || t.Name.Catalog == f.Catalog) && (f.Schema == "" || t.Name.Schema == f.Schema)
 }
 
-// nameless calls add for each table that has given up its name.
-func nameless(v state.View, add func(metasrv.TableID) error) error {
+// eachRetired calls add for each table that is ABORTING or DROPPING. Such a table has released its
+// name.
+func eachRetired(v state.View, add func(metasrv.TableID) error) error {
 	for id, err := range PendingIDs(v) {
 		if err == nil && !holdsName(StateIn(TableValue(v, id))) {
 			err = add(id)
@@ -71,8 +72,8 @@ func compareNames(a, b metasrv.TableName) int {
 // errors of Check.
 func ListTables(v state.View, f Filter) ([]*storagepb.TableRecord, error) {
 	var records []*storagepb.TableRecord
-	for table, err := range f.Behind(v, Place{}) {
-		if err == nil && !f.Takes(table) {
+	for table, err := range f.After(v, Position{}) {
+		if err == nil && !f.Matches(table) {
 			continue
 		}
 		var record *storagepb.TableRecord
@@ -85,33 +86,4 @@ func ListTables(v state.View, f Filter) ([]*storagepb.TableRecord, error) {
 		records = append(records, record)
 	}
 	return records, nil
-}
-
-// PageTables returns one page of the selected tables, decoded and sorted by id. The page begins
-// after the id after. It has at most limit tables, and PageTables reads at most MaxScanned tables
-// for it. next is the value of after for the next page, 0 if this is the last page. PageTables
-// returns the errors of Check.
-func PageTables(v state.View, f Filter, after metasrv.TableID, limit int) (records []*storagepb.TableRecord, next metasrv.TableID, err error) {
-	if err := f.Check(v); err != nil {
-		return nil, 0, err
-	}
-	scanned := 0
-	for table, err := range StoredBehind(v, after) {
-		if err != nil {
-			return nil, 0, err
-		}
-		if len(records) == limit || scanned == MaxScanned {
-			return records, after, nil
-		}
-		scanned++
-		after = table.ID
-		if f.Takes(table) {
-			record, err := GetTable(v, table.ID)
-			if err != nil {
-				return nil, 0, err
-			}
-			records = append(records, record)
-		}
-	}
-	return records, 0, nil
 }

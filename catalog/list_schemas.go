@@ -9,21 +9,21 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// CatalogsBehind returns the catalogs whose names are greater than name, sorted by name. It ends
+// CatalogsAfter returns the catalogs whose names are greater than name, sorted by name. It ends
 // after an error.
-func CatalogsBehind(v state.View, name string) iter.Seq2[*storagepb.CatalogRecord, error] {
-	return recordsBehind[storagepb.CatalogRecord](v, catalogPrefix, name)
+func CatalogsAfter(v state.View, name string) iter.Seq2[*storagepb.CatalogRecord, error] {
+	return recordsAfter[storagepb.CatalogRecord](v, catalogPrefix, name)
 }
 
 // ListCatalogs returns all catalogs, sorted by name.
 func ListCatalogs(v state.View) ([]*storagepb.CatalogRecord, error) {
-	return collect(CatalogsBehind(v, ""))
+	return collect(CatalogsAfter(v, ""))
 }
 
-// SchemasBehind returns the schemas after the given catalog and schema, sorted by catalog and then
+// SchemasAfter returns the schemas after the given catalog and schema, sorted by catalog and then
 // by name. If of is not empty, only the schemas of this catalog are returned. If this catalog does
-// not exist, the error is ErrCatalogNotFound. SchemasBehind ends after an error.
-func SchemasBehind(v state.View, of, catalog, schema string) iter.Seq2[*storagepb.SchemaRecord, error] {
+// not exist, the error is ErrCatalogNotFound. SchemasAfter ends after an error.
+func SchemasAfter(v state.View, of, catalog, schema string) iter.Seq2[*storagepb.SchemaRecord, error] {
 	return func(yield func(*storagepb.SchemaRecord, error) bool) {
 		// Schema keys are not in the order of the catalogs, because some characters sort before
 		// '/'.
@@ -32,7 +32,7 @@ func SchemasBehind(v state.View, of, catalog, schema string) iter.Seq2[*storagep
 			if name == catalog {
 				behind = schema
 			}
-			for record, err := range recordsBehind[storagepb.SchemaRecord](v, schemaKey(name, ""), behind) {
+			for record, err := range recordsAfter[storagepb.SchemaRecord](v, schemaKey(name, ""), behind) {
 				if !yield(record, err) || err != nil {
 					return false
 				}
@@ -50,7 +50,7 @@ func SchemasBehind(v state.View, of, catalog, schema string) iter.Seq2[*storagep
 		if catalog != "" && !in(catalog) {
 			return
 		}
-		for record, err := range CatalogsBehind(v, catalog) {
+		for record, err := range CatalogsAfter(v, catalog) {
 			if err != nil {
 				yield(nil, err)
 				return
@@ -64,12 +64,12 @@ func SchemasBehind(v state.View, of, catalog, schema string) iter.Seq2[*storagep
 
 // ListSchemas returns all schemas of a catalog, or of all catalogs if catalog is empty.
 func ListSchemas(v state.View, catalog string) ([]*storagepb.SchemaRecord, error) {
-	return collect(SchemasBehind(v, catalog, "", ""))
+	return collect(SchemasAfter(v, catalog, "", ""))
 }
 
-// recordsBehind returns the records under a prefix whose names are greater than name, sorted by
+// recordsAfter returns the records under a prefix whose names are greater than name, sorted by
 // name.
-func recordsBehind[R any, M interface {
+func recordsAfter[R any, M interface {
 	*R
 	proto.Message
 }](v state.View, prefix, name string) iter.Seq2[M, error] {
@@ -78,7 +78,7 @@ func recordsBehind[R any, M interface {
 		if name != "" {
 			from += name + "\x00"
 		}
-		for key, value := range v.Ascend(from, end(prefix)) {
+		for key, value := range v.Ascend(from, prefixEnd(prefix)) {
 			record := M(new(R))
 			err := decode(key, value, record)
 			if !yield(record, err) || err != nil {

@@ -47,11 +47,11 @@ func Stored(v state.View, id metasrv.TableID) (StoredTable, error) {
 	return readStored(key, value)
 }
 
-// StoredBehind returns the tables in any state whose ids are greater than id, in the order of their
+// StoredAfter returns the tables in any state whose ids are greater than id, in the order of their
 // ids. It ends after an error.
-func StoredBehind(v state.View, id metasrv.TableID) iter.Seq2[StoredTable, error] {
+func StoredAfter(v state.View, id metasrv.TableID) iter.Seq2[StoredTable, error] {
 	return func(yield func(StoredTable, error) bool) {
-		for key, value := range v.Ascend(tableKey(id+1), end(TablePrefix)) {
+		for key, value := range v.Ascend(tableKey(id+1), prefixEnd(TablePrefix)) {
 			table, err := readStored(key, value)
 			if !yield(table, err) || err != nil {
 				return
@@ -60,8 +60,8 @@ func StoredBehind(v state.View, id metasrv.TableID) iter.Seq2[StoredTable, error
 	}
 }
 
-// errEnough stops the reading of a record when all needed fields were read.
-var errEnough = errors.New("the rest of the record is not needed")
+// errStopReading stops the reading of a record when all needed fields were read.
+var errStopReading = errors.New("the rest of the record is not needed")
 
 func readStored(key string, value []byte) (StoredTable, error) {
 	table := StoredTable{Value: value}
@@ -74,11 +74,11 @@ func readStored(key string, value []byte) (StoredTable, error) {
 		case recordStateField:
 			table.State = metasrvpb.TableState(n)
 		default:
-			err = errEnough // state.Encode writes fields in the order of their numbers
+			err = errStopReading // state.Encode writes fields in the order of their numbers
 		}
 		return err
 	})
-	if err != nil && !errors.Is(err, errEnough) {
+	if err != nil && !errors.Is(err, errStopReading) {
 		return StoredTable{}, fmt.Errorf("%s: %w", key, err)
 	}
 	return table, nil
@@ -108,9 +108,8 @@ func (t StoredTable) Outline() *storagepb.TableRecord {
 	}
 }
 
-// shownFields has the fields of the API's Table in the order of their numbers, and the fields of a
-// TableRecord with the same content.
-var shownFields = [...]struct{ stored, shown protowire.Number }{
+// apiFields maps each field of the API's Table to its field in a TableRecord, sorted by number.
+var apiFields = [...]struct{ stored, shown protowire.Number }{
 	{recordIDField, 1},
 	{recordNameField, 2},
 	{recordTableInfoField, 3},
@@ -121,8 +120,8 @@ var shownFields = [...]struct{ stored, shown protowire.Number }{
 	{recordCreatedAtMsField, 24},
 }
 
-// isShown reports whether a view of a table includes a field of the record.
-func isShown(view metasrvpb.TableView, number protowire.Number) bool {
+// viewIncludes reports whether a view of a table includes a field of the record.
+func viewIncludes(view metasrvpb.TableView, number protowire.Number) bool {
 	switch view {
 	case metasrvpb.TableView_TABLE_VIEW_NAME:
 		return number <= recordStateField
@@ -143,10 +142,10 @@ func (t StoredTable) AppendTo(b []byte, view metasrvpb.TableView) ([]byte, error
 		}
 		return nil
 	})
-	for _, f := range shownFields {
+	for _, f := range apiFields {
 		n, part := varints[f.stored], parts[f.stored]
 		switch {
-		case !isShown(view, f.stored):
+		case !viewIncludes(view, f.stored):
 		case part != nil:
 			b = protowire.AppendBytes(protowire.AppendTag(b, f.shown, protowire.BytesType), part)
 		case n != 0:

@@ -69,7 +69,7 @@ func TestStoredTablesAreShownAsDecodedOnes(t *testing.T) {
 func TestStored(t *testing.T) {
 	c := crowded(t)
 	seen := 0
-	for table, err := range catalog.StoredBehind(c.View(), 0) {
+	for table, err := range catalog.StoredAfter(c.View(), 0) {
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -20,7 +20,7 @@ func Reserve(tx state.Tx, cmd *storagepb.CreateTable) (*storagepb.TableRecord, e
 		_, err := GetSchema(tx, name.Catalog, name.Schema) // returns the specific error
 		return nil, err
 	}
-	if err := checkFree(tx, name); err != nil {
+	if err := checkNameFree(tx, name); err != nil {
 		return nil, err
 	}
 	id := metasrv.TableID(state.Next(tx, sequenceKey, uint64(metasrv.FirstTableID)))
@@ -95,16 +95,16 @@ func put(tx state.Tx, table *storagepb.TableRecord) {
 	}
 }
 
-// checkFree returns ErrTableExists if a table has the name.
-func checkFree(v state.View, name metasrv.TableName) error {
-	table, err := holder(v, name)
+// checkNameFree returns ErrTableExists if a table has the name.
+func checkNameFree(v state.View, name metasrv.TableName) error {
+	table, err := tableByName(v, name)
 	switch {
 	case err != nil:
 		return err
 	case table == nil:
 		return nil
 	case table.State == metasrvpb.TableState_TABLE_STATE_CREATING:
-		return metasrv.ErrTableExists.With("%s", beingCreated(table))
+		return metasrv.ErrTableExists.With("%s", describeCreating(table))
 	}
 	return metasrv.ErrTableExists.With("table %q already exists (id %d)", name, table.Id)
 }

@@ -26,7 +26,7 @@ const MaxThroughput = math.MaxUint32
 // Throughput is what a table or a replica reserves, in capacity units per second.
 type Throughput struct{ RCUs, WCUs uint64 }
 
-// ForEach returns what each of some regions reserves, rounded up.
+// ForEach divides the throughput evenly among a number of regions, rounding up.
 func (t Throughput) ForEach(regions int) Throughput {
 	n := uint64(max(1, regions))
 	return Throughput{RCUs: (t.RCUs + n - 1) / n, WCUs: (t.WCUs + n - 1) / n}
@@ -37,7 +37,7 @@ func (t Throughput) Plus(more Throughput) Throughput {
 	return Throughput{RCUs: t.RCUs + more.RCUs, WCUs: t.WCUs + more.WCUs}
 }
 
-// Minus returns what is left without a part.
+// Minus returns the difference of two throughputs.
 func (t Throughput) Minus(less Throughput) Throughput {
 	return Throughput{RCUs: t.RCUs - less.RCUs, WCUs: t.WCUs - less.WCUs}
 }
@@ -49,13 +49,14 @@ func ThroughputOf(field string, options map[string]string) (Throughput, error) {
 }
 
 // ThroughputAfter is like ThroughputOf for new options of an existing table. value is the table's
-// stored record. An invalid value may stay if the table has it already, and reserves nothing. Early
-// releases didn't check the options.
+// stored record. An invalid value may stay if the table has it already, and reserves nothing. Older
+// releases don't check the options.
 func ThroughputAfter(field string, options map[string]string, value []byte) (Throughput, error) {
 	return throughput(field, options, optionsIn(value))
 }
 
-// throughput returns what options reserve. Invalid values that are also in stored reserve nothing.
+// throughput returns the throughput that options reserve. It ignores invalid values that are also
+// in stored.
 func throughput(field string, options, stored map[string]string) (t Throughput, err error) {
 	for _, o := range [...]struct {
 		name  string
@@ -82,13 +83,13 @@ func unitsOf(field string, options map[string]string, name string) (uint64, erro
 	return units, nil
 }
 
-// mark is in the record of each table that reserves throughput, and in few others.
-var mark = []byte("cu_per_second")
+// throughputMarker is a substring of both option names. Records without it need no decoding.
+var throughputMarker = []byte("cu_per_second")
 
 // Reserving returns the tables that reserve throughput.
 func Reserving(v state.View) iter.Seq[metasrv.TableID] {
 	return func(yield func(metasrv.TableID) bool) {
-		for key, value := range v.Ascend(TablePrefix, end(TablePrefix)) {
+		for key, value := range v.Ascend(TablePrefix, prefixEnd(TablePrefix)) {
 			if id, is := TableOf(key); is && ThroughputIn(value) != (Throughput{}) && !yield(id) {
 				return
 			}
@@ -124,7 +125,7 @@ func ThroughputIn(value []byte) Throughput {
 // optionsIn returns the options in a table's stored record. It returns nil if they reserve nothing.
 func optionsIn(value []byte) map[string]string {
 	// Most tables reserve nothing, and a table may have hundreds of columns.
-	if !bytes.Contains(value, mark) || !holdsName(StateIn(value)) {
+	if !bytes.Contains(value, throughputMarker) || !holdsName(StateIn(value)) {
 		return nil
 	}
 	options := map[string]string{}

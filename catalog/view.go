@@ -66,7 +66,7 @@ func GetPublicTable(v state.View, id metasrv.TableID) (*storagepb.TableRecord, e
 	case metasrvpb.TableState_TABLE_STATE_PUBLIC:
 		return record, nil
 	case metasrvpb.TableState_TABLE_STATE_CREATING:
-		return nil, metasrv.ErrTableNotFound.With("%s, so the table can't be used yet", beingCreated(record))
+		return nil, metasrv.ErrTableNotFound.With("%s, so the table can't be used yet", describeCreating(record))
 	}
 	return nil, metasrv.ErrTableNotFound.With("table %d (%s) is %s, not public", id, Name(record), StateName(record.State))
 }
@@ -74,7 +74,7 @@ func GetPublicTable(v state.View, id metasrv.TableID) (*storagepb.TableRecord, e
 // FindTable returns the PUBLIC table with a name. It returns ErrCatalogNotFound, ErrSchemaNotFound
 // or ErrTableNotFound if this part of the name does not exist.
 func FindTable(v state.View, name metasrv.TableName) (*storagepb.TableRecord, error) {
-	record, err := holder(v, name)
+	record, err := tableByName(v, name)
 	if err != nil {
 		return nil, err
 	}
@@ -85,21 +85,21 @@ func FindTable(v state.View, name metasrv.TableName) (*storagepb.TableRecord, er
 		return nil, metasrv.ErrTableNotFound.With("table %q does not exist", name)
 	}
 	if record.State != metasrvpb.TableState_TABLE_STATE_PUBLIC {
-		return nil, metasrv.ErrTableNotFound.With("%s, so the table can't be used yet", beingCreated(record))
+		return nil, metasrv.ErrTableNotFound.With("%s, so the table can't be used yet", describeCreating(record))
 	}
 	return record, nil
 }
 
-// beingCreated describes a table in the state CREATING, for error messages. Such a table already
-// has its name.
-func beingCreated(table *storagepb.TableRecord) string {
+// describeCreating describes a table in the state CREATING, for error messages. Such a table
+// already has its name.
+func describeCreating(table *storagepb.TableRecord) string {
 	since := time.UnixMilli(table.CreatedAtMs).UTC().Format(time.DateTime + " UTC")
 	return fmt.Sprintf("the creation of table %q began at %s and has not ended (id %d)", Name(table), since, table.Id)
 }
 
-// holder returns the table that has a name, in the state CREATING or PUBLIC. It returns nil if
+// tableByName returns the table that has a name, in the state CREATING or PUBLIC. It returns nil if
 // there is none.
-func holder(v state.View, name metasrv.TableName) (*storagepb.TableRecord, error) {
+func tableByName(v state.View, name metasrv.TableName) (*storagepb.TableRecord, error) {
 	key := nameKey(name)
 	value, ok := v.Get(key)
 	if !ok {
@@ -157,7 +157,7 @@ func NamedTable(v state.View, name metasrv.TableName) (id metasrv.TableID, value
 // read the PUBLIC tables. It ends after an error.
 func PendingIDs(v state.View) iter.Seq2[metasrv.TableID, error] {
 	return func(yield func(metasrv.TableID, error) bool) {
-		for key := range v.Ascend(pendingPrefix, end(pendingPrefix)) {
+		for key := range v.Ascend(pendingPrefix, prefixEnd(pendingPrefix)) {
 			id, err := strconv.ParseUint(key[len(pendingPrefix):], 16, 64)
 			if err != nil {
 				yield(0, fmt.Errorf("key %s has no table id", key))
@@ -188,7 +188,7 @@ func Pending(v state.View) iter.Seq2[*storagepb.TableRecord, error] {
 
 // AnyPending reports whether there is a table that is not PUBLIC.
 func AnyPending(v state.View) bool {
-	for range v.Ascend(pendingPrefix, end(pendingPrefix)) {
+	for range v.Ascend(pendingPrefix, prefixEnd(pendingPrefix)) {
 		return true
 	}
 	return false
@@ -207,7 +207,7 @@ type Counts struct {
 // Count returns the current numbers. It reads every key but decodes no table.
 func Count(v state.View) Counts {
 	count := func(prefix string) (n uint64) {
-		for range v.Ascend(prefix, end(prefix)) {
+		for range v.Ascend(prefix, prefixEnd(prefix)) {
 			n++
 		}
 		return n

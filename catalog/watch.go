@@ -10,15 +10,15 @@ import (
 )
 
 // Prefixes returns the prefixes of the keys of catalogs, schemas and tables, in the order of
-// Present.
+// InitialEvents.
 func Prefixes() []string { return []string{catalogPrefix, schemaPrefix, TablePrefix} }
 
-// Present returns an event for each catalog, schema and table in a state. Catalogs come before
-// schemas, and schemas before tables. Present ends after an error.
-func Present(v state.View) iter.Seq2[*metasrvpb.CatalogEvent, error] {
+// InitialEvents returns an event for each catalog, schema and table in a state. Catalogs come
+// before schemas, and schemas before tables. It ends after an error.
+func InitialEvents(v state.View) iter.Seq2[*metasrvpb.CatalogEvent, error] {
 	return func(yield func(*metasrvpb.CatalogEvent, error) bool) {
 		for _, prefix := range Prefixes() {
-			for key, value := range v.Ascend(prefix, end(prefix)) {
+			for key, value := range v.Ascend(prefix, prefixEnd(prefix)) {
 				e, err := event(&state.Change{Key: key, Value: value}, v.Revision())
 				if !yield(e, err) || err != nil {
 					return

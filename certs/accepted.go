@@ -22,17 +22,17 @@ func Peek(conn net.Conn) (_ net.Conn, encrypted bool, err error) {
 			return nil, false, err
 		}
 	}
-	return &peeked{Conn: conn, first: first}, first[0] == recordHandshake, nil
+	return &peekedConn{Conn: conn, first: first}, first[0] == recordHandshake, nil
 }
 
-// peeked is a connection whose first byte was read already.
-type peeked struct {
+// peekedConn is a connection whose first byte was read already.
+type peekedConn struct {
 	net.Conn
 	first []byte
 }
 
 // Read returns the first byte before it reads from the connection.
-func (p *peeked) Read(b []byte) (int, error) {
+func (p *peekedConn) Read(b []byte) (int, error) {
 	if len(p.first) > 0 && len(b) > 0 {
 		n := copy(b, p.first)
 		p.first = p.first[n:]
@@ -44,8 +44,7 @@ func (p *peeked) Read(b []byte) (int, error) {
 // Accepted is the server's side of a connection. The client decides whether it is encrypted, by the
 // first byte that it sends. The first Read or Write waits for that byte.
 type Accepted struct {
-	// Conn is the connection of the network. Close closes it at once, and does not wait until the
-	// client accepts a farewell.
+	// Conn is the underlying connection. Close closes it at once, without a TLS close_notify.
 	net.Conn
 	// tracked is Conn, with its concrete type.
 	tracked *Conn

@@ -7,13 +7,13 @@ import (
 	"time"
 )
 
-// alertTime limits the wait for an alert after a failed write.
-const alertTime = 100 * time.Millisecond
+// alertTimeout limits the wait for an alert after a failed write.
+const alertTimeout = 100 * time.Millisecond
 
-// alerted is the client's side of an encrypted connection. With TLS 1.3, the handshake of a client
-// succeeds before the server checks its certificate. The next write may then fail only because the
-// connection was closed. The alert that gives the reason can still be read.
-type alerted struct {
+// alertConn is the client's side of an encrypted connection. With TLS 1.3, the handshake of a
+// client succeeds before the server checks its certificate. The next write may then fail only
+// because the connection was closed. The alert that gives the reason can still be read.
+type alertConn struct {
 	net.Conn
 	// accepted is set once the server has sent data. Until then, a reader holds reading. Unlike the
 	// mutex in package tls, a channel lets simulated time advance.
@@ -24,11 +24,11 @@ type alerted struct {
 // WithAlerts returns the connection with better errors. If the server refuses the certificate of
 // the client, the error of a write says so.
 func WithAlerts(encrypted net.Conn) net.Conn {
-	return &alerted{Conn: encrypted, reading: make(chan struct{}, 1)}
+	return &alertConn{Conn: encrypted, reading: make(chan struct{}, 1)}
 }
 
 // Read reads data.
-func (a *alerted) Read(b []byte) (int, error) {
+func (a *alertConn) Read(b []byte) (int, error) {
 	if a.accepted.Load() {
 		return a.Conn.Read(b)
 	}
@@ -42,12 +42,12 @@ func (a *alerted) Read(b []byte) (int, error) {
 }
 
 // Write writes data. After an error, the connection can't be used.
-func (a *alerted) Write(b []byte) (int, error) {
+func (a *alertConn) Write(b []byte) (int, error) {
 	n, err := a.Conn.Write(b)
 	if err == nil || a.accepted.Load() || errors.Is(err, net.ErrClosed) {
 		return n, err
 	}
-	_ = a.SetReadDeadline(time.Now().Add(alertTime))
+	_ = a.SetReadDeadline(time.Now().Add(alertTimeout))
 	a.reading <- struct{}{}
 	defer func() { <-a.reading }()
 	if a.accepted.Load() { // the reader has got data meanwhile, and reads on without the channel

@@ -53,8 +53,8 @@ func dialTCP(ctx context.Context, addr string) (net.Conn, error) {
 	return d.DialContext(ctx, "tcp", addr)
 }
 
-// echo sends a line and returns the answer. It also returns the name in the server's certificate.
-func echo(ctx context.Context, d certs.Dialer, addr string) (answer, name string, err error) {
+// echo sends a line and returns the response. It also returns the name in the server's certificate.
+func echo(ctx context.Context, d certs.Dialer, addr string) (response, name string, err error) {
 	d.Dial = dialTCP
 	conn, err := d.DialContext(ctx, addr)
 	if err != nil {
@@ -114,12 +114,12 @@ func TestConnections(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			d := certs.Dialer{Store: certstest.Open(t, test.files), AllowPlaintext: test.alsoPlain}
-			answer, name, err := echo(t.Context(), d, test.addr)
+			response, name, err := echo(t.Context(), d, test.addr)
 			switch {
 			case test.err != "" && (err == nil || !strings.Contains(err.Error(), test.err)):
 				t.Errorf("error %v, want %q", err, test.err)
-			case test.err == "" && (err != nil || answer != "hello" || name != test.server):
-				t.Errorf("answer %q of %q, error %v", answer, name, err)
+			case test.err == "" && (err != nil || response != "hello" || name != test.server):
+				t.Errorf("response %q of %q, error %v", response, name, err)
 			}
 		})
 	}
@@ -193,8 +193,8 @@ func TestOpenNamesTheWrongFile(t *testing.T) {
 	}
 }
 
-// The log says that the own certificate has expired, because others only refuse it. It says so once
-// an hour, until the certificate is renewed.
+// The log says that the local certificate has expired, because others only refuse it. It says so
+// once an hour, until the certificate is renewed.
 func TestExpiredCertificateIsLogged(t *testing.T) {
 	ca := certstest.New(t)
 	var log bytes.Buffer
@@ -216,7 +216,7 @@ func TestExpiredCertificateIsLogged(t *testing.T) {
 	}
 }
 
-// Of a chain, the certificate that ends first counts. Of several CAs, the one that ends last does.
+// A chain expires with its earliest certificate. A set of CAs expires with its latest one.
 func TestValidity(t *testing.T) {
 	pairs := map[string]issue.Pair{}
 	var latest *issue.CA

@@ -22,7 +22,8 @@ func NameOf(cert *x509.Certificate) string {
 	return cert.Subject.String()
 }
 
-// Describe identifies a certificate for people. It bounds the names, which anybody can choose.
+// Describe returns a description of a certificate for messages. It truncates the names, which are
+// untrusted.
 func Describe(cert *x509.Certificate) string {
 	return fmt.Sprintf("certificate of %.128q (issuer %.64q, serial %.20X)", NameOf(cert), cert.Issuer.CommonName, cert.SerialNumber.Bytes())
 }
@@ -41,8 +42,8 @@ func (c *content) verify(presented []*x509.Certificate, earlier time.Time) ([][]
 	return presented[0].Verify(options)
 }
 
-// longestLived returns the chain that ends last. A certificate is accepted while it has any valid
-// chain.
+// longestLived returns the chain that expires last. A certificate is accepted while it has any
+// valid chain.
 func longestLived(chains [][]*x509.Certificate) []*x509.Certificate {
 	return slices.MaxFunc(chains, func(a, b []*x509.Certificate) int { return chainValidity(a).Until.Compare(chainValidity(b).Until) })
 }

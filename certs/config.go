@@ -8,7 +8,7 @@ func (s *Store) Server() *tls.Config {
 	c := s.current()
 	config := &tls.Config{
 		MinVersion: tls.VersionTLS12,
-		// Tickets only help clients that reconnect all the time.
+		// Session tickets only help clients that reconnect all the time.
 		SessionTicketsDisabled: true,
 	}
 	if c.cert != nil {
@@ -31,7 +31,7 @@ func (s *Store) ServerIfGiven() *tls.Config {
 }
 
 // PerConnection returns the configuration of a server that calls config for each connection. So
-// changed files count.
+// reloaded files take effect.
 func PerConnection(config func() *tls.Config) *tls.Config {
 	return &tls.Config{
 		MinVersion:         tls.VersionTLS12,

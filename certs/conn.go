@@ -22,17 +22,17 @@ const (
 	revokedGrace = 2 * time.Second
 )
 
-// errRenewed is the reason to close a connection whose own certificate was renewed.
+// errRenewed is the reason for closing a connection after the local certificate was renewed.
 var errRenewed = errors.New("the own certificate was renewed")
 
 // Conn is a network connection below TLS. After its handshake, the store closes it if the
 // certificate of the other side is revoked, or if its CA is removed. The other side then connects
-// again with its present files. Certificates that only expire keep their connections.
+// again with its current files. Certificates that only expire keep their connections.
 type Conn struct {
 	net.Conn
 	store    *Store
 	accepted bool
-	// closeOnRenewal closes the connection for a renewed own certificate: see Outgoing.
+	// closeOnRenewal closes the connection when the local certificate is renewed: see Outgoing.
 	closeOnRenewal bool
 
 	// own is the content of the store when the handshake began. presented has the certificates of
@@ -40,7 +40,7 @@ type Conn struct {
 	own        *content
 	presented  []*x509.Certificate
 	verifiedAt time.Time
-	// chains lead from presented to cas.
+	// chains has the verified chains from the peer's certificates to the pool cas.
 	chains atomic.Pointer[[][]*x509.Certificate]
 	cas    *x509.CertPool
 	// revokedAt is when the revocation was noticed, or zero.
@@ -54,7 +54,7 @@ func (s *Store) Incoming(raw net.Conn) *Conn { return &Conn{Conn: raw, store: s,
 
 // Outgoing returns a Conn for the connection of a client. A server sees a renewed certificate only
 // in a handshake, and would warn of the old one. So the store also closes this connection if its
-// own certificate ends soon and has been renewed.
+// own certificate expires soon and has been renewed.
 func (s *Store) Outgoing(raw net.Conn) *Conn { return &Conn{Conn: raw, store: s, closeOnRenewal: true} }
 
 // Handshake calls run, which makes a TLS handshake on c with config. It modifies config. If an
@@ -125,7 +125,7 @@ func (c *Conn) recheck(files *content, now time.Time) error {
 	return nil
 }
 
-// renews reports whether c has a valid replacement for an own certificate in old that ends soon.
+// renews reports whether the certificate in old expires soon, and c has a valid replacement.
 func (c *content) renews(old *content, now time.Time) bool {
 	if !c.certValid.Until.After(old.certValid.Until) || now.Before(c.certValid.From) || now.After(c.certValid.Until) {
 		return false
@@ -133,7 +133,7 @@ func (c *content) renews(old *content, now time.Time) bool {
 	if !slices.ContainsFunc(old.chain, func(cert *x509.Certificate) bool { return ValidityOf(cert).EndsSoon(now) }) {
 		return false
 	}
-	// A wrong certificate must not cost a working connection.
+	// Keep a working connection if the new certificate is invalid.
 	next, last := c.chain[0], old.chain[0]
 	if RoleOf(next) != RoleOf(last) || !slices.Equal(NodesOf(next), NodesOf(last)) || !hasUsage(next, x509.ExtKeyUsageClientAuth) {
 		return false

@@ -29,7 +29,7 @@ type Dialer struct {
 	AlsoTrusted []*x509.Certificate
 }
 
-// HandshakeError means that a server was reached, but that no encrypted connection came about.
+// HandshakeError means that a server was reached, but the TLS handshake failed.
 type HandshakeError struct {
 	Addr string
 	Err  error
@@ -59,12 +59,12 @@ func (d Dialer) DialContext(ctx context.Context, addr string) (net.Conn, error) 
 	tracked := &Conn{Conn: raw, store: d.Store}
 	if len(d.AlsoTrusted) > 0 {
 		// The files of the store don't say whether such a server is trusted.
-		config.RootCAs, tracked.store = extended(config.RootCAs, d.AlsoTrusted), nil
+		config.RootCAs, tracked.store = extendPool(config.RootCAs, d.AlsoTrusted), nil
 	}
 	conn := tls.Client(tracked, config)
 	err = tracked.Handshake(config, func() error { return conn.HandshakeContext(ctx) })
 	if err == nil {
-		return &dialled{Conn: conn, alerts: WithAlerts(conn), raw: tracked, addr: addr, own: d.Store.Certificate()}, nil
+		return &clientConn{Conn: conn, alerts: WithAlerts(conn), raw: tracked, addr: addr, own: d.Store.Certificate()}, nil
 	}
 	_ = raw.Close()
 	switch err = Explain(err); {
@@ -79,8 +79,8 @@ func (d Dialer) DialContext(ctx context.Context, addr string) (net.Conn, error) 
 	return nil, &HandshakeError{addr, err}
 }
 
-// extended returns a copy of a pool with more certificates. nil stands for the CAs of the system.
-func extended(pool *x509.CertPool, more []*x509.Certificate) *x509.CertPool {
+// extendPool returns a copy of a pool with more certificates. nil stands for the CAs of the system.
+func extendPool(pool *x509.CertPool, more []*x509.Certificate) *x509.CertPool {
 	if pool == nil {
 		pool, _ = x509.SystemCertPool() // nil if the system has none
 	}
@@ -99,7 +99,7 @@ type untrustedError struct {
 func (e untrustedError) Error() string {
 	why := e.failed.Err
 	if invalid, is := errors.AsType[x509.CertificateInvalidError](why); is && invalid.Reason == x509.Expired {
-		// The detail has the present time, so each attempt would look like a new error.
+		// The detail has the current time, so each attempt would look like a new error.
 		invalid.Detail = fmt.Sprintf("%q is valid from %s to %s", NameOf(invalid.Cert), invalid.Cert.NotBefore.Format(time.RFC3339), invalid.Cert.NotAfter.Format(time.RFC3339))
 		why = invalid
 	}
@@ -109,7 +109,7 @@ func (e untrustedError) Error() string {
 func (e untrustedError) Unwrap() error { return e.failed }
 
 // Explain returns the error of a client's handshake with its cause in words. A server that does not
-// encrypt answers with other bytes, or closes the connection. For such a server, the error is
+// encrypt responds with other bytes, or closes the connection. For such a server, the error is
 // ErrPlaintext.
 func Explain(err error) error {
 	if _, is := errors.AsType[tls.RecordHeaderError](err); is {
@@ -121,9 +121,9 @@ func Explain(err error) error {
 	return err
 }
 
-// dialled is an encrypted connection. Close closes it at once, and does not wait until the server
-// accepts a farewell.
-type dialled struct {
+// clientConn is the client's side of a TLS connection. Close closes it at once, without a TLS
+// close_notify.
+type clientConn struct {
 	*tls.Conn
 	alerts, raw net.Conn
 	addr        string
@@ -132,20 +132,20 @@ type dialled struct {
 }
 
 // Read reads data.
-func (c *dialled) Read(b []byte) (int, error) {
+func (c *clientConn) Read(b []byte) (int, error) {
 	n, err := c.alerts.Read(b)
 	return n, c.explain(err)
 }
 
 // Write writes data.
-func (c *dialled) Write(b []byte) (int, error) {
+func (c *clientConn) Write(b []byte) (int, error) {
 	n, err := c.alerts.Write(b)
 	return n, c.explain(err)
 }
 
-// explain names the own certificate if the server has refused it. An alert has no text, so explain
-// adds the likely cause.
-func (c *dialled) explain(err error) error {
+// explain names the local certificate if the server has refused it. An alert has no text, so
+// explain adds the likely cause.
+func (c *clientConn) explain(err error) error {
 	if err == nil || c.own == nil || !IsAlert(err) || !strings.Contains(err.Error(), "certificate") {
 		return err
 	}
@@ -163,4 +163,4 @@ func (c *dialled) explain(err error) error {
 }
 
 // Close closes the connection.
-func (c *dialled) Close() error { return c.raw.Close() }
+func (c *clientConn) Close() error { return c.raw.Close() }

@@ -32,7 +32,7 @@ type Refusal struct {
 	Err       error
 }
 
-// Subject says for people which certificate was refused.
+// Subject returns a description of the refused certificate.
 func (r Refusal) Subject() string {
 	if r.Cert == nil {
 		return "no certificate"
@@ -40,7 +40,7 @@ func (r Refusal) Subject() string {
 	return Describe(r.Cert)
 }
 
-// refusals has what a store remembers of refused connections.
+// refusals tracks recently refused connections, and rate-limits their log lines.
 type refusals struct {
 	mu     sync.Mutex
 	notify func(Refusal)

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// revocationDelay is how long CheckRevoked may use a list that was changed meanwhile.
+// revocationDelay is how long CheckRevoked caches the revocation lists.
 const revocationDelay = time.Second
 
 // revocations has the certificates in a file with certificate revocation lists.
@@ -21,8 +21,8 @@ func revocationOf(issuer []byte, serial *big.Int) revocation {
 	return revocation{string(issuer), string(serial.Bytes())}
 }
 
-// readRevocations reads a file with lists in the PEM or the DER format.
-// The lists count as long as they are in the file, also after their next update was due.
+// readRevocations reads a file with lists in the PEM or the DER format. The lists apply as long as
+// they are in the file, also after their next update was due.
 func readRevocations(path string) (revocations, error) {
 	text, err := os.ReadFile(path)
 	if err != nil {
@@ -54,8 +54,8 @@ func (r revocations) check(_ [][]byte, chains [][]*x509.Certificate) error {
 	return nil
 }
 
-// seen is the content that the store had at a time.
-type seen struct {
+// cachedContent is the content of the store, and the time at which it was cached.
+type cachedContent struct {
 	content *content
 	at      time.Time
 }
@@ -66,10 +66,10 @@ func (s *Store) CheckRevoked(chains [][]*x509.Certificate) error {
 	if s == nil {
 		return nil
 	}
-	last := s.seen.Load()
+	last := s.cached.Load()
 	if last == nil || time.Since(last.at) > revocationDelay {
-		last = &seen{s.current(), time.Now()}
-		s.seen.Store(last)
+		last = &cachedContent{s.current(), time.Now()}
+		s.cached.Store(last)
 	}
 	return last.content.revoked.check(nil, chains)
 }

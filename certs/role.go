@@ -9,11 +9,11 @@ import (
 )
 
 const (
-	// RolePrefix begins the organization that names the role of a certificate's owner, such as
+	// RolePrefix is the prefix of the subject's Organization that names a role, as in
 	// "metasrv:datanode".
 	RolePrefix = "metasrv:"
-	// NodePrefix begins the organizational unit with the only node as which a datanode may act,
-	// such as "node:7".
+	// NodePrefix is the prefix of the subject's OrganizationalUnit that binds a datanode to one
+	// node id, as in "node:7".
 	NodePrefix = "node:"
 	// RoleMember is the role of metasrv members.
 	RoleMember = "member"

@@ -18,8 +18,8 @@ import (
 // Files names the files for encrypted connections, in the PEM format. The zero value means no
 // encryption.
 type Files struct {
-	// Cert and Key have the own certificate with its chain, and the private key. Servers need both.
-	// Clients need both if the servers ask for certificates.
+	// Cert and Key have the local certificate with its chain, and the private key. Servers need
+	// both. Clients need both if the servers ask for certificates.
 	Cert, Key string
 	// TrustedCA has the certificates of the CAs that may have signed the certificate of the other
 	// side. If it is empty, clients trust the CAs of the operating system.
@@ -35,30 +35,30 @@ func (f Files) IsZero() bool { return f == Files{} }
 // Store has the content of Files. It is safe for concurrent use.
 type Store struct {
 	files Files
-	// check is nil if all certificates can be used.
+	// check validates the local certificate. It may be nil.
 	check func(*x509.Certificate) error
 	log   *slog.Logger
 
-	// seen is what CheckRevoked has used last.
-	seen     atomic.Pointer[seen]
+	// cached is the cache of CheckRevoked.
+	cached   atomic.Pointer[cachedContent]
 	open     openConns
 	refusals refusals
 
 	mu sync.Mutex
-	// content was read when the files had the versions. Each part of it is kept while its
-	// newer files are invalid.
+	// content is the parsed content of the files, and versions their Stat results at that time.
+	// Each part of it is kept while its newer files are invalid.
 	content  *content
 	versions []os.FileInfo
-	// complaint is the last error that was logged. While there is one, unchanged files are read
+	// lastError is the last error that was logged. While there is one, unchanged files are read
 	// again from retryAt on, because their permissions may have been corrected.
-	complaint string
+	lastError string
 	retryAt   time.Time
-	// warned is when the log last said that the own certificate is not valid. It is zero while the
-	// certificate is valid.
-	warned time.Time
+	// warnedAt is when the log last said that the local certificate is not valid. It is zero while
+	// the certificate is valid.
+	warnedAt time.Time
 }
 
-// content is what the files had at one time.
+// content is the parsed content of the files.
 type content struct {
 	// cert is nil without Files.Cert. cas is nil without Files.TrustedCA.
 	cert *tls.Certificate
@@ -76,7 +76,7 @@ type content struct {
 func Open(files Files, log *slog.Logger) (*Store, error) { return OpenChecked(files, nil, log) }
 
 // OpenChecked is Open for a certificate that has a special purpose. If check returns an error for
-// the own certificate, the files can't be used.
+// the local certificate, the files can't be used.
 func OpenChecked(files Files, check func(*x509.Certificate) error, log *slog.Logger) (*Store, error) {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
@@ -108,14 +108,14 @@ func (s *Store) Reload(files Files) (apply func(), err error) {
 	return func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if !same(next.versions, s.versions) {
+		if !sameVersions(next.versions, s.versions) {
 			s.log.Info("read the changed certificate files", "cert", files.Cert, "trusted_ca", files.TrustedCA)
 		}
-		s.files, s.content, s.versions, s.complaint = files, next.content, next.versions, ""
+		s.files, s.content, s.versions, s.lastError = files, next.content, next.versions, ""
 	}, nil
 }
 
-// renamed returns f with the names of next. Names that only one of them has are kept as in f.
+// renamed returns f with each path replaced by the path in next, if both are set.
 func (f Files) renamed(next Files) Files {
 	for _, name := range []struct {
 		old *string
@@ -133,13 +133,12 @@ func (s *Store) current() *content {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	defer func() { s.warnIfInvalid(time.Now()) }()
-	// The versions are older than the content, so a change while the files are read is noticed on
-	// the next call.
+	// Stat comes before the read, so the next call notices a concurrent change.
 	versions, _ := s.files.stat() // read has the same error
-	if same(versions, s.versions) && (s.complaint == "" || time.Now().Before(s.retryAt)) {
+	if sameVersions(versions, s.versions) && (s.lastError == "" || time.Now().Before(s.retryAt)) {
 		return s.content
 	}
-	// A revocation must not wait for a certificate and a key that match.
+	// Apply a new revocation list even if the certificate and the key don't match yet.
 	next, err := s.files.read(*s.content, s.check)
 	for revoked := range s.content.revoked {
 		if _, still := next.revoked[revoked]; !still {
@@ -150,13 +149,13 @@ func (s *Store) current() *content {
 	s.content, s.versions, s.retryAt = next, versions, time.Now().Add(recheckPeriod)
 	if err != nil {
 		// A certificate and its key can't be replaced at the same time, so they may not match yet.
-		if err.Error() != s.complaint {
-			s.complaint = err.Error()
+		if err.Error() != s.lastError {
+			s.lastError = err.Error()
 			s.log.Warn("the changed certificate files can't be used yet; the earlier ones stay in use", "error", err)
 		}
 		return s.content
 	}
-	s.complaint = ""
+	s.lastError = ""
 	s.log.Info("read the changed certificate files", "cert", s.files.Cert, "trusted_ca", s.files.TrustedCA)
 	return next
 }
@@ -180,9 +179,9 @@ func (f Files) stat() (infos []os.FileInfo, first error) {
 	return infos, first
 }
 
-// same reports whether files have not changed. Kubernetes replaces files without changing their
-// names, sizes or even times.
-func same(a, b []os.FileInfo) bool {
+// sameVersions reports whether files have not changed. Kubernetes replaces files without changing
+// their names, sizes or even times.
+func sameVersions(a, b []os.FileInfo) bool {
 	for i := range a {
 		if a[i] == nil && b[i] == nil {
 			continue
@@ -194,15 +193,15 @@ func same(a, b []os.FileInfo) bool {
 	return true
 }
 
-// read returns c with the content of the files. The own certificate, the CAs and the revocation
+// read returns c with the content of the files. The local certificate, the CAs and the revocation
 // lists are independent: after an error, only the part at fault stays as it is in c.
 func (f Files) read(c content, check func(*x509.Certificate) error) (*content, error) {
-	err := errors.Join(c.readOwn(f, check), c.readCAs(f.TrustedCA), c.readCRL(f.CRL))
+	err := errors.Join(c.readKeyPair(f, check), c.readCAs(f.TrustedCA), c.readCRL(f.CRL))
 	c.certValid, c.casValid = chainValidity(c.chain), c.validityOfCAs()
 	return &c, err
 }
 
-func (c *content) readOwn(f Files, check func(*x509.Certificate) error) error {
+func (c *content) readKeyPair(f Files, check func(*x509.Certificate) error) error {
 	if (f.Cert == "") != (f.Key == "") {
 		return errors.New("a certificate and its key are needed together")
 	}
@@ -234,7 +233,7 @@ func loadKeyPair(certFile, keyFile string) (tls.Certificate, error) {
 	return tls.X509KeyPair(withoutBOM(cert), withoutBOM(key))
 }
 
-// readCAs reads the trusted CAs. Like x509.CertPool, it skips what is no certificate.
+// readCAs reads the trusted CAs. Like x509.CertPool, it skips blocks that aren't certificates.
 func (c *content) readCAs(path string) error {
 	if path == "" {
 		return nil
@@ -252,7 +251,7 @@ func (c *content) readCAs(path string) error {
 	if len(cas) == 0 {
 		return fmt.Errorf("%s has no certificate of a CA in the PEM format", path)
 	}
-	// An interrupted copy must not close the connections of the CA that it has cut off.
+	// A truncated file must not close the connections of the CA that it lacks.
 	if c.cas != nil && len(PEMBlocks(text, "CERTIFICATE")) < bytes.Count(text, []byte("-----BEGIN CERTIFICATE-")) {
 		return fmt.Errorf("%s has a PEM block that is damaged or incomplete", path)
 	}
@@ -274,7 +273,7 @@ func (c *content) readCRL(path string) error {
 	return err
 }
 
-// Certificate returns the own certificate, or nil if there is none.
+// Certificate returns the local certificate, or nil if there is none.
 func (s *Store) Certificate() *x509.Certificate { return leafOf(s.current().chain) }
 
 // CAs returns the certificates in Files.TrustedCA. They must not be modified.

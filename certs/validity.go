@@ -9,46 +9,46 @@ import (
 // Validity is the time in which certificates are valid. It is zero if there are none.
 type Validity struct{ From, Until time.Time }
 
-// renewTime is the longest time before its end at which a certificate ends soon.
-const renewTime = 14 * 24 * time.Hour
+// expiryWarning is how long before its expiry a certificate can count as expiring soon.
+const expiryWarning = 14 * 24 * time.Hour
 
 // EndsSoon reports whether v ends within 14 days, and four fifths of it have passed. Certificates
 // that live for hours are renewed late, so the days alone would always warn.
 func (v Validity) EndsSoon(now time.Time) bool {
 	left := v.Until.Sub(now)
-	return !v.Until.IsZero() && left < renewTime && left < v.Until.Sub(v.From)/5
+	return !v.Until.IsZero() && left < expiryWarning && left < v.Until.Sub(v.From)/5
 }
 
 // ValidityOf returns when a certificate is valid.
 func ValidityOf(cert *x509.Certificate) Validity { return Validity{cert.NotBefore, cert.NotAfter} }
 
-// Validity returns when the own certificate and the trusted CAs are valid. It reads the files again
-// if they have changed.
+// Validity returns when the local certificate and the trusted CAs are valid. It reads the files
+// again if they have changed.
 //
-// The own certificate ends with the first certificate of its chain. Of the CAs that it depends on,
-// the one that ends first counts. If it depends on none of the trusted CAs, the one that ends last
-// counts, because a file may still have a CA that was replaced.
+// The local certificate expires with the earliest expiry in its chain. For the CAs, the result is
+// the earliest expiry among its issuers. If no trusted CA issued it, the result is the latest
+// expiry, because the file may still have a replaced CA.
 func (s *Store) Validity() (own, cas Validity) {
 	c := s.current()
 	return c.certValid, c.casValid
 }
 
-// warnEvery is the shortest time between two log lines about a certificate that is not valid.
-const warnEvery = time.Hour
+// warnInterval is the shortest time between two log lines about a certificate that is not valid.
+const warnInterval = time.Hour
 
-// warnIfInvalid logs that the own certificate is not valid now. Without that line, the log would
+// warnIfInvalid logs that the local certificate is not valid now. Without that line, the log would
 // only have connections that others refuse. The caller holds s.mu.
 func (s *Store) warnIfInvalid(now time.Time) {
 	v := s.content.certValid
 	early := now.Before(v.From)
 	switch {
 	case s.content.cert == nil || !early && !now.After(v.Until):
-		s.warned = time.Time{}
+		s.warnedAt = time.Time{}
 		return
-	case !s.warned.IsZero() && now.Sub(s.warned) < warnEvery:
+	case !s.warnedAt.IsZero() && now.Sub(s.warnedAt) < warnInterval:
 		return
 	}
-	s.warned = now
+	s.warnedAt = now
 	if early {
 		s.log.Error("this certificate is not valid yet, so others refuse it: is the clock of this machine slow?", "cert", s.files.Cert, "from", v.From)
 		return

@@ -37,18 +37,20 @@ type Addressee struct {
 // names the addressee. If a request fails with an error for which IsWrongNode is true, close the
 // connection and dial again, so that the host name is resolved again. Also call
 // Client.ReportWrongNode.
-func (a Addressee) DialOption() grpc.DialOption { return grpc.WithPerRPCCredentials(addressing(a)) }
+func (a Addressee) DialOption() grpc.DialOption {
+	return grpc.WithPerRPCCredentials(addresseeCredentials(a))
+}
 
-// addressing adds an Addressee to the metadata of requests.
-type addressing Addressee
+// addresseeCredentials adds an Addressee to the metadata of requests.
+type addresseeCredentials Addressee
 
 // GetRequestMetadata implements credentials.PerRPCCredentials.
-func (a addressing) GetRequestMetadata(context.Context, ...string) (map[string]string, error) {
+func (a addresseeCredentials) GetRequestMetadata(context.Context, ...string) (map[string]string, error) {
 	return map[string]string{clusterKey: strconv.FormatUint(a.Cluster(), 10), nodeKey: strconv.FormatUint(uint64(a.Node), 10)}, nil
 }
 
 // RequireTransportSecurity implements credentials.PerRPCCredentials. The ids are no secret.
-func (addressing) RequireTransportSecurity() bool { return false }
+func (addresseeCredentials) RequireTransportSecurity() bool { return false }
 
 // ServerOptions returns the options for the gRPC server of the datanode a. The server then refuses
 // requests for another addressee before they reach a handler. It serves requests that name none.
@@ -112,7 +114,7 @@ func (a Addressee) checkCall(ctx context.Context) error {
 // IsWrongNode reports whether a datanode has refused a request because it is not the addressee.
 func IsWrongNode(err error) bool { return err != nil && Reason(err) == metasrv.ErrWrongNode.Reason }
 
-// ReportWrongNode tells metasrv that another node has answered at the address of a datanode, so
+// ReportWrongNode tells metasrv that another node has responded at the address of a datanode, so
 // that the health status names the address. It does nothing unless IsWrongNode(err) is true. It
 // doesn't wait: the next heartbeat of the client's HeartbeatTask carries the report.
 func (c *Client) ReportWrongNode(node metasrv.NodeID, addr string, err error) {

@@ -19,7 +19,7 @@ import (
 type call struct {
 	method  string
 	kind    methodKind
-	first   first
+	first   firstTarget
 	request proto.Message
 	// beforeAttempt updates request before each attempt. It is nil if all attempts send the same
 	// request.
@@ -27,15 +27,15 @@ type call struct {
 	reply         any
 	opts          []grpc.CallOption
 
-	trail trail
+	trail attemptLog
 	// last is the error of the last attempt, nil before the first one.
 	last error
 	// unknown is true if an attempt may have been executed, or may still be executed.
 	unknown bool
-	// budget is the time that the caller gives the call, 0 if there is no limit.
+	// budget is the caller's total timeout, 0 if there is no limit.
 	budget   time.Duration
 	timeouts int
-	// leaderUnreached is true once an address that may be the metasrv leader's has not answered.
+	// leaderUnreached is true once an address that may be the metasrv leader's has not responded.
 	leaderUnreached bool
 }
 
@@ -56,8 +56,8 @@ func (c *Client) runOnce(ctx context.Context, k *call) error {
 	for {
 		s, err := c.sessions.get(ctx, expired)
 		if errors.Is(err, metasrv.ErrPermissionDenied) {
-			// Such a caller may not write either. Let the member refuse the write itself, so that
-			// the error and the audit log name it.
+			// A caller that may not open a session may not write either. Let the member refuse the
+			// write itself, so that the error and the audit log name it.
 			k.kind = once
 			return c.run(ctx, k)
 		}
@@ -108,7 +108,7 @@ func (c *Client) run(ctx context.Context, k *call) error {
 			k.beforeAttempt()
 		}
 		if err := k.checkSize(); err != nil {
-			return k.failed(ctx, err, verdict{action: giveUp})
+			return k.failed(ctx, err, retryDecision{action: giveUp})
 		}
 		tokens := c.token.changes.Load()
 		sent, err := c.attempt(ctx, w.target, k)
@@ -127,7 +127,7 @@ func (c *Client) run(ctx context.Context, k *call) error {
 			return k.failed(ctx, err, v)
 		}
 		member := w.target
-		k.leaderUnreached = k.leaderUnreached || v.silent || v.action == follow && c.members.isSilent(v.leader)
+		k.leaderUnreached = k.leaderUnreached || v.silent || v.action == followRedirect && c.members.isSilent(v.leader)
 		if ctx.Err() != nil || !pause(ctx, w.next(v)) {
 			// If the caller's time ran out during this attempt, the error before it is more
 			// informative.
@@ -174,8 +174,8 @@ func (c *Client) attempt(ctx context.Context, addr string, k *call) (sent bool, 
 	case attemptCtx.Err() != nil:
 		k.timeouts++
 	case Reason(err) == metasrv.ErrClusterMismatch.Reason:
-		if past := c.checkIncarnation(ctx, addr); past != nil {
-			return false, past
+		if outdated := c.checkIncarnation(ctx, addr); outdated != nil {
+			return false, outdated
 		}
 	}
 	return p.Addr != nil, c.cfg.withHint(err)
@@ -215,12 +215,12 @@ func (c *Client) succeeded(k *call, w *walk) {
 		c.members.setLeader(w.target)
 	}
 	if w.failures > 0 || len(w.asked) > 0 {
-		c.members.searching()
+		c.members.onAllFailed()
 	}
 }
 
 // mayRetry reports whether another attempt is safe and may succeed.
-func (k *call) mayRetry(v verdict) bool {
+func (k *call) mayRetry(v retryDecision) bool {
 	switch v.action {
 	case giveUp, renewSession:
 		return false
@@ -229,7 +229,7 @@ func (k *call) mayRetry(v verdict) bool {
 }
 
 // failed returns the error of the call. err is the error of the last attempt.
-func (k *call) failed(ctx context.Context, err error, v verdict) error {
+func (k *call) failed(ctx context.Context, err error, v retryDecision) error {
 	if v.action == renewSession && k.unknown {
 		return errOutcomeUnknown(k.method, err)
 	}
@@ -239,7 +239,7 @@ func (k *call) failed(ctx context.Context, err error, v verdict) error {
 	}
 	switch {
 	case v.action == giveUp || v.action == renewSession:
-		// The answer is final, even if there is time left.
+		// The response is final, even if there is time left.
 	case ctx.Err() != nil:
 		causes = append(causes, context.Cause(ctx))
 		if errors.Is(ctx.Err(), context.Canceled) {

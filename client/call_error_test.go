@@ -27,7 +27,7 @@ func TestFinalErrors(t *testing.T) {
 		m := startMember(t)
 		c := dial(t, nil, m.addr)
 
-		m.answer(nil, refusal(metasrv.ErrTableNotFound.With("table a.b.c does not exist")))
+		m.respond(nil, refusal(metasrv.ErrTableNotFound.With("table a.b.c does not exist")))
 		_, err := c.Router().Route(t.Context(), &metasrvpb.RouteRequest{})
 		wantIs(t, err, metasrv.ErrTableNotFound)
 		if errors.Is(err, metasrv.ErrTableExists) {
@@ -46,7 +46,7 @@ func TestFinalErrors(t *testing.T) {
 			t.Errorf("asked %d times", n)
 		}
 
-		m.answer(nil, refusal(metasrv.InvalidArgument("table_names", "is empty"), &errdetails.BadRequest{
+		m.respond(nil, refusal(metasrv.InvalidArgument("table_names", "is empty"), &errdetails.BadRequest{
 			FieldViolations: []*errdetails.BadRequest_FieldViolation{{Field: "table_names", Description: "is empty"}},
 		}))
 		_, err = c.Router().Route(t.Context(), &metasrvpb.RouteRequest{})
@@ -78,7 +78,8 @@ func TestErrorNamesEveryMemberThatWasTried(t *testing.T) {
 	})
 }
 
-// If the caller's deadline ends an attempt, the error keeps the more informative answer before it.
+// If the caller's deadline ends an attempt, the error keeps the more informative response before
+// it.
 func TestErrorKeepsWhatWasSaidBeforeTheDeadline(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		m := startMember(t)
@@ -130,7 +131,7 @@ func TestRetryInfoIsRespected(t *testing.T) {
 			t.Errorf("asked at %v", asked)
 		}
 
-		m.answer(nil, refusal(metasrv.ErrNodesNotHeard.With("waiting for 2 nodes"), retryAfter(time.Hour)))
+		m.respond(nil, refusal(metasrv.ErrNodesNotHeard.With("waiting for 2 nodes"), retryAfter(time.Hour)))
 		began := time.Now()
 		err := rangeAll(t.Context(), c)
 		wantIs(t, err, metasrv.ErrNodesNotHeard)

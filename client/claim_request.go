@@ -17,11 +17,11 @@ import (
 type claimRequest struct {
 	client *Client
 	// unsettled is the id of a request whose outcome is unknown, nil if there is none.
-	unsettled *numbered
+	unsettled *claimID
 }
 
-// numbered is the id of one request: its session and its sequence number.
-type numbered struct {
+// claimID is the id of one request: its session and its sequence number.
+type claimID struct {
 	session  *session
 	sequence uint64
 	// unknown is true if the request was sent and its outcome is unknown.
@@ -37,13 +37,13 @@ func (r *claimRequest) send(ctx context.Context, call claimCall) error {
 	for {
 		if r.unsettled == nil {
 			var err error
-			if r.unsettled, err = r.client.number(ctx, expired); err != nil {
+			if r.unsettled, err = r.client.nextClaimID(ctx, expired); err != nil {
 				return err
 			}
 		}
 		n := r.unsettled
 		err := call(ctx, &metasrvpb.RequestHeader{RequestId: n.session.requestID(n.sequence)})
-		if n.unknown = errors.Is(err, metasrv.ErrOutcomeUnknown) || n.unknown && !isAnswer(err); n.unknown {
+		if n.unknown = errors.Is(err, metasrv.ErrOutcomeUnknown) || n.unknown && !isFinalOutcome(err); n.unknown {
 			return err
 		}
 		r.settle()
@@ -54,9 +54,9 @@ func (r *claimRequest) send(ctx context.Context, call claimCall) error {
 	}
 }
 
-// isAnswer reports whether err settles the outcome of a request: the request was executed, or it
-// never will be.
-func isAnswer(err error) bool {
+// isFinalOutcome reports whether err settles the outcome of a request: the request was executed, or
+// it never will be.
+func isFinalOutcome(err error) bool {
 	v := classify(err)
 	return err == nil || v.settled || v.action == renewSession || errors.Is(err, metasrv.ErrStillWaiting)
 }
@@ -80,15 +80,15 @@ func (r *claimRequest) settle() {
 	r.unsettled = nil
 }
 
-// number returns an id for a request of a holder. The id belongs to another session than expired.
-func (c *Client) number(ctx context.Context, expired *session) (*numbered, error) {
+// nextClaimID returns a new id for a request of a holder. It does not use the session expired.
+func (c *Client) nextClaimID(ctx context.Context, expired *session) (*claimID, error) {
 	for {
 		s, err := c.claimSessions.get(ctx, expired)
 		if err != nil {
 			return nil, err
 		}
 		if sequence, ok := s.begin(); ok {
-			return &numbered{session: s, sequence: sequence}, nil
+			return &claimID{session: s, sequence: sequence}, nil
 		}
 	}
 }

@@ -105,7 +105,7 @@ func (c *claims) isReleased(use *claimUse) bool {
 }
 
 // claim claims a name by calling take, which may send several requests. If take fails, claim
-// withdraws the claim with giveBack, unless another caller has the name or is waiting for it.
+// withdraws the claim with releaseClaim, unless another caller has the name or is waiting for it.
 func (h *Holder) claim(ctx context.Context, name claimName, take func(context.Context, *claimRequest) error, giveBack claimCall) (*claimUse, error) {
 	for {
 		use, err := h.claims.begin(ctx, name)
@@ -124,7 +124,7 @@ func (h *Holder) claim(ctx context.Context, name claimName, take func(context.Co
 			request.settle()
 			h.claims.withdrawn(name, use)
 		default:
-			h.giveUp(ctx, withdrawal{name, use, request, giveBack})
+			h.abandonClaim(ctx, withdrawal{name, use, request, giveBack})
 		}
 		return use, err
 	}
@@ -138,8 +138,8 @@ type withdrawal struct {
 	call    claimCall
 }
 
-// giveUp withdraws a claim after the last call that wanted it has failed.
-func (h *Holder) giveUp(ctx context.Context, w withdrawal) {
+// abandonClaim withdraws a claim after the last call that wanted it has failed.
+func (h *Holder) abandonClaim(ctx context.Context, w withdrawal) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), h.client.cfg.AttemptTimeout)
 	defer cancel()
 	if err := h.withdraw(ctx, w); err != nil {
@@ -147,8 +147,9 @@ func (h *Holder) giveUp(ctx context.Context, w withdrawal) {
 	}
 }
 
-// giveBack withdraws a claim at the request of a caller. All callers of the holder lose the name.
-func (h *Holder) giveBack(ctx context.Context, name claimName, use *claimUse, call claimCall) error {
+// releaseClaim withdraws a claim at the request of a caller. All callers of the holder lose the
+// name.
+func (h *Holder) releaseClaim(ctx context.Context, name claimName, use *claimUse, call claimCall) error {
 	withdrawing, first := h.claims.release(use)
 	if first {
 		return h.withdraw(ctx, withdrawal{name, use, &claimRequest{client: h.client}, call})
@@ -169,7 +170,7 @@ func (h *Holder) withdraw(ctx context.Context, w withdrawal) error {
 		h.claims.withdrawn(w.name, w.use)
 		return nil
 	}
-	running, done, closed := h.client.enter(h.running)
+	running, done, closed := h.client.beginCall(h.running)
 	if closed != nil {
 		h.claims.withdrawn(w.name, w.use)
 		return err

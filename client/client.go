@@ -26,7 +26,7 @@ type Client struct {
 	// time. In the session of the other requests, they would keep the cluster from forgetting old
 	// results.
 	claimSessions *sessions
-	identities    identities
+	identities    identityTracker
 
 	wrongAddresses wrongAddresses
 
@@ -66,10 +66,10 @@ func New(cfg Config) (*Client, error) {
 	c.identities.logger, c.identities.changed = cfg.Logger, func() {
 		c.sessions.forget()
 		c.claimSessions.forget()
-		c.members.renew()
+		c.members.resetListVersion()
 	}
 	c.base, c.cancel = context.WithCancel(context.Background())
-	c.members.searching = func() { c.refreshMembers(true) }
+	c.members.onAllFailed = func() { c.refreshMembers(true) }
 	_, release, err := c.conns.use(cfg.Endpoints[0])
 	if err != nil {
 		c.cancel()
@@ -111,7 +111,7 @@ func (c *Client) Heartbeat() metasrvpb.HeartbeatClient { return metasrvpb.NewHea
 // Leader returns the last known address of the metasrv leader, or an empty string.
 func (c *Client) Leader() string { return c.members.knownLeader() }
 
-// ClusterID returns the id of the cluster, or 0 before its first answer.
+// ClusterID returns the id of the cluster, or 0 before its first response.
 func (c *Client) ClusterID() uint64 { return c.identities.cluster() }
 
 // closeSessionTimeout limits the time for closing a session. A session that is not closed expires
@@ -142,7 +142,7 @@ func (c *Client) Close() error {
 
 // closeSession closes an unused session in the background. It does nothing if the client is closed.
 func (c *Client) closeSession(s *session) {
-	ctx, done, err := c.enter(context.Background())
+	ctx, done, err := c.beginCall(context.Background())
 	if err != nil {
 		return
 	}
@@ -165,9 +165,9 @@ func (c *Client) endSession(ctx context.Context, s *session) {
 	})
 }
 
-// enter registers a call, so that Close waits for it. The returned context ends with ctx, with
+// beginCall registers a call, so that Close waits for it. The returned context ends with ctx, with
 // done, and when the client is closed.
-func (c *Client) enter(ctx context.Context) (_ context.Context, done func(), err error) {
+func (c *Client) beginCall(ctx context.Context) (_ context.Context, done func(), err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed {
@@ -184,12 +184,13 @@ func (c *Client) enter(ctx context.Context) (_ context.Context, done func(), err
 }
 
 // Invoke executes a unary RPC. It sends the RPC to the metasrv leader, with two exceptions: any
-// member may answer a stale read, and Config.ReadFrom selects the members for linearizable reads.
+// member may respond to a stale read, and Config.ReadFrom selects the members for linearizable
+// reads.
 //
-// Invoke retries until the RPC succeeds, is refused for good, or ctx ends. If ctx has no deadline,
-// the timeout is Config.CallTimeout. Writes are executed at most once, because each gets a request
-// id unless the caller has set one. Store writes that are safe to repeat get no id; see Once.
-// Invoke does not modify args. Errors are of type *Error.
+// Invoke retries until the RPC succeeds, is permanently refused, or ctx ends. If ctx has no
+// deadline, the timeout is Config.CallTimeout. Writes are executed at most once, because each gets
+// a request id unless the caller has set one. Store writes that are safe to repeat get no id; see
+// Once. Invoke does not modify args. Errors are of type *Error.
 //
 // If the process has set a tracer provider with otel.SetTracerProvider, the call and each of its
 // attempts get a span, and the spans of the cluster belong to the same trace.
@@ -200,7 +201,7 @@ func (c *Client) Invoke(ctx context.Context, method string, args, reply any, opt
 	}
 	ctx, span := traceCall(ctx, method)
 	defer func() { endSpan(span, err) }()
-	ctx, done, err := c.enter(ctx)
+	ctx, done, err := c.beginCall(ctx)
 	if err != nil {
 		return err
 	}
@@ -214,7 +215,7 @@ func (c *Client) Invoke(ctx context.Context, method string, args, reply any, opt
 	k := &call{
 		method:  method,
 		kind:    kind,
-		first:   c.firstAsked(method, kind, request),
+		first:   c.firstTargetOf(method, kind, request),
 		request: request,
 		reply:   reply,
 		opts:    opts,

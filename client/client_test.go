@@ -186,7 +186,7 @@ func TestStaleReadsGoRound(t *testing.T) {
 		var addrs []string
 		for range 3 {
 			m := startMember(t)
-			m.answer(&metasrvpb.RangeResponse{}, nil)
+			m.respond(&metasrvpb.RangeResponse{}, nil)
 			ms, addrs = append(ms, m), append(addrs, m.addr)
 		}
 		c := dial(t, nil, addrs...)
@@ -202,12 +202,12 @@ func TestStaleReadsGoRound(t *testing.T) {
 			}
 		}
 		if c.Leader() != "" {
-			t.Errorf("a stale answer made %s the metasrv leader", c.Leader())
+			t.Errorf("a stale response made %s the metasrv leader", c.Leader())
 		}
 	})
 }
 
-func TestWatchFollowsTheLeaderBeforeItsFirstAnswer(t *testing.T) {
+func TestWatchFollowsTheLeaderBeforeItsFirstResponse(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		leader, follower, hung := startMember(t), startMember(t), deadAddr(t)
 		follower.follows(leader.addr)
@@ -230,7 +230,7 @@ func TestWatchFollowsTheLeaderBeforeItsFirstAnswer(t *testing.T) {
 		}
 		response, err := watch.Recv()
 		if err != nil || response.GetRevision() != 7 {
-			t.Fatalf("first answer %v, error %v", response, err)
+			t.Fatalf("first response %v, error %v", response, err)
 		}
 		close(end)
 		_, err = watch.Recv()

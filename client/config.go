@@ -21,8 +21,8 @@ const (
 )
 
 // ReadFrom selects the members that a Client asks for linearizable reads. All members give the same
-// answers. Some data is known only to the metasrv leader, such as the results of Cluster.ListNodes
-// and Cluster.Stats. The client always reads such data from the metasrv leader.
+// responses. Some data is known only to the metasrv leader, such as the results of
+// Cluster.ListNodes and Cluster.Stats. The client always reads such data from the metasrv leader.
 type ReadFrom int
 
 const (
@@ -32,7 +32,7 @@ const (
 	// ReadFromAny asks the members in turn, which spreads the load. A follower first asks the
 	// metasrv leader how recent its state must be. One such request serves all waiting reads.
 	ReadFromAny
-	// ReadFromNearest asks the first of Endpoints that answers, so list the nearest member first.
+	// ReadFromNearest asks the first of Endpoints that responds, so list the nearest member first.
 	// It applies to stale reads too. It suits clients that are far from the metasrv leader and get
 	// large responses.
 	ReadFromNearest
@@ -48,7 +48,7 @@ type Config struct {
 	// in this order. One reachable endpoint is enough, because the client learns the other members
 	// from it. The client keeps working when the members named here are replaced.
 	Endpoints []string
-	// ReadFrom selects the members for linearizable reads. If a member can't answer, the client
+	// ReadFrom selects the members for linearizable reads. If a member can't respond, the client
 	// asks another member. Default: ReadFromLeader.
 	ReadFrom ReadFrom
 	// Logger receives the log messages of the client, for example about broken heartbeat streams.
@@ -62,7 +62,7 @@ type Config struct {
 	// credentials.
 	DialOptions []grpc.DialOption
 
-	// Token says who the caller is. It is sent with each call. TokenFile names a file with the
+	// Token authenticates the caller. It is sent with each call. TokenFile names a file with the
 	// token, which is read again when it changes. Members that run without --auth ignore the token.
 	// Default: none.
 	Token, TokenFile string
@@ -76,9 +76,8 @@ type Config struct {
 	// of the call's time. After a timeout, the client asks another member and doubles the timeout,
 	// so that slow calls succeed. Default 3 s.
 	AttemptTimeout time.Duration
-	// MinBackoff is the longest first pause of a call. A call pauses when no member could serve it.
-	// Each further pause may be a quarter longer. The length of a pause is random, between half of
-	// its maximum and its maximum. Default 25 ms.
+	// MinBackoff is the initial backoff after no member could serve a call. It grows by a quarter
+	// with each retry. Jitter shortens each wait by up to half. Default 25 ms.
 	MinBackoff time.Duration
 	// MaxBackoff is the longest pause between two attempts, unless a member asks for a longer
 	// pause. Default 1 s, or MinBackoff if that is longer.

@@ -43,8 +43,8 @@ type conn struct {
 	opened, lastUsed time.Time
 }
 
-// maxAnswerBytes is the size of the largest response that a member sends.
-const maxAnswerBytes = 256 << 20
+// maxResponseBytes is the size of the largest response that a member sends.
+const maxResponseBytes = 256 << 20
 
 func newConns(cfg Config, own *token, known *members) (*conns, error) {
 	options := []grpc.DialOption{
@@ -62,7 +62,7 @@ func newConns(cfg Config, own *token, known *members) (*conns, error) {
 		// if DNS does not respond.
 		grpc.WithDisableServiceConfig(),
 		// Lists may be requested without pages, so the limit is the largest response of a member.
-		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxAnswerBytes)),
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxResponseBytes)),
 		// If a member's machine fails, nothing closes its connections. Without keepalive, streams
 		// would wait forever.
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: cfg.AttemptTimeout}),
@@ -73,7 +73,7 @@ func newConns(cfg Config, own *token, known *members) (*conns, error) {
 	}
 	options = append(append(options, encryption...), cfg.DialOptions...)
 	return &conns{
-		options: append(options, grpc.WithResolvers(names{net.DefaultResolver, cfg.MaxBackoff})),
+		options: append(options, grpc.WithResolvers(dnsBuilder{net.DefaultResolver, cfg.MaxBackoff})),
 		bearer:  bearer{token: own, allowPlaintext: cfg.AllowPlaintextToken || !cfg.TLS.IsZero()},
 		idle:    cfg.IdleTimeout,
 		members: known,
@@ -91,7 +91,7 @@ func (c Config) SecurityOptions() ([]grpc.DialOption, error) {
 		return nil, err
 	}
 	options, err := c.encryption()
-	if own.given() {
+	if own.isSet() {
 		options = append(options, grpc.WithPerRPCCredentials(bearer{token: own, allowPlaintext: c.AllowPlaintextToken}))
 	}
 	return options, err
@@ -113,8 +113,8 @@ func (c Config) encryption() ([]grpc.DialOption, error) {
 	return nil, nil
 }
 
-// needsTLS is the likely cause that withHint adds to a message.
-const needsTLS = "; if the cluster uses TLS, the client needs it too"
+// tlsHint is the likely cause that withHint adds to a message.
+const tlsHint = "; if the cluster uses TLS, the client needs it too"
 
 // withHint adds the likely cause to the error of a member that closes plaintext connections at
 // once.
@@ -124,7 +124,7 @@ func (c Config) withHint(err error) error {
 		strings.Contains(st.Message(), "use of closed network connection") { // by gRPC, because a member was silent
 		return err
 	}
-	return status.Error(codes.Unavailable, st.Message()+needsTLS)
+	return status.Error(codes.Unavailable, st.Message()+tlsHint)
 }
 
 // use returns the connection to addr. The connection is not closed as idle until release is called.
@@ -153,22 +153,23 @@ func (c *conns) use(addr string) (cc *grpc.ClientConn, release func(), err error
 	}), nil
 }
 
-// dial returns a new connection to addr. It is retired when a call on it ends in a dead end.
+// dial returns a new connection to addr. It is retired when a call's error requires a new
+// connection: see needsRedial.
 func (c *conns) dial(addr string) (cn *conn, err error) {
 	cn = &conn{opened: time.Now()}
 	options := append(slices.Clip(c.options), grpc.WithDefaultCallOptions(grpc.OnFinish(func(err error) {
-		if err != nil && c.members.isDeadEnd(addr, err) {
-			c.retire(addr, cn.ClientConn, deadEndAge)
+		if err != nil && c.members.needsRedial(addr, err) {
+			c.retire(addr, cn.ClientConn, minRedialAge)
 		}
 	})))
 	if c.bearer.isNeeded(addr) {
 		options = append(options, grpc.WithPerRPCCredentials(c.bearer))
 	}
-	cn.ClientConn, err = grpc.NewClient(namesScheme+":///"+addr, options...)
+	cn.ClientConn, err = grpc.NewClient(dnsScheme+":///"+addr, options...)
 	return cn, err
 }
 
-// retire makes later calls to addr use a new connection, if cc is the present one and has at least
+// retire makes later calls to addr use a new connection, if cc is the current one and has at least
 // the given age. Running calls and streams keep cc.
 func (c *conns) retire(addr string, cc *grpc.ClientConn, age time.Duration) {
 	c.mu.Lock()

@@ -105,7 +105,7 @@ func TestUnusedConnectionsArePruned(t *testing.T) {
 		c := dial(t, func(cfg *Config) { cfg.IdleTimeout = time.Nanosecond }, endpoint.addr)
 		for range 5 {
 			m := startMember(t)
-			m.answer(&metasrvpb.RangeResponse{}, nil)
+			m.respond(&metasrvpb.RangeResponse{}, nil)
 			endpoint.follows(m.addr)
 			c.members.setLeader(endpoint.addr)
 			time.Sleep(c.cfg.IdleTimeout)
@@ -126,8 +126,8 @@ func TestUnusedConnectionsArePruned(t *testing.T) {
 func TestClusterOfAsksOneMember(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		a, b := startMember(t), startMember(t)
-		a.answer(&metasrvpb.StatusResponse{Member: &metasrvpb.Member{Id: "a"}}, nil)
-		b.answer(nil, refusal(metasrv.ErrNotReady))
+		a.respond(&metasrvpb.StatusResponse{Member: &metasrvpb.Member{Id: "a"}}, nil)
+		b.respond(nil, refusal(metasrv.ErrNotReady))
 		c := dial(t, nil, a.addr)
 		if r, err := c.ClusterOf(a.addr).Status(t.Context(), &metasrvpb.StatusRequest{}); err != nil || r.GetMember().GetId() != "a" {
 			t.Errorf("status %v, error %v", r, err)

@@ -7,15 +7,15 @@ import (
 )
 
 const (
-	// copyStep is the time in which the limit allows one part of a copy.
+	// copyStep is how long one part of a copy should take at the rate limit.
 	copyStep = 100 * time.Millisecond
-	// leastCopyPart is the size of the smallest part in bytes.
-	leastCopyPart = 1 << 10
+	// minCopyPart is the size of the smallest part in bytes.
+	minCopyPart = 1 << 10
 )
 
-// CopyLimiter keeps the copies that a node sends to new replicas within the limit of metasrv. All
-// copies of the node share it. Don't use it for the writes of clients, for their replication, or
-// for followers that catch up. It is safe for concurrent use. A nil or zero CopyLimiter has no
+// CopyLimiter limits the rate at which a node copies data to new replicas. metasrv sets the limit.
+// All copies of the node share it. Don't use it for the writes of clients, for their replication,
+// or for followers that catch up. It is safe for concurrent use. A nil or zero CopyLimiter has no
 // limit.
 //
 //	part := next(limiter.PartSize(1 << 20))
@@ -24,11 +24,11 @@ const (
 type CopyLimiter struct {
 	mu    sync.Mutex
 	limit uint64
-	// free is the time at which the limit has allowed all bytes so far.
-	free time.Time
+	// nextSend is the earliest time at which more bytes may be sent.
+	nextSend time.Time
 }
 
-// CopyLimiter returns the limiter that follows the limit in the answers to the node's heartbeats.
+// CopyLimiter returns the limiter that follows the limit in the responses to the node's heartbeats.
 func (t *HeartbeatTask) CopyLimiter() *CopyLimiter { return &t.copies }
 
 // SetLimit sets the limit in bytes per second. 0 means no limit. It also applies to calls of Wait
@@ -49,14 +49,14 @@ func (l *CopyLimiter) Limit() uint64 {
 	return l.limit
 }
 
-// PartSize returns the size of the next part of a copy, up to most bytes. With parts of this size,
-// a copy makes steady progress under a low limit.
-func (l *CopyLimiter) PartSize(most int) int {
+// PartSize returns the size of the next part of a copy, up to the given maximum. With parts of this
+// size, a copy makes steady progress under a low limit.
+func (l *CopyLimiter) PartSize(maxSize int) int {
 	limit := l.Limit()
 	if limit == 0 {
-		return most
+		return maxSize
 	}
-	return int(min(float64(most), max(float64(limit)*copyStep.Seconds(), leastCopyPart)))
+	return int(min(float64(maxSize), max(float64(limit)*copyStep.Seconds(), minCopyPart)))
 }
 
 // Wait waits until the node may send a number of bytes, or returns the error of ctx. Call it before
@@ -80,9 +80,9 @@ func (l *CopyLimiter) reserve(bytes int) time.Duration {
 		return 0
 	}
 	now := time.Now()
-	if earliest := now.Add(-copyStep); l.free.Before(earliest) {
-		l.free = earliest // the time of sending the previous part counts
+	if earliest := now.Add(-copyStep); l.nextSend.Before(earliest) {
+		l.nextSend = earliest // the time of sending the previous part counts
 	}
-	l.free = l.free.Add(time.Duration(float64(bytes) / float64(l.limit) * float64(time.Second)))
-	return max(0, l.free.Sub(now))
+	l.nextSend = l.nextSend.Add(time.Duration(float64(bytes) / float64(l.limit) * float64(time.Second)))
+	return max(0, l.nextSend.Sub(now))
 }

@@ -10,7 +10,7 @@ import (
 
 // ClusterOf returns a stub for the Cluster service of the member with the gRPC address addr. Its
 // calls go to this member only, even if it is not the metasrv leader, and are not retried. Tools
-// use it to compare the answers of members.
+// use it to compare the responses of members.
 func (c *Client) ClusterOf(addr string) metasrvpb.ClusterClient {
 	return metasrvpb.NewClusterClient(&memberConn{client: c, addr: addr})
 }
@@ -24,7 +24,7 @@ type memberConn struct {
 // Invoke implements grpc.ClientConnInterface. If ctx has no deadline, the timeout is
 // Config.AttemptTimeout.
 func (m *memberConn) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) (err error) {
-	ctx, done, err := m.client.enter(ctx)
+	ctx, done, err := m.client.beginCall(ctx)
 	if err != nil {
 		return err
 	}

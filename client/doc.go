@@ -7,34 +7,35 @@
 //
 //	c, err := client.New(client.Config{Endpoints: []string{"10.0.0.1:3002", "10.0.0.2:3002"}})
 //	defer c.Close()
-//	answer, err := c.Router().Route(ctx, &metasrvpb.RouteRequest{TableNames: names})
+//	response, err := c.Router().Route(ctx, &metasrvpb.RouteRequest{TableNames: names})
 //
 // The stubs of a Client send calls to the metasrv leader. Every other member names the metasrv
 // leader, so the client finds it by asking any member. The client retries a call after lost
-// connections, timeouts, elections and overload. It stops when the call succeeds, is refused for
-// good, or its context ends. If the context has no deadline, the timeout is Config.CallTimeout.
+// connections, timeouts, elections and overload. It stops when the call succeeds, is permanently
+// refused, or its context ends. If the context has no deadline, the timeout is Config.CallTimeout.
 // Requests whose header asks for a stale read go to the members in turn.
 //
 // # Members
 //
-// One configured endpoint that answers is enough to begin. After the first answer, the client asks
-// for the list of members. It repeats this as soon as a response announces a change, about every
-// 30 s, and while it searches for a member that answers. So it follows members that are replaced
-// one by one, even while the program makes no calls. It never forgets the configured endpoints.
+// One configured endpoint that responds is enough to begin. After the first response, the client
+// asks for the list of members. It repeats this as soon as a response announces a change, about
+// every 30 s, and while it searches for a member that responds. So it follows members that are
+// replaced one by one, even while the program makes no calls. It never forgets the configured
+// endpoints.
 //
 // A learned address may be useless: it may belong to a container, lie behind NAT, or have been
 // given to another cluster. The client tests a learned address in the background before calls use
-// it, as long as another member answers. Members behind NAT are therefore reached only at their
+// it, as long as another member responds. Members behind NAT are therefore reached only at their
 // configured endpoints, so configure an endpoint for each of them, or one TCP load balancer.
 //
 // The client replaces a connection that leads to the wrong member, which resolves the host name
 // again. If it can't reach the address of the metasrv leader, it dials a load balancer again until
-// the leader answers there.
+// the leader responds there.
 //
-// A client belongs to the cluster that answered first. It rejects answers from other clusters and
-// asks other members. If every configured endpoint belongs to another cluster and no member of the
-// first cluster answers, calls fail with metasrv.ErrClusterMismatch. Create a new client to use the
-// other cluster.
+// A client belongs to the cluster that responded first. It rejects responses from other clusters
+// and asks other members. If every configured endpoint belongs to another cluster and no member of
+// the first cluster responds, calls fail with metasrv.ErrClusterMismatch. Create a new client to
+// use the other cluster.
 //
 // The client keeps the learned members in memory only. A file would hide that the configuration is
 // out of date. Update Endpoints after members were replaced, or configure a DNS name that always
@@ -60,15 +61,15 @@
 //	switch {
 //	case errors.Is(err, metasrv.ErrTableNotFound): // refused; the cluster is fine
 //	case errors.Is(err, metasrv.ErrOutcomeUnknown): // a write that may have been executed
-//	case errors.Is(err, context.DeadlineExceeded): // no member could answer in time
+//	case errors.Is(err, context.DeadlineExceeded): // no member could respond in time
 //	}
 //
-// If a call was tried more than once, its error has the last answer of each member.
+// If a call was tried more than once, its error has the last response of each member.
 // status.FromError returns the gRPC status with its details.
 //
 // # Streams
 //
-// The client opens a watch at the metasrv leader. It tries other members until the first answer
+// The client opens a watch at the metasrv leader. It tries other members until the first response
 // arrives. After that, an error ends the watch, and the caller resumes from the last revision that
 // it has seen. A member ends its watches after 10 s without contact to the metasrv leader.
 // WatchStore, WatchCatalog, WatchNodes and RouteCache.Run resume at another member by themselves.
@@ -101,7 +102,7 @@
 //	units := &client.UnitCounter{} // also set it as HeartbeatConfig.Units
 //	replica := units.Replica(regionID, replicaID)
 //	replica.Wrote(len(rows))
-//	replica.Read(len(answer))
+//	replica.Read(len(response))
 //	err := replica.Query(func() error { return execute(query) })
 //
 // # Frontends

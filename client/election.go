@@ -9,8 +9,8 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// Office is the position that a candidate gets by winning an election.
-type Office struct {
+// Leadership represents an election that a holder has won.
+type Leadership struct {
 	holder *Holder
 	name   []byte
 	use    *claimUse
@@ -23,8 +23,8 @@ type Office struct {
 // Campaign returns metasrv.ErrHolderNotFound if the holder expires first. If ctx ends first,
 // Campaign withdraws the candidacy, unless another call of the holder was elected or is still
 // waiting.
-func (h *Holder) Campaign(ctx context.Context, name string, value []byte) (*Office, error) {
-	o := &Office{holder: h, name: []byte(name)}
+func (h *Holder) Campaign(ctx context.Context, name string, value []byte) (*Leadership, error) {
+	o := &Leadership{holder: h, name: []byte(name)}
 	campaign := func(ctx context.Context, header *metasrvpb.RequestHeader) error {
 		r, err := h.client.Election().Campaign(ctx, &metasrvpb.CampaignRequest{Header: header, Name: o.name, Holder: h.id, Value: value})
 		o.token = r.GetElected().GetFencingToken()
@@ -40,33 +40,33 @@ func (h *Holder) Campaign(ctx context.Context, name string, value []byte) (*Offi
 	return o, nil
 }
 
-func (o *Office) claim() claimName { return claimName{election: true, name: string(o.name)} }
+func (o *Leadership) claim() claimName { return claimName{election: true, name: string(o.name)} }
 
-// FencingToken returns the token of this office. It is higher than the tokens of all earlier
+// FencingToken returns the token of this leadership. It is higher than the tokens of all earlier
 // winners.
-func (o *Office) FencingToken() uint64 { return o.token }
+func (o *Leadership) FencingToken() uint64 { return o.token }
 
 // Valid returns nil while no other holder can be elected. See Holder.Valid.
-func (o *Office) Valid() error { return o.holder.validClaim(o.claim(), o.use) }
+func (o *Leadership) Valid() error { return o.holder.validClaim(o.claim(), o.use) }
 
 // Lost returns the channel of Holder.Lost.
-func (o *Office) Lost() <-chan struct{} { return o.holder.Lost() }
+func (o *Leadership) Lost() <-chan struct{} { return o.holder.Lost() }
 
 // Proclaim changes the value that is shown with the elected holder. It returns metasrv.ErrNotHeld
 // if another holder is elected.
-func (o *Office) Proclaim(ctx context.Context, value []byte) error {
+func (o *Leadership) Proclaim(ctx context.Context, value []byte) error {
 	_, err := o.holder.client.Election().Proclaim(ctx, &metasrvpb.ProclaimRequest{
 		Name: o.name, Holder: o.holder.id, FencingToken: o.token, Value: value,
 	})
 	return err
 }
 
-// Resign gives up the office. All calls of the holder that won this election lose it.
-func (o *Office) Resign(ctx context.Context) error {
-	return o.holder.giveBack(ctx, o.claim(), o.use, o.resign)
+// Resign gives up the leadership. All calls of the holder that won this election lose it.
+func (o *Leadership) Resign(ctx context.Context) error {
+	return o.holder.releaseClaim(ctx, o.claim(), o.use, o.resign)
 }
 
-func (o *Office) resign(ctx context.Context, header *metasrvpb.RequestHeader) error {
+func (o *Leadership) resign(ctx context.Context, header *metasrvpb.RequestHeader) error {
 	_, err := o.holder.client.Election().Resign(ctx, &metasrvpb.ResignRequest{Header: header, Name: o.name, Holder: o.holder.id})
 	return err
 }
@@ -81,7 +81,7 @@ func (c *Client) ObserveElection(ctx context.Context, name string, f func(*metas
 	o := electionObserver{client: c, name: []byte(name), handle: f}
 	wait := minWatchPause
 	for {
-		before := o.answers
+		before := o.responses
 		err := o.follow(ctx)
 		if own, ok := errors.AsType[handlerError](err); ok {
 			return own.error
@@ -89,10 +89,10 @@ func (c *Client) ObserveElection(ctx context.Context, name string, f func(*metas
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		if v := classify(err); (isRefusal(err) || v.settled && v.action == giveUp) && !c.mayGetToken(err, o.answers == 0) {
+		if v := classify(err); (isRefusal(err) || v.settled && v.action == giveUp) && !c.mayGetToken(err, o.responses == 0) {
 			return err
 		}
-		if o.answers > before {
+		if o.responses > before {
 			wait = minWatchPause
 		}
 		if !pause(ctx, wait) {
@@ -108,8 +108,8 @@ type electionObserver struct {
 	client *Client
 	name   []byte
 	handle func(*metasrvpb.ElectedCandidate) error
-	// answers counts the responses of all streams.
-	answers int
+	// responses counts the responses of all streams.
+	responses int
 	// revision is the highest revision of a response. last is the elected candidate in the last
 	// response.
 	revision uint64
@@ -131,8 +131,8 @@ func (o *electionObserver) follow(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		changed := o.answers == 0 || !proto.Equal(r.GetElected(), o.last)
-		o.answers++
+		changed := o.responses == 0 || !proto.Equal(r.GetElected(), o.last)
+		o.responses++
 		o.revision, o.last = max(o.revision, r.GetHeader().GetRevision()), r.GetElected()
 		if !changed {
 			continue

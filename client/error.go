@@ -18,17 +18,17 @@ import (
 //   - metasrv.ErrOutcomeUnknown, if a write may have been executed although the call failed
 //   - context.Canceled or context.DeadlineExceeded, if the context ended the call
 //
-// status.FromError returns the status of the last answer with its details.
+// status.FromError returns the status of the last response with its details.
 type Error struct {
 	// Method is the full name of the RPC: /metasrv.v1.Router/Create.
 	Method string
 
 	status *status.Status
 	causes []error
-	trail  trail
+	trail  attemptLog
 }
 
-// Error returns the last answer. If there were several attempts, it adds the last message of each
+// Error returns the last response. If there were several attempts, it adds the last message of each
 // member.
 func (e *Error) Error() string {
 	if tried := e.trail.String(); tried != "" {
@@ -40,7 +40,8 @@ func (e *Error) Error() string {
 // Unwrap returns the causes of the error.
 func (e *Error) Unwrap() []error { return e.causes }
 
-// GRPCStatus returns the status of the last answer with its details. Its message is that of Error.
+// GRPCStatus returns the status of the last response with its details. Its message is that of
+// Error.
 func (e *Error) GRPCStatus() *status.Status {
 	p := e.status.Proto()
 	p.Message = e.Error()
@@ -72,7 +73,7 @@ func domainError(st *status.Status) error {
 
 // newError returns the Error of a call. err is the error of the last attempt. more has further
 // causes, which come first.
-func newError(method string, err error, t trail, more ...error) *Error {
+func newError(method string, err error, t attemptLog, more ...error) *Error {
 	st, _ := status.FromError(err)
 	e := &Error{Method: method, status: st, trail: t}
 	for _, cause := range append(more, domainError(st), err) {
@@ -99,18 +100,19 @@ func statusWith(code codes.Code, err *metasrv.Error) *status.Status {
 	return st
 }
 
-// trail has the last message of each member, in the order in which the members were first asked.
-type trail []step
+// attemptLog has the last message of each member, in the order in which the members were first
+// asked.
+type attemptLog []memberAttempts
 
-type step struct {
+type memberAttempts struct {
 	member   string
 	attempts int
 	message  string
 }
 
-func (t *trail) add(member string, err error) {
+func (t *attemptLog) add(member string, err error) {
 	st, _ := status.FromError(err)
-	message := briefly(err)
+	message := shortMessage(err)
 	if message == st.Message() { // otherwise it is the reason for a failed connection
 		message = fmt.Sprintf("%s (%s)", message, st.Code())
 	}
@@ -121,12 +123,12 @@ func (t *trail) add(member string, err error) {
 			return
 		}
 	}
-	*t = append(*t, step{member: member, attempts: 1, message: message})
+	*t = append(*t, memberAttempts{member: member, attempts: 1, message: message})
 }
 
 // String returns an empty string after a single attempt, because the status already has its
 // message.
-func (t trail) String() string {
+func (t attemptLog) String() string {
 	if len(t) == 0 || len(t) == 1 && t[0].attempts == 1 {
 		return ""
 	}

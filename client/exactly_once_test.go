@@ -22,7 +22,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-func TestLostAnswerIsNotExecutedAgain(t *testing.T) {
+func TestLostResponseIsNotExecutedAgain(t *testing.T) {
 	for _, lost := range []struct {
 		name string
 		err  error
@@ -144,7 +144,7 @@ func TestLongWriteDoesNotHoldUpOthers(t *testing.T) {
 	})
 }
 
-func TestExpiredSessionAfterALostAnswerLeavesTheOutcomeUnknown(t *testing.T) {
+func TestExpiredSessionAfterALostResponseLeavesTheOutcomeUnknown(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		m := startMember(t)
 		cluster := newFakeCluster()
@@ -291,14 +291,14 @@ func TestUnknownMethodIsSentOnce(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		m := startMember(t)
 		c := dial(t, func(cfg *Config) { cfg.CallTimeout = 300 * time.Millisecond }, deadAddr(t), m.addr)
-		m.answer(nil, status.Error(codes.Unavailable, "lost"))
+		m.respond(nil, status.Error(codes.Unavailable, "lost"))
 		err := c.Invoke(t.Context(), "/metasrv.v1.Store/Novelty", &metasrvpb.PutRequest{}, &metasrvpb.PutResponse{})
 		// gRPC itself refuses unknown methods, so the interceptor of the fake member never runs.
 		if status.Code(err) != codes.Unimplemented {
 			t.Errorf("error is %v", err)
 		}
 		k := &call{kind: once}
-		if k.mayRetry(verdict{action: another, unknown: true}) || !k.mayRetry(verdict{action: another}) {
+		if k.mayRetry(retryDecision{action: tryAnother, unknown: true}) || !k.mayRetry(retryDecision{action: tryAnother}) {
 			t.Error("an unknown method may be sent again only where it was not executed")
 		}
 	})

@@ -72,7 +72,7 @@ func listen(t *testing.T, addr string) net.Listener {
 	return listener
 }
 
-// fakeMember is a member that answers over gRPC as a test tells it. Real members can't be made to
+// fakeMember is a member that responds over gRPC as a test tells it. Real members can't be made to
 // lose a response after the execution, or to disagree about the leader, at a chosen moment.
 type fakeMember struct {
 	addr   string
@@ -85,15 +85,15 @@ type fakeMember struct {
 	calls  []string
 }
 
-// startMember starts a member on a free loopback port. It answers UNIMPLEMENTED until the test sets
-// other answers.
+// startMember starts a member on a free loopback port. It returns UNIMPLEMENTED until the test sets
+// other responses.
 func startMember(t *testing.T) *fakeMember {
 	t.Helper()
 	return startMemberAt(t, "127.0.0.1:0", func(*fakeMember) {})
 }
 
 // startMemberAt starts a member at a known address. Clients may call it at once, so play sets its
-// answers before it starts.
+// responses before it starts.
 func startMemberAt(t *testing.T, addr string, play func(*fakeMember)) *fakeMember {
 	t.Helper()
 	listener := listen(t, addr)
@@ -152,22 +152,22 @@ func (m *fakeMember) onStream(f func(method string, stream grpc.ServerStream) er
 	m.stream = f
 }
 
-// answer makes the member give the same answer to every unary call.
-func (m *fakeMember) answer(response proto.Message, err error) {
+// respond makes the member give the same response to every unary call.
+func (m *fakeMember) respond(response proto.Message, err error) {
 	m.onUnary(func(context.Context, string, proto.Message) (proto.Message, error) { return response, err })
 }
 
 // follows makes the member refuse everything, as a follower of leader does. If leader is empty, the
 // member knows no leader.
 func (m *fakeMember) follows(leader string) {
-	m.answer(nil, notLeader(leader))
+	m.respond(nil, notLeader(leader))
 	m.onStream(func(_ string, stream grpc.ServerStream) error {
 		_ = stream.RecvMsg(&metasrvpb.HeartbeatRequest{})
 		return notLeader(leader)
 	})
 }
 
-// hangs makes the member accept calls but never answer.
+// hangs makes the member accept calls but never respond.
 func (m *fakeMember) hangs() {
 	m.onUnary(func(ctx context.Context, _ string, _ proto.Message) (proto.Message, error) {
 		<-ctx.Done()

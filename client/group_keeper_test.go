@@ -48,13 +48,13 @@ func writing(t *testing.T) *groupKeeperAt {
 	t.Helper()
 	k := newGroupKeeperAt()
 	first, _ := k.ask()
-	k.answered(first, writtenBy(1, 1, 4, 0, 2))
+	k.handleResponse(first, writtenBy(1, 1, 4, 0, 2))
 	k.Lead(1)
 	beat, request := k.ask(2)
 	if !request.IsLeader || request.GetGroup().GetEpoch() != 1 || request.GetGroup().GetVersion() != 4 {
 		t.Fatalf("reported %v", request)
 	}
-	k.answered(beat, writtenBy(1, 1, 4, lease, 2))
+	k.handleResponse(beat, writtenBy(1, 1, 4, lease, 2))
 	k.want(t, nil, 2)
 	return k
 }
@@ -95,27 +95,27 @@ func TestGroupKeeperLease(t *testing.T) {
 }
 
 // Rule 18 of docs/correctness.md: the lease counts from the moment when the request was sent. It
-// covers only an office that the request reported.
+// covers only a term that the request reported.
 func TestGroupKeeperGrantCoversWhatWasReported(t *testing.T) {
 	k := newGroupKeeperAt()
 	early, _ := k.ask()
-	k.answered(early, writtenBy(1, 1, 4, 0))
+	k.handleResponse(early, writtenBy(1, 1, 4, 0))
 	k.Lead(1)
-	k.answered(early, writtenBy(1, 1, 4, lease))
+	k.handleResponse(early, writtenBy(1, 1, 4, lease))
 	k.want(t, metasrv.ErrNoLease)
 	beat, _ := k.ask()
 	k.clock += lease - 1
-	k.answered(beat, writtenBy(1, 1, 4, lease))
+	k.handleResponse(beat, writtenBy(1, 1, 4, lease))
 	k.want(t, nil)
 	k.clock++
 	k.want(t, metasrv.ErrNoLease)
 
 	// A lease from an earlier epoch does not cover a later one.
-	k.answered(beat, writtenBy(2, 2, 5, 0))
-	k.answered(beat, writtenBy(1, 3, 6, 0))
+	k.handleResponse(beat, writtenBy(2, 2, 5, 0))
+	k.handleResponse(beat, writtenBy(1, 3, 6, 0))
 	k.Lead(3)
 	k.clock -= lease / 2
-	k.answered(beat, writtenBy(1, 3, 6, lease))
+	k.handleResponse(beat, writtenBy(1, 3, 6, lease))
 	k.want(t, metasrv.ErrNoLease)
 }
 
@@ -124,17 +124,17 @@ func TestGroupKeeperGrantCoversWhatWasReported(t *testing.T) {
 func TestGroupKeeperTakesAShorterLease(t *testing.T) {
 	k := writing(t)
 	early, _ := k.ask()
-	k.answered(early, writtenBy(1, 1, 4, time.Hour))
+	k.handleResponse(early, writtenBy(1, 1, 4, time.Hour))
 	k.clock += lease
 	k.want(t, nil, 2)
 	late, _ := k.ask()
-	for _, answer := range []struct {
+	for _, response := range []struct {
 		to     groupTicket
 		length time.Duration
 		taken  bool
 	}{{late, 0, false}, {late, lease, true}, {early, time.Hour, false}} {
-		if _, taken := k.answered(answer.to, writtenBy(1, 1, 4, answer.length)); taken != answer.taken {
-			t.Errorf("a lease of %s is taken: %t", answer.length, taken)
+		if _, taken := k.handleResponse(response.to, writtenBy(1, 1, 4, response.length)); taken != response.taken {
+			t.Errorf("a lease of %s is taken: %t", response.length, taken)
 		}
 	}
 	k.clock += lease - 1
@@ -156,7 +156,7 @@ func TestGroupKeeperStops(t *testing.T) {
 				t.Fatal(err)
 			}
 			beat, _ := k.ask(2)
-			if news, _ := k.answered(beat, status); !news {
+			if news, _ := k.handleResponse(beat, status); !news {
 				t.Error("that is news")
 			}
 			wantIs(t, w.End([]uint64{2}), metasrv.ErrOutcomeUnknown)
@@ -166,8 +166,8 @@ func TestGroupKeeperStops(t *testing.T) {
 			if _, request := k.ask(2); request.IsLeader || request.GetGroup().GetVersion() != 5 {
 				t.Errorf("reports %v", request)
 			}
-			// A late response to an earlier heartbeat does not restore the office.
-			k.answered(beat, writtenBy(1, 1, 4, lease, 2))
+			// A late response to an earlier heartbeat does not restore the term.
+			k.handleResponse(beat, writtenBy(1, 1, 4, lease, 2))
 			k.want(t, metasrv.ErrNotGroupWriter)
 		})
 	}
@@ -195,34 +195,34 @@ func TestGroupKeeperInSyncSet(t *testing.T) {
 	k.Waive(3)
 	need(2, 3)
 	shrink, _ := k.ask(2)
-	k.answered(grow, writtenBy(1, 1, 5, lease, 2, 3))
+	k.handleResponse(grow, writtenBy(1, 1, 5, lease, 2, 3))
 	need(2, 3)
-	k.answered(shrink, writtenBy(1, 1, 5, lease, 2, 3)) // not executed, because it was based on version 4
+	k.handleResponse(shrink, writtenBy(1, 1, 5, lease, 2, 3)) // not executed, because it was based on version 4
 	need(2, 3)
 	again, _ := k.ask(2)
 	need(2, 3)
-	k.answered(again, writtenBy(1, 1, 6, lease, 2))
+	k.handleResponse(again, writtenBy(1, 1, 6, lease, 2))
 	need(2)
 	// metasrv may still execute a request without a response, whatever arrives later on this stream
 	// or another one.
 	lost, _ := k.ask(2, 3)
 	need(2, 3)
-	k.answered(again, writtenBy(1, 1, 6, lease, 2))
+	k.handleResponse(again, writtenBy(1, 1, 6, lease, 2))
 	need(2, 3)
-	k.answered(lost, writtenBy(1, 1, 6, lease, 2))
+	k.handleResponse(lost, writtenBy(1, 1, 6, lease, 2))
 	need(2)
 }
 
-// A new address of a node doesn't raise the version of its group. A late answer must not bring the
-// old address back.
+// A new address of a node doesn't raise the version of its group. A late response must not bring
+// the old address back.
 func TestGroupKeeperLearnsNewAddresses(t *testing.T) {
 	k := writing(t)
 	late, _ := k.ask(2)
 	beat, _ := k.ask(2)
 	moved := writtenBy(1, 1, 4, lease, 2)
 	moved.Members[2].Peer.Addr = "new:4001"
-	news, _ := k.answered(beat, moved)
-	again, _ := k.answered(late, writtenBy(1, 1, 4, lease, 2))
+	news, _ := k.handleResponse(beat, moved)
+	again, _ := k.handleResponse(late, writtenBy(1, 1, 4, lease, 2))
 	if !news || again || k.status.GetMembers()[2].GetPeer().GetAddr() != "new:4001" {
 		t.Errorf("the status is %v", k.status)
 	}

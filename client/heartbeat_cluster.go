@@ -9,20 +9,20 @@ import (
 )
 
 // ClusterID returns the cluster that the node belongs to. This is HeartbeatConfig.ClusterID or, if
-// that is 0, the first cluster that answered. ClusterID returns 0 before the first answer.
+// that is 0, the first cluster that responded. ClusterID returns 0 before the first response.
 // HeartbeatConfig.OnRegistered may call it.
 func (t *HeartbeatTask) ClusterID() uint64 { return cmp.Or(t.cfg.ClusterID, t.cluster.Load()) }
 
 // checkCluster compares the cluster id in a member's response with the cluster id of the node. If
 // the node has no cluster id yet, it adopts the member's, and learned is true. checkCluster returns
 // metasrv.ErrClusterMismatch if the ids differ. A response without a cluster id is accepted.
-func (t *HeartbeatTask) checkCluster(member string, answered uint64) (learned bool, err error) {
-	if answered == 0 {
+func (t *HeartbeatTask) checkCluster(member string, responded uint64) (learned bool, err error) {
+	if responded == 0 {
 		return false, nil
 	}
-	learned = t.cfg.ClusterID == 0 && t.cluster.CompareAndSwap(0, answered)
-	if own := t.ClusterID(); own != answered {
-		return false, errOtherCluster(member, answered, own)
+	learned = t.cfg.ClusterID == 0 && t.cluster.CompareAndSwap(0, responded)
+	if own := t.ClusterID(); own != responded {
+		return false, errOtherCluster(member, responded, own)
 	}
 	return learned, nil
 }
@@ -38,10 +38,10 @@ func (t *HeartbeatTask) explainMismatch(ctx context.Context, member string, refu
 		return refusal
 	}
 	defer release()
-	answer, err := metasrvpb.NewHeartbeatClient(cc).AskLeader(ctx, &metasrvpb.AskLeaderRequest{
+	response, err := metasrvpb.NewHeartbeatClient(cc).AskLeader(ctx, &metasrvpb.AskLeaderRequest{
 		Header: &metasrvpb.RequestHeader{MemberId: t.cfg.Peer.GetId()},
 	})
-	switch id := answer.GetHeader().GetClusterId(); {
+	switch id := response.GetHeader().GetClusterId(); {
 	case err != nil || id == 0:
 		return &otherClusterError{refusal}
 	case id != t.ClusterID():
@@ -51,11 +51,11 @@ func (t *HeartbeatTask) explainMismatch(ctx context.Context, member string, refu
 }
 
 // otherClusterError is the metasrv.ErrClusterMismatch of a member that belongs to another cluster.
-// Members of the caller's cluster may still answer at other addresses.
+// Members of the caller's cluster may still respond at other addresses.
 type otherClusterError struct{ error }
 
 func (e *otherClusterError) Unwrap() error { return e.error }
 
-func errOtherCluster(member string, answered, own uint64) error {
-	return &otherClusterError{metasrv.ErrClusterMismatch.With("metasrv at %s belongs to cluster %d, not to cluster %d", member, answered, own)}
+func errOtherCluster(member string, responded, own uint64) error {
+	return &otherClusterError{metasrv.ErrClusterMismatch.With("metasrv at %s belongs to cluster %d, not to cluster %d", member, responded, own)}
 }

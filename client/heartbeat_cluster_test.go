@@ -9,9 +9,9 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// OnRegistered can read the cluster id from the first answer, and later heartbeats have it. Run
-// ends when another cluster answers, and ignores that answer.
-func TestHeartbeatClusterIsThatOfTheFirstAnswer(t *testing.T) {
+// OnRegistered can read the cluster id from the first response, and later heartbeats have it. Run
+// ends when another cluster responds, and ignores that response.
+func TestHeartbeatClusterIsThatOfTheFirstResponse(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		m, f := leaderMember(t)
 		f.cluster = 11
@@ -46,8 +46,8 @@ func TestHeartbeatClusterIsThatOfTheFirstAnswer(t *testing.T) {
 // names the member's cluster, if the member tells it.
 func TestHeartbeatClusterIsRefused(t *testing.T) {
 	for name, c := range map[string]struct {
-		answered uint64
-		want     string
+		responded uint64
+		want      string
 	}{
 		"told":     {12, "belongs to cluster 12, not to cluster 11"},
 		"not told": {0, "the request is for cluster 11"},
@@ -56,7 +56,7 @@ func TestHeartbeatClusterIsRefused(t *testing.T) {
 			simulate(t, func(t *testing.T) {
 				m, f := leaderMember(t)
 				f.end = refusal(metasrv.ErrClusterMismatch.With("the request is for cluster 11"))
-				m.answer(&metasrvpb.AskLeaderResponse{Header: &metasrvpb.ResponseHeader{ClusterId: c.answered}}, nil)
+				m.respond(&metasrvpb.AskLeaderResponse{Header: &metasrvpb.ResponseHeader{ClusterId: c.responded}}, nil)
 				task := NewHeartbeatTask(dial(t, nil, m.addr), HeartbeatConfig{Peer: &metasrvpb.Peer{Id: 7, Addr: "h:1"}, ClusterID: 11})
 				err := task.Run(t.Context())
 				wantIs(t, err, metasrv.ErrClusterMismatch)
@@ -68,7 +68,7 @@ func TestHeartbeatClusterIsRefused(t *testing.T) {
 	}
 }
 
-// A configured cluster id never changes, whatever members answer.
+// A configured cluster id never changes, whatever members respond.
 func TestHeartbeatClusterIsConfigured(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		m, f := leaderMember(t)

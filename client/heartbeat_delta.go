@@ -9,45 +9,46 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// fullEvery is the number of heartbeats from one full report to the next. A full report lists every
-// replica.
-const fullEvery = 60
+// fullReportPeriod is the number of heartbeats from one full report to the next. A full report
+// lists every replica.
+const fullReportPeriod = 60
 
-// maxUnlisted is the maximum number of heartbeats at the start of a stream that have only the
+// maxDigestOnly is the maximum number of heartbeats at the start of a stream that have only the
 // digest of the replicas.
-const maxUnlisted = 10
+const maxDigestOnly = 10
 
 // ReplicaDigest returns the digest of a node's replicas. It covers the fields on which a lease
 // depends. The order of stats does not matter.
 func ReplicaDigest(stats []*metasrvpb.RegionStat) uint64 { return digest.Of(stats) }
 
-// deltas compares each list of replicas with the previous list on the same stream, and reports only
-// the changes.
-type deltas struct {
+// deltaEncoder compares each list of replicas with the previous list on the same stream, and
+// reports only the changes.
+type deltaEncoder struct {
 	// sent has the last reported state of each replica. listed has the same records in the order of
 	// the last list. Most lists keep their order, so a record is usually found without a map
 	// lookup.
 	sent   map[replicaKey]*sentReplica
 	listed []*sentReplica
-	// room has preallocated records for a full list. They are adjacent in memory, because they are
+	// slab has preallocated records for a full list. They are adjacent in memory, because they are
 	// read in that order.
-	room []sentReplica
+	slab []sentReplica
 	// round counts the lists. beats counts the heartbeats since the last full list. The next full
 	// list is due when beats reaches every.
 	round        uint64
 	beats, every int
-	// unlisted counts the requests that had only a digest.
-	unlisted int
+	// digestOnly counts the requests that had only a digest.
+	digestOnly int
 }
 
-// unlist puts only the digest of the replicas into a request. It does so for the first requests of
-// a stream, and returns false if the request needs a list. A new metasrv leader can tell from the
-// digests that nothing has changed, and asks the nodes for their lists one after the other.
-func (d *deltas) unlist(request *metasrvpb.HeartbeatRequest, stats []*metasrvpb.RegionStat) bool {
-	if d.sent != nil || len(stats) == 0 || d.unlisted == maxUnlisted {
+// fillDigestOnly puts only the digest of the replicas into a request. It does so for the first
+// requests of a stream, and returns false if the request needs a list. A new metasrv leader can
+// tell from the digests that nothing has changed, and asks the nodes for their lists one after the
+// other.
+func (d *deltaEncoder) fillDigestOnly(request *metasrvpb.HeartbeatRequest, stats []*metasrvpb.RegionStat) bool {
+	if d.sent != nil || len(stats) == 0 || d.digestOnly == maxDigestOnly {
 		return false
 	}
-	d.unlisted++
+	d.digestOnly++
 	sum := digest.Of(stats)
 	request.Digest = &sum
 	return true
@@ -56,13 +57,13 @@ func (d *deltas) unlist(request *metasrvpb.HeartbeatRequest, stats []*metasrvpb.
 // fill puts the replicas of a list into a request: all of them, or only the changed ones. The
 // counters come from total, not from stats. A replica with non-zero counters always counts as
 // changed.
-func (d *deltas) fill(request *metasrvpb.HeartbeatRequest, stats []*metasrvpb.RegionStat, total counts, full bool) {
+func (d *deltaEncoder) fill(request *metasrvpb.HeartbeatRequest, stats []*metasrvpb.RegionStat, total counts, full bool) {
 	if full || d.beats >= d.every {
-		d.every = fullEvery
+		d.every = fullReportPeriod
 		if d.sent == nil {
 			// Many nodes may send their first list at the same time. A random offset spreads the
 			// next ones.
-			d.every -= rand.N(fullEvery / 2)
+			d.every -= rand.N(fullReportPeriod / 2)
 		}
 		d.begin(len(stats))
 		full = true
@@ -72,14 +73,14 @@ func (d *deltas) fill(request *metasrvpb.HeartbeatRequest, stats []*metasrvpb.Re
 	d.round++
 	sum := uint64(0)
 	for i, s := range stats {
-		known, before := d.at(i, keyOf(s))
+		known, before := d.recordAt(i, keyOf(s))
 		var units capacityUnits
 		if len(total.regions) > 0 {
 			units = total.regions[keyOf(s)]
 		}
 		known.round = d.round
-		if full || !before || units != (capacityUnits{}) || !known.same(s) {
-			known.take(s, units)
+		if full || !before || units != (capacityUnits{}) || !known.unchanged(s) {
+			known.update(s, units)
 			stat := proto.CloneOf(s)
 			stat.Rcus, stat.Wcus, stat.Ccus = units.rcus, units.wcus, units.ccus
 			stat.Queries += units.queries
@@ -95,22 +96,22 @@ func (d *deltas) fill(request *metasrvpb.HeartbeatRequest, stats []*metasrvpb.Re
 }
 
 // begin resets the records before a full list with the given number of replicas.
-func (d *deltas) begin(replicas int) {
+func (d *deltaEncoder) begin(replicas int) {
 	d.sent, d.listed, d.beats = make(map[replicaKey]*sentReplica, replicas), make([]*sentReplica, 0, replicas), 0
-	d.room = make([]sentReplica, replicas)
+	d.slab = make([]sentReplica, replicas)
 }
 
-// at returns the record of the replica at index i of a list. before reports whether the replica was
-// sent before.
-func (d *deltas) at(i int, key replicaKey) (known *sentReplica, before bool) {
+// recordAt returns the record of the replica at index i of a list. before reports whether the
+// replica was sent before.
+func (d *deltaEncoder) recordAt(i int, key replicaKey) (known *sentReplica, before bool) {
 	if i < len(d.listed) && d.listed[i].key() == key {
 		return d.listed[i], true
 	}
 	if known, before = d.sent[key]; !before {
-		if len(d.room) == 0 {
-			d.room = make([]sentReplica, 1)
+		if len(d.slab) == 0 {
+			d.slab = make([]sentReplica, 1)
 		}
-		known, d.room = &d.room[0], d.room[1:]
+		known, d.slab = &d.slab[0], d.slab[1:]
 		d.sent[key] = known
 	}
 	if i == len(d.listed) {
@@ -121,7 +122,7 @@ func (d *deltas) at(i int, key replicaKey) (known *sentReplica, before bool) {
 }
 
 // remove adds the replicas that are missing from the last list to request.RemovedReplicas.
-func (d *deltas) remove(request *metasrvpb.HeartbeatRequest) {
+func (d *deltaEncoder) remove(request *metasrvpb.HeartbeatRequest) {
 	for key, known := range d.sent {
 		if known.round != d.round {
 			request.RemovedReplicas = append(request.RemovedReplicas, &metasrvpb.ReplicaRef{RegionId: key.region, ReplicaId: key.replica})

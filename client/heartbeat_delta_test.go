@@ -21,7 +21,7 @@ import (
 // node has.
 func TestDeltas(t *testing.T) {
 	property.Check(t, func(t *rapid.T) {
-		var d deltas
+		var d deltaEncoder
 		had := map[replicaKey]*metasrvpb.RegionStat{}
 		for beat := range rapid.IntRange(1, 80).Draw(t, "beats") {
 			list := drawStats(t)
@@ -73,7 +73,7 @@ func drawStats(t *rapid.T) []*metasrvpb.RegionStat {
 
 func sent(s *metasrvpb.RegionStat) *sentReplica {
 	r := &sentReplica{}
-	r.take(s, capacityUnits{rcus: s.GetRcus(), wcus: s.GetWcus(), ccus: s.GetCcus()})
+	r.update(s, capacityUnits{rcus: s.GetRcus(), wcus: s.GetWcus(), ccus: s.GetCcus()})
 	return r
 }
 
@@ -102,15 +102,15 @@ func TestSameSeesEveryField(t *testing.T) {
 		default:
 			m.Set(field, protoreflect.ValueOfUint64(1))
 		}
-		if sent(&metasrvpb.RegionStat{}).same(changed) || sent(changed).same(&metasrvpb.RegionStat{}) {
+		if sent(&metasrvpb.RegionStat{}).unchanged(changed) || sent(changed).unchanged(&metasrvpb.RegionStat{}) {
 			t.Errorf("a change of %s is not reported", field.Name())
 		}
-		if !sent(changed).same(proto.CloneOf(changed)) {
+		if !sent(changed).unchanged(proto.CloneOf(changed)) {
 			t.Errorf("with %s set, a replica that doesn't change is reported again", field.Name())
 		}
 	}
 	for _, counted := range []*metasrvpb.RegionStat{{Wcus: 1}, {Rcus: 1}, {Ccus: 1}} {
-		if sent(counted).same(&metasrvpb.RegionStat{}) {
+		if sent(counted).unchanged(&metasrvpb.RegionStat{}) {
 			t.Errorf("that there is nothing more after %v is not reported", counted)
 		}
 	}
@@ -136,10 +136,10 @@ func TestTaskReportsChangesOnly(t *testing.T) {
 				t.Fatalf("told a member without digests %v", b)
 			}
 		}
-		judge := func(request *metasrvpb.HeartbeatRequest, response *metasrvpb.HeartbeatResponse) {
+		editResponse := func(request *metasrvpb.HeartbeatRequest, response *metasrvpb.HeartbeatResponse) {
 			response.Digest = request.Digest
 		}
-		f.set(func() { f.judge = judge })
+		f.set(func() { f.editResponse = editResponse })
 		last := func() *metasrvpb.HeartbeatRequest { all := f.all(); return all[len(all)-1] }
 		eventually(t, "a beat without replicas", func() bool { return !last().GetFullReport() && len(last().GetRegionStats()) == 0 })
 
@@ -156,8 +156,8 @@ func TestTaskReportsChangesOnly(t *testing.T) {
 		})
 		asked := false
 		f.set(func() {
-			f.judge = func(request *metasrvpb.HeartbeatRequest, response *metasrvpb.HeartbeatResponse) {
-				judge(request, response)
+			f.editResponse = func(request *metasrvpb.HeartbeatRequest, response *metasrvpb.HeartbeatResponse) {
+				editResponse(request, response)
 				response.FullReportWanted, asked = !asked, true
 			}
 		})
@@ -186,7 +186,7 @@ func TestTaskReportsChangesOnly(t *testing.T) {
 		// A member that never asks for a full report gets one too.
 		eventually(t, "a full report", func() bool { return full() == 2 })
 		for i, b := range f.all()[n : len(f.all())-1] {
-			if b.GetFullReport() && i != maxUnlisted {
+			if b.GetFullReport() && i != maxDigestOnly {
 				t.Errorf("beat %d of the stream is a full report", i+1)
 			}
 		}
@@ -199,7 +199,7 @@ func TestUnchangedBeatIsSmall(t *testing.T) {
 		const limit = 200
 		m, f := leaderMember(t)
 		f.interval = 2 * time.Second
-		f.judge = func(request *metasrvpb.HeartbeatRequest, response *metasrvpb.HeartbeatResponse) {
+		f.editResponse = func(request *metasrvpb.HeartbeatRequest, response *metasrvpb.HeartbeatResponse) {
 			response.Digest = request.Digest
 		}
 		list := make([]*metasrvpb.RegionStat, 10_000)
@@ -212,7 +212,7 @@ func TestUnchangedBeatIsSmall(t *testing.T) {
 			cfg.Interval = f.interval
 			cfg.Collect = func(context.Context) (HeartbeatReport, error) { return HeartbeatReport{RegionStats: list}, nil }
 		})
-		eventually(t, "the first answer", func() bool { return task.Incarnation() != 0 })
+		eventually(t, "the first response", func() bool { return task.Incarnation() != 0 })
 		// The second heartbeat of a stream is sent at a random time, perhaps before the first
 		// response. Then it is a full report too.
 		n := len(f.all()) + 1
@@ -235,7 +235,7 @@ func BenchmarkDeltas(b *testing.B) {
 				list[i] = leads(1, 1)
 				list[i].RegionId = uint64(i + 1)
 			}
-			var d deltas
+			var d deltaEncoder
 			k := NewRegionKeeper()
 			for _, s := range list {
 				k.Lead(metasrv.RegionID(s.RegionId), metasrv.ReplicaID(s.ReplicaId), s.LeaderEpoch)
@@ -249,7 +249,7 @@ func BenchmarkDeltas(b *testing.B) {
 				d.beats = 0
 				request := &metasrvpb.HeartbeatRequest{}
 				d.fill(request, list, countsOf(HeartbeatReport{RegionStats: list}), false)
-				k.granted(k.sending(list), time.Second, nil)
+				k.applyLease(k.newTicket(list), time.Second, nil)
 			}
 		})
 	}

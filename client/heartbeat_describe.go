@@ -10,7 +10,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// maxDescriptionBytes is the size of descriptions after which a heartbeat takes no more tables.
+// maxDescriptionBytes is the size at which a heartbeat stops adding table descriptions.
 const maxDescriptionBytes = 1 << 20
 
 // ReplicaDescription is what a datanode has stored with a replica. After a restore, metasrv
@@ -25,17 +25,17 @@ type ReplicaDescription struct {
 	Config *metasrvpb.RegionConfig
 }
 
-// takeQuestions records which tables the next heartbeat must describe.
-func (s *heartbeatStream) takeQuestions(response *metasrvpb.HeartbeatResponse) {
+// handleDescribe records which tables the next heartbeat must describe.
+func (s *heartbeatStream) handleDescribe(response *metasrvpb.HeartbeatResponse) {
 	if questions := response.GetDescribe(); len(questions) > 0 && s.task.cfg.Describe != nil {
-		s.questions.Store(&questions)
+		s.toDescribe.Store(&questions)
 		s.task.Beat()
 	}
 }
 
 // describe adds the descriptions that metasrv has asked for to a request.
 func (s *heartbeatStream) describe(ctx context.Context, request *metasrvpb.HeartbeatRequest, stats []*metasrvpb.RegionStat) {
-	questions := s.questions.Swap(nil)
+	questions := s.toDescribe.Swap(nil)
 	if questions == nil {
 		return
 	}
@@ -76,8 +76,8 @@ func (t *HeartbeatTask) describeTable(ctx context.Context, q *metasrvpb.Describe
 	return table
 }
 
-// asking records that the node asks for another in-sync set. k may be nil.
-func (k *RegionKeeper) asking(change *metasrvpb.InSyncChange) {
+// recordInSyncRequest records that the node asks for another in-sync set. k may be nil.
+func (k *RegionKeeper) recordInSyncRequest(change *metasrvpb.InSyncChange) {
 	if k == nil {
 		return
 	}

@@ -22,8 +22,8 @@ func (s *heartbeatStream) reportGroup(request *metasrvpb.HeartbeatRequest, repor
 	s.groupTickets[request.GetSequence()] = t
 }
 
-// takeGroup processes the group status in a response.
-func (s *heartbeatStream) takeGroup(response *metasrvpb.HeartbeatResponse) {
+// handleGroup processes the group status in a response.
+func (s *heartbeatStream) handleGroup(response *metasrvpb.HeartbeatResponse) {
 	keeper := s.task.cfg.GroupKeeper
 	if keeper == nil || response.GetGroup() == nil {
 		return
@@ -31,8 +31,7 @@ func (s *heartbeatStream) takeGroup(response *metasrvpb.HeartbeatResponse) {
 	s.ticketsMu.Lock()
 	t, ok := s.groupTickets[response.GetSequence()]
 	for sequence := range s.groupTickets {
-		// Responses arrive in the order of the requests. The last answered request may get another
-		// response.
+		// Responses arrive in the order of the requests. A request may get several responses.
 		if sequence < response.GetSequence() {
 			delete(s.groupTickets, sequence)
 		}
@@ -41,27 +40,27 @@ func (s *heartbeatStream) takeGroup(response *metasrvpb.HeartbeatResponse) {
 	if !ok {
 		return
 	}
-	news, leased := keeper.answered(t, response.GetGroup())
+	news, leased := keeper.handleResponse(t, response.GetGroup())
 	if leased {
 		s.leased.Store(response.GetSequence())
 	}
 	if news {
 		select {
-		case s.task.groupNews <- struct{}{}:
+		case s.task.groupChanged <- struct{}{}:
 		default:
 		}
 	}
 }
 
-// tellGroup calls OnGroup after each change of the group until ctx ends.
-func (t *HeartbeatTask) tellGroup(ctx context.Context) {
+// notifyGroupChanges calls OnGroup after each change of the group until ctx ends.
+func (t *HeartbeatTask) notifyGroupChanges(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-t.groupNews:
+		case <-t.groupChanged:
 		}
-		t.cfg.OnGroup(ctx, t.cfg.GroupKeeper.present())
+		t.cfg.OnGroup(ctx, t.cfg.GroupKeeper.currentStatus())
 		t.Beat() // report at once that the node leads or has stopped
 	}
 }

@@ -11,7 +11,7 @@ import (
 // Before the region leader asks to add a replica, it must start to wait for the replica's
 // acknowledgement of each write. It may stop waiting only when metasrv has refused the change.
 func (t *HeartbeatTask) ChangeInSync(change *metasrvpb.InSyncChange) {
-	t.cfg.Keeper.asking(change)
+	t.cfg.Keeper.recordInSyncRequest(change)
 	t.mu.Lock()
 	if t.inSync == nil {
 		t.inSync = make(map[replicaKey]*inSyncRequest)
@@ -29,9 +29,9 @@ type inSyncRequest struct {
 	sequence uint64
 }
 
-// askInSync adds the changes to a request that were not yet sent on its stream. The caller holds
-// t.mu.
-func (t *HeartbeatTask) askInSync(s *heartbeatStream, request *metasrvpb.HeartbeatRequest) {
+// addInSyncChanges adds the changes to a request that were not yet sent on its stream. The caller
+// holds t.mu.
+func (t *HeartbeatTask) addInSyncChanges(s *heartbeatStream, request *metasrvpb.HeartbeatRequest) {
 	for _, r := range t.inSync {
 		if r.stream != s {
 			r.stream, r.sequence = s, request.GetSequence()
@@ -40,9 +40,9 @@ func (t *HeartbeatTask) askInSync(s *heartbeatStream, request *metasrvpb.Heartbe
 	}
 }
 
-// takeInSync processes the results in a response. A change is sent again if the response should
-// have its result but does not.
-func (t *HeartbeatTask) takeInSync(s *heartbeatStream, response *metasrvpb.HeartbeatResponse) {
+// handleInSyncResults processes the results in a response. A change is sent again if the response
+// should have its result but does not.
+func (t *HeartbeatTask) handleInSyncResults(s *heartbeatStream, response *metasrvpb.HeartbeatResponse) {
 	var results []*metasrvpb.InSyncResult
 	t.mu.Lock()
 	for _, result := range response.GetInSyncResults() {

@@ -18,7 +18,8 @@ const maxInstructions = 1024
 // other, in their order.
 type instructionWorker struct {
 	task *HeartbeatTask
-	// ready has the regions whose next instruction may start. It has room for all regions.
+	// ready has the regions whose next instruction may start. Its capacity is enough for all
+	// regions.
 	ready chan uint64
 
 	mu sync.Mutex
@@ -26,13 +27,13 @@ type instructionWorker struct {
 	pending map[string]struct{}
 	// waiting has the instructions that have not started, by region. A region without waiting
 	// instructions stays in the map while its last instruction runs.
-	waiting map[uint64][]offered
+	waiting map[uint64][]queuedInstruction
 
 	failures instructionFailures
 }
 
-// offered is an instruction with its encoding. The encoding identifies the instruction.
-type offered struct {
+// queuedInstruction is an instruction with its encoding. The encoding identifies the instruction.
+type queuedInstruction struct {
 	key         string
 	instruction *metasrvpb.Instruction
 }
@@ -40,13 +41,13 @@ type offered struct {
 func newInstructionWorker(t *HeartbeatTask) *instructionWorker {
 	return &instructionWorker{
 		task: t, ready: make(chan uint64, maxInstructions*t.workers()),
-		pending: map[string]struct{}{}, waiting: map[uint64][]offered{},
+		pending: map[string]struct{}{}, waiting: map[uint64][]queuedInstruction{},
 	}
 }
 
-// offer queues an encoded instruction, unless the same instruction waits or runs already. A
+// enqueue queues an encoded instruction, unless the same instruction waits or runs already. A
 // DemoteRegion ends the leadership in the keeper at once.
-func (w *instructionWorker) offer(payload []byte) {
+func (w *instructionWorker) enqueue(payload []byte) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	key := string(payload)
@@ -64,9 +65,9 @@ func (w *instructionWorker) offer(payload []byte) {
 	if len(w.pending) == cap(w.ready) {
 		return
 	}
-	region, _ := subject(instruction)
+	region, _ := instructionTarget(instruction)
 	before, busy := w.waiting[region]
-	w.pending[key], w.waiting[region] = struct{}{}, append(before, offered{key, instruction})
+	w.pending[key], w.waiting[region] = struct{}{}, append(before, queuedInstruction{key, instruction})
 	if !busy {
 		w.ready <- region
 	}
@@ -91,7 +92,7 @@ func (w *instructionWorker) run(ctx context.Context) {
 
 // take returns the first instruction for a region. No other worker gets the region until done is
 // called.
-func (w *instructionWorker) take(region uint64) offered {
+func (w *instructionWorker) take(region uint64) queuedInstruction {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	first := w.waiting[region][0]
@@ -101,7 +102,7 @@ func (w *instructionWorker) take(region uint64) offered {
 
 // done records that an instruction has ended. The next instruction for the region queues behind the
 // other regions.
-func (w *instructionWorker) done(region uint64, o offered) {
+func (w *instructionWorker) done(region uint64, o queuedInstruction) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	delete(w.pending, o.key)
@@ -115,7 +116,7 @@ func (w *instructionWorker) done(region uint64, o offered) {
 // execute runs one instruction and makes sure that metasrv learns the result.
 func (w *instructionWorker) execute(ctx context.Context, instruction *metasrvpb.Instruction) {
 	t := w.task
-	region, replica := subject(instruction)
+	region, replica := instructionTarget(instruction)
 	err := t.cfg.OnInstruction(ctx, instruction)
 	if err == nil {
 		// metasrv repeats the instruction until a report shows its effect.
@@ -135,9 +136,9 @@ func (w *instructionWorker) execute(ctx context.Context, instruction *metasrvpb.
 	})
 }
 
-// subject returns the region and the replica of an instruction. It returns zeros if the instruction
-// has none or is unknown to this version.
-func subject(instruction *metasrvpb.Instruction) (region, replica uint64) {
+// instructionTarget returns the region and the replica of an instruction. It returns zeros if the
+// instruction has none or is unknown to this version.
+func instructionTarget(instruction *metasrvpb.Instruction) (region, replica uint64) {
 	switch i := instruction.GetInstruction().(type) {
 	case *metasrvpb.Instruction_DropRegion:
 		return i.DropRegion.GetRegionId(), i.DropRegion.GetReplicaId()

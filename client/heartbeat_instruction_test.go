@@ -46,7 +46,7 @@ func TestInstructionsKeepAllWorkersBusy(t *testing.T) {
 					if err != nil {
 						t.Fatal(err)
 					}
-					w.offer(payload)
+					w.enqueue(payload)
 				}
 				offer(&metasrvpb.Instruction{Instruction: &metasrvpb.Instruction_AddLearner{
 					AddLearner: &metasrvpb.AddLearner{Config: &metasrvpb.RegionConfig{RegionId: uint64(metasrv.NewRegionID(7, 0))}},
@@ -89,13 +89,13 @@ func TestInstructionsRunOneAtATime(t *testing.T) {
 		m, f := leaderMember(t)
 		f.payload = [][]byte{dropRegion(t, 1), dropRegion(t, 2)}
 		c := dial(t, nil, m.addr)
-		var running, most atomic.Int32
+		var running, peak atomic.Int32
 		var mu sync.Mutex
 		started := map[uint64]int{}
 		release := make(chan struct{})
 		beatFrom(t, c, func(cfg *HeartbeatConfig) {
 			cfg.OnInstruction = func(ctx context.Context, i *metasrvpb.Instruction) error {
-				most.Store(max(most.Load(), running.Add(1)))
+				peak.Store(max(peak.Load(), running.Add(1)))
 				defer running.Add(-1)
 				mu.Lock()
 				started[i.GetDropRegion().GetRegionId()]++
@@ -119,8 +119,8 @@ func TestInstructionsRunOneAtATime(t *testing.T) {
 		close(release)
 		eventually(t, "the second instruction", func() bool { return count(2) == 1 })
 		f.await(t, len(f.all())+3)
-		if count(1) != 1 || count(2) != 1 || most.Load() != 1 {
-			t.Errorf("started %v, %d at a time", started, most.Load())
+		if count(1) != 1 || count(2) != 1 || peak.Load() != 1 {
+			t.Errorf("started %v, %d at a time", started, peak.Load())
 		}
 	})
 }
@@ -158,7 +158,7 @@ func TestInstructionsDoNotFloodTheLeader(t *testing.T) {
 			cfg.OnInstruction = func(context.Context, *metasrvpb.Instruction) error { return nil }
 		})
 		f.await(t, 10)
-		if took := time.Since(began); took < 8*f.interval/wakeGap || took > 5*f.interval {
+		if took := time.Since(began); took < 8*f.interval/maxBeatsPerInterval || took > 5*f.interval {
 			t.Errorf("10 beats in %s", took)
 		}
 	})

@@ -13,16 +13,17 @@ func (s *heartbeatStream) addTicket(request *metasrvpb.HeartbeatRequest, stats [
 	if keeper == nil {
 		return
 	}
-	t := keeper.sending(stats)
+	t := keeper.newTicket(stats)
 	t.sequence, t.digest = request.GetSequence(), request.GetDigest()
 	s.ticketsMu.Lock()
 	defer s.ticketsMu.Unlock()
 	s.tickets = append(s.tickets, t)
 }
 
-// takeLease applies the lease in a response. The lease is for the request that the response names.
-// It counts only if metasrv has compared the replicas in that request, which the digest shows.
-func (s *heartbeatStream) takeLease(response *metasrvpb.HeartbeatResponse) {
+// handleLease applies the lease in a response. The lease is for the request that the response
+// names. It counts only if metasrv has compared the replicas in that request, which the digest
+// shows.
+func (s *heartbeatStream) handleLease(response *metasrvpb.HeartbeatResponse) {
 	keeper := s.task.cfg.Keeper
 	if keeper == nil {
 		return
@@ -31,18 +32,18 @@ func (s *heartbeatStream) takeLease(response *metasrvpb.HeartbeatResponse) {
 	if !ok || response.GetLeaseMs() == 0 || response.Digest == nil || response.GetDigest() != t.digest {
 		return
 	}
-	if keeper.granted(t, upToAnHour(response.GetLeaseMs()), response.GetUngranted()) {
+	if keeper.applyLease(t, clampedDuration(response.GetLeaseMs()), response.GetUngranted()) {
 		s.leased.Store(t.sequence)
 	}
 }
 
-// upToAnHour converts milliseconds to a duration of at most one hour.
-func upToAnHour(ms uint64) time.Duration {
+// clampedDuration converts milliseconds to a duration of at most one hour.
+func clampedDuration(ms uint64) time.Duration {
 	return time.Duration(min(ms, uint64(time.Hour/time.Millisecond))) * time.Millisecond
 }
 
-// ticket returns the ticket of an answered request and discards earlier tickets. Responses arrive
-// in the order of the requests. The last answered request may get another response.
+// ticket returns the ticket of the request that a response names, and discards earlier tickets.
+// Responses arrive in the order of the requests, and a request may get several.
 func (s *heartbeatStream) ticket(sequence uint64) (ticket, bool) {
 	s.ticketsMu.Lock()
 	defer s.ticketsMu.Unlock()

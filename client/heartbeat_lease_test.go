@@ -12,9 +12,9 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// judging makes f grant leases for the replicas that were reported to it.
-func judging(f *fakeLeader, without ...*metasrvpb.ReplicaRef) {
-	f.judge = func(request *metasrvpb.HeartbeatRequest, response *metasrvpb.HeartbeatResponse) {
+// grantLeases makes f grant leases for the replicas that were reported to it.
+func grantLeases(f *fakeLeader, without ...*metasrvpb.ReplicaRef) {
+	f.editResponse = func(request *metasrvpb.HeartbeatRequest, response *metasrvpb.HeartbeatResponse) {
 		response.Digest = request.Digest
 		response.LeaseMs = uint64(lease.Milliseconds())
 		response.Ungranted = without
@@ -44,7 +44,7 @@ func beatAsKeeper(t *testing.T, addr string, change func(*HeartbeatConfig)) *Reg
 func TestTaskKeepsLeases(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		m, f := leaderMember(t)
-		judging(f, &metasrvpb.ReplicaRef{RegionId: 2, ReplicaId: 20})
+		grantLeases(f, &metasrvpb.ReplicaRef{RegionId: 2, ReplicaId: 20})
 		keeper := beatAsKeeper(t, m.addr, nil)
 		eventually(t, "a lease", func() bool { _, err := keeper.BeginWrite(1); return err == nil })
 		if _, err := keeper.BeginWrite(2); !errors.Is(err, metasrv.ErrNoLease) {
@@ -62,10 +62,10 @@ func TestTaskSaysWhichLeaseItHolds(t *testing.T) {
 		m, f := leaderMember(t)
 		beatAsKeeper(t, m.addr, nil)
 		f.await(t, 3)
-		f.set(func() { judging(f) })
+		f.set(func() { grantLeases(f) })
 		last := func() *metasrvpb.HeartbeatRequest { beats := f.all(); return beats[len(beats)-1] }
 		eventually(t, "a lease that was taken", func() bool { return last().GetLeaseSequence() > 0 })
-		f.set(func() { f.judge, f.end = nil, notLeader("") })
+		f.set(func() { f.editResponse, f.end = nil, notLeader("") })
 		count := len(f.all())
 		streams := func() (n int) { f.set(func() { n = f.streams }); return n }
 		before := streams()
@@ -95,10 +95,10 @@ func TestTaskRefusesLeases(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(t *testing.T) {
 				m, f := leaderMember(t)
-				judging(f)
-				judge := f.judge
-				f.judge = func(request *metasrvpb.HeartbeatRequest, response *metasrvpb.HeartbeatResponse) {
-					judge(request, response)
+				grantLeases(f)
+				editResponse := f.editResponse
+				f.editResponse = func(request *metasrvpb.HeartbeatRequest, response *metasrvpb.HeartbeatResponse) {
+					editResponse(request, response)
 					spoil(response)
 				}
 				keeper := beatAsKeeper(t, m.addr, nil)
@@ -114,7 +114,7 @@ func TestTaskRefusesLeases(t *testing.T) {
 func TestTaskDemotesAtOnce(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		m, f := leaderMember(t)
-		judging(f)
+		grantLeases(f)
 		keeper := beatAsKeeper(t, m.addr, func(cfg *HeartbeatConfig) {
 			cfg.OnInstruction = func(ctx context.Context, _ *metasrvpb.Instruction) error {
 				<-ctx.Done()
@@ -158,7 +158,7 @@ func TestTaskChangesInSync(t *testing.T) {
 		before := asked()
 		f.set(func() {
 			f.end = nil
-			f.judge = func(request *metasrvpb.HeartbeatRequest, response *metasrvpb.HeartbeatResponse) {
+			f.editResponse = func(request *metasrvpb.HeartbeatRequest, response *metasrvpb.HeartbeatResponse) {
 				for _, c := range request.GetInSyncChanges() {
 					response.InSyncResults = append(response.InSyncResults, &metasrvpb.InSyncResult{RegionId: c.GetRegionId(), ReplicaId: c.GetReplicaId(), ConfVersion: 5})
 				}

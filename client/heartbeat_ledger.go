@@ -124,8 +124,8 @@ func (l *ledger) delivered(sequence uint64) {
 	}
 }
 
-// broken records that the stream has ended. Heartbeats without a response count as lost.
-func (l *ledger) broken() {
+// streamEnded records that the stream has ended. Heartbeats without a response count as lost.
+func (l *ledger) streamEnded() {
 	var replies []*metasrvpb.InstructionReply
 	for _, b := range l.inFlight {
 		l.carried.add(b.counts)

@@ -48,7 +48,7 @@ func TestLedger(t *testing.T) {
 			collected.add(countsOf(report))
 			sequence++
 			r := &metasrvpb.HeartbeatRequest{Sequence: sequence}
-			(&deltas{}).fill(r, report.RegionStats, l.report(r, report, now), true)
+			(&deltaEncoder{}).fill(r, report.RegionStats, l.report(r, report, now), true)
 			l.sent(r)
 			onStream = append(onStream, r)
 			if !proto.Equal(before, report.RegionStats[0]) {
@@ -62,7 +62,7 @@ func TestLedger(t *testing.T) {
 			}
 		}
 		breakStream := func() {
-			l.broken()
+			l.streamEnded()
 			onStream, confirmed, sequence = nil, 0, 0
 		}
 		for range rapid.IntRange(1, 60).Draw(t, "steps") {
@@ -99,14 +99,14 @@ func TestLedgerKeepsReplies(t *testing.T) {
 	first := &metasrvpb.HeartbeatRequest{Sequence: 1}
 	l.sent(first)
 	l.replies = append(l.replies, &metasrvpb.InstructionReply{RegionId: 2})
-	l.broken()
+	l.streamEnded()
 	second := &metasrvpb.HeartbeatRequest{Sequence: 1}
 	l.sent(second)
 	if len(first.InstructionReplies) != 1 || len(second.InstructionReplies) != 2 || second.InstructionReplies[0].RegionId != 1 {
 		t.Errorf("replies: %v, then %v", first.InstructionReplies, second.InstructionReplies)
 	}
 	l.delivered(1)
-	l.broken()
+	l.streamEnded()
 	if len(l.replies) != 0 {
 		t.Errorf("delivered replies are sent again: %v", l.replies)
 	}

@@ -55,14 +55,14 @@ func (l *logLines) logger() *slog.Logger {
 func TestOutageIsLoggedNowAndThen(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var lines logLines
-		o := outage{logger: lines.logger()}
-		o.over("a") // there was no outage
+		o := outageLog{logger: lines.logger()}
+		o.recovered("a") // there was no outage
 		for range 25 {
 			o.failed("a", errors.New("refused"))
 			time.Sleep(time.Second)
 		}
-		o.over("b")
-		o.over("b")
+		o.recovered("b")
+		o.recovered("b")
 		o.failed("c", errors.New("gone"))
 		down := `level=WARN msg="heartbeats don't reach metasrv" member=`
 		want := []string{
@@ -124,19 +124,19 @@ func TestBriefly(t *testing.T) {
 		"node 1: this member is stopping":       "node 1: this member is stopping",
 		"connection error: desc = \"error reading server preface: read tcp 127.0.0.1:1->127.0.0.1:2: read: reset\"": "reset",
 	} {
-		if got := briefly(status.Error(codes.Unavailable, message)); got != want {
+		if got := shortMessage(status.Error(codes.Unavailable, message)); got != want {
 			t.Errorf("%s: %q, want %q", message, got, want)
 		}
 	}
-	if got := briefly(context.Canceled); got != "context canceled" {
+	if got := shortMessage(context.Canceled); got != "context canceled" {
 		t.Errorf("no status: %q", got)
 	}
 	refused := status.Error(codes.Unavailable, `connection error: desc = "transport: Error while dialing: dial tcp 10.0.0.1:3002: connect: connection refused"`)
-	tried := trail{{"10.0.0.1:3002", 25, refused.Error()}, {"10.0.0.2:3002", 25, refused.Error()}}
-	if got := briefly(newError(rangeMethod, refused, tried)); got != "connection refused" {
+	tried := attemptLog{{"10.0.0.1:3002", 25, refused.Error()}, {"10.0.0.2:3002", 25, refused.Error()}}
+	if got := shortMessage(newError(rangeMethod, refused, tried)); got != "connection refused" {
 		t.Errorf("a call with many attempts: %q", got)
 	}
-	if got := briefly(metasrv.ErrNotReady.With("not ready")); got != "not ready" {
+	if got := shortMessage(metasrv.ErrNotReady.With("not ready")); got != "not ready" {
 		t.Errorf("metasrv error: %q", got)
 	}
 }

@@ -25,20 +25,20 @@ type sentReplica struct {
 	counted bool
 	// round is the number of the last list with this replica.
 	round uint64
-	// rest has the fields that only few replicas use, nil if they are empty.
-	rest *rest
+	// extra has the fields that only few replicas use, nil if they are empty.
+	extra *extraFields
 }
 
-type rest struct {
+type extraFields struct {
 	attrs  map[string]string
 	states []*metasrvpb.ReplicaState
 }
 
 func (r *sentReplica) key() replicaKey { return replicaKey{r.lease.RegionID, r.lease.ReplicaID} }
 
-// take records the state of a replica that is being sent. It copies everything in s that may change
-// later.
-func (r *sentReplica) take(s *metasrvpb.RegionStat, units capacityUnits) {
+// update records the state of a replica that is being sent. It copies everything in s that may
+// change later.
+func (r *sentReplica) update(s *metasrvpb.RegionStat, units capacityUnits) {
 	r.lease = digest.Stat(s)
 	r.sum = r.lease.Sum()
 	r.size, r.rows, r.logEpoch, r.logSequence = s.GetApproximateSize(), s.GetApproximateRows(), s.GetLogEpoch(), s.GetLogSequence()
@@ -47,28 +47,28 @@ func (r *sentReplica) take(s *metasrvpb.RegionStat, units capacityUnits) {
 	}
 	r.queries = s.GetQueries()
 	r.counted = units != (capacityUnits{})
-	r.rest = nil
+	r.extra = nil
 	if len(s.GetAttrs())+len(s.GetReplicaStates()) == 0 {
 		return
 	}
-	r.rest = &rest{attrs: maps.Clone(s.GetAttrs()), states: make([]*metasrvpb.ReplicaState, len(s.GetReplicaStates()))}
+	r.extra = &extraFields{attrs: maps.Clone(s.GetAttrs()), states: make([]*metasrvpb.ReplicaState, len(s.GetReplicaStates()))}
 	for i, state := range s.GetReplicaStates() {
-		r.rest.states[i] = proto.CloneOf(state)
+		r.extra.states[i] = proto.CloneOf(state)
 	}
 }
 
-// same reports whether a replica without counts can be left out of a report. This is so if its last
-// report had no counts either, and nothing else has changed.
-func (r *sentReplica) same(s *metasrvpb.RegionStat) bool {
+// unchanged reports whether an idle replica can be left out of a report: its last report had no
+// counts either, and nothing else has changed.
+func (r *sentReplica) unchanged(s *metasrvpb.RegionStat) bool {
 	return !r.counted && r.lease == digest.Stat(s) &&
 		r.size == s.GetApproximateSize() && r.rows == s.GetApproximateRows() &&
 		r.logEpoch == s.GetLogEpoch() && r.logSequence == s.GetLogSequence() && r.queries == s.GetQueries() &&
 		r.table.Table == s.GetTableName().GetTableName() && r.table.Schema == s.GetTableName().GetSchemaName() &&
 		r.table.Catalog == s.GetTableName().GetCatalogName() &&
-		r.rest.same(s)
+		r.extra.same(s)
 }
 
-func (r *rest) same(s *metasrvpb.RegionStat) bool {
+func (r *extraFields) same(s *metasrvpb.RegionStat) bool {
 	if r == nil {
 		return len(s.GetAttrs())+len(s.GetReplicaStates()) == 0
 	}

@@ -15,12 +15,11 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// maxPatience is how often the timeout for the first response of a member may double.
-const maxPatience = 3
+// maxTimeoutDoublings is how often the timeout for the first response of a member may double.
+const maxTimeoutDoublings = 3
 
-// wakeGap limits the rate of heartbeats: two heartbeats are at least 1/wakeGap of an interval
-// apart.
-const wakeGap = 20
+// maxBeatsPerInterval limits the rate of heartbeats that Beat can trigger.
+const maxBeatsPerInterval = 20
 
 var errSilent = status.Error(codes.Unavailable, "the member doesn't respond")
 
@@ -32,15 +31,15 @@ type heartbeatStream struct {
 	stream metasrvpb.Heartbeat_HeartbeatClient
 	// watchdog ends the stream if no response arrives in time.
 	watchdog *time.Timer
-	// retimed signals that the interval has changed.
-	retimed chan struct{}
+	// intervalChanged signals that the interval has changed.
+	intervalChanged chan struct{}
 
 	// digests is true if metasrv sends digests. It then accepts reports that have only the changes.
 	digests atomic.Bool
 	// fullWanted is true if metasrv has asked for a full report.
 	fullWanted atomic.Bool
-	// questions has the tables that the next request must describe, or is nil.
-	questions atomic.Pointer[[]*metasrvpb.DescribeTable]
+	// toDescribe has the tables that the next request must describe, or is nil.
+	toDescribe atomic.Pointer[[]*metasrvpb.DescribeTable]
 	// leased is the sequence of the request for which the current lease was granted. It is 0 if
 	// that request was sent on another stream.
 	leased atomic.Uint64
@@ -51,29 +50,29 @@ type heartbeatStream struct {
 	// The sending goroutine owns the following fields.
 	sequence uint64
 	lastBeat time.Time
-	deltas   deltas
+	deltas   deltaEncoder
 
-	// ticketsMu guards tickets and groupTickets. tickets has the ticket of the last answered
-	// request and of each later request.
+	// ticketsMu guards tickets and groupTickets. tickets has the ticket of the last request that
+	// got a response, and of each later request.
 	ticketsMu sync.Mutex
 	tickets   []ticket
 	// groupTickets has the group tickets of the same requests, by sequence.
 	groupTickets map[uint64]groupTicket
 
-	// answered is set by the receiving goroutine, and read after that goroutine has ended.
-	answered bool
+	// responded is set by the receiving goroutine, and read after that goroutine has ended.
+	responded bool
 }
 
-// beatAt sends heartbeats to one member until the stream breaks or ctx ends. answered reports
+// runStream sends heartbeats to one member until the stream breaks or ctx ends. responded reports
 // whether the member responded. Only the metasrv leader responds.
-func (t *HeartbeatTask) beatAt(ctx context.Context, w *walk, worker *instructionWorker) (answered bool, err error) {
+func (t *HeartbeatTask) runStream(ctx context.Context, w *walk, worker *instructionWorker) (responded bool, err error) {
 	var doubting sync.WaitGroup
 	defer doubting.Wait()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	// Until the first response, the timeout is the same as for other calls.
-	patience := t.client.cfg.AttemptTimeout << min(w.failures, maxPatience)
-	watchdog := time.AfterFunc(patience, func() { cancel(errSilent) })
+	timeout := t.client.cfg.AttemptTimeout << min(w.failures, maxTimeoutDoublings)
+	watchdog := time.AfterFunc(timeout, func() { cancel(errSilent) })
 	defer watchdog.Stop()
 	defer func() {
 		cause := context.Cause(ctx)
@@ -82,11 +81,11 @@ func (t *HeartbeatTask) beatAt(ctx context.Context, w *walk, worker *instruction
 		}
 	}()
 	s := &heartbeatStream{
-		task:     t,
-		worker:   worker,
-		member:   w.target,
-		watchdog: watchdog,
-		retimed:  make(chan struct{}, 1),
+		task:            t,
+		worker:          worker,
+		member:          w.target,
+		watchdog:        watchdog,
+		intervalChanged: make(chan struct{}, 1),
 	}
 	s.recordResponse()
 	doubting.Go(func() { s.checkSilence(ctx, cancel) })
@@ -114,9 +113,9 @@ func (t *HeartbeatTask) beatAt(ctx context.Context, w *walk, worker *instruction
 	receiving.Wait()
 	// The receiving side knows why the stream ended, unless the sending side ended it.
 	if sendErr != nil && !errors.Is(sendErr, io.EOF) {
-		return s.answered, sendErr
+		return s.responded, sendErr
 	}
-	return s.answered, receiveErr
+	return s.responded, receiveErr
 }
 
 // send sends heartbeats until the receiving side has ended, sending fails, or ctx ends. In the
@@ -135,7 +134,7 @@ func (s *heartbeatStream) send(ctx context.Context, ended <-chan struct{}) error
 
 // waitForBeat waits until the next heartbeat is due. It returns false if the stream has ended.
 func (s *heartbeatStream) waitForBeat(ctx context.Context, ended <-chan struct{}) (bool, error) {
-	share := s.share()
+	share := s.intervalFraction()
 	pause := func() time.Duration { return time.Duration(share * float64(s.task.currentInterval())) }
 	due := time.NewTimer(time.Until(s.lastBeat.Add(pause())))
 	defer due.Stop()
@@ -148,27 +147,26 @@ func (s *heartbeatStream) waitForBeat(ctx context.Context, ended <-chan struct{}
 			return false, context.Cause(ctx)
 		case <-due.C:
 			return true, nil
-		case <-s.retimed:
+		case <-s.intervalChanged:
 			if !woken {
 				due.Reset(time.Until(s.lastBeat.Add(pause())))
 			}
 		case <-s.task.wake:
 			woken = true
-			// The gap limits the number of heartbeats that a failing instruction can cause.
-			due.Reset(time.Until(s.lastBeat.Add(s.task.currentInterval() / wakeGap)))
+			// The minimum gap limits the number of heartbeats that a failing instruction can cause.
+			due.Reset(time.Until(s.lastBeat.Add(s.task.currentInterval() / maxBeatsPerInterval)))
 		}
 	}
 }
 
-// share returns the part of an interval to wait before the next heartbeat. Before the second
-// heartbeat of a stream, the part is random. After an election of a metasrv leader, all nodes open
-// their streams at the same moment. Without the random part, all of their heartbeats would coincide
-// from then on.
-func (s *heartbeatStream) share() float64 {
+// intervalFraction returns the fraction of an interval to wait before the next heartbeat. It is
+// random before the second heartbeat of a stream. This jitter spreads the heartbeats of nodes that
+// all reconnect after an election.
+func (s *heartbeatStream) intervalFraction() float64 {
 	if s.sequence > 1 {
 		return 1
 	}
-	return max(rand.Float64(), 1.0/wakeGap)
+	return max(rand.Float64(), 1.0/maxBeatsPerInterval)
 }
 
 // beat sends one heartbeat.
@@ -207,7 +205,7 @@ func (s *heartbeatStream) beat(ctx context.Context) error {
 		s.list(request, report, now)
 		s.reportGroup(request, report)
 	}
-	t.askInSync(s, request)
+	t.addInSyncChanges(s, request)
 	t.ledger.sent(request)
 	t.mu.Unlock()
 	if collectErr == nil {
@@ -221,7 +219,7 @@ func (s *heartbeatStream) beat(ctx context.Context) error {
 func (s *heartbeatStream) list(request *metasrvpb.HeartbeatRequest, report HeartbeatReport, now uint64) {
 	t := s.task
 	wanted := s.fullWanted.Swap(false)
-	if !wanted && t.digests && s.deltas.unlist(request, report.RegionStats) {
+	if !wanted && t.digests && s.deltas.fillDigestOnly(request, report.RegionStats) {
 		t.ledger.postpone(report)
 		return
 	}
@@ -250,9 +248,9 @@ func (s *heartbeatStream) receive() error {
 		if err := s.task.client.observe(s.member, response); err != nil {
 			return err
 		}
-		if !s.answered {
-			s.answered = true
-			s.task.outage.over(s.member)
+		if !s.responded {
+			s.responded = true
+			s.task.outage.recovered(s.member)
 			s.task.client.members.setLeader(s.member)
 		}
 		s.handle(response, learned)
@@ -271,7 +269,7 @@ func (s *heartbeatStream) handle(response *metasrvpb.HeartbeatResponse, learned 
 	if registered {
 		t.incarnation = response.GetIncarnation()
 	}
-	interval := upToAnHour(response.GetHeartbeatIntervalMs())
+	interval := clampedDuration(response.GetHeartbeatIntervalMs())
 	retimed := interval > 0 && interval != t.interval
 	if retimed {
 		t.interval = interval
@@ -280,7 +278,7 @@ func (s *heartbeatStream) handle(response *metasrvpb.HeartbeatResponse, learned 
 
 	if retimed {
 		select {
-		case s.retimed <- struct{}{}:
+		case s.intervalChanged <- struct{}{}:
 		default:
 		}
 	}
@@ -298,11 +296,11 @@ func (s *heartbeatStream) handle(response *metasrvpb.HeartbeatResponse, learned 
 		t.Beat()
 	}
 	for _, payload := range response.GetPayload() {
-		s.worker.offer(payload)
+		s.worker.enqueue(payload)
 	}
 	t.copies.SetLimit(response.GetCopyBytesPerSecond())
-	s.takeQuestions(response)
-	s.takeLease(response)
-	s.takeGroup(response)
-	t.takeInSync(s, response)
+	s.handleDescribe(response)
+	s.handleLease(response)
+	s.handleGroup(response)
+	t.handleInSyncResults(s, response)
 }

@@ -48,7 +48,7 @@ type HeartbeatConfig struct {
 	// Peer has the node's id and the address to which frontends connect.
 	Peer *metasrvpb.Peer
 	// ClusterID is the cluster that the node's data belongs to. Members of other clusters refuse
-	// the node's heartbeats. Default: the first cluster that answers. HeartbeatTask.ClusterID
+	// the node's heartbeats. Default: the first cluster that responds. HeartbeatTask.ClusterID
 	// returns it.
 	ClusterID uint64
 	// NodeInfo describes the node at its registration. If registration_nonce is 0, the task sets a
@@ -137,7 +137,7 @@ func (c HeartbeatConfig) Validate() error {
 // HeartbeatTask keeps a node registered with metasrv. It reports the node's state to the metasrv
 // leader and passes instructions to the node. It finds a new metasrv leader by itself.
 type HeartbeatTask struct {
-	// cluster is the first cluster that has answered. Each request to the node reads it.
+	// cluster is the first cluster that has responded. Each request to the node reads it.
 	cluster atomic.Uint64
 
 	client *Client
@@ -148,10 +148,10 @@ type HeartbeatTask struct {
 	began time.Time
 	// wake requests a heartbeat at once.
 	wake chan struct{}
-	// groupNews has a token if OnGroup must be called.
-	groupNews chan struct{}
+	// groupChanged signals that OnGroup must be called.
+	groupChanged chan struct{}
 	// outage is used by the receiving goroutine of a stream, and by Run between streams.
-	outage outage
+	outage outageLog
 	copies CopyLimiter
 
 	mu          sync.Mutex
@@ -162,8 +162,8 @@ type HeartbeatTask struct {
 	ledger  ledger
 	// inSync has the changes of in-sync sets without a result.
 	inSync map[replicaKey]*inSyncRequest
-	// lost has the addresses for revisit.
-	lost []string
+	// unreachable has the addresses that probeUnreachable calls.
+	unreachable []string
 }
 
 // NewHeartbeatTask returns a task that sends heartbeats while Run runs. A process uses one task for
@@ -194,13 +194,13 @@ func NewHeartbeatTask(c *Client, cfg HeartbeatConfig) *HeartbeatTask {
 		}
 	}
 	t := &HeartbeatTask{
-		client:    c,
-		cfg:       cfg,
-		logger:    cfg.Logger.With("node_id", cfg.Peer.GetId()),
-		began:     time.Now(),
-		wake:      make(chan struct{}, 1),
-		groupNews: make(chan struct{}, 1),
-		interval:  cfg.Interval,
+		client:       c,
+		cfg:          cfg,
+		logger:       cfg.Logger.With("node_id", cfg.Peer.GetId()),
+		began:        time.Now(),
+		wake:         make(chan struct{}, 1),
+		groupChanged: make(chan struct{}, 1),
+		interval:     cfg.Interval,
 	}
 	t.outage.logger = t.logger
 	t.ledger.reset(t.nowMillis())
@@ -222,7 +222,7 @@ func (t *HeartbeatTask) Run(ctx context.Context) error {
 	if err := t.cfg.Validate(); err != nil {
 		return err
 	}
-	runCtx, done, err := t.client.enter(ctx)
+	runCtx, done, err := t.client.beginCall(ctx)
 	if err != nil {
 		return err
 	}
@@ -236,16 +236,16 @@ func (t *HeartbeatTask) Run(ctx context.Context) error {
 		work.Go(func() { worker.run(runCtx) })
 	}
 	if t.cfg.GroupKeeper != nil {
-		work.Go(func() { t.tellGroup(runCtx) })
+		work.Go(func() { t.notifyGroupChanges(runCtx) })
 	}
 
-	work.Go(func() { t.revisit(runCtx) })
+	work.Go(func() { t.probeUnreachable(runCtx) })
 
 	w := t.client.members.walk(firstLeader)
 	for {
-		answered, err := t.beatAt(runCtx, w, worker)
+		responded, err := t.runStream(runCtx, w, worker)
 		t.mu.Lock()
-		t.ledger.broken()
+		t.ledger.streamEnded()
 		t.mu.Unlock()
 		switch {
 		case ctx.Err() != nil:
@@ -253,7 +253,7 @@ func (t *HeartbeatTask) Run(ctx context.Context) error {
 		case runCtx.Err() != nil:
 			return errClosed
 		}
-		if answered {
+		if responded {
 			w.restart()
 		}
 		if Reason(err) == metasrv.ErrClusterMismatch.Reason {
@@ -269,15 +269,15 @@ func (t *HeartbeatTask) Run(ctx context.Context) error {
 		}
 		elsewhere, replaced := errors.AsType[*otherLeaderError](err)
 		if replaced || v.silent {
-			t.lose(w.target)
+			t.markUnreachable(w.target)
 		}
 		if replaced {
-			v = verdict{action: follow, leader: elsewhere.leader}
+			v = retryDecision{action: followRedirect, leader: elsewhere.leader}
 		}
-		if v.action != follow {
+		if v.action != followRedirect {
 			t.outage.failed(w.target, t.client.cfg.withHint(err))
-			if v.action != again && v.action != otherCluster {
-				v.action = another
+			if v.action != retrySame && v.action != otherCluster {
+				v.action = tryAnother
 			}
 		}
 		if !pause(runCtx, w.next(v)) {

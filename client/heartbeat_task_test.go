@@ -28,8 +28,8 @@ type fakeLeader struct {
 	end      error    // ends streams at their next heartbeat
 	streams  int
 	ignoring int // number of heartbeats to receive without a response
-	// judge modifies each response before it is sent.
-	judge func(request *metasrvpb.HeartbeatRequest, response *metasrvpb.HeartbeatResponse)
+	// editResponse modifies each response before it is sent.
+	editResponse func(request *metasrvpb.HeartbeatRequest, response *metasrvpb.HeartbeatResponse)
 }
 
 func (f *fakeLeader) serve(_ string, stream grpc.ServerStream) error {
@@ -56,8 +56,8 @@ func (f *fakeLeader) serve(_ string, stream grpc.ServerStream) error {
 			HeartbeatIntervalMs: uint64(f.interval.Milliseconds()),
 			Payload:             f.payload,
 		}
-		if f.judge != nil {
-			f.judge(request, response)
+		if f.editResponse != nil {
+			f.editResponse(request, response)
 		}
 		quiet := f.silent || f.ignoring > 0
 		if f.ignoring > 0 {

@@ -17,7 +17,7 @@ const (
 	holderRenewals = 3
 	// The client's clock may run up to 5 % slower than the clock of metasrv. So a holder relies on
 	// only 20/21 of its TTL.
-	holderMarginOf, holderMarginBy = 20, 21
+	safeTTLNumerator, safeTTLDenominator = 20, 21
 )
 
 // HolderConfig configures a Holder.
@@ -49,7 +49,7 @@ type Holder struct {
 	mu sync.Mutex
 	// until is the time by leaseClock at which the holder may expire.
 	until time.Duration
-	// expiry loses the holder at that time, even while a renewal is under way.
+	// expiry marks the holder as lost at that time, even during a renewal.
 	expiry *time.Timer
 	err    error
 }
@@ -64,7 +64,7 @@ func (c *Client) OpenHolder(ctx context.Context, cfg HolderConfig) (*Holder, err
 	if err != nil {
 		return nil, err
 	}
-	runCtx, done, err := c.enter(context.Background())
+	runCtx, done, err := c.beginCall(context.Background())
 	if err != nil {
 		return nil, err
 	}
@@ -78,7 +78,7 @@ func (c *Client) OpenHolder(ctx context.Context, cfg HolderConfig) (*Holder, err
 		defer close(h.ended)
 		defer end()
 		defer h.expiry.Stop()
-		h.keep(runCtx)
+		h.keepAlive(runCtx)
 	}()
 	return h, nil
 }
@@ -92,7 +92,7 @@ func (h *Holder) ID() uint64 { return h.id }
 func (h *Holder) Lost() <-chan struct{} { return h.alive.Done() }
 
 // Valid returns nil while no other holder can have the locks of this holder. After that it returns
-// metasrv.ErrHolderNotFound. The answer may be outdated when the caller acts on it. Use fencing
+// metasrv.ErrHolderNotFound. The result may be outdated when the caller acts on it. Use fencing
 // tokens to protect actions that must not happen twice.
 func (h *Holder) Valid() error {
 	h.mu.Lock()
@@ -100,9 +100,9 @@ func (h *Holder) Valid() error {
 	switch {
 	case h.err != nil:
 	case h.incarnation != h.client.incarnationNumber():
-		h.lose(metasrv.ErrHolderNotFound.With("the cluster was restored or recovered, so holder %d has ended", h.id))
+		h.markLost(metasrv.ErrHolderNotFound.With("the cluster was restored or recovered, so holder %d has ended", h.id))
 	case leaseClock() >= h.until:
-		h.lose(h.errExpired())
+		h.markLost(h.errExpired())
 	}
 	return h.err
 }
@@ -121,8 +121,8 @@ func (h *Holder) Close(ctx context.Context) error {
 	return err
 }
 
-// keep renews the holder until ctx ends or the holder is lost.
-func (h *Holder) keep(ctx context.Context) {
+// keepAlive renews the holder until ctx ends or the holder is lost.
+func (h *Holder) keepAlive(ctx context.Context) {
 	interval := h.ttl / holderRenewals
 	wait := interval
 	for pause(ctx, wait) && h.Valid() == nil {
@@ -137,7 +137,7 @@ func (h *Holder) keep(ctx context.Context) {
 			continue
 		case errors.Is(err, metasrv.ErrHolderNotFound):
 			h.mu.Lock()
-			h.lose(err)
+			h.markLost(err)
 			h.mu.Unlock()
 			return
 		case h.Valid() != nil:
@@ -160,7 +160,7 @@ func renewalNow() renewal { return renewal{time.Now(), leaseClock()} }
 func (h *Holder) extend(sent renewal) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	valid := h.ttl * holderMarginOf / holderMarginBy
+	valid := h.ttl * safeTTLNumerator / safeTTLDenominator
 	h.until = sent.lease + valid
 	h.expiry.Reset(time.Until(sent.monotonic.Add(valid)))
 }
@@ -168,15 +168,15 @@ func (h *Holder) extend(sent renewal) {
 func (h *Holder) expire() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.lose(h.errExpired())
+	h.markLost(h.errExpired())
 }
 
 func (h *Holder) errExpired() error {
 	return metasrv.ErrHolderNotFound.With("holder %d could not be renewed for %s", h.id, h.ttl)
 }
 
-// lose marks the holder as lost. The caller holds h.mu.
-func (h *Holder) lose(why error) {
+// markLost marks the holder as lost. The caller holds h.mu.
+func (h *Holder) markLost(why error) {
 	if h.err == nil {
 		h.err = why
 		h.lost()

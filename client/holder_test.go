@@ -135,7 +135,7 @@ func TestGrantWithoutACallerIsGivenBackLater(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 		defer cancel()
 		if _, err := h.TryLock(ctx, "x"); !errors.Is(err, context.DeadlineExceeded) {
-			t.Fatalf("a request without an answer: %v", err)
+			t.Fatalf("a request without a response: %v", err)
 		}
 		if !m.isHeld() {
 			t.Fatal("the member did not grant the lock")
@@ -159,7 +159,7 @@ func TestLateRequestTakesNoLock(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 				defer cancel()
 				if _, err := ask(h, ctx, "x"); !errors.Is(err, context.DeadlineExceeded) {
-					t.Fatalf("a request without an answer: %v", err)
+					t.Fatalf("a request without a response: %v", err)
 				}
 				m.arrive()
 				if len(m.lost) == 0 || m.isHeld() {

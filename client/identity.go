@@ -33,29 +33,29 @@ func (i identity) compare(known identity) int {
 	return cmp.Compare(i.generation, known.generation)
 }
 
-// identities tracks the current incarnation of the cluster by the headers of responses. Revisions,
-// routes and sessions of one incarnation are not used in the next one, where they may mean
-// something else. Responses from an earlier incarnation are rejected, because its members may still
-// run for a moment.
-type identities struct {
+// identityTracker tracks the current incarnation of the cluster by the headers of responses.
+// Revisions, routes and sessions of one incarnation are not used in the next one, where they may
+// mean something else. Responses from an earlier incarnation are rejected, because its members may
+// still run for a moment.
+type identityTracker struct {
 	logger *slog.Logger
 	// changed is called when a new incarnation has begun.
 	changed func()
 
-	present atomic.Pointer[identity]
-	// number counts the changes of present.
+	current atomic.Pointer[identity]
+	// number counts the changes of current.
 	number atomic.Uint64
 	mu     sync.Mutex
 }
 
 // observe learns the incarnation from a member's response. If it returns an error, the response
 // must not be used.
-func (l *identities) observe(member string, answer any) error {
-	now := identityOf(responseHeader(answer))
+func (l *identityTracker) observe(member string, response any) error {
+	now := identityOf(responseHeader(response))
 	if now.cluster == 0 {
 		return nil
 	}
-	if known := l.present.Load(); known != nil && *known == now {
+	if known := l.current.Load(); known != nil && *known == now {
 		return nil
 	}
 	return l.compare(member, now)
@@ -64,8 +64,8 @@ func (l *identities) observe(member string, answer any) error {
 // check returns an error if a response is not from the current incarnation. Unlike observe, it
 // never adopts a new incarnation. That is left to the calls of the program: a write that is based
 // on reads from the previous incarnation must be refused.
-func (l *identities) check(member string, h *metasrvpb.ResponseHeader) error {
-	known := l.present.Load()
+func (l *identityTracker) check(member string, h *metasrvpb.ResponseHeader) error {
+	known := l.current.Load()
 	switch now := identityOf(h); {
 	case now.cluster == 0 || known == nil || now == *known:
 		return nil
@@ -81,20 +81,20 @@ func identityOf(h *metasrvpb.ResponseHeader) identity {
 	return identity{h.GetClusterId(), h.GetClusterIncarnation(), h.GetClusterGeneration(), h.GetClusterRestoredAtMs()}
 }
 
-func (l *identities) compare(member string, now identity) error {
+func (l *identityTracker) compare(member string, now identity) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	known := l.present.Load()
+	known := l.current.Load()
 	switch {
 	case known == nil:
-		l.present.Store(&now)
+		l.current.Store(&now)
 		return nil
 	case *known == now:
 		return nil
 	case known.cluster != now.cluster:
 		return errOtherCluster(member, now.cluster, known.cluster)
 	case now.compare(*known) < 0:
-		return status.Errorf(codes.Unavailable, "metasrv at %s still runs incarnation %016x of cluster %d, which was restored or recovered since. Its answers are ignored",
+		return status.Errorf(codes.Unavailable, "metasrv at %s still runs incarnation %016x of cluster %d, which was restored or recovered since. Its responses are ignored",
 			member, now.incarnation, now.cluster)
 	case now.compare(*known) == 0:
 		return metasrv.ErrClusterMismatch.With("metasrv at %s runs incarnation %016x of cluster %d, but other members run incarnation %016x. The cluster was restored or recovered twice from the same state: stop one of the two",
@@ -102,15 +102,15 @@ func (l *identities) compare(member string, now identity) error {
 	}
 	l.logger.Warn("the cluster was restored or recovered: cached routes and sessions are discarded",
 		"member", member, "cluster_id", now.cluster, "incarnation", now.incarnation, "before", known.incarnation)
-	l.present.Store(&now)
+	l.current.Store(&now)
 	l.number.Add(1)
 	l.changed()
 	return nil
 }
 
 // cluster returns the id of the cluster, 0 if it is unknown.
-func (l *identities) cluster() uint64 {
-	if known := l.present.Load(); known != nil {
+func (l *identityTracker) cluster() uint64 {
+	if known := l.current.Load(); known != nil {
 		return known.cluster
 	}
 	return 0
@@ -118,8 +118,8 @@ func (l *identities) cluster() uint64 {
 
 // incarnation returns the current incarnation. It returns 0 for the first incarnation, and if the
 // incarnation is unknown.
-func (l *identities) incarnation() uint64 {
-	if known := l.present.Load(); known != nil {
+func (l *identityTracker) incarnation() uint64 {
+	if known := l.current.Load(); known != nil {
 		return known.incarnation
 	}
 	return 0
@@ -130,15 +130,15 @@ func (c *Client) incarnationNumber() uint64 { return c.identities.number.Load() 
 
 // checkIncarnation asks a member for its incarnation after it refused a request with
 // ErrClusterMismatch, because the refusal has the incarnation only in its text. It returns an error
-// if answers of this member must not be used.
+// if responses of this member must not be used.
 func (c *Client) checkIncarnation(ctx context.Context, member string) error {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.AttemptTimeout)
 	defer cancel()
-	answer, err := c.listMembers(ctx, member)
+	response, err := c.listMembers(ctx, member)
 	if err != nil {
 		return nil // the caller returns the refusal
 	}
-	return c.identities.observe(member, answer)
+	return c.identities.observe(member, response)
 }
 
 // errIncarnationEnded returns the error of a write that began in an earlier incarnation of the

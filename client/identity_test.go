@@ -80,30 +80,30 @@ func TestWritesOfAnEarlierIncarnationAreRefused(t *testing.T) {
 	}
 }
 
-// The client ignores answers from members in an earlier incarnation, and asks another member.
-func TestAnswersOfAnEarlierIncarnationAreNotUsed(t *testing.T) {
+// The client ignores responses from members in an earlier incarnation, and asks another member.
+func TestResponsesOfAnEarlierIncarnationAreNotUsed(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		past, present := startIdentityMember(t, identity{11, 77, 1, 0}), startIdentityMember(t, identity{11, 99, 2, 0})
-		c := dial(t, nil, present.addr, past.addr)
+		outdated, current := startIdentityMember(t, identity{11, 77, 1, 0}), startIdentityMember(t, identity{11, 99, 2, 0})
+		c := dial(t, nil, current.addr, outdated.addr)
 		if err := rangeAll(t.Context(), c); err != nil {
 			t.Fatal(err)
 		}
-		c.members.setLeader(past.addr)
+		c.members.setLeader(outdated.addr)
 		if err := rangeAll(t.Context(), c); err != nil {
 			t.Errorf("a read: %v", err)
 		}
-		c.members.setLeader(past.addr)
+		c.members.setLeader(outdated.addr)
 		if _, err := put(t.Context(), c, "a"); err != nil {
 			t.Errorf("a write: %v", err)
 		}
-		if past.executed.Load() != 0 || present.executed.Load() != 1 || c.incarnationNumber() != 0 {
-			t.Errorf("%d writes in the past, %d in the present, %d changes of incarnation", past.executed.Load(), present.executed.Load(), c.incarnationNumber())
+		if outdated.executed.Load() != 0 || current.executed.Load() != 1 || c.incarnationNumber() != 0 {
+			t.Errorf("%d writes in the past, %d in the present, %d changes of incarnation", outdated.executed.Load(), current.executed.Load(), c.incarnationNumber())
 		}
-		present.stop()
+		current.stop()
 		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 		defer cancel()
 		if err := rangeAll(ctx, c); err == nil || !strings.Contains(err.Error(), "which was restored or recovered since") {
-			t.Errorf("a read where only the past answers: %v", err)
+			t.Errorf("a read where only the earlier incarnation responds: %v", err)
 		}
 	})
 }
@@ -156,7 +156,7 @@ func TestClustersAreNotMixed(t *testing.T) {
 	}
 }
 
-// Routes of an earlier incarnation are discarded, whichever answer shows the new incarnation.
+// Routes of an earlier incarnation are discarded, whichever response shows the new incarnation.
 func TestRoutesOfAnEarlierIncarnationAreForgotten(t *testing.T) {
 	s := newScriptedRouter()
 	s.put(routeOf("cpu", 1024, 1))

@@ -72,7 +72,7 @@ func writeAroundAPause(lease time.Duration) {
 	w, err := k.BeginWrite(1)
 	// On a busy machine, a lease may end before the write begins.
 	for deadline := time.Now().Add(time.Minute); err != nil && time.Now().Before(deadline); {
-		k.granted(k.sending([]*metasrvpb.RegionStat{leads(1, 1)}), lease, nil)
+		k.applyLease(k.newTicket([]*metasrvpb.RegionStat{leads(1, 1)}), lease, nil)
 		w, err = k.BeginWrite(1)
 	}
 	if err != nil {

@@ -21,8 +21,8 @@ type Lock struct {
 // the lock or is still waiting.
 func (h *Holder) Lock(ctx context.Context, name string) (*Lock, error) {
 	l := &Lock{holder: h, name: name}
-	return l.take(ctx, func(ctx context.Context, r *claimRequest) error {
-		return h.wait(ctx, func(ctx context.Context) error { return r.send(ctx, l.ask(false)) })
+	return l.acquire(ctx, func(ctx context.Context, r *claimRequest) error {
+		return h.wait(ctx, func(ctx context.Context) error { return r.send(ctx, l.lockCall(false)) })
 	})
 }
 
@@ -32,10 +32,10 @@ func (h *Holder) TryLock(ctx context.Context, name string) (*Lock, error) {
 		return nil, err
 	}
 	l := &Lock{holder: h, name: name}
-	return l.take(ctx, func(ctx context.Context, r *claimRequest) error { return r.send(ctx, l.ask(true)) })
+	return l.acquire(ctx, func(ctx context.Context, r *claimRequest) error { return r.send(ctx, l.lockCall(true)) })
 }
 
-func (l *Lock) take(ctx context.Context, take func(context.Context, *claimRequest) error) (*Lock, error) {
+func (l *Lock) acquire(ctx context.Context, take func(context.Context, *claimRequest) error) (*Lock, error) {
 	use, err := l.holder.claim(ctx, l.claim(), take, l.giveBack)
 	if err != nil {
 		return nil, err
@@ -44,8 +44,8 @@ func (l *Lock) take(ctx context.Context, take func(context.Context, *claimReques
 	return l, nil
 }
 
-// ask returns the call that requests the lock.
-func (l *Lock) ask(noWait bool) claimCall {
+// lockCall returns the call that requests the lock.
+func (l *Lock) lockCall(noWait bool) claimCall {
 	return func(ctx context.Context, header *metasrvpb.RequestHeader) error {
 		r, err := l.holder.client.Locks().Lock(ctx, &metasrvpb.LockRequest{
 			Header: header, Name: []byte(l.name), Holder: l.holder.id, NoWait: noWait,
@@ -77,10 +77,10 @@ func (l *Lock) Lost() <-chan struct{} { return l.holder.Lost() }
 // Unlock releases the lock. A holder has each lock only once, so all calls of the holder that got
 // the lock lose it.
 func (l *Lock) Unlock(ctx context.Context) error {
-	return l.holder.giveBack(ctx, l.claim(), l.use, l.giveBack)
+	return l.holder.releaseClaim(ctx, l.claim(), l.use, l.giveBack)
 }
 
-// wait repeats ask until it succeeds, is refused for good, ctx ends, or the holder is lost.
+// wait repeats ask until it succeeds, is permanently refused, ctx ends, or the holder is lost.
 func (h *Holder) wait(ctx context.Context, ask func(context.Context) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

@@ -15,53 +15,54 @@ type members struct {
 	logger     *slog.Logger
 	minBackoff time.Duration
 	maxBackoff time.Duration
-	// searching is called when a call has asked every member without success.
-	searching func()
+	// onAllFailed is called when a call has asked every member without success.
+	onAllFailed func()
 
 	endpoints []string // configured; never changed
 
 	mu      sync.Mutex
 	learned []string // other members, as named by the cluster
 	// ids has the members that the cluster has named, by their address.
-	ids    map[string][]string
-	named  listing // version of the list in learned
-	leader string  // empty if unknown
+	ids         map[string][]string
+	listVersion listVersion // version of the list in learned
+	leader      string      // empty if unknown
 	// hint is the last address of a metasrv leader that was not followed. See reachable.
 	hint string
-	// heard is the member that answered last.
-	heard string
-	turn  int // index of the next member to ask, in endpoints and then learned
-	// contacts has the results of earlier attempts, by address.
-	contacts map[string]contact
+	// lastResponder is the member that responded last.
+	lastResponder string
+	cursor        int // index of the next member to ask, in endpoints and then learned
+	// health has the results of earlier attempts, by address.
+	health map[string]addrHealth
 }
 
-// listing is the version of a list of members.
-type listing struct{ configuration, revision uint64 }
+// listVersion is the version of a list of members.
+type listVersion struct{ configuration, revision uint64 }
 
-// contact has the results of earlier attempts to use an address.
-type contact struct {
-	// answered is true if the last attempt got an answer. proven is true if any attempt did. This
-	// client may be unable to reach a learned address, such as the address of a container.
-	answered, proven bool
+// addrHealth has the results of earlier attempts to use an address.
+type addrHealth struct {
+	// responded is true if the last attempt got a response. everResponded is true if any attempt
+	// did. This client may be unable to reach a learned address, such as the address of a
+	// container.
+	responded, everResponded bool
 	// avoidUntil is when the address stops ranking lower because it failed.
 	avoidUntil time.Time
 	// foreignUntil is when the address stops ranking lower because another cluster uses it.
 	foreignUntil time.Time
 }
 
-// first selects the member that a call asks first.
-type first int
+// firstTarget selects the member that a call asks first.
+type firstTarget int
 
 const (
-	firstLeader first = iota
-	firstInTurn
+	firstLeader firstTarget = iota
+	firstRoundRobin
 	firstNearest
 )
 
 const (
 	// avoidTime is how long an address ranks lower after a failure.
 	avoidTime = 2 * time.Second
-	// foreignTime is how long an address ranks lower after another cluster answered there.
+	// foreignTime is how long an address ranks lower after another cluster responded there.
 	foreignTime = time.Minute
 )
 
@@ -70,35 +71,35 @@ const (
 	rankReachable = iota
 	rankAvoided
 	rankForeign
-	// rankDoubtful is the rank of learned addresses that have never answered, or did not answer the
-	// last time. A call asks them only if no other member answers. Meanwhile the client tests them
-	// in the background.
-	rankDoubtful
+	// rankUnverified is the rank of learned addresses that have never responded, or did not respond
+	// to the last attempt. A call asks them only if no other member responds. Meanwhile the client
+	// tests them in the background.
+	rankUnverified
 	ranks
 )
 
 func newMembers(cfg Config) *members {
 	return &members{
-		logger:     cfg.Logger,
-		minBackoff: cfg.MinBackoff,
-		maxBackoff: cfg.MaxBackoff,
-		searching:  func() {},
-		endpoints:  cfg.Endpoints,
-		contacts:   map[string]contact{},
+		logger:      cfg.Logger,
+		minBackoff:  cfg.MinBackoff,
+		maxBackoff:  cfg.MaxBackoff,
+		onAllFailed: func() {},
+		endpoints:   cfg.Endpoints,
+		health:      map[string]addrHealth{},
 	}
 }
 
 // rankLocked returns the rank of an address. The index i counts endpoints first, then learned.
 func (m *members) rankLocked(i int, now time.Time) int {
-	c, known := m.contacts[m.addrLocked(i)]
+	c, known := m.health[m.addrLocked(i)]
 	configured := i < len(m.endpoints)
 	switch {
 	case !known && configured:
 		return rankReachable
 	case now.Before(c.foreignUntil):
 		return rankForeign
-	case !configured && !c.answered:
-		return rankDoubtful
+	case !configured && !c.responded:
+		return rankUnverified
 	case now.Before(c.avoidUntil):
 		return rankAvoided
 	}
@@ -112,51 +113,51 @@ func (m *members) addrLocked(i int) string {
 	return m.learned[i-len(m.endpoints)]
 }
 
-// pick returns the member with the best rank that is not in asked, and advances the turn. It
-// returns an empty string if there is none. It includes members of rankDoubtful only if doubtful is
-// set.
-func (m *members) pick(asked []string, doubtful bool) string {
+// pick returns the member with the best rank that is not in asked, and advances the round-robin
+// cursor. It returns an empty string if there is none. It includes members of rankUnverified only
+// if unverified is set.
+func (m *members) pick(asked []string, unverified bool) string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.pickLocked(asked, doubtful)
+	return m.pickLocked(asked, unverified)
 }
 
-func (m *members) pickLocked(asked []string, doubtful bool) string {
-	i, addr := m.bestLocked(asked, doubtful)
+func (m *members) pickLocked(asked []string, unverified bool) string {
+	i, addr := m.bestLocked(asked, unverified)
 	if addr != "" {
-		m.turn = i + 1
+		m.cursor = i + 1
 	}
 	return addr
 }
 
-// best returns the same member as pick, but does not advance the turn.
-func (m *members) best(asked []string, doubtful bool) string {
+// best returns the same member as pick, but does not advance the round-robin cursor.
+func (m *members) best(asked []string, unverified bool) string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	_, addr := m.bestLocked(asked, doubtful)
+	_, addr := m.bestLocked(asked, unverified)
 	return addr
 }
 
-func (m *members) bestLocked(asked []string, doubtful bool) (index int, addr string) {
+func (m *members) bestLocked(asked []string, unverified bool) (index int, addr string) {
 	now, all := time.Now(), len(m.endpoints)+len(m.learned)
 	best, at := ranks, 0
-	if !doubtful {
-		best = rankDoubtful
+	if !unverified {
+		best = rankUnverified
 	}
 	for n := range all {
-		i := (m.turn + n) % all
+		i := (m.cursor + n) % all
 		if rank := m.rankLocked(i, now); rank < best && !slices.Contains(asked, m.addrLocked(i)) {
 			best, at = rank, i
 		}
 	}
-	if best == ranks || !doubtful && best == rankDoubtful {
+	if best == ranks || !unverified && best == rankUnverified {
 		return 0, ""
 	}
 	return at, m.addrLocked(at)
 }
 
-// rotate returns the next member in turn whose address is not the given one. If there is no other
-// member, it returns the given address.
+// rotate returns the next member in round-robin order whose address is not the given one. If there
+// is no other member, it returns the given address.
 func (m *members) rotate(not string) string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -171,7 +172,7 @@ func (m *members) rotateLocked(not string) string {
 }
 
 // leaderOrNext returns the metasrv leader. If the leader is unknown, it returns the next member in
-// turn.
+// round-robin order.
 func (m *members) leaderOrNext() string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -182,7 +183,7 @@ func (m *members) leaderOrNext() string {
 }
 
 // nearest returns the first endpoint that has not failed recently. If there is none, it returns the
-// next member in turn.
+// next member in round-robin order.
 func (m *members) nearest() string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -195,77 +196,78 @@ func (m *members) nearest() string {
 	return m.rotateLocked("")
 }
 
-// answered records that a member of the cluster answered at addr. It reports whether this is the
-// first answer of the cluster.
-func (m *members) answered(addr string) (first bool) {
+// responded records that a member of the cluster responded at addr. It reports whether this is the
+// first response of the cluster.
+func (m *members) markResponded(addr string) (first bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	first, m.heard = m.heard == "", addr
-	if now := (contact{answered: true, proven: true}); m.contacts[addr] != now {
-		m.contacts[addr] = now
+	first, m.lastResponder = m.lastResponder == "", addr
+	if now := (addrHealth{responded: true, everResponded: true}); m.health[addr] != now {
+		m.health[addr] = now
 	}
 	return first
 }
 
-// failed records that a member could not serve a call. silent means that it did not answer at all.
+// failed records that a member could not serve a call. silent means that it did not respond at all.
 func (m *members) failed(addr string, silent bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	c := m.contacts[addr]
-	c.answered, c.proven, c.avoidUntil = !silent, c.proven || !silent, time.Now().Add(avoidTime)
-	m.contacts[addr] = c
+	c := m.health[addr]
+	c.responded, c.everResponded, c.avoidUntil = !silent, c.everResponded || !silent, time.Now().Add(avoidTime)
+	m.health[addr] = c
 }
 
-// markForeign records that another cluster answered at addr.
+// markForeign records that another cluster responded at addr.
 func (m *members) markForeign(addr string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.contacts[addr] = contact{foreignUntil: time.Now().Add(foreignTime)}
+	m.health[addr] = addrHealth{foreignUntil: time.Now().Add(foreignTime)}
 }
 
-// allForeign reports whether another cluster answers at every configured endpoint.
+// allForeign reports whether another cluster responds at every configured endpoint.
 func (m *members) allForeign() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	now := time.Now()
-	return !slices.ContainsFunc(m.endpoints, func(addr string) bool { return !now.Before(m.contacts[addr].foreignUntil) })
+	return !slices.ContainsFunc(m.endpoints, func(addr string) bool { return !now.Before(m.health[addr].foreignUntil) })
 }
 
 // reachable reports whether a call should follow a redirect to addr. It should not if earlier
-// attempts at addr never got an answer. The client may reach the same member at another address.
+// attempts at addr never got a response. The client may reach the same member at another address.
 func (m *members) reachable(addr string) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	c, tried := m.contacts[addr]
-	if !tried || c.proven || m.isConfigured(addr) {
+	c, tried := m.health[addr]
+	if !tried || c.everResponded || m.isConfigured(addr) {
 		return true
 	}
 	m.hint = addr
 	return false
 }
 
-// doubtful returns the addresses that the cluster has named and that do not answer so far.
-func (m *members) doubtful() []string {
+// unverified returns the addresses that the cluster has named and that do not respond so far.
+func (m *members) unverified() []string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	var addrs []string
 	now := time.Now()
 	for i := range m.learned {
-		if m.rankLocked(len(m.endpoints)+i, now) == rankDoubtful {
+		if m.rankLocked(len(m.endpoints)+i, now) == rankUnverified {
 			addrs = append(addrs, m.learned[i])
 		}
 	}
-	if m.hint != "" && !m.contacts[m.hint].answered && !slices.Contains(addrs, m.hint) {
+	if m.hint != "" && !m.health[m.hint].responded && !slices.Contains(addrs, m.hint) {
 		addrs = append(addrs, m.hint)
 	}
 	return addrs
 }
 
-// lastHeard returns the member that answered last, or an empty string before the first answer.
-func (m *members) lastHeard() string {
+// lastResponded returns the member that responded last, or an empty string before the first
+// response.
+func (m *members) lastResponded() string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.heard
+	return m.lastResponder
 }
 
 // knownLeader returns the address of the metasrv leader, or an empty string if it is unknown.
@@ -295,14 +297,14 @@ func (m *members) forgetLeader(addr string) {
 	}
 }
 
-// learn replaces the learned members, unless the present list is newer.
-func (m *members) learn(listed []*metasrvpb.Member, now listing) {
+// learn replaces the learned members, unless the current list is newer.
+func (m *members) learn(listed []*metasrvpb.Member, now listVersion) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if now.configuration < m.named.configuration || now.revision < m.named.revision {
+	if now.configuration < m.listVersion.configuration || now.revision < m.listVersion.revision {
 		return
 	}
-	m.named, m.learned, m.ids = now, nil, map[string][]string{}
+	m.listVersion, m.learned, m.ids = now, nil, map[string][]string{}
 	for _, member := range listed {
 		addr := member.GetGrpcAddr()
 		m.ids[addr] = append(m.ids[addr], member.GetId())
@@ -310,19 +312,19 @@ func (m *members) learn(listed []*metasrvpb.Member, now listing) {
 			m.learned = append(m.learned, addr)
 		}
 	}
-	for addr := range m.contacts {
+	for addr := range m.health {
 		if !m.isKnownLocked(addr) && addr != m.hint {
-			delete(m.contacts, addr)
+			delete(m.health, addr)
 		}
 	}
 }
 
-// renew lets the next list replace the present one, whatever their versions are. It is called after
-// the cluster was restored or recovered.
-func (m *members) renew() {
+// resetListVersion lets the next list replace the current one, whatever their versions are. It is
+// called after the cluster was restored or recovered.
+func (m *members) resetListVersion() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.named = listing{}
+	m.listVersion = listVersion{}
 }
 
 // isConfigured reports whether addr is a configured endpoint.

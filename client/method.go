@@ -26,8 +26,8 @@ const (
 	repeatable = metasrvpb.MethodSpec_RETRY_IDEMPOTENT
 )
 
-// firstAsked selects the member that a call asks first.
-func (c *Client) firstAsked(method string, kind methodKind, request proto.Message) first {
+// firstTargetOf selects the member that a call asks first.
+func (c *Client) firstTargetOf(method string, kind methodKind, request proto.Message) firstTarget {
 	stale := isStale(request)
 	switch {
 	case !stale && (kind != read || rpcspec.Of(method).IsLeaderRead() || c.cfg.ReadFrom == ReadFromLeader):
@@ -35,7 +35,7 @@ func (c *Client) firstAsked(method string, kind methodKind, request proto.Messag
 	case c.cfg.ReadFrom == ReadFromNearest:
 		return firstNearest
 	}
-	return firstInTurn
+	return firstRoundRobin
 }
 
 // methodKindOf returns how a request may be retried. For some RPCs this depends on the request.
@@ -111,7 +111,7 @@ func headerOf(m proto.Message) *metasrvpb.RequestHeader {
 	return header
 }
 
-// isStale reports whether any member may answer the request.
+// isStale reports whether any member may serve the request.
 func isStale(m proto.Message) bool {
 	return headerOf(m).GetReadLevel() == metasrvpb.ReadLevel_READ_LEVEL_STALE
 }

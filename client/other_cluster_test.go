@@ -29,11 +29,11 @@ func clusterMemberAt(t *testing.T, at string, cluster uint64, names ...string) (
 			h := &metasrvpb.ResponseHeader{ClusterId: cluster, AgeMs: proto.Uint64(1)}
 			switch request.(type) {
 			case *metasrvpb.ListMembersRequest:
-				answer := &metasrvpb.ListMembersResponse{Header: h, Members: []*metasrvpb.Member{{GrpcAddr: m.addr}}}
+				response := &metasrvpb.ListMembersResponse{Header: h, Members: []*metasrvpb.Member{{GrpcAddr: m.addr}}}
 				for _, addr := range names {
-					answer.Members = append(answer.Members, &metasrvpb.Member{GrpcAddr: addr})
+					response.Members = append(response.Members, &metasrvpb.Member{GrpcAddr: addr})
 				}
-				return answer, nil
+				return response, nil
 			case *metasrvpb.AskLeaderRequest:
 				return &metasrvpb.AskLeaderResponse{Header: h}, nil
 			case *metasrvpb.PutRequest:
@@ -85,7 +85,7 @@ func TestLearnedAddressOfAnotherCluster(t *testing.T) {
 }
 
 // A client leaves configured endpoints that belong to another cluster now, as long as one member of
-// its own cluster answers. If none does, the call fails at once with the reason.
+// its own cluster responds. If none does, the call fails at once with the reason.
 func TestEndpointsOfAnotherCluster(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		own, _ := clusterMember(t, 11)
@@ -106,7 +106,7 @@ func TestEndpointsOfAnotherCluster(t *testing.T) {
 
 		other, _ := clusterMember(t, 12)
 		c = dial(t, func(cfg *Config) { cfg.CallTimeout = time.Hour }, foreign.addr, other.addr)
-		c.identities.present.Store(&identity{cluster: 11})
+		c.identities.current.Store(&identity{cluster: 11})
 		wantIs(t, rangeAll(t.Context(), c), metasrv.ErrClusterMismatch)
 	})
 }

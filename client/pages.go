@@ -9,15 +9,15 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// defaultPage is the number of entries per call if the request has no limit.
-const defaultPage = 1000
+// defaultPageSize is the number of entries per call if the request has no limit.
+const defaultPageSize = 1000
 
 // ListTables returns all tables that match a request, in the order of their ids. It fetches them in
 // pages of req.Limit tables, or of 1000 if req.Limit is 0. The response has the header of the last
 // page, with the greatest age of all pages.
 func (c *Client) ListTables(ctx context.Context, req *metasrvpb.ListTablesRequest) (*metasrvpb.ListTablesResponse, error) {
 	page, all := proto.CloneOf(req), &metasrvpb.ListTablesResponse{}
-	page.Limit = cmp.Or(page.Limit, defaultPage)
+	page.Limit = cmp.Or(page.Limit, defaultPageSize)
 	var err error
 	all.Header, err = allPages(&page.PageToken, func() (listPage, error) {
 		resp, err := c.Catalog().ListTables(ctx, page)
@@ -34,7 +34,7 @@ func (c *Client) ListTables(ctx context.Context, req *metasrvpb.ListTablesReques
 // does.
 func (c *Client) ListRegions(ctx context.Context, req *metasrvpb.ListRegionsRequest) (*metasrvpb.ListRegionsResponse, error) {
 	page, all := proto.CloneOf(req), &metasrvpb.ListRegionsResponse{}
-	page.Limit = cmp.Or(page.Limit, defaultPage)
+	page.Limit = cmp.Or(page.Limit, defaultPageSize)
 	var err error
 	all.Header, err = allPages(&page.PageToken, func() (listPage, error) {
 		resp, err := c.Cluster().ListRegions(ctx, page)
@@ -50,7 +50,7 @@ func (c *Client) ListRegions(ctx context.Context, req *metasrvpb.ListRegionsRequ
 // ListNodes returns all nodes that match a request. It fetches them in pages, as ListTables does.
 func (c *Client) ListNodes(ctx context.Context, req *metasrvpb.ListNodesRequest) (*metasrvpb.ListNodesResponse, error) {
 	page, all := proto.CloneOf(req), &metasrvpb.ListNodesResponse{}
-	page.Limit = cmp.Or(page.Limit, defaultPage)
+	page.Limit = cmp.Or(page.Limit, defaultPageSize)
 	var err error
 	all.Header, err = allPages(&page.PageToken, func() (listPage, error) {
 		resp, err := c.Cluster().ListNodes(ctx, page)

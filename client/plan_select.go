@@ -18,7 +18,7 @@ const (
 // ReadTask is a region that a query must read.
 type ReadTask struct {
 	Region *Region
-	// Endpoints has the replicas to ask, at least one. Ask them in this order until one answers.
+	// Endpoints has the replicas to ask, at least one. Ask them in this order until one responds.
 	Endpoints []Endpoint
 }
 
@@ -29,7 +29,7 @@ type ReadTask struct {
 // The first follower to ask changes with each call for the same route, and from region to region.
 // This spreads the load. If a region has no replica, PlanSelect returns ErrRegionUnavailable.
 func PlanSelect(r *TableRoute, conditions []partition.Condition, preference Preference) ([]ReadTask, error) {
-	turn := r.nextTurn()
+	turn := r.nextCursor()
 	var tasks []ReadTask
 	for _, i := range r.prune(conditions) {
 		region := &r.Regions[i]

@@ -28,32 +28,32 @@ func TestClassify(t *testing.T) {
 	for _, test := range []struct {
 		name string
 		err  error
-		want verdict
+		want retryDecision
 	}{
-		{"leader named", notLeader("h:1"), verdict{action: follow, leader: "h:1"}},
-		{"no leader", notLeader(""), verdict{action: another}},
-		{"not ready", refusal(metasrv.ErrNotReady), verdict{action: another}},
-		{"not ready, with a delay", refusal(metasrv.ErrNotReady, retryAfter(time.Second)), verdict{action: another, delay: time.Second}},
-		{"nodes not heard", refusal(metasrv.ErrNodesNotHeard, retryAfter(time.Second)), verdict{action: again, delay: time.Second}},
-		{"overloaded", refusal(metasrv.ErrOverloaded), verdict{action: again}},
-		{"negative delay", refusal(metasrv.ErrOverloaded, retryAfter(-time.Second)), verdict{action: again}},
-		{"outcome unknown", refusal(metasrv.ErrOutcomeUnknown), verdict{action: another, unknown: true}},
-		{"session expired", refusal(metasrv.ErrSessionExpired), verdict{action: renewSession}},
-		{"not found", refusal(metasrv.ErrTableNotFound), verdict{action: giveUp, settled: true}},
-		{"disk full", refusal(metasrv.ErrDiskFull), verdict{action: again}},
-		{"states differ", refusal(metasrv.ErrStatesDiffer), verdict{action: giveUp}},
-		{"another incarnation of the cluster", refusal(metasrv.ErrClusterMismatch), verdict{action: giveUp}},
-		{"invalid", refusal(metasrv.ErrInvalidArgument), verdict{action: giveUp, settled: true}},
-		{"aborted", refusal(metasrv.ErrSchemaVersionChanged), verdict{action: giveUp, settled: true}},
-		{"internal", refusal(metasrv.ErrInternal), verdict{action: giveUp, unknown: true}},
-		{"connection lost", status.Error(codes.Unavailable, "eof"), verdict{action: another, unknown: true, silent: true}},
-		{"attempt took too long", status.FromContextError(context.DeadlineExceeded).Err(), verdict{action: another, unknown: true, silent: true}},
-		{"member stops", status.Error(codes.Canceled, "stopping"), verdict{action: another, unknown: true, silent: true}},
-		{"message too large", status.Error(codes.ResourceExhausted, "too large"), verdict{action: giveUp, unknown: true}},
-		{"too many claims", refusal(metasrv.ErrTooManyClaims), verdict{action: giveUp, settled: true}},
-		{"unimplemented", status.Error(codes.Unimplemented, "no"), verdict{action: giveUp}},
-		{"denied", status.Error(codes.PermissionDenied, "no"), verdict{action: giveUp}},
-		{"no status", errors.New("broken"), verdict{action: giveUp, unknown: true}},
+		{"leader named", notLeader("h:1"), retryDecision{action: followRedirect, leader: "h:1"}},
+		{"no leader", notLeader(""), retryDecision{action: tryAnother}},
+		{"not ready", refusal(metasrv.ErrNotReady), retryDecision{action: tryAnother}},
+		{"not ready, with a delay", refusal(metasrv.ErrNotReady, retryAfter(time.Second)), retryDecision{action: tryAnother, delay: time.Second}},
+		{"nodes not heard", refusal(metasrv.ErrNodesNotHeard, retryAfter(time.Second)), retryDecision{action: retrySame, delay: time.Second}},
+		{"overloaded", refusal(metasrv.ErrOverloaded), retryDecision{action: retrySame}},
+		{"negative delay", refusal(metasrv.ErrOverloaded, retryAfter(-time.Second)), retryDecision{action: retrySame}},
+		{"outcome unknown", refusal(metasrv.ErrOutcomeUnknown), retryDecision{action: tryAnother, unknown: true}},
+		{"session expired", refusal(metasrv.ErrSessionExpired), retryDecision{action: renewSession}},
+		{"not found", refusal(metasrv.ErrTableNotFound), retryDecision{action: giveUp, settled: true}},
+		{"disk full", refusal(metasrv.ErrDiskFull), retryDecision{action: retrySame}},
+		{"states differ", refusal(metasrv.ErrStatesDiffer), retryDecision{action: giveUp}},
+		{"another incarnation of the cluster", refusal(metasrv.ErrClusterMismatch), retryDecision{action: giveUp}},
+		{"invalid", refusal(metasrv.ErrInvalidArgument), retryDecision{action: giveUp, settled: true}},
+		{"aborted", refusal(metasrv.ErrSchemaVersionChanged), retryDecision{action: giveUp, settled: true}},
+		{"internal", refusal(metasrv.ErrInternal), retryDecision{action: giveUp, unknown: true}},
+		{"connection lost", status.Error(codes.Unavailable, "eof"), retryDecision{action: tryAnother, unknown: true, silent: true}},
+		{"attempt took too long", status.FromContextError(context.DeadlineExceeded).Err(), retryDecision{action: tryAnother, unknown: true, silent: true}},
+		{"member stops", status.Error(codes.Canceled, "stopping"), retryDecision{action: tryAnother, unknown: true, silent: true}},
+		{"message too large", status.Error(codes.ResourceExhausted, "too large"), retryDecision{action: giveUp, unknown: true}},
+		{"too many claims", refusal(metasrv.ErrTooManyClaims), retryDecision{action: giveUp, settled: true}},
+		{"unimplemented", status.Error(codes.Unimplemented, "no"), retryDecision{action: giveUp}},
+		{"denied", status.Error(codes.PermissionDenied, "no"), retryDecision{action: giveUp}},
+		{"no status", errors.New("broken"), retryDecision{action: giveUp, unknown: true}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			if got := classify(test.err); got != test.want {
@@ -218,18 +218,18 @@ func TestWalk(t *testing.T) {
 		ms.leader = "a"
 		return ms.walk(firstLeader)
 	}
-	redirect := func(to string) verdict { return verdict{action: follow, leader: to} }
+	redirect := func(to string) retryDecision { return retryDecision{action: followRedirect, leader: to} }
 
 	w := start()
 	if wait := w.next(redirect("x")); w.target != "x" || wait != 0 {
 		t.Errorf("redirect: target %s after %s", w.target, wait)
 	}
-	if wait := w.next(verdict{action: again, delay: time.Minute}); w.target != "x" || wait != time.Minute {
+	if wait := w.next(retryDecision{action: retrySame, delay: time.Minute}); w.target != "x" || wait != time.Minute {
 		t.Errorf("again: target %s after %s", w.target, wait)
 	}
 
 	w = start()
-	w.next(verdict{action: another, unknown: true})
+	w.next(retryDecision{action: tryAnother, unknown: true})
 	if w.target == "a" || ms.knownLeader() != "" {
 		t.Errorf("after a silent leader: target %s, leader %q", w.target, ms.knownLeader())
 	}
@@ -261,7 +261,7 @@ func TestWalk(t *testing.T) {
 	for i := range 100 {
 		asked := map[string]bool{w.target: true}
 		for range 2 {
-			if wait := w.next(verdict{action: another}); wait != 0 {
+			if wait := w.next(retryDecision{action: tryAnother}); wait != 0 {
 				t.Errorf("pause of %s before every member was asked", wait)
 			}
 			asked[w.target] = true
@@ -270,7 +270,7 @@ func TestWalk(t *testing.T) {
 			t.Errorf("asked %v before a pause", asked)
 		}
 		longest := min(8*time.Second, time.Duration(float64(time.Second)*math.Pow(1.25, float64(i))))
-		if wait := w.next(verdict{action: another}); wait < longest/2 || wait > longest {
+		if wait := w.next(retryDecision{action: tryAnother}); wait < longest/2 || wait > longest {
 			t.Errorf("pause %d is %s, want %s to %s", i, wait, longest/2, longest)
 		}
 	}
@@ -278,8 +278,8 @@ func TestWalk(t *testing.T) {
 
 func TestMembersRotate(t *testing.T) {
 	ms := newMembers(Config{Endpoints: []string{"a", "b"}})
-	ms.learn([]*metasrvpb.Member{{GrpcAddr: "b"}, {GrpcAddr: "c"}, {}, {GrpcAddr: "c"}, {GrpcAddr: "d"}}, listing{})
-	ms.answered("c")
+	ms.learn([]*metasrvpb.Member{{GrpcAddr: "b"}, {GrpcAddr: "c"}, {}, {GrpcAddr: "c"}, {GrpcAddr: "d"}}, listVersion{})
+	ms.markResponded("c")
 	var got []string
 	for range 6 {
 		got = append(got, ms.rotate(""))

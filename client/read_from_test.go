@@ -10,8 +10,8 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// threeMembers starts two followers and a metasrv leader, in this order. All of them answer reads
-// of the state.
+// threeMembers starts two followers and a metasrv leader, in this order. All of them serve reads of
+// the state.
 func threeMembers(t *testing.T) (ms []*fakeMember, addrs []string) {
 	t.Helper()
 	for range 3 {
@@ -98,7 +98,7 @@ func TestReadFromNearestDoesWithoutIt(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		ms, addrs := threeMembers(t)
 		c := dial(t, func(cfg *Config) { cfg.ReadFrom = ReadFromNearest }, addrs...)
-		ms[0].answer(nil, refusal(metasrv.ErrNotReady))
+		ms[0].respond(nil, refusal(metasrv.ErrNotReady))
 		reads(t, c, 5)
 		if n := ms[0].count(rangeMethod); n != 1 {
 			t.Errorf("a member that is not ready was asked %d times", n)

@@ -11,31 +11,31 @@ import (
 )
 
 // An address doesn't always lead to the same member. A host name may resolve to an old IP address,
-// and a load balancer chooses a member for each connection. gRPC keeps a working connection for
-// ever. So the client replaces a connection that leads to a member which is of no use.
+// and a load balancer chooses a member for each connection. gRPC keeps a working connection
+// forever. So the client replaces a connection that leads to a member which is of no use.
 
 const (
 	// wrongMemberAge is the minimum age at which a connection is replaced because another member
-	// than expected answers on it. Such answers are valid, so there is no hurry.
+	// than expected responds on it. Such responses are valid, so there is no hurry.
 	wrongMemberAge = time.Second
-	// deadEndAge is the same for a dead end. While followers name a leader that has failed, each
-	// redirect looks like one, and must not cost a new connection.
-	deadEndAge = 100 * time.Millisecond
+	// minRedialAge is the minimum age at which needsRedial replaces a connection. While followers
+	// redirect to a failed leader, it prevents a new connection for each redirect.
+	minRedialAge = 100 * time.Millisecond
 )
 
-// isDeadEnd reports whether a call's error means that its connection to addr should be replaced.
-func (m *members) isDeadEnd(addr string, err error) bool {
+// needsRedial reports whether a call's error means that its connection to addr should be replaced.
+func (m *members) needsRedial(addr string, err error) bool {
 	if Reason(err) == metasrv.ErrClusterMismatch.Reason {
 		return true
 	}
 	v := classify(err)
-	if v.action != follow {
+	if v.action != followRedirect {
 		return false
 	}
 	if v.leader == addr {
 		return true
 	}
-	// The leader's address is closed to this client, and addr may be a load balancer.
+	// This client can't reach the leader's address, and addr may be a load balancer.
 	if !m.isSilent(v.leader) {
 		return false
 	}
@@ -44,26 +44,26 @@ func (m *members) isDeadEnd(addr string, err error) bool {
 	return len(m.ids[addr]) == 0
 }
 
-// isSilent reports whether the last attempt at an address got no answer.
+// isSilent reports whether the last attempt at an address got no response.
 func (m *members) isSilent(addr string) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	c, tried := m.contacts[addr]
-	return tried && !c.answered
+	c, tried := m.health[addr]
+	return tried && !c.responded
 }
 
-// isMisplaced reports whether a member has answered at the address of another member.
-func (m *members) isMisplaced(addr, id string) bool {
+// isWrongMember reports whether a member has responded at the address of another member.
+func (m *members) isWrongMember(addr, id string) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return id != "" && len(m.ids[addr]) > 0 && !slices.Contains(m.ids[addr], id)
 }
 
 // checkOrigin replaces the connection cc to addr if a response on it is from another cluster, or
-// from another member than has this address.
+// from a member with another address.
 func (c *Client) checkOrigin(addr string, cc *grpc.ClientConn, h *metasrvpb.ResponseHeader) {
 	own := c.identities.cluster()
-	if own != 0 && h.GetClusterId() != 0 && h.GetClusterId() != own || c.members.isMisplaced(addr, h.GetMember()) {
+	if own != 0 && h.GetClusterId() != 0 && h.GetClusterId() != own || c.members.isWrongMember(addr, h.GetMember()) {
 		c.conns.retire(addr, cc, wrongMemberAge)
 	}
 }

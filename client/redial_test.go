@@ -86,7 +86,7 @@ func TestNameIsResolvedAgainAfterAnotherCluster(t *testing.T) {
 			}
 			return own.addr
 		}), "10.0.0.9:3002")
-		c.identities.present.Store(&identity{cluster: 11})
+		c.identities.current.Store(&identity{cluster: 11})
 		if _, err := put(t.Context(), c, "k"); err == nil {
 			t.Fatal("another cluster has executed a write")
 		}

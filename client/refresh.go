@@ -18,36 +18,36 @@ const (
 	// short because the members of a new cluster publish their addresses one by one.
 	firstPeriod = time.Second
 	// searchPeriod is the minimum time between two requests while calls search for a member that
-	// answers.
+	// responds.
 	searchPeriod = 2 * time.Second
-	// newsPeriod is the minimum time between two requests after announcements. Members that lag
-	// announce other lists than the rest.
-	newsPeriod = 100 * time.Millisecond
-	// currentState is the maximum age of a member's state for its list of members to count as
+	// announcedPeriod is the minimum time between two requests that a changed members_digest
+	// triggers. Lagging members send other digests than the rest.
+	announcedPeriod = 100 * time.Millisecond
+	// maxStateAge is the maximum age of a member's state for its list of members to count as
 	// current.
-	currentState = 10 * time.Second
+	maxStateAge = 10 * time.Second
 )
 
 // refresh schedules the requests for the list of members.
 type refresh struct {
 	mu      sync.Mutex
 	last    time.Time
-	next    *time.Timer // nil before the first answer of the cluster
+	next    *time.Timer // nil before the first response of the cluster
 	stopped bool
 	// digest is the latest ResponseHeader.members_digest.
 	digest atomic.Uint32
-	// news is the member that has announced other members and is yet to be asked, or "". following
-	// is set while a goroutine asks such members.
-	news      string
+	// announcer is the address of a member that sent a new digest and must be asked for its list,
+	// or "". following is set while a goroutine asks such members.
+	announcer string
 	following bool
 }
 
 // begin reports whether a request is due, and records its start. No request is due if the last one
-// began less than least ago.
-func (r *refresh) begin(least time.Duration) bool {
+// began within the given minimum period.
+func (r *refresh) begin(minPeriod time.Duration) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.next == nil || r.stopped || !r.last.IsZero() && time.Since(r.last) < least {
+	if r.next == nil || r.stopped || !r.last.IsZero() && time.Since(r.last) < minPeriod {
 		return false
 	}
 	r.last = time.Now()
@@ -85,14 +85,14 @@ func (r *refresh) stop() {
 
 // observe processes the header of a member's response. If it returns an error, the response must
 // not be used. The first response starts the periodic requests for the list of members.
-func (c *Client) observe(member string, answer any) error {
-	if err := c.identities.observe(member, answer); err != nil {
+func (c *Client) observe(member string, response any) error {
+	if err := c.identities.observe(member, response); err != nil {
 		return err
 	}
-	if c.members.answered(member) {
+	if c.members.markResponded(member) {
 		c.refresh.start(func() { c.refreshMembers(false) })
 	}
-	if digest := responseHeader(answer).GetMembersDigest(); digest != 0 && digest != c.refresh.digest.Load() {
+	if digest := responseHeader(response).GetMembersDigest(); digest != 0 && digest != c.refresh.digest.Load() {
 		if c.refresh.digest.Swap(digest) != 0 { // the first request is under way anyway
 			c.followMembers(member)
 		}
@@ -106,44 +106,44 @@ func (c *Client) followMembers(addr string) {
 	r := &c.refresh
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.news = addr; r.following {
+	if r.announcer = addr; r.following {
 		return
 	}
-	ctx, done, err := c.enter(context.Background())
+	ctx, done, err := c.beginCall(context.Background())
 	if err != nil {
 		return
 	}
 	r.following = true
 	go func() {
 		defer done()
-		for addr := r.takeNews(); addr != ""; addr = r.takeNews() {
+		for addr := r.nextAnnouncer(); addr != ""; addr = r.nextAnnouncer() {
 			c.askMembers(ctx, addr)
-			pause(ctx, newsPeriod)
+			pause(ctx, announcedPeriod)
 		}
 	}()
 }
 
-// takeNews returns the member to ask next. If there is none, the caller must stop asking.
-func (r *refresh) takeNews() (addr string) {
+// nextAnnouncer returns the member to ask next. If there is none, the caller must stop asking.
+func (r *refresh) nextAnnouncer() (addr string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	addr, r.news = r.news, ""
+	addr, r.announcer = r.announcer, ""
 	r.following = addr != ""
 	return addr
 }
 
 // refreshMembers requests the list of members in the background, if a request is due. It also tests
-// the learned addresses that do not answer, if calls are searching for members or reads are spread
+// the learned addresses that do not respond, if calls are searching for members or reads are spread
 // over them.
 func (c *Client) refreshMembers(searching bool) {
-	least := time.Duration(0)
+	minPeriod := time.Duration(0)
 	if searching {
-		least = searchPeriod
+		minPeriod = searchPeriod
 	}
-	if !c.refresh.begin(least) {
+	if !c.refresh.begin(minPeriod) {
 		return
 	}
-	ctx, done, err := c.enter(context.Background())
+	ctx, done, err := c.beginCall(context.Background())
 	if err != nil {
 		return
 	}
@@ -152,12 +152,12 @@ func (c *Client) refreshMembers(searching bool) {
 		var probes sync.WaitGroup
 		defer probes.Wait()
 		if searching || c.cfg.ReadFrom == ReadFromAny {
-			for _, addr := range c.members.doubtful() {
+			for _, addr := range c.members.unverified() {
 				probes.Go(func() { c.askMembers(ctx, addr) })
 			}
 		}
 		var asked []string
-		for addr := c.members.lastHeard(); addr != "" && ctx.Err() == nil; addr = c.members.best(asked, true) {
+		for addr := c.members.lastResponded(); addr != "" && ctx.Err() == nil; addr = c.members.best(asked, true) {
 			if c.askMembers(ctx, addr) {
 				return
 			}
@@ -185,13 +185,13 @@ func (c *Client) askMembers(ctx context.Context, addr string) bool {
 		}
 		return false
 	}
-	c.members.answered(addr)
+	c.members.markResponded(addr)
 	if len(reply.GetMembers()) == 0 {
 		return false
 	}
 	h := reply.GetHeader()
-	c.members.learn(reply.GetMembers(), listing{reply.GetConfigurationIndex(), h.GetRevision()})
-	return h != nil && h.AgeMs != nil && time.Duration(h.GetAgeMs())*time.Millisecond <= currentState
+	c.members.learn(reply.GetMembers(), listVersion{reply.GetConfigurationIndex(), h.GetRevision()})
+	return h != nil && h.AgeMs != nil && time.Duration(h.GetAgeMs())*time.Millisecond <= maxStateAge
 }
 
 // listMembers returns the list of members that the member at addr has.

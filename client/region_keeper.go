@@ -53,8 +53,8 @@ type leadership struct {
 	// unbroken series that ends there, or 0 if the latest request did not report the leadership.
 	// The keeper's mu guards both.
 	since, reported uint64
-	// place is the index in led, -1 after the leadership has ended. The keeper's mu guards it.
-	place int
+	// index is the index in led, -1 after the leadership has ended. The keeper's mu guards it.
+	index int
 	// requested has the last conf_version at which the node has asked for an in-sync set with each
 	// replica. The keeper's mu guards it.
 	requested map[uint64]uint64
@@ -78,7 +78,7 @@ func (k *RegionKeeper) Lead(region metasrv.RegionID, replica metasrv.ReplicaID, 
 		}
 		k.end(was)
 	}
-	l := &leadership{region: uint64(region), replica: uint64(replica), epoch: epoch, place: len(k.led)}
+	l := &leadership{region: uint64(region), replica: uint64(replica), epoch: epoch, index: len(k.led)}
 	k.led = append(k.led, l)
 	k.regions.Store(region, l)
 }
@@ -87,9 +87,9 @@ func (k *RegionKeeper) Lead(region metasrv.RegionID, replica metasrv.ReplicaID, 
 func (k *RegionKeeper) end(l *leadership) {
 	l.until.Store(0)
 	last := len(k.led) - 1
-	k.led[l.place], k.led[last].place = k.led[last], l.place
+	k.led[l.index], k.led[last].index = k.led[last], l.index
 	k.led[last], k.led = nil, k.led[:last]
-	l.place = -1
+	l.index = -1
 }
 
 // Stop says that the node has stopped leading a region. Writes in progress must not be
@@ -117,14 +117,14 @@ func (k *RegionKeeper) leadership(region metasrv.RegionID) *leadership {
 
 // BeginWrite checks that this node may write to a region. It returns metasrv.ErrNotRegionLeader if
 // the node does not lead the region. It returns metasrv.ErrNoLease if the node leads the region but
-// has no lease at present. Then either metasrv could not be reached in time, or it has not checked
-// the leadership yet.
+// has no lease at the moment. Then either metasrv could not be reached in time, or it has not
+// checked the leadership yet.
 func (k *RegionKeeper) BeginWrite(region metasrv.RegionID) (Write, error) {
 	l := k.leadership(region)
 	if l == nil {
 		return Write{}, metasrv.ErrNotRegionLeader.With("this node doesn't lead region %s", region)
 	}
-	if !k.holds(l) {
+	if !k.hasLease(l) {
 		return Write{}, metasrv.ErrNoLease.With("this node leads region %s in epoch %d, but has no lease from metasrv at the moment", region, l.epoch)
 	}
 	return Write{keeper: k, leadership: l}, nil
@@ -152,7 +152,7 @@ func (k *RegionKeeper) AwaitFirstLease(ctx context.Context, region metasrv.Regio
 	}
 }
 
-func (k *RegionKeeper) holds(l *leadership) bool { return int64(k.now()) < l.until.Load() }
+func (k *RegionKeeper) hasLease(l *leadership) bool { return int64(k.now()) < l.until.Load() }
 
 // Write is a write in progress.
 type Write struct {
@@ -170,7 +170,7 @@ func (w Write) Epoch() uint64 { return w.leadership.epoch }
 // End returns metasrv.ErrOutcomeUnknown if the epoch or the lease has ended. Another node may then
 // lead the region. The write must not be acknowledged, but it may survive.
 func (w Write) End() error {
-	if w.keeper.holds(w.leadership) {
+	if w.keeper.hasLease(w.leadership) {
 		return nil
 	}
 	return metasrv.ErrOutcomeUnknown.With("the lease of region %s in epoch %d ended before the write was complete",
@@ -185,8 +185,8 @@ type ticket struct {
 	digest           uint64
 }
 
-// sending records a request that reports the replicas in stats and is about to be sent.
-func (k *RegionKeeper) sending(stats []*metasrvpb.RegionStat) ticket {
+// newTicket records a request that reports the replicas in stats and is about to be sent.
+func (k *RegionKeeper) newTicket(stats []*metasrvpb.RegionStat) ticket {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.number++
@@ -198,7 +198,7 @@ func (k *RegionKeeper) sending(stats []*metasrvpb.RegionStat) ticket {
 			continue
 		}
 		l := k.listed[i]
-		if l == nil || l.place < 0 || l.region != s.GetRegionId() {
+		if l == nil || l.index < 0 || l.region != s.GetRegionId() {
 			l = k.leadership(metasrv.RegionID(s.GetRegionId()))
 			k.listed[i] = l
 		}
@@ -217,11 +217,11 @@ func (k *RegionKeeper) sending(stats []*metasrvpb.RegionStat) ticket {
 	return ticket{number: k.number, sentAt: k.now()}
 }
 
-// granted applies the lease that metasrv granted for a request. The lease covers each region that
-// this request and all later ones reported as led, except the replicas in ungranted. It replaces
-// the previous lease, so regions that it does not cover lose their lease when it ends, or earlier.
-// granted returns false and changes nothing if the keeper has the lease of a later request.
-func (k *RegionKeeper) granted(t ticket, lease time.Duration, ungranted []*metasrvpb.ReplicaRef) bool {
+// applyLease applies the lease that metasrv granted for a request. The lease covers each region
+// that this request and all later ones reported as led, except the replicas in ungranted. It
+// replaces the previous lease, so regions that it does not cover lose their lease when it ends, or
+// earlier. It returns false and changes nothing if the keeper has the lease of a later request.
+func (k *RegionKeeper) applyLease(t ticket, lease time.Duration, ungranted []*metasrvpb.ReplicaRef) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if t.number < k.leased {

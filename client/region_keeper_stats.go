@@ -3,7 +3,7 @@ package client
 // KeeperStats has the statistics of a RegionKeeper, for metrics.
 type KeeperStats struct {
 	// Led is the number of regions that the node leads. Covered is the number of these regions that
-	// have a lease at present.
+	// have a lease at the moment.
 	Led, Covered int
 	// Lapsed is the number of regions whose lease has ended. They accept no writes until the next
 	// lease.

@@ -36,7 +36,7 @@ func leading(t *testing.T) *keeperAt {
 	t.Helper()
 	k := newKeeperAt()
 	k.Lead(1, 10, 1)
-	k.granted(k.sending([]*metasrvpb.RegionStat{leads(1, 1)}), lease, nil)
+	k.applyLease(k.newTicket([]*metasrvpb.RegionStat{leads(1, 1)}), lease, nil)
 	if _, err := k.BeginWrite(1); err != nil {
 		t.Fatal(err)
 	}
@@ -89,23 +89,23 @@ func TestKeeperChecksBeforeTheAcknowledgement(t *testing.T) {
 
 // Rule 18 of docs/correctness.md: a lease counts from the moment when the request was sent, however
 // late the response arrives.
-func TestKeeperDelayedAnswer(t *testing.T) {
+func TestKeeperDelayedResponse(t *testing.T) {
 	k := newKeeperAt()
 	k.Lead(1, 10, 1)
-	request := k.sending([]*metasrvpb.RegionStat{leads(1, 1)})
+	request := k.newTicket([]*metasrvpb.RegionStat{leads(1, 1)})
 	k.clock += lease - 1
-	k.granted(request, lease, nil)
+	k.applyLease(request, lease, nil)
 	k.want(t, 1, nil)
 	k.clock++
-	k.granted(request, lease, nil)
+	k.applyLease(request, lease, nil)
 	k.want(t, 1, metasrv.ErrNoLease)
 
 	// A late response to an earlier request does not shorten the lease.
 	k = leading(t)
-	early := k.sending([]*metasrvpb.RegionStat{leads(1, 1)})
+	early := k.newTicket([]*metasrvpb.RegionStat{leads(1, 1)})
 	k.clock += time.Second
-	k.granted(k.sending([]*metasrvpb.RegionStat{leads(1, 1)}), lease, nil)
-	k.granted(early, lease, nil)
+	k.applyLease(k.newTicket([]*metasrvpb.RegionStat{leads(1, 1)}), lease, nil)
+	k.applyLease(early, lease, nil)
 	k.clock += lease - 1
 	k.want(t, 1, nil)
 }
@@ -118,14 +118,14 @@ func TestKeeperTakesAShorterLease(t *testing.T) {
 	k.Lead(1, 10, 1)
 	k.Lead(2, 20, 1)
 	both := []*metasrvpb.RegionStat{leads(1, 1), leads(2, 1)}
-	early := k.sending(both)
-	k.granted(early, time.Hour, nil)
+	early := k.newTicket(both)
+	k.applyLease(early, time.Hour, nil)
 	k.clock += lease
 	k.want(t, 1, nil)
-	if !k.granted(k.sending(both), lease, []*metasrvpb.ReplicaRef{{RegionId: 1, ReplicaId: 10}}) {
+	if !k.applyLease(k.newTicket(both), lease, []*metasrvpb.ReplicaRef{{RegionId: 1, ReplicaId: 10}}) {
 		t.Error("the shorter lease is refused")
 	}
-	if k.granted(early, time.Hour, nil) {
+	if k.applyLease(early, time.Hour, nil) {
 		t.Error("the lease for an earlier request is taken")
 	}
 	for _, want := range []error{nil, metasrv.ErrNoLease} {
@@ -140,47 +140,47 @@ func TestKeeperGrantCoversWhatWasReported(t *testing.T) {
 	for name, request := range map[string]func(k *keeperAt) ticket{
 		"promoted after the request": func(k *keeperAt) ticket {
 			defer k.Lead(1, 10, 1)
-			return k.sending(nil)
+			return k.newTicket(nil)
 		},
 		"reported before it was promoted": func(k *keeperAt) ticket {
 			defer k.Lead(1, 10, 1)
-			return k.sending([]*metasrvpb.RegionStat{leads(1, 1)})
+			return k.newTicket([]*metasrvpb.RegionStat{leads(1, 1)})
 		},
 		"reported by a later request": func(k *keeperAt) ticket {
-			early := k.sending(nil)
+			early := k.newTicket(nil)
 			k.Lead(1, 10, 1)
-			k.sending([]*metasrvpb.RegionStat{leads(1, 1)})
+			k.newTicket([]*metasrvpb.RegionStat{leads(1, 1)})
 			return early
 		},
 		"reported in another epoch": func(k *keeperAt) ticket {
 			k.Lead(1, 10, 2)
-			return k.sending([]*metasrvpb.RegionStat{leads(1, 1)})
+			return k.newTicket([]*metasrvpb.RegionStat{leads(1, 1)})
 		},
 		"another replica reported": func(k *keeperAt) ticket {
 			k.Lead(1, 11, 1)
-			return k.sending([]*metasrvpb.RegionStat{leads(1, 1)})
+			return k.newTicket([]*metasrvpb.RegionStat{leads(1, 1)})
 		},
 		"reported as demoted": func(k *keeperAt) ticket {
 			k.Lead(1, 10, 1)
 			demoted := leads(1, 1)
 			demoted.Demoted = true
-			return k.sending([]*metasrvpb.RegionStat{demoted})
+			return k.newTicket([]*metasrvpb.RegionStat{demoted})
 		},
 		"no longer reported": func(k *keeperAt) ticket {
 			k.Lead(1, 10, 1)
-			k.sending([]*metasrvpb.RegionStat{leads(1, 1)})
-			return k.sending(nil)
+			k.newTicket([]*metasrvpb.RegionStat{leads(1, 1)})
+			return k.newTicket(nil)
 		},
 		"stopped, and led again": func(k *keeperAt) ticket {
 			k.Lead(1, 10, 1)
 			defer k.Lead(1, 10, 1)
 			defer k.Stop(1)
-			return k.sending([]*metasrvpb.RegionStat{leads(1, 1)})
+			return k.newTicket([]*metasrvpb.RegionStat{leads(1, 1)})
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			k := newKeeperAt()
-			k.granted(request(k), lease, nil)
+			k.applyLease(request(k), lease, nil)
 			k.want(t, 1, metasrv.ErrNoLease)
 		})
 	}
@@ -203,14 +203,14 @@ func TestKeeperAwaitsTheFirstLease(t *testing.T) {
 		go func() { ended <- k.AwaitFirstLease(t.Context(), 1, 2) }()
 		synctest.Wait()
 		k.Lead(1, 10, 3)
-		k.granted(k.sending(nil), lease, nil)
+		k.applyLease(k.newTicket(nil), lease, nil)
 		synctest.Wait()
 		select {
 		case err := <-ended:
 			t.Fatalf("not waited for a lease: %v", err)
 		default:
 		}
-		k.granted(k.sending([]*metasrvpb.RegionStat{leads(1, 3)}), lease, nil)
+		k.applyLease(k.newTicket([]*metasrvpb.RegionStat{leads(1, 3)}), lease, nil)
 		wantIs(t, <-ended, nil)
 	})
 }
@@ -220,17 +220,17 @@ func TestKeeperUngranted(t *testing.T) {
 	k.Lead(1, 10, 1)
 	k.Lead(2, 20, 1)
 	both := []*metasrvpb.RegionStat{leads(1, 1), leads(2, 1)}
-	request := k.sending(both)
+	request := k.newTicket(both)
 	without := []*metasrvpb.ReplicaRef{{RegionId: 1, ReplicaId: 10}}
-	k.granted(request, lease, without)
+	k.applyLease(request, lease, without)
 	k.want(t, 1, metasrv.ErrNoLease)
 	k.want(t, 2, nil)
 	// The same request gets another response.
-	k.granted(request, lease, nil)
+	k.applyLease(request, lease, nil)
 	k.want(t, 1, nil)
 	// A lease that was granted before lasts until its own end.
 	k.clock += time.Second
-	k.granted(k.sending(both), lease, without)
+	k.applyLease(k.newTicket(both), lease, without)
 	k.clock += 2 * time.Second
 	k.want(t, 1, metasrv.ErrNoLease)
 	k.want(t, 2, nil)
@@ -250,7 +250,7 @@ func TestKeeperEpochs(t *testing.T) {
 	k.want(t, 1, nil)
 	k.Lead(1, 10, 2)
 	k.want(t, 1, metasrv.ErrNoLease)
-	k.granted(k.sending([]*metasrvpb.RegionStat{leads(1, 2)}), lease, nil)
+	k.applyLease(k.newTicket([]*metasrvpb.RegionStat{leads(1, 2)}), lease, nil)
 	k.want(t, 1, nil)
 	wantIs(t, w.End(), metasrv.ErrOutcomeUnknown)
 }
@@ -275,7 +275,7 @@ func TestKeeperDemotion(t *testing.T) {
 func BenchmarkKeeper(b *testing.B) {
 	k := NewRegionKeeper()
 	k.Lead(1, 10, 1)
-	k.granted(k.sending([]*metasrvpb.RegionStat{leads(1, 1)}), time.Hour, nil)
+	k.applyLease(k.newTicket([]*metasrvpb.RegionStat{leads(1, 1)}), time.Hour, nil)
 	b.ReportAllocs()
 	for b.Loop() {
 		w, err := k.BeginWrite(1)
@@ -291,11 +291,11 @@ func TestKeeperCountsLapses(t *testing.T) {
 	k.Lead(2, 20, 1)
 	k.wantStats(t, KeeperStats{Led: 2, Covered: 1})
 	k.clock += lease - 1
-	k.granted(k.sending(list), lease, nil)
+	k.applyLease(k.newTicket(list), lease, nil)
 	k.wantStats(t, KeeperStats{Led: 2, Covered: 2})
 	k.clock += lease
 	k.wantStats(t, KeeperStats{Led: 2, Lapsed: 2})
-	k.granted(k.sending(list), lease, []*metasrvpb.ReplicaRef{{RegionId: 2, ReplicaId: 20}})
+	k.applyLease(k.newTicket(list), lease, []*metasrvpb.ReplicaRef{{RegionId: 2, ReplicaId: 20}})
 	k.wantStats(t, KeeperStats{Led: 2, Covered: 1, Lapsed: 1, Lapses: 1})
 	k.Lead(2, 20, 2) // a new leadership has not had a lease
 	k.wantStats(t, KeeperStats{Led: 2, Covered: 1, Lapses: 1})
@@ -313,11 +313,11 @@ func TestKeeperFindsReplicasInAnyOrder(t *testing.T) {
 	k := newKeeperAt()
 	k.Lead(1, 10, 1)
 	k.Lead(2, 20, 1)
-	k.sending([]*metasrvpb.RegionStat{leads(1, 1), leads(2, 1)})
-	k.granted(k.sending([]*metasrvpb.RegionStat{leads(2, 1), leads(1, 1)}), lease, nil)
+	k.newTicket([]*metasrvpb.RegionStat{leads(1, 1), leads(2, 1)})
+	k.applyLease(k.newTicket([]*metasrvpb.RegionStat{leads(2, 1), leads(1, 1)}), lease, nil)
 	k.want(t, 1, nil)
 	k.want(t, 2, nil)
 	k.Lead(1, 11, 2)
-	k.granted(k.sending([]*metasrvpb.RegionStat{leads(2, 1), leads(1, 1)}), lease, nil)
+	k.applyLease(k.newTicket([]*metasrvpb.RegionStat{leads(2, 1), leads(1, 1)}), lease, nil)
 	k.want(t, 1, metasrv.ErrNoLease) // the last request did not report this leadership
 }

@@ -16,16 +16,16 @@ import (
 type action int
 
 const (
-	giveUp       action = iota // the answer is final
-	follow                     // ask the metasrv leader that the answer names, at once
-	another                    // ask another member, after a pause
-	again                      // ask the same member, after a pause
-	otherCluster               // the member belongs to another cluster: ask another member
-	renewSession               // the session has expired; the caller of run decides whether to open a new one
+	giveUp         action = iota // the response is final
+	followRedirect               // ask the metasrv leader that the response names, at once
+	tryAnother                   // ask another member, after a pause
+	retrySame                    // ask the same member, after a pause
+	otherCluster                 // the member belongs to another cluster: ask another member
+	renewSession                 // the session has expired; the caller of run decides whether to open a new one
 )
 
-// verdict is what the error of one attempt means for the call.
-type verdict struct {
+// retryDecision says how a call continues after a failed attempt.
+type retryDecision struct {
 	action action
 	// leader is the address to follow.
 	leader string
@@ -36,23 +36,23 @@ type verdict struct {
 	// settled is true if the error is the outcome of the request, even if earlier attempts left the
 	// outcome unknown.
 	settled bool
-	// silent is true if the member did not answer.
+	// silent is true if the member did not respond.
 	silent bool
 }
 
 // classify implements the retry policy. err is the error of one attempt. The call still has time.
-func classify(err error) verdict {
+func classify(err error) retryDecision {
 	if _, ok := errors.AsType[*otherClusterError](err); ok {
-		return verdict{action: otherCluster}
+		return retryDecision{action: otherCluster}
 	}
 	st, _ := status.FromError(err)
 	d := detailsOf(st)
-	v := verdict{delay: d.retryDelay}
+	v := retryDecision{delay: d.retryDelay}
 	switch d.reason {
 	case metasrv.ErrNotLeader.Reason:
-		v.action, v.leader = another, d.leader
+		v.action, v.leader = tryAnother, d.leader
 		if d.leader != "" {
-			v.action = follow
+			v.action = followRedirect
 		}
 		return v
 	case metasrv.ErrSessionExpired.Reason:
@@ -60,17 +60,17 @@ func classify(err error) verdict {
 		return v
 	case metasrv.ErrNodesNotHeard.Reason, metasrv.ErrOverloaded.Reason, metasrv.ErrSessionFull.Reason, metasrv.ErrTooManySessions.Reason,
 		metasrv.ErrDiskFull.Reason, metasrv.ErrStillWaiting.Reason:
-		v.action = again
+		v.action = retrySame
 		return v
 	case metasrv.ErrStatesDiffer.Reason, metasrv.ErrClusterMismatch.Reason:
 		// A retry is useless. The member refuses this attempt before it writes to the log, but an
 		// earlier attempt may have been executed.
 		return v
 	case metasrv.ErrNotReady.Reason:
-		v.action = another
+		v.action = tryAnother
 		return v
 	case metasrv.ErrOutcomeUnknown.Reason:
-		v.action, v.unknown = another, true
+		v.action, v.unknown = tryAnother, true
 		return v
 	}
 	v.settled = d.reason != ""
@@ -78,14 +78,14 @@ func classify(err error) verdict {
 	case codes.Unavailable, codes.DeadlineExceeded, codes.Canceled:
 		// Lost connections, timeouts, and members that shut down. If there is a reason, only newer
 		// members know it. Then the outcome is just as unknown.
-		v.action, v.unknown, v.settled, v.silent = another, true, false, d.reason == ""
+		v.action, v.unknown, v.settled, v.silent = tryAnother, true, false, d.reason == ""
 	case codes.Internal, codes.Unknown, codes.DataLoss:
 		// An internal error, perhaps after the write to the log. A retry could cause it again.
 		v.unknown, v.settled = true, false
 	case codes.ResourceExhausted:
 		switch {
 		case d.hasRetryInfo:
-			v.action = again
+			v.action = retrySame
 		case d.reason == "":
 			// The error comes from gRPC itself: a message is too large, so a retry is useless. It
 			// may be the response, and then the request was executed.
@@ -95,12 +95,12 @@ func classify(err error) verdict {
 	return v
 }
 
-// classify is like the function classify. If the token has changed since c.token.changes had the
-// value tokens, a request with an invalid token is repeated with the new one.
-func (c *Client) classify(err error, tokens uint64) verdict {
+// classify extends the function classify: it retries a request with an invalid token if the token
+// has changed since the attempt. tokens is the value of c.token.changes before the attempt.
+func (c *Client) classify(err error, tokens uint64) retryDecision {
 	v := classify(err)
 	if v.action == giveUp && status.Code(err) == codes.Unauthenticated && c.token.changedSince(tokens) {
-		v.action, v.settled = again, false
+		v.action, v.settled = retrySame, false
 	}
 	return v
 }

@@ -38,19 +38,19 @@ type RouteCache struct {
 	// revision may be outdated.
 	floor uint64
 	// moves has the nodes whose addresses have changed since floor.
-	moves map[metasrv.NodeID]move
+	moves map[metasrv.NodeID]addressChange
 }
 
 // entry is the cache entry of one table name.
 type entry struct {
 	route *TableRoute // nil before the first fetch has ended
 	// stale is true if the route must be fetched before its next use. The new route needs at least
-	// version least, if it is still a route of table leastOf.
-	stale   bool
-	least   uint64
-	leastOf metasrv.TableID
+	// minVersion, if its table is still minVersionTable.
+	stale           bool
+	minVersion      uint64
+	minVersionTable metasrv.TableID
 	// retryAt is when to fetch a stale route again after metasrv could not be reached. The stale
-	// route is used until then. retryAt is zero if the last fetch got an answer.
+	// route is used until then. retryAt is zero if the last fetch got a response.
 	retryAt time.Time
 	// flight is the fetch in progress. A fetch that was detached from its entry still serves the
 	// callers that wait for it.
@@ -59,7 +59,9 @@ type entry struct {
 	changed chan struct{}
 }
 
-func (e *entry) isBehind(r *TableRoute) bool { return r.ID == e.leastOf && r.Version < e.least }
+func (e *entry) isBehind(r *TableRoute) bool {
+	return r.ID == e.minVersionTable && r.Version < e.minVersion
+}
 
 // servesStale reports whether to use a stale route. This is so if metasrv could not be reached a
 // moment ago, or is being asked again after a failure.
@@ -86,7 +88,7 @@ func NewRouteCache(source RouterSource, options ...RouteCacheOption) *RouteCache
 		incarnationNumber: func() uint64 { return 0 },
 		entries:           make(map[metasrv.TableName]*entry),
 		names:             make(map[metasrv.TableID]metasrv.TableName),
-		moves:             make(map[metasrv.NodeID]move),
+		moves:             make(map[metasrv.NodeID]addressChange),
 	}
 	if s, ok := source.(interface{ incarnationNumber() uint64 }); ok {
 		c.incarnationNumber = s.incarnationNumber
@@ -97,8 +99,9 @@ func NewRouteCache(source RouterSource, options ...RouteCacheOption) *RouteCache
 	return c
 }
 
-// renew discards all routes if the cluster was restored or recovered. The caller holds c.mu.
-func (c *RouteCache) renew() {
+// resetIfRestored discards all routes if the cluster was restored or recovered. The caller holds
+// c.mu.
+func (c *RouteCache) resetIfRestored() {
 	now := c.incarnationNumber()
 	if now == c.seen {
 		return
@@ -137,7 +140,7 @@ func (c *RouteCache) Fresh(ctx context.Context, name metasrv.TableName) (*TableR
 func (c *RouteCache) cached(name metasrv.TableName) *TableRoute {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.renew()
+	c.resetIfRestored()
 	if e := c.entries[name]; e != nil && !e.stale {
 		return e.route
 	}
@@ -169,7 +172,7 @@ func (c *RouteCache) getAll(ctx context.Context, fresh bool, names ...metasrv.Ta
 				failed[name] = err
 			case !landed:
 				routes[name] = f.old
-			case f.abandoned, f.brief && fresh && f.err != nil:
+			case f.abandoned, f.shortTimeout && fresh && f.err != nil:
 				again = true
 			default:
 				led[name] = f
@@ -179,7 +182,7 @@ func (c *RouteCache) getAll(ctx context.Context, fresh bool, names ...metasrv.Ta
 			switch {
 			case f.err == nil:
 				routes[name] = f.route
-			case !fresh && f.serves():
+			case !fresh && f.useOldRoute():
 				routes[name] = f.old
 			default:
 				failed[name] = f.err
@@ -207,7 +210,7 @@ func (c *RouteCache) lookUpAll(
 ) (led, joined map[metasrv.TableName]*flight) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.renew()
+	c.resetIfRestored()
 	led, joined = make(map[metasrv.TableName]*flight), make(map[metasrv.TableName]*flight)
 	now := time.Now()
 	for _, name := range names {
@@ -232,8 +235,8 @@ func (c *RouteCache) lookUpAll(
 	return led, joined
 }
 
-// keep stores r as the route of an entry. The caller holds c.mu.
-func (c *RouteCache) keep(name metasrv.TableName, e *entry, r *TableRoute) {
+// store stores r as the route of an entry. The caller holds c.mu.
+func (c *RouteCache) store(name metasrv.TableName, e *entry, r *TableRoute) {
 	if e.route != nil && e.route.ID != r.ID {
 		delete(c.names, e.route.ID)
 	}
@@ -241,9 +244,9 @@ func (c *RouteCache) keep(name metasrv.TableName, e *entry, r *TableRoute) {
 		c.drop(before) // renamed
 	}
 	if e.route != r {
-		e.change()
+		e.notifyChanged()
 	}
-	e.route, e.stale, e.least, e.leastOf, e.retryAt = r, false, 0, 0, time.Time{}
+	e.route, e.stale, e.minVersion, e.minVersionTable, e.retryAt = r, false, 0, 0, time.Time{}
 	c.names[r.ID] = name
 }
 
@@ -251,12 +254,12 @@ func (c *RouteCache) keep(name metasrv.TableName, e *entry, r *TableRoute) {
 func (c *RouteCache) drop(name metasrv.TableName) {
 	if e := c.entries[name]; e != nil && e.route != nil {
 		delete(c.names, e.route.ID)
-		e.change()
+		e.notifyChanged()
 	}
 	delete(c.entries, name)
 }
 
-// Invalidate marks the cached route of a table as outdated. Call it when a datanode answers
+// Invalidate marks the cached route of a table as outdated. Call it when a datanode returns
 // InvalidRoute, with the version that the datanode names. If the cached route is older, the next
 // Get fetches at least this version, and waits for it as long as WithCatchUp allows.
 //
@@ -278,14 +281,14 @@ func (c *RouteCache) Invalidate(name metasrv.TableName, atLeastRouteVersion uint
 	}
 	if atLeastRouteVersion > 0 {
 		isNew := !e.stale && e.route.Version >= atLeastRouteVersion
-		isComing := e.flight != nil && e.least >= atLeastRouteVersion
+		isComing := e.flight != nil && e.minVersion >= atLeastRouteVersion
 		if isNew || isComing {
 			return
 		}
 	}
 	e.flight = nil
 	e.stale = true
-	e.least, e.leastOf = max(e.least, atLeastRouteVersion), e.route.ID
+	e.minVersion, e.minVersionTable = max(e.minVersion, atLeastRouteVersion), e.route.ID
 }
 
 // invalidateRoute marks r as stale, unless it was replaced already.

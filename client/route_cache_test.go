@@ -116,12 +116,12 @@ func TestGetAllServesTheOthers(t *testing.T) {
 // If the routes are too large for one response, the cache requests them in parts.
 func TestGetAllSplitsWhatIsTooLarge(t *testing.T) {
 	for name, refused := range map[string]error{
-		"by metasrv": statusOf(metasrv.ErrTooLarge.With("the answer has more bytes than it can have")),
+		"by metasrv": statusOf(metasrv.ErrTooLarge.With("the response has more bytes than it can have")),
 		"by gRPC":    status.Error(codes.ResourceExhausted, "trying to send message larger than max"),
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newScriptedRouter()
-			s.most, s.tooMany = 3, refused
+			s.maxSize, s.tooMany = 3, refused
 			var names []metasrv.TableName
 			for i := range 10 {
 				r := routeOf(fmt.Sprint("t", i), uint64(1024+i), 1)
@@ -239,7 +239,7 @@ func TestInvalidate(t *testing.T) {
 	}
 }
 
-// A datanode may know a newer version than the member that answers.
+// A datanode may know a newer version than the member that responds.
 func TestGetWaitsForTheVersion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScriptedRouter()

@@ -18,9 +18,9 @@ func (c *RouteCache) Changed(r *TableRoute) <-chan struct{} {
 	return e.changed
 }
 
-// change notifies the callers of Changed that the entry's route was replaced or removed. The caller
-// holds c.mu.
-func (e *entry) change() {
+// notifyChanged notifies the callers of Changed that the entry's route was replaced or removed. The
+// caller holds c.mu.
+func (e *entry) notifyChanged() {
 	if e.changed != nil {
 		close(e.changed)
 		e.changed = nil

@@ -34,7 +34,7 @@ func TestRouteCacheTellsOfChanges(t *testing.T) {
 		t.Error("nobody was told of another route")
 	}
 	moved := c.Changed(second)
-	c.moved(&metasrvpb.Peer{Id: 2, Addr: "elsewhere:1"}, second.Revision+1)
+	c.updateAddress(&metasrvpb.Peer{Id: 2, Addr: "elsewhere:1"}, second.Revision+1)
 	if !isClosed(moved) {
 		t.Error("nobody was told of another address")
 	}

@@ -26,20 +26,20 @@ type flight struct {
 	// abandoned is true if the fetch failed because the context of its caller ended. Other callers
 	// that wait for it must fetch again.
 	abandoned bool
-	// brief is true if the fetch had a short timeout, because an old route can be used.
-	brief bool
+	// shortTimeout is true if the fetch had a short timeout, because an old route can be used.
+	shortTimeout bool
 }
 
-// serves reports whether to use the old route, because metasrv could not be reached.
-func (f *flight) serves() bool { return f.old != nil && !f.abandoned && !isNotFound(f.err) }
+// useOldRoute reports whether to use the old route, because metasrv could not be reached.
+func (f *flight) useOldRoute() bool { return f.old != nil && !f.abandoned && !isNotFound(f.err) }
 
 // join waits for the fetch of another caller. If an old route can be used and fresh is not set,
-// join waits only as long as patience says. Then it returns false without an error.
+// join waits only for fetchTimeout. Then it returns false without an error.
 func (c *RouteCache) join(ctx context.Context, f *flight, fresh bool) (landed bool, err error) {
 	waiting := ctx
 	if !fresh && f.old != nil {
 		var cancel context.CancelFunc
-		waiting, cancel = context.WithTimeout(ctx, c.patience(ctx))
+		waiting, cancel = context.WithTimeout(ctx, c.fetchTimeout(ctx))
 		defer cancel()
 	}
 	select {
@@ -51,20 +51,20 @@ func (c *RouteCache) join(ctx context.Context, f *flight, fresh bool) (landed bo
 }
 
 const (
-	// answerTime is how long to wait for an answer of metasrv if an old route can be used.
-	answerTime = time.Second
+	// staleFetchTimeout is how long to wait for a response of metasrv if an old route can be used.
+	staleFetchTimeout = time.Second
 	// routeRetry is how long to use the old route before asking metasrv again.
 	routeRetry = time.Second
 )
 
-// patience returns how long to wait for metasrv if an old route can be used. It leaves half of the
-// time of ctx for using the route.
-func (c *RouteCache) patience(ctx context.Context) time.Duration {
-	patience := c.catchUp + answerTime
+// fetchTimeout returns how long to wait for metasrv if an old route can be used. It leaves half of
+// the time of ctx for using the route.
+func (c *RouteCache) fetchTimeout(ctx context.Context) time.Duration {
+	timeout := c.catchUp + staleFetchTimeout
 	if deadline, ok := ctx.Deadline(); ok {
-		patience = min(patience, time.Until(deadline)/2)
+		timeout = min(timeout, time.Until(deadline)/2)
 	}
-	return patience
+	return timeout
 }
 
 const (
@@ -85,12 +85,12 @@ func (c *RouteCache) fetch(caller context.Context, led map[metasrv.TableName]*fl
 	abandoned := func(err error) bool { return endedBy(caller, err) }
 	if brief {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(caller, c.patience(caller))
+		ctx, cancel = context.WithTimeout(caller, c.fetchTimeout(caller))
 		defer cancel()
 		abandoned = func(error) bool { return caller.Err() != nil }
 	}
 	for _, f := range led {
-		f.brief = brief
+		f.shortTimeout = brief
 	}
 	left := make(map[metasrv.TableName]struct{}, len(led))
 	for name := range led {
@@ -99,7 +99,7 @@ func (c *RouteCache) fetch(caller context.Context, led map[metasrv.TableName]*fl
 	err := errNotFetched
 	defer func() {
 		for name := range left {
-			c.land(name, led[name], fetched{err: err}, errors.Is(err, errNotFetched) || abandoned(err))
+			c.completeFlight(name, led[name], fetchResult{err: err}, errors.Is(err, errNotFetched) || abandoned(err))
 		}
 	}()
 	deadline := time.Now().Add(c.catchUp)
@@ -109,7 +109,7 @@ func (c *RouteCache) fetch(caller context.Context, led map[metasrv.TableName]*fl
 			if got.err == nil && !late && c.isBehind(name, led[name], got.route) {
 				continue
 			}
-			c.land(name, led[name], got, abandoned(got.err))
+			c.completeFlight(name, led[name], got, abandoned(got.err))
 			delete(left, name)
 		}
 		if len(left) == 0 {
@@ -143,8 +143,9 @@ func (c *RouteCache) isBehind(name metasrv.TableName, f *flight, r *TableRoute) 
 	return e != nil && e.flight == f && e.isBehind(r)
 }
 
-// land completes a flight. It also stores the result in the cache, unless the flight was detached.
-func (c *RouteCache) land(name metasrv.TableName, f *flight, got fetched, abandoned bool) {
+// completeFlight completes a flight. It also stores the result in the cache, unless the flight was
+// detached.
+func (c *RouteCache) completeFlight(name metasrv.TableName, f *flight, got fetchResult, abandoned bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if got.err == nil {
@@ -163,7 +164,7 @@ func (c *RouteCache) land(name metasrv.TableName, f *flight, got fetched, abando
 		if e.route != nil && e.route.Revision > r.Revision {
 			r = e.route // Run has stored a newer route
 		}
-		c.keep(name, e, r)
+		c.store(name, e, r)
 		e.stale = r.Revision < c.floor
 	case isNotFound(got.err) || e.route == nil:
 		c.drop(name)
@@ -172,8 +173,8 @@ func (c *RouteCache) land(name metasrv.TableName, f *flight, got fetched, abando
 	}
 }
 
-// fetched is the result for one table.
-type fetched struct {
+// fetchResult is the result for one table.
+type fetchResult struct {
 	route *TableRoute
 	err   error
 }
@@ -184,11 +185,11 @@ const maxSingleFetches = 8
 // routes asks metasrv for routes. A call for several tables fails if one of them does not exist.
 // Then routes asks for each table separately, so that the other tables succeed. If the response
 // would be too large, it asks for each half separately.
-func (c *RouteCache) routes(ctx context.Context, names map[metasrv.TableName]struct{}) map[metasrv.TableName]fetched {
+func (c *RouteCache) routes(ctx context.Context, names map[metasrv.TableName]struct{}) map[metasrv.TableName]fetchResult {
 	return c.routesOf(ctx, slices.Collect(maps.Keys(names)))
 }
 
-func (c *RouteCache) routesOf(ctx context.Context, list []metasrv.TableName) map[metasrv.TableName]fetched {
+func (c *RouteCache) routesOf(ctx context.Context, list []metasrv.TableName) map[metasrv.TableName]fetchResult {
 	routes, err := c.call(ctx, list)
 	switch {
 	case len(list) > 1 && isTooLarge(err):
@@ -198,16 +199,16 @@ func (c *RouteCache) routesOf(ctx context.Context, list []metasrv.TableName) map
 	case len(list) > 1 && isRefused(err):
 		return c.routesEach(ctx, list)
 	}
-	got := make(map[metasrv.TableName]fetched, len(list))
+	got := make(map[metasrv.TableName]fetchResult, len(list))
 	for _, name := range list {
-		got[name] = answerFor(name, routes, err)
+		got[name] = resultFor(name, routes, err)
 	}
 	return got
 }
 
 // routesEach asks for each table in a separate call.
-func (c *RouteCache) routesEach(ctx context.Context, list []metasrv.TableName) map[metasrv.TableName]fetched {
-	got := make(map[metasrv.TableName]fetched, len(list))
+func (c *RouteCache) routesEach(ctx context.Context, list []metasrv.TableName) map[metasrv.TableName]fetchResult {
+	got := make(map[metasrv.TableName]fetchResult, len(list))
 	var mu sync.Mutex
 	var g errgroup.Group
 	g.SetLimit(maxSingleFetches)
@@ -216,7 +217,7 @@ func (c *RouteCache) routesEach(ctx context.Context, list []metasrv.TableName) m
 			routes, err := c.call(ctx, []metasrv.TableName{name})
 			mu.Lock()
 			defer mu.Unlock()
-			got[name] = answerFor(name, routes, err)
+			got[name] = resultFor(name, routes, err)
 			return nil
 		})
 	}
@@ -224,14 +225,14 @@ func (c *RouteCache) routesEach(ctx context.Context, list []metasrv.TableName) m
 	return got
 }
 
-func answerFor(name metasrv.TableName, routes map[metasrv.TableName]*TableRoute, err error) fetched {
+func resultFor(name metasrv.TableName, routes map[metasrv.TableName]*TableRoute, err error) fetchResult {
 	switch {
 	case err != nil:
-		return fetched{err: err}
+		return fetchResult{err: err}
 	case routes[name] == nil:
-		return fetched{err: metasrv.ErrTableNotFound.With("metasrv answered without table %s", name)}
+		return fetchResult{err: metasrv.ErrTableNotFound.With("metasrv responded without table %s", name)}
 	}
-	return fetched{route: routes[name]}
+	return fetchResult{route: routes[name]}
 }
 
 // call calls Router.Route once.
@@ -244,17 +245,17 @@ func (c *RouteCache) call(
 	for _, name := range names {
 		request.TableNames = append(request.TableNames, protoOf(name))
 	}
-	answer, err := c.router.Route(ctx, request)
+	response, err := c.router.Route(ctx, request)
 	if err != nil {
 		return nil, err
 	}
 	routes := make(map[metasrv.TableName]*TableRoute, len(names))
-	for _, m := range answer.GetTableRoutes() {
-		r, err := NewTableRoute(m, answer.GetPeers())
+	for _, m := range response.GetTableRoutes() {
+		r, err := NewTableRoute(m, response.GetPeers())
 		if err != nil {
 			return nil, err
 		}
-		r.Revision = answer.GetHeader().GetRevision()
+		r.Revision = response.GetHeader().GetRevision()
 		routes[r.Name] = r
 	}
 	return routes, nil

@@ -11,7 +11,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// silence makes the router answer no request until the returned function is called.
+// silence blocks all responses of the router until the returned function is called.
 func (s *scriptedRouter) silence() (end func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

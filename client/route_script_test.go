@@ -21,7 +21,7 @@ import (
 )
 
 // scriptedRouter is a Router service with routes that a test sets. A real cluster can't be made to
-// answer late, or with an old route, at a chosen moment.
+// respond late, or with an old route, at a chosen moment.
 type scriptedRouter struct {
 	metasrvpb.UnimplementedRouterServer
 
@@ -29,11 +29,11 @@ type scriptedRouter struct {
 	revision uint64
 	tables   map[metasrv.TableName]*metasrvpb.TableRoute
 	calls    [][]metasrv.TableName
-	// most is how many routes fit into one response, 0 if there is no limit. tooMany is the error
-	// for larger requests.
-	most    int
+	// maxSize is how many routes fit into one response, 0 if there is no limit. tooMany is the
+	// error for larger requests.
+	maxSize int
 	tooMany error
-	// Route calls gate without mu, after it has read the tables and before it answers.
+	// Route calls gate without mu, after it has read the tables and before it responds.
 	gate func(ctx context.Context, call int)
 	// watch serves each call of Watch.
 	watch func(request *metasrvpb.WatchRoutesRequest, stream grpc.ServerStreamingServer[metasrvpb.WatchRoutesResponse]) error
@@ -82,9 +82,9 @@ func (s *scriptedRouter) Route(ctx context.Context, request *metasrvpb.RouteRequ
 	}
 	s.calls = append(s.calls, names)
 	gate, call := s.gate, len(s.calls)
-	answer := &metasrvpb.RouteResponse{Header: &metasrvpb.ResponseHeader{Revision: s.revision}, Peers: scriptPeers}
+	response := &metasrvpb.RouteResponse{Header: &metasrvpb.ResponseHeader{Revision: s.revision}, Peers: scriptPeers}
 	var refused error
-	if s.most > 0 && len(names) > s.most {
+	if s.maxSize > 0 && len(names) > s.maxSize {
 		refused = s.tooMany
 	}
 	for _, name := range names {
@@ -92,7 +92,7 @@ func (s *scriptedRouter) Route(ctx context.Context, request *metasrvpb.RouteRequ
 		if r == nil {
 			refused = statusOf(metasrv.ErrTableNotFound.With("table %s does not exist", name))
 		}
-		answer.TableRoutes = append(answer.TableRoutes, r)
+		response.TableRoutes = append(response.TableRoutes, r)
 	}
 	s.mu.Unlock()
 	if gate != nil {
@@ -101,7 +101,7 @@ func (s *scriptedRouter) Route(ctx context.Context, request *metasrvpb.RouteRequ
 	if refused != nil {
 		return nil, refused
 	}
-	return answer, nil
+	return response, nil
 }
 
 func (s *scriptedRouter) Watch(

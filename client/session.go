@@ -57,8 +57,8 @@ func (s *session) end(sequence uint64) (done bool) {
 // request. It is well below the limit at which the cluster refuses requests.
 const maxUnacknowledged = 2048
 
-// crowded reports whether a slow request holds back the watermark for too many later requests.
-func (s *session) crowded() bool {
+// isBacklogged reports whether a slow request holds back the watermark for too many later requests.
+func (s *session) isBacklogged() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.last-s.acknowledged >= maxUnacknowledged
@@ -79,17 +79,17 @@ func (s *session) requestID(sequence uint64) *metasrvpb.RequestId {
 }
 
 // sessions has the client's current session. It opens a session on first use. It replaces a session
-// that has expired, or in which a slow request holds up too many others (see crowded).
+// that has expired, or in which a slow request holds up too many others (see isBacklogged).
 type sessions struct {
 	open    func(ctx context.Context) (id uint64, err error)
 	current atomic.Pointer[session]
-	// turn is held by the call that opens a session. The ctx of this call limits the attempt. If
-	// the attempt fails, the next waiting call tries with its own ctx.
-	turn chan struct{}
+	// openSlot is held by the call that opens a session. The ctx of this call limits the attempt.
+	// If the attempt fails, the next waiting call tries with its own ctx.
+	openSlot chan struct{}
 }
 
 func newSessions(open func(ctx context.Context) (uint64, error)) *sessions {
-	return &sessions{open: open, turn: make(chan struct{}, 1)}
+	return &sessions{open: open, openSlot: make(chan struct{}, 1)}
 }
 
 // forget drops the current session, because it belonged to an earlier incarnation of the cluster.
@@ -99,19 +99,18 @@ func (s *sessions) forget() {
 	}
 }
 
-// get returns a session that is neither expired nor crowded, and opens one if necessary. A crowded
-// session is replaced so that slow requests do not hold up others.
+// get returns a session that is neither expired nor backlogged, and opens one if necessary.
 func (s *sessions) get(ctx context.Context, expired *session) (*session, error) {
-	usable := func(c *session) bool { return c != nil && c != expired && !c.crowded() }
+	usable := func(c *session) bool { return c != nil && c != expired && !c.isBacklogged() }
 	if c := s.current.Load(); usable(c) {
 		return c, nil
 	}
 	select {
-	case s.turn <- struct{}{}:
+	case s.openSlot <- struct{}{}:
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	defer func() { <-s.turn }()
+	defer func() { <-s.openSlot }()
 	old := s.current.Load()
 	if usable(old) {
 		return old, nil

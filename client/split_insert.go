@@ -71,7 +71,7 @@ func (c *RouteCache) splitOne(ctx context.Context, i int, insert *Insert, r *Tab
 	if err != nil {
 		return nil, err
 	}
-	if leaderless(groups) != nil && time.Since(r.read) > leaderlessAge {
+	if leaderless(groups) != nil && time.Since(r.fetchedAt) > leaderlessAge {
 		c.invalidateRoute(r)
 		if r, err = c.Get(ctx, insert.Table); err != nil {
 			return nil, err

@@ -44,7 +44,7 @@ type plainStream struct {
 func (c *Client) newPlainStream(
 	ctx context.Context, desc *grpc.StreamDesc, method string, opts []grpc.CallOption,
 ) (grpc.ClientStream, error) {
-	ctx, done, err := c.enter(ctx)
+	ctx, done, err := c.beginCall(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -83,11 +83,11 @@ type watchStream struct {
 
 	request proto.Message
 	walk    *walk
-	trail   trail
-	// searchEnds is when the search for a member that answers is given up. It is zero before the
-	// first error.
-	searchEnds time.Time
-	answered   bool
+	trail   attemptLog
+	// searchDeadline is when the search for a member that responds is given up. It is zero before
+	// the first error.
+	searchDeadline time.Time
+	responded      bool
 	// tokens is the value of token.changes when the stream was opened.
 	tokens uint64
 
@@ -99,7 +99,7 @@ type watchStream struct {
 func (c *Client) newWatchStream(
 	ctx context.Context, desc *grpc.StreamDesc, method string, opts []grpc.CallOption,
 ) (grpc.ClientStream, error) {
-	ctx, done, err := c.enter(ctx)
+	ctx, done, err := c.beginCall(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -123,7 +123,7 @@ func (s *watchStream) CloseSend() error {
 	if s.request == nil {
 		return status.Errorf(codes.Internal, "%s: no request was sent", s.method)
 	}
-	s.walk = s.client.members.walk(s.client.firstAsked(s.method, rpcspec.Of(s.method).Retry, s.request))
+	s.walk = s.client.members.walk(s.client.firstTargetOf(s.method, rpcspec.Of(s.method).Retry, s.request))
 	return s.search()
 }
 
@@ -176,8 +176,8 @@ func (s *watchStream) open() error {
 // walk should be tried. Otherwise it returns the final error.
 func (s *watchStream) retry(err error) error {
 	now := time.Now()
-	if s.searchEnds.IsZero() {
-		s.searchEnds = now.Add(s.client.cfg.CallTimeout)
+	if s.searchDeadline.IsZero() {
+		s.searchDeadline = now.Add(s.client.cfg.CallTimeout)
 	}
 	s.trail.add(s.walk.target, err)
 	if s.ctx.Err() != nil {
@@ -190,7 +190,7 @@ func (s *watchStream) retry(err error) error {
 	}
 	final := v.action == giveUp || v.action == renewSession
 	wait := s.walk.next(v)
-	if final || now.Add(wait).After(s.searchEnds) || !pause(s.ctx, wait) {
+	if final || now.Add(wait).After(s.searchDeadline) || !pause(s.ctx, wait) {
 		s.done()
 		return newError(s.method, err, s.trail)
 	}
@@ -203,7 +203,7 @@ func (s *watchStream) RecvMsg(m any) error {
 		err := s.stream().RecvMsg(m)
 		if err == nil {
 			if err = s.client.observe(s.walk.target, m); err == nil {
-				s.answered = true
+				s.responded = true
 				return nil
 			}
 		}
@@ -212,7 +212,7 @@ func (s *watchStream) RecvMsg(m any) error {
 			s.done()
 			return err
 		}
-		if s.answered {
+		if s.responded {
 			if s.ctx.Err() == nil {
 				s.walk.next(classify(err))
 			}

@@ -29,10 +29,10 @@ type TableRoute struct {
 	Regions []Region
 
 	partitioner *partition.Partitioner
-	// opaque is the reason why partitioner is nil.
-	opaque error
-	read   time.Time
-	turn   atomic.Uint64
+	// partitionerErr is the reason why partitioner is nil.
+	partitionerErr error
+	fetchedAt      time.Time
+	cursor         atomic.Uint64
 }
 
 // Region is a part of a table.
@@ -74,7 +74,7 @@ func NewTableRoute(route *metasrvpb.TableRoute, peers []*metasrvpb.Peer) (*Table
 		SchemaVersion: t.GetSchemaVersion(),
 		Info:          t.GetTableSchema(),
 		Version:       route.GetRouteVersion(),
-		read:          time.Now(),
+		fetchedAt:     time.Now(),
 	}
 	for _, m := range route.GetRegionRoutes() {
 		region, err := newRegion(m, peers)
@@ -85,18 +85,18 @@ func NewTableRoute(route *metasrvpb.TableRoute, peers []*metasrvpb.Peer) (*Table
 		r.Regions = append(r.Regions, region)
 	}
 	slices.SortStableFunc(r.Regions, func(a, b Region) int { return cmp.Compare(a.Partition, b.Partition) })
-	r.partitioner, r.opaque = partition.New(t.GetPartitionRule(), t.GetSchema())
-	if r.opaque == nil {
-		r.opaque = r.checkPartitions()
+	r.partitioner, r.partitionerErr = partition.New(t.GetPartitionRule(), t.GetSchema())
+	if r.partitionerErr == nil {
+		r.partitionerErr = r.checkPartitions()
 	}
-	if r.opaque != nil {
+	if r.partitionerErr != nil {
 		r.partitioner = nil
 	}
 	return r, nil
 }
 
 // checkPartitions returns an error unless Regions[i] has partition i of the rule. Tables that were
-// created over the early public protocol have regions without a rule.
+// created over the GreptimeDB protocol have regions without a rule.
 func (r *TableRoute) checkPartitions() error {
 	if got, want := len(r.Regions), r.partitioner.Len(); got != want {
 		return fmt.Errorf("it has %d regions, but a rule for %d partitions", got, want)
@@ -111,16 +111,16 @@ func (r *TableRoute) checkPartitions() error {
 
 // Partitioner returns the table's partition rule. It returns ErrUnknownPartitions if this version
 // does not know the rule. It does the same if the regions follow no rule, as in tables that were
-// created over the early public protocol.
+// created over the GreptimeDB protocol.
 func (r *TableRoute) Partitioner() (*partition.Partitioner, error) {
 	if r.partitioner == nil {
-		return nil, ErrUnknownPartitions.With("partitions of table %s: %s", r.Name, r.opaque)
+		return nil, ErrUnknownPartitions.With("partitions of table %s: %s", r.Name, r.partitionerErr)
 	}
 	return r.partitioner, nil
 }
 
-// nextTurn returns the number of earlier calls.
-func (r *TableRoute) nextTurn() uint64 { return r.turn.Add(1) - 1 }
+// nextCursor returns the number of earlier calls.
+func (r *TableRoute) nextCursor() uint64 { return r.cursor.Add(1) - 1 }
 
 // withAddresses returns a copy of r in which each endpoint has the address that the function
 // address returns. If no address changes, it returns r itself.
@@ -146,9 +146,9 @@ func (r *TableRoute) withAddresses(address func(Endpoint) string) *TableRoute {
 	}
 	c := &TableRoute{
 		ID: r.ID, Name: r.Name, Schema: r.Schema, SchemaVersion: r.SchemaVersion, Info: r.Info, Version: r.Version, Revision: r.Revision,
-		Regions: regions, partitioner: r.partitioner, opaque: r.opaque, read: r.read,
+		Regions: regions, partitioner: r.partitioner, partitionerErr: r.partitionerErr, fetchedAt: r.fetchedAt,
 	}
-	c.turn.Store(r.turn.Load())
+	c.cursor.Store(r.cursor.Load())
 	return c
 }
 

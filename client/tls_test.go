@@ -52,13 +52,13 @@ func TestTLS(t *testing.T) {
 	}
 }
 
-// A member that accepts a connection and doesn't answer gives no reason to think of TLS.
+// The error for a member that accepts a connection and then hangs doesn't suggest TLS.
 func TestHintAtTLS(t *testing.T) {
 	for text, hint := range map[string]bool{
 		`connection error: desc = "error reading server preface: EOF"`:                                                                 true,
 		`connection error: desc = "error reading server preface: read tcp 127.0.0.1:1->127.0.0.1:2: use of closed network connection"`: false,
 	} {
-		if got := (Config{}).withHint(status.Error(codes.Unavailable, text)).Error(); strings.HasSuffix(got, needsTLS) != hint {
+		if got := (Config{}).withHint(status.Error(codes.Unavailable, text)).Error(); strings.HasSuffix(got, tlsHint) != hint {
 			t.Errorf("got %s", got)
 		}
 	}

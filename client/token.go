@@ -57,7 +57,7 @@ func (b bearer) GetRequestMetadata(ctx context.Context, uri ...string) (map[stri
 // WithToken.
 func (b bearer) isNeeded(addr string) bool {
 	host, _, err := net.SplitHostPort(addr)
-	return b.token.given() || !b.allowPlaintext && (err != nil || !isLoopback(host))
+	return b.token.isSet() || !b.allowPlaintext && (err != nil || !isLoopback(host))
 }
 
 // plaintextAdvice says how to send a token. The field of Config has the name of the flag.

@@ -24,8 +24,8 @@ type token struct {
 	value string
 	// version is the version of the file that value was read from.
 	version os.FileInfo
-	// complaint is the last error that was logged.
-	complaint string
+	// lastError is the last error that was logged.
+	lastError string
 }
 
 // openToken returns a fixed token, or the token in a file. Both may be empty.
@@ -48,8 +48,8 @@ func (t *token) current() string {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if err := t.read(); err != nil && err.Error() != t.complaint {
-		t.complaint = err.Error()
+	if err := t.read(); err != nil && err.Error() != t.lastError {
+		t.lastError = err.Error()
 		t.log.Warn("the token file can't be used; the earlier token stays in use", "error", err)
 	}
 	return t.value
@@ -57,7 +57,7 @@ func (t *token) current() string {
 
 // read reads the file if it has changed.
 func (t *token) read() error {
-	// The version is older than the content. So the next call notices a change during this one.
+	// Stat comes before the read, so the next call notices a concurrent change.
 	version, err := os.Stat(t.file)
 	if err != nil {
 		return fmt.Errorf("token file: %w", err)
@@ -79,15 +79,15 @@ func (t *token) read() error {
 	if value != t.value {
 		t.changes.Add(1)
 	}
-	t.value, t.version, t.complaint = value, version, ""
+	t.value, t.version, t.lastError = value, version, ""
 	return nil
 }
 
-// changedSince reports whether the token has changed since changes had a value.
+// changedSince reports whether the counter changes differs from an earlier value.
 func (t *token) changedSince(changes uint64) bool {
 	t.current()
 	return t.changes.Load() != changes
 }
 
-// given reports whether there is a token. Without a file, value never changes.
-func (t *token) given() bool { return t.file != "" || t.value != "" }
+// isSet reports whether there is a token. Without a file, value never changes.
+func (t *token) isSet() bool { return t.file != "" || t.value != "" }

@@ -108,7 +108,7 @@ func TestTokenFileIsReadAgain(t *testing.T) {
 	write := func(token string) { certstest.Write(t, file, []byte(token)) }
 	write("one\n")
 	c := dial(t, func(cfg *Config) { cfg.TokenFile = file }, addr)
-	answered := func(want codes.Code) {
+	responded := func(want codes.Code) {
 		t.Helper()
 		if _, err := c.Store().Range(t.Context(), &metasrvpb.RangeRequest{}); status.Code(err) != want {
 			t.Errorf("%v, want %s", err, want)
@@ -121,16 +121,16 @@ func TestTokenFileIsReadAgain(t *testing.T) {
 			t.Errorf("watch: %v, want %s", err, want)
 		}
 	}
-	answered(codes.Unimplemented)
+	responded(codes.Unimplemented)
 	write("\ufefftwo\r\n") // as editors on Windows write it
 	valid.Store("Bearer two")
-	answered(codes.Unimplemented)
+	responded(codes.Unimplemented)
 	write("") // the earlier token stays in use
-	answered(codes.Unimplemented)
+	responded(codes.Unimplemented)
 	valid.Store("Bearer three")
-	answered(codes.Unauthenticated)
+	responded(codes.Unauthenticated)
 	write("three")
-	answered(codes.Unimplemented)
+	responded(codes.Unimplemented)
 
 	if _, err := New(Config{Endpoints: []string{addr}, TokenFile: file + "2"}); err == nil || !strings.Contains(err.Error(), file+"2") {
 		t.Errorf("a missing file: %v", err)

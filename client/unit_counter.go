@@ -30,7 +30,7 @@ type UnitCounter struct {
 // Replica returns a counter for a replica on the datanode. Keep the counter with the replica. If
 // there are several counters for a replica, heartbeats report their sum.
 func (c *UnitCounter) Replica(region metasrv.RegionID, replica metasrv.ReplicaID) *ReplicaCounter {
-	return &ReplicaCounter{of: c, key: replicaKey{uint64(region), uint64(replica)}}
+	return &ReplicaCounter{parent: c, key: replicaKey{uint64(region), uint64(replica)}}
 }
 
 // take returns what was counted since the last call, and the number of queries in progress.
@@ -55,13 +55,13 @@ func (c *UnitCounter) take() counts {
 // ReplicaCounter counts the capacity units that a replica serves. Its methods are safe for
 // concurrent use.
 type ReplicaCounter struct {
-	of  *UnitCounter
-	key replicaKey
+	parent *UnitCounter
+	key    replicaKey
 
 	rcus, wcus atomic.Uint64
 	// cpu is the CPU time of queries, in ns. queries is the number of queries in progress.
 	cpu, queries atomic.Int64
-	// listed is true if of.active has the replica.
+	// listed is true if the replica is in the active list of its UnitCounter.
 	listed atomic.Bool
 
 	mu sync.Mutex
@@ -74,14 +74,14 @@ type ReplicaCounter struct {
 // but not what a new replica catches up with.
 func (r *ReplicaCounter) Wrote(bytes int) {
 	r.wcus.Add(unitsOf(bytes, writeUnit))
-	r.list()
+	r.markActive()
 }
 
-// Read counts a read that the replica has answered. bytes is the size of all rows that were read.
-// The read takes one read capacity unit for each 4 KB or part of it.
+// Read counts a read that the replica has served. bytes is the size of all rows that were read. The
+// read takes one read capacity unit for each 4 KB or part of it.
 func (r *ReplicaCounter) Read(bytes int) {
 	r.rcus.Add(unitsOf(bytes, readUnit))
-	r.list()
+	r.markActive()
 }
 
 // Query runs a query in the calling goroutine, and returns its error. It counts one compute
@@ -114,24 +114,24 @@ func (r *ReplicaCounter) Query(run func() error) error {
 // BeginQuery counts a query as in progress until EndQuery.
 func (r *ReplicaCounter) BeginQuery() {
 	r.queries.Add(1)
-	r.list()
+	r.markActive()
 }
 
 // EndQuery ends a query that BeginQuery began, and counts its CPU time.
 func (r *ReplicaCounter) EndQuery(cpu time.Duration) {
 	r.queries.Add(-1)
 	r.cpu.Add(int64(max(0, cpu)))
-	r.list()
+	r.markActive()
 }
 
-// list makes the next report include the replica. Call it after each change of a count.
-func (r *ReplicaCounter) list() {
+// markActive makes the next report include the replica. Call it after each change of a count.
+func (r *ReplicaCounter) markActive() {
 	if r.listed.Load() || !r.listed.CompareAndSwap(false, true) {
 		return
 	}
-	r.of.mu.Lock()
-	defer r.of.mu.Unlock()
-	r.of.active = append(r.of.active, r)
+	r.parent.mu.Lock()
+	defer r.parent.mu.Unlock()
+	r.parent.active = append(r.parent.active, r)
 }
 
 // take returns the counts since the last call.
@@ -149,12 +149,12 @@ func (r *ReplicaCounter) take() capacityUnits {
 	}
 	if queries := r.queries.Load(); queries > 0 {
 		units.queries = uint32(queries)
-		r.list()
+		r.markActive()
 	}
 	return units
 }
 
-// unitsOf returns how many units of a size have room for some bytes. It is at least 1.
+// unitsOf divides a number of bytes by the size of a unit, rounding up. The result is at least 1.
 func unitsOf(bytes, unit int) uint64 {
 	return uint64(max(1, (bytes+unit-1)/unit))
 }

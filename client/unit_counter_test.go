@@ -98,16 +98,16 @@ func TestQueryMeasuresCPUTime(t *testing.T) {
 		work(20 * time.Millisecond)
 		return failure
 	})
-	most := uint64((clock.now() - began) / computeUnit)
+	maxCCUs := uint64((clock.now() - began) / computeUnit)
 	if !errors.Is(err, failure) {
 		t.Errorf("the query returned %v", err)
 	}
-	if during.queries != 1 || during.ccus < 20 || during.ccus > most-20 {
+	if during.queries != 1 || during.ccus < 20 || during.ccus > maxCCUs-20 {
 		t.Errorf("during the query %+v were reported, want 1 query and 20 CCUs", during)
 	}
 	after := counter.take().node
-	if sum := during.ccus + after.ccus; after.queries != 0 || sum < 40 || sum > most {
-		t.Errorf("after the query %+v were reported, want no query and 40 to %d CCUs in all", after, most)
+	if sum := during.ccus + after.ccus; after.queries != 0 || sum < 40 || sum > maxCCUs {
+		t.Errorf("after the query %+v were reported, want no query and 40 to %d CCUs in all", after, maxCCUs)
 	}
 }
 
@@ -142,7 +142,7 @@ func TestHeartbeatsReportUnits(t *testing.T) {
 	report := HeartbeatReport{
 		NodeStat: &metasrvpb.NodeStat{Wcus: 1}, RegionStats: []*metasrvpb.RegionStat{{RegionId: 7, ReplicaId: 1, Wcus: 1}},
 	}
-	var d deltas
+	var d deltaEncoder
 	beat := func(now, wcus uint64) {
 		t.Helper()
 		request := &metasrvpb.HeartbeatRequest{Sequence: now}
@@ -158,7 +158,7 @@ func TestHeartbeatsReportUnits(t *testing.T) {
 	beat(3, 1)
 	r.Wrote(1)
 	beat(4, 2)
-	l.broken() // all three are lost, and are reported again
+	l.streamEnded() // all three are lost, and are reported again
 	beat(5, 6+1+2+1)
 }
 

@@ -14,7 +14,7 @@ const maxHops = 4
 // backoffGrowth is the factor between two successive pauses of a call.
 const backoffGrowth = 1.25
 
-// walk is the path of one call from member to member.
+// walk chooses the member for each attempt of one call, and the backoff between attempts.
 type walk struct {
 	members *members
 	// target is the member to ask next.
@@ -22,11 +22,11 @@ type walk struct {
 	// failures counts the pauses so far.
 	failures int
 	hops     int
-	// asked has the members that could not serve the call since the last pause. answered is true if
-	// at least one of them gave an answer.
-	asked    []string
-	answered bool
-	// silent has the members that gave no answer. The call pauses before it follows a redirect to
+	// asked has the members that could not serve the call since the last pause. responded is true
+	// if at least one of them gave a response.
+	asked     []string
+	responded bool
+	// silent has the members that gave no response. The call pauses before it follows a redirect to
 	// one of them.
 	silent map[string]bool
 	// foreign is the first error from a member of another cluster since the last pause.
@@ -34,10 +34,10 @@ type walk struct {
 }
 
 // walk returns a walk that begins at the selected member.
-func (m *members) walk(at first) *walk {
+func (m *members) walk(at firstTarget) *walk {
 	w := &walk{members: m}
 	switch at {
-	case firstInTurn:
+	case firstRoundRobin:
 		w.target = m.rotate("")
 	case firstNearest:
 		w.target = m.nearest()
@@ -48,15 +48,15 @@ func (m *members) walk(at first) *walk {
 }
 
 // mismatch records the error of an attempt. It returns a non-nil error if the call is hopeless:
-// every configured endpoint belongs to another cluster, and no other member answers.
-func (w *walk) mismatch(v verdict, err error) error {
+// every configured endpoint belongs to another cluster, and no other member responds.
+func (w *walk) mismatch(v retryDecision, err error) error {
 	if v.action == otherCluster {
 		w.members.markForeign(w.target)
 		if w.foreign == nil {
 			w.foreign = err
 		}
 	}
-	if w.foreign == nil || w.answered || v.action == follow || !w.members.allForeign() {
+	if w.foreign == nil || w.responded || v.action == followRedirect || !w.members.allForeign() {
 		return nil
 	}
 	if w.members.best(append(w.asked, w.target), true) != "" {
@@ -66,14 +66,15 @@ func (w *walk) mismatch(v verdict, err error) error {
 }
 
 // next chooses the next member after a failed attempt, and returns the pause before asking it.
-func (w *walk) next(v verdict) time.Duration {
+func (w *walk) next(v retryDecision) time.Duration {
 	failed := w.target
-	// A member that names the address at which it was asked was reached by mistake: see isDeadEnd.
-	if v.action == follow && (v.leader == failed || !w.members.reachable(v.leader)) {
-		v.action = another
+	// A member that names the address at which it was asked was reached by mistake: see
+	// needsRedial.
+	if v.action == followRedirect && (v.leader == failed || !w.members.reachable(v.leader)) {
+		v.action = tryAnother
 	}
 	switch v.action {
-	case follow:
+	case followRedirect:
 		w.members.setLeader(v.leader)
 		w.addAsked()
 		w.target = v.leader
@@ -84,23 +85,23 @@ func (w *walk) next(v verdict) time.Duration {
 			w.members.forgetLeader(v.leader)
 			w.target = w.members.rotate(failed)
 		}
-	case another, otherCluster:
+	case tryAnother, otherCluster:
 		w.members.forgetLeader(failed)
-		w.leave(v)
+		w.markFailed(v)
 		// Every member is asked once before a pause, so that an unavailable member does not delay
 		// the call.
-		if w.target = w.members.pick(w.asked, !w.answered); w.target != "" {
+		if w.target = w.members.pick(w.asked, !w.responded); w.target != "" {
 			return v.delay
 		}
 		w.target = failed
-		if other := w.members.pick([]string{failed}, !w.answered); other != "" {
+		if other := w.members.pick([]string{failed}, !w.responded); other != "" {
 			w.target = other
 		}
 	}
-	if v.action != again {
-		w.members.searching()
+	if v.action != retrySame {
+		w.members.onAllFailed()
 	}
-	w.hops, w.asked, w.answered, w.foreign = 0, nil, false, nil
+	w.hops, w.asked, w.responded, w.foreign = 0, nil, false, nil
 	return max(v.delay, w.backoff())
 }
 
@@ -111,14 +112,14 @@ func (w *walk) addAsked() {
 	}
 }
 
-// leave records that the target could not serve the call.
-func (w *walk) leave(v verdict) {
+// markFailed records that the target could not serve the call.
+func (w *walk) markFailed(v retryDecision) {
 	w.addAsked()
 	if v.action == otherCluster {
 		return
 	}
 	w.members.failed(w.target, v.silent)
-	w.answered = w.answered || !v.silent
+	w.responded = w.responded || !v.silent
 	if v.unknown {
 		if w.silent == nil {
 			w.silent = map[string]bool{}
@@ -140,7 +141,7 @@ func (w *walk) backoff() time.Duration {
 	return pause/2 + rand.N(pause/2+1)
 }
 
-// restart clears the record of failures after the target has answered.
+// restart clears the record of failures after the target has responded.
 func (w *walk) restart() {
-	w.failures, w.hops, w.asked, w.answered, w.silent, w.foreign = 0, 0, nil, false, nil, nil
+	w.failures, w.hops, w.asked, w.responded, w.silent, w.foreign = 0, 0, nil, false, nil, nil
 }

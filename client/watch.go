@@ -41,7 +41,7 @@ func (c *RouteCache) Run(ctx context.Context) error {
 		if next > before {
 			wait = minWatchPause
 		}
-		c.logger.Info("the watch of routes was interrupted", "revision", next, "error", briefly(err))
+		c.logger.Info("the watch of routes was interrupted", "revision", next, "error", shortMessage(err))
 		// Half of the pause is random, because all frontends lose a member at the same time.
 		if !pause(ctx, wait/2+rand.N(wait/2)) {
 			<-ctx.Done()
@@ -56,7 +56,7 @@ func (c *RouteCache) follow(ctx context.Context, next *uint64) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // ends the stream
 	if *next == 0 {
-		revision, err := c.readAgain(ctx)
+		revision, err := c.resync(ctx)
 		if err != nil {
 			return err
 		}
@@ -77,21 +77,21 @@ func (c *RouteCache) follow(ctx context.Context, next *uint64) error {
 }
 
 // errNoRevision is the error for a member that sends no revisions, and so can't be watched.
-var errNoRevision = errors.New("metasrv answered without a revision")
+var errNoRevision = errors.New("metasrv responded without a revision")
 
-// readAgain returns the current revision. It marks routes with a lower revision as stale, because
+// resync returns the current revision. It marks routes with a lower revision as stale, because
 // changes may have been missed.
-func (c *RouteCache) readAgain(ctx context.Context) (uint64, error) {
-	answer, err := c.router.Route(ctx, &metasrvpb.RouteRequest{Header: &metasrvpb.RequestHeader{
+func (c *RouteCache) resync(ctx context.Context) (uint64, error) {
+	response, err := c.router.Route(ctx, &metasrvpb.RouteRequest{Header: &metasrvpb.RequestHeader{
 		ReadLevel: metasrvpb.ReadLevel_READ_LEVEL_LINEARIZABLE,
 	}})
 	if err != nil {
 		return 0, err
 	}
-	if answer.GetHeader() == nil {
+	if response.GetHeader() == nil {
 		return 0, errNoRevision
 	}
-	revision := answer.GetHeader().GetRevision() // 0 in a cluster without any changes
+	revision := response.GetHeader().GetRevision() // 0 in a cluster without any changes
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.floor = revision
@@ -123,7 +123,7 @@ func (c *RouteCache) apply(m *metasrvpb.WatchRoutesResponse) {
 			table := change.Removed
 			c.remove(metasrv.TableID(table.GetId()), nameOf(table.GetTableName()), event.GetRevision())
 		case *metasrvpb.RouteEvent_Moved:
-			c.moved(change.Moved, event.GetRevision())
+			c.updateAddress(change.Moved, event.GetRevision())
 		}
 	}
 }
@@ -141,10 +141,10 @@ func (c *RouteCache) update(r *TableRoute) {
 		return
 	}
 	// The fetch that Invalidate asked for is still needed, unless r has the required version.
-	stale, least := e.stale && (e.least == 0 || e.isBehind(r)), e.least
-	c.keep(r.Name, e, c.relocate(r))
+	stale, minVersion := e.stale && (e.minVersion == 0 || e.isBehind(r)), e.minVersion
+	c.store(r.Name, e, c.relocate(r))
 	if stale {
-		e.stale, e.least, e.leastOf = true, least, r.ID
+		e.stale, e.minVersion, e.minVersionTable = true, minVersion, r.ID
 	}
 }
 
@@ -161,26 +161,26 @@ func (c *RouteCache) remove(id metasrv.TableID, name metasrv.TableName, revision
 	}
 }
 
-// moved sets the new address of a node in all routes that were read before the change, including
-// routes that are being fetched. The routes keep their revision, because they may lack other
-// changes before this one.
-func (c *RouteCache) moved(node *metasrvpb.Peer, revision uint64) {
+// updateAddress sets the new address of a node in all routes that were read before the change,
+// including routes that are being fetched. The routes keep their revision, because they may lack
+// other changes before this one.
+func (c *RouteCache) updateAddress(node *metasrvpb.Peer, revision uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.moves[metasrv.NodeID(node.GetId())] = move{node.GetAddr(), revision}
+	c.moves[metasrv.NodeID(node.GetId())] = addressChange{node.GetAddr(), revision}
 	for _, e := range c.entries {
 		if e.route == nil {
 			continue
 		}
 		if r := c.relocate(e.route); r != e.route {
-			e.change()
+			e.notifyChanged()
 			e.route = r
 		}
 	}
 }
 
-// move is a node's new address, and the revision of the change.
-type move struct {
+// addressChange is a node's new address, and the revision of the change.
+type addressChange struct {
 	addr     string
 	revision uint64
 }

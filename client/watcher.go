@@ -37,12 +37,12 @@ type Update[E any] struct {
 //
 // WatchStore returns when ctx ends, when f returns an error, or when the request is refused.
 func (c *Client) WatchStore(ctx context.Context, request *metasrvpb.WatchRequest, f func(Update[*metasrvpb.WatchEvent]) error) error {
-	return follower[*metasrvpb.WatchEvent, *metasrvpb.WatchResponse]{
+	return resumingWatch[*metasrvpb.WatchEvent, *metasrvpb.WatchResponse]{
 		begins: request.GetStartRevision() == 0 && !request.GetChangesOnly(),
 		handle: f,
 		open: func(ctx context.Context, p position) (receiver[*metasrvpb.WatchResponse], error) {
 			r, header := withHeader(request)
-			header.MinRevision = max(header.MinRevision, p.least)
+			header.MinRevision = max(header.MinRevision, p.minRevision)
 			watch := r.(*metasrvpb.WatchRequest)
 			watch.StartRevision, watch.ChangesOnly = p.start, watch.ChangesOnly && p.first
 			return c.Store().Watch(ctx, watch)
@@ -55,12 +55,12 @@ func (c *Client) WatchStore(ctx context.Context, request *metasrvpb.WatchRequest
 func (c *Client) WatchCatalog(
 	ctx context.Context, request *metasrvpb.WatchCatalogRequest, f func(Update[*metasrvpb.CatalogEvent]) error,
 ) error {
-	return follower[*metasrvpb.CatalogEvent, *metasrvpb.WatchCatalogResponse]{
+	return resumingWatch[*metasrvpb.CatalogEvent, *metasrvpb.WatchCatalogResponse]{
 		begins: request.GetStartRevision() == 0 && !request.GetChangesOnly(),
 		handle: f,
 		open: func(ctx context.Context, p position) (receiver[*metasrvpb.WatchCatalogResponse], error) {
 			r, header := withHeader(request)
-			header.MinRevision = max(header.MinRevision, p.least)
+			header.MinRevision = max(header.MinRevision, p.minRevision)
 			watch := r.(*metasrvpb.WatchCatalogRequest)
 			watch.StartRevision, watch.ChangesOnly = p.start, watch.ChangesOnly && p.first
 			return c.Catalog().Watch(ctx, watch)
@@ -73,12 +73,12 @@ func (c *Client) WatchCatalog(
 func (c *Client) WatchNodes(
 	ctx context.Context, request *metasrvpb.WatchNodesRequest, f func(Update[*metasrvpb.NodeEvent]) error,
 ) error {
-	return follower[*metasrvpb.NodeEvent, *metasrvpb.WatchNodesResponse]{
+	return resumingWatch[*metasrvpb.NodeEvent, *metasrvpb.WatchNodesResponse]{
 		begins: request.GetStartRevision() == 0 && !request.GetChangesOnly(),
 		handle: f,
 		open: func(ctx context.Context, p position) (receiver[*metasrvpb.WatchNodesResponse], error) {
 			r, header := withHeader(request)
-			header.MinRevision = max(header.MinRevision, p.least)
+			header.MinRevision = max(header.MinRevision, p.minRevision)
 			watch := r.(*metasrvpb.WatchNodesRequest)
 			watch.StartRevision, watch.ChangesOnly = p.start, watch.ChangesOnly && p.first
 			return c.Cluster().WatchNodes(ctx, watch)
@@ -90,8 +90,9 @@ func (c *Client) WatchNodes(
 type position struct {
 	// start is the first revision to deliver. 0 means the current state first.
 	start uint64
-	// least is the revision that the member must have reached, so that the watch never goes back.
-	least uint64
+	// minRevision is the revision that the member must have reached, so that the watch never goes
+	// back.
+	minRevision uint64
 	// first is true until the watch has delivered a complete revision, or got ErrCompacted.
 	first bool
 }
@@ -103,8 +104,8 @@ type watchMessage[E any] interface {
 	GetRevision() uint64
 }
 
-// follower keeps a watch open. After an error it opens the watch again at its last position.
-type follower[E any, M watchMessage[E]] struct {
+// resumingWatch keeps a watch open. After an error it opens the watch again at its last position.
+type resumingWatch[E any, M watchMessage[E]] struct {
 	open   func(context.Context, position) (receiver[M], error)
 	handle func(Update[E]) error
 	// begins is true if the watch delivers the current state first.
@@ -114,7 +115,7 @@ type follower[E any, M watchMessage[E]] struct {
 // handlerError is an error of the caller's function. It ends the watch.
 type handlerError struct{ error }
 
-func (f follower[E, M]) run(ctx context.Context, start uint64, c *Client) error {
+func (f resumingWatch[E, M]) run(ctx context.Context, start uint64, c *Client) error {
 	at := position{start: start, first: true}
 	wait := minWatchPause
 	for {
@@ -127,12 +128,12 @@ func (f follower[E, M]) run(ctx context.Context, start uint64, c *Client) error 
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
 		case Reason(err) == metasrv.ErrCompacted.Reason:
-			at = position{least: at.least, first: false}
+			at = position{minRevision: at.minRevision, first: false}
 			f.begins = true
 		case isRefusal(err) && !c.mayGetToken(err, at.first):
 			return err
 		}
-		if at.least > before.least {
+		if at.minRevision > before.minRevision {
 			wait = minWatchPause
 		}
 		c.cfg.Logger.Debug("a watch was interrupted", "revision", at.start, "error", err)
@@ -145,7 +146,7 @@ func (f follower[E, M]) run(ctx context.Context, start uint64, c *Client) error 
 	}
 }
 
-// isRefusal reports whether a retry of the watch would get the same answer.
+// isRefusal reports whether a retry of the watch would get the same response.
 func isRefusal(err error) bool {
 	switch status.Code(err) {
 	case codes.InvalidArgument, codes.Unimplemented, codes.PermissionDenied, codes.Unauthenticated:
@@ -157,13 +158,13 @@ func isRefusal(err error) bool {
 }
 
 // mayGetToken reports whether err only means that the token is no longer valid, and that its file
-// may get a new one. unanswered is set if the earlier token was never accepted.
-func (c *Client) mayGetToken(err error, unanswered bool) bool {
-	return !unanswered && c.cfg.TokenFile != "" && status.Code(err) == codes.Unauthenticated
+// may get a new one. neverAccepted is set if the earlier token was never accepted.
+func (c *Client) mayGetToken(err error, neverAccepted bool) bool {
+	return !neverAccepted && c.cfg.TokenFile != "" && status.Code(err) == codes.Unauthenticated
 }
 
 // follow watches from a position until the watch breaks, and advances the position.
-func (f follower[E, M]) follow(ctx context.Context, at *position) error {
+func (f resumingWatch[E, M]) follow(ctx context.Context, at *position) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // ends the stream
 	stream, err := f.open(ctx, *at)
@@ -179,13 +180,13 @@ func (f follower[E, M]) follow(ctx context.Context, at *position) error {
 		if err != nil {
 			return err
 		}
-		u := Update[E]{Begins: listing && fresh, Events: m.GetEvents(), Revision: at.least}
+		u := Update[E]{Begins: listing && fresh, Events: m.GetEvents(), Revision: at.minRevision}
 		fresh = false
 		// A message without a revision but with events is only a part. A cluster without any
 		// changes is at revision 0.
 		if revision := m.GetRevision(); revision > 0 || len(m.GetEvents()) == 0 {
 			u.Complete, u.Revision = true, revision
-			*at = position{start: revision + 1, least: revision}
+			*at = position{start: revision + 1, minRevision: revision}
 			listing = false
 		} else if !listing {
 			events = append(events, m.GetEvents()...)

@@ -28,7 +28,7 @@ func (s *scriptedStream) Recv() (*metasrvpb.WatchResponse, error) {
 	return next.(*metasrvpb.WatchResponse), nil
 }
 
-func answer(revision uint64, keys ...string) *metasrvpb.WatchResponse {
+func watchResponse(revision uint64, keys ...string) *metasrvpb.WatchResponse {
 	m := &metasrvpb.WatchResponse{Revision: revision}
 	for _, key := range keys {
 		m.Events = append(m.Events, &metasrvpb.WatchEvent{Kv: &metasrvpb.KeyValue{Key: []byte(key)}})
@@ -65,37 +65,37 @@ func TestWatcherGoesOnWhereItWas(t *testing.T) {
 	}{
 		{
 			"from the present on", 0, true,
-			[]scriptedStream{{answer(0, "a", "b"), answer(7, "c"), answer(9, "d"), answer(12), errLost}, {answer(13, "e")}},
-			[]position{{first: true}, {start: 13, least: 12}},
+			[]scriptedStream{{watchResponse(0, "a", "b"), watchResponse(7, "c"), watchResponse(9, "d"), watchResponse(12), errLost}, {watchResponse(13, "e")}},
+			[]position{{first: true}, {start: 13, minRevision: 12}},
 			[]string{"begins a,b@0 …", "c@7", "d@9", "@12", "e@13"},
 		},
 		{
 			"lost while it begins", 0, true,
-			[]scriptedStream{{answer(0, "a"), errLost}, {answer(0, "a"), answer(7, "b")}},
+			[]scriptedStream{{watchResponse(0, "a"), errLost}, {watchResponse(0, "a"), watchResponse(7, "b")}},
 			[]position{{first: true}, {first: true}},
 			[]string{"begins a@0 …", "begins a@0 …", "b@7"},
 		},
 		{
 			"a revision in parts is told whole, and once", 5, false,
-			[]scriptedStream{{answer(5, "a"), answer(0, "b"), errLost}, {answer(0, "b"), answer(0, "c"), answer(6, "d")}},
-			[]position{{start: 5, first: true}, {start: 6, least: 5}},
+			[]scriptedStream{{watchResponse(5, "a"), watchResponse(0, "b"), errLost}, {watchResponse(0, "b"), watchResponse(0, "c"), watchResponse(6, "d")}},
+			[]position{{start: 5, first: true}, {start: 6, minRevision: 5}},
 			[]string{"a@5", "b,c,d@6"},
 		},
 		{
 			"too late", 5, false,
-			[]scriptedStream{{answer(5, "a"), errLost}, {compacted}, {answer(0, "x"), answer(20, "y"), errLost}, {answer(21, "z")}},
-			[]position{{start: 5, first: true}, {start: 6, least: 5}, {least: 5}, {start: 21, least: 20}},
+			[]scriptedStream{{watchResponse(5, "a"), errLost}, {compacted}, {watchResponse(0, "x"), watchResponse(20, "y"), errLost}, {watchResponse(21, "z")}},
+			[]position{{start: 5, first: true}, {start: 6, minRevision: 5}, {minRevision: 5}, {start: 21, minRevision: 20}},
 			[]string{"a@5", "begins x@5 …", "y@20", "z@21"},
 		},
 		{
 			"changes only", 0, false,
-			[]scriptedStream{{answer(7), errLost}, {answer(8, "a")}},
-			[]position{{first: true}, {start: 8, least: 7}},
+			[]scriptedStream{{watchResponse(7), errLost}, {watchResponse(8, "a")}},
+			[]position{{first: true}, {start: 8, minRevision: 7}},
 			[]string{"@7", "a@8"},
 		},
 		{
 			"nothing was ever changed", 0, true,
-			[]scriptedStream{{answer(0), errLost}, {answer(1, "a")}},
+			[]scriptedStream{{watchResponse(0), errLost}, {watchResponse(1, "a")}},
 			[]position{{first: true}, {start: 1}},
 			[]string{"begins @0", "a@1"},
 		},
@@ -106,7 +106,7 @@ func TestWatcherGoesOnWhereItWas(t *testing.T) {
 				var opened []position
 				var got []string
 				enough := errors.New("enough")
-				err := follower[*metasrvpb.WatchEvent, *metasrvpb.WatchResponse]{
+				err := resumingWatch[*metasrvpb.WatchEvent, *metasrvpb.WatchResponse]{
 					begins: tt.begins,
 					open: func(_ context.Context, p position) (receiver[*metasrvpb.WatchResponse], error) {
 						opened = append(opened, p)
@@ -132,7 +132,7 @@ func TestWatcherGoesOnWhereItWas(t *testing.T) {
 
 func TestWatcherEndsWhereItIsRefused(t *testing.T) {
 	refused := status.Error(codes.InvalidArgument, "key: is empty")
-	err := follower[*metasrvpb.WatchEvent, *metasrvpb.WatchResponse]{
+	err := resumingWatch[*metasrvpb.WatchEvent, *metasrvpb.WatchResponse]{
 		open: func(context.Context, position) (receiver[*metasrvpb.WatchResponse], error) { return nil, refused },
 	}.run(t.Context(), 1, &Client{cfg: Config{}.withDefaults()})
 	if !errors.Is(err, refused) {

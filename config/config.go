@@ -24,7 +24,8 @@ const (
 	MinLease = 2 * time.Millisecond
 	// MaxLease is the longest lease that can be set. Clients treat longer leases as this one.
 	MaxLease = time.Hour
-	// MaxRepairAfter is the longest silence that can be required before replicas are rebuilt.
+	// MaxRepairAfter is the maximum of the setting repair_after: how long a datanode must be down
+	// before its replicas are rebuilt.
 	MaxRepairAfter = 365 * 24 * time.Hour
 
 	// commandVersion is the command version that introduced the commands of this package.
@@ -98,7 +99,7 @@ func configure(tx state.Tx, cmd *storagepb.ConfigureCluster) (*storagepb.Cluster
 	case *storagepb.ConfigureCluster_RepairAfterMs:
 		err = setRepairAfter(c, change.RepairAfterMs)
 	case *storagepb.ConfigureCluster_Found:
-		err = found(c, change.Found)
+		err = bootstrap(c, change.Found)
 	default:
 		err = metasrv.InvalidArgument("change", "is missing")
 	}
@@ -137,8 +138,8 @@ func setRepairAfter(c *storagepb.ClusterConfig, ms uint64) error {
 	return nil
 }
 
-// found sets the values that are not set yet.
-func found(c *storagepb.ClusterConfig, with *storagepb.FoundConfig) error {
+// bootstrap initializes the settings that have no value yet.
+func bootstrap(c *storagepb.ClusterConfig, with *storagepb.FoundConfig) error {
 	if c.LeaseMs == 0 {
 		if err := setLease(c, with.GetLeaseMs()); err != nil {
 			return err

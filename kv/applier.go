@@ -10,7 +10,7 @@ import (
 
 // NewApplier returns the applier of the key-value store. TXN returns a TxnResult, and all other
 // commands return a KvResult. If CompareAndPut finds another value, this is not an error: Success
-// is false, and the result has the present pair.
+// is false, and the result has the current pair.
 func NewApplier() state.Applier {
 	return state.NewApplier(
 		state.OnReused(storagepb.CommandKind_COMMAND_KIND_PUT, put),
@@ -65,18 +65,18 @@ func compareAndPut(tx state.Tx, cmd *storagepb.CompareAndPut) (*storagepb.KvResu
 	if err := ValidatePair(cmd.Key, cmd.Value); err != nil {
 		return nil, err
 	}
-	present, err := Get(tx, cmd.Key)
+	current, err := Get(tx, cmd.Key)
 	if err != nil {
 		return nil, err
 	}
-	expected := present == nil
+	expected := current == nil
 	if len(cmd.Expect) > 0 {
-		expected = present != nil && bytes.Equal(present.Value, cmd.Expect)
+		expected = current != nil && bytes.Equal(current.Value, cmd.Expect)
 	}
 	if !expected {
 		result := &storagepb.KvResult{}
-		if present != nil {
-			result.Prev = []*storagepb.KvPair{present.toProto()}
+		if current != nil {
+			result.Prev = []*storagepb.KvPair{current.toProto()}
 		}
 		return result, nil
 	}

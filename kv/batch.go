@@ -51,14 +51,14 @@ func ValidateMove(cmd *storagepb.MoveValue) error {
 	return ValidateKey("to_key", cmd.ToKey)
 }
 
-// previous collects the pairs that a batch replaced.
-type previous struct {
+// prevPairs collects the pairs that a batch replaced.
+type prevPairs struct {
 	wanted bool
 	pairs  []*storagepb.KvPair
 	size   int
 }
 
-func (p *previous) add(pair *Pair) error {
+func (p *prevPairs) add(pair *Pair) error {
 	if !p.wanted || pair == nil {
 		return nil
 	}
@@ -74,7 +74,7 @@ func batchPut(tx state.Tx, cmd *storagepb.BatchPut) (*storagepb.KvResult, error)
 	if err := ValidateBatchPut(cmd); err != nil {
 		return nil, err
 	}
-	prev := previous{wanted: cmd.PrevKv}
+	prev := prevPairs{wanted: cmd.PrevKv}
 	for _, pair := range cmd.Pairs {
 		before, err := write(tx, pair.Key, pair.Value, cmd.PrevKv)
 		if err != nil {
@@ -91,7 +91,7 @@ func batchDelete(tx state.Tx, cmd *storagepb.BatchDelete) (*storagepb.KvResult, 
 	if err := ValidateKeys(cmd.Keys); err != nil {
 		return nil, err
 	}
-	prev := previous{wanted: cmd.PrevKv}
+	prev := prevPairs{wanted: cmd.PrevKv}
 	deleted := int64(0)
 	for _, key := range cmd.Keys {
 		before, err := Get(tx, key)
@@ -118,10 +118,10 @@ func moveValue(tx state.Tx, cmd *storagepb.MoveValue) (*storagepb.KvResult, erro
 	if err != nil {
 		return nil, err
 	}
-	answer := from
+	result := from
 	switch {
 	case from == nil:
-		if answer, err = Get(tx, cmd.ToKey); err != nil {
+		if result, err = Get(tx, cmd.ToKey); err != nil {
 			return nil, err
 		}
 	case !bytes.Equal(cmd.FromKey, cmd.ToKey):
@@ -130,8 +130,8 @@ func moveValue(tx state.Tx, cmd *storagepb.MoveValue) (*storagepb.KvResult, erro
 		}
 		tx.Delete(prefix + string(cmd.FromKey))
 	}
-	if answer == nil {
+	if result == nil {
 		return &storagepb.KvResult{}, nil
 	}
-	return &storagepb.KvResult{Prev: []*storagepb.KvPair{answer.toProto()}}, nil
+	return &storagepb.KvResult{Prev: []*storagepb.KvPair{result.toProto()}}, nil
 }

@@ -35,9 +35,9 @@ func isEqual(o metasrvpb.CompareOperator) bool {
 	return o == metasrvpb.CompareOperator_COMPARE_OPERATOR_EQUAL || o == metasrvpb.CompareOperator_COMPARE_OPERATOR_UNSPECIFIED
 }
 
-// holds reports whether a comparison is true for every key in its range. A range without keys is
-// compared as one absent key.
-func holds(v state.View, c *metasrvpb.Compare) (bool, error) {
+// compareRange reports whether a comparison is true for every key in its range. A range without
+// keys is compared as one absent key.
+func compareRange(v state.View, c *metasrvpb.Compare) (bool, error) {
 	if target, ok := c.GetTarget().(*metasrvpb.Compare_Exists); ok {
 		from, to := Range{Key: c.GetKey(), End: c.GetRangeEnd()}.Bounds()
 		for range v.Ascend(from, to) {
@@ -47,20 +47,20 @@ func holds(v state.View, c *metasrvpb.Compare) (bool, error) {
 	}
 	if len(c.GetRangeEnd()) == 0 {
 		pair, err := Get(v, c.GetKey())
-		return err == nil && fulfils(pair, c), err
+		return err == nil && comparePair(pair, c), err
 	}
 	found := false
 	for pair, err := range Scan(v, Range{Key: c.GetKey(), End: c.GetRangeEnd()}) {
-		if err != nil || !fulfils(&pair, c) {
+		if err != nil || !comparePair(&pair, c) {
 			return false, err
 		}
 		found = true
 	}
-	return found || fulfils(nil, c), nil
+	return found || comparePair(nil, c), nil
 }
 
-// fulfils reports whether a comparison is true for one pair. pair is nil if the key is absent.
-func fulfils(pair *Pair, c *metasrvpb.Compare) bool {
+// comparePair reports whether a comparison is true for one pair. pair is nil if the key is absent.
+func comparePair(pair *Pair, c *metasrvpb.Compare) bool {
 	absent := pair == nil
 	if absent {
 		pair = &Pair{}

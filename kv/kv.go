@@ -15,10 +15,10 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// prefix is the prefix of all keys. stop is the first key after them, because '0' follows '/'.
+// prefix is the prefix of all keys. prefixEnd is the first key after them, because '0' follows '/'.
 const (
-	prefix = "kv/"
-	stop   = "kv0"
+	prefix    = "kv/"
+	prefixEnd = "kv0"
 )
 
 // Range selects keys:
@@ -39,7 +39,7 @@ func (r Range) Bounds() (from, to string) {
 	case len(r.End) == 0:
 		return from, from + "\x00"
 	case bytes.Equal(r.End, []byte{0}):
-		return from, stop
+		return from, prefixEnd
 	}
 	return from, prefix + string(r.End)
 }
@@ -156,6 +156,7 @@ func Each(v state.View, r Range, o Options, f func(Pair) error) (more bool, err 
 		}
 		size += p.size()
 		if o.MaxBytes > 0 && size > o.MaxBytes {
+			// A transaction stores this text in its result, so it must be the same in all releases.
 			return false, metasrv.ErrTooLarge.With("the range holds more than the %d bytes that one answer can have; "+
 				"read it in pages: set limit, and go on behind the last key while there is more", o.MaxBytes)
 		}

@@ -17,7 +17,7 @@ func ValidateTxn(cmd *storagepb.Txn) error {
 	}
 	for i, c := range cmd.Compares {
 		if err := validateCompare(c); err != nil {
-			return within(fmt.Sprintf("compare[%d]", i), err)
+			return prefixField(fmt.Sprintf("compare[%d]", i), err)
 		}
 	}
 	if err := validateOps("success", cmd.Success); err != nil {
@@ -32,7 +32,7 @@ func validateOps(list string, ops []*storagepb.TxnOp) error {
 	}
 	for i, op := range ops {
 		if field, err := validateOp(op); err != nil {
-			return within(fmt.Sprintf("%s[%d]%s", list, i, field), err)
+			return prefixField(fmt.Sprintf("%s[%d]%s", list, i, field), err)
 		}
 	}
 	return validateWrites(list, ops)
@@ -94,8 +94,8 @@ func duplicate(list string, i, other int) error {
 		"is also written by %s[%d]: a transaction writes no key twice", list, other)
 }
 
-// within prefixes the field of an error with the path of the message.
-func within(place string, err error) error {
+// prefixField prefixes the field of an error with the path of the message.
+func prefixField(place string, err error) error {
 	e, ok := errors.AsType[*metasrv.Error](err)
 	if !ok {
 		return err
@@ -115,7 +115,7 @@ func ReadTxn(v state.View, cmd *storagepb.Txn) (*storagepb.TxnResult, error) {
 	if err := ValidateTxn(cmd); err != nil {
 		return nil, err
 	}
-	return execute(readOnly{v}, cmd)
+	return execute(readOnlyTx{v}, cmd)
 }
 
 // ReadsOnly reports whether a transaction has no writes.
@@ -130,21 +130,23 @@ func ReadsOnly(cmd *storagepb.Txn) bool {
 	return true
 }
 
-// readOnly is a Tx for transactions that only read.
-type readOnly struct{ state.View }
+// readOnlyTx is a Tx for transactions that only read.
+type readOnlyTx struct{ state.View }
 
-func (readOnly) Put(key string, _ []byte) {
+func (readOnlyTx) Put(key string, _ []byte) {
 	panic("write of " + key + " in a transaction that only reads")
 }
-func (readOnly) Delete(key string)     { panic("deletion of " + key + " in a transaction that only reads") }
-func (readOnly) Now() state.LeaderTime { return 0 }
+func (readOnlyTx) Delete(key string) {
+	panic("deletion of " + key + " in a transaction that only reads")
+}
+func (readOnlyTx) Now() state.LeaderTime { return 0 }
 
 // execute runs the list that the comparisons select. All results together have the same maximum
 // size as the result of a single command.
 func execute(tx state.Tx, cmd *storagepb.Txn) (*storagepb.TxnResult, error) {
 	result := &storagepb.TxnResult{Succeeded: true}
 	for _, c := range cmd.Compares {
-		ok, err := holds(tx, c)
+		ok, err := compareRange(tx, c)
 		if err != nil {
 			return nil, err
 		}
@@ -161,7 +163,7 @@ func execute(tx state.Tx, cmd *storagepb.Txn) (*storagepb.TxnResult, error) {
 	for i, op := range ops {
 		r, err := executeOp(tx, op, left)
 		if err != nil {
-			return nil, refusedIn(fmt.Sprintf("%s[%d]", list, i), err)
+			return nil, wrapOpError(fmt.Sprintf("%s[%d]", list, i), err)
 		}
 		for _, pair := range r.Pairs {
 			left -= len(pair.Key) + len(pair.Value)
@@ -171,9 +173,9 @@ func execute(tx state.Tx, cmd *storagepb.Txn) (*storagepb.TxnResult, error) {
 	return result, nil
 }
 
-// refusedIn adds the name of the refused operation to an error. It does not change errors that stop
-// the member.
-func refusedIn(place string, err error) error {
+// wrapOpError adds the name of the refused operation to an error. It does not change errors that
+// stop the member.
+func wrapOpError(place string, err error) error {
 	if e, ok := errors.AsType[*metasrv.Error](err); ok {
 		return metasrv.InvalidArgument(place, "%s; the operations of a transaction can return %d bytes together", e.Message, MaxResultBytes)
 	}

@@ -61,10 +61,10 @@ func ValidatePair(key, value []byte) error {
 	return ValidateValue("value", value)
 }
 
-func tooLong(field string, length, most int) error {
-	return metasrv.InvalidArgument(field, "has %d bytes, at most %d are allowed", length, most)
+func tooLong(field string, length, limit int) error {
+	return metasrv.InvalidArgument(field, "has %d bytes, at most %d are allowed", length, limit)
 }
 
-func tooMany(field string, n, most int) error {
-	return metasrv.InvalidArgument(field, "has %d entries, at most %d are allowed", n, most)
+func tooMany(field string, n, limit int) error {
+	return metasrv.InvalidArgument(field, "has %d entries, at most %d are allowed", n, limit)
 }

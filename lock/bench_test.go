@@ -6,9 +6,9 @@ import (
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 )
 
-// BenchmarkTurn withdraws the first of many claims, and then claims the last place for the same
+// BenchmarkRequeue withdraws the first of many claims, and then claims the last place for the same
 // holder.
-func BenchmarkTurn(b *testing.B) {
+func BenchmarkRequeue(b *testing.B) {
 	for name, claims := range map[string]int{"100 claims": 100, "10,000 claims": 10_000} {
 		b.Run(name, func(b *testing.B) {
 			c := newCluster()

@@ -8,14 +8,14 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// claim adds a claim at the end of the line for a name. If the holder already has a claim on the
+// claim adds a claim at the end of the queue for a name. If the holder already has a claim on the
 // name, claim returns that one.
 func claim(tx state.Tx, cmd *storagepb.Claim) (*storagepb.ClaimResult, error) {
 	if err := validateClaim(cmd); err != nil {
 		return nil, err
 	}
 	key := Key(cmd.Kind, cmd.Name)
-	claims, err := readLine(tx, key)
+	claims, err := readQueue(tx, key)
 	if err != nil {
 		return nil, err
 	}
@@ -60,7 +60,7 @@ func claimant(tx state.Tx, cmd *storagepb.Claim) (uint64, error) {
 		return 0, err
 	}
 	prefix, has := holderKey(cmd.Holder)+"/", 0
-	for range tx.Ascend(prefix, end(prefix)) {
+	for range tx.Ascend(prefix, prefixEnd(prefix)) {
 		if has++; has == maxHolderClaims {
 			return 0, metasrv.ErrTooManyClaims.With("holder %d already has %d claims, which is the maximum", cmd.Holder, has)
 		}
@@ -99,7 +99,7 @@ func proclaim(tx state.Tx, cmd *storagepb.Proclaim) (*storagepb.ClaimResult, err
 		return nil, err
 	}
 	key := Key(cmd.Kind, cmd.Name)
-	claims, err := readLine(tx, key)
+	claims, err := readQueue(tx, key)
 	if err != nil {
 		return nil, err
 	}
@@ -125,7 +125,7 @@ func proclaim(tx state.Tx, cmd *storagepb.Proclaim) (*storagepb.ClaimResult, err
 // removeClaims removes the claims of the holders for which gone returns true. key is the key of a
 // name.
 func removeClaims(tx state.Tx, key string, gone func(holder uint64) bool) error {
-	claims, err := readLine(tx, key)
+	claims, err := readQueue(tx, key)
 	if err != nil {
 		return err
 	}
@@ -140,7 +140,7 @@ func removeClaims(tx state.Tx, key string, gone func(holder uint64) bool) error 
 
 // store writes the claims on a name. If another claim has become the first, it gets its fencing
 // token, and its holder is renewed.
-func store(tx state.Tx, key string, claims line) error {
+func store(tx state.Tx, key string, claims queue) error {
 	if len(claims) == 0 {
 		tx.Delete(key)
 		return nil
@@ -163,7 +163,7 @@ func store(tx state.Tx, key string, claims line) error {
 	return nil
 }
 
-func resultAt(claims line, at int) (*storagepb.ClaimResult, error) {
+func resultAt(claims queue, at int) (*storagepb.ClaimResult, error) {
 	claim, err := claims.claim(at)
 	if err != nil {
 		return nil, err

@@ -1,6 +1,6 @@
-// Package lock has names that one holder at a time can own. They are locks, or elections in which
-// the owner is the elected candidate. Both consist of claims on a name, in the order of their
-// arrival. The first claim owns the name. An election is a lock with a value.
+// Package lock implements locks and elections. A holder is like a lease in etcd. Both consist of
+// claims on a name, in the order of their arrival. The first claim owns the name. An election is a
+// lock with a value.
 //
 // A holder has claims on names, and keeps them as long as it is renewed. Holders expire in leader
 // time. The command that removes a holder names the holder's last renewal, so a later renewal

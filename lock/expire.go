@@ -5,14 +5,14 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// expireHolders removes the named holders that have expired. It doesn't check how long the present
+// expireHolders removes the named holders that have expired. It doesn't check how long the current
 // metasrv leader has led, because Renewals.Expire did that. Leader time stands still while there is
 // no metasrv leader. So a holder has been silent for at least as long as leader time says.
 func expireHolders(tx state.Tx, cmd *storagepb.ExpireHolders) (*storagepb.ExpireHoldersResult, error) {
 	gone, order := make(map[uint64]bool, len(cmd.Holders)), make([]uint64, 0, len(cmd.Holders))
 	for _, use := range cmd.Holders {
 		record, err := Holder(tx, use.Holder)
-		if err != nil || gone[use.Holder] || record.RenewedAtMs != use.RenewedAtMs || !isOver(record, tx.Now()) {
+		if err != nil || gone[use.Holder] || record.RenewedAtMs != use.RenewedAtMs || !isExpired(record, tx.Now()) {
 			continue
 		}
 		gone[use.Holder] = true
@@ -24,6 +24,6 @@ func expireHolders(tx state.Tx, cmd *storagepb.ExpireHolders) (*storagepb.Expire
 	return &storagepb.ExpireHoldersResult{Expired: uint64(len(order))}, removeHolders(tx, gone, order)
 }
 
-func isOver(record *storagepb.HolderRecord, now state.LeaderTime) bool {
+func isExpired(record *storagepb.HolderRecord, now state.LeaderTime) bool {
 	return uint64(now) > record.RenewedAtMs+record.TtlMs
 }

@@ -64,7 +64,7 @@ func closeHolder(tx state.Tx, cmd *storagepb.CloseHolder) (*storagepb.HolderResu
 func removeHolders(tx state.Tx, gone map[uint64]bool, order []uint64) error {
 	for _, holder := range order {
 		prefix := holderKey(holder) + "/"
-		for key := range tx.Ascend(prefix, end(prefix)) {
+		for key := range tx.Ascend(prefix, prefixEnd(prefix)) {
 			claims := strings.TrimPrefix(key, prefix)
 			tx.Delete(key)
 			if err := removeClaims(tx, claims, func(holder uint64) bool { return gone[holder] }); err != nil {

@@ -38,8 +38,8 @@ func holderKey(holder uint64) string { return state.IDKey(HolderPrefix, holder) 
 
 func claimKey(holder uint64, claims string) string { return holderKey(holder) + "/" + claims }
 
-// end returns the first key after all keys with a prefix. The prefix must end with a slash.
-func end(prefix string) string { return prefix[:len(prefix)-1] + "0" }
+// prefixEnd returns the first key after all keys with a prefix. The prefix must end with a slash.
+func prefixEnd(prefix string) string { return prefix[:len(prefix)-1] + "0" }
 
 // parseHolderKey returns the holder from the key of its record. It returns false for the keys of
 // its claims.

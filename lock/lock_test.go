@@ -115,7 +115,7 @@ func TestClaimsAreServedInOrder(t *testing.T) {
 	}
 }
 
-// Only the owner of a name may change the value, and only with its present fencing token.
+// Only the owner of a name may change the value, and only with its current fencing token.
 func TestOnlyTheHolderProclaims(t *testing.T) {
 	c := newCluster()
 	a, b := must[uint64](t)(c.open()), must[uint64](t)(c.open())
@@ -201,33 +201,33 @@ func TestHolderOfAClaimEndsWithIt(t *testing.T) {
 }
 
 // A restored or recovered state must have no holders, and must not use their ids again.
-func TestAdopt(t *testing.T) {
+func TestRestoreHook(t *testing.T) {
 	c := newCluster()
 	a := must[uint64](t)(c.open())
 	must[*storagepb.ClaimResult](t)(c.claim(&storagepb.Claim{Kind: locks, Name: []byte("x"), Holder: a}))
-	adopted := cluster{memory.New(lock.NewApplier(), adopter{})}
-	b := must[uint64](t)(adopted.open())
-	must[*storagepb.ClaimResult](t)(adopted.claim(&storagepb.Claim{Kind: locks, Name: []byte("x"), Holder: b}))
-	if _, err := adopted.Propose(t.Context(), state.Proposal{Kind: adoptKind, Payload: &storagepb.RegisterNode{}}); err != nil {
+	restored := cluster{memory.New(lock.NewApplier(), restoreApplier{})}
+	b := must[uint64](t)(restored.open())
+	must[*storagepb.ClaimResult](t)(restored.claim(&storagepb.Claim{Kind: locks, Name: []byte("x"), Holder: b}))
+	if _, err := restored.Propose(t.Context(), state.Proposal{Kind: restoreKind, Payload: &storagepb.RegisterNode{}}); err != nil {
 		t.Fatal(err)
 	}
-	if holder, _ := adopted.holderOf("x"); holder != 0 {
+	if holder, _ := restored.holderOf("x"); holder != 0 {
 		t.Errorf("holder %d has it", holder)
 	}
-	if next := must[uint64](t)(adopted.open()); next <= b+1<<39 {
+	if next := must[uint64](t)(restored.open()); next <= b+1<<39 {
 		t.Errorf("the next holder is %d", next)
 	}
 }
 
-// adoptKind is a command that adopts the state. In production, adoption is not a command.
-const adoptKind = storagepb.CommandKind_COMMAND_KIND_REGISTER_NODE
+// restoreKind is a test command that runs the restore hook.
+const restoreKind = storagepb.CommandKind_COMMAND_KIND_REGISTER_NODE
 
-type adopter struct{}
+type restoreApplier struct{}
 
-func (adopter) Kinds() []storagepb.CommandKind { return []storagepb.CommandKind{adoptKind} }
+func (restoreApplier) Kinds() []storagepb.CommandKind { return []storagepb.CommandKind{restoreKind} }
 
-func (adopter) Apply(tx state.Tx, _ storagepb.CommandKind, _ []byte) (proto.Message, error) {
-	return nil, lock.Adopt(tx)
+func (restoreApplier) Apply(tx state.Tx, _ storagepb.CommandKind, _ []byte) (proto.Message, error) {
+	return nil, lock.RestoreHook(tx)
 }
 
 // These invariants must hold after any commands:

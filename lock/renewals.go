@@ -48,7 +48,7 @@ func (r *Renewals) Refused(v state.View, holder uint64, now state.LeaderTime) bo
 // Expire returns holders that were not renewed within their time to live. It returns at most as
 // many as one command can remove. The caller must propose the command.
 //
-// since is the leader time at which the present metasrv leader took over. Silence before that
+// since is the leader time at which the current metasrv leader took over. Silence before that
 // doesn't count, because there was no metasrv leader that could receive renewals.
 func (r *Renewals) Expire(v state.View, since, now state.LeaderTime) []*storagepb.HolderUse {
 	r.mu.Lock()
@@ -56,7 +56,7 @@ func (r *Renewals) Expire(v state.View, since, now state.LeaderTime) []*storagep
 	r.forget(v, now)
 	var uses []*storagepb.HolderUse
 	for holder, record := range Holders(v) {
-		if !isOver(record, now) || uint64(now) <= uint64(max(since, r.refused[holder]))+record.TtlMs {
+		if !isExpired(record, now) || uint64(now) <= uint64(max(since, r.refused[holder]))+record.TtlMs {
 			continue
 		}
 		uses = append(uses, &storagepb.HolderUse{Holder: holder, RenewedAtMs: record.RenewedAtMs})
@@ -64,7 +64,7 @@ func (r *Renewals) Expire(v state.View, since, now state.LeaderTime) []*storagep
 			r.expiring = map[uint64]uint64{}
 		}
 		r.expiring[holder] = record.RenewedAtMs
-		if len(uses) == maxExpiriesAtOne {
+		if len(uses) == maxExpiriesPerCommand {
 			break
 		}
 	}

@@ -24,7 +24,7 @@ func ClaimToUnlock(req *metasrvpb.UnlockRequest) (holder uint64, name []byte, er
 	case byName:
 		return req.GetHolder(), req.GetName(), ValidateName(req.GetName())
 	case len(key) <= 8:
-		return 0, nil, metasrv.InvalidArgument("key", "is not the key that Lock has answered with")
+		return 0, nil, metasrv.InvalidArgument("key", "is not the key that Lock returned")
 	}
 	return binary.BigEndian.Uint64(key), key[8:], nil
 }

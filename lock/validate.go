@@ -17,10 +17,10 @@ const (
 	// MaxValueBytes is the size limit for the value of a candidate.
 	MaxValueBytes = 64 << 10
 
-	maxHolders       = 100_000
-	maxClaims        = 10_000 // on one name
-	maxHolderClaims  = 10_000
-	maxExpiriesAtOne = 256
+	maxHolders            = 100_000
+	maxClaims             = 10_000 // on one name
+	maxHolderClaims       = 10_000
+	maxExpiriesPerCommand = 256
 )
 
 // ValidateTTL returns ErrInvalidArgument if a time to live is out of range.

@@ -32,7 +32,7 @@ func WasOpened(v state.View, holder uint64) bool { return holder < state.Peek(v,
 // Holders returns all holders with their ids, in the order of the ids.
 func Holders(v state.View) iter.Seq2[uint64, *storagepb.HolderRecord] {
 	return func(yield func(uint64, *storagepb.HolderRecord) bool) {
-		for key, value := range v.Ascend(HolderPrefix, end(HolderPrefix)) {
+		for key, value := range v.Ascend(HolderPrefix, prefixEnd(HolderPrefix)) {
 			holder, is := parseHolderKey(key)
 			if !is {
 				continue
@@ -47,7 +47,7 @@ func Holders(v state.View) iter.Seq2[uint64, *storagepb.HolderRecord] {
 
 // AnyHolder reports whether there are any holders.
 func AnyHolder(v state.View) bool {
-	for range v.Ascend(HolderPrefix, end(HolderPrefix)) {
+	for range v.Ascend(HolderPrefix, prefixEnd(HolderPrefix)) {
 		return true
 	}
 	return false
@@ -59,30 +59,30 @@ func Claims(v state.View, kind storagepb.ClaimKind, name []byte) ([]*storagepb.C
 	return claims.GetClaims(), err
 }
 
-// Place is the place of a claim in the line for its name.
-type Place struct {
+// Position is the position of a claim in the queue for its name.
+type Position struct {
 	Claim *storagepb.ClaimRecord
 	// Before is the holder of the claim directly before this one, or 0 if this claim is the first.
 	Before uint64
 }
 
-// PlaceOf returns the place of a holder's claim on a name. It returns ErrNotHeld if there is no
-// such claim.
-func PlaceOf(v state.View, kind storagepb.ClaimKind, name []byte, holder uint64) (Place, error) {
-	claims, err := readLine(v, Key(kind, name))
+// PositionOf returns the position of a holder's claim on a name. It returns ErrNotHeld if there is
+// no such claim.
+func PositionOf(v state.View, kind storagepb.ClaimKind, name []byte, holder uint64) (Position, error) {
+	claims, err := readQueue(v, Key(kind, name))
 	if err != nil {
-		return Place{}, err
+		return Position{}, err
 	}
 	at := claims.find(holder)
 	if at < 0 {
-		return Place{}, metasrv.ErrNotHeld.With("holder %d has no claim on %q: it was withdrawn, or the holder was not renewed in time", holder, name)
+		return Position{}, metasrv.ErrNotHeld.With("holder %d has no claim on %q: it was withdrawn, or the holder was not renewed in time", holder, name)
 	}
 	var before uint64
 	if at > 0 {
 		before = claims.holder(at - 1)
 	}
 	claim, err := claims.claim(at)
-	return Place{Claim: claim, Before: before}, err
+	return Position{Claim: claim, Before: before}, err
 }
 
 // MaxNameClaimsBytes is the size limit for all claims on a name together, because each change
@@ -90,9 +90,9 @@ func PlaceOf(v state.View, kind storagepb.ClaimKind, name []byte, holder uint64)
 // the limit before it proposes a claim, so concurrent claims may exceed it a little.
 const MaxNameClaimsBytes = 2 << 20
 
-// CheckRoom returns ErrTooManyClaims if a new claim with this value would exceed
+// CheckCapacity returns ErrTooManyClaims if a new claim with this value would exceed
 // MaxNameClaimsBytes. A holder that already has a claim on the name always passes.
-func CheckRoom(v state.View, kind storagepb.ClaimKind, name []byte, holder uint64, value []byte) error {
+func CheckCapacity(v state.View, kind storagepb.ClaimKind, name []byte, holder uint64, value []byte) error {
 	claims, _ := v.Get(Key(kind, name))
 	if len(claims)+len(value) <= MaxNameClaimsBytes {
 		return nil
@@ -104,9 +104,9 @@ func CheckRoom(v state.View, kind storagepb.ClaimKind, name []byte, holder uint6
 		name, len(claims)>>10, MaxNameClaimsBytes>>10)
 }
 
-// AnyUnheard reports whether any holder with a claim on a name was not renewed since a time.
-func AnyUnheard(v state.View, kind storagepb.ClaimKind, name []byte, since state.LeaderTime) bool {
-	claims, err := readLine(v, Key(kind, name))
+// AnyNotRenewed reports whether any holder with a claim on a name was not renewed since a time.
+func AnyNotRenewed(v state.View, kind storagepb.ClaimKind, name []byte, since state.LeaderTime) bool {
+	claims, err := readQueue(v, Key(kind, name))
 	if err != nil {
 		return false
 	}
@@ -120,7 +120,7 @@ func AnyUnheard(v state.View, kind storagepb.ClaimKind, name []byte, since state
 }
 
 // SameFirst reports whether a change of the claims on a name has left the first claim unchanged.
-func SameFirst(c *state.Change) bool { return bytes.Equal(first(c.Prev), first(c.Value)) }
+func SameFirst(c *state.Change) bool { return bytes.Equal(firstClaim(c.Prev), firstClaim(c.Value)) }
 
 var (
 	// errFound stops the iteration over the fields of a record.
@@ -128,9 +128,9 @@ var (
 	errClaims = errors.New("the record does not have claims")
 )
 
-// first returns the first claim in a stored record. The claim is encoded. first doesn't read the
+// firstClaim returns the first claim in a stored record. The claim is encoded. It doesn't read the
 // rest of the record.
-func first(record []byte) (claim []byte) {
+func firstClaim(record []byte) (claim []byte) {
 	_ = state.EachField(record, func(number protowire.Number, _ uint64, value []byte) error {
 		if number != claimsField {
 			return nil
@@ -147,20 +147,16 @@ type Named struct {
 	Claims []*storagepb.ClaimRecord
 }
 
-// All returns the names with a prefix and their claims. kind selects locks or elections.
-func All(v state.View, kind storagepb.ClaimKind, prefix []byte) iter.Seq2[Named, error] {
-	return AllBehind(v, kind, prefix, nil)
-}
-
-// AllBehind is like All, but returns only names greater than name.
-func AllBehind(v state.View, kind storagepb.ClaimKind, prefix, name []byte) iter.Seq2[Named, error] {
+// AllAfter returns the claims on each name that has the prefix and is greater than name. kind
+// selects locks or elections.
+func AllAfter(v state.View, kind storagepb.ClaimKind, prefix, name []byte) iter.Seq2[Named, error] {
 	return func(yield func(Named, error) bool) {
 		whole := prefixes[kind]
 		from := whole + string(prefix)
 		if len(name) > 0 {
 			from = max(from, whole+string(name)+"\x00")
 		}
-		for key := range v.Ascend(from, end(whole)) {
+		for key := range v.Ascend(from, prefixEnd(whole)) {
 			name := []byte(key[len(whole):])
 			if !bytes.HasPrefix(name, prefix) {
 				return
@@ -182,7 +178,7 @@ func read(v state.View, key string) (*storagepb.ClaimsRecord, error) {
 	return claims, nil
 }
 
-// describe returns a text for people that names a holder.
+// describe returns a human-readable text that names a holder.
 func describe(v state.View, holder uint64) string {
 	record, err := Holder(v, holder)
 	if err != nil || record.Name == "" {

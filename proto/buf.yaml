@@ -7,7 +7,7 @@ lint:
     - COMMENT_SERVICE
     - COMMENT_ENUM
   except:
-    # Names and shared messages come from the early public protocol.
+    # Names and shared messages come from the GreptimeDB protocol.
     - SERVICE_SUFFIX
     - RPC_REQUEST_STANDARD_NAME
     - RPC_RESPONSE_STANDARD_NAME

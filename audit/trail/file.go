@@ -20,10 +20,10 @@ type FileConfig struct {
 
 // file is an audit log in a file.
 type file struct {
-	cfg FileConfig
-	to  *timberjack.Logger
-	// present is the file after the last write.
-	present os.FileInfo
+	cfg    FileConfig
+	writer *timberjack.Logger
+	// info is the result of Stat after the last write.
+	info os.FileInfo
 	// created is set if the logger has created the file. It then writes at its own position, which
 	// is wrong if another program empties the file. So Write opens the file again, for appending.
 	created bool
@@ -38,26 +38,26 @@ func OpenFile(cfg FileConfig) (Log, error) {
 		return nil, err
 	}
 	defer func() { _ = f.Close() }()
-	present, err := f.Stat()
+	info, err := f.Stat()
 	if err != nil {
 		return nil, err
 	}
-	if !present.Mode().IsRegular() {
+	if !info.Mode().IsRegular() {
 		return nil, fmt.Errorf("%s is not a regular file; \"log\" stands for the log of the member", cfg.Path)
 	}
 	end := []byte{'\n'}
-	if present.Size() > 0 {
-		if _, err := f.ReadAt(end, present.Size()-1); err != nil {
+	if info.Size() > 0 {
+		if _, err := f.ReadAt(end, info.Size()-1); err != nil {
 			return nil, err
 		}
 	}
-	l := &file{cfg: cfg, present: present, torn: end[0] != '\n'}
+	l := &file{cfg: cfg, info: info, torn: end[0] != '\n'}
 	l.open()
 	return l, nil
 }
 
 func (f *file) open() {
-	f.to = &timberjack.Logger{Filename: f.cfg.Path, MaxSize: f.cfg.MaxMiB, MaxBackups: f.cfg.MaxFiles, FileMode: 0o600}
+	f.writer = &timberjack.Logger{Filename: f.cfg.Path, MaxSize: f.cfg.MaxMiB, MaxBackups: f.cfg.MaxFiles, FileMode: 0o600}
 }
 
 // Write writes each call as one line.
@@ -65,9 +65,9 @@ func (f *file) Write(calls []*metasrvpb.AuditedCall) (int, error) {
 	// Another program may have moved, removed or emptied the file. Lines in a file that was moved
 	// would be lost.
 	now, err := os.Stat(f.cfg.Path)
-	changed := err != nil || !os.SameFile(now, f.present) || now.Size() < f.present.Size()
+	changed := err != nil || !os.SameFile(now, f.info) || now.Size() < f.info.Size()
 	if changed || f.created {
-		if err := f.to.Close(); err != nil {
+		if err := f.writer.Close(); err != nil {
 			return 0, err
 		}
 		f.open() // an existing file is opened for appending
@@ -83,7 +83,7 @@ func (f *file) Write(calls []*metasrvpb.AuditedCall) (int, error) {
 		if f.torn {
 			text = append([]byte{'\n'}, text...)
 		}
-		n, err := f.to.Write(text)
+		n, err := f.writer.Write(text)
 		f.torn = n > 0 && n < len(text) || n == 0 && f.torn
 		if err != nil {
 			failed = err
@@ -92,9 +92,9 @@ func (f *file) Write(calls []*metasrvpb.AuditedCall) (int, error) {
 		written++
 	}
 	if now, err := os.Stat(f.cfg.Path); err == nil {
-		f.created, f.present = !os.SameFile(now, f.present), now
+		f.created, f.info = !os.SameFile(now, f.info), now
 	}
 	return written, failed
 }
 
-func (f *file) Close() error { return f.to.Close() }
+func (f *file) Close() error { return f.writer.Close() }

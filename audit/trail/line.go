@@ -10,28 +10,28 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// Longest texts of a call, in bytes. Together they are below audit.MaxBytes.
+// Maximum lengths of the text fields of a call, in bytes. Their sum is below audit.MaxBytes.
 const (
-	longestName = 128
-	longestText = 400
+	maxNameBytes = 128
+	maxTextBytes = 400
 )
 
-// Shorten cuts the texts of a call, so that the state can store it.
+// Shorten truncates the text fields of a call, so that it fits into audit.MaxBytes.
 func Shorten(c *metasrvpb.AuditedCall) {
 	for _, text := range []*string{&c.Who, &c.Address, &c.Method, &c.RequestId, &c.Outcome, &c.Member} {
-		*text = shortened(*text, longestName)
+		*text = truncate(*text, maxNameBytes)
 	}
 	for _, text := range []*string{&c.Object, &c.Reason, &c.Error} {
-		*text = shortened(*text, longestText)
+		*text = truncate(*text, maxTextBytes)
 	}
 }
 
-func shortened(text string, most int) string {
+func truncate(text string, maxBytes int) string {
 	text = strings.ToValidUTF8(text, "\uFFFD")
-	if len(text) <= most {
+	if len(text) <= maxBytes {
 		return text
 	}
-	return strings.ToValidUTF8(text[:most-len("…")], "") + "…"
+	return strings.ToValidUTF8(text[:maxBytes-len("…")], "") + "…"
 }
 
 // line is a call in the audit log.
@@ -48,27 +48,29 @@ type line struct {
 	RequestID string `json:"request_id,omitempty"`
 	Outcome   string `json:"outcome"`
 	Error     string `json:"error,omitempty"`
-	// Count and First are there if the line stands for several calls.
+	// Count and First are set if the line aggregates several calls.
 	Count uint64 `json:"count,omitempty"`
 	First string `json:"first,omitempty"`
 }
 
 func lineOf(c *metasrvpb.AuditedCall) line {
 	l := line{
-		Time: stamp(c.TimeMs), Member: c.Member, Who: c.Who, Proof: auth.ProofName(c.Proof), Address: c.Address,
+		Time: formatTime(c.TimeMs), Member: c.Member, Who: c.Who, Proof: auth.ProofName(c.Proof), Address: c.Address,
 		Method: c.Method, Object: c.Object, Reason: c.Reason, RequestID: c.RequestId, Outcome: c.Outcome, Error: c.Error,
 	}
 	if c.Role != 0 {
 		l.Role = auth.NameOf(c.Role)
 	}
 	if c.Count > 1 {
-		l.Count, l.First = c.Count, stamp(c.FirstMs)
+		l.Count, l.First = c.Count, formatTime(c.FirstMs)
 	}
 	return l
 }
 
-// stamp returns a wall time in UTC, in the format of RFC 3339.
-func stamp(ms int64) string { return time.UnixMilli(ms).UTC().Format("2006-01-02T15:04:05.000Z07:00") }
+// formatTime returns a wall time in UTC, in the format of RFC 3339.
+func formatTime(ms int64) string {
+	return time.UnixMilli(ms).UTC().Format("2006-01-02T15:04:05.000Z07:00")
+}
 
 // encode returns a call as one line of JSON.
 func encode(c *metasrvpb.AuditedCall) ([]byte, error) {

@@ -156,8 +156,8 @@ func schedulerObject(r *metasrvpb.ConfigureSchedulerRequest) string {
 	return ""
 }
 
-// messageText returns the text of a message with single spaces. The text format of protobuf sometimes
-// has two.
+// messageText returns the text of a message with single spaces. The text format of protobuf
+// sometimes has two.
 func messageText(m proto.Message) string { return strings.Join(strings.Fields(fmt.Sprint(m)), " ") }
 
 func tableText(t *metasrvpb.TableName) string {

@@ -13,8 +13,8 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// unaudited has the RPCs whose answers need the metasrv leader, although they change nothing that a
-// person would ask for.
+// unaudited has the RPCs that only the metasrv leader serves, but that make no change worth
+// auditing.
 var unaudited = map[string]bool{
 	metasrvpb.Lock_KeepHolder_FullMethodName:        true,
 	metasrvpb.Cluster_OpenSession_FullMethodName:    true,
@@ -102,7 +102,8 @@ func filledRequests(t *testing.T, method string) []proto.Message {
 	return all
 }
 
-// fillNames sets the fields of a message. Of alternatives it sets the one with a number.
+// fillNames sets all fields of a message. In each oneof, it sets the field with the index
+// alternative.
 func fillNames(m protoreflect.Message, alternative, depth int) {
 	for i := range m.Descriptor().Fields().Len() {
 		f := m.Descriptor().Fields().Get(i)

@@ -12,13 +12,13 @@ import (
 )
 
 const (
-	// mostWaiting is the largest number of calls in an outbox. Above it, the oldest are lost.
-	mostWaiting = 10_000
-	// mostTogether is the largest number of calls that are delivered together. They fit into one
+	// maxQueued is the maximum number of calls in an outbox. Above it, the oldest are lost.
+	maxQueued = 10_000
+	// maxBatch is the maximum number of calls that are delivered together. They fit into one
 	// command.
-	mostTogether = 256
-	// firstPause and longestPause are the shortest and the longest time between two attempts.
-	firstPause, longestPause = 50 * time.Millisecond, time.Second
+	maxBatch = 256
+	// minBackoff and maxBackoff bound the wait between two attempts.
+	minBackoff, maxBackoff = 50 * time.Millisecond, time.Second
 )
 
 // deliverer delivers calls, and returns how many were delivered. first is the number of the first
@@ -51,7 +51,7 @@ func newOutbox(deliver deliverer, log *slog.Logger, failures, lost prometheus.Co
 func (o *outbox) add(c *metasrvpb.AuditedCall) uint64 {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if len(o.waiting) == mostWaiting {
+	if len(o.waiting) == maxQueued {
 		o.remove(1)
 		o.lost.Inc()
 	}
@@ -71,7 +71,7 @@ func (o *outbox) remove(n int) {
 
 // run delivers calls until ctx ends.
 func (o *outbox) run(ctx context.Context) {
-	pause := firstPause
+	pause := minBackoff
 	for ctx.Err() == nil {
 		first, calls := o.next()
 		if len(calls) == 0 {
@@ -84,14 +84,14 @@ func (o *outbox) run(ctx context.Context) {
 		delivered, err := o.deliver(ctx, first, calls)
 		o.finish(first+uint64(delivered), err)
 		if err == nil {
-			pause = firstPause
+			pause = minBackoff
 			continue
 		}
 		select {
 		case <-time.After(pause):
 		case <-ctx.Done():
 		}
-		pause = min(2*pause, longestPause)
+		pause = min(2*pause, maxBackoff)
 	}
 }
 
@@ -99,11 +99,10 @@ func (o *outbox) run(ctx context.Context) {
 func (o *outbox) next() (uint64, []*metasrvpb.AuditedCall) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.first, append([]*metasrvpb.AuditedCall(nil), o.waiting[:min(len(o.waiting), mostTogether)]...)
+	return o.first, append([]*metasrvpb.AuditedCall(nil), o.waiting[:min(len(o.waiting), maxBatch)]...)
 }
 
-// finish removes the calls before a number, which were delivered. It logs the beginning and the end
-// of a series of failures.
+// finish removes the delivered calls from the queue. It logs the first failure and the recovery.
 func (o *outbox) finish(next uint64, err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -126,19 +125,19 @@ func (o *outbox) finish(next uint64, err error) {
 
 // wait waits until a call is delivered. It returns early if the outbox is failing, or ctx ends.
 func (o *outbox) wait(ctx context.Context, number uint64) {
-	o.until(ctx, func() bool { return o.first > number || o.failing })
+	o.waitUntil(ctx, func() bool { return o.first > number || o.failing })
 }
 
 // drain waits until all calls are delivered or ctx ends. It returns how many are left.
 func (o *outbox) drain(ctx context.Context) int {
-	o.until(ctx, func() bool { return len(o.waiting) == 0 })
+	o.waitUntil(ctx, func() bool { return len(o.waiting) == 0 })
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return len(o.waiting)
 }
 
-// until waits until a condition holds or ctx ends. It checks the condition after each attempt.
-func (o *outbox) until(ctx context.Context, holds func() bool) {
+// waitUntil waits until a condition holds or ctx ends. It checks the condition after each attempt.
+func (o *outbox) waitUntil(ctx context.Context, holds func() bool) {
 	for {
 		o.mu.Lock()
 		tried, done := o.tried, holds()

@@ -11,51 +11,53 @@ import (
 const (
 	// window is how long repeated calls are counted before they are recorded.
 	window = 10 * time.Second
-	// mostObjects is the largest number of objects that a caller has in a window with the same
-	// method and outcome. Further calls are counted without their objects.
-	mostObjects = 20
-	// mostKinds is the largest number of kinds of calls of a class in a window. Further calls are
-	// counted together, whoever has sent them.
-	mostKinds = 200
+	// maxObjects limits the distinct objects per caller, method and outcome in a window. Further
+	// calls are counted without their objects.
+	maxObjects = 20
+	// maxKeys limits the distinct repeatKeys per class in a window. Further calls are aggregated
+	// across callers.
+	maxKeys = 200
 	// severalCallers and severalObjects are the objects of calls that are counted together.
 	severalCallers = "several callers"
 	severalObjects = "several objects"
 )
 
-// kind is what repeated calls have in common. sender is the IP address of the connection. The
-// address in a forwarded request doesn't count, because the sender can invent it.
-type kind struct{ who, sender, method, outcome, object string }
+// repeatKey identifies the calls that are aggregated into one record. sender is the IP address of
+// the connection. The address in a forwarded request doesn't count, because the sender can invent
+// it.
+type repeatKey struct{ who, sender, method, outcome, object string }
 
-// repeats counts repeated calls. So a caller that sends thousands of them can't fill the audit log,
-// nor the state. The first call of each kind is recorded at once.
+// repeats aggregates repeated calls, so that one caller can't flood the audit log or the state. The
+// first call with each key is recorded at once.
 type repeats struct {
 	mu sync.Mutex
-	// seen has the calls after the first one of each kind. They are merged into one, which is nil
-	// if there is none.
-	seen map[kind]*metasrvpb.AuditedCall
-	// objects counts the objects of each kind, whose own object is empty.
-	objects map[kind]int
+	// seen maps each key to the aggregate of its repeated calls, or to nil if there was only one
+	// call.
+	seen map[repeatKey]*metasrvpb.AuditedCall
+	// objects counts the distinct objects for each key. The object in these keys is empty.
+	objects map[repeatKey]int
 }
 
 func newRepeats() *repeats {
-	return &repeats{seen: map[kind]*metasrvpb.AuditedCall{}, objects: map[kind]int{}}
+	return &repeats{seen: map[repeatKey]*metasrvpb.AuditedCall{}, objects: map[repeatKey]int{}}
 }
 
-// first reports whether a call is the first one of its kind in this window. It counts others.
-func (r *repeats) first(c *metasrvpb.AuditedCall) bool {
+// isFirst reports whether a call is the first with its key in this window. If not, it adds the call
+// to the aggregate.
+func (r *repeats) isFirst(c *metasrvpb.AuditedCall) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	sender, _, _ := strings.Cut(c.Address, " ")
-	k := kind{c.Who, sender, c.Method, c.Outcome, c.Object}
+	k := repeatKey{c.Who, sender, c.Method, c.Outcome, c.Object}
 	merged, known := r.seen[k]
 	if !known {
-		group := kind{c.Who, sender, c.Method, c.Outcome, ""}
+		group := repeatKey{c.Who, sender, c.Method, c.Outcome, ""}
 		switch {
-		case len(r.seen) >= mostKinds:
-			k = kind{outcome: c.Outcome, object: severalCallers}
+		case len(r.seen) >= maxKeys:
+			k = repeatKey{outcome: c.Outcome, object: severalCallers}
 			c.Who, c.Role, c.Proof, c.Address, c.Method = "", 0, 0, "", ""
 			c.Object, c.Reason, c.RequestId, c.Error = severalCallers, "", "", ""
-		case r.objects[group] >= mostObjects:
+		case r.objects[group] >= maxObjects:
 			k.object = severalObjects
 			c.Object, c.Reason, c.RequestId = severalObjects, "", ""
 		default:
@@ -74,9 +76,8 @@ func (r *repeats) first(c *metasrvpb.AuditedCall) bool {
 	return false
 }
 
-// take ends the window, and returns the calls that were counted in it. Kinds with such calls stay
-// known.
-func (r *repeats) take() []*metasrvpb.AuditedCall {
+// flush ends the window and returns its aggregates. Their keys carry over to the next window.
+func (r *repeats) flush() []*metasrvpb.AuditedCall {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	var counted []*metasrvpb.AuditedCall

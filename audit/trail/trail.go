@@ -36,15 +36,15 @@ type Log interface {
 	Close() error
 }
 
-// Trail has the audited calls that are on their way.
+// Trail queues audited calls, and delivers them to the replicated state and the audit log.
 type Trail struct {
 	cfg     Config
 	repeats [audit.Classes]*repeats
-	// boxes has an outbox for the state, and one for the log if there is a log.
-	boxes   []*outbox
-	metrics metrics
-	running sync.WaitGroup
-	stop    context.CancelFunc
+	// outboxes has an outbox for the state, and one for the log if there is a log.
+	outboxes []*outbox
+	metrics  metrics
+	running  sync.WaitGroup
+	stop     context.CancelFunc
 }
 
 // Start starts to deliver calls. The caller must close the trail.
@@ -78,7 +78,7 @@ func Start(cfg Config) *Trail {
 
 func (t *Trail) open(ctx context.Context, to string, deliver deliverer) {
 	box := newOutbox(deliver, t.cfg.Logger.With("to", to), t.metrics.failures.WithLabelValues(to), t.metrics.lost.WithLabelValues(to))
-	t.boxes = append(t.boxes, box)
+	t.outboxes = append(t.outboxes, box)
 	t.running.Go(func() { box.run(ctx) })
 }
 
@@ -89,36 +89,36 @@ func (t *Trail) countRepeats(ctx context.Context) {
 	for {
 		select {
 		case <-ticker.C:
-			t.postRepeats()
+			t.flushRepeats()
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-// Add records a call, which must not be changed afterwards. If the call is one of many, it may be
-// merged with others that are like it.
+// Add records a call, which must not be changed afterwards. A bulk call may be aggregated with
+// similar calls.
 func (t *Trail) Add(c *metasrvpb.AuditedCall, many bool) *Receipt {
 	c.Member, c.Count, c.FirstMs = t.cfg.Member, 1, c.TimeMs
 	Shorten(c)
-	if many && !t.repeats[audit.ClassOf(c)].first(c) {
+	if many && !t.repeats[audit.ClassOf(c)].isFirst(c) {
 		return &Receipt{}
 	}
-	return t.post(c)
+	return t.enqueue(c)
 }
 
-func (t *Trail) postRepeats() {
+func (t *Trail) flushRepeats() {
 	for _, r := range t.repeats {
-		t.post(r.take()...)
+		t.enqueue(r.flush()...)
 	}
 }
 
-func (t *Trail) post(calls ...*metasrvpb.AuditedCall) *Receipt {
+func (t *Trail) enqueue(calls ...*metasrvpb.AuditedCall) *Receipt {
 	r := &Receipt{}
 	for _, c := range calls {
-		r.boxes, r.numbers = r.boxes[:0], r.numbers[:0]
-		for _, box := range t.boxes {
-			r.boxes, r.numbers = append(r.boxes, box), append(r.numbers, box.add(c))
+		r.outboxes, r.numbers = r.outboxes[:0], r.numbers[:0]
+		for _, box := range t.outboxes {
+			r.outboxes, r.numbers = append(r.outboxes, box), append(r.numbers, box.add(c))
 		}
 	}
 	return r
@@ -126,14 +126,14 @@ func (t *Trail) post(calls ...*metasrvpb.AuditedCall) *Receipt {
 
 // Receipt waits for the delivery of a call.
 type Receipt struct {
-	boxes   []*outbox
-	numbers []uint64
+	outboxes []*outbox
+	numbers  []uint64
 }
 
-// Wait waits until the call is stored and written. It doesn't wait for a place that accepts no
-// calls at present. The end of ctx ends the wait.
+// Wait waits until the call is stored and written, or ctx ends. It skips a destination that is
+// currently failing.
 func (r *Receipt) Wait(ctx context.Context) {
-	for i, box := range r.boxes {
+	for i, box := range r.outboxes {
 		box.wait(ctx, r.numbers[i])
 	}
 }
@@ -141,8 +141,8 @@ func (r *Receipt) Wait(ctx context.Context) {
 // Close delivers the remaining calls until ctx ends, and closes the log. No call may be added
 // afterwards.
 func (t *Trail) Close(ctx context.Context) error {
-	t.postRepeats()
-	for _, box := range t.boxes {
+	t.flushRepeats()
+	for _, box := range t.outboxes {
 		if left := box.drain(ctx); left > 0 {
 			box.log.Warn("audited calls were lost at the end", "calls", left)
 		}
@@ -160,13 +160,13 @@ func (t *Trail) Close(ctx context.Context) error {
 	select {
 	case err := <-ended:
 		return err
-	case <-time.After(hungFor):
+	case <-time.After(closeTimeout):
 		return errors.New("the audit log can't be closed, because a call to its disk has not returned")
 	}
 }
 
-// hungFor is how long the end of a call to the disk or to the state is awaited at the end.
-const hungFor = time.Second
+// closeTimeout is how long Close waits for a delivery that hangs.
+const closeTimeout = time.Second
 
 // Register registers the metrics of a trail.
 func (t *Trail) Register(r prometheus.Registerer) { r.MustRegister(t.metrics.failures, t.metrics.lost) }

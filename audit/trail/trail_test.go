@@ -82,7 +82,7 @@ func finish(t *testing.T, tr *trail.Trail) {
 	}
 }
 
-// A call waits until its record is stored, unless the state accepts no records at present. Those
+// A call waits until its record is stored, unless the state accepts no records at the moment. Those
 // are stored later.
 func TestWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -179,7 +179,7 @@ func TestRepeats(t *testing.T) {
 	})
 }
 
-// Nodes and strangers can't hide what a person does.
+// A flood of calls by nodes or anonymous callers doesn't displace an operator's calls.
 func TestManyCallersHideNoPerson(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tr, s := start(t, nil)

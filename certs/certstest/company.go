@@ -26,8 +26,8 @@ type Company struct {
 	root, chain []byte
 }
 
-// Template returns a certificate for servers and clients on loopback. It is valid from a year ago
-// for the time left. role may be empty.
+// Template returns a certificate for servers and clients on loopback. Its validity began a year
+// ago, and ends after the duration left. role may be empty.
 func Template(name, role string, left time.Duration) *x509.Certificate {
 	c := &x509.Certificate{
 		Subject: pkix.Name{CommonName: name}, NotBefore: time.Now().Add(-Year), NotAfter: time.Now().Add(left), IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
@@ -38,7 +38,7 @@ func Template(name, role string, left time.Duration) *x509.Certificate {
 	return c
 }
 
-// Year is a time left with which no certificate ends soon.
+// Year is a remaining validity that causes no expiry warning.
 const Year = 365 * 24 * time.Hour
 
 // NewCompany creates a root CA.
@@ -92,7 +92,7 @@ func (c *Company) sign(template *x509.Certificate) *Company {
 	return &Company{t: c.t, cert: cert, key: key, root: c.root, chain: append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), c.chain...)}
 }
 
-// Replace gives files the certificate and the key of next.
+// Replace overwrites the certificate and the key in files with those in next.
 func Replace(t testing.TB, files, next certs.Files) {
 	t.Helper()
 	Copy(t, files.Cert, next.Cert)

@@ -91,8 +91,9 @@ func checkExpiry(ca *x509.Certificate, now time.Time) error {
 	return nil
 }
 
-// limit shortens the validity of a new certificate to the time in which the whole chain is valid.
-func (ca *CA) limit(template *x509.Certificate, now time.Time) error {
+// clampValidity shortens the validity of a new certificate to the time in which the whole chain is
+// valid.
+func (ca *CA) clampValidity(template *x509.Certificate, now time.Time) error {
 	for _, c := range ca.chain {
 		if err := checkExpiry(c, now); err != nil {
 			return err

@@ -157,7 +157,7 @@ func create(template *x509.Certificate, valid time.Duration, ca *CA) (Pair, erro
 		if old := ca.renewed; old != nil {
 			template.Subject.CommonName, template.URIs = cmp.Or(old.Subject.CommonName, template.Subject.CommonName), old.URIs
 		}
-		if err := ca.limit(template, now); err != nil {
+		if err := ca.clampValidity(template, now); err != nil {
 			return Pair{}, err
 		}
 	}

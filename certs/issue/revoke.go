@@ -26,7 +26,8 @@ func (ca *CA) Revoke(earlier, cert []byte) ([]byte, error) {
 	if err := checkExpiry(ca.cert, now); err != nil {
 		return nil, err
 	}
-	// An end of the list would only cause alarms, because a revoked certificate stays revoked.
+	// The list should not expire: a revoked certificate stays revoked, so an expiry would only
+	// cause alerts.
 	list := &x509.RevocationList{Number: big.NewInt(1), ThisUpdate: now.Add(-clockSkew), NextUpdate: ca.cert.NotAfter}
 	own, foreign, err := ca.splitLists(earlier)
 	if err != nil {

@@ -16,7 +16,7 @@ import (
 	"github.com/metasrv/metasrv/certs"
 )
 
-// Client returns credentials for connections to servers. Changed files count for the next
+// Client returns credentials for connections to servers. Changed files apply to the next
 // connection.
 func Client(store *certs.Store) credentials.TransportCredentials { return client{store: store} }
 
@@ -56,18 +56,18 @@ type server struct {
 	store          *certs.Store
 	allowPlaintext bool
 	log            *slog.Logger
-	// complained is when a refused connection was last logged, in Unix nanoseconds.
-	complained atomic.Int64
+	// lastLogged is when a refused connection was last logged, in Unix nanoseconds.
+	lastLogged atomic.Int64
 }
 
 const (
-	// refusalTime and refusalBytes limit what is read from a refused client.
-	refusalTime  = time.Second
-	refusalBytes = 64 << 10
+	// drainTimeout and maxDrainBytes limit what is read from a refused client.
+	drainTimeout  = time.Second
+	maxDrainBytes = 64 << 10
 )
 
-// complaintPause is the time between two log lines about refused connections.
-const complaintPause = 10 * time.Second
+// logInterval is the time between two log lines about refused connections.
+const logInterval = 10 * time.Second
 
 // ServerHandshake waits for the first byte of the client, and encrypts the connection if the client
 // does.
@@ -87,14 +87,14 @@ func (s *server) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, 
 	case s.allowPlaintext:
 		return insecure.NewCredentials().ServerHandshake(conn)
 	}
-	if now, last := time.Now().UnixNano(), s.complained.Load(); now-last > int64(complaintPause) && s.complained.CompareAndSwap(last, now) {
+	if now, last := time.Now().UnixNano(), s.lastLogged.Load(); now-last > int64(logInterval) && s.lastLogged.CompareAndSwap(last, now) {
 		s.log.Warn("refused a client that has no TLS", "remote_addr", raw.RemoteAddr())
 	}
 	// If the connection were closed before the client's first request is read, the client could see
 	// a reset or a broken pipe, which say nothing about TLS.
 	if end, ok := raw.(interface{ CloseWrite() error }); ok && end.CloseWrite() == nil {
-		_ = raw.SetReadDeadline(time.Now().Add(refusalTime))
-		_, _ = io.CopyN(io.Discard, conn, refusalBytes)
+		_ = raw.SetReadDeadline(time.Now().Add(drainTimeout))
+		_, _ = io.CopyN(io.Discard, conn, maxDrainBytes)
 	}
 	return nil, nil, certs.ErrPlaintext
 }
@@ -102,7 +102,8 @@ func (s *server) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, 
 // Clone returns the credentials themselves, because they never change.
 func (s *server) Clone() credentials.TransportCredentials { return s }
 
-// common has the methods that both sides have, and refuses the handshake of the other side.
+// common has the methods that client and server credentials share. Each overrides one handshake
+// method.
 type common struct{}
 
 var errOtherSide = errors.New("these credentials are for the other side of a connection")

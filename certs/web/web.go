@@ -11,7 +11,7 @@ import (
 	"github.com/metasrv/metasrv/certs"
 )
 
-// Serve answers encrypted requests until the server is closed.
+// Serve serves encrypted requests until the server is closed.
 func Serve(server *http.Server, l net.Listener, store *certs.Store) error {
 	return serve(server, l, store, refusePlaintext)
 }

@@ -26,15 +26,15 @@ type Datanode struct {
 	end     context.CancelFunc
 	stopped sync.Once
 
-	mu       sync.Mutex
-	replicas map[uint64]*metasrvpb.RegionStat
-	deaf     bool
+	mu               sync.Mutex
+	replicas         map[uint64]*metasrvpb.RegionStat
+	failInstructions bool
 	// rcus and wcus are served by each replica between two heartbeats.
 	rcus, wcus uint64
 }
 
-// beat is the time between heartbeats until metasrv sets another interval.
-const beat = 50 * time.Millisecond
+// heartbeatInterval is the time between heartbeats until metasrv sets another interval.
+const heartbeatInterval = 50 * time.Millisecond
 
 // StartDatanode registers a datanode with the cluster of c, and sends heartbeats until the test
 // ends.
@@ -46,7 +46,7 @@ func StartDatanode(t testing.TB, c *client.Client, id uint64) *Datanode {
 	d.task = client.NewHeartbeatTask(c, client.HeartbeatConfig{
 		Peer:          &metasrvpb.Peer{Id: id, Addr: fmt.Sprintf("127.0.0.1:%d", 10_000+id)},
 		NodeInfo:      &metasrvpb.NodeInfo{Role: metasrvpb.NodeRole_NODE_ROLE_DATANODE, StorageUuid: fmt.Sprintf("storage-%d", id)},
-		Interval:      beat,
+		Interval:      heartbeatInterval,
 		Collect:       d.collect,
 		OnInstruction: d.execute,
 		OnRegistered:  func(uint64) { once.Do(func() { close(registered) }) },
@@ -105,11 +105,11 @@ func (d *Datanode) Serve(rcus, wcus uint64) {
 	d.rcus, d.wcus = rcus, wcus
 }
 
-// Deafen makes the datanode fail every instruction. Deafen(false) ends this.
+// Deafen makes the datanode fail every instruction, until it is called with false.
 func (d *Datanode) Deafen(deaf bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.deaf = deaf
+	d.failInstructions = deaf
 }
 
 func (d *Datanode) collect(context.Context) (client.HeartbeatReport, error) {
@@ -134,7 +134,7 @@ func (d *Datanode) execute(_ context.Context, instruction *metasrvpb.Instruction
 	defer d.mu.Unlock()
 	have := d.replicas[drop.RegionId]
 	switch {
-	case d.deaf:
+	case d.failInstructions:
 		return errors.New("deaf")
 	case have != nil && have.ReplicaId != drop.ReplicaId:
 		return fmt.Errorf("replica %d is here, not %d", have.ReplicaId, drop.ReplicaId)

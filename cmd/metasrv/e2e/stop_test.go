@@ -68,7 +68,7 @@ func TestLastMemberStopsWhileCallsWait(t *testing.T) {
 // queue is a lock with one holder, and other holders that wait in a known order.
 type queue struct {
 	first   *client.Lock
-	office  *client.Office
+	office  *client.Leadership
 	work    sync.WaitGroup
 	mu      sync.Mutex
 	order   []string

@@ -75,7 +75,7 @@ func (Proof) EnumDescriptor() ([]byte, []int) {
 	return file_metasrv_v1_audit_proto_rawDescGZIP(), []int{0}
 }
 
-// AuditedCall says who has called what, and what came of it. It has no secrets, and no values of
+// AuditedCall says who has called what, and with which outcome. It has no secrets, and no values of
 // keys. Long texts are shortened.
 type AuditedCall struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -101,7 +101,7 @@ type AuditedCall struct {
 	RequestId string `protobuf:"bytes,10,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	// OK, or the reason of the error, such as TABLE_NOT_FOUND.
 	Outcome string `protobuf:"bytes,11,opt,name=outcome,proto3" json:"outcome,omitempty"`
-	// The error for people.
+	// The error for display.
 	Error string `protobuf:"bytes,12,opt,name=error,proto3" json:"error,omitempty"`
 	// Id of the member that was called.
 	Member string `protobuf:"bytes,13,opt,name=member,proto3" json:"member,omitempty"`
@@ -256,13 +256,13 @@ type ListCallsRequest struct {
 	SinceMs int64 `protobuf:"varint,2,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
 	// Only calls of the caller with this name or this address.
 	Who string `protobuf:"bytes,3,opt,name=who,proto3" json:"who,omitempty"`
-	// Only methods that contain this text, in upper or lower case.
+	// Only methods that contain this text, ignoring case.
 	Method string `protobuf:"bytes,4,opt,name=method,proto3" json:"method,omitempty"`
-	// Only objects that contain this text, in upper or lower case.
+	// Only objects that contain this text, ignoring case.
 	Object string `protobuf:"bytes,5,opt,name=object,proto3" json:"object,omitempty"`
 	// Only calls that have failed.
 	OnlyFailed bool `protobuf:"varint,6,opt,name=only_failed,json=onlyFailed,proto3" json:"only_failed,omitempty"`
-	// Highest number of calls on a page. 0: all calls in one answer.
+	// Maximum number of calls on a page. 0: all calls in one response.
 	Limit uint32 `protobuf:"varint,20,opt,name=limit,proto3" json:"limit,omitempty"`
 	// The next_page_token of the previous page. Empty for the first page. See ListTablesRequest.
 	PageToken     string `protobuf:"bytes,21,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`

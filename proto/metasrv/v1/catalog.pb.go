@@ -411,7 +411,7 @@ func (x *GetCatalogResponse) GetCatalog() *CatalogInfo {
 type ListCatalogsRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Header *RequestHeader         `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
-	// Highest number of catalogs on a page. 0: all catalogs in one answer.
+	// Maximum number of catalogs on a page. 0: all catalogs in one response.
 	Limit uint32 `protobuf:"varint,20,opt,name=limit,proto3" json:"limit,omitempty"`
 	// The next_page_token of the previous page. Empty for the first page. See ListTablesRequest.
 	PageToken     string `protobuf:"bytes,21,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
@@ -867,7 +867,7 @@ type ListSchemasRequest struct {
 	Header *RequestHeader         `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
 	// Empty: the schemas of all catalogs.
 	CatalogName string `protobuf:"bytes,2,opt,name=catalog_name,json=catalogName,proto3" json:"catalog_name,omitempty"`
-	// Highest number of schemas on a page. 0: all schemas in one answer.
+	// Maximum number of schemas on a page. 0: all schemas in one response.
 	Limit uint32 `protobuf:"varint,20,opt,name=limit,proto3" json:"limit,omitempty"`
 	// The next_page_token of the previous page. Empty for the first page. See ListTablesRequest.
 	PageToken     string `protobuf:"bytes,21,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
@@ -1222,8 +1222,8 @@ type ListTablesRequest struct {
 	SchemaName string `protobuf:"bytes,3,opt,name=schema_name,json=schemaName,proto3" json:"schema_name,omitempty"`
 	// Include tables that aren't public. For operators.
 	AllStates bool `protobuf:"varint,4,opt,name=all_states,json=allStates,proto3" json:"all_states,omitempty"`
-	// Highest number of tables on a page. Pages are sorted by table id. 0: all tables in one answer,
-	// sorted by name.
+	// Maximum number of tables on a page. Pages are sorted by table id. 0: all tables in one
+	// response, sorted by name.
 	Limit uint32 `protobuf:"varint,20,opt,name=limit,proto3" json:"limit,omitempty"`
 	// The next_page_token of the previous page. Empty for the first page. Each page shows the state
 	// at its own time. A table that is created or dropped meanwhile may be missing. Any other table
@@ -1635,7 +1635,7 @@ type CreatedReplica struct {
 	RegionId  uint64                 `protobuf:"varint,1,opt,name=region_id,json=regionId,proto3" json:"region_id,omitempty"`
 	ReplicaId uint64                 `protobuf:"varint,2,opt,name=replica_id,json=replicaId,proto3" json:"replica_id,omitempty"`
 	NodeId    uint64                 `protobuf:"varint,3,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	// Incarnation of the node, from the node's answer.
+	// Incarnation of the node, from the node's response.
 	Incarnation   uint64 `protobuf:"varint,4,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1951,8 +1951,8 @@ type WatchCatalogRequest struct {
 	// exists, and then changes. If the member has forgotten the revision, the watch ends with
 	// OUT_OF_RANGE (reason COMPACTED, with RevisionInfo). Then watch from 0 again.
 	StartRevision uint64 `protobuf:"varint,2,opt,name=start_revision,json=startRevision,proto3" json:"start_revision,omitempty"`
-	// Leave out what exists. Only with start_revision 0. The first answer has the revision from which
-	// on changes are reported.
+	// Leave out what exists. Only with start_revision 0. The first response has the revision from
+	// which changes are reported.
 	ChangesOnly   bool `protobuf:"varint,3,opt,name=changes_only,json=changesOnly,proto3" json:"changes_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2016,7 +2016,7 @@ type WatchCatalogResponse struct {
 	Header *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
 	Events []*CatalogEvent        `protobuf:"bytes,2,rep,name=events,proto3" json:"events,omitempty"`
 	// All changes up to this revision were sent. To resume, watch from the next revision. 0 if the
-	// next answer continues the list of what exists, or the changes of the same revision.
+	// next response continues the list of what exists, or the changes of the same revision.
 	Revision      uint64 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

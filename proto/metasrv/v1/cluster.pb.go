@@ -32,7 +32,7 @@ const (
 	NodeState_NODE_STATE_SUSPECT NodeState = 2
 	// Heartbeats have been missing for a long time.
 	NodeState_NODE_STATE_DOWN NodeState = 3
-	// The node is registered, but the present metasrv leader has not waited long enough for its
+	// The node is registered, but the current metasrv leader has not waited long enough for its
 	// heartbeats.
 	NodeState_NODE_STATE_UNKNOWN NodeState = 4
 )
@@ -88,7 +88,7 @@ type NodeDrain int32
 const (
 	// The node gets replicas.
 	NodeDrain_NODE_DRAIN_UNSPECIFIED NodeDrain = 0
-	// The node gets no replicas, and its present ones are being moved away.
+	// The node gets no replicas, and its current ones are being moved away.
 	NodeDrain_NODE_DRAIN_DRAINING NodeDrain = 1
 	// The node gets no replicas, and has none.
 	NodeDrain_NODE_DRAIN_DRAINED NodeDrain = 2
@@ -152,7 +152,7 @@ const (
 	RegionStep_REGION_STEP_MOVE_REPLICA RegionStep = 5
 	// Restore the table from a backup.
 	RegionStep_REGION_STEP_RESTORE_TABLE RegionStep = 6
-	// End what keeps metasrv from giving the region another leader, such as maintenance mode.
+	// Remove what blocks the failover of the region, such as maintenance mode.
 	RegionStep_REGION_STEP_RESUME_FAILOVER RegionStep = 7
 	// Wait until the datanode, which has just started, has opened its replicas.
 	RegionStep_REGION_STEP_AWAIT_NODE RegionStep = 8
@@ -266,14 +266,14 @@ type StatusResponse struct {
 	Member *Member                `protobuf:"bytes,2,opt,name=member,proto3" json:"member,omitempty"`
 	// The metasrv leader. Absent if there is none.
 	Leader *Member `protobuf:"bytes,3,opt,name=leader,proto3" json:"leader,omitempty"`
-	// Present raft term.
+	// Current raft term.
 	Term uint64 `protobuf:"varint,4,opt,name=term,proto3" json:"term,omitempty"`
 	// Index of the last raft entry in the member's state.
 	AppliedIndex uint64 `protobuf:"varint,5,opt,name=applied_index,json=appliedIndex,proto3" json:"applied_index,omitempty"`
-	// Index of the last raft entry in the member's image on disk. After a start, later entries are
-	// replayed from the log.
+	// Index of the last raft entry in the member's checkpoint on disk. After a start, later entries
+	// are replayed from the log.
 	FlushedIndex uint64 `protobuf:"varint,6,opt,name=flushed_index,json=flushedIndex,proto3" json:"flushed_index,omitempty"`
-	// Size of the image on disk.
+	// Size of the checkpoint on disk.
 	ImageBytes int64 `protobuf:"varint,7,opt,name=image_bytes,json=imageBytes,proto3" json:"image_bytes,omitempty"`
 	// Time since the member started.
 	UptimeMs uint64 `protobuf:"varint,8,opt,name=uptime_ms,json=uptimeMs,proto3" json:"uptime_ms,omitempty"`
@@ -292,25 +292,26 @@ type StatusResponse struct {
 	DiskFreeBytes uint64 `protobuf:"varint,29,opt,name=disk_free_bytes,json=diskFreeBytes,proto3" json:"disk_free_bytes,omitempty"`
 	// Why the member accepts no writes because of its disk space. Empty if it does accept them.
 	DiskFull string `protobuf:"bytes,30,opt,name=disk_full,json=diskFull,proto3" json:"disk_full,omitempty"`
-	// Why metasrv doesn't give the regions of failed datanodes to other nodes at present. Empty if it
-	// does.
+	// Why metasrv doesn't give the regions of failed datanodes to other nodes at the moment. Empty if
+	// it does.
 	FailoverPaused string `protobuf:"bytes,31,opt,name=failover_paused,json=failoverPaused,proto3" json:"failover_paused,omitempty"`
-	// Regions that wait long for the end of a datanode's last lease, and until when, for people. The
-	// datanode is silent, or must give the regions away. Only from the metasrv leader.
+	// Regions that wait long for the end of a datanode's last lease, and until when (human-readable).
+	// The datanode is silent, or must give the regions away. Only from the metasrv leader.
 	LeaseWaits []string `protobuf:"bytes,32,rep,name=lease_waits,json=leaseWaits,proto3" json:"lease_waits,omitempty"`
-	// What the member waits for before it can take part in a cluster, such as the other founders.
-	// Empty if it takes part.
+	// What the member waits for before it can take part in a cluster, such as the other initial
+	// members. Empty if it takes part.
 	WaitsFor string `protobuf:"bytes,33,opt,name=waits_for,json=waitsFor,proto3" json:"waits_for,omitempty"`
-	// Which other cluster dials this member as one of its own, and what to do, for people; empty where none does.
+	// Human-readable warning that another cluster dials this member as one of its own, with the fix.
+	// Empty otherwise.
 	ClaimedBy string `protobuf:"bytes,34,opt,name=claimed_by,json=claimedBy,proto3" json:"claimed_by,omitempty"`
-	// Why clients should use another member, as /readyz says, for people. Empty if this member is
-	// ready.
+	// Why clients should use another member, as /readyz says (human-readable). Empty if this member
+	// is ready.
 	NotReady string `protobuf:"bytes,35,opt,name=not_ready,json=notReady,proto3" json:"not_ready,omitempty"`
-	// What somebody should look at although the cluster works, such as old backups, and what helps,
-	// for people. Only from the metasrv leader.
+	// Human-readable warnings that don't affect availability, such as overdue backups, with their
+	// fixes. Only from the metasrv leader.
 	Notices []string `protobuf:"bytes,36,rep,name=notices,proto3" json:"notices,omitempty"`
-	// Groups that can't be written, or that have nodes out of sync, for people. Only from the metasrv
-	// leader.
+	// Groups that can't be written, or that have nodes out of sync (human-readable). Only from the
+	// metasrv leader.
 	GroupProblems []string `protobuf:"bytes,37,rep,name=group_problems,json=groupProblems,proto3" json:"group_problems,omitempty"`
 	// Tables that a restored state lacks and can't adopt, although datanodes have their replicas.
 	// Only from the metasrv leader.
@@ -683,7 +684,7 @@ type Problem struct {
 	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	// The member that has the problem. Empty if it isn't a problem of one member.
 	Member string `protobuf:"bytes,2,opt,name=member,proto3" json:"member,omitempty"`
-	// What is wrong, and the command that helps, for people.
+	// Human-readable description of the problem, with the command that fixes it.
 	Text          string `protobuf:"bytes,3,opt,name=text,proto3" json:"text,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -858,7 +859,7 @@ type Node struct {
 	LastHeartbeatAgeMs uint64 `protobuf:"varint,5,opt,name=last_heartbeat_age_ms,json=lastHeartbeatAgeMs,proto3" json:"last_heartbeat_age_ms,omitempty"`
 	// Latest report.
 	Stat *NodeStat `protobuf:"bytes,6,opt,name=stat,proto3" json:"stat,omitempty"`
-	// True if the node speaks only the early public protocol.
+	// True if the node speaks only the GreptimeDB protocol.
 	Legacy bool `protobuf:"varint,7,opt,name=legacy,proto3" json:"legacy,omitempty"`
 	// Number of replicas on the node according to the routes, including replicas that are being
 	// created.
@@ -874,7 +875,7 @@ type Node struct {
 	LeaseLeftMs uint64 `protobuf:"varint,21,opt,name=lease_left_ms,json=leaseLeftMs,proto3" json:"lease_left_ms,omitempty"`
 	// Number of lost replicas: the node has other storage now. Only in GetNode.
 	LostReplicas uint32 `protobuf:"varint,22,opt,name=lost_replicas,json=lostReplicas,proto3" json:"lost_replicas,omitempty"`
-	// Number of the node's present storage. No two storages of a node have the same number.
+	// Number of the node's current storage. No two storages of a node have the same number.
 	StorageGeneration uint64 `protobuf:"varint,23,opt,name=storage_generation,json=storageGeneration,proto3" json:"storage_generation,omitempty"`
 	// Time of the registration, in milliseconds since 1970-01-01 UTC.
 	RegisteredAtMs int64 `protobuf:"varint,24,opt,name=registered_at_ms,json=registeredAtMs,proto3" json:"registered_at_ms,omitempty"`
@@ -888,7 +889,7 @@ type Node struct {
 	// Capacity units per second, over the last report interval.
 	RcusPerSecond float64 `protobuf:"fixed64,28,opt,name=rcus_per_second,json=rcusPerSecond,proto3" json:"rcus_per_second,omitempty"`
 	WcusPerSecond float64 `protobuf:"fixed64,29,opt,name=wcus_per_second,json=wcusPerSecond,proto3" json:"wcus_per_second,omitempty"`
-	// Why the node can't serve although it sends heartbeats, for people. Empty if it can.
+	// Why the node can't serve although it sends heartbeats (human-readable). Empty if it can.
 	Problem string `protobuf:"bytes,31,opt,name=problem,proto3" json:"problem,omitempty"`
 	// The storage_uuid of each earlier storage of the node, at most 16. The latest is last. If the
 	// node registers with one of them, the replicas on it are no longer lost.
@@ -1113,7 +1114,7 @@ type ListNodesRequest struct {
 	Header *RequestHeader         `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
 	// Unspecified: all nodes.
 	Role NodeRole `protobuf:"varint,2,opt,name=role,proto3,enum=metasrv.v1.NodeRole" json:"role,omitempty"`
-	// Highest number of nodes on a page. 0: all nodes in one answer.
+	// Maximum number of nodes on a page. 0: all nodes in one response.
 	Limit uint32 `protobuf:"varint,20,opt,name=limit,proto3" json:"limit,omitempty"`
 	// The next_page_token of the previous page. Empty for the first page. See ListTablesRequest.
 	PageToken     string `protobuf:"bytes,21,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
@@ -1447,7 +1448,7 @@ type RegionInfo struct {
 	Replicas        []*Replica             `protobuf:"bytes,7,rep,name=replicas,proto3" json:"replicas,omitempty"`
 	// The leadership is being handed over, and nobody gets a lease.
 	Demoting bool `protobuf:"varint,20,opt,name=demoting,proto3" json:"demoting,omitempty"`
-	// Why the region can't be written, or has too few replicas, for people. Empty if there is no
+	// Why the region can't be written, or has too few replicas (human-readable). Empty if there is no
 	// problem.
 	Problem       string `protobuf:"bytes,21,opt,name=problem,proto3" json:"problem,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1554,7 +1555,7 @@ type ListRegionsRequest struct {
 	TableName *TableName `protobuf:"bytes,2,opt,name=table_name,json=tableName,proto3" json:"table_name,omitempty"`
 	// Only regions with a replica on this node. 0: all regions.
 	NodeId uint64 `protobuf:"varint,3,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	// A page ends with the table that reaches this number of regions. 0: all regions in one answer.
+	// A page ends with the table that reaches this number of regions. 0: all regions in one response.
 	Limit uint32 `protobuf:"varint,20,opt,name=limit,proto3" json:"limit,omitempty"`
 	// The next_page_token of the previous page. Empty for the first page. Each page shows the state
 	// at its own time. See ListTablesRequest.
@@ -1872,7 +1873,7 @@ type StatsResponse struct {
 	// Capacity units per second of all datanodes that are not down, from their latest reports.
 	RcusPerSecond float64 `protobuf:"fixed64,9,opt,name=rcus_per_second,json=rcusPerSecond,proto3" json:"rcus_per_second,omitempty"`
 	WcusPerSecond float64 `protobuf:"fixed64,10,opt,name=wcus_per_second,json=wcusPerSecond,proto3" json:"wcus_per_second,omitempty"`
-	// Nodes for whose heartbeats the present metasrv leader has not waited long enough.
+	// Nodes for whose heartbeats the current metasrv leader has not waited long enough.
 	UnknownNodes uint64 `protobuf:"varint,20,opt,name=unknown_nodes,json=unknownNodes,proto3" json:"unknown_nodes,omitempty"`
 	// Regions of public tables that nobody can write, and that no other datanode is about to lead.
 	UnservedRegions uint64 `protobuf:"varint,21,opt,name=unserved_regions,json=unservedRegions,proto3" json:"unserved_regions,omitempty"`
@@ -1885,7 +1886,7 @@ type StatsResponse struct {
 	// How many more datanodes may fail before a region has no complete replica. Absent if there are no
 	// regions.
 	DatanodeFailures *uint32 `protobuf:"varint,24,opt,name=datanode_failures,json=datanodeFailures,proto3,oneof" json:"datanode_failures,omitempty"`
-	// The steps that help most of the lost regions, of the other unserved regions, and of the short
+	// The remedies that fix the most lost regions, other unserved regions, and under-replicated
 	// regions. Absent if there are no such regions.
 	LostRemedy     *RegionRemedy `protobuf:"bytes,25,opt,name=lost_remedy,json=lostRemedy,proto3" json:"lost_remedy,omitempty"`
 	UnservedRemedy *RegionRemedy `protobuf:"bytes,26,opt,name=unserved_remedy,json=unservedRemedy,proto3" json:"unserved_remedy,omitempty"`
@@ -2551,7 +2552,7 @@ func (*NodeEvent_Registered) isNodeEvent_Change() {}
 
 func (*NodeEvent_Removed) isNodeEvent_Change() {}
 
-// ClusterConfig has the settings that people make for the whole cluster.
+// ClusterConfig has the cluster-wide settings.
 type ClusterConfig struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Set in maintenance mode. metasrv then gives no regions to other nodes, and starts no repairs on
@@ -2560,7 +2561,7 @@ type ClusterConfig struct {
 	// Failover stops if more than one datanode with leases is silent, and more than this percentage
 	// of them. Then the network between them and metasrv has probably failed.
 	MaxFailedPercent uint32 `protobuf:"varint,2,opt,name=max_failed_percent,json=maxFailedPercent,proto3" json:"max_failed_percent,omitempty"`
-	// How long a node may serve its regions after a heartbeat that got an answer, in ms.
+	// How long a node may serve its regions after a heartbeat that got a response, in ms.
 	LeaseMs uint64 `protobuf:"varint,3,opt,name=lease_ms,json=leaseMs,proto3" json:"lease_ms,omitempty"`
 	// Length of the longest lease that may still run, from before lease_ms became shorter, in ms. 0:
 	// there is none.
@@ -2798,7 +2799,7 @@ func (x *GetConfigResponse) GetFailover() *FailoverStatus {
 // FailoverStatus shows how the metasrv leader handles failed datanodes.
 type FailoverStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Why no region is given to another node at present, for people. Empty if failover works.
+	// Why no region is given to another node at the moment (human-readable). Empty if failover works.
 	Paused string `protobuf:"bytes,1,opt,name=paused,proto3" json:"paused,omitempty"`
 	// Datanodes that are silent and whose leases have ended, sorted.
 	FailedNodeIds []uint64 `protobuf:"varint,2,rep,packed,name=failed_node_ids,json=failedNodeIds,proto3" json:"failed_node_ids,omitempty"`
@@ -3094,7 +3095,7 @@ func (x *ConfigureResponse) GetConfig() *ClusterConfig {
 type ListGroupsRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Header *RequestHeader         `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
-	// Highest number of groups on a page. 0: all groups in one answer.
+	// Maximum number of groups on a page. 0: all groups in one response.
 	Limit uint32 `protobuf:"varint,20,opt,name=limit,proto3" json:"limit,omitempty"`
 	// The next_page_token of the previous page. Empty for the first page. See ListTablesRequest.
 	PageToken     string `protobuf:"bytes,21,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
@@ -3225,9 +3226,10 @@ type GroupInfo struct {
 	Successor *Peer `protobuf:"bytes,2,opt,name=successor,proto3" json:"successor,omitempty"`
 	// Longest time until the writer's lease ends, by the metasrv leader's clock. 0 if it has ended.
 	LeaseLeftMs uint64 `protobuf:"varint,3,opt,name=lease_left_ms,json=leaseLeftMs,proto3" json:"lease_left_ms,omitempty"`
-	// True if the writer has reported that it writes in the present epoch.
+	// True if the writer has reported that it writes in the current epoch.
 	Writing bool `protobuf:"varint,4,opt,name=writing,proto3" json:"writing,omitempty"`
-	// Why the group can't be written, or will soon not be, for people. Empty if there is no problem.
+	// Why the group can't be written, or will soon not be (human-readable). Empty if there is no
+	// problem.
 	Problem       string `protobuf:"bytes,5,opt,name=problem,proto3" json:"problem,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3304,7 +3306,7 @@ type ElectGroupWriterRequest struct {
 	Group  string                 `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
 	// A node of the group that is in sync and live.
 	NodeId uint64 `protobuf:"varint,3,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	// The node needn't be in sync. Acknowledged writes that it lacks are lost. Only if the present
+	// The node needn't be in sync. Acknowledged writes that it lacks are lost. Only if the current
 	// writer has failed.
 	LoseWrites    bool `protobuf:"varint,4,opt,name=lose_writes,json=loseWrites,proto3" json:"lose_writes,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -3432,11 +3434,11 @@ type GetLoadRequest struct {
 	//	*GetLoadRequest_RegionId
 	//	*GetLoadRequest_TableName
 	Subject isGetLoadRequest_Subject `protobuf_oneof:"subject"`
-	// If one of these fields is set, the response has the past in `intervals`, and not in `minutes`,
-	// `hours` and `samples`.
+	// If one of these fields is set, the response has the load history in `intervals`, and not in
+	// `minutes`, `hours` and `samples`.
 	//
-	// Beginning and end of the past to return, in milliseconds since 1970-01-01 UTC. Absent: all that
-	// is known.
+	// Beginning and end of the load history to return, in milliseconds since 1970-01-01 UTC. Absent:
+	// all that is known.
 	FromMs  *int64 `protobuf:"varint,5,opt,name=from_ms,json=fromMs,proto3,oneof" json:"from_ms,omitempty"`
 	UntilMs *int64 `protobuf:"varint,6,opt,name=until_ms,json=untilMs,proto3,oneof" json:"until_ms,omitempty"`
 	// Shorter intervals are joined to this length. 0: the finest that are known.
@@ -3574,9 +3576,9 @@ type GetLoadResponse struct {
 	Present *LoadRate `protobuf:"bytes,5,opt,name=present,proto3" json:"present,omitempty"`
 	// A forecast for each of the next 24 hours. Empty if nothing is known yet.
 	Forecasts []*LoadForecast `protobuf:"bytes,6,rep,name=forecasts,proto3" json:"forecasts,omitempty"`
-	// The requested part of the past. Intervals of which nothing is known are missing.
+	// The requested part of the load history. Intervals of which nothing is known are missing.
 	Intervals []*LoadInterval `protobuf:"bytes,7,rep,name=intervals,proto3" json:"intervals,omitempty"`
-	// Since when the load is known, in milliseconds since 1970-01-01 UTC. The past is kept through a
+	// Since when the load is known, in milliseconds since 1970-01-01 UTC. The history survives a
 	// change of the metasrv leader. 0: nothing is known yet.
 	KnownSinceMs  int64 `protobuf:"varint,8,opt,name=known_since_ms,json=knownSinceMs,proto3" json:"known_since_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -3724,7 +3726,7 @@ func (x *LoadRate) GetWcusPerSecond() float64 {
 	return 0
 }
 
-// LoadInterval is the load in a part of the past.
+// LoadInterval is the load in a part of the load history.
 type LoadInterval struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Beginning of the interval, in milliseconds since 1970-01-01 UTC.
@@ -3803,12 +3805,11 @@ type LoadForecast struct {
 	// Time from now.
 	AheadMs uint64    `protobuf:"varint,1,opt,name=ahead_ms,json=aheadMs,proto3" json:"ahead_ms,omitempty"`
 	Load    *LoadRate `protobuf:"bytes,2,opt,name=load,proto3" json:"load,omitempty"`
-	// How wrong such forecasts were lately: the mean difference from the real load, relative to the
-	// mean load. For a table it is the largest possible value. Absent if the past is too short for a
-	// test.
+	// Recent forecast error: the mean difference from the real load, relative to the mean load. For a
+	// table it is the largest possible value. Absent if the load history is too short for a test.
 	Error *float64 `protobuf:"fixed64,3,opt,name=error,proto3,oneof" json:"error,omitempty"`
 	// True if the load has a daily pattern that improves the forecast. Otherwise the forecast rests
-	// on the present and the mean load.
+	// on the current and the mean load.
 	DailyPattern  bool `protobuf:"varint,4,opt,name=daily_pattern,json=dailyPattern,proto3" json:"daily_pattern,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3875,7 +3876,7 @@ func (x *LoadForecast) GetDailyPattern() bool {
 type ListLoadsRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Header *RequestHeader         `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
-	// A page ends with the table that reaches this number of regions. 0: all regions in one answer.
+	// A page ends with the table that reaches this number of regions. 0: all regions in one response.
 	Limit uint32 `protobuf:"varint,20,opt,name=limit,proto3" json:"limit,omitempty"`
 	// The next_page_token of the previous page. Empty for the first page. See ListTablesRequest.
 	PageToken     string `protobuf:"bytes,21,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
@@ -3997,9 +3998,9 @@ func (x *ListLoadsResponse) GetNextPageToken() string {
 	return ""
 }
 
-// RegionLoads has the past load of a region: each hour of the last week if they are known, and
-// otherwise means of 10 minutes, 130 minutes apart. A region without a longer past has one mean,
-// which is its present load.
+// RegionLoads has the load history of a region: each hour of the last week if they are known, and
+// otherwise means of 10 minutes, 130 minutes apart. A region without a longer history has one mean,
+// which is its current load.
 type RegionLoads struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	RegionId uint64                 `protobuf:"varint,1,opt,name=region_id,json=regionId,proto3" json:"region_id,omitempty"`

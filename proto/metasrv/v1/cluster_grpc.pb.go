@@ -48,7 +48,7 @@ const (
 //
 // Cluster shows and changes the cluster: its members, nodes, regions, procedures and settings.
 type ClusterClient interface {
-	// Status describes the member that is asked. Every member answers for itself.
+	// Status describes the member that is asked. Every member responds for itself.
 	Status(ctx context.Context, in *StatusRequest, opts ...grpc.CallOption) (*StatusResponse, error)
 	// ListMembers returns the members of the cluster. A stale read returns them as the asked member
 	// knows them.
@@ -87,12 +87,12 @@ type ClusterClient interface {
 	// ListGroups returns the groups of nodes that replicate on their own, with their writers.
 	ListGroups(ctx context.Context, in *ListGroupsRequest, opts ...grpc.CallOption) (*ListGroupsResponse, error)
 	// ElectGroupWriter makes another node the writer of a group. It returns when the plan is
-	// committed. The change follows when the present writer has stopped, or its lease has ended.
+	// committed. The change follows when the current writer has stopped, or its lease has ended.
 	ElectGroupWriter(ctx context.Context, in *ElectGroupWriterRequest, opts ...grpc.CallOption) (*ElectGroupWriterResponse, error)
-	// GetLoad returns the past load of a datanode, a region or a table, and a forecast. In a stale
+	// GetLoad returns the load history of a datanode, a region or a table, and a forecast. In a stale
 	// read from another member, the last seconds may be missing.
 	GetLoad(ctx context.Context, in *GetLoadRequest, opts ...grpc.CallOption) (*GetLoadResponse, error)
-	// ListLoads returns the past loads of all regions.
+	// ListLoads returns the load historys of all regions.
 	ListLoads(ctx context.Context, in *ListLoadsRequest, opts ...grpc.CallOption) (*ListLoadsResponse, error)
 }
 
@@ -329,7 +329,7 @@ func (c *clusterClient) ListLoads(ctx context.Context, in *ListLoadsRequest, opt
 //
 // Cluster shows and changes the cluster: its members, nodes, regions, procedures and settings.
 type ClusterServer interface {
-	// Status describes the member that is asked. Every member answers for itself.
+	// Status describes the member that is asked. Every member responds for itself.
 	Status(context.Context, *StatusRequest) (*StatusResponse, error)
 	// ListMembers returns the members of the cluster. A stale read returns them as the asked member
 	// knows them.
@@ -368,12 +368,12 @@ type ClusterServer interface {
 	// ListGroups returns the groups of nodes that replicate on their own, with their writers.
 	ListGroups(context.Context, *ListGroupsRequest) (*ListGroupsResponse, error)
 	// ElectGroupWriter makes another node the writer of a group. It returns when the plan is
-	// committed. The change follows when the present writer has stopped, or its lease has ended.
+	// committed. The change follows when the current writer has stopped, or its lease has ended.
 	ElectGroupWriter(context.Context, *ElectGroupWriterRequest) (*ElectGroupWriterResponse, error)
-	// GetLoad returns the past load of a datanode, a region or a table, and a forecast. In a stale
+	// GetLoad returns the load history of a datanode, a region or a table, and a forecast. In a stale
 	// read from another member, the last seconds may be missing.
 	GetLoad(context.Context, *GetLoadRequest) (*GetLoadResponse, error)
-	// ListLoads returns the past loads of all regions.
+	// ListLoads returns the load historys of all regions.
 	ListLoads(context.Context, *ListLoadsRequest) (*ListLoadsResponse, error)
 	mustEmbedUnimplementedClusterServer()
 }

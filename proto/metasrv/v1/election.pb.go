@@ -143,14 +143,14 @@ func (x *CampaignResponse) GetElected() *ElectedCandidate {
 	return nil
 }
 
-// ElectedCandidate is a candidate in one term of office.
+// ElectedCandidate is the winner of an election.
 type ElectedCandidate struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Holder uint64                 `protobuf:"varint,1,opt,name=holder,proto3" json:"holder,omitempty"`
-	// Higher than the tokens of all earlier terms of office.
+	// Higher than the tokens of all earlier winners.
 	FencingToken uint64 `protobuf:"varint,2,opt,name=fencing_token,json=fencingToken,proto3" json:"fencing_token,omitempty"`
 	Value        []byte `protobuf:"bytes,3,opt,name=value,proto3" json:"value,omitempty"`
-	// Name of the holder, for people.
+	// Name of the holder (human-readable).
 	HolderName    string `protobuf:"bytes,4,opt,name=holder_name,json=holderName,proto3" json:"holder_name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

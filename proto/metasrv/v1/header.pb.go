@@ -21,18 +21,18 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// ReadLevel says how fresh the answer to a read must be.
+// ReadLevel says how fresh the response to a read must be.
 type ReadLevel int32
 
 const (
 	// READ_LEVEL_LINEARIZABLE without min_revision, and READ_LEVEL_STALE with it. So any member with
-	// that revision can answer.
+	// that revision can respond.
 	ReadLevel_READ_LEVEL_UNSPECIFIED ReadLevel = 0
-	// The answer contains every change that was acknowledged before the request was sent. Every
-	// member can give such an answer, because it asks the metasrv leader which state it needs. Only
-	// the metasrv leader can answer requests about heartbeats and the data in them.
+	// The response contains every change that was acknowledged before the request was sent. Every
+	// member can give such a response, because it asks the metasrv leader which state it needs. Only
+	// the metasrv leader can serve requests about heartbeats and the data in them.
 	ReadLevel_READ_LEVEL_LINEARIZABLE ReadLevel = 1
-	// The answer is the state of the member that was asked. ResponseHeader.age_ms limits how old it
+	// The response is the state of the member that was asked. ResponseHeader.age_ms limits how old it
 	// is.
 	ReadLevel_READ_LEVEL_STALE ReadLevel = 2
 )
@@ -89,15 +89,15 @@ type RequestHeader struct {
 	// Identifies the request, so that retries don't execute it again. Absent: a retry may execute it
 	// again.
 	RequestId *RequestId `protobuf:"bytes,20,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	// How fresh the answer to a read must be.
+	// How fresh the response to a read must be.
 	ReadLevel ReadLevel `protobuf:"varint,21,opt,name=read_level,json=readLevel,proto3,enum=metasrv.v1.ReadLevel" json:"read_level,omitempty"`
-	// A read is answered from a state with at least this revision. The member waits until it has it.
-	// 0: any.
+	// A read is served from a state with at least this revision. The member waits until it has it. 0:
+	// any.
 	MinRevision uint64 `protobuf:"varint,22,opt,name=min_revision,json=minRevision,proto3" json:"min_revision,omitempty"`
 	// The incarnation of the cluster that the caller knows from the header of a response. 0: any.
 	ClusterIncarnation uint64 `protobuf:"varint,24,opt,name=cluster_incarnation,json=clusterIncarnation,proto3" json:"cluster_incarnation,omitempty"`
-	// True in a retry, if an address that may be the metasrv leader's has not answered. A leader that
-	// no client reaches hands over to a member that keeps getting such writes.
+	// True in a retry, if an address that may be the metasrv leader's has not responded. A leader
+	// that no client reaches hands over to a member that keeps getting such writes.
 	LeaderUnreached bool `protobuf:"varint,25,opt,name=leader_unreached,json=leaderUnreached,proto3" json:"leader_unreached,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
@@ -196,7 +196,7 @@ type RequestId struct {
 	Session uint64 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
 	// Number of the request in its session, from 1. Each request needs a number of its own.
 	Sequence uint64 `protobuf:"varint,2,opt,name=sequence,proto3" json:"sequence,omitempty"`
-	// The caller has received the answers to all requests up to this number, and won't repeat them.
+	// The caller has received the responses to all requests up to this number, and won't repeat them.
 	Acknowledged  uint64 `protobuf:"varint,3,opt,name=acknowledged,proto3" json:"acknowledged,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -261,16 +261,16 @@ func (x *RequestId) GetAcknowledged() uint64 {
 type ResponseHeader struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	ProtocolVersion uint64                 `protobuf:"varint,1,opt,name=protocol_version,json=protocolVersion,proto3" json:"protocol_version,omitempty"`
-	// The cluster that answered.
+	// The cluster that responded.
 	ClusterId uint64 `protobuf:"varint,2,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	// Set only for callers of the early public service names (greptime.v1.meta). Other callers get a
-	// gRPC status.
+	// Set only for callers of the GreptimeDB protocol (greptime.v1.meta). Other callers get a gRPC
+	// status.
 	Error *Error `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
 	// Revision of the state that was read, or the revision that a write created.
 	Revision uint64 `protobuf:"varint,20,opt,name=revision,proto3" json:"revision,omitempty"`
-	// Id of the member that answered.
+	// Id of the member that responded.
 	Member string `protobuf:"bytes,21,opt,name=member,proto3" json:"member,omitempty"`
-	// Incarnation of the cluster that answered. A new one begins with each restore or recovery. The
+	// Incarnation of the cluster that responded. A new one begins with each restore or recovery. The
 	// first is 0.
 	ClusterIncarnation uint64 `protobuf:"varint,24,opt,name=cluster_incarnation,json=clusterIncarnation,proto3" json:"cluster_incarnation,omitempty"`
 	// Number of restores and recoveries in the history of the state. Of two incarnations without
@@ -279,10 +279,11 @@ type ResponseHeader struct {
 	// Wall time at which the incarnation began, in milliseconds since 1970-01-01 UTC. It also orders
 	// two restores of one backup. 0 for the first incarnation, and after a restore by an earlier release.
 	ClusterRestoredAtMs uint64 `protobuf:"varint,27,opt,name=cluster_restored_at_ms,json=clusterRestoredAtMs,proto3" json:"cluster_restored_at_ms,omitempty"`
-	// Only in answers to stale reads, including reads with a min_revision. The answer contains every
-	// change that was acknowledged more than this number of milliseconds before the request arrived.
-	// The member proves that by an exchange with the metasrv leader, at least once a second. Absent
-	// if it is unknown, because the member has not reached a metasrv leader since its start.
+	// Only in responses to stale reads, including reads with a min_revision. The response contains
+	// every change that was acknowledged more than this number of milliseconds before the request
+	// arrived. The member confirms that by an exchange with the metasrv leader, at least once a
+	// second. Absent if it is unknown, because the member has not reached a metasrv leader since its
+	// start.
 	AgeMs *uint64 `protobuf:"varint,22,opt,name=age_ms,json=ageMs,proto3,oneof" json:"age_ms,omitempty"`
 	// Digest of the members' client addresses. When it changes, read the members again with
 	// Cluster.ListMembers. 0 from members of earlier releases.
@@ -391,7 +392,7 @@ func (x *ResponseHeader) GetMembersDigest() uint32 {
 	return 0
 }
 
-// Error is the error of the early public protocol.
+// Error is the error of the GreptimeDB protocol.
 type Error struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// gRPC status code.
@@ -629,7 +630,7 @@ func (x *RevisionInfo) GetRevision() uint64 {
 }
 
 // NotLeader is a detail of the status FAILED_PRECONDITION with the reason NOT_LEADER. Only the
-// metasrv leader can answer the request.
+// metasrv leader can serve the request.
 type NotLeader struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The metasrv leader. Absent if there is none.
@@ -687,11 +688,12 @@ type Member struct {
 	HttpAddr string `protobuf:"bytes,4,opt,name=http_addr,json=httpAddr,proto3" json:"http_addr,omitempty"`
 	// True if the member votes in elections. Other members only receive the log.
 	Voter bool `protobuf:"varint,5,opt,name=voter,proto3" json:"voter,omitempty"`
-	// True if the member is the metasrv leader, as far as the answering member knows.
+	// True if the member is the metasrv leader, as far as the responding member knows.
 	Leader bool `protobuf:"varint,6,opt,name=leader,proto3" json:"leader,omitempty"`
 	// Version of the program.
 	Version string `protobuf:"bytes,7,opt,name=version,proto3" json:"version,omitempty"`
-	// Time for which the member has not answered the metasrv leader, 0 if it answers. Only the metasrv leader tells it.
+	// Time for which the member has not responded to the metasrv leader, 0 if it responds. Only the
+	// metasrv leader tells it.
 	SilentMs      uint64 `protobuf:"varint,8,opt,name=silent_ms,json=silentMs,proto3" json:"silent_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -78,7 +78,7 @@ func (ReplicaRole) EnumDescriptor() ([]byte, []int) {
 type NodeRole int32
 
 const (
-	// Same as NODE_ROLE_DATANODE, the only role in the early public protocol.
+	// Same as NODE_ROLE_DATANODE, the only role in the GreptimeDB protocol.
 	NodeRole_NODE_ROLE_UNSPECIFIED NodeRole = 0
 	NodeRole_NODE_ROLE_DATANODE    NodeRole = 1
 	NodeRole_NODE_ROLE_FRONTEND    NodeRole = 2
@@ -131,7 +131,7 @@ type HeartbeatRequest struct {
 	Header *RequestHeader         `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
 	// The node's id, and the address that frontends dial.
 	Peer *Peer `protobuf:"bytes,2,opt,name=peer,proto3" json:"peer,omitempty"`
-	// True if the node is the writer of a group of nodes with a replication of their own.
+	// True if the node is the writer of a group of nodes with their own replication.
 	IsLeader bool `protobuf:"varint,3,opt,name=is_leader,json=isLeader,proto3" json:"is_leader,omitempty"`
 	// The time that the counters in this heartbeat cover.
 	ReportInterval *TimeInterval `protobuf:"bytes,4,opt,name=report_interval,json=reportInterval,proto3" json:"report_interval,omitempty"`
@@ -145,7 +145,7 @@ type HeartbeatRequest struct {
 	// Incarnation that the process got when it registered. 0 in the first heartbeat of a process.
 	Incarnation uint64 `protobuf:"varint,21,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	// Information about the node. Send it in the first request of a stream, and when it has changed.
-	// A node that never sends it speaks only the early public protocol.
+	// A node that never sends it speaks only the GreptimeDB protocol.
 	Node *NodeInfo `protobuf:"bytes,22,opt,name=node,proto3" json:"node,omitempty"`
 	// If true, region_stats has every replica on the node. Otherwise it has the replicas that have
 	// changed since the previous request on this stream.
@@ -164,17 +164,17 @@ type HeartbeatRequest struct {
 	// The node's report about its group. For the writer, replica_stats has the in-sync set that it
 	// asks for: the writer itself, and the followers with in_sync and without is_learner.
 	Group *GroupReport `protobuf:"bytes,28,opt,name=group,proto3" json:"group,omitempty"`
-	// The request on this stream for which the node got its present lease. 0 if it has taken no lease
+	// The request on this stream for which the node got its current lease. 0 if it has taken no lease
 	// on this stream.
 	//
 	// A node holds one lease at a time, for its regions or for its group. Each lease that it takes
 	// replaces the previous one, even if that would have lasted longer. The node must refuse leases
 	// for earlier requests, on any stream. If a node sets this field, metasrv waits only for its
-	// present lease.
+	// current lease.
 	LeaseSequence uint64 `protobuf:"varint,29,opt,name=lease_sequence,json=leaseSequence,proto3" json:"lease_sequence,omitempty"`
-	// True if the node answers HeartbeatResponse.describe. Send it in the first request of a stream.
+	// True if the node supports HeartbeatResponse.describe. Send it in the first request of a stream.
 	Describes bool `protobuf:"varint,30,opt,name=describes,proto3" json:"describes,omitempty"`
-	// Answers to HeartbeatResponse.describe. Tables that are left out are asked for again.
+	// Responses to HeartbeatResponse.describe. Tables that are left out are asked for again.
 	Descriptions []*TableDescription `protobuf:"bytes,31,rep,name=descriptions,proto3" json:"descriptions,omitempty"`
 	// Datanodes at whose addresses the node has reached other nodes since the previous request. The
 	// health status names them. At most 16 count.
@@ -358,7 +358,7 @@ type WrongAddress struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The datanode that the request was for, and the address that was dialled.
 	Peer *Peer `protobuf:"bytes,1,opt,name=peer,proto3" json:"peer,omitempty"`
-	// The message of the refusal, for people. It names the node that has the address.
+	// The message of the refusal (human-readable). It names the node that has the address.
 	Error         string `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -412,7 +412,7 @@ func (x *WrongAddress) GetError() string {
 type DescribeTable struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	TableId uint64                 `protobuf:"varint,1,opt,name=table_id,json=tableId,proto3" json:"table_id,omitempty"`
-	// The state lacks the table, so the answer should have its definition.
+	// The state lacks the table, so the response should have its definition.
 	Definition    bool `protobuf:"varint,2,opt,name=definition,proto3" json:"definition,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -462,7 +462,7 @@ func (x *DescribeTable) GetDefinition() bool {
 	return false
 }
 
-// TableDescription answers a DescribeTable. It may be empty except for table_id.
+// TableDescription responds to a DescribeTable. It may be empty except for table_id.
 type TableDescription struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	TableId uint64                 `protobuf:"varint,1,opt,name=table_id,json=tableId,proto3" json:"table_id,omitempty"`
@@ -960,14 +960,14 @@ func (x *InSyncChange) GetInSyncReplicaIds() []uint64 {
 	return nil
 }
 
-// InSyncResult answers an InSyncChange.
+// InSyncResult is the result of an InSyncChange.
 type InSyncResult struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	RegionId  uint64                 `protobuf:"varint,1,opt,name=region_id,json=regionId,proto3" json:"region_id,omitempty"`
 	ReplicaId uint64                 `protobuf:"varint,2,opt,name=replica_id,json=replicaId,proto3" json:"replica_id,omitempty"`
-	// Why the change was refused, for people. Empty if it was executed.
+	// Why the change was refused (human-readable). Empty if it was executed.
 	Refused string `protobuf:"bytes,3,opt,name=refused,proto3" json:"refused,omitempty"`
-	// The present values, whatever the outcome.
+	// The current values, whatever the outcome.
 	LeaderEpoch      uint64   `protobuf:"varint,4,opt,name=leader_epoch,json=leaderEpoch,proto3" json:"leader_epoch,omitempty"`
 	ConfVersion      uint64   `protobuf:"varint,5,opt,name=conf_version,json=confVersion,proto3" json:"conf_version,omitempty"`
 	InSyncReplicaIds []uint64 `protobuf:"varint,6,rep,packed,name=in_sync_replica_ids,json=inSyncReplicaIds,proto3" json:"in_sync_replica_ids,omitempty"`
@@ -1100,7 +1100,7 @@ func (x *TimeInterval) GetEndTimestampMillis() uint64 {
 	return 0
 }
 
-// NodeStat has a node's counters for the report interval, and its present gauges.
+// NodeStat has a node's counters for the report interval, and its current gauges.
 type NodeStat struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Read capacity units in the interval. One unit is a read of up to 4 KB.
@@ -1457,7 +1457,7 @@ type ReplicaState struct {
 	// True if the replica has everything that the region leader has acknowledged, and receives each
 	// write.
 	CaughtUp bool `protobuf:"varint,4,opt,name=caught_up,json=caughtUp,proto3" json:"caught_up,omitempty"`
-	// Why caught_up is false, for people.
+	// Why caught_up is false (human-readable).
 	Error         string `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1876,13 +1876,13 @@ func (x *InstructionReply) GetError() string {
 	return ""
 }
 
-// HeartbeatResponse answers a heartbeat, or brings new instructions.
+// HeartbeatResponse responds to a heartbeat, or brings new instructions.
 type HeartbeatResponse struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Header *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
 	// Encoded Instructions.
 	Payload [][]byte `protobuf:"bytes,2,rep,name=payload,proto3" json:"payload,omitempty"`
-	// The request that this answers, or 0.
+	// The sequence of the request that this message responds to, or 0.
 	Sequence uint64 `protobuf:"varint,20,opt,name=sequence,proto3" json:"sequence,omitempty"`
 	// Incarnation of the node's registration.
 	Incarnation uint64 `protobuf:"varint,21,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
@@ -2435,7 +2435,7 @@ func (x *OpenRegion) GetConfig() *RegionConfig {
 }
 
 // CloseRegion tells a datanode to close a replica, and to keep its data. metasrv doesn't send it at
-// present.
+// the moment.
 type CloseRegion struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	RegionId      uint64                 `protobuf:"varint,1,opt,name=region_id,json=regionId,proto3" json:"region_id,omitempty"`
@@ -2505,7 +2505,7 @@ func (x *CloseRegion) GetConfVersion() uint64 {
 }
 
 // PromoteRegion tells a replica that it leads its region in an epoch. A replica that already leads
-// learns the present replicas from it. Before the replica acknowledges writes, it must report the
+// learns the current replicas from it. Before the replica acknowledges writes, it must report the
 // epoch and then get a lease.
 type PromoteRegion struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2565,7 +2565,7 @@ type DemoteRegion struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	ReplicaId uint64                 `protobuf:"varint,1,opt,name=replica_id,json=replicaId,proto3" json:"replica_id,omitempty"`
 	Config    *RegionConfig          `protobuf:"bytes,2,opt,name=config,proto3" json:"config,omitempty"`
-	// Reason, for people.
+	// Reason (human-readable).
 	Reason        string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2623,7 +2623,7 @@ func (x *DemoteRegion) GetReason() string {
 }
 
 // FlushRegion tells a replica to write data to disk that is only in memory. metasrv doesn't send it
-// at present.
+// at the moment.
 type FlushRegion struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	RegionId      uint64                 `protobuf:"varint,1,opt,name=region_id,json=regionId,proto3" json:"region_id,omitempty"`
@@ -2815,8 +2815,8 @@ func (x *AddLearner) GetRegion() *Region {
 	return nil
 }
 
-// InvalidateCaches tells a frontend that routes have changed. metasrv doesn't send it at present.
-// See Router.Watch.
+// InvalidateCaches tells a frontend that routes have changed. metasrv doesn't send it at the
+// moment. See Router.Watch.
 type InvalidateCaches struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	TableIds      []uint64               `protobuf:"varint,1,rep,packed,name=table_ids,json=tableIds,proto3" json:"table_ids,omitempty"`
@@ -2869,7 +2869,7 @@ type DropRegion struct {
 	ReplicaId   uint64                 `protobuf:"varint,2,opt,name=replica_id,json=replicaId,proto3" json:"replica_id,omitempty"`
 	LeaderEpoch uint64                 `protobuf:"varint,3,opt,name=leader_epoch,json=leaderEpoch,proto3" json:"leader_epoch,omitempty"`
 	ConfVersion uint64                 `protobuf:"varint,4,opt,name=conf_version,json=confVersion,proto3" json:"conf_version,omitempty"`
-	// Reason, for people.
+	// Reason (human-readable).
 	Reason        string `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

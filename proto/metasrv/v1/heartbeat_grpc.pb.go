@@ -33,7 +33,7 @@ type HeartbeatClient interface {
 	// other member ends the stream with NOT_LEADER after the first message. A leader that loses its
 	// leadership does so, too.
 	Heartbeat(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[HeartbeatRequest, HeartbeatResponse], error)
-	// AskLeader returns the client address of the metasrv leader. Every member answers.
+	// AskLeader returns the client address of the metasrv leader. Every member responds.
 	AskLeader(ctx context.Context, in *AskLeaderRequest, opts ...grpc.CallOption) (*AskLeaderResponse, error)
 }
 
@@ -78,7 +78,7 @@ type HeartbeatServer interface {
 	// other member ends the stream with NOT_LEADER after the first message. A leader that loses its
 	// leadership does so, too.
 	Heartbeat(grpc.BidiStreamingServer[HeartbeatRequest, HeartbeatResponse]) error
-	// AskLeader returns the client address of the metasrv leader. Every member answers.
+	// AskLeader returns the client address of the metasrv leader. Every member responds.
 	AskLeader(context.Context, *AskLeaderRequest) (*AskLeaderResponse, error)
 	mustEmbedUnimplementedHeartbeatServer()
 }

@@ -33,7 +33,7 @@ type LockRequest struct {
 	Holder uint64 `protobuf:"varint,20,opt,name=holder,proto3" json:"holder,omitempty"`
 	// Don't wait. The error is NOT_HELD if somebody else has the lock.
 	NoWait bool `protobuf:"varint,21,opt,name=no_wait,json=noWait,proto3" json:"no_wait,omitempty"`
-	// Name of the caller, for people. Only without a holder.
+	// Name of the caller (human-readable). Only without a holder.
 	HolderName    string `protobuf:"bytes,22,opt,name=holder_name,json=holderName,proto3" json:"holder_name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -173,7 +173,7 @@ func (x *LockResponse) GetFencingToken() uint64 {
 	return 0
 }
 
-// UnlockRequest identifies the claim by its key. If the answer with the key was lost, it uses the
+// UnlockRequest identifies the claim by its key. If the response with the key was lost, it uses the
 // name of the lock and the holder.
 type UnlockRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -292,7 +292,7 @@ type OpenHolderRequest struct {
 	Header *RequestHeader         `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
 	// Time without a renewal after which the holder is removed, from 500 ms to a day.
 	TtlMs uint64 `protobuf:"varint,2,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
-	// Name of the holder, for people, with at most 1,024 bytes.
+	// Name of the holder (human-readable), with at most 1,024 bytes.
 	Name          string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -610,7 +610,7 @@ type ListLocksRequest struct {
 	Prefix []byte `protobuf:"bytes,2,opt,name=prefix,proto3" json:"prefix,omitempty"`
 	// List elections instead of locks.
 	Elections bool `protobuf:"varint,3,opt,name=elections,proto3" json:"elections,omitempty"`
-	// Highest number of names. 0: 1,000.
+	// Maximum number of names. 0: 1,000.
 	Limit uint32 `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"`
 	// The next_page_token of the previous page. Empty for the first page. See ListTablesRequest.
 	PageToken     string `protobuf:"bytes,21,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
@@ -812,7 +812,7 @@ func (x *NamedClaims) GetClaims() []*HolderClaim {
 type HolderClaim struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Holder uint64                 `protobuf:"varint,1,opt,name=holder,proto3" json:"holder,omitempty"`
-	// Name of the holder, for people.
+	// Name of the holder (human-readable).
 	HolderName string `protobuf:"bytes,2,opt,name=holder_name,json=holderName,proto3" json:"holder_name,omitempty"`
 	TtlMs      uint64 `protobuf:"varint,3,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
 	// 0 while the claim waits.

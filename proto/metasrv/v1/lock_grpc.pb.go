@@ -39,12 +39,12 @@ const (
 //
 // Each claim that gets a name has a fencing token, which is higher than all earlier ones. The
 // resource that the lock protects should refuse tokens that are lower than the highest it has seen.
-// A holder that was paused may not know that its time is over.
+// A holder that was paused may not know that it has expired.
 type LockClient interface {
 	// Lock waits until the caller has the lock.
 	//
 	// If the request names no holder, metasrv creates one for this lock. Nobody renews it, so the
-	// lock is free again expire_secs after the answer. A caller that stops waiting loses its place.
+	// lock is free again expire_secs after the response. A caller that stops waiting loses its place.
 	// If the request has an id, the place is kept for some seconds, and the call can be repeated.
 	//
 	// If the request names a holder, its claim stays until it is withdrawn. So the call can be
@@ -55,7 +55,7 @@ type LockClient interface {
 	Unlock(ctx context.Context, in *UnlockRequest, opts ...grpc.CallOption) (*UnlockResponse, error)
 	// OpenHolder creates a holder.
 	OpenHolder(ctx context.Context, in *OpenHolderRequest, opts ...grpc.CallOption) (*OpenHolderResponse, error)
-	// KeepHolder renews a holder. The error is HOLDER_NOT_FOUND if its time is over.
+	// KeepHolder renews a holder. The error is HOLDER_NOT_FOUND if the holder has expired.
 	KeepHolder(ctx context.Context, in *KeepHolderRequest, opts ...grpc.CallOption) (*KeepHolderResponse, error)
 	// CloseHolder removes a holder with its claims. It does nothing if there is no such holder.
 	CloseHolder(ctx context.Context, in *CloseHolderRequest, opts ...grpc.CallOption) (*CloseHolderResponse, error)
@@ -143,12 +143,12 @@ func (c *lockClient) ListLocks(ctx context.Context, in *ListLocksRequest, opts .
 //
 // Each claim that gets a name has a fencing token, which is higher than all earlier ones. The
 // resource that the lock protects should refuse tokens that are lower than the highest it has seen.
-// A holder that was paused may not know that its time is over.
+// A holder that was paused may not know that it has expired.
 type LockServer interface {
 	// Lock waits until the caller has the lock.
 	//
 	// If the request names no holder, metasrv creates one for this lock. Nobody renews it, so the
-	// lock is free again expire_secs after the answer. A caller that stops waiting loses its place.
+	// lock is free again expire_secs after the response. A caller that stops waiting loses its place.
 	// If the request has an id, the place is kept for some seconds, and the call can be repeated.
 	//
 	// If the request names a holder, its claim stays until it is withdrawn. So the call can be
@@ -159,7 +159,7 @@ type LockServer interface {
 	Unlock(context.Context, *UnlockRequest) (*UnlockResponse, error)
 	// OpenHolder creates a holder.
 	OpenHolder(context.Context, *OpenHolderRequest) (*OpenHolderResponse, error)
-	// KeepHolder renews a holder. The error is HOLDER_NOT_FOUND if its time is over.
+	// KeepHolder renews a holder. The error is HOLDER_NOT_FOUND if the holder has expired.
 	KeepHolder(context.Context, *KeepHolderRequest) (*KeepHolderResponse, error)
 	// CloseHolder removes a holder with its claims. It does nothing if there is no such holder.
 	CloseHolder(context.Context, *CloseHolderRequest) (*CloseHolderResponse, error)

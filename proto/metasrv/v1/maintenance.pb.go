@@ -34,7 +34,7 @@ const (
 	RestoredTableState_RESTORED_TABLE_STATE_DROPPED RestoredTableState = 3
 	// The table or its routes were taken from the datanodes.
 	RestoredTableState_RESTORED_TABLE_STATE_ADOPTED RestoredTableState = 4
-	// A person has given up the replicas of a table that was ORPHANED.
+	// An operator has given up the replicas of a table that was ORPHANED.
 	RestoredTableState_RESTORED_TABLE_STATE_DISCARDED RestoredTableState = 5
 	// The table is as in the backup.
 	RestoredTableState_RESTORED_TABLE_STATE_UNCHANGED RestoredTableState = 6
@@ -242,7 +242,7 @@ func (x *HashRequest) GetHeader() *RequestHeader {
 type HashResponse struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Header *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
-	// Hash of the present state.
+	// Hash of the current state.
 	Present *StateHash `protobuf:"bytes,2,opt,name=present,proto3" json:"present,omitempty"`
 	// Hashes of earlier states, sorted by index.
 	Earlier []*StateHash `protobuf:"bytes,3,rep,name=earlier,proto3" json:"earlier,omitempty"`
@@ -386,7 +386,7 @@ func (x *StateHash) GetHash() uint64 {
 type SessionsRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Header *RequestHeader         `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
-	// Highest number of sessions to list, sorted by id. 0: none.
+	// Maximum number of sessions to list, sorted by id. 0: none.
 	Limit uint32 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`
 	// The next_page_token of the previous page. Empty for the first page.
 	PageToken     string `protobuf:"bytes,21,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
@@ -965,7 +965,7 @@ type RemoveMemberRequest struct {
 	Id     string                 `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
 	// See AddMemberRequest.
 	ConfigurationIndex uint64 `protobuf:"varint,3,opt,name=configuration_index,json=configurationIndex,proto3" json:"configuration_index,omitempty"`
-	// Don't check whether enough of the remaining voters answer. The last voter is never removed.
+	// Don't check whether enough of the remaining voters respond. The last voter is never removed.
 	Force bool `protobuf:"varint,4,opt,name=force,proto3" json:"force,omitempty"`
 	// Remove a working voter even if fewer than three remain. After that, the loss of one more voter
 	// stops writes.
@@ -1321,7 +1321,7 @@ func (x *TransferLeadershipResponse) GetId() string {
 type QuarantineRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Header *RequestHeader         `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
-	// A page ends with the node that reaches this number of unknown replicas. 0: all in one answer.
+	// A page ends with the node that reaches this number of unknown replicas. 0: all in one response.
 	Limit uint32 `protobuf:"varint,20,opt,name=limit,proto3" json:"limit,omitempty"`
 	// The next_page_token of the previous page. Empty for the first page. See ListTablesRequest.
 	PageToken     string `protobuf:"bytes,21,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
@@ -1385,13 +1385,13 @@ type QuarantineResponse struct {
 	Header *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
 	// True if the state was restored or recovered, and nobody has confirmed it yet.
 	Quarantined bool `protobuf:"varint,2,opt,name=quarantined,proto3" json:"quarantined,omitempty"`
-	// Origin of the state, for people.
+	// Origin of the state (human-readable).
 	Origin string `protobuf:"bytes,3,opt,name=origin,proto3" json:"origin,omitempty"`
 	// Wall time of the restore or recovery.
 	SinceMs int64 `protobuf:"varint,4,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
 	// Replicas from the latest reports that the state doesn't have. Sorted by node and region.
 	Unknown []*UnknownReplica `protobuf:"bytes,5,rep,name=unknown,proto3" json:"unknown,omitempty"`
-	// Registered datanodes that have not reported to the present metasrv leader. Their replicas are
+	// Registered datanodes that have not reported to the current metasrv leader. Their replicas are
 	// missing in unknown.
 	SilentNodes []uint64 `protobuf:"varint,6,rep,packed,name=silent_nodes,json=silentNodes,proto3" json:"silent_nodes,omitempty"`
 	// Token for the next page of unknown replicas and silent nodes. Empty on the last page.
@@ -1501,7 +1501,7 @@ func (x *QuarantineResponse) GetRestoredTokens() uint64 {
 // RestoreReport says how the tables of a restored state compare with the reports of the datanodes.
 type RestoreReport struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// At most 5,000 tables. Those that need a person come first, and unchanged ones last.
+	// At most 5,000 tables. Those that need an operator come first, and unchanged ones last.
 	Tables []*RestoredTable `protobuf:"bytes,1,rep,name=tables,proto3" json:"tables,omitempty"`
 	// Number of tables that are left out.
 	OmittedTables uint64 `protobuf:"varint,2,opt,name=omitted_tables,json=omittedTables,proto3" json:"omitted_tables,omitempty"`
@@ -1509,7 +1509,7 @@ type RestoreReport struct {
 	WaitingRegions uint64 `protobuf:"varint,3,opt,name=waiting_regions,json=waitingRegions,proto3" json:"waiting_regions,omitempty"`
 	// Number of tables in the state ORPHANED.
 	OrphanedTables uint64 `protobuf:"varint,4,opt,name=orphaned_tables,json=orphanedTables,proto3" json:"orphaned_tables,omitempty"`
-	// For each group without a writer, what it waits for. For people.
+	// For each group without a writer, what it waits for. For display.
 	WaitingGroups []string `protobuf:"bytes,5,rep,name=waiting_groups,json=waitingGroups,proto3" json:"waiting_groups,omitempty"`
 	// Number of datanodes that have listed their replicas.
 	ReportedNodes uint64 `protobuf:"varint,6,opt,name=reported_nodes,json=reportedNodes,proto3" json:"reported_nodes,omitempty"`
@@ -1614,12 +1614,12 @@ type RestoredTable struct {
 	ChangedRegions uint32 `protobuf:"varint,6,opt,name=changed_regions,json=changedRegions,proto3" json:"changed_regions,omitempty"`
 	// Replicas that the backup lacked.
 	AdoptedReplicas uint32 `protobuf:"varint,7,opt,name=adopted_replicas,json=adoptedReplicas,proto3" json:"adopted_replicas,omitempty"`
-	// Regions for which a person has accepted the loss of rows.
+	// Regions for which an operator has accepted the loss of rows.
 	ForcedRegions  uint32 `protobuf:"varint,8,opt,name=forced_regions,json=forcedRegions,proto3" json:"forced_regions,omitempty"`
 	WaitingRegions uint32 `protobuf:"varint,9,opt,name=waiting_regions,json=waitingRegions,proto3" json:"waiting_regions,omitempty"`
-	// What the table waits for, for people.
+	// What the table waits for (human-readable).
 	WaitsFor string `protobuf:"bytes,10,opt,name=waits_for,json=waitsFor,proto3" json:"waits_for,omitempty"`
-	// What accept_data_loss may lose, for people. Empty if it would not change the table.
+	// What accept_data_loss may lose (human-readable). Empty if it would not change the table.
 	WouldLose string `protobuf:"bytes,11,opt,name=would_lose,json=wouldLose,proto3" json:"would_lose,omitempty"`
 	// The table's own name, if it has another one because that name was taken.
 	WantedName    *TableName `protobuf:"bytes,12,opt,name=wanted_name,json=wantedName,proto3" json:"wanted_name,omitempty"`
@@ -1897,7 +1897,8 @@ func (x *EndQuarantineRequest) GetTableIds() []uint64 {
 type EndQuarantineResponse struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Header *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
-	// What still waits or is kept. It lists no tables. Absent if it would take long to make.
+	// The remaining work of the restore, without the list of tables. Absent if it is too expensive to
+	// compute.
 	Report        *RestoreReport `protobuf:"bytes,2,opt,name=report,proto3" json:"report,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1950,8 +1951,7 @@ func (x *EndQuarantineResponse) GetReport() *RestoreReport {
 type DebugRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Header *RequestHeader         `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
-	// How long the member records where its CPU time goes, and where it waits for locks. At most 5
-	// minutes. 0: not at all.
+	// Duration of the CPU and lock contention profiles. At most 5 minutes. 0: no such profiles.
 	ProfileMs     uint64 `protobuf:"varint,2,opt,name=profile_ms,json=profileMs,proto3" json:"profile_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2009,7 +2009,7 @@ type DebugResponse struct {
 	// Name of the file, such as log.txt.
 	File  string `protobuf:"bytes,2,opt,name=file,proto3" json:"file,omitempty"`
 	Chunk []byte `protobuf:"bytes,3,opt,name=chunk,proto3" json:"chunk,omitempty"`
-	// Why the member can't make the file, for people. Empty if it can.
+	// Why the member can't make the file (human-readable). Empty if it can.
 	Error         string `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

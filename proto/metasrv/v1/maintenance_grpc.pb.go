@@ -37,11 +37,10 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Maintenance is for the people who run the cluster. It manages members, sessions and copies of the
-// state.
+// Maintenance is for operators. It manages members, sessions and snapshots.
 type MaintenanceClient interface {
 	// Snapshot streams the whole state at one moment, as a file for a restore. It is linearizable
-	// unless the request asks for a stale read. Any member answers stale reads.
+	// unless the request asks for a stale read. Any member serves stale reads.
 	Snapshot(ctx context.Context, in *SnapshotRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[SnapshotResponse], error)
 	// Hash returns the hashes of the asked member's state, now and at some earlier indexes. Members
 	// of the same build must have the same hash at the same index. Otherwise one of them is broken.
@@ -56,17 +55,17 @@ type MaintenanceClient interface {
 	// used again.
 	AddMember(ctx context.Context, in *AddMemberRequest, opts ...grpc.CallOption) (*AddMemberResponse, error)
 	// PromoteMember makes a non-voter a voter. Repeating the call changes nothing. The error is
-	// MEMBER_NOT_CAUGHT_UP if the member is behind, or doesn't answer.
+	// MEMBER_NOT_CAUGHT_UP if the member is behind, or doesn't respond.
 	PromoteMember(ctx context.Context, in *PromoteMemberRequest, opts ...grpc.CallOption) (*PromoteMemberResponse, error)
-	// RemoveMember removes a member for ever. Repeating the call changes nothing. The error is
-	// QUORUM_AT_RISK if too few of the remaining voters answer. If the metasrv leader itself is to be
-	// removed, it hands over the leadership, and the next leader removes it.
+	// RemoveMember removes a member forever. Repeating the call changes nothing. The error is
+	// QUORUM_AT_RISK if too few of the remaining voters respond. If the metasrv leader itself is to
+	// be removed, it hands over the leadership, and the next leader removes it.
 	RemoveMember(ctx context.Context, in *RemoveMemberRequest, opts ...grpc.CallOption) (*RemoveMemberResponse, error)
 	// UpdateMember changes the address at which other members dial a member. Repeating the call
 	// changes nothing.
 	UpdateMember(ctx context.Context, in *UpdateMemberRequest, opts ...grpc.CallOption) (*UpdateMemberResponse, error)
-	// TransferLeadership makes another voter the metasrv leader. Every member answers it: a follower
-	// passes it on through the raft port.
+	// TransferLeadership makes another voter the metasrv leader. Every member responds to it: a
+	// follower passes it on through the raft port.
 	TransferLeadership(ctx context.Context, in *TransferLeadershipRequest, opts ...grpc.CallOption) (*TransferLeadershipResponse, error)
 	// Quarantine returns whether the cluster was restored or recovered and waits for a confirmation.
 	// It also lists the replicas that datanodes would drop after it, and what has become of each
@@ -76,8 +75,8 @@ type MaintenanceClient interface {
 	// from their regions are dropped. Without accept_data_loss, regions go on waiting for replicas
 	// that may be newer, and replicas of unknown tables are kept.
 	EndQuarantine(ctx context.Context, in *EndQuarantineRequest, opts ...grpc.CallOption) (*EndQuarantineResponse, error)
-	// Debug streams files about the asked member, for people who look for a fault: its log, settings,
-	// metrics and profiles. They have no secrets and no stored values. Every member answers.
+	// Debug streams files about the asked member, for troubleshooting: its log, settings, metrics and
+	// profiles. They have no secrets and no stored values. Every member responds.
 	Debug(ctx context.Context, in *DebugRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[DebugResponse], error)
 }
 
@@ -231,11 +230,10 @@ type Maintenance_DebugClient = grpc.ServerStreamingClient[DebugResponse]
 // All implementations must embed UnimplementedMaintenanceServer
 // for forward compatibility.
 //
-// Maintenance is for the people who run the cluster. It manages members, sessions and copies of the
-// state.
+// Maintenance is for operators. It manages members, sessions and snapshots.
 type MaintenanceServer interface {
 	// Snapshot streams the whole state at one moment, as a file for a restore. It is linearizable
-	// unless the request asks for a stale read. Any member answers stale reads.
+	// unless the request asks for a stale read. Any member serves stale reads.
 	Snapshot(*SnapshotRequest, grpc.ServerStreamingServer[SnapshotResponse]) error
 	// Hash returns the hashes of the asked member's state, now and at some earlier indexes. Members
 	// of the same build must have the same hash at the same index. Otherwise one of them is broken.
@@ -250,17 +248,17 @@ type MaintenanceServer interface {
 	// used again.
 	AddMember(context.Context, *AddMemberRequest) (*AddMemberResponse, error)
 	// PromoteMember makes a non-voter a voter. Repeating the call changes nothing. The error is
-	// MEMBER_NOT_CAUGHT_UP if the member is behind, or doesn't answer.
+	// MEMBER_NOT_CAUGHT_UP if the member is behind, or doesn't respond.
 	PromoteMember(context.Context, *PromoteMemberRequest) (*PromoteMemberResponse, error)
-	// RemoveMember removes a member for ever. Repeating the call changes nothing. The error is
-	// QUORUM_AT_RISK if too few of the remaining voters answer. If the metasrv leader itself is to be
-	// removed, it hands over the leadership, and the next leader removes it.
+	// RemoveMember removes a member forever. Repeating the call changes nothing. The error is
+	// QUORUM_AT_RISK if too few of the remaining voters respond. If the metasrv leader itself is to
+	// be removed, it hands over the leadership, and the next leader removes it.
 	RemoveMember(context.Context, *RemoveMemberRequest) (*RemoveMemberResponse, error)
 	// UpdateMember changes the address at which other members dial a member. Repeating the call
 	// changes nothing.
 	UpdateMember(context.Context, *UpdateMemberRequest) (*UpdateMemberResponse, error)
-	// TransferLeadership makes another voter the metasrv leader. Every member answers it: a follower
-	// passes it on through the raft port.
+	// TransferLeadership makes another voter the metasrv leader. Every member responds to it: a
+	// follower passes it on through the raft port.
 	TransferLeadership(context.Context, *TransferLeadershipRequest) (*TransferLeadershipResponse, error)
 	// Quarantine returns whether the cluster was restored or recovered and waits for a confirmation.
 	// It also lists the replicas that datanodes would drop after it, and what has become of each
@@ -270,8 +268,8 @@ type MaintenanceServer interface {
 	// from their regions are dropped. Without accept_data_loss, regions go on waiting for replicas
 	// that may be newer, and replicas of unknown tables are kept.
 	EndQuarantine(context.Context, *EndQuarantineRequest) (*EndQuarantineResponse, error)
-	// Debug streams files about the asked member, for people who look for a fault: its log, settings,
-	// metrics and profiles. They have no secrets and no stored values. Every member answers.
+	// Debug streams files about the asked member, for troubleshooting: its log, settings, metrics and
+	// profiles. They have no secrets and no stored values. Every member responds.
 	Debug(*DebugRequest, grpc.ServerStreamingServer[DebugResponse]) error
 	mustEmbedUnimplementedMaintenanceServer()
 }

@@ -37,7 +37,7 @@ const (
 	ProcedureKind_PROCEDURE_KIND_REMOVE_REPLICA ProcedureKind = 4
 	// Move all replicas of a node to other nodes, and place no new ones on it.
 	ProcedureKind_PROCEDURE_KIND_DRAIN_NODE ProcedureKind = 5
-	// Remove a node for ever. Its id is never used again.
+	// Remove a node forever. Its id is never used again.
 	ProcedureKind_PROCEDURE_KIND_REMOVE_NODE ProcedureKind = 6
 	// Change the number of replicas of a table's regions.
 	ProcedureKind_PROCEDURE_KIND_SET_REPLICAS ProcedureKind = 7
@@ -154,7 +154,7 @@ func (ProcedureState) EnumDescriptor() ([]byte, []int) {
 	return file_metasrv_v1_procedure_proto_rawDescGZIP(), []int{1}
 }
 
-// ProcedureStep is the present step of a procedure, or the last one.
+// ProcedureStep is the current step of a procedure, or the last one.
 type ProcedureStep int32
 
 const (
@@ -257,15 +257,15 @@ type Procedure struct {
 	Replicas uint32 `protobuf:"varint,11,opt,name=replicas,proto3" json:"replicas,omitempty"`
 	// The procedure of which this one is a part, or 0.
 	ParentId uint64 `protobuf:"varint,12,opt,name=parent_id,json=parentId,proto3" json:"parent_id,omitempty"`
-	// Why the procedure was started, for people.
+	// Why the procedure was started (human-readable).
 	Reason string `protobuf:"bytes,13,opt,name=reason,proto3" json:"reason,omitempty"`
-	// The latest error, for people. For a failed procedure, the reason of the failure.
+	// The latest error (human-readable). For a failed procedure, the reason of the failure.
 	Error string `protobuf:"bytes,14,opt,name=error,proto3" json:"error,omitempty"`
 	// How often a step had to be planned again.
 	Attempts uint32 `protobuf:"varint,15,opt,name=attempts,proto3" json:"attempts,omitempty"`
-	// What the procedure waits for at present, for people. Only from the metasrv leader.
+	// What the procedure waits for at the moment (human-readable). Only from the metasrv leader.
 	WaitingFor string `protobuf:"bytes,16,opt,name=waiting_for,json=waitingFor,proto3" json:"waiting_for,omitempty"`
-	// Time since the start of the procedure, and of its present step.
+	// Time since the start of the procedure, and of its current step.
 	AgeMs     uint64 `protobuf:"varint,17,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`
 	StepAgeMs uint64 `protobuf:"varint,18,opt,name=step_age_ms,json=stepAgeMs,proto3" json:"step_age_ms,omitempty"`
 	// Time until the step is aborted. 0: never.
@@ -477,7 +477,7 @@ func (x *Procedure) GetEndedAtMs() int64 {
 type StartProcedureRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Header *RequestHeader         `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
-	// Reason, for people. It is shown with the procedure.
+	// Reason (human-readable). It is shown with the procedure.
 	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
 	// Types that are valid to be assigned to Procedure:
 	//
@@ -974,7 +974,7 @@ func (x *DrainNode) GetNodeId() uint64 {
 	return 0
 }
 
-// RemoveNode removes a node for ever. The node must be drained.
+// RemoveNode removes a node forever. The node must be drained.
 type RemoveNode struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	NodeId uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
@@ -1100,7 +1100,7 @@ type ListProceduresRequest struct {
 	RegionId uint64 `protobuf:"varint,3,opt,name=region_id,json=regionId,proto3" json:"region_id,omitempty"`
 	NodeId   uint64 `protobuf:"varint,4,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	ParentId uint64 `protobuf:"varint,5,opt,name=parent_id,json=parentId,proto3" json:"parent_id,omitempty"`
-	// Highest number of procedures on a page. 0: all procedures in one answer.
+	// Maximum number of procedures on a page. 0: all procedures in one response.
 	Limit uint32 `protobuf:"varint,20,opt,name=limit,proto3" json:"limit,omitempty"`
 	// The next_page_token of the previous page. Empty for the first page. See ListTablesRequest.
 	PageToken     string `protobuf:"bytes,21,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
@@ -1359,7 +1359,7 @@ type CancelProcedureRequest struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Header      *RequestHeader         `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
 	ProcedureId uint64                 `protobuf:"varint,2,opt,name=procedure_id,json=procedureId,proto3" json:"procedure_id,omitempty"`
-	// Reason, for people.
+	// Reason (human-readable).
 	Reason        string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -26,7 +26,7 @@ type CreateRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Header    *RequestHeader         `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
 	TableName *TableName             `protobuf:"bytes,2,opt,name=table_name,json=tableName,proto3" json:"table_name,omitempty"`
-	// Partitions of the early public protocol. metasrv doesn't interpret them, and creates one region
+	// Partitions of the GreptimeDB protocol. metasrv doesn't interpret them, and creates one region
 	// for each. Not together with partition_rule.
 	Partitions []*Partition `protobuf:"bytes,3,rep,name=partitions,proto3" json:"partitions,omitempty"`
 	// Bytes that metasrv doesn't interpret. They are returned as Table.table_schema.
@@ -170,8 +170,8 @@ func (x *CreateRequest) GetUnreachableNodeIds() []uint64 {
 	return nil
 }
 
-// RouteRequest asks for the routes of tables. If it names a table several times, the answer has one
-// route for all names, and one for all ids. If the answer would be too large, the error is
+// RouteRequest asks for the routes of tables. If it names a table several times, the response has
+// one route for all names, and one for all ids. If the response would be too large, the error is
 // TOO_LARGE. Then ask for fewer tables.
 type RouteRequest struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
@@ -353,12 +353,12 @@ func (x *RouteResponse) GetTableRoutes() []*TableRoute {
 type WatchRoutesRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Header *RequestHeader         `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
-	// First revision whose changes are wanted. 0: the present routes of all tables, and then changes.
+	// First revision whose changes are wanted. 0: the current routes of all tables, and then changes.
 	// If the member has forgotten the revision, the watch ends with OUT_OF_RANGE (reason COMPACTED).
-	// Then read the routes again, and watch from the revision of that answer + 1.
+	// Then read the routes again, and watch from the revision of that response + 1.
 	StartRevision uint64 `protobuf:"varint,2,opt,name=start_revision,json=startRevision,proto3" json:"start_revision,omitempty"`
-	// Leave out the present routes. Only with start_revision 0. The first answer has the revision
-	// from which on changes are reported.
+	// Leave out the current routes. Only with start_revision 0. The first response has the revision
+	// from which changes are reported.
 	ChangesOnly   bool `protobuf:"varint,20,opt,name=changes_only,json=changesOnly,proto3" json:"changes_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -421,7 +421,7 @@ type WatchRoutesResponse struct {
 	Header *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
 	Events []*RouteEvent          `protobuf:"bytes,2,rep,name=events,proto3" json:"events,omitempty"`
 	// All changes up to this revision were sent. To resume, watch from the next revision. 0 if the
-	// next answer continues the present routes, or the changes of the same revision.
+	// next response continues the current routes, or the changes of the same revision.
 	Revision uint64 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
 	// All nodes in the events, each once.
 	Peers         []*Peer `protobuf:"bytes,4,rep,name=peers,proto3" json:"peers,omitempty"`

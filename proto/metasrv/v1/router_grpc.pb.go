@@ -41,7 +41,7 @@ type RouterClient interface {
 	// tables in each call.
 	Route(ctx context.Context, in *RouteRequest, opts ...grpc.CallOption) (*RouteResponse, error)
 	// Delete drops a table. When the call returns, the table has no route any more, and its name is
-	// free. Datanodes are told to drop its replicas. The answer has the last route.
+	// free. Datanodes are told to drop its replicas. The response has the last route.
 	Delete(ctx context.Context, in *DeleteRequest, opts ...grpc.CallOption) (*RouteResponse, error)
 	// Watch streams the changes of routes from a revision on.
 	Watch(ctx context.Context, in *WatchRoutesRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchRoutesResponse], error)
@@ -120,7 +120,7 @@ type RouterServer interface {
 	// tables in each call.
 	Route(context.Context, *RouteRequest) (*RouteResponse, error)
 	// Delete drops a table. When the call returns, the table has no route any more, and its name is
-	// free. Datanodes are told to drop its replicas. The answer has the last route.
+	// free. Datanodes are told to drop its replicas. The response has the last route.
 	Delete(context.Context, *DeleteRequest) (*RouteResponse, error)
 	// Watch streams the changes of routes from a revision on.
 	Watch(*WatchRoutesRequest, grpc.ServerStreamingServer[WatchRoutesResponse]) error

@@ -32,7 +32,7 @@ const (
 	SchedulerPolicy_SCHEDULER_POLICY_RELIEF SchedulerPolicy = 2
 	// Follow the placement rules.
 	SchedulerPolicy_SCHEDULER_POLICY_RULES SchedulerPolicy = 3
-	// Name regions that are too much for a whole datanode.
+	// Report regions whose load exceeds the capacity of a datanode.
 	SchedulerPolicy_SCHEDULER_POLICY_SPLIT SchedulerPolicy = 4
 	// Ask the platform to add, remove or replace datanodes.
 	SchedulerPolicy_SCHEDULER_POLICY_CAPACITY SchedulerPolicy = 5
@@ -93,7 +93,7 @@ const (
 	PolicyMode_POLICY_MODE_UNSPECIFIED PolicyMode = 0
 	// The policy decides nothing.
 	PolicyMode_POLICY_MODE_OFF PolicyMode = 1
-	// Decisions wait for a person.
+	// Decisions wait for an operator.
 	PolicyMode_POLICY_MODE_ADVISE PolicyMode = 2
 	// Decisions are executed at once.
 	PolicyMode_POLICY_MODE_AUTO PolicyMode = 3
@@ -213,7 +213,7 @@ type DecisionState int32
 
 const (
 	DecisionState_DECISION_STATE_UNSPECIFIED DecisionState = 0
-	// The decision waits for a person or for the platform.
+	// The decision waits for an operator or for the platform.
 	DecisionState_DECISION_STATE_PROPOSED DecisionState = 1
 	// The decision will be executed as soon as the limits allow it.
 	DecisionState_DECISION_STATE_ADMITTED DecisionState = 2
@@ -222,7 +222,7 @@ const (
 	DecisionState_DECISION_STATE_DONE     DecisionState = 4
 	DecisionState_DECISION_STATE_FAILED   DecisionState = 5
 	DecisionState_DECISION_STATE_REJECTED DecisionState = 6
-	// The decision was not executed, because what it rested on has changed.
+	// The decision was not executed, because its inputs have changed.
 	DecisionState_DECISION_STATE_EXPIRED DecisionState = 7
 )
 
@@ -341,7 +341,7 @@ func (AdviceCause) EnumDescriptor() ([]byte, []int) {
 	return file_metasrv_v1_scheduler_proto_rawDescGZIP(), []int{4}
 }
 
-// DecisionOutcome is what the platform makes of a decision.
+// DecisionOutcome is the platform's response to a decision.
 type DecisionOutcome int32
 
 const (
@@ -402,15 +402,15 @@ func (DecisionOutcome) EnumDescriptor() ([]byte, []int) {
 type SchedulerSettings struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Policies []*PolicySetting       `protobuf:"bytes,1,rep,name=policies,proto3" json:"policies,omitempty"`
-	// Highest number of copies from and to a datanode at once. The copies of decisions, drains and
+	// Maximum number of copies from and to a datanode at once. The copies of decisions, drains and
 	// repairs share this limit and the next two.
 	CopiesPerNode uint32 `protobuf:"varint,2,opt,name=copies_per_node,json=copiesPerNode,proto3" json:"copies_per_node,omitempty"`
-	// Highest number of copies in the whole cluster at once. 0: no limit.
+	// Maximum number of copies in the whole cluster at once. 0: no limit.
 	Copies uint32 `protobuf:"varint,3,opt,name=copies,proto3" json:"copies,omitempty"`
-	// Highest number of bytes that copies transfer per second, in the whole cluster and on average
+	// Maximum number of bytes that copies transfer per second, in the whole cluster and on average
 	// over a minute. 0: no limit.
 	CopyBytesPerSecond uint64 `protobuf:"varint,4,opt,name=copy_bytes_per_second,json=copyBytesPerSecond,proto3" json:"copy_bytes_per_second,omitempty"`
-	// How long a region rests after a replica has moved, and after its leader has changed.
+	// Cooldown of a region after a replica has moved, and after its leader has changed.
 	MoveRestMs   uint64 `protobuf:"varint,5,opt,name=move_rest_ms,json=moveRestMs,proto3" json:"move_rest_ms,omitempty"`
 	LeaderRestMs uint64 `protobuf:"varint,6,opt,name=leader_rest_ms,json=leaderRestMs,proto3" json:"leader_rest_ms,omitempty"`
 	// When decisions may be executed. Empty: at any time.
@@ -418,9 +418,11 @@ type SchedulerSettings struct {
 	Rules   []*PlacementRule `protobuf:"bytes,8,rep,name=rules,proto3" json:"rules,omitempty"`
 	// Datanodes are added for the load that is expected within this time.
 	AddNodeAheadMs uint64 `protobuf:"varint,9,opt,name=add_node_ahead_ms,json=addNodeAheadMs,proto3" json:"add_node_ahead_ms,omitempty"`
-	// A datanode is removed if the others could also have served the load of this time before now.
+	// A datanode is removed only if the others could have served the load throughout this lookback
+	// period.
 	RemoveNodePastMs uint64 `protobuf:"varint,10,opt,name=remove_node_past_ms,json=removeNodePastMs,proto3" json:"remove_node_past_ms,omitempty"`
-	// How long after a change of the datanodes the next one is added, and removed or replaced.
+	// Cooldown after a change of the datanodes, before adding one, and before removing or replacing
+	// one.
 	AddNodeRestMs    uint64 `protobuf:"varint,11,opt,name=add_node_rest_ms,json=addNodeRestMs,proto3" json:"add_node_rest_ms,omitempty"`
 	RemoveNodeRestMs uint64 `protobuf:"varint,12,opt,name=remove_node_rest_ms,json=removeNodeRestMs,proto3" json:"remove_node_rest_ms,omitempty"`
 	// The policy capacity keeps the number of datanodes between these. Without a minimum, it leaves
@@ -586,7 +588,7 @@ type SchedulerPause struct {
 	SinceMs int64 `protobuf:"varint,1,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
 	// Length of the pause. 0: until it is ended.
 	DurationMs uint64 `protobuf:"varint,2,opt,name=duration_ms,json=durationMs,proto3" json:"duration_ms,omitempty"`
-	// Why, for people.
+	// Why (human-readable).
 	Reason        string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -648,7 +650,7 @@ type PolicySetting struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Policy SchedulerPolicy        `protobuf:"varint,1,opt,name=policy,proto3,enum=metasrv.v1.SchedulerPolicy" json:"policy,omitempty"`
 	Mode   PolicyMode             `protobuf:"varint,2,opt,name=mode,proto3,enum=metasrv.v1.PolicyMode" json:"mode,omitempty"`
-	// Why the policy has this mode, for people.
+	// Why the policy has this mode (human-readable).
 	Reason string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
 	// metasrv has set the policy back to advise on its own. Ignored in requests.
 	SetBack       bool `protobuf:"varint,4,opt,name=set_back,json=setBack,proto3" json:"set_back,omitempty"`
@@ -780,7 +782,7 @@ func (x *TimeWindow) GetWeekdays() []uint32 {
 // PlacementRule says where replicas or region leaders should be, by the labels of datanodes.
 type PlacementRule struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name of the rule, for people.
+	// Name of the rule (human-readable).
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// The regions of this table, or those of a schema or a catalog if the later names are empty.
 	// Absent: all regions.
@@ -885,7 +887,7 @@ type Decision struct {
 	FromNodeId uint64 `protobuf:"varint,8,opt,name=from_node_id,json=fromNodeId,proto3" json:"from_node_id,omitempty"`
 	// The datanode that gets it.
 	ToNodeId uint64 `protobuf:"varint,9,opt,name=to_node_id,json=toNodeId,proto3" json:"to_node_id,omitempty"`
-	// Why, for people, with the figures that the decision rests on.
+	// Human-readable reason, with the measurements behind the decision.
 	Reason string `protobuf:"bytes,10,opt,name=reason,proto3" json:"reason,omitempty"`
 	// The best other changes that were compared.
 	Alternatives []*Alternative `protobuf:"bytes,11,rep,name=alternatives,proto3" json:"alternatives,omitempty"`
@@ -899,7 +901,7 @@ type Decision struct {
 	Review   string `protobuf:"bytes,16,opt,name=review,proto3" json:"review,omitempty"`
 	// The procedure that executes the decision. 0 if there is none.
 	ProcedureId uint64 `protobuf:"varint,17,opt,name=procedure_id,json=procedureId,proto3" json:"procedure_id,omitempty"`
-	// Why the decision waits, failed or expired, for people.
+	// Why the decision waits, failed or expired (human-readable).
 	Note string `protobuf:"bytes,18,opt,name=note,proto3" json:"note,omitempty"`
 	// Wall times, in milliseconds since 1970-01-01 UTC. 0: not yet.
 	DecidedAtMs int64 `protobuf:"varint,19,opt,name=decided_at_ms,json=decidedAtMs,proto3" json:"decided_at_ms,omitempty"`
@@ -1148,8 +1150,7 @@ type Alternative struct {
 	RegionId   uint64                 `protobuf:"varint,2,opt,name=region_id,json=regionId,proto3" json:"region_id,omitempty"`
 	FromNodeId uint64                 `protobuf:"varint,3,opt,name=from_node_id,json=fromNodeId,proto3" json:"from_node_id,omitempty"`
 	ToNodeId   uint64                 `protobuf:"varint,4,opt,name=to_node_id,json=toNodeId,proto3" json:"to_node_id,omitempty"`
-	// What the change gains beyond its price, relative to the decision. Below 1, because the decision
-	// was better.
+	// Net benefit of the change, relative to the decision. Below 1, because the decision was better.
 	Gain          float64 `protobuf:"fixed64,5,opt,name=gain,proto3" json:"gain,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1290,19 +1291,19 @@ func (x *LoadBalance) GetSpread() float64 {
 	return 0
 }
 
-// PolicyStatus is the present status of a policy.
+// PolicyStatus is the current status of a policy.
 type PolicyStatus struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Policy SchedulerPolicy        `protobuf:"varint,1,opt,name=policy,proto3,enum=metasrv.v1.SchedulerPolicy" json:"policy,omitempty"`
 	// Never unspecified.
 	Mode PolicyMode `protobuf:"varint,2,opt,name=mode,proto3,enum=metasrv.v1.PolicyMode" json:"mode,omitempty"`
-	// Why the policy has this mode, for people.
+	// Why the policy has this mode (human-readable).
 	Reason string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
 	// Wall time of the last plan, in milliseconds since 1970-01-01 UTC. 0: none in this term.
 	PlannedAtMs int64 `protobuf:"varint,4,opt,name=planned_at_ms,json=plannedAtMs,proto3" json:"planned_at_ms,omitempty"`
 	// Number of changes that the last plan wanted.
 	Wanted uint32 `protobuf:"varint,5,opt,name=wanted,proto3" json:"wanted,omitempty"`
-	// Why changes are held back, for people.
+	// Why changes are held back (human-readable).
 	HeldBack []string `protobuf:"bytes,6,rep,name=held_back,json=heldBack,proto3" json:"held_back,omitempty"`
 	// Numbers of decisions by state, of those that are known.
 	Proposed uint32 `protobuf:"varint,7,opt,name=proposed,proto3" json:"proposed,omitempty"`
@@ -1480,7 +1481,7 @@ type GetSchedulerResponse struct {
 	Settings *SchedulerSettings     `protobuf:"bytes,2,opt,name=settings,proto3" json:"settings,omitempty"`
 	// All policies. Only the metasrv leader knows the last plan and what is held back.
 	Policies []*PolicyStatus `protobuf:"bytes,3,rep,name=policies,proto3" json:"policies,omitempty"`
-	// The present spread of the load. Absent if it isn't known yet. Only from the metasrv leader.
+	// The current spread of the load. Absent if it isn't known yet. Only from the metasrv leader.
 	Balance       *LoadBalance `protobuf:"bytes,4,opt,name=balance,proto3" json:"balance,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1715,7 +1716,7 @@ type ConfigureSchedulerRequest_RemoveRule struct {
 }
 
 type ConfigureSchedulerRequest_Pause struct {
-	// Pauses all policies, or replaces the present pause.
+	// Pauses all policies, or replaces the current pause.
 	Pause *SchedulerPause `protobuf:"bytes,7,opt,name=pause,proto3,oneof"`
 }
 
@@ -1880,7 +1881,7 @@ func (x *SchedulerLimits) GetMaxDatanodes() uint32 {
 type TimeWindows struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Windows []*TimeWindow          `protobuf:"bytes,1,rep,name=windows,proto3" json:"windows,omitempty"`
-	// Add these windows to the present ones. False: replace all windows.
+	// Add these windows to the current ones. False: replace all windows.
 	Add           bool `protobuf:"varint,2,opt,name=add,proto3" json:"add,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1990,7 +1991,7 @@ type ListDecisionsRequest struct {
 	State    DecisionState   `protobuf:"varint,3,opt,name=state,proto3,enum=metasrv.v1.DecisionState" json:"state,omitempty"`
 	RegionId uint64          `protobuf:"varint,4,opt,name=region_id,json=regionId,proto3" json:"region_id,omitempty"`
 	NodeId   uint64          `protobuf:"varint,5,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	// Highest number of decisions on a page. 0: as many as fit into one answer.
+	// Maximum number of decisions on a page. 0: as many as fit into one response.
 	Limit uint32 `protobuf:"varint,20,opt,name=limit,proto3" json:"limit,omitempty"`
 	// The next_page_token of the previous page. Empty for the first page. See ListTablesRequest.
 	PageToken     string `protobuf:"bytes,21,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
@@ -2250,7 +2251,7 @@ type ReviewDecisionRequest struct {
 	DecisionId uint64                 `protobuf:"varint,2,opt,name=decision_id,json=decisionId,proto3" json:"decision_id,omitempty"`
 	// False: reject it.
 	Approve bool `protobuf:"varint,3,opt,name=approve,proto3" json:"approve,omitempty"`
-	// Who reviews, and why. For people.
+	// Who reviews, and why. For display.
 	Reviewer      string `protobuf:"bytes,4,opt,name=reviewer,proto3" json:"reviewer,omitempty"`
 	Review        string `protobuf:"bytes,5,opt,name=review,proto3" json:"review,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2379,7 +2380,7 @@ type ReportDecisionRequest struct {
 	Header     *RequestHeader         `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
 	DecisionId uint64                 `protobuf:"varint,2,opt,name=decision_id,json=decisionId,proto3" json:"decision_id,omitempty"`
 	Outcome    DecisionOutcome        `protobuf:"varint,3,opt,name=outcome,proto3,enum=metasrv.v1.DecisionOutcome" json:"outcome,omitempty"`
-	// Who reports, and why the decision was refused. For people.
+	// Who reports, and why the decision was refused. For display.
 	Reporter      string `protobuf:"bytes,4,opt,name=reporter,proto3" json:"reporter,omitempty"`
 	Reason        string `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2560,7 +2561,7 @@ type ExplainRegionResponse struct {
 	Header *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
 	// One for each replica, the region leader first.
 	Replicas []*ReplicaExplanation `protobuf:"bytes,2,rep,name=replicas,proto3" json:"replicas,omitempty"`
-	// Why the region doesn't move now, for people. Empty if a change is under way.
+	// Why the region doesn't move now (human-readable). Empty if a change is under way.
 	StaysBecause []string `protobuf:"bytes,3,rep,name=stays_because,json=staysBecause,proto3" json:"stays_because,omitempty"`
 	// The last decisions about this region, the latest first.
 	Decisions []*Decision `protobuf:"bytes,4,rep,name=decisions,proto3" json:"decisions,omitempty"`
@@ -2641,7 +2642,7 @@ type ReplicaExplanation struct {
 	ReplicaId uint64                 `protobuf:"varint,1,opt,name=replica_id,json=replicaId,proto3" json:"replica_id,omitempty"`
 	NodeId    uint64                 `protobuf:"varint,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	Leader    bool                   `protobuf:"varint,3,opt,name=leader,proto3" json:"leader,omitempty"`
-	// For people.
+	// For display.
 	Reason string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
 	// Wall time at which the replica came here, in milliseconds since 1970-01-01 UTC. 0: unknown.
 	SinceMs       int64 `protobuf:"varint,5,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`

@@ -41,9 +41,10 @@ type SchedulerClient interface {
 	// ListDecisions returns decisions, the latest first. The last 10,000 are known.
 	ListDecisions(ctx context.Context, in *ListDecisionsRequest, opts ...grpc.CallOption) (*ListDecisionsResponse, error)
 	GetDecision(ctx context.Context, in *GetDecisionRequest, opts ...grpc.CallOption) (*GetDecisionResponse, error)
-	// ReviewDecision approves or rejects a decision that waits for a person or for the platform.
+	// ReviewDecision approves or rejects a decision that waits for an operator or for the platform.
 	ReviewDecision(ctx context.Context, in *ReviewDecisionRequest, opts ...grpc.CallOption) (*ReviewDecisionResponse, error)
-	// ReportDecision says what the platform makes of a decision to add, remove or replace a datanode.
+	// ReportDecision reports the platform's outcome for a decision to add, remove or replace a
+	// datanode.
 	ReportDecision(ctx context.Context, in *ReportDecisionRequest, opts ...grpc.CallOption) (*ReportDecisionResponse, error)
 	// ExplainRegion says why the replicas of a region are where they are.
 	ExplainRegion(ctx context.Context, in *ExplainRegionRequest, opts ...grpc.CallOption) (*ExplainRegionResponse, error)
@@ -140,9 +141,10 @@ type SchedulerServer interface {
 	// ListDecisions returns decisions, the latest first. The last 10,000 are known.
 	ListDecisions(context.Context, *ListDecisionsRequest) (*ListDecisionsResponse, error)
 	GetDecision(context.Context, *GetDecisionRequest) (*GetDecisionResponse, error)
-	// ReviewDecision approves or rejects a decision that waits for a person or for the platform.
+	// ReviewDecision approves or rejects a decision that waits for an operator or for the platform.
 	ReviewDecision(context.Context, *ReviewDecisionRequest) (*ReviewDecisionResponse, error)
-	// ReportDecision says what the platform makes of a decision to add, remove or replace a datanode.
+	// ReportDecision reports the platform's outcome for a decision to add, remove or replace a
+	// datanode.
 	ReportDecision(context.Context, *ReportDecisionRequest) (*ReportDecisionResponse, error)
 	// ExplainRegion says why the replicas of a region are where they are.
 	ExplainRegion(context.Context, *ExplainRegionRequest) (*ExplainRegionResponse, error)

@@ -21,7 +21,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// CompareOperator says how the key's present value must relate to the value in the comparison.
+// CompareOperator says how the key's current value must relate to the value in the comparison.
 type CompareOperator int32
 
 const (
@@ -142,7 +142,7 @@ type RangeRequest struct {
 	Header   *RequestHeader         `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
 	Key      []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
 	RangeEnd []byte                 `protobuf:"bytes,3,opt,name=range_end,json=rangeEnd,proto3" json:"range_end,omitempty"`
-	// Highest number of keys to return. 0: all keys. For the next page, use the last key followed by
+	// Maximum number of keys to return. 0: all keys. For the next page, use the last key followed by
 	// a zero byte as key, and the same range_end.
 	Limit    int64 `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"`
 	KeysOnly bool  `protobuf:"varint,5,opt,name=keys_only,json=keysOnly,proto3" json:"keys_only,omitempty"`
@@ -714,7 +714,7 @@ type CompareAndPutResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Header  *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
 	Success bool                   `protobuf:"varint,2,opt,name=success,proto3" json:"success,omitempty"`
-	// The present pair, if the comparison failed. Absent if the key doesn't exist.
+	// The current pair, if the comparison failed. Absent if the key doesn't exist.
 	PrevKv        *KeyValue `protobuf:"bytes,3,opt,name=prev_kv,json=prevKv,proto3" json:"prev_kv,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1624,13 +1624,13 @@ type WatchRequest struct {
 	Header   *RequestHeader         `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
 	Key      []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
 	RangeEnd []byte                 `protobuf:"bytes,3,opt,name=range_end,json=rangeEnd,proto3" json:"range_end,omitempty"`
-	// First revision whose changes are wanted. The member waits until it has it. 0: the present
+	// First revision whose changes are wanted. The member waits until it has it. 0: the current
 	// pairs, and then changes. If the member has forgotten the revision, the watch ends with
 	// OUT_OF_RANGE (reason COMPACTED, with RevisionInfo). Then watch from 0 again, or read the range
-	// and watch from the revision of that answer + 1.
+	// and watch from the revision of that response + 1.
 	StartRevision uint64 `protobuf:"varint,4,opt,name=start_revision,json=startRevision,proto3" json:"start_revision,omitempty"`
-	// Leave out the present pairs. Only with start_revision 0. The first answer has the revision from
-	// which on changes are reported.
+	// Leave out the current pairs. Only with start_revision 0. The first response has the revision
+	// from which changes are reported.
 	ChangesOnly bool `protobuf:"varint,5,opt,name=changes_only,json=changesOnly,proto3" json:"changes_only,omitempty"`
 	// Also send the pair before each change.
 	PrevKv bool `protobuf:"varint,6,opt,name=prev_kv,json=prevKv,proto3" json:"prev_kv,omitempty"`
@@ -1734,7 +1734,7 @@ type WatchResponse struct {
 	Header *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
 	Events []*WatchEvent          `protobuf:"bytes,2,rep,name=events,proto3" json:"events,omitempty"`
 	// All changes up to this revision were sent. To resume, watch from the next revision. 0 if the
-	// next answer continues the present pairs, or the changes of the same revision.
+	// next response continues the current pairs, or the changes of the same revision.
 	Revision      uint64 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

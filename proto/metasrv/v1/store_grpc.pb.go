@@ -40,12 +40,12 @@ const (
 // Each write has a revision. Each pair has the revisions of its creation and of its last write.
 // Revisions count the changes of the whole state, so they also order the writes of different keys.
 type StoreClient interface {
-	// Range returns the keys of a range in order. To keep answers below 4 MiB, set page_bytes to 1
+	// Range returns the keys of a range in order. To keep responses below 4 MiB, set page_bytes to 1
 	// MiB, and continue while `more` is set. See RangeRequest.limit.
 	Range(ctx context.Context, in *RangeRequest, opts ...grpc.CallOption) (*RangeResponse, error)
 	Put(ctx context.Context, in *PutRequest, opts ...grpc.CallOption) (*PutResponse, error)
-	// BatchGet returns the keys that exist, in the order of the request. The answer has all values at
-	// once. If they exceed 4 MiB, ask for fewer keys.
+	// BatchGet returns the keys that exist, in the order of the request. The response has all values
+	// at once. If they exceed 4 MiB, ask for fewer keys.
 	BatchGet(ctx context.Context, in *BatchGetRequest, opts ...grpc.CallOption) (*BatchGetResponse, error)
 	// BatchPut writes all keys at once. No key may be in the list twice.
 	BatchPut(ctx context.Context, in *BatchPutRequest, opts ...grpc.CallOption) (*BatchPutResponse, error)
@@ -55,7 +55,7 @@ type StoreClient interface {
 	// BatchDelete deletes all keys at once.
 	BatchDelete(ctx context.Context, in *BatchDeleteRequest, opts ...grpc.CallOption) (*BatchDeleteResponse, error)
 	// MoveValue renames a key and returns its pair. If from_key doesn't exist, nothing changes, and
-	// the answer has the pair of to_key, if there is one.
+	// the response has the pair of to_key, if there is one.
 	MoveValue(ctx context.Context, in *MoveValueRequest, opts ...grpc.CallOption) (*MoveValueResponse, error)
 	// Txn evaluates comparisons. If all of them hold, it executes one list of operations, and
 	// otherwise another one. All this is atomic.
@@ -192,12 +192,12 @@ type Store_WatchClient = grpc.ServerStreamingClient[WatchResponse]
 // Each write has a revision. Each pair has the revisions of its creation and of its last write.
 // Revisions count the changes of the whole state, so they also order the writes of different keys.
 type StoreServer interface {
-	// Range returns the keys of a range in order. To keep answers below 4 MiB, set page_bytes to 1
+	// Range returns the keys of a range in order. To keep responses below 4 MiB, set page_bytes to 1
 	// MiB, and continue while `more` is set. See RangeRequest.limit.
 	Range(context.Context, *RangeRequest) (*RangeResponse, error)
 	Put(context.Context, *PutRequest) (*PutResponse, error)
-	// BatchGet returns the keys that exist, in the order of the request. The answer has all values at
-	// once. If they exceed 4 MiB, ask for fewer keys.
+	// BatchGet returns the keys that exist, in the order of the request. The response has all values
+	// at once. If they exceed 4 MiB, ask for fewer keys.
 	BatchGet(context.Context, *BatchGetRequest) (*BatchGetResponse, error)
 	// BatchPut writes all keys at once. No key may be in the list twice.
 	BatchPut(context.Context, *BatchPutRequest) (*BatchPutResponse, error)
@@ -207,7 +207,7 @@ type StoreServer interface {
 	// BatchDelete deletes all keys at once.
 	BatchDelete(context.Context, *BatchDeleteRequest) (*BatchDeleteResponse, error)
 	// MoveValue renames a key and returns its pair. If from_key doesn't exist, nothing changes, and
-	// the answer has the pair of to_key, if there is one.
+	// the response has the pair of to_key, if there is one.
 	MoveValue(context.Context, *MoveValueRequest) (*MoveValueResponse, error)
 	// Txn evaluates comparisons. If all of them hold, it executes one list of operations, and
 	// otherwise another one. All this is atomic.

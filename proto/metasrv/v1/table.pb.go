@@ -155,7 +155,7 @@ const (
 	StorageKind_STORAGE_KIND_UNSPECIFIED StorageKind = 0
 	// Each replica has its own copy.
 	StorageKind_STORAGE_KIND_LOCAL StorageKind = 1
-	// There is one copy that every datanode can reach. Its manifest is written only with the present
+	// There is one copy that every datanode can reach. Its manifest is written only with the current
 	// leader_epoch, so any datanode can take over a region.
 	StorageKind_STORAGE_KIND_SHARED StorageKind = 2
 )
@@ -937,7 +937,7 @@ func (x *Table) GetCreatedAtMs() int64 {
 	return 0
 }
 
-// Partition is a partition in the early public protocol. It has the names of the partition columns
+// Partition is a partition in the GreptimeDB protocol. It has the names of the partition columns
 // and their exclusive upper bounds, one entry for each column. metasrv returns exactly the bytes
 // that it got. For tables with a RangeRule, it writes the JSON form {"Value":{"String":"hz"}} or
 // "MaxValue".
@@ -1076,10 +1076,10 @@ func (x *Region) GetAttrs() map[string]string {
 type RegionRoute struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Region *Region                `protobuf:"bytes,1,opt,name=region,proto3" json:"region,omitempty"`
-	// The region leader, which accepts writes, as an index into the answer's peers. UINT64_MAX if
+	// The region leader, which accepts writes, as an index into the response's peers. UINT64_MAX if
 	// there is no leader.
 	LeaderPeerIndex uint64 `protobuf:"varint,2,opt,name=leader_peer_index,json=leaderPeerIndex,proto3" json:"leader_peer_index,omitempty"`
-	// The other replicas that accept reads, as indexes into the answer's peers.
+	// The other replicas that accept reads, as indexes into the response's peers.
 	FollowerPeerIndexes []uint64 `protobuf:"varint,3,rep,packed,name=follower_peer_indexes,json=followerPeerIndexes,proto3" json:"follower_peer_indexes,omitempty"`
 	// Fencing number of the region leader. Each write has it, and replicas refuse lower ones.
 	LeaderEpoch uint64 `protobuf:"varint,20,opt,name=leader_epoch,json=leaderEpoch,proto3" json:"leader_epoch,omitempty"`
@@ -1179,11 +1179,11 @@ type TableRoute struct {
 	RegionRoutes []*RegionRoute `protobuf:"bytes,2,rep,name=region_routes,json=regionRoutes,proto3" json:"region_routes,omitempty"`
 	// Rises with every change of the table's routes.
 	RouteVersion uint64 `protobuf:"varint,20,opt,name=route_version,json=routeVersion,proto3" json:"route_version,omitempty"`
-	// Identifies one creation of the table, for CommitTable and AbortTable. Only in the answer to
+	// Identifies one creation of the table, for CommitTable and AbortTable. Only in the response to
 	// Create.
 	CreationToken uint64 `protobuf:"varint,21,opt,name=creation_token,json=creationToken,proto3" json:"creation_token,omitempty"`
-	// Time from the answer until metasrv aborts the creation, in milliseconds. Only in the answer to
-	// Create.
+	// Time from the response until metasrv aborts the creation, in milliseconds. Only in the response
+	// to Create.
 	CreationDeadlineMs uint64 `protobuf:"varint,22,opt,name=creation_deadline_ms,json=creationDeadlineMs,proto3" json:"creation_deadline_ms,omitempty"`
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache

@@ -23,12 +23,12 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Standing is what a cluster knows about a member without data.
+// Standing is the membership status of a member that has no data.
 type Standing int32
 
 const (
 	Standing_STANDING_UNSPECIFIED Standing = 0
-	// The member that answers isn't the metasrv leader, or can't prove that it is.
+	// The member that responds isn't the metasrv leader, or can't confirm its leadership.
 	Standing_STANDING_ASK_LEADER Standing = 1
 	// The cluster doesn't know the sender, or has another address for it: raft_addr.
 	Standing_STANDING_STRANGER Standing = 2
@@ -161,7 +161,7 @@ type Request struct {
 	// field `to`, because addresses may be used again.
 	ClusterId   uint64 `protobuf:"fixed64,7,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	Incarnation uint64 `protobuf:"fixed64,8,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
-	// Id of the member that must answer. Empty in HistoryRequest and JoinRequest, which find out who
+	// Id of the member that must respond. Empty in HistoryRequest and JoinRequest, which find out who
 	// is there.
 	To            string `protobuf:"bytes,9,opt,name=to,proto3" json:"to,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -365,7 +365,7 @@ func (*Request_Audit) isRequest_Request() {}
 
 func (*Request_Transfer) isRequest_Request() {}
 
-// Response answers a Request.
+// Response is the response to a Request.
 type Response struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Set if the request was refused.
@@ -525,9 +525,9 @@ type TermResponse struct {
 	DiskLow bool `protobuf:"varint,4,opt,name=disk_low,json=diskLow,proto3" json:"disk_low,omitempty"`
 	// The disk accepts no more writes.
 	DiskOut bool `protobuf:"varint,5,opt,name=disk_out,json=diskOut,proto3" json:"disk_out,omitempty"`
-	// Why clients should use another member, for people. Empty if the member is ready.
+	// Why clients should use another member (human-readable). Empty if the member is ready.
 	NotReady string `protobuf:"bytes,6,opt,name=not_ready,json=notReady,proto3" json:"not_ready,omitempty"`
-	// What somebody should look at on this member although it works, for people.
+	// Human-readable warnings about this member that don't affect its readiness.
 	Notices []string `protobuf:"bytes,7,rep,name=notices,proto3" json:"notices,omitempty"`
 	// Absent in earlier releases.
 	Report        *MemberReport `protobuf:"bytes,8,opt,name=report,proto3" json:"report,omitempty"`
@@ -621,13 +621,14 @@ func (x *TermResponse) GetReport() *MemberReport {
 	return nil
 }
 
-// MemberReport has what the metasrv leader needs to judge a member, and to choose its successor.
+// MemberReport has what the metasrv leader needs to evaluate a member's health, and to choose its
+// successor.
 type MemberReport struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	LeaderPriority uint32                 `protobuf:"varint,1,opt,name=leader_priority,json=leaderPriority,proto3" json:"leader_priority,omitempty"`
 	// Time of the latest writes to the log, in microseconds. The newest is last.
 	WriteTimesUs []uint64 `protobuf:"varint,2,rep,packed,name=write_times_us,json=writeTimesUs,proto3" json:"write_times_us,omitempty"`
-	// The member has lately given the leadership away because it could not lead well.
+	// The member recently stepped down because it was unhealthy as the leader.
 	Yielded bool `protobuf:"varint,3,opt,name=yielded,proto3" json:"yielded,omitempty"`
 	// What is wrong with the member although it runs.
 	Problems []*v1.Problem `protobuf:"bytes,4,rep,name=problems,proto3" json:"problems,omitempty"`
@@ -882,7 +883,7 @@ func (x *TransferRequest) GetTerm() uint64 {
 	return 0
 }
 
-// TransferResponse answers TransferRequest.
+// TransferResponse is the response to TransferRequest.
 type TransferResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The metasrv leader after the transfer.
@@ -991,14 +992,14 @@ func (x *PublishRequest) GetMember() *v11.MemberRecord {
 }
 
 // HistoryRequest asks a member for its cluster, and for what it knows about the sender. Every
-// member answers, even before it is in a cluster.
+// member responds, even before it is in a cluster.
 type HistoryRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Id of the sender.
 	MemberId string `protobuf:"bytes,1,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
-	// Random number that the sender's data folder got when it was new. It identifies founders.
+	// Random number that the sender's data folder got when it was new. It identifies initial members.
 	Nonce uint64 `protobuf:"varint,2,opt,name=nonce,proto3" json:"nonce,omitempty"`
-	// Set if the sender looks for a copy of itself at an address that it has left.
+	// Set if the sender checks whether a duplicate of itself runs at its previous address.
 	Process *Process `protobuf:"bytes,3,opt,name=process,proto3" json:"process,omitempty"`
 	// Raft address of the sender.
 	RaftAddr      string `protobuf:"bytes,4,opt,name=raft_addr,json=raftAddr,proto3" json:"raft_addr,omitempty"`
@@ -1135,7 +1136,7 @@ func (x *Process) GetIncarnation() uint64 {
 	return 0
 }
 
-// HistoryResponse answers HistoryRequest.
+// HistoryResponse is the response to HistoryRequest.
 type HistoryResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The sender has taken part in the cluster. It may have voted, and acknowledged entries.
@@ -1144,7 +1145,7 @@ type HistoryResponse struct {
 	Removed bool `protobuf:"varint,2,opt,name=removed,proto3" json:"removed,omitempty"`
 	// Raft address that the cluster has for the sender. Empty if the sender isn't a member.
 	RaftAddr string `protobuf:"bytes,3,opt,name=raft_addr,json=raftAddr,proto3" json:"raft_addr,omitempty"`
-	// Id of the member that answers.
+	// Id of the member that responds.
 	MemberId string `protobuf:"bytes,4,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
 	// The member's cluster, or 0 if it is in none.
 	ClusterId   uint64 `protobuf:"varint,5,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
@@ -1152,20 +1153,20 @@ type HistoryResponse struct {
 	Generation  uint64 `protobuf:"varint,7,opt,name=generation,proto3" json:"generation,omitempty"`
 	// Index of the last raft entry in the member's state.
 	AppliedIndex uint64 `protobuf:"varint,8,opt,name=applied_index,json=appliedIndex,proto3" json:"applied_index,omitempty"`
-	// Number of the member's data folder, as in the request. Set if the member founds a cluster, or
-	// has founded one, with founders.
+	// Number of the member's data folder, as in the request. Set if the member bootstraps a cluster,
+	// or has bootstrapped one, with initial members.
 	Nonce uint64 `protobuf:"varint,9,opt,name=nonce,proto3" json:"nonce,omitempty"`
 	// id=raft-addr, sorted.
 	Founders []string `protobuf:"bytes,10,rep,name=founders,proto3" json:"founders,omitempty"`
-	// The member has founded the cluster together with the sender's present data folder.
+	// The member has bootstrapped the cluster together with the sender's current data folder.
 	FoundedWith bool `protobuf:"varint,11,opt,name=founded_with,json=foundedWith,proto3" json:"founded_with,omitempty"`
 	// The members of the member's cluster, as the member knows them.
 	Members []*HistoryMember `protobuf:"bytes,12,rep,name=members,proto3" json:"members,omitempty"`
-	// Process.id of the member that answers.
+	// Process.id of the member that responds.
 	Process uint64 `protobuf:"fixed64,13,opt,name=process,proto3" json:"process,omitempty"`
 	// Entries that the member knows to be committed: the first and the last one of its latest terms.
 	Committed []*LogPosition `protobuf:"bytes,14,rep,name=committed,proto3" json:"committed,omitempty"`
-	// Why the member's own requests to the sender fail because of TLS, for people, or empty.
+	// Why the member's own requests to the sender fail because of TLS (human-readable), or empty.
 	TlsError      string `protobuf:"bytes,15,opt,name=tls_error,json=tlsError,proto3" json:"tls_error,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1474,14 +1475,14 @@ func (x *JoinRequest) GetRaftAddr() string {
 	return ""
 }
 
-// JoinResponse answers JoinRequest.
+// JoinResponse is the response to JoinRequest.
 type JoinResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Standing Standing               `protobuf:"varint,1,opt,name=standing,proto3,enum=metasrv.peer.v1.Standing" json:"standing,omitempty"`
-	// The cluster of the member that answers.
+	// The cluster of the member that responds.
 	ClusterId   uint64 `protobuf:"varint,2,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	Incarnation uint64 `protobuf:"varint,3,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
-	// Raft address of the metasrv leader, if another member answers.
+	// Raft address of the metasrv leader, if another member responds.
 	LeaderRaftAddr string `protobuf:"bytes,4,opt,name=leader_raft_addr,json=leaderRaftAddr,proto3" json:"leader_raft_addr,omitempty"`
 	// Raft address that the cluster has for the sender.
 	RaftAddr      string `protobuf:"bytes,5,opt,name=raft_addr,json=raftAddr,proto3" json:"raft_addr,omitempty"`
@@ -1554,8 +1555,8 @@ func (x *JoinResponse) GetRaftAddr() string {
 	return ""
 }
 
-// BarrierRequest asks the metasrv leader for a barrier: the raft index that the state must have for
-// a linearizable read.
+// BarrierRequest asks the metasrv leader for a read index: the raft index that the state must have
+// for a linearizable read.
 type BarrierRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -1592,7 +1593,7 @@ func (*BarrierRequest) Descriptor() ([]byte, []int) {
 	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{16}
 }
 
-// BarrierResponse answers BarrierRequest.
+// BarrierResponse is the response to BarrierRequest.
 type BarrierResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// A state with this raft index contains every command that was acknowledged before the request.
@@ -1675,7 +1676,7 @@ func (*HashesRequest) Descriptor() ([]byte, []int) {
 	return file_metasrv_peer_v1_peer_proto_rawDescGZIP(), []int{18}
 }
 
-// HashesResponse answers HashesRequest.
+// HashesResponse is the response to HashesRequest.
 type HashesResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The latest hashes, in any order.
@@ -1783,8 +1784,8 @@ func (x *StateHash) GetHash() uint64 {
 	return 0
 }
 
-// LoadsRequest asks the metasrv leader for the loads that it has recorded. So the sender knows the
-// past if it leads next.
+// LoadsRequest asks the metasrv leader for the loads that it has recorded. So the sender has the
+// load history if it leads next.
 type LoadsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Number of the last LoadRecord that the sender has. 0: it has none.
@@ -1839,7 +1840,7 @@ func (x *LoadsRequest) GetCopyAfter() *LoadKey {
 	return nil
 }
 
-// LoadsResponse answers LoadsRequest. Both lists end when the response is large enough.
+// LoadsResponse is the response to LoadsRequest. Both lists end when the response is large enough.
 type LoadsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The records after the requested one, in order.
@@ -1849,7 +1850,7 @@ type LoadsResponse struct {
 	Gap bool `protobuf:"varint,2,opt,name=gap,proto3" json:"gap,omitempty"`
 	// Number of the last record of the metasrv leader.
 	Latest uint64 `protobuf:"varint,3,opt,name=latest,proto3" json:"latest,omitempty"`
-	// Since when the metasrv leader knows loads, in Unix seconds. 0: it knows none.
+	// Start of the metasrv leader's load history, in Unix seconds. 0: the history is empty.
 	Since int64 `protobuf:"varint,4,opt,name=since,proto3" json:"since,omitempty"`
 	// The histories after the requested one. Empty: there are no more.
 	Histories     []*LoadHistory `protobuf:"bytes,5,rep,name=histories,proto3" json:"histories,omitempty"`
@@ -2249,14 +2250,15 @@ func (x *SparseTableLoads) GetLoads() []byte {
 	return nil
 }
 
-// WindowEnd follows the last TableLoads of ten minutes. Tables that were in none of them are gone.
-// The minutes of regions that were in no MinuteLoads since then are forgotten.
+// WindowEnd follows the last TableLoads of a ten-minute window. The receiver drops the history of
+// tables without a TableLoads in the window, and the per-minute history of regions without a
+// MinuteLoads.
 type WindowEnd struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// All registered datanodes. Others are gone.
 	NodeIds []uint64 `protobuf:"varint,1,rep,packed,name=node_ids,json=nodeIds,proto3" json:"node_ids,omitempty"`
-	// The registered datanodes that had no replicas at some time in these ten minutes. What was
-	// expected of them before is forgotten.
+	// The registered datanodes that had no replicas at some time in these ten minutes. Their
+	// forecasts are reset.
 	EmptiedNodeIds []uint64 `protobuf:"varint,2,rep,packed,name=emptied_node_ids,json=emptiedNodeIds,proto3" json:"emptied_node_ids,omitempty"`
 	// Only with shorter windows than ten minutes (--load-window): the mean loads of the datanodes since
 	// the previous window, as reads and writes for each of node_ids. Otherwise the minutes have them.

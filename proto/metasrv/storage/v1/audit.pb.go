@@ -96,7 +96,7 @@ func (x *RecordCalls) GetCalls() []*v1.AuditedCall {
 	return nil
 }
 
-// RecordCallsResult answers RecordCalls.
+// RecordCallsResult is the result of RecordCalls.
 type RecordCallsResult struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -133,7 +133,7 @@ func (*RecordCallsResult) Descriptor() ([]byte, []int) {
 	return file_metasrv_storage_v1_audit_proto_rawDescGZIP(), []int{1}
 }
 
-// AuditSource is the last call that the state has of a member.
+// AuditSource identifies the last stored call of a member, so that retries are deduplicated.
 type AuditSource struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Run           uint64                 `protobuf:"fixed64,1,opt,name=run,proto3" json:"run,omitempty"`

@@ -130,7 +130,7 @@ func (x *RevokeToken) GetName() string {
 	return ""
 }
 
-// TokenResult answers CreateToken and RevokeToken.
+// TokenResult is the result of CreateToken and RevokeToken.
 type TokenResult struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Token         *v1.Token              `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
@@ -212,7 +212,7 @@ func (*ConfirmTokens) Descriptor() ([]byte, []int) {
 	return file_metasrv_storage_v1_auth_proto_rawDescGZIP(), []int{3}
 }
 
-// ConfirmTokensResult answers ConfirmTokens.
+// ConfirmTokensResult is the result of ConfirmTokens.
 type ConfirmTokensResult struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Confirmed     uint64                 `protobuf:"varint,1,opt,name=confirmed,proto3" json:"confirmed,omitempty"`

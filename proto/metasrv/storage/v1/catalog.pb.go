@@ -152,7 +152,7 @@ type TableRecord struct {
 	CreationToken uint64 `protobuf:"varint,9,opt,name=creation_token,json=creationToken,proto3" json:"creation_token,omitempty"`
 	// Leader time at which the creation of a table in state CREATING is aborted.
 	CreationDeadlineMs uint64 `protobuf:"varint,10,opt,name=creation_deadline_ms,json=creationDeadlineMs,proto3" json:"creation_deadline_ms,omitempty"`
-	// Reason for the abort or the drop, for people.
+	// Reason for the abort or the drop (human-readable).
 	Reason        string `protobuf:"bytes,11,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -21,7 +21,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// ClusterConfig has the settings that people make for the whole cluster.
+// ClusterConfig has the cluster-wide settings.
 type ClusterConfig struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Set in maintenance mode.
@@ -118,7 +118,7 @@ func (x *ClusterConfig) GetRepairAfterMs() uint64 {
 // MaintenanceMode is set while metasrv must not move anything on its own.
 type MaintenanceMode struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Reason, for people.
+	// Reason (human-readable).
 	Reason string `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
 	// Wall time, for display.
 	SinceMs       int64 `protobuf:"varint,2,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
@@ -335,11 +335,11 @@ func (*ConfigureCluster_RepairAfterMs) isConfigureCluster_Change() {}
 
 func (*ConfigureCluster_Found) isConfigureCluster_Change() {}
 
-// SettleLease records that no lease is longer than new ones.
+// SettleLease records that all leases from before the lease was shortened have expired.
 type SettleLease struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Value of ClusterConfig.lease_changes when this was found. If it has changed since, the command
-	// does nothing.
+	// Value of ClusterConfig.lease_changes when the command was planned. If it has changed since, the
+	// command does nothing.
 	LeaseChanges  uint64 `protobuf:"varint,1,opt,name=lease_changes,json=leaseChanges,proto3" json:"lease_changes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -382,7 +382,7 @@ func (x *SettleLease) GetLeaseChanges() uint64 {
 	return 0
 }
 
-// FoundConfig sets the settings that aren't recorded yet, from the flags of the first metasrv
+// FoundConfig bootstraps the settings that aren't recorded yet, from the flags of the first metasrv
 // leader.
 type FoundConfig struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`

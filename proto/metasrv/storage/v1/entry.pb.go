@@ -246,7 +246,7 @@ type Entry struct {
 	Version uint32 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
 	// Term in which the entry was written.
 	Term uint64 `protobuf:"varint,2,opt,name=term,proto3" json:"term,omitempty"`
-	// Leader time: milliseconds since the cluster was founded. It never goes back.
+	// Leader time: milliseconds since the cluster was bootstrapped. It never goes back.
 	LeaderTimeMs  uint64     `protobuf:"varint,3,opt,name=leader_time_ms,json=leaderTimeMs,proto3" json:"leader_time_ms,omitempty"`
 	Commands      []*Command `protobuf:"bytes,4,rep,name=commands,proto3" json:"commands,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -523,7 +523,7 @@ type Refusal struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Stable name of the error, such as TABLE_NOT_FOUND.
 	Reason string `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
-	// Message for people. It names the object.
+	// Message for display. It names the object.
 	Message string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
 	// The request field at fault, if there is one.
 	Field         string `protobuf:"bytes,3,opt,name=field,proto3" json:"field,omitempty"`

@@ -21,7 +21,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// ImageMeta describes the state in an image or a snapshot.
+// ImageMeta describes the state in a checkpoint or a snapshot.
 type ImageMeta struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Version of the format.

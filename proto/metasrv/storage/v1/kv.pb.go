@@ -608,7 +608,7 @@ func (x *TxnRange) GetCountOnly() bool {
 	return false
 }
 
-// TxnResult answers Txn.
+// TxnResult is the result of Txn.
 type TxnResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// True if all comparisons held.
@@ -876,7 +876,7 @@ func (x *KvPair) GetVersion() uint64 {
 	return 0
 }
 
-// KvResult answers all commands of kv except Txn.
+// KvResult is the result of all commands of kv except Txn.
 type KvResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Set by CompareAndPut.

@@ -77,7 +77,7 @@ type HolderRecord struct {
 	TtlMs uint64                 `protobuf:"varint,1,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
 	// Leader time of the last renewal.
 	RenewedAtMs uint64 `protobuf:"varint,2,opt,name=renewed_at_ms,json=renewedAtMs,proto3" json:"renewed_at_ms,omitempty"`
-	// Name of the client, for people.
+	// Name of the client (human-readable).
 	Name string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
 	// True if a claim created the holder. The holder then ends with the claim.
 	OfClaim bool `protobuf:"varint,4,opt,name=of_claim,json=ofClaim,proto3" json:"of_claim,omitempty"`
@@ -432,7 +432,7 @@ type Claim struct {
 	Value  []byte `protobuf:"bytes,4,opt,name=value,proto3" json:"value,omitempty"`
 	// Time to live of the new holder.
 	TtlMs uint64 `protobuf:"varint,5,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
-	// Name of the new holder, for people.
+	// Name of the new holder (human-readable).
 	HolderName string `protobuf:"bytes,6,opt,name=holder_name,json=holderName,proto3" json:"holder_name,omitempty"`
 	// Refuse the claim if another one is first.
 	NoWait bool `protobuf:"varint,7,opt,name=no_wait,json=noWait,proto3" json:"no_wait,omitempty"`
@@ -666,7 +666,7 @@ func (x *Proclaim) GetValue() []byte {
 	return nil
 }
 
-// ExpireHolders removes holders that were not renewed within their time to live. It spares a holder
+// ExpireHolders removes holders that were not renewed within their time to live. It skips a holder
 // that was renewed since.
 type ExpireHolders struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -766,7 +766,7 @@ func (x *HolderUse) GetRenewedAtMs() uint64 {
 	return 0
 }
 
-// HolderResult answers OpenHolder, KeepHolder and CloseHolder.
+// HolderResult is the result of OpenHolder, KeepHolder and CloseHolder.
 type HolderResult struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Holder        uint64                 `protobuf:"varint,1,opt,name=holder,proto3" json:"holder,omitempty"`
@@ -819,7 +819,7 @@ func (x *HolderResult) GetRecord() *HolderRecord {
 	return nil
 }
 
-// ClaimResult answers Claim, Withdraw and Proclaim.
+// ClaimResult is the result of Claim, Withdraw and Proclaim.
 type ClaimResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Absent if there is no claim any more.
@@ -874,7 +874,7 @@ func (x *ClaimResult) GetAhead() uint64 {
 	return 0
 }
 
-// ExpireHoldersResult answers ExpireHolders.
+// ExpireHoldersResult is the result of ExpireHolders.
 type ExpireHoldersResult struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Expired       uint64                 `protobuf:"varint,1,opt,name=expired,proto3" json:"expired,omitempty"`

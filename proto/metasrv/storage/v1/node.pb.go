@@ -22,7 +22,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// AddressState says whether the configurations of a datanode's regions have its present address.
+// AddressState says whether the configurations of a datanode's regions have its current address.
 type AddressState int32
 
 const (
@@ -80,11 +80,11 @@ type NodeRecord struct {
 	Info  *v1.NodeInfo           `protobuf:"bytes,2,opt,name=info,proto3" json:"info,omitempty"`
 	// Number of the registration, from one sequence for all nodes.
 	Incarnation uint64 `protobuf:"varint,3,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
-	// True if the node speaks only the early public protocol.
+	// True if the node speaks only the GreptimeDB protocol.
 	Legacy bool `protobuf:"varint,4,opt,name=legacy,proto3" json:"legacy,omitempty"`
 	// Wall time of the registration, for display.
 	RegisteredAtMs int64 `protobuf:"varint,5,opt,name=registered_at_ms,json=registeredAtMs,proto3" json:"registered_at_ms,omitempty"`
-	// Number of the node's present storage. No two storages of a node have the same number. In
+	// Number of the node's current storage. No two storages of a node have the same number. In
 	// cluster version 2, a storage that comes back gets a new number.
 	StorageGeneration uint64 `protobuf:"varint,6,opt,name=storage_generation,json=storageGeneration,proto3" json:"storage_generation,omitempty"`
 	// The storage_uuid that the node named last, if this registration names none.
@@ -445,7 +445,7 @@ func (x *RegisterNode) GetUnleasedGroupVersion() uint64 {
 	return 0
 }
 
-// RegisterNodeResult answers RegisterNode.
+// RegisterNodeResult is the result of RegisterNode.
 type RegisterNodeResult struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Node          *NodeRecord            `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
@@ -491,7 +491,7 @@ func (x *RegisterNodeResult) GetNode() *NodeRecord {
 }
 
 // ForgetNodes removes the registrations of nodes that have no replicas and have been silent for a
-// long time. Their ids can be used again. It spares a node that has registered again since.
+// long time. Their ids can be used again. It skips a node that has registered again since.
 type ForgetNodes struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Nodes         []*SilentNode          `protobuf:"bytes,1,rep,name=nodes,proto3" json:"nodes,omitempty"`

@@ -41,7 +41,7 @@ type ProcedureSpec struct {
 	AcceptDataLoss bool `protobuf:"varint,10,opt,name=accept_data_loss,json=acceptDataLoss,proto3" json:"accept_data_loss,omitempty"`
 	// True if metasrv started the procedure on its own.
 	Automatic bool `protobuf:"varint,11,opt,name=automatic,proto3" json:"automatic,omitempty"`
-	// Reason, for people.
+	// Reason (human-readable).
 	Reason string `protobuf:"bytes,12,opt,name=reason,proto3" json:"reason,omitempty"`
 	// The decision of the scheduler that the procedure executes, or 0. Since command version 3.
 	DecisionId    uint64 `protobuf:"varint,13,opt,name=decision_id,json=decisionId,proto3" json:"decision_id,omitempty"`
@@ -622,7 +622,7 @@ func (x *CancelProcedure) GetUndrain() bool {
 	return false
 }
 
-// ProcedureResult answers the commands of procedures.
+// ProcedureResult is the result of the commands of procedures.
 type ProcedureResult struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Procedure     *ProcedureRecord       `protobuf:"bytes,1,opt,name=procedure,proto3" json:"procedure,omitempty"`

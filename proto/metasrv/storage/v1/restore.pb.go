@@ -206,7 +206,7 @@ func (x *RestoreGap) GetEndReplicaId() uint64 {
 	return 0
 }
 
-// RestoredNode is what a restored state knows about the past of a datanode.
+// RestoredNode is what a restored state knows about a datanode from before the restore.
 type RestoredNode struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	NodeId uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
@@ -281,14 +281,14 @@ type RestoredTable struct {
 	ChangedRegions uint32 `protobuf:"varint,4,opt,name=changed_regions,json=changedRegions,proto3" json:"changed_regions,omitempty"`
 	// Replicas that the backup lacked.
 	AdoptedReplicas uint32 `protobuf:"varint,5,opt,name=adopted_replicas,json=adoptedReplicas,proto3" json:"adopted_replicas,omitempty"`
-	// Regions for which a person has accepted the loss of rows.
+	// Regions for which an operator has accepted the loss of rows.
 	ForcedRegions uint32 `protobuf:"varint,6,opt,name=forced_regions,json=forcedRegions,proto3" json:"forced_regions,omitempty"`
 	// The table's own name, if another table had taken it.
 	WantedName *v1.TableName `protobuf:"bytes,7,opt,name=wanted_name,json=wantedName,proto3" json:"wanted_name,omitempty"`
 	// The records of a table that no datanode has. They come back if a datanode reports the table.
 	DroppedTable *TableRecord `protobuf:"bytes,8,opt,name=dropped_table,json=droppedTable,proto3" json:"dropped_table,omitempty"`
 	DroppedRoute *RouteRecord `protobuf:"bytes,9,opt,name=dropped_route,json=droppedRoute,proto3" json:"dropped_route,omitempty"`
-	// A person has given up the replicas of a table that could not be adopted.
+	// An operator has given up the replicas of a table that could not be adopted.
 	Discarded bool `protobuf:"varint,10,opt,name=discarded,proto3" json:"discarded,omitempty"`
 	// It was this restore that has set created_later.
 	NewlyAdopted  bool `protobuf:"varint,11,opt,name=newly_adopted,json=newlyAdopted,proto3" json:"newly_adopted,omitempty"`
@@ -566,7 +566,7 @@ func (x *RestoreTable) GetReplicas() uint32 {
 	return 0
 }
 
-// RestoreTablesResult answers RestoreTables.
+// RestoreTablesResult is the result of RestoreTables.
 type RestoreTablesResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Number of tables that were changed.

@@ -116,7 +116,7 @@ type RegionRecord struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	RegionId        uint64                 `protobuf:"varint,1,opt,name=region_id,json=regionId,proto3" json:"region_id,omitempty"`
 	PartitionNumber uint32                 `protobuf:"varint,2,opt,name=partition_number,json=partitionNumber,proto3" json:"partition_number,omitempty"`
-	// Exactly the bytes from the early public protocol.
+	// Exactly the bytes from the GreptimeDB protocol.
 	Partition   *v1.Partition `protobuf:"bytes,3,opt,name=partition,proto3" json:"partition,omitempty"`
 	LeaderEpoch uint64        `protobuf:"varint,4,opt,name=leader_epoch,json=leaderEpoch,proto3" json:"leader_epoch,omitempty"`
 	ConfVersion uint64        `protobuf:"varint,5,opt,name=conf_version,json=confVersion,proto3" json:"conf_version,omitempty"`
@@ -329,7 +329,7 @@ type CreateTable struct {
 	CreationTimeoutMs uint64 `protobuf:"varint,7,opt,name=creation_timeout_ms,json=creationTimeoutMs,proto3" json:"creation_timeout_ms,omitempty"`
 	// Wall time of the proposer, for display.
 	WallTimeMs int64 `protobuf:"varint,8,opt,name=wall_time_ms,json=wallTimeMs,proto3" json:"wall_time_ms,omitempty"`
-	// Make the table public at once. For clients of the early public protocol, which has no commit.
+	// Make the table public at once. For clients of the GreptimeDB protocol, which has no commit.
 	Commit bool `protobuf:"varint,9,opt,name=commit,proto3" json:"commit,omitempty"`
 	// Both are copied to the RouteRecord. Both need cluster version 2.
 	Replicas        uint32 `protobuf:"varint,10,opt,name=replicas,proto3" json:"replicas,omitempty"`
@@ -1079,7 +1079,7 @@ func (*RegionChange_RemoveReplica) isRegionChange_Change() {}
 func (*RegionChange_AnnounceAddresses) isRegionChange_Change() {}
 
 // AnnounceAddresses only raises the conf_version. So the replicas get the configuration again, with
-// the present addresses of their nodes.
+// the current addresses of their nodes.
 type AnnounceAddresses struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -1117,7 +1117,7 @@ func (*AnnounceAddresses) Descriptor() ([]byte, []int) {
 }
 
 // ElectReplica makes a replica the region leader with a new leader_epoch, and ends a demotion. The
-// present leader may be elected again.
+// current leader may be elected again.
 type ElectReplica struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	ReplicaId uint64                 `protobuf:"varint,1,opt,name=replica_id,json=replicaId,proto3" json:"replica_id,omitempty"`
@@ -1373,7 +1373,7 @@ func (x *RemoveReplica) GetReplicaId() uint64 {
 	return 0
 }
 
-// RegionChangeResult answers a RegionChange.
+// RegionChangeResult is the result of a RegionChange.
 type RegionChangeResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Why the change was refused. Absent if it was executed.
@@ -1437,7 +1437,7 @@ func (x *RegionChangeResult) GetReplicaId() uint64 {
 	return 0
 }
 
-// ChangeRegionsResult answers ChangeRegions, in the order of the changes.
+// ChangeRegionsResult is the result of ChangeRegions, in the order of the changes.
 type ChangeRegionsResult struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Results       []*RegionChangeResult  `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
@@ -1535,7 +1535,7 @@ func (x *DroppedReplica) GetReplicaId() uint64 {
 	return 0
 }
 
-// TableResult answers the commands of router, and the table commands of catalog.
+// TableResult is the result of the commands of router, and the table commands of catalog.
 type TableResult struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Table         *TableRecord           `protobuf:"bytes,1,opt,name=table,proto3" json:"table,omitempty"`

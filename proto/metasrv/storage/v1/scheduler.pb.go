@@ -70,7 +70,7 @@ func (x *RecordDecisions) GetDecisions() []*v1.Decision {
 	return nil
 }
 
-// RecordDecisionsResult answers RecordDecisions and ReviewDecision.
+// RecordDecisionsResult is the result of RecordDecisions and ReviewDecision.
 type RecordDecisionsResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The stored decisions, in the order of the command. An ignored one has no id.
@@ -122,7 +122,7 @@ type ReviewDecision struct {
 	DecisionId uint64                 `protobuf:"varint,1,opt,name=decision_id,json=decisionId,proto3" json:"decision_id,omitempty"`
 	// False: reject it.
 	Approve bool `protobuf:"varint,2,opt,name=approve,proto3" json:"approve,omitempty"`
-	// Who reviews, and why. For people.
+	// Who reviews, and why. For display.
 	Reviewer      string `protobuf:"bytes,3,opt,name=reviewer,proto3" json:"reviewer,omitempty"`
 	Review        string `protobuf:"bytes,4,opt,name=review,proto3" json:"review,omitempty"`
 	WallTimeMs    int64  `protobuf:"varint,5,opt,name=wall_time_ms,json=wallTimeMs,proto3" json:"wall_time_ms,omitempty"`

@@ -31,7 +31,7 @@ type ClusterRecord struct {
 	Incarnation uint64 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	// Number of earlier incarnations.
 	Generation uint64 `protobuf:"varint,3,opt,name=generation,proto3" json:"generation,omitempty"`
-	// Set after a restore or recovery, until a person confirms the state. Until then no replica is
+	// Set after a restore or recovery, until an operator confirms the state. Until then no replica is
 	// dropped.
 	Quarantine *Quarantine `protobuf:"bytes,4,opt,name=quarantine,proto3" json:"quarantine,omitempty"`
 	// Command version that every member knows. Commands of later versions are refused. 0 means 1. The
@@ -109,7 +109,7 @@ func (x *ClusterRecord) GetVersion() uint32 {
 // Quarantine says where an unconfirmed state comes from.
 type Quarantine struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Origin of the state, for people.
+	// Origin of the state (human-readable).
 	Origin string `protobuf:"bytes,1,opt,name=origin,proto3" json:"origin,omitempty"`
 	// Wall time, for display.
 	SinceMs       int64 `protobuf:"varint,2,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
@@ -289,7 +289,7 @@ func (x *MemberPlan) GetRecovered() bool {
 	return false
 }
 
-// LeaderRecord names the present metasrv leader.
+// LeaderRecord names the current metasrv leader.
 type LeaderRecord struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Term     uint64                 `protobuf:"varint,1,opt,name=term,proto3" json:"term,omitempty"`
@@ -582,8 +582,8 @@ func (x *SessionConfig) GetChangedAtMs() uint64 {
 	return 0
 }
 
-// LeaderEstablished is the first command of every term. The metasrv leader answers no requests
-// until it is applied.
+// LeaderEstablished is the first command of every term. The metasrv leader serves no requests until
+// it is applied.
 type LeaderEstablished struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Term   uint64                 `protobuf:"varint,1,opt,name=term,proto3" json:"term,omitempty"`
@@ -727,7 +727,7 @@ func (*OpenSession) Descriptor() ([]byte, []int) {
 	return file_metasrv_storage_v1_system_proto_rawDescGZIP(), []int{10}
 }
 
-// OpenSessionResult answers OpenSession.
+// OpenSessionResult is the result of OpenSession.
 type OpenSessionResult struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Session       uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
@@ -933,8 +933,8 @@ func (x *EndQuarantine) GetIncarnation() uint64 {
 	return 0
 }
 
-// ExpireSessions closes sessions that were unused for the time in SessionConfig. It spares a
-// session that was used since.
+// ExpireSessions closes sessions that were unused for the time in SessionConfig. It skips a session
+// that was used since.
 type ExpireSessions struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Sessions      []*SessionUse          `protobuf:"bytes,1,rep,name=sessions,proto3" json:"sessions,omitempty"`
@@ -1033,7 +1033,7 @@ func (x *SessionUse) GetLastUsedMs() uint64 {
 	return 0
 }
 
-// ExpireSessionsResult answers ExpireSessions.
+// ExpireSessionsResult is the result of ExpireSessions.
 type ExpireSessionsResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Number of sessions that were closed.

@@ -6,7 +6,7 @@ import (
 	"github.com/metasrv/metasrv/proto/metasrv/storage/wire"
 )
 
-// WireSize is part of state.CodedByHand.
+// WireSize implements state.CodedByHand.
 func (m *Put) WireSize() (int, bool) {
 	if m == nil || len(m.ProtoReflect().GetUnknown()) > 0 {
 		return 0, false
@@ -14,14 +14,14 @@ func (m *Put) WireSize() (int, bool) {
 	return wire.SizeBytes(m.Key) + wire.SizeBytes(m.Value) + wire.SizeBool(m.PrevKv), true
 }
 
-// AppendWire is part of state.CodedByHand.
+// AppendWire implements state.CodedByHand.
 func (m *Put) AppendWire(b []byte) []byte {
 	b = wire.AppendBytes(b, 1, m.Key)
 	b = wire.AppendBytes(b, 2, m.Value)
 	return wire.AppendBool(b, 3, m.PrevKv)
 }
 
-// DecodeWire is part of state.CodedByHand.
+// DecodeWire implements state.CodedByHand.
 func (m *Put) DecodeWire(b []byte) bool {
 	r := wire.Read(b)
 	m.Key = r.Bytes(1)
@@ -30,7 +30,7 @@ func (m *Put) DecodeWire(b []byte) bool {
 	return r.Done()
 }
 
-// LeftToProtobuf is part of state.CodedByHand.
+// LeftToProtobuf implements state.CodedByHand.
 func (m *Put) LeftToProtobuf() []proto.Message { return nil }
 
 // ShareWith sets another result to the content of this one, without copying memory. It returns

@@ -7,7 +7,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// WireSize is part of state.CodedByHand.
+// WireSize implements state.CodedByHand.
 func (m *RouteRecord) WireSize() (int, bool) {
 	s := wire.Sizer{}
 	if !s.Look(m != nil) {
@@ -52,7 +52,7 @@ func (m *ReplicaRecord) size() int {
 		wire.SizeBool(m.Learner) + wire.SizeVarint(m.StorageGeneration)
 }
 
-// AppendWire is part of state.CodedByHand.
+// AppendWire implements state.CodedByHand.
 func (m *RouteRecord) AppendWire(b []byte) []byte {
 	b = wire.AppendVarint(b, 1, m.TableId)
 	b = wire.AppendVarint(b, 2, m.RouteVersion)
@@ -86,7 +86,7 @@ func (m *RegionRecord) append(b []byte) []byte {
 	return wire.AppendBool(b, 8, m.Demoting)
 }
 
-// DecodeWire is part of state.CodedByHand.
+// DecodeWire implements state.CodedByHand.
 func (m *RouteRecord) DecodeWire(b []byte) bool {
 	r := wire.Read(b)
 	m.TableId = r.Varint(1)
@@ -131,7 +131,7 @@ func (m *RegionRecord) decode(b []byte, replicas *wire.Slab[ReplicaRecord], list
 	return r.Done()
 }
 
-// LeftToProtobuf is part of state.CodedByHand.
+// LeftToProtobuf implements state.CodedByHand.
 func (m *RouteRecord) LeftToProtobuf() []proto.Message {
 	var list []proto.Message
 	for _, region := range m.GetRegions() {

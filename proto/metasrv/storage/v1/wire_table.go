@@ -6,7 +6,7 @@ import (
 	"github.com/metasrv/metasrv/proto/metasrv/storage/wire"
 )
 
-// WireSize is part of state.CodedByHand.
+// WireSize implements state.CodedByHand.
 func (m *CreateTable) WireSize() (int, bool) {
 	s := wire.Sizer{}
 	if !s.Look(m != nil) {
@@ -48,7 +48,7 @@ func (m *PlannedReplica) size() int {
 	return wire.SizeVarint(m.NodeId) + wire.SizeVarint(m.Incarnation)
 }
 
-// AppendWire is part of state.CodedByHand.
+// AppendWire implements state.CodedByHand.
 func (m *CreateTable) AppendWire(b []byte) []byte {
 	b = wire.AppendMessage(b, 1, m.Name)
 	b = wire.AppendMessage(b, 2, m.Schema)
@@ -72,7 +72,7 @@ func (m *CreateTable) AppendWire(b []byte) []byte {
 	return wire.AppendBool(b, 11, m.UncleanFailover)
 }
 
-// DecodeWire is part of state.CodedByHand.
+// DecodeWire implements state.CodedByHand.
 func (m *CreateTable) DecodeWire(b []byte) bool {
 	r := wire.Read(b)
 	m.Name = wire.Message(&r, 1, m.Name)
@@ -111,7 +111,7 @@ func (m *PlannedRegion) decode(b []byte, replicas *wire.Slab[PlannedReplica], li
 	return r.Done()
 }
 
-// LeftToProtobuf is part of state.CodedByHand.
+// LeftToProtobuf implements state.CodedByHand.
 func (m *CreateTable) LeftToProtobuf() []proto.Message {
 	list := []proto.Message{m.GetName(), m.GetSchema(), m.GetPartitionRule()}
 	for _, region := range m.GetRegions() {
@@ -122,7 +122,7 @@ func (m *CreateTable) LeftToProtobuf() []proto.Message {
 	return list
 }
 
-// WireSize is part of state.CodedByHand.
+// WireSize implements state.CodedByHand.
 func (m *CommitTable) WireSize() (int, bool) {
 	s := wire.Sizer{}
 	if !s.Look(m != nil) {
@@ -145,7 +145,7 @@ func (m *CommittedReplica) size() int {
 	return wire.SizeVarint(m.RegionId) + wire.SizeVarint(m.ReplicaId) + wire.SizeVarint(m.NodeId) + wire.SizeVarint(m.Incarnation)
 }
 
-// AppendWire is part of state.CodedByHand.
+// AppendWire implements state.CodedByHand.
 func (m *CommitTable) AppendWire(b []byte) []byte {
 	b = wire.AppendVarint(b, 1, m.TableId)
 	b = wire.AppendVarint(b, 2, m.CreationToken)
@@ -160,7 +160,7 @@ func (m *CommitTable) AppendWire(b []byte) []byte {
 	return b
 }
 
-// DecodeWire is part of state.CodedByHand.
+// DecodeWire implements state.CodedByHand.
 func (m *CommitTable) DecodeWire(b []byte) bool {
 	r := wire.Read(b)
 	m.TableId = r.Varint(1)
@@ -181,5 +181,5 @@ func (m *CommitTable) DecodeWire(b []byte) bool {
 	return r.Done()
 }
 
-// LeftToProtobuf is part of state.CodedByHand.
+// LeftToProtobuf implements state.CodedByHand.
 func (m *CommitTable) LeftToProtobuf() []proto.Message { return []proto.Message{m.GetSchema()} }

@@ -103,19 +103,19 @@ type Slab[T any] struct {
 	pointers []*T
 }
 
-// slabRoom limits how many messages are allocated in advance.
-const slabRoom = 256
+// maxSlabSize limits how many messages are allocated in advance.
+const maxSlabSize = 256
 
-// Take returns a list of n messages. It uses the messages of the list used again if there are
-// enough of them. Otherwise it allocates new ones, in advance for the given number of lists. The
-// caller must set every field of the messages.
+// Take returns a list of n messages. It reuses the messages in used if there are enough. Otherwise
+// it allocates new ones, in advance for the given number of lists. The caller must set every field
+// of the messages.
 func (s *Slab[T]) Take(used []*T, n, lists int) []*T {
 	if n <= cap(used) && !slices.Contains(used[:n], nil) {
 		return used[:n]
 	}
 	if len(s.free) < n {
-		room := max(n, min(n*lists, slabRoom))
-		s.free, s.pointers = make([]T, room), make([]*T, room)
+		capacity := max(n, min(n*lists, maxSlabSize))
+		s.free, s.pointers = make([]T, capacity), make([]*T, capacity)
 	}
 	list := s.pointers[:n:n]
 	for i := range list {

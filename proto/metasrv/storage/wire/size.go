@@ -35,12 +35,12 @@ func SizeMessage(size int) int { return 1 + protowire.SizeBytes(size) }
 // Sizer computes the size of a message that has messages in it.
 type Sizer struct {
 	n int
-	// strange says that protobuf must encode the message.
-	strange bool
+	// needsProtobuf says that protobuf must encode the message.
+	needsProtobuf bool
 }
 
 // Size returns the size, and whether the message can be encoded by hand.
-func (s *Sizer) Size() (n int, ok bool) { return s.n, !s.strange }
+func (s *Sizer) Size() (n int, ok bool) { return s.n, !s.needsProtobuf }
 
 // Add adds a number of bytes.
 func (s *Sizer) Add(n int) { s.n += n }
@@ -48,16 +48,16 @@ func (s *Sizer) Add(n int) { s.n += n }
 // Varint adds the size of a varint field.
 func (s *Sizer) Varint(v uint64) { s.n += SizeVarint(v) }
 
-// Look must be called for each message in the message. there is false for a nil element of a list,
-// which can't be encoded by hand. Look returns there. If it is true, call Unknown for the message.
-func (s *Sizer) Look(there bool) bool {
-	s.strange = s.strange || !there
-	return there
+// Look must be called for each nested message, with false for a nil list element, which can't be
+// encoded by hand. It returns its argument. If that is true, call Unknown for the message.
+func (s *Sizer) Look(nonNil bool) bool {
+	s.needsProtobuf = s.needsProtobuf || !nonNil
+	return nonNil
 }
 
 // Unknown records the unknown fields of a message. A message with unknown fields can't be encoded
 // by hand.
-func (s *Sizer) Unknown(fields []byte) { s.strange = s.strange || len(fields) > 0 }
+func (s *Sizer) Unknown(fields []byte) { s.needsProtobuf = s.needsProtobuf || len(fields) > 0 }
 
 // Message adds the size of a field for AppendMessage.
 func (s *Sizer) Message(m proto.Message) {
@@ -69,5 +69,5 @@ func (s *Sizer) Message(m proto.Message) {
 // Part adds the size of a message field whose message has a Sizer of its own.
 func (s *Sizer) Part(part Sizer) {
 	s.n += SizeMessage(part.n)
-	s.strange = s.strange || part.strange
+	s.needsProtobuf = s.needsProtobuf || part.needsProtobuf
 }

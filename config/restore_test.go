@@ -13,7 +13,7 @@ import (
 )
 
 // A restored state records the longest lease that may still run, unless new leases are as long.
-func TestAdopt(t *testing.T) {
+func TestRestoreHook(t *testing.T) {
 	for _, tt := range []struct{ lease, longest, want time.Duration }{
 		{3 * time.Second, time.Hour, time.Hour},
 		{3 * time.Second, 3 * time.Second, 0},
@@ -21,13 +21,13 @@ func TestAdopt(t *testing.T) {
 		{time.Minute, 0, 0},
 		{0, time.Hour, time.Hour}, // the state is from before leases were recorded
 	} {
-		node := memory.New(config.NewApplier(), adopter{tt.longest})
+		node := memory.New(config.NewApplier(), restoreApplier{tt.longest})
 		if tt.lease > 0 {
 			propose(t, node, storagepb.CommandKind_COMMAND_KIND_CONFIGURE_CLUSTER, &storagepb.ConfigureCluster{
 				Change: &storagepb.ConfigureCluster_LeaseMs{LeaseMs: uint64(tt.lease.Milliseconds())},
 			})
 		}
-		propose(t, node, adoptKind, &storagepb.RegisterNode{})
+		propose(t, node, restoreKind, &storagepb.RegisterNode{})
 		c, err := config.Of(node.View())
 		if err != nil || c.LongestLeaseMs != uint64(tt.want.Milliseconds()) || c.LeaseMs != uint64(tt.lease.Milliseconds()) {
 			t.Errorf("lease %s, longest %s: %v, %v; want %s", tt.lease, tt.longest, c, err, tt.want)
@@ -42,13 +42,13 @@ func propose(t *testing.T, node *memory.Node, kind storagepb.CommandKind, comman
 	}
 }
 
-// adoptKind stands for the adoption of a state, which is no command.
-const adoptKind = storagepb.CommandKind_COMMAND_KIND_REGISTER_NODE
+// restoreKind is a test command that runs the restore hook.
+const restoreKind = storagepb.CommandKind_COMMAND_KIND_REGISTER_NODE
 
-type adopter struct{ longest time.Duration }
+type restoreApplier struct{ longest time.Duration }
 
-func (adopter) Kinds() []storagepb.CommandKind { return []storagepb.CommandKind{adoptKind} }
+func (restoreApplier) Kinds() []storagepb.CommandKind { return []storagepb.CommandKind{restoreKind} }
 
-func (a adopter) Apply(tx state.Tx, _ storagepb.CommandKind, _ []byte) (proto.Message, error) {
-	return nil, config.Adopt(a.longest)(tx)
+func (a restoreApplier) Apply(tx state.Tx, _ storagepb.CommandKind, _ []byte) (proto.Message, error) {
+	return nil, config.RestoreHook(a.longest)(tx)
 }

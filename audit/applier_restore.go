@@ -2,8 +2,8 @@ package audit
 
 import "github.com/metasrv/metasrv/raftfsm/state"
 
-// Adopt raises the next id of audited calls, so that no id is used again.
-func Adopt(tx state.Tx) error {
+// RestoreHook raises the next id of audited calls, so that no id is used again.
+func RestoreHook(tx state.Tx) error {
 	if tx.ClusterVersion() >= Since {
 		state.IDs.Raise(tx, sequenceKey, firstSequence)
 	}

@@ -9,9 +9,9 @@ import (
 	"google.golang.org/grpc/resolver"
 )
 
-// names looks up the host names of members for gRPC. gRPC's own resolver looks a name up at most
-// once in 30 seconds, which is too late for a member that has moved.
-type names struct {
+// dnsBuilder resolves the host names of members for gRPC. gRPC's own resolver looks a name up at
+// most once in 30 seconds, which is too late for a member that has moved.
+type dnsBuilder struct {
 	resolver *net.Resolver
 	// pause is the time between two lookups of a name.
 	pause time.Duration
@@ -21,28 +21,28 @@ type names struct {
 // it asks the next one.
 const lookupTimeout = 30 * time.Second
 
-// namesScheme is the scheme of the targets that names resolves.
-const namesScheme = "member"
+// dnsScheme is the scheme of the targets that dnsBuilder resolves.
+const dnsScheme = "member"
 
 // Scheme implements resolver.Builder.
-func (names) Scheme() string { return namesScheme }
+func (dnsBuilder) Scheme() string { return dnsScheme }
 
 // Build implements resolver.Builder.
-func (n names) Build(target resolver.Target, conn resolver.ClientConn, _ resolver.BuildOptions) (resolver.Resolver, error) {
+func (n dnsBuilder) Build(target resolver.Target, conn resolver.ClientConn, _ resolver.BuildOptions) (resolver.Resolver, error) {
 	host, port, err := net.SplitHostPort(target.Endpoint())
 	if err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	w := &nameWatch{names: n, host: host, port: port, conn: conn, cancel: cancel, due: make(chan struct{}, 1)}
+	w := &hostResolver{dnsBuilder: n, host: host, port: port, conn: conn, cancel: cancel, due: make(chan struct{}, 1)}
 	w.ResolveNow(resolver.ResolveNowOptions{})
 	w.running.Go(func() { w.run(ctx) })
 	return w, nil
 }
 
-// nameWatch tells one connection the addresses of its host name.
-type nameWatch struct {
-	names
+// hostResolver resolves the host name of one connection.
+type hostResolver struct {
+	dnsBuilder
 	host, port string
 	conn       resolver.ClientConn
 	cancel     context.CancelFunc
@@ -51,7 +51,7 @@ type nameWatch struct {
 }
 
 // ResolveNow requests a lookup. gRPC calls it when a connection is lost or can't be made.
-func (w *nameWatch) ResolveNow(resolver.ResolveNowOptions) {
+func (w *hostResolver) ResolveNow(resolver.ResolveNowOptions) {
 	select {
 	case w.due <- struct{}{}:
 	default:
@@ -59,12 +59,12 @@ func (w *nameWatch) ResolveNow(resolver.ResolveNowOptions) {
 }
 
 // Close implements resolver.Resolver.
-func (w *nameWatch) Close() {
+func (w *hostResolver) Close() {
 	w.cancel()
 	w.running.Wait()
 }
 
-func (w *nameWatch) run(ctx context.Context) {
+func (w *hostResolver) run(ctx context.Context) {
 	for {
 		select {
 		case <-w.due:
@@ -80,9 +80,9 @@ func (w *nameWatch) run(ctx context.Context) {
 	}
 }
 
-// lookUp passes all addresses of the name to gRPC. If an address does not answer, gRPC also tries
+// lookUp passes all addresses of the name to gRPC. If an address does not respond, gRPC also tries
 // the next one.
-func (w *nameWatch) lookUp(ctx context.Context) {
+func (w *hostResolver) lookUp(ctx context.Context) {
 	bounded, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	hosts, err := w.resolver.LookupHost(bounded, w.host)

@@ -32,7 +32,7 @@ func serveName(t *testing.T) (point func(ips ...string), use func(*Config)) {
 			if err != nil {
 				return
 			}
-			_, _ = server.WriteTo(answerTo(query[:n], *addresses.Load()), from)
+			_, _ = server.WriteTo(dnsResponse(query[:n], *addresses.Load()), from)
 		}
 	}()
 	t.Cleanup(func() {
@@ -46,15 +46,15 @@ func serveName(t *testing.T) (point func(ips ...string), use func(*Config)) {
 	return func(ips ...string) { addresses.Store(&ips) }, func(cfg *Config) {
 		cfg.DialOptions = []grpc.DialOption{
 			grpc.WithTransportCredentials(insecure.NewCredentials()),
-			grpc.WithResolvers(names{resolver: asks, pause: cfg.MaxBackoff}),
+			grpc.WithResolvers(dnsBuilder{resolver: asks, pause: cfg.MaxBackoff}),
 			grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) { return dialer.DialContext(ctx, "tcp", addr) }),
 		}
 	}
 }
 
-// answerTo returns the DNS response to a query. It has the addresses if the query asks for the IPv4
-// addresses of memberName.
-func answerTo(query []byte, ips []string) []byte {
+// dnsResponse returns the DNS response to a query. It has the addresses if the query asks for the
+// IPv4 addresses of memberName.
+func dnsResponse(query []byte, ips []string) []byte {
 	const header, typeA = 12, 1
 	end := header
 	var labels []string

@@ -7,9 +7,9 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// line has the encoded claims on a name, in order. A name may have thousands of claims, and each
+// queue has the encoded claims on a name, in order. A name may have thousands of claims, and each
 // command changes only one or two of them. Decoding all of them would take a hundred times as long.
-type line [][]byte
+type queue [][]byte
 
 // Field numbers of fields that are read without decoding the message.
 const (
@@ -17,11 +17,11 @@ const (
 	holderField = 1 // in ClaimRecord
 )
 
-// readLine returns the claims under a key. The caller must not modify them, because they belong to
+// readQueue returns the claims under a key. The caller must not modify them, because they belong to
 // the state.
-func readLine(v state.View, key string) (line, error) {
+func readQueue(v state.View, key string) (queue, error) {
 	value, _ := v.Get(key)
-	var l line
+	var l queue
 	for rest := value; len(rest) > 0; {
 		number, kind, n := protowire.ConsumeTag(rest)
 		if n < 0 || number != claimsField || kind != protowire.BytesType {
@@ -36,8 +36,8 @@ func readLine(v state.View, key string) (line, error) {
 	return l, nil
 }
 
-// encode returns the line as a ClaimsRecord.
-func (l line) encode() []byte {
+// encode returns the queue as a ClaimsRecord.
+func (l queue) encode() []byte {
 	size := 0
 	for _, claim := range l {
 		size += protowire.SizeTag(claimsField) + protowire.SizeBytes(len(claim))
@@ -51,13 +51,13 @@ func (l line) encode() []byte {
 }
 
 // holder returns the holder of the claim with index at.
-func (l line) holder(at int) uint64 {
+func (l queue) holder(at int) uint64 {
 	holder, _ := state.Field(l[at], holderField)
 	return holder
 }
 
 // find returns the index of a holder's claim, or -1 if there is none.
-func (l line) find(holder uint64) int {
+func (l queue) find(holder uint64) int {
 	for i := range l {
 		if l.holder(i) == holder {
 			return i
@@ -66,7 +66,7 @@ func (l line) find(holder uint64) int {
 	return -1
 }
 
-func (l line) claim(at int) (*storagepb.ClaimRecord, error) {
+func (l queue) claim(at int) (*storagepb.ClaimRecord, error) {
 	claim := &storagepb.ClaimRecord{}
 	if err := state.Decode(l[at], claim); err != nil {
 		return nil, damaged("a claim", err)

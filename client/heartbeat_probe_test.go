@@ -52,7 +52,7 @@ func TestSlowLeaderKeepsItsNodes(t *testing.T) {
 		c := dial(t, nil, slow.addr, follower.addr)
 		c.members.setLeader(slow.addr)
 		task, _ := beatFrom(t, c, nil)
-		eventually(t, "an answer", func() bool { return task.Incarnation() != 0 })
+		eventually(t, "a response", func() bool { return task.Incarnation() != 0 })
 		s.set(func() { s.ignoring = 2 })
 		<-asked
 		s.set(func() { s.ignoring = 0 })
@@ -66,9 +66,9 @@ func TestSecondBeatsAreSpread(t *testing.T) {
 	shares := map[float64]bool{}
 	for range 100 {
 		first, later := heartbeatStream{sequence: 1}, heartbeatStream{sequence: 2}
-		share := first.share()
-		if share <= 0 || share > 1 || later.share() != 1 {
-			t.Fatalf("the second beat comes after %v of an interval, the third after %v", share, later.share())
+		share := first.intervalFraction()
+		if share <= 0 || share > 1 || later.intervalFraction() != 1 {
+			t.Fatalf("the second beat comes after %v of an interval, the third after %v", share, later.intervalFraction())
 		}
 		shares[share] = true
 	}

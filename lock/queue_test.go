@@ -19,7 +19,7 @@ type oneKey struct {
 
 func (v oneKey) Get(string) ([]byte, bool) { return v.value, v.value != nil }
 
-// The encoding of a line must equal the encoding of its message. Otherwise members with different
+// The encoding of a queue must equal the encoding of its message. Otherwise members with different
 // versions would have different states.
 func TestLineIsStoredAsItsMessage(t *testing.T) {
 	property.Check(t, func(t *rapid.T) {
@@ -31,7 +31,7 @@ func TestLineIsStoredAsItsMessage(t *testing.T) {
 			})
 		}
 		stored := state.Encode(record)
-		l, err := readLine(oneKey{value: stored}, "lock/x")
+		l, err := readQueue(oneKey{value: stored}, "lock/x")
 		if err != nil || len(l) != len(record.Claims) || !bytes.Equal(l.encode(), stored) {
 			t.Fatalf("%d claims, %v; stored anew as %x, want %x", len(l), err, l.encode(), stored)
 		}
@@ -47,7 +47,7 @@ func TestLineIsStoredAsItsMessage(t *testing.T) {
 func FuzzLine(f *testing.F) {
 	f.Add(state.Encode(&storagepb.ClaimsRecord{Claims: []*storagepb.ClaimRecord{{Holder: 1}, {Holder: 2, Value: []byte("v")}}}))
 	f.Fuzz(func(_ *testing.T, value []byte) {
-		if l, err := readLine(oneKey{value: value}, "lock/x"); err == nil {
+		if l, err := readQueue(oneKey{value: value}, "lock/x"); err == nil {
 			l.find(7)
 		}
 	})

@@ -57,11 +57,11 @@ func (s *heartbeatStream) checkSilence(ctx context.Context, end context.CancelCa
 	}
 }
 
-// askForLeader asks the next member in turn, other than but, for the metasrv leader. It returns
-// an empty string if the member does not name one within limit.
-func (t *HeartbeatTask) askForLeader(ctx context.Context, but string, limit time.Duration) string {
-	member := t.client.members.rotate(but)
-	if member == but {
+// askForLeader asks the next member who leads. It skips the member except. It returns "" if the
+// member names no leader within limit.
+func (t *HeartbeatTask) askForLeader(ctx context.Context, except string, limit time.Duration) string {
+	member := t.client.members.rotate(except)
+	if member == except {
 		return ""
 	}
 	leader, _ := t.askMember(ctx, member, limit) // an error is the same as a member that knows no leader
@@ -77,37 +77,37 @@ func (t *HeartbeatTask) askMember(ctx context.Context, member string, limit time
 		return "", err
 	}
 	defer release()
-	answer, err := metasrvpb.NewHeartbeatClient(cc).AskLeader(ctx, &metasrvpb.AskLeaderRequest{
+	response, err := metasrvpb.NewHeartbeatClient(cc).AskLeader(ctx, &metasrvpb.AskLeaderRequest{
 		Header: &metasrvpb.RequestHeader{MemberId: t.cfg.Peer.GetId(), ClusterId: t.ClusterID()},
 	})
-	return answer.GetLeader().GetAddr(), err
+	return response.GetLeader().GetAddr(), err
 }
 
-// revisitPeriod is the time between two attempts to reach a member that was silent.
-const revisitPeriod = 10 * time.Second
+// probePeriod is the time between two attempts to reach a member that was silent.
+const probePeriod = 10 * time.Second
 
-// revisit calls the members that the node has failed to reach, until each has answered or
-// ctx ends. A member that has handed over because nodes didn't reach it learns so that they do
-// again.
-func (t *HeartbeatTask) revisit(ctx context.Context) {
-	for pause(ctx, revisitPeriod) {
+// probeUnreachable calls the members that the node failed to reach, until each responds or ctx
+// ends. A leader that stepped down because nodes couldn't reach it learns from the call that it is
+// reachable again.
+func (t *HeartbeatTask) probeUnreachable(ctx context.Context) {
+	for pause(ctx, probePeriod) {
 		t.mu.Lock()
-		lost := t.lost
-		t.lost = nil
+		lost := t.unreachable
+		t.unreachable = nil
 		t.mu.Unlock()
 		for _, member := range lost {
 			if _, err := t.askMember(ctx, member, t.client.cfg.AttemptTimeout); err != nil && t.client.members.isKnown(member) {
-				t.lose(member)
+				t.markUnreachable(member)
 			}
 		}
 	}
 }
 
-// lose records that the node doesn't reach a member to which it wants to send heartbeats.
-func (t *HeartbeatTask) lose(member string) {
+// markUnreachable records that the node failed to reach a member with its heartbeats.
+func (t *HeartbeatTask) markUnreachable(member string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if !slices.Contains(t.lost, member) {
-		t.lost = append(t.lost, member)
+	if !slices.Contains(t.unreachable, member) {
+		t.unreachable = append(t.unreachable, member)
 	}
 }

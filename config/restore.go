@@ -7,10 +7,10 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Adopt returns the adopter of this package. If leases were made longer after the state was copied,
-// nodes may still hold such leases, and the state doesn't say so. longest is the length of the
-// longest lease that may still run. 0 means that leases were not made longer.
-func Adopt(longest time.Duration) func(state.Tx) error {
+// RestoreHook returns the restore hook of this package. If leases were made longer after the
+// backup, nodes may still hold such leases, and the state doesn't say so. longest is the length of
+// the longest lease that may still run. 0 means that leases were not made longer.
+func RestoreHook(longest time.Duration) state.RestoreHook {
 	return func(tx state.Tx) error {
 		if longest == 0 {
 			return nil

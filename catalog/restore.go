@@ -12,11 +12,11 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// Adopt raises the sequence of table ids and the schema versions of all tables. They are then
-// higher than any number that was given out since the state was copied.
-func Adopt(tx state.Tx) error {
+// RestoreHook raises the next table id and all schema versions after a restore. They then exceed
+// every number that was assigned since the backup.
+func RestoreHook(tx state.Tx) error {
 	state.TableIDs.Raise(tx, sequenceKey, uint64(metasrv.FirstTableID))
-	for key, value := range tx.Ascend(TablePrefix, end(TablePrefix)) {
+	for key, value := range tx.Ascend(TablePrefix, prefixEnd(TablePrefix)) {
 		table := &storagepb.TableRecord{}
 		if err := decode(key, value, table); err != nil {
 			return err

@@ -16,11 +16,11 @@ import (
 //go:embed testdata/early-protocol.txt
 var early string
 
-// ownNumbers is the lowest field number for fields that aren't in the early public protocol.
+// ownNumbers is the lowest field number for fields that aren't in the GreptimeDB protocol.
 const ownNumbers = 20
 
-// Every message of the early public protocol keeps its field names, numbers and types. New fields
-// use other numbers.
+// Every message of the GreptimeDB protocol keeps its field names, numbers and types. New fields use
+// other numbers.
 func TestEarlyProtocolIsKept(t *testing.T) {
 	messages := 0
 	for line := range strings.Lines(early) {

@@ -1,0 +1,109 @@
+package catalog
+
+import (
+	"iter"
+
+	"github.com/metasrv/metasrv"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm/state"
+)
+
+// Adopt is the former name of RestoreHook.
+//
+// Deprecated: Use RestoreHook.
+func Adopt(tx state.Tx) error {
+	return RestoreHook(tx)
+}
+
+// Place is the former name of Position.
+//
+// Deprecated: Use Position.
+type Place = Position
+
+// ParsePlace is the former name of ParsePosition.
+//
+// Deprecated: Use ParsePosition.
+func ParsePlace(s string) (Position, bool) {
+	return ParsePosition(s)
+}
+
+// CatalogsBehind is the former name of CatalogsAfter.
+//
+// Deprecated: Use CatalogsAfter.
+func CatalogsBehind(v state.View, name string) iter.Seq2[*storagepb.CatalogRecord, error] {
+	return CatalogsAfter(v, name)
+}
+
+// SchemasBehind is the former name of SchemasAfter.
+//
+// Deprecated: Use SchemasAfter.
+func SchemasBehind(v state.View, of, catalog, schema string) iter.Seq2[*storagepb.SchemaRecord, error] {
+	return SchemasAfter(v, of, catalog, schema)
+}
+
+// StoredBehind is the former name of StoredAfter.
+//
+// Deprecated: Use StoredAfter.
+func StoredBehind(v state.View, id metasrv.TableID) iter.Seq2[StoredTable, error] {
+	return StoredAfter(v, id)
+}
+
+// Present is the former name of InitialEvents.
+//
+// Deprecated: Use InitialEvents.
+func Present(v state.View) iter.Seq2[*metasrvpb.CatalogEvent, error] {
+	return InitialEvents(v)
+}
+
+// Takes is the former name of Matches.
+//
+// Deprecated: Use Matches.
+func (f Filter) Takes(t StoredTable) bool {
+	return f.Matches(t)
+}
+
+// Behind is the former name of After.
+//
+// Deprecated: Use After.
+func (f Filter) Behind(v state.View, position Position) iter.Seq2[StoredTable, error] {
+	return f.After(v, position)
+}
+
+// Place is the former name of Position.
+//
+// Deprecated: Use Position.
+func (t StoredTable) Place() Position {
+	return t.Position()
+}
+
+// PageTables returns one page of the selected tables, decoded and sorted by id. The page begins
+// after the id after. It has at most limit tables, and PageTables reads at most MaxScanned tables
+// for it. next is the value of after for the next page, 0 if this is the last page. PageTables
+// returns the errors of Check.
+//
+// Deprecated: Use StoredAfter and Filter.Matches.
+func PageTables(v state.View, f Filter, after metasrv.TableID, limit int) (records []*storagepb.TableRecord, next metasrv.TableID, err error) {
+	if err := f.Check(v); err != nil {
+		return nil, 0, err
+	}
+	scanned := 0
+	for table, err := range StoredAfter(v, after) {
+		if err != nil {
+			return nil, 0, err
+		}
+		if len(records) == limit || scanned == MaxScanned {
+			return records, after, nil
+		}
+		scanned++
+		after = table.ID
+		if f.Matches(table) {
+			record, err := GetTable(v, table.ID)
+			if err != nil {
+				return nil, 0, err
+			}
+			records = append(records, record)
+		}
+	}
+	return records, 0, nil
+}
