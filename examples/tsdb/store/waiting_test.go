@@ -43,5 +43,5 @@ func waiting(t *testing.T) int {
 	if err := pprof.Lookup("goroutine").WriteTo(&stacks, 2); err != nil {
 		t.Fatal(err)
 	}
-	return bytes.Count(stacks.Bytes(), []byte("store.(*turn).take("))
+	return bytes.Count(stacks.Bytes(), []byte("store.(*querySlot).acquire("))
 }
