@@ -18,7 +18,7 @@ func (c *Cluster) constraints() *placement.Cluster {
 // forPlacement returns a region in the form of package placement, with the load of one of its
 // replicas.
 func (r *Region) forPlacement(replica int) placement.Region {
-	now := r.History.Present()
+	now := r.History.Current()
 	return placement.Region{
 		Rules: r.Rules, Replicas: r.Replicas, Size: r.MB, Reserved: r.Reserved,
 		Load: placement.Throughput{RCUs: float64(now.Read) * r.ReadShare(replica), WCUs: float64(now.Write)},

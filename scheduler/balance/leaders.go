@@ -61,7 +61,7 @@ func (p *plan) spreadLeader(region int, gap float64, maxCost float32) {
 	for _, n := range r.Replicas[1:] {
 		// Load balancing places the leaders of regions with reads, unless a node has just returned.
 		returned := p.cluster.Nodes[n].Returned
-		byLoad := !p.idle && (returned == 0 || p.now-returned > p.limits.LeadRest) && r.History.Present().Read > 0
+		byLoad := !p.idle && (returned == 0 || p.now-returned > p.limits.LeadRest) && r.History.Current().Read > 0
 		switch difference := leader.leaderSurplus() - p.nodes[n].leaderSurplus(); {
 		case !slow && (difference <= gap || byLoad && difference <= 1.5*leader.fairLeaders):
 		case p.inLeaderCooldown(r, n), !p.mayLead(r, n):

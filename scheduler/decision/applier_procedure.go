@@ -56,9 +56,9 @@ func shorten(text string) string {
 	return text
 }
 
-// Adopt ends all open decisions of a restored or recovered state. They rest on a load and on
-// regions that may have changed since.
-func Adopt(tx state.Tx) error {
+// RestoreHook ends all open decisions of a restored or recovered state. They are based on a load
+// and on regions that may have changed since.
+func RestoreHook(tx state.Tx) error {
 	if tx.ClusterVersion() < Since {
 		return nil
 	}

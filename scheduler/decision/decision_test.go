@@ -119,13 +119,13 @@ func newDecision(s metasrvpb.DecisionState) *metasrvpb.Decision {
 type procedures struct{}
 
 const (
-	beginKind = storagepb.CommandKind_COMMAND_KIND_CREATE_PROCEDURE
-	endKind   = storagepb.CommandKind_COMMAND_KIND_STEP_PROCEDURE
-	adoptKind = storagepb.CommandKind_COMMAND_KIND_REGISTER_NODE
+	beginKind   = storagepb.CommandKind_COMMAND_KIND_CREATE_PROCEDURE
+	endKind     = storagepb.CommandKind_COMMAND_KIND_STEP_PROCEDURE
+	restoreKind = storagepb.CommandKind_COMMAND_KIND_REGISTER_NODE
 )
 
 func (procedures) Kinds() []storagepb.CommandKind {
-	return []storagepb.CommandKind{beginKind, endKind, adoptKind}
+	return []storagepb.CommandKind{beginKind, endKind, restoreKind}
 }
 
 func (procedures) Apply(tx state.Tx, kind storagepb.CommandKind, payload []byte) (proto.Message, error) {
@@ -135,7 +135,7 @@ func (procedures) Apply(tx state.Tx, kind storagepb.CommandKind, payload []byte)
 	}
 	change := map[storagepb.CommandKind]func(state.Tx, *storagepb.ProcedureRecord) error{
 		beginKind: decision.Begin, endKind: decision.End,
-		adoptKind: func(tx state.Tx, _ *storagepb.ProcedureRecord) error { return decision.Adopt(tx) },
+		restoreKind: func(tx state.Tx, _ *storagepb.ProcedureRecord) error { return decision.RestoreHook(tx) },
 	}[kind]
 	return r, change(tx, r)
 }
@@ -266,7 +266,7 @@ func TestLatest(t *testing.T) {
 		}
 		c.record(d)
 	}
-	if err := c.procedure(adoptKind, &storagepb.ProcedureRecord{}); err != nil {
+	if err := c.procedure(restoreKind, &storagepb.ProcedureRecord{}); err != nil {
 		t.Fatal(err)
 	}
 	late := newDecision(proposed)
@@ -376,10 +376,10 @@ func TestProcedure(t *testing.T) {
 }
 
 // The load and the regions may have changed since a state was copied. So nothing in it is executed.
-func TestAdopt(t *testing.T) {
+func TestRestoreHook(t *testing.T) {
 	c := newCluster(t)
 	c.record(newDecision(admitted), newDecision(proposed), newDecision(running), newDecision(done))
-	c.want(c.procedure(adoptKind, &storagepb.ProcedureRecord{}), nil)
+	c.want(c.procedure(restoreKind, &storagepb.ProcedureRecord{}), nil)
 	if len(c.open()) > 0 {
 		t.Errorf("open decisions: %v", c.open())
 	}

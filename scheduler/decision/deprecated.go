@@ -11,3 +11,8 @@ func AnyOpen(v state.View) bool {
 	}
 	return false
 }
+
+// Adopt is another name for RestoreHook.
+//
+// Deprecated: Use RestoreHook.
+func Adopt(tx state.Tx) error { return RestoreHook(tx) }

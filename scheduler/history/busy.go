@@ -215,7 +215,7 @@ func (s *Store) rank(c *topRegions, id metasrv.TableID) {
 		if !h.Begun() {
 			continue
 		}
-		current, mean := h.Present(), h.Mean()
+		current, mean := h.Current(), h.Mean()
 		r := rankedRegion{metasrv.NewRegionID(id, t.index.Number(i)), baseLoad + max(current.Read+current.Write, mean.Read+mean.Write)}
 		if _, chosen := s.busy[r.region]; chosen {
 			r.load *= busyHysteresis

@@ -92,7 +92,7 @@ func TestIdleTableGetsALoad(t *testing.T) {
 	if !slices.Equal(got.samples[:2], want.samples[:2]) || got.samples[2] >= got.samples[1] {
 		t.Errorf("a table that was idle at first has %v samples, another one %v", got.samples, want.samples)
 	}
-	if current := s.tables[other].histories[0].Present(); current != (load.Load{}) || s.tables[other].histories[0] != &idleHistory {
+	if current := s.tables[other].histories[0].Current(); current != (load.Load{}) || s.tables[other].histories[0] != &idleHistory {
 		t.Errorf("an idle table has the load %v", current)
 	}
 }

@@ -116,7 +116,7 @@ func (n *node) endWindow(end int64, emptied, others bool, mean load.Load, known 
 
 // peakForecast returns the highest reads and the highest writes that are forecast for the next day.
 func peakForecast(h *load.History, now int64) load.Load {
-	peak := h.Present()
+	peak := h.Current()
 	for ahead := int64(hour); ahead <= 24*hour; ahead += hour {
 		f := h.Forecast(now, ahead)
 		peak = load.Load{Read: max(peak.Read, f.Read), Write: max(peak.Write, f.Write)}

@@ -101,7 +101,7 @@ func report(histories []load.History, samples []uint8, observed int64, now time.
 	for i := range histories {
 		if h := &histories[i]; h.Begun() {
 			r.Known, maxSamples = true, max(maxSamples, int(samples[i]))
-			add(&r.Present, h.Present())
+			add(&r.Present, h.Current())
 		}
 	}
 	if !r.Known {

@@ -66,7 +66,7 @@ func (s *Store) seriesOf(id metasrv.TableID, now time.Time) []RegionSeries {
 		// For a new table, the current load is more accurate than its few recorded minutes.
 		if h := t.histories[i]; h.Begun() && (len(series.Means) == 0 || t.lastWindowEnd-t.since < hour) {
 			series = RegionSeries{Region: region, Step: sampleStep, Length: load.Window}
-			series.add(t.lastWindowEnd-load.Window, h.Present())
+			series.add(t.lastWindowEnd-load.Window, h.Current())
 		}
 		if len(series.Means) > 0 {
 			regions = append(regions, series)

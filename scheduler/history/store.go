@@ -196,7 +196,7 @@ func (s *Store) applyTable(r *peerpb.LoadRecord, id metasrv.TableID, index route
 		if !known {
 			// All nodes of the region are silent. Keep its load, which will return after the
 			// outage.
-			l = h.Present()
+			l = h.Current()
 		}
 		if known || h.Begun() {
 			observe(&h, &t.samples[i], r.GetEnd(), l)

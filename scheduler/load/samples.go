@@ -29,8 +29,8 @@ func (h *History) Samples(before int64, n int) []Sample {
 // IsSample reports whether a History keeps the observation of the Window that ended at a time.
 func IsSample(at int64) bool { return wrap(at/Window-1, stride) == 0 }
 
-// Present returns the mean load of about the last 40 minutes.
-func (h *History) Present() Load {
+// Current returns the mean load of about the last 40 minutes.
+func (h *History) Current() Load {
 	return Load{Write: h.write.current.float(), Read: h.read.current.float()}
 }
 
