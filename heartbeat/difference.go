@@ -30,8 +30,9 @@ type absence struct {
 	// since is when the node's current process first sent a heartbeat without the replica, or zero.
 	// first is the same time for any process of the node.
 	since, first time.Time
-	// leaseEnd is the end of the last lease that was granted before since. Later leases don't cover
-	// the replica, because a lease covers only the regions that its request reports as led.
+	// leaseEnd is the end of the last lease granted before the replica went missing. Later leases
+	// don't cover the replica, because a lease covers only the regions that its request reports as
+	// led.
 	leaseEnd time.Time
 }
 

@@ -97,8 +97,8 @@ func (d *Dispatcher) takeMarked() markedNodes {
 	return taken
 }
 
-// finishBatch gives a node its expectation. If there is none, or if the node was compared
-// meanwhile, it restores the node's marks.
+// finishBatch sets the node's expected digest. If the batch failed, or if the node was compared
+// meanwhile, it marks the node's tables dirty again.
 func (ns *nodeState) finishBatch(expected map[metasrv.NodeID]*expectation, b *baseView, was markedNode) {
 	ns.mu.Lock()
 	defer ns.mu.Unlock()

@@ -84,7 +84,7 @@ func (f *failureDetector) Silence(s NodeStatus, now time.Time) time.Duration {
 	return f.pauses.elapsed(now.Add(-s.Unreported), now)
 }
 
-// Doubtful returns the silence after which a node counts as possibly failing. It is one heartbeat
+// Doubtful returns how long a node must be silent to count as possibly failing. It is one heartbeat
 // interval shorter than the silence of a failed node. So if several nodes fall silent together, all
 // of them are doubtful when the first one fails.
 func (c Config) Doubtful() time.Duration { return HeldFor(c.Lease) - c.Interval }

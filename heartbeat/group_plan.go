@@ -25,7 +25,7 @@ type GroupMember struct {
 	State    metasrvpb.NodeState
 	// Draining is true if the node is being drained. It is elected only if no other member can be.
 	Draining bool
-	// Silence is the result of Tracker.Silence.
+	// Silence is the time since the node's last heartbeat with a report: see Tracker.Silence.
 	Silence time.Duration
 	Report  GroupReport
 	// Unreporting is true if the node's heartbeats have no report.

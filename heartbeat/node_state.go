@@ -48,7 +48,7 @@ func (ns *nodeState) forgetReports() {
 	ns.reports, ns.digest, ns.compareAll, ns.digestOnly, ns.failures.refusals = nil, 0, true, false, nil
 }
 
-// resetAbsences makes all absences begin with the next comparison. ns.mu is held.
+// resetAbsences restarts the timers of all missing replicas at the next comparison. ns.mu is held.
 func (ns *nodeState) resetAbsences() {
 	for _, d := range ns.differences {
 		for i := range d.absent {

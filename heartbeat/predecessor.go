@@ -35,8 +35,8 @@ const (
 	processGone
 )
 
-// processState returns whether the registered process of a node is still running, for a new process
-// that connected at arrived.
+// processState returns whether the registered process of a node is still running, as seen by a new
+// process. arrived is when the new process connected.
 func (f *failureDetector) processState(id metasrv.NodeID, incarnation metasrv.Incarnation, arrived, now time.Time) processState {
 	missed := missedBeats * f.cfg.initial.Interval
 	ns := f.nodes.get(id)

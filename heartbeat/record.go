@@ -99,7 +99,7 @@ func Registration(v state.View, id metasrv.NodeID) (metasrv.Registration, bool) 
 	return withWriter(v, id, RegistrationIn(value)), true
 }
 
-// withWriter sets in a registration whether the node is the writer of its group.
+// withWriter returns r with GroupWriter set.
 func withWriter(v state.View, id metasrv.NodeID, r metasrv.Registration) metasrv.Registration {
 	if r.Group != "" {
 		g, err := Group(v, r.Group)

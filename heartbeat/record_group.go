@@ -129,7 +129,7 @@ func joinGroup(tx state.Tx, name string, node *storagepb.NodeRecord, unleased ui
 // replaceMemberStorage records that a member has other storage. The member isn't in sync there
 // (rule 21). It is in sync again when it comes back with its earlier storage, if no write can have
 // been acknowledged since. That holds for the writer itself, and for any member while no writer has
-// a lease. unleased is true if none has one now.
+// a lease. unleased is true if no writer has a lease now.
 func replaceMemberStorage(g *storagepb.GroupRecord, m *storagepb.GroupMemberRecord, generation uint64, version uint32, unleased bool) {
 	before, wasInSync := m.StorageGeneration, m.InSync
 	m.StorageGeneration, m.InSync = generation, false

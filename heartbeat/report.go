@@ -29,7 +29,8 @@ type RegionReport struct {
 	Role             metasrvpb.ReplicaRole
 	// Queries is the number of queries in progress. Its maximum is 2^16-1.
 	Queries uint16
-	// Peers is the sum of PeerHash of the other replicas that a region leader reports.
+	// Peers is a checksum of the other replicas that a region leader reports: the sum of their
+	// PeerHash values.
 	Peers uint16
 	// Demoted is true if the replica led its region and has been told to stop.
 	Demoted bool

@@ -194,8 +194,8 @@ func (t *Tracker) Anomalies() Anomalies { return t.reports.Anomalies() }
 // have not sent a heartbeat in this term are left out.
 func (t *Tracker) Absent() []NodeAbsence { return t.replicas.Absent() }
 
-// Unopened is like Absent, but a replica that a process has lacked from its first report on is
-// included at once.
+// Unopened is like Absent, but it doesn't wait for a lease if the replica has been missing since
+// the first report of the node's process.
 func (t *Tracker) Unopened() []NodeAbsence { return t.replicas.Unopened() }
 
 // Unled returns the regions that nodes are told to lead, but don't lead. Failed nodes are left out,
@@ -217,8 +217,8 @@ func (t *Tracker) TakeRegionUnits(dst []RegionUnits, node metasrv.NodeID, since 
 	return t.load.TakeRegionUnits(dst, node, since)
 }
 
-// SampleRegions returns what regions have served since the last call, in the order of the regions.
-// They must be sorted. A region that was not in the last call isn't known yet. SampleRegions and
+// SampleRegions returns the load of each of the regions since the last call. regions must be
+// sorted. A region has no rates until its second consecutive call. SampleRegions and
 // TakeRegionUnits don't affect each other.
 //
 // The read rate of a region is the sum over its replicas, and the write rate is their maximum.
@@ -312,7 +312,8 @@ func (t *Tracker) Node(v state.View, id metasrv.NodeID, now time.Time) (NodeStat
 	return t.status.Node(v, id, now)
 }
 
-// GroupView returns a group as it is at now. The caller sets Known and Paused.
+// GroupView returns the state of a group and its members at the time now. The caller sets Known and
+// Paused.
 func (t *Tracker) GroupView(v state.View, g *storagepb.GroupRecord, now time.Time) (GroupView, error) {
 	return t.status.GroupView(v, g, now)
 }

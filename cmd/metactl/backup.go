@@ -50,7 +50,7 @@ func wrapBackupError(err error) error {
 	return &backupError{err}
 }
 
-// savedBackup describes a backup by its name.
+// savedBackup has the metadata of a backup, without reading its content.
 type savedBackup struct {
 	File      string    `json:"file"`
 	Time      time.Time `json:"time"`

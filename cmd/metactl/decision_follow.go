@@ -110,8 +110,8 @@ func drainAdvised(ctx context.Context, c *client.Client, d *metasrvpb.Decision) 
 	return fmt.Sprintf("procedure %d drains node %d", started.GetProcedure().GetProcedureId(), d.FromNodeId), err
 }
 
-// undrainNext undrains the datanode that an autoscaler has started again for the advice to add one.
-// It returns a message about the outcome.
+// undrainNext follows the advice to add a datanode: it undrains the datanode that the autoscaler
+// has restarted. It returns a message about the outcome.
 func undrainNext(ctx context.Context, c *client.Client, d *metasrvpb.Decision) (string, error) {
 	for req := (&metasrvpb.ListNodesRequest{}); ; {
 		list, err := c.Cluster().ListNodes(ctx, req)

@@ -206,7 +206,7 @@ func Starting() Problem {
 	return Problem{"the member is starting or stopping", "Ask another member, or wait: " + awaitCatchUp}
 }
 
-// MembersUnread describes a caller that knows the metasrv leader, but not the other members.
+// MembersUnread describes a failure to read the member list.
 func MembersUnread() Problem {
 	return Problem{
 		"the list of the members could not be read, so only the endpoints were asked",
@@ -252,7 +252,8 @@ func TablesOrphaned(cluster, n uint64) Problem {
 	}
 }
 
-// TablesRenamed describes tables that have come back after a restore, when their names were taken.
+// TablesRenamed describes tables that were adopted under new names after a restore, because their
+// old names were in use.
 func TablesRenamed(names []string) Problem {
 	return Problem{
 		fmt.Sprintf("%s came back under another name after the restore, such as %s", plural(uint64(len(names)), "table"), names[0]),
@@ -298,7 +299,7 @@ func ProcedureStandsStill(id uint64, still time.Duration) Problem {
 	}
 }
 
-// CertificateEnds describes the certificate that a member uses for some of its ports.
+// CertificateEnds describes a member's certificate that expires soon.
 func CertificateEnds(member string, ports []string, end time.Time) Problem {
 	return Problem{
 		fmt.Sprintf("the certificate of member %s for its %s ends at %s", member, listOfPorts(ports), formatTime(end)),
@@ -306,8 +307,8 @@ func CertificateEnds(member string, ports []string, end time.Time) Problem {
 	}
 }
 
-// CAEnds describes the CA that the members trust for some of their ports. The text names no member,
-// so it is the same from all of them.
+// CAEnds describes a trusted CA that expires soon. The text names no member, so it is the same from
+// all of them.
 func CAEnds(ports []string, end time.Time) Problem {
 	return Problem{
 		fmt.Sprintf("the CA for the %s of the members ends at %s", listOfPorts(ports), formatTime(end)),

@@ -187,8 +187,9 @@ func NodesShareAddress(nodes []metasrv.NodeID, addr string) Problem {
 	}
 }
 
-// OtherAtNodeAddress describes a datanode at whose address another node responds. refusal is the
-// message that the node caller got there. more counts further datanodes with this problem.
+// OtherAtNodeAddress describes a datanode at whose address another node responds. caller is the
+// node that noticed it, and refusal is the error that it got. more counts further datanodes with
+// this problem.
 func OtherAtNodeAddress(node metasrv.NodeID, addr string, down bool, caller metasrv.NodeID, refusal string, more int) Problem {
 	text := fmt.Sprintf("another node responds at %s, the address of datanode %d. So requests for that datanode fail. Node %d was told: %s", addr, node, caller, refusal)
 	if more > 0 {

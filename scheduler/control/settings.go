@@ -162,7 +162,7 @@ func (t *Term) followSettings(ctx context.Context) {
 			t.Log.Info("settings of the cluster count now", "lease", now.Lease, "longest_lease", now.longest, "repair_after", now.RepairAfter)
 		case !now.Recorded && version >= configuredSince:
 			err = t.recordSettings(ctx)
-		case now.longest > 0 && t.Tracker.OnlyPresentLeases():
+		case now.longest > 0 && t.Tracker.OnlyCurrentLeases():
 			err = t.configure(ctx, &storagepb.ConfigureCluster{Change: &storagepb.ConfigureCluster_SettleLease{
 				SettleLease: &storagepb.SettleLease{LeaseChanges: now.changes},
 			}})

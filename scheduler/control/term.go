@@ -139,7 +139,7 @@ func (t *Term) Propose(ctx context.Context, kind storagepb.CommandKind, command 
 // Avoid makes the loops prefer other nodes for a while, because this node failed to execute an
 // instruction.
 func (t *Term) Avoid(node metasrv.NodeID, why string, now time.Time) {
-	if until, began := t.Tracker.NoteInability(node, why, now); began {
+	if until, began := t.Tracker.NoteFailure(node, why, now); began {
 		t.Log.Warn("a datanode could not do what it was told: other datanodes are preferred for a while",
 			"node_id", uint64(node), "reason", why, "until", until.UTC().Format(time.DateTime))
 	}
@@ -147,10 +147,10 @@ func (t *Term) Avoid(node metasrv.NodeID, why string, now time.Time) {
 
 // detectPauses regularly tells the tracker's pause detector that this process is running.
 func (t *Term) detectPauses(ctx context.Context) {
-	ticker := time.NewTicker(heartbeat.AttentionPeriod)
+	ticker := time.NewTicker(heartbeat.TickInterval)
 	defer ticker.Stop()
 	for {
-		t.Tracker.Attend()
+		t.Tracker.Tick()
 		select {
 		case <-ctx.Done():
 			return

@@ -36,8 +36,8 @@ func start(t *testing.T, nodes int, test func(t *testing.T, c *cluster)) {
 		ctx, cancel := context.WithCancel(context.Background())
 		defer cancel()
 		go func() {
-			for control.Pause(ctx, heartbeat.AttentionPeriod) {
-				c.f.Tracker.Attend()
+			for control.Pause(ctx, heartbeat.TickInterval) {
+				c.f.Tracker.Tick()
 			}
 		}()
 		for id := range metasrv.NodeID(nodes) {

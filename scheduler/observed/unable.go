@@ -15,7 +15,7 @@ import (
 func failedToLead(t *heartbeat.Tracker, unled []heartbeat.UnledRegion, now time.Time) map[metasrv.ReplicaID]heartbeat.UnledRegion {
 	found := map[metasrv.ReplicaID]heartbeat.UnledRegion{}
 	for _, u := range unled {
-		if u.Refusal != "" || u.For >= t.Patience(u.Node, succession.LeadLeases*t.Config().Lease, now) {
+		if u.Refusal != "" || u.For >= t.InstructionTimeout(u.Node, succession.LeadLeases*t.Config().Lease, now) {
 			found[u.Replica] = u
 		}
 	}
