@@ -16,7 +16,7 @@ func TestHangupEndsNoProcess(t *testing.T) {
 		t.Skip("starts a process")
 	}
 	t.Parallel()
-	p := startTSDB(t, "datanode", "datanode", "--node-id", "7", "--listen", "127.0.0.1:0", "--metasrv", "127.0.0.1:1", "--data-dir", t.TempDir())
+	p := startTSDB(t, "datanode", "datanode", "--node-id", "7", "--listen", "127.0.0.1:0", "--metasrv", freeAddrs(t, 1)[0], "--data-dir", t.TempDir())
 	eventually(t, "the datanode runs", func() bool { return p.Output() != "" })
 	if err := errors.Join(p.Signal(syscall.SIGHUP), p.Signal(syscall.SIGTERM)); err != nil {
 		t.Error(err)
