@@ -14,7 +14,7 @@ const maxSchedules = "2000"
 var searchedFences = []fence{
 	{
 		name: "a restored region waits until its replicas are compared",
-		file: "router/adopt.go", with: "if !isRetired(present) {", without: "if present == metasrvpb.TableState_TABLE_STATE_CREATING {",
+		file: "router/restore_hook.go", with: "if !isRetired(current) {", without: "if current == metasrvpb.TableState_TABLE_STATE_CREATING {",
 	},
 	{
 		name: "replicas from after the backup are adopted",
