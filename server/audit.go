@@ -20,6 +20,7 @@ import (
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
+	"github.com/metasrv/metasrv/server/internal/rpcerr"
 )
 
 const (
@@ -159,7 +160,7 @@ func outcomeOf(err error) string {
 	if e, ok := errors.AsType[*metasrv.Error](err); ok {
 		return e.Reason
 	}
-	return statusOf(err, nil).Code().String()
+	return rpcerr.Status(err, nil).Code().String()
 }
 
 // addressOf returns the IP address of the caller. If a member has forwarded the request, it also

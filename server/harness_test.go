@@ -21,6 +21,7 @@ import (
 	"github.com/metasrv/metasrv/certs/certstest"
 	"github.com/metasrv/metasrv/certs/rpc"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/server/internal/rpcerr"
 )
 
 // waitLimit is the longest time that a test waits for a condition. Only a failing test waits so
@@ -171,7 +172,7 @@ func refusalOf(err error) refusal {
 	for _, detail := range s.Details() {
 		switch d := detail.(type) {
 		case *errdetails.ErrorInfo:
-			if d.GetDomain() == errorDomain {
+			if d.GetDomain() == rpcerr.Domain {
 				r.Reason = d.GetReason()
 			}
 		case *errdetails.BadRequest:

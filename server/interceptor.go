@@ -19,6 +19,7 @@ import (
 	"github.com/metasrv/metasrv/auth"
 	"github.com/metasrv/metasrv/internal/rpcspec"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/server/internal/rpcerr"
 )
 
 // protocolVersion is the protocol version in each response header.
@@ -246,7 +247,7 @@ func setHeader(m proto.Message, h *metasrvpb.ResponseHeader) {
 func (i *interceptor) finish(ctx context.Context, method string, started time.Time, err error) *status.Status {
 	var s *status.Status
 	if err != nil {
-		s = statusOf(err, i.leaderElsewhere())
+		s = rpcerr.Status(err, i.leaderElsewhere())
 	}
 	elapsed := time.Since(started)
 	i.metrics.observe(method, s.Code(), elapsed)
@@ -254,7 +255,7 @@ func (i *interceptor) finish(ctx context.Context, method string, started time.Ti
 		traceError(ctx, s.Code(), err)
 	}
 	level := slog.LevelDebug
-	if failed(s.Code()) {
+	if rpcerr.IsInternal(s.Code()) {
 		level = slog.LevelError
 	}
 	if s != nil && i.log.Enabled(ctx, level) {
@@ -268,11 +269,6 @@ func (i *interceptor) finish(ctx context.Context, method string, started time.Ti
 		i.log.Log(ctx, level, "request not answered", args...)
 	}
 	return s
-}
-
-// failed reports whether a code means a fault in this member. Other codes mean a refused request.
-func failed(c codes.Code) bool {
-	return c == codes.Internal || c == codes.Unknown || c == codes.DataLoss
 }
 
 // recovered converts a panic of a handler to an error, so that a bad request can't end the member.

@@ -19,6 +19,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/router"
+	"github.com/metasrv/metasrv/server/internal/rpcerr"
 )
 
 // Each table in the benchmarks has benchRegions regions with two replicas, which the nodes report.
@@ -309,7 +310,7 @@ func benchmarkList(b *testing.B, m *testMemberServer, ask benchList, limit uint3
 			var resp proto.Message
 			var err error
 			if resp, token, err = ask(b.Context(), m, limit, token); err != nil {
-				if limit == 0 && refusalOf(statusOf(err, nil).Err()).Reason == metasrv.ErrTooLarge.Reason {
+				if limit == 0 && refusalOf(rpcerr.Status(err, nil).Err()).Reason == metasrv.ErrTooLarge.Reason {
 					b.ReportMetric(1, "refused/op")
 					break
 				}

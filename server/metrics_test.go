@@ -33,12 +33,12 @@ func (m *testMemberServer) metricNames() map[string]bool {
 }
 
 // Alerts, dashboards and documents name only metrics that a member has. The table in
-// docs/operations.md has all of them.
+// docs/reference.md has all of them.
 func TestNamesOfMetrics(t *testing.T) {
 	_, on := withAuth(t) // such a member also has metrics of its audit log
 	names := startMember(t, on).metricNames()
 	named := map[string]bool{}
-	for _, pattern := range []string{"../docs/operations.md", "../docs/alerts.md", "../deploy/prometheus/*.yaml", "../deploy/grafana/*.json"} {
+	for _, pattern := range []string{"../docs/reference.md", "../docs/alerts.md", "../deploy/prometheus/*.yaml", "../deploy/grafana/*.json"} {
 		files, err := filepath.Glob(pattern)
 		if err != nil || len(files) == 0 {
 			t.Fatalf("%s: no files, %v", pattern, err)
@@ -53,7 +53,7 @@ func TestNamesOfMetrics(t *testing.T) {
 				if !names[name] && !names[seriesOf.ReplaceAllString(name, "")] {
 					t.Errorf("%s: there is no metric %s", file, name)
 				}
-				if pattern == "../docs/operations.md" {
+				if pattern == "../docs/reference.md" {
 					named[name] = true
 				}
 			}
@@ -61,7 +61,7 @@ func TestNamesOfMetrics(t *testing.T) {
 	}
 	for name := range names {
 		if strings.HasPrefix(name, "metasrv_") && !named[name] {
-			t.Errorf("docs/operations.md lacks the metric %s", name)
+			t.Errorf("docs/reference.md lacks the metric %s", name)
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/server/internal/rpcerr"
 )
 
 func TestReadWaitsForMinRevision(t *testing.T) {
@@ -92,7 +93,7 @@ func TestPanicIsInternal(t *testing.T) {
 	}
 }
 
-// TestStatusOfEveryKind fails if a kind of error is missing in statusCodes.
+// TestStatusOfEveryKind fails if a kind of error is missing in StatusCodes.
 func TestStatusOfEveryKind(t *testing.T) {
 	leader := &metasrvpb.Member{Id: "m2", GrpcAddr: otherAddr}
 	tests := []struct {
@@ -121,12 +122,12 @@ func TestStatusOfEveryKind(t *testing.T) {
 		if e, ok := errors.AsType[*metasrv.Error](tt.err); ok {
 			kinds[e.Kind] = true
 		}
-		if got := refusalOf(statusOf(tt.err, leader).Err()); got != tt.want {
+		if got := refusalOf(rpcerr.Status(tt.err, leader).Err()); got != tt.want {
 			t.Errorf("%v: %+v, want %+v", tt.err, got, tt.want)
 		}
 	}
 	for kind := metasrv.KindInternal; kind <= metasrv.KindUnimplemented; kind++ {
-		if _, ok := statusCodes[kind]; !ok || !kinds[kind] {
+		if _, ok := rpcerr.StatusCodes[kind]; !ok || !kinds[kind] {
 			t.Errorf("kind %d is missing in the table or in this test", kind)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/server/internal/rpcerr"
 )
 
 const (
@@ -90,9 +91,9 @@ func (m *requestMemory) take(ctx context.Context, bytes int) (reserved, error) {
 	if ctx.Err() != nil {
 		return reserved{}, context.Cause(ctx)
 	}
-	return reserved{}, &laterError{m.retries.next(time.Now()), metasrv.ErrOverloaded.With(
+	return reserved{}, rpcerr.RetryAfter(m.retries.next(time.Now()), metasrv.ErrOverloaded.With(
 		"this member receives and handles large requests of %d MiB already, which is the limit (--max-request-memory): try again later",
-		room.bytes>>20)}
+		room.bytes>>20))
 }
 
 // short reports whether requests wait for memory.
@@ -109,7 +110,7 @@ type retries struct {
 func (r *retries) next(now time.Time) time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	least := now.Add(retryDelays[metasrv.ErrOverloaded.Reason])
+	least := now.Add(rpcerr.OverloadDelay)
 	if r.last = r.last.Add(retryInterval); r.last.Before(least) || r.last.After(now.Add(maxRetryDelay)) {
 		r.last = least
 	}

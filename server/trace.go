@@ -15,6 +15,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/internal/rpcspec"
+	"github.com/metasrv/metasrv/server/internal/rpcerr"
 )
 
 // tracedRequests returns the options that create a span for each request. Without a TracerProvider,
@@ -73,7 +74,7 @@ func traceError(ctx context.Context, code codes.Code, err error) {
 		reason = e.Reason
 	}
 	span.SetAttributes(semconv.ErrorTypeKey.String(reason))
-	if failed(code) || code == codes.DeadlineExceeded || code == codes.Unavailable && reason != metasrv.ErrNotLeader.Reason {
+	if rpcerr.IsInternal(code) || code == codes.DeadlineExceeded || code == codes.Unavailable && reason != metasrv.ErrNotLeader.Reason {
 		span.SetStatus(otelcodes.Error, reason)
 	}
 }

@@ -1,4 +1,6 @@
-package server
+// Package rpcerr converts the errors of metasrv to gRPC statuses, with the details that clients act
+// on: the reason, the metasrv leader and the retry delay.
+package rpcerr
 
 import (
 	"context"
@@ -15,11 +17,11 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
-// errorDomain is the domain of the ErrorInfo in each error.
-const errorDomain = "metasrv"
+// Domain is the domain of the ErrorInfo in each error.
+const Domain = "metasrv"
 
-// statusCodes maps the kinds of errors to gRPC status codes.
-var statusCodes = map[metasrv.Kind]codes.Code{
+// StatusCodes maps the kinds of errors to gRPC status codes.
+var StatusCodes = map[metasrv.Kind]codes.Code{
 	metasrv.KindInternal:           codes.Internal,
 	metasrv.KindInvalidArgument:    codes.InvalidArgument,
 	metasrv.KindNotFound:           codes.NotFound,
@@ -40,31 +42,37 @@ var retryDelays = map[string]time.Duration{
 	metasrv.ErrNotReady.Reason:         100 * time.Millisecond,
 	metasrv.ErrOutcomeUnknown.Reason:   100 * time.Millisecond,
 	metasrv.ErrStaleTerm.Reason:        100 * time.Millisecond,
-	metasrv.ErrOverloaded.Reason:       500 * time.Millisecond,
+	metasrv.ErrOverloaded.Reason:       OverloadDelay,
 	metasrv.ErrDiskFull.Reason:         2 * time.Second,
 	metasrv.ErrNodesNotHeard.Reason:    250 * time.Millisecond,
 	metasrv.ErrTooManyCreations.Reason: time.Second,
 	metasrv.ErrTooManyNodes.Reason:     10 * time.Second,
 }
 
+// OverloadDelay is how long a caller waits after ErrOverloaded, by default.
+const OverloadDelay = 500 * time.Millisecond
+
 // electionDelay is how long a caller waits before a retry if there is no metasrv leader.
 const electionDelay = 200 * time.Millisecond
 
-// laterError is an error after which the caller should wait for delay before it tries again.
-type laterError struct {
+// retryError is an error after which the caller should wait for delay before it tries again.
+type retryError struct {
 	delay time.Duration
 	error
 }
 
-func (e *laterError) Unwrap() error { return e.error }
+// RetryAfter returns err with a delay that replaces the default of its reason.
+func RetryAfter(delay time.Duration, err error) error { return &retryError{delay, err} }
 
-// statusOf returns the gRPC status of an error. leader is the metasrv leader, or nil if this member
+func (e *retryError) Unwrap() error { return e.error }
+
+// Status returns the gRPC status of an error. leader is the metasrv leader, or nil if this member
 // knows none. Errors of metasrv, gRPC and contexts have their own codes. Any other error is a bug
 // and gets INTERNAL.
-func statusOf(err error, leader *metasrvpb.Member) *status.Status {
+func Status(err error, leader *metasrvpb.Member) *status.Status {
 	if e, ok := errors.AsType[*metasrv.Error](err); ok {
 		delay, retry := retryDelays[e.Reason]
-		if later, ok := errors.AsType[*laterError](err); ok {
+		if later, ok := errors.AsType[*retryError](err); ok {
 			delay = later.delay
 		}
 		return statusOfError(e, err.Error(), leader, delay, retry)
@@ -84,11 +92,11 @@ func statusOf(err error, leader *metasrvpb.Member) *status.Status {
 // statusOfError returns the status of an error. If retry is true, it says that the same request may
 // succeed after delay.
 func statusOfError(e *metasrv.Error, message string, leader *metasrvpb.Member, delay time.Duration, retry bool) *status.Status {
-	code, ok := statusCodes[e.Kind]
+	code, ok := StatusCodes[e.Kind]
 	if !ok {
 		code = codes.Internal
 	}
-	details := []protoadapt.MessageV1{&errdetails.ErrorInfo{Reason: e.Reason, Domain: errorDomain}}
+	details := []protoadapt.MessageV1{&errdetails.ErrorInfo{Reason: e.Reason, Domain: Domain}}
 	if e.Field != "" {
 		details = append(details, &errdetails.BadRequest{FieldViolations: []*errdetails.BadRequest_FieldViolation{
 			{Field: e.Field, Description: e.Message, Reason: e.Reason},
@@ -111,4 +119,10 @@ func statusOfError(e *metasrv.Error, message string, leader *metasrvpb.Member, d
 		return status.New(codes.Internal, message+" (details lost: "+err.Error()+")")
 	}
 	return s
+}
+
+// IsInternal reports whether a code means a fault in this member. Other codes mean a refused
+// request.
+func IsInternal(c codes.Code) bool {
+	return c == codes.Internal || c == codes.Unknown || c == codes.DataLoss
 }
