@@ -13,6 +13,7 @@ import (
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
+	"github.com/metasrv/metasrv/server/internal/seq"
 )
 
 // authService implements the Auth service with package auth.
@@ -106,7 +107,7 @@ func (s authService) ConfirmTokens(ctx context.Context, req *metasrvpb.ConfirmTo
 // restoredTokenNotices returns a notice if the state has restored tokens that nobody has confirmed.
 func restoredTokenNotices(v state.View) []string {
 	if callers := auth.Unconfirmed(v, wallTime()); len(callers) > 0 {
-		return []string{health.TokensRestored(each(callers, auth.Caller.String)).String()}
+		return []string{health.TokensRestored(seq.Map(callers, auth.Caller.String)).String()}
 	}
 	return nil
 }

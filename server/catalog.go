@@ -165,12 +165,3 @@ func validateSchemaName(catalogName, schemaName string) error {
 	}
 	return metasrv.ValidateName("schema_name", schemaName)
 }
-
-// each returns the results of f for all elements of in.
-func each[A, B any](in []A, f func(A) B) []B {
-	out := make([]B, len(in))
-	for i, a := range in {
-		out[i] = f(a)
-	}
-	return out
-}

@@ -7,6 +7,7 @@ import (
 	"github.com/metasrv/metasrv/catalog"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
+	"github.com/metasrv/metasrv/server/internal/seq"
 )
 
 // Watch streams the changes of catalogs, schemas and tables.
@@ -15,7 +16,7 @@ func (s catalogService) Watch(req *metasrvpb.WatchCatalogRequest, stream grpc.Se
 		return err
 	}
 	t := topic[metasrvpb.WatchCatalogResponse, *metasrvpb.CatalogEvent]{
-		ranges: each(catalog.Prefixes(), prefixRange),
+		ranges: seq.Map(catalog.Prefixes(), prefixRange),
 		lists:  &s.catalogWatches.listings,
 		changed: func(view state.View, r state.Revision) ([]*metasrvpb.CatalogEvent, error) {
 			return s.catalogWatches.memo.events(view, r, catalogEvents)

@@ -9,6 +9,7 @@ import (
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/scheduler/control"
+	"github.com/metasrv/metasrv/server/internal/seq"
 )
 
 // GetConfig returns the settings of the cluster. On the metasrv leader, the response also has the
@@ -30,7 +31,7 @@ func (s clusterService) GetConfig(ctx context.Context, req *metasrvpb.GetConfigR
 	found := t.failover.Status()
 	resp.Failover = &metasrvpb.FailoverStatus{
 		Paused: s.pausedWhy(view), RegionsWithoutLeader: uint64(found.Sum()),
-		FailedNodeIds: each(found.Failed, func(id metasrv.NodeID) uint64 { return uint64(id) }),
+		FailedNodeIds: seq.Map(found.Failed, func(id metasrv.NodeID) uint64 { return uint64(id) }),
 	}
 	return resp, nil
 }

@@ -6,7 +6,6 @@ import (
 	"log/slog"
 	"net"
 	"os"
-	"strconv"
 	"strings"
 	"time"
 
@@ -19,6 +18,7 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/peernet"
 	"github.com/metasrv/metasrv/scheduler/capacity"
 	"github.com/metasrv/metasrv/scheduler/load"
+	"github.com/metasrv/metasrv/server/internal/hostport"
 )
 
 // The default addresses are on loopback, so other machines can't connect unless the operator allows
@@ -285,7 +285,7 @@ func parseMembers(flag, s string) ([]raftfsm.Server, error) {
 		if !ok || id == "" {
 			return nil, wrong(flag, "%q is not id=host:port", part)
 		}
-		if _, err := splitAddr(addr); err != nil {
+		if _, err := hostport.Host(addr); err != nil {
 			return nil, wrong(flag, "address of member %s: %q: %v", id, addr, err)
 		}
 		if seen[id] {
@@ -303,32 +303,4 @@ func memberIDs(peers []raftfsm.Server) []string {
 		ids[i] = p.ID
 	}
 	return ids
-}
-
-func splitAddr(addr string) (host string, err error) {
-	if _, rest, isURL := strings.Cut(addr, "://"); isURL {
-		return "", fmt.Errorf("it is a URL; write %s", strings.TrimSuffix(rest, "/"))
-	}
-	host, port, err := net.SplitHostPort(addr)
-	if err != nil {
-		return "", err
-	}
-	if n, err := strconv.Atoi(port); err != nil || n < 0 || n > 65535 {
-		return "", fmt.Errorf("%q is not a port", port)
-	}
-	return host, nil
-}
-
-func loopback(host string) bool {
-	if host == "localhost" {
-		return true
-	}
-	ip := net.ParseIP(host)
-	return ip != nil && ip.IsLoopback()
-}
-
-// unspecified reports whether a host means all addresses of this machine.
-func unspecified(host string) bool {
-	ip := net.ParseIP(host)
-	return host == "" || ip != nil && ip.IsUnspecified()
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/logstore"
 	"github.com/metasrv/metasrv/scheduler/capacity"
 	"github.com/metasrv/metasrv/scheduler/control"
+	"github.com/metasrv/metasrv/server/internal/hostport"
 )
 
 // Validate returns a ConfigError for each wrong option, joined into one error.
@@ -105,11 +106,11 @@ func (c *Config) validatePorts() error {
 // that the port serves only owners of a certificate or a token. filesPrefix is the beginning of the
 // flags that name the certificates.
 func (c *Config) validateListen(flag, addr, filesPrefix string, authenticates bool) error {
-	host, err := splitAddr(addr)
+	host, err := hostport.Host(addr)
 	if err != nil {
 		return wrong(flag, "%q is not an address: %v; write host:port, for example 127.0.0.1:3002", addr, err)
 	}
-	if !c.Insecure && !authenticates && !loopback(host) {
+	if !c.Insecure && !authenticates && !hostport.IsLoopback(host) {
 		tokens := ""
 		if filesPrefix == "" { // members have no tokens
 			tokens = " or for tokens with --auth"
@@ -127,11 +128,11 @@ func (c *Config) validatePprof() error {
 	if c.PprofAddr == "" {
 		return nil
 	}
-	host, err := splitAddr(c.PprofAddr)
+	host, err := hostport.Host(c.PprofAddr)
 	switch {
 	case err != nil:
 		return wrong("pprof-addr", "%q is not an address: %v; write host:port, for example 127.0.0.1:3005", c.PprofAddr, err)
-	case !loopback(host):
+	case !hostport.IsLoopback(host):
 		return wrong("pprof-addr", "%s can be reached from other machines, and profiles show what this process does; "+
 			"listen on 127.0.0.1 and reach it through ssh", c.PprofAddr)
 	}
@@ -142,17 +143,17 @@ func (c *Config) validatePprof() error {
 // listen.
 func validateAdvertised(flag, addr, listenFlag, listen string) error {
 	if addr == "" {
-		if host, err := splitAddr(listen); err == nil && unspecified(host) {
+		if host, err := hostport.Host(listen); err == nil && hostport.IsUnspecified(host) {
 			return wrong(flag, "is needed, since others can't dial --%s %s; name the address at which they reach this member",
 				listenFlag, listen)
 		}
 		return nil
 	}
-	host, err := splitAddr(addr)
+	host, err := hostport.Host(addr)
 	switch {
 	case err != nil:
 		return wrong(flag, "%q is not an address: %v; write host:port", addr, err)
-	case unspecified(host):
+	case hostport.IsUnspecified(host):
 		return wrong(flag, "%s can't be dialled; name the address at which others reach this member", addr)
 	}
 	return nil

@@ -7,6 +7,7 @@ import (
 	"syscall"
 
 	"github.com/metasrv/metasrv/raftfsm/peernet"
+	"github.com/metasrv/metasrv/server/internal/hostport"
 )
 
 // listeners has the ports of a member. pprof is nil if the profiler is off. The ports are opened
@@ -125,7 +126,7 @@ func advertisedRaft(configured, listen string, l net.Listener) string {
 func advertisedHTTP(c *Config, l net.Listener) string {
 	addr := l.Addr().String()
 	host, port, err := net.SplitHostPort(addr)
-	if err != nil || !unspecified(host) {
+	if err != nil || !hostport.IsUnspecified(host) {
 		return addr
 	}
 	if reached, _, err := net.SplitHostPort(c.AdvertiseGRPCAddr); err == nil {

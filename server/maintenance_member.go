@@ -7,6 +7,7 @@ import (
 	"github.com/metasrv/metasrv"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm"
+	"github.com/metasrv/metasrv/server/internal/hostport"
 )
 
 // AddMember adds a member as a non-voter.
@@ -86,11 +87,11 @@ func serverOf(id, raftAddr string) (raftfsm.Server, error) {
 	if err := validateMemberID(id); err != nil {
 		return raftfsm.Server{}, err
 	}
-	host, err := splitAddr(raftAddr)
+	host, err := hostport.Host(raftAddr)
 	switch {
 	case err != nil:
 		return raftfsm.Server{}, metasrv.InvalidArgument("raft_addr", "%q is not host:port", raftAddr)
-	case unspecified(host) || strings.HasSuffix(raftAddr, ":0"):
+	case hostport.IsUnspecified(host) || strings.HasSuffix(raftAddr, ":0"):
 		return raftfsm.Server{}, metasrv.InvalidArgument("raft_addr", "%s can't be dialled; name the address at which the other members reach it", raftAddr)
 	}
 	return raftfsm.Server{ID: id, RaftAddr: raftAddr}, nil

@@ -24,6 +24,7 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/router"
 	"github.com/metasrv/metasrv/scheduler/decision"
+	"github.com/metasrv/metasrv/server/internal/hostport"
 )
 
 // Restore creates the data folder of a member from a snapshot. The member is then a cluster of its
@@ -151,7 +152,7 @@ func validateMembers(servers []raftfsm.Server) error {
 	var errs []error
 	taken := map[string]string{}
 	for _, s := range servers {
-		if host, _ := splitAddr(s.RaftAddr); unspecified(host) || strings.HasSuffix(s.RaftAddr, ":0") {
+		if host, _ := hostport.Host(s.RaftAddr); hostport.IsUnspecified(host) || strings.HasSuffix(s.RaftAddr, ":0") {
 			errs = append(errs, wrong("members", "%s can't be dialled; name the address at which the others reach member %s", s.RaftAddr, s.ID))
 		}
 		if other, is := taken[s.RaftAddr]; is {
@@ -164,9 +165,9 @@ func validateMembers(servers []raftfsm.Server) error {
 
 func (c *Config) validateOffline() error {
 	errs := []error{c.validateIdentity(), validateFiles("peer-", c.PeerTLS, false)}
-	if host, err := splitAddr(c.advertisedRaft()); err != nil {
+	if host, err := hostport.Host(c.advertisedRaft()); err != nil {
 		errs = append(errs, wrong("raft-addr", "%q is not host:port", c.advertisedRaft()))
-	} else if unspecified(host) {
+	} else if hostport.IsUnspecified(host) {
 		errs = append(errs, wrong("advertise-raft-addr", "%s can't be dialled; name the address at which other members will reach this one", c.advertisedRaft()))
 	}
 	return errors.Join(errs...)

@@ -11,6 +11,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm"
 	"github.com/metasrv/metasrv/raftfsm/machine"
+	"github.com/metasrv/metasrv/server/internal/hostport"
 )
 
 // Report adds what the services know to the report that the metasrv leader gets of this member. The
@@ -129,7 +130,7 @@ func onLoopback(members []raftfsm.Member) (ids []string, addr string) {
 	by := map[string][]string{}
 	for _, m := range members {
 		own := m.Record.GetGrpcAddr()
-		if host, err := splitAddr(own); err == nil && loopback(host) {
+		if host, err := hostport.Host(own); err == nil && hostport.IsLoopback(host) {
 			if by[own] = append(by[own], m.Record.GetId()); len(by[own]) > max(1, len(ids)) {
 				ids, addr = by[own], own
 			}

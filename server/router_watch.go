@@ -11,6 +11,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/router"
+	"github.com/metasrv/metasrv/server/internal/seq"
 )
 
 // Watch streams the changes of routes.
@@ -68,7 +69,7 @@ func routeChanges(view state.View, r state.Revision) ([]routeChange, error) {
 	if err != nil {
 		return nil, err
 	}
-	out := each(changes, func(c router.Change) routeChange { return routeChange{Change: c} })
+	out := seq.Map(changes, func(c router.Change) routeChange { return routeChange{Change: c} })
 	for i := range r.Changes {
 		before, after, _, err := heartbeat.Changed(&r.Changes[i])
 		if err != nil {

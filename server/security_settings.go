@@ -13,6 +13,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/peernet"
 	"github.com/metasrv/metasrv/raftfsm/state"
+	"github.com/metasrv/metasrv/server/internal/seq"
 )
 
 // securitySettings returns how this member protects its ports at present.
@@ -37,7 +38,7 @@ func (s *Server) securitySettings() *metasrvpb.SecuritySettings {
 
 // digestOfCAs returns a short digest of the trusted CAs, whatever their order is.
 func digestOfCAs(store *certs.Store) string {
-	cas := each(store.CAs(), func(ca *x509.Certificate) string { return string(ca.Raw) })
+	cas := seq.Map(store.CAs(), func(ca *x509.Certificate) string { return string(ca.Raw) })
 	slices.Sort(cas)
 	sum := sha256.Sum256([]byte(strings.Join(slices.Compact(cas), "")))
 	return hex.EncodeToString(sum[:4])

@@ -7,6 +7,7 @@ import (
 	"github.com/metasrv/metasrv/kv"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/server/internal/seq"
 )
 
 // maxRangeBytes limits the keys and values in one response.
@@ -158,7 +159,7 @@ func keyValue(p *storagepb.KvPair) *metasrvpb.KeyValue {
 	}
 }
 
-func keyValues(pairs []*storagepb.KvPair) []*metasrvpb.KeyValue { return each(pairs, keyValue) }
+func keyValues(pairs []*storagepb.KvPair) []*metasrvpb.KeyValue { return seq.Map(pairs, keyValue) }
 
 // first returns the first pair, or nil if there is none.
 func first(pairs []*storagepb.KvPair) *metasrvpb.KeyValue {

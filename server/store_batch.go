@@ -7,6 +7,7 @@ import (
 	"github.com/metasrv/metasrv/kv"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/server/internal/seq"
 )
 
 func (s storeService) BatchGet(ctx context.Context, req *metasrvpb.BatchGetRequest) (*metasrvpb.BatchGetResponse, error) {
@@ -40,7 +41,7 @@ func (s storeService) BatchGet(ctx context.Context, req *metasrvpb.BatchGetReque
 }
 
 func (s storeService) BatchPut(ctx context.Context, req *metasrvpb.BatchPutRequest) (*metasrvpb.BatchPutResponse, error) {
-	command := &storagepb.BatchPut{PrevKv: req.GetPrevKv(), Pairs: each(req.GetKvs(), func(p *metasrvpb.KeyValue) *storagepb.KvPair {
+	command := &storagepb.BatchPut{PrevKv: req.GetPrevKv(), Pairs: seq.Map(req.GetKvs(), func(p *metasrvpb.KeyValue) *storagepb.KvPair {
 		return &storagepb.KvPair{Key: p.GetKey(), Value: p.GetValue()}
 	})}
 	if err := kv.ValidateBatchPut(command); err != nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/metasrv/metasrv/raftfsm"
 	"github.com/metasrv/metasrv/raftfsm/peernet"
 	"github.com/metasrv/metasrv/scheduler/control"
+	"github.com/metasrv/metasrv/server/internal/seq"
 )
 
 // peerAddrs returns the raft addresses of the other members, or of --initial-cluster while this
@@ -22,7 +23,7 @@ func (s *Server) peerAddrs(ctx context.Context) (addrs []string) {
 		return nil
 	}
 	status := s.services.node.Status()
-	addrs = each(status.Peers, func(p raftfsm.Server) string { return p.RaftAddr })
+	addrs = seq.Map(status.Peers, func(p raftfsm.Server) string { return p.RaftAddr })
 	// This member may have been down while the present metasrv leader joined or moved.
 	addrs = append(addrs, status.ReportedAddrs...)
 	slices.Sort(addrs)
