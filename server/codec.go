@@ -31,12 +31,12 @@ func (e *encoded) GetHeader() *metasrvpb.ResponseHeader { return e.header }
 type codec struct {
 	encoding.CodecV2
 	// turns limits how many large heartbeats are decoded at the same time.
-	turns *heartbeat.Turns
+	turns *heartbeat.Slots
 	// answers tracks large responses. It is nil if there are none.
 	answers *answers
 }
 
-func newCodec(turns *heartbeat.Turns) codec {
+func newCodec(turns *heartbeat.Slots) codec {
 	return codec{CodecV2: encoding.GetCodecV2(encodingproto.Name), turns: turns}
 }
 
@@ -89,10 +89,10 @@ func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
 	}
 	if _, beat := v.(*metasrvpb.HeartbeatRequest); beat && data.Len() >= largeBeat {
 		// The wait is short, because holders of a turn only compute.
-		if err := c.turns.Take(context.Background()); err != nil {
+		if err := c.turns.Acquire(context.Background()); err != nil {
 			return err
 		}
-		defer c.turns.Give()
+		defer c.turns.Release()
 		if data.Len() > lightBytes {
 			data.Ref() // gRPC frees its own reference
 			defer func() { data.Free() }()

@@ -20,6 +20,7 @@ import (
 
 	"github.com/metasrv/metasrv/certs/certstest"
 	"github.com/metasrv/metasrv/certs/rpc"
+	"github.com/metasrv/metasrv/internal/testwait"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/server/internal/rpcerr"
 )
@@ -143,14 +144,7 @@ func timeout(t testing.TB) context.Context {
 }
 
 // eventually waits until a condition is true.
-func eventually(t testing.TB, what string, holds func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(waitLimit); !holds(); time.Sleep(time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("did not happen within %s: %s", waitLimit, what)
-		}
-	}
-}
+var eventually = testwait.Poller{Timeout: waitLimit, Interval: time.Millisecond}.Until
 
 // contains reports whether a text contains all parts.
 func contains(text string, parts ...string) bool {

@@ -18,7 +18,7 @@ func TestBeatsThatPileUp(t *testing.T) {
 	m := startLeader(t, func(c *Config) { c.HeartbeatInterval, c.RegionLease = 20*time.Second, 50*time.Second })
 	d := m.addDatanode(t, 1)
 	eventually(t, "a beat that stays without an answer", func() bool {
-		if err := m.services.turns.Take(t.Context()); err != nil {
+		if err := m.services.turns.Acquire(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		taken := m.services.beats.Beats.Load()
@@ -32,7 +32,7 @@ func TestBeatsThatPileUp(t *testing.T) {
 		if m.services.beats.Beats.Load() != taken {
 			t.Fatal("a beat was taken without a turn")
 		}
-		m.services.turns.Give()
+		m.services.turns.Release()
 		for answered := uint64(0); answered < d.sequence; {
 			resp, err := d.stream.Recv()
 			if err != nil {
@@ -47,7 +47,7 @@ func TestBeatsThatPileUp(t *testing.T) {
 // A long report must be decoded in a turn, because decoding takes as much work as comparing it.
 func TestLongListsAreDecodedInTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		turns := heartbeat.NewTurns(1)
+		turns := heartbeat.NewSlots(1)
 		c := newCodec(turns)
 		long := &metasrvpb.HeartbeatRequest{}
 		for i := range uint64(1000) {
@@ -65,14 +65,14 @@ func TestLongListsAreDecodedInTurns(t *testing.T) {
 			synctest.Wait()
 			return decoded
 		}
-		if err := turns.Take(t.Context()); err != nil {
+		if err := turns.Acquire(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		waits, short := decode(long), decode(&metasrvpb.HeartbeatRequest{Sequence: 1})
 		if len(waits) != 0 || len(short) != 1 {
 			t.Errorf("without a turn %d long and %d short lists were decoded", len(waits), len(short))
 		}
-		turns.Give()
+		turns.Release()
 		if err := <-waits; err != nil {
 			t.Error(err)
 		}

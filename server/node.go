@@ -189,7 +189,7 @@ func openNode(s *Server) (Node, error) {
 	if errors.Is(err, raftfsm.ErrClusterStateNeeded) {
 		return nil, cfg.clusterStateNeeded()
 	}
-	if founders, ok := errors.AsType[*raftfsm.FoundersError](err); ok {
+	if founders, ok := errors.AsType[*raftfsm.InitialClusterError](err); ok {
 		return nil, wrong("initial-cluster", "%s", founders.Problem)
 	}
 	if other, ok := errors.AsType[*logstore.KindError](err); ok {

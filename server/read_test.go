@@ -93,7 +93,7 @@ func TestPanicIsInternal(t *testing.T) {
 	}
 }
 
-// TestStatusOfEveryKind fails if a kind of error is missing in StatusCodes.
+// TestStatusOfEveryKind fails if a kind of error lacks its gRPC code.
 func TestStatusOfEveryKind(t *testing.T) {
 	leader := &metasrvpb.Member{Id: "m2", GrpcAddr: otherAddr}
 	tests := []struct {
@@ -127,8 +127,8 @@ func TestStatusOfEveryKind(t *testing.T) {
 		}
 	}
 	for kind := metasrv.KindInternal; kind <= metasrv.KindUnimplemented; kind++ {
-		if _, ok := rpcerr.StatusCodes[kind]; !ok || !kinds[kind] {
-			t.Errorf("kind %d is missing in the table or in this test", kind)
+		if !kinds[kind] {
+			t.Errorf("kind %d is missing in this test", kind)
 		}
 	}
 }

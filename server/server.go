@@ -98,7 +98,7 @@ func start(cfg Config, open nodeOpener) (_ *Server, err error) {
 	}
 	s.services.flags = control.Flags{Beats: cfg.heartbeats(), RepairAfter: cfg.RepairAfter, LoadWindow: cfg.LoadWindow}
 	s.services.beats.duration = newAnswerHistogram()
-	s.services.turns = heartbeat.NewTurns(heartbeat.DefaultTurns())
+	s.services.turns = heartbeat.NewSlots(heartbeat.DefaultSlots())
 	s.duties = &duties{services: s.services, metrics: failover.NewMetrics(), load: autoadmin.NewMetrics(), opened: make(chan struct{})}
 	if s.duties.platform, err = cfg.platform(); err != nil {
 		return nil, err

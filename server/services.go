@@ -54,7 +54,7 @@ type services struct {
 	// beats has the metrics of heartbeats and leases.
 	beats heartbeatMetrics
 	// turns limits how many heartbeats are handled at the same time.
-	turns *heartbeat.Turns
+	turns *heartbeat.Slots
 	// hub distributes the changes of the state to watches.
 	hub *hub
 	// routeWatches and catalogWatches have the data that watches of the same kind share.

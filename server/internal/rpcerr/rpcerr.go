@@ -20,8 +20,8 @@ import (
 // Domain is the domain of the ErrorInfo in each error.
 const Domain = "metasrv"
 
-// StatusCodes maps the kinds of errors to gRPC status codes.
-var StatusCodes = map[metasrv.Kind]codes.Code{
+// statusCodes maps the kinds of errors to gRPC status codes.
+var statusCodes = map[metasrv.Kind]codes.Code{
 	metasrv.KindInternal:           codes.Internal,
 	metasrv.KindInvalidArgument:    codes.InvalidArgument,
 	metasrv.KindNotFound:           codes.NotFound,
@@ -92,7 +92,7 @@ func Status(err error, leader *metasrvpb.Member) *status.Status {
 // statusOfError returns the status of an error. If retry is true, it says that the same request may
 // succeed after delay.
 func statusOfError(e *metasrv.Error, message string, leader *metasrvpb.Member, delay time.Duration, retry bool) *status.Status {
-	code, ok := StatusCodes[e.Kind]
+	code, ok := statusCodes[e.Kind]
 	if !ok {
 		code = codes.Internal
 	}
