@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/server/internal/admit"
 )
 
 const (
@@ -95,14 +96,14 @@ type late struct {
 // given up.
 type lateAnswer struct {
 	bytes int
-	conn  *callerConn
+	conn  *admit.Conn
 	over  bool
 }
 
 // add adds an answer, unless it is over. A connection that is closed ends all of its answers.
 func (l *late) add(a *lateAnswer) {
 	l.mu.Lock()
-	var surplus []*callerConn
+	var surplus []*admit.Conn
 	if !a.over {
 		l.answers = append(l.answers, a)
 		l.bytes += a.bytes
@@ -115,7 +116,7 @@ func (l *late) add(a *lateAnswer) {
 	l.mu.Unlock()
 	for _, conn := range surplus {
 		if l.closing != nil {
-			l.closing(conn.client)
+			l.closing(conn.Client)
 		}
 		_ = conn.Close()
 	}

@@ -19,21 +19,22 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/server/internal/admit"
 )
 
 // listenForCallers opens a port whose connections c tracks.
-func listenForCallers(t *testing.T, c *callers) callerListener {
+func listenForCallers(t *testing.T, c *admit.ConnTracker) admit.Listener {
 	t.Helper()
 	port, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = port.Close() })
-	return callerListener{port, c}
+	return c.Track(port)
 }
 
 // acceptCaller returns the member's side of a new connection.
-func acceptCaller(t *testing.T, l callerListener) *callerConn {
+func acceptCaller(t *testing.T, l admit.Listener) *admit.Conn {
 	t.Helper()
 	client, err := net.Dial("tcp", l.Addr().String())
 	if err != nil {
@@ -45,21 +46,21 @@ func acceptCaller(t *testing.T, l callerListener) *callerConn {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = conn.Close() })
-	return conn.(*callerConn)
+	return conn.(*admit.Conn)
 }
 
 // When late answers take too much memory, no more connections are closed than necessary. The end of
 // a connection ends all of its answers.
 func TestLateAnswersCloseFewConnections(t *testing.T) {
-	l := listenForCallers(t, &callers{})
+	l := listenForCallers(t, &admit.ConnTracker{})
 	a, b, c := acceptCaller(t, l), acceptCaller(t, l), acceptCaller(t, l)
 	closings := 0
 	answers := late{most: 10, closing: func(netip.Addr) { closings++ }}
 	for _, next := range []*lateAnswer{{bytes: 3, conn: a}, {bytes: 3, conn: b}, {bytes: 3, conn: a}, {bytes: 6, conn: c}} {
 		answers.add(next)
 	}
-	if closings != 1 || a.ended.Err() == nil || b.ended.Err() != nil || c.ended.Err() != nil {
-		t.Errorf("%d connections were closed; a: %v, b: %v, c: %v; want only a", closings, a.ended.Err(), b.ended.Err(), c.ended.Err())
+	if closings != 1 || a.Closed().Err() == nil || b.Closed().Err() != nil || c.Closed().Err() != nil {
+		t.Errorf("%d connections were closed; a: %v, b: %v, c: %v; want only a", closings, a.Closed().Err(), b.Closed().Err(), c.Closed().Err())
 	}
 	if answers.bytes != 9 || len(answers.answers) != 2 {
 		t.Errorf("%d late answers with %d bytes are left, want 2 with 9", len(answers.answers), answers.bytes)
@@ -69,10 +70,10 @@ func TestLateAnswersCloseFewConnections(t *testing.T) {
 // A member with little memory may have room for less than one whole list. Its client must still get
 // the list, however slowly it reads.
 func TestSingleLateAnswerMayBeLarge(t *testing.T) {
-	conn := acceptCaller(t, listenForCallers(t, &callers{}))
+	conn := acceptCaller(t, listenForCallers(t, &admit.ConnTracker{}))
 	answers := late{most: 10}
 	answers.add(&lateAnswer{bytes: 11, conn: conn})
-	if conn.ended.Err() != nil {
+	if conn.Closed().Err() != nil {
 		t.Error("the connection of the only late answer was closed")
 	}
 }
@@ -105,7 +106,7 @@ func TestDroppedAnswerIsForgotten(t *testing.T) {
 		t.Error("the response is still tracked")
 		return true
 	})
-	if conn.ended.Err() != nil {
+	if conn.Closed().Err() != nil {
 		t.Error("the connection was closed")
 	}
 }

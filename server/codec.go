@@ -10,6 +10,7 @@ import (
 
 	"github.com/metasrv/metasrv/heartbeat"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/server/internal/admit"
 )
 
 // encoded is a response with a part that is encoded already. Protobuf merges messages whose
@@ -93,10 +94,10 @@ func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
 			return err
 		}
 		defer c.turns.Release()
-		if data.Len() > lightBytes {
+		if data.Len() > admit.MaxUncheckedBytes {
 			data.Ref() // gRPC frees its own reference
 			defer func() { data.Free() }()
-			if _, err := weigh(&data, v); err != nil {
+			if _, err := admit.DecodeCost(&data, v); err != nil {
 				return err
 			}
 		}

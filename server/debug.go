@@ -15,6 +15,7 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/internal/diagnosis"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/server/internal/admit"
 )
 
 // maxProfile is the longest time for which a member records what it does.
@@ -92,7 +93,7 @@ func (s maintenanceService) Debug(req *metasrvpb.DebugRequest, stream grpc.Serve
 		return metasrv.InvalidArgument("profile_ms", "is %d; a profile takes at most %s", ms, maxProfile)
 	}
 	long := time.Duration(req.GetProfileMs()) * time.Millisecond
-	leave, err := s.enterSurvey(stream.Context(), streamsAtOnce)
+	leave, err := s.enterSurvey(stream.Context(), admit.MaxDownloads)
 	if err != nil {
 		return err
 	}

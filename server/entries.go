@@ -14,6 +14,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/internal/heap"
+	"github.com/metasrv/metasrv/server/internal/admit"
 )
 
 // answers limits the memory for responses with many entries.
@@ -43,7 +44,7 @@ type answers struct {
 	// first byte of the response.
 	made sync.Map
 	// callers reports connections that end while a response is being sent.
-	callers callers
+	callers admit.ConnTracker
 }
 
 const (

@@ -7,13 +7,15 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+
+	"github.com/metasrv/metasrv/server/internal/admit"
 )
 
 // grpcServers serves the gRPC port. gRPC fixes the number of streams on a connection when it builds
 // a server. So each value of the limit has a server of its own. All of them share the port, one
 // after the other, and each one keeps the connections that it has accepted.
 type grpcServers struct {
-	listener callerListener
+	listener admit.Listener
 	// build returns a server with this number of streams on each connection. 0 means no limit.
 	build func(streams uint32) *grpc.Server
 
@@ -60,7 +62,7 @@ func (t *turn) Close() error {
 	return t.Listener.Close()
 }
 
-func newGRPCServers(l callerListener, streams uint32, build func(streams uint32) *grpc.Server) *grpcServers {
+func newGRPCServers(l admit.Listener, streams uint32, build func(streams uint32) *grpc.Server) *grpcServers {
 	g := &grpcServers{listener: l, build: build, servers: map[uint32]*grpc.Server{}, late: make(chan net.Conn, 1)}
 	g.turn = g.turnOf(streams)
 	return g

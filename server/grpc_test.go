@@ -9,6 +9,8 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/health"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
+
+	"github.com/metasrv/metasrv/server/internal/admit"
 )
 
 // A port without deadlines keeps the earlier server waiting for a connection after a change of the
@@ -16,7 +18,7 @@ import (
 func TestStopAfterChangeOfStreams(t *testing.T) {
 	for name, graceful := range map[string]bool{"graceful": true, "at once": false} {
 		t.Run(name, func(t *testing.T) {
-			port := listenForCallers(t, &callers{})
+			port := listenForCallers(t, &admit.ConnTracker{})
 			accepting := make(chan struct{}, 8)
 			port.Listener = plainListener{port.Listener, accepting}
 			g := newGRPCServers(port, 1, func(streams uint32) *grpc.Server { return grpc.NewServer(grpc.MaxConcurrentStreams(streams)) })
@@ -45,7 +47,7 @@ func TestStopAfterChangeOfStreams(t *testing.T) {
 // The earlier server may accept a connection just after a change of the limit of streams. That
 // connection is new, so the next server must serve it.
 func TestConnectionAfterChangeOfStreamsGoesToTheNextServer(t *testing.T) {
-	port := listenForCallers(t, &callers{})
+	port := listenForCallers(t, &admit.ConnTracker{})
 	accepting := make(chan struct{}, 8)
 	port.Listener = plainListener{port.Listener, accepting}
 	g := newGRPCServers(port, 1, func(streams uint32) *grpc.Server {

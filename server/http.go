@@ -7,6 +7,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
+
+	"github.com/metasrv/metasrv/server/internal/admit"
 )
 
 // check is the result of one health check. err is nil if the check has passed.
@@ -30,7 +32,7 @@ func newHTTP(live, ready func() []check, verdict http.Handler, metrics prometheu
 	} {
 		mux.Handle(method, s.protect(method, handler))
 	}
-	return limitHTTP(&http.Server{Handler: mux, WriteTimeout: httpAnswerTime, MaxHeaderBytes: 64 << 10}, openFileBudget().http())
+	return limitHTTP(&http.Server{Handler: mux, WriteTimeout: httpAnswerTime, MaxHeaderBytes: 64 << 10}, admit.OpenFileBudget().MaxHTTP())
 }
 
 // checkHandler returns a handler that responds with 200 or 503. The body has one line per check, in

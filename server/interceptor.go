@@ -19,6 +19,7 @@ import (
 	"github.com/metasrv/metasrv/auth"
 	"github.com/metasrv/metasrv/internal/rpcspec"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/server/internal/admit"
 	"github.com/metasrv/metasrv/server/internal/rpcerr"
 )
 
@@ -32,7 +33,7 @@ type interceptor struct {
 	*services
 	metrics *rpcMetrics
 	// limiter is nil if clients have no limits.
-	limiter *limiter
+	limiter *admit.Limiter
 	// codec decodes requests.
 	codec encoding.CodecV2
 }
@@ -73,7 +74,7 @@ func (i *interceptor) answer(
 	ctx context.Context, method string, early bool, req any, handler grpc.UnaryHandler,
 ) (resp any, caller auth.Caller, err error) {
 	defer recovered(&err)
-	end, err := i.limiter.begin(ctx, method, false)
+	end, err := i.limiter.Begin(ctx, method, false)
 	if err != nil {
 		return nil, caller, i.elsewhere(err)
 	}
@@ -108,7 +109,7 @@ func (i *interceptor) elsewhere(err error) error {
 // method, or calls too often. Refused calls count, too.
 func (i *interceptor) admitCaller(ctx context.Context, method string) (auth.Caller, error) {
 	caller, err := i.gate.admit(ctx, method, credentialOf(ctx))
-	if tooMany := i.limiter.pace(ctx, method, caller); tooMany != nil {
+	if tooMany := i.limiter.CheckRate(ctx, method, caller); tooMany != nil {
 		return caller, tooMany
 	}
 	return caller, err
@@ -127,7 +128,7 @@ func (i *interceptor) stream(srv any, ss grpc.ServerStream, info *grpc.StreamSer
 	spec := rpcspec.Of(method)
 	caller, err := func() (caller auth.Caller, err error) {
 		defer recovered(&err)
-		end, err := i.limiter.begin(ctx, method, true)
+		end, err := i.limiter.Begin(ctx, method, true)
 		if err != nil {
 			return caller, i.elsewhere(err)
 		}
@@ -135,7 +136,7 @@ func (i *interceptor) stream(srv any, ss grpc.ServerStream, info *grpc.StreamSer
 		if caller, err = i.admitCaller(ctx, method); err != nil {
 			return caller, err
 		}
-		leave, err := i.limiter.join(ctx, method, caller)
+		leave, err := i.limiter.AddStream(ctx, method, caller)
 		if err != nil {
 			return caller, i.elsewhere(err)
 		}

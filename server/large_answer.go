@@ -51,7 +51,7 @@ func (a *answers) hold(call context.Context, encoded []byte) {
 func (a *answers) track(call context.Context, encoded []byte, patience time.Duration, release func()) {
 	release = sync.OnceFunc(release)
 	key := weak.Make(&encoded[0])
-	sending := &lateAnswer{bytes: len(encoded), conn: a.callers.connOf(call)}
+	sending := &lateAnswer{bytes: len(encoded), conn: a.callers.ConnOf(call)}
 	done := sync.OnceFunc(func() {
 		a.made.Delete(key)
 		release()
@@ -71,7 +71,7 @@ func (a *answers) track(call context.Context, encoded []byte, patience time.Dura
 		stay()
 		done()
 	})
-	stay = a.callers.whenGone(call, done)
+	stay = a.callers.OnClose(call, done)
 	runtime.AddCleanup(&encoded[0], func(forget func()) { forget() }, func() {
 		stay()
 		a.made.Delete(key)

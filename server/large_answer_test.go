@@ -184,7 +184,7 @@ func TestUnreadAnswersTakeLimitedMemory(t *testing.T) {
 		t.Errorf("a client that reads: %v", err)
 	}
 	most := 4<<20/size + 1 // and the connection of the client that reads
-	eventually(t, "surplus connections are closed", func() bool { return m.services.answers.callers.count() <= most })
+	eventually(t, "surplus connections are closed", func() bool { return m.services.answers.callers.Count() <= most })
 }
 
 // A member that is short of memory gives up a large answer, and still makes small ones.

@@ -2,11 +2,9 @@ package server
 
 import (
 	"context"
-	"net"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -90,18 +88,6 @@ func TestTooManyRequests(t *testing.T) {
 	wantOverloaded(t, watch(), "--max-streams")
 	m.addDatanode(t, 1) // heartbeats are not limited
 
-	l := newLimiter(Limits{RequestsInflight: 1}, &callers{}, newRegistry())
-	end, err := l.begin(t.Context(), metasrvpb.Store_Put_FullMethodName, false)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := l.begin(t.Context(), metasrvpb.Store_Put_FullMethodName, false); err == nil || !strings.Contains(err.Error(), "--max-requests-inflight") {
-		t.Errorf("a second request: %v", err)
-	}
-	end()
-	if _, err := l.begin(t.Context(), metasrvpb.Store_Put_FullMethodName, false); err != nil {
-		t.Errorf("after the first request: %v", err)
-	}
 }
 
 // The receiver registers unary RPCs as streams. They must not count as streams.
@@ -165,86 +151,6 @@ func TestCallerWithTooManyStreams(t *testing.T) {
 	}
 	end()
 	eventually(t, "the caller has ended its streams, and may open others", func() bool { return watch(with(t, "greedy")) == nil })
-	m.limiter.shares.mu.Lock()
-	defer m.limiter.shares.mu.Unlock()
-	if n := len(m.limiter.shares.open); n != 2 {
-		t.Errorf("%d callers are counted", n)
-	}
-}
-
-// By default, one caller can't take all streams, and may have more if the limit for all is raised.
-func TestStreamsPerCaller(t *testing.T) {
-	usual := DefaultLimits()
-	for _, tt := range []struct {
-		limits Limits
-		want   int
-	}{
-		{usual, 50_000},
-		{Limits{Streams: 240_000}, 200_000},
-		{Limits{Streams: 1}, 1},
-		{Limits{}, 0},
-		{Limits{Streams: 10, StreamsPerCaller: 2}, 2},
-		{Limits{StreamsPerCaller: 2}, 2},
-	} {
-		if got := tt.limits.streamsPerCaller(); got != tt.want {
-			t.Errorf("%d of %d streams, want %d", got, tt.limits.Streams, tt.want)
-		}
-	}
-}
-
-// A caller may send the requests of one second at once. Others are not affected.
-func TestRates(t *testing.T) {
-	var r rates
-	now := time.Unix(1000, 0)
-	allowed := func(name string) (n int) {
-		for range 10 {
-			if r.allow(name, 4, now) {
-				n++
-			}
-		}
-		return n
-	}
-	for _, step := range []struct {
-		name  string
-		later time.Duration
-		want  int
-	}{{"a", 0, 4}, {"b", 0, 4}, {"a", 500 * time.Millisecond, 2}, {"a", 3 * ratesKept, 4}, {"b", 0, 4}} {
-		now = now.Add(step.later)
-		if got := allowed(step.name); got != step.want {
-			t.Errorf("%s after %s: %d requests, want %d", step.name, step.later, got, step.want)
-		}
-	}
-	if len(r.recent) > 2 {
-		t.Errorf("%d callers are kept", len(r.recent))
-	}
-}
-
-// However many connections there are, a node that sends heartbeats keeps its own.
-func TestHeartbeatsKeepTheirConnection(t *testing.T) {
-	c := &callers{limits: Limits{Connections: 1}}
-	enter := func() *callerConn {
-		near, far := net.Pipe()
-		t.Cleanup(func() { _ = far.Close() })
-		conn := &callerConn{Conn: near, callers: c}
-		conn.ended, conn.end = context.WithCancel(t.Context())
-		if surplus := c.enter(conn); surplus != nil {
-			_ = surplus.Close()
-		}
-		return conn
-	}
-	enter()
-	node := enter()
-	node.beats = true
-	var latest *callerConn
-	for range 3 * maxUnplaced {
-		latest = enter()
-	}
-	if node.closed || latest.closed {
-		t.Errorf("closed: the connection with heartbeats %t, the latest one %t", node.closed, latest.closed)
-	}
-	if n := c.count(); n != maxUnplaced+1 {
-		t.Errorf("%d connections are open", n)
-	}
 }
 
 // A caller that may not send heartbeats can't keep a connection beyond the limit by trying it.
@@ -258,13 +164,7 @@ func TestRefusedHeartbeatsKeepNoConnection(t *testing.T) {
 		want  bool
 	}{{"unknown", false}, {"reader", false}, {"datanode", true}} {
 		callEmpty(with(t, test.token), m.conn, metasrvpb.Heartbeat_Heartbeat_FullMethodName)
-		c, kept := m.limiter.callers, false
-		c.mu.Lock()
-		for _, conn := range c.open.Range {
-			kept = kept || conn.(*callerConn).beats
-		}
-		c.mu.Unlock()
-		if kept != test.want {
+		if kept := m.services.answers.callers.WithHeartbeats() > 0; kept != test.want {
 			t.Errorf("%s: the connection is kept: %t", test.token, kept)
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"google.golang.org/grpc"
 
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/server/internal/admit"
 )
 
 // maintenanceService implements the Maintenance service. This file has the snapshots. The RPCs for
@@ -18,7 +19,7 @@ func (s maintenanceService) Snapshot(req *metasrvpb.SnapshotRequest, stream grpc
 	if _, err := s.read(stream.Context(), req.GetHeader()); err != nil {
 		return err
 	}
-	leave, err := s.enterSurvey(stream.Context(), streamsAtOnce)
+	leave, err := s.enterSurvey(stream.Context(), admit.MaxDownloads)
 	if err != nil {
 		return err
 	}

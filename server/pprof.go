@@ -3,6 +3,8 @@ package server
 import (
 	"net/http"
 	"net/http/pprof"
+
+	"github.com/metasrv/metasrv/server/internal/admit"
 )
 
 // newPprof returns the server for Go's profiler. The profiler shows what the process does, and can
@@ -16,5 +18,5 @@ func newPprof(s *services) *http.Server {
 	mux.HandleFunc("GET /debug/pprof/trace", pprof.Trace)
 	// The caller chooses how long a profile or a trace takes, so there is no time limit for
 	// writing.
-	return limitHTTP(&http.Server{Handler: s.protect("GET /debug/pprof/", mux)}, openFileBudget().http()/4+1)
+	return limitHTTP(&http.Server{Handler: s.protect("GET /debug/pprof/", mux)}, admit.OpenFileBudget().MaxHTTP()/4+1)
 }

@@ -11,6 +11,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm"
 	"github.com/metasrv/metasrv/raftfsm/machine"
+	"github.com/metasrv/metasrv/server/internal/admit"
 	"github.com/metasrv/metasrv/server/internal/hostport"
 )
 
@@ -66,8 +67,8 @@ func (s *services) ownProblems(status raftfsm.Status) (problems []*metasrvpb.Pro
 	default:
 		add(health.KindUnreachable, health.NodesMissMember(s.memberID, s.clientAddr(), withoutClients(missing)))
 	}
-	if limit, most := s.answers.callers.exceeded(); limit == openFilesLimit {
-		add(health.KindConnections, health.OutOfFiles(s.memberID, most, s.answers.callers.files.limit))
+	if limit, most := s.answers.callers.Exceeded(); limit == admit.OpenFilesLimit {
+		add(health.KindConnections, health.OutOfFiles(s.memberID, most, s.answers.callers.Files.Limit))
 	} else if limit != "" {
 		add(health.KindConnections, health.OutOfConnections(s.memberID, most))
 	}

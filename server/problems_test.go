@@ -16,6 +16,7 @@ import (
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm"
+	"github.com/metasrv/metasrv/server/internal/admit"
 )
 
 func membersAt(addrs ...string) (members []raftfsm.Member) {
@@ -84,29 +85,24 @@ func TestChangedMembersArePushed(t *testing.T) {
 // However many clients connect, the member keeps files for its log and for probes. It says why it
 // refuses them.
 func TestOpenFilesAreRespected(t *testing.T) {
-	budget := fileBudget{limit: 32}
-	m := startPrepared(t, func(s *services) { s.answers.callers.files = budget })
+	budget := admit.FileBudget{Limit: 32}
+	m := startPrepared(t, func(s *services) { s.answers.callers.Files = budget })
 	m.lead(t)
 	var conns []*grpc.ClientConn
-	for range 2 * budget.limit {
+	for range 2 * budget.Limit {
 		conn, err := grpc.NewClient(m.GRPCAddr(), grpc.WithTransportCredentials(insecure.NewCredentials()))
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer conn.Close()
 		_, err = metasrvpb.NewClusterClient(conn).ListNodes(timeout(t), &metasrvpb.ListNodesRequest{})
-		if conns = append(conns, conn); len(conns) > budget.placed() {
+		if conns = append(conns, conn); len(conns) > budget.MaxAdmitted() {
 			wantOverloaded(t, err, "may open 32 files")
 		} else if err != nil {
 			t.Fatal(err)
 		}
 	}
-	callers := &m.services.answers.callers
-	eventually(t, "the reserve is free", func() bool {
-		callers.mu.Lock()
-		defer callers.mu.Unlock()
-		return callers.placed+len(callers.waiting) <= budget.limit/2
-	})
+	eventually(t, "the reserve is free", func() bool { return m.services.answers.callers.Count() <= budget.Limit/2 })
 	status, err := m.cluster().Status(timeout(t), &metasrvpb.StatusRequest{})
 	if p := status.GetProblems(); len(p) != 1 || !contains(p[0].GetText(), "32 open files", "LimitNOFILE") {
 		t.Errorf("the problems are %v: %v", p, err)

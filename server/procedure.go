@@ -13,6 +13,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/scheduler/moves"
+	"github.com/metasrv/metasrv/server/internal/admit"
 )
 
 // StartProcedure checks the request, chooses a node if the request names none, and creates the
@@ -22,7 +23,7 @@ func (s clusterService) StartProcedure(ctx context.Context, req *metasrvpb.Start
 	if t == nil {
 		return nil, s.notLeader()
 	}
-	leave, err := s.enterSurvey(ctx, surveysAtOnce())
+	leave, err := s.enterSurvey(ctx, admit.MaxScans())
 	if err != nil {
 		return nil, err
 	}

@@ -5,12 +5,14 @@ import (
 	"errors"
 	"time"
 
+	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/metasrv/metasrv"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
+	"github.com/metasrv/metasrv/server/internal/admit"
 )
 
 // maxRevisionWait limits how long a read waits for its min_revision.
@@ -127,4 +129,33 @@ func commandID(h *metasrvpb.RequestHeader) (*storagepb.CommandId, error) {
 	return &storagepb.CommandId{
 		Session: id.GetSession(), Sequence: id.GetSequence(), Acknowledged: id.GetAcknowledged(),
 	}, nil
+}
+
+// enterSurvey waits for a place among the calls of the method that ctx belongs to.
+func (s *services) enterSurvey(ctx context.Context, most int) (leave func(), err error) {
+	method, _ := grpc.Method(ctx)
+	return s.surveys.Acquire(ctx, method, most)
+}
+
+// survey is like readHeard, but it also waits for a place. Without an error, the caller must call
+// leave.
+func (s *services) survey(ctx context.Context, h *metasrvpb.RequestHeader) (view reading, leave func(), err error) {
+	if view, err = s.readHeard(ctx, h); err == nil {
+		leave, err = s.surveyAfter(ctx, &view)
+	}
+	return view, leave, err
+}
+
+// surveyAfter waits for a place after a read, so a slow read holds no place. It replaces the view
+// by the present one, because an old view keeps old pages in memory while the call waits.
+func (s *services) surveyAfter(ctx context.Context, view *reading) (leave func(), err error) {
+	view.View = nil
+	if leave, err = s.enterSurvey(ctx, admit.MaxScans()); err != nil {
+		return nil, err
+	}
+	if view.ageKnown {
+		view.age, view.ageKnown = s.node.Age()
+	}
+	view.View = s.node.View()
+	return leave, nil
 }

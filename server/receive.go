@@ -17,12 +17,10 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/internal/rpcspec"
+	"github.com/metasrv/metasrv/server/internal/admit"
 )
 
 const (
-	// streamWindow is the number of bytes of a request that a client may send before the member
-	// reads the request. It is the smallest window of gRPC.
-	streamWindow = 64 << 10
 	// connWindow is the number of bytes that a client may have on the way to the member, on one
 	// connection. gRPC reads them at once, so they take no memory.
 	connWindow = 4 << 20
@@ -97,9 +95,9 @@ func (r *receiver) receiveFor(fullMethod string, next grpc.MethodHandler) grpc.M
 			return next(service, ctx, decode, intercept)
 		}
 		began := time.Now()
-		var memory, weight reserved
-		defer memory.shrink(0)
-		defer weight.shrink(0)
+		var memory, weight admit.Reservation
+		defer memory.Shrink(0)
+		defer weight.Shrink(0)
 		var refusal error
 		resp, err := next(service, ctx, func(m any) error {
 			err := r.receive(ctx, fullMethod, in, m, &memory, &weight)
@@ -107,8 +105,8 @@ func (r *receiver) receiveFor(fullMethod string, next grpc.MethodHandler) grpc.M
 				refusal = err
 			}
 			if rpcspec.Of(method).IsBlocking() { // for minutes, and the number of claims has its own limit
-				memory.shrink(0)
-				weight.shrink(0)
+				memory.Shrink(0)
+				weight.Shrink(0)
 			}
 			return err
 		}, intercept)
@@ -121,8 +119,8 @@ func (r *receiver) receiveFor(fullMethod string, next grpc.MethodHandler) grpc.M
 
 // receive decodes a request into m. memory and weight get the memory that is reserved for the
 // encoded request, and for decoding it.
-func (r *receiver) receive(ctx context.Context, fullMethod string, in incoming, m any, memory, weight *reserved) error {
-	arriving, err := r.limiter.linger(ctx)
+func (r *receiver) receive(ctx context.Context, fullMethod string, in incoming, m any, memory, weight *admit.Reservation) error {
+	arriving, err := r.limiter.AddPending(ctx)
 	if err != nil {
 		return r.elsewhere(err)
 	}
@@ -139,7 +137,7 @@ func (r *receiver) receive(ctx context.Context, fullMethod string, in incoming, 
 	if compressed {
 		needed = min(size*deflateRatio, metasrv.MaxRequestBytes)
 		if method, _ := nativeMethod(fullMethod); rpcspec.Of(method).IsExempt() { // these requests are small
-			needed = max(size, smallRequest)
+			needed = max(size, admit.SmallRequest)
 		}
 	}
 	data, err := r.read(ctx, fullMethod, in, size, needed, memory)
@@ -150,9 +148,9 @@ func (r *receiver) receive(ctx context.Context, fullMethod string, in incoming, 
 		if data, err = decompress(in.RecvCompress(), data, needed); err != nil {
 			return err
 		}
-		memory.shrink(data.Len())
+		memory.Shrink(data.Len())
 	}
-	if data.Len() > smallRequest {
+	if data.Len() > admit.SmallRequest {
 		if *weight, err = r.reserveWeight(ctx, &data, m); err != nil {
 			data.Free()
 			return err
@@ -163,14 +161,13 @@ func (r *receiver) receive(ctx context.Context, fullMethod string, in incoming, 
 
 // reserveWeight waits for the memory that decoding a request takes. A request that needs more than
 // the limit is decoded alone.
-func (r *receiver) reserveWeight(ctx context.Context, data *mem.BufferSlice, m any) (reserved, error) {
-	weight, err := weigh(data, m)
-	if err != nil || weight <= streamWindow {
-		return reserved{}, err
+func (r *receiver) reserveWeight(ctx context.Context, data *mem.BufferSlice, m any) (admit.Reservation, error) {
+	weight, err := admit.DecodeCost(data, m)
+	if err != nil || weight <= admit.StreamWindow {
+		return admit.Reservation{}, err
 	}
-	taken, err := r.limiter.decoded.take(ctx, min(weight, int(r.limiter.decoded.room.Load().bytes)))
+	taken, err := r.limiter.Decoded.Reserve(ctx, weight)
 	if errors.Is(err, metasrv.ErrOverloaded) {
-		r.limiter.refused.WithLabelValues("max-request-memory").Inc()
 		err = r.elsewhere(err)
 	}
 	return taken, err
@@ -195,8 +192,8 @@ func whole(in incoming, size int) (mem.BufferSlice, error) {
 
 // read returns the next size bytes of a request, when there is memory for the needed bytes. If this
 // member could not execute a large request, it doesn't receive the request.
-func (r *receiver) read(ctx context.Context, fullMethod string, in incoming, size, needed int, memory *reserved) (_ mem.BufferSlice, err error) {
-	if needed <= smallRequest {
+func (r *receiver) read(ctx context.Context, fullMethod string, in incoming, size, needed int, memory *admit.Reservation) (_ mem.BufferSlice, err error) {
+	if needed <= admit.SmallRequest {
 		return whole(in, size)
 	}
 	if err := r.admitLarge(ctx, fullMethod); err != nil {
@@ -205,35 +202,32 @@ func (r *receiver) read(ctx context.Context, fullMethod string, in incoming, siz
 	// A compressed request needs most of its memory when it is decompressed. So a small one is
 	// received before that memory is reserved.
 	var arrived mem.BufferSlice
-	if size < needed && size <= streamWindow {
+	if size < needed && size <= admit.StreamWindow {
 		if arrived, err = whole(in, size); err != nil {
 			return nil, err
 		}
 	}
-	if *memory, err = r.limiter.memory.take(ctx, needed); err != nil {
-		if errors.Is(err, metasrv.ErrOverloaded) {
-			r.limiter.refused.WithLabelValues("max-request-memory").Inc()
-		}
+	if *memory, err = r.limiter.Encoded.Reserve(ctx, needed); err != nil {
 		arrived.Free()
 		return nil, r.elsewhere(err)
 	}
 	if arrived != nil {
 		return arrived, nil
 	}
-	return r.await(in, size)
+	return r.await(in, size, memory)
 }
 
 // admitLarge returns an error if the caller may not call the method now, or if this member can't
 // execute it.
 func (r *receiver) admitLarge(ctx context.Context, fullMethod string) error {
 	method, early := nativeMethod(fullMethod)
-	end, err := r.limiter.begin(ctx, method, false)
+	end, err := r.limiter.Begin(ctx, method, false)
 	if err != nil {
 		return r.elsewhere(err)
 	}
 	end()
 	if caller, err := r.gate.admit(ctx, method, credentialOf(ctx)); err != nil {
-		if tooMany := r.limiter.pace(ctx, method, caller); tooMany != nil {
+		if tooMany := r.limiter.CheckRate(ctx, method, caller); tooMany != nil {
 			err = tooMany
 		}
 		r.audit(ctx, method, caller, nil, err)
@@ -247,7 +241,7 @@ func (r *receiver) admitLarge(ctx context.Context, fullMethod string) error {
 
 // await returns the next size bytes of a request. If they take longer than arrivalTime and others
 // wait for memory, it returns ErrOverloaded.
-func (r *receiver) await(in incoming, size int) (mem.BufferSlice, error) {
+func (r *receiver) await(in incoming, size int, memory *admit.Reservation) (mem.BufferSlice, error) {
 	type result struct {
 		data mem.BufferSlice
 		err  error
@@ -265,7 +259,7 @@ func (r *receiver) await(in incoming, size int) (mem.BufferSlice, error) {
 			return got.data, got.err
 		case <-late.C:
 			late.Reset(time.Second)
-			if r.limiter.memory.short() {
+			if memory.Contended() {
 				return nil, metasrv.ErrOverloaded.With("the %d bytes of the request have not arrived within %s, and others wait for their memory: try again later",
 					size, arrivalTime)
 			}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/metasrv/metasrv/raftfsm"
 	"github.com/metasrv/metasrv/raftfsm/peernet"
+	"github.com/metasrv/metasrv/server/internal/admit"
 )
 
 // reloads has the options, except certificates, that can change while the member runs. Each has the
@@ -33,7 +34,7 @@ var reloads = map[string]func(s *Server, next *Config){
 	"max-request-rate":           reloadLimits,
 }
 
-func reloadLimits(s *Server, next *Config) { s.limiter.set(next.Limits) }
+func reloadLimits(s *Server, next *Config) { s.limiter.Set(admit.Limits(next.Limits)) }
 
 func reloadAllowed(s *Server, next *Config) {
 	if network, ok := s.cfg.Network.(*peernet.TLS); ok {

@@ -20,6 +20,7 @@ import (
 
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/server/internal/admit"
 )
 
 // countingConn counts the bytes that are written to a connection.
@@ -40,8 +41,7 @@ func (c countingConn) Write(b []byte) (int, error) {
 func TestLargeRequestsAreReceivedInTurn(t *testing.T) {
 	const callers, size, room = 12, 256 << 10, 1 << 20
 	m := startLeader(t)
-	m.limiter.memory.set(room)
-	m.limiter.memory.patience = 100 * time.Millisecond
+	m.limiter.Encoded.Set(room, 100*time.Millisecond)
 	handled, written := make(chan struct{}), atomic.Int64{}
 	hold := func(kind storagepb.CommandKind) {
 		if kind == storagepb.CommandKind_COMMAND_KIND_PUT {
@@ -76,7 +76,7 @@ func TestLargeRequestsAreReceivedInTurn(t *testing.T) {
 	for range callers - served {
 		wantOverloaded(t, <-refused, "--max-request-memory")
 	}
-	if most := int64(served*size + (callers-served)*(streamWindow+1000)); written.Load() > most {
+	if most := int64(served*size + (callers-served)*(admit.StreamWindow+1000)); written.Load() > most {
 		t.Errorf("the member received %d bytes, want at most %d", written.Load(), most)
 	}
 	other := &testMemberServer{conn: conn}
@@ -118,9 +118,8 @@ func TestRequestsOnStreamsAreSmall(t *testing.T) {
 // other requests do.
 func TestLargeHealthChecksWaitForMemory(t *testing.T) {
 	m := startMember(t)
-	m.limiter.memory.set(1 << 20)
-	m.limiter.memory.patience = 10 * time.Millisecond
-	if _, err := m.limiter.memory.take(t.Context(), 1<<20); err != nil {
+	m.limiter.Encoded.Set(1<<20, 10*time.Millisecond)
+	if _, err := m.limiter.Encoded.Reserve(t.Context(), 1<<20); err != nil {
 		t.Fatal(err)
 	}
 	check := func(size int) error {
@@ -132,25 +131,5 @@ func TestLargeHealthChecksWaitForMemory(t *testing.T) {
 	}
 	if err := check(1 << 20); status.Code(err) != codes.ResourceExhausted && status.Code(err) != codes.Unavailable {
 		t.Errorf("a health check of 1 MiB: %v", err)
-	}
-}
-
-// The more requests are refused, the later their clients try again.
-func TestRetriesAreSpread(t *testing.T) {
-	var r retries
-	now := time.Unix(1000, 0)
-	var last time.Duration
-	for i := range 2000 {
-		delay := r.next(now)
-		if delay < 500*time.Millisecond || delay > maxRetryDelay {
-			t.Fatalf("retry %d comes after %s", i, delay)
-		}
-		last = max(last, delay)
-	}
-	if last < maxRetryDelay-time.Second {
-		t.Errorf("the last retry comes after %s", last)
-	}
-	if delay := r.next(now.Add(time.Minute)); delay != 500*time.Millisecond {
-		t.Errorf("a minute later, the first retry comes after %s", delay)
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/server/internal/admit"
 )
 
 // emptyEntries returns a message of 8 MB whose field has four million empty entries.
@@ -49,7 +50,7 @@ func TestRequestsOfEmptyEntriesAreRefused(t *testing.T) {
 		if !strings.Contains(status.Convert(err).Message(), "send fewer") {
 			t.Errorf("%s: %v", method, err)
 		}
-		if took := after.TotalAlloc - before.TotalAlloc; took > 2*maxWeight {
+		if took := after.TotalAlloc - before.TotalAlloc; took > 2*admit.MaxDecodeCost {
 			t.Errorf("%s took %d MB", method, took>>20)
 		}
 	}
@@ -58,7 +59,7 @@ func TestRequestsOfEmptyEntriesAreRefused(t *testing.T) {
 // Requests that grow when they are decoded must wait for that memory. Others must not.
 func TestHeavyRequestsWaitForMemory(t *testing.T) {
 	m := startLeader(t, func(c *Config) { c.Limits = DefaultLimits() })
-	all, err := m.limiter.decoded.take(t.Context(), int(DefaultLimits().RequestMemory))
+	all, err := m.limiter.Decoded.Reserve(t.Context(), int(DefaultLimits().RequestMemory))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -74,7 +75,7 @@ func TestHeavyRequestsWaitForMemory(t *testing.T) {
 	if _, err := m.store().Put(timeout(t), &metasrvpb.PutRequest{Key: []byte("k"), Value: make([]byte, 1<<20)}); err != nil {
 		t.Errorf("a large value: %v", err)
 	}
-	all.shrink(0)
+	all.Shrink(0)
 	if code := route(timeout(t)); code != codes.NotFound {
 		t.Errorf("with memory, the route of a missing table: %s", code)
 	}

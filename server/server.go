@@ -29,6 +29,7 @@ import (
 	"github.com/metasrv/metasrv/scheduler/failover"
 	"github.com/metasrv/metasrv/scheduler/history"
 	"github.com/metasrv/metasrv/scheduler/observed"
+	"github.com/metasrv/metasrv/server/internal/admit"
 )
 
 const (
@@ -41,9 +42,6 @@ const (
 	leaderService = "metasrv.leader"
 	healthPeriod  = 100 * time.Millisecond
 	readyPeriod   = 5 * time.Millisecond
-	// answerTimeout is how long a client may leave pings or data unacknowledged. After that its
-	// connection is closed.
-	answerTimeout = 10 * time.Second
 )
 
 // Server is a running member.
@@ -52,7 +50,7 @@ type Server struct {
 	services  *services
 	duties    *duties
 	security  *security
-	limiter   *limiter
+	limiter   *admit.Limiter
 	listeners *listeners
 	dir       *dataDir
 	grpc      *grpcServers
@@ -92,7 +90,7 @@ func start(cfg Config, open nodeOpener) (_ *Server, err error) {
 	s.services.pastFile.read = make(chan struct{})
 	s.services.readiness = s.readiness
 	s.services.answers = newAnswers()
-	s.services.answers.callers.files = openFileBudget()
+	s.services.answers.callers.Files = admit.OpenFileBudget()
 	s.services.answers.late.closing = func(client netip.Addr) {
 		cfg.Logger.Warn("closing the connection of a client that does not read its answers, because they take too much memory", "client", client)
 	}
@@ -198,7 +196,7 @@ func (s *Server) serve() {
 }
 
 func (s *Server) newGRPC() *grpcServers {
-	s.limiter = newLimiter(s.cfg.Limits, &s.services.answers.callers, s.registry)
+	s.limiter = admit.NewLimiter(admit.Limits(s.cfg.Limits), &s.services.answers.callers, s.registry)
 	wire := newCodec(s.services.turns)
 	wire.answers = s.services.answers
 	i := &interceptor{services: s.services, metrics: newRPCMetrics(s.registry), limiter: s.limiter, codec: wire}
@@ -207,15 +205,15 @@ func (s *Server) newGRPC() *grpcServers {
 		grpc.StreamInterceptor(i.stream),
 		grpc.ForceServerCodecV2(wire),
 		grpc.MaxRecvMsgSize(metasrv.MaxRequestBytes),
-		grpc.StaticStreamWindowSize(streamWindow),
+		grpc.StaticStreamWindowSize(admit.StreamWindow),
 		grpc.StaticConnWindowSize(connWindow),
 		grpc.MaxSendMsgSize(maxResponseBytes),
 		grpc.NumStreamWorkers(streamWorkers),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}),
-		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 30 * time.Second, Timeout: answerTimeout}),
+		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 30 * time.Second, Timeout: admit.AckTimeout}),
 		grpc.WaitForHandlers(true),
 	})
-	port := callerListener{s.listeners.grpc, &s.services.answers.callers}
+	port := s.services.answers.callers.Track(s.listeners.grpc)
 	return newGRPCServers(port, s.cfg.Limits.ConcurrentStreams, func(streams uint32) *grpc.Server {
 		g := grpc.NewServer(slices.Concat(options, []grpc.ServerOption{grpc.MaxConcurrentStreams(streams)})...)
 		receiving := &receiver{ServiceRegistrar: g, interceptor: i}

@@ -25,6 +25,7 @@ import (
 	"github.com/metasrv/metasrv/scheduler/creation"
 	"github.com/metasrv/metasrv/scheduler/history"
 	"github.com/metasrv/metasrv/scheduler/observed"
+	"github.com/metasrv/metasrv/server/internal/admit"
 )
 
 // services has the data that the gRPC services of a member share.
@@ -69,7 +70,7 @@ type services struct {
 	// answers limits the memory for responses with many entries.
 	answers *answers
 	// surveys limits the calls that look at the whole cluster.
-	surveys surveys
+	surveys admit.ScanLimiter
 	// gate checks the callers.
 	gate *gate
 	// settings returns the present security settings of this member.

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
@@ -14,8 +13,8 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/emptypb"
 
-	"github.com/metasrv/metasrv"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/server/internal/admit"
 )
 
 // Each call that looks at the whole cluster must wait while others of its method run. It must not
@@ -55,19 +54,19 @@ func TestSurveysWaitForTheirMethod(t *testing.T) {
 			// Any message can be decoded as an empty one.
 			return status.Code(m.conn.Invoke(ctx, method, req, &metasrvpb.StatusRequest{})) == codes.DeadlineExceeded
 		}
-		for range surveysAtOnce() + 1 {
+		for range admit.MaxScans() + 1 {
 			if waits(timeout(t)) {
 				t.Fatalf("%s waits for other methods, or for calls that have ended", method)
 			}
 		}
-		for range surveysAtOnce() {
-			if _, err := m.services.surveys.enter(timeout(t), method, surveysAtOnce()); err != nil {
+		for range admit.MaxScans() {
+			if _, err := m.services.surveys.Acquire(timeout(t), method, admit.MaxScans()); err != nil {
 				t.Fatal(err)
 			}
 		}
 		impatient, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 		if !waits(impatient) {
-			t.Errorf("%s doesn't wait for %d others", method, surveysAtOnce())
+			t.Errorf("%s doesn't wait for %d others", method, admit.MaxScans())
 		}
 		cancel()
 	}
@@ -75,22 +74,6 @@ func TestSurveysWaitForTheirMethod(t *testing.T) {
 	if _, err := m.store().Range(timeout(t), count); err != nil {
 		t.Errorf("counting a few keys: %v", err)
 	}
-}
-
-// Calls that wait count as requests in flight. Surveys must leave room for other requests.
-func TestWaitingSurveysAreBounded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var s surveys
-		ctx, end := context.WithCancel(t.Context())
-		defer end()
-		for range 1 + waitingSurveys {
-			go func() { _, _ = s.enter(ctx, "list", 1) }()
-			synctest.Wait()
-		}
-		if _, err := s.enter(ctx, "list", 1); !errors.Is(err, metasrv.ErrOverloaded) {
-			t.Errorf("%d others wait: %v, want ErrOverloaded", waitingSurveys, err)
-		}
-	})
 }
 
 // A backup keeps an old state in memory until the client has read it, and a debug bundle keeps
@@ -107,9 +90,9 @@ func TestBackupsAndBundlesWaitForOthers(t *testing.T) {
 			return errors.Join(stream.SendMsg(&emptypb.Empty{}), stream.RecvMsg(&emptypb.Empty{}))
 		}
 		var leave func()
-		for range streamsAtOnce {
+		for range admit.MaxDownloads {
 			var err error
-			if leave, err = m.services.surveys.enter(timeout(t), method, streamsAtOnce); err != nil {
+			if leave, err = m.services.surveys.Acquire(timeout(t), method, admit.MaxDownloads); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -138,10 +121,10 @@ func TestPagesPassListsThatWaitForTheTurn(t *testing.T) {
 	defer listing.Wait()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	for range surveysAtOnce() {
+	for range admit.MaxScans() {
 		listing.Go(func() { _, _ = m.cluster().ListRegions(ctx, &metasrvpb.ListRegionsRequest{}) })
 	}
-	eventually(t, "the whole lists wait", func() bool { return int(m.services.answers.waiting.Load()) == surveysAtOnce() })
+	eventually(t, "the whole lists wait", func() bool { return int(m.services.answers.waiting.Load()) == admit.MaxScans() })
 	if _, err := m.cluster().ListRegions(timeout(t), &metasrvpb.ListRegionsRequest{Limit: 1}); err != nil {
 		t.Errorf("a page: %v", err)
 	}

@@ -1,4 +1,4 @@
-package server
+package admit
 
 import (
 	"net"
@@ -8,7 +8,7 @@ import (
 )
 
 // limitUnacknowledged makes the kernel end a TCP connection whose data stays unacknowledged for d.
-// gRPC sets this option itself only on a plain *net.TCPConn, and callerConn is a wrapper.
+// gRPC sets this option itself only on a plain *net.TCPConn, and Conn is a wrapper.
 func limitUnacknowledged(conn net.Conn, d time.Duration) {
 	tcp, is := conn.(*net.TCPConn)
 	if !is {

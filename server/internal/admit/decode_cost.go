@@ -1,4 +1,4 @@
-package server
+package admit
 
 import (
 	"google.golang.org/grpc/mem"
@@ -12,39 +12,39 @@ import (
 // The weight of a request is the memory that it takes beyond its encoded size when it is decoded.
 // An empty message in a list has two bytes, and takes sixty times as much.
 const (
-	// messageWeight, textWeight and numberWeight are the approximate weights in bytes of a message,
+	// messageCost, stringCost and numberCost are the approximate weights in bytes of a message,
 	// of a string or bytes, and of a number in a list.
-	messageWeight, textWeight, numberWeight = 128, 32, 8
-	// maxWeight is the limit for a request, in bytes. It allows a million messages.
-	maxWeight = 128 << 20
-	// lightBytes is the encoded size up to which no request exceeds maxWeight.
-	lightBytes = maxWeight / (messageWeight / 2)
+	messageCost, stringCost, numberCost = 128, 32, 8
+	// MaxDecodeCost is the limit for a request, in bytes. It allows a million messages.
+	MaxDecodeCost = 128 << 20
+	// MaxUncheckedBytes is the encoded size up to which no request exceeds MaxDecodeCost.
+	MaxUncheckedBytes = MaxDecodeCost / (messageCost / 2)
 	// maxDepth limits how deep messages are followed. The protocol has no message that deep.
 	maxDepth = 32
 )
 
-// weigh returns the weight of an encoded request in bytes, or ErrTooLarge. It replaces data by a
-// single buffer, which decoding needs anyway.
-func weigh(data *mem.BufferSlice, request any) (int, error) {
+// DecodeCost returns the weight of an encoded request in bytes, or ErrTooLarge. It replaces data by
+// a single buffer, which decoding needs anyway.
+func DecodeCost(data *mem.BufferSlice, request any) (int, error) {
 	m, ok := request.(proto.Message)
 	if !ok {
 		return 0, nil
 	}
-	whole := data.MaterializeToBuffer(mem.DefaultBufferPool())
+	buffer := data.MaterializeToBuffer(mem.DefaultBufferPool())
 	data.Free()
-	*data = mem.BufferSlice{whole}
-	weight := weightOf(whole.ReadOnlyData(), m.ProtoReflect().Descriptor(), maxDepth)
-	if weight > maxWeight {
-		return 0, metasrv.ErrTooLarge.With("the request has so many entries that it would take more than %d MiB of memory: send fewer at a time", maxWeight>>20)
+	*data = mem.BufferSlice{buffer}
+	cost := costOf(buffer.ReadOnlyData(), m.ProtoReflect().Descriptor(), maxDepth)
+	if cost > MaxDecodeCost {
+		return 0, metasrv.ErrTooLarge.With("the request has so many entries that it would take more than %d MiB of memory: send fewer at a time", MaxDecodeCost>>20)
 	}
-	return weight, nil
+	return cost, nil
 }
 
-// weightOf returns the weight of an encoded message. It stops above maxWeight, and at damaged
+// costOf returns the weight of an encoded message. It stops above MaxDecodeCost, and at damaged
 // data, which the decoder will refuse.
-func weightOf(b []byte, message protoreflect.MessageDescriptor, depth int) (weight int) {
+func costOf(b []byte, message protoreflect.MessageDescriptor, depth int) (cost int) {
 	fields := message.Fields()
-	for len(b) > 0 && depth > 0 && weight <= maxWeight {
+	for len(b) > 0 && depth > 0 && cost <= MaxDecodeCost {
 		number, kind, tag := protowire.ConsumeTag(b)
 		if tag < 0 {
 			break
@@ -58,17 +58,17 @@ func weightOf(b []byte, message protoreflect.MessageDescriptor, depth int) (weig
 		switch field := fields.ByNumber(number); {
 		case field == nil: // stays encoded
 		case kind != protowire.BytesType:
-			weight += numberWeight
+			cost += numberCost
 		case field.Kind() == protoreflect.MessageKind:
 			content, _ := protowire.ConsumeBytes(value)
-			weight += messageWeight + weightOf(content, field.Message(), depth-1)
+			cost += messageCost + costOf(content, field.Message(), depth-1)
 		case field.Kind() == protoreflect.StringKind || field.Kind() == protoreflect.BytesKind:
-			weight += textWeight
+			cost += stringCost
 		default:
-			weight += numberWeight * packedNumbers(value)
+			cost += numberCost * packedNumbers(value)
 		}
 	}
-	return weight
+	return cost
 }
 
 // packedNumbers returns how many varints b has. Numbers of a fixed size count more than once.

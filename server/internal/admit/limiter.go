@@ -1,0 +1,143 @@
+package admit
+
+import (
+	"cmp"
+	"context"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/auth"
+	"github.com/metasrv/metasrv/internal/rpcspec"
+)
+
+// Limits has the fields of server.Limits, which documents them.
+type Limits struct {
+	Connections, ConnectionsPerClient int
+	ConcurrentStreams                 uint32
+	RequestsInflight, Streams         int
+	StreamsPerCaller                  int
+	RequestMemory                     uint64
+	RequestRate                       int
+}
+
+// DefaultStreams is the default limit of streams.
+const DefaultStreams = 60_000
+
+// streamsPerCaller returns the number of streams that one caller may have. 0 means no limit.
+func (l *Limits) streamsPerCaller() int {
+	return cmp.Or(l.StreamsPerCaller, l.Streams-l.Streams/6)
+}
+
+// Limiter refuses requests that are too many.
+type Limiter struct {
+	limits            atomic.Pointer[Limits]
+	conns             *ConnTracker
+	inflight, streams atomic.Int64
+	// pending counts the calls that no other limit counts, and that a client can keep open:
+	// requests that have not arrived yet, and streams that are always served. Each has a goroutine.
+	pending atomic.Int64
+	// MinPending is the lower bound for the limit of pending calls. A low --max-streams must not
+	// refuse bursts of requests.
+	MinPending atomic.Int64
+	// Encoded is the budget for requests as they arrive, and Decoded the budget for decoding them.
+	Encoded, Decoded MemoryBudget
+	callerStreams    streamCounts
+	rates            rateLimiters
+	refused          *prometheus.CounterVec
+}
+
+// NewLimiter returns a limiter for the connections of c, and registers its metrics.
+func NewLimiter(l Limits, c *ConnTracker, r prometheus.Registerer) *Limiter {
+	m := &Limiter{conns: c, refused: prometheus.NewCounterVec(prometheus.CounterOpts{
+		Name: "metasrv_grpc_refused_total",
+		Help: "Requests and connections that were refused because of a limit, by the flag that sets the limit.",
+	}, []string{"limit"})}
+	m.Encoded.refused, m.Decoded.refused = m.refused, m.refused
+	m.MinPending.Store(DefaultStreams)
+	m.Set(l)
+	c.onEvict = func() { m.refused.WithLabelValues("max-connections").Inc() }
+	r.MustRegister(m.refused, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "metasrv_grpc_connections", Help: "Open connections of clients.",
+	}, func() float64 { return float64(c.Count()) }))
+	return m
+}
+
+// Set changes the limits. It ends no connections, streams and requests that are there.
+func (l *Limiter) Set(limits Limits) {
+	l.limits.Store(&limits)
+	l.Encoded.Set(limits.RequestMemory, memoryTimeout)
+	l.Decoded.Set(limits.RequestMemory, memoryTimeout)
+	l.conns.mu.Lock()
+	defer l.conns.mu.Unlock()
+	l.conns.limits = limits
+}
+
+// Begin admits a request or a stream. The caller must call end when it is done. begin returns
+// ErrOverloaded if a limit is reached.
+func (l *Limiter) Begin(ctx context.Context, method string, stream bool) (end func(), err error) {
+	spec := rpcspec.Of(method)
+	if spec.IsExempt() {
+		if !stream {
+			return func() {}, nil
+		}
+		count, err := l.AddPending(ctx)
+		return func() { count.Add(-1) }, err
+	}
+	if flag, err := l.conns.admit(ctx); err != nil && !spec.IsDiagnostic() {
+		l.refused.WithLabelValues(flag).Inc()
+		return nil, err
+	}
+	limits := l.limits.Load()
+	count, limit, flag, what := &l.inflight, limits.RequestsInflight, "max-requests-inflight", "requests"
+	switch {
+	case stream:
+		count, limit, flag, what = &l.streams, limits.Streams, "max-streams", "streams"
+	case spec.IsBlocking():
+		return func() {}, nil
+	}
+	if n := count.Add(1); limit > 0 && n > int64(limit) {
+		count.Add(-1)
+		l.refused.WithLabelValues(flag).Inc()
+		return nil, metasrv.ErrOverloaded.With("this member handles %d %s already, which is the limit (--%s): try again later", limit, what, flag)
+	}
+	return func() { count.Add(-1) }, nil
+}
+
+// CheckRate returns ErrOverloaded if a caller sends too many requests a second.
+func (l *Limiter) CheckRate(ctx context.Context, method string, caller auth.Caller) error {
+	if rpcspec.Of(method).IsExempt() {
+		return nil
+	}
+	limit := l.limits.Load().RequestRate
+	if limit == 0 {
+		return nil
+	}
+	name := nameOf(ctx, caller)
+	if l.rates.allow(name, limit, time.Now()) {
+		return nil
+	}
+	l.refused.WithLabelValues("max-request-rate").Inc()
+	return metasrv.ErrOverloaded.With("%s sends more than %d requests a second, which is the limit (--max-request-rate): try again later", name, limit)
+}
+
+// AddStream counts a stream of a caller that may call the method. The caller must call leave when
+// the stream ends. join returns ErrOverloaded if the caller has too many streams. A heartbeat
+// stream protects its connection from being closed for other connections.
+func (l *Limiter) AddStream(ctx context.Context, method string, caller auth.Caller) (release func(), err error) {
+	if rpcspec.Of(method).IsHeartbeat() {
+		l.conns.markHeartbeats(ctx)
+	}
+	if rpcspec.Of(method).IsExempt() {
+		return func() {}, nil
+	}
+	name, limit := nameOf(ctx, caller), l.limits.Load().streamsPerCaller()
+	if l.callerStreams.add(name, limit) {
+		return func() { l.callerStreams.remove(name) }, nil
+	}
+	l.refused.WithLabelValues("max-streams-per-caller").Inc()
+	return nil, metasrv.ErrOverloaded.With("%s has %d streams at this member already, which is the limit (--max-streams-per-caller): end some, or try again later",
+		name, limit)
+}

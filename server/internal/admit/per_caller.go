@@ -1,0 +1,99 @@
+package admit
+
+import (
+	"context"
+	"net"
+	"net/netip"
+	"sync"
+	"time"
+
+	"golang.org/x/time/rate"
+	"google.golang.org/grpc/peer"
+
+	"github.com/metasrv/metasrv/auth"
+)
+
+// nameOf returns the name of a caller, or its IP address if callers are not checked.
+func nameOf(ctx context.Context, caller auth.Caller) string {
+	if caller.Name != "" {
+		return caller.Name
+	}
+	return clientOf(ctx).String()
+}
+
+// clientOf returns the IP address of a caller.
+func clientOf(ctx context.Context) netip.Addr {
+	p, _ := peer.FromContext(ctx)
+	if p == nil {
+		return netip.Addr{}
+	}
+	return ipOf(p.Addr)
+}
+
+func ipOf(a net.Addr) netip.Addr {
+	if tcp, is := a.(*net.TCPAddr); is {
+		return tcp.AddrPort().Addr().Unmap()
+	}
+	return netip.Addr{}
+}
+
+// rateLimiters has the rate of each caller. A caller who was silent for a minute or two is
+// forgotten.
+type rateLimiters struct {
+	mu              sync.Mutex
+	recent, earlier map[string]*rate.Limiter
+	rotatedAt       time.Time
+}
+
+// rateRetention is how long the rate of a silent caller is kept at least.
+const rateRetention = time.Minute
+
+// allow reports whether a caller may send a request now. In a burst, it may send the requests of
+// one second at once.
+func (r *rateLimiters) allow(name string, limit int, now time.Time) bool {
+	r.mu.Lock()
+	if r.recent == nil || now.Sub(r.rotatedAt) > rateRetention {
+		r.earlier, r.recent, r.rotatedAt = r.recent, map[string]*rate.Limiter{}, now
+	}
+	one := r.recent[name]
+	if one == nil {
+		if one = r.earlier[name]; one == nil {
+			one = rate.NewLimiter(rate.Limit(limit), limit)
+		}
+		r.recent[name] = one
+	}
+	r.mu.Unlock()
+	if one.Burst() != limit { // the limit has changed
+		one.SetLimitAt(now, rate.Limit(limit))
+		one.SetBurstAt(now, limit)
+	}
+	return one.AllowN(now, 1)
+}
+
+// streamCounts has the number of open streams of each caller that has any.
+type streamCounts struct {
+	mu   sync.Mutex
+	open map[string]int
+}
+
+// add counts a stream, unless the caller has most streams already. 0 means no limit.
+func (s *streamCounts) add(name string, limit int) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if limit > 0 && s.open[name] >= limit {
+		return false
+	}
+	if s.open == nil {
+		s.open = map[string]int{}
+	}
+	s.open[name]++
+	return true
+}
+
+func (s *streamCounts) remove(name string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.open[name]--; s.open[name] == 0 {
+		delete(s.open, name)
+	}
+}
