@@ -20,6 +20,7 @@ import (
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
+	"github.com/metasrv/metasrv/server/internal/respond"
 	"github.com/metasrv/metasrv/server/internal/rpcerr"
 )
 
@@ -197,11 +198,11 @@ type auditService struct {
 const placeToken = "%d.%d"
 
 // callBehind returns the place after which a page begins. It is zero for the first page.
-func callBehind(req pageRequest) (audit.Place, error) {
+func callBehind(req respond.PageRequest) (audit.Place, error) {
 	var p audit.Place
 	if token := req.GetPageToken(); token != "" {
 		if _, err := fmt.Sscanf(token, placeToken, &p.TimeMs, &p.ID); err != nil || fmt.Sprintf(placeToken, p.TimeMs, p.ID) != token {
-			return p, wrongToken(token)
+			return p, respond.InvalidToken(token)
 		}
 	}
 	return p, nil
@@ -221,27 +222,27 @@ func (s auditService) ListCalls(ctx context.Context, req *metasrvpb.ListCallsReq
 		return nil, err
 	}
 	defer leave()
-	e := s.answers.list(ctx, req.GetLimit()).leaving(leave)
-	defer e.close()
+	e := s.answers.NewPage(ctx, req.GetLimit()).InScan(leave)
+	defer e.Close()
 	resp := &metasrvpb.ListCallsResponse{Header: view.header()}
 	for c, err := range audit.Latest(view, audit.Filter{
 		SinceMs: req.GetSinceMs(), Who: req.GetWho(), Method: req.GetMethod(), Object: req.GetObject(), OnlyFailed: req.GetOnlyFailed(),
 	}, before) {
 		if err == nil {
-			err = e.checkCaller()
+			err = e.CheckContext()
 		}
 		if err != nil {
 			return nil, err
 		}
-		if e.full() {
+		if e.Full() {
 			resp.NextPageToken = fmt.Sprintf(placeToken, before.TimeMs, before.ID)
 			break
 		}
-		if err := e.add(c); err != nil {
+		if err := e.Add(c); err != nil {
 			return nil, err
 		}
 		before = audit.PlaceOf(c)
 	}
-	e.answer(resp)
+	e.Attach(resp)
 	return resp, nil
 }

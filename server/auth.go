@@ -13,6 +13,7 @@ import (
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
+	"github.com/metasrv/metasrv/server/internal/respond"
 	"github.com/metasrv/metasrv/server/internal/seq"
 )
 
@@ -50,7 +51,7 @@ func (s authService) CreateToken(ctx context.Context, req *metasrvpb.CreateToken
 }
 
 func (s authService) ListTokens(ctx context.Context, req *metasrvpb.ListTokensRequest) (*metasrvpb.ListTokensResponse, error) {
-	after, err := nameBehind(req)
+	after, err := respond.AfterName(req)
 	if err != nil {
 		return nil, err
 	}
@@ -63,23 +64,23 @@ func (s authService) ListTokens(ctx context.Context, req *metasrvpb.ListTokensRe
 		return nil, err
 	}
 	defer leave()
-	e := s.answers.list(ctx, req.GetLimit()).leaving(leave)
-	defer e.close()
+	e := s.answers.NewPage(ctx, req.GetLimit()).InScan(leave)
+	defer e.Close()
 	resp := &metasrvpb.ListTokensResponse{Header: view.header()}
 	for _, t := range slices.SortedFunc(auth.Tokens(view), func(a, b *metasrvpb.Token) int { return cmp.Compare(a.GetName(), b.GetName()) }) {
 		if t.GetName() <= after {
 			continue
 		}
-		if e.full() {
-			resp.NextPageToken = nextNames(after)
+		if e.Full() {
+			resp.NextPageToken = respond.NameToken(after)
 			break
 		}
-		if err := cmp.Or(e.checkCaller(), e.add(t)); err != nil {
+		if err := cmp.Or(e.CheckContext(), e.Add(t)); err != nil {
 			return nil, err
 		}
 		after = t.GetName()
 	}
-	e.answer(resp)
+	e.Attach(resp)
 	return resp, nil
 }
 

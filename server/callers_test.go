@@ -9,7 +9,6 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
-	"google.golang.org/grpc/peer"
 
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -39,22 +38,10 @@ func (c *deafConn) Close() error {
 	return c.Conn.Close()
 }
 
-// The client's connection has ended before the response is made. The response must not keep the
-// turn.
-func TestAnswerForADeadClientKeepsNoTurn(t *testing.T) {
-	a := newAnswers()
-	a.turn <- struct{}{}
-	gone := peer.NewContext(t.Context(), &peer.Peer{Addr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 1}})
-	a.hold(gone, []byte("answer"))
-	if err := a.await(timeout(t)); err != nil {
-		t.Error(err)
-	}
-}
-
 // A client dies while it receives a large response. The next response must not wait for
-// sendingTime.
+// LargeReadTimeout.
 func TestDeadClientGivesTheTurnBack(t *testing.T) {
-	m := startPrepared(t, func(s *services) { s.answers.large = 256 << 10 })
+	m := startPrepared(t, func(s *services) { s.answers.LargeBytes = 256 << 10 })
 	m.lead(t)
 	for i := range 4 {
 		if _, err := m.store().Put(timeout(t), &metasrvpb.PutRequest{Key: fmt.Append(nil, "k", i), Value: make([]byte, 512<<10)}); err != nil {

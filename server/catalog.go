@@ -9,6 +9,7 @@ import (
 	"github.com/metasrv/metasrv/catalog"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/server/internal/respond"
 )
 
 // catalogService implements the Catalog service with package catalog. Package router owns the life
@@ -49,7 +50,7 @@ func (s catalogService) GetCatalog(ctx context.Context, req *metasrvpb.GetCatalo
 func (s catalogService) ListCatalogs(
 	ctx context.Context, req *metasrvpb.ListCatalogsRequest,
 ) (*metasrvpb.ListCatalogsResponse, error) {
-	after, err := nameBehind(req)
+	after, err := respond.AfterName(req)
 	if err != nil {
 		return nil, err
 	}
@@ -57,23 +58,23 @@ func (s catalogService) ListCatalogs(
 	if err != nil {
 		return nil, err
 	}
-	e := s.answers.list(ctx, req.GetLimit())
-	defer e.close()
+	e := s.answers.NewPage(ctx, req.GetLimit())
+	defer e.Close()
 	resp := &metasrvpb.ListCatalogsResponse{Header: view.header()}
 	for record, err := range catalog.CatalogsBehind(view, after) {
-		if err = cmp.Or(err, e.checkCaller()); err != nil {
+		if err = cmp.Or(err, e.CheckContext()); err != nil {
 			return nil, err
 		}
-		if e.full() {
-			resp.NextPageToken = nextNames(after)
+		if e.Full() {
+			resp.NextPageToken = respond.NameToken(after)
 			break
 		}
-		if err := e.add(catalog.ToCatalogInfo(record)); err != nil {
+		if err := e.Add(catalog.ToCatalogInfo(record)); err != nil {
 			return nil, err
 		}
 		after = record.Name
 	}
-	e.answer(resp)
+	e.Attach(resp)
 	return resp, nil
 }
 
@@ -118,7 +119,7 @@ func (s catalogService) GetSchema(ctx context.Context, req *metasrvpb.GetSchemaR
 }
 
 func (s catalogService) ListSchemas(ctx context.Context, req *metasrvpb.ListSchemasRequest) (*metasrvpb.ListSchemasResponse, error) {
-	after, err := nameBehind(req)
+	after, err := respond.AfterName(req)
 	if err != nil {
 		return nil, err
 	}
@@ -126,24 +127,24 @@ func (s catalogService) ListSchemas(ctx context.Context, req *metasrvpb.ListSche
 	if err != nil {
 		return nil, err
 	}
-	e := s.answers.list(ctx, req.GetLimit())
-	defer e.close()
+	e := s.answers.NewPage(ctx, req.GetLimit())
+	defer e.Close()
 	resp := &metasrvpb.ListSchemasResponse{Header: view.header()}
 	catalogName, schemaName, _ := strings.Cut(after, "/")
 	for record, err := range catalog.SchemasBehind(view, req.GetCatalogName(), catalogName, schemaName) {
-		if err = cmp.Or(err, e.checkCaller()); err != nil {
+		if err = cmp.Or(err, e.CheckContext()); err != nil {
 			return nil, err
 		}
-		if e.full() {
-			resp.NextPageToken = nextNames(after)
+		if e.Full() {
+			resp.NextPageToken = respond.NameToken(after)
 			break
 		}
-		if err := e.add(catalog.ToSchemaInfo(record)); err != nil {
+		if err := e.Add(catalog.ToSchemaInfo(record)); err != nil {
 			return nil, err
 		}
 		after = record.CatalogName + "/" + record.SchemaName
 	}
-	e.answer(resp)
+	e.Attach(resp)
 	return resp, nil
 }
 

@@ -22,20 +22,20 @@ func (s catalogService) GetTable(ctx context.Context, req *metasrvpb.GetTableReq
 		return nil, err
 	}
 	// A table may be as large as a request, so it is sent like a list, without being decoded.
-	e := s.answers.list(ctx, 0)
-	defer e.close()
-	if err := e.reserve(len(catalog.TableValue(view, id))); err != nil {
+	e := s.answers.NewPage(ctx, 0)
+	defer e.Close()
+	if err := e.Reserve(len(catalog.TableValue(view, id))); err != nil {
 		return nil, err
 	}
 	table, err := catalog.Stored(view, id)
 	if err == nil {
-		err = tableList{entries: e}.add(table)
+		err = tableList{Page: e}.add(table)
 	}
 	if err != nil {
 		return nil, err
 	}
 	resp := &metasrvpb.GetTableResponse{Header: view.header()}
-	e.answer(resp)
+	e.Attach(resp)
 	return resp, nil
 }
 

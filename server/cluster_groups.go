@@ -13,10 +13,11 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/scheduler/groups"
 	"github.com/metasrv/metasrv/scheduler/observed"
+	"github.com/metasrv/metasrv/server/internal/respond"
 )
 
 func (s clusterService) ListGroups(ctx context.Context, req *metasrvpb.ListGroupsRequest) (*metasrvpb.ListGroupsResponse, error) {
-	after, err := nameBehind(req)
+	after, err := respond.AfterName(req)
 	if err != nil {
 		return nil, err
 	}
@@ -25,30 +26,30 @@ func (s clusterService) ListGroups(ctx context.Context, req *metasrvpb.ListGroup
 		return nil, err
 	}
 	defer leave()
-	e := s.answers.list(ctx, req.GetLimit()).leaving(leave)
-	defer e.close()
+	e := s.answers.NewPage(ctx, req.GetLimit()).InScan(leave)
+	defer e.Close()
 	resp := &metasrvpb.ListGroupsResponse{Header: view.header()}
 	for g, err := range heartbeat.Groups(view) {
-		if err = cmp.Or(err, e.checkCaller()); err != nil {
+		if err = cmp.Or(err, e.CheckContext()); err != nil {
 			return nil, err
 		}
 		if g.Name <= after {
 			continue
 		}
-		if e.full() {
-			resp.NextPageToken = nextNames(after)
+		if e.Full() {
+			resp.NextPageToken = respond.NameToken(after)
 			break
 		}
 		info, err := s.groupInfo(view, g)
 		if err == nil {
-			err = e.add(info)
+			err = e.Add(info)
 		}
 		if err != nil {
 			return nil, err
 		}
 		after = g.Name
 	}
-	e.answer(resp)
+	e.Attach(resp)
 	return resp, nil
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/metasrv/metasrv/router"
 	"github.com/metasrv/metasrv/scheduler/history"
 	"github.com/metasrv/metasrv/scheduler/load"
+	"github.com/metasrv/metasrv/server/internal/respond"
 )
 
 func (s clusterService) GetLoad(ctx context.Context, req *metasrvpb.GetLoadRequest) (*metasrvpb.GetLoadResponse, error) {
@@ -87,7 +88,7 @@ func showSpans(known history.Report, req *metasrvpb.GetLoadRequest, now time.Tim
 const longestInterval = 28 * 24 * time.Hour
 
 func (s clusterService) ListLoads(ctx context.Context, req *metasrvpb.ListLoadsRequest) (*metasrvpb.ListLoadsResponse, error) {
-	after, err := idBehind(req)
+	after, err := respond.AfterID(req)
 	if err != nil {
 		return nil, err
 	}
@@ -96,26 +97,26 @@ func (s clusterService) ListLoads(ctx context.Context, req *metasrvpb.ListLoadsR
 		return nil, err
 	}
 	defer leave()
-	e := s.answers.list(ctx, req.GetLimit()).leaving(leave)
-	defer e.close()
+	e := s.answers.NewPage(ctx, req.GetLimit()).InScan(leave)
+	defer e.Close()
 	next := uint64(0)
 	for table, regions := range s.past.Past(metasrv.TableID(after), time.Now()) {
-		if e.full() {
+		if e.Full() {
 			next = after
 			break
 		}
 		after = uint64(table)
 		for _, r := range regions {
-			if err := e.checkCaller(); err != nil {
+			if err := e.CheckContext(); err != nil {
 				return nil, err
 			}
-			if err := e.add(showPast(r)); err != nil {
+			if err := e.Add(showPast(r)); err != nil {
 				return nil, err
 			}
 		}
 	}
-	resp := &metasrvpb.ListLoadsResponse{Header: view.header(), NextPageToken: nextPage(next)}
-	e.answer(resp)
+	resp := &metasrvpb.ListLoadsResponse{Header: view.header(), NextPageToken: respond.IDToken(next)}
+	e.Attach(resp)
 	return resp, nil
 }
 

@@ -13,10 +13,11 @@ import (
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/scheduler/observed"
+	"github.com/metasrv/metasrv/server/internal/respond"
 )
 
 func (s clusterService) ListNodes(ctx context.Context, req *metasrvpb.ListNodesRequest) (*metasrvpb.ListNodesResponse, error) {
-	after, err := idBehind(req)
+	after, err := respond.AfterID(req)
 	if err != nil {
 		return nil, err
 	}
@@ -33,26 +34,26 @@ func (s clusterService) ListNodes(ctx context.Context, req *metasrvpb.ListNodesR
 	if err != nil {
 		return nil, err
 	}
-	e := s.answers.list(ctx, req.GetLimit()).leaving(leave)
-	defer e.close()
+	e := s.answers.NewPage(ctx, req.GetLimit()).InScan(leave)
+	defer e.Close()
 	resp := &metasrvpb.ListNodesResponse{Header: view.header()}
 	for _, status := range statuses {
-		if err := e.checkCaller(); err != nil {
+		if err := e.CheckContext(); err != nil {
 			return nil, err
 		}
 		if uint64(status.ID) <= after || req.GetRole() != metasrvpb.NodeRole_NODE_ROLE_UNSPECIFIED && req.GetRole() != status.Role {
 			continue
 		}
-		if e.full() {
-			resp.NextPageToken = nextPage(after)
+		if e.Full() {
+			resp.NextPageToken = respond.IDToken(after)
 			break
 		}
-		if err := e.add(s.showNode(placed, status)); err != nil {
+		if err := e.Add(s.showNode(placed, status)); err != nil {
 			return nil, err
 		}
 		after = uint64(status.ID)
 	}
-	e.answer(resp)
+	e.Attach(resp)
 	return resp, nil
 }
 

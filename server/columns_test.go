@@ -50,9 +50,9 @@ func TestNobodyReadsColumnsInPassing(t *testing.T) {
 
 	for name, node := range map[string]uint64{"all": 0, "on a node": 1} {
 		regions := m.regionsOn(t, view, node)
-		e := m.services.answers.list(t.Context(), 0)
-		if _, err := regions.addPage(e, router.StoredBehind(view, 0)); err != nil || e.count != 3 {
-			t.Errorf("regions %s: %d, %v", name, e.count, err)
+		e := m.services.answers.NewPage(t.Context(), 0)
+		if _, err := regions.addPage(e, router.StoredBehind(view, 0)); err != nil || e.Count != 3 {
+			t.Errorf("regions %s: %d, %v", name, e.Count, err)
 		}
 	}
 	if _, err := router.Outline(view, id); err != nil {
@@ -68,9 +68,9 @@ func TestFiltersComeBeforeTheWork(t *testing.T) {
 	m.addDatanode(t, 2)
 	regions := m.regionsOn(t, m.node.View(), 2)
 	regions.problems = observed.Problems{} // using it would panic
-	e := m.services.answers.list(t.Context(), 0)
-	if _, err := regions.addPage(e, router.StoredBehind(regions.View, 0)); err != nil || e.count != 0 {
-		t.Errorf("%d regions of a node without any, %v", e.count, err)
+	e := m.services.answers.NewPage(t.Context(), 0)
+	if _, err := regions.addPage(e, router.StoredBehind(regions.View, 0)); err != nil || e.Count != 0 {
+		t.Errorf("%d regions of a node without any, %v", e.Count, err)
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/server/internal/respond"
 )
 
 // The early public protocol has the same messages in another package. It reports an error in the
@@ -69,7 +70,7 @@ func refusalInHeader(method string, s *status.Status, h *metasrvpb.ResponseHeade
 		return nil, err
 	}
 	h.Error = &metasrvpb.Error{Code: earlyCode(s), ErrMsg: s.Message()}
-	setHeader(resp, h)
+	respond.SetHeader(resp, h)
 	return resp, nil
 }
 

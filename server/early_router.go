@@ -12,6 +12,7 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/server/internal/respond"
 )
 
 // earlyRouter is the Router service for frontends of the early public protocol. These frontends
@@ -72,8 +73,8 @@ func (s earlyRouter) earlyRoutes(resp *metasrvpb.RouteResponse, err error) (*met
 	}
 	makeEarly(resp)
 	encoded, err := makeEncodedEarly(resp.ProtoReflect().GetUnknown())
-	if err != nil || len(encoded) <= copied { // gRPC won't get the buffer
-		s.answers.drop(resp)
+	if err != nil || len(encoded) <= respond.MaxCopiedBytes { // gRPC won't get the buffer
+		s.answers.Drop(resp)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("convert routes for the early protocol: %w", err)

@@ -15,6 +15,7 @@ import (
 
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/server/internal/respond"
 )
 
 func (m *testMemberServer) earlyHeartbeat(t *testing.T) grpc.ClientStream {
@@ -128,7 +129,7 @@ func TestEarlyRequestWhoseAnswerIsLost(t *testing.T) {
 // any other, and then release it.
 func TestLargeEarlyRouteKeepsItsTurn(t *testing.T) {
 	const tables = 40
-	m := startPrepared(t, func(s *services) { s.answers.large = 1 })
+	m := startPrepared(t, func(s *services) { s.answers.LargeBytes = 1 })
 	m.lead(t)
 	a, b := m.addDatanode(t, 1), m.addDatanode(t, 2)
 	req := &metasrvpb.RouteRequest{}
@@ -140,11 +141,11 @@ func TestLargeEarlyRouteKeepsItsTurn(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(m.services.answers.turn) == 0 {
+	if m.services.answers.LargeSlot.TryAcquire(1) {
 		t.Error("the response has given up its turn before it was sent")
 	}
-	m.services.answers.drop(unsent)
-	ctx, cancel := context.WithTimeout(t.Context(), sendingTime/2)
+	m.services.answers.Drop(unsent)
+	ctx, cancel := context.WithTimeout(t.Context(), respond.LargeReadTimeout/2)
 	defer cancel()
 	for range 2 {
 		resp := &metasrvpb.RouteResponse{}
@@ -175,7 +176,7 @@ func TestEarlyRouteDecodesNoTables(t *testing.T) {
 	if err != nil || len(resp.GetTableRoutes()) != 1 {
 		t.Fatalf("got %d routes, %v", len(resp.GetTableRoutes()), err)
 	}
-	if each := (after.TotalAlloc - before.TotalAlloc) / times; each > 8*copied {
+	if each := (after.TotalAlloc - before.TotalAlloc) / times; each > 8*respond.MaxCopiedBytes {
 		t.Errorf("each name took %d bytes, and the table has %d", each, proto.Size(resp))
 	}
 }

@@ -85,3 +85,14 @@ func (l plainListener) Accept() (net.Conn, error) {
 	l.accepting <- struct{}{}
 	return l.Listener.Accept()
 }
+
+// listenForCallers opens a port whose connections c tracks.
+func listenForCallers(t *testing.T, c *admit.ConnTracker) admit.Listener {
+	t.Helper()
+	port, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = port.Close() })
+	return c.Track(port)
+}

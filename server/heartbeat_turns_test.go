@@ -2,13 +2,8 @@ package server
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
-	"google.golang.org/grpc/mem"
-	"google.golang.org/protobuf/proto"
-
-	"github.com/metasrv/metasrv/heartbeat"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
 
@@ -41,40 +36,5 @@ func TestBeatsThatPileUp(t *testing.T) {
 			answered = resp.GetSequence()
 		}
 		return m.services.beats.Superseded.Load() > 0
-	})
-}
-
-// A long report must be decoded in a turn, because decoding takes as much work as comparing it.
-func TestLongListsAreDecodedInTurns(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		turns := heartbeat.NewSlots(1)
-		c := newCodec(turns)
-		long := &metasrvpb.HeartbeatRequest{}
-		for i := range uint64(1000) {
-			long.RegionStats = append(long.RegionStats, &metasrvpb.RegionStat{RegionId: i, ReplicaId: i})
-		}
-		decode := func(m *metasrvpb.HeartbeatRequest) (decoded chan error) {
-			encoded, err := proto.Marshal(m)
-			if err != nil {
-				t.Fatal(err)
-			}
-			decoded = make(chan error, 1)
-			go func() {
-				decoded <- c.Unmarshal(mem.BufferSlice{mem.SliceBuffer(encoded)}, &metasrvpb.HeartbeatRequest{})
-			}()
-			synctest.Wait()
-			return decoded
-		}
-		if err := turns.Acquire(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-		waits, short := decode(long), decode(&metasrvpb.HeartbeatRequest{Sequence: 1})
-		if len(waits) != 0 || len(short) != 1 {
-			t.Errorf("without a turn %d long and %d short lists were decoded", len(waits), len(short))
-		}
-		turns.Release()
-		if err := <-waits; err != nil {
-			t.Error(err)
-		}
 	})
 }

@@ -13,13 +13,13 @@ import (
 	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/auth"
 	"github.com/metasrv/metasrv/internal/rpcspec"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/server/internal/admit"
+	"github.com/metasrv/metasrv/server/internal/respond"
 	"github.com/metasrv/metasrv/server/internal/rpcerr"
 )
 
@@ -230,18 +230,10 @@ func (i *interceptor) complete(resp any) {
 	h := m.GetHeader()
 	if h == nil {
 		h = &metasrvpb.ResponseHeader{}
-		setHeader(m, h)
+		respond.SetHeader(m, h)
 	}
 	h.ProtocolVersion, h.ClusterId, h.Member, h.MembersDigest = protocolVersion, i.clusterID(), i.memberID, i.announcer.digest.Load()
 	h.ClusterIncarnation, h.ClusterGeneration, h.ClusterRestoredAtMs = i.incarnation.Load(), i.generation.Load(), i.restoredAt.Load()
-}
-
-// setHeader sets the header of a message, if its type has one.
-func setHeader(m proto.Message, h *metasrvpb.ResponseHeader) {
-	r := m.ProtoReflect()
-	if fd := r.Descriptor().Fields().ByName("header"); fd != nil {
-		r.Set(fd, protoreflect.ValueOfMessage(h.ProtoReflect()))
-	}
 }
 
 // finish measures and logs an answered RPC. It returns the status of err, or nil if err is nil.

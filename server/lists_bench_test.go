@@ -19,6 +19,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/router"
+	"github.com/metasrv/metasrv/server/internal/respond"
 	"github.com/metasrv/metasrv/server/internal/rpcerr"
 )
 
@@ -176,13 +177,13 @@ func routePage(ctx context.Context, m *testMemberServer, limit uint32, token str
 		m.services.routes = newEncoder()
 	}
 	req, next := &metasrvpb.RouteRequest{}, ""
-	after, err := idBehind(&metasrvpb.ListTablesRequest{PageToken: token})
+	after, err := respond.AfterID(&metasrvpb.ListTablesRequest{PageToken: token})
 	if err != nil {
 		return nil, "", err
 	}
 	for table := range catalog.StoredBehind(m.node.View(), metasrv.TableID(after)) {
 		if limit > 0 && len(req.TableIds) == int(limit) {
-			next = nextPage(req.TableIds[limit-1])
+			next = respond.IDToken(req.TableIds[limit-1])
 			break
 		}
 		req.TableIds = append(req.TableIds, uint64(table.ID))
@@ -299,8 +300,7 @@ func emptyCache(b *testing.B) time.Duration {
 }
 
 func benchmarkList(b *testing.B, m *testMemberServer, ask benchList, limit uint32) {
-	wire := newCodec(nil)
-	wire.answers = m.services.answers
+	wire := respond.NewCodec(nil, m.services.answers)
 	sent, pages := 0, 0
 	var used time.Duration
 	b.ReportAllocs()

@@ -17,6 +17,7 @@ import (
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
+	"github.com/metasrv/metasrv/server/internal/respond"
 )
 
 // testList is a list RPC. entries is the name of the response field with the entries.
@@ -178,7 +179,7 @@ func TestEveryListHasPages(t *testing.T) {
 // If a list is too large for one response, a request for the whole list must fail. Its pages must
 // still work.
 func TestListsAreBoundedByBytes(t *testing.T) {
-	m := startCrowded(t, func(s *services) { s.answers.most, s.answers.page = 20, 1 })
+	m := startCrowded(t, func(s *services) { s.answers.MaxBytes, s.answers.PageBytes = 20, 1 })
 	for _, l := range lists() {
 		all, _, err := l.call(t, m, 0, "")
 		if want := (refusal{Code: codes.ResourceExhausted, Reason: "TOO_LARGE"}); !l.always && refusalOf(err) != want {
@@ -235,7 +236,7 @@ func (c *endsAfter) Err() error {
 func TestListsEndWithTheirContext(t *testing.T) {
 	m := startLeader(t)
 	a, b := m.addDatanode(t, 1), m.addDatanode(t, 2)
-	for i := range 2 * ctxPeriod {
+	for i := range 2 * respond.ContextCheckPeriod {
 		m.createTable(t, fmt.Sprint("t", i), a, b)
 	}
 	for name, list := range map[string]func(context.Context) error{

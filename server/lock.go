@@ -9,6 +9,7 @@ import (
 	"github.com/metasrv/metasrv/lock"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/server/internal/respond"
 )
 
 const (
@@ -134,7 +135,7 @@ func (s lockService) CloseHolder(ctx context.Context, req *metasrvpb.CloseHolder
 }
 
 func (s lockService) ListLocks(ctx context.Context, req *metasrvpb.ListLocksRequest) (*metasrvpb.ListLocksResponse, error) {
-	after, err := nameBehind(req)
+	after, err := respond.AfterName(req)
 	if err != nil {
 		return nil, err
 	}
@@ -146,23 +147,23 @@ func (s lockService) ListLocks(ctx context.Context, req *metasrvpb.ListLocksRequ
 	if req.GetElections() {
 		kind = electionKind
 	}
-	e := s.answers.list(ctx, cmp.Or(req.GetLimit(), listedLocks))
-	defer e.close()
+	e := s.answers.NewPage(ctx, cmp.Or(req.GetLimit(), listedLocks))
+	defer e.Close()
 	resp := &metasrvpb.ListLocksResponse{Header: view.header()}
 	for named, err := range lock.AllBehind(view, kind, req.GetPrefix(), []byte(after)) {
-		if err = cmp.Or(err, e.checkCaller()); err != nil {
+		if err = cmp.Or(err, e.CheckContext()); err != nil {
 			return nil, err
 		}
-		if e.full() {
-			resp.More, resp.NextPageToken = true, nextNames(after)
+		if e.Full() {
+			resp.More, resp.NextPageToken = true, respond.NameToken(after)
 			break
 		}
-		if err := e.add(s.namedClaims(view, named)); err != nil {
+		if err := e.Add(s.namedClaims(view, named)); err != nil {
 			return nil, err
 		}
 		after = string(named.Name)
 	}
-	e.answer(resp)
+	e.Attach(resp)
 	return resp, nil
 }
 

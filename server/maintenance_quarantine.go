@@ -15,12 +15,13 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/router"
 	"github.com/metasrv/metasrv/scheduler/restore"
+	"github.com/metasrv/metasrv/server/internal/respond"
 )
 
 // Quarantine returns whether the state must still be confirmed, and which replicas would then be
 // dropped.
 func (s maintenanceService) Quarantine(ctx context.Context, req *metasrvpb.QuarantineRequest) (*metasrvpb.QuarantineResponse, error) {
-	after, err := idBehind(req)
+	after, err := respond.AfterID(req)
 	if err != nil {
 		return nil, err
 	}
@@ -48,16 +49,16 @@ func (s maintenanceService) Quarantine(ctx context.Context, req *metasrvpb.Quara
 	if err != nil {
 		return nil, err
 	}
-	e := s.answers.list(ctx, req.GetLimit()).leaving(leave)
-	defer e.close()
-	e.field = unknownField
+	e := s.answers.NewPage(ctx, req.GetLimit()).InScan(leave)
+	defer e.Close()
+	e.Field = unknownField
 	for _, n := range nodes {
 		id := metasrv.NodeID(n.Record.GetPeer().GetId())
 		if uint64(id) <= after || heartbeat.RoleOf(n.Record) != metasrvpb.NodeRole_NODE_ROLE_DATANODE {
 			continue
 		}
-		if e.full() {
-			resp.NextPageToken = nextPage(after)
+		if e.Full() {
+			resp.NextPageToken = respond.IDToken(after)
 			break
 		}
 		after = uint64(id)
@@ -65,7 +66,7 @@ func (s maintenanceService) Quarantine(ctx context.Context, req *metasrvpb.Quara
 			resp.SilentNodes = append(resp.SilentNodes, uint64(id))
 			continue
 		}
-		if err := addUnknownOf(e, view, t, unknown, id); err != nil {
+		if err := addUnknownOf(ctx, e, view, t, unknown, id); err != nil {
 			return nil, err
 		}
 	}
@@ -74,7 +75,7 @@ func (s maintenanceService) Quarantine(ctx context.Context, req *metasrvpb.Quara
 			return nil, err
 		}
 	}
-	e.answer(resp)
+	e.Attach(resp)
 	return resp, nil
 }
 
@@ -82,8 +83,8 @@ func (s maintenanceService) Quarantine(ctx context.Context, req *metasrvpb.Quara
 const unknownField = 5
 
 // addUnknownOf adds the replicas that a node has reported, but that the state doesn't have.
-func addUnknownOf(e *entries, view state.View, t *term, unknownOf router.UnknownReplicas, id metasrv.NodeID) error {
-	if err := e.ctx.Err(); err != nil {
+func addUnknownOf(ctx context.Context, e *respond.Page, view state.View, t *term, unknownOf router.UnknownReplicas, id metasrv.NodeID) error {
+	if err := ctx.Err(); err != nil {
 		return err
 	}
 	unknown, err := unknownOf(id, t.Tracker.AppendRegions(nil, id))
@@ -94,7 +95,7 @@ func addUnknownOf(e *entries, view state.View, t *term, unknownOf router.Unknown
 		if u.Kept && quarantined(view) == nil {
 			continue
 		}
-		if err := e.add(u); err != nil {
+		if err := e.Add(u); err != nil {
 			return err
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/machine"
+	"github.com/metasrv/metasrv/server/internal/respond"
 )
 
 // Limits of the time after which idle sessions expire. A shorter time could pass between two
@@ -23,7 +24,7 @@ const sessionsField = 5
 // Sessions returns the open sessions. Only the metasrv leader answers, because its clock tells how
 // long a session was idle.
 func (s maintenanceService) Sessions(ctx context.Context, req *metasrvpb.SessionsRequest) (*metasrvpb.SessionsResponse, error) {
-	after, err := idBehind(req)
+	after, err := respond.AfterID(req)
 	if err != nil {
 		return nil, err
 	}
@@ -45,25 +46,25 @@ func (s maintenanceService) Sessions(ctx context.Context, req *metasrvpb.Session
 	if req.GetLimit() == 0 {
 		return resp, nil
 	}
-	e := s.answers.list(ctx, req.GetLimit())
-	defer e.close()
-	e.field = sessionsField
+	e := s.answers.NewPage(ctx, req.GetLimit())
+	defer e.Close()
+	e.Field = sessionsField
 	for id, record := range machine.SessionsBehind(view, after) {
-		if err := e.checkCaller(); err != nil {
+		if err := e.CheckContext(); err != nil {
 			return nil, err
 		}
-		if e.full() {
-			resp.NextPageToken = nextPage(after)
+		if e.Full() {
+			resp.NextPageToken = respond.IDToken(after)
 			break
 		}
-		if err := e.add(&metasrvpb.SessionInfo{
+		if err := e.Add(&metasrvpb.SessionInfo{
 			Session: id, IdleMs: uint64(now) - min(uint64(now), record.LastUsedMs), Results: record.Results, ResultBytes: record.ResultBytes,
 		}); err != nil {
 			return nil, err
 		}
 		after = id
 	}
-	e.answer(resp)
+	e.Attach(resp)
 	return resp, nil
 }
 

@@ -67,8 +67,8 @@ func (s *services) ownProblems(status raftfsm.Status) (problems []*metasrvpb.Pro
 	default:
 		add(health.KindUnreachable, health.NodesMissMember(s.memberID, s.clientAddr(), withoutClients(missing)))
 	}
-	if limit, most := s.answers.callers.Exceeded(); limit == admit.OpenFilesLimit {
-		add(health.KindConnections, health.OutOfFiles(s.memberID, most, s.answers.callers.Files.Limit))
+	if limit, most := s.conns.Exceeded(); limit == admit.OpenFilesLimit {
+		add(health.KindConnections, health.OutOfFiles(s.memberID, most, s.conns.Files.Limit))
 	} else if limit != "" {
 		add(health.KindConnections, health.OutOfConnections(s.memberID, most))
 	}

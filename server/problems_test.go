@@ -86,7 +86,7 @@ func TestChangedMembersArePushed(t *testing.T) {
 // refuses them.
 func TestOpenFilesAreRespected(t *testing.T) {
 	budget := admit.FileBudget{Limit: 32}
-	m := startPrepared(t, func(s *services) { s.answers.callers.Files = budget })
+	m := startPrepared(t, func(s *services) { s.conns.Files = budget })
 	m.lead(t)
 	var conns []*grpc.ClientConn
 	for range 2 * budget.Limit {
@@ -102,7 +102,7 @@ func TestOpenFilesAreRespected(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	eventually(t, "the reserve is free", func() bool { return m.services.answers.callers.Count() <= budget.Limit/2 })
+	eventually(t, "the reserve is free", func() bool { return m.services.conns.Count() <= budget.Limit/2 })
 	status, err := m.cluster().Status(timeout(t), &metasrvpb.StatusRequest{})
 	if p := status.GetProblems(); len(p) != 1 || !contains(p[0].GetText(), "32 open files", "LimitNOFILE") {
 		t.Errorf("the problems are %v: %v", p, err)

@@ -14,6 +14,7 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/scheduler/moves"
 	"github.com/metasrv/metasrv/server/internal/admit"
+	"github.com/metasrv/metasrv/server/internal/respond"
 )
 
 // StartProcedure checks the request, chooses a node if the request names none, and creates the
@@ -45,7 +46,7 @@ func (s clusterService) StartProcedure(ctx context.Context, req *metasrvpb.Start
 }
 
 func (s clusterService) ListProcedures(ctx context.Context, req *metasrvpb.ListProceduresRequest) (*metasrvpb.ListProceduresResponse, error) {
-	after, err := idBehind(req)
+	after, err := respond.AfterID(req)
 	if err != nil {
 		return nil, err
 	}
@@ -58,29 +59,29 @@ func (s clusterService) ListProcedures(ctx context.Context, req *metasrvpb.ListP
 	if err != nil {
 		return nil, err
 	}
-	e := s.answers.list(ctx, req.GetLimit()).leaving(leave)
-	defer e.close()
+	e := s.answers.NewPage(ctx, req.GetLimit()).InScan(leave)
+	defer e.Close()
 	t := s.term.Load()
 	show := t.procedureShower(ctx, view.View)
 	resp := &metasrvpb.ListProceduresResponse{Header: view.header()}
 	for _, r := range list {
-		if err := e.checkCaller(); err != nil {
+		if err := e.CheckContext(); err != nil {
 			return nil, err
 		}
-		if e.full() {
-			resp.NextPageToken = nextPage(after)
+		if e.Full() {
+			resp.NextPageToken = respond.IDToken(after)
 			break
 		}
 		shown, err := show(r)
 		if err == nil {
-			err = e.add(shown)
+			err = e.Add(shown)
 		}
 		if err != nil {
 			return nil, err
 		}
 		after = r.Id
 	}
-	e.answer(resp)
+	e.Attach(resp)
 	return resp, nil
 }
 

@@ -18,6 +18,7 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/internal/rpcspec"
 	"github.com/metasrv/metasrv/server/internal/admit"
+	"github.com/metasrv/metasrv/server/internal/respond"
 )
 
 const (
@@ -73,14 +74,14 @@ func (r *receiver) answerBy(handler grpc.MethodHandler) grpc.StreamHandler {
 			return err
 		}
 		m, isMessage := resp.(proto.Message)
-		if isMessage && len(m.ProtoReflect().GetUnknown()) > copied {
+		if isMessage && len(m.ProtoReflect().GetUnknown()) > respond.MaxCopiedBytes {
 			// gRPC would compress the answer to a compressed request. Nothing would count the
 			// compressed copy while the client doesn't read it. Only test streams fail here.
 			_ = grpc.SetSendCompressor(stream.Context(), encoding.Identity)
 		}
 		err = stream.SendMsg(resp)
 		if isMessage && stream.Context().Err() != nil {
-			r.answers.drop(m)
+			r.answers.Drop(m)
 		}
 		return err
 	}

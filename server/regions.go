@@ -13,10 +13,11 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/router"
 	"github.com/metasrv/metasrv/scheduler/observed"
+	"github.com/metasrv/metasrv/server/internal/respond"
 )
 
 func (s clusterService) ListRegions(ctx context.Context, req *metasrvpb.ListRegionsRequest) (*metasrvpb.ListRegionsResponse, error) {
-	after, err := idBehind(req)
+	after, err := respond.AfterID(req)
 	if err != nil {
 		return nil, err
 	}
@@ -38,8 +39,8 @@ func (s clusterService) ListRegions(ctx context.Context, req *metasrvpb.ListRegi
 	}
 	regions := s.regionList(cluster)
 	regions.node, regions.onlyProblems = req.GetNodeId(), req.GetOnlyProblems()
-	e := s.answers.list(ctx, req.GetLimit()).leaving(leave)
-	defer e.close()
+	e := s.answers.NewPage(ctx, req.GetLimit()).InScan(leave)
+	defer e.Close()
 	resp := &metasrvpb.ListRegionsResponse{Header: view.header()}
 	if req.GetTableName() != nil {
 		var record router.Record
@@ -48,12 +49,12 @@ func (s clusterService) ListRegions(ctx context.Context, req *metasrvpb.ListRegi
 		}
 	} else {
 		after, err = regions.addPage(e, regions.routes(index, metasrv.TableID(after)))
-		resp.NextPageToken = nextPage(after)
+		resp.NextPageToken = respond.IDToken(after)
 	}
 	if err != nil {
 		return nil, err
 	}
-	e.answer(resp)
+	e.Attach(resp)
 	return resp, nil
 }
 
@@ -150,16 +151,16 @@ func (l *regionList) routes(index *observed.Index, after metasrv.TableID) iter.S
 
 // addPage adds the regions of routes until the page is full. It returns the id of the last table
 // that it has checked, or 0 if no tables are left.
-func (l *regionList) addPage(e *entries, routes iter.Seq2[router.StoredRoute, error]) (last uint64, err error) {
+func (l *regionList) addPage(e *respond.Page, routes iter.Seq2[router.StoredRoute, error]) (last uint64, err error) {
 	scanned, route := 0, &storagepb.RouteRecord{}
 	for stored, err := range routes {
 		if err == nil {
-			err = e.checkCaller()
+			err = e.CheckContext()
 		}
 		if err != nil {
 			return 0, err
 		}
-		if e.full() || e.limit > 0 && scanned == catalog.MaxScanned {
+		if e.Full() || e.Limit > 0 && scanned == catalog.MaxScanned {
 			return last, nil
 		}
 		scanned++
@@ -182,9 +183,9 @@ func (l *regionList) addPage(e *entries, routes iter.Seq2[router.StoredRoute, er
 }
 
 // add adds the regions of a table that match the request.
-func (l *regionList) add(e *entries, r router.Record) error {
+func (l *regionList) add(e *respond.Page, r router.Record) error {
 	for _, region := range r.Route.GetRegions() {
-		if err := e.checkCaller(); err != nil {
+		if err := e.CheckContext(); err != nil {
 			return err
 		}
 		if l.node != 0 && !slices.ContainsFunc(region.GetReplicas(), func(r *storagepb.ReplicaRecord) bool { return r.GetNodeId() == l.node }) {
@@ -194,7 +195,7 @@ func (l *regionList) add(e *entries, r router.Record) error {
 		if l.onlyProblems && problem == "" {
 			continue
 		}
-		if err := e.add(l.info(r, region, problem)); err != nil {
+		if err := e.Add(l.info(r, region, problem)); err != nil {
 			return err
 		}
 	}

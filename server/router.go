@@ -92,16 +92,15 @@ func (s routerService) Route(ctx context.Context, req *metasrvpb.RouteRequest) (
 	if err != nil {
 		return nil, err
 	}
-	size := s.answers.list(ctx, 0)
-	defer size.close()
-	size.advice = "ask for the routes of fewer tables at a time"
-	routes, err := s.routes.EncodeWithin(ctx, view.View, req.GetTableNames(), req.GetTableIds(), size.reserve)
+	size := s.answers.NewPage(ctx, 0)
+	defer size.Close()
+	size.Advice = "ask for the routes of fewer tables at a time"
+	routes, err := s.routes.EncodeWithin(ctx, view.View, req.GetTableNames(), req.GetTableIds(), size.Reserve)
 	if err != nil {
 		return nil, err
 	}
 	resp := &metasrvpb.RouteResponse{Header: view.header()}
-	size.encoded = routes
-	size.answer(resp)
+	size.AttachEncoded(resp, routes)
 	return resp, nil
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/metasrv/metasrv/scheduler/capacity"
 	"github.com/metasrv/metasrv/scheduler/decision"
 	"github.com/metasrv/metasrv/scheduler/explain"
+	"github.com/metasrv/metasrv/server/internal/respond"
 )
 
 // schedulerLoop is the loop of the metasrv leader that makes decisions. The services ask it for
@@ -125,7 +126,7 @@ func (s schedulerService) ConfigureScheduler(
 }
 
 func (s schedulerService) ListDecisions(ctx context.Context, req *metasrvpb.ListDecisionsRequest) (*metasrvpb.ListDecisionsResponse, error) {
-	before, err := idBehind(req)
+	before, err := respond.AfterID(req)
 	if err != nil {
 		return nil, err
 	}
@@ -136,28 +137,28 @@ func (s schedulerService) ListDecisions(ctx context.Context, req *metasrvpb.List
 	if err != nil {
 		return nil, err
 	}
-	e := s.answers.list(ctx, req.GetLimit())
-	defer e.close()
+	e := s.answers.NewPage(ctx, req.GetLimit())
+	defer e.Close()
 	resp := &metasrvpb.ListDecisionsResponse{Header: view.header()}
 	for d, err := range decision.Latest(view, decision.Filter{
 		Policy: req.GetPolicy(), State: req.GetState(), Region: metasrv.RegionID(req.GetRegionId()), Node: metasrv.NodeID(req.GetNodeId()),
 	}, before) {
 		if err == nil {
-			err = e.checkCaller()
+			err = e.CheckContext()
 		}
 		if err != nil {
 			return nil, err
 		}
-		if e.full() {
-			resp.NextPageToken = nextPage(before)
+		if e.Full() {
+			resp.NextPageToken = respond.IDToken(before)
 			break
 		}
-		if err := e.add(d); err != nil {
+		if err := e.Add(d); err != nil {
 			return nil, err
 		}
 		before = d.DecisionId
 	}
-	e.answer(resp)
+	e.Attach(resp)
 	return resp, nil
 }
 

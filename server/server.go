@@ -30,6 +30,7 @@ import (
 	"github.com/metasrv/metasrv/scheduler/history"
 	"github.com/metasrv/metasrv/scheduler/observed"
 	"github.com/metasrv/metasrv/server/internal/admit"
+	"github.com/metasrv/metasrv/server/internal/respond"
 )
 
 const (
@@ -89,9 +90,9 @@ func start(cfg Config, open nodeOpener) (_ *Server, err error) {
 	s := &Server{cfg: cfg, services: &services{memberID: cfg.NodeID, started: time.Now(), log: cfg.Logger, routes: newEncoder(), stop: newOrderlyStop(), past: history.NewStore(), resumeTime: resumeTime}}
 	s.services.pastFile.read = make(chan struct{})
 	s.services.readiness = s.readiness
-	s.services.answers = newAnswers()
-	s.services.answers.callers.Files = admit.OpenFileBudget()
-	s.services.answers.late.closing = func(client netip.Addr) {
+	s.services.answers = respond.NewBudget(&s.services.conns)
+	s.services.conns.Files = admit.OpenFileBudget()
+	s.services.answers.Slow.OnClose = func(client netip.Addr) {
 		cfg.Logger.Warn("closing the connection of a client that does not read its answers, because they take too much memory", "client", client)
 	}
 	s.services.flags = control.Flags{Beats: cfg.heartbeats(), RepairAfter: cfg.RepairAfter, LoadWindow: cfg.LoadWindow}
@@ -196,9 +197,8 @@ func (s *Server) serve() {
 }
 
 func (s *Server) newGRPC() *grpcServers {
-	s.limiter = admit.NewLimiter(admit.Limits(s.cfg.Limits), &s.services.answers.callers, s.registry)
-	wire := newCodec(s.services.turns)
-	wire.answers = s.services.answers
+	s.limiter = admit.NewLimiter(admit.Limits(s.cfg.Limits), &s.services.conns, s.registry)
+	wire := respond.NewCodec(s.services.turns, s.services.answers)
 	i := &interceptor{services: s.services, metrics: newRPCMetrics(s.registry), limiter: s.limiter, codec: wire}
 	options := slices.Concat(s.security.grpcOptions(), s.cfg.tracedRequests(), []grpc.ServerOption{
 		grpc.UnaryInterceptor(i.unary),
@@ -213,7 +213,7 @@ func (s *Server) newGRPC() *grpcServers {
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 30 * time.Second, Timeout: admit.AckTimeout}),
 		grpc.WaitForHandlers(true),
 	})
-	port := s.services.answers.callers.Track(s.listeners.grpc)
+	port := s.services.conns.Track(s.listeners.grpc)
 	return newGRPCServers(port, s.cfg.Limits.ConcurrentStreams, func(streams uint32) *grpc.Server {
 		g := grpc.NewServer(slices.Concat(options, []grpc.ServerOption{grpc.MaxConcurrentStreams(streams)})...)
 		receiving := &receiver{ServiceRegistrar: g, interceptor: i}

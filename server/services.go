@@ -26,6 +26,7 @@ import (
 	"github.com/metasrv/metasrv/scheduler/history"
 	"github.com/metasrv/metasrv/scheduler/observed"
 	"github.com/metasrv/metasrv/server/internal/admit"
+	"github.com/metasrv/metasrv/server/internal/respond"
 )
 
 // services has the data that the gRPC services of a member share.
@@ -68,7 +69,8 @@ type services struct {
 	// routes caches the encoded routes of tables.
 	routes *router.Encoder
 	// answers limits the memory for responses with many entries.
-	answers *answers
+	answers *respond.Budget
+	conns   admit.ConnTracker
 	// surveys limits the calls that look at the whole cluster.
 	surveys admit.ScanLimiter
 	// gate checks the callers.

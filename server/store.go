@@ -7,11 +7,9 @@ import (
 	"github.com/metasrv/metasrv/kv"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/server/internal/respond"
 	"github.com/metasrv/metasrv/server/internal/seq"
 )
-
-// maxRangeBytes limits the keys and values in one response.
-const maxRangeBytes = 64 << 20
 
 // storeService implements the Store service with package kv. Batches are in store_batch.go,
 // transactions in store_txn.go, and the watch is in store_watch.go.
@@ -37,7 +35,7 @@ func (s storeService) Range(ctx context.Context, req *metasrvpb.RangeRequest) (*
 		defer leave()
 		return &metasrvpb.RangeResponse{Header: view.header(), Count: kv.Count(view, r)}, nil
 	}
-	o := kv.Options{Limit: req.GetLimit(), KeysOnly: req.GetKeysOnly(), PageBytes: req.GetPageBytes(), MaxBytes: maxRangeBytes}
+	o := kv.Options{Limit: req.GetLimit(), KeysOnly: req.GetKeysOnly(), PageBytes: req.GetPageBytes(), MaxBytes: respond.MaxRangeBytes}
 	if len(r.End) > 0 {
 		return s.rangeOf(ctx, view, r, o)
 	}
@@ -45,7 +43,7 @@ func (s storeService) Range(ctx context.Context, req *metasrvpb.RangeRequest) (*
 	if err != nil {
 		return nil, err
 	}
-	if len(pairs) > 0 && len(pairs[0].Value) > copied { // needs room until the client has read it
+	if len(pairs) > 0 && len(pairs[0].Value) > respond.MaxCopiedBytes { // needs room until the client has read it
 		return s.rangeOf(ctx, view, r, o)
 	}
 	return &metasrvpb.RangeResponse{Header: view.header(), Kvs: pairsOf(pairs), More: more, Count: int64(len(pairs))}, nil
@@ -65,22 +63,22 @@ func (s storeService) surveyKeys(ctx context.Context, view *reading, ranges ...k
 // rangeOf returns the response for a range of keys. It encodes each pair at once, because small
 // pairs take ten times their size as messages.
 func (s storeService) rangeOf(ctx context.Context, view reading, r kv.Range, o kv.Options) (*metasrvpb.RangeResponse, error) {
-	e := s.answers.list(ctx, 0)
-	defer e.close()
-	e.advice = "read it in pages: set limit, and go on behind the last key while there is more"
+	e := s.answers.NewPage(ctx, 0)
+	defer e.Close()
+	e.Advice = "read it in pages: set limit, and go on behind the last key while there is more"
 	shown := &metasrvpb.KeyValue{}
 	more, err := kv.Each(view, r, o, func(p kv.Pair) error {
-		if err := e.checkCaller(); err != nil {
+		if err := e.CheckContext(); err != nil {
 			return err
 		}
 		shown.Key, shown.Value, shown.CreateRevision, shown.ModRevision, shown.Version = p.Key, p.Value, p.CreateRevision, p.ModRevision, p.Version
-		return e.add(shown)
+		return e.Add(shown)
 	})
 	if err != nil {
 		return nil, err
 	}
-	resp := &metasrvpb.RangeResponse{Header: view.header(), More: more, Count: int64(e.count)}
-	e.answer(resp)
+	resp := &metasrvpb.RangeResponse{Header: view.header(), More: more, Count: int64(e.Count)}
+	e.Attach(resp)
 	return resp, nil
 }
 

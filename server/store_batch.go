@@ -7,6 +7,7 @@ import (
 	"github.com/metasrv/metasrv/kv"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/server/internal/respond"
 	"github.com/metasrv/metasrv/server/internal/seq"
 )
 
@@ -18,8 +19,8 @@ func (s storeService) BatchGet(ctx context.Context, req *metasrvpb.BatchGetReque
 	if err != nil {
 		return nil, err
 	}
-	e := s.answers.list(ctx, 0)
-	defer e.close()
+	e := s.answers.NewPage(ctx, 0)
+	defer e.Close()
 	resp, size := &metasrvpb.BatchGetResponse{Header: view.header()}, 0
 	for _, key := range req.GetKeys() {
 		pair, err := kv.Get(view, key)
@@ -29,14 +30,14 @@ func (s storeService) BatchGet(ctx context.Context, req *metasrvpb.BatchGetReque
 		if pair == nil {
 			continue
 		}
-		if size += len(pair.Key) + len(pair.Value); size > maxRangeBytes {
-			return nil, metasrv.ErrTooLarge.With("the pairs have more than the %d bytes that one answer can have; ask for fewer keys", maxRangeBytes)
+		if size += len(pair.Key) + len(pair.Value); size > respond.MaxRangeBytes {
+			return nil, metasrv.ErrTooLarge.With("the pairs have more than the %d bytes that one answer can have; ask for fewer keys", respond.MaxRangeBytes)
 		}
-		if err := e.add(pairOf(pair)); err != nil {
+		if err := e.Add(pairOf(pair)); err != nil {
 			return nil, err
 		}
 	}
-	e.answer(resp)
+	e.Attach(resp)
 	return resp, nil
 }
 

@@ -64,19 +64,19 @@ func (s storeService) readTxn(ctx context.Context, req *metasrvpb.TxnRequest, co
 	if err != nil {
 		return nil, err
 	}
-	e := s.answers.list(ctx, 0).leaving(leave)
-	defer e.close()
-	e.field, e.advice = responsesField, "read fewer keys in one transaction"
+	e := s.answers.NewPage(ctx, 0).InScan(leave)
+	defer e.Close()
+	e.Field, e.Advice = responsesField, "read fewer keys in one transaction"
 	for _, r := range resp.GetResponses() {
-		if err := e.reserve(e.size() + proto.Size(r)); err != nil { // before a copy is made
+		if err := e.Reserve(e.Size() + proto.Size(r)); err != nil { // before a copy is made
 			return nil, err
 		}
-		if err := e.add(r); err != nil {
+		if err := e.Add(r); err != nil {
 			return nil, err
 		}
 	}
 	resp.Responses = nil
-	e.answer(resp)
+	e.Attach(resp)
 	return resp, nil
 }
 

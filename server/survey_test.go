@@ -108,13 +108,13 @@ func TestBackupsAndBundlesWaitForOthers(t *testing.T) {
 
 // Whole lists may wait long for the turn. Meanwhile, pages of the same list must be answered.
 func TestPagesPassListsThatWaitForTheTurn(t *testing.T) {
-	m := startPrepared(t, func(s *services) { s.answers.large = 4 << 10 })
+	m := startPrepared(t, func(s *services) { s.answers.LargeBytes = 4 << 10 })
 	m.lead(t)
 	a, b := m.addDatanode(t, 1), m.addDatanode(t, 2)
 	for i := range 20 {
 		m.createTable(t, fmt.Sprint("t", i), a, b)
 	}
-	if err := m.services.answers.await(t.Context()); err != nil {
+	if err := m.services.answers.LargeSlot.Acquire(t.Context(), 1); err != nil {
 		t.Fatal(err)
 	}
 	var listing sync.WaitGroup
@@ -124,7 +124,7 @@ func TestPagesPassListsThatWaitForTheTurn(t *testing.T) {
 	for range admit.MaxScans() {
 		listing.Go(func() { _, _ = m.cluster().ListRegions(ctx, &metasrvpb.ListRegionsRequest{}) })
 	}
-	eventually(t, "the whole lists wait", func() bool { return int(m.services.answers.waiting.Load()) == admit.MaxScans() })
+	eventually(t, "the whole lists wait", func() bool { return int(m.services.answers.LargeSlot.Waiting()) == admit.MaxScans() })
 	if _, err := m.cluster().ListRegions(timeout(t), &metasrvpb.ListRegionsRequest{Limit: 1}); err != nil {
 		t.Errorf("a page: %v", err)
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/server/internal/respond"
 )
 
 func (s catalogService) ListTables(ctx context.Context, req *metasrvpb.ListTablesRequest) (*metasrvpb.ListTablesResponse, error) {
@@ -20,10 +21,10 @@ func (s catalogService) ListTables(ctx context.Context, req *metasrvpb.ListTable
 	if err != nil {
 		return nil, err
 	}
-	e := s.answers.list(ctx, req.GetLimit())
-	defer e.close()
+	e := s.answers.NewPage(ctx, req.GetLimit())
+	defer e.Close()
 	tables := tableList{
-		entries: e, view: req.GetView(),
+		Page: e, view: req.GetView(),
 		filter: catalog.Filter{Catalog: req.GetCatalogName(), Schema: req.GetSchemaName(), AllStates: req.GetAllStates()},
 	}
 	if err := tables.filter.Check(view); err != nil {
@@ -34,11 +35,11 @@ func (s catalogService) ListTables(ctx context.Context, req *metasrvpb.ListTable
 	whole := req.GetLimit() == 0 && req.GetPageToken() == ""
 	if whole || req.GetByName() {
 		if last, err = tables.addPage(tables.filter.Behind(view, after)); last.ID > 0 {
-			resp.NextPageToken = nextNames(last.Place().String())
+			resp.NextPageToken = respond.NameToken(last.Place().String())
 		}
 	} else {
 		last, err = tables.addPage(catalog.StoredBehind(view, after.ID))
-		resp.NextPageToken = nextPage(uint64(last.ID))
+		resp.NextPageToken = respond.IDToken(uint64(last.ID))
 	}
 	if err != nil {
 		return nil, err
@@ -46,7 +47,7 @@ func (s catalogService) ListTables(ctx context.Context, req *metasrvpb.ListTable
 	if req.GetByName() {
 		resp.ByName = proto.Bool(true)
 	}
-	e.answer(resp)
+	e.Attach(resp)
 	return resp, nil
 }
 
@@ -54,23 +55,23 @@ func (s catalogService) ListTables(ctx context.Context, req *metasrvpb.ListTable
 // only the id of the place is set.
 func placeBehind(req *metasrvpb.ListTablesRequest) (catalog.Place, error) {
 	if !req.GetByName() {
-		id, err := idBehind(req)
+		id, err := respond.AfterID(req)
 		return catalog.Place{ID: metasrv.TableID(id)}, err
 	}
-	name, err := nameBehind(req)
+	name, err := respond.AfterName(req)
 	if err != nil || name == "" {
 		return catalog.Place{}, err
 	}
 	place, ok := catalog.ParsePlace(name)
 	if !ok {
-		err = wrongToken(req.GetPageToken())
+		err = respond.InvalidToken(req.GetPageToken())
 	}
 	return place, err
 }
 
 // tableList makes the tables of a response.
 type tableList struct {
-	*entries
+	*respond.Page
 	filter catalog.Filter
 	view   metasrvpb.TableView
 }
@@ -81,12 +82,12 @@ func (l tableList) addPage(tables iter.Seq2[catalog.StoredTable, error]) (last c
 	scanned := 0
 	for table, err := range tables {
 		if err == nil {
-			err = l.checkCaller()
+			err = l.CheckContext()
 		}
 		if err != nil {
 			return catalog.StoredTable{}, err
 		}
-		if l.full() || l.limit > 0 && scanned == catalog.MaxScanned {
+		if l.Full() || l.Limit > 0 && scanned == catalog.MaxScanned {
 			return last, nil
 		}
 		scanned++
@@ -101,5 +102,5 @@ func (l tableList) addPage(tables iter.Seq2[catalog.StoredTable, error]) (last c
 }
 
 func (l tableList) add(table catalog.StoredTable) error {
-	return l.addBy(func(b []byte) ([]byte, error) { return table.AppendTo(b, l.view) })
+	return l.AddFunc(func(b []byte) ([]byte, error) { return table.AppendTo(b, l.view) })
 }

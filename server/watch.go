@@ -11,6 +11,7 @@ import (
 	"github.com/metasrv/metasrv"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
+	"github.com/metasrv/metasrv/server/internal/respond"
 )
 
 const (
@@ -121,9 +122,7 @@ func (m *messenger[M, E]) beginShared(ctx context.Context, list *listReader) err
 		if err != nil {
 			return err
 		}
-		if err := m.outlet.send(ctx, &encoded{
-			header: &metasrvpb.ResponseHeader{Revision: m.reached}, Message: any(new(M)).(proto.Message), shared: page,
-		}); err != nil {
+		if err := m.outlet.send(ctx, respond.Encoded(any(new(M)).(proto.Message), &metasrvpb.ResponseHeader{Revision: m.reached}, page)); err != nil {
 			return err
 		}
 		if last {

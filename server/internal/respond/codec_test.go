@@ -1,15 +1,17 @@
-package server
+package respond
 
 import (
 	"bytes"
 	"slices"
 	"testing"
+	"testing/synctest"
 
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 	"pgregory.net/rapid"
 
+	"github.com/metasrv/metasrv/heartbeat"
 	"github.com/metasrv/metasrv/internal/seed/property"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 )
@@ -26,11 +28,11 @@ func TestRoutesAreSentAsTheyAre(t *testing.T) {
 			t.Fatal(err)
 		}
 		for range 2 { // encoding must not change the message
-			got, err := newCodec(nil).Marshal(resp)
+			got, err := NewCodec(nil, nil).Marshal(resp)
 			if err != nil || !bytes.Equal(got.Materialize(), want) {
 				t.Fatalf("%d bytes of routes are sent as %d, %v; want %d", size, got.Len(), err, len(want))
 			}
-			if last := got[len(got)-1].ReadOnlyData(); size > copied && &last[0] != &routes[0] {
+			if last := got[len(got)-1].ReadOnlyData(); size > MaxCopiedBytes && &last[0] != &routes[0] {
 				t.Error("large routes were copied")
 			}
 		}
@@ -68,7 +70,7 @@ func TestPutsAreCodedAsProtobufDoes(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		got, err := newCodec(nil).Marshal(resp)
+		got, err := NewCodec(nil, nil).Marshal(resp)
 		if err != nil || !bytes.Equal(got.Materialize(), want) {
 			t.Fatalf("%v is sent as %x, %v; want %x", resp, got.Materialize(), err, want)
 		}
@@ -94,7 +96,7 @@ func TestPutsAreCodedAsProtobufDoes(t *testing.T) {
 		wanted, decoded := &metasrvpb.PutRequest{}, &metasrvpb.PutRequest{}
 		wantErr := proto.Unmarshal(sent, wanted)
 		received := bytes.Clone(sent)
-		err = newCodec(nil).Unmarshal(mem.BufferSlice{mem.SliceBuffer(received)}, decoded)
+		err = NewCodec(nil, nil).Unmarshal(mem.BufferSlice{mem.SliceBuffer(received)}, decoded)
 		clear(received) // gRPC reuses this memory
 		if (err == nil) != (wantErr == nil) || err == nil && !proto.Equal(decoded, wanted) {
 			t.Fatalf("%x is taken for %v, %v; want %v, %v", sent, decoded, err, wanted, wantErr)
@@ -112,10 +114,10 @@ func TestWatchedValuesAreNotCopied(t *testing.T) {
 				return nil
 			}
 			p := &metasrvpb.KeyValue{Key: []byte(name), ModRevision: rapid.Uint64().Draw(t, "revision"), Version: 1}
-			if size := rapid.SampledFrom([]int{0, 1, copied, copied + 1, 20_000}).Draw(t, "size"); size > 0 {
+			if size := rapid.SampledFrom([]int{0, 1, MaxCopiedBytes, MaxCopiedBytes + 1, 20_000}).Draw(t, "size"); size > 0 {
 				p.Value = bytes.Repeat([]byte{7}, size)
 			}
-			if len(p.Value) > copied {
+			if len(p.Value) > MaxCopiedBytes {
 				large = append(large, p)
 			}
 			return p
@@ -124,7 +126,7 @@ func TestWatchedValuesAreNotCopied(t *testing.T) {
 		for range rapid.IntRange(0, 5).Draw(t, "events") {
 			m.Events = append(m.Events, &metasrvpb.WatchEvent{Type: metasrvpb.WatchEvent_TYPE_PUT, Kv: pair("key"), PrevKv: pair("previous")})
 		}
-		encoded, err := newCodec(nil).Marshal(m)
+		encoded, err := NewCodec(nil, nil).Marshal(m)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -145,10 +147,10 @@ func TestWatchedValuesAreNotCopied(t *testing.T) {
 
 // Many clients may read the same large value slowly. They share the value in the state.
 func TestReadValuesAreNotCopied(t *testing.T) {
-	for _, size := range []int{0, copied, copied + 1, 1 << 20} {
+	for _, size := range []int{0, MaxCopiedBytes, MaxCopiedBytes + 1, 1 << 20} {
 		pair := &metasrvpb.KeyValue{Key: []byte("k"), Value: make([]byte, size), CreateRevision: 1, ModRevision: 2, Version: 3}
 		m := &metasrvpb.RangeResponse{Header: &metasrvpb.ResponseHeader{Member: "m1"}, Kvs: []*metasrvpb.KeyValue{pair}, More: true, Count: 1}
-		encoded, err := newCodec(nil).Marshal(m)
+		encoded, err := NewCodec(nil, nil).Marshal(m)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -156,8 +158,43 @@ func TestReadValuesAreNotCopied(t *testing.T) {
 		if err := proto.Unmarshal(encoded.Materialize(), got); err != nil || !proto.Equal(m, got) {
 			t.Errorf("a response with %d bytes has changed: %v", size, err)
 		}
-		if shared := encoded[len(encoded)-1].ReadOnlyData(); size > copied && &shared[0] != &pair.Value[0] {
+		if shared := encoded[len(encoded)-1].ReadOnlyData(); size > MaxCopiedBytes && &shared[0] != &pair.Value[0] {
 			t.Errorf("a value of %d bytes was copied", size)
 		}
 	}
+}
+
+// A long report must be decoded in a turn, because decoding takes as much work as comparing it.
+func TestLongListsAreDecodedInTurns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		slots := heartbeat.NewSlots(1)
+		c := NewCodec(slots, nil)
+		long := &metasrvpb.HeartbeatRequest{}
+		for i := range uint64(1000) {
+			long.RegionStats = append(long.RegionStats, &metasrvpb.RegionStat{RegionId: i, ReplicaId: i})
+		}
+		decode := func(m *metasrvpb.HeartbeatRequest) (decoded chan error) {
+			encoded, err := proto.Marshal(m)
+			if err != nil {
+				t.Fatal(err)
+			}
+			decoded = make(chan error, 1)
+			go func() {
+				decoded <- c.Unmarshal(mem.BufferSlice{mem.SliceBuffer(encoded)}, &metasrvpb.HeartbeatRequest{})
+			}()
+			synctest.Wait()
+			return decoded
+		}
+		if err := slots.Acquire(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		waits, short := decode(long), decode(&metasrvpb.HeartbeatRequest{Sequence: 1})
+		if len(waits) != 0 || len(short) != 1 {
+			t.Errorf("without a turn %d long and %d short lists were decoded", len(waits), len(short))
+		}
+		slots.Release()
+		if err := <-waits; err != nil {
+			t.Error(err)
+		}
+	})
 }

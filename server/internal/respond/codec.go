@@ -1,4 +1,4 @@
-package server
+package respond
 
 import (
 	"context"
@@ -7,6 +7,7 @@ import (
 	encodingproto "google.golang.org/grpc/encoding/proto"
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/metasrv/metasrv/heartbeat"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
@@ -24,32 +25,39 @@ type encoded struct {
 	shared []byte
 }
 
+// Encoded returns a response that consists of a header and of an encoded part, which nobody may
+// modify. empty is a new message of the response's type.
+func Encoded(empty proto.Message, header *metasrvpb.ResponseHeader, shared []byte) proto.Message {
+	return &encoded{Message: empty, header: header, shared: shared}
+}
+
 // GetHeader returns the header, so that the interceptor can fill it.
 func (e *encoded) GetHeader() *metasrvpb.ResponseHeader { return e.header }
 
-// codec is gRPC's codec for protobuf. It sends encoded parts of responses without encoding them
+// Codec is gRPC's codec for protobuf. It sends encoded parts of responses without encoding them
 // again.
-type codec struct {
+type Codec struct {
 	encoding.CodecV2
-	// turns limits how many large heartbeats are decoded at the same time.
-	turns *heartbeat.Slots
-	// answers tracks large responses. It is nil if there are none.
-	answers *answers
+	// slots limits how many large heartbeats are decoded at the same time.
+	slots *heartbeat.Slots
+	// budget tracks large responses. It is nil if there are none.
+	budget *Budget
 }
 
-func newCodec(turns *heartbeat.Slots) codec {
-	return codec{CodecV2: encoding.GetCodecV2(encodingproto.Name), turns: turns}
+// NewCodec returns the codec of a member.
+func NewCodec(slots *heartbeat.Slots, budget *Budget) Codec {
+	return Codec{CodecV2: encoding.GetCodecV2(encodingproto.Name), slots: slots, budget: budget}
 }
 
-// largeBeat is the size in bytes from which decoding a heartbeat needs a turn.
-const largeBeat = 4 << 10
+// largeHeartbeatBytes is the size in bytes from which decoding a heartbeat needs a turn.
+const largeHeartbeatBytes = 4 << 10
 
 // Marshal implements encoding.CodecV2.
-func (c codec) Marshal(v any) (mem.BufferSlice, error) {
+func (c Codec) Marshal(v any) (mem.BufferSlice, error) {
 	switch m := v.(type) {
 	case *encoded:
-		setHeader(m.Message, m.header)
-		return parts(m.Message, mem.SliceBuffer(m.shared))
+		SetHeader(m.Message, m.header)
+		return marshalWith(m.Message, mem.SliceBuffer(m.shared))
 	case *metasrvpb.PutResponse:
 		if b, ok := encodePut(m); ok {
 			return mem.BufferSlice{mem.SliceBuffer(b)}, nil
@@ -71,29 +79,29 @@ func (c codec) Marshal(v any) (mem.BufferSlice, error) {
 
 // marshal encodes a message that may have an encoded part. Routes and the entries of lists are
 // encoded already, and stored as unknown fields.
-func (c codec) marshal(m proto.Message) (mem.BufferSlice, error) {
-	if done := m.ProtoReflect().GetUnknown(); len(done) > copied {
+func (c Codec) marshal(m proto.Message) (mem.BufferSlice, error) {
+	if done := m.ProtoReflect().GetUnknown(); len(done) > MaxCopiedBytes {
 		m.ProtoReflect().SetUnknown(nil)
 		defer m.ProtoReflect().SetUnknown(done)
-		return parts(m, c.answers.buffer(done))
+		return marshalWith(m, c.budget.buffer(done))
 	}
 	return c.CodecV2.Marshal(m)
 }
 
 // Unmarshal implements encoding.CodecV2.
-func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
+func (c Codec) Unmarshal(data mem.BufferSlice, v any) error {
 	if m, put := v.(*metasrvpb.PutRequest); put && len(data) == 1 {
 		if decodePut(data[0].ReadOnlyData(), m) {
 			return nil
 		}
 		m.Reset()
 	}
-	if _, beat := v.(*metasrvpb.HeartbeatRequest); beat && data.Len() >= largeBeat {
+	if _, beat := v.(*metasrvpb.HeartbeatRequest); beat && data.Len() >= largeHeartbeatBytes {
 		// The wait is short, because holders of a turn only compute.
-		if err := c.turns.Acquire(context.Background()); err != nil {
+		if err := c.slots.Acquire(context.Background()); err != nil {
 			return err
 		}
-		defer c.turns.Release()
+		defer c.slots.Release()
 		if data.Len() > admit.MaxUncheckedBytes {
 			data.Ref() // gRPC frees its own reference
 			defer func() { data.Free() }()
@@ -105,16 +113,24 @@ func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
 	return c.CodecV2.Unmarshal(data, v)
 }
 
-// copied is the largest encoded part, in bytes, that is copied into the message. A larger part gets
-// a buffer of its own.
-const copied = 4 << 10
+// MaxCopiedBytes is the largest encoded part, in bytes, that is copied into the message. A larger
+// part gets a buffer of its own.
+const MaxCopiedBytes = 4 << 10
 
-// parts returns the encoding of m, followed by the encoded part rest.
-func parts(m proto.Message, rest mem.Buffer) (mem.BufferSlice, error) {
+// marshalWith returns the encoding of m, followed by the encoded part rest.
+func marshalWith(m proto.Message, rest mem.Buffer) (mem.BufferSlice, error) {
 	head, err := proto.Marshal(m)
 	if err != nil {
 		rest.Free()
 		return nil, err
 	}
 	return mem.BufferSlice{mem.SliceBuffer(head), rest}, nil
+}
+
+// SetHeader sets the header of a message, if its type has one.
+func SetHeader(m proto.Message, h *metasrvpb.ResponseHeader) {
+	r := m.ProtoReflect()
+	if fd := r.Descriptor().Fields().ByName("header"); fd != nil {
+		r.Set(fd, protoreflect.ValueOfMessage(h.ProtoReflect()))
+	}
 }

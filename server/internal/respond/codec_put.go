@@ -1,4 +1,4 @@
-package server
+package respond
 
 import (
 	"google.golang.org/protobuf/encoding/protowire"
@@ -47,10 +47,10 @@ func decodePut(b []byte, m *metasrvpb.PutRequest) bool {
 			return false
 		}
 	}
-	room := make([]byte, len(key)+len(value))
-	n := copy(room, key)
-	copy(room[n:], value)
-	m.Key, m.Value = room[:n:n], room[n:]
+	extra := make([]byte, len(key)+len(value))
+	n := copy(extra, key)
+	copy(extra[n:], value)
+	m.Key, m.Value = extra[:n:n], extra[n:]
 	return true
 }
 
@@ -66,8 +66,8 @@ func encodePut(m *metasrvpb.PutResponse) ([]byte, bool) {
 		return nil, false
 	}
 	const most = 8*(2+10) + maxMember
-	var room [most]byte
-	b := room[:0]
+	var extra [most]byte
+	b := extra[:0]
 	b = appendNumber(b, 1, h.ProtocolVersion)
 	b = appendNumber(b, 2, h.ClusterId)
 	b = appendNumber(b, 20, h.Revision)

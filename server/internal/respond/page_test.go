@@ -1,4 +1,4 @@
-package server
+package respond
 
 import (
 	"strings"
@@ -7,22 +7,23 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/server/internal/admit"
 )
 
 // A whole list is put together from several buffers. No entry may be lost or cut between them.
 func TestWholeListHasAllEntries(t *testing.T) {
-	e := newAnswers().list(t.Context(), 0)
-	defer e.close()
+	e := NewBudget(&admit.ConnTracker{}).NewPage(t.Context(), 0)
+	defer e.Close()
 	want := &metasrvpb.ListCatalogsResponse{}
-	for size := 1; size < 3*mostRoom; size = size*5/4 + 1 {
+	for size := 1; size < 3*maxBufferBytes; size = size*5/4 + 1 {
 		entry := &metasrvpb.CatalogInfo{Name: strings.Repeat("c", size)}
 		want.Catalogs = append(want.Catalogs, entry)
-		if err := e.add(entry); err != nil {
+		if err := e.Add(entry); err != nil {
 			t.Fatal(err)
 		}
 	}
 	resp, got := &metasrvpb.ListCatalogsResponse{}, &metasrvpb.ListCatalogsResponse{}
-	e.answer(resp)
+	e.Attach(resp)
 	encoded, err := proto.Marshal(resp)
 	if err == nil {
 		err = proto.Unmarshal(encoded, got)

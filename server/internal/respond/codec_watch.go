@@ -1,4 +1,4 @@
-package server
+package respond
 
 import (
 	"google.golang.org/grpc/mem"
@@ -24,7 +24,7 @@ const (
 func encodeWatch(m *metasrvpb.WatchResponse) (mem.BufferSlice, bool) {
 	large := false
 	for _, e := range m.GetEvents() {
-		large = large || len(e.GetKv().GetValue()) > copied || len(e.GetPrevKv().GetValue()) > copied
+		large = large || len(e.GetKv().GetValue()) > MaxCopiedBytes || len(e.GetPrevKv().GetValue()) > MaxCopiedBytes
 	}
 	if !large {
 		return nil, false
@@ -33,7 +33,7 @@ func encodeWatch(m *metasrvpb.WatchResponse) (mem.BufferSlice, bool) {
 	if err != nil {
 		return nil, false
 	}
-	w := pieces{last: head}
+	w := bufferChain{last: head}
 	for _, e := range m.GetEvents() {
 		kv, prev := fieldsOf(e.GetKv()), fieldsOf(e.GetPrevKv())
 		kind := protowire.AppendVarint(protowire.AppendTag(nil, typeField, protowire.VarintType), uint64(e.GetType()))
@@ -49,14 +49,14 @@ func encodeWatch(m *metasrvpb.WatchResponse) (mem.BufferSlice, bool) {
 // encodeRange encodes a response with one pair, without a copy of its value. It returns false if
 // the protobuf library can encode the response. Larger responses are encoded by entries.
 func encodeRange(m *metasrvpb.RangeResponse) (mem.BufferSlice, bool) {
-	if len(m.GetKvs()) != 1 || len(m.GetKvs()[0].GetValue()) <= copied {
+	if len(m.GetKvs()) != 1 || len(m.GetKvs()[0].GetValue()) <= MaxCopiedBytes {
 		return nil, false
 	}
 	head, err := proto.Marshal(&metasrvpb.RangeResponse{Header: m.GetHeader(), More: m.GetMore(), Count: m.GetCount()})
 	if err != nil {
 		return nil, false
 	}
-	w, kv := pieces{last: head}, m.GetKvs()[0]
+	w, kv := bufferChain{last: head}, m.GetKvs()[0]
 	w.addPair(kvsField, kv, fieldsOf(kv))
 	return w.end(), true
 }
@@ -81,20 +81,20 @@ func pairLength(field protowire.Number, p *metasrvpb.KeyValue, fields []byte) in
 	return protowire.SizeTag(field) + protowire.SizeBytes(len(fields)+len(p.GetValue()))
 }
 
-// pieces is an encoding that consists of own bytes and of parts that it doesn't copy.
-type pieces struct {
+// bufferChain is an encoding that consists of own bytes and of parts that it doesn't copy.
+type bufferChain struct {
 	done mem.BufferSlice
 	last []byte
 }
 
-func (w *pieces) addPair(field protowire.Number, p *metasrvpb.KeyValue, fields []byte) {
+func (w *bufferChain) addPair(field protowire.Number, p *metasrvpb.KeyValue, fields []byte) {
 	if p == nil {
 		return
 	}
 	value := p.GetValue()
 	w.last = protowire.AppendVarint(protowire.AppendTag(w.last, field, protowire.BytesType), uint64(len(fields)+len(value)))
 	w.last = append(w.last, fields...)
-	if len(value) <= copied {
+	if len(value) <= MaxCopiedBytes {
 		w.last = append(w.last, value...)
 		return
 	}
@@ -102,7 +102,7 @@ func (w *pieces) addPair(field protowire.Number, p *metasrvpb.KeyValue, fields [
 	w.last = nil
 }
 
-func (w *pieces) end() mem.BufferSlice {
+func (w *bufferChain) end() mem.BufferSlice {
 	if len(w.last) > 0 {
 		w.done = append(w.done, mem.SliceBuffer(w.last))
 	}

@@ -1,0 +1,75 @@
+package respond
+
+import (
+	"net/netip"
+	"slices"
+	"sync"
+
+	"github.com/metasrv/metasrv/server/internal/admit"
+)
+
+// SlowResponses has the answers that clients take long to read. If they take too much memory, the
+// connection with the oldest one is closed.
+type SlowResponses struct {
+	// MaxBytes is the size limit in bytes.
+	MaxBytes int
+	// OnClose is called with the address of the client before a connection is closed. It is set
+	// before the first answer, and may be nil.
+	OnClose func(client netip.Addr)
+
+	mu        sync.Mutex
+	bytes     int
+	responses []*slowResponse
+}
+
+// slowResponse is an answer that is being sent. late.mu guards over, which is set when it is sent
+// or given up.
+type slowResponse struct {
+	bytes int
+	conn  *admit.Conn
+	done  bool
+}
+
+// add adds an answer, unless it is over. A connection that is closed ends all of its answers.
+func (l *SlowResponses) add(a *slowResponse) {
+	l.mu.Lock()
+	var surplus []*admit.Conn
+	if !a.done {
+		l.responses = append(l.responses, a)
+		l.bytes += a.bytes
+	}
+	for l.bytes > l.MaxBytes && len(l.responses) > 1 { // a single answer may be larger
+		conn := l.responses[0].conn
+		surplus = append(surplus, conn)
+		l.drop(func(other *slowResponse) bool { return other.conn == conn })
+	}
+	l.mu.Unlock()
+	for _, conn := range surplus {
+		if l.OnClose != nil {
+			l.OnClose(conn.Client)
+		}
+		_ = conn.Close()
+	}
+}
+
+// end records that an answer is sent or given up.
+func (l *SlowResponses) end(a *slowResponse) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !a.done {
+		l.drop(func(other *slowResponse) bool { return other == a })
+		a.done = true
+	}
+}
+
+// drop removes the answers for which isDone returns true. l.mu is held.
+func (l *SlowResponses) drop(isDone func(*slowResponse) bool) {
+	l.responses = slices.DeleteFunc(l.responses, func(a *slowResponse) bool {
+		if !isDone(a) {
+			return false
+		}
+		a.done = true
+		l.bytes -= a.bytes
+		return true
+	})
+}
