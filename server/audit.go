@@ -197,11 +197,13 @@ type auditService struct {
 // placeToken is the format of page tokens: the place of the last call of a page.
 const placeToken = "%d.%d"
 
+func callToken(p audit.Place) string { return fmt.Sprintf(placeToken, p.TimeMs, p.ID) }
+
 // callBehind returns the place after which a page begins. It is zero for the first page.
 func callBehind(req respond.PageRequest) (audit.Place, error) {
 	var p audit.Place
 	if token := req.GetPageToken(); token != "" {
-		if _, err := fmt.Sscanf(token, placeToken, &p.TimeMs, &p.ID); err != nil || fmt.Sprintf(placeToken, p.TimeMs, p.ID) != token {
+		if _, err := fmt.Sscanf(token, placeToken, &p.TimeMs, &p.ID); err != nil || callToken(p) != token {
 			return p, respond.InvalidToken(token)
 		}
 	}
@@ -222,27 +224,13 @@ func (s auditService) ListCalls(ctx context.Context, req *metasrvpb.ListCallsReq
 		return nil, err
 	}
 	defer leave()
-	e := s.answers.NewPage(ctx, req.GetLimit()).InScan(leave)
-	defer e.Close()
+	page := s.answers.NewPage(ctx, req.GetLimit()).InScan(leave)
 	resp := &metasrvpb.ListCallsResponse{Header: view.header()}
-	for c, err := range audit.Latest(view, audit.Filter{
+	filter := audit.Filter{
 		SinceMs: req.GetSinceMs(), Who: req.GetWho(), Method: req.GetMethod(), Object: req.GetObject(), OnlyFailed: req.GetOnlyFailed(),
-	}, before) {
-		if err == nil {
-			err = e.CheckContext()
-		}
-		if err != nil {
-			return nil, err
-		}
-		if e.Full() {
-			resp.NextPageToken = fmt.Sprintf(placeToken, before.TimeMs, before.ID)
-			break
-		}
-		if err := e.Add(c); err != nil {
-			return nil, err
-		}
-		before = audit.PlaceOf(c)
 	}
-	e.Attach(resp)
-	return resp, nil
+	resp.NextPageToken, err = respond.Paginate(page, resp, audit.Latest(view, filter, before),
+		func(c *metasrvpb.AuditedCall) error { return page.Add(c) },
+		func(c *metasrvpb.AuditedCall) string { return callToken(audit.PlaceOf(c)) })
+	return resp, err
 }

@@ -64,24 +64,14 @@ func (s authService) ListTokens(ctx context.Context, req *metasrvpb.ListTokensRe
 		return nil, err
 	}
 	defer leave()
-	e := s.answers.NewPage(ctx, req.GetLimit()).InScan(leave)
-	defer e.Close()
+	page := s.answers.NewPage(ctx, req.GetLimit()).InScan(leave)
 	resp := &metasrvpb.ListTokensResponse{Header: view.header()}
-	for _, t := range slices.SortedFunc(auth.Tokens(view), func(a, b *metasrvpb.Token) int { return cmp.Compare(a.GetName(), b.GetName()) }) {
-		if t.GetName() <= after {
-			continue
-		}
-		if e.Full() {
-			resp.NextPageToken = respond.NameToken(after)
-			break
-		}
-		if err := cmp.Or(e.CheckContext(), e.Add(t)); err != nil {
-			return nil, err
-		}
-		after = t.GetName()
-	}
-	e.Attach(resp)
-	return resp, nil
+	tokens := slices.SortedFunc(auth.Tokens(view), func(a, b *metasrvpb.Token) int { return cmp.Compare(a.GetName(), b.GetName()) })
+	tokens = slices.DeleteFunc(tokens, func(t *metasrvpb.Token) bool { return t.GetName() <= after })
+	resp.NextPageToken, err = respond.Paginate(page, resp, seq.Of(tokens),
+		func(t *metasrvpb.Token) error { return page.Add(t) },
+		func(t *metasrvpb.Token) string { return respond.NameToken(t.GetName()) })
+	return resp, err
 }
 
 func (s authService) RevokeToken(ctx context.Context, req *metasrvpb.RevokeTokenRequest) (*metasrvpb.RevokeTokenResponse, error) {

@@ -1,7 +1,6 @@
 package server
 
 import (
-	"cmp"
 	"context"
 	"strings"
 
@@ -58,24 +57,12 @@ func (s catalogService) ListCatalogs(
 	if err != nil {
 		return nil, err
 	}
-	e := s.answers.NewPage(ctx, req.GetLimit())
-	defer e.Close()
+	page := s.answers.NewPage(ctx, req.GetLimit())
 	resp := &metasrvpb.ListCatalogsResponse{Header: view.header()}
-	for record, err := range catalog.CatalogsBehind(view, after) {
-		if err = cmp.Or(err, e.CheckContext()); err != nil {
-			return nil, err
-		}
-		if e.Full() {
-			resp.NextPageToken = respond.NameToken(after)
-			break
-		}
-		if err := e.Add(catalog.ToCatalogInfo(record)); err != nil {
-			return nil, err
-		}
-		after = record.Name
-	}
-	e.Attach(resp)
-	return resp, nil
+	resp.NextPageToken, err = respond.Paginate(page, resp, catalog.CatalogsBehind(view, after),
+		func(r *storagepb.CatalogRecord) error { return page.Add(catalog.ToCatalogInfo(r)) },
+		func(r *storagepb.CatalogRecord) string { return respond.NameToken(r.Name) })
+	return resp, err
 }
 
 func (s catalogService) DropCatalog(ctx context.Context, req *metasrvpb.DropCatalogRequest) (*metasrvpb.DropCatalogResponse, error) {
@@ -127,25 +114,13 @@ func (s catalogService) ListSchemas(ctx context.Context, req *metasrvpb.ListSche
 	if err != nil {
 		return nil, err
 	}
-	e := s.answers.NewPage(ctx, req.GetLimit())
-	defer e.Close()
+	page := s.answers.NewPage(ctx, req.GetLimit())
 	resp := &metasrvpb.ListSchemasResponse{Header: view.header()}
 	catalogName, schemaName, _ := strings.Cut(after, "/")
-	for record, err := range catalog.SchemasBehind(view, req.GetCatalogName(), catalogName, schemaName) {
-		if err = cmp.Or(err, e.CheckContext()); err != nil {
-			return nil, err
-		}
-		if e.Full() {
-			resp.NextPageToken = respond.NameToken(after)
-			break
-		}
-		if err := e.Add(catalog.ToSchemaInfo(record)); err != nil {
-			return nil, err
-		}
-		after = record.CatalogName + "/" + record.SchemaName
-	}
-	e.Attach(resp)
-	return resp, nil
+	resp.NextPageToken, err = respond.Paginate(page, resp, catalog.SchemasBehind(view, req.GetCatalogName(), catalogName, schemaName),
+		func(r *storagepb.SchemaRecord) error { return page.Add(catalog.ToSchemaInfo(r)) },
+		func(r *storagepb.SchemaRecord) string { return respond.NameToken(r.CatalogName + "/" + r.SchemaName) })
+	return resp, err
 }
 
 func (s catalogService) DropSchema(ctx context.Context, req *metasrvpb.DropSchemaRequest) (*metasrvpb.DropSchemaResponse, error) {

@@ -22,20 +22,20 @@ func (s catalogService) GetTable(ctx context.Context, req *metasrvpb.GetTableReq
 		return nil, err
 	}
 	// A table may be as large as a request, so it is sent like a list, without being decoded.
-	e := s.answers.NewPage(ctx, 0)
-	defer e.Close()
-	if err := e.Reserve(len(catalog.TableValue(view, id))); err != nil {
+	page := s.answers.NewPage(ctx, 0)
+	defer page.Close()
+	if err := page.Reserve(len(catalog.TableValue(view, id))); err != nil {
 		return nil, err
 	}
 	table, err := catalog.Stored(view, id)
 	if err == nil {
-		err = tableList{Page: e}.add(table)
+		err = addTable(page, table, metasrvpb.TableView_TABLE_VIEW_UNSPECIFIED)
 	}
 	if err != nil {
 		return nil, err
 	}
 	resp := &metasrvpb.GetTableResponse{Header: view.header()}
-	e.Attach(resp)
+	page.Attach(resp)
 	return resp, nil
 }
 

@@ -1,7 +1,6 @@
 package server
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -14,6 +13,7 @@ import (
 	"github.com/metasrv/metasrv/scheduler/groups"
 	"github.com/metasrv/metasrv/scheduler/observed"
 	"github.com/metasrv/metasrv/server/internal/respond"
+	"github.com/metasrv/metasrv/server/internal/seq"
 )
 
 func (s clusterService) ListGroups(ctx context.Context, req *metasrvpb.ListGroupsRequest) (*metasrvpb.ListGroupsResponse, error) {
@@ -26,31 +26,19 @@ func (s clusterService) ListGroups(ctx context.Context, req *metasrvpb.ListGroup
 		return nil, err
 	}
 	defer leave()
-	e := s.answers.NewPage(ctx, req.GetLimit()).InScan(leave)
-	defer e.Close()
+	page := s.answers.NewPage(ctx, req.GetLimit()).InScan(leave)
 	resp := &metasrvpb.ListGroupsResponse{Header: view.header()}
-	for g, err := range heartbeat.Groups(view) {
-		if err = cmp.Or(err, e.CheckContext()); err != nil {
-			return nil, err
-		}
-		if g.Name <= after {
-			continue
-		}
-		if e.Full() {
-			resp.NextPageToken = respond.NameToken(after)
-			break
-		}
-		info, err := s.groupInfo(view, g)
-		if err == nil {
-			err = e.Add(info)
-		}
-		if err != nil {
-			return nil, err
-		}
-		after = g.Name
-	}
-	e.Attach(resp)
-	return resp, nil
+	rest := seq.Filter(heartbeat.Groups(view), func(g *storagepb.GroupRecord) bool { return g.Name > after })
+	resp.NextPageToken, err = respond.Paginate(page, resp, rest,
+		func(g *storagepb.GroupRecord) error {
+			info, err := s.groupInfo(view, g)
+			if err != nil {
+				return err
+			}
+			return page.Add(info)
+		},
+		func(g *storagepb.GroupRecord) string { return respond.NameToken(g.Name) })
+	return resp, err
 }
 
 // groupInfo returns a group in the form of the API. On the metasrv leader it includes what the

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -14,6 +15,7 @@ import (
 	"github.com/metasrv/metasrv/scheduler/history"
 	"github.com/metasrv/metasrv/scheduler/load"
 	"github.com/metasrv/metasrv/server/internal/respond"
+	"github.com/metasrv/metasrv/server/internal/seq"
 )
 
 func (s clusterService) GetLoad(ctx context.Context, req *metasrvpb.GetLoadRequest) (*metasrvpb.GetLoadResponse, error) {
@@ -97,27 +99,25 @@ func (s clusterService) ListLoads(ctx context.Context, req *metasrvpb.ListLoadsR
 		return nil, err
 	}
 	defer leave()
-	e := s.answers.NewPage(ctx, req.GetLimit()).InScan(leave)
-	defer e.Close()
-	next := uint64(0)
-	for table, regions := range s.past.Past(metasrv.TableID(after), time.Now()) {
-		if e.Full() {
-			next = after
-			break
-		}
-		after = uint64(table)
-		for _, r := range regions {
-			if err := e.CheckContext(); err != nil {
-				return nil, err
-			}
-			if err := e.Add(showPast(r)); err != nil {
-				return nil, err
-			}
-		}
+	page := s.answers.NewPage(ctx, req.GetLimit()).InScan(leave)
+	type table struct {
+		id      metasrv.TableID
+		regions []history.RegionPast
 	}
-	resp := &metasrvpb.ListLoadsResponse{Header: view.header(), NextPageToken: respond.IDToken(next)}
-	e.Attach(resp)
-	return resp, nil
+	tables := seq.FromPairs(s.past.Past(metasrv.TableID(after), time.Now()),
+		func(id metasrv.TableID, regions []history.RegionPast) table { return table{id, regions} })
+	resp := &metasrvpb.ListLoadsResponse{Header: view.header()}
+	resp.NextPageToken, err = respond.Paginate(page, resp, tables,
+		func(t table) error {
+			for _, r := range t.regions {
+				if err := cmp.Or(page.CheckContext(), page.Add(showPast(r))); err != nil {
+					return err
+				}
+			}
+			return nil
+		},
+		func(t table) string { return respond.IDToken(uint64(t.id)) })
+	return resp, err
 }
 
 func showPast(r history.RegionPast) *metasrvpb.RegionLoads {

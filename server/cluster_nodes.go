@@ -14,6 +14,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/scheduler/observed"
 	"github.com/metasrv/metasrv/server/internal/respond"
+	"github.com/metasrv/metasrv/server/internal/seq"
 )
 
 func (s clusterService) ListNodes(ctx context.Context, req *metasrvpb.ListNodesRequest) (*metasrvpb.ListNodesResponse, error) {
@@ -34,27 +35,15 @@ func (s clusterService) ListNodes(ctx context.Context, req *metasrvpb.ListNodesR
 	if err != nil {
 		return nil, err
 	}
-	e := s.answers.NewPage(ctx, req.GetLimit()).InScan(leave)
-	defer e.Close()
+	page := s.answers.NewPage(ctx, req.GetLimit()).InScan(leave)
 	resp := &metasrvpb.ListNodesResponse{Header: view.header()}
-	for _, status := range statuses {
-		if err := e.CheckContext(); err != nil {
-			return nil, err
-		}
-		if uint64(status.ID) <= after || req.GetRole() != metasrvpb.NodeRole_NODE_ROLE_UNSPECIFIED && req.GetRole() != status.Role {
-			continue
-		}
-		if e.Full() {
-			resp.NextPageToken = respond.IDToken(after)
-			break
-		}
-		if err := e.Add(s.showNode(placed, status)); err != nil {
-			return nil, err
-		}
-		after = uint64(status.ID)
-	}
-	e.Attach(resp)
-	return resp, nil
+	wanted := seq.Filter(seq.Of(statuses), func(n heartbeat.NodeStatus) bool {
+		return uint64(n.ID) > after && (req.GetRole() == metasrvpb.NodeRole_NODE_ROLE_UNSPECIFIED || req.GetRole() == n.Role)
+	})
+	resp.NextPageToken, err = respond.Paginate(page, resp, wanted,
+		func(n heartbeat.NodeStatus) error { return page.Add(s.showNode(placed, n)) },
+		func(n heartbeat.NodeStatus) string { return respond.IDToken(uint64(n.ID)) })
+	return resp, err
 }
 
 func (s clusterService) GetNode(ctx context.Context, req *metasrvpb.GetNodeRequest) (*metasrvpb.GetNodeResponse, error) {

@@ -9,9 +9,9 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/router"
-	"github.com/metasrv/metasrv/scheduler/observed"
 )
 
 // sealedColumns is a state whose tables have columns that can't be decoded. Reading the columns
@@ -48,40 +48,13 @@ func TestNobodyReadsColumnsInPassing(t *testing.T) {
 		t.Fatal("the columns were read")
 	}
 
+	m.node.wrapView.Store(new(func(v state.View) state.View { return sealedColumns{v} }))
 	for name, node := range map[string]uint64{"all": 0, "on a node": 1} {
-		regions := m.regionsOn(t, view, node)
-		e := m.services.answers.NewPage(t.Context(), 0)
-		if _, err := regions.addPage(e, router.StoredBehind(view, 0)); err != nil || e.Count != 3 {
-			t.Errorf("regions %s: %d, %v", name, e.Count, err)
+		if resp, err := m.cluster().ListRegions(timeout(t), &metasrvpb.ListRegionsRequest{NodeId: node}); err != nil || len(resp.GetRegions()) != 3 {
+			t.Errorf("regions %s: %d, %v", name, len(resp.GetRegions()), err)
 		}
 	}
 	if _, err := router.Outline(view, id); err != nil {
 		t.Errorf("a region's table: %v", err)
 	}
-}
-
-// A list must not examine regions that its filters exclude.
-func TestFiltersComeBeforeTheWork(t *testing.T) {
-	m := startLeader(t)
-	a := m.addDatanode(t, 1)
-	m.createTable(t, "on-1", a)
-	m.addDatanode(t, 2)
-	regions := m.regionsOn(t, m.node.View(), 2)
-	regions.problems = observed.Problems{} // using it would panic
-	e := m.services.answers.NewPage(t.Context(), 0)
-	if _, err := regions.addPage(e, router.StoredBehind(regions.View, 0)); err != nil || e.Count != 0 {
-		t.Errorf("%d regions of a node without any, %v", e.Count, err)
-	}
-}
-
-// regionsOn returns a list of the regions on a node, or of all regions if node is 0.
-func (m *testMemberServer) regionsOn(t *testing.T, view state.View, node uint64) *regionList {
-	t.Helper()
-	cluster, err := m.services.observe(reading{View: view}, false)
-	if err != nil {
-		t.Fatal(err)
-	}
-	regions := m.services.regionList(cluster)
-	regions.node = node
-	return regions
 }

@@ -147,24 +147,13 @@ func (s lockService) ListLocks(ctx context.Context, req *metasrvpb.ListLocksRequ
 	if req.GetElections() {
 		kind = electionKind
 	}
-	e := s.answers.NewPage(ctx, cmp.Or(req.GetLimit(), listedLocks))
-	defer e.Close()
+	page := s.answers.NewPage(ctx, cmp.Or(req.GetLimit(), listedLocks))
 	resp := &metasrvpb.ListLocksResponse{Header: view.header()}
-	for named, err := range lock.AllBehind(view, kind, req.GetPrefix(), []byte(after)) {
-		if err = cmp.Or(err, e.CheckContext()); err != nil {
-			return nil, err
-		}
-		if e.Full() {
-			resp.More, resp.NextPageToken = true, respond.NameToken(after)
-			break
-		}
-		if err := e.Add(s.namedClaims(view, named)); err != nil {
-			return nil, err
-		}
-		after = string(named.Name)
-	}
-	e.Attach(resp)
-	return resp, nil
+	resp.NextPageToken, err = respond.Paginate(page, resp, lock.AllBehind(view, kind, req.GetPrefix(), []byte(after)),
+		func(n lock.Named) error { return page.Add(s.namedClaims(view, n)) },
+		func(n lock.Named) string { return respond.NameToken(string(n.Name)) })
+	resp.More = resp.NextPageToken != ""
+	return resp, err
 }
 
 // namedClaims returns the claims on a name in the form of the API. Only the metasrv leader knows

@@ -16,6 +16,7 @@ import (
 	"github.com/metasrv/metasrv/router"
 	"github.com/metasrv/metasrv/scheduler/restore"
 	"github.com/metasrv/metasrv/server/internal/respond"
+	"github.com/metasrv/metasrv/server/internal/seq"
 )
 
 // Quarantine returns whether the state must still be confirmed, and which replicas would then be
@@ -49,41 +50,33 @@ func (s maintenanceService) Quarantine(ctx context.Context, req *metasrvpb.Quara
 	if err != nil {
 		return nil, err
 	}
-	e := s.answers.NewPage(ctx, req.GetLimit()).InScan(leave)
-	defer e.Close()
-	e.Field = unknownField
-	for _, n := range nodes {
-		id := metasrv.NodeID(n.Record.GetPeer().GetId())
-		if uint64(id) <= after || heartbeat.RoleOf(n.Record) != metasrvpb.NodeRole_NODE_ROLE_DATANODE {
-			continue
-		}
-		if e.Full() {
-			resp.NextPageToken = respond.IDToken(after)
-			break
-		}
-		after = uint64(id)
-		if !n.Heard {
-			resp.SilentNodes = append(resp.SilentNodes, uint64(id))
-			continue
-		}
-		if err := addUnknownOf(ctx, e, view, t, unknown, id); err != nil {
-			return nil, err
-		}
-	}
-	if resp.NextPageToken == "" {
+	page := s.answers.NewPage(ctx, req.GetLimit()).InScan(leave)
+	page.Field = unknownField
+	datanodes := seq.Filter(seq.Of(nodes), func(n heartbeat.NodeStatus) bool {
+		return uint64(n.ID) > after && heartbeat.RoleOf(n.Record) == metasrvpb.NodeRole_NODE_ROLE_DATANODE
+	})
+	resp.NextPageToken, err = respond.Paginate(page, resp, datanodes,
+		func(n heartbeat.NodeStatus) error {
+			if !n.Heard {
+				resp.SilentNodes = append(resp.SilentNodes, uint64(n.ID))
+				return nil
+			}
+			return addUnknownOf(ctx, page, view, t, unknown, n.ID)
+		},
+		func(n heartbeat.NodeStatus) string { return respond.IDToken(uint64(n.ID)) })
+	if err == nil && resp.NextPageToken == "" {
 		if resp.Report, err = t.restore.Report(ctx, view, restore.MaxListed); err != nil {
-			return nil, err
+			s.answers.Drop(resp)
 		}
 	}
-	e.Attach(resp)
-	return resp, nil
+	return resp, err
 }
 
 // unknownField is the number of the field with the unknown replicas in QuarantineResponse.
 const unknownField = 5
 
 // addUnknownOf adds the replicas that a node has reported, but that the state doesn't have.
-func addUnknownOf(ctx context.Context, e *respond.Page, view state.View, t *term, unknownOf router.UnknownReplicas, id metasrv.NodeID) error {
+func addUnknownOf(ctx context.Context, page *respond.Page, view state.View, t *term, unknownOf router.UnknownReplicas, id metasrv.NodeID) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -95,7 +88,7 @@ func addUnknownOf(ctx context.Context, e *respond.Page, view state.View, t *term
 		if u.Kept && quarantined(view) == nil {
 			continue
 		}
-		if err := e.Add(u); err != nil {
+		if err := page.Add(u); err != nil {
 			return err
 		}
 	}

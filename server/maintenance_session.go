@@ -9,6 +9,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/machine"
 	"github.com/metasrv/metasrv/server/internal/respond"
+	"github.com/metasrv/metasrv/server/internal/seq"
 )
 
 // Limits of the time after which idle sessions expire. A shorter time could pass between two
@@ -46,26 +47,15 @@ func (s maintenanceService) Sessions(ctx context.Context, req *metasrvpb.Session
 	if req.GetLimit() == 0 {
 		return resp, nil
 	}
-	e := s.answers.NewPage(ctx, req.GetLimit())
-	defer e.Close()
-	e.Field = sessionsField
-	for id, record := range machine.SessionsBehind(view, after) {
-		if err := e.CheckContext(); err != nil {
-			return nil, err
-		}
-		if e.Full() {
-			resp.NextPageToken = respond.IDToken(after)
-			break
-		}
-		if err := e.Add(&metasrvpb.SessionInfo{
-			Session: id, IdleMs: uint64(now) - min(uint64(now), record.LastUsedMs), Results: record.Results, ResultBytes: record.ResultBytes,
-		}); err != nil {
-			return nil, err
-		}
-		after = id
-	}
-	e.Attach(resp)
-	return resp, nil
+	page := s.answers.NewPage(ctx, req.GetLimit())
+	page.Field = sessionsField
+	sessions := seq.FromPairs(machine.SessionsBehind(view, after), func(id uint64, r *storagepb.SessionRecord) *metasrvpb.SessionInfo {
+		return &metasrvpb.SessionInfo{Session: id, IdleMs: uint64(now) - min(uint64(now), r.LastUsedMs), Results: r.Results, ResultBytes: r.ResultBytes}
+	})
+	resp.NextPageToken, err = respond.Paginate(page, resp, sessions,
+		func(info *metasrvpb.SessionInfo) error { return page.Add(info) },
+		func(info *metasrvpb.SessionInfo) string { return respond.IDToken(info.Session) })
+	return resp, err
 }
 
 // ConfigureSessions changes the time after which sessions expire.

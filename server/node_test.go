@@ -55,6 +55,8 @@ type testNode struct {
 	shortages atomic.Int64
 	// onGet, if set, is called with each key that is read from a view.
 	onGet atomic.Pointer[func(key string)]
+	// wrapView, if set, is applied to each result of View.
+	wrapView atomic.Pointer[func(state.View) state.View]
 	// quarantined puts the state in quarantine.
 	quarantined atomic.Bool
 	// revisionsAwaited counts the calls of WaitRevision that had to wait.
@@ -140,6 +142,9 @@ func (n *testNode) Propose(ctx context.Context, p state.Proposal) (state.Result,
 func (n *testNode) View() state.View {
 	if f := n.onGet.Load(); f != nil {
 		return toldView{n.Node.View(), *f}
+	}
+	if f := n.wrapView.Load(); f != nil {
+		return (*f)(n.Node.View())
 	}
 	if n.quarantined.Load() {
 		return memory.Quarantined(n.Node.View())

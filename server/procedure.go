@@ -15,6 +15,7 @@ import (
 	"github.com/metasrv/metasrv/scheduler/moves"
 	"github.com/metasrv/metasrv/server/internal/admit"
 	"github.com/metasrv/metasrv/server/internal/respond"
+	"github.com/metasrv/metasrv/server/internal/seq"
 )
 
 // StartProcedure checks the request, chooses a node if the request names none, and creates the
@@ -59,30 +60,20 @@ func (s clusterService) ListProcedures(ctx context.Context, req *metasrvpb.ListP
 	if err != nil {
 		return nil, err
 	}
-	e := s.answers.NewPage(ctx, req.GetLimit()).InScan(leave)
-	defer e.Close()
+	page := s.answers.NewPage(ctx, req.GetLimit()).InScan(leave)
 	t := s.term.Load()
 	show := t.procedureShower(ctx, view.View)
 	resp := &metasrvpb.ListProceduresResponse{Header: view.header()}
-	for _, r := range list {
-		if err := e.CheckContext(); err != nil {
-			return nil, err
-		}
-		if e.Full() {
-			resp.NextPageToken = respond.IDToken(after)
-			break
-		}
-		shown, err := show(r)
-		if err == nil {
-			err = e.Add(shown)
-		}
-		if err != nil {
-			return nil, err
-		}
-		after = r.Id
-	}
-	e.Attach(resp)
-	return resp, nil
+	resp.NextPageToken, err = respond.Paginate(page, resp, seq.Of(list),
+		func(r *storagepb.ProcedureRecord) error {
+			info, err := show(r)
+			if err != nil {
+				return err
+			}
+			return page.Add(info)
+		},
+		func(r *storagepb.ProcedureRecord) string { return respond.IDToken(r.Id) })
+	return resp, err
 }
 
 // proceduresBehind returns the requested procedures with an id above after, sorted by id.

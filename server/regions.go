@@ -39,22 +39,24 @@ func (s clusterService) ListRegions(ctx context.Context, req *metasrvpb.ListRegi
 	}
 	regions := s.regionList(cluster)
 	regions.node, regions.onlyProblems = req.GetNodeId(), req.GetOnlyProblems()
-	e := s.answers.NewPage(ctx, req.GetLimit()).InScan(leave)
-	defer e.Close()
+	page := s.answers.NewPage(ctx, req.GetLimit()).InScan(leave)
+	defer page.Close()
 	resp := &metasrvpb.ListRegionsResponse{Header: view.header()}
-	if req.GetTableName() != nil {
-		var record router.Record
-		if record, err = router.Find(view, catalog.NameOf(req.GetTableName())); err == nil {
-			err = regions.add(e, record)
-		}
-	} else {
-		after, err = regions.addPage(e, regions.routes(index, metasrv.TableID(after)))
-		resp.NextPageToken = respond.IDToken(after)
+	if req.GetTableName() == nil {
+		page.MaxScanned = catalog.MaxScanned
+		resp.NextPageToken, err = respond.Paginate(page, resp, regions.routes(index, metasrv.TableID(after)),
+			func(r router.StoredRoute) error { return regions.addStored(page, r) },
+			func(r router.StoredRoute) string { return respond.IDToken(uint64(r.Table)) })
+		return resp, err
+	}
+	record, err := router.Find(view, catalog.NameOf(req.GetTableName()))
+	if err == nil {
+		err = regions.add(page, record)
 	}
 	if err != nil {
 		return nil, err
 	}
-	e.Attach(resp)
+	page.Attach(resp)
 	return resp, nil
 }
 
@@ -101,6 +103,8 @@ type regionList struct {
 	// node and onlyProblems are the filters of the request.
 	node         uint64
 	onlyProblems bool
+	// route is reused for each table.
+	route storagepb.RouteRecord
 	// shown and replicas are reused for each region of the response.
 	shown    metasrvpb.RegionInfo
 	replicas []*shownReplica
@@ -149,43 +153,25 @@ func (l *regionList) routes(index *observed.Index, after metasrv.TableID) iter.S
 	return router.StoredBehind(l.View, after)
 }
 
-// addPage adds the regions of routes until the page is full. It returns the id of the last table
-// that it has checked, or 0 if no tables are left.
-func (l *regionList) addPage(e *respond.Page, routes iter.Seq2[router.StoredRoute, error]) (last uint64, err error) {
-	scanned, route := 0, &storagepb.RouteRecord{}
-	for stored, err := range routes {
-		if err == nil {
-			err = e.CheckContext()
-		}
-		if err != nil {
-			return 0, err
-		}
-		if e.Full() || e.Limit > 0 && scanned == catalog.MaxScanned {
-			return last, nil
-		}
-		scanned++
-		last = uint64(stored.Table)
-		if l.node != 0 && !stored.Names(metasrv.NodeID(l.node)) {
-			continue
-		}
-		table, err := catalog.Stored(l.View, stored.Table)
-		if err == nil {
-			err = stored.Decode(route)
-		}
-		if err == nil {
-			err = l.add(e, router.Record{Table: table.Outline(), Route: route})
-		}
-		if err != nil {
-			return 0, err
-		}
+// addStored is like add for an encoded route. It decodes only routes that may match the request.
+func (l *regionList) addStored(page *respond.Page, stored router.StoredRoute) error {
+	if l.node != 0 && !stored.Names(metasrv.NodeID(l.node)) {
+		return nil
 	}
-	return 0, nil
+	table, err := catalog.Stored(l.View, stored.Table)
+	if err == nil {
+		err = stored.Decode(&l.route)
+	}
+	if err != nil {
+		return err
+	}
+	return l.add(page, router.Record{Table: table.Outline(), Route: &l.route})
 }
 
 // add adds the regions of a table that match the request.
-func (l *regionList) add(e *respond.Page, r router.Record) error {
+func (l *regionList) add(page *respond.Page, r router.Record) error {
 	for _, region := range r.Route.GetRegions() {
-		if err := e.CheckContext(); err != nil {
+		if err := page.CheckContext(); err != nil {
 			return err
 		}
 		if l.node != 0 && !slices.ContainsFunc(region.GetReplicas(), func(r *storagepb.ReplicaRecord) bool { return r.GetNodeId() == l.node }) {
@@ -195,7 +181,7 @@ func (l *regionList) add(e *respond.Page, r router.Record) error {
 		if l.onlyProblems && problem == "" {
 			continue
 		}
-		if err := e.Add(l.info(r, region, problem)); err != nil {
+		if err := page.Add(l.info(r, region, problem)); err != nil {
 			return err
 		}
 	}

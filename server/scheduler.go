@@ -137,29 +137,15 @@ func (s schedulerService) ListDecisions(ctx context.Context, req *metasrvpb.List
 	if err != nil {
 		return nil, err
 	}
-	e := s.answers.NewPage(ctx, req.GetLimit())
-	defer e.Close()
+	page := s.answers.NewPage(ctx, req.GetLimit())
 	resp := &metasrvpb.ListDecisionsResponse{Header: view.header()}
-	for d, err := range decision.Latest(view, decision.Filter{
+	filter := decision.Filter{
 		Policy: req.GetPolicy(), State: req.GetState(), Region: metasrv.RegionID(req.GetRegionId()), Node: metasrv.NodeID(req.GetNodeId()),
-	}, before) {
-		if err == nil {
-			err = e.CheckContext()
-		}
-		if err != nil {
-			return nil, err
-		}
-		if e.Full() {
-			resp.NextPageToken = respond.IDToken(before)
-			break
-		}
-		if err := e.Add(d); err != nil {
-			return nil, err
-		}
-		before = d.DecisionId
 	}
-	e.Attach(resp)
-	return resp, nil
+	resp.NextPageToken, err = respond.Paginate(page, resp, decision.Latest(view, filter, before),
+		func(d *metasrvpb.Decision) error { return page.Add(d) },
+		func(d *metasrvpb.Decision) string { return respond.IDToken(d.DecisionId) })
+	return resp, err
 }
 
 func (s schedulerService) GetDecision(ctx context.Context, req *metasrvpb.GetDecisionRequest) (*metasrvpb.GetDecisionResponse, error) {

@@ -63,22 +63,22 @@ func (s storeService) surveyKeys(ctx context.Context, view *reading, ranges ...k
 // rangeOf returns the response for a range of keys. It encodes each pair at once, because small
 // pairs take ten times their size as messages.
 func (s storeService) rangeOf(ctx context.Context, view reading, r kv.Range, o kv.Options) (*metasrvpb.RangeResponse, error) {
-	e := s.answers.NewPage(ctx, 0)
-	defer e.Close()
-	e.Advice = "read it in pages: set limit, and go on behind the last key while there is more"
+	page := s.answers.NewPage(ctx, 0)
+	defer page.Close()
+	page.Advice = "read it in pages: set limit, and go on behind the last key while there is more"
 	shown := &metasrvpb.KeyValue{}
 	more, err := kv.Each(view, r, o, func(p kv.Pair) error {
-		if err := e.CheckContext(); err != nil {
+		if err := page.CheckContext(); err != nil {
 			return err
 		}
 		shown.Key, shown.Value, shown.CreateRevision, shown.ModRevision, shown.Version = p.Key, p.Value, p.CreateRevision, p.ModRevision, p.Version
-		return e.Add(shown)
+		return page.Add(shown)
 	})
 	if err != nil {
 		return nil, err
 	}
-	resp := &metasrvpb.RangeResponse{Header: view.header(), More: more, Count: int64(e.Count)}
-	e.Attach(resp)
+	resp := &metasrvpb.RangeResponse{Header: view.header(), More: more, Count: int64(page.Count)}
+	page.Attach(resp)
 	return resp, nil
 }
 

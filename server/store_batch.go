@@ -19,8 +19,8 @@ func (s storeService) BatchGet(ctx context.Context, req *metasrvpb.BatchGetReque
 	if err != nil {
 		return nil, err
 	}
-	e := s.answers.NewPage(ctx, 0)
-	defer e.Close()
+	page := s.answers.NewPage(ctx, 0)
+	defer page.Close()
 	resp, size := &metasrvpb.BatchGetResponse{Header: view.header()}, 0
 	for _, key := range req.GetKeys() {
 		pair, err := kv.Get(view, key)
@@ -33,11 +33,11 @@ func (s storeService) BatchGet(ctx context.Context, req *metasrvpb.BatchGetReque
 		if size += len(pair.Key) + len(pair.Value); size > respond.MaxRangeBytes {
 			return nil, metasrv.ErrTooLarge.With("the pairs have more than the %d bytes that one answer can have; ask for fewer keys", respond.MaxRangeBytes)
 		}
-		if err := e.Add(pairOf(pair)); err != nil {
+		if err := page.Add(pairOf(pair)); err != nil {
 			return nil, err
 		}
 	}
-	e.Attach(resp)
+	page.Attach(resp)
 	return resp, nil
 }
 

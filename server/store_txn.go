@@ -64,19 +64,19 @@ func (s storeService) readTxn(ctx context.Context, req *metasrvpb.TxnRequest, co
 	if err != nil {
 		return nil, err
 	}
-	e := s.answers.NewPage(ctx, 0).InScan(leave)
-	defer e.Close()
-	e.Field, e.Advice = responsesField, "read fewer keys in one transaction"
+	page := s.answers.NewPage(ctx, 0).InScan(leave)
+	defer page.Close()
+	page.Field, page.Advice = responsesField, "read fewer keys in one transaction"
 	for _, r := range resp.GetResponses() {
-		if err := e.Reserve(e.Size() + proto.Size(r)); err != nil { // before a copy is made
+		if err := page.Reserve(page.Size() + proto.Size(r)); err != nil { // before a copy is made
 			return nil, err
 		}
-		if err := e.Add(r); err != nil {
+		if err := page.Add(r); err != nil {
 			return nil, err
 		}
 	}
 	resp.Responses = nil
-	e.Attach(resp)
+	page.Attach(resp)
 	return resp, nil
 }
 

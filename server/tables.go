@@ -2,7 +2,6 @@ package server
 
 import (
 	"context"
-	"iter"
 
 	"google.golang.org/protobuf/proto"
 
@@ -21,34 +20,27 @@ func (s catalogService) ListTables(ctx context.Context, req *metasrvpb.ListTable
 	if err != nil {
 		return nil, err
 	}
-	e := s.answers.NewPage(ctx, req.GetLimit())
-	defer e.Close()
-	tables := tableList{
-		Page: e, view: req.GetView(),
-		filter: catalog.Filter{Catalog: req.GetCatalogName(), Schema: req.GetSchemaName(), AllStates: req.GetAllStates()},
-	}
-	if err := tables.filter.Check(view); err != nil {
+	filter := catalog.Filter{Catalog: req.GetCatalogName(), Schema: req.GetSchemaName(), AllStates: req.GetAllStates()}
+	if err := filter.Check(view); err != nil {
 		return nil, err
+	}
+	tables, token := catalog.StoredBehind(view, after.ID), func(t catalog.StoredTable) string { return respond.IDToken(uint64(t.ID)) }
+	if unpaged := req.GetLimit() == 0 && req.GetPageToken() == ""; unpaged || req.GetByName() {
+		tables, token = filter.Behind(view, after), func(t catalog.StoredTable) string { return respond.NameToken(t.Place().String()) }
 	}
 	resp := &metasrvpb.ListTablesResponse{Header: view.header()}
-	var last catalog.StoredTable
-	whole := req.GetLimit() == 0 && req.GetPageToken() == ""
-	if whole || req.GetByName() {
-		if last, err = tables.addPage(tables.filter.Behind(view, after)); last.ID > 0 {
-			resp.NextPageToken = respond.NameToken(last.Place().String())
-		}
-	} else {
-		last, err = tables.addPage(catalog.StoredBehind(view, after.ID))
-		resp.NextPageToken = respond.IDToken(uint64(last.ID))
-	}
-	if err != nil {
-		return nil, err
-	}
 	if req.GetByName() {
 		resp.ByName = proto.Bool(true)
 	}
-	e.Attach(resp)
-	return resp, nil
+	page := s.answers.NewPage(ctx, req.GetLimit())
+	page.MaxScanned = catalog.MaxScanned
+	resp.NextPageToken, err = respond.Paginate(page, resp, tables, func(t catalog.StoredTable) error {
+		if !filter.Takes(t) {
+			return nil
+		}
+		return addTable(page, t, req.GetView())
+	}, token)
+	return resp, err
 }
 
 // placeBehind returns the place after which a page begins. If the request doesn't sort by name,
@@ -69,38 +61,7 @@ func placeBehind(req *metasrvpb.ListTablesRequest) (catalog.Place, error) {
 	return place, err
 }
 
-// tableList makes the tables of a response.
-type tableList struct {
-	*respond.Page
-	filter catalog.Filter
-	view   metasrvpb.TableView
-}
-
-// addPage adds tables until the page is full. It returns the last table that it has checked, or an
-// empty table if no tables are left.
-func (l tableList) addPage(tables iter.Seq2[catalog.StoredTable, error]) (last catalog.StoredTable, err error) {
-	scanned := 0
-	for table, err := range tables {
-		if err == nil {
-			err = l.CheckContext()
-		}
-		if err != nil {
-			return catalog.StoredTable{}, err
-		}
-		if l.Full() || l.Limit > 0 && scanned == catalog.MaxScanned {
-			return last, nil
-		}
-		scanned++
-		last = table
-		if l.filter.Takes(table) {
-			if err := l.add(table); err != nil {
-				return catalog.StoredTable{}, err
-			}
-		}
-	}
-	return catalog.StoredTable{}, nil
-}
-
-func (l tableList) add(table catalog.StoredTable) error {
-	return l.AddFunc(func(b []byte) ([]byte, error) { return table.AppendTo(b, l.view) })
+// addTable adds a table to a page, without decoding the table.
+func addTable(page *respond.Page, table catalog.StoredTable, view metasrvpb.TableView) error {
+	return page.AddFunc(func(b []byte) ([]byte, error) { return table.AppendTo(b, view) })
 }

@@ -22,9 +22,11 @@ type Page struct {
 	budget *Budget
 	ctx    context.Context
 	Field  protowire.Number
-	// Limit is the largest number of entries on a page. 0 means that the response has the whole
+	// limit is the largest number of entries on a page. 0 means that the response has the whole
 	// list.
-	Limit int
+	limit int
+	// MaxScanned limits the items that Paginate examines for one page. 0 means no limit.
+	MaxScanned int
 	// Advice tells the caller what to do if the response would be too large.
 	Advice string
 	// Count is the number of entries. candidates is the number of calls of CheckContext.
@@ -58,7 +60,7 @@ const (
 
 // NewPage starts a response with up to limit entries. 0 means all entries.
 func (b *Budget) NewPage(ctx context.Context, limit uint32) *Page {
-	return &Page{budget: b, ctx: ctx, Field: entriesField, Limit: int(limit), Advice: defaultAdvice}
+	return &Page{budget: b, ctx: ctx, Field: entriesField, limit: int(limit), Advice: defaultAdvice}
 }
 
 // InScan sets the function that gives up the place of a survey, and returns p. The list calls the
@@ -73,11 +75,6 @@ const defaultAdvice = "read it in pages: set limit, and ask for the next page wi
 
 // Size returns the size of the entries so far, in bytes.
 func (p *Page) Size() int { return p.filledBytes + len(p.encoded) }
-
-// Full reports whether the page is full.
-func (p *Page) Full() bool {
-	return p.Limit > 0 && (p.Count >= p.Limit || len(p.encoded) >= p.budget.PageBytes)
-}
 
 // CheckContext returns an error if the caller has stopped waiting. A list must call it for each
 // candidate for an entry.
@@ -115,7 +112,7 @@ func (p *Page) AddFunc(appendTo func([]byte) ([]byte, error)) error {
 func (p *Page) grow(need int) {
 	// append would grow by a quarter only, and allocate five times the response in total.
 	extra := max(len(p.encoded), minBufferBytes)
-	if p.Limit == 0 {
+	if p.limit == 0 {
 		if len(p.encoded) > 0 {
 			p.filled = append(p.filled, p.encoded)
 			p.filledBytes += len(p.encoded)
@@ -127,7 +124,7 @@ func (p *Page) grow(need int) {
 		// The other entries of a page have about the same size. The last one may exceed the size of
 		// a page, and a sixteenth is added for larger entries.
 		entry := len(p.encoded)/p.Count + entryOverhead
-		rest := min(entry*(p.Limit-p.Count), max(p.budget.PageBytes-len(p.encoded), 0)+entry)
+		rest := min(entry*(p.limit-p.Count), max(p.budget.PageBytes-len(p.encoded), 0)+entry)
 		extra = rest + rest/16
 	}
 	p.encoded = slices.Grow(p.encoded, max(extra, need))
@@ -136,7 +133,7 @@ func (p *Page) grow(need int) {
 // Reserve returns an error if size exceeds the limit of a response. It waits until there is room
 // for the response. For a large response it waits for the turn.
 func (p *Page) Reserve(size int) error {
-	if p.Limit == 0 && size > p.budget.MaxBytes {
+	if p.limit == 0 && size > p.budget.MaxBytes {
 		return metasrv.ErrTooLarge.With("the answer has more than the %d bytes that it can have; %s", p.budget.MaxBytes, p.Advice)
 	}
 	if size < p.budget.LargeBytes && !p.hasSlot {

@@ -26,12 +26,8 @@ func AfterID(req PageRequest) (uint64, error) {
 	return id, nil
 }
 
-// IDToken returns the token of the page after an id. If last is 0, there is no next page, and the
-// token is "".
+// IDToken returns the token of the page after an id.
 func IDToken(last uint64) string {
-	if last == 0 {
-		return ""
-	}
 	return strconv.FormatUint(last, 10)
 }
 

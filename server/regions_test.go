@@ -1,0 +1,20 @@
+package server
+
+import (
+	"errors"
+	"testing"
+
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	"github.com/metasrv/metasrv/router"
+	"github.com/metasrv/metasrv/server/internal/respond"
+)
+
+// A list must not examine regions that its filters exclude.
+func TestFiltersComeBeforeTheWork(t *testing.T) {
+	regions := &regionList{node: 2} // without a cluster, examining a region would panic
+	route := &storagepb.RouteRecord{Regions: []*storagepb.RegionRecord{{RegionId: 1, Replicas: []*storagepb.ReplicaRecord{{NodeId: 1}}}}}
+	page := respond.NewBudget(nil).NewPage(t.Context(), 0)
+	if err := errors.Join(regions.addStored(page, router.StoredRoute{}), regions.add(page, router.Record{Route: route})); err != nil || page.Count != 0 {
+		t.Errorf("%d regions of a node without any, %v", page.Count, err)
+	}
+}
