@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"time"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/auth"
@@ -68,13 +69,13 @@ func (g *gate) errAuthMissing() error {
 // no heartbeats, so the duties would take all nodes for failed. It hands the leadership over to a
 // voter with --auth, and returns when ctx ends.
 func (s *services) stepDown(ctx context.Context) {
-	for ok := true; ok; ok = control.Pause(ctx, reachPeriod) {
+	for ok := true; ok; ok = control.Pause(ctx, time.Second) {
 		for _, m := range s.node.Members() {
 			if m.Leader || !m.Voter || m.Silent > 0 || !s.reportOf(ctx, m).GetSecurity().GetAuth() || ctx.Err() != nil {
 				continue
 			}
 			s.log.Warn("this member hands the metasrv leadership over, because it runs without --auth", "to", m.Record.GetId())
-			s.tryTransfer(ctx, s.log, m.Record.GetId())
+			s.TryTransfer(ctx, s.log, m.Record.GetId())
 		}
 	}
 }

@@ -3,10 +3,12 @@ package server
 import (
 	"context"
 	"sync/atomic"
+	"time"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat"
 	"github.com/metasrv/metasrv/internal/heap"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm"
 	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/scheduler/autoadmin"
@@ -109,6 +111,10 @@ func (d *duties) run(ctx context.Context, l raftfsm.Leadership) error {
 	balancing.MemoryShort = heap.Short
 	t.scheduler = balancing
 	t.capacity = capacity.New(begun, t.history.Node, d.platform)
+	isFrontend := func(node uint64) bool {
+		status, err := t.Tracker.Node(d.node.View(), metasrv.NodeID(node), time.Now())
+		return err == nil && status.Role == metasrvpb.NodeRole_NODE_ROLE_FRONTEND
+	}
 	d.term.Store(t)
 	defer t.End()
 	defer d.term.Store(nil)
@@ -116,7 +122,7 @@ func (d *duties) run(ctx context.Context, l raftfsm.Leadership) error {
 		func(ctx context.Context) { d.recordLoads(ctx, t.history) },
 		func(ctx context.Context) { d.watchProcedures(ctx, t) },
 		func(ctx context.Context) { d.watchRisks(ctx, t) },
-		func(ctx context.Context) { d.watchReach(ctx, t) },
+		func(ctx context.Context) { d.visitors.Run(ctx, d.services, isFrontend, t.Log) },
 		func(ctx context.Context) { pause.Run(ctx, begun) },
 		func(ctx context.Context) { groups.Elect(ctx, begun) },
 		func(ctx context.Context) { groups.Follow(ctx, begun) },

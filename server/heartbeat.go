@@ -25,7 +25,7 @@ type heartbeatService struct {
 
 // AskLeader returns the client address of the metasrv leader. Every member answers it.
 func (s heartbeatService) AskLeader(_ context.Context, req *metasrvpb.AskLeaderRequest) (*metasrvpb.AskLeaderResponse, error) {
-	s.visitors.note(req.GetHeader().GetMemberId(), 0)
+	s.visitors.RecordCall(req.GetHeader().GetMemberId(), 0)
 	resp := &metasrvpb.AskLeaderResponse{Header: revision(s.node.View())}
 	if record, ok := s.node.Leader(); ok && record.GetGrpcAddr() != "" {
 		resp.Leader = &metasrvpb.Peer{Addr: record.GetGrpcAddr()}
@@ -136,8 +136,8 @@ func (n *nodeStream) serve(ctx context.Context, first *metasrvpb.HeartbeatReques
 func (n *nodeStream) beat(ctx context.Context, req *metasrvpb.HeartbeatRequest) error {
 	defer n.beats.answered(time.Now())
 	node := cmp.Or(uint64(n.session.NodeID()), req.GetPeer().GetId())
-	n.visitors.note(node, 1)
-	defer n.visitors.note(node, -1)
+	n.visitors.RecordCall(node, 1)
+	defer n.visitors.RecordCall(node, -1)
 	discardUnknown(req.GetNode())
 	discardUnknown(req.GetPeer())
 	return n.respond(func() (*metasrvpb.HeartbeatResponse, error) { return n.session.HandleBeat(ctx, req) })

@@ -179,7 +179,7 @@ func (i *interceptor) admit(spec *rpcspec.Spec, early bool, req any) error {
 		}
 	}
 	if beat, is := req.(*metasrvpb.HeartbeatRequest); is {
-		i.visitors.note(beat.GetPeer().GetId(), 0)
+		i.visitors.RecordCall(beat.GetPeer().GetId(), 0)
 	}
 	switch {
 	case spec.Err != nil:
@@ -195,7 +195,7 @@ func (i *interceptor) admit(spec *rpcspec.Spec, early bool, req any) error {
 // admitWrite is like requireLeader, and records that the write of a client has arrived.
 func (s *services) admitWrite(h *metasrvpb.RequestHeader) error {
 	err := s.requireLeader()
-	s.visitors.noteWrite(h.GetLeaderUnreached() && errors.Is(err, metasrv.ErrNotLeader))
+	s.visitors.RecordWrite(h.GetLeaderUnreached() && errors.Is(err, metasrv.ErrNotLeader))
 	return err
 }
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"strings"
 	"time"
 
@@ -223,3 +224,21 @@ func Appliers() []state.Applier {
 		config.NewApplier(), decision.NewApplier(), auth.NewApplier(), audit.NewApplier(),
 	}
 }
+
+// transferTimeout limits one attempt to transfer the leadership.
+const transferTimeout = 10 * time.Second
+
+// TryTransfer transfers the leadership to a member, and reports whether that has worked. It logs a
+// failure.
+func (s *services) TryTransfer(ctx context.Context, log *slog.Logger, to string) bool {
+	bounded, cancel := context.WithTimeout(ctx, transferTimeout)
+	defer cancel()
+	_, err := s.node.TransferLeadership(bounded, to)
+	if err != nil && ctx.Err() == nil {
+		log.Warn("the metasrv leadership was not handed over", "error", err)
+	}
+	return err == nil
+}
+
+// Members implements reach.Leader.
+func (s *services) Members() []raftfsm.Member { return s.node.Members() }

@@ -13,6 +13,7 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/machine"
 	"github.com/metasrv/metasrv/server/internal/admit"
 	"github.com/metasrv/metasrv/server/internal/hostport"
+	"github.com/metasrv/metasrv/server/internal/reach"
 )
 
 // Report adds what the services know to the report that the metasrv leader gets of this member. The
@@ -22,13 +23,13 @@ func (s *Server) Report(r *peerpb.MemberReport) {
 		return
 	}
 	v := &s.services.visitors
-	r.Problems, r.Unreachable = s.services.ownProblems(s.services.node.Status()), len(v.missing()) > 0
+	r.Problems, r.Unreachable = s.services.ownProblems(s.services.node.Status()), len(v.Stranded()) > 0
 	r.Security, r.Expiries = s.securitySettings(), expiringSoon(s.services.callerCredentials(time.Now()), time.Now())
 	if s.security != nil {
 		r.Certificate = s.security.certs.Certificate().Raw
 	}
 	if _, leads := s.services.node.Leadership(); !leads {
-		r.SearchingNodeIds = v.searching(time.Now())
+		r.SearchingNodeIds = v.Searching(time.Now())
 	}
 }
 
@@ -60,12 +61,12 @@ func (s *services) ownProblems(status raftfsm.Status) (problems []*metasrvpb.Pro
 	if s.gate.authMissing.Load() {
 		add(health.KindAuthMissing, health.AuthMissing(s.memberID))
 	}
-	switch missing := s.visitors.missing(); {
+	switch missing := s.visitors.Stranded(); {
 	case len(missing) == 0:
-	case len(withoutClients(missing)) == 0:
+	case len(reach.WithoutClients(missing)) == 0:
 		add(health.KindUnreachable, health.ClientsMissMember(s.memberID, s.clientAddr()))
 	default:
-		add(health.KindUnreachable, health.NodesMissMember(s.memberID, s.clientAddr(), withoutClients(missing)))
+		add(health.KindUnreachable, health.NodesMissMember(s.memberID, s.clientAddr(), reach.WithoutClients(missing)))
 	}
 	if limit, most := s.conns.Exceeded(); limit == admit.OpenFilesLimit {
 		add(health.KindConnections, health.OutOfFiles(s.memberID, most, s.conns.Files.Limit))

@@ -12,7 +12,6 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
-	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm"
@@ -44,27 +43,6 @@ func TestMembersOnLoopback(t *testing.T) {
 func TestMemberThatIsBackIsNotLost(t *testing.T) {
 	if got := stillLost(&storagepb.MemberPlan{Lost: []string{"c", "b"}}, membersAt("a:1", "b:1")); !slices.Equal(got, []string{"c"}) {
 		t.Errorf("lost are %v", got)
-	}
-}
-
-// Nodes from 100 on are frontends.
-func TestDatanodesDecideWhoShouldLead(t *testing.T) {
-	for name, test := range map[string]struct {
-		present   map[uint64]bool
-		searching []uint64
-		better    string
-	}{
-		"only frontends reach the leader":  {map[uint64]bool{100: true, 101: true}, []uint64{1}, "b"},
-		"only frontends miss it":           {map[uint64]bool{1: true}, []uint64{100, 101}, ""},
-		"there are only frontends":         {nil, []uint64{100}, "b"},
-		"as many datanodes reach it":       {map[uint64]bool{1: true}, []uint64{2}, ""},
-		"the node reaches the leader, too": {map[uint64]bool{1: true}, []uint64{1}, ""},
-	} {
-		members := membersAt("a:1", "b:1")
-		members[1].Voter, members[1].Report = true, &peerpb.MemberReport{SearchingNodeIds: test.searching}
-		if got := judgeReach(test.present, members, func(node uint64) bool { return node >= 100 }); got.better != test.better {
-			t.Errorf("%s: %+v", name, got)
-		}
 	}
 }
 

@@ -26,6 +26,7 @@ import (
 	"github.com/metasrv/metasrv/scheduler/history"
 	"github.com/metasrv/metasrv/scheduler/observed"
 	"github.com/metasrv/metasrv/server/internal/admit"
+	"github.com/metasrv/metasrv/server/internal/reach"
 	"github.com/metasrv/metasrv/server/internal/respond"
 )
 
@@ -88,7 +89,7 @@ type services struct {
 	// failedProbes is the latest result of probePeers, or nil.
 	failedProbes atomic.Pointer[[]raftfsm.TLSFailure]
 	// visitors has the nodes that reach this member.
-	visitors visitors
+	visitors reach.Tracker
 	// announcer tells clients of changes of the members.
 	announcer announcer
 	// forwarder forwards requests of early clients to the metasrv leader.
