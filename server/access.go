@@ -143,7 +143,7 @@ func (g *gate) bearer(ctx context.Context, token string) (auth.Caller, error) {
 		opened = true
 		var caller auth.Caller
 		err := error(metasrv.ErrUnauthenticated)
-		g.services.node.Glance(func(v state.View) { caller, err = g.tokens.lookup(v, token) })
+		g.services.member.Glance(func(v state.View) { caller, err = g.tokens.lookup(v, token) })
 		if err == nil {
 			return caller, nil
 		}
@@ -153,13 +153,13 @@ func (g *gate) bearer(ctx context.Context, token string) (auth.Caller, error) {
 		return auth.Caller{Name: bootstrapName, Role: auth.Admin, Proof: metasrvpb.Proof_PROOF_BOOTSTRAP_TOKEN}, nil
 	}
 	if !opened {
-		return auth.Caller{}, metasrv.ErrNotReady.With("member %s is starting, and knows no tokens yet", g.services.memberID)
+		return auth.Caller{}, metasrv.ErrNotReady.With("member %s is starting, and knows no tokens yet", g.services.member.ID())
 	}
 	ctx, cancel := context.WithTimeout(ctx, tokenPatience)
 	defer cancel()
-	view, err := g.services.node.ReadBarrier(ctx)
+	view, err := g.services.member.ReadBarrier(ctx)
 	if err != nil {
-		return auth.Caller{}, metasrv.ErrNotReady.With("member %s does not know the token, and can't ask the metasrv leader: %v", g.services.memberID, err)
+		return auth.Caller{}, metasrv.ErrNotReady.With("member %s does not know the token, and can't ask the metasrv leader: %v", g.services.member.ID(), err)
 	}
 	return g.tokens.lookup(view, token)
 }
@@ -188,7 +188,7 @@ func (g *gate) bootstrapToken() (string, error) {
 func (g *gate) isBootstrap(token string) bool {
 	want, err := g.bootstrapToken()
 	if err != nil {
-		g.services.log.Warn("the bootstrap token can't be used", "error", err)
+		g.services.member.Log().Warn("the bootstrap token can't be used", "error", err)
 	}
 	return want != "" && subtle.ConstantTimeCompare([]byte(want), []byte(token)) == 1
 }

@@ -20,9 +20,9 @@ func (s authService) RequireAuth(ctx context.Context, req *metasrvpb.RequireAuth
 	case req.Required == nil:
 		return nil, metasrv.InvalidArgument("required", "is missing")
 	case req.GetRequired() && !s.gate.authenticates:
-		return nil, metasrv.ErrAuthDisabled.With("the metasrv leader %s runs without --auth, so it can't know that an admin asks; restart it with --auth first", s.memberID)
+		return nil, metasrv.ErrAuthDisabled.With("the metasrv leader %s runs without --auth, so it can't know that an admin asks; restart it with --auth first", s.member.ID())
 	}
-	h, err := s.execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_REQUIRE_AUTH, &storagepb.RequireAuth{Required: req.GetRequired()}, &storagepb.RequireAuth{})
+	h, err := s.member.Execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_REQUIRE_AUTH, &storagepb.RequireAuth{Required: req.GetRequired()}, &storagepb.RequireAuth{})
 	if err != nil {
 		return nil, err
 	}
@@ -36,12 +36,12 @@ func (g *gate) refresh() {
 		return
 	}
 	var began bool
-	g.services.node.Glance(func(v state.View) {
+	g.services.member.Glance(func(v state.View) {
 		required := auth.Required(v)
 		began = !g.authMissing.Swap(required) && required
 	})
 	if began {
-		g.services.log.Error("this member serves no client, because the cluster requires authentication: restart it with --auth")
+		g.services.member.Log().Error("this member serves no client, because the cluster requires authentication: restart it with --auth")
 	}
 }
 
@@ -62,7 +62,7 @@ func (g *gate) checkView(v state.View) error {
 }
 
 func (g *gate) errAuthMissing() error {
-	return metasrv.ErrNotReady.With("member %s %s", g.services.memberID, health.LacksAuth)
+	return metasrv.ErrNotReady.With("member %s %s", g.services.member.ID(), health.LacksAuth)
 }
 
 // stepDown takes the place of the duties on a metasrv leader that may serve no client. It gets
@@ -70,12 +70,12 @@ func (g *gate) errAuthMissing() error {
 // voter with --auth, and returns when ctx ends.
 func (s *services) stepDown(ctx context.Context) {
 	for ok := true; ok; ok = control.Pause(ctx, time.Second) {
-		for _, m := range s.node.Members() {
-			if m.Leader || !m.Voter || m.Silent > 0 || !s.reportOf(ctx, m).GetSecurity().GetAuth() || ctx.Err() != nil {
+		for _, m := range s.member.Members() {
+			if m.Leader || !m.Voter || m.Silent > 0 || !s.member.ReportOf(ctx, m).GetSecurity().GetAuth() || ctx.Err() != nil {
 				continue
 			}
-			s.log.Warn("this member hands the metasrv leadership over, because it runs without --auth", "to", m.Record.GetId())
-			s.TryTransfer(ctx, s.log, m.Record.GetId())
+			s.member.Log().Warn("this member hands the metasrv leadership over, because it runs without --auth", "to", m.Record.GetId())
+			s.member.TryTransfer(ctx, s.member.Log(), m.Record.GetId())
 		}
 	}
 }

@@ -73,16 +73,12 @@ func (c *Config) openAuditLog() (trail.Log, error) {
 func (s *services) storeCalls(ctx context.Context, calls *storagepb.RecordCalls) error {
 	ctx, cancel := context.WithTimeout(ctx, auditTimeout)
 	defer cancel()
-	leader := s.leaderElsewhere()
+	leader := s.member.OtherLeader()
 	if leader == nil {
-		_, err := s.node.Propose(ctx, state.Proposal{Kind: storagepb.CommandKind_COMMAND_KIND_RECORD_CALLS, Payload: calls})
+		_, err := s.member.Propose(ctx, state.Proposal{Kind: storagepb.CommandKind_COMMAND_KIND_RECORD_CALLS, Payload: calls})
 		return err
 	}
-	node, can := s.node.(memberAsker)
-	if !can {
-		return metasrv.ErrNotReady.With("this node can't ask other members")
-	}
-	_, err := node.AskMember(ctx, leader.GetId(), &peerpb.Request{Request: &peerpb.Request_Audit{Audit: &peerpb.AuditRequest{Record: calls}}})
+	_, err := s.member.AskMember(ctx, leader.GetId(), &peerpb.Request{Request: &peerpb.Request_Audit{Audit: &peerpb.AuditRequest{Record: calls}}})
 	return err
 }
 
@@ -90,7 +86,7 @@ func (s *services) storeCalls(ctx context.Context, calls *storagepb.RecordCalls)
 func (s *services) answerAudit(calls *storagepb.RecordCalls) *peerpb.Response {
 	ctx, cancel := context.WithTimeout(context.Background(), auditTimeout)
 	defer cancel()
-	if _, err := s.node.Propose(ctx, state.Proposal{Kind: storagepb.CommandKind_COMMAND_KIND_RECORD_CALLS, Payload: calls}); err != nil {
+	if _, err := s.member.Propose(ctx, state.Proposal{Kind: storagepb.CommandKind_COMMAND_KIND_RECORD_CALLS, Payload: calls}); err != nil {
 		return &peerpb.Response{Error: err.Error()}
 	}
 	return &peerpb.Response{}
@@ -113,7 +109,7 @@ func (s *services) audit(ctx context.Context, method string, caller auth.Caller,
 		return
 	}
 	c := &metasrvpb.AuditedCall{
-		TimeMs: wallTime(), Who: caller.Name, Role: caller.Role, Proof: caller.Proof, Address: addressOf(ctx), Method: auth.ShortName(method),
+		TimeMs: time.Now().UnixMilli(), Who: caller.Name, Role: caller.Role, Proof: caller.Proof, Address: addressOf(ctx), Method: auth.ShortName(method),
 		Object: tokentext.Hide(trail.ObjectOf(method, req) + owned), Reason: tokentext.Hide(trail.ReasonOf(req)), Outcome: audit.OK,
 	}
 	if r, ok := req.(interface {
@@ -139,7 +135,7 @@ func (s *services) auditRefusals() {
 	for port, store := range s.certificates {
 		store.OnRefusal(func(r certs.Refusal) {
 			c := &metasrvpb.AuditedCall{
-				TimeMs: wallTime(), Address: hostOf(r.Conn.RemoteAddr().String()), Method: "TLS/" + port,
+				TimeMs: time.Now().UnixMilli(), Address: hostOf(r.Conn.RemoteAddr().String()), Method: "TLS/" + port,
 				Object: r.Subject(), Outcome: metasrv.ErrUnauthenticated.Reason, Error: r.Err.Error(),
 			}
 			if r.Authentic {
@@ -215,17 +211,17 @@ func (s auditService) ListCalls(ctx context.Context, req *metasrvpb.ListCallsReq
 	if err != nil {
 		return nil, err
 	}
-	view, err := s.read(ctx, req.GetHeader())
+	view, err := s.member.ReadState(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
 	}
-	leave, err := s.surveyAfter(ctx, &view)
+	leave, err := s.member.BeginScan(ctx, &view)
 	if err != nil {
 		return nil, err
 	}
 	defer leave()
 	page := s.answers.NewPage(ctx, req.GetLimit()).InScan(leave)
-	resp := &metasrvpb.ListCallsResponse{Header: view.header()}
+	resp := &metasrvpb.ListCallsResponse{Header: view.Header()}
 	filter := audit.Filter{
 		SinceMs: req.GetSinceMs(), Who: req.GetWho(), Method: req.GetMethod(), Object: req.GetObject(), OnlyFailed: req.GetOnlyFailed(),
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"math"
 	"slices"
+	"time"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/auth"
@@ -30,7 +31,7 @@ func (s authService) CreateToken(ctx context.Context, req *metasrvpb.CreateToken
 	if tokentext.Find(req.GetReplaces()) != "" {
 		return nil, metasrv.InvalidArgument("replaces", "is a token, not the name of one")
 	}
-	now := wallTime()
+	now := time.Now().UnixMilli()
 	if req.GetTtlMs() > uint64(math.MaxInt64-now) {
 		return nil, metasrv.InvalidArgument("ttl_ms", "is too long; 0 means that the token doesn't expire")
 	}
@@ -42,7 +43,7 @@ func (s authService) CreateToken(ctx context.Context, req *metasrvpb.CreateToken
 		return nil, err
 	}
 	var result storagepb.TokenResult
-	h, err := s.execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_CREATE_TOKEN,
+	h, err := s.member.Execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_CREATE_TOKEN,
 		&storagepb.CreateToken{Hash: req.GetHash(), Token: token, Replaces: req.GetReplaces()}, &result)
 	if err != nil {
 		return nil, err
@@ -55,17 +56,17 @@ func (s authService) ListTokens(ctx context.Context, req *metasrvpb.ListTokensRe
 	if err != nil {
 		return nil, err
 	}
-	view, err := s.read(ctx, req.GetHeader())
+	view, err := s.member.ReadState(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
 	}
-	leave, err := s.surveyAfter(ctx, &view)
+	leave, err := s.member.BeginScan(ctx, &view)
 	if err != nil {
 		return nil, err
 	}
 	defer leave()
 	page := s.answers.NewPage(ctx, req.GetLimit()).InScan(leave)
-	resp := &metasrvpb.ListTokensResponse{Header: view.header()}
+	resp := &metasrvpb.ListTokensResponse{Header: view.Header()}
 	tokens := slices.SortedFunc(auth.Tokens(view), func(a, b *metasrvpb.Token) int { return cmp.Compare(a.GetName(), b.GetName()) })
 	tokens = slices.DeleteFunc(tokens, func(t *metasrvpb.Token) bool { return t.GetName() <= after })
 	resp.NextPageToken, err = respond.Paginate(page, resp, seq.Of(tokens),
@@ -79,7 +80,7 @@ func (s authService) RevokeToken(ctx context.Context, req *metasrvpb.RevokeToken
 		return nil, s.tokenInPlaceOfName(ctx, token)
 	}
 	var result storagepb.TokenResult
-	h, err := s.execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_REVOKE_TOKEN, &storagepb.RevokeToken{Name: req.GetName()}, &result)
+	h, err := s.member.Execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_REVOKE_TOKEN, &storagepb.RevokeToken{Name: req.GetName()}, &result)
 	if err != nil {
 		return nil, err
 	}
@@ -88,7 +89,7 @@ func (s authService) RevokeToken(ctx context.Context, req *metasrvpb.RevokeToken
 
 func (s authService) ConfirmTokens(ctx context.Context, req *metasrvpb.ConfirmTokensRequest) (*metasrvpb.ConfirmTokensResponse, error) {
 	var result storagepb.ConfirmTokensResult
-	h, err := s.execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_CONFIRM_TOKENS, &storagepb.ConfirmTokens{}, &result)
+	h, err := s.member.Execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_CONFIRM_TOKENS, &storagepb.ConfirmTokens{}, &result)
 	if err != nil {
 		return nil, err
 	}
@@ -97,7 +98,7 @@ func (s authService) ConfirmTokens(ctx context.Context, req *metasrvpb.ConfirmTo
 
 // restoredTokenNotices returns a notice if the state has restored tokens that nobody has confirmed.
 func restoredTokenNotices(v state.View) []string {
-	if callers := auth.Unconfirmed(v, wallTime()); len(callers) > 0 {
+	if callers := auth.Unconfirmed(v, time.Now().UnixMilli()); len(callers) > 0 {
 		return []string{health.TokensRestored(seq.Map(callers, auth.Caller.String)).String()}
 	}
 	return nil
@@ -106,11 +107,11 @@ func restoredTokenNotices(v state.View) []string {
 // tokenInPlaceOfName returns the error for a request that has a token in place of the token's name.
 // A command with that name would store the token in the raft log.
 func (s authService) tokenInPlaceOfName(ctx context.Context, token string) error {
-	view, err := s.read(ctx, nil)
+	view, err := s.member.ReadState(ctx, nil)
 	if err != nil {
 		return err
 	}
-	owner, err := auth.Lookup(view, token, wallTime())
+	owner, err := auth.Lookup(view, token, time.Now().UnixMilli())
 	if err != nil {
 		return metasrv.InvalidArgument("name", "is a token, not the name of one; %v", err)
 	}

@@ -70,10 +70,10 @@ func (c *Config) schedule(s *services) (*backup.Schedule, error) {
 	b.Log = c.Logger.With("member", c.NodeID)
 	b.State = func(ctx context.Context) (snapshot.Snapshot, error) {
 		// A metasrv leader that was deposed doesn't pass the barrier.
-		if _, err := s.node.Barrier(ctx); err != nil {
+		if _, err := s.member.Barrier(ctx); err != nil {
 			return snapshot.Snapshot{}, err
 		}
-		return s.node.Snapshot(), nil
+		return s.member.Snapshot(), nil
 	}
 	return b, nil
 }

@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"strings"
+	"time"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
@@ -25,8 +26,8 @@ func (s catalogService) CreateCatalog(
 		return nil, err
 	}
 	var result storagepb.CatalogRecord
-	h, err := s.execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_CREATE_CATALOG, &storagepb.CreateCatalog{
-		Name: req.GetCatalogName(), IfNotExists: req.GetIfNotExists(), WallTimeMs: wallTime(),
+	h, err := s.member.Execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_CREATE_CATALOG, &storagepb.CreateCatalog{
+		Name: req.GetCatalogName(), IfNotExists: req.GetIfNotExists(), WallTimeMs: time.Now().UnixMilli(),
 	}, &result)
 	if err != nil {
 		return nil, err
@@ -35,7 +36,7 @@ func (s catalogService) CreateCatalog(
 }
 
 func (s catalogService) GetCatalog(ctx context.Context, req *metasrvpb.GetCatalogRequest) (*metasrvpb.GetCatalogResponse, error) {
-	view, err := s.read(ctx, req.GetHeader())
+	view, err := s.member.ReadState(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
 	}
@@ -43,7 +44,7 @@ func (s catalogService) GetCatalog(ctx context.Context, req *metasrvpb.GetCatalo
 	if err != nil {
 		return nil, err
 	}
-	return &metasrvpb.GetCatalogResponse{Header: view.header(), Catalog: catalog.ToCatalogInfo(record)}, nil
+	return &metasrvpb.GetCatalogResponse{Header: view.Header(), Catalog: catalog.ToCatalogInfo(record)}, nil
 }
 
 func (s catalogService) ListCatalogs(
@@ -53,12 +54,12 @@ func (s catalogService) ListCatalogs(
 	if err != nil {
 		return nil, err
 	}
-	view, err := s.read(ctx, req.GetHeader())
+	view, err := s.member.ReadState(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
 	}
 	page := s.answers.NewPage(ctx, req.GetLimit())
-	resp := &metasrvpb.ListCatalogsResponse{Header: view.header()}
+	resp := &metasrvpb.ListCatalogsResponse{Header: view.Header()}
 	resp.NextPageToken, err = respond.Paginate(page, resp, catalog.CatalogsBehind(view, after),
 		func(r *storagepb.CatalogRecord) error { return page.Add(catalog.ToCatalogInfo(r)) },
 		func(r *storagepb.CatalogRecord) string { return respond.NameToken(r.Name) })
@@ -69,7 +70,7 @@ func (s catalogService) DropCatalog(ctx context.Context, req *metasrvpb.DropCata
 	if err := metasrv.ValidateName("catalog_name", req.GetCatalogName()); err != nil {
 		return nil, err
 	}
-	h, err := s.execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_DROP_CATALOG,
+	h, err := s.member.Execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_DROP_CATALOG,
 		&storagepb.DropCatalog{Name: req.GetCatalogName()}, &storagepb.CatalogRecord{})
 	if err != nil {
 		return nil, err
@@ -84,8 +85,8 @@ func (s catalogService) CreateSchema(
 		return nil, err
 	}
 	var result storagepb.SchemaRecord
-	h, err := s.execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_CREATE_SCHEMA, &storagepb.CreateSchema{
-		CatalogName: req.GetCatalogName(), SchemaName: req.GetSchemaName(), IfNotExists: req.GetIfNotExists(), WallTimeMs: wallTime(),
+	h, err := s.member.Execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_CREATE_SCHEMA, &storagepb.CreateSchema{
+		CatalogName: req.GetCatalogName(), SchemaName: req.GetSchemaName(), IfNotExists: req.GetIfNotExists(), WallTimeMs: time.Now().UnixMilli(),
 	}, &result)
 	if err != nil {
 		return nil, err
@@ -94,7 +95,7 @@ func (s catalogService) CreateSchema(
 }
 
 func (s catalogService) GetSchema(ctx context.Context, req *metasrvpb.GetSchemaRequest) (*metasrvpb.GetSchemaResponse, error) {
-	view, err := s.read(ctx, req.GetHeader())
+	view, err := s.member.ReadState(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
 	}
@@ -102,7 +103,7 @@ func (s catalogService) GetSchema(ctx context.Context, req *metasrvpb.GetSchemaR
 	if err != nil {
 		return nil, err
 	}
-	return &metasrvpb.GetSchemaResponse{Header: view.header(), Schema: catalog.ToSchemaInfo(record)}, nil
+	return &metasrvpb.GetSchemaResponse{Header: view.Header(), Schema: catalog.ToSchemaInfo(record)}, nil
 }
 
 func (s catalogService) ListSchemas(ctx context.Context, req *metasrvpb.ListSchemasRequest) (*metasrvpb.ListSchemasResponse, error) {
@@ -110,12 +111,12 @@ func (s catalogService) ListSchemas(ctx context.Context, req *metasrvpb.ListSche
 	if err != nil {
 		return nil, err
 	}
-	view, err := s.read(ctx, req.GetHeader())
+	view, err := s.member.ReadState(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
 	}
 	page := s.answers.NewPage(ctx, req.GetLimit())
-	resp := &metasrvpb.ListSchemasResponse{Header: view.header()}
+	resp := &metasrvpb.ListSchemasResponse{Header: view.Header()}
 	catalogName, schemaName, _ := strings.Cut(after, "/")
 	resp.NextPageToken, err = respond.Paginate(page, resp, catalog.SchemasBehind(view, req.GetCatalogName(), catalogName, schemaName),
 		func(r *storagepb.SchemaRecord) error { return page.Add(catalog.ToSchemaInfo(r)) },
@@ -127,7 +128,7 @@ func (s catalogService) DropSchema(ctx context.Context, req *metasrvpb.DropSchem
 	if err := validateSchemaName(req.GetCatalogName(), req.GetSchemaName()); err != nil {
 		return nil, err
 	}
-	h, err := s.execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_DROP_SCHEMA,
+	h, err := s.member.Execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_DROP_SCHEMA,
 		&storagepb.DropSchema{CatalogName: req.GetCatalogName(), SchemaName: req.GetSchemaName()}, &storagepb.SchemaRecord{})
 	if err != nil {
 		return nil, err

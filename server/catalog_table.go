@@ -13,7 +13,7 @@ import (
 )
 
 func (s catalogService) GetTable(ctx context.Context, req *metasrvpb.GetTableRequest) (*metasrvpb.GetTableResponse, error) {
-	view, err := s.read(ctx, req.GetHeader())
+	view, err := s.member.ReadState(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
 	}
@@ -34,7 +34,7 @@ func (s catalogService) GetTable(ctx context.Context, req *metasrvpb.GetTableReq
 	if err != nil {
 		return nil, err
 	}
-	resp := &metasrvpb.GetTableResponse{Header: view.header()}
+	resp := &metasrvpb.GetTableResponse{Header: view.Header()}
 	page.Attach(resp)
 	return resp, nil
 }
@@ -68,13 +68,13 @@ func (s catalogService) AlterTable(ctx context.Context, req *metasrvpb.AlterTabl
 	var result storagepb.TableResult
 	done, err := s.reserve(ctx, req.GetTableId(), req.GetSchema())
 	if err != nil {
-		h, err := s.firstResult(ctx, req.GetHeader(), err, &result)
+		h, err := s.member.ResultOfRetry(ctx, req.GetHeader(), err, &result)
 		if err != nil {
 			return nil, err
 		}
 		return &metasrvpb.AlterTableResponse{Header: h, Table: catalog.ToTable(result.GetTable())}, nil
 	}
-	h, err := s.execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_ALTER_TABLE, &storagepb.AlterTable{
+	h, err := s.member.Execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_ALTER_TABLE, &storagepb.AlterTable{
 		TableId: req.GetTableId(), ExpectedSchemaVersion: req.GetExpectedSchemaVersion(), Schema: req.GetSchema(),
 	}, &result)
 	done(h.GetRevision())
@@ -88,11 +88,11 @@ func (s catalogService) AlterTable(ctx context.Context, req *metasrvpb.AlterTabl
 // reserves. The caller must call done with the revision of the change, or with 0 if it has failed.
 // Only the metasrv leader can check that, and only it can change tables.
 func (s catalogService) reserve(ctx context.Context, table uint64, schema *metasrvpb.TableSchema) (done func(uint64), err error) {
-	t := s.term.Load()
+	t := s.member.Term()
 	if t == nil || schema == nil {
 		return func(uint64) {}, nil
 	}
-	return t.creations.Reserve(ctx, metasrv.TableID(table), schema)
+	return t.Creations.Reserve(ctx, metasrv.TableID(table), schema)
 }
 
 func (s catalogService) RenameTable(ctx context.Context, req *metasrvpb.RenameTableRequest) (*metasrvpb.RenameTableResponse, error) {
@@ -103,7 +103,7 @@ func (s catalogService) RenameTable(ctx context.Context, req *metasrvpb.RenameTa
 		return nil, err
 	}
 	var result storagepb.TableResult
-	h, err := s.execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_RENAME_TABLE,
+	h, err := s.member.Execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_RENAME_TABLE,
 		&storagepb.RenameTable{Name: req.GetTableName(), NewTableName: req.GetNewTableName()}, &result)
 	if err != nil {
 		return nil, err
@@ -125,13 +125,13 @@ func (s catalogService) CommitTable(ctx context.Context, req *metasrvpb.CommitTa
 	var result router.TableOnly
 	done, err := s.reserve(ctx, req.GetTableId(), req.GetSchema())
 	if err != nil {
-		h, err := s.firstResult(ctx, req.GetHeader(), err, &result)
+		h, err := s.member.ResultOfRetry(ctx, req.GetHeader(), err, &result)
 		if err != nil {
 			return nil, err
 		}
 		return &metasrvpb.CommitTableResponse{Header: h, Table: catalog.ToTable(result.GetTable())}, nil
 	}
-	h, err := s.execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_COMMIT_TABLE, &storagepb.CommitTable{
+	h, err := s.member.Execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_COMMIT_TABLE, &storagepb.CommitTable{
 		TableId: req.GetTableId(), CreationToken: req.GetCreationToken(), Schema: req.GetSchema(), Replicas: replicas,
 	}, &result)
 	done(h.GetRevision())
@@ -145,7 +145,7 @@ func (s catalogService) AbortTable(ctx context.Context, req *metasrvpb.AbortTabl
 	if err := router.ValidateAbort(req); err != nil {
 		return nil, err
 	}
-	h, err := s.execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_ABORT_TABLE, &storagepb.AbortTable{
+	h, err := s.member.Execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_ABORT_TABLE, &storagepb.AbortTable{
 		TableId: req.GetTableId(), CreationToken: req.GetCreationToken(), Reason: req.GetReason(),
 	}, &storagepb.TableResult{})
 	if err != nil {

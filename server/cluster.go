@@ -1,9 +1,7 @@
 package server
 
 import (
-	"cmp"
 	"context"
-	"slices"
 	"time"
 
 	"google.golang.org/protobuf/types/known/emptypb"
@@ -27,17 +25,17 @@ func (s clusterService) Status(ctx context.Context, _ *metasrvpb.StatusRequest) 
 
 // status returns what this member says about itself, and about the cluster if it leads.
 func (s *services) status(ctx context.Context) *metasrvpb.StatusResponse {
-	status := s.node.Status()
+	status := s.member.Status()
 	resp := &metasrvpb.StatusResponse{
 		Header:         &metasrvpb.ResponseHeader{ClusterId: status.ClusterID, Revision: status.Revision},
-		Member:         &metasrvpb.Member{Id: s.memberID},
-		Leader:         s.leader(),
+		Member:         &metasrvpb.Member{Id: s.member.ID()},
+		Leader:         s.member.LeaderInfo(),
 		Term:           status.Term,
 		AppliedIndex:   status.AppliedIndex,
 		FlushedIndex:   status.FlushedIndex,
 		ImageBytes:     status.ImageBytes,
 		UptimeMs:       uint64(time.Since(s.started).Milliseconds()),
-		LeaderReady:    s.requireLeader() == nil,
+		LeaderReady:    s.member.RequireLeader() == nil,
 		ClusterVersion: status.ClusterVersion,
 		Split:          status.Split,
 		Quarantined:    status.Quarantined,
@@ -52,20 +50,20 @@ func (s *services) status(ctx context.Context) *metasrvpb.StatusResponse {
 		DiskFreeBytes: status.DiskFreeBytes,
 		Security:      s.settings(),
 	}
-	if t := s.tracker(); t != nil && s.requireLeader() == nil {
-		view := s.node.View()
-		resp.FailoverPaused, resp.LeaseWaits = s.pausedWhy(view), observed.DescribeLeaseWaits(ctx, view, t, s.placed)
+	if t := s.member.Tracker(); t != nil && s.member.RequireLeader() == nil {
+		view := s.member.View()
+		resp.FailoverPaused, resp.LeaseWaits = s.member.PauseReason(view), observed.DescribeLeaseWaits(ctx, view, t, s.member.ReplicaCounter())
 		resp.Notices, resp.GroupProblems = s.notices(time.Now()), s.groupProblems(view)
-		if term := s.term.Load(); term != nil {
-			resp.OrphanedTables = term.restore.Orphaned()
+		if term := s.member.Term(); term != nil {
+			resp.OrphanedTables = term.Restore.Orphaned()
 			resp.Problems = append(resp.Problems, s.clusterProblems(term, status)...)
 		}
 	}
 	if status.DiskFull != nil {
 		resp.DiskFull = status.DiskFull.Error()
 	}
-	for _, m := range s.members() {
-		if m.GetId() == s.memberID {
+	for _, m := range s.member.MemberInfos() {
+		if m.GetId() == s.member.ID() {
 			resp.Member = m
 		}
 	}
@@ -74,31 +72,18 @@ func (s *services) status(ctx context.Context) *metasrvpb.StatusResponse {
 
 func (s clusterService) ListMembers(ctx context.Context, req *metasrvpb.ListMembersRequest) (*metasrvpb.ListMembersResponse, error) {
 	// After the read, raft on this member knows every configuration up to the index of the state.
-	r, err := s.read(ctx, req.GetHeader())
+	r, err := s.member.ReadState(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
 	}
 	return &metasrvpb.ListMembersResponse{
-		Header: r.header(), Members: s.members(), ConfigurationIndex: s.node.Status().ConfigurationIndex,
+		Header: r.Header(), Members: s.member.MemberInfos(), ConfigurationIndex: s.member.Status().ConfigurationIndex,
 	}, nil
-}
-
-// members returns the members that this member knows, sorted by id.
-func (s *services) members() []*metasrvpb.Member {
-	var members []*metasrvpb.Member
-	for _, m := range s.node.Members() {
-		member := memberOf(m.Record)
-		member.Voter, member.Leader = m.Voter, m.Leader
-		member.SilentMs = uint64(m.Silent.Milliseconds())
-		members = append(members, member)
-	}
-	slices.SortFunc(members, func(a, b *metasrvpb.Member) int { return cmp.Compare(a.GetId(), b.GetId()) })
-	return members
 }
 
 func (s clusterService) OpenSession(ctx context.Context, req *metasrvpb.OpenSessionRequest) (*metasrvpb.OpenSessionResponse, error) {
 	var result storagepb.OpenSessionResult
-	h, err := s.execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_OPEN_SESSION, &storagepb.OpenSession{}, &result)
+	h, err := s.member.Execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_OPEN_SESSION, &storagepb.OpenSession{}, &result)
 	if err != nil {
 		return nil, err
 	}
@@ -109,7 +94,7 @@ func (s clusterService) CloseSession(ctx context.Context, req *metasrvpb.CloseSe
 	if req.GetSession() == 0 {
 		return nil, metasrv.InvalidArgument("session", "is 0")
 	}
-	h, err := s.execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_CLOSE_SESSION,
+	h, err := s.member.Execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_CLOSE_SESSION,
 		&storagepb.CloseSession{Session: req.GetSession()}, &emptypb.Empty{})
 	if err != nil {
 		return nil, err

@@ -3,6 +3,7 @@ package server
 import (
 	"cmp"
 	"context"
+	"time"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/config"
@@ -15,7 +16,7 @@ import (
 // GetConfig returns the settings of the cluster. On the metasrv leader, the response also has the
 // status of failover.
 func (s clusterService) GetConfig(ctx context.Context, req *metasrvpb.GetConfigRequest) (*metasrvpb.GetConfigResponse, error) {
-	view, err := s.readHeard(ctx, req.GetHeader())
+	view, err := s.member.ReadAsLeader(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
 	}
@@ -23,14 +24,14 @@ func (s clusterService) GetConfig(ctx context.Context, req *metasrvpb.GetConfigR
 	if err != nil {
 		return nil, err
 	}
-	resp := &metasrvpb.GetConfigResponse{Header: view.header(), Config: s.configOf(c)}
-	t := s.term.Load()
+	resp := &metasrvpb.GetConfigResponse{Header: view.Header(), Config: s.configOf(c)}
+	t := s.member.Term()
 	if t == nil {
 		return resp, nil
 	}
-	found := t.failover.Status()
+	found := t.Failover.Status()
 	resp.Failover = &metasrvpb.FailoverStatus{
-		Paused: s.pausedWhy(view), RegionsWithoutLeader: uint64(found.Sum()),
+		Paused: s.member.PauseReason(view), RegionsWithoutLeader: uint64(found.Sum()),
 		FailedNodeIds: seq.Map(found.Failed, func(id metasrv.NodeID) uint64 { return uint64(id) }),
 	}
 	return resp, nil
@@ -42,14 +43,14 @@ func (s clusterService) Configure(ctx context.Context, req *metasrvpb.ConfigureR
 	switch change := req.GetChange().(type) {
 	case *metasrvpb.ConfigureRequest_BeginMaintenance:
 		command.Change = &storagepb.ConfigureCluster_BeginMaintenance{
-			BeginMaintenance: &storagepb.MaintenanceMode{Reason: change.BeginMaintenance.GetReason(), SinceMs: wallTime()},
+			BeginMaintenance: &storagepb.MaintenanceMode{Reason: change.BeginMaintenance.GetReason(), SinceMs: time.Now().UnixMilli()},
 		}
 	case *metasrvpb.ConfigureRequest_EndMaintenance:
 		command.Change = &storagepb.ConfigureCluster_EndMaintenance{EndMaintenance: &storagepb.EndMaintenance{}}
 	case *metasrvpb.ConfigureRequest_MaxFailedPercent:
 		command.Change = &storagepb.ConfigureCluster_MaxFailedPercent{MaxFailedPercent: change.MaxFailedPercent}
 	case *metasrvpb.ConfigureRequest_LeaseMs:
-		if err := cmp.Or(s.control().CheckRecorded(), s.flags.CheckLease(change.LeaseMs)); err != nil {
+		if err := cmp.Or(s.member.Control().CheckRecorded(), s.flags.CheckLease(change.LeaseMs)); err != nil {
 			return nil, err
 		}
 		command.Change = &storagepb.ConfigureCluster_LeaseMs{LeaseMs: change.LeaseMs}
@@ -62,11 +63,11 @@ func (s clusterService) Configure(ctx context.Context, req *metasrvpb.ConfigureR
 		return nil, metasrv.InvalidArgument("change", "is missing")
 	}
 	result := &storagepb.ClusterConfig{}
-	h, err := s.execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_CONFIGURE_CLUSTER, command, result)
+	h, err := s.member.Execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_CONFIGURE_CLUSTER, command, result)
 	if err != nil {
 		return nil, err
 	}
-	s.log.Info("a setting of the cluster was changed", "config", result.String())
+	s.member.Log().Info("a setting of the cluster was changed", "config", result.String())
 	return &metasrvpb.ConfigureResponse{Header: h, Config: s.configOf(result)}, nil
 }
 

@@ -9,9 +9,11 @@ import (
 	"github.com/metasrv/metasrv/heartbeat"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm/machine"
 	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/scheduler/groups"
 	"github.com/metasrv/metasrv/scheduler/observed"
+	"github.com/metasrv/metasrv/server/internal/member"
 	"github.com/metasrv/metasrv/server/internal/respond"
 	"github.com/metasrv/metasrv/server/internal/seq"
 )
@@ -21,13 +23,13 @@ func (s clusterService) ListGroups(ctx context.Context, req *metasrvpb.ListGroup
 	if err != nil {
 		return nil, err
 	}
-	view, leave, err := s.survey(ctx, req.GetHeader())
+	view, leave, err := s.member.ScanAsLeader(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
 	}
 	defer leave()
 	page := s.answers.NewPage(ctx, req.GetLimit()).InScan(leave)
-	resp := &metasrvpb.ListGroupsResponse{Header: view.header()}
+	resp := &metasrvpb.ListGroupsResponse{Header: view.Header()}
 	rest := seq.Filter(heartbeat.Groups(view), func(g *storagepb.GroupRecord) bool { return g.Name > after })
 	resp.NextPageToken, err = respond.Paginate(page, resp, rest,
 		func(g *storagepb.GroupRecord) error {
@@ -44,7 +46,7 @@ func (s clusterService) ListGroups(ctx context.Context, req *metasrvpb.ListGroup
 // groupInfo returns a group in the form of the API. On the metasrv leader it includes what the
 // heartbeats of the group's nodes have reported.
 func (s *services) groupInfo(view state.View, g *storagepb.GroupRecord) (*metasrvpb.GroupInfo, error) {
-	t := s.term.Load()
+	t := s.member.Term()
 	if t == nil {
 		return &metasrvpb.GroupInfo{Status: heartbeat.GroupView{Group: g}.Status(view)}, nil
 	}
@@ -53,18 +55,18 @@ func (s *services) groupInfo(view state.View, g *storagepb.GroupRecord) (*metasr
 	if err != nil {
 		return nil, err
 	}
-	seen.Paused = s.pausedWhy(view)
+	seen.Paused = s.member.PauseReason(view)
 	plan := seen.Plan(t.Tracker.Config())
 	info := &metasrvpb.GroupInfo{Status: seen.Status(view), Writing: seen.Writing(), Problem: plan.Problem}
 	if plan.Waits != "" {
 		info.Problem = fmt.Sprintf("%s; it waits until %s for the last lease of that node",
 			plan.Waits, observed.ClockTime(t.Tracker.LeaseEnd(metasrv.NodeID(g.WriterNodeId)), now))
 	}
-	if info.Problem == "" && g.Restored && g.Epoch == 0 && quarantined(view) != nil {
+	if info.Problem == "" && g.Restored && g.Epoch == 0 && machine.Quarantined(view) != nil {
 		info.Problem = "it gets its first writer when the quarantine ends, because a node with writes may still report; see: metactl quarantine show"
 	}
 	if g.SuccessorNodeId != 0 {
-		info.Successor = &metasrvpb.Peer{Id: g.SuccessorNodeId, Addr: addresses(view)(metasrv.NodeID(g.SuccessorNodeId))}
+		info.Successor = &metasrvpb.Peer{Id: g.SuccessorNodeId, Addr: member.NodeAddresses(view)(metasrv.NodeID(g.SuccessorNodeId))}
 	}
 	if g.WriterNodeId != 0 {
 		info.LeaseLeftMs = leftOf(t.Tracker.LeaseEnd(metasrv.NodeID(g.WriterNodeId)), now)
@@ -116,26 +118,26 @@ func leftOf(end, now time.Time) uint64 {
 func (s clusterService) ElectGroupWriter(
 	ctx context.Context, req *metasrvpb.ElectGroupWriterRequest,
 ) (*metasrvpb.ElectGroupWriterResponse, error) {
-	t := s.term.Load()
+	t := s.member.Term()
 	if t == nil {
-		return nil, s.notLeader()
+		return nil, s.member.NotLeaderError()
 	}
-	view, err := s.node.Barrier(ctx)
+	view, err := s.member.Barrier(ctx)
 	if err != nil {
 		return nil, err
 	}
 	g, err := groups.ChangeWriter(ctx, t.Term, view, req, func(ctx context.Context, change *storagepb.ChangeGroup) (*storagepb.GroupRecord, error) {
 		var result storagepb.ChangeGroupResult
-		_, err := s.execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_CHANGE_GROUP, change, &result)
+		_, err := s.member.Execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_CHANGE_GROUP, change, &result)
 		return result.GetGroup(), err
 	})
 	if err != nil {
 		return nil, err
 	}
-	view = s.node.View()
+	view = s.member.View()
 	info, err := s.groupInfo(view, g)
 	if err != nil {
 		return nil, err
 	}
-	return &metasrvpb.ElectGroupWriterResponse{Header: revision(view), Group: info}, nil
+	return &metasrvpb.ElectGroupWriterResponse{Header: member.HeaderAt(view), Group: info}, nil
 }

@@ -19,7 +19,7 @@ import (
 )
 
 func (s clusterService) GetLoad(ctx context.Context, req *metasrvpb.GetLoadRequest) (*metasrvpb.GetLoadResponse, error) {
-	view, leave, err := s.survey(ctx, req.GetHeader())
+	view, leave, err := s.member.ScanAsLeader(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
 	}
@@ -52,7 +52,7 @@ func (s clusterService) GetLoad(ctx context.Context, req *metasrvpb.GetLoadReque
 		return nil, metasrv.InvalidArgument("subject", "is missing: name a node, a region or a table")
 	}
 	known := report(s.past)
-	resp := &metasrvpb.GetLoadResponse{Header: view.header(), KnownSinceMs: known.Since * 1000}
+	resp := &metasrvpb.GetLoadResponse{Header: view.Header(), KnownSinceMs: known.Since * 1000}
 	if req.FromMs != nil || req.UntilMs != nil || req.ResolutionMs != nil {
 		if resp.Intervals, err = showSpans(known, req, now); err != nil {
 			return nil, err
@@ -94,7 +94,7 @@ func (s clusterService) ListLoads(ctx context.Context, req *metasrvpb.ListLoadsR
 	if err != nil {
 		return nil, err
 	}
-	view, leave, err := s.survey(ctx, req.GetHeader())
+	view, leave, err := s.member.ScanAsLeader(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
 	}
@@ -106,7 +106,7 @@ func (s clusterService) ListLoads(ctx context.Context, req *metasrvpb.ListLoadsR
 	}
 	tables := seq.FromPairs(s.past.Past(metasrv.TableID(after), time.Now()),
 		func(id metasrv.TableID, regions []history.RegionPast) table { return table{id, regions} })
-	resp := &metasrvpb.ListLoadsResponse{Header: view.header()}
+	resp := &metasrvpb.ListLoadsResponse{Header: view.Header()}
 	resp.NextPageToken, err = respond.Paginate(page, resp, tables,
 		func(t table) error {
 			for _, r := range t.regions {

@@ -38,12 +38,12 @@ func (s *services) figures(ctx context.Context) (f figures, err error) {
 	if f.stats, err = (clusterService{services: s}).Stats(ctx, &metasrvpb.StatsRequest{}); err != nil {
 		return f, err
 	}
-	t := s.term.Load()
+	t := s.member.Term()
 	if t == nil {
-		return f, s.notLeader()
+		return f, s.member.NotLeaderError()
 	}
-	f.members, f.nodes, f.at = s.members(), map[nodeKind]int{}, time.Now()
-	view := s.node.View()
+	f.members, f.nodes, f.at = s.member.MemberInfos(), map[nodeKind]int{}, time.Now()
+	view := s.member.View()
 	nodes, err := t.Tracker.Nodes(view, f.at)
 	if err != nil {
 		return f, err
@@ -55,10 +55,10 @@ func (s *services) figures(ctx context.Context) (f figures, err error) {
 			f.missing++
 		}
 	}
-	if f.leaseWaits, err = observed.LeaseWaits(ctx, view, t.Tracker, s.placed, f.at); err != nil {
+	if f.leaseWaits, err = observed.LeaseWaits(ctx, view, t.Tracker, s.member.ReplicaCounter(), f.at); err != nil {
 		return f, err
 	}
-	f.procedures = t.progress.Load()
+	f.procedures = s.progress.Load()
 	return f, nil
 }
 

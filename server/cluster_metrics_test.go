@@ -44,9 +44,8 @@ func TestMetricsOfALaggingMember(t *testing.T) {
 
 func TestMetricsOfAStandingProcedure(t *testing.T) {
 	m := startLeader(t)
-	term := m.services.term.Load()
-	eventually(t, "procedures are watched", func() bool { return term.progress.Load() != nil })
-	term.progress.Store(&progress{1, moves.Standstill{ProcedureID: 5, For: time.Hour}})
+	eventually(t, "procedures are watched", func() bool { return m.services.progress.Load() != nil })
+	m.services.progress.Store(&progress{1, moves.Standstill{ProcedureID: 5, For: time.Hour}})
 	m.eventuallyMetrics(t, "metasrv_procedures_running 1", "metasrv_procedure_standstill_seconds 3600")
 }
 

@@ -22,21 +22,21 @@ func (s clusterService) ListNodes(ctx context.Context, req *metasrvpb.ListNodesR
 	if err != nil {
 		return nil, err
 	}
-	view, leave, err := s.survey(ctx, req.GetHeader())
+	view, leave, err := s.member.ScanAsLeader(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
 	}
 	defer leave()
-	statuses, err := observed.Nodes(view, s.tracker(), time.Now())
+	statuses, err := observed.Nodes(view, s.member.Tracker(), time.Now())
 	if err != nil {
 		return nil, err
 	}
-	placed, err := s.placed.At(ctx, view)
+	placed, err := s.member.ReplicaCounter().At(ctx, view)
 	if err != nil {
 		return nil, err
 	}
 	page := s.answers.NewPage(ctx, req.GetLimit()).InScan(leave)
-	resp := &metasrvpb.ListNodesResponse{Header: view.header()}
+	resp := &metasrvpb.ListNodesResponse{Header: view.Header()}
 	wanted := seq.Filter(seq.Of(statuses), func(n heartbeat.NodeStatus) bool {
 		return uint64(n.ID) > after && (req.GetRole() == metasrvpb.NodeRole_NODE_ROLE_UNSPECIFIED || req.GetRole() == n.Role)
 	})
@@ -47,14 +47,14 @@ func (s clusterService) ListNodes(ctx context.Context, req *metasrvpb.ListNodesR
 }
 
 func (s clusterService) GetNode(ctx context.Context, req *metasrvpb.GetNodeRequest) (*metasrvpb.GetNodeResponse, error) {
-	view, leave, err := s.survey(ctx, req.GetHeader())
+	view, leave, err := s.member.ScanAsLeader(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
 	}
 	defer leave()
 	id := metasrv.NodeID(req.GetNodeId())
 	var status heartbeat.NodeStatus
-	if t := s.term.Load(); t != nil {
+	if t := s.member.Term(); t != nil {
 		status, err = t.Tracker.Node(view, id, time.Now())
 	} else {
 		var record *storagepb.NodeRecord
@@ -64,20 +64,20 @@ func (s clusterService) GetNode(ctx context.Context, req *metasrvpb.GetNodeReque
 	if err != nil {
 		return nil, err
 	}
-	placed, err := s.placed.At(ctx, view)
+	placed, err := s.member.ReplicaCounter().At(ctx, view)
 	if err != nil {
 		return nil, err
 	}
 	node := s.showNode(placed, status)
 	node.LostReplicas, err = observed.LostReplicas(ctx, view, status.Record)
-	return &metasrvpb.GetNodeResponse{Header: view.header(), Node: node}, err
+	return &metasrvpb.GetNodeResponse{Header: view.Header(), Node: node}, err
 }
 
 // showNode returns a node in the form of the API. On the metasrv leader it includes the node's
 // problem and its lease.
 func (s *services) showNode(placed observed.Counts, status heartbeat.NodeStatus) *metasrvpb.Node {
 	node := showNodeIn(placed, status)
-	t := s.term.Load()
+	t := s.member.Term()
 	if t == nil {
 		return node
 	}
@@ -117,12 +117,12 @@ func showNodeIn(p observed.Counts, status heartbeat.NodeStatus) *metasrvpb.Node 
 }
 
 func (s clusterService) Stats(ctx context.Context, req *metasrvpb.StatsRequest) (*metasrvpb.StatsResponse, error) {
-	view, leave, err := s.survey(ctx, req.GetHeader())
+	view, leave, err := s.member.ScanAsLeader(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
 	}
 	defer leave()
-	index, err := s.placed.Index(ctx)
+	index, err := s.member.ReplicaCounter().Index(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -138,10 +138,10 @@ func (s clusterService) Stats(ctx context.Context, req *metasrvpb.StatsRequest) 
 	counts := catalog.Count(view)
 	regions, fewest := index.Totals()
 	resp := &metasrvpb.StatsResponse{
-		Header: view.header(), Catalogs: counts.Catalogs, Schemas: counts.Schemas, Tables: counts.PublicTables,
+		Header: view.Header(), Catalogs: counts.Catalogs, Schemas: counts.Schemas, Tables: counts.PublicTables,
 		Regions: regions,
 	}
-	unserved, route := cluster.Unserved(s.pausedWhy(view) != ""), &storagepb.RouteRecord{}
+	unserved, route := cluster.Unserved(s.member.PauseReason(view) != ""), &storagepb.RouteRecord{}
 	unserved.AddRest(fewest)
 	for stored, err := range index.Doubtful(cluster, 0) {
 		if err = cmp.Or(err, ctx.Err()); err == nil {

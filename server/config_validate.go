@@ -5,7 +5,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/certs"
 	"github.com/metasrv/metasrv/config"
 	"github.com/metasrv/metasrv/raftfsm"
@@ -13,6 +12,7 @@ import (
 	"github.com/metasrv/metasrv/scheduler/capacity"
 	"github.com/metasrv/metasrv/scheduler/control"
 	"github.com/metasrv/metasrv/server/internal/hostport"
+	"github.com/metasrv/metasrv/server/internal/member"
 )
 
 // Validate returns a ConfigError for each wrong option, joined into one error.
@@ -33,7 +33,7 @@ func (c *Config) validateIdentity() error {
 	var errs []error
 	if c.NodeID == "" {
 		errs = append(errs, wrong("member-id", "is required; give each member a name of its own, for example m1"))
-	} else if err := validateMemberID(c.NodeID); err != nil {
+	} else if err := member.ValidateID(c.NodeID); err != nil {
 		errs = append(errs, wrong("member-id", "%v", err))
 	}
 	if c.DataDir == "" {
@@ -60,14 +60,6 @@ func (c *Config) validateAudit() error {
 		errs = append(errs, wrong("audit-log-max-files", "is %d; it can be 0, which keeps all files, or more", c.AuditLogMaxFiles))
 	}
 	return errors.Join(errs...)
-}
-
-// validateMemberID returns ErrInvalidArgument if id can't be the name of a member.
-func validateMemberID(id string) error {
-	if err := metasrv.ValidateName("id", id); err != nil || strings.ContainsAny(id, "=, ") {
-		return metasrv.InvalidArgument("", "%q can't be the name of a member: use letters, digits and '-', for example m1", id)
-	}
-	return nil
 }
 
 func (c *Config) validateAddresses() error {

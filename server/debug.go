@@ -93,7 +93,7 @@ func (s maintenanceService) Debug(req *metasrvpb.DebugRequest, stream grpc.Serve
 		return metasrv.InvalidArgument("profile_ms", "is %d; a profile takes at most %s", ms, maxProfile)
 	}
 	long := time.Duration(req.GetProfileMs()) * time.Millisecond
-	leave, err := s.enterSurvey(stream.Context(), admit.MaxDownloads)
+	leave, err := s.member.AcquireScanSlot(stream.Context(), admit.MaxDownloads)
 	if err != nil {
 		return err
 	}

@@ -2,15 +2,13 @@ package server
 
 import (
 	"context"
-	"sync/atomic"
+	"sync"
 	"time"
 
 	"github.com/metasrv/metasrv"
-	"github.com/metasrv/metasrv/heartbeat"
 	"github.com/metasrv/metasrv/internal/heap"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm"
-	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/scheduler/autoadmin"
 	"github.com/metasrv/metasrv/scheduler/capacity"
 	"github.com/metasrv/metasrv/scheduler/control"
@@ -20,53 +18,11 @@ import (
 	"github.com/metasrv/metasrv/scheduler/history"
 	"github.com/metasrv/metasrv/scheduler/locks"
 	"github.com/metasrv/metasrv/scheduler/moves"
-	"github.com/metasrv/metasrv/scheduler/observed"
 	"github.com/metasrv/metasrv/scheduler/pause"
 	"github.com/metasrv/metasrv/scheduler/registrations"
 	"github.com/metasrv/metasrv/scheduler/restore"
+	"github.com/metasrv/metasrv/server/internal/member"
 )
-
-// term is one term of this member as the metasrv leader. It has the loops that services ask.
-type term struct {
-	*control.Term
-	creations *creation.Loop
-	failover  *failover.Loop
-	moves     *moves.Loop
-	restore   *restore.Loop
-	locks     *locks.Loop
-	history   *history.Loop
-	capacity  *capacity.Loop
-	scheduler schedulerLoop
-	// observation is the observation for the latest list of regions. The next pages of the list
-	// reuse it.
-	observation atomic.Pointer[observed.Cluster]
-	// progress is how the running procedures get on, or nil until it is known.
-	progress atomic.Pointer[progress]
-	// violations is nil until they are known.
-	violations atomic.Pointer[violations]
-	// risks is nil until they are known.
-	risks atomic.Pointer[observed.Risks]
-}
-
-// tracker returns the heartbeat tracker, or nil if this member is not the metasrv leader.
-func (s *services) tracker() *heartbeat.Tracker {
-	if t := s.term.Load(); t != nil {
-		return t.Tracker
-	}
-	return nil
-}
-
-// control returns the present term, or nil if this member is not the metasrv leader.
-func (s *services) control() *control.Term {
-	if t := s.term.Load(); t != nil {
-		return t.Term
-	}
-	return nil
-}
-
-// pausedWhy returns why no region is given to another node, or "" if nothing prevents it. Only the
-// metasrv leader knows whether too many nodes are silent at once.
-func (s *services) pausedWhy(view state.View) string { return s.control().Paused(view) }
 
 // duties runs the loops of the metasrv leader.
 type duties struct {
@@ -75,18 +31,18 @@ type duties struct {
 	load    *autoadmin.Metrics
 	// platform runs the datanodes. It is nil if no platform is configured.
 	platform *capacity.Platform
-	// opened is closed when the services are ready for the loops. The member may win an election
-	// before that.
-	opened chan struct{}
+	// placer chooses the nodes of new tables, in all terms.
+	placer     *creation.Placer
+	placerOnce sync.Once
 }
 
 // run runs the loops of one term until ctx ends. The services answer clients as soon as the term is
 // set. An error means that the member can't lead.
 func (d *duties) run(ctx context.Context, l raftfsm.Leadership) error {
-	ctx, cancel := withCause(ctx, metasrv.ErrNotLeader.With("member %s is no longer the metasrv leader of term %d", d.memberID, l.Term))
+	ctx, cancel := withCause(ctx, metasrv.ErrNotLeader.With("member %s is no longer the metasrv leader of term %d", d.member.ID(), l.Term))
 	defer cancel()
 	select {
-	case <-d.opened:
+	case <-d.member.Opened(): // the node may win an election before that
 	case <-ctx.Done():
 		return nil
 	}
@@ -95,34 +51,35 @@ func (d *duties) run(ctx context.Context, l raftfsm.Leadership) error {
 		return nil
 	}
 	begun, err := control.Begin(ctx, control.Config{
-		Node: d.node, Flags: d.flags, Placed: d.placed, Counters: &d.beats.Counters,
-		Logger: d.log.With("term", l.Term, "member", d.memberID),
+		Node: d.member.Node, Flags: d.flags, Placed: d.member.ReplicaCounter(), Counters: &d.beats.Counters,
+		Logger: d.member.Log().With("term", l.Term, "member", d.member.ID()),
 	}, l.Term, l.Now)
 	if begun == nil {
 		return err
 	}
-	t := &term{
+	d.placerOnce.Do(func() { d.placer = creation.NewPlacer(d.member.ReplicaCounter(), d.member.Node) })
+	t := &member.Term{
 		Term:      begun,
-		creations: creation.New(begun, d.placer), failover: failover.New(begun, d.metrics),
-		moves: moves.New(begun), restore: restore.New(begun), locks: locks.New(begun), history: history.New(begun, d.past),
+		Creations: creation.New(begun, d.placer), Failover: failover.New(begun, d.metrics),
+		Moves: moves.New(begun), Restore: restore.New(begun), Locks: locks.New(begun), History: history.New(begun, d.past),
 	}
-	begun.Expected = t.history.Expected
-	balancing := autoadmin.New(begun, t.moves, t.history, d.load)
+	begun.Expected = t.History.Expected
+	balancing := autoadmin.New(begun, t.Moves, t.History, d.load)
 	balancing.MemoryShort = heap.Short
-	t.scheduler = balancing
-	t.capacity = capacity.New(begun, t.history.Node, d.platform)
+	t.Scheduler = balancing
+	t.Capacity = capacity.New(begun, t.History.Node, d.platform)
 	isFrontend := func(node uint64) bool {
-		status, err := t.Tracker.Node(d.node.View(), metasrv.NodeID(node), time.Now())
+		status, err := t.Tracker.Node(d.member.View(), metasrv.NodeID(node), time.Now())
 		return err == nil && status.Role == metasrvpb.NodeRole_NODE_ROLE_FRONTEND
 	}
-	d.term.Store(t)
+	d.member.SetTerm(t)
 	defer t.End()
-	defer d.term.Store(nil)
-	t.Run(ctx, t.creations.Run, t.failover.Run, t.moves.Run, t.restore.Run, t.locks.Run, balancing.Run, t.capacity.Run, d.backups.Run,
-		func(ctx context.Context) { d.recordLoads(ctx, t.history) },
+	defer d.member.SetTerm(nil)
+	t.Run(ctx, t.Creations.Run, t.Failover.Run, t.Moves.Run, t.Restore.Run, t.Locks.Run, balancing.Run, t.Capacity.Run, d.backups.Run,
+		func(ctx context.Context) { d.recordLoads(ctx, t.History) },
 		func(ctx context.Context) { d.watchProcedures(ctx, t) },
 		func(ctx context.Context) { d.watchRisks(ctx, t) },
-		func(ctx context.Context) { d.visitors.Run(ctx, d.services, isFrontend, t.Log) },
+		func(ctx context.Context) { d.member.Reach().Run(ctx, d.member, isFrontend, t.Log) },
 		func(ctx context.Context) { pause.Run(ctx, begun) },
 		func(ctx context.Context) { groups.Elect(ctx, begun) },
 		func(ctx context.Context) { groups.Follow(ctx, begun) },

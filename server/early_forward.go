@@ -54,7 +54,7 @@ func (i *interceptor) forward(ctx context.Context, fullMethod string, req any, r
 		return nil, refusal
 	}
 	if i.gate.authenticates && len(credentialOf(ctx).authorization) == 0 {
-		return nil, metasrv.ErrUnauthenticated.With("member %s forwards this request to the metasrv leader, but can't forward a certificate: send a token", i.memberID)
+		return nil, metasrv.ErrUnauthenticated.With("member %s forwards this request to the metasrv leader, but can't forward a certificate: send a token", i.member.ID())
 	}
 	method, _ := nativeMethod(fullMethod)
 	resp, err := responseOf(method)
@@ -65,7 +65,7 @@ func (i *interceptor) forward(ctx context.Context, fullMethod string, req any, r
 	if err != nil {
 		return nil, refusal
 	}
-	ctx = metadata.AppendToOutgoingContext(withToken(ctx), forwardedBy, i.memberID, forwardedFor, addressOf(ctx))
+	ctx = metadata.AppendToOutgoingContext(withToken(ctx), forwardedBy, i.member.ID(), forwardedFor, addressOf(ctx))
 	var leader peer.Peer // set when the request has been sent on a connection
 	err = conn.Invoke(ctx, fullMethod, request, resp, grpc.Peer(&leader))
 	switch {
@@ -83,16 +83,16 @@ func (i *interceptor) leaderConn(ctx context.Context) (*grpc.ClientConn, error) 
 	ctx, cancel := context.WithTimeout(ctx, leaderPatience)
 	defer cancel()
 	for {
-		record, ok := i.node.Leader()
-		if ok && record.GetId() != i.memberID && record.GetGrpcAddr() != "" {
+		record, ok := i.member.Leader()
+		if ok && record.GetId() != i.member.ID() && record.GetGrpcAddr() != "" {
 			return i.forwarder.to(record.GetGrpcAddr(), i.leaderTrust)
 		}
 		select {
 		case <-time.After(leaderPause):
 		case <-ctx.Done():
 			return nil, ctx.Err()
-		case <-i.stop.ending.Done():
-			return nil, context.Cause(i.stop.ending)
+		case <-i.member.Shutdown().Ending.Done():
+			return nil, context.Cause(i.member.Shutdown().Ending)
 		}
 	}
 }
@@ -107,8 +107,8 @@ func (s *services) leaderTrust(ctx context.Context) (trusted []*x509.Certificate
 	if peers := s.certificates["peer"]; peers != nil {
 		trusted = slices.Clone(peers.CAs())
 	}
-	leader, _ := s.node.Leader()
-	if cert, err := x509.ParseCertificate(s.reportOf(ctx, raftfsm.Member{Record: leader}).GetCertificate()); err == nil {
+	leader, _ := s.member.Leader()
+	if cert, err := x509.ParseCertificate(s.member.ReportOf(ctx, raftfsm.Member{Record: leader}).GetCertificate()); err == nil {
 		trusted = append(trusted, cert)
 	}
 	return trusted

@@ -47,7 +47,7 @@ func (s earlyRouter) createSchema(ctx context.Context, name *metasrvpb.TableName
 
 // Route omits tables that don't exist.
 func (s earlyRouter) Route(ctx context.Context, req *metasrvpb.RouteRequest) (*metasrvpb.RouteResponse, error) {
-	view, err := s.read(ctx, req.GetHeader())
+	view, err := s.member.ReadState(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
 	}
@@ -56,7 +56,7 @@ func (s earlyRouter) Route(ctx context.Context, req *metasrvpb.RouteRequest) (*m
 		return !exists || !isPublic(view, id)
 	})
 	if len(req.GetTableNames())+len(req.GetTableIds()) == 0 {
-		return &metasrvpb.RouteResponse{Header: view.header()}, nil
+		return &metasrvpb.RouteResponse{Header: view.Header()}, nil
 	}
 	return s.earlyRoutes(s.routerService.Route(ctx, req))
 }

@@ -13,6 +13,7 @@ import (
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
+	"github.com/metasrv/metasrv/server/internal/member"
 )
 
 // electionService implements the Election service with package lock.
@@ -35,7 +36,7 @@ func (s electionService) Campaign(ctx context.Context, req *metasrvpb.CampaignRe
 		return nil, err
 	}
 	var result storagepb.ClaimResult
-	h, err := s.execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_CLAIM, &storagepb.Claim{
+	h, err := s.member.Execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_CLAIM, &storagepb.Claim{
 		Kind: electionKind, Name: req.GetName(), Holder: req.GetHolder(), Value: req.GetValue(),
 	}, &result)
 	if err != nil {
@@ -43,20 +44,20 @@ func (s electionService) Campaign(ctx context.Context, req *metasrvpb.CampaignRe
 	}
 	claim := result.GetClaim()
 	if result.GetAhead() > 0 {
-		wait := claimWait{services: s.services, kind: electionKind, name: req.GetName(), holder: req.GetHolder(), until: s.stop.ending}
+		wait := claimWait{services: s.services, kind: electionKind, name: req.GetName(), holder: req.GetHolder(), until: s.member.Shutdown().Ending}
 		if claim, err = wait.untilHeld(ctx); err != nil {
 			return nil, err
 		}
-		h = revision(s.node.View())
+		h = member.HeaderAt(s.member.View())
 	}
-	return &metasrvpb.CampaignResponse{Header: h, Elected: elected(s.node.View(), claim)}, nil
+	return &metasrvpb.CampaignResponse{Header: h, Elected: elected(s.member.View(), claim)}, nil
 }
 
 func (s electionService) Proclaim(ctx context.Context, req *metasrvpb.ProclaimRequest) (*metasrvpb.ProclaimResponse, error) {
 	if err := s.checkOwner(ctx, req.GetHolder(), usesHolder); err != nil {
 		return nil, err
 	}
-	h, err := s.execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_PROCLAIM, &storagepb.Proclaim{
+	h, err := s.member.Execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_PROCLAIM, &storagepb.Proclaim{
 		Kind: electionKind, Name: req.GetName(), Holder: req.GetHolder(), FencingToken: req.GetFencingToken(), Value: req.GetValue(),
 	}, &storagepb.ClaimResult{})
 	if err != nil {
@@ -74,7 +75,7 @@ func (s electionService) Resign(ctx context.Context, req *metasrvpb.ResignReques
 }
 
 func (s electionService) Leader(ctx context.Context, req *metasrvpb.LeaderRequest) (*metasrvpb.LeaderResponse, error) {
-	view, err := s.read(ctx, req.GetHeader())
+	view, err := s.member.ReadState(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
 	}
@@ -85,7 +86,7 @@ func (s electionService) Leader(ctx context.Context, req *metasrvpb.LeaderReques
 	if err != nil {
 		return nil, err
 	}
-	return &metasrvpb.LeaderResponse{Header: view.header(), Elected: e}, nil
+	return &metasrvpb.LeaderResponse{Header: view.Header(), Elected: e}, nil
 }
 
 func (s electionService) Observe(req *metasrvpb.LeaderRequest, stream grpc.ServerStreamingServer[metasrvpb.LeaderResponse]) error {
@@ -93,22 +94,22 @@ func (s electionService) Observe(req *metasrvpb.LeaderRequest, stream grpc.Serve
 		return err
 	}
 	ctx := stream.Context()
-	if _, err := s.waitRevision(ctx, req.GetHeader().GetMinRevision()); err != nil {
+	if _, err := s.member.AwaitRevision(ctx, req.GetHeader().GetMinRevision()); err != nil {
 		return err
 	}
-	view := s.node.View()
+	view := s.member.View()
 	changes := s.follow(view, changesElected, lock.Key(electionKind, req.GetName()))
 	defer changes.close()
 	contact := time.NewTicker(watchProgress)
 	defer contact.Stop()
 	var last *metasrvpb.ElectedCandidate
-	for begun := false; ; view = s.node.View() {
+	for begun := false; ; view = s.member.View() {
 		e, err := electedOf(view, req.GetName())
 		if err != nil {
 			return err
 		}
 		if !begun || !proto.Equal(e, last) {
-			if err := stream.Send(&metasrvpb.LeaderResponse{Header: revision(view), Elected: e}); err != nil {
+			if err := stream.Send(&metasrvpb.LeaderResponse{Header: member.HeaderAt(view), Elected: e}); err != nil {
 				return err
 			}
 			begun, last = true, e
@@ -127,7 +128,7 @@ func (s electionService) untilElected(ctx context.Context, changes *keyChanges, 
 		if err != nil || changed {
 			return err
 		}
-		if err := s.checkCurrent(ctx); err != nil {
+		if err := s.member.CheckCurrent(ctx); err != nil {
 			return err
 		}
 	}

@@ -99,7 +99,7 @@ func (u *tokenUses) list(node state.Viewer, now time.Time) (all []callerCredenti
 
 // callerCredentials returns the credentials of this member's callers, sorted by their expiry.
 func (s *services) callerCredentials(now time.Time) []callerCredential {
-	all := s.gate.tokens.list(s.node, now)
+	all := s.gate.tokens.list(s.member, now)
 	if store := s.certificates["client"]; store != nil {
 		_, ownCA := store.Validity()
 		seen := map[callerCredential]bool{}
@@ -138,7 +138,7 @@ func expiringSoon(all []callerCredential, now time.Time) (expiries []*peerpb.Exp
 // expiryNotices returns a notice for each kind of credential that expires soon at any member.
 func (s *services) expiryNotices(now time.Time) (notices []string) {
 	all := expiringSoon(s.callerCredentials(now), now)
-	for _, m := range s.node.Members() {
+	for _, m := range s.member.Members() {
 		all = append(all, m.Report.GetExpiries()...)
 	}
 	slices.SortStableFunc(all, func(a, b *peerpb.Expiry) int { return cmp.Compare(a.GetExpiresMs(), b.GetExpiresMs()) })

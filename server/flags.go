@@ -19,7 +19,7 @@ func (s *Server) compareFlags(ctx context.Context) error {
 			own := s.services.flags
 			var set control.Settings
 			var err error
-			s.services.node.Glance(func(v state.View) { set, err = own.Settings(v) })
+			s.services.member.Glance(func(v state.View) { set, err = own.Settings(v) })
 			if err != nil {
 				return err
 			}

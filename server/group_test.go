@@ -106,8 +106,8 @@ func TestRoutesNameTheWriterOfAGroup(t *testing.T) {
 		})
 		eventually(t, "all are in sync", func() bool {
 			nodes[0].beat(t)
-			for _, member := range nodes[0].status.GetMembers() {
-				if !member.GetInSync() {
+			for _, memberID := range nodes[0].status.GetMembers() {
+				if !memberID.GetInSync() {
 					return false
 				}
 			}
@@ -180,7 +180,7 @@ func TestSilentWriterOfAGroup(t *testing.T) {
 			return len(resp.GetRegions()) == len(regions)
 		})
 		eventually(t, "they are counted so", func() bool {
-			leaderless := m.services.term.Load().failover.Status().Leaderless
+			leaderless := m.services.member.Term().Failover.Status().Leaderless
 			return len(leaderless) == 1 && leaderless[router.StandstillGroup] == len(regions)
 		})
 	}, shortLeases)
@@ -195,7 +195,7 @@ func groupOnTable(t *testing.T, m *testMemberServer) (regions []uint64, nodes []
 		for _, n := range nodes {
 			n.beat(t)
 		}
-		outside := func(member *metasrvpb.GroupMember) bool { return !member.GetInSync() }
+		outside := func(memberID *metasrvpb.GroupMember) bool { return !memberID.GetInSync() }
 		return nodes[0].status.GetLeaseMs() > 0 && !slices.ContainsFunc(nodes[0].status.GetMembers(), outside)
 	})
 	created, err := m.router().Create(timeout(t), createRequest("g", func(r *metasrvpb.CreateRequest) { r.Group = "g" }))

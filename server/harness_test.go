@@ -290,6 +290,6 @@ func startReal(t testing.TB, cfg Config) *testMemberServer {
 			t.Error(err)
 		}
 	})
-	eventually(t, "the member leads and is ready", func() bool { return s.services.requireLeader() == nil })
+	eventually(t, "the member leads and is ready", func() bool { return s.services.member.RequireLeader() == nil })
 	return &testMemberServer{Server: s, conn: conn}
 }

@@ -23,8 +23,8 @@ func (s *Server) failure() error {
 		return nil
 	}
 	select {
-	case <-s.services.node.Done():
-		return s.services.node.Err()
+	case <-s.services.member.Done():
+		return s.services.member.Err()
 	default:
 		return nil
 	}
@@ -35,9 +35,9 @@ func (s *Server) readiness() []check {
 	if !s.ready.Load() {
 		return []check{{"node", errNotStarted}}
 	}
-	status := s.services.node.Status()
-	age, known := s.services.node.Age()
-	_, leads := s.services.node.Leadership()
+	status := s.services.member.Status()
+	age, known := s.services.member.Age()
+	_, leads := s.services.member.Leadership()
 	checks := []check{{"node", s.failure()}, {name: "state"}, {name: "leader"}, {"disk", checkDisk(status, leads)}}
 	if known && age > maxBehind {
 		checks[1].err = fmt.Errorf("its state was last known to be complete %s ago: it does not keep up with the metasrv leader, or does not reach it",
@@ -56,7 +56,7 @@ func (s *Server) readiness() []check {
 	if status.Conflict != nil {
 		checks[1].err = status.Conflict
 	}
-	switch _, ok := s.services.node.Leader(); {
+	switch _, ok := s.services.member.Leader(); {
 	case ok:
 	case status.Waiting != "":
 		checks[2].err = errors.New("no metasrv leader is known yet: the member waits for " + status.Waiting)
@@ -90,9 +90,9 @@ func (s *Server) usable() bool {
 	if !passed(s.readiness()) {
 		return false
 	}
-	record, ok := s.services.node.Leader()
+	record, ok := s.services.member.Leader()
 	if ok && record.GetId() == s.cfg.NodeID {
-		return s.services.requireLeader() == nil
+		return s.services.member.RequireLeader() == nil
 	}
 	return ok && record.GetGrpcAddr() != ""
 }
@@ -103,9 +103,9 @@ func (s *Server) watchHealth(ctx context.Context) error {
 	defer ticker.Stop()
 	for {
 		s.services.gate.refresh()
-		s.services.announcer.update(s.services.node.Members)
+		s.services.member.AnnounceMembers()
 		s.health.SetServingStatus("", serves(passed(s.readiness())))
-		s.health.SetServingStatus(leaderService, serves(s.services.requireLeader() == nil))
+		s.health.SetServingStatus(leaderService, serves(s.services.member.RequireLeader() == nil))
 		select {
 		case <-ctx.Done():
 			return nil

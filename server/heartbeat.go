@@ -15,6 +15,7 @@ import (
 	"github.com/metasrv/metasrv/heartbeat"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
+	"github.com/metasrv/metasrv/server/internal/member"
 )
 
 // heartbeatService implements the Heartbeat service with the sessions of package heartbeat.
@@ -25,9 +26,9 @@ type heartbeatService struct {
 
 // AskLeader returns the client address of the metasrv leader. Every member answers it.
 func (s heartbeatService) AskLeader(_ context.Context, req *metasrvpb.AskLeaderRequest) (*metasrvpb.AskLeaderResponse, error) {
-	s.visitors.RecordCall(req.GetHeader().GetMemberId(), 0)
-	resp := &metasrvpb.AskLeaderResponse{Header: revision(s.node.View())}
-	if record, ok := s.node.Leader(); ok && record.GetGrpcAddr() != "" {
+	s.member.Reach().RecordCall(req.GetHeader().GetMemberId(), 0)
+	resp := &metasrvpb.AskLeaderResponse{Header: member.HeaderAt(s.member.View())}
+	if record, ok := s.member.Leader(); ok && record.GetGrpcAddr() != "" {
 		resp.Leader = &metasrvpb.Peer{Addr: record.GetGrpcAddr()}
 	}
 	return resp, nil
@@ -40,9 +41,9 @@ func (s heartbeatService) Heartbeat(stream grpc.BidiStreamingServer[metasrvpb.He
 	if err != nil {
 		return streamEnd(err)
 	}
-	t := s.term.Load()
+	t := s.member.Term()
 	if t == nil {
-		return s.notLeader()
+		return s.member.NotLeaderError()
 	}
 	if method, _ := grpc.Method(stream.Context()); strings.HasPrefix(method, earlyPackage) {
 		if req, err = s.handshake(stream, req); err != nil {
@@ -55,12 +56,12 @@ func (s heartbeatService) Heartbeat(stream grpc.BidiStreamingServer[metasrvpb.He
 
 	inbox := newHeartbeatInbox()
 	session := heartbeat.NewSession(heartbeat.SessionConfig{
-		Tracker: t.Tracker, Proposer: s.node, Viewer: s.node, Barrier: s.node, Dispatcher: t.Dispatcher, Logger: s.log,
+		Tracker: t.Tracker, Proposer: s.member, Viewer: s.member, Barrier: s.member, Dispatcher: t.Dispatcher, Logger: s.member.Log(),
 		Turns: s.turns, Newer: inbox.hasRequest,
 	})
 	defer session.Close()
 	n := nodeStream{heartbeatService: s, term: t, session: session, stream: stream}
-	s.helpers.Go(func() { inbox.fill(ctx, stream.Recv) })
+	s.member.Go(func() { inbox.fill(ctx, stream.Recv) })
 	err = n.serve(ctx, req, inbox)
 	if err != nil && ctx.Err() != nil {
 		return context.Cause(ctx)
@@ -74,7 +75,7 @@ func (s heartbeatService) handshake(
 	stream grpc.BidiStreamingServer[metasrvpb.HeartbeatRequest, metasrvpb.HeartbeatResponse], req *metasrvpb.HeartbeatRequest,
 ) (*metasrvpb.HeartbeatRequest, error) {
 	for req.GetPeer() == nil {
-		if err := stream.Send(&metasrvpb.HeartbeatResponse{Header: revision(s.node.View())}); err != nil {
+		if err := stream.Send(&metasrvpb.HeartbeatResponse{Header: member.HeaderAt(s.member.View())}); err != nil {
 			return nil, err
 		}
 		var err error
@@ -92,7 +93,7 @@ const pushPause = 50 * time.Millisecond
 // nodeStream is the heartbeat stream of one node.
 type nodeStream struct {
 	heartbeatService
-	term    *term
+	term    *member.Term
 	session *heartbeat.Session
 	stream  grpc.BidiStreamingServer[metasrvpb.HeartbeatRequest, metasrvpb.HeartbeatResponse]
 }
@@ -101,7 +102,7 @@ type nodeStream struct {
 // instructions and leases.
 func (n *nodeStream) serve(ctx context.Context, first *metasrvpb.HeartbeatRequest, inbox *heartbeatInbox) error {
 	var pause <-chan time.Time // set for pushPause after a push
-	members := n.announcer.next()
+	members := n.member.MembersChanged()
 	err := n.beat(ctx, first)
 	for err == nil {
 		wake := n.session.Wake()
@@ -119,7 +120,7 @@ func (n *nodeStream) serve(ctx context.Context, first *metasrvpb.HeartbeatReques
 			err = n.respond(func() (*metasrvpb.HeartbeatResponse, error) { return n.session.Push(ctx) })
 			pause = time.After(pushPause)
 		case <-members:
-			members = n.announcer.next()
+			members = n.member.MembersChanged()
 			err = n.respond(func() (*metasrvpb.HeartbeatResponse, error) { return n.session.Repeat(), nil })
 		case <-pause:
 			pause = nil
@@ -136,8 +137,8 @@ func (n *nodeStream) serve(ctx context.Context, first *metasrvpb.HeartbeatReques
 func (n *nodeStream) beat(ctx context.Context, req *metasrvpb.HeartbeatRequest) error {
 	defer n.beats.answered(time.Now())
 	node := cmp.Or(uint64(n.session.NodeID()), req.GetPeer().GetId())
-	n.visitors.RecordCall(node, 1)
-	defer n.visitors.RecordCall(node, -1)
+	n.member.Reach().RecordCall(node, 1)
+	defer n.member.Reach().RecordCall(node, -1)
 	discardUnknown(req.GetNode())
 	discardUnknown(req.GetPeer())
 	return n.respond(func() (*metasrvpb.HeartbeatResponse, error) { return n.session.HandleBeat(ctx, req) })
@@ -147,7 +148,7 @@ func (n *nodeStream) beat(ctx context.Context, req *metasrvpb.HeartbeatRequest) 
 // wait for sending. Otherwise a node that doesn't read could keep this member from leading again.
 func (n *nodeStream) respond(answer func() (*metasrvpb.HeartbeatResponse, error)) error {
 	if !n.term.Join() {
-		return n.notLeader()
+		return n.member.NotLeaderError()
 	}
 	resp, err := answer()
 	n.term.Leave()
@@ -157,7 +158,7 @@ func (n *nodeStream) respond(answer func() (*metasrvpb.HeartbeatResponse, error)
 	if resp.GetFullReportWanted() {
 		n.beats.FullAsked.Add(1)
 	}
-	resp.Header = revision(n.node.View())
+	resp.Header = member.HeaderAt(n.member.View())
 	return n.stream.Send(resp)
 }
 

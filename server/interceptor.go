@@ -19,12 +19,10 @@ import (
 	"github.com/metasrv/metasrv/internal/rpcspec"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/server/internal/admit"
+	"github.com/metasrv/metasrv/server/internal/member"
 	"github.com/metasrv/metasrv/server/internal/respond"
 	"github.com/metasrv/metasrv/server/internal/rpcerr"
 )
-
-// protocolVersion is the protocol version in each response header.
-const protocolVersion = 1
 
 // interceptor handles each RPC before and after its service. It refuses requests that this member
 // must not answer, and fills the response headers. It converts errors to gRPC statuses, and panics
@@ -99,7 +97,7 @@ func (i *interceptor) answer(
 // elsewhere changes the error OVERLOADED of a full follower to NOT_READY. After OVERLOADED, clients
 // ask the same member again. After NOT_READY, they ask another member.
 func (i *interceptor) elsewhere(err error) error {
-	if i.leaderElsewhere() == nil {
+	if i.member.OtherLeader() == nil {
 		return err
 	}
 	return metasrv.ErrNotReady.With("%v", err)
@@ -118,7 +116,7 @@ func (i *interceptor) admitCaller(ctx context.Context, method string) (auth.Call
 func (i *interceptor) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
 	started := time.Now()
 	method, early := nativeMethod(info.FullMethod)
-	ctx, cancel := endWith(ss.Context(), i.stop.ending)
+	ctx, cancel := member.CancelWith(ss.Context(), i.member.Shutdown().Ending)
 	defer cancel()
 
 	open := i.metrics.openStreams.WithLabelValues(method)
@@ -169,34 +167,22 @@ func (i *interceptor) stream(srv any, ss grpc.ServerStream, info *grpc.StreamSer
 func (i *interceptor) admit(spec *rpcspec.Spec, early bool, req any) error {
 	header := requestHeader(req)
 	if !early {
-		want, have := header.GetClusterId(), i.clusterID()
-		if want != 0 && have != 0 && want != have {
-			return metasrv.ErrClusterMismatch.With("the request is for cluster %d, this is cluster %d", want, have)
-		}
-		if asked := header.GetClusterIncarnation(); asked != 0 && have != 0 && asked != i.incarnation.Load() {
-			return metasrv.ErrClusterMismatch.With("the request is for incarnation %016x of cluster %d; the cluster was restored or recovered since, and is in incarnation %016x",
-				asked, have, i.incarnation.Load())
+		if err := i.member.CheckCluster(header); err != nil {
+			return err
 		}
 	}
 	if beat, is := req.(*metasrvpb.HeartbeatRequest); is {
-		i.visitors.RecordCall(beat.GetPeer().GetId(), 0)
+		i.member.Reach().RecordCall(beat.GetPeer().GetId(), 0)
 	}
 	switch {
 	case spec.Err != nil:
 		return metasrv.ErrPermissionDenied.With("the RPC is not declared correctly: %v", spec.Err)
 	case spec.IsWrite():
-		return i.admitWrite(header)
+		return i.member.AdmitWrite(header)
 	case spec.IsHeartbeat():
-		return i.requireLeader()
+		return i.member.RequireLeader()
 	}
 	return nil
-}
-
-// admitWrite is like requireLeader, and records that the write of a client has arrived.
-func (s *services) admitWrite(h *metasrvpb.RequestHeader) error {
-	err := s.requireLeader()
-	s.visitors.RecordWrite(h.GetLeaderUnreached() && errors.Is(err, metasrv.ErrNotLeader))
-	return err
 }
 
 // requestHeader returns the header of a request, or nil if it has none.
@@ -211,11 +197,9 @@ func requestHeader(req any) *metasrvpb.RequestHeader {
 
 // header returns the header fields that all responses of this member share.
 func (i *interceptor) header() *metasrvpb.ResponseHeader {
-	return &metasrvpb.ResponseHeader{
-		ProtocolVersion: protocolVersion, ClusterId: i.clusterID(), ClusterIncarnation: i.incarnation.Load(),
-		ClusterGeneration: i.generation.Load(), ClusterRestoredAtMs: i.restoredAt.Load(), Member: i.memberID,
-		MembersDigest: i.announcer.digest.Load(),
-	}
+	h := &metasrvpb.ResponseHeader{}
+	i.member.FillHeader(h)
+	return h
 }
 
 // complete fills the header of a response. The handler has set only the revision.
@@ -232,15 +216,14 @@ func (i *interceptor) complete(resp any) {
 		h = &metasrvpb.ResponseHeader{}
 		respond.SetHeader(m, h)
 	}
-	h.ProtocolVersion, h.ClusterId, h.Member, h.MembersDigest = protocolVersion, i.clusterID(), i.memberID, i.announcer.digest.Load()
-	h.ClusterIncarnation, h.ClusterGeneration, h.ClusterRestoredAtMs = i.incarnation.Load(), i.generation.Load(), i.restoredAt.Load()
+	i.member.FillHeader(h)
 }
 
 // finish measures and logs an answered RPC. It returns the status of err, or nil if err is nil.
 func (i *interceptor) finish(ctx context.Context, method string, started time.Time, err error) *status.Status {
 	var s *status.Status
 	if err != nil {
-		s = rpcerr.Status(err, i.leaderElsewhere())
+		s = rpcerr.Status(err, i.member.OtherLeader())
 	}
 	elapsed := time.Since(started)
 	i.metrics.observe(method, s.Code(), elapsed)
@@ -251,7 +234,7 @@ func (i *interceptor) finish(ctx context.Context, method string, started time.Ti
 	if rpcerr.IsInternal(s.Code()) {
 		level = slog.LevelError
 	}
-	if s != nil && i.log.Enabled(ctx, level) {
+	if s != nil && i.member.Log().Enabled(ctx, level) {
 		args := []any{"method", method, "code", s.Code().String(), "error", err, "duration", elapsed}
 		if id := traceOf(ctx); id != "" {
 			args = append(args, "trace_id", id)
@@ -259,7 +242,7 @@ func (i *interceptor) finish(ctx context.Context, method string, started time.Ti
 		if p, ok := errors.AsType[*panicError](err); ok {
 			args = append(args, "stack", string(p.stack))
 		}
-		i.log.Log(ctx, level, "request not answered", args...)
+		i.member.Log().Log(ctx, level, "request not answered", args...)
 	}
 	return s
 }
@@ -317,7 +300,7 @@ func (s *stream) RecvMsg(m any) error {
 // returned.
 func (s *stream) await(m any) error {
 	received := make(chan error, 1)
-	s.interceptor.helpers.Go(func() { received <- s.receive(m) })
+	s.interceptor.member.Go(func() { received <- s.receive(m) })
 	select {
 	case err := <-received:
 		return err
@@ -337,4 +320,26 @@ func (s *stream) receive(m any) error {
 func (s *stream) SendMsg(m any) error {
 	s.interceptor.complete(m)
 	return s.ServerStream.SendMsg(m)
+}
+
+// redirect returns the error for a request that this member has refused, or that has ended with
+// err. While the member hands the leadership over, redirect waits until it can name the new metasrv
+// leader. Clients can then retry there at once.
+func (i *interceptor) redirect(ctx context.Context, method string, err error) error {
+	if err == nil || i.member.Shutdown().Resigning.Err() == nil {
+		return err
+	}
+	spec := rpcspec.Of(method)
+	forLeader := spec.IsWrite() || spec.IsHeartbeat()
+	if !errors.Is(err, metasrv.ErrNotLeader) && (!forLeader || !errors.Is(err, metasrv.ErrNotReady)) {
+		return err
+	}
+	select {
+	case <-i.member.Shutdown().Ending.Done():
+	case <-ctx.Done():
+	}
+	if i.member.OtherLeader() == nil {
+		return err
+	}
+	return i.member.NotLeaderError()
 }

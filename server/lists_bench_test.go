@@ -256,7 +256,7 @@ func reportWalk(b *testing.B, m *testMemberServer) func() uint64 {
 			}
 		}
 	}
-	tracker := m.services.term.Load().Tracker
+	tracker := m.services.member.Term().Tracker
 	return func() (sum uint64) {
 		for _, p := range places {
 			report, _ := tracker.Region(p.node, p.region, p.replica)

@@ -3,15 +3,9 @@ package server
 import (
 	"context"
 
-	"github.com/metasrv/metasrv"
 	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
 	"github.com/metasrv/metasrv/scheduler/history"
 )
-
-// memberAsker is a node that can ask other members. Nodes of simulations may lack it.
-type memberAsker interface {
-	AskMember(ctx context.Context, id string, request *peerpb.Request) (*peerpb.Response, error)
-}
 
 // followLoads copies what the metasrv leader records about loads, until ctx ends.
 func (s *services) followLoads(ctx context.Context) error {
@@ -19,22 +13,18 @@ func (s *services) followLoads(ctx context.Context) error {
 		return nil
 	}
 	s.past.Follow(ctx, func() history.Ask {
-		if leader := s.leaderElsewhere(); leader != nil {
+		if leader := s.member.OtherLeader(); leader != nil {
 			return s.askLoads(leader.GetId())
 		}
 		return nil
-	}, s.log)
+	}, s.member.Log())
 	return nil
 }
 
 // askLoads returns a function that asks a member for loads.
-func (s *services) askLoads(member string) history.Ask {
+func (s *services) askLoads(memberID string) history.Ask {
 	return func(ctx context.Context, request *peerpb.LoadsRequest) (*peerpb.LoadsResponse, error) {
-		node, can := s.node.(memberAsker)
-		if !can {
-			return nil, metasrv.ErrNotReady.With("this node can't ask other members")
-		}
-		response, err := node.AskMember(ctx, member, &peerpb.Request{Request: &peerpb.Request_Loads{Loads: request}})
+		response, err := s.member.AskMember(ctx, memberID, &peerpb.Request{Request: &peerpb.Request_Loads{Loads: request}})
 		return response.GetLoads(), err
 	}
 }
@@ -46,8 +36,8 @@ func (s *services) recordLoads(ctx context.Context, l *history.Loop) {
 		return
 	}
 	var others []history.Ask
-	for _, m := range s.node.Members() {
-		if id := m.Record.GetId(); id != s.memberID {
+	for _, m := range s.member.Members() {
+		if id := m.Record.GetId(); id != s.member.ID() {
 			others = append(others, s.askLoads(id))
 		}
 	}

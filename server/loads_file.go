@@ -51,13 +51,13 @@ func (f *loadsFile) await(ctx context.Context) bool {
 // keepLoads reads the saved history, and then saves it regularly and when ctx ends.
 func (s *Server) keepLoads(ctx context.Context) {
 	f := &s.services.pastFile
-	if _, ok := s.services.node.(*raftfsm.Node); !ok { // simulated nodes have no disk
+	if _, ok := s.services.member.Node.(*raftfsm.Node); !ok { // simulated nodes have no disk
 		close(f.read)
 		return
 	}
 	f.floor.Store(s.cfg.MinFreeDisk)
-	status := s.services.node.Status()
-	for ; status.ClusterID == 0; status = s.services.node.Status() {
+	status := s.services.member.Status()
+	for ; status.ClusterID == 0; status = s.services.member.Status() {
 		if !control.Pause(ctx, healthPeriod) {
 			return
 		}

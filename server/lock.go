@@ -9,6 +9,7 @@ import (
 	"github.com/metasrv/metasrv/lock"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/server/internal/member"
 	"github.com/metasrv/metasrv/server/internal/respond"
 )
 
@@ -40,21 +41,21 @@ func (s lockService) Lock(ctx context.Context, req *metasrvpb.LockRequest) (*met
 		return nil, err
 	}
 	var result storagepb.ClaimResult
-	h, err := s.execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_CLAIM, command, &result)
+	h, err := s.member.Execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_CLAIM, command, &result)
 	if err != nil {
 		return nil, err
 	}
 	claim := result.GetClaim()
 	holder := claim.GetHolder()
 	if result.GetAhead() > 0 {
-		wait := &claimWait{services: s.services, kind: lockKind, name: req.GetName(), holder: holder, until: s.stop.ending}
+		wait := &claimWait{services: s.services, kind: lockKind, name: req.GetName(), holder: holder, until: s.member.Shutdown().Ending}
 		if command.GetHolder() == 0 {
 			if wait.resumable = req.GetHeader().GetRequestId() != nil; wait.resumable {
 				s.resumed.Store(holder, wait)
 			} else {
-				wait.until = s.stop.resigning
-				if s.stop.join() {
-					defer s.stop.leave()
+				wait.until = s.member.Shutdown().Resigning
+				if s.member.Shutdown().Join() {
+					defer s.member.Shutdown().Leave()
 				}
 			}
 			wait.renew = time.Duration(command.GetTtlMs()) * time.Millisecond / 3
@@ -63,7 +64,7 @@ func (s lockService) Lock(ctx context.Context, req *metasrvpb.LockRequest) (*met
 		if claim, err = wait.untilHeld(ctx); err != nil {
 			return nil, err
 		}
-		h = revision(s.node.View())
+		h = member.HeaderAt(s.member.View())
 	}
 	return &metasrvpb.LockResponse{Header: h, Key: lock.UnlockKey(holder, req.GetName()), FencingToken: claim.GetFencingToken()}, nil
 }
@@ -103,7 +104,7 @@ func (s lockService) OpenHolder(ctx context.Context, req *metasrvpb.OpenHolderRe
 		return nil, err
 	}
 	var result storagepb.HolderResult
-	h, err := s.execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_OPEN_HOLDER,
+	h, err := s.member.Execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_OPEN_HOLDER,
 		&storagepb.OpenHolder{TtlMs: req.GetTtlMs(), Name: req.GetName(), Owner: s.newOwner(ctx)}, &result)
 	if err != nil {
 		return nil, err
@@ -124,9 +125,9 @@ func (s lockService) KeepHolder(ctx context.Context, req *metasrvpb.KeepHolderRe
 
 func (s lockService) CloseHolder(ctx context.Context, req *metasrvpb.CloseHolderRequest) (*metasrvpb.CloseHolderResponse, error) {
 	if err := s.checkOwner(ctx, req.GetHolder(), closesHolder); err != nil {
-		return &metasrvpb.CloseHolderResponse{Header: revision(s.node.View())}, ignoreUnknownHolder(err)
+		return &metasrvpb.CloseHolderResponse{Header: member.HeaderAt(s.member.View())}, ignoreUnknownHolder(err)
 	}
-	h, err := s.execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_CLOSE_HOLDER,
+	h, err := s.member.Execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_CLOSE_HOLDER,
 		&storagepb.CloseHolder{Holder: req.GetHolder()}, &storagepb.HolderResult{})
 	if err != nil {
 		return nil, err
@@ -139,7 +140,7 @@ func (s lockService) ListLocks(ctx context.Context, req *metasrvpb.ListLocksRequ
 	if err != nil {
 		return nil, err
 	}
-	view, err := s.read(ctx, req.GetHeader())
+	view, err := s.member.ReadState(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
 	}
@@ -148,7 +149,7 @@ func (s lockService) ListLocks(ctx context.Context, req *metasrvpb.ListLocksRequ
 		kind = electionKind
 	}
 	page := s.answers.NewPage(ctx, cmp.Or(req.GetLimit(), listedLocks))
-	resp := &metasrvpb.ListLocksResponse{Header: view.header()}
+	resp := &metasrvpb.ListLocksResponse{Header: view.Header()}
 	resp.NextPageToken, err = respond.Paginate(page, resp, lock.AllBehind(view, kind, req.GetPrefix(), []byte(after)),
 		func(n lock.Named) error { return page.Add(s.namedClaims(view, n)) },
 		func(n lock.Named) string { return respond.NameToken(string(n.Name)) })
@@ -158,9 +159,9 @@ func (s lockService) ListLocks(ctx context.Context, req *metasrvpb.ListLocksRequ
 
 // namedClaims returns the claims on a name in the form of the API. Only the metasrv leader knows
 // the age of claims, because it has the leader time.
-func (s lockService) namedClaims(view reading, named lock.Named) *metasrvpb.NamedClaims {
+func (s lockService) namedClaims(view member.Reading, named lock.Named) *metasrvpb.NamedClaims {
 	claims := &metasrvpb.NamedClaims{Name: named.Name}
-	leadership, leads := s.node.Leadership()
+	leadership, leads := s.member.Leadership()
 	for _, c := range named.Claims {
 		shown := &metasrvpb.HolderClaim{Holder: c.GetHolder(), FencingToken: c.GetFencingToken(), Value: c.GetValue()}
 		if holder, err := lock.Holder(view, c.GetHolder()); err == nil {

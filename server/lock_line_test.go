@@ -11,6 +11,7 @@ import (
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/scheduler/locks"
+	"github.com/metasrv/metasrv/server/internal/member"
 )
 
 const inLine = 100
@@ -202,7 +203,7 @@ func TestObserversLeaveAMemberThatIsCutOff(t *testing.T) {
 		if _, err := o.Recv(); err != nil {
 			t.Fatal(err)
 		}
-		m.node.setAge(2 * watchContact)
+		m.node.setAge(2 * member.MaxWatchStaleness)
 		m.node.follow(nil)
 		if r, err := o.Recv(); refusalOf(err).Reason != "NOT_READY" {
 			t.Errorf("the observer is told %v, %v", r, err)

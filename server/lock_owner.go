@@ -3,12 +3,14 @@ package server
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/auth"
 	"github.com/metasrv/metasrv/lock"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/server/internal/member"
 )
 
 // The owner of a holder never changes, and ids are never used again. So a check before the command
@@ -17,7 +19,7 @@ import (
 // newOwner returns the owner for a holder that the caller opens, or nil if there can be none.
 func (s *services) newOwner(ctx context.Context) *storagepb.Owner {
 	c := callOf(ctx)
-	if c == nil || s.node.View().ClusterVersion() < lock.OwnersSince {
+	if c == nil || s.member.View().ClusterVersion() < lock.OwnersSince {
 		return nil
 	}
 	return c.caller.Owner()
@@ -40,9 +42,9 @@ func (s *services) checkOwner(ctx context.Context, holder uint64, action holderA
 	if c == nil {
 		return nil
 	}
-	view := s.node.View()
+	view := s.member.View()
 	if !lock.WasOpened(view, holder) {
-		if view, err = s.node.Barrier(ctx); err != nil {
+		if view, err = s.member.Barrier(ctx); err != nil {
 			return err
 		}
 	}
@@ -57,7 +59,7 @@ func (s *services) checkOwner(ctx context.Context, holder uint64, action holderA
 		return nil
 	}
 	name := auth.Caller{Name: owner.GetName(), Role: owner.GetRole()}
-	if delegated := action == claimsWithHolder && auth.Delegates(owner); !delegated && !c.caller.MayUse(view, owner, wallTime()) {
+	if delegated := action == claimsWithHolder && auth.Delegates(owner); !delegated && !c.caller.MayUse(view, owner, time.Now().UnixMilli()) {
 		return metasrv.ErrPermissionDenied.With("%s may not %s holder %d, which belongs to %s; that needs the role admin or operator", c.caller, action, holder, name)
 	}
 	c.otherOwner = name.String()
@@ -67,9 +69,9 @@ func (s *services) checkOwner(ctx context.Context, holder uint64, action holderA
 // withdraw removes a claim for a caller. If there is no such claim, it does nothing.
 func (s *services) withdraw(ctx context.Context, h *metasrvpb.RequestHeader, command *storagepb.Withdraw) (*metasrvpb.ResponseHeader, error) {
 	if err := s.checkOwner(ctx, command.GetHolder(), usesHolder); err != nil {
-		return revision(s.node.View()), ignoreUnknownHolder(err)
+		return member.HeaderAt(s.member.View()), ignoreUnknownHolder(err)
 	}
-	return s.execute(ctx, h, storagepb.CommandKind_COMMAND_KIND_WITHDRAW, command, &storagepb.ClaimResult{})
+	return s.member.Execute(ctx, h, storagepb.CommandKind_COMMAND_KIND_WITHDRAW, command, &storagepb.ClaimResult{})
 }
 
 func ignoreUnknownHolder(err error) error {

@@ -13,8 +13,8 @@ import (
 // together, their claims take up the room until they expire. awaitRoom returns ErrTooManyClaims if
 // there is no room, and every holder with a claim was renewed after the call began.
 func (s *services) awaitRoom(ctx context.Context, kind storagepb.ClaimKind, name []byte, holder uint64, value []byte) error {
-	t := s.term.Load()
-	err := lock.CheckRoom(s.node.View(), kind, name, holder, value)
+	t := s.member.Term()
+	err := lock.CheckRoom(s.member.View(), kind, name, holder, value)
 	if err == nil || t == nil {
 		return err
 	}
@@ -26,20 +26,20 @@ func (s *services) awaitRoom(ctx context.Context, kind storagepb.ClaimKind, name
 	began := t.Now()
 	ticker := time.NewTicker(locks.Period)
 	defer ticker.Stop()
-	for err != nil && lock.AnyUnheard(s.node.View(), kind, name, began) {
+	for err != nil && lock.AnyUnheard(s.member.View(), kind, name, began) {
 		select {
 		case <-ticker.C:
 		case <-ctx.Done():
 			return err
 		case <-t.Context().Done():
 			return context.Cause(t.Context())
-		case <-s.stop.ending.Done():
-			return context.Cause(s.stop.ending)
+		case <-s.member.Shutdown().Ending.Done():
+			return context.Cause(s.member.Shutdown().Ending)
 		}
 		if err := s.gate.admitAgain(ctx); err != nil {
 			return err
 		}
-		err = lock.CheckRoom(s.node.View(), kind, name, holder, value)
+		err = lock.CheckRoom(s.member.View(), kind, name, holder, value)
 	}
 	return err
 }

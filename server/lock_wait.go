@@ -8,6 +8,7 @@ import (
 	"github.com/metasrv/metasrv/lock"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
+	"github.com/metasrv/metasrv/server/internal/member"
 )
 
 // claimWait waits until a claim is the first on its name.
@@ -48,7 +49,7 @@ const (
 //   - ErrUnauthenticated or ErrPermissionDenied: the caller has lost its rights while it waited.
 //   - ErrStillWaiting: the caller's deadline is near. The claim keeps its place.
 func (w *claimWait) untilHeld(ctx context.Context) (*storagepb.ClaimRecord, error) {
-	ctx, cancel := endWith(ctx, w.until)
+	ctx, cancel := member.CancelWith(ctx, w.until)
 	defer cancel()
 	claim, err := w.untilAnswerIsDue(ctx)
 	if err != nil && w.until.Err() != nil {
@@ -84,7 +85,7 @@ func (w *claimWait) await(ctx context.Context) (*storagepb.ClaimRecord, error) {
 		renewal = ticker.C
 	}
 	for {
-		view := w.node.View()
+		view := w.member.View()
 		place, err := lock.PlaceOf(view, w.kind, w.name, w.holder)
 		if err != nil {
 			return nil, err
@@ -106,11 +107,11 @@ func (w *claimWait) await(ctx context.Context) (*storagepb.ClaimRecord, error) {
 // has renewed the holder, and the claim may have become the first. The renewal gives the caller the
 // full time of the lock.
 func (w *claimWait) resume(ctx context.Context) error {
-	leadership, leads := w.node.Leadership()
+	leadership, leads := w.member.Leadership()
 	if !w.resumable || !leads {
 		return nil
 	}
-	record, err := lock.Holder(w.node.View(), w.holder)
+	record, err := lock.Holder(w.member.View(), w.holder)
 	if err != nil || uint64(leadership.Now()) <= record.GetRenewedAtMs()+newHolder {
 		return err
 	}
@@ -151,7 +152,7 @@ func (w *claimWait) end(ctx context.Context) {
 	case !w.resumable:
 		w.withdraw(ctx)
 	default:
-		w.helpers.Go(func() {
+		w.member.Go(func() {
 			select {
 			case <-w.until.Done(): // the claim keeps its place at the next metasrv leader
 			case <-time.After(w.resumeTime):
@@ -165,17 +166,17 @@ func (w *claimWait) end(ctx context.Context) {
 
 // withdraw withdraws the claim. If that fails, the holder expires.
 func (w *claimWait) withdraw(ctx context.Context) {
-	if _, leads := w.node.Leadership(); !leads {
+	if _, leads := w.member.Leadership(); !leads {
 		return // the caller may wait at the next metasrv leader
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), withdrawTimeout)
 	defer cancel()
-	_, err := w.node.Propose(ctx, state.Proposal{
+	_, err := w.member.Propose(ctx, state.Proposal{
 		Kind:    storagepb.CommandKind_COMMAND_KIND_WITHDRAW,
 		Payload: &storagepb.Withdraw{Kind: w.kind, Name: w.name, Holder: w.holder},
 	})
 	if err != nil {
-		w.log.Warn("claim of a caller that went away is not withdrawn, it expires", "name", string(w.name), "holder", w.holder, "error", err)
+		w.member.Log().Warn("claim of a caller that went away is not withdrawn, it expires", "name", string(w.name), "holder", w.holder, "error", err)
 	}
 }
 

@@ -16,15 +16,15 @@ type maintenanceService struct {
 
 // Snapshot streams the whole state. The state is at least as new as the request demands.
 func (s maintenanceService) Snapshot(req *metasrvpb.SnapshotRequest, stream grpc.ServerStreamingServer[metasrvpb.SnapshotResponse]) error {
-	if _, err := s.read(stream.Context(), req.GetHeader()); err != nil {
+	if _, err := s.member.ReadState(stream.Context(), req.GetHeader()); err != nil {
 		return err
 	}
-	leave, err := s.enterSurvey(stream.Context(), admit.MaxDownloads)
+	leave, err := s.member.AcquireScanSlot(stream.Context(), admit.MaxDownloads)
 	if err != nil {
 		return err
 	}
 	defer leave()
-	snap := s.node.Snapshot()
+	snap := s.member.Snapshot()
 	first := &metasrvpb.SnapshotResponse{
 		Header:     &metasrvpb.ResponseHeader{Revision: snap.Meta.GetRevision()},
 		TotalBytes: uint64(snap.Size()),

@@ -10,7 +10,7 @@ import (
 
 // Hash returns the hashes of this member's state at several indexes.
 func (s maintenanceService) Hash(context.Context, *metasrvpb.HashRequest) (*metasrvpb.HashResponse, error) {
-	status, hashes := s.node.Status(), s.node.Hashes()
+	status, hashes := s.member.Status(), s.member.Hashes()
 	resp := &metasrvpb.HashResponse{
 		Header:        &metasrvpb.ResponseHeader{Revision: status.Revision},
 		Present:       &metasrvpb.StateHash{Index: hashes.Index, Hash: hashes.Hash},

@@ -8,6 +8,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm"
 	"github.com/metasrv/metasrv/server/internal/hostport"
+	"github.com/metasrv/metasrv/server/internal/member"
 )
 
 // AddMember adds a member as a non-voter.
@@ -16,39 +17,39 @@ func (s maintenanceService) AddMember(ctx context.Context, req *metasrvpb.AddMem
 	if err != nil {
 		return nil, err
 	}
-	index, err := s.node.AddMember(ctx, server, raftfsm.Change{At: req.GetConfigurationIndex(), Promote: req.GetPromote()})
+	index, err := s.member.AddMember(ctx, server, raftfsm.Change{At: req.GetConfigurationIndex(), Promote: req.GetPromote()})
 	if err != nil {
 		return nil, err
 	}
-	s.log.Info("member added as a non-voter", "added", server.ID, "raft_addr", server.RaftAddr, "promote", req.GetPromote(), "index", index)
-	return &metasrvpb.AddMemberResponse{Header: revision(s.node.View()), ConfigurationIndex: index, Promotes: req.GetPromote()}, nil
+	s.member.Log().Info("member added as a non-voter", "added", server.ID, "raft_addr", server.RaftAddr, "promote", req.GetPromote(), "index", index)
+	return &metasrvpb.AddMemberResponse{Header: member.HeaderAt(s.member.View()), ConfigurationIndex: index, Promotes: req.GetPromote()}, nil
 }
 
 // PromoteMember makes a non-voter a voter.
 func (s maintenanceService) PromoteMember(ctx context.Context, req *metasrvpb.PromoteMemberRequest) (*metasrvpb.PromoteMemberResponse, error) {
-	if err := validateMemberID(req.GetId()); err != nil {
+	if err := member.ValidateID(req.GetId()); err != nil {
 		return nil, err
 	}
-	index, err := s.node.PromoteMember(ctx, req.GetId(), raftfsm.Change{At: req.GetConfigurationIndex()})
+	index, err := s.member.PromoteMember(ctx, req.GetId(), raftfsm.Change{At: req.GetConfigurationIndex()})
 	if err != nil {
 		return nil, err
 	}
-	s.announcer.update(s.node.Members) // from now on, the cluster may outlive this member
-	s.log.Info("member promoted to a voter", "promoted", req.GetId(), "index", index)
-	return &metasrvpb.PromoteMemberResponse{Header: revision(s.node.View()), ConfigurationIndex: index}, nil
+	s.member.AnnounceMembers() // from now on, the cluster may outlive this member
+	s.member.Log().Info("member promoted to a voter", "promoted", req.GetId(), "index", index)
+	return &metasrvpb.PromoteMemberResponse{Header: member.HeaderAt(s.member.View()), ConfigurationIndex: index}, nil
 }
 
 // RemoveMember removes a member for good.
 func (s maintenanceService) RemoveMember(ctx context.Context, req *metasrvpb.RemoveMemberRequest) (*metasrvpb.RemoveMemberResponse, error) {
-	if err := validateMemberID(req.GetId()); err != nil {
+	if err := member.ValidateID(req.GetId()); err != nil {
 		return nil, err
 	}
-	index, err := s.node.RemoveMember(ctx, req.GetId(), raftfsm.Removal{Force: req.GetForce(), Shrink: req.GetShrink()}, raftfsm.Change{At: req.GetConfigurationIndex()})
+	index, err := s.member.RemoveMember(ctx, req.GetId(), raftfsm.Removal{Force: req.GetForce(), Shrink: req.GetShrink()}, raftfsm.Change{At: req.GetConfigurationIndex()})
 	if err != nil {
 		return nil, err
 	}
-	s.log.Info("member removed", "removed", req.GetId(), "force", req.GetForce(), "shrink", req.GetShrink(), "index", index)
-	return &metasrvpb.RemoveMemberResponse{Header: revision(s.node.View()), ConfigurationIndex: index}, nil
+	s.member.Log().Info("member removed", "removed", req.GetId(), "force", req.GetForce(), "shrink", req.GetShrink(), "index", index)
+	return &metasrvpb.RemoveMemberResponse{Header: member.HeaderAt(s.member.View()), ConfigurationIndex: index}, nil
 }
 
 // UpdateMember changes the raft address of a member.
@@ -57,34 +58,28 @@ func (s maintenanceService) UpdateMember(ctx context.Context, req *metasrvpb.Upd
 	if err != nil {
 		return nil, err
 	}
-	index, err := s.node.UpdateMember(ctx, server, raftfsm.Change{At: req.GetConfigurationIndex()})
+	index, err := s.member.UpdateMember(ctx, server, raftfsm.Change{At: req.GetConfigurationIndex()})
 	if err != nil {
 		return nil, err
 	}
-	s.log.Info("raft address of a member changed", "changed", server.ID, "raft_addr", server.RaftAddr, "index", index)
-	return &metasrvpb.UpdateMemberResponse{Header: revision(s.node.View()), ConfigurationIndex: index}, nil
+	s.member.Log().Info("raft address of a member changed", "changed", server.ID, "raft_addr", server.RaftAddr, "index", index)
+	return &metasrvpb.UpdateMemberResponse{Header: member.HeaderAt(s.member.View()), ConfigurationIndex: index}, nil
 }
 
 // TransferLeadership makes another voter the metasrv leader. Every member answers it.
 func (s maintenanceService) TransferLeadership(
 	ctx context.Context, req *metasrvpb.TransferLeadershipRequest,
 ) (*metasrvpb.TransferLeadershipResponse, error) {
-	transfer := s.node.TransferLeadership
-	if node, ok := s.node.(TransferRequester); ok {
-		transfer = node.RequestTransfer
-	} else if err := s.requireLeader(); err != nil {
-		return nil, err
-	}
-	id, err := transfer(ctx, req.GetId())
+	id, err := s.member.RequestTransfer(ctx, req.GetId())
 	if err != nil {
 		return nil, err
 	}
-	s.log.Info("leadership handed over", "to", id)
-	return &metasrvpb.TransferLeadershipResponse{Header: revision(s.node.View()), Id: id}, nil
+	s.member.Log().Info("leadership handed over", "to", id)
+	return &metasrvpb.TransferLeadershipResponse{Header: member.HeaderAt(s.member.View()), Id: id}, nil
 }
 
 func serverOf(id, raftAddr string) (raftfsm.Server, error) {
-	if err := validateMemberID(id); err != nil {
+	if err := member.ValidateID(id); err != nil {
 		return raftfsm.Server{}, err
 	}
 	host, err := hostport.Host(raftAddr)

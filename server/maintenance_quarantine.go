@@ -15,6 +15,7 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/router"
 	"github.com/metasrv/metasrv/scheduler/restore"
+	"github.com/metasrv/metasrv/server/internal/member"
 	"github.com/metasrv/metasrv/server/internal/respond"
 	"github.com/metasrv/metasrv/server/internal/seq"
 )
@@ -26,20 +27,20 @@ func (s maintenanceService) Quarantine(ctx context.Context, req *metasrvpb.Quara
 	if err != nil {
 		return nil, err
 	}
-	view, leave, err := s.survey(ctx, nil)
+	view, leave, err := s.member.ScanAsLeader(ctx, nil)
 	if err != nil {
 		return nil, err
 	}
 	defer leave()
-	t := s.term.Load()
+	t := s.member.Term()
 	if t == nil {
-		return nil, s.notLeader()
+		return nil, s.member.NotLeaderError()
 	}
-	resp := &metasrvpb.QuarantineResponse{Header: revision(view)}
-	if n := len(auth.Unconfirmed(view, wallTime())); n > 0 {
+	resp := &metasrvpb.QuarantineResponse{Header: member.HeaderAt(view)}
+	if n := len(auth.Unconfirmed(view, time.Now().UnixMilli())); n > 0 {
 		resp.RestoredTokens = new(uint64(n))
 	}
-	if q := quarantined(view); q != nil {
+	if q := machine.Quarantined(view); q != nil {
 		resp.Quarantined, resp.Origin, resp.SinceMs = true, q.GetOrigin(), q.GetSinceMs()
 	}
 	nodes, err := t.Tracker.Nodes(view, time.Now())
@@ -65,7 +66,7 @@ func (s maintenanceService) Quarantine(ctx context.Context, req *metasrvpb.Quara
 		},
 		func(n heartbeat.NodeStatus) string { return respond.IDToken(uint64(n.ID)) })
 	if err == nil && resp.NextPageToken == "" {
-		if resp.Report, err = t.restore.Report(ctx, view, restore.MaxListed); err != nil {
+		if resp.Report, err = t.Restore.Report(ctx, view, restore.MaxListed); err != nil {
 			s.answers.Drop(resp)
 		}
 	}
@@ -76,7 +77,7 @@ func (s maintenanceService) Quarantine(ctx context.Context, req *metasrvpb.Quara
 const unknownField = 5
 
 // addUnknownOf adds the replicas that a node has reported, but that the state doesn't have.
-func addUnknownOf(ctx context.Context, page *respond.Page, view state.View, t *term, unknownOf router.UnknownReplicas, id metasrv.NodeID) error {
+func addUnknownOf(ctx context.Context, page *respond.Page, view state.View, t *member.Term, unknownOf router.UnknownReplicas, id metasrv.NodeID) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -85,7 +86,7 @@ func addUnknownOf(ctx context.Context, page *respond.Page, view state.View, t *t
 		return err
 	}
 	for _, u := range unknown {
-		if u.Kept && quarantined(view) == nil {
+		if u.Kept && machine.Quarantined(view) == nil {
 			continue
 		}
 		if err := page.Add(u); err != nil {
@@ -97,7 +98,7 @@ func addUnknownOf(ctx context.Context, page *respond.Page, view state.View, t *t
 
 // EndQuarantine confirms a restored or recovered state.
 func (s maintenanceService) EndQuarantine(ctx context.Context, req *metasrvpb.EndQuarantineRequest) (*metasrvpb.EndQuarantineResponse, error) {
-	view, err := s.node.Barrier(ctx)
+	view, err := s.member.Barrier(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -105,31 +106,31 @@ func (s maintenanceService) EndQuarantine(ctx context.Context, req *metasrvpb.En
 	if req.GetClusterId() != cluster.GetClusterId() {
 		return nil, metasrv.InvalidArgument("cluster_id", "is %d, this is cluster %d", req.GetClusterId(), cluster.GetClusterId())
 	}
-	t := s.term.Load()
+	t := s.member.Term()
 	if t == nil {
-		return nil, s.notLeader()
+		return nil, s.member.NotLeaderError()
 	}
 	if err := acceptDataLoss(ctx, t, req); err != nil {
 		return nil, err
 	}
-	h, err := s.execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_END_QUARANTINE,
+	h, err := s.member.Execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_END_QUARANTINE,
 		&storagepb.EndQuarantine{ClusterId: cluster.GetClusterId(), Incarnation: cluster.GetIncarnation()}, &emptypb.Empty{})
 	if err != nil {
 		return nil, err
 	}
 	if cluster.GetQuarantine() != nil {
-		s.log.Warn("the state was confirmed: removed replicas are dropped from now on", "cluster_id", cluster.GetClusterId(),
+		s.member.Log().Warn("the state was confirmed: removed replicas are dropped from now on", "cluster_id", cluster.GetClusterId(),
 			"origin", cluster.GetQuarantine().GetOrigin())
 	}
 	// The state is confirmed, even if there is no time for the report.
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	report, _ := t.restore.Report(ctx, s.node.View(), 0)
+	report, _ := t.Restore.Report(ctx, s.member.View(), 0)
 	return &metasrvpb.EndQuarantineResponse{Header: h, Report: report}, nil
 }
 
 // acceptDataLoss goes on without missing replicas, if the request says so.
-func acceptDataLoss(ctx context.Context, t *term, req *metasrvpb.EndQuarantineRequest) error {
+func acceptDataLoss(ctx context.Context, t *member.Term, req *metasrvpb.EndQuarantineRequest) error {
 	if !req.GetAcceptDataLoss() {
 		if len(req.GetTableIds()) > 0 {
 			return metasrv.InvalidArgument("table_ids", "needs accept_data_loss")
@@ -141,9 +142,5 @@ func acceptDataLoss(ctx context.Context, t *term, req *metasrvpb.EndQuarantineRe
 		tables = append(tables, metasrv.TableID(id))
 	}
 	t.Log.Warn("a person has accepted the loss of rows after the restore", "table_ids", req.GetTableIds())
-	return t.restore.AcceptDataLoss(ctx, tables)
+	return t.Restore.AcceptDataLoss(ctx, tables)
 }
-
-// quarantined returns the origin of a state that must still be confirmed, or nil for any other
-// state.
-func quarantined(v state.View) *storagepb.Quarantine { return machine.Quarantined(v) }

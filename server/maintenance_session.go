@@ -8,6 +8,7 @@ import (
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/machine"
+	"github.com/metasrv/metasrv/server/internal/member"
 	"github.com/metasrv/metasrv/server/internal/respond"
 	"github.com/metasrv/metasrv/server/internal/seq"
 )
@@ -29,17 +30,17 @@ func (s maintenanceService) Sessions(ctx context.Context, req *metasrvpb.Session
 	if err != nil {
 		return nil, err
 	}
-	view, err := s.read(ctx, req.GetHeader())
+	view, err := s.member.ReadState(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
 	}
-	leadership, ok := s.node.Leadership()
+	leadership, ok := s.member.Leadership()
 	if !ok {
-		return nil, s.notLeader()
+		return nil, s.member.NotLeaderError()
 	}
 	now := leadership.Now()
 	resp := &metasrvpb.SessionsResponse{
-		Header:          revision(view),
+		Header:          member.HeaderAt(view),
 		TtlMs:           uint64(machine.SessionTTL(view, now).Milliseconds()),
 		ConfiguredTtlMs: uint64(machine.ConfiguredSessionTTL(view).Milliseconds()),
 		Open:            machine.CountSessions(view),
@@ -66,7 +67,7 @@ func (s maintenanceService) ConfigureSessions(
 		return nil, metasrv.InvalidArgument("ttl_ms", "sessions can be forgotten from %s to %s after their last use, not %s",
 			minSessionTTL, maxSessionTTL, time.Duration(ttl)*time.Millisecond)
 	}
-	h, err := s.execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SESSIONS,
+	h, err := s.member.Execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SESSIONS,
 		&storagepb.ConfigureSessions{TtlMs: req.GetTtlMs()}, &storagepb.SessionConfig{})
 	if err != nil {
 		return nil, err

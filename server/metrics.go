@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/metasrv/metasrv/raftfsm"
+	"github.com/metasrv/metasrv/server/internal/member"
 )
 
 // newRegistry returns a registry with the metrics of the process. It doesn't use Prometheus's
@@ -62,7 +63,7 @@ func (m *rpcMetrics) observe(method string, code codes.Code, elapsed time.Durati
 
 // nodeCollector exports the status of a node as metrics.
 type nodeCollector struct {
-	node Node
+	node member.Node
 	// ready reports whether clients may be sent to the member.
 	ready   func() bool
 	metrics []nodeMetric
@@ -73,7 +74,7 @@ type nodeMetric struct {
 	value func(raftfsm.Status) float64
 }
 
-func newNodeCollector(node Node, ready func() bool) *nodeCollector {
+func newNodeCollector(node member.Node, ready func() bool) *nodeCollector {
 	metric := func(name, help string, value func(raftfsm.Status) float64) nodeMetric {
 		return nodeMetric{prometheus.NewDesc("metasrv_"+name, help, nil, nil), value}
 	}

@@ -57,6 +57,8 @@ type testNode struct {
 	onGet atomic.Pointer[func(key string)]
 	// wrapView, if set, is applied to each result of View.
 	wrapView atomic.Pointer[func(state.View) state.View]
+	// otherMoved gives the member m2 another address.
+	otherMoved atomic.Bool
 	// quarantined puts the state in quarantine.
 	quarantined atomic.Bool
 	// revisionsAwaited counts the calls of WaitRevision that had to wait.
@@ -225,8 +227,12 @@ func (n *testNode) Members() []raftfsm.Member {
 	leader, _ := n.Leader()
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	other := otherMember()
+	if n.otherMoved.Load() {
+		other.GrpcAddr = "10.0.0.4:3002"
+	}
 	return []raftfsm.Member{
-		{Record: otherMember(), Voter: true, Leader: leader.GetId() == "m2", DiskFull: n.otherFull, NotReady: n.otherNotReady, Notices: n.otherNotices},
+		{Record: other, Voter: true, Leader: leader.GetId() == "m2", DiskFull: n.otherFull, NotReady: n.otherNotReady, Notices: n.otherNotices},
 		{Record: n.self, Voter: true, Leader: leader.GetId() == testMember},
 	}
 }

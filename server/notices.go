@@ -16,6 +16,7 @@ import (
 	"github.com/metasrv/metasrv/scheduler/decision"
 	"github.com/metasrv/metasrv/scheduler/moves"
 	"github.com/metasrv/metasrv/scheduler/observed"
+	"github.com/metasrv/metasrv/server/internal/member"
 )
 
 const (
@@ -35,38 +36,38 @@ func (s *services) notices(now time.Time) (notices []string) {
 	if last, overdue := s.backups.Overdue(now); overdue {
 		notices = append(notices, health.BackupOld(s.backups.Store.String(), last).String())
 	}
-	if t := s.term.Load(); t != nil {
-		if names := t.restore.Renamed(s.node.View()); len(names) > 0 {
+	if t := s.member.Term(); t != nil {
+		if names := t.Restore.Renamed(s.member.View()); len(names) > 0 {
 			notices = append(notices, health.TablesRenamed(names).String())
 		}
-		if r := t.risks.Load(); r != nil {
-			notices = append(notices, riskNotices(r, s.node.View(), now)...)
+		if r := s.risks.Load(); r != nil {
+			notices = append(notices, riskNotices(r, s.member.View(), now)...)
 		}
-		nodes, _ := t.Tracker.Nodes(s.node.View(), now) // a damaged record fails each list of nodes
+		nodes, _ := t.Tracker.Nodes(s.member.View(), now) // a damaged record fails each list of nodes
 		if store := s.certificates["client"]; store != nil && slices.ContainsFunc(nodes, func(n heartbeat.NodeStatus) bool { return n.State != metasrvpb.NodeState_NODE_STATE_LIVE }) {
 			if refusal := store.LastRefusal(); refusal != "" {
-				notices = append(notices, health.NodesMayBeRefused(s.memberID, refusal).String())
+				notices = append(notices, health.NodesMayBeRefused(s.member.ID(), refusal).String())
 			}
 		}
 		if nodes = slices.DeleteFunc(nodes, func(n heartbeat.NodeStatus) bool { return n.Implausible == "" }); len(nodes) > 0 {
 			notices = append(notices, health.ReportsImplausible(nodes[0].ID, nodes[0].Implausible, len(nodes)-1).String())
 		}
-		if flapping := t.scheduler.Flapping(); len(flapping) > 0 {
+		if flapping := t.Scheduler.Flapping(); len(flapping) > 0 {
 			notices = append(notices, health.NodesFlap(flapping[0], len(flapping)-1).String())
 		}
-		if p := t.progress.Load(); p != nil && p.longest.For > standstillLimit {
+		if p := s.progress.Load(); p != nil && p.longest.For > standstillLimit {
 			notices = append(notices, health.ProcedureStandsStill(p.longest.ProcedureID, p.longest.For).String())
 		}
 	}
-	notices = append(notices, schedulerNotices(s.node.View(), now)...)
+	notices = append(notices, schedulerNotices(s.member.View(), now)...)
 	// A backup may be restored in order to look at it, so here missing members are no problem.
-	plan := machine.Plan(s.node.View())
-	if lost, missing := stillLost(plan, s.node.Members()), s.node.Status().MissingVoters; missing > 0 && len(lost) > 0 && !plan.GetRecovered() {
+	plan := machine.Plan(s.member.View())
+	if lost, missing := stillLost(plan, s.member.Members()), s.member.Status().MissingVoters; missing > 0 && len(lost) > 0 && !plan.GetRecovered() {
 		notices = append(notices, health.MembersMissing(missing, lost, "restore").String())
 	}
-	notices = slices.Concat(notices, s.memberSettings().Notices(), restoredTokenNotices(s.node.View()), s.expiryNotices(now))
-	told := endingCertificates(s.certificates, s.memberID, now)
-	for _, m := range s.node.Members() {
+	notices = slices.Concat(notices, s.memberSettings().Notices(), restoredTokenNotices(s.member.View()), s.expiryNotices(now))
+	told := endingCertificates(s.certificates, s.member.ID(), now)
+	for _, m := range s.member.Members() {
 		told = append(told, m.Notices...)
 	}
 	for _, notice := range told {
@@ -80,7 +81,7 @@ func (s *services) notices(now time.Time) (notices []string) {
 // endingCertificates returns a notice for each certificate that a member should renew. stores has
 // the certificates by the port that uses them. Ports whose certificates end at the same time share
 // a notice.
-func endingCertificates(stores map[string]*certs.Store, member string, now time.Time) (notices []string) {
+func endingCertificates(stores map[string]*certs.Store, memberID string, now time.Time) (notices []string) {
 	own, cas := map[time.Time][]string{}, map[time.Time][]string{}
 	for _, port := range slices.Sorted(maps.Keys(stores)) {
 		cert, ca := stores[port].Validity()
@@ -92,7 +93,7 @@ func endingCertificates(stores map[string]*certs.Store, member string, now time.
 		}
 	}
 	for _, end := range slices.SortedFunc(maps.Keys(own), time.Time.Compare) {
-		notices = append(notices, health.CertificateEnds(member, own[end], end).String())
+		notices = append(notices, health.CertificateEnds(memberID, own[end], end).String())
 	}
 	for _, end := range slices.SortedFunc(maps.Keys(cas), time.Time.Compare) {
 		notices = append(notices, health.CAEnds(cas[end], end).String())
@@ -108,14 +109,15 @@ type progress struct {
 }
 
 // watchProcedures looks regularly for procedures that make no progress, until ctx ends.
-func (s *services) watchProcedures(ctx context.Context, t *term) {
+func (s *services) watchProcedures(ctx context.Context, t *member.Term) {
+	defer s.progress.Store(nil)
 	ticker := time.NewTicker(standstillPeriod)
 	defer ticker.Stop()
 	for {
-		if running, longest, err := t.moves.Standstill(ctx, s.node.View(), time.Now()); err == nil {
-			t.progress.Store(&progress{running, longest})
+		if running, longest, err := t.Moves.Standstill(ctx, s.member.View(), time.Now()); err == nil {
+			s.progress.Store(&progress{running, longest})
 		} else if ctx.Err() == nil {
-			s.log.Warn("the progress of procedures can't be read", "error", err)
+			s.member.Log().Warn("the progress of procedures can't be read", "error", err)
 		}
 		select {
 		case <-ctx.Done():
@@ -126,20 +128,22 @@ func (s *services) watchProcedures(ctx context.Context, t *term) {
 }
 
 // watchRisks looks regularly for risks and violations, until ctx ends.
-func (s *services) watchRisks(ctx context.Context, t *term) {
+func (s *services) watchRisks(ctx context.Context, t *member.Term) {
+	defer s.risks.Store(nil)
+	defer s.violations.Store(nil)
 	for pause := riskPeriod; control.Pause(ctx, pause); {
 		began := time.Now()
-		if risks, err := s.risks(ctx, t); err == nil {
-			t.risks.Store(&risks)
+		if risks, err := s.findRisks(ctx, t); err == nil {
+			s.risks.Store(&risks)
 		} else if ctx.Err() == nil {
-			s.log.Warn("the zones of regions and the dropped tables can't be read", "error", err)
+			s.member.Log().Warn("the zones of regions and the dropped tables can't be read", "error", err)
 		}
 		pause = max(riskPeriod, riskCost*time.Since(began))
 	}
 }
 
-func (s *services) risks(ctx context.Context, t *term) (observed.Risks, error) {
-	index, err := s.placed.Index(ctx)
+func (s *services) findRisks(ctx context.Context, t *member.Term) (observed.Risks, error) {
+	index, err := s.member.ReplicaCounter().Index(ctx)
 	if err != nil {
 		return observed.Risks{}, err
 	}
@@ -147,8 +151,8 @@ func (s *services) risks(ctx context.Context, t *term) (observed.Risks, error) {
 	if err != nil {
 		return observed.Risks{}, err
 	}
-	if err := s.findViolations(ctx, t, index, nodes); err != nil && ctx.Err() == nil {
-		s.log.Warn("the placement of regions can't be checked", "error", err)
+	if err := s.findViolations(ctx, index, nodes); err != nil && ctx.Err() == nil {
+		s.member.Log().Warn("the placement of regions can't be checked", "error", err)
 	}
 	return index.Risks(ctx, nodes)
 }

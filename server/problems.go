@@ -1,7 +1,6 @@
 package server
 
 import (
-	"context"
 	"slices"
 	"time"
 
@@ -13,6 +12,7 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/machine"
 	"github.com/metasrv/metasrv/server/internal/admit"
 	"github.com/metasrv/metasrv/server/internal/hostport"
+	"github.com/metasrv/metasrv/server/internal/member"
 	"github.com/metasrv/metasrv/server/internal/reach"
 )
 
@@ -22,64 +22,53 @@ func (s *Server) Report(r *peerpb.MemberReport) {
 	if !s.ready.Load() {
 		return
 	}
-	v := &s.services.visitors
-	r.Problems, r.Unreachable = s.services.ownProblems(s.services.node.Status()), len(v.Stranded()) > 0
+	v := s.services.member.Reach()
+	r.Problems, r.Unreachable = s.services.ownProblems(s.services.member.Status()), len(v.Stranded()) > 0
 	r.Security, r.Expiries = s.securitySettings(), expiringSoon(s.services.callerCredentials(time.Now()), time.Now())
 	if s.security != nil {
 		r.Certificate = s.security.certs.Certificate().Raw
 	}
-	if _, leads := s.services.node.Leadership(); !leads {
+	if _, leads := s.services.member.Leadership(); !leads {
 		r.SearchingNodeIds = v.Searching(time.Now())
 	}
-}
-
-// reportOf returns the report of another member, and asks for it if m has none. It returns nil if
-// the member doesn't answer in time.
-func (s *services) reportOf(ctx context.Context, m raftfsm.Member) *peerpb.MemberReport {
-	node, can := s.node.(memberAsker)
-	if m.Report != nil || !can {
-		return m.Report
-	}
-	response, _ := node.AskMember(ctx, m.Record.GetId(), &peerpb.Request{Request: &peerpb.Request_Term{Term: &peerpb.TermRequest{Readiness: true}}})
-	return response.GetTerm().GetReport()
 }
 
 // ownProblems returns what this member finds wrong with itself, and with the addresses of the
 // others.
 func (s *services) ownProblems(status raftfsm.Status) (problems []*metasrvpb.Problem) {
-	add := func(kind string, p health.Problem) { problems = append(problems, p.Of(kind, s.memberID)) }
+	add := func(kind string, p health.Problem) { problems = append(problems, p.Of(kind, s.member.ID())) }
 	if status.Conflict != nil {
-		add(health.KindLostEntries, health.EntriesLost(s.memberID, status.Conflict))
+		add(health.KindLostEntries, health.EntriesLost(s.member.ID(), status.Conflict))
 	}
 	if status.Twin != "" {
-		add(health.KindCopiedMember, health.MemberCopied(s.memberID, "a second time, with the raft address "+status.Twin))
+		add(health.KindCopiedMember, health.MemberCopied(s.member.ID(), "a second time, with the raft address "+status.Twin))
 	}
 	for _, other := range status.Strangers {
 		problems = append(problems, health.OtherAtAddress(other.At.ID, other.At.RaftAddr, other.ID, other.Cluster).Of(health.KindWrongAddress, other.At.ID))
 	}
 	problems = append(problems, s.tlsProblems(status.TLSFailures)...)
 	if s.gate.authMissing.Load() {
-		add(health.KindAuthMissing, health.AuthMissing(s.memberID))
+		add(health.KindAuthMissing, health.AuthMissing(s.member.ID()))
 	}
-	switch missing := s.visitors.Stranded(); {
+	switch missing := s.member.Reach().Stranded(); {
 	case len(missing) == 0:
 	case len(reach.WithoutClients(missing)) == 0:
-		add(health.KindUnreachable, health.ClientsMissMember(s.memberID, s.clientAddr()))
+		add(health.KindUnreachable, health.ClientsMissMember(s.member.ID(), s.clientAddr()))
 	default:
-		add(health.KindUnreachable, health.NodesMissMember(s.memberID, s.clientAddr(), reach.WithoutClients(missing)))
+		add(health.KindUnreachable, health.NodesMissMember(s.member.ID(), s.clientAddr(), reach.WithoutClients(missing)))
 	}
 	if limit, most := s.conns.Exceeded(); limit == admit.OpenFilesLimit {
-		add(health.KindConnections, health.OutOfFiles(s.memberID, most, s.conns.Files.Limit))
+		add(health.KindConnections, health.OutOfFiles(s.member.ID(), most, s.conns.Files.Limit))
 	} else if limit != "" {
-		add(health.KindConnections, health.OutOfConnections(s.memberID, most))
+		add(health.KindConnections, health.OutOfConnections(s.member.ID(), most))
 	}
 	return problems
 }
 
 // clientAddr returns the client address that this member has published.
 func (s *services) clientAddr() string {
-	for _, m := range s.node.Members() {
-		if m.Record.GetId() == s.memberID {
+	for _, m := range s.member.Members() {
+		if m.Record.GetId() == s.member.ID() {
 			return m.Record.GetGrpcAddr()
 		}
 	}
@@ -88,8 +77,8 @@ func (s *services) clientAddr() string {
 
 // clusterProblems returns the problems of the other members, and of the cluster. Only the metasrv
 // leader knows them.
-func (s *services) clusterProblems(t *term, status raftfsm.Status) (problems []*metasrvpb.Problem) {
-	members := s.node.Members()
+func (s *services) clusterProblems(t *member.Term, status raftfsm.Status) (problems []*metasrvpb.Problem) {
+	members := s.member.Members()
 	for _, m := range members {
 		problems = append(problems, m.Report.GetProblems()...)
 		if id := m.Record.GetId(); m.SlowWrites > 0 {
@@ -99,7 +88,7 @@ func (s *services) clusterProblems(t *term, status raftfsm.Status) (problems []*
 	if ids, addr := onLoopback(members); len(ids) > 0 {
 		problems = append(problems, health.MembersOnLoopback(ids, addr).Of(health.KindAddresses, ""))
 	}
-	view := s.node.View()
+	view := s.member.View()
 	plan := machine.Plan(view)
 	for _, m := range members {
 		if id := m.Record.GetId(); !m.Voter && slices.Contains(plan.GetPromote(), id) {
@@ -116,7 +105,7 @@ func (s *services) clusterProblems(t *term, status raftfsm.Status) (problems []*
 		w := all[0]
 		problems = append(problems, health.OtherAtNodeAddress(w.Node, w.Addr, w.Down, w.Caller, w.Refusal, len(all)-1).Of(health.KindNodeAddress, ""))
 	}
-	return append(problems, t.violations.Load().problems(view, time.Now())...)
+	return append(problems, s.violations.Load().problems(view, time.Now())...)
 }
 
 // stillLost returns the lost members of a plan, without those whose ids are in use again.

@@ -52,7 +52,8 @@ func TestChangedMembersArePushed(t *testing.T) {
 		d := m.addDatanode(t, 1)
 		before := d.beat(t).GetHeader().GetMembersDigest()
 		began := time.Now()
-		m.services.announcer.update(func() []raftfsm.Member { return membersAt("10.0.0.1:3002", "10.0.0.4:3002") })
+		m.node.otherMoved.Store(true)
+		m.services.member.AnnounceMembers()
 		pushed, err := d.stream.Recv()
 		if err != nil || before == 0 || pushed.GetHeader().GetMembersDigest() == before || time.Since(began) > 0 || pushed.GetLeaseMs() != 0 {
 			t.Errorf("after %s, the digest %d is followed by %v, %v", time.Since(began), before, pushed, err)

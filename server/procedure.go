@@ -5,6 +5,7 @@ import (
 	"context"
 	"iter"
 	"slices"
+	"time"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/catalog"
@@ -14,6 +15,7 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/scheduler/moves"
 	"github.com/metasrv/metasrv/server/internal/admit"
+	"github.com/metasrv/metasrv/server/internal/member"
 	"github.com/metasrv/metasrv/server/internal/respond"
 	"github.com/metasrv/metasrv/server/internal/seq"
 )
@@ -21,28 +23,28 @@ import (
 // StartProcedure checks the request, chooses a node if the request names none, and creates the
 // procedure. Each step checks again what may have changed since.
 func (s clusterService) StartProcedure(ctx context.Context, req *metasrvpb.StartProcedureRequest) (*metasrvpb.StartProcedureResponse, error) {
-	t := s.term.Load()
+	t := s.member.Term()
 	if t == nil {
-		return nil, s.notLeader()
+		return nil, s.member.NotLeaderError()
 	}
-	leave, err := s.enterSurvey(ctx, admit.MaxScans())
+	leave, err := s.member.AcquireScanSlot(ctx, admit.MaxScans())
 	if err != nil {
 		return nil, err
 	}
 	defer leave()
-	command, err := t.moves.Start(ctx, req)
+	command, err := t.Moves.Start(ctx, req)
 	leave()
 	var result storagepb.ProcedureResult
 	var h *metasrvpb.ResponseHeader
 	if err != nil {
-		h, err = s.firstResult(ctx, req.GetHeader(), err, &result)
+		h, err = s.member.ResultOfRetry(ctx, req.GetHeader(), err, &result)
 	} else {
-		h, err = s.execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_CREATE_PROCEDURE, command, &result)
+		h, err = s.member.Execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_CREATE_PROCEDURE, command, &result)
 	}
 	if err != nil {
 		return nil, err
 	}
-	shown, err := t.showProcedure(ctx, s.node.View(), result.GetProcedure())
+	shown, err := showProcedure(ctx, t, s.member.View(), result.GetProcedure())
 	return &metasrvpb.StartProcedureResponse{Header: h, Procedure: shown}, err
 }
 
@@ -51,7 +53,7 @@ func (s clusterService) ListProcedures(ctx context.Context, req *metasrvpb.ListP
 	if err != nil {
 		return nil, err
 	}
-	view, leave, err := s.survey(ctx, req.GetHeader())
+	view, leave, err := s.member.ScanAsLeader(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
 	}
@@ -61,9 +63,9 @@ func (s clusterService) ListProcedures(ctx context.Context, req *metasrvpb.ListP
 		return nil, err
 	}
 	page := s.answers.NewPage(ctx, req.GetLimit()).InScan(leave)
-	t := s.term.Load()
-	show := t.procedureShower(ctx, view.View)
-	resp := &metasrvpb.ListProceduresResponse{Header: view.header()}
+	t := s.member.Term()
+	show := procedureShower(ctx, t, view.View)
+	resp := &metasrvpb.ListProceduresResponse{Header: view.Header()}
 	resp.NextPageToken, err = respond.Paginate(page, resp, seq.Of(list),
 		func(r *storagepb.ProcedureRecord) error {
 			info, err := show(r)
@@ -77,7 +79,7 @@ func (s clusterService) ListProcedures(ctx context.Context, req *metasrvpb.ListP
 }
 
 // proceduresBehind returns the requested procedures with an id above after, sorted by id.
-func proceduresBehind(view reading, req *metasrvpb.ListProceduresRequest, after uint64) ([]*storagepb.ProcedureRecord, error) {
+func proceduresBehind(view member.Reading, req *metasrvpb.ListProceduresRequest, after uint64) ([]*storagepb.ProcedureRecord, error) {
 	known := []iter.Seq2[*storagepb.ProcedureRecord, error]{procedure.Running(view)}
 	if req.GetEnded() {
 		known = append(known, procedure.Ended(view))
@@ -104,7 +106,7 @@ func wantedProcedure(req *metasrvpb.ListProceduresRequest, r *storagepb.Procedur
 }
 
 func (s clusterService) GetProcedure(ctx context.Context, req *metasrvpb.GetProcedureRequest) (*metasrvpb.GetProcedureResponse, error) {
-	view, leave, err := s.survey(ctx, req.GetHeader())
+	view, leave, err := s.member.ScanAsLeader(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
 	}
@@ -113,28 +115,28 @@ func (s clusterService) GetProcedure(ctx context.Context, req *metasrvpb.GetProc
 	if err != nil {
 		return nil, err
 	}
-	shown, err := s.term.Load().showProcedure(ctx, view.View, r)
-	return &metasrvpb.GetProcedureResponse{Header: view.header(), Procedure: shown}, err
+	shown, err := showProcedure(ctx, s.member.Term(), view.View, r)
+	return &metasrvpb.GetProcedureResponse{Header: view.Header(), Procedure: shown}, err
 }
 
 func (s clusterService) CancelProcedure(ctx context.Context, req *metasrvpb.CancelProcedureRequest) (*metasrvpb.CancelProcedureResponse, error) {
 	var result storagepb.ProcedureResult
-	h, err := s.execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_CANCEL_PROCEDURE,
-		&storagepb.CancelProcedure{Id: req.GetProcedureId(), Reason: req.GetReason(), WallTimeMs: wallTime()}, &result)
+	h, err := s.member.Execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_CANCEL_PROCEDURE,
+		&storagepb.CancelProcedure{Id: req.GetProcedureId(), Reason: req.GetReason(), WallTimeMs: time.Now().UnixMilli()}, &result)
 	if err != nil {
 		return nil, err
 	}
-	shown, err := s.term.Load().showProcedure(ctx, s.node.View(), result.GetProcedure())
+	shown, err := showProcedure(ctx, s.member.Term(), s.member.View(), result.GetProcedure())
 	return &metasrvpb.CancelProcedureResponse{Header: h, Procedure: shown}, err
 }
 
 // UndrainNode lets a drained node get replicas again.
 func (s clusterService) UndrainNode(ctx context.Context, req *metasrvpb.UndrainNodeRequest) (*metasrvpb.UndrainNodeResponse, error) {
-	kind, command, err := moves.Undrain(s.node.View(), metasrv.NodeID(req.GetNodeId()))
+	kind, command, err := moves.Undrain(s.member.View(), metasrv.NodeID(req.GetNodeId()))
 	if err != nil {
 		return nil, err
 	}
-	r, err := s.propose(ctx, req.GetHeader(), kind, command)
+	r, err := s.member.Submit(ctx, req.GetHeader(), kind, command)
 	if err != nil {
 		return nil, err
 	}
@@ -143,18 +145,18 @@ func (s clusterService) UndrainNode(ctx context.Context, req *metasrvpb.UndrainN
 
 // showProcedure returns a procedure in the form of the API. Only the metasrv leader knows its
 // progress.
-func (t *term) showProcedure(ctx context.Context, view state.View, r *storagepb.ProcedureRecord) (*metasrvpb.Procedure, error) {
-	return t.procedureShower(ctx, view)(r)
+func showProcedure(ctx context.Context, t *member.Term, view state.View, r *storagepb.ProcedureRecord) (*metasrvpb.Procedure, error) {
+	return procedureShower(ctx, t, view)(r)
 }
 
 // procedureShower returns a function that converts the procedures of a view to the form of the API.
-func (t *term) procedureShower(ctx context.Context, view state.View) func(*storagepb.ProcedureRecord) (*metasrvpb.Procedure, error) {
+func procedureShower(ctx context.Context, t *member.Term, view state.View) func(*storagepb.ProcedureRecord) (*metasrvpb.Procedure, error) {
 	if t == nil {
-		return func(r *storagepb.ProcedureRecord) (*metasrvpb.Procedure, error) { return showProcedure(view, r), nil }
+		return func(r *storagepb.ProcedureRecord) (*metasrvpb.Procedure, error) { return procedureInfo(view, r), nil }
 	}
-	addProgress := t.moves.Progress(ctx, view)
+	addProgress := t.Moves.Progress(ctx, view)
 	return func(r *storagepb.ProcedureRecord) (*metasrvpb.Procedure, error) {
-		p := showProcedure(view, r)
+		p := procedureInfo(view, r)
 		if procedure.HasEnded(r) {
 			return p, nil
 		}
@@ -162,8 +164,8 @@ func (t *term) procedureShower(ctx context.Context, view state.View) func(*stora
 	}
 }
 
-// showProcedure returns a procedure in the form of the API, without its progress.
-func showProcedure(view state.View, r *storagepb.ProcedureRecord) *metasrvpb.Procedure {
+// procedureInfo returns a procedure in the form of the API, without its progress.
+func procedureInfo(view state.View, r *storagepb.ProcedureRecord) *metasrvpb.Procedure {
 	p := &metasrvpb.Procedure{
 		ProcedureId: r.Id, Kind: r.Spec.GetKind(), State: r.State, Step: r.Step,
 		RegionId: r.Spec.GetRegionId(), NodeId: r.Spec.GetNodeId(), TargetNodeId: r.Spec.GetTargetNodeId(),

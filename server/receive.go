@@ -235,7 +235,7 @@ func (r *receiver) admitLarge(ctx context.Context, fullMethod string) error {
 		return err
 	}
 	if rpcspec.Of(method).IsWrite() && !early { // early requests are forwarded
-		return r.requireLeader()
+		return r.member.RequireLeader()
 	}
 	return nil
 }
@@ -248,7 +248,7 @@ func (r *receiver) await(in incoming, size int, memory *admit.Reservation) (mem.
 		err  error
 	}
 	arrived := make(chan result, 1)
-	r.helpers.Go(func() { // ends when the request is answered
+	r.member.Go(func() { // ends when the request is answered
 		data, err := whole(in, size)
 		arrived <- result{data, err}
 	})

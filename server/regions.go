@@ -13,6 +13,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/router"
 	"github.com/metasrv/metasrv/scheduler/observed"
+	"github.com/metasrv/metasrv/server/internal/member"
 	"github.com/metasrv/metasrv/server/internal/respond"
 )
 
@@ -21,14 +22,14 @@ func (s clusterService) ListRegions(ctx context.Context, req *metasrvpb.ListRegi
 	if err != nil {
 		return nil, err
 	}
-	view, leave, err := s.survey(ctx, req.GetHeader())
+	view, leave, err := s.member.ScanAsLeader(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
 	}
 	defer leave()
 	var index *observed.Index
 	if req.GetTableName() == nil && (req.GetNodeId() != 0 || req.GetOnlyProblems()) {
-		if index, err = s.placed.Index(ctx); err != nil {
+		if index, err = s.member.ReplicaCounter().Index(ctx); err != nil {
 			return nil, err
 		}
 		view.View = index.View
@@ -41,7 +42,7 @@ func (s clusterService) ListRegions(ctx context.Context, req *metasrvpb.ListRegi
 	regions.node, regions.onlyProblems = req.GetNodeId(), req.GetOnlyProblems()
 	page := s.answers.NewPage(ctx, req.GetLimit()).InScan(leave)
 	defer page.Close()
-	resp := &metasrvpb.ListRegionsResponse{Header: view.header()}
+	resp := &metasrvpb.ListRegionsResponse{Header: view.Header()}
 	if req.GetTableName() == nil {
 		page.MaxScanned = catalog.MaxScanned
 		resp.NextPageToken, err = respond.Paginate(page, resp, regions.routes(index, metasrv.TableID(after)),
@@ -61,7 +62,7 @@ func (s clusterService) ListRegions(ctx context.Context, req *metasrvpb.ListRegi
 }
 
 func (s clusterService) GetRegion(ctx context.Context, req *metasrvpb.GetRegionRequest) (*metasrvpb.GetRegionResponse, error) {
-	view, leave, err := s.survey(ctx, req.GetHeader())
+	view, leave, err := s.member.ScanAsLeader(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
 	}
@@ -71,7 +72,7 @@ func (s clusterService) GetRegion(ctx context.Context, req *metasrvpb.GetRegionR
 	if err != nil {
 		return nil, router.MissingRegion(view, id)
 	}
-	t := s.term.Load()
+	t := s.member.Term()
 	cluster, err := s.observe(view, false)
 	if err != nil {
 		return nil, err
@@ -81,13 +82,13 @@ func (s clusterService) GetRegion(ctx context.Context, req *metasrvpb.GetRegionR
 		if region.GetRegionId() != uint64(id) {
 			continue
 		}
-		resp := &metasrvpb.GetRegionResponse{Header: view.header(), Region: regions.info(record, region, regions.problems.Of(record, region))}
+		resp := &metasrvpb.GetRegionResponse{Header: view.Header(), Region: regions.info(record, region, regions.problems.Of(record, region))}
 		if running := procedure.OfRegion(view, id); running != 0 {
 			r, err := procedure.Get(view, running)
 			if err != nil {
 				return nil, err
 			}
-			if resp.Procedure, err = t.showProcedure(ctx, view.View, r); err != nil {
+			if resp.Procedure, err = showProcedure(ctx, t, view.View, r); err != nil {
 				return nil, err
 			}
 		}
@@ -111,7 +112,7 @@ type regionList struct {
 }
 
 func (s *services) regionList(c *observed.Cluster) *regionList {
-	return &regionList{Cluster: c, problems: c.Problems(s.pausedWhy(c.View))}
+	return &regionList{Cluster: c, problems: c.Problems(s.member.PauseReason(c.View))}
 }
 
 // observationLasts is how long further pages of a list reuse the observation of an earlier page.
@@ -119,8 +120,8 @@ const observationLasts = 250 * time.Millisecond
 
 // observe returns an observation of the cluster. With many nodes, observing them costs more than a
 // page of regions. So further pages reuse what an earlier page has observed of the nodes.
-func (s *services) observe(view reading, further bool) (*observed.Cluster, error) {
-	t, now := s.term.Load(), time.Now()
+func (s *services) observe(view member.Reading, further bool) (*observed.Cluster, error) {
+	t, now := s.member.Term(), time.Now()
 	if t == nil {
 		c := observed.New(view.View, nil, nil, now)
 		if _, err := c.Nodes(); err != nil {
@@ -129,7 +130,7 @@ func (s *services) observe(view reading, further bool) (*observed.Cluster, error
 		c.Remember()
 		return c, nil
 	}
-	c := t.observation.Load()
+	c := t.Observation.Load()
 	if !further || c == nil || now.Sub(c.Now) >= observationLasts {
 		c = observed.New(view.View, t.Tracker, nil, now)
 		if _, err := c.Nodes(); err != nil {
@@ -137,7 +138,7 @@ func (s *services) observe(view reading, further bool) (*observed.Cluster, error
 		}
 		c.Impatient()
 		c.Remember()
-		t.observation.Store(c.With(nil)) // a stored view would keep the old value of each later change in memory
+		t.Observation.Store(c.With(nil)) // a stored view would keep the old value of each later change in memory
 	}
 	return c.With(view.View), nil
 }

@@ -12,13 +12,13 @@ import (
 // function that changes it.
 var reloads = map[string]func(s *Server, next *Config){
 	"min-free-disk": func(s *Server, next *Config) {
-		if node, ok := s.services.node.(*raftfsm.Node); ok { // simulated nodes have no disk
+		if node, ok := s.services.member.Node.(*raftfsm.Node); ok { // simulated nodes have no disk
 			node.SetMinFreeDisk(next.MinFreeDisk)
 			s.services.pastFile.floor.Store(next.MinFreeDisk)
 		}
 	},
 	"leader-priority": func(s *Server, next *Config) {
-		if node, ok := s.services.node.(*raftfsm.Node); ok {
+		if node, ok := s.services.member.Node.(*raftfsm.Node); ok {
 			node.SetLeaderPriority(*cmp.Or(next.LeaderPriority, new(uint32(raftfsm.DefaultLeaderPriority))))
 		}
 	},

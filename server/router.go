@@ -9,8 +9,8 @@ import (
 	"github.com/metasrv/metasrv/heartbeat"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
-	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/router"
+	"github.com/metasrv/metasrv/server/internal/member"
 )
 
 const (
@@ -32,11 +32,11 @@ type routerService struct {
 // Create gets a plan for a table, and reserves everything in one command. The response is made from
 // the command's result. If the request is a retry, that is the result of the first attempt.
 func (s routerService) Create(ctx context.Context, req *metasrvpb.CreateRequest) (*metasrvpb.RouteResponse, error) {
-	t := s.term.Load()
+	t := s.member.Term()
 	if t == nil {
-		return nil, s.notLeader()
+		return nil, s.member.NotLeaderError()
 	}
-	if err := t.restore.AwaitNames(ctx); err != nil {
+	if err := t.Restore.AwaitNames(ctx); err != nil {
 		return nil, err
 	}
 	// The response copies all it needs from the route, so the record can be reused.
@@ -46,17 +46,17 @@ func (s routerService) Create(ctx context.Context, req *metasrvpb.CreateRequest)
 	}
 	defer s.blankRoutes.Put(blank)
 	for plans := 1; ; plans++ {
-		view := s.node.View()
+		view := s.member.View()
 		result := storagepb.TableResult{Route: blank}
-		command, done, err := t.creations.Plan(ctx, view, req, s.early)
+		command, done, err := t.Creations.Plan(ctx, view, req, s.early)
 		if err != nil {
-			h, err := s.firstResult(ctx, req.GetHeader(), err, &result)
+			h, err := s.member.ResultOfRetry(ctx, req.GetHeader(), err, &result)
 			if err != nil {
 				return nil, err
 			}
 			return s.created(h, t, &result), nil
 		}
-		h, err := s.execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_CREATE_TABLE, command, &result)
+		h, err := s.member.Execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_CREATE_TABLE, command, &result)
 		done(h.GetRevision())
 		// This error is about the plan and not the request. It is not remembered under the
 		// request's id, so the same request can try another plan.
@@ -71,11 +71,11 @@ func (s routerService) Create(ctx context.Context, req *metasrvpb.CreateRequest)
 }
 
 // created returns the response to a creation.
-func (s routerService) created(h *metasrvpb.ResponseHeader, t *term, result *storagepb.TableResult) *metasrvpb.RouteResponse {
+func (s routerService) created(h *metasrvpb.ResponseHeader, t *member.Term, result *storagepb.TableResult) *metasrvpb.RouteResponse {
 	resp := &metasrvpb.RouteResponse{Header: h}
 	record := router.Record{Table: result.GetTable(), Route: result.GetRoute()}
 	// The route is encoded already. Unknown fields are sent unchanged, as in Route.
-	resp.ProtoReflect().SetUnknown(s.routes.EncodeCreation(s.node.View(), record, t.Now()))
+	resp.ProtoReflect().SetUnknown(s.routes.EncodeCreation(s.member.View(), record, t.Now()))
 	return resp
 }
 
@@ -88,7 +88,7 @@ func newEncoder() *router.Encoder {
 
 // Route returns the routes of tables. Each version of a route is encoded once and then cached.
 func (s routerService) Route(ctx context.Context, req *metasrvpb.RouteRequest) (*metasrvpb.RouteResponse, error) {
-	view, err := s.read(ctx, req.GetHeader())
+	view, err := s.member.ReadState(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
 	}
@@ -99,7 +99,7 @@ func (s routerService) Route(ctx context.Context, req *metasrvpb.RouteRequest) (
 	if err != nil {
 		return nil, err
 	}
-	resp := &metasrvpb.RouteResponse{Header: view.header()}
+	resp := &metasrvpb.RouteResponse{Header: view.Header()}
 	size.AttachEncoded(resp, routes)
 	return resp, nil
 }
@@ -109,20 +109,14 @@ func (s routerService) Delete(ctx context.Context, req *metasrvpb.DeleteRequest)
 		return nil, inField("table_name", err)
 	}
 	var result storagepb.TableResult
-	h, err := s.execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_DROP_TABLE,
+	h, err := s.member.Execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_DROP_TABLE,
 		&storagepb.DropTable{Name: req.GetTableName()}, &result)
 	if err != nil {
 		return nil, err
 	}
-	b := router.NewBuilder(addresses(s.node.View()))
+	b := router.NewBuilder(member.NodeAddresses(s.member.View()))
 	route := b.Add(router.Record{Table: result.GetTable(), Route: result.GetRoute()})
 	return &metasrvpb.RouteResponse{Header: h, Peers: b.Peers(), TableRoutes: []*metasrvpb.TableRoute{route}}, nil
-}
-
-// addresses returns a function that returns the address of a node, or "" if the node is not
-// registered.
-func addresses(view state.View) func(metasrv.NodeID) string {
-	return func(id metasrv.NodeID) string { return heartbeat.Address(heartbeat.Value(view, id)) }
 }
 
 // inField prefixes the field in an error with the field of the enclosing message.

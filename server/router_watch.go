@@ -11,6 +11,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/router"
+	"github.com/metasrv/metasrv/server/internal/member"
 	"github.com/metasrv/metasrv/server/internal/seq"
 )
 
@@ -83,7 +84,7 @@ func routeChanges(view state.View, r state.Revision) ([]routeChange, error) {
 }
 
 func routesMessage(view state.View, h *metasrvpb.ResponseHeader, changes []routeChange, resume uint64) *metasrvpb.WatchRoutesResponse {
-	b := router.NewBuilder(addresses(view))
+	b := router.NewBuilder(member.NodeAddresses(view))
 	resp := &metasrvpb.WatchRoutesResponse{Header: h, Revision: resume}
 	for _, c := range changes {
 		if c.moved != nil {

@@ -16,23 +16,9 @@ import (
 	"github.com/metasrv/metasrv/scheduler/capacity"
 	"github.com/metasrv/metasrv/scheduler/decision"
 	"github.com/metasrv/metasrv/scheduler/explain"
+	"github.com/metasrv/metasrv/server/internal/member"
 	"github.com/metasrv/metasrv/server/internal/respond"
 )
-
-// schedulerLoop is the loop of the metasrv leader that makes decisions. The services ask it for
-// what the state doesn't have.
-type schedulerLoop interface {
-	// Policies returns the status of each policy in this term. The service adds modes and numbers
-	// of decisions.
-	Policies() []*metasrvpb.PolicyStatus
-	// Balance returns how evenly the datanodes are used, or nil if that is not known yet.
-	Balance() *metasrvpb.LoadBalance
-	// Stays returns what holds a region where it is, for people. It leaves out what package explain
-	// finds in the state.
-	Stays(metasrv.RegionID) []string
-	// Flapping returns the datanodes that have come back several times lately.
-	Flapping() []metasrv.NodeID
-}
 
 // schedulerService implements the Scheduler service.
 type schedulerService struct {
@@ -40,16 +26,16 @@ type schedulerService struct {
 	*services
 }
 
-// schedulerLoop returns the loop that makes decisions, or nil if it doesn't run on this member.
-func (s *services) schedulerLoop() schedulerLoop {
-	if t := s.term.Load(); t != nil {
-		return t.scheduler
+// SchedulerLoop returns the loop that makes decisions, or nil if it doesn't run on this member.
+func (s *services) schedulerLoop() member.SchedulerLoop {
+	if t := s.member.Term(); t != nil {
+		return t.Scheduler
 	}
 	return nil
 }
 
 func (s schedulerService) GetScheduler(ctx context.Context, req *metasrvpb.GetSchedulerRequest) (*metasrvpb.GetSchedulerResponse, error) {
-	view, err := s.readHeard(ctx, req.GetHeader())
+	view, err := s.member.ReadAsLeader(ctx, req.GetHeader())
 	if err == nil {
 		err = s.requireDecisions(view)
 	}
@@ -60,7 +46,7 @@ func (s schedulerService) GetScheduler(ctx context.Context, req *metasrvpb.GetSc
 	if err != nil {
 		return nil, err
 	}
-	resp := &metasrvpb.GetSchedulerResponse{Header: view.header(), Settings: settings.SchedulerSettings}
+	resp := &metasrvpb.GetSchedulerResponse{Header: view.Header(), Settings: settings.SchedulerSettings}
 	known := map[metasrvpb.SchedulerPolicy]*metasrvpb.PolicyStatus{}
 	if loop := s.schedulerLoop(); loop != nil {
 		resp.Balance = loop.Balance()
@@ -68,8 +54,8 @@ func (s schedulerService) GetScheduler(ctx context.Context, req *metasrvpb.GetSc
 			known[p.Policy] = p
 		}
 	}
-	if t := s.term.Load(); t != nil {
-		known[metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_CAPACITY] = t.capacity.Status()
+	if t := s.member.Term(); t != nil {
+		known[metasrvpb.SchedulerPolicy_SCHEDULER_POLICY_CAPACITY] = t.Capacity.Status()
 	}
 	counts := decision.Count(view)
 	for _, set := range settings.Policies {
@@ -106,7 +92,7 @@ func (s schedulerService) ConfigureScheduler(
 		command.Change = &storagepb.ConfigureScheduler_RemoveRule{RemoveRule: change.RemoveRule}
 	case *metasrvpb.ConfigureSchedulerRequest_Pause:
 		command.Change = &storagepb.ConfigureScheduler_Pause{Pause: &metasrvpb.SchedulerPause{
-			SinceMs: wallTime(), DurationMs: change.Pause.GetDurationMs(), Reason: change.Pause.GetReason(),
+			SinceMs: time.Now().UnixMilli(), DurationMs: change.Pause.GetDurationMs(), Reason: change.Pause.GetReason(),
 		}}
 	case *metasrvpb.ConfigureSchedulerRequest_Resume:
 		command.Change = &storagepb.ConfigureScheduler_Resume{Resume: change.Resume}
@@ -116,12 +102,12 @@ func (s schedulerService) ConfigureScheduler(
 		command.Change = &storagepb.ConfigureScheduler_IncludeTable{IncludeTable: change.IncludeTable}
 	}
 	result := &storagepb.SchedulerRecord{}
-	h, err := s.execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SCHEDULER, command, result)
+	h, err := s.member.Execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_CONFIGURE_SCHEDULER, command, result)
 	if err != nil {
 		return nil, err
 	}
 	settings := decision.WithDefaults(result).SchedulerSettings
-	s.log.Info("a setting of the scheduler was changed", "settings", settings.String())
+	s.member.Log().Info("a setting of the scheduler was changed", "settings", settings.String())
 	return &metasrvpb.ConfigureSchedulerResponse{Header: h, Settings: settings}, nil
 }
 
@@ -130,7 +116,7 @@ func (s schedulerService) ListDecisions(ctx context.Context, req *metasrvpb.List
 	if err != nil {
 		return nil, err
 	}
-	view, err := s.read(ctx, req.GetHeader())
+	view, err := s.member.ReadState(ctx, req.GetHeader())
 	if err == nil {
 		err = s.requireDecisions(view)
 	}
@@ -138,7 +124,7 @@ func (s schedulerService) ListDecisions(ctx context.Context, req *metasrvpb.List
 		return nil, err
 	}
 	page := s.answers.NewPage(ctx, req.GetLimit())
-	resp := &metasrvpb.ListDecisionsResponse{Header: view.header()}
+	resp := &metasrvpb.ListDecisionsResponse{Header: view.Header()}
 	filter := decision.Filter{
 		Policy: req.GetPolicy(), State: req.GetState(), Region: metasrv.RegionID(req.GetRegionId()), Node: metasrv.NodeID(req.GetNodeId()),
 	}
@@ -149,7 +135,7 @@ func (s schedulerService) ListDecisions(ctx context.Context, req *metasrvpb.List
 }
 
 func (s schedulerService) GetDecision(ctx context.Context, req *metasrvpb.GetDecisionRequest) (*metasrvpb.GetDecisionResponse, error) {
-	view, err := s.read(ctx, req.GetHeader())
+	view, err := s.member.ReadState(ctx, req.GetHeader())
 	if err == nil {
 		err = s.requireDecisions(view)
 	}
@@ -157,13 +143,13 @@ func (s schedulerService) GetDecision(ctx context.Context, req *metasrvpb.GetDec
 		return nil, err
 	}
 	d, err := decision.Get(view, req.GetDecisionId())
-	return &metasrvpb.GetDecisionResponse{Header: view.header(), Decision: d}, err
+	return &metasrvpb.GetDecisionResponse{Header: view.Header(), Decision: d}, err
 }
 
 func (s schedulerService) ReviewDecision(ctx context.Context, req *metasrvpb.ReviewDecisionRequest) (*metasrvpb.ReviewDecisionResponse, error) {
 	result := &storagepb.RecordDecisionsResult{}
-	h, err := s.execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_REVIEW_DECISION, &storagepb.ReviewDecision{
-		DecisionId: req.GetDecisionId(), Approve: req.GetApprove(), Reviewer: req.GetReviewer(), Review: req.GetReview(), WallTimeMs: wallTime(),
+	h, err := s.member.Execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_REVIEW_DECISION, &storagepb.ReviewDecision{
+		DecisionId: req.GetDecisionId(), Approve: req.GetApprove(), Reviewer: req.GetReviewer(), Review: req.GetReview(), WallTimeMs: time.Now().UnixMilli(),
 	}, result)
 	if err != nil {
 		return nil, err
@@ -175,7 +161,7 @@ func (s schedulerService) ReviewDecision(ctx context.Context, req *metasrvpb.Rev
 // request id.
 func (s schedulerService) ReportDecision(ctx context.Context, req *metasrvpb.ReportDecisionRequest) (*metasrvpb.ReportDecisionResponse, error) {
 	for {
-		view, err := s.read(ctx, nil)
+		view, err := s.member.ReadState(ctx, nil)
 		if err == nil {
 			err = s.requireDecisions(view)
 		}
@@ -189,7 +175,7 @@ func (s schedulerService) ReportDecision(ctx context.Context, req *metasrvpb.Rep
 		stored := proto.CloneOf(d)
 		news, err := capacity.Report(d, req, time.Now())
 		if err != nil || !news {
-			return &metasrvpb.ReportDecisionResponse{Header: view.header(), Decision: d}, err
+			return &metasrvpb.ReportDecisionResponse{Header: view.Header(), Decision: d}, err
 		}
 		if req.GetOutcome() == metasrvpb.DecisionOutcome_DECISION_OUTCOME_ACCEPTED {
 			withdrawn, err := s.confirm(ctx, stored)
@@ -201,12 +187,12 @@ func (s schedulerService) ReportDecision(ctx context.Context, req *metasrvpb.Rep
 			}
 		}
 		result := &storagepb.RecordDecisionsResult{}
-		h, err := s.execute(ctx, nil, storagepb.CommandKind_COMMAND_KIND_RECORD_DECISIONS, &storagepb.RecordDecisions{Decisions: []*metasrvpb.Decision{d}}, result)
+		h, err := s.member.Execute(ctx, nil, storagepb.CommandKind_COMMAND_KIND_RECORD_DECISIONS, &storagepb.RecordDecisions{Decisions: []*metasrvpb.Decision{d}}, result)
 		if err != nil {
 			return nil, err
 		}
 		if stored = result.GetDecisions()[0]; stored.GetDecisionId() != 0 {
-			s.log.Info("the platform has reported on a decision", "decision", stored.DecisionId, "state", stored.State.String(), "reporter", req.GetReporter())
+			s.member.Log().Info("the platform has reported on a decision", "decision", stored.DecisionId, "state", stored.State.String(), "reporter", req.GetReporter())
 			return &metasrvpb.ReportDecisionResponse{Header: h, Decision: stored}, nil
 		} // the decision has changed since it was read
 	}
@@ -214,16 +200,16 @@ func (s schedulerService) ReportDecision(ctx context.Context, req *metasrvpb.Rep
 
 // confirm checks advice again before the platform begins. See capacity.Loop.Confirm.
 func (s schedulerService) confirm(ctx context.Context, d *metasrvpb.Decision) (withdrawn bool, err error) {
-	t := s.term.Load()
+	t := s.member.Term()
 	if t == nil {
-		return false, metasrv.ErrNotLeader.With("member %s is not the metasrv leader, and can't check decision %d", s.memberID, d.DecisionId)
+		return false, metasrv.ErrNotLeader.With("member %s is not the metasrv leader, and can't check decision %d", s.member.ID(), d.DecisionId)
 	}
-	return t.capacity.Confirm(ctx, d)
+	return t.Capacity.Confirm(ctx, d)
 }
 
 // ExplainRegion also works in clusters whose version has no decisions yet.
 func (s schedulerService) ExplainRegion(ctx context.Context, req *metasrvpb.ExplainRegionRequest) (*metasrvpb.ExplainRegionResponse, error) {
-	view, leave, err := s.survey(ctx, req.GetHeader())
+	view, leave, err := s.member.ScanAsLeader(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
 	}
@@ -234,12 +220,12 @@ func (s schedulerService) ExplainRegion(ctx context.Context, req *metasrvpb.Expl
 		return nil, err
 	}
 	resp := &metasrvpb.ExplainRegionResponse{
-		Header: view.header(), Replicas: region.Replicas, Decisions: region.Decisions, ProcedureId: region.Running,
+		Header: view.Header(), Replicas: region.Replicas, Decisions: region.Decisions, ProcedureId: region.Running,
 	}
 	if region.Running != 0 {
 		return resp, nil
 	}
-	if paused := s.pausedWhy(view); paused != "" {
+	if paused := s.member.PauseReason(view); paused != "" {
 		resp.StaysBecause = append(resp.StaysBecause, paused)
 	}
 	if err := s.requireDecisions(view); err != nil {
@@ -263,7 +249,7 @@ func (s *services) requireDecisions(view state.View) error {
 		return nil
 	}
 	var old []string
-	for _, m := range s.node.Members() {
+	for _, m := range s.member.Members() {
 		if machine.CommandVersion(m.Record) < decision.Since {
 			old = append(old, fmt.Sprintf("member %s (version %q)", m.Record.GetId(), m.Record.GetVersion()))
 		}

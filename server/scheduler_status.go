@@ -56,7 +56,7 @@ func (schedulerCollector) Describe(out chan<- *prometheus.Desc) {
 
 // Collect implements prometheus.Collector. It leaves out figures that can't be read.
 func (c schedulerCollector) Collect(out chan<- prometheus.Metric) {
-	tracker, view, now := c.tracker(), c.node.View(), time.Now()
+	tracker, view, now := c.member.Tracker(), c.member.View(), time.Now()
 	if tracker == nil {
 		return
 	}
@@ -72,8 +72,8 @@ func (c schedulerCollector) Collect(out chan<- prometheus.Metric) {
 	for _, p := range set.Policies {
 		gauge(policySetBackDesc, one[p.SetBack], policyName(p.Policy))
 	}
-	if t := c.term.Load(); t != nil && t.violations.Load() != nil {
-		for _, v := range t.violations.Load().rules {
+	if found := c.violations.Load(); found != nil {
+		for _, v := range found.rules {
 			out <- prometheus.MustNewConstMetric(ruleViolationsDesc, prometheus.GaugeValue, float64(v.Regions), v.Rule)
 		}
 	}

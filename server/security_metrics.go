@@ -45,7 +45,7 @@ func (c securityCollector) Collect(out chan<- prometheus.Metric) {
 	for _, kind := range health.CredentialKinds() {
 		gauge(callersExpiringDesc, expiring[kind], kind)
 	}
-	if c.requireLeader() != nil {
+	if c.member.RequireLeader() != nil {
 		return
 	}
 	differs := map[string]float64{}

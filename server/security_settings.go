@@ -23,7 +23,7 @@ func (s *Server) securitySettings() *metasrvpb.SecuritySettings {
 		Auth: c.Auth, Tls: c.TLS.Cert != "", ClientCertificates: c.TLS.TrustedCA != "",
 		PeerTls: c.PeerTLS.Cert != "", PeerCertificates: c.PeerTLS.TrustedCA != "", AllowPlaintext: c.AllowPlaintext,
 	}
-	s.services.node.Glance(func(v state.View) { set.AuthRequired = auth.Required(v) })
+	s.services.member.Glance(func(v state.View) { set.AuthRequired = auth.Required(v) })
 	if set.ClientCertificates {
 		set.ClientCas = digestOfCAs(s.security.certs)
 	}
@@ -47,8 +47,8 @@ func digestOfCAs(store *certs.Store) string {
 // memberSettings returns the settings of the members that report them. Only the metasrv leader
 // knows the settings of other members.
 func (s *services) memberSettings() health.MemberSettings {
-	all := health.MemberSettings{s.memberID: s.settings()}
-	for _, m := range s.node.Members() {
+	all := health.MemberSettings{s.member.ID(): s.settings()}
+	for _, m := range s.member.Members() {
 		if set := m.Report.GetSecurity(); set != nil {
 			all[m.Record.GetId()] = set
 		}

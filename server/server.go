@@ -25,11 +25,10 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/peernet"
 	"github.com/metasrv/metasrv/scheduler/autoadmin"
 	"github.com/metasrv/metasrv/scheduler/control"
-	"github.com/metasrv/metasrv/scheduler/creation"
 	"github.com/metasrv/metasrv/scheduler/failover"
 	"github.com/metasrv/metasrv/scheduler/history"
-	"github.com/metasrv/metasrv/scheduler/observed"
 	"github.com/metasrv/metasrv/server/internal/admit"
+	"github.com/metasrv/metasrv/server/internal/member"
 	"github.com/metasrv/metasrv/server/internal/respond"
 )
 
@@ -87,7 +86,7 @@ func start(cfg Config, open nodeOpener) (_ *Server, err error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
-	s := &Server{cfg: cfg, services: &services{memberID: cfg.NodeID, started: time.Now(), log: cfg.Logger, routes: newEncoder(), stop: newOrderlyStop(), past: history.NewStore(), resumeTime: resumeTime}}
+	s := &Server{cfg: cfg, services: &services{member: member.New(cfg.NodeID, cfg.Logger), started: time.Now(), routes: newEncoder(), past: history.NewStore(), resumeTime: resumeTime}}
 	s.services.pastFile.read = make(chan struct{})
 	s.services.readiness = s.readiness
 	s.services.answers = respond.NewBudget(&s.services.conns)
@@ -98,7 +97,7 @@ func start(cfg Config, open nodeOpener) (_ *Server, err error) {
 	s.services.flags = control.Flags{Beats: cfg.heartbeats(), RepairAfter: cfg.RepairAfter, LoadWindow: cfg.LoadWindow}
 	s.services.beats.duration = newAnswerHistogram()
 	s.services.turns = heartbeat.NewSlots(heartbeat.DefaultSlots())
-	s.duties = &duties{services: s.services, metrics: failover.NewMetrics(), load: autoadmin.NewMetrics(), opened: make(chan struct{})}
+	s.duties = &duties{services: s.services, metrics: failover.NewMetrics(), load: autoadmin.NewMetrics()}
 	if s.duties.platform, err = cfg.platform(); err != nil {
 		return nil, err
 	}
@@ -118,7 +117,7 @@ func start(cfg Config, open nodeOpener) (_ *Server, err error) {
 	if peers, encrypts := cfg.Network.(*peernet.TLS); encrypts {
 		peers.Members = s.peerAddrs
 	}
-	if s.services.gate, err = newGate(&cfg, s.services, s.duties.opened); err != nil {
+	if s.services.gate, err = newGate(&cfg, s.services, s.services.member.Opened()); err != nil {
 		return nil, err
 	}
 	if s.dir, err = openDataDir(cfg.DataDir, cfg.NodeID); err != nil {
@@ -144,7 +143,7 @@ func start(cfg Config, open nodeOpener) (_ *Server, err error) {
 
 	s.registry = newRegistry()
 	s.services.debugged = &debugged{logLines: cfg.LogLines, settings: cfg.Settings, metrics: s.registry, dataDir: cfg.DataDir}
-	if s.services.trail = startTrail(&cfg, auditLog, s.services, s.duties.opened); s.services.trail != nil {
+	if s.services.trail = startTrail(&cfg, auditLog, s.services, s.services.member.Opened()); s.services.trail != nil {
 		s.services.trail.Register(s.registry)
 		s.services.auditRefusals()
 	}
@@ -157,28 +156,28 @@ func start(cfg Config, open nodeOpener) (_ *Server, err error) {
 		s.background.Go(func() error { return serving("pprof", s.security.serveProfiler(s.pprof, s.listeners.pprof)) })
 	}
 
-	if s.services.node, err = open(s); err != nil {
+	s.services.member.CheckRead = s.services.gate.checkView
+	node, err := open(s)
+	if err != nil {
 		return nil, errors.Join(err, s.closeTrail(0), s.closeEarly())
 	}
+	s.services.member.Open(node)
 	s.serve()
 	return s, nil
 }
 
 // serve starts the parts that need the node.
 func (s *Server) serve() {
-	s.services.hub = newHub(s.services.node)
-	s.services.placed = observed.NewCounter(s.services.node)
-	s.services.placer = creation.NewPlacer(s.services.placed, s.services.node)
+	s.services.hub = newHub(s.services.member)
 	s.services.gate.refresh()
-	close(s.duties.opened)
-	s.registry.MustRegister(newNodeCollector(s.services.node, func() bool { return passed(s.readiness()) }),
+	s.registry.MustRegister(newNodeCollector(s.services.member, func() bool { return passed(s.readiness()) }),
 		certificateCollector(s.services.certificates), s.synced, s.duties.metrics, s.duties.load, s.duties.backups, s.judge)
 	s.services.beats.register(s.registry)
 	s.registry.MustRegister(schedulerCollector{s.services}, securityCollector{s.services})
 	s.health = health.NewServer()
 	s.health.SetServingStatus("", healthpb.HealthCheckResponse_NOT_SERVING)
 	s.health.SetServingStatus(leaderService, healthpb.HealthCheckResponse_NOT_SERVING)
-	s.services.announcer.update(s.services.node.Members)
+	s.services.member.AnnounceMembers()
 	s.grpc = s.newGRPC()
 	s.ready.Store(true)
 	s.background.Go(func() error {
@@ -237,7 +236,7 @@ func (s *Server) HTTPAddr() string { return s.listeners.http.Addr().String() }
 func (s *Server) RaftAddr() string { return s.listeners.raft.Addr().String() }
 
 // Node returns the replicated part of the member.
-func (s *Server) Node() Node { return s.services.node }
+func (s *Server) Node() Node { return s.services.member.Node }
 
 // Close stops the member in an orderly way. It hands the leadership over, and ends streams and
 // waiting calls. It waits up to Config.ShutdownTimeout for other requests, then writes the state to
@@ -253,14 +252,14 @@ func (s *Server) close() error {
 	defer cancel()
 	s.ready.Store(false)
 	s.health.Shutdown()
-	s.services.stop.run(metasrv.ErrNotReady.With("member %s is stopping", s.cfg.NodeID), s.handOver)
+	s.services.member.Shutdown().Run(metasrv.ErrNotReady.With("member %s is stopping", s.cfg.NodeID), s.handOver)
 	s.drain(ctx)
-	s.services.helpers.Wait()
+	s.services.member.Wait()
 	auditErr := s.closeTrail(auditEnd)
 
 	closing, done := context.WithTimeout(context.Background(), s.cfg.ShutdownTimeout)
 	defer done()
-	err := s.services.node.Close(closing)
+	err := s.services.member.Close(closing)
 	s.duties.backups.Wait(backupsEnd)
 	return errors.Join(err, auditErr, s.closeEarly())
 }
@@ -278,7 +277,7 @@ func (s *Server) closeTrail(most time.Duration) error {
 // handOver hands the leadership over if this member has it. It takes at most half of
 // ShutdownTimeout, and leaves the rest to the waiting calls.
 func (s *Server) handOver() {
-	if node, ok := s.services.node.(interface{ Resign(context.Context) }); ok {
+	if node, ok := s.services.member.Node.(interface{ Resign(context.Context) }); ok {
 		ctx, cancel := context.WithTimeout(context.Background(), s.cfg.ShutdownTimeout/2)
 		defer cancel()
 		node.Resign(ctx)
@@ -344,8 +343,8 @@ func (s *Server) Wait(ctx context.Context) error {
 // watchNode returns an error when the node fails, which stops the member.
 func (s *Server) watchNode(ctx context.Context) error {
 	select {
-	case <-s.services.node.Done():
-		return fmt.Errorf("member %s can't go on: %w", s.cfg.NodeID, s.services.node.Err())
+	case <-s.services.member.Done():
+		return fmt.Errorf("member %s can't go on: %w", s.cfg.NodeID, s.services.member.Err())
 	case <-ctx.Done():
 		return nil
 	}

@@ -4,7 +4,19 @@ import (
 	"context"
 
 	"github.com/metasrv/metasrv/raftfsm"
+	"github.com/metasrv/metasrv/server/internal/member"
 )
+
+// Node is the replicated part of a member. It has the methods of raftfsm.Node that the services
+// need.
+type Node = member.Node
+
+// Membership is the part of a Node that changes the members of the cluster.
+type Membership = member.Membership
+
+// TransferRequester is an optional interface of a Node. Without it, a follower redirects a request
+// to transfer the leadership.
+type TransferRequester = member.TransferRequester
 
 // Duties runs the duties of the metasrv leader for one term, until ctx ends. An error means that
 // the member can't lead.

@@ -7,6 +7,7 @@ import (
 	"github.com/metasrv/metasrv/kv"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/server/internal/member"
 	"github.com/metasrv/metasrv/server/internal/respond"
 	"github.com/metasrv/metasrv/server/internal/seq"
 )
@@ -19,7 +20,7 @@ type storeService struct {
 }
 
 func (s storeService) Range(ctx context.Context, req *metasrvpb.RangeRequest) (*metasrvpb.RangeResponse, error) {
-	view, err := s.read(ctx, req.GetHeader())
+	view, err := s.member.ReadState(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
 	}
@@ -33,7 +34,7 @@ func (s storeService) Range(ctx context.Context, req *metasrvpb.RangeRequest) (*
 			return nil, err
 		}
 		defer leave()
-		return &metasrvpb.RangeResponse{Header: view.header(), Count: kv.Count(view, r)}, nil
+		return &metasrvpb.RangeResponse{Header: view.Header(), Count: kv.Count(view, r)}, nil
 	}
 	o := kv.Options{Limit: req.GetLimit(), KeysOnly: req.GetKeysOnly(), PageBytes: req.GetPageBytes(), MaxBytes: respond.MaxRangeBytes}
 	if len(r.End) > 0 {
@@ -46,23 +47,23 @@ func (s storeService) Range(ctx context.Context, req *metasrvpb.RangeRequest) (*
 	if len(pairs) > 0 && len(pairs[0].Value) > respond.MaxCopiedBytes { // needs room until the client has read it
 		return s.rangeOf(ctx, view, r, o)
 	}
-	return &metasrvpb.RangeResponse{Header: view.header(), Kvs: pairsOf(pairs), More: more, Count: int64(len(pairs))}, nil
+	return &metasrvpb.RangeResponse{Header: view.Header(), Kvs: pairsOf(pairs), More: more, Count: int64(len(pairs))}, nil
 }
 
 // fewKeys is the number of keys that a request may look at without being a survey.
 const fewKeys = 1000
 
-// surveyKeys is like surveyAfter, but it waits only if the ranges have many keys.
-func (s storeService) surveyKeys(ctx context.Context, view *reading, ranges ...kv.Range) (leave func(), err error) {
+// surveyKeys is like BeginScan, but it waits only if the ranges have many keys.
+func (s storeService) surveyKeys(ctx context.Context, view *member.Reading, ranges ...kv.Range) (leave func(), err error) {
 	if !kv.HaveMore(view, fewKeys, ranges...) {
 		return func() {}, nil
 	}
-	return s.surveyAfter(ctx, view)
+	return s.member.BeginScan(ctx, view)
 }
 
 // rangeOf returns the response for a range of keys. It encodes each pair at once, because small
 // pairs take ten times their size as messages.
-func (s storeService) rangeOf(ctx context.Context, view reading, r kv.Range, o kv.Options) (*metasrvpb.RangeResponse, error) {
+func (s storeService) rangeOf(ctx context.Context, view member.Reading, r kv.Range, o kv.Options) (*metasrvpb.RangeResponse, error) {
 	page := s.answers.NewPage(ctx, 0)
 	defer page.Close()
 	page.Advice = "read it in pages: set limit, and go on behind the last key while there is more"
@@ -77,7 +78,7 @@ func (s storeService) rangeOf(ctx context.Context, view reading, r kv.Range, o k
 	if err != nil {
 		return nil, err
 	}
-	resp := &metasrvpb.RangeResponse{Header: view.header(), More: more, Count: int64(page.Count)}
+	resp := &metasrvpb.RangeResponse{Header: view.Header(), More: more, Count: int64(page.Count)}
 	page.Attach(resp)
 	return resp, nil
 }
@@ -87,7 +88,7 @@ func (s storeService) Put(ctx context.Context, req *metasrvpb.PutRequest) (*meta
 		return nil, err
 	}
 	command := &storagepb.Put{Key: req.GetKey(), Value: req.GetValue(), PrevKv: req.GetPrevKv()}
-	r, err := s.propose(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_PUT, command)
+	r, err := s.member.Submit(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_PUT, command)
 	if err != nil {
 		return nil, err
 	}
@@ -110,7 +111,7 @@ func (s storeService) CompareAndPut(
 		return nil, err
 	}
 	var result storagepb.KvResult
-	h, err := s.execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_COMPARE_AND_PUT,
+	h, err := s.member.Execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_COMPARE_AND_PUT,
 		&storagepb.CompareAndPut{Key: req.GetKey(), Expect: req.GetExpect(), Value: req.GetValue()}, &result)
 	if err != nil {
 		return nil, err
@@ -123,7 +124,7 @@ func (s storeService) DeleteRange(ctx context.Context, req *metasrvpb.DeleteRang
 		return nil, err
 	}
 	var result storagepb.KvResult
-	h, err := s.execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_DELETE_RANGE,
+	h, err := s.member.Execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_DELETE_RANGE,
 		&storagepb.DeleteRange{Key: req.GetKey(), RangeEnd: req.GetRangeEnd(), PrevKv: req.GetPrevKv()}, &result)
 	if err != nil {
 		return nil, err

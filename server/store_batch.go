@@ -15,13 +15,13 @@ func (s storeService) BatchGet(ctx context.Context, req *metasrvpb.BatchGetReque
 	if err := kv.ValidateKeys(req.GetKeys()); err != nil {
 		return nil, err
 	}
-	view, err := s.read(ctx, req.GetHeader())
+	view, err := s.member.ReadState(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
 	}
 	page := s.answers.NewPage(ctx, 0)
 	defer page.Close()
-	resp, size := &metasrvpb.BatchGetResponse{Header: view.header()}, 0
+	resp, size := &metasrvpb.BatchGetResponse{Header: view.Header()}, 0
 	for _, key := range req.GetKeys() {
 		pair, err := kv.Get(view, key)
 		if err != nil {
@@ -49,7 +49,7 @@ func (s storeService) BatchPut(ctx context.Context, req *metasrvpb.BatchPutReque
 		return nil, err
 	}
 	var result storagepb.KvResult
-	h, err := s.execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_BATCH_PUT, command, &result)
+	h, err := s.member.Execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_BATCH_PUT, command, &result)
 	if err != nil {
 		return nil, err
 	}
@@ -61,7 +61,7 @@ func (s storeService) BatchDelete(ctx context.Context, req *metasrvpb.BatchDelet
 		return nil, err
 	}
 	var result storagepb.KvResult
-	h, err := s.execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_BATCH_DELETE,
+	h, err := s.member.Execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_BATCH_DELETE,
 		&storagepb.BatchDelete{Keys: req.GetKeys(), PrevKv: req.GetPrevKv()}, &result)
 	if err != nil {
 		return nil, err
@@ -75,7 +75,7 @@ func (s storeService) MoveValue(ctx context.Context, req *metasrvpb.MoveValueReq
 		return nil, err
 	}
 	var result storagepb.KvResult
-	h, err := s.execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_MOVE_VALUE, command, &result)
+	h, err := s.member.Execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_MOVE_VALUE, command, &result)
 	if err != nil {
 		return nil, err
 	}

@@ -31,11 +31,11 @@ func (s storeService) Txn(ctx context.Context, req *metasrvpb.TxnRequest) (*meta
 		return s.readTxn(ctx, req, command)
 	}
 	// The interceptor can't do this check, because it admits Txn as a read.
-	if err := s.admitWrite(req.GetHeader()); err != nil {
+	if err := s.member.AdmitWrite(req.GetHeader()); err != nil {
 		return nil, err
 	}
 	result := &storagepb.TxnResult{}
-	h, err := s.execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_TXN, command, result)
+	h, err := s.member.Execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_TXN, command, result)
 	if err != nil {
 		return nil, err
 	}
@@ -47,7 +47,7 @@ const responsesField = 3
 
 // readTxn answers a transaction that only reads. The results are sent like a list.
 func (s storeService) readTxn(ctx context.Context, req *metasrvpb.TxnRequest, command *storagepb.Txn) (*metasrvpb.TxnResponse, error) {
-	view, err := s.read(ctx, req.GetHeader())
+	view, err := s.member.ReadState(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
 	}
@@ -60,7 +60,7 @@ func (s storeService) readTxn(ctx context.Context, req *metasrvpb.TxnRequest, co
 	if err != nil {
 		return nil, err
 	}
-	resp, err := txnResponse(view.header(), req, result)
+	resp, err := txnResponse(view.Header(), req, result)
 	if err != nil {
 		return nil, err
 	}

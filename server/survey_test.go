@@ -60,7 +60,7 @@ func TestSurveysWaitForTheirMethod(t *testing.T) {
 			}
 		}
 		for range admit.MaxScans() {
-			if _, err := m.services.surveys.Acquire(timeout(t), method, admit.MaxScans()); err != nil {
+			if _, err := m.services.member.Scans.Acquire(timeout(t), method, admit.MaxScans()); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -92,7 +92,7 @@ func TestBackupsAndBundlesWaitForOthers(t *testing.T) {
 		var leave func()
 		for range admit.MaxDownloads {
 			var err error
-			if leave, err = m.services.surveys.Acquire(timeout(t), method, admit.MaxDownloads); err != nil {
+			if leave, err = m.services.member.Scans.Acquire(timeout(t), method, admit.MaxDownloads); err != nil {
 				t.Fatal(err)
 			}
 		}

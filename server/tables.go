@@ -16,7 +16,7 @@ func (s catalogService) ListTables(ctx context.Context, req *metasrvpb.ListTable
 	if err != nil {
 		return nil, err
 	}
-	view, err := s.read(ctx, req.GetHeader())
+	view, err := s.member.ReadState(ctx, req.GetHeader())
 	if err != nil {
 		return nil, err
 	}
@@ -28,7 +28,7 @@ func (s catalogService) ListTables(ctx context.Context, req *metasrvpb.ListTable
 	if unpaged := req.GetLimit() == 0 && req.GetPageToken() == ""; unpaged || req.GetByName() {
 		tables, token = filter.Behind(view, after), func(t catalog.StoredTable) string { return respond.NameToken(t.Place().String()) }
 	}
-	resp := &metasrvpb.ListTablesResponse{Header: view.header()}
+	resp := &metasrvpb.ListTablesResponse{Header: view.Header()}
 	if req.GetByName() {
 		resp.ByName = proto.Bool(true)
 	}

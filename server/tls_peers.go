@@ -18,11 +18,11 @@ import (
 // member has no cluster. It waits until the node is open.
 func (s *Server) peerAddrs(ctx context.Context) (addrs []string) {
 	select {
-	case <-s.duties.opened:
+	case <-s.services.member.Opened():
 	case <-ctx.Done():
 		return nil
 	}
-	status := s.services.node.Status()
+	status := s.services.member.Status()
 	addrs = seq.Map(status.Peers, func(p raftfsm.Server) string { return p.RaftAddr })
 	// This member may have been down while the present metasrv leader joined or moved.
 	addrs = append(addrs, status.ReportedAddrs...)
@@ -39,7 +39,7 @@ func (s *Server) probePeers(ctx context.Context) error {
 	peers, encrypts := s.cfg.Network.(*peernet.TLS)
 	for encrypts && control.Pause(ctx, probePeriod) {
 		var failures []raftfsm.TLSFailure
-		for _, other := range s.services.node.Status().Peers {
+		for _, other := range s.services.member.Status().Peers {
 			if other.ID == "" {
 				continue
 			}
@@ -59,7 +59,7 @@ func (s *services) tlsProblems(failures []raftfsm.TLSFailure) (problems []*metas
 	}
 	for _, f := range failures {
 		if other := cmp.Or(f.Member.ID, f.Member.RaftAddr); !health.Explains(problems, other) {
-			problems = append(problems, health.PeerTLSFails(s.memberID, other, f.Err).Of(health.KindPeerTLS, other))
+			problems = append(problems, health.PeerTLSFails(s.member.ID(), other, f.Err).Of(health.KindPeerTLS, other))
 		}
 	}
 	return problems

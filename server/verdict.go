@@ -56,7 +56,7 @@ func (j *judge) get() (*judgement, error) {
 	if !j.ready() {
 		return nil, errNotStarted
 	}
-	if err := j.services.requireLeader(); err != nil {
+	if err := j.services.member.RequireLeader(); err != nil {
 		return nil, err
 	}
 	if latest := j.latest.Load(); latest != nil && time.Now().Before(latest.until) {
@@ -81,7 +81,7 @@ func (j *judge) judge() (*judgement, error) {
 	cluster := j.services.clusterHealth(ctx)
 	cluster.Stats = figures.stats
 	if !cluster.Leader.GetLeaderReady() { // the term has just ended
-		return nil, j.services.notLeader()
+		return nil, j.services.member.NotLeaderError()
 	}
 	found := &judgement{Verdict: health.Judge(cluster), figures: figures, reported: cluster.Reported()}
 	found.until = time.Now().Add(min(verdictAgeLimit, max(verdictAge, verdictCost*time.Since(began))))
@@ -93,10 +93,10 @@ func (j *judge) judge() (*judgement, error) {
 func (s *services) clusterHealth(ctx context.Context) health.Cluster {
 	own := s.status(ctx)
 	c := health.Cluster{Leader: own}
-	for _, m := range s.node.Members() {
+	for _, m := range s.member.Members() {
 		known := health.Member{ID: m.Record.GetId(), Voter: m.Voter, NonVoter: !m.Voter}
 		switch {
-		case known.ID == s.memberID:
+		case known.ID == s.member.ID():
 			known.Status = own
 		case health.KeepsEntries(own.GetProblems(), known.ID), m.Silent > 0 && health.Explains(own.GetProblems(), known.ID):
 		case m.Silent > 0:
@@ -116,20 +116,20 @@ func (s *services) clusterHealth(ctx context.Context) health.Cluster {
 
 // unjudged returns what this member knows about the cluster if judge has failed with err.
 func (s *services) unjudged(ctx context.Context, err error) health.Cluster {
-	if s.requireLeader() == nil {
+	if s.member.RequireLeader() == nil {
 		c := s.clusterHealth(ctx)
 		c.Faults = append(c.Faults, health.TotalsUnread(err))
 		return c
 	}
 	own := s.status(ctx)
-	c := health.Cluster{Members: []health.Member{{ID: s.memberID, Status: own}}}
+	c := health.Cluster{Members: []health.Member{{ID: s.member.ID(), Status: own}}}
 	switch {
 	case own.GetLeader() != nil:
 		c.Faults = append(c.Faults, health.TakingOver(own.GetLeader().GetId()))
 	case health.OnlyTLSFails(own):
 		c.Faults = append(c.Faults, health.TLSPreventsElection())
 	case own.GetWaitsFor() != "":
-		c.Faults = append(c.Faults, health.Waiting(s.memberID, own.GetWaitsFor()))
+		c.Faults = append(c.Faults, health.Waiting(s.member.ID(), own.GetWaitsFor()))
 	default:
 		c.Faults = append(c.Faults, health.NoLeader())
 	}
@@ -141,8 +141,8 @@ func (s *services) unjudged(ctx context.Context, err error) health.Cluster {
 func (j *judge) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	found, err := j.get()
 	if err != nil && !errors.Is(err, errNotStarted) {
-		leader, ok := j.services.node.Leader()
-		if ok && leader.GetId() != j.services.memberID && leader.GetHttpAddr() != "" {
+		leader, ok := j.services.member.Leader()
+		if ok && leader.GetId() != j.services.member.ID() && leader.GetHttpAddr() != "" {
 			scheme := "http://"
 			if r.TLS != nil {
 				scheme = "https://"

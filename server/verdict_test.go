@@ -89,9 +89,8 @@ func TestOldBackupsAreANotice(t *testing.T) {
 // A procedure that makes no progress is a notice, without any scrape of the metrics.
 func TestStandingProcedureIsANotice(t *testing.T) {
 	m := startLeader(t)
-	term := m.services.term.Load()
-	eventually(t, "procedures are watched", func() bool { return term.progress.Load() != nil })
-	term.progress.Store(&progress{1, moves.Standstill{ProcedureID: 5, For: time.Hour}})
+	eventually(t, "procedures are watched", func() bool { return m.services.progress.Load() != nil })
+	m.services.progress.Store(&progress{1, moves.Standstill{ProcedureID: 5, For: time.Hour}})
 	if _, v := m.verdict(t); v.State != health.Healthy || len(v.Notices) != 1 || !strings.Contains(v.Notices[0], "metactl procedure get 5") {
 		t.Errorf("%+v", v)
 	}

@@ -20,9 +20,9 @@ type violations struct {
 	overbooked []metasrv.NodeID
 }
 
-// findViolations updates t.violations. It does nothing until each datanode is heard or down,
+// findViolations updates s.violations. It does nothing until each datanode is heard or down,
 // because a rule would seem impossible to follow.
-func (s *services) findViolations(ctx context.Context, t *term, index *observed.Index, nodes []heartbeat.NodeStatus) error {
+func (s *services) findViolations(ctx context.Context, index *observed.Index, nodes []heartbeat.NodeStatus) error {
 	if slices.ContainsFunc(nodes, func(n heartbeat.NodeStatus) bool {
 		return n.Role != metasrvpb.NodeRole_NODE_ROLE_FRONTEND && n.State == metasrvpb.NodeState_NODE_STATE_UNKNOWN
 	}) {
@@ -32,7 +32,7 @@ func (s *services) findViolations(ctx context.Context, t *term, index *observed.
 	if err != nil {
 		return err
 	}
-	counts, err := s.placed.At(ctx, index.View)
+	counts, err := s.member.ReplicaCounter().At(ctx, index.View)
 	if err != nil {
 		return err
 	}
@@ -45,7 +45,7 @@ func (s *services) findViolations(ctx context.Context, t *term, index *observed.
 	if found.rules, err = index.Violations(ctx, loads, set.Rules); err != nil {
 		return err
 	}
-	t.violations.Store(found)
+	s.violations.Store(found)
 	return nil
 }
 

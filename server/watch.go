@@ -49,7 +49,7 @@ func serveWatch[M, E any](
 	s *services, stream grpc.ServerStreamingServer[M], h *metasrvpb.RequestHeader, from uint64, t topic[M, E],
 ) error {
 	ctx := stream.Context()
-	view, err := s.waitRevision(ctx, h.GetMinRevision())
+	view, err := s.member.AwaitRevision(ctx, h.GetMinRevision())
 	if err != nil {
 		return err
 	}
@@ -154,7 +154,7 @@ func (m *messenger[M, E]) follow(ctx context.Context, w *watcher) error {
 		case <-w.wake:
 		case <-w.cut:
 		case <-progress.C:
-			if err := m.services.checkCurrent(ctx); err != nil {
+			if err := m.services.member.CheckCurrent(ctx); err != nil {
 				return err
 			}
 			if err := m.sendProgress(ctx, w); err != nil {
@@ -208,7 +208,7 @@ func (m *messenger[M, E]) sendProgress(ctx context.Context, w *watcher) error {
 
 func (m *messenger[M, E]) view() state.View {
 	if m.wantsView {
-		return m.services.node.View()
+		return m.services.member.View()
 	}
 	return nil
 }
@@ -249,7 +249,7 @@ type outlet struct {
 
 func newOutlet(s *services, stream grpc.ServerStream, w *watcher) *outlet {
 	o := &outlet{watcher: w, messages: make(chan any), sent: make(chan error, 1), stall: time.NewTimer(watchStall)}
-	s.helpers.Go(func() {
+	s.member.Go(func() {
 		for m := range o.messages {
 			o.sent <- stream.SendMsg(m)
 		}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/raftfsm/state"
+	"github.com/metasrv/metasrv/server/internal/member"
 )
 
 const (
@@ -31,7 +32,7 @@ const (
 // slow watcher delays neither the hub nor other watchers. If the feed has forgotten changes that a
 // lagging watcher needs, its watch ends.
 type hub struct {
-	node Node
+	node member.Node
 
 	mu       sync.Mutex
 	watchers map[*watcher]struct{}
@@ -55,7 +56,7 @@ type hub struct {
 // mark has the value of hub.changed after a revision was distributed.
 type mark struct{ revision, changed uint64 }
 
-func newHub(node Node) *hub {
+func newHub(node member.Node) *hub {
 	revision := node.View().Revision()
 	h := &hub{node: node, watchers: make(map[*watcher]struct{}), index: newWatchIndex(), next: revision + 1, marks: []mark{{revision: revision}}}
 	h.done.Store(revision)

@@ -1,11 +1,9 @@
-package server
+package member
 
 import (
 	"hash/fnv"
 	"sync"
 	"sync/atomic"
-
-	"github.com/metasrv/metasrv/raftfsm"
 )
 
 // announcer tells clients that the members have changed. Each response has the digest of their
@@ -19,13 +17,14 @@ type announcer struct {
 	changed chan struct{}
 }
 
-// update sets the digest to that of the members.
-func (a *announcer) update(members func() []raftfsm.Member) {
+// AnnounceMembers updates the digest of the members.
+func (m *Member) AnnounceMembers() {
+	a := &m.announcer
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	h := fnv.New32a()
-	for _, m := range members() {
-		_, _ = h.Write([]byte(m.Record.GetId() + "=" + m.Record.GetGrpcAddr() + ",")) // never fails
+	for _, other := range m.Members() {
+		_, _ = h.Write([]byte(other.Record.GetId() + "=" + other.Record.GetGrpcAddr() + ",")) // never fails
 	}
 	if digest := h.Sum32() | 1; a.digest.Swap(digest) != digest && a.changed != nil {
 		close(a.changed)
@@ -33,8 +32,9 @@ func (a *announcer) update(members func() []raftfsm.Member) {
 	}
 }
 
-// next returns a channel that is closed at the next change.
-func (a *announcer) next() <-chan struct{} {
+// MembersChanged returns a channel that is closed when the digest of the members changes.
+func (m *Member) MembersChanged() <-chan struct{} {
+	a := &m.announcer
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.changed == nil {

@@ -1,0 +1,36 @@
+package member
+
+import (
+	"context"
+	"time"
+
+	"github.com/metasrv/metasrv"
+)
+
+const (
+	// MaxWatchStaleness is the largest age of the state at which a member may serve watches without
+	// asking the metasrv leader.
+	MaxWatchStaleness = 10 * time.Second
+	// contactTimeout limits how long the member waits for the metasrv leader's answer.
+	contactTimeout = 2 * time.Second
+)
+
+// CheckCurrent returns nil if this member learns of changes, so that a client may wait for them
+// here. It returns ErrNotReady if the member can't reach the metasrv leader or lags far behind. The
+// client then resumes the watch at another member.
+func (m *Member) CheckCurrent(ctx context.Context) error {
+	age, known := m.Age()
+	if known && age <= MaxWatchStaleness {
+		return nil
+	}
+	bounded, cancel := context.WithTimeout(ctx, contactTimeout)
+	defer cancel()
+	if _, err := m.ReadBarrier(bounded); err == nil || ctx.Err() != nil {
+		return ctx.Err()
+	}
+	if !known {
+		return metasrv.ErrNotReady.With("member %s has reached no metasrv leader since it started: watch at another member", m.id)
+	}
+	return metasrv.ErrNotReady.With("member %s doesn't learn of changes, its state was complete %s ago: watch at another member",
+		m.id, age.Round(time.Second))
+}

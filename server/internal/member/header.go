@@ -1,0 +1,52 @@
+package member
+
+import (
+	"github.com/metasrv/metasrv"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm/state"
+)
+
+// clusterIdentity tells a cluster from other clusters, and from itself before a restore.
+type clusterIdentity struct{ id, incarnation, generation, restoredAtMs uint64 }
+
+// cluster returns the identity of the cluster. Its id is 0 if this member doesn't know it yet.
+func (m *Member) cluster() *clusterIdentity {
+	if c := m.identity.Load(); c != nil {
+		return c
+	}
+	status := m.Status()
+	c := &clusterIdentity{status.ClusterID, status.Incarnation, status.Generation, status.RestoredAtMs}
+	if c.id != 0 {
+		m.identity.Store(c)
+	}
+	return c
+}
+
+// CheckCluster returns ErrClusterMismatch if a request is for another cluster or incarnation.
+func (m *Member) CheckCluster(h *metasrvpb.RequestHeader) error {
+	c := m.cluster()
+	switch id, incarnation := h.GetClusterId(), h.GetClusterIncarnation(); {
+	case c.id == 0:
+	case id != 0 && id != c.id:
+		return metasrv.ErrClusterMismatch.With("the request is for cluster %d, this is cluster %d", id, c.id)
+	case incarnation != 0 && incarnation != c.incarnation:
+		return metasrv.ErrClusterMismatch.With("the request is for incarnation %016x of cluster %d; the cluster was restored or recovered since, and is in incarnation %016x",
+			incarnation, c.id, c.incarnation)
+	}
+	return nil
+}
+
+// FillHeader sets the fields that all responses of this member share.
+func (m *Member) FillHeader(h *metasrvpb.ResponseHeader) {
+	c := m.cluster()
+	h.ProtocolVersion, h.Member, h.MembersDigest = protocolVersion, m.id, m.announcer.digest.Load()
+	h.ClusterId, h.ClusterIncarnation, h.ClusterGeneration, h.ClusterRestoredAtMs = c.id, c.incarnation, c.generation, c.restoredAtMs
+}
+
+// protocolVersion is the protocol version in each response header.
+const protocolVersion = 1
+
+// HeaderAt returns a response header with the revision of a view.
+func HeaderAt(view state.View) *metasrvpb.ResponseHeader {
+	return &metasrvpb.ResponseHeader{Revision: view.Revision()}
+}

@@ -1,0 +1,65 @@
+package member
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/metasrv/metasrv"
+	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm"
+)
+
+// MemberInfos returns the members that this member knows, sorted by id.
+func (m *Member) MemberInfos() []*metasrvpb.Member {
+	var members []*metasrvpb.Member
+	for _, other := range m.Members() {
+		info := memberInfo(other.Record)
+		info.Voter, info.Leader = other.Voter, other.Leader
+		info.SilentMs = uint64(other.Silent.Milliseconds())
+		members = append(members, info)
+	}
+	slices.SortFunc(members, func(a, b *metasrvpb.Member) int { return cmp.Compare(a.GetId(), b.GetId()) })
+	return members
+}
+
+func memberInfo(r *storagepb.MemberRecord) *metasrvpb.Member {
+	return &metasrvpb.Member{
+		Id: r.GetId(), RaftAddr: r.GetRaftAddr(), GrpcAddr: r.GetGrpcAddr(), HttpAddr: r.GetHttpAddr(), Version: r.GetVersion(),
+	}
+}
+
+// memberAsker is a node that can ask other members. Nodes of simulations may lack it.
+type memberAsker interface {
+	AskMember(ctx context.Context, id string, request *peerpb.Request) (*peerpb.Response, error)
+}
+
+// AskMember sends a request to the raft port of another member.
+func (m *Member) AskMember(ctx context.Context, id string, request *peerpb.Request) (*peerpb.Response, error) {
+	node, ok := m.Node.(memberAsker)
+	if !ok {
+		return nil, metasrv.ErrNotReady.With("this node can't ask other members")
+	}
+	return node.AskMember(ctx, id, request)
+}
+
+// ReportOf returns the report of another member, and asks for it if other has none. It returns nil
+// if the member doesn't answer in time.
+func (m *Member) ReportOf(ctx context.Context, other raftfsm.Member) *peerpb.MemberReport {
+	if other.Report != nil {
+		return other.Report
+	}
+	response, _ := m.AskMember(ctx, other.Record.GetId(), &peerpb.Request{Request: &peerpb.Request_Term{Term: &peerpb.TermRequest{Readiness: true}}})
+	return response.GetTerm().GetReport()
+}
+
+// ValidateID returns ErrInvalidArgument if id can't be the name of a member.
+func ValidateID(id string) error {
+	if err := metasrv.ValidateName("id", id); err != nil || strings.ContainsAny(id, "=, ") {
+		return metasrv.InvalidArgument("", "%q can't be the name of a member: use letters, digits and '-', for example m1", id)
+	}
+	return nil
+}

@@ -1,0 +1,87 @@
+package member
+
+import (
+	"context"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/metasrv/metasrv"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm/machine"
+	"github.com/metasrv/metasrv/raftfsm/state"
+)
+
+// Execute executes a command for a client, decodes its result into result, and returns the response
+// header.
+func (m *Member) Execute(
+	ctx context.Context, h *metasrvpb.RequestHeader, kind storagepb.CommandKind, command, result proto.Message,
+) (*metasrvpb.ResponseHeader, error) {
+	r, err := m.Submit(ctx, h, kind, command)
+	if err != nil {
+		return nil, err
+	}
+	if err := r.Decode(result); err != nil {
+		return nil, metasrv.ErrInternal.With("result of %s: %v", kind, err)
+	}
+	return &metasrvpb.ResponseHeader{Revision: r.Revision}, nil
+}
+
+// Submit executes a command for a client.
+func (m *Member) Submit(
+	ctx context.Context, h *metasrvpb.RequestHeader, kind storagepb.CommandKind, command proto.Message,
+) (state.Result, error) {
+	id, err := commandID(h)
+	if err != nil {
+		return state.Result{}, err
+	}
+	return m.Propose(ctx, state.Proposal{Kind: kind, Payload: command, ID: id})
+}
+
+// ResultOfRetry handles a request that was refused before the log. If the request is a retry of an
+// executed request, it fills result with the first result. Otherwise it returns refusal.
+func (m *Member) ResultOfRetry(ctx context.Context, h *metasrvpb.RequestHeader, refusal error, result proto.Message) (*metasrvpb.ResponseHeader, error) {
+	id, err := commandID(h)
+	if err != nil || id == nil {
+		return nil, refusal
+	}
+	view, err := m.Barrier(ctx)
+	if err != nil {
+		return nil, err
+	}
+	first, err := machine.Remembered(view, id)
+	switch {
+	case err != nil:
+		return nil, err
+	case first == nil:
+		return nil, refusal
+	}
+	r, err := machine.ResultOf(first)
+	if err != nil {
+		return nil, err
+	}
+	if err := r.Decode(result); err != nil {
+		return nil, metasrv.ErrInternal.With("remembered result: %v", err)
+	}
+	return &metasrvpb.ResponseHeader{Revision: r.Revision}, nil
+}
+
+// commandID returns the id under which the state remembers the result of a request. It returns nil
+// if the request has no id.
+func commandID(h *metasrvpb.RequestHeader) (*storagepb.CommandId, error) {
+	id := h.GetRequestId()
+	switch {
+	case id == nil:
+		return nil, nil
+	case id.GetSession() == 0:
+		return nil, metasrv.InvalidArgument("header.request_id.session", "is 0; open one with Cluster.OpenSession")
+	case id.GetSequence() == 0:
+		return nil, metasrv.InvalidArgument("header.request_id.sequence", "is 0, sequences begin with 1")
+	case id.GetAcknowledged() >= id.GetSequence():
+		return nil, metasrv.InvalidArgument("header.request_id.acknowledged",
+			"is %d, not below the request's own sequence %d", id.GetAcknowledged(), id.GetSequence())
+	}
+	return &storagepb.CommandId{
+		Session: id.GetSession(), Sequence: id.GetSequence(), Acknowledged: id.GetAcknowledged(),
+	}, nil
+}

@@ -1,0 +1,143 @@
+package member
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/heartbeat"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm/state"
+	"github.com/metasrv/metasrv/server/internal/admit"
+)
+
+// maxRevisionWait limits how long a read waits for its min_revision.
+const maxRevisionWait = 5 * time.Second
+
+// Reading is the state that answers a read.
+type Reading struct {
+	state.View
+	// age is the largest possible age of the state. It is known for some stale reads only.
+	age      time.Duration
+	ageKnown bool
+}
+
+// Header returns the header of a response from this state.
+func (r Reading) Header() *metasrvpb.ResponseHeader {
+	h := HeaderAt(r.View)
+	if r.ageKnown {
+		h.AgeMs = proto.Uint64(uint64((r.age + time.Millisecond - 1).Milliseconds()))
+	}
+	return h
+}
+
+// ReadState returns the state for a request, at the read level of the request. Every member can do
+// it.
+func (m *Member) ReadState(ctx context.Context, h *metasrvpb.RequestHeader) (Reading, error) {
+	return m.readAfter(ctx, h, m.ReadBarrier)
+}
+
+// ReadAsLeader returns the state for a response that also has data from heartbeats. Only the
+// metasrv leader has this data. So a linearizable read fails on any other member.
+func (m *Member) ReadAsLeader(ctx context.Context, h *metasrvpb.RequestHeader) (Reading, error) {
+	if readLevel(h) == metasrvpb.ReadLevel_READ_LEVEL_LINEARIZABLE {
+		if err := m.RequireLeader(); err != nil {
+			return Reading{}, err
+		}
+	}
+	return m.readAfter(ctx, h, m.Barrier)
+}
+
+func (m *Member) readAfter(
+	ctx context.Context, h *metasrvpb.RequestHeader, barrier func(context.Context) (state.View, error),
+) (Reading, error) {
+	var r Reading
+	switch readLevel(h) {
+	case metasrvpb.ReadLevel_READ_LEVEL_STALE:
+		// The age must be read before the state. Then the state can only be newer than the age
+		// says.
+		r.age, r.ageKnown = m.Age()
+		r.View = m.View()
+	case metasrvpb.ReadLevel_READ_LEVEL_LINEARIZABLE:
+		var err error
+		if r.View, err = barrier(ctx); err != nil {
+			return r, err
+		}
+	default:
+		return r, metasrv.InvalidArgument("header.read_level", "%d is not a read level", h.GetReadLevel())
+	}
+	if r.Revision() < h.GetMinRevision() {
+		var err error
+		if r.View, err = m.AwaitRevision(ctx, h.GetMinRevision()); err != nil {
+			return r, err
+		}
+	}
+	return r, m.CheckRead(r.View)
+}
+
+// readLevel returns the read level of a request. Without an explicit level, a request with a
+// min_revision is a stale read, and any other request is linearizable.
+func readLevel(h *metasrvpb.RequestHeader) metasrvpb.ReadLevel {
+	switch {
+	case h.GetReadLevel() != metasrvpb.ReadLevel_READ_LEVEL_UNSPECIFIED:
+		return h.GetReadLevel()
+	case h.GetMinRevision() > 0:
+		return metasrvpb.ReadLevel_READ_LEVEL_STALE
+	}
+	return metasrvpb.ReadLevel_READ_LEVEL_LINEARIZABLE
+}
+
+func (m *Member) AwaitRevision(ctx context.Context, revision uint64) (state.View, error) {
+	ctx, unlink := CancelWith(ctx, m.shutdown.Ending)
+	defer unlink()
+	bounded, cancel := context.WithTimeout(ctx, maxRevisionWait)
+	defer cancel()
+	view, err := m.WaitRevision(bounded, revision)
+	if errors.Is(err, context.Canceled) {
+		return nil, context.Cause(ctx)
+	}
+	if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
+		return nil, metasrv.ErrNotReady.With("member %s is at revision %d and did not reach %d within %s",
+			m.id, m.View().Revision(), revision, maxRevisionWait)
+	}
+	return view, err
+}
+
+// AcquireScanSlot waits for a place among the calls of the method that ctx belongs to.
+func (m *Member) AcquireScanSlot(ctx context.Context, limit int) (release func(), err error) {
+	method, _ := grpc.Method(ctx)
+	return m.Scans.Acquire(ctx, method, limit)
+}
+
+// ScanAsLeader is like ReadAsLeader, but it also waits for a place. Without an error, the caller
+// must call leave.
+func (m *Member) ScanAsLeader(ctx context.Context, h *metasrvpb.RequestHeader) (view Reading, release func(), err error) {
+	if view, err = m.ReadAsLeader(ctx, h); err == nil {
+		release, err = m.BeginScan(ctx, &view)
+	}
+	return view, release, err
+}
+
+// BeginScan waits for a place after a read, so a slow read holds no place. It replaces the view
+// by the present one, because an old view keeps old pages in memory while the call waits.
+func (m *Member) BeginScan(ctx context.Context, view *Reading) (release func(), err error) {
+	view.View = nil
+	if release, err = m.AcquireScanSlot(ctx, admit.MaxScans()); err != nil {
+		return nil, err
+	}
+	if view.ageKnown {
+		view.age, view.ageKnown = m.Age()
+	}
+	view.View = m.View()
+	return release, nil
+}
+
+// NodeAddresses returns a function that returns the address of a node, or "" if the node is not
+// registered.
+func NodeAddresses(view state.View) func(metasrv.NodeID) string {
+	return func(id metasrv.NodeID) string { return heartbeat.Address(heartbeat.Value(view, id)) }
+}

@@ -1,0 +1,101 @@
+package server
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/metasrv/metasrv/audit"
+	"github.com/metasrv/metasrv/auth"
+	"github.com/metasrv/metasrv/catalog"
+	"github.com/metasrv/metasrv/config"
+	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/kv"
+	"github.com/metasrv/metasrv/lock"
+	"github.com/metasrv/metasrv/procedure"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	"github.com/metasrv/metasrv/raftfsm"
+	"github.com/metasrv/metasrv/raftfsm/logstore"
+	"github.com/metasrv/metasrv/raftfsm/state"
+	"github.com/metasrv/metasrv/router"
+	"github.com/metasrv/metasrv/scheduler/decision"
+)
+
+// openNode opens the replicated node of a member.
+func openNode(s *Server) (Node, error) {
+	cfg := &s.cfg
+	raftAddr := advertisedRaft(cfg.AdvertiseRaftAddr, cfg.RaftAddr, s.listeners.raft)
+	founders := cfg.InitialCluster
+	if len(founders) == 0 && cfg.InitialClusterState != raftfsm.ClusterExisting {
+		founders = []raftfsm.Server{{ID: cfg.NodeID, RaftAddr: raftAddr}}
+	}
+	node, err := raftfsm.Open(raftfsm.Config{
+		MemberID: cfg.NodeID,
+		DataDir:  cfg.DataDir,
+		RaftAddr: cfg.RaftAddr,
+		Member: &storagepb.MemberRecord{
+			Id: cfg.NodeID, RaftAddr: raftAddr, Version: cfg.Version,
+			GrpcAddr: cmp.Or(cfg.AdvertiseGRPCAddr, s.listeners.grpc.Addr().String()),
+			HttpAddr: advertisedHTTP(cfg, s.listeners.http),
+		},
+		InitialCluster:      founders,
+		InitialClusterState: cfg.InitialClusterState,
+		AloneAfter:          aloneAfter(cfg.RaftAddr),
+		Appliers:            Appliers(),
+		Duties:              s.duties.run,
+		AnswerPeer:          s.services.answerPeer,
+		NotReady:            func() string { return failures(s.readiness()) },
+		Notices:             func() []string { return endingCertificates(s.services.certificates, cfg.NodeID, time.Now()) },
+		Report:              s.Report,
+		LeaderPriority:      cfg.LeaderPriority,
+		Network:             opened{Network: cfg.Network, listener: s.listeners.raft},
+		Logger:              cfg.Logger,
+		Timing:              cfg.Timing,
+		Log:                 cfg.Log,
+		LogStore:            cfg.LogStore,
+		MinFreeDisk:         cfg.MinFreeDisk,
+		SessionTTL:          cfg.SessionTTL,
+		Disk:                cfg.Disk,
+		LogDisk:             cfg.LogDisk,
+		LogSynced:           func(took time.Duration) { s.synced.Observe(took.Seconds()) },
+		LogCacheBytes:       cfg.LogCacheBytes,
+	})
+	if errors.Is(err, raftfsm.ErrClusterStateNeeded) {
+		return nil, cfg.clusterStateNeeded()
+	}
+	if founders, ok := errors.AsType[*raftfsm.InitialClusterError](err); ok {
+		return nil, wrong("initial-cluster", "%s", founders.Problem)
+	}
+	if other, ok := errors.AsType[*logstore.KindError](err); ok {
+		return nil, wrong("log-store", "%v", other)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("open member %s in %s: %w", cfg.NodeID, cfg.DataDir, err)
+	}
+	return node, nil
+}
+
+// aloneAfter returns how long the founder of a one-member cluster waits for members of an earlier
+// cluster. Such members dial this member more than once in that time. If the system chooses the
+// port, no other member can know it, and there is no wait.
+func aloneAfter(raftAddr string) time.Duration {
+	if strings.HasSuffix(raftAddr, ":0") {
+		return 0
+	}
+	return 2500 * time.Millisecond
+}
+
+// Appliers returns the appliers of all packages that have commands.
+func Appliers() []state.Applier {
+	return []state.Applier{
+		kv.NewApplier(), catalog.NewApplier(), router.NewApplier(new(heartbeat.Registrations).Of), heartbeat.NewApplier(), lock.NewApplier(),
+		procedure.NewApplier(procedure.Effects{
+			ChangeRegions: router.Changer(heartbeat.Registration), SetReplicas: router.SetReplicas,
+			SetDrain: heartbeat.SetDrain, RemoveNode: heartbeat.Remove, NodeRemoved: router.NodeRemoved,
+			BeginDecision: decision.Begin, EndDecision: decision.End,
+		}),
+		config.NewApplier(), decision.NewApplier(), auth.NewApplier(), audit.NewApplier(),
+	}
+}
