@@ -8,28 +8,29 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/server/internal/seq"
+	"github.com/metasrv/metasrv/server/internal/watch"
 )
 
 // Watch streams the changes of catalogs, schemas and tables.
 func (s catalogService) Watch(req *metasrvpb.WatchCatalogRequest, stream grpc.ServerStreamingServer[metasrvpb.WatchCatalogResponse]) error {
-	if err := refuseWatch(req.GetStartRevision(), req.GetChangesOnly()); err != nil {
+	if err := watch.ValidateStart(req.GetStartRevision(), req.GetChangesOnly()); err != nil {
 		return err
 	}
-	t := topic[metasrvpb.WatchCatalogResponse, *metasrvpb.CatalogEvent]{
-		ranges: seq.Map(catalog.Prefixes(), prefixRange),
-		lists:  &s.catalogWatches.listings,
-		changed: func(view state.View, r state.Revision) ([]*metasrvpb.CatalogEvent, error) {
-			return s.catalogWatches.memo.events(view, r, catalogEvents)
+	t := watch.Topic[metasrvpb.WatchCatalogResponse, *metasrvpb.CatalogEvent]{
+		Ranges: seq.Map(catalog.Prefixes(), watch.PrefixRange),
+		Lists:  &s.catalogWatches.Listings,
+		Changed: func(view state.View, r state.Revision) ([]*metasrvpb.CatalogEvent, error) {
+			return s.catalogWatches.Cache.Events(view, r, catalogEvents)
 		},
-		size: func(e *metasrvpb.CatalogEvent) int { return proto.Size(e) },
-		message: func(_ state.View, h *metasrvpb.ResponseHeader, events []*metasrvpb.CatalogEvent, resume uint64) *metasrvpb.WatchCatalogResponse {
+		Size: func(e *metasrvpb.CatalogEvent) int { return proto.Size(e) },
+		Message: func(_ state.View, h *metasrvpb.ResponseHeader, events []*metasrvpb.CatalogEvent, resume uint64) *metasrvpb.WatchCatalogResponse {
 			return &metasrvpb.WatchCatalogResponse{Header: h, Events: events, Revision: resume}
 		},
 	}
 	if !req.GetChangesOnly() {
-		t.present = catalog.Present
+		t.Initial = catalog.Present
 	}
-	return serveWatch(s.services, stream, req.GetHeader(), req.GetStartRevision(), t)
+	return watch.Serve(s.hub, stream, req.GetHeader(), req.GetStartRevision(), t)
 }
 
 func catalogEvents(_ state.View, r state.Revision) ([]*metasrvpb.CatalogEvent, error) {

@@ -11,30 +11,31 @@ import (
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
+	"github.com/metasrv/metasrv/server/internal/watch"
 )
 
 // WatchNodes streams the registrations of nodes.
 func (s clusterService) WatchNodes(req *metasrvpb.WatchNodesRequest, stream grpc.ServerStreamingServer[metasrvpb.WatchNodesResponse]) error {
-	if err := refuseWatch(req.GetStartRevision(), req.GetChangesOnly()); err != nil {
+	if err := watch.ValidateStart(req.GetStartRevision(), req.GetChangesOnly()); err != nil {
 		return err
 	}
 	if _, known := metasrvpb.NodeRole_name[int32(req.GetRole())]; !known {
 		return metasrv.InvalidArgument("role", "%d is unknown", req.GetRole())
 	}
-	t := topic[metasrvpb.WatchNodesResponse, *metasrvpb.NodeEvent]{
-		ranges: []keyRange{prefixRange(heartbeat.NodePrefix)},
-		changed: func(_ state.View, r state.Revision) ([]*metasrvpb.NodeEvent, error) {
+	t := watch.Topic[metasrvpb.WatchNodesResponse, *metasrvpb.NodeEvent]{
+		Ranges: []watch.KeyRange{watch.PrefixRange(heartbeat.NodePrefix)},
+		Changed: func(_ state.View, r state.Revision) ([]*metasrvpb.NodeEvent, error) {
 			return nodeEvents(r, req.GetRole())
 		},
-		size: func(e *metasrvpb.NodeEvent) int { return proto.Size(e) },
-		message: func(_ state.View, h *metasrvpb.ResponseHeader, events []*metasrvpb.NodeEvent, resume uint64) *metasrvpb.WatchNodesResponse {
+		Size: func(e *metasrvpb.NodeEvent) int { return proto.Size(e) },
+		Message: func(_ state.View, h *metasrvpb.ResponseHeader, events []*metasrvpb.NodeEvent, resume uint64) *metasrvpb.WatchNodesResponse {
 			return &metasrvpb.WatchNodesResponse{Header: h, Events: events, Revision: resume}
 		},
 	}
 	if !req.GetChangesOnly() {
-		t.present = func(view state.View) iter.Seq2[*metasrvpb.NodeEvent, error] { return presentNodes(view, req.GetRole()) }
+		t.Initial = func(view state.View) iter.Seq2[*metasrvpb.NodeEvent, error] { return presentNodes(view, req.GetRole()) }
 	}
-	return serveWatch(s.services, stream, req.GetHeader(), req.GetStartRevision(), t)
+	return watch.Serve(s.hub, stream, req.GetHeader(), req.GetStartRevision(), t)
 }
 
 func hasRole(record *storagepb.NodeRecord, role metasrvpb.NodeRole) bool {

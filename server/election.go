@@ -14,6 +14,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
 	"github.com/metasrv/metasrv/server/internal/member"
+	"github.com/metasrv/metasrv/server/internal/watch"
 )
 
 // electionService implements the Election service with package lock.
@@ -98,9 +99,9 @@ func (s electionService) Observe(req *metasrvpb.LeaderRequest, stream grpc.Serve
 		return err
 	}
 	view := s.member.View()
-	changes := s.follow(view, changesElected, lock.Key(electionKind, req.GetName()))
-	defer changes.close()
-	contact := time.NewTicker(watchProgress)
+	changes := s.hub.WatchKeys(view, changesElected, lock.Key(electionKind, req.GetName()))
+	defer changes.Close()
+	contact := time.NewTicker(watch.ProgressInterval)
 	defer contact.Stop()
 	var last *metasrvpb.ElectedCandidate
 	for begun := false; ; view = s.member.View() {
@@ -122,9 +123,9 @@ func (s electionService) Observe(req *metasrvpb.LeaderRequest, stream grpc.Serve
 
 // untilElected waits for a change of the elected candidate. At each tick of contact it checks
 // whether this member still learns of changes. If not, it returns ErrNotReady.
-func (s electionService) untilElected(ctx context.Context, changes *keyChanges, contact <-chan time.Time) error {
+func (s electionService) untilElected(ctx context.Context, changes *watch.KeyWatcher, contact <-chan time.Time) error {
 	for {
-		changed, err := changes.next(ctx, contact)
+		changed, err := changes.Next(ctx, contact)
 		if err != nil || changed {
 			return err
 		}

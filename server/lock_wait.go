@@ -121,10 +121,10 @@ func (w *claimWait) resume(ctx context.Context) error {
 // untilChanged waits until the claim ends, or the claim of the holder before. Both claims exist in
 // view.
 func (w *claimWait) untilChanged(ctx context.Context, view state.View, before uint64, renewal <-chan time.Time) error {
-	changes := w.follow(view, nil, lock.ClaimKey(w.kind, w.name, before), lock.ClaimKey(w.kind, w.name, w.holder))
-	defer changes.close()
+	changes := w.hub.WatchKeys(view, nil, lock.ClaimKey(w.kind, w.name, before), lock.ClaimKey(w.kind, w.name, w.holder))
+	defer changes.Close()
 	for {
-		changed, err := changes.next(ctx, renewal)
+		changed, err := changes.Next(ctx, renewal)
 		if err != nil || changed {
 			return err
 		}
@@ -177,69 +177,5 @@ func (w *claimWait) withdraw(ctx context.Context) {
 	})
 	if err != nil {
 		w.member.Log().Warn("claim of a caller that went away is not withdrawn, it expires", "name", string(w.name), "holder", w.holder, "error", err)
-	}
-}
-
-// keyChanges reports changes of a set of keys.
-type keyChanges struct {
-	hub     *hub
-	watcher *watcher
-}
-
-// follow returns the changes of keys after the view since. If matters is not nil, only changes for
-// which matters returns true count.
-func (s *services) follow(since state.View, matters func(*state.Change) bool, keys ...string) *keyChanges {
-	ranges := make([]keyRange, len(keys))
-	for i, key := range keys {
-		ranges[i] = oneKey(key)
-	}
-	c := &keyChanges{hub: s.hub}
-	c.begin(ranges, matters, since.Revision())
-	return c
-}
-
-// begin starts a watcher. A new watcher lags behind the hub. The token in wake makes next read the
-// feed, so that the watcher catches up with the hub.
-func (c *keyChanges) begin(ranges []keyRange, matters func(*state.Change) bool, since uint64) {
-	c.watcher = c.hub.watchIf(ranges, matters, since+1)
-	c.watcher.wake <- struct{}{}
-}
-
-func (c *keyChanges) close() { c.hub.remove(c.watcher) }
-
-// next waits for a change. It returns false if timer fires first.
-func (c *keyChanges) next(ctx context.Context, timer <-chan time.Time) (changed bool, err error) {
-	for !changed {
-		select {
-		case <-c.watcher.wake:
-		case <-c.watcher.cut:
-		case <-timer:
-			return false, nil
-		case <-ctx.Done():
-			return false, ctx.Err()
-		}
-		if changed, err = c.drain(ctx); err != nil {
-			return false, err
-		}
-	}
-	return true, nil
-}
-
-// drain takes all changes that have arrived, and reports whether there were any. If the feed has
-// forgotten some revisions, drain returns true.
-func (c *keyChanges) drain(ctx context.Context) (changed bool, err error) {
-	for {
-		next, err := c.watcher.take(ctx)
-		switch {
-		case ctx.Err() != nil:
-			return false, ctx.Err()
-		case err != nil:
-			c.hub.remove(c.watcher)
-			c.begin(c.watcher.ranges, c.watcher.matters, c.hub.node.View().Revision())
-			return true, nil
-		case next.idle:
-			return changed, nil
-		}
-		changed = changed || len(next.revisions) > 0
 	}
 }

@@ -13,27 +13,28 @@ import (
 	"github.com/metasrv/metasrv/router"
 	"github.com/metasrv/metasrv/server/internal/member"
 	"github.com/metasrv/metasrv/server/internal/seq"
+	"github.com/metasrv/metasrv/server/internal/watch"
 )
 
 // Watch streams the changes of routes.
 func (s routerService) Watch(req *metasrvpb.WatchRoutesRequest, stream grpc.ServerStreamingServer[metasrvpb.WatchRoutesResponse]) error {
-	if err := refuseWatch(req.GetStartRevision(), req.GetChangesOnly()); err != nil {
+	if err := watch.ValidateStart(req.GetStartRevision(), req.GetChangesOnly()); err != nil {
 		return err
 	}
-	t := topic[metasrvpb.WatchRoutesResponse, routeChange]{
-		wantsView: true,
-		ranges:    []keyRange{prefixRange(catalog.TablePrefix), prefixRange(router.RoutePrefix), prefixRange(heartbeat.NodePrefix)},
-		lists:     &s.routeWatches.listings,
-		changed: func(view state.View, r state.Revision) ([]routeChange, error) {
-			return s.routeWatches.memo.events(view, r, routeChanges)
+	t := watch.Topic[metasrvpb.WatchRoutesResponse, routeChange]{
+		WantsView: true,
+		Ranges:    []watch.KeyRange{watch.PrefixRange(catalog.TablePrefix), watch.PrefixRange(router.RoutePrefix), watch.PrefixRange(heartbeat.NodePrefix)},
+		Lists:     &s.routeWatches.Listings,
+		Changed: func(view state.View, r state.Revision) ([]routeChange, error) {
+			return s.routeWatches.Cache.Events(view, r, routeChanges)
 		},
-		size:    routeChange.size,
-		message: routesMessage,
+		Size:    routeChange.size,
+		Message: routesMessage,
 	}
 	if !req.GetChangesOnly() {
-		t.present = presentRoutes
+		t.Initial = presentRoutes
 	}
-	return serveWatch(s.services, stream, req.GetHeader(), req.GetStartRevision(), t)
+	return watch.Serve(s.hub, stream, req.GetHeader(), req.GetStartRevision(), t)
 }
 
 // routeChange is a change of a table's route, or a change of the address of a node in routes.

@@ -30,6 +30,7 @@ import (
 	"github.com/metasrv/metasrv/server/internal/admit"
 	"github.com/metasrv/metasrv/server/internal/member"
 	"github.com/metasrv/metasrv/server/internal/respond"
+	"github.com/metasrv/metasrv/server/internal/watch"
 )
 
 const (
@@ -168,7 +169,7 @@ func start(cfg Config, open nodeOpener) (_ *Server, err error) {
 
 // serve starts the parts that need the node.
 func (s *Server) serve() {
-	s.services.hub = newHub(s.services.member)
+	s.services.hub = watch.NewHub(s.services.member)
 	s.services.gate.refresh()
 	s.registry.MustRegister(newNodeCollector(s.services.member, func() bool { return passed(s.readiness()) }),
 		certificateCollector(s.services.certificates), s.synced, s.duties.metrics, s.duties.load, s.duties.backups, s.judge)
@@ -183,7 +184,7 @@ func (s *Server) serve() {
 	s.background.Go(func() error {
 		return serving("gRPC", s.grpc.serve())
 	})
-	s.background.Go(func() error { return s.services.hub.run(s.failed) })
+	s.background.Go(func() error { return s.services.hub.Run(s.failed) })
 	s.background.Go(func() error { return s.watchHealth(s.failed) })
 	s.background.Go(func() error { return s.compareFlags(s.failed) })
 	s.background.Go(func() error { return s.probePeers(s.failed) })

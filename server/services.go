@@ -20,6 +20,7 @@ import (
 	"github.com/metasrv/metasrv/server/internal/admit"
 	"github.com/metasrv/metasrv/server/internal/member"
 	"github.com/metasrv/metasrv/server/internal/respond"
+	"github.com/metasrv/metasrv/server/internal/watch"
 )
 
 // services has the data that the gRPC services of a member share.
@@ -42,10 +43,10 @@ type services struct {
 	// turns limits how many heartbeats are handled at the same time.
 	turns *heartbeat.Slots
 	// hub distributes the changes of the state to watches.
-	hub *hub
+	hub *watch.Hub
 	// routeWatches and catalogWatches have the data that watches of the same kind share.
-	routeWatches   shared[routeChange]
-	catalogWatches shared[*metasrvpb.CatalogEvent]
+	routeWatches   watch.Shared[routeChange]
+	catalogWatches watch.Shared[*metasrvpb.CatalogEvent]
 	// routes caches the encoded routes of tables.
 	routes *router.Encoder
 	// answers limits the memory for responses with many entries.

@@ -8,6 +8,7 @@ import (
 	"github.com/metasrv/metasrv/kv"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/state"
+	"github.com/metasrv/metasrv/server/internal/watch"
 )
 
 // Watch streams the changes of a range of keys.
@@ -16,26 +17,26 @@ func (s storeService) Watch(req *metasrvpb.WatchRequest, stream grpc.ServerStrea
 	if err := r.Validate(); err != nil {
 		return err
 	}
-	if err := refuseWatch(req.GetStartRevision(), req.GetChangesOnly()); err != nil {
+	if err := watch.ValidateStart(req.GetStartRevision(), req.GetChangesOnly()); err != nil {
 		return err
 	}
-	return serveWatch(s.services, stream, req.GetHeader(), req.GetStartRevision(), storeTopic(req, r))
+	return watch.Serve(s.hub, stream, req.GetHeader(), req.GetStartRevision(), storeTopic(req, r))
 }
 
-func storeTopic(req *metasrvpb.WatchRequest, r kv.Range) topic[metasrvpb.WatchResponse, *metasrvpb.WatchEvent] {
+func storeTopic(req *metasrvpb.WatchRequest, r kv.Range) watch.Topic[metasrvpb.WatchResponse, *metasrvpb.WatchEvent] {
 	from, to := r.Bounds()
-	t := topic[metasrvpb.WatchResponse, *metasrvpb.WatchEvent]{
-		ranges: []keyRange{{from, to}},
-		changed: func(_ state.View, revision state.Revision) ([]*metasrvpb.WatchEvent, error) {
+	t := watch.Topic[metasrvpb.WatchResponse, *metasrvpb.WatchEvent]{
+		Ranges: []watch.KeyRange{{From: from, To: to}},
+		Changed: func(_ state.View, revision state.Revision) ([]*metasrvpb.WatchEvent, error) {
 			return storeEvents(req, revision)
 		},
-		size: func(e *metasrvpb.WatchEvent) int { return pairSize(e.GetKv()) + pairSize(e.GetPrevKv()) },
-		message: func(_ state.View, h *metasrvpb.ResponseHeader, events []*metasrvpb.WatchEvent, resume uint64) *metasrvpb.WatchResponse {
+		Size: func(e *metasrvpb.WatchEvent) int { return pairSize(e.GetKv()) + pairSize(e.GetPrevKv()) },
+		Message: func(_ state.View, h *metasrvpb.ResponseHeader, events []*metasrvpb.WatchEvent, resume uint64) *metasrvpb.WatchResponse {
 			return &metasrvpb.WatchResponse{Header: h, Events: events, Revision: resume}
 		},
 	}
 	if !req.GetChangesOnly() {
-		t.present = func(view state.View) iter.Seq2[*metasrvpb.WatchEvent, error] { return presentPairs(view, r) }
+		t.Initial = func(view state.View) iter.Seq2[*metasrvpb.WatchEvent, error] { return presentPairs(view, r) }
 	}
 	return t
 }

@@ -171,3 +171,56 @@ func TestLargeRevisionComesInParts(t *testing.T) {
 		t.Errorf("%d changes came in %d messages", keys, parts)
 	}
 }
+
+// The watch of a client that doesn't read must end after enough changes. The error must name the
+// revision to resume from, and the feed must still have that revision. Other watches must continue.
+func TestSlowWatcherIsCutOff(t *testing.T) {
+	m := startLeader(t)
+	slow := m.watch(t, &metasrvpb.WatchRequest{Key: []byte("k"), ChangesOnly: true})
+	fast := m.watch(t, &metasrvpb.WatchRequest{Key: []byte("k"), ChangesOnly: true})
+	begin, err := slow.stream.Recv()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := fast.stream.Recv(); err != nil {
+		t.Fatal(err)
+	}
+	value := string(make([]byte, 512<<10))
+	written := 0
+	for m.services.hub.Stats().Watchers > 1 {
+		revision := m.put(t, "k", value)
+		eventually(t, "the change is dispatched", func() bool { return m.services.hub.Stats().Revision >= revision })
+		if written++; written > 400 {
+			t.Fatal("the watcher was not cut off after 200 MB")
+		}
+		fast.next(t, 1)
+		// The watch must end because of its client, not because the member is slow.
+		eventually(t, "the slow watcher has all, or waits for its client", func() bool { return m.services.hub.Stats().Behind == 0 })
+	}
+	seen := begin.GetRevision()
+	for {
+		resp, err := slow.stream.Recv()
+		if err == nil {
+			for _, e := range resp.GetEvents() {
+				if e.GetKv().GetModRevision() != seen+1 {
+					t.Errorf("revision %d follows %d", e.GetKv().GetModRevision(), seen)
+				}
+				seen = e.GetKv().GetModRevision()
+			}
+			continue
+		}
+		wantRefusal(t, err, refusal{Code: codes.ResourceExhausted, Reason: "SLOW_WATCHER"})
+		// The last message may still have arrived.
+		if got := revisionOf(err); got > seen+1 || got <= begin.GetRevision() {
+			t.Errorf("told to go on from %d, has seen %d to %d", got, begin.GetRevision()+1, seen)
+		}
+		break
+	}
+	if oldest, _ := m.node.Remembered(); oldest > seen+1 {
+		t.Fatalf("the feed begins at revision %d, and what the watcher lacks at %d", oldest, seen+1)
+	}
+	again := m.watch(t, &metasrvpb.WatchRequest{Key: []byte("k"), StartRevision: seen + 1})
+	if got := again.next(t, 1); got[0] != fmt.Sprintf("k=%s@%d", value, seen+1) {
+		t.Errorf("went on with %d bytes", len(got[0]))
+	}
+}

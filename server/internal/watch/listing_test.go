@@ -1,4 +1,4 @@
-package server
+package watch
 
 import (
 	"errors"
@@ -15,9 +15,9 @@ import (
 
 // countedTopic returns a topic with n events of 1 KB. made counts the events. If end is not nil,
 // the list fails with it after the last event.
-func countedTopic(n int, made *int, end error) topic[metasrvpb.WatchCatalogResponse, *metasrvpb.CatalogEvent] {
-	return topic[metasrvpb.WatchCatalogResponse, *metasrvpb.CatalogEvent]{
-		present: func(state.View) iter.Seq2[*metasrvpb.CatalogEvent, error] {
+func countedTopic(n int, made *int, end error) Topic[metasrvpb.WatchCatalogResponse, *metasrvpb.CatalogEvent] {
+	return Topic[metasrvpb.WatchCatalogResponse, *metasrvpb.CatalogEvent]{
+		Initial: func(state.View) iter.Seq2[*metasrvpb.CatalogEvent, error] {
 			return func(yield func(*metasrvpb.CatalogEvent, error) bool) {
 				for i := range n {
 					*made++
@@ -30,8 +30,8 @@ func countedTopic(n int, made *int, end error) topic[metasrvpb.WatchCatalogRespo
 				}
 			}
 		},
-		size: func(*metasrvpb.CatalogEvent) int { return 1 << 10 },
-		message: func(_ state.View, h *metasrvpb.ResponseHeader, e []*metasrvpb.CatalogEvent, revision uint64) *metasrvpb.WatchCatalogResponse {
+		Size: func(*metasrvpb.CatalogEvent) int { return 1 << 10 },
+		Message: func(_ state.View, h *metasrvpb.ResponseHeader, e []*metasrvpb.CatalogEvent, revision uint64) *metasrvpb.WatchCatalogResponse {
 			return &metasrvpb.WatchCatalogResponse{Header: h, Events: e, Revision: revision}
 		},
 	}
@@ -76,7 +76,7 @@ func TestBeginningsAreShared(t *testing.T) {
 				begun++
 				return newListing(countedTopic(n, &made, nil), fixedRevision{revision: 7})
 			}
-			var lists listings
+			var lists Listings
 			stays := lists.join(0, begin)
 			var wg sync.WaitGroup
 			for range 20 {
@@ -107,7 +107,7 @@ func TestBeginningsAreShared(t *testing.T) {
 
 func TestListThatFails(t *testing.T) {
 	made, broken := 0, errors.New("broken")
-	var lists listings
+	var lists Listings
 	begin := func() *listing { return newListing(countedTopic(300, &made, broken), fixedRevision{revision: 7}) }
 	// The second reader must get the same pages.
 	for _, l := range []*listReader{lists.join(0, begin), lists.join(0, begin)} {
@@ -133,11 +133,11 @@ func TestListsKeepFewPages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const events = 40_000 // 1 KB each
 		made := 0
-		var lists listings
+		var lists Listings
 		begin := func() *listing {
 			topic := countedTopic(events, &made, nil)
-			message := topic.message
-			topic.message = func(v state.View, h *metasrvpb.ResponseHeader, e []*metasrvpb.CatalogEvent, revision uint64) *metasrvpb.WatchCatalogResponse {
+			message := topic.Message
+			topic.Message = func(v state.View, h *metasrvpb.ResponseHeader, e []*metasrvpb.CatalogEvent, revision uint64) *metasrvpb.WatchCatalogResponse {
 				for _, event := range e {
 					event.Change = &metasrvpb.CatalogEvent_Catalog{Catalog: &metasrvpb.CatalogInfo{Name: strings.Repeat("x", 1<<10)}}
 				}
@@ -147,16 +147,16 @@ func TestListsKeepFewPages(t *testing.T) {
 		}
 		fast, slow := lists.join(0, begin), lists.join(0, begin)
 		defer slow.close()
-		most := 0
+		highest := 0
 		for last := false; !last; {
 			var err error
 			if _, last, err = fast.next(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			most = max(most, fast.list.bytes)
+			highest = max(highest, fast.list.bytes)
 		}
-		if most > 2*listingBytes {
-			t.Errorf("the list kept %d bytes, of %d", most, events<<10)
+		if highest > 2*listingBytes {
+			t.Errorf("the list kept %d bytes, of %d", highest, events<<10)
 		}
 		fast.close()
 		if got := readAll(t, slow); got != events {

@@ -1,4 +1,4 @@
-package server
+package watch
 
 import (
 	"context"
@@ -10,8 +10,8 @@ import (
 const (
 	// listingBytes limits the encoded pages that a list keeps for its readers.
 	listingBytes = 16 << 20
-	// listingPatience is how long a full list waits for its slowest reader.
-	listingPatience = time.Second
+	// slowReaderTimeout is how long a full list waits for its slowest reader.
+	slowReaderTimeout = time.Second
 )
 
 // listing is a state as a list of encoded pages, which several watches read. A page is made when
@@ -22,9 +22,9 @@ const (
 type listing struct {
 	revision uint64
 	began    time.Time
-	// again begins the same list from its first page.
-	again func() *listing
-	stop  func()
+	// restart begins the same list from its first page.
+	restart func() *listing
+	stop    func()
 
 	mu      sync.Mutex
 	readers map[*listReader]struct{}
@@ -36,8 +36,8 @@ type listing struct {
 	// pages.
 	complete bool
 	err      error
-	// moved is closed and replaced whenever a page is dropped.
-	moved chan struct{}
+	// dropped is closed and replaced whenever a page is dropped.
+	dropped chan struct{}
 }
 
 // join adds a reader. It returns false if the first page is already dropped.
@@ -55,19 +55,19 @@ func (l *listing) join(r *listReader) bool {
 func (l *listing) drop() {
 	l.bytes -= len(l.pages[0])
 	l.pages, l.first = l.pages[1:], l.first+1
-	close(l.moved)
-	l.moved = make(chan struct{})
+	close(l.dropped)
+	l.dropped = make(chan struct{})
 }
 
 // release drops pages that all readers have, until the list is no longer full. l.mu is held.
 func (l *listing) release() {
-	least := l.first + len(l.pages)
+	lowest := l.first + len(l.pages)
 	for r := range l.readers {
 		if r.at >= l.first { // other readers were left behind
-			least = min(least, r.at)
+			lowest = min(lowest, r.at)
 		}
 	}
-	for l.bytes >= listingBytes && l.first < least {
+	for l.bytes >= listingBytes && l.first < lowest {
 		l.drop()
 	}
 }
@@ -92,12 +92,12 @@ func (l *listing) extend() {
 			return
 		}
 	}
-	l.again = nil
+	l.restart = nil
 }
 
 // listReader reads a list.
 type listReader struct {
-	lists *listings
+	lists *Listings
 	list  *listing
 	// at is the number of the next page to read. list.mu guards it.
 	at int
@@ -137,10 +137,10 @@ var errLeftBehind = errors.New("the reader was left behind")
 // next returns the next page, and whether it is the last one.
 func (r *listReader) next(ctx context.Context) (page []byte, last bool, err error) {
 	for r.own == nil {
-		page, last, full, err := r.shared()
+		page, last, full, err := r.nextShared()
 		switch {
 		case errors.Is(err, errLeftBehind):
-			if err := r.goOnAlone(ctx); err != nil {
+			if err := r.detach(ctx); err != nil {
 				return nil, false, err
 			}
 		case full == nil:
@@ -154,9 +154,9 @@ func (r *listReader) next(ctx context.Context) (page []byte, last bool, err erro
 	return r.own.produce()
 }
 
-// shared returns the next page of the shared list. If the list is full, it returns a channel that
-// is closed when a page is dropped.
-func (r *listReader) shared() (page []byte, last bool, full <-chan struct{}, err error) {
+// nextShared returns the next page of the shared list. If the list is full, it returns a channel
+// that is closed when a page is dropped.
+func (r *listReader) nextShared() (page []byte, last bool, full <-chan struct{}, err error) {
 	l := r.list
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -165,7 +165,7 @@ func (r *listReader) shared() (page []byte, last bool, full <-chan struct{}, err
 	}
 	if r.at == l.first+len(l.pages) && !l.complete {
 		if l.bytes >= listingBytes {
-			return nil, false, l.moved, nil
+			return nil, false, l.dropped, nil
 		}
 		l.extend()
 	}
@@ -179,29 +179,29 @@ func (r *listReader) shared() (page []byte, last bool, full <-chan struct{}, err
 	return page, last, nil, nil
 }
 
-// await waits until the list drops a page. After listingPatience it drops the first page itself,
+// await waits until the list drops a page. After slowReaderTimeout it drops the first page itself,
 // which leaves the slowest reader behind.
 func (r *listReader) await(ctx context.Context, full <-chan struct{}) error {
-	patience := time.NewTimer(listingPatience)
-	defer patience.Stop()
+	timeout := time.NewTimer(slowReaderTimeout)
+	defer timeout.Stop()
 	select {
 	case <-full:
 		return nil
 	case <-ctx.Done():
 		return context.Cause(ctx)
-	case <-patience.C:
+	case <-timeout.C:
 	}
 	r.list.mu.Lock()
 	defer r.list.mu.Unlock()
-	if r.list.moved == full && len(r.list.pages) > 0 {
+	if r.list.dropped == full && len(r.list.pages) > 0 {
 		r.list.drop()
 	}
 	return nil
 }
 
-// goOnAlone begins the reader's own list, and skips the pages that the reader has already.
-func (r *listReader) goOnAlone(ctx context.Context) error {
-	r.own = r.list.again()
+// detach begins the reader's own list, and skips the pages that the reader has already.
+func (r *listReader) detach(ctx context.Context) error {
+	r.own = r.list.restart()
 	for range r.at {
 		if _, _, err := r.own.produce(); err != nil {
 			return err

@@ -1,4 +1,4 @@
-package server
+package watch
 
 import (
 	"context"
@@ -7,19 +7,17 @@ import (
 	"slices"
 	"testing"
 
-	"google.golang.org/grpc/codes"
 	"pgregory.net/rapid"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/internal/seed/property"
-	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/machine"
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
 // feedNode is a node that has only a feed and a view.
 type feedNode struct {
-	Node
+	Source
 	*machine.Feed
 	view fixedRevision
 }
@@ -47,7 +45,7 @@ func TestRangeIndex(t *testing.T) {
 		for range rapid.IntRange(0, 12).Draw(t, "watchers") {
 			w := &watcher{}
 			for range rapid.IntRange(1, 2).Draw(t, "ranges") {
-				w.ranges = append(w.ranges, keyRange{key.Draw(t, "from"), key.Draw(t, "to")})
+				w.ranges = append(w.ranges, KeyRange{key.Draw(t, "from"), key.Draw(t, "to")})
 			}
 			watchers[w] = struct{}{}
 		}
@@ -76,7 +74,7 @@ func TestRangeIndex(t *testing.T) {
 func TestHubAgainstTheHistory(t *testing.T) {
 	property.Check(t, func(t *rapid.T) {
 		n := &feedNode{Feed: machine.NewFeed(0, 1<<30)}
-		h := newHub(n)
+		h := NewHub(n)
 		var history []state.Revision
 		type reader struct {
 			*watcher
@@ -121,7 +119,7 @@ func TestHubAgainstTheHistory(t *testing.T) {
 			},
 			"watch": func(t *rapid.T) {
 				from := rapid.Uint64Range(1, uint64(len(history))+3).Draw(t, "from")
-				ranges := rapid.SampledFrom([][]keyRange{{{"a", "b"}}, {{"a", "c"}}, {{"b", "e"}}, {{"a", "b"}, {"c", "d"}}}).Draw(t, "ranges")
+				ranges := rapid.SampledFrom([][]KeyRange{{{"a", "b"}}, {{"a", "c"}}, {{"b", "e"}}, {{"a", "b"}, {"c", "d"}}}).Draw(t, "ranges")
 				readers = append(readers, &reader{watcher: h.watch(ranges, from), from: from, upTo: from - 1})
 			},
 			"take": func(t *rapid.T) {
@@ -133,7 +131,7 @@ func TestHubAgainstTheHistory(t *testing.T) {
 				if len(readers) > 0 {
 					r := rapid.SampledFrom(readers).Draw(t, "reader")
 					r.mu.Lock()
-					r.queued = watchQueueBytes + 1 // the next change makes the watcher lag
+					r.queued = maxQueueBytes + 1 // the next change makes the watcher lag
 					r.mu.Unlock()
 				}
 			},
@@ -147,7 +145,7 @@ func TestHubAgainstTheHistory(t *testing.T) {
 			}
 			var want []string
 			for i := range history {
-				if concerning, ok := r.concerning(&history[i]); ok && history[i].Number >= r.from {
+				if concerning, ok := r.filterRevision(&history[i]); ok && history[i].Number >= r.from {
 					want = append(want, fmt.Sprint(history[i].Number, keysOf(concerning)))
 				}
 			}
@@ -168,8 +166,8 @@ func keysOf(r state.Revision) (keys []string) {
 // When the state is replaced, only the watches that lack changes must end.
 func TestReplacedStateCutsThoseWhoLackSomething(t *testing.T) {
 	n := &feedNode{Feed: machine.NewFeed(10, 1<<20), view: fixedRevision{revision: 10}}
-	h := newHub(n)
-	all := []keyRange{{"", "z"}}
+	h := NewHub(n)
+	all := []KeyRange{{"", "z"}}
 	lacks, future, lags := h.watch(all, 11), h.watch(all, 51), h.watch(all, 11)
 	for _, w := range []*watcher{lacks, future} {
 		if _, err := w.take(t.Context()); err != nil {
@@ -201,8 +199,8 @@ func TestReplacedStateCutsThoseWhoLackSomething(t *testing.T) {
 // array.
 func TestQueueKeepsOnlyWhatConcernsTheWatcher(t *testing.T) {
 	n := &feedNode{Feed: machine.NewFeed(0, 1<<20)}
-	h := newHub(n)
-	w := h.watch([]keyRange{{"b", "c"}}, 1)
+	h := NewHub(n)
+	w := h.watch([]KeyRange{{"b", "c"}}, 1)
 	if _, err := w.take(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -216,81 +214,12 @@ func TestQueueKeepsOnlyWhatConcernsTheWatcher(t *testing.T) {
 	}
 }
 
-// The watch of a client that doesn't read must end after enough changes. The error must name the
-// revision to resume from, and the feed must still have that revision. Other watches must continue.
-func TestSlowWatcherIsCutOff(t *testing.T) {
-	m := startLeader(t)
-	slow := m.watch(t, &metasrvpb.WatchRequest{Key: []byte("k"), ChangesOnly: true})
-	fast := m.watch(t, &metasrvpb.WatchRequest{Key: []byte("k"), ChangesOnly: true})
-	begin, err := slow.stream.Recv()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := fast.stream.Recv(); err != nil {
-		t.Fatal(err)
-	}
-	value := string(make([]byte, 512<<10))
-	written := 0
-	for m.watchers() > 1 {
-		revision := m.put(t, "k", value)
-		eventually(t, "the change is dispatched", func() bool { return m.services.hub.done.Load() >= revision })
-		if written++; written > 400 {
-			t.Fatal("the watcher was not cut off after 200 MB")
-		}
-		fast.next(t, 1)
-		// The watch must end because of its client, not because the member is slow.
-		eventually(t, "the slow watcher has all, or waits for its client", m.allTakenOrSending)
-	}
-	seen := begin.GetRevision()
-	for {
-		resp, err := slow.stream.Recv()
-		if err == nil {
-			for _, e := range resp.GetEvents() {
-				if e.GetKv().GetModRevision() != seen+1 {
-					t.Errorf("revision %d follows %d", e.GetKv().GetModRevision(), seen)
-				}
-				seen = e.GetKv().GetModRevision()
-			}
-			continue
-		}
-		wantRefusal(t, err, refusal{Code: codes.ResourceExhausted, Reason: "SLOW_WATCHER"})
-		// The last message may still have arrived.
-		if got := revisionOf(err); got > seen+1 || got <= begin.GetRevision() {
-			t.Errorf("told to go on from %d, has seen %d to %d", got, begin.GetRevision()+1, seen)
-		}
-		break
-	}
-	if oldest, _ := m.node.Remembered(); oldest > seen+1 {
-		t.Fatalf("the feed begins at revision %d, and what the watcher lacks at %d", oldest, seen+1)
-	}
-	again := m.watch(t, &metasrvpb.WatchRequest{Key: []byte("k"), StartRevision: seen + 1})
-	if got := again.next(t, 1); got[0] != fmt.Sprintf("k=%s@%d", value, seen+1) {
-		t.Errorf("went on with %d bytes", len(got[0]))
-	}
-}
-
-// allTakenOrSending reports whether each watch has taken all its changes, or is sending a message.
-func (m *testMemberServer) allTakenOrSending() bool {
-	h := m.services.hub
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	for w := range h.watchers {
-		w.mu.Lock()
-		taken := w.err != nil || !w.lags && len(w.queue) == 0
-		w.mu.Unlock()
-		if !taken && w.sending.Load() == 0 {
-			return false
-		}
-	}
-	return true
-}
-
 // A client that accepts no message must lose its watch sooner if it was already far behind.
 // Otherwise the feed would forget changes that it needs. A client that accepts messages must keep
 // its watch, even if it is far behind.
 func TestStalledWatcherFarBehindIsCutOffSooner(t *testing.T) {
 	n := &feedNode{Feed: machine.NewFeed(10, 64<<20), view: fixedRevision{revision: 10}}
-	h := newHub(n)
+	h := NewHub(n)
 	value := make([]byte, 1<<20)
 	write := func(mb int) {
 		for range mb {
@@ -302,7 +231,7 @@ func TestStalledWatcherFarBehindIsCutOffSooner(t *testing.T) {
 			h.dispatch(read)
 		}
 	}
-	behind, near, takes := h.watch([]keyRange{{"", "z"}}, 11), h.watch([]keyRange{{"", "z"}}, 11), h.watch([]keyRange{{"", "z"}}, 11)
+	behind, near, takes := h.watch([]KeyRange{{"", "z"}}, 11), h.watch([]KeyRange{{"", "z"}}, 11), h.watch([]KeyRange{{"", "z"}}, 11)
 	for _, w := range []*watcher{behind, near, takes} {
 		w.resume.Store(11)
 	}
@@ -314,19 +243,7 @@ func TestStalledWatcherFarBehindIsCutOffSooner(t *testing.T) {
 	write(3)
 	takes.sending.Store(1 + h.changed.Load())
 	write(2)
-	if behind.why() == nil || near.why() != nil || takes.why() != nil {
-		t.Errorf("far behind: %v, near: %v, taking: %v; want only the first to be cut off", behind.why(), near.why(), takes.why())
+	if behind.cause() == nil || near.cause() != nil || takes.cause() != nil {
+		t.Errorf("far behind: %v, near: %v, taking: %v; want only the first to be cut off", behind.cause(), near.cause(), takes.cause())
 	}
-}
-
-// watchers returns the number of watches that the hub has not ended.
-func (m *testMemberServer) watchers() (n int) {
-	m.services.hub.mu.Lock()
-	defer m.services.hub.mu.Unlock()
-	for w := range m.services.hub.watchers {
-		if w.why() == nil {
-			n++
-		}
-	}
-	return n
 }

@@ -1,25 +1,25 @@
-package server
+package watch
 
 import (
 	"slices"
 	"strings"
 )
 
-// keyRange is the range of keys with from <= key < to.
-type keyRange struct{ from, to string }
+// KeyRange is the range of keys with from <= key < to.
+type KeyRange struct{ From, To string }
 
-func (r keyRange) contains(key string) bool { return r.from <= key && key < r.to }
+func (r KeyRange) contains(key string) bool { return r.From <= key && key < r.To }
 
-// prefixRange returns the range of all keys with a prefix. The prefix must end with '/', which '0'
+// PrefixRange returns the range of all keys with a prefix. The prefix must end with '/', which '0'
 // follows in ASCII.
-func prefixRange(prefix string) keyRange { return keyRange{prefix, prefix[:len(prefix)-1] + "0"} }
+func PrefixRange(prefix string) KeyRange { return KeyRange{prefix, prefix[:len(prefix)-1] + "0"} }
 
 // oneKey returns a range with a single key.
-func oneKey(key string) keyRange { return keyRange{key, key + "\x00"} }
+func oneKey(key string) KeyRange { return KeyRange{key, key + "\x00"} }
 
 // isOneKey reports whether the range has a single key.
-func (r keyRange) isOneKey() bool {
-	return len(r.to) == len(r.from)+1 && r.to[len(r.from)] == 0 && r.to[:len(r.from)] == r.from
+func (r KeyRange) isOneKey() bool {
+	return len(r.To) == len(r.From)+1 && r.To[len(r.From)] == 0 && r.To[:len(r.From)] == r.From
 }
 
 // watchIndex finds the watchers of a key. Watchers of single keys are added and removed in constant
@@ -43,10 +43,10 @@ func (x *watchIndex) add(w *watcher) {
 			x.wide[w], x.ranges = struct{}{}, nil
 			continue
 		}
-		if x.keys[r.from] == nil {
-			x.keys[r.from] = make(map[*watcher]struct{})
+		if x.keys[r.From] == nil {
+			x.keys[r.From] = make(map[*watcher]struct{})
 		}
-		x.keys[r.from][w] = struct{}{}
+		x.keys[r.From][w] = struct{}{}
 	}
 }
 
@@ -57,8 +57,8 @@ func (x *watchIndex) remove(w *watcher) {
 			x.ranges = nil
 			continue
 		}
-		if delete(x.keys[r.from], w); len(x.keys[r.from]) == 0 {
-			delete(x.keys, r.from)
+		if delete(x.keys[r.From], w); len(x.keys[r.From]) == 0 {
+			delete(x.keys, r.From)
 		}
 	}
 }
@@ -82,10 +82,10 @@ type rangeIndex struct {
 }
 
 type indexEntry struct {
-	keyRange
+	KeyRange
 	watcher *watcher
-	// furthest is the greatest value of to in the entry's subtree.
-	furthest string
+	// maxEnd is the greatest value of to in the entry's subtree.
+	maxEnd string
 }
 
 func newRangeIndex(watchers map[*watcher]struct{}) *rangeIndex {
@@ -95,23 +95,23 @@ func newRangeIndex(watchers map[*watcher]struct{}) *rangeIndex {
 			if r.isOneKey() {
 				continue
 			}
-			x.entries = append(x.entries, indexEntry{keyRange: r, watcher: w})
+			x.entries = append(x.entries, indexEntry{KeyRange: r, watcher: w})
 		}
 	}
-	slices.SortFunc(x.entries, func(a, b indexEntry) int { return strings.Compare(a.from, b.from) })
-	x.measure(0, len(x.entries))
+	slices.SortFunc(x.entries, func(a, b indexEntry) int { return strings.Compare(a.From, b.From) })
+	x.setMaxEnd(0, len(x.entries))
 	return x
 }
 
-// measure sets furthest in the subtree of entries[low:high], and returns the value of the root.
-func (x *rangeIndex) measure(low, high int) string {
+// setMaxEnd sets furthest in the subtree of entries[low:high], and returns the value of the root.
+func (x *rangeIndex) setMaxEnd(low, high int) string {
 	if low >= high {
 		return ""
 	}
 	middle := (low + high) / 2
 	e := &x.entries[middle]
-	e.furthest = max(e.to, x.measure(low, middle), x.measure(middle+1, high))
-	return e.furthest
+	e.maxEnd = max(e.To, x.setMaxEnd(low, middle), x.setMaxEnd(middle+1, high))
+	return e.maxEnd
 }
 
 // find calls found for each range that contains a key.
@@ -121,14 +121,14 @@ func (x *rangeIndex) findIn(low, high int, key string, found func(*watcher)) {
 	for low < high {
 		middle := (low + high) / 2
 		e := &x.entries[middle]
-		if e.furthest <= key {
+		if e.maxEnd <= key {
 			return
 		}
 		x.findIn(low, middle, key, found)
-		if key < e.from {
+		if key < e.From {
 			return
 		}
-		if key < e.to {
+		if key < e.To {
 			found(e.watcher)
 		}
 		low = middle + 1

@@ -1,4 +1,4 @@
-package server
+package watch
 
 import (
 	"iter"
@@ -10,31 +10,31 @@ import (
 	"github.com/metasrv/metasrv/raftfsm/state"
 )
 
-// shared has the data that all watches of a topic share.
-type shared[E any] struct {
-	listings listings
-	memo     memo[E]
+// Shared has the data that all watches of a topic share.
+type Shared[E any] struct {
+	Listings Listings
+	Cache    EventCache[E]
 }
 
-// listings shares one list of the present state between watches of a topic that begin at about the
+// Listings shares one list of the present state between watches of a topic that begin at about the
 // same time. When a member restarts, all frontends ask for this list at once. Each page is encoded
 // once.
-type listings struct {
+type Listings struct {
 	mu      sync.Mutex
 	current *listing
 }
 
-// listingAge is how long a list accepts new readers. After it has read the list, a watch needs the
-// later changes from the feed.
-const listingAge = time.Second
+// maxListingAge is how long a list accepts new readers. After it has read the list, a watch needs
+// the later changes from the feed.
+const maxListingAge = time.Second
 
 // join returns a reader of the present list if the list is young, has its first page, and is at or
 // after revision least. Otherwise it calls begin for a new list. The caller must close the reader.
-func (l *listings) join(least uint64, begin func() *listing) *listReader {
+func (l *Listings) join(lowest uint64, begin func() *listing) *listReader {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	r := &listReader{lists: l, list: l.current}
-	if l.current == nil || l.current.revision < least || time.Since(l.current.began) > listingAge || !l.current.join(r) {
+	if l.current == nil || l.current.revision < lowest || time.Since(l.current.began) > maxListingAge || !l.current.join(r) {
 		r.list = begin()
 		r.list.join(r)
 		l.current = r.list
@@ -43,8 +43,8 @@ func (l *listings) join(least uint64, begin func() *listing) *listReader {
 }
 
 // newListing returns a list of the state in view. A client can resume only after the last page.
-func newListing[M, E any](t topic[M, E], view state.View) *listing {
-	next, stop := iter.Pull2(t.present(view))
+func newListing[M, E any](t Topic[M, E], view state.View) *listing {
+	next, stop := iter.Pull2(t.Initial(view))
 	revision := view.Revision()
 	var ahead *E
 	produce := func() ([]byte, bool, error) {
@@ -56,7 +56,7 @@ func newListing[M, E any](t topic[M, E], view state.View) *listing {
 			}
 			if ahead != nil {
 				events = append(events, *ahead)
-				size += t.size(*ahead)
+				size += t.Size(*ahead)
 				ahead = nil
 			}
 			if !ok {
@@ -64,25 +64,25 @@ func newListing[M, E any](t topic[M, E], view state.View) *listing {
 				return page, true, err
 			}
 			ahead = &e
-			if size >= watchBytes {
+			if size >= maxMessageBytes {
 				page, err := t.encode(view, events, 0)
 				return page, false, err
 			}
 		}
 	}
 	return &listing{
-		revision: revision, began: time.Now(), produce: produce, stop: stop, again: func() *listing { return newListing(t, view) },
-		readers: map[*listReader]struct{}{}, moved: make(chan struct{}),
+		revision: revision, began: time.Now(), produce: produce, stop: stop, restart: func() *listing { return newListing(t, view) },
+		readers: map[*listReader]struct{}{}, dropped: make(chan struct{}),
 	}
 }
 
 // encode returns an encoded message without its header.
-func (t topic[M, E]) encode(view state.View, events []E, revision uint64) ([]byte, error) {
-	return proto.Marshal(any(t.message(view, nil, events, revision)).(proto.Message))
+func (t Topic[M, E]) encode(view state.View, events []E, revision uint64) ([]byte, error) {
+	return proto.Marshal(any(t.Message(view, nil, events, revision)).(proto.Message))
 }
 
-// memo caches the events of the latest revisions for all watches of a topic.
-type memo[E any] struct {
+// EventCache caches the events of the latest revisions for all watches of a topic.
+type EventCache[E any] struct {
 	mu     sync.Mutex
 	latest [256]struct {
 		number uint64
@@ -90,9 +90,9 @@ type memo[E any] struct {
 	}
 }
 
-// events returns the events of a revision. If they are not cached, it calls make. The caller must
+// Events returns the events of a revision. If they are not cached, it calls make. The caller must
 // not modify the events.
-func (m *memo[E]) events(view state.View, r state.Revision, make func(state.View, state.Revision) ([]E, error)) ([]E, error) {
+func (m *EventCache[E]) Events(view state.View, r state.Revision, make func(state.View, state.Revision) ([]E, error)) ([]E, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	slot := &m.latest[r.Number%uint64(len(m.latest))]

@@ -1,0 +1,72 @@
+package watch
+
+import (
+	"context"
+	"time"
+
+	"github.com/metasrv/metasrv/raftfsm/state"
+)
+
+// KeyWatcher reports changes of a set of keys.
+type KeyWatcher struct {
+	hub     *Hub
+	watcher *watcher
+}
+
+// WatchKeys returns the changes of keys after the view since. If matters is not nil, only changes
+// for which matters returns true count.
+func (h *Hub) WatchKeys(since state.View, filter func(*state.Change) bool, keys ...string) *KeyWatcher {
+	ranges := make([]KeyRange, len(keys))
+	for i, key := range keys {
+		ranges[i] = oneKey(key)
+	}
+	c := &KeyWatcher{hub: h}
+	c.begin(ranges, filter, since.Revision())
+	return c
+}
+
+// begin starts a watcher. A new watcher lags behind the hub. The token in wake makes next read the
+// feed, so that the watcher catches up with the hub.
+func (c *KeyWatcher) begin(ranges []KeyRange, filter func(*state.Change) bool, since uint64) {
+	c.watcher = c.hub.watchIf(ranges, filter, since+1)
+	c.watcher.wake <- struct{}{}
+}
+
+func (c *KeyWatcher) Close() { c.hub.remove(c.watcher) }
+
+// Next waits for a change. It returns false if timer fires first.
+func (c *KeyWatcher) Next(ctx context.Context, timer <-chan time.Time) (changed bool, err error) {
+	for !changed {
+		select {
+		case <-c.watcher.wake:
+		case <-c.watcher.canceled:
+		case <-timer:
+			return false, nil
+		case <-ctx.Done():
+			return false, ctx.Err()
+		}
+		if changed, err = c.drain(ctx); err != nil {
+			return false, err
+		}
+	}
+	return true, nil
+}
+
+// drain takes all changes that have arrived, and reports whether there were any. If the feed has
+// forgotten some revisions, drain returns true.
+func (c *KeyWatcher) drain(ctx context.Context) (changed bool, err error) {
+	for {
+		next, err := c.watcher.take(ctx)
+		switch {
+		case ctx.Err() != nil:
+			return false, ctx.Err()
+		case err != nil:
+			c.hub.remove(c.watcher)
+			c.begin(c.watcher.ranges, c.watcher.filter, c.hub.source.View().Revision())
+			return true, nil
+		case next.idle:
+			return changed, nil
+		}
+		changed = changed || len(next.revisions) > 0
+	}
+}

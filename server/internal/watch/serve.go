@@ -1,0 +1,290 @@
+package watch
+
+import (
+	"context"
+	"iter"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/metasrv/metasrv"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm/state"
+	"github.com/metasrv/metasrv/server/internal/respond"
+)
+
+const (
+	// ProgressInterval is how often an idle watch gets a message with the latest revision.
+	ProgressInterval = 5 * time.Second
+	// sendTimeout is how long a client may take to accept a message. After that its watch ends.
+	sendTimeout = 30 * time.Second
+)
+
+// Topic describes a kind of watch. E is the type of its events, and M the type of its messages.
+type Topic[M, E any] struct {
+	// Ranges are the keys of the state that the watch depends on. They must not overlap.
+	Ranges []KeyRange
+	// Initial returns the events that describe a whole state. It is nil if the watch sends only
+	// changes.
+	Initial func(state.View) iter.Seq2[E, error]
+	// Changed returns the events for the changes of one revision in ranges. The view is at or after
+	// the revision. It is nil unless WantsView is set.
+	Changed func(state.View, state.Revision) ([]E, error)
+	// Lists shares the first list of events between watches that begin together. It is nil if each
+	// watch makes its own list.
+	Lists *Listings
+	// WantsView is set if changed needs a view. A view costs copy-on-write pages.
+	WantsView bool
+	// Size returns the approximate size of an event in a message, in bytes.
+	Size func(E) int
+	// Message returns a message with events. revision is the revision after which a client can
+	// resume. It is 0 if more messages with events of the same revision follow.
+	Message func(view state.View, h *metasrvpb.ResponseHeader, events []E, revision uint64) *M
+}
+
+// Serve streams the changes of a topic, beginning with revision from. If from is 0, it first
+// sends the present state. Every member can serve a watch from its own state.
+func Serve[M, E any](
+	h *Hub, stream grpc.ServerStreamingServer[M], header *metasrvpb.RequestHeader, from uint64, t Topic[M, E],
+) error {
+	ctx := stream.Context()
+	view, err := h.source.AwaitRevision(ctx, header.GetMinRevision())
+	if err != nil {
+		return err
+	}
+	m := &batcher[M, E]{Topic: t, hub: h}
+	if from > 0 {
+		return m.serve(ctx, stream, from, func() error {
+			m.sender.watcher.resume.Store(from)
+			return nil
+		})
+	}
+	if t.Lists == nil || t.Initial == nil {
+		return m.serve(ctx, stream, view.Revision()+1, func() error { return m.begin(ctx, view) })
+	}
+	list := t.Lists.join(header.GetMinRevision(), func() *listing { return newListing(t, view) })
+	defer list.close()
+	return m.serve(ctx, stream, list.revision()+1, func() error {
+		defer list.close()
+		return m.beginShared(ctx, list)
+	})
+}
+
+// serve runs begin, which sends the first messages. Then it sends the changes from a revision on.
+func (m *batcher[M, E]) serve(
+	ctx context.Context, stream grpc.ServerStreamingServer[M], from uint64, begin func() error,
+) error {
+	w := m.hub.watch(m.Ranges, from)
+	defer m.hub.remove(w)
+	m.sender = newSender(stream, w)
+	defer m.sender.close()
+	if err := begin(); err != nil {
+		return err
+	}
+	return m.follow(ctx, w)
+}
+
+// batcher makes messages of states and revisions, and sends them.
+type batcher[M, E any] struct {
+	Topic[M, E]
+	hub    *Hub
+	sender *sender
+
+	events []E
+	bytes  int
+	// sentRevision is the latest revision for which anything was sent.
+	sentRevision uint64
+}
+
+// begin sends the present state, if the topic has one, and its revision. A client can resume only
+// after the last of these messages.
+func (m *batcher[M, E]) begin(ctx context.Context, view state.View) error {
+	m.sentRevision = view.Revision()
+	if m.Initial != nil {
+		for e, err := range m.Initial(view) {
+			if err != nil {
+				return err
+			}
+			if err := m.add(ctx, view, e); err != nil {
+				return err
+			}
+		}
+	}
+	return m.send(ctx, view, view.Revision())
+}
+
+// beginShared sends a list that other watches read too.
+func (m *batcher[M, E]) beginShared(ctx context.Context, list *listReader) error {
+	m.sentRevision = list.revision()
+	for {
+		page, last, err := list.next(ctx)
+		if err != nil {
+			return err
+		}
+		if err := m.sender.send(ctx, respond.Encoded(any(new(M)).(proto.Message), &metasrvpb.ResponseHeader{Revision: m.sentRevision}, page)); err != nil {
+			return err
+		}
+		if last {
+			m.sender.watcher.resume.Store(m.sentRevision + 1)
+			return nil
+		}
+	}
+}
+
+// follow sends changes until the watch ends.
+func (m *batcher[M, E]) follow(ctx context.Context, w *watcher) error {
+	progress := time.NewTicker(ProgressInterval)
+	defer progress.Stop()
+	for {
+		next, err := w.take(ctx)
+		if err != nil {
+			return err
+		}
+		if len(next.revisions) > 0 {
+			if err := m.sendRevisions(ctx, next); err != nil {
+				return err
+			}
+			continue
+		}
+		if !next.idle {
+			continue
+		}
+		select {
+		case <-w.wake:
+		case <-w.canceled:
+		case <-progress.C:
+			if err := m.hub.source.CheckCurrent(ctx); err != nil {
+				return err
+			}
+			if err := m.sendProgress(ctx, w); err != nil {
+				return err
+			}
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+// sendRevisions sends whole revisions. One message can have several revisions, and a large revision
+// takes several messages.
+func (m *batcher[M, E]) sendRevisions(ctx context.Context, t batch) error {
+	view := m.view()
+	for i, r := range t.revisions {
+		events, err := m.Changed(view, r)
+		if err != nil {
+			return err
+		}
+		m.sentRevision = r.Number
+		for _, e := range events {
+			if err := m.add(ctx, view, e); err != nil {
+				return err
+			}
+		}
+		last := i == len(t.revisions)-1
+		switch {
+		case last && len(m.events) > 0:
+			err = m.send(ctx, view, t.upTo)
+		case m.bytes >= m.hub.messageBytes()/2:
+			err = m.send(ctx, view, r.Number)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (m *batcher[M, E]) sendProgress(ctx context.Context, w *watcher) error {
+	next, err := w.take(ctx)
+	if err != nil {
+		return err
+	}
+	if len(next.revisions) > 0 {
+		return m.sendRevisions(ctx, next)
+	}
+	return m.send(ctx, m.view(), next.upTo)
+}
+
+func (m *batcher[M, E]) view() state.View {
+	if m.WantsView {
+		return m.hub.source.View()
+	}
+	return nil
+}
+
+// add adds an event to the message. If the message is full, add sends it first.
+func (m *batcher[M, E]) add(ctx context.Context, view state.View, e E) error {
+	if m.bytes >= m.hub.messageBytes() {
+		if err := m.send(ctx, view, 0); err != nil {
+			return err
+		}
+	}
+	m.events = append(m.events, e)
+	m.bytes += m.Size(e)
+	return nil
+}
+
+func (m *batcher[M, E]) send(ctx context.Context, view state.View, revision uint64) error {
+	m.sentRevision = max(m.sentRevision, revision)
+	message := m.Message(view, &metasrvpb.ResponseHeader{Revision: m.sentRevision}, m.events, revision)
+	m.events, m.bytes = m.events[:0:0], 0
+	if err := m.sender.send(ctx, message); err != nil {
+		return err
+	}
+	if revision > 0 {
+		m.sender.watcher.resume.Store(revision + 1)
+	}
+	return nil
+}
+
+// sender sends the messages of a watch from its own goroutine. If the client doesn't read, only
+// this goroutine blocks, and the watch can still end. That ends the stream, and then the goroutine.
+type sender struct {
+	watcher  *watcher
+	messages chan any
+	sent     chan error
+	stall    *time.Timer
+}
+
+func newSender(stream grpc.ServerStream, w *watcher) *sender {
+	o := &sender{watcher: w, messages: make(chan any), sent: make(chan error, 1), stall: time.NewTimer(sendTimeout)}
+	w.hub.source.Go(func() {
+		for m := range o.messages {
+			o.sent <- stream.SendMsg(m)
+		}
+	})
+	return o
+}
+
+// close ends the goroutine after the present message is sent or the stream has ended.
+func (o *sender) close() {
+	o.stall.Stop()
+	close(o.messages)
+}
+
+// send returns when gRPC has accepted the message. After an error, the caller must not send again.
+func (o *sender) send(ctx context.Context, m any) error {
+	o.watcher.sending.Store(1 + o.watcher.hub.changed.Load())
+	defer o.watcher.sending.Store(0)
+	o.messages <- m
+	o.stall.Reset(sendTimeout)
+	select {
+	case err := <-o.sent:
+		return err
+	case <-o.watcher.canceled:
+		return o.watcher.cause()
+	case <-o.stall.C:
+		return o.watcher.errSlow("it has taken no message for %s", sendTimeout)
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// ValidateStart returns ErrInvalidArgument if the options of a watch contradict each other.
+func ValidateStart(startRevision uint64, changesOnly bool) error {
+	if startRevision > 0 && changesOnly {
+		return metasrv.InvalidArgument("changes_only", "is for watches from the present on, but start_revision is %d", startRevision)
+	}
+	return nil
+}
