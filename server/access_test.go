@@ -15,6 +15,7 @@ import (
 
 	"github.com/metasrv/metasrv/auth"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/server/internal/access"
 )
 
 const testBootstrap = "a-bootstrap-token-for-tests-only"
@@ -31,7 +32,7 @@ func withAuth(t *testing.T) (file string, change func(*Config)) {
 
 // with returns a context that sends a token.
 func with(t testing.TB, token string) context.Context {
-	return metadata.AppendToOutgoingContext(timeout(t), authorizationKey, "Bearer "+token)
+	return metadata.AppendToOutgoingContext(timeout(t), access.AuthorizationKey, "Bearer "+token)
 }
 
 // createToken makes the bootstrap admin create a token, whose secret is its name.
@@ -90,7 +91,7 @@ func TestRolesOverGRPC(t *testing.T) {
 	_, err := m.cluster().Status(timeout(t), &metasrvpb.StatusRequest{})
 	wantRefusal(t, err, refusal{Code: codes.Unauthenticated, Reason: "UNAUTHENTICATED"})
 	for _, header := range []string{"reader", "Basic reader", "Bearer", "Bearer ", "Bearer other"} {
-		_, err = m.cluster().Status(metadata.AppendToOutgoingContext(timeout(t), authorizationKey, header), &metasrvpb.StatusRequest{})
+		_, err = m.cluster().Status(metadata.AppendToOutgoingContext(timeout(t), access.AuthorizationKey, header), &metasrvpb.StatusRequest{})
 		wantRefusal(t, err, refusal{Code: codes.Unauthenticated, Reason: "UNAUTHENTICATED"})
 	}
 	if _, err := m.cluster().Status(with(t, "reader"), &metasrvpb.StatusRequest{}); err != nil {

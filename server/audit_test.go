@@ -14,8 +14,6 @@ import (
 	"testing"
 
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/metadata"
-	"google.golang.org/grpc/peer"
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/auth"
@@ -117,19 +115,6 @@ func TestAuditedCalls(t *testing.T) {
 	}
 	if strings.Join(slices.Sorted(slices.Values(got)), "\n") != strings.Join(want, "\n") {
 		t.Errorf("the file has\n%s", strings.Join(got, "\n"))
-	}
-}
-
-// If a member has forwarded a request, the record has both addresses. The second one is only what
-// the member says.
-func TestAddressOfForwardedRequests(t *testing.T) {
-	ctx := peer.NewContext(t.Context(), &peer.Peer{Addr: httpAddr("10.0.0.2:4711")})
-	if got := addressOf(ctx); got != "10.0.0.2" {
-		t.Errorf("%q", got)
-	}
-	ctx = metadata.NewIncomingContext(ctx, metadata.Pairs(forwardedFor, "10.0.0.7"))
-	if got := addressOf(ctx); got != "10.0.0.2 for 10.0.0.7" {
-		t.Errorf("forwarded: %q", got)
 	}
 }
 

@@ -117,3 +117,19 @@ func (s authService) tokenInPlaceOfName(ctx context.Context, token string) error
 	}
 	return metasrv.InvalidArgument("name", "is a token, not the name of one; its name is %q, and it was not revoked", owner.Name)
 }
+
+// RequireAuth stores whether the cluster requires authentication. Only a metasrv leader with --auth
+// turns that on. So an admin has a working credential, and at least one member serves.
+func (s authService) RequireAuth(ctx context.Context, req *metasrvpb.RequireAuthRequest) (*metasrvpb.RequireAuthResponse, error) {
+	switch {
+	case req.Required == nil:
+		return nil, metasrv.InvalidArgument("required", "is missing")
+	case req.GetRequired() && !s.gate.Enabled():
+		return nil, metasrv.ErrAuthDisabled.With("the metasrv leader %s runs without --auth, so it can't know that an admin asks; restart it with --auth first", s.member.ID())
+	}
+	h, err := s.member.Execute(ctx, req.GetHeader(), storagepb.CommandKind_COMMAND_KIND_REQUIRE_AUTH, &storagepb.RequireAuth{Required: req.GetRequired()}, &storagepb.RequireAuth{})
+	if err != nil {
+		return nil, err
+	}
+	return &metasrvpb.RequireAuthResponse{Header: h}, nil
+}

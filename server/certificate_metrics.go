@@ -5,14 +5,15 @@ import (
 
 	"github.com/metasrv/metasrv/certs"
 	"github.com/metasrv/metasrv/raftfsm/peernet"
+	"github.com/metasrv/metasrv/server/internal/access"
 )
 
 // certificatesOf returns the certificates that a member uses, by the port that uses them: client or
 // peer.
-func certificatesOf(clients *security, peers peernet.Network) map[string]*certs.Store {
+func certificatesOf(clients *access.TLS, peers peernet.Network) map[string]*certs.Store {
 	stores := map[string]*certs.Store{}
 	if clients != nil {
-		stores["client"] = clients.certs
+		stores["client"] = clients.Certs
 	}
 	if encrypted, is := peers.(*peernet.TLS); is {
 		stores["peer"] = encrypted.Certs

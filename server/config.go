@@ -11,6 +11,7 @@ import (
 
 	"go.opentelemetry.io/otel/trace"
 
+	"github.com/metasrv/metasrv/audit/trail"
 	"github.com/metasrv/metasrv/certs"
 	"github.com/metasrv/metasrv/heartbeat"
 	"github.com/metasrv/metasrv/raftfsm"
@@ -303,4 +304,22 @@ func memberIDs(peers []raftfsm.Server) []string {
 		ids[i] = p.ID
 	}
 	return ids
+}
+
+// auditToLog is the value of Config.AuditLog that stands for the log of the member.
+const auditToLog = "log"
+
+// openAuditLog opens the audit log. It returns nil if there is none.
+func (c *Config) openAuditLog() (trail.Log, error) {
+	switch c.AuditLog {
+	case "":
+		return nil, nil
+	case auditToLog:
+		return trail.ToLogger(c.Logger), nil
+	}
+	log, err := trail.OpenFile(trail.FileConfig{Path: c.AuditLog, MaxMiB: int(c.AuditLogMaxSize >> 20), MaxFiles: c.AuditLogMaxFiles})
+	if err != nil {
+		return nil, wrong("audit-log", "%v", err)
+	}
+	return log, nil
 }

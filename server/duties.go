@@ -46,7 +46,7 @@ func (d *duties) run(ctx context.Context, l raftfsm.Leadership) error {
 	case <-ctx.Done():
 		return nil
 	}
-	if d.gate.refresh(); d.gate.authMissing.Load() {
+	if d.gate.Refresh(); d.gate.CheckServing() != nil {
 		d.stepDown(ctx)
 		return nil
 	}
@@ -95,5 +95,20 @@ func withCause(parent context.Context, cause error) (context.Context, context.Ca
 	return ctx, func() {
 		stop()
 		cancel(cause)
+	}
+}
+
+// stepDown takes the place of the duties on a metasrv leader that may serve no client. It gets
+// no heartbeats, so the duties would take all nodes for failed. It hands the leadership over to a
+// voter with --auth, and returns when ctx ends.
+func (s *services) stepDown(ctx context.Context) {
+	for ok := true; ok; ok = control.Pause(ctx, time.Second) {
+		for _, m := range s.member.Members() {
+			if m.Leader || !m.Voter || m.Silent > 0 || !s.member.ReportOf(ctx, m).GetSecurity().GetAuth() || ctx.Err() != nil {
+				continue
+			}
+			s.member.Log().Warn("this member hands the metasrv leadership over, because it runs without --auth", "to", m.Record.GetId())
+			s.member.TryTransfer(ctx, s.member.Log(), m.Record.GetId())
+		}
 	}
 }

@@ -16,13 +16,12 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/raftfsm"
+	"github.com/metasrv/metasrv/server/internal/access"
 )
 
 const (
 	// forwardedBy is the metadata key with the id of the member that has forwarded a request.
 	forwardedBy = "metasrv-forwarded-by"
-	// forwardedFor is the metadata key with the address of the caller of a forwarded request.
-	forwardedFor = "metasrv-forwarded-for"
 	// leaderPatience is how long a request waits for a metasrv leader to forward it to.
 	leaderPatience = 3 * time.Second
 	leaderPause    = 20 * time.Millisecond
@@ -32,7 +31,7 @@ const (
 // requests to any member, and don't follow redirects.
 type forwarder struct {
 	// security is nil if members talk in plaintext.
-	security *security
+	security *access.TLS
 	// tracing has the options for spans.
 	tracing []grpc.DialOption
 
@@ -53,7 +52,7 @@ func (i *interceptor) forward(ctx context.Context, fullMethod string, req any, r
 	if !ok {
 		return nil, refusal
 	}
-	if i.gate.authenticates && len(credentialOf(ctx).authorization) == 0 {
+	if i.gate.Enabled() && len(access.CredentialOf(ctx).Authorization) == 0 {
 		return nil, metasrv.ErrUnauthenticated.With("member %s forwards this request to the metasrv leader, but can't forward a certificate: send a token", i.member.ID())
 	}
 	method, _ := nativeMethod(fullMethod)
@@ -65,7 +64,7 @@ func (i *interceptor) forward(ctx context.Context, fullMethod string, req any, r
 	if err != nil {
 		return nil, refusal
 	}
-	ctx = metadata.AppendToOutgoingContext(withToken(ctx), forwardedBy, i.member.ID(), forwardedFor, addressOf(ctx))
+	ctx = metadata.AppendToOutgoingContext(access.WithToken(ctx), forwardedBy, i.member.ID(), access.ForwardedFor, access.AddressOf(ctx))
 	var leader peer.Peer // set when the request has been sent on a connection
 	err = conn.Invoke(ctx, fullMethod, request, resp, grpc.Peer(&leader))
 	switch {
@@ -120,7 +119,7 @@ func (f *forwarder) to(addr string, trusted func(context.Context) []*x509.Certif
 	if f.addr == addr {
 		return f.conn, nil
 	}
-	target, options := f.security.dialMember(addr, trusted)
+	target, options := f.security.DialMember(addr, trusted)
 	conn, err := grpc.NewClient(target, append(append(options, f.tracing...), grpc.WithNoProxy(),
 		grpc.WithDisableServiceConfig(), // gRPC would ask DNS for a service config
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxResponseBytes)),

@@ -64,7 +64,7 @@ func (s *Server) readiness() []check {
 		checks[2].err = fmt.Errorf("no metasrv leader is known (raft is %s in term %d); a majority of the members must reach each other",
 			status.State, status.Term)
 	}
-	if err := s.services.gate.checkServing(); err != nil {
+	if err := s.services.gate.CheckServing(); err != nil {
 		checks = append(checks, check{"auth", err})
 	}
 	return checks
@@ -102,7 +102,7 @@ func (s *Server) watchHealth(ctx context.Context) error {
 	ticker := time.NewTicker(healthPeriod)
 	defer ticker.Stop()
 	for {
-		s.services.gate.refresh()
+		s.services.gate.Refresh()
 		s.services.member.AnnounceMembers()
 		s.health.SetServingStatus("", serves(passed(s.readiness())))
 		s.health.SetServingStatus(leaderService, serves(s.services.member.RequireLeader() == nil))

@@ -21,8 +21,11 @@ type check struct {
 // takes about a megabyte. Further ones get 503.
 const scrapesAtOnce = 16
 
+// Guard wraps the handler of a method, such as "GET /metrics", with access control.
+type Guard func(method string, next http.Handler) http.Handler
+
 // newHTTP returns the server for health checks and metrics. verdict serves healthPath.
-func newHTTP(live, ready func() []check, verdict http.Handler, metrics prometheus.Gatherer, s *services) *http.Server {
+func newHTTP(live, ready func() []check, verdict http.Handler, metrics prometheus.Gatherer, guard Guard) *http.Server {
 	mux := http.NewServeMux()
 	for method, handler := range map[string]http.Handler{
 		"GET /livez":        checkHandler("livez", live),
@@ -30,7 +33,7 @@ func newHTTP(live, ready func() []check, verdict http.Handler, metrics prometheu
 		"GET " + healthPath: verdict,
 		"GET /metrics":      promhttp.HandlerFor(metrics, promhttp.HandlerOpts{MaxRequestsInFlight: scrapesAtOnce}),
 	} {
-		mux.Handle(method, s.protect(method, handler))
+		mux.Handle(method, guard(method, handler))
 	}
 	return limitHTTP(&http.Server{Handler: mux, WriteTimeout: httpAnswerTime, MaxHeaderBytes: 64 << 10}, admit.OpenFileBudget().MaxHTTP())
 }

@@ -24,12 +24,13 @@ type httpPort struct {
 
 // onHTTPPort calls use for each HTTP port of a member.
 func onHTTPPort(t *testing.T, use func(t *testing.T, p *httpPort)) {
+	allowAll := func(_ string, next http.Handler) http.Handler { return next }
 	checks := func() []check { return nil }
 	for name, s := range map[string]func() *http.Server{
 		"http": func() *http.Server {
-			return newHTTP(checks, checks, http.NotFoundHandler(), prometheus.NewRegistry(), &services{})
+			return newHTTP(checks, checks, http.NotFoundHandler(), prometheus.NewRegistry(), allowAll)
 		},
-		"pprof": func() *http.Server { return newPprof(&services{}) },
+		"pprof": func() *http.Server { return newPprof(allowAll) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -18,6 +18,7 @@ import (
 	"github.com/metasrv/metasrv/auth"
 	"github.com/metasrv/metasrv/internal/rpcspec"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/server/internal/access"
 	"github.com/metasrv/metasrv/server/internal/admit"
 	"github.com/metasrv/metasrv/server/internal/member"
 	"github.com/metasrv/metasrv/server/internal/respond"
@@ -39,9 +40,7 @@ type interceptor struct {
 func (i *interceptor) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 	started := time.Now()
 	method, early := nativeMethod(info.FullMethod)
-	if i.gate.authenticates {
-		ctx = context.WithValue(ctx, callKey{}, &authenticatedCall{})
-	}
+	ctx = i.gate.WithCall(ctx, method)
 	resp, caller, err := i.answer(ctx, method, early, req, handler)
 	forwarded := early && errors.Is(err, metasrv.ErrNotLeader)
 	if forwarded {
@@ -49,7 +48,7 @@ func (i *interceptor) unary(ctx context.Context, req any, info *grpc.UnaryServer
 	}
 	err = i.redirect(ctx, method, err)
 	if !forwarded || err != nil { // the metasrv leader audits what it answers
-		i.audit(ctx, method, caller, req, err)
+		i.auditor.Record(ctx, method, caller, req, err)
 	}
 	return i.respond(ctx, info.FullMethod, started, resp, err)
 }
@@ -80,8 +79,8 @@ func (i *interceptor) answer(
 	if caller, err = i.admitCaller(ctx, method); err != nil {
 		return nil, caller, err
 	}
-	if c := callOf(ctx); c != nil {
-		c.caller = caller
+	if c := access.CallOf(ctx); c != nil {
+		c.Caller = caller
 	}
 	if spec := rpcspec.Of(method); spec.Native {
 		if err := i.admit(spec, early, req); err != nil {
@@ -106,7 +105,7 @@ func (i *interceptor) elsewhere(err error) error {
 // admitCaller returns the caller of a method. It returns an error if the caller may not call the
 // method, or calls too often. Refused calls count, too.
 func (i *interceptor) admitCaller(ctx context.Context, method string) (auth.Caller, error) {
-	caller, err := i.gate.admit(ctx, method, credentialOf(ctx))
+	caller, err := i.gate.Authorize(ctx, method, access.CredentialOf(ctx))
 	if tooMany := i.limiter.CheckRate(ctx, method, caller); tooMany != nil {
 		return caller, tooMany
 	}
@@ -140,13 +139,13 @@ func (i *interceptor) stream(srv any, ss grpc.ServerStream, info *grpc.StreamSer
 		}
 		defer leave()
 		admitted := &stream{ServerStream: ss, ctx: ctx, interceptor: i, spec: spec, early: early, foreign: !spec.Native, single: !info.IsClientStream}
-		return caller, i.gate.serve(srv, admitted, method, handler)
+		return caller, i.gate.ServeStream(srv, admitted, method, handler)
 	}()
 	if ctx.Err() != nil && (errors.Is(err, context.Canceled) || status.Code(err) == codes.Canceled) {
 		err = context.Cause(ctx)
 	}
 	err = i.redirect(ss.Context(), method, err)
-	i.audit(ss.Context(), method, caller, nil, err)
+	i.auditor.Record(ss.Context(), method, caller, nil, err)
 	s := i.finish(ss.Context(), method, started, err)
 	switch {
 	case s == nil:

@@ -5,6 +5,7 @@ import (
 
 	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
 	"github.com/metasrv/metasrv/scheduler/history"
+	"github.com/metasrv/metasrv/server/internal/access"
 )
 
 // followLoads copies what the metasrv leader records about loads, until ctx ends.
@@ -51,7 +52,7 @@ func (s *services) answerPeer(request *peerpb.Request) *peerpb.Response {
 		return &peerpb.Response{Loads: s.past.Answer(loads)}
 	}
 	if r := request.GetAudit(); r != nil {
-		return s.answerAudit(r.GetRecord())
+		return access.StoreForPeer(s.member, r.GetRecord())
 	}
 	return nil
 }

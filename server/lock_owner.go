@@ -10,6 +10,7 @@ import (
 	"github.com/metasrv/metasrv/lock"
 	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/server/internal/access"
 	"github.com/metasrv/metasrv/server/internal/member"
 )
 
@@ -18,11 +19,11 @@ import (
 
 // newOwner returns the owner for a holder that the caller opens, or nil if there can be none.
 func (s *services) newOwner(ctx context.Context) *storagepb.Owner {
-	c := callOf(ctx)
+	c := access.CallOf(ctx)
 	if c == nil || s.member.View().ClusterVersion() < lock.OwnersSince {
 		return nil
 	}
-	return c.caller.Owner()
+	return c.Caller.Owner()
 }
 
 // holderAction is what a caller does with a holder. It is the verb in messages.
@@ -38,7 +39,7 @@ const (
 // checkOwner returns ErrPermissionDenied if the caller may not do an action with a holder. It
 // returns ErrHolderNotFound for a future id, which another caller could get before the command.
 func (s *services) checkOwner(ctx context.Context, holder uint64, action holderAction) (err error) {
-	c := callOf(ctx)
+	c := access.CallOf(ctx)
 	if c == nil {
 		return nil
 	}
@@ -55,14 +56,14 @@ func (s *services) checkOwner(ctx context.Context, holder uint64, action holderA
 		return nil // a retry must get its first result
 	case err != nil:
 		return err
-	case owner == nil, c.caller.Is(owner), action == renewsHolder && c.caller.MayRenew(owner):
+	case owner == nil, c.Caller.Is(owner), action == renewsHolder && c.Caller.MayRenew(owner):
 		return nil
 	}
 	name := auth.Caller{Name: owner.GetName(), Role: owner.GetRole()}
-	if delegated := action == claimsWithHolder && auth.Delegates(owner); !delegated && !c.caller.MayUse(view, owner, time.Now().UnixMilli()) {
-		return metasrv.ErrPermissionDenied.With("%s may not %s holder %d, which belongs to %s; that needs the role admin or operator", c.caller, action, holder, name)
+	if delegated := action == claimsWithHolder && auth.Delegates(owner); !delegated && !c.Caller.MayUse(view, owner, time.Now().UnixMilli()) {
+		return metasrv.ErrPermissionDenied.With("%s may not %s holder %d, which belongs to %s; that needs the role admin or operator", c.Caller, action, holder, name)
 	}
-	c.otherOwner = name.String()
+	c.OtherOwner = name.String()
 	return nil
 }
 

@@ -36,7 +36,7 @@ func (s *services) awaitRoom(ctx context.Context, kind storagepb.ClaimKind, name
 		case <-s.member.Shutdown().Ending.Done():
 			return context.Cause(s.member.Shutdown().Ending)
 		}
-		if err := s.gate.admitAgain(ctx); err != nil {
+		if err := s.gate.Reauthorize(ctx); err != nil {
 			return err
 		}
 		err = lock.CheckRoom(s.member.View(), kind, name, holder, value)

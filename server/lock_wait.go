@@ -91,7 +91,7 @@ func (w *claimWait) await(ctx context.Context) (*storagepb.ClaimRecord, error) {
 			return nil, err
 		}
 		if place.Before == 0 {
-			if err := w.gate.admitAgain(ctx); err != nil {
+			if err := w.gate.Reauthorize(ctx); err != nil {
 				return nil, err
 			}
 			w.held = true
@@ -136,7 +136,7 @@ func (w *claimWait) untilChanged(ctx context.Context, view state.View, before ui
 
 // keep renews the holder for its caller.
 func (w *claimWait) keep(ctx context.Context) error {
-	if err := w.gate.admitAgain(ctx); err != nil {
+	if err := w.gate.Reauthorize(ctx); err != nil {
 		return err
 	}
 	_, _, err := w.renewHolder(ctx, nil, w.holder)

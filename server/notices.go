@@ -1,14 +1,17 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
 	"time"
 
+	"github.com/metasrv/metasrv/auth"
 	"github.com/metasrv/metasrv/certs"
 	"github.com/metasrv/metasrv/heartbeat"
 	"github.com/metasrv/metasrv/internal/health"
+	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm/machine"
 	"github.com/metasrv/metasrv/raftfsm/state"
@@ -16,6 +19,7 @@ import (
 	"github.com/metasrv/metasrv/scheduler/decision"
 	"github.com/metasrv/metasrv/scheduler/moves"
 	"github.com/metasrv/metasrv/scheduler/observed"
+	"github.com/metasrv/metasrv/server/internal/access"
 	"github.com/metasrv/metasrv/server/internal/member"
 )
 
@@ -165,6 +169,32 @@ func riskNotices(r *observed.Risks, view state.View, now time.Time) (notices []s
 	}
 	if r.Undropped > 0 {
 		notices = append(notices, health.DropsWait(r.Undropped, r.Node).String())
+	}
+	return notices
+}
+
+// expiryNotices returns a notice for each kind of credential that expires soon at any member.
+func (s *services) expiryNotices(now time.Time) (notices []string) {
+	all := access.ExpiringSoon(s.gate.CallerCredentials(now), now)
+	for _, m := range s.member.Members() {
+		all = append(all, m.Report.GetExpiries()...)
+	}
+	slices.SortStableFunc(all, func(a, b *peerpb.Expiry) int { return cmp.Compare(a.GetExpiresMs(), b.GetExpiresMs()) })
+	for _, kind := range health.CredentialKinds() {
+		var e health.Expiry
+		for _, c := range all {
+			switch {
+			case c.GetKind() != kind:
+			case e.Kind == "":
+				e = health.Expiry{Kind: kind, Name: c.GetName(), At: time.UnixMilli(c.GetExpiresMs()), Role: auth.NameOf(c.GetRole()), Node: c.GetNodeId()}
+				e.TTL = time.Duration(c.GetTtlMs()) * time.Millisecond
+			case c.GetName() != e.Name && !slices.Contains(e.Others, c.GetName()):
+				e.Others = append(e.Others, c.GetName())
+			}
+		}
+		if e.Kind != "" {
+			notices = append(notices, health.CredentialExpires(e, now).String())
+		}
 	}
 	return notices
 }

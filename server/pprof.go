@@ -9,7 +9,7 @@ import (
 
 // newPprof returns the server for Go's profiler. The profiler shows what the process does, and can
 // slow it down. So it has its own port, which is on loopback and off by default.
-func newPprof(s *services) *http.Server {
+func newPprof(guard Guard) *http.Server {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /debug/pprof/", pprof.Index)
 	mux.HandleFunc("GET /debug/pprof/cmdline", pprof.Cmdline)
@@ -18,5 +18,5 @@ func newPprof(s *services) *http.Server {
 	mux.HandleFunc("GET /debug/pprof/trace", pprof.Trace)
 	// The caller chooses how long a profile or a trace takes, so there is no time limit for
 	// writing.
-	return limitHTTP(&http.Server{Handler: s.protect("GET /debug/pprof/", mux)}, admit.OpenFileBudget().MaxHTTP()/4+1)
+	return limitHTTP(&http.Server{Handler: guard("GET /debug/pprof/", mux)}, admit.OpenFileBudget().MaxHTTP()/4+1)
 }

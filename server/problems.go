@@ -10,6 +10,7 @@ import (
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm"
 	"github.com/metasrv/metasrv/raftfsm/machine"
+	"github.com/metasrv/metasrv/server/internal/access"
 	"github.com/metasrv/metasrv/server/internal/admit"
 	"github.com/metasrv/metasrv/server/internal/hostport"
 	"github.com/metasrv/metasrv/server/internal/member"
@@ -24,9 +25,9 @@ func (s *Server) Report(r *peerpb.MemberReport) {
 	}
 	v := s.services.member.Reach()
 	r.Problems, r.Unreachable = s.services.ownProblems(s.services.member.Status()), len(v.Stranded()) > 0
-	r.Security, r.Expiries = s.securitySettings(), expiringSoon(s.services.callerCredentials(time.Now()), time.Now())
+	r.Security, r.Expiries = s.securitySettings(), access.ExpiringSoon(s.services.gate.CallerCredentials(time.Now()), time.Now())
 	if s.security != nil {
-		r.Certificate = s.security.certs.Certificate().Raw
+		r.Certificate = s.security.Certs.Certificate().Raw
 	}
 	if _, leads := s.services.member.Leadership(); !leads {
 		r.SearchingNodeIds = v.Searching(time.Now())
@@ -47,7 +48,7 @@ func (s *services) ownProblems(status raftfsm.Status) (problems []*metasrvpb.Pro
 		problems = append(problems, health.OtherAtAddress(other.At.ID, other.At.RaftAddr, other.ID, other.Cluster).Of(health.KindWrongAddress, other.At.ID))
 	}
 	problems = append(problems, s.tlsProblems(status.TLSFailures)...)
-	if s.gate.authMissing.Load() {
+	if s.gate.CheckServing() != nil {
 		add(health.KindAuthMissing, health.AuthMissing(s.member.ID()))
 	}
 	switch missing := s.member.Reach().Stranded(); {

@@ -17,6 +17,7 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/internal/rpcspec"
+	"github.com/metasrv/metasrv/server/internal/access"
 	"github.com/metasrv/metasrv/server/internal/admit"
 	"github.com/metasrv/metasrv/server/internal/respond"
 )
@@ -227,11 +228,11 @@ func (r *receiver) admitLarge(ctx context.Context, fullMethod string) error {
 		return r.elsewhere(err)
 	}
 	end()
-	if caller, err := r.gate.admit(ctx, method, credentialOf(ctx)); err != nil {
+	if caller, err := r.gate.Authorize(ctx, method, access.CredentialOf(ctx)); err != nil {
 		if tooMany := r.limiter.CheckRate(ctx, method, caller); tooMany != nil {
 			err = tooMany
 		}
-		r.audit(ctx, method, caller, nil, err)
+		r.auditor.Record(ctx, method, caller, nil, err)
 		return err
 	}
 	if rpcspec.Of(method).IsWrite() && !early { // early requests are forwarded

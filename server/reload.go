@@ -73,7 +73,7 @@ func (s *Server) Reloadable(flag string, next *Config) bool {
 func (s *Server) Reload(next *Config) error {
 	var apply []func()
 	if s.security != nil {
-		use, err := s.security.certs.Reload(next.TLS)
+		use, err := s.security.Certs.Reload(next.TLS)
 		if err != nil {
 			return wrong("cert-file", "%v", err)
 		}

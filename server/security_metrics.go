@@ -33,13 +33,13 @@ func (c securityCollector) Collect(out chan<- prometheus.Metric) {
 		out <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, value, label)
 	}
 	now, seen, expiring := time.Now(), map[string]bool{}, map[string]float64{}
-	for _, cred := range c.callerCredentials(now) {
-		if !seen[cred.kind] {
-			seen[cred.kind] = true
-			gauge(callerExpiryDesc, float64(cred.Until.Unix()), cred.kind)
+	for _, cred := range c.gate.CallerCredentials(now) {
+		if !seen[cred.Kind] {
+			seen[cred.Kind] = true
+			gauge(callerExpiryDesc, float64(cred.Until.Unix()), cred.Kind)
 		}
 		if cred.EndsSoon(now) {
-			expiring[cred.kind]++
+			expiring[cred.Kind]++
 		}
 	}
 	for _, kind := range health.CredentialKinds() {

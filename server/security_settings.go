@@ -25,10 +25,10 @@ func (s *Server) securitySettings() *metasrvpb.SecuritySettings {
 	}
 	s.services.member.Glance(func(v state.View) { set.AuthRequired = auth.Required(v) })
 	if set.ClientCertificates {
-		set.ClientCas = digestOfCAs(s.security.certs)
+		set.ClientCas = digestOfCAs(s.security.Certs)
 	}
 	if c.TLS.CRL != "" {
-		set.RevokedCertificates = new(uint64(s.security.certs.Revoked()))
+		set.RevokedCertificates = new(uint64(s.security.Certs.Revoked()))
 	}
 	if peers, encrypts := c.Network.(*peernet.TLS); encrypts && set.PeerCertificates {
 		set.PeerIdentity, set.PeerCas = peers.IdentifiesMembers(), digestOfCAs(peers.Certs)

@@ -27,6 +27,7 @@ import (
 	"github.com/metasrv/metasrv/scheduler/control"
 	"github.com/metasrv/metasrv/scheduler/failover"
 	"github.com/metasrv/metasrv/scheduler/history"
+	"github.com/metasrv/metasrv/server/internal/access"
 	"github.com/metasrv/metasrv/server/internal/admit"
 	"github.com/metasrv/metasrv/server/internal/member"
 	"github.com/metasrv/metasrv/server/internal/respond"
@@ -35,6 +36,8 @@ import (
 
 const (
 	maxResponseBytes = 256 << 20
+	// auditFlushTimeout limits how long a member that stops still delivers audit records.
+	auditFlushTimeout = 3 * time.Second
 	// streamWorkers is the number of goroutines that serve requests one after the other. A new
 	// goroutine for each request would have to grow its stack again.
 	streamWorkers = 256
@@ -50,7 +53,7 @@ type Server struct {
 	cfg       Config
 	services  *services
 	duties    *duties
-	security  *security
+	security  *access.TLS
 	limiter   *admit.Limiter
 	listeners *listeners
 	dir       *dataDir
@@ -118,8 +121,8 @@ func start(cfg Config, open nodeOpener) (_ *Server, err error) {
 	if peers, encrypts := cfg.Network.(*peernet.TLS); encrypts {
 		peers.Members = s.peerAddrs
 	}
-	if s.services.gate, err = newGate(&cfg, s.services, s.services.member.Opened()); err != nil {
-		return nil, err
+	if s.services.gate, err = access.NewAuthorizer(s.services.member, cfg.Auth, cfg.BootstrapTokenFile, s.services.certificates["client"]); err != nil {
+		return nil, wrong("bootstrap-token-file", "%v", err)
 	}
 	if s.dir, err = openDataDir(cfg.DataDir, cfg.NodeID); err != nil {
 		return nil, err
@@ -144,23 +147,23 @@ func start(cfg Config, open nodeOpener) (_ *Server, err error) {
 
 	s.registry = newRegistry()
 	s.services.debugged = &debugged{logLines: cfg.LogLines, settings: cfg.Settings, metrics: s.registry, dataDir: cfg.DataDir}
-	if s.services.trail = startTrail(&cfg, auditLog, s.services, s.services.member.Opened()); s.services.trail != nil {
-		s.services.trail.Register(s.registry)
-		s.services.auditRefusals()
+	s.services.auditor = &access.Auditor{}
+	if cfg.Auth || auditLog != nil {
+		s.services.auditor = access.StartAuditor(s.services.member, auditLog, s.services.certificates, s.registry)
 	}
 	s.judge, s.synced = &judge{services: s.services, ready: s.ready.Load}, newSyncHistogram()
-	s.http = newHTTP(s.live, s.readiness, s.judge, s.registry, s.services)
-	s.background.Go(func() error { return serving("HTTP", s.security.serveHTTP(s.http, s.listeners.http)) })
+	s.http = newHTTP(s.live, s.readiness, s.judge, s.registry, s.services.protect)
+	s.background.Go(func() error { return serving("HTTP", s.security.Serve(s.http, s.listeners.http)) })
 
 	if s.listeners.pprof != nil {
-		s.pprof = newPprof(s.services)
-		s.background.Go(func() error { return serving("pprof", s.security.serveProfiler(s.pprof, s.listeners.pprof)) })
+		s.pprof = newPprof(s.services.protect)
+		s.background.Go(func() error { return serving("pprof", s.security.ServeProfiler(s.pprof, s.listeners.pprof)) })
 	}
 
-	s.services.member.CheckRead = s.services.gate.checkView
+	s.services.member.CheckRead = s.services.gate.CheckRead
 	node, err := open(s)
 	if err != nil {
-		return nil, errors.Join(err, s.closeTrail(0), s.closeEarly())
+		return nil, errors.Join(err, s.services.auditor.Close(0), s.closeEarly())
 	}
 	s.services.member.Open(node)
 	s.serve()
@@ -170,7 +173,7 @@ func start(cfg Config, open nodeOpener) (_ *Server, err error) {
 // serve starts the parts that need the node.
 func (s *Server) serve() {
 	s.services.hub = watch.NewHub(s.services.member)
-	s.services.gate.refresh()
+	s.services.gate.Refresh()
 	s.registry.MustRegister(newNodeCollector(s.services.member, func() bool { return passed(s.readiness()) }),
 		certificateCollector(s.services.certificates), s.synced, s.duties.metrics, s.duties.load, s.duties.backups, s.judge)
 	s.services.beats.register(s.registry)
@@ -200,7 +203,7 @@ func (s *Server) newGRPC() *grpcServers {
 	s.limiter = admit.NewLimiter(admit.Limits(s.cfg.Limits), &s.services.conns, s.registry)
 	wire := respond.NewCodec(s.services.turns, s.services.answers)
 	i := &interceptor{services: s.services, metrics: newRPCMetrics(s.registry), limiter: s.limiter, codec: wire}
-	options := slices.Concat(s.security.grpcOptions(), s.cfg.tracedRequests(), []grpc.ServerOption{
+	options := slices.Concat(s.security.GRPCOptions(), s.cfg.tracedRequests(), []grpc.ServerOption{
 		grpc.UnaryInterceptor(i.unary),
 		grpc.StreamInterceptor(i.stream),
 		grpc.ForceServerCodecV2(wire),
@@ -256,23 +259,13 @@ func (s *Server) close() error {
 	s.services.member.Shutdown().Run(metasrv.ErrNotReady.With("member %s is stopping", s.cfg.NodeID), s.handOver)
 	s.drain(ctx)
 	s.services.member.Wait()
-	auditErr := s.closeTrail(auditEnd)
+	auditErr := s.services.auditor.Close(auditFlushTimeout)
 
 	closing, done := context.WithTimeout(context.Background(), s.cfg.ShutdownTimeout)
 	defer done()
 	err := s.services.member.Close(closing)
 	s.duties.backups.Wait(backupsEnd)
 	return errors.Join(err, auditErr, s.closeEarly())
-}
-
-// closeTrail delivers the remaining audited calls, for at most the given time.
-func (s *Server) closeTrail(most time.Duration) error {
-	if s.services.trail == nil {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), most)
-	defer cancel()
-	return s.services.trail.Close(ctx)
 }
 
 // handOver hands the leadership over if this member has it. It takes at most half of

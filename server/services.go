@@ -1,13 +1,13 @@
 package server
 
 import (
+	"net/http"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
 
-	"github.com/metasrv/metasrv/audit/trail"
 	"github.com/metasrv/metasrv/backup"
 	"github.com/metasrv/metasrv/certs"
 	"github.com/metasrv/metasrv/heartbeat"
@@ -17,6 +17,7 @@ import (
 	"github.com/metasrv/metasrv/scheduler/control"
 	"github.com/metasrv/metasrv/scheduler/history"
 	"github.com/metasrv/metasrv/scheduler/observed"
+	"github.com/metasrv/metasrv/server/internal/access"
 	"github.com/metasrv/metasrv/server/internal/admit"
 	"github.com/metasrv/metasrv/server/internal/member"
 	"github.com/metasrv/metasrv/server/internal/respond"
@@ -53,11 +54,10 @@ type services struct {
 	answers *respond.Budget
 	conns   admit.ConnTracker
 	// gate checks the callers.
-	gate *gate
+	gate *access.Authorizer
 	// settings returns the present security settings of this member.
 	settings func() *metasrvpb.SecuritySettings
-	// trail records who has called what. It is nil without --auth and --audit-log.
-	trail *trail.Trail
+	auditor  *access.Auditor
 	// debugged is for Maintenance.Debug.
 	debugged *debugged
 	// backups saves backups while this member leads.
@@ -91,4 +91,9 @@ func (s *services) register(r grpc.ServiceRegistrar) {
 	metasrvpb.RegisterAuthServer(r, authService{services: s})
 	metasrvpb.RegisterAuditServer(r, auditService{services: s})
 	registerEarly(r, s)
+}
+
+// protect wraps an HTTP handler with authorization and audit.
+func (s *services) protect(method string, next http.Handler) http.Handler {
+	return access.Protect(s.gate, s.auditor, method, next)
 }

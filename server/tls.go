@@ -2,36 +2,17 @@ package server
 
 import (
 	"cmp"
-	"context"
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"log/slog"
-	"net"
-	"net/http"
 	"net/url"
 	"slices"
 	"strings"
 
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
-
-	"github.com/metasrv/metasrv/auth"
 	"github.com/metasrv/metasrv/certs"
-	"github.com/metasrv/metasrv/certs/rpc"
-	"github.com/metasrv/metasrv/certs/web"
 	"github.com/metasrv/metasrv/raftfsm/peernet"
+	"github.com/metasrv/metasrv/server/internal/access"
 )
-
-// security encrypts the gRPC and the HTTP port of a member. A nil *security leaves them in
-// plaintext.
-type security struct {
-	certs *certs.Store
-	// authenticates says that clients need a certificate. allowPlaintext says that they may do
-	// without TLS.
-	authenticates, allowPlaintext bool
-	log                           *slog.Logger
-}
 
 func (c *Config) validateTLS() error {
 	errs := []error{
@@ -103,7 +84,7 @@ func (c *Config) checkCertificate(cert *x509.Certificate) error {
 }
 
 // openTLS reads the certificates for clients. It returns nil if there are none.
-func (c *Config) openTLS() (*security, error) {
+func (c *Config) openTLS() (*access.TLS, error) {
 	if c.TLS.IsZero() {
 		return nil, nil
 	}
@@ -111,7 +92,7 @@ func (c *Config) openTLS() (*security, error) {
 	if err != nil {
 		return nil, wrong("cert-file", "%v", err)
 	}
-	return &security{certs: store, authenticates: c.authenticates(c.TLS), allowPlaintext: c.AllowPlaintext, log: c.Logger}, nil
+	return &access.TLS{Certs: store, ClientCertAuth: c.authenticates(c.TLS), AllowPlaintext: c.AllowPlaintext, Log: c.Logger}, nil
 }
 
 // peerNetwork returns the network of the members. If PeerTLS is set, it encrypts the connections of
@@ -127,52 +108,4 @@ func (c *Config) peerNetwork(plain peernet.Network) (peernet.Network, error) {
 	encrypted := &peernet.TLS{Network: plain, Certs: store, AllowPlaintext: c.AllowPlaintext, Logger: c.Logger}
 	encrypted.Allow(c.PeerAllowed)
 	return encrypted, nil
-}
-
-// grpcOptions returns the options of the gRPC server.
-func (s *security) grpcOptions() []grpc.ServerOption {
-	if s == nil {
-		return nil
-	}
-	return []grpc.ServerOption{grpc.Creds(rpc.Server(s.certs, s.allowPlaintext, s.log))}
-}
-
-// serveHTTP serves on l until the server is closed. Clients may have no certificate, because
-// Kubernetes sends none with health checks.
-func (s *security) serveHTTP(server *http.Server, l net.Listener) error {
-	if s == nil {
-		return server.Serve(l)
-	}
-	server.ErrorLog = slog.NewLogLogger(s.log.Handler(), slog.LevelDebug)
-	if s.allowPlaintext {
-		return web.ServeEither(server, l, s.certs)
-	}
-	if s.authenticates {
-		server.Handler = web.NeedCertificate(server.Handler, func(path string) bool { return auth.Open("GET " + path) })
-	}
-	return web.Serve(server, l, s.certs)
-}
-
-// serveProfiler serves on a loopback address until the server is closed. Callers may encrypt, so
-// that they can show a certificate.
-func (s *security) serveProfiler(server *http.Server, l net.Listener) error {
-	if s == nil {
-		return server.Serve(l)
-	}
-	return web.ServeEither(server, l, s.certs)
-}
-
-// dialMember returns the target and the options to connect to the gRPC port of another member.
-// trusted returns further certificates to trust for that member.
-func (s *security) dialMember(addr string, trusted func(context.Context) []*x509.Certificate) (target string, options []grpc.DialOption) {
-	options = []grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials())}
-	if s == nil {
-		return "passthrough:///" + addr, options // resolves a name at each dial
-	}
-	// The dialer encrypts. Unlike the credentials of gRPC, it can also do without, for members that
-	// have no TLS yet.
-	return "passthrough:///" + addr, append(options, grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) {
-		d := certs.Dialer{Store: s.certs, Protocols: []string{"h2"}, AllowPlaintext: s.allowPlaintext, Dial: peernet.TCP{}.Dial, AlsoTrusted: trusted(ctx)}
-		return d.DialContext(ctx, addr)
-	}))
 }

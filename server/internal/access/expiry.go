@@ -1,4 +1,4 @@
-package server
+package access
 
 import (
 	"cmp"
@@ -23,10 +23,10 @@ const (
 	maxExpiries = 20
 )
 
-// callerCredential is a token or a certificate on which a caller depends.
-type callerCredential struct {
-	// kind is one of health.CredentialKinds.
-	kind, name string
+// CallerCredential is a token or a certificate on which a caller depends.
+type CallerCredential struct {
+	// Kind is one of health.CredentialKinds.
+	Kind, name string
 	certs.Validity
 	// token is nil for certificates.
 	token *metasrvpb.Token
@@ -50,7 +50,7 @@ func (u *tokenUses) lookup(v state.View, secret string) (auth.Caller, error) {
 	hash, now := auth.Hash(secret), time.Now()
 	token, err := auth.Find(v, hash)
 	if err != nil || token.GetExpiresMs() != 0 {
-		u.note(hash, token, now)
+		u.record(hash, token, now)
 	}
 	if err != nil {
 		return auth.Caller{}, err
@@ -58,8 +58,8 @@ func (u *tokenUses) lookup(v state.View, secret string) (auth.Caller, error) {
 	return auth.Authenticate(token, now.UnixMilli())
 }
 
-// note records a use. token is nil if the state lacks it, as after its expiry.
-func (u *tokenUses) note(hash []byte, token *metasrvpb.Token, now time.Time) {
+// record records a use. token is nil if the state lacks it, as after its expiry.
+func (u *tokenUses) record(hash []byte, token *metasrvpb.Token, now time.Time) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if now.Sub(u.pruned) > tokenUseAge {
@@ -75,7 +75,7 @@ func (u *tokenUses) note(hash []byte, token *metasrvpb.Token, now time.Time) {
 }
 
 // list returns the tokens in use. It omits tokens that were revoked before their expiry.
-func (u *tokenUses) list(node state.Viewer, now time.Time) (all []callerCredential) {
+func (u *tokenUses) list(node state.Viewer, now time.Time) (all []CallerCredential) {
 	used := map[string]*metasrvpb.Token{}
 	u.mu.Lock()
 	for hash, use := range u.byHash {
@@ -92,22 +92,22 @@ func (u *tokenUses) list(node state.Viewer, now time.Time) (all []callerCredenti
 			u.mu.Unlock()
 			continue
 		}
-		all = append(all, callerCredential{health.CredentialToken, t.GetName(), certs.Validity{From: time.UnixMilli(t.GetCreatedMs()), Until: time.UnixMilli(t.GetExpiresMs())}, t})
+		all = append(all, CallerCredential{health.CredentialToken, t.GetName(), certs.Validity{From: time.UnixMilli(t.GetCreatedMs()), Until: time.UnixMilli(t.GetExpiresMs())}, t})
 	}
 	return all
 }
 
-// callerCredentials returns the credentials of this member's callers, sorted by their expiry.
-func (s *services) callerCredentials(now time.Time) []callerCredential {
-	all := s.gate.tokens.list(s.member, now)
-	if store := s.certificates["client"]; store != nil {
+// CallerCredentials returns the credentials of this member's callers, sorted by their expiry.
+func (a *Authorizer) CallerCredentials(now time.Time) []CallerCredential {
+	all := a.tokens.list(a.member, now)
+	if store := a.certs; store != nil {
 		_, ownCA := store.Validity()
-		seen := map[callerCredential]bool{}
+		seen := map[CallerCredential]bool{}
 		for _, chain := range store.Clients() {
 			for i, cert := range chain {
-				c := callerCredential{kind: health.CredentialCA, name: certs.NameOf(cert), Validity: certs.ValidityOf(cert)}
+				c := CallerCredential{Kind: health.CredentialCA, name: certs.NameOf(cert), Validity: certs.ValidityOf(cert)}
 				if i == 0 {
-					c.kind = health.CredentialCertificate
+					c.Kind = health.CredentialCertificate
 				}
 				// Members and their CA have notices and metrics of their own.
 				if !seen[c] && certs.RoleOf(cert) != certs.RoleMember && (i == 0 || c.Validity != ownCA) {
@@ -116,47 +116,21 @@ func (s *services) callerCredentials(now time.Time) []callerCredential {
 			}
 		}
 	}
-	slices.SortFunc(all, func(a, b callerCredential) int { return cmp.Or(a.Until.Compare(b.Until), cmp.Compare(a.name, b.name)) })
+	slices.SortFunc(all, func(a, b CallerCredential) int { return cmp.Or(a.Until.Compare(b.Until), cmp.Compare(a.name, b.name)) })
 	return all
 }
 
-// expiringSoon returns the first maxExpiries credentials of each kind that expire soon.
-func expiringSoon(all []callerCredential, now time.Time) (expiries []*peerpb.Expiry) {
+// ExpiringSoon returns the first maxExpiries credentials of each kind that expire soon.
+func ExpiringSoon(all []CallerCredential, now time.Time) (expiries []*peerpb.Expiry) {
 	count := map[string]int{}
 	for _, c := range all {
-		if c.EndsSoon(now) && count[c.kind] < maxExpiries {
-			count[c.kind]++
+		if c.EndsSoon(now) && count[c.Kind] < maxExpiries {
+			count[c.Kind]++
 			expiries = append(expiries, &peerpb.Expiry{
-				Kind: c.kind, Name: strings.ToValidUTF8(c.name, "?"), ExpiresMs: c.Until.UnixMilli(), Role: c.token.GetRole(), NodeId: c.token.GetNodeId(),
+				Kind: c.Kind, Name: strings.ToValidUTF8(c.name, "?"), ExpiresMs: c.Until.UnixMilli(), Role: c.token.GetRole(), NodeId: c.token.GetNodeId(),
 				TtlMs: c.token.GetExpiresMs() - c.token.GetCreatedMs(),
 			})
 		}
 	}
 	return expiries
-}
-
-// expiryNotices returns a notice for each kind of credential that expires soon at any member.
-func (s *services) expiryNotices(now time.Time) (notices []string) {
-	all := expiringSoon(s.callerCredentials(now), now)
-	for _, m := range s.member.Members() {
-		all = append(all, m.Report.GetExpiries()...)
-	}
-	slices.SortStableFunc(all, func(a, b *peerpb.Expiry) int { return cmp.Compare(a.GetExpiresMs(), b.GetExpiresMs()) })
-	for _, kind := range health.CredentialKinds() {
-		var e health.Expiry
-		for _, c := range all {
-			switch {
-			case c.GetKind() != kind:
-			case e.Kind == "":
-				e = health.Expiry{Kind: kind, Name: c.GetName(), At: time.UnixMilli(c.GetExpiresMs()), Role: auth.NameOf(c.GetRole()), Node: c.GetNodeId()}
-				e.TTL = time.Duration(c.GetTtlMs()) * time.Millisecond
-			case c.GetName() != e.Name && !slices.Contains(e.Others, c.GetName()):
-				e.Others = append(e.Others, c.GetName())
-			}
-		}
-		if e.Kind != "" {
-			notices = append(notices, health.CredentialExpires(e, now).String())
-		}
-	}
-	return notices
 }

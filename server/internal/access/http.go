@@ -1,4 +1,4 @@
-package server
+package access
 
 import (
 	"errors"
@@ -15,12 +15,12 @@ type httpAddr string
 func (httpAddr) Network() string  { return "tcp" }
 func (a httpAddr) String() string { return string(a) }
 
-// protect returns a handler that answers only callers with a role for an HTTP method, such as "GET
+// Protect returns a handler that answers only callers with a role for an HTTP method, such as "GET
 // /metrics". Others get 401, 403, or 503 if this member can't check their token now.
-func (s *services) protect(method string, next http.Handler) http.Handler {
+func Protect(authorizer *Authorizer, auditor *Auditor, method string, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		caller, err := s.gate.admit(r.Context(), method, credential{authorization: r.Header.Values(authorizationKey), tls: r.TLS})
-		s.audit(peer.NewContext(r.Context(), &peer.Peer{Addr: httpAddr(r.RemoteAddr)}), method, caller, r, err)
+		caller, err := authorizer.Authorize(r.Context(), method, Credential{Authorization: r.Header.Values(AuthorizationKey), tls: r.TLS})
+		auditor.Record(peer.NewContext(r.Context(), &peer.Peer{Addr: httpAddr(r.RemoteAddr)}), method, caller, r, err)
 		switch {
 		case err == nil:
 			next.ServeHTTP(w, r)

@@ -1,0 +1,204 @@
+package access
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/peer"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/audit"
+	"github.com/metasrv/metasrv/audit/trail"
+	"github.com/metasrv/metasrv/auth"
+	"github.com/metasrv/metasrv/certs"
+	"github.com/metasrv/metasrv/internal/tokentext"
+	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
+	storagepb "github.com/metasrv/metasrv/proto/metasrv/storage/v1"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm/state"
+	"github.com/metasrv/metasrv/server/internal/rpcerr"
+)
+
+const (
+	// recordWaitTimeout is how long the call of a person waits until its record is stored.
+	recordWaitTimeout = time.Second
+	// storeTimeout limits an attempt to store records.
+	storeTimeout = 5 * time.Second
+	// ForwardedFor is the metadata key with the address of the caller of a forwarded request.
+	ForwardedFor = "metasrv-forwarded-for"
+)
+
+// AuditStore is what an Auditor needs of the member. See member.Member.
+type AuditStore interface {
+	Opened() <-chan struct{}
+	AskMember(ctx context.Context, id string, request *peerpb.Request) (*peerpb.Response, error)
+	ID() string
+	Log() *slog.Logger
+	OtherLeader() *metasrvpb.Member
+	Propose(ctx context.Context, p state.Proposal) (state.Result, error)
+}
+
+// Auditor records calls in the audit trail. The zero Auditor records nothing.
+type Auditor struct {
+	member AuditStore
+	trail  *trail.Trail
+}
+
+// StartAuditor starts an auditor. log may be nil. The auditor also records the certificates that
+// the ports refuse. The caller must close it.
+func StartAuditor(m AuditStore, log trail.Log, ports map[string]*certs.Store, r prometheus.Registerer) *Auditor {
+	a := &Auditor{member: m}
+	a.trail = trail.Start(trail.Config{Member: a.member.ID(), Log: log, Logger: a.member.Log(), Store: a.storeCalls})
+	a.trail.Register(r)
+	a.auditRefusals(ports)
+	return a
+}
+
+// Close delivers the remaining records, for at most timeout.
+func (a *Auditor) Close(timeout time.Duration) error {
+	if a.trail == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	return a.trail.Close(ctx)
+}
+
+// storeCalls stores audited calls in the replicated state, through the metasrv leader.
+func (a *Auditor) storeCalls(ctx context.Context, calls *storagepb.RecordCalls) error {
+	if err := awaitOpen(ctx, a.member); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
+	defer cancel()
+	leader := a.member.OtherLeader()
+	if leader == nil {
+		_, err := a.member.Propose(ctx, state.Proposal{Kind: storagepb.CommandKind_COMMAND_KIND_RECORD_CALLS, Payload: calls})
+		return err
+	}
+	_, err := a.member.AskMember(ctx, leader.GetId(), &peerpb.Request{Request: &peerpb.Request_Audit{Audit: &peerpb.AuditRequest{Record: calls}}})
+	return err
+}
+
+// StoreForPeer stores the calls that another member has audited. The metasrv leader does so even if
+// it audits nothing itself.
+func StoreForPeer(m AuditStore, calls *storagepb.RecordCalls) *peerpb.Response {
+	ctx, cancel := context.WithTimeout(context.Background(), storeTimeout)
+	defer cancel()
+	err := awaitOpen(ctx, m)
+	if err == nil {
+		_, err = m.Propose(ctx, state.Proposal{Kind: storagepb.CommandKind_COMMAND_KIND_RECORD_CALLS, Payload: calls})
+	}
+	if err != nil {
+		return &peerpb.Response{Error: err.Error()}
+	}
+	return &peerpb.Response{}
+}
+
+// awaitOpen waits until the member has its node.
+func awaitOpen(ctx context.Context, m AuditStore) error {
+	select {
+	case <-m.Opened():
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// Record records a call that has ended with err, if such calls are audited. The call of an admin or
+// an operator then waits a short time until its record is stored.
+func (a *Auditor) Record(ctx context.Context, method string, caller auth.Caller, req any, err error) {
+	if a.trail == nil {
+		return
+	}
+	refused := err != nil && (errors.Is(err, metasrv.ErrPermissionDenied) || errors.Is(err, metasrv.ErrUnauthenticated))
+	audited, bulk := auth.Audits(method, caller.Role)
+	owned := ""
+	if c := CallOf(ctx); c != nil && c.OtherOwner != "" {
+		// Each call of an operator gets a record. Calls of nodes may be frequent, and are counted.
+		audited, bulk, owned = true, !audited, " of "+c.OtherOwner
+	}
+	if !refused && (!audited || isRetried(err)) {
+		return
+	}
+	c := &metasrvpb.AuditedCall{
+		TimeMs: time.Now().UnixMilli(), Who: caller.Name, Role: caller.Role, Proof: caller.Proof, Address: AddressOf(ctx), Method: auth.ShortName(method),
+		Object: tokentext.Hide(trail.ObjectOf(method, req) + owned), Reason: tokentext.Hide(trail.ReasonOf(req)), Outcome: audit.OK,
+	}
+	if r, ok := req.(interface {
+		GetHeader() *metasrvpb.RequestHeader
+	}); ok {
+		if id := r.GetHeader().GetRequestId(); id != nil {
+			c.RequestId = fmt.Sprintf("%d/%d", id.GetSession(), id.GetSequence())
+		}
+	}
+	if err != nil {
+		c.Outcome, c.Error = outcomeOf(err), tokentext.Hide(err.Error())
+	}
+	record := a.trail.Add(c, bulk || err != nil)
+	if !bulk && !refused && (caller.Role == auth.Admin || caller.Role == auth.Operator) {
+		ctx, cancel := context.WithTimeout(ctx, recordWaitTimeout)
+		defer cancel()
+		record.Wait(ctx)
+	}
+}
+
+// auditRefusals records the certificates that the ports refuse. The trail bounds their rate.
+func (a *Auditor) auditRefusals(ports map[string]*certs.Store) {
+	for port, store := range ports {
+		store.OnRefusal(func(r certs.Refusal) {
+			c := &metasrvpb.AuditedCall{
+				TimeMs: time.Now().UnixMilli(), Address: hostOf(r.Conn.RemoteAddr().String()), Method: "TLS/" + port,
+				Object: r.Subject(), Outcome: metasrv.ErrUnauthenticated.Reason, Error: r.Err.Error(),
+			}
+			if r.Authentic {
+				c.Who = certs.NameOf(r.Cert)
+			}
+			a.trail.Add(c, true)
+		})
+	}
+}
+
+// isRetried reports whether a call was not executed, and is to be repeated, here or at another
+// member.
+func isRetried(err error) bool {
+	return err != nil && (errors.Is(err, metasrv.ErrNotLeader) || errors.Is(err, metasrv.ErrNotReady) || errors.Is(err, metasrv.ErrOverloaded))
+}
+
+// outcomeOf returns the name of an error that programs compare.
+func outcomeOf(err error) string {
+	if e, ok := errors.AsType[*metasrv.Error](err); ok {
+		return e.Reason
+	}
+	return rpcerr.Status(err, nil).Code().String()
+}
+
+// AddressOf returns the IP address of the caller. If a member has forwarded the request, it also
+// returns the address that the member has named.
+func AddressOf(ctx context.Context) string {
+	p, ok := peer.FromContext(ctx)
+	if !ok {
+		return ""
+	}
+	address := hostOf(p.Addr.String())
+	if md, ok := metadata.FromIncomingContext(ctx); ok {
+		if origin := md.Get(ForwardedFor); len(origin) > 0 {
+			address += " for " + origin[0]
+		}
+	}
+	return address
+}
+
+// hostOf returns an address without its port.
+func hostOf(addr string) string {
+	if host, _, err := net.SplitHostPort(addr); err == nil {
+		return host
+	}
+	return addr
+}

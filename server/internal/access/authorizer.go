@@ -1,0 +1,241 @@
+package access
+
+import (
+	"context"
+	"crypto/subtle"
+	"crypto/tls"
+	"errors"
+	"io/fs"
+	"log/slog"
+	"os"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/peer"
+
+	"github.com/metasrv/metasrv"
+	"github.com/metasrv/metasrv/auth"
+	"github.com/metasrv/metasrv/certs"
+	"github.com/metasrv/metasrv/internal/tokentext"
+	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
+	"github.com/metasrv/metasrv/raftfsm/state"
+)
+
+const (
+	// AuthorizationKey is the gRPC metadata key, and the HTTP header, with the token of a caller.
+	AuthorizationKey = "authorization"
+	bearerScheme     = "bearer"
+	// bootstrapName is the name of a caller with the bootstrap token.
+	bootstrapName = "bootstrap"
+	// minBootstrapBytes is the shortest bootstrap token. A shorter one could be guessed.
+	minBootstrapBytes = 26
+	// tokenLookupTimeout is how long a request with an unknown token waits for the latest state.
+	tokenLookupTimeout = time.Second
+)
+
+// Tokens is what an Authorizer needs of the member. See member.Member.
+type Tokens interface {
+	state.Viewer
+	Glance(use func(state.View))
+	ID() string
+	Log() *slog.Logger
+	Opened() <-chan struct{}
+	ReadBarrier(ctx context.Context) (state.View, error)
+}
+
+// Authorizer checks the callers of a member.
+type Authorizer struct {
+	member Tokens
+	// certs has the list of revoked certificates. It is nil without TLS.
+	certs *certs.Store
+	// bootstrapFile has the bootstrap token. It is empty if there is none.
+	bootstrapFile string
+	// enabled says that callers need a role (--auth).
+	enabled bool
+	// authMissing says that the member serves no client, because it lacks --auth and the cluster
+	// requires authentication.
+	authMissing atomic.Bool
+	// tokens has the tokens in use that expire.
+	tokens tokenUses
+}
+
+// NewAuthorizer returns the authorizer of a member. It returns an error if the bootstrap token file
+// is invalid.
+func NewAuthorizer(m Tokens, enabled bool, bootstrapFile string, clientCerts *certs.Store) (*Authorizer, error) {
+	a := &Authorizer{member: m, certs: clientCerts, bootstrapFile: bootstrapFile, enabled: enabled}
+	a.tokens.byHash = map[string]*tokenUse{}
+	if _, err := a.bootstrapToken(); err != nil {
+		return nil, err
+	}
+	return a, nil
+}
+
+// Enabled reports whether callers need a role (--auth).
+func (a *Authorizer) Enabled() bool { return a.enabled }
+
+// Credential is what a caller has sent to say who it is.
+type Credential struct {
+	// Authorization has the values of the authorization header.
+	Authorization []string
+	// tls is nil if the connection is not encrypted.
+	tls *tls.ConnectionState
+}
+
+// CredentialOf returns the credential of a gRPC call.
+func CredentialOf(ctx context.Context) Credential {
+	c := Credential{Authorization: metadata.ValueFromIncomingContext(ctx, AuthorizationKey)}
+	if p, ok := peer.FromContext(ctx); ok {
+		if info, ok := p.AuthInfo.(credentials.TLSInfo); ok {
+			c.tls = &info.State
+		}
+	}
+	return c
+}
+
+// Authorize returns the caller of a method. It returns ErrUnauthenticated if the caller is unknown,
+// and ErrPermissionDenied if the caller's role may not call the method.
+func (a *Authorizer) Authorize(ctx context.Context, method string, sent Credential) (auth.Caller, error) {
+	if auth.Open(method) {
+		return auth.Caller{}, nil
+	}
+	if sent.tls != nil {
+		if err := a.certs.CheckRevoked(sent.tls.VerifiedChains); err != nil {
+			return auth.Caller{}, metasrv.ErrUnauthenticated.With("%v", err)
+		}
+	}
+	if !a.enabled {
+		return auth.Caller{}, a.CheckServing()
+	}
+	caller, err := a.identify(ctx, sent)
+	if err != nil {
+		return auth.Caller{}, err
+	}
+	return caller, caller.Check(method)
+}
+
+// Reauthorize returns an error if the caller of a waiting gRPC call may no longer call the method,
+// for example because its token was revoked.
+func (a *Authorizer) Reauthorize(ctx context.Context) error {
+	var method string // without --auth, the method makes no difference
+	if c := CallOf(ctx); c != nil {
+		method = c.method
+	}
+	_, err := a.Authorize(ctx, method, CredentialOf(ctx))
+	return err
+}
+
+// identify returns who has sent a credential. A token counts more than a certificate.
+func (a *Authorizer) identify(ctx context.Context, sent Credential) (auth.Caller, error) {
+	if len(sent.Authorization) > 0 {
+		scheme, token, _ := strings.Cut(sent.Authorization[0], " ")
+		if len(sent.Authorization) > 1 || !strings.EqualFold(scheme, bearerScheme) || token == "" {
+			return auth.Caller{}, metasrv.ErrUnauthenticated.With("the authorization header must be one: Bearer TOKEN")
+		}
+		return a.identifyToken(ctx, token)
+	}
+	if sent.tls == nil || len(sent.tls.VerifiedChains) == 0 {
+		return auth.Caller{}, metasrv.ErrUnauthenticated.With("this cluster needs a token, or a client certificate that names a role")
+	}
+	cert := sent.tls.VerifiedChains[0][0]
+	caller, named, err := auth.FromCertificate(cert.Subject.CommonName, certs.RolesOf(cert), certs.NodesOf(cert))
+	if err == nil && !named {
+		err = metasrv.ErrUnauthenticated.With("the client certificate of %q names no role, such as the organization metasrv:reader, and there is no token",
+			cert.Subject.CommonName)
+	}
+	return caller, err
+}
+
+// identifyToken returns the caller that has a token. This member may not know a new token yet. So
+// it asks for the latest state before it refuses one.
+func (a *Authorizer) identifyToken(ctx context.Context, token string) (auth.Caller, error) {
+	var opened bool
+	select {
+	case <-a.member.Opened():
+		opened = true
+		var caller auth.Caller
+		err := error(metasrv.ErrUnauthenticated)
+		a.member.Glance(func(v state.View) { caller, err = a.tokens.lookup(v, token) })
+		if err == nil {
+			return caller, nil
+		}
+	default:
+	}
+	if a.isBootstrap(token) {
+		return auth.Caller{Name: bootstrapName, Role: auth.Admin, Proof: metasrvpb.Proof_PROOF_BOOTSTRAP_TOKEN}, nil
+	}
+	if !opened {
+		return auth.Caller{}, metasrv.ErrNotReady.With("member %s is starting, and knows no tokens yet", a.member.ID())
+	}
+	ctx, cancel := context.WithTimeout(ctx, tokenLookupTimeout)
+	defer cancel()
+	view, err := a.member.ReadBarrier(ctx)
+	if err != nil {
+		return auth.Caller{}, metasrv.ErrNotReady.With("member %s does not know the token, and can't ask the metasrv leader: %v", a.member.ID(), err)
+	}
+	return a.tokens.lookup(view, token)
+}
+
+// bootstrapToken returns the content of the bootstrap file, or "" if there is no file. The file is
+// read at each use, so that its removal takes effect at once.
+func (a *Authorizer) bootstrapToken() (string, error) {
+	if a.bootstrapFile == "" {
+		return "", nil
+	}
+	text, err := os.ReadFile(a.bootstrapFile)
+	if errors.Is(err, fs.ErrNotExist) {
+		return "", nil
+	}
+	if err != nil {
+		return "", err
+	}
+	token := tokentext.FromFile(text)
+	if len(token) < minBootstrapBytes {
+		return "", metasrv.InvalidArgument("", "the token in %s has %d characters, but needs at least %d random ones, for example from: openssl rand -hex 32",
+			a.bootstrapFile, len(token), minBootstrapBytes)
+	}
+	return token, nil
+}
+
+func (a *Authorizer) isBootstrap(token string) bool {
+	want, err := a.bootstrapToken()
+	if err != nil {
+		a.member.Log().Warn("the bootstrap token can't be used", "error", err)
+	}
+	return want != "" && subtle.ConstantTimeCompare([]byte(want), []byte(token)) == 1
+}
+
+// Call is what the interceptor and the handler of a unary call share.
+type Call struct {
+	method string
+	Caller auth.Caller
+	// OtherOwner is set by a handler that acts on the lock holder of another identity. Such a call
+	// is always audited.
+	OtherOwner string
+}
+
+type callKey struct{}
+
+// WithCall returns a context with a new Call. Without --auth, it returns ctx.
+func (a *Authorizer) WithCall(ctx context.Context, method string) context.Context {
+	if !a.enabled {
+		return ctx
+	}
+	return context.WithValue(ctx, callKey{}, &Call{method: method})
+}
+
+// CallOf returns the call of a context. It returns nil without --auth.
+func CallOf(ctx context.Context) *Call {
+	c, _ := ctx.Value(callKey{}).(*Call)
+	return c
+}
+
+// WithToken adds the token of an incoming call to the calls that ctx sends.
+func WithToken(ctx context.Context) context.Context {
+	for _, value := range CredentialOf(ctx).Authorization {
+		ctx = metadata.AppendToOutgoingContext(ctx, AuthorizationKey, value)
+	}
+	return ctx
+}
