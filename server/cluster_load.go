@@ -51,7 +51,7 @@ func (s clusterService) GetLoad(ctx context.Context, req *metasrvpb.GetLoadReque
 	default:
 		return nil, metasrv.InvalidArgument("subject", "is missing: name a node, a region or a table")
 	}
-	known := report(s.past)
+	known := report(s.loads.Store)
 	resp := &metasrvpb.GetLoadResponse{Header: view.Header(), KnownSinceMs: known.Since * 1000}
 	if req.FromMs != nil || req.UntilMs != nil || req.ResolutionMs != nil {
 		if resp.Intervals, err = showSpans(known, req, now); err != nil {
@@ -104,7 +104,7 @@ func (s clusterService) ListLoads(ctx context.Context, req *metasrvpb.ListLoadsR
 		id      metasrv.TableID
 		regions []history.RegionPast
 	}
-	tables := seq.FromPairs(s.past.Past(metasrv.TableID(after), time.Now()),
+	tables := seq.FromPairs(s.loads.Store.Past(metasrv.TableID(after), time.Now()),
 		func(id metasrv.TableID, regions []history.RegionPast) table { return table{id, regions} })
 	resp := &metasrvpb.ListLoadsResponse{Header: view.Header()}
 	resp.NextPageToken, err = respond.Paginate(page, resp, tables,

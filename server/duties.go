@@ -61,7 +61,7 @@ func (d *duties) run(ctx context.Context, l raftfsm.Leadership) error {
 	t := &member.Term{
 		Term:      begun,
 		Creations: creation.New(begun, d.placer), Failover: failover.New(begun, d.metrics),
-		Moves: moves.New(begun), Restore: restore.New(begun), Locks: locks.New(begun), History: history.New(begun, d.past),
+		Moves: moves.New(begun), Restore: restore.New(begun), Locks: locks.New(begun), History: history.New(begun, d.loads.Store),
 	}
 	begun.Expected = t.History.Expected
 	balancing := autoadmin.New(begun, t.Moves, t.History, d.load)
@@ -76,7 +76,7 @@ func (d *duties) run(ctx context.Context, l raftfsm.Leadership) error {
 	defer t.End()
 	defer d.member.SetTerm(nil)
 	t.Run(ctx, t.Creations.Run, t.Failover.Run, t.Moves.Run, t.Restore.Run, t.Locks.Run, balancing.Run, t.Capacity.Run, d.backups.Run,
-		func(ctx context.Context) { d.recordLoads(ctx, t.History) },
+		func(ctx context.Context) { d.loads.Record(ctx, t.History) },
 		func(ctx context.Context) { d.watchProcedures(ctx, t) },
 		func(ctx context.Context) { d.watchRisks(ctx, t) },
 		func(ctx context.Context) { d.member.Reach().Run(ctx, d.member, isFrontend, t.Log) },

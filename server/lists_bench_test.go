@@ -80,7 +80,7 @@ func (m *testMemberServer) rememberLoads(b *testing.B) {
 		loads.TableIds, loads.Regions = append(loads.TableIds, uint64(table.ID)), append(loads.Regions, benchRegions)
 		loads.Loads = append(loads.Loads, make([]byte, 4*benchRegions)...)
 	}
-	m.services.past.CatchUp(b.Context(), func(_ context.Context, req *peerpb.LoadsRequest) (*peerpb.LoadsResponse, error) {
+	m.services.loads.Store.CatchUp(b.Context(), func(_ context.Context, req *peerpb.LoadsRequest) (*peerpb.LoadsResponse, error) {
 		if req.GetAfter() > 0 {
 			return &peerpb.LoadsResponse{}, nil
 		}

@@ -127,7 +127,7 @@ func startCrowded(t *testing.T, prepare func(*services)) *testMemberServer {
 	propose(storagepb.CommandKind_COMMAND_KIND_CREATE_CATALOG, &storagepb.CreateCatalog{Name: "x1-"})
 	propose(storagepb.CommandKind_COMMAND_KIND_CREATE_SCHEMA, &storagepb.CreateSchema{CatalogName: "x1-", SchemaName: "s"})
 	m.decide(t, moveOf(1, proposed), moveOf(2, admitted), moveOf(3, proposed))
-	m.services.past.CatchUp(timeout(t), func(_ context.Context, req *peerpb.LoadsRequest) (*peerpb.LoadsResponse, error) {
+	m.services.loads.Store.CatchUp(timeout(t), func(_ context.Context, req *peerpb.LoadsRequest) (*peerpb.LoadsResponse, error) {
 		if req.GetAfter() > 0 {
 			return &peerpb.LoadsResponse{}, nil
 		}

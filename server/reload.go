@@ -14,7 +14,7 @@ var reloads = map[string]func(s *Server, next *Config){
 	"min-free-disk": func(s *Server, next *Config) {
 		if node, ok := s.services.member.Node.(*raftfsm.Node); ok { // simulated nodes have no disk
 			node.SetMinFreeDisk(next.MinFreeDisk)
-			s.services.pastFile.floor.Store(next.MinFreeDisk)
+			s.services.loads.SetMinFreeDisk(next.MinFreeDisk)
 		}
 	},
 	"leader-priority": func(s *Server, next *Config) {

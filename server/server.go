@@ -22,13 +22,14 @@ import (
 
 	"github.com/metasrv/metasrv"
 	"github.com/metasrv/metasrv/heartbeat"
+	"github.com/metasrv/metasrv/raftfsm"
 	"github.com/metasrv/metasrv/raftfsm/peernet"
 	"github.com/metasrv/metasrv/scheduler/autoadmin"
 	"github.com/metasrv/metasrv/scheduler/control"
 	"github.com/metasrv/metasrv/scheduler/failover"
-	"github.com/metasrv/metasrv/scheduler/history"
 	"github.com/metasrv/metasrv/server/internal/access"
 	"github.com/metasrv/metasrv/server/internal/admit"
+	"github.com/metasrv/metasrv/server/internal/loadhistory"
 	"github.com/metasrv/metasrv/server/internal/member"
 	"github.com/metasrv/metasrv/server/internal/respond"
 	"github.com/metasrv/metasrv/server/internal/watch"
@@ -90,8 +91,8 @@ func start(cfg Config, open nodeOpener) (_ *Server, err error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
-	s := &Server{cfg: cfg, services: &services{member: member.New(cfg.NodeID, cfg.Logger), started: time.Now(), routes: newEncoder(), past: history.NewStore(), resumeTime: resumeTime}}
-	s.services.pastFile.read = make(chan struct{})
+	s := &Server{cfg: cfg, services: &services{member: member.New(cfg.NodeID, cfg.Logger), started: time.Now(), routes: newEncoder(), resumeTime: resumeTime}}
+	s.services.loads = loadhistory.New(s.services.member, cfg.MinFreeDisk)
 	s.services.readiness = s.readiness
 	s.services.answers = respond.NewBudget(&s.services.conns)
 	s.services.conns.Files = admit.OpenFileBudget()
@@ -192,9 +193,13 @@ func (s *Server) serve() {
 	s.background.Go(func() error { return s.compareFlags(s.failed) })
 	s.background.Go(func() error { return s.probePeers(s.failed) })
 	s.background.Go(func() error { return s.watchNode(s.failed) })
-	s.background.Go(func() error { return s.services.followLoads(s.failed) })
+	s.background.Go(func() error { return s.services.loads.Follow(s.failed) })
 	s.background.Go(func() error {
-		s.keepLoads(s.failed)
+		dir := s.cfg.DataDir
+		if _, ok := s.Node().(*raftfsm.Node); !ok { // simulated nodes have no disk
+			dir = ""
+		}
+		s.services.loads.Persist(s.failed, dir)
 		return nil
 	})
 }

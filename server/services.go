@@ -11,14 +11,15 @@ import (
 	"github.com/metasrv/metasrv/backup"
 	"github.com/metasrv/metasrv/certs"
 	"github.com/metasrv/metasrv/heartbeat"
+	peerpb "github.com/metasrv/metasrv/proto/metasrv/peer/v1"
 	metasrvpb "github.com/metasrv/metasrv/proto/metasrv/v1"
 	"github.com/metasrv/metasrv/raftfsm"
 	"github.com/metasrv/metasrv/router"
 	"github.com/metasrv/metasrv/scheduler/control"
-	"github.com/metasrv/metasrv/scheduler/history"
 	"github.com/metasrv/metasrv/scheduler/observed"
 	"github.com/metasrv/metasrv/server/internal/access"
 	"github.com/metasrv/metasrv/server/internal/admit"
+	"github.com/metasrv/metasrv/server/internal/loadhistory"
 	"github.com/metasrv/metasrv/server/internal/member"
 	"github.com/metasrv/metasrv/server/internal/respond"
 	"github.com/metasrv/metasrv/server/internal/watch"
@@ -31,10 +32,7 @@ type services struct {
 	// readiness returns the checks for /readyz.
 	readiness func() []check
 	flags     control.Flags
-	// past has the loads that this member knows.
-	past *history.Store
-	// pastFile has past in the data folder.
-	pastFile loadsFile
+	loads     *loadhistory.Keeper
 	// resumed has the last claimWait of each resumable claim, by its holder.
 	resumed sync.Map
 	// resumeTime is how long the claim of an ended request keeps its place. Tests change it.
@@ -96,4 +94,15 @@ func (s *services) register(r grpc.ServiceRegistrar) {
 // protect wraps an HTTP handler with authorization and audit.
 func (s *services) protect(method string, next http.Handler) http.Handler {
 	return access.Protect(s.gate, s.auditor, method, next)
+}
+
+// answerPeer answers the requests of other members that are not about raft.
+func (s *services) answerPeer(request *peerpb.Request) *peerpb.Response {
+	if loads := request.GetLoads(); loads != nil {
+		return &peerpb.Response{Loads: s.loads.Store.Answer(loads)}
+	}
+	if r := request.GetAudit(); r != nil {
+		return access.StoreForPeer(s.member, r.GetRecord())
+	}
+	return nil
 }
